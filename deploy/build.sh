@@ -1,7 +1,12 @@
 #!/bin/sh
-# Builds into dist/: build.sh OS/ARCH... for static binaries, deb-ARCH for Debian packages, notices for the
-# licences of everything that is in them, sbom for their parts lists.
-# The same commit gives the same bytes, wherever it is built.
+# Usage: build.sh TARGET...
+#
+# Builds release artifacts into dist/. A commit produces the same bytes wherever it is built.
+#
+#   OS/ARCH   static binaries
+#   deb-ARCH  a Debian package
+#   notices   the licences of all linked modules
+#   sbom      an SBOM for each binary
 set -eu
 cd "$(dirname "$0")/.."
 commit=${WEIR_COMMIT:-$(git rev-parse HEAD)}
@@ -32,7 +37,7 @@ notices() { # writes dist/NOTICES, with the licence of each module that a binary
 	echo dist/NOTICES
 }
 
-sbom() { # writes dist/*.cdx.json, the parts list of each binary in dist, in the format CycloneDX
+sbom() { # writes dist/*.cdx.json, a CycloneDX SBOM for each binary in dist
 	for program in dist/weir-*-* dist/weida-*-*; do
 		case $program in *.json) continue ;; esac
 		go run github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0 bin -json -std -noserial -notimestamp \
@@ -41,7 +46,13 @@ sbom() { # writes dist/*.cdx.json, the parts list of each binary in dist, in the
 	done
 }
 
-package() { # ARCH: packs the binaries for linux and ARCH
+# Counts as dpkg-gencontrol does. The result of du would depend on how the file system allocated blocks.
+installed_size() { # DIR: prints its size in KiB
+	find "$1" -path "$1/DEBIAN" -prune -o -type f -printf '%s\n' -o -printf '1\n' |
+		awk '{ kib += int(($1 + 1023) / 1024) } END { print kib }'
+}
+
+package() { # ARCH: packages the linux/ARCH binaries
 	root=$(mktemp -d)
 	trap 'rm -rf "$root"' EXIT
 	install -d "$root/DEBIAN" "$root/usr/bin" "$root/usr/lib/systemd/system" "$root/usr/share/man/man1" "$root/usr/share/doc/weir" \
@@ -54,7 +65,7 @@ package() { # ARCH: packs the binaries for linux and ARCH
 	gzip -n9c dist/NOTICES >"$root/usr/share/doc/weir/NOTICES.gz"
 	chmod 0644 "$root/usr/share/doc/weir/NOTICES.gz"
 	install -d -m 0755 "$root/etc/weir"
-	# These run on the machine that builds.
+	# These run on the build host.
 	go run ./cmd/weir/internal/docgen -man "$root/usr/share/man/man1"
 	gzip -n9 "$root"/usr/share/man/man1/*.1
 	go run ./cmd/weir completion bash >"$root/usr/share/bash-completion/completions/weir"
@@ -80,12 +91,12 @@ Section: net
 Priority: optional
 Depends: passwd, init-system-helpers
 Recommends: ca-certificates
-Installed-Size: $(du -ks "$root" | cut -f1)
+Installed-Size: $(installed_size "$root")
 Description: durable local write-ahead buffer
  Producers push records over a Unix socket and get an ack once a record is as
  safe as they asked for; weir ships the records to an HTTP endpoint, a weida
  broker, NATS, PostgreSQL, Kafka, S3 or a file, at least once, across crashes, full disks
- and outages. The broker and its tools are the command weida.
+ and outages. The weida command provides the broker and its tools.
 CONTROL
 	find "$root" -exec touch -h -d "@$SOURCE_DATE_EPOCH" {} +
 	dpkg-deb --root-owner-group -Zxz --build "$root" "dist/weir_$1.deb" >/dev/null

@@ -1,11 +1,11 @@
 #!/bin/sh
-# Builds everything that is released and looks at it: static, reproducible, installs, starts, removes cleanly.
-# The part with the package needs root on Debian, and is left out elsewhere (not with CI=true).
+# Checks that the release is reproducible, and that the package installs, starts and uninstalls
+# cleanly. The package checks need root on Debian. Elsewhere they are skipped, or fail if CI=true.
 set -eu
 cd "$(dirname "$0")/.."
 work=$(mktemp -d)
 pid=
-trap '[ -z "$pid" ] || kill "$pid" 2>/dev/null || true; rm -rf "$work"' EXIT
+trap '[ -z "$pid" ] || kill "$pid" 2>/dev/null || true; rm -rf "$work" ${our_policy:-}' EXIT
 fail() {
 	echo "deploy/check.sh: $1" >&2
 	exit 1
@@ -13,7 +13,7 @@ fail() {
 
 rm -rf dist
 deploy/build.sh linux/amd64 linux/arm64 darwin/arm64 notices sbom
-grep -q github.com/hashicorp/go-retryablehttp dist/weir-linux-amd64.cdx.json || fail "the parts list lacks a module"
+grep -q github.com/hashicorp/go-retryablehttp dist/weir-linux-amd64.cdx.json || fail "the SBOM is missing a module"
 export WEIR_COMMIT WEIR_VERSION SOURCE_DATE_EPOCH
 WEIR_COMMIT=$(git rev-parse HEAD)
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
@@ -21,72 +21,74 @@ mkdir "$work/tree"
 git ls-files -z -co --exclude-standard | tar -c --null -T - | tar -x -C "$work/tree"
 "$work/tree/deploy/build.sh" linux/amd64 linux/arm64 darwin/arm64 >/dev/null
 for b in weir-linux-amd64 weir-linux-arm64 weir-darwin-arm64 weida-linux-amd64 weida-linux-arm64 weida-darwin-arm64; do
-	cmp "dist/$b" "$work/tree/dist/$b" || fail "$b differs between two folders"
+	cmp "dist/$b" "$work/tree/dist/$b" || fail "$b differs between two build directories"
 done
-echo "the binaries of two folders are equal"
+echo "builds in two directories produced identical binaries"
 case $(uname -m) in x86_64) arch=amd64 ;; aarch64) arch=arm64 ;; *) arch= ;; esac
 for b in weir weida; do
-	"dist/$b-linux-$arch" version | grep -q "$WEIR_COMMIT" || fail "$b version does not say the commit"
+	"dist/$b-linux-$arch" version | grep -q "$WEIR_COMMIT" || fail "$b version does not print the commit"
 done
 
 if [ "$(id -u)" != 0 ] || ! command -v dpkg-deb >/dev/null || dpkg -s weir >/dev/null 2>&1; then
-	[ "${CI:-}" = true ] && fail "the package cannot be tried: it needs root, dpkg and no installed weir"
-	echo "left out, as it needs root, dpkg and no installed weir: that the package installs, starts and removes cleanly"
+	[ "${CI:-}" = true ] && fail "the package checks need root, dpkg, and a host without weir installed"
+	echo "skipped: the package checks need root, dpkg, and a host without weir installed"
 	exit 0
 fi
 deploy/build.sh deb-$arch >/dev/null
 cp "dist/weir_$arch.deb" "$work/first.deb"
-deploy/build.sh deb-$arch >/dev/null
+# The second build is staged on tmpfs, which allocates blocks and orders directories differently.
+mkdir "$work/tmpfs"
+unshare -m sh -ec "mount -t tmpfs none $work/tmpfs; TMPDIR=$work/tmpfs deploy/build.sh deb-$arch" >/dev/null
 cmp "dist/weir_$arch.deb" "$work/first.deb" || fail "the package differs between two builds"
 before=$(find /etc /usr/bin /usr/lib/systemd /usr/share/man /var/lib -maxdepth 4 \( -name '*weir*' -o -name '*weida*' \) | sort)
 dpkg -i "dist/weir_$arch.deb"
 zcat /usr/share/doc/weir/NOTICES.gz | grep -q github.com/hashicorp/go-retryablehttp || fail "the package lacks licence notices"
-[ "$(stat -c '%U %a' /etc/weir/weir.toml)" = "root 640" ] || fail "the configuration can be read by everybody"
+[ "$(stat -c '%U %a' /etc/weir/weir.toml)" = "root 640" ] || fail "the configuration is not owned by root with mode 640"
 install -d -o weir -g weir -m 0755 /run/weir # as RuntimeDirectory does
 if [ ! -d /run/systemd/system ]; then
 	setpriv --reuid weir --regid weir --clear-groups /usr/bin/weir run --config /etc/weir/weir.toml 2>"$work/log" &
 	pid=$!
 fi
 (cd "$work" && for i in $(seq 50); do /usr/bin/weir health >/dev/null 2>&1 && break || sleep 0.1; done
-printf 'hello\n' | /usr/bin/weir push && /usr/bin/weir status) || fail "the daemon of the package does not work: $(cat "$work/log")"
-[ "$(stat -c '%U %a' /run/weir/weir.sock)" = "weir 600" ] || fail "others may connect to the socket"
-# The broker of the package takes what that weir could send it.
-(cd "$work" && /usr/bin/weida broker config >broker.toml && /usr/bin/weida broker config --check broker.toml) || fail "the broker of the package does not work"
+printf 'hello\n' | /usr/bin/weir push && /usr/bin/weir status) || fail "the packaged daemon does not work: $(cat "$work/log")"
+[ "$(stat -c '%U %a' /run/weir/weir.sock)" = "weir 600" ] || fail "other users can connect to the socket"
+# The packaged broker accepts its own default configuration.
+(cd "$work" && /usr/bin/weida broker config >broker.toml && /usr/bin/weida broker config --check broker.toml) || fail "the packaged broker does not work"
 if [ -n "$pid" ]; then
 	kill "$pid"
-	wait "$pid" || fail "the daemon did not stop well: $(cat "$work/log")"
+	wait "$pid" || fail "the daemon did not stop cleanly: $(cat "$work/log")"
 	pid=
 fi
-# An upgrade works although the configuration was removed, and asks policy-rc.d before it starts anything.
-# systemctl is a stand-in that writes down what it is asked for; /run is one of this test alone.
+# An upgrade must work without a configuration file, and must consult policy-rc.d before starting
+# anything. The test uses a private /run and a fake systemctl that logs its arguments.
 rm /etc/weir/weir.toml
 dpkg -i "dist/weir_$arch.deb" || fail "an upgrade fails without the configuration"
-[ ! -e /etc/weir/weir.toml ] || fail "an upgrade brought back the configuration that was removed"
+[ ! -e /etc/weir/weir.toml ] || fail "an upgrade restored the deleted configuration"
 mkdir "$work/bin"
-printf '#!/bin/sh\necho "$@" >>%s/asked\n' "$work" >"$work/bin/systemctl"
+printf '#!/bin/sh\necho "$@" >>%s/systemctl.log\n' "$work" >"$work/bin/systemctl"
 chmod +x "$work/bin/systemctl"
 policy=/usr/sbin/policy-rc.d
 if [ ! -e $policy ]; then
 	printf '#!/bin/sh\nexit 101\n' >$policy
 	chmod +x $policy
-	ours=yes
+	our_policy=$policy
 fi
 invoke() { # VERSION: runs postinst as an upgrade from VERSION
-	: >"$work/asked"
+	: >"$work/systemctl.log"
 	unshare -m sh -ec "mount -t tmpfs none /run; mkdir -p /run/systemd/system
-		PATH=$work/bin:\$PATH /var/lib/dpkg/info/weir.postinst configure $1" 2>"$work/said"
+		PATH=$work/bin:\$PATH /var/lib/dpkg/info/weir.postinst configure $1" 2>"$work/postinst.log"
 }
 invoke 0.0.1
-grep -q 'weir config init' "$work/said" || fail "an upgrade does not tell that the configuration is missing: $(cat "$work/said")"
+grep -q 'weir config init' "$work/postinst.log" || fail "an upgrade does not warn that the configuration is missing: $(cat "$work/postinst.log")"
 /usr/bin/weir config init /etc/weir/weir.toml
 invoke 0.0.1
-[ "${ours:-}" != yes ] || rm $policy
-! grep -q restart "$work/asked" || fail "an upgrade restarts the daemon against policy-rc.d"
+rm -f ${our_policy:-}
+! grep -q restart "$work/systemctl.log" || fail "an upgrade restarts the daemon although policy-rc.d forbids it"
 dpkg -r weir
 [ -d /var/lib/weir ] || fail "removing the package removed its data"
 rm -rf /var/lib/weir /run/weir
 dpkg -P weir
 after=$(find /etc /usr/bin /usr/lib/systemd /usr/share/man /var/lib -maxdepth 4 \( -name '*weir*' -o -name '*weida*' \) | sort)
 [ "$before" = "$after" ] || fail "left behind after the purge: $after"
-! getent passwd weir >/dev/null || fail "the user weir is still there"
+! getent passwd weir >/dev/null || fail "the user weir still exists"
 echo "the package installs, starts, and leaves nothing behind"
