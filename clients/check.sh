@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Builds and tests every client that has a check.sh and whose toolchain is installed; names what it left out.
-# With CI=true a missing toolchain is a failure. The line "# needs: TOOL..." of a check.sh names the commands it needs.
-# bin/weir has to be built.
+# Builds and tests every client whose toolchain is installed, and lists the ones it skipped.
+# With CI=true a missing toolchain is a failure. Each client's check.sh lists its tools in a
+# "# needs: TOOL..." line. Build bin/weir first.
 set -euo pipefail
 cd "$(dirname "$0")"
 root=$(cd .. && pwd)
@@ -15,7 +15,7 @@ trap 'rm -rf "$tmp"' EXIT
 (cd "$root" && go build -o "$tmp/conformance" ./conformance/cmd/conformance)
 export WEIR_CONFORMANCE="$tmp/conformance"
 
-left_out=()
+skipped=()
 for check in */check.sh; do
 	lang=${check%/check.sh}
 	missing=()
@@ -23,16 +23,16 @@ for check in */check.sh; do
 		command -v "$tool" >/dev/null || missing+=("$tool")
 	done
 	if [ ${#missing[@]} -gt 0 ]; then
-		left_out+=("$lang, for want of ${missing[*]}")
+		skipped+=("$lang (missing ${missing[*]})")
 		continue
 	fi
 	echo "== $lang"
 	"$check"
 done
 ./tls.sh sh -c '"$WEIR_CONFORMANCE" daemon -socket "$WEIR_SOCKET"'
-for what in ${left_out[@]+"${left_out[@]}"}; do
-	echo "left out: $what" >&2
+for what in ${skipped[@]+"${skipped[@]}"}; do
+	echo "skipped: $what" >&2
 done
-if [ "${CI:-}" = true ] && [ ${#left_out[@]} -gt 0 ]; then
+if [ "${CI:-}" = true ] && [ ${#skipped[@]} -gt 0 ]; then
 	exit 1
 fi

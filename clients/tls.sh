@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# tls.sh COMMAND...: the command connects to the daemon at WEIR_SOCKET. Shows that it does so over TLS, and that it
-# fails if the daemon doesn't know its certificate, or it the daemon's (docs/wire.md, "Over the network").
+# tls.sh COMMAND...: checks that COMMAND, which connects to WEIR_SOCKET, works over TLS and fails if
+# either side does not trust the other's certificate (docs/wire.md, "Over the network").
 set -euo pipefail
 if ! command -v openssl >/dev/null; then
-	echo "left out, because openssl is missing: TLS" >&2
+	echo "skipped: TLS (missing openssl)" >&2
 	[ "${CI:-}" != true ]
 	exit
 fi
@@ -33,20 +33,20 @@ ca_file = "$tmp/ours.pem"
 END
 "$WEIR_BIN" run --config "$tmp/weir.toml" --data-dir "$tmp/data" --sink discard --admin "" 2>"$tmp/log" &
 daemon=$!
-until grep -q 'taking pushes over TLS' "$tmp/log" && [ -S "$tmp/data/weir.sock" ]; do
+until grep -q 'accepting pushes over TLS' "$tmp/log" && [ -S "$tmp/data/weir.sock" ]; do
 	kill -0 "$daemon" || { cat "$tmp/log" >&2; exit 1; }
 	sleep 0.05
 done
-port=$(sed -n 's/.*taking pushes over TLS.*127\.0\.0\.1:\([0-9]*\).*/\1/p' "$tmp/log")
+port=$(sed -n 's/.*accepting pushes over TLS.*127\.0\.0\.1:\([0-9]*\).*/\1/p' "$tmp/log")
 export WEIR_SOCKET="weir+tls://localhost:$port"
-as() { # AUTHORITY-OF-THE-DAEMON AUTHORITY-OF-THE-CLIENT COMMAND...
+as() { # TRUSTED_CA CLIENT_CERT_CA COMMAND...
 	WEIR_TLS_CA="$tmp/$1.pem" WEIR_TLS_CERT="$tmp/$2-app.pem" WEIR_TLS_KEY="$tmp/$2-app.key" "${@:3}"
 }
 as ours ours "$@"
 for who in "ours theirs" "theirs ours"; do
 	# shellcheck disable=SC2086
 	if as $who "$@" >"$tmp/out" 2>&1; then
-		echo "TLS: a connection of strangers worked ($who)" >&2
+		echo "TLS: connected despite an untrusted certificate ($who)" >&2
 		exit 1
 	fi
 	grep -qi 'certificate\|unknown ca\|verif\|UnknownIssuer\|trust' "$tmp/out" || { cat "$tmp/out" >&2; exit 1; }

@@ -1,8 +1,8 @@
 cmake_minimum_required(VERSION 3.16)
 project(weir VERSION 1.0.0 LANGUAGES C)
 
-option(WEIR_USE_ZLIB "take crc32 from zlib where it is found" ON)
-option(WEIR_USE_OPENSSL "speak TLS to daemons on other machines where OpenSSL is found" ON)
+option(WEIR_USE_ZLIB "use zlib's crc32 if available" ON)
+option(WEIR_USE_OPENSSL "support TLS if OpenSSL is available" ON)
 option(WEIR_SANITIZE "build with AddressSanitizer and UndefinedBehaviorSanitizer" OFF)
 include(GNUInstallDirs)
 include(CTest)
@@ -19,7 +19,8 @@ if(WEIR_SANITIZE)
 endif()
 
 add_library(weir weir.c weir.h)
-target_include_directories(weir PUBLIC $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}> $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
+target_include_directories(weir PUBLIC $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}>
+  $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
 set(WEIR_PC_REQUIRES "")
 if(WEIR_USE_ZLIB)
   find_package(ZLIB)

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # needs: gcc cmake python3
-# Builds and tests the C client: its tests and a fuzz run under the sanitizers, with and without zlib, the conformance vectors, a daemon that is killed.
+# Builds and tests the C client: unit tests and fuzzing (with sanitizers, and with and without
+# zlib), conformance vectors, and daemon kills.
 set -euo pipefail
 cd "$(dirname "$0")"
 export WEIR_BIN="${WEIR_BIN:-$PWD/../../bin/weir}"
@@ -22,6 +23,6 @@ echo "conformance vectors, C:"
 "${conformance[@]}" run -strict -- "$build/release/codec_lines"
 python3 tests/live.py "$build/release/live"
 ../foreign.sh "$build/release/health"
-# The second one has many frames in flight.
+# The second run keeps many frames in flight.
 ../tls.sh "$build/sanitized/health"
 ../tls.sh sh -c '"$0/health" && [ "$("$0/live" "$WEIR_SOCKET" ledger 20000 | wc -l)" -ge 20000 ]' "$build/sanitized"

@@ -1,4 +1,4 @@
-/* weir.c - see weir.h. In this order: checksums, the codec, one connection, the client, the producer. */
+/* weir.c implements weir.h. Sections: checksums, codec, connection, client, producer. */
 #if !defined(_GNU_SOURCE)
 #define _GNU_SOURCE
 #endif
@@ -33,7 +33,9 @@
 #define BATCH_PREFIX 3u
 #define DEFAULT_SOCKET "weir-data/weir.sock"
 
-static uint32_t get32(const uint8_t *p) { return (uint32_t)p[0] | (uint32_t)p[1] << 8 | (uint32_t)p[2] << 16 | (uint32_t)p[3] << 24; }
+static uint32_t get32(const uint8_t *p) {
+	return (uint32_t)p[0] | (uint32_t)p[1] << 8 | (uint32_t)p[2] << 16 | (uint32_t)p[3] << 24;
+}
 
 static uint64_t get64(const uint8_t *p) { return (uint64_t)get32(p) | (uint64_t)get32(p + 4) << 32; }
 
@@ -54,7 +56,7 @@ uint32_t weir_crc32(uint32_t crc, const void *data, size_t len) {
 	return (uint32_t)crc32_z(crc, data, len);
 }
 #else
-/* The table of the reflected polynomial 0x04c11db7, half a byte at a time: 64 bytes that need no set-up. */
+/* Nibble-wise table for the reflected polynomial 0x04c11db7: 64 bytes, and no initialization. */
 static const uint32_t crc_nibbles[16] = {
 	0x00000000, 0x1db71064, 0x3b6e20c8, 0x26d930ac, 0x76dc4190, 0x6b6b51f4, 0x4db26158, 0x5005713c,
 	0xedb88320, 0xf00f9344, 0xd6d6a3e8, 0xcb61b38c, 0x9b64c2b0, 0x86d3d2d4, 0xa00ae278, 0xbdbdf21c,
@@ -80,12 +82,14 @@ typedef struct {
 } sha256;
 
 static const uint32_t sha_k[64] = {
-	0x428a2f98, 0x71374491, 0xb5c0fbcf, 0xe9b5dba5, 0x3956c25b, 0x59f111f1, 0x923f82a4, 0xab1c5ed5, 0xd807aa98, 0x12835b01, 0x243185be,
-	0x550c7dc3, 0x72be5d74, 0x80deb1fe, 0x9bdc06a7, 0xc19bf174, 0xe49b69c1, 0xefbe4786, 0x0fc19dc6, 0x240ca1cc, 0x2de92c6f, 0x4a7484aa,
-	0x5cb0a9dc, 0x76f988da, 0x983e5152, 0xa831c66d, 0xb00327c8, 0xbf597fc7, 0xc6e00bf3, 0xd5a79147, 0x06ca6351, 0x14292967, 0x27b70a85,
-	0x2e1b2138, 0x4d2c6dfc, 0x53380d13, 0x650a7354, 0x766a0abb, 0x81c2c92e, 0x92722c85, 0xa2bfe8a1, 0xa81a664b, 0xc24b8b70, 0xc76c51a3,
-	0xd192e819, 0xd6990624, 0xf40e3585, 0x106aa070, 0x19a4c116, 0x1e376c08, 0x2748774c, 0x34b0bcb5, 0x391c0cb3, 0x4ed8aa4a, 0x5b9cca4f,
-	0x682e6ff3, 0x748f82ee, 0x78a5636f, 0x84c87814, 0x8cc70208, 0x90befffa, 0xa4506ceb, 0xbef9a3f7, 0xc67178f2,
+	0x428a2f98, 0x71374491, 0xb5c0fbcf, 0xe9b5dba5, 0x3956c25b, 0x59f111f1, 0x923f82a4, 0xab1c5ed5,
+	0xd807aa98, 0x12835b01, 0x243185be, 0x550c7dc3, 0x72be5d74, 0x80deb1fe, 0x9bdc06a7, 0xc19bf174,
+	0xe49b69c1, 0xefbe4786, 0x0fc19dc6, 0x240ca1cc, 0x2de92c6f, 0x4a7484aa, 0x5cb0a9dc, 0x76f988da,
+	0x983e5152, 0xa831c66d, 0xb00327c8, 0xbf597fc7, 0xc6e00bf3, 0xd5a79147, 0x06ca6351, 0x14292967,
+	0x27b70a85, 0x2e1b2138, 0x4d2c6dfc, 0x53380d13, 0x650a7354, 0x766a0abb, 0x81c2c92e, 0x92722c85,
+	0xa2bfe8a1, 0xa81a664b, 0xc24b8b70, 0xc76c51a3, 0xd192e819, 0xd6990624, 0xf40e3585, 0x106aa070,
+	0x19a4c116, 0x1e376c08, 0x2748774c, 0x34b0bcb5, 0x391c0cb3, 0x4ed8aa4a, 0x5b9cca4f, 0x682e6ff3,
+	0x748f82ee, 0x78a5636f, 0x84c87814, 0x8cc70208, 0x90befffa, 0xa4506ceb, 0xbef9a3f7, 0xc67178f2,
 };
 
 static uint32_t ror(uint32_t v, int n) { return v >> n | v << (32 - n); }
@@ -95,10 +99,12 @@ static void sha_block(sha256 *h, const uint8_t *p) {
 	for (int i = 0; i < 16; i++)
 		w[i] = (uint32_t)p[4 * i] << 24 | (uint32_t)p[4 * i + 1] << 16 | (uint32_t)p[4 * i + 2] << 8 | p[4 * i + 3];
 	for (int i = 16; i < 64; i++)
-		w[i] = (ror(w[i - 2], 17) ^ ror(w[i - 2], 19) ^ w[i - 2] >> 10) + w[i - 7] + (ror(w[i - 15], 7) ^ ror(w[i - 15], 18) ^ w[i - 15] >> 3) + w[i - 16];
+		w[i] = (ror(w[i - 2], 17) ^ ror(w[i - 2], 19) ^ w[i - 2] >> 10) + w[i - 7] +
+			(ror(w[i - 15], 7) ^ ror(w[i - 15], 18) ^ w[i - 15] >> 3) + w[i - 16];
 	memcpy(s, h->state, sizeof s);
 	for (int i = 0; i < 64; i++) {
-		uint32_t t1 = s[7] + (ror(s[4], 6) ^ ror(s[4], 11) ^ ror(s[4], 25)) + ((s[4] & s[5]) ^ (~s[4] & s[6])) + sha_k[i] + w[i];
+		uint32_t t1 =
+			s[7] + (ror(s[4], 6) ^ ror(s[4], 11) ^ ror(s[4], 25)) + ((s[4] & s[5]) ^ (~s[4] & s[6])) + sha_k[i] + w[i];
 		uint32_t t2 = (ror(s[0], 2) ^ ror(s[0], 13) ^ ror(s[0], 22)) + ((s[0] & s[1]) ^ (s[0] & s[2]) ^ (s[1] & s[2]));
 		memmove(s + 1, s, 7 * sizeof *s);
 		s[4] += t1;
@@ -129,8 +135,10 @@ static void sha_add64(sha256 *h, uint64_t v) {
 	sha_add(h, b, sizeof b);
 }
 
-void weir_record_id(const char *segment, size_t segment_len, uint64_t index, const void *payload, size_t len, uint8_t out[32]) {
-	sha256 h = {{0x6a09e667, 0xbb67ae85, 0x3c6ef372, 0xa54ff53a, 0x510e527f, 0x9b05688c, 0x1f83d9ab, 0x5be0cd19}, 0, {0}};
+void weir_record_id(
+	const char *segment, size_t segment_len, uint64_t index, const void *payload, size_t len, uint8_t out[32]) {
+	sha256 h = {
+		{0x6a09e667, 0xbb67ae85, 0x3c6ef372, 0xa54ff53a, 0x510e527f, 0x9b05688c, 0x1f83d9ab, 0x5be0cd19}, 0, {0}};
 	sha_add64(&h, segment_len);
 	sha_add(&h, segment, segment_len);
 	sha_add64(&h, index);
@@ -166,9 +174,11 @@ const char *weir_reason_name(uint8_t reason) {
 
 const char *weir_verdict_name(weir_verdict v) {
 	static const char *const names[] = {
-		"ok", "TruncatedFrame", "TrailingBytes", "BadMagic", "VersionMismatch", "HeaderCrcMismatch", "UnknownMessageType", "UnknownDurability",
-		"ReservedFlagsSet", "PayloadTooLarge", "EmptyPayload", "PayloadCrcMismatch", "Truncated", "UnsupportedVersion", "EmptyBatch", "TooManyRecords",
-		"TruncatedRecord", "EmptyRecord", "RecordTooLarge", "LengthMismatch", "PaddingNotZero", "SegmentTooLong", "SegmentNotUtf8",
+		"ok", "TruncatedFrame", "TrailingBytes", "BadMagic", "VersionMismatch", "HeaderCrcMismatch",
+		"UnknownMessageType", "UnknownDurability", "ReservedFlagsSet", "PayloadTooLarge", "EmptyPayload",
+		"PayloadCrcMismatch", "Truncated", "UnsupportedVersion", "EmptyBatch", "TooManyRecords",
+		"TruncatedRecord", "EmptyRecord", "RecordTooLarge", "LengthMismatch", "PaddingNotZero",
+		"SegmentTooLong", "SegmentNotUtf8",
 	};
 	return (size_t)v < sizeof names / sizeof *names ? names[v] : "?";
 }
@@ -230,7 +240,7 @@ weir_verdict weir_next_record(const uint8_t *body, size_t len, size_t *at, uint3
 		*at = BATCH_PREFIX;
 	}
 	if (*left == 0)
-		return WEIR_V_LENGTH_MISMATCH; /* bytes behind the last record */
+		return WEIR_V_LENGTH_MISMATCH; /* trailing bytes after the last record */
 	if (len - *at < 4)
 		return WEIR_V_TRUNCATED_RECORD;
 	uint32_t n = get32(body + *at);
@@ -275,11 +285,16 @@ weir_verdict weir_decode_nack(const uint8_t *in, size_t len, uint8_t *reason, ui
 	return WEIR_V_OK;
 }
 
-/* utf8 reports whether bytes are well-formed UTF-8: no overlong form, no surrogate, nothing above U+10FFFF. */
+/* utf8 reports whether p is well-formed UTF-8: no overlong forms, surrogates or code points above
+ * U+10FFFF. */
 static int utf8(const uint8_t *p, size_t len) {
 	for (size_t i = 0; i < len;) {
 		uint8_t c = p[i];
-		size_t n = c < 0x80 ? 1 : c >= 0xc2 && c <= 0xdf ? 2 : c >= 0xe0 && c <= 0xef ? 3 : c >= 0xf0 && c <= 0xf4 ? 4 : 0;
+		size_t n = c < 0x80          ? 1
+			: c >= 0xc2 && c <= 0xdf ? 2
+			: c >= 0xe0 && c <= 0xef ? 3
+			: c >= 0xf0 && c <= 0xf4 ? 4
+									 : 0;
 		if (n == 0 || len - i < n)
 			return 0;
 		for (size_t k = 1; k < n; k++)
@@ -287,7 +302,8 @@ static int utf8(const uint8_t *p, size_t len) {
 				return 0;
 		if (n > 2) {
 			uint8_t d = p[i + 1];
-			if ((c == 0xe0 && d < 0xa0) || (c == 0xed && d > 0x9f) || (c == 0xf0 && d < 0x90) || (c == 0xf4 && d > 0x8f))
+			if ((c == 0xe0 && d < 0xa0) || (c == 0xed && d > 0x9f) || (c == 0xf0 && d < 0x90) ||
+				(c == 0xf4 && d > 0x8f))
 				return 0;
 		}
 		i += n;
@@ -323,7 +339,8 @@ static int64_t now_ms(void) {
 	return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
 }
 
-__attribute__((format(printf, 4, 5))) static weir_status fail(weir_client *c, weir_status s, int sys, const char *format, ...) {
+__attribute__((format(printf, 4, 5))) static weir_status fail(
+	weir_client *c, weir_status s, int sys, const char *format, ...) {
 	va_list args;
 	c->error = (weir_error){.status = s, .sys_errno = sys};
 	va_start(args, format);
@@ -332,7 +349,8 @@ __attribute__((format(printf, 4, 5))) static weir_status fail(weir_client *c, we
 	return s;
 }
 
-/* Sending, receiving, and whether there are bytes that poll does not know of, over TLS where the connection has it. */
+/* Socket I/O, through TLS if the connection uses it. buffered reports whether there is decrypted
+ * input, which poll cannot see. */
 #ifdef WEIR_USE_OPENSSL
 static ssize_t net_send(weir_client *c, const void *b, size_t n) {
 	return c->tls != NULL ? weir_tls_send(c->tls, b, n) : send(c->fd, b, n, MSG_NOSIGNAL);
@@ -342,7 +360,7 @@ static ssize_t net_recv(weir_client *c, void *b, size_t n) {
 	return c->tls != NULL ? weir_tls_recv(c->tls, b, n) : recv(c->fd, b, n, 0);
 }
 
-/* net_sendv joins small parts, because each call makes a record of TLS. */
+/* net_sendv coalesces small buffers, because each TLS write produces a TLS record. */
 static ssize_t net_sendv(weir_client *c, struct iovec *v, int n) {
 	uint8_t joined[8 << 10];
 	size_t len = 0;
@@ -385,31 +403,31 @@ static void drop(weir_client *c) {
 	c->fd = -1;
 }
 
-/* broken drops the connection, which nothing can be read from any more, and says why. */
-static weir_status broken(weir_client *c, const char *what, int sys) {
+/* fail_connection drops an unusable connection and records the error. */
+static weir_status fail_connection(weir_client *c, const char *what, int sys) {
 	drop(c);
 	if (sys != 0)
 		return fail(c, WEIR_UNKNOWN, sys, "%s: %s", what, strerror(sys));
 	return fail(c, WEIR_UNKNOWN, 0, "%s", what);
 }
 
-/* ready waits until the socket can be read (POLLIN) or written (POLLOUT). */
-static weir_status ready(weir_client *c, short events, int64_t deadline) {
+/* wait_ready waits until the socket is readable (POLLIN) or writable (POLLOUT). */
+static weir_status wait_ready(weir_client *c, short events, int64_t deadline) {
 	for (;;) {
 		int64_t left = deadline - now_ms();
 		if (left <= 0)
-			return broken(c, "timeout", ETIMEDOUT);
+			return fail_connection(c, "timeout", ETIMEDOUT);
 		struct pollfd p = {.fd = c->fd, .events = events};
 		int n = poll(&p, 1, (int)left);
 		if (n > 0)
 			return WEIR_OK;
 		if (n < 0 && errno != EINTR)
-			return broken(c, "poll", errno);
+			return fail_connection(c, "poll", errno);
 	}
 }
 
-/* listener tells who listens at the other end. */
-static int listener(int fd, uid_t *uid) {
+/* peer_uid gets the user id of the listening process. */
+static int peer_uid(int fd, uid_t *uid) {
 #ifdef __linux__
 	struct {
 		pid_t pid;
@@ -427,17 +445,18 @@ static int listener(int fd, uid_t *uid) {
 #endif
 }
 
-/* owns_folder tells whether the socket's folder belongs to uid, and only root can write above it. */
-static int owns_folder(const char *path, uid_t uid) {
-	char folder[PATH_MAX], real[PATH_MAX];
+/* owns_directory reports whether uid owns the socket's directory and only root can write to its
+ * ancestors. */
+static int owns_directory(const char *path, uid_t uid) {
+	char dir[PATH_MAX], real[PATH_MAX];
 	struct stat st;
 	const char *slash = strrchr(path, '/');
 	size_t n = slash == NULL ? 0 : (size_t)(slash - path);
-	if (n >= sizeof folder)
+	if (n >= sizeof dir)
 		return 0;
-	memcpy(folder, path, n);
-	folder[n] = 0;
-	if (realpath(n > 0 ? folder : slash == NULL ? "." : "/", real) == NULL)
+	memcpy(dir, path, n);
+	dir[n] = 0;
+	if (realpath(n > 0 ? dir : slash == NULL ? "." : "/", real) == NULL)
 		return 0;
 	for (uid_t owner = uid;; owner = 0) {
 		if (stat(*real == 0 ? "/" : real, &st) != 0 || st.st_uid != owner || (st.st_mode & (S_IWGRP | S_IWOTH)) != 0)
@@ -448,18 +467,21 @@ static int owns_folder(const char *path, uid_t uid) {
 	}
 }
 
-/* check_listener refuses a socket that may be anybody's: see docs/wire.md, "Who listens". */
+/* check_listener rejects an untrusted listener. See docs/wire.md, "Who listens". */
 static weir_status check_listener(weir_client *c) {
 	uid_t uid;
 	char text[24];
-	if (listener(c->fd, &uid) != 0)
-		return broken(c, "peer credentials", errno);
+	if (peer_uid(c->fd, &uid) != 0)
+		return fail_connection(c, "peer credentials", errno);
 	snprintf(text, sizeof text, "%lu", (unsigned long)uid);
 	const char *expected = getenv("WEIR_DAEMON_UID");
-	if (uid == 0 || uid == geteuid() || (expected != NULL && strcmp(expected, text) == 0) || owns_folder(c->path, uid))
+	if (uid == 0 || uid == geteuid() || (expected != NULL && strcmp(expected, text) == 0) ||
+		owns_directory(c->path, uid))
 		return WEIR_OK;
 	drop(c);
-	return fail(c, WEIR_UNKNOWN, 0, "user id %s listens at %s, who may be anybody; if that is right, set WEIR_DAEMON_UID=%s", text, c->path, text);
+	return fail(c, WEIR_UNKNOWN, 0,
+		"user id %s listens at %s and is not trusted; if that user is expected, set WEIR_DAEMON_UID=%s", text, c->path,
+		text);
 }
 
 static weir_status connect_tls(weir_client *c) {
@@ -481,11 +503,11 @@ static weir_status connect_to(weir_client *c) {
 	memcpy(a.sun_path, c->path, strlen(c->path) + 1);
 	c->fd = socket(AF_UNIX, SOCK_STREAM, 0);
 	if (c->fd < 0)
-		return broken(c, "socket", errno);
+		return fail_connection(c, "socket", errno);
 	fcntl(c->fd, F_SETFD, FD_CLOEXEC);
 	fcntl(c->fd, F_SETFL, O_NONBLOCK);
-	if (connect(c->fd, (struct sockaddr *)&a, sizeof a) != 0) /* a Unix socket connects at once, or not */
-		return broken(c, c->path, errno);
+	if (connect(c->fd, (struct sockaddr *)&a, sizeof a) != 0) /* never blocks on a Unix socket */
+		return fail_connection(c, c->path, errno);
 	return check_listener(c);
 }
 
@@ -496,10 +518,10 @@ static weir_status write_all(weir_client *c, struct iovec *v, int n, int64_t dea
 			if (errno == EINTR)
 				continue;
 			if (errno == EPIPE || errno == ECONNRESET)
-				return WEIR_OK; /* the daemon hung up; what it said before that is still to be read */
+				return WEIR_OK; /* the daemon hung up, but its reply may still be readable */
 			if (errno != EAGAIN && errno != EWOULDBLOCK)
-				return broken(c, "write", errno);
-			weir_status s = ready(c, POLLOUT, deadline);
+				return fail_connection(c, "write", errno);
+			weir_status s = wait_ready(c, POLLOUT, deadline);
 			if (s != WEIR_OK)
 				return s;
 			continue;
@@ -519,13 +541,13 @@ static weir_status read_all(weir_client *c, uint8_t *b, size_t n, int64_t deadli
 	while (n > 0) {
 		ssize_t got = net_recv(c, b, n);
 		if (got == 0)
-			return broken(c, "the daemon closed the connection", 0);
+			return fail_connection(c, "the daemon closed the connection", 0);
 		if (got < 0) {
 			if (errno == EINTR)
 				continue;
 			if (errno != EAGAIN && errno != EWOULDBLOCK)
-				return broken(c, "read", errno);
-			weir_status s = ready(c, POLLIN, deadline);
+				return fail_connection(c, "read", errno);
+			weir_status s = wait_ready(c, POLLIN, deadline);
 			if (s != WEIR_OK)
 				return s;
 			continue;
@@ -536,45 +558,54 @@ static weir_status read_all(weir_client *c, uint8_t *b, size_t n, int64_t deadli
 	return WEIR_OK;
 }
 
-/* reply_cap is the largest payload of a reply of this type to what was asked; -1: not a reply to it. */
+/* reply_cap returns the maximum payload size for a reply of type got, or -1 if got is not a valid
+ * reply to asked. */
 static int reply_cap(weir_type asked, weir_type got) {
 	if (got == WEIR_T_NACK)
 		return 2;
 	if ((int)got != (int)asked + 1)
 		return -1;
-	return got == WEIR_T_ACK_TRACKED ? (int)WEIR_MAX_REPLY : got == WEIR_T_ACK_BATCH ? (int)(BATCH_PREFIX + WEIR_MAX_BATCH_RECORDS / 8) : 0;
+	return got == WEIR_T_ACK_TRACKED ? (int)WEIR_MAX_REPLY
+		: got == WEIR_T_ACK_BATCH    ? (int)(BATCH_PREFIX + WEIR_MAX_BATCH_RECORDS / 8)
+									 : 0;
 }
 
-/* check_reply judges the header of a reply before anything behind it is read. */
+/* check_reply validates a reply header before the payload is read. */
 static weir_status check_reply(weir_client *c, const uint8_t *head, weir_type asked, weir_header *h) {
 	weir_verdict v = weir_decode_header(head, h);
 	if (v == WEIR_V_VERSION_MISMATCH) {
 		drop(c);
-		return fail(c, WEIR_UNKNOWN, 0, "the reply is in wire version %d; this client speaks %d", h->version, WEIR_WIRE_VERSION);
+		return fail(c, WEIR_UNKNOWN, 0, "the reply is in wire version %d; this client speaks %d", h->version,
+			WEIR_WIRE_VERSION);
 	}
 	if (v != WEIR_V_OK) {
 		drop(c);
-		return fail(c, WEIR_UNKNOWN, 0, "the reply does not decode: %s", weir_verdict_name(v));
+		return fail(c, WEIR_UNKNOWN, 0, "malformed reply: %s", weir_verdict_name(v));
 	}
 	int cap = reply_cap(asked, h->type);
 	if (cap < 0 || h->payload_len > (uint32_t)cap) {
 		drop(c);
-		return fail(c, WEIR_UNKNOWN, 0, "a reply of type %d and %u bytes does not answer a request of type %d", (int)h->type, h->payload_len, (int)asked);
+		return fail(c, WEIR_UNKNOWN, 0, "a reply of type %d and %u bytes does not match a request of type %d",
+			(int)h->type, h->payload_len, (int)asked);
 	}
 	return WEIR_OK;
 }
 
-/* nacked turns a Nack into a status. All but InternalError end the connection. */
-static weir_status nacked(weir_client *c, const uint8_t *payload, size_t len) {
+/* handle_nack converts a Nack to a status. Every reason except InternalError closes the
+ * connection. */
+static weir_status handle_nack(weir_client *c, const uint8_t *payload, size_t len) {
 	uint8_t reason, version;
 	if (weir_decode_nack(payload, len, &reason, &version) != WEIR_V_OK)
-		return broken(c, "a Nack does not decode", 0);
+		return fail_connection(c, "malformed Nack", 0);
 	weir_status s = WEIR_REFUSED;
 	if (reason == WEIR_REASON_INTERNAL_ERROR) {
 		s = WEIR_TRANSIENT;
-		fail(c, s, 0, "the daemon could not store it now");
+		fail(c, s, 0, "the daemon is temporarily unable to store the record");
 	} else if (reason == WEIR_REASON_VERSION_MISMATCH) {
-		fail(c, s, 0, "the daemon is on wire version %d; this client is built for version %d: upgrade the daemon or downgrade the client", version, WEIR_WIRE_VERSION);
+		fail(c, s, 0,
+			"the daemon is on wire version %d; this client is built for version %d: upgrade the daemon or downgrade "
+			"the client",
+			version, WEIR_WIRE_VERSION);
 	} else {
 		fail(c, s, 0, "refused: %s (0x%02x)", weir_reason_name(reason), reason);
 	}
@@ -585,8 +616,9 @@ static weir_status nacked(weir_client *c, const uint8_t *payload, size_t len) {
 	return s;
 }
 
-/* ask sends a frame in parts and reads its reply into body. */
-static weir_status ask(weir_client *c, weir_type type, struct iovec *parts, int n, uint8_t body[WEIR_MAX_REPLY + 4], size_t *len) {
+/* round_trip sends the frame in parts and reads the reply's payload into body. */
+static weir_status round_trip(
+	weir_client *c, weir_type type, struct iovec *parts, int n, uint8_t body[WEIR_MAX_REPLY + 4], size_t *len) {
 	int64_t deadline = now_ms() + c->timeout_ms;
 	uint8_t head[WEIR_HEADER_LEN];
 	weir_header h;
@@ -602,9 +634,9 @@ static weir_status ask(weir_client *c, weir_type type, struct iovec *parts, int 
 	if ((s = read_all(c, body, (size_t)h.payload_len + 4, deadline)) != WEIR_OK)
 		return s;
 	if (get32(body + h.payload_len) != weir_crc32(0, body, h.payload_len))
-		return broken(c, "the checksum of a reply does not match", 0);
+		return fail_connection(c, "reply checksum mismatch", 0);
 	*len = h.payload_len;
-	return h.type == WEIR_T_NACK ? nacked(c, body, h.payload_len) : WEIR_OK;
+	return h.type == WEIR_T_NACK ? handle_nack(c, body, h.payload_len) : WEIR_OK;
 }
 
 /* ---- The client ---- */
@@ -618,7 +650,8 @@ weir_status weir_init(weir_client *c, const char *path, int timeout_ms) {
 	if (path == NULL || *path == 0)
 		path = DEFAULT_SOCKET;
 	if (strlen(path) >= sizeof c->path)
-		return fail(c, WEIR_INVALID, ENAMETOOLONG, "the socket path has %zu bytes, %zu are possible", strlen(path), sizeof c->path - 1);
+		return fail(c, WEIR_INVALID, ENAMETOOLONG, "the socket path has %zu bytes, limit is %zu", strlen(path),
+			sizeof c->path - 1);
 	memcpy(c->path, path, strlen(path) + 1);
 	return WEIR_OK;
 }
@@ -627,13 +660,14 @@ void weir_close(weir_client *c) { drop(c); }
 
 static weir_status check_record(weir_client *c, const void *payload, size_t len) {
 	if (payload == NULL || len == 0)
-		return fail(c, WEIR_INVALID, 0, "a record has at least one byte");
+		return fail(c, WEIR_INVALID, 0, "the record is empty");
 	if (len > WEIR_MAX_PAYLOAD)
-		return fail(c, WEIR_INVALID, 0, "a record of %zu bytes: %u are the most", len, WEIR_MAX_PAYLOAD);
+		return fail(c, WEIR_INVALID, 0, "record has %zu bytes, limit is %u", len, WEIR_MAX_PAYLOAD);
 	return WEIR_OK;
 }
 
-static weir_status push(weir_client *c, weir_type type, weir_durability d, const void *payload, size_t len, uint8_t *body, size_t *n) {
+static weir_status push(
+	weir_client *c, weir_type type, weir_durability d, const void *payload, size_t len, uint8_t *body, size_t *n) {
 	uint8_t head[WEIR_HEADER_LEN], tail[4];
 	weir_status s = check_record(c, payload, len);
 	if (s != WEIR_OK)
@@ -641,7 +675,7 @@ static weir_status push(weir_client *c, weir_type type, weir_durability d, const
 	weir_encode_header(head, type, d, (uint32_t)len);
 	put32(tail, weir_crc32(0, payload, len));
 	struct iovec parts[] = {{head, sizeof head}, {(void *)(uintptr_t)payload, len}, {tail, sizeof tail}};
-	return ask(c, type, parts, 3, body, n);
+	return round_trip(c, type, parts, 3, body, n);
 }
 
 weir_status weir_push(weir_client *c, weir_durability d, const void *payload, size_t len) {
@@ -650,7 +684,8 @@ weir_status weir_push(weir_client *c, weir_durability d, const void *payload, si
 	return push(c, WEIR_T_PUSH, d, payload, len, body, &n);
 }
 
-weir_status weir_push_tracked(weir_client *c, weir_durability d, const void *payload, size_t len, weir_coordinate *out) {
+weir_status weir_push_tracked(
+	weir_client *c, weir_durability d, const void *payload, size_t len, weir_coordinate *out) {
 	uint8_t body[WEIR_MAX_REPLY + 4], id[32];
 	size_t n;
 	weir_status s = push(c, WEIR_T_PUSH_TRACKED, d, payload, len, body, &n);
@@ -659,16 +694,17 @@ weir_status weir_push_tracked(weir_client *c, weir_durability d, const void *pay
 	weir_verdict v = weir_decode_coordinate(body, n, out);
 	if (v != WEIR_V_OK) {
 		drop(c);
-		return fail(c, WEIR_UNKNOWN, 0, "the coordinate does not decode: %s", weir_verdict_name(v));
+		return fail(c, WEIR_UNKNOWN, 0, "malformed coordinate: %s", weir_verdict_name(v));
 	}
 	weir_record_id(out->segment, out->segment_len, out->index, payload, len, id);
 	if (memcmp(id, out->id, sizeof id) != 0)
-		return broken(c, "the coordinate is of another record", 0);
+		return fail_connection(c, "the record id does not match the payload", 0);
 	return WEIR_OK;
 }
 
-/* send_batch writes the frame of a batch. Its records are gathered in small runs of parts, so that nothing has to be copied or allocated. */
-static weir_status send_batch(weir_client *c, weir_durability d, const weir_slice *records, size_t n, size_t size, int64_t deadline) {
+/* send_batch writes a batch frame using small vectored writes, to avoid copying and allocation. */
+static weir_status send_batch(
+	weir_client *c, weir_durability d, const weir_slice *records, size_t n, size_t size, int64_t deadline) {
 	enum { RUN = 64 };
 	uint8_t head[WEIR_HEADER_LEN + BATCH_PREFIX], lengths[RUN][4], tail[4];
 	struct iovec parts[2 * RUN];
@@ -699,7 +735,7 @@ static weir_status send_batch(weir_client *c, weir_durability d, const weir_slic
 
 weir_status weir_push_batch(weir_client *c, weir_durability d, const weir_slice *records, size_t n, uint8_t *acked) {
 	if (n == 0 || n > WEIR_MAX_BATCH_RECORDS)
-		return fail(c, WEIR_INVALID, 0, "a batch of %zu records: 1 to %u are possible", n, WEIR_MAX_BATCH_RECORDS);
+		return fail(c, WEIR_INVALID, 0, "batch has %zu records, must have 1 to %u", n, WEIR_MAX_BATCH_RECORDS);
 	size_t size = BATCH_PREFIX;
 	for (size_t i = 0; i < n; i++) {
 		weir_status s = check_record(c, records[i].data, records[i].len);
@@ -715,14 +751,14 @@ weir_status weir_push_batch(weir_client *c, weir_durability d, const weir_slice 
 	uint8_t body[WEIR_MAX_REPLY + 4];
 	size_t len;
 	if (s == WEIR_OK)
-		s = ask(c, WEIR_T_PUSH_BATCH, NULL, 0, body, &len);
+		s = round_trip(c, WEIR_T_PUSH_BATCH, NULL, 0, body, &len);
 	if (s != WEIR_OK)
 		return s;
 	const uint8_t *bits;
 	weir_verdict v = weir_decode_ack_batch(body, len, n, &bits);
 	if (v != WEIR_V_OK) {
 		drop(c);
-		return fail(c, WEIR_UNKNOWN, 0, "the answer to the batch does not decode: %s", weir_verdict_name(v));
+		return fail(c, WEIR_UNKNOWN, 0, "malformed batch reply: %s", weir_verdict_name(v));
 	}
 	for (size_t i = 0; i < n; i++)
 		acked[i] = bits[i / 8] >> (i % 8) & 1;
@@ -734,7 +770,7 @@ weir_status weir_health(weir_client *c) {
 	size_t n;
 	weir_encode_header(head, WEIR_T_HEALTH, WEIR_DURABLE, 0);
 	struct iovec parts[] = {{head, sizeof head}};
-	return ask(c, WEIR_T_HEALTH, parts, 1, body, &n);
+	return round_trip(c, WEIR_T_HEALTH, parts, 1, body, &n);
 }
 
 /* ---- The producer ---- */
@@ -744,7 +780,8 @@ weir_status weir_producer_init(weir_producer *p, const weir_producer_options *o)
 	weir_status s = weir_init(&p->client, o->path, o->timeout_ms);
 	if (s != WEIR_OK)
 		return s;
-	if (o->window == 0 || o->tags == NULL || o->outcome == NULL || o->buffer == NULL || o->buffer_len <= WEIR_FRAME_OVERHEAD)
+	if (o->window == 0 || o->tags == NULL || o->outcome == NULL || o->buffer == NULL ||
+		o->buffer_len <= WEIR_FRAME_OVERHEAD)
 		return fail(&p->client, WEIR_INVALID, 0, "a producer needs a callback, a window of tags and a buffer");
 	p->durability = o->durability == WEIR_BUFFERED ? WEIR_BUFFERED : WEIR_DURABLE;
 	p->outcome = o->outcome;
@@ -758,7 +795,7 @@ weir_status weir_producer_init(weir_producer *p, const weir_producer_options *o)
 	return WEIR_OK;
 }
 
-/* settle gives the oldest record in flight its outcome. */
+/* settle reports the outcome of the oldest record in flight. */
 static void settle(weir_producer *p, weir_status s) {
 	void *tag = p->tags[p->first];
 	p->first = (p->first + 1) % p->window;
@@ -766,8 +803,8 @@ static void settle(weir_producer *p, weir_status s) {
 	p->outcome(p->context, tag, s, s == WEIR_OK ? NULL : &p->client.error);
 }
 
-/* lose is what a dead connection means: everything in flight is unknown. */
-static weir_status lose(weir_producer *p) {
+/* fail_in_flight drops the connection and reports every record in flight as unknown. */
+static weir_status fail_in_flight(weir_producer *p) {
 	drop(&p->client);
 	p->out_len = p->in_len = 0;
 	p->client.error.status = WEIR_UNKNOWN;
@@ -776,11 +813,11 @@ static weir_status lose(weir_producer *p) {
 	return WEIR_UNKNOWN;
 }
 
-/* pause_before_connect sleeps for a random part of a back-off that doubles. */
+/* pause_before_connect sleeps for an exponential backoff with jitter. */
 static void pause_before_connect(weir_producer *p) {
 	if (p->backoff_ms == 0) {
 		p->backoff_ms = FIRST_BACKOFF_MS;
-		return; /* the first try is at once */
+		return; /* the first attempt is immediate */
 	}
 	p->random ^= p->random << 13;
 	p->random ^= p->random >> 7;
@@ -791,34 +828,35 @@ static void pause_before_connect(weir_producer *p) {
 	p->backoff_ms = p->backoff_ms * 2 > p->max_backoff_ms ? p->max_backoff_ms : p->backoff_ms * 2;
 }
 
-/* take handles the replies that are whole in the buffer. It returns WEIR_UNKNOWN after the connection is lost. */
-static weir_status take(weir_producer *p) {
+/* handle_replies processes the complete replies in the buffer. It returns WEIR_UNKNOWN if the
+ * connection is lost. */
+static weir_status handle_replies(weir_producer *p) {
 	size_t at = 0;
 	while (p->in_len - at >= WEIR_HEADER_LEN) {
 		weir_header h;
 		if (p->inflight == 0) {
-			fail(&p->client, WEIR_UNKNOWN, 0, "a reply to nothing");
-			return lose(p);
+			fail(&p->client, WEIR_UNKNOWN, 0, "unsolicited reply");
+			return fail_in_flight(p);
 		}
 		if (check_reply(&p->client, p->in + at, WEIR_T_PUSH, &h) != WEIR_OK)
-			return lose(p);
+			return fail_in_flight(p);
 		size_t n = WEIR_FRAME_OVERHEAD + (size_t)h.payload_len;
 		if (p->in_len - at < n)
 			break;
 		const uint8_t *body = p->in + at + WEIR_HEADER_LEN;
 		if (get32(body + h.payload_len) != weir_crc32(0, body, h.payload_len)) {
-			fail(&p->client, WEIR_UNKNOWN, 0, "the checksum of a reply does not match");
-			return lose(p);
+			fail(&p->client, WEIR_UNKNOWN, 0, "reply checksum mismatch");
+			return fail_in_flight(p);
 		}
 		at += n;
 		p->backoff_ms = 0;
-		weir_status s = h.type == WEIR_T_NACK ? nacked(&p->client, body, h.payload_len) : WEIR_OK;
+		weir_status s = h.type == WEIR_T_NACK ? handle_nack(&p->client, body, h.payload_len) : WEIR_OK;
 		if (s == WEIR_UNKNOWN)
-			return lose(p);
+			return fail_in_flight(p);
 		settle(p, s);
 		if (s == WEIR_REFUSED) { /* the daemon has closed the connection */
 			fail(&p->client, WEIR_UNKNOWN, 0, "the daemon closed the connection after a refusal");
-			return lose(p);
+			return fail_in_flight(p);
 		}
 	}
 	memmove(p->in, p->in + at, p->in_len - at);
@@ -826,7 +864,8 @@ static weir_status take(weir_producer *p) {
 	return WEIR_OK;
 }
 
-/* advance writes and reads until what is asked for is done: all written, and at most so many in flight. */
+/* advance writes and reads until the output buffer is empty and at most inflight records are in
+ * flight. */
 static weir_status advance(weir_producer *p, size_t inflight) {
 	int64_t deadline = now_ms() + p->client.timeout_ms;
 	size_t wrote = 0;
@@ -842,8 +881,9 @@ static weir_status advance(weir_producer *p, size_t inflight) {
 		if (n < 0 && errno == EINTR)
 			continue;
 		if (n <= 0) {
-			fail(&p->client, WEIR_UNKNOWN, n < 0 ? errno : ETIMEDOUT, n < 0 ? "poll: %s" : "timeout: %s", strerror(n < 0 ? errno : ETIMEDOUT));
-			return lose(p);
+			fail(&p->client, WEIR_UNKNOWN, n < 0 ? errno : ETIMEDOUT, n < 0 ? "poll: %s" : "timeout: %s",
+				strerror(n < 0 ? errno : ETIMEDOUT));
+			return fail_in_flight(p);
 		}
 		if (f.revents & POLLOUT) {
 			ssize_t k = net_send(&p->client, p->out + wrote, p->out_len - wrote);
@@ -857,11 +897,11 @@ static weir_status advance(weir_producer *p, size_t inflight) {
 			if (k <= 0) {
 				int sys = k < 0 ? errno : ECONNRESET;
 				fail(&p->client, WEIR_UNKNOWN, sys, "the daemon closed the connection: %s", strerror(sys));
-				return lose(p);
+				return fail_in_flight(p);
 			}
 			p->in_len += (size_t)k;
 			deadline = now_ms() + p->client.timeout_ms;
-			if (take(p) != WEIR_OK)
+			if (handle_replies(p) != WEIR_OK)
 				return WEIR_UNKNOWN;
 		}
 	}
@@ -874,15 +914,16 @@ weir_status weir_producer_send(weir_producer *p, const void *payload, size_t len
 	if (s != WEIR_OK)
 		return s;
 	if (len > p->out_cap - WEIR_FRAME_OVERHEAD)
-		return fail(&p->client, WEIR_INVALID, 0, "a record of %zu bytes does not fit the buffer of %zu", len, p->out_cap);
+		return fail(
+			&p->client, WEIR_INVALID, 0, "a record of %zu bytes does not fit the buffer of %zu", len, p->out_cap);
 	if (p->inflight == p->window || p->out_cap - p->out_len < len + WEIR_FRAME_OVERHEAD)
-		(void)advance(p, p->window / 2); /* a lost connection has told its outcomes */
+		(void)advance(p, p->window / 2); /* failures are reported through the callback */
 	p->tags[(p->first + p->inflight) % p->window] = tag;
 	p->inflight++;
 	if (p->client.fd < 0) {
 		pause_before_connect(p);
 		if (connect_to(&p->client) != WEIR_OK)
-			return lose(p);
+			return fail_in_flight(p);
 	}
 	uint8_t *at = p->out + p->out_len;
 	weir_encode_header(at, WEIR_T_PUSH, p->durability, (uint32_t)len);

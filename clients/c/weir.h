@@ -1,13 +1,12 @@
-/* weir.h - the C client of the weir daemon, which keeps records safe on the local disk until they are delivered.
+/* weir.h - the C client for the weir daemon, which stores records on the local disk until they are
+ * delivered. It speaks weir wire v1.
  *
- * C11 and POSIX; no dependency but libc (zlib's crc32 with WEIR_USE_ZLIB). Nothing is allocated: every handle and every buffer is
- * the caller's. A handle is for one thread at a time.
+ * It needs C11, POSIX and libc only (and zlib for crc32, with WEIR_USE_ZLIB). The caller owns every
+ * handle and buffer; only TLS connections allocate. A handle is not thread-safe.
  *
- * An ack means kept, not delivered: WEIR_OK says that the record is as safe as it was asked to be. After WEIR_TRANSIENT and
- * WEIR_UNKNOWN it may or may not be stored: push it again, and expect that it may be delivered twice. After WEIR_REFUSED it is
- * not stored, and pushing the same again will not help.
- *
- * Wire: weir wire v1. */
+ * An ack means stored, not delivered: WEIR_OK means the record has the requested durability. After
+ * WEIR_TRANSIENT or WEIR_UNKNOWN the record may or may not be stored: resend it and expect a
+ * possible duplicate. After WEIR_REFUSED it is not stored, and resending will not help. */
 #ifndef WEIR_H
 #define WEIR_H
 
@@ -24,19 +23,19 @@ extern "C" {
 #define WEIR_MAX_PAYLOAD (16u * 1024u * 1024u)
 #define WEIR_MAX_BATCH_RECORDS 2048u
 #define WEIR_MAX_SEGMENT 255u
-#define WEIR_MAX_REPLY 298u /* of any payload that a daemon sends */
+#define WEIR_MAX_REPLY 298u /* maximum reply payload */
 
 typedef enum { WEIR_DURABLE = 0x01, WEIR_BUFFERED = 0x03 } weir_durability;
 
 typedef enum {
 	WEIR_OK = 0,
-	WEIR_INVALID,   /* the arguments are wrong; nothing was sent */
-	WEIR_REFUSED,   /* the daemon will not take it; permanent */
-	WEIR_TRANSIENT, /* the daemon could not store it now; its fate is unknown */
-	WEIR_UNKNOWN    /* connection, timeout or protocol error; its fate is unknown */
+	WEIR_INVALID,   /* invalid arguments; nothing was sent */
+	WEIR_REFUSED,   /* the daemon refused the record permanently */
+	WEIR_TRANSIENT, /* temporary failure in the daemon; the outcome is unknown */
+	WEIR_UNKNOWN    /* connection, timeout or protocol error; the outcome is unknown */
 } weir_status;
 
-/* Why a daemon refuses a frame. Other values are possible and must be surfaced as they are. */
+/* Nack reasons. Other values are possible and must be reported unchanged. */
 enum {
 	WEIR_REASON_BAD_MAGIC = 0x01,
 	WEIR_REASON_VERSION_MISMATCH = 0x02,
@@ -53,21 +52,21 @@ enum {
 /* weir_reason_name returns the name of a reason, or "Unassigned". */
 const char *weir_reason_name(uint8_t reason);
 
-/* What went wrong last on a handle. */
+/* The last error on a handle. */
 typedef struct {
 	weir_status status;
-	uint8_t reason;         /* of a Nack; 0: it was none */
+	uint8_t reason;         /* Nack reason, or 0 */
 	uint8_t daemon_version; /* with WEIR_REASON_VERSION_MISMATCH */
-	int sys_errno;          /* of a system call; 0: none failed */
+	int sys_errno;          /* errno of the failed system call, or 0 */
 	char text[160];
 } weir_error;
 
-/* Where a record landed. */
+/* The location of a stored record. */
 typedef struct {
 	char segment[WEIR_MAX_SEGMENT + 1]; /* NUL-terminated address */
 	size_t segment_len;
-	uint64_t index;  /* from 1 */
-	uint8_t id[32];  /* the key that the sink gets with the record */
+	uint64_t index;  /* 1-based */
+	uint8_t id[32];  /* the idempotency key passed to the sink */
 } weir_coordinate;
 
 typedef struct {
@@ -82,45 +81,48 @@ typedef struct {
 	int timeout_ms;
 	char path[108];
 	weir_error error;
-	void *tls; /* of a connection to another machine, else NULL */
+	void *tls; /* TLS state, or NULL */
 } weir_client;
 
-/* weir_init prepares a handle; it connects with the first call. path NULL: WEIR_SOCKET of the environment, or weir-data/weir.sock.
- * weir+tls://HOST:PORT is a daemon on another machine, if the library was built with OpenSSL.
- * timeout_ms bounds each call; 0: 30 seconds. WEIR_INVALID: the path does not fit a socket address. */
+/* weir_init initializes a handle, which connects on first use. A NULL path selects the environment
+ * variable WEIR_SOCKET, or else weir-data/weir.sock. weir+tls://HOST:PORT selects a remote daemon
+ * and requires a build with OpenSSL. timeout_ms bounds each call; 0 means 30 seconds. It returns
+ * WEIR_INVALID if path is too long for a socket address. */
 weir_status weir_init(weir_client *c, const char *path, int timeout_ms);
 
 /* weir_close closes the connection. The handle may be used again. */
 void weir_close(weir_client *c);
 
-/* weir_push sends a record of 1 to WEIR_MAX_PAYLOAD bytes and waits for its ack. The connection is dropped after every
- * error but WEIR_TRANSIENT and WEIR_INVALID; the next call makes a new one. */
+/* weir_push sends a record of 1 to WEIR_MAX_PAYLOAD bytes and waits for its ack. Any error except
+ * WEIR_TRANSIENT and WEIR_INVALID drops the connection; the next call reconnects. */
 weir_status weir_push(weir_client *c, weir_durability d, const void *payload, size_t len);
 
-/* weir_push_tracked is weir_push, and fills in where the record landed. */
+/* weir_push_tracked is like weir_push, but also stores the record's coordinate in out. */
 weir_status weir_push_tracked(weir_client *c, weir_durability d, const void *payload, size_t len, weir_coordinate *out);
 
-/* weir_push_batch sends 1 to WEIR_MAX_BATCH_RECORDS records in one frame of at most WEIR_MAX_PAYLOAD bytes (a daemon may take
- * fewer: 1024 by default). With WEIR_OK acked[i] is 1 where record i is as safe as it was asked to be, and 0 where its fate is
- * unknown. acked has n bytes. */
+/* weir_push_batch sends 1 to WEIR_MAX_BATCH_RECORDS records in one frame of at most
+ * WEIR_MAX_PAYLOAD bytes. The daemon's record limit may be lower (1024 by default). acked must hold
+ * n bytes. On WEIR_OK, acked[i] is 1 if record i was acked and 0 if its outcome is unknown. */
 weir_status weir_push_batch(weir_client *c, weir_durability d, const weir_slice *records, size_t n, uint8_t *acked);
 
-/* weir_health asks whether the daemon answers. */
+/* weir_health checks that the daemon responds. */
 weir_status weir_health(weir_client *c);
 
 /* ---- Many frames in flight ---- */
 
-/* weir_outcome_fn is told what became of each record, in the order of their sends. error is NULL with WEIR_OK. It must not use the producer. */
+/* weir_outcome_fn receives each record's outcome, in send order. error is NULL for WEIR_OK. The
+ * callback must not use the producer. */
 typedef void (*weir_outcome_fn)(void *context, void *tag, weir_status status, const weir_error *error);
 
-/* A producer keeps up to window frames unanswered. After a connection error all of them are WEIR_UNKNOWN; it is the caller that
- * sends them again. The next send connects anew, after a pause that doubles up to max_backoff_ms. */
+/* A producer keeps up to window frames in flight. After a connection error they are all reported as
+ * WEIR_UNKNOWN, and the caller must resend them. The next send reconnects, with a backoff that
+ * doubles up to max_backoff_ms. */
 typedef struct {
 	weir_client client;
 	weir_durability durability;
 	weir_outcome_fn outcome;
 	void *context;
-	void **tags; /* the ring of those in flight */
+	void **tags; /* ring buffer: tags of the records in flight */
 	size_t window, first, inflight;
 	uint8_t *out; /* frames not yet written */
 	size_t out_cap, out_len;
@@ -132,25 +134,29 @@ typedef struct {
 
 typedef struct {
 	const char *path;   /* as for weir_init */
-	int timeout_ms;     /* for the answer to a frame; 0: 30 seconds */
+	int timeout_ms;     /* reply timeout; 0: 30 seconds */
 	int max_backoff_ms; /* 0: 5 seconds */
 	weir_durability durability;
 	weir_outcome_fn outcome;
 	void *context;
-	void **tags; /* room for window tags */
+	void **tags; /* array of window elements */
 	size_t window;
-	void *buffer; /* room for frames that wait to be written: at least one largest record and WEIR_FRAME_OVERHEAD */
+	void *buffer; /* write buffer; must fit the largest record plus WEIR_FRAME_OVERHEAD */
 	size_t buffer_len;
 } weir_producer_options;
 
-/* weir_producer_init prepares a producer; tags and buffer stay the caller's and must live as long as it. */
+/* weir_producer_init initializes a producer. The caller owns tags and buffer, which must outlive
+ * it. */
 weir_status weir_producer_init(weir_producer *p, const weir_producer_options *o);
 
-/* weir_producer_send takes a record; payload is copied. While the window is full it waits for answers. A record that the arguments
- * rule out is WEIR_INVALID and gets no outcome; with any other result its outcome comes, or has come, by the callback. */
+/* weir_producer_send copies a record into the write buffer. The buffer is written only when it or
+ * the window is full, or on a flush. The call blocks while the window is full. If it returns
+ * WEIR_INVALID, the record gets no outcome. Otherwise the callback receives the outcome, possibly
+ * before the call returns. */
 weir_status weir_producer_send(weir_producer *p, const void *payload, size_t len, void *tag);
 
-/* weir_producer_flush writes what waits and returns when every record has its outcome. The result is that of the connection. */
+/* weir_producer_flush writes the buffered frames and waits until every record has an outcome. The
+ * result describes the connection, not the records. */
 weir_status weir_producer_flush(weir_producer *p);
 
 /* weir_producer_close flushes and closes. */
@@ -170,7 +176,7 @@ typedef enum {
 	WEIR_T_ACK_BATCH = 0x09
 } weir_type;
 
-/* The verdicts of the decoders, by the names that the conformance vectors have for them. */
+/* Decoder verdicts, named as in the conformance vectors. */
 typedef enum {
 	WEIR_V_OK = 0,
 	WEIR_V_TRUNCATED_FRAME,
@@ -203,33 +209,37 @@ typedef struct {
 	weir_type type;
 	weir_durability durability;
 	uint32_t payload_len;
-	uint8_t version; /* with WEIR_V_VERSION_MISMATCH: what the peer speaks */
+	uint8_t version; /* the peer's version, with WEIR_V_VERSION_MISMATCH */
 } weir_header;
 
-/* weir_crc32 continues a CRC-32 (zlib's) from crc, 0 at the start. */
+/* weir_crc32 updates a running CRC-32 (as in zlib). Start with crc = 0. */
 uint32_t weir_crc32(uint32_t crc, const void *data, size_t len);
 
 /* weir_encode_header writes the 16 bytes of a header. */
 void weir_encode_header(uint8_t out[WEIR_HEADER_LEN], weir_type type, weir_durability d, uint32_t payload_len);
 
-/* weir_decode_header reads 16 bytes; it checks everything up to the cap of the payload length, WEIR_MAX_PAYLOAD. */
+/* weir_decode_header decodes and validates a header, including the WEIR_MAX_PAYLOAD limit. */
 weir_verdict weir_decode_header(const uint8_t in[WEIR_HEADER_LEN], weir_header *out);
 
 /* weir_decode_frame reads a buffer that must be exactly one frame; payload points into it. */
 weir_verdict weir_decode_frame(const uint8_t *in, size_t len, weir_header *out, const uint8_t **payload);
 
-/* weir_next_record walks the body of a PushBatch. Start with *at = 0; each call gives one record and moves *at, until *at == len with
- * WEIR_V_OK. left is kept between calls. All of a body is only known to be right when the walk has ended. */
+/* weir_next_record iterates over a PushBatch body. Start with *at = 0 and preserve *left between
+ * calls. Each call yields one record and advances *at. The body is fully validated only once a call
+ * returns WEIR_V_OK with *at == len. */
 weir_verdict weir_next_record(const uint8_t *body, size_t len, size_t *at, uint32_t *left, weir_slice *record);
 
-/* weir_decode_ack_batch checks an AckBatch payload against the number of records sent; bit i is bits[i / 8] >> (i % 8) & 1. */
+/* weir_decode_ack_batch checks an AckBatch payload against the number of records sent. Bit i is
+ * bits[i / 8] >> (i % 8) & 1. */
 weir_verdict weir_decode_ack_batch(const uint8_t *in, size_t len, size_t sent, const uint8_t **bits);
 
-/* weir_decode_nack reads a Nack payload: the reason, and the daemon's version with WEIR_REASON_VERSION_MISMATCH. */
+/* weir_decode_nack decodes a Nack payload: the reason and, for WEIR_REASON_VERSION_MISMATCH, the
+ * daemon's version. */
 weir_verdict weir_decode_nack(const uint8_t *in, size_t len, uint8_t *reason, uint8_t *version);
 
-/* weir_record_id computes the id of a record: SHA-256 over its place and its bytes. */
-void weir_record_id(const char *segment, size_t segment_len, uint64_t index, const void *payload, size_t len, uint8_t out[32]);
+/* weir_record_id computes a record's id: the SHA-256 of its location and payload. */
+void weir_record_id(
+	const char *segment, size_t segment_len, uint64_t index, const void *payload, size_t len, uint8_t out[32]);
 
 /* weir_decode_coordinate reads an AckTracked payload. */
 weir_verdict weir_decode_coordinate(const uint8_t *in, size_t len, weir_coordinate *out);

@@ -19,7 +19,7 @@
 #include <sys/time.h>
 #include <unistd.h>
 
-/* ---- A BIO that sends without SIGPIPE, which that of OpenSSL does not ---- */
+/* ---- A socket BIO that, unlike OpenSSL's, never raises SIGPIPE ---- */
 
 static int bio_write(BIO *b, const char *data, int n) {
 	BIO_clear_retry_flags(b);
@@ -43,7 +43,7 @@ static long bio_ctrl(BIO *b, int what, long n, void *p) {
 }
 
 static BIO *bio_of(int fd) {
-	static BIO_METHOD *method; /* made once and kept; a race makes one more */
+	static BIO_METHOD *method; /* created once and never freed; a race leaks a copy */
 	if (method == NULL) {
 		BIO_METHOD *m = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "weir");
 		if (m == NULL)
@@ -63,8 +63,8 @@ static BIO *bio_of(int fd) {
 
 /* ---- Connecting ---- */
 
-/* why_not says what OpenSSL, or else the system, has to say. */
-static void *why_not(char *why, size_t len, const char *what) {
+/* format_error writes the last OpenSSL error, or else errno, to why. It returns NULL. */
+static void *format_error(char *why, size_t len, const char *what) {
 	int sys = errno;
 	unsigned long e = ERR_peek_last_error();
 	const char *text = e != 0 ? ERR_reason_error_string(e) : NULL;
@@ -108,11 +108,12 @@ static SSL *prepare(const char *host, int fd) {
 	SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER, NULL);
 	SSL_CTX_set_mode(ctx, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
 	if (SSL_CTX_set_min_proto_version(ctx, TLS1_3_VERSION) == 1 &&
-	    (ca != NULL && *ca != 0 ? SSL_CTX_load_verify_locations(ctx, ca, NULL) : SSL_CTX_set_default_verify_paths(ctx)) == 1 &&
-	    SSL_CTX_use_certificate_chain_file(ctx, cert != NULL ? cert : "") == 1 &&
-	    SSL_CTX_use_PrivateKey_file(ctx, key != NULL ? key : "", SSL_FILETYPE_PEM) == 1)
+		(ca != NULL && *ca != 0 ? SSL_CTX_load_verify_locations(ctx, ca, NULL)
+								: SSL_CTX_set_default_verify_paths(ctx)) == 1 &&
+		SSL_CTX_use_certificate_chain_file(ctx, cert != NULL ? cert : "") == 1 &&
+		SSL_CTX_use_PrivateKey_file(ctx, key != NULL ? key : "", SSL_FILETYPE_PEM) == 1)
 		tls = SSL_new(ctx);
-	SSL_CTX_free(ctx); /* tls keeps it */
+	SSL_CTX_free(ctx); /* tls holds a reference */
 	if (tls == NULL)
 		return NULL;
 	BIO *b = bio_of(fd);
@@ -125,8 +126,9 @@ static SSL *prepare(const char *host, int fd) {
 	return tls;
 }
 
-/* let_in makes a health check. The daemon looks at our certificate after our side of the handshake is over: its answer tells. */
-static int let_in(SSL *tls) {
+/* check_health sends a health check. The daemon verifies the client certificate after the client's
+ * handshake completes, so only a reply proves that it was accepted. */
+static int check_health(SSL *tls) {
 	uint8_t frame[WEIR_FRAME_OVERHEAD] = {0};
 	weir_encode_header(frame, WEIR_T_HEALTH, WEIR_DURABLE, 0);
 	if (SSL_write(tls, frame, sizeof frame) != (int)sizeof frame)
@@ -157,15 +159,15 @@ void *weir_tls_dial(const char *address, int timeout_ms, int *fd, char *why, siz
 	ERR_clear_error();
 	*fd = dial(host, colon + 1, timeout_ms);
 	if (*fd < 0)
-		return why_not(why, why_len, "connect");
+		return format_error(why, why_len, "connect");
 	errno = 0;
 	SSL *tls = prepare(host, *fd);
 	if (tls == NULL)
-		why_not(why, why_len, "WEIR_TLS_CA, WEIR_TLS_CERT, WEIR_TLS_KEY");
+		format_error(why, why_len, "WEIR_TLS_CA, WEIR_TLS_CERT, WEIR_TLS_KEY");
 	else if (SSL_connect(tls) != 1)
-		why_not(why, why_len, "TLS");
-	else if (!let_in(tls))
-		why_not(why, why_len, "the daemon did not let us in");
+		format_error(why, why_len, "TLS");
+	else if (!check_health(tls))
+		format_error(why, why_len, "the daemon did not accept the connection");
 	else if (fcntl(*fd, F_SETFL, O_NONBLOCK) == 0)
 		return tls;
 	SSL_free(tls);
@@ -174,7 +176,7 @@ void *weir_tls_dial(const char *address, int timeout_ms, int *fd, char *why, siz
 	return NULL;
 }
 
-/* ---- Bytes ---- */
+/* ---- I/O ---- */
 
 static ssize_t result(SSL *tls, int k) {
 	if (k > 0)

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # needs: cargo
-# Runs a client that others wrote against the daemon, over the Unix socket and over TLS.
+# Runs a third-party client against the daemon, over the Unix socket and over TLS.
 set -euo pipefail
 cd "$(dirname "$0")"
 export WEIR_BIN="${WEIR_BIN:-$PWD/../../bin/weir}"
-# Most of what it needs is compiled for our own Rust client already.
+# Reuse the dependencies already compiled for our Rust client.
 export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$PWD/../rust/target}"
 RUSTFLAGS="-D warnings" cargo build --quiet --release
 program=$CARGO_TARGET_DIR/release/weir-independent

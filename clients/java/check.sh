@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # needs: java javac mvn
-# Builds and tests the Java client: conformance vectors, a server that misbehaves, a daemon that is killed.
+# Builds and tests the Java client: conformance vectors, a misbehaving server, and daemon kills.
 set -euo pipefail
 cd "$(dirname "$0")"
 export WEIR_BIN="${WEIR_BIN:-$PWD/../../bin/weir}"

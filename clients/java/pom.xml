@@ -6,7 +6,7 @@
 	<artifactId>weir-client</artifactId>
 	<version>1.0.0</version>
 	<name>weir client</name>
-	<description>The client of weir, a durable local write-ahead buffer.</description>
+	<description>The client for weir, a durable local write-ahead buffer.</description>
 	<licenses>
 		<license>
 			<name>Apache-2.0</name>
@@ -17,7 +17,7 @@
 		<project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
 	</properties>
 	<dependencies>
-		<!-- Needed only by those who use the appender for it. -->
+		<!-- Needed only by the matching appender. -->
 		<dependency>
 			<groupId>ch.qos.logback</groupId>
 			<artifactId>logback-classic</artifactId>
@@ -51,7 +51,7 @@
 				<configuration>
 					<failOnWarning>true</failOnWarning>
 					<showWarnings>true</showWarnings>
-					<!-- Writes the file by which Log4j finds the appender. -->
+					<!-- Generates the plugin index that Log4j uses to find the appender. -->
 					<annotationProcessors>
 						<annotationProcessor>org.apache.logging.log4j.core.config.plugins.processor.PluginProcessor</annotationProcessor>
 					</annotationProcessors>

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # needs: python3
-# Builds, type-checks and tests the Python client: conformance vectors, a server that misbehaves, a daemon that is killed.
+# Builds, type-checks and tests the Python client: conformance vectors, a misbehaving server,
+# and daemon kills.
 set -euo pipefail
 cd "$(dirname "$0")"
 export WEIR_BIN="${WEIR_BIN:-$PWD/../../bin/weir}"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # needs: cargo
-# Builds and tests the Rust client: its tests and documentation, the conformance vectors, a daemon that is killed.
+# Builds and tests the Rust client: unit and doc tests, conformance vectors, and daemon kills.
 set -euo pipefail
 cd "$(dirname "$0")"
 export WEIR_BIN="${WEIR_BIN:-$PWD/../../bin/weir}"

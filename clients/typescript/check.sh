@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # needs: node npm
-# Builds and tests the TypeScript client: conformance vectors, a server that misbehaves, a daemon that is killed.
+# Tests the TypeScript client: conformance vectors, a misbehaving server, and daemon kills.
 set -euo pipefail
 cd "$(dirname "$0")"
 export WEIR_BIN="${WEIR_BIN:-$PWD/../../bin/weir}"
@@ -16,9 +16,10 @@ else
 fi
 echo "conformance vectors, TypeScript:"
 "${conformance[@]}" run -strict -- node "$PWD/build/test/codec-lines.js"
-# Where the pattern meets nothing the run fails.
+# This fails if the pattern matches no file.
 node --test build/test/*.test.js
-# What a user gets is in the package.
+# Check that the package includes the built files.
 npm pack --dry-run --json --ignore-scripts | grep -q '"dist/index.d.ts"'
-../foreign.sh node --input-type=module -e 'import { Client } from "weir-client"; const c = new Client(); await c.health(); await c.close()'
+../foreign.sh node --input-type=module \
+	-e 'import { Client } from "weir-client"; const c = new Client(); await c.health(); await c.close()'
 ../tls.sh node build/test/health.js

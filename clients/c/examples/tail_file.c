@@ -1,5 +1,5 @@
-/* tail_file - follows a file and pushes each line that is added to it: tail_file FILE [SOCKET]. A line that got no ack is pushed again, so none is lost
- * while the program runs; it may be delivered twice. */
+/* tail_file FILE [SOCKET] follows a file and pushes each new line. Unacked lines are resent, so no
+ * line is lost while the program runs, but a line may be delivered twice. */
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
@@ -32,15 +32,15 @@ int main(int argc, char **argv) {
 		}
 		have += strlen(line + have);
 		if (line[have - 1] != '\n' && have < sizeof line - 1)
-			continue; /* the rest of the line is not there yet */
+			continue; /* the line is incomplete */
 		size_t n = line[have - 1] == '\n' ? have - 1 : have;
 		have = 0;
 		weir_status s = n == 0 ? WEIR_OK : weir_push(&c, WEIR_DURABLE, line, n);
 		for (; s == WEIR_TRANSIENT || s == WEIR_UNKNOWN; s = weir_push(&c, WEIR_DURABLE, line, n)) {
-			fprintf(stderr, "%s; again in a second\n", c.error.text);
+			fprintf(stderr, "%s; retrying in a second\n", c.error.text);
 			nap(1000);
 		}
 		if (s != WEIR_OK)
-			fprintf(stderr, "left out, since it is refused: %s\n", c.error.text);
+			fprintf(stderr, "skipping refused line: %s\n", c.error.text);
 	}
 }

@@ -1,4 +1,4 @@
-/* codec_lines - the codec behind the line protocol of the conformance runner (conformance/README.md). */
+/* codec_lines exposes the codec to the conformance runner (conformance/README.md). */
 #include "../weir.h"
 
 #include <inttypes.h>

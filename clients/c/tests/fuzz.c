@@ -1,5 +1,6 @@
-/* fuzz - the decoders on arbitrary bytes, under the sanitizers. With libFuzzer (clang -fsanitize=fuzzer) the first function is the target; without it
- * main makes inputs of its own from valid ones and random changes. */
+/* fuzz runs the decoders on arbitrary bytes under the sanitizers. With libFuzzer (clang
+ * -fsanitize=fuzzer), LLVMFuzzerTestOneInput is the target. Otherwise main generates inputs by
+ * mutating valid ones. */
 #include "../weir.h"
 
 #include <stdio.h>
@@ -62,14 +63,14 @@ int main(int argc, char **argv) {
 			buf[rnd() % n] = (uint8_t)rnd();
 		if (rnd() % 4 == 0)
 			n = rnd() % (n + 1);
-		uint8_t *exact = malloc(n + 1); /* so that a read past the end is seen */
+		uint8_t *exact = malloc(n + 1); /* exact size, so ASan catches reads past the end */
 		if (exact == NULL)
 			return 1;
 		memcpy(exact + 1, buf, n);
 		LLVMFuzzerTestOneInput(exact + 1, n);
 		free(exact);
 	}
-	printf("%ld inputs, no finding\n", runs);
+	printf("%ld inputs, no failures\n", runs);
 	return 0;
 }
 #endif

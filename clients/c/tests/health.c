@@ -1,4 +1,4 @@
-/* health asks whether the daemon at WEIR_SOCKET answers. */
+/* health sends a health check to the daemon at WEIR_SOCKET. */
 #include <stdio.h>
 
 #include "weir.h"

@@ -1,7 +1,10 @@
-/* live - pushes numbered records through a daemon that is killed now and then, and prints the number of each that was acked.
+/* live pushes numbered records to a real daemon.
  *
- *   live SOCKET ledger N     until N records are acked, in turns one at a time, tracked, in batches and with many in flight
- *   live SOCKET bench SECONDS   prints records a second: one at a time, 256 in flight, batches of 1,000 */
+ * "live SOCKET ledger N" alternates between single, tracked, batched and pipelined pushes until N
+ * records are acked, and prints their numbers. live.py kills the daemon meanwhile.
+ *
+ * "live SOCKET bench SECONDS" prints records per second: one at a time, with 256 in flight, and in
+ * batches of 1,000. */
 #include "../weir.h"
 
 #include <stdio.h>
@@ -13,7 +16,7 @@ enum { WINDOW = 256, BATCH = 100, PAYLOAD = 256 };
 
 static long acked;
 
-static void note(void *context, void *tag, weir_status s, const weir_error *e) {
+static void on_outcome(void *context, void *tag, weir_status s, const weir_error *e) {
 	(void)context, (void)e;
 	if (s != WEIR_OK)
 		return;
@@ -42,7 +45,7 @@ static void batch(weir_client *c, long *next) {
 	}
 	for (int i = 0; i < BATCH; i++)
 		if (ok[i])
-			note(NULL, (void *)(intptr_t)(first + i), WEIR_OK, NULL);
+			on_outcome(NULL, (void *)(intptr_t)(first + i), WEIR_OK, NULL);
 }
 
 static int ledger(const char *path, long want) {
@@ -52,7 +55,10 @@ static int ledger(const char *path, long want) {
 	weir_client c;
 	weir_producer p;
 	weir_coordinate at;
-	weir_producer_options o = {.path = path, .timeout_ms = 5000, .max_backoff_ms = 100, .outcome = note, .tags = tags, .window = WINDOW, .buffer = buffer, .buffer_len = sizeof buffer};
+	weir_producer_options o = {.path = path,
+		.timeout_ms = 5000, .max_backoff_ms = 100, .outcome = on_outcome, .tags = tags, .window = WINDOW,
+		.buffer = buffer,
+		.buffer_len = sizeof buffer};
 	if (weir_init(&c, path, 5000) != WEIR_OK || weir_producer_init(&p, &o) != WEIR_OK)
 		return 1;
 	for (long next = 1; acked < want;) {
@@ -61,8 +67,9 @@ static int ledger(const char *path, long want) {
 		switch (number % 4) {
 		case 0:
 		case 1: {
-			weir_status s = number % 4 ? weir_push(&c, WEIR_BUFFERED, text, n) : weir_push_tracked(&c, WEIR_DURABLE, text, n, &at);
-			note(NULL, (void *)(intptr_t)number, s, NULL);
+			weir_status s =
+				number % 4 ? weir_push(&c, WEIR_BUFFERED, text, n) : weir_push_tracked(&c, WEIR_DURABLE, text, n, &at);
+			on_outcome(NULL, (void *)(intptr_t)number, s, NULL);
 			if (s != WEIR_OK)
 				nap();
 			break;
@@ -97,7 +104,9 @@ static int bench(const char *path, double seconds) {
 	char text[PAYLOAD];
 	weir_client c;
 	weir_producer p;
-	weir_producer_options o = {.path = path, .outcome = note, .tags = tags, .window = WINDOW, .buffer = buffer, .buffer_len = sizeof buffer};
+	weir_producer_options o = {.path = path,
+		.outcome = on_outcome, .tags = tags, .window = WINDOW, .buffer = buffer,
+		.buffer_len = sizeof buffer};
 	memset(text, 'x', sizeof text);
 	for (int i = 0; i < 1000; i++)
 		records[i] = (weir_slice){text, sizeof text};

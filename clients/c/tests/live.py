@@ -1,5 +1,7 @@
-"""The C client against the daemon that was built: LIVE-PROGRAM. The daemon is killed and started again while records are pushed; every
-record that was reported acked has to arrive."""
+"""Test the C client against the real daemon. Usage: live.py LIVE-PROGRAM.
+
+The daemon is killed and restarted during the pushes. Every acked record must be delivered.
+"""
 
 import json
 import os
@@ -19,8 +21,10 @@ weir = os.environ.get("WEIR_BIN") or str(pathlib.Path(__file__).resolve().parent
 
 
 def start(data, sink):
-    process = subprocess.Popen([weir, "run", "--data-dir", str(data), "--admin", "", "--sink", sink, "--log-level", "error"])
-    until(lambda: subprocess.run([weir, "health", "--socket", str(data / "weir.sock")], capture_output=True).returncode == 0)
+    process = subprocess.Popen(
+        [weir, "run", "--data-dir", str(data), "--admin", "", "--sink", sink, "--log-level", "error"])
+    until(lambda: subprocess.run([weir, "health", "--socket", str(data / "weir.sock")],
+                                 capture_output=True).returncode == 0)
     return process
 
 
@@ -33,13 +37,14 @@ def until(done):
 
 
 def backlog(data):
-    out = subprocess.run([weir, "status", "--json", "--admin-socket", str(data / "admin.sock")], capture_output=True, check=True)
+    out = subprocess.run([weir, "status", "--json", "--admin-socket", str(data / "admin.sock")],
+                         capture_output=True, check=True)
     return json.loads(out.stdout)["backlog_records"]
 
 
-def ledger(folder):
-    data = folder / "data"
-    acked_file = folder / "acked"
+def ledger(directory):
+    data = directory / "data"
+    acked_file = directory / "acked"
     daemon = start(data, "file")
     with open(acked_file, "wb") as out:
         producer = subprocess.Popen([program, str(data / "weir.sock"), "ledger", str(RECORDS)], stdout=out)
@@ -63,16 +68,16 @@ def ledger(folder):
         raise SystemExit(f"lost: {lost[:5]}")
 
 
-def bench(folder):
-    daemon = start(folder / "bench", "discard")
-    subprocess.run([program, str(folder / "bench" / "weir.sock"), "bench", "0.6"], check=True)
+def bench(directory):
+    daemon = start(directory / "bench", "discard")
+    subprocess.run([program, str(directory / "bench" / "weir.sock"), "bench", "0.6"], check=True)
     daemon.terminate()
     daemon.wait()
 
 
-folder = pathlib.Path(tempfile.mkdtemp(prefix="weir-c-"))
+directory = pathlib.Path(tempfile.mkdtemp(prefix="weir-c-"))
 try:
-    ledger(folder)
-    bench(folder)
+    ledger(directory)
+    bench(directory)
 finally:
-    shutil.rmtree(folder)
+    shutil.rmtree(directory)

@@ -1,5 +1,5 @@
-/* test_client - the client against a server that misbehaves: what it says of each answer, and that a connection is
- * used no more after anything that leaves doubt. */
+/* test_client runs the client against a misbehaving server. It checks the status for each reply,
+ * and that a connection in an uncertain state is never reused. */
 #include "../weir.h"
 
 #include <pthread.h>
@@ -23,12 +23,12 @@ static int failures, checks;
 		}                                                        \
 	} while (0)
 
-/* A server answers the requests of each connection with the next of its answers, whole or a part, and may close then. */
+/* The server's scripted reply to one request. It may be a partial frame. */
 typedef struct {
 	uint8_t bytes[512];
 	size_t len;
-	int close;    /* after it */
-	int hold;     /* sends it only when the next request comes: too late for the one that it answers */
+	int close;    /* close the connection after sending */
+	int hold;     /* delay the reply until the next request arrives */
 } answer;
 
 typedef struct {
@@ -63,7 +63,7 @@ static answer nack_answer(uint8_t reason) {
 	return a;
 }
 
-/* read_request reads one whole frame; 0 at the end of the connection. */
+/* read_request reads one frame. It returns 0 at EOF. */
 static int read_request(int fd) {
 	uint8_t head[WEIR_HEADER_LEN], rest[4096];
 	if (recv(fd, head, sizeof head, MSG_WAITALL) != sizeof head)
@@ -90,7 +90,7 @@ static void *serve(void *arg) {
 		s->connections++;
 		while (next < s->n && read_request(fd)) {
 			const answer *a = &s->answers[next++];
-			if (a->hold && !read_request(fd)) /* the client has gone meanwhile */
+			if (a->hold && !read_request(fd)) /* the client disconnected */
 				break;
 			if (a->len > 0 && send(fd, a->bytes, a->len, MSG_NOSIGNAL) < 0)
 				break;
@@ -112,7 +112,8 @@ static void start(server *s, const answer *answers, size_t n) {
 	struct sockaddr_un a = {.sun_family = AF_UNIX};
 	memcpy(a.sun_path, s->path, strlen(s->path) + 1);
 	s->fd = socket(AF_UNIX, SOCK_STREAM, 0);
-	if (s->fd < 0 || bind(s->fd, (struct sockaddr *)&a, sizeof a) != 0 || listen(s->fd, 8) != 0 || pthread_create(&s->thread, NULL, serve, s) != 0) {
+	if (s->fd < 0 || bind(s->fd, (struct sockaddr *)&a, sizeof a) != 0 || listen(s->fd, 8) != 0 ||
+		pthread_create(&s->thread, NULL, serve, s) != 0) {
 		perror("server");
 		exit(1);
 	}
@@ -125,8 +126,9 @@ static void stop(server *s) {
 	unlink(s->path);
 }
 
-/* one pushes once against one answer, and once more against an Ack. */
-static weir_status one(const answer *first, weir_error *error, int *connections) {
+/* push_twice returns the status of a push that gets the reply first, and checks that the next push
+ * succeeds. */
+static weir_status push_twice(const answer *first, weir_error *error, int *connections) {
 	answer answers[2] = {*first, frame_answer(WEIR_T_ACK, NULL, 0)};
 	server s;
 	start(&s, answers, 2);
@@ -147,7 +149,7 @@ static void test_nacks(void) {
 		weir_error e;
 		int connections;
 		answer a = nack_answer((uint8_t)reason);
-		weir_status s = one(&a, &e, &connections);
+		weir_status s = push_twice(&a, &e, &connections);
 		int transient = reason == WEIR_REASON_INTERNAL_ERROR;
 		CHECK(s == (transient ? WEIR_TRANSIENT : WEIR_REFUSED), "reason %d: status %d", reason, (int)s);
 		CHECK(e.reason == reason, "reason %d surfaced as %d", reason, e.reason);
@@ -177,32 +179,42 @@ static void test_misbehaviour(void) {
 	bad_crc.bytes[bad_crc.len - 1] ^= 1;
 	answer version = frame_answer(WEIR_T_ACK, NULL, 0);
 	version.bytes[4] = 2;
-	answer huge = frame_answer(WEIR_T_ACK, NULL, 0); /* announces 16 MiB */
+	answer huge = frame_answer(WEIR_T_ACK, NULL, 0); /* declares 16 MiB */
 	weir_encode_header(huge.bytes, WEIR_T_ACK, WEIR_DURABLE, WEIR_MAX_PAYLOAD);
 	struct {
 		const char *name;
 		answer *a;
 	} cases[] = {
-		{"garbage", &garbage}, {"half a reply", &half}, {"no reply", &nothing}, {"silence", &silence}, {"wrong type", &health},
-		{"tracked ack to a push", &tracked}, {"ack with a payload", &fat_ack}, {"nack too long", &fat_nack}, {"nack without a reason", &empty_nack},
-		{"a request", &request}, {"bad checksum", &bad_crc}, {"other version", &version}, {"announces 16 MiB", &huge},
+		{"garbage", &garbage},
+		{"half a reply", &half},
+		{"no reply", &nothing},
+		{"silence", &silence},
+		{"wrong type", &health},
+		{"tracked ack to a push", &tracked},
+		{"ack with a payload", &fat_ack},
+		{"nack too long", &fat_nack},
+		{"nack without a reason", &empty_nack},
+		{"a request", &request},
+		{"bad checksum", &bad_crc},
+		{"other version", &version},
+		{"announces 16 MiB", &huge},
 	};
 	for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
 		weir_error e;
 		int connections;
-		weir_status s = one(cases[i].a, &e, &connections);
+		weir_status s = push_twice(cases[i].a, &e, &connections);
 		CHECK(s == WEIR_UNKNOWN, "%s: status %d, %s", cases[i].name, (int)s, e.text);
 		CHECK(connections == 2, "%s: %d connections", cases[i].name, connections);
 	}
 }
 
-/* An answer that comes after the timeout must not be taken for the answer to the next push. */
-static void test_late_answer(void) {
+/* A reply that arrives after the timeout must not be matched to the next push. */
+static void test_late_reply(void) {
 	answer late = frame_answer(WEIR_T_ACK, NULL, 0);
 	late.hold = 1;
 	weir_error e;
 	int connections;
-	CHECK(one(&late, &e, &connections) == WEIR_UNKNOWN, "%s", e.text);
+	CHECK(push_twice(&late, &e, &connections) == WEIR_UNKNOWN, "%s", e.text);
 	CHECK(connections == 2, "%d connections", connections);
 }
 
@@ -214,12 +226,14 @@ static void test_arguments(void) {
 	CHECK(weir_init(&c, path, 0) == WEIR_INVALID, "a path that is too long");
 	CHECK(weir_init(&c, "/nowhere/weir.sock", 100) == WEIR_OK, "%s", c.error.text);
 	CHECK(weir_push(&c, WEIR_DURABLE, "", 0) == WEIR_INVALID, "an empty record");
-	CHECK(weir_push(&c, WEIR_DURABLE, path, (size_t)WEIR_MAX_PAYLOAD + 1) == WEIR_INVALID, "a record that is too large");
+	CHECK(
+		weir_push(&c, WEIR_DURABLE, path, (size_t)WEIR_MAX_PAYLOAD + 1) == WEIR_INVALID, "a record that is too large");
 	uint8_t acked[1];
 	weir_slice empty[] = {{"", 0}};
 	CHECK(weir_push_batch(&c, WEIR_DURABLE, empty, 1, acked) == WEIR_INVALID, "an empty record in a batch");
 	CHECK(weir_push_batch(&c, WEIR_DURABLE, empty, 0, acked) == WEIR_INVALID, "an empty batch");
-	CHECK(weir_push_batch(&c, WEIR_DURABLE, empty, WEIR_MAX_BATCH_RECORDS + 1, acked) == WEIR_INVALID, "a batch with too many records");
+	CHECK(weir_push_batch(&c, WEIR_DURABLE, empty, WEIR_MAX_BATCH_RECORDS + 1, acked) == WEIR_INVALID,
+		"a batch with too many records");
 	CHECK(weir_push(&c, WEIR_DURABLE, "x", 1) == WEIR_UNKNOWN && c.error.sys_errno != 0, "no daemon: %s", c.error.text);
 	setenv("WEIR_SOCKET", "/from/the/environment", 1);
 	CHECK(weir_init(&c, NULL, 0) == WEIR_OK && strcmp(c.path, "/from/the/environment") == 0, "path %s", c.path);
@@ -228,8 +242,9 @@ static void test_arguments(void) {
 }
 
 static void test_batch(void) {
-	/* Nine records, asymmetric: 1000_0001 0 would read as another set under the other order of bits. */
-	uint8_t good[] = {1, 9, 0, 0x0d, 0x01}, count[] = {1, 8, 0, 0x0d}, padded[] = {1, 9, 0, 0x0d, 0x03}, shorter[] = {1, 9, 0, 0x0d}, version[] = {2, 9, 0, 0x0d, 0x01};
+	/* The bitmap of these nine records is asymmetric, which detects a reversed bit order. */
+	uint8_t good[] = {1, 9, 0, 0x0d, 0x01}, count[] = {1, 8, 0, 0x0d}, padded[] = {1, 9, 0, 0x0d, 0x03},
+			shorter[] = {1, 9, 0, 0x0d}, version[] = {2, 9, 0, 0x0d, 0x01};
 	answer answers[] = {
 		frame_answer(WEIR_T_ACK_BATCH, good, sizeof good), frame_answer(WEIR_T_ACK_BATCH, count, sizeof count),
 		frame_answer(WEIR_T_ACK_BATCH, padded, sizeof padded), frame_answer(WEIR_T_ACK_BATCH, shorter, sizeof shorter),
@@ -244,10 +259,13 @@ static void test_batch(void) {
 		records[i] = (weir_slice){"record", 6};
 	uint8_t acked[9], want[9] = {1, 0, 1, 1, 0, 0, 0, 0, 1};
 	CHECK(weir_push_batch(&c, WEIR_DURABLE, records, 9, acked) == WEIR_OK, "%s", c.error.text);
-	CHECK(memcmp(acked, want, sizeof want) == 0, "bits %d%d%d%d%d%d%d%d%d", acked[0], acked[1], acked[2], acked[3], acked[4], acked[5], acked[6], acked[7], acked[8]);
+	CHECK(memcmp(acked, want, sizeof want) == 0, "bits %d%d%d%d%d%d%d%d%d", acked[0], acked[1], acked[2], acked[3],
+		acked[4], acked[5], acked[6], acked[7], acked[8]);
 	for (int i = 0; i < 4; i++)
 		CHECK(weir_push_batch(&c, WEIR_DURABLE, records, 9, acked) == WEIR_UNKNOWN, "answer %d: %s", i, c.error.text);
-	CHECK(weir_push_batch(&c, WEIR_DURABLE, records, 9, acked) == WEIR_REFUSED && c.error.reason == WEIR_REASON_BAD_BATCH_FRAMING, "%s", c.error.text);
+	CHECK(weir_push_batch(&c, WEIR_DURABLE, records, 9, acked) == WEIR_REFUSED &&
+			c.error.reason == WEIR_REASON_BAD_BATCH_FRAMING,
+		"%s", c.error.text);
 	weir_close(&c);
 	stop(&s);
 }
@@ -270,19 +288,19 @@ static void test_tracked(void) {
 	CHECK(weir_push_tracked(&c, WEIR_DURABLE, "hello", 5, &at) == WEIR_OK, "%s", c.error.text);
 	CHECK(at.index == 7 && strcmp(at.segment, "seg/a") == 0, "at %s/%llu", at.segment, (unsigned long long)at.index);
 	CHECK(weir_push_tracked(&c, WEIR_DURABLE, "hello", 5, &at) == WEIR_UNKNOWN, "an id of another record");
-	CHECK(weir_push_tracked(&c, WEIR_DURABLE, "hello", 5, &at) == WEIR_UNKNOWN, "a coordinate that is cut");
+	CHECK(weir_push_tracked(&c, WEIR_DURABLE, "hello", 5, &at) == WEIR_UNKNOWN, "a truncated coordinate");
 	weir_close(&c);
 	stop(&s);
 }
 
-/* outcomes notes what a producer reports. */
+/* outcomes collects what a producer reports. */
 typedef struct {
 	int n;
 	intptr_t tags[64];
 	weir_status statuses[64];
 } outcomes;
 
-static void note(void *context, void *tag, weir_status s, const weir_error *e) {
+static void on_outcome(void *context, void *tag, weir_status s, const weir_error *e) {
 	outcomes *o = context;
 	CHECK((s == WEIR_OK) == (e == NULL), "an error with status %d", (int)s);
 	o->tags[o->n] = (intptr_t)tag;
@@ -292,26 +310,31 @@ static void note(void *context, void *tag, weir_status s, const weir_error *e) {
 static void test_producer(void) {
 	answer ack = frame_answer(WEIR_T_ACK, NULL, 0), garbage = {.len = 16, .close = 1};
 	memset(garbage.bytes, 'g', 16);
-	answer answers[] = {ack, ack, nack_answer(WEIR_REASON_INTERNAL_ERROR), ack, nack_answer(WEIR_REASON_PAYLOAD_TOO_LARGE), ack, ack, garbage, ack};
+	answer answers[] = {ack, ack, nack_answer(WEIR_REASON_INTERNAL_ERROR), ack,
+		nack_answer(WEIR_REASON_PAYLOAD_TOO_LARGE), ack, ack, garbage, ack};
 	server s;
 	start(&s, answers, sizeof answers / sizeof *answers);
 	void *tags[4];
 	uint8_t buffer[256];
 	outcomes o = {0};
 	weir_producer p;
-	weir_producer_options options = {.path = s.path, .timeout_ms = 1000, .max_backoff_ms = 60, .outcome = note, .context = &o, .tags = tags, .window = 4, .buffer = buffer, .buffer_len = sizeof buffer};
+	weir_producer_options options = {.path = s.path,
+		.timeout_ms = 1000, .max_backoff_ms = 60, .outcome = on_outcome, .context = &o, .tags = tags,
+		.window = 4, .buffer = buffer,
+		.buffer_len = sizeof buffer};
 	CHECK(weir_producer_init(&p, &options) == WEIR_OK, "%s", p.client.error.text);
 	intptr_t sent = 0;
-	weir_status want[] = {WEIR_OK, WEIR_OK, WEIR_TRANSIENT, WEIR_OK, WEIR_REFUSED, WEIR_OK, WEIR_OK, WEIR_UNKNOWN, WEIR_OK};
+	weir_status want[] = {
+		WEIR_OK, WEIR_OK, WEIR_TRANSIENT, WEIR_OK, WEIR_REFUSED, WEIR_OK, WEIR_OK, WEIR_UNKNOWN, WEIR_OK};
 	for (size_t i = 0; i < sizeof want / sizeof *want; i++) {
 		CHECK(weir_producer_send(&p, "payload", 7, (void *)sent++) == WEIR_OK, "%s", p.client.error.text);
-		if (i >= 3) /* one at a time, so that each answer belongs to one record */
+		if (i >= 3) /* match each scripted reply to one record */
 			(void)weir_producer_flush(&p);
 	}
 	(void)weir_producer_close(&p);
 	CHECK(o.n == (int)sent, "%d outcomes for %d records", o.n, (int)sent);
 	for (int i = 0; i < o.n; i++) {
-		CHECK(o.tags[i] == i, "outcome %d is of record %d", i, (int)o.tags[i]);
+		CHECK(o.tags[i] == i, "outcome %d belongs to record %d", i, (int)o.tags[i]);
 		CHECK(o.statuses[i] == want[i], "record %d: status %d, want %d", i, (int)o.statuses[i], (int)want[i]);
 	}
 	CHECK(weir_producer_send(&p, "", 0, NULL) == WEIR_INVALID, "an empty record");
@@ -320,7 +343,7 @@ static void test_producer(void) {
 	CHECK(s.connections == 3, "%d connections", s.connections);
 }
 
-/* Everything in flight on a connection that is lost is unknown, and nothing is told twice. */
+/* When a connection is lost, each record in flight is reported as unknown exactly once. */
 static void test_producer_loses_its_window(void) {
 	answer closing = frame_answer(WEIR_T_ACK, NULL, 0);
 	closing.close = 1;
@@ -330,7 +353,10 @@ static void test_producer_loses_its_window(void) {
 	uint8_t buffer[1024];
 	outcomes o = {0};
 	weir_producer p;
-	weir_producer_options options = {.path = s.path, .timeout_ms = 1000, .max_backoff_ms = 50, .outcome = note, .context = &o, .tags = tags, .window = 32, .buffer = buffer, .buffer_len = sizeof buffer};
+	weir_producer_options options = {.path = s.path,
+		.timeout_ms = 1000, .max_backoff_ms = 50, .outcome = on_outcome, .context = &o, .tags = tags,
+		.window = 32, .buffer = buffer,
+		.buffer_len = sizeof buffer};
 	weir_producer_init(&p, &options);
 	for (intptr_t i = 0; i < 20; i++)
 		weir_producer_send(&p, "payload", 7, (void *)i);
@@ -348,7 +374,7 @@ int main(void) {
 	test_arguments();
 	test_nacks();
 	test_misbehaviour();
-	test_late_answer();
+	test_late_reply();
 	test_batch();
 	test_tracked();
 	test_producer();

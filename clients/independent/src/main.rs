@@ -1,4 +1,4 @@
-//! Pushes records of all sizes to the daemon at WEIR_SOCKET with a client that others wrote.
+//! Pushes records of various sizes to the daemon at WEIR_SOCKET with a third-party client.
 
 use std::env;
 use std::fmt::Debug;
@@ -18,7 +18,7 @@ fn talk<S: Read + Write>(client: &mut WeirClient<S>) {
     refused(client.push([], Durability::Durable));
 }
 
-/// An empty record is no record.
+/// Checks that an empty record was refused.
 fn refused<T: Debug, E: Debug>(result: Result<T, E>) {
     result.expect_err("an empty record was acked");
 }

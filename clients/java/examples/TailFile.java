@@ -11,22 +11,24 @@ import java.util.List;
 import java.util.concurrent.ThreadLocalRandom;
 
 /**
- * Follows a file and pushes each line that is added to it: TailFile FILE [SOCKET]. A line that got no ack is pushed again, so none is lost
- * while the program runs; it may be delivered twice. A line without an end is pushed when its end is written.
+ * TailFile FILE [SOCKET] follows a file and pushes each new line once its newline is written.
+ * Unacked lines are resent, so no line is lost while the program runs, but a line may be delivered
+ * twice.
  *
- * <p>After mvn package: java -cp target/classes examples/TailFile.java FILE
+ * <p>After mvn package, run: java -cp target/classes examples/TailFile.java FILE
  */
 public final class TailFile {
 	private static final int BATCH_RECORDS = 512;
-	private static final int BATCH_BYTES = 1 << 20; // from there on a batch is pushed
-	private static final int MAX_LINE_BYTES = 1 << 20; // a longer line is cut into records of this length
+	private static final int BATCH_BYTES = 1 << 20; // push a batch once it reaches this size
+	private static final int MAX_LINE_BYTES = 1 << 20; // longer lines are split
 
 	public static void main(String[] args) throws IOException, InterruptedException {
 		if (args.length < 1 || args.length > 2) {
 			System.err.println("usage: TailFile FILE [SOCKET]");
 			System.exit(2);
 		}
-		try (InputStream in = new FileInputStream(args[0]); Client client = new Client(args.length > 1 ? Path.of(args[1]) : null)) {
+		try (InputStream in = new FileInputStream(args[0]);
+				Client client = new Client(args.length > 1 ? Path.of(args[1]) : null)) {
 			follow(in, client);
 		}
 	}
@@ -35,7 +37,7 @@ public final class TailFile {
 		byte[] chunk = new byte[64 << 10];
 		ByteArrayOutputStream line = new ByteArrayOutputStream();
 		List<byte[]> lines = new ArrayList<>();
-		int bytes = 0; // in lines
+		int bytes = 0; // total size of lines
 		for (;;) {
 			int n = in.read(chunk);
 			for (int i = 0; i < n; i++) {
@@ -80,7 +82,7 @@ public final class TailFile {
 			} catch (WeirException e) {
 				System.err.println(e.getMessage());
 				if (e.state() == State.REFUSED) {
-					System.exit(1); // to leave lines out is for a person to decide
+					System.exit(1); // only the operator may decide to skip lines
 				}
 			}
 			Thread.sleep(pause / 2 + ThreadLocalRandom.current().nextLong(pause / 2));

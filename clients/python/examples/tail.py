@@ -1,8 +1,9 @@
-"""Push the lines of a file into weir, and with --follow those that are still to come.
+"""Push the lines of a file to weir. With --follow, keep pushing as the file grows.
 
     python tail.py [--follow] [--socket PATH] FILE
 
-It ends once every line is on stable storage. A line that has no definite answer is pushed again, so it may arrive twice.
+Exits once every line is on stable storage. Lines with an unknown outcome are resent, so they may
+arrive twice.
 """
 
 import argparse
@@ -14,14 +15,14 @@ from typing import BinaryIO, Iterator, List
 import weir
 
 LINES = 500
-"""In one batch; a daemon takes 1024 by default."""
+"""Lines per batch. The daemon's default limit is 1024."""
 BATCH_BYTES = 1 << 20
 POLL_SECONDS = 0.2
 MAX_PAUSE_SECONDS = 5.0
 
 
 def batches(file: BinaryIO, follow: bool) -> Iterator[List[bytes]]:
-    """Yield runs of lines without their ends. A last line without one is complete only if nothing is to come."""
+    """Yield batches of stripped lines. With follow, hold back an unterminated last line."""
     lines: List[bytes] = []
     size = 0
     partial = b""
@@ -45,7 +46,7 @@ def batches(file: BinaryIO, follow: bool) -> Iterator[List[bytes]]:
 
 
 def push(client: weir.Client, lines: List[bytes]) -> None:
-    """Push until every line is acked. RefusedError: one of them never will be."""
+    """Retry until every line is acked. Raise RefusedError on a permanent refusal."""
     pause = 0.05
     while True:
         try:

@@ -1,4 +1,4 @@
-"""The codec behind the line protocol of `conformance run`."""
+"""Exposes the codec to the conformance runner (conformance/README.md)."""
 
 import sys
 from typing import List

@@ -1,4 +1,4 @@
-"""A server that does on each connection what a test says, and clients of both kinds behind one face."""
+"""A scripted server, and blocking wrappers for the asyncio client and producer."""
 
 import asyncio
 import os
@@ -42,7 +42,7 @@ def read_exactly(conn: socket.socket, n: int) -> Optional[bytes]:
 
 
 def read_frame(conn: socket.socket) -> Optional[Tuple[MessageType, Durability, bytes]]:
-    """Read one frame; None at the end of the connection."""
+    """Read one frame. Return None at EOF."""
     head = read_exactly(conn, codec.HEADER_BYTES)
     if head is None:
         return None
@@ -57,7 +57,7 @@ Handler = Callable[[socket.socket], None]
 
 
 def answering(*replies: bytes) -> Handler:
-    """Answer one frame with each reply, then close."""
+    """Send one reply per frame, then close."""
 
     def handle(conn: socket.socket) -> None:
         for reply in replies:
@@ -69,13 +69,13 @@ def answering(*replies: bytes) -> Handler:
 
 
 def acking(conn: socket.socket) -> None:
-    """Answer every push with an Ack."""
+    """Ack every push."""
     while read_frame(conn) is not None:
         conn.sendall(ACK)
 
 
 class Server:
-    """Handles connection i with handler i, one thread each; the last handler serves all that follow."""
+    """Serves connection i with handler i in its own thread. The last handler serves the rest."""
 
     def __init__(self, *handlers: Handler, path: Optional[str] = None) -> None:
         self._dir = tempfile.mkdtemp(prefix="weir-")
@@ -108,14 +108,14 @@ class Server:
         try:
             handler(conn)
         except OSError:
-            pass  # the client went away
+            pass  # the client disconnected
         except BaseException as err:
             self._faults.append(err)
         finally:
             conn.close()
 
     def until_handled(self, n: int) -> None:
-        """Wait until the first n connections, which were made, have ended."""
+        """Wait until the first n connections have closed."""
         while len(self._threads) < n:
             pass
         for thread in self._threads[:n]:
@@ -124,7 +124,7 @@ class Server:
     def close(self) -> None:
         for sock in (self._listener, *self._open):
             try:
-                sock.shutdown(socket.SHUT_RDWR)  # wakes who waits for it
+                sock.shutdown(socket.SHUT_RDWR)  # wakes blocked threads
             except OSError:
                 pass
         self._accepting.join()
@@ -148,7 +148,7 @@ class Server:
 
 
 class Looped:
-    """An asyncio object behind a blocking face."""
+    """A blocking wrapper for an asyncio object."""
 
     def __init__(self) -> None:
         self.loop = asyncio.new_event_loop()
@@ -204,8 +204,8 @@ class LoopedProducer(Looped):
         self.run(self.inner.close(timeout))
 
 
-def be_patient(client: Any) -> None:
-    """Take back the short timeout with which a test began."""
+def extend_timeout(client: Any) -> None:
+    """Replace the short timeout that the test started with."""
     getattr(client, "inner", client)._timeout = WATCHDOG_SECONDS
 
 

@@ -1,4 +1,4 @@
-"""Asks whether the daemon at WEIR_SOCKET answers, and sends it records with many in flight, in all three ways."""
+"""Smoke test of Client, AsyncClient and Producer against the daemon at WEIR_SOCKET."""
 
 import asyncio
 from typing import List

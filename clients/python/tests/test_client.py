@@ -1,4 +1,4 @@
-"""What the clients make of a server that does what it should not."""
+"""Client tests against a misbehaving server."""
 
 import asyncio
 import json
@@ -19,7 +19,7 @@ from fake import (
     ack_tracked,
     acking,
     answering,
-    be_patient,
+    extend_timeout,
     nack,
     read_exactly,
     read_frame,
@@ -97,7 +97,7 @@ def test_every_call(make: Make) -> None:
     ]
 
 
-def test_the_tier_of_a_reply_means_nothing(make: Make) -> None:
+def test_reply_durability_is_ignored(make: Make) -> None:
     with Server(answering(codec.encode_frame(MessageType.ACK, Durability.BUFFERED, b""), ACK)) as server:
         client = make(server.path)
         client.push(b"x", DURABLE)
@@ -140,7 +140,7 @@ WRONG = [
     ("ack of a health check", lambda c: c.health(), ACK, "UnexpectedReply"),
     ("a push", push, body(MessageType.PUSH, b"x"), "UnexpectedReply"),
     ("ack of a tracked push", tracked, ACK, "UnexpectedReply"),
-    ("ack of a batch as one", batch, ACK, "UnexpectedReply"),
+    ("plain ack to a batch", batch, ACK, "UnexpectedReply"),
     ("ack with a payload", push, body(MessageType.ACK, b"x"), "PayloadTooLarge"),
     ("long nack", push, body(MessageType.NACK, b"\x06\x00\x00"), "PayloadTooLarge"),
     ("nack without a reason", push, body(MessageType.NACK, b""), "Truncated"),
@@ -158,7 +158,7 @@ WRONG = [
 def test_wrong_replies_poison_the_connection(
     make: Make, call: Callable[[Any], None], reply: bytes, verdict: str
 ) -> None:
-    """The record is UNKNOWN, and the good replies that follow are not taken for the answer to the next push."""
+    """The record is UNKNOWN, and later valid replies are not matched to the next push."""
     follow = ACK if verdict else b""
     with Server(answering(reply + follow), answering(nack(Reason.EMPTY_PAYLOAD))) as server:
         client = make(server.path)
@@ -183,7 +183,7 @@ LONG = [
 def test_an_overlong_reply_is_refused_by_its_header(
     make: Make, call: Callable[[Any], None], kind: MessageType, length: int
 ) -> None:
-    """The payload never comes, so the verdict can only come from the header."""
+    """The payload is never sent, so the client must reject the header alone."""
     over = threading.Event()
 
     def handle(conn: socket.socket) -> None:
@@ -219,7 +219,7 @@ def test_every_nack(make: Make, reason: int) -> None:
         assert err.reason == reason and err.name == "0x%02X" % reason in str(err)
 
 
-def test_version_mismatch_says_both(make: Make) -> None:
+def test_version_mismatch_names_both_versions(make: Make) -> None:
     late = bytearray(ACK)
     late[4] = 3
     with Server(answering(nack(Reason.VERSION_MISMATCH, 2)), answering(bytes(late))) as server:
@@ -231,28 +231,28 @@ def test_version_mismatch_says_both(make: Make) -> None:
             client.push(b"x")
 
 
-def test_a_late_reply_is_not_the_next_one(make: Make) -> None:
-    given_up = threading.Event()
+def test_a_late_reply_is_discarded(make: Make) -> None:
+    timed_out = threading.Event()
 
     def late(conn: socket.socket) -> None:
         read_frame(conn)
-        given_up.wait(WATCHDOG_SECONDS)
+        timed_out.wait(WATCHDOG_SECONDS)
         conn.sendall(ACK)
 
     def second(conn: socket.socket) -> None:
-        given_up.set()
+        timed_out.set()
         answering(nack(Reason.PAYLOAD_TOO_LARGE))(conn)
 
     with Server(late, second) as server:
         client = make(server.path, timeout=0.05)
         with pytest.raises(TimedOutError):
             client.push(b"x")
-        be_patient(client)
+        extend_timeout(client)
         with pytest.raises(RefusedError):
             client.push(b"y")
 
 
-def test_a_reply_that_nobody_asked_for_is_not_the_next_one(make: Make) -> None:
+def test_an_unsolicited_reply_is_discarded(make: Make) -> None:
     sent = threading.Event()
 
     def twice(conn: socket.socket) -> None:
@@ -270,7 +270,7 @@ def test_a_reply_that_nobody_asked_for_is_not_the_next_one(make: Make) -> None:
             client.push(b"y")
 
 
-def test_two_replies_in_one_are_one_too_many(make: Make) -> None:
+def test_an_extra_reply_in_the_same_read_is_discarded(make: Make) -> None:
     with Server(answering(ACK + ACK, nack(Reason.PAYLOAD_TOO_LARGE)), answering(nack(Reason.EMPTY_PAYLOAD))) as server:
         client = make(server.path)
         client.push(b"x")
@@ -288,7 +288,7 @@ def test_a_connection_that_ended_while_idle_is_replaced(make: Make) -> None:
 
 
 def test_a_large_frame_refused_by_its_header(make: Make) -> None:
-    """The daemon answers and closes without reading the payload; the Nack is found all the same."""
+    """The client gets the Nack even though the daemon closes without reading the payload."""
 
     def refuse(conn: socket.socket) -> None:
         read_exactly(conn, codec.HEADER_BYTES)
@@ -300,7 +300,7 @@ def test_a_large_frame_refused_by_its_header(make: Make) -> None:
         assert caught.value.reason == Reason.PAYLOAD_TOO_LARGE
 
 
-def test_an_ack_to_a_frame_that_was_not_written_is_none(make: Make) -> None:
+def test_an_ack_for_an_unwritten_frame_is_rejected(make: Make) -> None:
     def early(conn: socket.socket) -> None:
         read_exactly(conn, codec.HEADER_BYTES)
         conn.sendall(ACK)
@@ -310,7 +310,7 @@ def test_an_ack_to_a_frame_that_was_not_written_is_none(make: Make) -> None:
             make(server.path).push(bytes(4 << 20))
 
 
-def test_checks_before_it_sends(make: Make) -> None:
+def test_validates_before_sending(make: Make) -> None:
     big = bytes(codec.MAX_PAYLOAD_BYTES + 1)
     client = make("/nowhere")
     calls: List[Tuple[Callable[[], Any], Reason]] = [
@@ -334,7 +334,7 @@ def test_checks_before_it_sends(make: Make) -> None:
         client.push(b"x")
 
 
-def test_nobody_listens(make: Make, tmp_path: pathlib.Path) -> None:
+def test_connect_fails_without_a_daemon(make: Make, tmp_path: pathlib.Path) -> None:
     for path in (str(tmp_path / "none.sock"), str(tmp_path / ("long" * 50))):
         with pytest.raises(ConnectError) as caught:
             make(path).health()
@@ -379,8 +379,8 @@ def tracking(conn: socket.socket) -> None:
         conn.sendall(ack_tracked(got[2]))
 
 
-def test_threads_take_turns() -> None:
-    """Each answer reaches its own call: the id in it is checked against the record."""
+def test_threads_are_serialized() -> None:
+    """Tracked pushes verify the record id, which proves that each call gets its own reply."""
     with Server(tracking) as server, Client(server.path) as client:
 
         def push_many(n: int) -> None:
@@ -396,7 +396,7 @@ def test_threads_take_turns() -> None:
         client.push_tracked(b"last")
 
 
-def test_tasks_take_turns() -> None:
+def test_tasks_are_serialized() -> None:
     async def run(path: str) -> None:
         async with AsyncClient(path) as client:
             await asyncio.gather(*(client.push_tracked(b"%d" % i) for i in range(100)))

@@ -1,4 +1,4 @@
-"""The names and numbers are those of the conformance suite, which drives the codec itself."""
+"""Checks constants against the conformance suite. The runner tests the codec itself."""
 
 import json
 import pathlib
@@ -51,7 +51,7 @@ def test_caps() -> None:
 @pytest.mark.parametrize("sent", list(codec.REPLY_TO))
 @pytest.mark.parametrize("reply", list(MessageType))
 def test_reply_header(sent: MessageType, reply: MessageType) -> None:
-    """An answer is taken for the request that it answers, with the cap of its own type."""
+    """A reply must match its request and respect its own type's size limit."""
     fits = reply in (MessageType.NACK, codec.REPLY_TO[sent])
     most = codec.MAX_REPLY_BYTES.get(reply, 0)
     for length, verdict in ((most, None), (most + 1, "PayloadTooLarge"), (1 << 24, "PayloadTooLarge")):

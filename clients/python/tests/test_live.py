@@ -1,4 +1,4 @@
-"""The clients against the daemon that was built: it is killed and started again, and the ledger has to add up."""
+"""Tests against the real daemon: no acked record is lost when it is killed and restarted."""
 
 import asyncio
 import json
@@ -19,13 +19,13 @@ import weir
 from weir import AsyncClient, AsyncProducer, Client, Outcome, Producer, State
 
 ROUNDS = 4
-ACKS_A_ROUND = 3000
+ACKS_PER_ROUND = 3000
 LIMIT_SECONDS = 60.0
 BENCH_SECONDS = 0.6
 
 
 class Daemon:
-    """bin/weir on a folder of its own."""
+    """Runs bin/weir in a temporary directory."""
 
     def __init__(self, sink: str = "file") -> None:
         self.dir = pathlib.Path(tempfile.mkdtemp(prefix="weir-"))
@@ -73,7 +73,7 @@ class Daemon:
         found: Dict[str, Set[str]] = {}
         with open(self.delivered, encoding="utf-8") as lines:
             for line in lines:
-                if line.endswith("\n"):  # else it is being written
+                if line.endswith("\n"):  # skip a partly written line
                     record = json.loads(line)
                     found.setdefault(record["payload"], set()).add(record["id"])
         return found
@@ -84,7 +84,7 @@ def until(done: Callable[[], bool]) -> None:
     limit = time.monotonic() + LIMIT_SECONDS
     pause = threading.Event()
     while not done():
-        assert time.monotonic() < limit, "it did not happen"
+        assert time.monotonic() < limit, "timed out waiting for the condition"
         pause.wait(0.02)
 
 
@@ -96,7 +96,7 @@ def daemon() -> Iterator[Daemon]:
 
 
 class Ledger:
-    """What the producers know: the payloads that were reported acked, and the keys of tracked ones."""
+    """The payloads that were acked, and the keys of the tracked ones."""
 
     def __init__(self) -> None:
         self.acked: Set[str] = set()
@@ -105,14 +105,14 @@ class Ledger:
         self.stop = threading.Event()
         self._lock = threading.Lock()
 
-    def book(self, payload: str, state: State) -> None:
+    def track(self, payload: str, state: State) -> None:
         with self._lock:
             self.states[state] += 1
             if state is State.ACKED:
                 self.acked.add(payload)
 
     def report(self, payload: str) -> Callable[[Outcome], None]:
-        return lambda outcome: self.book(payload, outcome.state)
+        return lambda outcome: self.track(payload, outcome.state)
 
     def produce(self, path: str) -> None:
         with Producer(path, max_backoff=0.1) as producer:
@@ -135,7 +135,7 @@ class Ledger:
         asyncio.run(run())
 
     def call(self, path: str) -> None:
-        """Push one at a time and in batches, with pauses only where the daemon is away."""
+        """Push single records and batches, pausing only while the daemon is down."""
         with Client(path) as client:
             i = 0
             while not self.stop.is_set():
@@ -144,11 +144,11 @@ class Ledger:
                 try:
                     at = client.push_tracked(payloads[0].encode())
                     self.keys[payloads[0]] = at.key
-                    self.book(payloads[0], State.ACKED)
+                    self.track(payloads[0], State.ACKED)
                     client.push(payloads[1].encode())
-                    self.book(payloads[1], State.ACKED)
+                    self.track(payloads[1], State.ACKED)
                     for payload, ok in zip(payloads[2:], client.push_batch([p.encode() for p in payloads[2:]])):
-                        self.book(payload, State.ACKED if ok else State.UNKNOWN)
+                        self.track(payload, State.ACKED if ok else State.UNKNOWN)
                 except weir.WeirError as err:
                     assert err.state is State.UNKNOWN
                     self.stop.wait(0.005)
@@ -162,11 +162,11 @@ def test_every_acked_record_arrives(daemon: Daemon) -> None:
         thread.start()
     try:
         for _ in range(ROUNDS):
-            enough = len(ledger.acked) + ACKS_A_ROUND
+            enough = len(ledger.acked) + ACKS_PER_ROUND
             until(lambda enough=enough: len(ledger.acked) >= enough)  # type: ignore[misc]
             daemon.kill()
             daemon.start()
-        enough = len(ledger.acked) + ACKS_A_ROUND
+        enough = len(ledger.acked) + ACKS_PER_ROUND
         until(lambda: len(ledger.acked) >= enough)
     finally:
         ledger.stop.set()
@@ -187,7 +187,7 @@ def test_every_acked_record_arrives(daemon: Daemon) -> None:
 def test_the_example(daemon: Daemon, tmp_path: pathlib.Path) -> None:
     lines = ["line %d" % i for i in range(1234)]
     file = tmp_path / "lines.txt"
-    file.write_text("\n".join(lines))  # the last one has no end
+    file.write_text("\n".join(lines))  # no trailing newline
     example = pathlib.Path(__file__).resolve().parents[1] / "examples" / "tail.py"
     subprocess.run([sys.executable, str(example), "--socket", daemon.socket, str(file)], check=True)
     until(lambda: daemon.delivered.exists() and set(lines) <= daemon.ids().keys())
@@ -202,7 +202,7 @@ def rate(push: Callable[[], int]) -> float:
 
 
 def test_speed(capsys: pytest.CaptureFixture[str]) -> None:
-    """Print records/s; nothing is asserted of them."""
+    """Print records/s without asserting anything."""
     payload = bytes(256)
     batch = [payload] * 1000
     rows: List[str] = []

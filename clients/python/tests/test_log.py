@@ -1,4 +1,4 @@
-"""The handler for the logging package, against the daemon that was built and while it is away."""
+"""Tests the logging handler against the real daemon, including outages."""
 
 import json
 import logging
@@ -31,7 +31,7 @@ def test_records_survive_a_restart(daemon: Daemon) -> None:
     log.info("first", extra={"order": 7})
     daemon.kill()
     for i in range(2000):
-        log.info("while it is away %d", i)
+        log.info("during the outage %d", i)
     try:
         raise ValueError("broken")
     except ValueError:
@@ -44,10 +44,10 @@ def test_records_survive_a_restart(daemon: Daemon) -> None:
     messages = {record["message"]: record for record in records}
     assert messages["first"]["order"] == 7 and messages["first"]["level"] == "INFO"
     assert "ValueError: broken" in messages["failed"]["exception"]
-    assert "while it is away 1999" in messages
+    assert "during the outage 1999" in messages
 
 
-def test_a_full_queue_drops_and_says_so(daemon: Daemon) -> None:
+def test_a_full_queue_drops_and_reports_records(daemon: Daemon) -> None:
     daemon.kill()
     handler = Handler(daemon.socket, queue_bytes=100, wait=0.001, close_timeout=60)
     handler.setFormatter(logging.Formatter("%(message)s"))

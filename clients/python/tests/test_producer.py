@@ -1,5 +1,6 @@
-"""What the producers report, in order, whatever the server does."""
+"""Producer tests: outcomes are correct and in order, whatever the server does."""
 
+import asyncio
 import logging
 import os
 import socket
@@ -14,7 +15,7 @@ from fake import (
     Handler,
     Server,
     acking,
-    be_patient,
+    extend_timeout,
     nack,
     read_exactly,
     read_frame,
@@ -23,6 +24,7 @@ from fake import (
 from weir import (
     BUFFERED,
     DURABLE,
+    AsyncProducer,
     ClosedError,
     Outcome,
     Producer,
@@ -59,7 +61,7 @@ def make(request: pytest.FixtureRequest) -> Iterator[Make]:
 
 
 class Tally:
-    """The outcomes in the order in which they came."""
+    """Collects outcomes in the order they are reported."""
 
     def __init__(self) -> None:
         self.got: List[Tuple[int, Outcome]] = []
@@ -72,7 +74,7 @@ class Tally:
             producer.send(b"%d" % i, self.report(i), timeout=WATCHDOG_SECONDS)
 
     def states(self) -> List[State]:
-        """Each record has one outcome, and they came in order."""
+        """Return the states. Fail if an outcome was duplicated or out of order."""
         assert [i for i, _ in self.got] == list(range(len(self.got)))
         return [outcome.state for _, outcome in self.got]
 
@@ -81,7 +83,7 @@ class Tally:
 
 
 def replying(*replies: bytes, seen: Any = None) -> Handler:
-    """Answer a frame with each reply, then wait for the client to go."""
+    """Send one reply per frame, then wait for the client to close."""
 
     def handle(conn: socket.socket) -> None:
         for reply in replies:
@@ -98,7 +100,7 @@ def replying(*replies: bytes, seen: Any = None) -> Handler:
 
 
 def reading(n: int) -> Handler:
-    """Read n bytes at most, answer nothing, and close."""
+    """Read at most n bytes and close without replying."""
 
     def handle(conn: socket.socket) -> None:
         read_exactly(conn, n)
@@ -160,34 +162,34 @@ def test_frames_in_flight_are_bounded(make: Make) -> None:
 
 def test_bytes_in_flight_are_bounded() -> None:
     pipeline = Pipeline(100, 1000)
-    assert pipeline.room(5000)  # alone
+    assert pipeline.has_capacity(5000)  # oversized, but alone
     pipeline.add(bytes(5000), print)
-    assert not pipeline.room(1)
+    assert not pipeline.has_capacity(1)
     pipeline = Pipeline(100, 1000)
     pipeline.add(bytes(600), print)
-    assert pipeline.room(400) and not pipeline.room(401)
-    assert len(pipeline.hand_out()) == 600
-    assert not pipeline.room(401)  # in flight counts, too
+    assert pipeline.has_capacity(400) and not pipeline.has_capacity(401)
+    assert len(pipeline.next_chunk()) == 600
+    assert not pipeline.has_capacity(401)  # in-flight frames count too
     pipeline.lost(ClosedError(""), 0)
     pipeline.abandon(ClosedError(""))
-    assert pipeline.room(5000)
+    assert pipeline.has_capacity(5000)
 
 
-def test_only_what_was_not_begun_waits_again() -> None:
+def test_only_unwritten_records_are_requeued() -> None:
     pipeline, tally = Pipeline(10, 1000), Tally()
     for i in range(4):
         pipeline.add(bytes(100), tally.report(i))
-    assert len(pipeline.hand_out()) == 400
+    assert len(pipeline.next_chunk()) == 400
     assert pipeline.lost(TimedOutError(""), 101) is False
     assert tally.states() == [UNKNOWN, UNKNOWN]
-    assert len(pipeline.hand_out()) == 200
+    assert len(pipeline.next_chunk()) == 200
     pipeline.received(ACK * 2, 200)
     assert tally.states() == [UNKNOWN, UNKNOWN, ACKED, ACKED]
     assert pipeline.lost(TimedOutError(""), 200) is True
 
 
 def test_a_failed_write_hides_no_nack() -> None:
-    """The daemon refused a record and closed; the write of the next one fails, and the Nack is found all the same."""
+    """The daemon nacks and closes. The Nack is read even though the next write fails."""
 
     def refuse(conn: socket.socket) -> None:
         read_frame(conn)
@@ -211,7 +213,7 @@ def test_a_refusal_ends_the_connection(make: Make) -> None:
     def handle(conn: socket.socket) -> None:
         for _ in range(5):
             read_frame(conn)
-        conn.sendall(ACK + nack(Reason.PAYLOAD_TOO_LARGE) + ACK)  # the last one belongs to nothing
+        conn.sendall(ACK + nack(Reason.PAYLOAD_TOO_LARGE) + ACK)  # the last ack must be ignored
 
     with Server(handle, acking) as server:
         producer, tally = make(server.path), Tally()
@@ -259,7 +261,7 @@ def test_a_broken_reply_ends_the_connection(make: Make, reply: bytes) -> None:
     def handle(conn: socket.socket) -> None:
         for _ in range(3):
             read_frame(conn)
-        # The acks behind it belong to nothing.
+        # The trailing acks must be ignored.
         conn.sendall(ACK + reply + (ACK * 2 if len(reply) > 11 else b""))
 
     with Server(handle, acking) as server:
@@ -272,12 +274,12 @@ def test_a_broken_reply_ends_the_connection(make: Make, reply: bytes) -> None:
         assert tally.states()[3:] == [ACKED] * 3
 
 
-def test_a_late_reply_is_not_the_next_one(make: Make) -> None:
-    given_up = threading.Event()
+def test_a_late_reply_is_discarded(make: Make) -> None:
+    timed_out = threading.Event()
 
     def late(conn: socket.socket) -> None:
         read_frame(conn)
-        given_up.wait(WATCHDOG_SECONDS)
+        timed_out.wait(WATCHDOG_SECONDS)
         conn.sendall(ACK)
 
     with Server(late, replying(nack(Reason.EMPTY_PAYLOAD))) as server:
@@ -285,14 +287,14 @@ def test_a_late_reply_is_not_the_next_one(make: Make) -> None:
         tally.send(producer, 1)
         producer.flush()
         assert tally.states() == [UNKNOWN] and isinstance(tally.error(0), TimedOutError)
-        given_up.set()
-        be_patient(producer)
+        timed_out.set()
+        extend_timeout(producer)
         tally.send(producer, 1, first=1)
         producer.flush()
         assert tally.states() == [UNKNOWN, REFUSED]
 
 
-def test_a_reply_that_nobody_asked_for_is_not_the_next_one(make: Make) -> None:
+def test_an_unsolicited_reply_is_discarded(make: Make) -> None:
     sent = threading.Event()
 
     def twice(conn: socket.socket) -> None:
@@ -316,7 +318,7 @@ def test_a_reply_that_nobody_asked_for_is_not_the_next_one(make: Make) -> None:
         assert tally.states() == [ACKED, REFUSED]
 
 
-def test_an_ack_to_a_frame_that_was_not_written_is_none(make: Make) -> None:
+def test_an_ack_for_an_unwritten_frame_is_rejected(make: Make) -> None:
     def early(conn: socket.socket) -> None:
         read_exactly(conn, HEADER_BYTES)
         conn.sendall(ACK)
@@ -341,8 +343,8 @@ def test_a_large_frame_refused_by_its_header(make: Make) -> None:
         assert tally.states() == [REFUSED]
 
 
-def test_what_was_not_written_waits_for_the_next_connection(make: Make) -> None:
-    """The first record is cut in its middle; of the second no byte went out, so its outcome is that of another try."""
+def test_unwritten_records_wait_for_the_next_connection(make: Make) -> None:
+    """The first record is cut off. The second is unwritten, so it uses the next connection."""
     with Server(reading(100), acking) as server:
         producer, tally = make(server.path), Tally()
         for i in range(2):
@@ -351,7 +353,7 @@ def test_what_was_not_written_waits_for_the_next_connection(make: Make) -> None:
         assert tally.states() == [UNKNOWN, ACKED]
 
 
-def test_a_connection_that_ended_while_idle_costs_nothing(make: Make) -> None:
+def test_an_idle_disconnect_fails_no_record(make: Make) -> None:
     def once(conn: socket.socket) -> None:
         read_frame(conn)
         conn.sendall(ACK)
@@ -392,7 +394,7 @@ def test_close_leaves_no_record_without_an_outcome(make: Make, tmp_path: Any) ->
         producer.send(b"x", tally.report(3))
 
 
-def test_checks_before_it_takes(make: Make) -> None:
+def test_validates_before_accepting(make: Make) -> None:
     producer, tally = make("/nowhere"), Tally()
     for payload, fault in ((b"", RefusedError), (bytes((16 << 20) + 1), RefusedError), ("text", TypeError)):
         with pytest.raises(fault):
@@ -401,7 +403,7 @@ def test_checks_before_it_takes(make: Make) -> None:
     assert tally.got == []
 
 
-def test_a_report_that_raises_changes_nothing(make: Make, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_raising_callback_affects_no_other_record(make: Make, caplog: pytest.LogCaptureFixture) -> None:
     def bad(_: Outcome) -> None:
         raise KeyError("mine")
 
@@ -468,8 +470,57 @@ def test_backoff() -> None:
 
 
 def test_errors_are_weir_errors() -> None:
-    """A user who catches WeirError has them all."""
+    """Catching WeirError catches every error type."""
     import weir
 
     kinds = [getattr(weir, name) for name in weir.__all__ if name.endswith("Error")]
     assert len(kinds) == 10 and all(issubclass(kind, WeirError) for kind in kinds)
+
+
+def test_close_rejects_every_blocked_async_sender() -> None:
+    async def run() -> None:
+        producer, tally = AsyncProducer("/nowhere", in_flight=1), Tally()
+        await producer.send(b"0", tally.report(0))
+        blocked = [asyncio.ensure_future(producer.send(b"x", tally.report(i))) for i in (1, 2)]
+        await asyncio.sleep(0)  # one waits for capacity, the other for the lock
+        await producer.close(0)
+        results = await asyncio.gather(*blocked, return_exceptions=True)
+        assert [type(result) for result in results] == [ClosedError, ClosedError]
+        assert tally.states() == [UNKNOWN]
+
+    asyncio.run(run())
+
+
+def test_an_eagerly_written_record_needs_no_flush(tmp_path: Any) -> None:
+    path, done = str(tmp_path / "late.sock"), threading.Event()
+    with Producer(path, in_flight=1) as producer:
+        producer.send(b"alone", lambda outcome: done.set())
+        with Server(acking, path=path):
+            assert done.wait(WATCHDOG_SECONDS)
+
+
+def test_timeouts_apply_while_another_thread_is_blocked_in_send() -> None:
+    blocked = threading.Event()
+    errors: List[type] = []
+
+    def jitter() -> float:
+        blocked.set()  # with this linger, only a blocked send tries to connect
+        return 0.0
+
+    def send() -> None:
+        try:
+            producer.send(b"1", tally.report(1), timeout=WATCHDOG_SECONDS)
+        except (ClosedError, TimeoutError) as err:
+            errors.append(type(err))
+
+    producer, tally = Producer("/nowhere", in_flight_bytes=1, linger=3600, jitter=jitter), Tally()
+    tally.send(producer, 1)
+    thread = threading.Thread(target=send)
+    thread.start()
+    assert blocked.wait(WATCHDOG_SECONDS)
+    with pytest.raises(TimeoutError):
+        producer.send(b"2", tally.report(2), timeout=0)
+    producer.close(0)
+    thread.join()
+    assert errors == [ClosedError]
+    assert tally.states() == [UNKNOWN]

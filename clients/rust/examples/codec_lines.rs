@@ -1,4 +1,4 @@
-//! The codec behind the line protocol of the conformance runner (conformance/README.md).
+//! Exposes the codec to the conformance runner (conformance/README.md).
 
 use std::io::{self, BufRead, Write};
 
@@ -41,7 +41,9 @@ fn decode(op: &str, args: &[&str]) -> Result<String, Verdict> {
             format!("{} {} {}", h.kind as u8, h.durability as u8, hex(payload))
         }
         "decode-batch" => codec::parse_batch(&last)?.iter().map(|r| hex(r)).collect::<Vec<_>>().join(" "),
-        "decode-ack_batch" => codec::parse_ack_batch(&last, number(args[0]))?.iter().map(|b| if *b { '1' } else { '0' }).collect(),
+        "decode-ack_batch" => {
+            codec::parse_ack_batch(&last, number(args[0]))?.iter().map(|b| if *b { '1' } else { '0' }).collect()
+        }
         "decode-coordinate" => {
             let c = codec::parse_coordinate(&last)?;
             format!("{} {} {}", c.index, hex(&c.id), hex(c.segment.as_bytes()))
@@ -61,7 +63,9 @@ fn encode(op: &str, args: &[&str]) -> String {
             codec::append_frame(&mut out, kind(number(args[0])), d, &unhex(args[2]));
         }
         "encode-batch" => codec::append_batch(&mut out, &args.iter().map(|a| unhex(a)).collect::<Vec<_>>()),
-        "encode-ack_batch" => codec::append_ack_batch(&mut out, &args[0].bytes().map(|b| b == b'1').collect::<Vec<_>>()),
+        "encode-ack_batch" => {
+            codec::append_ack_batch(&mut out, &args[0].bytes().map(|b| b == b'1').collect::<Vec<_>>())
+        }
         "encode-coordinate" => {
             let id = unhex(args[1]).try_into().expect("32 bytes");
             let segment = String::from_utf8(unhex(args[2])).expect("UTF-8");
@@ -81,11 +85,15 @@ fn answer(line: &str) -> String {
     let words: Vec<&str> = line.split(' ').collect();
     let (op, args) = (words[0], &words[1..]);
     match op {
-        "decode-frame" | "decode-batch" | "decode-ack_batch" | "decode-coordinate" | "decode-nack" => match decode(op, args) {
-            Ok(fields) => format!("ok {fields}"),
-            Err(v) => format!("err {}", v.name()),
-        },
-        "encode-frame" | "encode-batch" | "encode-ack_batch" | "encode-coordinate" | "encode-nack" => format!("ok {}", encode(op, args)),
+        "decode-frame" | "decode-batch" | "decode-ack_batch" | "decode-coordinate" | "decode-nack" => {
+            match decode(op, args) {
+                Ok(fields) => format!("ok {fields}"),
+                Err(v) => format!("err {}", v.name()),
+            }
+        }
+        "encode-frame" | "encode-batch" | "encode-ack_batch" | "encode-coordinate" | "encode-nack" => {
+            format!("ok {}", encode(op, args))
+        }
         "record_id" => {
             let segment = String::from_utf8(unhex(args[1])).expect("UTF-8");
             format!("ok {}", hex(&codec::record_id(&segment, number(args[0]), &unhex(args[2]))))

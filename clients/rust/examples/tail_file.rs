@@ -1,5 +1,5 @@
-//! Follows a file and pushes each line that is added to it: tail_file FILE [SOCKET]. A line that got no ack is pushed again, so none is lost
-//! while the program runs; it may be delivered twice.
+//! `tail_file FILE [SOCKET]` follows a file and pushes each new line. Unacked lines are resent, so
+//! no line is lost while the program runs, but a line may be delivered twice.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader};
@@ -20,7 +20,7 @@ fn main() -> io::Result<()> {
     let mut line = Vec::new();
     loop {
         if input.read_until(b'\n', &mut line)? == 0 || line.last() != Some(&b'\n') {
-            sleep(Duration::from_millis(200)); // the rest of the line is not there yet
+            sleep(Duration::from_millis(200)); // the line is incomplete
             continue;
         }
         line.pop();
@@ -28,11 +28,11 @@ fn main() -> io::Result<()> {
             match client.push(Durability::Durable, &line) {
                 Ok(()) => break,
                 Err(e) if e.may_retry() => {
-                    eprintln!("{e}; again in a second");
+                    eprintln!("{e}; retrying in a second");
                     sleep(Duration::from_secs(1));
                 }
                 Err(e) => {
-                    eprintln!("left out: {e}");
+                    eprintln!("skipping refused line: {e}");
                     break;
                 }
             }

@@ -8,11 +8,11 @@ use crate::error::Error;
 use crate::listener;
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
-/// Of a connection to another machine.
+/// Applies to TLS connections only.
 #[cfg(feature = "tls")]
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The daemon's socket: `WEIR_SOCKET` of the environment, or `weir-data/weir.sock`.
+/// Returns the daemon's socket: the variable `WEIR_SOCKET`, or else `weir-data/weir.sock`.
 pub fn default_path() -> PathBuf {
     match std::env::var_os("WEIR_SOCKET") {
         Some(p) if !p.is_empty() => p.into(),
@@ -20,7 +20,8 @@ pub fn default_path() -> PathBuf {
     }
 }
 
-/// Sends one frame at a time over one connection, which it makes when it is needed and drops after anything that leaves doubt.
+/// Sends one frame at a time over a single connection. It connects on demand and drops the
+/// connection whenever its state is uncertain.
 pub struct Client {
     path: PathBuf,
     timeout: Duration,
@@ -30,25 +31,25 @@ pub struct Client {
 
 pub(crate) fn check_record(payload: &[u8]) -> Result<(), Error> {
     if payload.is_empty() {
-        return Err(Error::Invalid("a record has at least one byte".into()));
+        return Err(Error::Invalid("the record is empty".into()));
     }
     if payload.len() > MAX_PAYLOAD {
-        return Err(Error::Invalid(format!("a record of {} bytes: {MAX_PAYLOAD} are the most", payload.len())));
+        return Err(Error::Invalid(format!("record has {} bytes, limit is {MAX_PAYLOAD}", payload.len())));
     }
     Ok(())
 }
 
-/// Judges the header of a reply to `asked` before anything behind it is read.
+/// Validates the header of a reply to `asked` before the payload is read.
 pub(crate) fn check_reply(head: &[u8; HEADER_LEN], asked: Type) -> Result<Header, Error> {
     let h = codec::parse_header(head).map_err(|v| Error::verdict("the reply", v))?;
     match h.kind.reply_cap(asked) {
         Some(cap) if h.payload_len <= cap => Ok(h),
-        _ => Err(Error::protocol(format!("a {:?} of {} bytes does not answer a {asked:?}", h.kind, h.payload_len))),
+        _ => Err(Error::protocol(format!("a {:?} of {} bytes does not match a {asked:?}", h.kind, h.payload_len))),
     }
 }
 
-/// Turns the payload of a Nack into the error that it means.
-pub(crate) fn nacked(payload: &[u8]) -> Error {
+/// Converts a Nack payload to an error.
+pub(crate) fn nack_error(payload: &[u8]) -> Error {
     match codec::parse_nack(payload) {
         Ok((codec::INTERNAL_ERROR, _)) => Error::Transient,
         Ok((reason, daemon_version)) => Error::Refused { reason, daemon_version },
@@ -62,7 +63,7 @@ pub(crate) fn connect(path: &PathBuf) -> Result<UnixStream, Error> {
         #[cfg(feature = "tls")]
         return crate::tls::connect(address, CONNECT_TIMEOUT).map_err(failed);
         #[cfg(not(feature = "tls"))]
-        return Err(Error::Invalid(format!("connect to {address}: this client was built without the feature tls")));
+        return Err(Error::Invalid(format!("connect to {address}: this client was built without the tls feature")));
     }
     let stream = UnixStream::connect(path).map_err(failed)?;
     listener::check(&stream, path).map_err(failed)?;
@@ -70,7 +71,7 @@ pub(crate) fn connect(path: &PathBuf) -> Result<UnixStream, Error> {
 }
 
 impl Client {
-    /// A client of the daemon at `path`. It connects with its first call.
+    /// Creates a client for the daemon at `path`. It connects on first use.
     pub fn new(path: impl Into<PathBuf>) -> Client {
         Client { path: path.into(), timeout: DEFAULT_TIMEOUT, stream: None, buf: Vec::new() }
     }
@@ -81,29 +82,35 @@ impl Client {
         self
     }
 
-    /// Sends one record of 1 byte to 16 MiB and waits until it is as safe as `d` asks for.
+    /// Sends a record of 1 byte to 16 MiB and waits until it is stored with durability `d`.
     pub fn push(&mut self, d: Durability, payload: &[u8]) -> Result<(), Error> {
         check_record(payload)?;
-        self.ask(Type::Push, d, |out| out.extend_from_slice(payload)).map(drop)
+        self.round_trip(Type::Push, d, |out| out.extend_from_slice(payload)).map(drop)
     }
 
-    /// Is [`Client::push`], and returns where the record landed. The id in the coordinate was checked against the payload.
+    /// Like [`Client::push`], but returns the record's coordinate, whose id is verified against the
+    /// payload.
     pub fn push_tracked(&mut self, d: Durability, payload: &[u8]) -> Result<Coordinate, Error> {
         check_record(payload)?;
-        let reply = self.ask(Type::PushTracked, d, |out| out.extend_from_slice(payload))?;
+        let reply = self.round_trip(Type::PushTracked, d, |out| out.extend_from_slice(payload))?;
         let checked = match codec::parse_coordinate(&reply) {
             Ok(c) if codec::record_id(&c.segment, c.index, payload) == c.id => Ok(c),
-            Ok(_) => Err(Error::protocol("the coordinate is of another record")),
+            Ok(_) => Err(Error::protocol("the record id does not match the payload")),
             Err(v) => Err(Error::verdict("the coordinate", v)),
         };
         self.keep_if_ok(checked)
     }
 
-    /// Sends 1 to 2048 records in one frame of at most 16 MiB (a daemon may take fewer: 1024 by default). Element i of the result tells
-    /// whether record i is as safe as `d` asks for; where it is false its fate is unknown.
+    /// Sends 1 to 2048 records in one frame of at most 16 MiB. The daemon's record limit may be
+    /// lower (1024 by default). Element i of the result is true if record i was acked. If it is
+    /// false, the outcome is unknown and the record should be resent. An error applies to all
+    /// records.
     pub fn push_batch<T: AsRef<[u8]>>(&mut self, d: Durability, records: &[T]) -> Result<Vec<bool>, Error> {
         if records.is_empty() || records.len() > MAX_BATCH_RECORDS {
-            return Err(Error::Invalid(format!("a batch of {} records: 1 to {MAX_BATCH_RECORDS} are possible", records.len())));
+            return Err(Error::Invalid(format!(
+                "batch has {} records, must have 1 to {MAX_BATCH_RECORDS}",
+                records.len()
+            )));
         }
         let mut size = 3;
         for r in records {
@@ -111,16 +118,16 @@ impl Client {
             size += 4 + r.as_ref().len();
         }
         if size > MAX_PAYLOAD {
-            return Err(Error::Invalid(format!("a batch of {size} bytes: {MAX_PAYLOAD} are the most")));
+            return Err(Error::Invalid(format!("batch has {size} bytes, limit is {MAX_PAYLOAD}")));
         }
-        let reply = self.ask(Type::PushBatch, d, |out| codec::append_batch(out, records))?;
-        let checked = codec::parse_ack_batch(&reply, records.len()).map_err(|v| Error::verdict("the answer to the batch", v));
+        let reply = self.round_trip(Type::PushBatch, d, |out| codec::append_batch(out, records))?;
+        let checked = codec::parse_ack_batch(&reply, records.len()).map_err(|v| Error::verdict("the batch reply", v));
         self.keep_if_ok(checked)
     }
 
-    /// Asks whether the daemon answers.
+    /// Checks that the daemon responds.
     pub fn health(&mut self) -> Result<(), Error> {
-        self.ask(Type::HealthCheck, Durability::Durable, |_| {}).map(drop)
+        self.round_trip(Type::HealthCheck, Durability::Durable, |_| {}).map(drop)
     }
 
     fn keep_if_ok<T>(&mut self, r: Result<T, Error>) -> Result<T, Error> {
@@ -130,8 +137,9 @@ impl Client {
         r
     }
 
-    /// Sends a frame and returns the payload of its answer. The connection is kept after an answer and after a transient Nack only.
-    fn ask(&mut self, kind: Type, d: Durability, body: impl FnOnce(&mut Vec<u8>)) -> Result<Vec<u8>, Error> {
+    /// Sends a frame and returns the reply's payload. Any error except a transient Nack drops the
+    /// connection.
+    fn round_trip(&mut self, kind: Type, d: Durability, body: impl FnOnce(&mut Vec<u8>)) -> Result<Vec<u8>, Error> {
         self.buf.clear();
         self.buf.resize(HEADER_LEN, 0);
         body(&mut self.buf);
@@ -164,7 +172,7 @@ fn exchange(stream: &mut UnixStream, request: &[u8], kind: Type, deadline: Insta
     let (payload, crc) = body.split_at(h.payload_len);
     codec::check_crc(payload, crc).map_err(|v| Error::verdict("the reply", v))?;
     if h.kind == Type::Nack {
-        return Err(nacked(payload));
+        return Err(nack_error(payload));
     }
     body.truncate(h.payload_len);
     Ok(body)
@@ -183,7 +191,7 @@ fn write_all(stream: &mut UnixStream, mut b: &[u8], deadline: Instant) -> Result
         match wrote {
             Ok(n) => b = &b[n..],
             Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-            // The daemon hung up; what it said before that is still to be read.
+            // The daemon hung up, but its reply may still be readable.
             Err(e) if matches!(e.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset) => return Ok(()),
             Err(e) => return Err(Error::io("write", e)),
         }

@@ -1,28 +1,28 @@
-//! The wire on byte slices: frames, batch bodies, coordinates, reasons. No I/O.
+//! Encodes and decodes frames, batch bodies, coordinates and reasons, without I/O.
 
 use crate::sha256::Sha256;
 
 /// The wire version.
 pub const VERSION: u8 = 1;
-/// Bytes of a header.
+/// The header size in bytes.
 pub const HEADER_LEN: usize = 16;
-/// Bytes of a frame around its payload.
+/// The size of a frame, excluding its payload.
 pub const OVERHEAD: usize = HEADER_LEN + 4;
-/// The largest payload.
+/// The maximum payload size.
 pub const MAX_PAYLOAD: usize = 16 << 20;
-/// The most records of a batch.
+/// The maximum number of records in a batch.
 pub const MAX_BATCH_RECORDS: usize = 2048;
-/// The longest segment address.
+/// The maximum length of a segment name.
 pub const MAX_SEGMENT: usize = 255;
 const COORDINATE_FIXED: usize = 43;
 const BATCH_PREFIX: usize = 3;
 
-/// How safe a record has to be before it is acked.
+/// The guarantee that a record must have before it is acked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
-    /// On stable storage.
+    /// Acked once the record is on stable storage.
     Durable = 0x01,
-    /// With the operating system: it survives the death of the daemon, not of the machine.
+    /// Acked once written to the OS. Survives a daemon crash, but not a machine crash.
     Buffered = 0x03,
 }
 
@@ -44,10 +44,13 @@ pub enum Type {
 impl Type {
     fn from_byte(b: u8) -> Option<Type> {
         use Type::*;
-        [Push, Ack, Nack, HealthCheck, HealthCheckResponse, PushTracked, AckTracked, PushBatch, AckBatch].into_iter().find(|t| *t as u8 == b)
+        [Push, Ack, Nack, HealthCheck, HealthCheckResponse, PushTracked, AckTracked, PushBatch, AckBatch]
+            .into_iter()
+            .find(|t| *t as u8 == b)
     }
 
-    /// The largest payload of a reply of this type to a request of type `asked`; `None` where it is no reply to it.
+    /// Returns the maximum payload size for this reply type, or `None` if it is not a valid reply
+    /// to `asked`.
     pub fn reply_cap(self, asked: Type) -> Option<usize> {
         match self {
             Type::Nack => Some(2),
@@ -59,14 +62,14 @@ impl Type {
     }
 }
 
-/// Why bytes do not decode; the names are those of the conformance vectors.
+/// The reason that decoding failed, named as in the conformance vectors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum Verdict {
     TruncatedFrame,
     TrailingBytes,
     BadMagic,
-    /// With the version that the peer speaks.
+    /// Contains the peer's version.
     VersionMismatch(u8),
     HeaderCrcMismatch,
     UnknownMessageType,
@@ -97,12 +100,12 @@ impl Verdict {
     }
 }
 
-/// The InternalError reason: the one after which a record may be pushed again on the same connection.
+/// The InternalError reason, the only one that allows a retry on the same connection.
 pub const INTERNAL_ERROR: u8 = 0x06;
-/// The VersionMismatch reason, the one with a second byte.
+/// The VersionMismatch reason, the only one with a second byte.
 pub const VERSION_MISMATCH: u8 = 0x02;
 
-/// The name of a Nack reason; "Unassigned" for all bytes that have none.
+/// Returns the name of a Nack reason, or "Unassigned".
 pub fn reason_name(reason: u8) -> &'static str {
     match reason {
         0x01 => "BadMagic",
@@ -119,14 +122,14 @@ pub fn reason_name(reason: u8) -> &'static str {
     }
 }
 
-/// A header that decodes.
+/// A validated header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
     /// The type.
     pub kind: Type,
-    /// The tier; of a reply it means nothing.
+    /// The durability. Ignored in replies.
     pub durability: Durability,
-    /// Bytes of the payload, at most [`MAX_PAYLOAD`].
+    /// The payload size, at most [`MAX_PAYLOAD`].
     pub payload_len: usize,
 }
 
@@ -147,8 +150,7 @@ pub fn header(kind: Type, d: Durability, payload_len: usize) -> [u8; HEADER_LEN]
     b
 }
 
-/// Reads a header. It makes every check up to the cap of the payload length, in the order of
-/// docs/wire.md.
+/// Decodes a header, running every check up to the payload limit in the order of docs/wire.md.
 pub fn parse_header(b: &[u8; HEADER_LEN]) -> Result<Header, Verdict> {
     if &b[..4] != b"WEIR" {
         return Err(Verdict::BadMagic);
@@ -182,7 +184,7 @@ pub fn append_frame(out: &mut Vec<u8>, kind: Type, d: Durability, payload: &[u8]
     out.extend_from_slice(&crc32fast::hash(payload).to_le_bytes());
 }
 
-/// Reads a buffer that must be exactly one frame.
+/// Decodes a buffer that must contain exactly one frame.
 pub fn parse_frame(b: &[u8]) -> Result<(Header, &[u8]), Verdict> {
     let head = b.first_chunk().ok_or(Verdict::TruncatedFrame)?;
     let h = parse_header(head)?;
@@ -196,7 +198,7 @@ pub fn parse_frame(b: &[u8]) -> Result<(Header, &[u8]), Verdict> {
     Ok((h, payload))
 }
 
-/// Checks a payload against the four bytes behind it.
+/// Verifies a payload against its four-byte CRC trailer.
 pub fn check_crc(payload: &[u8], crc: &[u8]) -> Result<(), Verdict> {
     if u32_at(crc, 0) != crc32fast::hash(payload) {
         return Err(Verdict::PayloadCrcMismatch);
@@ -256,7 +258,7 @@ pub fn append_ack_batch(out: &mut Vec<u8>, acked: &[bool]) {
     }
 }
 
-/// Reads an AckBatch payload against the number of records sent.
+/// Decodes an AckBatch payload and checks it against the number of records sent.
 pub fn parse_ack_batch(b: &[u8], sent: usize) -> Result<Vec<bool>, Verdict> {
     let (prefix, bits) = b.split_at_checked(BATCH_PREFIX).ok_or(Verdict::Truncated)?;
     if prefix[0] != 1 {
@@ -275,14 +277,14 @@ pub fn parse_ack_batch(b: &[u8], sent: usize) -> Result<Vec<bool>, Verdict> {
     Ok((0..count).map(|i| bits[i / 8] >> (i % 8) & 1 == 1).collect())
 }
 
-/// Where a record landed.
+/// The location of a stored record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Coordinate {
-    /// The address of the segment: opaque and stable.
+    /// The segment name, which is opaque and stable.
     pub segment: String,
-    /// The ordinal of the record in it, from 1.
+    /// The 1-based position in the segment.
     pub index: u64,
-    /// The key that the sink gets with the record.
+    /// The idempotency key passed to the sink.
     pub id: [u8; 32],
 }
 
@@ -328,7 +330,7 @@ pub fn parse_nack(b: &[u8]) -> Result<(u8, Option<u8>), Verdict> {
     }
 }
 
-/// Computes the id of a record: SHA-256 over its place and its bytes.
+/// Computes a record's id: the SHA-256 of its location and payload.
 pub fn record_id(segment: &str, index: u64, payload: &[u8]) -> [u8; 32] {
     let mut h = Sha256::new();
     h.update(&(segment.len() as u64).to_le_bytes());

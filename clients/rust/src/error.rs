@@ -3,32 +3,32 @@ use std::io;
 
 use crate::codec::{reason_name, Verdict, VERSION};
 
-/// What went wrong with a push, by what it means for the record.
+/// A failed push, classified by its effect on the record.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Error {
-    /// The arguments are wrong; nothing was sent.
+    /// The arguments are invalid. Nothing was sent.
     Invalid(String),
-    /// The daemon will not take it: it is not stored, and sending the same again will not help.
+    /// The daemon refused the record. It is not stored, and resending will not help.
     Refused {
         /// The reason byte; 0x0A and others may be unassigned, see [`reason_name`].
         reason: u8,
         /// With VersionMismatch: the daemon's wire version.
         daemon_version: Option<u8>,
     },
-    /// The daemon could not store it now (its disk, its cap): its fate is unknown.
+    /// The daemon failed temporarily (a disk error or a size limit). The outcome is unknown.
     Transient,
-    /// The connection or the wait ended, or the answer made no sense: its fate is unknown.
+    /// A connection error, timeout or invalid reply. The outcome is unknown.
     Unknown {
-        /// Why.
+        /// A description of the failure.
         why: String,
-        /// The system's error behind it, if there is one.
+        /// The underlying I/O error, if any.
         source: Option<io::Error>,
     },
 }
 
 impl Error {
-    /// Reports whether the record may be stored or not, so that it has to be pushed again.
+    /// Reports whether the outcome is unknown, in which case the record should be resent.
     pub fn may_retry(&self) -> bool {
         matches!(self, Error::Transient | Error::Unknown { .. })
     }
@@ -48,15 +48,17 @@ impl Error {
             Verdict::VersionMismatch(version) => {
                 Error::protocol(format!("{what} is in wire version {version}; this client speaks {VERSION}"))
             }
-            v => Error::protocol(format!("{what} does not decode: {}", v.name())),
+            v => Error::protocol(format!("{what} is malformed: {}", v.name())),
         }
     }
 
-    /// A copy for the outcomes of several records.
-    pub(crate) fn again(&self) -> Error {
+    /// Copies the error, without its source, to report it for several records.
+    pub(crate) fn duplicate(&self) -> Error {
         match self {
             Error::Invalid(why) => Error::Invalid(why.clone()),
-            Error::Refused { reason, daemon_version } => Error::Refused { reason: *reason, daemon_version: *daemon_version },
+            Error::Refused { reason, daemon_version } => {
+                Error::Refused { reason: *reason, daemon_version: *daemon_version }
+            }
             Error::Transient => Error::Transient,
             Error::Unknown { why, .. } => Error::protocol(why.clone()),
         }
@@ -69,10 +71,11 @@ impl fmt::Display for Error {
             Error::Invalid(why) => write!(f, "weir: {why}"),
             Error::Refused { daemon_version: Some(theirs), .. } => write!(
                 f,
-                "weir: the daemon is on wire version {theirs}; this client is built for version {VERSION}: upgrade the daemon or downgrade the client"
+                "weir: the daemon is on wire version {theirs}; this client is built for version {VERSION}: \
+                 upgrade the daemon or downgrade the client"
             ),
             Error::Refused { reason, .. } => write!(f, "weir: refused: {} (0x{reason:02x})", reason_name(*reason)),
-            Error::Transient => write!(f, "weir: the daemon could not store it now"),
+            Error::Transient => write!(f, "weir: the daemon is temporarily unable to store the record"),
             Error::Unknown { why, .. } => write!(f, "weir: {why}"),
         }
     }

@@ -1,19 +1,22 @@
-//! The Rust client of the weir daemon, which keeps records safe on the local disk until they are delivered.
+//! The Rust client for the weir daemon, which stores records on the local disk until they are
+//! delivered.
 //!
-//! [`Client`] sends one frame at a time and returns its answer. [`Producer`] keeps many frames in flight, reconnects by itself, and
-//! reports what became of each record, in order. [`codec`] is the wire (weir wire v1) on byte slices, without I/O.
+//! [`Client`] sends one frame at a time and waits for the reply. [`Producer`] keeps many frames in
+//! flight, reconnects automatically, and reports each record's outcome in order. [`codec`]
+//! implements weir wire v1 on byte slices, without I/O.
 //!
-//! An ack means *kept*, not delivered. After [`Error::Transient`] and [`Error::Unknown`] a record may or may not be stored: push it again, and expect
-//! that it may be delivered twice. After [`Error::Refused`] it is not stored, and pushing the same again will not help.
+//! An ack means *stored*, not delivered. After [`Error::Transient`] or [`Error::Unknown`] the
+//! record may or may not be stored: resend it and expect a possible duplicate. After
+//! [`Error::Refused`] it is not stored, and resending will not help.
 //!
 //! ```no_run
 //! use weir::{Client, Durability};
 //!
 //! let mut client = Client::new(weir::default_path());
 //! match client.push(Durability::Durable, b"hello") {
-//!     Ok(()) => println!("kept"),
+//!     Ok(()) => println!("stored"),
 //!     Err(e) if e.may_retry() => println!("push it again: {e}"),
-//!     Err(e) => println!("left out: {e}"),
+//!     Err(e) => println!("refused: {e}"),
 //! }
 //! ```
 #![forbid(unsafe_code)]

@@ -13,42 +13,43 @@ const BATCH_BYTES: usize = 1 << 20;
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const MAX_PAUSE: Duration = Duration::from_secs(2);
 
-/// How a [`LogWriter`] works.
+/// Options for a [`LogWriter`].
 #[derive(Clone, Debug)]
 pub struct LogOptions {
     /// The daemon's socket.
     pub path: PathBuf,
-    /// How much may wait for the daemon.
+    /// The maximum total size of unacked lines.
     pub queue_bytes: usize,
-    /// How long a write may block while the queue is full. After one has waited in vain the next ones drop their lines at once, until
-    /// there is room again.
+    /// How long a write may block on a full queue. After one write times out, later ones drop their
+    /// lines immediately until space is freed.
     pub wait: Duration,
 }
 
 impl LogOptions {
-    /// 8 MiB, and 100 ms.
+    /// Returns the defaults: an 8 MiB queue and a 100 ms wait.
     pub fn new(path: impl Into<PathBuf>) -> Self {
         LogOptions { path: path.into(), queue_bytes: 8 << 20, wait: Duration::from_millis(100) }
     }
 }
 
-/// A writer for loggers: each line is a record. Clones write to the same queue. With the crates `tracing` and `tracing-subscriber`:
+/// A writer for loggers that stores each line as a record. Clones share one queue. With `tracing`
+/// and `tracing-subscriber`:
 ///
 /// ```no_run
 /// let log = weir::LogWriter::new(weir::LogOptions::new(weir::default_path()));
 /// let writer = log.clone();
 /// tracing_subscriber::fmt().json().with_writer(move || writer.clone()).init();
-/// // At the end of the program:
+/// // Before exiting:
 /// log.flush_for(std::time::Duration::from_secs(5));
 /// ```
 ///
-/// A write never fails, and blocks for [`LogOptions::wait`] at most. Lines are sent again until the daemon has acked them, so a restart
-/// of the daemon may repeat some and loses none. What finds no room is dropped and counted, and a record with the level WARN says how
-/// many lines there were.
+/// A write never fails and blocks for at most [`LogOptions::wait`]. Lines are resent until acked,
+/// so a daemon restart may duplicate lines but loses none. Lines that do not fit in the queue are
+/// dropped, and a WARN record reports how many.
 pub struct LogWriter {
     options: LogOptions,
     shared: Arc<Shared>,
-    line: Vec<u8>, // that has no end yet
+    line: Vec<u8>, // the current, unterminated line
 }
 
 struct Shared {
@@ -59,50 +60,55 @@ struct Shared {
 #[derive(Default)]
 struct Queue {
     lines: VecDeque<Vec<u8>>,
-    waiting: usize, // lines in the queue and being sent
-    bytes: usize,   // of these
+    waiting: usize, // lines queued or in flight
+    bytes: usize,   // their total size
     full: bool,
-    untold: usize, // dropped lines that no record has told of
+    unreported: usize, // drops not yet reported in a record
     dropped: usize,
     running: bool, // the thread was started
 }
 
 impl LogWriter {
-    /// A writer, which connects when there is something to send.
+    /// Creates a writer, which connects on demand.
     pub fn new(options: LogOptions) -> LogWriter {
-        LogWriter { options, shared: Arc::new(Shared { queue: Mutex::default(), changed: Condvar::new() }), line: Vec::new() }
+        LogWriter {
+            options,
+            shared: Arc::new(Shared { queue: Mutex::default(), changed: Condvar::new() }),
+            line: Vec::new(),
+        }
     }
 
-    /// How many lines were dropped so far.
+    /// Returns the number of lines dropped so far.
     pub fn dropped(&self) -> usize {
         self.shared.lock().dropped
     }
 
-    /// Waits until all lines are stored, for `limit` at most, and returns how many are not, or were dropped and not told of.
+    /// Waits at most `limit` for all lines to be stored. Returns the number of lines that are still
+    /// unacked, or were dropped and not yet reported.
     pub fn flush_for(&self, limit: Duration) -> usize {
         let until = Instant::now() + limit;
         let mut queue = self.shared.lock();
-        while queue.waiting + queue.untold > 0 {
+        while queue.waiting + queue.unreported > 0 {
             let left = until.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 break;
             }
             queue = self.shared.changed.wait_timeout(queue, left).unwrap_or_else(|e| e.into_inner()).0;
         }
-        queue.waiting + queue.untold
+        queue.waiting + queue.unreported
     }
 
-    /// Hands the line over, or counts it as dropped.
+    /// Queues the current line, or counts it as dropped.
     fn end_line(&mut self) {
         let line = std::mem::take(&mut self.line);
         if !line.is_empty() && !self.add(line) {
             let mut queue = self.shared.lock();
             queue.dropped += 1;
-            queue.untold += 1;
+            queue.unreported += 1;
         }
     }
 
-    /// Takes a line when there is room, or reports that there is none in time.
+    /// Queues a line, waiting for space if necessary. Returns false if the line is dropped.
     fn add(&self, line: Vec<u8>) -> bool {
         let until = Instant::now() + self.options.wait;
         let mut queue = self.shared.lock();
@@ -141,7 +147,7 @@ impl Clone for LogWriter {
 }
 
 impl Write for LogWriter {
-    /// Takes all of `text`, and always succeeds.
+    /// Consumes all of `text` and always succeeds.
     fn write(&mut self, text: &[u8]) -> io::Result<usize> {
         for part in text.split_inclusive(|&b| b == b'\n') {
             self.line.extend_from_slice(part);
@@ -170,16 +176,16 @@ impl Shared {
         self.queue.lock().unwrap_or_else(|e| e.into_inner())
     }
 
-    /// Sends what is in the queue, as long as the program runs.
+    /// Sends queued lines until the program exits.
     fn send(&self, mut client: Client) {
         loop {
-            let (batch, untold) = self.next();
-            if untold > 0 {
-                push(&mut client, &[told(untold)]);
+            let (batch, unreported) = self.next();
+            if unreported > 0 {
+                push(&mut client, &[drop_notice(unreported)]);
             }
             let refused = if batch.is_empty() { 0 } else { push(&mut client, &batch) };
             let mut queue = self.lock();
-            queue.untold = queue.untold - untold + refused;
+            queue.unreported = queue.unreported - unreported + refused;
             queue.dropped += refused;
             queue.waiting -= batch.len();
             queue.bytes -= batch.iter().map(Vec::len).sum::<usize>();
@@ -189,10 +195,10 @@ impl Shared {
         }
     }
 
-    /// Waits for lines and takes a batch out of the queue. It also returns how many dropped lines no record has told of.
+    /// Waits for lines and dequeues a batch. Also returns the number of unreported drops.
     fn next(&self) -> (Vec<Vec<u8>>, usize) {
         let mut queue = self.lock();
-        while queue.lines.is_empty() && queue.untold == 0 {
+        while queue.lines.is_empty() && queue.unreported == 0 {
             queue = self.changed.wait(queue).unwrap_or_else(|e| e.into_inner());
         }
         let (mut batch, mut size) = (Vec::new(), 0);
@@ -203,11 +209,11 @@ impl Shared {
             }
             batch.extend(queue.lines.pop_front());
         }
-        (batch, queue.untold)
+        (batch, queue.unreported)
     }
 }
 
-/// Pushes until each line is acked or refused, and returns how many were refused: these the daemon will never take.
+/// Retries until each line is acked or permanently refused. Returns the number refused.
 fn push(client: &mut Client, batch: &[Vec<u8>]) -> usize {
     let mut rest: Vec<&Vec<u8>> = batch.iter().collect();
     let mut pause = FIRST_PAUSE;
@@ -232,8 +238,9 @@ fn push(client: &mut Client, batch: &[Vec<u8>]) -> usize {
     }
 }
 
-fn told(lines: usize) -> Vec<u8> {
+fn drop_notice(lines: usize) -> Vec<u8> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
-    format!(r#"{{"timestamp":{now:.3},"level":"WARN","fields":{{"message":"log lines were dropped: weir took no more","dropped":{lines}}}}}"#)
+    let message = "log lines were dropped: weir was not accepting them";
+    format!(r#"{{"timestamp":{now:.3},"level":"WARN","fields":{{"message":"{message}","dropped":{lines}}}}}"#)
         .into_bytes()
 }

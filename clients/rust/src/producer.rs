@@ -4,35 +4,36 @@ use std::hash::{BuildHasher, Hasher};
 use std::io::{self, BufReader, Read, Write};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
+use std::panic::{catch_unwind, AssertUnwindSafe};
 use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::client::{check_record, check_reply, connect, nacked};
+use crate::client::{check_record, check_reply, connect, nack_error};
 use crate::codec::{self, Durability, Type, HEADER_LEN};
 use crate::error::Error;
 
 const FIRST_BACKOFF: Duration = Duration::from_millis(50);
 const OUT_BYTES: usize = 64 << 10;
 
-/// How a [`Producer`] works.
+/// Options for a [`Producer`].
 #[derive(Clone, Debug)]
 pub struct ProducerOptions {
     /// The daemon's socket.
     pub path: PathBuf,
-    /// Of all records.
+    /// The durability of all records.
     pub durability: Durability,
-    /// Frames that may be unanswered.
+    /// The maximum number of frames in flight.
     pub window: usize,
-    /// How long the daemon may leave the oldest frame unanswered.
+    /// The reply timeout for the oldest frame, measured from its `send`.
     pub timeout: Duration,
-    /// The longest pause before another try to connect; it doubles from 50 ms, and a random part of it is left out.
+    /// The maximum reconnect delay. The delay doubles from 50 ms, with jitter.
     pub max_backoff: Duration,
 }
 
 impl ProducerOptions {
-    /// Durable records, 256 frames in flight, 30 seconds, pauses of at most 5 seconds.
+    /// Returns the defaults: durable, a window of 256, a 30 s timeout and a 5 s maximum backoff.
     pub fn new(path: impl Into<PathBuf>) -> Self {
         ProducerOptions {
             path: path.into(),
@@ -44,18 +45,18 @@ impl ProducerOptions {
     }
 }
 
-/// What became of one record.
+/// The result of sending one record.
 #[derive(Debug)]
 pub struct Outcome<T> {
-    /// What was given to [`Producer::send`] with it.
+    /// The tag passed to [`Producer::send`].
     pub tag: T,
-    /// `Ok`: it is as safe as it was asked to be.
+    /// `Ok` if the record is stored with the requested durability.
     pub result: Result<(), Error>,
 }
 
-/// Keeps many frames in flight on one connection. Each record that `send` took gets exactly one [`Outcome`], in the order of the sends.
-/// After an error of the connection every record in flight is unknown, and it is up to the caller to send it again; the next send
-/// connects anew, after a pause that grows.
+/// Keeps many frames in flight on one connection. Every record accepted by `send` gets exactly one
+/// [`Outcome`], in send order. After a connection error, the records in flight are unknown and the
+/// caller must resend them. The next send reconnects, with exponential backoff.
 pub struct Producer<T: Send + 'static> {
     options: ProducerOptions,
     shared: Arc<Shared<T>>,
@@ -73,17 +74,19 @@ struct Link {
 struct Shared<T> {
     state: Mutex<State<T>>,
     changed: Condvar,
+    settling: Mutex<()>, // held from removing a record from in_flight until it is reported
     report: Box<dyn Fn(Outcome<T>) + Send + Sync>,
 }
 
 struct State<T> {
     in_flight: VecDeque<(T, Instant)>,
     broken: bool,
-    answered: bool, // on this connection
+    answered: bool, // a reply arrived on this connection
 }
 
 impl<T: Send + 'static> Producer<T> {
-    /// A producer that tells `report` of each outcome, from a thread of its own or from `send`. `report` must not use the producer.
+    /// Creates a producer that passes each outcome to `report`, from a background thread or from
+    /// `send`. `report` must not use the producer.
     pub fn new(options: ProducerOptions, report: impl Fn(Outcome<T>) + Send + Sync + 'static) -> Self {
         let seed = RandomState::new().build_hasher().finish() | 1;
         Producer {
@@ -91,6 +94,7 @@ impl<T: Send + 'static> Producer<T> {
             shared: Arc::new(Shared {
                 state: Mutex::new(State { in_flight: VecDeque::new(), broken: false, answered: false }),
                 changed: Condvar::new(),
+                settling: Mutex::new(()),
                 report: Box::new(report),
             }),
             link: None,
@@ -100,8 +104,10 @@ impl<T: Send + 'static> Producer<T> {
         }
     }
 
-    /// Takes a record of 1 byte to 16 MiB. While the window is full it waits. An error means that the record was not taken, and gets no
-    /// outcome; it is [`Error::Invalid`].
+    /// Buffers a record of 1 byte to 16 MiB, blocking while the window is full. Records are written
+    /// only when 64 KiB are buffered, the window is full, or the producer is flushed.
+    ///
+    /// The only error is [`Error::Invalid`]; such a record is not accepted and gets no outcome.
     pub fn send(&mut self, payload: &[u8], tag: T) -> Result<(), Error> {
         check_record(payload)?;
         if self.shared.lock().in_flight.len() >= self.options.window.max(1) {
@@ -115,32 +121,51 @@ impl<T: Send + 'static> Producer<T> {
                 return Ok(());
             }
         }
-        self.shared.lock().in_flight.push_back((tag, Instant::now()));
+        self.enqueue(payload, tag);
+        Ok(())
+    }
+
+    /// Buffers a record for the current connection.
+    fn enqueue(&mut self, payload: &[u8], tag: T) {
+        let mut state = self.shared.lock();
+        if state.broken {
+            // The reader may have exited. Left in in_flight, the record would take the next
+            // connection's first ack.
+            drop(state);
+            self.hang_up(); // earlier outcomes come first
+            let error = Error::protocol("the connection closed before the record was sent");
+            return (self.shared.report)(Outcome { tag, result: Err(error) });
+        }
+        state.in_flight.push_back((tag, Instant::now()));
+        drop(state);
         codec::append_frame(&mut self.out, Type::Push, self.options.durability, payload);
         if self.out.len() >= OUT_BYTES {
             self.write();
         }
-        Ok(())
     }
 
-    /// Returns when every record that was sent has its outcome.
+    /// Writes the buffered records and waits until every record has an outcome.
     pub fn flush(&mut self) {
         self.write();
         self.wait(0);
+        drop(self.shared.settling.lock()); // the last callback may still be running
         self.drop_broken();
     }
 
-    /// Writes what is gathered; a connection that takes it not is broken.
+    /// Writes the buffered frames. A failed write ends the connection.
     fn write(&mut self) {
         if self.out.is_empty() {
             return;
         }
         if let Some(link) = &mut self.link {
-            let wrote = link.stream.set_write_timeout(Some(self.options.timeout)).and_then(|()| link.stream.write_all(&self.out));
+            let wrote = link
+                .stream
+                .set_write_timeout(Some(self.options.timeout))
+                .and_then(|()| link.stream.write_all(&self.out));
             if let Err(e) = wrote {
-                // A hang-up leaves what was said before it to the reader; all else ends the connection here.
+                // After a hang-up, let the reader drain the remaining replies.
                 if !matches!(e.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset) {
-                    let _ = link.stream.shutdown(Shutdown::Both); // the reader sees it
+                    let _ = link.stream.shutdown(Shutdown::Both); // wakes the reader
                 }
             }
         }
@@ -150,10 +175,11 @@ impl<T: Send + 'static> Producer<T> {
         }
     }
 
-    /// Waits until at most so many records are in flight; where the oldest is not answered in time, the connection ends.
-    fn wait(&mut self, most: usize) {
+    /// Waits until at most `limit` records are in flight. Closes the connection if the oldest one
+    /// times out.
+    fn wait(&mut self, limit: usize) {
         let mut state = self.shared.lock();
-        while state.in_flight.len() > most {
+        while state.in_flight.len() > limit {
             let due = match state.in_flight.front() {
                 Some((_, sent)) => *sent + self.options.timeout,
                 None => return,
@@ -161,7 +187,7 @@ impl<T: Send + 'static> Producer<T> {
             let now = Instant::now();
             if now >= due {
                 if let Some(link) = &self.link {
-                    let _ = link.stream.shutdown(Shutdown::Both); // the reader settles what is in flight
+                    let _ = link.stream.shutdown(Shutdown::Both); // the reader settles the records
                 }
                 state = self.shared.changed.wait(state).unwrap_or_else(|e| e.into_inner());
                 continue;
@@ -178,8 +204,8 @@ impl<T: Send + 'static> Producer<T> {
 
     fn hang_up(&mut self) {
         if let Some(link) = self.link.take() {
-            let _ = link.stream.shutdown(Shutdown::Both); // it may be gone already
-            let _ = link.reader.join(); // it has settled what was in flight
+            let _ = link.stream.shutdown(Shutdown::Both); // may already be closed
+            let _ = link.reader.join(); // the reader settles all records before it exits
         }
         self.out.clear();
     }
@@ -222,7 +248,7 @@ impl<T> Shared<T> {
         self.state.lock().unwrap_or_else(|e| e.into_inner())
     }
 
-    /// Takes the replies of one connection until it ends, then settles what is still in flight.
+    /// Reads replies until the connection closes, then settles the records still in flight.
     fn read(&self, stream: UnixStream) {
         let mut input = BufReader::with_capacity(OUT_BYTES, stream);
         let error = loop {
@@ -230,7 +256,7 @@ impl<T> Shared<T> {
                 Ok(result) => {
                     let refused = matches!(result, Err(Error::Refused { .. }));
                     if !self.settle(result) {
-                        break Error::protocol("a reply to nothing");
+                        break Error::protocol("unsolicited reply");
                     }
                     if refused {
                         break Error::protocol("the daemon closed the connection after a refusal");
@@ -245,13 +271,15 @@ impl<T> Shared<T> {
             std::mem::take(&mut state.in_flight)
         };
         for (tag, _) in rest {
-            (self.report)(Outcome { tag, result: Err(error.again()) });
+            self.run_callback(Outcome { tag, result: Err(error.duplicate()) });
         }
         self.changed.notify_all();
     }
 
-    /// Gives the oldest record its outcome. A refusal is the end of the connection: no later record may be given to it.
+    /// Reports the oldest record's outcome. A refusal marks the connection as broken, so that no
+    /// further record is sent on it.
     fn settle(&self, result: Result<(), Error>) -> bool {
+        let _settling = self.settling.lock();
         let oldest = {
             let mut state = self.lock();
             state.answered = true;
@@ -259,9 +287,15 @@ impl<T> Shared<T> {
             state.in_flight.pop_front()
         };
         let Some((tag, _)) = oldest else { return false };
-        (self.report)(Outcome { tag, result });
+        self.run_callback(Outcome { tag, result });
         self.changed.notify_all();
         true
+    }
+
+    /// Reports an outcome from the reader, which must survive a panic to settle the other records.
+    fn run_callback(&self, outcome: Outcome<T>) {
+        // The panic hook has already printed the message.
+        let _ = catch_unwind(AssertUnwindSafe(|| (self.report)(outcome)));
     }
 
     fn reply(&self, input: &mut impl Read) -> Result<Result<(), Error>, Error> {
@@ -276,9 +310,43 @@ impl<T> Shared<T> {
         if h.kind != Type::Nack {
             return Ok(Ok(()));
         }
-        match nacked(payload) {
+        match nack_error(payload) {
             e @ Error::Unknown { .. } => Err(e),
             e => Ok(Err(e)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::net::UnixListener;
+    use std::sync::mpsc;
+
+    /// The connection fails in the middle of `send`, after it was checked. That record must not get
+    /// the ack of the first record on the next connection.
+    #[test]
+    fn a_record_that_misses_its_connection_is_not_acked() {
+        let path = std::env::temp_dir().join(format!("weir-rust-{}-race.sock", std::process::id()));
+        let listener = UnixListener::bind(&path).unwrap();
+        let (report, outcomes) = mpsc::channel();
+        let mut p =
+            Producer::new(ProducerOptions::new(&path), move |o| report.send((o.tag, o.result.is_ok())).unwrap());
+        p.connect().unwrap();
+        drop(listener.accept().unwrap());
+        drop(p.shared.changed.wait_while(p.shared.lock(), |state| !state.broken));
+        p.enqueue(b"a", "never sent");
+
+        p.send(b"b", "sent").unwrap();
+        p.write();
+        let (mut peer, _) = listener.accept().unwrap();
+        std::fs::remove_file(&path).unwrap();
+        peer.read_exact(&mut [0; codec::OVERHEAD + 1]).unwrap();
+        let mut ack = Vec::new();
+        codec::append_frame(&mut ack, Type::Ack, Durability::Durable, &[]);
+        peer.write_all(&ack).unwrap();
+        drop(peer);
+        drop(p);
+        assert_eq!(outcomes.iter().collect::<Vec<_>>(), [("never sent", false), ("sent", true)]);
     }
 }

@@ -1,4 +1,4 @@
-//! The client against the daemon that was built (WEIR_BIN): it is killed and started again, and the ledger has to add up.
+//! Tests against the real daemon: no acked record is lost when it is killed and restarted.
 
 use std::collections::HashSet;
 use std::io::Write;
@@ -16,7 +16,8 @@ const RECORDS: usize = 20_000;
 const LIMIT: Duration = Duration::from_secs(120);
 
 fn weir() -> PathBuf {
-    std::env::var_os("WEIR_BIN").map_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join("../../bin/weir"), PathBuf::from)
+    std::env::var_os("WEIR_BIN")
+        .map_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join("../../bin/weir"), PathBuf::from)
 }
 
 fn until(what: &str, mut done: impl FnMut() -> bool) {
@@ -35,7 +36,14 @@ struct Daemon {
 
 fn spawn(data: &Path, sink: &str) -> Child {
     let args = ["--admin", "", "--log-level", "error", "--sink", sink];
-    Command::new(weir()).arg("run").arg("--data-dir").arg(data).args(args).stdin(Stdio::null()).spawn().expect("start weir (make build)")
+    Command::new(weir())
+        .arg("run")
+        .arg("--data-dir")
+        .arg(data)
+        .args(args)
+        .stdin(Stdio::null())
+        .spawn()
+        .expect("start weir (make build)")
 }
 
 impl Daemon {
@@ -63,7 +71,11 @@ impl Daemon {
     }
 
     fn backlog(&self) -> u64 {
-        let out = Command::new(weir()).args(["status", "--json", "--admin-socket"]).arg(self.data.join("admin.sock")).output().unwrap();
+        let out = Command::new(weir())
+            .args(["status", "--json", "--admin-socket"])
+            .arg(self.data.join("admin.sock"))
+            .output()
+            .unwrap();
         let text = String::from_utf8(out.stdout).unwrap();
         let (_, rest) = text.split_once("\"backlog_records\": ").expect("status");
         rest.split(|c: char| !c.is_ascii_digit()).next().unwrap().parse().unwrap()
@@ -78,14 +90,14 @@ impl Drop for Daemon {
     }
 }
 
-/// Pushes numbered records in every way until it is told to stop, and books what was acked.
+/// Pushes numbered records through every API until `stop` is set, and records the acks.
 fn push(socket: PathBuf, next: &AtomicUsize, acked: &Arc<Mutex<Vec<usize>>>, stop: &AtomicBool) {
-    let book = Arc::clone(acked);
+    let recorded = Arc::clone(acked);
     let mut options = ProducerOptions::new(&socket);
     options.max_backoff = Duration::from_millis(100);
     let mut producer = Producer::new(options, move |o: weir::Outcome<usize>| {
         if o.result.is_ok() {
-            book.lock().unwrap().push(o.tag);
+            recorded.lock().unwrap().push(o.tag);
         }
     });
     let mut client = Client::new(&socket).with_timeout(Duration::from_secs(5));
@@ -114,7 +126,7 @@ fn push(socket: PathBuf, next: &AtomicUsize, acked: &Arc<Mutex<Vec<usize>>>, sto
 }
 
 #[test]
-fn whatever_is_acked_arrives_though_the_daemon_is_killed() {
+fn acked_records_survive_daemon_kills() {
     let mut daemon = Daemon::start("ledger", "file");
     let (next, stop) = (AtomicUsize::new(0), AtomicBool::new(false));
     let acked = Arc::new(Mutex::new(Vec::new()));
@@ -173,7 +185,7 @@ fn speed() {
     println!("one at a time {one} records/s, 256 in flight {many}, batches of 1,000 {}", rate(n, began));
 }
 
-/// What is logged while the daemon is away is in the log in the end.
+/// Events logged while the daemon is down are eventually stored.
 #[test]
 fn log_events_survive_a_restart() {
     let mut daemon = Daemon::start("log", "file");
@@ -185,10 +197,10 @@ fn log_events_survive_a_restart() {
         daemon.child.kill().unwrap();
         daemon.child.wait().unwrap();
         for i in 0..2000 {
-            tracing::info!(i, "while it is away");
+            tracing::info!(i, "during the outage");
         }
     });
-    daemon.kill(); // starts it
+    daemon.kill(); // restarts it
     assert_eq!((log.flush_for(LIMIT), log.dropped()), (0, 0));
     until("an empty backlog", || daemon.backlog() == 0);
     let delivered = std::fs::read_to_string(daemon.data.join("delivered.jsonl")).unwrap();
@@ -199,17 +211,21 @@ fn log_events_survive_a_restart() {
 }
 
 #[test]
-fn a_full_log_queue_drops_and_says_so() {
+fn a_full_log_queue_drops_and_reports_lines() {
     let mut daemon = Daemon::start("full", "file");
     daemon.child.kill().unwrap();
     daemon.child.wait().unwrap();
-    let mut log = LogWriter::new(LogOptions { queue_bytes: 100, wait: Duration::from_millis(1), ..LogOptions::new(daemon.socket()) });
+    let mut log = LogWriter::new(LogOptions {
+        queue_bytes: 100,
+        wait: Duration::from_millis(1),
+        ..LogOptions::new(daemon.socket())
+    });
     for i in 0..100 {
         writeln!(log, "line {i:02}").unwrap();
     }
     let dropped = log.dropped();
     assert_eq!(dropped, 100 - 14);
-    daemon.kill(); // starts it
+    daemon.kill(); // restarts it
     assert_eq!(log.flush_for(LIMIT), 0);
     until("an empty backlog", || daemon.backlog() == 0);
     let delivered = std::fs::read_to_string(daemon.data.join("delivered.jsonl")).unwrap();

@@ -1,24 +1,24 @@
-//! The client and the producer against a server that misbehaves: what they say of each answer, and that a connection is used no more
-//! after anything that leaves doubt.
+//! Tests the client and producer against a misbehaving server: the result for each reply, and that
+//! a connection in an uncertain state is never reused.
 
 use std::io::{Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{mpsc, Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use weir::codec::{self, Coordinate, Durability, Type};
 use weir::{Client, Error, Producer, ProducerOptions};
 
-/// What the server does with a request.
+/// The server's scripted reply to one request.
 #[derive(Clone)]
 enum Answer {
     Bytes(Vec<u8>),
-    /// Then the connection is closed.
+    /// Sent before closing the connection.
     Last(Vec<u8>),
-    /// Sent only when the next request comes.
+    /// Delayed until the next request arrives.
     Late(Vec<u8>),
 }
 
@@ -60,7 +60,11 @@ fn read_request(s: &mut UnixStream) -> bool {
 impl Server {
     fn start(answers: Vec<Answer>) -> Server {
         static NUMBER: AtomicUsize = AtomicUsize::new(0);
-        let path = std::env::temp_dir().join(format!("weir-rust-{}-{}.sock", std::process::id(), NUMBER.fetch_add(1, Ordering::Relaxed)));
+        let path = std::env::temp_dir().join(format!(
+            "weir-rust-{}-{}.sock",
+            std::process::id(),
+            NUMBER.fetch_add(1, Ordering::Relaxed)
+        ));
         let _ = std::fs::remove_file(&path);
         let listener = UnixListener::bind(&path).unwrap();
         let connections = Arc::new(AtomicUsize::new(0));
@@ -101,8 +105,8 @@ impl Server {
     }
 }
 
-/// Pushes once against an answer, and once more against an Ack.
-fn one(answer: Answer) -> (Error, usize) {
+/// Returns the error of a push that gets `answer`, and checks that the next push succeeds.
+fn push_twice(answer: Answer) -> (Error, usize) {
     let mut server = Server::start(vec![answer, ack()]);
     let mut client = server.client();
     let got = client.push(Durability::Durable, b"x").expect_err("the first push");
@@ -114,7 +118,7 @@ fn one(answer: Answer) -> (Error, usize) {
 #[test]
 fn every_nack_reason_surfaces() {
     for reason in 1..=255u8 {
-        let (e, connections) = one(nack(reason));
+        let (e, connections) = push_twice(nack(reason));
         match &e {
             Error::Transient => assert_eq!((reason, connections), (codec::INTERNAL_ERROR, 1)),
             Error::Refused { reason: got, daemon_version } => {
@@ -134,7 +138,7 @@ fn every_nack_reason_surfaces() {
 }
 
 #[test]
-fn answers_that_make_no_sense_leave_the_record_unknown() {
+fn invalid_replies_leave_the_record_unknown() {
     let mut other_version = frame(Type::Ack, b"");
     other_version[4] = 2;
     let mut bad_crc = frame(Type::Nack, &[6]);
@@ -156,7 +160,7 @@ fn answers_that_make_no_sense_leave_the_record_unknown() {
         ("other version", Answer::Bytes(other_version)),
         ("announces 16 MiB", Answer::Bytes(huge)),
     ] {
-        let (e, connections) = one(answer);
+        let (e, connections) = push_twice(answer);
         assert!(matches!(e, Error::Unknown { .. }), "{name}: {e:?}");
         assert!(e.may_retry(), "{name}");
         assert_eq!(connections, 2, "{name}");
@@ -182,7 +186,7 @@ fn arguments_are_checked_before_anything_is_sent() {
 }
 
 #[test]
-fn batch_answers_are_checked_against_what_was_sent() {
+fn batch_replies_are_checked_against_the_request() {
     let records = [b"record"; 9];
     let ok = |payload: &[u8]| Answer::Bytes(frame(Type::AckBatch, payload));
     let mut server = Server::start(vec![
@@ -228,7 +232,7 @@ fn coordinates_are_checked_against_the_record() {
     server.stop();
 }
 
-/// What became of one record, in a word.
+/// Returns a one-word name for an outcome.
 fn word(r: &Result<(), Error>) -> &'static str {
     match r {
         Ok(()) => "acked",
@@ -240,37 +244,48 @@ fn word(r: &Result<(), Error>) -> &'static str {
 }
 
 fn producer(server: &Server) -> (Producer<usize>, Arc<Mutex<Vec<(usize, &'static str)>>>) {
-    let told = Arc::new(Mutex::new(Vec::new()));
-    let book = Arc::clone(&told);
+    let outcomes = Arc::new(Mutex::new(Vec::new()));
+    let recorded = Arc::clone(&outcomes);
     let mut options = ProducerOptions::new(&server.path);
     options.window = 32;
     options.timeout = Duration::from_millis(500);
     options.max_backoff = Duration::from_millis(60);
-    (Producer::new(options, move |o| book.lock().unwrap().push((o.tag, word(&o.result)))), told)
+    (Producer::new(options, move |o| recorded.lock().unwrap().push((o.tag, word(&o.result)))), outcomes)
 }
 
 #[test]
-fn a_producer_tells_each_outcome_once_and_in_order() {
+fn a_producer_reports_each_outcome_once_and_in_order() {
     let garbage = Answer::Last(vec![b'g'; 16]);
-    let mut server = Server::start(vec![ack(), ack(), nack(codec::INTERNAL_ERROR), ack(), nack(4), ack(), ack(), garbage, Answer::Bytes(Vec::new()), ack()]);
+    let mut server = Server::start(vec![
+        ack(),
+        ack(),
+        nack(codec::INTERNAL_ERROR),
+        ack(),
+        nack(4),
+        ack(),
+        ack(),
+        garbage,
+        Answer::Bytes(Vec::new()),
+        ack(),
+    ]);
     let want = ["acked", "acked", "transient", "acked", "refused", "acked", "acked", "unknown", "unknown", "acked"];
-    let (mut p, told) = producer(&server);
+    let (mut p, outcomes) = producer(&server);
     assert!(matches!(p.send(b"", 99), Err(Error::Invalid(_))));
     for i in 0..want.len() {
         p.send(b"payload", i).unwrap();
         if i >= 3 {
-            p.flush(); // so that each answer belongs to one record
+            p.flush(); // match each scripted reply to one record
         }
     }
     drop(p);
-    assert_eq!(*told.lock().unwrap(), want.into_iter().enumerate().collect::<Vec<_>>());
+    assert_eq!(*outcomes.lock().unwrap(), want.into_iter().enumerate().collect::<Vec<_>>());
     assert_eq!(server.stop(), 4);
 }
 
 #[test]
 fn a_lost_connection_leaves_its_window_unknown() {
     let mut server = Server::start(vec![Answer::Last(frame(Type::Ack, b""))]);
-    let (mut p, told) = producer(&server);
+    let (mut p, outcomes) = producer(&server);
     for i in 0..20 {
         p.send(b"payload", i).unwrap();
     }
@@ -278,9 +293,47 @@ fn a_lost_connection_leaves_its_window_unknown() {
     server.stop();
     p.send(b"nobody listens", 20).unwrap();
     drop(p);
-    let told = told.lock().unwrap();
-    assert_eq!(told.len(), 21);
-    for (i, (tag, outcome)) in told.iter().enumerate() {
+    let outcomes = outcomes.lock().unwrap();
+    assert_eq!(outcomes.len(), 21);
+    for (i, (tag, outcome)) in outcomes.iter().enumerate() {
         assert_eq!((*tag, *outcome), (i, if i == 0 { "acked" } else { "unknown" }));
     }
+}
+
+#[test]
+fn flush_waits_for_the_last_callback() {
+    // The second reply is never sent: it keeps the connection open.
+    let server = Server::start(vec![nack(codec::INTERNAL_ERROR), ack()]);
+    let (report, events) = mpsc::channel();
+    let (flushed, wait) = mpsc::channel::<()>();
+    let wait = Mutex::new(wait);
+    let mut p = Producer::new(ProducerOptions::new(&server.path), move |_| {
+        report.send("entered").unwrap();
+        // Times out unless flush returns too early.
+        let _ = wait.lock().unwrap().recv_timeout(Duration::from_millis(200));
+        report.send("returned").unwrap();
+    });
+    p.send(&[0; 64 << 10], ()).unwrap(); // large enough to be written immediately
+    std::fs::remove_file(&server.path).unwrap();
+    assert_eq!(events.recv(), Ok("entered"));
+    p.flush();
+    assert_eq!(events.try_recv(), Ok("returned"));
+    drop(flushed);
+}
+
+#[test]
+fn a_panicking_callback_affects_no_other_record() {
+    let mut server = Server::start(vec![ack(), ack()]);
+    let (report, outcomes) = mpsc::channel();
+    let mut p = Producer::new(ProducerOptions::new(&server.path), move |o| {
+        report.send(o.tag).unwrap();
+        std::panic::resume_unwind(Box::new(())); // a panic without a message on stderr
+    });
+    // Two records are acked, and two fail with the connection.
+    let sender = thread::spawn(move || (0..4).for_each(|i| p.send(b"payload", i).unwrap()));
+    server.stop();
+    for i in 0..4 {
+        assert_eq!(outcomes.recv_timeout(Duration::from_secs(20)), Ok(i));
+    }
+    sender.join().unwrap();
 }

@@ -1,20 +1,21 @@
-// Push the lines of a file into weir, and with --follow those that are still to come.
+// Pushes the lines of a file to weir. With --follow, keeps pushing as the file grows.
 //
 //     node tail.mjs [--follow] [--socket PATH] FILE
 //
-// It ends once every line is on stable storage. A line that has no definite answer is pushed again, so it may arrive twice.
+// Exits once every line is on stable storage. Lines with an unknown outcome are resent, so they may
+// arrive twice.
 
 import { open } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { Client, RefusedError, WeirError } from "weir-client";
 
-const LINES = 500; // in one batch; a daemon takes 1024 by default
+const LINES = 500; // per batch; the daemon's default limit is 1024
 const READ_BYTES = 256 * 1024;
 const POLL_MS = 200;
 const MAX_PAUSE_MS = 5000;
 
-/** Yields lines without their ends. A last line without one is complete only if nothing is to come. */
+/** Yields lines without newlines. With follow, holds back an unterminated last line. */
 async function* lines(path, follow) {
   const file = await open(path);
   const chunk = Buffer.alloc(READ_BYTES);
@@ -37,7 +38,7 @@ async function* lines(path, follow) {
   await file.close();
 }
 
-/** Pushes until every line is acked. A RefusedError says that one of them never will be. */
+/** Retries until every line is acked. Throws a RefusedError on a permanent refusal. */
 async function push(client, batch) {
   for (let pause = 50; ; pause = Math.min(2 * pause, MAX_PAUSE_MS)) {
     try {

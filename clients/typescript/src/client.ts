@@ -3,9 +3,9 @@ import { Connection, DEFAULT_TIMEOUT_MS, polled, socketPath, type Receiver } fro
 import { ClosedError, ProtocolError, TimedOutError, TransientError, type WeirError } from "./errors.js";
 import * as exchange from "./exchange.js";
 import { ReplyBuffer, type Request } from "./exchange.js";
-import { Turns } from "./turns.js";
+import { Mutex } from "./mutex.js";
 
-/** Options of a Client. */
+/** Options for a Client. */
 export interface ClientOptions {
   /** The daemon's socket; default WEIR_SOCKET, else weir-data/weir.sock. */
   path?: string | undefined;
@@ -14,15 +14,15 @@ export interface ClientOptions {
 }
 
 /**
- * Sends one frame at a time over one connection, which it makes when it is needed and drops after an error. Calls that
- * overlap take turns. It holds the process open until it is closed.
+ * Sends one frame at a time over a single connection. It connects on demand and reconnects after an
+ * error. Concurrent calls are serialized. It keeps the process alive until it is closed.
  *
- * Every call rejects with a RefusedError, TransientError, UnknownOutcomeError or ClosedError.
+ * A failed call rejects with a RefusedError, TransientError, UnknownOutcomeError or ClosedError.
  */
 export class Client {
   readonly #path: string;
   readonly #timeoutMs: number;
-  readonly #turns = new Turns();
+  readonly #mutex = new Mutex();
   #link: Link | undefined;
   #closed = false;
 
@@ -31,23 +31,23 @@ export class Client {
     this.#timeoutMs = options.timeoutMs ?? DEFAULT_TIMEOUT_MS;
   }
 
-  /** Sends one record of 1 byte to 16 MiB, which is copied. Resolves once it is as safe as durability asks for. */
+  /** Sends a copy of a record of 1 byte to 16 MiB. Resolves once it has the given durability. */
   async push(payload: Uint8Array, durability: Durability = Durability.Durable): Promise<void> {
     await this.#call(exchange.push(payload, durability));
   }
 
   /**
-   * Pushes a record and tells where it landed. A daemon that is too old for this gives a RefusedError with
-   * Reason.UnknownMessage.
+   * Pushes a record and resolves with its coordinate. Rejects with a RefusedError
+   * (Reason.UnknownMessage) if the daemon does not support tracked pushes.
    */
   async pushTracked(payload: Uint8Array, durability: Durability = Durability.Durable): Promise<Coordinate> {
     return this.#call(exchange.pushTracked(payload, durability));
   }
 
   /**
-   * Sends 1 to 2048 records in one frame of at most 16 MiB (a daemon may take fewer: 1024 by default). Element i of the
-   * result tells whether record i is as safe as durability asks for; where it is false the record's state is unknown:
-   * send it again. An error holds for all records alike.
+   * Sends 1 to 2048 records in one frame of at most 16 MiB. The daemon's record limit may be lower
+   * (1024 by default). Element i of the result is true if record i was acked. If it is false, the
+   * outcome is unknown and the record should be resent. An error applies to all records.
    */
   async pushBatch(
     payloads: readonly Uint8Array[],
@@ -56,23 +56,23 @@ export class Client {
     return this.#call(exchange.pushBatch(payloads, durability));
   }
 
-  /** Resolves if the daemon answers. */
+  /** Checks that the daemon responds. */
   async health(): Promise<void> {
     await this.#call(exchange.health());
   }
 
-  /** Closes the connection, once a call that runs has ended. Later calls reject with a ClosedError. */
+  /** Waits for any call in progress, then closes. Later calls reject with a ClosedError. */
   async close(): Promise<void> {
     this.#closed = true;
-    await this.#turns.take();
+    await this.#mutex.acquire();
     this.#drop();
-    this.#turns.pass();
+    this.#mutex.release();
   }
 
   async #call<T>(request: Request<T>): Promise<T> {
     const deadline = performance.now() + this.#timeoutMs;
-    if (!(await this.#turns.take(this.#timeoutMs))) {
-      throw new TransientError("other calls ran all the time; nothing was sent");
+    if (!(await this.#mutex.acquire(this.#timeoutMs))) {
+      throw new TransientError("timed out waiting for other calls; nothing was sent");
     }
     try {
       if (this.#closed) throw new ClosedError("the client is closed");
@@ -85,7 +85,7 @@ export class Client {
       if (!(error instanceof TransientError)) this.#drop();
       throw error;
     } finally {
-      this.#turns.pass();
+      this.#mutex.release();
     }
   }
 
@@ -95,13 +95,13 @@ export class Client {
   }
 }
 
-/** A connection with one frame in flight. After any error but TransientError it must be closed. */
+/** A connection with one frame in flight. Close it after any error except TransientError. */
 class Link implements Receiver {
   readonly #connection: Connection;
   readonly #replies = new ReplyBuffer();
   #request: Request<unknown> | undefined;
   #settle: ((answer: Uint8Array | WeirError) => void) | undefined;
-  /** Whether the connection ended, or brought what nobody asked for. */
+  /** Whether the connection closed or received unsolicited data. */
   dead = false;
 
   constructor(connection: Connection) {
@@ -109,7 +109,7 @@ class Link implements Receiver {
     connection.start(this);
   }
 
-  /** Sends the request and resolves with its answer. */
+  /** Sends the request and resolves with the parsed reply. */
   async exchange<T>(request: Request<T>, timeoutMs: number): Promise<T> {
     const answer = await new Promise<Uint8Array | WeirError>((resolve) => {
       const timer = setTimeout(() => this.#settle?.(new TimedOutError()), timeoutMs);
@@ -140,13 +140,13 @@ class Link implements Receiver {
     try {
       answer = this.#replies.next(this.#request.sent);
       if (answer !== undefined && this.#connection.unwritten > 0) {
-        answer = new ProtocolError("UnexpectedReply", "an answer to a frame that is not written");
+        answer = new ProtocolError("UnexpectedReply", "the frame was not fully written");
       }
     } catch (error) {
       answer = error as WeirError;
     }
     if (answer === undefined) return;
-    if (this.#replies.length > 0) this.close(); // nobody asked for that
+    if (this.#replies.length > 0) this.close(); // unsolicited data
     this.#settle(answer);
   }
 

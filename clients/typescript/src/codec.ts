@@ -1,5 +1,5 @@
 /**
- * The codec of weir wire v1: values to bytes and back, without I/O.
+ * Encodes and decodes weir wire v1, without I/O.
  *
  * A frame is a 16-byte header, the payload and the CRC-32 of the payload, all integers little-endian:
  *
@@ -14,9 +14,9 @@
  *     16      n     payload
  *     16+n    4     CRC-32 of the payload
  *
- * Every decoder throws a DecodeError, whose verdict is the name that the conformance vectors use, and checks a declared
- * length before anything is sized by it. What a decoder returns may share the memory that it was given. Encoders do not
- * check their arguments; the client does.
+ * Decoders throw a DecodeError with a verdict named as in the conformance vectors. They validate
+ * declared lengths before allocating, and their results may alias the input. Encoders rely on the
+ * client to validate their arguments.
  */
 
 import { createHash } from "node:crypto";
@@ -34,14 +34,14 @@ export const COORDINATE_FIXED_BYTES = 43;
 export const RECORD_ID_BYTES = 32;
 
 const MAGIC = 0x52494557; // "WEIR" as a little-endian integer
-const BODY_VERSION = 1; // of a batch body, of the answer to one, and of a coordinate
+const BODY_VERSION = 1; // for PushBatch, AckBatch and coordinate payloads
 const RETIRED_DURABILITY = 2;
 
-/** How safe a record has to be before it is acked. */
+/** The guarantee that a record must have before it is acked. */
 export const Durability = {
-  /** It is on stable storage. */
+  /** Acked once the record is on stable storage. */
   Durable: 1,
-  /** Its write reached the operating system: it survives the death of the daemon, not of the machine. */
+  /** Acked once written to the OS. Survives a daemon crash, but not a machine crash. */
   Buffered: 3,
 } as const;
 export type Durability = (typeof Durability)[keyof typeof Durability];
@@ -86,17 +86,17 @@ export function isReason(reason: number): boolean {
   return reasonNames.has(reason);
 }
 
-/** The name in the protocol, like PayloadTooLarge; of an unassigned byte the byte, like 0x0A. */
+/** Returns the reason's name (PayloadTooLarge), or its hex value (0x0A) if unassigned. */
 export function reasonName(reason: number): string {
   return reasonNames.get(reason) ?? hexByte(reason);
 }
 
-/** A byte as 0x0A. */
+/** Formats a byte like 0x0A. */
 export function hexByte(byte: number): string {
   return "0x" + byte.toString(16).toUpperCase().padStart(2, "0");
 }
 
-/** What answers each request. */
+/** The reply type for each request. */
 export const REPLY_TO: Record<RequestType, MessageType> = {
   [MessageType.Push]: MessageType.Ack,
   [MessageType.HealthCheck]: MessageType.HealthCheckResponse,
@@ -104,7 +104,7 @@ export const REPLY_TO: Record<RequestType, MessageType> = {
   [MessageType.PushBatch]: MessageType.AckBatch,
 };
 
-/** The largest payload of a frame that a daemon sends, in bytes. */
+/** Returns the maximum payload size for a reply of this type. */
 export function maxReplyBytes(type: MessageType): number {
   switch (type) {
     case MessageType.Nack:
@@ -117,55 +117,55 @@ export function maxReplyBytes(type: MessageType): number {
   return 0;
 }
 
-/** Bytes that are not what they should be. */
+/** Malformed input to a decoder. */
 export class DecodeError extends Error {
   override readonly name = "DecodeError";
 
   constructor(
     /** The name of the verdict, like BadMagic. */
     readonly verdict: string,
-    /** The version byte of the header, with the verdict VersionMismatch. */
+    /** The header's version byte, if the verdict is VersionMismatch. */
     readonly version: number = WIRE_VERSION,
   ) {
     super(verdict);
   }
 }
 
-/** A decoded header; payloadBytes is within the cap of its decoder. */
+/** A decoded header whose payload length has been validated. */
 export interface Header {
   type: MessageType;
   durability: Durability;
   payloadBytes: number;
 }
 
-/** Where a record landed. */
+/** The location of a stored record. */
 export interface Coordinate {
-  /** The address of the segment: opaque, not a path. */
+  /** The segment name. It is opaque, not a path. */
   segment: string;
-  /** The place in the segment, from 1. */
+  /** The 1-based position in the segment. */
   index: bigint;
   /** 32 bytes, SHA-256. */
   recordId: Uint8Array;
 }
 
-/** The idempotency key that the sink gets with a record, sha256: and 64 hex digits. */
+/** The idempotency key passed to the sink: "sha256:" followed by 64 hex digits. */
 export function keyOf(at: Coordinate): string {
   return "sha256:" + buffer(at.recordId).toString("hex");
 }
 
-/** The same bytes as a Buffer. */
+/** Returns a Buffer view of bytes. */
 function buffer(bytes: Uint8Array): Buffer {
   return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
 
-/** A whole frame. */
+/** Encodes a frame. */
 export function encodeFrame(type: number, durability: number, payload: Uint8Array): Buffer {
   const frame = startFrame(type, durability, payload.length);
   frame.set(payload, HEADER_BYTES);
   return endFrame(frame);
 }
 
-/** A frame whose payload of that many bytes, from HEADER_BYTES on, is still to be filled in. */
+/** Allocates a frame and writes its header. The caller fills in the payload at HEADER_BYTES. */
 function startFrame(type: number, durability: number, payloadBytes: number): Buffer {
   const frame = Buffer.allocUnsafe(HEADER_BYTES + payloadBytes + TRAILER_BYTES);
   frame.writeUInt32LE(MAGIC, 0);
@@ -184,7 +184,7 @@ function endFrame(frame: Buffer): Buffer {
   return frame;
 }
 
-/** Reads the 16 bytes of a header in the mandatory order. */
+/** Decodes a header, running every check up to the payload limit in the order of docs/wire.md. */
 export function decodeHeader(bytes: Uint8Array): Header {
   if (bytes.length < HEADER_BYTES) throw new DecodeError("TruncatedFrame");
   const head = buffer(bytes);
@@ -202,12 +202,15 @@ export function decodeHeader(bytes: Uint8Array): Header {
   return { type: type as MessageType, durability, payloadBytes };
 }
 
-/** Whether the byte is a tier that an encoder may write. */
+/** Whether the byte is a durability that an encoder may write. */
 export function isDurability(byte: number): byte is Durability {
   return byte === Durability.Durable || byte === Durability.Buffered;
 }
 
-/** Reads the header of an answer to a frame of type sent, with the cap of the answer's own type. */
+/**
+ * Decodes the header of the reply to a request of type sent, and enforces the reply type's size
+ * limit.
+ */
 export function decodeReplyHeader(bytes: Uint8Array, sent: RequestType): Header {
   const header = decodeHeader(bytes);
   if (header.type !== MessageType.Nack && header.type !== REPLY_TO[sent]) throw new DecodeError("UnexpectedReply");
@@ -215,14 +218,14 @@ export function decodeReplyHeader(bytes: Uint8Array, sent: RequestType): Header 
   return header;
 }
 
-/** Splits what follows a header, payload and CRC, and returns the payload once the CRC was checked. */
+/** Verifies the CRC at the end of body and returns the payload before it. */
 export function decodePayload(body: Uint8Array): Uint8Array {
   const payload = body.subarray(0, body.length - TRAILER_BYTES);
   if (crc32(payload) !== buffer(body).readUInt32LE(payload.length)) throw new DecodeError("PayloadCrcMismatch");
   return payload;
 }
 
-/** Reads bytes that are exactly one frame. */
+/** Decodes a buffer that must contain exactly one frame. */
 export function decodeFrame(bytes: Uint8Array): { header: Header; payload: Uint8Array } {
   const header = decodeHeader(bytes);
   const end = HEADER_BYTES + header.payloadBytes + TRAILER_BYTES;
@@ -231,7 +234,7 @@ export function decodeFrame(bytes: Uint8Array): { header: Header; payload: Uint8
   return { header, payload: decodePayload(bytes.subarray(HEADER_BYTES)) };
 }
 
-/** The payload of a Nack; version goes with VersionMismatch alone. */
+/** Encodes a Nack payload. version is included only for VersionMismatch. */
 export function encodeNack(reason: number, version: number = WIRE_VERSION): Uint8Array {
   return Uint8Array.from(reason === Reason.VersionMismatch ? [reason, version] : [reason]);
 }
@@ -244,12 +247,12 @@ export function decodeNack(payload: Uint8Array): { reason: number; version: numb
   return { reason, version: payload[1] ?? 0 };
 }
 
-/** How many bytes the body of a batch has. */
+/** Returns the size of a batch body. */
 export function batchBytes(records: readonly Uint8Array[]): number {
   return records.reduce((sum, record) => sum + BATCH_RECORD_OVERHEAD_BYTES + record.length, BATCH_PREFIX_BYTES);
 }
 
-/** The whole frame of a batch. */
+/** Encodes a PushBatch frame. */
 export function encodePushBatch(durability: number, records: readonly Uint8Array[]): Buffer {
   const frame = startFrame(MessageType.PushBatch, durability, batchBytes(records));
   writeBatch(frame, HEADER_BYTES, records);
@@ -272,7 +275,7 @@ function writeBatch(into: Buffer, start: number, records: readonly Uint8Array[])
   }
 }
 
-/** Reads the body of a PushBatch in the order of its checks. */
+/** Decodes and validates a PushBatch body. */
 export function decodeBatch(body: Uint8Array): Uint8Array[] {
   const count = decodeCount(body);
   if (count > MAX_BATCH_RECORDS) throw new DecodeError("TooManyRecords");
@@ -311,7 +314,7 @@ export function encodeAckBatch(acked: readonly boolean[]): Buffer {
   return payload;
 }
 
-/** Reads the answer to a batch of sent records: element i tells whether record i is acked. */
+/** Decodes the reply to a batch of sent records. Element i is true if record i was acked. */
 export function decodeAckBatch(payload: Uint8Array, sent: number): boolean[] {
   const count = decodeCount(payload);
   const bits = payload.subarray(BATCH_PREFIX_BYTES);
@@ -355,7 +358,7 @@ function decodeUtf8(bytes: Uint8Array): string {
   }
 }
 
-/** SHA-256 over the segment, the index and the payload, every length a u64. */
+/** Returns the SHA-256 of the segment, index and payload, with u64 length prefixes. */
 export function recordId(segment: string, index: bigint, payload: Uint8Array): Uint8Array {
   const name = Buffer.from(segment);
   const digest = createHash("sha256").update(u64(name.length)).update(name).update(u64(index));

@@ -7,10 +7,10 @@ import { ConnectError, UnknownOutcomeError, type WeirError } from "./errors.js";
 export const DEFAULT_SOCKET = "weir-data/weir.sock";
 export const DEFAULT_TIMEOUT_MS = 30_000;
 
-/** The longest path that a socket address holds; Node cuts longer ones silently. */
+/** The maximum length of a socket path. Node silently truncates longer ones. */
 const MAX_PATH_BYTES = process.platform === "linux" ? 107 : 103;
 
-/** The path, or else WEIR_SOCKET, or else the socket of a `weir run` in the same folder. */
+/** Returns the given path, or else WEIR_SOCKET, or else the daemon's default socket. */
 export function socketPath(path: string | undefined): string {
   return path || process.env.WEIR_SOCKET || DEFAULT_SOCKET;
 }
@@ -19,43 +19,44 @@ const OTHERS_WRITE = 0o022;
 const STICKY = 0o1000;
 
 /**
- * Returns the user who may have made the socket, if the daemon's user is not known to be that one: see docs/wire.md,
- * "Who listens". Node doesn't tell who listens, so this looks at the owner of the socket, and at who could replace it.
+ * Returns the id of an untrusted user who could have created the socket, if there is one
+ * (docs/wire.md, "Who listens"). Node does not expose peer credentials, so this checks who owns the
+ * socket file and who could replace it.
  */
 function foreignOwner(path: string): number | undefined {
   const trusted = (uid: number) =>
     uid === 0 || uid === process.geteuid?.() || String(uid) === process.env.WEIR_DAEMON_UID;
-  let folder: string;
+  let dir: string;
   let owner: number;
   let above: fs.Stats;
   try {
     owner = fs.statSync(path).uid;
-    folder = fs.realpathSync(dirname(path));
-    above = fs.statSync(folder);
+    dir = fs.realpathSync(dirname(path));
+    above = fs.statSync(dir);
   } catch {
-    return undefined; // connecting will say what is wrong
+    return undefined; // connect will report the error
   }
   const replaceable = (above.mode & OTHERS_WRITE) !== 0 && (above.mode & STICKY) === 0;
   if (trusted(owner) && trusted(above.uid) && !replaceable) {
     return undefined;
   }
   for (let expected = owner; above.uid === expected && (above.mode & OTHERS_WRITE) === 0; expected = 0) {
-    if (folder === dirname(folder)) {
+    if (dir === dirname(dir)) {
       return undefined;
     }
-    folder = dirname(folder);
-    above = fs.statSync(folder);
+    dir = dirname(dir);
+    above = fs.statSync(dir);
   }
   return trusted(owner) ? above.uid : owner;
 }
 
-/** Whom a connection tells what it brings. */
+/** Handles the events of a connection. */
 export interface Receiver {
-  /** Bytes came. */
+  /** Data arrived. */
   received(chunk: Buffer): void;
-  /** The connection ended, not by destroy. Called once at most, and last. */
+  /** The connection closed, other than through destroy. No events follow. */
   ended(error: WeirError): void;
-  /** What was written has gone out. */
+  /** The write buffer is empty. */
   drained(): void;
 }
 
@@ -75,7 +76,8 @@ export class Connection {
         reject(new ConnectError(`connect to ${path}: ${text}`, { cause }));
       };
       if (path.startsWith(TLS_SCHEME)) {
-        connectTLS(path, timeoutMs).then((socket) => resolve(new Connection(socket)), (error: Error) => fail(error.message, error));
+        connectTLS(path, timeoutMs)
+          .then((socket) => resolve(new Connection(socket)), (error: Error) => fail(error.message, error));
         return;
       }
       if (Buffer.byteLength(path) > MAX_PATH_BYTES) {
@@ -85,14 +87,14 @@ export class Connection {
       const stranger = foreignOwner(path);
       if (stranger !== undefined) {
         fail(
-          `it may be anybody's, for user id ${stranger} could have made it; if that is right, set WEIR_DAEMON_UID=${stranger}`,
+          `untrusted user id ${stranger} could have created it; if that is expected, set WEIR_DAEMON_UID=${stranger}`,
         );
         return;
       }
       const socket = net.createConnection({ path });
       const timer = setTimeout(() => {
         socket.destroy();
-        fail("no connection in time");
+        fail("connection timed out");
       }, timeoutMs);
       socket.once("error", (error) => {
         clearTimeout(timer);
@@ -106,13 +108,13 @@ export class Connection {
     });
   }
 
-  /** Begins to read. To be called in the turn in which open resolved. */
+  /** Starts reading. Call it in the same event loop iteration in which open resolved. */
   start(receiver: Receiver): void {
     this.#receiver = receiver;
     const end = (text: string, cause?: unknown) => {
-      const told = this.#receiver;
+      const current = this.#receiver;
       this.destroy();
-      told?.ended(new UnknownOutcomeError(text, { cause }));
+      current?.ended(new UnknownOutcomeError(text, { cause }));
     };
     this.#socket.on("error", (error) => end(error.message, error));
     this.#socket.on("end", () => end("the daemon closed the connection"));
@@ -121,17 +123,17 @@ export class Connection {
     this.#socket.on("data", (chunk: Buffer) => this.#receiver?.received(chunk));
   }
 
-  /** How many bytes are in those calls of write of which not everything has gone out yet. */
+  /** The total size of the write calls that have not completed. */
   get unwritten(): number {
     return this.#socket.writableLength;
   }
 
-  /** Writes; false says that more should wait for drained. */
+  /** Writes bytes. If it returns false, wait for drained before writing more. */
   write(bytes: Buffer): boolean {
     return this.#socket.write(bytes);
   }
 
-  /** Ends the connection; the receiver hears no more of it. */
+  /** Closes the connection. The receiver gets no further events. */
   destroy(): void {
     this.#receiver = undefined;
     this.#socket.destroy();
@@ -139,11 +141,11 @@ export class Connection {
 }
 
 /**
- * Resolves once the event loop has looked at every socket. What came on an idle connection before that is then
- * known: its end, or bytes that nobody asked for, which would be taken for the next answer.
+ * Resolves once the event loop has polled every socket. By then an idle connection has seen any
+ * EOF, or unsolicited data that would be mistaken for the next reply.
  */
 export async function polled(): Promise<void> {
-  // The first of these may run in the turn whose poll is over.
+  // The first may run in the current iteration, whose poll phase is already over.
   await new Promise(setImmediate);
   await new Promise(setImmediate);
 }

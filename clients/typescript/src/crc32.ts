@@ -1,6 +1,6 @@
 import * as zlib from "node:zlib";
 
-const POLYNOMIAL = 0xedb88320; // of CRC-32 as in zlib, reflected
+const POLYNOMIAL = 0xedb88320; // zlib's CRC-32, reflected
 
 const table = new Int32Array(256).map((_, byte) => {
   let crc = byte;
@@ -15,10 +15,10 @@ export function tableCrc32(bytes: Uint8Array): number {
   return ~crc >>> 0;
 }
 
-/** zlib's own, which Node has from 20.15 and 22.2 on. */
+/** The native implementation, available since Node 20.15 and 22.2. */
 export const nativeCrc32 = (zlib as { crc32?: (bytes: Uint8Array) => number }).crc32;
 
-/** Below so many bytes the call into zlib costs more than the table. */
+/** Below this size, the table is faster than calling zlib. */
 const NATIVE_FROM_BYTES = 128;
 
 /** The CRC-32 of zlib, PNG and Ethernet; not CRC-32C. */

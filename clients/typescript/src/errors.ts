@@ -1,20 +1,23 @@
 import { Reason, WIRE_VERSION, hexByte, reasonName } from "./codec.js";
 
 /**
- * What is known of a record. "acked": it is as safe as it was asked to be. "refused": it is not stored, and sending it
- * again will not help. "unknown": it may be stored or not; send it again, and expect that it may arrive twice.
+ * Whether a record is stored.
+ *
+ * - "acked": it is stored with the requested durability.
+ * - "refused": it is not stored, and resending will not help.
+ * - "unknown": it may or may not be stored. Resend it and expect a possible duplicate.
  */
 export type State = "acked" | "refused" | "unknown";
 
-/** What became of one record of a producer; error says why it is not acked. */
+/** The result of sending one record with a producer. error is set unless it was acked. */
 export interface Outcome {
   readonly state: State;
   readonly error?: WeirError;
 }
 
-/** The base of all errors of this package but a TypeError for what is no record. */
+/** The base class of this package's errors, except the TypeError for invalid arguments. */
 export class WeirError extends Error {
-  /** What the error means for the records of the call. */
+  /** The state of the records in the failed call. */
   readonly state: Exclude<State, "acked"> = "unknown";
 
   constructor(text: string, options?: { cause?: unknown }) {
@@ -24,8 +27,8 @@ export class WeirError extends Error {
 }
 
 /**
- * The record, or the whole batch, is not stored and never will be: do not send it again as it is. A check before sending
- * gives the reason that the daemon would give.
+ * The record or batch was permanently refused and is not stored. Do not resend it unchanged.
+ * Client-side validation uses the same reasons as the daemon.
  */
 export class RefusedError extends WeirError {
   override readonly state = "refused";
@@ -33,7 +36,7 @@ export class RefusedError extends WeirError {
   readonly reasonName: string;
 
   constructor(
-    /** The byte of the protocol, one of Reason. */
+    /** The wire value, comparable with Reason. */
     readonly reason: number,
     text = "",
   ) {
@@ -43,7 +46,7 @@ export class RefusedError extends WeirError {
   }
 }
 
-/** The daemon speaks another version of the protocol. */
+/** The daemon speaks a different protocol version. */
 export class VersionMismatchError extends RefusedError {
   readonly clientVersion = WIRE_VERSION;
 
@@ -52,34 +55,37 @@ export class VersionMismatchError extends RefusedError {
   }
 }
 
-/** Both sides of a version mismatch in words. */
+/** Describes a version mismatch, naming both versions. */
 export function versions(daemonVersion: number): string {
   return `the daemon is on wire protocol v${daemonVersion}, this client on v${WIRE_VERSION}: upgrade the older one`;
 }
 
 /**
- * Not now: send it again after a pause. The connection goes on. With the daemon's InternalError the record may still be
- * stored; with nobody at the socket it is not.
+ * A temporary failure: retry after a delay. After an InternalError from the daemon, the record may
+ * still have been stored, and the connection stays open.
  */
 export class TransientError extends WeirError {}
 
-/** Nobody answers at the socket. Nothing was sent. */
+/** Connecting failed. Nothing was sent. */
 export class ConnectError extends TransientError {}
 
-/** It was sent, and there is no valid answer. The connection was dropped; the next call makes a new one. */
+/**
+ * The request was at least partly sent, but got no valid reply. The connection was dropped; the
+ * next call reconnects.
+ */
 export class UnknownOutcomeError extends WeirError {}
 
-/** The answer did not come in time. */
+/** The reply timed out. */
 export class TimedOutError extends UnknownOutcomeError {
   constructor() {
-    super("no answer in time");
+    super("timed out waiting for a reply");
   }
 }
 
-/** The answer was not one. */
+/** The reply was malformed or unexpected. */
 export class ProtocolError extends UnknownOutcomeError {
   constructor(
-    /** What was wrong, as the conformance vectors call it. */
+    /** The decoder's verdict, named as in the conformance vectors. */
     readonly verdict: string,
     text = "",
   ) {
@@ -87,13 +93,13 @@ export class ProtocolError extends UnknownOutcomeError {
   }
 }
 
-/** The daemon refused the frame for a reason that this client does not know, so nothing is assumed of it. */
+/** The daemon sent a Nack with an unrecognized reason, so the outcome is unknown. */
 export class UnknownReasonError extends UnknownOutcomeError {
   /** The byte in hex, like 0x0A. */
   readonly reasonName: string;
 
   constructor(
-    /** The byte as it came. */
+    /** The raw reason byte. */
     readonly reason: number,
   ) {
     super(`refused for an unknown reason, ${hexByte(reason)}`);

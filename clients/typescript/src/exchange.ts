@@ -1,4 +1,4 @@
-/** Requests and their answers, without I/O. */
+/** Builds requests and parses replies, without I/O. */
 
 import * as codec from "./codec.js";
 import { Durability, MessageType, Reason, type Coordinate, type RequestType } from "./codec.js";
@@ -12,7 +12,7 @@ import {
   type WeirError,
 } from "./errors.js";
 
-/** A frame and what reads its answer. */
+/** A request frame and the parser for its reply. */
 export interface Request<T> {
   readonly frame: Buffer;
   readonly sent: RequestType;
@@ -21,15 +21,15 @@ export interface Request<T> {
 
 /** Checks a record. */
 function check(payload: Uint8Array): void {
-  if (!(payload instanceof Uint8Array)) throw new TypeError("weir: a record is a Uint8Array, like a Buffer");
-  if (payload.length === 0) throw new RefusedError(Reason.EmptyPayload, "a record has at least one byte");
+  if (!(payload instanceof Uint8Array)) throw new TypeError("weir: a record must be a Uint8Array or Buffer");
+  if (payload.length === 0) throw new RefusedError(Reason.EmptyPayload, "the record is empty");
   if (payload.length > codec.MAX_PAYLOAD_BYTES) {
-    throw tooLarge(`a record of ${payload.length} bytes, ${codec.MAX_PAYLOAD_BYTES} are possible`);
+    throw tooLarge(`record has ${payload.length} bytes, limit is ${codec.MAX_PAYLOAD_BYTES}`);
   }
 }
 
 function checkTier(durability: Durability): void {
-  if (!codec.isDurability(durability)) throw new TypeError("weir: no such durability");
+  if (!codec.isDurability(durability)) throw new TypeError("weir: invalid durability");
 }
 
 function tooLarge(text: string): RefusedError {
@@ -43,18 +43,18 @@ export function pushFrame(payload: Uint8Array, durability: Durability): Buffer {
   return codec.encodeFrame(MessageType.Push, durability, payload);
 }
 
-/** Push one record. */
+/** Builds a Push request. */
 export function push(payload: Uint8Array, durability: Durability): Request<void> {
   return { frame: pushFrame(payload, durability), sent: MessageType.Push, parse: () => undefined };
 }
 
-/** Ask whether the daemon answers. */
+/** Builds a HealthCheck request. */
 export function health(): Request<void> {
   const frame = codec.encodeFrame(MessageType.HealthCheck, Durability.Durable, new Uint8Array());
   return { frame, sent: MessageType.HealthCheck, parse: () => undefined };
 }
 
-/** Push one record and get its coordinate, whose id is checked against the record. */
+/** Builds a PushTracked request, whose parser verifies the id against the record. */
 export function pushTracked(payload: Uint8Array, durability: Durability): Request<Coordinate> {
   check(payload);
   checkTier(durability);
@@ -66,25 +66,25 @@ export function pushTracked(payload: Uint8Array, durability: Durability): Reques
     parse(reply) {
       const at = decoded(() => codec.decodeCoordinate(reply));
       if (Buffer.compare(at.recordId, codec.recordId(at.segment, at.index, record)) !== 0) {
-        throw new ProtocolError("UnexpectedReply", "the record id is that of another record");
+        throw new ProtocolError("UnexpectedReply", "the record id does not match the payload");
       }
       return at;
     },
   };
 }
 
-/** Push many records in one frame. */
+/** Builds a PushBatch request. */
 export function pushBatch(payloads: readonly Uint8Array[], durability: Durability): Request<boolean[]> {
   const count = payloads.length;
-  if (count === 0) throw new RefusedError(Reason.BadBatchFraming, "a batch without records");
+  if (count === 0) throw new RefusedError(Reason.BadBatchFraming, "the batch has no records");
   if (count > codec.MAX_BATCH_RECORDS) {
-    throw tooLarge(`a batch of ${count} records, ${codec.MAX_BATCH_RECORDS} are possible`);
+    throw tooLarge(`batch has ${count} records, limit is ${codec.MAX_BATCH_RECORDS}`);
   }
   payloads.forEach(check);
   checkTier(durability);
   const bytes = codec.batchBytes(payloads);
   if (bytes > codec.MAX_PAYLOAD_BYTES) {
-    throw tooLarge(`a batch of ${bytes} bytes, ${codec.MAX_PAYLOAD_BYTES} are possible`);
+    throw tooLarge(`batch has ${bytes} bytes, limit is ${codec.MAX_PAYLOAD_BYTES}`);
   }
   return {
     frame: codec.encodePushBatch(durability, payloads),
@@ -93,7 +93,7 @@ export function pushBatch(payloads: readonly Uint8Array[], durability: Durabilit
   };
 }
 
-/** Runs a decoder; what it finds wrong is a ProtocolError. */
+/** Runs a decoder and converts a DecodeError to a ProtocolError. */
 function decoded<T>(decode: () => T): T {
   try {
     return decode();
@@ -105,7 +105,7 @@ function decoded<T>(decode: () => T): T {
 
 const ACK = codec.encodeFrame(MessageType.Ack, Durability.Durable, new Uint8Array());
 
-/** Whether the plain Ack, which is by far the most frequent answer, is at that place. */
+/** Whether a plain Ack, by far the most common reply, starts at the offset. */
 function isAck(bytes: Buffer, at: number): boolean {
   if (bytes.length - at < ACK.length) return false;
   for (let i = 0; i < ACK.length; i++) if (bytes[at + i] !== ACK[i]) return false;
@@ -113,29 +113,30 @@ function isAck(bytes: Buffer, at: number): boolean {
 }
 
 /**
- * The bytes that came on one connection, and the answers in them. It holds what it was fed last and, before that, less
- * than one frame of an answer: nothing is kept or sized by a length that a peer declared before that length
- * was held against the cap of its type.
+ * Buffers a connection's input and splits it into replies.
+ *
+ * It holds the latest chunk plus at most one partial frame. Declared lengths are checked against
+ * the reply type's limit before more data is retained.
  */
 export class ReplyBuffer {
   #bytes: Buffer = Buffer.alloc(0);
   #at = 0;
 
-  /** How many bytes are left. */
+  /** The number of unconsumed bytes. */
   get length(): number {
     return this.#bytes.length - this.#at;
   }
 
-  /** Adds what was read. */
+  /** Appends received bytes. */
   feed(chunk: Buffer): void {
     this.#bytes = this.length === 0 ? chunk : Buffer.concat([this.#bytes.subarray(this.#at), chunk]);
     this.#at = 0;
   }
 
   /**
-   * The payload of the answer to a frame of type sent, or undefined if it is not all there. Throws a RefusedError,
-   * TransientError or UnknownReasonError where the answer is a Nack, and a ProtocolError where it is none. The
-   * connection is of use only after an answer and after a TransientError.
+   * Returns the payload of the reply to a frame of type sent, or undefined if it is incomplete.
+   * Throws a RefusedError, TransientError or UnknownReasonError for a Nack, and a ProtocolError for
+   * an invalid reply. Any error except TransientError leaves the connection unusable.
    */
   next(sent: RequestType): Uint8Array | undefined {
     if (sent === MessageType.Push && isAck(this.#bytes, this.#at)) {
@@ -161,7 +162,7 @@ export class ReplyBuffer {
 function nackError(payload: Uint8Array): WeirError {
   const { reason, version } = codec.decodeNack(payload);
   if (reason === Reason.InternalError) {
-    return new TransientError("the daemon could not store it now, InternalError (0x06)");
+    return new TransientError("the daemon is temporarily unable to store the record, InternalError (0x06)");
   }
   if (reason === Reason.VersionMismatch) return new VersionMismatchError(version);
   return codec.isReason(reason) ? new RefusedError(reason) : new UnknownReasonError(reason);

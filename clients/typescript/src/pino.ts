@@ -8,22 +8,23 @@ const MAX_LINE_BYTES = 8 * 1024 * 1024;
 const FIRST_PAUSE_MS = 50;
 const MAX_PAUSE_MS = 2_000;
 
-/** Options of the transport. */
+/** Options for the transport. */
 export interface TransportOptions {
   /** The daemon's socket; default WEIR_SOCKET, else weir-data/weir.sock. */
   path?: string;
-  /** How much may wait for the daemon; default 8 MiB. */
+  /** The maximum total size of unacked lines; default 8 MiB. */
   queueBytes?: number;
-  /** How long the end of the program waits until all is stored; default 5,000. */
+  /** How long to keep retrying queued lines at exit; default 5,000. */
   closeTimeoutMs?: number;
 }
 
 /**
- * A transport for pino, as `pino({ transport: { target: "weir-client/pino" } })`: each line that is logged becomes a record.
+ * A pino transport that stores each log line as a record:
+ * `pino({ transport: { target: "weir-client/pino" } })`.
  *
- * It never holds the application up. Lines are sent again until the daemon has acked them, so a restart of the daemon
- * may repeat some and loses none. What finds no room is dropped, and a record with the level warn says how many lines
- * there were.
+ * It never blocks the application. Lines are resent until acked, so a daemon restart may duplicate
+ * lines but loses none. Lines that do not fit in the queue are dropped, and a warn record reports
+ * how many.
  */
 export default function transport(options: TransportOptions = {}): Writable {
   return new Transport(options);
@@ -34,11 +35,11 @@ class Transport extends Writable {
   readonly #queueBytes: number;
   readonly #closeTimeoutMs: number;
   #queue: Buffer[] = [];
-  #bytes = 0; // in the queue and being sent
-  #rest = Buffer.alloc(0); // a line without its end
-  #untold = 0; // dropped lines that no record has told of
+  #bytes = 0; // queued or in flight
+  #rest = Buffer.alloc(0); // the current, unterminated line
+  #unreported = 0; // drops not yet reported in a record
   #sending: Promise<void> | undefined;
-  #over = false;
+  #aborted = false;
   #wake = (): void => {};
 
   constructor(options: TransportOptions) {
@@ -62,14 +63,14 @@ class Transport extends Writable {
   override _final(done: () => void): void {
     this.#add(this.#rest);
     const timer = setTimeout(() => {
-      this.#over = true;
+      this.#aborted = true;
       this.#wake();
     }, this.#closeTimeoutMs);
     void (async () => {
       await this.#sending;
       clearTimeout(timer);
       await this.#client.close();
-      const lost = this.#untold + this.#queue.length;
+      const lost = this.#unreported + this.#queue.length;
       if (lost > 0) process.stderr.write(`weir: ${lost} log lines were dropped\n`);
       done();
     })();
@@ -78,24 +79,25 @@ class Transport extends Writable {
   #add(line: Buffer): void {
     if (line.length === 0) return;
     if (line.length > MAX_LINE_BYTES || (this.#bytes > 0 && this.#bytes + line.length > this.#queueBytes)) {
-      this.#untold++;
+      this.#unreported++;
       return;
     }
-    this.#queue.push(Buffer.from(line)); // the chunk would stay in memory with it
+    this.#queue.push(Buffer.from(line)); // copy, to avoid retaining the whole chunk
     this.#bytes += line.length;
     this.#sending ??= this.#send().finally(() => (this.#sending = undefined));
   }
 
-  /** Sends what is in the queue until it is empty. */
+  /** Drains the queue. */
   async #send(): Promise<void> {
-    await Promise.resolve(); // so that what is logged together goes together
-    while (!this.#over && (this.#queue.length > 0 || this.#untold > 0)) {
-      const untold = this.#untold;
-      if (untold > 0) {
-        const told = { level: 40, time: Date.now(), msg: "log lines were dropped: weir took no more", dropped: untold };
-        await this.#push([Buffer.from(JSON.stringify(told))]);
-        if (this.#over) return;
-        this.#untold -= untold;
+    await Promise.resolve(); // batch the lines logged in the same tick
+    while (!this.#aborted && (this.#queue.length > 0 || this.#unreported > 0)) {
+      const unreported = this.#unreported;
+      if (unreported > 0) {
+        const notice = { level: 40, time: Date.now(), msg: "log lines were dropped: weir was not accepting them",
+          dropped: unreported };
+        await this.#push([Buffer.from(JSON.stringify(notice))]);
+        if (this.#aborted) return;
+        this.#unreported -= unreported;
       }
       let count = 0;
       let size = 0;
@@ -106,16 +108,16 @@ class Transport extends Writable {
       }
       if (count === 0) continue;
       const refused = await this.#push(this.#queue.slice(0, count));
-      if (this.#over) return;
+      if (this.#aborted) return;
       this.#queue.splice(0, count);
       this.#bytes -= size;
-      this.#untold += refused;
+      this.#unreported += refused;
     }
   }
 
-  /** Pushes until each line is acked or refused, and resolves with how many were refused: these are never taken. */
+  /** Retries until each line is acked or permanently refused. Returns the number refused. */
   async #push(batch: Buffer[]): Promise<number> {
-    for (let pause = FIRST_PAUSE_MS; !this.#over; pause = Math.min(2 * pause, MAX_PAUSE_MS)) {
+    for (let pause = FIRST_PAUSE_MS; !this.#aborted; pause = Math.min(2 * pause, MAX_PAUSE_MS)) {
       try {
         const acked = await this.#client.pushBatch(batch);
         batch = batch.filter((_, i) => !acked[i]);

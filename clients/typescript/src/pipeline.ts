@@ -1,75 +1,76 @@
-/** The records of a producer, without I/O: what waits, what is in flight, and what became of it. */
+/** Tracks a producer's queued and in-flight records, without I/O. */
 
 import { MessageType } from "./codec.js";
-import { ProtocolError, RefusedError, TransientError, UnknownReasonError, type Outcome, type WeirError } from "./errors.js";
+import { ProtocolError, RefusedError, TransientError, UnknownReasonError, type Outcome,
+  type WeirError } from "./errors.js";
 import { ReplyBuffer } from "./exchange.js";
 
-/** Is told what became of a record. What it throws is an uncaught exception of the process. */
+/** Receives a record's outcome. Anything it throws becomes an uncaught exception. */
 export type Report = (outcome: Outcome) => void;
 
-/** Frames of so many bytes are written together; a larger frame goes alone. */
+/** The maximum size of a coalesced write. A larger frame is sent alone. */
 const CHUNK_BYTES = 64 * 1024;
 const ACKED: Outcome = Object.freeze({ state: "acked" });
 
 interface Entry {
   readonly frame: Buffer;
   readonly report: Report;
-  /** How many bytes of the stream must be known as written before the frame can be acked, once it is in flight. */
-  needs: number;
+  /** Once in flight: the stream offset that completed writes must reach before an ack is valid. */
+  minWritten: number;
 }
 
 /**
- * Records in the order in which they were added, which is the order of their outcomes. A record waits until its frame is
- * handed out to be written, and is in flight from then on.
+ * A FIFO of records, whose outcomes are reported in the same order. A record is queued until
+ * nextChunk returns its frame, and in flight after that.
  */
 export class Pipeline {
-  readonly #mostRecords: number;
-  readonly #mostBytes: number;
+  readonly #maxRecords: number;
+  readonly #maxBytes: number;
   readonly #waiting = new Fifo<Entry>();
-  readonly #flying = new Fifo<Entry>();
-  #handed = 0; // bytes handed out on this connection
-  #bytes = 0; // of all frames in here
+  readonly #inFlight = new Fifo<Entry>();
+  #dequeued = 0; // frame bytes dequeued on this connection
+  #bytes = 0; // total size of the unsettled frames
   #replies = new ReplyBuffer();
-  #useful = false; // a record got a definite answer on this connection
+  #progressed = false; // a record was acked or refused on this connection
 
-  /** At most mostRecords of mostBytes of frames are in it; a frame above mostBytes has to be alone. */
-  constructor(mostRecords: number, mostBytes: number) {
-    this.#mostRecords = Math.max(1, mostRecords);
-    this.#mostBytes = mostBytes;
+  /** Holds up to maxRecords frames totaling maxBytes, or a single larger frame. */
+  constructor(maxRecords: number, maxBytes: number) {
+    this.#maxRecords = Math.max(1, maxRecords);
+    this.#maxBytes = maxBytes;
   }
 
-  /** How many records have no outcome. */
+  /** The number of records without an outcome. */
   get length(): number {
-    return this.#waiting.length + this.#flying.length;
+    return this.#waiting.length + this.#inFlight.length;
   }
 
-  /** How many of them wait. */
+  /** The number of queued records. */
   get waiting(): number {
     return this.#waiting.length;
   }
 
-  /** How many of them are in flight. */
+  /** The number of records in flight. */
   get inFlight(): number {
-    return this.#flying.length;
+    return this.#inFlight.length;
   }
 
   /** Whether a frame of that length may be added. */
-  room(frameBytes: number): boolean {
+  hasCapacity(frameBytes: number): boolean {
     return (
-      this.length === 0 || (this.length < this.#mostRecords && this.#bytes + frameBytes <= this.#mostBytes)
+      this.length === 0 || (this.length < this.#maxRecords && this.#bytes + frameBytes <= this.#maxBytes)
     );
   }
 
   add(frame: Buffer, report: Report): void {
-    this.#waiting.push({ frame, report, needs: 0 });
+    this.#waiting.push({ frame, report, minWritten: 0 });
     this.#bytes += frame.length;
   }
 
   /**
-   * The next frames to be written, of which there is one at least; they are in flight from now on. They have to be written
-   * by one call: what is known as written is then the whole of it or nothing.
+   * Returns the next frames to write and marks them as in flight. At least one record must be
+   * queued. Pass the result to a single write call: completion is tracked per chunk.
    */
-  handOut(): Buffer {
+  nextChunk(): Buffer {
     const frames: Buffer[] = [];
     let size = 0;
     let last: Entry | undefined;
@@ -78,23 +79,24 @@ export class Pipeline {
       this.#waiting.shift();
       frames.push(next.frame);
       size += next.frame.length;
-      next.needs = this.#handed; // it may be out while the rest is not
-      this.#flying.push(next);
+      next.minWritten = this.#dequeued; // may be acked before the rest of the chunk is written
+      this.#inFlight.push(next);
       last = next;
     }
-    this.#handed += size;
-    if (last !== undefined) last.needs = this.#handed;
+    this.#dequeued += size;
+    if (last !== undefined) last.minWritten = this.#dequeued;
     return frames.length === 1 ? frames[0]! : Buffer.concat(frames, size);
   }
 
   /**
-   * Settles what chunk answers, while the last unwritten bytes that were handed out are not known as written. Returns the
-   * error that ends the connection; the records it leaves in flight are settled by lost.
+   * Settles a record for each reply in chunk. unwritten is the size of the writes that have not
+   * completed. Returns an error if the connection must be closed; lost then settles the records
+   * still in flight.
    */
   received(chunk: Buffer, unwritten: number): WeirError | undefined {
-    const wrote = this.#handed - unwritten;
+    const wrote = this.#dequeued - unwritten;
     this.#replies.feed(chunk);
-    for (let entry = this.#flying.first; entry !== undefined; entry = this.#flying.first) {
+    for (let entry = this.#inFlight.first; entry !== undefined; entry = this.#inFlight.first) {
       try {
         if (this.#replies.next(MessageType.Push) === undefined) return undefined;
       } catch (caught) {
@@ -102,44 +104,44 @@ export class Pipeline {
         const refused = error instanceof RefusedError || error instanceof UnknownReasonError;
         if (refused || error instanceof TransientError) this.#settle({ state: error.state, error });
         if (error instanceof TransientError) continue;
-        this.#useful ||= refused;
+        this.#progressed ||= refused;
         return error;
       }
-      if (entry.needs > wrote) return new ProtocolError("UnexpectedReply", "an answer to a frame that is not written");
-      this.#useful = true;
+      if (entry.minWritten > wrote) return new ProtocolError("UnexpectedReply", "the frame was not fully written");
+      this.#progressed = true;
       this.#settle(ACKED);
     }
-    return this.#replies.length > 0 ? new ProtocolError("UnexpectedReply", "nothing was asked") : undefined;
+    return this.#replies.length > 0 ? new ProtocolError("UnexpectedReply", "no request is in flight") : undefined;
   }
 
   /**
-   * Ends the connection: what is in flight is unknown, what waits goes on waiting. Returns whether the connection was
-   * useful: a record got a definite answer on it.
+   * Handles a closed connection: records in flight become unknown, and queued records stay queued.
+   * Returns whether any record was acked or refused on the connection.
    */
   lost(error: WeirError): boolean {
-    const useful = this.#useful;
-    this.#handed = 0;
+    const progressed = this.#progressed;
+    this.#dequeued = 0;
     this.#replies = new ReplyBuffer();
-    this.#useful = false;
-    while (this.#flying.length > 0) this.#settle({ state: "unknown", error });
-    return useful;
+    this.#progressed = false;
+    while (this.#inFlight.length > 0) this.#settle({ state: "unknown", error });
+    return progressed;
   }
 
-  /** Gives every record that still waits the outcome of error. */
+  /** Fails all queued records with error. */
   abandon(error: WeirError): void {
-    while (this.#waiting.length > 0) this.#tell(this.#waiting.shift()!, { state: "unknown", error });
+    while (this.#waiting.length > 0) this.#runCallback(this.#waiting.shift()!, { state: "unknown", error });
   }
 
   #settle(outcome: Outcome): void {
-    this.#tell(this.#flying.shift()!, outcome);
+    this.#runCallback(this.#inFlight.shift()!, outcome);
   }
 
-  #tell(entry: Entry, outcome: Outcome): void {
+  #runCallback(entry: Entry, outcome: Outcome): void {
     this.#bytes -= entry.frame.length;
     try {
       entry.report(outcome);
     } catch (error) {
-      // A fault in a report must be seen, and must not change what becomes of other records.
+      // Surface the callback's error without affecting other records.
       queueMicrotask(() => {
         throw error;
       });
@@ -175,23 +177,23 @@ class Fifo<T> {
   }
 }
 
-/** Pauses between tries to connect: doubling from leastMs to mostMs, each cut by up to half at random. */
+/** Exponential reconnect backoff. Jitter shortens each delay by up to half. */
 export class Backoff {
   #failures = 0;
 
   constructor(
-    private readonly leastMs: number,
-    private readonly mostMs: number,
+    private readonly minMs: number,
+    private readonly maxMs: number,
     private readonly jitter: () => number,
   ) {}
 
-  /** How many ms to wait after a connection, or a try at one, came to its end: 0 after a useful one. */
-  after(useful: boolean): number {
-    if (useful) {
+  /** Returns the delay before reconnecting, which is 0 if the last connection made progress. */
+  after(progressed: boolean): number {
+    if (progressed) {
       this.#failures = 0;
       return 0;
     }
-    const pause = Math.min(this.mostMs, this.leastMs * 2 ** this.#failures++);
+    const pause = Math.min(this.maxMs, this.minMs * 2 ** this.#failures++);
     return pause * (1 - this.jitter() / 2);
   }
 }

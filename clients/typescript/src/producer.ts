@@ -4,29 +4,30 @@ import { ClosedError, TimedOutError, UnknownOutcomeError, type WeirError } from 
 import { pushFrame } from "./exchange.js";
 import { Backoff, Pipeline, type Report } from "./pipeline.js";
 
-/** Options of a Producer. */
+/** Options for a Producer. */
 export interface ProducerOptions {
   /** The daemon's socket; default WEIR_SOCKET, else weir-data/weir.sock. */
   path?: string | undefined;
-  /** How many records may be without an outcome before send waits; default 256. */
+  /** The number of unsettled records at which send waits; default 256. */
   inFlight?: number;
-  /** How many bytes of frames, likewise; default 8 MiB. A larger record goes alone. */
+  /** The same limit in frame bytes; default 8 MiB. A larger record is sent alone. */
   inFlightBytes?: number;
-  /** How long the daemon may leave the oldest record in flight unanswered, in milliseconds; default 30,000. */
+  /** The reply timeout for the oldest record in flight, in milliseconds; default 30,000. */
   timeoutMs?: number;
-  /** The pause before another try to connect, doubling from minBackoffMs, 50, to maxBackoffMs, 5,000. */
+  /** The reconnect delay doubles from minBackoffMs (default 50) to maxBackoffMs (5,000). */
   minBackoffMs?: number;
   maxBackoffMs?: number;
-  /** Returns a number in [0, 1), of which half is cut off a pause; default Math.random. */
+  /** Returns a number in [0, 1) that shortens a delay by up to half; default Math.random. */
   jitter?: () => number;
 }
 
 /**
- * Sends records with many in flight, reports what became of each in order, and reconnects with a growing pause.
+ * Pipelines records, reports their outcomes in order, and reconnects with exponential backoff.
  *
- * Every record that send took gets exactly one report. When a connection ends, each record in flight on it is unknown,
- * and it is up to the caller to send it again; records that were not written keep waiting for the next
- * connection. Records that are sent in one turn of the event loop are written together. A producer must be closed.
+ * The callback of every accepted record runs exactly once. When a connection closes, the records in
+ * flight are unknown and the caller must resend them. Unwritten records stay queued for the next
+ * connection. Records sent in the same event loop iteration are written together. A producer must
+ * be closed.
  */
 export class Producer {
   readonly #path: string;
@@ -34,10 +35,10 @@ export class Producer {
   readonly #pipeline: Pipeline;
   readonly #backoff: Backoff;
   readonly #senders: { frame: Buffer; report: Report; taken: () => void; refused: (error: WeirError) => void }[] = [];
-  #idle: (() => void)[] = []; // of those who flush
+  #idle: (() => void)[] = []; // pending flush calls
   #session: Session | undefined;
-  #pumping = false; // a call of #pump is due, or a try to connect runs
-  #retry: NodeJS.Timeout | undefined; // the pause before the next try
+  #pumping = false; // #pump is scheduled, or a connection attempt is in progress
+  #retry: NodeJS.Timeout | undefined; // the backoff timer
   #closed = false;
 
   constructor(options: ProducerOptions = {}) {
@@ -52,13 +53,13 @@ export class Producer {
   }
 
   /**
-   * Takes a record of 1 byte to 16 MiB, which is copied, and resolves; while there is no room it waits with that. report
-   * is called once with the outcome. If send rejects it is never called.
+   * Queues a copy of a record of 1 byte to 16 MiB, and resolves once the producer has capacity for
+   * it. report is called once with the outcome, unless send rejects.
    */
   async send(payload: Uint8Array, report: Report, durability: Durability = Durability.Durable): Promise<void> {
     const frame = pushFrame(payload, durability);
     if (this.#closed) throw new ClosedError("the producer is closed");
-    if (this.#senders.length > 0 || !this.#pipeline.room(frame.length)) {
+    if (this.#senders.length > 0 || !this.#pipeline.hasCapacity(frame.length)) {
       return new Promise((taken, refused) => this.#senders.push({ frame, report, taken, refused }));
     }
     this.#pipeline.add(frame, report);
@@ -71,8 +72,9 @@ export class Producer {
   }
 
   /**
-   * Flushes, for timeoutMs at most, and ends the connection. Every report was called when it resolves. What has no
-   * outcome by then is unknown; with a ClosedError it was not written. A second call does nothing.
+   * Flushes for at most timeoutMs, then closes the connection. All callbacks have run when it
+   * resolves. Records still unsettled at the timeout are unknown; a ClosedError marks those that
+   * were never written. Further calls have no effect.
    */
   async close(timeoutMs: number = DEFAULT_TIMEOUT_MS): Promise<void> {
     let timer: NodeJS.Timeout | undefined;
@@ -81,13 +83,13 @@ export class Producer {
     clearTimeout(timer);
     this.#closed = true;
     clearTimeout(this.#retry);
-    this.#session?.end(new UnknownOutcomeError("the producer was closed before the answer came"));
+    this.#session?.end(new UnknownOutcomeError("the producer was closed before the reply arrived"));
     this.#pipeline.abandon(new ClosedError("the producer was closed before the record was written"));
     for (const sender of this.#senders.splice(0)) sender.refused(new ClosedError("the producer is closed"));
     this.#settled();
   }
 
-  /** Writes what waits in a later turn of the event loop, after a look at what came. */
+  /** Schedules a write of the queued records for after the event loop has polled for input. */
   #pumpSoon(): void {
     if (this.#pumping || this.#retry !== undefined) return;
     this.#pumping = true;
@@ -110,21 +112,21 @@ export class Producer {
       const connection = await Connection.open(this.#path, this.#timeoutMs);
       this.#session = new Session(connection, this.#pipeline, this.#timeoutMs, {
         settled: () => this.#settled(),
-        ended: (useful) => this.#again(this.#backoff.after(useful)),
+        ended: (progressed) => this.#scheduleRetry(this.#backoff.after(progressed)),
       });
       if (this.#closed) this.#session.end(new ClosedError("the producer is closed"));
     } catch {
-      // No record hears of this: what waits goes on waiting.
+      // Connect errors are not reported: queued records wait for the next attempt.
       pause = this.#backoff.after(false);
     } finally {
       this.#pumping = false;
     }
-    if (this.#session === undefined) this.#again(pause);
+    if (this.#session === undefined) this.#scheduleRetry(pause);
     else this.#session.write();
   }
 
-  /** Goes on without a session after a pause. */
-  #again(pauseMs: number): void {
+  /** Discards the session and reconnects after pauseMs if records are queued. */
+  #scheduleRetry(pauseMs: number): void {
     this.#session = undefined;
     if (this.#closed) return;
     clearTimeout(this.#retry);
@@ -135,9 +137,9 @@ export class Producer {
     this.#settled();
   }
 
-  /** Takes records from those who wait for room, and tells those who wait for the end. */
+  /** Admits blocked senders, and resolves pending flushes once the pipeline is empty. */
   #settled(): void {
-    for (let next = this.#senders[0]; next && this.#pipeline.room(next.frame.length); next = this.#senders[0]) {
+    for (let next = this.#senders[0]; next && this.#pipeline.hasCapacity(next.frame.length); next = this.#senders[0]) {
       this.#senders.shift();
       this.#pipeline.add(next.frame, next.report);
       next.taken();
@@ -150,50 +152,50 @@ export class Producer {
 /** One connection of a producer. */
 class Session implements Receiver {
   #watch: NodeJS.Timeout | undefined;
-  #overdue = 0; // when the oldest record in flight is, of performance.now
-  #full = false; // the socket has enough to write
-  #idle = false; // all is answered, and nobody has looked since for what came unasked
-  #looking = false;
-  #over = false;
+  #deadline = 0; // reply deadline (performance.now) of the oldest record in flight
+  #full = false; // the socket's write buffer is full
+  #idle = false; // nothing is in flight; check for unsolicited data before writing
+  #checkingIdle = false;
+  #closed = false;
 
   constructor(
     private readonly connection: Connection,
     private readonly pipeline: Pipeline,
     private readonly timeoutMs: number,
-    private readonly owner: { settled(): void; ended(useful: boolean): void },
+    private readonly owner: { settled(): void; ended(progressed: boolean): void },
   ) {
     connection.start(this);
   }
 
-  /** Writes what waits, as far as the socket takes it. */
+  /** Writes queued records until the socket's buffer is full. */
   write(): void {
     if (this.#idle) {
-      this.#look();
+      this.#checkIdle();
       return;
     }
-    while (!this.#over && !this.#full && this.pipeline.waiting > 0) {
-      if (this.pipeline.inFlight === 0) this.#overdue = performance.now() + this.timeoutMs;
-      this.#full = !this.connection.write(this.pipeline.handOut());
+    while (!this.#closed && !this.#full && this.pipeline.waiting > 0) {
+      if (this.pipeline.inFlight === 0) this.#deadline = performance.now() + this.timeoutMs;
+      this.#full = !this.connection.write(this.pipeline.nextChunk());
     }
-    if (this.#watch === undefined && this.pipeline.inFlight > 0) this.#guard();
+    if (this.#watch === undefined && this.pipeline.inFlight > 0) this.#armTimeout();
   }
 
-  #look(): void {
-    if (this.#looking) return;
-    this.#looking = true;
+  #checkIdle(): void {
+    if (this.#checkingIdle) return;
+    this.#checkingIdle = true;
     void polled().then(() => {
-      this.#looking = this.#idle = false;
+      this.#checkingIdle = this.#idle = false;
       this.write();
     });
   }
 
-  #guard(): void {
+  #armTimeout(): void {
     this.#watch = setTimeout(() => {
       this.#watch = undefined;
       if (this.pipeline.inFlight === 0) return;
-      if (performance.now() >= this.#overdue) this.end(new TimedOutError());
-      else this.#guard();
-    }, this.#overdue - performance.now());
+      if (performance.now() >= this.#deadline) this.end(new TimedOutError());
+      else this.#armTimeout();
+    }, this.#deadline - performance.now());
   }
 
   drained(): void {
@@ -202,22 +204,23 @@ class Session implements Receiver {
   }
 
   received(chunk: Buffer): void {
-    this.#overdue = performance.now() + this.timeoutMs;
+    this.#deadline = performance.now() + this.timeoutMs;
     const error = this.pipeline.received(chunk, this.connection.unwritten);
     this.#idle = this.pipeline.inFlight === 0;
     if (error === undefined) this.owner.settled();
     else if (error instanceof UnknownOutcomeError) this.end(error);
-    else this.end(new UnknownOutcomeError(`the daemon closed after an earlier record: ${error.message}`, { cause: error }));
+    else this.end(new UnknownOutcomeError(`the daemon closed after an earlier record: ${error.message}`,
+      { cause: error }));
   }
 
   ended(error: WeirError): void {
     this.end(error);
   }
 
-  /** Ends the session and settles what is in flight. */
+  /** Closes the session and settles the records in flight. */
   end(error: WeirError): void {
-    if (this.#over) return;
-    this.#over = true;
+    if (this.#closed) return;
+    this.#closed = true;
     clearTimeout(this.#watch);
     this.connection.destroy();
     this.owner.ended(this.pipeline.lost(error));

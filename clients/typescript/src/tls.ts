@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import * as tls from "node:tls";
 import { encodeFrame, MessageType } from "./codec.js";
 
-/** Begins the address of a weir on another machine: see docs/wire.md, "Over the network". */
+/** The prefix of a remote address. See docs/wire.md, "Over the network". */
 export const TLS_SCHEME = "weir+tls://";
 
 function file(variable: string): Buffer | undefined {
@@ -10,7 +10,7 @@ function file(variable: string): Buffer | undefined {
   return name ? readFileSync(name) : undefined;
 }
 
-/** Connects to an address and proves who we are. Rejects if the daemon does not let us in. */
+/** Connects and authenticates. Rejects if the daemon does not accept the certificate. */
 export function connectTLS(address: string, timeoutMs: number): Promise<tls.TLSSocket> {
   return new Promise((resolve, reject) => {
     const url = new URL(address.replace(TLS_SCHEME, "https://"));
@@ -29,16 +29,17 @@ export function connectTLS(address: string, timeoutMs: number): Promise<tls.TLSS
       socket.destroy();
       reject(error);
     };
-    const timer = setTimeout(() => fail(new Error("no connection in time")), timeoutMs);
+    const timer = setTimeout(() => fail(new Error("connection timed out")), timeoutMs);
     const closed = () => fail(new Error("the daemon closed the connection"));
     socket.on("error", fail);
     socket.on("close", closed);
     socket.setNoDelay(true);
-    // The daemon looks at our certificate after our side of the handshake is over: its answer tells.
-    const question = encodeFrame(MessageType.HealthCheck, 1, Buffer.alloc(0));
-    socket.once("secureConnect", () => socket.write(question));
+    // The daemon verifies the client certificate after the client's handshake completes, so only a
+    // reply proves that it was accepted.
+    const probe = encodeFrame(MessageType.HealthCheck, 1, Buffer.alloc(0));
+    socket.once("secureConnect", () => socket.write(probe));
     socket.on("readable", function answered() {
-      if (socket.read(question.length) === null) {
+      if (socket.read(probe.length) === null) {
         return;
       }
       clearTimeout(timer);

@@ -1,4 +1,4 @@
-/** What the client makes of a server that does what it should not. */
+/** Client tests against a misbehaving server. */
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
@@ -7,11 +7,11 @@ import * as codec from "../src/codec.js";
 import { MessageType } from "../src/codec.js";
 import * as weir from "../src/index.js";
 import { Client, Reason, keyOf } from "../src/index.js";
-import { Turns } from "../src/turns.js";
+import { Mutex } from "../src/mutex.js";
 import {
   ACK,
   HEALTHY,
-  Moment,
+  Latch,
   Server,
   WATCHDOG_MS,
   ackBatch,
@@ -35,7 +35,7 @@ const tracked = (client: Client) => client.pushTracked(x);
 const batch = (client: Client) => client.pushBatch(nine);
 type Call = (client: Client) => Promise<unknown>;
 
-/** Runs a test with a client of a server with these handlers. */
+/** Runs a test with a client connected to a server with these handlers. */
 function run(
   name: string,
   handlers: Handler[],
@@ -54,12 +54,12 @@ function run(
   );
 }
 
-/** The error with which a call rejects. */
+/** Returns the error that call rejects with. */
 async function failure<T>(call: Promise<unknown>, kind: new (...args: never[]) => T): Promise<T> {
   try {
     await call;
   } catch (error) {
-    assert.ok(error instanceof kind, `${String(error)} is no ${kind.name}`);
+    assert.ok(error instanceof kind, `${String(error)} is not a ${kind.name}`);
     return error;
   }
   return assert.fail("it did not reject");
@@ -100,7 +100,7 @@ run(
 );
 
 run(
-  "the tier of a reply means nothing",
+  "the durability of a reply is ignored",
   [answering(codec.encodeFrame(MessageType.Ack, 3, new Uint8Array()), ACK)],
   async (client, server) => {
     await client.push(x, weir.DURABLE);
@@ -130,7 +130,7 @@ const wrong: [string, Call, Buffer, string | undefined][] = [
   ["ack of a health check", (client) => client.health(), ACK, "UnexpectedReply"],
   ["a push", push, frame(MessageType.Push, x), "UnexpectedReply"],
   ["ack of a tracked push", tracked, ACK, "UnexpectedReply"],
-  ["ack of a batch as one", batch, ACK, "UnexpectedReply"],
+  ["plain ack to a batch", batch, ACK, "UnexpectedReply"],
   ["ack with a payload", push, frame(MessageType.Ack, x), "PayloadTooLarge"],
   ["long nack", push, frame(MessageType.Nack, Buffer.from([6, 0, 0])), "PayloadTooLarge"],
   ["nack without a reason", push, frame(MessageType.Nack), "Truncated"],
@@ -143,7 +143,7 @@ const wrong: [string, Call, Buffer, string | undefined][] = [
   ["bitmap too long", batch, bits(1, 0), "LengthMismatch"],
 ];
 for (const [name, call, reply, verdict] of wrong) {
-  // The good reply that follows must not be taken for the answer to the next push.
+  // The valid reply that follows must not be matched to the next push.
   const replies = verdict === undefined ? reply : Buffer.concat([reply, ACK]);
   const handlers = [answering(replies), answering(nack(Reason.EmptyPayload))];
   run("a wrong reply poisons the connection: " + name, handlers, async (client) => {
@@ -165,7 +165,7 @@ for (const [name, call, type, length] of long) {
   const head = frame(type).subarray(0, codec.HEADER_BYTES);
   head.writeUInt32LE(length, 8);
   head.writeUInt32LE(codecCrc(head.subarray(0, 12)), 12);
-  // The payload never comes, so the verdict can only come from the header.
+  // The payload is never sent, so the client must reject the header alone.
   const silent: Handler = async (peer) => {
     await peer.frame();
     peer.write(head);
@@ -203,29 +203,30 @@ for (const reason of [...names.keys(), 0x00, 0x0a, 0xff]) {
 
 const third = Buffer.from(ACK);
 third[4] = 3;
-run("a version mismatch says both", [answering(nack(Reason.VersionMismatch, 2)), answering(third)], async (client) => {
+run("a mismatch names both versions", [answering(nack(Reason.VersionMismatch, 2)), answering(third)],
+  async (client) => {
   const error = await failure(client.push(x), weir.VersionMismatchError);
   assert.deepEqual([error.daemonVersion, error.clientVersion, error.name], [2, 1, "VersionMismatchError"]);
   assert.match(error.message, /v2.*v1/);
   assert.match((await failure(client.push(x), weir.ProtocolError)).message, /v3.*v1/);
 });
 
-const givenUp = new Moment();
+const timedOut = new Latch();
 run(
-  "a late reply is not the next one",
+  "a late reply is discarded",
   [
     async (peer) => {
       await peer.frame();
-      await givenUp.came;
+      await timedOut.opened;
       peer.write(ACK);
     },
     answering(nack(Reason.PayloadTooLarge)),
   ],
   async (client, server) => {
     await failure(client.push(x), weir.TimedOutError);
-    givenUp.come();
+    timedOut.open();
     await server.handled[0];
-    // Under load this call may be late, too; it must not be acked.
+    // Under load this call may time out too, but it must never be acked.
     const error = await failure(client.push(x), weir.WeirError);
     assert.ok(error instanceof weir.RefusedError || error instanceof weir.TimedOutError);
   },
@@ -233,7 +234,7 @@ run(
 );
 
 run(
-  "a reply that nobody asked for is not the next one",
+  "an unsolicited reply is discarded",
   [answering(Buffer.concat([ACK, ACK]), nack(Reason.PayloadTooLarge)), answering(nack(Reason.EmptyPayload))],
   async (client) => {
     await client.push(x);
@@ -241,27 +242,27 @@ run(
   },
 );
 
-const acked = new Moment();
+const acked = new Latch();
 run(
-  "neither if it comes later",
+  "an unsolicited reply on an idle connection is discarded",
   [
     async (peer) => {
       await peer.frame();
       peer.write(ACK);
-      await acked.came;
-      peer.socket.write(ACK, () => written.come());
+      await acked.opened;
+      peer.socket.write(ACK, () => written.open());
       await peer.frame();
     },
     answering(nack(Reason.EmptyPayload)),
   ],
   async (client) => {
     await client.push(x);
-    acked.come();
-    await written.came;
+    acked.open();
+    await written.opened;
     await failure(client.push(x), weir.RefusedError);
   },
 );
-const written = new Moment();
+const written = new Latch();
 
 run("a connection that ended while idle is replaced", [answering(ACK), acking], async (client, server) => {
   await client.push(x);
@@ -285,7 +286,7 @@ run(
 );
 
 run(
-  "an ack to a frame that was not written is none",
+  "an ack for an unwritten frame is rejected",
   [
     async (peer) => {
       await peer.read(codec.HEADER_BYTES);
@@ -300,7 +301,7 @@ run(
   },
 );
 
-void test("checks before it sends", async () => {
+void test("validates before sending", async () => {
   const client = new Client({ path: "/nowhere" });
   const big = Buffer.alloc(codec.MAX_PAYLOAD_BYTES + 1);
   const half = big.subarray(0, 8 << 20);
@@ -319,7 +320,7 @@ void test("checks before it sends", async () => {
   await failure(client.push(x), weir.ConnectError);
 });
 
-void test("nobody listens", async () => {
+void test("connect fails without a daemon", async () => {
   await failure(new Client({ path: "/nowhere/weir.sock" }).health(), weir.ConnectError);
   const error = await failure(new Client({ path: "/" + "long".repeat(50) }).health(), weir.ConnectError);
   assert.match(error.message, /the path has more than/); // some versions of Node would connect to another path
@@ -344,24 +345,24 @@ void test("the default path is WEIR_SOCKET", () =>
 const tracking: Handler = async (peer) => {
   for (let f = await peer.frame(); f !== undefined; f = await peer.frame()) peer.write(ackTracked(f.payload));
 };
-run("calls that overlap take turns", [tracking], async (client, server) => {
-  // Each answer reaches its own call: the id in it is checked against the record.
+run("concurrent calls are serialized", [tracking], async (client, server) => {
+  // Tracked pushes verify the record id, which proves that each call gets its own reply.
   await Promise.all(Array.from({ length: 100 }, (_, i) => client.pushTracked(Buffer.from(String(i)))));
   assert.equal(server.connections, 1);
 });
 
-void test("a turn that does not come in time", async () => {
-  const turns = new Turns();
-  assert.equal(await turns.take(), true);
+void test("acquiring the mutex can time out", async () => {
+  const mutex = new Mutex();
+  assert.equal(await mutex.acquire(), true);
   const order: number[] = [];
-  const second = turns.take(WATCHDOG_MS).then(() => order.push(2));
-  assert.equal(await turns.take(1), false);
-  const third = turns.take().then(() => order.push(3));
-  turns.pass();
+  const second = mutex.acquire(WATCHDOG_MS).then(() => order.push(2));
+  assert.equal(await mutex.acquire(1), false);
+  const third = mutex.acquire().then(() => order.push(3));
+  mutex.release();
   await second;
   assert.deepEqual(order, [2]);
-  turns.pass();
+  mutex.release();
   await third;
-  turns.pass();
-  assert.equal(await turns.take(), true);
+  mutex.release();
+  assert.equal(await mutex.acquire(), true);
 });

@@ -1,4 +1,4 @@
-/** The codec behind the line protocol of `conformance run`. */
+/** Exposes the codec to the conformance runner (conformance/README.md). */
 
 import { createInterface } from "node:readline";
 import * as codec from "../src/codec.js";
@@ -33,7 +33,8 @@ const operations: Record<string, (args: string[]) => string> = {
   },
   "encode-ack_batch": ([bits]) => dash(codec.encodeAckBatch([...bits!].map((bit) => bit === "1"))),
   "encode-coordinate": ([index, id, segment]) =>
-    dash(codec.encodeCoordinate({ index: BigInt(index!), recordId: undash(id!), segment: undash(segment!).toString() })),
+    dash(codec.encodeCoordinate({ index: BigInt(index!), recordId: undash(id!),
+      segment: undash(segment!).toString() })),
   "encode-nack": ([reason, version]) => dash(codec.encodeNack(Number(reason), Number(version))),
   record_id: ([index, segment, hex]) => dash(codec.recordId(undash(segment!).toString(), BigInt(index!), undash(hex!))),
 };

@@ -1,4 +1,4 @@
-/** The names and numbers are those of the conformance suite, which drives the codec itself. */
+/** Checks constants against the conformance suite. The runner tests the codec itself. */
 
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
@@ -16,7 +16,8 @@ interface Code {
 }
 const codes = JSON.parse(
   readFileSync(new URL("../../../../conformance/vectors/codes.json", import.meta.url), "utf8"),
-) as { types: Code[]; reasons: Code[]; durabilities: Code[]; reserved_reasons: number[]; caps: object; wire_version: number };
+) as { types: Code[]; reasons: Code[]; durabilities: Code[]; reserved_reasons: number[]; caps: object;
+  wire_version: number };
 
 const byNumber = (list: Code[]) => Object.fromEntries(list.map(({ name, number }) => [name, number]));
 
@@ -45,7 +46,7 @@ test("caps", () => {
   assert.equal(codec.WIRE_VERSION, codes.wire_version);
 });
 
-test("an answer is taken for the request that it answers, with the cap of its own type", () => {
+test("a reply must match its request and respect its type's size limit", () => {
   for (const [key, answer] of Object.entries(codec.REPLY_TO)) {
     const sent = Number(key) as RequestType;
     for (const reply of Object.values(MessageType)) {
@@ -62,7 +63,7 @@ test("an answer is taken for the request that it answers, with the cap of its ow
   }
 });
 
-test("both CRCs are that of zlib", () => {
+test("both CRC implementations match zlib", () => {
   assert.equal(tableCrc32(Buffer.from("123456789")), 0xcbf43926);
   assert.equal(tableCrc32(new Uint8Array()), 0);
   for (const length of [1, 12, 127, 128, 1000]) {

@@ -1,4 +1,4 @@
-/** The daemon that was built, for tests. */
+/** Test support for running the real daemon. */
 
 import assert from "node:assert/strict";
 import { spawn, type ChildProcess } from "node:child_process";
@@ -14,7 +14,7 @@ const LIMIT_MS = 60_000;
 
 export const root = fileURLToPath(new URL("../../../..", import.meta.url));
 
-/** bin/weir on a folder of its own. */
+/** Runs bin/weir in a temporary directory. */
 export class Daemon {
   readonly dir = mkdtempSync(join(tmpdir(), "weir-"));
   readonly socket = join(this.dir, "weir.sock");
@@ -74,7 +74,7 @@ export class Daemon {
 export async function until(done: () => boolean | Promise<boolean>): Promise<void> {
   const limit = performance.now() + LIMIT_MS;
   while (!(await done())) {
-    assert.ok(performance.now() < limit, "it did not happen");
+    assert.ok(performance.now() < limit, "timed out waiting for the condition");
     await sleep(20);
   }
 }

@@ -1,4 +1,4 @@
-/** A server that does on each connection what a test says. */
+/** A scripted server for tests. */
 
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -20,10 +20,10 @@ export function ackTracked(payload: Uint8Array, index = 1n, segment = "shard_00/
   return frame(MessageType.AckTracked, codec.encodeCoordinate({ segment, index, recordId }));
 }
 
-/** A moment that others wait for. */
-export class Moment {
-  come!: () => void;
-  readonly came = new Promise<void>((resolve) => (this.come = resolve));
+/** A one-shot event. */
+export class Latch {
+  open!: () => void;
+  readonly opened = new Promise<void>((resolve) => (this.open = resolve));
 }
 
 export interface Frame {
@@ -49,10 +49,10 @@ export class Peer {
     });
     socket.on("end", end);
     socket.on("close", end);
-    socket.on("error", end); // the client went away
+    socket.on("error", end); // the client disconnected
   }
 
-  /** Exactly n bytes, or undefined at the end of the connection. */
+  /** Reads exactly n bytes, or returns undefined at EOF. */
   async read(n: number): Promise<Buffer | undefined> {
     while (this.#bytes.length < n) {
       if (this.#ended) return undefined;
@@ -63,7 +63,7 @@ export class Peer {
     return bytes;
   }
 
-  /** How many bytes came and were not read. */
+  /** The number of unconsumed bytes. */
   get unread(): number {
     return this.#bytes.length;
   }
@@ -80,7 +80,7 @@ export class Peer {
     if (!this.socket.destroyed) this.socket.write(bytes);
   }
 
-  /** Resolves at the end of the connection. */
+  /** Resolves when the connection closes. */
   async gone(): Promise<void> {
     while (!this.#ended) await new Promise<void>((resolve) => (this.#wake = resolve));
   }
@@ -88,7 +88,7 @@ export class Peer {
 
 export type Handler = (peer: Peer) => Promise<void>;
 
-/** Answers one frame with each reply, then closes. */
+/** Sends one reply per frame, then closes. */
 export function answering(...replies: Uint8Array[]): Handler {
   return async (peer) => {
     for (const reply of replies) {
@@ -98,7 +98,7 @@ export function answering(...replies: Uint8Array[]): Handler {
   };
 }
 
-/** Answers one frame with each reply, then waits for the client to go. */
+/** Sends one reply per frame, then waits for the client to close. */
 export function replying(...replies: Uint8Array[]): Handler {
   return async (peer) => {
     await answering(...replies)(peer);
@@ -106,12 +106,12 @@ export function replying(...replies: Uint8Array[]): Handler {
   };
 }
 
-/** Answers every push with an Ack. */
+/** Acks every frame. */
 export const acking: Handler = async (peer) => {
   while ((await peer.frame()) !== undefined) peer.write(ACK);
 };
 
-/** Handles connection i with handler i; the last handler serves all that follow. */
+/** A scripted server. Handler i serves connection i; the last one also serves the rest. */
 export class Server {
   connections = 0;
   readonly handled: Promise<void>[] = [];

@@ -1,4 +1,4 @@
-// Asks whether the daemon at WEIR_SOCKET answers, and sends it records with many in flight until all are acked.
+// Smoke test of Client and Producer against the daemon at WEIR_SOCKET.
 import { Client, Producer } from "../src/index.js";
 
 const client = new Client();

@@ -1,4 +1,4 @@
-/** The client against the daemon that was built: it is killed and started again, and the ledger has to add up. */
+/** Tests against the real daemon: no acked record is lost when it is killed and restarted. */
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -11,17 +11,17 @@ import { root, until, withDaemon } from "./daemon.js";
 import { BUFFERED, Client, DURABLE, Producer, WeirError, keyOf, type State } from "../src/index.js";
 
 const ROUNDS = 4;
-const ACKS_A_ROUND = 3000;
+const ACKS_PER_ROUND = 3000;
 const BENCH_MS = 600;
 
-/** What the producers know: the payloads that were reported acked, and the keys of tracked ones. */
+/** The payloads that were acked, and the keys of the tracked ones. */
 class Ledger {
   readonly acked = new Set<string>();
   readonly keys = new Map<string, string>();
   refused = 0;
   stopped = false;
 
-  book(payload: string, state: State): void {
+  track(payload: string, state: State): void {
     if (state === "acked") this.acked.add(payload);
     if (state === "refused") this.refused++;
   }
@@ -30,12 +30,12 @@ class Ledger {
     const producer = new Producer({ path, maxBackoffMs: 100 });
     for (let i = 0; !this.stopped; i++) {
       const payload = `producer ${i}`;
-      await producer.send(Buffer.from(payload), ({ state }) => this.book(payload, state), i % 2 ? BUFFERED : DURABLE);
+      await producer.send(Buffer.from(payload), ({ state }) => this.track(payload, state), i % 2 ? BUFFERED : DURABLE);
     }
     await producer.close();
   }
 
-  /** Pushes one at a time and in batches, with pauses only where the daemon is away. */
+  /** Pushes single records and batches, pausing only while the daemon is down. */
   async call(path: string): Promise<void> {
     const client = new Client({ path });
     for (let i = 0; !this.stopped; i++) {
@@ -43,11 +43,11 @@ class Ledger {
       const [first, second, ...rest] = payloads.map((payload) => Buffer.from(payload));
       try {
         this.keys.set(payloads[0]!, keyOf(await client.pushTracked(first!)));
-        this.book(payloads[0]!, "acked");
+        this.track(payloads[0]!, "acked");
         await client.push(second!);
-        this.book(payloads[1]!, "acked");
+        this.track(payloads[1]!, "acked");
         const acked = await client.pushBatch(rest);
-        acked.forEach((ok, k) => this.book(payloads[k + 2]!, ok ? "acked" : "unknown"));
+        acked.forEach((ok, k) => this.track(payloads[k + 2]!, ok ? "acked" : "unknown"));
       } catch (error) {
         assert.ok(error instanceof WeirError && error.state === "unknown", String(error));
         await sleep(5);
@@ -63,7 +63,7 @@ test("every acked record arrives", () =>
     const jobs = Promise.all([ledger.produce(daemon.socket), ledger.call(daemon.socket)]);
     try {
       for (let round = 0; round <= ROUNDS; round++) {
-        const enough = ledger.acked.size + ACKS_A_ROUND;
+        const enough = ledger.acked.size + ACKS_PER_ROUND;
         await until(() => ledger.acked.size >= enough);
         if (round === ROUNDS) break;
         await daemon.kill();
@@ -88,7 +88,7 @@ test("the example", () =>
   withDaemon("file", async (daemon) => {
     const lines = Array.from({ length: 1234 }, (_, i) => `line ${i}`);
     const file = join(daemon.dir, "lines.txt");
-    writeFileSync(file, lines.join("\n")); // the last one has no end
+    writeFileSync(file, lines.join("\n")); // no trailing newline
     const example = join(root, "clients", "typescript", "examples", "tail.mjs");
     const child = spawn(process.execPath, [example, "--socket", daemon.socket, file], { stdio: "inherit" });
     assert.deepEqual(await once(child, "exit"), [0, null]);
@@ -105,7 +105,7 @@ async function rate(push: () => Promise<number>): Promise<string> {
   return ((1000 * count) / (performance.now() - start)).toFixed(0);
 }
 
-test("speed: printed, and nothing is asserted of it", (t) =>
+test("speed: printed, not asserted", (t) =>
   withDaemon("discard", async (daemon) => {
     const payload = Buffer.alloc(256);
     const batch = Array<Buffer>(1000).fill(payload);

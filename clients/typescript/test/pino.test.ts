@@ -1,4 +1,4 @@
-/** The transport for pino, in the worker thread that pino starts, against the daemon that was built. */
+/** Tests the pino transport, in pino's worker thread, against the real daemon. */
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
@@ -15,7 +15,7 @@ test("log lines survive a restart of the daemon", () =>
     const log = pino(stream);
     log.info({ order: 7 }, "first");
     await daemon.kill();
-    for (let i = 0; i < 2000; i++) log.info({ i }, "while it is away");
+    for (let i = 0; i < 2000; i++) log.info({ i }, "during the outage");
     await daemon.start();
     const closed = once(stream, "close");
     stream.end();
@@ -26,7 +26,7 @@ test("log lines survive a restart of the daemon", () =>
     assert.ok(lines.some(({ order }) => order === 7));
   }));
 
-test("a full queue drops lines and says so", () =>
+test("a full queue drops lines and reports them", () =>
   withDaemon("file", async (daemon) => {
     await daemon.kill();
     const stream = transport({ path: daemon.socket, queueBytes: 100, closeTimeoutMs: 60_000 });

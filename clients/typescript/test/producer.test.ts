@@ -1,4 +1,4 @@
-/** What the producer reports, in order, whatever the server does. */
+/** Producer tests: outcomes are correct and in order, whatever the server does. */
 
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -10,9 +10,9 @@ import * as weir from "../src/index.js";
 import { BUFFERED, Producer, Reason, type Outcome, type ProducerOptions, type State } from "../src/index.js";
 import { pushFrame } from "../src/exchange.js";
 import { Backoff, Pipeline } from "../src/pipeline.js";
-import { ACK, Moment, Server, WATCHDOG_MS, acking, nack, replying, type Frame, type Handler } from "./fake.js";
+import { ACK, Latch, Server, WATCHDOG_MS, acking, nack, replying, type Frame, type Handler } from "./fake.js";
 
-/** The outcomes in the order in which they came. */
+/** Collects outcomes in the order they are reported. */
 class Tally {
   readonly got: [number, Outcome][] = [];
 
@@ -22,7 +22,7 @@ class Tally {
     for (let i = first; i < first + n; i++) await producer.send(Buffer.from(String(i)), this.report(i));
   }
 
-  /** Each record has one outcome, and they came in order. */
+  /** Returns the states. Fails if an outcome was duplicated or out of order. */
   states(): State[] {
     assert.deepEqual(
       this.got.map(([i]) => i),
@@ -46,7 +46,8 @@ function run(
 ): void {
   void test(name, () =>
     Server.with(handlers, async (server) => {
-      const producer = new Producer({ path: server.path, minBackoffMs: 1, maxBackoffMs: 1, timeoutMs: WATCHDOG_MS, ...options });
+      const producer = new Producer({ path: server.path, minBackoffMs: 1, maxBackoffMs: 1, timeoutMs: WATCHDOG_MS,
+        ...options });
       try {
         await body(producer, new Tally(), server);
       } finally {
@@ -81,13 +82,13 @@ for (const inFlight of [1, 7, 256]) {
   );
 }
 
-const go = new Moment();
+const go = new Latch();
 run(
   "frames in flight are bounded",
   [
     async (peer) => {
       for (let i = 0; i < 4; i++) await peer.frame();
-      await go.came;
+      await go.opened;
       assert.equal(peer.unread, 0);
       for (let i = 0; i < 4; i++) peer.write(ACK);
       await acking(peer);
@@ -100,7 +101,7 @@ run(
     const sixth = tally.send(producer, 1, 5);
     await new Promise((resolve) => setTimeout(resolve, 10));
     assert.equal(taken, false);
-    go.come();
+    go.open();
     await Promise.all([fifth, sixth]);
     await producer.flush();
     assert.deepEqual(tally.states(), all(6, "acked"));
@@ -123,47 +124,48 @@ run(
 void test("bytes in flight are bounded", () => {
   const report = () => undefined;
   let pipeline = new Pipeline(100, 1000);
-  assert.ok(pipeline.room(5000)); // alone
+  assert.ok(pipeline.hasCapacity(5000)); // oversized, but alone
   pipeline.add(Buffer.alloc(5000), report);
-  assert.ok(!pipeline.room(1));
+  assert.ok(!pipeline.hasCapacity(1));
   pipeline = new Pipeline(100, 1000);
   pipeline.add(Buffer.alloc(600), report);
-  assert.ok(pipeline.room(400) && !pipeline.room(401));
-  assert.equal(pipeline.handOut().length, 600);
-  assert.ok(!pipeline.room(401)); // in flight counts, too
+  assert.ok(pipeline.hasCapacity(400) && !pipeline.hasCapacity(401));
+  assert.equal(pipeline.nextChunk().length, 600);
+  assert.ok(!pipeline.hasCapacity(401)); // in-flight frames count too
   pipeline.lost(new weir.TimedOutError());
   pipeline.abandon(new weir.ClosedError(""));
-  assert.ok(pipeline.room(5000));
+  assert.ok(pipeline.hasCapacity(5000));
 });
 
-void test("an ack is taken only for a frame that can be out", () => {
+void test("an ack is accepted only for a frame that may have been written", () => {
   const fill = () => {
     const pipeline = new Pipeline(10, 1000);
     for (let i = 0; i < 3; i++) pipeline.add(Buffer.alloc(100), () => undefined);
-    assert.equal(pipeline.handOut().length, 300);
+    assert.equal(pipeline.nextChunk().length, 300);
     return pipeline;
   };
-  // Of one write only the last frame is known not to be out.
+  // In an incomplete write, only the last frame is known to be unsent.
   assert.equal(fill().received(Buffer.concat([ACK, ACK]), 300), undefined);
   assert.ok(fill().received(Buffer.concat([ACK, ACK, ACK]), 300) instanceof weir.ProtocolError);
   assert.equal(fill().received(Buffer.concat([ACK, ACK, ACK]), 0), undefined);
-  // Of a write behind it nothing is.
+  // No frame of a later write can have been sent.
   const two = fill();
   two.add(Buffer.alloc(100), () => undefined);
   two.add(Buffer.alloc(100), () => undefined);
-  assert.equal(two.handOut().length, 200);
+  assert.equal(two.nextChunk().length, 200);
   assert.equal(two.received(Buffer.concat([ACK, ACK]), 500), undefined);
   assert.ok(two.received(Buffer.concat([ACK, ACK]), 200 + 1) instanceof weir.ProtocolError);
 });
 
-void test("a connection is useful if it brought a definite answer", () => {
-  for (const [reply, useful] of [[ACK, true], [nack(Reason.EmptyPayload), true], [nack(Reason.InternalError), false]] as const) {
+void test("an ack or a refusal counts as progress", () => {
+  for (const [reply, progressed] of [[ACK, true], [nack(Reason.EmptyPayload), true],
+    [nack(Reason.InternalError), false]] as const) {
     const pipeline = new Pipeline(10, 1000);
     const tally = new Tally();
     for (let i = 0; i < 3; i++) pipeline.add(Buffer.alloc(100), tally.report(i));
-    pipeline.handOut();
+    pipeline.nextChunk();
     pipeline.received(reply, 0);
-    assert.equal(pipeline.lost(new weir.TimedOutError()), useful);
+    assert.equal(pipeline.lost(new weir.TimedOutError()), progressed);
     assert.deepEqual(tally.states().slice(1), all(2, "unknown"));
   }
 });
@@ -172,7 +174,7 @@ void test("a reply in pieces", () => {
   const pipeline = new Pipeline(10, 1000);
   const tally = new Tally();
   for (let i = 0; i < 3; i++) pipeline.add(pushFrame(Buffer.from("x"), 1), tally.report(i));
-  pipeline.handOut();
+  pipeline.nextChunk();
   for (const byte of Buffer.concat([ACK, nack(Reason.InternalError), ACK])) {
     assert.equal(pipeline.received(Buffer.from([byte]), 0), undefined);
   }
@@ -184,7 +186,7 @@ run(
   [
     async (peer) => {
       for (let i = 0; i < 5; i++) await peer.frame();
-      peer.write(Buffer.concat([ACK, nack(Reason.PayloadTooLarge), ACK])); // the last one belongs to nothing
+      peer.write(Buffer.concat([ACK, nack(Reason.PayloadTooLarge), ACK])); // the last ack must be ignored
     },
     acking,
   ],
@@ -244,13 +246,13 @@ for (const [name, reply] of broken) {
   });
 }
 
-const givenUp = new Moment();
+const timedOut = new Latch();
 run(
-  "a late reply is not the next one",
+  "a late reply is discarded",
   [
     async (peer) => {
       await peer.frame();
-      await givenUp.came;
+      await timedOut.opened;
       peer.write(ACK);
     },
     replying(nack(Reason.EmptyPayload)),
@@ -259,25 +261,25 @@ run(
     await tally.send(producer, 1);
     await producer.flush();
     assert.ok(tally.error(0) instanceof weir.TimedOutError);
-    givenUp.come();
+    timedOut.open();
     await server.handled[0];
     await tally.send(producer, 1, 1);
     await producer.flush();
-    assert.notEqual(tally.states()[1], "acked"); // refused, or late under load
+    assert.notEqual(tally.states()[1], "acked"); // refused, or timed out under load
   },
   { timeoutMs: 50 },
 );
 
-const acked = new Moment();
-const written = new Moment();
+const acked = new Latch();
+const written = new Latch();
 run(
-  "a reply that nobody asked for is not the next one",
+  "an unsolicited reply is discarded",
   [
     async (peer) => {
       await peer.frame();
       peer.write(ACK);
-      await acked.came;
-      peer.socket.write(ACK, () => written.come());
+      await acked.opened;
+      peer.socket.write(ACK, () => written.open());
       await peer.gone();
     },
     replying(nack(Reason.EmptyPayload)),
@@ -285,8 +287,8 @@ run(
   async (producer, tally) => {
     await tally.send(producer, 1);
     await producer.flush();
-    acked.come();
-    await written.came;
+    acked.open();
+    await written.opened;
     await tally.send(producer, 1, 1);
     await producer.flush();
     assert.deepEqual(tally.states(), ["acked", "refused"]);
@@ -294,7 +296,7 @@ run(
 );
 
 run(
-  "an ack to a frame that was not written is none",
+  "an ack for an unwritten frame is rejected",
   [
     async (peer) => {
       await peer.read(HEADER_BYTES);
@@ -327,7 +329,7 @@ run(
 );
 
 run(
-  "what was not written waits for the next connection",
+  "unwritten records wait for the next connection",
   [async (peer) => void (await peer.read(100)), acking],
   async (producer, tally) => {
     for (let i = 0; i < 2; i++) await producer.send(Buffer.alloc(3 << 20), tally.report(i));
@@ -336,7 +338,7 @@ run(
   },
 );
 
-run("a connection that ended while idle costs nothing", [
+run("an idle disconnect fails no record", [
   async (peer) => {
     await peer.frame();
     peer.write(ACK);
@@ -357,7 +359,7 @@ void test("records wait for a daemon", async () => {
   const producer = new Producer({ path, minBackoffMs: 1, maxBackoffMs: 1 });
   const tally = new Tally();
   await tally.send(producer, 100);
-  await new Promise((resolve) => setTimeout(resolve, 10)); // some tries
+  await new Promise((resolve) => setTimeout(resolve, 10)); // allow a few connection attempts
   assert.equal(tally.got.length, 0);
   await Server.with([acking], () => producer.flush(), path);
   assert.deepEqual(tally.states(), all(100, "acked"));
@@ -377,7 +379,7 @@ run("close leaves no record without an outcome", [replying()], async (producer, 
   await assert.rejects(producer.send(Buffer.from("x"), tally.report(3)), weir.ClosedError);
 }, { inFlight: 2 });
 
-void test("close says what was not written", async () => {
+void test("close identifies unwritten records", async () => {
   const producer = new Producer({ path: "/nowhere" });
   const tally = new Tally();
   await tally.send(producer, 3);
@@ -386,7 +388,7 @@ void test("close says what was not written", async () => {
   assert.ok(tally.error(0) instanceof weir.ClosedError);
 });
 
-void test("checks before it takes", async () => {
+void test("validates before accepting", async () => {
   const producer = new Producer({ path: "/nowhere" });
   const tally = new Tally();
   await assert.rejects(producer.send(Buffer.alloc(0), tally.report(0)), weir.RefusedError);
@@ -396,7 +398,7 @@ void test("checks before it takes", async () => {
   assert.equal(tally.got.length, 0);
 });
 
-void test("a report that throws changes nothing but is seen", async () => {
+void test("a callback's exception surfaces and affects no other record", async () => {
   const pipeline = new Pipeline(10, 1000);
   const tally = new Tally();
   const fault = new Error("mine");
@@ -404,7 +406,7 @@ void test("a report that throws changes nothing but is seen", async () => {
     throw fault;
   });
   pipeline.add(Buffer.alloc(10), tally.report(0));
-  pipeline.handOut();
+  pipeline.nextChunk();
   const listeners = process.listeners("uncaughtException");
   process.removeAllListeners("uncaughtException");
   const thrown = new Promise((resolve) => process.once("uncaughtException", resolve));

@@ -1,11 +1,12 @@
-"""The Python client of the weir daemon, which keeps records safe on the local disk until they are delivered.
+"""The Python client for weir, which stores records on the local disk until they are delivered.
 
-Client sends one frame at a time and returns its answer. Producer keeps many records in flight on one connection,
-reconnects by itself, and reports what became of each record. AsyncClient and AsyncProducer are the same for asyncio.
+Client sends one frame at a time and waits for the reply. Producer keeps many records in flight on
+one connection, reconnects automatically, and reports each record's outcome. AsyncClient and
+AsyncProducer are their asyncio equivalents.
 
-Delivery is at least once. A record whose state is UNKNOWN may or may not be stored: send it again, and expect that
-it may arrive twice. A connection is used no more after an error or a timeout, since what it would carry next could
-be taken for the answer to something else.
+Delivery is at least once. A record in state UNKNOWN may or may not be stored: resend it and expect
+a possible duplicate. A connection is never reused after an error or a timeout, because a late reply
+could be matched to the wrong request.
 """
 
 from .aio import AsyncClient, AsyncProducer

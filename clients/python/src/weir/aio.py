@@ -1,4 +1,4 @@
-"""The asyncio client and producer. An object of these belongs to one event loop."""
+"""The asyncio client and producer. Each instance belongs to one event loop."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from .session import Session
 
 
 class _Link:
-    """A connection with one frame in flight. After any error but TransientError it must be closed."""
+    """A connection with one frame in flight. Close it after any error except TransientError."""
 
     def __init__(self, path: str) -> None:
         self._sock = connect(path)
@@ -41,23 +41,23 @@ class _Link:
         self._readable.register(self._sock, select.POLLIN)
 
     def close(self) -> None:
-        """Close the connection; what another process has of it stays."""
+        """Close this process's descriptor. Forked processes keep theirs."""
         if self._pid == os.getpid():
             self._loop.remove_reader(self._sock)
             self._loop.remove_writer(self._sock)
         self._sock.close()
 
-    def fit(self) -> bool:
-        """Report whether the connection can take a request: it is of this process, and nothing came unasked."""
+    def reusable(self) -> bool:
+        """Report whether this process owns the connection and no unsolicited data arrived."""
         return not len(self._replies) and self._pid == os.getpid() and not self._readable.poll(0)
 
     async def exchange(self, request: Request[T]) -> T:
-        """Send the request and return its answer."""
+        """Send the request and return the parsed reply."""
         try:
             await self._loop.sock_sendall(self._sock, request.frame)
         except OSError as err:
-            # The daemon may have refused the frame by its header and closed: its Nack is there to be read then.
-            # Nothing else can be an answer to a frame that was not written.
+            # The daemon may have rejected the header and closed the connection. If so, its Nack is
+            # still readable. No other reply is valid for a partly written frame.
             try:
                 await self._read(request)
             except (RefusedError, UnknownReasonError):
@@ -82,42 +82,42 @@ class _Link:
 
 
 class AsyncClient:
-    """Client for asyncio: tasks that share it take turns. See Client for path and timeout.
+    """The asyncio version of Client. Concurrent calls are serialized.
 
-    A call that is cancelled drops the connection, and its record is UNKNOWN.
+    Canceling a call drops the connection and leaves its record UNKNOWN.
     """
 
     def __init__(self, path: Optional[str] = None, *, timeout: float = DEFAULT_TIMEOUT_SECONDS) -> None:
         self._path = exchange.socket_path(path)
         self._timeout = timeout
-        self._turn: Optional[asyncio.Lock] = None  # made with the first call, in its loop
+        self._lock: Optional[asyncio.Lock] = None  # created lazily, in the running loop
         self._link: Optional[_Link] = None
         self._closed = False
 
     async def push(self, payload: Payload, durability: Durability = Durability.DURABLE) -> None:
-        """As Client.push."""
+        """See Client.push."""
         await self._call(exchange.push(payload, durability))
 
     async def push_tracked(self, payload: Payload, durability: Durability = Durability.DURABLE) -> Coordinate:
-        """As Client.push_tracked."""
+        """See Client.push_tracked."""
         return await self._call(exchange.push_tracked(payload, durability))
 
     async def push_batch(
         self, payloads: Sequence[Payload], durability: Durability = Durability.DURABLE
     ) -> List[bool]:
-        """As Client.push_batch."""
+        """See Client.push_batch."""
         return await self._call(exchange.push_batch(payloads, durability))
 
     async def health(self) -> None:
-        """As Client.health."""
+        """See Client.health."""
         await self._call(exchange.health())
 
     async def close(self) -> None:
-        """Close the connection, once a call that runs has ended. Later calls raise ClosedError."""
+        """Wait for any call in progress, then close. Later calls raise ClosedError."""
         self._closed = True
-        if self._turn is None:
+        if self._lock is None:
             return
-        async with self._turn:
+        async with self._lock:
             self._drop()
 
     async def __aenter__(self) -> AsyncClient:
@@ -132,16 +132,16 @@ class AsyncClient:
         await self.close()
 
     async def _call(self, request: Request[T]) -> T:
-        if self._turn is None:
-            self._turn = asyncio.Lock()
+        if self._lock is None:
+            self._lock = asyncio.Lock()
         began = False
 
-        async def run(turn: asyncio.Lock) -> T:
+        async def run(lock: asyncio.Lock) -> T:
             nonlocal began
-            async with turn:
+            async with lock:
                 if self._closed:
                     raise ClosedError("the client is closed")
-                if self._link is not None and not self._link.fit():
+                if self._link is not None and not self._link.reusable():
                     self._drop()
                 if self._link is None:
                     self._link = _Link(self._path)
@@ -155,11 +155,11 @@ class AsyncClient:
                     raise
 
         try:
-            return await asyncio.wait_for(run(self._turn), self._timeout)
+            return await asyncio.wait_for(run(self._lock), self._timeout)
         except asyncio.TimeoutError:
             if began:
-                raise TimedOutError("no answer in time") from None
-            raise TransientError("other calls ran all the time; nothing was sent") from None
+                raise TimedOutError("timed out waiting for a reply") from None
+            raise TransientError("timed out waiting for other calls; nothing was sent") from None
 
     def _drop(self) -> None:
         if self._link is not None:
@@ -168,9 +168,10 @@ class AsyncClient:
 
 
 class AsyncProducer:
-    """Producer for asyncio; see there for the arguments. It is made and used in one event loop.
+    """The asyncio version of Producer, which documents the arguments.
 
-    Reports are called from the loop. Records that are sent between two turns of the loop are written together.
+    Create and use it in one event loop, which also runs the callbacks. Records sent in the same
+    loop iteration are written together.
     """
 
     def __init__(
@@ -192,25 +193,26 @@ class AsyncProducer:
         self._closed = False
         self._session: Optional[Session] = None
         self._writer = False  # the loop watches for writability
-        self._turn: Optional[asyncio.Lock] = None  # of those who wait for room
+        self._lock: Optional[asyncio.Lock] = None  # keeps blocked senders in order
         self._changed: Optional[asyncio.Future[None]] = None  # done when there are new outcomes
-        self._pumping: Optional[asyncio.Handle] = None  # the next call of _pump, soon or after a pause
-        self._watching: Optional[asyncio.TimerHandle] = None  # the next call of _watch
+        self._pumping: Optional[asyncio.Handle] = None  # the scheduled _pump call
+        self._watching: Optional[asyncio.TimerHandle] = None  # the scheduled _watch call
 
     async def send(
         self, payload: Payload, report: Report, durability: Durability = Durability.DURABLE
     ) -> None:
-        """Take a record of 1 byte to 16 MiB; report is called once with its outcome. Waits while there is no room.
+        """Queue a record of 1 byte to 16 MiB, waiting while the producer is full.
 
-        Where it raises, also when it is cancelled, report is never called.
+        report is called once with the outcome, unless send raises or is canceled.
         """
         frame = exchange.push_frame(payload, durability)
         self._check()
-        if self._turn is None:
-            self._turn = asyncio.Lock()
-        if self._turn.locked() or not self._pipeline.room(len(frame)):
-            async with self._turn:
-                while not self._pipeline.room(len(frame)):
+        if self._lock is None:
+            self._lock = asyncio.Lock()
+        if self._lock.locked() or not self._pipeline.has_capacity(len(frame)):
+            async with self._lock:
+                self._check()  # close may have run while this call waited for the lock
+                while not self._pipeline.has_capacity(len(frame)):
                     await self._change()
                     self._check()
         self._pipeline.add(frame, report)
@@ -218,22 +220,23 @@ class AsyncProducer:
             self._pumping = asyncio.get_running_loop().call_soon(self._pump)
 
     async def flush(self) -> None:
-        """Wait until every record that was taken has its outcome."""
+        """Wait until every accepted record has an outcome."""
         while self._pipeline and not self._closed:
             await self._change()
 
     async def close(self, timeout: Optional[float] = DEFAULT_TIMEOUT_SECONDS) -> None:
-        """Flush, for timeout seconds at most, and end the connection. Every report was called when this returns.
+        """Flush for at most timeout seconds, then close the connection.
 
-        What has no outcome by then is UNKNOWN; with a ClosedError it was not written. A second call does nothing.
+        All callbacks have run when this returns. Records still unsettled at the timeout are
+        UNKNOWN; ClosedError marks those that were never written. Further calls have no effect.
         """
         try:
             await asyncio.wait_for(self.flush(), timeout)
         except asyncio.TimeoutError:
-            pass  # the reports say it
+            pass  # the callbacks report the failure
         finally:
             self._closed = True
-            self._lose(UnknownOutcomeError("the producer was closed before the answer came"))
+            self._close_session(UnknownOutcomeError("the producer was closed before the reply arrived"))
             self._pipeline.abandon(ClosedError("the producer was closed before the record was written"))
             for handle in (self._pumping, self._watching):
                 if handle is not None:
@@ -253,7 +256,7 @@ class AsyncProducer:
 
     def _check(self) -> None:
         if self._closed or self._pid != os.getpid():
-            raise ClosedError("the producer is closed, or that of another process")
+            raise ClosedError("the producer is closed or belongs to another process")
 
     async def _change(self) -> None:
         if self._changed is None:
@@ -266,7 +269,7 @@ class AsyncProducer:
             self._changed = None
 
     def _pump(self) -> None:
-        """Connect if need be, and write what waits."""
+        """Connect if necessary and write the queued records."""
         self._pumping = None
         if not self._pipeline.waiting:
             return
@@ -274,13 +277,13 @@ class AsyncProducer:
             try:
                 self._session = Session(self._path, self._pipeline, self._timeout)
             except ConnectError:
-                # No record hears of this: what waits goes on waiting.
-                self._again(self._backoff.after(useful=False))
+                # Connect errors are not reported: queued records wait for the next attempt.
+                self._schedule_retry(self._backoff.after(progressed=False))
                 return
             asyncio.get_running_loop().add_reader(self._session.sock, self._read)
         self._write()
 
-    def _again(self, pause: float) -> None:
+    def _schedule_retry(self, pause: float) -> None:
         if self._pumping is not None:
             self._pumping.cancel()
         self._pumping = asyncio.get_running_loop().call_later(pause, self._pump)
@@ -290,7 +293,7 @@ class AsyncProducer:
         assert session is not None
         error = session.write()
         if error is not None:
-            self._lose(error)
+            self._close_session(error)
             return
         if session.blocked != self._writer:
             self._writer = session.blocked
@@ -305,28 +308,28 @@ class AsyncProducer:
         assert self._session is not None
         error = self._session.read()
         if error is not None:
-            self._lose(error)
+            self._close_session(error)
         self._notify()
 
     def _watch(self) -> None:
         self._watching = None
         if self._session is None or not self._pipeline.in_flight:
             return
-        error = self._session.late()
+        error = self._session.check_timeout()
         if error is not None:
-            self._lose(error)
+            self._close_session(error)
         else:
-            left = self._session.overdue - time.monotonic()
+            left = self._session.deadline - time.monotonic()
             self._watching = asyncio.get_running_loop().call_later(max(0.0, left), self._watch)
 
-    def _lose(self, error: WeirError) -> None:
+    def _close_session(self, error: WeirError) -> None:
         if self._session is None:
             return
         loop = asyncio.get_running_loop()
         loop.remove_reader(self._session.sock)
         loop.remove_writer(self._session.sock)
         self._writer = False
-        useful = self._session.end(error)
+        progressed = self._session.end(error)
         self._session = None
-        self._again(self._backoff.after(useful))
+        self._schedule_retry(self._backoff.after(progressed))
         self._notify()

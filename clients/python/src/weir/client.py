@@ -15,49 +15,50 @@ from .link import Link
 
 
 class Client:
-    """Sends one frame at a time over one connection, which it makes when it is needed and drops after an error.
+    """Sends one frame at a time. Connects on demand and reconnects after an error.
 
-    path is the daemon's socket; without it WEIR_SOCKET counts, else weir-data/weir.sock. timeout is in seconds and
-    bounds each call. Threads may share a client; they take turns.
+    path is the daemon's socket; it defaults to WEIR_SOCKET, or else weir-data/weir.sock. timeout
+    bounds each call, in seconds. The client is thread-safe; calls are serialized.
     """
 
     def __init__(self, path: Optional[str] = None, *, timeout: float = DEFAULT_TIMEOUT_SECONDS) -> None:
         self._path = exchange.socket_path(path)
         self._timeout = timeout
-        self._turn = threading.Lock()
+        self._lock = threading.Lock()
         self._link: Optional[Link] = None
         self._closed = False
 
     def push(self, payload: Payload, durability: Durability = Durability.DURABLE) -> None:
-        """Send one record of 1 byte to 16 MiB and return once it is as safe as durability asks for.
+        """Send a record of 1 byte to 16 MiB and return once it has the given durability.
 
         Raises RefusedError, TransientError or UnknownOutcomeError.
         """
         self._call(exchange.push(payload, durability))
 
     def push_tracked(self, payload: Payload, durability: Durability = Durability.DURABLE) -> Coordinate:
-        """Push a record and return where it landed.
+        """Push a record and return its coordinate.
 
-        A daemon that is too old for this raises RefusedError with UNKNOWN_MESSAGE.
+        Raises RefusedError with UNKNOWN_MESSAGE if the daemon does not support tracked pushes.
         """
         return self._call(exchange.push_tracked(payload, durability))
 
     def push_batch(self, payloads: Sequence[Payload], durability: Durability = Durability.DURABLE) -> List[bool]:
-        """Send 1 to 2048 records in one frame of at most 16 MiB (a daemon may take fewer: 1024 by default).
+        """Send 1 to 2048 records in one frame of at most 16 MiB.
 
-        Element i of the result tells whether record i is as safe as durability asks for; where it is False the
-        record's state is UNKNOWN: send it again. An error holds for all records alike.
+        The daemon's record limit may be lower (1024 by default). Element i of the result is True if
+        record i was acked. If it is False, the record is UNKNOWN and should be resent. An exception
+        applies to all records.
         """
         return self._call(exchange.push_batch(payloads, durability))
 
     def health(self) -> None:
-        """Return if the daemon answers, else raise."""
+        """Raise unless the daemon responds."""
         self._call(exchange.health())
 
     def close(self) -> None:
-        """Close the connection, once a call that runs has ended. Later calls raise ClosedError."""
+        """Wait for any call in progress, then close. Later calls raise ClosedError."""
         self._closed = True
-        with self._turn:
+        with self._lock:
             self._drop()
 
     def __enter__(self) -> Client:
@@ -73,12 +74,12 @@ class Client:
 
     def _call(self, request: Request[T]) -> T:
         deadline = time.monotonic() + self._timeout
-        if not self._turn.acquire(timeout=max(0.0, self._timeout)):
-            raise TransientError("another call ran all the time; nothing was sent")
+        if not self._lock.acquire(timeout=max(0.0, self._timeout)):
+            raise TransientError("timed out waiting for other calls; nothing was sent")
         try:
             if self._closed:
                 raise ClosedError("the client is closed")
-            if self._link is not None and not self._link.fit():
+            if self._link is not None and not self._link.reusable():
                 self._drop()
             if self._link is None:
                 self._link = Link(self._path)
@@ -90,7 +91,7 @@ class Client:
                 self._drop()
                 raise
         finally:
-            self._turn.release()
+            self._lock.release()
 
     def _drop(self) -> None:
         if self._link is not None:

@@ -1,4 +1,4 @@
-"""The codec of weir wire v1: values to bytes and back, without I/O.
+"""Encodes and decodes weir wire v1, without I/O.
 
 A frame is a 16-byte header, the payload and the CRC-32 of the payload, all integers little-endian:
 
@@ -13,8 +13,8 @@ A frame is a 16-byte header, the payload and the CRC-32 of the payload, all inte
     16      n     payload
     16+n    4     CRC-32 of the payload
 
-Every decoder raises DecodeError, whose verdict is the name that the conformance vectors use, and checks a
-declared length before anything is sized by it. Encoders do not check their arguments; the client does.
+Decoders raise DecodeError with a verdict named as in the conformance vectors. They validate
+declared lengths before allocating. Encoders rely on the client to validate their arguments.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ COORDINATE_FIXED_BYTES = 43
 RECORD_ID_BYTES = 32
 
 _MAGIC = b"WEIR"
-_BODY_VERSION = 1  # of a batch body, of the answer to one, and of a coordinate
+_BODY_VERSION = 1  # for PushBatch, AckBatch and coordinate payloads
 _HEADER = struct.Struct("<4sBBBBI")
 _U32 = struct.Struct("<I")
 _BODY_PREFIX = struct.Struct("<BH")
@@ -49,12 +49,12 @@ _RETIRED_DURABILITY = 2
 
 
 class Durability(enum.IntEnum):
-    """How safe a record has to be before it is acked."""
+    """The guarantee that a record must have before it is acked."""
 
     DURABLE = 1
-    """It is on stable storage."""
+    """Acked once the record is on stable storage."""
     BUFFERED = 3
-    """Its write reached the operating system: it survives the death of the daemon, not of the machine."""
+    """Acked once written to the OS. Survives a daemon crash, but not a machine crash."""
 
 
 class MessageType(enum.IntEnum):
@@ -90,11 +90,11 @@ _REASON_NAMES = {int(r): "".join(part.capitalize() for part in r.name.split("_")
 
 
 def reason_name(reason: int) -> str:
-    """Return the name in the protocol, like PayloadTooLarge; of an unassigned byte the byte, like 0x0A."""
+    """Return the reason's name (PayloadTooLarge), or its hex value (0x0A) if unassigned."""
     return _REASON_NAMES.get(reason, "0x%02X" % reason)
 
 
-# What answers a request, and the largest payload of each answer in bytes.
+# The reply type for each request, and the maximum payload size of each reply.
 REPLY_TO = {
     MessageType.PUSH: MessageType.ACK,
     MessageType.HEALTH_CHECK: MessageType.HEALTH_CHECK_RESPONSE,
@@ -111,18 +111,18 @@ MAX_REPLY_BYTES = {
 
 
 class DecodeError(ValueError):
-    """Bytes that are not what they should be."""
+    """Malformed input to a decoder."""
 
     def __init__(self, verdict: str, version: int = WIRE_VERSION) -> None:
         super().__init__(verdict)
         self.verdict = verdict
         """The name of the verdict, like BadMagic."""
         self.version = version
-        """The version byte of the header, with the verdict VersionMismatch."""
+        """The header's version byte, if the verdict is VersionMismatch."""
 
 
 class Header(NamedTuple):
-    """A decoded header; payload_bytes is within the cap that the decoder was given."""
+    """A decoded header whose payload length has been validated."""
 
     type: MessageType
     durability: Durability
@@ -131,18 +131,18 @@ class Header(NamedTuple):
 
 @dataclasses.dataclass(frozen=True)
 class Coordinate:
-    """Where a record landed."""
+    """The location of a stored record."""
 
     segment: str
-    """The address of the segment: opaque, not a path."""
+    """The segment name. It is opaque, not a path."""
     index: int
-    """The place in the segment, from 1."""
+    """The 1-based position in the segment."""
     record_id: bytes
     """32 bytes, SHA-256."""
 
     @property
     def key(self) -> str:
-        """The idempotency key that the sink gets with the record, sha256: and 64 hex digits."""
+        """The idempotency key passed to the sink: "sha256:" followed by 64 hex digits."""
         return "sha256:" + self.record_id.hex()
 
 
@@ -158,7 +158,7 @@ def encode_frame(mtype: int, durability: int, payload: bytes) -> bytes:
 
 
 def decode_header(head: bytes, most: int = MAX_PAYLOAD_BYTES) -> Header:
-    """Read the 16 bytes of a header in the mandatory order; a payload may have up to most bytes."""
+    """Decode a header, checking in the order of docs/wire.md. most limits the payload size."""
     if len(head) < HEADER_BYTES:
         raise DecodeError("TruncatedFrame")
     magic, version, mtype, durability, flags, length = _HEADER.unpack_from(head)
@@ -182,7 +182,7 @@ def decode_header(head: bytes, most: int = MAX_PAYLOAD_BYTES) -> Header:
 
 
 def decode_reply_header(head: bytes, sent: MessageType) -> Header:
-    """Read the header of an answer to a frame of type sent, with the cap of the answer's own type."""
+    """Decode the header of the reply to sent, enforcing the reply type's size limit."""
     header = decode_header(head)
     if header.type not in (MessageType.NACK, REPLY_TO[sent]):
         raise DecodeError("UnexpectedReply")
@@ -192,7 +192,7 @@ def decode_reply_header(head: bytes, sent: MessageType) -> Header:
 
 
 def decode_payload(body: bytes) -> bytes:
-    """Split what follows a header, payload and CRC, and return the payload once the CRC was checked."""
+    """Verify the CRC at the end of body and return the payload before it."""
     payload = body[:-TRAILER_BYTES]
     if crc32(payload) != _U32.unpack_from(body, len(payload))[0]:
         raise DecodeError("PayloadCrcMismatch")
@@ -200,7 +200,7 @@ def decode_payload(body: bytes) -> bytes:
 
 
 def decode_frame(raw: bytes) -> Tuple[Header, bytes]:
-    """Read bytes that are exactly one frame."""
+    """Decode a buffer that must contain exactly one frame."""
     header = decode_header(raw)
     end = HEADER_BYTES + header.payload_bytes + TRAILER_BYTES
     if len(raw) < end:
@@ -211,7 +211,7 @@ def decode_frame(raw: bytes) -> Tuple[Header, bytes]:
 
 
 def encode_nack(reason: int, version: int = WIRE_VERSION) -> bytes:
-    """Return the payload of a Nack; version goes with VersionMismatch alone."""
+    """Return a Nack payload. version is included only for VersionMismatch."""
     return bytes((reason, version)) if reason == Reason.VERSION_MISMATCH else bytes((reason,))
 
 
@@ -234,7 +234,7 @@ def encode_batch(records: Sequence[bytes]) -> bytes:
 
 
 def decode_batch(body: bytes) -> List[bytes]:
-    """Read the body of a PushBatch in the order of its checks."""
+    """Decode and validate a PushBatch body."""
     count, at = _decode_count(body), BATCH_PREFIX_BYTES
     if count > MAX_BATCH_RECORDS:
         raise DecodeError("TooManyRecords")
@@ -275,7 +275,7 @@ def encode_ack_batch(acked: Sequence[bool]) -> bytes:
 
 
 def decode_ack_batch(payload: bytes, sent: int) -> List[bool]:
-    """Read the answer to a batch of sent records: element i tells whether record i is acked."""
+    """Decode the reply to a batch of sent records. Element i is True if record i was acked."""
     count = _decode_count(payload)
     if count != sent or len(payload) != BATCH_PREFIX_BYTES + (count + 7) // 8:
         raise DecodeError("LengthMismatch")
@@ -310,7 +310,7 @@ def decode_coordinate(payload: bytes) -> Coordinate:
 
 
 def record_id(segment: str, index: int, payload: bytes) -> bytes:
-    """Return the SHA-256 over the segment, the index and the payload, every length a u64."""
+    """Return the SHA-256 of the segment, index and payload, with u64 length prefixes."""
     name = segment.encode()
     digest = hashlib.sha256(struct.pack("<Q", len(name)) + name + struct.pack("<QQ", index, len(payload)))
     digest.update(payload)

@@ -1,4 +1,4 @@
-"""What can become of a record, and the errors that say it."""
+"""Record outcomes and error types."""
 
 from __future__ import annotations
 
@@ -9,44 +9,44 @@ from . import codec
 
 
 class State(enum.Enum):
-    """What is known of a record."""
+    """Whether a record is stored."""
 
     ACKED = "acked"
-    """It is as safe as it was asked to be."""
+    """The record is stored with the requested durability."""
     REFUSED = "refused"
-    """It is not stored, and sending it again will not help."""
+    """The record is not stored, and resending will not help."""
     UNKNOWN = "unknown"
-    """It may be stored or not: send it again, and expect that it may arrive twice."""
+    """The record may or may not be stored: resend it and expect a possible duplicate."""
 
 
 class WeirError(Exception):
-    """The base of all errors of this package."""
+    """The base class of this package's errors."""
 
     state = State.UNKNOWN
-    """What the error means for the records of the call."""
+    """The state of the records in the failed call."""
 
     def __str__(self) -> str:
         return "weir: " + super().__str__()
 
 
 class RefusedError(WeirError):
-    """The record, or the whole batch, is not stored and never will be: do not send it again as it is.
+    """The record or batch was permanently refused and is not stored.
 
-    A check before sending gives the reason that the daemon would give.
+    Do not resend it unchanged. Client-side validation uses the same reasons as the daemon.
     """
 
     state = State.REFUSED
 
     def __init__(self, reason: int, text: str = "") -> None:
         self.reason = reason
-        """The byte of the protocol; a codec.Reason compares equal to it."""
+        """The wire value, comparable with Reason."""
         self.name = codec.reason_name(reason)
         """Its name, like PayloadTooLarge."""
         super().__init__("refused, %s (0x%02X)%s" % (self.name, reason, text and ": " + text))
 
 
 class VersionMismatchError(RefusedError):
-    """The daemon speaks another version of the protocol."""
+    """The daemon speaks a different protocol version."""
 
     def __init__(self, daemon_version: int) -> None:
         self.daemon_version = daemon_version
@@ -55,7 +55,7 @@ class VersionMismatchError(RefusedError):
 
 
 def versions(daemon_version: int) -> str:
-    """Say both sides of a version mismatch."""
+    """Describe a version mismatch, naming both versions."""
     return "the daemon is on wire protocol v%d, this client on v%d: upgrade the older one" % (
         daemon_version,
         codec.WIRE_VERSION,
@@ -63,39 +63,40 @@ def versions(daemon_version: int) -> str:
 
 
 class TransientError(WeirError):
-    """Not now: send it again after a pause. The connection goes on.
+    """A temporary failure: retry after a delay.
 
-    With the daemon's InternalError the record may still be stored; with nobody at the socket it is not.
+    After an InternalError from the daemon, the record may still have been stored, and the
+    connection stays open.
     """
 
 
 class ConnectError(TransientError):
-    """Nobody answers at the socket. Nothing was sent."""
+    """Connecting failed. Nothing was sent."""
 
 
 class UnknownOutcomeError(WeirError):
-    """It was sent, and there is no valid answer. The connection was dropped; the next call makes a new one."""
+    """The request got no valid reply. The connection was dropped; the next call reconnects."""
 
 
 class TimedOutError(UnknownOutcomeError):
-    """The answer did not come in time."""
+    """The reply timed out."""
 
 
 class ProtocolError(UnknownOutcomeError):
-    """The answer was not one."""
+    """The reply was malformed or unexpected."""
 
     def __init__(self, verdict: str, text: str = "") -> None:
         self.verdict = verdict
-        """What was wrong, as the conformance vectors call it."""
+        """The decoder's verdict, named as in the conformance vectors."""
         super().__init__("bad reply, %s%s" % (verdict, text and ": " + text))
 
 
 class UnknownReasonError(UnknownOutcomeError):
-    """The daemon refused the frame for a reason that this client does not know, so nothing is assumed of it."""
+    """The daemon sent a Nack with an unrecognized reason, so the outcome is unknown."""
 
     def __init__(self, reason: int) -> None:
         self.reason = reason
-        """The byte as it came."""
+        """The raw reason byte."""
         self.name = codec.reason_name(reason)
         """The byte in hex, like 0x0A."""
         super().__init__("refused for an unknown reason, " + self.name)
@@ -106,7 +107,7 @@ class ClosedError(WeirError):
 
 
 class Outcome(NamedTuple):
-    """What became of one record of a producer; error says why it is not ACKED."""
+    """The result of sending one record with a producer. error is set unless it was acked."""
 
     state: State
     error: Optional[WeirError] = None

@@ -1,4 +1,4 @@
-"""Requests and their answers, without I/O: what the blocking and the asyncio side share."""
+"""Connecting, request building and reply parsing, shared by the blocking and asyncio APIs."""
 
 from __future__ import annotations
 
@@ -31,12 +31,12 @@ _ACK = codec.encode_frame(MessageType.ACK, Durability.DURABLE, b"")
 
 
 def socket_path(path: Optional[str]) -> str:
-    """Return path, or else WEIR_SOCKET, or else the socket of a `weir run` in the same folder."""
+    """Return path, or else WEIR_SOCKET, or else the daemon's default socket."""
     return path or os.environ.get("WEIR_SOCKET") or DEFAULT_SOCKET
 
 
 def connect(path: str) -> socket.socket:
-    """Return a connected socket that does not block. Connecting to a Unix socket never waits."""
+    """Return a connected non-blocking socket. Connecting blocks only for TLS."""
     if path.startswith(tls.SCHEME):
         return tls.connect(path)
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
@@ -45,7 +45,7 @@ def connect(path: str) -> socket.socket:
         sock.connect(path)
     except OSError as err:
         sock.close()
-        text = "the daemon's queue of connections is full" if err.errno == errno.EAGAIN else str(err)
+        text = "the daemon's listen backlog is full" if err.errno == errno.EAGAIN else str(err)
         raise ConnectError("connect to %s: %s" % (path, text)) from err
     try:
         _check_listener(_listener(sock), path)
@@ -56,34 +56,34 @@ def connect(path: str) -> socket.socket:
 
 
 def _listener(sock: socket.socket) -> int:
-    """Return the id of the user who listens at the other end."""
+    """Return the user id of the listening process."""
     if hasattr(socket, "SO_PEERCRED"):
         credentials = sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
         return int(struct.unpack("iIi", credentials)[1])
-    sol_local, local_peercred = 0, 1  # of macOS and the BSDs
+    sol_local, local_peercred = 0, 1  # macOS and the BSDs
     return int(struct.unpack_from("=II", sock.getsockopt(sol_local, local_peercred, 128))[1])
 
 
 def _check_listener(uid: int, path: str) -> None:
-    """Raise ConnectError unless uid may be the daemon's: see docs/wire.md, "Who listens"."""
+    """Raise ConnectError unless uid is trusted. See docs/wire.md, "Who listens"."""
     if uid in (0, os.geteuid()) or str(uid) == os.environ.get("WEIR_DAEMON_UID"):
         return
-    folder = os.path.realpath(os.path.dirname(path) or ".")
-    info = os.stat(folder)
+    directory = os.path.realpath(os.path.dirname(path) or ".")
+    info = os.stat(directory)
     trusted = info.st_uid == uid and not info.st_mode & (stat.S_IWGRP | stat.S_IWOTH)
-    while trusted and folder != os.path.dirname(folder):
-        folder = os.path.dirname(folder)
-        info = os.stat(folder)
+    while trusted and directory != os.path.dirname(directory):
+        directory = os.path.dirname(directory)
+        info = os.stat(directory)
         trusted = info.st_uid == 0 and not info.st_mode & (stat.S_IWGRP | stat.S_IWOTH)
     if not trusted:
         raise ConnectError(
-            "connect to %s: user id %d listens there, who may be anybody; if that is right, set WEIR_DAEMON_UID=%d"
+            "connect to %s: user id %d listens there and is not trusted; if that is expected, set WEIR_DAEMON_UID=%d"
             % (path, uid, uid)
         )
 
 
 class Request(Generic[T]):
-    """A frame and what reads its answer."""
+    """A request frame and the parser for its reply."""
 
     def __init__(self, frame: bytes, sent: MessageType, parse: Callable[[bytes], T]) -> None:
         self.frame = frame
@@ -92,16 +92,16 @@ class Request(Generic[T]):
 
 
 def record_of(payload: Payload) -> bytes:
-    """Return the bytes of a record that may be sent."""
+    """Validate a record and return it as bytes."""
     if not isinstance(payload, bytes):
         if not isinstance(payload, (bytearray, memoryview)):
-            raise TypeError("weir: a record is bytes, not %s" % type(payload).__name__)
+            raise TypeError("weir: a record must be bytes, not %s" % type(payload).__name__)
         payload = bytes(payload)
     if not payload:
-        raise RefusedError(Reason.EMPTY_PAYLOAD, "a record has at least one byte")
+        raise RefusedError(Reason.EMPTY_PAYLOAD, "the record is empty")
     if len(payload) > codec.MAX_PAYLOAD_BYTES:
         raise RefusedError(
-            Reason.PAYLOAD_TOO_LARGE, "a record of %d bytes, %d are possible" % (len(payload), codec.MAX_PAYLOAD_BYTES)
+            Reason.PAYLOAD_TOO_LARGE, "record has %d bytes, limit is %d" % (len(payload), codec.MAX_PAYLOAD_BYTES)
         )
     return payload
 
@@ -116,12 +116,12 @@ def _tier(durability: Durability) -> Durability:
 
 
 def push(payload: Payload, durability: Durability) -> Request[None]:
-    """Push one record."""
+    """Build a Push request."""
     return Request(push_frame(payload, durability), MessageType.PUSH, _nothing)
 
 
 def health() -> Request[None]:
-    """Ask whether the daemon answers."""
+    """Build a HealthCheck request."""
     return Request(
         codec.encode_frame(MessageType.HEALTH_CHECK, Durability.DURABLE, b""), MessageType.HEALTH_CHECK, _nothing
     )
@@ -132,7 +132,7 @@ def _nothing(_: bytes) -> None:
 
 
 def push_tracked(payload: Payload, durability: Durability) -> Request[Coordinate]:
-    """Push one record and get its coordinate, whose id is checked against the record."""
+    """Build a PushTracked request, whose parser verifies the id against the record."""
     record = record_of(payload)
 
     def parse(reply: bytes) -> Coordinate:
@@ -141,7 +141,7 @@ def push_tracked(payload: Payload, durability: Durability) -> Request[Coordinate
         except DecodeError as err:
             raise ProtocolError(err.verdict) from err
         if at.record_id != codec.record_id(at.segment, at.index, record):
-            raise ProtocolError("UnexpectedReply", "the record id is that of another record")
+            raise ProtocolError("UnexpectedReply", "the record id does not match the payload")
         return at
 
     frame = codec.encode_frame(MessageType.PUSH_TRACKED, _tier(durability), record)
@@ -149,19 +149,19 @@ def push_tracked(payload: Payload, durability: Durability) -> Request[Coordinate
 
 
 def push_batch(payloads: Sequence[Payload], durability: Durability) -> Request[List[bool]]:
-    """Push many records in one frame."""
+    """Build a PushBatch request."""
     if len(payloads) > codec.MAX_BATCH_RECORDS:
         raise RefusedError(
             Reason.PAYLOAD_TOO_LARGE,
-            "a batch of %d records, %d are possible" % (len(payloads), codec.MAX_BATCH_RECORDS),
+            "batch has %d records, limit is %d" % (len(payloads), codec.MAX_BATCH_RECORDS),
         )
     records = [record_of(p) for p in payloads]
     if not records:
-        raise RefusedError(Reason.BAD_BATCH_FRAMING, "a batch without records")
+        raise RefusedError(Reason.BAD_BATCH_FRAMING, "the batch has no records")
     size = codec.BATCH_PREFIX_BYTES + sum(codec.BATCH_RECORD_OVERHEAD_BYTES + len(r) for r in records)
     if size > codec.MAX_PAYLOAD_BYTES:
         raise RefusedError(
-            Reason.PAYLOAD_TOO_LARGE, "a batch of %d bytes, %d are possible" % (size, codec.MAX_PAYLOAD_BYTES)
+            Reason.PAYLOAD_TOO_LARGE, "batch has %d bytes, limit is %d" % (size, codec.MAX_PAYLOAD_BYTES)
         )
 
     def parse(reply: bytes) -> List[bool]:
@@ -175,10 +175,10 @@ def push_batch(payloads: Sequence[Payload], durability: Durability) -> Request[L
 
 
 class ReplyBuffer:
-    """The bytes that came on one connection, and the answers in them.
+    """Buffers a connection's input and splits it into replies.
 
-    It holds what it was fed last and, before that, less than one frame of an answer: nothing is kept or sized
-    by a length that a peer declared before that length was held against the cap of its type.
+    It holds the latest chunk plus at most one partial frame. Declared lengths are checked against
+    the reply type's limit before more data is retained.
     """
 
     __slots__ = ("_data", "_at")
@@ -191,15 +191,15 @@ class ReplyBuffer:
         return len(self._data) - self._at
 
     def feed(self, chunk: bytes) -> None:
-        """Add what was read."""
+        """Append received bytes."""
         self._data = self._data[self._at :] + chunk if len(self) else chunk
         self._at = 0
 
     def next(self, sent: MessageType) -> Optional[bytes]:
-        """Return the payload of the answer to a frame of type sent, or None if it is not all there.
+        """Return the payload of the reply to a frame of type sent, or None if it is incomplete.
 
-        Raises RefusedError, TransientError or UnknownReasonError where the answer is a Nack, and ProtocolError where
-        it is none. The connection is of use only after an answer and after a TransientError.
+        Raises RefusedError, TransientError or UnknownReasonError for a Nack, and ProtocolError for
+        an invalid reply. Any error except TransientError leaves the connection unusable.
         """
         if sent == MessageType.PUSH and self._data.startswith(_ACK, self._at):
             self._at += len(_ACK)
@@ -228,7 +228,7 @@ class ReplyBuffer:
 
 def _nack(reason: int, version: int) -> Exception:
     if reason == Reason.INTERNAL_ERROR:
-        return TransientError("the daemon could not store it now, InternalError (0x06)")
+        return TransientError("the daemon is temporarily unable to store the record, InternalError (0x06)")
     if reason == Reason.VERSION_MISMATCH:
         return VersionMismatchError(version)
     if reason in Reason._value2member_map_:

@@ -10,13 +10,13 @@ import time
 from .errors import ProtocolError, RefusedError, TimedOutError, UnknownOutcomeError, UnknownReasonError
 from .exchange import ReplyBuffer, Request, T, connect
 
-READ_BYTES = 64 << 10  # of one read
-# Without SIGPIPE, also in programs that set it back to its default.
+READ_BYTES = 64 << 10  # per read
+# Suppress SIGPIPE, even in programs that restore its default handler.
 SEND_FLAGS = getattr(socket, "MSG_NOSIGNAL", 0)
 
 
 class Link:
-    """A connection with one frame in flight. After any error but TransientError it must be closed."""
+    """A connection with one frame in flight. Close it after any error except TransientError."""
 
     def __init__(self, path: str) -> None:
         self._sock = connect(path)
@@ -28,28 +28,28 @@ class Link:
         self._writable.register(self._sock, select.POLLOUT)
 
     def close(self) -> None:
-        """Close the connection; what another process has of it stays."""
+        """Close this process's descriptor. Forked processes keep theirs."""
         self._sock.close()
 
-    def fit(self) -> bool:
-        """Report whether the connection can take a request: it is of this process, and nothing came unasked.
+    def reusable(self) -> bool:
+        """Report whether this process owns the connection and no unsolicited data arrived.
 
-        A forked process must not share it, and bytes that nobody asked for would be taken for the next answer.
+        A forked child must not share it, and unsolicited data would be mistaken for a reply.
         """
         return not len(self._replies) and self._pid == os.getpid() and not self._readable.poll(0)
 
     def exchange(self, request: Request[T], deadline: float) -> T:
-        """Send the request and return its answer."""
+        """Send the request and return the parsed reply."""
         try:
             self._write(request.frame, deadline)
         except OSError as err:
-            self._refusal(request, deadline)
+            self._raise_if_refused(request, deadline)
             raise UnknownOutcomeError("write: %s" % err) from err
         return request.parse(self._read(request, deadline))
 
-    def _refusal(self, request: Request[T], deadline: float) -> None:
-        # The daemon may have refused the frame by its header and closed: its Nack is there to be read then.
-        # Nothing else can be an answer to a frame that was not written.
+    def _raise_if_refused(self, request: Request[T], deadline: float) -> None:
+        # The daemon may have rejected the header and closed the connection. If so, its Nack is
+        # still readable. No other reply is valid for a partly written frame.
         try:
             self._read(request, deadline)
         except (RefusedError, UnknownReasonError):
@@ -85,4 +85,4 @@ class Link:
 def _wait(poller: select.poll, deadline: float) -> None:
     left = deadline - time.monotonic()
     if left <= 0 or not poller.poll(left * 1000):
-        raise TimedOutError("no answer in time")
+        raise TimedOutError("timed out waiting for a reply")

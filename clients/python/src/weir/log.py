@@ -1,4 +1,4 @@
-"""A handler for the logging package, whose records weir stores."""
+"""A logging handler that stores records in weir."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _STANDARD = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", 
 
 
 class JSONFormatter(logging.Formatter):
-    """Writes a record as JSON on one line: time, level, logger, message, what was given as extra, and the exception."""
+    """Formats a record as one JSON line: time, level, logger, message, extras and exception."""
 
     def format(self, record: logging.LogRecord) -> str:
         seconds = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(record.created))
@@ -41,13 +41,15 @@ class JSONFormatter(logging.Formatter):
 
 
 class Handler(logging.Handler):
-    """Stores log records in weir, each as one record; as JSON unless a formatter is set.
+    """Stores each log record in weir, as JSON unless a formatter is set.
 
-    A thread sends them, again and again until the daemon has acked them, so a restart of the daemon may repeat
-    some and loses none. path is that of Client. queue_bytes may wait for the daemon. While they are full, a log
-    call waits for wait seconds at most; after one has waited in vain the next ones drop their records at once,
-    until there is room again. A record with the level WARNING says how many were dropped. Closing the handler,
-    which logging does at the end of the program, sends what is left for close_timeout seconds at most.
+    A background thread resends records until they are acked, so a daemon restart may duplicate
+    records but loses none. path is as for Client.
+
+    Once queue_bytes are queued, a log call blocks for at most wait seconds. After one call times
+    out, later ones drop their records immediately until space is freed. A WARNING record reports
+    the number of drops. close, which logging calls at exit, flushes for at most close_timeout
+    seconds.
     """
 
     def __init__(
@@ -62,42 +64,42 @@ class Handler(logging.Handler):
         super().__init__(level)
         self.formatter = JSONFormatter()
         self.dropped = 0
-        """How many records were dropped so far."""
+        """The number of records dropped so far."""
         self._path = path
         self._queue_bytes = queue_bytes
         self._wait = wait
         self._close_timeout = close_timeout
-        self._begin()
+        self._reset()
 
-    def _begin(self) -> None:
-        """Start with an empty queue: at first, and in a process that was forked."""
+    def _reset(self) -> None:
+        """Reset to an empty queue. Called on construction and after a fork."""
         self._pid = os.getpid()
         self._changed = threading.Condition()
-        # All of this is under the lock of _changed.
+        # Guarded by _changed.
         self._queue: Deque[bytes] = collections.deque()
-        self._lines = 0  # in the queue and being sent
-        self._bytes = 0  # of these
+        self._lines = 0  # lines queued or in flight
+        self._bytes = 0  # their total size
         self._full = False
-        self._untold = 0  # dropped records that no record has told of
+        self._unreported = 0  # drops not yet reported in a record
         self._closed = False
-        self._client: Optional[Client] = None  # with the first record, as the thread
+        self._client: Optional[Client] = None  # created with the thread, on the first record
         self._thread: Optional[threading.Thread] = None
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Take a record, or drop it if there is no room in time."""
+        """Queue a record, or drop it if the queue stays full."""
         try:
             line = self.format(record).encode("utf-8", "replace")
             if self._pid != os.getpid():
-                self._begin()
+                self._reset()
             if line and not self._add(line):
                 with self._changed:
                     self._drop(1)
-        except Exception:  # as every handler does
+        except Exception:  # the logging.Handler convention
             self.handleError(record)
 
     def _drop(self, records: int) -> None:
         self.dropped += records
-        self._untold += records
+        self._unreported += records
 
     def _add(self, line: bytes) -> bool:
         until = time.monotonic() + self._wait
@@ -121,26 +123,31 @@ class Handler(logging.Handler):
             return True
 
     def _send(self, client: Client) -> None:
-        """Run as the thread: send what is in the queue until the handler is closed."""
+        """Send queued records until the handler is closed. Runs in the background thread."""
         while True:
             with self._changed:
-                while not self._queue and not self._untold and not self._closed:
+                while not self._queue and not self._unreported and not self._closed:
                     self._changed.wait()
                 if self._closed:
                     break
-                untold = self._untold
+                unreported = self._unreported
                 batch: List[bytes] = []
                 size = 0
-                while self._queue and len(batch) < BATCH_RECORDS and (not batch or size + len(self._queue[0]) <= BATCH_BYTES):
+                while (
+                    self._queue
+                    and len(batch) < BATCH_RECORDS
+                    and (not batch or size + len(self._queue[0]) <= BATCH_BYTES)
+                ):
                     size += len(self._queue[0])
                     batch.append(self._queue.popleft())
-            if untold:
-                warning = "%d log records were dropped: weir took no more" % untold
-                told = logging.makeLogRecord({"name": "weir", "levelno": logging.WARNING, "levelname": "WARNING", "msg": warning})
-                self._push(client, [JSONFormatter().format(told).encode()])
+            if unreported:
+                warning = "%d log records were dropped: weir was not accepting them" % unreported
+                notice = logging.makeLogRecord({"name": "weir", "levelno": logging.WARNING, "levelname": "WARNING",
+                                                "msg": warning})
+                self._push(client, [JSONFormatter().format(notice).encode()])
             refused = self._push(client, batch) if batch else 0
             with self._changed:
-                self._untold -= untold
+                self._unreported -= unreported
                 self._drop(refused)
                 self._lines -= len(batch)
                 self._bytes -= size
@@ -149,7 +156,7 @@ class Handler(logging.Handler):
         client.close()
 
     def _push(self, client: Client, batch: List[bytes]) -> int:
-        """Push until each record is acked or refused, and return how many were refused: these are never taken."""
+        """Retry until each record is acked or permanently refused. Return the number refused."""
         pause = FIRST_PAUSE_SECONDS
         while batch and not self._closed:
             try:
@@ -166,24 +173,24 @@ class Handler(logging.Handler):
         return 0
 
     def flush(self) -> None:
-        """Wait until all records are stored, for close_timeout seconds at most."""
+        """Wait at most close_timeout seconds for all records to be stored."""
         if self._pid != os.getpid():
             return
         until = time.monotonic() + self._close_timeout
         with self._changed:
-            while self._lines or self._untold:
+            while self._lines or self._unreported:
                 left = until - time.monotonic()
                 if left <= 0:
                     return
                 self._changed.wait(left)
 
     def close(self) -> None:
-        """Flush, and take no more records. What was dropped and not told of is said on standard error."""
+        """Flush and stop accepting records. Print the number of unreported drops to stderr."""
         if self._pid == os.getpid() and not self._closed:
             self.flush()
             with self._changed:
                 self._closed = True
-                lost = self._lines + self._untold
+                lost = self._lines + self._unreported
                 self._changed.notify_all()
             if self._thread is not None and not lost:
                 self._thread.join()

@@ -1,6 +1,6 @@
-"""The records of a producer, without I/O: what waits, what is in flight, and what became of it.
+"""Tracks a producer's queued and in-flight records, without I/O.
 
-The blocking and the asyncio producer move bytes between this and a socket.
+Both producers move bytes between a Pipeline and a socket.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from .exchange import ReplyBuffer
 
 Report = Callable[[Outcome], None]
 
-CHUNK_BYTES = 64 << 10  # of frames that are written together; a larger frame goes alone
+CHUNK_BYTES = 64 << 10  # maximum size of a coalesced write; a larger frame is sent alone
 _ACKED = Outcome(State.ACKED)
 
 _log = logging.getLogger("weir")
@@ -35,132 +35,132 @@ class _Record(NamedTuple):
 
 
 class Pipeline:
-    """Records in the order in which they were added, which is the order of their outcomes.
+    """A FIFO of records, whose outcomes are reported in the same order.
 
-    A record waits until its frame is handed out to be written, and is in flight from then on. At most
-    most_records of most_bytes of frames are in it; a frame above most_bytes has to be alone.
+    A record is queued until next_chunk returns its frame, and in flight after that. The pipeline
+    holds up to max_records frames totaling max_bytes, or a single larger frame.
     """
 
-    def __init__(self, most_records: int, most_bytes: int) -> None:
-        self._most_records = max(1, most_records)
-        self._most_bytes = most_bytes
+    def __init__(self, max_records: int, max_bytes: int) -> None:
+        self._max_records = max(1, max_records)
+        self._max_bytes = max_bytes
         self._waiting: Deque[_Record] = deque()
-        self._flying: Deque[Tuple[int, _Record]] = deque()  # with the end of each frame in the stream
-        self._handed = 0  # bytes handed out on this connection
+        self._in_flight: Deque[Tuple[int, _Record]] = deque()  # with each frame's end offset
+        self._dequeued = 0  # frame bytes dequeued on this connection
         self._bytes = 0
         self._replies = ReplyBuffer()
-        self._useful = False  # a record got a definite answer on this connection
+        self._progressed = False  # a record was acked or refused on this connection
 
     def __len__(self) -> int:
-        return len(self._waiting) + len(self._flying)
+        return len(self._waiting) + len(self._in_flight)
 
     @property
     def waiting(self) -> bool:
-        """Whether a frame can be handed out."""
+        """Whether any record is queued."""
         return bool(self._waiting)
 
     @property
     def in_flight(self) -> int:
-        """How many records are in flight."""
-        return len(self._flying)
+        """The number of records in flight."""
+        return len(self._in_flight)
 
-    def room(self, frame_bytes: int) -> bool:
+    def has_capacity(self, frame_bytes: int) -> bool:
         """Whether a frame of that length may be added."""
-        count = len(self._waiting) + len(self._flying)
-        return not count or (count < self._most_records and self._bytes + frame_bytes <= self._most_bytes)
+        count = len(self._waiting) + len(self._in_flight)
+        return not count or (count < self._max_records and self._bytes + frame_bytes <= self._max_bytes)
 
     def add(self, frame: bytes, report: Report) -> None:
         """Add a record."""
         self._waiting.append(_Record(frame, report))
         self._bytes += len(frame)
 
-    def hand_out(self) -> bytes:
-        """Return the next frames to be written, empty if none waits; their records are in flight from now on."""
+    def next_chunk(self) -> bytes:
+        """Return the next frames to write, if any, and mark their records as in flight."""
         frames: List[bytes] = []
         size = 0
         while self._waiting and (not size or size + len(self._waiting[0].frame) <= CHUNK_BYTES):
             record = self._waiting.popleft()
             frames.append(record.frame)
             size += len(record.frame)
-            self._flying.append((self._handed + size, record))
-        self._handed += size
+            self._in_flight.append((self._dequeued + size, record))
+        self._dequeued += size
         return b"".join(frames)
 
     def received(self, chunk: bytes, wrote: int) -> None:
-        """Settle what chunk answers; wrote is how many of the bytes handed out were written.
+        """Settle a record for each reply in chunk. wrote is the number of bytes written so far.
 
-        Raises the error that ends the connection. The records it leaves in flight are settled by lost.
+        Raises if the connection must be closed. lost then settles the records still in flight.
         """
-        replies, flying = self._replies, self._flying
+        replies, in_flight = self._replies, self._in_flight
         replies.feed(chunk)
-        while flying:
-            end, record = flying[0]
+        while in_flight:
+            end, record = in_flight[0]
             try:
                 if replies.next(MessageType.PUSH) is None:
                     return
             except TransientError as err:
                 self._settle(Outcome(err.state, err))
             except (RefusedError, UnknownReasonError) as err:
-                self._useful = True
+                self._progressed = True
                 self._settle(Outcome(err.state, err))
                 raise
             else:
                 if end > wrote:
-                    raise ProtocolError("UnexpectedReply", "an answer to a frame that is not written")
-                self._useful = True
+                    raise ProtocolError("UnexpectedReply", "the frame was not fully written")
+                self._progressed = True
                 self._settle(_ACKED)
         if len(replies):
-            raise ProtocolError("UnexpectedReply", "nothing was asked")
+            raise ProtocolError("UnexpectedReply", "no request is in flight")
 
     def lost(self, error: WeirError, wrote: int) -> bool:
-        """End the connection: what is in flight is UNKNOWN, or waits again if nothing of it was written.
+        """Handle a closed connection: requeue unwritten records and report the rest as UNKNOWN.
 
-        Returns whether the connection was useful: a record got a definite answer on it.
+        Returns whether any record was acked or refused on the connection.
         """
-        while self._flying and self._flying[-1][0] - len(self._flying[-1][1].frame) >= wrote:
-            self._waiting.appendleft(self._flying.pop()[1])
-        while self._flying:
+        while self._in_flight and self._in_flight[-1][0] - len(self._in_flight[-1][1].frame) >= wrote:
+            self._waiting.appendleft(self._in_flight.pop()[1])
+        while self._in_flight:
             self._settle(Outcome(State.UNKNOWN, error))
-        self._handed = 0
+        self._dequeued = 0
         self._replies = ReplyBuffer()
-        useful, self._useful = self._useful, False
-        return useful
+        progressed, self._progressed = self._progressed, False
+        return progressed
 
     def abandon(self, error: WeirError) -> None:
-        """Give every record that still waits the outcome of error."""
+        """Fail all queued records with error."""
         while self._waiting:
             record = self._waiting.popleft()
             self._bytes -= len(record.frame)
-            _tell(record.report, Outcome(State.UNKNOWN, error))
+            _run_callback(record.report, Outcome(State.UNKNOWN, error))
 
     def _settle(self, outcome: Outcome) -> None:
-        record = self._flying.popleft()[1]
+        record = self._in_flight.popleft()[1]
         self._bytes -= len(record.frame)
-        _tell(record.report, outcome)
+        _run_callback(record.report, outcome)
 
 
-def _tell(report: Report, outcome: Outcome) -> None:
-    # A fault in a report must not change what becomes of other records.
+def _run_callback(report: Report, outcome: Outcome) -> None:
+    # A failing callback must not affect other records.
     try:
         report(outcome)
     except Exception:
-        _log.exception("weir: a report raised")
+        _log.exception("weir: a callback raised an exception")
 
 
 class Backoff:
-    """Pauses between tries to connect: doubling from least to most seconds, each cut by up to half at random."""
+    """Exponential reconnect backoff, in seconds. Jitter shortens each delay by up to half."""
 
-    def __init__(self, least: float, most: float, jitter: Callable[[], float]) -> None:
-        self._least = least
-        self._most = most
+    def __init__(self, minimum: float, maximum: float, jitter: Callable[[], float]) -> None:
+        self._minimum = minimum
+        self._maximum = maximum
         self._jitter = jitter
         self._failures = 0
 
-    def after(self, useful: bool) -> float:
-        """Return the seconds to wait after a connection, or a try at one, came to its end: 0 after a useful one."""
-        if useful:
+    def after(self, progressed: bool) -> float:
+        """Return the delay before reconnecting: 0 if the last connection made progress."""
+        if progressed:
             self._failures = 0
             return 0.0
-        pause = min(self._most, self._least * 2.0 ** min(self._failures, 30))
+        pause = min(self._maximum, self._minimum * 2.0 ** min(self._failures, 30))
         self._failures += 1
         return pause * (1 - self._jitter() / 2)

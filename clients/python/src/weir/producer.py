@@ -22,21 +22,21 @@ DEFAULT_IN_FLIGHT_BYTES = 8 << 20
 MIN_BACKOFF_SECONDS = 0.05
 MAX_BACKOFF_SECONDS = 5.0
 
-_SLICE_SECONDS = 0.05  # how long one wait holds the lock, so that close is seen
-_EAGER_RECORDS = 64  # so many waiting records are written without lingering
+_SLICE_SECONDS = 0.05  # maximum length of one wait, so that close is noticed
+_EAGER_RECORDS = 64  # write without lingering once this many records are queued
 
 
 class Producer:
-    """Sends records with many in flight, reports what became of each in order, and reconnects with a growing pause.
+    """Pipelines records, reports their outcomes in order, and reconnects with backoff.
 
-    Every record that send took gets exactly one report. When a connection ends, each record in flight on it is
-    UNKNOWN, and it is up to the caller to send it again; records that were not written keep waiting for the next
-    connection. The I/O is done by the threads that call send and flush, and by a thread of the producer
-    for what lingers, so a report may come from any of these. Threads may share a producer. It must be closed.
+    The callback of every accepted record runs exactly once. When a connection closes, the records
+    in flight are UNKNOWN and the caller must resend them. Unwritten records stay queued for the
+    next connection. Callbacks run on whichever thread does the I/O: a caller of send or flush, or
+    the producer's background thread. The producer is thread-safe and must be closed.
 
-    path and timeout are those of Client; timeout is how long the daemon may leave the oldest record in flight
-    unanswered. in_flight records of in_flight_bytes may be without an outcome before send waits. linger is
-    how many seconds a record waits for others before it is written. jitter returns a number in [0, 1).
+    path is as for Client. timeout is the reply timeout for the oldest record in flight. send blocks
+    once in_flight records or in_flight_bytes bytes are unsettled. linger is how long a record waits
+    for others before it is written. Times are in seconds. jitter returns a number in [0, 1).
     """
 
     def __init__(
@@ -56,21 +56,21 @@ class Producer:
         self._timeout = timeout
         self._backoff = Backoff(min_backoff, max_backoff, jitter)
         self._pid = os.getpid()
-        # All of this is under the lock.
+        # Guarded by _lock.
         self._lock = threading.RLock()
         self._pipeline = Pipeline(in_flight, in_flight_bytes)
         self._eager = min(_EAGER_RECORDS, max(1, in_flight))
         self._unwritten = 0  # records that were added since the last write
-        self._busy = False  # a report runs
+        self._busy = False  # a callback may be running
         self._closed = False
         self._session: Optional[Session] = None
         self._poller = select.poll()
-        self._retry_at = 0.0  # when the next try to connect is due
+        self._retry_at = 0.0  # time of the next connection attempt
         # Read and set without the lock.
         self._closing = False
-        self._pending = threading.Event()  # there may be something to do for the thread
+        self._pending = threading.Event()  # wakes the background thread
         self._ended = threading.Event()
-        self._thread = threading.Thread(target=self._tend, name="weir-producer", daemon=True)
+        self._thread = threading.Thread(target=self._run, name="weir-producer", daemon=True)
         self._thread.start()
 
     def send(
@@ -80,56 +80,63 @@ class Producer:
         durability: Durability = Durability.DURABLE,
         timeout: Optional[float] = None,
     ) -> None:
-        """Take a record of 1 byte to 16 MiB; report is called once with its outcome, and must not call the producer.
+        """Queue a record of 1 byte to 16 MiB.
 
-        Waits while there is no room, for timeout seconds at most; then it raises TimeoutError, and report is
-        never called.
+        report is called once with the outcome and must not call the producer. If the producer stays
+        full for timeout seconds, send raises TimeoutError and report is never called.
         """
         frame = exchange.push_frame(payload, durability)
         until = _until(timeout)
         self._check_process()
-        with self._lock:
+        self._acquire(until)
+        try:
             self._check()
-            while not self._pipeline.room(len(frame)):
+            while not self._pipeline.has_capacity(len(frame)):
                 self._step(until)
                 if self._closing:
                     raise ClosedError("the producer is closed")
-                if time.monotonic() >= until and not self._pipeline.room(len(frame)):
-                    raise TimeoutError("weir: no room; the record was not taken")
+                if time.monotonic() >= until and not self._pipeline.has_capacity(len(frame)):
+                    raise TimeoutError("weir: the producer is full; the record was not accepted")
             self._pipeline.add(frame, report)
             self._unwritten += 1
             if self._unwritten >= self._eager:
                 self._step(0.0)
-            elif not self._pending.is_set():
+            if not self._pending.is_set():
                 self._pending.set()
+        finally:
+            self._lock.release()
 
     def flush(self, timeout: Optional[float] = None) -> None:
-        """Send what there is, and wait until every record that was taken has its outcome; else TimeoutError."""
+        """Send the queued records and wait for all outcomes, or raise TimeoutError."""
         until = _until(timeout)
         self._check_process()
-        with self._lock:
+        self._acquire(until)
+        try:
             self._check()
             while self._pipeline and not self._closing:
                 self._step(until)
                 if time.monotonic() >= until and self._pipeline:
                     raise TimeoutError("weir: %d records have no outcome yet" % len(self._pipeline))
+        finally:
+            self._lock.release()
 
     def close(self, timeout: Optional[float] = DEFAULT_TIMEOUT_SECONDS) -> None:
-        """Flush, for timeout seconds at most, and end the connection. Every report was called when this returns.
+        """Flush for at most timeout seconds, then close the connection.
 
-        What has no outcome by then is UNKNOWN; with a ClosedError it was not written. A second call does nothing.
+        All callbacks have run when this returns. Records still unsettled at the timeout are
+        UNKNOWN; ClosedError marks those that were never written. Further calls have no effect.
         """
         if self._pid != os.getpid() or self._ended.is_set():
             return
         try:
             self.flush(timeout)
         except (TimeoutError, ClosedError):
-            pass  # the reports say it
+            pass  # the callbacks report the failure
         self._closing = True
         with self._lock:
             self._closed = True
             self._busy = True
-            self._lose(UnknownOutcomeError("the producer was closed before the answer came"))
+            self._close_session(UnknownOutcomeError("the producer was closed before the reply arrived"))
             self._pipeline.abandon(ClosedError("the producer was closed before the record was written"))
             self._busy = False
         self._ended.set()
@@ -147,19 +154,25 @@ class Producer:
     ) -> None:
         self.close(0 if kind else DEFAULT_TIMEOUT_SECONDS)
 
+    def _acquire(self, until: float) -> None:
+        """Acquire the lock or raise TimeoutError. A blocked send or flush holds it indefinitely."""
+        while not self._lock.acquire(timeout=_SLICE_SECONDS):
+            if time.monotonic() >= until:
+                raise TimeoutError("weir: timed out waiting for another call to the producer")
+
     def _check_process(self) -> None:
-        # A forked process has the lock as it happened to be, and must not share the connection.
+        # A forked child inherits the lock in an arbitrary state and must not share the connection.
         if self._pid != os.getpid():
-            raise ClosedError("the producer is that of another process")
+            raise ClosedError("the producer belongs to another process")
 
     def _check(self) -> None:
         if self._closed:
             raise ClosedError("the producer is closed")
         if self._busy:
-            raise RuntimeError("weir: a report must not call its producer")
+            raise RuntimeError("weir: a callback must not call its producer")
 
-    def _tend(self) -> None:
-        """Run as the thread: do what lingers, whoever else calls or not."""
+    def _run(self) -> None:
+        """Drive I/O in the background, so that records progress without further calls."""
         while not self._ended.is_set():
             self._pending.wait()
             if self._ended.wait(self._linger):
@@ -170,7 +183,7 @@ class Producer:
                     self._pending.clear()
 
     def _step(self, until: float) -> None:
-        """Do one round of writing and reading, and wait for it to be possible until then, or for a short while."""
+        """Write and read once. Block no later than until, and for at most _SLICE_SECONDS."""
         pause = max(0.0, min(until - time.monotonic(), _SLICE_SECONDS))
         if self._session is None and not self._connect(pause):
             return
@@ -185,9 +198,9 @@ class Producer:
                 for _, event in self._poller.poll(pause * 1000):
                     if event & ~select.POLLOUT:
                         error = session.read()
-                error = error or session.late()
+                error = error or session.check_timeout()
             if error is not None:
-                self._lose(error)
+                self._close_session(error)
         finally:
             self._busy = False
 
@@ -201,18 +214,18 @@ class Producer:
         try:
             self._session = Session(self._path, self._pipeline, self._timeout)
         except ConnectError:
-            # No record hears of this: what waits goes on waiting.
-            self._retry_at = time.monotonic() + self._backoff.after(useful=False)
+            # Connect errors are not reported: queued records wait for the next attempt.
+            self._retry_at = time.monotonic() + self._backoff.after(progressed=False)
             return False
         self._poller.register(self._session.sock, select.POLLIN)
         return True
 
-    def _lose(self, error: WeirError) -> None:
+    def _close_session(self, error: WeirError) -> None:
         if self._session is not None:
             self._poller.unregister(self._session.sock)
-            useful = self._session.end(error)
+            progressed = self._session.end(error)
             self._session = None
-            self._retry_at = time.monotonic() + self._backoff.after(useful)
+            self._retry_at = time.monotonic() + self._backoff.after(progressed)
 
 
 def _until(timeout: Optional[float]) -> float:

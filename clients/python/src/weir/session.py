@@ -1,4 +1,4 @@
-"""One connection of a producer: moves bytes between a pipeline and a socket that does not block."""
+"""Moves bytes between a producer's pipeline and a non-blocking socket."""
 
 from __future__ import annotations
 
@@ -13,17 +13,17 @@ from .pipeline import Pipeline
 
 
 class Session:
-    """A connection. Once a method returned an error it must be ended with it, and that is all it is good for."""
+    """One connection. When a method returns an error, pass it to end and discard the session."""
 
     def __init__(self, path: str, pipeline: Pipeline, timeout: float) -> None:
         self.sock = connect(path)
         self._pipeline = pipeline
         self._timeout = timeout
-        self._rest = memoryview(b"")  # handed out and not written
+        self._rest = memoryview(b"")  # dequeued but not yet written
         self._wrote = 0
-        self._writing = True  # the writing side works
-        self.overdue = 0.0
-        """When the oldest record in flight is overdue, of time.monotonic; meaningless if none is."""
+        self._writing = True  # false after a write error
+        self.deadline = 0.0
+        """The reply deadline (time.monotonic) of the oldest record in flight, if there is one."""
 
     @property
     def blocked(self) -> bool:
@@ -31,17 +31,17 @@ class Session:
         return self._writing and len(self._rest) > 0
 
     def write(self) -> Optional[WeirError]:
-        """Write what the socket takes; return the error that ends the session."""
+        """Write without blocking. Return a fatal error, or None."""
         while self._writing:
             if not self._rest:
                 if not self._pipeline.waiting:
                     return None
                 if not self._pipeline.in_flight:
-                    error = self._unasked()
+                    error = self._check_idle()
                     if error is not None:
                         return error
-                    self.overdue = time.monotonic() + self._timeout
-                self._rest = memoryview(self._pipeline.hand_out())
+                    self.deadline = time.monotonic() + self._timeout
+                self._rest = memoryview(self._pipeline.next_chunk())
             try:
                 n = self.sock.send(self._rest, SEND_FLAGS)
             except BlockingIOError:
@@ -49,21 +49,21 @@ class Session:
             except OSError as err:
                 if not self._wrote:
                     return UnknownOutcomeError("write: %s" % err)
-                # There may be answers to be read, among them the Nack that tells why.
+                # Replies may still be readable, including a Nack that explains the failure.
                 self._writing = False
                 return None
             self._wrote += n
             self._rest = self._rest[n:]
         return None
 
-    def _unasked(self) -> Optional[WeirError]:
-        # What came before anything was asked would be taken for the next answer. It may also be the end.
+    def _check_idle(self) -> Optional[WeirError]:
+        # Detect EOF, or unsolicited data that would be mistaken for the next reply.
         poller = select.poll()
         poller.register(self.sock, select.POLLIN)
         return self.read() if poller.poll(0) else None
 
     def read(self) -> Optional[WeirError]:
-        """Read once, without waiting, and settle what it answers; return the error that ends the session."""
+        """Read once without blocking and process the replies. Return a fatal error, or None."""
         try:
             chunk = self.sock.recv(READ_BYTES)
         except BlockingIOError:
@@ -72,7 +72,7 @@ class Session:
             return UnknownOutcomeError("read: %s" % err)
         if not chunk:
             return UnknownOutcomeError("the daemon closed the connection")
-        self.overdue = time.monotonic() + self._timeout
+        self.deadline = time.monotonic() + self._timeout
         try:
             self._pipeline.received(chunk, self._wrote)
         except UnknownOutcomeError as err:
@@ -81,13 +81,13 @@ class Session:
             return UnknownOutcomeError("the daemon closed after an earlier record: %s" % err)
         return None
 
-    def late(self) -> Optional[WeirError]:
-        """Return the error that ends the session if the oldest record in flight is overdue."""
-        if self._pipeline.in_flight and time.monotonic() >= self.overdue:
-            return TimedOutError("no answer in time")
+    def check_timeout(self) -> Optional[WeirError]:
+        """Return a TimedOutError if the oldest record in flight is past its deadline."""
+        if self._pipeline.in_flight and time.monotonic() >= self.deadline:
+            return TimedOutError("timed out waiting for a reply")
         return None
 
     def end(self, error: WeirError) -> bool:
-        """Close the connection and settle what is in flight; return whether it was useful."""
+        """Close and settle the records in flight. Return whether the session made progress."""
         self.sock.close()
         return self._pipeline.lost(error, self._wrote)

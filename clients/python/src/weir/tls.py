@@ -1,4 +1,4 @@
-"""Connections to a weir on another machine: see docs/wire.md, "Over the network"."""
+"""TLS connections to a remote weir. See docs/wire.md, "Over the network"."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ CONNECT_SECONDS = 10.0
 
 
 def connect(address: str) -> socket.socket:
-    """Return a socket that does not block, whose bytes a thread carries to address over TLS."""
+    """Return a non-blocking socket that a background thread relays to address over TLS."""
     host, _, port = address[len(SCHEME) :].rpartition(":")
     outer: Optional[socket.socket] = None
     try:
@@ -30,7 +30,7 @@ def connect(address: str) -> socket.socket:
         outer = socket.create_connection((host, int(port)), timeout=CONNECT_SECONDS)
         outer.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         outer = link = context.wrap_socket(outer, server_hostname=host)
-        _ask(link)
+        _check_health(link)
     except (OSError, ValueError) as err:
         if outer is not None:
             outer.close()
@@ -41,8 +41,9 @@ def connect(address: str) -> socket.socket:
     return ours
 
 
-def _ask(link: ssl.SSLSocket) -> None:
-    # The daemon looks at our certificate after our side of the handshake is over: its answer tells.
+def _check_health(link: ssl.SSLSocket) -> None:
+    # The daemon verifies the client certificate after the client's handshake completes, so only a
+    # reply proves that it was accepted.
     frame = codec.encode_frame(MessageType.HEALTH_CHECK, Durability.DURABLE, b"")
     link.sendall(frame)
     got = b""
@@ -59,14 +60,14 @@ def _run(link: ssl.SSLSocket, inner: socket.socket) -> None:
         inner.setblocking(False)
         _relay(link, inner)
     except OSError:
-        pass  # either end is gone, which the other one sees by the end of its stream
+        pass  # one end failed; the other sees EOF
     finally:
         link.close()
         inner.close()
 
 
 def _relay(link: ssl.SSLSocket, inner: socket.socket) -> None:
-    """Carry bytes both ways until either end closes."""
+    """Copy bytes in both directions until either end closes."""
     up = down = b""
     ended = False
     while not ended or down:
@@ -85,7 +86,7 @@ def _relay(link: ssl.SSLSocket, inner: socket.socket) -> None:
                 moved = True
             except (ssl.SSLWantReadError, ssl.SSLWantWriteError):
                 pass
-            except OSError:  # there may be answers to be read
+            except OSError:  # still forward the replies already received
                 ended = True
         if not down and not ended:
             try:

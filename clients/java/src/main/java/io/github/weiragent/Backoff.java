@@ -2,26 +2,26 @@ package io.github.weiragent;
 
 import java.util.function.DoubleSupplier;
 
-/** Pauses between tries to connect: doubling from least to most, each cut by up to half at random. */
+/** Exponential reconnect backoff. Jitter shortens each delay by up to half. */
 final class Backoff {
-	private final long leastNanos;
-	private final long mostNanos;
+	private final long minNanos;
+	private final long maxNanos;
 	private final DoubleSupplier jitter;
 	private int failures;
 
-	Backoff(long leastNanos, long mostNanos, DoubleSupplier jitter) {
-		this.leastNanos = leastNanos;
-		this.mostNanos = mostNanos;
+	Backoff(long minNanos, long maxNanos, DoubleSupplier jitter) {
+		this.minNanos = minNanos;
+		this.maxNanos = maxNanos;
 		this.jitter = jitter;
 	}
 
-	/** Returns how long to wait after a connection, or a try at one, came to its end: not at all after a useful one. */
-	long nanosAfter(boolean useful) {
-		if (useful) {
+	/** Returns the delay before reconnecting, which is 0 if the last connection made progress. */
+	long nanosAfter(boolean progressed) {
+		if (progressed) {
 			failures = 0;
 			return 0;
 		}
-		double pause = Math.min(mostNanos, leastNanos * Math.pow(2, failures));
+		double pause = Math.min(maxNanos, minNanos * Math.pow(2, failures));
 		failures = Math.min(failures + 1, 62);
 		return (long) (pause * (1 - jitter.getAsDouble() / 2));
 	}

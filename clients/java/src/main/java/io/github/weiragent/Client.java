@@ -10,35 +10,36 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.ReentrantLock;
 
 /**
- * Sends one frame at a time over one connection, which it makes when it is needed. Threads may share it: they take turns. A method
- * that returns says that weir keeps the record, as safely as it was asked to, not that the record was delivered.
+ * Sends one frame at a time over a single connection, which it opens on demand. It is thread-safe;
+ * calls are serialized. A successful push means that weir has stored the record with the requested
+ * durability, not that it was delivered.
  *
- * <p>After any error but {@link WeirException.Transient} the connection is dropped, since what it would carry next could be taken
- * for the answer to something else. An interrupt of the thread ends its call with an error.
+ * <p>Any error except {@link WeirException.Transient} drops the connection, because a late reply
+ * could be matched to the wrong request. Interrupting the thread fails its call.
  */
 public final class Client implements AutoCloseable {
 	private final Path path;
-	private final ReentrantLock turn = new ReentrantLock();
-	private Selector selector; // of the thread whose turn it is
-	private volatile Connection connection; // as well; close only aborts it
+	private final ReentrantLock lock = new ReentrantLock();
+	private Selector selector; // guarded by lock
+	private volatile Connection connection; // guarded by lock, except that close may abort it
 	private volatile boolean closed;
 	volatile long timeoutNanos;
 
-	/** Makes a client of the socket that WEIR_SOCKET names, or else weir-data/weir.sock, with 30 s for each call. */
+	/** Creates a client for WEIR_SOCKET, or else weir-data/weir.sock, with a timeout of 30 s. */
 	public Client() {
 		this(null);
 	}
 
-	/** Makes a client of a socket, with 30 s for each call. It connects with its first call. */
+	/** Creates a client with a timeout of 30 s. It connects on first use. */
 	public Client(Path path) {
 		this(path, Times.DEFAULT_TIMEOUT);
 	}
 
 	/**
-	 * Makes a client of a socket.
+	 * Creates a client.
 	 *
-	 * @param path the daemon's socket; null: as for {@link #Client()}
-	 * @param timeout bounds each call, the wait for the turn included
+	 * @param path the daemon's socket, or null for the default of {@link #Client()}
+	 * @param timeout bounds each call, including time spent waiting for other calls
 	 */
 	public Client(Path path, Duration timeout) {
 		this.path = Connection.path(path, System.getenv());
@@ -50,41 +51,45 @@ public final class Client implements AutoCloseable {
 		push(payload, Durability.DURABLE);
 	}
 
-	/** Pushes a record of 1 byte to 16 MiB, and returns once it is as safe as durability says. */
+	/** Pushes a record of 1 byte to 16 MiB, and returns once it has the given durability. */
 	public void push(byte[] payload, Durability durability) throws WeirException {
 		call(MessageType.PUSH, Requests.push(MessageType.PUSH, payload, durability), reply -> null);
 	}
 
-	/** Pushes a record as {@link #push(byte[])} does, and returns where it landed. */
+	/** Like {@link #push(byte[])}, but returns the record's coordinate. */
 	public Coordinate pushTracked(byte[] payload) throws WeirException {
 		return pushTracked(payload, Durability.DURABLE);
 	}
 
 	/**
-	 * Pushes a record as {@link #push(byte[], Durability)} does, and returns where it landed; the id was checked against the record. A
-	 * daemon that is too old for it refuses with {@link Reason#UNKNOWN_MESSAGE}.
+	 * Like {@link #push(byte[], Durability)}, but returns the record's coordinate, whose id is
+	 * verified against the payload. A daemon without support for tracked pushes refuses with {@link
+	 * Reason#UNKNOWN_MESSAGE}.
 	 */
 	public Coordinate pushTracked(byte[] payload, Durability durability) throws WeirException {
 		byte[] frame = Requests.push(MessageType.PUSH_TRACKED, payload, durability);
 		return call(MessageType.PUSH_TRACKED, frame, reply -> {
 			Coordinate at = Codec.decodeCoordinate(reply);
 			if (!at.id().equals(Codec.recordId(at.segment(), at.index(), payload))) {
-				throw new WeirException.BadReply(Verdict.UNEXPECTED_REPLY, "the record id is that of another record");
+				throw new WeirException.BadReply(Verdict.UNEXPECTED_REPLY, "the record id does not match the payload");
 			}
 			return at;
 		});
 	}
 
-	/** Pushes records as {@link #pushBatch(List, Durability)} does, durably. */
+	/** Calls {@link #pushBatch(List, Durability)} with DURABLE. */
 	public boolean[] pushBatch(List<byte[]> payloads) throws WeirException {
 		return pushBatch(payloads, Durability.DURABLE);
 	}
 
 	/**
-	 * Pushes 1 to 2,048 records in one frame of at most 16 MiB. Element i of the result tells whether record i is as safe as durability
-	 * says; where it is false the record may be stored or not, as after {@link WeirException.Transient}. An error is about all records.
-	 * A daemon may take fewer (1,024 by default) and refuses then with {@link Reason#PAYLOAD_TOO_LARGE}; one that is too old for
-	 * batches refuses with {@link Reason#UNKNOWN_MESSAGE}.
+	 * Pushes 1 to 2,048 records in one frame of at most 16 MiB. Element i of the result is true if
+	 * record i was acked. If it is false, the record may or may not be stored, as after {@link
+	 * WeirException.Transient}. An exception applies to all records.
+	 *
+	 * <p>A batch over the daemon's limit (1,024 records by default) is refused with {@link
+	 * Reason#PAYLOAD_TOO_LARGE}. A daemon without support for batches refuses with {@link
+	 * Reason#UNKNOWN_MESSAGE}.
 	 */
 	public boolean[] pushBatch(List<byte[]> payloads, Durability durability) throws WeirException {
 		byte[] frame = Requests.batch(payloads, durability);
@@ -92,13 +97,13 @@ public final class Client implements AutoCloseable {
 		return call(MessageType.PUSH_BATCH, frame, reply -> Codec.decodeAckBatch(reply, sent));
 	}
 
-	/** Returns if the daemon answers. */
+	/** Checks that the daemon responds. */
 	public void health() throws WeirException {
 		byte[] frame = Codec.encodeFrame(MessageType.HEALTH_CHECK, Durability.DURABLE, new byte[0]);
 		call(MessageType.HEALTH_CHECK, frame, reply -> null);
 	}
 
-	/** Ends a call that runs, and the connection. A second call does nothing. */
+	/** Aborts any call in progress and closes the connection. Further calls have no effect. */
 	@Override
 	public void close() {
 		closed = true;
@@ -106,7 +111,7 @@ public final class Client implements AutoCloseable {
 		if (c != null) {
 			c.abort();
 		}
-		turn.lock();
+		lock.lock();
 		try {
 			drop();
 			if (selector != null) {
@@ -114,10 +119,10 @@ public final class Client implements AutoCloseable {
 				selector = null;
 			}
 		} catch (IOException e) {
-			// The connection is closed, and nothing was promised of the selector.
+			// The connection is already closed, so the error does not affect the caller.
 			selector = null;
 		} finally {
-			turn.unlock();
+			lock.unlock();
 		}
 	}
 
@@ -125,44 +130,44 @@ public final class Client implements AutoCloseable {
 		T parse(byte[] payload) throws WeirException, DecodeException;
 	}
 
-	/** Sends a frame and returns what parser makes of its answer. */
+	/** Sends a frame and returns the parsed reply. */
 	private <T> T call(MessageType sent, byte[] frame, Parser<T> parser) throws WeirException {
 		long deadline = System.nanoTime() + timeoutNanos;
-		takeTurn();
+		acquireLock();
 		try {
 			Connection c = connected();
-			boolean fit = false;
+			boolean reusable = false;
 			try {
 				T result = exchange(c, sent, frame, parser, deadline);
-				fit = true;
+				reusable = true;
 				return result;
 			} catch (WeirException.Transient e) {
-				fit = true;
+				reusable = true;
 				throw e;
 			} finally {
-				if (!fit) {
+				if (!reusable) {
 					drop();
 				}
 			}
 		} finally {
-			turn.unlock();
+			lock.unlock();
 		}
 	}
 
-	private void takeTurn() throws WeirException {
+	private void acquireLock() throws WeirException {
 		try {
-			if (!turn.tryLock(timeoutNanos, TimeUnit.NANOSECONDS)) {
-				throw new WeirException.Transient("other calls took all the time; nothing was sent", null);
+			if (!lock.tryLock(timeoutNanos, TimeUnit.NANOSECONDS)) {
+				throw new WeirException.Transient("timed out waiting for other calls; nothing was sent", null);
 			}
 		} catch (InterruptedException e) {
 			Thread.currentThread().interrupt();
-			throw new WeirException.Transient("interrupted before its turn; nothing was sent", e);
+			throw new WeirException.Transient("interrupted waiting for other calls; nothing was sent", e);
 		}
 	}
 
-	/** Returns a connection on which nothing came unasked: that would be taken for the next answer. */
+	/** Returns a connection with no unsolicited input, which would be mistaken for a reply. */
 	private Connection connected() throws WeirException {
-		if (connection != null && !quiet(connection)) {
+		if (connection != null && !isIdle(connection)) {
 			drop();
 		}
 		if (connection == null && !closed) {
@@ -186,11 +191,11 @@ public final class Client implements AutoCloseable {
 		}
 	}
 
-	private static boolean quiet(Connection c) {
+	private static boolean isIdle(Connection c) {
 		try {
 			return !c.hasInput() && c.read() && !c.hasInput();
 		} catch (IOException e) {
-			return false; // nothing was sent on it, so a new one does
+			return false; // nothing was sent, so it is safe to reconnect
 		}
 	}
 
@@ -201,13 +206,14 @@ public final class Client implements AutoCloseable {
 		}
 	}
 
-	private static <T> T exchange(Connection c, MessageType sent, byte[] frame, Parser<T> parser, long deadline) throws WeirException {
+	private static <T> T exchange(Connection c, MessageType sent, byte[] frame, Parser<T> parser, long deadline)
+			throws WeirException {
 		try {
 			write(c, frame, deadline);
 		} catch (WeirException e) {
 			throw e;
 		} catch (IOException e) {
-			refusal(c, sent, deadline);
+			throwIfRefused(c, sent, deadline);
 			throw new WeirException.UnknownOutcome("write: " + Connection.describe(e), e);
 		}
 		try {
@@ -221,7 +227,7 @@ public final class Client implements AutoCloseable {
 		for (int at = 0; at < frame.length || c.pending();) {
 			at += c.put(frame, at);
 			if (c.flush() == 0) {
-				c.await(SelectionKey.OP_WRITE, left(deadline));
+				c.await(SelectionKey.OP_WRITE, remainingNanos(deadline));
 			}
 		}
 	}
@@ -236,7 +242,7 @@ public final class Client implements AutoCloseable {
 				if (payload != null) {
 					return payload;
 				}
-				c.await(SelectionKey.OP_READ, left(deadline));
+				c.await(SelectionKey.OP_READ, remainingNanos(deadline));
 			}
 		} catch (WeirException e) {
 			throw e;
@@ -246,27 +252,27 @@ public final class Client implements AutoCloseable {
 	}
 
 	/**
-	 * Throws why the daemon refused a frame that could not be written to its end: it may have done so by the header, and closed.
-	 * Nothing else can be an answer to such a frame.
+	 * Throws the daemon's refusal, if any, after a failed write: it may have rejected the header
+	 * and closed the connection. No other reply is valid for a partly written frame.
 	 */
-	private static void refusal(Connection c, MessageType sent, long deadline) throws WeirException {
+	private static void throwIfRefused(Connection c, MessageType sent, long deadline) throws WeirException {
 		try {
 			read(c, sent, deadline);
 		} catch (WeirException.Refused | WeirException.UnknownReason e) {
 			throw e;
 		} catch (WeirException e) {
-			return; // the failed write says more
+			return; // the write error is more informative
 		}
 	}
 
-	/** Returns the nanoseconds until the deadline, for a wait; throws if there are none, or if the thread is to wait no more. */
-	private static long left(long deadline) throws WeirException.UnknownOutcome {
+	/** Returns the nanoseconds until the deadline. Throws on timeout or interrupt. */
+	private static long remainingNanos(long deadline) throws WeirException.UnknownOutcome {
 		if (Thread.currentThread().isInterrupted()) {
 			throw new WeirException.UnknownOutcome("the thread was interrupted", null);
 		}
 		long nanos = deadline - System.nanoTime();
 		if (nanos <= 0) {
-			throw new WeirException.TimedOut("no answer in time");
+			throw new WeirException.TimedOut("timed out waiting for a reply");
 		}
 		return nanos;
 	}

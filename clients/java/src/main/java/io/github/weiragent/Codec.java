@@ -13,10 +13,10 @@ import java.util.List;
 import java.util.zip.CRC32;
 
 /**
- * Frames and payloads of weir wire v1, without I/O. A frame is a header of 16 bytes, the payload,
- * and the payload's CRC-32; numbers are little-endian. Every decoder makes its checks in the order
- * of docs/wire.md. It checks a length against its cap and against the bytes that are there before it
- * allocates anything.
+ * Encodes and decodes weir wire v1, without I/O. A frame is a 16-byte header, the payload, and the
+ * payload's CRC-32; integers are little-endian. Decoders run their checks in the order given in
+ * docs/wire.md, and validate each length against its limit and the available bytes before
+ * allocating.
  */
 final class Codec {
 	static final int WIRE_VERSION = 1;
@@ -35,23 +35,23 @@ final class Codec {
 
 	private static final int MAGIC = 'W' | 'E' << 8 | 'I' << 16 | 'R' << 24;
 	private static final int HEADER_CRC_AT = 12;
-	private static final int LAYOUT_VERSION = 1; // of a batch, an AckBatch and a coordinate
+	private static final int LAYOUT_VERSION = 1; // for PushBatch, AckBatch and coordinate payloads
 	private static final int RETIRED_DURABILITY = 0x02; // read as Durable, never written
 	private static final int ID_BYTES = 32;
 
 	private Codec() {}
 
-	/** A checked header. */
+	/** A validated header. */
 	record Header(MessageType type, Durability durability, int payloadBytes) {
 		int frameBytes() {
 			return OVERHEAD_BYTES + payloadBytes;
 		}
 	}
 
-	/** A checked frame. */
+	/** A validated frame. */
 	record Frame(MessageType type, Durability durability, byte[] payload) {}
 
-	/** The payload of a Nack; version is the daemon's with VersionMismatch, else 0. */
+	/** A Nack payload. version is the daemon's version for VersionMismatch, and 0 otherwise. */
 	record Nack(int reason, int version) {}
 
 	static byte[] encodeFrame(MessageType type, Durability durability, byte[] payload) {
@@ -60,7 +60,7 @@ final class Codec {
 		return endFrame(out);
 	}
 
-	/** Returns the frame of a PushBatch. The records and their sum have to be within their caps. */
+	/** Returns a PushBatch frame. The caller must have checked the size limits. */
 	static byte[] encodeBatchFrame(Durability durability, List<byte[]> records) {
 		int n = BATCH_PREFIX_BYTES;
 		for (byte[] r : records) {
@@ -76,7 +76,8 @@ final class Codec {
 
 	private static ByteBuffer beginFrame(MessageType type, Durability durability, int payloadBytes) {
 		ByteBuffer out = littleEndian(new byte[OVERHEAD_BYTES + payloadBytes]);
-		out.putInt(MAGIC).put((byte) WIRE_VERSION).put((byte) type.number()).put((byte) durability.number()).put((byte) 0);
+		out.putInt(MAGIC).put((byte) WIRE_VERSION).put((byte) type.number()).put((byte) durability.number())
+				.put((byte) 0);
 		out.putInt(payloadBytes);
 		return out.putInt(crc(out.array(), 0, HEADER_CRC_AT));
 	}
@@ -85,7 +86,7 @@ final class Codec {
 		return out.putInt(crc(out.array(), HEADER_BYTES, out.position() - HEADER_BYTES)).array();
 	}
 
-	/** Reads a buffer that has to be exactly one frame. */
+	/** Decodes a buffer that must contain exactly one frame. */
 	static Frame decodeFrame(byte[] b) throws DecodeException {
 		Header h = decodeHeader(b, 0, b.length);
 		if (b.length > h.frameBytes()) {
@@ -94,7 +95,7 @@ final class Codec {
 		return new Frame(h.type(), h.durability(), decodePayload(b, 0, b.length, h));
 	}
 
-	/** Reads a header at {@code at}; {@code have} bytes are there. The payload need not be. */
+	/** Decodes the header at {@code at}, with {@code have} bytes available. Ignores the payload. */
 	static Header decodeHeader(byte[] b, int at, int have) throws DecodeException {
 		if (have < HEADER_BYTES) {
 			throw new DecodeException(Verdict.TRUNCATED_FRAME);
@@ -133,19 +134,25 @@ final class Codec {
 		};
 	}
 
-	/** Reads the header of an answer to a request of type {@code sent}, and holds its length against the cap of its own type. */
+	/**
+	 * Decodes the header of the reply to a request of type sent, and enforces the reply type's size
+	 * limit.
+	 */
 	static Header decodeReplyHeader(byte[] b, int at, int have, MessageType sent) throws DecodeException {
 		Header h = decodeHeader(b, at, have);
 		if (h.type() != MessageType.NACK && h.type() != sent.reply()) {
 			throw new DecodeException(Verdict.UNEXPECTED_REPLY);
 		}
-		if (h.payloadBytes() > h.type().mostReplyBytes()) {
+		if (h.payloadBytes() > h.type().maxReplyBytes()) {
 			throw new DecodeException(Verdict.PAYLOAD_TOO_LARGE);
 		}
 		return h;
 	}
 
-	/** Returns the checked payload of the frame at {@code at}, whose header is {@code h}; {@code have} bytes are there. */
+	/**
+	 * Verifies and returns the payload of the frame at {@code at}, with header {@code h} and {@code
+	 * have} bytes available.
+	 */
 	static byte[] decodePayload(byte[] b, int at, int have, Header h) throws DecodeException {
 		if (have < h.frameBytes()) {
 			throw new DecodeException(Verdict.TRUNCATED_FRAME);
@@ -189,7 +196,7 @@ final class Codec {
 		return records;
 	}
 
-	/** Reads the prefix of a batch or of the answer to one, and returns its count. */
+	/** Decodes the prefix of a PushBatch or AckBatch and returns the record count. */
 	private static int decodeCount(ByteBuffer in) throws DecodeException {
 		if (in.remaining() < BATCH_PREFIX_BYTES) {
 			throw new DecodeException(Verdict.TRUNCATED);
@@ -215,7 +222,10 @@ final class Codec {
 		return out.array();
 	}
 
-	/** Reads the answer to a batch of {@code sent} records. Bit i is byte i / 8, mask {@code 1 << i % 8}. */
+	/**
+	 * Decodes the reply to a batch of {@code sent} records. Bit i is in byte i / 8, with mask
+	 * {@code 1 << i % 8}.
+	 */
 	static boolean[] decodeAckBatch(byte[] payload, int sent) throws DecodeException {
 		int count = decodeCount(littleEndian(payload));
 		if (count != sent || payload.length != BATCH_PREFIX_BYTES + (count + 7) / 8) {
@@ -257,7 +267,7 @@ final class Codec {
 			throw new DecodeException(Verdict.LENGTH_MISMATCH);
 		}
 		try {
-			// A decoder of its own reports what is malformed, where a String would replace it.
+			// A CharsetDecoder reports malformed input; new String would replace it.
 			String segment = StandardCharsets.UTF_8.newDecoder().decode(in).toString();
 			return new Coordinate(segment, index, HexFormat.of().formatHex(id));
 		} catch (CharacterCodingException e) {
@@ -265,7 +275,7 @@ final class Codec {
 		}
 	}
 
-	/** Returns the id of a record, in hex: SHA-256 over its place and its bytes, each with its length before it. */
+	/** Returns a record's id in hex: the SHA-256 of its length-prefixed location and payload. */
 	static String recordId(String segment, long index, byte[] payload) {
 		byte[] name = segment.getBytes(StandardCharsets.UTF_8);
 		ByteBuffer head = littleEndian(new byte[3 * Long.BYTES + name.length]);

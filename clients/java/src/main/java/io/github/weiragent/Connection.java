@@ -14,23 +14,26 @@ import java.nio.file.Path;
 import java.util.Map;
 
 /**
- * One connection: a socket that does not block, what waits to be written to it, and the answers that came. It is for one thread;
- * only {@link #abort} is for others.
+ * A non-blocking socket with its read and write buffers. Only {@link #abort} may be called from
+ * another thread.
  */
 final class Connection {
 	static final int OUT_BYTES = 64 << 10;
 
-	private static final int IN_BYTES = 16 << 10; // many replies, and any single one
+	private static final int IN_BYTES = 16 << 10; // fits many replies, and always at least one
 	private static final Path DEFAULT_SOCKET = Path.of("weir-data", "weir.sock");
 
 	private final Selector selector;
 	private final SocketChannel channel;
 	private final SelectionKey key;
 	private final Tls tls; // null on a Unix socket
-	private final ByteBuffer out = ByteBuffer.allocateDirect(OUT_BYTES); // ready to be filled
-	private final ByteBuffer in = ByteBuffer.allocate(IN_BYTES).limit(0); // ready to be parsed
+	private final ByteBuffer out = ByteBuffer.allocateDirect(OUT_BYTES); // in write mode
+	private final ByteBuffer in = ByteBuffer.allocate(IN_BYTES).limit(0); // in read mode
 
-	/** Connects to a path, which never waits, unless it is weir+tls://HOST:PORT: where the daemon's queue of connections is full, it fails. */
+	/**
+	 * Connects to path. Only weir+tls://HOST:PORT blocks; a Unix socket fails immediately if the
+	 * daemon's listen backlog is full.
+	 */
 	Connection(Path path, Selector selector) throws WeirException {
 		this.selector = selector;
 		SocketChannel made = null;
@@ -43,7 +46,7 @@ final class Connection {
 				made = SocketChannel.open(StandardProtocolFamily.UNIX);
 				made.configureBlocking(false);
 				if (!made.connect(UnixDomainSocketAddress.of(path))) {
-					throw new IOException("the daemon's queue of connections is full");
+					throw new IOException("the daemon's listen backlog is full");
 				}
 				Listener.check(made, path);
 				tls = null;
@@ -56,7 +59,7 @@ final class Connection {
 		}
 	}
 
-	/** Returns the path, or else that of WEIR_SOCKET, or else the socket of a {@code weir run} in the same folder. */
+	/** Returns the given path, or else WEIR_SOCKET, or else the daemon's default socket. */
 	static Path path(Path given, Map<String, String> environment) {
 		if (given != null) {
 			return given;
@@ -65,19 +68,19 @@ final class Connection {
 		return named.isEmpty() ? DEFAULT_SOCKET : Path.of(named);
 	}
 
-	/** Takes bytes of a frame to be written, as many as there is room for, and returns their number. */
+	/** Buffers as much of frame as fits and returns the number of bytes buffered. */
 	int put(byte[] frame, int from) {
 		int n = Math.min(out.remaining(), frame.length - from);
 		out.put(frame, from, n);
 		return n;
 	}
 
-	/** Reports whether bytes wait to be written. */
+	/** Reports whether there is unwritten output. */
 	boolean pending() {
 		return out.position() > 0 || tls != null && tls.pending();
 	}
 
-	/** Writes what the socket takes of the bytes that wait, and returns their number. */
+	/** Writes buffered output without blocking and returns the number of bytes written. */
 	int flush() throws IOException {
 		out.flip();
 		try {
@@ -87,7 +90,7 @@ final class Connection {
 		}
 	}
 
-	/** Reads once, without waiting. Returns false at the end of the stream. Every whole answer has to be taken before. */
+	/** Reads once without blocking; returns false at EOF. Consume all complete replies first. */
 	boolean read() throws IOException {
 		in.compact();
 		try {
@@ -97,14 +100,15 @@ final class Connection {
 		}
 	}
 
-	/** Reports whether bytes came that were not taken by {@link #reply}. */
+	/** Reports whether there is input that {@link #reply} has not consumed. */
 	boolean hasInput() {
 		return in.hasRemaining();
 	}
 
 	/**
-	 * Returns the payload of the answer to a frame of type {@code sent}, or null if it is not all there. A Nack is thrown as what it
-	 * stands for. The connection is of use only after an answer and after {@link WeirException.Transient}.
+	 * Returns the payload of the reply to a frame of type {@code sent}, or null if the reply is
+	 * incomplete. A Nack is thrown as the matching exception. Any exception except {@link
+	 * WeirException.Transient} leaves the connection unusable.
 	 */
 	byte[] reply(MessageType sent) throws WeirException {
 		int at = in.position();
@@ -128,7 +132,7 @@ final class Connection {
 		}
 	}
 
-	/** Waits until the socket is ready for one of ops, somebody wakes the selector, or the time is over. */
+	/** Waits until the socket is ready for ops, the selector is woken, or the timeout expires. */
 	void await(int ops, long nanos) throws IOException {
 		try {
 			key.interestOps(ops);
@@ -138,7 +142,7 @@ final class Connection {
 		select(selector, tls != null && tls.buffered() ? 0 : nanos);
 	}
 
-	/** Waits for what is registered, or for a wake-up, or until the time is over. */
+	/** Waits for a registered event, a wakeup, or the timeout. */
 	static void select(Selector selector, long nanos) throws IOException {
 		if (nanos <= 0) {
 			selector.selectNow(k -> {});
@@ -147,7 +151,7 @@ final class Connection {
 		}
 	}
 
-	/** Makes the calls of the thread that has the connection fail, now and later. */
+	/** Makes the owning thread's current and future calls fail. */
 	void abort() {
 		discard(channel);
 		selector.wakeup();
@@ -157,9 +161,9 @@ final class Connection {
 	void close() {
 		discard(channel);
 		try {
-			selector.selectNow(k -> {}); // a socket that is registered stays open until then
+			selector.selectNow(k -> {}); // a registered socket stays open until the next select
 		} catch (IOException e) {
-			// The channel is closed, which is all that its user can tell.
+			// The connection is already closed, so the error does not affect the caller.
 			return;
 		}
 	}
@@ -171,12 +175,12 @@ final class Connection {
 		try {
 			channel.close();
 		} catch (IOException e) {
-			// Nothing that was written or read depends on it.
+			// A failed close does not affect any record's outcome.
 			return;
 		}
 	}
 
-	/** Says what an error is about. */
+	/** Returns a short description of e. */
 	static String describe(Exception e) {
 		if (e instanceof ClosedChannelException) {
 			return "closed by another thread";

@@ -1,14 +1,15 @@
 package io.github.weiragent;
 
 /**
- * Where a record landed: an address, not a receipt of its delivery. Addresses of one producer's records have gaps.
+ * The location of a stored record. It does not imply delivery, and the coordinates of one
+ * producer's records are not contiguous.
  *
- * @param segment the segment's address, at most 255 bytes of UTF-8, opaque
- * @param index the record's place in the segment, from 1; an unsigned 64-bit number
- * @param id the SHA-256 over the address and the record, 64 hex digits in lower case
+ * @param segment the opaque segment name, at most 255 bytes of UTF-8
+ * @param index the record's 1-based position in the segment, an unsigned 64-bit number
+ * @param id the SHA-256 of the location and payload, as 64 lower-case hex digits
  */
 public record Coordinate(String segment, long index, String id) {
-	/** Returns the key that the sink gets with the record, {@code sha256:} and the id. */
+	/** Returns the idempotency key passed to the sink: {@code sha256:} followed by the id. */
 	public String key() {
 		return "sha256:" + id;
 	}

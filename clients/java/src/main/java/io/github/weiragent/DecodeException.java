@@ -1,6 +1,6 @@
 package io.github.weiragent;
 
-/** Bytes that do not decode. */
+/** Malformed input to a decoder. */
 final class DecodeException extends Exception {
 	private static final long serialVersionUID = 1;
 
@@ -21,7 +21,7 @@ final class DecodeException extends Exception {
 		return verdict;
 	}
 
-	/** Returns the peer's version with VERSION_MISMATCH. */
+	/** Returns the peer's version if the verdict is VERSION_MISMATCH. */
 	int version() {
 		return version;
 	}

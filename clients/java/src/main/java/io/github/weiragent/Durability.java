@@ -1,10 +1,10 @@
 package io.github.weiragent;
 
-/** How safe a record has to be before it is acked. Each record has its own. */
+/** The guarantee that a record must have before it is acked. It is chosen per record. */
 public enum Durability {
 	/** Acked once the record is on stable storage. */
 	DURABLE(0x01),
-	/** Acked once the operating system has the record: it survives the death of the daemon, not of the machine. */
+	/** Acked once written to the OS. Survives a daemon crash, but not a machine crash. */
 	BUFFERED(0x03);
 
 	private final int number;
@@ -13,7 +13,7 @@ public enum Durability {
 		this.number = number;
 	}
 
-	/** Returns the byte of the wire. */
+	/** Returns the wire value. */
 	public int number() {
 		return number;
 	}

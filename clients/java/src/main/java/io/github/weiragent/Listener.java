@@ -10,16 +10,16 @@ import java.nio.file.attribute.UserPrincipal;
 import java.util.Set;
 import jdk.net.ExtendedSocketOptions;
 
-/** Checks who listens at a socket: docs/wire.md, "Who listens". */
+/** Verifies the user that listens on a socket. See docs/wire.md, "Who listens". */
 final class Listener {
 	private static final Path ROOT = Path.of("/");
 
 	private Listener() {}
 
-	/** Fails unless the process at the other end may be the daemon. */
+	/** Fails unless the peer process belongs to a trusted user. */
 	static void check(SocketChannel channel, Path path) throws IOException {
 		UserPrincipal user = channel.getOption(ExtendedSocketOptions.SO_PEERCRED).user();
-		if (user.equals(named("0")) || user.equals(self()) || ownsFolder(path, user)) {
+		if (user.equals(named("0")) || user.equals(self()) || ownsDirectory(path, user)) {
 			return;
 		}
 		String expected = System.getenv("WEIR_DAEMON_UID");
@@ -27,7 +27,7 @@ final class Listener {
 			return;
 		}
 		throw new IOException("user " + user.getName()
-				+ " listens there, who may be anybody; if that is right, set WEIR_DAEMON_UID to the id of that user");
+				+ " listens there and is not trusted; if that user is expected, set WEIR_DAEMON_UID to its id");
 	}
 
 	private static UserPrincipal self() throws IOException {
@@ -40,11 +40,14 @@ final class Listener {
 		return ROOT.getFileSystem().getUserPrincipalLookupService().lookupPrincipalByName(user);
 	}
 
-	/** Reports whether the socket's folder belongs to the user, and only root can write above it. */
-	private static boolean ownsFolder(Path path, UserPrincipal user) throws IOException {
+	/**
+	 * Reports whether the user owns the socket's directory and only root can write to its
+	 * ancestors.
+	 */
+	private static boolean ownsDirectory(Path path, UserPrincipal user) throws IOException {
 		UserPrincipal expected = user;
-		for (Path folder = path.toAbsolutePath().getParent().toRealPath(); folder != null; folder = folder.getParent()) {
-			PosixFileAttributes is = Files.readAttributes(folder, PosixFileAttributes.class);
+		for (Path dir = path.toAbsolutePath().getParent().toRealPath(); dir != null; dir = dir.getParent()) {
+			PosixFileAttributes is = Files.readAttributes(dir, PosixFileAttributes.class);
 			Set<PosixFilePermission> may = is.permissions();
 			if (!is.owner().equals(expected) || may.contains(PosixFilePermission.GROUP_WRITE)
 					|| may.contains(PosixFilePermission.OTHERS_WRITE)) {

@@ -17,7 +17,7 @@ import org.apache.logging.log4j.core.config.plugins.PluginFactory;
 import org.apache.logging.log4j.core.layout.PatternLayout;
 
 /**
- * An appender for Log4j 2, which needs a name:
+ * An appender for Log4j 2. Only the name is required:
  *
  * <pre>{@code
  * <Appenders>
@@ -25,12 +25,14 @@ import org.apache.logging.log4j.core.layout.PatternLayout;
  * </Appenders>
  * }</pre>
  *
- * <p>Each event becomes a record, as JSON unless there is a layout. A log call waits for waitMillis (100) at most while queueBytes (8 MiB)
- * wait for the daemon. What is dropped then is counted, and a record says how many events there were.
+ * <p>Each event becomes a record, formatted as JSON unless a layout is set. Once queueBytes (8 MiB)
+ * are queued, a log call blocks for at most waitMillis (100) and then drops its event. A later
+ * record reports the number of drops.
  */
 @Plugin(name = "Weir", category = Core.CATEGORY_NAME, elementType = Appender.ELEMENT_TYPE, printObject = true)
 public final class Log4jAppender extends AbstractAppender {
-	private static final String JSON = "{\"time\":\"%d{yyyy-MM-dd'T'HH:mm:ss.SSS}{UTC}Z\",\"level\":\"%p\",\"logger\":\"%enc{%c}{JSON}\","
+	private static final String JSON =
+			"{\"time\":\"%d{yyyy-MM-dd'T'HH:mm:ss.SSS}{UTC}Z\",\"level\":\"%p\",\"logger\":\"%enc{%c}{JSON}\","
 			+ "\"thread\":\"%enc{%t}{JSON}\",\"message\":\"%enc{%m}{JSON}\",\"exception\":\"%enc{%ex}{JSON}\"}%n";
 
 	private final LogQueue queue;
@@ -40,21 +42,23 @@ public final class Log4jAppender extends AbstractAppender {
 		this.queue = queue;
 	}
 
-	/** Makes an appender from its element of the configuration. */
+	/** Creates an appender from its configuration element. */
 	@PluginFactory
 	public static Log4jAppender create(@PluginAttribute("name") String name, @PluginAttribute("path") String path,
 			@PluginAttribute(value = "queueBytes", defaultLong = 8 << 20) long queueBytes,
-			@PluginAttribute(value = "waitMillis", defaultLong = 100) long waitMillis, @PluginElement("Filter") Filter filter,
+			@PluginAttribute(value = "waitMillis", defaultLong = 100) long waitMillis,
+			@PluginElement("Filter") Filter filter,
 			@PluginElement("Layout") Layout<? extends Serializable> layout) {
 		if (name == null) {
-			LOGGER.error("the appender Weir has no name");
+			LOGGER.error("the Weir appender has no name");
 			return null;
 		}
-		Layout<? extends Serializable> form = layout == null ? PatternLayout.newBuilder().withPattern(JSON).withAlwaysWriteExceptions(false).build() : layout;
+		Layout<? extends Serializable> form = layout == null
+				? PatternLayout.newBuilder().withPattern(JSON).withAlwaysWriteExceptions(false).build() : layout;
 		return new Log4jAppender(name, filter, form, new LogQueue(path, queueBytes, Duration.ofMillis(waitMillis)));
 	}
 
-	/** Returns how many events were dropped so far. */
+	/** Returns the number of events dropped so far. */
 	public long dropped() {
 		return queue.dropped();
 	}

@@ -11,8 +11,9 @@ import java.util.Deque;
 import java.util.List;
 
 /**
- * Lines of a logger on their way to weir. A thread sends them, again and again until the daemon has acked them, so a restart of the
- * daemon may repeat some and loses none. What finds no room is dropped, and a record with the level WARN says how many lines there were.
+ * Queues log lines for weir. A background thread resends them until they are acked, so a daemon
+ * restart may duplicate lines but loses none. Lines that do not fit are dropped, and a WARN record
+ * reports how many.
  */
 final class LogQueue {
 	private static final int BATCH_RECORDS = 512;
@@ -26,16 +27,16 @@ final class LogQueue {
 	private final long waitNanos;
 	private final Thread thread = new Thread(this::run, "weir-log");
 
-	// All of this is guarded by this.
+	// Guarded by this.
 	private final Deque<byte[]> lines = new ArrayDeque<>();
-	private int waiting; // lines in the queue and being sent
-	private long bytes; // of these
+	private int waiting; // lines queued or in flight
+	private long bytes; // their total size
 	private boolean full;
-	private long untold; // dropped lines that no record has told of
+	private long unreported; // drops not yet reported in a record
 	private long dropped;
 	private boolean closed;
 
-	/** Makes a queue; a path that is null or empty is that of {@link Client#Client()}. */
+	/** Creates a queue. A null or empty path selects the default of {@link Client#Client()}. */
 	LogQueue(String path, long queueBytes, Duration wait) {
 		client = path == null || path.isEmpty() ? new Client() : new Client(Path.of(path));
 		this.queueBytes = queueBytes;
@@ -44,7 +45,10 @@ final class LogQueue {
 		thread.start();
 	}
 
-	/** Takes a line, without its end. While the queue is full it waits; after one has waited in vain the next ones are dropped at once. */
+	/**
+	 * Queues a line without its terminator, waiting if the queue is full. After one call times out,
+	 * later ones drop their lines immediately until space is freed.
+	 */
 	synchronized void add(byte[] text) {
 		int length = text.length;
 		while (length > 0 && (text[length - 1] == '\n' || text[length - 1] == '\r')) {
@@ -53,9 +57,9 @@ final class LogQueue {
 		if (length == 0) {
 			return;
 		}
-		if (length > MAX_LINE_BYTES || !awaitRoom(length)) {
+		if (length > MAX_LINE_BYTES || !awaitCapacity(length)) {
 			dropped++;
-			untold++;
+			unreported++;
 			return;
 		}
 		lines.add(length == text.length ? text : Arrays.copyOf(text, length));
@@ -64,7 +68,7 @@ final class LogQueue {
 		notifyAll();
 	}
 
-	private boolean awaitRoom(int length) {
+	private boolean awaitCapacity(int length) {
 		long until = System.nanoTime() + waitNanos;
 		while (!closed && bytes > 0 && bytes + length > queueBytes) {
 			long left = until - System.nanoTime();
@@ -76,7 +80,7 @@ final class LogQueue {
 		return !closed;
 	}
 
-	/** Waits for a change; false if the thread is interrupted, which it stays. */
+	/** Waits for a notification. If interrupted, returns false and keeps the interrupt flag. */
 	private boolean pause(long nanos) {
 		try {
 			wait(nanos / 1_000_000 + 1);
@@ -91,19 +95,22 @@ final class LogQueue {
 		return dropped;
 	}
 
-	/** Sends what is left, for so long at most, and takes no more lines. Returns how many lines were lost that no record has told of. */
+	/**
+	 * Flushes for at most limit, then stops accepting lines. Returns the number of lost lines that
+	 * no record reports.
+	 */
 	long close(Duration limit) {
 		long until = System.nanoTime() + limit.toNanos();
 		long lost;
 		synchronized (this) {
-			while (waiting + untold > 0) {
+			while (waiting + unreported > 0) {
 				long left = until - System.nanoTime();
 				if (left <= 0 || !pause(left)) {
 					break;
 				}
 			}
 			closed = true;
-			lost = waiting + untold;
+			lost = waiting + unreported;
 			notifyAll();
 		}
 		thread.interrupt();
@@ -114,13 +121,13 @@ final class LogQueue {
 		List<byte[]> batch = new ArrayList<>();
 		try {
 			while (true) {
-				long told = take(batch);
-				if (told > 0) {
-					push(List.of(warning(told)));
+				long drops = take(batch);
+				if (drops > 0) {
+					push(List.of(warning(drops)));
 				}
 				int refused = push(batch);
 				synchronized (this) {
-					untold += refused - told;
+					unreported += refused - drops;
 					dropped += refused;
 					waiting -= batch.size();
 					for (byte[] line : batch) {
@@ -135,9 +142,9 @@ final class LogQueue {
 		}
 	}
 
-	/** Waits for lines and fills a batch with them. Returns how many dropped lines no record has told of. */
+	/** Waits for lines and moves them to batch. Returns the number of unreported drops. */
 	private synchronized long take(List<byte[]> batch) throws InterruptedException {
-		while (lines.isEmpty() && untold == 0) {
+		while (lines.isEmpty() && unreported == 0) {
 			wait();
 		}
 		batch.clear();
@@ -148,10 +155,10 @@ final class LogQueue {
 			}
 			batch.add(lines.remove());
 		}
-		return untold;
+		return unreported;
 	}
 
-	/** Pushes until each line is acked or refused. Returns how many were refused: these the daemon will never take. */
+	/** Retries until each line is acked or permanently refused. Returns the number refused. */
 	private int push(List<byte[]> batch) throws InterruptedException {
 		List<byte[]> rest = batch;
 		for (long pause = FIRST_PAUSE_MILLIS; !rest.isEmpty(); pause = Math.min(2 * pause, MAX_PAUSE_MILLIS)) {
@@ -182,7 +189,8 @@ final class LogQueue {
 	}
 
 	private static byte[] warning(long lines) {
-		return ("{\"time\":\"" + Instant.now() + "\",\"level\":\"WARN\",\"message\":\"log lines were dropped: weir took no more\",\"dropped\":" + lines
+		return ("{\"time\":\"" + Instant.now() + "\",\"level\":\"WARN\","
+				+ "\"message\":\"log lines were dropped: weir was not accepting them\",\"dropped\":" + lines
 				+ "}").getBytes(StandardCharsets.UTF_8);
 	}
 }

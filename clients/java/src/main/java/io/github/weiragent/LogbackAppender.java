@@ -7,7 +7,7 @@ import ch.qos.logback.core.encoder.Encoder;
 import java.time.Duration;
 
 /**
- * An appender for Logback, which needs a path at most:
+ * An appender for Logback. All settings are optional:
  *
  * <pre>{@code
  * <appender name="WEIR" class="io.github.weiragent.LogbackAppender">
@@ -15,8 +15,9 @@ import java.time.Duration;
  * </appender>
  * }</pre>
  *
- * <p>Each event becomes a record, as JSON unless there is an encoder. A log call waits for waitMillis at most while queueBytes wait for the
- * daemon. What is dropped then is counted, and a record says how many events there were.
+ * <p>Each event becomes a record, formatted as JSON unless an encoder is set. Once queueBytes are
+ * queued, a log call blocks for at most waitMillis and then drops its event. A later record reports
+ * the number of drops.
  */
 public final class LogbackAppender extends UnsynchronizedAppenderBase<ILoggingEvent> {
 	private String path;
@@ -31,7 +32,7 @@ public final class LogbackAppender extends UnsynchronizedAppenderBase<ILoggingEv
 		this.path = path;
 	}
 
-	/** Sets how much may wait for the daemon; default 8 MiB. */
+	/** Sets the maximum total size of unacked events; default 8 MiB. */
 	public void setQueueBytes(long bytes) {
 		queueBytes = bytes;
 	}
@@ -41,17 +42,17 @@ public final class LogbackAppender extends UnsynchronizedAppenderBase<ILoggingEv
 		waitMillis = millis;
 	}
 
-	/** Sets how long the end of the program may wait until all is stored; default 5000. */
+	/** Sets how long stop waits for queued events to be stored; default 5000. */
 	public void setCloseMillis(long millis) {
 		closeMillis = millis;
 	}
 
-	/** Sets what writes an event as text; default JSON. */
+	/** Sets the event encoder; default JSON. */
 	public void setEncoder(Encoder<ILoggingEvent> encoder) {
 		this.encoder = encoder;
 	}
 
-	/** Returns how many events were dropped so far. */
+	/** Returns the number of events dropped so far. */
 	public long dropped() {
 		return queue == null ? 0 : queue.dropped();
 	}

@@ -20,17 +20,17 @@ enum MessageType {
 		this.number = number;
 	}
 
-	/** Returns the byte of the wire. */
+	/** Returns the wire value. */
 	int number() {
 		return number;
 	}
 
-	/** Returns the type of a byte, or null if none has it. */
+	/** Returns the type for a wire value, or null if it is unassigned. */
 	static MessageType of(int number) {
 		return number >= 1 && number <= ALL.length ? ALL[number - 1] : null;
 	}
 
-	/** Returns the type that answers this request, a Nack aside; null if this is no request. */
+	/** Returns the type of a successful reply, or null if this is not a request. */
 	MessageType reply() {
 		return switch (this) {
 			case PUSH -> ACK;
@@ -41,8 +41,8 @@ enum MessageType {
 		};
 	}
 
-	/** Returns how long a payload of this type may be in a reply. */
-	int mostReplyBytes() {
+	/** Returns the maximum payload size for a reply of this type. */
+	int maxReplyBytes() {
 		return switch (this) {
 			case NACK -> Codec.MAX_NACK_BYTES;
 			case ACK_TRACKED -> Codec.MAX_COORDINATE_BYTES;

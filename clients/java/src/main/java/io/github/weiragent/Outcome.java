@@ -1,10 +1,10 @@
 package io.github.weiragent;
 
 /**
- * What became of one record of a a producer.
+ * The result of sending one record with a producer.
  *
- * @param state what is known of the record
- * @param error why it is not ACKED; null if it is
+ * @param state whether the record is stored
+ * @param error the cause of the failure, or null if state is ACKED
  */
 public record Outcome(State state, WeirException error) {
 	static final Outcome ACKED = new Outcome(State.ACKED, null);

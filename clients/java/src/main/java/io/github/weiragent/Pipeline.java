@@ -6,15 +6,15 @@ import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Consumer;
 
 /**
- * The records of a producer that wait for a connection, and the room for all that have no outcome. Many threads add, one takes.
- * Records are taken, and get their outcomes, in the order in which they were added.
+ * A producer's send queue, which also limits the records without an outcome. Many threads add
+ * records, and the I/O thread takes them. Records are sent and settled in FIFO order.
  */
 final class Pipeline {
-	/** A record on its way. */
+	/** A record without an outcome. */
 	static final class Entry {
 		final byte[] frame;
 		final Consumer<Outcome> report;
-		long start; // of its frame in the stream of the connection; of the thread that took it
+		long start; // stream offset of the frame; owned by the I/O thread
 
 		Entry(byte[] frame, Consumer<Outcome> report) {
 			this.frame = frame;
@@ -26,35 +26,35 @@ final class Pipeline {
 		}
 	}
 
-	private final int mostRecords;
-	private final long mostBytes;
-	private final Runnable waker; // wakes the thread that takes
+	private final int maxRecords;
+	private final long maxBytes;
+	private final Runnable waker; // wakes the I/O thread
 
 	private final ReentrantLock lock = new ReentrantLock();
 	private final Condition changed = lock.newCondition();
-	// All of this is under the lock.
+	// Guarded by lock.
 	private final ArrayDeque<Entry> waiting = new ArrayDeque<>();
 	private long added;
 	private long settled;
-	private long bytes; // of the frames that have no outcome
-	private boolean parked; // the thread that takes sleeps until something is added
-	private boolean shut; // nothing more is added
-	private boolean ended; // what has no outcome is given up
+	private long bytes; // total size of the unsettled frames
+	private boolean parked; // the I/O thread sleeps until a record is added
+	private boolean shut; // no more records are accepted
+	private boolean ended; // unsettled records are to be abandoned
 
-	/** At most mostRecords of mostBytes of frames are in it; a frame above mostBytes has to be alone. */
-	Pipeline(int mostRecords, long mostBytes, Runnable waker) {
-		this.mostRecords = mostRecords;
-		this.mostBytes = mostBytes;
+	/** Holds up to maxRecords frames totaling maxBytes, or a single larger frame. */
+	Pipeline(int maxRecords, long maxBytes, Runnable waker) {
+		this.maxRecords = maxRecords;
+		this.maxBytes = maxBytes;
 		this.waker = waker;
 	}
 
-	/** Adds a record; false if there was no room in time. */
+	/** Adds a record. Returns false if it times out waiting for capacity. */
 	boolean add(Entry e, long nanos) throws WeirException.Closed, InterruptedException {
 		boolean wake;
 		lock.lockInterruptibly();
 		try {
 			long left = nanos;
-			while (!shut && !room(e.frame.length)) {
+			while (!shut && !hasCapacity(e.frame.length)) {
 				if (left <= 0) {
 					return false;
 				}
@@ -77,12 +77,12 @@ final class Pipeline {
 		return true;
 	}
 
-	private boolean room(int frameBytes) {
+	private boolean hasCapacity(int frameBytes) {
 		long count = added - settled;
-		return count == 0 || count < mostRecords && bytes + frameBytes <= mostBytes;
+		return count == 0 || count < maxRecords && bytes + frameBytes <= maxBytes;
 	}
 
-	/** Takes the next record; null if none waits. */
+	/** Removes and returns the next record, or null if the queue is empty. */
 	Entry take() {
 		lock.lock();
 		try {
@@ -92,7 +92,7 @@ final class Pipeline {
 		}
 	}
 
-	/** Puts a record back to the front; the last one that was taken comes first. */
+	/** Returns a record to the front of the queue. Put records back newest first. */
 	void putBack(Entry e) {
 		lock.lock();
 		try {
@@ -111,7 +111,7 @@ final class Pipeline {
 		}
 	}
 
-	/** Says that the outcomes of so many records, with frames of so many bytes, were reported. */
+	/** Releases the capacity of records whose outcomes have been reported. */
 	void settled(int records, long frameBytes) {
 		lock.lock();
 		try {
@@ -123,7 +123,7 @@ final class Pipeline {
 		}
 	}
 
-	/** Waits until all records that were added before have their outcomes; false if they have not in time. */
+	/** Waits until all earlier records have an outcome. Returns false on timeout. */
 	boolean await(long nanos) throws InterruptedException {
 		lock.lockInterruptibly();
 		try {
@@ -141,7 +141,7 @@ final class Pipeline {
 		}
 	}
 
-	/** Lets nothing more be added. */
+	/** Stops accepting records. */
 	void shut() {
 		lock.lock();
 		try {
@@ -152,7 +152,7 @@ final class Pipeline {
 		}
 	}
 
-	/** Tells the thread that takes to give up what has no outcome. */
+	/** Makes the I/O thread abandon all unsettled records. */
 	void end() {
 		shut();
 		lock.lock();
@@ -174,14 +174,14 @@ final class Pipeline {
 	}
 
 	/**
-	 * Announces that the thread that takes is about to sleep, and reports whether it may: not at the end, nor, if it heeds that, while
-	 * records wait.
+	 * Called by the I/O thread before it sleeps. Returns false if it must not sleep: the pipeline
+	 * has ended, or wantsRecords is set and records are queued.
 	 */
-	boolean park(boolean heedsWaiting) {
+	boolean park(boolean wantsRecords) {
 		lock.lock();
 		try {
-			parked = heedsWaiting && waiting.isEmpty();
-			return !ended && (parked || !heedsWaiting);
+			parked = wantsRecords && waiting.isEmpty();
+			return !ended && (parked || !wantsRecords);
 		} finally {
 			lock.unlock();
 		}

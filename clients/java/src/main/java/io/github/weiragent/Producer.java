@@ -10,15 +10,16 @@ import java.util.function.Consumer;
 import java.util.function.DoubleSupplier;
 
 /**
- * Sends records with many in flight on one connection, reports what became of each in order, and reconnects with a growing pause.
- * Threads may share it. It must be closed.
+ * Pipelines records over one connection, reports their outcomes in order, and reconnects with
+ * exponential backoff. It is thread-safe and must be closed.
  *
- * <p>Every record that a send took gets exactly one report, from the producer's own thread. When a connection ends, each record in
- * flight on it is {@link State#UNKNOWN}, and it is up to the caller to send it again; records that were not begun keep waiting for the
- * next connection. A report should be quick and must not call the producer; {@code future::complete} of a CompletableFuture will do.
+ * <p>The callback of every accepted record runs exactly once, on the producer's thread. When a
+ * connection closes, the records in flight are {@link State#UNKNOWN} and the caller must resend
+ * them. Unsent records stay queued for the next connection. A callback should be quick and must not
+ * call the producer; a CompletableFuture's {@code future::complete} works well.
  */
 public final class Producer implements AutoCloseable {
-	/** What a producer may be told. */
+	/** Options for a Producer. */
 	public static final class Options {
 		private Path path;
 		private int inFlight = 256;
@@ -34,35 +35,38 @@ public final class Producer implements AutoCloseable {
 			return this;
 		}
 
-		/** Sets how many records may be without an outcome before a send waits; default 256. */
+		/** Sets the number of unsettled records at which send blocks; default 256. */
 		public Options inFlight(int records) {
 			if (records < 1) {
-				throw new IllegalArgumentException("weir: inFlight has to be above zero");
+				throw new IllegalArgumentException("weir: inFlight must be positive");
 			}
 			this.inFlight = records;
 			return this;
 		}
 
-		/** Sets how many bytes of frames may be without an outcome; default 8 MiB. A larger frame has to be alone. */
+		/** Limits the size of unsettled frames; default 8 MiB. A larger frame is sent alone. */
 		public Options inFlightBytes(long bytes) {
 			this.inFlightBytes = bytes;
 			return this;
 		}
 
-		/** Sets how long the daemon may leave the first record in flight unanswered; default 30 s. */
+		/** Sets the reply timeout for the oldest record in flight; default 30 s. */
 		public Options timeout(Duration timeout) {
 			this.timeout = timeout;
 			return this;
 		}
 
-		/** Sets the first and the longest pause between tries to connect, each of which is cut by up to half at random; default 50 ms and 5 s. */
-		public Options backoff(Duration least, Duration most) {
-			this.minBackoff = least;
-			this.maxBackoff = most;
+		/**
+		 * Sets the minimum and maximum reconnect delay; defaults 50 ms and 5 s. Jitter shortens
+		 * each delay by up to half.
+		 */
+		public Options backoff(Duration min, Duration max) {
+			this.minBackoff = min;
+			this.maxBackoff = max;
 			return this;
 		}
 
-		/** Sets the source of numbers in [0, 1) that cut the pauses; default random. */
+		/** Sets the source of backoff jitter, which returns numbers in [0, 1); default random. */
 		public Options jitter(DoubleSupplier jitter) {
 			this.jitter = jitter;
 			return this;
@@ -71,26 +75,27 @@ public final class Producer implements AutoCloseable {
 
 	private final Path path;
 	private final Duration timeout;
-	volatile long timeoutNanos; // of the sessions to come
+	volatile long timeoutNanos; // applies to future sessions
 	private final Pipeline pipeline;
 	private final Selector selector;
 	private final Thread thread;
-	// Of the thread:
+	// Owned by the I/O thread.
 	private final Backoff backoff;
 	private Session session;
 	private long retryAt = System.nanoTime();
 
-	/** Makes a producer with the default options. */
+	/** Creates a producer with the default options. */
 	public Producer() {
 		this(new Options());
 	}
 
-	/** Makes a producer. It connects when there is a record to send. */
+	/** Creates a producer, which connects on demand. */
 	public Producer(Options options) {
 		path = Connection.path(options.path, System.getenv());
 		timeout = options.timeout;
 		timeoutNanos = Times.positiveNanos(options.timeout, "timeout");
-		backoff = new Backoff(Times.positiveNanos(options.minBackoff, "backoff"), Times.positiveNanos(options.maxBackoff, "backoff"), options.jitter);
+		backoff = new Backoff(Times.positiveNanos(options.minBackoff, "backoff"),
+				Times.positiveNanos(options.maxBackoff, "backoff"), options.jitter);
 		try {
 			selector = Selector.open();
 		} catch (IOException e) {
@@ -102,55 +107,58 @@ public final class Producer implements AutoCloseable {
 		thread.start();
 	}
 
-	/** Takes a record as {@link #send(byte[], Durability, Consumer, Duration)} does, durably and however long it waits for room. */
+	/** Like {@link #send(byte[], Durability, Consumer, Duration)}, with DURABLE and no timeout. */
 	public void send(byte[] payload, Consumer<Outcome> report) throws WeirException, InterruptedException {
 		send(payload, Durability.DURABLE, report);
 	}
 
-	/** Takes a record as {@link #send(byte[], Durability, Consumer, Duration)} does, however long it waits for room. */
-	public void send(byte[] payload, Durability durability, Consumer<Outcome> report) throws WeirException, InterruptedException {
+	/** Like {@link #send(byte[], Durability, Consumer, Duration)}, with no timeout. */
+	public void send(byte[] payload, Durability durability, Consumer<Outcome> report)
+			throws WeirException, InterruptedException {
 		add(payload, durability, report, Times.FOREVER_NANOS);
 	}
 
 	/**
-	 * Takes a record of 1 byte to 16 MiB, which is copied; report is called once with its outcome. While there is no room it waits.
+	 * Queues a copy of a record of 1 byte to 16 MiB, blocking while the producer is full. report is
+	 * called once with the outcome, unless send throws or returns false.
 	 *
-	 * @return false if there was no room in time: then the record was not taken, and report is never called; the same holds for an
-	 *     exception
+	 * @return false if the wait timed out and the record was not accepted
 	 */
-	public boolean send(byte[] payload, Durability durability, Consumer<Outcome> report, Duration wait) throws WeirException, InterruptedException {
+	public boolean send(byte[] payload, Durability durability, Consumer<Outcome> report, Duration wait)
+			throws WeirException, InterruptedException {
 		return add(payload, durability, report, Times.nanos(wait));
 	}
 
-	private boolean add(byte[] payload, Durability durability, Consumer<Outcome> report, long nanos) throws WeirException, InterruptedException {
+	private boolean add(byte[] payload, Durability durability, Consumer<Outcome> report, long nanos)
+			throws WeirException, InterruptedException {
 		if (report == null) {
 			throw new NullPointerException("weir: report");
 		}
-		notFromReport();
+		checkNotInCallback();
 		return pipeline.add(new Pipeline.Entry(Requests.push(MessageType.PUSH, payload, durability), report), nanos);
 	}
 
-	/** Waits until every record that was taken before has its outcome; false if not in time. */
+	/** Waits until all earlier records have an outcome. Returns false on timeout. */
 	public boolean flush(Duration wait) throws InterruptedException {
-		notFromReport();
+		checkNotInCallback();
 		return pipeline.await(Times.nanos(wait));
 	}
 
-	/** Closes as {@link #close(Duration)} does, with the timeout of the options; at once if the thread is interrupted. */
+	/** Calls {@link #close(Duration)} with the configured timeout. */
 	@Override
 	public void close() {
 		close(timeout);
 	}
 
 	/**
-	 * Takes no more records, waits until those that were taken have their outcomes, and ends the connection. Every report was called
-	 * when this returns. What has no outcome in time, or when the thread is interrupted, is UNKNOWN; with {@link WeirException.Closed}
-	 * it was not sent.
+	 * Stops accepting records, waits for the outstanding outcomes, and closes the connection. All
+	 * callbacks have run when it returns. On timeout or interrupt, the remaining records are
+	 * reported as UNKNOWN; {@link WeirException.Closed} marks those that were never sent.
 	 *
-	 * @return whether every record got its outcome from the daemon or from the end of a connection, in time
+	 * @return whether every record was settled in time, by a reply or a connection failure
 	 */
 	public boolean close(Duration wait) {
-		notFromReport();
+		checkNotInCallback();
 		pipeline.shut();
 		boolean all = false;
 		boolean interrupted = false;
@@ -173,9 +181,9 @@ public final class Producer implements AutoCloseable {
 		return all;
 	}
 
-	private void notFromReport() {
+	private void checkNotInCallback() {
 		if (Thread.currentThread() == thread) {
-			throw new IllegalStateException("weir: a report must not call its producer");
+			throw new IllegalStateException("weir: a callback must not call its producer");
 		}
 	}
 
@@ -187,21 +195,21 @@ public final class Producer implements AutoCloseable {
 		} catch (IOException e) {
 			throw new UncheckedIOException("weir: wait for the socket", e);
 		} finally {
-			giveUp();
+			abandon();
 		}
 	}
 
-	/** Does what can be done, and waits until there is more to do. */
+	/** Performs any pending I/O, then waits for more work. */
 	private void step() throws IOException {
-		Thread.interrupted(); // a report may have left an interrupt, with which no wait would be one
+		Thread.interrupted(); // an interrupt left by a callback would make select spin
 		if (session == null) {
 			connectOrWait();
 			return;
 		}
-		WeirException error = session.turn();
+		WeirException error = session.step();
 		if (error != null) {
-			lose(error);
-		} else if (pipeline.park(session.heedsWaiting())) {
+			closeSession(error);
+		} else if (pipeline.park(session.wantsRecords())) {
 			session.await();
 		}
 	}
@@ -223,24 +231,25 @@ public final class Producer implements AutoCloseable {
 		try {
 			session = new Session(new Connection(path, selector), pipeline, timeoutNanos);
 		} catch (WeirException e) {
-			// No record hears of this: what waits goes on waiting.
+			// Connect errors are not reported: queued records wait for the next attempt.
 			retryAt = System.nanoTime() + backoff.nanosAfter(false);
 		}
 	}
 
-	private void lose(WeirException error) {
-		boolean useful = session.end(error);
+	private void closeSession(WeirException error) {
+		boolean progressed = session.end(error);
 		session = null;
-		retryAt = System.nanoTime() + backoff.nanosAfter(useful);
+		retryAt = System.nanoTime() + backoff.nanosAfter(progressed);
 	}
 
-	private void giveUp() {
+	private void abandon() {
 		pipeline.shut();
 		if (session != null) {
-			lose(new WeirException.UnknownOutcome("the producer was closed before the answer came", null));
+			closeSession(new WeirException.UnknownOutcome("the producer was closed before the reply arrived", null));
 		}
 		for (Pipeline.Entry e = pipeline.take(); e != null; e = pipeline.take()) {
-			Session.tell(e.report, Outcome.of(new WeirException.Closed("the producer was closed before the record was sent")));
+			Session.runCallback(e.report,
+					Outcome.of(new WeirException.Closed("the producer was closed before the record was sent")));
 			pipeline.settled(1, e.frame.length);
 		}
 		try {

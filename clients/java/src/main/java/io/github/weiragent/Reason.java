@@ -1,22 +1,22 @@
 package io.github.weiragent;
 
-/** Why a daemon refuses a frame. Other bytes are possible, and are surfaced as they came. */
+/** Nack reasons. Other values are possible and are reported unchanged. */
 public enum Reason {
 	/** The frame does not begin with WEIR. */
 	BAD_MAGIC(0x01),
-	/** The version is not the daemon's. */
+	/** The daemon does not support this wire version. */
 	VERSION_MISMATCH(0x02),
 	/** The header does not match its CRC. */
 	BAD_HEADER_CRC(0x03),
-	/** A payload, a record or a record count is above the daemon's cap. */
+	/** A payload, record or record count exceeds the daemon's limit. */
 	PAYLOAD_TOO_LARGE(0x04),
 	/** The payload does not match its CRC. */
 	BAD_PAYLOAD_CRC(0x05),
-	/** The daemon could not store the record now; the one reason that is not permanent. */
+	/** The daemon could not store the record. This is the only transient reason. */
 	INTERNAL_ERROR(0x06),
-	/** A record has at least one byte. */
+	/** The record is empty. */
 	EMPTY_PAYLOAD(0x07),
-	/** The daemon does not know the message type, as one that is too old for tracked pushes or batches. */
+	/** The message type is unknown, for example to a daemon that predates batches. */
 	UNKNOWN_MESSAGE(0x08),
 	/** The flags byte is not zero. */
 	RESERVED_FLAGS_SET(0x09),
@@ -29,12 +29,12 @@ public enum Reason {
 		this.number = number;
 	}
 
-	/** Returns the byte of the wire. */
+	/** Returns the wire value. */
 	public int number() {
 		return number;
 	}
 
-	/** Returns the reason of a byte, or null if it is unassigned. */
+	/** Returns the reason for a wire value, or null if it is unassigned. */
 	public static Reason of(int number) {
 		for (Reason r : values()) {
 			if (r.number == number) {
@@ -44,7 +44,7 @@ public enum Reason {
 		return null;
 	}
 
-	/** Returns the name of a byte's reason, like PayloadTooLarge, or the byte itself, like 0x0A. */
+	/** Returns the reason's name (PayloadTooLarge), or its hex value (0x0A) if unassigned. */
 	public static String nameOf(int number) {
 		Reason r = of(number);
 		return r == null ? String.format("0x%02X", number) : r.toString();

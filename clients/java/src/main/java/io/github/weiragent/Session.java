@@ -6,8 +6,9 @@ import java.util.ArrayDeque;
 import java.util.function.Consumer;
 
 /**
- * One connection of a producer: moves records from a pipeline to the socket, and answers from the socket to the reports. It is for one
- * thread. Once a method returned an error the session must be ended with it.
+ * One connection of a producer. It writes records from the pipeline and passes the replies to their
+ * callbacks. It is not thread-safe. When a method returns an error, the caller must pass it to
+ * {@link #end}.
  */
 final class Session {
 	private static final System.Logger LOG = System.getLogger("io.github.weiragent");
@@ -16,15 +17,15 @@ final class Session {
 	private final Pipeline pipeline;
 	private final long timeoutNanos;
 
-	private final ArrayDeque<Pipeline.Entry> flying = new ArrayDeque<>(); // handed to the connection and not settled
-	private Pipeline.Entry current; // the one of which the connection has not all; it is the last in flying
+	private final ArrayDeque<Pipeline.Entry> inFlight = new ArrayDeque<>(); // dequeued, not settled
+	private Pipeline.Entry current; // partly buffered; the last entry of inFlight
 	private int currentAt;
-	private long handed; // bytes of the frames in flying and before
-	private long wrote; // bytes that the socket took
-	private boolean writing = true; // the writing side works
-	private boolean useful; // a record was acked or refused
-	private long overdue; // when the first in flying is
-	private int settledRecords; // reported, and not yet told to the pipeline
+	private long dequeued; // frame bytes dequeued on this connection
+	private long wrote; // bytes written to the socket
+	private boolean writing = true; // false after a write error
+	private boolean progressed; // a record was acked or refused
+	private long deadline; // reply deadline of the oldest record in flight
+	private int settledRecords; // reported, but not yet released in the pipeline
 	private long settledBytes;
 
 	Session(Connection connection, Pipeline pipeline, long timeoutNanos) {
@@ -33,11 +34,11 @@ final class Session {
 		this.timeoutNanos = timeoutNanos;
 	}
 
-	/** Writes and reads what is possible without waiting; returns the error that ends the session, or null. */
-	WeirException turn() {
+	/** Writes and reads without blocking. Returns a fatal error, or null. */
+	WeirException step() {
 		WeirException error = null;
-		if (flying.isEmpty() && pipeline.hasWaiting()) {
-			error = read(); // what came unasked would be taken for the next answer; it may also be the end
+		if (inFlight.isEmpty() && pipeline.hasWaiting()) {
+			error = read(); // detect EOF, or unsolicited data that would pass for a reply
 		}
 		if (error == null) {
 			error = write();
@@ -45,34 +46,37 @@ final class Session {
 		if (error == null) {
 			error = read();
 		}
-		if (error == null && !flying.isEmpty() && System.nanoTime() - overdue >= 0) {
-			error = new WeirException.TimedOut("no answer in time");
+		if (error == null && !inFlight.isEmpty() && System.nanoTime() - deadline >= 0) {
+			error = new WeirException.TimedOut("timed out waiting for a reply");
 		}
 		return error;
 	}
 
-	/** Reports whether a turn makes use of records that are added. */
-	boolean heedsWaiting() {
+	/** Reports whether the session could write a new record now. */
+	boolean wantsRecords() {
 		return writing && !connection.pending();
 	}
 
-	/** Waits until there is something for a turn to do. */
+	/** Waits until {@link #step} has work to do. */
 	void await() throws IOException {
 		int ops = writing && connection.pending() ? SelectionKey.OP_READ | SelectionKey.OP_WRITE : SelectionKey.OP_READ;
-		connection.await(ops, flying.isEmpty() ? Times.FOREVER_NANOS : overdue - System.nanoTime());
+		connection.await(ops, inFlight.isEmpty() ? Times.FOREVER_NANOS : deadline - System.nanoTime());
 	}
 
-	/** Closes the connection and settles what is in flight; what was not begun waits again. Returns whether the session was useful. */
+	/**
+	 * Closes the connection, settles the records in flight, and requeues those that are entirely
+	 * unwritten. Returns whether any record was acked or refused.
+	 */
 	boolean end(WeirException error) {
 		connection.close();
-		while (!flying.isEmpty() && flying.peekLast().start >= wrote) {
-			pipeline.putBack(flying.pollLast());
+		while (!inFlight.isEmpty() && inFlight.peekLast().start >= wrote) {
+			pipeline.putBack(inFlight.pollLast());
 		}
-		while (!flying.isEmpty()) {
+		while (!inFlight.isEmpty()) {
 			settle(Outcome.of(error));
 		}
-		makeRoom();
-		return useful;
+		releaseCapacity();
+		return progressed;
 	}
 
 	private WeirException write() {
@@ -93,13 +97,13 @@ final class Session {
 			if (wrote == 0) {
 				return new WeirException.UnknownOutcome("write: " + Connection.describe(e), e);
 			}
-			// There may be answers to be read, among them the Nack that tells why.
+			// Replies may still be readable, including a Nack that explains the failure.
 			writing = false;
 			return null;
 		}
 	}
 
-	/** Hands frames to the connection until it has no room. */
+	/** Fills the connection's write buffer with frames. */
 	private void fill() {
 		for (;;) {
 			if (current == null) {
@@ -107,13 +111,13 @@ final class Session {
 				if (current == null) {
 					return;
 				}
-				if (flying.isEmpty()) {
-					overdue = System.nanoTime() + timeoutNanos;
+				if (inFlight.isEmpty()) {
+					deadline = System.nanoTime() + timeoutNanos;
 				}
 				currentAt = 0;
-				current.start = handed;
-				handed = current.end();
-				flying.add(current);
+				current.start = dequeued;
+				dequeued = current.end();
+				inFlight.add(current);
 			}
 			currentAt += connection.put(current.frame, currentAt);
 			if (currentAt < current.frame.length) {
@@ -131,18 +135,18 @@ final class Session {
 		} catch (IOException e) {
 			return new WeirException.UnknownOutcome("read: " + Connection.describe(e), e);
 		}
-		WeirException error = answers();
+		WeirException error = handleReplies();
 		if (settledRecords > 0) {
-			overdue = System.nanoTime() + timeoutNanos;
-			makeRoom();
+			deadline = System.nanoTime() + timeoutNanos;
+			releaseCapacity();
 		}
 		return error;
 	}
 
-	/** Settles what the bytes that came answer. */
-	private WeirException answers() {
-		while (!flying.isEmpty()) {
-			Pipeline.Entry first = flying.peek();
+	/** Settles a record for each complete reply. */
+	private WeirException handleReplies() {
+		while (!inFlight.isEmpty()) {
+			Pipeline.Entry first = inFlight.peek();
 			try {
 				if (connection.reply(MessageType.PUSH) == null) {
 					return null;
@@ -150,7 +154,7 @@ final class Session {
 				if (first.end() > wrote) {
 					return unwritten();
 				}
-				useful = true;
+				progressed = true;
 				settle(Outcome.ACKED);
 			} catch (WeirException.Transient e) {
 				if (first.end() > wrote) {
@@ -161,39 +165,41 @@ final class Session {
 				if (first.start >= wrote) {
 					return unwritten();
 				}
-				useful |= e.state() == State.REFUSED;
+				progressed |= e.state() == State.REFUSED;
 				settle(Outcome.of(e));
-				return new WeirException.UnknownOutcome("the connection ended with an earlier record: " + e.getMessage(), e);
+				return new WeirException.UnknownOutcome("the daemon closed after an earlier record: " + e.getMessage(),
+						e);
 			} catch (WeirException e) {
 				return e;
 			}
 		}
-		return connection.hasInput() ? new WeirException.BadReply(Verdict.UNEXPECTED_REPLY, "nothing was asked") : null;
+		return connection.hasInput()
+				? new WeirException.BadReply(Verdict.UNEXPECTED_REPLY, "no request is in flight") : null;
 	}
 
 	private static WeirException unwritten() {
-		return new WeirException.BadReply(Verdict.UNEXPECTED_REPLY, "an answer to a frame that is not written");
+		return new WeirException.BadReply(Verdict.UNEXPECTED_REPLY, "the frame was not fully written");
 	}
 
 	private void settle(Outcome outcome) {
-		Pipeline.Entry e = flying.poll();
-		tell(e.report, outcome);
+		Pipeline.Entry e = inFlight.poll();
+		runCallback(e.report, outcome);
 		settledRecords++;
 		settledBytes += e.frame.length;
 	}
 
-	private void makeRoom() {
+	private void releaseCapacity() {
 		pipeline.settled(settledRecords, settledBytes);
 		settledRecords = 0;
 		settledBytes = 0;
 	}
 
-	/** Calls a report. A fault in it must not change what becomes of other records. */
-	static void tell(Consumer<Outcome> report, Outcome outcome) {
+	/** Runs a callback. If it throws, other records are not affected. */
+	static void runCallback(Consumer<Outcome> report, Outcome outcome) {
 		try {
 			report.accept(outcome);
 		} catch (Throwable t) {
-			LOG.log(System.Logger.Level.ERROR, "weir: a report failed", t);
+			LOG.log(System.Logger.Level.ERROR, "weir: a callback threw an exception", t);
 		}
 	}
 }

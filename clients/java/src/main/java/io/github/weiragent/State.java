@@ -1,11 +1,11 @@
 package io.github.weiragent;
 
-/** What is known of a record. */
+/** Whether a record is stored. */
 public enum State {
-	/** It is as safe as it was asked to be. */
+	/** The record is stored with the requested durability. */
 	ACKED,
-	/** It is not stored, and sending it again will not help. */
+	/** The record is not stored, and resending will not help. */
 	REFUSED,
-	/** It may be stored or not: send it again, and expect that it may arrive twice. */
+	/** The record may or may not be stored: resend it and expect a possible duplicate. */
 	UNKNOWN
 }

@@ -5,7 +5,7 @@ import java.time.Duration;
 /** Durations as nanoseconds. */
 final class Times {
 	static final Duration DEFAULT_TIMEOUT = Duration.ofSeconds(30);
-	/** Long enough to be for ever, and short enough to be added to a time. */
+	/** Effectively infinite, but small enough to add to a timestamp. */
 	static final long FOREVER_NANOS = Long.MAX_VALUE / 2;
 
 	private static final Duration FOREVER = Duration.ofNanos(FOREVER_NANOS);
@@ -18,7 +18,7 @@ final class Times {
 
 	static long positiveNanos(Duration d, String what) {
 		if (d.isNegative() || d.isZero()) {
-			throw new IllegalArgumentException("weir: " + what + " has to be above zero");
+			throw new IllegalArgumentException("weir: " + what + " must be positive");
 		}
 		return nanos(d);
 	}

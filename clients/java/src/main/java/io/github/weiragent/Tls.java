@@ -28,9 +28,9 @@ import javax.net.ssl.SSLException;
 import javax.net.ssl.SSLParameters;
 import javax.net.ssl.TrustManagerFactory;
 
-/** TLS on a socket that does not block, to a weir on another machine: docs/wire.md, "Over the network". It is for one thread. */
+/** TLS over a non-blocking socket (docs/wire.md, "Over the network"). Not thread-safe. */
 final class Tls {
-	/** What a Path makes of weir+tls://. */
+	/** weir+tls:// as normalized by Path. */
 	static final String SCHEME = "weir+tls:/";
 
 	private static final int CONNECT_MILLIS = 10_000;
@@ -38,12 +38,12 @@ final class Tls {
 
 	private final SocketChannel channel;
 	private final SSLEngine engine;
-	private final ByteBuffer netIn; // ready to be filled
-	private final ByteBuffer netOut; // ready to be written
-	private final ByteBuffer plain; // ready to be taken
+	private final ByteBuffer netIn; // in write mode
+	private final ByteBuffer netOut; // in read mode
+	private final ByteBuffer plain; // in read mode
 	private boolean ended;
 
-	private Tls(SocketChannel channel, SSLEngine engine) {
+	Tls(SocketChannel channel, SSLEngine engine) {
 		this.channel = channel;
 		this.engine = engine;
 		int record = engine.getSession().getPacketBufferSize();
@@ -52,11 +52,11 @@ final class Tls {
 		plain = ByteBuffer.allocate(engine.getSession().getApplicationBufferSize()).limit(0);
 	}
 
-	/** Connects the channel to HOST:PORT and proves who we are. */
+	/** Connects the channel to HOST:PORT and authenticates. */
 	static Tls connect(SocketChannel channel, String address) throws IOException {
 		int colon = address.lastIndexOf(':');
 		if (colon < 1) {
-			throw new IOException("it is not weir+tls://HOST:PORT");
+			throw new IOException("the address is not weir+tls://HOST:PORT");
 		}
 		String host = address.substring(0, colon).replaceAll("^\\[|\\]$", "");
 		int port = Integer.parseInt(address.substring(colon + 1));
@@ -75,26 +75,30 @@ final class Tls {
 		channel.socket().setTcpNoDelay(true);
 		channel.configureBlocking(false);
 		Tls tls = new Tls(channel, engine);
-		tls.letIn();
+		tls.checkHealth();
 		return tls;
 	}
 
-	/** Makes a health check. The daemon looks at our certificate after our side of the handshake is over: its answer tells. */
-	private void letIn() throws IOException {
-		ByteBuffer question = ByteBuffer.wrap(Codec.encodeFrame(MessageType.HEALTH_CHECK, Durability.DURABLE, new byte[0]));
-		ByteBuffer answer = ByteBuffer.allocate(question.remaining());
+	/**
+	 * Sends a health check. The daemon verifies the client certificate after the client's handshake
+	 * completes, so only a reply proves that it was accepted.
+	 */
+	private void checkHealth() throws IOException {
+		ByteBuffer probe = ByteBuffer.wrap(Codec.encodeFrame(MessageType.HEALTH_CHECK, Durability.DURABLE,
+				new byte[0]));
+		ByteBuffer answer = ByteBuffer.allocate(probe.remaining());
 		long deadline = System.nanoTime() + CONNECT_MILLIS * 1_000_000L;
 		try (Selector selector = Selector.open()) {
 			SelectionKey key = channel.register(selector, SelectionKey.OP_READ);
 			while (answer.hasRemaining()) {
-				int moved = write(question);
+				int moved = write(probe);
 				int got = read(answer);
 				if (got < 0) {
 					throw new IOException("the daemon closed the connection");
 				}
 				long left = (deadline - System.nanoTime()) / 1_000_000;
 				if (left <= 0) {
-					throw new IOException("no connection in time");
+					throw new IOException("connection timed out");
 				}
 				if (moved + got == 0 && !wraps()) {
 					key.interestOps(pending() ? SelectionKey.OP_READ | SelectionKey.OP_WRITE : SelectionKey.OP_READ);
@@ -108,25 +112,25 @@ final class Tls {
 		return !pending() && engine.getHandshakeStatus() == HandshakeStatus.NEED_WRAP;
 	}
 
-	/** Reports whether encrypted bytes wait for the socket. */
+	/** Reports whether there is unwritten encrypted output. */
 	boolean pending() {
 		return netOut.hasRemaining();
 	}
 
-	/** Reports whether {@link #read} may have bytes that a selector does not know of. */
+	/** Reports whether there is decrypted input, which a selector cannot see. */
 	boolean buffered() {
 		return plain.hasRemaining();
 	}
 
-	/** Writes what the socket takes, and returns how many bytes of src were taken. */
+	/** Writes without blocking and returns the number of bytes consumed from src. */
 	int write(ByteBuffer src) throws IOException {
 		int taken = 0;
 		for (;;) {
 			channel.write(netOut);
 			tasks();
 			HandshakeStatus status = engine.getHandshakeStatus();
-			boolean shaking = status != HandshakeStatus.NOT_HANDSHAKING && status != HandshakeStatus.FINISHED;
-			if (pending() || (shaking ? status != HandshakeStatus.NEED_WRAP : !src.hasRemaining())) {
+			boolean handshaking = status != HandshakeStatus.NOT_HANDSHAKING && status != HandshakeStatus.FINISHED;
+			if (pending() || (handshaking ? status != HandshakeStatus.NEED_WRAP : !src.hasRemaining())) {
 				return taken;
 			}
 			netOut.clear();
@@ -141,7 +145,7 @@ final class Tls {
 		}
 	}
 
-	/** Reads what is there into dst. Returns how many bytes that were, or -1 at the end. */
+	/** Reads into dst without blocking. Returns the number of bytes read, or -1 at EOF. */
 	int read(ByteBuffer dst) throws IOException {
 		int got = 0;
 		for (;;) {
@@ -149,13 +153,14 @@ final class Tls {
 				dst.put(plain.get());
 				got++;
 			}
-			if (!dst.hasRemaining() || !unwrap()) {
+			// Decrypt ahead even if dst is full, so that buffered sees a record left in netIn.
+			if (plain.hasRemaining() || !unwrap()) {
 				return got == 0 && ended ? -1 : got;
 			}
 		}
 	}
 
-	/** Decrypts one record; returns false if none is whole, or if the engine has to write first. */
+	/** Decrypts one TLS record. Returns false if none is complete or the engine must write. */
 	private boolean unwrap() throws IOException {
 		while (!ended) {
 			tasks();
@@ -202,7 +207,7 @@ final class Tls {
 		own.setKeyEntry("weir", key(file("WEIR_TLS_KEY")), NO_PASSWORD, certificates(file("WEIR_TLS_CERT")));
 		KeyManagerFactory keys = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
 		keys.init(own, NO_PASSWORD);
-		KeyStore authorities = null; // those of Java
+		KeyStore authorities = null; // null selects the JVM's trust store
 		String ca = System.getenv("WEIR_TLS_CA");
 		if (ca != null && !ca.isEmpty()) {
 			authorities = KeyStore.getInstance("PKCS12");
@@ -227,17 +232,19 @@ final class Tls {
 	}
 
 	private static Certificate[] certificates(byte[] pem) throws GeneralSecurityException {
-		return CertificateFactory.getInstance("X.509").generateCertificates(new ByteArrayInputStream(pem)).toArray(Certificate[]::new);
+		return CertificateFactory.getInstance("X.509").generateCertificates(new ByteArrayInputStream(pem))
+				.toArray(Certificate[]::new);
 	}
 
 	private static PrivateKey key(byte[] pem) throws GeneralSecurityException {
-		String text = new String(pem, StandardCharsets.US_ASCII).replaceAll("(?s).*-----BEGIN PRIVATE KEY-----|-----END.*", "");
+		String text = new String(pem, StandardCharsets.US_ASCII)
+				.replaceAll("(?s).*-----BEGIN PRIVATE KEY-----|-----END.*", "");
 		PKCS8EncodedKeySpec spec = new PKCS8EncodedKeySpec(Base64.getMimeDecoder().decode(text));
 		for (String kind : new String[] {"EC", "RSA", "EdDSA"}) {
 			try {
 				return KeyFactory.getInstance(kind).generatePrivate(spec);
 			} catch (InvalidKeySpecException e) {
-				continue; // it is of another kind
+				continue; // try the next algorithm
 			}
 		}
 		throw new InvalidKeySpecException("the key is not in PKCS #8 form (BEGIN PRIVATE KEY)");

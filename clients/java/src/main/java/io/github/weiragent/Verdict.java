@@ -2,15 +2,15 @@ package io.github.weiragent;
 
 import java.util.Locale;
 
-/** What a decoder finds wrong with bytes. The names are those of the conformance vectors. */
+/** The reason that decoding failed, named as in the conformance vectors. */
 public enum Verdict {
-	/** The buffer ends before the frame. */
+	/** The frame is incomplete. */
 	TRUNCATED_FRAME,
-	/** The buffer goes on behind the frame. */
+	/** Extra bytes follow the frame. */
 	TRAILING_BYTES,
 	/** The frame does not begin with WEIR. */
 	BAD_MAGIC,
-	/** The frame is of another version of the protocol. */
+	/** The frame has a different protocol version. */
 	VERSION_MISMATCH,
 	/** The header does not match its CRC. */
 	HEADER_CRC_MISMATCH,
@@ -20,33 +20,33 @@ public enum Verdict {
 	UNKNOWN_DURABILITY,
 	/** The flags byte is not zero. */
 	RESERVED_FLAGS_SET,
-	/** The declared length is above its cap. */
+	/** The declared length exceeds the limit. */
 	PAYLOAD_TOO_LARGE,
 	/** The payload does not match its CRC. */
 	PAYLOAD_CRC_MISMATCH,
-	/** The payload ends before its fixed part. */
+	/** The payload is shorter than its fixed part. */
 	TRUNCATED,
-	/** The payload's layout has another version. */
+	/** The payload has an unsupported layout version. */
 	UNSUPPORTED_VERSION,
-	/** A batch of no records. */
+	/** The batch is empty. */
 	EMPTY_BATCH,
-	/** A batch of more records than are possible. */
+	/** The batch has too many records. */
 	TOO_MANY_RECORDS,
-	/** A batch ends within a record. */
+	/** The batch ends in the middle of a record. */
 	TRUNCATED_RECORD,
-	/** A batch has a record of no bytes. */
+	/** The batch contains an empty record. */
 	EMPTY_RECORD,
-	/** A batch has a record above the cap. */
+	/** The batch contains an oversized record. */
 	RECORD_TOO_LARGE,
-	/** The length or count is not what it has to be. */
+	/** A length or count differs from the expected value. */
 	LENGTH_MISMATCH,
-	/** A bit behind the last record's is set. */
+	/** A padding bit in the bitmap is set. */
 	PADDING_NOT_ZERO,
-	/** The declared length of a segment's name is above its cap. */
+	/** The declared length of the segment name exceeds the limit. */
 	SEGMENT_TOO_LONG,
 	/** The name of a segment is not UTF-8. */
 	SEGMENT_NOT_UTF8,
-	/** The frame is valid, and no answer to what was asked. */
+	/** The frame is valid but does not match the request. */
 	UNEXPECTED_REPLY;
 
 	/** Returns the name that the conformance vectors use, like BadMagic. */

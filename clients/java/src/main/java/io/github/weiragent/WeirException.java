@@ -2,7 +2,7 @@ package io.github.weiragent;
 
 import java.io.IOException;
 
-/** The base of all errors of this package. {@link #state} tells what one means for the records of the call. */
+/** The base class of this package's errors. See {@link #state} for the records' outcome. */
 public abstract sealed class WeirException extends IOException {
 	private static final long serialVersionUID = 1;
 
@@ -10,14 +10,14 @@ public abstract sealed class WeirException extends IOException {
 		super("weir: " + text, cause);
 	}
 
-	/** Returns what is known of the records of the call; it is never ACKED. */
+	/** Returns the state of the records in the failed call. It is never ACKED. */
 	public State state() {
 		return State.UNKNOWN;
 	}
 
 	/**
-	 * The record, or the whole batch, is not stored and never will be: do not send it again as it is. A check before sending gives
-	 * the reason that the daemon would give.
+	 * The record or batch was permanently refused and is not stored. Do not resend it unchanged.
+	 * Client-side validation uses the same reasons as the daemon.
 	 */
 	public static sealed class Refused extends WeirException {
 		private static final long serialVersionUID = 1;
@@ -33,7 +33,7 @@ public abstract sealed class WeirException extends IOException {
 			return State.REFUSED;
 		}
 
-		/** Returns the byte of the protocol, that of a {@link Reason}. */
+		/** Returns the wire value of the {@link Reason}. */
 		public int reason() {
 			return reason;
 		}
@@ -44,7 +44,7 @@ public abstract sealed class WeirException extends IOException {
 		}
 	}
 
-	/** The daemon speaks another version of the protocol. */
+	/** The daemon speaks a different protocol version. */
 	public static final class VersionMismatch extends Refused {
 		private static final long serialVersionUID = 1;
 		private final int daemonVersion;
@@ -65,7 +65,10 @@ public abstract sealed class WeirException extends IOException {
 		}
 	}
 
-	/** Not now: send it again after a pause. With the daemon's InternalError it may be stored all the same; the connection goes on. */
+	/**
+	 * A temporary failure: retry after a delay. After an InternalError from the daemon, the record
+	 * may still have been stored, and the connection stays open.
+	 */
 	public static sealed class Transient extends WeirException {
 		private static final long serialVersionUID = 1;
 
@@ -74,7 +77,7 @@ public abstract sealed class WeirException extends IOException {
 		}
 	}
 
-	/** Nobody answers at the socket. Nothing was sent. */
+	/** Connecting failed. Nothing was sent. */
 	public static final class ConnectFailed extends Transient {
 		private static final long serialVersionUID = 1;
 
@@ -83,7 +86,10 @@ public abstract sealed class WeirException extends IOException {
 		}
 	}
 
-	/** It was sent, in part at least, and there is no valid answer. The connection was dropped; the next call makes a new one. */
+	/**
+	 * The request was at least partly sent, but got no valid reply. The connection was dropped; the
+	 * next call reconnects.
+	 */
 	public static sealed class UnknownOutcome extends WeirException {
 		private static final long serialVersionUID = 1;
 
@@ -92,7 +98,7 @@ public abstract sealed class WeirException extends IOException {
 		}
 	}
 
-	/** The answer did not come in time. */
+	/** The reply timed out. */
 	public static final class TimedOut extends UnknownOutcome {
 		private static final long serialVersionUID = 1;
 
@@ -101,7 +107,7 @@ public abstract sealed class WeirException extends IOException {
 		}
 	}
 
-	/** The answer was not one. */
+	/** The reply was malformed or unexpected. */
 	public static final class BadReply extends UnknownOutcome {
 		private static final long serialVersionUID = 1;
 		private final Verdict verdict;
@@ -112,16 +118,17 @@ public abstract sealed class WeirException extends IOException {
 		}
 
 		BadReply(DecodeException e) {
-			this(e.verdict(), e.verdict() == Verdict.VERSION_MISMATCH ? versions(e.version()) : "the connection is of no more use");
+			this(e.verdict(), e.verdict() == Verdict.VERSION_MISMATCH
+					? versions(e.version()) : "the connection was dropped");
 		}
 
-		/** Returns what was wrong. */
+		/** Returns the decoder's verdict. */
 		public Verdict verdict() {
 			return verdict;
 		}
 	}
 
-	/** The daemon refused the frame for a reason that this client does not know, so nothing is assumed of it. */
+	/** The daemon sent a Nack with an unrecognized reason, so the outcome is unknown. */
 	public static final class UnknownReason extends UnknownOutcome {
 		private static final long serialVersionUID = 1;
 		private final int reason;
@@ -131,7 +138,7 @@ public abstract sealed class WeirException extends IOException {
 			this.reason = reason;
 		}
 
-		/** Returns the byte as it came. */
+		/** Returns the raw reason byte. */
 		public int reason() {
 			return reason;
 		}
@@ -151,21 +158,23 @@ public abstract sealed class WeirException extends IOException {
 		}
 	}
 
-	/** Returns the error that a Nack stands for. */
+	/** Converts a Nack to an exception. */
 	static WeirException of(Codec.Nack nack) {
 		Reason reason = Reason.of(nack.reason());
 		if (reason == null) {
 			return new UnknownReason(nack.reason());
 		}
 		return switch (reason) {
-			case INTERNAL_ERROR -> new Transient("the daemon could not store it now, InternalError (0x06)", null);
+			case INTERNAL_ERROR -> new Transient(
+					"the daemon is temporarily unable to store the record, InternalError (0x06)", null);
 			case VERSION_MISMATCH -> new VersionMismatch(nack.version());
-			default -> new Refused(reason, "said the daemon");
+			default -> new Refused(reason, "reported by the daemon");
 		};
 	}
 
-	/** Says both sides of a version mismatch. */
+	/** Describes a version mismatch, naming both versions. */
 	private static String versions(int daemon) {
-		return "the daemon is on wire protocol v" + daemon + ", this client on v" + Codec.WIRE_VERSION + ": upgrade the older one";
+		return "the daemon is on wire protocol v" + daemon + ", this client on v" + Codec.WIRE_VERSION
+				+ ": upgrade the older one";
 	}
 }

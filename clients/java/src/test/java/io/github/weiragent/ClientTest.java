@@ -48,7 +48,7 @@ class ClientTest {
 		};
 		try (FakeServer server = new FakeServer(handler); Client client = new Client(server.path)) {
 			client.push(HELLO);
-			client.push(HELLO, Durability.BUFFERED); // its ack says Durable, which means nothing
+			client.push(HELLO, Durability.BUFFERED); // the ack's durability byte is ignored
 			Coordinate at = client.pushTracked(HELLO);
 			assertEquals("shard_00/seg", at.segment());
 			assertEquals(7, at.index());
@@ -58,7 +58,8 @@ class ClientTest {
 			assertEquals(1, server.connections.get());
 		}
 		List<MessageType> types = seen.stream().map(Codec.Frame::type).toList();
-		assertEquals(List.of(MessageType.PUSH, MessageType.PUSH, MessageType.PUSH_TRACKED, MessageType.PUSH_BATCH, MessageType.HEALTH_CHECK), types);
+		assertEquals(List.of(MessageType.PUSH, MessageType.PUSH, MessageType.PUSH_TRACKED, MessageType.PUSH_BATCH,
+				MessageType.HEALTH_CHECK), types);
 		assertEquals(Durability.DURABLE, seen.get(0).durability());
 		assertEquals(Durability.BUFFERED, seen.get(1).durability());
 		assertArrayEquals(HELLO, seen.get(2).payload());
@@ -74,7 +75,7 @@ class ClientTest {
 		}
 	}
 
-	/** A reply that is none, the call it answers, and what is to be said of it. */
+	/** An invalid reply, the request that receives it, and the expected verdict. */
 	record Wrong(String name, byte[] reply, MessageType sent, Verdict verdict) {
 		@Override
 		public String toString() {
@@ -95,7 +96,7 @@ class ClientTest {
 				new Wrong("garbage", new byte[40], MessageType.PUSH, Verdict.BAD_MAGIC),
 				new Wrong("payload crc", flipped, MessageType.PUSH, Verdict.PAYLOAD_CRC_MISMATCH),
 				new Wrong("header crc", header, MessageType.PUSH, Verdict.HEADER_CRC_MISMATCH),
-				new Wrong("flags under a crc for none", flags, MessageType.PUSH, Verdict.HEADER_CRC_MISMATCH),
+				new Wrong("flags with a stale crc", flags, MessageType.PUSH, Verdict.HEADER_CRC_MISMATCH),
 				new Wrong("another version", version, MessageType.PUSH, Verdict.VERSION_MISMATCH),
 				new Wrong("wrong type", HEALTHY, MessageType.PUSH, Verdict.UNEXPECTED_REPLY),
 				new Wrong("ack to a health check", ACK, MessageType.HEALTH_CHECK, Verdict.UNEXPECTED_REPLY),
@@ -103,13 +104,19 @@ class ClientTest {
 				new Wrong("tracked ack to a push", ackTracked(HELLO), MessageType.PUSH, Verdict.UNEXPECTED_REPLY),
 				new Wrong("ack with a payload", frame(MessageType.ACK, 0), MessageType.PUSH, Verdict.PAYLOAD_TOO_LARGE),
 				new Wrong("nack of no bytes", frame(MessageType.NACK), MessageType.PUSH, Verdict.TRUNCATED),
-				new Wrong("nack of two bytes", frame(MessageType.NACK, 6, 1), MessageType.PUSH, Verdict.LENGTH_MISMATCH),
-				new Wrong("nack of three bytes", frame(MessageType.NACK, 2, 1, 1), MessageType.PUSH, Verdict.PAYLOAD_TOO_LARGE),
+				new Wrong("nack of two bytes", frame(MessageType.NACK, 6, 1), MessageType.PUSH,
+						Verdict.LENGTH_MISMATCH),
+				new Wrong("nack of three bytes", frame(MessageType.NACK, 2, 1, 1), MessageType.PUSH,
+						Verdict.PAYLOAD_TOO_LARGE),
 				new Wrong("wrong count", ackBatch(true, true, true), MessageType.PUSH_BATCH, Verdict.LENGTH_MISMATCH),
-				new Wrong("padding", frame(MessageType.ACK_BATCH, 1, 2, 0, 0b111), MessageType.PUSH_BATCH, Verdict.PADDING_NOT_ZERO),
-				new Wrong("batch layout 2", frame(MessageType.ACK_BATCH, 2, 2, 0, 0b11), MessageType.PUSH_BATCH, Verdict.UNSUPPORTED_VERSION),
-				new Wrong("id of another record", ackTracked(new byte[] {1}), MessageType.PUSH_TRACKED, Verdict.UNEXPECTED_REPLY),
-				new Wrong("half a coordinate", frame(MessageType.ACK_TRACKED, 1, 2), MessageType.PUSH_TRACKED, Verdict.TRUNCATED));
+				new Wrong("padding", frame(MessageType.ACK_BATCH, 1, 2, 0, 0b111), MessageType.PUSH_BATCH,
+						Verdict.PADDING_NOT_ZERO),
+				new Wrong("batch layout 2", frame(MessageType.ACK_BATCH, 2, 2, 0, 0b11), MessageType.PUSH_BATCH,
+						Verdict.UNSUPPORTED_VERSION),
+				new Wrong("id of another record", ackTracked(new byte[] {1}), MessageType.PUSH_TRACKED,
+						Verdict.UNEXPECTED_REPLY),
+				new Wrong("half a coordinate", frame(MessageType.ACK_TRACKED, 1, 2), MessageType.PUSH_TRACKED,
+						Verdict.TRUNCATED));
 	}
 
 	private static void call(Client client, MessageType sent) throws WeirException {
@@ -126,10 +133,11 @@ class ClientTest {
 	void aWrongReplyPoisonsTheConnection(Wrong wrong) throws Exception {
 		FakeServer.Handler handler = peer -> {
 			peer.frame();
-			peer.send(wrong.reply(), ACK, ACK); // the acks belong to nothing
+			peer.send(wrong.reply(), ACK, ACK); // the acks must be ignored
 			peer.untilClosed();
 		};
-		try (FakeServer server = new FakeServer(handler, replying(nack(Reason.EMPTY_PAYLOAD))); Client client = new Client(server.path)) {
+		try (FakeServer server = new FakeServer(handler, replying(nack(Reason.EMPTY_PAYLOAD)));
+				Client client = new Client(server.path)) {
 			WeirException.BadReply e = assertThrows(WeirException.BadReply.class, () -> call(client, wrong.sent()));
 			assertEquals(wrong.verdict(), e.verdict());
 			assertEquals(State.UNKNOWN, e.state());
@@ -142,9 +150,11 @@ class ClientTest {
 	@ParameterizedTest
 	@EnumSource(value = MessageType.class, names = {"ACK", "NACK", "HEALTH_CHECK_RESPONSE", "ACK_TRACKED", "ACK_BATCH"})
 	void anOverlongReplyIsRefusedByItsHeader(MessageType type) throws Exception {
-		byte[] header = Arrays.copyOf(Codec.encodeFrame(type, Durability.DURABLE, new byte[Codec.MAX_PAYLOAD_BYTES]), Codec.HEADER_BYTES);
-		MessageType sent = Arrays.stream(MessageType.values()).filter(t -> t.reply() == type).findFirst().orElse(MessageType.PUSH);
-		// The payload never comes: who waits for it, waits until the watchdog.
+		byte[] header = Arrays.copyOf(Codec.encodeFrame(type, Durability.DURABLE, new byte[Codec.MAX_PAYLOAD_BYTES]),
+				Codec.HEADER_BYTES);
+		MessageType sent = Arrays.stream(MessageType.values()).filter(t -> t.reply() == type).findFirst()
+				.orElse(MessageType.PUSH);
+		// The payload is never sent, so the client must reject the header alone.
 		try (FakeServer server = new FakeServer(replying(header)); Client client = new Client(server.path)) {
 			WeirException.BadReply e = assertThrows(WeirException.BadReply.class, () -> call(client, sent));
 			assertEquals(Verdict.PAYLOAD_TOO_LARGE, e.verdict());
@@ -153,8 +163,9 @@ class ClientTest {
 
 	@ParameterizedTest
 	@ValueSource(ints = {0, 1, 15, 16, 19})
-	void halfAReplyIsNone(int n) throws Exception {
-		try (FakeServer server = new FakeServer(ending(Arrays.copyOf(ACK, n)), replying(ACK)); Client client = new Client(server.path)) {
+	void aPartialReplyIsUnknown(int n) throws Exception {
+		try (FakeServer server = new FakeServer(ending(Arrays.copyOf(ACK, n)), replying(ACK));
+				Client client = new Client(server.path)) {
 			WeirException.UnknownOutcome e = assertThrows(WeirException.UnknownOutcome.class, () -> client.push(HELLO));
 			assertEquals(State.UNKNOWN, e.state());
 			client.push(HELLO);
@@ -200,8 +211,9 @@ class ClientTest {
 
 	@ParameterizedTest
 	@ValueSource(ints = {0x0A, 0x0C, 0xFF, 0x00})
-	void anUnknownReasonIsSurfacedAsItCame(int reason) throws Exception {
-		try (FakeServer server = new FakeServer(ending(frame(MessageType.NACK, reason))); Client client = new Client(server.path)) {
+	void anUnknownReasonIsReportedUnchanged(int reason) throws Exception {
+		try (FakeServer server = new FakeServer(ending(frame(MessageType.NACK, reason)));
+				Client client = new Client(server.path)) {
 			WeirException.UnknownReason e = assertThrows(WeirException.UnknownReason.class, () -> client.push(HELLO));
 			assertEquals(reason, e.reason());
 			assertEquals(State.UNKNOWN, e.state());
@@ -210,9 +222,11 @@ class ClientTest {
 	}
 
 	@Test
-	void aVersionMismatchSaysBothVersions() throws Exception {
-		try (FakeServer server = new FakeServer(ending(frame(MessageType.NACK, 2, 9))); Client client = new Client(server.path)) {
-			WeirException.VersionMismatch e = assertThrows(WeirException.VersionMismatch.class, () -> client.push(HELLO));
+	void aVersionMismatchNamesBothVersions() throws Exception {
+		try (FakeServer server = new FakeServer(ending(frame(MessageType.NACK, 2, 9)));
+				Client client = new Client(server.path)) {
+			WeirException.VersionMismatch e = assertThrows(WeirException.VersionMismatch.class,
+					() -> client.push(HELLO));
 			assertEquals(9, e.daemonVersion());
 			assertEquals(1, e.clientVersion());
 			assertTrue(e.getMessage().contains("v9") && e.getMessage().contains("v1"), e.getMessage());
@@ -220,30 +234,31 @@ class ClientTest {
 	}
 
 	@Test
-	void aLateReplyIsNotTheNextOne() throws Exception {
-		CountDownLatch givenUp = new CountDownLatch(1);
+	void aLateReplyIsDiscarded() throws Exception {
+		CountDownLatch timedOut = new CountDownLatch(1);
 		FakeServer.Handler late = peer -> {
 			peer.frame();
-			FakeServer.await(givenUp);
+			FakeServer.await(timedOut);
 			peer.send(ACK);
 		};
 		try (FakeServer server = new FakeServer(late, replying(nack(Reason.EMPTY_PAYLOAD)));
 				Client client = new Client(server.path, Duration.ofMillis(30))) {
 			assertThrows(WeirException.TimedOut.class, () -> client.push(HELLO));
-			givenUp.countDown();
+			timedOut.countDown();
 			client.timeoutNanos = TimeUnit.SECONDS.toNanos(FakeServer.WATCHDOG_SECONDS);
 			assertThrows(WeirException.Refused.class, () -> client.push(HELLO));
 		}
 	}
 
 	@Test
-	void aReplyThatNobodyAskedForIsNotTheNextOne() throws Exception {
+	void anUnsolicitedReplyIsDiscarded() throws Exception {
 		FakeServer.Handler twice = peer -> {
 			peer.frame();
 			peer.send(ackTracked(HELLO), ACK);
 			peer.untilClosed();
 		};
-		try (FakeServer server = new FakeServer(twice, replying(nack(Reason.EMPTY_PAYLOAD))); Client client = new Client(server.path)) {
+		try (FakeServer server = new FakeServer(twice, replying(nack(Reason.EMPTY_PAYLOAD)));
+				Client client = new Client(server.path)) {
 			client.pushTracked(HELLO);
 			assertThrows(WeirException.Refused.class, () -> client.push(HELLO));
 		}
@@ -280,7 +295,7 @@ class ClientTest {
 
 	@ParameterizedTest
 	@ValueSource(booleans = {false, true})
-	void anAnswerToAFrameThatWasNotWrittenIsNone(boolean isTransient) throws Exception {
+	void aReplyToAnUnwrittenFrameIsRejected(boolean isTransient) throws Exception {
 		FakeServer.Handler early = peer -> {
 			peer.bytes(Codec.HEADER_BYTES);
 			peer.send(isTransient ? nack(Reason.INTERNAL_ERROR) : ACK);
@@ -295,14 +310,15 @@ class ClientTest {
 	@Test
 	void aPeerThatReadsNothingTimesOut() throws Exception {
 		CountDownLatch done = new CountDownLatch(1);
-		try (FakeServer server = new FakeServer(peer -> FakeServer.await(done)); Client client = new Client(server.path, Duration.ofMillis(30))) {
+		try (FakeServer server = new FakeServer(peer -> FakeServer.await(done));
+				Client client = new Client(server.path, Duration.ofMillis(30))) {
 			assertThrows(WeirException.TimedOut.class, () -> client.push(new byte[4 << 20]));
 			done.countDown();
 		}
 	}
 
 	@Test
-	void checksBeforeItSends() {
+	void validatesBeforeSending() {
 		try (Client client = new Client(Path.of("/nowhere"))) {
 			byte[] big = new byte[Codec.MAX_PAYLOAD_BYTES + 1];
 			byte[] half = new byte[Codec.MAX_PAYLOAD_BYTES / 2];
@@ -341,10 +357,11 @@ class ClientTest {
 	}
 
 	@Test
-	void nobodyListens(@TempDir Path dir) {
+	void connectFailsWithoutADaemon(@TempDir Path dir) {
 		for (Path path : List.of(dir.resolve("none"), dir.resolve("x".repeat(200)))) {
 			try (Client client = new Client(path)) {
-				WeirException.ConnectFailed e = assertThrows(WeirException.ConnectFailed.class, () -> client.push(HELLO));
+				WeirException.ConnectFailed e = assertThrows(WeirException.ConnectFailed.class,
+						() -> client.push(HELLO));
 				assertTrue(e.getMessage().contains(path.toString()), e.getMessage());
 				assertEquals(State.UNKNOWN, e.state());
 			}
@@ -361,10 +378,12 @@ class ClientTest {
 		};
 		try (FakeServer server = new FakeServer(silent)) {
 			Client client = new Client(server.path);
-			CompletableFuture<WeirException> ended = CompletableFuture.supplyAsync(() -> assertThrows(WeirException.class, () -> client.push(HELLO)));
+			CompletableFuture<WeirException> ended =
+					CompletableFuture.supplyAsync(() -> assertThrows(WeirException.class, () -> client.push(HELLO)));
 			FakeServer.await(asked);
 			client.close();
-			assertInstanceOf(WeirException.UnknownOutcome.class, ended.get(FakeServer.WATCHDOG_SECONDS, TimeUnit.SECONDS));
+			assertInstanceOf(WeirException.UnknownOutcome.class,
+					ended.get(FakeServer.WATCHDOG_SECONDS, TimeUnit.SECONDS));
 			assertThrows(WeirException.Closed.class, () -> client.push(HELLO));
 			client.close();
 		}
@@ -380,11 +399,13 @@ class ClientTest {
 		};
 		try (FakeServer server = new FakeServer(silent, replying(ACK)); Client client = new Client(server.path)) {
 			CompletableFuture<WeirException> ended = new CompletableFuture<>();
-			Thread caller = new Thread(() -> ended.complete(assertThrows(WeirException.class, () -> client.push(HELLO))));
+			Thread caller = new Thread(
+					() -> ended.complete(assertThrows(WeirException.class, () -> client.push(HELLO))));
 			caller.start();
 			FakeServer.await(asked);
 			caller.interrupt();
-			assertInstanceOf(WeirException.UnknownOutcome.class, ended.get(FakeServer.WATCHDOG_SECONDS, TimeUnit.SECONDS));
+			assertInstanceOf(WeirException.UnknownOutcome.class,
+					ended.get(FakeServer.WATCHDOG_SECONDS, TimeUnit.SECONDS));
 			caller.join();
 			client.push(HELLO);
 			assertEquals(2, server.connections.get());
@@ -392,7 +413,7 @@ class ClientTest {
 	}
 
 	@Test
-	void threadsTakeTurns() throws Exception {
+	void concurrentCallsAreSerialized() throws Exception {
 		try (FakeServer server = new FakeServer(FakeServer::acking); Client client = new Client(server.path)) {
 			List<CompletableFuture<Void>> all = new ArrayList<>();
 			for (int t = 0; t < 4; t++) {
@@ -406,7 +427,8 @@ class ClientTest {
 					}
 				}));
 			}
-			CompletableFuture.allOf(all.toArray(CompletableFuture[]::new)).get(FakeServer.WATCHDOG_SECONDS, TimeUnit.SECONDS);
+			CompletableFuture.allOf(all.toArray(CompletableFuture[]::new))
+					.get(FakeServer.WATCHDOG_SECONDS, TimeUnit.SECONDS);
 			assertEquals(1, server.connections.get());
 		}
 	}

@@ -10,7 +10,7 @@ import java.util.HexFormat;
 import java.util.List;
 import java.util.stream.Collectors;
 
-/** The codec behind the line protocol of the conformance runner. */
+/** Exposes the codec to the conformance runner (conformance/README.md). */
 final class CodecLines {
 	private static final HexFormat HEX = HexFormat.of();
 
@@ -46,7 +46,8 @@ final class CodecLines {
 				return bits(Codec.decodeAckBatch(bytes(args[1]), Integer.parseInt(args[0])));
 			case "decode-coordinate":
 				Coordinate c = Codec.decodeCoordinate(last);
-				return Long.toUnsignedString(c.index()) + " " + c.id() + " " + hex(c.segment().getBytes(StandardCharsets.UTF_8));
+				return Long.toUnsignedString(c.index()) + " " + c.id() + " "
+						+ hex(c.segment().getBytes(StandardCharsets.UTF_8));
 			case "decode-nack":
 				Codec.Nack n = Codec.decodeNack(last);
 				return n.reason() + " " + n.version();
@@ -63,7 +64,8 @@ final class CodecLines {
 				}
 				return hex(Codec.encodeAckBatch(acked));
 			case "encode-coordinate":
-				return hex(Codec.encodeCoordinate(new Coordinate(text(last), Long.parseUnsignedLong(args[0]), args[1])));
+				return hex(Codec.encodeCoordinate(new Coordinate(text(last), Long.parseUnsignedLong(args[0]),
+						args[1])));
 			case "encode-nack":
 				return hex(Codec.encodeNack(new Codec.Nack(Integer.parseInt(args[0]), Integer.parseInt(args[1]))));
 			case "record_id":

@@ -30,7 +30,8 @@ class CodecTest {
 
 	/** Returns the text of one array or object of the code table. */
 	private static String section(String name) throws IOException {
-		Matcher m = Pattern.compile("\"" + name + "\": [\\[{](.*?)\n [\\]}]", Pattern.DOTALL).matcher(Files.readString(CODES));
+		Matcher m = Pattern.compile("\"" + name + "\": [\\[{](.*?)\n [\\]}]", Pattern.DOTALL)
+				.matcher(Files.readString(CODES));
 		assertEquals(true, m.find(), name);
 		return m.group(1);
 	}
@@ -49,7 +50,7 @@ class CodecTest {
 	}
 
 	@Test
-	void codesAreThoseOfTheTable() throws IOException {
+	void codesMatchTheTable() throws IOException {
 		assertEquals(table("types"), table(MessageType.values(), MessageType::number, t -> Verdict.wireName(t.name())));
 		assertEquals(table("reasons"), table(Reason.values(), Reason::number, Reason::toString));
 		Map<Integer, String> tiers = table("durabilities");
@@ -62,15 +63,18 @@ class CodecTest {
 	}
 
 	@Test
-	void capsAreThoseOfTheTable() throws IOException {
+	void capsMatchTheTable() throws IOException {
 		Map<String, Integer> want = new TreeMap<>();
 		Matcher m = Pattern.compile("\"(\\w+)\": (\\d+)").matcher(section("caps"));
 		while (m.find()) {
 			want.put(m.group(1), Integer.parseInt(m.group(2)));
 		}
-		assertEquals(want, new TreeMap<>(Map.of("header_bytes", Codec.HEADER_BYTES, "trailer_bytes", Codec.TRAILER_BYTES, "payload_bytes",
-				Codec.MAX_PAYLOAD_BYTES, "batch_records", Codec.MAX_BATCH_RECORDS, "segment_bytes", Codec.MAX_SEGMENT_BYTES, "nack_bytes",
-				Codec.MAX_NACK_BYTES, "ack_tracked_bytes", Codec.MAX_COORDINATE_BYTES, "ack_batch_bytes", Codec.MAX_ACK_BATCH_BYTES)));
+		assertEquals(want, new TreeMap<>(Map.of("header_bytes", Codec.HEADER_BYTES, "trailer_bytes",
+				Codec.TRAILER_BYTES, "payload_bytes",
+				Codec.MAX_PAYLOAD_BYTES, "batch_records", Codec.MAX_BATCH_RECORDS, "segment_bytes",
+				Codec.MAX_SEGMENT_BYTES, "nack_bytes",
+				Codec.MAX_NACK_BYTES, "ack_tracked_bytes", Codec.MAX_COORDINATE_BYTES, "ack_batch_bytes",
+				Codec.MAX_ACK_BATCH_BYTES)));
 	}
 
 	@Test
@@ -95,8 +99,10 @@ class CodecTest {
 	}
 
 	static Stream<List<MessageType>> pairs() {
-		List<MessageType> requests = List.of(MessageType.PUSH, MessageType.HEALTH_CHECK, MessageType.PUSH_TRACKED, MessageType.PUSH_BATCH);
-		return requests.stream().flatMap(sent -> Arrays.stream(MessageType.values()).map(reply -> List.of(sent, reply)));
+		List<MessageType> requests = List.of(MessageType.PUSH, MessageType.HEALTH_CHECK, MessageType.PUSH_TRACKED,
+				MessageType.PUSH_BATCH);
+		return requests.stream()
+				.flatMap(sent -> Arrays.stream(MessageType.values()).map(reply -> List.of(sent, reply)));
 	}
 
 	@ParameterizedTest
@@ -104,19 +110,20 @@ class CodecTest {
 	void aReplyHasTheCapOfItsType(List<MessageType> pair) throws DecodeException {
 		MessageType sent = pair.get(0);
 		MessageType reply = pair.get(1);
-		int most = reply.mostReplyBytes();
+		int max = reply.maxReplyBytes();
 		if (reply != MessageType.NACK && reply != sent.reply()) {
-			assertEquals(Verdict.UNEXPECTED_REPLY, verdict(sent, reply, most));
+			assertEquals(Verdict.UNEXPECTED_REPLY, verdict(sent, reply, max));
 			return;
 		}
-		byte[] fits = Codec.encodeFrame(reply, Durability.BUFFERED, new byte[most]);
-		assertEquals(most, Codec.decodeReplyHeader(fits, 0, fits.length, sent).payloadBytes());
-		assertEquals(Verdict.PAYLOAD_TOO_LARGE, verdict(sent, reply, most + 1));
+		byte[] fits = Codec.encodeFrame(reply, Durability.BUFFERED, new byte[max]);
+		assertEquals(max, Codec.decodeReplyHeader(fits, 0, fits.length, sent).payloadBytes());
+		assertEquals(Verdict.PAYLOAD_TOO_LARGE, verdict(sent, reply, max + 1));
 	}
 
 	private static Verdict verdict(MessageType sent, MessageType reply, int payloadBytes) {
 		byte[] b = Codec.encodeFrame(reply, Durability.DURABLE, new byte[payloadBytes]);
-		return assertThrows(DecodeException.class, () -> Codec.decodeReplyHeader(b, 0, Codec.HEADER_BYTES, sent)).verdict();
+		return assertThrows(DecodeException.class, () -> Codec.decodeReplyHeader(b, 0, Codec.HEADER_BYTES, sent))
+				.verdict();
 	}
 
 	@ParameterizedTest
@@ -135,8 +142,9 @@ class CodecTest {
 	}
 
 	@Test
-	void noBytesMakeADecoderFailInAnotherWay() {
-		List<Decoder> all = List.of(Codec::decodeFrame, Codec::decodeBatch, Codec::decodeNack, Codec::decodeCoordinate, b -> Codec.decodeAckBatch(b, 9),
+	void randomInputThrowsOnlyDecodeException() {
+		List<Decoder> all = List.of(Codec::decodeFrame, Codec::decodeBatch, Codec::decodeNack, Codec::decodeCoordinate,
+				b -> Codec.decodeAckBatch(b, 9),
 				b -> Codec.decodeReplyHeader(b, 0, b.length, MessageType.PUSH_TRACKED));
 		Random random = new Random(1);
 		int refused = 0;

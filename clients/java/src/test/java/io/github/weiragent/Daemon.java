@@ -18,7 +18,7 @@ import java.util.concurrent.TimeUnit;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
-/** The daemon that was built, WEIR_BIN or ../../bin/weir, on a folder of its own. */
+/** Runs the real daemon (WEIR_BIN or ../../bin/weir) in a temporary directory. */
 final class Daemon implements AutoCloseable {
 	static final long LIMIT_SECONDS = 60;
 
@@ -51,7 +51,7 @@ final class Daemon implements AutoCloseable {
 	}
 
 	private boolean answers() throws IOException {
-		assertTrue(process.isAlive(), () -> "the daemon ended, see " + log());
+		assertTrue(process.isAlive(), () -> "the daemon exited, see " + log());
 		try (Client client = new Client(socket)) {
 			client.health();
 			return true;
@@ -60,7 +60,7 @@ final class Daemon implements AutoCloseable {
 		}
 	}
 
-	/** Ends the daemon with SIGKILL. */
+	/** Kills the daemon with SIGKILL. */
 	void kill() {
 		process.destroyForcibly();
 		join();
@@ -68,9 +68,9 @@ final class Daemon implements AutoCloseable {
 
 	private void join() {
 		try {
-			assertTrue(process.waitFor(LIMIT_SECONDS, TimeUnit.SECONDS), "the daemon does not end");
+			assertTrue(process.waitFor(LIMIT_SECONDS, TimeUnit.SECONDS), "the daemon did not exit");
 		} catch (InterruptedException e) {
-			throw new AssertionError("nobody interrupts a test", e);
+			throw new AssertionError("unexpected interrupt", e);
 		}
 	}
 
@@ -80,7 +80,8 @@ final class Daemon implements AutoCloseable {
 	}
 
 	private long backlog() throws IOException {
-		Process status = new ProcessBuilder(binary, "status", "--json", "--admin-socket", dir.resolve("admin.sock").toString()).start();
+		Process status = new ProcessBuilder(binary, "status", "--json", "--admin-socket",
+				dir.resolve("admin.sock").toString()).start();
 		Matcher m = BACKLOG.matcher(new String(status.getInputStream().readAllBytes()));
 		assertTrue(m.find(), "no backlog in the status");
 		return Long.parseLong(m.group(1));
@@ -92,7 +93,7 @@ final class Daemon implements AutoCloseable {
 		Path file = dir.resolve("delivered.jsonl");
 		for (String line : Files.exists(file) ? Files.readAllLines(file) : List.<String>of()) {
 			Matcher m = DELIVERED.matcher(line);
-			if (m.find()) { // else it is being written
+			if (m.find()) { // skip a partly written line
 				out.computeIfAbsent(m.group(2), k -> new HashSet<>()).add(m.group(1));
 			}
 		}
@@ -104,16 +105,16 @@ final class Daemon implements AutoCloseable {
 		long limit = System.nanoTime() + TimeUnit.SECONDS.toNanos(LIMIT_SECONDS);
 		CountDownLatch never = new CountDownLatch(1);
 		while (!c.holds()) {
-			assertTrue(System.nanoTime() - limit < 0, "it did not happen");
+			assertTrue(System.nanoTime() - limit < 0, "timed out waiting for the condition");
 			try {
 				never.await(10, TimeUnit.MILLISECONDS);
 			} catch (InterruptedException e) {
-				throw new AssertionError("nobody interrupts a test", e);
+				throw new AssertionError("unexpected interrupt", e);
 			}
 		}
 	}
 
-	/** Ends the daemon, which has to end well, and removes its folder. */
+	/** Stops the daemon, checks that it exits cleanly, and removes its directory. */
 	@Override
 	public void close() throws IOException {
 		process.destroy();

@@ -19,7 +19,7 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReference;
 
-/** A server that does on each connection what a test says: handler i has connection i, the last one all that follow. */
+/** A scripted server. Handler i serves connection i; the last one also serves the rest. */
 final class FakeServer implements AutoCloseable {
 	static final long WATCHDOG_SECONDS = 20;
 	static final byte[] ACK = frame(MessageType.ACK);
@@ -49,7 +49,7 @@ final class FakeServer implements AutoCloseable {
 		accepting.start();
 	}
 
-	/** One connection, as the server has it. */
+	/** The server's side of a connection. */
 	static final class Peer {
 		private final SocketChannel channel;
 
@@ -69,7 +69,7 @@ final class FakeServer implements AutoCloseable {
 			}
 		}
 
-		/** Reads so many bytes; null at the end of the stream. */
+		/** Reads n bytes. Returns null at EOF. */
 		byte[] bytes(int n) throws IOException {
 			ByteBuffer in = ByteBuffer.allocate(n);
 			while (in.hasRemaining()) {
@@ -102,7 +102,7 @@ final class FakeServer implements AutoCloseable {
 			}
 		}
 
-		/** Reports whether nothing is there to be read. */
+		/** Reports whether there is no pending input. */
 		boolean quiet() throws IOException {
 			channel.configureBlocking(false);
 			try {
@@ -146,7 +146,7 @@ final class FakeServer implements AutoCloseable {
 		return Codec.encodeFrame(MessageType.ACK_TRACKED, Durability.DURABLE, Codec.encodeCoordinate(at));
 	}
 
-	/** Answers one frame with each reply, and closes when the client does. */
+	/** Sends one reply per frame, then waits for the client to close. */
 	static Handler replying(byte[]... replies) {
 		return peer -> {
 			for (byte[] r : replies) {
@@ -157,7 +157,7 @@ final class FakeServer implements AutoCloseable {
 		};
 	}
 
-	/** Answers one frame with bytes, and closes. */
+	/** Sends reply after the first frame, then closes. */
 	static Handler ending(byte[] reply) {
 		return peer -> {
 			peer.frame();
@@ -165,7 +165,7 @@ final class FakeServer implements AutoCloseable {
 		};
 	}
 
-	/** Answers every frame with an Ack. */
+	/** Acks every frame. */
 	static void acking(Peer peer) throws IOException, DecodeException {
 		while (peer.frame() != null) {
 			peer.send(ACK);
@@ -174,7 +174,7 @@ final class FakeServer implements AutoCloseable {
 
 	/** Waits for a latch that a test will count down. */
 	static void await(CountDownLatch latch) throws InterruptedException {
-		assertTrue(latch.await(WATCHDOG_SECONDS, TimeUnit.SECONDS), "it did not happen");
+		assertTrue(latch.await(WATCHDOG_SECONDS, TimeUnit.SECONDS), "timed out waiting for the condition");
 	}
 
 	private void accept() {
@@ -199,13 +199,13 @@ final class FakeServer implements AutoCloseable {
 		try (channel) {
 			h.handle(new Peer(channel));
 		} catch (IOException e) {
-			return; // the client went away
+			return; // the client disconnected
 		} catch (Throwable t) {
 			fault.compareAndSet(null, t);
 		}
 	}
 
-	/** Waits until the first n connections, which were made, have ended. */
+	/** Waits until the first n connections, which must already exist, have closed. */
 	void untilEnded(int n) {
 		List<Thread> first;
 		synchronized (this) {
@@ -218,11 +218,11 @@ final class FakeServer implements AutoCloseable {
 		try {
 			t.join();
 		} catch (InterruptedException e) {
-			throw new AssertionError("nobody interrupts a test", e);
+			throw new AssertionError("unexpected interrupt", e);
 		}
 	}
 
-	/** Ends all connections, and fails if a handler did. */
+	/** Closes all connections, and fails if a handler failed. */
 	@Override
 	public void close() throws IOException {
 		listener.close();

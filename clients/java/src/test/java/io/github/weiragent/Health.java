@@ -1,6 +1,6 @@
 package io.github.weiragent;
 
-/** Asks whether the daemon at WEIR_SOCKET answers. */
+/** Sends a health check to the daemon at WEIR_SOCKET. */
 final class Health {
 	private Health() {}
 

@@ -23,14 +23,14 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 
-/** The client against the daemon that was built. */
+/** Tests against the real daemon: no acked record is lost when it is killed and restarted. */
 @Timeout(150)
 class LiveTest {
 	private static final int KILLS = 5;
-	private static final int ACKS_A_ROUND = 4000;
+	private static final int ACKS_PER_ROUND = 4000;
 	private static final double BENCH_SECONDS = 0.6;
 
-	/** What was reported: the payloads that were acked, and the keys of the tracked ones. */
+	/** The payloads that were acked, and the keys of the tracked ones. */
 	private static final class Ledger {
 		final Set<String> acked = ConcurrentHashMap.newKeySet();
 		final Map<String, String> keys = new ConcurrentHashMap<>();
@@ -43,7 +43,7 @@ class LiveTest {
 			this.socket = socket;
 		}
 
-		private void book(String payload, State state) {
+		private void track(String payload, State state) {
 			switch (state) {
 				case ACKED -> acked.add(payload);
 				case REFUSED -> refused.incrementAndGet();
@@ -52,10 +52,12 @@ class LiveTest {
 		}
 
 		void produce() {
-			try (Producer p = new Producer(new Producer.Options().path(socket).backoff(Duration.ofMillis(5), Duration.ofMillis(50)))) {
+			try (Producer p = new Producer(new Producer.Options().path(socket)
+					.backoff(Duration.ofMillis(5), Duration.ofMillis(50)))) {
 				for (int i = 0; !stop; i++) {
 					String payload = "producer " + i;
-					p.send(bytes(payload), i % 2 == 0 ? Durability.DURABLE : Durability.BUFFERED, o -> book(payload, o.state()));
+					p.send(bytes(payload), i % 2 == 0 ? Durability.DURABLE : Durability.BUFFERED,
+							o -> track(payload, o.state()));
 				}
 			} catch (WeirException | InterruptedException e) {
 				throw new AssertionError(e);
@@ -74,19 +76,19 @@ class LiveTest {
 			try {
 				Coordinate at = client.pushTracked(bytes(name + "tracked"));
 				keys.put(name + "tracked", at.key());
-				book(name + "tracked", State.ACKED);
+				track(name + "tracked", State.ACKED);
 				client.push(bytes(name + "single"));
-				book(name + "single", State.ACKED);
+				track(name + "single", State.ACKED);
 				List<byte[]> batch = new ArrayList<>();
 				for (int k = 0; k < 10; k++) {
 					batch.add(bytes(name + k));
 				}
 				boolean[] ok = client.pushBatch(batch);
 				for (int k = 0; k < 10; k++) {
-					book(name + k, ok[k] ? State.ACKED : State.UNKNOWN);
+					track(name + k, ok[k] ? State.ACKED : State.UNKNOWN);
 				}
 			} catch (WeirException e) {
-				book(name, e.state());
+				track(name, e.state());
 			}
 		}
 	}
@@ -103,12 +105,12 @@ class LiveTest {
 			CompletableFuture<Void> calling = CompletableFuture.runAsync(ledger::call);
 			try {
 				for (int kill = 0; kill < KILLS; kill++) {
-					int enough = ledger.acked.size() + ACKS_A_ROUND;
+					int enough = ledger.acked.size() + ACKS_PER_ROUND;
 					Daemon.until(() -> ledger.acked.size() >= enough);
 					daemon.kill();
 					daemon.start();
 				}
-				int enough = ledger.acked.size() + ACKS_A_ROUND;
+				int enough = ledger.acked.size() + ACKS_PER_ROUND;
 				Daemon.until(() -> ledger.acked.size() >= enough);
 			} finally {
 				ledger.stop = true;
@@ -118,12 +120,15 @@ class LiveTest {
 			daemon.untilDrained();
 			Map<String, Set<String>> delivered = daemon.delivered();
 			List<String> lost = ledger.acked.stream().filter(p -> !delivered.containsKey(p)).toList();
-			System.out.printf("ledger: %d kills, %d acked, %d unknown, %d delivered, %d lost%n", KILLS, ledger.acked.size(),
+			System.out.printf("ledger: %d kills, %d acked, %d unknown, %d delivered, %d lost%n", KILLS,
+					ledger.acked.size(),
 					ledger.unknown.get(), delivered.size(), lost.size());
 			assertEquals(List.of(), lost);
 			assertEquals(0, ledger.refused.get());
-			assertTrue(ledger.acked.stream().anyMatch(p -> p.startsWith("producer")) && !ledger.keys.isEmpty(), "one of the kinds pushed nothing");
-			ledger.keys.forEach((payload, key) -> assertTrue(delivered.get(payload).contains(key), "a key that was not delivered"));
+			assertTrue(ledger.acked.stream().anyMatch(p -> p.startsWith("producer")) && !ledger.keys.isEmpty(),
+					"the client or producer got no ack");
+			ledger.keys.forEach((payload, key) -> assertTrue(delivered.get(payload).contains(key),
+					"a key that was not delivered"));
 		}
 	}
 
@@ -137,7 +142,8 @@ class LiveTest {
 		Files.write(file, lines.subList(0, 1000));
 		try (Daemon daemon = new Daemon("file")) {
 			String java = Path.of(System.getProperty("java.home"), "bin", "java").toString();
-			Process example = new ProcessBuilder(java, "-cp", "target/classes", "examples/TailFile.java", file.toString(), daemon.socket.toString())
+			Process example = new ProcessBuilder(java, "-cp", "target/classes", "examples/TailFile.java",
+					file.toString(), daemon.socket.toString())
 					.inheritIO().start();
 			try {
 				Daemon.until(() -> daemon.delivered().keySet().containsAll(lines.subList(0, 1000)));
@@ -181,8 +187,9 @@ class LiveTest {
 				return 1000;
 			};
 			Work flights = () -> flight(daemon.socket, record);
-			flights.records(); // so that what is measured is compiled
-			System.out.printf("one at a time %.0f records/s, 256 in flight %.0f, batches of 1,000 %.0f%n", rate(single), rate(flights), rate(batches));
+			flights.records(); // warm up the JIT
+			System.out.printf("one at a time %.0f records/s, 256 in flight %.0f, batches of 1,000 %.0f%n", rate(single),
+					rate(flights), rate(batches));
 		}
 	}
 

@@ -20,7 +20,7 @@ import org.apache.logging.log4j.core.config.xml.XmlConfiguration;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
-/** The appenders, from their configuration in XML, against the daemon that was built. */
+/** Tests the appenders, configured from XML, against the real daemon. */
 @Timeout(150)
 class LogTest {
 	private static final int EVENTS = 2000;
@@ -35,11 +35,12 @@ class LogTest {
 	}
 
 	private static void assertAll(List<String> lines) {
-		// The kill may have repeated some.
-		assertEquals(EVENTS + 1, lines.stream().map(line -> line.substring(line.indexOf("\"payload\""))).distinct().count());
+		// The kill may have caused duplicates.
+		assertEquals(EVENTS + 1,
+				lines.stream().map(line -> line.substring(line.indexOf("\"payload\""))).distinct().count());
 		String all = String.join("\n", lines);
 		for (int i = 0; i < EVENTS; i++) {
-			assertTrue(all.contains("while it is away " + i + "\\\""), "event " + i + " is missing");
+			assertTrue(all.contains("during the outage " + i + "\\\""), "event " + i + " is missing");
 		}
 		assertTrue(all.contains("java.io.IOException") && all.contains("broken"), "the exception is missing");
 	}
@@ -48,16 +49,19 @@ class LogTest {
 	void logbackEventsSurviveARestart() throws Exception {
 		try (Daemon daemon = new Daemon("file")) {
 			LoggerContext context = new LoggerContext();
-			context.setMDCAdapter(new LogbackMDCAdapter()); // which LoggerFactory does elsewhere
+			context.setMDCAdapter(new LogbackMDCAdapter()); // normally done by LoggerFactory
 			JoranConfigurator configurator = new JoranConfigurator();
 			configurator.setContext(context);
-			configurator.doConfigure(xml("<configuration><appender name=\"WEIR\" class=\"io.github.weiragent.LogbackAppender\"><path>" + daemon.socket
-					+ "</path><closeMillis>60000</closeMillis></appender><root level=\"info\"><appender-ref ref=\"WEIR\"/></root></configuration>"));
+			configurator.doConfigure(
+					xml("<configuration><appender name=\"WEIR\" class=\"io.github.weiragent.LogbackAppender\"><path>"
+					+ daemon.socket
+					+ "</path><closeMillis>60000</closeMillis></appender>"
+					+ "<root level=\"info\"><appender-ref ref=\"WEIR\"/></root></configuration>"));
 			Logger log = context.getLogger("app");
 			log.error("failed", new IOException("broken"));
 			daemon.kill();
 			for (int i = 0; i < EVENTS; i++) {
-				log.info("while it is away {}", i);
+				log.info("during the outage {}", i);
 			}
 			daemon.start();
 			context.stop();
@@ -69,14 +73,16 @@ class LogTest {
 	void log4jEventsSurviveARestart() throws Exception {
 		try (Daemon daemon = new Daemon("file")) {
 			var context = new org.apache.logging.log4j.core.LoggerContext("test");
-			var source = new ConfigurationSource(xml("<Configuration><Appenders><Weir name=\"WEIR\" path=\"" + daemon.socket
-					+ "\"/></Appenders><Loggers><Root level=\"info\"><AppenderRef ref=\"WEIR\"/></Root></Loggers></Configuration>"));
+			var source = new ConfigurationSource(xml("<Configuration><Appenders><Weir name=\"WEIR\" path=\""
+					+ daemon.socket
+					+ "\"/></Appenders><Loggers><Root level=\"info\"><AppenderRef ref=\"WEIR\"/></Root>"
+					+ "</Loggers></Configuration>"));
 			context.start(new XmlConfiguration(context, source));
 			var log = context.getLogger("app");
 			log.error("failed", new IOException("broken"));
 			daemon.kill();
 			for (int i = 0; i < EVENTS; i++) {
-				log.info("while it is away {}", i);
+				log.info("during the outage {}", i);
 			}
 			daemon.start();
 			context.stop(60, TimeUnit.SECONDS);
@@ -85,7 +91,7 @@ class LogTest {
 	}
 
 	@Test
-	void aFullQueueDropsAndSaysSo() throws Exception {
+	void aFullQueueDropsAndReportsLines() throws Exception {
 		try (Daemon daemon = new Daemon("file")) {
 			daemon.kill();
 			LogQueue queue = new LogQueue(daemon.socket.toString(), 100, Duration.ofMillis(1));

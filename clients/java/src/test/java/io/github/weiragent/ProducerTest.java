@@ -44,9 +44,9 @@ import org.junit.jupiter.params.provider.ValueSource;
 @Timeout(60)
 class ProducerTest {
 	private static final Duration WATCHDOG = Duration.ofSeconds(FakeServer.WATCHDOG_SECONDS);
-	private static final int LARGE = 4 << 20; // more than a socket takes at once
+	private static final int LARGE = 4 << 20; // larger than the socket buffer
 
-	/** The outcomes of records, each with its number, in the order in which they came. */
+	/** Collects outcomes in the order they are reported. */
 	private static final class Tally {
 		final List<Integer> numbers = Collections.synchronizedList(new ArrayList<>());
 		final List<Outcome> outcomes = Collections.synchronizedList(new ArrayList<>());
@@ -66,7 +66,7 @@ class ProducerTest {
 			}
 		}
 
-		/** Returns the states; fails if an outcome came twice or out of order. */
+		/** Returns the states. Fails if an outcome was duplicated or out of order. */
 		List<State> states() {
 			assertEquals(IntStream.range(0, numbers.size()).boxed().toList(), numbers);
 			return outcomes.stream().map(Outcome::state).toList();
@@ -100,7 +100,8 @@ class ProducerTest {
 			}
 		};
 		Tally tally = new Tally();
-		try (FakeServer server = new FakeServer(handler); Producer p = new Producer(options(server).inFlight(inFlight))) {
+		try (FakeServer server = new FakeServer(handler);
+				Producer p = new Producer(options(server).inFlight(inFlight))) {
 			tally.send(p, 1000);
 			p.send(payload(1000), Durability.BUFFERED, tally.report());
 			flush(p);
@@ -108,7 +109,8 @@ class ProducerTest {
 			assertEquals(1, server.connections.get());
 		}
 		for (int i = 0; i <= 1000; i++) {
-			assertEquals(new String(payload(i), StandardCharsets.UTF_8), new String(seen.get(i).payload(), StandardCharsets.UTF_8));
+			assertEquals(new String(payload(i), StandardCharsets.UTF_8),
+					new String(seen.get(i).payload(), StandardCharsets.UTF_8));
 			assertEquals(i == 1000 ? Durability.BUFFERED : Durability.DURABLE, seen.get(i).durability());
 		}
 	}
@@ -119,7 +121,7 @@ class ProducerTest {
 		FakeServer.Handler handler = peer -> {
 			peer.frames(4);
 			FakeServer.await(go);
-			assertTrue(peer.quiet(), "more frames than in flight");
+			assertTrue(peer.quiet(), "in-flight limit exceeded");
 			peer.send(ACK, ACK, ACK, ACK);
 			FakeServer.acking(peer);
 		};
@@ -138,10 +140,10 @@ class ProducerTest {
 	@Test
 	void bytesInFlightAreBounded() throws Exception {
 		Pipeline pipeline = new Pipeline(100, 1000, () -> {});
-		assertTrue(pipeline.add(new Pipeline.Entry(new byte[5000], o -> {}), 0)); // alone
+		assertTrue(pipeline.add(new Pipeline.Entry(new byte[5000], o -> {}), 0)); // oversized, but alone
 		assertFalse(pipeline.add(new Pipeline.Entry(new byte[1], o -> {}), 0));
 		pipeline.take();
-		assertFalse(pipeline.add(new Pipeline.Entry(new byte[1], o -> {}), 0)); // in flight counts, too
+		assertFalse(pipeline.add(new Pipeline.Entry(new byte[1], o -> {}), 0)); // in-flight frames count too
 		pipeline.settled(1, 5000);
 		assertTrue(pipeline.add(new Pipeline.Entry(new byte[600], o -> {}), 0));
 		assertFalse(pipeline.add(new Pipeline.Entry(new byte[401], o -> {}), 0));
@@ -152,10 +154,11 @@ class ProducerTest {
 	void aRefusalEndsTheConnection() throws Exception {
 		FakeServer.Handler handler = peer -> {
 			peer.frames(5);
-			peer.send(ACK, nack(Reason.PAYLOAD_TOO_LARGE), ACK); // the last one belongs to nothing
+			peer.send(ACK, nack(Reason.PAYLOAD_TOO_LARGE), ACK); // the last ack must be ignored
 		};
 		Tally tally = new Tally();
-		try (FakeServer server = new FakeServer(handler, FakeServer::acking); Producer p = new Producer(options(server))) {
+		try (FakeServer server = new FakeServer(handler, FakeServer::acking);
+				Producer p = new Producer(options(server))) {
 			tally.send(p, 5);
 			flush(p);
 			assertEquals(List.of(ACKED, REFUSED, UNKNOWN, UNKNOWN, UNKNOWN), tally.states());
@@ -183,7 +186,8 @@ class ProducerTest {
 	@Test
 	void aTransientNackKeepsTheConnection() throws Exception {
 		Tally tally = new Tally();
-		try (FakeServer server = new FakeServer(replying(ACK, nack(Reason.INTERNAL_ERROR), ACK)); Producer p = new Producer(options(server))) {
+		try (FakeServer server = new FakeServer(replying(ACK, nack(Reason.INTERNAL_ERROR), ACK));
+				Producer p = new Producer(options(server))) {
 			tally.send(p, 3);
 			flush(p);
 			assertEquals(List.of(ACKED, UNKNOWN, ACKED), tally.states());
@@ -194,9 +198,12 @@ class ProducerTest {
 	static Stream<Arguments> brokenReplies() {
 		byte[] flipped = ACK.clone();
 		flipped[19] ^= 1;
-		byte[] overlong = Arrays.copyOf(Codec.encodeFrame(MessageType.ACK, Durability.DURABLE, new byte[1 << 20]), Codec.HEADER_BYTES);
-		return Stream.of(Arguments.of("half a reply", Arrays.copyOf(ACK, 11), false), Arguments.of("nothing", new byte[0], false),
-				Arguments.of("garbage", new byte[40], true), Arguments.of("wrong type", HEALTHY, true), Arguments.of("flipped", flipped, true),
+		byte[] overlong = Arrays.copyOf(Codec.encodeFrame(MessageType.ACK, Durability.DURABLE, new byte[1 << 20]),
+				Codec.HEADER_BYTES);
+		return Stream.of(Arguments.of("half a reply", Arrays.copyOf(ACK, 11), false),
+				Arguments.of("nothing", new byte[0], false),
+				Arguments.of("garbage", new byte[40], true), Arguments.of("wrong type", HEALTHY, true),
+				Arguments.of("flipped", flipped, true),
 				Arguments.of("overlong", overlong, true));
 	}
 
@@ -208,7 +215,8 @@ class ProducerTest {
 			peer.send(ACK, reply, acksFollow ? ACK : new byte[0], acksFollow ? ACK : new byte[0]);
 		};
 		Tally tally = new Tally();
-		try (FakeServer server = new FakeServer(handler, FakeServer::acking); Producer p = new Producer(options(server))) {
+		try (FakeServer server = new FakeServer(handler, FakeServer::acking);
+				Producer p = new Producer(options(server))) {
 			tally.send(p, 3);
 			flush(p);
 			assertEquals(List.of(ACKED, UNKNOWN, UNKNOWN), tally.states(), name);
@@ -218,8 +226,8 @@ class ProducerTest {
 		}
 	}
 
-	/** Returns a producer that gives up its first connection soon, and is patient with those that follow. */
-	private static Producer hasty(FakeServer server, Duration first) {
+	/** Returns a producer with a short timeout on its first connection only. */
+	private static Producer withFirstTimeout(FakeServer server, Duration first) {
 		AtomicReference<Producer> self = new AtomicReference<>();
 		Producer p = new Producer(options(server).timeout(first).jitter(() -> {
 			self.get().timeoutNanos = WATCHDOG.toNanos(); // called when a connection ends without an ack
@@ -230,19 +238,20 @@ class ProducerTest {
 	}
 
 	@Test
-	void aLateReplyIsNotTheNextOne() throws Exception {
-		CountDownLatch givenUp = new CountDownLatch(1);
+	void aLateReplyIsDiscarded() throws Exception {
+		CountDownLatch timedOut = new CountDownLatch(1);
 		FakeServer.Handler late = peer -> {
 			peer.frame();
-			FakeServer.await(givenUp);
+			FakeServer.await(timedOut);
 			peer.send(ACK);
 		};
 		Tally tally = new Tally();
-		try (FakeServer server = new FakeServer(late, ending(nack(Reason.EMPTY_PAYLOAD))); Producer p = hasty(server, Duration.ofMillis(20))) {
+		try (FakeServer server = new FakeServer(late, ending(nack(Reason.EMPTY_PAYLOAD)));
+				Producer p = withFirstTimeout(server, Duration.ofMillis(20))) {
 			tally.send(p, 1);
 			flush(p);
 			assertInstanceOf(WeirException.TimedOut.class, tally.error(0));
-			givenUp.countDown();
+			timedOut.countDown();
 			tally.send(p, 1);
 			flush(p);
 			assertEquals(List.of(UNKNOWN, REFUSED), tally.states());
@@ -250,25 +259,25 @@ class ProducerTest {
 	}
 
 	@Test
-	void onlyWhatWasBegunIsUnknown() throws Exception {
+	void onlyWrittenRecordsAreUnknown() throws Exception {
 		int records = 1000;
-		byte[] kilobyte = new byte[1024]; // so all are more than a socket takes, and many wait in the connection's buffer
+		byte[] kilobyte = new byte[1024]; // enough in total to overflow the socket buffer
 		int frameBytes = Codec.OVERHEAD_BYTES + kilobyte.length;
-		CountDownLatch givenUp = new CountDownLatch(1);
+		CountDownLatch timedOut = new CountDownLatch(1);
 		AtomicLong begun = new AtomicLong();
 		FakeServer.Handler unread = peer -> {
-			FakeServer.await(givenUp);
+			FakeServer.await(timedOut);
 			while (peer.bytes(1) != null) {
 				begun.incrementAndGet();
 			}
 		};
 		Tally tally = new Tally();
 		FakeServer.Handler second = peer -> {
-			givenUp.countDown();
+			timedOut.countDown();
 			FakeServer.acking(peer);
 		};
 		try (FakeServer server = new FakeServer(unread, second)) {
-			try (Producer p = hasty(server, Duration.ofMillis(300))) {
+			try (Producer p = withFirstTimeout(server, Duration.ofMillis(300))) {
 				for (int i = 0; i < records; i++) {
 					p.send(kilobyte, tally.report());
 				}
@@ -283,7 +292,7 @@ class ProducerTest {
 	}
 
 	@Test
-	void whatCameUnaskedIsNoAnswer() throws Exception {
+	void unsolicitedDataSettlesNothing() throws Exception {
 		CountDownLatch sent = new CountDownLatch(1);
 		FakeServer.Handler handler = peer -> {
 			peer.send(ACK);
@@ -295,8 +304,9 @@ class ProducerTest {
 		try (FakeServer server = new FakeServer(handler); Selector selector = Selector.open()) {
 			Session session = new Session(new Connection(server.path, selector), pipeline, WATCHDOG.toNanos());
 			FakeServer.await(sent);
-			pipeline.add(new Pipeline.Entry(Requests.push(MessageType.PUSH, payload(0), Durability.DURABLE), tally.report()), 0);
-			WeirException e = assertInstanceOf(WeirException.BadReply.class, session.turn());
+			pipeline.add(new Pipeline.Entry(Requests.push(MessageType.PUSH, payload(0), Durability.DURABLE),
+					tally.report()), 0);
+			WeirException e = assertInstanceOf(WeirException.BadReply.class, session.step());
 			assertFalse(session.end(e));
 			assertEquals(List.of(), tally.states());
 			assertTrue(pipeline.hasWaiting());
@@ -304,14 +314,15 @@ class ProducerTest {
 	}
 
 	@Test
-	void aReplyThatNobodyAskedForIsNotTheNextOne() throws Exception {
+	void anUnsolicitedReplyIsDiscarded() throws Exception {
 		FakeServer.Handler twice = peer -> {
 			peer.frame();
 			peer.send(ACK, ACK);
 			peer.untilClosed();
 		};
 		Tally tally = new Tally();
-		try (FakeServer server = new FakeServer(twice, ending(nack(Reason.EMPTY_PAYLOAD))); Producer p = new Producer(options(server))) {
+		try (FakeServer server = new FakeServer(twice, ending(nack(Reason.EMPTY_PAYLOAD)));
+				Producer p = new Producer(options(server))) {
 			tally.send(p, 1);
 			flush(p);
 			tally.send(p, 1);
@@ -322,19 +333,21 @@ class ProducerTest {
 
 	@ParameterizedTest
 	@ValueSource(booleans = {false, true})
-	void anAnswerToAFrameThatWasNotWrittenIsNone(boolean isTransient) throws Exception {
+	void aReplyToAnUnwrittenFrameIsRejected(boolean isTransient) throws Exception {
 		FakeServer.Handler early = peer -> {
 			peer.bytes(Codec.HEADER_BYTES);
 			peer.send(isTransient ? nack(Reason.INTERNAL_ERROR) : ACK);
 			peer.untilClosed();
 		};
 		Tally tally = new Tally();
-		try (FakeServer server = new FakeServer(early, FakeServer::acking); Producer p = new Producer(options(server))) {
-			// Much of it may be in the socket before the answer is read, never all.
+		try (FakeServer server = new FakeServer(early, FakeServer::acking);
+				Producer p = new Producer(options(server))) {
+			// The reply is read before the whole frame can be written.
 			p.send(new byte[LARGE], tally.report());
 			flush(p);
 			assertEquals(List.of(UNKNOWN), tally.states());
-			assertEquals(Verdict.UNEXPECTED_REPLY, assertInstanceOf(WeirException.BadReply.class, tally.error(0)).verdict());
+			assertEquals(Verdict.UNEXPECTED_REPLY,
+					assertInstanceOf(WeirException.BadReply.class, tally.error(0)).verdict());
 		}
 	}
 
@@ -345,16 +358,17 @@ class ProducerTest {
 			peer.send(nack(Reason.PAYLOAD_TOO_LARGE));
 		};
 		Tally tally = new Tally();
-		try (FakeServer server = new FakeServer(refuse, FakeServer::acking); Producer p = new Producer(options(server))) {
+		try (FakeServer server = new FakeServer(refuse, FakeServer::acking);
+				Producer p = new Producer(options(server))) {
 			p.send(new byte[LARGE], tally.report());
-			tally.send(p, 1); // nothing of it is written before the refusal, so it goes to the next connection
+			tally.send(p, 1); // still unwritten at the refusal, so it uses the next connection
 			flush(p);
 			assertEquals(List.of(REFUSED, ACKED), tally.states());
 		}
 	}
 
 	@Test
-	void aConnectionThatEndedWhileIdleCostsNothing() throws Exception {
+	void anIdleDisconnectFailsNoRecord() throws Exception {
 		CountDownLatch ended = new CountDownLatch(1);
 		FakeServer.Handler once = peer -> {
 			peer.frame();
@@ -377,7 +391,8 @@ class ProducerTest {
 	void recordsWaitForADaemon(@TempDir Path dir) throws Exception {
 		CountDownLatch tries = new CountDownLatch(5);
 		Tally tally = new Tally();
-		Producer.Options o = new Producer.Options().path(dir.resolve("s")).backoff(Duration.ofMillis(1), Duration.ofMillis(1)).jitter(() -> {
+		Producer.Options o = new Producer.Options().path(dir.resolve("s"))
+				.backoff(Duration.ofMillis(1), Duration.ofMillis(1)).jitter(() -> {
 			tries.countDown();
 			return 0;
 		});
@@ -418,7 +433,8 @@ class ProducerTest {
 		Producer p = new Producer(new Producer.Options().path(dir.resolve("none")).inFlight(2));
 		waiting.send(p, 2);
 		CompletableFuture<Throwable> blocked = new CompletableFuture<>();
-		Thread sender = new Thread(() -> blocked.complete(assertThrows(WeirException.Closed.class, () -> p.send(payload(3), waiting.report()))));
+		Thread sender = new Thread(() -> blocked.complete(assertThrows(WeirException.Closed.class,
+				() -> p.send(payload(3), waiting.report()))));
 		sender.start();
 		assertFalse(p.close(Duration.ofMillis(1)));
 		blocked.get(FakeServer.WATCHDOG_SECONDS, TimeUnit.SECONDS);
@@ -428,7 +444,7 @@ class ProducerTest {
 	}
 
 	@Test
-	void checksBeforeItTakes(@TempDir Path dir) {
+	void validatesBeforeAccepting(@TempDir Path dir) {
 		try (Producer p = new Producer(new Producer.Options().path(dir.resolve("none")))) {
 			assertEquals(7, assertThrows(WeirException.Refused.class, () -> p.send(new byte[0], o -> {})).reason());
 			byte[] big = new byte[Codec.MAX_PAYLOAD_BYTES + 1];
@@ -440,7 +456,7 @@ class ProducerTest {
 	}
 
 	@Test
-	void whatAReportDoesChangesNothing() throws Exception {
+	void aMisbehavingCallbackAffectsNoOtherRecord() throws Exception {
 		Tally tally = new Tally();
 		CompletableFuture<Throwable> caught = new CompletableFuture<>();
 		CompletableFuture<Throwable> logged = new CompletableFuture<>();
@@ -471,7 +487,8 @@ class ProducerTest {
 	@Test
 	void threadsShareAProducer() throws Exception {
 		CompletableFuture<?>[] done = new CompletableFuture<?>[4];
-		try (FakeServer server = new FakeServer(FakeServer::acking); Producer p = new Producer(options(server).inFlight(8))) {
+		try (FakeServer server = new FakeServer(FakeServer::acking);
+				Producer p = new Producer(options(server).inFlight(8))) {
 			List<State> states = Collections.synchronizedList(new ArrayList<>());
 			for (int t = 0; t < done.length; t++) {
 				done[t] = CompletableFuture.runAsync(() -> {
@@ -491,7 +508,7 @@ class ProducerTest {
 	}
 
 	@Test
-	void pausesDoubleAndAreCut() {
+	void backoffDoublesWithJitter() {
 		Backoff b = new Backoff(100, 1000, () -> 0.5);
 		List<Long> got = new ArrayList<>();
 		for (int i = 0; i < 6; i++) {
