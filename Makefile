@@ -1,9 +1,9 @@
-# The two commands of a user: `make run` and `make test`. `make help` lists the rest.
+# Start with `make run` and `make test`. `make help` lists the other targets.
 
 GO ?= go
 BIN := bin
 DATA ?= weir-data
-# What is installed for tests and is no program, in the folder where they look for it.
+# Tests look here for dependencies other than executables, such as jars and virtualenvs.
 CACHE := $(if $(XDG_CACHE_HOME),$(XDG_CACHE_HOME),$(HOME)/.cache)/weir
 KAFKA := $(CACHE)/kafka
 OPENSEARCH := $(CACHE)/opensearch
@@ -16,26 +16,31 @@ NATS_SERVER := github.com/nats-io/nats-server/v2@v2.15.3
 NATS := github.com/nats-io/natscli/nats@v0.5.1
 VERSITYGW := github.com/versity/versitygw/cmd/versitygw@v1.8.0
 
-# Servers that tests and measurements use are looked for in bin/ first.
+# Tests and benchmarks look for servers in bin/ first.
 export PATH := $(CURDIR)/$(BIN):$(PATH):/usr/sbin
 
-.PHONY: vulnerabilities run build test test-all test-cluster test-wine test-vectors faults faults-tools sinks-servers sinks-test docs release deb package-check clients lint demo crash recover-bench fuzz compare chaos cluster-chaos bench-smoke clean help receivers-servers receivers sources-programs sources
+.PHONY: vulnerabilities run build test test-all test-cluster test-wine test-weida test-vectors faults faults-tools sinks-servers sinks-test docs release deb package-check clients lint demo crash recover-bench fuzz compare chaos cluster-chaos bench-smoke clean help receivers-servers receivers sources-programs sources
 
-run: build ## build weir and run it on its embedded default (ARGS="--sink http …" for more)
+run: build ## build weir and run it with the default configuration (ARGS="--sink http …" adds flags)
 	$(BIN)/weir run $(ARGS)
 
 build: ## build the binaries into bin/
 	$(GO) build -o $(BIN)/ ./cmd/weir ./cmd/weida ./cmd/weir-bench
 
-# make lint runs vet. Each binary built with -race sleeps for a second at its end unless GORACE says otherwise.
+# Tests skip vet because make lint runs it. GORACE disables the race detector's 1 s sleep at exit.
 test: export GORACE := atexit_sleep_ms=0
 test: ## run all tests that the installed toolchains allow
-	@$(MAKE) --no-print-directory -j test-all test-cluster test-wine test-vectors
+	@$(MAKE) --no-print-directory -j test-all test-cluster test-wine test-weida test-vectors
 
-# The tests of clusters mostly wait for elections, so the others run beside them. Those have the lowest priority, because a
-# broker that gets no processor for seconds is taken for dead.
+# The cluster tests mostly wait for elections, so the other tests run concurrently. They run at the
+# lowest priority, because a broker that is starved of CPU for seconds is presumed dead.
 test-all:
-	nice -n 19 $(GO) test -vet=off -race -shuffle=on -p 3 -parallel 4 -timeout 30m ./...
+	nice -n 19 $(GO) test -vet=off -race -shuffle=on -p 3 -parallel 4 -timeout 30m \
+		$$($(GO) list ./... | grep -v '/cmd/weida$$')
+
+# The processes in these tests time each other out too, so they wait for the high-priority tests.
+test-weida: test-cluster test-wine
+	nice -n 19 $(GO) test -vet=off -race -shuffle=on -parallel 4 -timeout 30m ./cmd/weida
 
 test-cluster:
 	$(GO) test -vet=off -race -shuffle=on -parallel 8 -tags cluster -run 'TestCluster|TestStore' ./weida/cluster ./cmd/weida
@@ -46,9 +51,9 @@ test-wine:
 test-vectors:
 	@if command -v python3 >/dev/null; then python3 conformance/generate.py --check; \
 		elif [ "$$CI" = true ]; then echo "missing: python3" >&2; exit 1; \
-		else echo "left out, because python3 is missing: that the conformance vectors are what their generator writes"; fi
+		else echo "skipped: checking the conformance vectors against their generator needs python3"; fi
 
-sinks-servers: ## install the servers that the tests of the sinks use, where they are missing (PostgreSQL, MariaDB, ClickHouse, Mosquitto, RabbitMQ: Debian, as root; Kafka: mvn)
+sinks-servers: ## install missing servers for the sink tests (PostgreSQL, MariaDB, ClickHouse, Mosquitto, RabbitMQ: Debian, as root; Kafka: mvn)
 	command -v nats-server >/dev/null || GOBIN=$(CURDIR)/$(BIN) GOFLAGS= $(GO) install $(NATS_SERVER)
 	@ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || command -v initdb >/dev/null || { apt-get update -q && apt-get install -qy --no-install-recommends postgresql; }
 	@command -v mariadbd >/dev/null || { apt-get update -q && apt-get install -qy --no-install-recommends mariadb-server; }
@@ -62,12 +67,12 @@ sinks-servers: ## install the servers that the tests of the sinks use, where the
 	command -v versitygw >/dev/null || GOBIN=$(CURDIR)/$(BIN) GOFLAGS= $(GO) install $(VERSITYGW)
 	command -v nats >/dev/null || GOBIN=$(CURDIR)/$(BIN) GOFLAGS= $(GO) install $(NATS)
 
-sinks-test: sinks-servers ## the sinks against real servers that are killed, and the ledger of each
+sinks-test: sinks-servers ## test the sinks against real servers that get killed, and check the ledgers
 	CI=true $(GO) test -race -shuffle=on -count=1 ./sinks/clickhousesink/... ./sinks/kafkasink/... ./sinks/mysqlsink/... ./sinks/natssink/... ./sinks/pgsink/... ./sinks/s3sink/...
 	CI=true $(GO) test -count=1 -v -run 'Ledger|Held|LeftOut|Examples|DocumentsWork/(clickhouse|kafka|mysql|nats|postgres|s3)' ./cmd/weir
 	CI=true $(GO) test -race -count=1 -tags cluster -run TestClusterConnectors ./cmd/weida
 
-receivers-servers: ## install the servers that the tests of the HTTP sink deliver to, where they are missing (Debian, as root; mvn)
+receivers-servers: ## install missing servers for the HTTP sink tests (Debian, as root; mvn)
 	@command -v nginx >/dev/null && command -v clickhouse-server >/dev/null && command -v influxd >/dev/null || \
 		{ apt-get update -q && apt-get install -qy --no-install-recommends nginx clickhouse-server influxdb; }
 	@cmp -s $(OPENSEARCH)/pom.xml $(RECEIVERS)/pom.xml || { rm -rf $(OPENSEARCH) && \
@@ -77,41 +82,41 @@ receivers-servers: ## install the servers that the tests of the HTTP sink delive
 	command -v victoria-logs >/dev/null || GOBIN=$(CURDIR)/$(BIN) GOFLAGS= $(GO) install github.com/VictoriaMetrics/VictoriaLogs/app/victoria-logs@v1.52.2
 	command -v otlp-collector >/dev/null || { cd $(RECEIVERS)/collector && GOFLAGS= $(GO) build -o $(CURDIR)/$(BIN)/otlp-collector .; }
 
-sources-programs: receivers-servers ## install the programs that the tests of the sources send with, where they are missing (Debian, as root)
+sources-programs: receivers-servers ## install missing senders for the source tests (Debian, as root)
 	@command -v logrotate >/dev/null && ls /usr/lib/*/rsyslog/omelasticsearch.so >/dev/null 2>&1 || \
 		{ apt-get update -q && apt-get install -qy --no-install-recommends rsyslog-elasticsearch logrotate; }
 	@test -x $(CACHE)/senders/bin/python && $(CACHE)/senders/bin/pip install -q --no-index $(SENDERS) 2>/dev/null || \
 		{ python3 -m venv $(CACHE)/senders && $(CACHE)/senders/bin/pip install -q $(SENDERS); }
 
-sources: sources-programs ## have programs send 100,000 events each through a weir that is killed, to servers that are away for a minute
+sources: sources-programs ## send 100,000 events from each real sender while weir is killed and the servers are down for a minute
 	CI=true $(GO) test -count=1 -timeout 0 -parallel 4 -v -run NothingIsLost ./sources/httpsource/sendertest -args -long
 
-receivers: receivers-servers ## deliver to servers that people use while they are away for a minute, and print what became of each record
+receivers: receivers-servers ## deliver to real servers through a one-minute outage, and print the records' outcomes
 	CI=true $(GO) test -count=1 -timeout 0 -parallel 8 -v -run NothingIsLost ./$(RECEIVERS) -args -long $(CURDIR)/docs/img/receivers.svg
 
-docs: ## write the references that follow from the code
+docs: ## regenerate the reference pages from the code
 	$(GO) run ./cmd/weir/internal/docgen -docs docs
 	$(GO) run ./cmd/weida broker config reference >docs/broker-configuration.md
 
-release: ## static binaries for linux amd64 and arm64 and darwin arm64, with notices and parts lists, and the clients' packages, into dist/
+release: ## build static binaries (linux/amd64, linux/arm64, darwin/arm64), notices, SBOMs and client packages into dist/
 	deploy/build.sh linux/amd64 linux/arm64 darwin/arm64 notices sbom
 	deploy/clients.sh
 
-vulnerabilities: ## look for known vulnerabilities in the code that the binaries reach
+vulnerabilities: ## scan reachable code for known vulnerabilities
 	@out=$$($(GO) run $(VULNCHECK) ./cmd/weir ./cmd/weida ./clients/go 2>&1); status=$$?; echo "$$out"; \
 		case $$out in *"fetching vulnerabilities"*|*"no such host"*|*"connection refused"*|*timeout*) \
 		echo "the vulnerability database cannot be reached, so nothing was checked" >&2;; esac; exit $$status
 
-deb: ## Debian packages for amd64 and arm64, into dist/
+deb: ## build Debian packages for amd64 and arm64 into dist/
 	deploy/build.sh deb-amd64 deb-arm64
 
-package-check: ## build all that is released; it is reproducible, installs, starts and removes cleanly
+package-check: ## check that the release is reproducible, and that the package installs, starts and uninstalls cleanly
 	deploy/check.sh
 
-clients: build ## build and test the clients of the languages whose toolchains are installed
+clients: build ## build and test the clients whose toolchains are installed
 	clients/check.sh
 
-lint: ## formatting, vet, staticcheck and the import table
+lint: ## check formatting and imports, and run vet and staticcheck
 	@bad=$$(git ls-files -co --exclude-standard '*.go' | xargs $(GO) run $(GOFUMPT) -l); \
 		if [ -n "$$bad" ]; then echo "not formatted (run: go run $(GOFUMPT) -w .):"; echo "$$bad"; exit 1; fi
 	$(GO) vet ./...
@@ -127,56 +132,56 @@ lint: ## formatting, vet, staticcheck and the import table
 demo: build ## push 20,000 records through two SIGKILLs and an outage, and check that none is lost
 	$(GO) run ./cmd/weir/internal/demo -weir $(BIN)/weir
 
-crash: ## every crash and fault point of the log, plain, with sources, compressed and encrypted, then CRASH_POINTS (default 100000) of random programs
+crash: ## test every crash and fault point of the log (plain, with sources, compressed, encrypted), then CRASH_POINTS (default 100000) in random workloads
 	@for packing in $${PACKING:-plain sources compressed encrypted both}; do echo "== $$packing"; \
 		log=$$(mktemp); points=$${CRASH_POINTS:-100000}; [ $$packing = plain ] || points=$$((points / 10)); \
 		CRASH_POINTS=$$points $(GO) test -count=1 -timeout 0 -run 'Crash|Fail|Damage|Random|Kill|Heals|Seeds|Space|Producers' -v ./wab \
 			-args -packing $$packing >$$log 2>&1; status=$$?; grep -v '^=== \|^ *--- PASS' $$log; rm -f $$log; \
 		[ $$status = 0 ] || exit $$status; done
 
-faults: faults-tools ## run weir on disks that fail, fill up, are cut off, copied or deleted, and count what is lost (FAULTS=10: a tenth)
+faults: faults-tools ## run weir on disks that fail, fill up, lose power, or are copied or deleted, and count lost records (FAULTS=10 runs a tenth)
 	@log=$$(mktemp); CI=true FAULTS=$${FAULTS:-1} $(GO) test -count=1 -timeout 0 -parallel 8 -v \
 		-run 'DiskFaults|ReadsFail|PowerCut|WithoutAName|SecondDaemon|NeverShareAnID|RolledBack|ClockIsSet|FullDisk|UpgradeAndRollBack|HungDisk|OneDiskFault|RemovedRecords' ./cmd/weir \
 		>$$log 2>&1; status=$$?; grep -v '^=== \|^ *--- PASS' $$log; rm -f $$log; exit $$status
 
-faults-tools: # what makes the file systems that the tests mount (Debian, as root)
+faults-tools: # install mkfs for the file systems that the tests mount (Debian, as root)
 	@command -v mkfs.btrfs >/dev/null && command -v mkfs.xfs >/dev/null || \
 		{ apt-get update -q && apt-get install -qy --no-install-recommends btrfs-progs xfsprogs; }
 
-recover-bench: ## seconds and memory to open 10 GiB and 100,000 segments (needs 12 GiB in the temporary folder)
+recover-bench: ## measure the time and memory to open 10 GiB and 100,000 segments (needs 12 GiB of temporary space)
 	$(GO) test -count=1 -timeout 0 -run '^$$' -bench Recover -benchtime 1x ./wab
 
-fuzz: ## each fuzz target for FUZZTIME (default 10s)
+fuzz: ## run each fuzz target for FUZZTIME (default 10s)
 	@for pkg in $$($(GO) list ./...); do \
 		for target in $$($(GO) test -list '^Fuzz' $$pkg | grep '^Fuzz'); do \
 			echo "$$pkg $$target"; $(GO) test -run '^$$' -fuzz "^$$target\$$" -fuzztime $${FUZZTIME:-10s} $$pkg || exit 1; \
 		done; \
 	done
 
-clean: ## remove what the build made
+clean: ## remove bin/
 	rm -rf $(BIN)
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/'
 
-cluster-chaos: ## three and five brokers that are killed, paused, stopped, cut off from each other and upgraded for CLUSTER_CHAOS (default 1h), and the ledger
+cluster-chaos: ## kill, pause, stop, partition and upgrade clusters of three and five brokers for CLUSTER_CHAOS (default 1h), and check the ledger
 	CI=true CLUSTER_CHAOS=$(or $(CLUSTER_CHAOS),1h) $(GO) test -tags cluster -count=1 -timeout 0 -v -parallel 3 -run 'TestCluster(LosesNothing|Upgrade|Clocks)' ./cmd/weida
 
-chaos: build ## producers, weir and an HTTP endpoint, then a weida broker with consumers, under kills, faults and full disks for CHAOS each (default 1h), and the ledger over all
+chaos: build ## inject kills, faults and full disks while delivering to HTTP, then to a weida broker, for CHAOS each (default 1h), and check the ledger
 	$(BIN)/weir-bench chaos --sink http --for $${CHAOS:-1h}
 	$(BIN)/weir-bench chaos --sink weida --for $${CHAOS:-1h}
 
-# What is compared and needs libraries that weir does not.
+# These benchmarks are separate modules, to keep their dependencies out of weir.
 $(BIN)/%-bench: cmd/weir-bench/%/main.go
 	cd cmd/weir-bench/$* && $(GO) build -o $(CURDIR)/$@ .
 
-compare: build $(BIN)/bolt-bench ## run the same work against Redis, NATS, beanstalkd, rsyslog, SQLite and bbolt (installs them: Debian, as root)
+compare: build $(BIN)/bolt-bench ## benchmark weir against Redis, NATS, beanstalkd, rsyslog, SQLite and bbolt (installs them: Debian, as root)
 	@if command -v apt-get >/dev/null && [ "$$(id -u)" = 0 ] && ! command -v beanstalkd >/dev/null; then \
 		apt-get update -q && apt-get install -qy --no-install-recommends redis-server beanstalkd rsyslog rsyslog-relp; fi
 	command -v nats-server >/dev/null || GOBIN=$(CURDIR)/$(BIN) GOFLAGS= $(GO) install $(NATS_SERVER)
 	$(BIN)/weir-bench compare
 
-bench-smoke: build $(BIN)/grpc-bench ## run each benchmark for a moment, so that they keep working
+bench-smoke: build $(BIN)/grpc-bench ## run each benchmark briefly, to check that it still works
 	$(BIN)/weir-bench ingest --duration 100ms --passes 1
 	$(BIN)/weir-bench latency --duration 100ms --passes 1 --rates 1000,10000 --svg $(BIN)/latency.svg && grep -q polyline $(BIN)/latency.svg
 	$(BIN)/weir-bench drain --passes 1 --records 10000

@@ -1,6 +1,6 @@
 package conformance
 
-// codes is codes.json: the numbers of the protocol as data.
+// codes mirrors codes.json, the constants of weir's protocol.
 type codes struct {
 	WireVersion int `json:"wire_version"`
 	Types       []struct {
@@ -25,7 +25,7 @@ type codes struct {
 	Caps map[string]int `json:"caps"`
 }
 
-// weidaCodes is weida_codes.json: the numbers of weida's wire as data.
+// weidaCodes mirrors weida_codes.json, the constants of weida's protocol.
 type weidaCodes struct {
 	WireVersion           int            `json:"wire_version"`
 	Kinds                 []namedNumber  `json:"kinds"`
@@ -36,7 +36,7 @@ type weidaCodes struct {
 	Caps                  map[string]int `json:"caps"`
 }
 
-// namedNumber is a number of a protocol with its name.
+// namedNumber is a protocol constant.
 type namedNumber struct {
 	Number int
 	Name   string

@@ -14,12 +14,12 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// daemonTimeout bounds what one vector may take.
+// daemonTimeout is the time limit per vector.
 const daemonTimeout = 10 * time.Second
 
-// RunDaemon sends every vector that says what a daemon does to the one that
-// listens on the Unix socket at path, or at an address of another machine, each on a connection of its
-// own. The daemon must have its default limits. It stores records in it. An error is one of connecting.
+// RunDaemon sends every vector with an expected daemon reply to path, a Unix socket or a remote
+// address, using one connection per vector. The daemon must run with default limits, and will store
+// the test records. Failed checks go in the report; an error means that connecting failed.
 func RunDaemon(ctx context.Context, path string) (Report, error) {
 	var r Report
 	for _, name := range Names() {
@@ -62,7 +62,7 @@ func (r *Report) daemon(ctx context.Context, path string, v Vector) error {
 	if err := nc.SetDeadline(time.Now().Add(daemonTimeout)); err != nil {
 		return fmt.Errorf("conformance: connect: %w", err)
 	}
-	if err := talk(nc, v, in); err != nil {
+	if err := checkExchange(nc, v, in); err != nil {
 		r.fail(v, "%v", err)
 		return nil
 	}
@@ -70,8 +70,8 @@ func (r *Report) daemon(ctx context.Context, path string, v Vector) error {
 	return nil
 }
 
-// talk sends a frame and judges the answer and what becomes of the connection.
-func talk(nc net.Conn, v Vector, in []byte) error {
+// checkExchange sends a frame, then checks the reply and whether the connection stays open.
+func checkExchange(nc net.Conn, v Vector, in []byte) error {
 	if _, err := nc.Write(in); err != nil {
 		return fmt.Errorf("send: %w", err)
 	}
@@ -80,7 +80,7 @@ func talk(nc net.Conn, v Vector, in []byte) error {
 		return fmt.Errorf("read the reply: %w", err)
 	}
 	if want := v.Daemon.Reply; want != "" && hex.EncodeToString(reply) != want {
-		return fmt.Errorf("the reply is %x, want %s", reply, shown(want))
+		return fmt.Errorf("the reply is %x, want %s", reply, truncate(want))
 	}
 	if want := v.Daemon.ReplyType; want != 0 {
 		if err := checkReply(v, reply, frame.Type(want)); err != nil {
@@ -93,7 +93,7 @@ func talk(nc net.Conn, v Vector, in []byte) error {
 	return isClosed(nc)
 }
 
-// checkReply checks a reply whose bytes cannot be known before.
+// checkReply checks a reply whose exact bytes are not predictable.
 func checkReply(v Vector, reply []byte, want frame.Type) error {
 	h, payload, err := frame.Parse(reply, 0)
 	if err != nil {
@@ -114,7 +114,7 @@ func checkReply(v Vector, reply []byte, want frame.Type) error {
 		return err
 	}
 	if c.Index == 0 || c.Segment == "" || c.ID != record.ComputeID(c.Segment, c.Index, sent) {
-		return fmt.Errorf("the coordinate %d of %q has the id %v, which is not that of the record", c.Index,
+		return fmt.Errorf("the coordinate %d of %q has the id %v, which does not match the record", c.Index,
 			c.Segment, c.ID)
 	}
 	return nil
@@ -122,11 +122,11 @@ func checkReply(v Vector, reply []byte, want frame.Type) error {
 
 func isOpen(nc net.Conn) error {
 	if _, err := nc.Write(frame.AppendHealthCheck(nil)); err != nil {
-		return fmt.Errorf("the connection shall stay open: %w", err)
+		return fmt.Errorf("the connection should stay open: %w", err)
 	}
 	reply, err := readFrame(nc)
 	if err != nil {
-		return fmt.Errorf("the connection shall stay open: %w", err)
+		return fmt.Errorf("the connection should stay open: %w", err)
 	}
 	h, _, err := frame.Parse(reply, 0)
 	if err == nil && h.Type != frame.HealthCheckResponse {
@@ -135,9 +135,9 @@ func isOpen(nc net.Conn) error {
 	return err
 }
 
-var errStillOpen = errors.New("the connection shall be closed, but more came")
+var errStillOpen = errors.New("the connection should be closed, but more data arrived")
 
-// isClosed checks that the daemon ends the stream without being asked to.
+// isClosed checks that the daemon closes the connection by itself.
 func isClosed(nc net.Conn) error {
 	n, err := nc.Read(make([]byte, 1))
 	switch {
@@ -146,10 +146,10 @@ func isClosed(nc net.Conn) error {
 	case errors.Is(err, io.EOF):
 		return nil
 	}
-	return fmt.Errorf("the connection shall be closed in order: %w", err)
+	return fmt.Errorf("the connection should be closed cleanly: %w", err)
 }
 
-// readFrame reads one reply frame, of at most what a daemon may send.
+// readFrame reads one frame, up to the maximum reply size.
 func readFrame(r io.Reader) ([]byte, error) {
 	b := make([]byte, frame.HeaderLen)
 	if _, err := io.ReadFull(r, b); err != nil {

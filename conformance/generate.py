@@ -1,12 +1,11 @@
 #!/usr/bin/env python3
-"""Write the conformance vectors of weir wire v1 and, from weida_vectors.py, of
-weida wire version 0.
+"""Generate the conformance vectors for weir wire v1 and (via weida_vectors.py) weida version 0.
 
-This is the second codec: it shares no code with the Go one, follows docs/wire.md, and uses struct,
-zlib and hashlib alone.
+This is an independent codec: it follows docs/wire.md, shares no code with the Go codec, and uses
+only struct, zlib and hashlib.
 
     python3 generate.py           write vectors/*.json
-    python3 generate.py --check   fail if a file differs from what would be written
+    python3 generate.py --check   fail if a file is out of date
 """
 
 import hashlib
@@ -114,7 +113,7 @@ def refused(verdict):
 
 
 def good(name, note, mtype, payload=b"", durability=DURABLE):
-    """A frame that decodes; a request says what a daemon answers."""
+    """Return a vector for a valid frame, including the daemon's expected reply."""
     raw = frame(mtype, payload, durability)
     v = vector("frame", name, note, raw)
     v["fields"] = {"type": mtype, "durability": DURABLE if durability == RETIRED else durability,
@@ -141,14 +140,16 @@ def frame_rejections():
     push = frame(0x01, b"hello")
     many = [
         ("reject_empty_buffer", "nothing is not a frame", b"", "TruncatedFrame"),
-        ("reject_partial_magic_short", "fewer than 16 bytes are TruncatedFrame, whatever they are", b"XYZ", "TruncatedFrame"),
+        ("reject_partial_magic_short", "fewer than 16 bytes are TruncatedFrame, whatever they are", b"XYZ",
+         "TruncatedFrame"),
         ("reject_header_one_byte_short", "15 bytes", push[:15], "TruncatedFrame"),
         ("reject_header_alone", "the payload is missing", push[:16], "TruncatedFrame"),
         ("reject_last_byte_missing", "the payload CRC is cut", push[:-1], "TruncatedFrame"),
         ("reject_trailing_byte", "one byte more than a frame", push + b"\0", "TrailingBytes"),
         ("reject_two_frames", "the second is not silently dropped", push + push, "TrailingBytes"),
         ("reject_bad_magic", "16 bytes of another protocol", b"GET / HTTP/1.1\r\n", "BadMagic"),
-        ("reject_magic_before_version", "wrong magic and wrong version", header(1, magic=b"weir", version=2), "BadMagic"),
+        ("reject_magic_before_version", "wrong magic and wrong version", header(1, magic=b"weir", version=2),
+         "BadMagic"),
         ("reject_version_0", "zero", header(1, version=0) + bytes(4), "VersionMismatch"),
         ("reject_version_2", "a later version", frame(1, b"hello", version=2), "VersionMismatch"),
         ("reject_version_before_header_crc", "wrong version and wrong CRC", flipped(push, 4), "VersionMismatch"),
@@ -160,11 +161,13 @@ def frame_rejections():
         ("reject_durability_00", "tier zero", frame(1, b"hello", 0), "UnknownDurability"),
         ("reject_durability_04", "tier four", frame(1, b"hello", 4), "UnknownDurability"),
         ("reject_durability_ff", "tier 255", frame(1, b"hello", 255), "UnknownDurability"),
-        ("reject_healthcheck_durability_00", "a health check needs a valid tier, too", frame(4, b"", 0), "UnknownDurability"),
+        ("reject_healthcheck_durability_00", "a health check needs a valid tier, too", frame(4, b"", 0),
+         "UnknownDurability"),
         ("reject_durability_before_flags", "both are wrong", frame(1, b"hello", 4, flags=1), "UnknownDurability"),
         ("reject_flags_01", "lowest bit", frame(1, b"hello", flags=1), "ReservedFlagsSet"),
         ("reject_flags_80", "highest bit", frame(1, b"hello", flags=0x80), "ReservedFlagsSet"),
-        ("reject_flags_before_cap", "flags and a length above the cap", header(1, length=CAP + 1, flags=1), "ReservedFlagsSet"),
+        ("reject_flags_before_cap", "flags and a length above the cap", header(1, length=CAP + 1, flags=1),
+         "ReservedFlagsSet"),
         ("reject_payload_cap_plus_1", "judged by the header alone", header(1, length=CAP + 1), "PayloadTooLarge"),
         ("reject_payload_len_max", "the largest u32", header(1, length=0xFFFFFFFF), "PayloadTooLarge"),
         ("reject_payload_crc", "a byte of the CRC", flipped(push, len(push) - 1), "PayloadCrcMismatch"),
@@ -173,8 +176,8 @@ def frame_rejections():
     out = [bad(*m) for m in many]
     out.append(vector("frame", "truncated_at_payload_cap", "the cap itself is no reason to refuse the header",
                       header(1, length=CAP), "TruncatedFrame"))
-    castagnoli = push[:12] + bytes.fromhex("00000000") + push[16:]
-    out.append(bad("reject_zero_header_crc", "a writer that leaves the CRC out", castagnoli, "HeaderCrcMismatch"))
+    zero_crc = push[:12] + bytes.fromhex("00000000") + push[16:]
+    out.append(bad("reject_zero_header_crc", "a writer that leaves the CRC out", zero_crc, "HeaderCrcMismatch"))
     empty = vector("frame", "empty_push", "decodes, but no record is empty: a daemon refuses it", frame(1))
     empty["fields"] = {"type": 1, "durability": 1, "payload": ""}
     empty["daemon"] = refused("EmptyPayload")
@@ -253,16 +256,21 @@ def tracked():
         vector("coordinate", "coordinate_empty", "nothing", b"", "Truncated"),
         vector("coordinate", "coordinate_42_bytes", "one byte short of the fixed part",
                coordinate("", 1, rid)[:42], "Truncated"),
-        vector("coordinate", "coordinate_version_0", "zero is no version", coordinate(seg, 7, rid, 0), "UnsupportedVersion"),
-        vector("coordinate", "coordinate_version_2", "a layout never seen", coordinate(seg, 7, rid, 2), "UnsupportedVersion"),
+        vector("coordinate", "coordinate_version_0", "zero is no version", coordinate(seg, 7, rid, 0),
+               "UnsupportedVersion"),
+        vector("coordinate", "coordinate_version_2", "a layout never seen", coordinate(seg, 7, rid, 2),
+               "UnsupportedVersion"),
         vector("coordinate", "coordinate_version_before_length", "both are wrong",
                coordinate("", 7, rid, 2, 999), "UnsupportedVersion"),
         vector("coordinate", "coordinate_segment_256", "judged by the declared length",
                coordinate("s" * 256, 7, rid), "SegmentTooLong"),
-        vector("coordinate", "coordinate_declared_256", "declared, not there", coordinate("", 7, rid, 1, 256), "SegmentTooLong"),
+        vector("coordinate", "coordinate_declared_256", "declared, not there", coordinate("", 7, rid, 1, 256),
+               "SegmentTooLong"),
         vector("coordinate", "coordinate_short", "one byte missing", coordinate(seg, 7, rid)[:-1], "LengthMismatch"),
-        vector("coordinate", "coordinate_trailing", "one byte too much", coordinate(seg, 7, rid) + b"\0", "LengthMismatch"),
-        vector("coordinate", "coordinate_not_utf8", "an unfinished sequence", coordinate(b"a\xc3", 7, rid), "SegmentNotUtf8"),
+        vector("coordinate", "coordinate_trailing", "one byte too much", coordinate(seg, 7, rid) + b"\0",
+               "LengthMismatch"),
+        vector("coordinate", "coordinate_not_utf8", "an unfinished sequence", coordinate(b"a\xc3", 7, rid),
+               "SegmentNotUtf8"),
         vector("coordinate", "coordinate_surrogate", "a surrogate half is not UTF-8",
                coordinate(b"\xed\xa0\x80", 7, rid), "SegmentNotUtf8"),
         id_vector("record_id_worked", "worked value", seg, 7, b"hello"),
@@ -279,7 +287,7 @@ def batch_vector(name, note, body, verdict="ok", records=None, durability=DURABL
         v["fields"] = {"records": [r.hex() for r in records]}
         v["daemon"] = {"reply": frame(9, ack_batch("1" * len(records))).hex(), "connection": "open"}
         if len(records) > 1024:
-            del v["daemon"]  # above the default of max_batch_records, so it depends on the daemon
+            del v["daemon"]  # over the default max_batch_records, so the reply depends on the configuration
     else:
         v["daemon"] = refused(verdict)
     return v
@@ -294,11 +302,13 @@ def batch_accepted():
         batch_vector("batch_one", "the smallest batch", batch([b"x"]), records=[b"x"]),
         batch_vector("batch_three", "lengths 1, 2 and 3", batch(three), records=three),
         batch_vector("batch_nine_buffered", "one tier for all", batch(nine), records=nine, durability=BUFFERED),
-        batch_vector("batch_retired_durability", "0x02 is read as Durable", batch(three), records=three, durability=RETIRED),
+        batch_vector("batch_retired_durability", "0x02 is read as Durable", batch(three), records=three,
+                     durability=RETIRED),
         batch_vector("batch_1017", "its AckBatch is as long as that of 1024", batch(full[:1017]), records=full[:1017]),
         batch_vector("batch_1024", "the default cap", batch(full), records=full),
         batch_vector("batch_2048", "the hard cap", batch(hard), records=hard),
-        batch_vector("batch_record_looks_like_frame", "opaque", batch([frame(1, b"hello")]), records=[frame(1, b"hello")]),
+        batch_vector("batch_record_looks_like_frame", "opaque", batch([frame(1, b"hello")]),
+                     records=[frame(1, b"hello")]),
     ]
 
 
@@ -313,7 +323,8 @@ def batch_refused():
         batch_vector("batch_version_2", "a layout never seen", batch([b"a"], 2), "UnsupportedVersion"),
         batch_vector("batch_version_before_count", "both are wrong", batch([], 2), "UnsupportedVersion"),
         batch_vector("batch_no_records", "a count of zero", batch([]), "EmptyBatch"),
-        batch_vector("batch_count_0_with_bytes", "zero before the bytes are looked at", batch([b"a"], count=0), "EmptyBatch"),
+        batch_vector("batch_count_0_with_bytes", "zero before the bytes are looked at", batch([b"a"], count=0),
+                     "EmptyBatch"),
         batch_vector("batch_count_2049", "judged in three bytes", batch([], count=2049), "TooManyRecords"),
         batch_vector("batch_count_65535", "judged in three bytes", batch([], count=65535), "TooManyRecords"),
         batch_vector("batch_count_without_entries", "no entry at all", batch([], count=1), "TruncatedRecord"),
@@ -322,11 +333,13 @@ def batch_refused():
         batch_vector("batch_second_missing", "two declared, one there", batch([b"a"], count=2), "TruncatedRecord"),
         batch_vector("batch_record_at_cap_cut", "the cap itself is legal", one[:3] + cap + b"a", "TruncatedRecord"),
         batch_vector("batch_empty_record", "the first", batch([b""]), "EmptyRecord"),
-        batch_vector("batch_last_record_empty", "behind two good ones: nothing of it is stored", batch([b"a", b"b", b""]), "EmptyRecord"),
+        batch_vector("batch_last_record_empty", "behind two good ones: nothing of it is stored",
+                     batch([b"a", b"b", b""]), "EmptyRecord"),
         batch_vector("batch_record_over_cap", "before the body is consulted", one[:3] + over, "RecordTooLarge"),
         batch_vector("batch_record_len_max", "the largest u32", one[:3] + b"\xff\xff\xff\xff", "RecordTooLarge"),
         batch_vector("batch_trailing_byte", "behind the last record", one + b"\0", "LengthMismatch"),
-        batch_vector("batch_one_more_record", "one declared, two there", batch([b"a", b"b"], count=1), "LengthMismatch"),
+        batch_vector("batch_one_more_record", "one declared, two there", batch([b"a", b"b"], count=1),
+                     "LengthMismatch"),
     ]
 
 
@@ -359,7 +372,8 @@ def ack_batches():
         ack_vector("ack_1024_for_1017", "same length, another batch", "0" * 1024, None, "LengthMismatch", 1017),
         ack_vector("ack_bitmap_short", "one byte for nine", nine, ack_batch("10110000", count=9), "LengthMismatch"),
         ack_vector("ack_bitmap_long", "a byte too much", "1", ack_batch("1") + b"\0", "LengthMismatch"),
-        ack_vector("ack_padding_bit_1", "just behind the last record", nine, ack_batch(nine + "1", count=9), "PaddingNotZero"),
+        ack_vector("ack_padding_bit_1", "just behind the last record", nine, ack_batch(nine + "1", count=9),
+                   "PaddingNotZero"),
         ack_vector("ack_padding_bit_7", "the highest bit", "1", ack_batch("10000001", count=1), "PaddingNotZero"),
     ]
 
@@ -370,7 +384,8 @@ def batches():
         good("nack_badbatchframing", "the reason that 0x0A was left out for", 3, b"\x0b"),
         bad("reject_batch_flags", "flags must be zero", frame(8, batch([b"a"]), flags=1), "ReservedFlagsSet"),
         bad("reject_batch_payload_cap", "the frame cap", header(8, length=CAP + 1), "PayloadTooLarge"),
-        bad("reject_batch_payload_crc", "the CRC before the body", flipped(frame(8, batch([], 2)), 16), "PayloadCrcMismatch"),
+        bad("reject_batch_payload_crc", "the CRC before the body", flipped(frame(8, batch([], 2)), 16),
+            "PayloadCrcMismatch"),
         bad("reject_type_0a", "unassigned", frame(0x0A, b"hello"), "UnknownMessageType"),
         bad("reject_type_ff", "unassigned", frame(0xFF, b"hello"), "UnknownMessageType"),
     ]
@@ -385,7 +400,8 @@ def codes():
         "durabilities": [{"number": n, "name": m, "written": x, "meaning": w} for n, m, x, w in DURABILITIES],
         "verdicts": [{"name": n, "nack": r} for n, r in NACK_OF.items()] + [
             {"name": n, "nack": None} for n in
-            ("TruncatedFrame", "TrailingBytes", "PaddingNotZero", "SegmentTooLong", "SegmentNotUtf8", "UnexpectedReply")],
+            ("TruncatedFrame", "TrailingBytes", "PaddingNotZero", "SegmentTooLong", "SegmentNotUtf8",
+             "UnexpectedReply")],
         "caps": {"header_bytes": 16, "trailer_bytes": 4, "payload_bytes": CAP, "batch_records": MAX_RECORDS,
                  "segment_bytes": 255, "nack_bytes": 2, "ack_tracked_bytes": 298, "ack_batch_bytes": 259},
     }
@@ -416,7 +432,7 @@ def main():
         elif not path.exists() or path.read_text() != text:
             stale.append(name)
     if stale:
-        sys.exit("not what generate.py writes: " + ", ".join(stale))
+        sys.exit("out of date, run generate.py: " + ", ".join(stale))
 
 
 if __name__ == "__main__":

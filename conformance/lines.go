@@ -11,16 +11,16 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// Exchange is one line that a codec is given, and the line that it must answer.
+// Exchange is a request line for a codec and the expected reply.
 type Exchange struct {
 	Request, Want string
 }
 
-// Skip is the answer of a codec that does not have an operation.
+// Skip is a codec's reply to an operation that it does not implement.
 const Skip = "skip"
 
-// Exchanges returns the lines that test a codec with v: decoding, and encoding
-// the other way where the bytes are valid.
+// Exchanges returns the lines that test a codec with v: decoding and, if the bytes are valid,
+// encoding.
 func (v Vector) Exchanges() []Exchange {
 	decode, encode := "decode-"+v.Kind+" ", "encode-"+v.Kind+" "
 	switch v.Kind {
@@ -71,7 +71,7 @@ func (v Vector) fieldLine() string {
 	return fmt.Sprintf("%d %d", f.Reason, f.Version)
 }
 
-// dash stands in for the empty byte string, so that a line splits at its spaces.
+// dash replaces an empty string with "-", so that lines can be split on spaces.
 func dash(s string) string {
 	if s == "" {
 		return "-"
@@ -79,10 +79,10 @@ func dash(s string) string {
 	return s
 }
 
-var errLine = errors.New("conformance: not a line of the protocol")
+var errLine = errors.New("conformance: malformed line")
 
-// Answer is the Go codec behind the line protocol: it returns the answer to one
-// line. A line that is not of the protocol is answered with Skip.
+// Answer returns the Go codec's reply to one line of the line protocol, or Skip if the line is not
+// recognized.
 func Answer(line string) string {
 	op, rest, _ := strings.Cut(line, " ")
 	if strings.Contains(op, "weida_") {

@@ -9,9 +9,9 @@ import (
 )
 
 const usage = `usage:
-  conformance run [-strict] [-weida] -- CMD [ARG...]   drive a codec of weir's wire, or of weida's, over its stdin and stdout
-  conformance daemon -socket PATH                      drive a daemon over its socket
-  conformance codec                                    be the Go codec of both, for a try
+  conformance run [-strict] [-weida] -- CMD [ARG...]   test a weir or weida codec over its stdin and stdout
+  conformance daemon -socket PATH                      test a daemon over its socket
+  conformance codec                                    serve the Go codecs on stdin and stdout
 `
 
 // Exit codes of Main.
@@ -21,8 +21,8 @@ const (
 	exitUsage  = 2
 )
 
-// Main is the conformance command. It returns the exit code: 0 if all passed, 1 if
-// not, 2 if it was called wrongly.
+// Main runs the conformance command and returns its exit code: 0 if all checks passed, 1 on
+// failure, 2 on a usage error.
 func Main(ctx context.Context, args []string, in io.Reader, out, errs io.Writer) int {
 	if len(args) == 0 {
 		fmt.Fprint(errs, usage)
@@ -32,7 +32,7 @@ func Main(ctx context.Context, args []string, in io.Reader, out, errs io.Writer)
 	flags.SetOutput(errs)
 	flags.Usage = func() { fmt.Fprint(errs, usage) }
 	strict := flags.Bool("strict", false, "skipped checks are failures")
-	weida := flags.Bool("weida", false, "the vectors of weida's wire in place of weir's")
+	weida := flags.Bool("weida", false, "use the weida vectors instead of weir's")
 	socket := flags.String("socket", "", "path of the daemon's socket")
 	if err := flags.Parse(args[1:]); err != nil {
 		return exitUsage

@@ -15,10 +15,10 @@ import (
 // Report is the result of a run.
 type Report struct {
 	Passed, Skipped int
-	Failures        []string // one line each: the vector, what was asked, got and wanted
+	Failures        []string // one line each: vector, request, got and want
 }
 
-// Err returns nil if everything passed and nothing but allowed skips was skipped.
+// Err returns an error if any check failed, none passed, or strict is set and any was skipped.
 func (r Report) Err(strict bool) error {
 	switch {
 	case len(r.Failures) > 0:
@@ -35,25 +35,25 @@ func (r *Report) fail(v Vector, format string, args ...any) {
 	r.Failures = append(r.Failures, v.Name+": "+fmt.Sprintf(format, args...))
 }
 
-// shown cuts long lines in a report.
-func shown(s string) string {
-	const most = 200
-	if len(s) > most {
-		return s[:most] + "..."
+// truncate shortens a long line for a report.
+func truncate(s string) string {
+	const limit = 200
+	if len(s) > limit {
+		return s[:limit] + "..."
 	}
 	return s
 }
 
 const (
-	// maxAnswerBytes bounds one line of a codec: twice the largest vector.
+	// maxAnswerBytes limits a line of the protocol. It fits the largest vector in hex.
 	maxAnswerBytes = 1 << 20
 	// answerTimeout is how long a codec may take for one line.
 	answerTimeout = 10 * time.Second
 )
 
-// RunCodec starts a command and gives it every line of every vector of the files named on stdin; it
-// must answer each with one line on stdout. An error is one of the command: it
-// cannot be started, or ended too soon.
+// RunCodec starts a command and writes the request lines of all vectors in files to its stdin. The
+// command must reply to each with one line on stdout. Failed checks go in the report; an error
+// means that the command did not start or exited prematurely.
 func RunCodec(ctx context.Context, files []string, name string, args ...string) (Report, error) {
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Stderr = os.Stderr
@@ -68,21 +68,21 @@ func RunCodec(ctx context.Context, files []string, name string, args ...string) 
 	if err := cmd.Start(); err != nil {
 		return Report{}, fmt.Errorf("conformance: start the codec: %w", err)
 	}
-	// A codec that does not answer is killed, which ends the read.
+	// Kill an unresponsive codec to unblock the read.
 	watch := time.AfterFunc(answerTimeout, func() { _ = cmd.Process.Kill() })
 	defer watch.Stop()
 	report, err := drive(files, in, out, func() { watch.Reset(answerTimeout) })
 	err = errors.Join(err, in.Close())
 	if err != nil {
-		_ = cmd.Process.Kill() // it may wait for more
+		_ = cmd.Process.Kill() // it may be waiting for input
 	}
 	if werr := cmd.Wait(); err == nil && werr != nil {
-		err = fmt.Errorf("conformance: the codec ended with: %w", werr)
+		err = fmt.Errorf("conformance: the codec failed: %w", werr)
 	}
 	return report, err
 }
 
-// drive asks everything over a pair of pipes.
+// drive runs all exchanges over a pair of pipes.
 func drive(files []string, in io.Writer, out io.Reader, progress func()) (Report, error) {
 	var r Report
 	lines := bufio.NewScanner(out)
@@ -96,13 +96,13 @@ func drive(files []string, in io.Writer, out io.Reader, progress func()) (Report
 			for _, x := range v.Exchanges() {
 				progress()
 				if _, err := io.WriteString(in, x.Request+"\n"); err != nil {
-					return r, fmt.Errorf("conformance: %s: ask the codec: %w", v.Name, err)
+					return r, fmt.Errorf("conformance: %s: write to the codec: %w", v.Name, err)
 				}
 				if !lines.Scan() {
-					return r, fmt.Errorf("conformance: %s: the codec gave no answer to %q: %w", v.Name,
-						shown(x.Request), scanErr(lines))
+					return r, fmt.Errorf("conformance: %s: the codec did not reply to %q: %w", v.Name,
+						truncate(x.Request), scanErr(lines))
 				}
-				r.judge(v, x, strings.TrimRight(lines.Text(), "\r"))
+				r.check(v, x, strings.TrimRight(lines.Text(), "\r"))
 			}
 		}
 	}
@@ -116,19 +116,18 @@ func scanErr(s *bufio.Scanner) error {
 	return io.EOF
 }
 
-func (r *Report) judge(v Vector, x Exchange, got string) {
+func (r *Report) check(v Vector, x Exchange, got string) {
 	switch got {
 	case x.Want:
 		r.Passed++
 	case Skip:
 		r.Skipped++
 	default:
-		r.fail(v, "asked %s, got %s, want %s", shown(x.Request), shown(got), shown(x.Want))
+		r.fail(v, "sent %s, got %s, want %s", truncate(x.Request), truncate(got), truncate(x.Want))
 	}
 }
 
-// ServeCodec is the Go codec as a command: it answers every line of in on out,
-// until in ends.
+// ServeCodec writes the Go codec's reply to out for each line of in, until EOF.
 func ServeCodec(in io.Reader, out io.Writer) error { return serveLines(in, out, Answer) }
 
 func serveLines(in io.Reader, out io.Writer, answer func(string) string) error {

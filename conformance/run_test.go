@@ -15,14 +15,14 @@ import (
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
-// roleVar makes this test binary play a codec.
+// roleVar makes the test binary act as a codec.
 const roleVar = "CONFORMANCE_TEST_ROLE"
 
-// codecs are the codecs that the test binary can play, by role.
+// codecs returns the codec for each role.
 func codecs() map[string]func(string) string {
 	return map[string]func(string) string{
 		"right": Answer,
-		// The bits of a byte the other way round: every frame is well formed.
+		// Reverses the bit order in each bitmap byte. Every frame is still well formed.
 		"mirrored": func(line string) string {
 			got := Answer(line)
 			if bits, ok := strings.CutPrefix(got, "ok "); ok && strings.HasPrefix(line, "decode-ack_batch") {
@@ -40,7 +40,7 @@ func codecs() map[string]func(string) string {
 	}
 }
 
-// mirrored reads a bitmap as a decoder would that takes the highest bit for the first.
+// mirrored returns a bitmap as an MSB-first decoder would read it.
 func mirrored(bits string) string {
 	padded := bits + strings.Repeat("0", (8-len(bits)%8)%8)
 	out := make([]byte, 0, len(padded))
@@ -131,7 +131,7 @@ func TestNoCommandAndNoDaemon(t *testing.T) {
 	}
 }
 
-// The server does with every frame what the vectors say.
+// The server handles every frame as the vectors specify.
 func TestDaemonConforms(t *testing.T) {
 	l, err := wab.Open("", wab.Options{FS: vfstest.NewDisk(), SegmentBytes: 1 << 20})
 	if err != nil {
@@ -143,13 +143,13 @@ func TestDaemonConforms(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	served := make(chan error, 1)
-	go func() { served <- srv.Serve(context.Background()) }()
+	serveErr := make(chan error, 1)
+	go func() { serveErr <- srv.Serve(context.Background()) }()
 	defer func() {
 		if err := srv.Shutdown(context.Background()); err != nil {
 			t.Error(err)
 		}
-		if err := <-served; err != nil {
+		if err := <-serveErr; err != nil {
 			t.Error(err)
 		}
 	}()

@@ -1,6 +1,6 @@
-// Package conformance holds the conformance vectors of weir wire v1 and of weida wire version 0,
-// and drives any codec or any daemon with them. The vectors are written by generate.py, a codec of
-// its own; README.md describes their format and the line protocol.
+// Package conformance contains the conformance vectors for weir wire v1 and weida wire version 0,
+// and tests codecs and daemons against them. The vectors come from generate.py, an independent
+// codec. README.md describes their format and the line protocol.
 package conformance
 
 import (
@@ -12,7 +12,7 @@ import (
 //go:embed vectors/*.json
 var files embed.FS
 
-// Kinds of vectors: what the bytes are.
+// Vector kinds, which identify what Vector.Hex encodes.
 const (
 	KindFrame      = "frame"
 	KindBatch      = "batch"
@@ -38,23 +38,21 @@ type Vector struct {
 	Hex  string `json:"hex"`
 	// Verdict is "ok" or the name of the decoder's verdict.
 	Verdict string `json:"verdict"`
-	// Fields is what the bytes mean; it is set if Verdict is "ok".
+	// Fields holds the decoded values if Verdict is "ok".
 	Fields *Fields `json:"fields"`
-	// Reencoded is what an encoder makes of Fields, if that is not Hex.
+	// Reencoded is the encoding of Fields, if it differs from Hex.
 	Reencoded string `json:"reencoded"`
 	// Frame is the PushBatch frame around a batch body.
 	Frame string `json:"frame"`
-	// Sent is how many records the batch had that an AckBatch answers.
+	// Sent is the number of records in the batch that an AckBatch replies to.
 	Sent int `json:"sent"`
-	// Daemon is what a daemon with default limits does with the frame; nil if
-	// that cannot be said.
+	// Daemon is the expected behavior of a daemon with default limits, or nil if unspecified.
 	Daemon *Daemon `json:"daemon"`
-	// Line is what the bytes of a weida vector mean, as the line protocol writes it; it is set if
-	// Verdict is "ok".
+	// Line holds the decoded values of a weida vector in line protocol form, if Verdict is "ok".
 	Line string `json:"line"`
-	// Topic is what a weida filter is matched with.
+	// Topic is the topic to match against a weida filter.
 	Topic string `json:"topic"`
-	// Theirs is the other HELLO of a weida negotiation.
+	// Theirs is the peer's HELLO in a weida negotiation.
 	Theirs string `json:"theirs"`
 }
 
@@ -72,16 +70,16 @@ type Fields struct {
 	Version    int      `json:"version"`
 }
 
-// Daemon is what a daemon answers.
+// Daemon is a daemon's expected reaction to a frame.
 type Daemon struct {
-	// Reply is the whole reply frame; empty if only its type is known before.
+	// Reply is the whole reply frame, or empty if only its type is predictable.
 	Reply     string `json:"reply"`
 	ReplyType int    `json:"reply_type"`
 	// Connection is "open" or "closed".
 	Connection string `json:"connection"`
 }
 
-// Load returns the vectors of one file of Names or WeidaNames.
+// Load returns the vectors in a file listed by Names or WeidaNames.
 func Load(name string) ([]Vector, error) {
 	var f struct {
 		Vectors []Vector `json:"vectors"`
@@ -92,8 +90,7 @@ func Load(name string) ([]Vector, error) {
 	return f.Vectors, nil
 }
 
-// Names returns the names that Load takes, in the order in which they were added
-// to the protocol.
+// Names returns the names of weir's vector files, oldest protocol features first.
 func Names() []string { return []string{"frames", "tracked", "batch"} }
 
 // WeidaNames returns the names of the files with weida's vectors.

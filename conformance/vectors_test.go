@@ -40,7 +40,7 @@ func TestGoCodecAgreesWithEveryVector(t *testing.T) {
 	}
 }
 
-// A daemon judges a request with the same verdict as the vectors say.
+// The Nack that a vector expects matches the request parser's verdict.
 func TestDaemonRepliesFollowFromTheVerdicts(t *testing.T) {
 	for _, v := range loadAll(t, Names()) {
 		if v.Daemon == nil || v.Daemon.Connection != "closed" {
@@ -92,8 +92,8 @@ func TestVectorsCoverEveryVerdictAndReason(t *testing.T) {
 		}
 	}
 	for v := frame.ErrTruncatedFrame; v < frame.ErrUnexpectedReply; v++ {
-		// EmptyPayload is a daemon's verdict: the vectors empty_push and
-		// empty_push_tracked decode.
+		// Only a daemon reports EmptyPayload: empty_push and empty_push_tracked decode
+		// successfully.
 		if v != frame.ErrEmptyPayload && !verdicts[v.Name()] {
 			t.Errorf("no vector has the verdict %s", v.Name())
 		}
@@ -105,7 +105,7 @@ func TestVectorsCoverEveryVerdictAndReason(t *testing.T) {
 	}
 }
 
-// The first set is frozen: what was added to v1 later is in the other files.
+// frames.json is frozen. Later additions to v1 belong in the other files.
 func TestFrameVectorsStayWithinTheFirstTypes(t *testing.T) {
 	vectors, err := Load("frames")
 	if err != nil {
@@ -175,7 +175,7 @@ func checkDurabilities(t *testing.T, c codes) {
 	}
 	for n := range 256 {
 		if _, ok := frame.ParseDurability(byte(n)); ok != (known[n] != "") {
-			t.Errorf("durability byte %#x: Go takes it: %v", n, ok)
+			t.Errorf("durability byte %#x: Go accepts it: %v", n, ok)
 		}
 	}
 }
@@ -195,20 +195,20 @@ func checkVerdicts(t *testing.T, c codes) {
 	}
 }
 
-func TestVectorsAreWhatTheGeneratorWrites(t *testing.T) {
+func TestVectorsMatchGenerator(t *testing.T) {
 	python, err := exec.LookPath("python3")
 	if err != nil && os.Getenv("CI") == "true" {
 		t.Fatal("missing: python3")
 	}
 	if err != nil {
-		t.Skip("left out, because python3 is missing: that the conformance vectors are what their generator writes")
+		t.Skip("python3 is missing: cannot compare the conformance vectors with their generator")
 	}
 	if out, err := exec.CommandContext(t.Context(), python, "generate.py", "--check").CombinedOutput(); err != nil {
 		t.Errorf("%v: %s", err, out)
 	}
 }
 
-func TestAnswerSkipsWhatItDoesNotKnow(t *testing.T) {
+func TestAnswerSkipsUnknownLines(t *testing.T) {
 	for _, line := range []string{
 		"", " ", "decode", "decode-frame zz", "decode-ack_batch x 00", "encode-frame 1",
 		"encode-coordinate 1", "record_id 1", "dance 1",

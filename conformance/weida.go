@@ -10,7 +10,7 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// answerWeida is the Go codec of weida's wire behind the line protocol.
+// answerWeida is Answer for weida operations.
 func answerWeida(op string, args []string) string {
 	out, err := weidaLine(op, args)
 	if verdict, ok := errors.AsType[wire.Verdict](err); ok {
@@ -173,7 +173,7 @@ func weidaNegotiate(args []string) (string, error) {
 	return fmt.Sprintf("%d %d %v", a.Version, a.SendMaxHeaderBytes, a.Guarantees), err
 }
 
-// weidaHeader takes the header out of a whole frame.
+// weidaHeader extracts the header from a frame.
 func weidaHeader(b []byte) (wire.Kind, []byte, error) {
 	p, n, err := wire.ParsePreamble(b, wire.DefaultMaxHeaderBytes)
 	if err != nil {

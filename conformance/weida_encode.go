@@ -7,8 +7,7 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// fields holds the words of a frame's line by name. The first one that does not read is kept in
-// err.
+// fields holds the NAME=VALUE pairs of a line. err is set if any of them fails to parse.
 type fields struct {
 	by  map[string]string
 	err error
@@ -161,7 +160,7 @@ func (f *fields) subscription() wire.Subscription {
 }
 
 func encodeWeidaFrame(kind string, args []string) (b []byte, err error) {
-	const most = wire.DefaultMaxHeaderBytes
+	const limit = wire.DefaultMaxHeaderBytes
 	f := fieldsOf(args)
 	switch kind {
 	case "hello":
@@ -169,21 +168,21 @@ func encodeWeidaFrame(kind string, args []string) (b []byte, err error) {
 		b, err = wire.AppendHello(nil, &h)
 	case "data":
 		d := f.data(args)
-		b, err = wire.AppendData(nil, &d, most)
+		b, err = wire.AppendData(nil, &d, limit)
 	case "error":
 		b, err = wire.AppendError(nil, wire.Error{
 			Code:    wire.ErrorCode(f.number("code").Value),
 			Message: f.text("message"),
-		}, most)
+		}, limit)
 	case "subscribe":
-		b, err = wire.AppendSubscribe(nil, f.subscription(), most)
+		b, err = wire.AppendSubscribe(nil, f.subscription(), limit)
 	case "unsubscribe":
-		b, err = wire.AppendUnsubscribe(nil, f.subscription(), most)
+		b, err = wire.AppendUnsubscribe(nil, f.subscription(), limit)
 	case "credit":
 		b, err = wire.AppendCredit(nil, wire.Credit{Subscription: f.subscription(), Limit: f.number("limit").Value},
-			most)
+			limit)
 	case "cursor":
-		b, err = wire.AppendCursor(nil, f.number("report_id").Value, most)
+		b, err = wire.AppendCursor(nil, f.number("report_id").Value, limit)
 	default:
 		return nil, errLine
 	}

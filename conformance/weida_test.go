@@ -13,7 +13,7 @@ func TestWeidaVectorsCoverEveryVerdictAndReason(t *testing.T) {
 		seen[v.Verdict] = true
 	}
 	for _, v := range wire.Verdicts() {
-		// A number above 2^62-1 cannot be read, so ErrRange is a writer's alone.
+		// Only encoders return ErrRange: a varint cannot represent values above 2^62-1.
 		if v != wire.ErrRange && !seen[v.Name()] {
 			t.Errorf("no vector has the verdict %s", v.Name())
 		}
@@ -53,7 +53,7 @@ func TestWeidaCodes(t *testing.T) {
 	}
 	for n := range 32 {
 		if got, want := wire.Level(n).Defined(), n < len(c.Levels) || n >= c.FirstApplicationLevel; got != want {
-			t.Errorf("level %d: Go takes it: %v, want %v", n, got, want)
+			t.Errorf("level %d: Go accepts it: %v, want %v", n, got, want)
 		}
 	}
 	caps := map[string]int{
@@ -95,7 +95,7 @@ func TestRunnerDrivesWeida(t *testing.T) {
 	}
 }
 
-func TestAnswerSkipsWhatIsNotWeida(t *testing.T) {
+func TestAnswerSkipsMalformedWeidaLines(t *testing.T) {
 	for _, line := range []string{
 		"decode-weida_frame zz", "encode-weida_frame", "encode-weida_frame dance", "encode-weida_frame data endpoint",
 		"encode-weida_frame cursor report_id=x", "encode-weida_frame data producer=00", "encode-weida_record 1",

@@ -1,7 +1,7 @@
-"""The conformance vectors of weida wire version 0.
+"""The conformance vectors for weida wire version 0.
 
-A codec of its own that follows docs/weida-protocol.md and uses struct alone. generate.py writes
-what it yields.
+This is an independent codec that follows docs/weida-protocol.md and uses only struct. generate.py
+writes the vectors to files.
 """
 
 import struct
@@ -17,7 +17,8 @@ CODES = [
 ERRORS = [(1, "UNKNOWN_ENDPOINT"), (2, "REJECTED"), (3, "UNSUPPORTED"), (4, "INTERNAL"), (5, "NO_REPLY")]
 LEVELS = [(0, "none"), (1, "transport receipt"), (2, "accepted"), (3, "stored"), (4, "replicated"), (5, "processed")]
 CAPS = {
-    "endpoint_bytes": 512, "content_type_bytes": 256, "traceparent_bytes": 128, "tracestate_bytes": 512, "topic_bytes": 256,
+    "endpoint_bytes": 512, "content_type_bytes": 256, "traceparent_bytes": 128, "tracestate_bytes": 512,
+    "topic_bytes": 256,
     "filter_bytes": 256, "message_bytes": 1024, "producer_bytes": 32, "list_items": 64, "report_levels": 16,
     "preamble_bytes": 10, "record_bytes": 16, "default_max_header_bytes": MAX_HEADER,
 }
@@ -25,7 +26,7 @@ DIGEST = bytes.fromhex("9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15
 
 
 def varint(v, size=None):
-    """A QUIC integer in its shortest form, or in one of size bytes."""
+    """Encode a QUIC varint in size bytes, or by default in its shortest form."""
     if size is None:
         size = next(n for n in (1, 2, 4, 8) if v < 1 << (8 * n - 2))
     tag = {1: 0, 2: 1, 4: 2, 8: 3}[size]
@@ -33,7 +34,7 @@ def varint(v, size=None):
 
 
 def head(major, v, size=None):
-    """A CBOR initial byte with its argument, shortest or of size bytes."""
+    """Encode a CBOR initial byte and its argument, in size bytes or the shortest form."""
     if size is None:
         size = 0 if v < 24 else next(n for n in (1, 2, 4, 8) if v < 1 << (8 * n))
     if size == 0:
@@ -42,7 +43,7 @@ def head(major, v, size=None):
 
 
 class Raw(bytes):
-    """CBOR that is taken as it is."""
+    """Pre-encoded CBOR."""
 
 
 def cbor(v):
@@ -68,10 +69,12 @@ def nested(depth, inner=b"\x00"):
     return Raw(b"\x81" * depth + inner)
 
 
-# Which keys of a kind hold what, for the line that a codec answers.
+# The line protocol's field names for each frame kind, indexed by key.
 NAMES = {
-    HELLO: ["versions", "max_header_bytes", "max_transfers", "capabilities", "required_capabilities", "offered", "required"],
-    DATA: ["endpoint", "content_len", "content_type", "traceparent", "tracestate", "topic", "sequence", "producer", "achieved",
+    HELLO: ["versions", "max_header_bytes", "max_transfers", "capabilities", "required_capabilities", "offered",
+            "required"],
+    DATA: ["endpoint", "content_len", "content_type", "traceparent", "tracestate", "topic", "sequence", "producer",
+           "achieved",
            "report_id", "report", "report_mode", "delivery_attempt"],
     ERROR: ["code", "message"],
     SUBSCRIBE: ["endpoint", "filter"],
@@ -81,7 +84,7 @@ NAMES = {
 }
 
 
-def shown(v):
+def format_value(v):
     if isinstance(v, int):
         return str(v)
     if isinstance(v, bytes):
@@ -96,7 +99,7 @@ def shown(v):
 def line(kind, header):
     words = [KINDS[kind]]
     for k, v in header.items():
-        words.append((NAMES[kind][k] if k < len(NAMES[kind]) else "x%d" % k) + "=" + shown(v))
+        words.append((NAMES[kind][k] if k < len(NAMES[kind]) else "x%d" % k) + "=" + format_value(v))
     return " ".join(words)
 
 
@@ -112,7 +115,7 @@ def good(name, note, kind, header, golden=None):
 
 
 def lax(name, note, raw, kind, header):
-    """Bytes that decode and are written otherwise."""
+    """Return a vector for bytes that decode but re-encode differently."""
     return vector("weida_frame", name, note, raw, line=line(kind, header), reencoded=frame(kind, header).hex())
 
 
@@ -138,16 +141,20 @@ def golden():
         g("data_producer", "a relay's", DATA, {0: "/t", 6: 1, 7: DIGEST}, "57012AA300622F740601075820" + DIGEST.hex()),
         g("subscribe", "an encoding, not a match", SUBSCRIBE, {0: "/md", 1: "px."}, "57030BA200632F6D64016370782E"),
         g("unsubscribe", "one byte differs", UNSUBSCRIBE, {0: "/md", 1: "px."}, "57040BA200632F6D64016370782E"),
-        g("data_topic_star", "a topic is never a pattern", DATA, {0: "/md", 5: "px.*"}, "57010CA200632F6D64056470782E2A"),
+        g("data_topic_star", "a topic is never a pattern", DATA, {0: "/md", 5: "px.*"},
+          "57010CA200632F6D64056470782E2A"),
         g("subscribe_literal", "no wildcard", SUBSCRIBE, {0: "/md", 1: "px.eur"}, "57030EA200632F6D64016670782E657572"),
         g("subscribe_one", "one segment", SUBSCRIBE, {0: "/md", 1: "sensors.*.temp"},
           "570316A200632F6D64016E73656E736F72732E2A2E74656D70"),
         g("subscribe_rest", "the rest", SUBSCRIBE, {0: "/md", 1: "ctl.#"}, "57030DA200632F6D64016563746C2E23"),
         g("subscribe_all", "every topic", SUBSCRIBE, {0: "/md", 1: ""}, "570308A200632F6D640160"),
-        g("credit", "five deliveries", CREDIT, {0: "/jobs", 1: "px.eur", 2: 5}, "570512A300652F6A6F6273016670782E6575720205"),
-        g("credit_zero", "where every subscription begins", CREDIT, {0: "/jobs", 1: "", 2: 0}, "57050CA300652F6A6F627301600200"),
+        g("credit", "five deliveries", CREDIT, {0: "/jobs", 1: "px.eur", 2: 5},
+          "570512A300652F6A6F6273016670782E6575720205"),
+        g("credit_zero", "where every subscription begins", CREDIT, {0: "/jobs", 1: "", 2: 0},
+          "57050CA300652F6A6F627301600200"),
         g("cursor", "the head of a report", CURSOR, {0: 1}, "570603A10001"),
-        g("data_report", "a Push that will get a verdict", DATA, {0: "/t", 9: 1, 10: [2]}, "57010AA300622F7409010A8102"),
+        g("data_report", "a Push that will get a verdict", DATA, {0: "/t", 9: 1, 10: [2]},
+          "57010AA300622F7409010A8102"),
         g("data_report_final", "an application's stage 17", DATA, {0: "/t", 9: 1, 10: [3, 17], 11: 1},
           "57010DA400622F7409010A8203110B01"),
     ]
@@ -155,11 +162,13 @@ def golden():
 
 def accepted():
     g = good
-    every = {0: "/t", 1: 2**64 - 1, 2: "text/plain", 3: "00-" + "a" * 32 + "-" + "b" * 16 + "-01", 4: "k=v", 5: "a.b", 6: 2**32,
+    every = {0: "/t", 1: 2**64 - 1, 2: "text/plain", 3: "00-" + "a" * 32 + "-" + "b" * 16 + "-01", 4: "k=v", 5: "a.b",
+             6: 2**32,
              7: DIGEST, 8: 5, 9: 2**62 - 1, 10: [0, 1, 2, 3, 4, 5, 16, 2**64 - 1], 11: 1, 12: 2}
     out = [
         g("data_every_key", "all thirteen", DATA, every),
-        g("data_every_key_extended", "more pairs than one byte announces", DATA, {**every, **{64 + i: bytes([i]) for i in range(16)}}),
+        g("data_every_key_extended", "more pairs than one byte announces", DATA,
+          {**every, **{64 + i: bytes([i]) for i in range(16)}}),
         g("data_extension", "a record id under key 64", DATA, {0: "/q", 64: DIGEST}),
         g("data_extension_high", "the highest key", DATA, {2**64 - 1: b""}),
         g("data_endpoint_empty", "present and empty is not absent", DATA, {0: ""}),
@@ -176,11 +185,13 @@ def accepted():
         g("hello_full_lists", "64 items", HELLO, {**CORE, 0: list(range(64)), 3: list(range(64)), 4: list(range(64))}),
         g("hello_no_versions", "decodes; negotiation fails", HELLO, {**CORE, 0: []}),
         g("hello_stored", "what a broker with a store offers", HELLO, {**CORE, 5: {1: 3, 2: 1}}),
-        g("hello_replicated", "three replicas, flushed, required", HELLO, {**CORE, 5: {1: 4, 2: 1, 3: 3}, 6: {1: 3, 2: 1}}),
+        g("hello_replicated", "three replicas, flushed, required", HELLO,
+          {**CORE, 5: {1: 4, 2: 1, 3: 3}, 6: {1: 3, 2: 1}}),
         g("hello_dedup", "a window of half a second", HELLO, {**CORE, 5: {4: 2, 5: 1, 6: 500}}),
         g("hello_dedup_zero", "a window of nothing", HELLO, {**CORE, 5: {5: 1, 6: 0}}),
         g("hello_no_ack", "below core", HELLO, {**CORE, 5: {1: 0}, 6: {1: 0}}),
-        g("hello_every_dimension", "", HELLO, {**CORE, 5: {0: 2, 1: 4, 2: 0, 3: 2, 4: 4, 5: 1, 6: 1, 7: 4, 8: 1, 9: 1}, 6: {7: 4, 8: 1}}),
+        g("hello_every_dimension", "", HELLO,
+          {**CORE, 5: {0: 2, 1: 4, 2: 0, 3: 2, 4: 4, 5: 1, 6: 1, 7: 4, 8: 1, 9: 1}, 6: {7: 4, 8: 1}}),
         g("credit_max", "everything", CREDIT, {0: "/jobs", 1: "#", 2: 2**64 - 1}),
         g("cursor_zero", "decodes; never allocated", CURSOR, {0: 0}),
         g("subscribe_empty_segments", "literal", SUBSCRIBE, {0: "/md", 1: ".."}),
@@ -199,7 +210,8 @@ def lenient():
         lax("wide_map", "a map head that is longer than it need be",
             frame(DATA, Raw(head(5, 1, 1) + cbor(0) + cbor("/t"))), DATA, t),
         lax("wide_key", "likewise a key", frame(DATA, Raw(head(5, 1) + head(0, 0, 8) + cbor("/t"))), DATA, t),
-        lax("wide_string", "likewise a string", frame(DATA, Raw(head(5, 1) + cbor(0) + head(3, 2, 4) + b"/t")), DATA, t),
+        lax("wide_string", "likewise a string", frame(DATA, Raw(head(5, 1) + cbor(0) + head(3, 2, 4) + b"/t")), DATA,
+            t),
         skip("skip_uint", "an unknown key", 7),
         skip("skip_negative", "", Raw(b"\x20")),
         skip("skip_bytes", "", b"abc"),
@@ -210,18 +222,22 @@ def lenient():
         skip("skip_map", "keys of any type, as it is not a header", Raw(b"\xa2\x61a\x01\x20\x80")),
         skip("skip_depth_8", "as deep as may be", nested(8)),
         skip("skip_depth_8_twice", "the depth counts, not the number", Raw(b"\x82" + nested(7) + nested(7))),
-        lax("skip_extension_type", "an extension that is not a byte string", frame(DATA, {0: "/t", 64: "text", 65: b"b"}), DATA,
+        lax("skip_extension_type", "an extension that is not a byte string",
+            frame(DATA, {0: "/t", 64: "text", 65: b"b"}), DATA,
             {0: "/t", 65: b"b"}),
-        lax("skip_17th_extension", "sixteen are kept", frame(DATA, many), DATA, {k: v for k, v in many.items() if k < 80}),
+        lax("skip_17th_extension", "sixteen are kept", frame(DATA, many), DATA,
+            {k: v for k, v in many.items() if k < 80}),
         lax("report_mode_progress", "read, never written", frame(DATA, {9: 1, 10: [2], 11: 0}), DATA, {9: 1, 10: [2]}),
         lax("report_mode_alone", "says nothing", frame(DATA, {11: 1}), DATA, {}),
         lax("attempt_one", "the first time is not written", frame(DATA, {12: 1}), DATA, {}),
         lax("attempt_zero", "", frame(DATA, {12: 0}), DATA, {}),
-        lax("hello_explicit_core", "core is not written", frame(HELLO, {**CORE, 5: {0: 0, 1: 1, 4: 0, 5: 0, 7: 0, 8: 0, 9: 0}, 6: {}}), HELLO, CORE),
+        lax("hello_explicit_core", "core is not written",
+            frame(HELLO, {**CORE, 5: {0: 0, 1: 1, 4: 0, 5: 0, 7: 0, 8: 0, 9: 0}, 6: {}}), HELLO, CORE),
         lax("hello_unknown_dimension", "skipped", frame(HELLO, {**CORE, 5: {4: 1, 10: 3}}), HELLO, {**CORE, 5: {4: 1}}),
         lax("hello_unknown_key", "skipped", frame(HELLO, {**CORE, 7: "token"}), HELLO, CORE),
         lax("error_unknown_key", "skipped", frame(ERROR, {0: 5, 2: [1]}), ERROR, {0: 5}),
-        lax("subscribe_unknown_key", "key 2 is CREDIT's", frame(SUBSCRIBE, {0: "/md", 1: "", 2: "x"}), SUBSCRIBE, {0: "/md", 1: ""}),
+        lax("subscribe_unknown_key", "key 2 is CREDIT's", frame(SUBSCRIBE, {0: "/md", 1: "", 2: "x"}), SUBSCRIBE,
+            {0: "/md", 1: ""}),
         lax("cursor_unknown_key", "skipped", frame(CURSOR, {0: 1, 1: 1}), CURSOR, {0: 1}),
     ]
 
@@ -237,7 +253,8 @@ def preambles():
         bad("bad_magic_http", "another protocol", b"GET / HTTP/1.1", "BadMagic"),
         bad("unknown_kind", "told from two bytes", b"\x57\x07", "UnknownKind"),
         bad("unknown_kind_ff", "", b"\x57\xff\x01\xa0", "UnknownKind"),
-        bad("header_over_cap", "before anything of it is there", bytes([0x57, DATA]) + varint(MAX_HEADER + 1), "HeaderTooLarge"),
+        bad("header_over_cap", "before anything of it is there", bytes([0x57, DATA]) + varint(MAX_HEADER + 1),
+            "HeaderTooLarge"),
         bad("header_len_max", "2^62-1", bytes([0x57, DATA]) + varint(2**62 - 1), "HeaderTooLarge"),
         bad("header_at_cap", "the cap itself is no reason", bytes([0x57, DATA]) + varint(MAX_HEADER), "Incomplete"),
     ]
@@ -325,7 +342,8 @@ def refused():
     h = lambda name, note, header, verdict: bad(name, note, frame(HELLO, header), verdict)  # noqa: E731
     s = lambda name, note, f: bad(name, note, frame(SUBSCRIBE, {0: "/md", 1: f}), "Filter")  # noqa: E731
     offer = lambda name, note, g, verdict: h(name, note, {**CORE, 5: g, 6: g}, verdict)  # noqa: E731
-    out = [h("hello_without_%d" % k, "a required key", {i: v for i, v in CORE.items() if i != k}, "MissingKey") for k in CORE]
+    out = [h("hello_without_%d" % k, "a required key", {i: v for i, v in CORE.items() if i != k},
+             "MissingKey") for k in CORE]
     out += [
         h("hello_65_versions", "", {**CORE, 0: list(range(65))}, "TooMany"),
         h("hello_list_huge", "before anything is reserved", Raw(b"\xa5\x00" + head(4, 2**40)), "TooMany"),
@@ -333,7 +351,8 @@ def refused():
         h("hello_list_of_text", "", {**CORE, 3: ["a"]}, "ValueType"),
         h("hello_offer_list", "a set is a map", {**CORE, 5: []}, "ValueType"),
         h("hello_offer_indefinite", "", Raw(cbor(CORE).replace(b"\xa5", b"\xa6", 1) + b"\x05\xbf\xff"), "Indefinite"),
-        h("hello_offer_key_twice", "", Raw(cbor(CORE).replace(b"\xa5", b"\xa6", 1) + b"\x05\xa2\x04\x01\x04\x01"), "KeyOrder"),
+        h("hello_offer_key_twice", "", Raw(cbor(CORE).replace(b"\xa5", b"\xa6", 1) + b"\x05\xa2\x04\x01\x04\x01"),
+          "KeyOrder"),
         h("hello_offer_key_text", "", Raw(cbor(CORE).replace(b"\xa5", b"\xa6", 1) + b"\x05\xa1\x61a\x01"), "KeyType"),
         h("hello_requires_more", "than it offers", {**CORE, 6: {4: 1}}, "Guarantees"),
         h("hello_requires_longer_window", "", {**CORE, 5: {5: 1, 6: 10}, 6: {5: 1, 6: 11}}, "Guarantees"),
@@ -369,18 +388,19 @@ def refused():
         s("filter_rest_then_dot", "an empty segment follows", "a.#."),
     ]
     top = [2, 5, 1, None, 4, 2, None, 4, 1, 1]
-    for key, most in enumerate(top):
-        if most is not None:
-            out.append(offer("guarantee_%d_above" % key, "not defined", {key: most + 1}, "Value"))
+    for key, highest in enumerate(top):
+        if highest is not None:
+            out.append(offer("guarantee_%d_above" % key, "not defined", {key: highest + 1}, "Value"))
     return out
 
 
 def streams():
-    r = lambda name, note, raw, level, offset, again=None: vector(  # noqa: E731
-        "weida_record", name, note, raw, line="%d %d" % (level, offset), **({"reencoded": again.hex()} if again else {}))
+    r = lambda name, note, raw, level, offset, reencoded=None: vector(  # noqa: E731
+        "weida_record", name, note, raw, line="%d %d" % (level, offset),
+        **({"reencoded": reencoded.hex()} if reencoded else {}))
     record = lambda level, offset: varint(level) + varint(offset)  # noqa: E731
-    v = lambda name, note, raw, value, again=None: vector(  # noqa: E731
-        "weida_varint", name, note, raw, line=str(value), **({"reencoded": again.hex()} if again else {}))
+    v = lambda name, note, raw, value, reencoded=None: vector(  # noqa: E731
+        "weida_varint", name, note, raw, line=str(value), **({"reencoded": reencoded.hex()} if reencoded else {}))
     out = [
         r("record_accepted", "reports", bytes.fromhex("024040"), 2, 64),
         r("record_stored", "reports", bytes.fromhex("03800F4240"), 3, 1000000),
@@ -401,19 +421,21 @@ def streams():
         v("varint_rfc_2_wide", "RFC 9000 A.1", bytes.fromhex("4025"), 37, bytes.fromhex("25")),
     ]
     message = lambda payload, kind=DATA, size=None: frame(kind, {0: "/t"}, size) + payload  # noqa: E731
-    held = lambda m, size=None: varint(len(m), size) + m  # noqa: E731
+    prefixed = lambda m, size=None: varint(len(m), size) + m  # noqa: E731
     header = cbor({0: "/t"}).hex()
-    two = held(message(b"hi")) + held(message(b""))
+    two = prefixed(message(b"hi")) + prefixed(message(b""))
     out += [
         vector("weida_batch", "batch", "what its frame holds", two, line="%s/6869 %s/" % (header, header)),
-        vector("weida_batch", "batch_wide", "any length is accepted", held(message(b"hi", size=4), 8),
-               line=header + "/6869", reencoded=held(message(b"hi")).hex()),
-        vector("weida_batch", "batch_long", "", held(message(b"x" * 200)), line=header + "/" + "78" * 200),
+        vector("weida_batch", "batch_wide", "any length is accepted", prefixed(message(b"hi", size=4), 8),
+               line=header + "/6869", reencoded=prefixed(message(b"hi")).hex()),
+        vector("weida_batch", "batch_long", "", prefixed(message(b"x" * 200)), line=header + "/" + "78" * 200),
         vector("weida_batch", "batch_cut", "", two[:-1], "Incomplete"),
-        vector("weida_batch", "batch_header_cut", "the message ends in its header", held(message(b"")[:-1]), "Incomplete"),
-        vector("weida_batch", "batch_empty_message", "", held(b""), "Incomplete"),
-        vector("weida_batch", "batch_subscribe", "only DATA", held(frame(SUBSCRIBE, {0: "/t", 1: ""})), "UnknownKind"),
-        vector("weida_batch", "batch_magic", "", held(b"GET"), "BadMagic"),
+        vector("weida_batch", "batch_header_cut", "the message ends in its header", prefixed(message(b"")[:-1]),
+               "Incomplete"),
+        vector("weida_batch", "batch_empty_message", "", prefixed(b""), "Incomplete"),
+        vector("weida_batch", "batch_subscribe", "only DATA", prefixed(frame(SUBSCRIBE, {0: "/t", 1: ""})),
+               "UnknownKind"),
+        vector("weida_batch", "batch_magic", "", prefixed(b"GET"), "BadMagic"),
     ]
     for n in (0, 63, 64, 16383, 16384, 2**30 - 1, 2**30, 2**62 - 1):
         out.append(v("varint_%d" % n, "at an edge of a length", varint(n), n))
@@ -421,7 +443,7 @@ def streams():
 
 
 def matches(f, t):
-    """The grammar of docs/weida-protocol.md, "Topics and filters", by recursion over the segments."""
+    """Match recursively by segment, as in docs/weida-protocol.md, "Topics and filters"."""
     def walk(fs, ts):
         if fs == ["#"]:
             return True
@@ -432,9 +454,12 @@ def matches(f, t):
 
 
 def filters():
-    fs = ["", "#", "*", "a", "a.b", "a.*", "*.b", "a.#", "*.*", "*.#", "a.*.c", "a.b.#", ".", "a.", ".a", "px.", "px.*", "px.#", "*.*.#"]
-    ts = ["", "a", "b", "a.b", "a.b.c", "a.c.c", ".", "a.", ".a", "#", "*", "a.#", "a.*", "px", "px.", "px.eur", "px.eur.1", "A", "ab"]
-    return [{"name": "match_%d_%d" % (i, j), "note": repr(f) + " and " + repr(t), "kind": "weida_match", "hex": f.encode().hex(),
+    fs = ["", "#", "*", "a", "a.b", "a.*", "*.b", "a.#", "*.*", "*.#", "a.*.c", "a.b.#", ".", "a.", ".a", "px.", "px.*",
+          "px.#", "*.*.#"]
+    ts = ["", "a", "b", "a.b", "a.b.c", "a.c.c", ".", "a.", ".a", "#", "*", "a.#", "a.*", "px", "px.", "px.eur",
+          "px.eur.1", "A", "ab"]
+    return [{"name": "match_%d_%d" % (i, j), "note": repr(f) + " and " + repr(t), "kind": "weida_match",
+             "hex": f.encode().hex(),
              "topic": t.encode().hex(), "verdict": "ok", "line": "yes" if matches(f, t) else "no"}
             for i, f in enumerate(fs) for j, t in enumerate(ts)]
 
@@ -452,7 +477,8 @@ def negotiations():
     cases = [
         ("plain", "", {}, {}, plain, None),
         ("their_header_bytes", "the peer's bound is ours for sending", {1: 5}, {1: 100}, "0 100 core", None),
-        ("greatest_version", "the order of the lists means nothing", {0: [3, 0, 2]}, {0: [2, 1, 0]}, "2 16384 core", None),
+        ("greatest_version", "the order of the lists means nothing", {0: [3, 0, 2]}, {0: [2, 1, 0]}, "2 16384 core",
+         None),
         ("no_version", "", {0: [0]}, {0: [1]}, None, "NoCommonVersion"),
         ("empty_versions", "", {}, {0: []}, None, "NoCommonVersion"),
         ("their_capability", "none is supported", {}, {4: [1]}, None, "CapabilityRequired"),
@@ -468,7 +494,8 @@ def negotiations():
         ("stored_flushed_both", "", {5: {1: 3, 2: 1}}, {5: {1: 3, 2: 1}, 6: {1: 3, 2: 1}}, "0 16384 1:3 2:1", None),
         ("stored_axes_differ", "", *offers({1: 3, 2: 1}, {1: 3, 2: 0}, None, "OffersDiffer")),
         ("stored_axis_on_one_side", "", *offers({1: 3, 2: 1}, {1: 3}, None, "OffersDiffer")),
-        ("replicated_and_stored", "the replicas fall, the durability stays", *offers({1: 4, 2: 1, 3: 3}, {1: 3, 2: 1}, "0 16384 1:3 2:1")),
+        ("replicated_and_stored", "the replicas fall, the durability stays",
+         *offers({1: 4, 2: 1, 3: 3}, {1: 3, 2: 1}, "0 16384 1:3 2:1")),
         ("replicas_differ", "", *offers({1: 4, 3: 3}, {1: 4, 3: 2}, None, "OffersDiffer")),
         ("replicas_equal", "", *offers({1: 4, 2: 0, 3: 3}, {1: 4, 2: 0, 3: 3}, "0 16384 1:4 2:0 3:3")),
         ("no_ack", "core demands a receipt", {5: {1: 0}, 6: {1: 0}}, {5: {1: 5}}, None, "NotReached"),
@@ -492,7 +519,8 @@ def negotiations():
                                          {0: 2, 1: 4, 2: 1, 3: 5, 4: 4, 5: 1, 6: 9, 7: 4, 8: 1, 9: 1},
                                          "0 16384 0:2 1:4 2:1 3:5 4:3 5:1 6:9 7:4 8:1 9:1")),
     ]
-    return [n("negotiate_" + name, note, ours, theirs, line, reason) for name, note, ours, theirs, line, reason in cases]
+    return [n("negotiate_" + name, note, ours, theirs, line, reason) for name, note, ours, theirs, line,
+            reason in cases]
 
 
 def codes():

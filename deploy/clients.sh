@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Builds the packages of the client libraries into dist/clients, installs each into an empty project the way
-# its users do, and pushes a record with it. What needs a missing toolchain is left out (not with CI=true).
-# clients.sh LANGUAGE... does some of them.
+# Usage: clients.sh [LANGUAGE...]
+#
+# Builds the client packages into dist/clients, installs each into an empty project as a user would,
+# and pushes a record with it. A language without its toolchain is skipped, or fails if CI=true.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 root=$PWD
@@ -18,7 +19,7 @@ export WEIR_SOCKET=$work/data/weir.sock
 pid=$!
 "$work/weir" health --wait 30s >/dev/null
 
-# try LANGUAGE TOOL...: builds, installs and tries it in a folder of its own.
+# try LANGUAGE TOOL...: builds, installs and tests one client in its own directory.
 tried=()
 try() {
 	local language=$1 tool
@@ -26,7 +27,7 @@ try() {
 	for tool in "$@"; do
 		if ! command -v "$tool" >/dev/null; then
 			[ "${CI:-}" != true ] || { echo "missing: $tool" >&2; exit 1; }
-			echo "left out, because $tool is missing: $language"
+			echo "skipped: $language needs $tool"
 			return
 		fi
 	done
@@ -83,7 +84,7 @@ java() {
 		</project>
 	POM
 	local kept=$HOME/.m2/repository/io/github/weir-agent
-	rm -rf "$kept" # of another build
+	rm -rf "$kept" # cached from an earlier build
 	mvn -q -B -f app/pom.xml compile dependency:build-classpath -Dmdep.outputFile="$PWD/classpath"
 	command java -cp "app/target/classes:$(cat classpath)" App
 	rm -rf "$kept"
@@ -105,7 +106,7 @@ rust() {
 	cargo run --quiet
 }
 
-# A folder that the go command takes for a module proxy.
+# Lays out a directory as a Go module proxy.
 go_module() {
 	local module=github.com/weir-agent/weir versions version
 	version=v0.0.0-$(TZ=UTC git -C "$root" log -1 --date=format-local:%Y%m%d%H%M%S --format=%cd)-$(git -C "$root" rev-parse --short=12 HEAD)
@@ -114,7 +115,7 @@ go_module() {
 	echo "$version" >"$versions/list"
 	printf '{"Version":"%s"}\n' "$version" >"$versions/$version.info"
 	git -C "$root" show HEAD:go.mod >"$versions/$version.mod"
-	# Without the modules below it, as in every module proxy.
+	# Exclude nested modules, as a real proxy does.
 	git -C "$root" archive --format=zip --prefix="$module@$version/" -o "$versions/$version.zip" HEAD . \
 		$(git -C "$root" ls-files '*/go.mod' | sed 's:^\(.*\)/go.mod$:\:(exclude)\1:')
 	go mod init app 2>/dev/null

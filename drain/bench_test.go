@@ -12,8 +12,7 @@ import (
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
-// BenchmarkDrain delivers a backlog of 256-byte records on a real file system to a sink that costs
-// nothing.
+// BenchmarkDrain delivers a backlog of 256-byte records from a real file system to a no-op sink.
 func BenchmarkDrain(b *testing.B) {
 	const backlog = 500_000
 	payloads := make([][]byte, 1000)
@@ -40,7 +39,7 @@ func BenchmarkDrain(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		left := make(chan int, 64) // as many calls as may be under way
+		left := make(chan int, 64) // the maximum number of calls in flight
 		sink := sinkFunc(func(_ context.Context, batch sinks.Batch) []sinks.Outcome {
 			left <- len(batch.Records)
 			return sinks.Same(len(batch.Records), delivered)

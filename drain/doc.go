@@ -1,80 +1,80 @@
-// Package drain delivers records from the shards of a log to a sink. It owns the policy of
-// delivery: batches, order, retries, back-off, what becomes a dead letter, and when a record counts
-// as delivered. A sink makes one attempt and says what became of each record (package sinks).
+// Package drain delivers records from the shards of a log to a sink. It owns the delivery policy:
+// batching, ordering, retries, backoff, dead-lettering, and when a record counts as delivered. A
+// sink only makes one attempt and reports an outcome for each record (see package sinks).
 //
-// # Promises
+// # Guarantees
 //
-// At least once: the cursor passes a record only after its sink said Delivered, or after its dead
-// letter is on stable storage, or after it expired under Options.MaxAge and was counted.
+// At least once: the cursor moves past a record only after the sink reported Delivered, its dead
+// letter is on stable storage, or it expired under Options.MaxAge and was counted.
 //
-// Order: batches of a shard are first sent in order, up to Options.MaxInFlight at a time. With
-// MaxInFlight 1 a record is sent only after all records of the batches before it are finished, with
-// one exception: a record that keeps failing is overtaken, see below.
+// Order: a shard's batches are first sent in order, up to Options.MaxInFlight at a time. With
+// MaxInFlight 1 ("strict order"), a record is sent only after all earlier batches are finished. The
+// one exception is a record that keeps failing, which is overtaken as described below.
 //
-// Stable batches: a batch that is sent again whole has the same records and the same key. What is
-// left of a batch after it was delivered in part, or split, is a batch of its own with a key of its
-// own, so that one key never stands for two bodies.
+// Stable batches: a batch that is retried whole has the same records and the same key. The
+// remainder of a partly delivered batch, and each part of a split one, is a new batch with its own
+// key, so one key never identifies two different bodies.
 //
-// Restarts: a batch that was sent and not confirmed is sent again after a restart with the same
-// records and the same key, because the ends of all batches in flight are marks of the cursor.
-//   - After an orderly stop all of them are on disk.
-//   - The end of a batch that Linger cut short is on disk before the batch is sent. What is in a
-//     full batch (BatchRecords or BatchBytes) depends only on where it begins, so its end reaches
-//     the disk within wab.Options.CursorInterval.
-//   - Exceptions: the options changed between two runs; the log cannot store its cursor; damage
-//     removed records; or more than wab.MaxMarks batches were sent past a record that keeps
-//     failing. Record ids never change.
+// Restarts: a batch that was sent but not confirmed is resent after a restart with the same records
+// and key, because the cursor stores the end of each in-flight batch as a mark.
+//   - After a clean shutdown, all marks are on disk.
+//   - If Linger cut a batch short, its end is stored before it is sent. The contents of a full
+//     batch (BatchRecords or BatchBytes) depend only on where it starts, so its end is stored
+//     lazily, within wab.Options.CursorInterval.
+//   - Batches may differ if the options changed between runs, the log cannot store its cursor,
+//     damage removed records, or more than wab.MaxMarks batches overtook a failing record. Record
+//     ids never change.
 //
-// # Whose fault is a failure?
+// # Bad record or bad endpoint?
 //
-// A failure alone does not tell whether the record or the endpoint is at fault. A worker finds out
-// by comparing: it goes on sending other records of the same shard and looks at how they fare. What
-// follows from the outcome of a request:
+// A single failure does not show whether the record or the endpoint is at fault. To find out, a
+// worker keeps sending other records of the same shard and compares the results:
 //
-//	outcome                        other records meanwhile       what happens
-//	Delivered                                                    finished
-//	Retry or Hold, several records some accepted                 split; the parts are sent again
-//	Retry or Hold, one record      accepted after 8 failures     dead letter at the next failure
-//	Retry or Hold                  none accepted                 sent again for ever, less and less often: an outage
-//	Reject or Split, several       any                           halved; the halves are sent again
-//	Reject or Split, one record    some accepted in between      rejected again: dead letter
-//	Reject, 20 different records   none accepted                 the shard is held: the endpoint is at fault
-//	Reject with Isolated           any                           dead letter at once
+//	outcome                        other records meanwhile       action
+//	Delivered                                                    finish
+//	Retry or Hold, several records some accepted                 split and resend the parts
+//	Retry or Hold, one record      accepted after 8 failures     dead-letter at the next failure
+//	Retry or Hold                  none accepted                 outage: retry forever, with backoff
+//	Reject or Split, several       any                           halve and resend the halves
+//	Reject or Split, one record    some accepted in between      dead-letter if rejected again
+//	Reject, 20 distinct records    none accepted                 endpoint fault: hold the shard
+//	Reject with Isolated           any                           dead-letter immediately
 //
-// "Accepted after 8 failures": after each of 8 failures the next 3 other requests succeeded, so the
-// dead letter comes with the 9th failure at the earliest. An endpoint that fails at random has a
-// chance below 1 in 10,000,000 to do that to a good record, however often it fails (see maxStrikes).
-// Neither do outages count, as the next other request fails too.
+// "Accepted after 8 failures" means that each of 8 failures was followed by 3 successful requests
+// for other records, so the record is dead-lettered on its 9th failure at the earliest. The chance
+// that a randomly failing endpoint does this to a good record is below 1 in 10,000,000 at any
+// failure rate (see maxStrikes). Failures during an outage do not count, because the next request
+// fails too.
 //
-// So that there is something to compare with, a record that fails never keeps others from being
-// sent:
-//   - A batch does not count against MaxInFlight if all that is left of it are records that failed
-//     while others were accepted. The cursor waits for it while later batches are delivered.
-//   - What never failed is sent first, then the smaller pieces.
-//   - While nothing is accepted, each failed attempt is followed by one attempt at another piece,
-//     and up to lookAhead more batches are taken up for that. In strict order this begins after
-//     overtakeAfter.
-//   - The first record of a batch that keeps failing is sent by itself.
+// The comparison needs other traffic, so a failing record never blocks other records:
+//   - A batch does not count against MaxInFlight once its only remaining records are ones that
+//     failed while others were accepted. Later batches are delivered while the cursor waits for it.
+//   - Pieces that never failed are sent first, then the smallest ones.
+//   - While nothing is accepted, each failed attempt is followed by a probe: one attempt at another
+//     piece. Up to lookAhead extra batches are admitted for probing. In strict order, probing
+//     starts after overtakeAfter.
+//   - The first record of a batch that keeps failing is sent alone.
 //
-// If a shard has nothing else to send there is nothing to compare with. A record that was rejected
-// twice, or that keeps failing after others were accepted, then becomes a dead letter that weir
-// requeues by itself: when the endpoint accepts another record of the shard, from time to time, and
-// when the drain stops (see unproven). It stays a dead letter if it is rejected again after another
-// record was accepted.
+// If a shard has nothing else to send, no comparison is possible. A record that was rejected twice,
+// or that keeps failing after others were accepted, then becomes a provisional dead letter. The
+// drain requeues it automatically: when the endpoint accepts another record from any shard,
+// periodically, and at shutdown (see provisionalLetters). The dead letter becomes final if it is
+// rejected again after another record was accepted.
 //
-// # Pace
+// # Backoff and rate control
 //
-// After failures in a row a shard waits longer and longer, up to Options.BackoffMax, with one
-// attempt at a time. After an outage, and when the endpoint asks for fewer requests (429, 503), it
-// finds out how many requests a second the endpoint takes: a refusal cuts the rate, which soon comes
-// back near to where it was refused, and rises slowly from there (see pace).
+// After consecutive failures a shard makes one attempt at a time and backs off exponentially, up to
+// Options.BackoffMax. After an outage, or when the endpoint throttles it (429, 503), the shard
+// searches for the request rate that the endpoint can sustain. Throttling cuts the rate, which then
+// recovers quickly to just below the throttled rate and rises slowly from there (see
+// rateController).
 //
-// # Faults of the sink and of the drain
+// # Panics and hangs
 //
-// Each shard has a worker with its own window, pace and back-off: what one shard's records meet
-// slows no other shard. A panic of a sink is a failed attempt. A panic anywhere else ends the
-// worker's loop, which starts again from the cursor. A sink that does not return by its deadline is
-// given up after Options.HangGrace: its batch is sent again, and the lost call is counted until it
-// returns. While MaxInFlight lost calls of a shard are out it makes no new one, so that a sink that
-// hangs for good uses a bounded amount of memory.
+// Each shard has a worker with its own window, rate and backoff, so failures in one shard do not
+// slow the others. A panic in the sink counts as a failed attempt. A panic anywhere else stops the
+// worker's loop, which restarts from the cursor. A sink call that is still running
+// Options.HangGrace after its deadline is abandoned: its batch is retried, and the call is counted
+// as hung until it returns. A shard with MaxInFlight hung calls starts no new ones, which bounds
+// memory use if the sink hangs forever.
 package drain

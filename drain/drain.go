@@ -12,8 +12,8 @@ import (
 	"github.com/weir-agent/weir/wab"
 )
 
-// Shard is a shard of a log as a drain sees it: a *wab.Shard, or a *fanout.Consumer where several
-// drains deliver the same records. The methods are those of wab.Shard.
+// Shard is the drain's view of a log shard: a *wab.Shard, or a *fanout.Consumer if several drains
+// deliver the same records. See wab.Shard for the methods.
 type Shard interface {
 	Cursor() (wab.Position, []wab.Position)
 	Confirm(pos wab.Position, marks []wab.Position)
@@ -22,37 +22,37 @@ type Shard interface {
 	Stats() wab.Stats
 }
 
-// Drain delivers the records of some shards, and the letters that were requeued, to one sink. Its
-// methods are safe for use by several goroutines.
+// Drain delivers the records of a set of shards, and requeued dead letters, to one sink. It is safe
+// for concurrent use.
 type Drain struct {
-	opts     Options
-	sink     sinks.Sink
-	workers  []*worker // the shards', then that of the requeued letters
-	pace     pacer
-	unproven *unproven
-	paused   atomic.Bool
-	ran      atomic.Bool
-	single   bool // the sink makes a request for each record
+	opts        Options
+	sink        sinks.Sink
+	workers     []*worker // one per shard, then one for requeued letters
+	limiter     rateLimiter
+	provisional *provisionalLetters
+	paused      atomic.Bool
+	ran         atomic.Bool
+	oneByOne    bool // the sink sends one request per record
 }
 
-// orderedRecords is the largest batch of a sink that sends one record after the other. After a crash
-// all of a batch comes again.
+// orderedRecords is the maximum batch size for a sinks.InOrder sink. It is small because the whole
+// batch is redelivered after a crash.
 const orderedRecords = 32
 
-// requeueWorker is the number of the worker of requeued letters.
+// requeueWorker is the shard number of the worker that delivers requeued letters.
 const requeueWorker = -1
 
-// New checks opts and returns a drain that does nothing until Run. The shards, the sink and the
-// store stay the caller's to close, after Run has returned.
+// New validates opts and returns a drain that is idle until Run is called. The caller still owns
+// the shards, the sink and the store, and closes them after Run returns.
 func New[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts Options) (*Drain, error) {
 	opts, err := opts.fill()
 	if err != nil {
 		return nil, err
 	}
-	d := &Drain{opts: opts, sink: sink, unproven: newUnproven(dead, opts.HoldInterval)}
-	d.pace.rate = float64(opts.RateLimit)
+	d := &Drain{opts: opts, sink: sink, provisional: newProvisionalLetters(dead, opts.HoldInterval)}
+	d.limiter.rate = float64(opts.RateLimit)
 	if s, ok := sink.(sinks.OneByOne); ok {
-		d.single = s.OneByOne()
+		d.oneByOne = s.OneByOne()
 	}
 	if s, ok := sink.(sinks.InOrder); ok && s.InOrder() {
 		d.opts.MaxInFlight, d.opts.BatchRecords = 1, min(d.opts.BatchRecords, orderedRecords)
@@ -60,7 +60,7 @@ func New[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts Opti
 	for _, s := range shards {
 		st := s.Stats()
 		o := &shardOrigin{shard: s, number: st.Shard, dead: dead, opts: &d.opts}
-		w := &worker{origin: o, number: st.Shard, ages: true}
+		w := &worker{origin: o, number: st.Shard, expires: true}
 		w.meter.stats.Confirmed = st.Confirmed
 		d.add(w)
 	}
@@ -74,12 +74,11 @@ func (d *Drain) add(w *worker) {
 	d.workers = append(d.workers, w)
 }
 
-var errRanBefore = errors.New("drain: Run was called before")
+var errRanBefore = errors.New("drain: Run was already called")
 
-// Run delivers until ctx ends, and then returns once every call of the sink has ended, or
-// Options.StopTimeout has passed. The cursor of each shard then stands where its delivery ended. It
-// returns nil after the end of ctx; an error where a log was closed under it. It can be called
-// once.
+// Run delivers records until ctx is done, then waits up to Options.StopTimeout for running sink
+// calls. It leaves each shard's cursor where delivery stopped. It returns nil unless the log was
+// closed while it was running. Run may be called only once.
 func (d *Drain) Run(ctx context.Context) error {
 	if d.ran.Swap(true) {
 		return errRanBefore
@@ -97,16 +96,16 @@ func (d *Drain) Run(ctx context.Context) error {
 	retries := make(chan struct{})
 	go func() {
 		defer close(retries)
-		d.unproven.run(retryCtx)
+		d.provisional.run(retryCtx)
 	}()
 	wg.Wait()
 	stopRetries()
 	<-retries
-	d.unproven.stop(d.opts.HangGrace)
+	d.provisional.stop(d.opts.HangGrace)
 	return errors.Join(errs...)
 }
 
-// Pause lets no new attempt start; those under way end by themselves.
+// Pause prevents new attempts. Attempts in flight run to completion.
 func (d *Drain) Pause() { d.setPaused(true) }
 
 // Resume undoes Pause.
@@ -122,7 +121,7 @@ func (d *Drain) setPaused(to bool) {
 	}
 }
 
-// Stats returns what there is to know of the drain now. It costs no I/O.
+// Stats returns a snapshot of the drain's state. It does no I/O.
 func (d *Drain) Stats() Stats {
 	st := Stats{Paused: d.paused.Load()}
 	for _, w := range d.workers {

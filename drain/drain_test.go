@@ -17,7 +17,7 @@ import (
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
-// attempt is one call of a scripted sink.
+// attempt is one call to a scripted sink.
 type attempt struct {
 	at    time.Time
 	batch sinks.Batch
@@ -31,23 +31,23 @@ func (a attempt) payloads() string {
 	return fmt.Sprint(all)
 }
 
-// script is a sink that answers what a function says.
+// script is a sink that gets its outcomes from a function and records every call.
 type script struct {
-	answer func(ctx context.Context, b sinks.Batch) []sinks.Outcome
+	respond func(ctx context.Context, b sinks.Batch) []sinks.Outcome
 
 	mu        sync.Mutex
 	attempts  []attempt
-	delivered map[string]int // payload: times
+	delivered map[string]int // delivery count by payload
 	order     []string
 }
 
-func scripted(answer func(ctx context.Context, b sinks.Batch) []sinks.Outcome) *script {
-	return &script{answer: answer, delivered: map[string]int{}}
+func scripted(respond func(ctx context.Context, b sinks.Batch) []sinks.Outcome) *script {
+	return &script{respond: respond, delivered: map[string]int{}}
 }
 
 var delivered = sinks.Outcome{Verdict: sinks.Delivered}
 
-func takesAll(_ context.Context, b sinks.Batch) []sinks.Outcome {
+func acceptAll(_ context.Context, b sinks.Batch) []sinks.Outcome {
 	return sinks.Same(len(b.Records), delivered)
 }
 
@@ -57,7 +57,7 @@ func (s *script) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	s.mu.Lock()
 	s.attempts = append(s.attempts, attempt{at: time.Now(), batch: b})
 	s.mu.Unlock()
-	out := s.answer(ctx, b)
+	out := s.respond(ctx, b)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i, o := range out {
@@ -75,8 +75,8 @@ func (s *script) calls() []attempt {
 	return slices.Clone(s.attempts)
 }
 
-// bench is a log with a dead-letter store and a drain, on a disk in memory.
-type bench struct {
+// fixture is a log, a dead-letter store and a drain on in-memory disks.
+type fixture struct {
 	t     *testing.T
 	disk  vfs.FS
 	log   *wab.Log
@@ -86,7 +86,7 @@ type bench struct {
 	ended chan error
 }
 
-func openBench(t *testing.T, logDisk, deadDisk vfs.FS, shards int) *bench {
+func openFixture(t *testing.T, logDisk, deadDisk vfs.FS, shards int) *fixture {
 	t.Helper()
 	l, err := wab.Open("", wab.Options{FS: logDisk, Shards: shards, SegmentBytes: 64 << 10})
 	if err != nil {
@@ -96,17 +96,17 @@ func openBench(t *testing.T, logDisk, deadDisk vfs.FS, shards int) *bench {
 	if err != nil {
 		t.Fatalf("deadletter.Open: %v", err)
 	}
-	return &bench{t: t, disk: logDisk, log: l, dead: d}
+	return &fixture{t: t, disk: logDisk, log: l, dead: d}
 }
 
-// newBench is a bench on new disks.
-func newBench(t *testing.T) *bench {
+// newFixture returns a fixture with empty disks.
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	return openBench(t, vfstest.NewDisk(), vfstest.NewDisk(), 1)
+	return openFixture(t, vfstest.NewDisk(), vfstest.NewDisk(), 1)
 }
 
 // run starts the drain.
-func (b *bench) run(sink sinks.Sink, opts Options) {
+func (b *fixture) run(sink sinks.Sink, opts Options) {
 	b.t.Helper()
 	if opts.Jitter == nil {
 		opts.Jitter = func() float64 { return 0.5 }
@@ -121,7 +121,7 @@ func (b *bench) run(sink sinks.Sink, opts Options) {
 }
 
 // halt stops the drain and waits for it.
-func (b *bench) halt() {
+func (b *fixture) halt() {
 	b.t.Helper()
 	b.stop()
 	if err := <-b.ended; err != nil {
@@ -129,8 +129,8 @@ func (b *bench) halt() {
 	}
 }
 
-// close ends everything.
-func (b *bench) close() {
+// close stops the drain and closes the log and the store.
+func (b *fixture) close() {
 	b.t.Helper()
 	b.halt()
 	if err := b.log.Close(); err != nil {
@@ -141,7 +141,7 @@ func (b *bench) close() {
 	}
 }
 
-func (b *bench) push(shard int, payloads ...string) []record.ID {
+func (b *fixture) push(shard int, payloads ...string) []record.ID {
 	b.t.Helper()
 	all := make([][]byte, len(payloads))
 	for i, p := range payloads {
@@ -170,9 +170,9 @@ func numbered(from, n int) []string {
 	return all
 }
 
-func (b *bench) shard(n int) ShardStats { return b.drain.Stats().Shards[n] }
+func (b *fixture) shard(n int) ShardStats { return b.drain.Stats().Shards[n] }
 
-func (b *bench) letters() []deadletter.Letter {
+func (b *fixture) letters() []deadletter.Letter {
 	b.t.Helper()
 	var all []deadletter.Letter
 	for l, err := range b.dead.List() {
@@ -200,15 +200,15 @@ func (s *script) wantOnce(t *testing.T, want []string) {
 
 func TestDeliversInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t)
+		b := newFixture(t)
 		want := numbered(0, 5000)
 		b.push(0, want...)
-		s := scripted(takesAll)
+		s := scripted(acceptAll)
 		b.run(s, Options{MaxInFlight: 1})
 		synctest.Wait()
-		after(time.Second)
+		advance(time.Second)
 		if !slices.Equal(s.order, want) {
-			t.Errorf("%d records in another order than %d were pushed", len(s.order), len(want))
+			t.Errorf("records are missing or out of order: got %d, pushed %d", len(s.order), len(want))
 		}
 		for _, a := range s.calls() {
 			if got := record.BatchKey(a.batch.Records); got != a.batch.Key {
@@ -229,15 +229,14 @@ func TestDeliversInOrder(t *testing.T) {
 	})
 }
 
-// inOrder is a sink that keeps the order of its records.
+// inOrder makes a script a sinks.InOrder sink.
 type inOrder struct{ *script }
 
 func (inOrder) InOrder() bool { return true }
 
-// TestSinksThatKeepTheOrderGetOneBatchAtATime: with several in flight, later batches take less time
-// here and would be first.
-func TestSinksThatKeepTheOrderGetOneBatchAtATime(t *testing.T) {
-	bubble(t, func(t *testing.T, b *bench) {
+// Later batches are faster here, so they would arrive first if several were in flight.
+func TestInOrderSinkGetsOneBatchAtATime(t *testing.T) {
+	bubble(t, func(t *testing.T, b *fixture) {
 		want := numbered(0, 100)
 		b.push(0, want...)
 		wait := time.Second
@@ -247,7 +246,7 @@ func TestSinksThatKeepTheOrderGetOneBatchAtATime(t *testing.T) {
 			return sinks.Same(len(b.Records), delivered)
 		})
 		b.run(inOrder{s}, Options{BatchRecords: 10, MaxInFlight: 4})
-		after(10 * time.Second)
+		advance(10 * time.Second)
 		if !slices.Equal(s.order, want) {
 			t.Errorf("delivered in the order %q", s.order)
 		}
@@ -255,13 +254,13 @@ func TestSinksThatKeepTheOrderGetOneBatchAtATime(t *testing.T) {
 	})
 }
 
-// after lets d pass in the bubble, and all that follows from it happen.
-func after(d time.Duration) {
+// advance advances the synctest clock by d and waits until all goroutines are blocked.
+func advance(d time.Duration) {
 	<-time.After(d)
 	synctest.Wait()
 }
 
-// sinkFunc is a sink that is a function.
+// sinkFunc adapts a function to sinks.Sink.
 type sinkFunc func(ctx context.Context, b sinks.Batch) []sinks.Outcome
 
 func (f sinkFunc) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome { return f(ctx, b) }

@@ -7,42 +7,41 @@ import (
 	"github.com/weir-agent/weir/sinks"
 )
 
-// evidence tells whether the records of a piece are at fault, or the endpoint. A failure alone says
-// nothing: what counts is how the requests fare that follow it. doc.go has the rules and
-// the reasons.
+// evidence is a piece's failure history, used to decide whether its records or the endpoint are at
+// fault. A failure proves nothing by itself; what matters is whether the following requests
+// succeed. The package comment explains the rules.
 type evidence struct {
-	fails  int       // failed attempts in a row
-	blame  int       // what they say about the records; see blame
-	from   time.Time // the first of them ended
-	since  time.Time // the last of them ended; zero: there was none
-	others int       // requests begun after since that were accepted in a row
-	closed bool      // one of them was not accepted: later ones do not count
+	fails       int       // consecutive failed attempts
+	blame       int       // sum of their blame scores
+	firstFail   time.Time // when the first of them ended
+	lastFail    time.Time // when the last of them ended; zero if none
+	others      int       // consecutive successes of requests started after lastFail
+	streakEnded bool      // one of those requests failed, so later ones do not count
 
-	strikes        int  // failures followed by strikeOthers accepted requests in a row
-	keepsFailing   bool // the piece, or the one it was cut from, failed twice with an accepted request in between
-	refused        bool // a single record that the endpoint rejected, with nothing accepted since
-	othersAccepted bool // in the request in which it failed first, or after that
+	strikes        int  // failures followed by strikeOthers consecutive successes
+	keepsFailing   bool // the piece or its parent failed twice, with another request accepted in between
+	rejected       bool // a single record that was rejected, with nothing accepted since
+	othersAccepted bool // other records were accepted during or after its first failure
 }
 
 const (
-	// strikeOthers and maxStrikes: a record becomes a dead letter after maxStrikes failures, each
-	// of which was followed by strikeOthers other requests that were all accepted. If an endpoint
-	// fails every request with probability p, a strike comes before a success with probability
-	// q/(1+q) where q = p(1-p)², at most 0.13. Eight of them in a row have a probability below
-	// 1e-7, whatever p is.
+	// A strike is a failure followed by strikeOthers successful requests for other records. A
+	// record is dead-lettered after maxStrikes strikes. If each request fails independently with
+	// probability p, a good record gets a strike before it succeeds with probability q/(1+q), where
+	// q = p(1-p)². That is at most 0.13, so eight strikes have a probability below 1e-7 for any p.
 	strikeOthers = 3
 	maxStrikes   = 8
-	// maxRecordWait bounds the wait of a piece that fails while the endpoint accepts others.
+	// maxRecordWait caps the backoff of a piece that fails while the endpoint accepts others.
 	maxRecordWait = 5 * time.Second
 )
 
-// fail notes a failure, and returns how many other requests were accepted since the one before it.
+// fail records a failure and returns how many other requests were accepted since the previous one.
 func (e *evidence) fail(o sinks.Outcome, now time.Time) (others int) {
 	if !o.Unsent {
 		others = e.others
 	}
 	if e.fails == 0 {
-		e.from = now
+		e.firstFail = now
 	}
 	e.fails++
 	e.blame += blame(o)
@@ -50,29 +49,31 @@ func (e *evidence) fail(o sinks.Outcome, now time.Time) (others int) {
 	if others >= strikeOthers {
 		e.strikes++
 	}
-	e.since, e.others, e.closed = now, 0, false
+	e.lastFail, e.others, e.streakEnded = now, 0, false
 	return others
 }
 
-// witness notes how another request fared.
-func (e *evidence) witness(begun time.Time, accepted bool) {
-	if e.since.IsZero() || begun.Before(e.since) || e.closed {
+// observeOther records the result of a request for another piece.
+func (e *evidence) observeOther(started time.Time, accepted bool) {
+	if e.lastFail.IsZero() || started.Before(e.lastFail) || e.streakEnded {
 		return
 	}
 	if accepted {
 		e.others++
 	} else {
-		e.closed = true
+		e.streakEnded = true
 	}
 }
 
-// inherit returns what is known of a part of the piece after it failed.
+// inherit returns the evidence that carries over to a child piece.
 func (e *evidence) inherit() evidence {
-	return evidence{from: e.from, since: e.since, keepsFailing: e.keepsFailing, othersAccepted: e.othersAccepted}
+	return evidence{
+		firstFail: e.firstFail, lastFail: e.lastFail, keepsFailing: e.keepsFailing, othersAccepted: e.othersAccepted,
+	}
 }
 
-// blame returns how much a failure says about what was sent: nothing if it could not be sent, and
-// less if a proxy says that the endpoint is away.
+// blame scores how strongly a failure implicates the records: not at all if they were never sent,
+// and weakly if a proxy reports that the endpoint is down.
 func blame(o sinks.Outcome) int {
 	switch {
 	case o.Unsent:

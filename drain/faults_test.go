@@ -16,9 +16,9 @@ import (
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
-// bubble runs a test in simulated time, on a new bench that it closes itself.
-func bubble(t *testing.T, f func(t *testing.T, b *bench)) {
-	synctest.Test(t, func(t *testing.T) { f(t, newBench(t)) })
+// bubble runs f in simulated time with a new fixture, which f must close.
+func bubble(t *testing.T, f func(t *testing.T, b *fixture)) {
+	synctest.Test(t, func(t *testing.T) { f(t, newFixture(t)) })
 }
 
 var errInjected = errors.New("injected")
@@ -27,7 +27,7 @@ func fails(v sinks.Verdict, status int) sinks.Outcome {
 	return sinks.Outcome{Verdict: v, Status: status, Reason: fmt.Sprint(v, " ", status)}
 }
 
-// poison refuses every batch that holds one of the records, as an endpoint does that answers for
+// poison fails every batch that contains a bad record, like an endpoint that returns one status for
 // the whole request.
 func poison(o sinks.Outcome, bad ...string) func(context.Context, sinks.Batch) []sinks.Outcome {
 	return func(ctx context.Context, b sinks.Batch) []sinks.Outcome {
@@ -36,14 +36,13 @@ func poison(o sinks.Outcome, bad ...string) func(context.Context, sinks.Batch) [
 				return sinks.Same(len(b.Records), o)
 			}
 		}
-		return takesAll(ctx, b)
+		return acceptAll(ctx, b)
 	}
 }
 
-// Of a batch that was delivered in part only that part is done with: the rest is sent again,
-// alone, and the cursor waits for it.
-func TestOnlyDeliveredPartsMoveOn(t *testing.T) {
-	bubble(t, func(t *testing.T, b *bench) {
+// After a partial delivery, only the undelivered records are resent, and the cursor waits for them.
+func TestPartialDeliveryRetriesOnlyTheRest(t *testing.T) {
+	bubble(t, func(t *testing.T, b *fixture) {
 		b.push(0, "a", "b", "c", "d")
 		release := atomic.Bool{}
 		s := scripted(func(_ context.Context, batch sinks.Batch) []sinks.Outcome {
@@ -56,12 +55,12 @@ func TestOnlyDeliveredPartsMoveOn(t *testing.T) {
 			return out
 		})
 		b.run(s, Options{})
-		after(30 * time.Second)
+		advance(30 * time.Second)
 		if got := b.log.Shards()[0].Stats().BacklogRecords; got != 4 {
 			t.Errorf("%d records are unconfirmed while the first is not delivered, want 4", got)
 		}
 		release.Store(true)
-		after(2 * time.Minute)
+		advance(2 * time.Minute)
 		s.wantOnce(t, []string{"a", "b", "c", "d"})
 		for i, a := range s.calls() {
 			got := a.payloads()
@@ -80,20 +79,20 @@ func TestOnlyDeliveredPartsMoveOn(t *testing.T) {
 func TestConfirmedAfterTheDeadLetter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in := vfstest.NewInjector(vfstest.NewDisk())
-		b := openBench(t, vfstest.NewDisk(), in, 1)
+		b := openFixture(t, vfstest.NewDisk(), in, 1)
 		in.Add(vfstest.Fault{Kinds: vfstest.SyncData, Err: errInjected, Sticky: true})
 		b.push(0, "bad", "good")
 		b.run(scripted(poison(fails(sinks.Reject, 400), "bad")), Options{})
-		after(10 * time.Minute)
+		advance(10 * time.Minute)
 		st := b.shard(0)
 		if st.DeadLettered != 0 || st.State != Retrying || !strings.Contains(st.LastError, "injected") {
-			t.Errorf("the store fails, and the drain says %+v", st)
+			t.Errorf("stats while the store fails: %+v", st)
 		}
 		if n := b.log.Shards()[0].Stats().BacklogRecords; n != 2 {
 			t.Errorf("%d records are unconfirmed, want 2", n)
 		}
 		in.Clear()
-		after(2 * time.Minute)
+		advance(2 * time.Minute)
 		if n := b.log.Shards()[0].Stats().BacklogRecords; n != 0 || len(b.letters()) != 1 ||
 			b.shard(0).DeadLettered != 1 {
 			t.Errorf("the store works again: %d unconfirmed, %d letters", n, len(b.letters()))
@@ -102,22 +101,21 @@ func TestConfirmedAfterTheDeadLetter(t *testing.T) {
 	})
 }
 
-// A letter that is requeued leaves the store only once it is delivered, over any number of
-// failures and restarts.
+// A requeued letter stays in the store until it is delivered, across failures and restarts.
 func TestRequeuedLettersStayUntilDelivered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		logDisk, deadDisk := vfstest.NewDisk(), vfstest.NewDisk()
-		b := openBench(t, logDisk, deadDisk, 1)
+		b := openFixture(t, logDisk, deadDisk, 1)
 		ids := b.push(0, "x", "y", "z", "good")
 		b.run(scripted(poison(fails(sinks.Reject, 422), "x", "y", "z")), Options{})
-		after(time.Second)
+		advance(time.Second)
 		if n, err := b.dead.Requeue(t.Context(), ids[:3]...); n != 3 || err != nil {
 			t.Fatalf("Requeue: %d, %v", n, err)
 		}
-		after(time.Second)
+		advance(time.Second)
 		for _, l := range b.letters() {
 			if l.Requeued {
-				t.Errorf("%q was refused again and is still marked", l.Payload)
+				t.Errorf("%q was rejected again but is still requeued", l.Payload)
 			}
 		}
 		b.halt()
@@ -128,21 +126,21 @@ func TestRequeuedLettersStayUntilDelivered(t *testing.T) {
 			return sinks.Same(len(batch.Records), fails(sinks.Retry, 500))
 		})
 		b.run(down, Options{})
-		after(time.Hour)
+		advance(time.Hour)
 		if n := len(b.letters()); n != 3 {
 			t.Errorf("%d letters while their redelivery fails, want 3", n)
 		}
 		b.halt()
-		b2 := openBench(t, logDisk.Kill(), deadDisk.Kill(), 1)
+		b2 := openFixture(t, logDisk.Kill(), deadDisk.Kill(), 1)
 		_, _ = b.log.Close(), b.dead.Close() // their disk is gone
-		s := scripted(takesAll)
+		s := scripted(acceptAll)
 		b2.run(s, Options{})
-		after(time.Second)
+		advance(time.Second)
 		s.wantOnce(t, []string{"x", "z"})
 		for _, a := range s.calls() {
 			for _, r := range a.batch.Records {
 				if !slices.Contains(ids, r.ID) {
-					t.Errorf("%q has another id than before", r.Payload)
+					t.Errorf("%q has a different id after the requeue", r.Payload)
 				}
 			}
 		}
@@ -157,12 +155,12 @@ func TestRequeuedLettersStayUntilDelivered(t *testing.T) {
 	})
 }
 
-// Damage is passed once and counted; what is around it is delivered, and the drain stays
-// killable.
-func TestDamageIsPassedOnce(t *testing.T) {
+// Damage is skipped and counted once. The surrounding records are delivered, and the drain can
+// still be stopped.
+func TestDamageIsSkippedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfstest.NewDisk()
-		b := openBench(t, disk, vfstest.NewDisk(), 1)
+		b := openFixture(t, disk, vfstest.NewDisk(), 1)
 		want := numbered(0, 50)
 		b.push(0, want...)
 		_ = b.log.Close()
@@ -174,10 +172,10 @@ func TestDamageIsPassedOnce(t *testing.T) {
 				}
 			}
 		}
-		b = openBench(t, disk, vfstest.NewDisk(), 1)
-		s := scripted(takesAll)
+		b = openFixture(t, disk, vfstest.NewDisk(), 1)
+		s := scripted(acceptAll)
 		b.run(s, Options{BatchRecords: 7})
-		after(time.Minute)
+		advance(time.Minute)
 		s.wantOnce(t, slices.Delete(slices.Clone(want), 20, 21))
 		st := b.log.Shards()[0].Stats()
 		if st.Damaged != 1 || st.Lost != 1 || st.BacklogRecords != 0 {
@@ -187,24 +185,24 @@ func TestDamageIsPassedOnce(t *testing.T) {
 	})
 }
 
-// A log that cannot be read now is read again, and nothing is passed over for that.
-func TestReadErrorsPass(t *testing.T) {
+// A failed read is retried and skips no records.
+func TestReadErrorsAreRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in := vfstest.NewInjector(vfstest.NewDisk())
-		b := openBench(t, in, vfstest.NewDisk(), 1)
+		b := openFixture(t, in, vfstest.NewDisk(), 1)
 		want := numbered(0, 100)
 		b.push(0, want...)
 		_ = b.log.Close()
-		b = openBench(t, in, vfstest.NewDisk(), 1) // what it has in memory is gone
+		b = openFixture(t, in, vfstest.NewDisk(), 1) // reopen to drop the in-memory cache
 		in.Add(vfstest.Fault{Kinds: vfstest.ReadAt, At: 0, Err: errInjected},
 			vfstest.Fault{Kinds: vfstest.ReadAt, At: 1, Err: errInjected})
-		s := scripted(takesAll)
+		s := scripted(acceptAll)
 		b.run(s, Options{})
-		after(500 * time.Millisecond)
+		advance(500 * time.Millisecond)
 		if st := b.shard(0); !strings.Contains(st.LastError, "injected") || st.Delivered != 0 {
-			t.Errorf("while it cannot be read: %+v", st)
+			t.Errorf("while cannot read the header: %+v", st)
 		}
-		after(10 * time.Second)
+		advance(10 * time.Second)
 		s.wantOnce(t, want)
 		if st := b.log.Shards()[0].Stats(); st.Damaged != 0 || st.BacklogRecords != 0 {
 			t.Errorf("damaged %d, backlog %d", st.Damaged, st.BacklogRecords)
@@ -213,11 +211,11 @@ func TestReadErrorsPass(t *testing.T) {
 	})
 }
 
-// Where nothing but damage is left the cursor passes it, and the segment goes.
-func TestCursorPassesDamageAlone(t *testing.T) {
+// The cursor moves past damage even if no records follow it.
+func TestCursorSkipsTrailingDamage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfstest.NewDisk()
-		b := openBench(t, disk, vfstest.NewDisk(), 1)
+		b := openFixture(t, disk, vfstest.NewDisk(), 1)
 		b.push(0, "the only one")
 		_ = b.log.Close()
 		for _, name := range disk.Names() {
@@ -228,10 +226,10 @@ func TestCursorPassesDamageAlone(t *testing.T) {
 				}
 			}
 		}
-		b = openBench(t, disk, vfstest.NewDisk(), 1)
-		s := scripted(takesAll)
+		b = openFixture(t, disk, vfstest.NewDisk(), 1)
+		s := scripted(acceptAll)
 		b.run(s, Options{})
-		after(time.Minute)
+		advance(time.Minute)
 		if st := b.log.Shards()[0].Stats(); st.BacklogRecords != 0 || st.Lost != 1 || len(s.calls()) != 0 {
 			t.Errorf("backlog %d, lost %d, %d calls; want 0, 1, 0", st.BacklogRecords, st.Lost, len(s.calls()))
 		}
@@ -239,23 +237,23 @@ func TestCursorPassesDamageAlone(t *testing.T) {
 	})
 }
 
-// A record that is refused, or too large, is found in about 2·log2(n) requests, wherever it
-// is, and refused twice at least; the others are delivered once, and what comes behind them too.
+// A rejected or oversized record at any position is found in about 2·log2(n) requests and is tried
+// at least twice. All other records, including later ones, are delivered once.
 func TestOneBadRecordIsIsolated(t *testing.T) {
 	for _, o := range []sinks.Outcome{fails(sinks.Reject, 400), fails(sinks.Split, 413)} {
 		for _, at := range []int{0, 1, 499, 500, 998, 999} {
 			t.Run(fmt.Sprint(o.Reason, "/", at), func(t *testing.T) {
-				bubble(t, func(t *testing.T, b *bench) {
+				bubble(t, func(t *testing.T, b *fixture) {
 					all := numbered(0, 1000)
 					b.push(0, all...)
 					s := scripted(poison(o, all[at]))
 					b.run(s, Options{MaxInFlight: 1})
-					after(time.Second)
+					advance(time.Second)
 					if n := len(s.calls()); n > 23 {
 						t.Errorf("%d requests, want 23 at most", n)
 					}
 					b.push(0, "behind")
-					after(time.Second)
+					advance(time.Second)
 					s.wantOnce(t, append(slices.Delete(slices.Clone(all), at, at+1), "behind"))
 					letters := b.letters()
 					if len(letters) != 1 || string(letters[0].Payload) != all[at] || letters[0].Status != o.Status ||
@@ -272,10 +270,9 @@ func TestOneBadRecordIsIsolated(t *testing.T) {
 	}
 }
 
-// A record that the endpoint names is a dead letter at once, and no request more is made for
-// it.
-func TestNamedRecordNeedsNoBisection(t *testing.T) {
-	bubble(t, func(t *testing.T, b *bench) {
+// A record that the sink marks Isolated is dead-lettered without further requests.
+func TestIsolatedRecordNeedsNoBisection(t *testing.T) {
+	bubble(t, func(t *testing.T, b *fixture) {
 		b.push(0, numbered(0, 100)...)
 		s := scripted(func(_ context.Context, batch sinks.Batch) []sinks.Outcome {
 			out := sinks.Same(len(batch.Records), delivered)
@@ -287,7 +284,7 @@ func TestNamedRecordNeedsNoBisection(t *testing.T) {
 			return out
 		})
 		b.run(s, Options{})
-		after(time.Second)
+		advance(time.Second)
 		if st := b.shard(0); len(s.calls()) != 1 || st.DeadLettered != 10 || st.Delivered != 90 || st.Retried != 0 {
 			t.Errorf("%d requests, %+v", len(s.calls()), st)
 		}
@@ -295,12 +292,12 @@ func TestNamedRecordNeedsNoBisection(t *testing.T) {
 	})
 }
 
-// However many segments there are at the start, no more records than the window holds are in
-// memory, and all arrive in order.
+// With a backlog of many segments, the window still bounds the records in memory, and they arrive
+// in order.
 func TestManySegmentsUseBoundedMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfstest.NewDisk()
-		b := openBench(t, disk, vfstest.NewDisk(), 1)
+		b := openFixture(t, disk, vfstest.NewDisk(), 1)
 		filler := strings.Repeat("f", 6000)
 		var want []string
 		for i := range 300 {
@@ -312,60 +309,60 @@ func TestManySegmentsUseBoundedMemory(t *testing.T) {
 			want = append(want, p...)
 		}
 		_ = b.log.Close()
-		b = openBench(t, disk, vfstest.NewDisk(), 1)
+		b = openFixture(t, disk, vfstest.NewDisk(), 1)
 		if n := b.log.Shards()[0].Stats().Segments; n < 250 {
 			t.Fatalf("only %d segments", n)
 		}
-		s := scripted(takesAll)
+		s := scripted(acceptAll)
 		most := 0
-		s.answer = func(ctx context.Context, batch sinks.Batch) []sinks.Outcome {
+		s.respond = func(ctx context.Context, batch sinks.Batch) []sinks.Outcome {
 			if len(batch.Records) > 20 {
 				t.Errorf("a batch of %d records", len(batch.Records))
 			}
 			<-time.After(time.Millisecond)
-			return takesAll(ctx, batch)
+			return acceptAll(ctx, batch)
 		}
 		b.run(s, Options{BatchRecords: 20, MaxInFlight: 1})
 		for range 200 {
-			after(time.Millisecond)
+			advance(time.Millisecond)
 			most = max(most, b.shard(0).InFlightRecords)
 		}
 		if most > 20 {
 			t.Errorf("%d records in flight, want 20 at most", most)
 		}
-		after(time.Minute)
+		advance(time.Minute)
 		if !slices.Equal(s.order, want) {
-			t.Errorf("%d records arrived, or in another order; want %d", len(s.order), len(want))
+			t.Errorf("records are missing or out of order: got %d, want %d", len(s.order), len(want))
 		}
 		b.close()
 	})
 }
 
-// A sink that never returns is given up and its batch sent again; shutdown does not wait for
-// it longer than it may.
-func TestSinkThatHangsIsGivenUp(t *testing.T) {
-	bubble(t, func(t *testing.T, b *bench) {
+// A call that never returns is abandoned and its batch is retried. Shutdown waits for it no longer
+// than StopTimeout.
+func TestHungCallIsAbandoned(t *testing.T) {
+	bubble(t, func(t *testing.T, b *fixture) {
 		b.push(0, "a")
 		free := make(chan struct{})
 		calls := atomic.Int32{}
 		s := scripted(func(ctx context.Context, batch sinks.Batch) []sinks.Outcome {
 			if calls.Add(1) <= 2 {
-				<-free // whatever ctx says
+				<-free // ignores ctx
 			}
-			return takesAll(ctx, batch)
+			return acceptAll(ctx, batch)
 		})
 		b.run(s, Options{SinkTimeout: 10 * time.Second, HangGrace: 5 * time.Second})
-		after(16 * time.Second)
+		advance(16 * time.Second)
 		if st := b.shard(0); st.Timeouts != 1 || st.Hung != 1 || st.State != Retrying ||
 			!strings.Contains(st.LastError, "did not return") {
-			t.Errorf("after one lost call: %+v", st)
+			t.Errorf("after one abandoned call: %+v", st)
 		}
-		after(time.Minute)
+		advance(time.Minute)
 		s.mu.Lock()
 		n := s.delivered["a"]
 		s.mu.Unlock()
 		if st := b.shard(0); n != 1 || st.Delivered != 1 || st.Hung != 2 || st.State != Idle {
-			t.Errorf("after two lost calls and one that returned: %d times, %+v", n, st)
+			t.Errorf("after two abandoned calls and one that returned: %d times, %+v", n, st)
 		}
 		began := time.Now()
 		b.stop()
@@ -379,24 +376,24 @@ func TestSinkThatHangsIsGivenUp(t *testing.T) {
 	})
 }
 
-// When every call hangs, no more are made than may be in flight, and that is visible; delivery
-// goes on when they return.
-func TestLostCallsAreBounded(t *testing.T) {
-	bubble(t, func(t *testing.T, b *bench) {
+// If every call hangs, the drain stops at MaxInFlight calls and reports Failed. Delivery resumes
+// when they return.
+func TestAbandonedCallsAreBounded(t *testing.T) {
+	bubble(t, func(t *testing.T, b *fixture) {
 		want := numbered(0, 10)
 		b.push(0, want...)
 		free := make(chan struct{})
 		s := scripted(func(ctx context.Context, batch sinks.Batch) []sinks.Outcome {
 			<-free
-			return takesAll(ctx, batch)
+			return acceptAll(ctx, batch)
 		})
 		b.run(s, Options{BatchRecords: 1, MaxInFlight: 3})
-		after(24 * time.Hour)
+		advance(24 * time.Hour)
 		if st := b.shard(0); len(s.calls()) != 3 || st.Hung != 3 || st.State != Failed {
 			t.Errorf("%d calls, %+v", len(s.calls()), st)
 		}
 		close(free)
-		after(time.Minute)
+		advance(time.Minute)
 		if st := b.shard(0); st.Delivered != 10 || st.Hung != 0 || st.State != Idle {
 			t.Errorf("afterwards: %+v", st)
 		}
@@ -404,16 +401,16 @@ func TestLostCallsAreBounded(t *testing.T) {
 	})
 }
 
-// A call that takes the end of its context to heart ends a stop early.
-func TestStopCutsCalls(t *testing.T) {
-	bubble(t, func(t *testing.T, b *bench) {
+// If a call honors cancellation, the drain stops before StopTimeout.
+func TestStopCancelsCalls(t *testing.T) {
+	bubble(t, func(t *testing.T, b *fixture) {
 		b.push(0, "a")
 		s := scripted(func(ctx context.Context, batch sinks.Batch) []sinks.Outcome {
 			<-ctx.Done()
 			return sinks.Same(len(batch.Records), fails(sinks.Retry, 0))
 		})
 		b.run(s, Options{})
-		after(time.Second)
+		advance(time.Second)
 		began := time.Now()
 		b.halt()
 		if took := time.Since(began); took != 4500*time.Millisecond {
@@ -426,16 +423,16 @@ func TestStopCutsCalls(t *testing.T) {
 	})
 }
 
-// A call that ends by itself after the stop counts: what it delivered is confirmed.
-func TestStopConfirmsWhatArrives(t *testing.T) {
-	bubble(t, func(t *testing.T, b *bench) {
+// Records delivered by a call that completes during shutdown are confirmed.
+func TestStopConfirmsCompletedCalls(t *testing.T) {
+	bubble(t, func(t *testing.T, b *fixture) {
 		b.push(0, "a")
 		s := scripted(func(ctx context.Context, batch sinks.Batch) []sinks.Outcome {
 			<-time.After(3 * time.Second)
-			return takesAll(ctx, batch)
+			return acceptAll(ctx, batch)
 		})
 		b.run(s, Options{})
-		after(time.Second)
+		advance(time.Second)
 		b.halt()
 		if n := b.log.Shards()[0].Stats().BacklogRecords; n != 0 {
 			t.Errorf("%d records are unconfirmed, want none", n)

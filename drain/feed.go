@@ -9,59 +9,60 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// batch is what a feed gives: records, and the position behind them. One without records says only
-// that there is nothing before end any more.
+// batch is a run of records from a feed and the position after them. An empty batch only advances
+// the position to end.
 type batch struct {
 	records []record.Record
 	end     wab.Position
 	shard   int
-	// storeEnd: where it ends depends on when it was cut, so the end must be stored before it is sent.
-	// Otherwise the batch could end elsewhere after a restart and have another key, by which the
-	// endpoint would not recognise the repeat.
+	// storeEnd is set if the batch's end depends on timing and must be stored before the batch is
+	// sent. Otherwise the batch could get a different end and key after a restart, and the endpoint
+	// would not recognize the duplicate.
 	storeEnd bool
-	// others is how many records of sources that the sink does not take were passed over before end.
-	others uint64
+	// skipped counts the records before end that Options.Sources filtered out.
+	skipped uint64
 }
 
-// feed cuts batches. It is used by one goroutine.
+// feed produces batches. It is not safe for concurrent use.
 type feed interface {
-	// next waits for the next batch. An error other than that of ctx or wab.ErrClosed may pass.
+	// next waits for the next batch. Errors other than ctx.Err() and wab.ErrClosed may be
+	// temporary.
 	next(ctx context.Context) (batch, error)
-	// close frees what the feed holds.
+	// close releases the feed's resources.
 	close() error
 }
 
-// origin is where the records of a worker come from, and where it is noted what became of them.
+// origin supplies a worker's records and stores their outcomes.
 type origin interface {
-	// open returns a feed that begins at the first record that is not done with.
+	// open returns a feed that starts at the first unfinished record.
 	open() feed
-	// confirm says that all batches up to end are done with; marks are the ends of those that are
-	// in flight.
+	// confirm reports that all batches up to end are finished. marks are the ends of the batches in
+	// flight.
 	confirm(end wab.Position, marks []wab.Position)
-	// mark makes what confirm was told last durable.
-	mark() error
-	// setAside makes records that are refused durable as dead letters.
-	setAside(ctx context.Context, letters []deadletter.Letter) error
-	// settle notes records as delivered where confirm alone does not.
+	// storeCursor makes the last confirm durable.
+	storeCursor() error
+	// deadLetter durably stores dead letters.
+	deadLetter(ctx context.Context, letters []deadletter.Letter) error
+	// settle marks records as delivered, for origins where confirm does not.
 	settle(ctx context.Context, records []record.Record) error
-	// settles tells whether settle is to be called at all.
-	settles() bool
+	// needsSettle reports whether settle must be called.
+	needsSettle() bool
 }
 
-// shardOrigin is a shard of the log.
+// shardOrigin is the origin backed by a log shard.
 type shardOrigin struct {
 	shard  Shard
 	number int
 	dead   *deadletter.Store
 	opts   *Options
-	// old are the ends of batches of an earlier run that have not been taken up again; they stay
-	// marks until they are.
-	old []wab.Position
+	// oldMarks are the ends of a previous run's batches. They remain cursor marks until those
+	// batches are admitted again.
+	oldMarks []wab.Position
 }
 
 func (o *shardOrigin) open() feed {
 	at, marks := o.shard.Cursor()
-	o.old = marks
+	o.oldMarks = marks
 	reader := o.shard.NewReader(at)
 	reader.Only(o.opts.Sources)
 	return &shardFeed{number: o.number, opts: o.opts, reader: reader, marks: marks, end: at}
@@ -72,34 +73,34 @@ func (o *shardOrigin) confirm(end wab.Position, marks []wab.Position) {
 	if len(marks) > 0 {
 		last = marks[len(marks)-1]
 	}
-	for len(o.old) > 0 && !last.Before(o.old[0]) {
-		o.old = o.old[1:]
+	for len(o.oldMarks) > 0 && !last.Before(o.oldMarks[0]) {
+		o.oldMarks = o.oldMarks[1:]
 	}
-	o.shard.Confirm(end, append(marks, o.old...))
+	o.shard.Confirm(end, append(marks, o.oldMarks...))
 }
 
-func (o *shardOrigin) mark() error { return o.shard.StoreCursor() }
+func (o *shardOrigin) storeCursor() error { return o.shard.StoreCursor() }
 
-func (o *shardOrigin) setAside(ctx context.Context, letters []deadletter.Letter) error {
+func (o *shardOrigin) deadLetter(ctx context.Context, letters []deadletter.Letter) error {
 	return o.dead.Add(ctx, letters...)
 }
 
 func (o *shardOrigin) settle(context.Context, []record.Record) error { return nil }
-func (o *shardOrigin) settles() bool                                 { return false }
+func (o *shardOrigin) needsSettle() bool                             { return false }
 
-// shardFeed reads a shard from the cursor on. The batches up to the last mark are those of an
-// earlier run.
+// shardFeed reads a shard, starting at the cursor. Up to the last mark, it reproduces the batches
+// of the previous run.
 type shardFeed struct {
-	number int
-	opts   *Options
-	reader *wab.Reader
-	marks  []wab.Position
-	part   []record.Record // of the first of these batches
-	end    wab.Position    // of the last batch
-	last   int             // records of the last batch
-	others uint64          // of reader, when the last batch was cut
+	number  int
+	opts    *Options
+	reader  *wab.Reader
+	marks   []wab.Position
+	part    []record.Record // read so far of the batch that ends at marks[0]
+	end     wab.Position    // end of the previous batch
+	lastLen int             // number of records in the previous batch
+	skipped uint64          // reader.Others() at the end of the previous batch
 
-	over *record.Record // read, but too large for the batch before it
+	carry *record.Record // already read, but did not fit in the previous batch
 }
 
 func (f *shardFeed) close() error { return f.reader.Close() }
@@ -107,8 +108,8 @@ func (f *shardFeed) close() error { return f.reader.Close() }
 func (f *shardFeed) next(ctx context.Context) (batch, error) {
 	b, err := f.await(ctx)
 	if err == nil {
-		b.others = f.reader.Others() - f.others
-		f.others += b.others
+		b.skipped = f.reader.Others() - f.skipped
+		f.skipped += b.skipped
 	}
 	return b, err
 }
@@ -119,7 +120,7 @@ func (f *shardFeed) await(ctx context.Context) (batch, error) {
 		if err != nil || len(b.records) > 0 {
 			return b, err
 		}
-		if f.end.Before(b.end) { // only damage, or records of other sources
+		if f.end.Before(b.end) { // the range held only damage or skipped records
 			f.end = b.end
 			return b, nil
 		}
@@ -132,56 +133,56 @@ func (f *shardFeed) await(ctx context.Context) (batch, error) {
 	}
 }
 
-// cut returns the records that make the next batch, none where there are none now.
+// cut returns the next batch, which is empty if no records are available.
 func (f *shardFeed) cut(ctx context.Context) (batch, error) {
 	b := batch{shard: f.number, end: f.reader.Position()}
 	if len(f.marks) > 0 {
 		var err error
 		if f.part, err = f.reader.Next(f.part, maxBatchRecords, maxBatchBytes, f.marks[0]); err != nil {
-			return b, err // what was read stays, so that the batch is whole when the rest comes
+			return b, err // f.part is kept, so the next call completes the same batch
 		}
 		b.records, b.end = f.part, f.reader.Position()
 		f.part, f.marks = nil, f.marks[1:]
 		return f.done(b), nil
 	}
 	size := 0
-	// Batches of a backlog are alike: room for one as large as the last saves growing it.
-	b.records = make([]record.Record, 0, min(f.last+f.last/4, f.opts.BatchRecords))
-	if f.over != nil {
-		b.records, size = append(b.records, *f.over), len(f.over.Payload)
-		f.over = nil
+	// Batches of a backlog are similar in size, so preallocate based on the previous one.
+	b.records = make([]record.Record, 0, min(f.lastLen+f.lastLen/4, f.opts.BatchRecords))
+	if f.carry != nil {
+		b.records, size = append(b.records, *f.carry), len(f.carry.Payload)
+		f.carry = nil
 	}
 	err := f.fill(&b, &size)
 	if len(b.records) == 0 {
 		return b, err
 	}
-	if !f.room(&b, size) {
+	if !f.hasSpace(&b, size) {
 		return f.done(b), nil
 	}
-	if err != nil { // it comes again, with the next batch
+	if err != nil { // the next batch will hit the error again
 		b.storeEnd = true
 		return f.done(b), nil
 	}
 	return f.linger(ctx, b, size)
 }
 
-// done makes b the last batch.
+// done records b as the previous batch and returns it.
 func (f *shardFeed) done(b batch) batch {
 	if len(b.records) > 0 {
-		f.end, f.last = b.end, len(b.records)
+		f.end, f.lastLen = b.end, len(b.records)
 	}
 	return b
 }
 
-// room reports whether b is not full.
-func (f *shardFeed) room(b *batch, size int) bool {
-	return f.over == nil && len(b.records) < f.opts.BatchRecords && size < f.opts.BatchBytes
+// hasSpace reports whether b can hold more records.
+func (f *shardFeed) hasSpace(b *batch, size int) bool {
+	return f.carry == nil && len(b.records) < f.opts.BatchRecords && size < f.opts.BatchBytes
 }
 
-// fill reads what is committed now into b, up to its bounds. A record that is over them is
-// kept for the next batch, so that what is in a full batch does not depend on when it was read.
+// fill reads committed records into b until it is full. A record that does not fit is kept for the
+// next batch, so the contents of a full batch do not depend on timing.
 func (f *shardFeed) fill(b *batch, size *int) error {
-	for f.room(b, *size) {
+	for f.hasSpace(b, *size) {
 		had, from := len(b.records), f.reader.Position()
 		var err error
 		b.records, err = f.reader.Next(b.records, f.opts.BatchRecords-had, f.opts.BatchBytes-*size, wab.Position{})
@@ -189,10 +190,11 @@ func (f *shardFeed) fill(b *batch, size *int) error {
 			*size += len(b.records[i].Payload)
 		}
 		if n := len(b.records); had > 0 && n > had && *size > f.opts.BatchBytes {
-			// Next returns one record at least: it is the only one, and does not belong here.
+			// Next returns at least one record, even if it exceeds the limit. Keep it for the next
+			// batch.
 			last := b.records[n-1]
 			*size -= len(last.Payload)
-			f.over = &last
+			f.carry = &last
 			b.records, b.end = b.records[:n-1], from
 			return err
 		}
@@ -204,35 +206,35 @@ func (f *shardFeed) fill(b *batch, size *int) error {
 	return nil
 }
 
-// linger waits for more records until b is full or its first record is old enough. The age counts
-// from the append of the first record, whatever comes after it.
+// linger waits for more records until b is full or Options.Linger has passed since its first record
+// was appended. Later records do not extend the wait.
 func (f *shardFeed) linger(ctx context.Context, b batch, size int) (batch, error) {
 	age := min(max(time.Since(b.records[0].Appended), 0), f.opts.Linger)
 	due, cancel := context.WithTimeout(ctx, f.opts.Linger-age)
 	defer cancel()
-	for due.Err() == nil && f.room(&b, size) {
+	for due.Err() == nil && f.hasSpace(&b, size) {
 		if err := f.reader.Wait(due); err != nil {
 			break
 		}
-		pause(due, min(f.opts.Linger/lookups, maxLookup))
+		sleep(due, min(f.opts.Linger/lingerPolls, maxPollInterval))
 		if err := f.fill(&b, &size); err != nil {
-			break // it comes again, with the next batch
+			break // the next batch will hit the error again
 		}
 	}
-	b.storeEnd = f.room(&b, size)
+	b.storeEnd = f.hasSpace(&b, size)
 	return f.done(b), ctx.Err()
 }
 
 const (
-	// lookups is how often a batch that waits looks for what has come meanwhile; each time costs
-	// one read.
-	lookups = 8
-	// maxLookup bounds the time between two looks.
-	maxLookup = 25 * time.Millisecond
+	// lingerPolls is how many times a lingering batch polls for new records. Each poll costs one
+	// read.
+	lingerPolls = 8
+	// maxPollInterval caps the time between polls.
+	maxPollInterval = 25 * time.Millisecond
 )
 
-// pause waits for d or the end of ctx.
-func pause(ctx context.Context, d time.Duration) {
+// sleep waits until d has passed or ctx is done.
+func sleep(ctx context.Context, d time.Duration) {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {

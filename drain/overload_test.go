@@ -11,8 +11,8 @@ import (
 	"github.com/weir-agent/weir/sinks"
 )
 
-// limited is an endpoint that takes capacity records a second, and burst at once, and answers 429
-// to what is above that.
+// limited is an endpoint with a token bucket of capacity records per second and the given burst. It
+// returns 429 above that limit.
 type limited struct {
 	single          bool
 	capacity, burst float64
@@ -30,7 +30,7 @@ type limited struct {
 func (e *limited) OneByOne() bool { return e.single }
 func (e *limited) Close() error   { return nil }
 
-// take answers one request of n records.
+// take handles one request of n records.
 func (e *limited) take(n int) sinks.Outcome {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -57,7 +57,7 @@ func (e *limited) Deliver(_ context.Context, b sinks.Batch) []sinks.Outcome {
 		return sinks.Same(len(b.Records), o)
 	}
 	out := make([]sinks.Outcome, len(b.Records))
-	for i := 0; i < len(out); i += 64 { // as many at once as the HTTP sink
+	for i := 0; i < len(out); i += 64 { // the HTTP sink's concurrency
 		stop := false
 		for j := i; j < min(i+64, len(out)); j++ {
 			out[j] = e.take(1)
@@ -74,23 +74,23 @@ func (e *limited) Deliver(_ context.Context, b sinks.Batch) []sinks.Outcome {
 	return out
 }
 
-// counts returns what the endpoint has seen so far.
+// counts returns the endpoint's counters.
 func (e *limited) counts() (taken, requests, refused int) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.taken, e.requests, e.refused
 }
 
-// After an outage delivery is soon near to what the endpoint can take, whatever that is, and the
-// endpoint refuses few requests: 2 % at most in the first 20 seconds. The pace counts requests, so a
-// batch of 2 records here stands for one of 1,000 at 500 times the capacity.
+// After an outage, throughput quickly approaches the endpoint's capacity, and at most 2% of
+// requests are throttled in the first 20 seconds. The rate controller counts requests, so a batch
+// of 2 records here models a batch of 1,000 at 500 times the capacity.
 func TestDeliveryCatchesUpAfterAnOutage(t *testing.T) {
 	t.Parallel()
 	const single, batches = true, false
 	for _, tc := range []struct {
 		single   bool
-		capacity float64 // records a second
-		burst    float64 // seconds of it
+		capacity float64 // records per second
+		burst    float64 // in seconds of capacity
 		latency  time.Duration
 		inFlight int
 	}{
@@ -112,7 +112,7 @@ func TestDeliveryCatchesUpAfterAnOutage(t *testing.T) {
 			tc.capacity, tc.burst, tc.latency, tc.inFlight)
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				batch, least := 2, 2.0 // of the burst
+				batch, least := 2, 2.0 // least is the minimum burst
 				if tc.single {
 					batch, least = 1000, 10
 				}
@@ -127,13 +127,13 @@ func TestDeliveryCatchesUpAfterAnOutage(t *testing.T) {
 }
 
 func catchUp(t *testing.T, e *limited, batch, inFlight int) {
-	b := newBench(t)
+	b := newFixture(t)
 	payloads := numbered(0, 1000)
 	for range int(e.capacity*22)/1000 + 2 {
 		b.push(0, payloads...)
 	}
 	b.run(e, Options{BatchRecords: batch, MaxInFlight: inFlight})
-	after(time.Hour)
+	advance(time.Hour)
 	e.mu.Lock()
 	e.up, e.last, e.level = true, time.Now(), e.burst
 	e.mu.Unlock()
@@ -141,18 +141,18 @@ func catchUp(t *testing.T, e *limited, batch, inFlight int) {
 		if n, _, _ := e.counts(); n > 0 {
 			break
 		}
-		after(10 * time.Millisecond)
+		advance(10 * time.Millisecond)
 	}
-	after(10 * time.Second)
+	advance(10 * time.Second)
 	before, _, _ := e.counts()
-	after(10 * time.Second)
+	advance(10 * time.Second)
 	taken, requests, refused := e.counts()
 	goodput := float64(taken-before) / (10 * e.capacity)
 	share := float64(refused) / float64(requests)
 	t.Logf("goodput after 10 s %.1f %%, refused %.2f %% of %d requests", 100*goodput, 100*share, requests)
 	if goodput < 0.9 || share > 0.02 {
-		t.Errorf("from 10 s after the outage on %.1f %% of the capacity, want 90; %.2f %% of %d requests were "+
-			"refused, want 2 at most", 100*goodput, 100*share, requests)
+		t.Errorf("throughput 10 s after the outage is %.1f%% of capacity, want 90%%; %.2f%% of %d requests were "+
+			"throttled, want at most 2%%", 100*goodput, 100*share, requests)
 	}
 	b.close()
 }

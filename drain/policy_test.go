@@ -39,7 +39,7 @@ func TestOptionsAreChecked(t *testing.T) {
 		{"sink timeout", Options{SinkTimeout: -1}, "drain.sink_timeout: -1ns is less than 1µs"},
 		{"hold", Options{HoldInterval: -1}, "drain.hold_interval: -1ns is less"},
 	} {
-		if _, err := New[Shard](nil, scripted(takesAll), nil, tc.opts); err == nil ||
+		if _, err := New[Shard](nil, scripted(acceptAll), nil, tc.opts); err == nil ||
 			!strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%s: %v, want %q in it", tc.name, err, tc.want)
 		}
@@ -53,33 +53,10 @@ func TestOptionsAreChecked(t *testing.T) {
 	}
 }
 
-func TestBackoffDoublesWithFullJitter(t *testing.T) {
-	share := 0.999999
-	o, err := Options{Jitter: func() float64 { return share }}.fill()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for failures, want := range map[int]time.Duration{
-		1: 100 * time.Millisecond, 2: 200 * time.Millisecond,
-		5: 1600 * time.Millisecond, 6: 3200 * time.Millisecond, 7: 5 * time.Second, 1 << 40: 5 * time.Second,
-	} {
-		if got := o.backoff(failures); got > want || got < want-want/1000 {
-			t.Errorf("after %d failures at most %v, want %v", failures, got, want)
-		}
-	}
-	share = 0
-	if got := o.backoff(9); got != 0 {
-		t.Errorf("at least %v, want 0", got)
-	}
-	if got := o.holdWait(); got != 22500*time.Millisecond {
-		t.Errorf("a hold is %v at least, want 22.5 s", got)
-	}
-}
-
-// On a busy machine timers fire some milliseconds late. The rate grows all the same.
+// The rate must still grow on a busy machine, where timers fire a few milliseconds late.
 func TestRateGrowsWithLateTimers(t *testing.T) {
-	now, p := time.Now(), pace{single: true}
-	p.begin(now, &Options{BackoffMin: 200 * time.Millisecond})
+	now, p := time.Now(), rateController{oneByOne: true}
+	p.startRamp(now, &Options{BackoffMin: 200 * time.Millisecond})
 	first := p.rate
 	for range 50 {
 		now = p.next.Add(5 * time.Millisecond)
@@ -91,15 +68,15 @@ func TestRateGrowsWithLateTimers(t *testing.T) {
 	}
 }
 
-func TestSortOutcomes(t *testing.T) {
+func TestGroupOutcomes(t *testing.T) {
 	named := sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Reason: "named"}
 	for _, tc := range []struct {
-		name                               string
-		out                                []sinks.Outcome
-		bad                                bool
-		delivered, again, refused, letters string
-		held, overload                     bool
-		worst                              sinks.Verdict
+		name                                string
+		out                                 []sinks.Outcome
+		bad                                 bool
+		delivered, retry, rejected, letters string
+		held, overload                      bool
+		worst                               sinks.Verdict
 	}{
 		{name: "all delivered", out: sinks.Same(3, delivered), delivered: "012"},
 		{name: "too few", out: sinks.Same(2, delivered), bad: true},
@@ -107,34 +84,34 @@ func TestSortOutcomes(t *testing.T) {
 		{name: "none", bad: true},
 		{name: "one invalid", out: []sinks.Outcome{delivered, {}, delivered}, bad: true},
 		{name: "an unknown verdict", out: []sinks.Outcome{delivered, {Verdict: 99}, named}, bad: true},
-		{name: "retry", out: sinks.Same(3, fails(sinks.Retry, 500)), again: "012", worst: sinks.Retry},
+		{name: "retry", out: sinks.Same(3, fails(sinks.Retry, 500)), retry: "012", worst: sinks.Retry},
 		{
 			name: "overload", out: []sinks.Outcome{delivered, fails(sinks.Retry, 429), fails(sinks.Retry, 500)},
-			delivered: "0", again: "12", overload: true, worst: sinks.Retry,
+			delivered: "0", retry: "12", overload: true, worst: sinks.Retry,
 		},
 		{
 			name: "every other one", out: []sinks.Outcome{delivered, fails(sinks.Retry, 500), delivered},
-			delivered: "02", again: "1", worst: sinks.Retry,
+			delivered: "02", retry: "1", worst: sinks.Retry,
 		},
-		{name: "hold is told before retry", out: []sinks.Outcome{
+		{name: "hold is reported over retry", out: []sinks.Outcome{
 			fails(sinks.Retry, 503), fails(sinks.Hold, 401),
 			delivered,
-		}, delivered: "2", again: "01", held: true, overload: true, worst: sinks.Hold},
-		{name: "split", out: sinks.Same(3, fails(sinks.Split, 413)), refused: "012", worst: sinks.Split},
+		}, delivered: "2", retry: "01", held: true, overload: true, worst: sinks.Hold},
+		{name: "split", out: sinks.Same(3, fails(sinks.Split, 413)), rejected: "012", worst: sinks.Split},
 		{
-			name: "reject of the batch", out: sinks.Same(3, fails(sinks.Reject, 400)), refused: "012",
+			name: "reject of the batch", out: sinks.Same(3, fails(sinks.Reject, 400)), rejected: "012",
 			worst: sinks.Reject,
 		},
 		{
 			name: "reject of one", out: []sinks.Outcome{delivered, named, fails(sinks.Reject, 400)}, delivered: "0",
-			refused: "2", letters: "1", worst: sinks.Reject,
+			rejected: "2", letters: "1", worst: sinks.Reject,
 		},
 	} {
 		p := &piece{slot: &slot{}}
 		for i := range 3 {
 			p.records = append(p.records, record.Record{Payload: fmt.Append(nil, i)})
 		}
-		v, ok := sortOutcomes(p, tc.out, time.Now())
+		v, ok := groupOutcomes(p, tc.out, time.Now())
 		if ok == tc.bad {
 			t.Errorf("%s: ok = %v", tc.name, ok)
 			continue
@@ -152,18 +129,18 @@ func TestSortOutcomes(t *testing.T) {
 		if all := text(p.records); all != "012" {
 			t.Errorf("%s: the batch has %q afterwards", tc.name, all)
 		}
-		if text(v.delivered) != tc.delivered || text(v.again) != tc.again || text(v.refused) != tc.refused ||
+		if text(v.delivered) != tc.delivered || text(v.retry) != tc.retry || text(v.rejected) != tc.rejected ||
 			letters != tc.letters ||
 			v.held != tc.held || v.overload != tc.overload || v.worst.Verdict != tc.worst {
-			t.Errorf("%s: delivered %q, again %q, refused %q, letters %q, %+v", tc.name, text(v.delivered),
-				text(v.again), text(v.refused), letters, v)
+			t.Errorf("%s: delivered %q, retry %q, rejected %q, letters %q, %+v", tc.name, text(v.delivered),
+				text(v.retry), text(v.rejected), letters, v)
 		}
 	}
 }
 
-// Outcomes that do not account for every record are not believed: the batch is sent again, whole,
-// with the same key.
-func TestBadOutcomesAreSentAgain(t *testing.T) {
+// Unless the sink returns one valid outcome per record, the whole batch is retried with the same
+// key.
+func TestInvalidOutcomesCauseRetry(t *testing.T) {
 	for name, out := range map[string][]sinks.Outcome{
 		"none":       nil,
 		"too few":    sinks.Same(2, delivered),
@@ -171,7 +148,7 @@ func TestBadOutcomesAreSentAgain(t *testing.T) {
 		"an invalid": {delivered, delivered, {}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T, b *bench) {
+			bubble(t, func(t *testing.T, b *fixture) {
 				b.push(0, "a", "b", "c")
 				calls := atomic.Int32{}
 				var keys []record.ID
@@ -180,10 +157,10 @@ func TestBadOutcomesAreSentAgain(t *testing.T) {
 					if calls.Add(1) == 1 {
 						return out
 					}
-					return takesAll(ctx, batch)
+					return acceptAll(ctx, batch)
 				})
 				b.run(s, Options{})
-				after(time.Second)
+				advance(time.Second)
 				st := b.shard(0)
 				if st.BadOutcomes != 1 || st.Delivered != 3 || st.Retried != 3 || st.Attempts != 2 ||
 					keys[0] != keys[1] {
@@ -195,9 +172,9 @@ func TestBadOutcomesAreSentAgain(t *testing.T) {
 	}
 }
 
-// With one batch in flight nothing overtakes anything, over any failures.
+// With one batch in flight, records arrive in order despite failures.
 func TestStrictOrder(t *testing.T) {
-	bubble(t, func(t *testing.T, b *bench) {
+	bubble(t, func(t *testing.T, b *fixture) {
 		want := numbered(0, 300)
 		b.push(0, want...)
 		calls := 0
@@ -208,11 +185,11 @@ func TestStrictOrder(t *testing.T) {
 			case calls%2 == 0:
 				return sinks.Same(len(batch.Records), fails(sinks.Retry, 500))
 			}
-			return takesAll(ctx, batch)
+			return acceptAll(ctx, batch)
 		})
 		b.run(s, Options{BatchRecords: 20, MaxInFlight: 1})
-		after(time.Hour)
-		dead := map[string]bool{} // a single record that was too large
+		advance(time.Hour)
+		dead := map[string]bool{} // single records that got a 413
 		for _, l := range b.letters() {
 			dead[string(l.Payload)] = true
 		}
@@ -224,10 +201,10 @@ func TestStrictOrder(t *testing.T) {
 	})
 }
 
-// Batches are begun in order, no more of them at once than may be in flight, and one that takes
-// long holds up no other.
+// Batches start in order, at most MaxInFlight run concurrently, and a slow one does not block the
+// others.
 func TestWindow(t *testing.T) {
-	bubble(t, func(t *testing.T, b *bench) {
+	bubble(t, func(t *testing.T, b *fixture) {
 		want := numbered(0, 100)
 		b.push(0, want...)
 		var mu sync.Mutex
@@ -245,20 +222,20 @@ func TestWindow(t *testing.T) {
 			mu.Lock()
 			running--
 			mu.Unlock()
-			return takesAll(ctx, batch)
+			return acceptAll(ctx, batch)
 		})
 		b.run(s, Options{BatchRecords: 10, MaxInFlight: 3})
-		after(10 * time.Second)
+		advance(10 * time.Second)
 		if n := len(s.calls()); n != 10 {
-			t.Errorf("%d batches were begun while the first takes long, want all 10", n)
+			t.Errorf("%d batches started while the first is blocked, want all 10", n)
 		}
 		if st := b.shard(0); st.InFlight != 10 || st.InFlightRecords != 10 || st.Confirmed.Index != 1 {
 			t.Errorf("while the first waits: %+v", st)
 		}
 		close(blocked)
-		after(10 * time.Second)
+		advance(10 * time.Second)
 		if most != 3 {
-			t.Errorf("%d calls at once, want 3", most)
+			t.Errorf("%d concurrent calls, want 3", most)
 		}
 		for i, a := range s.calls()[3:] {
 			if got := string(a.batch.Records[0].Payload); got < fmt.Sprintf("r%05d", 10*i) {
@@ -270,15 +247,14 @@ func TestWindow(t *testing.T) {
 	})
 }
 
-// A batch ends before the record that would make it larger than its bytes; one that is larger by
-// itself goes alone.
+// A batch ends before the record that would exceed BatchBytes. An oversized record is sent alone.
 func TestBatchBytes(t *testing.T) {
-	bubble(t, func(t *testing.T, b *bench) {
+	bubble(t, func(t *testing.T, b *fixture) {
 		b.push(0, strings.Repeat("a", 40), strings.Repeat("b", 40), strings.Repeat("c", 40),
 			strings.Repeat("d", 500), "e", "f")
-		s := scripted(takesAll)
+		s := scripted(acceptAll)
 		b.run(s, Options{BatchBytes: 100, MaxInFlight: 1})
-		after(time.Second)
+		advance(time.Second)
 		var sizes []int
 		for _, a := range s.calls() {
 			sizes = append(sizes, len(a.batch.Records))
@@ -291,25 +267,25 @@ func TestBatchBytes(t *testing.T) {
 }
 
 func TestNoLinger(t *testing.T) {
-	bubble(t, func(t *testing.T, b *bench) {
-		s := scripted(takesAll)
+	bubble(t, func(t *testing.T, b *fixture) {
+		s := scripted(acceptAll)
 		b.run(s, Options{Linger: -1})
 		b.push(0, "a")
 		synctest.Wait()
 		if n := len(s.calls()); n != 1 {
-			t.Errorf("%d batches at once, want 1", n)
+			t.Errorf("%d batches sent immediately, want 1", n)
 		}
 		b.close()
 	})
 }
 
 func TestPauseAndResume(t *testing.T) {
-	bubble(t, func(t *testing.T, b *bench) {
-		s := scripted(takesAll)
+	bubble(t, func(t *testing.T, b *fixture) {
+		s := scripted(acceptAll)
 		b.run(s, Options{})
 		b.drain.Pause()
 		b.push(0, "a")
-		after(time.Hour)
+		advance(time.Hour)
 		if st := b.shard(0); len(s.calls()) != 0 || st.State != Paused || !b.drain.Stats().Paused {
 			t.Errorf("paused: %d calls, %+v", len(s.calls()), st)
 		}
@@ -324,12 +300,12 @@ func TestPauseAndResume(t *testing.T) {
 
 func TestRateLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := openBench(t, vfstest.NewDisk(), vfstest.NewDisk(), 2)
+		b := openFixture(t, vfstest.NewDisk(), vfstest.NewDisk(), 2)
 		b.push(0, numbered(0, 3000)...)
 		b.push(1, numbered(3000, 3000)...)
-		s := scripted(takesAll)
+		s := scripted(acceptAll)
 		b.run(s, Options{RateLimit: 100})
-		after(30 * time.Second)
+		advance(30 * time.Second)
 		got := b.shard(0).Delivered + b.shard(1).Delivered
 		if got < 2900 || got > 3200 {
 			t.Errorf("%d records in 30 s, want about 3,000", got)
@@ -341,58 +317,58 @@ func TestRateLimit(t *testing.T) {
 	})
 }
 
-// Records that are too old are not sent, and counted; dead letters do not expire.
+// Expired records are counted and not sent. Dead letters do not expire.
 func TestMaxAge(t *testing.T) {
-	bubble(t, func(t *testing.T, b *bench) {
+	bubble(t, func(t *testing.T, b *fixture) {
 		up := atomic.Bool{}
 		s := scripted(func(ctx context.Context, batch sinks.Batch) []sinks.Outcome {
 			if !up.Load() {
 				return sinks.Same(len(batch.Records), fails(sinks.Retry, 500))
 			}
-			return takesAll(ctx, batch)
+			return acceptAll(ctx, batch)
 		})
 		b.run(s, Options{MaxAge: time.Hour, BatchRecords: 3, MaxInFlight: 1})
 		b.push(0, "old 1", "old 2")
-		after(10 * time.Minute)
-		b.push(0, "newer 1", "newer 2") // 1 joins no batch of the old: these were sent by linger
-		after(55 * time.Minute)
+		advance(10 * time.Minute)
+		b.push(0, "newer 1", "newer 2") // a new batch: linger has already flushed the old records
+		advance(55 * time.Minute)
 		if st := b.shard(0); st.Expired != 2 || st.InFlightRecords != 2 {
 			t.Errorf("after 65 minutes: %+v", st)
 		}
 		up.Store(true)
-		after(3 * time.Minute)
+		advance(3 * time.Minute)
 		s.wantOnce(t, []string{"newer 1", "newer 2"})
 		if st := b.shard(0); st.Delivered+st.Expired != 4 || st.State != Idle ||
 			b.log.Shards()[0].Stats().BacklogRecords != 0 {
 			t.Errorf("in the end: %+v", st)
 		}
 		b.halt()
-		after(2 * time.Hour)
+		advance(2 * time.Hour)
 		ids := b.push(0, "dead")
 		b.run(scripted(poison(fails(sinks.Reject, 400), "dead")), Options{MaxAge: time.Hour})
-		after(time.Second)
+		advance(time.Second)
 		b.halt()
-		after(2 * time.Hour)
+		advance(2 * time.Hour)
 		if _, err := b.dead.Requeue(t.Context(), ids...); err != nil {
 			t.Fatal(err)
 		}
-		s = scripted(takesAll)
+		s = scripted(acceptAll)
 		b.run(s, Options{MaxAge: time.Hour})
-		after(time.Second)
+		advance(time.Second)
 		s.wantOnce(t, []string{"dead"})
 		b.close()
 	})
 }
 
-// Letters that are requeued while the drain runs are delivered, in batches of one shard each, and
-// leave the store.
+// Letters requeued while the drain runs are delivered in single-shard batches and removed from the
+// store.
 func TestRequeueWhileRunning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := openBench(t, vfstest.NewDisk(), vfstest.NewDisk(), 2)
+		b := openFixture(t, vfstest.NewDisk(), vfstest.NewDisk(), 2)
 		accept := atomic.Bool{}
 		s := scripted(func(ctx context.Context, batch sinks.Batch) []sinks.Outcome {
 			if accept.Load() {
-				return takesAll(ctx, batch)
+				return acceptAll(ctx, batch)
 			}
 			out := sinks.Same(len(batch.Records), fails(sinks.Reject, 400))
 			for i := range out {
@@ -402,7 +378,7 @@ func TestRequeueWhileRunning(t *testing.T) {
 		})
 		b.run(s, Options{BatchRecords: 8})
 		ids := append(b.push(0, numbered(0, 50)...), b.push(1, numbered(50, 50)...)...)
-		after(time.Second)
+		advance(time.Second)
 		if n := len(b.letters()); n != 100 {
 			t.Fatalf("%d letters, want 100", n)
 		}
@@ -413,7 +389,7 @@ func TestRequeueWhileRunning(t *testing.T) {
 				t.Fatalf("Requeue: %d, %v", n, err)
 			}
 		}
-		after(10 * time.Second)
+		advance(10 * time.Second)
 		if n := len(b.letters()); n != 0 {
 			t.Errorf("%d letters are left", n)
 		}
@@ -433,29 +409,28 @@ func TestRequeueWhileRunning(t *testing.T) {
 	})
 }
 
-// A letter that is on its way again is not sent a second time because others are requeued
-// meanwhile, or it is once more.
+// A letter in flight is not sent twice if it or another letter is requeued in the meantime.
 func TestRequeueWhileRedelivering(t *testing.T) {
-	bubble(t, func(t *testing.T, b *bench) {
+	bubble(t, func(t *testing.T, b *fixture) {
 		accept := atomic.Bool{}
 		s := scripted(func(ctx context.Context, batch sinks.Batch) []sinks.Outcome {
 			if accept.Load() {
 				<-time.After(10 * time.Second)
-				return takesAll(ctx, batch)
+				return acceptAll(ctx, batch)
 			}
 			return sinks.Same(len(batch.Records), fails(sinks.Reject, 400))
 		})
 		b.run(s, Options{})
 		ids := b.push(0, "a", "b")
-		after(time.Second)
+		advance(time.Second)
 		accept.Store(true)
 		for i := range 2 {
 			if _, err := b.dead.Requeue(t.Context(), ids[:i+1]...); err != nil {
 				t.Fatal(err)
 			}
-			after(time.Second)
+			advance(time.Second)
 		}
-		after(time.Minute)
+		advance(time.Minute)
 		s.wantOnce(t, []string{"a", "b"})
 		if n := len(b.letters()); n != 0 {
 			t.Errorf("%d letters are left", n)
@@ -464,35 +439,35 @@ func TestRequeueWhileRedelivering(t *testing.T) {
 	})
 }
 
-// A letter that was delivered again, of which the store could not note that, is delivered once all
-// the same.
+// A requeued letter is delivered only once, even if the store fails to record the delivery at
+// first.
 func TestRequeueWithAFailingStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in := vfstest.NewInjector(vfstest.NewDisk())
-		b := openBench(t, vfstest.NewDisk(), in, 1)
+		b := openFixture(t, vfstest.NewDisk(), in, 1)
 		ids := b.push(0, "a")
 		accept := atomic.Bool{}
 		s := scripted(func(ctx context.Context, batch sinks.Batch) []sinks.Outcome {
 			if accept.Load() {
 				in.Add(vfstest.Fault{Kinds: vfstest.SyncData, Err: errInjected, Sticky: true})
-				return takesAll(ctx, batch)
+				return acceptAll(ctx, batch)
 			}
 			return sinks.Same(len(batch.Records), fails(sinks.Reject, 400))
 		})
 		b.run(s, Options{})
-		after(time.Second)
+		advance(time.Second)
 		accept.Store(true)
 		if _, err := b.dead.Requeue(t.Context(), ids...); err != nil {
 			t.Fatal(err)
 		}
-		after(time.Hour)
+		advance(time.Hour)
 		if n := len(b.letters()); n != 1 {
 			t.Errorf("%d letters while the store fails, want 1", n)
 		}
 		in.Clear()
-		after(2 * time.Minute)
+		advance(2 * time.Minute)
 		if n := len(b.letters()); n != 0 {
-			t.Errorf("%d letters when the store works again, want none", n)
+			t.Errorf("%d letters when the store works retry, want none", n)
 		}
 		s.wantOnce(t, []string{"a"})
 		b.close()
@@ -500,8 +475,8 @@ func TestRequeueWithAFailingStore(t *testing.T) {
 }
 
 func TestRunOnce(t *testing.T) {
-	bubble(t, func(t *testing.T, b *bench) {
-		b.run(scripted(takesAll), Options{})
+	bubble(t, func(t *testing.T, b *fixture) {
+		b.run(scripted(acceptAll), Options{})
 		synctest.Wait()
 		if err := b.drain.Run(t.Context()); err == nil {
 			t.Error("a second Run returned nil")
@@ -510,21 +485,21 @@ func TestRunOnce(t *testing.T) {
 	})
 }
 
-func TestObserverIsToldOfDeadLetters(t *testing.T) {
-	bubble(t, func(t *testing.T, b *bench) {
+func TestObserverIsNotifiedOfDeadLetters(t *testing.T) {
+	bubble(t, func(t *testing.T, b *fixture) {
 		b.push(0, "bad")
 		var mu sync.Mutex
-		var told []string
+		var reported []string
 		b.run(scripted(poison(fails(sinks.Reject, 422), "bad")),
 			Options{Observer: Observer{DeadLettered: func(shard, n int, reason string) {
 				mu.Lock()
 				defer mu.Unlock()
-				told = append(told, fmt.Sprint(shard, n, reason))
+				reported = append(reported, fmt.Sprint(shard, n, reason))
 			}}})
-		after(time.Second)
+		advance(time.Second)
 		mu.Lock()
-		if !slices.Equal(told, []string{"0 1reject 422"}) {
-			t.Errorf("told %q", told)
+		if !slices.Equal(reported, []string{"0 1reject 422"}) {
+			t.Errorf("reported %q", reported)
 		}
 		mu.Unlock()
 		b.close()

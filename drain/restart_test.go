@@ -19,27 +19,26 @@ import (
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
-// holdAll never delivers, until its context ends.
+// holdAll blocks until ctx is done and delivers nothing.
 func holdAll(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	<-ctx.Done()
 	return sinks.Same(len(b.Records), fails(sinks.Retry, 0))
 }
 
-// TestRestartRepeatsBatches: batches that were in flight are sent again with the same records and
-// keys, after an orderly stop and after a death, whatever the options are by then and whatever came
-// behind.
-func TestRestartRepeatsBatches(t *testing.T) {
+// After a clean stop or a kill, the batches that were in flight are resent with the same records
+// and keys, even if the options changed or more records were appended.
+func TestRestartResendsSameBatches(t *testing.T) {
 	for _, kill := range []bool{false, true} {
 		t.Run(fmt.Sprint("kill ", kill), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				logDisk, deadDisk := vfstest.NewDisk(), vfstest.NewDisk()
-				b := openBench(t, logDisk, deadDisk, 1)
+				b := openFixture(t, logDisk, deadDisk, 1)
 				s := scripted(holdAll)
 				b.run(s, Options{BatchRecords: 10})
 				b.push(0, numbered(0, 25)...) // 10, 10, and 5 by linger
-				after(time.Second)
+				advance(time.Second)
 				b.push(0, "s") // 1 by linger
-				after(time.Second)
+				advance(time.Second)
 				first := s.calls()
 				slices.SortFunc(first, func(a, b attempt) int { return strings.Compare(a.payloads(), b.payloads()) })
 				if len(first) != 4 {
@@ -52,10 +51,10 @@ func TestRestartRepeatsBatches(t *testing.T) {
 				<-b.ended
 				_, _ = b.log.Close(), b.dead.Close()
 
-				// A run that takes up only the first of them does not forget the others.
-				b = openBench(t, logDisk, deadDisk, 1)
+				// A run that admits only the first batch must keep the marks of the others.
+				b = openFixture(t, logDisk, deadDisk, 1)
 				b.run(scripted(holdAll), Options{BatchRecords: 3, MaxInFlight: 1})
-				after(time.Second)
+				advance(time.Second)
 				if kill {
 					logDisk, deadDisk = logDisk.Kill(), deadDisk.Kill()
 				}
@@ -63,11 +62,11 @@ func TestRestartRepeatsBatches(t *testing.T) {
 				<-b.ended
 				_, _ = b.log.Close(), b.dead.Close()
 
-				b = openBench(t, logDisk, deadDisk, 1)
+				b = openFixture(t, logDisk, deadDisk, 1)
 				b.push(0, numbered(100, 3)...)
-				s = scripted(takesAll)
+				s = scripted(acceptAll)
 				b.run(s, Options{BatchRecords: 3, MaxInFlight: 1})
-				after(time.Second)
+				advance(time.Second)
 				again := s.calls()
 				if len(again) < 5 {
 					t.Fatalf("%d batches after the restart, want 5 or more", len(again))
@@ -79,7 +78,7 @@ func TestRestartRepeatsBatches(t *testing.T) {
 					}
 				}
 				if n := len(again[4].batch.Records); n != 3 {
-					t.Errorf("a batch behind the old ones has %d records, want 3", n)
+					t.Errorf("the batch after the old ones has %d records, want 3", n)
 				}
 				b.close()
 			})
@@ -87,10 +86,9 @@ func TestRestartRepeatsBatches(t *testing.T) {
 	}
 }
 
-// TestABatchThatWasSentComesAgain: at the very moment at which a batch is first sent, what is on
-// stable storage is enough for a later run to send the same one, also where more records have come
-// behind it.
-func TestABatchThatWasSentComesAgain(t *testing.T) {
+// By the time a batch is first sent, stable storage holds enough for a later run to rebuild it,
+// even if more records are appended.
+func TestBatchBoundsAreDurableBeforeSending(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		type moment struct {
 			disk *vfstest.Disk
@@ -100,7 +98,7 @@ func TestABatchThatWasSentComesAgain(t *testing.T) {
 		var mu sync.Mutex
 		var moments []moment
 		disk := vfstest.NewDisk()
-		b := openBench(t, disk, vfstest.NewDisk(), 1)
+		b := openFixture(t, disk, vfstest.NewDisk(), 1)
 		opts := Options{BatchRecords: 20, MaxInFlight: 3}
 		s := scripted(func(ctx context.Context, batch sinks.Batch) []sinks.Outcome {
 			a := attempt{batch: batch}
@@ -111,25 +109,25 @@ func TestABatchThatWasSentComesAgain(t *testing.T) {
 			})
 			mu.Unlock()
 			<-time.After(120 * time.Millisecond)
-			return takesAll(ctx, batch)
+			return acceptAll(ctx, batch)
 		})
 		b.run(s, opts)
 		random := rand.New(rand.NewPCG(3, 4))
 		for i := range 40 {
 			b.push(0, numbered(i*100, 1+random.IntN(30))...)
-			after(time.Duration(random.IntN(250)) * time.Millisecond)
+			advance(time.Duration(random.IntN(250)) * time.Millisecond)
 		}
-		after(time.Second)
+		advance(time.Second)
 		b.close()
 		partial := 0
 		for _, m := range moments {
-			b := openBench(t, m.disk, vfstest.NewDisk(), 1)
+			b := openFixture(t, m.disk, vfstest.NewDisk(), 1)
 			b.push(0, "one", "more")
-			s := scripted(takesAll)
+			s := scripted(acceptAll)
 			b.run(s, opts)
-			after(time.Second)
+			advance(time.Second)
 			if !slices.ContainsFunc(s.calls(), func(a attempt) bool { return a.batch.Key == m.key }) {
-				t.Errorf("the batch %s does not come again", m.what)
+				t.Errorf("the batch %s was not resent", m.what)
 			}
 			b.close()
 			if strings.Count(m.what, " ") < 19 {
@@ -142,13 +140,13 @@ func TestABatchThatWasSentComesAgain(t *testing.T) {
 	})
 }
 
-// TestFullBatchesAreCutAlike: a batch that is full has the same records whenever it is read:
-// whatever is committed by then and wherever the cursor stands.
-func TestFullBatchesAreCutAlike(t *testing.T) {
+// The contents of a full batch do not depend on when it is read, how much is committed by then, or
+// where the cursor is.
+func TestFullBatchesAreDeterministic(t *testing.T) {
 	keys := func(t *testing.T, pieces int) (all []record.ID) {
 		synctest.Test(t, func(t *testing.T) {
-			b := newBench(t)
-			s := scripted(takesAll)
+			b := newFixture(t)
+			s := scripted(acceptAll)
 			opts := Options{BatchRecords: 50, BatchBytes: 10_000, MaxInFlight: 1, Linger: time.Hour}
 			random := rand.New(rand.NewPCG(1, 2))
 			var payloads []string
@@ -167,12 +165,12 @@ func TestFullBatchesAreCutAlike(t *testing.T) {
 				n := min(step, len(payloads))
 				b.push(0, payloads[:n]...)
 				payloads = payloads[n:]
-				after(time.Second)
+				advance(time.Second)
 			}
 			if pieces == 0 {
 				b.run(s, opts)
 			}
-			after(2 * time.Minute)
+			advance(2 * time.Minute)
 			for _, a := range s.calls() {
 				var ids []byte
 				for _, r := range a.batch.Records {
@@ -195,29 +193,30 @@ func TestFullBatchesAreCutAlike(t *testing.T) {
 	}
 }
 
-// moody is a sink that does everything a sink may do, and some that it may not, as a seed decides.
-type moody struct {
+// chaosSink behaves randomly, based on a seed. It returns every valid outcome and sometimes
+// violates the Sink contract.
+type chaosSink struct {
 	mu        sync.Mutex
 	random    *rand.Rand
 	delivered map[record.ID]int
-	keys      map[record.ID]string // what each key stood for
+	keys      map[record.ID]string // the body seen for each key
 	t         *testing.T
-	tame      bool // from now on it delivers
+	healthy   bool // stops the random failures
 }
 
-func newMoody(t *testing.T, seed uint64) *moody {
-	return &moody{
+func newChaosSink(t *testing.T, seed uint64) *chaosSink {
+	return &chaosSink{
 		t: t, random: rand.New(rand.NewPCG(seed, 7)), delivered: map[record.ID]int{},
 		keys: map[record.ID]string{},
 	}
 }
 
-func (m *moody) Close() error { return nil }
+func (m *chaosSink) Close() error { return nil }
 
-// bad tells which records the endpoint refuses for good.
+// bad reports whether the endpoint permanently rejects r.
 func bad(r record.Record) bool { return r.ID[5] < 8 }
 
-func (m *moody) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
+func (m *chaosSink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	content := ""
@@ -228,9 +227,9 @@ func (m *moody) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 		m.t.Errorf("one key for two bodies: %q and %q", had, content)
 	}
 	m.keys[b.Key] = content
-	mood := m.random.IntN(12)
-	if m.tame {
-		mood = 11
+	behavior := m.random.IntN(12)
+	if m.healthy {
+		behavior = 11
 	}
 	wait := time.Duration(m.random.IntN(300)) * time.Millisecond
 	m.mu.Unlock()
@@ -240,9 +239,9 @@ func (m *moody) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	}
 	m.mu.Lock()
 	n := len(b.Records)
-	switch mood {
+	switch behavior {
 	case 0:
-		panic("moody")
+		panic("chaos")
 	case 1:
 		return sinks.Same(n+1, delivered)
 	case 2:
@@ -271,8 +270,8 @@ func (m *moody) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	return sinks.Same(n, delivered)
 }
 
-// each answers for each record by itself.
-func (m *moody) each(records []record.Record) []sinks.Outcome {
+// each picks a separate outcome for each record.
+func (m *chaosSink) each(records []record.Record) []sinks.Outcome {
 	out := make([]sinks.Outcome, len(records))
 	for i, r := range records {
 		switch k := m.random.IntN(4); {
@@ -288,9 +287,8 @@ func (m *moody) each(records []record.Record) []sinks.Outcome {
 	return out
 }
 
-// owed checks the ledger: every acked record is delivered, pending or a dead letter; at the end
-// none is pending.
-func owed(t *testing.T, acked []record.ID, m *moody, dead map[record.ID]bool, pending map[record.ID]bool) {
+// checkLedger checks that every acked record is delivered, pending or dead-lettered.
+func checkLedger(t *testing.T, acked []record.ID, m *chaosSink, dead map[record.ID]bool, pending map[record.ID]bool) {
 	t.Helper()
 	lost := 0
 	for _, id := range acked {
@@ -303,7 +301,7 @@ func owed(t *testing.T, acked []record.ID, m *moody, dead map[record.ID]bool, pe
 	}
 }
 
-func (b *bench) deadIDs() map[record.ID]bool {
+func (b *fixture) deadIDs() map[record.ID]bool {
 	all := map[record.ID]bool{}
 	for _, l := range b.letters() {
 		all[l.ID] = true
@@ -311,7 +309,7 @@ func (b *bench) deadIDs() map[record.ID]bool {
 	return all
 }
 
-func (b *bench) pending() map[record.ID]bool {
+func (b *fixture) pending() map[record.ID]bool {
 	b.t.Helper()
 	all := map[record.ID]bool{}
 	for _, s := range b.log.Shards() {
@@ -334,8 +332,7 @@ func (b *bench) pending() map[record.ID]bool {
 	return all
 }
 
-// TestLedgerOverCrashes: while records come and the sink does what it likes, the power fails again
-// and again; nothing that was acked is lost.
+// No acked record is lost across repeated power cuts with ongoing pushes and a misbehaving sink.
 func TestLedgerOverCrashes(t *testing.T) {
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
@@ -347,13 +344,13 @@ func TestLedgerOverCrashes(t *testing.T) {
 func crashes(t *testing.T, seed uint64) {
 	random := rand.New(rand.NewPCG(seed, 1))
 	logDisk, deadDisk := vfstest.NewDisk(), vfstest.NewDisk()
-	m := newMoody(t, seed)
+	m := newChaosSink(t, seed)
 	var acked []record.ID
 	for life := range 10 {
 		logFaults, deadFaults := vfstest.NewInjector(logDisk), vfstest.NewInjector(deadDisk)
-		b := openBench(t, logFaults, deadFaults, 2)
-		owed(t, acked, m, b.deadIDs(), b.pending())
-		// Half of the lives end at an operation of their own, the others between two pushes.
+		b := openFixture(t, logFaults, deadFaults, 2)
+		checkLedger(t, acked, m, b.deadIDs(), b.pending())
+		// Half of the runs crash at a random disk operation, the others between two pushes.
 		if life%2 == 0 {
 			logFaults.Add(vfstest.Fault{Kinds: vfstest.Mutating, At: random.IntN(250), Crash: true})
 			deadFaults.Add(vfstest.Fault{Kinds: vfstest.Mutating, At: random.IntN(50), Crash: true})
@@ -364,36 +361,36 @@ func crashes(t *testing.T, seed uint64) {
 		})
 		for range 20 {
 			acked = append(acked, b.tryPush(random.IntN(2), numbered(len(acked), 1+random.IntN(60))...)...)
-			after(time.Duration(random.IntN(700)) * time.Millisecond)
+			advance(time.Duration(random.IntN(700)) * time.Millisecond)
 		}
 		choice := vfstest.Choice{
 			Keep: vfstest.Keep(random.IntN(3)), Seed: random.Uint64(),
 			Garbage: random.IntN(2) == 0,
 		}
-		// The store's disk goes a moment later: what has left the log is in it.
+		// Crash the store's disk second, so it has every letter that has left the log.
 		logDisk, deadDisk = logDisk.Crash(choice), deadDisk.Crash(choice)
 		b.stop()
 		<-b.ended
 		_, _ = b.log.Close(), b.dead.Close()
 	}
-	b := openBench(t, logDisk, deadDisk, 2)
+	b := openFixture(t, logDisk, deadDisk, 2)
 	m.mu.Lock()
-	m.tame = true
+	m.healthy = true
 	m.mu.Unlock()
 	b.run(m, Options{})
-	after(10 * time.Minute)
+	advance(10 * time.Minute)
 	if n := len(b.pending()); n != 0 {
 		t.Errorf("%d records are pending in the end", n)
 	}
-	owed(t, acked, m, b.deadIDs(), nil)
+	checkLedger(t, acked, m, b.deadIDs(), nil)
 	if len(acked) < 1000 {
 		t.Errorf("only %d records were acked", len(acked))
 	}
 	b.close()
 }
 
-// tryPush returns the ids of what was acked.
-func (b *bench) tryPush(shard int, payloads ...string) (ids []record.ID) {
+// tryPush pushes the payloads and returns the ids of the acked records.
+func (b *fixture) tryPush(shard int, payloads ...string) (ids []record.ID) {
 	for _, p := range payloads {
 		ticket, err := b.log.Shards()[shard].Append(record.Durable, []byte(p))
 		if err == nil {
@@ -407,8 +404,8 @@ func (b *bench) tryPush(shard int, payloads ...string) (ids []record.ID) {
 	return ids
 }
 
-// TestCountsAddUp: over any course of outcomes each record has exactly one fate, and the counters
-// say the same.
+// For any sequence of outcomes, each record is either delivered once or dead-lettered, and the
+// counters agree.
 func TestCountsAddUp(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
@@ -421,19 +418,19 @@ func TestCountsAddUp(t *testing.T) {
 		}
 		pushes := rapid.SliceOfN(rapid.IntRange(1, 80), 1, 12).Draw(rt, "pushes")
 		synctest.Test(t, func(t *testing.T) {
-			b := newBench(t)
-			m := newMoody(t, seed)
+			b := newFixture(t)
+			m := newChaosSink(t, seed)
 			b.run(m, opts)
 			var acked []record.ID
 			for _, n := range pushes {
 				acked = append(acked, b.push(0, numbered(len(acked), n)...)...)
-				after(300 * time.Millisecond)
+				advance(300 * time.Millisecond)
 			}
-			after(time.Hour)
+			advance(time.Hour)
 			m.mu.Lock()
-			m.tame = true
+			m.healthy = true
 			m.mu.Unlock()
-			after(10 * time.Minute)
+			advance(10 * time.Minute)
 			dead := b.deadIDs()
 			st := b.shard(0)
 			m.mu.Lock()
@@ -443,7 +440,7 @@ func TestCountsAddUp(t *testing.T) {
 				}
 			}
 			m.mu.Unlock()
-			again := b.drain.Stats().Requeued.Delivered // letters that weir took back by itself
+			again := b.drain.Stats().Requeued.Delivered // provisional letters that were delivered after all
 			if int(st.Delivered+again) != len(m.delivered) || int(st.DeadLettered-again) != len(dead) ||
 				int(st.Delivered+st.DeadLettered) != len(acked) || st.InFlight != 0 || st.InFlightRecords != 0 ||
 				st.State != Idle {

@@ -13,48 +13,48 @@ import (
 	"github.com/weir-agent/weir/wab"
 )
 
-// session is the state of one run of a worker's loop. It belongs to the goroutine of loop; others
-// reach it through events.
+// session is the state of one run of a worker's loop. It is owned by the loop goroutine; other
+// goroutines access it through post.
 type session struct {
-	worker  *worker
-	opts    *Options
-	sinkCtx context.Context // ends what is under way
-	cutSink context.CancelFunc
-	events  chan func()
-	batches chan batch
-	gone    chan struct{} // closed when events are no longer received
-	wg      sync.WaitGroup
+	worker     *worker
+	opts       *Options
+	sinkCtx    context.Context // context of sink calls and jobs
+	cancelSink context.CancelFunc
+	events     chan func()
+	batches    chan batch
+	exited     chan struct{} // closed when the loop has exited
+	wg         sync.WaitGroup
 
-	slots []*slot // in order
+	slots []*slot // in log order
 	end   wab.Position
-	jobs  int // under way
+	jobs  int // number of running jobs
 	delivery
 
 	stopping bool
-	stopAt   time.Time // stopping: when calls are cut
-	leaveAt  time.Time // stopping: when to leave
-	err      error     // of the feed: nothing more comes
+	cancelAt time.Time // if stopping, when calls are canceled
+	exitAt   time.Time // if stopping, when to stop waiting for them
+	err      error     // the error that stopped the feed
 }
 
 const (
-	// lookAhead is how many batches more than MaxInFlight are taken up to find one that the
-	// endpoint accepts.
+	// lookAhead is how many batches beyond MaxInFlight may be admitted to probe the endpoint.
 	lookAhead = 4
-	// maxUnfinished bounds the batches that are held back by single records, beside MaxInFlight
-	// others.
+	// maxUnfinished is how many batches beyond MaxInFlight may be waiting on single failing
+	// records.
 	maxUnfinished = 16
 )
 
-// post hands f to the loop; it is dropped if the loop has ended.
+// post runs f on the loop goroutine, or drops it if the loop has exited.
 func (s *session) post(f func()) {
 	select {
 	case s.events <- f:
-	case <-s.gone:
+	case <-s.exited:
 	}
 }
 
-// leave waits for the goroutines of the session, as long as for a call that hangs.
-func (s *session) leave() {
+// waitGoroutines waits for the session's goroutines for up to HangGrace, or until exitAt if the
+// session is stopping.
+func (s *session) waitGoroutines() {
 	done := make(chan struct{})
 	go func() {
 		s.wg.Wait()
@@ -63,7 +63,7 @@ func (s *session) leave() {
 	t := time.NewTimer(s.opts.HangGrace)
 	defer t.Stop()
 	if s.stopping {
-		t.Reset(time.Until(s.leaveAt))
+		t.Reset(time.Until(s.exitAt))
 	}
 	select {
 	case <-done:
@@ -71,7 +71,7 @@ func (s *session) leave() {
 	}
 }
 
-// runFeed hands batches to the loop. It runs in a goroutine of its own.
+// runFeed sends batches to the loop. It runs in its own goroutine.
 func (s *session) runFeed(ctx context.Context, f feed) {
 	defer func() {
 		if v := recover(); v != nil {
@@ -79,8 +79,8 @@ func (s *session) runFeed(ctx context.Context, f feed) {
 			s.post(func() { s.err = err })
 		}
 	}()
-	defer f.close() // read only
-	ownThread()
+	defer f.close() // read-only
+	lockFeedThread()
 	for ctx.Err() == nil {
 		b, err := f.next(ctx)
 		switch {
@@ -90,8 +90,8 @@ func (s *session) runFeed(ctx context.Context, f feed) {
 			s.post(func() { s.err = err })
 			return
 		case err != nil:
-			s.worker.meter.trouble(err.Error(), err.Error(), time.Now())
-			pause(ctx, readPause)
+			s.worker.meter.recordError(err.Error(), err.Error(), time.Now())
+			sleep(ctx, readRetryDelay)
 			continue
 		}
 		select {
@@ -101,8 +101,8 @@ func (s *session) runFeed(ctx context.Context, f feed) {
 	}
 }
 
-// readPause is the wait after a failed read of the log.
-const readPause = time.Second
+// readRetryDelay is the delay after a failed read from the feed.
+const readRetryDelay = time.Second
 
 func (s *session) loop(ctx context.Context) {
 	timer := time.NewTimer(0)
@@ -110,17 +110,17 @@ func (s *session) loop(ctx context.Context) {
 	done := ctx.Done()
 	for {
 		now := time.Now()
-		if s.ended(now) {
+		if s.shouldExit(now) {
 			return
 		}
-		s.giveUp(now)
+		s.abandonHung(now)
 		attempt := s.start(now)
 		s.publish(attempt)
-		next := earliest(attempt, s.nextGiveUp())
+		next := earliest(attempt, s.nextHangDeadline())
 		if s.stopping {
-			next = earliest(next, s.leaveAt)
-			if s.stopAt.After(now) {
-				next = earliest(next, s.stopAt)
+			next = earliest(next, s.exitAt)
+			if s.cancelAt.After(now) {
+				next = earliest(next, s.cancelAt)
 			}
 		}
 		timer.Stop()
@@ -128,7 +128,7 @@ func (s *session) loop(ctx context.Context) {
 			timer.Reset(time.Until(next))
 		}
 		var batches chan batch
-		if s.admits() {
+		if s.canAdmit() {
 			batches = s.batches
 		}
 		select {
@@ -140,28 +140,28 @@ func (s *session) loop(ctx context.Context) {
 		case <-s.worker.wake:
 		case <-done:
 			done, s.stopping = nil, true
-			s.stopAt = time.Now().Add(s.opts.StopTimeout / 10 * 9)
-			s.leaveAt = time.Now().Add(s.opts.StopTimeout)
+			s.cancelAt = time.Now().Add(s.opts.StopTimeout / 10 * 9)
+			s.exitAt = time.Now().Add(s.opts.StopTimeout)
 		}
 	}
 }
 
-// ended reports whether the loop is to end, and cuts the calls when it is time for that.
-func (s *session) ended(now time.Time) bool {
-	if s.stopping && !now.Before(s.stopAt) {
-		s.cutSink()
+// shouldExit reports whether the loop should exit. It also cancels the calls at cancelAt.
+func (s *session) shouldExit(now time.Time) bool {
+	if s.stopping && !now.Before(s.cancelAt) {
+		s.cancelSink()
 	}
 	quiet := len(s.calls) == 0 && s.jobs == 0
 	switch {
 	case s.stopping:
-		return quiet && s.lost == 0 || !now.Before(s.leaveAt)
+		return quiet && s.abandoned == 0 || !now.Before(s.exitAt)
 	case s.err != nil:
 		return quiet && (len(s.slots) == 0 || errors.Is(s.err, errPanicked))
 	}
 	return false
 }
 
-// earliest returns the earlier of two times; the zero time counts as none.
+// earliest returns the earlier of two times, ignoring a zero time.
 func earliest(a, b time.Time) time.Time {
 	if a.IsZero() || !b.IsZero() && b.Before(a) {
 		return b
@@ -169,10 +169,10 @@ func earliest(a, b time.Time) time.Time {
 	return a
 }
 
-// admits reports whether another batch may be taken up. Batches of which only that is left what
-// failed while others were accepted do not count, so that a bad record stops nothing. While nothing
-// is accepted, a few more batches are taken up one by one.
-func (s *session) admits() bool {
+// canAdmit reports whether the window has space for another batch. So that a bad record cannot
+// block delivery, a batch does not count if all its remaining pieces failed while others were
+// accepted. While nothing is accepted, a few extra batches are admitted, one at a time, as probes.
+func (s *session) canAdmit() bool {
 	open, unfinished := 0, 0
 	for _, b := range s.slots {
 		if len(b.pieces) > 0 {
@@ -188,45 +188,45 @@ func (s *session) admits() bool {
 	if s.stopping || unfinished >= s.opts.MaxInFlight+maxUnfinished {
 		return false
 	}
-	return open < s.opts.MaxInFlight || s.probe && open < s.opts.MaxInFlight+lookAhead && s.other() == nil
+	return open < s.opts.MaxInFlight || s.probe && open < s.opts.MaxInFlight+lookAhead && s.probeCandidate() == nil
 }
 
-// admit takes up a batch. Its end is a mark of the cursor before it is first sent.
+// admit adds a batch to the window. Its end becomes a cursor mark before it is first sent.
 func (s *session) admit(b batch) {
 	if n := len(s.slots); n > 0 && len(b.records) == 0 {
-		// What holds no record belongs to the batch before it, so that it takes no mark of its own.
+		// Merge an empty batch into the previous one, so it does not use up a mark.
 		s.slots[n-1].end = b.end
-		s.slots[n-1].others += b.others
-		s.sweep()
+		s.slots[n-1].skipped += b.skipped
+		s.advanceCursor()
 		return
 	}
-	slot := &slot{end: b.end, shard: b.shard, others: b.others}
+	slot := &slot{end: b.end, shard: b.shard, skipped: b.skipped}
 	if len(b.records) > 0 {
 		p := &piece{slot: slot, records: b.records}
 		if b.storeEnd {
-			p.job = mark
+			p.job = storeCursorJob
 		}
 		slot.pieces, slot.oldest = []*piece{p}, b.records[0].Appended
 	}
 	s.slots = append(s.slots, slot)
 	s.worker.meter.update(func(st *ShardStats) { st.InFlightRecords += len(b.records) })
-	s.sweep()
+	s.advanceCursor()
 }
 
-// sweep removes the batches that are finished, up to the first that is not, and moves the cursor.
-func (s *session) sweep() {
+// advanceCursor removes the leading finished batches and moves the cursor past them.
+func (s *session) advanceCursor() {
 	n, others := 0, uint64(0)
 	for n < len(s.slots) && len(s.slots[n].pieces) == 0 {
 		s.end = s.slots[n].end
-		others += s.slots[n].others
+		others += s.slots[n].skipped
 		n++
 	}
 	s.slots = s.slots[n:]
-	// The cursor keeps MaxMarks ends. Behind them a finished batch is only needed to know how far
-	// its neighbour goes.
+	// The cursor stores only MaxMarks batch ends. Beyond those, adjacent finished batches can be
+	// merged.
 	for i := len(s.slots) - 2; i >= wab.MaxMarks; i-- {
 		if len(s.slots[i].pieces) == 0 && len(s.slots[i+1].pieces) == 0 {
-			s.slots[i+1].others += s.slots[i].others
+			s.slots[i+1].skipped += s.slots[i].skipped
 			s.slots = append(s.slots[:i], s.slots[i+1:]...)
 			n++
 		}
@@ -245,37 +245,38 @@ func (s *session) sweep() {
 	})
 }
 
-// start starts what may start now, and returns when to call it again; zero: after an event.
+// start starts every job and attempt that is ready. It returns when to call it again, or the zero
+// time to wait for the next event.
 func (s *session) start(now time.Time) (next time.Time) {
 	if s.stopping {
 		return time.Time{}
 	}
-	sends := !s.worker.drain.paused.Load() && s.lost < s.opts.MaxInFlight
+	canSend := !s.worker.drain.paused.Load() && s.abandoned < s.opts.MaxInFlight
 	for _, b := range s.slots {
 		for _, p := range b.pieces {
 			if p.job != noJob && !p.busy {
-				next = earliest(next, s.work(p, now))
+				next = earliest(next, s.startJob(p, now))
 			}
 		}
 	}
-	for _, p := range s.inOrder() {
-		if sends && p.job == noJob && !p.busy {
-			next = earliest(next, s.try(p, now))
+	for _, p := range s.sendOrder() {
+		if canSend && p.job == noJob && !p.busy {
+			next = earliest(next, s.trySend(p, now))
 		}
 	}
-	if p := s.other(); sends && s.probe && p != nil {
-		next = earliest(next, s.tryOther(p, now))
+	if p := s.probeCandidate(); canSend && s.probe && p != nil {
+		next = earliest(next, s.tryProbe(p, now))
 	}
 	if s.removeExpired() {
-		return s.start(now) // for what stood behind it
+		return s.start(now) // later pieces may be ready now
 	}
 	return next
 }
 
-// inOrder returns the pieces that may be sent, in the order in which they are. In strict order
-// those are the ones up to the first that is not overtaken. Otherwise what failed goes last, so
-// that it never keeps others from being sent.
-func (s *session) inOrder() (all []*piece) {
+// sendOrder returns the candidates for sending, highest priority first. In strict order the list
+// ends at the first piece that is not overtaken. Otherwise failed pieces go last, so they never
+// block the others.
+func (s *session) sendOrder() (all []*piece) {
 	for _, b := range s.slots {
 		for _, p := range b.pieces {
 			all = append(all, p)
@@ -290,8 +291,9 @@ func (s *session) inOrder() (all []*piece) {
 	return all
 }
 
-// compareFailures orders pieces by what is likely to be accepted: first what never failed, then the
-// smaller ones, which are less likely to hold a bad record, then what failed longer ago.
+// compareFailures orders pieces by how likely they are to be accepted: first those that never
+// failed, then smaller ones, which are less likely to contain a bad record, then those that failed
+// longest ago.
 func compareFailures(a, b *piece) int {
 	if a.failed.IsZero() || b.failed.IsZero() {
 		return a.failed.Compare(b.failed)
@@ -299,9 +301,9 @@ func compareFailures(a, b *piece) int {
 	return cmp.Or(len(a.records)-len(b.records), a.failed.Compare(b.failed))
 }
 
-// expired removes from p what is older than MaxAge, and reports whether nothing is left.
+// expired removes records older than MaxAge from p and reports whether p is now empty.
 func (s *session) expired(p *piece, now time.Time) bool {
-	if !s.worker.ages || s.opts.MaxAge == 0 || p.job == settle {
+	if !s.worker.expires || s.opts.MaxAge == 0 || p.job == settleJob {
 		return false
 	}
 	limit := now.Add(-s.opts.MaxAge)
@@ -317,24 +319,25 @@ func (s *session) expired(p *piece, now time.Time) bool {
 	return p.size() == 0
 }
 
-// removeExpired removes the pieces of which everything expired, and reports whether there were any.
-func (s *session) removeExpired() (gone bool) {
+// removeExpired removes the pieces whose records have all expired and reports whether there were
+// any.
+func (s *session) removeExpired() (removed bool) {
 	for _, b := range s.slots {
 		for _, p := range b.pieces {
 			if p.size() == 0 {
 				b.swap(p)
-				gone = true
+				removed = true
 			}
 		}
 	}
-	if gone {
-		s.sweep()
+	if removed {
+		s.advanceCursor()
 	}
-	return gone
+	return removed
 }
 
-// work starts the job of p if it is due.
-func (s *session) work(p *piece, now time.Time) time.Time {
+// startJob starts p's job if it is due. Otherwise it returns the due time.
+func (s *session) startJob(p *piece, now time.Time) time.Time {
 	if p.due.After(now) {
 		return p.due
 	}
@@ -349,55 +352,55 @@ func (s *session) work(p *piece, now time.Time) time.Time {
 			if v := recover(); v != nil {
 				err = s.worker.panicked(false, v)
 			}
-			s.post(func() { s.worked(p, err) })
+			s.post(func() { s.jobDone(p, err) })
 		}()
-		err = p.perform(s.sinkCtx, s.worker.origin)
+		err = p.runJob(s.sinkCtx, s.worker.origin)
 	})
 	return time.Time{}
 }
 
-// worked notes the end of a job.
-func (s *session) worked(p *piece, err error) {
+// jobDone handles the completion of a job.
+func (s *session) jobDone(p *piece, err error) {
 	s.jobs--
 	p.busy = false
 	now := time.Now()
-	if p.job == mark { // if it failed the log says so, and the records are sent all the same
+	if p.job == storeCursorJob { // send the records even if it failed; the log reports the error
 		p.job = noJob
 		return
 	}
 	if err != nil {
 		p.fails++
-		p.full = errors.Is(err, deadletter.ErrFull)
+		p.storeFull = errors.Is(err, deadletter.ErrFull)
 		p.due = now.Add(s.opts.backoff(p.fails))
-		if p.full {
-			p.due = now.Add(fullPause)
+		if p.storeFull {
+			p.due = now.Add(storeFullRetryDelay)
 		}
-		s.worker.meter.trouble(err.Error(), err.Error(), now)
+		s.worker.meter.recordError(err.Error(), err.Error(), now)
 		return
 	}
-	if n := len(p.letters); p.job == setAside {
+	if n := len(p.letters); p.job == deadLetterJob {
 		s.worker.meter.update(func(st *ShardStats) {
 			st.DeadLettered += uint64(n)
 			st.InFlightRecords -= n
 		})
-		if p.unproven {
-			s.worker.drain.unproven.add(p.letters, s.worker.number == requeueWorker)
+		if p.provisional {
+			s.worker.drain.provisional.add(p.letters, s.worker.number == requeueWorker)
 		}
 		if f := s.opts.Observer.DeadLettered; f != nil {
 			f(s.worker.number, n, p.letters[0].Reason)
 		}
 	} else {
-		s.worker.drain.unproven.remove(p.records)
+		s.worker.drain.provisional.remove(p.records)
 		s.worker.meter.delivered(p.records, now)
 	}
 	p.slot.swap(p)
-	s.sweep()
+	s.advanceCursor()
 }
 
-// fullPause is how often a dead letter is offered to a store that is full.
-const fullPause = time.Second
+// storeFullRetryDelay is the delay between attempts to add to a full dead-letter store.
+const storeFullRetryDelay = time.Second
 
-// publish makes the state visible.
+// publish copies the session's state to the worker's stats.
 func (s *session) publish(next time.Time) {
 	state, why := s.state()
 	var oldest time.Time
@@ -405,7 +408,7 @@ func (s *session) publish(next time.Time) {
 		oldest = s.slots[0].oldest
 	}
 	s.worker.meter.update(func(st *ShardStats) {
-		st.InFlight, st.Hung, st.NextAttempt, st.Oldest = len(s.slots), s.lost, next, oldest
+		st.InFlight, st.Hung, st.NextAttempt, st.Oldest = len(s.slots), s.abandoned, next, oldest
 		if why == "" && state > Delivering {
 			why = st.LastError
 		}
@@ -414,23 +417,23 @@ func (s *session) publish(next time.Time) {
 }
 
 func (s *session) state() (State, string) {
-	retrying, full, flows := false, false, false
+	retrying, full, progressing := false, false, false
 	for _, b := range s.slots {
 		for _, p := range b.pieces {
-			retrying = retrying || p.fails > 0 && (!p.overtaken() || s.failedInRow > recentRequests)
-			flows = flows || p.fails == 0
-			full = full || p.full
+			retrying = retrying || p.fails > 0 && (!p.overtaken() || s.failStreak > recentRequests)
+			progressing = progressing || p.fails == 0
+			full = full || p.storeFull
 		}
 	}
-	// What fails while others are accepted is no outage.
-	if s.failedInRow == 0 || flows && s.failedInRow <= recentRequests {
+	// Failures are not an outage while other records are accepted.
+	if s.failStreak == 0 || progressing && s.failStreak <= recentRequests {
 		retrying = false
 	}
 	switch {
 	case s.err != nil:
 		return Failed, s.err.Error()
-	case s.lost >= s.opts.MaxInFlight:
-		return Failed, fmt.Sprintf("%d calls of the sink do not return", s.lost)
+	case s.abandoned >= s.opts.MaxInFlight:
+		return Failed, fmt.Sprintf("%d sink calls are hung", s.abandoned)
 	case s.worker.drain.paused.Load():
 		return Paused, ""
 	case full:

@@ -1,68 +1,158 @@
 package drain
 
 import (
+	"sync"
 	"time"
 
 	"github.com/weir-agent/weir/internal/histogram"
 	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
 )
 
-// Stats is the drain at one instant.
+// Stats is a snapshot of a drain.
 type Stats struct {
 	Paused bool
 	// Shards are in the order given to New.
 	Shards []ShardStats
-	// Requeued is the delivery of letters that were requeued; its Shard is -1. What it delivers was
-	// counted as dead-lettered before.
+	// Requeued describes the delivery of requeued letters; its Shard is -1. The records it delivers
+	// were already counted as dead-lettered.
 	Requeued ShardStats
 }
 
-// ShardStats is one shard. In each: what was read since the start = Delivered + DeadLettered +
-// Expired + InFlightRecords, and the records of sources that the sink does not take: those up to
-// Confirmed are in Skipped.
+// ShardStats is a snapshot of one shard. The number of records read since the start equals
+// Delivered + DeadLettered + Expired + InFlightRecords, plus the records filtered out by
+// Options.Sources. Skipped counts the latter up to Confirmed.
 type ShardStats struct {
 	Shard int
 	State State
 	// Confirmed is the cursor.
 	Confirmed wab.Position
-	// InFlight counts batches between the two, InFlightRecords the records of them that are not
-	// done with.
+	// InFlight counts the batches admitted but not yet confirmed. InFlightRecords counts their
+	// unfinished records.
 	InFlight        int
 	InFlightRecords int
-	// Oldest is when the first record of the oldest batch in flight was appended; zero where none
-	// is in flight.
+	// Oldest is the append time of the first record of the oldest batch in flight, or zero if there
+	// is none.
 	Oldest time.Time
-	// LastError is the last failure in words, at most some hundred bytes; it stays after the
-	// trouble has passed.
+	// LastError describes the last failure in at most 512 bytes. It is not cleared on recovery.
 	LastError string
-	// LastCause is the same without what the endpoint said, which may quote a record.
+	// LastCause is LastError without the endpoint's response text, which may quote a record.
 	LastCause   string
 	LastErrorAt time.Time
-	// NextAttempt is when something is tried again; zero where nothing waits for a time.
+	// NextAttempt is the time of the next scheduled attempt, or zero if there is none.
 	NextAttempt time.Time
 
 	// Totals since New.
 	Delivered    uint64 // records
-	Retried      uint64 // records, each time that one was sent again
+	Retried      uint64 // records, counted once per resend
 	DeadLettered uint64 // records
 	Expired      uint64 // records
-	Skipped      uint64 // records of other sources than Options.Sources
-	Batches      uint64 // done with
-	Attempts     uint64 // calls of Deliver
-	Failures     uint64 // failures that LastError told
+	Skipped      uint64 // records filtered out by Options.Sources
+	Batches      uint64 // finished batches
+	Attempts     uint64 // calls to Deliver
+	Failures     uint64 // failures reported in LastError
 	SinkPanics   uint64
 	LoopPanics   uint64
-	BadOutcomes  uint64 // calls whose outcomes did not account for each record
-	Timeouts     uint64 // calls that did not return by their deadline and grace
-	// Hung is how many of these have not returned yet.
+	BadOutcomes  uint64 // calls that did not return one valid outcome per record
+	Timeouts     uint64 // calls abandoned HangGrace after their deadline
+	// Hung is the number of abandoned calls that have not returned yet.
 	Hung int
 	// Latency counts delivered records by the time from append to delivery.
 	Latency histogram.Times
 }
 
-// newLatency returns the histogram of the times from append to delivery.
+// newLatency returns an empty histogram for append-to-delivery latency.
 func newLatency() *histogram.Histogram {
 	return histogram.New(time.Millisecond, 5*time.Millisecond, 10*time.Millisecond, 25*time.Millisecond,
 		50*time.Millisecond, 100*time.Millisecond, 250*time.Millisecond, 500*time.Millisecond, time.Second,
 		5*time.Second, 30*time.Second, 5*time.Minute, time.Hour, 24*time.Hour)
+}
+
+// State is the delivery state of a shard.
+type State uint8
+
+// Shard states, in order of increasing severity.
+const (
+	// Idle means there is nothing to deliver.
+	Idle State = iota
+	// Delivering means batches are in flight.
+	Delivering
+	// Retrying means the last attempt failed, or part of a batch is waiting for a retry.
+	Retrying
+	// Held means the endpoint is at fault: the credentials or address are wrong, it redirects, or
+	// it rejects every record. It is retried every HoldInterval.
+	Held
+	// DeadLetterFull means a rejected record does not fit in the dead-letter store.
+	DeadLetterFull
+	// Paused means Pause was called.
+	Paused
+	// Failed means the loop has panicked and not yet restarted, the log is closed, or all sink
+	// calls are hung.
+	Failed
+)
+
+// String returns the name used in status output and metrics.
+func (s State) String() string {
+	switch s {
+	case Idle:
+		return "idle"
+	case Delivering:
+		return "delivering"
+	case Retrying:
+		return "retrying"
+	case Held:
+		return "held"
+	case DeadLetterFull:
+		return "deadletter_full"
+	case Paused:
+		return "paused"
+	}
+	return "failed"
+}
+
+// maxErrorBytes bounds LastError.
+const maxErrorBytes = 512
+
+// meter holds a worker's published stats. It is safe for concurrent use.
+type meter struct {
+	mu      sync.Mutex
+	stats   ShardStats
+	latency *histogram.Histogram
+}
+
+// update calls f with the lock held.
+func (m *meter) update(f func(s *ShardStats)) {
+	m.mu.Lock()
+	f(&m.stats)
+	m.mu.Unlock()
+}
+
+// recordError counts a failure and sets LastError and LastCause.
+func (m *meter) recordError(text, cause string, now time.Time) {
+	text, cause = text[:min(len(text), maxErrorBytes)], cause[:min(len(cause), maxErrorBytes)]
+	m.update(func(s *ShardStats) { s.LastError, s.LastCause, s.LastErrorAt = text, cause, now; s.Failures++ })
+}
+
+// delivered counts records as delivered at now.
+func (m *meter) delivered(records []record.Record, now time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.stats.Delivered += uint64(len(records))
+	m.stats.InFlightRecords -= len(records)
+	for len(records) > 0 { // records of one group share an append time
+		at, n := records[0].Appended, 1
+		for n < len(records) && records[n].Appended == at {
+			n++
+		}
+		m.latency.Add(max(now.Sub(at), 0), uint64(n))
+		records = records[n:]
+	}
+}
+
+func (m *meter) snapshot() ShardStats {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	s := m.stats
+	s.Latency = m.latency.Times()
+	return s
 }

@@ -6,21 +6,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// feedNice is how far the thread of a feed stands behind the others of the process. Where all
-// processors are busy it still gets a quarter of one beside each thread that is not niced.
+// feedNice is added to the nice value of a feed's thread. When it competes with a normal thread for
+// a CPU, it still gets a quarter of the time.
 const feedNice = 5
 
-// ownThread puts the calling goroutine on a thread of its own for the rest of its life, and lets
-// the kernel prefer the other threads to it: what reads back and hashes is busy for as long as
-// there is a backlog, and a thread that has to sync or to answer would otherwise wait for the end
-// of its time slice. That is milliseconds. The thread ends with the goroutine.
-func ownThread() {
+// lockFeedThread locks the calling goroutine to its thread for good and lowers the thread's
+// priority. A feed reads and hashes continuously while there is a backlog, and threads that need to
+// sync or ack would otherwise wait milliseconds for its time slice to end. The thread exits with
+// the goroutine.
+func lockFeedThread() {
 	runtime.LockOSThread()
 	now, err := unix.Getpriority(unix.PRIO_PROCESS, 0)
 	if err != nil {
 		return
 	}
-	// The system call gives 20 minus the nice value. Where it is refused, by a filter for example,
-	// the thread is as the others are.
+	// Getpriority returns 20 minus the nice value. If Setpriority is denied, for example by
+	// seccomp, the thread keeps its normal priority.
 	_ = unix.Setpriority(unix.PRIO_PROCESS, unix.Gettid(), min(20-now+feedNice, 19))
 }

@@ -15,8 +15,7 @@ import (
 	"github.com/weir-agent/weir/wab"
 )
 
-// TestFeedHasItsOwnThread: the thread of a feed stands behind the others, and what runs on theirs
-// later is as it was.
+// A feed's thread has a lower priority, and other threads are unaffected.
 func TestFeedHasItsOwnThread(t *testing.T) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -25,8 +24,8 @@ func TestFeedHasItsOwnThread(t *testing.T) {
 		t.Fatal(err)
 	}
 	f := &priorityFeed{seen: make(chan int, 1)}
-	s := &session{worker: &worker{drain: &Drain{}}, gone: make(chan struct{})}
-	close(s.gone)
+	s := &session{worker: &worker{drain: &Drain{}}, exited: make(chan struct{})}
+	close(s.exited)
 	s.wg.Go(func() { s.runFeed(t.Context(), f) })
 	got := <-f.seen
 	s.wg.Wait()
@@ -38,7 +37,7 @@ func TestFeedHasItsOwnThread(t *testing.T) {
 	}
 }
 
-// priorityFeed says which priority the thread has that it is called on.
+// priorityFeed reports the priority of the thread that calls it.
 type priorityFeed struct{ seen chan int }
 
 func (f *priorityFeed) next(context.Context) (batch, error) {
@@ -49,16 +48,14 @@ func (f *priorityFeed) next(context.Context) (batch, error) {
 
 func (f *priorityFeed) close() error { return nil }
 
-// TestThreadOfAFeedEndsWithIt: nothing else is ever run on a thread that stands behind the others,
-// whether the feed ended or panicked.
-func TestThreadOfAFeedEndsWithIt(t *testing.T) {
+// The low-priority thread is never reused for other goroutines, whether the feed returns or panics.
+func TestFeedThreadExitsWithFeed(t *testing.T) {
 	for _, panics := range []bool{false, true} {
 		f := &threadFeed{panics: panics}
-		// The main thread of a process cannot end; Go parks it for good, so that it is met once at
-		// most.
+		// The main thread cannot exit. Go parks it forever instead, so this retries at most once.
 		for f.thread = os.Getpid(); f.thread == os.Getpid(); {
-			s := &session{worker: &worker{drain: &Drain{}}, gone: make(chan struct{})}
-			close(s.gone)
+			s := &session{worker: &worker{drain: &Drain{}}, exited: make(chan struct{})}
+			close(s.exited)
 			s.wg.Go(func() { s.runFeed(t.Context(), f) })
 			s.wg.Wait()
 		}
@@ -75,7 +72,7 @@ func TestThreadOfAFeedEndsWithIt(t *testing.T) {
 	}
 }
 
-// threadFeed notes its thread, and ends.
+// threadFeed records its thread id and stops.
 type threadFeed struct {
 	thread int
 	panics bool

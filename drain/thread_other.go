@@ -4,6 +4,6 @@ package drain
 
 import "runtime"
 
-// ownThread puts the calling goroutine on a thread of its own for the rest of its life. The thread
-// ends with the goroutine.
-func ownThread() { runtime.LockOSThread() }
+// lockFeedThread locks the calling goroutine to its thread for good. The thread exits with the
+// goroutine.
+func lockFeedThread() { runtime.LockOSThread() }

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// benchServer is a server over a log on the real disk.
+// benchServer starts a server with a log on the real disk, and returns its socket path.
 func benchServer(b *testing.B) string {
 	b.Helper()
 	dir := b.TempDir()
@@ -39,9 +39,8 @@ func benchServer(b *testing.B) string {
 	return path
 }
 
-// keepInFlight sends n frames and reads n replies of replyLen bytes, with at most
-// window frames unanswered. Frames are written as many at a time as the window
-// has room for.
+// keepInFlight sends n frames and reads n replies of replyLen bytes, with at most window frames in
+// flight. Each write fills the window.
 func keepInFlight(b *testing.B, path string, f []byte, n, window, replyLen int) {
 	nc, err := net.Dial("unix", path)
 	if err != nil {
@@ -56,12 +55,12 @@ func keepInFlight(b *testing.B, path string, f []byte, n, window, replyLen int) 
 	in := bufio.NewReaderSize(nc, 64<<10)
 	sent, answered := 0, 0
 	for answered < n {
-		if room := min(window-(sent-answered), n-sent); room > 0 {
-			if _, err := nc.Write(many[:room*len(f)]); err != nil {
+		if free := min(window-(sent-answered), n-sent); free > 0 {
+			if _, err := nc.Write(many[:free*len(f)]); err != nil {
 				b.Error(err)
 				return
 			}
-			sent += room
+			sent += free
 		}
 		got := max(1, in.Buffered()/replyLen)
 		if _, err := io.CopyN(io.Discard, in, int64(got*replyLen)); err != nil {
@@ -85,7 +84,7 @@ func BenchmarkServe(b *testing.B) {
 	tests := []struct {
 		name          string
 		frame         []byte
-		records       int // a frame
+		records       int // per frame
 		reply         int
 		conns, window int
 	}{

@@ -16,32 +16,32 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// conn is one connection. Its reader, the goroutine in run, takes all frames
-// that are in its buffer, appends them as few runs, and
+// conn is a producer's connection. Its reader goroutine parses the buffered frames into runs and
+// appends them to the log. Then:
 //
-//   - if the buffer held just these and nothing else is in flight, waits for the
-//     runs and writes the replies itself, so that a lone producer pays no hand-over;
-//   - else gives them to the replier, a second goroutine that is started for the
-//     first such run, and reads ahead within the bounds of the window.
+//   - If nothing else is buffered or in flight, the reader waits for the commit and replies itself,
+//     which saves a goroutine switch.
+//   - Otherwise it passes the runs to a second goroutine, the replier, and reads ahead as far as
+//     the window allows.
 //
-// If its producer waits for each ack before it sends again, the connection moves to the poller, which
-// serves many of them with few goroutines.
+// A producer is synchronous if it waits for each ack before sending again. When a shard has many of
+// them, their connections move to the poller.
 type conn struct {
 	srv *Server
-	nc  *net.UnixConn   // nil while the poller has it; guarded by srv.mu for others than its goroutine
-	raw syscall.RawConn // of nc
+	nc  *net.UnixConn   // nil while polled; other goroutines must hold srv.mu to use it
+	raw syscall.RawConn // nc's raw connection
 	app Appender
-	in  inbox
+	in  readBuffer
 	win window
-	// broken: a write failed or was cut off; no more replies are written.
+	// broken is set when a write fails or times out. No more replies are written.
 	broken atomic.Bool
 	polled
 
-	// Of the reader alone:
+	// Used only by the reader:
 	runs     []frameRun
-	payloads [][]byte // what the runs append; aliases the buffer
-	// inline settles what the reader waits for itself.
-	inline settler
+	payloads [][]byte // the runs' payloads; they alias the read buffer
+	// inline writes the replies that the reader sends itself.
+	inline replyWriter
 }
 
 func newConn(s *Server, nc *net.UnixConn, raw syscall.RawConn) *conn {
@@ -52,32 +52,32 @@ func newConn(s *Server, nc *net.UnixConn, raw syscall.RawConn) *conn {
 	return c
 }
 
-// polled is what a connection and the poller tell each other.
+// polled is the state that a connection shares with the poller.
 type polled struct {
-	by    *poller // of its shard
-	alone int     // frames in a row that were alone
-	fd    int     // while the poller has the connection
+	poller     *poller // the shard's poller
+	syncStreak int     // consecutive synchronous pushes
+	fd         int     // valid while the poller owns the connection
 	// Guarded by the poller's mutex:
-	busy   bool // it waits for its ack
-	leaves bool // the poller gives it back after that
+	busy   bool // waiting for its ack
+	detach bool // detach after that ack
 
-	unsent  []byte // what the socket did not take
-	closing bool   // the gathered runs end with the last reply
+	unsent  []byte // remainder of a short write
+	closing bool   // the gathered runs end with a fatal Nack
 }
 
-// resume serves a connection that the poller gave back.
+// resume serves a connection that the poller has detached.
 func (c *conn) resume() {
 	f := os.NewFile(uintptr(c.fd), "producer")
 	got, err := net.FileConn(f)
 	c.srv.mu.Lock()
 	if err == nil {
-		c.nc = got.(*net.UnixConn) // as it was before
+		c.nc = got.(*net.UnixConn) // the descriptor came from a UnixConn
 		c.raw, err = c.nc.SyscallConn()
 	}
 	c.fd = -1
 	f.Close()
 	c.srv.mu.Unlock()
-	if err != nil { // there are no descriptors left; what was read and appended has its replies
+	if err != nil { // out of descriptors; no append is pending
 		c.in.release()
 		c.srv.leave(c)
 		return
@@ -93,13 +93,13 @@ func (c *conn) resume() {
 	c.run()
 }
 
-// run serves the connection until it ends or the poller takes it.
+// run serves the connection until it closes or moves to the poller.
 func (c *conn) run() {
 	linger, taken := c.serve()
 	if taken {
 		return
 	}
-	c.countAlone(false)
+	c.trackSynchronous(false)
 	c.win.finish()
 	c.in.release()
 	if linger && !c.broken.Load() {
@@ -109,9 +109,8 @@ func (c *conn) run() {
 	c.nc.Close()
 }
 
-// serve reads and answers frames. It reports whether the last reply is a Nack
-// that the peer may not have got to, since it is still writing, and whether the
-// poller has taken the connection.
+// serve reads frames and replies to them. linger is true after a fatal Nack, which the peer may not
+// have read yet. taken is true if the connection moved to the poller.
 func (c *conn) serve() (linger, taken bool) {
 	for {
 		closing := c.closing || c.gather()
@@ -124,8 +123,8 @@ func (c *conn) serve() (linger, taken bool) {
 		if c.in.again {
 			continue
 		}
-		if c.alone >= c.srv.pollAfter && c.by.waiting.Load() >= c.srv.pollFrom && c.in.empty() && c.win.idle() &&
-			c.by.take(c) {
+		if c.syncStreak >= c.srv.pollAfter && c.poller.waiting.Load() >= c.srv.pollFrom &&
+			c.in.empty() && c.win.idle() && c.poller.attach(c) {
 			return false, true
 		}
 		err := c.in.fill()
@@ -141,10 +140,10 @@ func (c *conn) serve() (linger, taken bool) {
 	}
 }
 
-// dispatch appends the gathered runs and has them answered.
+// dispatch appends the gathered runs, and replies inline or through the replier.
 func (c *conn) dispatch(closing bool) {
 	alone := (closing || c.in.empty()) && c.win.idle()
-	c.countAlone(alone && c.waitsForOne())
+	c.trackSynchronous(alone && c.isSingleDurablePush())
 	var charge int64
 	if !alone {
 		charge = c.reserve()
@@ -160,44 +159,43 @@ func (c *conn) dispatch(closing bool) {
 		c.runs[len(c.runs)-1].charge = charge
 		c.win.put(c, c.runs)
 	}
-	c.forget()
+	c.resetRuns()
 }
 
-// countAlone counts frames in a row that were alone, and tells the poller when the producer begins or
-// ends to wait for each ack.
-func (c *conn) countAlone(alone bool) {
-	before := c.alone >= c.srv.pollAfter
-	if c.alone++; !alone {
-		c.alone = 0
+// trackSynchronous updates syncStreak and the poller's count of synchronous producers.
+func (c *conn) trackSynchronous(alone bool) {
+	before := c.syncStreak >= c.srv.pollAfter
+	if c.syncStreak++; !alone {
+		c.syncStreak = 0
 	}
-	if now := c.alone >= c.srv.pollAfter; now && !before {
-		c.by.waiting.Add(1)
+	if now := c.syncStreak >= c.srv.pollAfter; now && !before {
+		c.poller.waiting.Add(1)
 	} else if before && !now {
-		c.by.waiting.Add(-1)
+		c.poller.waiting.Add(-1)
 	}
 }
 
-// forget drops the gathered runs.
-func (c *conn) forget() {
+// resetRuns discards the gathered runs.
+func (c *conn) resetRuns() {
 	clear(c.runs)
 	c.runs = c.runs[:0]
 	clear(c.payloads)
 	c.payloads = c.payloads[:0]
 }
 
-// waitsForOne reports whether the gathered runs are a single durable push.
-func (c *conn) waitsForOne() bool {
+// isSingleDurablePush reports whether exactly one durable push was gathered.
+func (c *conn) isSingleDurablePush() bool {
 	if len(c.runs) != 1 {
 		return false
 	}
-	l := &c.runs[0]
-	return l.frames == 1 && l.tier == record.Durable && !l.notStored &&
-		(l.kind == frame.Push || l.kind == frame.PushTracked || l.kind == frame.PushBatch)
+	run := &c.runs[0]
+	return run.frames == 1 && run.tier == record.Durable && !run.notStored &&
+		(run.kind == frame.Push || run.kind == frame.PushTracked || run.kind == frame.PushBatch)
 }
 
-// reserve charges what the gathered runs hold while they wait for their replies.
-// If the budget has no room, it waits until nothing of this connection is in
-// flight: one buffer full of frames may always go on, so nobody starves.
+// reserve charges the gathered runs to the memory budget and returns the amount. If the budget is
+// exhausted, it waits until the connection has nothing in flight and returns 0. Every connection
+// may have one buffer of frames in flight uncharged, so none starves.
 func (c *conn) reserve() int64 {
 	var n int64
 	for i := range c.runs {
@@ -211,23 +209,23 @@ func (c *conn) reserve() int64 {
 	return 0
 }
 
-// submit appends one run. Retained payloads are copied: the buffer will be
-// read into again before their ids are computed.
-func (c *conn) submit(l *frameRun, retain bool) {
-	c.srv.count.frames[l.kind].Add(uint64(l.frames))
-	if l.kind == frame.HealthCheck || l.kind == frame.Nack || l.notStored {
+// submit appends one run. With retain set it copies tracked payloads, because the read buffer will
+// be overwritten before their ids are computed.
+func (c *conn) submit(run *frameRun, retain bool) {
+	c.srv.count.frames[run.kind].Add(uint64(run.frames))
+	if run.kind == frame.HealthCheck || run.kind == frame.Nack || run.notStored {
 		return
 	}
-	payloads := c.payloads[l.from:l.to]
+	payloads := c.payloads[run.from:run.to]
 	var err error
-	l.ticket, err = c.app.Append(l.tier, payloads...)
-	l.notStored = err != nil
-	if l.kind != frame.PushTracked || l.notStored {
+	run.ticket, err = c.app.Append(run.tier, payloads...)
+	run.notStored = err != nil
+	if run.kind != frame.PushTracked || run.notStored {
 		return
 	}
-	l.payloads = payloads
+	run.payloads = payloads
 	if retain {
-		l.payloads = copyAll(payloads)
+		run.payloads = copyAll(payloads)
 	}
 }
 
@@ -246,9 +244,8 @@ func copyAll(payloads [][]byte) [][]byte {
 	return out
 }
 
-// write writes replies. It first tries without a deadline, which is enough as
-// long as the peer reads; a peer that leaves its socket buffer full
-// for WriteTimeout is cut off. Once a write failed nothing more is written.
+// write sends replies. It sets a deadline only if the socket buffer is full, and disconnects a peer
+// that does not read within WriteTimeout. After a failure it does nothing.
 func (c *conn) write(b []byte) {
 	if len(b) == 0 || c.broken.Load() {
 		return
@@ -270,10 +267,10 @@ func (c *conn) write(b []byte) {
 		c.srv.count.writeTimeouts.Add(1)
 	}
 	c.broken.Store(true)
-	c.nc.Close() // ends the reader, too
+	c.nc.Close() // also stops the reader
 }
 
-// tryWrite writes what the socket buffer takes at once.
+// tryWrite writes as much as it can without blocking.
 func (c *conn) tryWrite(b []byte) (n int, err error) {
 	rawErr := c.raw.Write(func(fd uintptr) bool {
 		for {
@@ -293,19 +290,19 @@ func (c *conn) tryWrite(b []byte) (n int, err error) {
 	return max(n, 0), err
 }
 
-// cut ends the connection at once.
-func (c *conn) cut() {
+// abort closes the connection immediately.
+func (c *conn) abort() {
 	c.srv.mu.Lock()
 	defer c.srv.mu.Unlock()
 	switch {
 	case c.nc != nil:
 		c.nc.Close()
 	case c.fd >= 0:
-		_ = syscall.Shutdown(c.fd, syscall.SHUT_RDWR) // which fails if the peer is gone
+		_ = syscall.Shutdown(c.fd, syscall.SHUT_RDWR) // fails only if the peer is gone
 	}
 }
 
-// wake ends a read that waits, for a shutdown.
+// wake interrupts a blocked read during shutdown.
 func (c *conn) wake() {
 	c.srv.mu.Lock()
 	defer c.srv.mu.Unlock()
@@ -316,13 +313,13 @@ func (c *conn) wake() {
 
 const (
 	lingerTimeout = time.Second
-	// lingerBytes is more than the largest frame, so that a peer which sends one
-	// that is refused by its header gets to the point where it reads.
+	// lingerBytes exceeds the largest frame, so a peer whose header was rejected can finish writing
+	// and read the Nack.
 	lingerBytes = 32 << 20
 )
 
-// linger ends the writing side and reads what still comes, for a bounded time, so
-// that the peer can read its last reply and the end of the stream, not a reset.
+// linger half-closes the connection and discards input for a bounded time, so that the peer reads
+// its last reply and EOF instead of a reset.
 func (c *conn) linger() {
 	if c.nc.CloseWrite() != nil {
 		return
@@ -332,42 +329,42 @@ func (c *conn) linger() {
 	}
 	s := c.srv.mem.slab(0)
 	defer c.srv.mem.release(s)
-	// Whatever ends this, the connection is closed next.
+	// The connection is closed next, whatever the error.
 	_, _ = io.CopyBuffer(io.Discard, io.LimitReader(readerOnly{c.nc}, lingerBytes), s.b)
 }
 
-// readerOnly hides the methods by which io.Copy would bring its own buffer.
+// readerOnly hides WriteTo, which would make io.CopyBuffer ignore our buffer.
 type readerOnly struct{ io.Reader }
 
-// frameRun is a run of frames of one type and tier that were gathered together; a
-// batch is a run of its own.
+// frameRun is a sequence of frames with the same type and durability, appended in one call. A batch
+// frame is always its own run.
 type frameRun struct {
-	kind      frame.Type // HealthCheck, a push type, or Nack: the last run of a connection
+	kind      frame.Type // HealthCheck, a push type, or Nack, which closes the connection
 	tier      record.Durability
-	reason    frame.Reason // of a Nack
+	reason    frame.Reason // set for a Nack
 	notStored bool         // nothing was appended: Nack(InternalError)
 	frames    int
 	records   int
-	bytes     int   // of payload
-	charge    int64 // to give back to the budget once the replies are written
+	bytes     int   // payload bytes
+	charge    int64 // returned to the budget once the replies are written
 	from,
-	to int // of conn.payloads
-	begun    time.Duration // on the server's clock: when its frames had been read
-	payloads [][]byte      // of a tracked run
+	to int // range in conn.payloads
+	begun    time.Duration // when the frames were read; see Server.clock
+	payloads [][]byte      // set for tracked pushes
 	ticket   wab.Ticket
 }
 
-// runRecordBytes is charged for each record in flight, beside its payload.
+// runRecordBytes is the overhead charged for each record in flight.
 const runRecordBytes = 64
 
-// cost is what the run is charged; tracked payloads are there twice.
-func (l *frameRun) cost() int64 {
-	n := l.bytes
-	if l.kind == frame.PushTracked {
+// cost returns the run's memory charge. Tracked payloads are held twice.
+func (run *frameRun) cost() int64 {
+	n := run.bytes
+	if run.kind == frame.PushTracked {
 		n *= 2
 	}
-	return int64(n + l.weight()*runRecordBytes)
+	return int64(n + run.weight()*runRecordBytes)
 }
 
-// weight is what the run counts against PipelineRecords.
-func (l *frameRun) weight() int { return max(l.records, l.frames) }
+// weight returns the run's count against PipelineRecords.
+func (run *frameRun) weight() int { return max(run.records, run.frames) }

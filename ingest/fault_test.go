@@ -34,8 +34,8 @@ func (r *rig) holdSyncs() *vfstest.Gate {
 
 func (r *rig) syncs() uint64 { return r.log.Shards()[0].Stats().Syncs }
 
-// wantSilence checks that there is no reply yet: a health check on a second connection
-// goes all the way through the server meanwhile.
+// wantSilence checks that p has no reply yet. A health check on a second connection first gives the
+// server time to send one.
 func (r *rig) wantSilence(p *peer) {
 	r.t.Helper()
 	r.dial().wantOpen()
@@ -89,14 +89,13 @@ func TestBufferedAckDoesNotWaitForASync(t *testing.T) {
 	p.want("Ack")
 }
 
-// While one sync runs a connection is read ahead of, so that what it sends meanwhile
-// shares one group commit.
+// The server keeps reading during a sync, so the frames that arrive meanwhile share a group commit.
 func TestOneConnectionFillsAGroupCommit(t *testing.T) {
 	r := start(t, Config{}, wab.Options{})
 	gate := r.holdSyncs()
 	p := r.dial()
 	second := push("second")
-	p.send(push("first"), second[:5]) // the start of the second shows that more is coming
+	p.send(push("first"), second[:5]) // the partial frame shows that more is coming
 	<-gate.Reached()
 	before := r.syncs()
 	p.send(second[5:])
@@ -111,7 +110,7 @@ func TestOneConnectionFillsAGroupCommit(t *testing.T) {
 	}
 }
 
-// No more than the window is read ahead of a sync that hangs.
+// While a sync is stalled, the server reads no further ahead than the window.
 func TestWindowBoundsReadAhead(t *testing.T) {
 	tests := []struct {
 		name string
@@ -170,8 +169,7 @@ func TestFailedSyncIsNotAcked(t *testing.T) {
 	}
 }
 
-// Every record whose bit is set is on stable storage after a power cut, whatever write or
-// sync fails in the middle of the batch.
+// Every record whose bit is set survives a power cut, whichever write or sync of the batch fails.
 func TestBatchBitsAreNeverFalse(t *testing.T) {
 	const n = 30
 	mixed := 0
@@ -221,11 +219,11 @@ func TestBatchBitsAreNeverFalse(t *testing.T) {
 		}
 	}
 	if mixed == 0 {
-		t.Error("no batch failed in part: the test does not reach what it is for")
+		t.Error("no batch failed partially, so the test proves nothing")
 	}
 }
 
-// wantOnDisk checks that records are found after a power cut at this moment.
+// wantOnDisk checks that records would survive a power cut at this moment.
 func wantOnDisk(t *testing.T, r *rig, records map[string]bool) {
 	t.Helper()
 	image := r.inner.Image(vfstest.Choice{})
@@ -245,7 +243,7 @@ func wantOnDisk(t *testing.T, r *rig, records map[string]bool) {
 	}
 }
 
-func TestFullLogNacksAndGoesOn(t *testing.T) {
+func TestFullLogNacksWithoutClosing(t *testing.T) {
 	r := start(t, Config{}, wab.Options{SegmentBytes: 64 << 10, MaxBytes: 1 << 20})
 	p := r.dial()
 	big := strings.Repeat("x", 200<<10)
@@ -260,7 +258,7 @@ func TestFullLogNacksAndGoesOn(t *testing.T) {
 	if !full {
 		t.Fatal("the cap was never reached")
 	}
-	// The connection is in step: the frame was read whole.
+	// The refused frame was read completely, so the connection is still usable.
 	p.send(push(big), tracked(big), batchOf(big, big), frame.AppendHealthCheck(nil))
 	p.want("Nack InternalError", "Nack InternalError", "Nack InternalError", "HealthCheckResponse")
 }
@@ -277,8 +275,7 @@ func TestClosedLogNacks(t *testing.T) {
 	p.wantOpen()
 }
 
-// A peer that never reads is cut off; its records are in the log, and others do
-// not notice.
+// A peer that never reads is disconnected, without affecting other peers.
 func TestPeerThatNeverReadsIsCutOff(t *testing.T) {
 	r := start(t, Config{WriteTimeout: 20 * time.Millisecond}, wab.Options{})
 	p := r.dial()
@@ -303,7 +300,7 @@ func TestPeerThatNeverReadsIsCutOff(t *testing.T) {
 	q.wantOpen()
 }
 
-// The deadline is one for the frame: bytes that trickle in do not move it.
+// The deadline covers the whole frame. Trickling bytes does not extend it.
 func TestDribblingPeerIsCutOff(t *testing.T) {
 	r := start(t, Config{FrameTimeout: 50 * time.Millisecond}, wab.Options{})
 	p := r.dial()
@@ -316,16 +313,16 @@ func TestDribblingPeerIsCutOff(t *testing.T) {
 		}
 	}
 	if rest, _ := io.ReadAll(p.nc); len(rest) != 0 {
-		t.Errorf("%d bytes came, want silence", len(rest))
+		t.Errorf("got %d bytes, want none", len(rest))
 	}
 	if got := r.srv.Stats().FrameTimeouts; got != 1 {
 		t.Errorf("%d frame timeouts, want 1", got)
 	}
 }
 
-// What came whole is answered before the silent end, and an idle connection has no
-// limit.
-func TestHalfAFrameThenNothing(t *testing.T) {
+// Complete frames get their replies before a partial one times out. Idle connections never time
+// out.
+func TestPartialFrameTimesOut(t *testing.T) {
 	r := start(t, Config{FrameTimeout: 30 * time.Millisecond}, wab.Options{})
 	idle := r.dial()
 	f := push("in two parts")
@@ -336,13 +333,13 @@ func TestHalfAFrameThenNothing(t *testing.T) {
 		p := r.dial()
 		p.send(push("whole"), f[:cut])
 		p.want("Ack")
-		p.wantEnd()
+		p.wantEOF()
 	}
-	idle.wantOpen() // longer idle than three frame timeouts
+	idle.wantOpen() // idle for more than three frame timeouts
 }
 
-// While the window is full nothing is read, and that time is not held against the frame
-// that has begun.
+// The server does not read while the window is full, so that time does not count towards the frame
+// timeout.
 func TestFullWindowStopsTheClock(t *testing.T) {
 	r := start(t, Config{FrameTimeout: 300 * time.Millisecond, PipelineRecords: 1}, wab.Options{})
 	gate := r.holdSyncs()
@@ -350,12 +347,12 @@ func TestFullWindowStopsTheClock(t *testing.T) {
 	f := push("frame")
 	p.send(f, f[:5])
 	<-gate.Reached()
-	r.dial().wantOpen() // meanwhile the reader has come to wait for the rest
-	p.send(f[5:8])      // still not whole, and the window is full
+	r.dial().wantOpen() // gives the reader time to block on the partial frame
+	p.send(f[5:8])      // still incomplete, and the window is full
 	for range 2 {
 		q := r.dial()
 		q.send(f[:5])
-		q.wantEnd() // a frame timeout has passed
+		q.wantEOF() // a frame timeout has passed
 	}
 	gate.Release()
 	p.want("Ack")
@@ -370,9 +367,9 @@ func TestConnectionLimit(t *testing.T) {
 	b.wantOpen()
 	c := r.dial()
 	c.want("Nack InternalError")
-	c.wantEnd()
+	c.wantEOF()
 	a.nc.CloseWrite()
-	a.wantEnd() // so the server is done with it
+	a.wantEOF() // the server has released its slot
 	d := r.dial()
 	d.wantOpen()
 	b.wantOpen()
@@ -381,9 +378,9 @@ func TestConnectionLimit(t *testing.T) {
 	}
 }
 
-// A frame that finds no room in the budget is read to its end and nacked; the
-// connection goes on, and small frames always have room.
-func TestBudgetIsSpent(t *testing.T) {
+// A frame that exceeds the memory budget is discarded and nacked. The connection stays open, and
+// small frames are always accepted.
+func TestFrameOverBudgetIsNacked(t *testing.T) {
 	r := start(t, Config{}, wab.Options{})
 	r.srv.mem.take(r.srv.mem.limit)
 	p := r.dial()
@@ -396,7 +393,7 @@ func TestBudgetIsSpent(t *testing.T) {
 	p.send(bad, push("behind"))
 	p.want("Nack BadPayloadCrc")
 	p.nc.CloseWrite()
-	p.wantEnd()
+	p.wantEOF()
 	r.srv.mem.give(r.srv.mem.limit)
 	p = r.dial()
 	p.send(push(big))
@@ -406,20 +403,23 @@ func TestBudgetIsSpent(t *testing.T) {
 	}
 }
 
-// A half frame that is thrown away has a deadline like any other.
+// The frame timeout also applies to a frame that is being discarded.
 func TestSkippedFrameHasADeadline(t *testing.T) {
 	r := start(t, Config{FrameTimeout: 30 * time.Millisecond}, wab.Options{})
 	r.srv.mem.take(r.srv.mem.limit)
 	defer r.srv.mem.give(r.srv.mem.limit)
 	p := r.dial()
 	f := push(strings.Repeat("x", 300<<10))
-	p.send(f[:len(f)-1])
-	p.wantEnd()
+	_, _ = p.nc.Write(f[:len(f)-1])  // the deadline may expire during the write
+	_, _ = io.Copy(io.Discard, p.nc) // ends with EOF, or a reset if input was left unread
+	if got := r.srv.Stats().FrameTimeouts; got != 1 {
+		t.Errorf("got %d frame timeouts, want 1", got)
+	}
 }
 
-// What a peer had sent before a shutdown is answered by it, read or not, however
-// long the sync takes; then the connection ends.
-func TestShutdownAnswersWhatIsInFlight(t *testing.T) {
+// Shutdown replies to every complete frame that was sent before it, however long the sync takes,
+// and then closes the connection.
+func TestShutdownRepliesToFramesInFlight(t *testing.T) {
 	r := start(t, Config{}, wab.Options{})
 	gate := r.holdSyncs()
 	p, idle := r.dial(), r.dial()
@@ -432,19 +432,19 @@ func TestShutdownAnswersWhatIsInFlight(t *testing.T) {
 		defer close(down)
 		r.shutdown()
 	}()
-	idle.wantEnd() // so the shutdown has begun
+	idle.wantEOF() // proves that the shutdown has begun
 	gate.Release()
 	p.want("Ack", "AckTracked", "AckBatch 03")
-	p.wantEnd()
+	p.wantEOF()
 	<-down
 	if got := r.records(); !slices.Equal(got, []string{"opens the segment", "a", "b", "c", "d"}) {
 		t.Errorf("log holds %q", got)
 	}
 }
 
-// Frames that are still in the socket when a shutdown begins are answered, too: the reader waits
-// for the sync of the first one and has not looked at the others.
-func TestShutdownAnswersWhatIsInTheSocket(t *testing.T) {
+// Shutdown also replies to frames that are still in the socket buffer. Here the reader is blocked
+// on the first frame's sync, and has not read the others.
+func TestShutdownRepliesToUnreadFrames(t *testing.T) {
 	r := start(t, Config{}, wab.Options{})
 	gate := r.holdSyncs()
 	p, idle := r.dial(), r.dial()
@@ -457,14 +457,14 @@ func TestShutdownAnswersWhatIsInTheSocket(t *testing.T) {
 		defer close(down)
 		r.shutdown()
 	}()
-	idle.wantEnd()
+	idle.wantEOF()
 	gate.Release()
 	p.want(repeat("Ack", 101)...)
-	p.wantEnd()
+	p.wantEOF()
 	<-down
 }
 
-// A shutdown whose time is over cuts connections off and says so; the tickets are
+// When its context ends, Shutdown closes the connections and returns an error. The tickets are
 // still waited for.
 func TestShutdownHonoursItsDeadline(t *testing.T) {
 	r := start(t, Config{}, wab.Options{})
@@ -484,17 +484,17 @@ func TestShutdownHonoursItsDeadline(t *testing.T) {
 	r.shutdown()
 }
 
-func TestEndOfTheServeContextStops(t *testing.T) {
+func TestServeStopsWhenContextIsCanceled(t *testing.T) {
 	r := start(t, Config{}, wab.Options{})
 	srv, err := New(Config{Path: r.cfg.Path + "2"}, []Appender{r.log.Writable()[0]})
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	served := make(chan error, 1)
-	go func() { served <- srv.Serve(ctx) }()
+	serveErr := make(chan error, 1)
+	go func() { serveErr <- srv.Serve(ctx) }()
 	cancel()
-	if err := <-served; err != nil {
+	if err := <-serveErr; err != nil {
 		t.Errorf("Serve = %v", err)
 	}
 	if err := srv.Shutdown(t.Context()); err != nil {
@@ -502,18 +502,17 @@ func TestEndOfTheServeContextStops(t *testing.T) {
 	}
 }
 
-// A peer that ends its side after the last frame gets every reply.
+// A peer that half-closes after its last frame gets every reply.
 func TestHalfClosedPeerGetsItsReplies(t *testing.T) {
 	r := start(t, Config{}, wab.Options{})
 	p := r.dial()
 	p.send(bytes.Repeat(push("x"), 700))
 	p.nc.CloseWrite()
 	p.want(repeat("Ack", 700)...)
-	p.wantEnd()
+	p.wantEOF()
 }
 
-// Replies of earlier frames come before the Nack that closes, though their sync
-// hangs.
+// Replies to earlier frames precede the closing Nack, even if their sync is stalled.
 func TestClosingNackComesLast(t *testing.T) {
 	r := start(t, Config{}, wab.Options{})
 	gate := r.holdSyncs()
@@ -524,11 +523,10 @@ func TestClosingNackComesLast(t *testing.T) {
 	gate.Release()
 	p.want("Ack", "Ack", "Nack BadMagic")
 	p.nc.CloseWrite()
-	p.wantEnd()
+	p.wantEOF()
 }
 
-// Peers that vanish with frames in flight leave nothing behind, and what they sent whole
-// is in the log or not, but never in part.
+// Peers that disconnect with frames in flight leak nothing, and no partial record reaches the log.
 func TestVanishingPeers(t *testing.T) {
 	r := start(t, Config{}, wab.Options{})
 	for i := range 50 {
@@ -546,8 +544,7 @@ func TestVanishingPeers(t *testing.T) {
 	}
 }
 
-// Garbage of every kind ends in a Nack or in silence, and costs nobody else
-// anything.
+// A corrupted stream ends in a Nack or a close, and does not affect other connections.
 func TestHostileStreams(t *testing.T) {
 	r := start(t, Config{FrameTimeout: 20 * time.Millisecond}, wab.Options{})
 	seed := rand.Uint64()
@@ -572,7 +569,7 @@ func TestHostileStreams(t *testing.T) {
 				}
 			}
 		}
-		// The peer may be gone before all is written: that is a right answer.
+		// The server may legitimately close the connection before everything is written.
 		_, _ = p.nc.Write(stream)
 		p.nc.CloseWrite()
 		if _, err := io.ReadAll(p.nc); err != nil && !errors.Is(err, unix.ECONNRESET) {
@@ -583,11 +580,11 @@ func TestHostileStreams(t *testing.T) {
 	}
 }
 
-// When descriptors run out accepting rests and goes on by itself.
-func TestAcceptSurvivesWantOfDescriptors(t *testing.T) {
+// When file descriptors run out, the accept loop backs off and recovers.
+func TestAcceptSurvivesDescriptorExhaustion(t *testing.T) {
 	failed := make(chan error, 100)
 	r := start(t, Config{Observer: Observer{AcceptFailed: func(err error) { failed <- err }}}, wab.Options{})
-	r.dial().wantOpen() // everything that opens files lazily has done so
+	r.dial().wantOpen() // triggers all lazy opens
 	var old unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &old); err != nil {
 		t.Fatal(err)
@@ -599,7 +596,7 @@ func TestAcceptSurvivesWantOfDescriptors(t *testing.T) {
 	file := os.NewFile(uintptr(fd), "client")
 	defer file.Close()
 	limit := old
-	limit.Cur = 3 // every number below is taken
+	limit.Cur = 3 // descriptors 0 to 2 are in use
 	if err := unix.Setrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
 		t.Fatal(err)
 	}

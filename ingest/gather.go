@@ -8,11 +8,11 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// gather takes whole frames out of the buffer, as runs, until the buffer has no
-// whole frame or the window no room. If nothing is in flight it takes at least
-// one. It reports whether the last run is a Nack that ends the connection.
+// gather parses complete frames from the buffer into runs, until none is left or the window is
+// full. The first frame is accepted even if it overflows the window. It reports whether the last
+// run is a fatal Nack.
 func (c *conn) gather() (closing bool) {
-	records, bytes, waited := c.win.room()
+	records, bytes, waited := c.win.waitForSpace()
 	if waited {
 		c.in.restart()
 	}
@@ -73,26 +73,26 @@ func (c *conn) admit(h frame.Header, payload []byte) error {
 	if err != nil {
 		return err
 	}
-	l := c.runOf(h.Type, h.Durability, from)
-	l.frames++
-	l.to = len(c.payloads)
-	l.records = l.to - l.from
-	l.bytes += len(payload)
+	run := c.runOf(h.Type, h.Durability, from)
+	run.frames++
+	run.to = len(c.payloads)
+	run.records = run.to - run.from
+	run.bytes += len(payload)
 	return nil
 }
 
 // runOf returns the run that a frame of this type and tier belongs to.
 func (c *conn) runOf(t frame.Type, d record.Durability, from int) *frameRun {
 	if n := len(c.runs); n > 0 && t != frame.PushBatch {
-		if l := &c.runs[n-1]; l.kind == t && l.tier == d && !l.notStored {
-			return l
+		if run := &c.runs[n-1]; run.kind == t && run.tier == d && !run.notStored {
+			return run
 		}
 	}
 	c.runs = append(c.runs, frameRun{kind: t, tier: d, from: from, to: from})
 	return &c.runs[len(c.runs)-1]
 }
 
-// closeWithNack ends the connection with the reason of a verdict.
+// closeWithNack queues a fatal Nack with the reason for err.
 func (c *conn) closeWithNack(err error) (closing bool) {
 	var verdict frame.Verdict
 	reason := frame.InternalError
@@ -105,15 +105,15 @@ func (c *conn) closeWithNack(err error) (closing bool) {
 	return true
 }
 
-// beginSkip starts to throw away the frame that begins at the unread bytes: it
-// has to be read whole, since the connection stays open after its Nack.
+// beginSkip starts discarding the current frame. It must be read to the end, because the connection
+// stays open after its Nack.
 func (c *conn) beginSkip(h frame.Header) {
 	c.in.skip = skip{on: true, header: h, left: h.PayloadLen}
 	c.in.r += frame.HeaderLen
 }
 
-// skip throws away what has come of a frame that found no room, and gives it its
-// Nack once it was read to the end.
+// skip discards the buffered part of a frame that exceeded the memory budget, and queues its Nack
+// once the whole frame has been read.
 func (c *conn) skip() (closing bool) {
 	s := &c.in.skip
 	b := c.in.unread()
@@ -136,6 +136,6 @@ func (c *conn) skip() (closing bool) {
 	c.in.r += frame.TrailerLen
 	c.in.need = 0
 	c.in.consumed = true
-	c.in.again = true // look at what is behind it
+	c.in.again = true // more frames may follow in the buffer
 	return false
 }

@@ -9,41 +9,38 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// poller serves the connections of a shard whose producers wait for each ack before they send again,
-// like the workers of a web application. With a goroutine for each of them, two have to be woken for a
-// record: one that reads it, and after the sync one that answers. The poller is one goroutine for all: it
-// reads what they have sent, appends it, waits for the sync, and answers them.
+// poller serves a shard's synchronous producers, such as the workers of a web application, from one
+// goroutine. It reads from all ready sockets, appends, waits for one sync and writes all the acks.
+// With a goroutine per connection, each record would cost two wakeups.
 //
-//	connection             is served by
-//	new                    a goroutine of its own
-//	pollAfter frames in a  the poller, if pollFrom connections are like that; a lone producer has its
-//	row were alone         ack a little sooner without it
-//	sends anything but     a goroutine of its own again: more frames while one waits for its ack, a part
-//	one durable push       of a frame, another kind of frame, the end of the stream; or it does not read
+// A connection is attached after pollAfter consecutive synchronous pushes, if the shard has at
+// least pollFrom such producers; fewer get their acks sooner without the poller. It is detached,
+// and gets its own goroutine back, when it sends anything but one complete durable push at a time,
+// closes, or stops reading its replies.
 type poller struct {
 	srv *Server
-	// waiting is how many producers wait for each ack, served by the poller or not.
+	// waiting counts the shard's synchronous producers, attached or not.
 	waiting atomic.Int64
 
 	mu     sync.Mutex
 	opened bool
-	epoll  int           // not to be used once closed
-	bell   int           // an eventfd that wakes the worker
+	epoll  int           // invalid once closed is set
+	wakeFD int           // an eventfd that wakes the worker
 	conns  map[int]*conn // by descriptor
 	closed bool
 
-	sockets sockets // the worker's
+	sockets sockets // used only by the worker
 }
 
 const (
-	// pollAfter is after how many frames in a row that were alone a connection moves to the poller.
+	// pollAfter is the number of consecutive synchronous pushes that makes a producer synchronous.
 	pollAfter = 8
-	// pollFrom is how many such connections a shard must have.
+	// pollFrom is the number of synchronous producers at which a shard starts using the poller.
 	pollFrom = 8
-	// roundConns bounds the connections that are read from before a sync, and so their buffers.
-	roundConns = 1024
-	// eventsAtOnce are asked of the kernel.
-	eventsAtOnce = 256
+	// maxBatchConns bounds the connections, and so the read buffers, that wait for one sync.
+	maxBatchConns = 1024
+	// maxEvents is the number of events requested per epoll_wait.
+	maxEvents = 256
 )
 
 func newPoller(s *Server) *poller { return &poller{srv: s, conns: map[int]*conn{}} }
@@ -59,14 +56,15 @@ func (p *poller) openLocked() (err error) {
 	if p.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
 		return err
 	}
-	if p.bell, err = unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK); err != nil {
+	if p.wakeFD, err = unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK); err != nil {
 		unix.Close(p.epoll)
 		return err
 	}
-	err = unix.EpollCtl(p.epoll, unix.EPOLL_CTL_ADD, p.bell, &unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(p.bell)})
+	err = unix.EpollCtl(p.epoll, unix.EPOLL_CTL_ADD, p.wakeFD,
+		&unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(p.wakeFD)})
 	if err != nil {
 		unix.Close(p.epoll)
-		unix.Close(p.bell)
+		unix.Close(p.wakeFD)
 		return err
 	}
 	p.opened = true
@@ -74,9 +72,9 @@ func (p *poller) openLocked() (err error) {
 	return nil
 }
 
-// take takes over a connection that has nothing in flight and nothing unread, and reports whether it
-// did. Then the connection's goroutine must end without touching it again.
-func (p *poller) take(c *conn) bool {
+// attach takes over a connection that has nothing in flight or buffered. If it returns true, the
+// calling goroutine must not use the connection again.
+func (p *poller) attach(c *conn) bool {
 	p.mu.Lock()
 	err := p.openLocked()
 	p.mu.Unlock()
@@ -97,35 +95,35 @@ func (p *poller) take(c *conn) bool {
 	p.srv.mu.Lock()
 	c.nc, c.raw, c.fd = nil, nil, fd
 	p.srv.mu.Unlock()
-	own.Close() // the descriptor that Go's own poller watches
+	own.Close() // removes the socket from the runtime's netpoller
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.conns[fd] = c
 	event := &unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(fd)}
 	if p.closed || unix.EpollCtl(p.epoll, unix.EPOLL_CTL_ADD, fd, event) != nil {
-		p.giveBackLocked(c)
+		p.detachLocked(c)
 	}
 	return true
 }
 
-// ignoreLocked ends the events of a connection.
+// ignoreLocked removes c from the epoll set.
 func (p *poller) ignoreLocked(c *conn) {
 	if !p.closed {
-		_ = unix.EpollCtl(p.epoll, unix.EPOLL_CTL_DEL, c.fd, nil) // which may have been done already
+		_ = unix.EpollCtl(p.epoll, unix.EPOLL_CTL_DEL, c.fd, nil) // it may already have been removed
 	}
 }
 
-// giveBackLocked gives a connection that is not busy a goroutine of its own.
-func (p *poller) giveBackLocked(c *conn) {
+// detachLocked returns c to its own goroutine. c must not be waiting for an ack.
+func (p *poller) detachLocked(c *conn) {
 	delete(p.conns, c.fd)
 	p.ignoreLocked(c)
-	c.busy, c.leaves = false, false
-	c.countAlone(false)
+	c.busy, c.detach = false, false
+	c.trackSynchronous(false)
 	p.srv.wg.Go(c.resume)
 }
 
-// close gives all connections back and ends the worker.
+// close detaches all connections and stops the worker.
 func (p *poller) close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -135,72 +133,71 @@ func (p *poller) close() {
 	p.closed = true
 	for _, c := range p.conns {
 		if !c.busy { // otherwise the worker does it
-			p.giveBackLocked(c)
+			p.detachLocked(c)
 		}
 	}
 	if p.opened {
-		_, _ = unix.Write(p.bell, []byte{1, 0, 0, 0, 0, 0, 0, 0}) // a counter that was 0 takes it
+		_, _ = unix.Write(p.wakeFD, []byte{1, 0, 0, 0, 0, 0, 0, 0}) // cannot fail: the counter is 0
 	}
 }
 
-// work serves connections in rounds until the poller is closed.
+// work serves one batch of connections per sync, until the poller is closed.
 func (p *poller) work() {
 	if !p.srv.noRing {
-		p.sockets.ring, _ = openRing() // it can do without
+		p.sockets.ring, _ = openRing() // on failure, use plain system calls
 	}
 	defer p.sockets.close()
-	events := make([]unix.EpollEvent, eventsAtOnce)
-	var round []*conn
-	var s settler
-	for p.gather(events, &round) {
-		for part := range slices.Chunk(round, callsAtOnce) {
-			p.answer(part, &s)
+	events := make([]unix.EpollEvent, maxEvents)
+	var batch []*conn
+	var s replyWriter
+	for p.gather(events, &batch) {
+		for part := range slices.Chunk(batch, ringEntries) {
+			p.respond(part, &s)
 		}
 		p.mu.Lock()
-		for _, c := range round {
+		for _, c := range batch {
 			c.busy = false
-			if c.leaves || p.closed || p.waiting.Load() < p.srv.pollFrom/2 {
-				p.giveBackLocked(c)
+			if c.detach || p.closed || p.waiting.Load() < p.srv.pollFrom/2 {
+				p.detachLocked(c)
 			}
 		}
 		p.mu.Unlock()
-		clear(round)
-		round = round[:0]
+		clear(batch)
+		batch = batch[:0]
 	}
 	unix.Close(p.epoll)
-	unix.Close(p.bell)
+	unix.Close(p.wakeFD)
 }
 
-// gather waits until there is something to read, and reads and appends all that there is. It reports whether
-// the poller is open.
-func (p *poller) gather(events []unix.EpollEvent, round *[]*conn) bool {
+// gather blocks until a socket is readable, then appends pushes until none is. It returns false
+// when the worker should exit.
+func (p *poller) gather(events []unix.EpollEvent, batch *[]*conn) bool {
 	wait := -1
 	for {
 		n, err := unix.EpollWait(p.epoll, events, wait)
 		if err == unix.EINTR {
 			continue
 		}
-		if err != nil { // the connections can do without a poller
+		if err != nil { // fall back to a goroutine per connection
 			p.close()
-			return len(*round) > 0
+			return len(*batch) > 0
 		}
-		before := len(*round)
-		if !p.read(events[:n], round) {
+		before := len(*batch)
+		if !p.read(events[:n], batch) {
 			return false
 		}
-		if len(*round) == before && before > 0 || len(*round) >= roundConns {
+		if len(*batch) == before && before > 0 || len(*batch) >= maxBatchConns {
 			return true
 		}
-		if len(*round) > 0 {
+		if len(*batch) > 0 {
 			wait = 0
 		}
 	}
 }
 
-// read reads a frame from each connection that has something, and appends its record. It adds the
-// connections that now wait for their ack to the round.
-func (p *poller) read(events []unix.EpollEvent, round *[]*conn) bool {
-	from := len(*round)
+// read appends one push from each ready connection, and adds those connections to batch.
+func (p *poller) read(events []unix.EpollEvent, batch *[]*conn) bool {
+	from := len(*batch)
 	p.mu.Lock()
 	if p.closed && from == 0 {
 		p.mu.Unlock()
@@ -210,24 +207,24 @@ func (p *poller) read(events []unix.EpollEvent, round *[]*conn) bool {
 		c := p.conns[int(events[i].Fd)]
 		switch {
 		case c == nil:
-		case c.busy: // it sends without waiting for its ack
-			c.leaves = true
+		case c.busy: // it has started pipelining
+			c.detach = true
 			p.ignoreLocked(c)
 		default:
 			c.busy = true
-			*round = append(*round, c)
+			*batch = append(*batch, c)
 		}
 	}
 	p.mu.Unlock()
 	begun := p.srv.clock()
-	waiting := (*round)[:from]
-	for _, c := range (*round)[from:] {
+	waiting := (*batch)[:from]
+	for _, c := range (*batch)[from:] {
 		c.in.take()
 		p.sockets.read(c.fd, c.in.slab.b)
 	}
 	for i, got := range p.sockets.do() {
-		c := (*round)[from+i]
-		found := c.found(got)
+		c := (*batch)[from+i]
+		found := c.parsePolled(got)
 		if found == oneFrame {
 			c.runs[0].begun = begun
 			c.submit(&c.runs[0], false)
@@ -236,67 +233,67 @@ func (p *poller) read(events []unix.EpollEvent, round *[]*conn) bool {
 		}
 		p.mu.Lock()
 		c.busy = false
-		if found == other || c.leaves || p.closed {
-			p.giveBackLocked(c)
+		if found == other || c.detach || p.closed {
+			p.detachLocked(c)
 		}
 		p.mu.Unlock()
 	}
-	*round = waiting
+	*batch = waiting
 	return true
 }
 
-// What was found in a socket.
+// Results of parsePolled.
 const (
 	nothing  = iota
 	oneFrame // a durable push, and nothing else
 	other
 )
 
-// found gathers what was read.
-func (c *conn) found(got call) int {
+// parsePolled parses and classifies the result of a read by the poller.
+func (c *conn) parsePolled(got call) int {
 	if got.err == unix.EAGAIN {
 		c.in.release()
 		return nothing
 	}
 	if got.err != nil || got.n == 0 {
-		return other // its goroutine will read the same
+		return other // its own goroutine will see the same error
 	}
 	c.in.w = got.n
 	c.closing = c.gather()
-	if !c.closing && c.in.empty() && c.waitsForOne() {
+	if !c.closing && c.in.empty() && c.isSingleDurablePush() {
 		return oneFrame
 	}
 	return other
 }
 
-// answer waits for the records of the connections and writes the replies.
-func (p *poller) answer(round []*conn, s *settler) {
-	for _, c := range round {
+// respond waits for the batch's records to be committed and writes the replies.
+func (p *poller) respond(batch []*conn, s *replyWriter) {
+	for _, c := range batch {
 		s.c = c
 		from := len(s.out)
-		l := &c.runs[0]
-		s.answer(l)
-		if !l.notStored {
-			p.srv.count.answered(p.srv.clock()-l.begun, l.records)
+		run := &c.runs[0]
+		s.respond(run)
+		if !run.notStored {
+			p.srv.count.observeLatency(p.srv.clock()-run.begun, run.records)
 		}
-		c.forget()
+		c.resetRuns()
 		c.in.release()
 		p.sockets.write(c.fd, s.out[from:])
 	}
 	for i, sent := range p.sockets.do() {
-		round[i].wrote(sent)
+		batch[i].wrote(sent)
 	}
 	if s.out = s.out[:0]; cap(s.out) > 2*writeBytes {
 		s.out = nil
 	}
 }
 
-// wrote keeps what the socket did not take for resume.
+// wrote handles the result of a write. After a short write, resume sends the rest.
 func (c *conn) wrote(sent call) {
 	if sent.n == len(sent.b) {
 		return
 	}
-	c.leaves = true
+	c.detach = true
 	if sent.err != nil && sent.err != unix.EAGAIN {
 		c.broken.Store(true)
 	}

@@ -13,8 +13,9 @@ import (
 	"github.com/weir-agent/weir/wab"
 )
 
-// waiting returns so many producers that wait for each ack, which the poller serves.
-func (r *rig) waiting(n int) []*peer {
+// dialPolled connects n producers, and sends one frame at a time until the poller has adopted them
+// all.
+func (r *rig) dialPolled(n int) []*peer {
 	r.t.Helper()
 	all := make([]*peer, n)
 	for i := range all {
@@ -32,7 +33,7 @@ func (r *rig) waiting(n int) []*peer {
 	return all
 }
 
-// polled returns how many connections the poller has.
+// polled returns the number of connections that the poller serves.
 func (r *rig) polled() int {
 	p := r.srv.pollers[0]
 	p.mu.Lock()
@@ -40,9 +41,9 @@ func (r *rig) polled() int {
 	return len(p.conns)
 }
 
-func TestPollerGivesBackWhatDoesMoreThanWait(t *testing.T) {
+func TestPollerReleasesIneligibleConnections(t *testing.T) {
 	r := start(t, Config{FrameTimeout: 200 * time.Millisecond}, wab.Options{})
-	all := r.waiting(20)
+	all := r.dialPolled(20)
 
 	several, buffered, half, gone, garbage := all[0], all[1], all[2], all[3], all[4]
 	several.send(tracked("1"), push("2"), batchOf("3", "4"))
@@ -51,12 +52,12 @@ func TestPollerGivesBackWhatDoesMoreThanWait(t *testing.T) {
 	buffered.want("Ack")
 	whole := push("cut in two")
 	half.send(whole[:5])
-	half.wantEnd()
+	half.wantEOF()
 	gone.nc.Close()
 	garbage.send([]byte("garbage that is no frame"))
 	garbage.want("Nack BadMagic")
 	garbage.nc.CloseWrite()
-	garbage.wantEnd()
+	garbage.wantEOF()
 
 	for range 2 {
 		for i, p := range append([]*peer{several, buffered}, all[5:]...) {
@@ -69,10 +70,10 @@ func TestPollerGivesBackWhatDoesMoreThanWait(t *testing.T) {
 	}
 }
 
-// Frames that come before the ack of the one before them are answered in order.
+// Pipelined frames get their replies in order.
 func TestPollerKeepsTheOrderOfReplies(t *testing.T) {
 	r := start(t, Config{}, wab.Options{})
-	all := r.waiting(20)
+	all := r.dialPolled(20)
 	gate := r.holdSyncs()
 	for _, p := range all {
 		p.send(tracked("first"))
@@ -87,10 +88,10 @@ func TestPollerKeepsTheOrderOfReplies(t *testing.T) {
 	}
 }
 
-// A producer that sends one frame at a time and reads no replies is cut off, and holds nobody up.
-func TestPollerWaitsForNoReader(t *testing.T) {
+// A polled producer that stops reading replies is disconnected, and does not block the others.
+func TestPollerIsNotBlockedBySlowReader(t *testing.T) {
 	r := start(t, Config{WriteTimeout: 100 * time.Millisecond}, wab.Options{})
-	all := r.waiting(20)
+	all := r.dialPolled(20)
 	cut := make(chan struct{})
 	go func() {
 		defer close(cut)
@@ -119,7 +120,7 @@ func TestPollerWaitsForNoReader(t *testing.T) {
 
 func TestShutdownWithAPoller(t *testing.T) {
 	r := start(t, Config{}, wab.Options{})
-	all := r.waiting(20)
+	all := r.dialPolled(20)
 	idle := all[10:]
 	gate := r.holdSyncs()
 	for _, p := range all[:10] {
@@ -132,12 +133,12 @@ func TestShutdownWithAPoller(t *testing.T) {
 		r.shutdown()
 	}()
 	for _, p := range idle {
-		p.wantEnd()
+		p.wantEOF()
 	}
 	gate.Release()
 	for _, p := range all[:10] {
 		p.want("Ack")
-		p.wantEnd()
+		p.wantEOF()
 	}
 	<-down
 	if n := len(slices.DeleteFunc(r.records(), func(s string) bool { return s != "in flight" })); n != 10 {
@@ -145,9 +146,9 @@ func TestShutdownWithAPoller(t *testing.T) {
 	}
 }
 
-func TestShutdownCutsOffWhatThePollerServes(t *testing.T) {
+func TestShutdownDeadlineClosesPolledConnections(t *testing.T) {
 	r := start(t, Config{}, wab.Options{})
-	all := r.waiting(20)
+	all := r.dialPolled(20)
 	gate := r.holdSyncs()
 	for _, p := range all {
 		p.send(frame.AppendHealthCheck(push("a")))

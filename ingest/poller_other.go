@@ -4,15 +4,15 @@ package ingest
 
 import "sync/atomic"
 
-// These have no meaning here.
+// These only keep conn.go compiling.
 const pollAfter, pollFrom = 1, 0
 
-// poller is only there on Linux; elsewhere each connection keeps its goroutine.
+// poller needs epoll. On other systems every connection keeps its own goroutine.
 type poller struct{ waiting atomic.Int64 }
 
 func hasRing() bool { return false }
 
 func newPoller(*Server) *poller { return new(poller) }
 
-func (*poller) take(*conn) bool { return false }
-func (*poller) close()          {}
+func (*poller) attach(*conn) bool { return false }
+func (*poller) close()            {}

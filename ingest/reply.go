@@ -7,10 +7,9 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// reply is the replier: it waits for runs in order and writes their replies,
-// until the window is over and empty.
+// reply is the replier goroutine. It replies to runs in order until the window is closed and empty.
 func (c *conn) reply() {
-	s := settler{c: c}
+	s := replyWriter{c: c}
 	var runs []frameRun
 	for {
 		clear(runs)
@@ -26,29 +25,27 @@ func (c *conn) reply() {
 	}
 }
 
-// settler waits for runs and answers them. It is for one goroutine.
-type settler struct {
+// replyWriter waits for runs and writes their replies. It is not safe for concurrent use.
+type replyWriter struct {
 	c      *conn
 	out    []byte
 	hasher record.IDHasher
 }
 
-// writeBytes is how many bytes of replies are gathered before they are written,
-// at least.
+// writeBytes is the amount of buffered replies that triggers a write.
 const writeBytes = 32 << 10
 
-// settle waits for every run in order and writes the replies: together for runs
-// that were appended together, but a reply of one tier does not wait
-// for a run of the other.
-func (s *settler) settle(runs []frameRun) {
+// settle waits for each run in order and writes the replies, coalescing them. It flushes when the
+// durability changes, so that a Buffered ack does not wait for a later record's sync.
+func (s *replyWriter) settle(runs []frameRun) {
 	from := 0 // the first run whose replies are not written
 	for i := range runs {
-		l := &runs[i]
-		if i > 0 && (l.tier != runs[i-1].tier || len(s.out) >= writeBytes) {
+		run := &runs[i]
+		if i > 0 && (run.tier != runs[i-1].tier || len(s.out) >= writeBytes) {
 			s.flush(runs[from:i])
 			from = i
 		}
-		s.answer(l)
+		s.respond(run)
 	}
 	s.flush(runs[from:])
 	if cap(s.out) > 2*writeBytes {
@@ -57,61 +54,61 @@ func (s *settler) settle(runs []frameRun) {
 }
 
 // flush writes the replies of the runs.
-func (s *settler) flush(runs []frameRun) {
+func (s *replyWriter) flush(runs []frameRun) {
 	now := s.c.srv.clock()
 	for i := range runs {
-		if !runs[i].notStored { // the answer to these says how fast a cap refuses, not how fast the disk is
-			s.c.srv.count.answered(now-runs[i].begun, runs[i].records)
+		if !runs[i].notStored { // immediate refusals would distort the latency histogram
+			s.c.srv.count.observeLatency(now-runs[i].begun, runs[i].records)
 		}
 	}
 	s.c.write(s.out)
 	s.out = s.out[:0]
 }
 
-// answer waits for a run and appends its replies.
-func (s *settler) answer(l *frameRun) {
+// respond waits for a run and appends its replies to s.out.
+func (s *replyWriter) respond(run *frameRun) {
 	count := &s.c.srv.count
 	switch {
-	case l.kind == frame.HealthCheck && !l.notStored:
-		for range l.frames {
+	case run.kind == frame.HealthCheck && !run.notStored:
+		for range run.frames {
 			s.out = frame.AppendHealthCheckResponse(s.out)
 		}
 		return
-	case l.kind == frame.Nack:
-		s.nack(l.reason)
+	case run.kind == frame.Nack:
+		s.nack(run.reason)
 		return
-	case l.notStored:
-		count.failed.Add(uint64(l.records))
-		for range l.frames {
+	case run.notStored:
+		count.failed.Add(uint64(run.records))
+		for range run.frames {
 			s.nack(frame.InternalError)
 		}
 		return
 	}
-	err := l.ticket.Wait()
+	err := run.ticket.Wait()
 	failed := 0
 	if err != nil {
-		for i := range l.records {
-			if l.ticket.Err(i) != nil {
+		for i := range run.records {
+			if run.ticket.Err(i) != nil {
 				failed++
 			}
 		}
 	}
-	count.acked.Add(uint64(l.records - failed))
+	count.acked.Add(uint64(run.records - failed))
 	count.failed.Add(uint64(failed))
-	if l.kind == frame.PushBatch {
-		s.out = frame.AppendAckBatch(s.out, l.records, func(i int) bool {
-			return err == nil || l.ticket.Err(i) == nil
+	if run.kind == frame.PushBatch {
+		s.out = frame.AppendAckBatch(s.out, run.records, func(i int) bool {
+			return err == nil || run.ticket.Err(i) == nil
 		})
 		return
 	}
-	for i := range l.records {
+	for i := range run.records {
 		switch {
-		case err != nil && l.ticket.Err(i) != nil:
+		case err != nil && run.ticket.Err(i) != nil:
 			s.nack(frame.InternalError)
-		case l.kind == frame.PushTracked:
-			segment, index := l.ticket.Coordinate(i)
+		case run.kind == frame.PushTracked:
+			segment, index := run.ticket.Coordinate(i)
 			s.out = frame.AppendAckTracked(s.out, record.Coordinate{
-				Segment: segment, Index: index, ID: s.hasher.ID(segment, index, l.payloads[i]),
+				Segment: segment, Index: index, ID: s.hasher.ID(segment, index, run.payloads[i]),
 			})
 		default:
 			s.out = frame.AppendAck(s.out)
@@ -119,22 +116,22 @@ func (s *settler) answer(l *frameRun) {
 	}
 }
 
-func (s *settler) nack(r frame.Reason) {
+func (s *replyWriter) nack(r frame.Reason) {
 	s.c.srv.count.nacks[r].Add(1)
 	s.out = frame.AppendNack(s.out, r)
 }
 
-// window is what a connection has in flight: runs that were appended and not
-// answered yet. The reader puts runs in, the replier takes them out.
+// window bounds a connection's in-flight runs: those appended but not yet replied to. The reader
+// adds runs and the replier removes them.
 type window struct {
 	maxRecords, maxBytes int
 
 	mu      sync.Mutex
-	changed sync.Cond // of records going down, queue going up, or over
+	changed sync.Cond // signaled when records falls, queue grows, or closed is set
 	queue   []frameRun
-	records int // of the runs put in and not done
+	records int // total weight of the in-flight runs
 	bytes   int
-	over    bool // nothing more is put in
+	closed  bool // no more runs will be added
 	started bool
 	wg      sync.WaitGroup // the replier
 }
@@ -144,14 +141,14 @@ func (w *window) init(records, bytes int) {
 	w.changed.L = &w.mu
 }
 
-// idle reports whether nothing is in flight, replies written.
+// idle reports whether all replies have been written.
 func (w *window) idle() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.records == 0
 }
 
-// waitIdle waits for that.
+// waitIdle blocks until all replies have been written.
 func (w *window) waitIdle() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -160,9 +157,9 @@ func (w *window) waitIdle() {
 	}
 }
 
-// room waits until another record may be put in, and returns how many, of how many
-// bytes, and whether it had to wait.
-func (w *window) room() (records, bytes int, waited bool) {
+// waitForSpace blocks while the window is full. It returns the free capacity and whether it
+// blocked.
+func (w *window) waitForSpace() (records, bytes int, waited bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for w.records > 0 && (w.records >= w.maxRecords || w.bytes >= w.maxBytes) {
@@ -172,7 +169,7 @@ func (w *window) room() (records, bytes int, waited bool) {
 	return w.maxRecords - w.records, w.maxBytes - w.bytes, waited
 }
 
-// put hands runs to the replier and starts it if this is the first time.
+// put queues runs for the replier, starting it if necessary.
 func (w *window) put(c *conn, runs []frameRun) {
 	w.mu.Lock()
 	w.queue = append(w.queue, runs...)
@@ -188,12 +185,12 @@ func (w *window) put(c *conn, runs []frameRun) {
 	w.changed.Broadcast()
 }
 
-// take returns all runs that wait for their replies; none once it is over. spare
-// is memory for the next ones.
+// take waits for queued runs and returns all of them, or none once the window is closed. It reuses
+// spare as the new queue.
 func (w *window) take(spare []frameRun) []frameRun {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for len(w.queue) == 0 && !w.over {
+	for len(w.queue) == 0 && !w.closed {
 		w.changed.Wait()
 	}
 	runs := w.queue
@@ -201,7 +198,7 @@ func (w *window) take(spare []frameRun) []frameRun {
 	return runs
 }
 
-// done says that the replies of runs were written.
+// done releases the capacity of runs whose replies have been written.
 func (w *window) done(runs []frameRun) {
 	w.mu.Lock()
 	for i := range runs {
@@ -212,14 +209,14 @@ func (w *window) done(runs []frameRun) {
 	w.changed.Broadcast()
 }
 
-// finish waits until everything in flight was answered and the replier is gone.
+// finish closes the window and waits for the replier to drain it and exit.
 func (w *window) finish() {
 	w.mu.Lock()
-	w.over = true
+	w.closed = true
 	w.mu.Unlock()
 	w.changed.Broadcast()
 	w.wg.Wait()
 }
 
-// reopen lets a window that is finished be used again.
-func (w *window) reopen() { w.over, w.started = false, false }
+// reopen makes a finished window usable again.
+func (w *window) reopen() { w.closed, w.started = false, false }

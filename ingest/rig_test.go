@@ -24,10 +24,11 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// testPolled is in the environment if the poller is to take every connection after its first frame.
+// testPolled is the environment variable that moves every connection to the poller after its first
+// frame.
 const testPolled = "WEIR_TEST_POLLED"
 
-// TestAllAgainWithThePoller runs the other tests with connections that the poller takes at once.
+// TestAllAgainWithThePoller reruns the other tests with testPolled set.
 func TestAllAgainWithThePoller(t *testing.T) {
 	if os.Getenv(testPolled) != "" {
 		return
@@ -39,7 +40,7 @@ func TestAllAgainWithThePoller(t *testing.T) {
 	}
 }
 
-// watchdog ends a test that hangs; no test waits for it.
+// watchdog is the timeout for a hung test. Passing tests never reach it.
 const watchdog = 30 * time.Second
 
 // rig is a server over a real log on an in-memory disk.
@@ -52,13 +53,13 @@ type rig struct {
 	inner *vfstest.Disk
 
 	stopOnce sync.Once
-	served   chan error
+	serveErr chan error
 }
 
 func start(t testing.TB, cfg Config, opts wab.Options) *rig {
 	t.Helper()
 	inner := vfstest.NewDisk()
-	r := &rig{t: t, disk: vfstest.NewInjector(inner), inner: inner, served: make(chan error, 1)}
+	r := &rig{t: t, disk: vfstest.NewInjector(inner), inner: inner, serveErr: make(chan error, 1)}
 	opts.FS = r.disk
 	if opts.SegmentBytes == 0 {
 		opts.SegmentBytes = 1 << 20
@@ -84,7 +85,7 @@ func start(t testing.TB, cfg Config, opts wab.Options) *rig {
 	} else {
 		r.srv.noRing = true
 	}
-	go func() { r.served <- r.srv.Serve(context.Background()) }()
+	go func() { r.serveErr <- r.srv.Serve(context.Background()) }()
 	t.Cleanup(func() {
 		r.shutdown()
 		r.log.Close() // some tests leave a failed disk
@@ -92,7 +93,7 @@ func start(t testing.TB, cfg Config, opts wab.Options) *rig {
 	return r
 }
 
-// shutdown stops the server and checks that nothing is left charged.
+// shutdown stops the server and checks that no memory or connection is leaked.
 func (r *rig) shutdown() {
 	r.stopOnce.Do(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), watchdog)
@@ -100,7 +101,7 @@ func (r *rig) shutdown() {
 		if err := r.srv.Shutdown(ctx); err != nil {
 			r.t.Errorf("Shutdown: %v", err)
 		}
-		if err := <-r.served; err != nil {
+		if err := <-r.serveErr; err != nil {
 			r.t.Errorf("Serve: %v", err)
 		}
 		if st := r.srv.Stats(); st.MemoryBytes != 0 || st.Open != 0 {
@@ -135,7 +136,7 @@ func (r *rig) records() []string {
 	return out
 }
 
-// peer is a client that works with bytes.
+// peer is a client that sends raw bytes.
 type peer struct {
 	t  testing.TB
 	nc *net.UnixConn
@@ -183,7 +184,7 @@ func (p *peer) read() (frame.Header, []byte) {
 	return h, payload
 }
 
-// name describes a reply in a word.
+// name returns a short description of a reply.
 func name(h frame.Header, payload []byte) string {
 	switch h.Type {
 	case frame.Nack:
@@ -207,9 +208,8 @@ func (p *peer) want(names ...string) {
 	}
 }
 
-// wantEnd reads to the end of the stream, which must come without another byte
-// and without a reset.
-func (p *peer) wantEnd() {
+// wantEOF checks that the server closes the connection without more data or a reset.
+func (p *peer) wantEOF() {
 	p.t.Helper()
 	rest, err := io.ReadAll(p.nc)
 	if err != nil || len(rest) != 0 {
@@ -217,7 +217,7 @@ func (p *peer) wantEnd() {
 	}
 }
 
-// wantOpen checks that the connection still answers.
+// wantOpen checks that the server still replies on the connection.
 func (p *peer) wantOpen() {
 	p.t.Helper()
 	p.send(frame.AppendHealthCheck(nil))
@@ -250,4 +250,4 @@ func repeat(s string, n int) []string {
 	return out
 }
 
-var errDisk = errors.New("the disk says no")
+var errDisk = errors.New("injected disk error")

@@ -104,8 +104,7 @@ func TestPipelineKeepsOrder(t *testing.T) {
 	}
 }
 
-// Coordinates of pipelined tracked pushes belong to their own payloads, though the
-// buffer was read into again.
+// Each pipelined PushTracked gets the id of its own payload, although the read buffer is reused.
 func TestPipelinedCoordinates(t *testing.T) {
 	r := start(t, Config{}, wab.Options{})
 	p := r.dial()
@@ -155,7 +154,7 @@ func TestLargeFrames(t *testing.T) {
 	}
 }
 
-// A byte at a time is as good as all at once.
+// Frames may arrive one byte at a time.
 func TestDribbledFrames(t *testing.T) {
 	r := start(t, Config{}, wab.Options{})
 	p := r.dial()
@@ -214,11 +213,11 @@ func TestRefusals(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			r := start(t, Config{}, wab.Options{})
 			p := r.dial()
-			// What came before is answered first, what comes behind is not looked at.
+			// Earlier frames get their replies first, and later frames are ignored.
 			p.send(push("before"), tt.in, push("behind"))
 			p.want("Ack", tt.want)
 			p.nc.CloseWrite()
-			p.wantEnd()
+			p.wantEOF()
 			if got := r.records(); !slices.Equal(got, []string{"before"}) {
 				t.Errorf("the log holds %q, want only what came before", got)
 			}
@@ -234,7 +233,7 @@ func fixHeader(f []byte, change func([]byte)) []byte {
 	return b
 }
 
-func TestVersionMismatchSaysTheVersion(t *testing.T) {
+func TestVersionMismatchReportsTheVersion(t *testing.T) {
 	r := start(t, Config{}, wab.Options{})
 	p := r.dial()
 	p.send(fixHeader(push("x"), func(b []byte) { b[4] = 9 }))
@@ -243,15 +242,14 @@ func TestVersionMismatchSaysTheVersion(t *testing.T) {
 	}
 }
 
-// A peer that is still writing a payload which is refused by its header gets to
-// read why.
+// A peer whose header is refused can read the Nack, even if it is still writing the payload.
 func TestRefusalReachesAWritingPeer(t *testing.T) {
 	r := start(t, Config{MaxPayloadBytes: 1000}, wab.Options{})
 	p := r.dial()
 	p.send(push(strings.Repeat("x", 4<<20)))
 	p.want("Nack PayloadTooLarge")
 	p.nc.CloseWrite()
-	p.wantEnd()
+	p.wantEOF()
 }
 
 func TestConfiguredCaps(t *testing.T) {
@@ -299,8 +297,8 @@ func TestConnectionsAreSpreadOverShards(t *testing.T) {
 	}
 }
 
-// A refused record does not count among the answer times: a full log would look like a fast disk.
-func TestRefusedIsNoAnswerTime(t *testing.T) {
+// Refused records are excluded from AnswerTimes. Otherwise a full log would look like a fast disk.
+func TestRefusedRecordsAreNotTimed(t *testing.T) {
 	r := start(t, Config{}, wab.Options{MaxBytes: 1 << 20})
 	p := r.dial()
 	big := strings.Repeat("x", 600<<10)

@@ -16,8 +16,7 @@ import (
 	"github.com/weir-agent/weir/internal/unixsocket"
 )
 
-// Server listens on one socket and serves its connections. Its methods are safe
-// for use by several goroutines.
+// Server listens on one socket and serves its connections. It is safe for concurrent use.
 type Server struct {
 	cfg       Config
 	appenders []Appender
@@ -27,18 +26,18 @@ type Server struct {
 	begun     time.Time
 
 	pollers   []*poller // one for each appender
-	pollAfter int       // see there
-	pollFrom  int64     // see there
-	noRing    bool      // the pollers make each call by itself
+	pollAfter int       // the constant of the same name, except in tests
+	pollFrom  int64     // the constant of the same name, except in tests
+	noRing    bool      // do not use io_uring
 
-	stop     chan struct{} // closed when the server stops taking frames
+	stop     chan struct{} // closed when shutdown begins
 	stopping atomic.Bool   // set before stop is closed
 	stopOnce sync.Once
-	stopErr  error // of closing the socket; written within stopOnce
+	stopErr  error // from closing the socket; written within stopOnce
 
 	mu    sync.Mutex
 	conns map[*conn]struct{} // open connections
-	next  int                // of the appenders
+	next  int                // index of the appender for the next connection
 	wg    sync.WaitGroup     // the connections
 }
 
@@ -47,7 +46,7 @@ const (
 	reasonSlots = int(frame.BadBatchFraming) + 1
 )
 
-// counters are added to by connections; nothing here is ever set back.
+// counters holds the cumulative values behind Stats.
 type counters struct {
 	accepted, refusedPeer, refusedLimit, acceptErrors atomic.Uint64
 	frameTimeouts, writeTimeouts                      atomic.Uint64
@@ -57,17 +56,17 @@ type counters struct {
 	answerTimes                                       *histogram.Histogram
 }
 
-// answered books that so many records had their replies after d.
-func (c *counters) answered(d time.Duration, records int) {
+// observeLatency records that replying to a number of records took d.
+func (c *counters) observeLatency(d time.Duration, records int) {
 	c.answerTimes.Add(d, uint64(records))
 }
 
-// clock is the time since New, for differences.
+// clock returns the monotonic time since New.
 func (s *Server) clock() time.Duration { return time.Since(s.begun) }
 
-// New checks cfg, then takes the socket, so that producers may connect once it
-// has returned; Serve answers them. appenders has one entry a shard, and
-// connections are spread over them in turn. A wrong configuration touches nothing.
+// New validates cfg and binds the socket. Producers can connect as soon as it returns, and are
+// served once Serve is called. Connections are assigned round-robin to appenders, one per shard. An
+// invalid configuration has no side effects.
 func New(cfg Config, appenders []Appender) (*Server, error) {
 	cfg, err := cfg.fill()
 	if err != nil {
@@ -103,9 +102,9 @@ func New(cfg Config, appenders []Appender) (*Server, error) {
 	return s, nil
 }
 
-// Serve accepts connections until ctx ends or Shutdown is called, and returns
-// nil then; the end of ctx begins a shutdown. Connections may still be busy:
-// Shutdown waits for them. An error is one of accepting that does not pass.
+// Serve accepts connections until ctx is done, which starts a shutdown, or Shutdown is called. It
+// then returns nil without waiting for open connections; use Shutdown for that. Temporary accept
+// errors are retried.
 func (s *Server) Serve(ctx context.Context) error {
 	unhook := context.AfterFunc(ctx, s.beginStop)
 	defer unhook()
@@ -138,12 +137,12 @@ const (
 	maxAcceptPause   = time.Second
 )
 
-// nextPause returns how long accepting rests after another failure in a row.
+// nextPause returns the backoff after another failed accept.
 func nextPause(last time.Duration) time.Duration {
 	return min(maxAcceptPause, max(firstAcceptPause, 2*last))
 }
 
-// sleep reports whether the server still runs after d.
+// sleep waits for d. It returns false if the server stops first.
 func (s *Server) sleep(d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -165,8 +164,7 @@ func (s *Server) admit(nc *net.UnixConn) {
 	s.Attach(nc)
 }
 
-// Attach serves a connection whose peer may push, as if it had come over the socket, and closes it in
-// the end.
+// Attach serves an already authorized connection and takes ownership of it.
 func (s *Server) Attach(nc *net.UnixConn) {
 	raw, err := nc.SyscallConn()
 	if err != nil {
@@ -180,7 +178,7 @@ func (s *Server) Attach(nc *net.UnixConn) {
 	stopped := s.stopping.Load() // under mu: beginStop looks at conns after it was set
 	if !full && !stopped {
 		s.conns[c] = struct{}{}
-		c.app, c.by = s.appenders[s.next], s.pollers[s.next]
+		c.app, c.poller = s.appenders[s.next], s.pollers[s.next]
 		s.next = (s.next + 1) % len(s.appenders)
 		s.wg.Go(c.run)
 	}
@@ -196,12 +194,12 @@ func (s *Server) Attach(nc *net.UnixConn) {
 	}
 }
 
-// refuse tells a peer that there is no room for it now. The socket buffer of a
-// new connection is empty, so the write does not block; the deadline makes sure.
+// refuse sends a Nack and closes a connection that exceeds MaxConnections. The write should not
+// block on a new socket; the deadline is a safeguard.
 func (s *Server) refuse(nc *net.UnixConn) {
 	s.count.nacks[frame.InternalError].Add(1)
 	if nc.SetWriteDeadline(time.Now().Add(refuseTimeout)) == nil {
-		// Nothing can be done for a peer that is gone already.
+		// Best effort: the peer may already be gone.
 		_, _ = nc.Write(frame.AppendNack(nil, frame.InternalError))
 	}
 	nc.Close()
@@ -209,15 +207,14 @@ func (s *Server) refuse(nc *net.UnixConn) {
 
 const refuseTimeout = 100 * time.Millisecond
 
-// leave is called by a connection at its end.
+// leave unregisters a closed connection.
 func (s *Server) leave(c *conn) {
 	s.mu.Lock()
 	delete(s.conns, c)
 	s.mu.Unlock()
 }
 
-// beginStop stops accepting and reading; frames that were read whole are
-// answered.
+// beginStop stops accepting and reading. Complete frames still get their replies.
 func (s *Server) beginStop() {
 	s.stopOnce.Do(func() {
 		s.stopping.Store(true)
@@ -243,11 +240,9 @@ func (s *Server) open() []*conn {
 	return out
 }
 
-// Shutdown stops accepting, removes the socket, stops reading frames, and waits
-// until every frame that was read whole has its answer and the connections are
-// closed. If ctx ends before that, the connections are cut off and the error of
-// ctx is returned; what was appended is still waited for, in the background. It
-// may be called more than once.
+// Shutdown removes the socket, stops reading, and waits until every complete frame has its reply
+// and all connections are closed. If ctx is done first, it aborts the connections and returns ctx's
+// error; pending appends finish in the background. It may be called more than once.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.beginStop()
 	done := make(chan struct{})
@@ -261,15 +256,15 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	case <-ctx.Done():
 	}
 	for _, c := range s.open() {
-		c.cut()
+		c.abort()
 	}
 	return fmt.Errorf("ingest: shutdown: %w", ctx.Err())
 }
 
 const rootUID = 0
 
-// allowed reports whether a peer may connect: the kernel must tell its user id, and the id must be one
-// of PeerUIDs. If there are none, it must be this process's own or root's, unless Mode lets others in.
+// allowed returns nil if the peer's user id is in PeerUIDs. If that list is empty, it accepts our
+// own user and root, or anyone if Mode opens the socket to other users.
 func allowed(nc *net.UnixConn, cfg *Config) error {
 	cred, err := unixsocket.Peer(nc)
 	if err != nil {

@@ -39,7 +39,7 @@ func TestConfigIsCheckedBeforeAnythingIsTouched(t *testing.T) {
 		want string
 	}{
 		{"no path", Config{}, "no path"},
-		{"path too long", Config{Path: long}, "the operating system takes 107"},
+		{"path too long", Config{Path: long}, "limit is 107"},
 		{"negative connections", Config{Path: path, MaxConnections: -1}, "max_connections"},
 		{"negative frame timeout", Config{Path: path, FrameTimeout: -1}, "frame_timeout"},
 		{"negative write timeout", Config{Path: path, WriteTimeout: -1}, "write_timeout"},
@@ -58,11 +58,11 @@ func TestConfigIsCheckedBeforeAnythingIsTouched(t *testing.T) {
 		})
 	}
 	if _, err := New(Config{Path: path}, nil); err == nil {
-		t.Error("no shard is accepted")
+		t.Error("New succeeded without shards")
 	}
 	entries, err := os.ReadDir(dir)
 	if err != nil || len(entries) != 0 {
-		t.Errorf("folder holds %v, %v", entries, err)
+		t.Errorf("directory holds %v, %v", entries, err)
 	}
 }
 
@@ -95,16 +95,16 @@ func TestPeerUIDs(t *testing.T) {
 	}
 }
 
-// A peer that may not connect is closed without a byte.
+// An unauthorized peer is disconnected without a reply.
 func TestForeignPeerIsRefused(t *testing.T) {
 	r := start(t, Config{PeerUIDs: []uint32{uint32(os.Geteuid()) + 1}}, wab.Options{})
-	r.dial().wantEnd()
+	r.dial().wantEOF()
 	if st := r.srv.Stats(); st.RefusedPeer != 1 || st.Accepted != 0 {
 		t.Errorf("stats %+v", st)
 	}
 }
 
-// What cannot be told is refused: a socket that is closed has no credentials.
+// A peer is refused if its credentials cannot be read, as with a closed socket.
 func TestUnknownPeerIsRefused(t *testing.T) {
 	r := start(t, Config{}, wab.Options{})
 	p := r.dial()

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pair returns both ends of a socket.
+// pair returns a connected socket pair.
 func pair(t *testing.T) (int, int) {
 	t.Helper()
 	ends, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_NONBLOCK, 0)
@@ -20,16 +20,16 @@ func pair(t *testing.T) (int, int) {
 }
 
 func TestSockets(t *testing.T) {
-	t.Run("each by itself", func(t *testing.T) { trySockets(t, &sockets{}) })
+	t.Run("without a ring", func(t *testing.T) { checkSockets(t, &sockets{}) })
 	r, err := openRing()
 	if err != nil {
-		t.Skip("left out, because there is no io_uring:", err)
+		t.Skip("io_uring is not available:", err)
 	}
 	s := &sockets{ring: r}
 	defer s.close()
 	t.Run("in a ring", func(t *testing.T) {
-		for range 3 { // so that the numbers in the ring wrap
-			trySockets(t, s)
+		for range 3 { // so that the ring's indexes wrap
+			checkSockets(t, s)
 		}
 		if s.ring == nil {
 			t.Error("the ring failed")
@@ -38,16 +38,16 @@ func TestSockets(t *testing.T) {
 	t.Run("in a ring that fails", func(t *testing.T) {
 		unix.Close(r.fd)
 		r.fd = -1
-		trySockets(t, s)
+		checkSockets(t, s)
 		if s.ring != nil {
 			t.Error("the ring is still used")
 		}
 	})
 }
 
-// trySockets has s make calls of all outcomes, more than fit into one system call.
-func trySockets(t *testing.T, s *sockets) {
-	const each = callsAtOnce
+// checkSockets covers every outcome of a read or write, and batches that are larger than the ring.
+func checkSockets(t *testing.T, s *sockets) {
+	const each = ringEntries
 	type kind struct {
 		name string
 		open func() int
@@ -77,7 +77,7 @@ func trySockets(t *testing.T, s *sockets) {
 	}
 
 	var far []int
-	long := bytes.Repeat([]byte("x"), 4<<20) // more than a socket takes
+	long := bytes.Repeat([]byte("x"), 4<<20) // larger than the socket buffer
 	for i := range 2*each + 1 {
 		a, b := pair(t)
 		far = append(far, b)
@@ -102,6 +102,6 @@ func trySockets(t *testing.T, s *sockets) {
 	unix.Close(b)
 	s.write(a, hello)
 	if got := s.do()[0]; !errors.Is(got.err, unix.EPIPE) {
-		t.Errorf("a write to nobody: %v", got.err)
+		t.Errorf("write to a closed peer: %v", got.err)
 	}
 }

@@ -7,39 +7,38 @@ import (
 	"github.com/weir-agent/weir/internal/histogram"
 )
 
-// Stats is what a server has counted since New. Open and MemoryBytes are the
-// present values.
+// Stats holds a server's totals since New. Open and MemoryBytes are current values.
 type Stats struct {
 	// Open is the number of open connections.
 	Open int64
-	// Accepted is the number of connections that were let in.
+	// Accepted is the number of accepted connections.
 	Accepted uint64
-	// RefusedPeer is the number of connections whose user id was not allowed or
-	// could not be told, RefusedLimit of those above MaxConnections.
+	// RefusedPeer counts connections with a forbidden or unknown user id, and RefusedLimit those
+	// that exceeded MaxConnections.
 	RefusedPeer  uint64
 	RefusedLimit uint64
 	// AcceptErrors is the number of failed accepts.
 	AcceptErrors uint64
-	// FrameTimeouts is the number of connections cut off in the middle of a
-	// frame, WriteTimeouts of those that left their replies unread.
+	// FrameTimeouts counts connections that stalled in mid-frame, and WriteTimeouts those that
+	// stopped reading replies.
 	FrameTimeouts uint64
 	WriteTimeouts uint64
-	// Frames counts whole requests by type, Nacks the Nacks by reason.
+	// Frames counts complete requests by type, and Nacks counts Nacks by reason.
 	Frames map[frame.Type]uint64
 	Nacks  map[frame.Reason]uint64
 	// AckedRecords is the number of records that were acked, of any type.
 	AckedRecords uint64
-	// FailedRecords is the number of records of accepted frames that were not:
-	// in a Nack(InternalError) or with a clear bit.
+	// FailedRecords counts records in valid frames that were not acked: they got
+	// Nack(InternalError), or a zero bit in a batch ack.
 	FailedRecords uint64
-	// MemoryBytes is what is charged to the budget.
+	// MemoryBytes is the amount charged to the memory budget.
 	MemoryBytes int64
-	// AnswerTimes counts the records of answered frames, but those that were refused at once, by
-	// the time from when the frame had been read to when its reply is written.
+	// AnswerTimes is the per-record latency from reading a frame to writing its reply. It excludes
+	// immediate refusals.
 	AnswerTimes histogram.Times
 }
 
-// newAnswerTimes returns the histogram of the times that answers take.
+// newAnswerTimes returns an empty histogram of reply latencies.
 func newAnswerTimes() *histogram.Histogram {
 	return histogram.New(10*time.Microsecond, 20*time.Microsecond, 50*time.Microsecond, 100*time.Microsecond,
 		200*time.Microsecond, 500*time.Microsecond, time.Millisecond, 2*time.Millisecond, 5*time.Millisecond,
@@ -47,7 +46,7 @@ func newAnswerTimes() *histogram.Histogram {
 		500*time.Millisecond, time.Second, 5*time.Second, 30*time.Second, 5*time.Minute)
 }
 
-// Stats returns a snapshot; its parts may be a moment apart.
+// Stats returns the current counters. They are not read atomically as a set.
 func (s *Server) Stats() Stats {
 	c := &s.count
 	out := Stats{

@@ -9,15 +9,15 @@ import (
 // maxReasonBytes bounds Outcome.Reason.
 const maxReasonBytes = 256
 
-// minSecretBytes is the length from which a secret is looked for in texts: what
-// is shorter is a word that any text may hold.
+// minSecretBytes is the length of the shortest secret that is redacted. Shorter ones would match
+// ordinary words.
 const minSecretBytes = 4
 
 const redacted = "[redacted]"
 
-// CleanReason makes text from an endpoint, or from the network, fit to be Outcome.Reason: secrets
-// replaced, control characters and runs of space made one space, at most 256 bytes. Secrets of
-// fewer than four bytes are not looked for.
+// CleanReason sanitizes text from an endpoint or the network for use as Outcome.Reason. It redacts
+// secrets, collapses runs of control characters and white space into one space, and truncates the
+// result to 256 bytes. Secrets shorter than four bytes are not redacted.
 func CleanReason(text string, secrets ...string) string {
 	for _, s := range secrets {
 		if len(s) >= minSecretBytes {

@@ -1,6 +1,6 @@
-// Package sinks holds the contract between the drain and the places records are delivered to. A sink
-// makes one attempt and says what became of each record; whether and when to try again is the drain's
-// alone. Each sink is registered in sinkTypes, in cmd/weir/internal/config/sinks.go.
+// Package sinks defines the contract between the drain and the destinations it delivers to. A sink
+// makes one attempt and reports an outcome for each record; only the drain decides whether and when
+// to retry. Each sink is registered in sinkTypes, in cmd/weir/internal/config/sinks.go.
 package sinks
 
 import (
@@ -10,55 +10,55 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// Sink delivers batches. Deliver may be called by several goroutines at once,
-// with different batches.
+// Sink delivers batches. Deliver may be called concurrently with different batches.
 type Sink interface {
-	// Deliver makes one attempt and returns exactly one outcome for each
-	// record of the batch, in its order. It returns by the time that ctx ends,
-	// and it keeps nothing of b afterwards. The same batch may come again, byte for byte,
-	// after an outcome that was not Delivered, and after a restart.
+	// Deliver makes one attempt and returns exactly one outcome per record, in batch order. It must
+	// return when ctx is done and must not retain any part of b. An identical batch may be passed
+	// again after a restart or after any outcome other than Delivered.
 	Deliver(ctx context.Context, b Batch) []Outcome
-	// Close frees what the sink holds. It does not wait for calls of Deliver: their ctx ends them. No Deliver is called after it.
+	// Close releases the sink's resources. It does not wait for running Deliver calls; their
+	// contexts cancel them. Deliver is not called after Close.
 	Close() error
 }
 
-// OneByOne is implemented by sinks that may make a request of its own for each record of a batch.
-// If an endpoint asks for fewer requests, such a sink gets smaller batches.
+// OneByOne is implemented by sinks that may send a separate request for each record. Such a sink
+// gets smaller batches while the endpoint is throttling it.
 type OneByOne interface{ OneByOne() bool }
 
-// InOrder is implemented by sinks that may have to keep the order of the records. Such a sink gets
-// small batches, and the next one of a shard when the one before it is finished.
+// InOrder is implemented by sinks that may need to preserve record order. Such a sink gets small
+// batches, one at a time per shard.
 type InOrder interface{ InOrder() bool }
 
-// Batch is what one call delivers: consecutive records of one shard.
+// Batch is the input of one Deliver call: consecutive records of one shard.
 type Batch struct {
 	Shard   int
 	Records []record.Record
-	// Key is record.BatchKey(Records): equal at each attempt and after a restart.
+	// Key is record.BatchKey(Records). It is stable across attempts and restarts.
 	Key record.ID
-	// Attempt counts from 1 for this batch in this run of the daemon.
+	// Attempt numbers the attempts at this batch, from 1. It resets when the daemon restarts.
 	Attempt int
 }
 
-// Verdict is what a sink says of one record.
+// Verdict classifies the result of sending one record.
 type Verdict uint8
 
 const (
-	// Invalid is the zero value and never a sink's answer.
+	// Invalid is the zero value. A sink must not return it.
 	Invalid Verdict = iota
-	// Delivered: the sink's end has the record, as safe as the sink was asked to make it.
+	// Delivered means the destination has the record, with the configured durability.
 	Delivered
-	// Retry: the attempt failed in a way that may pass.
+	// Retry means the failure may be temporary.
 	Retry
-	// Hold: the endpoint is at fault, not the record: credentials, address, redirect.
+	// Hold means the endpoint is at fault, not the record: bad credentials, a wrong address or a
+	// redirect.
 	Hold
-	// Split: the request was too large; smaller ones may go.
+	// Split means the request was too large; smaller ones may succeed.
 	Split
-	// Reject: the endpoint rejects this record, or this batch for one of its records.
+	// Reject means the endpoint rejected this record, or the batch because of one of its records.
 	Reject
 )
 
-// String returns the verdict as the status and the metrics name it.
+// String returns the name used in status output and metrics.
 func (v Verdict) String() string {
 	switch v {
 	case Delivered:
@@ -75,26 +75,26 @@ func (v Verdict) String() string {
 	return "invalid"
 }
 
-// Outcome is the answer for one record.
+// Outcome is the result of an attempt for one record.
 type Outcome struct {
 	Verdict Verdict
-	// Isolated tells, with Reject, that this very record is at fault, and not the endpoint or
-	// another record: the format cannot carry it, or the endpoint rejected it and took others
-	// in the same call. Without it the drain looks for the record, and compares it with others.
+	// Isolated, with Reject, means this record is known to be at fault: the format cannot encode
+	// it, or the endpoint rejected it while accepting others in the same call. If it is false, the
+	// drain searches for the bad record and compares it with others.
 	Isolated bool
-	// Unsent tells, with Retry and Hold, that nothing of the record was sent, so that the failure
-	// says nothing about it.
+	// Unsent, with Retry or Hold, means no part of the record was sent, so the failure does not
+	// count against it.
 	Unsent bool
-	// Status is the endpoint's number for the answer (an HTTP status), 0 where there is none.
+	// Status is the endpoint's status code, such as an HTTP status, or 0 if there is none.
 	Status int
-	// Reason says why in words, at most 256 bytes, without control characters or secrets.
-	// Empty for Delivered.
+	// Reason describes the failure in at most 256 bytes, without control characters or secrets. It
+	// is empty for Delivered.
 	Reason string
-	// RetryAfter is the least wait that the endpoint asked for; 0 for none.
+	// RetryAfter is the minimum delay the endpoint requested, or 0.
 	RetryAfter time.Duration
 }
 
-// Same returns n equal outcomes, for an answer that covers the whole batch.
+// Same returns n copies of o, for a result that applies to the whole batch.
 func Same(n int, o Outcome) []Outcome {
 	all := make([]Outcome, n)
 	for i := range all {
@@ -103,10 +103,10 @@ func Same(n int, o Outcome) []Outcome {
 	return all
 }
 
-// Discard accepts every record and keeps none, for measuring what comes before a sink.
+// Discard accepts and drops every record. It is used to benchmark the rest of the pipeline.
 type Discard struct{}
 
-// Deliver returns Delivered for each record, or Retry for each where ctx has ended already.
+// Deliver returns Delivered for every record, or Retry if ctx is already done.
 func (Discard) Deliver(ctx context.Context, b Batch) []Outcome {
 	if err := ctx.Err(); err != nil {
 		return Same(len(b.Records), Outcome{Verdict: Retry, Reason: err.Error()})

@@ -1,6 +1,6 @@
-// Package sources holds the contract between the log and the places that records come from, other
-// than the producers' socket. A source takes records from programs that know nothing of weir and
-// stores them; where they go is not its business.
+// Package sources defines the contract between the log and record sources other than the producer
+// socket. A source accepts records from programs that are unaware of weir and stores them. It plays
+// no part in delivery.
 package sources
 
 import (
@@ -12,18 +12,18 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// Source takes records and stores them in the log it was made with.
+// Source accepts records and stores them in the log it was created with.
 type Source interface {
-	// Run takes records until ctx ends. Then it takes no more, finishes those that it has read,
-	// and returns nil. An error is one that does not pass by itself. It is called once.
+	// Run accepts records until ctx is canceled, then finishes the records it has already read and
+	// returns nil. Any error it returns is permanent. Run is called once.
 	Run(ctx context.Context) error
-	// Close cuts off what Run has not finished and frees what the source holds. It may be called
-	// without Run, while Run ends, and again.
+	// Close aborts Run's unfinished work and releases the source's resources. It may be called
+	// without Run, while Run is stopping, and more than once.
 	Close() error
 }
 
-// Log is where a source stores its records; *wab.Shard is one. A source uses one for its life, so
-// its records stay in order.
+// Log is where a source stores its records; *wab.Shard implements it. A source always uses the same
+// Log, so its records stay in order.
 type Log interface {
 	// Append copies the payloads and keeps their order. Every ticket must be waited for.
 	Append(d record.Durability, payloads ...[]byte) (wab.Ticket, error)
@@ -31,11 +31,10 @@ type Log interface {
 
 var _ Log = (*wab.Shard)(nil)
 
-// names are what the numbers of sources in the log stand for. A number never gets another meaning.
+// names is indexed by the source number stored in the log. Numbers must never be reassigned.
 var names = []string{"socket", "http", "file"}
 
-// Names returns the names of all sources. The socket, where programs push by themselves, is the first
-// one.
+// Names returns the names of all sources, starting with the producer socket.
 func Names() []string { return slices.Clone(names) }
 
 // Number returns the number of a source in the log.
@@ -52,7 +51,7 @@ func Name(n record.Source) string {
 	return fmt.Sprintf("source %d", n)
 }
 
-// Named returns a log that notes with each record that it came from the source with this name.
+// Named returns a Log that tags each record with the named source.
 func Named(shard *wab.Shard, name string) Log {
 	n, _ := Number(name)
 	return named{shard, n}
@@ -67,12 +66,12 @@ func (l named) Append(d record.Durability, payloads ...[]byte) (wab.Ticket, erro
 	return l.shard.AppendFrom(l.from, d, payloads...)
 }
 
-// appendRecords is how many records Store appends at once.
+// appendRecords is the maximum number of records per Append call in Store.
 const appendRecords = 1024
 
-// Store stores records of 1 byte to record.MaxBytes, in order. It returns nil only after all of
-// them are on stable storage, like the ack of a durable push. Only then may a source tell its
-// client, or save its position. After an error some of them may be stored all the same.
+// Store appends records of 1 to record.MaxBytes bytes, in order. Like the ack of a durable push, a
+// nil error means that all of them are on stable storage. Only then may a source ack its client or
+// save its position. After an error, some records may still have been stored.
 func Store(log Log, payloads ...[]byte) error {
 	var tickets []wab.Ticket
 	var failed error

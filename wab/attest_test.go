@@ -15,9 +15,9 @@ import (
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
-// attested opens a log that keeps evidence, appends to it, seals n segments, and closes it. It delivers the
-// oldest segment if it is asked to.
-func attested(t *testing.T, disk vfs.FS, n int, deliver bool) {
+// runAttested opens a log with Attest, writes and seals n segments, and closes it. If deliver is
+// set, it also confirms the oldest segment.
+func runAttested(t *testing.T, disk vfs.FS, n int, deliver bool) {
 	t.Helper()
 	opts := crashOptions()
 	opts.FS, opts.Attest = disk, true
@@ -36,7 +36,7 @@ func attested(t *testing.T, disk vfs.FS, n int, deliver bool) {
 		at, _ := s.Cursor()
 		s.Confirm(wab.Position{Segment: max(at.Segment, s.SegmentStates(100)[0].Number) + 1, Index: 1}, nil)
 	}
-	// A chain that is broken is reported when it is first seen, which may be now.
+	// Close may be the first to notice a broken chain.
 	if err := log.Close(); err != nil && !strings.Contains(err.Error(), "the chain is broken") {
 		t.Fatalf("Close: %v", err)
 	}
@@ -51,17 +51,17 @@ func head(t *testing.T, disk *vfstest.Disk) chain.Sum {
 	return c.Head()
 }
 
-// TestEvidenceNamesWhatWasChanged: removal after delivery is no fault; any other change is named, by a
-// check of the folder as it is and, where it can still be told, after the log was opened again.
-func TestEvidenceNamesWhatWasChanged(t *testing.T) {
+// Removal after delivery is not a fault. Verify reports every other change, both immediately and
+// after a restart, unless the change prevents the log from opening.
+func TestEvidenceDetectsTampering(t *testing.T) {
 	const refused = "the log does not open"
 	move := func(d *vfstest.Disk, from, to string) error {
 		return errors.Join(d.Rename(from, to), d.SyncDir("shard_00"))
 	}
 	for name, tc := range map[string]struct {
 		tamper func(d *vfstest.Disk, segs []string) error
-		want   string // part of the only fault; none if it is empty
-		after  string // the same after the log was opened again
+		want   string // substring of the single expected fault; empty for none
+		after  string // the same after a restart
 	}{
 		"nothing": {func(*vfstest.Disk, []string) error { return nil }, "", ""},
 		"a bit": {
@@ -70,22 +70,22 @@ func TestEvidenceNamesWhatWasChanged(t *testing.T) {
 		},
 		"a segment removed": {
 			func(d *vfstest.Disk, segs []string) error { return d.Remove(segs[1]) },
-			"was removed, and weir did not do it", "was removed: it was gone at the start of",
+			"was removed, but not by weir", "was removed: missing at startup at",
 		},
 		"a segment with the contents of another one": {
 			func(d *vfstest.Disk, segs []string) error {
 				b, err := d.Bytes(segs[1])
 				return errors.Join(err, d.Remove(segs[2]), putFile(d, segs[2], b))
-			}, "was swapped: it holds what segment", refused,
+			}, "was swapped: it has the contents of segment", refused,
 		},
 		"a segment added": {
-			func(d *vfstest.Disk, _ []string) error { // by another weir
+			func(d *vfstest.Disk, _ []string) error { // from another log
 				other := vfstest.NewDisk()
-				attested(t, other, 9, false)
+				runAttested(t, other, 9, false)
 				all := files(t, other, "shard_00", ".wab.sealed")
 				b, err := other.Bytes(all[8])
 				return errors.Join(err, putFile(d, all[8], b))
-			}, "was added: weir has not sealed it", "was added: it was there at the start of",
+			}, "was added: not sealed by weir", "was added: found at startup at",
 		},
 		"an entry changed": {
 			func(d *vfstest.Disk, _ []string) error { return d.FlipBit("shard_00/chain.00000001", 80, 1) },
@@ -94,13 +94,13 @@ func TestEvidenceNamesWhatWasChanged(t *testing.T) {
 		"a file of the chain moved": {
 			func(d *vfstest.Disk, _ []string) error {
 				return move(d, "shard_00/chain.00000001", "shard_00/chain.00000009")
-			}, "does not continue the file before it", "does not continue the file before it",
+			}, "does not continue the previous file", "does not continue the previous file",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			disk := vfstest.NewDisk()
-			attested(t, disk, 3, true)
-			attested(t, disk, 2, false)
+			runAttested(t, disk, 3, true)
+			runAttested(t, disk, 2, false)
 			if err := tc.tamper(disk, files(t, disk, "shard_00", ".wab.sealed")); err != nil {
 				t.Fatal(err)
 			}
@@ -115,7 +115,7 @@ func TestEvidenceNamesWhatWasChanged(t *testing.T) {
 			if tc.after == refused {
 				return
 			}
-			attested(t, disk, 1, false)
+			runAttested(t, disk, 1, false)
 			check(tc.after)
 		})
 	}
@@ -130,39 +130,39 @@ func putFile(d *vfstest.Disk, name string, b []byte) error {
 	return errors.Join(err, f.SyncData(), f.Close(), d.SyncDir("shard_00"))
 }
 
-// TestEvidenceOutlivesFailedWrites: an entry that cannot be written is written later.
-func TestEvidenceOutlivesFailedWrites(t *testing.T) {
+// An entry whose write fails is retried.
+func TestEvidenceSurvivesFailedWrites(t *testing.T) {
 	for _, kind := range []vfstest.Kind{vfstest.Create, vfstest.WriteAt, vfstest.SyncData} {
 		for at := range 12 {
 			disk := vfstest.NewDisk()
 			faults := vfstest.NewInjector(disk)
 			faults.Add(vfstest.Fault{Kinds: kind, Name: "shard_00/chain.*", At: at, Err: syscall.EIO})
-			attested(t, faults, 3, true)
+			runAttested(t, faults, 3, true)
 			disk = disk.Image(vfstest.Choice{Keep: vfstest.KeepNone})
 			for _, when := range []string{"after a power cut", "after another start"} {
 				if found, err := chain.Verify(disk, 0, chain.Sum{}); err != nil || len(found) > 0 {
 					t.Errorf("%v %d failed, %s: %q, %v", kind, at, when, found, err)
 				}
-				attested(t, disk, 1, false)
+				runAttested(t, disk, 1, false)
 			}
 		}
 	}
 }
 
-// TestKeptHeadProvesTheChain: a head that was kept is in the chain for ever, and not in one that was made
-// again. What its keeper knows already is not told again.
-func TestKeptHeadProvesTheChain(t *testing.T) {
+// A saved head stays in the chain as it grows, but is not in a rebuilt chain. Faults before the
+// saved head are not reported again.
+func TestSavedHeadProvesTheChain(t *testing.T) {
 	disk := vfstest.NewDisk()
-	attested(t, disk, 3, false)
+	runAttested(t, disk, 3, false)
 	if err := disk.Remove(files(t, disk, "shard_00", ".wab.sealed")[1]); err != nil {
 		t.Fatal(err)
 	}
-	attested(t, disk, 1, false) // notes that a segment is missing
+	runAttested(t, disk, 1, false) // records the missing segment
 	kept := head(t, disk)
-	attested(t, disk, 1, false)
+	runAttested(t, disk, 1, false)
 	c, err := chain.Read(disk, "shard_00")
 	if err != nil || !c.Has(kept) {
-		t.Errorf("the head that was kept is gone: %v", err)
+		t.Errorf("the saved head is not in the chain: %v", err)
 	}
 	for since, want := range map[chain.Sum]int{{}: 1, kept: 0} {
 		if faults, err := chain.Verify(disk, 0, since); err != nil || len(faults) != want {
@@ -176,13 +176,13 @@ func TestKeptHeadProvesTheChain(t *testing.T) {
 			}
 		}
 	}
-	attested(t, disk, 1, false)
+	runAttested(t, disk, 1, false)
 	if c, err := chain.Read(disk, "shard_00"); err != nil || c.Has(kept) {
-		t.Errorf("a chain that was made again has the old head: %v", err)
+		t.Errorf("a rebuilt chain has the old head: %v", err)
 	}
 }
 
-// TestEvidenceIsBounded: the oldest files go, and the rest still holds together.
+// The oldest chain files are trimmed, and the rest still verifies.
 func TestEvidenceIsBounded(t *testing.T) {
 	disk := vfstest.NewDisk()
 	if err := disk.Mkdir("shard_00"); err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// BenchmarkAppend is the appending path alone, on the real file system of the temporary folder.
+// BenchmarkAppend measures appends on the real file system of the temporary directory.
 func BenchmarkAppend(b *testing.B) {
 	for _, tier := range []record.Durability{record.Durable, record.Buffered} {
 		for _, c := range []struct{ producers, batch int }{{1, 1}, {16, 1}, {64, 1}, {1, 256}, {4, 256}} {

@@ -11,19 +11,19 @@ import (
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
-// setWall returns t with its wall reading moved by whole seconds, and its monotonic one as it is.
-// No function of package time does that, but setting the clock of a machine does.
+// setWall shifts t's wall reading by whole seconds and leaves its monotonic reading unchanged, as
+// setting the system clock would. Package time has no function for that.
 func setWall(t time.Time, by time.Duration) time.Time {
-	const nanosecondBits = 30 // below the seconds, in the first word of a time with a monotonic reading
+	const nanosecondBits = 30 // the low bits of time.Time's first word; the seconds are above them
 	*(*uint64)(unsafe.Pointer(&t)) += uint64(by/time.Second) << nanosecondBits
 	return t
 }
 
-// TestAgesSurviveASetClock: however the wall clock is set while the log runs, the stored time is
-// the clock's and the age of a record is the time that passed.
-func TestAgesSurviveASetClock(t *testing.T) {
+// When the wall clock is changed under a running log, stored times follow it, but a record's age
+// remains the elapsed time.
+func TestAgesSurviveClockChanges(t *testing.T) {
 	began := time.Now()
-	passed, ahead := time.Duration(0), time.Duration(0) // since then, and what the wall clock was set ahead
+	passed, ahead := time.Duration(0), time.Duration(0) // elapsed time, and wall-clock offset
 	var mu sync.Mutex
 	now := func() time.Time {
 		mu.Lock()

@@ -12,170 +12,211 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// spareBuffers is how many buffers of groups are kept.
+// spareBuffers is the number of group buffers kept for reuse.
 const spareBuffers = 4
 
-// committer gathers appends into groups and tracks which of them are written and synced. Shard.mu
-// guards it.
+// committer implements group commit. Its fields are guarded by mu.
 //
-// Two turns order the I/O: the write turn (one goroutine writes a group to the active file) and the
-// sync turn (one goroutine syncs the files that have unsynced bytes). A turn is taken by a
-// goroutine that waits for a ticket, so a lone producer does everything by itself. When a turn ends
-// it is offered to one sleeper that can use it. While one group is synced the next one gathers, and
-// Buffered records are written beside the sync.
+// It has no goroutine: producers that wait for a ticket do the I/O, so a lone producer never hands
+// off. One at a time holds the write turn, and one the sync turn. A finished turn is offered to one
+// sleeping waiter. During a sync the next group gathers and Buffered records can still be written.
 type committer struct {
-	gather  *group
-	writing *group // has the write turn
-	syncing bool   // somebody has the sync turn
-	// unsynced are the written groups with Durable records, in order; dirty the files with unsynced
-	// bytes.
-	unsynced   []*group
-	dirty      []*segmentFile
-	dirtySince time.Time // no unsynced byte was written before this time
-	buffers    []*segment.Group
-	codec      *segment.Codec
+	*shardState
+	preparer *preparer
+	cursor   *cursorStore
+	recent   segfile.Recent // has its own lock
 
-	// Of the last group with Durable records:
+	gather     *group
+	writing    *group         // the group being written; nil if the write turn is free
+	syncing    bool           // the sync turn is taken
+	unsynced   []*group       // written groups with Durable records, in order
+	dirty      []*segmentFile // files with unsynced bytes
+	dirtySince time.Time      // no unsynced byte was written before this time
+	buffers    []*segment.Group
+
+	// The last group with Durable records, for gatherMoreLocked.
 	lastAppends, lastRecords int
 	lastSync                 time.Duration
 }
 
-// mayWrite reports whether the gathering group may be written now. For a Durable record the sync
-// turn must be free, too, so that the group goes on gathering while another one is synced.
-func (c *committer) mayWrite(g *group, d record.Durability) bool {
-	return c.writing == nil && (d != record.Durable || g.full || !c.syncing)
-}
-
-// handover offers the free turns to a sleeper that can use them. Called whenever a turn ends.
-func (c *committer) handover() {
-	if g := c.gather; g != nil && c.writing == nil {
-		if g.sleepers[1] > 0 {
-			g.token(1)
-			return
+// appendLocked adds payloads, whose encoded size is bytes, to one or more groups.
+func (c *committer) appendLocked(
+	from record.Source, d record.Durability, payloads [][]byte, bytes int64,
+) (Ticket, error) {
+	if err := c.admitLocked(bytes); err != nil {
+		c.stats.refused += uint64(len(payloads))
+		return Ticket{}, err
+	}
+	t := Ticket{commit: c, tier: d}
+	for len(payloads) > 0 {
+		g, err := c.groupForLocked(segment.RecordBytes(len(payloads[0])))
+		if err != nil {
+			c.stats.refused += uint64(len(payloads))
+			if t.head.n == 0 {
+				return Ticket{}, err
+			}
+			t.add(span{n: len(payloads), err: err})
+			break
 		}
-		if g.sleepers[0] > 0 && (g.full || !c.syncing) {
-			g.token(0)
-			return
+		n := c.fillGroupLocked(g, from, d, payloads)
+		t.add(span{g: g, at: g.count - n, n: n})
+		payloads = payloads[n:]
+	}
+	return t, nil
+}
+
+// admitLocked returns an error if the shard cannot accept that many bytes.
+func (c *committer) admitLocked(bytes int64) error {
+	switch {
+	case c.closed || !c.writable:
+		return ErrClosed
+	case c.log.folder.Moved():
+		return ErrMoved
+	case c.log.used.Load()+bytes > c.log.opts.MaxBytes:
+		return ErrFull
+	case c.log.folder.LowSpace():
+		return fmt.Errorf("%w: free space is below min_free_bytes", ErrNoSpace)
+	}
+	return nil
+}
+
+// fillGroupLocked adds as many payloads as fit, at least one, and returns the count.
+func (c *committer) fillGroupLocked(g *group, from record.Source, d record.Durability, payloads [][]byte) int {
+	n := 0
+	before := g.enc.Bytes()
+	for n < len(payloads) && (n == 0 || c.fitsLocked(g, segment.RecordBytes(len(payloads[n])))) {
+		g.enc.AddFrom(from, payloads[n])
+		n++
+		g.count++
+	}
+	grown := g.enc.Bytes() - before
+	g.charged += grown
+	c.log.used.Add(grown)
+	g.appends++
+	if d == record.Durable {
+		g.durable = true
+	} else {
+		g.buffered = true
+	}
+	return n
+}
+
+// fitsLocked reports whether another record of n bytes fits into the gathering group.
+func (c *committer) fitsLocked(g *group, n int64) bool {
+	return !g.full && g.count < c.log.opts.GroupRecords &&
+		g.enc.Bytes()+n <= c.log.opts.GroupBytes && g.file.holds(g.enc.Bytes()+n+8)
+}
+
+// groupForLocked returns a gathering group with space for a record of n encoded bytes. It may
+// release mu to wait for a full group to be written, or for the next segment.
+func (c *committer) groupForLocked(n int64) (*group, error) {
+	for {
+		if c.closed {
+			return nil, ErrClosed
+		}
+		g := c.gather
+		switch {
+		case g != nil && c.fitsLocked(g, n):
+			return g, nil
+		case g != nil:
+			c.flushLocked(g)
+		case c.active != nil && c.active.holds(segment.GroupHeaderBytes+n+8):
+			return c.newGroupLocked(), nil
+		default:
+			if err := c.preparer.rotateLocked(segment.GroupHeaderBytes + n + 8); err != nil {
+				return nil, err
+			}
 		}
 	}
-	if c.syncing {
-		return
-	}
-	for _, g := range c.unsynced {
-		if g.sleepers[0] > 0 {
-			g.token(0)
-			return
-		}
-	}
 }
 
-// markDirty books that f has unsynced bytes, and reports whether it had none.
-func (c *committer) markDirty(f *segmentFile) bool {
-	if slices.Contains(c.dirty, f) {
-		return false
+func (c *committer) newGroupLocked() *group {
+	f := c.active
+	now := c.now()
+	g := &group{file: f, time: now.UnixNano(), enc: c.bufferLocked()}
+	g.first = f.index + 1
+	if w := c.writing; w != nil && w.file == f {
+		g.first = w.first + uint64(w.count)
 	}
-	if len(c.dirty) == 0 {
-		c.dirtySince = time.Now()
-	}
-	c.dirty = append(c.dirty, f)
-	return true
+	f.clocks = f.clocks.Read(now, g.first)
+	g.enc.Reset(f.header.Nonce, g.first)
+	c.gather = g
+	return g
 }
 
-func (c *committer) dropDirty(f *segmentFile) {
-	for i, d := range c.dirty {
-		if d == f {
-			c.dirty = append(c.dirty[:i], c.dirty[i+1:]...)
-			return
-		}
-	}
+// flushLocked writes g without waiting for more records. Any error goes to its tickets.
+func (c *committer) flushLocked(g *group) {
+	g.full = true
+	c.waitLocked(g, record.Buffered)
 }
 
-func (c *committer) buffer() *segment.Group {
-	if n := len(c.buffers); n > 0 {
-		b := c.buffers[n-1]
-		c.buffers = c.buffers[:n-1]
-		return b
+func (c *committer) waitSpan(sp *span, d record.Durability) error {
+	if sp.g == nil {
+		return sp.err
 	}
-	return &segment.Group{Codec: c.codec}
+	c.mu.Lock()
+	sp.err = c.waitLocked(sp.g, d)
+	c.mu.Unlock()
+	return sp.err
 }
 
-// release keeps a buffer for the next group, unless a large record made it large.
-func (c *committer) release(b *segment.Group, groupBytes int64) {
-	if len(c.buffers) < spareBuffers && int64(b.BufferBytes()) <= 2*groupBytes {
-		c.buffers = append(c.buffers, b)
-	}
-}
-
-func (s *Shard) waitSpan(p *span, d record.Durability) error {
-	if p.g == nil {
-		return p.err
-	}
-	s.mu.Lock()
-	p.err = s.waitLocked(p.g, d)
-	s.mu.Unlock()
-	return p.err
-}
-
-// waitLocked returns the outcome of g's records of tier d. Until it is known it takes the turns
-// that are free and needed, or sleeps. It releases mu meanwhile.
-//
-// There are no lost wakeups: waiters check for work under mu before they sleep, and the end of a
-// turn calls handover.
-func (s *Shard) waitLocked(g *group, d record.Durability) error {
+// waitLocked returns the outcome of g's records with durability d. Until that is known, it writes,
+// syncs or sleeps, releasing mu while it does. There are no lost wakeups: waiters check for work
+// under mu before sleeping, and every turn ends with handoverLocked.
+func (c *committer) waitLocked(g *group, d record.Durability) error {
 	for {
 		if err, ok := g.outcome(d); ok {
 			return err
 		}
 		switch {
-		case g == s.commit.gather && s.commit.mayWrite(g, d):
-			if d != record.Durable || g.full || !s.gatherMoreLocked(g) {
-				s.writeLocked(g)
+		case g == c.gather && c.mayWriteLocked(g, d):
+			if d != record.Durable || g.full || !c.gatherMoreLocked(g) {
+				c.writeLocked(g)
 			}
-		case g.written && !s.commit.syncing:
-			s.syncLocked()
+		case g.written && !c.syncing:
+			c.syncLocked()
 		default:
-			s.sleepLocked(g, d)
+			c.sleepLocked(g, d)
 		}
 	}
 }
 
 const (
-	// A commit is delayed for at most gatherMost, and at most one gatherShare-th of what its sync
-	// will take.
-	gatherMost  = 200 * time.Microsecond
-	gatherShare = 3
-	// gatherRounds bounds the delay if the clock stands still.
-	gatherRounds = 1000
+	// A commit is delayed by at most maxGatherDelay, and at most 1/gatherShare of the last sync.
+	maxGatherDelay = 200 * time.Microsecond
+	gatherShare    = 3
+	// maxGatherYields bounds the delay under a fake clock.
+	maxGatherYields = 1000
 )
 
 // gatherMoreLocked delays a commit briefly if the previous group was at least twice as large: its
 // producers have just been acked and are about to send again. Without the delay a few records would
 // get a sync of their own, and all others would wait for the next one. A lone producer is never
 // delayed. It reports whether it released mu; then the caller must check again.
-func (s *Shard) gatherMoreLocked(g *group) bool {
-	if g.waited || 2*g.appends > s.commit.lastAppends || 2*g.count > s.commit.lastRecords {
+func (c *committer) gatherMoreLocked(g *group) bool {
+	if g.waited || 2*g.appends > c.lastAppends || 2*g.count > c.lastRecords {
 		return false
 	}
 	g.waited = true
-	s.commit.syncing = true // the turn that this group is about to use
-	wantAppends, wantRecords, most := s.commit.lastAppends, s.commit.lastRecords, min(gatherMost,
-		s.commit.lastSync/gatherShare)
+	c.syncing = true // the turn that this group is about to use
+	wantAppends, wantRecords, most := c.lastAppends, c.lastRecords, min(maxGatherDelay,
+		c.lastSync/gatherShare)
 	began := time.Now()
-	for rounds := 0; rounds < gatherRounds && time.Since(began) < most && g == s.commit.gather &&
-		g.appends < wantAppends && g.count < wantRecords; rounds++ {
-		s.mu.Unlock()
+	for yields := 0; yields < maxGatherYields && time.Since(began) < most && g == c.gather &&
+		g.appends < wantAppends && g.count < wantRecords; yields++ {
+		c.mu.Unlock()
 		runtime.Gosched()
-		s.mu.Lock()
+		c.mu.Lock()
 	}
-	s.commit.syncing = false
-	if g != s.commit.gather { // somebody else wrote it, or it failed: the turn is free again
-		s.arrived.Happened()
-		s.commit.handover()
+	c.syncing = false
+	if g != c.gather { // another goroutine wrote it, or it failed: pass the turn on
+		c.arrived.Broadcast()
+		c.handoverLocked()
 	}
 	return true
 }
 
-func (s *Shard) sleepLocked(g *group, d record.Durability) {
+func (c *committer) sleepLocked(g *group, d record.Durability) {
 	ch := &g.syncedCh
 	if d != record.Durable {
 		ch = &g.writtenCh
@@ -189,17 +230,17 @@ func (s *Shard) sleepLocked(g *group, d record.Durability) {
 	}
 	done, lead := *ch, g.lead[slot]
 	g.sleepers[slot]++
-	s.mu.Unlock()
+	c.mu.Unlock()
 	select {
 	case <-done:
 	case <-lead:
 	}
-	s.mu.Lock()
+	c.mu.Lock()
 	g.sleepers[slot]--
 }
 
 // writeLocked takes the write turn for the gathering group. It releases mu for the I/O.
-func (s *Shard) writeLocked(g *group) {
+func (c *committer) writeLocked(g *group) {
 	f := g.file
 	before := f.tail
 	g.prevEnd, g.prevIndex = f.tail, g.first-1
@@ -207,78 +248,68 @@ func (s *Shard) writeLocked(g *group) {
 	out := g.enc.Seal(g.start, f.synced, g.time)
 	g.end = g.start + int64(len(out))
 	f.tail = g.end
-	s.commit.gather, s.commit.writing = nil, g
+	c.gather, c.writing = nil, g
 	if g.durable {
-		s.commit.lastAppends, s.commit.lastRecords = g.appends, g.count
+		c.lastAppends, c.lastRecords = g.appends, g.count
 	}
 	file := f.file
-	s.mu.Unlock()
+	c.mu.Unlock()
 	_, err := file.WriteAt(out, g.start)
-	if err == nil && g.buffered { // the others are acked after a sync, which is followed by the same check
+	if err == nil && g.buffered { // Durable records get the same check after their sync
 		err = segfile.HasName(file)
 	}
 	if err == nil {
-		s.recent.Add(f, g.start, out, s.log.opts.SegmentBytes)
+		c.recent.Add(f, g.start, out, c.log.opts.SegmentBytes)
 	}
-	s.mu.Lock()
-	s.commit.writing = nil
-	s.commit.release(g.enc, s.log.opts.GroupBytes)
-	g.enc = nil
+	c.mu.Lock()
+	c.writing = nil
+	c.releaseLocked(g)
 	if err == nil {
 		err = f.failed
 	}
 	if err != nil {
-		s.log.used.Add(-g.charged)
-		s.retireLocked(f, "write", fmt.Errorf("wab: write to %s: %w", f.name, err))
+		c.log.used.Add(-g.charged)
+		c.retireLocked(f, "write", fmt.Errorf("wab: write to %s: %w", f.name, err))
 		g.fail(fmt.Errorf("%w: %w", ErrRetired, err))
-		s.commit.handover()
+		c.handoverLocked()
 		return
 	}
-	s.log.used.Add(g.end - before - g.charged)
+	c.log.used.Add(g.end - before - g.charged)
 	f.off, f.index, f.last = g.end, g.first+uint64(g.count)-1, g.time
-	s.stats.appended += uint64(g.count)
-	s.stats.groups++
-	s.faults.Works("write")
-	fresh := f.off > f.synced && s.commit.markDirty(f)
+	c.stats.appended += uint64(g.count)
+	c.stats.groups++
+	c.faults.Clear("write")
+	fresh := f.off > f.synced && c.markDirtyLocked(f)
 	g.setWritten()
 	if g.durable {
-		s.commit.unsynced = append(s.commit.unsynced, g)
+		c.unsynced = append(c.unsynced, g)
 	} else {
-		s.arrived.Happened()
+		c.arrived.Broadcast()
 	}
-	signalIf(s.keep, fresh && !g.durable || f.closed)
-	s.commit.handover()
-}
-
-func signalIf(ch chan struct{}, yes bool) {
-	if yes {
-		signal(ch)
-	}
+	signalIf(c.wakeHousekeeper, fresh && !g.durable || f.closed)
+	c.handoverLocked()
 }
 
 type syncTarget struct {
 	f     *segmentFile
-	file  vfs.File // f's, which a retirement may take away meanwhile
+	file  vfs.File // a copy of f.file, which may change while mu is released
 	off   int64
 	index uint64
 	took  time.Duration
 	err   error
 }
 
-// syncLocked takes the sync turn: it syncs each file with unsynced bytes, in order. It releases mu
-// for the I/O.
-//
-// A group that is written to a file while the sync of that file runs may or may not
-// be covered by it; only what was written before it began counts.
-func (s *Shard) syncLocked() {
-	s.commit.syncing = true
-	s.commit.dirtySince = time.Now() // what is written from now on is left over
+// syncLocked takes the sync turn and syncs every dirty file, in order. It releases mu for the I/O.
+// Only groups written before the sync began count as synced.
+func (c *committer) syncLocked() {
+	c.syncing = true
+	c.dirtySince = time.Now() // this sync does not cover later writes
 	targets := make([]syncTarget, 0, 2)
-	for _, f := range s.commit.dirty {
+	for _, f := range c.dirty {
 		f.syncBegun = f.off
 		targets = append(targets, syncTarget{f: f, file: f.file, off: f.off, index: f.index})
 	}
-	s.mu.Unlock()
+	c.mu.Unlock()
 	for i := range targets {
 		began := time.Now()
 		targets[i].err = targets[i].file.SyncData()
@@ -287,45 +318,45 @@ func (s *Shard) syncLocked() {
 			targets[i].err = segfile.HasName(targets[i].file)
 		}
 		if targets[i].err == nil {
-			if f := s.log.opts.Observer.Synced; f != nil {
-				f(s.number, targets[i].took)
+			if f := c.log.opts.Observer.Synced; f != nil {
+				f(c.number, targets[i].took)
 			}
 		}
 	}
-	s.mu.Lock()
-	s.commit.syncing = false
+	c.mu.Lock()
+	c.syncing = false
 	for _, t := range targets {
-		s.syncDoneLocked(t)
+		c.syncDoneLocked(t)
 	}
-	s.settleLocked()
-	s.arrived.Happened()
-	signalIf(s.keep, len(targets) > 1 || !s.cursor.asked || len(s.commit.dirty) > 0)
-	s.cursor.asked = true
-	s.commit.handover()
+	c.settleLocked()
+	c.arrived.Broadcast()
+	signalIf(c.wakeHousekeeper, len(targets) > 1 || !c.cursor.saveRequested || len(c.dirty) > 0)
+	c.cursor.saveRequested = true
+	c.handoverLocked()
 }
 
-// syncDoneLocked books the end of one file's sync.
-func (s *Shard) syncDoneLocked(t syncTarget) {
-	s.stats.syncs++
-	s.stats.syncTimes.Add(t.took, 1)
-	s.commit.lastSync = t.took
+// syncDoneLocked records the result of one file's sync.
+func (c *committer) syncDoneLocked(t syncTarget) {
+	c.stats.syncs++
+	c.stats.syncTimes.Add(t.took, 1)
+	c.lastSync = t.took
 	switch {
 	case t.err != nil:
-		s.retireLocked(t.f, "sync", fmt.Errorf("wab: sync %s: %w", t.f.name, t.err))
+		c.retireLocked(t.f, "sync", fmt.Errorf("wab: sync %s: %w", t.f.name, t.err))
 	case t.f.failed != nil: // retired meanwhile: its groups are nacked
 	default:
-		s.faults.Works("sync")
+		c.faults.Clear("sync")
 		t.f.synced, t.f.syncedIndex = t.off, t.index
 		if t.f.off == t.off {
-			s.commit.dropDirty(t.f)
+			c.dropDirtyLocked(t.f)
 		}
 	}
 }
 
-// settleLocked tells the groups that are synced now, in order.
-func (s *Shard) settleLocked() {
-	rest := s.commit.unsynced[:0]
-	for _, g := range s.commit.unsynced {
+// settleLocked completes the groups that are now synced, in order, and drops the failed ones.
+func (c *committer) settleLocked() {
+	rest := c.unsynced[:0]
+	for _, g := range c.unsynced {
 		switch {
 		case g.end <= g.file.synced:
 			g.setSynced()
@@ -334,68 +365,175 @@ func (s *Shard) settleLocked() {
 			rest = append(rest, g)
 		}
 	}
-	clear(s.commit.unsynced[len(rest):])
-	s.commit.unsynced = rest
+	clear(c.unsynced[len(rest):])
+	c.unsynced = rest
 }
 
-// retireLocked ends the life of a file whose write or sync failed: it is never written or synced
-// again, the records in it that wait for a sync are nacked, and the gathering group moves to the
-// next file. What was written stays readable.
-func (s *Shard) retireLocked(f *segmentFile, step string, err error) {
-	s.faults.Note(step, err)
+// syncBuffered syncs Buffered records once they are SyncInterval old. It returns when to call
+// again.
+func (c *committer) syncBuffered() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.dirty) == 0 {
+		return 0
+	}
+	if c.syncing {
+		return c.log.opts.SyncInterval
+	}
+	if due := c.log.opts.SyncInterval - time.Since(c.dirtySince); due > 0 && !c.dirty[0].closed {
+		return due
+	}
+	c.syncLocked()
+	return 0
+}
+
+// syncAll returns once no sync is running and no file is dirty.
+func (c *committer) syncAll() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for c.syncing || len(c.dirty) > 0 {
+		if !c.syncing {
+			c.syncLocked()
+			continue
+		}
+		turnEnded := c.arrived.Next()
+		c.mu.Unlock()
+		<-turnEnded
+		c.mu.Lock()
+	}
+}
+
+// retireLocked takes a file out of use after a failed write or sync. Its unsynced records are
+// nacked, and the gathering group moves to the next file. The file stays readable.
+func (c *committer) retireLocked(f *segmentFile, step string, err error) {
+	c.faults.Record(step, err)
 	if f.failed != nil {
 		return
 	}
 	f.failed = err
 	f.closed = true
 	f.tail = f.off
-	s.commit.dropDirty(f)
+	c.dropDirtyLocked(f)
 	nack := fmt.Errorf("%w: %w", ErrRetired, err)
-	for _, g := range s.commit.unsynced {
+	for _, g := range c.unsynced {
 		if g.file == f {
 			g.fail(nack)
 		}
 	}
-	s.settleLocked()
-	s.arrived.Happened()
-	if s.active == f {
-		s.replaceActiveLocked(nack)
+	c.settleLocked()
+	c.arrived.Broadcast()
+	if c.active == f {
+		c.replaceActiveLocked(nack)
 	}
-	signal(s.prepare)
-	signal(s.keep)
+	signal(c.wakePreparer)
+	signal(c.wakeHousekeeper)
 }
 
-// replaceActiveLocked goes on in the prepared segment, if there is one.
-func (s *Shard) replaceActiveLocked(nack error) {
-	s.active = nil
-	g := s.commit.gather
-	if s.supply.next != nil && (g == nil || s.supply.next.holds(g.enc.Bytes()+8)) {
-		s.activateLocked()
+// replaceActiveLocked switches to the prepared segment. Without one, the gathering group fails.
+func (c *committer) replaceActiveLocked(nack error) {
+	c.active = nil
+	g := c.gather
+	if c.preparer.next != nil && (g == nil || c.preparer.next.holds(g.enc.Bytes()+8)) {
+		c.preparer.activateLocked()
 		if g != nil {
-			g.file, g.first = s.active, 1
-			g.enc.Rebind(s.active.header.Nonce, 1)
+			g.file, g.first = c.active, 1
+			g.enc.Rebind(c.active.header.Nonce, 1)
 		}
 		return
 	}
 	if g != nil {
-		s.commit.gather = nil
-		s.log.used.Add(-g.charged)
-		s.commit.release(g.enc, s.log.opts.GroupBytes)
-		g.enc = nil
+		c.gather = nil
+		c.log.used.Add(-g.charged)
+		c.releaseLocked(g)
 		g.fail(nack)
 	}
 }
 
-// group is one group commit from its first record to its outcome. All fields are
-// guarded by Shard.mu, except enc while the group is being written.
+// limitLocked returns how far f can be read, which is up to the first record awaiting its sync, and
+// whether that limit is final.
+func (c *committer) limitLocked(f *segmentFile) (off int64, index uint64, final bool) {
+	if len(c.unsynced) > 0 {
+		switch u := c.unsynced[0]; {
+		case u.file == f:
+			return u.prevEnd, u.prevIndex, false
+		case u.file.number < f.number:
+			return segment.HeaderBytes, 0, false
+		}
+	}
+	return f.off, f.index, f.final()
+}
+
+// mayWriteLocked reports whether the gathering group can be written now. A Durable record also
+// needs the sync turn to be free, so that its group keeps growing during another group's sync.
+func (c *committer) mayWriteLocked(g *group, d record.Durability) bool {
+	return c.writing == nil && (d != record.Durable || g.full || !c.syncing)
+}
+
+// handoverLocked wakes one waiter that can use a free turn. Call it whenever a turn ends.
+func (c *committer) handoverLocked() {
+	if g := c.gather; g != nil && c.writing == nil {
+		if g.sleepers[1] > 0 {
+			g.offerTurn(1)
+			return
+		}
+		if g.sleepers[0] > 0 && (g.full || !c.syncing) {
+			g.offerTurn(0)
+			return
+		}
+	}
+	if c.syncing {
+		return
+	}
+	for _, g := range c.unsynced {
+		if g.sleepers[0] > 0 {
+			g.offerTurn(0)
+			return
+		}
+	}
+}
+
+// markDirtyLocked records that f has unsynced bytes, and reports whether it was clean before.
+func (c *committer) markDirtyLocked(f *segmentFile) bool {
+	if slices.Contains(c.dirty, f) {
+		return false
+	}
+	if len(c.dirty) == 0 {
+		c.dirtySince = time.Now()
+	}
+	c.dirty = append(c.dirty, f)
+	return true
+}
+
+func (c *committer) dropDirtyLocked(f *segmentFile) {
+	c.dirty = slices.DeleteFunc(c.dirty, func(d *segmentFile) bool { return d == f })
+}
+
+func (c *committer) bufferLocked() *segment.Group {
+	if n := len(c.buffers); n > 0 {
+		b := c.buffers[n-1]
+		c.buffers = c.buffers[:n-1]
+		return b
+	}
+	return &segment.Group{Codec: c.log.opts.Codec}
+}
+
+// releaseLocked keeps g's buffer for reuse, unless a large record has inflated it.
+func (c *committer) releaseLocked(g *group) {
+	if len(c.buffers) < spareBuffers && int64(g.enc.BufferBytes()) <= 2*c.log.opts.GroupBytes {
+		c.buffers = append(c.buffers, g.enc)
+	}
+	g.enc = nil
+}
+
+// group is one group commit. Its fields are guarded by mu, except enc during the write.
 type group struct {
 	enc  *segment.Group // nil once written
 	file *segmentFile
-	// first is the index of its first record; start and end are its place in the file, from the
-	// moment it stops gathering. prevEnd and prevIndex are where the records before it end.
+	// first is the index of the first record. start and end are file offsets, assigned when the
+	// write begins. prevEnd and prevIndex mark the end of the preceding records.
 	first      uint64
 	count      int
-	appends    int  // calls of Append that put records into it
+	appends    int  // number of Append calls in the group
 	waited     bool // its commit was delayed
 	start, end int64
 	prevEnd    int64
@@ -405,15 +543,15 @@ type group struct {
 
 	durable  bool // holds a Durable record
 	buffered bool // holds a record that is acked once it is written
-	full     bool // takes no more records
+	full     bool // accepts no more records
 	written  bool
 	synced   bool
 	err      error // final for every record of the group that has no outcome yet
 
-	// Closed when the outcome is known; made when the first goroutine sleeps.
+	// Closed when the outcome is known, and created by the first waiter that sleeps.
 	writtenCh chan struct{}
 	syncedCh  chan struct{}
-	lead      [2]chan struct{} // for Durable and Buffered: a turn may be of use to one tier alone
+	lead      [2]chan struct{} // offers a turn; one for Durable waiters, one for Buffered
 	sleepers  [2]int
 }
 
@@ -424,7 +562,7 @@ func tierSlot(d record.Durability) int {
 	return 1
 }
 
-// outcome reports whether the fate of the group's records of one tier is known.
+// outcome returns the result for the group's records with durability d, if it is known.
 func (g *group) outcome(d record.Durability) (error, bool) {
 	switch {
 	case g.synced, g.written && d != record.Durable:
@@ -445,7 +583,7 @@ func (g *group) setSynced() {
 	wake(g.syncedCh)
 }
 
-// fail is the outcome of all records that have none yet.
+// fail sets err as the outcome of all records that have none yet.
 func (g *group) fail(err error) {
 	if g.err != nil || g.synced {
 		return
@@ -463,27 +601,27 @@ func wake(ch chan struct{}) {
 	}
 }
 
-// token wakes one sleeper of a tier, to check whether it can take a turn.
-func (g *group) token(slot int) {
+// offerTurn wakes one sleeper in slot, which then checks whether it can take a turn.
+func (g *group) offerTurn(slot int) {
 	select {
 	case g.lead[slot] <- struct{}{}:
 	default:
 	}
 }
 
-// Ticket stands for the records of one Append. It is for one goroutine, and it
-// must call Wait, because the waiters do the writing. The zero Ticket has no records.
+// Ticket tracks the records of one Append. The caller must call Wait, because waiters do the
+// writing. A Ticket is not safe for concurrent use. The zero Ticket has no records.
 type Ticket struct {
-	shard *Shard
-	tier  record.Durability
-	head  span
-	more  []span // of an Append that did not fit into one group
+	commit *committer
+	tier   record.Durability
+	head   span
+	more   []span // used if the records did not fit into one group
 }
 
-// span is a run of a ticket's records in one group, or with one refusal.
+// span is a range of a ticket's records that share a group, or were refused together.
 type span struct {
 	g   *group
-	at  int // ordinal of the first one in the group
+	at  int // offset of the first record in the group
 	n   int
 	err error
 }
@@ -496,15 +634,15 @@ func (t *Ticket) add(p span) {
 	t.more = append(t.more, p)
 }
 
-// Wait returns when the outcome of every record is known: nil if all are as safe as asked.
-// After an error the fate of some records is unknown; Err tells which.
+// Wait blocks until every record has an outcome, and returns nil if all are as durable as
+// requested. After an error, Err identifies the records that may not have been stored.
 func (t *Ticket) Wait() error {
 	if t.head.n == 0 {
 		return nil
 	}
-	first := t.shard.waitSpan(&t.head, t.tier)
+	first := t.commit.waitSpan(&t.head, t.tier)
 	for i := range t.more {
-		if err := t.shard.waitSpan(&t.more[i], t.tier); first == nil {
+		if err := t.commit.waitSpan(&t.more[i], t.tier); first == nil {
 			first = err
 		}
 	}
@@ -520,20 +658,20 @@ func (t *Ticket) Len() int {
 	return n
 }
 
-// Err returns, after Wait, nil if record i (0-based) is as safe as it was asked to be.
+// Err returns nil if record i (0-based) is as durable as requested. Call it after Wait.
 func (t *Ticket) Err(i int) error {
 	p, _ := t.span(i)
 	return p.err
 }
 
-// Coordinate returns, after Wait, the segment address and the 1-based index of record i, whose
-// Err must be nil. record.ComputeID gives the id.
+// Coordinate returns the segment address and 1-based index of record i, for record.ComputeID. Call
+// it after Wait, and only if Err(i) is nil.
 func (t *Ticket) Coordinate(i int) (segment string, index uint64) {
 	p, k := t.span(i)
 	return p.g.file.addr, p.g.first + uint64(p.at+k)
 }
 
-// span returns the span of record i and its place in it.
+// span returns the span that contains record i, and the record's offset in it.
 func (t *Ticket) span(i int) (*span, int) {
 	if i < t.head.n {
 		return &t.head, i
@@ -545,5 +683,5 @@ func (t *Ticket) span(i int) (*span, int) {
 		}
 		i -= t.more[k].n
 	}
-	panic("wab: record ordinal outside of the ticket") // a caller's error, like a slice bound
+	panic("wab: ticket index out of range") // a bug in the caller, like an index out of range
 }

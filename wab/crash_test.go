@@ -19,7 +19,7 @@ import (
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
-// packing is how the log of the crash tests writes its groups: make crash tries all.
+// packing selects the group encoding for these tests. make crash runs them with every value.
 var packing = flag.String("packing", "plain", "plain, sources, compressed, encrypted or both")
 
 func crashOptions() wab.Options {
@@ -37,8 +37,8 @@ func crashOptions() wab.Options {
 	}
 }
 
-// scenario is a run of the log that touches every mutating operation: append, rotate, seal,
-// confirm, recycle, close. It goes on past errors, as a daemon does.
+// scenario exercises every mutating operation: append, rotate, seal, confirm, recycle and close.
+// Like a daemon, it continues after errors.
 func scenario(fsys vfs.FS, l *Ledger) error {
 	for round := range 2 {
 		opts := crashOptions()
@@ -61,7 +61,7 @@ func scenario(fsys vfs.FS, l *Ledger) error {
 			}
 			_ = l.Push(s, tier, batch...)
 			if i%5 == 4 {
-				// An error of reading is tried again by the next call.
+				// The next call retries a failed read.
 				read, _ := r.Next(nil, 6, 1<<20, wab.Position{})
 				l.Confirm(read)
 				s.Confirm(r.Position(), nil)
@@ -79,7 +79,7 @@ func scenario(fsys vfs.FS, l *Ledger) error {
 	return nil
 }
 
-// images are the states that a power cut may leave.
+// images returns a sample of the states that a power cut can leave.
 func images(k int) map[string]vfstest.Choice {
 	out := map[string]vfstest.Choice{
 		"none": {Keep: vfstest.KeepNone},
@@ -94,14 +94,14 @@ func images(k int) map[string]vfstest.Choice {
 	return out
 }
 
-// verify opens an image, checks the ledger, and checks it again after a second opening.
+// verify opens an image twice, and checks the ledger each time.
 func verify(t *testing.T, disk *vfstest.Disk, l *Ledger, powerCut bool, what string) {
 	t.Helper()
 	for again := range 2 {
 		if crashOptions().Attest && !strings.Contains(what, "(drop)") {
 			faults, err := chain.Verify(disk, 0, chain.Sum{})
 			if err != nil && !errors.Is(err, fs.ErrNotExist) || len(faults) > 0 { // a false alarm
-				t.Fatalf("%s, opening %d: the evidence says %q, %v", what, again, faults, err)
+				t.Fatalf("%s, opening %d: the chain reports %q, %v", what, again, faults, err)
 			}
 		}
 		read, stats, err := Reopen(disk, crashOptions())
@@ -114,8 +114,8 @@ func verify(t *testing.T, disk *vfstest.Disk, l *Ledger, powerCut bool, what str
 				disk.Names(), stats)
 		}
 		for _, st := range stats {
-			// The disk damages nothing here, so this would be a false alarm. But a restart cannot
-			// know that the system dropped pages that an earlier process failed to sync.
+			// Nothing is damaged here, so any reported loss is a false alarm. Dropped pages are the
+			// exception: after a restart the log cannot know that an earlier sync failed.
 			if st.Lost > 0 && !strings.Contains(what, "(drop)") {
 				t.Fatalf("%s, opening %d: %d records are counted as lost: %s", what, again, st.Lost,
 					reportTexts(t, disk))
@@ -149,12 +149,12 @@ func TestCrashAtEveryOperation(t *testing.T) {
 	}
 	t.Logf("%d crash points, %d records acked", points.Load(), acked.Load())
 	if points.Load() < 300/stride || acked.Load() < 1000/stride {
-		t.Errorf("too little happened: %d crash points, %d records acked", points.Load(), acked.Load())
+		t.Errorf("insufficient coverage: %d crash points, %d records acked", points.Load(), acked.Load())
 	}
 }
 
 func TestFailEveryOperation(t *testing.T) {
-	for cause, kinds := range map[error][]string{ // what a failure leaves behind does not depend on its name
+	for cause, kinds := range map[error][]string{ // the resulting state does not depend on the errno
 		syscall.EIO: {"plain", "short", "drop", "late"}, syscall.ENOSPC: {
 			"plain",
 			"short",

@@ -20,8 +20,8 @@ import (
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
-// groupPlaces returns where the groups of a segment file are, by their headers.
-func groupPlaces(t *testing.T, disk *vfstest.Disk, name string) (at []int64) {
+// groupOffsets returns the offsets of a segment's group headers.
+func groupOffsets(t *testing.T, disk *vfstest.Disk, name string) (at []int64) {
 	t.Helper()
 	b, err := disk.Bytes(name)
 	if err != nil {
@@ -41,19 +41,18 @@ func groupPlaces(t *testing.T, disk *vfstest.Disk, name string) (at []int64) {
 	return at
 }
 
-// damage is what may be done to the second of three segments of 5 groups of 2 records (100 and
-// 1,500 bytes).
+// damage is one way to damage a segment that has 5 groups of 2 records (100 and 1,500 bytes).
 type damage struct {
 	name    string
 	do      func(d *vfstest.Disk, seg string, groups []int64) error
-	missing int // records at most
+	missing int // maximum number of lost records
 	counted bool
-	reports int // at least
+	reports int // minimum number of quarantine reports
 }
 
-// most is how many records may be missing: of a packed group any damage costs all.
-func (d damage) most() int {
-	if *packing != "plain" && d.reports > 0 {
+// maxMissing returns how many records may be lost. Any damage to a packed group loses all of it.
+func (d damage) maxMissing() int {
+	if *packing != "plain" && *packing != "sources" && d.reports > 0 {
 		return max(d.missing, 2)
 	}
 	return d.missing
@@ -107,7 +106,7 @@ func damages() []damage {
 			return errors.Join(err, d.FlipBit(seg, int64(len(b))-20, 2))
 		}, 0, true, 1},
 		{
-			"cut behind a group", func(d *vfstest.Disk, seg string, g []int64) error { return d.Cut(seg, g[4]) },
+			"cut after a group", func(d *vfstest.Disk, seg string, g []int64) error { return d.Cut(seg, g[4]) },
 			2, false, 1,
 		},
 		{"cut within a group", func(d *vfstest.Disk, seg string,
@@ -130,8 +129,8 @@ func damages() []damage {
 	}
 }
 
-// TestDamageIsBounded does each damage to the first, the second and the last of three sealed
-// segments, and to one that was not sealed.
+// TestDamageIsBounded applies each kind of damage to each of three sealed segments, and to an
+// active one.
 func TestDamageIsBounded(t *testing.T) {
 	for _, dmg := range damages() {
 		for _, which := range []string{"first", "middle", "newest", "active"} {
@@ -149,25 +148,24 @@ func TestDamageIsBounded(t *testing.T) {
 					}
 					disk = disk.Image(vfstest.Choice{Keep: vfstest.KeepNone})
 					closeLog(t, log)
-					name = groupfile(t, disk)
+					name = activeSegment(t, disk)
 				}
-				places := groupPlaces(t, disk, name)
-				if len(places) != 5 {
-					t.Fatalf("%d groups", len(places))
+				offsets := groupOffsets(t, disk, name)
+				if len(offsets) != 5 {
+					t.Fatalf("%d groups", len(offsets))
 				}
-				if err := dmg.do(disk, name, places); err != nil {
+				if err := dmg.do(disk, name, offsets); err != nil {
 					t.Fatal(err)
 				}
 				out := reopen(t, disk, l)
-				if out.missing > dmg.most() {
-					t.Errorf("%d records are missing, at most %d may be", out.missing, dmg.most())
+				if out.missing > dmg.maxMissing() {
+					t.Errorf("%d records are missing, want at most %d", out.missing, dmg.maxMissing())
 				}
 				silent := which == "active" && (strings.HasPrefix(dmg.name, "cut") ||
 					strings.HasPrefix(dmg.name, "the footer") || strings.HasPrefix(dmg.name, "empty") ||
 					dmg.name == "gone")
 				if silent {
-					// nobody can tell it from a torn write or a segment that was never used; see
-					// TestSyncedEndIsProved
+					// indistinguishable from a torn write or an unused segment; see
 					return
 				}
 				if dmg.counted && out.lost != int64(out.missing) {
@@ -181,11 +179,11 @@ func TestDamageIsBounded(t *testing.T) {
 	}
 }
 
-// groupfile returns the unsealed segment that has groups.
-func groupfile(t *testing.T, disk *vfstest.Disk) string {
+// activeSegment returns the unsealed segment that contains groups.
+func activeSegment(t *testing.T, disk *vfstest.Disk) string {
 	t.Helper()
 	for _, name := range files(t, disk, "shard_00", ".wab") {
-		if len(groupPlaces(t, disk, name)) > 0 {
+		if len(groupOffsets(t, disk, name)) > 0 {
 			return name
 		}
 	}
@@ -193,8 +191,8 @@ func groupfile(t *testing.T, disk *vfstest.Disk) string {
 	return ""
 }
 
-// TestSyncedEndIsProved: what the cursor file says was synced is missed, in words and numbers,
-// wherever the end of the log has gone.
+// If the cursor file proves that records at the end of the log were synced, their loss is counted
+// exactly, whatever the damage.
 func TestSyncedEndIsProved(t *testing.T) {
 	for _, dmg := range damages() {
 		t.Run(dmg.name, func(t *testing.T) {
@@ -204,29 +202,29 @@ func TestSyncedEndIsProved(t *testing.T) {
 				for range 5 {
 					mustPush(t, l, log.Shards()[0], record.Durable, 100, 1500)
 				}
-				pass(2 * time.Second) // the cursor is stored
+				advance(2 * time.Second) // the cursor is stored
 				disk = disk.Image(vfstest.Choice{Keep: vfstest.KeepNone})
 				closeLog(t, log)
-				name := groupfile(t, disk)
+				name := activeSegment(t, disk)
 				if dmg.name == "the footer" {
 					return
 				}
-				if err := dmg.do(disk, name, groupPlaces(t, disk, name)); err != nil {
+				if err := dmg.do(disk, name, groupOffsets(t, disk, name)); err != nil {
 					t.Fatal(err)
 				}
 				out := reopen(t, disk, l)
-				if out.missing > dmg.most() || out.lost != int64(out.missing) {
-					t.Errorf("%d records are missing (at most %d may be), %d are counted:%s", out.missing,
-						dmg.most(), out.lost, reportTexts(t, disk))
+				if out.missing > dmg.maxMissing() || out.lost != int64(out.missing) {
+					t.Errorf("%d records are missing (want at most %d), %d are counted:%s", out.missing,
+						dmg.maxMissing(), out.lost, reportTexts(t, disk))
 				}
 			})
 		})
 	}
 }
 
-// TestDamagedSegmentGoesOnceItIsKept: a segment of which nothing can be read is copied whole before
-// it is removed, and it does not keep those behind it from going.
-func TestDamagedSegmentGoesOnceItIsKept(t *testing.T) {
+// An unusable segment is copied to quarantine in full before it is removed, and does not block the
+// removal of later segments.
+func TestDamagedSegmentIsQuarantinedBeforeRemoval(t *testing.T) {
 	for _, sealed := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			disk, l := sealedLog(t, 1)
@@ -262,14 +260,14 @@ func TestDamagedSegmentGoesOnceItIsKept(t *testing.T) {
 			log = open(t, disk)
 			mustPush(t, l, log.Shards()[0], record.Durable, 100)
 			drain(t, l, log.Shards()[0])
-			pass(5 * time.Second)
+			advance(5 * time.Second)
 			if st := log.Shards()[0].Stats(); st.Segments > 1 || exists(disk, name) {
 				t.Errorf("sealed %v: %d segments are left: %v", sealed, st.Segments, disk.Names())
 			}
 			closeLog(t, log)
 			kept := files(t, disk, "quarantine", ".bytes")
 			if len(kept) != 1 {
-				t.Fatalf("sealed %v: kept are %v", sealed, kept)
+				t.Fatalf("sealed %v: quarantined %v, want one file", sealed, kept)
 			}
 			if b, err := disk.Bytes(kept[0]); err != nil || !bytes.Equal(b, before) {
 				t.Errorf("sealed %v: %d bytes were kept (%v), the segment had %d", sealed, len(b), err, size)
@@ -278,24 +276,23 @@ func TestDamagedSegmentGoesOnceItIsKept(t *testing.T) {
 	}
 }
 
-// TestRecycledSegmentThatLostItsHeader: what the file held before must not be read as records of
-// the segment.
+// The stale contents of a recycled file must not be read as records, even if the header is lost.
 func TestRecycledSegmentThatLostItsHeader(t *testing.T) {
-	for _, used := range []int{0, 1, 3} {
+	for _, used := range []int{0, 7} {
 		synctest.Test(t, func(t *testing.T) {
 			disk, l := vfstest.NewDisk(), NewLedger()
 			log := open(t, disk)
 			s := log.Shards()[0]
 			for range 3 {
 				for range 7 {
-					mustPush(t, l, s, record.Durable, 8800) // a segment that is full up to its end
+					mustPush(t, l, s, record.Durable, 8800) // fills a segment
 				}
 				drain(t, l, s)
-				pass(2 * time.Second)
+				advance(2 * time.Second)
 			}
 			if used > 0 {
 				for range 7 {
-					mustPush(t, l, s, record.Durable, 8800) // into the next segment, which is a recycled one
+					mustPush(t, l, s, record.Durable, 8800) // goes into the next, recycled segment
 				}
 			}
 			image := disk.Image(vfstest.Choice{Keep: vfstest.KeepNone})
@@ -304,6 +301,9 @@ func TestRecycledSegmentThatLostItsHeader(t *testing.T) {
 				d := image.Clone()
 				if err := errors.Join(d.ZeroSector(name, 0), d.ZeroSector(name, 512)); err != nil {
 					t.Fatal(err)
+				}
+				if got, want := countOffline(t, d), countOffline(t, image); got != want {
+					t.Errorf("header of %s lost: the offline tools find %d records, want %d", name, got, want)
 				}
 				log := open(t, d)
 				read, err := ReadAll(log.Shards()[0])
@@ -319,8 +319,8 @@ func TestRecycledSegmentThatLostItsHeader(t *testing.T) {
 	}
 }
 
-// TestCutAtEveryByte cuts a sealed segment everywhere, within the padding of its groups too: what
-// is before the cut is read at once.
+// TestCutAtEveryByte truncates a sealed segment at every offset, including within group padding.
+// The groups before the cut must be readable immediately.
 func TestCutAtEveryByte(t *testing.T) {
 	disk, l := vfstest.NewDisk(), NewLedger()
 	log := open(t, disk)
@@ -329,7 +329,7 @@ func TestCutAtEveryByte(t *testing.T) {
 	}
 	closeLog(t, log)
 	name := segments(t, disk)[0]
-	places := groupPlaces(t, disk, name)
+	offsets := groupOffsets(t, disk, name)
 	b, err := disk.Bytes(name)
 	if err != nil {
 		t.Fatal(err)
@@ -340,16 +340,16 @@ func TestCutAtEveryByte(t *testing.T) {
 			t.Fatal(err)
 		}
 		inj := vfstest.NewInjector(d)
-		// it cannot be sealed, which would make it longer
+		// Prevent sealing, which would extend the file.
 		inj.Add(vfstest.Fault{Kinds: vfstest.Open, Name: "shard_00/seg_*", Err: syscall.EMFILE, Sticky: true})
 		log := open(t, inj)
 		read, err := ReadAll(log.Shards()[0])
 		if err != nil {
 			t.Fatalf("cut at %d: %v", n, err)
 		}
-		_ = log.Close() // says that it could not be sealed
-		whole := 0      // records of groups that end before the next one begins, before the cut
-		for _, at := range places[1:] {
+		_ = log.Close() // reports the failed seal
+		whole := 0      // records in the groups that end before the cut
+		for _, at := range offsets[1:] {
 			if at <= int64(n) {
 				whole += 2
 			}
@@ -360,7 +360,7 @@ func TestCutAtEveryByte(t *testing.T) {
 	}
 }
 
-// TestCursorIsAHint: old, torn, foreign, empty, cut and future cursors cost no record.
+// No record is lost because of a stale, torn, foreign, empty, truncated or future cursor.
 func TestCursorIsAHint(t *testing.T) {
 	slot := func(generation, instance, shard, seg, index uint64) []byte {
 		return appendSlot(generation, instance, shard, seg, index, 3)
@@ -373,8 +373,8 @@ func TestCursorIsAHint(t *testing.T) {
 		{"zeros", func(uint64) []byte { return make([]byte, 8192) }},
 		{"garbage", func(uint64) []byte { return bytes.Repeat([]byte{0xa5}, 8192) }},
 		{"cut", func(i uint64) []byte { return slot(1, i, 0, 2, 3)[:50] }},
-		{"of another folder", func(i uint64) []byte { return slot(1, i+1, 0, 9, 9) }},
-		{"of another shard", func(i uint64) []byte { return slot(1, i, 1, 9, 9) }},
+		{"from another directory", func(i uint64) []byte { return slot(1, i+1, 0, 9, 9) }},
+		{"from another shard", func(i uint64) []byte { return slot(1, i, 1, 9, 9) }},
 		{"from the future", func(i uint64) []byte { return slot(1, i, 0, 1<<40, 1) }},
 		{"of zero", func(i uint64) []byte { return slot(1, i, 0, 0, 0) }},
 		{"before all segments", func(i uint64) []byte { return slot(1, i, 0, 1, 0) }},
@@ -394,7 +394,7 @@ func TestCursorIsAHint(t *testing.T) {
 				log = open(t, disk)
 				s := log.Shards()[0]
 				mustPush(t, l, s, record.Durable, 100)
-				pass(2 * time.Second)
+				advance(2 * time.Second)
 				closeLog(t, log)
 				out := reopen(t, disk, l)
 				if out.missing > 0 || out.lost > 0 || len(out.read) != 21 {
@@ -405,7 +405,7 @@ func TestCursorIsAHint(t *testing.T) {
 	}
 }
 
-// TestFewerAndMoreShards: what is on disk is read, whatever is configured.
+// Every shard on disk is read, regardless of the configured count.
 func TestFewerAndMoreShards(t *testing.T) {
 	disk, l := vfstest.NewDisk(), NewLedger()
 	for _, shards := range []int{3, 1, 4, 2} {
@@ -421,7 +421,7 @@ func TestFewerAndMoreShards(t *testing.T) {
 		}
 		for _, s := range log.Shards()[shards:] {
 			if _, err := s.Append(record.Durable, []byte("x")); !errors.Is(err, wab.ErrClosed) {
-				t.Errorf("a shard that is only read: %v", err)
+				t.Errorf("a read-only shard: %v", err)
 			}
 		}
 		closeLog(t, log)
@@ -431,7 +431,7 @@ func TestFewerAndMoreShards(t *testing.T) {
 	}
 }
 
-// TestInstanceFile: damaged or gone, it is replaced; existing segments stay readable under its own
+// A damaged or missing instance file is replaced. Existing records stay readable and keep their
 // ids.
 func TestInstanceFile(t *testing.T) {
 	for name, do := range map[string]func(d *vfstest.Disk) error{
@@ -449,20 +449,19 @@ func TestInstanceFile(t *testing.T) {
 			mustPush(t, l, log.Shards()[0], record.Durable, 10)
 			closeLog(t, log)
 			if out := reopen(t, disk, l); out.missing > 0 || out.damaged > 0 {
-				t.Errorf("%d records are missing, %d pieces of damage", out.missing, out.damaged)
+				t.Errorf("%d records are missing, %d damaged ranges", out.missing, out.damaged)
 			}
 		})
 	}
 }
 
-// TestForeignFilesStay: nothing that is not understood is deleted, changed or read, and its number
-// is not used.
+// Unrecognized files are never deleted, changed or delivered, and their numbers are not reused.
 func TestForeignFilesStay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk, l := sealedLog(t, 2)
 		sealed := files(t, disk, "shard_00", ".wab.sealed")
 		stem := strings.TrimSuffix(sealed[1], ".wab.sealed")
-		other := stem[:len(stem)-16] + "0000000000000001.wab.sealed" // the same number, another instance
+		other := stem[:len(stem)-16] + "0000000000000001.wab.sealed" // same number, different run
 		content := bytes.Repeat([]byte("not ours"), 1000)
 		foreign := []string{
 			"shard_00/README", "shard_00/seg_", "shard_00/seg_00000900" + stem[len("shard_00/seg_00000000"):] +
@@ -476,14 +475,14 @@ func TestForeignFilesStay(t *testing.T) {
 		s := log.Shards()[0]
 		mustPush(t, l, s, record.Durable, 10)
 		if out := log.Shards()[0].Stats(); out.Ignored == 0 || len(out.Faults) == 0 {
-			t.Errorf("nothing is said of the foreign files: %+v", out)
+			t.Errorf("the foreign files are not reported: %+v", out)
 		}
 		read := drain(t, l, s)
 		if seg := read[len(read)-1].Segment; !strings.Contains(seg, "seg_00000901") &&
 			!strings.Contains(seg, "seg_00000902") {
 			t.Errorf("the next segment is %s, the highest number was 900", seg)
 		}
-		pass(3 * time.Second)
+		advance(3 * time.Second)
 		closeLog(t, log)
 		for _, name := range foreign {
 			if b, err := disk.Bytes(name); err != nil || !bytes.Equal(b, content) {
@@ -496,8 +495,8 @@ func TestForeignFilesStay(t *testing.T) {
 	})
 }
 
-// TestRenamedSegmentIsRefused: under a wrong name its records would get other ids, and passed it
-// would later count as confirmed. Nothing is touched.
+// Open must fail without changing anything. Reading a renamed segment would change its record ids,
+// and skipping it would later make it look confirmed.
 func TestRenamedSegmentIsRefused(t *testing.T) {
 	disk, l := sealedLog(t, 3)
 	name := files(t, disk, "shard_00", ".wab.sealed")[1]
@@ -513,7 +512,7 @@ func TestRenamedSegmentIsRefused(t *testing.T) {
 		t.Fatalf("Open: %v", err)
 	}
 	if after := disk.Names(); strings.Join(after, " ") != strings.Join(before, " ") {
-		t.Errorf("the folder was changed: %v", after)
+		t.Errorf("the directory was changed: %v", after)
 	}
 	if err := errors.Join(disk.Rename(wrong, name), disk.SyncDir("shard_00")); err != nil {
 		t.Fatal(err)
@@ -523,7 +522,7 @@ func TestRenamedSegmentIsRefused(t *testing.T) {
 	}
 }
 
-// TestSymlinksAreNotFollowed on a real folder.
+// This test uses a real directory.
 func TestSymlinksAreNotFollowed(t *testing.T) {
 	target := filepath.Join(t.TempDir(), "target")
 	if err := os.WriteFile(target, []byte("not ours"), 0o600); err != nil {
@@ -555,7 +554,7 @@ func TestSymlinksAreNotFollowed(t *testing.T) {
 				t.Errorf("the target of the link was changed: %q, %v", b, err)
 			}
 			if entries, err := os.ReadDir(filepath.Dir(target)); err != nil || len(entries) != 1 {
-				t.Errorf("the folder of the target: %v, %v", entries, err)
+				t.Errorf("the directory of the target: %v, %v", entries, err)
 			}
 			if fi, err := os.Lstat(filepath.Join(dir, name)); err != nil || fi.Mode()&os.ModeSymlink == 0 {
 				t.Errorf("the link is gone: %v", err)
@@ -564,7 +563,7 @@ func TestSymlinksAreNotFollowed(t *testing.T) {
 	}
 }
 
-// TestDamageStatistics flips single bits all over a log of small and large groups, sealed and not.
+// TestDamageStatistics flips random bits in small and large groups of sealed and active segments.
 func TestDamageStatistics(t *testing.T) {
 	disk, l := vfstest.NewDisk(), NewLedger()
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -590,9 +589,9 @@ func TestDamageStatistics(t *testing.T) {
 	}
 	image := disk.Image(vfstest.Choice{Keep: vfstest.KeepNone})
 	closeLog(t, log)
-	flips, most := 1000/stride, 1
-	if *packing != "plain" {
-		most = 40 // a group
+	flips, maxMissing := 1000/stride, 1
+	if *packing != "plain" && *packing != "sources" {
+		maxMissing = 40 // a group
 	}
 	cost := map[int]int{}
 	uncounted := 0
@@ -621,7 +620,7 @@ func TestDamageStatistics(t *testing.T) {
 		if stats[0].Lost != int64(loss.Missing) {
 			uncounted++
 		}
-		if loss.Missing > most {
+		if loss.Missing > maxMissing {
 			t.Errorf("flip %d, bit %d of %s: %d records are missing", i, bit, name, loss.Missing)
 		}
 	}
@@ -632,11 +631,48 @@ func TestDamageStatistics(t *testing.T) {
 	}
 }
 
-// appendSlot makes a cursor slot with a checksum that holds.
+// appendSlot encodes a cursor slot with a valid checksum.
 func appendSlot(generation, instance, shard, seg, index, highest uint64) []byte {
 	b := []byte("weir-cur")
 	for _, v := range []uint64{generation, instance, shard, seg, index, highest, 0, 0, 0} {
 		b = binary.LittleEndian.AppendUint64(b, v)
 	}
 	return binary.LittleEndian.AppendUint32(b, checksum(b))
+}
+
+// Damage must not make the surviving records look older, or they could expire undelivered.
+func TestDamageNeverAgesRecords(t *testing.T) {
+	for i := range 6 {
+		group, crashed := i%3, i >= 3
+		synctest.Test(t, func(t *testing.T) {
+			disk, l := vfstest.NewDisk(), NewLedger()
+			log := open(t, disk)
+			var appended []time.Time
+			for range 3 {
+				advance(time.Minute)
+				appended = append(appended, time.Now())
+				mustPush(t, l, log.Shards()[0], record.Durable, 100)
+			}
+			if crashed {
+				disk = disk.Image(vfstest.Choice{Keep: vfstest.KeepNone})
+			}
+			closeLog(t, log)
+			name := segments(t, disk)[0]
+			if err := disk.FlipBit(name, groupOffsets(t, disk, name)[group]+30, 5); err != nil {
+				t.Fatal(err)
+			}
+			log = open(t, disk)
+			defer closeLog(t, log)
+			read, err := ReadAll(log.Shards()[0])
+			if err != nil || len(read) < 2 {
+				t.Fatalf("got %d records, %v, want at least 2", len(read), err)
+			}
+			for _, r := range read {
+				if want := appended[r.Index-1]; r.Appended.Before(want) {
+					t.Errorf("group %d damaged: record %d has time %v, want at least %v",
+						group, r.Index, r.Appended, want)
+				}
+			}
+		})
+	}
 }

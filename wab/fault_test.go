@@ -13,8 +13,7 @@ import (
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
-// TestAbandonedGroupIsNackedWhole: after a short write no record of the group is acked, whatever is
-// synced later.
+// After a short write no record of the group is acked, even if a later sync succeeds.
 func TestAbandonedGroupIsNackedWhole(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, inj, log, l, s := rig(t)
@@ -36,8 +35,7 @@ func TestAbandonedGroupIsNackedWhole(t *testing.T) {
 	})
 }
 
-// TestFailedSyncIsFinal: a file whose sync failed is never written or synced again, and what it
-// held before stays readable.
+// A file whose sync failed is never written or synced again, and its earlier records stay readable.
 func TestFailedSyncIsFinal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk, inj, log, l, s := rig(t)
@@ -48,7 +46,7 @@ func TestFailedSyncIsFinal(t *testing.T) {
 		}
 		inj.Record(vfstest.WriteAt | vfstest.SyncData | vfstest.Truncate)
 		mustPush(t, l, s, record.Durable, 100)
-		pass(5 * time.Second)
+		advance(5 * time.Second)
 		if got := len(mustRead(t, s)); got < 2 {
 			t.Errorf("%d records can be read, want those that were acked", got)
 		}
@@ -62,9 +60,8 @@ func TestFailedSyncIsFinal(t *testing.T) {
 	})
 }
 
-// TestWriteBesideAFailedSync: a group whose write runs while the sync of its file fails is nacked,
-// and the file is left alone.
-func TestWriteBesideAFailedSync(t *testing.T) {
+// A group that is being written when its file's sync fails is nacked, and the file is retired.
+func TestWriteDuringFailedSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk, inj, log, l, s := rig(t)
 		sync, write := vfstest.NewGate(), vfstest.NewGate()
@@ -85,7 +82,7 @@ func TestWriteBesideAFailedSync(t *testing.T) {
 			}
 		}
 		mustPush(t, l, s, record.Durable, 100)
-		pass(2 * time.Second)
+		advance(2 * time.Second)
 		closeLog(t, log)
 		for _, op := range inj.Log() {
 			if strings.HasPrefix(op.Name, "shard_00/seg_00000001-") {
@@ -96,8 +93,7 @@ func TestWriteBesideAFailedSync(t *testing.T) {
 	})
 }
 
-// TestCursorIsPerRecord: records that come into a segment after part of it was confirmed are not
-// skipped.
+// Records appended to a segment after its earlier records were confirmed are not skipped.
 func TestCursorIsPerRecord(t *testing.T) {
 	disk, l := vfstest.NewDisk(), NewLedger()
 	log := open(t, disk)
@@ -111,7 +107,6 @@ func TestCursorIsPerRecord(t *testing.T) {
 	}
 }
 
-// TestBadOptionsTouchNothing.
 func TestBadOptionsTouchNothing(t *testing.T) {
 	for name, opts := range map[string]wab.Options{
 		"shards": {Shards: 65}, "segment": {SegmentBytes: 4096}, "group records": {GroupRecords: -1},
@@ -124,12 +119,12 @@ func TestBadOptionsTouchNothing(t *testing.T) {
 			t.Errorf("%s: accepted", name)
 		}
 		if names := disk.Names(); len(names) > 0 {
-			t.Errorf("%s: made %v", name, names)
+			t.Errorf("%s: created %v", name, names)
 		}
 	}
 }
 
-// TestEqualPayloadsHaveTheirOwnIDs, within a batch, a segment, a shard and over shards.
+// Equal payloads get distinct ids within a batch, across segments and across shards.
 func TestEqualPayloadsHaveTheirOwnIDs(t *testing.T) {
 	disk := vfstest.NewDisk()
 	opts := crashOptions()
@@ -163,9 +158,8 @@ func TestEqualPayloadsHaveTheirOwnIDs(t *testing.T) {
 	}
 }
 
-// TestReaderPassesWhatWasCutWhileItRan: a file that gets shorter under the log is damage like any
-// other.
-func TestReaderPassesWhatWasCutWhileItRan(t *testing.T) {
+// Truncating a file under a running log is handled like any other damage.
+func TestReaderSkipsTruncatedRecords(t *testing.T) {
 	disk, l := sealedLog(t, 2)
 	log := open(t, disk)
 	if err := disk.Cut(segments(t, disk)[0], 3000); err != nil {
@@ -189,7 +183,7 @@ func TestReaderPassesWhatWasCutWhileItRan(t *testing.T) {
 	closeLog(t, log)
 }
 
-// TestStatsAreRecomputed: what is left is known again after a restart.
+// The backlog statistics are rebuilt after a restart.
 func TestStatsAreRecomputed(t *testing.T) {
 	disk, l := sealedLog(t, 3)
 	log := open(t, disk)

@@ -10,10 +10,9 @@ import (
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
-// TestGathersOnForThoseWhoShared: after a group that two producers shared, the first one of the
-// next group waits a moment for the other; a lone producer, and one whose group is as large as the
-// last one, do not.
-func TestGathersOnForThoseWhoShared(t *testing.T) {
+// A commit is delayed only if the previous group was at least twice as large, in both appends and
+// records. A lone producer is never delayed.
+func TestCommitIsDelayedAfterLargerGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, err := Open("", Options{FS: vfstest.NewDisk(), SegmentBytes: MinSegmentBytes, MinFreeBytes: -1})
 		if err != nil {
@@ -23,10 +22,10 @@ func TestGathersOnForThoseWhoShared(t *testing.T) {
 		s := l.Shards()[0]
 		for _, tc := range []struct {
 			name    string
-			last    int // appends of the last group
-			records int // of the last group
+			last    int // appends in the previous group
+			records int // records in the previous group
 			appends int
-			each    int // records of an append
+			each    int // records per append
 			waits   bool
 		}{
 			{"lone", 1, 1, 1, 1, false},

@@ -43,7 +43,7 @@ func TestInspectLiveAndDamaged(t *testing.T) { synctest.Test(t, testInspect) }
 func testInspect(t *testing.T) {
 	disk := vfstest.NewDisk()
 	opts := crashOptions()
-	opts.FS, opts.Codec = disk, nil // it damages a record in the file
+	opts.FS, opts.Codec = disk, nil // plain groups, so that a single record can be damaged
 	log, err := wab.Open("", opts)
 	if err != nil {
 		t.Fatal(err)
@@ -57,14 +57,14 @@ func testInspect(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	synctest.Wait() // the background has sealed what is full
+	synctest.Wait() // wait until the full segments are sealed
 	before := fmt.Sprint(disk.Names())
 	got, damage := walkAll(t, disk)
 	if fmt.Sprint(got) != fmt.Sprint(want) || len(damage) != 0 {
 		t.Errorf("live: %d records and damage %v, want %d records", len(got), damage, len(want))
 	}
 	if now := fmt.Sprint(disk.Names()); now != before {
-		t.Errorf("looking changed the folder from %s to %s", before, now)
+		t.Errorf("inspection changed the directory from %s to %s", before, now)
 	}
 	if err := log.Close(); err != nil {
 		t.Fatal(err)
@@ -82,7 +82,7 @@ func testInspect(t *testing.T) {
 		t.Fatalf("damaged: %d records of %d, damage %+v", len(got), len(want), damage)
 	}
 
-	// The log quarantines it, and what is kept has the form of the record.
+	// The log quarantines the record, and Salvage can extract it.
 	if _, _, err := Reopen(disk, crashOptions()); err != nil {
 		t.Fatal(err)
 	}
@@ -97,6 +97,21 @@ func testInspect(t *testing.T) {
 		return nil
 	})
 	if n != 1 || err != nil {
-		t.Errorf("salvaged %d stretches, %v", n, err)
+		t.Errorf("salvaged %d payloads, %v", n, err)
 	}
+}
+
+// countOffline returns the number of records that segfile.Walk finds in all segments.
+func countOffline(t *testing.T, disk *vfstest.Disk) (n uint64) {
+	t.Helper()
+	segments, err := segfile.List(disk)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, info := range segments {
+		// An error means that the segment has no readable records.
+		info, _ = segfile.Walk(disk, info, func(*record.Record, *segfile.Damage) error { return nil })
+		n += info.Records
+	}
+	return n
 }

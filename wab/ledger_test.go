@@ -12,30 +12,30 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// Ledger is the oracle of every crash, fault and soak test of the log: what was pushed, acked and read, and
-// the check that nothing acked is missing. It remembers every push by its payload, which must be unique. It
-// is safe for use by several goroutines.
+// Ledger is the oracle for the log's crash, fault and soak tests. It tracks which records were
+// pushed, acked and confirmed, and checks that no acked record is missing. Records are keyed by
+// payload, which must be unique. It is safe for concurrent use.
 type Ledger struct {
-	mu     sync.Mutex
-	rows   map[string]*row
-	places map[place]string // the payload that was acked with a coordinate
-	faults []string         // of acks
-	next   int
-	open   bool // there may be records that it does not know
+	mu           sync.Mutex
+	rows         map[string]*row
+	places       map[place]string // the payload acked at each coordinate
+	faults       []string         // coordinates that were acked twice
+	next         int
+	allowUnknown bool // tolerate unknown records
 }
 
-// Snapshot returns the ledger as it is now. What is pushed later is unknown to it, and its Check
-// lets that pass; so it judges an image of the disk that is taken afterwards, while pushes go on.
+// Snapshot returns a copy of the ledger whose Check ignores records pushed later. Use it to check
+// an image that is taken afterwards, while pushes continue.
 func (l *Ledger) Snapshot() *Ledger {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := &Ledger{
 		rows: map[string]*row{}, places: map[place]string{}, faults: slices.Clone(l.faults), next: l.next,
-		open: true,
+		allowUnknown: true,
 	}
 	for p, r := range l.rows {
-		twin := *r
-		s.rows[p] = &twin
+		clone := *r
+		s.rows[p] = &clone
 	}
 	return s
 }
@@ -57,7 +57,7 @@ type row struct {
 // NewLedger returns an empty ledger.
 func NewLedger() *Ledger { return &Ledger{rows: map[string]*row{}, places: map[place]string{}} }
 
-// Payload returns a new payload of n bytes or a few more, that no other call returns.
+// Payload returns a unique payload of at least n bytes.
 func (l *Ledger) Payload(n int) []byte {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -69,7 +69,7 @@ func (l *Ledger) Payload(n int) []byte {
 	return p
 }
 
-// sourceOf is the source that Push names: all are in use.
+// sourceOf derives a source from the payload length, so that all sources get used.
 func sourceOf(payloads [][]byte) (s record.Source) {
 	if len(payloads) > 0 {
 		s = record.Source(len(payloads[0])) & record.MaxSource
@@ -77,7 +77,7 @@ func sourceOf(payloads [][]byte) (s record.Source) {
 	return s
 }
 
-// Push appends payloads and waits; it books what was acked. The error is Append's or Wait's.
+// Push appends payloads, waits, and records the acks. It returns the error from Append or Wait.
 func (l *Ledger) Push(s *wab.Shard, d record.Durability, payloads ...[]byte) error {
 	l.mu.Lock()
 	for _, p := range payloads {
@@ -108,7 +108,7 @@ func (l *Ledger) Push(s *wab.Shard, d record.Durability, payloads ...[]byte) err
 	return err
 }
 
-// Confirm books records as confirmed. Call it before Shard.Confirm.
+// Confirm marks records as confirmed. Call it before Shard.Confirm.
 func (l *Ledger) Confirm(records []record.Record) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -131,15 +131,15 @@ func (l *Ledger) Acked() (n int) {
 	return n
 }
 
-// Loss says what a check found wrong; the zero value is a ledger that holds.
+// Loss is the result of Check. The zero value means that the log matches the ledger.
 type Loss struct {
-	Missing int    // acked, not confirmed, not there
-	Again   int    // confirmed, and there again, as it may be after a crash
-	First   string // the first fault in words
+	Missing     int    // acked and unconfirmed, but not found
+	Redelivered int    // confirmed but read again, which is allowed after a crash
+	First       string // describes the first missing record
 }
 
-// Check compares what was read back, from the cursor on, with the ledger. powerCut: Buffered
-// records may be missing. lost records of damage are allowed for by the caller.
+// Check compares the records read from the cursor onwards with the ledger. If powerCut is set,
+// Buffered records may be missing. The caller decides whether damage explains any other loss.
 func (l *Ledger) Check(read []record.Record, powerCut bool) (loss Loss, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -152,12 +152,12 @@ func (l *Ledger) Check(read []record.Record, powerCut bool) (loss Loss, err erro
 		r := &read[i]
 		want, ok := l.rows[string(r.Payload)]
 		switch {
-		case !ok && l.open:
+		case !ok && l.allowUnknown:
 			continue
 		case !ok:
 			return loss, fmt.Errorf("record %s/%d was never pushed: %.40q", r.Segment, r.Index, r.Payload)
 		case ids[r.ID]:
-			return loss, fmt.Errorf("id %v is there twice", r.ID)
+			return loss, fmt.Errorf("id %v was read twice", r.ID)
 		case r.Source != 0 && r.Source != want.source:
 			return loss, fmt.Errorf("record %s/%d came from source %d and is read as from %d", r.Segment, r.Index,
 				want.source, r.Source)
@@ -169,10 +169,10 @@ func (l *Ledger) Check(read []record.Record, powerCut bool) (loss Loss, err erro
 		case i > 0 && read[i-1].Segment == r.Segment && read[i-1].Index >= r.Index:
 			return loss, fmt.Errorf("record %s/%d comes after %d", r.Segment, r.Index, read[i-1].Index)
 		case seen[string(r.Payload)]:
-			return loss, fmt.Errorf("record %.20q is there twice", r.Payload)
+			return loss, fmt.Errorf("record %.20q was read twice", r.Payload)
 		}
 		if want.confirmed {
-			loss.Again++
+			loss.Redelivered++
 		}
 		seen[string(r.Payload)], ids[r.ID] = true, true
 	}
@@ -187,9 +187,9 @@ func (l *Ledger) Check(read []record.Record, powerCut bool) (loss Loss, err erro
 	return loss, nil
 }
 
-// Settle takes what is missing for lost from now on: a power cut or damage took it, and Check has
-// said how much that was.
-func (l *Ledger) Settle(read []record.Record) {
+// ForgetMissing writes off the records that a power cut or damage destroyed, so that later checks
+// do not report them again.
+func (l *Ledger) ForgetMissing(read []record.Record) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	seen := map[string]bool{}
@@ -203,8 +203,8 @@ func (l *Ledger) Settle(read []record.Record) {
 	}
 }
 
-// Recover is Reopen without the making of new segments, which it lets fail as if the disk were full: the
-// fastest way to look at many images.
+// Recover is a faster Reopen for checking many images. It simulates a full disk, so that no new
+// segments are created.
 func Recover(fsys vfs.FS, opts wab.Options) ([]record.Record, []wab.Stats, error) {
 	opts.MinFreeBytes = math.MaxInt64 / 2
 	return Reopen(fsys, opts)
@@ -227,8 +227,8 @@ func ReadAll(s *wab.Shard) ([]record.Record, error) {
 	}
 }
 
-// Reopen opens the log on fsys, reads all records of all shards, closes it, and returns them by
-// shard.
+// Reopen opens the log on fsys, reads every shard, and closes it. It returns the records and the
+// statistics in shard order.
 func Reopen(fsys vfs.FS, opts wab.Options) (read []record.Record, st []wab.Stats, err error) {
 	opts.FS = fsys
 	l, err := wab.Open("", opts)

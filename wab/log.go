@@ -15,29 +15,27 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// Log is an open data folder. Its methods are safe for use by several goroutines.
+// Log is an open data directory. It is safe for concurrent use.
 type Log struct {
 	fs     vfs.FS
 	opts   Options
-	folder *folder.Folder // fs, locked
-	run    uint64         // of this opening; part of the name of each segment that it makes
-	// skipped are the addresses of segments of which an earlier run delivered only what it could
-	// read.
+	folder *folder.Folder // holds the lock on fs
+	run    uint64         // random for each Open; part of every new segment's name
+	// skipped holds the addresses of segments that an earlier run could read only in part.
 	skipped map[string]bool
 	shards  []*Shard
-	ownFS   io.Closer // the FS that Open made
+	ownFS   io.Closer // set if Open created fs
 
-	used atomic.Int64 // bytes of all segments that are not removed
+	used atomic.Int64 // record bytes in all listed segments
 }
 
-// maxCheckPause is the most time between two checks of the folder.
+// maxCheckPause is the longest interval between checks of the data directory.
 const maxCheckPause = 5 * time.Second
 
-// Open opens the data folder dir, which must exist, or makes a new log in it. Before it changes
-// anything it takes the lock (vfs.ErrLocked where another process has it). It reads the ends of all
-// segments and walks those that were not sealed: what is damaged is said through Observer and
-// Stats, and does not keep the log from opening. A segment in a newer format is refused
-// (segment.ErrVersion). Options.FS replaces dir.
+// Open opens or creates a log in dir, which must exist. Options.FS, if set, is used instead. It
+// locks the directory before changing anything, and returns vfs.ErrLocked if another process holds
+// the lock. Damage does not prevent opening; it is reported through Observer and Stats. A segment
+// in a newer format is refused with segment.ErrVersion.
 func Open(dir string, opts Options) (*Log, error) {
 	opts, err := opts.fill()
 	if err != nil {
@@ -101,7 +99,7 @@ func (l *Log) open() error {
 		}
 		l.shards = append(l.shards, s)
 	}
-	if err := l.folder.SyncNames(".", quarantine.Dir); err != nil {
+	if err := l.folder.SyncDirs(".", quarantine.Dir); err != nil {
 		return err
 	}
 	for _, s := range l.shards {
@@ -110,7 +108,7 @@ func (l *Log) open() error {
 	return nil
 }
 
-// readReports notes which segments have records that were passed because reads failed.
+// readReports loads skipped from the quarantine reports.
 func (l *Log) readReports() error {
 	var reports []quarantine.Report
 	err := l.folder.Retry(func() (err error) {
@@ -130,13 +128,8 @@ func (l *Log) readReports() error {
 }
 
 func (l *Log) openShard(n int) (*Shard, error) {
-	s := &Shard{
-		log: l, number: n, dir: segfile.ShardDir(n), writable: n < l.opts.Shards,
-		prepare: make(chan struct{}, 1), keep: make(chan struct{}, 1), stop: make(chan struct{}),
-		cursor: cursor{turn: make(chan struct{},
-			1)}, stats: statistics{syncTimes: newSyncTimes()}, commit: committer{codec: l.opts.Codec},
-	}
-	s.faults = faults.List{Now: s.now, Wake: func() { signal(s.keep) }}
+	s := newShard(l, n)
+	s.faults = faults.List{Now: s.now, Wake: func() { signal(s.wakeHousekeeper) }}
 	if f := l.opts.Observer.Failed; f != nil {
 		s.faults.Failed = func(step string, err error) { f(n, step, err) }
 	}
@@ -148,27 +141,26 @@ func (l *Log) openShard(n int) (*Shard, error) {
 	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return nil, err
 	}
-	if err := s.recoverShard(fresh); err != nil {
+	if err := s.housekeeper.loader.load(fresh); err != nil {
 		return nil, err
 	}
 	if l.opts.Attest {
-		s.evidence = s.newEvidence()
+		s.housekeeper.evidence = s.housekeeper.newEvidence()
 	}
-	return s, l.folder.SyncNames(s.dir)
+	return s, l.folder.SyncDirs(s.dir)
 }
 
-// Shards returns all shards, in order: those that take appends, then those that are only read.
-// A read-only shard answers Append with ErrClosed.
+// Shards returns all shards, the writable ones first. On the others, Append returns ErrClosed.
 func (l *Log) Shards() []*Shard { return l.shards }
 
-// Writable returns the shards that take appends, at least one.
+// Writable returns the shards that accept appends. There is at least one.
 func (l *Log) Writable() []*Shard { return l.shards[:l.opts.Shards] }
 
-// Instance is the id of the data folder.
+// Instance returns the id of the data directory.
 func (l *Log) Instance() uint64 { return l.folder.Instance }
 
-// Close syncs what is written, stores the cursors and frees all. Appends that are running get their
-// answer. It returns the first error; a second call does nothing.
+// Close completes pending appends, syncs, saves the cursors and releases the lock. It is
+// idempotent.
 func (l *Log) Close() error {
 	var errs []error
 	for _, s := range l.shards {
@@ -189,28 +181,35 @@ func (l *Log) release() error {
 	return errors.Join(errs...)
 }
 
-// checkFolder notes whether appends are possible: the folder is in its place and locked, and there is enough free
-// space.
+// checkFolder checks that the data directory is still in place, is locked and has free space.
 func (l *Log) checkFolder() {
-	if looked, err := l.folder.Check(); !looked {
+	if checked, err := l.folder.Check(); !checked {
 		return
 	} else if err != nil {
-		l.shards[0].faults.Note("lock", err)
+		l.shards[0].faults.Record("lock", err)
 		return
 	}
-	l.shards[0].faults.Works("lock")
+	l.shards[0].faults.Clear("lock")
 }
 
-// diskBytes is the size of all segment files, those that are prepared or wait to be used again too.
-// Without them MaxBytes would not bound what the log takes.
+// diskBytes returns the size of all segment files, including prepared and spare ones.
 func (l *Log) diskBytes() (sum int64) {
 	for _, s := range l.shards {
 		s.mu.Lock()
-		sum += s.segs.bytes() + segmentList(s.supply.spare).bytes()
-		if s.supply.next != nil {
-			sum += s.supply.next.size
+		sum += s.segs.bytes() + segmentList(s.preparer.spare).bytes()
+		if s.preparer.next != nil {
+			sum += s.preparer.next.size
 		}
 		s.mu.Unlock()
 	}
 	return sum
 }
+
+// UsedBytes returns the bytes that count against MaxBytes.
+func (l *Log) UsedBytes() int64 { return l.used.Load() }
+
+// MaxBytes returns the effective size limit.
+func (l *Log) MaxBytes() int64 { return l.opts.MaxBytes }
+
+// LowSpace reports whether appends are refused because there is too little free space.
+func (l *Log) LowSpace() bool { return l.folder.LowSpace() }

@@ -2,5 +2,5 @@
 
 package wab_test
 
-// stride 1: every operation.
+// stride is 1 without the race detector, so the fault loops test every operation.
 const stride = 1

@@ -13,72 +13,67 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// Options configures a log. The zero value is usable; Open copies it, fills in the defaults
-// and checks it once.
+// Options configures a log. Zero fields get their defaults.
 type Options struct {
-	// FS is the data folder. Default: the real folder given to Open.
+	// FS is the data directory; default the one passed to Open.
 	FS vfs.FS
-	// Shards is how many shards take appends, 1 to 64; default 1. Shards found on disk beyond
-	// these are still read.
+	// Shards is the number of writable shards, 1 to 64; default 1. Others on disk are still read.
 	Shards int
-	// SegmentBytes is the size of a segment file, at least 64 KiB; default 64 MiB, and
-	// at most an eighth of MaxBytes a shard. A record that is larger gets a larger segment.
+	// SegmentBytes is the size of a segment file, at least 64 KiB; default 64 MiB. It is capped at
+	// an eighth of a shard's share of MaxBytes. An oversized record gets a larger segment.
 	SegmentBytes int64
 	// GroupRecords and GroupBytes bound one group commit; defaults 16,384 records and 4 MiB.
 	// A group holds at least one record, whatever its size.
 	GroupRecords int
 	GroupBytes   int64
-	// MaxBytes is the hard cap on the bytes that segment files take in all shards, prepared ones
-	// too; default 10 GiB, or 80 % of the space at Open, free or held by the log, if that is less.
+	// MaxBytes caps the size of all segment files, including prepared ones; default 10 GiB, or 80 %
+	// of the space available to the log at Open if that is less.
 	MaxBytes int64
-	// QuarantineBytes caps what is kept of damaged and unreadable segments; default a quarter of
-	// MaxBytes. When it is reached, such a segment stays where it is and counts against MaxBytes.
+	// QuarantineBytes caps the quarantine; default a quarter of MaxBytes. When it is full, damaged
+	// and unreadable segments stay in place and count against MaxBytes.
 	QuarantineBytes int64
-	// MinFreeBytes is the free space of the file system under which appends are refused;
-	// default 64 MiB, negative for none.
+	// MinFreeBytes is the free disk space below which appends are refused; default 64 MiB. A
+	// negative value disables the check.
 	MinFreeBytes int64
 	// SyncInterval is how long Buffered records wait for a background fdatasync; default 200 ms.
 	SyncInterval time.Duration
 	// CursorInterval is how soon a confirm reaches the disk; default 500 ms.
 	CursorInterval time.Duration
-	// RetryInterval is how soon a failed step of the background (a new segment, a
-	// seal, a cursor) is tried again; default 1 s.
+	// RetryInterval is the delay before a failed background step is retried; default 1 s.
 	RetryInterval time.Duration
-	// ReadTimeout is how long the reads of a segment may fail before delivery goes on without
-	// what cannot be read; default 10 min. The file then moves to quarantine as it is.
+	// ReadTimeout is how long reads of a segment may fail before readers skip the unreadable parts;
+	// default 10 min. The whole file then moves to quarantine.
 	ReadTimeout time.Duration
-	// Now gives the append times that are stored; default time.Now.
+	// Now supplies the stored append times; default time.Now.
 	Now func() time.Time
-	// Rand gives the id of the folder, the run in the names of segments, on which the ids of records depend,
-	// and nonces; default crypto/rand.
+	// Rand supplies the directory id, the run id and nonces; default crypto/rand.
 	Rand io.Reader
-	// Codec compresses and encrypts groups. Default: they are written as they are.
+	// Codec compresses and encrypts groups; default neither.
 	Codec *segment.Codec
-	// Sources stores with each record which source it came from. Older releases cannot read that.
+	// Sources stores each record's source. Older releases cannot read such segments.
 	Sources bool
-	// Attest keeps evidence of what becomes of sealed segments, in the files chain.* of each shard.
+	// Attest records sealed and removed segments in a hash chain, in each shard's chain.* files.
 	Attest bool
-	// Observer is called when something happens; see its fields.
+	// Observer is notified of events.
 	Observer Observer
 }
 
-// Observer is a set of functions that the log calls, each of which may be nil. They
-// are called without locks held, must return soon and must not call the log.
+// Observer holds optional callbacks. They run without locks held, and must not block or call the
+// log.
 type Observer struct {
-	// Synced: one fdatasync of a group commit returned nil after d.
+	// Synced is called after each successful fdatasync of a group, with its duration.
 	Synced func(shard int, d time.Duration)
-	// Failed: a step failed: "write", "sync", "prepare", "seal", "cursor", "remove" or
-	// "quarantine" or "attest".
+	// Failed is called when a step fails. Fault lists the steps.
 	Failed func(shard int, step string, err error)
-	// Attested: the evidence of a shard has so many entries, and this head.
+	// Attested is called with the new head and length of a shard's hash chain.
 	Attested func(shard int, head chain.Sum, entries uint64)
-	// Recovered: a step that had failed works again.
+	// Recovered is called when a failing step succeeds again.
 	Recovered func(shard int, step string)
-	// Damaged: bytes that do not verify were passed.
+	// Damaged is called when bytes that fail verification are skipped.
 	Damaged func(shard int, d segfile.Damage)
 }
 
-// Bounds of Options, both allowed.
+// Inclusive bounds of Options.
 const (
 	MaxShards       = segfile.MaxShards
 	MinSegmentBytes = 64 << 10
@@ -92,7 +87,7 @@ const (
 	quarantineShare   = 4
 )
 
-// Defaults returns the defaults of the options that do not depend on the machine or on others.
+// Defaults returns the defaults that depend neither on the machine nor on other options.
 func Defaults() Options {
 	return Options{
 		Shards: 1, SegmentBytes: 64 << 20, GroupRecords: 16 << 10, GroupBytes: 4 << 20, MinFreeBytes: 64 << 20,
@@ -118,15 +113,15 @@ func (o Options) fill() (Options, error) {
 	setDefault(&o.CursorInterval, d.CursorInterval)
 	setDefault(&o.RetryInterval, d.RetryInterval)
 	setDefault(&o.ReadTimeout, d.ReadTimeout)
-	fault(o.Shards < 1 || o.Shards > MaxShards, "%d shards: 1 to %d are possible", o.Shards, MaxShards)
-	fault(o.SegmentBytes < MinSegmentBytes, "segments of %d bytes: %d are the least", o.SegmentBytes, MinSegmentBytes)
-	fault(o.GroupRecords < 1, "groups of %d records: 1 is the least", o.GroupRecords)
-	fault(o.GroupBytes < 1 || o.GroupBytes > MaxGroupBytes, "groups of %d bytes: 1 to %d are possible",
+	fault(o.Shards < 1 || o.Shards > MaxShards, "shard count %d: must be 1 to %d", o.Shards, MaxShards)
+	fault(o.SegmentBytes < MinSegmentBytes, "segment size %d: must be at least %d", o.SegmentBytes, MinSegmentBytes)
+	fault(o.GroupRecords < 1, "group record limit %d: must be at least 1", o.GroupRecords)
+	fault(o.GroupBytes < 1 || o.GroupBytes > MaxGroupBytes, "group size %d: must be 1 to %d",
 		o.GroupBytes, MaxGroupBytes)
-	fault(o.MaxBytes < 0 || o.QuarantineBytes < 0, "a byte cap of %d, %d for quarantine", o.MaxBytes,
+	fault(o.MaxBytes < 0 || o.QuarantineBytes < 0, "negative cap: log %d, quarantine %d", o.MaxBytes,
 		o.QuarantineBytes)
 	fault(o.SyncInterval < 0 || o.CursorInterval < 0 || o.RetryInterval < 0 || o.ReadTimeout < 0,
-		"a negative interval")
+		"negative interval")
 	if o.Now == nil {
 		o.Now = time.Now
 	}
@@ -136,8 +131,8 @@ func (o Options) fill() (Options, error) {
 	return o, errors.Join(faults...)
 }
 
-// capBytes completes the options that depend on the space of the file system: what is free or held
-// by the log, so that a backlog does not make the cap smaller at the next start.
+// capBytes fills in the options that depend on disk space. space includes the log's own files, so
+// that a backlog does not shrink the cap at the next start.
 func (o *Options) capBytes(space int64) {
 	if o.MaxBytes == 0 {
 		o.MaxBytes = min(defaultMaxBytes, space/100*capSharePercent)

@@ -12,155 +12,202 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// urgentBytes is the least size of a segment that somebody waits for.
+// urgentBytes is the size at which zero-filling may stop if a producer is waiting for the segment.
 const urgentBytes = 4 << 20
 
-// supply is where the next segment comes from. Shard.mu guards it.
-type supply struct {
-	next       *segmentFile   // prepared: its name and header are on stable storage
-	spare      []*segmentFile // confirmed files that can be used again
-	lastNumber uint64         // the highest number that any name had
-	wantBytes  int64          // what the next segment must hold at least, for one large record
-	ended      event.Event    // a preparation ended
-	awaited    bool           // somebody waits for that
-	err        error          // of the last preparation
+// preparer creates the next segment in the background, so that rotation needs no I/O on the commit
+// path. Its fields are guarded by mu.
+type preparer struct {
+	*shardState
+	next      *segmentFile   // prepared: its name and header are on stable storage
+	spare     []*segmentFile // confirmed files available for reuse
+	wantBytes int64          // minimum capacity of the next segment, for a large record
+	ended     event.Event    // a preparation has finished
+	awaited   bool           // a producer is waiting on ended
+	err       error          // result of the last preparation
 }
 
-// done tells those that wait for a segment how the preparation ended.
-func (p *supply) done(err error) {
-	p.err = err
-	p.awaited = false
-	p.ended.Happened()
-}
-
-// runPreparer makes the next segment while the active one is filled, so that a rotation costs the
-// commit path no I/O.
-func (s *Shard) runPreparer() {
-	signal(s.prepare)
-	retry := time.NewTimer(s.log.opts.RetryInterval)
+// run prepares segments until the shard stops.
+func (p *preparer) run() {
+	signal(p.wakePreparer)
+	retry := time.NewTimer(p.log.opts.RetryInterval)
 	defer retry.Stop()
 	for {
 		select {
-		case <-s.stop:
+		case <-p.stop:
 			return
-		case <-s.prepare:
+		case <-p.wakePreparer:
 		case <-retry.C:
 		}
-		if err := s.prepareNext(); err != nil {
-			retry.Reset(s.log.opts.RetryInterval)
+		if err := p.prepareNext(); err != nil {
+			retry.Reset(p.log.opts.RetryInterval)
 		}
 	}
 }
 
-// prepareNext makes the next segment, if one is needed.
-func (s *Shard) prepareNext() error {
-	s.mu.Lock()
-	if !s.writable || s.closed {
-		s.mu.Unlock()
+// prepareNext creates the next segment, if one is needed.
+func (p *preparer) prepareNext() error {
+	p.mu.Lock()
+	if !p.writable || p.closed {
+		p.mu.Unlock()
 		return nil
 	}
-	want := s.supply.wantBytes
-	if s.supply.next != nil && (want == 0 || s.supply.next.holds(want)) {
-		s.supply.done(nil)
-		s.mu.Unlock()
+	want := p.wantBytes
+	if p.next != nil && (want == 0 || p.next.holds(want)) {
+		p.doneLocked(nil)
+		p.mu.Unlock()
 		return nil
 	}
-	small := s.supply.next
-	s.supply.next = nil
-	s.supply.lastNumber++
-	number := s.supply.lastNumber
+	small := p.next
+	p.next = nil
+	p.lastNumber++
+	number := p.lastNumber
 	var spare *segmentFile
-	if n := len(s.supply.spare); n > 0 && s.supply.spare[n-1].size >= sizeFor(want) {
-		spare = s.supply.spare[n-1]
-		s.supply.spare = s.supply.spare[:n-1]
+	if n := len(p.spare); n > 0 && p.spare[n-1].size >= sizeFor(want) {
+		spare = p.spare[n-1]
+		p.spare = p.spare[:n-1]
 	}
-	s.mu.Unlock()
+	p.mu.Unlock()
 
 	if small != nil { // never used, and too small for a large record
-		s.faults.Note("prepare", errors.Join(small.file.Close(), vfs.RemoveAny(s.log.fs, small.name)))
+		p.faults.Record("prepare", errors.Join(small.file.Close(), vfs.RemoveAny(p.log.fs, small.name)))
 	}
-	f, err := s.makeSegment(number, spare, want)
+	f, err := p.makeSegment(number, spare, want)
 
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	switch {
 	case errors.Is(err, ErrFull):
-		s.supply.wantBytes = 0
-		s.supply.done(ErrFull)
+		p.wantBytes = 0
+		p.doneLocked(ErrFull)
 		return err
 	case err != nil:
-		s.supply.wantBytes = 0 // the append that wanted a larger one gets the error, too
-		s.faults.Note("prepare", err)
-		s.supply.done(fmt.Errorf("%w: %w", ErrNoSpace, err))
+		p.wantBytes = 0 // the append that wanted a larger one gets the error, too
+		p.faults.Record("prepare", err)
+		p.doneLocked(fmt.Errorf("%w: %w", ErrNoSpace, err))
 		return err
 	}
-	s.supply.next = f
-	if s.active == nil && s.commit.gather == nil {
-		s.activateLocked()
+	p.next = f
+	if p.active == nil { // no group gathers without an active segment
+		p.activateLocked()
 	}
-	s.faults.Works("prepare")
-	s.supply.done(nil)
+	p.faults.Clear("prepare")
+	p.doneLocked(nil)
 	return nil
 }
 
-// sizeFor returns the least size of a segment that holds a group of want bytes.
-func sizeFor(want int64) int64 {
-	return segment.SectorUp(segment.HeaderBytes+want) + 2*footerRoom
-}
-
-// makeSegment makes a segment, from a spare file if there is one. Where it fails no file is left.
-func (s *Shard) makeSegment(number uint64, spare *segmentFile, want int64) (*segmentFile, error) {
-	f := s.describe(number, s.log.run)
-	p := segfile.Plan{Dir: s.dir, Awaited: s.segmentAwaited, Least: max(urgentBytes, sizeFor(want))}
+// makeSegment creates a segment, reusing spare if it is not nil. On error it leaves no file behind.
+func (p *preparer) makeSegment(number uint64, spare *segmentFile, want int64) (*segmentFile, error) {
+	f := p.describe(number, p.log.run)
+	plan := segfile.Plan{Dir: p.dir, Awaited: p.segmentAwaited, MinSize: max(urgentBytes, sizeFor(want))}
 	if spare != nil {
-		p.Spare, p.Filled = spare.name, spare.size
+		plan.Spare, plan.Filled = spare.name, spare.size
 	}
-	err := s.plan(&p, f, want)
+	err := p.plan(&plan, f, want)
 	if err == nil {
-		f.file, f.name, f.size, err = segfile.Create(s.log.fs, p)
+		f.file, f.name, f.size, err = segfile.Create(p.log.fs, plan)
 	} else if spare != nil {
-		err = errors.Join(err, vfs.RemoveAny(s.log.fs, spare.name))
+		err = errors.Join(err, vfs.RemoveAny(p.log.fs, spare.name))
 	}
 	if err != nil {
-		return nil, fmt.Errorf("wab: make segment %d of %s: %w", number, s.dir, err)
+		return nil, fmt.Errorf("wab: create segment %d of %s: %w", number, p.dir, err)
 	}
-	f.header = p.Header
+	f.header = plan.Header
 	f.setEnd(segment.HeaderBytes, 0)
 	return f, nil
 }
 
 // plan chooses the size and the header of f.
-func (s *Shard) plan(p *segfile.Plan, f *segmentFile, want int64) error {
-	p.Size = max(s.log.opts.SegmentBytes, sizeFor(want))
-	// The last segment under the cap is as small as it must be.
-	if room := s.log.opts.MaxBytes - s.log.diskBytes(); p.Size > room && p.Size > p.Filled {
-		p.Size = max(room/segment.SectorBytes*segment.SectorBytes, p.Filled)
-		if p.Size < max(MinSegmentBytes, sizeFor(want)) {
+func (p *preparer) plan(plan *segfile.Plan, f *segmentFile, want int64) error {
+	plan.Size = max(p.log.opts.SegmentBytes, sizeFor(want))
+	// Shrink the segment if it would exceed MaxBytes.
+	if room := p.log.opts.MaxBytes - p.log.diskBytes(); plan.Size > room && plan.Size > plan.Filled {
+		plan.Size = max(room/segment.SectorBytes*segment.SectorBytes, plan.Filled)
+		if plan.Size < max(MinSegmentBytes, sizeFor(want)) {
 			return ErrFull
 		}
 	}
-	if err := s.log.folder.CheckSpace(p.Size - p.Filled); err != nil {
+	if err := p.log.folder.CheckSpace(plan.Size - plan.Filled); err != nil {
 		return err
 	}
-	random, err := folder.RandomID(s.log.opts.Rand)
+	random, err := folder.RandomID(p.log.opts.Rand)
 	if err != nil {
 		return err
 	}
-	p.Header = segment.Header{
-		Run: f.run, Shard: uint32(s.number), Number: f.number,
-		Nonce: segment.MakeNonce(random, f.run, f.number), Created: s.now().UnixNano(),
-		Extended: s.log.opts.Sources || s.log.opts.Codec.Packs(),
+	plan.Header = segment.Header{
+		Run: f.run, Shard: uint32(p.number), Number: f.number,
+		Nonce: segment.MakeNonce(random, f.run, f.number), Created: p.now().UnixNano(),
+		Extended: p.log.opts.Sources || p.log.opts.Codec.Packs(),
 	}
 	return nil
 }
 
-func (s *Shard) segmentAwaited() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.closed || s.supply.awaited || s.active == nil
+func (p *preparer) segmentAwaited() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.closed || p.awaited || p.active == nil
 }
 
-// describe returns a segment by its number, without a file.
-func (s *Shard) describe(number, run uint64) *segmentFile {
-	return &segmentFile{number: number, run: run, addr: segfile.Name{Number: number, Run: run}.Address(s.number)}
+// rotateLocked activates the prepared segment if it holds n bytes. Otherwise it releases mu and
+// waits for one, and the caller must try again. No group may be gathering.
+func (p *preparer) rotateLocked(n int64) error {
+	if p.next == nil || !p.next.holds(n) {
+		p.wantBytes = max(p.wantBytes, n)
+		return p.awaitSegmentLocked()
+	}
+	p.activateLocked()
+	return nil
+}
+
+// activateLocked closes the active segment and replaces it with the prepared one.
+func (p *preparer) activateLocked() {
+	if p.active != nil {
+		p.active.closed = true
+	}
+	p.active, p.next = p.next, nil
+	now := p.now()
+	p.active.clocks = p.active.clocks.Read(now, 1)
+	p.active.first, p.active.last = now.UnixNano(), now.UnixNano()
+	p.segs = append(p.segs, p.active)
+	p.wantBytes = 0
+	signal(p.wakePreparer)
+	signal(p.wakeHousekeeper)
+}
+
+// awaitSegmentLocked releases mu until the current preparation finishes, and returns its error.
+func (p *preparer) awaitSegmentLocked() error {
+	if p.err != nil {
+		return p.err // retried in the background
+	}
+	p.awaited = true
+	ch := p.ended.Next()
+	signal(p.wakePreparer)
+	p.mu.Unlock()
+	select {
+	case <-ch:
+	case <-p.stop:
+	}
+	p.mu.Lock()
+	if p.next == nil {
+		return p.err
+	}
+	return nil
+}
+
+// acceptingLocked reports whether a segment is available for appends, or is being prepared.
+func (p *preparer) acceptingLocked() bool {
+	return p.writable && !p.closed && !p.log.folder.Moved() &&
+		(p.err == nil || p.active != nil && p.active.holds(segment.GroupHeaderBytes))
+}
+
+// doneLocked publishes the result of a preparation.
+func (p *preparer) doneLocked(err error) {
+	p.err = err
+	p.awaited = false
+	p.ended.Broadcast()
+}
+
+// sizeFor returns the minimum size of a segment that holds a group of want bytes.
+func sizeFor(want int64) int64 {
+	return segment.SectorUp(segment.HeaderBytes+want) + 2*footerRoom
 }

@@ -2,6 +2,6 @@
 
 package wab_test
 
-// stride: the race detector makes every step some ten times slower, so only each stride-th operation is taken; `make
-// crash` takes them all without it.
+// stride makes the fault loops test only every 11th operation, because the race detector is about
+// ten times slower. make crash tests all of them, without the detector.
 const stride = 11

@@ -24,12 +24,12 @@ import (
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
-// tally is what many random programs came to.
+// tally accumulates statistics across random programs.
 type tally struct {
 	points, kills, programs   atomic.Int64
 	acked, confirmed          atomic.Int64
 	lost, duplicated, damaged atomic.Int64
-	flips, longest            atomic.Int64 // bits flipped; records that one of them cost at most
+	flips, worstFlip          atomic.Int64 // bits flipped; most records lost to one flip
 	mu                        sync.Mutex
 	faults                    map[string]int // fired, by kind
 }
@@ -56,59 +56,59 @@ func (ta *tally) fired(list []vfstest.Firing) {
 	}
 }
 
-// world is a random program's log, disk and ledger. pick returns a number below n; it is all the
-// chance there is.
-type world struct {
-	pick  func(n int, what string) int
-	fatal func(format string, args ...any)
-	tally *tally
-	trace []string
-	hurt  map[string]bool // files that were damaged, by stemOf
+// simulation is a random program's log, disk and ledger. All its choices come from pick and
+// pickReadFault, which return a number below n.
+type simulation struct {
+	pick         func(n int, what string) int
+	fatal        func(format string, args ...any)
+	tally        *tally
+	trace        []string
+	damagedFiles map[string]bool // damaged files, keyed by stemOf
 
-	disk *vfstest.Disk
-	inj  *vfstest.Injector
-	log  *wab.Log
-	l    *Ledger
-	opts wab.Options
-	many int // images that a crash takes
-	// misread draws the reads that fail while the log is opened, apart from the rest, so that a
-	// seed keeps its program.
-	misread func(n int) int
+	disk       *vfstest.Disk
+	inj        *vfstest.Injector
+	log        *wab.Log
+	l          *Ledger
+	opts       wab.Options
+	imageCount int // number of images to check after each crash
+	// pickReadFault chooses the reads that fail during Open. It is separate from pick so that the
+	// saved seeds still produce the same programs.
+	pickReadFault func(n int) int
 }
 
-func newWorld(pick func(int, string) int, misread func(int) int, fatal func(string, ...any), ta *tally,
-	many int,
-) *world {
-	w := &world{
-		pick: pick, fatal: fatal, tally: ta, hurt: map[string]bool{}, disk: vfstest.NewDisk(),
-		l: NewLedger(), opts: crashOptions(), many: many, misread: misread,
+func newSimulation(pick func(int, string) int, pickReadFault func(int) int, fatal func(string, ...any), ta *tally,
+	imageCount int,
+) *simulation {
+	w := &simulation{
+		pick: pick, fatal: fatal, tally: ta, damagedFiles: map[string]bool{}, disk: vfstest.NewDisk(),
+		l: NewLedger(), opts: crashOptions(), imageCount: imageCount, pickReadFault: pickReadFault,
 	}
 	w.opts.GroupRecords, w.opts.GroupBytes = 1+pick(40, "group records"), int64(1+pick(20_000, "group bytes"))
 	w.open()
 	return w
 }
 
-func (w *world) say(format string, args ...any) {
+func (w *simulation) tracef(format string, args ...any) {
 	w.trace = append(w.trace, fmt.Sprintf(format, args...))
 }
 
-func (w *world) fail(format string, args ...any) {
+func (w *simulation) fail(format string, args ...any) {
 	w.fatal("%s\n%s\n%v", fmt.Sprintf(format, args...), strings.Join(w.trace, "\n"), w.disk.Names())
 }
 
-func (w *world) open() {
+func (w *simulation) open() {
 	w.inj = vfstest.NewInjector(w.disk)
 	w.opts.FS = w.inj
-	misread := w.misread(3) == 0
-	if misread {
-		f := vfstest.Fault{Kinds: vfstest.ReadAt, At: 1 + w.misread(5), Err: syscall.EIO, Sticky: true}
-		if w.misread(2) == 0 {
+	failReads := w.pickReadFault(3) == 0
+	if failReads {
+		f := vfstest.Fault{Kinds: vfstest.ReadAt, At: 1 + w.pickReadFault(5), Err: syscall.EIO, Sticky: true}
+		if w.pickReadFault(2) == 0 {
 			f.Kinds, f.Err = f.Kinds|vfstest.OpenRead, syscall.EMFILE
 		}
-		if w.misread(3) > 0 {
+		if w.pickReadFault(3) > 0 {
 			f.Name = "shard_0?/seg_*"
 		}
-		w.say("fault while it opens %+v", f)
+		w.tracef("fault during Open %+v", f)
 		w.inj.Add(f)
 	}
 	log, err := wab.Open("", w.opts)
@@ -116,45 +116,45 @@ func (w *world) open() {
 		w.fail("open: %v", err)
 	}
 	w.log = log
-	if misread {
-		_ = w.l.Push(log.Writable()[0], record.Durable, w.l.Payload(100)) // booked in the ledger
-		pass(time.Duration(w.misread(300)) * time.Second)
+	if failReads {
+		_ = w.l.Push(log.Writable()[0], record.Durable, w.l.Payload(100)) // the ledger records the outcome
+		advance(time.Duration(w.pickReadFault(300)) * time.Second)
 		w.tally.fired(w.inj.Fired())
 		w.inj.Clear()
-		pass(5 * time.Second)
+		advance(5 * time.Second)
 	}
 }
 
-// stop ends the log. Errors are those of the disk, and the ledger says whether they matter.
-func (w *world) stop() {
+// stop closes the log. It ignores injected errors; the ledger detects any loss.
+func (w *simulation) stop() {
 	w.tally.fired(w.inj.Fired())
 	_ = w.log.Close()
 }
 
-// step does one random thing.
-func (w *world) step() {
+// step performs one random action.
+func (w *simulation) step() {
 	switch k := w.pick(20, "step"); {
 	case k < 7:
 		w.append()
 	case k < 9:
-		w.crowd()
+		w.appendConcurrently()
 	case k < 11:
 		d := []time.Duration{time.Millisecond, 250 * time.Millisecond, 2 * time.Second}[w.pick(3, "pause")]
-		w.say("pause %v", d)
-		pass(d)
+		w.tracef("pause %v", d)
+		advance(d)
 	case k < 13:
 		w.confirm()
 	case k < 15:
 		w.fault()
 	case k < 16:
-		w.say("faults end")
+		w.tracef("faults end")
 		w.tally.fired(w.inj.Fired())
 		w.inj.Clear()
 		w.disk.SetFree(vfstest.DiskBytes)
 	case k < 17:
 		w.crash()
 	case k < 18:
-		w.say("kill")
+		w.tracef("kill")
 		w.tally.kills.Add(1)
 		w.restart(w.disk.Kill(), false, damageDone{})
 	case k < 19:
@@ -164,36 +164,35 @@ func (w *world) step() {
 	}
 }
 
-func (w *world) tier() record.Durability {
+func (w *simulation) tier() record.Durability {
 	return []record.Durability{record.Durable, record.Durable, record.Buffered}[w.pick(3, "tier")]
 }
 
-func (w *world) size() int {
+func (w *simulation) size() int {
 	if w.pick(150, "large") == 0 {
 		return 1 + w.pick(90_000, "size")
 	}
 	return 1 + w.pick(1+w.pick(3000, "bound"), "size")
 }
 
-func (w *world) payloads() (batch [][]byte) {
+func (w *simulation) payloads() (batch [][]byte) {
 	for range 1 + w.pick(1+w.pick(6, "batch bound"), "batch") {
 		batch = append(batch, w.l.Payload(w.size()))
 	}
 	return batch
 }
 
-func (w *world) shard() *wab.Shard {
+func (w *simulation) shard() *wab.Shard {
 	return w.log.Writable()[w.pick(len(w.log.Writable()), "shard")]
 }
 
-func (w *world) append() {
+func (w *simulation) append() {
 	tier, s, batch := w.tier(), w.shard(), w.payloads()
 	err := w.l.Push(s, tier, batch...)
-	w.say("append %d records, %v: %v", len(batch), tier, err)
+	w.tracef("append %d records, %v: %v", len(batch), tier, err)
 }
 
-// crowd pushes from several producers at once.
-func (w *world) crowd() {
+func (w *simulation) appendConcurrently() {
 	var wg sync.WaitGroup
 	n := 2 + w.pick(3, "producers")
 	for range n {
@@ -205,15 +204,15 @@ func (w *world) crowd() {
 		}
 		wg.Go(func() {
 			for i := range batches {
-				_ = w.l.Push(s, tiers[i], batches[i]...) // booked in the ledger
+				_ = w.l.Push(s, tiers[i], batches[i]...) // the ledger records the outcome
 			}
 		})
 	}
 	wg.Wait()
-	w.say("crowd of %d", n)
+	w.tracef("%d concurrent producers", n)
 }
 
-func (w *world) confirm() {
+func (w *simulation) confirm() {
 	shards := w.log.Shards()
 	s := shards[w.pick(len(shards), "shard")]
 	from, _ := s.Cursor()
@@ -225,10 +224,10 @@ func (w *world) confirm() {
 		w.tally.confirmed.Add(int64(len(read)))
 	}
 	_ = r.Close()
-	w.say("confirm %d records of shard %d up to %v: %v", len(read), s.Stats().Shard, r.Position(), err)
+	w.tracef("confirm %d records of shard %d up to %v: %v", len(read), s.Stats().Shard, r.Position(), err)
 }
 
-func (w *world) fault() {
+func (w *simulation) fault() {
 	f := vfstest.Fault{Kinds: vfstest.Mutating, At: 1 + w.pick(12, "at"), Err: syscall.EIO}
 	switch w.pick(8, "fault") {
 	case 0:
@@ -245,16 +244,16 @@ func (w *world) fault() {
 		f.Kinds = vfstest.SyncData | vfstest.SyncDir
 	case 6:
 		free := int64(w.pick(200_000, "free"))
-		w.say("%d bytes are free", free)
+		w.tracef("%d bytes are free", free)
 		w.disk.SetFree(free)
 		return
 	}
-	w.say("fault %+v", f)
+	w.tracef("fault %+v", f)
 	w.inj.Add(f)
 }
 
 // choice picks one of the images of a power cut.
-func (w *world) choice(seed uint64) vfstest.Choice {
+func (w *simulation) choice(seed uint64) vfstest.Choice {
 	c := vfstest.Choice{Seed: seed, Garbage: seed%3 == 0, BothNames: seed%5 == 0}
 	switch seed % 16 {
 	case 0:
@@ -265,9 +264,9 @@ func (w *world) choice(seed uint64) vfstest.Choice {
 	return c
 }
 
-// crash verifies many images of a power cut at this moment, or at some operation soon, and goes on
-// in one of them.
-func (w *world) crash() {
+// crash cuts the power now or a few operations later, checks many of the possible images, and
+// continues with one.
+func (w *simulation) crash() {
 	if n := w.pick(20, "operations"); n > 0 {
 		w.inj.Clear()
 		w.inj.Add(vfstest.Fault{Kinds: vfstest.Mutating, At: n, Crash: true})
@@ -278,8 +277,8 @@ func (w *world) crash() {
 	}
 	w.disk.Halt()
 	seed := uint64(w.pick(1<<30, "image"))
-	w.say("crash, image %d", seed)
-	for i := range w.many {
+	w.tracef("crash, image %d", seed)
+	for i := range w.imageCount {
 		c := w.choice(seed + 1 + uint64(i))
 		image := w.disk.Image(c)
 		image.SetFree(vfstest.DiskBytes)
@@ -291,8 +290,8 @@ func (w *world) crash() {
 	w.restart(w.disk.Image(w.choice(seed)), true, damageDone{})
 }
 
-// restart goes on with another state of the disk, and checks it.
-func (w *world) restart(disk *vfstest.Disk, powerCut bool, done damageDone) {
+// restart reopens the log on disk and checks it.
+func (w *simulation) restart(disk *vfstest.Disk, powerCut bool, done damageDone) {
 	w.stop()
 	disk.SetFree(vfstest.DiskBytes)
 	w.disk = disk
@@ -308,23 +307,23 @@ func (w *world) restart(disk *vfstest.Disk, powerCut bool, done damageDone) {
 		stats = append(stats, s.Stats())
 	}
 	w.check(read, stats, nil, powerCut, done, "restart")
-	w.l.Settle(read)
-	if w.pick(2, "go on from the end") == 0 { // else the backlog grows, and with it the cost of each image
+	w.l.ForgetMissing(read)
+	if w.pick(2, "go on from the end") == 0 { // keep the backlog small, so that images stay cheap
 		w.l.Confirm(read)
 		for _, s := range w.log.Shards() {
 			s.Confirm(s.Stats().Appended, nil)
 		}
-		pass(time.Second)
+		advance(time.Second)
 	}
 }
 
-// damageDone says what was done to the disk, and what that may cost.
+// damageDone describes injected damage and the loss it may cause.
 type damageDone struct {
-	kind string // empty: nothing
-	cost int    // records at most
+	kind string // empty if there is no damage
+	cost int    // maximum number of lost records
 }
 
-func (w *world) check(read []record.Record, stats []wab.Stats, err error, powerCut bool, done damageDone,
+func (w *simulation) check(read []record.Record, stats []wab.Stats, err error, powerCut bool, done damageDone,
 	what string,
 ) {
 	if err != nil {
@@ -334,7 +333,7 @@ func (w *world) check(read []record.Record, stats []wab.Stats, err error, powerC
 	if err != nil {
 		w.fail("%s: %v", what, err)
 	}
-	w.tally.duplicated.Add(int64(loss.Again))
+	w.tally.duplicated.Add(int64(loss.Redelivered))
 	if done.kind == "" && loss.Missing > 0 {
 		w.tally.lost.Add(int64(loss.Missing))
 		w.fail("%s: %d records are lost: %s", what, loss.Missing, loss.First)
@@ -348,51 +347,51 @@ func (w *world) check(read []record.Record, stats []wab.Stats, err error, powerC
 		counted += stats[i].Lost
 	}
 	if loss.Missing > done.cost {
-		w.fail("%s: %s costs %d records, at most %d may be: %s", what, done.kind, loss.Missing, done.cost, loss.First)
+		w.fail("%s: %s costs %d records, want at most %d: %s", what, done.kind, loss.Missing, done.cost, loss.First)
 	}
 	if strings.HasPrefix(done.kind, "flip") {
 		w.tally.flips.Add(1)
 	}
 	if done.kind == "flip" {
-		for longest := w.tally.longest.Load(); int64(loss.Missing) > longest &&
-			!w.tally.longest.CompareAndSwap(longest, int64(loss.Missing)); {
-			longest = w.tally.longest.Load()
+		for worstFlip := w.tally.worstFlip.Load(); int64(loss.Missing) > worstFlip &&
+			!w.tally.worstFlip.CompareAndSwap(worstFlip, int64(loss.Missing)); {
+			worstFlip = w.tally.worstFlip.Load()
 		}
 		if counted < int64(loss.Missing) && !w.mayBeTorn() {
-			w.fail("%s: a flipped bit costs %d records, counted are %d", what, loss.Missing, counted)
+			w.fail("%s: a flipped bit costs %d records, but %d are counted", what, loss.Missing, counted)
 		}
 	}
 }
 
-// mayBeTorn reports whether damage was reported that may as well be a torn write. Nobody knows
-// whether it cost a record that was acked.
-func (w *world) mayBeTorn() bool {
+// mayBeTorn reports whether any damage was reported as a possible torn write. The log cannot tell
+// whether such damage lost an acked record.
+func (w *simulation) mayBeTorn() bool {
 	return slices.ContainsFunc(w.disk.Names(), func(name string) bool {
 		report, err := w.disk.Bytes(name)
 		return err == nil && strings.HasSuffix(name, ".json") && bytes.Contains(report, []byte("a torn write"))
 	})
 }
 
-// reopen closes and opens with other options.
-func (w *world) reopen() {
+// reopen closes the log and opens it with different options.
+func (w *simulation) reopen() {
 	w.inj.Clear()
 	w.disk.SetFree(vfstest.DiskBytes)
 	w.opts.Shards = 1 + w.pick(3, "shards")
 	w.opts.SegmentBytes = int64(1+w.pick(3, "segment size")) * 64 << 10
 	w.opts.MaxBytes = int64(2+w.pick(60, "cap")) << 20
-	w.say("close, open with %d shards, segments of %d, cap %d", w.opts.Shards, w.opts.SegmentBytes, w.opts.MaxBytes)
+	w.tracef("close, open with %d shards, segments of %d, cap %d", w.opts.Shards, w.opts.SegmentBytes, w.opts.MaxBytes)
 	w.restart(w.disk, false, damageDone{})
 }
 
-// damage ends the process one way or another and damages a segment or the cursor.
-func (w *world) damage() {
+// damage closes the log or cuts the power, and then damages a segment or the cursor.
+func (w *simulation) damage() {
 	var disk *vfstest.Disk
-	pass(time.Millisecond) // a lost cursor lets numbers go on from the time
+	advance(time.Millisecond) // after a lost cursor, segment numbers restart from the clock
 	powerCut := w.pick(2, "power cut") == 0
 	if powerCut {
 		disk = w.disk.Crash(vfstest.Choice{Keep: vfstest.KeepNone})
 		disk.SetFree(vfstest.DiskBytes)
-		// What the power cut takes is no cost of the damage.
+		// Check the power cut on its own, so that its losses are not blamed on the damage.
 		read, _, err := Recover(disk.Clone(), w.opts)
 		w.tally.points.Add(1)
 		w.check(read, nil, err, true, damageDone{}, "power cut before damage")
@@ -402,7 +401,7 @@ func (w *world) damage() {
 	}
 	var names []string
 	for _, name := range disk.Names() {
-		if strings.Contains(name, "/"+chain.Prefix) { // a chain that was changed is left as it is, and told
+		if strings.Contains(name, "/"+chain.Prefix) { // a broken chain is reported and never repaired
 			continue
 		}
 		if b, err := disk.Bytes(name); err == nil && len(b) > 0 && strings.HasPrefix(name, "shard_") {
@@ -422,9 +421,8 @@ func (w *world) damage() {
 	switch w.pick(4, "damage") {
 	case 0, 1:
 		done = damageDone{"flip", 1}
-		// with an earlier damage it may be the second one of a group, which can cost the whole of
-		// it
-		if w.hurt[stemOf(name)] || reported(disk, name) {
+		// A second fault in the same group can lose the whole group.
+		if w.damagedFiles[stemOf(name)] || reported(disk, name) {
 			done = damageDone{"another flip", 1 << 20}
 		}
 		if w.opts.Codec.Packs() { // a packed group is lost as a whole
@@ -438,28 +436,27 @@ func (w *world) damage() {
 		done = damageDone{"cut", 1 << 20}
 		err = disk.Cut(name, int64(at))
 	}
-	w.hurt[stemOf(name)] = true
-	w.say("damage: %s of %s at %d (%v), power cut: %v", done.kind, name, at, err, powerCut)
+	w.damagedFiles[stemOf(name)] = true
+	w.tracef("damage: %s of %s at %d (%v), power cut: %v", done.kind, name, at, err, powerCut)
 	w.restart(disk, powerCut, done)
 }
 
-// reported reports whether the quarantine has something of a file, such as a group that a power cut
-// tore.
+// reported reports whether the quarantine has an entry for a file, such as a torn group.
 func reported(disk *vfstest.Disk, name string) bool {
 	report := "quarantine/" + strings.ReplaceAll(stemOf(name), "/", "-") + "-"
 	return slices.ContainsFunc(disk.Names(), func(n string) bool { return strings.HasPrefix(n, report) })
 }
 
-// stemOf is a file's path without what changes of a segment's name when it is sealed.
+// stemOf returns a path without its suffix, which changes when a segment is sealed.
 func stemOf(name string) string {
 	stem, _, _ := strings.Cut(name, ".")
 	return stem
 }
 
-// end checks the log as it is, closed, and opened again.
-func (w *world) end() {
+// end restarts and checks the log one last time.
+func (w *simulation) end() {
 	w.inj.Clear()
-	w.say("end")
+	w.tracef("end")
 	w.restart(w.disk, false, damageDone{})
 	w.stop()
 	acked := int64(w.l.Acked())
@@ -471,11 +468,11 @@ func (w *world) end() {
 func TestRandomPrograms(t *testing.T) {
 	var ta tally
 	rapid.Check(t, func(rt *rapid.T) {
-		// The bubble has a goroutine of its own, so what rapid throws is carried over to the one
-		// that waits for it.
+		// rapid uses panics for control flow, and the bubble runs on another goroutine, so forward
+		// them to this one.
 		var thrown any
 		synctest.Test(t, func(*testing.T) {
-			var w *world
+			var w *simulation
 			defer func() {
 				thrown = recover()
 				if w != nil && w.log != nil {
@@ -483,18 +480,18 @@ func TestRandomPrograms(t *testing.T) {
 				}
 			}()
 			pick := func(n int, what string) int { return rapid.IntRange(0, n-1).Draw(rt, what) }
-			misread := func(n int) int { return pick(n, "failing reads") }
-			w = newWorld(pick, misread, func(format string,
+			pickReadFault := func(n int) int { return pick(n, "failing reads") }
+			w = newSimulation(pick, pickReadFault, func(format string,
 				args ...any,
 			) {
-				panic(broken(fmt.Sprintf(format, args...)))
+				panic(violation(fmt.Sprintf(format, args...)))
 			}, &ta, 3)
 			for range rapid.IntRange(1, 60/stride+10).Draw(rt, "steps") {
 				w.step()
 			}
 			w.end()
 		})
-		if what, ok := thrown.(broken); ok {
+		if what, ok := thrown.(violation); ok {
 			rt.Fatal(string(what))
 		} else if thrown != nil {
 			panic(thrown)
@@ -502,16 +499,16 @@ func TestRandomPrograms(t *testing.T) {
 	})
 }
 
-// broken says how a program broke the ledger.
-type broken string
+// violation describes how a program violated the ledger.
+type violation string
 
 // runSeed runs the program of one seed.
-func runSeed(t *testing.T, seed uint64, ta *tally, many int) {
+func runSeed(t *testing.T, seed uint64, ta *tally, imageCount int) {
 	synctest.Test(t, func(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		fatal := func(format string, args ...any) { t.Fatalf("seed %d: "+format, append([]any{seed}, args...)...) }
 		reads := rand.New(rand.NewPCG(seed, 1))
-		w := newWorld(func(n int, _ string) int { return rng.IntN(n) }, reads.IntN, fatal, ta, many)
+		w := newSimulation(func(n int, _ string) int { return rng.IntN(n) }, reads.IntN, fatal, ta, imageCount)
 		defer func() { _ = w.log.Close() }()
 		for range 60 {
 			w.step()
@@ -520,7 +517,7 @@ func runSeed(t *testing.T, seed uint64, ta *tally, many int) {
 	})
 }
 
-// TestSeeds runs the programs that have found a fault, by name.
+// TestSeeds replays the programs that once found a bug. Each file is named after its bug.
 func TestSeeds(t *testing.T) {
 	names, err := filepath.Glob("testdata/seeds/*")
 	if err != nil {
@@ -543,9 +540,8 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
-// TestRandomCrashes runs random programs until so many crash points were verified as CRASH_POINTS
-// says: a point is an image of the disk that was recovered and held against the ledger. CRASH_SEED
-// is where the seeds start.
+// TestRandomCrashes runs random programs until CRASH_POINTS disk images have been recovered and
+// checked against the ledger. CRASH_SEED sets the first seed.
 func TestRandomCrashes(t *testing.T) {
 	want, seed := int64(2000/stride), uint64(1)
 	if v := os.Getenv("CRASH_POINTS"); v != "" {
@@ -583,15 +579,15 @@ func TestRandomCrashes(t *testing.T) {
 	t.Logf("seeds %d to %d: %d programs, %.0f points/s", seed, next.Load()-1, ta.programs.Load(),
 		float64(ta.points.Load())/time.Since(began).Seconds())
 	t.Logf("crash points %d, kills %d, faults %v", ta.points.Load(), ta.kills.Load(), ta.faults)
-	t.Logf("acked %d, confirmed %d, lost %d, duplicated (in all images) %d, taken by damage %d, bits flipped %d, "+
-		"most records one of them cost %d",
+	t.Logf("acked %d, confirmed %d, lost %d, duplicated (in all images) %d, lost to damage %d, bits flipped %d, "+
+		"most records lost to one flip %d",
 		ta.acked.Load(), ta.confirmed.Load(), ta.lost.Load(), ta.duplicated.Load(), ta.damaged.Load(),
-		ta.flips.Load(), ta.longest.Load())
+		ta.flips.Load(), ta.worstFlip.Load())
 	if !t.Failed() && (ta.acked.Load() < want/4 || int64(faults) < want/100 || ta.kills.Load() < want/400 ||
 		ta.flips.Load() < want/400) {
-		t.Error("too little happened")
+		t.Error("insufficient coverage")
 	}
-	if ta.longest.Load() > 1 || ta.lost.Load() > 0 {
+	if ta.worstFlip.Load() > 1 || ta.lost.Load() > 0 {
 		t.Error("records were lost")
 	}
 }

@@ -16,10 +16,9 @@ import (
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
-// TestRunsAreWhatNextGivesOneByOne: with damage anywhere, reads that fail and a start in the middle
-// of a group, what Next reads in runs is what it gives when it is asked for one record at a time:
-// records, positions, and what is counted as damage.
-func TestRunsAreWhatNextGivesOneByOne(t *testing.T) {
+// Next's batched fast path must produce the same records, positions and damage counts as reading
+// one record at a time, even with damage, read errors, or a start in the middle of a group.
+func TestBatchedReadsMatchSingleReads(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		disk, coords := damagedLog(t, rt)
 		from := Position{Segment: 1, Index: uint64(rapid.IntRange(1, 20).Draw(rt, "from"))}
@@ -42,7 +41,7 @@ func TestRunsAreWhatNextGivesOneByOne(t *testing.T) {
 			return rapid.IntRange(1, 50).Draw(rt, "maxRecords"), rapid.OneOf(rapid.IntRange(1, 2000),
 				rapid.IntRange(1, 1<<20)).Draw(rt, "maxBytes")
 		})
-		// The segment that is prepared for what comes next may be there or not.
+		// The next segment may or may not have been prepared yet.
 		if one.pos.Segment == runs.pos.Segment && one.pos != runs.pos || one.damaged != runs.damaged ||
 			one.lost != runs.lost || one.others != runs.others {
 			rt.Fatalf("runs end at %v with %d damaged, %d lost; one by one it is %v, %d, %d", runs.pos,
@@ -67,11 +66,10 @@ func TestRunsAreWhatNextGivesOneByOne(t *testing.T) {
 	})
 }
 
-// sourceFor is the source that a payload of damagedLog comes from.
+// sourceFor returns the source that damagedLog assigns to a payload.
 func sourceFor(payload []byte) record.Source { return record.Source(payload[0]) & record.MaxSource }
 
-// damagedLog returns a disk with up to three segments, sealed or not, of which some bytes were
-// overwritten, and what had been appended.
+// damagedLog returns a disk with randomly damaged segments, and the coordinates of all records.
 func damagedLog(t *testing.T, rt *rapid.T) (*vfstest.Disk, []record.Coordinate) {
 	disk := vfstest.NewDisk()
 	var coords []record.Coordinate
@@ -127,8 +125,8 @@ func damagedLog(t *testing.T, rt *rapid.T) (*vfstest.Disk, []record.Coordinate) 
 	return disk, coords
 }
 
-// found is what a reader gave.
-type found struct {
+// readResult is the result of readWith.
+type readResult struct {
 	records []record.Record
 	pos     Position
 	damaged uint64
@@ -136,13 +134,16 @@ type found struct {
 	others  uint64
 }
 
-// readWith reads up to end with the bounds that it is given for each call, while reads fail as fail
-// says.
+// readWith reads up to end while injecting the read fault fail. bounds supplies the limits for each
+// call to Next.
 func readWith(rt *rapid.T, disk *vfstest.Disk, from, end Position, only record.Sources, fail vfstest.Fault,
 	bounds func() (int, int),
-) found {
+) readResult {
 	inj := vfstest.NewInjector(disk)
-	l, err := Open("", Options{FS: inj, SegmentBytes: MinSegmentBytes, ReadTimeout: 1})
+	l, err := Open("", Options{
+		FS: inj, SegmentBytes: MinSegmentBytes, ReadTimeout: 1,
+		Now: func() time.Time { return time.Unix(1, 0) }, // replaces append times that damage has lost
+	})
 	if err != nil {
 		rt.Fatal(err)
 	}
@@ -153,17 +154,17 @@ func readWith(rt *rapid.T, disk *vfstest.Disk, from, end Position, only record.S
 	}
 	r := s.NewReader(from)
 	r.Only(only)
-	var out found
+	var out readResult
 	for idle, calls := 0, 0; idle <= 15; calls++ {
 		if calls > 10_000 {
-			rt.Fatal("the reader comes to no end")
+			rt.Fatal("the reader does not terminate")
 		}
 		had, at := len(out.records), r.Position()
 		records, bytes := bounds()
 		if out.records, err = r.Next(out.records, records, bytes, end); err != nil && fail.Err == nil {
 			rt.Fatal(err)
 		}
-		if n := len(out.records); n > had && r.Position().Before(behind(s, out.records[n-1].Coordinate)) {
+		if n := len(out.records); n > had && r.Position().Before(positionAfter(s, out.records[n-1].Coordinate)) {
 			rt.Fatalf("position %v is before the end of %+v", r.Position(), out.records[n-1].Coordinate)
 		}
 		if idle++; len(out.records) > had || r.Position() != at {

@@ -11,9 +11,9 @@ import (
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
-// TestNextKeepsItsBounds: whatever the groups, the bounds and the end, the reader returns every
-// record once, in order, with the bytes that were appended, and never more than was asked for.
-func TestNextKeepsItsBounds(t *testing.T) {
+// For any groups, limits and end position, Next returns every record once, in order and unchanged,
+// and respects the limits.
+func TestNextRespectsLimits(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		l := openTest(t, vfstest.NewDisk(), Options{SegmentBytes: MinSegmentBytes})
 		defer l.Close()
@@ -36,17 +36,17 @@ func TestNextKeepsItsBounds(t *testing.T) {
 		defer r.Close()
 		var all []record.Record
 		for len(all) < len(want) {
-			most, mostBytes := rapid.IntRange(1, 9).Draw(rt, "maxRecords"), rapid.OneOf(rapid.IntRange(1, 1000),
+			maxRecords, maxBytes := rapid.IntRange(1, 9).Draw(rt, "maxRecords"), rapid.OneOf(rapid.IntRange(1, 1000),
 				rapid.IntRange(1, 1<<20)).Draw(rt, "maxBytes")
 			var end Position
 			stop := len(want)
 			if rapid.Bool().Draw(rt, "ends") {
 				stop = rapid.IntRange(len(all)+1, len(want)).Draw(rt, "end")
-				end = behind(s, want[stop-1])
+				end = positionAfter(s, want[stop-1])
 			}
 			had := len(all)
 			var err error
-			if all, err = r.Next(all, most, mostBytes, end); err != nil {
+			if all, err = r.Next(all, maxRecords, maxBytes, end); err != nil {
 				rt.Fatal(err)
 			}
 			size := 0
@@ -54,17 +54,17 @@ func TestNextKeepsItsBounds(t *testing.T) {
 				size += len(rec.Payload)
 			}
 			switch n := len(all) - had; {
-			case n == 0 || n > most || n > 1 && size > mostBytes || len(all) > stop:
-				rt.Fatalf("%d records of %d bytes, bounds %d and %d, up to record %d of %d", n, size, most,
-					mostBytes, stop, len(all))
-			case n < most && len(all) < stop && size+len(payloads[len(all)]) <= mostBytes:
-				rt.Fatalf("%d records of %d bytes, where bounds %d and %d have room for the next", n, size, most,
-					mostBytes)
+			case n == 0 || n > maxRecords || n > 1 && size > maxBytes || len(all) > stop:
+				rt.Fatalf("%d records of %d bytes, bounds %d and %d, up to record %d of %d", n, size, maxRecords,
+					maxBytes, stop, len(all))
+			case n < maxRecords && len(all) < stop && size+len(payloads[len(all)]) <= maxBytes:
+				rt.Fatalf("%d records of %d bytes, but limits %d and %d allow another", n, size, maxRecords,
+					maxBytes)
 			}
 			at := r.Position()
-			if at.Before(behind(s, want[len(all)-1])) || len(all) < len(want) &&
-				!at.Before(behind(s, want[len(all)])) {
-				rt.Fatalf("position %v behind record %v", at, want[len(all)-1])
+			if at.Before(positionAfter(s, want[len(all)-1])) || len(all) < len(want) &&
+				!at.Before(positionAfter(s, want[len(all)])) {
+				rt.Fatalf("position %v after record %v", at, want[len(all)-1])
 			}
 		}
 		for i, rec := range all {
@@ -77,8 +77,7 @@ func TestNextKeepsItsBounds(t *testing.T) {
 	})
 }
 
-// behind returns the position behind a record.
-func behind(s *Shard, c record.Coordinate) Position {
+func positionAfter(s *Shard, c record.Coordinate) Position {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, f := range s.segs {

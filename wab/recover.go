@@ -1,6 +1,7 @@
 package wab
 
 import (
+	"cmp"
 	"io/fs"
 
 	"github.com/weir-agent/weir/wab/cursorfile"
@@ -8,94 +9,103 @@ import (
 	"github.com/weir-agent/weir/wab/segfile"
 )
 
-// recoverShard makes readable what a shard's folder holds. What has to be mended is done later, and again
-// after a death, by the keeper. A folder that is fresh gets its cursor file, so that one without it has lost
-// it.
-func (s *Shard) recoverShard(fresh bool) error {
-	entries, err := s.log.folder.List(s.dir)
+// loader recovers the segments of earlier runs. It runs in Open, and later on the housekeeper's
+// goroutine for segments that could not be read.
+type loader struct {
+	*shardState
+	cursor *cursorStore
+	damage damageHandler
+}
+
+// load builds the segment list and the cursor from the shard's directory. Repairs are left to the
+// housekeeper. A fresh directory gets a cursor file, so a missing one always means it was lost.
+func (l loader) load(fresh bool) error {
+	entries, err := l.log.folder.List(l.dir)
 	if err != nil {
 		return err
 	}
-	state, err := s.loadCursor()
+	state, err := l.cursor.load()
 	if err != nil {
 		return err
 	}
 	if fresh {
-		if err := s.cursor.file.Create(state); err != nil {
+		if err := l.cursor.file.Create(state); err != nil {
 			return err
 		}
 	}
-	s.supply.lastNumber, s.cursor.stored.Highest = state.Highest, state.Highest
-	switch { // nothing else may tell any more which numbers were used
-	case !s.cursor.file.Found():
-		s.supply.lastNumber = uint64(max(0, s.now().UnixMicro()))
-	case s.cursor.file.Damaged():
-		s.supply.lastNumber += cursorfile.LostNumbers
+	l.lastNumber, l.cursor.stored.Highest = state.Highest, state.Highest
+	switch { // without the cursor file, skip past any number that may have been used
+	case !l.cursor.file.Found():
+		l.lastNumber = uint64(max(0, l.now().UnixMicro()))
+	case l.cursor.file.Damaged():
+		l.lastNumber += cursorfile.LostNumbers
 	}
 	for _, e := range entries {
 		if name, ok := segfile.ParseName(e.Name); ok && name.Suffix == segfile.SpareSuffix {
-			s.cursor.Dirty = true // once it is stored the spare file goes
+			l.cursor.Dirty = true // the spare file is removed after the next save
 			if state.Next.Segment <= name.Number {
 				state.Next = Position{Segment: name.Number + 1, Index: 1}
 			}
 		}
 	}
-	s.cursor.atStart = state
-	found, err := s.folder().Read(entries)
+	l.cursor.atStart = state
+	found, err := l.scanner().Read(entries)
 	if err != nil {
 		return err
 	}
-	s.supply.lastNumber = max(s.supply.lastNumber, found.LastNumber)
+	l.lastNumber = max(l.lastNumber, found.LastNumber)
 	for _, r := range found.Segments {
-		f := s.adopt(r)
-		s.log.used.Add(f.bytes())
-		s.segs = append(s.segs, f)
+		f := l.adopt(r)
+		l.log.used.Add(f.bytes())
+		l.segs = append(l.segs, f)
 		if f.unread {
-			s.readFails(f, r.Unread)
+			l.damage.readFails(f, r.Unread)
 		}
 	}
 	for _, r := range found.Empty {
-		s.leftovers = append(s.leftovers, s.adopt(r))
+		l.leftovers = append(l.leftovers, l.adopt(r))
 	}
 	if newest := state.Synced; newest.Segment > 0 {
-		s.missSegment(Position{Segment: newest.Segment, Index: newest.Index + 1})
+		l.reportMissing(Position{Segment: newest.Segment, Index: newest.Index + 1})
 	}
-	for _, f := range s.segs {
-		s.missSegment(f.before)
+	for _, f := range l.segs {
+		l.reportMissing(f.before)
 	}
-	s.restoreCursor(state)
-	for _, f := range s.segs {
+	l.cursor.restore(state)
+	for _, f := range l.segs {
 		if !f.unread {
-			s.foundLocked(f)
+			l.stats.countFound(f, l.cursor.Next)
 		}
 	}
 	return nil
 }
 
-// folder returns what finds out what is in the shard's folder.
-func (s *Shard) folder() *recovery.Folder {
-	return &recovery.Folder{
-		FS: s.log.fs, Dir: s.dir, Shard: s.number, Codec: s.log.opts.Codec, GroupBytes: s.log.opts.GroupBytes,
-		Cursor: s.cursor.atStart, CursorLost: s.cursor.file.Damaged() || !s.cursor.file.Found(),
-		Skipped: func(address string) bool { return s.log.skipped[address] },
-		Report:  s.quarantine, Failed: s.faults.Note,
+// scanner returns a scanner for the shard's directory.
+func (l loader) scanner() *recovery.Scanner {
+	return &recovery.Scanner{
+		FS: l.log.fs, Dir: l.dir, Shard: l.number, Codec: l.log.opts.Codec, GroupBytes: l.log.opts.GroupBytes,
+		Cursor: l.cursor.atStart, CursorLost: l.cursor.file.Damaged() || !l.cursor.file.Found(),
+		Skipped: func(address string) bool { return l.log.skipped[address] },
+		Report:  l.damage.quarantine, Failed: l.faults.Record,
 		Ignored: func(name, why string) {
-			s.mu.Lock()
-			s.stats.ignored++
-			s.mu.Unlock()
-			s.faults.Note("ignored", &segfile.CorruptError{
-				Segment: s.path(name), Reason: why + ": left alone", Err: fs.ErrInvalid,
+			l.mu.Lock()
+			l.stats.ignored++
+			l.mu.Unlock()
+			l.faults.Record("ignored", &segfile.CorruptError{
+				Segment: l.path(name), Reason: why + ": left alone", Err: fs.ErrInvalid,
 			})
 		},
 	}
 }
 
-// adopt returns a segment that was there when the log was opened.
-func (s *Shard) adopt(r *recovery.Segment) *segmentFile {
-	f := s.describe(r.Number, r.Run)
+// adopt converts a recovered segment to a segmentFile.
+func (l loader) adopt(r *recovery.Segment) *segmentFile {
+	f := l.describe(r.Number, r.Run)
 	f.name, f.size, f.sealed, f.closed, f.recovered = r.Path, r.Size, r.Sealed(), true, true
 	f.header, f.first, f.last, f.torn, f.before = r.Header, r.First, r.Last, r.Torn, r.Before
-	f.keep, f.emptied, f.partial, f.unusable = r.Suspect, r.Emptied, r.Partial, r.Unusable
+	f.suspect, f.emptied, f.partial, f.unusable = r.Suspect, r.Emptied, r.Partial, r.Unusable
+	f.last = cmp.Or(f.last, l.now().UnixNano()) // 0 if the last group header is damaged
+	f.first = cmp.Or(f.first, f.last)
 	f.failed, f.untouched = r.Untouched, r.Untouched != nil
 	if f.unread = r.Unread != nil; f.unread {
 		f.off, f.tail = r.End, r.End
@@ -105,21 +115,96 @@ func (s *Shard) adopt(r *recovery.Segment) *segmentFile {
 	return f
 }
 
-// missSegment reports the segment whose records end before end, if it should be there. What is lost with it
-// was found, too.
-func (s *Shard) missSegment(end Position) {
-	if s.cursor.unknown || end.Segment == 0 {
+// reportMissing reports the segment that ends at end if it should exist but does not. Its records
+// count as both found and lost, so that the totals add up.
+func (l loader) reportMissing(end Position) {
+	if l.cursor.unknown || end.Segment == 0 {
 		return
 	}
 	has := func(number uint64) bool {
-		f := s.segmentFrom(Position{Segment: number})
+		f := l.segmentFrom(Position{Segment: number})
 		return f != nil && f.number == number
 	}
-	for _, d := range s.folder().Missing(end, has) {
-		before := s.Stats().Lost
-		_ = s.quarantine(nil, d) // which notes its error
-		s.mu.Lock()
-		s.stats.found += uint64(s.stats.lost - before)
-		s.mu.Unlock()
+	for _, d := range l.scanner().Missing(end, has) {
+		l.mu.Lock()
+		before := l.stats.lost
+		l.mu.Unlock()
+		_ = l.damage.quarantine(nil, d) // it records its own error
+		l.mu.Lock()
+		l.stats.found += uint64(l.stats.lost - before)
+		l.mu.Unlock()
 	}
+}
+
+// retryUnread retries the segments that could not be read when the log was opened.
+func (l loader) retryUnread() (failed bool) {
+	next := func(after uint64) *segmentFile {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		return l.segs.first(func(f *segmentFile) bool { return f.unread && f.number > after })
+	}
+	for old := next(0); old != nil; old = next(old.number) {
+		scanner := l.scanner()
+		r := scanner.Describe(old.name, segfile.Name{Number: old.number, Run: old.run, Suffix: old.suffix()}, old.size)
+		r.Partial = l.damage.isPartial(old)
+		held, err := scanner.Examine(r)
+		switch {
+		case err == nil:
+			l.replaceUnread(old, l.adopt(r), held)
+			continue
+		case r.Partial: // even the readable parts are unusable
+			err = l.giveUp(old, err)
+		default:
+			l.damage.readFails(old, err)
+		}
+		failed = failed || err != nil
+	}
+	return failed
+}
+
+// replaceUnread replaces the placeholder old with f. held reports whether f has records.
+func (l loader) replaceUnread(old, f *segmentFile, held bool) {
+	l.mu.Lock()
+	i := l.segs.search(Position{Segment: old.number})
+	l.log.used.Add(f.bytes() - old.bytes())
+	if held {
+		f.suspect = f.suspect || f.number < l.cursor.Next.Segment
+		l.segs[i] = f
+		l.stats.countFound(f, l.cursor.Next)
+	} else {
+		l.segs = l.segs.without(old)
+		l.leftovers = append(l.leftovers, f)
+	}
+	l.damage.readWorksLocked(old)
+	l.arrived.Broadcast()
+	l.mu.Unlock()
+	l.reportMissing(f.before)
+}
+
+// giveUp moves a completely unreadable segment to quarantine and drops it from the list.
+func (l loader) giveUp(f *segmentFile, cause error) error {
+	first := uint64(1)
+	l.mu.Lock()
+	if next := l.cursor.Next; next.Segment == f.number {
+		first = next.Index
+	}
+	l.mu.Unlock()
+	d := segfile.Damage{
+		Segment: f.addr, Length: f.size, FirstIndex: first, Lost: -1,
+		Reason: "the segment cannot be read: " + cause.Error(), Unreadable: true,
+	}
+	if err := l.damage.quarantine(nil, d); err != nil {
+		return err
+	}
+	if err := l.damage.keepWhole(f); err != nil {
+		l.faults.Record("quarantine", err)
+		return err
+	}
+	l.mu.Lock()
+	l.segs = l.segs.without(f)
+	l.log.used.Add(-f.bytes())
+	l.damage.readWorksLocked(f)
+	l.arrived.Broadcast()
+	l.mu.Unlock()
+	return nil
 }

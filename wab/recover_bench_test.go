@@ -14,8 +14,8 @@ import (
 	"github.com/weir-agent/weir/wab/segment"
 )
 
-// openDirEnv makes the test binary open the folder it names, say how long that took and what memory
-// it needed, and end.
+// openDirEnv makes the test binary open the named directory, print the time and memory that took,
+// and exit.
 const openDirEnv = "WAB_TEST_OPEN"
 
 // openChild is the process whose time and memory BenchmarkRecover measures.
@@ -34,7 +34,7 @@ func openChild(dir string) error {
 	return log.Close()
 }
 
-// peakMiB is the highest resident size of this process so far.
+// peakMiB returns this process's peak resident set size.
 func peakMiB() (float64, error) {
 	b, err := os.ReadFile("/proc/self/status")
 	if err != nil {
@@ -46,8 +46,8 @@ func peakMiB() (float64, error) {
 	return kib / 1024, err
 }
 
-// BenchmarkRecover opens folders with a large backlog, each in a process of its own: `make
-// recover-bench`. It needs some 12 GiB of space in the temporary folder.
+// BenchmarkRecover opens directories with a large backlog, each in a child process. Run it with
+// make recover-bench. It needs about 12 GiB in the temporary directory.
 func BenchmarkRecover(b *testing.B) {
 	for _, test := range []struct {
 		name     string
@@ -83,9 +83,9 @@ func BenchmarkRecover(b *testing.B) {
 	}
 }
 
-// cloneSegments fills a data folder with copies of one sealed segment, each under its own number,
-// and returns how many records there are. The last one has no footer, as after a kill. With no
-// groups a segment has one record.
+// cloneSegments fills a data directory with n renumbered copies of one sealed segment, and returns
+// the number of records. The last copy has no footer, as after a kill. If groups is 0, each segment
+// has one record.
 func cloneSegments(dir string, n, groups int) (records int, err error) {
 	const instance, nonce = 0xabcdef, 0x1234567
 	var body bytes.Buffer
@@ -112,8 +112,8 @@ func cloneSegments(dir string, n, groups int) (records int, err error) {
 	body.Write(make([]byte, at-end))
 	foot := segment.Footer{Records: index, End: end, First: 1, Last: 1, Back: 1, BackRecords: uint32(index)}
 	whole := segment.AppendFooter(body.Bytes(), foot, nonce, at)
-	folder := filepath.Join(dir, "shard_00")
-	if err := os.Mkdir(folder, 0o700); err != nil {
+	shardDir := filepath.Join(dir, "shard_00")
+	if err := os.Mkdir(shardDir, 0o700); err != nil {
 		return 0, err
 	}
 	if err := os.WriteFile(filepath.Join(dir, "instance"), fmt.Appendf(nil, "%016x\n", instance), 0o600); err != nil {
@@ -128,7 +128,7 @@ func cloneSegments(dir string, n, groups int) (records int, err error) {
 		if number == n+1 {
 			name, rest = strings.TrimSuffix(name, ".sealed"), whole[:len(whole)-segment.FooterBytes]
 		}
-		f, err := os.Create(filepath.Join(folder, name))
+		f, err := os.Create(filepath.Join(shardDir, name))
 		if err != nil {
 			return 0, err
 		}

@@ -14,11 +14,11 @@ import (
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
-// removeAll removes every file whose name matches pattern, and folders that do.
+// removeAll removes the files and directories that match pattern.
 func removeAll(t *testing.T, disk *vfstest.Disk, pattern string) {
 	t.Helper()
 	names := disk.Names()
-	for i := len(names) - 1; i >= 0; i-- { // what is in a folder first
+	for i := len(names) - 1; i >= 0; i-- { // children before their directory
 		match, err := path.Match(pattern, names[i])
 		if match {
 			err = disk.Remove(names[i])
@@ -29,10 +29,9 @@ func removeAll(t *testing.T, disk *vfstest.Disk, pattern string) {
 	}
 }
 
-// TestRemovedFilesCostNoAck: whatever is removed under the running log, no ack is given into a file
-// without a name, appends work again by themselves, and what was acked into the open segment
-// survives a restart.
-func TestRemovedFilesCostNoAck(t *testing.T) {
+// Whatever is deleted under a running log, no record is acked into an unlinked file, appends resume
+// automatically, and the active segment's acked records survive a restart.
+func TestRemovedFilesLoseNoAckedRecord(t *testing.T) {
 	for name, patterns := range map[string][]string{
 		"the active segment": {"shard_00/seg_00000001-*"},
 		"the next segment":   {"shard_00/seg_00000002-*"},
@@ -57,10 +56,10 @@ func TestRemovedFilesCostNoAck(t *testing.T) {
 						if err := l.Push(s, tier, l.Payload(100)); err != nil && !errors.Is(err, wab.ErrRemoved) {
 							t.Errorf("push: got %v, want ErrRemoved", err)
 						}
-						pass(10 * time.Second)
+						advance(10 * time.Second)
 					}
 					mustPush(t, l, s, record.Durable, 100)
-					pass(time.Minute)
+					advance(time.Minute)
 					if st := s.Stats(); len(st.Faults) > 0 || !st.Accepting {
 						t.Errorf("accepting %v, faults %v, want none", st.Accepting, st.Faults)
 					}
@@ -78,17 +77,17 @@ func TestRemovedFilesCostNoAck(t *testing.T) {
 	}
 }
 
-// TestRemovedWhileIdle: the open segment is removed and nothing is pushed any more. Whatever comes next, what
-// was acked into it is there at the next start.
+// If the active segment is deleted while the log is idle, its acked records still survive a
+// restart.
 func TestRemovedWhileIdle(t *testing.T) {
 	for name, next := range map[string]func(t *testing.T, s *wab.Shard){
-		"stopped at once": func(*testing.T, *wab.Shard) {},
-		"sealed":          func(t *testing.T, s *wab.Shard) { mustSeal(t, s) },
+		"closed immediately": func(*testing.T, *wab.Shard) {},
+		"sealed":             func(t *testing.T, s *wab.Shard) { mustSeal(t, s) },
 		"sealed, and time passes": func(t *testing.T, s *wab.Shard) {
 			mustSeal(t, s)
-			pass(time.Minute)
+			advance(time.Minute)
 		},
-		"time passes": func(*testing.T, *wab.Shard) { pass(time.Minute) },
+		"time passes": func(*testing.T, *wab.Shard) { advance(time.Minute) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -96,7 +95,7 @@ func TestRemovedWhileIdle(t *testing.T) {
 				log := open(t, disk)
 				s := log.Shards()[0]
 				mustPush(t, l, s, record.Durable, 100, 100, 100)
-				pass(time.Second)
+				advance(time.Second)
 				removeAll(t, disk, "shard_00/seg_*")
 				next(t, s)
 				killed := disk.Image(vfstest.Choice{Keep: vfstest.KeepNone})
@@ -104,13 +103,13 @@ func TestRemovedWhileIdle(t *testing.T) {
 					t.Logf("close: %v", err)
 				}
 				if out := reopen(t, disk, l); out.missing > 0 || out.lost > 0 {
-					t.Errorf("after a stop %d acked records are missing, %d counted as lost", out.missing, out.lost)
+					t.Errorf("restart: %d acked records are missing, %d counted as lost", out.missing, out.lost)
 				}
 				if !strings.Contains(name, "time passes") {
-					return // it could not notice yet
+					return // the log has not had time to notice
 				}
 				if out := reopen(t, killed, l); out.missing > 0 || out.lost > 0 {
-					t.Errorf("after a power cut %d acked records are missing, %d counted as lost", out.missing, out.lost)
+					t.Errorf("power cut: %d acked records are missing, %d counted as lost", out.missing, out.lost)
 				}
 			})
 		})
@@ -124,13 +123,13 @@ func mustSeal(t *testing.T, s *wab.Shard) {
 	}
 }
 
-// TestRemovedSegmentsOfTheBacklogAreCounted: what was only on disk is lost, and said so exactly.
-func TestRemovedSegmentsOfTheBacklogAreCounted(t *testing.T) {
+// The records of a deleted sealed segment are lost, and counted exactly.
+func TestRemovedBacklogSegmentsAreCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk, l := sealedLog(t, 3)
 		log := open(t, disk)
 		s := log.Shards()[0]
-		pass(time.Second)
+		advance(time.Second)
 		if err := disk.Remove(segments(t, disk)[1]); err != nil {
 			t.Fatal(err)
 		}
@@ -144,8 +143,8 @@ func TestRemovedSegmentsOfTheBacklogAreCounted(t *testing.T) {
 	})
 }
 
-// TestSecondLogNeverTouchesALivingOne, though its lock file was removed.
-func TestSecondLogNeverTouchesALivingOne(t *testing.T) {
+// A second Open fails without changing anything, even if the lock file was deleted.
+func TestSecondOpenIsRefusedWithoutLockFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk, l := vfstest.NewDisk(), NewLedger()
 		log := open(t, disk)
@@ -153,7 +152,7 @@ func TestSecondLogNeverTouchesALivingOne(t *testing.T) {
 		if err := disk.Remove("LOCK"); err != nil {
 			t.Fatal(err)
 		}
-		synctest.Wait() // the next segment is made ahead
+		synctest.Wait() // wait until the next segment is prepared
 		before := strings.Join(disk.Names(), " ")
 		opts := crashOptions()
 		opts.FS = disk
@@ -161,14 +160,14 @@ func TestSecondLogNeverTouchesALivingOne(t *testing.T) {
 			t.Errorf("Open: got %v, want ErrLocked", err)
 		}
 		if after := strings.Join(disk.Names(), " "); after != before {
-			t.Errorf("the folder was changed from %s to %s", before, after)
+			t.Errorf("the directory was changed from %s to %s", before, after)
 		}
 		closeLog(t, log)
 	})
 }
 
-// TestClonesNeverShareAnID: copies of a data folder that go on by themselves, at the same number
-// and with the same payloads, give each record an id of its own.
+// Copies of a data directory never share new record ids, even with the same segment numbers and
+// payloads.
 func TestClonesNeverShareAnID(t *testing.T) {
 	golden, l := sealedLog(t, 2)
 	golden = activeLog(t, golden, l, 2)
@@ -176,7 +175,7 @@ func TestClonesNeverShareAnID(t *testing.T) {
 	const clones = 5
 	for range clones {
 		disk := golden.Clone()
-		for range 2 { // the second time from a folder that has a run of its own
+		for range 2 { // the second time, the clone already has a run of its own
 			log := open(t, disk)
 			ticket, err := log.Shards()[0].Append(record.Durable, []byte("same"), []byte("same"))
 			if err == nil {
@@ -197,6 +196,6 @@ func TestClonesNeverShareAnID(t *testing.T) {
 		}
 	}
 	if want := backlog + 4*clones; len(ids) != want {
-		t.Errorf("got %d ids, want %d: those of the backlog once, and each new record's own", len(ids), want)
+		t.Errorf("got %d ids, want %d: the shared backlog plus one per new record", len(ids), want)
 	}
 }

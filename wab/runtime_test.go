@@ -15,15 +15,14 @@ import (
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
-// TestCloseWaitsForAWriteThatRuns: a segment whose first group is being written is not an empty
-// one.
-func TestCloseWaitsForAWriteThatRuns(t *testing.T) {
+// Close must not treat a segment as empty while its first group is being written.
+func TestCloseWaitsForWriteInProgress(t *testing.T) {
 	for _, tier := range []record.Durability{record.Durable, record.Buffered} {
 		synctest.Test(t, func(t *testing.T) {
 			disk, inj, log, l, s := rig(t)
 			gate := vfstest.NewGate()
 			inj.Add(vfstest.Fault{Kinds: vfstest.WriteAt, Gate: gate})
-			go l.Push(s, tier, l.Payload(100)) // nacked or acked: the ledger knows
+			go l.Push(s, tier, l.Payload(100)) // the ledger records the outcome
 			<-gate.Reached()
 			closed := make(chan error)
 			go func() { closed <- log.Close() }()
@@ -41,9 +40,8 @@ func TestCloseWaitsForAWriteThatRuns(t *testing.T) {
 	}
 }
 
-// TestBufferedAckBesideAHeldSync: while the disk hangs in an fdatasync, Buffered records are acked,
-// whoever else waits.
-func TestBufferedAckBesideAHeldSync(t *testing.T) {
+// Buffered records are acked during a stalled fdatasync, even if Durable records are waiting.
+func TestBufferedAckDuringStalledSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk, inj, log, l, s := rig(t)
 		sync, write := vfstest.NewGate(), vfstest.NewGate()
@@ -91,12 +89,12 @@ func TestBufferedAckBesideAHeldSync(t *testing.T) {
 	})
 }
 
-// healed lets a log that had a fault run on and checks that no trace of it is left: all is
-// accepted, nothing is wrong any more, and what is confirmed goes away.
-func healed(t *testing.T, l *Ledger, log *wab.Log, what string) {
+// checkHealed keeps using a log after a fault, and checks that it accepts appends, reports no
+// faults and removes confirmed segments.
+func checkHealed(t *testing.T, l *Ledger, log *wab.Log, what string) {
 	t.Helper()
 	s := log.Shards()[0]
-	pass(3 * time.Second)
+	advance(3 * time.Second)
 	for range 4 {
 		for range 12 {
 			if err := l.Push(s, record.Durable, l.Payload(9000)); err != nil {
@@ -107,19 +105,19 @@ func healed(t *testing.T, l *Ledger, log *wab.Log, what string) {
 			t.Fatalf("%s: push: %v", what, err)
 		}
 		drain(t, l, s)
-		pass(3 * time.Second)
+		advance(3 * time.Second)
 	}
 	st := s.Stats()
 	if len(st.Faults) > 0 || !st.Accepting {
-		t.Errorf("%s: still wrong: %+v, accepting: %v", what, st.Faults, st.Accepting)
+		t.Errorf("%s: faults remain: %+v, accepting: %v", what, st.Faults, st.Accepting)
 	}
 	if st.Segments > 2 || st.BacklogRecords != 0 {
-		t.Errorf("%s: %d segments and %d records are left after all was confirmed", what, st.Segments,
+		t.Errorf("%s: %d segments and %d records are left after confirming all", what, st.Segments,
 			st.BacklogRecords)
 	}
 }
 
-// work is what a daemon does, without opening and closing.
+// work appends, reads and confirms like a daemon.
 func work(l *Ledger, s *wab.Shard) {
 	for i := range 14 {
 		tier := record.Durable
@@ -135,12 +133,12 @@ func work(l *Ledger, s *wab.Shard) {
 			s.Confirm(r.Position(), nil)
 			r.Close()
 		}
-		pass(time.Second)
+		advance(time.Second)
 	}
 }
 
-// TestHealsAfterEveryFault fails each operation of a run in turn, once or for a while, and sees the
-// log go on by itself.
+// TestHealsAfterEveryFault fails each operation in turn, once or for a while, and checks that the
+// log recovers without a restart.
 func TestHealsAfterEveryFault(t *testing.T) {
 	const all = vfstest.Mutating | vfstest.Open | vfstest.OpenRead | vfstest.ReadAt | vfstest.Space
 	for _, test := range []struct {
@@ -148,7 +146,7 @@ func TestHealsAfterEveryFault(t *testing.T) {
 		fault vfstest.Fault
 	}{
 		{"EIO", vfstest.Fault{Kinds: all, Err: syscall.EIO}},
-		{"EIO, done nonetheless", vfstest.Fault{Kinds: vfstest.Mutating, Err: syscall.EIO, Late: true}},
+		{"EIO after taking effect", vfstest.Fault{Kinds: vfstest.Mutating, Err: syscall.EIO, Late: true}},
 		{"dropped pages", vfstest.Fault{Kinds: vfstest.SyncData, Err: syscall.EIO, Drop: true}},
 		{"short write", vfstest.Fault{Kinds: vfstest.WriteAt, Err: syscall.ENOSPC, Short: 100}},
 		{"no space for a while", vfstest.Fault{
@@ -185,7 +183,7 @@ func TestHealsAfterEveryFault(t *testing.T) {
 					if fired {
 						what = fmt.Sprintf("operation %d: %v, failures %v", k, inj.Fired()[0].Op, failures)
 					}
-					healed(t, l, log, what)
+					checkHealed(t, l, log, what)
 					for name, choice := range images(k) {
 						verify(t, disk.Image(choice), l, true, what+", image "+name)
 					}
@@ -200,8 +198,8 @@ func TestHealsAfterEveryFault(t *testing.T) {
 	}
 }
 
-// TestLowSpacePasses: free space under the limit refuses appends, and they go on when it is back.
-func TestLowSpacePasses(t *testing.T) {
+// Appends are refused while free space is below the limit, and resume afterwards.
+func TestAppendsResumeAfterLowSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfstest.NewDisk()
 		opts := crashOptions()
@@ -215,42 +213,41 @@ func TestLowSpacePasses(t *testing.T) {
 		s := log.Shards()[0]
 		mustPush(t, l, s, record.Durable, 100)
 		disk.SetFree(1000)
-		for range 3 { // the first of them wakes the keeper, which looks
+		for range 3 { // the first push wakes the housekeeper, which checks the space
 			err = l.Push(s, record.Buffered, l.Payload(10))
-			pass(time.Second)
+			advance(time.Second)
 		}
 		if !errors.Is(err, wab.ErrNoSpace) {
 			t.Errorf("with little space: %v", err)
 		}
 		disk.SetFree(vfstest.DiskBytes)
-		pass(5 * time.Second)
+		advance(5 * time.Second)
 		mustPush(t, l, s, record.Durable, 100)
 		closeLog(t, log)
 		verify(t, disk, l, false, "after the close")
 	})
 }
 
-// TestLargeRecordThatFoundNoSpace does not keep small ones from being accepted.
-func TestLargeRecordThatFoundNoSpace(t *testing.T) {
+// A record that is too large for the disk must not block smaller ones.
+func TestNoSpaceForLargeRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk, _, log, l, s := rig(t)
 		disk.SetFree(1 << 20)
 		if err := l.Push(s, record.Durable, l.Payload(8<<20)); !errors.Is(err, wab.ErrNoSpace) {
 			t.Errorf("a record larger than the disk: %v", err)
 		}
-		pass(5 * time.Second)
+		advance(5 * time.Second)
 		for range 40 {
 			mustPush(t, l, s, record.Durable, 4000)
-			pass(time.Second)
+			advance(time.Second)
 		}
 		closeLog(t, log)
 		verify(t, disk, l, false, "after the close")
 	})
 }
 
-// TestNewestRecordsAreReadFromMemory: a reader at the end of the log needs no read of a file, over
-// groups of each size, over rotations, and in a segment that is larger than the memory; and it gets
-// the bytes that the files hold.
+// A reader that has caught up does no file reads, for any group size, across rotations, and with a
+// segment larger than the cache. It gets the same bytes as the files contain.
 func TestNewestRecordsAreReadFromMemory(t *testing.T) {
 	for _, test := range []struct {
 		name    string
@@ -299,8 +296,8 @@ func TestNewestRecordsAreReadFromMemory(t *testing.T) {
 	}
 }
 
-// TestFailingStepsAreRetriedWithAPause: a rename or an unlink that keeps failing is tried about once in
-// RetryInterval, also while somebody listens for failures and producers keep the log busy.
+// A rename or unlink that keeps failing is retried about once per RetryInterval, even with a
+// failure observer and busy producers.
 func TestFailingStepsAreRetriedWithAPause(t *testing.T) {
 	for name, kind := range map[string]vfstest.Kind{"rename": vfstest.Rename, "remove": vfstest.Remove} {
 		t.Run(name, func(t *testing.T) {
@@ -315,7 +312,7 @@ func TestFailingStepsAreRetriedWithAPause(t *testing.T) {
 					t.Fatal(err)
 				}
 				s := log.Shards()[0]
-				pass(time.Second)
+				advance(time.Second)
 				inj.Add(vfstest.Fault{Kinds: kind, Name: "shard_00/*", Err: syscall.EIO, Sticky: true})
 				inj.Record(kind)
 				drain(t, l, s)
@@ -324,8 +321,8 @@ func TestFailingStepsAreRetriedWithAPause(t *testing.T) {
 				}
 				const seconds = 60
 				for range 10 * seconds {
-					_ = l.Push(s, record.Durable, l.Payload(10)) // refused while no segment can be made
-					pass(100 * time.Millisecond)
+					_ = l.Push(s, record.Durable, l.Payload(10)) // refused while no segment can be created
+					advance(100 * time.Millisecond)
 				}
 				if tries := len(inj.Log()); tries == 0 || tries > 10*seconds {
 					t.Errorf("got %d tries in %d seconds", tries, seconds)

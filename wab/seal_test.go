@@ -13,8 +13,7 @@ import (
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
-// TestSeal: a seal ends the active segment and no other, its records stay readable in order, and
-// appends go on behind it.
+// Seal closes only the active segment. Its records stay readable in order, and appends continue.
 func TestSeal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk, l := vfstest.NewDisk(), NewLedger()
@@ -23,7 +22,7 @@ func TestSeal(t *testing.T) {
 		if err := s.Seal(); err != nil {
 			t.Fatalf("Seal of an empty segment: %v", err)
 		}
-		pass(time.Second)
+		advance(time.Second)
 		if got := files(t, disk, "shard_00", ".wab.sealed"); len(got) != 0 {
 			t.Errorf("an empty segment was sealed: %q", got)
 		}
@@ -33,7 +32,7 @@ func TestSeal(t *testing.T) {
 			if err := s.Seal(); err != nil {
 				t.Fatalf("Seal: %v", err)
 			}
-			pass(time.Second)
+			advance(time.Second)
 		}
 		mustPush(t, l, s, record.Durable, 50)
 		if got := files(t, disk, "shard_00", ".wab.sealed"); len(got) != 2 {
@@ -70,7 +69,7 @@ func TestSeal(t *testing.T) {
 	})
 }
 
-// TestSealUnderLoad: seals between the appends of several producers lose nothing and never fail.
+// Sealing during concurrent appends never fails or loses a record.
 func TestSealUnderLoad(t *testing.T) {
 	log := open(t, vfstest.NewDisk())
 	s := log.Shards()[0]

@@ -12,10 +12,10 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// segmentList is the segments of a shard, in order of their numbers. Shard.mu guards it.
+// segmentList holds a shard's segments in ascending order. It is guarded by mu.
 type segmentList []*segmentFile
 
-// search returns the place of the first segment at or after pos.
+// search returns the index of the first segment at or after pos.
 func (l segmentList) search(pos Position) int {
 	i, _ := slices.BinarySearchFunc(l, pos.Segment,
 		func(f *segmentFile, n uint64) int { return cmp.Compare(f.number, n) })
@@ -38,7 +38,7 @@ func (l segmentList) first(want func(f *segmentFile) bool) *segmentFile {
 	return nil
 }
 
-// end is the position behind the last record.
+// end returns the position after the last record.
 func (l segmentList) end() Position {
 	if len(l) == 0 {
 		return Position{}
@@ -57,9 +57,9 @@ func (l segmentList) without(f *segmentFile) segmentList {
 	return l
 }
 
-// witness returns what the footer of f says of the segment before it. Records whose sync failed do
-// not count: they were not acked, and may be gone.
-func (l segmentList) witness(f *segmentFile) (back, records uint32) {
+// predecessor returns the reference to the previous segment for f's footer. It counts only synced
+// records, because the others may not survive a power cut.
+func (l segmentList) predecessor(f *segmentFile) (back, records uint32) {
 	for i := l.search(Position{Segment: f.number}) - 1; i >= 0; i-- {
 		if b := l[i]; b.syncedIndex > 0 {
 			if f.number-b.number > math.MaxUint32 || b.syncedIndex > math.MaxUint32 {
@@ -71,12 +71,32 @@ func (l segmentList) witness(f *segmentFile) (back, records uint32) {
 	return 0, 0
 }
 
-// bytes is the size of all files.
+// bytes returns the total size of the files.
 func (l segmentList) bytes() (sum int64) {
 	for _, f := range l {
 		sum += f.size
 	}
 	return sum
+}
+
+func (l segmentList) backlog(from Position) (b Backlog) {
+	for _, f := range l {
+		if f.unread && f.number >= from.Segment {
+			b.Records++
+			b.Bytes += f.bytes()
+			continue
+		}
+		left := f.recordsFrom(from)
+		if left == 0 {
+			continue
+		}
+		b.Records += int64(left)
+		b.Bytes += f.bytes() * int64(left) / int64(f.index)
+		if b.Oldest.IsZero() {
+			b.Oldest = f.clocks.AppendTime(1, f.first)
+		}
+	}
+	return b
 }
 
 // segmentFile is one segment of a shard from its preparation to its removal.
@@ -86,14 +106,14 @@ type segmentFile struct {
 	addr   string // the address in coordinates
 	header segment.Header
 
-	// Guarded by Shard.mu:
-	name      string   // the present path
+	// Guarded by mu:
+	name      string   // the current path
 	file      vfs.File // open for writing; nil once sealed
-	size      int64    // of the file, footer room included
-	tail      int64    // end of the groups that got a place, written or about to be
+	size      int64    // file size, including footerRoom
+	tail      int64    // end of the groups that are written or being written
 	off       int64    // end of the written groups
 	index     uint64   // last index before off
-	syncBegun int64    // end of what was handed to a sync; see place
+	syncBegun int64    // value of off when the last sync began; see place
 	synced    int64
 	// syncedIndex is the last index before synced: the last one that was acked as durable.
 	syncedIndex uint64
@@ -101,39 +121,33 @@ type segmentFile struct {
 	first       int64 // append times, Unix nanoseconds
 	last        int64
 	failed      error // retired: never written or synced again
-	closed      bool  // takes no more groups
+	closed      bool  // accepts no more groups
 	sealed      bool
-	// recovered: it was not written by this run, so that no sync of it is known of.
+	// recovered: written by an earlier run, so it may never have been synced.
 	recovered bool
-	// unread: reads failed when it was found, so that it is not known what it holds. It is neither
-	// read by a Reader nor sealed nor removed until that is known; see readAgain.
+	// unread: recovery could not read it. It is not delivered, sealed or removed; see retryUnread.
 	unread bool
-	// readsFail is since when reads of the file fail; zero while they work.
-	readsFail time.Time
-	// torn is how many of its records were in groups that do not verify and were never proved synced: as a rule
-	// a power cut tore them, so they do not count as lost.
+	// failingSince is when reads began to fail, or zero.
+	failingSince time.Time
+	// torn counts invalid records that were never proved synced. They are not counted as lost.
 	torn uint64
-	// emptied: confirmed, and empty under its spare name; see makeRoom.
+	// emptied: confirmed, renamed to .spare and truncated; see freeSpace.
 	emptied bool
-	// restored: its name was removed while it was open, and leads to a copy now.
+	// restored: deleted while open, and since replaced by a copy.
 	restored bool
-	// partial: reads failed for ReadTimeout. What can be read is delivered; then the file
-	// moves to quarantine, as it is.
+	// partial: reads failed for ReadTimeout. It is delivered as far as possible, then quarantined.
 	partial bool
-	// unusable: neither header nor groups verify, so that nothing in it can be read.
+	// unusable: neither the header nor any group verifies.
 	unusable bool
-	// before: a position behind the last record of the segment before it, as its footer has it;
-	// zero: not known.
+	// before is the end of the previous segment according to the footer, or zero.
 	before Position
-	// keep: it may hold damage that is not in quarantine yet, so it is verified before it is
-	// removed.
-	keep bool
-	// untouched: what is behind its records could not be copied to quarantine. It is neither sealed
-	// nor removed in this run.
+	// suspect: it may hold damage that is not yet quarantined, so it is verified before removal.
+	suspect bool
+	// untouched: its torn tail could not be quarantined, so this run neither seals nor removes it.
 	untouched bool
 }
 
-// provenEnd is the end of what was on stable storage.
+// provenEnd returns the offset up to which the file is known to have been synced.
 func (f *segmentFile) provenEnd() int64 {
 	if f.sealed {
 		return f.size
@@ -141,19 +155,19 @@ func (f *segmentFile) provenEnd() int64 {
 	return f.synced
 }
 
-// footerRoom is what a segment keeps free behind its groups.
+// footerRoom is the space reserved after the last group.
 const footerRoom = 2 * segment.SectorBytes
 
-// place returns where the next group starts: never in a sector that holds bytes that were
-// handed to a sync, so that a torn write cannot touch what is acked.
+// place returns the offset of the next group. It never shares a sector with bytes that a sync has
+// covered, so a torn write cannot damage acked records.
 func (f *segmentFile) place() int64 {
-	if fenced := segment.SectorUp(f.syncBegun); fenced > f.tail {
-		return fenced
+	if boundary := segment.SectorUp(f.syncBegun); boundary > f.tail {
+		return boundary
 	}
 	return f.tail
 }
 
-// holds reports whether a group of n bytes fits behind what has a place.
+// holds reports whether another group of n bytes fits.
 func (f *segmentFile) holds(n int64) bool {
 	return segment.SectorUp(f.tail)+n <= f.size-footerRoom
 }
@@ -161,7 +175,7 @@ func (f *segmentFile) holds(n int64) bool {
 // final reports whether off and index will not change any more.
 func (f *segmentFile) final() bool { return f.closed && f.tail == f.off }
 
-// bytes is what the segment counts against the cap.
+// bytes returns the amount that the segment counts against MaxBytes.
 func (f *segmentFile) bytes() int64 { return f.off - segment.HeaderBytes }
 
 func (f *segmentFile) setEnd(off int64, index uint64) {
@@ -183,7 +197,18 @@ func (f *segmentFile) sealable() bool {
 		!f.partial
 }
 
-// lostName reports whether the name of f was removed while it was open, and no file has it since.
+// lostName reports whether f was deleted while open and has not been restored.
 func (f *segmentFile) lostName() bool {
 	return f.file != nil && f.index > 0 && errors.Is(f.failed, ErrRemoved) && !f.restored
+}
+
+// recordsFrom returns how many records of f are at or after a position.
+func (f *segmentFile) recordsFrom(pos Position) uint64 {
+	switch {
+	case f.number < pos.Segment:
+		return 0
+	case f.number == pos.Segment:
+		return f.index - min(max(pos.Index, 1)-1, f.index)
+	}
+	return f.index
 }

@@ -1,61 +1,51 @@
 package wab
 
 import (
-	"errors"
 	"fmt"
-	"path"
 	"sync"
-	"time"
 
-	"github.com/weir-agent/weir/internal/event"
-	"github.com/weir-agent/weir/internal/faults"
-	"github.com/weir-agent/weir/wab/chain"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/segment"
-	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// Shard is one independent log. Its methods are safe for use by several goroutines.
+// Shard is one independent log. It is safe for concurrent use. Each of its parts uses only those
+// declared above it (wab/README.md, "The parts of a shard").
 type Shard struct {
-	log      *Log
-	number   int
-	dir      string
-	writable bool
-
-	// mu guards what follows, up to faults. It is never held over I/O, a channel operation or a sleep.
-	mu      sync.Mutex
-	closed  bool
-	segs    segmentList
-	active  *segmentFile // the last of segs, or nil while no segment can be made
-	commit  committer
-	supply  supply
-	cursor  cursor
-	stats   statistics
-	arrived event.Event // more can be read
-
-	faults    faults.List    // has its own lock
-	recent    segfile.Recent // the same
-	evidence  *chain.Keeper  // the keeper's; nil without Options.Attest
-	leftovers []*segmentFile // the keeper's: files without records that wait for the cursor to be stored
-	prepare   chan struct{}  // wakes the preparer
-	keep      chan struct{}  // wakes the keeper
-	stop      chan struct{}
-	wg        sync.WaitGroup
+	*shardState
+	damage      damageHandler
+	cursor      *cursorStore
+	preparer    *preparer
+	commit      *committer
+	housekeeper *housekeeper
+	wg          sync.WaitGroup
 }
 
-func (s *Shard) path(name string) string { return path.Join(s.dir, name) }
+func newShard(l *Log, n int) *Shard {
+	st := &shardState{
+		log: l, number: n, dir: segfile.ShardDir(n), writable: n < l.opts.Shards,
+		wakePreparer: make(chan struct{}, 1), wakeHousekeeper: make(chan struct{}, 1), stop: make(chan struct{}),
+		stats: statistics{syncTimes: newSyncTimes()},
+	}
+	s := &Shard{shardState: st, preparer: &preparer{shardState: st}, damage: damageHandler{st}}
+	s.cursor = &cursorStore{shardState: st, fileLock: make(chan struct{}, 1)}
+	s.commit = &committer{shardState: st, preparer: s.preparer, cursor: s.cursor}
+	s.housekeeper = &housekeeper{
+		shardState: st, commit: s.commit, preparer: s.preparer, cursor: s.cursor, damage: s.damage,
+		loader: loader{st, s.cursor, s.damage},
+	}
+	return s
+}
 
-// Append adds payloads, in order, as consecutive records to the group commit that is being
-// gathered; the bytes are copied. It returns at once unless a group is full or the next segment is
-// not ready yet. With an error nothing was appended: ErrFull, ErrNoSpace, ErrRecordSize or
-// ErrClosed. Where only the first payloads found a place, the ticket tells.
+// Append copies payloads, in order, into the gathering group. It blocks only if that group is full
+// or the next segment is not ready. If it returns an error (ErrFull, ErrNoSpace, ErrMoved,
+// ErrRecordSize or ErrClosed), nothing was appended. Partial failures are reported by the ticket.
 func (s *Shard) Append(d record.Durability, payloads ...[]byte) (Ticket, error) {
 	return s.AppendFrom(0, d, payloads...)
 }
 
-// AppendFrom is Append for records from a source, at most record.MaxSource. It is only stored with
-// Options.Sources.
+// AppendFrom is like Append, and tags the records with a source (at most record.MaxSource) if
+// Options.Sources is set.
 func (s *Shard) AppendFrom(from record.Source, d record.Durability, payloads ...[]byte) (Ticket, error) {
 	if !s.log.opts.Sources {
 		from = 0
@@ -69,160 +59,40 @@ func (s *Shard) AppendFrom(from record.Source, d record.Durability, payloads ...
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.admitLocked(bytes); err != nil {
-		s.stats.refused += uint64(len(payloads))
-		return Ticket{}, err
-	}
-	t := Ticket{shard: s, tier: d}
-	for len(payloads) > 0 {
-		g, err := s.roomLocked(segment.RecordBytes(len(payloads[0])))
-		if err != nil {
-			s.stats.refused += uint64(len(payloads))
-			if t.head.n == 0 {
-				return Ticket{}, err
-			}
-			t.add(span{n: len(payloads), err: err})
-			break
-		}
-		n := s.fillGroupLocked(g, from, d, payloads)
-		t.add(span{g: g, at: g.count - n, n: n})
-		payloads = payloads[n:]
-	}
-	return t, nil
+	return s.commit.appendLocked(from, d, payloads, bytes)
 }
 
-// admitLocked checks the caps.
-func (s *Shard) admitLocked(bytes int64) error {
-	switch {
-	case s.closed || !s.writable:
-		return ErrClosed
-	case s.log.folder.Moved():
-		return ErrMoved
-	case s.log.used.Load()+bytes > s.log.opts.MaxBytes:
-		return ErrFull
-	case s.log.folder.LowSpace():
-		return fmt.Errorf("%w: free space is under min_free_bytes", ErrNoSpace)
-	}
-	return nil
-}
+// NewReader returns a reader whose first record is the first one at or after from.
+func (s *Shard) NewReader(from Position) *Reader { return segfile.NewReader(readable{s}, from) }
 
-// fillGroupLocked adds as many payloads as the group takes, at least one.
-func (s *Shard) fillGroupLocked(g *group, from record.Source, d record.Durability, payloads [][]byte) int {
-	n := 0
-	before := g.enc.Bytes()
-	for n < len(payloads) && (n == 0 || s.takesLocked(g, segment.RecordBytes(len(payloads[n])))) {
-		g.enc.AddFrom(from, payloads[n])
-		n++
-		g.count++
-	}
-	grown := g.enc.Bytes() - before
-	g.charged += grown
-	s.log.used.Add(grown)
-	g.appends++
-	if d == record.Durable {
-		g.durable = true
-	} else {
-		g.buffered = true
-	}
-	return n
-}
-
-// takesLocked reports whether another record of n bytes fits into the gathering group.
-func (s *Shard) takesLocked(g *group, n int64) bool {
-	return !g.full && g.count < s.log.opts.GroupRecords &&
-		g.enc.Bytes()+n <= s.log.opts.GroupBytes && g.file.holds(g.enc.Bytes()+n+8)
-}
-
-// roomLocked returns the gathering group with room for a record of n encoded bytes. It may
-// release mu and wait: for a full group to be written, or for the next segment.
-func (s *Shard) roomLocked(n int64) (*group, error) {
-	for {
-		if s.closed {
-			return nil, ErrClosed
-		}
-		g := s.commit.gather
-		switch {
-		case g != nil && s.takesLocked(g, n):
-			return g, nil
-		case g != nil:
-			g.full = true
-			s.waitLocked(g, record.Buffered) // its own tickets get the error, if there is one
-		case s.active != nil && s.active.holds(segment.GroupHeaderBytes+n+8):
-			return s.newGroupLocked(), nil
-		default:
-			if err := s.rotateLocked(segment.GroupHeaderBytes + n + 8); err != nil {
-				return nil, err
-			}
-		}
-	}
-}
-
-func (s *Shard) newGroupLocked() *group {
-	f := s.active
-	now := s.now()
-	g := &group{file: f, time: now.UnixNano(), enc: s.commit.buffer()}
-	// Nothing is gathered while another group has no place yet, so tail and the index behind it are
-	// known.
-	g.first = f.index + 1
-	if w := s.commit.writing; w != nil && w.file == f {
-		g.first = w.first + uint64(w.count)
-	}
-	f.clocks = f.clocks.Read(now, g.first)
-	g.enc.Reset(f.header.Nonce, g.first)
-	s.commit.gather = g
-	return g
-}
-
-// rotateLocked makes the prepared segment the active one. It may release mu and wait for the
-// preparation. Called with no group gathering.
-func (s *Shard) rotateLocked(n int64) error {
-	if s.supply.next == nil || !s.supply.next.holds(n) {
-		s.supply.wantBytes = max(s.supply.wantBytes, n)
-		return s.awaitSegmentLocked()
-	}
-	s.activateLocked()
-	return nil
-}
-
-// activateLocked puts the prepared segment behind the active one.
-func (s *Shard) activateLocked() {
-	if s.active != nil {
-		s.active.closed = true
-	}
-	s.active, s.supply.next = s.supply.next, nil
-	now := s.now()
-	s.active.clocks = s.active.clocks.Read(now, 1)
-	s.active.first, s.active.last = now.UnixNano(), now.UnixNano()
-	s.segs = append(s.segs, s.active)
-	s.supply.wantBytes = 0
-	signal(s.prepare)
-	signal(s.keep)
-}
-
-// awaitSegmentLocked releases mu until a preparation ended, and returns its error.
-func (s *Shard) awaitSegmentLocked() error {
-	if s.supply.err != nil {
-		return s.supply.err // the preparer tries again by itself
-	}
-	s.supply.awaited = true
-	ch := s.supply.ended.Next()
-	signal(s.prepare)
-	s.mu.Unlock()
-	select {
-	case <-ch:
-	case <-s.stop:
-	}
+// Cursor returns the position of the first unconfirmed record, and the marks stored with it.
+func (s *Shard) Cursor() (Position, []Position) {
 	s.mu.Lock()
-	if s.supply.next == nil {
-		return s.supply.err
-	}
-	return nil
+	defer s.mu.Unlock()
+	return s.cursor.Next, append([]Position(nil), s.cursor.Marks...)
 }
 
-// Seal ends the active segment, so that it is sealed, and removed once its records are confirmed,
-// without waiting until it is full. A segment without a record is left as it is. It returns
-// ErrClosed where the shard takes no appends, and ErrNoSpace where no next segment can be made;
-// then nothing has changed. The sealing itself is done in the background.
+// Confirm marks every record before pos as processed. marks are ascending positions after pos that
+// Cursor returns after a restart; at most MaxMarks are kept. The cursor reaches the disk within
+// CursorInterval and on Close. Fully confirmed segments are then recycled or removed.
+//
+// The cursor never moves back, or past the last record: pos is clamped to that range.
+func (s *Shard) Confirm(pos Position, marks []Position) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if end := s.segs.end(); end.Before(pos) {
+		pos = end
+	}
+	s.cursor.Move(pos, marks)
+	signal(s.wakeHousekeeper)
+}
+
+// StoreCursor returns once the cursor is on stable storage, without waiting for CursorInterval.
+func (s *Shard) StoreCursor() error { return s.cursor.save() }
+
+// Seal closes the active segment early, unless it is empty. It is sealed in the background, and
+// removed once its records are confirmed. Seal returns ErrClosed if the shard is not writable and
+// ErrNoSpace if the next segment cannot be created; in both cases nothing has changed.
 func (s *Shard) Seal() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -233,41 +103,75 @@ func (s *Shard) Seal() error {
 		f, g := s.active, s.commit.gather
 		switch {
 		case g != nil:
-			g.full = true
-			s.waitLocked(g, record.Buffered) // its own tickets get the error, if there is one
+			s.commit.flushLocked(g)
 		case f == nil || f.index == 0 && s.commit.writing == nil:
 			return nil
 		default:
-			// A rotation that only waited for the next segment has left the active one in place:
-			// once more.
-			if err := s.rotateLocked(segment.GroupHeaderBytes); err != nil || s.active != f {
+			// Loop if rotateLocked only waited for the next segment.
+			if err := s.preparer.rotateLocked(segment.GroupHeaderBytes); err != nil || s.active != f {
 				return err
 			}
 		}
 	}
 }
 
-// signal wakes the goroutine that owns ch, a channel of capacity 1.
-func signal(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
+// Stats returns the state of the shard. It costs one pass over the list of segments.
+func (s *Shard) Stats() Stats {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	st := Stats{
+		Shard: s.number, Writable: s.writable, Accepting: s.preparer.acceptingLocked(),
+		Confirmed: s.cursor.Next, Segments: len(s.segs),
+		FoundRecords: s.stats.found, AppendedRecords: s.stats.appended,
+		RefusedRecords: s.stats.refused,
+		Groups:         s.stats.groups, Syncs: s.stats.syncs,
+		Damaged: s.stats.damaged, Lost: s.stats.lost, Ignored: s.stats.ignored,
+		Failures: s.faults.Totals(), Faults: s.faults.Active(), SyncTimes: s.stats.syncTimes.Times(),
 	}
+	for _, f := range s.segs {
+		if f.index > 0 {
+			st.Appended = Position{Segment: f.number, Index: f.index + 1}
+		}
+		if _, index, _ := s.commit.limitLocked(f); index > 0 {
+			st.Committed = Position{Segment: f.number, Index: index + 1}
+		}
+	}
+	b := s.segs.backlog(s.cursor.Next)
+	st.BacklogRecords, st.BacklogBytes, st.Oldest = b.Records, b.Bytes, b.Oldest
+	return st
 }
 
-// now is for stored stamps.
-func (s *Shard) now() time.Time { return s.log.opts.Now() }
+// BacklogFrom returns the backlog of a reader at from.
+func (s *Shard) BacklogFrom(from Position) Backlog {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.segs.backlog(from)
+}
+
+// SegmentStates returns up to limit of the newest segments, oldest first. It does no I/O.
+func (s *Shard) SegmentStates(limit int) []SegmentState {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	segs := s.segs[max(0, len(s.segs)-limit):]
+	out := make([]SegmentState, 0, len(segs))
+	for _, f := range segs {
+		out = append(out, SegmentState{
+			Number: f.number, Bytes: f.off, Size: f.size, Records: f.index, Sealed: f.sealed, Active: f == s.active,
+			Failed: f.failed != nil, Confirmed: f.index - f.recordsFrom(s.cursor.Next),
+		})
+	}
+	return out
+}
 
 // start begins the background work of a shard.
 func (s *Shard) start() {
-	s.wg.Go(s.runKeeper)
+	s.wg.Go(s.housekeeper.run)
 	if s.writable {
-		s.wg.Go(s.runPreparer)
+		s.wg.Go(s.preparer.run)
 	}
 }
 
-// close ends the shard: it writes the gathering group, syncs everything, seals the active segment
-// and stores the cursor.
+// close writes and syncs all pending records, seals the active segment and saves the cursor.
 func (s *Shard) close() error {
 	s.mu.Lock()
 	if s.closed {
@@ -276,86 +180,15 @@ func (s *Shard) close() error {
 	}
 	s.closed = true
 	if g := s.commit.gather; g != nil {
-		g.full = true
-		s.waitLocked(g, record.Buffered) // its tickets get the error, if there is one
+		s.commit.flushLocked(g)
 	}
 	if g := s.commit.writing; g != nil { // until its write has returned, its segment may look empty
-		s.waitLocked(g, record.Buffered)
+		s.commit.waitLocked(g, record.Buffered)
 	}
 	close(s.stop)
 	s.mu.Unlock()
 	s.wg.Wait()
 
-	s.mu.Lock()
-	for s.commit.syncing || len(s.commit.dirty) > 0 {
-		if s.commit.syncing {
-			s.awaitTurnLocked()
-			continue
-		}
-		s.syncLocked()
-	}
-	if s.active != nil {
-		s.active.closed = true
-	}
-	next := s.supply.next
-	s.supply.next = nil
-	s.mu.Unlock()
-
-	s.cursor.turn <- struct{}{} // for good: nobody else stores the cursor any more
-	before, _ := s.faults.Last()
-	if next != nil { // it never held a record
-		s.faults.Note("remove", errors.Join(next.file.Close(), vfs.RemoveAny(s.log.fs, next.name)))
-	}
-	s.dropEmpty()
-	if s.evidence != nil {
-		s.attestStart()
-	}
-	s.restoreRemoved()
-	s.sealClosed()
-	s.restoreRemoved() // what somebody removed meanwhile
-	err := s.saveCursor()
-	s.removeConfirmed()
-	if s.evidence != nil {
-		s.attested(s.evidence.Write())
-		s.faults.Note("attest", s.evidence.Close())
-	}
-	s.faults.Note("cursor", s.cursor.file.Close())
-	s.closeFiles()
-	s.faults.Tell()
-	if n, last := s.faults.Last(); err == nil && n != before {
-		err = fmt.Errorf("wab: %s: not all could be put in order; nothing is lost: %w", s.dir, last)
-	}
-	return err
-}
-
-// awaitTurnLocked sleeps until some turn ends.
-func (s *Shard) awaitTurnLocked() {
-	ch := s.arrived.Next()
-	s.mu.Unlock()
-	<-ch
-	s.mu.Lock()
-}
-
-// dropEmpty removes the active segment if it never held a record.
-func (s *Shard) dropEmpty() {
-	s.mu.Lock()
-	f := s.active
-	s.active = nil
-	if f == nil || f.index > 0 || f.failed != nil {
-		s.mu.Unlock()
-		return
-	}
-	s.segs = s.segs.without(f)
-	s.mu.Unlock()
-	s.faults.Note("remove", errors.Join(f.file.Close(), vfs.RemoveAny(s.log.fs, f.name)))
-}
-
-// closeFiles closes what is still open: the files that were retired.
-func (s *Shard) closeFiles() {
-	for _, f := range s.segs {
-		if f.file != nil {
-			s.faults.Note("remove", f.file.Close())
-			f.file = nil
-		}
-	}
+	s.commit.syncAll()
+	return s.housekeeper.shutdown()
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
-// TestDurableRecordsGatherBehindAHeldSync: what comes while the disk syncs shares the next sync.
-func TestDurableRecordsGatherBehindAHeldSync(t *testing.T) {
+// Records that arrive during a sync share the next one.
+func TestDurableRecordsGatherDuringSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, inj, log, l, s := rig(t)
 		gate := vfstest.NewGate()
@@ -50,9 +50,8 @@ func TestDurableRecordsGatherBehindAHeldSync(t *testing.T) {
 	})
 }
 
-// TestHeldWrite: nothing is acked while the disk hangs in a write, of either tier, and all of it
-// afterwards.
-func TestHeldWrite(t *testing.T) {
+// No record of either tier is acked while a write is stalled, and all are acked afterwards.
+func TestNoAckDuringStalledWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk, inj, log, l, s := rig(t)
 		gate := vfstest.NewGate()
@@ -87,8 +86,7 @@ func mustRead(t *testing.T, s *wab.Shard) []record.Record {
 	return read
 }
 
-// TestNoSpaceAtEveryByte lets the disk be full after each of many numbers of bytes, and lifts that
-// .
+// TestNoSpaceAtEveryByte fills the disk at many different offsets, and then frees space again.
 func TestNoSpaceAtEveryByte(t *testing.T) {
 	for free := int64(0); free < 220_000; free += 2741 * stride {
 		synctest.Test(t, func(t *testing.T) {
@@ -96,7 +94,7 @@ func TestNoSpaceAtEveryByte(t *testing.T) {
 			mustPush(t, l, s, record.Durable, 100)
 			disk.SetFree(free)
 			for range 40 {
-				_ = l.Push(s, record.Durable, l.Payload(7000)) // booked by the ledger
+				_ = l.Push(s, record.Durable, l.Payload(7000)) // the ledger records the outcome
 				_ = l.Push(s, record.Buffered, l.Payload(700))
 			}
 			what := fmt.Sprintf("%d bytes free", free)
@@ -109,20 +107,19 @@ func TestNoSpaceAtEveryByte(t *testing.T) {
 				verify(t, image, l, true, what+", image "+name)
 			}
 			drain(t, l, s) // progress needs no space
-			pass(5 * time.Second)
+			advance(5 * time.Second)
 			if st := s.Stats(); st.BacklogRecords > 0 {
-				t.Errorf("%s: %d records of backlog after all was confirmed", what, st.BacklogRecords)
+				t.Errorf("%s: %d records of backlog after confirming all", what, st.BacklogRecords)
 			}
 			disk.SetFree(vfstest.DiskBytes)
-			healed(t, l, log, what)
+			checkHealed(t, l, log, what)
 			closeLog(t, log)
 			verify(t, disk, l, false, what)
 		})
 	}
 }
 
-// TestDrainedLogFreesAFullDisk: with no free byte at all, confirming makes room and appends go on
-// .
+// On a completely full disk, confirming records frees space and appends resume.
 func TestDrainedLogFreesAFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfstest.NewDisk()
@@ -130,7 +127,7 @@ func TestDrainedLogFreesAFullDisk(t *testing.T) {
 		l := NewLedger()
 		s := log.Shards()[0]
 		mustPush(t, l, s, record.Durable, 100)
-		pass(2 * time.Second) // the cursor file is there
+		advance(2 * time.Second) // wait until the cursor is saved
 		disk.SetFree(500_000)
 		for range 200 {
 			if l.Push(s, record.Durable, l.Payload(7000)) != nil {
@@ -139,20 +136,19 @@ func TestDrainedLogFreesAFullDisk(t *testing.T) {
 		}
 		disk.SetFree(0)
 		drain(t, l, s)
-		pass(3 * time.Second)
+		advance(3 * time.Second)
 		for range 30 {
 			mustPush(t, l, s, record.Durable, 7000)
 			drain(t, l, s)
-			pass(2 * time.Second)
+			advance(2 * time.Second)
 		}
 		closeLog(t, log)
 		verify(t, disk, l, false, "after the close")
 	})
 }
 
-// TestProducersWhileFaultsFire runs producers of both tiers, a drain that confirms, readers that
-// look on, and images of power cuts, while operations fail, are held and go on. Afterwards the log
-// is closed beside the last of the pushes.
+// TestProducersWhileFaultsFire runs producers of both tiers, a drain, an extra reader and power-cut
+// checks, while operations fail or stall. It closes the log during the last pushes.
 func TestProducersWhileFaultsFire(t *testing.T) {
 	for seed := range uint64(6) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -168,10 +164,10 @@ func TestProducersWhileFaultsFire(t *testing.T) {
 			}
 			st := &stress{t: t, disk: disk, inj: inj, l: NewLedger(), s: log.Shards()[0], seed: seed}
 			st.run(log)
-			verify(t, disk.Image(vfstest.Choice{Seed: seed}), st.l, true, "power cut behind the close")
+			verify(t, disk.Image(vfstest.Choice{Seed: seed}), st.l, true, "power cut after Close")
 			verify(t, disk, st.l, false, "reopened")
 			if st.l.Acked() < 500 || !st.enough() {
-				t.Errorf("too little happened: %d records acked, %d faults", st.l.Acked(), len(inj.Fired()))
+				t.Errorf("insufficient coverage: %d records acked, %d faults", st.l.Acked(), len(inj.Fired()))
 			}
 		})
 	}
@@ -185,17 +181,17 @@ type stress struct {
 	s    *wab.Shard
 	seed uint64
 
-	confirming sync.Mutex // no confirm between a snapshot of the ledger and the image
+	confirming sync.Mutex // blocks confirms between a ledger snapshot and its image
 	pushed     atomic.Int64
 }
 
 const (
-	stressPushes = 250 // by each producer, or more, until there were stressFaults, but no more than stressMost
-	stressMost   = 20 * stressPushes
-	stressFaults = 8
+	stressPushes    = 250 // per producer; extended up to maxStressPushes until stressFaults have fired
+	maxStressPushes = 20 * stressPushes
+	stressFaults    = 8
 )
 
-// enough reports whether as many operations failed or were held as an idle run would not have.
+// enough reports whether enough faults have fired for the run to be meaningful.
 func (st *stress) enough() bool { return len(st.inj.Fired()) >= stressFaults }
 
 func (st *stress) run(log *wab.Log) {
@@ -205,12 +201,12 @@ func (st *stress) run(log *wab.Log) {
 		producers.Go(func() { st.produce(uint64(p)) })
 	}
 	others.Go(func() { st.drain(ctx) })
-	others.Go(func() { st.look(ctx) })
-	others.Go(func() { st.breakThings(ctx) })
+	others.Go(func() { st.reread(ctx) })
+	others.Go(func() { st.injectFaults(ctx) })
 	others.Go(func() { st.takeImages(ctx) })
-	// The log is closed while the last pushes run: each gets a definite answer.
+	// Close the log during the last pushes. Each must still get an outcome.
 	for pushed := int64(0); pushed < 6*stressPushes*9/10 || !st.enough() &&
-		pushed < 6*stressMost*9/10; pushed = st.pushed.Load() {
+		pushed < 6*maxStressPushes*9/10; pushed = st.pushed.Load() {
 		if err := st.s.NewReader(wab.Position{}).Wait(ctx); err != nil {
 			st.t.Error(err)
 		}
@@ -218,11 +214,11 @@ func (st *stress) run(log *wab.Log) {
 	}
 	cancel()
 	others.Wait()
-	_ = log.Close() // a fault may still be armed; the ledger says whether anything is lost
+	_ = log.Close() // a fault may still be armed; the ledger detects any loss
 	producers.Wait()
 }
 
-// pause lets other goroutines go on for a moment.
+// pause yields to other goroutines.
 func pause(n int) {
 	for range 50 * n {
 		runtime.Gosched()
@@ -231,7 +227,7 @@ func pause(n int) {
 
 func (st *stress) produce(p uint64) {
 	rng := rand.New(rand.NewPCG(st.seed, p))
-	for n := 0; n < stressPushes || n < stressMost && !st.enough(); n++ {
+	for n := 0; n < stressPushes || n < maxStressPushes && !st.enough(); n++ {
 		var batch [][]byte
 		for range 1 + rng.IntN(1+rng.IntN(8)) {
 			batch = append(batch, st.l.Payload(1+rng.IntN(1+rng.IntN(3000))))
@@ -249,7 +245,7 @@ func (st *stress) drain(ctx context.Context) {
 	r := st.s.NewReader(from)
 	defer func() { _ = r.Close() }()
 	for r.Wait(ctx) == nil {
-		read, _ := r.Next(nil, 40, 1<<20, wab.Position{}) // an injected error is tried again
+		read, _ := r.Next(nil, 40, 1<<20, wab.Position{}) // injected errors are retried
 		st.confirming.Lock()
 		st.l.Confirm(read)
 		st.s.Confirm(r.Position(), []wab.Position{r.Position()})
@@ -257,24 +253,23 @@ func (st *stress) drain(ctx context.Context) {
 	}
 }
 
-// look reads from the start again and again, behind the cursor too, where segments go while it
-// reads.
-func (st *stress) look(ctx context.Context) {
+// reread repeatedly reads from the start, including confirmed segments that are being removed.
+func (st *stress) reread(ctx context.Context) {
 	for ctx.Err() == nil {
 		r := st.s.NewReader(wab.Position{})
 		for range 5 {
-			_, _ = r.Next(nil, 100, 1<<20, wab.Position{}) // injected
+			_, _ = r.Next(nil, 100, 1<<20, wab.Position{}) // errors are injected
 		}
 		_ = r.Close()
 		if lost := st.s.Stats().Lost; lost > 0 {
-			st.t.Errorf("%d records are said to be lost", lost)
+			st.t.Errorf("%d records are reported as lost", lost)
 			return
 		}
 		pause(1)
 	}
 }
 
-func (st *stress) breakThings(ctx context.Context) {
+func (st *stress) injectFaults(ctx context.Context) {
 	rng := rand.New(rand.NewPCG(st.seed, 99))
 	for ctx.Err() == nil {
 		f := vfstest.Fault{Kinds: vfstest.Mutating, At: 1 + rng.IntN(20), Err: syscall.EIO}

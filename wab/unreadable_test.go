@@ -16,7 +16,7 @@ import (
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
-// readFaults are the ways in which a disk that is well again later fails to be read.
+// readFaults are the transient read failures to test.
 var readFaults = map[string]vfstest.Fault{
 	"read segments":     {Kinds: vfstest.ReadAt, Name: "shard_00/seg_*"},
 	"open segments":     {Kinds: vfstest.OpenRead, Name: "shard_00/seg_*"},
@@ -29,9 +29,9 @@ var readFaults = map[string]vfstest.Fault{
 	"everything":        {Kinds: vfstest.ReadAt | vfstest.OpenRead},
 }
 
-// TestReadsThatFailAtTheStartLoseNothing: appends go on, delivery waits and says so, and once reads
-// work all records are there.
-func TestReadsThatFailAtTheStartLoseNothing(t *testing.T) {
+// While reads fail, appends continue, and delivery waits and reports a fault. Afterwards every
+// record is delivered.
+func TestFailedReadsAtStartupLoseNothing(t *testing.T) {
 	for name, fault := range readFaults {
 		for _, errno := range []syscall.Errno{syscall.EIO, syscall.ETIMEDOUT, syscall.EMFILE} {
 			t.Run(name+"/"+errno.Error(), func(t *testing.T) {
@@ -44,12 +44,12 @@ func TestReadsThatFailAtTheStartLoseNothing(t *testing.T) {
 					log := open(t, inj)
 					s := log.Shards()[0]
 					mustPush(t, l, s, record.Durable, 100, 100)
-					pass(time.Minute)
+					advance(time.Minute)
 					if st := s.Stats(); strings.HasSuffix(name, "segments") && !hasFault(st, "read") {
-						t.Errorf("faults: got %v, want one of the step read", st.Faults)
+						t.Errorf("faults: got %v, want a read fault", st.Faults)
 					}
 					inj.Clear()
-					pass(time.Minute)
+					advance(time.Minute)
 					drainEverything(t, l, s)
 					if st := s.Stats(); st.Lost > 0 || hasFault(st, "read") || st.BacklogRecords > 0 {
 						t.Errorf("got %d lost, faults %v, backlog %d, want none", st.Lost, st.Faults,
@@ -74,8 +74,8 @@ func hasFault(st wab.Stats, step string) bool {
 	return false
 }
 
-// drainEverything reads and confirms until nothing more is committed, and checks that no acked
-// record is missing.
+// drainEverything reads and confirms until the backlog is empty, and checks that no acked record is
+// missing.
 func drainEverything(t *testing.T, l *Ledger, s *wab.Shard) {
 	t.Helper()
 	var read []record.Record
@@ -91,22 +91,22 @@ func drainEverything(t *testing.T, l *Ledger, s *wab.Shard) {
 	}
 }
 
-// TestReadsThatFailHoldDeliveryNotAppends while the log runs, for as long as ReadTimeout allows.
-func TestReadsThatFailHoldDeliveryNotAppends(t *testing.T) {
+// In a running log, read errors block delivery for up to ReadTimeout, but never block appends.
+func TestFailedReadsBlockDeliveryNotAppends(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk, l := sealedLog(t, 3)
 		inj := vfstest.NewInjector(disk)
 		log := open(t, inj)
 		s := log.Shards()[0]
-		pass(time.Second)
+		advance(time.Second)
 		from, _ := s.Cursor()
 		r := s.NewReader(from)
 		inj.Add(vfstest.Fault{Kinds: vfstest.ReadAt, Name: segments(t, disk)[1], Err: syscall.EIO, Sticky: true})
 		var read []record.Record
 		for range 50 {
 			mustPush(t, l, s, record.Durable, 10)
-			read, _ = r.Next(read, 100, 1<<20, wab.Position{}) // the error is in the statistics
-			pass(10 * time.Second)
+			read, _ = r.Next(read, 100, 1<<20, wab.Position{}) // Stats reports the error
+			advance(10 * time.Second)
 		}
 		if st := s.Stats(); len(read) != 10 || !hasFault(st, "read") || st.Lost > 0 {
 			t.Errorf("while reads fail: got %d records, want the 10 before them; %d lost, faults %v", len(read),
@@ -127,18 +127,18 @@ func TestReadsThatFailHoldDeliveryNotAppends(t *testing.T) {
 	})
 }
 
-// badSector is a file system of which one file cannot be opened, or not be read at some bytes.
+// badSector is a file system in which one file cannot be opened, or has an unreadable range.
 type badSector struct {
 	vfs.FS
 	name     string
 	from, to int64
 	opens    bool
-	well     atomic.Bool
+	healthy  atomic.Bool
 }
 
 func (b *badSector) OpenRead(name string) (vfs.File, error) {
 	f, err := b.FS.OpenRead(name)
-	if err != nil || name != b.name && !strings.HasSuffix(name, ".segment") || b.well.Load() {
+	if err != nil || name != b.name && !strings.HasSuffix(name, ".segment") || b.healthy.Load() {
 		return f, err
 	}
 	if !b.opens {
@@ -153,29 +153,29 @@ type badFile struct {
 }
 
 func (f badFile) ReadAt(p []byte, off int64) (int, error) {
-	if off < f.disk.to && f.disk.from < off+int64(len(p)) && !f.disk.well.Load() {
+	if off < f.disk.to && f.disk.from < off+int64(len(p)) && !f.disk.healthy.Load() {
 		return 0, syscall.EIO
 	}
 	return f.File.ReadAt(p, off)
 }
 
-// TestSegmentThatStaysUnreadableMovesToQuarantine: after ReadTimeout its readable records are
-// delivered, the rest is counted, and the file is kept whole.
-func TestSegmentThatStaysUnreadableMovesToQuarantine(t *testing.T) {
+// After ReadTimeout the readable records are delivered, the others are counted as lost, and the
+// whole file is quarantined.
+func TestUnreadableSegmentMovesToQuarantine(t *testing.T) {
 	const all = 1 << 40
 	for name, test := range map[string]struct {
 		bad       *badSector
 		atStart   bool
-		delivered int   // of the 10 records of the segment
-		lost      int64 // as counted; it is not known of a segment that was never read
+		delivered int   // out of the segment's 10 records
+		lost      int64 // according to Stats; unknown for a segment that was never read
 	}{
-		"one sector":                    {&badSector{from: 5000, to: 5001, opens: true}, false, 6, 4},
-		"one sector, at the start":      {&badSector{from: 5000, to: 5001, opens: true}, true, 6, 4},
-		"header and footer":             {&badSector{from: 0, to: 1024, opens: true}, true, 10, 0},
-		"all of it":                     {&badSector{from: 0, to: all, opens: true}, false, 0, 10},
-		"all of it, at the start":       {&badSector{from: 0, to: all, opens: true}, true, 0, 0},
-		"cannot be opened":              {&badSector{}, false, 0, 10},
-		"not to be opened at the start": {&badSector{}, true, 0, 0},
+		"one sector":                  {&badSector{from: 5000, to: 5001, opens: true}, false, 6, 4},
+		"one sector, at the start":    {&badSector{from: 5000, to: 5001, opens: true}, true, 6, 4},
+		"header and footer":           {&badSector{from: 0, to: 1024, opens: true}, true, 10, 0},
+		"all of it":                   {&badSector{from: 0, to: all, opens: true}, false, 0, 10},
+		"all of it, at the start":     {&badSector{from: 0, to: all, opens: true}, true, 0, 0},
+		"cannot be opened":            {&badSector{}, false, 0, 10},
+		"cannot be opened at startup": {&badSector{}, true, 0, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -185,23 +185,23 @@ func TestSegmentThatStaysUnreadableMovesToQuarantine(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				test.bad.well.Store(!test.atStart)
+				test.bad.healthy.Store(!test.atStart)
 				log := open(t, test.bad)
 				s := log.Shards()[0]
-				pass(time.Second)
-				test.bad.well.Store(false)
+				advance(time.Second)
+				test.bad.healthy.Store(false)
 				from, _ := s.Cursor()
 				r := s.NewReader(from)
 				var read []record.Record
 				for range 20 {
-					read, _ = r.Next(read, 100, 1<<20, wab.Position{}) // the error is in the statistics
-					pass(time.Minute)
+					read, _ = r.Next(read, 100, 1<<20, wab.Position{}) // Stats reports the error
+					advance(time.Minute)
 				}
 				s.Confirm(r.Position(), nil)
 				if err := r.Close(); err != nil {
 					t.Fatal(err)
 				}
-				pass(time.Minute)
+				advance(time.Minute)
 				st := s.Stats()
 				if len(read) != 20+test.delivered || st.Lost != test.lost {
 					t.Errorf("got %d records and %d counted as lost, want %d and %d", len(read), st.Lost,
@@ -215,14 +215,15 @@ func TestSegmentThatStaysUnreadableMovesToQuarantine(t *testing.T) {
 					t.Fatalf("got %v in quarantine, want the segment; %s", kept, disk.Names())
 				}
 				if got, err := disk.Bytes(kept[0]); err != nil || string(got) != string(content) {
-					t.Errorf("the file in quarantine is not as it was: %v", err)
+					t.Errorf("the file in quarantine was modified: %v", err)
 				}
-				if got, _ := reclaim(test.bad); len(got) > 0 { // the error is that of the reads
+				if got, _ := reclaim(test.bad); len(got) > 0 { // read errors are expected
 					t.Errorf("%d records are reclaimed while reads fail", len(got))
 				}
 				closeLog(t, log)
 
-				// Once the disk can be read the rest comes back, under the ids that were acked.
+				// Once the disk recovers, the remaining records are reclaimed with their original
+				// ids.
 				log = open(t, disk)
 				rest, err := reclaim(disk)
 				if err != nil {
@@ -242,7 +243,7 @@ func TestSegmentThatStaysUnreadableMovesToQuarantine(t *testing.T) {
 	}
 }
 
-// reclaim returns what quarantine gives back.
+// reclaim returns the records that can be recovered from quarantine.
 func reclaim(fsys vfs.FS) (all []record.Record, err error) {
 	_, err = quarantine.Reclaim(fsys, crashOptions().Codec, func(_ int, records []record.Record) error {
 		all = append(all, records...)

@@ -1,17 +1,13 @@
-// Package wab is a durable write-ahead buffer: shards of segment files to which records
-// are appended in group commits, read back in order and confirmed. It knows nothing
-// of what the records are or where they go.
+// Package wab is a durable write-ahead buffer. Opaque records are appended to shards of segment
+// files in group commits, read back in order, and confirmed.
 //
-// An ack is never a false ack: Ticket.Wait returns nil for a Durable record only after
-// an fdatasync that covers it returned nil and the directory entry of its file was
-// synced; for a Buffered record only after its write reached the operating system.
+// An ack is never a false ack. For a Durable record, Ticket.Wait returns nil only after its data
+// and its file's directory entry are synced. For a Buffered record, the write must have succeeded.
 //
-// Nothing acked is lost in silence: bytes that no longer verify are copied to the
-// quarantine folder with a report of what is missing, and the records before and after them are
-// still read.
+// Nothing acked is lost in silence. Bytes that fail verification are copied to quarantine with a
+// report of the missing records, and the records around them are still read.
 //
-// The format, the assumptions about disks and the crash table are in README.md
-// beside this file.
+// README.md has the format, the assumptions about disks and the crash table.
 package wab
 
 import (
@@ -21,22 +17,21 @@ import (
 	"github.com/weir-agent/weir/wab/segfile"
 )
 
-// States in which an append is refused or fails. All but ErrClosed may pass by themselves.
+// Errors from appends. All except ErrClosed and ErrRecordSize may be temporary.
 var (
-	// ErrClosed: the log is closed, or the shard takes no appends.
+	// ErrClosed means that the log is closed or the shard is read-only.
 	ErrClosed = errors.New("wab: the log is closed")
-	// ErrFull: the byte cap is reached; it passes when segments are confirmed.
+	// ErrFull means that MaxBytes is reached. Confirming records frees space.
 	ErrFull = errors.New("wab: the byte cap is reached")
-	// ErrNoSpace: the file system has too little free space, or a new segment could not be made.
-	ErrNoSpace = errors.New("wab: cannot make room for more records")
-	// ErrMoved: somebody removed, moved or replaced the data folder, so nobody would find what is
-	// written to it.
-	ErrMoved = errors.New("wab: the data folder was removed, moved or replaced: put it back, or restart")
-	// ErrRemoved: somebody removed the segment file, so its records would vanish with the process.
+	// ErrNoSpace means that the disk is nearly full, or a new segment could not be created.
+	ErrNoSpace = errors.New("wab: no space for more records")
+	// ErrMoved means that the data directory is gone, so a restart would not find new records.
+	ErrMoved = errors.New("wab: the data directory was removed, moved or replaced: put it back, or restart")
+	// ErrRemoved means that the segment file was deleted while it was open.
 	ErrRemoved = segfile.ErrRemoved
-	// ErrRecordSize: nothing was appended because of a record of the wrong size.
-	ErrRecordSize = errors.New("wab: a record has 1 byte to 16 MiB")
-	// ErrRetired: the group's file was retired by a failed write or sync.
+	// ErrRecordSize means that a record is empty or too large. Nothing was appended.
+	ErrRecordSize = errors.New("wab: record size must be 1 byte to 16 MiB")
+	// ErrRetired means that a write or sync of the group's file failed.
 	ErrRetired = errors.New("wab: the segment was retired by a failed write or sync")
 )
 

@@ -48,7 +48,7 @@ func push(t *testing.T, s *Shard, d record.Durability, payloads ...string) []rec
 	return cs
 }
 
-// readAll returns all records that are committed now, from the cursor on.
+// readAll returns all committed records from the cursor onwards.
 func readAll(t *testing.T, s *Shard) []record.Record {
 	t.Helper()
 	from, _ := s.Cursor()
@@ -151,11 +151,11 @@ func TestConfirmedSegmentsAreRecycled(t *testing.T) {
 		t.Fatal(err)
 	}
 	if used := l.UsedBytes(); used != 0 {
-		t.Errorf("%d bytes in use after all was confirmed", used)
+		t.Errorf("%d bytes in use after confirming all", used)
 	}
 	l = openTest(t, disk, Options{})
 	if got := readAll(t, l.Shards()[0]); len(got) != 0 {
-		t.Errorf("%d records come again after all was confirmed", len(got))
+		t.Errorf("%d records are redelivered after confirming all", len(got))
 	}
 }
 
@@ -211,7 +211,7 @@ func TestCapRefusesAndRecovers(t *testing.T) {
 	for {
 		ticket, err := s.Append(record.Durable, payload)
 		if errors.Is(err, ErrFull) {
-			continue // until the keeper has removed the confirmed segments
+			continue // until the housekeeper has removed the confirmed segments
 		}
 		if err == nil {
 			err = ticket.Wait()
@@ -223,7 +223,7 @@ func TestCapRefusesAndRecovers(t *testing.T) {
 	}
 }
 
-func TestKilledLogIsWholeAfterwards(t *testing.T) {
+func TestBufferedRecordsSurviveKill(t *testing.T) {
 	disk := vfstest.NewDisk()
 	l := openTest(t, disk, Options{})
 	for i := range 50 {
@@ -254,9 +254,8 @@ func TestStoreCursorIsDurable(t *testing.T) {
 	}
 }
 
-// TestDefaultCapCountsWhatTheLogHolds: a backlog does not make the cap smaller at the next start,
-// and a full disk does not make it 0.
-func TestDefaultCapCountsWhatTheLogHolds(t *testing.T) {
+// A backlog does not shrink the default cap at the next start, and a full disk does not make it 0.
+func TestDefaultCapIncludesBacklog(t *testing.T) {
 	disk := vfstest.NewDisk()
 	disk.SetFree(4 << 20)
 	l := openTest(t, disk, Options{MinFreeBytes: -1})

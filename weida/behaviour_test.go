@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestBehaviourTable: every test that BEHAVIOUR.md names is there, so that a behaviour does not
-// lose its test with a name.
+// TestBehaviourTable checks that every test named in BEHAVIOUR.md exists, so that a rename cannot
+// leave a behaviour without a test.
 func TestBehaviourTable(t *testing.T) {
 	table := string(must1(os.ReadFile("BEHAVIOUR.md"))(t))
 	var source strings.Builder
@@ -24,7 +24,7 @@ func TestBehaviourTable(t *testing.T) {
 	}
 	for _, m := range names {
 		if !strings.Contains(source.String(), "func "+m[1]+"(t *testing.T)") {
-			t.Errorf("there is no %s", m[1])
+			t.Errorf("BEHAVIOUR.md names %s, which does not exist", m[1])
 		}
 	}
 	for row := range strings.Lines(table) {

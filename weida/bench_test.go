@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// benchPair is two runtimes on loopback UDP, a client that is connected and a server.
+// benchPair returns a server on loopback UDP, a client runtime and the URL of path.
 func benchPair(b *testing.B, path string, o Options) (s *server, client *Runtime, url string) {
 	b.Helper()
 	id := generate(b)
@@ -136,19 +136,18 @@ func BenchmarkConnect(b *testing.B) {
 	}
 }
 
-// BenchmarkPublish measures copies that were received, of 64-byte messages to many subscribers on
-// links of their own, with at most so many messages under way that none is dropped.
+// BenchmarkPublish measures the delivery rate of 64-byte messages to many subscribers, each on its
+// own link. It limits the messages in flight so that none is dropped.
 func BenchmarkPublish(b *testing.B) {
 	for _, n := range []int{8, 256} {
 		b.Run(fmt.Sprintf("subscribers=%d", n), func(b *testing.B) {
 			s, c, url := benchPair(b, "/p", Options{MaxConnectionsPerPeer: n})
 			p := must1(s.Publisher("/p"))(b)
-			const underWay = 64
-			// A token is given back for each message that a subscriber has received; a message
-			// needs one of each.
+			const inFlight = 64
+			// Publishing acquires a token per subscriber, which the subscriber releases on receipt.
 			tokens := make([]chan struct{}, n)
 			for i := range tokens {
-				tokens[i] = make(chan struct{}, underWay)
+				tokens[i] = make(chan struct{}, inFlight)
 				sub := c.Subscriber(ClientTLS{})
 				check(b, sub.Subscribe("a.#"))
 				check(b, sub.Connect(b.Context(), url))
@@ -180,7 +179,7 @@ func BenchmarkPublish(b *testing.B) {
 				sent++
 			}
 			for _, t := range tokens { // wait for the rest
-				for range underWay {
+				for range inFlight {
 					t <- struct{}{}
 				}
 			}

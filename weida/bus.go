@@ -11,40 +11,41 @@ import (
 	"github.com/weir-agent/weir/weida/transport"
 )
 
-// BusMember is one of several that all hear each other: each is bound at a path of its own and
-// dials the others. What one sends goes to those that it has dialled, and no further. Like a
-// Publisher it never waits: each member has a queue, bounded by Options.EndpointQueue and
-// Limits.SubscriberBufferBytes, and a copy that does not fit, or whose member is away, is dropped
-// and counted. Its methods may be called by several goroutines at once.
+// BusMember is a member of a full mesh: each member binds its own path and dials the others. A
+// message goes to the members that its sender dialled and is not relayed. It is safe for concurrent
+// use.
+//
+// Like a Publisher, it never blocks. Each peer has a queue bounded by Options.EndpointQueue and
+// Limits.SubscriberBufferBytes. If the queue is full or the peer is down, the copy is dropped and
+// counted.
 type BusMember struct {
 	links
-	claimed
+	boundPath
 	drops sendqueue.DropTable
 
-	mu sync.Mutex // holds messages in the order of their numbers until every copy is queued
+	mu sync.Mutex // held until all copies are queued, to keep messages in sequence order
 }
 
-// Bus claims a path for a member of a bus, who dials the others on terms. It fails as Acceptor
-// does. Close frees it.
-func (l *Listener) Bus(path string, terms ClientTLS) (*BusMember, error) {
+// Bus registers a bus member at path. The member dials its peers with tlsConf. Errors are as for
+// Acceptor. The caller must close the member.
+func (l *Listener) Bus(path string, tlsConf ClientTLS) (*BusMember, error) {
 	e, err := l.ns.Register(path, session.RoutePuller, l.host.Options.EndpointQueue)
 	if err != nil {
 		return nil, err
 	}
 	b := &BusMember{
-		links: links{l.rt.dialler.NewPeers(terms)}, claimed: claimed{e},
+		links: links{l.rt.dialler.NewPeers(tlsConf)}, boundPath: boundPath{e},
 		drops: sendqueue.DropTable{Topics: l.host.Options.Limits.MaxSequenceScopes},
 	}
 	return b, nil
 }
 
-// Dropped is how many copies were dropped.
+// Dropped returns the number of dropped copies.
 func (b *BusMember) Dropped() Drops { return b.drops.Total() }
 
-// Send sends a message to every other member and returns for how many it was queued. It does not
-// wait, and body is the caller's again. That nobody was ever dialled is no error. A body larger
-// than Limits.SubscriberBufferBytes fails with ErrLimitExceeded, a Meta that orders a report with
-// ErrUnsupported.
+// Send queues a message for every other member and returns the number of copies queued. It does not
+// block or retain body. Having no peers is not an error. It returns ErrLimitExceeded if body
+// exceeds Limits.SubscriberBufferBytes, and ErrUnsupported if meta requests a report.
 func (b *BusMember) Send(meta Meta, body []byte) (int, error) {
 	n, err := b.send(meta, body)
 	return n, message.Failed("send", b.e.Path, err)
@@ -58,21 +59,21 @@ func (b *BusMember) send(meta Meta, body []byte) (int, error) {
 		return 0, ErrUnsupported
 	}
 	out := message.Outgoing{Meta: meta}
-	if _, err := pack(b.e.Path, &out, nil); err != nil {
+	if _, err := encodeCopy(b.e.Path, &out, nil); err != nil {
 		return 0, err
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	live, away, err := b.set.Targets()
+	live, down, err := b.set.Targets()
 	if err != nil {
 		return 0, err
 	}
 	body = slices.Clone(body)
 	n := 0
 	for _, p := range live {
-		out.Sequence = p.Conn.Number(p.Path)
+		out.Sequence = p.Conn.NextSequence(p.Path)
 		cause := sendqueue.Unsent
-		copied, err := pack(p.Path, &out, body)
+		copied, err := encodeCopy(p.Path, &out, body)
 		if err == nil && copied.HeadBytes() <= p.Conn.Agreed.SendMaxHeaderBytes {
 			copied.Drops = &b.drops
 			cause = p.Conn.Queue.Put(copied)
@@ -82,32 +83,32 @@ func (b *BusMember) send(meta Meta, body []byte) (int, error) {
 		}
 		b.drops.Add(meta.Topic, cause)
 	}
-	for range away {
+	for range down {
 		b.drops.Add(meta.Topic, sendqueue.Unsent)
 	}
 	return n, nil
 }
 
-// Flush waits until the copies that are queued were written to their links or dropped, until ctx ends.
+// Flush waits until all queued copies have been written or dropped, or ctx is done.
 func (b *BusMember) Flush(ctx context.Context) error {
 	live, _, err := b.set.Targets()
 	for _, p := range live {
 		if err == nil {
-			err = p.Conn.Queue.Flushed(ctx)
+			err = p.Conn.Queue.WaitFlushed(ctx)
 		}
 	}
 	return message.Failed("flush", b.e.Path, err)
 }
 
-// Recv returns the next transfer of another member once it has begun; its payload may be long in
-// coming. It fails with ErrClosed after Close, or with ctx's error.
+// Recv returns the next transfer from another member as soon as its header arrives; reading the
+// payload may block. It returns ErrClosed after Close, or ctx's error.
 func (b *BusMember) Recv(ctx context.Context) (*IncomingTransfer, error) {
 	in, err := b.e.Take(ctx)
 	return in.Transfer, err
 }
 
-// Close gives the path back and closes the links that this member has dialled. It is idempotent and
-// always returns nil.
+// Close unregisters the path and closes the links this member dialled. It is idempotent and always
+// returns nil.
 func (b *BusMember) Close() error {
 	b.e.Close()
 	b.set.Close(transport.CodeNoError, "")

@@ -7,12 +7,11 @@ import (
 	"testing"
 )
 
-// TestServedRequestsAreNotDefinite: when the handler has run, no failure says that the request had no effect,
-// or a program that sends it again would have it done twice.
-func TestServedRequestsAreNotDefinite(t *testing.T) {
+// Once the handler has run, no failure may be definite, or a retry would execute the request twice.
+func TestHandledRequestsAreNotDefinite(t *testing.T) {
 	backend := errors.Join(&OpError{Op: "reply", Target: "/stock", Err: &ReplyError{Code: CodeRejected}})
 	for name, handle := range map[string]func(ctx context.Context, in *IncomingRequest) error{
-		"the reply breaks off": func(_ context.Context, in *IncomingRequest) error {
+		"the reply is interrupted": func(_ context.Context, in *IncomingRequest) error {
 			out, err := in.Reply(context.Background(), Meta{})
 			if err == nil {
 				_, err = out.Write([]byte("half"))
@@ -24,13 +23,13 @@ func TestServedRequestsAreNotDefinite(t *testing.T) {
 			return in.Respond(ctx, Meta{}, make([]byte, 2000))
 		},
 		"the reply could not be sent": func(context.Context, *IncomingRequest) error { return nil },
-		"its context had ended": func(_ context.Context, in *IncomingRequest) error {
+		"the reply context is canceled": func(_ context.Context, in *IncomingRequest) error {
 			ctx, cancel := context.WithCancel(context.Background())
 			cancel()
 			_ = in.Respond(ctx, Meta{}, make([]byte, 100_000))
 			return nil
 		},
-		"a server behind it refused": func(context.Context, *IncomingRequest) error {
+		"a backend refused": func(context.Context, *IncomingRequest) error {
 			return fmt.Errorf("order: %w", backend)
 		},
 		"a reserved code": func(context.Context, *IncomingRequest) error { return &ReplyError{Code: 13} },

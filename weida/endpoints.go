@@ -7,98 +7,106 @@ import (
 	"github.com/weir-agent/weir/weida/session"
 )
 
-// claimed is the path of an endpoint that peers come to.
-type claimed struct{ e *session.Endpoint }
+// boundPath implements the methods shared by endpoints registered with a Listener.
+type boundPath struct{ e *session.Endpoint }
 
-// Path is the path that was claimed.
-func (c claimed) Path() string { return c.e.Path }
+// Path returns the endpoint's path.
+func (c boundPath) Path() string { return c.e.Path }
 
-// Close gives the path back and refuses what waits there, with UNKNOWN_ENDPOINT. What was taken lives
-// on, and copies that are queued go out. It is idempotent and always returns nil.
-func (c claimed) Close() error {
+// Close unregisters the path and refuses queued transfers with UNKNOWN_ENDPOINT. Transfers already
+// accepted stay usable, and queued outgoing copies are still sent. For a QueueAcceptor, Close waits
+// for running calls of the handler and prevents new ones. It is idempotent and always returns nil.
+func (c boundPath) Close() error {
 	c.e.Close()
+	c.e.Wait()
 	return nil
 }
 
-// Acceptor takes whatever arrives at a path, one-way transfers and exchanges. Over a Unix socket
-// streams have no kind: there all of it arrives as requests, and what is answered to a one-way
-// transfer reaches nobody. Its methods may be called by several goroutines at once.
-type Acceptor struct{ claimed }
+// Acceptor accepts both one-way transfers and exchanges at a path. It is safe for concurrent use.
+//
+// Unix sockets do not distinguish the two kinds of stream, so a one-way transfer without a sequence
+// number (see Options.Unordered) arrives as a request, and any reply to it is discarded.
+type Acceptor struct{ boundPath }
 
-// Puller takes the one-way transfers that arrive at a path. Its methods may be called by several
-// goroutines at once.
-type Puller struct{ claimed }
+// Puller receives one-way transfers at a path. It is safe for concurrent use.
+type Puller struct{ boundPath }
 
-// Replier takes the exchanges that arrive at a path. Its methods may be called by several
-// goroutines at once.
-type Replier struct{ claimed }
+// Replier accepts requests at a path. It is safe for concurrent use.
+type Replier struct{ boundPath }
 
-// Acceptor claims a path for transfers of both kinds. It fails with ErrAlreadyRegistered or
+// Acceptor registers an Acceptor at path. It fails with ErrAlreadyRegistered or
 // ErrInvalidEndpointPath.
 func (l *Listener) Acceptor(path string) (*Acceptor, error) {
 	e, err := l.ns.Register(path, session.RouteAcceptor, l.host.Options.EndpointQueue)
 	if err != nil {
 		return nil, err
 	}
-	return &Acceptor{claimed{e}}, nil
+	return &Acceptor{boundPath{e}}, nil
 }
 
-// QueueAcceptor claims a path for transfers of both kinds, and is told of subscriptions and grants
-// at the path, too: what a queue is built on. News of subscriptions that there are already comes
-// first. It fails as Acceptor does.
-func (l *Listener) QueueAcceptor(path string) (*Acceptor, error) {
+// QueueAcceptor registers a queue at path. Accept returns exchanges and subscription events,
+// including grants. Events for existing subscriptions come first.
+//
+// One-way transfers are passed to handle. Calls for the same link are sequential and in order, so a
+// slow handler applies backpressure to the sender. handle must return when the link closes; see
+// IncomingTransfer.Gone. Errors are as for Acceptor.
+func (l *Listener) QueueAcceptor(path string, handle func(*IncomingTransfer)) (*Acceptor, error) {
 	e, err := l.ns.Claim(&session.Endpoint{
 		Path: path, Kind: session.RouteAcceptor,
-		Queue: make(chan Incoming, l.host.Options.EndpointQueue), Told: true,
+		Queue: make(chan Incoming, l.host.Options.EndpointQueue), WantsEvents: true, OneWay: handle,
 	})
 	if err != nil {
 		return nil, err
 	}
-	l.host.Spawn(func() { l.ns.TellAll(e) })
-	return &Acceptor{claimed{e}}, nil
+	l.host.Spawn(func() { l.ns.ReplaySubscriptions(e) })
+	return &Acceptor{boundPath{e}}, nil
 }
 
-// Puller claims a path for one-way transfers. It fails as Acceptor does.
+// Puller registers a Puller at path. Errors are as for Acceptor.
 func (l *Listener) Puller(path string) (*Puller, error) {
 	e, err := l.ns.Register(path, session.RoutePuller, l.host.Options.EndpointQueue)
 	if err != nil {
 		return nil, err
 	}
-	return &Puller{claimed{e}}, nil
+	return &Puller{boundPath{e}}, nil
 }
 
-// Replier claims a path for exchanges. It fails as Acceptor does.
+// Replier registers a Replier at path. Errors are as for Acceptor.
 func (l *Listener) Replier(path string) (*Replier, error) {
 	e, err := l.ns.Register(path, session.RouteReplier, l.host.Options.EndpointQueue)
 	if err != nil {
 		return nil, err
 	}
-	return &Replier{claimed{e}}, nil
+	return &Replier{boundPath{e}}, nil
 }
 
 // Accept returns the next transfer or request. It fails with ErrClosed after Close, or with ctx's
 // error.
 func (a *Acceptor) Accept(ctx context.Context) (Incoming, error) { return a.e.Take(ctx) }
 
-// Recv returns the next transfer once it has begun; its payload may be long in coming. It fails as
-// Accept does.
+// Recv returns the next transfer as soon as its header arrives; reading the payload may block. It
+// returns ErrClosed after Close, or ctx's error.
 func (p *Puller) Recv(ctx context.Context) (*IncomingTransfer, error) {
 	in, err := p.e.Take(ctx)
 	return in.Transfer, err
 }
 
-// Accept returns the next request once it has begun; its body may be long in coming. It fails with
-// ErrClosed after Close, or with ctx's error.
+// Accept returns the next request as soon as its header arrives; reading the body may block. It
+// returns ErrClosed after Close, or ctx's error.
 func (r *Replier) Accept(ctx context.Context) (*IncomingRequest, error) {
 	in, err := r.e.Take(ctx)
 	return in.Request, err
 }
 
-// Serve has handle answer the requests, each in a goroutine of its own, of which there are at most
-// Options.EndpointQueue. The context of handle ends with the request. If it returns an
-// error before it has answered, the requester gets that error. Only a *ReplyError of its own keeps its code
-// and text; any other is CodeInternal, with its text in Options.Log alone. Serve returns when ctx has ended or the replier is closed, and handle has returned
-// for every request; the error is Accept's.
+// Serve calls handle for each request in a new goroutine, with at most Options.EndpointQueue
+// running at a time. The handler's context is canceled when the request ends.
+//
+// If handle returns an error before replying, the request fails. A *ReplyError created by the
+// handler is sent with its code and message. Any other error is sent as CodeInternal, and its text
+// only goes to Options.Log.
+//
+// When ctx is done or the replier is closed, Serve waits for running handlers and returns the error
+// from Accept.
 func (r *Replier) Serve(ctx context.Context, handle func(ctx context.Context, in *IncomingRequest) error) error {
 	var handlers sync.WaitGroup
 	defer handlers.Wait()

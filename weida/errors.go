@@ -6,8 +6,8 @@ import (
 	"github.com/weir-agent/weir/weida/report"
 )
 
-// The outcomes of an operation, which package message explains one by one. Every error of this package
-// wraps one of them: test with errors.Is. See docs/weida.md, "What each outcome means".
+// Operation outcomes, documented individually in package message. Every error from this package
+// wraps one of them; test with errors.Is. See docs/weida.md, "What each outcome means".
 var (
 	ErrAlreadyRegistered = message.ErrAlreadyRegistered
 	ErrNotConnected      = message.ErrNotConnected
@@ -31,7 +31,7 @@ var (
 	ErrReplied           = message.ErrReplied
 )
 
-// Errors of single functions.
+// Errors specific to individual functions.
 var (
 	ErrInvalidAddress      = identity.ErrInvalidAddress
 	ErrInvalidEndpointPath = identity.ErrInvalidEndpointPath
@@ -43,15 +43,15 @@ var (
 )
 
 type (
-	// OpError says which operation failed on what.
+	// OpError records a failed operation and its target.
 	OpError = message.OpError
-	// ConnectionLostError says why a link ended. It matches ErrConnectionLost.
+	// ConnectionLostError reports why a link closed. It matches ErrConnectionLost.
 	ConnectionLostError = message.ConnectionLostError
-	// Cause is why a link ended.
+	// Cause is the reason a link closed.
 	Cause = message.Cause
-	// ReplyError is the error with which a replier has answered.
+	// ReplyError is an error sent by a replier instead of a reply.
 	ReplyError = message.ReplyError
-	// ErrorCode is why a request gets no reply.
+	// ErrorCode is the reason a request was refused.
 	ErrorCode = message.ErrorCode
 )
 
@@ -64,7 +64,7 @@ const (
 	CauseTransport     = message.CauseTransport
 )
 
-// The codes for IncomingRequest.Refuse. Those from FirstApplicationCode on are the application's own.
+// Codes for IncomingRequest.Refuse. Applications define their own from FirstApplicationCode up.
 const (
 	CodeUnknownEndpoint = message.CodeUnknownEndpoint
 	CodeRejected        = message.CodeRejected
@@ -75,6 +75,6 @@ const (
 	FirstApplicationCode = message.FirstApplicationCode
 )
 
-// IsDefinite reports whether an operation that failed certainly had no effect, so that trying again
-// does nothing twice.
+// IsDefinite reports whether a failed operation is known to have had no effect, which makes it safe
+// to retry.
 func IsDefinite(err error) bool { return message.IsDefinite(err) }

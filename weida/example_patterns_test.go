@@ -12,7 +12,7 @@ import (
 	"github.com/weir-agent/weir/weida"
 )
 
-// must ends an example that cannot go on.
+// must exits if err is not nil.
 func must[T any](v T, err error) T {
 	if err != nil {
 		log.Fatal(err)
@@ -20,16 +20,16 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// said reads a short message.
-func said(in *weida.IncomingTransfer, err error) string {
+// readString reads a short message.
+func readString(in *weida.IncomingTransfer, err error) string {
 	if err != nil {
 		log.Fatal(err)
 	}
 	return string(must(in.Collect(1 << 20)))
 }
 
-// A Publisher sends to whoever has subscribed, by topic. A subscription is not confirmed, so what
-// is published too early is missed.
+// A Publisher sends to subscribers by topic. Subscriptions are not acknowledged, so a message
+// published too early is missed.
 func ExamplePublisher() {
 	ctx := context.Background()
 	rt := must(weida.NewRuntime(weida.Options{}))
@@ -52,14 +52,15 @@ func ExamplePublisher() {
 		fmt.Println(topic, "to", n)
 	}
 	price := must(subscriber.Recv(ctx))
-	fmt.Println(price.Meta().Topic.Value, said(price, nil), publisher.Dropped().Total())
+	fmt.Println(price.Meta().Topic.Value, readString(price, nil), publisher.Dropped().Total())
 	// Output:
 	// usd.spot to 0
 	// eur.spot to 1
 	// eur.spot 1.07 0
 }
 
-// A long message is streamed to all subscribers; one that does not keep up is dropped alone.
+// A long message is streamed to all subscribers. A slow subscriber is dropped without affecting the
+// others.
 func ExamplePublisher_Open() {
 	ctx := context.Background()
 	rt := must(weida.NewRuntime(weida.Options{}))
@@ -77,12 +78,12 @@ func ExamplePublisher_Open() {
 		runtime.Gosched()
 	}
 	film := must(publisher.Open(ctx, weida.Meta{Topic: "nosferatu"}))
-	defer film.Cancel() // unless it is finished
+	defer film.Cancel() // no effect after Finish
 	for _, reel := range []string{"one ", "two ", "three"} {
 		must(film.WriteWithin([]byte(reel), time.Second))
 	}
 	fmt.Println("to", must(film.Finish()))
-	fmt.Println(said(subscriber.Recv(ctx)))
+	fmt.Println(readString(subscriber.Recv(ctx)))
 	// Output:
 	// to 1
 	// one two three
@@ -102,17 +103,17 @@ func ExampleListener_Pair() {
 	if err := white.Send(ctx, weida.Meta{}, []byte("e4")); err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println(said(black.Recv(ctx)))
+	fmt.Println(readString(black.Recv(ctx)))
 	if err := black.Send(ctx, weida.Meta{}, []byte("e5")); err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println(said(white.Recv(ctx)))
+	fmt.Println(readString(white.Recv(ctx)))
 	// Output:
 	// e4
 	// e5
 }
 
-// A Surveyor asks everybody and takes what comes in time.
+// A Surveyor asks all its peers and collects the replies that arrive in time.
 func ExampleSurveyor() {
 	ctx := context.Background()
 	rt := must(weida.NewRuntime(weida.Options{}))
@@ -137,12 +138,12 @@ func ExampleSurveyor() {
 	for {
 		answer, err := survey.Next(ctx)
 		if errors.Is(err, io.EOF) {
-			break // everybody has answered, or the minute is over
+			break // all peers have answered, or the survey has expired
 		}
 		if err != nil {
 			log.Fatal(err)
 		}
-		fmt.Println(said(answer.Reply, answer.Err))
+		fmt.Println(readString(answer.Reply, answer.Err))
 	}
 	// Output:
 	// idle
@@ -150,7 +151,7 @@ func ExampleSurveyor() {
 	// idle
 }
 
-// Every member of a bus hears the others.
+// Every member of a bus receives the others' messages.
 func ExampleListener_Bus() {
 	ctx := context.Background()
 	rt := must(weida.NewRuntime(weida.Options{}))
@@ -166,7 +167,7 @@ func ExampleListener_Bus() {
 		log.Fatal(err)
 	}
 	fmt.Println(must(ann.Send(weida.Meta{}, []byte("hello, all"))))
-	fmt.Println(said(bob.Recv(ctx)))
+	fmt.Println(readString(bob.Recv(ctx)))
 	// Output:
 	// 1
 	// hello, all

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-agent/weir/weida"
 )
 
-// Example is a replier and a requester that knows it by its fingerprint.
+// A requester connects to a replier, pinning its fingerprint.
 func Example() {
 	ctx := context.Background()
 	rt, err := weida.NewRuntime(weida.Options{})
@@ -70,7 +70,7 @@ func Example() {
 	// true true
 }
 
-// serve binds a new listener, and returns it with the part of an address that comes before a path.
+// serve binds a new listener and returns it with its base URL.
 func serve(rt *weida.Runtime) (*weida.Listener, string) {
 	id, err := weida.GenerateIdentity()
 	if err != nil {
@@ -84,7 +84,7 @@ func serve(rt *weida.Runtime) (*weida.Listener, string) {
 	return listener, fmt.Sprintf("weida://%v@%v", id.Fingerprint(), binding.Addr())
 }
 
-// A Pusher hands messages to Pullers, in turn where there are several.
+// A Pusher distributes messages to Pullers, round-robin.
 func ExamplePusher() {
 	ctx := context.Background()
 	rt, err := weida.NewRuntime(weida.Options{})
@@ -117,7 +117,7 @@ func ExamplePusher() {
 	// Output: paint.red: the fence
 }
 
-// A payload is streamed, and the receipt says when the peer's transport has all of it.
+// A payload is streamed, and the receipt completes when the peer's transport has all of it.
 func ExamplePeer_Open() {
 	ctx := context.Background()
 	rt, err := weida.NewRuntime(weida.Options{})
@@ -139,7 +139,7 @@ func ExamplePeer_Open() {
 		defer in.Transfer.Close()
 		n, err := io.Copy(io.Discard, in.Transfer)
 		if err != nil {
-			return // it was canceled: what came is worth nothing
+			return // canceled: discard the partial payload
 		}
 		received <- n
 	}()
@@ -152,7 +152,7 @@ func ExamplePeer_Open() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer out.Cancel() // unless it is finished
+	defer out.Cancel() // no effect after Finish
 	for range 100 {
 		if _, err := out.Write(make([]byte, 10_000)); err != nil {
 			log.Fatal(err)
@@ -184,7 +184,7 @@ func ExampleRequester_Open() {
 		if err != nil {
 			return
 		}
-		body := req.TakeBody() // to be read beside the reply
+		body := req.TakeBody() // keeps the body readable during the reply
 		defer body.Close()
 		reply, err := req.Reply(ctx, weida.Meta{})
 		if err != nil {
@@ -210,7 +210,7 @@ func ExampleRequester_Open() {
 	defer request.Cancel()
 	defer replies.Close()
 	fmt.Fprint(request, "one ")
-	reply, err := replies.Recv() // long before the end of the request
+	reply, err := replies.Recv() // returns before the request is finished
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -223,7 +223,7 @@ func ExampleRequester_Open() {
 	// Output: one two <nil>
 }
 
-// A sender orders a report and learns how far the receiver has come with its message.
+// A sender requests a report to follow the receiver's progress.
 func ExampleCursors() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -247,7 +247,7 @@ func ExampleCursors() {
 		if err != nil {
 			return
 		}
-		if reporter := job.Reporter(); reporter != nil { // nil if nothing was ordered
+		if reporter := job.Reporter(); reporter != nil { // nil if no report was requested
 			reporter.Report(weida.LevelProcessed, uint64(len(body)))
 			reporter.Finish()
 		}

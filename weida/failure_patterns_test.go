@@ -25,7 +25,7 @@ func (f *fixture) surveyor(path string) *weida.Surveyor {
 	return s
 }
 
-// survey asks and returns what the one answer came to, and io.EOF where there is none.
+// survey surveys one peer and returns its answer's error, or io.EOF if there is no answer.
 func (f *fixture) survey(s *weida.Surveyor, size int) error {
 	f.t.Helper()
 	run, err := s.Survey(f.t.Context(), weida.Meta{}, make([]byte, size), time.Hour)
@@ -43,15 +43,15 @@ func (f *fixture) survey(s *weida.Surveyor, size int) error {
 	return a.Err
 }
 
-// empty is an error for a survey that was not.
-func empty(err error) error {
+// wantEmpty returns an error unless err indicates an empty survey.
+func wantEmpty(err error) error {
 	if errors.Is(err, io.EOF) {
 		return nil
 	}
 	return fmt.Errorf("got %w, want no answer", err)
 }
 
-// member returns a member of a bus that has dialled a path.
+// member returns a bus member, connected to path unless that is empty.
 func (f *fixture) member(path string) *weida.BusMember {
 	f.t.Helper()
 	m, err := f.client.Listener().Bus("/member", weida.ClientTLS{})
@@ -64,19 +64,19 @@ func (f *fixture) member(path string) *weida.BusMember {
 	return m
 }
 
-// dropped wants so many copies of a bus dropped, once all of them have left their queues.
+// dropped flushes m and checks the number of failed copies.
 func (f *fixture) dropped(m *weida.BusMember, want uint64) error {
 	f.t.Helper()
 	if err := m.Flush(f.t.Context()); err != nil {
 		return err
 	}
 	if d := m.Dropped(); d != (weida.Drops{Failed: want}) {
-		return fmt.Errorf("dropped %+v, want %d that failed", d, want)
+		return fmt.Errorf("dropped %+v, want %d failed", d, want)
 	}
 	return nil
 }
 
-// queued sends on a bus and wants it queued for so many.
+// queued sends a message on a bus and checks the number of copies queued.
 func queued(m *weida.BusMember, size, want int) error {
 	n, err := m.Send(weida.Meta{}, make([]byte, size))
 	if err == nil && n != want {
@@ -101,10 +101,10 @@ func neverConnectedPatterns() []failureCase {
 		}},
 		{
 			name: "Surveyor.Survey is empty",
-			run:  func(f *fixture) error { return empty(f.survey(f.client.Surveyor(weida.ClientTLS{}), 1)) },
+			run:  func(f *fixture) error { return wantEmpty(f.survey(f.client.Surveyor(weida.ClientTLS{}), 1)) },
 		},
-		{name: "BusMember.Send addresses nobody", run: func(f *fixture) error { return queued(f.member(""), 1, 0) }},
-		{name: "Publisher.Publish reaches nobody", run: func(f *fixture) error {
+		{name: "BusMember.Send has no peers", run: func(f *fixture) error { return queued(f.member(""), 1, 0) }},
+		{name: "Publisher.Publish has no subscribers", run: func(f *fixture) error {
 			p, err := f.server.Listener().Publisher(pubPath)
 			if err != nil {
 				return err
@@ -125,7 +125,7 @@ func neverConnectedPatterns() []failureCase {
 
 func allPeersDownPatterns() []failureCase {
 	return []failureCase{
-		{name: "DialledPair.Send is kept", run: func(f *fixture) error {
+		{name: "DialledPair.Send is buffered", run: func(f *fixture) error {
 			p := f.client.Pair(weida.ClientTLS{})
 			f.connect(p, pullPath)
 			f.down(p)
@@ -138,7 +138,7 @@ func allPeersDownPatterns() []failureCase {
 		{name: "Surveyor.Survey is empty", run: func(f *fixture) error {
 			s := f.surveyor(repPath)
 			f.down(s)
-			return empty(f.survey(s, 1))
+			return wantEmpty(f.survey(s, 1))
 		}},
 		{name: "BusMember.Send drops and counts", run: func(f *fixture) error {
 			m := f.member(pullPath)
@@ -220,11 +220,11 @@ func peerRefusesPatterns() []failureCase {
 			},
 		},
 		{name: "Surveyor.Survey, dropped", want: weida.ErrNoReply, run: func(f *fixture) error {
-			f.whenRequested(func(r *weida.IncomingRequest) { _ = r.Close() }) // it always returns nil
+			f.whenRequested(func(r *weida.IncomingRequest) { _ = r.Close() }) // always returns nil
 			return f.survey(f.surveyor(repPath), 1)
 		}},
 		{name: "BusMember.Send drops and counts", run: func(f *fixture) error {
-			f.whenPulled(func(in *weida.IncomingTransfer) { _ = in.Close() }) // it always returns nil
+			f.whenPulled(func(in *weida.IncomingTransfer) { _ = in.Close() }) // always returns nil
 			m := f.member(pullPath)
 			return errors.Join(queued(m, beyondWindow, 1), f.dropped(m, 1))
 		}},
@@ -240,7 +240,7 @@ func pathUnknownPatterns() []failureCase {
 			},
 		},
 		{
-			name: "Surveyor.Survey, the other kind", want: weida.ErrUnsupported, definite: true,
+			name: "Surveyor.Survey, wrong stream kind", want: weida.ErrUnsupported, definite: true,
 			run: func(f *fixture) error {
 				return f.survey(f.surveyor(pullPath), 1)
 			},

@@ -20,18 +20,17 @@ import (
 // This file tests the outcome of each call for each kind of failure: docs/weida.md, "Losing a
 // connection, by call", and docs/weida-protocol.md, "Errors and codes".
 
-// beyondWindow is more than a receiver takes in before its application acts, in bytes.
+// beyondWindow is a payload size in bytes that exceeds the receive window.
 const beyondWindow = 3 << 20
 
-// fixture is a client and a server whose application does what a case wants.
+// fixture is a client and a server whose behaviour each case scripts.
 type fixture struct {
 	t       *testing.T
 	network *simnet.Network
 	client  *weida.Runtime
 	server  *weida.Runtime
 	url     string // without a path
-	// requests and transfers are what has come to the server's /rep and /pull and was not taken by
-	// it.
+	// requests and transfers are the server's endpoints at /rep and /pull.
 	requests  *weida.Replier
 	transfers *weida.Puller
 }
@@ -78,7 +77,7 @@ func (f *fixture) runtime(o weida.Options) *weida.Runtime {
 	return rt
 }
 
-// connector is what the dialling endpoints have in common.
+// connector is any dialling endpoint.
 type connector interface {
 	Connect(ctx context.Context, url string) error
 }
@@ -116,20 +115,20 @@ func (f *fixture) open(path string) *weida.OutgoingTransfer {
 	return t
 }
 
-// cut takes the network away; the idle timeout does the rest.
+// cut partitions the network, so that links time out.
 func (f *fixture) cut() { f.network.Set(simnet.Conditions{Cut: true}) }
 
-// down connects nothing any more and waits until the client has seen it.
+// down partitions the network and waits until the client notices.
 func (f *fixture) down(p interface{ PeerCount() int }) {
 	f.t.Helper()
 	f.cut()
-	time.Sleep(time.Minute) // of the bubble's clock: longer than the idle timeout
+	time.Sleep(time.Minute) // fake time; longer than the idle timeout
 	if n := p.PeerCount(); n != 0 {
 		f.t.Fatalf("%d peers are still live", n)
 	}
 }
 
-// whenRequested has the server's application do something with the next request.
+// whenRequested calls do with the server's next request.
 func (f *fixture) whenRequested(do func(*weida.IncomingRequest)) {
 	ctx := f.t.Context()
 	go func() {
@@ -139,7 +138,7 @@ func (f *fixture) whenRequested(do func(*weida.IncomingRequest)) {
 	}()
 }
 
-// whenPulled has the server's application do something with the next transfer.
+// whenPulled calls do with the server's next transfer.
 func (f *fixture) whenPulled(do func(*weida.IncomingTransfer)) {
 	ctx := f.t.Context()
 	go func() {
@@ -149,7 +148,7 @@ func (f *fixture) whenPulled(do func(*weida.IncomingTransfer)) {
 	}()
 }
 
-// request sends a request and returns what it came to.
+// request sends a request and returns its outcome.
 func (f *fixture) request(path string, size int) error {
 	in, err := f.requester(path).Request(f.t.Context(), weida.Meta{}, make([]byte, size))
 	if err == nil {
@@ -163,18 +162,18 @@ func delivered(t *testing.T, w *weida.OutgoingTransfer) error {
 	t.Helper()
 	d, err := w.Finish()
 	if err != nil {
-		t.Fatalf("it could not be finished: %v", err)
+		t.Fatalf("Finish: %v", err)
 	}
 	return d.Wait(t.Context())
 }
 
-// failureCase is a call, what happens to it, and what it comes to.
+// failureCase is a call, an injected failure and the expected outcome.
 type failureCase struct {
 	name  string
 	run   func(f *fixture) error
 	want  error // nil: the call succeeds
 	cause weida.Cause
-	// definite is what weida.IsDefinite must say.
+	// definite is the expected result of weida.IsDefinite.
 	definite bool
 }
 
@@ -200,13 +199,13 @@ func neverConnected() []failureCase {
 			return err
 		}},
 		{
-			name: "Connect to nobody", want: weida.ErrConnectionLost, cause: weida.CauseIdleTimeout, definite: true,
+			name: "Connect times out", want: weida.ErrConnectionLost, cause: weida.CauseIdleTimeout, definite: true,
 			run: func(f *fixture) error {
 				f.cut()
 				return f.client.Peer(weida.ClientTLS{}).Connect(f.t.Context(), f.url+repPath)
 			},
 		},
-		{name: "Connect trusting nobody", want: weida.ErrTLS, run: func(f *fixture) error {
+		{name: "Connect with an empty trust", want: weida.ErrTLS, run: func(f *fixture) error {
 			_, url, _ := cutPin(f.url)
 			return f.client.Peer(weida.ClientTLS{}).Connect(f.t.Context(), url+repPath)
 		}},
@@ -215,7 +214,7 @@ func neverConnected() []failureCase {
 
 func allPeersDown() []failureCase {
 	return []failureCase{
-		{name: "Pusher.Send is kept", run: func(f *fixture) error {
+		{name: "Pusher.Send is buffered", run: func(f *fixture) error {
 			p := f.pusher(pullPath)
 			f.down(p)
 			err := p.Send(f.t.Context(), weida.Meta{}, []byte("later"))
@@ -277,7 +276,7 @@ func lostBeforeTheEnd() []failureCase {
 		lost("Finish on a link that is gone", func(f *fixture) error {
 			w := f.open(pullPath)
 			f.cut()
-			time.Sleep(time.Minute) // of the bubble's clock
+			time.Sleep(time.Minute) // fake time
 			_, err := w.Finish()
 			return err
 		}),
@@ -328,7 +327,7 @@ func lostAfterTheEnd() []failureCase {
 			}
 			return delivered(f.t, w)
 		}},
-		{name: "Requester.Request, not taken", want: weida.ErrIndeterminate, run: func(f *fixture) error {
+		{name: "Requester.Request, not accepted", want: weida.ErrIndeterminate, run: func(f *fixture) error {
 			r := f.requester(repPath)
 			f.cut()
 			_, err := r.Request(f.t.Context(), weida.Meta{}, []byte("x"))
@@ -353,7 +352,7 @@ func lostAfterTheEnd() []failureCase {
 }
 
 func peerRefuses() []failureCase {
-	reject := func(in *weida.IncomingTransfer) { _ = in.Close() } // it always returns nil
+	reject := func(in *weida.IncomingTransfer) { _ = in.Close() } // always returns nil
 	refusal := func(name string, code weida.ErrorCode, want error, definite bool) failureCase {
 		return failureCase{
 			name: "Requester.Request, refused with " + name, want: want, definite: definite,
@@ -363,7 +362,7 @@ func peerRefuses() []failureCase {
 						f.t.Error(err)
 					}
 				})
-				return f.request(repPath, beyondWindow) // also while the request is still being written
+				return f.request(repPath, beyondWindow) // refused while the request is still being written
 			},
 		}
 	}
@@ -379,8 +378,8 @@ func peerRefuses() []failureCase {
 		}},
 		{name: "Receipt.Wait", want: weida.ErrRejected, definite: true, run: func(f *fixture) error {
 			w := f.open(pullPath)
-			// As much as the window takes and a little more: it is written, but cannot be delivered
-			// unless somebody reads.
+			// With the header, this just exceeds the window. The write succeeds, but delivery
+			// cannot complete until the receiver reads.
 			if _, err := w.Write(make([]byte, 1<<20)); err != nil {
 				f.t.Fatal(err)
 			}
@@ -396,9 +395,9 @@ func peerRefuses() []failureCase {
 		refusal("UNSUPPORTED", weida.CodeUnsupported, weida.ErrUnsupported, true),
 		refusal("INTERNAL", weida.CodeInternal, weida.ErrPeerInternal, false),
 		refusal("NO_REPLY", weida.CodeNoReply, weida.ErrNoReply, false),
-		refusal("a code of the application", 4711, weida.ErrApplication, false),
+		refusal("an application code", 4711, weida.ErrApplication, false),
 		{name: "Requester.Request, dropped", want: weida.ErrNoReply, run: func(f *fixture) error {
-			f.whenRequested(func(r *weida.IncomingRequest) { _ = r.Close() }) // it always returns nil
+			f.whenRequested(func(r *weida.IncomingRequest) { _ = r.Close() }) // always returns nil
 			return f.request(repPath, beyondWindow)
 		}},
 		{name: "a reply that is abandoned", want: weida.ErrCanceled, definite: false, run: func(f *fixture) error {
@@ -416,7 +415,7 @@ func peerRefuses() []failureCase {
 			})
 			in, err := f.requester(repPath).Request(f.t.Context(), weida.Meta{}, nil)
 			if err != nil {
-				return err // the reset may be faster than the header
+				return err // the reset may overtake the header
 			}
 			_, err = io.Copy(io.Discard, in)
 			return err
@@ -434,7 +433,7 @@ func peerRefuses() []failureCase {
 			_, err = io.Copy(io.Discard, in)
 			return err
 		}},
-		{name: "a reply that nobody wants", want: weida.ErrCanceled, definite: true, run: func(f *fixture) error {
+		{name: "an unwanted reply", want: weida.ErrCanceled, definite: true, run: func(f *fixture) error {
 			r := f.requester(repPath)
 			w, reply, err := r.Open(f.t.Context(), weida.Meta{})
 			if err != nil {
@@ -471,7 +470,7 @@ func pathUnknown() []failureCase {
 			return f.pusher("/nobody").Send(f.t.Context(), weida.Meta{}, make([]byte, beyondWindow))
 		}},
 		{name: "Peer.Open, Write", want: weida.ErrUnknownEndpoint, definite: true, run: write("/nobody")},
-		{name: "Peer.Open, Write, the other kind", want: weida.ErrUnsupported, definite: true, run: write(repPath)},
+		{name: "Peer.Open, Write, wrong stream kind", want: weida.ErrUnsupported, definite: true, run: write(repPath)},
 		{
 			name: "Requester.Request", want: weida.ErrUnknownEndpoint, definite: true,
 			run: func(f *fixture) error { return f.request("/nobody", 1) },
@@ -481,20 +480,20 @@ func pathUnknown() []failureCase {
 			run: func(f *fixture) error { return f.request("/nobody", beyondWindow) },
 		},
 		{
-			name: "Requester.Request, the other kind", want: weida.ErrUnsupported, definite: true,
+			name: "Requester.Request, wrong stream kind", want: weida.ErrUnsupported, definite: true,
 			run: func(f *fixture) error { return f.request(pullPath, 1) },
 		},
 	}
 }
 
-// wantOutcome compares what a call came to.
+// wantOutcome checks err against the outcome that tt expects.
 func wantOutcome(t *testing.T, err error, tt failureCase) {
 	t.Helper()
 	if !errors.Is(err, tt.want) || (err == nil) != (tt.want == nil) {
 		t.Fatalf("got %v, want %v", err, tt.want)
 	}
 	if errors.Is(err, io.EOF) {
-		t.Errorf("%v passes for an end", err)
+		t.Errorf("%v must not match io.EOF", err)
 	}
 	if tt.want == nil {
 		return
@@ -529,7 +528,7 @@ func TestFailureModel(t *testing.T) {
 	}
 }
 
-// cutPin takes an address apart: the fingerprint, and the address without it.
+// cutPin splits an address into its fingerprint and the unpinned address.
 func cutPin(url string) (pin, rest string, err error) {
 	a, err := weida.ParseAddress(url + "/")
 	if err != nil {
@@ -538,7 +537,8 @@ func cutPin(url string) (pin, rest string, err error) {
 	return a.Pin.String(), "weida://" + a.Authority(), nil
 }
 
-// rawHost accepts one link by hand and greets it, for what a server of the library would never do.
+// rawHost sets up a transport-level server that tests can make misbehave. accept accepts one link
+// and sends a HELLO.
 func rawHost(t *testing.T) (client *weida.Runtime, url string, accept func() *raw) {
 	t.Helper()
 	n := simnet.New(7, simnet.Conditions{Delay: time.Millisecond})
@@ -561,7 +561,7 @@ func rawHost(t *testing.T) (client *weida.Runtime, url string, accept func() *ra
 		if err := l.Close(); err != nil {
 			t.Error(err)
 		}
-		_ = l.Wait(ended) // what is left is cut off
+		_ = l.Wait(ended) // abort the remaining links
 	})
 	return client, "weida://" + pin.String() + "@" + l.Addr().String() + "/x", func() *raw {
 		link, err := l.Accept(t.Context())
@@ -658,8 +658,7 @@ func TestCloseCodes(t *testing.T) {
 				(<-greeted).link.Close(tt.code, "because")
 				_, err = w.Write(make([]byte, beyondWindow))
 				wantOutcome(t, err, failureCase{want: tt.want, cause: tt.cause, definite: tt.definite})
-				// Whatever it means to the operation, the slot was closed by the peer, and every
-				// later operation is told so.
+				// Regardless of the code, later operations fail with CausePeerClosed.
 				for range 2 {
 					if _, err := events.Next(t.Context()); err != nil {
 						t.Fatal(err)
@@ -676,7 +675,7 @@ func TestCloseCodes(t *testing.T) {
 	}
 }
 
-// TestReplyViolations has a server answer with what no reply may be; the requester closes the link.
+// TestReplyViolations checks that the requester closes the link on a malformed reply.
 func TestReplyViolations(t *testing.T) {
 	tests := []struct {
 		name  string
@@ -695,13 +694,13 @@ func TestReplyViolations(t *testing.T) {
 		{"nothing", nil, weida.ErrProtocol},
 		{"half a header", []byte{0x57, 1, 5, 0xa1}, weida.ErrProtocol},
 		{"ERROR with a reserved code", frame(2, 0xa1, 0, 0x18, 63), weida.ErrTransport},
-		{"an endpoint, which means nothing here", frame(1, 0xa1, 0, 0x62, '/', 'x'), nil},
+		{"an endpoint, which is ignored", frame(1, 0xa1, 0, 0x62, '/', 'x'), nil},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				client, url, accept := rawHost(t)
-				served := make(chan *raw, 1)
+				replied := make(chan *raw, 1)
 				go func() {
 					r := accept()
 					w, s, err := r.link.AcceptBi(t.Context())
@@ -713,7 +712,7 @@ func TestReplyViolations(t *testing.T) {
 						t.Error(err)
 					}
 					r.send(w, tt.reply, true)
-					served <- r
+					replied <- r
 				}()
 				q := client.Requester(weida.ClientTLS{})
 				if err := q.Connect(t.Context(), url); err != nil {
@@ -731,7 +730,7 @@ func TestReplyViolations(t *testing.T) {
 						t.Error(err)
 					}
 				}
-				r := <-served
+				r := <-replied
 				if !errors.Is(tt.want, weida.ErrProtocol) {
 					if r.link.Err() != nil {
 						t.Errorf("the link ended: %v", r.link.Err())

@@ -15,13 +15,13 @@ import (
 	"github.com/weir-agent/weir/weida/transport/simnet"
 )
 
-// The paths of a host.
+// Paths served by a host.
 const (
 	echoPath = "/echo"
 	pullPath = "/pull"
 )
 
-// identity makes a fresh one.
+// identity generates a new identity.
 func identity(t testing.TB) *weida.Identity {
 	t.Helper()
 	id, err := weida.GenerateIdentity()
@@ -31,9 +31,8 @@ func identity(t testing.TB) *weida.Identity {
 	return id
 }
 
-// host is a runtime of the library that serves, on a simulated network: requests to echoPath are
-// echoed while they come, transfers to pullPath are read to their end, and what they came to is put
-// into pulled.
+// host is a server on a simulated network. It echoes requests to echoPath as they stream in. It
+// reads transfers to pullPath to the end and records each result in pulled.
 type host struct {
 	network *simnet.Network
 	id      *weida.Identity
@@ -47,7 +46,7 @@ type host struct {
 	pulled []error
 }
 
-// newHost starts a host on a network of its own, which ends with the test.
+// newHost starts a host on a new network and stops it when the test ends.
 func newHost(t *testing.T, c simnet.Conditions) *host {
 	t.Helper()
 	n := simnet.New(7, c)
@@ -56,7 +55,7 @@ func newHost(t *testing.T, c simnet.Conditions) *host {
 	return h
 }
 
-// startHost starts a host on an end of a network, which the caller stops.
+// startHost starts a host on the given socket. The caller must stop it.
 func startHost(t *testing.T, n *simnet.Network, end *simnet.Conn, id *weida.Identity, opts weida.Options) *host {
 	t.Helper()
 	rt, err := weida.NewRuntime(opts)
@@ -135,26 +134,25 @@ func (h *host) stop(t *testing.T) {
 	h.serving.Wait()
 }
 
-// patience is how long a test waits inside a bubble, longer than every timeout of the library,
-// before it gives up.
-const patience = 10 * time.Minute
+// testTimeout bounds waits under synctest. It exceeds every timeout in the library.
+const testTimeout = 10 * time.Minute
 
-// within waits for done, and fails the test where it does not come.
+// within waits for done and fails the test on timeout.
 func within(t *testing.T, done <-chan struct{}) {
 	t.Helper()
 	select {
 	case <-done:
-	case <-time.After(patience):
-		t.Fatalf("nothing happened for %v", patience)
+	case <-time.After(testTimeout):
+		t.Fatalf("timed out after %v", testTimeout)
 	}
 }
 
-// url returns the address of a path of the host, with its fingerprint.
+// url returns the pinned address of path on the host.
 func (h *host) url(path string) string {
 	return "weida://" + h.id.Fingerprint().String() + "@" + h.binding.Addr().String() + path
 }
 
-// rawDial makes a link to the host below the library, which ends with the test.
+// rawDial opens a transport-level link to the host and closes it when the test ends.
 func (h *host) rawDial(t *testing.T) transport.Link {
 	t.Helper()
 	d, err := quictransport.NewDialler(h.network.Listen(), quictransport.Config{})
@@ -178,12 +176,12 @@ func (h *host) rawDial(t *testing.T) transport.Link {
 	return link
 }
 
-// wantServing has another peer ask the host.
+// wantServing checks that the host still serves a new peer.
 func (h *host) wantServing(t *testing.T) {
 	t.Helper()
 	r := &raw{t, h.rawDial(t)}
 	r.uni(hello0, true)
 	if got, err := r.echo("still there?"); got != "still there?" || err != nil {
-		t.Errorf("another peer's request came to %q, %v", got, err)
+		t.Errorf("another peer's request returned %q, %v", got, err)
 	}
 }

@@ -13,31 +13,30 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/broker"
 	"github.com/weir-agent/weir/weida/transport"
 	"github.com/weir-agent/weir/weida/transport/simnet"
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// This file holds the behaviour of publishers, queues, pairs and ordered links towards peers that
-// do not keep to anything.
+// This file tests publishers, queues, pairs and ordered links against misbehaving peers.
 
 const queuePath = "/queue"
 
-// The bounds of a patternHost, all of which some peer pushes past.
+// Limits of a patternHost. Each is exceeded by at least one case.
 const (
-	mostFilters = 256
-	mostHeld    = 64
-	mostSeen    = 128
+	maxFilters = 256
+	maxHeld    = 64
+	maxSeen    = 128
 )
 
-// patternHost is a host that also publishes, has a queue and half of a pair, and puts transfers in
-// order.
+// patternHost is a host that also has a publisher, a queue and a bound pair, and offers ordering.
 type patternHost struct {
 	*host
 	pub *weida.Publisher
 
 	mu     sync.Mutex
-	events map[weida.SubscriptionKind]int // of the queue
+	events map[weida.SubscriptionKind]int // events received by the queue
 	limit  uint64                         // the highest grant
 }
 
@@ -47,8 +46,8 @@ func newPatternHost(t *testing.T) *patternHost {
 	h := &patternHost{events: make(map[weida.SubscriptionKind]int)}
 	h.host = startHost(t, n, n.Listen(), identity(t), weida.Options{
 		Offered: ordered(), Limits: weida.Limits{
-			MaxSubscriptions: mostFilters, MaxReorderHold: mostHeld,
-			MaxDedupEntries: mostSeen,
+			MaxSubscriptions: maxFilters, MaxReorderHold: maxHeld,
+			MaxDedupEntries: maxSeen,
 		},
 	})
 	t.Cleanup(func() { h.stop(t) })
@@ -60,7 +59,7 @@ func newPatternHost(t *testing.T) *patternHost {
 	if err != nil {
 		t.Fatal(err)
 	}
-	queue, err := h.paths.QueueAcceptor(queuePath)
+	queue, err := h.paths.QueueAcceptor(queuePath, func(in *weida.IncomingTransfer) { _ = in.Close() })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,7 +75,7 @@ func ordered() weida.Guarantees {
 	}
 }
 
-// watch counts what a queue is told.
+// watch counts the queue's subscription events.
 func (h *patternHost) watch(queue *weida.Acceptor) {
 	for {
 		in, err := queue.Accept(context.Background())
@@ -92,13 +91,13 @@ func (h *patternHost) watch(queue *weida.Acceptor) {
 	}
 }
 
-func (h *patternHost) told(kind weida.SubscriptionKind) int {
+func (h *patternHost) eventCount(kind weida.SubscriptionKind) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.events[kind]
 }
 
-// read is how many transfers were read, and how many of them to their end.
+// read returns the number of transfers read, and how many of them were complete.
 func (h *patternHost) read() (all, whole int) {
 	h.host.mu.Lock()
 	defer h.host.mu.Unlock()
@@ -135,7 +134,7 @@ func credit(t *testing.T, path, filter string, limit uint64) []byte {
 	return b
 }
 
-// sequenced is a transfer with a number, and with its payload behind it.
+// sequenced encodes a transfer with n as both its sequence number and its payload.
 func sequenced(t *testing.T, path string, n uint64) []byte {
 	t.Helper()
 	b, err := wire.AppendData(nil, &wire.Data{Endpoint: wire.Some(path), Sequence: wire.Some(n)}, 16384)
@@ -145,8 +144,8 @@ func sequenced(t *testing.T, path string, n uint64) []byte {
 	return append(b, fmt.Sprint(n)...)
 }
 
-// patternCase is what a peer does after a HELLO, and the code with which its link is closed for it;
-// 0 is for a link that lives on.
+// patternCase is a peer's behaviour after HELLO and the expected close code. Code 0 means the link
+// stays open.
 type patternCase struct {
 	name string
 	code uint64
@@ -158,39 +157,39 @@ func subscriptionCases() []patternCase {
 		{
 			name: "SUBSCRIBE for one filter too many", code: transport.CodeLimitExceeded,
 			do: func(t *testing.T, _ *patternHost, r *raw) {
-				for i := range mostFilters + 1 { // over all paths
+				for i := range maxFilters + 1 { // the limit spans all paths
 					r.uni(subscription(t, wire.KindSubscribe, fmt.Sprint("/path/", i%7), fmt.Sprint("filter.", i)),
 						true)
 				}
 			},
 		},
 		{name: "a flood of SUBSCRIBE for one filter", do: func(t *testing.T, h *patternHost, r *raw) {
-			for range 20 * mostFilters {
+			for range 20 * maxFilters {
 				r.uni(subscription(t, wire.KindSubscribe, pubPath, "same"), true)
 			}
 			synctest.Wait()
 			if n := h.pub.Subscribers(); n != 1 {
-				t.Errorf("it is %d subscribers", n)
+				t.Errorf("got %d subscribers, want 1", n)
 			}
 		}},
-		{name: "SUBSCRIBE and UNSUBSCRIBE for ever", do: func(t *testing.T, h *patternHost, r *raw) {
-			for i := range 4 * mostFilters {
+		{name: "repeated SUBSCRIBE and UNSUBSCRIBE", do: func(t *testing.T, h *patternHost, r *raw) {
+			for i := range 4 * maxFilters {
 				filter := fmt.Sprint("f", i)
 				r.uni(subscription(t, wire.KindSubscribe, pubPath, filter), true)
-				time.Sleep(time.Second) // of the bubble's clock: streams are not ordered
+				time.Sleep(time.Second) // fake time; keeps the streams in order
 				r.uni(subscription(t, wire.KindUnsubscribe, pubPath, filter), true)
 				time.Sleep(time.Second)
 			}
 			if n := h.pub.Subscribers(); n != 0 {
-				t.Errorf("it is still %d subscribers", n)
+				t.Errorf("got %d subscribers, want 0", n)
 			}
 		}},
-		{name: "UNSUBSCRIBE of what never was", do: func(t *testing.T, _ *patternHost, r *raw) {
+		{name: "UNSUBSCRIBE of an unknown filter", do: func(t *testing.T, _ *patternHost, r *raw) {
 			for _, path := range []string{pubPath, queuePath, pairPath, echoPath, "/nobody"} {
 				r.uni(subscription(t, wire.KindUnsubscribe, path, "never"), true)
 			}
 		}},
-		{name: "filters at the bound", do: func(t *testing.T, h *patternHost, r *raw) {
+		{name: "filters of maximum length", do: func(t *testing.T, h *patternHost, r *raw) {
 			stars := strings.TrimSuffix(strings.Repeat("*.", wire.MaxFilterBytes/2), ".")
 			for _, filter := range []string{
 				strings.Repeat("x", wire.MaxFilterBytes), stars,
@@ -198,28 +197,28 @@ func subscriptionCases() []patternCase {
 			} {
 				r.uni(subscription(t, wire.KindSubscribe, pubPath, filter), true)
 			}
-			time.Sleep(time.Second) // of the bubble's clock
+			time.Sleep(time.Second) // fake time
 			n, err := h.pub.Publish(weida.Meta{Topic: strings.TrimSuffix(strings.Repeat("a.", wire.MaxTopicBytes/2),
 				".")}, nil)
 			if n != 1 || err != nil {
-				t.Errorf("queued for %d, %v, want it selected by the stars", n, err)
+				t.Errorf("queued for %d, %v, want the wildcard filter to match", n, err)
 			}
 		}},
-		{name: "SUBSCRIBE to a path that is no publisher's", do: func(t *testing.T, _ *patternHost, r *raw) {
+		{name: "SUBSCRIBE to a path without a publisher", do: func(t *testing.T, _ *patternHost, r *raw) {
 			for _, path := range []string{echoPath, pullPath, "/nobody"} {
 				r.uni(subscription(t, wire.KindSubscribe, path, ""), true)
 			}
 		}},
 		{name: "a subscriber that reads nothing", do: func(t *testing.T, h *patternHost, r *raw) {
 			r.uni(subscription(t, wire.KindSubscribe, pubPath, ""), true)
-			time.Sleep(time.Second) // of the bubble's clock
+			time.Sleep(time.Second) // fake time
 			for range 64 {
 				if _, err := h.pub.Publish(weida.Meta{}, make([]byte, 1<<20)); err != nil {
 					t.Error(err)
 				}
 			}
 			if d := h.pub.Dropped(); d.OverBytes == 0 {
-				t.Errorf("dropped %+v, want some for want of room", d)
+				t.Errorf("dropped %+v, want OverBytes > 0", d)
 			}
 		}},
 		{name: "transfers to a publisher", do: func(t *testing.T, _ *patternHost, r *raw) {
@@ -238,36 +237,36 @@ func subscriptionCases() []patternCase {
 
 func creditCases() []patternCase {
 	return []patternCase{
-		{name: "CREDIT of everything, less, and nothing", do: func(t *testing.T, h *patternHost, r *raw) {
+		{name: "CREDIT with decreasing limits", do: func(t *testing.T, h *patternHost, r *raw) {
 			for _, limit := range []uint64{math.MaxUint64, 1, 0} { // before any SUBSCRIBE
 				r.uni(credit(t, queuePath, "f", limit), true)
 			}
 			r.uni(subscription(t, wire.KindSubscribe, queuePath, "f"), true)
-			time.Sleep(time.Second) // of the bubble's clock
-			if n := h.told(weida.Granted); n != 3 || h.limit != math.MaxUint64 {
-				t.Errorf("the queue was told of %d grants up to %d", n, h.limit)
+			time.Sleep(time.Second) // fake time
+			if n := h.eventCount(weida.Granted); n != 3 || h.limit != math.MaxUint64 {
+				t.Errorf("the queue received %d grants up to %d", n, h.limit)
 			}
 		}},
 		{name: "a flood of CREDIT", do: func(t *testing.T, h *patternHost, r *raw) {
-			const flood = 5000 // more than wait in the queue's path
+			const flood = 5000 // more than the endpoint's queue holds
 			for i := range uint64(flood) {
 				r.uni(credit(t, queuePath, fmt.Sprint("f", i), i), true)
 			}
-			time.Sleep(time.Second) // of the bubble's clock
-			if n := h.told(weida.Granted); n != flood {
-				t.Errorf("the queue was told of %d grants, want %d", n, flood)
+			time.Sleep(time.Second) // fake time
+			if n := h.eventCount(weida.Granted); n != flood {
+				t.Errorf("the queue received %d grants, want %d", n, flood)
 			}
 		}},
 		{name: "CREDIT where there is no queue", do: func(t *testing.T, h *patternHost, r *raw) {
 			for _, path := range []string{pubPath, pairPath, pullPath, "/nobody"} {
 				r.uni(credit(t, path, "", 5), true)
 			}
-			if n := h.told(weida.Granted); n != 0 {
-				t.Errorf("the queue was told of %d grants", n)
+			if n := h.eventCount(weida.Granted); n != 0 {
+				t.Errorf("the queue received %d grants", n)
 			}
 		}},
 		{
-			name: "CREDIT of less than nothing", code: transport.CodeProtocolViolation,
+			name: "negative CREDIT", code: transport.CodeProtocolViolation,
 			do: func(_ *testing.T, _ *patternHost, r *raw) {
 				r.uni(frame(byte(wire.KindCredit), 0xa3, 0, 0x62, '/', 't', 1, 0x60, 2, 0x20), true)
 			},
@@ -284,9 +283,9 @@ func creditCases() []patternCase {
 				r.bi(subscription(t, wire.KindUnsubscribe, queuePath, ""), true)
 			},
 		},
-		{name: "CURSOR nonsense for ids that nobody gave out", do: func(t *testing.T, _ *patternHost, r *raw) {
+		{name: "malformed CURSOR for unknown ids", do: func(t *testing.T, _ *patternHost, r *raw) {
 			for _, id := range []byte{0, 1, 23} {
-				// an undefined level, and a record that is cut
+				// an undefined level and a truncated record
 				w := r.uni(append(frame(byte(wire.KindCursor), 0xa1, 0, id), 6, 0xff, 0xff), false)
 				within(t, w.Done())
 				if e, ok := errors.AsType[*transport.StopError](w.Err()); !ok || e.Code != transport.CodeCanceled {
@@ -295,7 +294,7 @@ func creditCases() []patternCase {
 			}
 		}},
 		{
-			name: "CURSOR with a text for its id", code: transport.CodeProtocolViolation,
+			name: "CURSOR with a string id", code: transport.CodeProtocolViolation,
 			do: func(_ *testing.T, _ *patternHost, r *raw) {
 				r.uni(frame(byte(wire.KindCursor), 0xa1, 0, 0x61, 'x'), true)
 			},
@@ -306,48 +305,48 @@ func creditCases() []patternCase {
 func orderCases() []patternCase {
 	return []patternCase{
 		{name: "numbers whose predecessors never come", do: func(t *testing.T, h *patternHost, r *raw) {
-			const sent = 20 * mostHeld
+			const sent = 20 * maxHeld
 			for i := range uint64(sent) {
 				r.uni(sequenced(t, pullPath, 2+2*i), true)
 			}
-			time.Sleep(time.Second) // of the bubble's clock
+			time.Sleep(time.Second) // fake time
 			if all, whole := h.read(); all != whole || all != sent {
 				t.Errorf("%d were read, %d to their end; want all %d", all, whole, sent)
 			}
 		}},
-		{name: "a transfer that is repeated", do: func(t *testing.T, h *patternHost, r *raw) {
+		{name: "duplicate transfers", do: func(t *testing.T, h *patternHost, r *raw) {
 			for range 100 {
 				r.uni(sequenced(t, pullPath, 0), true)
 			}
-			time.Sleep(time.Second) // of the bubble's clock
+			time.Sleep(time.Second) // fake time
 			if all, _ := h.read(); all != 1 || h.runtime.SuppressedDuplicates() != 99 {
 				t.Errorf("%d were read and %d dropped, want 1 and 99", all, h.runtime.SuppressedDuplicates())
 			}
 		}},
 		{name: "more transfers than are remembered", do: func(t *testing.T, h *patternHost, r *raw) {
-			const last = 10 * mostSeen
+			const last = 10 * maxSeen
 			r.uni(sequenced(t, pullPath, 0), true)
-			time.Sleep(time.Second) // of the bubble's clock: streams are not ordered
+			time.Sleep(time.Second) // fake time; keeps the streams in order
 			for n := range uint64(last - 2) {
 				r.uni(sequenced(t, pullPath, 1+n), true)
 			}
 			time.Sleep(time.Second)
 			r.uni(sequenced(t, pullPath, last-1), true)
 			time.Sleep(time.Second)
-			r.uni(sequenced(t, pullPath, 0), true)      // is forgotten
-			r.uni(sequenced(t, pullPath, last-1), true) // is not
+			r.uni(sequenced(t, pullPath, 0), true)      // evicted from the window
+			r.uni(sequenced(t, pullPath, last-1), true) // still in the window
 			time.Sleep(time.Second)
-			if all, _ := h.read(); all != 10*mostSeen+1 || h.runtime.SuppressedDuplicates() != 1 {
+			if all, _ := h.read(); all != 10*maxSeen+1 || h.runtime.SuppressedDuplicates() != 1 {
 				t.Errorf("%d were read and %d dropped, want %d and 1", all, h.runtime.SuppressedDuplicates(),
-					10*mostSeen+1)
+					10*maxSeen+1)
 			}
 		}},
-		{name: "the last number there is, and those behind it", do: func(t *testing.T, _ *patternHost, r *raw) {
+		{name: "sequence number wraparound", do: func(t *testing.T, _ *patternHost, r *raw) {
 			for _, n := range []uint64{1, math.MaxUint64, math.MaxUint64 - 1, 0, 2, 3} {
 				r.uni(sequenced(t, pullPath, n), true)
 			}
 		}},
-		{name: "numbers of more paths than are tracked", do: func(t *testing.T, _ *patternHost, r *raw) {
+		{name: "numbers on more paths than are tracked", do: func(t *testing.T, _ *patternHost, r *raw) {
 			for i := range uint64(3000) {
 				r.uni(sequenced(t, fmt.Sprint("/nobody/", i), 5), true)
 			}
@@ -356,7 +355,7 @@ func orderCases() []patternCase {
 			first := &raw{t, h.rawDial(t)}
 			first.uni(hello0, true)
 			first.uni(subscription(t, wire.KindSubscribe, pairPath, ""), true)
-			time.Sleep(time.Second) // of the bubble's clock
+			time.Sleep(time.Second) // fake time
 			w := r.uni(data(t, pairPath), false)
 			within(t, w.Done())
 			if e, ok := errors.AsType[*transport.StopError](w.Err()); !ok || e.Code != transport.CodeLimitExceeded {
@@ -381,7 +380,7 @@ func orderCases() []patternCase {
 	}
 }
 
-func TestHostilePeersOfPatterns(t *testing.T) {
+func TestPatternsWithHostilePeers(t *testing.T) {
 	for _, cases := range [][]patternCase{subscriptionCases(), creditCases(), orderCases()} {
 		for _, tt := range cases {
 			t.Run(tt.name, func(t *testing.T) {
@@ -397,12 +396,12 @@ func TestHostilePeersOfPatterns(t *testing.T) {
 							t.Errorf("got %v, want closed by the host with %s", r.link.Err(),
 								transport.CodeName(tt.code))
 						}
-						time.Sleep(time.Second) // of the bubble's clock
+						time.Sleep(time.Second) // fake time
 						if n := h.pub.Subscribers(); n != 0 {
-							t.Errorf("%d subscribers are left of a link that has ended", n)
+							t.Errorf("%d subscribers remain after the link closed", n)
 						}
 					} else if got, err := r.echo("after"); got != "after" || err != nil {
-						t.Errorf("after it an echo came to %q, %v", got, err)
+						t.Errorf("a subsequent echo returned %q, %v", got, err)
 					}
 					h.wantServing(t)
 				})
@@ -418,20 +417,49 @@ func TestEarlySubscription(t *testing.T) {
 		r := &raw{t, h.rawDial(t)}
 		r.uni(subscription(t, wire.KindSubscribe, pubPath, ""), true)
 		r.uni(credit(t, queuePath, "", 1), true)
-		time.Sleep(time.Second) // of the bubble's clock
-		if n := h.pub.Subscribers(); n != 0 || r.link.Err() != nil || h.told(weida.Granted) != 0 {
+		time.Sleep(time.Second) // fake time
+		if n := h.pub.Subscribers(); n != 0 || r.link.Err() != nil || h.eventCount(weida.Granted) != 0 {
 			t.Errorf("%d subscribers before HELLO, %v", n, r.link.Err())
 		}
 		r.uni(hello0, true)
 		time.Sleep(time.Second)
-		if n := h.pub.Subscribers(); n != 1 || h.told(weida.Granted) != 1 {
-			t.Errorf("%d subscribers behind HELLO, want 1", n)
+		if n := h.pub.Subscribers(); n != 1 || h.eventCount(weida.Granted) != 1 {
+			t.Errorf("%d subscribers after HELLO, want 1", n)
 		}
 	})
 }
 
-// A respondent that never answers, and one that never ends its answer, hold a survey no longer than
-// its time and nobody else at all.
+// A peer that fills a queue and consumes from it on the same link cannot deadlock: its message is
+// refused before all its streams are blocked waiting for space.
+func TestQueueFilledByItsConsumer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newPatternHost(t)
+		b, err := broker.New(h.paths, broker.Options{Queues: []broker.QueueOptions{{
+			Path: "/full", Config: broker.Config{Bytes: broker.MessageCharge},
+		}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		h.serving.Go(func() { _ = b.Serve(context.Background()) }) // returns when the host stops
+		r := &raw{t, h.rawDial(t)}
+		r.uni(hello0, true)
+		r.uni(subscription(t, wire.KindSubscribe, "/full", ""), true)
+		for range 2 {
+			r.uni(data(t, "/full"), true)
+		}
+		time.Sleep(5 * time.Second) // fake time
+		if st, _ := b.Stats("/full"); st.Messages != 1 || st.Refused != 0 {
+			t.Errorf("at first: %+v", st)
+		}
+		time.Sleep(time.Minute)
+		if st, _ := b.Stats("/full"); st.Messages != 1 || st.Refused != 1 {
+			t.Errorf("after a minute: %+v", st)
+		}
+	})
+}
+
+// Respondents that never reply, or never finish replying, neither extend a survey past its deadline
+// nor delay other answers.
 func TestSilentRespondents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newPatternHost(t)
@@ -482,7 +510,7 @@ func TestSilentRespondents(t *testing.T) {
 			}
 			got++
 		}
-		if took := time.Since(begun); got != 2 || took != time.Minute { // the reply that has begun is an answer
+		if took := time.Since(begun); got != 2 || took != time.Minute { // the unfinished reply counts
 			t.Errorf("%d answers in %v, want 2 in a minute", got, took)
 		}
 		if err := run.Close(); err != nil {
@@ -495,6 +523,6 @@ func TestSilentRespondents(t *testing.T) {
 		if !errors.Is(err, weida.ErrCanceled) && !errors.Is(err, weida.ErrRejected) {
 			t.Errorf("got %v, want the reply refused", err)
 		}
-		_ = never.Close() // it always returns nil
+		_ = never.Close() // always returns nil
 	})
 }

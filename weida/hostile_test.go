@@ -16,16 +16,15 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// This file holds the behaviour towards peers that do not speak the protocol: they drive the
-// transport by hand, below the library.
+// This file tests the library against peers that violate the protocol.
 
-// raw is such a peer.
+// raw is a peer that drives the transport directly.
 type raw struct {
 	t    *testing.T
 	link transport.Link
 }
 
-// hello returns a HELLO frame, changed by change if that is not nil.
+// hello returns a HELLO frame, applying change if it is not nil.
 func hello(t *testing.T, change func(*wire.Hello)) []byte {
 	t.Helper()
 	h := wire.Hello{Versions: []uint64{wire.Version}, MaxHeaderBytes: 16384, MaxTransfers: 1024}
@@ -49,7 +48,7 @@ func data(t *testing.T, path string) []byte {
 	return frame
 }
 
-// frame puts a preamble before a header that no encoder would write.
+// frame prepends a preamble to arbitrary header bytes.
 func frame(kind byte, header ...byte) []byte {
 	b, err := wire.AppendVarint([]byte{0x57, kind}, uint64(len(header)))
 	if err != nil {
@@ -58,13 +57,13 @@ func frame(kind byte, header ...byte) []byte {
 	return append(b, header...)
 }
 
-// uni sends bytes on a new one-way stream, which is finished if fin is set. That the host has
-// closed the link meanwhile is no fault.
+// uni sends b on a new one-way stream, and finishes the stream if fin is set. It tolerates the host
+// closing the link.
 func (r *raw) uni(b []byte, fin bool) transport.SendStream {
 	r.t.Helper()
 	w, err := r.link.OpenUni(r.t.Context())
 	if err != nil {
-		r.excuse(err)
+		r.allowRefusal(err)
 		return nil
 	}
 	r.send(w, b, fin)
@@ -76,7 +75,7 @@ func (r *raw) bi(b []byte, fin bool) (transport.SendStream, transport.ReceiveStr
 	r.t.Helper()
 	w, s, err := r.link.OpenBi(r.t.Context())
 	if err != nil {
-		r.excuse(err)
+		r.allowRefusal(err)
 		return nil, nil
 	}
 	r.send(w, b, fin)
@@ -86,18 +85,18 @@ func (r *raw) bi(b []byte, fin bool) (transport.SendStream, transport.ReceiveStr
 func (r *raw) send(w transport.SendStream, b []byte, fin bool) {
 	r.t.Helper()
 	if _, err := w.Write(b); err != nil {
-		r.excuse(err)
+		r.allowRefusal(err)
 		return
 	}
 	if fin {
 		if err := w.CloseWrite(); err != nil {
-			r.excuse(err)
+			r.allowRefusal(err)
 		}
 	}
 }
 
-// excuse accepts what a host does that has had enough, and nothing else.
-func (r *raw) excuse(err error) {
+// allowRefusal fails the test unless err means that the host stopped the stream or closed the link.
+func (r *raw) allowRefusal(err error) {
 	r.t.Helper()
 	_, stopped := errors.AsType[*transport.StopError](err)
 	_, closed := errors.AsType[*transport.CloseError](err)
@@ -106,7 +105,7 @@ func (r *raw) excuse(err error) {
 	}
 }
 
-// echo asks the host by hand, after a HELLO, and reports what came back.
+// echo sends a raw request and returns the reply's payload. A HELLO must have been sent.
 func (r *raw) echo(body string) (string, error) {
 	r.t.Helper()
 	w, s, err := r.link.OpenBi(r.t.Context())
@@ -125,46 +124,45 @@ func (r *raw) echo(body string) (string, error) {
 	}
 	rest, ok := strings.CutPrefix(string(reply), "\x57\x01\x01\xa0")
 	if !ok {
-		return "", fmt.Errorf("the reply begins otherwise: %x", reply)
+		return "", fmt.Errorf("unexpected reply header: %x", reply)
 	}
 	return rest, nil
 }
 
-// hostileCase is what a peer does and what the host does about it.
+// hostileCase is a peer's behaviour and the host's expected reaction.
 type hostileCase struct {
 	name string
-	// do drives the link, on which nothing was sent yet unless greeted is set.
+	// do drives the link. If greeted is set, a HELLO is sent first.
 	do      func(t *testing.T, r *raw)
 	greeted bool
-	// code is the one with which the host closes the link; if alive is set, it does not, and the
-	// link echoes afterwards.
+	// code is the expected close code. If alive is set, the link must instead stay usable.
 	code  uint64
 	alive bool
 }
 
-// sends is a case of bytes on a one-way stream after a HELLO, for which the link is closed as a
+// badUni returns a case that sends b on a one-way stream after HELLO and expects a protocol
 // violation.
-func sends(name string, b []byte) hostileCase {
+func badUni(name string, b []byte) hostileCase {
 	return hostileCase{
 		name: name, greeted: true, code: transport.CodeProtocolViolation,
 		do: func(_ *testing.T, r *raw) { r.uni(b, true) },
 	}
 }
 
-// asks is the same on an exchange.
-func asks(name string, b []byte) hostileCase {
+// badBi is like badUni but uses an exchange.
+func badBi(name string, b []byte) hostileCase {
 	return hostileCase{
 		name: name, greeted: true, code: transport.CodeProtocolViolation,
 		do: func(_ *testing.T, r *raw) { r.bi(b, true) },
 	}
 }
 
-// greets is a case of a HELLO, and the code with which the link is closed for it.
-func greets(name string, b []byte, code uint64) hostileCase {
+// badHello returns a case that sends b as the HELLO and expects the given close code.
+func badHello(name string, b []byte, code uint64) hostileCase {
 	return hostileCase{name: name, code: code, do: func(_ *testing.T, r *raw) { r.uni(b, true) }}
 }
 
-// deep returns an array of arrays, so many deep.
+// deep returns n nested arrays.
 func deep(n int) []byte { return append(slices.Repeat([]byte{0x81}, n-1), 0x80) }
 
 // longList returns an array of n zeros.
@@ -183,80 +181,83 @@ func framingCases() []hostileCase {
 	const d = byte(wire.KindData)
 	t0 := []byte{0x00, 0x62, '/', 't'} // key 0: "/t"
 	return []hostileCase{
-		sends("garbage", []byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n")),
-		sends("another magic byte", []byte{0x58, 1, 5, 0xa1, 0, 0x62, '/', 't'}),
-		sends("the first unknown kind", frame(7, 0xa0)),
-		sends("the last unknown kind", frame(255, 0xa0)),
-		sends("a header of one byte too many", []byte{0x57, d, 0x80, 0, 0x40, 1}),
-		sends("a header of 4 exbibytes", []byte{0x57, d, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff}),
-		sends("a stream that ends in the preamble", []byte{0x57}),
-		sends("a stream that ends in the header", []byte{0x57, d, 5, 0xa1, 0}),
-		sends("a stream without a byte", nil),
-		sends("no map", frame(d, 0x80)),
-		sends("an empty header", frame(d)),
-		sends("a map of indefinite length", frame(d, 0xbf, 0xff)),
-		sends("a map that is cut", frame(d, 0xa2, 0, 0x62, '/', 't')),
-		sends("a map of 4 exbi pairs", frame(d, 0xbb, 0x3f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff)),
-		sends("bytes behind the map", frame(d, cat([]byte{0xa1}, t0, []byte{0})...)),
-		sends("a key twice", frame(d, cat([]byte{0xa2}, t0, t0)...)),
-		sends("keys that descend", frame(d, cat([]byte{0xa2, 1, 0}, t0)...)),
-		sends("an extension key twice", frame(d, cat([]byte{0xa3}, t0, []byte{0x18, 70, 0, 0x18, 70, 0})...)),
-		sends("a text key", frame(d, 0xa1, 0x61, 'x', 0)),
-		sends("a negative key", frame(d, 0xa1, 0x20, 0)),
-		sends("an endpoint that is a number", frame(d, 0xa1, 0, 1)),
-		sends("an endpoint that is too long", frame(d, cat([]byte{0xa1, 0}, text("/"+strings.Repeat("x", 512)))...)),
-		sends("an endpoint that is not UTF-8", frame(d, 0xa1, 0, 0x62, '/', 0xff)),
-		sends("a text of indefinite length", frame(d, 0xa1, 0, 0x7f, 0x61, '/', 0xff)),
-		sends("a tag in what is skipped", frame(d, cat([]byte{0xa2}, t0, []byte{0x18, 70, 0xc0, 0})...)),
-		sends("a half float in what is skipped", frame(d, cat([]byte{0xa2}, t0, []byte{0x18, 70, 0xf9, 0, 0})...)),
-		sends("an indefinite array in what is skipped",
+		badUni("garbage", []byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n")),
+		badUni("a wrong magic byte", []byte{0x58, 1, 5, 0xa1, 0, 0x62, '/', 't'}),
+		badUni("the first unknown kind", frame(7, 0xa0)),
+		badUni("the last unknown kind", frame(255, 0xa0)),
+		badUni("a header one byte too long", []byte{0x57, d, 0x80, 0, 0x40, 1}),
+		badUni("a header of 4 exbibytes", []byte{0x57, d, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff}),
+		badUni("a stream that ends in the preamble", []byte{0x57}),
+		badUni("a stream that ends in the header", []byte{0x57, d, 5, 0xa1, 0}),
+		badUni("an empty stream", nil),
+		badUni("no map", frame(d, 0x80)),
+		badUni("an empty header", frame(d)),
+		badUni("a map of indefinite length", frame(d, 0xbf, 0xff)),
+		badUni("a map that is truncated", frame(d, 0xa2, 0, 0x62, '/', 't')),
+		badUni("a map of 4 exbi pairs", frame(d, 0xbb, 0x3f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff)),
+		badUni("bytes after the map", frame(d, cat([]byte{0xa1}, t0, []byte{0})...)),
+		badUni("a key twice", frame(d, cat([]byte{0xa2}, t0, t0)...)),
+		badUni("keys that descend", frame(d, cat([]byte{0xa2, 1, 0}, t0)...)),
+		badUni("an extension key twice", frame(d, cat([]byte{0xa3}, t0, []byte{0x18, 70, 0, 0x18, 70, 0})...)),
+		badUni("a text key", frame(d, 0xa1, 0x61, 'x', 0)),
+		badUni("a negative key", frame(d, 0xa1, 0x20, 0)),
+		badUni("an endpoint that is a number", frame(d, 0xa1, 0, 1)),
+		badUni("an endpoint that is too long", frame(d, cat([]byte{0xa1, 0}, text("/"+strings.Repeat("x", 512)))...)),
+		badUni("an endpoint that is not UTF-8", frame(d, 0xa1, 0, 0x62, '/', 0xff)),
+		badUni("a text of indefinite length", frame(d, 0xa1, 0, 0x7f, 0x61, '/', 0xff)),
+		badUni("a tag in a skipped value", frame(d, cat([]byte{0xa2}, t0, []byte{0x18, 70, 0xc0, 0})...)),
+		badUni("a half float in a skipped value", frame(d, cat([]byte{0xa2}, t0, []byte{0x18, 70, 0xf9, 0, 0})...)),
+		badUni("an indefinite array in a skipped value",
 			frame(d, cat([]byte{0xa2}, t0, []byte{0x18, 70, 0x9f, 0xff})...)),
-		sends("nine arrays deep", frame(d, cat([]byte{0xa2}, t0, []byte{0x18, 70}, deep(9))...)),
-		sends("sixteen thousand arrays deep", frame(d, cat([]byte{0xa2}, t0, []byte{0x18, 70}, deep(16_000))...)),
-		sends("DATA without an endpoint", frame(d, 0xa0)),
-		sends("a producer of 31 bytes", frame(d, cat([]byte{0xa2}, t0, []byte{7, 0x58, 31}, make([]byte, 31))...)),
-		sends("a report without an id", frame(d, cat([]byte{0xa2}, t0, []byte{10, 0x81, 2})...)),
-		sends("an id without a report", frame(d, cat([]byte{0xa2}, t0, []byte{9, 1})...)),
-		sends("report levels that descend", frame(d, cat([]byte{0xa3}, t0, []byte{9, 1, 10, 0x82, 3, 2})...)),
-		sends("an undefined report level", frame(d, cat([]byte{0xa3}, t0, []byte{9, 1, 10, 0x81, 15})...)),
-		sends("an undefined level achieved", frame(d, cat([]byte{0xa2}, t0, []byte{8, 15})...)),
-		sends("ERROR on a one-way stream", frame(byte(wire.KindError), 0xa1, 0, 1)),
-		sends("a filter with a star inside a segment",
+		badUni("nine arrays deep", frame(d, cat([]byte{0xa2}, t0, []byte{0x18, 70}, deep(9))...)),
+		badUni("sixteen thousand arrays deep", frame(d, cat([]byte{0xa2}, t0, []byte{0x18, 70}, deep(16_000))...)),
+		badUni("DATA without an endpoint", frame(d, 0xa0)),
+		badUni("a producer of 31 bytes", frame(d, cat([]byte{0xa2}, t0, []byte{7, 0x58, 31}, make([]byte, 31))...)),
+		badUni("a report without an id", frame(d, cat([]byte{0xa2}, t0, []byte{10, 0x81, 2})...)),
+		badUni("an id without a report", frame(d, cat([]byte{0xa2}, t0, []byte{9, 1})...)),
+		badUni("report levels that descend", frame(d, cat([]byte{0xa3}, t0, []byte{9, 1, 10, 0x82, 3, 2})...)),
+		badUni("an undefined report level", frame(d, cat([]byte{0xa3}, t0, []byte{9, 1, 10, 0x81, 15})...)),
+		badUni("an undefined level achieved", frame(d, cat([]byte{0xa2}, t0, []byte{8, 15})...)),
+		badUni("ERROR on a one-way stream", frame(byte(wire.KindError), 0xa1, 0, 1)),
+		badUni("a filter with a star inside a segment",
 			frame(byte(wire.KindSubscribe), cat([]byte{0xa2}, t0, []byte{1}, text("a*b"))...)),
-		sends("a filter with a hash before the end",
+		badUni("a filter with a hash before the end",
 			frame(byte(wire.KindSubscribe), cat([]byte{0xa2}, t0, []byte{1}, text("a.#.b"))...)),
-		sends("a filter with a hash inside a segment",
+		badUni("a filter with a hash inside a segment",
 			frame(byte(wire.KindUnsubscribe), cat([]byte{0xa2}, t0, []byte{1}, text("a#"))...)),
-		sends("a filter that is too long", frame(byte(wire.KindSubscribe),
+		badUni("a filter that is too long", frame(byte(wire.KindSubscribe),
 			cat([]byte{0xa2}, t0, []byte{1}, text(strings.Repeat("x", 257)))...)),
-		sends("SUBSCRIBE without a filter", frame(byte(wire.KindSubscribe), cat([]byte{0xa1}, t0)...)),
-		sends("CREDIT without a limit", frame(byte(wire.KindCredit), cat([]byte{0xa2}, t0, []byte{1, 0x60})...)),
-		sends("CREDIT with a bad filter", frame(byte(wire.KindCredit),
+		badUni("SUBSCRIBE without a filter", frame(byte(wire.KindSubscribe), cat([]byte{0xa1}, t0)...)),
+		badUni("CREDIT without a limit", frame(byte(wire.KindCredit), cat([]byte{0xa2}, t0, []byte{1, 0x60})...)),
+		badUni("CREDIT with a bad filter", frame(byte(wire.KindCredit),
 			cat([]byte{0xa3}, t0, []byte{1, 0x62, '#', 'a', 2, 1})...)),
-		sends("CURSOR without an id", frame(byte(wire.KindCursor), 0xa0)),
+		badUni("CURSOR without an id", frame(byte(wire.KindCursor), 0xa0)),
 
-		asks("garbage in an exchange", []byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")),
-		asks("HELLO in an exchange", hello0),
-		asks("ERROR in an exchange", frame(byte(wire.KindError), 0xa1, 0, 1)),
-		asks("SUBSCRIBE in an exchange", frame(byte(wire.KindSubscribe), cat([]byte{0xa2}, t0, []byte{1, 0x60})...)),
-		asks("CURSOR in an exchange", frame(byte(wire.KindCursor), 0xa1, 0, 1)),
-		asks("an exchange without an endpoint", frame(d, 0xa0)),
-		asks("an exchange that ends in the header", []byte{0x57, d, 5, 0xa1, 0}),
+		badBi("garbage in an exchange", []byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")),
+		badBi("HELLO in an exchange", hello0),
+		badBi("ERROR in an exchange", frame(byte(wire.KindError), 0xa1, 0, 1)),
+		badBi("SUBSCRIBE in an exchange", frame(byte(wire.KindSubscribe), cat([]byte{0xa2}, t0, []byte{1, 0x60})...)),
+		badBi("CURSOR in an exchange", frame(byte(wire.KindCursor), 0xa1, 0, 1)),
+		badBi("an exchange without an endpoint", frame(d, 0xa0)),
+		badBi("an exchange that ends in the header", []byte{0x57, d, 5, 0xa1, 0}),
 	}
 }
 
 // hello0 is the vector "hello" of conformance/vectors/weida_golden.json.
 var hello0 = []byte{0x57, 0, 0x10, 0xa5, 0, 0x81, 0, 1, 0x19, 0x40, 0, 2, 0x19, 4, 0, 3, 0x80, 4, 0x80}
 
-// batchCases are BATCH frames on a link where they were agreed on, unless said otherwise.
+// batchCases send BATCH frames. Batching is negotiated unless noted otherwise.
 func batchCases(t *testing.T) []hostileCase {
 	able := hello(t, func(h *wire.Hello) { h.Capabilities = []uint64{wire.CapabilityBatch} })
 	first, last := data(t, pullPath), append(data(t, pullPath), "last"...)
-	sends := func(name string, b []byte) hostileCase {
-		return hostileCase{name: "a batch " + name, code: transport.CodeProtocolViolation, do: func(_ *testing.T, r *raw) {
-			r.uni(able, true)
-			r.uni(b, true)
-		}}
+	badUni := func(name string, b []byte) hostileCase {
+		return hostileCase{
+			name: "a batch " + name, code: transport.CodeProtocolViolation,
+			do: func(_ *testing.T, r *raw) {
+				r.uni(able, true)
+				r.uni(b, true)
+			},
+		}
 	}
 	batch := func(messages ...[]byte) []byte {
 		var held []byte
@@ -267,23 +268,23 @@ func batchCases(t *testing.T) []hostileCase {
 	}
 	return []hostileCase{
 		{
-			name: "a batch that was not agreed on", greeted: true, code: transport.CodeProtocolViolation,
+			name: "a batch that was not negotiated", greeted: true, code: transport.CodeProtocolViolation,
 			do: func(_ *testing.T, r *raw) { r.uni(cat(batch(first), last), true) },
 		},
-		sends("of garbage", cat(frame(byte(wire.KindBatch), []byte("garbage")...), last)),
-		sends("that is cut", cat(frame(byte(wire.KindBatch), wire.AppendToBatch(nil, first)[:9]...), last)),
-		sends("with SUBSCRIBE", cat(batch(frame(byte(wire.KindSubscribe), 0xa2, 0, 0x62, '/', 't', 1, 0x60)), last)),
-		sends("with DATA without an endpoint", cat(batch(frame(byte(wire.KindData), 0xa0)), last)),
-		sends("for another path", cat(batch(first, data(t, echoPath)), last)),
-		sends("with nothing behind it", batch(first)),
-		sends("with HELLO behind it", cat(batch(first), hello0)),
-		sends("with a batch behind it", cat(batch(first), batch(first), last)),
-		sends("of one byte too many", []byte{0x57, byte(wire.KindBatch), 0x80, 0, 0x40, 1}),
+		badUni("of garbage", cat(frame(byte(wire.KindBatch), []byte("garbage")...), last)),
+		badUni("that is truncated", cat(frame(byte(wire.KindBatch), wire.AppendToBatch(nil, first)[:9]...), last)),
+		badUni("with SUBSCRIBE", cat(batch(frame(byte(wire.KindSubscribe), 0xa2, 0, 0x62, '/', 't', 1, 0x60)), last)),
+		badUni("with DATA without an endpoint", cat(batch(frame(byte(wire.KindData), 0xa0)), last)),
+		badUni("for another path", cat(batch(first, data(t, echoPath)), last)),
+		badUni("with nothing after it", batch(first)),
+		badUni("with HELLO after it", cat(batch(first), hello0)),
+		badUni("with a batch after it", cat(batch(first), batch(first), last)),
+		badUni("one byte too long", []byte{0x57, byte(wire.KindBatch), 0x80, 0, 0x40, 1}),
 		{name: "a batch in an exchange", code: transport.CodeProtocolViolation, do: func(_ *testing.T, r *raw) {
 			r.uni(able, true)
 			r.bi(cat(batch(first), data(t, echoPath)), true)
 		}},
-		{name: "a batch for a path that is not there", alive: true, do: func(t *testing.T, r *raw) {
+		{name: "a batch for an unknown path", alive: true, do: func(t *testing.T, r *raw) {
 			r.uni(able, true)
 			r.uni(cat(batch(data(t, "/nobody"), data(t, "/nobody")), data(t, "/nobody")), true)
 			r.uni(cat(batch(first, first), last), true)
@@ -296,20 +297,20 @@ func helloCases(t *testing.T) []hostileCase {
 	ordered := wire.Guarantees{Ordering: 1}
 	h := byte(wire.KindHello)
 	return []hostileCase{
-		greets("HELLO with keys missing", frame(h, 0xa1, 0, 0x81, 0), transport.CodeProtocolViolation),
-		greets("HELLO with 65 versions", frame(h, cat([]byte{0xa5, 0}, longList(65), hello0[7:])...),
+		badHello("HELLO with keys missing", frame(h, 0xa1, 0, 0x81, 0), transport.CodeProtocolViolation),
+		badHello("HELLO with 65 versions", frame(h, cat([]byte{0xa5, 0}, longList(65), hello0[7:])...),
 			transport.CodeProtocolViolation),
-		greets("HELLO that announces 4 exbi versions",
+		badHello("HELLO that announces 4 exbi versions",
 			frame(h, 0xa5, 0, 0x9b, 0x3f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff), transport.CodeProtocolViolation),
-		greets("HELLO that requires what it does not offer",
+		badHello("HELLO that requires what it does not offer",
 			frame(h, cat([]byte{0xa6}, hello0[4:], []byte{6, 0xa1, 4, 1})...), transport.CodeProtocolViolation),
-		greets("HELLO of another version", hello(t, func(h *wire.Hello) { h.Versions = []uint64{1, 2} }),
+		badHello("HELLO with unknown versions", hello(t, func(h *wire.Hello) { h.Versions = []uint64{1, 2} }),
 			transport.CodeNegotiationFailed),
-		greets("HELLO of no version", hello(t, func(h *wire.Hello) { h.Versions = nil }),
+		badHello("HELLO without versions", hello(t, func(h *wire.Hello) { h.Versions = nil }),
 			transport.CodeNegotiationFailed),
-		greets("HELLO that requires a capability", hello(t,
+		badHello("HELLO that requires a capability", hello(t,
 			func(h *wire.Hello) { h.RequiredCapabilities = []uint64{1} }), transport.CodeNegotiationFailed),
-		greets("HELLO that requires a guarantee", hello(t,
+		badHello("HELLO that requires a guarantee", hello(t,
 			func(h *wire.Hello) { h.Offered, h.Required = ordered, ordered }), transport.CodeNegotiationFailed),
 		{
 			name: "HELLO twice", code: transport.CodeProtocolViolation, greeted: true,
@@ -320,7 +321,7 @@ func helloCases(t *testing.T) []hostileCase {
 			do: func(*testing.T, *raw) {},
 		},
 		{
-			name: "silence beside streams that wait for HELLO", code: transport.CodeNegotiationFailed,
+			name: "silence with streams that wait for HELLO", code: transport.CodeNegotiationFailed,
 			do: func(t *testing.T, r *raw) {
 				for range 100 {
 					r.uni(data(t, pullPath), false)
@@ -329,13 +330,13 @@ func helloCases(t *testing.T) []hostileCase {
 			},
 		},
 		{
-			name: "HELLO a byte a second", code: transport.CodeNegotiationFailed,
+			name: "HELLO at one byte per second", code: transport.CodeNegotiationFailed,
 			do: func(t *testing.T, r *raw) {
 				w := r.uni(hello0[:1], false)
 				for _, b := range hello0[1:] {
-					time.Sleep(time.Second) // of the bubble's clock
+					time.Sleep(time.Second) // fake time
 					if _, err := w.Write([]byte{b}); err != nil {
-						r.excuse(err)
+						r.allowRefusal(err)
 						return
 					}
 				}
@@ -344,7 +345,7 @@ func helloCases(t *testing.T) []hostileCase {
 	}
 }
 
-// harmlessCases are what a peer may do, strange as it is.
+// harmlessCases cover unusual but legal behaviour.
 func harmlessCases() []hostileCase {
 	return []hostileCase{
 		{name: "streams before HELLO", alive: true, do: func(t *testing.T, r *raw) {
@@ -356,7 +357,7 @@ func harmlessCases() []hostileCase {
 			}
 			r.uni(hello0, true)
 			if reply, err := io.ReadAll(s); err != nil || !strings.HasSuffix(string(reply), "early") {
-				t.Errorf("an early request came to %q, %v", reply, err)
+				t.Errorf("an early request returned %q, %v", reply, err)
 			}
 		}},
 		{name: "a newer HELLO", alive: true, do: func(_ *testing.T, r *raw) {
@@ -373,14 +374,14 @@ func harmlessCases() []hostileCase {
 			}
 			w.Reset(1 << 61)
 		}},
-		{name: "bytes behind a header-only frame", greeted: true, alive: true, do: func(_ *testing.T, r *raw) {
+		{name: "bytes after a header-only frame", greeted: true, alive: true, do: func(_ *testing.T, r *raw) {
 			r.uni(append(frame(byte(wire.KindSubscribe), 0xa2, 0, 0x62, '/', 't', 1, 0x60), make([]byte, 1000)...),
 				true)
 		}},
 		{name: "CREDIT where there is no queue", greeted: true, alive: true, do: func(_ *testing.T, r *raw) {
 			r.uni(frame(byte(wire.KindCredit), 0xa3, 0, 0x62, '/', 't', 1, 0x60, 2, 5), true)
 		}},
-		{name: "CURSOR for an id that nobody gave out", greeted: true, alive: true, do: func(t *testing.T, r *raw) {
+		{name: "CURSOR for an unknown id", greeted: true, alive: true, do: func(t *testing.T, r *raw) {
 			w := r.uni(frame(byte(wire.KindCursor), 0xa1, 0, 7), false)
 			within(t, w.Done())
 			if e, ok := errors.AsType[*transport.StopError](w.Err()); !ok || e.Code != transport.CodeCanceled {
@@ -402,7 +403,7 @@ func harmlessCases() []hostileCase {
 				t.Errorf("got %v, want a stop with UNKNOWN_ENDPOINT", w.Err())
 			}
 		}},
-		{name: "the other kind of stream", greeted: true, alive: true, do: func(t *testing.T, r *raw) {
+		{name: "the wrong kind of stream", greeted: true, alive: true, do: func(t *testing.T, r *raw) {
 			w := r.uni(data(t, echoPath), false)
 			within(t, w.Done())
 			if e, ok := errors.AsType[*transport.StopError](w.Err()); !ok || e.Code != transport.CodeUnsupported {
@@ -442,7 +443,7 @@ func TestHostilePeers(t *testing.T) {
 				tt.do(t, r)
 				if tt.alive {
 					if got, err := r.echo("after"); got != "after" || err != nil {
-						t.Errorf("after it an echo came to %q, %v", got, err)
+						t.Errorf("a subsequent echo returned %q, %v", got, err)
 					}
 				} else {
 					within(t, r.link.Done())
@@ -457,8 +458,7 @@ func TestHostilePeers(t *testing.T) {
 	}
 }
 
-// TestPeersThatVanish cuts a peer off after each step, without a word, and wants everything freed
-// that it had.
+// TestPeersThatVanish disconnects a peer at each stage and checks that its resources are released.
 func TestPeersThatVanish(t *testing.T) {
 	steps := []struct {
 		name string
@@ -489,7 +489,7 @@ func TestPeersThatVanish(t *testing.T) {
 		}},
 		{"without reading a reply", func(t *testing.T, r *raw) {
 			r.uni(hello0, true)
-			r.bi(append(data(t, echoPath), make([]byte, 3<<19)...), true) // more than the window of the reply
+			r.bi(append(data(t, echoPath), make([]byte, 3<<19)...), true) // exceeds the reply's window
 		}},
 	}
 	for _, how := range []string{"cut off", "closed"} {
@@ -497,8 +497,7 @@ func TestPeersThatVanish(t *testing.T) {
 			t.Run(how+" "+tt.name, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					n := simnet.New(7, simnet.Conditions{Delay: time.Millisecond})
-					// There is one place for a connection, so another peer is served only once this
-					// one's is free.
+					// With MaxConnections at 1, a new peer is served only if this link is released.
 					h := startHost(t, n, n.Listen(), identity(t), weida.Options{MaxConnections: 1})
 					t.Cleanup(func() { h.stop(t) })
 					r := &raw{t, h.rawDial(t)}
@@ -508,7 +507,7 @@ func TestPeersThatVanish(t *testing.T) {
 						r.link.Close(transport.CodeNoError, "")
 					} else {
 						h.network.Set(simnet.Conditions{Cut: true})
-						time.Sleep(2 * time.Minute) // of the bubble's clock: longer than every timeout
+						time.Sleep(2 * time.Minute) // fake time; longer than every timeout
 						h.network.Set(simnet.Conditions{Delay: time.Millisecond})
 						within(t, r.link.Done())
 					}

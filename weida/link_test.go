@@ -19,7 +19,7 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// raw makes a link to a server on which nothing was said yet.
+// raw opens a transport-level link to s without sending a HELLO.
 func (r *rig) raw(s *server) transport.Link {
 	r.t.Helper()
 	link := r.rawLink(s)
@@ -27,7 +27,7 @@ func (r *rig) raw(s *server) transport.Link {
 	return link
 }
 
-// dialSystem makes a link over a Unix socket or a named pipe.
+// dialSystem dials over a Unix socket or a named pipe.
 func (r *rig) dialSystem(s *server, conf localtransport.Config) transport.Link {
 	r.t.Helper()
 	dial := localtransport.DialUnix
@@ -55,7 +55,7 @@ func (r *rig) rawLink(s *server) transport.Link {
 	return must1(d.Dial(r.t.Context(), s.binding.Addr(), conf))(r.t)
 }
 
-// greet says HELLO on a raw link.
+// greet sends a HELLO on a raw link.
 func greet(t testing.TB, l transport.Link, h wire.Hello) {
 	t.Helper()
 	control, ok := l.(transport.Controlled)
@@ -64,13 +64,12 @@ func greet(t testing.TB, l transport.Link, h wire.Hello) {
 		return
 	}
 	w, r := control.Control()
-	go func() { _, _ = io.Copy(io.Discard, r) }() // it ends with the link
+	go func() { _, _ = io.Copy(io.Discard, r) }() // returns when the link closes
 	must1(w.Write(helloFrame(t, h)))(t)
 	check(t, w.Close())
 }
 
-// nextUni returns the next stream that a peer has begun on a raw link, on which it begins none but
-// one-way ones.
+// nextUni accepts the next stream on a raw link. The peer must open only one-way streams.
 func nextUni(t testing.TB, l transport.Link) transport.ReceiveStream {
 	t.Helper()
 	if _, ok := l.(transport.Controlled); !ok {
@@ -91,7 +90,7 @@ func plainHello() wire.Hello {
 	return wire.Hello{Versions: []uint64{0}, MaxHeaderBytes: 16384, MaxTransfers: 1024}
 }
 
-// sendUni sends bytes as a whole stream, or as one that goes on.
+// sendUni sends b on a new one-way stream, and finishes the stream if fin is set.
 func sendUni(t testing.TB, l transport.Link, b []byte, fin bool) transport.SendStream {
 	t.Helper()
 	w := must1(l.OpenUni(t.Context()))(t)
@@ -99,10 +98,9 @@ func sendUni(t testing.TB, l transport.Link, b []byte, fin bool) transport.SendS
 		must1(w.Write(b))(t)
 	}
 	if fin {
-		// A peer that has read a header behind which nothing follows may stop before the end is
-		// here.
+		// After reading a header-only frame, the peer may stop the stream before it is finished.
 		err := w.CloseWrite()
-		_, socket := l.(transport.Parked) // on which a stop has no code
+		_, socket := l.(transport.Parked) // stops over sockets carry no code
 		if e, ok := errors.AsType[*transport.StopError](err); !ok || e.Code != transport.CodeNoError && !socket {
 			check(t, err)
 		}
@@ -131,8 +129,8 @@ func TestGuaranteesAreNegotiated(t *testing.T) {
 	broker := rig.server(Options{Offered: stored})
 	plain := rig.server(Options{})
 	must1(broker.Puller("/q"))(t)
-	// A client of core connects to a broker that could do more, and one that must have more
-	// connects to it alone.
+	// A core client can connect to a broker that offers more. A client that requires more can
+	// connect only to that broker.
 	core := rig.runtime(Options{}).Pusher(ClientTLS{})
 	connect(t, core, broker.url("/q"))
 	demanding := rig.runtime(Options{Offered: stored, Required: stored}).Pusher(ClientTLS{})
@@ -152,12 +150,12 @@ func TestGuaranteesAreNegotiated(t *testing.T) {
 
 func TestOptionsAreChecked(t *testing.T) {
 	for name, o := range map[string]Options{
-		"ordering by key is not built": {Offered: Guarantees{Ordering: wire.OrderPerKey}},
-		"required above offered":       {Required: Guarantees{Acknowledgement: wire.AckStored}},
-		"durability without its level": {Offered: Guarantees{Durability: wire.Flushed}},
-		"negative queue":               {EndpointQueue: -1},
-		"negative window":              {Limits: Limits{StreamReceiveWindow: -1}},
-		"deduplication is not built":   {Offered: Guarantees{Deduplication: wire.DedupDurable}},
+		"ordering by key is unsupported": {Offered: Guarantees{Ordering: wire.OrderPerKey}},
+		"required above offered":         {Required: Guarantees{Acknowledgement: wire.AckStored}},
+		"durability without its level":   {Offered: Guarantees{Durability: wire.Flushed}},
+		"negative queue":                 {EndpointQueue: -1},
+		"negative window":                {Limits: Limits{StreamReceiveWindow: -1}},
+		"deduplication is unsupported":   {Offered: Guarantees{Deduplication: wire.DedupDurable}},
 		"other backpressure is refused": {
 			Offered:  Guarantees{Backpressure: wire.DropOverflow},
 			Required: Guarantees{Backpressure: wire.DropOverflow},
@@ -169,8 +167,8 @@ func TestOptionsAreChecked(t *testing.T) {
 	}
 }
 
-// A stream that overtakes the HELLO waits for it, unread beyond its preamble, and then goes its
-// way.
+// A stream that overtakes the HELLO is parked after its preamble, and dispatched once the HELLO
+// arrives.
 func TestEarlyStreamsAreParked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rig := newRig(t)
@@ -209,7 +207,7 @@ func TestSilentPeerIsClosed(t *testing.T) {
 		must1(s.Puller("/p"))(t)
 		link := rig.raw(s)
 		begin := time.Now()
-		sendUni(t, link, dataFrame(t, "/p"), true) // no HELLO, though it speaks
+		sendUni(t, link, dataFrame(t, "/p"), true) // traffic, but no HELLO
 		wantClose(t, link, transport.CodeNegotiationFailed)
 		if got := time.Since(begin).Round(time.Second); got != 10*time.Second {
 			t.Errorf("closed after %v, want 10s", got)
@@ -217,7 +215,7 @@ func TestSilentPeerIsClosed(t *testing.T) {
 	})
 }
 
-// Who waits for a HELLO learns at once that the link is gone.
+// Connect fails immediately if the link closes before the HELLO arrives.
 func TestWaitingForHelloWatchesTheLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rig := newRig(t)
@@ -247,7 +245,7 @@ func TestWaitingForHelloWatchesTheLink(t *testing.T) {
 	})
 }
 
-// Refusals say what they say and leave the link alone.
+// Refusals carry the right code and leave the link open.
 func TestRefusals(t *testing.T) {
 	rig := newRig(t)
 	s := rig.server(Options{})
@@ -287,7 +285,7 @@ func TestRefusals(t *testing.T) {
 			t.Errorf("exchange with %s: got %v, want %s", tt.path, w.Err(), transport.CodeName(tt.code))
 		}
 	}
-	// Frames that a side without publishers and queues ignores.
+	// A server without publishers or queues ignores these frames.
 	sendUni(t, link, must1(wire.AppendSubscribe(nil, wire.Subscription{Endpoint: "/pull", Filter: "a"}, 1024))(t),
 		true)
 	sendUni(t, link, must1(wire.AppendUnsubscribe(nil, wire.Subscription{Endpoint: "/no", Filter: ""}, 1024))(t), true)
@@ -295,13 +293,13 @@ func TestRefusals(t *testing.T) {
 		Subscription: wire.Subscription{Endpoint: "/no"},
 		Limit:        1,
 	}, 1024))(t), true)
-	// A report that nobody has ordered.
+	// A report that was never requested.
 	w := sendUni(t, link, must1(wire.AppendCursor(nil, 5, 1024))(t), false)
 	<-w.Done()
 	if e, ok := errors.AsType[*transport.StopError](w.Err()); !ok || e.Code != transport.CodeCanceled {
 		t.Errorf("unknown report: got %v, want CANCELED", w.Err())
 	}
-	// A stream that is reset anywhere is nobody's fault.
+	// A reset at any point in a stream is not a violation.
 	for _, n := range []int{1, 2, 4, 7, 9} {
 		sendUni(t, link, append(dataFrame(t, "/pull"), "body"...)[:n], false).Reset(transport.CodeCanceled)
 	}
@@ -322,7 +320,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// What waits in the queue of an endpoint that is closed is refused, as what comes later is.
+// Closing an endpoint refuses both queued and later requests.
 func TestClosedEndpointRefusesItsQueue(t *testing.T) {
 	rig := newRig(t)
 	s := rig.server(Options{EndpointQueue: 1})
@@ -330,7 +328,7 @@ func TestClosedEndpointRefusesItsQueue(t *testing.T) {
 	r := rig.runtime(Options{}).Requester(ClientTLS{})
 	connect(t, r, s.url("/r"))
 	errs := make(chan error)
-	for range 3 { // one in the queue, two before it
+	for range 3 { // one queued, two blocked
 		go func() {
 			_, err := r.Request(context.Background(), Meta{}, nil)
 			errs <- err
@@ -352,8 +350,7 @@ func TestClosedEndpointRefusesItsQueue(t *testing.T) {
 	}
 }
 
-// Addresses of a host are tried in order, all but the last for a moment only, and no more than
-// there is a bound for.
+// Up to MaxResolvedAddresses addresses are tried in order, all but the last with a short timeout.
 func TestAddressesAreTriedInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rig := newRig(t)
@@ -388,7 +385,7 @@ func TestAddressesAreTriedInOrder(t *testing.T) {
 	})
 }
 
-// While a link to a host lives, nobody else is taken for it, though both are trusted.
+// While a link to a host is live, a different key at that host is rejected, even if it is trusted.
 func TestTwoServersUnderOneName(t *testing.T) {
 	rt := must1(NewRuntime(Options{}))(t)
 	t.Cleanup(func() { check(t, rt.Shutdown()) })
@@ -404,15 +401,15 @@ func TestTwoServersUnderOneName(t *testing.T) {
 		return []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, next})}, nil
 	}}))(t)
 	t.Cleanup(func() { check(t, c.Shutdown()) })
-	terms := ClientTLS{Trust: TrustPins(ids[0].Fingerprint(), ids[1].Fingerprint())}
+	tlsConf := ClientTLS{Trust: TrustPins(ids[0].Fingerprint(), ids[1].Fingerprint())}
 	url := fmt.Sprintf("weida://both:%d/x", port)
-	one := c.Peer(terms)
+	one := c.Peer(tlsConf)
 	connect(t, one, url)
-	err := c.Peer(terms).Connect(t.Context(), url)
+	err := c.Peer(tlsConf).Connect(t.Context(), url)
 	if e, ok := errors.AsType[*UntrustedError](err); !ok || e.Fingerprint != ids[1].Fingerprint() {
-		t.Errorf("got %v, want that %v is untrusted", err, ids[1].Fingerprint())
+		t.Errorf("got %v, want an UntrustedError for %v", err, ids[1].Fingerprint())
 	}
 	next = 1
 	other := ClientTLS{Trust: TrustPins(ids[1].Fingerprint())}
-	connect(t, c.Peer(other), url) // on other terms it is another peer
+	connect(t, c.Peer(other), url) // a different TLS configuration is tracked separately
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// inprocRig is a rig whose servers are reached within the process.
+// inprocRig returns a rig whose servers listen in-process.
 func inprocRig(t *testing.T) *rig {
 	r := newRig(t)
 	r.over = OverInproc
@@ -60,8 +60,8 @@ func TestDialLocalFailures(t *testing.T) {
 	}
 }
 
-// Over a socket the kernel says who the peer is, a refusal reaches the next write, and the socket
-// is gone with the binding.
+// Over a socket, the kernel identifies the peer, a refusal fails the next write, and closing the
+// binding removes the socket.
 func TestUnix(t *testing.T) {
 	rig := newRig(t)
 	rig.over = overSystem
@@ -98,7 +98,7 @@ func TestUnix(t *testing.T) {
 	wantErr(t, rig.runtime(Options{}).Peer(ClientTLS{}).Connect(t.Context(), s.url("/p")), ErrConnectionLost)
 }
 
-// What does not agree is refused over a socket, too, and the code reaches the dialler.
+// Negotiation also applies over a socket, and the failure code reaches the dialler.
 func TestUnixNegotiates(t *testing.T) {
 	rig := newRig(t)
 	rig.over = overSystem
@@ -108,8 +108,8 @@ func TestUnixNegotiates(t *testing.T) {
 	wantErr(t, err, ErrNegotiation)
 }
 
-// One runtime is a bus of its own where it was given none to share.
-func TestBusesAreNotSharedByThemselves(t *testing.T) {
+// A runtime without Options.Buses has a private registry.
+func TestBusesArePrivateByDefault(t *testing.T) {
 	one, other := must1(NewRuntime(Options{}))(t), must1(NewRuntime(Options{}))(t)
 	t.Cleanup(func() {
 		check(t, one.Shutdown())
@@ -127,9 +127,9 @@ func TestInprocRefusesOneLinkTooMany(t *testing.T) {
 	wantErr(t, rig.runtime(Options{}).Peer(ClientTLS{}).Connect(t.Context(), s.url("/x")), ErrLimitExceeded)
 }
 
-// A binding that closes is a peer that closed the link; the link comes back when somebody binds
+// Closing a binding is reported as CausePeerClosed, and the link returns when the bus is bound
 // again.
-func TestInprocIsDialledAgain(t *testing.T) {
+func TestInprocRedials(t *testing.T) {
 	rig := inprocRig(t)
 	s := rig.server(Options{})
 	pull := must1(s.Puller("/p"))(t)
@@ -139,7 +139,7 @@ func TestInprocIsDialledAgain(t *testing.T) {
 	bus := s.binding.Addr().String()
 	check(t, s.binding.Close())
 	if e, ok := must1(events.Next(deadline(t)))(t).(Lost); !ok || e.Err.Cause != CausePeerClosed {
-		t.Errorf("got %+v, want the link lost by the peer", e)
+		t.Errorf("got %+v, want Lost with CausePeerClosed", e)
 	}
 	must1(s.BindInproc(bus))(t)
 	check(t, push.Send(t.Context(), Meta{}, []byte("again")))
@@ -148,8 +148,8 @@ func TestInprocIsDialledAgain(t *testing.T) {
 	}
 }
 
-// A subscriber that has parked nothing loses copies, which are counted as that, and nobody waits
-// for it; its subscription survives.
+// Copies for a subscriber with no parked connection count as NoParkedConnection. Other subscribers
+// are not delayed, and the subscription survives.
 func TestNoParkedConnection(t *testing.T) {
 	rig := newRig(t)
 	rig.over = overSystem
@@ -168,7 +168,7 @@ func TestNoParkedConnection(t *testing.T) {
 		received(t, sub)
 		check(t, p.Flush(deadline(t)))
 		if d := p.DroppedOn("t"); d != (Drops{NoParkedConnection: uint64(i + 1)}) || d.Total() != uint64(i+1) {
-			t.Errorf("dropped %+v, want %d for want of a connection", d, i+1)
+			t.Errorf("dropped %+v, want NoParkedConnection = %d", d, i+1)
 		}
 	}
 	w := must1(p.Open(t.Context(), Meta{Topic: "film"}))(t)
@@ -177,12 +177,12 @@ func TestNoParkedConnection(t *testing.T) {
 	received(t, sub)
 	<-w.ctx.Done()
 	if d := p.DroppedOn("film"); d != (Drops{NoParkedConnection: 1}) {
-		t.Errorf("dropped %+v, want one copy for want of a connection", d)
+		t.Errorf("dropped %+v, want NoParkedConnection = 1", d)
 	}
 	s.subscribers(t, "/p", 2, 2)
 }
 
-// Many more copies than connections go out in one burst, as each that is used is replaced.
+// A burst can far exceed the number of parked connections, because used ones are replaced.
 func TestBurstOverParkedConnections(t *testing.T) {
 	rig := newRig(t)
 	rig.over = overSystem
@@ -202,8 +202,8 @@ func TestBurstOverParkedConnections(t *testing.T) {
 	}
 }
 
-// Who parks nothing could not be sent anything, and is told so when it connects.
-func TestParkingNothingIsRefused(t *testing.T) {
+// A receiver with parking disabled could never get a message, so Connect fails.
+func TestReceiverRequiresParking(t *testing.T) {
 	rig := newRig(t)
 	rig.over = overSystem
 	s := rig.server(Options{})
@@ -215,15 +215,15 @@ func TestParkingNothingIsRefused(t *testing.T) {
 	if n := sub.PeerCount(); n != 0 {
 		t.Errorf("got %d peers", n)
 	}
-	// Over what needs none it is allowed.
+	// Carriers that need no parking still work.
 	rig.over = OverInproc
 	near := rig.server(Options{})
 	check(t, sub.Connect(t.Context(), near.url("/p")))
 }
 
-// Filters that come and go at once end as they were left, though within the machine nothing orders
-// their frames.
-func TestFiltersThatComeAndGo(t *testing.T) {
+// Rapid subscribe and unsubscribe calls converge on the final state, even though local transports
+// do not order their frames.
+func TestFilterChurn(t *testing.T) {
 	overEach(t, func(t *testing.T, rig *rig) {
 		s := rig.server(Options{})
 		sub := rig.subscriber(Options{}, s.url("/p"))
@@ -236,10 +236,10 @@ func TestFiltersThatComeAndGo(t *testing.T) {
 			}
 		}
 		check(t, sub.Subscribe("last"))
-		// What is done to one filter is in order; different ones may overtake each other.
+		// Changes to one filter are ordered, but changes to different filters are not.
 		want := []string{"kept", "last"}
 		var got []string
-		for ctx := deadline(t); !slices.Equal(got, want); breathe() {
+		for ctx := deadline(t); !slices.Equal(got, want); yield() {
 			if ctx.Err() != nil {
 				t.Fatalf("got %q, want %q", got, want)
 			}
@@ -253,8 +253,8 @@ func TestFiltersThatComeAndGo(t *testing.T) {
 	})
 }
 
-// Shutdown waits for the goroutines of a link over sockets, whatever is under way on it. What is sent
-// fits into a socket's buffer, and into a pipe's.
+// Shutdown waits for a socket link's goroutines, even with transfers in flight. The pushed messages
+// fit in a socket or pipe buffer.
 func TestShutdownWaitsForSockets(t *testing.T) {
 	for range 20 {
 		rig := newRig(t)
@@ -268,7 +268,7 @@ func TestShutdownWaitsForSockets(t *testing.T) {
 		connect(t, push, s.url("/p"))
 		connect(t, sub, s.url("/pub"))
 		s.subscribers(t, "/pub", 1, 1)
-		must1(p.Publish(Meta{}, make([]byte, windowful)))(t) // nobody reads it
+		must1(p.Publish(Meta{}, make([]byte, windowful)))(t) // never read
 		for range 10 {
 			out := must1(push.Open(t.Context(), Meta{}))(t)
 			defer out.Cancel()
@@ -281,15 +281,14 @@ func TestShutdownWaitsForSockets(t *testing.T) {
 		stacks = stacks[:runtime.Stack(stacks, true)]
 		for line := range strings.Lines(string(stacks)) {
 			if strings.Contains(line, "localtransport.") {
-				t.Fatalf("a goroutine is left: %s", line)
+				t.Fatalf("leaked goroutine: %s", line)
 			}
 		}
 	}
 }
 
-// One process may have so many links to a socket, as the kernel tells who it is; a link that ends
-// makes room.
-func TestTooManyConnectionsOfAProcess(t *testing.T) {
+// MaxConnectionsPerPeer applies per process over a socket, and closing a link frees its slot.
+func TestConnectionLimitPerProcess(t *testing.T) {
 	rig := newRig(t)
 	rig.over = overSystem
 	s := rig.server(Options{MaxConnectionsPerPeer: 2})
@@ -300,22 +299,22 @@ func TestTooManyConnectionsOfAProcess(t *testing.T) {
 	wantErr(t, err, ErrLimitExceeded)
 	check(t, one.Close())
 	for ctx := deadline(t); s.binding.Connections() > 1 && ctx.Err() == nil; {
-		breathe()
+		yield()
 	}
 	connect(t, rig.runtime(Options{}).Peer(ClientTLS{}), s.url("/x"))
 }
 
-// A peer that orders reports and takes none of them makes this side hold no more than the bound.
-func TestReportsThatNobodyTakes(t *testing.T) {
+// A peer that requests reports but never accepts them ties up only a bounded number of writers.
+func TestUnacceptedReportsAreBounded(t *testing.T) {
 	rig := newRig(t)
 	rig.over = overSystem
-	const most = 4
-	s := rig.server(Options{Limits: Limits{MaxConcurrentUniStreams: most}})
+	const limit = 4
+	s := rig.server(Options{Limits: Limits{MaxConcurrentUniStreams: limit}})
 	pull := must1(s.Puller("/p"))(t)
 	bare := rig.dialSystem(s, localtransport.Config{MaxParked: -1})
 	t.Cleanup(func() { bare.Close(0, "") })
 	greet(t, bare, plainHello())
-	for i := range uint64(10 * most) {
+	for i := range uint64(10 * limit) {
 		d := wire.Data{Endpoint: message.NonZero("/p"), Report: wire.Some(wire.Report{
 			ID:     i + 1,
 			Levels: []Level{LevelProcessed},
@@ -325,26 +324,25 @@ func TestReportsThatNobodyTakes(t *testing.T) {
 		collect(t, in)
 		in.Reporter().Report(LevelProcessed, 0)
 		in.Reporter().Finish()
-		if h := s.rt.host.Snapshot()[0].Holds(); h.Written != min(int(i)+1, most) || h.Written+h.Queued != int(i)+1 {
-			t.Fatalf("%d reports are being written and %d wait behind %d transfers", h.Written, h.Queued, i+1)
+		if h := s.rt.host.Snapshot()[0].Usage(); h.Writing != min(int(i)+1, limit) || h.Writing+h.Queued != int(i)+1 {
+			t.Fatalf("%d reports are being written and %d are queued after %d transfers", h.Writing, h.Queued, i+1)
 		}
 	}
 	c := s.rt.host.Snapshot()[0]
 	bare.Close(0, "")
 	left := func() int {
-		h := c.Holds()
-		return h.Written + h.Queued
+		h := c.Usage()
+		return h.Writing + h.Queued
 	}
 	for ctx := deadline(t); left() > 0 && ctx.Err() == nil; {
-		breathe()
+		yield()
 	}
 	if n := left(); n != 0 {
-		t.Errorf("%d are left of a link that has ended", n)
+		t.Errorf("%d reports remain after the link closed", n)
 	}
 }
 
-// Within a process a link is dialled again as soon as somebody listens, however long the delay
-// would be.
+// An in-process link is redialled as soon as the bus has a listener, regardless of the backoff.
 func TestInprocWaitsForTheBus(t *testing.T) {
 	rig := inprocRig(t)
 	s := rig.server(Options{})

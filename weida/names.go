@@ -9,34 +9,33 @@ import (
 	"github.com/weir-agent/weir/weida/session"
 )
 
-// The parts of the library have packages of their own. What an application needs of them has its name
-// here, too, so that it imports this package alone.
+// This file re-exports names from the subpackages, so applications only need to import weida.
 
-// Who is who: see package identity.
+// Identities, trust and addresses. See package identity.
 type (
-	// Fingerprint names a key, and so a peer.
+	// Fingerprint identifies a peer by its key.
 	Fingerprint = identity.Fingerprint
 	// Identity is a private key with its certificate.
 	Identity = identity.Identity
-	// IdentityDir is an Identity that is kept in a folder.
+	// IdentityDir is an Identity stored in a directory.
 	IdentityDir = identity.IdentityDir
-	// IdentitySource gives the Identity to use now.
+	// IdentitySource provides the current Identity.
 	IdentitySource = identity.IdentitySource
-	// Trust says which peers are accepted.
+	// Trust determines which peers are accepted.
 	Trust = identity.Trust
-	// ClientTLS is on which terms a peer is dialled, and ServerTLS on which peers are let in.
+	// ClientTLS configures TLS for outgoing connections.
 	ClientTLS = identity.ClientTLS
-	// ServerTLS is on which terms peers are let in.
+	// ServerTLS configures TLS for incoming connections.
 	ServerTLS = identity.ServerTLS
-	// UntrustedError says that a peer proved a key which is not trusted.
+	// UntrustedError reports that a peer authenticated with an untrusted key.
 	UntrustedError = identity.UntrustedError
-	// Address is where a path is reached, and Carrier over what.
+	// Address locates an endpoint.
 	Address = identity.Address
-	// Carrier is what an address is reached over.
+	// Carrier is the kind of transport an address uses.
 	Carrier = identity.Carrier
 )
 
-// The schemes of addresses, and what each stands for.
+// Address schemes and their carriers.
 const (
 	Scheme       = identity.Scheme
 	SchemeInproc = identity.SchemeInproc
@@ -48,14 +47,14 @@ const (
 	OverUnix   = identity.OverUnix
 	OverPipe   = identity.OverPipe
 
-	// MaxPathBytes is how long a path may be.
+	// MaxPathBytes is the maximum length of a path.
 	MaxPathBytes = identity.MaxPathBytes
 )
 
-// GenerateIdentity makes a new key with a certificate for names.
+// GenerateIdentity generates a key and a certificate for names.
 func GenerateIdentity(names ...string) (*Identity, error) { return identity.GenerateIdentity(names...) }
 
-// IdentityFromFiles reads an identity from PEM files, which may be one.
+// IdentityFromFiles reads an identity from PEM files. Both may be the same file.
 func IdentityFromFiles(chainFile, keyFile string) (*Identity, error) {
 	return identity.IdentityFromFiles(chainFile, keyFile)
 }
@@ -65,48 +64,48 @@ func IdentityFromPEM(chain, key []byte) (*Identity, error) {
 	return identity.IdentityFromPEM(chain, key)
 }
 
-// OpenIdentityDir opens the identity in a folder, and makes one for names where there is none.
+// OpenIdentityDir opens the identity in dir, creating one for names if none exists.
 func OpenIdentityDir(dir string, names ...string) (*IdentityDir, error) {
 	return identity.OpenIdentityDir(dir, names...)
 }
 
-// ParseFingerprint reads what Fingerprint.String returns.
+// ParseFingerprint parses the output of Fingerprint.String.
 func ParseFingerprint(s string) (Fingerprint, error) { return identity.ParseFingerprint(s) }
 
 // TrustPins trusts the peers with these fingerprints.
 func TrustPins(pins ...Fingerprint) Trust { return identity.TrustPins(pins...) }
 
-// ParseAddress reads an address such as weida://host:7443/path.
+// ParseAddress parses an address such as weida://host:7443/path.
 func ParseAddress(s string) (Address, error) { return identity.ParseAddress(s) }
 
-// CheckPath fails with ErrInvalidEndpointPath if nothing can be claimed at a path.
+// CheckPath returns ErrInvalidEndpointPath if path is not a valid endpoint path.
 func CheckPath(path string) error { return identity.CheckPath(path) }
 
-// What goes with a transfer: see package message.
+// Transfer metadata. See package message.
 type (
-	// Meta is what a sender says with a transfer.
+	// Meta is the metadata a sender attaches to a transfer.
 	Meta = message.Meta
-	// IncomingMeta is what a receiver knows of one.
+	// IncomingMeta is the metadata of a received transfer.
 	IncomingMeta = message.IncomingMeta
-	// Extension is a value of the application's own in a Meta.
+	// Extension is an application-defined value in a Meta.
 	Extension = message.Extension
 	// Trace is a W3C trace context.
 	Trace = message.Trace
 	// Opt is a value that may be absent.
 	Opt[T any] = message.Opt[T]
-	// PeerIdentity is who a peer proved to be.
+	// PeerIdentity is a peer's authenticated identity.
 	PeerIdentity = message.PeerIdentity
-	// Gap says which transfers are missing.
+	// Gap is a range of missing transfers.
 	Gap = message.Gap
-	// Guarantees is what two sides negotiate.
+	// Guarantees holds the delivery properties that two peers negotiate.
 	Guarantees = message.Guarantees
-	// Level is how far a message has come, and ReportOrder asks to be told.
+	// Level is a stage a message has reached, such as stored or processed.
 	Level = message.Level
-	// ReportOrder asks for reports on a transfer.
+	// ReportOrder requests a report on a transfer.
 	ReportOrder = message.ReportOrder
 )
 
-// The levels that weida defines, and those of Guarantees that an application may set.
+// Predefined levels, and the values applications may use in Guarantees.
 const (
 	LevelTransportReceipt = message.LevelTransportReceipt
 	LevelAccepted         = message.LevelAccepted
@@ -125,59 +124,59 @@ const (
 	Flushed         = message.Flushed
 )
 
-// Some returns a value that is there.
+// Some returns an Opt set to v.
 func Some[T any](v T) Opt[T] { return message.Some(v) }
 
-// NewTrace begins a new trace.
+// NewTrace starts a new trace.
 func NewTrace() Trace { return message.NewTrace() }
 
-// ParseTraceparent reads a W3C traceparent. It fails with ErrTraceparent.
+// ParseTraceparent parses a W3C traceparent. It fails with ErrTraceparent.
 func ParseTraceparent(s string) (Trace, error) { return message.ParseTraceparent(s) }
 
-// Transfers, requests and their ends: see package session.
+// Options, transfers and requests. See package session.
 type (
-	// Options is what a Runtime is made with.
+	// Options configures a Runtime.
 	Options = session.Options
-	// Limits bounds what one link may make this side hold.
+	// Limits bounds the resources one link can use.
 	Limits = session.Limits
-	// ReconnectPolicy is how a lost link is dialled again.
+	// ReconnectPolicy controls how a lost link is redialled.
 	ReconnectPolicy = session.ReconnectPolicy
-	// OutboxFull is what a Pusher does when its outbox is full.
+	// OutboxFull selects a Pusher's behaviour when its outbox is full.
 	OutboxFull = session.OutboxFull
 	// Resolver returns the addresses of a host.
 	Resolver = session.Resolver
-	// Buses are the in-process addresses of the runtimes that share it.
+	// Buses is a registry of in-process addresses that runtimes can share.
 	Buses = session.Buses
-	// RequestInfo says how a request went.
+	// RequestInfo describes a completed request.
 	RequestInfo = session.RequestInfo
-	// ConnectionStats is what is known of a link.
+	// ConnectionStats describes a link.
 	ConnectionStats = session.ConnectionStats
-	// Drained is what a drain counted.
+	// Drained is the result of a drain.
 	Drained = session.Drained
 
 	// OutgoingTransfer is a transfer to write.
 	OutgoingTransfer = session.OutgoingTransfer
-	// Receipt tells when the peer's transport has all of a transfer.
+	// Receipt signals that the peer's transport has received a whole transfer.
 	Receipt = session.Receipt
 	// IncomingTransfer is a transfer to read.
 	IncomingTransfer = session.IncomingTransfer
 	// IncomingRequest is a request to answer.
 	IncomingRequest = session.IncomingRequest
-	// ReplyStream is the reply to come.
+	// ReplyStream is a pending reply.
 	ReplyStream = session.ReplyStream
-	// Incoming is what an Acceptor yields.
+	// Incoming is a transfer, request or event returned by an Acceptor.
 	Incoming = session.Incoming
-	// SubscriptionEvent is news of a Consumer, for queues.
+	// SubscriptionEvent notifies a queue of a change to a Consumer's subscriptions.
 	SubscriptionEvent = session.SubscriptionEvent
-	// SubscriptionKind is what has happened to a subscription.
+	// SubscriptionKind is the type of a SubscriptionEvent.
 	SubscriptionKind = session.SubscriptionKind
-	// Consumer is a link from which subscriptions have come.
+	// Consumer is a peer subscribed to a queue.
 	Consumer = session.Consumer
 	// Drops counts copies that were not delivered.
 	Drops = sendqueue.Drops
 )
 
-// The ways of a full outbox, and the kinds of a SubscriptionEvent.
+// Values of OutboxFull and SubscriptionKind.
 const (
 	OutboxBlock  = session.OutboxBlock
 	OutboxDrop   = session.OutboxDrop
@@ -189,35 +188,35 @@ const (
 	ConsumerGone = session.ConsumerGone
 )
 
-// Reports on transfers: see package report.
+// Progress reports. See package report.
 type (
-	// Cursors is what the receiver of a transfer reports on it.
+	// Cursors tracks the progress reported by a transfer's receiver.
 	Cursors = report.Cursors
-	// Reporter reports to the sender.
+	// Reporter reports progress to a transfer's sender.
 	Reporter = report.Reporter
 )
 
-// What happens to links: see package redial.
+// Link events. See package redial.
 type (
-	// Events reads what happens to the links of an endpoint.
+	// Events reads an endpoint's link events.
 	Events = redial.Events
-	// PeerEvent is one of the following.
+	// PeerEvent is a Connected, Lost, Retrying, GaveUp or Missed.
 	PeerEvent = redial.PeerEvent
-	// Connected says that a link is up.
+	// Connected reports that a link is up.
 	Connected = redial.Connected
-	// Lost says that a link has ended.
+	// Lost reports that a link was lost.
 	Lost = redial.Lost
-	// Retrying says that a link will be dialled after a delay.
+	// Retrying reports that an address will be redialled after a delay.
 	Retrying = redial.Retrying
-	// GaveUp says that an address will not be dialled again.
+	// GaveUp reports that an address will not be redialled.
 	GaveUp = redial.GaveUp
-	// Missed says that events were lost to a slow reader.
+	// Missed reports that the reader fell behind and missed events.
 	Missed = redial.Missed
-	// GiveUpReason is why an address was given up.
+	// GiveUpReason is the reason redialling stopped.
 	GiveUpReason = redial.GiveUpReason
 )
 
-// The reasons of a GaveUp.
+// Values of GiveUpReason.
 const (
 	GaveUpPolicy      = redial.GaveUpPolicy
 	GaveUpPeerChanged = redial.GaveUpPeerChanged

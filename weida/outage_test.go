@@ -13,13 +13,13 @@ import (
 	"github.com/weir-agent/weir/weida/transport/simnet"
 )
 
-// noticed is how soon the end of a peer is noticed.
-const noticed = 2 * time.Second
+// detectionTime is the time allowed to notice that a peer has died or restarted.
+const detectionTime = 2 * time.Second
 
-// load asks from several goroutines without a pause, and counts.
+// load sends requests continuously from several goroutines and counts the outcomes.
 type load struct {
 	answered, failed atomic.Int64
-	first            atomic.Pointer[error] // of those that failed
+	first            atomic.Pointer[error] // first failure
 	stop             context.CancelFunc
 	workers          sync.WaitGroup
 }
@@ -53,15 +53,15 @@ func (l *load) end() {
 	l.workers.Wait()
 }
 
-// in counts the answers of so much time of the bubble's clock.
+// in sleeps for d of fake time and returns the number of replies received meanwhile.
 func (l *load) in(d time.Duration) int64 {
 	before := l.answered.Load()
 	time.Sleep(d)
 	return l.answered.Load() - before
 }
 
-// TestDeadServerIsPassedOver kills one of two servers under load.
-func TestDeadServerIsPassedOver(t *testing.T) {
+// TestFailoverFromDeadServer kills one of two servers under load.
+func TestFailoverFromDeadServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New(7, simnet.Conditions{Delay: time.Millisecond})
 		dies, lives := startServer(t, n, identity(t)), startServer(t, n, identity(t))
@@ -78,21 +78,21 @@ func TestDeadServerIsPassedOver(t *testing.T) {
 		}
 		l.in(time.Second)
 		dies.kill()
-		time.Sleep(noticed)
+		time.Sleep(detectionTime)
 		failed := l.failed.Load()
 		if got := l.in(time.Second); got < alone*8/10 {
 			t.Errorf("%d requests a second after one of two servers died, %d with one server", got, alone)
 		}
 		if got := l.failed.Load(); got != failed {
-			t.Errorf("%d requests still failed later than %v after the server died", got-failed, noticed)
+			t.Errorf("%d requests still failed later than %v after the server died", got-failed, detectionTime)
 		}
 	})
 }
 
 // TestRestartedServerIsFound kills a server to which an idle client is connected.
 func TestRestartedServerIsFound(t *testing.T) {
-	for name, away := range map[string]time.Duration{
-		"at once": 0, "after a second": time.Second, "after ten minutes": 10 * time.Minute,
+	for name, downtime := range map[string]time.Duration{
+		"immediately": 0, "after a second": time.Second, "after ten minutes": 10 * time.Minute,
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -108,21 +108,21 @@ func TestRestartedServerIsFound(t *testing.T) {
 				events := sub.Events()
 				time.Sleep(time.Minute)
 				s.kill()
-				time.Sleep(away)
+				time.Sleep(downtime)
 				s.restart(id)
 				back := time.Now()
 				for next(t, events) != "connected" {
 				}
-				if took := time.Since(back); took > noticed {
-					t.Errorf("it took %v, want at most %v", took, noticed)
+				if took := time.Since(back); took > detectionTime {
+					t.Errorf("it took %v, want at most %v", took, detectionTime)
 				}
 			})
 		})
 	}
 }
 
-// TestOrderlyRestartCostsNoRequest stops and starts a server under load.
-func TestOrderlyRestartCostsNoRequest(t *testing.T) {
+// TestGracefulRestartLosesNoRequests stops and starts a server under load.
+func TestGracefulRestartLosesNoRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New(7, simnet.Conditions{Delay: 20 * time.Millisecond})
 		id := identity(t)
@@ -157,8 +157,8 @@ func TestOrderlyRestartCostsNoRequest(t *testing.T) {
 func TestDrainWaitsForHandlers(t *testing.T) {
 	for name, policy := range map[string]weida.ReconnectPolicy{
 		// Each dial costs a handshake, and the server refuses them all while it drains.
-		"client dials again": {Max: time.Minute},
-		"client dials once":  {Never: true},
+		"client redials":    {Max: time.Minute},
+		"client dials once": {Never: true},
 	} {
 		t.Run(name, func(t *testing.T) { drainWaitsForHandlers(t, weida.Options{Reconnect: policy}) })
 	}
@@ -232,7 +232,7 @@ func TestDrainWaitsForReaders(t *testing.T) {
 			t.Error(err)
 		}
 		if took := time.Since(read); took > 100*time.Millisecond {
-			t.Errorf("the server stopped %v after the reply was read, want at once", took)
+			t.Errorf("the server stopped %v after the reply was read, want immediately", took)
 		}
 	})
 }

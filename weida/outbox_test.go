@@ -10,7 +10,7 @@ import (
 	"github.com/weir-agent/weir/weida/transport/simnet"
 )
 
-// outage is a pusher whose one server is gone, and who comes back with restart.
+// outage is a pusher whose only server is down until restart is called.
 type outage struct {
 	rig  *rig
 	old  *server
@@ -25,9 +25,9 @@ func newOutage(t *testing.T, o Options) *outage {
 	connect(t, push, s.url("/p"))
 	check(t, s.rt.Shutdown())
 	for push.PeerCount() > 0 {
-		time.Sleep(time.Millisecond) // of the bubble's clock
+		time.Sleep(time.Millisecond) // fake time
 	}
-	synctest.Wait() // until the loss was told
+	synctest.Wait() // until the Lost event is emitted
 	return &outage{rig, s, push}
 }
 
@@ -37,15 +37,15 @@ func (o *outage) restart(t *testing.T, id *Identity) *Puller {
 	return must1(s.Puller("/p"))(t)
 }
 
-// What is sent while nobody is there arrives in order when the server is back with its key, and is
-// told by the events.
-func TestOutboxOverARestart(t *testing.T) {
+// Messages sent during an outage arrive once the server restarts with the same key, and the events
+// report the reconnect.
+func TestOutboxSurvivesServerRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutage(t, Options{})
 		events := o.push.Events()
 		body := []byte{0}
 		for i := range 100 {
-			body[0] = byte(i) // the outbox has a copy of its own
+			body[0] = byte(i) // the outbox must copy the body
 			check(t, o.push.Send(t.Context(), Meta{Topic: "t"}, body))
 		}
 		if got := o.push.Queued(); got != 100 {
@@ -68,7 +68,7 @@ func TestOutboxOverARestart(t *testing.T) {
 		for {
 			event := must1(events.Next(deadline(t)))(t)
 			if _, ok := event.(Lost); ok && last == 0 {
-				continue // of the outage itself, which may be told after its messages wait
+				continue // Lost may be emitted after the messages were queued
 			}
 			if r, ok := event.(Retrying); ok && (r.Attempt == last+1 || last == 0) {
 				last = r.Attempt
@@ -79,10 +79,10 @@ func TestOutboxOverARestart(t *testing.T) {
 			}
 			break
 		}
-		// From now on past the outbox.
+		// Later messages bypass the outbox.
 		check(t, o.push.Send(t.Context(), Meta{}, []byte("after")))
 		if in := must1(pull.Recv(deadline(t)))(t); collect(t, in) != "after" {
-			t.Error("what was sent after it is lost")
+			t.Error("the message sent after the outage was lost")
 		}
 	})
 }
@@ -91,7 +91,7 @@ func TestOutboxBounds(t *testing.T) {
 	tests := []struct {
 		name    string
 		opts    Options
-		want    error // of the third message
+		want    error // result of the third Send
 		queued  int
 		dropped uint64
 	}{
@@ -100,7 +100,7 @@ func TestOutboxBounds(t *testing.T) {
 		{"messages, blocked", Options{OutboxMessages: 2}, context.DeadlineExceeded, 2, 0},
 		{"bytes, rejected", Options{OutboxBytes: 29, OutboxFull: OutboxReject}, ErrLimitExceeded, 2, 0},
 		{"bytes fit", Options{OutboxBytes: 30, OutboxFull: OutboxReject}, nil, 3, 0},
-		{"more than all of it", Options{OutboxBytes: 9}, ErrLimitExceeded, 0, 0},
+		{"larger than the outbox", Options{OutboxBytes: 9}, ErrLimitExceeded, 0, 0},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -126,8 +126,8 @@ func TestOutboxBounds(t *testing.T) {
 	}
 }
 
-// Who waits for room gets it when the outbox is emptied.
-func TestOutboxBlocksUntilThereIsRoom(t *testing.T) {
+// Blocked senders resume when the outbox is flushed.
+func TestFullOutboxBlocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutage(t, Options{OutboxMessages: 1})
 		check(t, o.push.Send(t.Context(), Meta{}, []byte("first")))
@@ -146,8 +146,8 @@ func TestOutboxBlocksUntilThereIsRoom(t *testing.T) {
 	})
 }
 
-// Another key at the address ends the slot; what is queued waits for another address.
-func TestAnotherKeyAnswers(t *testing.T) {
+// A different key at the address stops redialling. Queued messages wait for another Connect.
+func TestOutboxSurvivesKeyChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutage(t, Options{})
 		check(t, o.push.Send(t.Context(), Meta{}, []byte("queued")))
@@ -161,7 +161,7 @@ func TestAnotherKeyAnswers(t *testing.T) {
 			}
 			g, ok := event.(GaveUp)
 			if !ok || g.Reason != GaveUpPeerChanged || g.Presented == nil || *g.Presented != other.Fingerprint() {
-				t.Errorf("got %+v, want that %v was given up", event, other.Fingerprint())
+				t.Errorf("got %+v, want GaveUpPeerChanged with %v", event, other.Fingerprint())
 			}
 			break
 		}
@@ -175,12 +175,12 @@ func TestAnotherKeyAnswers(t *testing.T) {
 		pull := must1(third.Puller("/q"))(t)
 		connect(t, o.push, third.url("/q"))
 		if in := must1(pull.Recv(deadline(t)))(t); collect(t, in) != "queued" {
-			t.Error("the queued message is another")
+			t.Error("got a different message than the queued one")
 		}
 	})
 }
 
-// A redial wants the key that answered first, though another is trusted as well.
+// A redial requires the original key, even if another key is also trusted.
 func TestRedialPinsTheFirstKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rig := newRig(t)
@@ -199,7 +199,7 @@ func TestRedialPinsTheFirstKey(t *testing.T) {
 					t.Errorf("got %+v", e)
 				}
 			default:
-				t.Errorf("got %+v, want that the peer was given up", e)
+				t.Errorf("got %+v, want GaveUp", e)
 			}
 			return
 		}
@@ -227,7 +227,7 @@ func TestReconnectPolicies(t *testing.T) {
 				connect(t, p, s.url("/p"))
 				check(t, s.rt.Shutdown())
 				if _, ok := must1(events.Next(deadline(t)))(t).(Connected); !ok {
-					t.Error("the first event is no Connected")
+					t.Error("the first event is not Connected")
 				}
 				if l, ok := must1(events.Next(deadline(t)))(t).(Lost); !ok || l.Err.Cause != CausePeerClosed {
 					t.Errorf("got %+v, want Lost", l)
@@ -248,7 +248,7 @@ func TestReconnectPolicies(t *testing.T) {
 	}
 }
 
-// A link that stays silent is noticed, and what was opened meanwhile goes out on the next one.
+// A silent link is detected, and an Open during the outage completes on the next link.
 func TestOpenWaitsForTheNextLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rig := newRig(t)

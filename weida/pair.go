@@ -11,9 +11,8 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// DialledPair is the dialling half of a pair: it sends to one peer, through an outbox while the
-// peer is away, and receives what that sends. Its methods may be called by several goroutines at
-// once.
+// DialledPair is the dialling half of a pair. It exchanges messages with a single peer, and buffers
+// outgoing messages in an outbox while the peer is down. It is safe for concurrent use.
 type DialledPair struct {
 	links
 	push  *Pusher
@@ -23,16 +22,16 @@ type DialledPair struct {
 	connecting bool
 }
 
-// Pair returns the dialling half of a pair, which is not connected to anybody. Close frees it.
-func (rt *Runtime) Pair(terms ClientTLS) *DialledPair {
-	push := rt.Pusher(terms)
+// Pair returns the unconnected dialling half of a pair. The caller must close it.
+func (rt *Runtime) Pair(tlsConf ClientTLS) *DialledPair {
+	push := rt.Pusher(tlsConf)
 	p := &DialledPair{links: push.links, push: push, queue: make(chan Incoming, rt.host.Options.EndpointQueue)}
 	p.set.Attach = p.attach
 	return p
 }
 
-// attach makes ready for what the peer sends, and subscribes to it: so the bound half learns of
-// this one before it has sent anything.
+// attach routes the peer's transfers to p and sends a SUBSCRIBE, so that the bound half discovers p
+// before its first message.
 func (p *DialledPair) attach(ctx context.Context, c *session.Conn, path string) error {
 	if err := c.CheckParked(); err != nil {
 		return err
@@ -50,8 +49,8 @@ func (p *DialledPair) attach(ctx context.Context, c *session.Conn, path string) 
 	return err
 }
 
-// Connect is as Pusher's. A pair has one peer: a second Connect fails with ErrLimitExceeded, unless
-// the first peer was disconnected or given up.
+// Connect is like Pusher.Connect, but a pair has only one peer. A second call returns
+// ErrLimitExceeded unless the first peer was disconnected or is no longer being redialled.
 func (p *DialledPair) Connect(ctx context.Context, url string) error {
 	p.mu.Lock()
 	taken := p.connecting || p.set.Occupied()
@@ -68,25 +67,24 @@ func (p *DialledPair) Connect(ctx context.Context, url string) error {
 	return p.push.Connect(ctx, url)
 }
 
-// Open is as Pusher's.
+// Open is like Pusher.Open.
 func (p *DialledPair) Open(ctx context.Context, meta Meta) (*OutgoingTransfer, error) {
 	return p.push.Open(ctx, meta)
 }
 
-// Send is as Pusher's. Another peer that was there before keeps the bound half for itself; what is
-// sent meanwhile is refused.
+// Send is like Pusher.Send. The bound half refuses messages while it is paired with another peer.
 func (p *DialledPair) Send(ctx context.Context, meta Meta, body []byte) error {
 	return p.push.Send(ctx, meta, body)
 }
 
-// Dropped and Queued are as Pusher's.
+// Dropped is like Pusher.Dropped.
 func (p *DialledPair) Dropped() uint64 { return p.push.Dropped() }
 
-// Queued is as Pusher's.
+// Queued is like Pusher.Queued.
 func (p *DialledPair) Queued() int { return p.push.Queued() }
 
-// Recv returns the next transfer once it has begun; its payload may be long in coming. It fails
-// with ErrClosed after Close, or with ctx's error.
+// Recv returns the next transfer as soon as its header arrives; reading the payload may block. It
+// returns ErrClosed after Close, or ctx's error.
 func (p *DialledPair) Recv(ctx context.Context) (*IncomingTransfer, error) {
 	in, err := session.TakeFrom(ctx, p.queue, p.set.Namespace.Done, "pair")
 	return in.Transfer, err
@@ -95,19 +93,19 @@ func (p *DialledPair) Recv(ctx context.Context) (*IncomingTransfer, error) {
 // Close closes the link and discards the outbox. It is idempotent and always returns nil.
 func (p *DialledPair) Close() error { return p.push.Close() }
 
-// BoundPair is the bound half of a pair. The first peer that comes to its path has it for as long
-// as its link lives; what another one sends meanwhile is refused with LIMIT_EXCEEDED. Its methods
-// may be called by several goroutines at once.
+// BoundPair is the bound half of a pair. It pairs with the first peer to reach its path, until that
+// peer's link closes. Transfers from other peers are refused with LIMIT_EXCEEDED. It is safe for
+// concurrent use.
 type BoundPair struct {
 	l *Listener
-	claimed
+	boundPath
 
 	mu      sync.Mutex
 	peer    *session.Conn
-	changed event.Event // there is another peer
+	changed event.Event // fires when peer changes
 }
 
-// Pair claims a path for the bound half of a pair. It fails as Acceptor does.
+// Pair registers the bound half of a pair at path. Errors are as for Acceptor.
 func (l *Listener) Pair(path string) (*BoundPair, error) {
 	p := &BoundPair{l: l}
 	e, err := l.ns.Claim(&session.Endpoint{
@@ -117,23 +115,23 @@ func (l *Listener) Pair(path string) (*BoundPair, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.claimed = claimed{e}
+	p.boundPath = boundPath{e}
 	return p, nil
 }
 
-// admit reports whether a link is the peer's. Where there is no live peer, it is from now on.
+// admit reports whether c is the paired link. If there is no live peer, c becomes the peer.
 func (p *BoundPair) admit(c *session.Conn) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.peer != c && (p.peer == nil || p.peer.Ended()) && !c.Ended() {
 		p.peer = c
-		p.changed.Happened()
+		p.changed.Broadcast()
 	}
 	return p.peer == c
 }
 
-// current returns the live peer, or what to wait for. Who has come while another was there takes
-// its place.
+// current returns the live peer, or a channel to wait on. If the peer is gone, it promotes another
+// subscribed link.
 func (p *BoundPair) current() (*session.Conn, <-chan struct{}) {
 	p.mu.Lock()
 	peer, changed := p.peer, p.changed.Next()
@@ -154,8 +152,8 @@ func (p *BoundPair) current() (*session.Conn, <-chan struct{}) {
 	return nil, changed
 }
 
-// Open opens a transfer to the peer, waiting for one if there is none. ctx is its life. It fails
-// with ErrClosed or with ctx's error.
+// Open opens a transfer to the peer, waiting for one if necessary. Canceling ctx cancels the
+// transfer. It fails with ErrClosed or ctx's error.
 func (p *BoundPair) Open(ctx context.Context, meta Meta) (*OutgoingTransfer, error) {
 	for {
 		c, changed := p.current()
@@ -183,8 +181,8 @@ func (p *BoundPair) Open(ctx context.Context, meta Meta) (*OutgoingTransfer, err
 	}
 }
 
-// Send sends a whole message, waiting for a peer if there is none. That it returns nil says that
-// the message was written to the link.
+// Send sends a complete message, waiting for a peer if necessary. A nil error means the message was
+// written to the link.
 func (p *BoundPair) Send(ctx context.Context, meta Meta, body []byte) error {
 	t, err := p.Open(ctx, meta)
 	if err != nil {
@@ -193,13 +191,13 @@ func (p *BoundPair) Send(ctx context.Context, meta Meta, body []byte) error {
 	return t.SendAll(body)
 }
 
-// Recv is as DialledPair's.
+// Recv is like DialledPair.Recv.
 func (p *BoundPair) Recv(ctx context.Context) (*IncomingTransfer, error) {
 	in, err := p.e.Take(ctx)
 	return in.Transfer, err
 }
 
-// Close gives the path back and ends the link of the peer. It is idempotent and always returns nil.
+// Close unregisters the path and closes the peer's link. It is idempotent and always returns nil.
 func (p *BoundPair) Close() error {
 	p.e.Close()
 	p.mu.Lock()

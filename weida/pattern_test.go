@@ -6,10 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/weir-agent/weir/weida/transport"
 )
 
 func TestRequestAndReplyOverUDP(t *testing.T) {
@@ -32,6 +35,24 @@ func TestRequestAndReplyOverUDP(t *testing.T) {
 	}
 }
 
+// A transfer to an unknown path does not leak its stream.
+func TestPushToUnknownPathFreesStream(t *testing.T) {
+	overEach(t, func(t *testing.T, r *rig) {
+		s := r.server(Options{})
+		push := r.runtime(Options{}).Pusher(ClientTLS{})
+		connect(t, push, s.url("/nobody"))
+		for range 3 * 255 { // MaxLocalStreams
+			out := must1(push.Open(deadline(t), Meta{}))(t)
+			if _, err := io.WriteString(out, "x"); err == nil { // the refusal may arrive first
+				if d, err := out.Finish(); err == nil {
+					d.Discard()
+				}
+			}
+			out.Cancel()
+		}
+	})
+}
+
 func TestReplyBeginsBeforeTheRequestEnds(t *testing.T) {
 	overEach(t, func(t *testing.T, rig *rig) {
 		s := rig.server(Options{})
@@ -51,7 +72,9 @@ func TestReplyBeginsBeforeTheRequestEnds(t *testing.T) {
 			}
 		}
 		d := must1(out.Finish())(t)
-		check(t, d.Wait(t.Context()))
+		if err := d.Wait(t.Context()); !errors.Is(err, transport.ErrNoReceipt) {
+			t.Errorf("the receipt of a request: %v, want %v", err, transport.ErrNoReceipt)
+		}
 		if n, err := in.Read(make([]byte, 1)); n != 0 || err != io.EOF {
 			t.Errorf("got %d, %v, want io.EOF", n, err)
 		}
@@ -93,13 +116,13 @@ func TestPushAndPull(t *testing.T) {
 		must1(out.Write([]byte("streamed")))(t)
 		d := must1(out.Finish())(t)
 		check(t, d.Wait(deadline(t)))
-		out.Cancel() // too late to do anything
+		out.Cancel() // no effect after Finish
 		in = must1(pull.Recv(t.Context()))(t)
 		if got := collect(t, in); got != "streamed" {
 			t.Errorf("got %q", got)
 		}
 		if in.Meta().Trace != (Trace{}) {
-			t.Errorf("a trace was made up: %+v", in.Meta().Trace)
+			t.Errorf("unexpected trace: %+v", in.Meta().Trace)
 		}
 	})
 }
@@ -145,7 +168,7 @@ func TestRoundRobinOverLivePeers(t *testing.T) {
 	})
 }
 
-func TestAcceptorTakesBothKinds(t *testing.T) {
+func TestAcceptorAcceptsBothKinds(t *testing.T) {
 	overEach(t, func(t *testing.T, rig *rig) {
 		s := rig.server(Options{})
 		a := must1(s.Acceptor("/x"))(t)
@@ -174,8 +197,8 @@ func TestAcceptorTakesBothKinds(t *testing.T) {
 	})
 }
 
-// Over sockets, whose streams have no kind, a transfer without a number is taken for a request.
-func TestAcceptorOfTransfersWithoutNumbers(t *testing.T) {
+// Sockets have no stream kinds, so an unnumbered transfer is treated as a request.
+func TestUnnumberedTransferArrivesAsRequest(t *testing.T) {
 	rig := newRig(t)
 	rig.over = overSystem
 	s := rig.server(Options{})
@@ -199,12 +222,12 @@ func TestNeverConnected(t *testing.T) {
 	_, err = rt.Peer(ClientTLS{}).Open(t.Context(), Meta{})
 	wantErr(t, err, ErrNotConnected)
 	if !IsDefinite(err) {
-		t.Error("not connected is definite")
+		t.Error("ErrNotConnected must be definite")
 	}
 }
 
-// Many requests at once share a link, and each gets its own reply.
-func TestManyRequestsAtOnce(t *testing.T) {
+// Concurrent requests share a link, and each gets its own reply.
+func TestConcurrentRequests(t *testing.T) {
 	overEach(t, func(t *testing.T, rig *rig) {
 		s := rig.server(Options{Limits: Limits{MaxConcurrentBidiStreams: 16}, EndpointQueue: 4})
 		echo(t, must1(s.Replier("/echo"))(t))
@@ -220,7 +243,7 @@ func TestManyRequestsAtOnce(t *testing.T) {
 					return
 				}
 				if got, err := in.Collect(len(body)); err != nil || !bytes.Equal(got, body) {
-					t.Errorf("request %d got another's reply, or %v", i, err)
+					t.Errorf("request %d got a wrong reply or an error: %v", i, err)
 				}
 			})
 		}
@@ -235,21 +258,21 @@ func TestCollectBounds(t *testing.T) {
 		push := rig.runtime(Options{}).Pusher(ClientTLS{})
 		connect(t, push, s.url("/p"))
 		for _, size := range []int{0, 1, 511, 512, 513, 5000} {
-			for _, most := range []int{0, 1, 512, 513, 5000} {
+			for _, limit := range []int{0, 1, 512, 513, 5000} {
 				check(t, push.Send(t.Context(), Meta{}, bytes.Repeat([]byte{1}, size)))
-				got, err := must1(pull.Recv(t.Context()))(t).Collect(most)
+				got, err := must1(pull.Recv(t.Context()))(t).Collect(limit)
 				switch {
-				case size <= most && (err != nil || len(got) != size):
-					t.Errorf("%d of at most %d: got %d, %v", size, most, len(got), err)
-				case size > most && !errors.Is(err, ErrLimitExceeded):
-					t.Errorf("%d of at most %d: got %v, want ErrLimitExceeded", size, most, err)
+				case size <= limit && (err != nil || len(got) != size):
+					t.Errorf("%d of at most %d: got %d, %v", size, limit, len(got), err)
+				case size > limit && !errors.Is(err, ErrLimitExceeded):
+					t.Errorf("%d of at most %d: got %v, want ErrLimitExceeded", size, limit, err)
 				}
 			}
 		}
 	})
 }
 
-func TestEndpointsOfAListener(t *testing.T) {
+func TestEndpointRegistration(t *testing.T) {
 	overEach(t, func(t *testing.T, rig *rig) {
 		s := rig.server(Options{})
 		pull := must1(s.Puller("/p"))(t)
@@ -298,7 +321,21 @@ func TestTwoBindingsShareANamespace(t *testing.T) {
 		check(t, second.Close())
 		check(t, push.Send(t.Context(), Meta{}, []byte("c")))
 		if got := collect(t, must1(pull.Recv(t.Context()))(t)); got != "c" {
-			t.Errorf("got %q through the binding that is left", got)
+			t.Errorf("got %q through the remaining binding", got)
 		}
 	})
+}
+
+func TestCollectAcceptsAnyLimit(t *testing.T) {
+	const size = 2000
+	p := newPair(t, Options{})
+	for _, limit := range []int{math.MinInt, -1, 0, size - 1, size, math.MaxInt} {
+		check(t, p.push.Send(deadline(t), Meta{}, make([]byte, size)))
+		got, err := must1(p.pull.Recv(deadline(t)))(t).Collect(limit)
+		if limit < size {
+			wantErr(t, err, ErrLimitExceeded)
+		} else if err != nil || len(got) != size {
+			t.Errorf("limit %d: got %d bytes, %v, want %d bytes", limit, len(got), err, size)
+		}
+	}
 }

@@ -13,10 +13,11 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// Publication is a message that is streamed to several subscribers, chunk by chunk. What a
-// subscriber has not taken yet waits within the same bounds as whole messages do; one that has no
-// room is dropped alone, and its transfer is canceled. Until Finish, Cancel abandons all copies.
-// One goroutine writes; Cancel may be called beside it.
+// Publication streams one message to several subscribers in chunks. Pending chunks are subject to
+// the same limits as complete messages. If a subscriber's queue is full, only that subscriber's
+// transfer is canceled. Calling Cancel before Finish cancels all copies.
+//
+// Only one goroutine may write, but Cancel may be called concurrently.
 type Publication struct {
 	p      *Publisher
 	topic  string
@@ -24,20 +25,20 @@ type Publication struct {
 	cancel context.CancelFunc
 	copies []*streamedCopy
 	done   atomic.Bool
-	left   atomic.Int64 // copies that are being written, and one until Finish
+	refs   atomic.Int64 // copies being written, plus one until Finish
 }
 
 // streamedCopy is a subscriber's copy of a publication.
 type streamedCopy struct {
 	*sendqueue.Stream
-	w      *Publication
-	conn   *session.Conn
-	ctx    context.Context // ends with the copy
-	cancel context.CancelFunc
-	counts sync.Once // of the drop
+	w         *Publication
+	conn      *session.Conn
+	ctx       context.Context // canceled when the copy ends
+	cancel    context.CancelFunc
+	countOnce sync.Once // counts a drop at most once
 }
 
-// newStreamedCopy begins a copy, which a goroutine of its own writes.
+// newStreamedCopy creates a copy and starts its writer goroutine.
 func newStreamedCopy(w *Publication, m *session.Member, meta message.Outgoing,
 	sequence wire.Opt[uint64],
 ) *streamedCopy {
@@ -46,24 +47,24 @@ func newStreamedCopy(w *Publication, m *session.Member, meta message.Outgoing,
 	if m.Conn.Agreed.Guarantees.Ordering != wire.OrderNone {
 		meta.Sequence = sequence
 	}
-	w.left.Add(1)
+	w.refs.Add(1)
 	if !m.Conn.Host.Spawn(func() { c.run(m.Path, meta) }) {
 		c.drop(sendqueue.Unsent)
-		w.leave()
+		w.unref()
 	}
 	return c
 }
 
-// leave frees the context when nothing uses it any more.
-func (w *Publication) leave() {
-	if w.left.Add(-1) == 0 {
+// unref drops a reference. The last one releases the context.
+func (w *Publication) unref() {
+	if w.refs.Add(-1) == 0 {
 		w.cancel()
 	}
 }
 
-// run writes a copy until its end.
+// run is the copy's writer goroutine.
 func (c *streamedCopy) run(path string, meta message.Outgoing) {
-	defer c.w.leave()
+	defer c.w.unref()
 	defer c.cancel()
 	err := c.write(path, meta)
 	c.End()
@@ -83,13 +84,13 @@ func (c *streamedCopy) write(path string, meta message.Outgoing) error {
 	}
 	defer t.Cancel()
 	for {
-		chunk, whole := c.Next()
+		chunk, finished := c.Next()
 		switch {
 		case chunk != nil:
 			if _, err := t.Write(chunk); err != nil {
 				return err
 			}
-		case whole:
+		case finished:
 			d, err := t.Finish()
 			if err != nil {
 				return err
@@ -108,21 +109,21 @@ func (c *streamedCopy) write(path string, meta message.Outgoing) error {
 	}
 }
 
-// drop ends a copy alone, and counts it once: before it is ended, as the one who writes it counts
-// its end, too.
+// drop cancels this copy. It counts the drop first, because the canceled writer also calls drop,
+// with a different cause.
 func (c *streamedCopy) drop(cause sendqueue.Cause) {
-	c.counts.Do(func() { c.w.p.drops.Add(c.w.topic, cause) })
+	c.countOnce.Do(func() { c.w.p.drops.Add(c.w.topic, cause) })
 	c.cancel()
 	c.End()
 }
 
-// WriteNow is WriteWithin without any patience.
+// WriteNow is WriteWithin with a zero timeout.
 func (w *Publication) WriteNow(chunk []byte) (int, error) { return w.WriteWithin(chunk, 0) }
 
-// WriteWithin queues a chunk for all copies and returns how many there are left. It waits at most
-// limit for those that have no room, and then drops the ones that still have none. The chunk is the
-// caller's again. A chunk larger than Limits.SubscriberBufferBytes fails with ErrLimitExceeded and
-// changes nothing.
+// WriteWithin queues chunk for every subscriber and returns the number of subscribers remaining. It
+// waits up to limit for space, then drops subscribers whose queues are still full. It does not
+// retain chunk. If chunk exceeds Limits.SubscriberBufferBytes, it returns ErrLimitExceeded and has
+// no effect.
 func (w *Publication) WriteWithin(chunk []byte, limit time.Duration) (int, error) {
 	if w.done.Load() || w.ctx.Err() != nil {
 		return 0, message.Failed("publish", w.p.e.Path, ErrClosed)
@@ -136,8 +137,8 @@ func (w *Publication) WriteWithin(chunk []byte, limit time.Duration) (int, error
 	own := slices.Clone(chunk)
 	var slow []*streamedCopy
 	w.copies = slices.DeleteFunc(w.copies, func(c *streamedCopy) bool {
-		cause, room := c.Offer(own)
-		if room != nil {
+		cause, space := c.Offer(own)
+		if space != nil {
 			slow = append(slow, c)
 			return false
 		}
@@ -156,18 +157,18 @@ func (w *Publication) WriteWithin(chunk []byte, limit time.Duration) (int, error
 	return len(w.copies), nil
 }
 
-// offerUntil queues a chunk before ctx ends, or drops the copy.
+// offerUntil waits to queue chunk, and drops the copy if ctx is done first.
 func (c *streamedCopy) offerUntil(ctx context.Context, chunk []byte) bool {
 	for {
-		cause, room := c.Offer(chunk)
+		cause, space := c.Offer(chunk)
 		switch {
 		case cause == sendqueue.NotDropped:
 			return true
-		case room == nil:
+		case space == nil:
 			return false
 		}
 		select {
-		case <-room:
+		case <-space:
 		case <-c.ctx.Done():
 		case <-ctx.Done():
 			c.drop(cause)
@@ -176,8 +177,8 @@ func (c *streamedCopy) offerUntil(ctx context.Context, chunk []byte) bool {
 	}
 }
 
-// Finish ends the message, and returns for how many subscribers. What is queued goes out; it does
-// not wait.
+// Finish ends the message and returns the number of subscribers remaining. It does not block;
+// queued chunks are sent in the background.
 func (w *Publication) Finish() (int, error) {
 	if w.ctx.Err() != nil || !w.done.CompareAndSwap(false, true) {
 		return 0, message.Failed("finish", w.p.e.Path, ErrClosed)
@@ -188,7 +189,7 @@ func (w *Publication) Finish() (int, error) {
 			n++
 		}
 	}
-	w.leave()
+	w.unref()
 	return n, nil
 }
 

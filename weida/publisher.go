@@ -12,50 +12,52 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// Publisher sends a copy of each message to every peer that has subscribed to its path with a
-// filter that selects the message's topic. It never waits for any of them: each has a queue of its
-// own, bounded by Options.EndpointQueue and Limits.SubscriberBufferBytes, and a copy that does not
-// fit is dropped and counted. Its methods may be called by several goroutines at once.
+// Publisher sends a copy of each message to every subscriber with a filter matching the topic. It
+// is safe for concurrent use.
+//
+// It never blocks on a subscriber. Each has its own queue, bounded by Options.EndpointQueue and
+// Limits.SubscriberBufferBytes, and a copy that does not fit is dropped and counted.
 type Publisher struct {
 	l *Listener
-	claimed
+	boundPath
 	drops sendqueue.DropTable
 
-	joining sync.Mutex
-	joined  event.Event // somebody has subscribed; guarded by joining
+	joinMu sync.Mutex
+	joined event.Event // fires on each new subscription; guarded by joinMu
 
-	mu   sync.Mutex        // holds messages in the order of their numbers until every copy is queued
-	next map[string]uint64 // the numbers of the next messages, by topic
+	mu   sync.Mutex        // held until all copies are queued, to keep messages in sequence order
+	next map[string]uint64 // next sequence number, by topic
 }
 
-// Publisher claims a path to publish at. Whoever subscribed to it before is a subscriber from now
-// on. It fails as Acceptor does.
+// Publisher registers a Publisher at path. Existing subscriptions to the path apply to it. Errors
+// are as for Acceptor.
 func (l *Listener) Publisher(path string) (*Publisher, error) {
 	p := &Publisher{l: l, drops: sendqueue.DropTable{Topics: l.host.Options.Limits.MaxSequenceScopes}}
 	e, err := l.ns.Claim(&session.Endpoint{
-		Path: path, Kind: session.RoutePublisher, Joined: func(*session.Conn) { p.join() },
+		Path: path, Kind: session.RoutePublisher, Joined: func(*session.Conn) { p.notifyJoined() },
 	})
 	if err != nil {
 		return nil, err
 	}
-	p.claimed = claimed{e}
+	p.boundPath = boundPath{e}
 	return p, nil
 }
 
-// join tells who waits in AwaitSubscribers that there is another subscription.
-func (p *Publisher) join() {
-	p.joining.Lock()
-	defer p.joining.Unlock()
-	p.joined.Happened()
+// notifyJoined wakes callers of AwaitSubscribers.
+func (p *Publisher) notifyJoined() {
+	p.joinMu.Lock()
+	defer p.joinMu.Unlock()
+	p.joined.Broadcast()
 }
 
-// AwaitSubscribers waits until at least n peers have subscribed to the path, each with one filter at
-// least; others may follow. It fails with ErrClosed after Close, or with ctx's error.
+// AwaitSubscribers waits until at least n peers have subscribed. A peer counts as soon as its first
+// filter arrives; its other filters may still be in flight. It returns ErrClosed after Close, or
+// ctx's error.
 func (p *Publisher) AwaitSubscribers(ctx context.Context, n int) error {
 	for {
-		p.joining.Lock()
+		p.joinMu.Lock()
 		another := p.joined.Next()
-		p.joining.Unlock()
+		p.joinMu.Unlock()
 		if p.Subscribers() >= n {
 			return nil
 		}
@@ -69,8 +71,7 @@ func (p *Publisher) AwaitSubscribers(ctx context.Context, n int) error {
 	}
 }
 
-// Flush waits until the copies of whole messages that are queued were written to their links or
-// dropped, until ctx ends.
+// Flush waits until all copies queued by Publish have been written or dropped, or ctx is done.
 func (p *Publisher) Flush(ctx context.Context) error {
 	var members []*session.Member
 	p.l.ns.EachMember(p.e.Path, func(m *session.Member) bool {
@@ -78,24 +79,24 @@ func (p *Publisher) Flush(ctx context.Context) error {
 		return true
 	})
 	for _, m := range members {
-		if err := m.Flushed(ctx); err != nil {
+		if err := m.WaitFlushed(ctx); err != nil {
 			return message.Failed("flush", p.e.Path, err)
 		}
 	}
 	return nil
 }
 
-// Subscribers is how many peers have subscribed to the path.
+// Subscribers returns the number of peers subscribed to the path.
 func (p *Publisher) Subscribers() int { return p.l.ns.MemberCount(p.e.Path) }
 
-// Dropped is how many copies were dropped.
+// Dropped returns the number of dropped copies.
 func (p *Publisher) Dropped() Drops { return p.drops.Total() }
 
-// DroppedOn is how many copies were dropped of messages on a topic. It is kept for at most
-// Limits.MaxSequenceScopes topics, those that were the first to lose one.
+// DroppedOn returns the number of dropped copies for topic. Only the first Limits.MaxSequenceScopes
+// topics to have a drop are tracked.
 func (p *Publisher) DroppedOn(topic string) Drops { return p.drops.On(topic) }
 
-// check fails if nothing can be published, or no copy could be made of a message.
+// check returns an error if the publisher is closed or meta cannot be published.
 func (p *Publisher) check(meta *Meta) error {
 	select {
 	case <-p.e.Closed:
@@ -106,15 +107,15 @@ func (p *Publisher) check(meta *Meta) error {
 	case p.l.host.Draining.Load():
 		return ErrClosed
 	case len(meta.Report.Levels) > 0:
-		return ErrUnsupported // there would be as many reports as copies, and nobody to read them
+		return ErrUnsupported // each copy would get a report, with no way to read it
 	}
-	_, err := pack(p.e.Path, &message.Outgoing{Meta: *meta}, nil)
+	_, err := encodeCopy(p.e.Path, &message.Outgoing{Meta: *meta}, nil)
 	return err
 }
 
-// number returns the number of the next message on a topic, which all copies bear on links that
-// negotiated ordering, so that one that is dropped leaves a gap. p.mu is held.
-func (p *Publisher) number(topic string) wire.Opt[uint64] {
+// nextSequenceLocked allocates the next sequence number for topic. On ordered links all copies of a
+// message carry the same number, so a dropped copy leaves a gap.
+func (p *Publisher) nextSequenceLocked(topic string) wire.Opt[uint64] {
 	opts := &p.l.host.Options
 	if opts.Offered.Ordering == wire.OrderNone && opts.Unordered {
 		return wire.Opt[uint64]{}
@@ -130,8 +131,8 @@ func (p *Publisher) number(topic string) wire.Opt[uint64] {
 	return wire.Some(n)
 }
 
-// pack returns the queuedCopy of a message to a path on a link. body must not change any more.
-func pack(path string, meta *message.Outgoing, body []byte) (sendqueue.Copy, error) {
+// encodeCopy encodes a message for a send queue. The caller must not modify body afterwards.
+func encodeCopy(path string, meta *message.Outgoing, body []byte) (sendqueue.Copy, error) {
 	header := meta.Header(path, 0)
 	const headerGuess = 128
 	p := sendqueue.Copy{Bytes: len(body), Topic: meta.Topic}
@@ -149,20 +150,20 @@ func pack(path string, meta *message.Outgoing, body []byte) (sendqueue.Copy, err
 	return p, nil
 }
 
-// edition is a message's copies, which are made when they are first needed: with a number and
-// without.
-type edition struct {
+// fanoutMessage lazily encodes and caches the two forms of a published message: with and without a
+// sequence number.
+type fanoutMessage struct {
 	path     string
 	meta     message.Outgoing
 	body     []byte
-	own      bool // body is a copy
+	own      bool // body has been cloned
 	sequence wire.Opt[uint64]
 
 	plain, numbered sendqueue.Copy
 }
 
-// queuedCopy returns a copy for a link. The header is longer than the link allows if that fails.
-func (e *edition) queuedCopy(c *session.Conn) (sendqueue.Copy, error) {
+// queuedCopy returns the encoded copy for c. It fails if the header exceeds the link's limit.
+func (e *fanoutMessage) queuedCopy(c *session.Conn) (sendqueue.Copy, error) {
 	into := &e.plain
 	e.meta.Sequence = wire.Opt[uint64]{}
 	if e.sequence.Set && c.Agreed.Guarantees.Ordering != wire.OrderNone {
@@ -173,7 +174,7 @@ func (e *edition) queuedCopy(c *session.Conn) (sendqueue.Copy, error) {
 			e.body, e.own = slices.Clone(e.body), true
 		}
 		var err error
-		if *into, err = pack(e.path, &e.meta, e.body); err != nil {
+		if *into, err = encodeCopy(e.path, &e.meta, e.body); err != nil {
 			return sendqueue.Copy{}, err
 		}
 	}
@@ -183,10 +184,10 @@ func (e *edition) queuedCopy(c *session.Conn) (sendqueue.Copy, error) {
 	return *into, nil
 }
 
-// Publish sends a message to the subscribers to meta.Topic and returns for how many it was queued.
-// It does not wait, and body is the caller's again. A copy for which there is no room is dropped
-// for that subscriber alone. A body larger than Limits.SubscriberBufferBytes fails with
-// ErrLimitExceeded for all; a Meta that orders a report fails with ErrUnsupported.
+// Publish queues a message for the subscribers of meta.Topic and returns the number of copies
+// queued. It does not block or retain body. If a subscriber's queue is full, only that copy is
+// dropped. It returns ErrLimitExceeded if body exceeds Limits.SubscriberBufferBytes, and
+// ErrUnsupported if meta requests a report.
 func (p *Publisher) Publish(meta Meta, body []byte) (int, error) {
 	if len(body) > p.l.host.Options.Limits.SubscriberBufferBytes {
 		return 0, message.Failed("publish", p.e.Path, ErrLimitExceeded)
@@ -194,17 +195,17 @@ func (p *Publisher) Publish(meta Meta, body []byte) (int, error) {
 	if err := p.check(&meta); err != nil {
 		return 0, message.Failed("publish", p.e.Path, err)
 	}
-	ed := edition{path: p.e.Path, meta: message.Outgoing{Meta: meta}, body: body}
+	msg := fanoutMessage{path: p.e.Path, meta: message.Outgoing{Meta: meta}, body: body}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	ed.sequence = p.number(meta.Topic)
+	msg.sequence = p.nextSequenceLocked(meta.Topic)
 	n := 0
 	p.l.ns.EachMember(p.e.Path, func(m *session.Member) bool {
-		if !m.Wants(meta.Topic) {
+		if !m.MatchesLocked(meta.Topic) {
 			return true
 		}
 		cause := sendqueue.Unsent
-		if copied, err := ed.queuedCopy(m.Conn); err == nil {
+		if copied, err := msg.queuedCopy(m.Conn); err == nil {
 			copied.Drops = &p.drops
 			cause = m.Put(copied)
 		}
@@ -218,8 +219,8 @@ func (p *Publisher) Publish(meta Meta, body []byte) (int, error) {
 	return n, nil
 }
 
-// Open begins a message that is streamed to those who are subscribers to meta.Topic now. ctx is its
-// life. It fails as Publish does.
+// Open starts streaming a message to the current subscribers of meta.Topic. Canceling ctx cancels
+// the publication. Errors are as for Publish.
 func (p *Publisher) Open(ctx context.Context, meta Meta) (*Publication, error) {
 	if err := p.check(&meta); err != nil {
 		return nil, message.Failed("publish", p.e.Path, err)
@@ -227,12 +228,12 @@ func (p *Publisher) Open(ctx context.Context, meta Meta) (*Publication, error) {
 	meta.Extensions = slices.Clone(meta.Extensions)
 	w := &Publication{p: p, topic: meta.Topic}
 	w.ctx, w.cancel = context.WithCancel(ctx)
-	w.left.Store(1)
+	w.refs.Store(1)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	sequence := p.number(meta.Topic)
+	sequence := p.nextSequenceLocked(meta.Topic)
 	p.l.ns.EachMember(p.e.Path, func(m *session.Member) bool {
-		if m.Wants(meta.Topic) {
+		if m.MatchesLocked(meta.Topic) {
 			w.copies = append(w.copies, newStreamedCopy(w, m, message.Outgoing{Meta: meta}, sequence))
 		}
 		return true

@@ -16,7 +16,7 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// subscribers waits until so many peers have subscribed to a path, with so many filters in all.
+// subscribers waits until path has the given number of peers and total filters.
 func (s *server) subscribers(t testing.TB, path string, peers, filters int) {
 	t.Helper()
 	ctx := deadline(t)
@@ -30,7 +30,7 @@ func (s *server) subscribers(t testing.TB, path string, peers, filters int) {
 		if members == peers && n == filters {
 			return
 		}
-		breathe()
+		yield()
 	}
 	t.Fatalf("never had %d peers with %d filters at %s", peers, filters, path)
 }
@@ -55,11 +55,11 @@ func received(t testing.TB, s interface {
 	return in.Meta().Topic.Value + "=" + collect(t, in)
 }
 
-func TestPublishToWhoeverWants(t *testing.T) { overEach(t, testPublishToWhoeverWants) }
+func TestPublishMatchesFilters(t *testing.T) { overEach(t, testPublishMatchesFilters) }
 
-func testPublishToWhoeverWants(t *testing.T, rig *rig) {
+func testPublishMatchesFilters(t *testing.T, rig *rig) {
 	s := rig.server(Options{})
-	// Subscriptions come before the publisher.
+	// Subscribe before the publisher exists.
 	all := rig.subscriber(Options{}, s.url("/px"), "")
 	some := rig.subscriber(Options{}, s.url("/px"), "eur.*", "usd.#")
 	none := rig.subscriber(Options{}, s.url("/other"), "")
@@ -100,7 +100,7 @@ func testPublishToWhoeverWants(t *testing.T, rig *rig) {
 	some.Unsubscribe("usd.#")
 	some.Unsubscribe("never")
 	s.subscribers(t, "/px", 2, 2)
-	check(t, some.Subscribe("usd.#")) // again
+	check(t, some.Subscribe("usd.#")) // resubscribe
 	s.subscribers(t, "/px", 2, 3)
 	if n := must1(p.Publish(Meta{Topic: "usd"}, nil))(t); n != 2 {
 		t.Errorf("queued for %d, want 2", n)
@@ -133,7 +133,7 @@ func testPublishRefuses(t *testing.T, rig *rig) {
 	check(t, p.Close())
 	_, err = p.Publish(Meta{}, nil)
 	wantErr(t, err, ErrClosed)
-	// A publisher takes nothing.
+	// A publisher accepts no transfers.
 	again := must1(s.Publisher("/p"))(t)
 	if again.Path() != "/p" {
 		t.Errorf("got %q", again.Path())
@@ -162,8 +162,7 @@ func testPublishRefuses(t *testing.T, rig *rig) {
 	wantErr(t, err, ErrClosed)
 }
 
-// A peer may hold so many filters over all paths; one more ends its link, and its subscriptions
-// with it.
+// Exceeding MaxSubscriptions across all paths closes the link and removes its subscriptions.
 func TestTooManySubscriptions(t *testing.T) { overEach(t, testTooManySubscriptions) }
 
 func testTooManySubscriptions(t *testing.T, rig *rig) {
@@ -180,18 +179,18 @@ func testTooManySubscriptions(t *testing.T, rig *rig) {
 	frame("/b", "x")
 	s.subscribers(t, "/a", 1, 2)
 	s.subscribers(t, "/b", 1, 1)
-	frame("/a", "x") // is held already
-	// To go and come makes no room for more, and leaves nothing behind.
+	frame("/a", "x") // duplicate
+	// Unsubscribing frees exactly one slot and leaves no state behind.
 	sendUni(t, link, must1(wire.AppendUnsubscribe(nil, wire.Subscription{Endpoint: "/b", Filter: "x"}, 1024))(t), true)
 	s.subscribers(t, "/b", 0, 0)
 	frame("/c", "x")
 	s.subscribers(t, "/c", 1, 1)
 	for _, c := range s.rt.host.Snapshot() {
-		if n := c.Holds().Paths; n != 2 {
-			t.Errorf("the link is known at %d paths, want 2", n)
+		if n := c.Usage().Paths; n != 2 {
+			t.Errorf("the link is subscribed to %d paths, want 2", n)
 		}
 	}
-	// The link may end before the stream of this one does.
+	// The link may close before this stream is finished.
 	last := must1(link.OpenUni(t.Context()))(t)
 	_, _ = last.Write(must1(wire.AppendSubscribe(nil, wire.Subscription{Endpoint: "/d", Filter: "x"}, 1024))(t))
 	wantClose(t, link, transport.CodeLimitExceeded)
@@ -199,7 +198,7 @@ func testTooManySubscriptions(t *testing.T, rig *rig) {
 	s.subscribers(t, "/c", 0, 0)
 }
 
-// stalled is a publisher with a subscriber that takes nothing and one that takes all.
+// stalled is a publisher with one subscriber that never reads and one that keeps up.
 type stalled struct {
 	s     *server
 	p     *Publisher
@@ -207,7 +206,7 @@ type stalled struct {
 	quick *Subscriber
 }
 
-// newStalled makes the slow subscriber's window so small that nothing larger than it goes out.
+// newStalled sets up a stalled. Writes to the slow subscriber block once its window is full.
 func newStalled(rig *rig, o Options) *stalled {
 	t := rig.t
 	t.Helper()
@@ -223,16 +222,17 @@ func newStalled(rig *rig, o Options) *stalled {
 
 const windowful = 2 << 20 // more than a stream's window
 
-func TestSlowSubscriberLosesByBytes(t *testing.T) { overEach(t, testSlowSubscriberLosesByBytes) }
+func TestSlowSubscriberByteLimit(t *testing.T) { overEach(t, testSlowSubscriberByteLimit) }
 
-func testSlowSubscriberLosesByBytes(t *testing.T, rig *rig) {
+func testSlowSubscriberByteLimit(t *testing.T, rig *rig) {
 	f := newStalled(rig, Options{Limits: Limits{SubscriberBufferBytes: 2 * windowful}})
 	body := bytes.Repeat([]byte{'x'}, windowful)
-	// The quick one gets them all. To the slow one the first is being written, and two wait.
+	// The quick subscriber gets every message. For the slow one, the first is being written and two
+	// are queued.
 	for i := range 6 {
 		ours := bytes.Clone(body)
 		n := must1(f.p.Publish(Meta{Topic: fmt.Sprint(i % 2)}, ours))(t)
-		clear(ours) // it is ours again
+		clear(ours) // the buffer must not be retained
 		if i < 3 && n != 2 || i > 3 && n != 1 {
 			t.Errorf("message %d was queued for %d", i, n)
 		}
@@ -244,26 +244,26 @@ func testSlowSubscriberLosesByBytes(t *testing.T, rig *rig) {
 		}
 	}
 	if d := f.p.Dropped(); d != (Drops{OverBytes: 3}) {
-		t.Errorf("dropped %+v, want 3 for bytes", d)
+		t.Errorf("dropped %+v, want OverBytes = 3", d)
 	}
 	if even, odd := f.p.DroppedOn("0"), f.p.DroppedOn("1"); even.OverBytes != 1 || odd.OverBytes != 2 {
 		t.Errorf("dropped %+v and %+v by topic", even, odd)
 	}
-	// What waited is lost with the link, and counted.
+	// Pending copies are dropped and counted when the link closes.
 	f.slow.Close(0, "")
 	f.s.subscribers(t, "/p", 1, 1)
 	for ctx := deadline(t); f.p.Dropped().Failed != 3 && ctx.Err() == nil; {
-		breathe()
+		yield()
 	}
 	if d := f.p.Dropped(); d.Failed != 3 {
-		t.Errorf("dropped %+v, want 3 with the link", d)
+		t.Errorf("dropped %+v, want Failed = 3", d)
 	}
 }
 
-// idle waits until nothing is in the queues of the subscribers to a path.
+// idle waits until the queues of all subscribers to path are empty.
 func (s *server) idle(t testing.TB, path string) {
 	t.Helper()
-	for ctx := deadline(t); ; breathe() {
+	for ctx := deadline(t); ; yield() {
 		waiting := 0
 		s.ns.EachMember(path, func(m *session.Member) bool {
 			copies, _ := m.Waiting()
@@ -274,15 +274,15 @@ func (s *server) idle(t testing.TB, path string) {
 			return
 		}
 		if ctx.Err() != nil {
-			t.Fatalf("%d copies still wait", waiting)
+			t.Fatalf("%d copies are still queued", waiting)
 		}
 	}
 }
 
-// Empty messages are not free: their number is bounded, too.
-func TestSlowSubscriberLosesByNumber(t *testing.T) { overEach(t, testSlowSubscriberLosesByNumber) }
+// Empty messages count against the message limit.
+func TestSlowSubscriberMessageLimit(t *testing.T) { overEach(t, testSlowSubscriberMessageLimit) }
 
-func testSlowSubscriberLosesByNumber(t *testing.T, rig *rig) {
+func testSlowSubscriberMessageLimit(t *testing.T, rig *rig) {
 	f := newStalled(rig, Options{EndpointQueue: 4})
 	must1(f.p.Publish(Meta{}, make([]byte, windowful)))(t)
 	received(t, f.quick)
@@ -292,7 +292,7 @@ func testSlowSubscriberLosesByNumber(t *testing.T, rig *rig) {
 		received(t, f.quick)
 	}
 	if d := f.p.Dropped(); d != (Drops{OverMessages: 6}) {
-		t.Errorf("dropped %+v, want 6 for their number", d)
+		t.Errorf("dropped %+v, want OverMessages = 6", d)
 	}
 }
 
@@ -311,7 +311,7 @@ func testStreamedPublish(t *testing.T, rig *rig) {
 	for range 8 {
 		left = must1(w.WriteWithin(chunk, time.Minute/60))(t)
 		if _, err := io.ReadFull(in, got); err != nil || !bytes.Equal(got, chunk) {
-			t.Fatalf("got another chunk, or %v", err)
+			t.Fatalf("got a wrong chunk or an error: %v", err)
 		}
 	}
 	if left != 1 {
@@ -326,7 +326,7 @@ func testStreamedPublish(t *testing.T, rig *rig) {
 	if n, err := in.Read(got); n != 0 || err != io.EOF {
 		t.Errorf("got %d, %v, want io.EOF", n, err)
 	}
-	<-w.ctx.Done() // nothing is kept of it, and no room
+	<-w.ctx.Done() // the publication has released its resources
 	f.s.ns.EachMember("/p", func(m *session.Member) bool {
 		if _, bytes := m.Waiting(); bytes != 0 {
 			t.Errorf("%d bytes are still charged", bytes)
@@ -337,8 +337,8 @@ func testStreamedPublish(t *testing.T, rig *rig) {
 	wantErr(t, err, ErrClosed)
 	_, err = w.Finish()
 	wantErr(t, err, ErrClosed)
-	// The slow one gets no end of it. Behind the HELLO, where that is a stream, there is no other
-	// one.
+	// The slow subscriber must see a reset, not EOF. The only other stream is the HELLO, on
+	// carriers that open a stream for it.
 	streams := 2
 	if rig.over == overSystem {
 		streams = 1
@@ -363,8 +363,8 @@ func testCanceledPublication(t *testing.T, rig *rig) {
 	sub := rig.subscriber(Options{}, s.url("/p"), "")
 	s.subscribers(t, "/p", 1, 1)
 	for name, end := range map[string]func(*Publication, context.CancelFunc){
-		"canceled":               func(w *Publication, _ context.CancelFunc) { w.Cancel() },
-		"the end of its context": func(_ *Publication, cancel context.CancelFunc) { cancel() },
+		"canceled":         func(w *Publication, _ context.CancelFunc) { w.Cancel() },
+		"context canceled": func(_ *Publication, cancel context.CancelFunc) { cancel() },
 	} {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
@@ -387,21 +387,21 @@ func testCanceledPublication(t *testing.T, rig *rig) {
 		t.Errorf("dropped %+v", d)
 	}
 	if n := must1(p.Publish(Meta{}, make([]byte, 100)))(t); n != 1 {
-		t.Error("what was canceled still takes room")
+		t.Error("canceled publications still occupy queue space")
 	}
 }
 
-// Filters that came during an outage are sent with the others at the redial.
-func TestSubscriptionsOverARestart(t *testing.T) { overEach(t, testSubscriptionsOverARestart) }
+// A redial sends all filters, including those added during the outage.
+func TestResubscribeAfterRestart(t *testing.T) { overEach(t, testResubscribeAfterRestart) }
 
-func testSubscriptionsOverARestart(t *testing.T, rig *rig) {
+func testResubscribeAfterRestart(t *testing.T, rig *rig) {
 	s := rig.server(Options{})
 	sub := rig.subscriber(Options{}, s.url("/p"), "a")
 	s.subscribers(t, "/p", 1, 1)
 	events := sub.Events()
 	check(t, s.rt.Shutdown())
 	check(t, sub.Subscribe("b"))
-	again := rig.again(s)
+	again := rig.restart(s)
 	for {
 		if _, ok := must1(events.Next(deadline(t)))(t).(Connected); ok {
 			break
@@ -415,15 +415,17 @@ func testSubscriptionsOverARestart(t *testing.T, rig *rig) {
 	}
 }
 
-func TestQueueAcceptorIsToldOfSubscriptions(t *testing.T) {
-	overEach(t, testQueueAcceptorIsToldOfSubscriptions)
+func refuseAll(in *IncomingTransfer) { _ = in.Close() }
+
+func TestQueueAcceptorSubscriptionEvents(t *testing.T) {
+	overEach(t, testQueueAcceptorSubscriptionEvents)
 }
 
-func testQueueAcceptorIsToldOfSubscriptions(t *testing.T, rig *rig) {
+func testQueueAcceptorSubscriptionEvents(t *testing.T, rig *rig) {
 	s := rig.server(Options{})
 	sub := rig.subscriber(Options{}, s.url("/q"), "a", "b")
 	s.subscribers(t, "/q", 1, 2)
-	q := must1(s.QueueAcceptor("/q"))(t)
+	q := must1(s.QueueAcceptor("/q", refuseAll))(t)
 	var consumer *Consumer
 	next := func(kind SubscriptionKind, limit uint64) string {
 		t.Helper()
@@ -468,7 +470,7 @@ func testQueueAcceptorIsToldOfSubscriptions(t *testing.T, rig *rig) {
 	<-consumer.Done()
 	_, err := consumer.Open(t.Context(), Meta{})
 	wantErr(t, err, ErrConnectionLost)
-	// An acceptor that did not ask is told nothing.
+	// A plain acceptor receives no subscription events.
 	plain := must1(s.Acceptor("/plain"))(t)
 	rig.subscriber(Options{}, s.url("/plain"), "")
 	s.subscribers(t, "/plain", 1, 1)
@@ -480,13 +482,13 @@ func testQueueAcceptorIsToldOfSubscriptions(t *testing.T, rig *rig) {
 	}
 }
 
-// The end of a consumer is told even when the acceptor's queue was full, and nothing is told of one
-// that the acceptor never heard of.
-func TestConsumersGoneFromAFullQueue(t *testing.T) { overEach(t, testConsumersGoneFromAFullQueue) }
+// ConsumerGone is delivered even if the acceptor's queue was full, but only for consumers the
+// acceptor knows of.
+func TestConsumerGoneWithFullQueue(t *testing.T) { overEach(t, testConsumerGoneWithFullQueue) }
 
-func testConsumersGoneFromAFullQueue(t *testing.T, rig *rig) {
+func testConsumerGoneWithFullQueue(t *testing.T, rig *rig) {
 	s := rig.server(Options{EndpointQueue: 1})
-	q := must1(s.QueueAcceptor("/q"))(t)
+	q := must1(s.QueueAcceptor("/q", refuseAll))(t)
 	sub := rig.subscriber(Options{}, s.url("/q"), "a", "b")
 	s.subscribers(t, "/q", 1, 2)
 	check(t, sub.Close())
@@ -500,7 +502,7 @@ func testConsumersGoneFromAFullQueue(t *testing.T, rig *rig) {
 	}
 }
 
-// What was published is flushed when it is written, and not while somebody reads nothing.
+// Flush returns once messages are written, and blocks on a stalled subscriber.
 func TestFlush(t *testing.T) { overEach(t, testFlush) }
 
 func testFlush(t *testing.T, rig *rig) {

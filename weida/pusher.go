@@ -12,83 +12,82 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// Pusher sends one-way messages to the peers that it is connected to, in turn. While no peer is
-// live it holds messages in a bounded outbox, in their order. Its methods may be called by several
-// goroutines at once.
+// Pusher sends one-way messages to its connected peers, round-robin. While all peers are down it
+// buffers messages, in order, in a bounded outbox. It is safe for concurrent use.
 type Pusher struct {
 	links
 	outbox outbox
 	drops  sendqueue.DropTable
 }
 
-// Pusher returns a pusher that is not connected to anybody. Close frees it.
-func (rt *Runtime) Pusher(terms ClientTLS) *Pusher {
-	p := &Pusher{links: links{rt.dialler.NewPeers(terms)}}
-	p.outbox.room = make(chan struct{}, 1)
+// Pusher returns an unconnected Pusher. The caller must close it.
+func (rt *Runtime) Pusher(tlsConf ClientTLS) *Pusher {
+	p := &Pusher{links: links{rt.dialler.NewPeers(tlsConf)}}
+	p.outbox.space = make(chan struct{}, 1)
 	p.outbox.ctx, p.outbox.cancel = context.WithCancel(context.Background())
 	return p
 }
 
-// Connect is as Peer's. What is in the outbox goes out to the new peer.
+// Connect is like Peer.Connect, and also starts flushing the outbox to the new peer.
 func (p *Pusher) Connect(ctx context.Context, url string) error {
 	err := p.set.Connect(ctx, url)
 	if err == nil {
-		p.kick()
+		p.startFlush()
 	}
 	return err
 }
 
-// Open opens a transfer as Peer.Open does. It does not use the outbox, and its receipt tells what
-// became of it.
+// Open is like Peer.Open. The transfer bypasses the outbox, and its receipt reports the outcome.
 func (p *Pusher) Open(ctx context.Context, meta Meta) (*OutgoingTransfer, error) {
 	t, err := p.set.Open(ctx, &message.Outgoing{Meta: meta})
 	return t, message.Opened(err)
 }
 
-// Send sends a whole message. That it returns nil says that the message was written to a link, or
-// is in the outbox; what becomes of it then nobody tells, and it is never sent twice. Whoever must
-// know uses Open and the receipt, or a Requester.
+// Send sends a complete message at most once. A nil error means the message was handed to a link or
+// queued in the outbox. It does not confirm delivery; for that, use Open and wait for the Receipt,
+// or use a Requester.
 //
-// While no peer is live the message is copied into the outbox; when that is full,
-// Options.OutboxFull decides. It fails with ErrNotConnected if Connect never succeeded, with the
-// cause of the last loss if every peer was given up, with ErrLimitExceeded for a message larger
-// than the outbox when it would have to go there, and with ErrConnectionLost if the link ended
-// while the message was being written.
+// While all peers are down, the message is copied to the outbox. Options.OutboxFull applies if that
+// is full. Send fails with:
+//   - ErrNotConnected if Connect never succeeded;
+//   - ErrLimitExceeded if the message must be buffered and is larger than the outbox;
+//   - ErrConnectionLost if the link closed during the write, or if redialling has given up on every
+//     peer, in which case the error describes the most recent loss.
 func (p *Pusher) Send(ctx context.Context, meta Meta, body []byte) error {
-	if p.Queued() == 0 { // otherwise it would overtake what waits
+	if p.Queued() == 0 { // do not overtake messages in the outbox
 		if sent, err := p.trySend(ctx, meta, body); sent || err != nil {
 			return err
 		}
 	}
-	if err := p.cannotSend(); err != nil {
+	if err := p.sendErr(); err != nil {
 		return message.Opened(err)
 	}
 	if err := p.outbox.put(ctx, &p.set.Host.Options, meta, body); err != nil {
 		return message.Failed("send", "outbox", err)
 	}
-	p.kick()
+	p.startFlush()
 	return nil
 }
 
-// trySend sends a message if a peer is live, and reports whether one is.
+// trySend sends a message to a live peer and reports whether it found one.
 func (p *Pusher) trySend(ctx context.Context, meta Meta, body []byte) (bool, error) {
 	for {
-		c, path, _, err := p.set.Turn()
+		c, path, _, err := p.set.NextLive()
 		if c == nil {
 			if errors.Is(err, ErrConnectionLost) {
 				err = nil
 			}
 			return false, message.Opened(err)
 		}
-		most := min(message.JoinedBytes, p.set.Host.Options.Limits.SubscriberBufferBytes)
-		if c.Agreed.Batches && len(body) <= most && len(meta.Report.Levels) == 0 {
+		maxBytes := min(message.JoinedBytes, p.set.Host.Options.Limits.SubscriberBufferBytes)
+		if c.Agreed.Batches && len(body) <= maxBytes && len(meta.Report.Levels) == 0 {
 			err := p.queue(ctx, c, path, meta, body)
 			if errors.Is(err, errNotQueued) {
-				continue // another peer or the outbox takes it
+				continue // try another peer, or fall back to the outbox
 			}
 			return true, message.Opened(err)
 		}
-		if err = c.Queue.Flushed(ctx); err != nil {
+		if err = c.Queue.WaitFlushed(ctx); err != nil {
 			return false, message.Opened(err)
 		}
 		w, err := c.Link.OpenUni(ctx)
@@ -106,17 +105,18 @@ func (p *Pusher) trySend(ctx context.Context, meta Meta, body []byte) (bool, err
 	}
 }
 
-// errNotQueued: the link ended while a message waited for room.
-var errNotQueued = errors.New("the link has ended")
+// errNotQueued means the link closed while a message was waiting for queue space.
+var errNotQueued = errors.New("link closed")
 
-// queue leaves a short message to the link's queue: those that come while others are written go together.
+// queue adds a short message to the link's send queue, which batches messages that arrive during a
+// write.
 func (p *Pusher) queue(ctx context.Context, c *session.Conn, path string, meta Meta, body []byte) error {
-	return c.Queue.PutWhenRoom(ctx, len(body), func() (sendqueue.Copy, error) {
+	return c.Queue.PutWait(ctx, len(body), func() (sendqueue.Copy, error) {
 		if c.Link.Err() != nil {
 			return sendqueue.Copy{}, errNotQueued
 		}
-		out := message.Outgoing{Meta: meta, Sequence: c.Number(path)}
-		whole, err := pack(path, &out, body)
+		out := message.Outgoing{Meta: meta, Sequence: c.NextSequence(path)}
+		whole, err := encodeCopy(path, &out, body)
 		if err == nil && whole.HeadBytes() > c.Agreed.SendMaxHeaderBytes {
 			err = wire.ErrHeaderTooLarge
 		}
@@ -125,22 +125,21 @@ func (p *Pusher) queue(ctx context.Context, c *session.Conn, path string, meta M
 	})
 }
 
-// cannotSend is why nothing that is put into the outbox would leave it.
-func (p *Pusher) cannotSend() error {
-	_, _, _, err := p.set.Turn()
+// sendErr returns an error if no peer is live or being redialled, so the outbox could never empty.
+func (p *Pusher) sendErr() error {
+	_, _, _, err := p.set.NextLive()
 	return err
 }
 
-// kick starts a goroutine that empties the outbox, if there is something in it and none does.
-func (p *Pusher) kick() {
-	if p.outbox.claim() && !p.set.Host.Spawn(p.empty) {
+// startFlush starts flushOutbox unless it is already running or the outbox is empty.
+func (p *Pusher) startFlush() {
+	if p.outbox.claim() && !p.set.Host.Spawn(p.flushOutbox) {
 		p.outbox.unclaim()
 	}
 }
 
-// empty sends what is in the outbox, in order, until it is empty or there is nobody to send it to
-// any more.
-func (p *Pusher) empty() {
+// flushOutbox sends the buffered messages in order, until the outbox is empty or no peers remain.
+func (p *Pusher) flushOutbox() {
 	for {
 		m, ok := p.outbox.front()
 		if !ok {
@@ -150,69 +149,68 @@ func (p *Pusher) empty() {
 		switch {
 		case err == nil:
 			p.outbox.pop(t.SendAll(m.body) != nil)
-		case p.outbox.ctx.Err() != nil, errors.Is(err, ErrClosed), p.cannotSend() != nil:
-			p.outbox.unclaim() // what is left waits for another Connect
-			if p.cannotSend() == nil {
-				p.kick() // which has come meanwhile
+		case p.outbox.ctx.Err() != nil, errors.Is(err, ErrClosed), p.sendErr() != nil:
+			p.outbox.unclaim() // the rest waits for another Connect
+			if p.sendErr() == nil {
+				p.startFlush() // a Connect raced with unclaim
 			}
 			return
 		case errors.Is(err, ErrConnectionLost):
-			// Nothing of it was written, or too little to be read: it stays in front.
+			// The peer cannot have read the message, so keep it at the front and retry.
 		default:
-			p.outbox.pop(true) // it cannot be written to anybody, such as one whose header is too long
+			p.outbox.pop(true) // unsendable, for example because the header is too long
 		}
 	}
 }
 
-// Dropped is how many messages were discarded: at the bound of the outbox, or because the link was
-// lost or the peer refused before they were written to it.
+// Dropped returns the number of messages discarded because the outbox was full, or because the link
+// was lost or the peer refused them before they were written.
 func (p *Pusher) Dropped() uint64 {
 	p.outbox.mu.Lock()
 	defer p.outbox.mu.Unlock()
 	return p.outbox.dropped + p.drops.Total().Total()
 }
 
-// Queued is how many messages are in the outbox.
+// Queued returns the number of messages in the outbox.
 func (p *Pusher) Queued() int {
 	p.outbox.mu.Lock()
 	defer p.outbox.mu.Unlock()
 	return len(p.outbox.queue)
 }
 
-// Close closes the links, as Disconnect does, and discards the outbox. It is idempotent and always returns
-// nil.
+// Close disconnects all links and discards the outbox. It is idempotent and always returns nil.
 func (p *Pusher) Close() error {
 	p.outbox.cancel()
 	return p.links.Close()
 }
 
-// outbox is a queue of whole messages, bounded in number and bytes.
+// outbox is a queue of complete messages, bounded by count and size.
 type outbox struct {
-	ctx    context.Context // ends with the pusher
+	ctx    context.Context // canceled when the pusher closes
 	cancel context.CancelFunc
-	room   chan struct{} // holds a token when there may be room
+	space  chan struct{} // signaled when space may be available
 
 	mu       sync.Mutex
-	queue    []heldMessage
+	queue    []outboxMessage
 	bytes    int
-	emptying bool // a goroutine empties it
+	flushing bool // flushOutbox is running
 	dropped  uint64
 }
 
-// heldMessage is a message that the outbox owns.
-type heldMessage struct {
+// outboxMessage is a message copied into the outbox.
+type outboxMessage struct {
 	meta Meta
 	body []byte
 }
 
-// put copies a message to the end, as far as the bounds allow.
+// put appends a copy of the message, applying opts.OutboxFull if it does not fit.
 func (o *outbox) put(ctx context.Context, opts *Options, meta Meta, body []byte) error {
 	if len(body) > opts.OutboxBytes {
 		return ErrLimitExceeded
 	}
 	meta.Extensions = slices.Clone(meta.Extensions)
 	meta.Report.Levels = slices.Clone(meta.Report.Levels)
-	m := heldMessage{meta, slices.Clone(body)}
+	m := outboxMessage{meta, slices.Clone(body)}
 	for {
 		if o.tryPut(opts, m) {
 			return nil
@@ -228,7 +226,7 @@ func (o *outbox) put(ctx context.Context, opts *Options, meta Meta, body []byte)
 		case OutboxBlock:
 		}
 		select {
-		case <-o.room:
+		case <-o.space:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-o.ctx.Done():
@@ -237,7 +235,7 @@ func (o *outbox) put(ctx context.Context, opts *Options, meta Meta, body []byte)
 	}
 }
 
-func (o *outbox) tryPut(opts *Options, m heldMessage) bool {
+func (o *outbox) tryPut(opts *Options, m outboxMessage) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if len(o.queue) >= opts.OutboxMessages || o.bytes+len(m.body) > opts.OutboxBytes {
@@ -246,53 +244,53 @@ func (o *outbox) tryPut(opts *Options, m heldMessage) bool {
 	o.queue = append(o.queue, m)
 	o.bytes += len(m.body)
 	if len(o.queue) < opts.OutboxMessages {
-		o.signal() // there may be room for another who waits
+		o.signal() // another waiter may fit too
 	}
 	return true
 }
 
-// signal leaves a token for somebody who waits for room.
+// signal wakes one sender that is waiting for space.
 func (o *outbox) signal() {
 	select {
-	case o.room <- struct{}{}:
+	case o.space <- struct{}{}:
 	default:
 	}
 }
 
-// claim reports whether the caller is to empty the outbox.
+// claim reports whether the caller should start flushing, and if so marks a flush as running.
 func (o *outbox) claim() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.emptying || len(o.queue) == 0 {
+	if o.flushing || len(o.queue) == 0 {
 		return false
 	}
-	o.emptying = true
+	o.flushing = true
 	return true
 }
 
 func (o *outbox) unclaim() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.emptying = false
+	o.flushing = false
 }
 
-// front returns the first message, which stays there, or ends the caller's claim.
-func (o *outbox) front() (heldMessage, bool) {
+// front returns the first message without removing it. If there is none, it releases the claim.
+func (o *outbox) front() (outboxMessage, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if len(o.queue) == 0 {
-		o.emptying = false
-		return heldMessage{}, false
+		o.flushing = false
+		return outboxMessage{}, false
 	}
 	return o.queue[0], true
 }
 
-// pop takes the first message out, and counts it if it was lost.
+// pop removes the first message, counting it as dropped if lost is set.
 func (o *outbox) pop(lost bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.bytes -= len(o.queue[0].body)
-	o.queue[0] = heldMessage{}
+	o.queue[0] = outboxMessage{}
 	o.queue = o.queue[1:]
 	if lost {
 		o.dropped++

@@ -18,7 +18,7 @@ import (
 	"github.com/weir-agent/weir/weida/transport/simnet"
 )
 
-// server is a host that can be ended in different ways and started again at the same address.
+// server is a host that can be killed or shut down, then restarted at the same address.
 type server struct {
 	t    *testing.T
 	end  *simnet.Conn
@@ -31,7 +31,7 @@ func startServer(t *testing.T, n *simnet.Network, id *weida.Identity) *server {
 	return &server{t, end, startHost(t, n, end, id, weida.Options{})}
 }
 
-// kill ends it as a process is killed: its socket is gone and nothing is said.
+// kill simulates a crash: the socket disappears without notice to peers.
 func (s *server) kill() {
 	s.t.Helper()
 	if err := s.end.Close(); err != nil {
@@ -42,7 +42,7 @@ func (s *server) kill() {
 	s.host.serving.Wait()
 }
 
-// shutdown ends it in order.
+// shutdown stops the server cleanly.
 func (s *server) shutdown() {
 	s.t.Helper()
 	s.host.stop(s.t)
@@ -59,10 +59,10 @@ func (s *server) restart(id *weida.Identity) {
 	s.host = startHost(s.t, s.host.network, end, id, weida.Options{})
 }
 
-// next returns the next event in the form in which the tests compare them.
+// next returns the next event as a string.
 func next(t *testing.T, events *weida.Events) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	e, err := events.Next(ctx)
 	if err != nil {
@@ -85,7 +85,7 @@ func next(t *testing.T, events *weida.Events) string {
 	return reflect.TypeOf(e).String()
 }
 
-// until reads events as far as one, and returns the number of attempts that came before it.
+// until reads events up to want and returns the number of redial attempts before it.
 func until(t *testing.T, events *weida.Events, want string) int {
 	t.Helper()
 	for attempts := 0; ; attempts++ {
@@ -106,7 +106,7 @@ func wantEvent(t *testing.T, events *weida.Events, want string) {
 	}
 }
 
-// request asks a host to echo a body, and wants it back.
+// wantEcho checks that the host echoes body.
 func wantEcho(t *testing.T, r *weida.Requester, body []byte) {
 	t.Helper()
 	in, err := r.Request(t.Context(), weida.Meta{}, body)
@@ -119,7 +119,7 @@ func wantEcho(t *testing.T, r *weida.Requester, body []byte) {
 	}
 }
 
-// redialCase is how a server goes and comes back.
+// redialCase is a way to stop a server and the cause the client should see.
 type redialCase struct {
 	name  string
 	stop  func(s *server)
@@ -131,13 +131,13 @@ func redialCases() []redialCase {
 		{"shut down", (*server).shutdown, weida.CausePeerClosed},
 		{"killed, the address stays empty for a minute", func(s *server) {
 			s.kill()
-			time.Sleep(time.Minute) // of the bubble's clock
+			time.Sleep(time.Minute) // fake time
 		}, weida.CauseIdleTimeout},
-		{"killed, and restarted at once", (*server).kill, weida.CauseReset},
+		{"killed, and restarted immediately", (*server).kill, weida.CauseReset},
 	}
 }
 
-// TestRedialToTheSameKey restarts a server with the key that it had.
+// TestRedialToTheSameKey restarts a server with its old key.
 func TestRedialToTheSameKey(t *testing.T) {
 	for _, tt := range redialCases() {
 		t.Run(tt.name, func(t *testing.T) {
@@ -158,8 +158,8 @@ func TestRedialToTheSameKey(t *testing.T) {
 				tt.stop(s)
 				s.restart(id)
 				if tt.cause == weida.CauseReset {
-					// What is said to the new process is answered with a reset at once. A
-					// keep-alive is too short for that.
+					// A request triggers an immediate stateless reset from the new process.
+					// Keep-alive packets are too short to trigger one.
 					if _, err := r.Request(t.Context(), weida.Meta{}, make([]byte, 100)); !errors.Is(err,
 						weida.ErrIndeterminate) {
 						t.Errorf("a request to a process that is gone: got %v, want ErrIndeterminate", err)
@@ -167,7 +167,7 @@ func TestRedialToTheSameKey(t *testing.T) {
 				}
 				wantEvent(t, events, fmt.Sprintf("lost: %v", tt.cause))
 				if n := until(t, events, "connected"); n == 0 {
-					t.Error("it was connected again without an attempt")
+					t.Error("reconnected without a Retrying event")
 				}
 				wantEcho(t, r, []byte("after"))
 				if got := r.PeerCount(); got != 1 {
@@ -178,7 +178,7 @@ func TestRedialToTheSameKey(t *testing.T) {
 	}
 }
 
-// TestRedialToAnotherKey restarts a server with another key, which is another peer.
+// TestRedialToAnotherKey restarts a server with a new key, which makes it a different peer.
 func TestRedialToAnotherKey(t *testing.T) {
 	for _, pinned := range []bool{true, false} {
 		for _, tt := range redialCases() {
@@ -189,14 +189,13 @@ func TestRedialToAnotherKey(t *testing.T) {
 					s := startServer(t, n, first)
 					defer func() { s.shutdown() }()
 					client := clientOn(t, n, weida.Options{})
-					// Both keys are trusted, and still the second is not the peer that was
-					// connected to.
-					terms := weida.ClientTLS{Trust: weida.TrustPins(first.Fingerprint(), second.Fingerprint())}
+					// Both keys are trusted, but a redial must still reject the second.
+					tlsConf := weida.ClientTLS{Trust: weida.TrustPins(first.Fingerprint(), second.Fingerprint())}
 					url := "weida://" + s.host.binding.Addr().String() + echoPath
 					if pinned {
 						url = s.host.url(echoPath)
 					}
-					r := client.Requester(terms)
+					r := client.Requester(tlsConf)
 					events := r.Events()
 					if err := r.Connect(t.Context(), url); err != nil {
 						t.Fatal(err)
@@ -206,15 +205,16 @@ func TestRedialToAnotherKey(t *testing.T) {
 					s.restart(second)
 					cause := tt.cause
 					if cause == weida.CauseReset {
-						cause = weida.CauseIdleTimeout // another key is another secret for resets
+						cause = weida.CauseIdleTimeout // the reset secret depends on the key
 					}
 					wantEvent(t, events, fmt.Sprintf("lost: %v", cause))
 					until(t, events, fmt.Sprintf("gave up %d, %v", weida.GaveUpPeerChanged, second.Fingerprint()))
 					_, err := r.Request(t.Context(), weida.Meta{}, nil)
 					if lost, ok := errors.AsType[*weida.ConnectionLostError](err); !ok || lost.Cause != cause {
-						t.Errorf("after it was given up: got %v, want the cause of the loss", err)
+						t.Errorf("after GaveUp: got %v, want the cause of the loss", err)
 					}
-					// Nothing of the second was spoken to, and a new connection may be made to it.
+					// The new server has received no requests, and an explicit Connect may reach
+					// it.
 					if err := r.Disconnect(url); err != nil {
 						t.Fatal(err)
 					}
@@ -228,7 +228,7 @@ func TestRedialToAnotherKey(t *testing.T) {
 	}
 }
 
-// TestNoRedial has everything that must not be dialled again.
+// TestNoRedial covers the policies that stop redialling.
 func TestNoRedial(t *testing.T) {
 	tests := []struct {
 		name  string
@@ -273,15 +273,14 @@ func TestNoRedial(t *testing.T) {
 				}
 				err := p.Send(t.Context(), weida.Meta{}, []byte("x"))
 				if lost, ok := errors.AsType[*weida.ConnectionLostError](err); !ok || lost.Cause != tt.cause {
-					t.Errorf("after it was given up: got %v, want the cause of the loss", err)
+					t.Errorf("after GaveUp: got %v, want the cause of the loss", err)
 				}
 			})
 		})
 	}
 }
 
-// TestOutboxAcrossAnOutage sends while the server is away, and wants every message once and in
-// order.
+// TestOutboxAcrossAnOutage sends while the server is down and checks that all messages arrive.
 func TestOutboxAcrossAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New(7, simnet.Conditions{Delay: time.Millisecond})
@@ -312,23 +311,23 @@ func TestOutboxAcrossAnOutage(t *testing.T) {
 			if p.Queued() == 0 {
 				break
 			}
-			time.Sleep(time.Second) // of the bubble's clock
+			time.Sleep(time.Second) // fake time
 		}
 		time.Sleep(time.Second)
 		s.host.mu.Lock()
 		defer s.host.mu.Unlock()
 		if len(s.host.pulled) != messages || p.Dropped() != 0 {
-			t.Errorf("%d of %d messages came, %d were dropped", len(s.host.pulled), messages, p.Dropped())
+			t.Errorf("%d of %d messages arrived, %d were dropped", len(s.host.pulled), messages, p.Dropped())
 		}
 		for _, err := range s.host.pulled {
 			if err != nil {
-				t.Errorf("a message came to %v", err)
+				t.Errorf("reading a message: %v", err)
 			}
 		}
 	})
 }
 
-// clientOn makes a runtime that dials over a network, which ends with the test.
+// clientOn returns a runtime that dials over n and shuts down when the test ends.
 func clientOn(t *testing.T, n *simnet.Network, opts weida.Options) *weida.Runtime {
 	t.Helper()
 	opts.DialFrom = n.Listen()
@@ -344,7 +343,7 @@ func clientOn(t *testing.T, n *simnet.Network, opts weida.Options) *weida.Runtim
 	return rt
 }
 
-// TestBadNetwork runs requests and messages of many sizes over networks that lose, repeat and
+// TestBadNetwork sends requests and messages of many sizes over networks that drop, duplicate and
 // reorder packets.
 func TestBadNetwork(t *testing.T) {
 	tests := []struct {
@@ -385,7 +384,7 @@ func TestBadNetwork(t *testing.T) {
 				}
 				wg.Wait()
 				if s := h.network.Stats(); s.Lost+s.Duplicated+s.Reordered < 100 {
-					t.Errorf("the network was too kind: %+v", s)
+					t.Errorf("the network injected too few faults: %+v", s)
 				}
 				synctest.Wait()
 				h.mu.Lock()
@@ -432,15 +431,14 @@ func pushThrough(t *testing.T, p *weida.Peer, body []byte) {
 	}
 }
 
-// TestOneBadPeerDoesNotStallAnother has one client that reads nothing of what it is sent, and one
-// that asks.
+// A client that never reads its replies does not delay another client's request.
 func TestOneBadPeerDoesNotStallAnother(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHost(t, simnet.Conditions{Delay: time.Millisecond})
 		bad := &raw{t, h.rawDial(t)}
 		bad.uni(hello0, true)
 		for range 100 {
-			// Fewer bytes than the windows of the request take, whose echo nobody reads.
+			// Each request fits in the window. The echoes are never read.
 			bad.bi(append(data(t, echoPath), make([]byte, 100_000)...), true)
 		}
 		client := clientOn(t, h.network, weida.Options{})
@@ -451,7 +449,7 @@ func TestOneBadPeerDoesNotStallAnother(t *testing.T) {
 		begin := time.Now()
 		wantEcho(t, r, make([]byte, 100_000))
 		if took := time.Since(begin); took > time.Second {
-			t.Errorf("it took %v beside a peer that reads nothing", took)
+			t.Errorf("it took %v while another peer was stalled", took)
 		}
 		if bad.link.Err() != nil {
 			t.Errorf("a slow reader was closed: %v", bad.link.Err())

@@ -13,8 +13,9 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// ordered opens a transfer with an order, and returns both its ends.
-func ordered(t *testing.T, order ReportOrder, body string) (*Cursors, *IncomingTransfer) {
+// pushWithReport sends a transfer that requests a report, and returns its cursors and receiving
+// half.
+func pushWithReport(t *testing.T, order ReportOrder, body string) (*Cursors, *IncomingTransfer) {
 	t.Helper()
 	rig := newRig(t)
 	s := rig.server(Options{})
@@ -29,10 +30,10 @@ func ordered(t *testing.T, order ReportOrder, body string) (*Cursors, *IncomingT
 
 func TestReportOnAPush(t *testing.T) {
 	const stage = FirstApplicationLevel + 1
-	cursors, in := ordered(t, ReportOrder{Levels: []Level{LevelAccepted, LevelProcessed, stage}}, "0123456789")
+	cursors, in := pushWithReport(t, ReportOrder{Levels: []Level{LevelAccepted, LevelProcessed, stage}}, "0123456789")
 	r := in.Reporter()
 	if r == nil || r != in.Reporter() {
-		t.Fatal("an order has one reporter")
+		t.Fatal("Reporter must return the same non-nil value on every call")
 	}
 	if got := in.Meta().Report.Levels; len(got) != 3 || got[2] != stage || r.FinalOnly() || len(r.Levels()) != 3 {
 		t.Errorf("got the order %+v", in.Meta().Report)
@@ -41,7 +42,7 @@ func TestReportOnAPush(t *testing.T) {
 	r.Report(LevelAccepted, 10)
 	check(t, cursors.Wait(deadline(t), LevelAccepted, 10))
 	r.Report(stage, 7)
-	r.Report(stage, 3) // behind what was said
+	r.Report(stage, 3) // moves backwards
 	r.Report(LevelStored, 10)
 	r.Finish()
 	r.Report(LevelProcessed, 10) // too late
@@ -57,13 +58,13 @@ func TestReportOnAPush(t *testing.T) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 	if _, ok := cursors.Offset(LevelProcessed); ok {
-		t.Error("a level that nobody reported is there")
+		t.Error("got an offset for an unreported level")
 	}
 	wantErr(t, cursors.Wait(deadline(t), LevelProcessed, 1), ErrReportEnded)
 }
 
-// A drain waits for a report that was finished before it, whatever had been written of it: until
-// the peer's transport has it, and within a machine until it was read.
+// A drain waits for finished reports, however much of them has been written: over QUIC until the
+// peer's transport has them, and on local links until they are read.
 func TestDrainWaitsForReports(t *testing.T) {
 	for name, finish := range map[string]func(*Reporter){
 		"reported":               func(r *Reporter) { r.Report(LevelProcessed, 4) },
@@ -86,7 +87,7 @@ func TestDrainWaitsForReports(t *testing.T) {
 					err = out.Cursors().Changed(t.Context())
 				}
 				if rig.over == OverQUIC {
-					continue // the peer's transport has it; a link that ends may be faster than who reads it
+					continue // the peer's transport has it, but the link may close before it is read
 				}
 				if _, ok := out.Cursors().Offset(LevelProcessed); ok != (name == "reported") {
 					t.Fatalf("%s: arrived: %t", name, ok)
@@ -96,11 +97,10 @@ func TestDrainWaitsForReports(t *testing.T) {
 	}
 }
 
-// Of more reports than may be written at a time none is forgotten: those that wait are written when
-// others have ended.
-func TestReportsWaitForTheirPlace(t *testing.T) {
-	const most, n = 2, 9
-	p := newPair(t, Options{Limits: Limits{MaxConcurrentUniStreams: most}})
+// Reports beyond the concurrency limit are queued and written when others finish.
+func TestExcessReportsAreQueued(t *testing.T) {
+	const limit, n = 2, 9
+	p := newPair(t, Options{Limits: Limits{MaxConcurrentUniStreams: limit}})
 	var cursors []*Cursors
 	var reporters []*Reporter
 	for range n {
@@ -123,7 +123,7 @@ func TestReportsWaitForTheirPlace(t *testing.T) {
 }
 
 func TestReportFinalOnly(t *testing.T) {
-	cursors, in := ordered(t, ReportOrder{Levels: []Level{LevelStored}, FinalOnly: true}, "0123456789")
+	cursors, in := pushWithReport(t, ReportOrder{Levels: []Level{LevelStored}, FinalOnly: true}, "0123456789")
 	r := in.Reporter()
 	for n := range uint64(10) {
 		r.Report(LevelStored, n+1)
@@ -137,13 +137,13 @@ func TestReportFinalOnly(t *testing.T) {
 	collect(t, in)
 }
 
-// Progress is told at once, then each 100 ms or each MiB, whichever comes first.
+// The first update is sent immediately, then one every 100 ms or 1 MiB, whichever comes first.
 func TestReportPace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cursors, in := ordered(t, ReportOrder{Levels: []Level{LevelProcessed}}, "")
+		cursors, in := pushWithReport(t, ReportOrder{Levels: []Level{LevelProcessed}}, "")
 		collect(t, in)
 		r := in.Reporter()
-		said := func(offset uint64) {
+		wantOffset := func(offset uint64) {
 			t.Helper()
 			synctest.Wait()
 			if got, _ := cursors.Offset(LevelProcessed); got != offset {
@@ -152,24 +152,24 @@ func TestReportPace(t *testing.T) {
 		}
 		r.Report(LevelProcessed, 1)
 		time.Sleep(time.Millisecond)
-		said(1)
+		wantOffset(1)
 		r.Report(LevelProcessed, 2)
 		time.Sleep(90 * time.Millisecond)
-		said(1)
+		wantOffset(1)
 		time.Sleep(20 * time.Millisecond)
-		said(2)
+		wantOffset(2)
 		r.Report(LevelProcessed, 2+1<<20)
 		time.Sleep(time.Millisecond)
-		said(2 + 1<<20)
+		wantOffset(2 + 1<<20)
 		r.Report(LevelProcessed, 3+1<<20)
 		r.Finish()
 		time.Sleep(time.Millisecond)
-		said(3 + 1<<20)
+		wantOffset(3 + 1<<20)
 	})
 }
 
-// Both directions of an exchange can order a report, and each has its own.
-func TestReportsOfAnExchange(t *testing.T) {
+// Each direction of an exchange can request its own report.
+func TestReportsInBothDirections(t *testing.T) {
 	rig := newRig(t)
 	s := rig.server(Options{})
 	rep := must1(s.Replier("/r"))(t)
@@ -197,14 +197,14 @@ func TestReportsOfAnExchange(t *testing.T) {
 }
 
 func TestNoReport(t *testing.T) {
-	cursors, in := ordered(t, ReportOrder{}, "body")
+	cursors, in := pushWithReport(t, ReportOrder{}, "body")
 	if cursors != nil || in.Reporter() != nil {
-		t.Errorf("without an order there are %v and %v", cursors, in.Reporter())
+		t.Errorf("no report requested, but got cursors %v and reporter %v", cursors, in.Reporter())
 	}
 	collect(t, in)
 }
 
-// A report nobody wants any more is turned away, and one that never comes ends with the link.
+// An abandoned report is refused, and one that never arrives ends when the link closes.
 func TestReportEnds(t *testing.T) {
 	rig := newRig(t)
 	s := rig.server(Options{})
@@ -225,7 +225,7 @@ func TestReportEnds(t *testing.T) {
 	}
 	check(t, waits.Cursors().Wait(deadline(t), LevelAccepted, 0))
 	if _, ok := closed.Cursors().Offset(LevelAccepted); ok {
-		t.Error("a report that was closed goes on")
+		t.Error("a closed report was updated")
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -236,20 +236,20 @@ func TestReportEnds(t *testing.T) {
 	wantErr(t, never.Cursors().Changed(deadline(t)), ErrReportEnded)
 }
 
-// The records of a report, as a peer may send them.
+// TestCursorStreams sends valid and invalid report records from a raw peer.
 func TestCursorStreams(t *testing.T) {
 	tests := []struct {
 		name    string
 		records []byte
 		fin     bool
 		want    uint64
-		code    uint64 // with which the link is closed; 0 for none
+		code    uint64 // expected close code; 0 if the link stays open
 	}{
 		{"one by one", []byte{2, 1, 2, 2}, true, 2, 0},
 		{"backwards", []byte{2, 9, 2, 3}, true, 9, 0},
-		{"levels nobody ordered", []byte{3, 50, 2, 5, 17, 60}, true, 5, 0},
+		{"unrequested levels", []byte{3, 50, 2, 5, 17, 60}, true, 5, 0},
 		{"long", make([]byte, 2000), true, 0, 0},
-		{"cut", []byte{2, 5, 2}, true, 0, transport.CodeProtocolViolation},
+		{"truncated", []byte{2, 5, 2}, true, 0, transport.CodeProtocolViolation},
 		{"reserved level", []byte{2, 5, 6, 1}, false, 0, transport.CodeProtocolViolation},
 	}
 	for _, tt := range tests {
@@ -278,7 +278,7 @@ func TestCursorStreams(t *testing.T) {
 			if got, _ := out.Cursors().Offset(2); got != tt.want {
 				t.Errorf("got %d, want %d", got, tt.want)
 			}
-			// It has had its stream: another is turned away.
+			// A second stream for the same report is refused.
 			again := sendUni(t, link, head, false)
 			<-again.Done()
 			if e, ok := errors.AsType[*transport.StopError](again.Err()); !ok || e.Code != transport.CodeCanceled {

@@ -9,27 +9,34 @@ import (
 	"github.com/weir-agent/weir/weida/session"
 )
 
-// Requester sends requests to the peers that it is connected to, in turn. Its methods may be called
-// by several goroutines at once, and any number of requests may be under way.
+// Requester sends requests to its connected peers, round-robin. Any number of requests may be in
+// flight. It is safe for concurrent use.
 type Requester struct{ links }
 
-// Requester returns a requester that is not connected to anybody. Close frees it.
-func (rt *Runtime) Requester(terms ClientTLS) *Requester {
-	return &Requester{links{rt.dialler.NewPeers(terms)}}
+// Requester returns an unconnected Requester. The caller must close it.
+func (rt *Runtime) Requester(tlsConf ClientTLS) *Requester {
+	return &Requester{rt.requestLinks(tlsConf)}
 }
 
-// Open opens an exchange with the next live peer, as Peer.OpenBi does.
+// requestLinks returns links with receipts disabled, since a reply makes a receipt redundant.
+func (rt *Runtime) requestLinks(tlsConf ClientTLS) links {
+	set := rt.dialler.NewPeers(tlsConf)
+	set.NoReceipts = true
+	return links{set}
+}
+
+// Open is like Peer.OpenBi, except that the request has no receipt: Receipt.Wait always fails.
 func (r *Requester) Open(ctx context.Context, meta Meta) (*OutgoingTransfer, *ReplyStream, error) {
-	t, reply, err := r.set.OpenBi(ctx, &message.Outgoing{Meta: meta}, true)
+	t, reply, err := r.set.OpenBi(ctx, &message.Outgoing{Meta: meta}, false)
 	return t, reply, message.Opened(err)
 }
 
-// Request sends a whole request and returns the reply once it has begun. ctx is the life of both. A
-// body of more than 64 KiB is copied, as it may still be on its way then; Open streams without a
-// copy.
+// Request sends a complete request and returns the reply as soon as its header arrives. Canceling
+// ctx cancels both. A body over 64 KiB is copied, because it may still be in flight when Request
+// returns; use Open to stream without copying.
 //
-// It fails as Open does; with what the replier said in place of a reply; with ErrConnectionLost if
-// the link ended before the request was sent, and with ErrIndeterminate if it ended later.
+// Besides the errors of Open, it returns a *ReplyError if the replier refuses, ErrConnectionLost if
+// the link closes before the request is fully sent, and ErrIndeterminate if it closes afterwards.
 func (r *Requester) Request(ctx context.Context, meta Meta, body []byte) (*IncomingTransfer, error) {
 	out, body := message.WithBody(meta, body)
 	if len(body) > session.InlineRequest {
@@ -41,8 +48,8 @@ func (r *Requester) Request(ctx context.Context, meta Meta, body []byte) (*Incom
 		if err != nil {
 			return nil, message.Opened(err)
 		}
-		in, again, err := session.Request(t, reply, body, begun)
-		if !again { // otherwise another peer is asked, or the next process at its address
+		in, retry, err := session.Request(t, reply, body, begun)
+		if !retry { // otherwise retry on another peer, or on this one after its restart
 			return in, err
 		}
 	}

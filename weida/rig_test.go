@@ -27,13 +27,13 @@ type rig struct {
 	t       testing.TB
 	net     *simnet.Network
 	buses   Buses
-	over    Carrier // of the servers
+	over    Carrier // used by the servers
 	servers int
 }
 
 func newRig(t testing.TB) *rig { return &rig{t: t, net: simnet.New(1, simnet.Conditions{})} }
 
-// overSystem is the carrier between the processes of a machine.
+// overSystem is this platform's carrier for inter-process links.
 var overSystem = map[bool]Carrier{false: OverUnix, true: OverPipe}[runtime.GOOS == "windows"]
 
 // overEach runs a test over each carrier.
@@ -47,7 +47,7 @@ func overEach(t *testing.T, run func(t *testing.T, r *rig)) {
 	}
 }
 
-// runtime makes a runtime with a socket of its own on the network.
+// runtime creates a runtime with its own socket on the network.
 func (r *rig) runtime(o Options) *Runtime {
 	r.t.Helper()
 	if o.DialFrom == nil {
@@ -75,7 +75,7 @@ type server struct {
 	id      *Identity
 }
 
-// server makes a server with an identity of its own, or of another server's.
+// server creates a server. Over QUIC it gets a new identity.
 func (r *rig) server(o Options) *server {
 	r.t.Helper()
 	if r.over == OverQUIC {
@@ -87,7 +87,7 @@ func (r *rig) server(o Options) *server {
 	return s
 }
 
-// bind makes a server reachable at one more address of the rig's carrier.
+// bind adds a binding to s on the rig's carrier.
 func (r *rig) bind(s *server) *Binding {
 	r.t.Helper()
 	r.servers++
@@ -111,8 +111,8 @@ func bindPipe(t testing.TB, l *Listener, name string) *Binding {
 	return b
 }
 
-// again makes a server where another one was that has been shut down, under the same key.
-func (r *rig) again(was *server) *server {
+// restart creates a server with the address and key of one that has shut down.
+func (r *rig) restart(was *server) *server {
 	r.t.Helper()
 	if r.over == OverQUIC {
 		return r.serverAt(Options{}, must1(r.net.ListenAt(was.binding.Addr()))(r.t), was.id)
@@ -184,7 +184,7 @@ func collect(t testing.TB, in *IncomingTransfer) string {
 	return string(b)
 }
 
-// connected is whatever is connected to addresses.
+// dialling is any dialling endpoint.
 type dialling interface {
 	Connect(ctx context.Context, url string) error
 	PeerCount() int
@@ -211,9 +211,11 @@ func echo(t testing.TB, r *Replier) {
 			body := req.TakeBody()
 			reply, err := req.Reply(context.Background(), Meta{ContentType: body.Meta().ContentType})
 			if err != nil {
+				body.Close()
 				continue
 			}
 			if _, err := io.Copy(reply, body); err != nil {
+				body.Close()
 				reply.Cancel()
 				continue
 			}
@@ -228,14 +230,14 @@ func echo(t testing.TB, r *Replier) {
 	})
 }
 
-// deadline is a context that ends long after everything should have.
+// deadline returns a context with a generous timeout.
 func deadline(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// breathe lets others run, in a loop that waits for a state of which nothing tells.
-func breathe() { runtime.Gosched() }
+// yield lets other goroutines run in a polling loop.
+func yield() { runtime.Gosched() }
 
 func generate(t testing.TB) *Identity { return must1(GenerateIdentity())(t) }

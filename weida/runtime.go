@@ -20,9 +20,8 @@ import (
 	"github.com/weir-agent/weir/weida/transport/quictransport"
 )
 
-// Runtime holds what endpoints share: options, the socket that is dialled from, and the links, so
-// that all of it can be drained and shut down together. Its methods may be called by several
-// goroutines at once.
+// Runtime holds the state that endpoints share: options, the dialling socket and the links. They
+// are drained and shut down together. It is safe for concurrent use.
 type Runtime struct {
 	host    *session.Host
 	dialler *redial.Dialler
@@ -32,7 +31,7 @@ type Runtime struct {
 	listeners map[*Listener]struct{}
 }
 
-// NewRuntime returns a runtime. It opens no socket and starts no goroutine before it must.
+// NewRuntime returns a new Runtime. Sockets and goroutines are created on demand.
 func NewRuntime(opts Options) (*Runtime, error) {
 	host, err := session.NewHost(opts)
 	if err != nil {
@@ -41,19 +40,21 @@ func NewRuntime(opts Options) (*Runtime, error) {
 	return &Runtime{host: host, dialler: redial.NewDialler(host), listeners: make(map[*Listener]struct{})}, nil
 }
 
-// SuppressedDuplicates is how many transfers were read and dropped because they had come before,
-// where deduplication was negotiated.
-func (rt *Runtime) SuppressedDuplicates() uint64 { return rt.host.Repeats.Load() }
+// SuppressedDuplicates returns the number of duplicate transfers discarded on links that negotiated
+// deduplication.
+func (rt *Runtime) SuppressedDuplicates() uint64 { return rt.host.Duplicates.Load() }
 
-// Connections returns the links that are up now, in no order.
+// Connections returns statistics for the live links, in no particular order.
 func (rt *Runtime) Connections() []ConnectionStats { return rt.host.Connections() }
 
-// Drain ends a runtime in order. It tells peers that it is about to stop, so that they turn to
-// others, and refuses new links and streams with SHUTDOWN; this side opens none either. Then it
-// waits, at most d in all, for what has begun: requests that are not answered, transfers that were
-// taken and are not read, reports, and the receipts of what was sent. Peers that were dialled get up to
-// a second to read what has arrived. Go on accepting until Drain returns. It ends with Shutdown. That
-// not everything was done in time is a count and no error.
+// Drain shuts the runtime down gracefully. It notifies peers so that they can fail over, refuses
+// new links and streams with SHUTDOWN, and stops opening its own. It then waits up to d in total
+// for work in progress: queued messages, unanswered requests, accepted but unread transfers,
+// reports, and outstanding receipts. Dialled peers get up to a second to read the data they have
+// received. Finally, it calls Shutdown.
+//
+// The caller should keep accepting until Drain returns. Running out of time is not an error; it
+// shows in the returned counts.
 func (rt *Runtime) Drain(d time.Duration) (Drained, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), max(0, d))
 	defer cancel()
@@ -61,9 +62,9 @@ func (rt *Runtime) Drain(d time.Duration) (Drained, error) {
 	return sum, rt.Shutdown()
 }
 
-// Shutdown closes every link with SHUTDOWN, whatever is under way on it, and every endpoint, and
-// waits for the runtime's goroutines; and for its sockets to become idle at most
-// Options.ShutdownTimeout. It is idempotent; every call waits for the first.
+// Shutdown closes every endpoint and closes every link with SHUTDOWN, aborting transfers in flight.
+// It waits for the runtime's goroutines to exit, and up to Options.ShutdownTimeout for its sockets
+// to become idle. It is idempotent, and every call waits for shutdown to complete.
 func (rt *Runtime) Shutdown() error {
 	rt.host.Close()
 	rt.mu.Lock()
@@ -78,7 +79,7 @@ func (rt *Runtime) Shutdown() error {
 	defer cancel()
 	var first error
 	for _, l := range listeners {
-		if err := l.shut(ctx); err != nil && first == nil {
+		if err := l.shutdown(ctx); err != nil && first == nil {
 			first = err
 		}
 	}
@@ -89,7 +90,7 @@ func (rt *Runtime) Shutdown() error {
 	return first
 }
 
-// Listener returns a new namespace of endpoints, to be reached through its bindings.
+// Listener returns a new Listener with no endpoints or bindings.
 func (rt *Runtime) Listener() *Listener {
 	l := &Listener{rt: rt, host: rt.host, ns: session.NewNamespace(), bindings: make(map[*Binding]struct{})}
 	rt.mu.Lock()
@@ -101,8 +102,8 @@ func (rt *Runtime) Listener() *Listener {
 	return l
 }
 
-// Listener is a namespace of endpoints with the bindings through which peers reach it. Its methods
-// may be called by several goroutines at once.
+// Listener is a namespace of endpoints that peers reach through one or more bindings. It is safe
+// for concurrent use.
 type Listener struct {
 	rt   *Runtime
 	host *session.Host
@@ -113,25 +114,24 @@ type Listener struct {
 	closed   bool
 }
 
-// Binding is an address on which a listener is reached.
+// Binding is an address on which a Listener accepts connections.
 type Binding struct {
 	listener *Listener
 	socket   transport.Listener
-	// maxConns and maxPerPeer are how many links there may be, in all and of one peer that the
-	// kernel has proved, where the socket does not bound them itself; 0 where it does.
+	// maxConns and maxPerPeer limit the links in total and per kernel-authenticated peer. They are
+	// 0 if the transport enforces the limits itself.
 	maxConns, maxPerPeer int
-	// id is who answers there, over QUIC.
+	// id is the server's fingerprint (QUIC only).
 	id Fingerprint
 
 	mu     sync.Mutex
 	conns  map[*session.Conn]struct{}
-	peers  map[transport.Identity]int // that the kernel has proved
+	peers  map[transport.Identity]int // link count by kernel-authenticated peer
 	closed bool
 }
 
-// BindQUIC makes the listener reachable at a UDP address, such as "127.0.0.1:7443" or ":7443". Port
-// 0 takes a free one.
-func (l *Listener) BindQUIC(addr string, terms ServerTLS) (*Binding, error) {
+// BindQUIC listens on a UDP address such as "127.0.0.1:7443" or ":7443". Port 0 picks a free port.
+func (l *Listener) BindQUIC(addr string, tlsConf ServerTLS) (*Binding, error) {
 	udp, err := net.ResolveUDPAddr("udp", addr)
 	if err != nil {
 		return nil, message.Failed("bind", addr, err)
@@ -140,14 +140,13 @@ func (l *Listener) BindQUIC(addr string, terms ServerTLS) (*Binding, error) {
 	if err != nil {
 		return nil, message.Failed("bind", addr, err)
 	}
-	return l.BindPacketConn(conn, terms)
+	return l.BindPacketConn(conn, tlsConf)
 }
 
-// BindPacketConn makes the listener reachable on a socket, which is the binding's from then on,
-// also if this fails.
-func (l *Listener) BindPacketConn(socket net.PacketConn, terms ServerTLS) (*Binding, error) {
+// BindPacketConn listens on socket. It takes ownership of socket, even on error.
+func (l *Listener) BindPacketConn(socket net.PacketConn, tlsConf ServerTLS) (*Binding, error) {
 	addr := socket.LocalAddr().String()
-	conf, err := terms.Config()
+	conf, err := tlsConf.Config()
 	if err != nil {
 		_ = socket.Close()
 		return nil, message.Failed("bind", addr, err)
@@ -157,7 +156,7 @@ func (l *Listener) BindPacketConn(socket net.PacketConn, terms ServerTLS) (*Bind
 		Config: o.QUIC(), MaxConnections: o.MaxConnections,
 		MaxConnectionsPerPeer: o.MaxConnectionsPerPeer,
 	}
-	id, err := terms.Identity.Current()
+	id, err := tlsConf.Identity.Current()
 	if err == nil {
 		config.ResetKey, err = id.ResetKey()
 	}
@@ -174,9 +173,9 @@ func (l *Listener) BindPacketConn(socket net.PacketConn, terms ServerTLS) (*Bind
 	})
 }
 
-// BindInproc makes the listener reachable within the process, on a bus of Options.Buses: 1 to 256
-// bytes without a control character, a slash or an at sign. Peers dial weida+inproc://bus/path.
-// They have no identity, as there is nobody else to prove.
+// BindInproc listens in-process on the named bus in Options.Buses. The name is 1 to 256 bytes long
+// and must not contain control characters, slashes or at signs. Peers dial weida+inproc://bus/path
+// and have no identity, since they share the process.
 func (l *Listener) BindInproc(bus string) (*Binding, error) {
 	if err := identity.CheckBus(bus); err != nil {
 		return nil, message.Failed("bind", bus, fmt.Errorf("%w: %w", ErrInvalidAddress, err))
@@ -192,18 +191,17 @@ func (l *Listener) BindInproc(bus string) (*Binding, error) {
 	})
 }
 
-// BindUnix makes the listener reachable on a Unix socket at a path, which is made with mode 0600,
-// so that this user alone can reach it. The folder must be there; who can write to it is the
-// caller's care. Peers dial weida+unix://<percent-encoded path>/path, and the kernel says who they
-// are.
+// BindUnix listens on a Unix socket at path, created with mode 0600 so that only the current user
+// can connect. The directory must exist, and the caller is responsible for its permissions. Peers
+// dial weida+unix://<percent-encoded path>/path and are identified by their kernel credentials.
 func (l *Listener) BindUnix(path string) (*Binding, error) {
 	socket, err := localtransport.ListenUnix(path, l.host.Options.Local())
 	return l.bindLocal(path, SchemeUnix, socket, err)
 }
 
-// BindPipe makes the listener reachable on a named pipe of Windows, which this user alone can open,
-// and nobody from another machine: 1 to 256 bytes without a backslash, a slash or an at sign. Peers
-// dial weida+pipe://name/path, and the system says who they are. Elsewhere it fails with
+// BindPipe listens on a Windows named pipe that only the current user on this machine can open. The
+// name is 1 to 256 bytes long and must not contain backslashes, slashes or at signs. Peers dial
+// weida+pipe://name/path and are identified by the OS. On other platforms it returns
 // ErrUnsupported.
 func (l *Listener) BindPipe(name string) (*Binding, error) {
 	if err := identity.CheckPipe(name); err != nil {
@@ -213,7 +211,7 @@ func (l *Listener) BindPipe(name string) (*Binding, error) {
 	return l.bindLocal(name, SchemePipe, pipe, err)
 }
 
-// bindLocal starts a binding on a socket or a pipe, of which err says why there is none.
+// bindLocal starts a binding from the result of ListenUnix or ListenPipe.
 func (l *Listener) bindLocal(name, scheme string, socket transport.Listener, err error) (*Binding, error) {
 	if errors.Is(err, localtransport.ErrUnavailable) {
 		err = fmt.Errorf("%w: %s on %s", ErrUnsupported, scheme, runtime.GOOS)
@@ -228,7 +226,7 @@ func (l *Listener) bindLocal(name, scheme string, socket transport.Listener, err
 	})
 }
 
-// bind starts a binding, or closes its socket where the listener is closed.
+// bind starts b, or closes its socket if the listener is closed.
 func (l *Listener) bind(addr string, b *Binding) (*Binding, error) {
 	l.mu.Lock()
 	refused := l.closed || !l.host.Spawn(b.run)
@@ -246,7 +244,7 @@ func (l *Listener) bind(addr string, b *Binding) (*Binding, error) {
 	return b, nil
 }
 
-// run takes links until the binding is closed.
+// run accepts links until the binding is closed.
 func (b *Binding) run() {
 	host := b.listener.host
 	for {
@@ -262,24 +260,24 @@ func (b *Binding) run() {
 		ready := make(chan struct{})
 		c, err = host.StartConn(link, b.listener.ns, func() {
 			<-ready
-			b.forget(c)
+			b.removeConn(c)
 		})
 		if err == nil {
-			b.remember(c)
+			b.addConn(c)
 		}
 		close(ready)
 	}
 }
 
-// full reports whether there is no room for another link of a peer.
+// full reports whether another link from peer would exceed a limit.
 func (b *Binding) full(peer transport.Identity) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.maxConns > 0 && len(b.conns) >= b.maxConns || b.maxPerPeer > 0 && b.peers[peer] >= b.maxPerPeer
 }
 
-// remember keeps a link for Close, or closes it where Close was called.
-func (b *Binding) remember(c *session.Conn) {
+// addConn tracks c for Close, and closes it if the binding is already closed.
+func (b *Binding) addConn(c *session.Conn) {
 	b.mu.Lock()
 	closed := b.closed
 	b.conns[c] = struct{}{}
@@ -292,7 +290,7 @@ func (b *Binding) remember(c *session.Conn) {
 	}
 }
 
-func (b *Binding) forget(c *session.Conn) {
+func (b *Binding) removeConn(c *session.Conn) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if _, known := b.conns[c]; !known {
@@ -311,8 +309,8 @@ func (b *Binding) forget(c *session.Conn) {
 // Addr is the address that peers dial.
 func (b *Binding) Addr() net.Addr { return b.socket.Addr() }
 
-// URL returns the whole address of a path, for Connect: over QUIC with the fingerprint of the key that
-// answers. Where the binding is for all addresses of the machine, the host is to be replaced.
+// URL returns the address to pass to Connect to reach path. For QUIC it pins the server's
+// fingerprint. If the binding listens on a wildcard address, the caller must replace the host.
 func (b *Binding) URL(path string) string {
 	a := Address{Carrier: OverInproc, Local: b.Addr().String(), Path: path}
 	switch addr := b.Addr().(type) {
@@ -326,15 +324,15 @@ func (b *Binding) URL(path string) string {
 	return a.String()
 }
 
-// Connections is how many links the binding has.
+// Connections returns the number of links on the binding.
 func (b *Binding) Connections() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return len(b.conns)
 }
 
-// Close closes the binding's links with SHUTDOWN and frees its address. It waits for them at most
-// Options.ShutdownTimeout. The endpoints live on for the listener's other bindings. It is
+// Close closes the binding's links with SHUTDOWN, waits up to Options.ShutdownTimeout for them, and
+// releases the address. Endpoints stay reachable through the listener's other bindings. It is
 // idempotent.
 func (b *Binding) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), b.listener.host.Options.ShutdownTimeout)
@@ -342,10 +340,10 @@ func (b *Binding) Close() error {
 	b.listener.mu.Lock()
 	delete(b.listener.bindings, b)
 	b.listener.mu.Unlock()
-	return b.shut(ctx)
+	return b.shutdown(ctx)
 }
 
-func (b *Binding) shut(ctx context.Context) error {
+func (b *Binding) shutdown(ctx context.Context) error {
 	b.mu.Lock()
 	b.closed = true
 	conns := slices.Collect(maps.Keys(b.conns))
@@ -366,14 +364,14 @@ func (l *Listener) allBindings() []*Binding {
 	return slices.Collect(maps.Keys(l.bindings))
 }
 
-// shut closes bindings and endpoints, waiting for sockets until ctx ends.
-func (l *Listener) shut(ctx context.Context) error {
+// shutdown closes all bindings and endpoints, and waits for the sockets until ctx is done.
+func (l *Listener) shutdown(ctx context.Context) error {
 	l.mu.Lock()
 	l.closed = true
 	l.mu.Unlock()
 	var first error
 	for _, b := range l.allBindings() {
-		if err := b.shut(ctx); err != nil && first == nil {
+		if err := b.shutdown(ctx); err != nil && first == nil {
 			first = err
 		}
 	}
@@ -385,7 +383,7 @@ func (l *Listener) shut(ctx context.Context) error {
 func (l *Listener) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), l.host.Options.ShutdownTimeout)
 	defer cancel()
-	err := l.shut(ctx)
+	err := l.shutdown(ctx)
 	l.rt.mu.Lock()
 	delete(l.rt.listeners, l)
 	l.rt.mu.Unlock()

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -20,7 +22,7 @@ import (
 
 func numbered(n ...uint64) []uint64 { return n }
 
-// send sends a numbered transfer over a raw link, with its number as the payload.
+// sendNumbered sends a transfer over a raw link, with its sequence number as the payload.
 func sendNumbered(t testing.TB, l transport.Link, d wire.Data) {
 	t.Helper()
 	b := must1(wire.AppendData(nil, &d, wire.DefaultMaxHeaderBytes))(t)
@@ -32,8 +34,8 @@ func ordering(o wire.Ordering) Options {
 	return Options{Offered: g}
 }
 
-// speaking makes a raw link that offers the same guarantees as the server.
-func (r *rig) speaking(s *server, g Guarantees) transport.Link {
+// rawOffering opens a raw link to s and sends a HELLO that offers g.
+func (r *rig) rawOffering(s *server, g Guarantees) transport.Link {
 	r.t.Helper()
 	l := r.raw(s)
 	h := plainHello()
@@ -42,15 +44,15 @@ func (r *rig) speaking(s *server, g Guarantees) transport.Link {
 	return l
 }
 
-func TestSendersNumberWhereItWasAgreed(t *testing.T) {
+func TestSequenceNumbersRequireNegotiation(t *testing.T) {
 	for name, tt := range map[string]struct {
 		server, client wire.Ordering
 		want           []uint64
 	}{
-		"both detect":             {wire.OrderDetect, wire.OrderDetect, numbered(0, 1, 2)},
-		"the weaker of two":       {wire.OrderDetect, wire.OrderReassemble, numbered(0, 1, 2)},
-		"one side does not":       {wire.OrderNone, wire.OrderDetect, numbered(0, 0, 0)},
-		"the other side does not": {wire.OrderDetect, wire.OrderNone, numbered(0, 0, 0)},
+		"both detect":               {wire.OrderDetect, wire.OrderDetect, numbered(0, 1, 2)},
+		"the weaker of two":         {wire.OrderDetect, wire.OrderReassemble, numbered(0, 1, 2)},
+		"not offered by the server": {wire.OrderNone, wire.OrderDetect, numbered(0, 0, 0)},
+		"not offered by the client": {wire.OrderDetect, wire.OrderNone, numbered(0, 0, 0)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			rig := newRig(t)
@@ -75,13 +77,13 @@ func TestSendersNumberWhereItWasAgreed(t *testing.T) {
 	}
 }
 
-// Numbers that nobody has agreed on are ignored.
-func TestNumbersOfACoreLink(t *testing.T) { overEach(t, testNumbersOfACoreLink) }
+// Sequence numbers are ignored unless ordering was negotiated.
+func TestCoreLinkIgnoresNumbers(t *testing.T) { overEach(t, testCoreLinkIgnoresNumbers) }
 
-func testNumbersOfACoreLink(t *testing.T, rig *rig) {
+func testCoreLinkIgnoresNumbers(t *testing.T, rig *rig) {
 	s := rig.server(Options{Unordered: true})
 	pull := must1(s.Puller("/p"))(t)
-	l := rig.speaking(s, Guarantees{Ordering: wire.OrderDetect})
+	l := rig.rawOffering(s, Guarantees{Ordering: wire.OrderDetect})
 	for _, n := range numbered(5, 5) {
 		sendNumbered(t, l, wire.Data{Endpoint: message.NonZero("/p"), Sequence: wire.Some(n)})
 		in := must1(pull.Recv(deadline(t)))(t)
@@ -97,7 +99,7 @@ func TestGapsAreDetected(t *testing.T) { overEach(t, testGapsAreDetected) }
 func testGapsAreDetected(t *testing.T, rig *rig) {
 	s := rig.server(ordering(wire.OrderDetect))
 	pull := must1(s.Puller("/p"))(t)
-	l := rig.speaking(s, Guarantees{Ordering: wire.OrderDetect})
+	l := rig.rawOffering(s, Guarantees{Ordering: wire.OrderDetect})
 	for _, tt := range []struct {
 		number uint64
 		gap    Gap
@@ -123,7 +125,7 @@ func testGapsAreDetected(t *testing.T, rig *rig) {
 	}
 }
 
-// A copy that was dropped leaves a gap in its topic, and in no other.
+// A dropped copy leaves a gap in its own topic only.
 func TestDroppedCopyLeavesAGap(t *testing.T) { overEach(t, testDroppedCopyLeavesAGap) }
 
 func testDroppedCopyLeavesAGap(t *testing.T, rig *rig) {
@@ -132,7 +134,7 @@ func testDroppedCopyLeavesAGap(t *testing.T, rig *rig) {
 		Limits:  Limits{SubscriberBufferBytes: 10},
 	})
 	p := must1(s.Publisher("/p"))(t)
-	must1(p.Publish(Meta{Topic: "a"}, nil))(t) // before anybody listens
+	must1(p.Publish(Meta{Topic: "a"}, nil))(t) // before there is a subscriber
 	sub := rig.subscriber(ordering(wire.OrderDetect), s.url("/p"), "")
 	s.subscribers(t, "/p", 1, 1)
 	for _, tt := range []struct {
@@ -147,7 +149,7 @@ func testDroppedCopyLeavesAGap(t *testing.T, rig *rig) {
 		{"a", false, 3, Gap{Expected: 2, Seen: 3}},
 		{"b", false, 1, Gap{}},
 	} {
-		if tt.lost { // by filling the room
+		if tt.lost { // force a drop by filling the queue
 			var filler *sendqueue.Stream
 			s.ns.EachMember("/p", func(m *session.Member) bool {
 				filler = sendqueue.NewStream(m.Queue)
@@ -155,7 +157,7 @@ func testDroppedCopyLeavesAGap(t *testing.T, rig *rig) {
 			})
 			filler.Offer(make([]byte, 10))
 			if n := must1(p.Publish(Meta{Topic: tt.topic}, []byte("x")))(t); n != 0 {
-				t.Errorf("it was queued")
+				t.Errorf("the copy was queued, want it dropped")
 			}
 			filler.End()
 			continue
@@ -174,7 +176,7 @@ func TestReassemble(t *testing.T) {
 	rig := newRig(t)
 	s := rig.server(Options{Offered: g, Limits: Limits{MaxReorderHold: 3}})
 	pull := must1(s.Puller("/p"))(t)
-	l := rig.speaking(s, g)
+	l := rig.rawOffering(s, g)
 	next := func(number uint64, gap Gap) {
 		t.Helper()
 		in := must1(pull.Recv(deadline(t)))(t)
@@ -182,7 +184,7 @@ func TestReassemble(t *testing.T) {
 			t.Errorf("got %d with gap %+v, want %d with %+v", m.Sequence.Value, m.Gap, number, gap)
 		}
 		if got := collect(t, in); got != fmt.Sprint(number) {
-			t.Errorf("got %q of %d", got, number)
+			t.Errorf("got payload %q, want %d", got, number)
 		}
 	}
 	send := func(numbers ...uint64) {
@@ -193,7 +195,7 @@ func TestReassemble(t *testing.T) {
 	}
 	held := func(want int) {
 		t.Helper()
-		for ctx := deadline(t); ; breathe() {
+		for ctx := deadline(t); ; yield() {
 			if got := s.heldBack(); got == want {
 				return
 			} else if ctx.Err() != nil {
@@ -205,7 +207,7 @@ func TestReassemble(t *testing.T) {
 	next(0, Gap{})
 	send(3, 2)
 	held(2)
-	send(2) // a repeat of what is held goes straight through
+	send(2) // a duplicate of a held transfer passes straight through
 	next(2, Gap{})
 	send(1)
 	for n := range uint64(3) {
@@ -214,7 +216,7 @@ func TestReassemble(t *testing.T) {
 	held(0)
 	send(2) // it is late
 	next(2, Gap{})
-	// One beyond the bound gives up the oldest that waits, with its gap, and what follows it.
+	// Exceeding the limit releases the oldest held transfer, with its gap, and its successors.
 	send(6, 7, 9)
 	held(3)
 	send(11)
@@ -233,7 +235,7 @@ func TestReassemble(t *testing.T) {
 func (s *server) heldBack() int {
 	n := 0
 	for _, c := range s.rt.host.Snapshot() {
-		n += c.Holds().Ahead
+		n += c.Usage().Held
 	}
 	return n
 }
@@ -245,12 +247,12 @@ func bounded(window time.Duration) Guarantees {
 	}
 }
 
-func TestRepeatsAreDropped(t *testing.T) {
+func TestDuplicatesAreDropped(t *testing.T) {
 	g := bounded(time.Hour)
 	rig := newRig(t)
 	s := rig.server(Options{Offered: g})
 	pull := must1(s.Puller("/p"))(t)
-	l := rig.speaking(s, g)
+	l := rig.rawOffering(s, g)
 	one := wire.Data{Endpoint: message.NonZero("/p"), Sequence: wire.Some(uint64(1))}
 	other := one
 	other.Producer = wire.Some([32]byte{1})
@@ -258,7 +260,7 @@ func TestRepeatsAreDropped(t *testing.T) {
 		sendNumbered(t, l, d)
 		collect(t, must1(pull.Recv(deadline(t)))(t))
 	}
-	// The sender of a repeat sees a receipt.
+	// The sender of a duplicate gets a normal receipt.
 	b := must1(wire.AppendData(nil, &one, wire.DefaultMaxHeaderBytes))(t)
 	w := must1(l.OpenUni(t.Context()))(t)
 	receipt := must1(w.Receipt())(t)
@@ -266,12 +268,12 @@ func TestRepeatsAreDropped(t *testing.T) {
 	check(t, w.CloseWrite())
 	check(t, receipt.Wait(deadline(t)))
 	for ctx := deadline(t); s.rt.SuppressedDuplicates() != 1 && ctx.Err() == nil; {
-		breathe()
+		yield()
 	}
 	if got := s.rt.SuppressedDuplicates(); got != 1 {
-		t.Errorf("%d repeats, want 1", got)
+		t.Errorf("%d duplicates, want 1", got)
 	}
-	// One that was not received to its end is not known.
+	// Resending a partially received transfer is not a duplicate.
 	two := wire.Data{Endpoint: message.NonZero("/p"), Sequence: wire.Some(uint64(2))}
 	w = sendUni(t, l, append(must1(wire.AppendData(nil, &two, wire.DefaultMaxHeaderBytes))(t), "part"...), false)
 	in := must1(pull.Recv(deadline(t)))(t)
@@ -285,8 +287,8 @@ func TestRepeatsAreDropped(t *testing.T) {
 	}
 }
 
-// Who subscribes to messages without a topic in their middle has missed nothing.
-func TestSubscriberComesInTheMiddle(t *testing.T) {
+// A late subscriber sees no gap, with or without a topic.
+func TestLateSubscriberSeesNoGap(t *testing.T) {
 	for _, topic := range []string{"", "a"} {
 		rig := newRig(t)
 		s := rig.server(ordering(wire.OrderDetect))
@@ -305,7 +307,7 @@ func TestSubscriberComesInTheMiddle(t *testing.T) {
 	}
 }
 
-// Numbers begin anew with each link, and exchanges have none.
+// Sequence numbers restart on each link, and exchanges have none.
 func TestNumbersRestartWithTheLink(t *testing.T) {
 	overEach(t, func(t *testing.T, rig *rig) {
 		s := rig.server(ordering(wire.OrderReassemble))
@@ -343,8 +345,7 @@ func TestNumbersRestartWithTheLink(t *testing.T) {
 	})
 }
 
-// By default the messages of a sender arrive in the order in which it has sent them, and none counts
-// as missed that was only late.
+// By default a sender's messages arrive in order, and delayed ones are not reported as missed.
 func TestOrderByDefault(t *testing.T) {
 	overEach(t, func(t *testing.T, r *rig) {
 		if r.over == OverQUIC {
@@ -388,7 +389,65 @@ func TestOrderByDefault(t *testing.T) {
 	})
 }
 
-// Short messages go together in batches, long ones and streamed ones by themselves; none overtakes another.
+// Bursts of short, batched messages stay in order, however far one batch gets ahead of another.
+func TestBurstsKeepTheirOrder(t *testing.T) {
+	overEach(t, func(t *testing.T, r *rig) {
+		const bursts, burst = 4, 800
+		s := r.server(Options{EndpointQueue: burst})
+		publisher := must1(s.Publisher("/px"))(t)
+		sub := r.subscriber(Options{}, s.url("/px"), "")
+		s.subscribers(t, "/px", 1, 1)
+		for i := range bursts * burst {
+			if must1(publisher.Publish(Meta{Topic: "a"}, fmt.Append(nil, i)))(t) != 1 {
+				t.Fatalf("%d was dropped", i)
+			}
+			if i%burst < burst-1 {
+				continue
+			}
+			for want := i - burst + 1; want <= i; want++ {
+				in := must1(sub.Recv(deadline(t)))(t)
+				if got := collect(t, in); got != fmt.Sprint(want) || in.Meta().Gap != (Gap{}) {
+					t.Fatalf("got %s with %+v, want %d", got, in.Meta().Gap, want)
+				}
+			}
+		}
+	})
+}
+
+// A subscriber that cannot keep up receives the surviving messages in order. With sequence numbers,
+// it also learns how many it missed.
+func TestFloodKeepsItsOrder(t *testing.T) {
+	overEach(t, func(t *testing.T, r *rig) {
+		const n = 10000
+		s := r.server(Options{})
+		publisher := must1(s.Publisher("/px"))(t)
+		sub := r.subscriber(Options{}, s.url("/px"), "")
+		s.subscribers(t, "/px", 1, 1)
+		go func() {
+			for i := range n {
+				_, _ = publisher.Publish(Meta{Topic: "a"}, fmt.Append(nil, i))
+			}
+			check(t, publisher.Flush(context.Background()))
+			must1(publisher.Publish(Meta{Topic: "a"}, fmt.Append(nil, n)))(t)
+		}()
+		got, missed := 0, uint64(0)
+		for last := -1; last < n; got++ {
+			in := must1(sub.Recv(deadline(t)))(t)
+			missed += in.Meta().Gap.Missed()
+			i := must1(strconv.Atoi(collect(t, in)))(t)
+			if i <= last {
+				t.Fatalf("got %d after %d", i, last)
+			}
+			last = i
+		}
+		if r.over == OverUnix && got+int(missed) != n+1 { // QUIC and in-process links are unnumbered
+			t.Errorf("got %d and missed %d of %d", got, missed, n+1)
+		}
+	})
+}
+
+// Short messages are batched, while long and streamed ones get their own streams. All stay in
+// order.
 func TestShortAndLongMessagesKeepTheirOrder(t *testing.T) {
 	overEach(t, func(t *testing.T, r *rig) {
 		const n = 300
@@ -428,7 +487,7 @@ func TestShortAndLongMessagesKeepTheirOrder(t *testing.T) {
 	})
 }
 
-// What is sent to an acceptor, such as a queue, arrives in order as one-way transfers, whatever its topic.
+// One-way transfers to an acceptor, such as a queue, arrive in order across topics.
 func TestTransfersToAnAcceptorKeepTheirOrder(t *testing.T) {
 	overEach(t, func(t *testing.T, r *rig) {
 		const n = 500
@@ -453,13 +512,12 @@ func TestTransfersToAnAcceptorKeepTheirOrder(t *testing.T) {
 	})
 }
 
-// The deliveries of a queue to a consumer arrive in the order in which they were begun, whatever
-// their topics.
+// A queue's deliveries to a consumer arrive in the order they were opened, across topics.
 func TestDeliveriesKeepTheirOrder(t *testing.T) {
 	overEach(t, func(t *testing.T, r *rig) {
 		const n = 500
 		s := r.server(Options{})
-		q := must1(s.QueueAcceptor("/q"))(t)
+		q := must1(s.QueueAcceptor("/q", refuseAll))(t)
 		sub := r.subscriber(Options{}, s.url("/q"), "")
 		consumer := must1(q.Accept(deadline(t)))(t).Subscription.Consumer
 		go func() {
@@ -483,12 +541,53 @@ func TestDeliveriesKeepTheirOrder(t *testing.T) {
 	})
 }
 
-// A transfer whose predecessor never comes waits for it for a moment only.
-func TestAbandonedTransferHoldsUpNothing(t *testing.T) {
+// A queue's handler receives one-way transfers in order, one at a time. Close waits for a running
+// handler.
+func TestQueueHandlerIsSequential(t *testing.T) {
+	overEach(t, func(t *testing.T, r *rig) {
+		const n = 500
+		s := r.server(Options{})
+		push := r.runtime(Options{}).Pusher(ClientTLS{})
+		got := make(chan string, n)
+		last, end := make(chan struct{}), make(chan struct{})
+		var at atomic.Int32
+		q := must1(s.QueueAcceptor("/q", func(in *IncomingTransfer) {
+			mine := at.Add(1)
+			body, err := in.Collect(10)
+			if err != nil || at.Load() != mine {
+				t.Errorf("handlers overlapped or the read failed: %v", err)
+			}
+			got <- string(body)
+			if mine == n {
+				close(last)
+				<-end
+				at.Add(1)
+			}
+		}))(t)
+		connect(t, push, s.url("/q"))
+		for i := range n {
+			check(t, push.Send(deadline(t), Meta{}, []byte(fmt.Sprint(i))))
+		}
+		for i := range n {
+			if body := <-got; body != fmt.Sprint(i) {
+				t.Fatalf("got %s, want %d", body, i)
+			}
+		}
+		<-last
+		go close(end)
+		check(t, q.Close())
+		if at.Load() != n+1 {
+			t.Error("Close returned while the handler was running")
+		}
+	})
+}
+
+// A transfer waits only briefly for a predecessor that never arrives.
+func TestMissingPredecessorTimesOut(t *testing.T) {
 	overEach(t, func(t *testing.T, r *rig) {
 		s := r.server(ordering(wire.OrderReassemble))
 		pull := must1(s.Puller("/p"))(t)
-		l := r.speaking(s, Guarantees{Ordering: wire.OrderReassemble})
+		l := r.rawOffering(s, Guarantees{Ordering: wire.OrderReassemble})
 		sendNumbered(t, l, wire.Data{Endpoint: message.NonZero("/p"), Sequence: wire.Some(uint64(3))})
 		in := must1(pull.Recv(deadline(t)))(t)
 		if got := in.Meta().Gap; got != (Gap{Expected: 0, Seen: 3}) {

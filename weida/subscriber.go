@@ -10,46 +10,45 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// Subscriber receives from the publishers, or the queues, that it is connected to what its filters
-// select. Its methods may be called by several goroutines at once.
+// Subscriber receives messages matching its filters from connected publishers or queues. It is safe
+// for concurrent use.
 //
-// A filter is split at '.' into segments: "*" stands for one segment, "#" at the end for any number
-// of them, everything else for itself, and the empty filter for every topic. Filters go to every
-// peer, again after each redial. Nothing confirms a subscription, and what is published while a
-// link is down is missed.
+// A filter consists of dot-separated segments. "*" matches one segment, a trailing "#" matches any
+// number of segments, and anything else matches literally. The empty filter matches every topic.
+// Filters are sent to every peer and resent after a redial. Subscriptions are not acknowledged, and
+// messages published while a link is down are missed.
 type Subscriber struct {
 	links
 	queue chan Incoming
 
 	mu         sync.Mutex
-	filters    []string // in the order in which they came
+	filters    []string // in subscription order
 	announcers map[*announcer]struct{}
 }
 
-// Subscriber returns a subscriber that is not connected to anybody and has no filter. Close frees
-// it.
-func (rt *Runtime) Subscriber(terms ClientTLS) *Subscriber {
+// Subscriber returns an unconnected Subscriber with no filters. The caller must close it.
+func (rt *Runtime) Subscriber(tlsConf ClientTLS) *Subscriber {
 	s := &Subscriber{
-		links: links{rt.dialler.NewPeers(terms)}, queue: make(chan Incoming, rt.host.Options.EndpointQueue),
+		links: links{rt.dialler.NewPeers(tlsConf)}, queue: make(chan Incoming, rt.host.Options.EndpointQueue),
 		announcers: make(map[*announcer]struct{}),
 	}
 	s.set.Attach = s.attach
 	return s
 }
 
-// Connect is as Peer's. The link is up when the filters were sent. Over a Unix socket it fails with
-// ErrUnsupported where Limits.MaxParkedReverse is less than 0, as nothing could come.
+// Connect is like Peer.Connect, and also sends the filters before returning. Over a Unix socket it
+// returns ErrUnsupported if Limits.MaxParkedReverse is negative, since no message could arrive.
 func (s *Subscriber) Connect(ctx context.Context, url string) error { return s.set.Connect(ctx, url) }
 
-// Recv returns the next transfer from any peer once it has begun; its payload may be long in
-// coming. It fails with ErrClosed after Close, or with ctx's error.
+// Recv returns the next transfer from any peer as soon as its header arrives; reading the payload
+// may block. It returns ErrClosed after Close, or ctx's error.
 func (s *Subscriber) Recv(ctx context.Context) (*IncomingTransfer, error) {
 	in, err := session.TakeFrom(ctx, s.queue, s.set.Namespace.Done, "subscriber")
 	return in.Transfer, err
 }
 
-// Subscribe adds a filter. It does not wait. It fails with ErrInvalidFilter, or with
-// ErrLimitExceeded if there are Limits.MaxSubscriptions already.
+// Subscribe adds a filter without blocking. It fails with ErrInvalidFilter, or with
+// ErrLimitExceeded if there are already Limits.MaxSubscriptions filters.
 func (s *Subscriber) Subscribe(filter string) error {
 	if err := checkFilter(filter); err != nil {
 		return message.Failed("subscribe", filter, err)
@@ -63,24 +62,24 @@ func (s *Subscriber) Subscribe(filter string) error {
 		return message.Failed("subscribe", filter, ErrLimitExceeded)
 	}
 	s.filters = append(s.filters, filter)
-	s.wakeAll()
+	s.wakeAllLocked()
 	return nil
 }
 
-// Unsubscribe removes a filter; one that is not there is ignored. It does not wait, and what is on
-// its way still comes.
+// Unsubscribe removes a filter, if present, without blocking. Messages in flight still arrive.
 func (s *Subscriber) Unsubscribe(filter string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.filters = slices.DeleteFunc(s.filters, func(f string) bool { return f == filter })
-	s.wakeAll()
+	s.wakeAllLocked()
 }
 
-// Grant lets each queue that is connected now deliver limit messages on a filter. This is a total
-// since the subscription began and no window: raise it to get more; a lower limit changes nothing.
-// After a reconnect the total begins at 0 again, so grant again on each Connected from Events. Grant
-// does not wait. It fails with ErrInvalidFilter, ErrNotConnected if no peer is live, or
-// ErrNotSubscribed.
+// Grant allows each currently connected queue to deliver limit messages on filter. The limit is a
+// cumulative total since the subscription started, not a window: raise it to receive more. Lowering
+// it has no effect. It resets to 0 on reconnect, so call Grant again on each Connected event.
+//
+// Grant does not block. It fails with ErrInvalidFilter, ErrNotSubscribed, or ErrNotConnected if no
+// peer is live.
 func (s *Subscriber) Grant(filter string, limit uint64) error {
 	if err := checkFilter(filter); err != nil {
 		return message.Failed("grant", filter, err)
@@ -96,12 +95,12 @@ func (s *Subscriber) Grant(filter string, limit uint64) error {
 	for a := range s.announcers {
 		a.grants[filter] = max(a.grants[filter], limit)
 	}
-	s.wakeAll()
+	s.wakeAllLocked()
 	return nil
 }
 
-// wakeAll has what was changed announced. s.mu is held.
-func (s *Subscriber) wakeAll() {
+// wakeAllLocked wakes every announcer to send pending changes.
+func (s *Subscriber) wakeAllLocked() {
 	for a := range s.announcers {
 		select {
 		case a.wake <- struct{}{}:
@@ -117,21 +116,20 @@ func checkFilter(filter string) error {
 	return nil
 }
 
-// announcer keeps a peer informed of filters and grants, one frame after the other.
+// announcer sends filter changes and grants to one peer, one frame at a time.
 type announcer struct {
 	s    *Subscriber
 	c    *session.Conn
 	path string
-	wake chan struct{} // holds a token when something may have changed
+	wake chan struct{} // signaled when there may be changes to send
 
-	// what tells that the peer has the SUBSCRIBE and the CREDITs, as far as it may not have them
-	// yet, by filter; the goroutine's own
+	// sent holds receipts for the SUBSCRIBE and CREDIT frames that may still be in flight, by
+	// filter. Only the announcer's goroutine uses it.
 	sent   map[string][]session.FrameReceipt
-	grants map[string]uint64 // to be sent, by filter; guarded by the subscriber's lock
+	grants map[string]uint64 // unsent grants by filter; guarded by s.mu
 }
 
-// attach makes a new link a subscriber's: what comes at the path is queued, and the filters are
-// sent.
+// attach sets up a new link: it routes transfers for path to the subscriber and sends the filters.
 func (s *Subscriber) attach(ctx context.Context, c *session.Conn, path string) error {
 	if err := c.CheckParked(); err != nil {
 		return err
@@ -151,12 +149,12 @@ func (s *Subscriber) attach(ctx context.Context, c *session.Conn, path string) e
 		err = ErrClosed
 	}
 	if err != nil {
-		a.leave()
+		a.unregister()
 	}
 	return err
 }
 
-// route claims a path for what publishers send, unless it is claimed for another link already.
+// route registers path for incoming messages, unless another link already did.
 func (s *Subscriber) route(path string) error {
 	ns := s.set.Namespace
 	s.mu.Lock()
@@ -168,15 +166,15 @@ func (s *Subscriber) route(path string) error {
 	return err
 }
 
-func (a *announcer) leave() {
+func (a *announcer) unregister() {
 	a.s.mu.Lock()
 	defer a.s.mu.Unlock()
 	delete(a.s.announcers, a)
 }
 
-// run announces what changes until the link has ended.
+// run sends changes until the link closes.
 func (a *announcer) run() {
-	defer a.leave()
+	defer a.unregister()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	for {
@@ -186,35 +184,35 @@ func (a *announcer) run() {
 			return
 		}
 		if err := a.catchUp(ctx); err != nil {
-			return // the link has ended, or cannot be spoken on
+			return // the link is closed or unusable
 		}
 	}
 }
 
-// catchUp sends what the peer does not know yet.
+// catchUp sends all pending filter changes and grants.
 func (a *announcer) catchUp(ctx context.Context) error {
 	a.s.mu.Lock()
 	want := slices.Clone(a.s.filters)
 	grants := a.grants
 	a.grants = make(map[string]uint64)
 	a.s.mu.Unlock()
-	for filter, was := range a.sent {
+	for filter, receipts := range a.sent {
 		if slices.Contains(want, filter) {
 			continue
 		}
-		// Streams overtake each other, so an UNSUBSCRIBE waits until what it takes back is there.
-		// What the peer says of it does not matter.
-		for _, f := range was {
+		// Streams can be reordered, so wait for the filter's earlier frames to arrive before
+		// sending UNSUBSCRIBE. It does not matter whether the peer accepted them.
+		for _, f := range receipts {
 			if err := f.Wait(ctx); err != nil {
 				return err
 			}
 		}
-		unsubscribed, err := a.frame(ctx, wire.KindUnsubscribe, filter, 0)
+		unsubscribed, err := a.sendFrame(ctx, wire.KindUnsubscribe, filter, 0)
 		if err != nil {
 			return err
 		}
 		delete(a.sent, filter)
-		if err := unsubscribed.Wait(ctx); err != nil { // and a later SUBSCRIBE until it is there
+		if err := unsubscribed.Wait(ctx); err != nil { // a later SUBSCRIBE must not overtake it
 			return err
 		}
 	}
@@ -222,24 +220,24 @@ func (a *announcer) catchUp(ctx context.Context) error {
 		if a.sent[filter] != nil {
 			continue
 		}
-		if err := a.note(ctx, wire.KindSubscribe, filter, 0); err != nil {
+		if err := a.sendTracked(ctx, wire.KindSubscribe, filter, 0); err != nil {
 			return err
 		}
 	}
 	for filter, limit := range grants {
 		if a.sent[filter] == nil {
-			continue // it was taken back
+			continue // unsubscribed in the meantime
 		}
-		if err := a.note(ctx, wire.KindCredit, filter, limit); err != nil {
+		if err := a.sendTracked(ctx, wire.KindCredit, filter, limit); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// note sends a frame on a filter and keeps what tells that the peer has it.
-func (a *announcer) note(ctx context.Context, kind wire.Kind, filter string, limit uint64) error {
-	sent, err := a.frame(ctx, kind, filter, limit)
+// sendTracked sends a frame for filter and records its receipt in a.sent.
+func (a *announcer) sendTracked(ctx context.Context, kind wire.Kind, filter string, limit uint64) error {
+	sent, err := a.sendFrame(ctx, kind, filter, limit)
 	if err != nil {
 		return err
 	}
@@ -247,21 +245,21 @@ func (a *announcer) note(ctx context.Context, kind wire.Kind, filter string, lim
 	return nil
 }
 
-// frame sends a frame on a filter.
-func (a *announcer) frame(ctx context.Context, kind wire.Kind, filter string, limit uint64) (
+// sendFrame sends a SUBSCRIBE, UNSUBSCRIBE or CREDIT frame for filter.
+func (a *announcer) sendFrame(ctx context.Context, kind wire.Kind, filter string, limit uint64) (
 	session.FrameReceipt, error,
 ) {
 	sub := wire.Subscription{Endpoint: a.path, Filter: filter}
-	most := a.c.Agreed.SendMaxHeaderBytes
+	maxBytes := a.c.Agreed.SendMaxHeaderBytes
 	var b []byte
 	var err error
 	switch kind {
 	case wire.KindSubscribe:
-		b, err = wire.AppendSubscribe(nil, sub, most)
+		b, err = wire.AppendSubscribe(nil, sub, maxBytes)
 	case wire.KindUnsubscribe:
-		b, err = wire.AppendUnsubscribe(nil, sub, most)
+		b, err = wire.AppendUnsubscribe(nil, sub, maxBytes)
 	default:
-		b, err = wire.AppendCredit(nil, wire.Credit{Subscription: sub, Limit: limit}, most)
+		b, err = wire.AppendCredit(nil, wire.Credit{Subscription: sub, Limit: limit}, maxBytes)
 	}
 	if err != nil {
 		return session.FrameReceipt{}, err

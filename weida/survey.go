@@ -13,40 +13,41 @@ import (
 	"github.com/weir-agent/weir/weida/session"
 )
 
-// Surveyor asks all of its live peers at once and collects what they answer in time. Whoever is
-// asked has a Replier at the path. Its methods may be called by several goroutines at once.
+// Surveyor sends a request to all live peers concurrently and collects the replies that arrive
+// before a deadline. Respondents use a Replier. It is safe for concurrent use.
 type Surveyor struct{ links }
 
-// Surveyor returns a surveyor that is not connected to anybody. Close frees it.
-func (rt *Runtime) Surveyor(terms ClientTLS) *Surveyor {
-	return &Surveyor{links{rt.dialler.NewPeers(terms)}}
+// Surveyor returns an unconnected Surveyor. The caller must close it.
+func (rt *Runtime) Surveyor(tlsConf ClientTLS) *Surveyor {
+	return &Surveyor{rt.requestLinks(tlsConf)}
 }
 
-// Answer is what came of asking one peer.
+// Answer is one peer's result in a survey.
 type Answer struct {
-	// URL is the address that was connected to, and Peer who is there.
+	// URL is the address passed to Connect, and Peer is the respondent's identity.
 	URL  string
 	Peer PeerIdentity
-	// Reply is to be read or closed. It is nil where Err says why there is none.
+	// Reply must be read or closed. It is nil if Err is set.
 	Reply *IncomingTransfer
 	Err   error
 }
 
-// Survey is a question under way. It must be closed.
+// Survey is a survey in progress. It must be closed.
 type Survey struct {
 	cancel context.CancelFunc
 	timer  *time.Timer
 
 	mu      sync.Mutex
-	asked   int // peers of whom no answer was taken yet, in time or late
+	pending int // peers that have not answered yet
 	queue   []Answer
 	late    uint64
 	expired bool
-	wake    event.Event // something has changed
+	wake    event.Event // fires on an answer or on expiry
 }
 
-// Survey asks every live peer. d bounds both the asking and the collecting; ctx is the life of all
-// exchanges. Without a live peer the survey is empty. It fails with ErrClosed.
+// Survey sends a request to every live peer. The timeout d covers both sending and collecting.
+// Canceling ctx cancels all exchanges. If no peer is live, the survey is empty. It returns
+// ErrClosed after Close.
 func (s *Surveyor) Survey(ctx context.Context, meta Meta, body []byte, d time.Duration) (*Survey, error) {
 	peers, _, err := s.set.Targets()
 	if err != nil {
@@ -54,13 +55,13 @@ func (s *Surveyor) Survey(ctx context.Context, meta Meta, body []byte, d time.Du
 	}
 	body = slices.Clone(body)
 	meta.Extensions = slices.Clone(meta.Extensions)
-	run := &Survey{asked: len(peers)}
+	run := &Survey{pending: len(peers)}
 	ctx, run.cancel = context.WithCancel(ctx)
 	run.timer = time.AfterFunc(d, run.expire)
 	for _, p := range peers {
-		ask := func() { run.take(askPeer(ctx, p, meta, body)) }
+		ask := func() { run.addAnswer(askPeer(ctx, p, meta, body)) }
 		if !s.set.Host.Spawn(ask) {
-			run.take(Answer{URL: p.Url, Err: message.Opened(ErrClosed)})
+			run.addAnswer(Answer{URL: p.URL, Err: message.Opened(ErrClosed)})
 		}
 	}
 	return run, nil
@@ -68,7 +69,7 @@ func (s *Surveyor) Survey(ctx context.Context, meta Meta, body []byte, d time.Du
 
 // askPeer asks one peer and waits for its answer.
 func askPeer(ctx context.Context, p redial.Target, meta Meta, body []byte) Answer {
-	a := Answer{URL: p.Url, Peer: p.Conn.Link.Info().Peer}
+	a := Answer{URL: p.URL, Peer: p.Conn.Link.Info().Peer}
 	w, r, err := p.Conn.Link.OpenBi(ctx)
 	if err != nil {
 		a.Err = message.Opened(message.Ended(ctx, err))
@@ -77,45 +78,45 @@ func askPeer(ctx context.Context, p redial.Target, meta Meta, body []byte) Answe
 	reply := session.NewReplyStream(ctx, p.Conn, r, p.Path)
 	t, err := session.NewOutgoing(ctx, p.Conn, w, p.Path, &message.Outgoing{Meta: meta}, false)
 	if err != nil {
-		_ = reply.Close() // it always returns nil
+		_ = reply.Close() // always returns nil
 		a.Err = message.Opened(err)
 		return a
 	}
-	a.Reply, a.Err = session.Ask(t, reply, body)
+	a.Reply, a.Err = session.RoundTrip(t, reply, body)
 	return a
 }
 
-// take queues an answer that is in time, and drops one that is not.
-func (r *Survey) take(a Answer) {
+// addAnswer queues a, or discards it if the survey has expired.
+func (r *Survey) addAnswer(a Answer) {
 	r.mu.Lock()
-	r.asked--
+	r.pending--
 	late := r.expired
 	if late {
 		r.late++
 	} else {
 		r.queue = append(r.queue, a)
 	}
-	r.announce()
+	r.notifyLocked()
 	r.mu.Unlock()
 	if late && a.Reply != nil {
-		_ = a.Reply.Close() // it always returns nil
+		_ = a.Reply.Close() // always returns nil
 	}
 }
 
-// announce wakes all that wait in Next. r.mu is held.
-func (r *Survey) announce() {
-	r.wake.Happened()
+// notifyLocked wakes callers of Next.
+func (r *Survey) notifyLocked() {
+	r.wake.Broadcast()
 }
 
 func (r *Survey) expire() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.expired = true
-	r.announce()
+	r.notifyLocked()
 }
 
-// Next returns the next answer. It fails with io.EOF when everybody has answered or the time is
-// over, or with ctx's error. What came in time is returned also when it is asked for later.
+// Next returns the next answer. It returns io.EOF once every peer has answered or the survey has
+// expired, or ctx's error. Answers that arrived in time remain available after expiry.
 func (r *Survey) Next(ctx context.Context) (Answer, error) {
 	for {
 		r.mu.Lock()
@@ -125,7 +126,7 @@ func (r *Survey) Next(ctx context.Context) (Answer, error) {
 			r.mu.Unlock()
 			return a, nil
 		}
-		over, wake := r.expired || r.asked == 0, r.wake.Next()
+		over, wake := r.expired || r.pending == 0, r.wake.Next()
 		r.mu.Unlock()
 		if over {
 			return Answer{}, io.EOF
@@ -138,15 +139,15 @@ func (r *Survey) Next(ctx context.Context) (Answer, error) {
 	}
 }
 
-// Late is how many answers have come after the time was over, failures among them.
+// Late returns the number of answers, including failures, that arrived after the survey expired.
 func (r *Survey) Late() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.late
 }
 
-// Close ends the exchanges, also those whose replies are being read. It is idempotent and always
-// returns nil.
+// Close cancels all exchanges, including replies that are still being read. It is idempotent and
+// always returns nil.
 func (r *Survey) Close() error {
 	r.timer.Stop()
 	r.expire()
@@ -157,7 +158,7 @@ func (r *Survey) Close() error {
 	r.mu.Unlock()
 	for _, a := range left {
 		if a.Reply != nil {
-			_ = a.Reply.Close() // it always returns nil
+			_ = a.Reply.Close() // always returns nil
 		}
 	}
 	return nil

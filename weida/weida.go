@@ -1,27 +1,27 @@
-// Package weida is messaging over streams: two kinds of transfers, straight on QUIC, and a few
-// patterns that choose who gets them.
+// Package weida is a messaging library built on QUIC streams. It provides two kinds of transfer and
+// a few messaging patterns that route them.
 //
-// A one-way transfer is one unidirectional stream: a header, then a payload of any length. An
-// exchange is one bidirectional stream: a request in one direction, a reply or an error in the
-// other, both at the same time if need be. Forty bytes and forty gigabytes are sent the same way,
-// and nothing is held as a whole unless Collect is asked for it.
+// A one-way transfer is a unidirectional stream carrying a header and a payload of any length. An
+// exchange is a bidirectional stream carrying a request in one direction and a reply or an error in
+// the other, possibly at the same time. Forty bytes and forty gigabytes are sent the same way, and
+// a payload is only buffered in full if you call Collect.
 //
-// # Choosing
+// # Patterns
 //
-// The bound side claims paths in a Listener; the side that dials is connected to one or more
-// addresses, which it uses in turn:
+// The bound side registers paths with a Listener. The dialling side connects to one or more
+// addresses and uses them round-robin.
 //
-//	bound      dialling    what goes over
+//	bound      dialling    traffic
 //	Puller     Pusher      one-way transfers
 //	Replier    Requester   exchanges
-//	Publisher  Subscriber  a copy of each message to all who want its topic
-//	BoundPair  DialledPair one-way transfers in both directions, between two alone
-//	Replier    Surveyor    one exchange with each peer, within a time
-//	BusMember  BusMember   a copy of each message to all that the sender has dialled
-//	Acceptor   Peer        both, without a pattern
+//	Publisher  Subscriber  a copy of each message to every subscriber of its topic
+//	BoundPair  DialledPair one-way transfers in both directions between exactly two peers
+//	Replier    Surveyor    one exchange with each peer, with a deadline
+//	BusMember  BusMember   a copy of each message to every member the sender dialled
+//	Acceptor   Peer        both kinds of transfer, with no pattern
 //
-// A Listener is one namespace of paths, reached through any number of bindings. A path is opaque:
-// nothing in it means anything but being equal to another.
+// A Listener is a namespace of paths, reachable through any number of bindings. Paths are opaque
+// and only compared for equality.
 //
 //	rt, err := weida.NewRuntime(weida.Options{})
 //	listener := rt.Listener()
@@ -32,51 +32,58 @@
 //	err = requester.Connect(ctx, "weida://"+id.Fingerprint().String()+"@host:7443/greet")
 //	reply, err := requester.Request(ctx, weida.Meta{}, []byte("Ada"))
 //
-// # Who is who
+// # Authentication
 //
-// Every peer over QUIC is known by the fingerprint of its key. An address can name the one that
-// must answer; otherwise a Trust says who may, by fingerprint or by a certificate authority. There
-// is no other way to be accepted and none to skip the check. IncomingMeta.Peer says who sent a
-// transfer, as the handshake proved it.
+// Over QUIC, a peer is identified by the fingerprint of its key. An address can pin the expected
+// fingerprint. Otherwise a Trust lists the accepted fingerprints and certificate authorities. No
+// other peer is accepted, and verification cannot be disabled. IncomingMeta.Peer is the sender's
+// identity as authenticated by the handshake.
 //
-// # Within a machine
+// # Local transports
 //
-// Runtimes of a process that were given the same Options.Buses reach each other through BindInproc
-// and weida+inproc://bus/path, where nobody has an identity; processes of a machine through
-// BindUnix and weida+unix://<percent-encoded path>/path, where the kernel says who the peer is.
-// There is no TLS, and the terms that an endpoint was made with mean nothing there. A receipt is
-// there as soon as the transfer is finished. On a socket a refusal has no code and reaches the next
-// write as ErrCanceled. There is no falling back from one scheme to another.
+// Runtimes in one process that share Options.Buses connect through BindInproc and
+// weida+inproc://bus/path; these peers have no identity. Processes on one machine connect through
+// BindUnix and weida+unix://<percent-encoded path>/path, and the kernel identifies the peer.
 //
-// # What an outcome means
+// Local transports do not use TLS and ignore the endpoint's ClientTLS. A receipt completes as soon
+// as the transfer is finished. Over a socket, a refusal carries no code and fails the next write
+// with ErrCanceled. There is no fallback from one scheme to another.
 //
-//   - Send, Finish and Respond return when the last byte was handed to the link. That says nothing about the other side.
-//   - Receipt.Wait returns nil when the peer's transport holds all of it. That says nothing about the peer's application, which may even have refused it.
-//   - A reply, or what stands in its place, comes from the peer's application. An application that must know uses a Requester.
-//   - Cursors says how far the receiver claims to have come, if the sender ordered a report and the receiver gives one.
+// # Outcomes
 //
-// An error tells more: IsDefinite reports whether it is certain that nothing was done, so that
-// trying again does nothing twice. After ErrIndeterminate and ErrNoReply it is not.
+//   - Send, Finish and Respond return once the last byte has been handed to the link. The peer may
+//     not have received anything yet.
+//   - Receipt.Wait returns nil once the peer's transport has the whole transfer. The peer's
+//     application may not have read it, and may even refuse it.
+//   - A reply, or an error in its place, comes from the peer's application. Use a Requester if you
+//     need to know the outcome.
+//   - Cursors tracks the progress the receiver claims, if the sender requested a report and the
+//     receiver sends one.
 //
-// # Copies, numbers and repeats
+// IsDefinite reports whether a failed operation is known to have had no effect and is safe to
+// retry. It is false for ErrIndeterminate and ErrNoReply.
 //
-// A Publisher and a BusMember never wait for anybody: each receiver has a queue with bounds, and a
-// copy that does not fit is dropped for that one alone and counted. Where both sides offer it in
-// Options.Offered, one-way transfers are numbered: OrderDetect tells of gaps in IncomingMeta.Gap,
-// OrderReassemble holds transfers back until their predecessors are there or too many wait, and
-// DedupBounded drops what has come before. A link on which one side does not offer it has none of
-// it; Options.Required refuses such a link.
+// # Drops, ordering and duplicates
 //
-// # Ends
+// Publisher and BusMember never block. Each receiver has a bounded queue, and a copy that does not
+// fit is dropped and counted without affecting other receivers.
 //
-// A transfer that is being sent ends by Finish or Cancel; one that is received, by io.EOF or Close;
-// a request, by an answer or Close. What is canceled or refused is so at once at the other side,
-// too, and a payload that was interrupted never ends in io.EOF. The context with which a transfer
-// was opened is its life.
+// If both peers offer ordering in Options.Offered, one-way transfers carry sequence numbers.
+// OrderDetect reports gaps in IncomingMeta.Gap. OrderReassemble holds a transfer back until its
+// predecessors arrive, a short timeout expires or too many are held. DedupBounded discards
+// duplicates. A guarantee that only one peer offers is not in effect; set Options.Required to
+// refuse such links.
 //
-// # Lost links
+// # Ending a transfer
 //
-// A link that is lost is dialled again, to the same key, with growing delays, for ever if not told
-// otherwise. Meanwhile an open waits, and Pusher.Send fills an outbox. What was written to a link
-// that then died is not sent again. Events tells of all of it.
+// An outgoing transfer ends with Finish or Cancel, an incoming transfer with io.EOF or Close, and a
+// request with a reply, a refusal or Close. Cancellations and refusals are sent to the peer
+// immediately, and an interrupted payload never ends in io.EOF. Canceling the context that opened a
+// transfer cancels the transfer.
+//
+// # Reconnecting
+//
+// A lost link is redialled with exponential backoff, by default forever, and the peer must present
+// the same key. In the meantime Open blocks and Pusher.Send buffers messages in an outbox. Data
+// already written to the lost link is not resent. Events reports losses and reconnects.
 package weida

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # needs: go
-# Tests the Go client: its own tests, and the conformance runner, which drives the client itself through a socket.
+# Tests the Go client: unit tests, then the conformance vectors through a real socket.
 set -euo pipefail
 cd "$(dirname "$0")"
 export WEIR_BIN="${WEIR_BIN:-$PWD/../../bin/weir}"
@@ -8,7 +8,7 @@ tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
 go test ./...
 go build -o "$tmp/lines" ./internal/lines
-echo "conformance vectors, Go client (requests that it reads and replies that it sends are skipped: a client has neither):"
+echo "conformance vectors, Go client (decoding requests and encoding replies are skipped):"
 if [ -n "${WEIR_CONFORMANCE:-}" ]; then
 	"$WEIR_CONFORMANCE" run -- "$tmp/lines"
 else

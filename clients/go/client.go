@@ -14,40 +14,38 @@ const defaultTimeout = 30 * time.Second
 
 // Options configures a Client.
 type Options struct {
-	// Path is the daemon's socket. A socket at which an unexpected user listens is refused: see
+	// Path is the daemon's socket. The client rejects a listener run by an untrusted user; see
 	// docs/wire.md, "Who listens".
 	Path string
-	// Timeout bounds each call; default 30 s. The context of a call may end it
-	// sooner.
+	// Timeout bounds each call, in addition to the call's context; default 30 s.
 	Timeout time.Duration
 }
 
-// Client sends one frame at a time over one connection, which it makes when it is
-// needed and drops after an error, or when the daemon has closed it or has sent
-// what was not asked for. It is safe for use by several goroutines,
-// which take turns.
+// Client sends one frame at a time over a single connection. It connects on demand, and drops the
+// connection after an error, when the daemon closes it, or when unsolicited data arrives. It is
+// safe for concurrent use; calls are serialized.
 type Client struct {
 	opts Options
-	turn chan struct{} // holds a token while a call runs
-	out  []byte        // of the caller whose turn it is, like link
-	link *link
+	sem  chan struct{} // serializes calls; guards out and conn
+	out  []byte        // write buffer
+	conn *conn
 
-	life context.Context // ends with Close
-	end  context.CancelFunc
+	lifetime context.Context // canceled by Close
+	abort    context.CancelFunc
 }
 
-// New returns a client. It connects with its first call.
+// New returns a client, which connects on first use.
 func New(opts Options) *Client {
 	if opts.Timeout == 0 {
 		opts.Timeout = defaultTimeout
 	}
-	c := &Client{opts: opts, turn: make(chan struct{}, 1)}
-	c.life, c.end = context.WithCancel(context.Background())
+	c := &Client{opts: opts, sem: make(chan struct{}, 1)}
+	c.lifetime, c.abort = context.WithCancel(context.Background())
 	return c
 }
 
-// Push sends one record of 1 byte to 16 MiB and returns nil once it is as safe as
-// d asks for. StateOf tells what an error means. The payload is not kept.
+// Push sends one record of 1 byte to 16 MiB and returns nil once it is stored with durability d.
+// Use StateOf to interpret an error. Push does not retain payload.
 func (c *Client) Push(ctx context.Context, d Durability, payload []byte) error {
 	if err := checkRecord(payload); err != nil {
 		return err
@@ -58,9 +56,9 @@ func (c *Client) Push(ctx context.Context, d Durability, payload []byte) error {
 	return err
 }
 
-// PushTracked is Push, and returns where the record landed. The id in the
-// coordinate was checked against the payload. A daemon that is too old for it answers with
-// a NackError of UnknownMessage.
+// PushTracked is like Push, but also returns the record's coordinate, whose id it verifies against
+// the payload. A daemon without support for tracked pushes causes a NackError with reason
+// UnknownMessage.
 func (c *Client) PushTracked(ctx context.Context, d Durability, payload []byte) (Coordinate, error) {
 	if err := checkRecord(payload); err != nil {
 		return Coordinate{}, err
@@ -74,7 +72,7 @@ func (c *Client) PushTracked(ctx context.Context, d Durability, payload []byte) 
 			return err
 		}
 		if at.ID != record.ComputeID(at.Segment, at.Index, payload) {
-			return fmt.Errorf("%w: the record id is that of another record", errReply)
+			return fmt.Errorf("%w: the record id does not match the payload", errReply)
 		}
 		return nil
 	})
@@ -84,10 +82,9 @@ func (c *Client) PushTracked(ctx context.Context, d Durability, payload []byte) 
 	return at, nil
 }
 
-// PushBatch sends 1 to 2048 records in one frame of at most 16 MiB (a daemon may
-// take fewer: 1024 by default). With a nil error, element i of the result tells whether record i
-// is as safe as d asks for; where it is false the record's state is Unknown. With
-// an error StateOf tells what it means, for all records alike.
+// PushBatch sends 1 to 2048 records in one frame of at most 16 MiB. The daemon's record limit may
+// be lower (1024 by default). Element i of the result is true if record i was acked and false if
+// its state is Unknown. An error applies to all records; use StateOf to interpret it.
 func (c *Client) PushBatch(ctx context.Context, d Durability, payloads [][]byte) ([]bool, error) {
 	if err := checkBatch(payloads); err != nil {
 		return nil, err
@@ -111,18 +108,18 @@ func (c *Client) PushBatch(ctx context.Context, d Durability, payloads [][]byte)
 	return acked, nil
 }
 
-// Health returns nil if the daemon answers.
+// Health returns nil if the daemon responds.
 func (c *Client) Health(ctx context.Context) error {
 	_, err := c.call(ctx, frame.HealthCheck, frame.AppendHealthCheck, nil)
 	return err
 }
 
-// Close ends a call that runs, and the connection. It returns nil.
+// Close aborts any call in progress and closes the connection. It always returns nil.
 func (c *Client) Close() error {
-	c.end()
-	c.turn <- struct{}{}
+	c.abort()
+	c.sem <- struct{}{}
 	c.drop()
-	<-c.turn
+	<-c.sem
 	return nil
 }
 
@@ -131,7 +128,7 @@ func checkRecord(payload []byte) error {
 	case len(payload) == 0:
 		return ErrEmpty
 	case len(payload) > frame.MaxPayloadBytes:
-		return fmt.Errorf("%w: a record of %d bytes, %d are possible", ErrTooLarge, len(payload),
+		return fmt.Errorf("%w: record has %d bytes, limit is %d", ErrTooLarge, len(payload),
 			frame.MaxPayloadBytes)
 	}
 	return nil
@@ -139,10 +136,10 @@ func checkRecord(payload []byte) error {
 
 func checkBatch(payloads [][]byte) error {
 	if len(payloads) == 0 {
-		return fmt.Errorf("%w: a batch without records", ErrEmpty)
+		return fmt.Errorf("%w: the batch has no records", ErrEmpty)
 	}
 	if len(payloads) > frame.MaxBatchRecords {
-		return fmt.Errorf("%w: a batch of %d records, %d are possible", ErrTooLarge, len(payloads),
+		return fmt.Errorf("%w: batch has %d records, limit is %d", ErrTooLarge, len(payloads),
 			frame.MaxBatchRecords)
 	}
 	n := frame.BatchPrefixBytes
@@ -153,40 +150,40 @@ func checkBatch(payloads [][]byte) error {
 		n += frame.BatchRecordOverheadBytes + len(p)
 	}
 	if n > frame.MaxPayloadBytes {
-		return fmt.Errorf("%w: a batch of %d bytes, %d are possible", ErrTooLarge, n, frame.MaxPayloadBytes)
+		return fmt.Errorf("%w: batch has %d bytes, limit is %d", ErrTooLarge, n, frame.MaxPayloadBytes)
 	}
 	return nil
 }
 
-// call sends one frame and hands the payload of its answer to parse, which may be
-// nil. After any error but a transient Nack the connection is dropped.
+// call sends one frame and passes the reply's payload to parse, which may be nil. Any error except
+// a transient Nack drops the connection.
 func (c *Client) call(ctx context.Context, sent frame.Type, build func([]byte) []byte,
 	parse func([]byte) error,
 ) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.opts.Timeout)
 	defer cancel()
 	select {
-	case c.turn <- struct{}{}:
+	case c.sem <- struct{}{}:
 	case <-ctx.Done():
-		return nil, fmt.Errorf("weir: wait for the turn: %w", ctx.Err())
-	case <-c.life.Done():
+		return nil, fmt.Errorf("weir: wait for another call to finish: %w", ctx.Err())
+	case <-c.lifetime.Done():
 		return nil, ErrClosed
 	}
-	defer func() { <-c.turn }()
-	if c.life.Err() != nil {
+	defer func() { <-c.sem }()
+	if c.lifetime.Err() != nil {
 		return nil, ErrClosed
 	}
-	if c.link != nil && !c.link.idle() {
+	if c.conn != nil && !c.conn.idle() {
 		c.drop()
 	}
-	if c.link == nil {
+	if c.conn == nil {
 		l, err := dial(ctx, c.opts.Path)
 		if err != nil {
 			return nil, err
 		}
-		c.link = l
+		c.conn = l
 	}
-	stop := c.endWith(ctx)
+	stop := c.closeOnCancel(ctx)
 	reply, err := c.exchange(sent, build)
 	if err == nil && parse != nil {
 		if err = parse(reply); err != nil {
@@ -205,22 +202,22 @@ func (c *Client) call(ctx context.Context, sent frame.Type, build func([]byte) [
 
 func (c *Client) exchange(sent frame.Type, build func([]byte) []byte) ([]byte, error) {
 	c.out = build(c.out[:0])
-	_, err := c.link.write(c.out, time.Time{})
+	_, err := c.conn.write(c.out, time.Time{})
 	if cap(c.out) > keepBytes {
 		c.out = nil
 	}
 	if err != nil {
-		// The daemon may have refused the frame by its header and closed: its Nack
-		// is there to be read then.
-		if reply, nack := c.link.read(sent); isNack(nack) {
+		// The daemon may have rejected the header and closed the connection. If so, its Nack is
+		// still readable.
+		if reply, nack := c.conn.read(sent); isNack(nack) {
 			return reply, nack
 		}
 		return nil, err
 	}
-	return c.link.read(sent)
+	return c.conn.read(sent)
 }
 
-// keepBytes is how large a write buffer is kept for the next frame.
+// keepBytes is the capacity of the largest write buffer that is reused.
 const keepBytes = 64 << 10
 
 func isNack(err error) bool {
@@ -228,12 +225,12 @@ func isNack(err error) bool {
 	return errors.As(err, &nack)
 }
 
-// endWith closes the link when ctx or the client ends, which ends its reads and
-// writes. stop takes that back and reports whether it had not happened.
-func (c *Client) endWith(ctx context.Context) (stop func() bool) {
-	nc := c.link.nc
-	end := func() { nc.Close() }
-	a, b := context.AfterFunc(ctx, end), context.AfterFunc(c.life, end)
+// closeOnCancel closes the connection when ctx is canceled or the client is closed, which
+// interrupts its I/O. stop disarms this and reports whether it did so in time.
+func (c *Client) closeOnCancel(ctx context.Context) (stop func() bool) {
+	nc := c.conn.nc
+	abort := func() { nc.Close() }
+	a, b := context.AfterFunc(ctx, abort), context.AfterFunc(c.lifetime, abort)
 	return func() bool {
 		first := a()
 		return b() && first
@@ -241,8 +238,8 @@ func (c *Client) endWith(ctx context.Context) (stop func() bool) {
 }
 
 func (c *Client) drop() {
-	if c.link != nil {
-		c.link.nc.Close()
-		c.link = nil
+	if c.conn != nil {
+		c.conn.nc.Close()
+		c.conn = nil
 	}
 }

@@ -47,12 +47,12 @@ func TestClientAgainstTheServer(t *testing.T) {
 	}
 	for _, want := range []string{"one", "two", "three", "four", "five"} {
 		if got := d.records(t)[want]; got != 1 {
-			t.Errorf("%q is there %d times", want, got)
+			t.Errorf("%q is stored %d times", want, got)
 		}
 	}
 }
 
-func TestClientChecksBeforeItSends(t *testing.T) {
+func TestClientValidatesBeforeSending(t *testing.T) {
 	c := newClient(t, "/nowhere")
 	big := make([]byte, frame.MaxPayloadBytes+1)
 	tests := []struct {
@@ -79,8 +79,7 @@ func TestClientChecksBeforeItSends(t *testing.T) {
 
 func second[T any](_ T, err error) error { return err }
 
-// A refusal is permanent for its record and for its connection, not for the
-// client.
+// A refusal is final for the record and the connection, but the client stays usable.
 func TestClientAfterARefusal(t *testing.T) {
 	d := startDaemon(t, ingest.Config{MaxPayloadBytes: 100, MaxBatchRecords: 2})
 	c := newClient(t, d.path)
@@ -124,8 +123,8 @@ func TestTransientNackKeepsTheConnection(t *testing.T) {
 	}
 }
 
-// Whatever is wrong with a reply, the record is Unknown, and the connection is used
-// no more: the good replies that follow must not be taken for the answer to the next push.
+// Any malformed reply makes the record Unknown and drops the connection, so that valid replies
+// after it are not matched to the next push.
 func TestWrongRepliesPoisonTheConnection(t *testing.T) {
 	x := []byte("x")
 	push := len(frame.Append(nil, frame.Push, record.Durable, x))
@@ -175,7 +174,7 @@ func TestWrongRepliesPoisonTheConnection(t *testing.T) {
 				t.Errorf("err = %v, state %v, want unknown", err, StateOf(err))
 			}
 			if err := pushCall(c); StateOf(err) != Refused {
-				t.Errorf("the second push got %v, want the answer of a second connection", err)
+				t.Errorf("the second push got %v, want the reply from a second connection", err)
 			}
 		})
 	}
@@ -234,7 +233,7 @@ func TestClosedClient(t *testing.T) {
 	}
 }
 
-func TestNackErrorSaysBothVersions(t *testing.T) {
+func TestNackErrorNamesBothVersions(t *testing.T) {
 	err := &NackError{Reason: frame.VersionMismatch, Version: 2}
 	if !strings.Contains(err.Error(), "v2") || !strings.Contains(err.Error(), "v1") {
 		t.Error(err)
@@ -244,37 +243,37 @@ func TestNackErrorSaysBothVersions(t *testing.T) {
 	}
 }
 
-// TestClientLeavesALinkThatIsNotIdle: bytes that nobody asked for are never taken for an
-// answer, and a connection that the daemon closed between two calls costs no call.
-func TestClientLeavesALinkThatIsNotIdle(t *testing.T) {
+// Unsolicited bytes are never mistaken for a reply, and no call fails because the daemon closed an
+// idle connection.
+func TestClientReplacesStaleConnection(t *testing.T) {
 	tests := []struct {
 		name  string
 		extra []byte
 	}{
 		{"closed", nil},
-		{"an ack too many", frame.AppendAck(nil)},
-		{"half a frame too many", frame.AppendAck(nil)[:7]},
+		{"extra ack", frame.AppendAck(nil)},
+		{"extra partial frame", frame.AppendAck(nil)[:7]},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			ack := frame.AppendAck(nil)
-			served := make(chan int, 3)
+			handled := make(chan int, 3)
 			path := script(t, func(n int, nc net.Conn) {
 				_ = answer(nc, frame.Overhead+1, append(ack[:len(ack):len(ack)], tt.extra...))
 				if tt.extra == nil {
 					nc.Close()
-					served <- n
+					handled <- n
 					return
 				}
-				served <- n
-				_, _ = nc.Read(make([]byte, 1)) // until the client leaves
+				handled <- n
+				_, _ = nc.Read(make([]byte, 1)) // wait for the client to disconnect
 			})
 			c := newClient(t, path)
 			for want := range 3 {
 				if err := c.Push(t.Context(), Durable, []byte("x")); err != nil {
 					t.Fatalf("push %d: %v", want, err)
 				}
-				if n := <-served; n != want {
+				if n := <-handled; n != want {
 					t.Fatalf("push %d was answered on connection %d", want, n)
 				}
 			}

@@ -17,7 +17,7 @@ func ExampleClient_Push() {
 	case weir.Acked:
 		// On stable storage.
 	case weir.Refused:
-		log.Printf("this record will never be taken: %v", err)
+		log.Printf("permanently refused: %v", err)
 	case weir.Unknown:
 		log.Printf("send it again: %v", err)
 	}

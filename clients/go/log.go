@@ -12,52 +12,53 @@ import (
 	"github.com/weir-agent/weir/ingest/frame"
 )
 
-// LogOptions configures a LogWriter. Only Path has no default.
+// LogOptions configures a LogWriter. Only Path is required.
 type LogOptions struct {
 	// Path is the daemon's socket.
 	Path string
-	// QueueBytes is how much may wait for the daemon; default 8 MiB.
+	// QueueBytes limits the total size of unacked lines; default 8 MiB.
 	QueueBytes int
-	// Wait is how long a Write may block while the queue is full; default 100 ms. After one has waited
-	// in vain the next ones drop their lines at once, until there is room again. Negative: none waits.
+	// Wait is how long Write may block on a full queue; default 100 ms. After one Write times out,
+	// later ones drop their lines immediately until space is freed. If negative, Write never
+	// blocks.
 	Wait time.Duration
 }
 
 const (
 	logBatchRecords = 512
 	logBatchBytes   = 1 << 20
-	logPause        = 50 * time.Millisecond // before the first repeat; it doubles
+	logPause        = 50 * time.Millisecond // initial retry delay; doubles
 	maxLogPause     = 2 * time.Second
 )
 
-// LogWriter is an io.Writer for loggers: each Write is a record. It never fails, and blocks for
-// LogOptions.Wait at most. Lines are sent again until the daemon has acked them, so a restart of the
-// daemon may repeat some and loses none. What finds no room is dropped and counted, and a record with
-// the level WARN says how many there were.
+// LogWriter is an io.Writer for loggers that stores each Write as one record. Write never fails and
+// blocks for at most LogOptions.Wait. Lines are resent until acked, so a daemon restart may
+// duplicate lines but loses none. Lines that do not fit in the queue are dropped, and a WARN record
+// reports how many.
 type LogWriter struct {
 	opts   LogOptions
 	client *Client
-	done   chan struct{} // the sender is gone
-	news   chan struct{} // capacity 1: the queue has something, or is closed
+	done   chan struct{} // closed when the sender exits
+	wake   chan struct{} // capacity 1; signals a new line or Close
 
-	mu      sync.Mutex
-	room    chan struct{} // closed and replaced when lines have left the queue
-	queue   [][]byte
-	lines   int // in the queue and being sent
-	bytes   int // of these
-	full    bool
-	closed  bool
-	dropped int // that no record has told of
-	total   int
+	mu         sync.Mutex
+	spaceFreed chan struct{} // closed and replaced when lines have left the queue
+	queue      [][]byte
+	lines      int // lines queued or in flight
+	bytes      int // their total size
+	full       bool
+	closed     bool
+	dropped    int // drops not yet reported in a record
+	total      int
 }
 
-// NewLogWriter returns a writer, which connects when there is something to send. It must be closed.
+// NewLogWriter returns a writer, which connects on demand. The caller must close it.
 func NewLogWriter(opts LogOptions) *LogWriter {
-	set(&opts.QueueBytes, 8<<20)
-	set(&opts.Wait, 100*time.Millisecond)
+	setDefault(&opts.QueueBytes, 8<<20)
+	setDefault(&opts.Wait, 100*time.Millisecond)
 	w := &LogWriter{
 		opts: opts, client: New(Options{Path: opts.Path}), done: make(chan struct{}),
-		news: make(chan struct{}, 1), room: make(chan struct{}),
+		wake: make(chan struct{}, 1), spaceFreed: make(chan struct{}),
 	}
 	go func() {
 		defer close(w.done)
@@ -66,7 +67,7 @@ func NewLogWriter(opts LogOptions) *LogWriter {
 	return w
 }
 
-// Write takes one line, which is copied, without its line feed. It always succeeds.
+// Write queues a copy of line without its trailing newline. It always succeeds.
 func (w *LogWriter) Write(line []byte) (int, error) {
 	n := len(line)
 	line = bytes.TrimSuffix(line, []byte("\n"))
@@ -79,7 +80,7 @@ func (w *LogWriter) Write(line []byte) (int, error) {
 	return n, nil
 }
 
-// add puts a line into the queue when there is room, or reports that there is none in time.
+// add queues a line, waiting for space if necessary. It returns false if the line is dropped.
 func (w *LogWriter) add(line []byte) bool {
 	if len(line) > frame.MaxPayloadBytes/2 {
 		return false
@@ -96,10 +97,10 @@ func (w *LogWriter) add(line []byte) bool {
 			defer timer.Stop()
 			limit = timer.C
 		}
-		room := w.room
+		spaceFreed := w.spaceFreed
 		w.mu.Unlock()
 		select {
-		case <-room:
+		case <-spaceFreed:
 			w.mu.Lock()
 		case <-limit:
 			w.mu.Lock()
@@ -118,22 +119,22 @@ func (w *LogWriter) add(line []byte) bool {
 
 func (w *LogWriter) signal() {
 	select {
-	case w.news <- struct{}{}:
+	case w.wake <- struct{}{}:
 	default:
 	}
 }
 
-// send sends what is in the queue until the writer is closed and the queue empty, or cut off.
+// send drains the queue until the writer is closed and the queue is empty, or Close aborts it.
 func (w *LogWriter) send() {
-	for range w.news {
+	for range w.wake {
 		for {
 			batch, dropped := w.next()
 			if dropped > 0 {
-				refused, ok := w.push([][]byte{tellDropped(dropped)})
+				refused, ok := w.push([][]byte{dropNotice(dropped)})
 				if !ok {
 					return
 				}
-				w.leave(nil, refused*dropped-dropped)
+				w.release(nil, refused*dropped-dropped)
 			}
 			if len(batch) == 0 {
 				break
@@ -142,19 +143,18 @@ func (w *LogWriter) send() {
 			if !ok {
 				return
 			}
-			w.leave(batch, refused)
+			w.release(batch, refused)
 		}
 		w.mu.Lock()
-		closed := w.closed
+		drained := w.closed && len(w.queue) == 0 // a line queued meanwhile has signaled wake
 		w.mu.Unlock()
-		if closed {
+		if drained {
 			return
 		}
 	}
 }
 
-// next takes a batch out of the queue. It also returns how many lines were dropped that no record has
-// told of.
+// next dequeues a batch. It also returns the number of unreported drops.
 func (w *LogWriter) next() (batch [][]byte, dropped int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -167,17 +167,17 @@ func (w *LogWriter) next() (batch [][]byte, dropped int) {
 	return batch, w.dropped
 }
 
-func tellDropped(n int) []byte {
+func dropNotice(n int) []byte {
 	return fmt.Appendf(nil,
-		`{"time":%q,"level":"WARN","msg":"log lines were dropped: weir took no more","dropped":%d}`,
+		`{"time":%q,"level":"WARN","msg":"log lines were dropped: weir was not accepting them","dropped":%d}`,
 		time.Now().Format(time.RFC3339Nano), n)
 }
 
-// push sends a batch until each line is acked or refused, and returns how many were refused: these the
-// daemon will never take. It reports false if the writer is cut off.
+// push resends a batch until every line is acked or permanently refused, and returns the number
+// refused. ok is false if Close aborted it.
 func (w *LogWriter) push(batch [][]byte) (refused int, ok bool) {
 	for pause := logPause; ; pause = min(2*pause, maxLogPause) {
-		acked, err := w.client.PushBatch(w.client.life, Durable, batch)
+		acked, err := w.client.PushBatch(w.client.lifetime, Durable, batch)
 		if err != nil && StateOf(err) == Refused {
 			if len(batch) == 1 {
 				return 1, true
@@ -202,15 +202,16 @@ func (w *LogWriter) push(batch [][]byte) (refused int, ok bool) {
 		timer := time.NewTimer(pause)
 		select {
 		case <-timer.C:
-		case <-w.client.life.Done():
+		case <-w.client.lifetime.Done():
 			timer.Stop()
 			return 0, false
 		}
 	}
 }
 
-// leave makes room for other lines when a batch was sent, and counts dropped lines.
-func (w *LogWriter) leave(batch [][]byte, dropped int) {
+// release frees the queue space of a sent batch and adds dropped, which may be negative, to the
+// number of unreported drops.
+func (w *LogWriter) release(batch [][]byte, dropped int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.dropped += dropped
@@ -220,19 +221,19 @@ func (w *LogWriter) leave(batch [][]byte, dropped int) {
 		w.bytes -= len(line)
 	}
 	w.full = false
-	close(w.room)
-	w.room = make(chan struct{})
+	close(w.spaceFreed)
+	w.spaceFreed = make(chan struct{})
 }
 
-// Dropped returns how many lines were dropped so far.
+// Dropped returns the number of lines dropped so far.
 func (w *LogWriter) Dropped() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.total
 }
 
-// Close sends what is in the queue, until ctx ends, and then takes no more lines. The error says how many
-// lines were dropped that no record told of.
+// Close stops accepting lines and sends the queued ones until ctx is done. If lines were lost and
+// no record reports them, it returns an error with their number.
 func (w *LogWriter) Close(ctx context.Context) error {
 	w.mu.Lock()
 	w.closed = true
@@ -242,7 +243,7 @@ func (w *LogWriter) Close(ctx context.Context) error {
 	case <-w.done:
 	case <-ctx.Done():
 	}
-	err := w.client.Close() // cuts off what is being sent
+	err := w.client.Close() // aborts the push in flight
 	<-w.done
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -252,13 +253,13 @@ func (w *LogWriter) Close(ctx context.Context) error {
 	return err
 }
 
-// LogHandler is a slog.Handler whose records are stored by weir, as JSON.
+// LogHandler is a slog.Handler that stores records in weir as JSON.
 type LogHandler struct {
 	slog.Handler
 	*LogWriter
 }
 
-// NewLogHandler returns a handler, which must be closed. The options of slog may be nil.
+// NewLogHandler returns a handler, which the caller must close. format may be nil.
 func NewLogHandler(opts LogOptions, format *slog.HandlerOptions) *LogHandler {
 	w := NewLogWriter(opts)
 	return &LogHandler{slog.NewJSONHandler(w, format), w}

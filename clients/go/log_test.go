@@ -4,17 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
+	"net"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/weir-agent/weir/ingest"
+	"github.com/weir-agent/weir/ingest/frame"
 )
 
-// TestLogRecordsSurviveARestart: loggers go on while the daemon is away, and all that they wrote is in
-// the log in the end.
+// Logging continues while the daemon is down, and every line is eventually stored.
 func TestLogRecordsSurviveARestart(t *testing.T) {
 	d := startDaemon(t, ingest.Config{})
 	h := NewLogHandler(LogOptions{Path: d.path}, nil)
@@ -25,7 +27,7 @@ func TestLogRecordsSurviveARestart(t *testing.T) {
 	for writer := range 4 {
 		wg.Go(func() {
 			for i := range 500 {
-				log.With("writer", writer).Info("while it is away", "i", i)
+				log.With("writer", writer).Info("during the outage", "i", i)
 			}
 		})
 	}
@@ -39,13 +41,13 @@ func TestLogRecordsSurviveARestart(t *testing.T) {
 		_, text, _ := strings.Cut(line, `"msg":`)
 		got[text] = true
 	}
-	if len(got) != 2001 || !got[`"first","n":1}`] || !got[`"while it is away","writer":3,"i":499}`] {
+	if len(got) != 2001 || !got[`"first","n":1}`] || !got[`"during the outage","writer":3,"i":499}`] {
 		t.Errorf("%d different records, want 2001", len(got))
 	}
 }
 
-// TestAFullLogQueueDropsAndSaysSo: the application goes on, and a record tells how much is missing.
-func TestAFullLogQueueDropsAndSaysSo(t *testing.T) {
+// A full queue does not block the application, and a record reports the number of drops.
+func TestFullLogQueueDropsAndReportsLines(t *testing.T) {
 	d := startDaemon(t, ingest.Config{})
 	d.stop()
 	w := NewLogWriter(LogOptions{Path: d.path, QueueBytes: 100, Wait: time.Millisecond})
@@ -60,13 +62,13 @@ func TestAFullLogQueueDropsAndSaysSo(t *testing.T) {
 	}
 	d.serve(t, ingest.Config{Path: d.path})
 	if err := w.Close(t.Context()); err != nil {
-		t.Errorf("Close: %v, though a record has told of the dropped lines", err)
+		t.Errorf("Close: %v, want nil because a record reported the drops", err)
 	}
-	told := false
+	reported := false
 	for line := range d.records(t) {
-		told = told || strings.Contains(line, fmt.Sprintf(`"dropped":%d}`, 100-kept))
+		reported = reported || strings.Contains(line, fmt.Sprintf(`"dropped":%d}`, 100-kept))
 	}
-	if !told || len(d.records(t)) != kept+1 {
+	if !reported || len(d.records(t)) != kept+1 {
 		t.Errorf("the log has %v", d.records(t))
 	}
 }
@@ -86,5 +88,36 @@ func TestClosingALogWriterIsBounded(t *testing.T) {
 	}
 	if err := w.Close(t.Context()); errors.Is(err, context.Canceled) {
 		t.Errorf("a second Close: %v", err)
+	}
+}
+
+// A line written just before Close is sent even if the sender has already found the queue empty.
+func TestLogWriterCloseSendsTheLastLine(t *testing.T) {
+	received, ack := make(chan struct{}, 3), make(chan struct{})
+	path := script(t, func(_ int, nc net.Conn) {
+		head := make([]byte, frame.HeaderLen)
+		for {
+			if _, err := io.ReadFull(nc, head); err != nil {
+				return
+			}
+			h, _ := frame.ParseHeader(head, 0)
+			received <- struct{}{}
+			<-ack
+			answer(nc, h.FrameLen()-len(head), frame.AppendAckBatch(nil, 1, func(int) bool { return true }))
+		}
+	})
+	w := NewLogWriter(LogOptions{Path: path})
+	fmt.Fprint(w, "first")
+	<-received
+	w.Write(make([]byte, frame.MaxPayloadBytes)) // dropped
+	ack <- struct{}{}
+	<-received // the drop notice: the sender saw an empty queue
+	fmt.Fprint(w, "last")
+	w.mu.Lock()
+	w.closed = true // the first step of Close
+	w.mu.Unlock()
+	close(ack)
+	if err := w.Close(t.Context()); err != nil {
+		t.Errorf("Close = %v, want the last line to be sent", err)
 	}
 }

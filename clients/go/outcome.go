@@ -1,14 +1,13 @@
-// Package weir is the Go client of the weir daemon, which keeps records safe on
-// the local disk until they are delivered.
+// Package weir is the Go client for the weir daemon, which stores records on the local disk until
+// they are delivered.
 //
-// Client sends one frame at a time and returns its answer. Producer takes records
-// from many goroutines, sends them in batches with several in flight, reconnects
-// by itself, and reports what became of each record.
+// Client sends one frame at a time and waits for the reply. Producer accepts records from many
+// goroutines, keeps several batches in flight, reconnects automatically, and reports each record's
+// outcome.
 //
-// Delivery is at least once. A record whose state is Unknown may or may not be
-// stored: send it again, and expect that it may arrive twice. A connection is used
-// no more after an error or a timeout, since what it would carry next could be
-// taken for the answer to something else.
+// Delivery is at least once. A record in state Unknown may or may not be stored: resend it and
+// expect a possible duplicate. A connection is never reused after an error or a timeout, because a
+// late reply could be matched to the wrong request.
 package weir
 
 import (
@@ -19,37 +18,36 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// Durability says how safe a record has to be before it is acked.
+// Durability is the guarantee that a record must have before it is acked.
 type Durability = record.Durability
 
-// Coordinate is where a record landed; Coordinate.ID is the key that the sink
-// gets with it.
+// Coordinate is the location of a stored record. Its ID is the idempotency key passed to the sink.
 type Coordinate = record.Coordinate
 
-// Reason is why a daemon refused something.
+// Reason is the reason code of a Nack.
 type Reason = frame.Reason
 
 const (
 	// Durable records are acked once they are on stable storage.
 	Durable = record.Durable
-	// Buffered records are acked once their write reached the operating system:
-	// they survive the death of the daemon, not of the machine.
+	// Buffered records are acked once written to the operating system. They survive a daemon crash,
+	// but not a machine crash.
 	Buffered = record.Buffered
 )
 
-// State is what is known of a record.
+// State classifies a record's outcome.
 type State int
 
 const (
-	// Unknown: it may be stored or not. Send it again.
+	// Unknown means the record may or may not be stored. Resend it.
 	Unknown State = iota
-	// Acked: it is as safe as it was asked to be.
+	// Acked means the record is stored with the requested durability.
 	Acked
-	// Refused: it is not stored, and sending it again will not help.
+	// Refused means the record is not stored, and resending will not help.
 	Refused
 )
 
-// String returns the state in a word.
+// String returns the name of the state.
 func (s State) String() string {
 	switch s {
 	case Acked:
@@ -60,35 +58,34 @@ func (s State) String() string {
 	return "unknown"
 }
 
-// Outcome is what became of one record.
+// Outcome is the result of sending one record.
 type Outcome struct {
 	State State
-	// Err says why it is not Acked. For a refusal it is a *NackError or one of
-	// ErrEmpty and ErrTooLarge.
+	// Err is nil if State is Acked. For Refused it is a *NackError, ErrEmpty or ErrTooLarge.
 	Err error
 }
 
 var (
-	// ErrEmpty: a record has at least one byte.
+	// ErrEmpty is returned for an empty record or batch.
 	ErrEmpty = errors.New("weir: the record is empty")
-	// ErrTooLarge: a record or a batch is above its cap.
+	// ErrTooLarge is returned for a record or batch that exceeds the protocol's limits.
 	ErrTooLarge = errors.New("weir: too large")
-	// ErrClosed: the client or producer is closed.
+	// ErrClosed is returned once the client or producer is closed.
 	ErrClosed = errors.New("weir: closed")
-	// ErrNotDurable: the daemon stored only other records of the batch. It may take this one later.
-	ErrNotDurable = errors.New("weir: the daemon could not store the record now")
-	// errReply: the daemon sent what does not answer the request.
-	errReply = errors.New("weir: the reply does not fit the request")
+	// ErrNotDurable means the daemon did not ack this record of a batch. A retry may succeed.
+	ErrNotDurable = errors.New("weir: the daemon is temporarily unable to store the record")
+	// errReply means the daemon's reply does not match the request.
+	errReply = errors.New("weir: the reply does not match the request")
 )
 
 // NackError is the daemon's refusal of a frame.
 type NackError struct {
 	Reason Reason
-	// Version is the daemon's wire version with VersionMismatch, else zero.
+	// Version is the daemon's wire version if Reason is VersionMismatch, and zero otherwise.
 	Version uint8
 }
 
-// Error says the reason in the words of the protocol.
+// Error describes the refusal, using the protocol's name for the reason.
 func (e *NackError) Error() string {
 	if e.Reason == frame.VersionMismatch {
 		return fmt.Sprintf("weir: the daemon speaks wire protocol v%d, this client v%d: upgrade the older one",
@@ -97,8 +94,8 @@ func (e *NackError) Error() string {
 	return fmt.Sprintf("weir: the daemon refused the frame: %v", e.Reason)
 }
 
-// StateOf tells what an error of a push means for its records: nil is Acked; a
-// refusal is Refused, unless it is the transient InternalError; all else is Unknown.
+// StateOf returns the state of the records of a push that returned err: Acked for nil, Refused for
+// a permanent refusal, and Unknown for anything else, including the transient InternalError.
 func StateOf(err error) State {
 	var nack *NackError
 	switch {

@@ -10,45 +10,44 @@ import (
 	"github.com/weir-agent/weir/ingest/frame"
 )
 
-// ProducerOptions configures a Producer. Only Path has no default.
+// ProducerOptions configures a Producer. Only Path is required.
 type ProducerOptions struct {
 	// Path is the daemon's socket.
 	Path string
-	// Durability of all records; default Durable.
+	// Durability applies to all records; default Durable.
 	Durability Durability
-	// BatchRecords and BatchBytes bound one batch; defaults 512 records, at most
-	// 2048, and 256 KiB. A record above BatchBytes travels alone. With 1 record a
-	// batch the records go as plain pushes.
+	// BatchRecords and BatchBytes limit a batch; defaults 512 records (maximum 2048) and 256 KiB. A
+	// record larger than BatchBytes is sent alone. If BatchRecords is 1, records are sent as plain
+	// pushes.
 	BatchRecords int
 	BatchBytes   int
 	// Linger is how long the first record of a batch waits for others; default 5 ms.
 	Linger time.Duration
-	// InFlight is how many batches may be unanswered; default 4.
+	// InFlight is the maximum number of batches awaiting a reply; default 4.
 	InFlight int
-	// Queue is how many batches there may be in all before Send waits; default 16,
-	// at least InFlight.
+	// Queue is the number of batches, queued or in flight, at which Send blocks; default 16, at
+	// least InFlight.
 	Queue int
-	// Timeout is how long the daemon may leave a batch unanswered, or unread;
-	// default 30 s.
+	// Timeout bounds connecting, writing a batch, and waiting for its reply; default 30 s.
 	Timeout time.Duration
-	// MinBackoff and MaxBackoff bound the pause before another try to connect;
-	// defaults 50 ms, doubling to 5 s, each cut by a random part.
+	// MinBackoff and MaxBackoff bound the reconnect delay, which doubles after each failure;
+	// defaults 50 ms and 5 s. Jitter shortens each delay by up to half.
 	MinBackoff time.Duration
 	MaxBackoff time.Duration
 	// Jitter returns a number in [0, 1); default math/rand/v2.
 	Jitter func() float64
 }
 
-func (o ProducerOptions) fill() ProducerOptions {
-	set(&o.Durability, Durable)
-	set(&o.BatchRecords, 512)
-	set(&o.BatchBytes, 256<<10)
-	set(&o.Linger, 5*time.Millisecond)
-	set(&o.InFlight, 4)
-	set(&o.Queue, 16)
-	set(&o.Timeout, defaultTimeout)
-	set(&o.MinBackoff, 50*time.Millisecond)
-	set(&o.MaxBackoff, 5*time.Second)
+func (o ProducerOptions) withDefaults() ProducerOptions {
+	setDefault(&o.Durability, Durable)
+	setDefault(&o.BatchRecords, 512)
+	setDefault(&o.BatchBytes, 256<<10)
+	setDefault(&o.Linger, 5*time.Millisecond)
+	setDefault(&o.InFlight, 4)
+	setDefault(&o.Queue, 16)
+	setDefault(&o.Timeout, defaultTimeout)
+	setDefault(&o.MinBackoff, 50*time.Millisecond)
+	setDefault(&o.MaxBackoff, 5*time.Second)
 	o.BatchRecords = min(max(o.BatchRecords, 1), frame.MaxBatchRecords)
 	o.BatchBytes = min(max(o.BatchBytes, 1), frame.MaxPayloadBytes/2)
 	o.InFlight = max(o.InFlight, 1)
@@ -59,45 +58,45 @@ func (o ProducerOptions) fill() ProducerOptions {
 	return o
 }
 
-func set[T comparable](v *T, def T) {
+func setDefault[T comparable](v *T, def T) {
 	var zero T
 	if *v == zero {
 		*v = def
 	}
 }
 
-// Producer sends records in batches, several of them in flight, and reconnects
-// with a growing pause. It is safe for use by several goroutines. Records are sent
-// in the order of their Sends, but a batch that has to be taken apart comes later.
+// Producer sends records in batches, keeps several batches in flight, and reconnects with
+// exponential backoff. It is safe for concurrent use. Records are sent in the order of the Send
+// calls, except that a batch that has to be split is resent later.
 //
-// Each record that Send took gets exactly one Outcome. After an error of the
-// connection every record in flight on it is Unknown, and it is up to the caller
-// to send it again. Records that wait for a connection keep waiting.
+// Every record accepted by Send gets exactly one Outcome. After a connection error, the records in
+// flight are Unknown and the caller must resend them. Unsent records stay queued for the next
+// connection.
 type Producer struct {
-	opts  ProducerOptions
-	slots chan struct{} // one for each batch, from its first record to its outcome
-	wake  chan struct{} // the sender has something to look at
-	life  context.Context
-	end   context.CancelFunc // cuts everything off
-	done  chan struct{}      // the sender is gone
+	opts     ProducerOptions
+	slots    chan struct{} // one token per batch, from its first record until its outcome
+	wake     chan struct{} // wakes the sender
+	lifetime context.Context
+	abort    context.CancelFunc // aborts all work
+	done     chan struct{}      // closed when the sender exits
 
-	mu      sync.Mutex
-	current *batch   // takes records
-	queue   []*batch // complete
-	single  bool     // the daemon takes no batches
-	most    int      // records a batch; less than BatchRecords once the daemon refused that many
-	closed  bool
-	open    int           // batches with a slot
-	idle    chan struct{} // closed when open becomes zero, if somebody waits
+	mu         sync.Mutex
+	current    *batch   // the batch being filled
+	queue      []*batch // sealed batches
+	single     bool     // the daemon does not support batches
+	batchLimit int      // records per batch; lowered when the daemon refuses a batch
+	closed     bool
+	open       int           // batches holding a slot
+	idle       chan struct{} // set by Flush; closed when open reaches zero
 }
 
-// batch is a run of records that travel together.
+// batch is a sequence of records that are sent together.
 type batch struct {
-	flat   []byte // the payloads, one behind the other
-	ends   []int  // of each payload in flat
+	flat   []byte // concatenated payloads
+	ends   []int  // end offset of each payload in flat
 	report []func(Outcome)
-	// parts is how many parts of the batch that Send filled have no outcome yet; they
-	// share it, under Producer.mu. The last one gives the slot back.
+	// parts counts the unsettled parts of the original batch. It is shared by all parts and guarded
+	// by Producer.mu. The last part to settle releases the slot.
 	parts *int
 }
 
@@ -112,7 +111,7 @@ func (b *batch) payload(i int) []byte {
 	return b.flat[from:b.ends[i]]
 }
 
-// part returns records from to to as a batch of its own.
+// part returns records [from, to) as a separate batch.
 func (b *batch) part(from, to int) *batch {
 	p := &batch{parts: b.parts}
 	for i := from; i < to; i++ {
@@ -127,18 +126,17 @@ func (b *batch) add(payload []byte, report func(Outcome)) {
 	b.report = append(b.report, report)
 }
 
-// NewProducer returns a producer, which connects when there is a batch to send. It
-// must be closed.
+// NewProducer returns a producer, which connects on demand. The caller must close it.
 func NewProducer(opts ProducerOptions) *Producer {
-	opts = opts.fill()
+	opts = opts.withDefaults()
 	p := &Producer{
-		opts:  opts,
-		slots: make(chan struct{}, opts.Queue),
-		wake:  make(chan struct{}, 1),
-		done:  make(chan struct{}),
-		most:  opts.BatchRecords,
+		opts:       opts,
+		slots:      make(chan struct{}, opts.Queue),
+		wake:       make(chan struct{}, 1),
+		done:       make(chan struct{}),
+		batchLimit: opts.BatchRecords,
 	}
-	p.life, p.end = context.WithCancel(context.Background())
+	p.lifetime, p.abort = context.WithCancel(context.Background())
 	go func() {
 		defer close(p.done)
 		p.run()
@@ -146,17 +144,19 @@ func NewProducer(opts ProducerOptions) *Producer {
 	return p
 }
 
-// Send takes a record of 1 byte to 16 MiB less 7 bytes; payload is copied. While
-// Queue batches are under way it waits, until ctx ends. With a nil error, report
-// is called once, from a goroutine of the producer and in order within
-// a batch; it must not wait for the producer. With an error it is never called.
+// Send queues a copy of payload, a record of 1 byte to 16 MiB minus 7 bytes. If the queue is full,
+// it blocks until there is space or ctx is done.
+//
+// If Send returns nil, report is called exactly once, from one of the producer's goroutines and in
+// order within a batch. It must not block on the producer. If Send returns an error, report is
+// never called.
 func (p *Producer) Send(ctx context.Context, payload []byte, report func(Outcome)) error {
 	if err := checkBatch([][]byte{payload}); err != nil {
 		return err
 	}
 	slot := false
 	for {
-		taken, err := p.take(payload, report, &slot)
+		taken, err := p.tryAdd(payload, report, &slot)
 		if err != nil || taken {
 			if slot {
 				<-p.slots
@@ -167,23 +167,23 @@ func (p *Producer) Send(ctx context.Context, payload []byte, report func(Outcome
 		case p.slots <- struct{}{}:
 			slot = true
 		case <-ctx.Done():
-			return fmt.Errorf("weir: wait for room: %w", ctx.Err())
-		case <-p.life.Done():
+			return fmt.Errorf("weir: wait for queue space: %w", ctx.Err())
+		case <-p.lifetime.Done():
 			return ErrClosed
 		}
 	}
 }
 
-// take puts a record into the current batch, or into a new one if slot says that
-// there is one for it, which it uses up then.
-func (p *Producer) take(payload []byte, report func(Outcome), slot *bool) (bool, error) {
+// tryAdd adds a record to the current batch. Starting a new batch consumes the caller's slot and
+// clears *slot; without a slot, tryAdd returns false.
+func (p *Producer) tryAdd(payload []byte, report func(Outcome), slot *bool) (bool, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
 		return false, ErrClosed
 	}
 	if b := p.current; b != nil && len(b.flat)+len(payload) > p.opts.BatchBytes {
-		p.seal()
+		p.sealLocked()
 	}
 	if p.current == nil {
 		if !*slot {
@@ -193,26 +193,26 @@ func (p *Producer) take(payload []byte, report func(Outcome), slot *bool) (bool,
 		b := &batch{parts: new(1)}
 		p.current = b
 		p.open++
-		time.AfterFunc(p.opts.Linger, func() { p.lingered(b) })
+		time.AfterFunc(p.opts.Linger, func() { p.lingerExpired(b) })
 	}
 	p.current.add(payload, report)
-	if p.current.len() >= p.most || len(p.current.flat) >= p.opts.BatchBytes {
-		p.seal()
+	if p.current.len() >= p.batchLimit || len(p.current.flat) >= p.opts.BatchBytes {
+		p.sealLocked()
 	}
 	return true, nil
 }
 
-// lingered seals a batch whose first record has waited long enough.
-func (p *Producer) lingered(b *batch) {
+// lingerExpired seals b if it is still being filled.
+func (p *Producer) lingerExpired(b *batch) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.current == b {
-		p.seal()
+		p.sealLocked()
 	}
 }
 
-// seal completes the current batch. Called with mu held.
-func (p *Producer) seal() {
+// sealLocked moves the current batch to the queue.
+func (p *Producer) sealLocked() {
 	if p.current == nil {
 		return
 	}
@@ -228,11 +228,11 @@ func (p *Producer) signal() {
 	}
 }
 
-// Flush sends what there is without lingering, and waits until every record that was
-// taken before has its outcome, or ctx ends.
+// Flush sends the current batch without lingering, and waits until every record has an outcome or
+// ctx is done. That includes records sent while it waits.
 func (p *Producer) Flush(ctx context.Context) error {
 	p.mu.Lock()
-	p.seal()
+	p.sealLocked()
 	if p.open == 0 {
 		p.mu.Unlock()
 		return nil
@@ -250,21 +250,20 @@ func (p *Producer) Flush(ctx context.Context) error {
 	}
 }
 
-// Close takes no more records, flushes, and ends the connection. If ctx ends before
-// that, what has no outcome yet becomes Unknown and the error of ctx is returned.
-// Every report was called when Close returns. A second call does the same.
+// Close stops accepting records, flushes, and closes the connection. If ctx is done first, the
+// remaining records are reported as Unknown and Close returns the context's error. All callbacks
+// have run when it returns. It may be called more than once.
 func (p *Producer) Close(ctx context.Context) error {
 	p.mu.Lock()
 	p.closed = true
 	p.mu.Unlock()
 	err := p.Flush(ctx)
-	p.end()
+	p.abort()
 	<-p.done
 	return err
 }
 
-// settled is called after the reports of a batch. With the last part of it the
-// slot is given back.
+// settled is called after b's outcomes are reported. It releases the slot if b was the last part.
 func (p *Producer) settled(b *batch) {
 	p.mu.Lock()
 	*b.parts--
@@ -278,13 +277,12 @@ func (p *Producer) settled(b *batch) {
 	}
 	p.mu.Unlock()
 	if last {
-		<-p.slots // its own token is in there
+		<-p.slots // never blocks: b holds a token
 	}
 }
 
-// again puts a batch that has to be sent once more, whole or in parts, in front of
-// the queue.
-func (p *Producer) again(parts ...*batch) {
+// requeue puts a batch, or the parts it was split into, at the front of the queue.
+func (p *Producer) requeue(parts ...*batch) {
 	p.mu.Lock()
 	*parts[0].parts += len(parts) - 1
 	p.queue = append(parts, p.queue...)
@@ -292,8 +290,8 @@ func (p *Producer) again(parts ...*batch) {
 	p.signal()
 }
 
-// all reports one outcome for all records.
-func (p *Producer) all(b *batch, o Outcome) {
+// reportAll reports the same outcome for every record of b.
+func (p *Producer) reportAll(b *batch, o Outcome) {
 	for _, report := range b.report {
 		report(o)
 	}

@@ -103,7 +103,7 @@ func TestProducerDeliversAll(t *testing.T) {
 	}
 }
 
-// The order of one goroutine's records is kept.
+// Records from one goroutine stay in order.
 func TestProducerKeepsOrder(t *testing.T) {
 	d := startDaemon(t, ingest.Config{})
 	p := NewProducer(ProducerOptions{Path: d.path, BatchRecords: 7})
@@ -117,7 +117,7 @@ func TestProducerKeepsOrder(t *testing.T) {
 	closeAll(t, p)
 	for i, got := range order {
 		if got != i {
-			t.Fatalf("outcome %d is that of record %d", i, got)
+			t.Fatalf("outcome %d belongs to record %d", i, got)
 		}
 	}
 	if len(order) != 100 {
@@ -125,7 +125,7 @@ func TestProducerKeepsOrder(t *testing.T) {
 	}
 }
 
-// A record is sent when it has lingered, without another one or a flush.
+// A lone record is sent after Linger, without a flush.
 func TestProducerLingers(t *testing.T) {
 	d := startDaemon(t, ingest.Config{})
 	p := NewProducer(ProducerOptions{Path: d.path, Linger: time.Millisecond})
@@ -139,8 +139,8 @@ func TestProducerLingers(t *testing.T) {
 	closeAll(t, p)
 }
 
-// A daemon that comes late, goes away and comes back: nothing that waits is lost, and what
-// was in flight is reported.
+// The daemon starts late and then restarts. No queued record is lost, and records in flight get an
+// outcome.
 func TestProducerReconnects(t *testing.T) {
 	d := startDaemon(t, ingest.Config{})
 	d.stop()
@@ -161,7 +161,7 @@ func TestProducerReconnects(t *testing.T) {
 	d.serve(t, ingest.Config{Path: d.path})
 	send(t, p, &y, "after", 100)
 	closeAll(t, p)
-	// Between, the producer may have written one batch into a connection that was ending.
+	// The producer may have written one batch to the closing connection.
 	got := y.states(t, 200)
 	if got[Refused] != 0 || got[Acked] < 190 {
 		t.Errorf("states %v", got)
@@ -174,7 +174,7 @@ func TestProducerReconnects(t *testing.T) {
 	}
 }
 
-// Clear bits are Unknown, set ones Acked.
+// A set bit is reported as Acked, a clear bit as Unknown.
 func TestProducerReportsBits(t *testing.T) {
 	var payloads [][]byte
 	for i := range 9 {
@@ -199,7 +199,7 @@ func TestProducerReportsBits(t *testing.T) {
 	}
 }
 
-// An answer to a batch of another size says nothing about this one.
+// A reply with the wrong record count acks nothing.
 func TestProducerChecksTheEchoedCount(t *testing.T) {
 	size := len(frame.AppendPushBatch(nil, record.Durable, []byte("r 0"), []byte("r 1")))
 	path := script(t, func(_ int, nc net.Conn) {
@@ -214,8 +214,8 @@ func TestProducerChecksTheEchoedCount(t *testing.T) {
 	}
 }
 
-// A daemon with lower caps gets smaller batches; a record that it refuses alone is
-// Refused, and the others are not.
+// Batches are split to fit a daemon with lower limits. Only a record that is too large by itself is
+// Refused.
 func TestProducerSplitsRefusedBatches(t *testing.T) {
 	d := startDaemon(t, ingest.Config{MaxBatchRecords: 5, MaxPayloadBytes: 200})
 	p := NewProducer(ProducerOptions{
@@ -238,12 +238,12 @@ func TestProducerSplitsRefusedBatches(t *testing.T) {
 	}
 	for s, n := range d.records(t) {
 		if n != 1 {
-			t.Errorf("%q is there %d times: a refused batch stores nothing", s, n)
+			t.Errorf("%q is stored %d times: a refused batch stores nothing", s, n)
 		}
 	}
 }
 
-// A daemon that does not know batches gets single pushes, on a fresh connection.
+// If the daemon does not support batches, the producer reconnects and sends single pushes.
 func TestProducerFallsBackToPushes(t *testing.T) {
 	batch := len(frame.AppendPushBatch(nil, record.Durable, []byte("r 0"), []byte("r 1")))
 	single := len(frame.Append(nil, frame.Push, record.Durable, []byte("r 0")))
@@ -267,7 +267,7 @@ func TestProducerFallsBackToPushes(t *testing.T) {
 	}
 }
 
-// A failed sync is Unknown, and the connection goes on.
+// A failed sync is reported as Unknown, and the connection stays open.
 func TestProducerReportsFailedSyncs(t *testing.T) {
 	d := startDaemon(t, ingest.Config{})
 	p := NewProducer(ProducerOptions{Path: d.path, BatchRecords: 4})
@@ -291,13 +291,13 @@ func TestProducerReportsFailedSyncs(t *testing.T) {
 	}
 }
 
-// A close whose time is over reports what is left, once.
+// With an expired context, Close reports each remaining record exactly once.
 func TestProducerCloseHonoursItsContext(t *testing.T) {
 	tests := []struct {
 		name string
 		path func(t *testing.T) string
 	}{
-		{"nobody there", func(t *testing.T) string { return t.TempDir() + "/none" }},
+		{"no daemon", func(t *testing.T) string { return t.TempDir() + "/none" }},
 		{"no answer", func(t *testing.T) string {
 			d := startDaemon(t, ingest.Config{})
 			gate := vfstest.NewGate()
@@ -326,8 +326,8 @@ func TestProducerCloseHonoursItsContext(t *testing.T) {
 	}
 }
 
-// Send waits for room no longer than its context.
-func TestProducerPushesBack(t *testing.T) {
+// Send blocks on a full queue only until its context is done.
+func TestProducerAppliesBackpressure(t *testing.T) {
 	p := NewProducer(ProducerOptions{Path: t.TempDir() + "/none", BatchRecords: 1, InFlight: 1, Queue: 3})
 	var y tally
 	send(t, p, &y, "r", 3)
@@ -343,7 +343,7 @@ func TestProducerPushesBack(t *testing.T) {
 }
 
 func TestBackoffGrowsToItsBound(t *testing.T) {
-	o := ProducerOptions{}.fill()
+	o := ProducerOptions{}.withDefaults()
 	if o.Jitter() >= 1 || o.MinBackoff != 50*time.Millisecond || o.MaxBackoff != 5*time.Second {
 		t.Errorf("defaults %+v", o)
 	}

@@ -17,7 +17,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// watchdog ends a test that hangs; no test waits for it.
+// watchdog is the timeout for a hung test. Passing tests never reach it.
 const watchdog = 10 * time.Second
 
 // daemon is the real server over a real log on an in-memory disk.
@@ -45,15 +45,15 @@ func startDaemon(t testing.TB, cfg ingest.Config) *daemon {
 	return d
 }
 
-// serve starts a server on the log; stop ends it.
+// serve starts a server on the log; d.stop shuts it down.
 func (d *daemon) serve(t testing.TB, cfg ingest.Config) {
 	t.Helper()
 	srv, err := ingest.New(cfg, []ingest.Appender{d.log.Writable()[0]})
 	if err != nil {
 		t.Fatal(err)
 	}
-	served := make(chan error, 1)
-	go func() { served <- srv.Serve(context.Background()) }()
+	serveErr := make(chan error, 1)
+	go func() { serveErr <- srv.Serve(context.Background()) }()
 	stopped := false
 	d.stop = func() {
 		if stopped {
@@ -63,14 +63,14 @@ func (d *daemon) serve(t testing.TB, cfg ingest.Config) {
 		if err := srv.Shutdown(context.Background()); err != nil {
 			t.Error(err)
 		}
-		if err := <-served; err != nil {
+		if err := <-serveErr; err != nil {
 			t.Error(err)
 		}
 	}
 	t.Cleanup(d.stop)
 }
 
-// records returns how often each payload is in the log.
+// records counts the occurrences of each payload in the log.
 func (d *daemon) records(t testing.TB) map[string]int {
 	t.Helper()
 	out := map[string]int{}
@@ -92,7 +92,7 @@ func (d *daemon) records(t testing.TB) map[string]int {
 	}
 }
 
-// script is a server that answers each connection with what a function does.
+// script starts a server that calls serve for each connection, one at a time.
 func script(t testing.TB, serve func(n int, nc net.Conn)) (path string) {
 	t.Helper()
 	path = filepath.Join(t.TempDir(), "s")

@@ -10,30 +10,30 @@ import (
 	"github.com/weir-agent/weir/ingest/frame"
 )
 
-// session is one connection of a producer: the sender puts batches in and writes
-// them, the receiver takes them out in order and reads their answers.
+// session is one connection of a Producer. The sender adds batches to pending and writes them; the
+// receiver removes them in order as their replies arrive.
 type session struct {
-	p       *Producer
-	link    *link
-	single  bool
-	room    chan struct{} // a token for each batch in flight
-	pending chan *batch
-	put     int           // batches that the sender put in
-	unsent  int           // number of the one that it did not write, if there is one
-	dead    chan struct{} // closed when nothing more can be answered
-	over    chan struct{} // closed when the receiver is gone
-	out     []byte
+	p        *Producer
+	conn     *conn
+	single   bool
+	window   chan struct{} // a token for each batch in flight
+	pending  chan *batch
+	enqueued int           // batches added to pending
+	unsent   int           // 1-based index of the batch that was added but not written, or 0
+	dead     chan struct{} // closed when no more replies will be read
+	done     chan struct{} // closed when the receiver exits
+	out      []byte
 
 	mu       sync.Mutex
-	inFlight int // batches that were put in and not answered; the read deadline is that of the first
+	inFlight int // batches awaiting a reply; the read deadline applies to the oldest
 
-	// Of the receiver, to be read when it is over:
-	useful bool  // a record was acked
-	broken error // why it is over
-	took   int   // batches that it took
+	// Owned by the receiver until done is closed.
+	progressed bool  // a record was acked
+	broken     error // why the receiver exited
+	dequeued   int   // batches removed from pending
 }
 
-// run is the sender.
+// run is the sender goroutine.
 func (p *Producer) run() {
 	var s *session
 	defer func() {
@@ -49,7 +49,7 @@ func (p *Producer) run() {
 			return
 		}
 		if s == nil {
-			// The error of a try is that of the socket; the pauses between tries say enough.
+			// Dial errors are not reported: the batch is retried after a backoff.
 			s, _ = p.connect()
 		}
 		if s != nil && s.send(b) {
@@ -59,21 +59,21 @@ func (p *Producer) run() {
 		taken := false
 		if s != nil {
 			taken = s.finish(true)
-			if s.useful {
+			if s.progressed {
 				failures = 0
 			}
 			s = nil
 		}
 		if !taken {
-			p.again(b) // not a byte of it was written
+			p.requeue(b) // none of it was written
 		}
-		if failures > 0 && !p.pause(failures) {
+		if failures > 0 && !p.backoff(failures) {
 			return
 		}
 	}
 }
 
-// nextBatch waits for a complete batch; nil at the end of the producer.
+// nextBatch waits for a sealed batch. It returns nil when the producer shuts down.
 func (p *Producer) nextBatch() *batch {
 	for {
 		p.mu.Lock()
@@ -88,27 +88,27 @@ func (p *Producer) nextBatch() *batch {
 		}
 		select {
 		case <-p.wake:
-		case <-p.life.Done():
+		case <-p.lifetime.Done():
 			return nil
 		}
 	}
 }
 
-// abandon reports what was never sent.
+// abandon reports all unsent records as Unknown.
 func (p *Producer) abandon() {
 	p.mu.Lock()
 	p.closed = true
-	p.seal()
+	p.sealLocked()
 	rest := p.queue
 	p.queue = nil
 	p.mu.Unlock()
 	for _, b := range rest {
-		p.all(b, Outcome{Unknown, ErrClosed})
+		p.reportAll(b, Outcome{Unknown, ErrClosed})
 	}
 }
 
-// pause rests before another try; it reports whether the producer still lives.
-func (p *Producer) pause(failures int) bool {
+// backoff sleeps before a retry. It returns false if the producer shuts down meanwhile.
+func (p *Producer) backoff(failures int) bool {
 	d := p.opts.MaxBackoff
 	if shift := failures - 1; shift < 20 {
 		d = min(d, p.opts.MinBackoff<<shift)
@@ -118,13 +118,15 @@ func (p *Producer) pause(failures int) bool {
 	select {
 	case <-timer.C:
 		return true
-	case <-p.life.Done():
+	case <-p.lifetime.Done():
 		return false
 	}
 }
 
 func (p *Producer) connect() (*session, error) {
-	l, err := dial(p.life, p.opts.Path)
+	ctx, cancel := context.WithTimeout(p.lifetime, p.opts.Timeout)
+	defer cancel()
+	l, err := dial(ctx, p.opts.Path)
 	if err != nil {
 		return nil, err
 	}
@@ -132,43 +134,42 @@ func (p *Producer) connect() (*session, error) {
 	single := p.single || p.opts.BatchRecords == 1
 	p.mu.Unlock()
 	s := &session{
-		p: p, link: l, single: single,
-		room:    make(chan struct{}, p.opts.InFlight),
+		p: p, conn: l, single: single,
+		window:  make(chan struct{}, p.opts.InFlight),
 		pending: make(chan *batch, p.opts.InFlight),
-		dead:    make(chan struct{}), over: make(chan struct{}),
+		dead:    make(chan struct{}), done: make(chan struct{}),
 	}
 	go s.receive()
 	return s, nil
 }
 
-// send writes a batch once there is room in flight. It reports false if nothing of
-// it was written: then the session is of no more use. After a write that failed in
-// the middle the receiver finds out what was answered.
+// send waits for space in the window and writes b. It returns false if nothing was written, in
+// which case the session is unusable. After a partial write it returns true, and the receiver
+// determines the outcome.
 func (s *session) send(b *batch) bool {
 	select {
-	case s.room <- struct{}{}:
+	case s.window <- struct{}{}:
 	case <-s.dead:
 		return false
-	case <-s.p.life.Done():
+	case <-s.p.lifetime.Done():
 		return false
 	}
-	s.pending <- b // there is room in it for as many as in flight
-	s.put++
-	s.unsent = s.put
-	if !s.began() {
+	s.pending <- b // never blocks: same capacity as window
+	s.enqueued++
+	s.unsent = s.enqueued
+	if !s.beginRequest() {
 		return false
 	}
 	s.encode(b)
-	n, err := s.link.write(s.out, time.Now().Add(s.p.opts.Timeout))
+	n, err := s.conn.write(s.out, time.Now().Add(s.p.opts.Timeout))
 	if n == 0 && err != nil {
-		s.link.nc.Close()
+		s.conn.nc.Close()
 		return false
 	}
 	s.unsent = 0
 	if err != nil {
-		// The Nack of a frame that was refused by its header may be there to be read,
-		// so only the writing side ends here.
-		endWriting(s.link)
+		// Close only the write side: if the daemon rejected the header, its Nack is still readable.
+		closeWrite(s.conn)
 	}
 	return true
 }
@@ -188,16 +189,16 @@ func (s *session) encode(b *batch) {
 	s.out = frame.AppendPushBatch(s.out, s.p.opts.Durability, payloads...)
 }
 
-// endWriting ends a connection's writing side, or all of it if it has no sides.
-func endWriting(l *link) {
+// closeWrite half-closes the connection, or closes it if that is not possible.
+func closeWrite(l *conn) {
 	if half, ok := l.nc.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
 		return
 	}
 	l.nc.Close()
 }
 
-// began counts a batch as in flight; false if the session is dead.
-func (s *session) began() bool {
+// beginRequest counts a batch as in flight. It returns false if the session is dead.
+func (s *session) beginRequest() bool {
 	select {
 	case <-s.dead:
 		return false
@@ -207,13 +208,13 @@ func (s *session) began() bool {
 	defer s.mu.Unlock()
 	s.inFlight++
 	if s.inFlight == 1 {
-		return s.link.nc.SetReadDeadline(time.Now().Add(s.p.opts.Timeout)) == nil
+		return s.conn.nc.SetReadDeadline(time.Now().Add(s.p.opts.Timeout)) == nil
 	}
 	return true
 }
 
-// ended counts a batch as answered and sets the deadline of the next one.
-func (s *session) ended() error {
+// endRequest counts a reply and resets the read deadline for the next batch.
+func (s *session) endRequest() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.inFlight--
@@ -221,42 +222,42 @@ func (s *session) ended() error {
 	if s.inFlight > 0 {
 		deadline = time.Now().Add(s.p.opts.Timeout)
 	}
-	if err := s.link.nc.SetReadDeadline(deadline); err != nil {
+	if err := s.conn.nc.SetReadDeadline(deadline); err != nil {
 		return fmt.Errorf("weir: read the reply: %w", err)
 	}
 	return nil
 }
 
-// finish ends the session and waits until everything that was written has its
-// outcome; at the end of the producer, or where a batch could not be written, that
-// is at once. It reports whether the receiver has dealt with the
-// batch that was not written.
+// finish closes the session and waits until every written batch has an outcome. It does not wait
+// for replies if the producer is shutting down or a write failed. It reports whether the receiver
+// has already handled the unwritten batch.
 func (s *session) finish(failed bool) (taken bool) {
 	close(s.pending)
-	unhook := context.AfterFunc(s.p.life, func() { s.link.nc.Close() })
-	defer unhook()
 	if !failed {
-		endWriting(s.link) // the daemon answers what it has and closes
+		closeWrite(s.conn) // the daemon sends its remaining replies and closes
 	}
-	<-s.over
-	taken = s.unsent != 0 && s.took >= s.unsent
-	for b := range s.pending { // what the receiver left
-		s.took++
-		if s.took != s.unsent {
-			s.p.all(b, Outcome{Unknown, s.broken})
+	<-s.done
+	taken = s.unsent != 0 && s.dequeued >= s.unsent
+	for b := range s.pending { // batches without a reply
+		s.dequeued++
+		if s.dequeued != s.unsent {
+			s.p.reportAll(b, Outcome{Unknown, s.broken})
 		}
 	}
 	return taken
 }
 
-// receive reads the answers in order until the connection ends, however it does.
-// It waits for bytes, not for a batch, so that it notices an end between batches.
+// receive reads replies in order until the connection closes or fails. It blocks on the socket, not
+// on pending, so that it notices when an idle connection closes.
 func (s *session) receive() {
-	defer close(s.over)
-	defer s.link.nc.Close()
+	defer close(s.done)
+	defer s.conn.nc.Close()
 	defer close(s.dead)
+	// Shutdown closes the connection, which also interrupts a blocked write.
+	unhook := context.AfterFunc(s.p.lifetime, func() { s.conn.nc.Close() })
+	defer unhook()
 	for s.broken == nil {
-		if _, err := s.link.in.Peek(1); err != nil {
+		if _, err := s.conn.in.Peek(1); err != nil {
 			s.broken = fmt.Errorf("weir: read the reply: %w", err)
 			return
 		}
@@ -266,27 +267,27 @@ func (s *session) receive() {
 		default:
 		}
 		if b == nil {
-			s.broken = fmt.Errorf("%w: nothing was asked", errReply)
+			s.broken = fmt.Errorf("%w: no request is in flight", errReply)
 			return
 		}
-		s.took++
+		s.dequeued++
 		if s.single {
 			s.broken = s.settleSingle(b)
 		} else {
 			s.broken = s.settleBatch(b)
 		}
-		if err := s.ended(); s.broken == nil {
+		if err := s.endRequest(); s.broken == nil {
 			s.broken = err
 		}
 		if s.broken == nil {
-			<-s.room
+			<-s.window
 		}
 	}
 }
 
-// settleBatch settles a batch by its one answer. An error ends the session.
+// settleBatch reads the reply to b and reports the outcomes. An error ends the session.
 func (s *session) settleBatch(b *batch) (broken error) {
-	reply, err := s.link.read(frame.PushBatch)
+	reply, err := s.conn.read(frame.PushBatch)
 	var bits frame.Bitmap
 	if err == nil {
 		bits, err = frame.ParseAckBatch(reply, b.len())
@@ -294,7 +295,7 @@ func (s *session) settleBatch(b *batch) (broken error) {
 	if err == nil {
 		for i, report := range b.report {
 			if bits.Get(i) {
-				s.useful = true
+				s.progressed = true
 				report(Outcome{State: Acked})
 			} else {
 				report(Outcome{Unknown, ErrNotDurable})
@@ -307,23 +308,23 @@ func (s *session) settleBatch(b *batch) (broken error) {
 	if errors.As(err, &nack) {
 		switch {
 		case nack.Reason.Transient():
-			s.p.all(b, Outcome{Unknown, err})
+			s.p.reportAll(b, Outcome{Unknown, err})
 			return nil
 		case nack.Reason == frame.UnknownMessage:
-			// The daemon is too old for batches; nothing of this one was stored.
-			s.p.sendSingly()
-			s.p.again(b)
+			// The daemon does not support batches. Nothing was stored.
+			s.p.disableBatching()
+			s.p.requeue(b)
 			return err
 		case nack.Reason == frame.PayloadTooLarge && b.len() > 1:
-			// Its caps are lower than ours; nothing was stored.
-			s.p.learn(b.len() / 2)
-			s.p.again(b.part(0, b.len()/2), b.part(b.len()/2, b.len()))
+			// The daemon's limits are lower than ours. Nothing was stored.
+			s.p.setBatchLimit(b.len() / 2)
+			s.p.requeue(b.part(0, b.len()/2), b.part(b.len()/2, b.len()))
 			return err
 		case nack.Reason == frame.PayloadTooLarge:
-			s.p.learn(s.p.opts.BatchRecords) // it was the record, not the batch
+			s.p.setBatchLimit(s.p.opts.BatchRecords) // the record was too large, not the batch
 		}
 	}
-	s.p.all(b, Outcome{StateOf(err), err})
+	s.p.reportAll(b, Outcome{StateOf(err), err})
 	return err
 }
 
@@ -334,28 +335,28 @@ func (s *session) settleSingle(b *batch) (broken error) {
 			report(Outcome{Unknown, broken})
 			continue
 		}
-		_, err := s.link.read(frame.Push)
+		_, err := s.conn.read(frame.Push)
 		if err == nil {
-			s.useful = true
+			s.progressed = true
 		}
 		report(Outcome{StateOf(err), err})
 		var nack *NackError
 		if err != nil && !(errors.As(err, &nack) && nack.Reason.Transient()) {
-			broken = fmt.Errorf("weir: record %d of its batch ended the connection: %w", i, err)
+			broken = fmt.Errorf("weir: record %d of the batch caused a disconnect: %w", i, err)
 		}
 	}
 	s.p.settled(b)
 	return broken
 }
 
-// learn sets how many records the next batches have.
-func (p *Producer) learn(most int) {
+// setBatchLimit sets the maximum number of records in future batches.
+func (p *Producer) setBatchLimit(batchLimit int) {
 	p.mu.Lock()
-	p.most = most
+	p.batchLimit = batchLimit
 	p.mu.Unlock()
 }
 
-func (p *Producer) sendSingly() {
+func (p *Producer) disableBatching() {
 	p.mu.Lock()
 	p.single = true
 	p.mu.Unlock()

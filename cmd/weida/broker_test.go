@@ -1,18 +1,20 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net"
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 )
 
-// brokerDir is the folder of a broker, with its configuration.
+// brokerDir creates a broker's directory and configuration file.
 func brokerDir(t *testing.T, more string) (dir, file string) {
 	t.Helper()
 	dir = t.TempDir()
@@ -35,7 +37,7 @@ func broker(t *testing.T, file string, queues int) (*process, []string) {
 	return p, strings.Fields(out)
 }
 
-// kill ends a process at once.
+// kill kills the process and waits for it to exit.
 func (p *process) kill() {
 	p.t.Helper()
 	if err := p.cmd.Process.Kill(); err != nil {
@@ -44,16 +46,15 @@ func (p *process) kill() {
 	<-p.done
 }
 
-// stopped ends a process with SIGTERM and wants it to end well.
-func (p *process) stopped() {
+// mustStop sends SIGTERM and expects exit status 0.
+func (p *process) mustStop() {
 	p.t.Helper()
 	if r := p.stop(); r.code != 0 {
-		p.t.Errorf("it ended with %d: %s", r.code, r.err)
+		p.t.Errorf("exit status %d, want 0: %s", r.code, r.err)
 	}
 }
 
-// What was confirmed is there after the broker was killed, and after it was stopped; what was
-// settled is not.
+// Confirmed messages survive a kill and a clean stop. Settled messages do not come back.
 func TestBrokerKeepsMessages(t *testing.T) {
 	dir, file := brokerDir(t, "[[queue]]\npath = \"/q\"\n[[queue]]\npath = \"/memory\"\ndurability = \"memory\"\n")
 	admin := filepath.Join(dir, "a")
@@ -64,9 +65,9 @@ func TestBrokerKeepsMessages(t *testing.T) {
 	run(t, strings.NewReader("gone"), "request", urls[1], "--framing", "raw").want(t, 0, "", "")
 	p.kill()
 	p, urls = broker(t, file, 2)
-	// Over the socket, as it is certain there that the settlement is heard before the link ends.
+	// Use the socket, where the settlement is sure to arrive before the link closes.
 	run(t, nil, "sub", urls[2], "--queue", "--count", "1").want(t, 0, "one\n", "")
-	p.stopped()
+	p.mustStop()
 	p, urls = broker(t, file, 2)
 	r := run(t, nil, "queue", "peek", "/q", "--admin", admin)
 	if lines := strings.Split(r.out, "\n"); r.code != 0 || len(lines) != 3 || !strings.Contains(lines[0], `"two"`) ||
@@ -93,24 +94,24 @@ func TestBrokerKeepsMessages(t *testing.T) {
 	follow.out.wait(t, contains("twothree"))
 	run(t, strings.NewReader("four"), "request", urls[0], "--framing", "raw").want(t, 0, "", "")
 	follow.out.wait(t, contains("twothreefour"))
-	follow.stopped()
-	p.stopped()
+	follow.mustStop()
+	p.mustStop()
 }
 
-// A message that is too long for its consumer goes back to the queue, and the consumer does not
-// hang or go round with it.
-func TestSubGivesBackWhatIsTooLong(t *testing.T) {
+// A message that is too long for the consumer is requeued, and the consumer neither hangs nor
+// loops.
+func TestSubRequeuesOversizedMessage(t *testing.T) {
 	dir, file := brokerDir(t, "[[queue]]\npath = \"/q\"\n")
 	p, urls := broker(t, file, 1)
 	run(t, strings.NewReader("four"), "request", urls[0], "--framing", "raw").want(t, 0, "", "")
 	run(t, nil, "sub", urls[1], "--queue", "--count", "1", "--max-bytes", "3").want(t, 1, "", "--max-bytes 3")
 	run(t, nil, "queue", "peek", "/q", "--raw", "--admin", filepath.Join(dir, "a")).want(t, 0, "four", "")
 	run(t, nil, "sub", urls[1], "--queue", "--count", "1").want(t, 0, "four\n", "")
-	p.stopped()
+	p.mustStop()
 }
 
-// What sub has printed when it ends is settled, and nothing else is: consumers that come and go print
-// each message once.
+// sub settles exactly the messages that it has printed, so successive consumers print each message
+// once.
 func TestSubSettlesWhatItPrints(t *testing.T) {
 	dir, file := brokerDir(t, "[[queue]]\npath = \"/q\"\n")
 	p, urls := broker(t, file, 1)
@@ -130,8 +131,8 @@ func TestSubSettlesWhatItPrints(t *testing.T) {
 				}
 				stopped := start(t, nil, nil, "sub", url, "--queue", "--count", "20")
 				stopped.out.wait(t, contains("\n"))
-				_ = stopped.cmd.Process.Signal(syscall.SIGTERM) // it may have ended with its last message
-				printed += counted.out + stopped.end().out
+				_ = stopped.cmd.Process.Signal(syscall.SIGTERM) // it may have exited already
+				printed += counted.out + stopped.wait().out
 			}
 			left := messages - strings.Count(printed, "\n")
 			printed += run(t, nil, "sub", url, "--queue", "--count", fmt.Sprint(left)).out
@@ -147,15 +148,64 @@ func TestSubSettlesWhatItPrints(t *testing.T) {
 			run(t, nil, "queue", "peek", "/q", "--admin", filepath.Join(dir, "a")).want(t, 0, "", "")
 		})
 	}
-	p.stopped()
+	p.mustStop()
 }
 
-// A queue that the configuration names no more, or keeps in memory now, is told of: it may hold
-// what was confirmed.
-func TestBrokerTellsOfQueuesThatItDoesNotServe(t *testing.T) {
+// All of a producer's messages are delivered in order, even though they exceed the queue's
+// capacity.
+func TestQueuePreservesProducerOrder(t *testing.T) {
+	_, file := brokerDir(t, "[[queue]]\npath = \"/q\"\nmax_bytes = \"1MB\"\n")
+	p, urls := broker(t, file, 1)
+	var in strings.Builder
+	const messages = 20_000
+	for i := range messages {
+		fmt.Fprintln(&in, i)
+	}
+	for over, url := range map[string]string{"quic": urls[0], "unix": urls[1]} {
+		t.Run(over, func(t *testing.T) {
+			sub := start(t, nil, nil, "sub", url, "--queue", "--count", fmt.Sprint(messages))
+			run(t, strings.NewReader(in.String()), "send", url).want(t, 0, "",
+				fmt.Sprintf("%d of %[1]d messages arrived, %[1]d were accepted\n", messages))
+			got := sub.wait()
+			if got.code != 0 || got.out != in.String() {
+				t.Errorf("exit %d, %d bytes of %d, in order: %v", got.code, len(got.out), in.Len(),
+					slices.IsSortedFunc(strings.Fields(got.out), func(a, b string) int {
+						return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b))
+					}))
+			}
+		})
+	}
+	p.mustStop()
+}
+
+// send reports that it is blocked on a full queue, and continues when there is space.
+func TestSendToAFullQueueWaits(t *testing.T) {
+	_, file := brokerDir(t, "[[queue]]\npath = \"/q\"\nmax_bytes = \"64KiB\"\n")
+	p, urls := broker(t, file, 1)
+	const messages = 10_000
+	var in strings.Builder
+	for i := range messages {
+		fmt.Fprintln(&in, i)
+	}
+	send := start(t, strings.NewReader(in.String()), nil, "send", urls[0])
+	send.stderr.wait(t, contains("is not accepting messages"))
+	got, sent := run(t, nil, "sub", urls[1], "--queue", "--count", fmt.Sprint(messages)), send.wait()
+	for i, line := range strings.Fields(got.out) {
+		if line != fmt.Sprint(i) {
+			t.Fatalf("got message %s, want %d; send printed:\n%s", line, i, sent.err)
+		}
+	}
+	got.want(t, 0, in.String(), "")
+	sent.want(t, 0, "", "10000 were accepted")
+	p.mustStop()
+}
+
+// A queue that was removed from the configuration or made memory-only may still have confirmed
+// messages on disk.
+func TestBrokerWarnsAboutUnconfiguredQueues(t *testing.T) {
 	_, file := brokerDir(t, "[[queue]]\npath = \"/a\"\n[[queue]]\npath = \"/b\"\n[[queue]]\npath = \"/c\"\n")
 	p, _ := broker(t, file, 3)
-	p.stopped()
+	p.mustStop()
 	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -166,26 +216,26 @@ func TestBrokerTellsOfQueuesThatItDoesNotServe(t *testing.T) {
 		t.Fatal(err)
 	}
 	p, _ = broker(t, file, 3)
-	p.stopped()
-	note := p.note.wait(t, contains("serving"))
+	p.mustStop()
+	stderr := p.stderr.wait(t, contains("serving"))
 	for name, want := range map[string]bool{"%2Fa": true, "%2Fb": true, "%2Fc": false, "%2Fother": false} {
-		if got := strings.Contains(note, "folder=queues/"+name+"\n"); got != want {
-			t.Errorf("%s: told %t, want %t", name, got, want)
+		if got := strings.Contains(stderr, "folder=queues/"+name+"\n"); got != want {
+			t.Errorf("%s: warned %t, want %t", name, got, want)
 		}
 	}
 }
 
-// A second broker on the folder is refused before it touches anything.
-func TestBrokerIsAlone(t *testing.T) {
+// A second broker on the same directory fails before it changes anything.
+func TestBrokerLocksDataDir(t *testing.T) {
 	_, file := brokerDir(t, "[[queue]]\npath = \"/q\"\n")
 	p, _ := broker(t, file, 1)
 	run(t, nil, "broker", "run", "--config", file).want(t, 1, "", "another broker is running on it; stop it")
-	p.stopped()
+	p.mustStop()
 }
 
-// SIGHUP applies what a running broker can change, and names what needs a restart. A faulty
+// SIGHUP applies the reloadable settings and lists those that need a restart. An invalid
 // configuration changes nothing.
-func TestBrokerReadsItsConfigurationAgain(t *testing.T) {
+func TestBrokerReloadsConfig(t *testing.T) {
 	_, file := brokerDir(t, "[[queue]]\npath = \"/q\"\n[log]\nlevel = \"info\"\n")
 	p, _ := broker(t, file, 1)
 	text, err := os.ReadFile(file)
@@ -200,15 +250,15 @@ func TestBrokerReadsItsConfigurationAgain(t *testing.T) {
 		if err := p.cmd.Process.Signal(syscall.SIGHUP); err != nil {
 			t.Fatal(err)
 		}
-		p.note.wait(t, contains(want))
+		p.stderr.wait(t, contains(want))
 	}
-	reload(strings.Replace(string(text), `"info"`, `"loud"`, 1), `log.level: \"loud\" is none of`)
+	reload(strings.Replace(string(text), `"info"`, `"loud"`, 1), `log.level: \"loud\" is not one of`)
 	changed := strings.NewReplacer(`"info"`, `"debug"`, `"/q"`, `"/r"`, "[trust]", "max_connections = 9\n[trust]")
 	reload(changed.Replace(string(text)), `changed=[log.level] need_restart="[broker.max_connections queue]"`)
-	p.stopped()
+	p.mustStop()
 }
 
-func TestBrokerTellsTheServiceManager(t *testing.T) {
+func TestBrokerNotifiesServiceManager(t *testing.T) {
 	_, file := brokerDir(t, "[[queue]]\npath = \"/q\"\n")
 	path := filepath.Join(t.TempDir(), "notify")
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
@@ -218,20 +268,20 @@ func TestBrokerTellsTheServiceManager(t *testing.T) {
 	defer conn.Close()
 	t.Setenv("NOTIFY_SOCKET", path)
 	p, _ := broker(t, file, 1)
-	hear := func(want string) {
+	expect := func(want string) {
 		t.Helper()
 		buf := make([]byte, 100)
 		if n, err := conn.Read(buf); err != nil || string(buf[:n]) != want {
-			t.Errorf("heard %q, %v, want %q", buf[:n], err, want)
+			t.Errorf("got %q, %v, want %q", buf[:n], err, want)
 		}
 	}
-	hear("READY=1")
-	p.stopped()
-	hear("STOPPING=1")
+	expect("READY=1")
+	p.mustStop()
+	expect("STOPPING=1")
 }
 
-// A misspelt command or flag is an error of usage in one line that says what was meant.
-func TestMisspellingsAreNamed(t *testing.T) {
+// A misspelled command or flag gives a one-line usage error with a suggestion.
+func TestMisspellingsGetSuggestions(t *testing.T) {
 	for want, args := range map[string][]string{
 		"weida: unknown command \"sned\": did you mean weida send?\n":       {"sned"},
 		"weida: unknown command \"runn\": did you mean weida broker run?\n": {"broker", "runn"},
@@ -247,9 +297,9 @@ func TestMisspellingsAreNamed(t *testing.T) {
 	}
 }
 
-func TestBrokerTrustsWhomItIsTold(t *testing.T) {
-	friend := filepath.Join(t.TempDir(), "friend")
-	fingerprint := strings.TrimSpace(run(t, nil, "identity", "--identity", friend).out)
+func TestBrokerAcceptsOnlyTrustedClients(t *testing.T) {
+	trusted := filepath.Join(t.TempDir(), "friend")
+	fingerprint := strings.TrimSpace(run(t, nil, "identity", "--identity", trusted).out)
 	data := t.TempDir()
 	p := start(t, nil, nil, "broker", "run", "--data-dir", data, "--listen", "127.0.0.1:0", "--queue", "/q",
 		"--allow", fingerprint, "--admin", "127.0.0.1:0")
@@ -257,17 +307,17 @@ func TestBrokerTrustsWhomItIsTold(t *testing.T) {
 		`{"queues":[{"path":"/q","messages":0,"unsettled":0,"dead":0,"bytes":0,"consumers":0,"admitted":0,"admitted_bytes":0,"repeats":0,"refused":0,"delivered":0,"settled":0,"requeued":0,"dead_lettered":0}]}`+"\n", "")
 	urls := strings.Fields(p.out.wait(t, func(s string) bool { return strings.Count(s, "\n") == 2 }))
 	url := urls[0]
-	// Programs of the same user need no key.
+	// Programs running as the same user need no key.
 	run(t, strings.NewReader("x"), "request", urls[1], "--framing", "raw").want(t, 0, "", "")
 	run(t, nil, "sub", urls[1], "--queue", "--count", "1").want(t, 0, "x\n", "")
 	run(t, strings.NewReader("x"), "request", url, "--framing", "raw").want(t, 1, "", "")
-	run(t, strings.NewReader("x"), "request", url, "--framing", "raw", "--identity", friend).want(t, 0, "", "")
-	// A friend can publish from elsewhere. To consume, it has to be named.
-	taker := start(t, nil, nil, "sub", url, "--queue", "--count", "1", "--identity", friend)
-	p.note.wait(t, contains(`msg="a peer may not consume"`))
-	taker.kill()
-	note := p.note.wait(t, contains("admin="))
-	_, admin, _ := strings.Cut(note, "admin=")
+	run(t, strings.NewReader("x"), "request", url, "--framing", "raw", "--identity", trusted).want(t, 0, "", "")
+	// A trusted client can publish over the network, but must be listed in consume to consume.
+	consumer := start(t, nil, nil, "sub", url, "--queue", "--count", "1", "--identity", trusted)
+	p.stderr.wait(t, contains(`msg="a peer may not consume"`))
+	consumer.kill()
+	stderr := p.stderr.wait(t, contains("admin="))
+	_, admin, _ := strings.Cut(stderr, "admin=")
 	for path, want := range map[string]string{
 		"/healthz": "alive", "/readyz": "ready", "/metrics": `weida_queue_admitted_messages_total{queue="/q"} 2`,
 		"/api/v1/queues": `"messages": 1`, "/api/v1/messages?path=/q": "404",
@@ -280,9 +330,9 @@ func TestBrokerTrustsWhomItIsTold(t *testing.T) {
 		if err := resp.Write(body); err != nil || !strings.Contains(body.String(), want) {
 			t.Errorf("%s: %v, %.300s", path, err, body)
 		}
-		_ = resp.Body.Close() // it was read
+		_ = resp.Body.Close() // read-only
 	}
-	p.stopped()
+	p.mustStop()
 }
 
 func TestBrokerConfigurations(t *testing.T) {
@@ -294,13 +344,13 @@ func TestBrokerConfigurations(t *testing.T) {
 		}
 	}
 	write(example.out)
-	run(t, nil, "broker", "config", "--check", file).want(t, 0, "", "no faults")
+	run(t, nil, "broker", "config", "--check", file).want(t, 0, "", "no errors")
 	for name, c := range map[string]struct {
 		text string
 		want []string
 	}{
-		"nobody may connect": {"[[queue]]\npath = \"/q\"\n", []string{"trust: say who can connect"}},
-		"no queue":           {"[trust]\nanybody = true\n", []string{"queue: there is none"}},
+		"no trusted clients": {"[[queue]]\npath = \"/q\"\n", []string{"trust: specify who can connect"}},
+		"no queue":           {"[trust]\nanybody = true\n", []string{"queue: none configured"}},
 		"several at once, with lines": {
 			"[broker]\nlisten = [\"here\"]\nmax_conections = 3\n[trust]\nanybody = true\nclients = " +
 				"[\"x\"]\n[[queue]]\npath = \"/q\"\ndurability = \"maybe\"\n[[queue]]\npath = \"q\"\nmax_attempts = " +

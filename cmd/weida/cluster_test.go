@@ -20,28 +20,28 @@ import (
 	"github.com/weir-agent/weir/weida"
 )
 
-// buildTags are those of the program under test.
+// buildTags is used to build the binary under test.
 const buildTags = "cluster"
 
-// clusterNode is a machine of a cluster, with the folder that a restart finds again.
+// clusterNode is one node of a test cluster. Its directory survives restarts.
 type clusterNode struct {
 	name, dir, peer, listen string
-	data                    string // folder of the data, if it is not dir
-	spare                   bool   // it is to take the place of another one
+	data                    string // data directory; default dir
+	spare                   bool   // a replacement node, not listed in seeds
 	key                     weida.Fingerprint
-	inside                  []string // the command that runs it on its machine; empty: this one
-	program                 string   // of another version; empty: the one under test
+	inside                  []string // command prefix, for example to enter a namespace
+	program                 string   // binary to run; default the one under test
 	p                       *process
 }
 
 func (n *clusterNode) admin() string { return filepath.Join(n.dir, "a") }
 
-// url is where clients reach a queue, over the network.
+// url returns the network address of a queue.
 func (n *clusterNode) url(queue string) string {
 	return fmt.Sprintf("weida://%v@%s%s", n.key, n.listen, queue)
 }
 
-// socket is the same for programs of the node's own machine.
+// socket returns the Unix socket address of a queue.
 func (n *clusterNode) socket(queue string) string {
 	return weida.Address{Carrier: weida.OverUnix, Local: filepath.Join(n.dir, "s"), Path: queue}.String()
 }
@@ -79,16 +79,16 @@ func configure(t *testing.T, nodes []*clusterNode) {
 	}
 }
 
-// begin starts a node. ready waits until it serves.
-func (n *clusterNode) begin(t *testing.T) {
+// launch starts the node. Call ready to wait until it is serving.
+func (n *clusterNode) launch(t *testing.T) {
 	t.Helper()
 	args := append(slices.Clone(n.inside), cmp.Or(n.program, binary), "broker", "run", "--config",
 		filepath.Join(n.dir, "broker.toml"))
 	p := startCommand(t, nil, nil, exec.Command(args[0], args[1:]...))
 	n.p = p
 	t.Cleanup(func() {
-		if note := p.note.String(); t.Failed() {
-			t.Logf("the end of the log of %s:\n%s", n.name, note[max(0, len(note)-4000):])
+		if stderr := p.stderr.String(); t.Failed() {
+			t.Logf("the end of the log of %s:\n%s", n.name, stderr[max(0, len(stderr)-4000):])
 		}
 	})
 }
@@ -98,7 +98,7 @@ func (n *clusterNode) ready(t *testing.T) {
 	n.p.out.wait(t, func(s string) bool { return strings.Count(s, "\n") == 2 })
 }
 
-// threeNodes are nodes on this machine that have not begun.
+// threeNodes returns three local nodes that are not yet started.
 func threeNodes(t *testing.T) []*clusterNode { return newNodes(t, 3) }
 
 func newNodes(t *testing.T, n int) []*clusterNode {
@@ -112,32 +112,32 @@ func newNodes(t *testing.T, n int) []*clusterNode {
 	return nodes
 }
 
-func beginAll(t *testing.T, nodes []*clusterNode) {
+func launchAll(t *testing.T, nodes []*clusterNode) {
 	t.Helper()
 	for _, n := range nodes {
-		n.begin(t)
+		n.launch(t)
 	}
 	for _, n := range nodes {
 		n.ready(t)
 	}
 }
 
-// until asks other processes, which have no way to tell, until ok holds.
+// until polls ok until it returns true, for state in other processes that cannot signal a change.
 func until(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	limit, look := time.NewTimer(patience), time.NewTicker(20*time.Millisecond)
+	limit, ticker := time.NewTimer(testTimeout), time.NewTicker(20*time.Millisecond)
 	defer limit.Stop()
-	defer look.Stop()
+	defer ticker.Stop()
 	for !ok() {
 		select {
-		case <-look.C:
+		case <-ticker.C:
 		case <-limit.C:
-			t.Fatalf("it never came: %s", what)
+			t.Fatalf("timed out waiting for %s", what)
 		}
 	}
 }
 
-// owner returns the node that owns a queue, and waits for one.
+// owner waits until a queue has an owner and returns it.
 func owner(t *testing.T, nodes []*clusterNode, queue string) *clusterNode {
 	t.Helper()
 	var found *clusterNode
@@ -164,9 +164,9 @@ func listQueues(t *testing.T, n *clusterNode) []brokerapi.Queue {
 	return all.Queues
 }
 
-// take takes the oldest message of /q and waits until that has so many left. The report of a consumer
-// that ends may be lost with its link; then the message is handed out again.
-func take(t *testing.T, n *clusterNode, address, want string, left int) {
+// consumeOne consumes the oldest message of /q and waits until left messages remain. An exiting
+// consumer's report can be lost with its link, so it may have to consume a redelivery.
+func consumeOne(t *testing.T, n *clusterNode, address, want string, left int) {
 	t.Helper()
 	for settled := false; !settled; {
 		run(t, nil, "sub", address, "--queue", "--count", "1").want(t, 0, want+"\n", "")
@@ -178,17 +178,17 @@ func take(t *testing.T, n *clusterNode, address, want string, left int) {
 	}
 }
 
-// TestCluster goes through the life of a cluster: any node serves any client, queues are changed
-// and deleted, and what was confirmed survives the death of the owner.
+// TestCluster covers a cluster's life cycle: any node serves any client, queues are changed and
+// deleted, and confirmed messages survive a crash of the owner.
 func TestCluster(t *testing.T) {
 	t.Parallel()
 	nodes := threeNodes(t)
 	configure(t, nodes)
-	beginAll(t, nodes)
+	launchAll(t, nodes)
 	admin := []string{"--admin", nodes[0].admin()}
 	cluster := func(args ...string) result {
 		if t.Failed() {
-			t.FailNow() // what follows would wait for what never comes
+			t.FailNow() // later steps would only time out
 		}
 		return run(t, nil, append(args, admin...)...)
 	}
@@ -198,7 +198,7 @@ func TestCluster(t *testing.T) {
 
 	r := cluster("queue", "create", "/q")
 	r.want(t, 0, nodes[0].url("/q")+"\n"+nodes[1].url("/q")+"\n"+nodes[2].url("/q")+"\n", "")
-	cluster("queue", "create", "/q").want(t, 1, "", "exists already")
+	cluster("queue", "create", "/q").want(t, 1, "", "already exists")
 	cluster("queue", "create", "/q2", "--replicas", "2").want(t, 1, "", "3 or 5")
 	cluster("queue", "create", "/q2", "--max-attempts", "2", "--dead-letter", "/none").want(t, 1, "", "create it first")
 
@@ -207,53 +207,79 @@ func TestCluster(t *testing.T) {
 	}
 	for _, n := range nodes {
 		if q := listQueues(t, n); len(q) != 1 || q[0].Messages != 3 {
-			t.Errorf("%s tells of %+v, want one queue of 3 messages", n.name, q)
+			t.Errorf("%s reports %+v, want one queue of 3 messages", n.name, q)
 		}
 	}
 	run(t, nil, "queue", "peek", "/q", "--raw", "--admin", nodes[1].admin()).want(t, 0, "body 0body 1body 2", "")
 
-	// Without a right only the socket lets consumers in; the order is that of admission.
-	take(t, nodes[0], nodes[2].socket("/q"), "body 0", 2)
+	// By default, consumers must use the socket. Messages arrive in admission order.
+	consumeOne(t, nodes[0], nodes[2].socket("/q"), "body 0", 2)
 	key := strings.TrimSpace(run(t, nil, "identity").out)
 	cluster("queue", "set", "/q", "--consume", key).want(t, 0, "", "")
-	take(t, nodes[0], nodes[1].url("/q"), "body 1", 1)
+	consumeOne(t, nodes[0], nodes[1].url("/q"), "body 1", 1)
 
 	dir := filepath.Join(t.TempDir(), "backup")
 	cluster("cluster", "backup", dir).want(t, 0, "", "")
 
-	was := owner(t, nodes, "/q")
-	was.p.kill()
-	others := slices.DeleteFunc(slices.Clone(nodes), func(n *clusterNode) bool { return n == was })
+	oldOwner := owner(t, nodes, "/q")
+	oldOwner.p.kill()
+	others := slices.DeleteFunc(slices.Clone(nodes), func(n *clusterNode) bool { return n == oldOwner })
 	admin = []string{"--admin", others[0].admin()}
-	// The first request may still go to the owner that is gone. Nobody can tell what became of it, so
-	// there may be a message more.
+	// The first request may still go to the dead owner. Its outcome is unknown, so the retry may
+	// add a duplicate.
 	until(t, "another owner", func() bool { return request(others[0], "/q", "after").code == 0 })
 	rest := start(t, nil, nil, "sub", others[1].url("/q"), "--queue")
 	cluster("queue", "delete", "/q", "--drain", "1m").want(t, 0, "", "")
 	if r := rest.stop(); !strings.Contains(r.out, "body 2\n") || !strings.Contains(r.out, "after\n") {
-		t.Errorf("the queue had %q, want what was confirmed and not consumed", r.out)
+		t.Errorf("the queue had %q, want all confirmed, unconsumed messages", r.out)
 	}
-	was.begin(t)
-	was.ready(t)
-	until(t, "the end of the queue", func() bool { return len(listQueues(t, others[0])) == 0 })
+	oldOwner.launch(t)
+	oldOwner.ready(t)
+	until(t, "the queue to be deleted", func() bool { return len(listQueues(t, others[0])) == 0 })
 	cluster("cluster", "restore", dir).want(t, 0, "", "")
 	cluster("queue", "set", "/q", "--max-unsettled", "7").want(t, 0, "", "")
-	take(t, was, was.url("/q"), "body 2", 0)
+	consumeOne(t, oldOwner, oldOwner.url("/q"), "body 2", 0)
 
-	// Dead letters go to the owner of the other queue, wherever that is. Only listed keys publish.
-	if r := cluster("queue", "create", "/dead", "--publish", "sha256:"+strings.Repeat("0", 64)); r.code != 0 {
+	// A producer's messages stay in order, whichever nodes it and the consumer use.
+	var lines strings.Builder
+	const count = 2000
+	for i := range count {
+		fmt.Fprintln(&lines, i)
+	}
+	for i, n := range nodes {
+		run(t, strings.NewReader(lines.String()), "send", n.url("/q")).want(t, 0, "", "2000 were accepted")
+		r := run(t, nil, "sub", nodes[(i+1)%len(nodes)].url("/q"), "--queue", "--count", fmt.Sprint(count))
+		if r.code != 0 || r.out != lines.String() {
+			t.Errorf("from %s: exit %d, %d bytes of %d, or out of order", n.name, r.code, len(r.out), lines.Len())
+		}
+	}
+
+	// Dead letters reach the dead-letter queue on any node. Only listed keys may publish.
+	if r := cluster("queue", "create", "/dead", "--max-bytes", "4KiB",
+		"--publish", "sha256:"+strings.Repeat("0", 64)); r.code != 0 {
 		t.Fatal(r.err)
 	}
 	request(others[0], "/dead", "no").want(t, 1, "", "may not publish")
 	cluster("queue", "set", "/q", "--max-attempts", "1", "--dead-letter", "/dead").want(t, 0, "", "")
 	cluster("queue", "delete", "/dead").want(t, 1, "", "dead letters of /q")
-	// The change is in force, but this node may not know yet that the queue is served anew.
-	until(t, "a place for a message", func() bool { return request(others[0], "/q", "too long").code == 0 })
-	run(t, nil, "sub", others[0].url("/q"), "--queue", "--count", "1", "--max-bytes",
-		"3").want(t, 1, "", "--max-bytes 3")
+	// Queues in a cycle could be neither deleted nor restored from a backup.
+	cluster("queue", "set", "/dead", "--max-attempts", "1", "--dead-letter", "/q").want(t, 1, "", "cycle")
+	// The change has taken effect, but this node may not yet know that the queue has restarted.
+	// The first message does not fit into /dead, and must not block the second. Its consumer refuses
+	// it midway, which uses up the credit, so the second must go to the next consumer.
+	for _, body := range []string{strings.Repeat("x", 120<<10), "too long"} {
+		until(t, "the queue to accept a message", func() bool { return request(others[0], "/q", body).code == 0 })
+		run(t, nil, "sub", others[0].url("/q"), "--queue", "--count", "1", "--max-bytes",
+			"3").want(t, 1, "", "--max-bytes 3")
+	}
 	until(t, "the dead letter", func() bool {
 		return strings.Contains(run(t, nil, "queue", "peek", "/dead", "--raw", "--admin", others[1].admin()).out,
 			"too long")
+	})
+
+	cluster("queue", "set", "/dead", "--max-bytes", "1MiB").want(t, 0, "", "")
+	until(t, "the large dead letter", func() bool {
+		return strings.Contains(run(t, nil, "queue", "peek", "/dead", "--raw", "--admin", others[1].admin()).out, "xxx")
 	})
 
 	last := owner(t, nodes, "/q")
@@ -263,12 +289,12 @@ func TestCluster(t *testing.T) {
 		return strings.HasPrefix(q.State, "ready on ") && q.State != "ready on "+last.name
 	})
 	for _, n := range nodes {
-		n.p.stopped()
+		n.p.mustStop()
 	}
 }
 
-// TestClusterSaysThatItsKeyIsDamaged: a node whose key cannot be read ends with an error that names it.
-func TestClusterSaysThatItsKeyIsDamaged(t *testing.T) {
+// A node that cannot read its key exits with an error that names the path.
+func TestClusterReportsDamagedKey(t *testing.T) {
 	t.Parallel()
 	nodes := threeNodes(t)
 	configure(t, nodes)

@@ -19,7 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// network is a bridge with a namespace for each machine, where packets can be dropped.
+// network is a bridge with one network namespace per machine. It can drop packets between them.
 type network struct {
 	t   *testing.T
 	hub string // namespace of the bridge and of the clients
@@ -27,7 +27,7 @@ type network struct {
 
 const subnet = "10.203.0."
 
-// need skips the test, or fails it with CI=true, if something that it needs is missing.
+// need skips the test if a prerequisite is missing, or fails it if CI=true.
 func need(t *testing.T, ok bool, what string) {
 	t.Helper()
 	switch {
@@ -70,8 +70,8 @@ func (n *network) run(name string, args ...string) {
 
 func (n *network) ns(i int) string { return fmt.Sprint(n.hub, "-", i) }
 
-// enter is the command that runs another one on a machine. Unlike `ip netns exec` it leaves the mounts
-// alone: a copy of them would hold the disks of other tests.
+// enter returns the command prefix for running on machine i. Unlike `ip netns exec`, it does not
+// copy the mounts, which would keep other tests' disks busy.
 func (n *network) enter(i int) []string { return []string{"nsenter", "--net=/run/netns/" + n.ns(i)} }
 
 func (n *network) nft(machine int, rule string) {
@@ -80,7 +80,7 @@ func (n *network) nft(machine int, rule string) {
 	n.run("nsenter", args...)
 }
 
-// machine makes the i-th machine, counted from 1.
+// machine creates machine i, counting from 1.
 func (n *network) machine(i int) *clusterNode {
 	n.t.Helper()
 	ns := n.ns(i)
@@ -100,7 +100,7 @@ func (n *network) machine(i int) *clusterNode {
 	}
 }
 
-// drop loses all packets from one machine to another.
+// drop drops all packets from one machine to another.
 func (n *network) drop(from, to int) {
 	n.t.Helper()
 	n.nft(to, fmt.Sprintf("add rule inet cut in ip saddr %s%d drop", subnet, from))
@@ -113,7 +113,7 @@ func (n *network) heal(machines int) {
 	}
 }
 
-// socket opens a UDP socket where the clients are.
+// socket opens a UDP socket in the clients' namespace.
 func (n *network) socket() net.PacketConn {
 	n.t.Helper()
 	type result struct {
@@ -122,11 +122,11 @@ func (n *network) socket() net.PacketConn {
 	}
 	opened := make(chan result)
 	go func() {
-		runtime.LockOSThread() // for good: the thread ends with the goroutine
+		runtime.LockOSThread() // never unlocked, so the thread exits with the goroutine
 		ns, err := os.Open("/run/netns/" + n.hub)
 		if err == nil {
 			err = unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET)
-			_ = ns.Close() // it was read
+			_ = ns.Close() // read-only
 		}
 		var r result
 		if r.err = err; err == nil {
@@ -141,18 +141,18 @@ func (n *network) socket() net.PacketConn {
 	return r.socket
 }
 
-// fault is something that happens to a cluster for a while.
+// fault is a temporary disruption of a cluster.
 type fault struct {
 	name  string
 	begin func()
 	end   func()
 }
 
-// shapes are the ways in which five machines can lose each other: whether one in one place of the shape
-// hears one in another place. In each fault other machines take the places.
+// shapes lists partition topologies for five machines. receives reports whether position pos gets
+// packets from position other. Each fault assigns machines to positions at random.
 var shapes = []struct {
-	name  string
-	hears func(place, other int) bool
+	name     string
+	receives func(pos, other int) bool
 }{
 	{"one alone", sides("01111")},
 	{"two sides", sides("00111")},
@@ -160,23 +160,24 @@ var shapes = []struct {
 	{"three islands of 2, 2 and 1", sides("00112")},
 	{"a bridge between two sides", sides("0011.")},
 	{"a bridge between three and one", sides("0001.")},
-	{"a ring of neighbours", func(place, other int) bool { return (place-other+5)%5 == 1 || (other-place+5)%5 == 1 }},
-	{"a one-way ring", func(place, other int) bool { return (place-other+5)%5 == 1 }},
-	{"one that is deaf", func(place, _ int) bool { return place > 0 }},
-	{"one that nobody hears", func(_, other int) bool { return other > 0 }},
-	{"two that do not hear three", func(place, other int) bool { return place > 1 || other < 2 }},
-	{"three that do not hear two", func(place, other int) bool { return place > 2 || other < 3 }},
-	{"a one-way link is lost", func(place, other int) bool { return place != 0 || other != 1 }},
+	{"a ring of neighbours", func(pos, other int) bool { return (pos-other+5)%5 == 1 || (other-pos+5)%5 == 1 }},
+	{"a one-way ring", func(pos, other int) bool { return (pos-other+5)%5 == 1 }},
+	{"one receives nothing", func(pos, _ int) bool { return pos > 0 }},
+	{"one cannot send", func(_, other int) bool { return other > 0 }},
+	{"two cannot receive from three", func(pos, other int) bool { return pos > 1 || other < 2 }},
+	{"three cannot receive from two", func(pos, other int) bool { return pos > 2 || other < 3 }},
+	{"a one-way link is lost", func(pos, other int) bool { return pos != 0 || other != 1 }},
 }
 
-// sides has those hear each other that are on the same side. One at a dot is on all.
-func sides(of string) func(place, other int) bool {
-	return func(place, other int) bool { return of[place] == of[other] || of[place] == '.' || of[other] == '.' }
+// sides connects the positions that have the same digit. A dot is connected to all.
+func sides(layout string) func(pos, other int) bool {
+	return func(pos, other int) bool {
+		return layout[pos] == layout[other] || layout[pos] == '.' || layout[other] == '.'
+	}
 }
 
-// partitions are the ways in which packets between machines can get lost. Of three machines these
-// are all sets of links, each of which loses packets in one direction or in both. Of five they are some
-// of each of the shapes, and none comes again before all have come.
+// partitions returns network faults. For three machines, it cuts every possible set of directed
+// links. For five, it makes several passes over the shapes, each in random order.
 func partitions(n *network, machines int) []fault {
 	var all []fault
 	add := func(shape string, links [][2]int) {
@@ -206,11 +207,11 @@ func partitions(n *network, machines int) []fault {
 	}
 	for range 5 {
 		for _, i := range rand.Perm(len(shapes)) {
-			shape, place := shapes[i], rand.Perm(machines)
+			shape, pos := shapes[i], rand.Perm(machines)
 			var cut [][2]int
 			for from := range machines {
 				for to := range machines {
-					if from != to && !shape.hears(place[to], place[from]) {
+					if from != to && !shape.receives(pos[to], pos[from]) {
 						cut = append(cut, [2]int{from + 1, to + 1})
 					}
 				}
@@ -221,7 +222,7 @@ func partitions(n *network, machines int) []fault {
 	return all
 }
 
-// processFaults are what can happen to the programs of a cluster that keeps the queue /q.
+// processFaults returns faults that kill, pause or stop the nodes serving /q.
 func processFaults(t *testing.T, nodes []*clusterNode) []fault {
 	signal := func(node *clusterNode, s syscall.Signal) {
 		if err := node.p.cmd.Process.Signal(s); err != nil {
@@ -236,25 +237,28 @@ func processFaults(t *testing.T, nodes []*clusterNode) []fault {
 			<-node.p.done
 		}
 	}
-	begin := func(which ...*clusterNode) { beginAll(t, which) }
-	var hit *clusterNode
+	begin := func(which ...*clusterNode) { launchAll(t, which) }
+	var victim *clusterNode
 	return []fault{
-		{"kill the owner", func() { hit = owner(t, nodes, "/q"); kill(hit) }, func() { begin(hit) }},
-		{"kill another", func() { hit = oneOf(nodes, owner(t, nodes, "/q")); kill(hit) }, func() { begin(hit) }},
+		{"kill the owner", func() { victim = owner(t, nodes, "/q"); kill(victim) }, func() { begin(victim) }},
+		{
+			"kill another", func() { victim = nodeExcept(nodes, owner(t, nodes, "/q")); kill(victim) },
+			func() { begin(victim) },
+		},
 		{"kill all", func() { kill(nodes...) }, func() { begin(nodes...) }},
 		{
 			"pause the owner",
-			func() { hit = owner(t, nodes, "/q"); signal(hit, syscall.SIGSTOP) },
-			func() { signal(hit, syscall.SIGCONT) },
+			func() { victim = owner(t, nodes, "/q"); signal(victim, syscall.SIGSTOP) },
+			func() { signal(victim, syscall.SIGCONT) },
 		},
-		{"stop the owner", func() { hit = owner(t, nodes, "/q"); hit.p.stopped() }, func() { begin(hit) }},
+		{"stop the owner", func() { victim = owner(t, nodes, "/q"); victim.p.mustStop() }, func() { begin(victim) }},
 	}
 }
 
-// TestClusterLosesNothing lets machines die, stand still and lose each other under load, one fault
-// after the other for CLUSTER_CHAOS (a minute by default), and counts what becomes of each message.
-// With CLUSTER_CHAOS half of the time is for five machines. CLUSTER_FAULTS is a regular expression
-// for the names of the faults.
+// TestClusterLosesNothing kills, pauses and partitions nodes under load, one fault at a time, and
+// accounts for every message. It runs for a minute on three nodes, or for CLUSTER_CHAOS split
+// evenly between three and five. CLUSTER_FAULTS is a regular expression that selects faults by
+// name.
 func TestClusterLosesNothing(t *testing.T) {
 	t.Parallel()
 	text, long := os.LookupEnv("CLUSTER_CHAOS")
@@ -278,7 +282,7 @@ func clusterChaos(t *testing.T, machines int, duration time.Duration) {
 		nodes = append(nodes, n.machine(i+1))
 	}
 	configure(t, nodes)
-	beginAll(t, nodes)
+	launchAll(t, nodes)
 	created := run(t, nil, "queue", "create", "/q", "--consume", "*", "--replicas", fmt.Sprint(machines),
 		"--admin", nodes[0].admin())
 	if created.code != 0 {
@@ -291,7 +295,7 @@ func clusterChaos(t *testing.T, machines int, duration time.Duration) {
 		t.Fatalf("CLUSTER_FAULTS: %v", err)
 	}
 	unwanted := func(f fault) bool { return !wanted.MatchString(f.name) }
-	var kinds [][]fault // which come by turns
+	var kinds [][]fault // used alternately
 	for _, kind := range [][]fault{
 		slices.DeleteFunc(processFaults(t, nodes), unwanted), slices.DeleteFunc(partitions(n, machines), unwanted),
 	} {
@@ -299,7 +303,7 @@ func clusterChaos(t *testing.T, machines int, duration time.Duration) {
 			kinds = append(kinds, kind)
 		}
 	}
-	c.ledger.flows(t)
+	c.ledger.awaitProgress(t)
 	for i, end := 0, time.Now().Add(duration); time.Now().Before(end); i++ {
 		kind := kinds[i%len(kinds)]
 		f := kind[i/len(kinds)%len(kind)]
@@ -310,11 +314,11 @@ func clusterChaos(t *testing.T, machines int, duration time.Duration) {
 		f.end()
 		owner(t, nodes, "/q")
 		lasted := time.Since(began).Round(time.Second)
-		c.ledger.flows(t)
+		c.ledger.awaitProgress(t)
 		t.Logf("%s for %v, no confirm for %v: %v", f.name, lasted, c.ledger.gap(), c.ledger)
 	}
 	c.finish(t)
 	for _, node := range nodes {
-		node.p.stopped()
+		node.p.mustStop()
 	}
 }

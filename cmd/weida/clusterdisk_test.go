@@ -18,18 +18,17 @@ import (
 	"github.com/weir-agent/weir/wab/wabtest/disktest"
 )
 
-// disk is a file system of its own, which can lose power.
+// disk is a loop-mounted file system that can simulate power loss.
 type disk struct {
 	t         *testing.T
 	image, at string
 }
 
-// diskBytes is how large a disk is.
 const diskBytes = 400 << 20
 
 func newDisk(t *testing.T) *disk {
 	t.Helper()
-	need(t, os.Geteuid() == 0, "disks of their own need root")
+	need(t, os.Geteuid() == 0, "loop mounts need root")
 	_, err := exec.LookPath("mkfs.ext4")
 	need(t, err == nil, "mkfs.ext4 is missing: install e2fsprogs")
 	d := &disk{t: t, image: filepath.Join(t.TempDir(), "image"), at: t.TempDir()}
@@ -49,8 +48,8 @@ func (d *disk) run(name string, args ...string) {
 	}
 }
 
-// cutPower lets the file system forget at once all that was not synced: what is in memory is not
-// written any more, the journal included.
+// cutPower shuts the file system down immediately, discarding all unsynced data including the
+// journal.
 func (d *disk) cutPower() {
 	d.t.Helper()
 	const (
@@ -66,7 +65,7 @@ func (d *disk) cutPower() {
 	}
 }
 
-// fill uses up all room on the disk. The function that it returns frees it again.
+// fill uses up all free space and returns a function that releases it.
 func (d *disk) fill() (free func()) {
 	d.t.Helper()
 	filler := filepath.Join(d.at, "filler")
@@ -89,7 +88,7 @@ func (d *disk) fill() (free func()) {
 	}
 }
 
-// threeOnDisks starts three nodes, each on a disk of its own.
+// threeOnDisks starts three nodes on separate disks.
 func threeOnDisks(t *testing.T) ([]*clusterNode, map[*clusterNode]*disk) {
 	t.Helper()
 	nodes := threeNodes(t)
@@ -99,11 +98,11 @@ func threeOnDisks(t *testing.T) ([]*clusterNode, map[*clusterNode]*disk) {
 		n.data = filepath.Join(disks[n].at, "data")
 	}
 	configure(t, nodes)
-	beginAll(t, nodes)
+	launchAll(t, nodes)
 	return nodes, disks
 }
 
-// newQueueClients makes a queue and starts its clients.
+// newQueueClients creates /q and starts its clients.
 func newQueueClients(t *testing.T, nodes []*clusterNode) *clients {
 	t.Helper()
 	if r := run(t, nil, "queue", "create", "/q", "--consume", "*", "--max-bytes", "4MB", "--admin",
@@ -113,15 +112,15 @@ func newQueueClients(t *testing.T, nodes []*clusterNode) *clients {
 	return newClients(t, newLedger(), nodes, "/q", 32, nil)
 }
 
-// TestClusterSurvivesPowerCut: all machines lose power at once, and with it all that their disks
-// had not synced. What was confirmed is there.
+// Confirmed messages survive when all machines lose power, and their unsynced data, at the same
+// time.
 func TestClusterSurvivesPowerCut(t *testing.T) {
 	t.Parallel()
 	nodes, disks := threeOnDisks(t)
 	c := newQueueClients(t, nodes)
 	for range 3 {
-		c.ledger.flows(t)
-		for _, n := range nodes { // nothing is done any more from here on
+		c.ledger.awaitProgress(t)
+		for _, n := range nodes { // freeze all nodes first
 			if err := n.p.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
 				t.Fatal(err)
 			}
@@ -129,30 +128,30 @@ func TestClusterSurvivesPowerCut(t *testing.T) {
 		for _, n := range nodes {
 			disks[n].cutPower()
 			n.p.kill()
-			// A program that another goroutine is starting may hold a file there for a moment.
-			until(t, "the disk is let go", func() bool { return exec.Command("umount", disks[n].at).Run() == nil })
+			// A process being forked by another goroutine may briefly hold a file open.
+			until(t, "the disk to unmount", func() bool { return exec.Command("umount", disks[n].at).Run() == nil })
 			disks[n].run("mount", "-o", "loop", disks[n].image, disks[n].at)
 		}
 		t.Log("at a power cut:", c.ledger)
-		beginAll(t, nodes)
+		launchAll(t, nodes)
 	}
-	c.ledger.flows(t)
+	c.ledger.awaitProgress(t)
 	c.finish(t)
 	for _, n := range nodes {
-		n.p.stopped()
+		n.p.mustStop()
 	}
 }
 
-// TestClusterOutlivesFullDisk: the others go on without a node whose disk is full, and it is back
-// by itself when there is room.
-func TestClusterOutlivesFullDisk(t *testing.T) {
+// The cluster continues without a node whose disk is full, and the node rejoins once there is
+// space.
+func TestClusterSurvivesFullDisk(t *testing.T) {
 	t.Parallel()
 	nodes, disks := threeOnDisks(t)
-	outlives(t, nodes, func(n *clusterNode) (mend func()) { return disks[n].fill() })
+	testDiskFault(t, nodes, func(n *clusterNode) (repair func()) { return disks[n].fill() })
 }
 
-// TestClusterOutlivesFailingDisk: the same with a disk that can be read, and fails to write.
-func TestClusterOutlivesFailingDisk(t *testing.T) {
+// Like TestClusterSurvivesFullDisk, but writes and syncs fail with EIO.
+func TestClusterSurvivesFailingDisk(t *testing.T) {
 	t.Parallel()
 	need(t, disktest.Available() == nil, "a disk that fails on demand needs root and /dev/fuse")
 	nodes := threeNodes(t)
@@ -171,62 +170,61 @@ func TestClusterOutlivesFailingDisk(t *testing.T) {
 		disks[n] = disk
 	}
 	configure(t, nodes)
-	beginAll(t, nodes)
-	outlives(t, nodes, func(n *clusterNode) (mend func()) {
+	launchAll(t, nodes)
+	testDiskFault(t, nodes, func(n *clusterNode) (repair func()) {
 		return disks[n].Add(disktest.Fault{Ops: disktest.Write | disktest.Sync, Err: syscall.EIO}).End
 	})
 }
 
-// outlives makes a queue and breaks the disk of its owner.
-func outlives(t *testing.T, nodes []*clusterNode, breakDisk func(*clusterNode) (mend func())) {
+// testDiskFault creates a queue, breaks its owner's disk, and checks that the cluster recovers.
+func testDiskFault(t *testing.T, nodes []*clusterNode, breakDisk func(*clusterNode) (repair func())) {
 	t.Helper()
 	c := newQueueClients(t, nodes)
-	c.ledger.flows(t)
+	c.ledger.awaitProgress(t)
 	broken := owner(t, nodes, "/q")
-	mend := breakDisk(broken)
-	// It has given up, and then found the disk as bad as before.
-	broken.p.note.wait(t, func(s string) bool { return strings.Count(s, "tries to join it again") >= 2 })
-	c.ledger.flows(t)
-	mend()
+	repair := breakDisk(broken)
+	// Wait until the node has left the cluster and failed once to rejoin.
+	broken.p.stderr.wait(t, func(s string) bool { return strings.Count(s, "will try to rejoin") >= 2 })
+	c.ledger.awaitProgress(t)
+	repair()
 	until(t, "the node with the bad disk", func() bool {
 		return run(t, nil, "queue", "list", "--wait", "10s", "--admin", broken.admin()).code == 0
 	})
-	other := oneOf(nodes, broken) // from now on nothing goes without the node that was away
+	other := nodeExcept(nodes, broken) // without it, the quorum depends on the repaired node
 	other.p.kill()
-	c.ledger.flows(t)
-	other.begin(t)
+	c.ledger.awaitProgress(t)
+	other.launch(t)
 	c.finish(t)
 }
 
-// TestClusterRefillsLostDisk: a node that comes back without its data is filled by the others, one
-// node after the other, until none has the data that it had at first.
-func TestClusterRefillsLostDisk(t *testing.T) {
+// A node that restarts without its data recovers it from the others. Each node is wiped in turn, so
+// no original copy remains.
+func TestClusterRebuildsLostDisk(t *testing.T) {
 	t.Parallel()
 	nodes := threeNodes(t)
 	configure(t, nodes)
-	beginAll(t, nodes)
+	launchAll(t, nodes)
 	c := newQueueClients(t, nodes)
 	for _, n := range nodes {
-		c.ledger.flows(t)
+		c.ledger.awaitProgress(t)
 		n.p.kill()
 		if err := os.RemoveAll(filepath.Join(n.dir, "cluster")); err != nil {
 			t.Fatal(err)
 		}
-		n.begin(t)
+		n.launch(t)
 		n.ready(t)
 		if r := run(t, nil, "queue", "list", "--wait", "1m", "--admin", n.admin()); r.code != 0 {
-			t.Fatalf("%s is not filled: %s", n.name, r.err)
+			t.Fatalf("%s has not caught up: %s", n.name, r.err)
 		}
 	}
-	c.ledger.flows(t)
+	c.ledger.awaitProgress(t)
 	c.finish(t)
 	for _, n := range nodes {
-		n.p.stopped()
+		n.p.mustStop()
 	}
 }
 
-// TestClusterReplacesNode: the replicas of a machine that is gone for good move to another one,
-// which then counts as much as the first did.
+// The replicas of a permanently lost node move to a new one, which then counts toward the quorum.
 func TestClusterReplacesNode(t *testing.T) {
 	t.Parallel()
 	nodes := threeNodes(t)
@@ -235,47 +233,47 @@ func TestClusterReplacesNode(t *testing.T) {
 		spare: true,
 	}
 	configure(t, append(slices.Clone(nodes), spare))
-	beginAll(t, nodes)
+	launchAll(t, nodes)
 	c := newQueueClients(t, nodes)
-	c.ledger.flows(t)
+	c.ledger.awaitProgress(t)
 	run(t, nil, "node", "remove", "n3", "--admin", nodes[0].admin()).want(t, 1, "", "n3 is running")
 	nodes[2].p.kill()
-	spare.begin(t)
+	spare.launch(t)
 	spare.ready(t)
 	if r := run(t, nil, "node", "remove", "n3", "--admin", nodes[0].admin()); r.code != 0 {
 		t.Fatal(r.err)
 	}
-	c.ledger.flows(t)
+	c.ledger.awaitProgress(t)
 	r := run(t, nil, "queue", "list", "--wait", "1m", "--admin", spare.admin())
 	if r.code != 0 {
-		t.Fatalf("the new node is not filled: %s", r.err)
+		t.Fatalf("the new node has not caught up: %s", r.err)
 	}
 	nodes[1].p.kill()
-	c.ledger.flows(t)
-	nodes[1].begin(t)
+	c.ledger.awaitProgress(t)
+	nodes[1].launch(t)
 	c.finish(t)
 }
 
-// TestClusterOfFiveOutlivesTwo: a queue on five machines goes on when its owner and another one are lost.
-func TestClusterOfFiveOutlivesTwo(t *testing.T) {
+// A queue with five replicas stays available after losing its owner and one more node.
+func TestClusterOfFiveSurvivesLosingTwo(t *testing.T) {
 	t.Parallel()
 	nodes := newNodes(t, 5)
 	configure(t, nodes)
-	beginAll(t, nodes)
+	launchAll(t, nodes)
 	c := newQueueClients(t, nodes)
 	if r := run(t, nil, "queue", "set", "/q", "--replicas", "5", "--admin", nodes[0].admin()); r.code != 0 {
 		t.Fatal(r.err)
 	}
 	for _, n := range nodes {
 		if r := run(t, nil, "queue", "list", "--wait", "1m", "--admin", n.admin()); r.code != 0 {
-			t.Fatalf("%s is not filled: %s", n.name, r.err)
+			t.Fatalf("%s has not caught up: %s", n.name, r.err)
 		}
 	}
-	c.ledger.flows(t)
+	c.ledger.awaitProgress(t)
 	first := owner(t, nodes, "/q")
-	second := oneOf(nodes, first)
+	second := nodeExcept(nodes, first)
 	first.p.kill()
 	second.p.kill()
-	c.ledger.flows(t)
+	c.ledger.awaitProgress(t)
 	c.finish(t)
 }

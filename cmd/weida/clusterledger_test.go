@@ -22,35 +22,36 @@ import (
 	queues "github.com/weir-agent/weir/weida/broker"
 )
 
-// ledger counts over producers, a queue and consumers what became of each message. A message is its
-// record id.
+// ledger tracks each message, by record id, from producer to consumer.
 type ledger struct {
-	mu        sync.Mutex
-	confirmed map[string]bool
-	taken     map[string][]taking
-	missing   int // confirmed, and no consumer has got them
-	repeats   int
-	late      int           // first attempts that came after their repeat, which was marked
-	unmarked  []string      // repeats that did not say so, each with all deliveries of the message
-	longest   time.Duration // between two confirms, since the last call of gap
-	last      time.Time
-	changed   event.Event
+	mu         sync.Mutex
+	confirmed  map[string]bool
+	deliveries map[string][]delivery
+	missing    int // confirmed but not yet delivered
+	duplicates int
+	late       int           // first attempts that arrived after a marked redelivery
+	unmarked   []string      // delivery history of each unmarked duplicate
+	longest    time.Duration // between two confirms, since the last call of gap
+	last       time.Time
+	changed    event.Event
 }
 
-// taking is one delivery of a message.
-type taking struct {
+// delivery is one delivery of a message.
+type delivery struct {
 	attempt uint64
 	from    string // URL of the node
 	at      time.Time
 }
 
-func newLedger() *ledger { return &ledger{confirmed: map[string]bool{}, taken: map[string][]taking{}} }
+func newLedger() *ledger {
+	return &ledger{confirmed: map[string]bool{}, deliveries: map[string][]delivery{}}
+}
 
 func (l *ledger) confirm(id string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.changed.Happened()
-	if !l.confirmed[id] && l.taken[id] == nil {
+	l.changed.Broadcast()
+	if !l.confirmed[id] && l.deliveries[id] == nil {
 		l.missing++
 	}
 	l.confirmed[id] = true
@@ -62,22 +63,22 @@ func (l *ledger) confirm(id string) {
 	}
 }
 
-func (l *ledger) take(id string, attempt uint64, from string) {
+func (l *ledger) deliver(id string, attempt uint64, from string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.changed.Happened()
-	before := l.taken[id]
+	l.changed.Broadcast()
+	before := l.deliveries[id]
 	if before == nil && l.confirmed[id] {
 		l.missing--
 	}
-	l.taken[id] = append(before, taking{attempt, from, time.Now()})
+	l.deliveries[id] = append(before, delivery{attempt, from, time.Now()})
 	if before != nil {
-		l.repeats++
+		l.duplicates++
 		switch {
 		case attempt >= 2:
-		case slices.ContainsFunc(before, func(t taking) bool { return t.attempt < 2 }):
-			l.unmarked = append(l.unmarked, fmt.Sprintf("\n%x:%v", id[:4], l.taken[id]))
-		default: // its consumer stood still, as in TestRepeatsAreMarked
+		case slices.ContainsFunc(before, func(t delivery) bool { return t.attempt < 2 }):
+			l.unmarked = append(l.unmarked, fmt.Sprintf("\n%x:%v", id[:4], l.deliveries[id]))
+		default: // the first consumer stalled, as in TestRedeliveriesAreMarked
 			l.late++
 		}
 	}
@@ -92,21 +93,20 @@ func (l *ledger) gap() time.Duration {
 	return longest.Round(time.Millisecond)
 }
 
-// flows waits until more messages are confirmed.
-func (l *ledger) flows(t *testing.T) {
+// awaitProgress waits until more messages are confirmed.
+func (l *ledger) awaitProgress(t *testing.T) {
 	t.Helper()
 	l.mu.Lock()
 	before := len(l.confirmed)
 	l.mu.Unlock()
 	if !l.await(func() bool { return len(l.confirmed) > before+100 }) {
-		t.Fatal("no message is confirmed any more")
+		t.Fatal("timed out waiting for more confirms")
 	}
 }
 
-// await waits until ok holds, which is called with the lock, and reports whether it does before patience
-// ends.
+// await waits until ok, which runs under l.mu, returns true. It returns false after testTimeout.
 func (l *ledger) await(ok func() bool) bool {
-	limit := time.NewTimer(patience)
+	limit := time.NewTimer(testTimeout)
 	defer limit.Stop()
 	for {
 		l.mu.Lock()
@@ -127,10 +127,11 @@ func (l *ledger) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return fmt.Sprintf("confirmed %d, of these not consumed %d, repeated %d, of these late first attempts %d, "+
-		"unmarked %d%s", len(l.confirmed), l.missing, l.repeats, l.late, len(l.unmarked), strings.Join(l.unmarked, ""))
+		"unmarked %d%s", len(l.confirmed), l.missing, l.duplicates, l.late, len(l.unmarked),
+		strings.Join(l.unmarked, ""))
 }
 
-// clients are producers and consumers that know all nodes.
+// clients is a set of producers and consumers connected to all nodes.
 type clients struct {
 	ledger    *ledger
 	rt        *weida.Runtime
@@ -139,15 +140,15 @@ type clients struct {
 	sending   atomic.Bool
 	large     atomic.Bool    // some messages have largeBytes
 	producing sync.WaitGroup // producers
-	work      sync.WaitGroup // the rest
+	work      sync.WaitGroup // all other goroutines
 	end       context.CancelFunc
 }
 
-func (t taking) String() string {
+func (t delivery) String() string {
 	return fmt.Sprintf(" attempt %d at %s by %s", t.attempt, t.at.Format("15:04:05.000"), t.from)
 }
 
-// newClients starts producers and one consumer for each node. socket is where they dial from.
+// newClients starts the producers and one consumer per node. They dial from socket.
 func newClients(
 	t *testing.T,
 	l *ledger,
@@ -157,11 +158,11 @@ func newClients(
 	socket net.PacketConn,
 ) *clients {
 	t.Helper()
-	return newClientsOfTwo(t, l, nodes, queue, queue, producers, socket)
+	return newPipelineClients(t, l, nodes, queue, queue, producers, socket)
 }
 
-// newClientsOfTwo is newClients where the messages come out of another queue than they go into.
-func newClientsOfTwo(
+// newPipelineClients is like newClients but produces to one queue and consumes from another.
+func newPipelineClients(
 	t *testing.T,
 	l *ledger,
 	nodes []*clusterNode,
@@ -197,14 +198,14 @@ func newClientsOfTwo(
 	return c
 }
 
-// dial connects to every node, each on its own until it has succeeded.
+// dial connects to all nodes concurrently, retrying each until it succeeds.
 func (c *clients) dial(ctx context.Context, connect func(context.Context, string) error) {
 	for _, url := range c.urls {
-		c.work.Go(func() { connected(ctx, connect, url) })
+		c.work.Go(func() { connectWithRetry(ctx, connect, url) })
 	}
 }
 
-func connected(ctx context.Context, connect func(context.Context, string) error, url string) {
+func connectWithRetry(ctx context.Context, connect func(context.Context, string) error, url string) {
 	for ctx.Err() == nil {
 		limit, cancel := context.WithTimeout(ctx, 2*time.Second)
 		err := connect(limit, url)
@@ -216,13 +217,13 @@ func connected(ctx context.Context, connect func(context.Context, string) error,
 }
 
 const (
-	// largeBytes is the size of a message that the log keeps in several parts.
+	// largeBytes is the size of a message that spans several log records.
 	largeBytes = 3 << 20
-	// largeEvery is how many messages there are for each large one.
+	// One in largeEvery messages is large.
 	largeEvery = 2000
 )
 
-// produce sends messages one after the other, each until it is confirmed.
+// produce sends messages one at a time, retrying each until it is confirmed.
 func (c *clients) produce(ctx context.Context, r *weida.Requester) {
 	for c.sending.Load() && ctx.Err() == nil {
 		body := make([]byte, 256)
@@ -251,8 +252,8 @@ func (c *clients) request(ctx context.Context, r *weida.Requester, id string, bo
 	return true
 }
 
-// consume takes messages through one node. It settles a large one when it has got the next large one, so
-// that the log must be shortened around it.
+// consume consumes through one node. It settles each large message only when the next large one
+// arrives, which forces compaction to move it.
 func (c *clients) consume(ctx context.Context, url string) {
 	s := c.rt.Subscriber(weida.ClientTLS{Identity: c.id})
 	defer s.Close()
@@ -267,11 +268,11 @@ func (c *clients) consume(ctx context.Context, url string) {
 				return
 			}
 			if _, up := event.(weida.Connected); up {
-				_ = s.Grant("", math.MaxInt64) // the next link gets it if this one is lost already
+				_ = s.Grant("", math.MaxInt64) // retried on reconnect
 			}
 		}
 	})
-	connected(ctx, s.Connect, url)
+	connectWithRetry(ctx, s.Connect, url)
 	held := func() {}
 	defer func() { held() }()
 	for {
@@ -285,7 +286,7 @@ func (c *clients) consume(ctx context.Context, url string) {
 			continue
 		}
 		id, _ := in.Meta().Extension(queues.RecordIDExtension)
-		c.ledger.take(id, in.Meta().DeliveryAttempt, url)
+		c.ledger.deliver(id, in.Meta().DeliveryAttempt, url)
 		settle := func() {
 			in.Reporter().Report(weida.LevelProcessed, uint64(len(body)))
 			in.Reporter().Finish()
@@ -297,13 +298,13 @@ func (c *clients) consume(ctx context.Context, url string) {
 	}
 }
 
-// finish stops the producers, waits until all that is confirmed has been consumed, and checks the
+// finish stops the producers, waits until all confirmed messages are consumed, and checks the
 // ledger.
 func (c *clients) finish(t *testing.T) {
 	t.Helper()
 	c.sending.Store(false)
-	late := time.AfterFunc(patience, c.end)
-	c.producing.Wait() // each until its last message is confirmed
+	late := time.AfterFunc(testTimeout, c.end)
+	c.producing.Wait() // each waits for its last confirm
 	late.Stop()
 	consumed := c.ledger.await(func() bool { return c.ledger.missing == 0 })
 	c.end()
@@ -313,11 +314,11 @@ func (c *clients) finish(t *testing.T) {
 	c.work.Wait()
 	t.Log("at the end:", c.ledger)
 	if !consumed || len(c.ledger.unmarked) > 0 || len(c.ledger.confirmed) == 0 {
-		t.Errorf("%v: want some confirmed, all consumed and each repeat marked", c.ledger)
+		t.Errorf("%v: want some confirmed, all consumed and each redelivery marked", c.ledger)
 	}
 }
 
-// oneOf returns a node that is not among the others.
-func oneOf(nodes []*clusterNode, not ...*clusterNode) *clusterNode {
-	return nodes[slices.IndexFunc(nodes, func(n *clusterNode) bool { return !slices.Contains(not, n) })]
+// nodeExcept returns a node that is not in excluded.
+func nodeExcept(nodes []*clusterNode, excluded ...*clusterNode) *clusterNode {
+	return nodes[slices.IndexFunc(nodes, func(n *clusterNode) bool { return !slices.Contains(excluded, n) })]
 }

@@ -12,14 +12,14 @@ import (
 	"github.com/weir-agent/weir/internal/testclock"
 )
 
-// previousRelease is the newest commit whose clusters are in use elsewhere. A release replaces it.
+// previousRelease is the newest commit deployed in real clusters. Update it with each release.
 const previousRelease = "aee7511"
 
-// long leaves out a test that takes long, unless CLUSTER_CHAOS asks for it.
-func long(t *testing.T) {
+// skipUnlessChaos skips a slow test unless CLUSTER_CHAOS is set.
+func skipUnlessChaos(t *testing.T) {
 	t.Helper()
 	if os.Getenv("CLUSTER_CHAOS") == "" {
-		t.Skip("left out: make cluster-chaos runs it")
+		t.Skip("slow test: make cluster-chaos runs it")
 	}
 }
 
@@ -38,10 +38,9 @@ func buildPrevious(t *testing.T) string {
 	return filepath.Join(dir, "previous")
 }
 
-// TestClusterUpgrade: the nodes of a cluster get this release one after the other, and then the
-// previous one again, while it is used.
+// TestClusterUpgrade does a rolling upgrade and a rolling downgrade under load.
 func TestClusterUpgrade(t *testing.T) {
-	long(t)
+	skipUnlessChaos(t)
 	t.Parallel()
 	previous := buildPrevious(t)
 	nodes := threeNodes(t)
@@ -49,29 +48,29 @@ func TestClusterUpgrade(t *testing.T) {
 	for _, n := range nodes {
 		n.program = previous
 	}
-	beginAll(t, nodes)
+	launchAll(t, nodes)
 	c := newQueueClients(t, nodes)
 	for _, program := range []string{binary, previous} {
 		for _, n := range nodes {
-			c.ledger.flows(t)
-			n.p.stopped()
+			c.ledger.awaitProgress(t)
+			n.p.mustStop()
 			n.program = program
-			n.begin(t)
+			n.launch(t)
 			n.ready(t)
 			if r := run(t, nil, "queue", "list", "--wait", "1m", "--admin", n.admin()); r.code != 0 {
 				t.Fatalf("%s is not up to date: %s", n.name, r.err)
 			}
 		}
-		t.Log("all nodes have changed:", c.ledger)
+		t.Log("all nodes have switched versions:", c.ledger)
 	}
-	c.ledger.flows(t)
+	c.ledger.awaitProgress(t)
 	c.finish(t)
 }
 
-// TestClusterClocks: the clocks of the nodes are days apart, and are set while the cluster is used.
-// The owner changes with each.
+// TestClusterClocks runs nodes whose clocks are days apart. Under load, it repeatedly steps the
+// owner's clock and then forces a failover.
 func TestClusterClocks(t *testing.T) {
-	long(t)
+	skipUnlessChaos(t)
 	t.Parallel()
 	clocked := testclock.Build(t, "cluster")
 	const day = 24 * time.Hour
@@ -83,18 +82,18 @@ func TestClusterClocks(t *testing.T) {
 		clocks[n].Set(time.Duration(i-1) * day)
 		n.program, n.inside = clocked, []string{"env", clocks[n].Env()}
 	}
-	beginAll(t, nodes)
+	launchAll(t, nodes)
 	c := newQueueClients(t, nodes)
 	for _, offset := range []time.Duration{-30 * day, 30 * day, 0} {
-		c.ledger.flows(t)
+		c.ledger.awaitProgress(t)
 		first := owner(t, nodes, "/q")
 		clocks[first].Set(offset)
-		c.ledger.flows(t)
+		c.ledger.awaitProgress(t)
 		first.p.kill()
-		c.ledger.flows(t)
-		first.begin(t)
+		c.ledger.awaitProgress(t)
+		first.launch(t)
 		first.ready(t)
-		t.Logf("the clock of the owner was set to %v off: %v", offset, c.ledger)
+		t.Logf("the owner's clock was offset by %v: %v", offset, c.ledger)
 	}
 	c.finish(t)
 }

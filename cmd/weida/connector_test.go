@@ -24,52 +24,52 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
-// other is another messaging system. It wants TLS and a login.
-type other struct {
+// remote is another messaging system, which requires TLS and authentication.
+type remote struct {
 	server *sinktest.Process
-	// login is for a user with a password, certificate for a client certificate. Both are the flags after
-	// --from and --to.
+	// The arguments after --from or --to, for a password login and for a client certificate.
 	login, certificate []string
 }
 
-// secured is what the servers have in common.
-type secured struct {
+// credentials holds the certificates and password shared by all servers.
+type credentials struct {
 	authority               *sinktest.Authority
 	ca, cert, key, password string // files
 }
 
-// Who may log in. They are those of kafkatest. The certificate is for the same user.
+// All servers use kafkatest's user. The client certificate is for the same user.
 const (
 	login    = kafkatest.Writer
 	password = kafkatest.Password
 )
 
-func newSecured(t *testing.T) *secured {
-	s := &secured{authority: sinktest.NewAuthority(t, "others"), password: sinktest.File(t, password+"\n")}
+func newCredentials(t *testing.T) *credentials {
+	s := &credentials{authority: sinktest.NewAuthority(t, "others"), password: sinktest.File(t, password+"\n")}
 	s.ca, s.cert, s.key = s.authority.Files(t, login)
 	return s
 }
 
-// login is the place of a server with what a user needs there.
-func (s *secured) login(protocol, host, name string) []string {
+// login returns the address and flags for a password login.
+func (s *credentials) login(protocol, host, name string) []string {
 	address := protocol + "+tls://" + login + "@" + host + "/" + name
 	return []string{address, "--password-file", s.password, "--ca-file", s.ca}
 }
 
-// certificate is the place of a server with what a client with a certificate needs there.
-func (s *secured) certificate(protocol, host, name string) []string {
+// certificate returns the address and flags for a client certificate login.
+func (s *credentials) certificate(protocol, host, name string) []string {
 	return []string{protocol + "://" + host + "/" + name, "--ca-file", s.ca, "--cert-file", s.cert, "--key-file", s.key}
 }
 
-// installServers installs what the tests need.
+// installServers is the command that installs the servers.
 const installServers = "make sinks-servers"
 
-func startMosquitto(t *testing.T, by *secured) other {
+func startMosquitto(t *testing.T, creds *credentials) remote {
 	binary, dir := sinktest.Program(t, "mosquitto", installServers), t.TempDir()
 	address, mutual := testaddr.Reserve(t), testaddr.Reserve(t)
 	listener := func(address string) string {
 		host, port, _ := net.SplitHostPort(address)
-		return fmt.Sprintf("listener %s %s\ncafile %s\ncertfile %s\nkeyfile %s\n", port, host, by.ca, by.cert, by.key)
+		return fmt.Sprintf("listener %s %s\ncafile %s\ncertfile %s\nkeyfile %s\n", port, host, creds.ca,
+			creds.cert, creds.key)
 	}
 	config, users := filepath.Join(dir, "mosquitto.conf"), filepath.Join(dir, "users")
 	passwd := sinktest.Program(t, "mosquitto_passwd", installServers)
@@ -81,30 +81,31 @@ func startMosquitto(t *testing.T, by *secured) other {
 		"require_certificate true\nuse_identity_as_username true\n")
 	s := &sinktest.Process{
 		Command: func() *exec.Cmd { return exec.Command(binary, "-c", config) },
-		Log:     filepath.Join(dir, "log"), Serves: func() bool { return sinktest.Listens(address) },
-		End: syscall.SIGTERM, // it keeps messages on disk only when it is stopped
+		Log:     filepath.Join(dir, "log"), Ready: func() bool { return sinktest.Listens(address) },
+		StopSignal: syscall.SIGTERM, // it persists messages only on a clean stop
 	}
 	s.Start(t)
-	return other{s, by.login("mqtt", address, "weida/test"), by.certificate("mqtt", mutual, "weida/test")}
+	return remote{s, creds.login("mqtt", address, "weida/test"), creds.certificate("mqtt", mutual, "weida/test")}
 }
 
-func startRabbitMQ(t *testing.T, by *secured) other {
+func startRabbitMQ(t *testing.T, creds *credentials) remote {
 	sinktest.Program(t, "rabbitmq-server", installServers)
 	dir, address, names, inner := t.TempDir(), testaddr.Reserve(t), testaddr.Reserve(t), testaddr.Reserve(t)
 	port := func(address string) string { return address[strings.LastIndex(address, ":")+1:] }
 	config := filepath.Join(dir, "rabbitmq.conf")
-	sinktest.WriteFile(t, config, fmt.Sprintf("listeners.tcp = none\nlisteners.ssl.1 = %s\nssl_options.cacertfile = %s\n"+
+	sinktest.WriteFile(t, config, fmt.Sprintf("listeners.tcp = none\nlisteners.ssl.1 = %s\n"+
+		"ssl_options.cacertfile = %s\n"+
 		"ssl_options.certfile = %s\nssl_options.keyfile = %s\nssl_options.verify = verify_peer\n"+
 		"ssl_options.fail_if_no_peer_cert = false\nssl_cert_login_from = common_name\nauth_mechanisms.1 = PLAIN\n"+
-		"auth_mechanisms.2 = EXTERNAL\ndefault_user = %s\ndefault_pass = %s\n", address, by.ca, by.cert, by.key, login,
-		password))
+		"auth_mechanisms.2 = EXTERNAL\ndefault_user = %s\ndefault_pass = %s\n",
+		address, creds.ca, creds.cert, creds.key, login, password))
 	plugins := filepath.Join(dir, "plugins")
 	sinktest.WriteFile(t, plugins, "[rabbitmq_auth_mechanism_ssl].\n")
 	environment := append(os.Environ(), "HOME="+dir, "ERL_EPMD_PORT="+port(names), "ERL_EPMD_ADDRESS=127.0.0.1",
 		"RABBITMQ_NODENAME=test"+port(address)+"@localhost", "RABBITMQ_DIST_PORT="+port(inner),
 		"RABBITMQ_MNESIA_BASE="+dir, "RABBITMQ_LOG_BASE="+dir, "RABBITMQ_LOGS=-",
 		"RABBITMQ_ENABLED_PLUGINS_FILE="+plugins, "RABBITMQ_PID_FILE="+filepath.Join(dir, "pid"),
-		"RABBITMQ_CONFIG_FILE="+config, "RUNNING_UNDER_SYSTEMD=1") // so that the script gives its place to the server
+		"RABBITMQ_CONFIG_FILE="+config, "RUNNING_UNDER_SYSTEMD=1") // makes the script exec the server
 	process := func(log string, serves string, name string, args ...string) *sinktest.Process {
 		return &sinktest.Process{
 			Command: func() *exec.Cmd {
@@ -112,13 +113,13 @@ func startRabbitMQ(t *testing.T, by *secured) other {
 				cmd.Env = environment
 				return cmd
 			},
-			Log: filepath.Join(dir, log), Serves: func() bool { return sinktest.Listens(serves) },
+			Log: filepath.Join(dir, log), Ready: func() bool { return sinktest.Listens(serves) },
 		}
 	}
 	process("names.log", names, "epmd").Start(t) // or the server would start one that outlives the test
 	s := process("log", address, "/usr/lib/rabbitmq/bin/rabbitmq-server")
 	s.Start(t)
-	conn, err := amqp.DialTLS("amqps://"+login+":"+password+"@"+address, &tls.Config{RootCAs: by.authority.Pool()})
+	conn, err := amqp.DialTLS("amqps://"+login+":"+password+"@"+address, &tls.Config{RootCAs: creds.authority.Pool()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -130,14 +131,14 @@ func startRabbitMQ(t *testing.T, by *secured) other {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return other{s, by.login("amqp", address, "test"), by.certificate("amqp", address, "test")}
+	return remote{s, creds.login("amqp", address, "test"), creds.certificate("amqp", address, "test")}
 }
 
-func startNATS(t *testing.T, by *secured) other {
+func startNATS(t *testing.T, creds *credentials) remote {
 	s := natstest.Start(t, fmt.Sprintf("tls { ca_file: %q, cert_file: %q, key_file: %q, verify: true, timeout: 60 }\n"+
-		"authorization { user: %q, password: %q }\n", by.ca, by.cert, by.key, login, password))
-	conn, err := nats.Connect(s.URL(), nats.RootCAs(by.ca), nats.ClientCert(by.cert, by.key),
-		nats.UserInfo(login, password), nats.Timeout(patience))
+		"authorization { user: %q, password: %q }\n", creds.ca, creds.cert, creds.key, login, password))
+	conn, err := nats.Connect(s.URL(), nats.RootCAs(creds.ca), nats.ClientCert(creds.cert, creds.key),
+		nats.UserInfo(login, password), nats.Timeout(testTimeout))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -149,54 +150,57 @@ func startNATS(t *testing.T, by *secured) other {
 	if err != nil {
 		t.Fatal(err)
 	}
-	both := append(by.login("nats", s.Address, "test"), by.certificate("", "", "")[3:]...)
-	return other{&s.Process, both, both} // it wants a login and a certificate
+	both := append(creds.login("nats", s.Address, "test"), creds.certificate("", "", "")[3:]...)
+	return remote{&s.Process, both, both} // it requires both a password and a certificate
 }
 
-func startKafka(t *testing.T, by *secured) other {
-	s := kafkatest.Start(t, kafkatest.Config{CA: by.ca, Cert: by.cert, Key: by.key})
+func startKafka(t *testing.T, creds *credentials) remote {
+	s := kafkatest.Start(t, kafkatest.Config{CA: creds.ca, Cert: creds.cert, Key: creds.key})
 	s.AddTopic("test", 3)
-	return other{
-		&s.Process, append(by.login("kafka", s.SecureLogin, "test"), "--sasl", "scram-sha-512"),
-		by.certificate("kafka", s.Mutual, "test"),
+	return remote{
+		&s.Process, append(creds.login("kafka", s.SecureLogin, "test"), "--sasl", "scram-sha-512"),
+		creds.certificate("kafka", s.Mutual, "test"),
 	}
 }
 
-// refusals: the list of connectors says what is wrong if a server does not let one in, or is not one to
-// trust.
-func refusals(t *testing.T, must func(args ...string) string, by *secured, others map[string]other) {
+// checkRefusals checks that `connector list` shows the reason for a wrong password or an untrusted
+// server.
+func checkRefusals(t *testing.T, must func(args ...string) string, creds *credentials, remotes map[string]remote) {
 	t.Helper()
 	wrong, stranger := sinktest.File(t, "wrong"), sinktest.File(t, string(sinktest.NewAuthority(t, "strangers").PEM))
 	for name, refusal := range map[string]string{
-		"mqtt":  "the server refuses the connection: not authorized",
+		"mqtt":  "the server refused the connection: not authorized",
 		"amqp":  "username or password not allowed",
 		"nats":  "Authorization Violation",
 		"kafka": "SASL_AUTHENTICATION_FAILED",
 	} {
-		for file, other := range map[string]struct{ instead, reason string }{
-			by.password: {wrong, refusal}, by.ca: {stranger, "certificate signed by unknown authority"},
+		for file, remote := range map[string]struct{ instead, reason string }{
+			creds.password: {wrong, refusal}, creds.ca: {stranger, "certificate signed by unknown authority"},
 		} {
-			flags := slices.Clone(others[name].login)
-			flags[slices.Index(flags, file)] = other.instead
-			must(append([]string{"connector", "create", "wrong", "--queue", "/" + name + "/in", "--wait", "0", "--from"},
+			flags := slices.Clone(remotes[name].login)
+			flags[slices.Index(flags, file)] = remote.instead
+			must(append([]string{
+				"connector", "create", "wrong", "--queue", "/" + name + "/in", "--wait", "0",
+				"--from",
+			},
 				flags...)...)
-			until(t, name+" says "+other.reason, func() bool {
-				return strings.Contains(must("connector", "list"), other.reason)
+			until(t, name+" to report "+remote.reason, func() bool {
+				return strings.Contains(must("connector", "list"), remote.reason)
 			})
 			must("connector", "delete", "wrong")
 		}
 	}
 }
 
-// TestClusterConnectors: messages go from a queue through another system into a second queue, while
-// that system and then the owner of the queues end and come back. None is lost, and what the other
-// system gets twice is recognised by its id. Each system wants TLS and a login.
+// Messages flow from one queue through another system into a second queue, while first that system
+// and then a queue's owner are restarted. No message is lost, and duplicates are detected by id.
+// Each system requires TLS and authentication.
 func TestClusterConnectors(t *testing.T) {
 	t.Parallel()
-	by := newSecured(t)
+	creds := newCredentials(t)
 	nodes := threeNodes(t)
 	configure(t, nodes)
-	beginAll(t, nodes)
+	launchAll(t, nodes)
 	must := func(args ...string) string {
 		t.Helper()
 		r := run(t, nil, append(args, "--admin", nodes[0].admin())...)
@@ -206,54 +210,55 @@ func TestClusterConnectors(t *testing.T) {
 		return r.out
 	}
 	ledgers := map[string]*clients{}
-	others := map[string]other{}
-	for name, start := range map[string]func(*testing.T, *secured) other{
+	remotes := map[string]remote{}
+	for name, start := range map[string]func(*testing.T, *credentials) remote{
 		"mqtt": startMosquitto, "amqp": startRabbitMQ, "nats": startNATS, "kafka": startKafka,
 	} {
-		o := start(t, by)
-		others[name] = o
+		o := start(t, creds)
+		remotes[name] = o
 		from, to := "/"+name+"/out", "/"+name+"/in"
 		must("queue", "create", from, "--consume", "*")
 		must("queue", "create", to, "--consume", "*")
 		create := []string{"connector", "create", "--wait", "90s"}
 		must(slices.Concat(create, []string{name + "-in", "--queue", to, "--from"}, o.login)...)
 		must(slices.Concat(create, []string{name + "-out", "--queue", from, "--to"}, o.certificate)...)
-		ledgers[name] = newClientsOfTwo(t, newLedger(), nodes, from, to, 1, nil)
+		ledgers[name] = newPipelineClients(t, newLedger(), nodes, from, to, 1, nil)
 	}
-	refusals(t, must, by, others)
+	checkRefusals(t, must, creds, remotes)
 	run(t, nil, "queue", "delete", "/nats/in", "--force", "--admin", nodes[0].admin()).want(t, 1, "",
 		"connector nats-in uses it")
 	all := func(what string) {
 		for name, c := range ledgers {
 			t.Logf("%s: %s: %v", what, name, c.ledger)
-			c.ledger.flows(t)
+			c.ledger.awaitProgress(t)
 		}
 	}
 	all("at first")
-	for _, o := range others {
+	for _, o := range remotes {
 		o.server.Stop()
 	}
-	until(t, "a connector that says what is wrong", func() bool {
+	until(t, "a degraded connector", func() bool {
 		return strings.Contains(must("connector", "list"),
 			"degraded")
 	})
-	for _, o := range others {
+	for _, o := range remotes {
 		o.server.Run()
 	}
-	for _, o := range others {
+	for _, o := range remotes {
 		o.server.AwaitReady()
 	}
 	all("after the other systems")
-	hit := owner(t, nodes, "/kafka/out")
-	hit.p.kill()
-	hit.begin(t)
-	hit.ready(t)
+	victim := owner(t, nodes, "/kafka/out")
+	victim.p.kill()
+	victim.launch(t)
+	victim.ready(t)
 	all("after the owner")
 	for _, c := range ledgers {
 		c.finish(t)
 	}
 	must("connector", "delete", "mqtt-in")
-	if list := must("connector", "list", "--json"); strings.Contains(list, "mqtt-in") || strings.Contains(list, password) {
-		t.Errorf("a connector was deleted, and passwords are not to be shown:\n%s", list)
+	if list := must("connector", "list", "--json"); strings.Contains(list, "mqtt-in") ||
+		strings.Contains(list, password) {
+		t.Errorf("the list shows a deleted connector or a password:\n%s", list)
 	}
 }

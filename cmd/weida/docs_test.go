@@ -11,7 +11,7 @@ import (
 	"github.com/weir-agent/weir/internal/testaddr"
 )
 
-// section is a part of a document, from its heading to the next.
+// section returns the text between a heading and the next.
 func section(t *testing.T, file, heading string) string {
 	t.Helper()
 	content, err := os.ReadFile(file)
@@ -26,8 +26,8 @@ func section(t *testing.T, file, heading string) string {
 	return part
 }
 
-// script is the commands of a document, and the checks behind them that its reader does not see:
-// <!-- then: COMMAND -->.
+// script extracts a document's shell commands and its hidden checks, which have the form <!-- then:
+// COMMAND -->.
 func script(text string) (commands string, n int) {
 	var b strings.Builder
 	inside := false
@@ -47,14 +47,14 @@ func script(text string) (commands string, n int) {
 	return b.String(), n
 }
 
-// TestDocumentWorks runs what docs/weida.md says of the shell.
+// TestDocumentWorks runs the shell examples in docs/weida.md.
 func TestDocumentWorks(t *testing.T) {
 	bash, err := exec.LookPath("bash")
 	if err != nil && os.Getenv("CI") == "true" {
 		t.Fatal("missing: bash")
 	}
 	if err != nil {
-		t.Skip("left out, for want of bash: that the commands of the document work")
+		t.Skip("bash is missing: cannot run the document's commands")
 	}
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, "bin"), 0o700); err != nil {
@@ -65,7 +65,7 @@ func TestDocumentWorks(t *testing.T) {
 	}
 	commands, n := script(section(t, "../../docs/weida.md", "From the shell"))
 	if n < 10 {
-		t.Errorf("%d commands only", n)
+		t.Errorf("got %d commands, want at least 10", n)
 	}
 	commands = strings.ReplaceAll(commands, "127.0.0.1:7443", testaddr.Reserve(t))
 	cmd := exec.CommandContext(t.Context(), bash, "-c",
@@ -77,8 +77,8 @@ func TestDocumentWorks(t *testing.T) {
 	}
 }
 
-// docs/broker-configuration.md is what `make docs` writes.
-func TestReferenceIsOfTheCode(t *testing.T) {
+// docs/broker-configuration.md matches the output of `make docs`.
+func TestConfigReferenceIsCurrent(t *testing.T) {
 	const file = "../../docs/broker-configuration.md"
 	got, err := os.ReadFile(file)
 	if err != nil {
@@ -89,9 +89,9 @@ func TestReferenceIsOfTheCode(t *testing.T) {
 	}
 }
 
-// TestProgramsOfTheDocument runs the programs with which docs/weida.md begins, and compares what they
-// print with what the document says.
-func TestProgramsOfTheDocument(t *testing.T) {
+// TestDocumentPrograms runs the example programs in docs/weida.md and compares their output with
+// the document.
+func TestDocumentPrograms(t *testing.T) {
 	parts := strings.Split(section(t, "../../docs/weida.md", "Four programs"), "\n```")
 	programs := 0
 	for i, part := range parts {

@@ -12,9 +12,8 @@ import (
 	"testing"
 )
 
-// TestHostileQUICClients: peers of another QUIC library, aioquic, hold all that a broker gives them:
-// handshakes, connections, and streams with the beginnings of long headers. Its memory stays bounded, and
-// it goes on serving others.
+// Hostile aioquic clients hold open as many handshakes, connections and streams with partial
+// headers as they can. The broker's memory stays bounded, and it keeps serving other clients.
 func TestHostileQUICClients(t *testing.T) {
 	cache, err := os.UserCacheDir()
 	if err != nil {
@@ -25,8 +24,7 @@ func TestHostileQUICClients(t *testing.T) {
 		if os.Getenv("CI") == "true" {
 			t.Fatalf("missing: aioquic in %s (make sources-programs): %v", python, err)
 		}
-		t.Skip("left out, for want of aioquic (make sources-programs): that hostile peers of another QUIC library " +
-			"starve nobody")
+		t.Skip("aioquic is missing: run make sources-programs")
 	}
 	_, file := brokerDir(t, "[[queue]]\npath = \"/q\"\n")
 	p, urls := broker(t, file, 1)
@@ -46,7 +44,7 @@ func TestHostileQUICClients(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() {
-		_ = in.Close() // which ends it
+		_ = in.Close() // makes the script exit
 		_ = hostile.Wait()
 	}()
 	out.wait(t, func(s string) bool { return strings.Contains(s, "all have tried") })
@@ -55,11 +53,11 @@ func TestHostileQUICClients(t *testing.T) {
 		run(t, nil, "sub", urls[1], "--queue", "--count", "1").want(t, 0, "x\n", "")
 		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
 		if err != nil {
-			t.Skip("left out, for want of /proc: how much memory a broker takes beside hostile peers")
+			t.Skip("/proc is missing: cannot measure the broker's memory")
 		}
-		most := regexp.MustCompile(`VmHWM:\s+(\d+) kB`).FindSubmatch(status)
-		if kib, err := strconv.Atoi(string(most[1])); err != nil || kib > 256<<10 {
-			t.Fatalf("round %d: the broker has taken %d KiB, %v, want 256 MiB at most", i, kib, err)
+		peak := regexp.MustCompile(`VmHWM:\s+(\d+) kB`).FindSubmatch(status)
+		if kib, err := strconv.Atoi(string(peak[1])); err != nil || kib > 256<<10 {
+			t.Fatalf("round %d: the broker used %d KiB, %v, want 256 MiB at most", i, kib, err)
 		}
 	}
 }

@@ -2,5 +2,5 @@
 
 package main
 
-// buildTags are those of the program under test.
+// buildTags is used to build the binary under test.
 const buildTags = ""

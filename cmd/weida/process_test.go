@@ -21,7 +21,7 @@ import (
 	"github.com/weir-agent/weir/weida/transport/transporttest"
 )
 
-// binary is the weida under test: $WEIDA_BINARY, or what TestMain builds.
+// binary is the weida under test: $WEIDA_BINARY, or one built by TestMain.
 var binary = os.Getenv("WEIDA_BINARY")
 
 func TestMain(m *testing.M) {
@@ -35,7 +35,7 @@ func TestMain(m *testing.M) {
 		}
 	}
 	if err == nil {
-		// Who does not say otherwise is the same peer in all tests.
+		// All commands share one identity unless a test overrides it.
 		err = os.Setenv("WEIDA_IDENTITY", filepath.Join(dir, "identity"))
 	}
 	if err != nil {
@@ -47,19 +47,19 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// patience is long after everything should have ended.
-const patience = 2 * time.Minute
+// testTimeout is far longer than any step should take.
+const testTimeout = 2 * time.Minute
 
-// result is what a command that has ended did.
+// result is the output and exit status of a command.
 type result struct {
 	out, err string
 	code     int
 }
 
-// run runs a command to its end.
+// run runs a command to completion.
 func run(t *testing.T, in io.Reader, args ...string) result {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, binary, args...)
 	var out, errOut bytes.Buffer
@@ -67,7 +67,7 @@ func run(t *testing.T, in io.Reader, args ...string) result {
 	return result{code: code(t, cmd.Run()), out: out.String(), err: errOut.String()}
 }
 
-// code is the exit status, and fails for a process that ended otherwise.
+// code returns the exit status. It fails the test if the process did not exit normally.
 func code(t *testing.T, err error) int {
 	t.Helper()
 	if err == nil {
@@ -75,12 +75,12 @@ func code(t *testing.T, err error) int {
 	}
 	exit, ok := errors.AsType[*exec.ExitError](err)
 	if !ok || !exit.Exited() {
-		t.Fatalf("it did not end by itself: %v", err)
+		t.Fatalf("the process did not exit normally: %v", err)
 	}
 	return exit.ExitCode()
 }
 
-// want checks the end of a command.
+// want checks the exit status, stdout, and a substring of stderr.
 func (r result) want(t *testing.T, code int, out, errPart string) {
 	t.Helper()
 	if r.code != code || r.out != out || !strings.Contains(r.err, errPart) {
@@ -89,16 +89,16 @@ func (r result) want(t *testing.T, code int, out, errPart string) {
 	}
 }
 
-// process is a command that runs.
+// process is a running command.
 type process struct {
-	t    *testing.T
-	cmd  *exec.Cmd
-	out  *lockedBuffer
-	note *lockedBuffer
-	done chan error
+	t      *testing.T
+	cmd    *exec.Cmd
+	out    *lockedBuffer
+	stderr *lockedBuffer
+	done   chan error
 }
 
-// lockedBuffer keeps what was written, for readers beside the writer.
+// lockedBuffer is a buffer that is safe for concurrent use.
 type lockedBuffer struct {
 	mu      sync.Mutex
 	b       bytes.Buffer
@@ -121,10 +121,10 @@ func (l *lockedBuffer) String() string {
 	return l.b.String()
 }
 
-// wait waits until the buffer holds what ok wants.
+// wait waits until the contents satisfy ok.
 func (l *lockedBuffer) wait(t *testing.T, ok func(string) bool) string {
 	t.Helper()
-	limit := time.NewTimer(patience)
+	limit := time.NewTimer(testTimeout)
 	defer limit.Stop()
 	for {
 		l.mu.Lock()
@@ -136,7 +136,7 @@ func (l *lockedBuffer) wait(t *testing.T, ok func(string) bool) string {
 		select {
 		case <-changed:
 		case <-limit.C:
-			t.Fatalf("it never came; what is there: %.500q", s)
+			t.Fatalf("timed out waiting for output; got: %.500q", s)
 		}
 	}
 }
@@ -145,7 +145,7 @@ func contains(part string) func(string) bool {
 	return func(s string) bool { return strings.Contains(s, part) }
 }
 
-// start starts a command. It is killed with the test, if it has not ended.
+// start starts a command, which is killed at the end of the test.
 func start(t *testing.T, in io.Reader, out io.Writer, args ...string) *process {
 	t.Helper()
 	return startCommand(t, in, out, exec.Command(binary, args...))
@@ -154,13 +154,13 @@ func start(t *testing.T, in io.Reader, out io.Writer, args ...string) *process {
 func startCommand(t *testing.T, in io.Reader, out io.Writer, cmd *exec.Cmd) *process {
 	t.Helper()
 	p := &process{
-		t: t, cmd: cmd, out: newLockedBuffer(), note: newLockedBuffer(),
+		t: t, cmd: cmd, out: newLockedBuffer(), stderr: newLockedBuffer(),
 		done: make(chan error, 1),
 	}
 	if out == nil {
 		out = p.out
 	}
-	p.cmd.Stdin, p.cmd.Stdout, p.cmd.Stderr = in, out, p.note
+	p.cmd.Stdin, p.cmd.Stdout, p.cmd.Stderr = in, out, p.stderr
 	if err := p.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -169,13 +169,13 @@ func startCommand(t *testing.T, in io.Reader, out io.Writer, cmd *exec.Cmd) *pro
 		close(p.done)
 	}()
 	t.Cleanup(func() {
-		_ = p.cmd.Process.Kill() // it may have ended
-		<-p.done                 // it writes to the test's folders until then
+		_ = p.cmd.Process.Kill() // it may have exited
+		<-p.done                 // it may write to the test's directories until it exits
 	})
 	return p
 }
 
-// inputPipe is what a command reads and the test writes.
+// inputPipe returns a pipe for a command's standard input.
 func inputPipe(t *testing.T) (r, w *os.File) {
 	t.Helper()
 	r, w, err := os.Pipe()
@@ -184,20 +184,20 @@ func inputPipe(t *testing.T) (r, w *os.File) {
 	}
 	t.Cleanup(func() {
 		_ = r.Close()
-		_ = w.Close() // the test may have
+		_ = w.Close() // may be closed already
 	})
 	return r, w
 }
 
-// serve starts a side that is dialled, and returns the address that it prints.
+// serve starts `weida serve` and returns the address that it prints.
 func serve(t *testing.T, in io.Reader, args ...string) (*process, string) {
 	t.Helper()
 	p := start(t, in, nil, append([]string{"serve"}, args...)...)
-	note := p.note.wait(t, func(s string) bool {
+	stderr := p.stderr.wait(t, func(s string) bool {
 		return strings.Contains(s, "serving ") &&
 			strings.HasSuffix(s, "\n")
 	})
-	line, _, _ := strings.Cut(note[strings.Index(note, "serving ")+len("serving "):], "\n")
+	line, _, _ := strings.Cut(stderr[strings.Index(stderr, "serving ")+len("serving "):], "\n")
 	if pipe, ok := strings.CutPrefix(line, "weida+pipe://"); ok {
 		name, _, _ := strings.Cut(pipe, "/")
 		transporttest.TouchPipe(name)
@@ -205,42 +205,42 @@ func serve(t *testing.T, in io.Reader, args ...string) (*process, string) {
 	return p, line
 }
 
-// end waits for the end.
-func (p *process) end() result {
+// wait waits for the process to exit.
+func (p *process) wait() result {
 	p.t.Helper()
 	select {
 	case err := <-p.done:
-		return result{code: code(p.t, err), out: p.out.String(), err: p.note.String()}
-	case <-time.After(patience):
-		p.t.Fatalf("it does not end: %s %s", p.note, p.out)
+		return result{code: code(p.t, err), out: p.out.String(), err: p.stderr.String()}
+	case <-time.After(testTimeout):
+		p.t.Fatalf("the process did not exit: %s %s", p.stderr, p.out)
 		panic("not reached")
 	}
 }
 
-// stop ends it with SIGTERM.
+// stop sends SIGTERM and waits for the process to exit.
 func (p *process) stop() result {
 	p.t.Helper()
 	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		p.t.Fatal(err)
 	}
-	return p.end()
+	return p.wait()
 }
 
-// places are an address to bind at for each carrier.
-func places(t *testing.T) map[string]string {
+// listenAddrs returns a listen address for each transport.
+func listenAddrs(t *testing.T) map[string]string {
 	if runtime.GOOS == "windows" {
 		return map[string]string{
 			"quic": "weida://127.0.0.1:0/p", "pipe": fmt.Sprintf("weida+pipe://weida-%d-%s/p", os.Getpid(), t.Name()),
 		}
 	}
-	return map[string]string{"quic": "weida://127.0.0.1:0/p", "unix": unixPlace(t)}
+	return map[string]string{"quic": "weida://127.0.0.1:0/p", "unix": unixAddr(t)}
 }
 
-func unixPlace(t *testing.T) string {
+func unixAddr(t *testing.T) string {
 	return "weida+unix://" + strings.ReplaceAll(filepath.Join(t.TempDir(), "s"), "/", "%2F") + "/p"
 }
 
-// binaryMessages hold every byte, and none, and each end of a message.
+// binaryMessages returns short, empty and long messages that cover every byte not in except.
 func binaryMessages(except string) []string {
 	var every strings.Builder
 	for b := range 256 {
@@ -252,7 +252,7 @@ func binaryMessages(except string) []string {
 	return []string{every.String(), "", long, "end"}
 }
 
-// framed is messages as a framing has them.
+// framed encodes messages with the named framing.
 func framed(name string, messages []string) string {
 	var b strings.Builder
 	for _, m := range messages {
@@ -271,10 +271,10 @@ func framed(name string, messages []string) string {
 	return b.String()
 }
 
-// Every framing carries any bytes that it can tell apart, from one process to another, over each
-// carrier, with and without answers.
+// Every framing carries all bytes except its delimiter between processes, over each transport, with
+// and without replies.
 func TestPipelines(t *testing.T) {
-	for carrier, place := range places(t) {
+	for carrier, listenAddr := range listenAddrs(t) {
 		for _, tt := range []struct{ framing, except string }{
 			{"line", "\n"},
 			{"nul", "\x00"},
@@ -284,7 +284,7 @@ func TestPipelines(t *testing.T) {
 			for _, confirm := range []string{"--confirm=false", "--confirm"} {
 				t.Run(carrier+" "+tt.framing+" "+confirm, func(t *testing.T) {
 					in := framed(tt.framing, binaryMessages(tt.except))
-					sink, address := serve(t, nil, "--sink", "--framing", tt.framing, confirm, place)
+					sink, address := serve(t, nil, "--sink", "--framing", tt.framing, confirm, listenAddr)
 					sent := run(t, strings.NewReader(in), "send", "--framing", tt.framing, confirm, address)
 					n := 4
 					if tt.framing == "raw" {
@@ -296,7 +296,7 @@ func TestPipelines(t *testing.T) {
 			}
 			t.Run(carrier+" "+tt.framing+" request", func(t *testing.T) {
 				in := framed(tt.framing, binaryMessages(tt.except))
-				echo, address := serve(t, nil, "--echo", place)
+				echo, address := serve(t, nil, "--echo", listenAddr)
 				run(t, strings.NewReader(in), "request", "--framing", tt.framing, address).want(t, 0, in, "")
 				echo.stop().want(t, 0, "", "")
 			})
@@ -304,53 +304,54 @@ func TestPipelines(t *testing.T) {
 	}
 }
 
-// A thousand lines stay in order, and the sink's own end comes when it has as many as it was told.
+// A thousand lines stay in order, and the sink exits after --count messages.
 func TestOrderAndCount(t *testing.T) {
 	var b strings.Builder
 	for i := range 1000 {
 		fmt.Fprintln(&b, i)
 	}
-	for carrier, place := range places(t) {
+	for carrier, listenAddr := range listenAddrs(t) {
 		t.Run(carrier, func(t *testing.T) {
-			sink, address := serve(t, nil, "--sink", "--count", "1000", place)
+			sink, address := serve(t, nil, "--sink", "--count", "1000", listenAddr)
 			run(t, strings.NewReader(b.String()), "send", address).want(t, 0, "",
-				"1000 of 1000 messages arrived, 1000 were taken")
-			sink.end().want(t, 0, b.String(), "1000 messages written\n")
+				"1000 of 1000 messages arrived, 1000 were accepted")
+			sink.wait().want(t, 0, b.String(), "1000 messages written\n")
 		})
 	}
 }
 
 func TestPublishing(t *testing.T) {
-	for carrier, place := range places(t) {
+	for carrier, listenAddr := range listenAddrs(t) {
 		t.Run(carrier, func(t *testing.T) {
 			r, w := inputPipe(t)
-			pub, address := serve(t, r, "--pub", "--topics", "--subscribers", "2", place)
+			pub, address := serve(t, r, "--pub", "--topics", "--subscribers", "2", listenAddr)
 			all := start(t, nil, nil, "sub", address, "--topics", "--count", "3")
-			// Either filter gets both messages: the publisher starts when it has one filter of each subscriber.
+			// Either filter matches both messages, because the publisher starts as soon as it has
+			// one filter from each subscriber.
 			some := start(t, nil, nil, "sub", address, "--filter", "eur.*", "--filter", "eur.#", "--json",
 				"--count", "2")
 			for _, line := range []string{"eur.spot\t1", "chf\t2", "eur.cash\ta\tb"} {
-				fmt.Fprintln(w, line) // the first waits for both
+				fmt.Fprintln(w, line) // publishing waits for both subscribers
 			}
-			got := all.end()
-			// streams are not ordered over topics
+			got := all.wait()
+			// There is no ordering across topics.
 			for _, line := range []string{"eur.spot\t1\n", "chf\t2\n", "eur.cash\ta\tb\n"} {
 				if got.code != 0 || !strings.Contains(got.out, line) {
 					t.Errorf("got %+v, want %q in it", got, line)
 				}
 			}
-			if got := some.end(); got.code != 0 || strings.Count(got.out, "\n") != 2 ||
+			if got := some.wait(); got.code != 0 || strings.Count(got.out, "\n") != 2 ||
 				!strings.Contains(got.out, `"topic":"eur.spot"`) || !strings.Contains(got.out, `"payload":"YQli"`) {
 				t.Errorf("got %+v", got)
 			}
 			w.Close()
-			pub.end().want(t, 0, "", "3 messages published, 5 copies queued, 0 dropped")
+			pub.wait().want(t, 0, "", "3 messages published, 5 copies queued, 0 dropped")
 		})
 	}
 }
 
-// A key that does not answer to the pin, or is not allowed, gets nothing, and both sides can be
-// told who it was.
+// A connection fails if the server's key does not match the pin or the client's key is not allowed.
+// The error names the untrusted server.
 func TestTrust(t *testing.T) {
 	id := t.TempDir()
 	own := run(t, nil, "identity", "--identity", id)
@@ -372,58 +373,58 @@ func TestTrust(t *testing.T) {
 		"untrusted peer "+server)
 	run(t, hello(), "send", "--identity", id, "--trust", "sha256:"+wrong, "weida://"+authority).want(t, 1, "",
 		"untrusted peer "+server)
-	run(t, hello(), "send", "--identity", id, "weida://"+authority).want(t, 2, "", "nobody is trusted")
+	run(t, hello(), "send", "--identity", id, "weida://"+authority).want(t, 2, "", "no trusted peers")
 	sink.stop().want(t, 0, "hello\nhello\n", "2 messages written")
 }
 
 func TestMisuse(t *testing.T) {
-	unix := unixPlace(t)
+	unix := unixAddr(t)
 	for name, args := range map[string][]string{
-		"no command that there is":   {"bogus"},
-		"no such flag":               {"send", "--bogus", unix},
-		"no address":                 {"send"},
-		"two addresses":              {"request", unix, unix},
-		"an address of another kind": {"send", "http://x/y"},
-		"an address without a port":  {"send", "weida://host/y"},
-		"in-process, to dial":        {"send", "weida+inproc://bus/p"},
-		"in-process, to bind":        {"serve", "--sink", "weida+inproc://bus/p"},
+		"unknown command":           {"bogus"},
+		"no such flag":              {"send", "--bogus", unix},
+		"no address":                {"send"},
+		"two addresses":             {"request", unix, unix},
+		"unknown scheme":            {"send", "http://x/y"},
+		"an address without a port": {"send", "weida://host/y"},
+		"in-process, to dial":       {"send", "weida+inproc://bus/p"},
+		"in-process, to bind":       {"serve", "--sink", "weida+inproc://bus/p"},
 		"a pin in an address to bind": {
 			"serve", "--sink",
 			"weida://sha256:" + strings.Repeat("0", 64) + "@127.0.0.1:0/p",
 		},
-		"a path that cannot be":         {"serve", "--sink", "weida://127.0.0.1:0/\x01"},
-		"nothing to serve":              {"serve", unix},
-		"two things to serve":           {"serve", "--sink", "--echo", unix},
-		"a flag of another kind":        {"serve", "--echo", "--count", "1", unix},
-		"an unknown framing":            {"serve", "--sink", "--framing", "lines", unix},
-		"a negative count":              {"sub", "--count", "-1", unix},
-		"a filter that cannot be":       {"sub", "--filter", "a*b", unix},
-		"a fingerprint that cannot be":  {"send", "--trust", "sha256:0", "weida://127.0.0.1:1/p"},
-		"no file of certificates":       {"send", "--trust-ca", "/nowhere", "weida://127.0.0.1:1/p"},
-		"repeats without answers":       {"send", "--repeat", unix},
-		"one topic and many":            {"send", "--topic", "a", "--topics", unix},
-		"topics of what has no framing": {"send", "--framing", "raw", "--topics", unix},
-		"no room for a message":         {"send", "--max-bytes", "0", unix},
+		"invalid path":            {"serve", "--sink", "weida://127.0.0.1:0/\x01"},
+		"nothing to serve":        {"serve", unix},
+		"two things to serve":     {"serve", "--sink", "--echo", unix},
+		"flag for another mode":   {"serve", "--echo", "--count", "1", unix},
+		"an unknown framing":      {"serve", "--sink", "--framing", "lines", unix},
+		"a negative count":        {"sub", "--count", "-1", unix},
+		"invalid filter":          {"sub", "--filter", "a*b", unix},
+		"invalid fingerprint":     {"send", "--trust", "sha256:0", "weida://127.0.0.1:1/p"},
+		"missing CA file":         {"send", "--trust-ca", "/nowhere", "weida://127.0.0.1:1/p"},
+		"repeat without confirm":  {"send", "--repeat", unix},
+		"one topic and many":      {"send", "--topic", "a", "--topics", unix},
+		"topics with raw framing": {"send", "--framing", "raw", "--topics", unix},
+		"zero max-bytes":          {"send", "--max-bytes", "0", unix},
 	} {
 		t.Run(name, func(t *testing.T) { run(t, nil, args...).want(t, 2, "", "weida: ") })
 	}
 	for _, scheme := range []string{"send", "serve --sink"} {
 		args := append(strings.Fields(scheme), "weida+inproc://bus/p")
-		run(t, nil, args...).want(t, 2, "", "weida+inproc reaches nobody outside of this process")
+		run(t, nil, args...).want(t, 2, "", "weida+inproc cannot reach other processes")
 	}
 	run(t, nil, "send", "weida+pipe://name/p").want(t, 1, "", "weida+pipe on ")
 	run(t, nil, "serve", "--sink", "weida+pipe://name/p").want(t, 1, "", "weida+pipe on ")
 }
 
-// What nobody serves is an error that is certain, where somebody can answer.
+// Sending to an unknown path is a definite error whenever the peer can report it.
 func TestUnknownPath(t *testing.T) {
-	for carrier, place := range places(t) {
+	for carrier, listenAddr := range listenAddrs(t) {
 		t.Run(carrier, func(t *testing.T) {
-			_, address := serve(t, nil, "--echo", place)
+			_, address := serve(t, nil, "--echo", listenAddr)
 			in := strings.NewReader("x\n")
 			run(t, in, "request", address+"x").want(t, 1, "", "unknown endpoint")
 			run(t, strings.NewReader("x\n"), "send", "--confirm", address+"x").want(t, 1, "", "message 1: ")
-			// More than what is under way without being read.
+			// Larger than the flow control window.
 			big := bytes.NewReader(bytes.Repeat([]byte{'x'}, 16<<20))
 			if got := run(t, big, "send", "--framing", "raw", address+"x"); got.code != 1 {
 				t.Errorf("got %+v", got)
@@ -432,56 +433,54 @@ func TestUnknownPath(t *testing.T) {
 	}
 }
 
-// Nobody is there, and then somebody is.
-func TestWaitsAtFirst(t *testing.T) {
-	place := unixPlace(t)
-	run(t, strings.NewReader("x\n"), "send", place).want(t, 1, "", "weida: connect ")
-	send := start(t, strings.NewReader("early\n"), nil, "send", "--wait", "1m", place)
-	sink, _ := serve(t, nil, "--sink", place)
-	send.end().want(t, 0, "", "1 of 1")
+// With --wait, send succeeds even if the server starts later.
+func TestSendWaitsForServer(t *testing.T) {
+	listenAddr := unixAddr(t)
+	run(t, strings.NewReader("x\n"), "send", listenAddr).want(t, 1, "", "weida: connect ")
+	send := start(t, strings.NewReader("early\n"), nil, "send", "--wait", "1m", listenAddr)
+	sink, _ := serve(t, nil, "--sink", listenAddr)
+	send.wait().want(t, 0, "", "1 of 1")
 	sink.stop().want(t, 0, "early\n", "")
 }
 
-// An endpoint that goes away and comes back under its key gets what is sent from then on, by a
-// command that has waited for it.
-func TestComesBack(t *testing.T) {
+// send waits for a server that restarts with the same key, and then continues.
+func TestSendReconnects(t *testing.T) {
 	address := testaddr.Reserve(t)
-	for carrier, place := range map[string]string{
+	for carrier, listenAddr := range map[string]string{
 		"quic": "weida://" + address + "/p",
-		"unix": unixPlace(t),
+		"unix": unixAddr(t),
 	} {
 		t.Run(carrier, func(t *testing.T) {
 			r, w := inputPipe(t)
-			sink, address := serve(t, nil, "--sink", "--confirm", place)
+			sink, address := serve(t, nil, "--sink", "--confirm", listenAddr)
 			send := start(t, r, nil, "send", "--confirm", "--repeat", "--timeout", "2m", address)
 			fmt.Fprintln(w, "before")
 			sink.out.wait(t, contains("before\n"))
 			sink.stop().want(t, 0, "before\n", "")
 			fmt.Fprintln(w, "meanwhile")
-			again, _ := serve(t, nil, "--sink", "--confirm", place)
+			again, _ := serve(t, nil, "--sink", "--confirm", listenAddr)
 			again.out.wait(t, contains("meanwhile\n"))
 			fmt.Fprintln(w, "after")
 			w.Close()
-			send.end().want(t, 0, "", "3 of 3 messages arrived")
+			send.wait().want(t, 0, "", "3 of 3 messages arrived")
 			again.stop().want(t, 0, "meanwhile\nafter\n", "")
-			if note := send.note.String(); !strings.Contains(note, "dialling again") ||
-				!strings.Contains(note, "connected again") {
-				t.Errorf("it did not tell: %s", note)
+			if stderr := send.stderr.String(); !strings.Contains(stderr, "reconnecting") ||
+				!strings.Contains(stderr, "reconnected") {
+				t.Errorf("the reconnect was not logged: %s", stderr)
 			}
 		})
 	}
 }
 
-// A sink that is killed and comes back costs what was under way, which is told, and not the
-// pipeline.
-func TestKilledSinkComesBack(t *testing.T) {
-	for carrier, place := range map[string]string{
+// send survives a killed sink. Only in-flight messages can be lost, and it reports them.
+func TestSendSurvivesKilledSink(t *testing.T) {
+	for carrier, listenAddr := range map[string]string{
 		"quic": "weida://" + testaddr.Reserve(t) + "/p",
-		"unix": unixPlace(t),
+		"unix": unixAddr(t),
 	} {
 		t.Run(carrier, func(t *testing.T) {
 			r, w := inputPipe(t)
-			sink, address := serve(t, nil, "--sink", place)
+			sink, address := serve(t, nil, "--sink", listenAddr)
 			send := start(t, r, nil, "send", address)
 			fmt.Fprintln(w, "before")
 			sink.out.wait(t, contains("before\n"))
@@ -489,14 +488,14 @@ func TestKilledSinkComesBack(t *testing.T) {
 				t.Fatal(err)
 			}
 			<-sink.done
-			fmt.Fprintln(w, "meanwhile") // is lost with the link, or waits for the next
-			again, _ := serve(t, nil, "--sink", place)
-			send.note.wait(t, contains("connected again"))
+			fmt.Fprintln(w, "meanwhile") // either lost with the link or sent on the next one
+			again, _ := serve(t, nil, "--sink", listenAddr)
+			send.stderr.wait(t, contains("reconnected"))
 			fmt.Fprintln(w, "after")
 			again.out.wait(t, contains("after\n"))
 			w.Close()
-			got := send.end()
-			if all := strings.Contains(got.err, "3 of 3 messages arrived, 3 were taken"); all != (got.code == 0) {
+			got := send.wait()
+			if all := strings.Contains(got.err, "3 of 3 messages arrived, 3 were accepted"); all != (got.code == 0) {
 				t.Errorf("got status %d, error %s", got.code, got.err)
 			}
 			if sum := again.stop(); !strings.HasSuffix(sum.out, "after\n") || sum.code != 0 {
@@ -506,25 +505,24 @@ func TestKilledSinkComesBack(t *testing.T) {
 	}
 }
 
-// Another key at the same address is not the one that was there, and the command that waited says
-// so.
-func TestAnotherComesBack(t *testing.T) {
-	place := "weida://" + testaddr.Reserve(t) + "/p"
+// A client gives up if the server comes back with a different key.
+func TestReconnectRejectsChangedKey(t *testing.T) {
+	listenAddr := "weida://" + testaddr.Reserve(t) + "/p"
 	r, w := inputPipe(t)
-	pub, address := serve(t, r, "--pub", "--subscribers", "1", place)
+	pub, address := serve(t, r, "--pub", "--subscribers", "1", listenAddr)
 	sub := start(t, nil, nil, "sub", address)
 	fmt.Fprintln(w, "x")
 	sub.out.wait(t, contains("x\n"))
 	pub.stop().want(t, 0, "", "1 messages published")
-	serve(t, nil, "--echo", "--identity", t.TempDir(), place)
-	sub.end().want(t, 1, "x\n", "gave up")
+	serve(t, nil, "--echo", "--identity", t.TempDir(), listenAddr)
+	sub.wait().want(t, 1, "x\n", "gave up")
 }
 
-// A signal ends each command in order.
+// A signal shuts each command down cleanly.
 func TestSignals(t *testing.T) {
-	place := unixPlace(t)
-	socket := strings.ReplaceAll(strings.TrimSuffix(strings.TrimPrefix(place, "weida+unix://"), "/p"), "%2F", "/")
-	sink, address := serve(t, nil, "--sink", place)
+	listenAddr := unixAddr(t)
+	socket := strings.ReplaceAll(strings.TrimSuffix(strings.TrimPrefix(listenAddr, "weida+unix://"), "/p"), "%2F", "/")
+	sink, address := serve(t, nil, "--sink", listenAddr)
 	r, w := inputPipe(t)
 	send := start(t, r, nil, "send", address)
 	fmt.Fprintln(w, "taken")
@@ -536,16 +534,16 @@ func TestSignals(t *testing.T) {
 		t.Errorf("the socket is still there: %v", err)
 	}
 
-	// What is streamed and was not ended is never whole.
-	sink, _ = serve(t, nil, "--sink", "--framing", "raw", "--count", "1", place)
+	// An interrupted stream never looks complete.
+	sink, _ = serve(t, nil, "--sink", "--framing", "raw", "--count", "1", listenAddr)
 	r, w = inputPipe(t)
 	send = start(t, r, nil, "send", "--framing", "raw", address)
 	fmt.Fprint(w, "a part")
 	sink.out.wait(t, contains("a part"))
 	send.stop().want(t, 1, "", "interrupted")
-	sink.end().want(t, 1, "a part", "broke off")
+	sink.wait().want(t, 1, "a part", "incomplete")
 
-	echo, _ := serve(t, nil, "--echo", place)
+	echo, _ := serve(t, nil, "--echo", listenAddr)
 	r, w = inputPipe(t)
 	request := start(t, r, nil, "request", address)
 	fmt.Fprintln(w, "one")
@@ -554,7 +552,7 @@ func TestSignals(t *testing.T) {
 	echo.stop().want(t, 0, "", "")
 
 	r, w = inputPipe(t)
-	pub, _ := serve(t, r, "--pub", "--subscribers", "1", place)
+	pub, _ := serve(t, r, "--pub", "--subscribers", "1", listenAddr)
 	sub := start(t, nil, nil, "sub", address)
 	fmt.Fprintln(w, "news")
 	sub.out.wait(t, contains("news\n"))
@@ -562,18 +560,18 @@ func TestSignals(t *testing.T) {
 	pub.stop().want(t, 0, "", "1 messages published, 1 copies queued")
 }
 
-// A reader that has gone ends a command in order: what was not written is not confirmed.
-func TestReaderGone(t *testing.T) {
+// A closed stdout shuts the command down cleanly, and unwritten messages are not confirmed.
+func TestClosedStdout(t *testing.T) {
 	read, write, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
-	place := unixPlace(t)
-	sink := start(t, nil, write, "serve", "--sink", "--confirm", place)
+	listenAddr := unixAddr(t)
+	sink := start(t, nil, write, "serve", "--sink", "--confirm", listenAddr)
 	write.Close()
-	sink.note.wait(t, contains("serving "))
+	sink.stderr.wait(t, contains("serving "))
 	r, w := inputPipe(t)
-	send := start(t, r, nil, "send", "--confirm", place)
+	send := start(t, r, nil, "send", "--confirm", listenAddr)
 	fmt.Fprintln(w, "one")
 	line, err := bufio.NewReader(read).ReadString('\n')
 	if line != "one\n" || err != nil {
@@ -581,31 +579,31 @@ func TestReaderGone(t *testing.T) {
 	}
 	read.Close()
 	fmt.Fprintln(w, "two")
-	sink.end().want(t, 1, "", "standard output: write")
-	send.end().want(t, 1, "", "message 2: ")
+	sink.wait().want(t, 1, "", "standard output: write")
+	send.wait().want(t, 1, "", "message 2: ")
 }
 
-// A message that is too long for the sink is left out and not cut.
+// A message that is too long for the sink is skipped, not truncated.
 func TestTooLong(t *testing.T) {
-	place := unixPlace(t)
-	sink, address := serve(t, nil, "--sink", "--confirm", "--max-bytes", "5", place)
+	listenAddr := unixAddr(t)
+	sink, address := serve(t, nil, "--sink", "--confirm", "--max-bytes", "5", listenAddr)
 	run(t, strings.NewReader("12345\n123456\n"), "send", "--confirm", address).want(t, 1, "", "message 2: ")
 	run(t, strings.NewReader("123456\n"), "send", "--max-bytes", "5", address).want(t, 1, "",
 		"standard input: the message is too long")
-	sink.stop().want(t, 0, "12345\n", "1 messages written, 1 broke off")
+	sink.stop().want(t, 0, "12345\n", "1 messages written, 1 incomplete")
 }
 
-// What reads as several messages is told.
-func TestTornLines(t *testing.T) {
-	_, address := serve(t, nil, "--echo", unixPlace(t))
+// A message that contains the delimiter triggers a warning.
+func TestWarnsAboutEmbeddedDelimiter(t *testing.T) {
+	_, address := serve(t, nil, "--echo", unixAddr(t))
 	run(t, strings.NewReader("a\nb\x00"), "request", "--framing", "nul", address).want(t, 0, "a\nb\x00", "")
-	// no limit, and not none left
+	// A timeout of 0 means no limit.
 	run(t, nil, "request", "--data", "a", "--timeout", "0", address).want(t, 0, "a\n", "")
-	run(t, nil, "request", "--data", "a\nb", address).want(t, 0, "a\nb\n", "--framing length keeps them apart")
+	run(t, nil, "request", "--data", "a\nb", address).want(t, 0, "a\nb\n", "use --framing length")
 }
 
 func TestJSON(t *testing.T) {
-	_, address := serve(t, nil, "--echo", unixPlace(t))
+	_, address := serve(t, nil, "--echo", unixAddr(t))
 	if got := run(t, nil, "request", "--data", "hi", "--json", "--content-type", "text/plain",
 		address); got.code != 0 ||
 		!strings.Contains(got.out, `"content_type":"text/plain","peer":"uid `) ||
@@ -620,7 +618,7 @@ func TestJSON(t *testing.T) {
 	}
 }
 
-// Every command has an example, and explains itself.
+// Every command's help includes an example.
 func TestHelp(t *testing.T) {
 	run(t, nil).want(t, 0, run(t, nil, "--help").out, "")
 	for _, name := range []string{"serve", "send", "request", "sub", "identity", "version"} {

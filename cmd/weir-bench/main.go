@@ -1,4 +1,5 @@
-// Command weir-bench measures weir beside baselines of the same run; see docs/performance.md.
+// Command weir-bench benchmarks weir against baselines measured in the same run. See
+// docs/performance.md.
 package main
 
 import (

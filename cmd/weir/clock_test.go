@@ -11,16 +11,16 @@ import (
 	"github.com/weir-agent/weir/internal/testclock"
 )
 
-// TestNoYoungRecordExpiresWhenTheClockIsSet: records wait while the wall clock is set, with weir
-// running or stopped. None of them expires, no age is negative, and all are delivered.
+// The wall clock jumps while there is a backlog, with weir running or stopped. No record expires,
+// no age is negative, and all records are delivered.
 func TestNoYoungRecordExpiresWhenTheClockIsSet(t *testing.T) {
-	long(t)
+	skipUnlessFaults(t)
 	clocked := testclock.Build(t, smallestBuild())
 	const day = 24 * time.Hour
 	since1970 := time.Duration(time.Now().Unix()) * time.Second
 	for _, set := range []struct {
 		name     string
-		from, to time.Duration // off the right time
+		from, to time.Duration // offsets from the real time
 	}{
 		{"from 1970 to now", time.Minute - since1970, 0},
 		{"a day forward", 0, day},
@@ -46,7 +46,7 @@ func TestNoYoungRecordExpiresWhenTheClockIsSet(t *testing.T) {
 					}
 					r.mustPush(500)
 					st := r.await("a status", func(rigStatus) bool { return true })
-					if st.OldestS < 0 || !restart && st.OldestS > patience.Seconds() {
+					if st.OldestS < 0 || !restart && st.OldestS > waitTimeout.Seconds() {
 						t.Errorf("the oldest record has an age of %v s", st.OldestS)
 					}
 					st = r.drain()

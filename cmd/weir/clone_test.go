@@ -11,7 +11,7 @@ import (
 	weir "github.com/weir-agent/weir/clients/go"
 )
 
-// pushEqual pushes the same n payloads whenever it is called, and returns the ids that they got.
+// pushEqual pushes the same n payloads on every call, and returns their ids.
 func (r *rig) pushEqual(n int) (ids []string) {
 	r.t.Helper()
 	c := weir.New(weir.Options{Path: r.socket()})
@@ -27,18 +27,18 @@ func (r *rig) pushEqual(n int) (ids []string) {
 	return ids
 }
 
-// TestRecordsOfDifferentOriginNeverShareAnID: a data folder is copied, as a golden image, a
-// snapshot of a machine or a backup is. What is pushed to the copies gets ids of its own, even for
-// equal payloads, so an endpoint that drops repeats drops none of it.
+// A data directory is copied, as in a golden image, VM snapshot or backup. Records pushed to the
+// copies get distinct ids even if their payloads are equal, so a deduplicating endpoint keeps them
+// all.
 func TestRecordsOfDifferentOriginNeverShareAnID(t *testing.T) {
 	const pushed = 50
 	for _, tc := range []struct {
 		name   string
-		before int  // records that are in the folder when it is copied
-		killed bool // else the daemon was stopped
+		before int  // records in the directory when it is copied
+		killed bool // otherwise the daemon was stopped cleanly
 	}{
-		{"an empty folder", 0, false},
-		{"an empty folder of a killed daemon", 0, true},
+		{"an empty directory", 0, false},
+		{"an empty directory of a killed daemon", 0, true},
 		{"a backlog", 100, false},
 		{"a backlog of a killed daemon", 100, true},
 	} {
@@ -64,14 +64,14 @@ func TestRecordsOfDifferentOriginNeverShareAnID(t *testing.T) {
 				r.mustStart()
 				for _, id := range r.pushEqual(pushed) {
 					if other := origin[id]; other != "" {
-						t.Fatalf("%s stands for two records, of %s and of %s", id, other, r.dir)
+						t.Fatalf("%s is the id of two records, in %s and %s", id, other, r.dir)
 					}
 					origin[id] = r.dir
 				}
 			}
 			for _, r := range copies {
 				r.drain()
-				r.verify("copied data folders get equal records")
+				r.verify("copied data directorys get equal records")
 				r.end.mu.Lock()
 				if got, want := len(r.end.records), tc.before+pushed; got != want {
 					t.Errorf("%s delivered %d records, want %d", filepath.Base(r.dir), got, want)
@@ -82,10 +82,9 @@ func TestRecordsOfDifferentOriginNeverShareAnID(t *testing.T) {
 	}
 }
 
-// TestRolledBackFolderGivesNewIDs: the folder is copied under the running daemon, and the copy
-// takes its place later, as after the restore of a snapshot. What is pushed then gets ids that were
-// never used, not even by the records that the restore took back.
-func TestRolledBackFolderGivesNewIDs(t *testing.T) {
+// The directory is copied while the daemon runs and is restored later, like a snapshot. New records
+// never reuse an id, not even one of a record that the restore rolled back.
+func TestRolledBackDirGetsNewIDs(t *testing.T) {
 	base := t.TempDir()
 	r := newRig(t, filepath.Join(base, "data"))
 	r.mustStart()
@@ -107,12 +106,12 @@ func TestRolledBackFolderGivesNewIDs(t *testing.T) {
 		restored.mustStart()
 		for _, id := range restored.pushEqual(50) {
 			if used[id] {
-				t.Fatalf("%s stands for two records", id)
+				t.Fatalf("%s is the id of two records", id)
 			}
 			used[id] = true
 		}
 		restored.drain()
-		restored.verify("an older copy of the data folder is restored")
+		restored.verify("an older copy of the data directory is restored")
 		restored.stop()
 	}
 }

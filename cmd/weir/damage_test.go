@@ -8,9 +8,8 @@ import (
 	"testing"
 )
 
-// TestDamageIsFoundShownAndSalvaged: one flipped byte is found by verify on a stopped folder and on
-// a running one, costs the record it is in and no other, and what it cost is shown and can be
-// salvaged.
+// Both segment verify and the daemon detect a flipped byte. Only the affected record is lost, and
+// it is reported and can be salvaged.
 func TestDamageIsFoundShownAndSalvaged(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	p := startWeir(t, dir)
@@ -25,7 +24,7 @@ func TestDamageIsFoundShownAndSalvaged(t *testing.T) {
 	}
 	if out, err := weirOn(t, dir, "segment", "verify"); err != nil ||
 		!strings.Contains(out, "3 records verified, 0 faults") {
-		t.Fatalf("verify of a whole folder: %v\n%s", err, out)
+		t.Fatalf("verify of an intact directory: %v\n%s", err, out)
 	}
 	segments, err := filepath.Glob(filepath.Join(dir, "shard_00", "seg_*"))
 	if err != nil || len(segments) != 1 {
@@ -35,7 +34,7 @@ func TestDamageIsFoundShownAndSalvaged(t *testing.T) {
 	out, err := weirOn(t, dir, "segment", "verify")
 	if err == nil || !strings.Contains(out, "damage at offset") ||
 		!strings.Contains(out, "2 records verified, 1 faults") {
-		t.Errorf("verify of a damaged folder: %v\n%s", err, out)
+		t.Errorf("verify of a damaged directory: %v\n%s", err, out)
 	}
 
 	startWeir(t, dir)
@@ -66,7 +65,7 @@ func TestDamageIsFoundShownAndSalvaged(t *testing.T) {
 	}
 }
 
-// flip changes the first byte of a text in a file.
+// flip corrupts the first byte of text in a file.
 func flip(t *testing.T, path, text string) {
 	t.Helper()
 	content, err := os.ReadFile(path)

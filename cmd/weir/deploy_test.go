@@ -15,12 +15,13 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/weir-agent/weir/internal/testaddr"
 )
 
-// tool returns the path of a program that a test needs; where it is missing the test is left out,
-// or fails where CI says that it must be there.
+// tool returns the path of a program that the test needs. If it is missing, the test is skipped, or
+// fails in CI.
 func tool(t *testing.T, name, pkg string) string {
 	t.Helper()
 	path, err := exec.LookPath(name)
@@ -30,15 +31,14 @@ func tool(t *testing.T, name, pkg string) string {
 	if os.Getenv("CI") == "true" {
 		t.Fatalf("missing: %s", name)
 	}
-	t.Skipf("left out, for want of %s (Debian: apt-get install %s)", name, pkg)
+	t.Skipf("skipped: %s is not installed (Debian: apt-get install %s)", name, pkg)
 	return ""
 }
 
-// TestEverySeriesExists: each series that a panel or a rule asks for is one that a daemon shows,
-// from its start on.
+// The daemon exports every series that a dashboard panel or alert rule uses, from startup.
 func TestEverySeriesExists(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
-	_, addr := startOpen(t, dir)
+	_, addr := startWithPage(t, dir)
 	resp, err := http.Get("http://" + addr + "/metrics")
 	if err != nil {
 		t.Fatal(err)
@@ -72,7 +72,7 @@ func TestEverySeriesExists(t *testing.T) {
 		}
 		for _, name := range names {
 			if !shown[name] {
-				t.Errorf("%s asks for %s, which no daemon shows", file, name)
+				t.Errorf("%s asks for %s, which the daemon does not export", file, name)
 			}
 		}
 	}
@@ -96,18 +96,19 @@ func TestAlertRules(t *testing.T) {
 	}
 }
 
-// TestAlertsOfRealDaemons: a Prometheus with the shipped rules looks at a healthy weir, one whose endpoint
-// refuses it until the log is full, and one that has gone. All that changes is how long a fault has to last.
+// TestAlertsOfRealDaemons runs Prometheus with the shipped rules against three targets: a healthy
+// weir, one whose endpoint rejects it until the log is full, and one that is down. Only the rules'
+// "for" durations are shortened.
 func TestAlertsOfRealDaemons(t *testing.T) {
 	prometheus := tool(t, "prometheus", "prometheus")
-	good, refusing := newWayward(t), newCounted(t)
+	good, refusing := newFlakyEndpoint(t), newCountingEndpoint(t)
 	refusing.status.Store(http.StatusUnauthorized)
 	healthyDir, failingDir, dir := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "data"), t.TempDir()
-	_, healthy := startOpen(t, healthyDir, "--sink", "http", "--sink-url", good.URL)
+	_, healthy := startWithPage(t, healthyDir, "--sink", "http", "--sink-url", good.URL)
 	t.Cleanup(load(t, healthyDir))
 	t.Setenv("WEIR_WAB_MAX_BYTES", "1MiB")
 	t.Setenv("WEIR_WAB_SEGMENT_BYTES", "128KiB")
-	_, failing := startOpen(t, failingDir, "--sink", "http", "--sink-url", refusing.URL)
+	_, failing := startWithPage(t, failingDir, "--sink", "http", "--sink-url", refusing.URL)
 	fill := exec.CommandContext(t.Context(), binary, "push", "--socket", filepath.Join(failingDir, "weir.sock"))
 	fill.Stdin = strings.NewReader(strings.Repeat(strings.Repeat("x", 1000)+"\n", 2000))
 	if err := fill.Run(); err == nil {
@@ -135,7 +136,7 @@ scrape_configs:
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		_ = server.Process.Kill() // it runs until then
+		_ = server.Process.Kill() // it never exits on its own
 		_ = server.Wait()
 	})
 	var answer struct {
@@ -150,6 +151,7 @@ scrape_configs:
 		failing + " WeirRefusesPushes", failing + " WeirDeliveryHeld", failing + " WeirFillsUp",
 		gone + " WeirDown",
 	}
+	deadline := time.Now().Add(waitTimeout)
 	for firing := map[string]bool{}; ; {
 		if resp, err := http.Get("http://" + address + "/api/v1/alerts"); err == nil {
 			err = json.NewDecoder(resp.Body).Decode(&answer)
@@ -160,7 +162,7 @@ scrape_configs:
 		}
 		for _, a := range answer.Data.Alerts {
 			if a.Labels["instance"] == healthy {
-				t.Fatalf("%s of a healthy weir", a.Labels["alertname"])
+				t.Fatalf("alert %s is active for a healthy weir", a.Labels["alertname"])
 			}
 			if a.State == "firing" {
 				firing[a.Labels["instance"]+" "+a.Labels["alertname"]] = true
@@ -169,14 +171,13 @@ scrape_configs:
 		if !slices.ContainsFunc(wanted, func(name string) bool { return !firing[name] }) {
 			return
 		}
-		if t.Context().Err() != nil {
-			t.Fatalf("firing: %v, want %v\n%s", firing, wanted, log)
+		if time.Now().After(deadline) {
+			t.Fatalf("firing after %v: %v, want %v\n%s", waitTimeout, firing, wanted, log)
 		}
 	}
 }
 
-// TestDashboard: every panel has a title, says what it shows, has its place for itself and asks for
-// something.
+// Every panel has a title, a description and a query, and no panels overlap.
 func TestDashboard(t *testing.T) {
 	text, err := os.ReadFile("../../deploy/grafana/weir.json")
 	if err != nil {
@@ -203,7 +204,7 @@ func TestDashboard(t *testing.T) {
 			for y := range p.GridPos.H {
 				at := [2]int{p.GridPos.X + x, p.GridPos.Y + y}
 				if taken[at] != "" {
-					t.Fatalf("%q and %q are at the same place", p.Title, taken[at])
+					t.Fatalf("%q and %q overlap", p.Title, taken[at])
 				}
 				taken[at] = p.Title
 			}
@@ -211,10 +212,10 @@ func TestDashboard(t *testing.T) {
 	}
 }
 
-// maxExposure is what systemd-analyze may find at most, of 10.
+// maxExposure is the highest acceptable systemd-analyze score, out of 10.
 const maxExposure = 2.0
 
-// TestUnit: the units parse, and what they leave open is little.
+// The systemd units parse and have a low exposure score.
 func TestUnit(t *testing.T) {
 	analyze := tool(t, "systemd-analyze", "systemd")
 	for _, unit := range []string{"weir.service", "weir@.service", "weida-broker.service"} {
@@ -231,7 +232,7 @@ func TestUnit(t *testing.T) {
 		if err != nil || level > maxExposure {
 			t.Errorf("%s: exposure %s, want at most %v", unit, m[1], maxExposure)
 		}
-		// its status tells of other units, too
+		// Ignore the exit status, which also reflects other units.
 		out, _ = exec.Command(analyze, "verify", "--man=no", path).CombinedOutput()
 		for line := range strings.Lines(string(out)) {
 			if strings.Contains(line, unit) &&
@@ -242,12 +243,12 @@ func TestUnit(t *testing.T) {
 	}
 }
 
-// TestCountersAddUp: accepted = delivered + pending + dead-lettered + expired + quarantined, in the
-// series of a daemon that has some of each that a healthy disk gives, before and after a restart.
+// The metrics satisfy accepted = delivered + pending + dead-lettered + expired + quarantined,
+// before and after a restart.
 func TestCountersAddUp(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
-	end := newWayward(t)
-	p, addr := startOpen(t, dir, "--sink", "http", "--sink-url", end.URL)
+	end := newFlakyEndpoint(t)
+	p, addr := startWithPage(t, dir, "--sink", "http", "--sink-url", end.URL)
 	for _, text := range []string{"one", "bad two", "three", "bad four"} {
 		pushText(t, dir, text)
 	}
@@ -275,17 +276,17 @@ func TestCountersAddUp(t *testing.T) {
 	sum(got, got["weir_appended_records_total"], 0)
 	p.kill(t)
 	end.down.Store(true)
-	_, addr = startOpen(t, dir, "--sink", "http", "--sink-url", end.URL)
+	_, addr = startWithPage(t, dir, "--sink", "http", "--sink-url", end.URL)
 	pushText(t, dir, "six")
 	got = seriesOf(t, addr)
-	before := got["weir_backlog_records"] - 1 // that of one drained record may not have been stored before the kill
+	before := got["weir_backlog_records"] - 1 // the cursor may not have been stored before the kill
 	if before < 1 || got["weir_dead_letters"] != 2 {
 		t.Errorf("after a restart: series %v", got)
 	}
 	sum(got, got["weir_appended_records_total"], before)
 }
 
-// seriesOf returns the values of the series of weir; those of several labels are added up.
+// seriesOf returns the value of each weir metric, summed over its labels.
 func seriesOf(t *testing.T, addr string) map[string]float64 {
 	t.Helper()
 	resp, err := http.Get("http://" + addr + "/metrics")
@@ -312,7 +313,7 @@ func seriesOf(t *testing.T, addr string) map[string]float64 {
 	return got
 }
 
-// TestMetricsOverOTLP: an OpenTelemetry endpoint gets the metrics, at the latest when weir stops.
+// An OpenTelemetry endpoint receives the metrics, at the latest when weir stops.
 func TestMetricsOverOTLP(t *testing.T) {
 	got := make(chan string, 10)
 	end := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -331,7 +332,7 @@ func TestMetricsOverOTLP(t *testing.T) {
 	last := <-got
 	for _, part := range []string{"/v1/metrics application/x-protobuf", "weir_appended_records", "weir_ack_seconds"} {
 		if !strings.Contains(last, part) {
-			t.Errorf("it got no %q", part)
+			t.Errorf("the endpoint did not receive %q", part)
 		}
 	}
 }

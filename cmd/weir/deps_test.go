@@ -12,9 +12,9 @@ import (
 
 const module = "github.com/weir-agent/weir"
 
-// edges is the import table of the design: what each package may import of ours, and of others. A
-// name ending in "/..." stands for everything below. A package that is not here fails the test, so
-// that the table stays whole.
+// edges lists what each package may import, from this module and from others. A name ending in
+// "/..." includes all subpackages. A package that is not listed fails the test, which keeps the
+// table complete.
 var edges = map[string][]string{
 	"wab/record":      {},
 	"wab/vfs":         {"internal/ownership", "golang.org/x/sys/unix"},
@@ -31,16 +31,17 @@ var edges = map[string][]string{
 		"wab/chain", "wab/recovery",
 		"internal/event", "internal/faults", "internal/histogram",
 	},
-	// A disk that fails, for tests of the built binary. No product package has it in its row.
+	// A failing disk, for tests of the binary. No production package may import it.
 	"wab/wabtest/disktest": {"wab/vfs", "wab/vfs/vfstest", "github.com/hanwen/go-fuse/v2/...", "golang.org/x/sys/unix"},
 
+	"internal/durabledir": {},
 	"internal/event":      {},
 	"internal/faults":     {},
 	"internal/histogram":  {},
 	"internal/unixsocket": {"internal/ownership", "golang.org/x/sys/unix"},
 	"internal/ownership":  {},
 	"internal/storedhttp": {"github.com/fxamacker/cbor/v2"},
-	"internal/testaddr":   {}, // for tests alone, as the next
+	"internal/testaddr":   {}, // for tests only, like testclock
 	"internal/testclock":  {},
 	"internal/units":      {},
 	"internal/setting":    {"internal/units", "github.com/BurntSushi/toml"},
@@ -71,7 +72,7 @@ var edges = map[string][]string{
 		"github.com/klauspost/compress/gzip", "github.com/klauspost/compress/zstd",
 	},
 	"sinks/httpsink/receivertest": {
-		"internal/testaddr", "sinks/sinktest", // and nothing of the sink: its test runs the weir program
+		"internal/testaddr", "sinks/sinktest", // not the sink itself: its test runs the weir program
 	},
 	"sinks/weidasink": {"internal/setting", "sinks", "wab/record", "weida"},
 	"sinks/sinktest":  {"sinks", "wab/record", "go.uber.org/goleak"},
@@ -117,7 +118,7 @@ var edges = map[string][]string{
 		"github.com/klauspost/compress/gzip", "github.com/klauspost/compress/zstd",
 	},
 
-	// The library, from the patterns down to what knows nothing of the others.
+	// The weida library, from the top layer down.
 	"weida": {
 		"internal/event", "weida/redial", "weida/session", "weida/report", "weida/sendqueue", "weida/message",
 		"weida/identity", "weida/wire", "weida/transport", "weida/transport/quictransport",
@@ -131,16 +132,18 @@ var edges = map[string][]string{
 		"internal/event", "weida/order", "weida/report", "weida/sendqueue", "weida/message", "weida/identity",
 		"weida/wire", "weida/transport", "weida/transport/quictransport", "weida/transport/localtransport",
 	},
-	"weida/order":     {"weida/message", "weida/wire", "weida/transport"},
+	"weida/order":     {"internal/event", "weida/message", "weida/wire", "weida/transport"},
 	"weida/report":    {"internal/event", "weida/message", "weida/wire", "weida/transport"},
 	"weida/sendqueue": {"internal/event", "weida/wire", "weida/transport"},
 	"weida/message":   {"weida/identity", "weida/wire", "weida/transport"},
-	"weida/identity":  {"internal/ownership", "weida/transport", "weida/transport/localtransport"},
+	"weida/identity": {
+		"internal/durabledir", "internal/ownership", "weida/transport", "weida/transport/localtransport",
+	},
 
 	"weida/wire":                     {"github.com/fxamacker/cbor/v2"},
-	"weida/transport":                {},
+	"weida/transport":                {"internal/event"},
 	"weida/transport/simnet":         {},
-	"weida/transport/localtransport": {"weida/transport", "internal/unixsocket"},
+	"weida/transport/localtransport": {"weida/transport", "internal/event", "internal/unixsocket"},
 	"weida/transport/transporttest":  {"weida/transport"},
 	"weida/transport/quictransport": {
 		"weida/transport", "github.com/quic-go/quic-go/...", "golang.org/x/net/ipv4", "golang.org/x/sys/unix",
@@ -149,8 +152,10 @@ var edges = map[string][]string{
 	"weida/interop": {}, // tests only
 	"weida/broker":  {"weida", "weida/wire", "internal/event"},
 
-	"weida/broker/journal":  {"weida/broker"},
-	"weida/broker/wabstore": {"weida/broker", "weida/broker/journal", "weida/wire", "wab", "wab/record"},
+	"weida/broker/journal": {"weida/broker"},
+	"weida/broker/wabstore": {
+		"internal/durabledir", "weida/broker", "weida/broker/journal", "weida/wire", "wab", "wab/record",
+	},
 
 	"drain": {
 		"internal/histogram", "internal/setting", "internal/units", "wab", "sinks", "wab/record",
@@ -159,7 +164,7 @@ var edges = map[string][]string{
 	"drain/fanout":     {"wab", "wab/cursorfile", "wab/segfile", "wab/vfs"},
 	"drain/deadletter": {"wab/record", "wab/segfile", "wab/segment", "wab/vfs", "internal/event"},
 
-	// Queues on several machines, built with -tags cluster alone.
+	// Clustered queues, built only with -tags cluster.
 	"weida/connector": {
 		"github.com/eclipse/paho.golang/...", "github.com/nats-io/nats.go/...", "github.com/rabbitmq/amqp091-go",
 		"github.com/twmb/franz-go/...", "golang.org/x/sync/errgroup",
@@ -180,7 +185,7 @@ var edges = map[string][]string{
 	"docs/receivers/go":           {},
 
 	"cmd/weir": {"cmd/weir/internal/cli"},
-	// What both daemons share.
+	// Shared by both daemons.
 	"cmd/internal/command":   {"internal/setting", "github.com/spf13/cobra", "github.com/spf13/pflag"},
 	"cmd/internal/service":   {"internal/setting", "wab/vfs"},
 	"cmd/internal/httpadmin": {"internal/setting", "internal/unixsocket"},
@@ -206,7 +211,7 @@ var edges = map[string][]string{
 		"github.com/klauspost/compress/zstd",
 	},
 	"cmd/weir/internal/daemon": {
-		"wab/segment",
+		"internal/durabledir", "wab/segment",
 		"internal/histogram", "internal/setting", "internal/units", "cmd/internal/httpadmin", "cmd/internal/service",
 		"cmd/weir/internal/admin", "cmd/weir/internal/config", "cmd/weir/internal/history",
 		"cmd/weir/internal/metrics", "drain",
@@ -234,18 +239,20 @@ var edges = map[string][]string{
 	"cmd/weida/internal/exit":      {"cmd/internal/command", "weida"},
 	"cmd/weida/internal/framing":   {},
 	"cmd/weida/internal/peerflags": {"cmd/weida/internal/exit", "weida", "github.com/spf13/pflag"},
-	// The daemon of the broker is the one place where weida and wab meet beside the store.
+	// Apart from the store, only the broker daemon uses both weida and wab.
 	"cmd/weida/internal/brokerapi": {},
 	"cmd/weida/internal/queuecmd": {
 		"cmd/weida/internal/brokerapi", "cmd/weida/internal/exit",
 		"github.com/spf13/cobra",
 	},
 	"cmd/weida/internal/brokerd": {
+		"internal/durabledir",
 		"cmd/internal/command", "cmd/internal/httpadmin", "cmd/internal/service", "internal/setting",
 		"cmd/weida/internal/brokerapi", "wab", "wab/record", "wab/segfile", "weida", "weida/broker",
 		"weida/broker/wabstore", "weida/cluster", "github.com/prometheus/client_golang/...", "github.com/spf13/cobra",
 	},
 	"cmd/weida/internal/clustercmd": {
+		"internal/durabledir",
 		"cmd/weida/internal/brokerapi", "cmd/weida/internal/exit", "internal/units", "weida/cluster",
 		"github.com/spf13/cobra", "github.com/spf13/pflag",
 	},
@@ -276,7 +283,7 @@ var edges = map[string][]string{
 		"weida/transport/quictransport", "weida/wire", "github.com/HdrHistogram/hdrhistogram-go",
 	},
 	"cmd/weir-bench/internal/report": {"cmd/weir-bench/internal/load"},
-	// wab: the options of a store
+	// Imports wab for the store's options.
 	"cmd/weir-bench/internal/forward": {
 		"cmd/weir-bench/internal/load", "cmd/weir-bench/internal/proc", "weida",
 		"weida/broker", "weida/broker/wabstore", "wab",
@@ -330,7 +337,7 @@ func allowed(table []string, imp string) bool {
 	})
 }
 
-// TestImports holds the package tree to the import table: an edge that is not in it fails.
+// TestImports fails on any import that edges does not allow.
 func TestImports(t *testing.T) {
 	packages := goList(t)
 	if len(packages) < len(edges)/2 {
@@ -359,7 +366,7 @@ func TestImports(t *testing.T) {
 	}
 }
 
-// TestClustersAreLeftOut: without -tags cluster nothing of the engine is built into weida or weir.
+// Without -tags cluster, neither weida nor weir links the cluster engine.
 func TestClustersAreLeftOut(t *testing.T) {
 	for _, tags := range []string{"", "cluster"} {
 		out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", "-tags", tags, "../weida", ".").Output()

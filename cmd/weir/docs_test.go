@@ -20,9 +20,8 @@ import (
 	"github.com/weir-agent/weir/sinks/pgsink/pgtest"
 )
 
-// TestReferencesAreOfTheCode: the references in docs are what docgen writes, and every command has a
-// manual page.
-func TestReferencesAreOfTheCode(t *testing.T) {
+// The references in docs match docgen's output, and every command has a man page.
+func TestGeneratedDocsAreCurrent(t *testing.T) {
 	out := t.TempDir()
 	man := filepath.Join(out, "man")
 	cmd := exec.CommandContext(t.Context(), "go", "run", "./internal/docgen", "-docs", out, "-man", man)
@@ -39,7 +38,7 @@ func TestReferencesAreOfTheCode(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !bytes.Equal(got, want) {
-			t.Errorf("docs/%s is not what the code says: run make docs", name)
+			t.Errorf("docs/%s is out of date: run make docs", name)
 		}
 	}
 	commands, err := os.ReadFile(filepath.Join(out, "commands.md"))
@@ -66,7 +65,7 @@ func TestReferencesAreOfTheCode(t *testing.T) {
 	}
 }
 
-// TestCompletion: each shell gets a script that knows the commands.
+// There is a completion script for each shell, and subcommands are completed.
 func TestCompletion(t *testing.T) {
 	for _, shell := range []string{"bash", "zsh", "fish"} {
 		out, err := weirOn(t, t.TempDir(), "completion", shell)
@@ -80,8 +79,8 @@ func TestCompletion(t *testing.T) {
 	}
 }
 
-// tested are the documents whose commands are run, each in a folder of its own.
-func tested(t *testing.T) []string {
+// testedDocs returns the documents whose commands are run, each in its own directory.
+func testedDocs(t *testing.T) []string {
 	t.Helper()
 	files, err := filepath.Glob("../../docs/*.md")
 	if err != nil {
@@ -94,8 +93,8 @@ func tested(t *testing.T) []string {
 	out := []string{"../../README.md", "../../docs/receivers/README.md"}
 	for _, file := range append(files, ofSinks...) {
 		switch strings.TrimPrefix(file, "../../docs/") {
-		case "configuration.md", "broker-configuration.md", "commands.md": // written from the code
-		case "performance.md", "weida.md": // held by others
+		case "configuration.md", "broker-configuration.md", "commands.md": // generated
+		case "performance.md", "weida.md": // tested elsewhere
 		default:
 			out = append(out, file)
 		}
@@ -103,8 +102,7 @@ func tested(t *testing.T) []string {
 	return out
 }
 
-// block is a fenced block of a document, or a check behind one that its reader does not see: <!--
-// then: COMMAND -->.
+// block is a fenced code block, or a hidden check of the form <!-- then: COMMAND -->.
 type block struct {
 	language, text string
 	line           int
@@ -118,11 +116,11 @@ func blocksOf(t *testing.T, file string) (blocks []block) {
 	}
 	inside := false
 	for i, line := range strings.Split(string(content), "\n") {
-		fence, isFence := strings.CutPrefix(line, "```")
+		language, isFence := strings.CutPrefix(line, "```")
 		check, isCheck := strings.CutPrefix(line, "<!-- then: ")
 		switch {
 		case isFence && !inside:
-			blocks = append(blocks, block{language: fence, line: i + 1})
+			blocks = append(blocks, block{language: language, line: i + 1})
 			inside = true
 		case isFence:
 			inside = false
@@ -135,9 +133,9 @@ func blocksOf(t *testing.T, file string) (blocks []block) {
 	return blocks
 }
 
-// needs skips the test of a document whose commands need a program that is not here: <!-- needs: PROGRAM PROGRAM -->. It returns the variables
-// that these programs need: for clients of databases, those of a server that runs as long as the test. Of this tree's own programs weida is built into bin,
-// and those of Kafka are made from its jars.
+// needs provides the programs that a document lists in <!-- needs: PROGRAM PROGRAM -->, and skips
+// the test if one is missing. It builds weida into bin and creates the Kafka tools from their jars.
+// For a database client it starts a server, and returns the environment for connecting to it.
 func needs(t *testing.T, file, bin string) (env []string) {
 	t.Helper()
 	content, err := os.ReadFile(file)
@@ -147,7 +145,7 @@ func needs(t *testing.T, file, bin string) (env []string) {
 	if _, rest, ok := strings.Cut(string(content), "<!-- needs: "); ok {
 		programs, _, _ := strings.Cut(rest, " -->")
 		for program := range strings.FieldsSeq(programs) {
-			if program == "weida" || program == "weida-cluster" { // the second has clusters built in
+			if program == "weida" || program == "weida-cluster" { // the latter is built with -tags cluster
 				tags := strings.TrimPrefix(strings.TrimPrefix(program, "weida"), "-")
 				if out, err := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-w", "-tags", tags,
 					"-o", bin+"/weida", "../weida").CombinedOutput(); err != nil {
@@ -167,7 +165,7 @@ func needs(t *testing.T, file, bin string) (env []string) {
 			if program == "mariadb" {
 				server := mysqltest.Start(t)
 				_, port, _ := strings.Cut(server.Address, ":")
-				// Files of Debian take precedence over the variable for the socket.
+				// Debian's configuration files take precedence over the socket variable.
 				writeFile(t, filepath.Join(server.Dir, ".my.cnf"), "[client]\nsocket = "+server.Socket()+"\n")
 				env = append(env, "HOME="+server.Dir, "MYSQL_TCP_PORT="+port)
 			}
@@ -181,8 +179,9 @@ func needs(t *testing.T, file, bin string) (env []string) {
 	return env
 }
 
-// script turns the blocks of a document into one that bash runs. make is not run, as the tests run within it; its target must
-// exist, and make run starts the daemon, as it does.
+// script joins a document's blocks into one bash script. It does not run make, because the tests
+// themselves run under make. Instead it checks that the target exists, and replaces "make run" with
+// starting the daemon.
 func script(t *testing.T, file string, blocks []block) string {
 	t.Helper()
 	makefile, err := os.ReadFile("../../Makefile")
@@ -206,7 +205,7 @@ func script(t *testing.T, file string, blocks []block) string {
 				b.WriteString("bin/weir run & bin/weir health --wait 10s\n")
 				started = true
 			case isMake:
-			case started && strings.HasPrefix(line, "bin/weir receive"): // the reader was told to stop the first one
+			case started && strings.HasPrefix(line, "bin/weir receive"): // the text says to stop the first daemon
 				b.WriteString("kill %1; wait %1\n" + line)
 				started = false
 			default:
@@ -217,7 +216,7 @@ func script(t *testing.T, file string, blocks []block) string {
 	return b.String()
 }
 
-// buildProgram compiles a Go program of a document, for a check behind it to run.
+// buildProgram compiles a Go program from a document, so a later check can run it.
 func buildProgram(t *testing.T, text, to string) {
 	t.Helper()
 	source := filepath.Join(t.TempDir(), "main.go")
@@ -228,10 +227,10 @@ func buildProgram(t *testing.T, text, to string) {
 	}
 }
 
-// TestDocumentsWork runs every command of the documents, checks every configuration in them, and follows their links.
+// TestDocumentsWork runs every command and validates every configuration in the documents.
 func TestDocumentsWork(t *testing.T) {
 	bash := tool(t, "bash", "bash")
-	for _, file := range tested(t) {
+	for _, file := range testedDocs(t) {
 		t.Run(filepath.Base(file), func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
@@ -260,12 +259,13 @@ func TestDocumentsWork(t *testing.T) {
 			for _, address := range []string{
 				"127.0.0.1:8080", "127.0.0.1:4222", "127.0.0.1:9092", "127.0.0.1:9093",
 				"127.0.0.1:7070", "127.0.0.1:7443", "127.0.0.1:4318",
-			} { // of an endpoint, NATS, Kafka, S3, weida and a source
+			} { // an endpoint, NATS, Kafka, S3, weida and a source
 				text = strings.ReplaceAll(text, address, testaddr.Reserve(t))
 			}
-			if strings.Contains(text, "[cluster]") { // its nodes have ports of their own, here on an address of this process
+			if strings.Contains(text, "[cluster]") { // nodes use fixed ports, so pick a per-process address
 				pid := os.Getpid()
-				text = strings.ReplaceAll(text, "127.0.0.1:74", fmt.Sprintf("127.%d.%d.%d:74", pid>>16, pid>>8&255, pid&255))
+				text = strings.ReplaceAll(text, "127.0.0.1:74",
+					fmt.Sprintf("127.%d.%d.%d:74", pid>>16, pid>>8&255, pid&255))
 			} else {
 				text = strings.ReplaceAll(text, "weida broker run", "weida broker run --listen "+testaddr.Reserve(t))
 			}
@@ -281,11 +281,11 @@ func TestDocumentsWork(t *testing.T) {
 	}
 }
 
-// TestLinks: what a document links to in this tree is there, headings too.
+// Every relative link in the documents points to an existing file and heading.
 func TestLinks(t *testing.T) {
 	link := regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	n := 0
-	for _, file := range append(tested(t), "../../CONTRIBUTING.md", "../../docs/performance.md") {
+	for _, file := range append(testedDocs(t), "../../CONTRIBUTING.md", "../../docs/performance.md") {
 		content, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
@@ -321,9 +321,8 @@ func TestLinks(t *testing.T) {
 	}
 }
 
-// TestNamesInDocumentsExist: the Go files, tests and targets of make that a Markdown document or a
-// package comment names are there. A file is named from the root of the repository, or from the folder
-// of the document.
+// Every Go file, test and make target named in a Markdown document or package comment exists. Paths
+// are relative to the repository root or to the document.
 func TestNamesInDocumentsExist(t *testing.T) {
 	const root = "../../"
 	texts, there := map[string]string{}, map[string]bool{}

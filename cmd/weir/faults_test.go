@@ -19,15 +19,15 @@ import (
 	"github.com/weir-agent/weir/wab/wabtest/disktest"
 )
 
-// troubles are what can go wrong with an operation.
-var troubles = []struct {
+// faultKinds lists the ways in which an operation can fail.
+var faultKinds = []struct {
 	name  string
 	fault disktest.Fault
 }{
 	{"EIO", disktest.Fault{Err: syscall.EIO}},
 	{"ENOSPC", disktest.Fault{Err: syscall.ENOSPC}},
 	{"EDQUOT", disktest.Fault{Err: syscall.EDQUOT}},
-	{"EINTR", disktest.Fault{Err: syscall.EINTR, Count: 20}}, // no signal interrupts for ever
+	{"EINTR", disktest.Fault{Err: syscall.EINTR, Count: 20}}, // signals do not interrupt forever
 	{"EMFILE", disktest.Fault{Err: syscall.EMFILE}},
 	{"EROFS", disktest.Fault{Err: syscall.EROFS}},
 	{"ETIMEDOUT", disktest.Fault{Err: syscall.ETIMEDOUT}},
@@ -36,12 +36,12 @@ var troubles = []struct {
 	{"slow", disktest.Fault{Delay: 20 * time.Millisecond}},
 }
 
-// moments are when it goes wrong. Each function returns with the fault at its end.
-var moments = []struct {
+// phases lists when a fault is injected. Each function ends the fault before returning.
+var phases = []struct {
 	name string
 	run  func(r *rig, begin func() *disktest.Armed)
 }{
-	{"first_start", faultAtStart}, // there is no data folder yet
+	{"first_start", faultAtStart}, // there is no data directory yet
 	{"start", faultAtStart},
 	{"load", faultUnderLoad},
 	{"drain", faultWhileDraining},
@@ -70,10 +70,10 @@ func faultWhileDraining(r *rig, begin func() *disktest.Armed) {
 	r.mustStart()
 	fault := begin()
 	r.end.up.Store(true)
-	looks := 0
+	polls := 0
 	r.await("progress", func(st rigStatus) bool {
-		looks++
-		return st.Backlog == 0 || fault.Hits() > 3 || looks > 20
+		polls++
+		return st.Backlog == 0 || fault.Hits() > 3 || polls > 20
 	})
 	fault.End()
 }
@@ -89,7 +89,7 @@ func faultWhileStopping(r *rig, begin func() *disktest.Armed) {
 	fault.End()
 }
 
-// template is a data folder that a killed daemon left, and what it acked and has not delivered.
+// template is the data directory of a killed daemon, with its acked but undelivered records.
 type template struct {
 	dir   string
 	acked map[string]bool
@@ -109,14 +109,14 @@ func newTemplate(t *testing.T) template {
 	return template{r.dir, r.acked}
 }
 
-// Small segments and long records make every step of the log come often.
+// Small segments and long records make every log operation frequent.
 var matrixEnv = []string{"WEIR_WAB_SEGMENT_BYTES=64KiB"}
 
 const matrixPad = 40
 
-// goesOn checks that weir accepts and delivers records now that the fault has ended. A daemon that
-// had to stop is started again.
-func (r *rig) goesOn() {
+// checkRecovers checks that weir accepts and delivers records after a fault has ended. It restarts
+// the daemon if it has exited.
+func (r *rig) checkRecovers() {
 	r.t.Helper()
 	select {
 	case <-r.p.ended:
@@ -125,14 +125,14 @@ func (r *rig) goesOn() {
 	}
 	c := weir.New(weir.Options{Path: r.socket()})
 	defer c.Close()
-	limit := time.Now().Add(patience)
+	limit := time.Now().Add(waitTimeout)
 	for {
 		n, err := r.push(r.t.Context(), c, weir.Durable, 1)
 		if n == 1 {
 			break
 		}
 		if time.Now().After(limit) {
-			r.t.Fatalf("hang: pushes are refused %v after the fault: %v\n%s", patience, err, r.p.log)
+			r.t.Fatalf("hang: pushes are refused %v after the fault: %v\n%s", waitTimeout, err, r.p.log)
 		}
 	}
 	r.drain()
@@ -140,10 +140,10 @@ func (r *rig) goesOn() {
 
 // combination is one cell of the matrix.
 type combination struct {
-	op      disktest.Op
-	trouble int // of troubles
-	moment  int // of moments
-	once    bool
+	op    disktest.Op
+	kind  int // index into faultKinds
+	phase int // index into phases
+	once  bool
 }
 
 func (c combination) String() string {
@@ -151,10 +151,10 @@ func (c combination) String() string {
 	if c.once {
 		lasts = "once"
 	}
-	return fmt.Sprintf("%v/%s/%s/%s", c.op, troubles[c.trouble].name, moments[c.moment].name, lasts)
+	return fmt.Sprintf("%v/%s/%s/%s", c.op, faultKinds[c.kind].name, phases[c.phase].name, lasts)
 }
 
-// hash spreads the combinations.
+// hash is used to sample the combinations evenly.
 func (c combination) hash() int {
 	h := fnv.New32a()
 	h.Write([]byte(c.String()))
@@ -163,45 +163,45 @@ func (c combination) hash() int {
 
 func combinations() (all []combination) {
 	for _, op := range disktest.Ops() {
-		for trouble, tr := range troubles {
+		for kind, tr := range faultKinds {
 			if tr.fault.Short && op&(disktest.Read|disktest.Write) == 0 {
 				continue
 			}
-			for moment := range moments {
-				all = append(all, combination{op, trouble, moment, false}, combination{op, trouble, moment, true})
+			for phase := range phases {
+				all = append(all, combination{op, kind, phase, false}, combination{op, kind, phase, true})
 			}
 		}
 	}
 	return all
 }
 
-// run tries one combination on a copy of the template. where names the file system, if it is not
-// that of the temporary folder.
+// run tests one combination on a copy of the template. where names the file system, or is empty for
+// the temporary directory's.
 func (c combination) run(t *testing.T, disk *disktest.Disk, at, real string, from template, where string) {
 	name := strings.ReplaceAll(c.String(), "/", "-")
 	r := newRig(t, filepath.Join(at, name), matrixEnv...)
 	r.pad = matrixPad
-	if moments[c.moment].name != "first_start" {
+	if phases[c.phase].name != "first_start" {
 		copyPrivate(t, from.dir, filepath.Join(real, name))
 		r.acked = maps.Clone(from.acked)
 	}
-	fault := troubles[c.trouble].fault
+	fault := faultKinds[c.kind].fault
 	fault.Ops, fault.Name = c.op, name
 	if c.once {
 		fault.After, fault.Count = c.hash()%7, 1
 	}
 	var armed *disktest.Armed
-	moments[c.moment].run(r, func() *disktest.Armed {
+	phases[c.phase].run(r, func() *disktest.Armed {
 		armed = disk.Add(fault)
 		r.faulty.Store(true)
 		return armed
 	})
 	defer disk.Remove(armed)
 	r.faulty.Store(false)
-	r.goesOn()
+	r.checkRecovers()
 	experiment := "an operation fails on " + where
 	switch {
-	case armed.Hits() == 0: // weir did not need the operation
+	case armed.Hits() == 0: // weir never performed the operation
 		experiment = ""
 	case where == "":
 		experiment = c.op.String() + " fails"
@@ -215,20 +215,20 @@ func (c combination) run(t *testing.T, disk *disktest.Disk, at, real string, fro
 	}
 }
 
-// TestDiskFaults lets each file operation of the built binary go wrong in each way, at its start,
-// under load, while it drains and while it stops. Whatever it acked is delivered in the end.
+// TestDiskFaults injects each kind of fault into each file operation of the binary: at startup,
+// under load, while draining and at shutdown. Every acked record must eventually be delivered.
 func TestDiskFaults(t *testing.T) { matrix(t, t.TempDir(), "", 0) }
 
-// TestDiskFaultsOnFileSystems is TestDiskFaults on other file systems, where full disks, reserved
-// space and syncs are not the same. Each has a tenth of the combinations.
+// TestDiskFaultsOnFileSystems runs TestDiskFaults on other file systems, which handle full disks,
+// preallocation and syncs differently. Each runs a tenth of the combinations.
 func TestDiskFaultsOnFileSystems(t *testing.T) {
-	long(t)
+	skipUnlessFaults(t)
 	for i, fsys := range fileSystems {
 		t.Run(fsys.name, func(t *testing.T) { matrix(t, fsys.mount(t, 4<<30), fsys.name, i+1) })
 	}
 }
 
-// matrix tries the combinations on the folder real. Where part is not 0 it is one tenth of them.
+// matrix runs the combinations in the directory real. A nonzero part selects a tenth of them.
 func matrix(t *testing.T, real, where string, part int) {
 	disk, at := faultyDisk(t, real, disktest.Options{})
 	from := newTemplate(t)
@@ -246,8 +246,8 @@ func matrix(t *testing.T, real, where string, part int) {
 	})
 }
 
-// oneIn returns how many combinations there are to one that is tried: what the variable FAULTS
-// says. Without it they are few, as make faults tries many more.
+// oneIn returns n such that one in n combinations is run. FAULTS sets it. The default runs only a
+// few, and leaves the rest to make faults.
 func oneIn(t testing.TB) int {
 	t.Helper()
 	text := os.Getenv("FAULTS")
@@ -256,15 +256,15 @@ func oneIn(t testing.TB) int {
 	}
 	n, err := strconv.Atoi(text)
 	if err != nil || n < 1 {
-		t.Fatalf("FAULTS=%s: want a number from 1 on", text)
+		t.Fatalf("FAULTS=%s: want a positive number", text)
 	}
 	return n
 }
 
-// long leaves out a test that takes long, unless FAULTS asks for it.
-func long(t *testing.T) {
+// skipUnlessFaults skips a slow test unless FAULTS is set.
+func skipUnlessFaults(t *testing.T) {
 	t.Helper()
 	if os.Getenv("FAULTS") == "" {
-		t.Skip("left out: make faults runs it")
+		t.Skip("skipped: make faults runs it")
 	}
 }

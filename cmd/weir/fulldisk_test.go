@@ -16,11 +16,11 @@ import (
 	weir "github.com/weir-agent/weir/clients/go"
 )
 
-// fileSystem is a kind of file system that can be made in an image.
+// fileSystem is a type of file system that can be created in an image file.
 type fileSystem struct {
 	name    string
-	mkfs    []string // the command; the image follows
-	options string   // of mount
+	mkfs    []string // the command, without the image path
+	options string   // mount options
 }
 
 var fileSystems = []fileSystem{
@@ -30,7 +30,7 @@ var fileSystems = []fileSystem{
 	{"btrfs_compressed", []string{"mkfs.btrfs", "-q"}, "loop,compress-force=zstd"},
 }
 
-// mount makes a file system of size bytes in an image, and returns the folder where it is mounted.
+// mount creates and mounts a file system of size bytes, and returns the mount point.
 func (f fileSystem) mount(t testing.TB, size int64) string {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -53,14 +53,14 @@ func (f fileSystem) mount(t testing.TB, size int64) string {
 	return at
 }
 
-// noise returns n bytes that no file system can compress.
+// noise returns n incompressible bytes.
 func noise(n int) []byte {
 	b := make([]byte, n)
 	rand.NewChaCha8([32]byte{byte(payloads.Add(1))}).Read(b) // it never fails
 	return b
 }
 
-// fill writes a file until the disk has no room for another block.
+// fill writes to a file until the disk is full.
 func fill(t *testing.T, name string) {
 	t.Helper()
 	f, err := os.Create(name)
@@ -80,7 +80,7 @@ func fill(t *testing.T, name string) {
 	}
 }
 
-// pushLarge pushes records of 256 KiB until one is refused, and at most so many.
+// pushLarge pushes 256 KiB records until one is refused or the given number is acked.
 func (r *rig) pushLarge(c *weir.Client, most int) (acked int) {
 	for ; acked < most; acked++ {
 		payload := append(fmt.Appendf(nil, "large %d ", payloads.Add(1)), noise(256<<10)...)
@@ -94,11 +94,11 @@ func (r *rig) pushLarge(c *weir.Client, most int) (acked int) {
 	return acked
 }
 
-// TestFullDiskRecoversOnceTheEndpointIsBack: the endpoint is away until weir and another program
-// have filled the disk. weir is killed and starts again, and the endpoint comes back. Nothing is
-// lost, and weir takes records again by itself, though the other program keeps its part.
+// The endpoint is down until weir and another program have filled the disk. weir is killed and
+// restarted, and the endpoint comes back. Nothing is lost, and weir resumes accepting records even
+// though the other program's file remains.
 func TestFullDiskRecoversOnceTheEndpointIsBack(t *testing.T) {
-	long(t)
+	skipUnlessFaults(t)
 	for _, fsys := range fileSystems {
 		t.Run(fsys.name, func(t *testing.T) {
 			at := fsys.mount(t, 320<<20)
@@ -111,14 +111,14 @@ func TestFullDiskRecoversOnceTheEndpointIsBack(t *testing.T) {
 			r.faulty.Store(true)
 			r.pushLarge(c, 1<<30)
 			r.p.end(syscall.SIGKILL)
-			r.mustStart() // it needs no space
+			r.mustStart() // startup needs no free space
 			r.drain()
-			limit := time.Now().Add(patience)
+			limit := time.Now().Add(waitTimeout)
 			for r.pushLarge(c, 1) == 0 {
 				if time.Now().After(limit) {
 					st, _ := r.status()
 					t.Fatalf("hang: pushes are refused %v after all was delivered: %q\n%s",
-						patience, st.NotReady, r.p.log)
+						waitTimeout, st.NotReady, r.p.log)
 				}
 			}
 			r.pushLarge(c, 100)

@@ -16,28 +16,27 @@ import (
 	weir "github.com/weir-agent/weir/clients/go"
 )
 
-// regolden writes testdata/golden/<version> anew. A folder of a version that was released is never
-// written again.
-var regolden = flag.String("regolden", "", "version of the format whose golden folder is made anew")
+// regolden regenerates testdata/golden/<version>. Never regenerate a released version.
+var regolden = flag.String("regolden", "", "regenerate the golden directory for this format version")
 
 const goldenDir = "testdata/golden"
 
-// goldenRecord is a line of records.jsonl: what a golden folder must give.
+// goldenRecord is a line of records.jsonl, which lists the expected contents of a golden directory.
 type goldenRecord struct {
 	ID      string `json:"id"`
 	Payload string `json:"payload"`
 	Dead    bool   `json:"dead,omitempty"` // it is a dead letter
 }
 
-// TestGoldenFolders: the folder of every format version that there was starts, delivers what it
-// holds under the ids that were acked, and keeps its dead letters.
+// weir starts on a directory of every format version, delivers its records under their acked ids,
+// and keeps its dead letters.
 func TestGoldenFolders(t *testing.T) {
 	if *regolden != "" {
 		makeGolden(t, filepath.Join(goldenDir, *regolden))
 	}
 	folders, err := os.ReadDir(goldenDir)
 	if err != nil || len(folders) == 0 {
-		t.Fatalf("%d folders, %v", len(folders), err)
+		t.Fatalf("%d directorys, %v", len(folders), err)
 	}
 	for _, folder := range folders {
 		t.Run(folder.Name(), func(t *testing.T) {
@@ -123,7 +122,7 @@ func deliveredIDs(t *testing.T, dir string) map[string]string {
 	return got
 }
 
-// copyPrivate copies a folder with the modes that a data folder has.
+// copyPrivate copies a directory, using the private modes that a data directory requires.
 func copyPrivate(t *testing.T, from, to string) {
 	t.Helper()
 	err := filepath.WalkDir(from, func(path string, e fs.DirEntry, err error) error {
@@ -145,11 +144,11 @@ func copyPrivate(t *testing.T, from, to string) {
 	}
 }
 
-// makeGolden fills a folder: some records delivered, one refused, then a sealed segment and an
-// active one with records that wait, and a daemon that was killed. Compressed groups are what version 2
-// has and version 1 has not.
+// makeGolden creates the data directory of a killed daemon, with one delivered record, one dead
+// letter, and a backlog in a sealed and an active segment. Groups are compressed, which is what
+// distinguishes version 2 from version 1.
 func makeGolden(t *testing.T, folder string) {
-	end := newCounted(t)
+	end := newCountingEndpoint(t)
 	dir := filepath.Join(t.TempDir(), "data")
 	t.Setenv("WEIR_WAB_SEGMENT_BYTES", "64KiB")
 	t.Setenv("WEIR_WAB_COMPRESSION", "zstd")

@@ -12,9 +12,9 @@ import (
 	"github.com/weir-agent/weir/wab/wabtest/disktest"
 )
 
-// TestHungDisk: the disk does not return from an operation, as while a path fails over. When weir
-// is asked to stop, its producers do not wait longer than the shutdown timeout. It ends when the
-// disk lets it, and nothing that it acked is lost.
+// A disk operation hangs, as during a multipath failover. When weir is told to stop, producers wait
+// no longer than the shutdown timeout. weir exits once the disk responds, and no acked record is
+// lost.
 func TestHungDisk(t *testing.T) {
 	disk, at := faultyDisk(t, t.TempDir(), disktest.Options{})
 	for _, op := range []disktest.Op{disktest.Sync, disktest.Write, disktest.Read, disktest.Rename, disktest.SyncDir} {
@@ -26,19 +26,19 @@ func TestHungDisk(t *testing.T) {
 			r.mustStart()
 			r.load(10)
 			r.stop()
-			r.mustStart() // now it has to read what it delivers
+			r.mustStart() // now it must read the backlog from disk
 			fault := disk.Add(disktest.Fault{Ops: op, Name: name + "/shard_00", Delay: time.Hour})
 			r.faulty.Store(true)
 			r.end.up.Store(true)
 			var producers sync.WaitGroup
 			producers.Go(func() { r.load(20) })
-			r.meets(fault)
-			_ = r.p.cmd.Process.Signal(syscall.SIGTERM) // it runs: it has met the fault
+			r.awaitFault(fault)
+			_ = r.p.cmd.Process.Signal(syscall.SIGTERM) // it is running, since it hit the fault
 			producers.Wait()
 			fault.End()
 			r.stop()
 			r.faulty.Store(false)
-			r.goesOn()
+			r.checkRecovers()
 			r.verify(op.String() + " hangs")
 		})
 	}

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// What the start needed is given back before the daemon says that it is ready.
+// Startup memory is released before the daemon reports that it is ready.
 func TestIdleMemory(t *testing.T) {
 	r := newRig(t, t.TempDir())
 	if err := r.start(); err != nil {

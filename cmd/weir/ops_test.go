@@ -23,7 +23,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 )
 
-// weirOn runs a command of the binary against the daemon on dir and returns what it prints.
+// weirOn runs a weir command against the data directory dir, and returns its output.
 func weirOn(t *testing.T, dir string, args ...string) (string, error) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), binary, args...)
@@ -32,7 +32,7 @@ func weirOn(t *testing.T, dir string, args ...string) (string, error) {
 	return string(out), err
 }
 
-// adminClient speaks to the admin socket of the daemon on dir.
+// adminClient returns a client for the admin socket in dir.
 func adminClient(dir string) *http.Client {
 	return &http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true,
@@ -77,7 +77,7 @@ func statusOf(t *testing.T, dir string) (st shownStatus) {
 	return st
 }
 
-// await asks for the status until it is as wanted.
+// await polls the status until wanted returns true.
 func await(t *testing.T, dir string, wanted func(shownStatus) bool) (st shownStatus) {
 	t.Helper()
 	until(t, "the wanted status", func() bool {
@@ -103,15 +103,16 @@ func writeFile(t *testing.T, path, text string) {
 	}
 }
 
-// counted is an endpoint that counts the bodies it got, and answers with status while it is set.
-type counted struct {
+// countingEndpoint counts the requests it accepts. While status is set, it responds with that
+// instead.
+type countingEndpoint struct {
 	*httptest.Server
 	got    atomic.Int64
 	status atomic.Int64
 }
 
-func newCounted(t *testing.T) *counted {
-	c := &counted{}
+func newCountingEndpoint(t *testing.T) *countingEndpoint {
+	c := &countingEndpoint{}
 	c.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		if s := c.status.Load(); s != 0 {
@@ -124,10 +125,10 @@ func newCounted(t *testing.T) *counted {
 	return c
 }
 
-// TestReload: a reload turns the delivery to another endpoint without losing or skipping a record,
-// names what needs a restart, and with a faulty file changes nothing. SIGHUP does the same.
+// A reload switches delivery to another endpoint without losing or skipping a record, reports keys
+// that need a restart, and changes nothing if the file is invalid. SIGHUP does the same.
 func TestReload(t *testing.T) {
-	old, next := newCounted(t), newCounted(t)
+	old, next := newCountingEndpoint(t), newCountingEndpoint(t)
 	old.status.Store(http.StatusUnauthorized)
 	base := t.TempDir()
 	dir, file := filepath.Join(base, "data"), filepath.Join(base, "weir.toml")
@@ -160,19 +161,19 @@ func TestReload(t *testing.T) {
 	if next.got.Load() != 2 || old.got.Load() != 0 {
 		t.Errorf("the new endpoint got %d records, the old one %d, want 2 and 0", next.got.Load(), old.got.Load())
 	}
-	if !strings.Contains(p.log.String(), `msg="delivery works again" shard=0`) {
-		t.Errorf("the log does not tell of the end of the trouble:\n%s", p.log)
+	if !strings.Contains(p.log.String(), `msg="delivery recovered" shard=0`) {
+		t.Errorf("the log does not report the recovery:\n%s", p.log)
 	}
 	if !strings.Contains(p.log.String(), "level=DEBUG") {
 		t.Errorf("the log level did not change:\n%s", p.log)
 	}
 
-	third := newCounted(t)
+	third := newCountingEndpoint(t)
 	writeFile(t, file, text(third.URL, "info", ""))
 	if err := p.cmd.Process.Signal(syscall.SIGHUP); err != nil {
 		t.Fatal(err)
 	}
-	for n := 2; third.got.Load() == 0; n++ { // what is pushed before the signal was heard goes to the second one
+	for n := 2; third.got.Load() == 0; n++ { // until the signal is handled, records go to the second endpoint
 		pushText(t, dir, "three")
 		await(t, dir, func(s shownStatus) bool { return s.Backlog == 0 })
 	}
@@ -185,9 +186,8 @@ func TestReload(t *testing.T) {
 	}
 }
 
-// TestReloadKeepsThePause: an operator's pause lasts over a reload.
 func TestReloadKeepsThePause(t *testing.T) {
-	end := newCounted(t)
+	end := newCountingEndpoint(t)
 	base := t.TempDir()
 	dir, file := filepath.Join(base, "data"), filepath.Join(base, "weir.toml")
 	writeFile(t, file, "")
@@ -209,14 +209,14 @@ func TestReloadKeepsThePause(t *testing.T) {
 	await(t, dir, func(s shownStatus) bool { return s.Backlog == 0 })
 }
 
-// startOpen is startWeir with the status on TCP; it returns its address.
-func startOpen(t *testing.T, dir string, args ...string) (*process, string) {
+// startWithPage is like startWeir, but also serves the status over TCP and returns that address.
+func startWithPage(t *testing.T, dir string, args ...string) (*process, string) {
 	t.Helper()
 	p := startWeir(t, dir, append([]string{"--admin", "127.0.0.1:0"}, args...)...)
 	return p, p.page(t)
 }
 
-// page returns the address of the status on TCP, which the log has.
+// page returns the status page's address, as found in the log.
 func (p *process) page(t *testing.T) (addr string) {
 	t.Helper()
 	until(t, "the address in the log", func() (ok bool) {
@@ -227,12 +227,12 @@ func (p *process) page(t *testing.T) (addr string) {
 	return addr
 }
 
-// TestOnlyTheSocketChangesAnything: what changes something is to be found on the admin socket
-// alone, which others cannot open; what reads is on both, and a page on the web cannot get at it.
+// Commands that change state are available only on the private admin socket. Read-only routes are
+// also served over TCP, but not to other websites.
 func TestOnlyTheSocketChangesAnything(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	t.Setenv("WEIR_ADMIN_HOSTS", "weir.internal")
-	_, addr := startOpen(t, dir)
+	_, addr := startWithPage(t, dir)
 	local := adminClient(dir)
 	for _, path := range []string{
 		"drain/pause", "drain/resume", "segment/seal", "reload", "deadletter/requeue",
@@ -288,7 +288,7 @@ func TestOnlyTheSocketChangesAnything(t *testing.T) {
 	}
 }
 
-// TestSealAndMap: seal ends the active segment, and the map shows it.
+// segment seal seals the active segment, and the segment map reflects it.
 func TestSealAndMap(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	startWeir(t, dir)
@@ -305,9 +305,9 @@ func TestSealAndMap(t *testing.T) {
 	}
 }
 
-// TestStatusScreen: the screen says what an operator asks first.
+// weir status answers an operator's first questions on one screen.
 func TestStatusScreen(t *testing.T) {
-	end := newCounted(t)
+	end := newCountingEndpoint(t)
 	end.status.Store(http.StatusBadRequest)
 	dir := filepath.Join(t.TempDir(), "data")
 	startWeir(t, dir, "--sink", "http", "--sink-url", end.URL+"?token=s3cret")
@@ -318,7 +318,7 @@ func TestStatusScreen(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	for _, part := range []string{
-		"Records are accepted", "rejected 1 records", "weir deadletter", "backlog       0 records",
+		"Records are being accepted", "rejected 1 records", "weir deadletter", "backlog       0 records",
 		"dead letters  1,", "quarantine    0 copies",
 		"file system", "SHARD", "FSYNC P50", "1 records acked",
 	} {
@@ -355,7 +355,7 @@ func TestStatusScreen(t *testing.T) {
 		t.Fatal(err)
 	}
 	var seen bytes.Buffer
-	for buf := make([]byte, 4096); strings.Count(seen.String(), "Records are accepted") < 3; {
+	for buf := make([]byte, 4096); strings.Count(seen.String(), "Records are being accepted") < 3; {
 		n, err := pipe.Read(buf)
 		if err != nil {
 			t.Fatalf("--watch ended: %v\n%s", err, &seen)
@@ -370,9 +370,8 @@ func TestStatusScreen(t *testing.T) {
 	}
 }
 
-// TestServiceManagerIsTold: a service manager hears of the start, of life, and of the stop, in this
-// order.
-func TestServiceManagerIsTold(t *testing.T) {
+// The service manager receives READY, WATCHDOG and STOPPING, in that order.
+func TestServiceManagerIsNotified(t *testing.T) {
 	base := t.TempDir()
 	path := filepath.Join(base, "notify")
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
@@ -383,36 +382,36 @@ func TestServiceManagerIsTold(t *testing.T) {
 	t.Setenv("NOTIFY_SOCKET", path)
 	t.Setenv("WATCHDOG_USEC", "30000")
 	p := startWeir(t, filepath.Join(base, "data"))
-	var heard []string
-	hear := func(until string) {
+	var received []string
+	receive := func(until string) {
 		buf := make([]byte, 100)
 		for {
 			n, err := conn.Read(buf)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if text := string(buf[:n]); !slices.Contains(heard, text) {
-				heard = append(heard, text)
+			if text := string(buf[:n]); !slices.Contains(received, text) {
+				received = append(received, text)
 				if text == until {
 					return
 				}
 			}
 		}
 	}
-	hear("READY=1")
-	hear("WATCHDOG=1")
+	receive("READY=1")
+	receive("WATCHDOG=1")
 	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	hear("STOPPING=1")
+	receive("STOPPING=1")
 	<-p.ended
-	if want := []string{"READY=1", "WATCHDOG=1", "STOPPING=1"}; !slices.Equal(heard, want) {
-		t.Errorf("heard %q, want %q", heard, want)
+	if want := []string{"READY=1", "WATCHDOG=1", "STOPPING=1"}; !slices.Equal(received, want) {
+		t.Errorf("received %q, want %q", received, want)
 	}
 }
 
-// TestConfigCommands: init writes a file that check finds good and that is never replaced; show
-// tells where values come from.
+// config init writes a file that passes config check, and never overwrites one. config show reports
+// the origin of each value.
 func TestConfigCommands(t *testing.T) {
 	base := t.TempDir()
 	file := filepath.Join(base, "weir.toml")
@@ -420,7 +419,7 @@ func TestConfigCommands(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	if out, err := weirOn(t, base, "config", "check", "--config", file); err != nil ||
-		out != "the configuration is good\n" {
+		out != "the configuration is valid\n" {
 		t.Errorf("check: %v\n%s", err, out)
 	}
 	if out, err := weirOn(t, base, "config", "init", file); err == nil ||
@@ -447,23 +446,23 @@ func TestConfigCommands(t *testing.T) {
 	}
 }
 
-// TestFullLogIsTold: while the cap refuses pushes, readiness, status and the producer's message say
-// so and say what to do; when the endpoint is back, weir goes on by itself.
-func TestFullLogIsTold(t *testing.T) {
-	end := newCounted(t)
+// While the log is full, /readyz, weir status and weir push report it and say what to do. When the
+// endpoint is back, weir recovers on its own.
+func TestFullLogIsReported(t *testing.T) {
+	end := newCountingEndpoint(t)
 	end.status.Store(http.StatusServiceUnavailable)
 	t.Setenv("WEIR_WAB_MAX_BYTES", "1MiB")
 	t.Setenv("WEIR_WAB_SEGMENT_BYTES", "128KiB")
 	t.Setenv("WEIR_DRAIN_BACKOFF_MAX", "200ms")
 	dir := filepath.Join(t.TempDir(), "data")
-	_, addr := startOpen(t, dir, "--sink", "http", "--sink-url", end.URL)
+	_, addr := startWithPage(t, dir, "--sink", "http", "--sink-url", end.URL)
 	push := func() (string, error) {
 		cmd := exec.CommandContext(t.Context(), binary, "push", "--socket", filepath.Join(dir, "weir.sock"))
 		cmd.Stdin = strings.NewReader(strings.Repeat(strings.Repeat("x", 1000)+"\n", 2000))
 		out, err := cmd.CombinedOutput()
 		return string(out), err
 	}
-	if out, err := push(); err == nil || !strings.Contains(out, "weir status says which") {
+	if out, err := push(); err == nil || !strings.Contains(out, "the disk is failing: see weir status") {
 		t.Errorf("push into a full log: %v\n%s", err, out)
 	}
 	ready := func() (int, string) {

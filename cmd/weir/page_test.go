@@ -27,8 +27,7 @@ import (
 
 var shoot = flag.Bool("shoot", false, "write the screenshots of the live page into docs/img")
 
-// browser starts a headless Chromium; without one the test is left out, unless CI says that it must
-// be there.
+// browser starts a headless Chromium. If there is none, the test is skipped, or fails in CI.
 func browser(t *testing.T) context.Context {
 	t.Helper()
 	path := ""
@@ -40,10 +39,9 @@ func browser(t *testing.T) context.Context {
 	}
 	if path == "" {
 		if os.Getenv("CI") == "true" {
-			t.Fatal("missing: chromium, with which the live page is tested")
+			t.Fatal("missing: chromium, which the live page tests need")
 		}
-		t.Skip("left out, for want of chromium (Debian: apt-get install chromium): that the live page works in a " +
-			"browser")
+		t.Skip("skipped: the live page tests need chromium (Debian: apt-get install chromium)")
 	}
 	opts := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.NoSandbox,
 		chromedp.UserDataDir(t.TempDir()))
@@ -56,14 +54,14 @@ func browser(t *testing.T) context.Context {
 	return ctx
 }
 
-// wayward is an endpoint that can be sent away, and that refuses records with a certain text.
-type wayward struct {
+// flakyEndpoint can be taken down, and rejects records that start with "bad ".
+type flakyEndpoint struct {
 	*httptest.Server
 	down atomic.Bool
 }
 
-func newWayward(t *testing.T) *wayward {
-	e := &wayward{}
+func newFlakyEndpoint(t *testing.T) *flakyEndpoint {
+	e := &flakyEndpoint{}
 	e.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body := make([]byte, 64)
 		n, _ := r.Body.Read(body)
@@ -110,7 +108,7 @@ type view struct {
 	t   *testing.T
 	ctx context.Context
 	log *lockedBuffer // the daemon's
-	// images is the folder of the screenshots.
+	// images is the screenshot directory.
 	images string
 }
 
@@ -121,7 +119,7 @@ func (v view) do(steps ...chromedp.Action[chromedp.Void]) {
 	}
 }
 
-// eval runs a script of the page.
+// eval evaluates a script in the page.
 func eval[T any](v view, script string) T {
 	v.t.Helper()
 	got, err := chromedp.Run(v.ctx, chromedp.Evaluate[T](script))
@@ -131,7 +129,7 @@ func eval[T any](v view, script string) T {
 	return got
 }
 
-// until waits until a script of the page says true.
+// until waits until script evaluates to true in the page.
 func (v view) until(script string) {
 	v.t.Helper()
 	if _, err := chromedp.Run(v.ctx, chromedp.Poll[bool](script, chromedp.WithPollingInterval(50*time.Millisecond),
@@ -140,11 +138,11 @@ func (v view) until(script string) {
 	}
 }
 
-// looks waits until the page has asked n more times, so that it has drawn what is now.
-func (v view) looks(n int) {
+// awaitRefreshes waits for n more refreshes, so that the page shows the current state.
+func (v view) awaitRefreshes(n int) {
 	v.t.Helper()
-	v.until(fmt.Sprintf("Number(document.body.dataset.looks || 0) >= %d",
-		eval[int](v, "Number(document.body.dataset.looks || 0)")+n))
+	v.until(fmt.Sprintf("Number(document.body.dataset.refreshes || 0) >= %d",
+		eval[int](v, "Number(document.body.dataset.refreshes || 0)")+n))
 }
 
 func (v view) text(id string) string {
@@ -162,8 +160,8 @@ func (v view) scheme(name string) {
 	}
 }
 
-// picture takes a screenshot where the flag asks for it.
-func (v view) picture(name string) {
+// screenshot takes a screenshot if -shoot is set.
+func (v view) screenshot(name string) {
 	v.t.Helper()
 	if !*shoot {
 		return
@@ -177,9 +175,9 @@ func (v view) picture(name string) {
 	}
 }
 
-// before writes the last hour of a daemon's history, as if it had run since: 1,500 records a second, which
-// are delivered unless change says otherwise.
-func before(t *testing.T, dir string, change func(ago time.Duration, s *history.Sample)) {
+// seedHistory writes an hour of fake history, with 1,500 records per second accepted and delivered.
+// change, if not nil, modifies each sample.
+func seedHistory(t *testing.T, dir string, change func(ago time.Duration, s *history.Sample)) {
 	t.Helper()
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
@@ -212,21 +210,22 @@ func before(t *testing.T, dir string, change func(ago time.Duration, s *history.
 	}
 }
 
-// failed changes samples into those of an outage that began and ended so long ago.
-func failed(began, ended time.Duration) func(time.Duration, *history.Sample) {
+// pastOutage returns a change for seedHistory that adds an outage. began and ended are measured
+// back from now.
+func pastOutage(began, ended time.Duration) func(time.Duration, *history.Sample) {
 	return func(ago time.Duration, s *history.Sample) {
 		if ago > began || ago <= ended {
 			return
 		}
-		s[history.Delivered], s[history.Errors], s[history.State] = 0, 2, history.Troubled
+		s[history.Delivered], s[history.Errors], s[history.State] = 0, 2, history.Failing
 		s[history.Age] = float32((began - ago).Seconds())
 		s[history.Backlog] = 1500 * s[history.Age]
 		s[history.Used] += 6 * s[history.Backlog]
 	}
 }
 
-// TestPage looks at the page in each situation that an operator meets, and reads off what is wrong, since
-// when, and what is to be done.
+// TestPage checks that in each typical situation the page shows what is wrong, since when, and what
+// to do.
 func TestPage(t *testing.T) {
 	images, err := filepath.Abs(filepath.Join("..", "..", "docs", "img"))
 	if err != nil {
@@ -237,58 +236,60 @@ func TestPage(t *testing.T) {
 		name string
 		past func(time.Duration, *history.Sample)
 		args []string
-		// begin is what happens to the daemon.
-		begin func(t *testing.T, dir string, end *wayward)
-		// What the three answers begin with, and what the page tells besides.
+		// begin sets up the situation.
+		begin func(t *testing.T, dir string, end *flakyEndpoint)
+		// The expected prefixes and levels of the three answers, and other text on the page.
 		accepted, delivered, space, levels string
 		more                               string
 	}{
 		{
 			name:     "idle",
 			past:     func(_ time.Duration, s *history.Sample) { *s = history.Sample{history.Used: 4 << 20} },
-			accepted: "Records are accepted", delivered: "Everything is delivered", space: "The log has room",
+			accepted: "Records are being accepted", delivered: "Everything has been delivered",
+			space:  "The log has space",
 			levels: "good good good",
 		},
 		{
 			name:     "load",
-			begin:    func(t *testing.T, dir string, _ *wayward) { t.Cleanup(load(t, dir)) },
-			accepted: "Records are accepted", delivered: "", space: "The log has room", levels: "good good good",
+			begin:    func(t *testing.T, dir string, _ *flakyEndpoint) { t.Cleanup(load(t, dir)) },
+			accepted: "Records are being accepted", delivered: "", space: "The log has space", levels: "good good good",
 		},
 		{
-			name: "outage", past: failed(20*time.Minute, 0),
-			begin: func(t *testing.T, dir string, end *wayward) {
+			name: "outage", past: pastOutage(20*time.Minute, 0),
+			begin: func(t *testing.T, dir string, end *flakyEndpoint) {
 				end.down.Store(true)
 				t.Cleanup(load(t, dir))
 			},
-			accepted: "Records are accepted", delivered: "Nothing is delivered since ", space: "The log",
-			levels: "good bad good", more: "for 20 min",
+			accepted: "Records are being accepted", delivered: "Nothing has been delivered since ", space: "The log",
+			levels: "good bad good", more: "(20 min",
 		},
 		{
 			name: "refusing",
-			begin: func(t *testing.T, dir string, _ *wayward) {
+			begin: func(t *testing.T, dir string, _ *flakyEndpoint) {
 				for i := range 3 {
 					pushText(t, dir, fmt.Sprintf("bad order %d", i))
 				}
 			},
-			accepted: "Records are accepted", delivered: "The endpoint rejected 3 records.",
-			space:  "The log has room",
+			accepted: "Records are being accepted", delivered: "The endpoint rejected 3 records.",
+			space:  "The log has space",
 			levels: "good warn good", more: "weir open",
 		},
 		{
-			name: "full", past: failed(50*time.Minute, 0), args: []string{"--sink-url", "http://127.0.0.1:1/orders"},
-			begin: func(t *testing.T, dir string, _ *wayward) {
+			name: "full", past: pastOutage(50*time.Minute, 0),
+			args: []string{"--sink-url", "http://127.0.0.1:1/orders"},
+			begin: func(t *testing.T, dir string, _ *flakyEndpoint) {
 				for range 50 {
 					pushText(t, dir, strings.Repeat("a long order ", 1<<16))
 				}
 			},
-			accepted: "Records are accepted", delivered: "Nothing is delivered since ",
-			space:  "The log is full in about",
+			accepted: "Records are being accepted", delivered: "Nothing has been delivered since ",
+			space:  "The log will be full in about",
 			levels: "good bad bad",
 		},
 		{
-			name: "recovered", past: failed(40*time.Minute, 20*time.Minute),
-			begin:    func(t *testing.T, dir string, _ *wayward) { t.Cleanup(load(t, dir)) },
-			accepted: "Records are accepted", delivered: "", space: "The log has room", levels: "good good good",
+			name: "recovered", past: pastOutage(40*time.Minute, 20*time.Minute),
+			begin:    func(t *testing.T, dir string, _ *flakyEndpoint) { t.Cleanup(load(t, dir)) },
+			accepted: "Records are being accepted", delivered: "", space: "The log has space", levels: "good good good",
 			more: "Deliveries last failed from ",
 		},
 	} {
@@ -296,9 +297,9 @@ func TestPage(t *testing.T) {
 			t.Chdir(t.TempDir())
 			t.Setenv("WEIR_WAB_MAX_BYTES", "64MiB")
 			t.Setenv("WEIR_WAB_SEGMENT_BYTES", "1MiB")
-			end, dir := newWayward(t), "weir-data"
-			before(t, dir, c.past)
-			p, addr := startOpen(t, dir, append([]string{
+			end, dir := newFlakyEndpoint(t), "weir-data"
+			seedHistory(t, dir, c.past)
+			p, addr := startWithPage(t, dir, append([]string{
 				"--sink", "http", "--sink-url",
 				end.URL + "/orders?token=s3cret",
 			}, c.args...)...)
@@ -312,7 +313,7 @@ func TestPage(t *testing.T) {
 			v.until(`document.body.textContent.includes("` + c.more + `")`)
 			v.until(`document.querySelectorAll("canvas").length === 6`)
 			if *shoot {
-				v.looks(14) // so that the charts have samples of this run
+				v.awaitRefreshes(14) // so that the charts include samples from this run
 			}
 			for id, want := range map[string]string{
 				"accepted": c.accepted, "delivered": c.delivered,
@@ -322,16 +323,16 @@ func TestPage(t *testing.T) {
 			}
 			if body := eval[string](v, "document.body.textContent"); strings.Contains(body, "s3cret") ||
 				strings.Contains(body, "maintenance") || strings.Contains(body, "amount") {
-				t.Errorf("the page shows others what belongs to the sink: %s", body)
+				t.Errorf("the public page leaks the sink's secrets or responses: %s", body)
 			}
 			if n := eval[int](v,
 				`[...document.querySelectorAll("section, canvas, [role=region], ul, button")].filter(e => !e.closest("[hidden]") && !(e.getAttribute("aria-label") || e.textContent.trim() || document.getElementById(e.getAttribute("aria-labelledby")))).length`); n != 0 {
 				t.Errorf("%d parts have no name for a screen reader", n)
 			}
-			v.picture("page-" + c.name)
+			v.screenshot("page-" + c.name)
 			v.do(chromedp.EmulateViewport(390, 844, chromedp.EmulateMobile))
-			v.looks(1)
-			v.picture("page-" + c.name + "-phone")
+			v.awaitRefreshes(1)
+			v.screenshot("page-" + c.name + "-phone")
 			if width := eval[int](v, "document.documentElement.scrollWidth"); width != 390 {
 				t.Errorf("on a phone the page is %d wide, want 390", width)
 			}
@@ -342,11 +343,12 @@ func TestPage(t *testing.T) {
 	}
 }
 
-// TestOwnersPage acts on the page that weir open shows, with the keyboard, and then sees the daemon end.
+// TestOwnersPage operates the weir open page with the keyboard, then checks that the page notices
+// when the daemon dies.
 func TestOwnersPage(t *testing.T) {
 	chromium := browser(t)
 	t.Chdir(t.TempDir())
-	end, dir := newWayward(t), "weir-data"
+	end, dir := newFlakyEndpoint(t), "weir-data"
 	p := startWeir(t, dir, "--sink", "http", "--sink-url", end.URL)
 	for i := range 2 {
 		pushText(t, dir, fmt.Sprintf("bad order %d", i))
@@ -360,7 +362,7 @@ func TestOwnersPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		_ = open.Process.Kill() // it runs until then
+		_ = open.Process.Kill() // it never exits on its own
 		_ = open.Wait()
 	})
 	address, err := bufio.NewReader(out).ReadString('\n')
@@ -402,18 +404,18 @@ func TestOwnersPage(t *testing.T) {
 	v.until(`document.getElementById("delivered").textContent.includes("rejected 1 records")`)
 
 	p.kill(t)
-	v.until(`document.getElementById("accepted").textContent.includes("does not answer")`)
+	v.until(`document.getElementById("accepted").textContent.includes("is not responding")`)
 	if title := eval[string](v, "document.title"); title != "! weir" {
 		t.Errorf("title %q", title)
 	}
 }
 
-// TestAnotherPageReadsNothing: a page from the web, opened in a browser of this machine, can neither read
-// the status nor change anything, by any way that a browser offers.
+// Another website opened in a local browser cannot read the status or change anything, by any means
+// that the browser offers.
 func TestAnotherPageReadsNothing(t *testing.T) {
 	chromium := browser(t)
 	dir := filepath.Join(t.TempDir(), "data")
-	p, addr := startOpen(t, dir)
+	p, addr := startWithPage(t, dir)
 	evil := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/html")
 		fmt.Fprintf(w, `<!DOCTYPE html><title>waits</title><iframe id="frame" src="http://%[1]s/"></iframe><iframe name="posted"></iframe>
@@ -450,7 +452,7 @@ func TestAnotherPageReadsNothing(t *testing.T) {
 	}
 }
 
-// TestBrokerPage looks at the page of a broker while nobody takes its messages, and after somebody did.
+// TestBrokerPage checks a broker's page before and after its messages are consumed.
 func TestBrokerPage(t *testing.T) {
 	images, err := filepath.Abs(filepath.Join("..", "..", "docs", "img"))
 	if err != nil {
@@ -475,7 +477,7 @@ func TestBrokerPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		_ = run.Process.Kill() // it runs until then
+		_ = run.Process.Kill() // it never exits on its own
 		_ = run.Wait()
 	})
 	address, err := bufio.NewReader(out).ReadString('\n')
@@ -490,9 +492,10 @@ func TestBrokerPage(t *testing.T) {
 		}
 	}
 	page := regexp.MustCompile(`admin="?(127\.0\.0\.1:\d+)`)
+	deadline := time.Now().Add(waitTimeout)
 	for page.FindStringSubmatch(log.String()) == nil {
-		if t.Context().Err() != nil {
-			t.Fatalf("no address in the log:\n%s", log)
+		if time.Now().After(deadline) {
+			t.Fatalf("no address in the log after %v:\n%s", waitTimeout, log)
 		}
 	}
 	v := view{t, chromium, log, images}
@@ -501,11 +504,11 @@ func TestBrokerPage(t *testing.T) {
 	v.scheme("light")
 	v.until(`document.getElementById("processed").textContent.includes("Everything is processed")`)
 	command("request", address, "--data", "an order")
-	v.until(`document.getElementById("processed").textContent.includes("Nobody takes messages from /orders")`)
-	v.picture("page-broker")
+	v.until(`document.getElementById("processed").textContent.includes("No consumers for /orders")`)
+	v.screenshot("page-broker")
 	v.do(chromedp.EmulateViewport(390, 844, chromedp.EmulateMobile))
 	v.until("innerWidth === 390")
-	v.picture("page-broker-phone")
+	v.screenshot("page-broker-phone")
 	if width := eval[int](v, "document.documentElement.scrollWidth"); width != 390 {
 		t.Errorf("on a phone the page is %d wide, want 390", width)
 	}

@@ -17,10 +17,9 @@ import (
 	"github.com/weir-agent/weir/wab/wabtest/disktest"
 )
 
-// TestPowerCutInTheMiddleOfASync: again and again, while an fdatasync under load has not returned,
-// the files are saved as a power cut could leave them. weir starts on each image, delivers every
-// record that was acked as durable by then, and does not report records as lost: what was being
-// synced was not acked.
+// TestPowerCutInTheMiddleOfASync repeatedly blocks an fdatasync under load and saves the files as a
+// power cut could leave them. On each image, weir must start, deliver every record acked as durable
+// so far, and report no loss, since the records being synced were not acked.
 func TestPowerCutInTheMiddleOfASync(t *testing.T) {
 	images := max(20, 400/oneIn(t))
 	disk, at := faultyDisk(t, t.TempDir(), disktest.Options{Record: true})
@@ -44,7 +43,7 @@ func TestPowerCutInTheMiddleOfASync(t *testing.T) {
 			fault := disk.Add(disktest.Fault{
 				Ops: disktest.Sync, Name: "data/shard_00/seg_*", Delay: time.Hour, Count: 1,
 			})
-			r.meets(fault)
+			r.awaitFault(fault)
 			promised := r.promised()
 			image := disk.Image(vfstest.Choice{Seed: uint64(seed), Garbage: seed%2 == 0})
 			maps.DeleteFunc(promised, func(payload string, _ bool) bool { return r.end.has(payload) > 0 })
@@ -71,7 +70,7 @@ func TestPowerCutInTheMiddleOfASync(t *testing.T) {
 	})
 }
 
-// promised returns what was acked and has not been delivered. What was delivered is forgotten.
+// promised removes the delivered records from r.acked and returns a copy of the rest.
 func (r *rig) promised() map[string]bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -79,9 +78,8 @@ func (r *rig) promised() map[string]bool {
 	return maps.Clone(r.acked)
 }
 
-// TestPowerCutAfterAFailedSync: an fdatasync fails under load, and the disk forgets the bytes,
-// though later syncs succeed. Then the power fails, and nothing is left but what was synced. Every
-// acked record is there.
+// An fdatasync fails under load and the disk drops those bytes, although later syncs succeed. Then
+// a power cut discards everything unsynced. Every acked record survives.
 func TestPowerCutAfterAFailedSync(t *testing.T) {
 	disk, at := faultyDisk(t, t.TempDir(), disktest.Options{Record: true})
 	for i := range max(5, 40/oneIn(t)) {
@@ -92,7 +90,7 @@ func TestPowerCutAfterAFailedSync(t *testing.T) {
 			Ops: disktest.Sync, Name: fmt.Sprint(i) + "/shard_00/seg_*", After: 3 * i, Count: 1, Err: syscall.EIO,
 		})
 		r.loadIn(20, weir.Durable)
-		r.meets(fault)
+		r.awaitFault(fault)
 		disk.Remove(fault)
 		image := disk.Image(vfstest.Choice{Keep: vfstest.KeepNone})
 		r.p.end(syscall.SIGKILL)

@@ -47,31 +47,31 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// patience bounds each wait for another process. One that takes longer hangs, which is a fault of its
-// own.
-const patience = 2 * time.Minute
+// waitTimeout limits every wait for another process. Exceeding it counts as a hang and fails the
+// test.
+const waitTimeout = 2 * time.Minute
 
-// until polls another process until ok returns true. It pauses between two looks, because that process
-// needs the processor, too.
+// until polls until ok returns true. It pauses between polls to leave CPU time for the process
+// being waited for.
 func until(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	limit, look := time.NewTimer(patience), time.NewTicker(5*time.Millisecond)
+	limit, poll := time.NewTimer(waitTimeout), time.NewTicker(5*time.Millisecond)
 	defer limit.Stop()
-	defer look.Stop()
+	defer poll.Stop()
 	for !ok() {
 		select {
-		case <-look.C:
+		case <-poll.C:
 		case <-limit.C:
-			t.Fatalf("hang: %s did not come within %v", what, patience)
+			t.Fatalf("hang: still waiting for %s after %v", what, waitTimeout)
 		}
 	}
 }
 
-// process is a weir run that a test started.
+// process is a daemon started by a test.
 type process struct {
 	cmd   *exec.Cmd
 	log   *lockedBuffer
-	ended chan struct{} // closed once it was waited for
+	ended chan struct{} // closed when the process has exited
 }
 
 type lockedBuffer struct {
@@ -91,39 +91,38 @@ func (l *lockedBuffer) String() string {
 	return l.b.String()
 }
 
-// startWeir runs the daemon and returns when its socket answers.
+// startWeir starts the daemon and waits until its socket responds.
 func startWeir(t *testing.T, dir string, args ...string) *process {
 	t.Helper()
 	return startCommand(t, dir, binary, append([]string{"run", "--data-dir", dir, "--admin", ""}, args...)...)
 }
 
-// startCommand runs a command that becomes a daemon with this data folder, and returns when its socket
-// answers.
+// startCommand starts a command that runs the daemon on dir, and waits until its socket responds.
 func startCommand(t *testing.T, dir, command string, args ...string) *process {
 	t.Helper()
 	p := &process{log: &lockedBuffer{}, ended: make(chan struct{})}
 	p.cmd = exec.Command(command, args...)
-	// A segment is filled with zeros when it is made, which takes long with the default size.
+	// New segments are filled with zeros, which is slow at the default size.
 	p.cmd.Env = append([]string{"WEIR_WAB_SEGMENT_BYTES=1MiB"}, os.Environ()...)
 	p.cmd.Stderr = p.log
 	if err := p.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
 	go func() {
-		_ = p.cmd.Wait() // its state tells
+		_ = p.cmd.Wait() // the result is in ProcessState
 		close(p.ended)
 	}()
 	t.Cleanup(func() {
-		_ = p.cmd.Process.Kill() // it may have ended already
+		_ = p.cmd.Process.Kill() // it may have exited already
 		<-p.ended
 	})
 	c := weir.New(weir.Options{Path: filepath.Join(dir, "weir.sock")})
 	defer c.Close()
-	until(t, "an answer of the socket", func() bool {
+	until(t, "a reply on the socket", func() bool {
 		err := c.Health(t.Context())
 		select {
 		case <-p.ended:
-			t.Fatalf("the daemon ended: %v\n%s", err, p.log)
+			t.Fatalf("the daemon exited: %v\n%s", err, p.log)
 		default:
 		}
 		return err == nil
@@ -139,7 +138,7 @@ func (p *process) kill(t *testing.T) {
 	<-p.ended
 }
 
-// stop ends the daemon by SIGTERM and returns its exit status.
+// stop stops the daemon with SIGTERM and returns its exit status.
 func (p *process) stop(t *testing.T) int {
 	t.Helper()
 	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
@@ -149,7 +148,7 @@ func (p *process) stop(t *testing.T) int {
 	return p.cmd.ProcessState.ExitCode()
 }
 
-// delivered reads the file sink's payloads: how often each came.
+// delivered returns how often each payload appears in the file sink's output.
 func delivered(t *testing.T, dir string) map[string]int {
 	t.Helper()
 	f, err := os.Open(filepath.Join(dir, "delivered.jsonl"))
@@ -157,7 +156,7 @@ func delivered(t *testing.T, dir string) map[string]int {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	times := map[string]int{} // a record that is delivered again makes the same line
+	times := map[string]int{} // a redelivery produces an identical line
 	lines := bufio.NewScanner(f)
 	lines.Buffer(nil, 1<<20)
 	for lines.Scan() {
@@ -183,10 +182,10 @@ type acks struct {
 	acked  map[string]bool
 	next   int
 	wanted int           // acks that await waits for
-	there  chan struct{} // closed when there are so many
+	there  chan struct{} // closed when wanted is reached
 }
 
-// await waits until so many more records are acked.
+// await waits for the given number of additional acks.
 func (a *acks) await(ctx context.Context, more int) {
 	there := make(chan struct{})
 	a.mu.Lock()
@@ -205,7 +204,7 @@ func (a *acks) payload() string {
 	return fmt.Sprintf("record %d", a.next)
 }
 
-func (a *acks) book(payload string, out weir.Outcome) {
+func (a *acks) recordAck(payload string, out weir.Outcome) {
 	if out.State == weir.Acked {
 		a.mu.Lock()
 		a.acked[payload] = true
@@ -217,20 +216,20 @@ func (a *acks) book(payload string, out weir.Outcome) {
 	}
 }
 
-// produceOneByOne pushes durable records until ctx ends, and waits for each ack before the next.
+// produceOneByOne pushes durable records until ctx is done, waiting for each ack.
 func (a *acks) produceOneByOne(ctx context.Context, socket string) {
 	c := weir.New(weir.Options{Path: socket})
 	defer c.Close()
 	for ctx.Err() == nil {
 		payload := a.payload()
 		if c.Push(ctx, weir.Durable, []byte(payload)) == nil {
-			a.book(payload, weir.Outcome{State: weir.Acked})
+			a.recordAck(payload, weir.Outcome{State: weir.Acked})
 		}
 	}
 }
 
-// produce pushes until ctx ends: batches, and one at a time in both tiers. After the first 1000 records it
-// slows down, because some servers take long to start and need the processor for that.
+// produce pushes batches, and single records in both tiers, until ctx is done. It slows down after
+// 1000 records to leave CPU time for servers that are slow to start.
 func (a *acks) produce(ctx context.Context, socket string) {
 	p := weir.NewProducer(weir.ProducerOptions{Path: socket, BatchRecords: 50, Linger: time.Millisecond})
 	c := weir.New(weir.Options{Path: socket})
@@ -245,23 +244,23 @@ func (a *acks) produce(ctx context.Context, socket string) {
 		switch i % 10 {
 		case 0:
 			if c.Push(ctx, weir.Durable, []byte(payload)) == nil {
-				a.book(payload, weir.Outcome{State: weir.Acked})
+				a.recordAck(payload, weir.Outcome{State: weir.Acked})
 			}
 		case 1:
 			if c.Push(ctx, weir.Buffered, []byte(payload)) == nil {
-				a.book(payload, weir.Outcome{State: weir.Acked})
+				a.recordAck(payload, weir.Outcome{State: weir.Acked})
 			}
 		default:
-			_ = p.Send(ctx, []byte(payload), func(o weir.Outcome) { a.book(payload, o) }) // an error is no ack
+			_ = p.Send(ctx, []byte(payload), func(o weir.Outcome) { a.recordAck(payload, o) }) // an error means no ack
 		}
 	}
-	_ = p.Close(ctx) // what has no answer is unknown
+	_ = p.Close(ctx) // records without a reply count as unacked
 }
 
 const kills = 100
 
-// TestKilledAtRandomMoments kills the built binary again and again under load: whatever was acked
-// is delivered in the end.
+// TestKilledAtRandomMoments repeatedly kills the binary under load. Every acked record must
+// eventually be delivered.
 func TestKilledAtRandomMoments(t *testing.T) {
 	t.Parallel()
 	seed := uint64(time.Now().UnixNano())
@@ -276,12 +275,12 @@ func TestKilledAtRandomMoments(t *testing.T) {
 		for range 2 {
 			wg.Go(func() { a.produce(ctx, filepath.Join(dir, "weir.sock")) })
 		}
-		if i%4 == 0 { // enough that few goroutines serve all of them
+		if i%4 == 0 { // enough producers for the poller to take over
 			for range 12 {
 				wg.Go(func() { a.produceOneByOne(ctx, filepath.Join(dir, "weir.sock")) })
 			}
 		}
-		if i%2 == 0 { // the others may come before the first ack
+		if i%2 == 0 { // in the other iterations the kill may precede the first ack
 			a.await(ctx, 20+rng.IntN(80))
 		}
 		if i%4 == 0 {
@@ -320,7 +319,7 @@ func TestKilledAtRandomMoments(t *testing.T) {
 	}
 }
 
-// awaitEmpty waits until the daemon on dir has delivered all it has.
+// awaitEmpty waits until the daemon on dir has no backlog.
 func awaitEmpty(t *testing.T, dir string) {
 	t.Helper()
 	await(t, dir, func(st shownStatus) bool { return st.Backlog == 0 })
@@ -353,8 +352,7 @@ func TestDeliveredWhileRunning(t *testing.T) {
 	}
 }
 
-// TestStopsWhileTheSinkHangs: SIGTERM answers what is in flight and ends with status 0 though the
-// endpoint never answers.
+// On SIGTERM, weir exits with status 0 even though the endpoint never responds.
 func TestStopsWhileTheSinkHangs(t *testing.T) {
 	release := make(chan struct{})
 	asked := make(chan struct{}, 1000)
@@ -383,7 +381,7 @@ func TestStopsWhileTheSinkHangs(t *testing.T) {
 	}
 }
 
-// TestRefusesToStart: one clear line, the right status, and nothing touched.
+// A failed start prints one clear line, exits with the right status and changes nothing.
 func TestRefusesToStart(t *testing.T) {
 	base := t.TempDir()
 	running := filepath.Join(base, "running")
@@ -406,16 +404,16 @@ func TestRefusesToStart(t *testing.T) {
 		{"second daemon on the data", []string{
 			"--data-dir", running, "--socket",
 			filepath.Join(base, "other.sock"),
-		}, 1, "listening there already"},
+		}, 1, "already listening"},
 		{
 			"live socket",
 			[]string{"--data-dir", fresh, "--socket", filepath.Join(running, "weir.sock")},
 			1,
-			"listening there already",
+			"already listening",
 		},
 		{"regular file at the socket", []string{"--data-dir", fresh, "--socket", regular}, 1, "not a socket"},
 		{"missing parent", []string{"--data-dir", filepath.Join(base, "no", "such")}, 1, "no such file"},
-		{"data folder is a file", []string{"--data-dir", regular}, 1, "regular"},
+		{"data directory is a file", []string{"--data-dir", regular}, 1, "regular"},
 		{"unknown flag", []string{"--bogus"}, 2, "--bogus"},
 		{"an argument", []string{"extra"}, 2, "extra"},
 		{"unknown sink", []string{"--data-dir", fresh, "--sink", "nowhere"}, 2, "sink.type"},
@@ -432,7 +430,7 @@ func TestRefusesToStart(t *testing.T) {
 				t.Errorf("says %q, want one line with %q", out, tc.says)
 			}
 			if _, err := os.Lstat(fresh); !errors.Is(err, os.ErrNotExist) {
-				t.Errorf("the data folder was made: %v", err)
+				t.Errorf("the data directory was made: %v", err)
 			}
 		})
 	}
@@ -441,7 +439,7 @@ func TestRefusesToStart(t *testing.T) {
 	}
 }
 
-// TestDaemonConformance: the built daemon does with every vector what the vectors say.
+// The daemon passes every conformance vector.
 func TestDaemonConformance(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	startWeir(t, dir, "--sink", "discard")
@@ -454,7 +452,7 @@ func TestDaemonConformance(t *testing.T) {
 	}
 }
 
-// TestDocumentedFrame: the frame in docs/wire.md is what weir sends, byte for byte.
+// The frame in docs/wire.md is what weir sends, byte for byte.
 func TestDocumentedFrame(t *testing.T) {
 	cmd := exec.Command(binary, "push", "--hex")
 	cmd.Stdin = strings.NewReader("hello")

@@ -14,8 +14,8 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// pushed runs weir push and returns its streams and exit status.
-func pushed(t *testing.T, socket, stdin string, args ...string) (stdout, stderr string, code int) {
+// runPush runs weir push and returns its output and exit status.
+func runPush(t *testing.T, socket, stdin string, args ...string) (stdout, stderr string, code int) {
 	t.Helper()
 	cmd := exec.Command(binary, append([]string{"push", "--socket", socket}, args...)...)
 	cmd.Stdin = strings.NewReader(stdin)
@@ -28,7 +28,7 @@ func pushed(t *testing.T, socket, stdin string, args ...string) (stdout, stderr 
 	return out.String(), errOut.String(), cmd.ProcessState.ExitCode()
 }
 
-// TestPushWaitsForTheDaemon pushes while the daemon of a data folder is still starting.
+// TestPushWaitsForTheDaemon pushes while the daemon is still starting.
 func TestPushWaitsForTheDaemon(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	cmd := exec.Command(binary, "push", "--data-dir", dir, "--wait", "1m")
@@ -68,7 +68,7 @@ func TestPush(t *testing.T) {
 		{"tracked", "h\n", []string{"--tracked"}, []string{"h"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			_, stderr, code := pushed(t, socket, tc.stdin, tc.args...)
+			_, stderr, code := runPush(t, socket, tc.stdin, tc.args...)
 			if code != 0 {
 				t.Fatalf("exit status %d: %s", code, stderr)
 			}
@@ -83,12 +83,12 @@ func TestPush(t *testing.T) {
 	}
 }
 
-// TestPushTracked: what is printed is the key that the record is delivered under.
+// The id that push --tracked prints is the key that the record is delivered under.
 func TestPushTracked(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	startWeir(t, dir)
 	socket := filepath.Join(dir, "weir.sock")
-	stdout, stderr, code := pushed(t, socket, "x\ny\n", "--tracked", "--json")
+	stdout, stderr, code := runPush(t, socket, "x\ny\n", "--tracked", "--json")
 	if code != 0 {
 		t.Fatalf("exit status %d: %s", code, stderr)
 	}
@@ -115,12 +115,11 @@ func TestPushTracked(t *testing.T) {
 	}
 }
 
-// TestPushTrackedThenKilled: the id in the ack is the key that the record is delivered under,
-// though weir was killed in between.
+// A record is delivered under the id in its ack, even if weir is killed in between.
 func TestPushTrackedThenKilled(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	p := startWeir(t, dir, "--sink", "http", "--sink-url", "http://127.0.0.1:1/")
-	stdout, stderr, code := pushed(t, filepath.Join(dir, "weir.sock"), "x\ny\nz\n", "--tracked", "--json")
+	stdout, stderr, code := runPush(t, filepath.Join(dir, "weir.sock"), "x\ny\nz\n", "--tracked", "--json")
 	if code != 0 {
 		t.Fatalf("exit status %d: %s", code, stderr)
 	}
@@ -146,9 +145,9 @@ func TestPushTrackedThenKilled(t *testing.T) {
 	}
 }
 
-// TestPushTellsWhatWasNotAcked: with the byte cap reached the exit status and the counts are
-// honest, and what was acked is there.
-func TestPushTellsWhatWasNotAcked(t *testing.T) {
+// When the log fills up, the exit status and counts are accurate, and the acked records are on
+// disk.
+func TestPushReportsUnackedRecords(t *testing.T) {
 	base := t.TempDir()
 	dir := filepath.Join(base, "data")
 	config := filepath.Join(base, "weir.toml")
@@ -158,7 +157,7 @@ func TestPushTellsWhatWasNotAcked(t *testing.T) {
 	startWeir(t, dir, "--config", config, "--sink", "http", "--sink-url", "http://127.0.0.1:1/")
 	const records = 3000
 	line := strings.Repeat("z", 1000)
-	_, stderr, code := pushed(t, filepath.Join(dir, "weir.sock"), strings.Repeat(line+"\n", records), "--batch", "100")
+	_, stderr, code := runPush(t, filepath.Join(dir, "weir.sock"), strings.Repeat(line+"\n", records), "--batch", "100")
 	first, _, _ := strings.Cut(stderr, " of ")
 	acked, err := strconv.Atoi(first)
 	if err != nil || code != 1 || acked == 0 || acked >= records {
@@ -174,11 +173,11 @@ func TestPushTellsWhatWasNotAcked(t *testing.T) {
 }
 
 func TestPushWithoutADaemon(t *testing.T) {
-	_, stderr, code := pushed(t, filepath.Join(t.TempDir(), "none.sock"), "x\n")
+	_, stderr, code := runPush(t, filepath.Join(t.TempDir(), "none.sock"), "x\n")
 	if code != 1 || !strings.Contains(stderr, "is the daemon running") {
 		t.Errorf("exit status %d: %s", code, stderr)
 	}
-	_, stderr, code = pushed(t, "unused", "x\n", "--durability", "eternal")
+	_, stderr, code = runPush(t, "unused", "x\n", "--durability", "eternal")
 	if code != 2 || !strings.Contains(stderr, "durable or buffered") {
 		t.Errorf("exit status %d: %s", code, stderr)
 	}

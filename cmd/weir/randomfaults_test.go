@@ -12,8 +12,8 @@ import (
 	"github.com/weir-agent/weir/wab/wabtest/disktest"
 )
 
-// TestOneDiskFaultAfterTheOther lets weir live through a random row of faults, with a kill or a
-// stop after each. What one fault leaves on disk meets the next one.
+// TestOneDiskFaultAfterTheOther injects a random sequence of faults, with a kill or stop after
+// each, so each fault hits the on-disk state left by the previous one.
 func TestOneDiskFaultAfterTheOther(t *testing.T) {
 	const faults = 8
 	disk, at := faultyDisk(t, t.TempDir(), disktest.Options{})
@@ -27,20 +27,20 @@ func TestOneDiskFaultAfterTheOther(t *testing.T) {
 			for range faults {
 				c := all[rng.IntN(len(all))]
 				t.Log(c)
-				fault := troubles[c.trouble].fault
+				fault := faultKinds[c.kind].fault
 				fault.Ops, fault.Name = c.op, fmt.Sprint(seed)
 				if c.once {
 					fault.After, fault.Count = rng.IntN(50), 1
 				}
 				r.end.up.Store(rng.IntN(2) == 0)
-				moments[c.moment].run(r, func() *disktest.Armed {
+				phases[c.phase].run(r, func() *disktest.Armed {
 					armed := disk.Add(fault)
 					t.Cleanup(func() { disk.Remove(armed) })
 					return armed
 				})
 				r.p.end([]syscall.Signal{syscall.SIGKILL, syscall.SIGTERM}[rng.IntN(2)])
 			}
-			r.goesOn()
+			r.checkRecovers()
 			r.verify("eight faults, one after the other")
 		})
 	}

@@ -17,9 +17,9 @@ import (
 	"github.com/weir-agent/weir/internal/testaddr"
 )
 
-// forgetful passes requests on and loses the first answer to each, so that weir sends every record
-// at least twice.
-func forgetful(t *testing.T, to string) *httptest.Server {
+// lossyProxy forwards requests but drops the first response for each key, so weir sends every
+// record at least twice.
+func lossyProxy(t *testing.T, to string) *httptest.Server {
 	var mu sync.Mutex
 	seen := map[string]bool{}
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -54,9 +54,9 @@ func forgetful(t *testing.T, to string) *httptest.Server {
 	return s
 }
 
-// TestReceiversDropRepeats: each receiver of the documentation keeps every record once, though
-// every record comes at least twice, and does so over a restart of its own.
-func TestReceiversDropRepeats(t *testing.T) {
+// Each example receiver in the docs stores every record once, although each arrives at least twice
+// and the receiver is restarted.
+func TestReceiversDropDuplicates(t *testing.T) {
 	for _, tc := range []struct {
 		name, tool, pkg string
 		args            []string
@@ -74,9 +74,10 @@ func TestReceiversDropRepeats(t *testing.T) {
 					t.Fatalf("%v\n%s", err, out)
 				}
 			}
+			checkReceiverFaults(t, program, args)
 			address, file := testaddr.Reserve(t), filepath.Join(t.TempDir(), "received.jsonl")
 			dir := filepath.Join(t.TempDir(), "data")
-			end := forgetful(t, address)
+			end := lossyProxy(t, address)
 			startWeir(t, dir, "--sink", "http", "--sink-url", end.URL)
 			want := map[string]int{}
 			for round := range 2 {
@@ -88,7 +89,7 @@ func TestReceiversDropRepeats(t *testing.T) {
 				}
 				await(t, dir, func(s shownStatus) bool { return s.Backlog == 0 })
 				stop()
-				if round == 0 { // as a crash in the middle of a write leaves it
+				if round == 0 { // simulate a torn write
 					f, err := os.OpenFile(file, os.O_WRONLY|os.O_APPEND, 0o600)
 					if err != nil {
 						t.Fatal(err)
@@ -112,7 +113,7 @@ func TestReceiversDropRepeats(t *testing.T) {
 	}
 }
 
-// startReceiver runs a receiver and returns when it says that it receives.
+// startReceiver starts a receiver and waits until it reports that it is listening.
 func startReceiver(t *testing.T, program string, args ...string) (stop func()) {
 	t.Helper()
 	cmd := exec.Command(program, args...)

@@ -14,22 +14,22 @@ import (
 	weir "github.com/weir-agent/weir/clients/go"
 )
 
-// removals are what a cleaner of temporary files, or a slip of an operator, takes from under the
-// daemon.
+// removals lists what a temp file cleaner or a careless operator might delete while the daemon
+// runs.
 var removals = []struct {
 	name string
-	what []string // patterns below the data folder; "." is the folder itself
+	what []string // patterns relative to the data directory; "." is the directory itself
 }{
-	{"the data folder", []string{"."}},
+	{"the data directory", []string{"."}},
 	{"all that is in it", []string{"*"}},
-	{"all files", []string{"*", "*/*"}}, // the folders stay
+	{"all files", []string{"*", "*/*"}}, // the directories stay
 	{"the shard", []string{"shard_00"}},
 	{"the newest segments", []string{"shard_00/seg_*.wab"}},
 	{"the cursor", []string{"shard_00/cursor"}},
 	{"the lock", []string{"LOCK"}},
 }
 
-// remove takes what the patterns match. With filesOnly the folders stay.
+// remove deletes everything that matches the patterns. With filesOnly, it keeps directories.
 func remove(t *testing.T, dir string, patterns []string, filesOnly bool) {
 	t.Helper()
 	for _, pattern := range patterns {
@@ -43,7 +43,7 @@ func remove(t *testing.T, dir string, patterns []string, filesOnly bool) {
 				continue
 			}
 			err = os.RemoveAll(name)
-			for errors.Is(err, syscall.ENOTEMPTY) { // weir made a file there meanwhile
+			for errors.Is(err, syscall.ENOTEMPTY) { // weir created a file there in the meantime
 				err = os.RemoveAll(name)
 			}
 			if err != nil {
@@ -53,9 +53,8 @@ func remove(t *testing.T, dir string, patterns []string, filesOnly bool) {
 	}
 }
 
-// TestNoAckIntoAFileWithoutAName: whatever is removed under the running daemon, each record that is
-// acked afterwards is there after a kill. Without its data folder it cannot go on, and says that it
-// is not ready.
+// Whatever is deleted while the daemon runs, every record acked afterwards survives a kill. Without
+// its data directory, the daemon reports that it is not ready.
 func TestNoAckIntoAFileWithoutAName(t *testing.T) {
 	for _, tc := range removals {
 		t.Run(tc.name, func(t *testing.T) {
@@ -64,7 +63,7 @@ func TestNoAckIntoAFileWithoutAName(t *testing.T) {
 			r.mustStart()
 			r.mustPush(3000)
 			remove(t, r.dir, tc.what, tc.name == "all files")
-			clear(r.acked) // whoever removes files takes the records in them
+			clear(r.acked) // records in the deleted files are not weir's loss
 			r.faulty.Store(true)
 			c := weir.New(weir.Options{Path: r.socket()})
 			defer c.Close()
@@ -76,7 +75,7 @@ func TestNoAckIntoAFileWithoutAName(t *testing.T) {
 				t.Fatal(err)
 			}
 			if st.Ready && tc.what[0] == "." {
-				t.Error("weir says that it is ready, without a data folder")
+				t.Error("weir says that it is ready, without a data directory")
 			}
 			if n, err := r.push(t.Context(), c, weir.Durable, 1); st.Ready && n == 0 {
 				t.Errorf("weir says that it is ready, and refuses: %v", err)
@@ -89,13 +88,12 @@ func TestNoAckIntoAFileWithoutAName(t *testing.T) {
 	}
 }
 
-// TestSecondDaemonStaysOutOfALivingOnesFolder: a second daemon does not start on the folder of a
-// running one and changes nothing in it, whatever was removed there and whichever sockets it is
-// given.
-func TestSecondDaemonStaysOutOfALivingOnesFolder(t *testing.T) {
+// A second daemon neither starts in nor modifies a running daemon's directory, whatever was deleted
+// there and whichever sockets it uses.
+func TestSecondDaemonCannotUseLiveDataDir(t *testing.T) {
 	for _, tc := range removals {
 		if slices.Contains(tc.what, ".") {
-			continue // what is made under the old name is another folder
+			continue // a recreated directory is a different one
 		}
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
@@ -106,25 +104,25 @@ func TestSecondDaemonStaysOutOfALivingOnesFolder(t *testing.T) {
 			clear(first.acked)
 			c := weir.New(weir.Options{Path: first.socket()})
 			defer c.Close()
-			if err := c.Health(t.Context()); err != nil { // it stays connected
+			if err := c.Health(t.Context()); err != nil { // connect before the socket is removed
 				t.Fatal(err)
 			}
 			for _, env := range [][]string{
-				nil, // sockets of its own
+				nil, // its own sockets
 				{"WEIR_SOCKET=" + first.socket(), "WEIR_ADMIN_SOCKET=" + first.adminSocket()},
 			} {
 				if env != nil {
-					remove(t, first.own, []string{"*.sock"}, true)
+					remove(t, first.socketDir, []string{"*.sock"}, true)
 				}
 				second := newRig(t, first.dir)
 				second.env = append(second.env, env...)
 				if err := second.start(); err == nil {
-					t.Errorf("a second daemon runs on the folder, with sockets %q", env)
+					t.Errorf("a second daemon runs on the directory, with sockets %q", env)
 					second.p.end(syscall.SIGKILL)
 				}
 			}
-			// What the first one acks in its next segments shows whether the second one took them
-			// away.
+			// Fill the first daemon's next segments, to show that the second one did not delete
+			// them.
 			first.faulty.Store(true)
 			for range 24 {
 				_, _ = first.push(t.Context(), c, weir.Durable, 500) // it may refuse
@@ -132,15 +130,14 @@ func TestSecondDaemonStaysOutOfALivingOnesFolder(t *testing.T) {
 			first.p.end(syscall.SIGKILL)
 			first.mustStart()
 			first.drain()
-			first.verify("a second daemon on the folder of a living one")
+			first.verify("a second daemon on the directory of a running one")
 		})
 	}
 }
 
-// TestRemovedRecordsAreCounted: somebody removes segments whose records wait. weir delivers the
-// others, and reports each missing segment, and exactly as many lost records as there are missing.
-// Only a segment that was removed together with the one behind it has a number of records that a
-// new process cannot know.
+// Segments with undelivered records are deleted. weir delivers the rest, and reports each missing
+// segment and the exact number of lost records. The exception is a segment deleted together with
+// its successor: a new process cannot know its record count.
 func TestRemovedRecordsAreCounted(t *testing.T) {
 	for _, removed := range [][]string{{"2"}, {"1", "2"}} {
 		for _, restart := range []bool{false, true} {
@@ -166,12 +163,12 @@ func TestRemovedRecordsAreCounted(t *testing.T) {
 					t.Errorf("%d records are missing, %d are reported as lost\n%s", missing, st.Quarantine.Lost,
 						r.p.log)
 				}
-				// A running weir may have a removed file open, and then delivers what is in it.
+				// A running weir may still have a deleted file open, and then delivers its records.
 				if restart && st.Quarantine.Damaged != int64(len(removed)) {
 					t.Errorf("%d segments are missing, %d are reported\n%s", len(removed), st.Quarantine.Damaged,
 						r.p.log)
 				}
-				if err := r.books(); err != nil {
+				if err := r.checkCounters(); err != nil {
 					t.Error(err)
 				}
 			})

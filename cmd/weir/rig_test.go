@@ -25,34 +25,34 @@ import (
 	"github.com/weir-agent/weir/wab/wabtest/disktest"
 )
 
-// rig is one weir, its producers and its endpoint, with a ledger over all of them. Its sockets lie
-// outside the data folder, so that a disk that fails leaves them alone.
+// rig is a weir with its producers, its endpoint and a ledger. The sockets are outside the data
+// directory, so disk faults do not affect them.
 type rig struct {
 	t   testing.TB
-	dir string // the data folder as the daemon sees it
-	// own holds the sockets.
-	own    string
-	binary string // what is run: the weir under test, unless a test sets another one
-	env    []string
-	end    *endpoint
-	pad    int // makes payloads longer: the longest has 19 times as many bytes
+	dir string // the data directory as the daemon sees it
+	// socketDir holds the sockets.
+	socketDir string
+	binary    string // defaults to the weir under test
+	env       []string
+	end       *endpoint
+	pad       int // payloads are padded with up to 19*pad bytes
 
 	p      *daemonProcess
-	faulty atomic.Bool // a fault is on: what is acked now counts as acked during it
+	faulty atomic.Bool // a fault is active
 
 	mu    sync.Mutex
-	acked map[string]bool // payload: acked during a fault
+	acked map[string]bool // by payload; true if acked during a fault
 }
 
-// endpoint stores what it gets by id while it is up, and answers 503 while it is not.
+// endpoint stores records by id while it is up, and responds with 503 while it is down.
 type endpoint struct {
 	*httptest.Server
 	up atomic.Bool
 
-	mu       sync.Mutex
-	records  map[string]string   // payload by id
-	copies   map[string][]string // ids by payload
-	twoFaced []string            // ids that came with two payloads
+	mu             sync.Mutex
+	records        map[string]string   // payload by id
+	copies         map[string][]string // ids by payload
+	conflictingIDs []string            // ids that arrived with two different payloads
 }
 
 func newEndpoint(t testing.TB) *endpoint {
@@ -70,7 +70,7 @@ func (e *endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			Payload []byte
 		}
 	}
-	// Decoding takes long with the race detector, and an outage brings the same records again and again.
+	// Check up first: decoding is slow under the race detector, and an outage causes many retries.
 	if !e.up.Load() || json.NewDecoder(r.Body).Decode(&batch) != nil {
 		w.WriteHeader(http.StatusServiceUnavailable)
 		return
@@ -83,19 +83,19 @@ func (e *endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			e.records[rec.ID] = payload
 			e.copies[payload] = append(e.copies[payload], rec.ID)
 		} else if old != payload {
-			e.twoFaced = append(e.twoFaced, rec.ID)
+			e.conflictingIDs = append(e.conflictingIDs, rec.ID)
 		}
 	}
 }
 
-// has returns how many records with this payload, of different ids, were delivered.
+// has returns the number of distinct ids delivered with this payload.
 func (e *endpoint) has(payload string) int {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return len(e.copies[payload])
 }
 
-// rigEnv makes files small and retries soon.
+// rigEnv configures small files and fast retries.
 var rigEnv = []string{
 	"WEIR_WAB_SEGMENT_BYTES=256KiB", "WEIR_WAB_MAX_BYTES=64MiB", "WEIR_WAB_MIN_FREE_BYTES=0",
 	"WEIR_DRAIN_BACKOFF_MIN=5ms", "WEIR_DRAIN_BACKOFF_MAX=50ms", "WEIR_DRAIN_LINGER=1ms",
@@ -103,38 +103,40 @@ var rigEnv = []string{
 	"WEIR_SINK=http", "WEIR_SINK_HTTP_FORMAT=json",
 }
 
-// newRig returns a rig on a data folder that need not exist yet. Its endpoint is down.
+// newRig returns a rig for a data directory that need not exist yet. Its endpoint is down.
 func newRig(t testing.TB, dir string, env ...string) *rig {
-	own, err := os.MkdirTemp("", "weir") // short: the path of a socket has 107 bytes
+	socketDir, err := os.MkdirTemp("", "weir") // short, since a socket path is limited to 107 bytes
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { os.RemoveAll(own) })
-	r := &rig{t: t, dir: dir, own: own, binary: binary, end: newEndpoint(t), pad: 2, acked: map[string]bool{}}
+	t.Cleanup(func() { os.RemoveAll(socketDir) })
+	r := &rig{
+		t: t, dir: dir, socketDir: socketDir, binary: binary, end: newEndpoint(t), pad: 2, acked: map[string]bool{},
+	}
 	r.env = append(append(os.Environ(), rigEnv...), env...)
 	r.env = append(r.env, "WEIR_DATA_DIR="+dir, "WEIR_SOCKET="+r.socket(),
 		"WEIR_ADMIN_SOCKET="+r.adminSocket(), "WEIR_SINK_URL="+r.end.URL)
 	return r
 }
 
-func (r *rig) socket() string      { return filepath.Join(r.own, "weir.sock") }
-func (r *rig) adminSocket() string { return filepath.Join(r.own, "admin.sock") }
+func (r *rig) socket() string      { return filepath.Join(r.socketDir, "weir.sock") }
+func (r *rig) adminSocket() string { return filepath.Join(r.socketDir, "admin.sock") }
 
 // daemonProcess is a run of the binary.
 type daemonProcess struct {
 	cmd   *exec.Cmd
 	log   *lockedBuffer
-	ready chan struct{} // closed when it said READY=1
-	ended chan struct{} // closed once it was waited for
+	ready chan struct{} // closed on READY=1
+	ended chan struct{} // closed when the process has exited
 }
 
-// errEnded is returned by start where the daemon ended instead of serving.
-var errEnded = errors.New("the daemon ended")
+// errExited is returned by start if the daemon exits before it is ready.
+var errExited = errors.New("the daemon exited")
 
-// spawn runs the daemon and does not wait for it.
+// spawn starts the daemon without waiting for it.
 func (r *rig) spawn() *daemonProcess {
 	r.t.Helper()
-	notify := filepath.Join(r.own, "notify")
+	notify := filepath.Join(r.socketDir, "notify")
 	if err := os.Remove(notify); err != nil && !errors.Is(err, os.ErrNotExist) {
 		r.t.Fatal(err)
 	}
@@ -157,7 +159,7 @@ func (r *rig) spawn() *daemonProcess {
 		}
 	}()
 	go func() {
-		_ = p.cmd.Wait() // its state tells
+		_ = p.cmd.Wait() // the result is in ProcessState
 		conn.Close()
 		close(p.ended)
 	}()
@@ -166,45 +168,46 @@ func (r *rig) spawn() *daemonProcess {
 	return p
 }
 
-// end sends a signal and waits for the end.
+// end sends a signal, waits for the process to exit and returns its status.
 func (p *daemonProcess) end(sig syscall.Signal) int {
-	_ = p.cmd.Process.Signal(sig) // it may have ended already
+	_ = p.cmd.Process.Signal(sig) // it may have exited already
 	<-p.ended
 	return p.cmd.ProcessState.ExitCode()
 }
 
-// hangs ends a daemon that does not do what it was awaited for, with its goroutines in the log.
-func (r *rig) hangs(what string) {
+// failHung kills a hung daemon and fails the test with its goroutine dump.
+func (r *rig) failHung(what string) {
 	r.t.Helper()
-	_ = r.p.cmd.Process.Signal(syscall.SIGQUIT) // it may have ended
-	limit := time.NewTimer(patience)
+	_ = r.p.cmd.Process.Signal(syscall.SIGQUIT) // it may have exited already
+	limit := time.NewTimer(waitTimeout)
 	defer limit.Stop()
 	select {
 	case <-r.p.ended:
-	case <-limit.C: // the kernel waits for the disk
+	case <-limit.C: // blocked on the disk inside the kernel
 	}
 	text := r.p.log.String()
-	r.t.Fatalf("hang: %s within %v\n%s", what, patience, text[:min(len(text), 20_000)])
+	r.t.Fatalf("hang: %s within %v\n%s", what, waitTimeout, text[:min(len(text), 20_000)])
 }
 
-// start runs the daemon until it serves. The error is errEnded, with its last words.
+// start starts the daemon and waits until it is ready. On failure it returns errExited with the
+// daemon's log.
 func (r *rig) start() error {
 	r.t.Helper()
 	p := r.spawn()
-	limit := time.NewTimer(patience)
+	limit := time.NewTimer(waitTimeout)
 	defer limit.Stop()
 	select {
 	case <-p.ready:
 		return nil
 	case <-p.ended:
-		return fmt.Errorf("%w: %s", errEnded, strings.TrimSpace(p.log.String()))
+		return fmt.Errorf("%w: %s", errExited, strings.TrimSpace(p.log.String()))
 	case <-limit.C:
-		r.hangs("it does not get ready")
+		r.failHung("the daemon did not become ready")
 		return nil
 	}
 }
 
-// mustStart fails the test where the daemon does not start.
+// mustStart fails the test if the daemon does not start.
 func (r *rig) mustStart() {
 	r.t.Helper()
 	if err := r.start(); err != nil {
@@ -212,16 +215,16 @@ func (r *rig) mustStart() {
 	}
 }
 
-// stop ends the daemon by SIGTERM and returns its exit status.
+// stop stops the daemon with SIGTERM and returns its exit status.
 func (r *rig) stop() int {
 	r.t.Helper()
-	_ = r.p.cmd.Process.Signal(syscall.SIGTERM) // it may have ended already
-	limit := time.NewTimer(patience)
+	_ = r.p.cmd.Process.Signal(syscall.SIGTERM) // it may have exited already
+	limit := time.NewTimer(waitTimeout)
 	defer limit.Stop()
 	select {
 	case <-r.p.ended:
 	case <-limit.C:
-		r.hangs("it does not stop")
+		r.failHung("the daemon did not stop")
 	}
 	return r.p.cmd.ProcessState.ExitCode()
 }
@@ -229,7 +232,7 @@ func (r *rig) stop() int {
 // payloads numbers the payloads of all rigs.
 var payloads atomic.Int64
 
-// push sends one batch of new records and books the acks. It returns how many there were.
+// push sends one batch of new records, adds the acks to the ledger and returns their number.
 func (r *rig) push(ctx context.Context, c *weir.Client, tier weir.Durability, n int) (int, error) {
 	batch := make([][]byte, n)
 	for i := range batch {
@@ -264,15 +267,15 @@ func (r *rig) mustPush(n int) {
 	}
 }
 
-// load lets three producers push n batches each, in both tiers, and returns when all are answered.
+// load has three producers push n batches each, in both tiers, and waits for all replies.
 func (r *rig) load(n int) { r.loadIn(n, weir.Buffered) }
 
-// loadIn is load with another tier for each fifth batch.
+// loadIn is like load, but uses the given tier for every fifth batch.
 func (r *rig) loadIn(n int, fifth weir.Durability) {
 	var producers sync.WaitGroup
 	for range 3 {
 		producers.Go(func() {
-			c := weir.New(weir.Options{Path: r.socket(), Timeout: patience})
+			c := weir.New(weir.Options{Path: r.socket(), Timeout: waitTimeout})
 			defer c.Close()
 			for i := range n {
 				tier := weir.Durable
@@ -286,12 +289,12 @@ func (r *rig) loadIn(n int, fifth weir.Durability) {
 	producers.Wait()
 }
 
-// status asks the daemon.
+// status fetches the daemon's status.
 func (r *rig) status() (st rigStatus, err error) {
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "unix", r.adminSocket())
 	}
-	client := http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true, DialContext: dial}}
+	client := http.Client{Timeout: waitTimeout, Transport: &http.Transport{DisableKeepAlives: true, DialContext: dial}}
 	resp, err := client.Get("http://weir/api/v1/status")
 	if err != nil {
 		return st, err
@@ -300,7 +303,7 @@ func (r *rig) status() (st rigStatus, err error) {
 	return st, json.NewDecoder(resp.Body).Decode(&st)
 }
 
-// rigStatus is what the ledger needs of the status.
+// rigStatus is the part of the status that the ledger needs.
 type rigStatus struct {
 	Ready    bool     `json:"ready"`
 	NotReady []string `json:"not_ready"`
@@ -323,51 +326,51 @@ type rigStatus struct {
 	} `json:"quarantine"`
 }
 
-// await asks for the status until it is as wanted.
+// await polls the status until wanted returns true.
 func (r *rig) await(what string, wanted func(rigStatus) bool) rigStatus {
 	r.t.Helper()
-	limit := time.NewTimer(patience)
+	limit := time.NewTimer(waitTimeout)
 	defer limit.Stop()
-	look := time.NewTicker(10 * time.Millisecond)
-	defer look.Stop()
+	poll := time.NewTicker(10 * time.Millisecond)
+	defer poll.Stop()
 	for {
 		st, err := r.status()
 		if err == nil && wanted(st) {
 			return st
 		}
 		select {
-		case <-look.C:
+		case <-poll.C:
 		case <-r.p.ended:
-			r.t.Fatalf("the daemon ended before %s: %v\n%s", what, err, r.p.log)
+			r.t.Fatalf("the daemon exited before %s: %v\n%s", what, err, r.p.log)
 		case <-limit.C:
-			shown, _ := json.Marshal(st) // it has no field that cannot be shown
-			r.t.Fatalf("hang: %s did not come within %v; status %s, %v\n%s", what, patience, shown, err, r.p.log)
+			shown, _ := json.Marshal(st) // cannot fail
+			r.t.Fatalf("hang: still waiting for %s after %v; status %s, %v\n%s", what, waitTimeout, shown, err, r.p.log)
 		}
 	}
 }
 
-// meets waits until the daemon has met a fault. The fault ends with the test, before the daemon
-// does: a process cannot end while the disk holds it.
-func (r *rig) meets(fault *disktest.Armed) {
+// awaitFault waits until the daemon hits the fault. At cleanup the fault ends before the daemon is
+// killed, because a process cannot exit while it is blocked on the disk.
+func (r *rig) awaitFault(fault *disktest.Armed) {
 	r.t.Helper()
 	r.t.Cleanup(fault.End)
-	limit := time.NewTimer(patience)
+	limit := time.NewTimer(waitTimeout)
 	defer limit.Stop()
 	select {
 	case <-fault.Reached():
 	case <-limit.C:
-		r.t.Fatalf("the daemon did not ask the disk for %v within %v\n%s", fault.Ops, patience, r.p.log)
+		r.t.Fatalf("the daemon did not ask the disk for %v within %v\n%s", fault.Ops, waitTimeout, r.p.log)
 	}
 }
 
-// drain opens the endpoint and waits until the daemon has delivered all that it has.
+// drain brings the endpoint up and waits until the backlog is empty.
 func (r *rig) drain() rigStatus {
 	r.t.Helper()
 	r.end.up.Store(true)
 	return r.await("an empty backlog", func(st rigStatus) bool { return st.Backlog == 0 })
 }
 
-// count holds the acks against what was delivered, dead-lettered or can be salvaged.
+// count compares the acks with the delivered, dead-lettered and salvageable records.
 func (r *rig) count() tally {
 	r.t.Helper()
 	out := tally{runs: 1}
@@ -406,13 +409,13 @@ func (r *rig) count() tally {
 	return out
 }
 
-// kept returns all that the commands for dead letters and the quarantine give.
+// kept returns the exported dead letters and everything salvageable from the quarantine.
 func (r *rig) kept() string {
 	var all bytes.Buffer
 	run := func(args ...string) []byte {
 		cmd := exec.Command(r.binary, args...)
 		cmd.Env = r.env
-		out, _ := cmd.Output() // what cannot be read is not kept
+		out, _ := cmd.Output() // unreadable records count as lost
 		return out
 	}
 	all.Write(run("deadletter", "export"))
@@ -425,38 +428,39 @@ func (r *rig) kept() string {
 	return all.String()
 }
 
-// books returns why the daemon's counters do not add up: what it found on disk and accepted since
-// is delivered, pending, dead-lettered, expired or quarantined.
-func (r *rig) books() error {
+// checkCounters checks that found + appended = delivered + pending + dead-lettered + expired +
+// quarantined.
+func (r *rig) checkCounters() error {
 	r.t.Helper()
 	var wrong error
-	looks := 0
-	r.await("a status", func(st rigStatus) bool { // its parts are read one after the other
-		looks++
+	polls := 0
+	r.await("a status", func(st rigStatus) bool { // retry, since the status is not an atomic snapshot
+		polls++
 		in, out := int64(0), st.Backlog+st.Quarantine.Lost
 		for _, s := range st.Shards {
 			in += s.Found + s.Appended
 			out += s.Drain.Delivered + s.Drain.DeadLettered + s.Drain.Expired
 		}
 		if wrong = nil; in != out {
-			text, _ := json.Marshal(st) // it has no field that cannot be shown
-			wrong = fmt.Errorf("the books do not balance: %d records came in, %d are accounted for: %s", in, out, text)
+			text, _ := json.Marshal(st) // cannot fail
+			wrong = fmt.Errorf("the counters do not add up: %d records came in, %d are accounted for: %s",
+				in, out, text)
 		}
-		return wrong == nil || looks == 100
+		return wrong == nil || polls == 100
 	})
 	return wrong
 }
 
-// verify fails the test where a record is missing, an id stands for two records or the books do not
-// balance. It counts the run for the table of experiments, unless it has no name there.
+// verify fails the test if a record is missing, two records share an id, or the counters do not add
+// up. Unless experiment is empty, it adds the run to the results table.
 func (r *rig) verify(experiment string) {
 	r.t.Helper()
 	got := r.count()
 	if got.lost > 0 || got.falseAcks > 0 {
-		r.t.Errorf("of %d acked records %d are lost and %d were falsely acked during the fault, as %s\n%s",
+		r.t.Errorf("of %d acked records %d are lost and %d were falsely acked during the fault, for example %s\n%s",
 			got.acked, got.lost, got.falseAcks, got.example, r.p.log)
 	}
-	if err := r.books(); err != nil {
+	if err := r.checkCounters(); err != nil {
 		r.t.Errorf("%v\n%s", err, r.p.log)
 	}
 	if experiment != "" {
@@ -464,12 +468,13 @@ func (r *rig) verify(experiment string) {
 	}
 	r.end.mu.Lock()
 	defer r.end.mu.Unlock()
-	if len(r.end.twoFaced) > 0 {
-		r.t.Errorf("%d ids stand for two records each, as %s", len(r.end.twoFaced), r.end.twoFaced[0])
+	if len(r.end.conflictingIDs) > 0 {
+		r.t.Errorf("%d ids are shared by two records, for example %s",
+			len(r.end.conflictingIDs), r.end.conflictingIDs[0])
 	}
 }
 
-// faultyDisk shows the folder real at another place, as a disk that can fail.
+// faultyDisk mounts the directory real at another path, as a disk with injectable faults.
 func faultyDisk(t testing.TB, real string, opts disktest.Options) (disk *disktest.Disk, at string) {
 	t.Helper()
 	missing(t, disktest.Available())
@@ -486,7 +491,7 @@ func faultyDisk(t testing.TB, real string, opts disktest.Options) (disk *disktes
 	return disk, at
 }
 
-// missing leaves the test out where err says what the machine does not have. CI must have all.
+// missing skips the test if err reports a missing prerequisite. In CI it fails the test instead.
 func missing(t testing.TB, err error) {
 	t.Helper()
 	switch {
@@ -494,6 +499,6 @@ func missing(t testing.TB, err error) {
 	case os.Getenv("CI") == "true":
 		t.Fatal(err)
 	default:
-		t.Skipf("left out: %v", err)
+		t.Skipf("skipped: %v", err)
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
-// TestLedgerOfS3 reads all objects back: whatever was acked is in one of them. A record is in two if the
-// answers to its batch were lost twice, so that it was divided; readers drop that by the id.
+// TestLedgerOfS3 checks that every acked record is in some object. A record can be in two if its
+// batch was split after two lost responses; readers deduplicate by id.
 func TestLedgerOfS3(t *testing.T) {
 	for _, tc := range []struct{ format, compression string }{{"jsonl", "zstd"}, {"length", "gzip"}} {
 		t.Run(tc.format, func(t *testing.T) {
@@ -22,14 +22,14 @@ func TestLedgerOfS3(t *testing.T) {
 				config: fmt.Sprintf("[sink]\ntype = \"s3\"\n[sink.s3]\nbucket = \"records\"\nendpoint = %q\nregion "+
 					"= %q\npath_style = true\naccess_key = %q\nsecret_key_file = %q\nformat = %q\ncompression = %q\n",
 					server.URL(), s3test.Region, s3test.AccessKey, s3test.SecretFile(t), tc.format, tc.compression),
-				repeats: true,
-				kill:    server.Kill, start: server.Run,
+				keepsDuplicates: true,
+				kill:            server.Kill, start: server.Run,
 				all: func() (rows []sinktest.Stored) {
 					objects := server.Objects("records")
 					for _, o := range objects {
 						for _, r := range s3test.Records(t, o) {
 							if tc.format == "length" {
-								r.ID = r.Payload // no two records of the test have the same
+								r.ID = r.Payload // payloads are unique in this test
 							}
 							rows = append(rows, sinktest.Stored{ID: r.ID, Payload: r.Payload})
 						}
@@ -42,8 +42,8 @@ func TestLedgerOfS3(t *testing.T) {
 	}
 }
 
-// TestHeldByS3UntilReload: a bucket that is not there holds the records, the status and the log say
-// so without the secret, and they are delivered once a reload has named the right one.
+// A missing bucket holds delivery, which is reported without leaking the secret. The records are
+// delivered after a reload with the right bucket.
 func TestHeldByS3UntilReload(t *testing.T) {
 	server := s3test.Start(t)
 	server.MakeBucket("records")
@@ -71,11 +71,11 @@ func TestHeldByS3UntilReload(t *testing.T) {
 		t.Errorf("exit status %d", code)
 	}
 	if strings.Contains(p.log.String(), s3test.SecretKey) {
-		t.Errorf("the log tells the secret:\n%s", p.log)
+		t.Errorf("the log leaks the secret:\n%s", p.log)
 	}
 	if want := "sink=s3 to=\"" + server.URL() + " s3://wrong-name/of/{shard}/\""; !strings.Contains(p.log.String(),
 		want) {
-		t.Errorf("the log does not tell where records go, %s:\n%s", want, p.log)
+		t.Errorf("the log does not show where records go, %s:\n%s", want, p.log)
 	}
 	if got := server.Objects("records"); len(got) != 1 ||
 		!strings.HasPrefix(got[0].Name, "of/0/shard_00-seg_00000001-") {

@@ -21,12 +21,12 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 )
 
-// sinkTable returns the table [[sink]] of an HTTP sink.
+// sinkTable returns the [[sink]] table for an HTTP sink.
 func sinkTable(name, url string) string {
 	return fmt.Sprintf("[[sink]]\nname = %q\ntype = \"http\"\n[sink.http]\nurl = %q\nformat = \"json\"\n", name, url)
 }
 
-// sinkStates returns what the status says of each sink, by name.
+// sinkStates returns the status of each sink, by name.
 func sinkStates(t *testing.T, dir string) map[string]admin.SinkState {
 	t.Helper()
 	all := map[string]admin.SinkState{}
@@ -36,7 +36,7 @@ func sinkStates(t *testing.T, dir string) map[string]admin.SinkState {
 	return all
 }
 
-// read returns what a page says.
+// read returns the body at url.
 func read(t *testing.T, url string) string {
 	t.Helper()
 	resp, err := http.Get(url)
@@ -51,13 +51,13 @@ func read(t *testing.T, url string) string {
 	return string(text)
 }
 
-// awaitSink asks for the status until that of a sink is as wanted.
+// awaitSink polls the named sink's status until wanted returns true.
 func awaitSink(t *testing.T, dir, name string, wanted func(admin.SinkState) bool) {
 	t.Helper()
 	until(t, "the wanted state of "+name, func() bool { return wanted(sinkStates(t, dir)[name]) })
 }
 
-// lostFor returns how many acked records an endpoint has not got.
+// lostFor returns the number of acked records that e has not received.
 func (a *acks) lostFor(e *endpoint) (lost int) {
 	for payload := range a.acked {
 		if e.has(payload) == 0 {
@@ -67,17 +67,17 @@ func (a *acks) lostFor(e *endpoint) (lost int) {
 	return lost
 }
 
-// TestASinkThatIsAwayDelaysNoOther: the other one gets all records until the log is full. Then pushes
-// are refused, and status, readiness and metrics name the sink that holds the space. Once it is back it
-// gets everything.
-func TestASinkThatIsAwayDelaysNoOther(t *testing.T) {
+// While one sink is down, the other receives all records until the log is full. Then pushes are
+// refused, and the status, /readyz and the metrics name the sink responsible. Once that sink is
+// back, it receives everything.
+func TestSinkOutageDoesNotDelayOthers(t *testing.T) {
 	here, away := newEndpoint(t), newEndpoint(t)
 	here.up.Store(true)
 	t.Setenv("WEIR_WAB_MAX_BYTES", "1MiB")
 	t.Setenv("WEIR_WAB_SEGMENT_BYTES", "128KiB")
 	dir, file := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "weir.toml")
 	writeFile(t, file, sinkDrain+sinkTable("here", here.URL)+sinkTable("away", away.URL))
-	p, addr := startOpen(t, dir, "--config", file)
+	p, addr := startWithPage(t, dir, "--config", file)
 	pushText(t, dir, "first")
 	awaitSink(t, dir, "here", func(s admin.SinkState) bool {
 		return s.BacklogRecords == 0 &&
@@ -87,14 +87,14 @@ func TestASinkThatIsAwayDelaysNoOther(t *testing.T) {
 	push := exec.CommandContext(t.Context(), binary, "push", "--socket", filepath.Join(dir, "weir.sock"))
 	push.Stdin = strings.NewReader(strings.Repeat(strings.Repeat("x", 1000)+"\n", 2000))
 	if out, err := push.CombinedOutput(); err == nil {
-		t.Errorf("the full log took all records:\n%s", out)
+		t.Errorf("the full log accepted all records:\n%s", out)
 	}
 	awaitSink(t, dir, "here", func(s admin.SinkState) bool { return s.BacklogRecords == 0 && !s.HoldsSpace })
 	if !sinkStates(t, dir)["away"].HoldsSpace {
 		t.Error("the status doesn't say that away holds the space")
 	}
 	for _, page := range []struct{ path, want string }{
-		{"/readyz", "The sink away holds the space: "},
+		{"/readyz", "Sink away has the largest backlog: "},
 		{"/metrics", `weir_sink_holds_space{sink="away"} 1`},
 		{"/metrics", `weir_sink_holds_space{sink="here"} 0`},
 		{"/metrics", `weir_drain_state{shard="0",sink="here",state="idle"} 1`},
@@ -103,7 +103,7 @@ func TestASinkThatIsAwayDelaysNoOther(t *testing.T) {
 			t.Errorf("%s doesn't have %q:\n%s", page.path, page.want, text)
 		}
 	}
-	if out, err := weirOn(t, dir, "status"); err != nil || !strings.Contains(out, "The sink away holds the space") {
+	if out, err := weirOn(t, dir, "status"); err != nil || !strings.Contains(out, "Sink away has the largest backlog") {
 		t.Errorf("weir status: %v\n%s", err, out)
 	}
 
@@ -117,8 +117,8 @@ func TestASinkThatIsAwayDelaysNoOther(t *testing.T) {
 	}
 }
 
-// TestLedgerOfSeveralSinks kills weir at random moments while endpoints come and go: each of them has
-// every acked record in the end.
+// TestLedgerOfSeveralSinks kills weir at random moments while endpoints go up and down. Each
+// endpoint must end up with every acked record.
 func TestLedgerOfSeveralSinks(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -141,7 +141,7 @@ func TestLedgerOfSeveralSinks(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
 		wg.Go(func() { a.produce(ctx, filepath.Join(dir, "weir.sock")) })
-		if i%2 == 0 { // the others may come before the first ack
+		if i%2 == 0 { // in the other iterations the kill may precede the first ack
 			a.await(ctx, 20+rng.IntN(80))
 		}
 		<-time.NewTimer(time.Duration(rng.IntN(80_000)) * time.Microsecond).C
@@ -170,8 +170,8 @@ func TestLedgerOfSeveralSinks(t *testing.T) {
 	for i, e := range ends {
 		lost := a.lostFor(e)
 		t.Logf("sink %d: %d acked, %d stored, %d lost", i, len(a.acked), len(e.records), lost)
-		if lost > 0 || len(e.twoFaced) > 0 {
-			t.Errorf("sink %d lost %d acked records, and has %d ids with two payloads", i, lost, len(e.twoFaced))
+		if lost > 0 || len(e.conflictingIDs) > 0 {
+			t.Errorf("sink %d lost %d acked records, and has %d ids with two payloads", i, lost, len(e.conflictingIDs))
 		}
 	}
 	if len(a.acked) < 10*rounds {
@@ -179,8 +179,8 @@ func TestLedgerOfSeveralSinks(t *testing.T) {
 	}
 }
 
-// TestSinksComeAndGo changes the configuration while there is a backlog. A new sink begins with what
-// another one still waits for, and a removed one holds no space and is reported.
+// TestSinksComeAndGo adds and removes sinks while there is a backlog. A new sink starts with the
+// records still pending for another. A removed sink is reported and no longer holds space.
 func TestSinksComeAndGo(t *testing.T) {
 	here, away, late := newEndpoint(t), newEndpoint(t), newEndpoint(t)
 	here.up.Store(true)
@@ -205,7 +205,7 @@ func TestSinksComeAndGo(t *testing.T) {
 	awaitEmpty(t, dir)
 	p.stop(t)
 	if want := "sink=away records=1"; !strings.Contains(p.log.String(), want) {
-		t.Errorf("the log doesn't tell of the removed sink:\n%s", p.log)
+		t.Errorf("the log doesn't mention the removed sink:\n%s", p.log)
 	}
 	if late.has("to one sink") != 0 || late.has("to two sinks") != 1 || here.has("to two sinks") != 1 {
 		t.Errorf("late has %v, here has %v", late.records, here.records)
@@ -222,15 +222,15 @@ func TestSinksComeAndGo(t *testing.T) {
 	awaitEmpty(t, dir)
 	p.stop(t)
 	if want := "sink=late records=1"; !strings.Contains(p.log.String(), want) {
-		t.Errorf("the log doesn't tell of the removed sink:\n%s", p.log)
+		t.Errorf("the log doesn't mention the removed sink:\n%s", p.log)
 	}
 	if here.has("to one sink again") != 1 || late.has("to one sink again") != 0 {
 		t.Errorf("late has %v, here has %v", late.records, here.records)
 	}
 }
 
-// TestEachSinkHasItsOwnDeadLetters: what one sink refuses is delivered to the other, and requeued for
-// the first alone. Pause and reload can concern one sink, too.
+// A record that one sink rejects is delivered to the other, and is requeued only for the first.
+// Pause and reload can also apply to a single sink.
 func TestEachSinkHasItsOwnDeadLetters(t *testing.T) {
 	var strict atomic.Bool
 	strict.Store(true)
@@ -270,7 +270,7 @@ func TestEachSinkHasItsOwnDeadLetters(t *testing.T) {
 		t.Error("a sink that doesn't exist can be paused")
 	}
 	strict.Store(false)
-	// weir may have requeued it by itself already, as there was no other record to compare it with.
+	// weir may already have requeued it, since there was no other record to compare it with.
 	if out, err := weirOn(t, dir, "deadletter", "requeue", "--all", "--sink-name", "picky"); err != nil {
 		t.Errorf("requeue: %v\n%s", err, out)
 	}
@@ -308,7 +308,7 @@ func TestEachSinkHasItsOwnDeadLetters(t *testing.T) {
 	p.stop(t)
 	writeFile(t, file, sinkDrain+sinkTable("easy", easy.URL))
 	p = startWeir(t, dir, "--config", file)
-	until(t, "what the log says of the letters of picky", func() bool {
+	until(t, "a log line about picky's dead letters", func() bool {
 		return strings.Contains(p.log.String(), "sink=picky letters=1")
 	})
 	if taken.has("bad") != 1 || taken.has("good") != 1 || easy.has("bad") != 1 || moved.has("good") != 1 {
@@ -316,8 +316,8 @@ func TestEachSinkHasItsOwnDeadLetters(t *testing.T) {
 	}
 }
 
-// TestSinksGetTheirSources kills weir while programs push and send requests: a sink that asks for one
-// source gets all of its records and none of another one, and its books tell of the others.
+// TestSinksGetTheirSources kills weir while clients push and send HTTP requests. A sink that lists
+// one source must receive all of that source's records and count the others as skipped.
 func TestSinksGetTheirSources(t *testing.T) {
 	all, web, programs := newEndpoint(t), newEndpoint(t), newEndpoint(t)
 	dir, file := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "weir.toml")
@@ -372,8 +372,8 @@ func TestSinksGetTheirSources(t *testing.T) {
 			t.Errorf("%s found %d records, delivered %d and skipped %d", name, sh.FoundRecords, d.Delivered, d.Skipped)
 		}
 	}
-	if out, err := weirOn(t, dir, "status"); err != nil || !strings.Contains(out, "records of http; ") {
-		t.Errorf("the status doesn't tell whose records a sink gets: %v\n%s", err, out)
+	if out, err := weirOn(t, dir, "status"); err != nil || !strings.Contains(out, "records from http; ") {
+		t.Errorf("the status doesn't show the sink's sources: %v\n%s", err, out)
 	}
 	if code := p.stop(t); code != 0 {
 		t.Errorf("exit status %d\n%s", code, p.log)

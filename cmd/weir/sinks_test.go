@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"os/exec"
 	"path/filepath"
@@ -22,12 +23,12 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
-// optional are the sinks that a build can leave out.
+// optional lists the sinks that a build can exclude.
 var optional = []struct {
 	sink    string // as in sink.type
 	tag     string // the build tag that leaves it out
-	client  string // the module that is then not in the binary
-	example string // the least of a configuration
+	client  string // the module that the tag removes from the binary
+	example string // a minimal configuration
 }{
 	{"kafka", "nokafka", "github.com/twmb/", "[sink.kafka]\nbrokers = \"127.0.0.1:9092\"\ntopic = \"records\"\n"},
 	{"nats", "nonats", "github.com/nats-io/", "[sink.nats]\nurl = \"nats://127.0.0.1:4222\"\nsubject = \"records\"\n"},
@@ -49,8 +50,8 @@ func smallestBuild() string {
 	return strings.Join(tags, ",")
 }
 
-// TestSinksCanBeLeftOut: a build with the tags has no client of the engines, and says so where one
-// is configured.
+// A build with the tags links none of the client libraries, and reports an error if an excluded
+// sink is configured.
 func TestSinksCanBeLeftOut(t *testing.T) {
 	t.Parallel()
 	tags := smallestBuild()
@@ -82,9 +83,8 @@ func TestSinksCanBeLeftOut(t *testing.T) {
 	}
 }
 
-// TestExamplesAreGood: each configuration in deploy/examples passes the check, and each optional
-// sink has one.
-func TestExamplesAreGood(t *testing.T) {
+// Every configuration in deploy/examples is valid, and every optional sink has one.
+func TestExamplesAreValid(t *testing.T) {
 	files, err := filepath.Glob("../../deploy/examples/*.toml")
 	if err != nil {
 		t.Fatal(err)
@@ -104,26 +104,28 @@ func TestExamplesAreGood(t *testing.T) {
 	}
 }
 
-// engine is a server that records go to, for sinkLedger.
+// engine is the destination server for sinkLedger.
 type engine struct {
-	config string // the sections of the sink
-	// repeats says that it keeps a record that comes twice: its readers tell it by the id.
-	repeats bool
-	// rounds is how often weir is killed, and half as often the server; 0: sinkRounds.
+	config string // the sink's configuration sections
+	// keepsDuplicates is set if the server stores redelivered records, so readers must deduplicate
+	// by id.
+	keepsDuplicates bool
+	// rounds is the number of times weir is killed; the server is killed half as often. Zero means
+	// sinkRounds.
 	rounds int
 	kill   func()
 	start  func()
-	all    func() []sinktest.Stored // all that is in it, repeats included
+	all    func() []sinktest.Stored // every stored record, including duplicates
 }
 
 const (
 	sinkRounds = 12
-	// settings that make what is tried again come soon.
+	// sinkDrain configures fast retries.
 	sinkDrain = "[drain]\nbackoff_max = \"200ms\"\nhold_interval = \"200ms\"\nbatch_records = 100\nlinger = \"5ms\"\n"
 )
 
-// sinkLedger kills weir and the engine at random moments under load: whatever was acked is in the
-// engine in the end, and each record once where the engine drops repeats by its id.
+// sinkLedger kills weir and the server at random moments under load. Every acked record must end up
+// in the server, exactly once if the server deduplicates.
 func sinkLedger(t *testing.T, e engine) {
 	t.Helper()
 	seed := uint64(time.Now().UnixNano())
@@ -169,16 +171,16 @@ func sinkLedger(t *testing.T, e engine) {
 			lost++
 		}
 	}
-	t.Logf("%d kills of weir, %d of the engine, %d pushed, %d acked, %d stored, %d of them repeats, %d lost",
+	t.Logf("%d kills of weir, %d of the engine, %d pushed, %d acked, %d stored, %d of them duplicates, %d lost",
 		rounds, rounds/2, a.next, len(a.acked), len(rows), len(rows)-len(ids), lost)
 	if lost > 0 {
 		t.Errorf("%d acked records are lost", lost)
 	}
-	if len(rows) != len(ids) && !e.repeats {
+	if len(rows) != len(ids) && !e.keepsDuplicates {
 		t.Errorf("%d records are stored more than once", len(rows)-len(ids))
 	}
 	if len(ids) != len(payloads) {
-		t.Errorf("%d ids for %d records: they do not tell repeats", len(ids), len(payloads))
+		t.Errorf("%d ids for %d records: duplicates cannot be detected by id", len(ids), len(payloads))
 	}
 	if len(a.acked) < 10*rounds {
 		t.Errorf("only %d records were acked: the test did too little", len(a.acked))
@@ -192,9 +194,9 @@ func TestLedgerOfKafka(t *testing.T) {
 	sinkLedger(t, engine{
 		config: "[sink]\ntype = \"kafka\"\n[sink.kafka]\nbrokers = \"" + server.Address +
 			"\"\ntopic = \"records\"\npartition = \"id\"\n",
-		repeats: true, // the numbers of the client's requests end with the client
-		rounds:  4,    // each start of the server takes as much CPU as the rest of the test
-		kill:    server.Kill, start: server.Restart,
+		keepsDuplicates: true, // producer sequence numbers do not survive a restart
+		rounds:          4,    // each start of the server takes as much CPU as the rest of the test
+		kill:            server.Kill, start: server.Restart,
 		all: func() []sinktest.Stored { return server.Stored("records") },
 	})
 }
@@ -248,8 +250,66 @@ func TestLedgerOfClickHouse(t *testing.T) {
 	})
 }
 
-// TestHeldUntilReload: a sink that an operator must mend holds its records, says why without the
-// password, and delivers them after a reload.
+// A table that rejects every row holds delivery. Once it is fixed, only the bad record is
+// dead-lettered.
+func TestHeldWhileTableRejectsEverything(t *testing.T) {
+	const (
+		table = "CREATE TABLE weir_records (record_id varchar(9) PRIMARY KEY, payload %s CHECK (payload <> 'bad'))"
+		view  = "CREATE MATERIALIZED VIEW %s ENGINE = Null AS SELECT toUInt64(%s) AS n FROM weir_records"
+	)
+	t.Run("postgres", func(t *testing.T) {
+		server := pgtest.Start(t, "")
+		server.Exec(fmt.Sprintf(table, "bytea"))
+		wantHeldUntilFixed(t, "postgres", server.URL("weir"), pgtest.PasswordFile(t), func() {
+			server.Exec("ALTER TABLE weir_records ALTER record_id TYPE text")
+		})
+	})
+	t.Run("mysql", func(t *testing.T) {
+		server := mysqltest.Start(t)
+		server.Exec(fmt.Sprintf(table, "blob"))
+		wantHeldUntilFixed(t, "mysql", server.URL("weir"), mysqltest.PasswordFile(t), func() {
+			server.Exec("ALTER TABLE weir_records MODIFY record_id varchar(71)")
+		})
+	})
+	t.Run("clickhouse", func(t *testing.T) {
+		server := clickhousetest.Start(t, "")
+		server.Exec("CREATE TABLE weir_records (record_id String, payload String) ENGINE = Memory",
+			fmt.Sprintf(view, "right_view", "payload"), fmt.Sprintf(view, "wrong_view", "record_id"))
+		wantHeldUntilFixed(t, "clickhouse", server.URL("weir"), clickhousetest.PasswordFile(t), func() {
+			server.Exec("DROP TABLE wrong_view")
+		})
+	})
+}
+
+// wantHeldUntilFixed pushes one batch to a table that rejects every row until fix is called, and
+// only the payload "bad" after that.
+func wantHeldUntilFixed(t *testing.T, sink, url, passwordFile string, fix func()) {
+	t.Helper()
+	const records = 32 // the drain holds after 20
+	dir, file := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "weir.toml")
+	writeFile(t, file, fmt.Sprintf("[drain]\nbatch_records = %d\nlinger = '1h'\nhold_interval = '50ms'\n"+
+		"[sink]\ntype = %q\n[sink.%[2]s]\nurl = %q\npassword_file = %q\n", records, sink, url, passwordFile))
+	p := startWeir(t, dir, "--config", file)
+	pushText(t, dir, "bad")
+	for range records - 1 {
+		pushText(t, dir, "1")
+	}
+	got := await(t, dir, func(s shownStatus) bool {
+		return s.Shards[0].Drain.State == "held" || s.Dead.Records >= records
+	})
+	if got.Dead.Records != 0 {
+		t.Fatalf("got %d dead letters in state %s, want none and held", got.Dead.Records, got.Shards[0].Drain.State)
+	}
+	p.stop(t) // ClickHouse 18.16 can hang if a view is dropped during an insert
+	fix()
+	defer startWeir(t, dir, "--config", file).stop(t)
+	await(t, dir, func(s shownStatus) bool {
+		return s.Shards[0].Drain.Delivered == records-1 && s.Dead.Records == 1
+	})
+}
+
+// A misconfigured sink holds its records, reports why without leaking the password, and delivers
+// them after a reload.
 func TestHeldUntilReload(t *testing.T) {
 	server := pgtest.Start(t, "")
 	server.Exec("CREATE TABLE right_name (record_id text PRIMARY KEY, payload bytea NOT NULL)")
@@ -276,9 +336,9 @@ func TestHeldUntilReload(t *testing.T) {
 		t.Errorf("exit status %d", code)
 	}
 	if strings.Contains(p.log.String(), pgtest.Password) {
-		t.Errorf("the log tells the password:\n%s", p.log)
+		t.Errorf("the log leaks the password:\n%s", p.log)
 	}
 	if !strings.Contains(p.log.String(), "sink=postgres to=\"postgres://"+server.Address+"/weir wrong_name\"") {
-		t.Errorf("the log does not tell where records go:\n%s", p.log)
+		t.Errorf("the log does not show where records go:\n%s", p.log)
 	}
 }

@@ -21,11 +21,11 @@ import (
 	"github.com/weir-agent/weir/internal/testaddr"
 )
 
-// TestRequestsSurviveKills has programs send requests while weir is killed. What was answered with
-// success is delivered.
+// TestRequestsSurviveKills kills weir while clients send HTTP requests. Every request that
+// succeeded must be delivered.
 func TestRequestsSurviveKills(t *testing.T) {
 	r := newRig(t, filepath.Join(t.TempDir(), "data"), "WEIR_SOURCE_HTTP_FORMAT=lines")
-	address := filepath.Join(r.own, "http.sock")
+	address := filepath.Join(r.socketDir, "http.sock")
 	r.env = append(r.env, "WEIR_SOURCE_HTTP_LISTEN="+address)
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", address)
@@ -86,7 +86,7 @@ func TestRequestsSurviveKills(t *testing.T) {
 	}
 }
 
-// rotateLog gives a file another name, or copies and truncates it.
+// rotateLog renames a file, or copies and truncates it.
 func rotateLog(t *testing.T, path, to string, rename bool) {
 	t.Helper()
 	if rename {
@@ -105,7 +105,7 @@ func rotateLog(t *testing.T, path, to string, rename bool) {
 	}
 }
 
-// TestLinesOfFilesSurviveKills writes and rotates a file while weir is killed and started.
+// TestLinesOfFilesSurviveKills writes and rotates a file while weir is killed and restarted.
 func TestLinesOfFilesSurviveKills(t *testing.T) {
 	logs := t.TempDir()
 	path := filepath.Join(logs, "app.log")
@@ -115,7 +115,7 @@ func TestLinesOfFilesSurviveKills(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer out.Close() // the write tells
+		defer out.Close() // write errors are checked below
 		for range n {
 			line := fmt.Sprint("line ", payloads.Add(1))
 			if _, err := fmt.Fprintln(out, line); err != nil {
@@ -155,14 +155,13 @@ func TestLinesOfFilesSurviveKills(t *testing.T) {
 	r.verify("")
 }
 
-// TestTheHTTPSourceIsCounted: what programs send, and what weir does not take, is in the metrics and in
-// weir status.
+// Stored and refused HTTP requests appear in the metrics and in weir status.
 func TestTheHTTPSourceIsCounted(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	listen := testaddr.Reserve(t)
 	t.Setenv("WEIR_SOURCE_HTTP_LISTEN", listen)
 	t.Setenv("WEIR_SOURCE_HTTP_FORMAT", "lines")
-	_, addr := startOpen(t, dir)
+	_, addr := startWithPage(t, dir)
 	for _, method := range []string{http.MethodPost, http.MethodPut, http.MethodGet} {
 		r, err := http.NewRequestWithContext(t.Context(), method, "http://"+listen+"/in", strings.NewReader("text"))
 		if err != nil {
@@ -178,17 +177,17 @@ func TestTheHTTPSourceIsCounted(t *testing.T) {
 		t.Errorf("series %v", got)
 	}
 	out, err := weirOn(t, dir, "status")
-	if want := "2 requests stored, 1 refused, 0 told to come again"; err != nil || !strings.Contains(out, want) {
+	if want := "2 requests stored, 1 refused, 0 asked to retry"; err != nil || !strings.Contains(out, want) {
 		t.Errorf("%v\n%s\nwant %q", err, out, want)
 	}
 }
 
-// TestRequestsAreReplayed: what programs send arrives as it was sent, in order, and what the endpoint
-// refuses can be read in the dead letters and in the log.
+// Requests arrive unchanged and in order. A rejected request can be read in the dead letters and in
+// the log.
 func TestRequestsAreReplayed(t *testing.T) {
 	got := make(chan string, 10)
 	end := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		body, _ := io.ReadAll(r.Body) // a request that breaks off is not what is wanted below
+		body, _ := io.ReadAll(r.Body) // a truncated body fails the comparison below
 		got <- r.Method + " " + r.RequestURI + " " + string(body)
 		if string(body) == "bad" {
 			w.WriteHeader(http.StatusUnprocessableEntity)
@@ -210,7 +209,7 @@ func TestRequestsAreReplayed(t *testing.T) {
 	awaitEmpty(t, dir)
 	for _, want := range []string{"one", "bad", "two"} {
 		for text := <-got; text != "POST /below/in?a=b "+want; text = <-got {
-			if text != "POST /below/in?a=b bad" { // which is tried again
+			if text != "POST /below/in?a=b bad" { // the rejected request is retried
 				t.Fatalf("the endpoint got %q, want %q", text, want)
 			}
 		}

@@ -13,18 +13,18 @@ import (
 type tally struct {
 	runs      int
 	acked     int
-	lost      int    // acked before the fault, and gone
-	falseAcks int    // acked during the fault, and gone
-	example   string // a payload that is gone
+	lost      int    // acked before the fault, and missing
+	falseAcks int    // acked during the fault, and missing
+	example   string // one missing payload
 }
 
-// tallies are the outcomes by experiment. It is safe for use by several goroutines.
+// tallies holds the outcomes by experiment. It is safe for concurrent use.
 type tallies struct {
 	mu   sync.Mutex
 	rows map[string]tally
 }
 
-// experiments has what all tests of this run found. TestMain prints it for make faults.
+// experiments collects the results of all tests. TestMain prints it for make faults.
 var experiments tallies
 
 func (t *tallies) add(experiment string, b tally) {
@@ -56,6 +56,6 @@ func (t *tallies) String() string {
 		all = all.plus(t.rows[name])
 	}
 	row("all", all)
-	w.Flush() // a strings.Builder takes all
+	w.Flush() // writing to a strings.Builder cannot fail
 	return b.String()
 }

@@ -11,10 +11,10 @@ import (
 	"testing"
 )
 
-// previousRelease is the newest commit whose binary is in use elsewhere. A release replaces it.
+// previousRelease is the newest commit that has been deployed. Update it with each release.
 const previousRelease = "d0e41e2"
 
-// buildPrevious builds the previous release from the history of the checkout.
+// buildPrevious builds the previous release from the git history.
 func buildPrevious(t testing.TB) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -22,7 +22,7 @@ func buildPrevious(t testing.TB) string {
 	if err != nil {
 		missing(t, fmt.Errorf("the history does not reach back to %s: %w: %s", previousRelease, err, out))
 	}
-	// The folder of this package is not the top of the checkout, where the archive has to be taken.
+	// git archive must run at the top of the checkout.
 	script := `cd "$(git rev-parse --show-toplevel)" && git archive ` + previousRelease + ` | tar -x -C "$1" &&
 		cd "$1" && go build -tags ` + smallestBuild() + ` -o "$1/weir" ./cmd/weir`
 	build := exec.CommandContext(t.Context(), "bash", "-o", "pipefail", "-c", script, "bash", dir)
@@ -32,11 +32,11 @@ func buildPrevious(t testing.TB) string {
 	return filepath.Join(dir, "weir")
 }
 
-// TestUpgradeAndRollBackWithABacklog: while the endpoint is away, the previous release, this one,
-// the previous one and this one again run on the same folder and each accepts records. All of them
-// are delivered in the end, and no two under one id.
+// While the endpoint is down, the previous and current releases alternate twice on the same
+// directory, and each run accepts records. All records are eventually delivered, under distinct
+// ids.
 func TestUpgradeAndRollBackWithABacklog(t *testing.T) {
-	long(t)
+	skipUnlessFaults(t)
 	previous := buildPrevious(t)
 	for _, how := range []struct {
 		name string
@@ -54,7 +54,7 @@ func TestUpgradeAndRollBackWithABacklog(t *testing.T) {
 			r := newRig(t, filepath.Join(t.TempDir(), "data"))
 			for i, run := range []string{previous, binary, previous, binary} {
 				r.binary = run
-				if err := r.start(); errors.Is(err, errEnded) {
+				if err := r.start(); errors.Is(err, errExited) {
 					t.Fatalf("run %d of 4 (previous, this, previous, this release): %v", i+1, err)
 				}
 				r.mustPush(6000)

@@ -13,8 +13,9 @@ import (
 	"github.com/weir-agent/weir/weida"
 )
 
-// weidaEnd is a listener with one queue, which keeps what it gets and confirms it with a level.
-type weidaEnd struct {
+// fakeBroker is a listener with one queue. It records each message and confirms it at a fixed
+// level.
+type fakeBroker struct {
 	id   *weida.Identity
 	addr string
 	rt   *weida.Runtime
@@ -25,10 +26,10 @@ type weidaEnd struct {
 	ids map[string]bool
 }
 
-// newWeidaEnd starts a listener at addr, with the identity of another one or its own.
-func newWeidaEnd(t *testing.T, addr string, id *weida.Identity, clients *weida.Trust, level weida.Level) *weidaEnd {
+// newFakeBroker starts a listener at addr. If id is nil, it generates an identity.
+func newFakeBroker(t *testing.T, addr string, id *weida.Identity, clients *weida.Trust, level weida.Level) *fakeBroker {
 	t.Helper()
-	e := &weidaEnd{id: id, done: make(chan struct{}), ids: map[string]bool{}}
+	e := &fakeBroker{id: id, done: make(chan struct{}), ids: map[string]bool{}}
 	var err error
 	if e.id == nil {
 		if e.id, err = weida.GenerateIdentity(); err != nil {
@@ -66,7 +67,7 @@ func newWeidaEnd(t *testing.T, addr string, id *weida.Identity, clients *weida.T
 	return e
 }
 
-func (e *weidaEnd) take(r *weida.IncomingRequest, level weida.Level) {
+func (e *fakeBroker) take(r *weida.IncomingRequest, level weida.Level) {
 	defer r.Close()
 	body, err := r.Body().Collect(record.MaxBytes)
 	if err != nil {
@@ -81,28 +82,28 @@ func (e *weidaEnd) take(r *weida.IncomingRequest, level weida.Level) {
 	_ = r.Respond(context.Background(), weida.Meta{Achieved: weida.Some(level)}, nil)
 }
 
-func (e *weidaEnd) stop(t *testing.T) {
+func (e *fakeBroker) stop(t *testing.T) {
 	if err := e.rt.Shutdown(); err != nil {
 		t.Error(err)
 	}
 	<-e.done
 }
 
-func (e *weidaEnd) url(pin weida.Fingerprint) string {
+func (e *fakeBroker) url(pin weida.Fingerprint) string {
 	return fmt.Sprintf("weida://%v@%s/orders", pin, e.addr)
 }
 
-// payloads returns what arrived, sorted, and how many different record ids came with it.
-func (e *weidaEnd) payloads() ([]string, int) {
+// payloads returns the received payloads, sorted, and the number of distinct record ids.
+func (e *fakeBroker) payloads() ([]string, int) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return slices.Sorted(slices.Values(e.got)), len(e.ids)
 }
 
-// TestWeidaSink: records arrive at a queue that is named on the command line, each with its id, and
-// the status says where they go and who this weir is.
+// Records arrive with their ids at the queue named on the command line, and the status shows the
+// destination and weir's own key.
 func TestWeidaSink(t *testing.T) {
-	end := newWeidaEnd(t, "127.0.0.1:0", nil, nil, weida.LevelStored)
+	end := newFakeBroker(t, "127.0.0.1:0", nil, nil, weida.LevelStored)
 	dir := filepath.Join(t.TempDir(), "data")
 	url := end.url(end.id.Fingerprint())
 	p := startWeir(t, dir, "--sink", "weida", "--sink-url", url)
@@ -133,17 +134,17 @@ func TestWeidaSink(t *testing.T) {
 	}
 }
 
-// TestWeidaSinkHeld: what is wrong with a broker or its address is told in the status, with what to
-// do; once it is mended, by a reload or by a restart, the records arrive.
+// The status reports a problem with the broker or its address, and what to do. Once it is fixed, by
+// a reload or a restart, the records arrive.
 func TestWeidaSinkHeld(t *testing.T) {
 	other, err := weida.GenerateIdentity()
 	if err != nil {
 		t.Fatal(err)
 	}
-	memory := newWeidaEnd(t, "127.0.0.1:0", nil, nil, weida.LevelAccepted)
-	good := newWeidaEnd(t, "127.0.0.1:0", nil, nil, weida.LevelStored)
+	memory := newFakeBroker(t, "127.0.0.1:0", nil, nil, weida.LevelAccepted)
+	good := newFakeBroker(t, "127.0.0.1:0", nil, nil, weida.LevelStored)
 	strangers := weida.TrustPins(other.Fingerprint())
-	closed := newWeidaEnd(t, "127.0.0.1:0", nil, &strangers, weida.LevelStored)
+	closed := newFakeBroker(t, "127.0.0.1:0", nil, &strangers, weida.LevelStored)
 	url := good.url(good.id.Fingerprint())
 	for _, tc := range []struct {
 		name, url, more string
@@ -152,20 +153,20 @@ func TestWeidaSinkHeld(t *testing.T) {
 	}{
 		{
 			name: "wrong pin, reload", url: good.url(other.Fingerprint()),
-			words: []string{"another key", good.id.Fingerprint().String()},
+			words: []string{"different key", good.id.Fingerprint().String()},
 		},
 		{
-			name: "wrong pin, restart", url: good.url(other.Fingerprint()), words: []string{"another key"},
+			name: "wrong pin, restart", url: good.url(other.Fingerprint()), words: []string{"different key"},
 			restart: true,
 		},
 		{name: "no such queue", url: url + "/new", words: []string{`no queue at "/orders/new"`}},
 		{
 			name: "memory only", url: memory.url(memory.id.Fingerprint()),
-			words: []string{"does not promise", `sink.weida.required_ack = "stored"`},
+			words: []string{"does not guarantee", `sink.weida.required_ack = "stored"`},
 		},
 		{
-			name: "keys that it knows", url: closed.url(closed.id.Fingerprint()),
-			words: []string{"add this one there: sha256:"},
+			name: "unknown client key", url: closed.url(closed.id.Fingerprint()),
+			words: []string{"add this one: sha256:"},
 		},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -204,8 +205,8 @@ func TestWeidaSinkHeld(t *testing.T) {
 	}
 }
 
-// TestWeidaSinkStops: a SIGTERM while the broker holds what it got ends in time, and the next start
-// sends it again.
+// weir stops in time on SIGTERM while the broker withholds its confirm, and resends the record on
+// the next start.
 func TestWeidaSinkStops(t *testing.T) {
 	rt, err := weida.NewRuntime(weida.Options{Offered: weida.Guarantees{
 		Acknowledgement: weida.AckStored,
@@ -239,7 +240,7 @@ func TestWeidaSinkStops(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	p := startWeir(t, dir, "--config", file)
 	pushText(t, dir, "held")
-	held, err := replier.Accept(t.Context()) // and it is not answered
+	held, err := replier.Accept(t.Context()) // never confirmed
 	if err != nil {
 		t.Fatal(err)
 	}

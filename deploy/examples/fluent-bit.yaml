@@ -1,5 +1,5 @@
-# Fluent Bit outputs that send through weir at 127.0.0.1:4318. Take the one of your endpoint, whose
-# address is sink.http.url of weir.
+# Fluent Bit outputs that send through weir at 127.0.0.1:4318. Pick the one that matches your
+# endpoint, and set weir's sink.http.url to the endpoint's address.
 pipeline:
   inputs:
     - name: tail

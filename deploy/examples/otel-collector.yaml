@@ -6,12 +6,12 @@ receivers:
         endpoint: 127.0.0.1:4319
 exporters:
   otlphttp:
-    # weir, and not the backend: that one is sink.http.url of weir.
+    # This is weir's address. The backend's address goes in weir's sink.http.url.
     endpoint: http://127.0.0.1:4318
-    # Without a queue in memory the Collector answers its clients after weir has stored their data.
+    # With no in-memory queue, the Collector responds only after weir has stored the data.
     sending_queue:
       enabled: false
-    # weir is back soon after a restart.
+    # Retry quickly, because weir restarts fast.
     retry_on_failure:
       initial_interval: 100ms
       max_interval: 1s

@@ -1,5 +1,5 @@
-# Vector sinks that send through weir at 127.0.0.1:4318. Take the one of your endpoint, whose address is
-# sink.http.url of weir.
+# Vector sinks that send through weir at 127.0.0.1:4318. Pick the one that matches your
+# endpoint, and set weir's sink.http.url to the endpoint's address.
 sources:
   app:
     type: file

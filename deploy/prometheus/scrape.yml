@@ -1,4 +1,4 @@
-# What Prometheus needs to know of a weir on the same host: the page, health and metrics share one address.
+# Scrapes a weir on the same host. The status page, health checks and metrics share one address.
 scrape_configs:
   - job_name: weir
     static_configs:

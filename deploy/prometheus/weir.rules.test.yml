@@ -1,4 +1,4 @@
-# Run by promtool test rules: what each alert that an operator is woken by says, and when it keeps still.
+# Tests when the paging alerts fire, and their texts. Run with promtool test rules.
 rule_files:
   - weir.rules.yml
 evaluation_interval: 1m
@@ -24,15 +24,15 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, instance: a, job: weir}
             exp_annotations:
-              summary: weir on a does not accept pushes
-              description: A cap is reached, the disk is full, or a shard cannot write. weir status says which.
+              summary: weir on a is refusing pushes
+              description: A size limit was reached, the disk is full, or a shard cannot write. Run weir status for the cause.
       - eval_time: 12m
         alertname: WeirDeliveryHeld
         exp_alerts:
           - exp_labels: {severity: critical, instance: a, job: weir, shard: "0", state: held}
             exp_annotations:
-              summary: "shard 0 on a delivers nothing: held"
-              description: "held: the endpoint rejects credentials or address; correct them and run weir reload. deadletter_full: drop or requeue letters. failed: see the log."
+              summary: "shard 0 on a is not delivering: held"
+              description: "held: the endpoint rejects the credentials or address; fix them and run weir reload. deadletter_full: drop or requeue dead letters. failed: see the log."
       - eval_time: 20m
         alertname: WeirFillsUp
         exp_alerts: []

@@ -9,11 +9,12 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// An entry is the payload of one record of the segment format. All numbers are little-endian.
+// An entry is the payload of one record in the segment format. All numbers are little-endian. The
+// columns are offset, length and field.
 //
 //	letter        part          marks
 //	 0  1  1       0  1  2       0  1  3
-//	 1  1  flags   1 32  id      1  1  what: 1 gone, 2 requeued
+//	 1  1  flags   1 32  id      1  1  type: 1 deleted, 2 requeued
 //	       and source (bits 5 to 7)
 //	 2 32  id     33  4  offset  2 32  id, for each letter
 //	34  4  shard  37 ..  bytes
@@ -22,13 +23,13 @@ import (
 //	50  4  attempts
 //	54  8  appended, Unix nanoseconds
 //	62  8  died, Unix nanoseconds
-//	70  4  payload bytes in all
-//	74  1  bytes of the segment's address, then these
-//	 .  2  bytes of the reason, then these
+//	70  4  total payload length
+//	74  1  segment name length, followed by the name
+//	 .  2  reason length, followed by the reason
 //	 .  .  the payload, or its first inlineBytes
 //
-// The rest of a payload that is longer follows in parts, in the same group. A letter is whole or it
-// is none.
+// A longer payload continues in part entries in the same group. A letter with a missing part is
+// invalid.
 const (
 	kindLetter byte = 1
 	kindPart   byte = 2
@@ -36,26 +37,25 @@ const (
 
 	flagRequeued byte = 1
 
-	markGone     byte = 1
+	markDeleted  byte = 1
 	markRequeued byte = 2
 
 	letterFixed = 75
 	partFixed   = 37
 	marksFixed  = 2
 
-	// inlineBytes is how much payload one entry holds, so that an entry stays under
-	// record.MaxBytes.
+	// inlineBytes is the maximum payload per entry. It keeps entries under record.MaxBytes.
 	inlineBytes = 8 << 20
-	// maxMarkIDs bounds the ids of one entry.
+	// maxMarkIDs is the maximum number of ids per entry.
 	maxMarkIDs = 4096
-	// maxReasonBytes bounds Letter.Reason; longer ones are cut.
+	// maxReasonBytes is the length at which Letter.Reason is truncated.
 	maxReasonBytes = 1024
 )
 
-// sourceShift is where the number of the record's source begins among the flags.
+// sourceShift is the bit offset of the record's source in the flags byte.
 const sourceShift = 5
 
-var errEntry = errors.New("not an entry of a dead-letter file")
+var errEntry = errors.New("invalid dead-letter entry")
 
 // appendLetter appends the first entry of l.
 func appendLetter(b []byte, l *Letter) []byte {
@@ -80,8 +80,8 @@ func appendLetter(b []byte, l *Letter) []byte {
 	return append(b, l.Payload[:min(len(l.Payload), inlineBytes)]...)
 }
 
-// parseLetter reads a letter's first entry. Payload holds what of it is there, and is part of b;
-// total is how long it has to become.
+// parseLetter parses a letter's first entry. l.Payload is the inline part of the payload and
+// aliases b; total is the full payload length.
 func parseLetter(b []byte) (l Letter, total int, err error) {
 	if len(b) < letterFixed || b[0] != kindLetter {
 		return Letter{}, 0, errEntry
@@ -130,17 +130,17 @@ func parsePart(b []byte) (id record.ID, off int, bytes []byte, err error) {
 	return record.ID(b[1:33]), int(binary.LittleEndian.Uint32(b[33:])), b[partFixed:], nil
 }
 
-func appendMarks(b []byte, what byte, ids []record.ID) []byte {
-	b = append(b, kindMarks, what)
+func appendMarks(b []byte, markType byte, ids []record.ID) []byte {
+	b = append(b, kindMarks, markType)
 	for i := range ids {
 		b = append(b, ids[i][:]...)
 	}
 	return b
 }
 
-// parseMarks returns the ids, 32 bytes each, as part of b.
-func parseMarks(b []byte) (what byte, ids []byte, err error) {
-	if len(b) <= marksFixed || b[0] != kindMarks || (len(b)-marksFixed)%len(record.ID{}) != 0 || b[1] != markGone &&
+// parseMarks parses a marks entry. ids holds 32 bytes per id and aliases b.
+func parseMarks(b []byte) (markType byte, ids []byte, err error) {
+	if len(b) <= marksFixed || b[0] != kindMarks || (len(b)-marksFixed)%len(record.ID{}) != 0 || b[1] != markDeleted &&
 		b[1] != markRequeued {
 		return 0, nil, errEntry
 	}

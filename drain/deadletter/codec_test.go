@@ -40,10 +40,10 @@ func TestParseLetterRefuses(t *testing.T) {
 
 func TestParseMarksRefuses(t *testing.T) {
 	ids := []record.ID{{1}, {2}}
-	good := appendMarks(nil, markGone, ids)
-	what, b, err := parseMarks(good)
-	if err != nil || what != markGone || idAt(b, 0) != ids[0] || idAt(b, 1) != ids[1] || len(b) != 64 {
-		t.Errorf("parseMarks: %d, %d bytes, %v", what, len(b), err)
+	good := appendMarks(nil, markDeleted, ids)
+	markType, b, err := parseMarks(good)
+	if err != nil || markType != markDeleted || idAt(b, 0) != ids[0] || idAt(b, 1) != ids[1] || len(b) != 64 {
+		t.Errorf("parseMarks: %d, %d bytes, %v", markType, len(b), err)
 	}
 	for name, b := range map[string][]byte{
 		"nothing": nil, "no ids": good[:2], "half an id": good[:50], "unknown mark": append([]byte{kindMarks, 9},
@@ -59,21 +59,21 @@ func FuzzEntry(f *testing.F) {
 	l := letter(1, 30)
 	f.Add(appendLetter(nil, &l))
 	f.Add(appendMarks(nil, markRequeued, []record.ID{{1}}))
-	l.Reason = strings.Repeat("x", 300)
+	l.Reason, l.Source = strings.Repeat("x", 300), record.MaxSource
 	f.Add(appendLetter(nil, &l))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if l, total, err := parseLetter(b); err == nil && total == len(l.Payload) && len(l.Reason) <= maxReasonBytes {
-			b[1] &= flagRequeued
+			b[1] &= flagRequeued | byte(record.MaxSource)<<sourceShift
 			if got := appendLetter(nil, &l); !bytes.Equal(got, b) {
 				t.Errorf("letter %x becomes %x", b, got)
 			}
 		}
-		if what, ids, err := parseMarks(b); err == nil {
+		if markType, ids, err := parseMarks(b); err == nil {
 			all := make([]record.ID, len(ids)/32)
 			for i := range all {
 				all[i] = idAt(ids, i)
 			}
-			if got := appendMarks(nil, what, all); !bytes.Equal(got, b) {
+			if got := appendMarks(nil, markType, all); !bytes.Equal(got, b) {
 				t.Errorf("marks %x become %x", b, got)
 			}
 		}

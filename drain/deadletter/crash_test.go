@@ -13,15 +13,15 @@ import (
 
 var errInjected = errors.New("injected")
 
-// ledger is what a store owes: letters whose Add returned nil, and those whose removal did.
+// ledger records the additions and removals that a store must preserve.
 type ledger struct {
 	t       *testing.T
 	s       *Store
 	added   map[record.ID]Letter
-	removed map[record.ID]bool // true: for certain; false: perhaps
+	removed map[record.ID]bool // false if the removal failed and may or may not have taken effect
 }
 
-// work changes the store in every way there is, until something fails.
+// work runs every kind of mutation, stopping at the first error.
 func (l *ledger) work() error {
 	ctx := l.t.Context()
 	add := func(letters ...Letter) error {
@@ -68,7 +68,7 @@ func (l *ledger) work() error {
 	return nil
 }
 
-// testFileBytes makes many files of few bytes.
+// testFileBytes is small, so that tests span many files.
 const testFileBytes = 16 << 10
 
 func newLedger(t *testing.T, s *Store) *ledger {
@@ -76,7 +76,7 @@ func newLedger(t *testing.T, s *Store) *ledger {
 	return &ledger{t: t, s: s, added: map[record.ID]Letter{}, removed: map[record.ID]bool{}}
 }
 
-// check compares the store on an image with what is owed.
+// check opens the store on a disk image and compares it with the ledger.
 func (l *ledger) check(what string, fsys vfs.FS) {
 	l.t.Helper()
 	s, err := Open(fsys, Options{})
@@ -109,8 +109,7 @@ func (l *ledger) check(what string, fsys vfs.FS) {
 	}
 }
 
-// TestCrashAtEveryOperation: whatever was added is there, whatever was removed is gone, after a
-// power cut at any operation.
+// Successful additions and removals survive a power cut at any operation.
 func TestCrashAtEveryOperation(t *testing.T) {
 	for k := 0; ; k++ {
 		disk := vfstest.NewDisk()
@@ -118,7 +117,7 @@ func TestCrashAtEveryOperation(t *testing.T) {
 		in.Add(vfstest.Fault{Kinds: vfstest.Mutating, At: k, Crash: true})
 		s, err := Open(in, Options{})
 		if err != nil {
-			continue // before there was anything to lose
+			continue // nothing has been added yet
 		}
 		l := newLedger(t, s)
 		err = l.work()
@@ -139,8 +138,7 @@ func TestCrashAtEveryOperation(t *testing.T) {
 	}
 }
 
-// TestEveryErrorSurfaces: when operation k fails the call says so or the change was made all the
-// same, and the store goes on.
+// A failure of any operation is reported, by the call or in Stats, and the store remains usable.
 func TestEveryErrorSurfaces(t *testing.T) {
 	for k := 0; ; k++ {
 		disk := vfstest.NewDisk()
@@ -158,10 +156,10 @@ func TestEveryErrorSurfaces(t *testing.T) {
 			return
 		}
 		if err == nil && s.Stats().CleanError == nil {
-			t.Errorf("the failure of %v was not told", fired[0].Op)
+			t.Errorf("the failure of %v was not reported", fired[0].Op)
 		}
 		if err != nil && !errors.Is(err, errInjected) {
-			t.Errorf("the failure of %v is told as %v", fired[0].Op, err)
+			t.Errorf("the failure of %v is reported as %v", fired[0].Op, err)
 		}
 		again := letter(50, 20)
 		if err := s.Add(t.Context(), again); err != nil {
@@ -178,7 +176,7 @@ func TestEveryErrorSurfaces(t *testing.T) {
 	}
 }
 
-// TestOperations: what is durable when, as the sequence of operations.
+// TestOperations pins the order of writes and syncs.
 func TestOperations(t *testing.T) {
 	in := vfstest.NewInjector(vfstest.NewDisk())
 	s := openStore(t, in, Options{})
@@ -239,7 +237,7 @@ syncdir .
 	}
 }
 
-// TestNoSpace: a store on a full disk says so and goes on when there is space.
+// On a full disk Add returns an error, and it works again once there is space.
 func TestNoSpace(t *testing.T) {
 	disk := vfstest.NewDisk()
 	s := openStore(t, disk, Options{})

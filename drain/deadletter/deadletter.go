@@ -1,23 +1,23 @@
-// Package deadletter keeps records that their sink refused for good, until somebody delivers them
-// again or drops them. It is a log of its own in a folder of its own, in the format of package
-// segment.
+// Package deadletter stores records that a sink permanently rejected, until they are redelivered or
+// dropped. The store is an append-only log in its own directory, in the format of package segment.
 //
-// Each change is one group: letters, or marks that say of letters that they are gone or requeued. A
-// group is appended and synced before the call that caused it returns nil; a group starts on a
-// sector of its own, so that a torn write cannot touch what is durable. Nothing is written over. A
-// file whose write or sync failed is never written again, nor is one of an earlier run: the next
-// group goes into a new file.
+// Each change is written as a group that holds either letters or marks. A mark flags a letter as
+// deleted or requeued. A call returns nil only after its groups are synced. Each group starts on a
+// new sector, so a torn write cannot harm durable data, and nothing is overwritten. The store never
+// appends to a file from an earlier run or to one whose write or sync failed; it starts a new file
+// instead.
 //
-// Where several letters have the same id the last one counts, so each change can be made again.
-// Space is got back from the oldest file: what still counts of it is copied to the end of the log
-// and synced, then the file is removed. Marks are never older than the letter they are about, so
-// those of the oldest file can go with it. A file in which something does not verify is not removed
-// but renamed to *.damaged.
+// If several letters have the same id, only the last is live, which makes every change safe to
+// repeat. Compaction works on the oldest file: it copies the live letters to the end of the log,
+// syncs them, and removes the file. A mark always follows its letter, so the oldest file's marks
+// can be discarded with it. A file that fails verification is renamed to *.damaged instead of being
+// removed.
 //
 // While one process has the store open, others may open it with Options.ReadOnly.
 //
-// Memory: an index of some 50 bytes for each letter. As a letter counts as at least minLetterBytes,
-// that is at most 50 MiB for each GiB of Options.MaxBytes. Payloads are in memory one at a time.
+// The in-memory index uses about 50 bytes per letter. Each letter is charged at least
+// minLetterBytes, so the index needs at most 50 MiB per GiB of Options.MaxBytes. Payloads are read
+// one at a time.
 package deadletter
 
 import (
@@ -35,18 +35,18 @@ import (
 )
 
 var (
-	// ErrFull: the letters that are kept have Options.MaxBytes.
+	// ErrFull is returned when a letter would exceed Options.MaxBytes.
 	ErrFull = errors.New("deadletter: the store is full")
-	// ErrClosed: the store is closed.
+	// ErrClosed is returned after Close.
 	ErrClosed = errors.New("deadletter: the store is closed")
-	// ErrReadOnly: the store was opened to be read only.
-	ErrReadOnly = errors.New("deadletter: the store is open for reading only")
-	// ErrNotFound: there is no letter with this id.
+	// ErrReadOnly is returned for changes to a read-only store.
+	ErrReadOnly = errors.New("deadletter: the store is read-only")
+	// ErrNotFound is returned when no letter has the given id.
 	ErrNotFound = errors.New("deadletter: no such letter")
 )
 
-// CorruptError says where the store cannot be read, and that letters may be missing there. What
-// is around it is not affected.
+// CorruptError reports a region of the store that cannot be read. Letters in it may be missing; the
+// surrounding ones are unaffected.
 type CorruptError struct {
 	File   string
 	Offset int64
@@ -57,99 +57,98 @@ func (e *CorruptError) Error() string {
 	return fmt.Sprintf("deadletter: %s, offset %d: %s", e.File, e.Offset, e.Reason)
 }
 
-// Letter is a record that was refused, and why.
+// Letter is a rejected record and the reason for its rejection.
 type Letter struct {
 	record.Record
 	Shard    int
-	Reason   string // at most 1,024 bytes are kept
-	Status   int    // the endpoint's number for the answer, 0 for none
-	Attempts int    // in the run in which it died
+	Reason   string // truncated to 1,024 bytes
+	Status   int    // the endpoint's status code, or 0
+	Attempts int    // delivery attempts in the run that dead-lettered it
 	Died     time.Time
-	// Requeued: it waits for being delivered again.
+	// Requeued is set while the letter awaits redelivery.
 	Requeued bool
 }
 
 // Options configures a store. The zero value is usable.
 type Options struct {
-	// MaxBytes bounds what the letters take, each at least 1 KiB; default 1 GiB. The folder may
-	// take a quarter more, and some MiB, where letters went.
+	// MaxBytes limits the total size of the letters, counting each as at least 1 KiB; default 1
+	// GiB. Deleted letters may occupy a further 25% plus a few MiB on disk.
 	MaxBytes int64
-	// ReadOnly opens the store as it is now, without the lock and without changing anything.
+	// ReadOnly opens a snapshot of the store without locking or modifying it.
 	ReadOnly bool
-	// Codec compresses and encrypts the letters. Default: they are written as they are.
+	// Codec compresses and encrypts the letters; default neither.
 	Codec *segment.Codec
-	// Rand gives the nonces of the files; default crypto/rand.
+	// Rand is the source of file nonces; default crypto/rand.
 	Rand io.Reader
-	// Now gives the time of a file's creation; default time.Now.
+	// Now supplies the timestamps of files and groups; default time.Now.
 	Now func() time.Time
 }
 
 const (
 	defaultMaxBytes = 1 << 30
-	// minLetterBytes is what a letter counts at least, so that small ones are not free in the
+	// minLetterBytes is the minimum charge per letter against MaxBytes. It bounds the size of the
 	// index.
 	minLetterBytes = 1 << 10
-	// defaultFileBytes is the size from which a new file is begun.
+	// defaultFileBytes is the size at which a new file is started.
 	defaultFileBytes = 4 << 20
-	// slackFiles and slackShare are how much space, in files and as a part of what is kept, letters
-	// that went may take before their files are cleaned.
+	// Compaction starts when garbage exceeds slackFiles files plus 1/slackShare of the live bytes.
 	slackFiles = 2
 	slackShare = 4
 
 	lockName = "LOCK"
 )
 
-// Store is an open store. Its methods are safe for use by several goroutines.
+// Store is an open dead-letter store. It is safe for concurrent use.
 type Store struct {
 	fs        vfs.FS
 	opts      Options
 	fileBytes int64
-	lock      io.Closer // nil where it is read only
+	lock      io.Closer // directory lock; nil if read-only
 
-	turn chan struct{} // capacity 1: the goroutine that has put something in may write
+	writeLock chan struct{} // capacity 1; send to lock, receive to unlock
 
-	// Of the turn's owner:
-	out     *output // the file that is written; nil: the next group begins a new one
-	highest uint64  // number of any file
+	// Guarded by writeLock:
+	out     *output // the active file; if nil, the next group starts a new one
+	highest uint64  // highest file number used
 
-	mu      sync.Mutex // never held over I/O
-	closed  bool
-	index   map[key]entry
-	files   []*file     // by number, all but the damaged ones that were set aside
-	used    int64       // bytes that count against MaxBytes
-	marked  int         // letters that are requeued
-	version uint64      // of the requeues
-	changed event.Event // letters were requeued, or the store is closed
-	damages int
-	lists   int   // iterations that are under way
-	cleaned error // why files are not cleaned any more
+	mu         sync.Mutex // never held during I/O
+	closed     bool
+	index      map[key]entry
+	files      []*file     // sorted by number; excludes *.damaged files
+	used       int64       // bytes that count against MaxBytes
+	requeued   int         // number of requeued letters
+	version    uint64      // incremented by each requeue
+	changed    event.Event // fires on requeue and on Close
+	damages    int
+	iterators  int   // iterations in progress
+	compactErr error // the error that disabled compaction
 }
 
-// key is the part of an id by which letters are found; 16 bytes of a SHA-256 do not meet by chance.
+// key is the id prefix that indexes letters. 16 bytes of SHA-256 do not collide by chance.
 type key [16]byte
 
 func keyOf(id record.ID) key { return key(id[:16]) }
 
-// entry says where the letter that counts for an id is.
+// entry locates the live letter for an id.
 type entry struct {
-	file     uint64 // number
+	file     uint64 // file number
 	at       uint32 // index of its first record in the file
-	bytes    uint32 // what it takes there
+	bytes    uint32 // size in the file
 	requeued bool
 }
 
-// counts is what the letter counts against MaxBytes.
-func (e entry) counts() int64 { return max(int64(e.bytes), minLetterBytes) }
+// charge returns how many bytes the letter counts against MaxBytes.
+func (e entry) charge() int64 { return max(int64(e.bytes), minLetterBytes) }
 
-// Open opens the store whose folder is fsys, or makes it. It reads all files once. It fails with
-// vfs.ErrLocked where another process has the store, unless Options.ReadOnly. Damage does not keep
-// it from opening: see Stats.
+// Open opens or creates the store in fsys and reads every file once. Unless Options.ReadOnly is
+// set, it fails with vfs.ErrLocked if another process has the store open. Damage is not an error;
+// Stats reports it.
 func Open(fsys vfs.FS, opts Options) (*Store, error) {
 	if opts.MaxBytes == 0 {
 		opts.MaxBytes = defaultMaxBytes
 	}
 	if opts.MaxBytes < 0 {
-		return nil, fmt.Errorf("deadletter: a byte cap of %d", opts.MaxBytes)
+		return nil, fmt.Errorf("deadletter: MaxBytes is negative: %d", opts.MaxBytes)
 	}
 	if opts.Rand == nil {
 		opts.Rand = rand.Reader
@@ -158,7 +157,7 @@ func Open(fsys vfs.FS, opts Options) (*Store, error) {
 		opts.Now = time.Now
 	}
 	s := &Store{
-		fs: fsys, opts: opts, fileBytes: defaultFileBytes, turn: make(chan struct{}, 1),
+		fs: fsys, opts: opts, fileBytes: defaultFileBytes, writeLock: make(chan struct{}, 1),
 	}
 	if !opts.ReadOnly {
 		var err error
@@ -169,33 +168,33 @@ func Open(fsys vfs.FS, opts Options) (*Store, error) {
 	if err := s.load(); err != nil {
 		return nil, errors.Join(err, s.release())
 	}
-	if s.marked > 0 {
+	if s.requeued > 0 {
 		s.version = 1
 	}
 	return s, nil
 }
 
-// Close ends the store; what is waiting in WaitRequeued gets ErrClosed. A second call does nothing.
+// Close closes the store. Blocked WaitRequeued calls return ErrClosed. Closing twice is a no-op.
 func (s *Store) Close() error {
-	s.turn <- struct{}{}
-	defer func() { <-s.turn }()
+	s.writeLock <- struct{}{}
+	defer func() { <-s.writeLock }()
 	s.mu.Lock()
 	if s.closed {
 		s.mu.Unlock()
 		return nil
 	}
 	s.closed = true
-	s.changed.Happened()
+	s.changed.Broadcast()
 	s.mu.Unlock()
-	err := s.retire()
+	err := s.closeOutputLocked()
 	if err == nil && !s.opts.ReadOnly {
-		err = s.removeEmpty()
+		err = s.removeEmptyLocked()
 	}
 	return errors.Join(err, s.release())
 }
 
-// retire closes the file that is written.
-func (s *Store) retire() error {
+// closeOutputLocked closes the active file. The caller holds writeLock.
+func (s *Store) closeOutputLocked() error {
 	if s.out == nil {
 		return nil
 	}
@@ -218,28 +217,28 @@ func (s *Store) release() error {
 	return errors.Join(errs...)
 }
 
-// Stats is the store at one instant.
+// Stats is a snapshot of a store.
 type Stats struct {
 	Letters  int64
-	Requeued int64 // of these, those that wait for delivery
-	Bytes    int64 // what the letters count against MaxBytes
+	Requeued int64 // letters awaiting redelivery
+	Bytes    int64 // bytes counted against MaxBytes
 	MaxBytes int64
 	Files    int
-	// FileBytes is the size of the files.
+	// FileBytes is the total size of the files.
 	FileBytes int64
-	Damages   int // places that do not verify
-	// CleanError says why space is not got back any more in this run; nil while it is.
+	Damages   int // regions that fail verification
+	// CleanError is the error that disabled compaction for this run, or nil.
 	CleanError error
 }
 
-// Stats returns the state of the store. It costs no I/O.
+// Stats returns a snapshot of the store's state. It does no I/O.
 func (s *Store) Stats() Stats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	st := Stats{
-		Letters: int64(len(s.index)), Requeued: int64(s.marked), Bytes: s.used, MaxBytes: s.opts.MaxBytes,
+		Letters: int64(len(s.index)), Requeued: int64(s.requeued), Bytes: s.used, MaxBytes: s.opts.MaxBytes,
 		Files: len(s.files), Damages: s.damages,
-		CleanError: s.cleaned,
+		CleanError: s.compactErr,
 	}
 	for _, f := range s.files {
 		st.FileBytes += f.size
@@ -247,7 +246,7 @@ func (s *Store) Stats() Stats {
 	return st
 }
 
-// letterBytes is what l takes in a file.
+// letterBytes returns the encoded size of l.
 func letterBytes(l *Letter) int64 {
 	parts := int64((len(l.Payload) - 1) / inlineBytes)
 	return segment.RecordBytes(letterFixed+len(l.Segment)+2+min(len(l.Reason), maxReasonBytes)) +

@@ -27,7 +27,7 @@ func openStore(t *testing.T, fsys vfs.FS, opts Options) *Store {
 	return s
 }
 
-// letter returns the letter number n, with a payload of size bytes.
+// letter returns test letter n, with a payload of size bytes.
 func letter(n, size int) Letter {
 	l := Letter{Shard: n % 3, Reason: fmt.Sprint("reason ", n), Status: 400 + n%20, Attempts: n + 1}
 	l.Segment, l.Index = "shard_00/seg_00000001-00112233445566aa.wab.sealed", uint64(n+1)
@@ -61,7 +61,7 @@ func add(t *testing.T, s *Store, letters ...Letter) {
 	}
 }
 
-// list returns what the store lists, and how many errors came between.
+// list collects the letters and errors from s.List.
 func list(s *Store) (letters []Letter, bad []error) {
 	for l, err := range s.List() {
 		if err != nil {
@@ -125,7 +125,7 @@ func TestLettersAreKept(t *testing.T) {
 	wantLetters(t, s, append(want, letter(6, 60)))
 }
 
-func TestAnIdIsKeptOnce(t *testing.T) {
+func TestAddIgnoresDuplicateID(t *testing.T) {
 	s := openStore(t, vfstest.NewDisk(), Options{})
 	first, second := letter(0, 100), letter(0, 100)
 	second.Reason = "another"
@@ -134,7 +134,7 @@ func TestAnIdIsKeptOnce(t *testing.T) {
 	wantLetters(t, s, []Letter{first, letter(1, 10)})
 }
 
-func TestLongReasonIsCut(t *testing.T) {
+func TestLongReasonIsTruncated(t *testing.T) {
 	s := openStore(t, vfstest.NewDisk(), Options{})
 	l := letter(0, 10)
 	l.Reason = strings.Repeat("r", 5000)
@@ -149,7 +149,7 @@ func TestFullStoreRefuses(t *testing.T) {
 	if err := s.Add(t.Context(), lettersOf(8, 3, 10)...); !errors.Is(err, ErrFull) {
 		t.Fatalf("Add over the limit: %v, want ErrFull", err)
 	}
-	wantLetters(t, s, lettersOf(0, 10, 10)) // as many as there was room for, and nothing was replaced
+	wantLetters(t, s, lettersOf(0, 10, 10)) // those that fit were added, and none was evicted
 	if n, err := s.Drop(t.Context(), letter(4, 10).ID); n != 1 || err != nil {
 		t.Fatalf("Drop: %d, %v", n, err)
 	}
@@ -201,12 +201,12 @@ func TestRequeue(t *testing.T) {
 	_ = s.Close()
 	s = openStore(t, disk, Options{})
 	wantLetters(t, s, want)
-	if v, err := s.WaitRequeued(ended(t), 0); !errors.Is(err, context.Canceled) {
+	if v, err := s.WaitRequeued(canceledContext(t), 0); !errors.Is(err, context.Canceled) {
 		t.Errorf("WaitRequeued with none: %d, %v", v, err)
 	}
 }
 
-func ended(t *testing.T) context.Context {
+func canceledContext(t *testing.T) context.Context {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	return ctx
@@ -238,7 +238,7 @@ func TestWaitRequeuedWakes(t *testing.T) {
 	})
 }
 
-func TestReadOnlyBesideTheOwner(t *testing.T) {
+func TestReadOnlyWhileLocked(t *testing.T) {
 	disk := vfstest.NewDisk()
 	s := openStore(t, disk, Options{})
 	all := lettersOf(0, 3, 100)
@@ -260,7 +260,7 @@ func TestReadOnlyBesideTheOwner(t *testing.T) {
 	if _, err := r.Drop(t.Context(), all[0].ID); !errors.Is(err, ErrReadOnly) {
 		t.Errorf("Drop: %v, want ErrReadOnly", err)
 	}
-	// What the owner removes meanwhile stays readable for who has opened it.
+	// Letters that the owner removes stay readable in an open read-only store.
 	if _, err := s.Drop(t.Context(), idsOf(all)...); err != nil {
 		t.Fatal(err)
 	}
@@ -273,9 +273,8 @@ func TestReadOnlyBesideTheOwner(t *testing.T) {
 	wantLetters(t, r, all)
 }
 
-// TestReadOnlyWhileFilesGo: whoever opens the store while its owner moves letters and removes files
-// sees each that stays once.
-func TestReadOnlyWhileFilesGo(t *testing.T) {
+// A read-only store opened during compaction sees each live letter exactly once.
+func TestReadOnlyDuringCompaction(t *testing.T) {
 	disk := vfstest.NewDisk()
 	s := openStore(t, disk, Options{})
 	s.fileBytes = testFileBytes
@@ -308,7 +307,7 @@ func TestReadOnlyWhileFilesGo(t *testing.T) {
 			t.Fatalf("Open: %v", err)
 		}
 		got, bad := list(r)
-		// the index is one more than the number
+		// Letter n has index n+1.
 		got = slices.DeleteFunc(got, func(l Letter) bool { return l.Index <= 1000 })
 		slices.SortFunc(got, func(a, b Letter) int { return int(a.Index) - int(b.Index) })
 		if len(bad) > 0 || !slices.EqualFunc(got, kept, same) {
@@ -347,8 +346,8 @@ func TestExport(t *testing.T) {
 	}
 }
 
-// TestSpaceIsGotBack: files go as letters go, and what stays is moved, not lost.
-func TestSpaceIsGotBack(t *testing.T) {
+// Dropping letters frees files, and compaction preserves the live letters.
+func TestSpaceIsReclaimed(t *testing.T) {
 	disk := vfstest.NewDisk()
 	s := openStore(t, disk, Options{})
 	s.fileBytes = testFileBytes
@@ -390,13 +389,13 @@ func TestSpaceIsGotBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	if st := s.Stats(); st.Files > 1 || st.Letters != 0 || st.Bytes != 0 || st.Requeued != 0 {
-		t.Errorf("all are gone, and there are %+v", st)
+		t.Errorf("stats after dropping all letters: %+v", st)
 	}
 }
 
-// TestNothingIsLeftOfLettersThatAreGone: an older release refuses a store with a file in a format that it
-// does not know, even if no letter is in it.
-func TestNothingIsLeftOfLettersThatAreGone(t *testing.T) {
+// An older release refuses to open a store with a file in an unknown format, even if the file has
+// no live letters.
+func TestCloseRemovesEmptyFiles(t *testing.T) {
 	disk := vfstest.NewDisk()
 	s := openStore(t, disk, Options{})
 	letters := lettersOf(0, 3, 100)
@@ -418,8 +417,8 @@ func TestNothingIsLeftOfLettersThatAreGone(t *testing.T) {
 	}
 }
 
-// TestListWhileLettersGo: what stays is listed once, although files are to be cleaned meanwhile.
-func TestListWhileLettersGo(t *testing.T) {
+// List yields each live letter once, even if compaction becomes due during the iteration.
+func TestListDuringDrop(t *testing.T) {
 	s := openStore(t, vfstest.NewDisk(), Options{})
 	s.fileBytes = testFileBytes
 	all := lettersOf(0, 100, testFileBytes/4)
@@ -452,14 +451,14 @@ func TestListWhileLettersGo(t *testing.T) {
 		}
 	}
 	for i := range 10 {
-		add(t, s, letter(500+i, 10)) // and now they are cleaned
+		add(t, s, letter(500+i, 10)) // triggers the postponed compaction
 	}
 	if st := s.Stats(); st.Files > 8 {
 		t.Errorf("%d files are left", st.Files)
 	}
 }
 
-// TestDamagedPart: of a large letter of which a part does not verify nothing is listed.
+// A large letter with a damaged part is not listed.
 func TestDamagedPart(t *testing.T) {
 	disk := vfstest.NewDisk()
 	s := openStore(t, disk, Options{})
@@ -477,8 +476,7 @@ func TestDamagedPart(t *testing.T) {
 	}
 }
 
-// TestOneFlippedBit: wherever one bit flips, at most one letter is lost, and where one is lost that
-// is said.
+// A single bit flip at any offset loses at most one letter, and the loss is reported.
 func TestOneFlippedBit(t *testing.T) {
 	disk := vfstest.NewDisk()
 	s := openStore(t, disk, Options{})
@@ -500,11 +498,11 @@ func TestOneFlippedBit(t *testing.T) {
 			t.Fatalf("offset %d: %d letters are left of %d", off, len(got), len(all))
 		}
 		if len(got) < len(all) && (len(bad) == 0 || s.Stats().Damages == 0) {
-			t.Errorf("offset %d: a letter is lost and nothing was said", off)
+			t.Errorf("offset %d: a letter was lost without an error", off)
 		}
 		for _, l := range got {
 			if !slices.ContainsFunc(all, func(w Letter) bool { return same(l, w) }) {
-				t.Errorf("offset %d: a letter that is none: %+v", off, l)
+				t.Errorf("offset %d: unexpected letter: %+v", off, l)
 			}
 		}
 		_ = s.Close()
@@ -521,9 +519,8 @@ func must(t *testing.T) func([]byte, error) []byte {
 	}
 }
 
-// TestNothingUnreadIsDeleted: requeue and drop of what cannot be read whole fail, and its bytes
-// stay.
-func TestNothingUnreadIsDeleted(t *testing.T) {
+// A damaged letter cannot be requeued, and its bytes stay on disk.
+func TestDamagedLetterIsNotDeleted(t *testing.T) {
 	disk := vfstest.NewDisk()
 	s := openStore(t, disk, Options{})
 	all := lettersOf(0, 3, 5000)
@@ -542,7 +539,7 @@ func TestNothingUnreadIsDeleted(t *testing.T) {
 		t.Fatalf("%d letters and %v", len(got), bad)
 	}
 	if _, ok := errors.AsType[*CorruptError](bad[0]); !ok {
-		t.Errorf("the damage is told as %T", bad[0])
+		t.Errorf("the damage is reported as %T", bad[0])
 	}
 	var out bytes.Buffer
 	if n, err := s.Export(&out); n != 2 || err == nil {
@@ -555,9 +552,9 @@ func TestNothingUnreadIsDeleted(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := must(t)(disk.Bytes(fileName(1) + damagedSuffix)); !bytes.Equal(got, damaged) {
-		t.Error("the file with what could not be read was changed")
+		t.Error("the damaged file was changed")
 	}
-	// It can be delivered and die again: nothing of the damage is in the way.
+	// The damage does not prevent the same record from being dead-lettered again.
 	add(t, s, all[1])
 	wantLetters(t, s, []Letter{all[1]})
 	_ = s.Close()
@@ -565,8 +562,8 @@ func TestNothingUnreadIsDeleted(t *testing.T) {
 	wantLetters(t, s, []Letter{all[1]})
 }
 
-// TestDamageStopsCleaning: letters that were damaged after the start are not cleaned away.
-func TestDamageStopsCleaning(t *testing.T) {
+// Compaction does not delete letters that were damaged after Open.
+func TestDamageStopsCompaction(t *testing.T) {
 	disk := vfstest.NewDisk()
 	s := openStore(t, disk, Options{})
 	s.fileBytes = testFileBytes
@@ -584,7 +581,7 @@ func TestDamageStopsCleaning(t *testing.T) {
 		t.Fatalf("Drop: %d, %v", n, err)
 	}
 	if s.Stats().CleanError == nil {
-		t.Error("nothing is said of the letter that cannot be moved")
+		t.Error("CleanError is nil although a letter cannot be copied")
 	}
 	if got := must(t)(disk.Bytes(fileName(1))); !bytes.Equal(got, damaged) {
 		t.Error("the file was changed")
@@ -597,7 +594,7 @@ func TestDamageStopsCleaning(t *testing.T) {
 	}
 }
 
-func TestStrangeFilesAreLeftAlone(t *testing.T) {
+func TestUnknownFilesAreLeftAlone(t *testing.T) {
 	disk := vfstest.NewDisk()
 	for _, name := range []string{
 		"README", "letters_00000007.log.old", "letters_x.log",
@@ -615,7 +612,7 @@ func TestStrangeFilesAreLeftAlone(t *testing.T) {
 	if err := disk.Mkdir("letters_00000008.log"); err != nil {
 		t.Fatal(err)
 	}
-	f, err := disk.Create(fileName(3)) // a run died before it held a letter
+	f, err := disk.Create(fileName(3)) // as left by a crash before the first letter was written
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -625,7 +622,39 @@ func TestStrangeFilesAreLeftAlone(t *testing.T) {
 	add(t, s, letter(0, 10))
 	names := disk.Names()
 	if len(names) != before+1 || !slices.Contains(names, fileName(10)) || slices.Contains(names, fileName(3)) {
-		t.Errorf("files: %v", names) // LOCK and the new one came, the empty one went
+		t.Errorf("files: %v", names) // LOCK and a new file were added, the empty file removed
 	}
 	wantLetters(t, s, []Letter{letter(0, 10)})
+}
+
+// beforeOpen runs a function once, before the next file is opened for reading.
+type beforeOpen struct {
+	vfs.FS
+	run func()
+}
+
+func (b *beforeOpen) OpenRead(name string) (vfs.File, error) {
+	if run := b.run; run != nil {
+		b.run = nil
+		run()
+	}
+	return b.FS.OpenRead(name)
+}
+
+func TestGetFindsALetterThatCompactionMoves(t *testing.T) {
+	disk := &beforeOpen{FS: vfstest.NewDisk()}
+	s := openStore(t, disk, Options{})
+	s.fileBytes = testFileBytes
+	all := lettersOf(0, 100, testFileBytes/4)
+	for _, l := range all {
+		add(t, s, l)
+	}
+	disk.run = func() {
+		if _, err := s.Drop(t.Context(), idsOf(all[1:])...); err != nil {
+			t.Error(err)
+		}
+	}
+	if got, err := s.Get(all[0].ID); err != nil || !same(got, all[0]) {
+		t.Errorf("got letter %v, %v, want %v", got.ID, err, all[0].ID)
+	}
 }

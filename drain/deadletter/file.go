@@ -24,22 +24,22 @@ const (
 type file struct {
 	number uint64
 	name   string
-	handle vfs.File // open for reading; only in a store that is read only
+	handle vfs.File // kept open only in a read-only store
 
 	// Guarded by Store.mu:
-	size    int64 // of what is readable
-	live    int   // letters that count
-	bytes   int64 // what these take
-	marked  int   // of these, those that are requeued
-	damaged bool
-	unread  bool // reads failed, so letters may be missing that a later start finds
+	size       int64 // readable length
+	live       int   // number of live letters
+	bytes      int64 // their total size
+	requeued   int   // how many of them are requeued
+	damaged    bool
+	readFailed bool // reads failed, so a later Open may find more letters
 }
 
 func fileName(number uint64) string { return fmt.Sprintf("%s%08d%s", filePrefix, number, fileSuffix) }
 
-// parseFileName reads the number of any name that begins as a file's does; whole tells that it is
-// the name of a file.
-func parseFileName(name string) (number uint64, whole bool) {
+// parseFileName returns the number in any name of the form letters_N or letters_N.*. exact reports
+// whether name equals fileName(number).
+func parseFileName(name string) (number uint64, exact bool) {
 	digits, ok := strings.CutPrefix(name, filePrefix)
 	if !ok {
 		return 0, false
@@ -52,59 +52,58 @@ func parseFileName(name string) (number uint64, whole bool) {
 	return number, name == fileName(number)
 }
 
-// item is what a walk finds: a letter, marks, or damage.
+// item is one result from a walker: a letter, marks, or damage.
 type item struct {
-	at     uint32 // index of the first record
-	letter *Letter
-	what   byte   // of marks
-	ids    []byte // of marks, 32 bytes each
-	damage *CorruptError
-	tail   bool // the damage is the end of the file
+	at       uint32 // index of the first record
+	letter   *Letter
+	markType byte   // for marks
+	ids      []byte // for marks; 32 bytes each
+	damage   *CorruptError
+	tail     bool // the damage is at the end of the file
 }
 
-// walker reads the items of one file in order. Memory: one window, and one letter.
+// walker reads the items of one file in order. It holds one window and one letter in memory.
 type walker struct {
-	name   string
-	window segfile.Window
-	failed error // what could not be read, and counts as zeros
+	name    string
+	window  segfile.Window
+	readErr error // the last read error; unreadable bytes are treated as zeros
 
-	held *segment.Item // a record that was read, but is not of the item before it
+	peeked *segment.Item // read ahead; belongs to the next item
 }
 
-// readTries and readPause are how often and how soon a read that fails is tried again. A second
-// is enough for a path that fails over; a disk that fails for longer costs one such second a
-// file.
+// A read is tried readTries times, readRetryDelay apart. One second in total is enough for a
+// multipath failover. A disk that fails for longer costs that second once per file.
 const (
-	readTries = 5
-	readPause = 250 * time.Millisecond
+	readTries      = 5
+	readRetryDelay = 250 * time.Millisecond
 )
 
-// patientFile is a file that tries again when a read fails.
-type patientFile struct {
+// retryingFile retries failed reads.
+type retryingFile struct {
 	vfs.File
 	gaveUp bool
 }
 
-func (f *patientFile) ReadAt(b []byte, off int64) (int, error) {
+func (f *retryingFile) ReadAt(b []byte, off int64) (int, error) {
 	n, err := f.File.ReadAt(b, off)
 	for try := 1; try < readTries && !f.gaveUp && err != nil && !errors.Is(err, io.EOF); try++ {
-		time.Sleep(readPause)
+		time.Sleep(readRetryDelay)
 		n, err = f.File.ReadAt(b, off)
 	}
 	f.gaveUp = f.gaveUp || err != nil && !errors.Is(err, io.EOF)
 	return n, err
 }
 
-// openWalker reads the header of a file of size bytes. empty, with an error: the file is too short
-// to hold a letter.
+// openWalker reads the header of a file of size bytes. If the file is too short to hold a letter,
+// it sets empty and returns an error.
 func openWalker(name string, handle vfs.File, size int64, codec *segment.Codec) (w *walker, empty bool, err error) {
 	if size <= segment.HeaderBytes {
-		return nil, true, &CorruptError{File: name, Reason: "it ends in its header"}
+		return nil, true, &CorruptError{File: name, Reason: "the file is truncated"}
 	}
-	file := &patientFile{File: handle}
+	file := &retryingFile{File: handle}
 	head := make([]byte, min(segment.HeaderBytes+segment.GroupHeaderBytes, size))
 	if _, err := segfile.ReadFull(file, head, 0, false); err != nil {
-		return &walker{}, false, &CorruptError{File: name, Reason: "it cannot be read: " + err.Error()}
+		return &walker{}, false, &CorruptError{File: name, Reason: "cannot read the header: " + err.Error()}
 	}
 	h, _, err := segment.ParseHeader(head[:segment.HeaderBytes])
 	switch {
@@ -122,21 +121,20 @@ func openWalker(name string, handle vfs.File, size int64, codec *segment.Codec) 
 	return &walker{name: name, window: segfile.Window{File: file, Scanner: sc, Partial: true}}, false, nil
 }
 
-// scan returns the next item of the scanner. What the disk cannot read counts as zeros, which never
-// verify.
+// scan returns the scanner's next item. Unreadable bytes are treated as zeros, which never verify.
 func (w *walker) scan() segment.Item {
-	if it := w.held; it != nil {
-		w.held = nil
+	if it := w.peeked; it != nil {
+		w.peeked = nil
 		return *it
 	}
 	it, _ := w.window.Next() // a partial window never fails
 	if err := w.window.Unreadable(it); err != nil {
-		w.failed = err
+		w.readErr = err
 	}
 	return it
 }
 
-// next returns the next item; false at the end of the file. Its letter is the caller's to keep.
+// next returns the next item, or false at the end of the file. The caller may retain its letter.
 func (w *walker) next() (item, bool) {
 	it := w.scan()
 	switch it.Kind {
@@ -145,8 +143,8 @@ func (w *walker) next() (item, bool) {
 	case segment.Damage:
 		return w.bad(it, it.Reason), true
 	case segment.Tail:
-		if it.Begun || w.failed != nil {
-			out := w.bad(it, "the end does not verify")
+		if it.Begun || w.readErr != nil {
+			out := w.bad(it, "the end of the file fails verification")
 			out.tail = true
 			return out, true
 		}
@@ -155,13 +153,13 @@ func (w *walker) next() (item, bool) {
 }
 
 func (w *walker) bad(it segment.Item, reason string) item {
-	if w.failed != nil {
-		reason += ": " + w.failed.Error()
+	if w.readErr != nil {
+		reason += ": " + w.readErr.Error()
 	}
 	return item{damage: &CorruptError{File: w.name, Offset: it.Off, Reason: reason}}
 }
 
-// entry reads one entry and, where it is a letter, the parts that belong to it.
+// entry parses one entry and, for a letter, reads its remaining parts.
 func (w *walker) entry(it segment.Item) item {
 	out := item{at: uint32(it.Index)}
 	switch it.Payload[0] {
@@ -178,13 +176,13 @@ func (w *walker) entry(it segment.Item) item {
 		}
 		out.letter = &l
 	case kindMarks:
-		what, ids, err := parseMarks(it.Payload)
+		markType, ids, err := parseMarks(it.Payload)
 		if err != nil {
 			return w.bad(it, err.Error())
 		}
-		out.what, out.ids = what, ids
+		out.markType, out.ids = markType, ids
 	default:
-		return w.bad(it, "a part of a letter without its beginning")
+		return w.bad(it, "payload part without a letter")
 	}
 	return out
 }
@@ -199,9 +197,9 @@ func (w *walker) part(l *Letter) bool {
 			return true
 		}
 	}
-	w.held = &it
+	w.peeked = &it
 	return false
 }
 
-// idAt returns the i-th of the ids of marks.
+// idAt returns the ith id of a marks entry.
 func idAt(ids []byte, i int) record.ID { return record.ID(ids[32*i:]) }

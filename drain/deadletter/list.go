@@ -15,30 +15,30 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// List returns the letters, in the order in which they died, as far as files were not cleaned
-// since. Where something does not verify it yields a *CorruptError and goes on. One letter is in
-// memory at a time; it is the caller's to keep.
+// List iterates over the letters in the order they were added, except that compaction moves letters
+// to the end. On damage it yields a *CorruptError and continues. It reads one letter at a time,
+// which the caller may retain.
 func (s *Store) List() iter.Seq2[Letter, error] {
 	return s.each(func(f *file) bool { return f.live > 0 || f.damaged }, func(entry) bool { return true })
 }
 
-// Requeued returns those letters that wait for being delivered again, like List.
+// Requeued is like List, but yields only letters awaiting redelivery.
 func (s *Store) Requeued() iter.Seq2[Letter, error] {
-	return s.each(func(f *file) bool { return f.marked > 0 }, func(e entry) bool { return e.requeued })
+	return s.each(func(f *file) bool { return f.requeued > 0 }, func(e entry) bool { return e.requeued })
 }
 
-// each yields the letters that count and are wanted. While it goes on no file is removed.
+// each yields the live letters that match the filters. Compaction is suspended while it runs.
 func (s *Store) each(wantFile func(*file) bool, want func(entry) bool) iter.Seq2[Letter, error] {
 	return func(yield func(Letter, error) bool) {
 		s.mu.Lock()
-		s.lists++
+		s.iterators++
 		s.mu.Unlock()
 		defer func() {
 			s.mu.Lock()
-			s.lists--
+			s.iterators--
 			s.mu.Unlock()
 		}()
-		for f, size := s.following(0, wantFile); f != nil; f, size = s.following(f.number, wantFile) {
+		for f, size := s.nextFile(0, wantFile); f != nil; f, size = s.nextFile(f.number, wantFile) {
 			if !s.eachIn(f, size, want, yield) {
 				return
 			}
@@ -46,8 +46,8 @@ func (s *Store) each(wantFile func(*file) bool, want func(entry) bool) iter.Seq2
 	}
 }
 
-// following returns the first wanted file above number, and how much of it is durable.
-func (s *Store) following(number uint64, want func(*file) bool) (*file, int64) {
+// nextFile returns the first matching file after number, and its durable length.
+func (s *Store) nextFile(number uint64, want func(*file) bool) (*file, int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, f := range s.files {
@@ -58,13 +58,13 @@ func (s *Store) following(number uint64, want func(*file) bool) (*file, int64) {
 	return nil, 0
 }
 
-// eachIn yields what is in one file; false: the caller has enough.
+// eachIn yields the matching live letters of one file. It returns false if yield did.
 func (s *Store) eachIn(f *file, size int64, want func(entry) bool, yield func(Letter, error) bool) bool {
 	handle, done, err := s.handleOf(f)
 	if err != nil {
 		return errors.Is(err, fs.ErrNotExist) || yield(Letter{}, err)
 	}
-	defer done() // read only
+	defer done() // read-only
 	w, _, err := openWalker(f.name, handle, size, s.opts.Codec)
 	if err != nil {
 		return yield(Letter{}, err)
@@ -76,7 +76,7 @@ func (s *Store) eachIn(f *file, size int64, want func(entry) bool, yield func(Le
 				return false
 			}
 		case it.letter != nil:
-			e, ok := s.current(f, it)
+			e, ok := s.liveEntry(f, it)
 			it.letter.Requeued = e.requeued
 			if ok && want(e) && !yield(*it.letter, nil) {
 				return false
@@ -86,25 +86,25 @@ func (s *Store) eachIn(f *file, size int64, want func(entry) bool, yield func(Le
 	return true
 }
 
-// current returns the entry of the letter of it, if it is the one that counts.
-func (s *Store) current(f *file, it item) (entry, bool) {
+// liveEntry returns the index entry for it.letter and reports whether this copy is the live one.
+func (s *Store) liveEntry(f *file, it item) (entry, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e, ok := s.index[keyOf(it.letter.ID)]
 	return e, ok && e.file == f.number && e.at == it.at
 }
 
-// minBeginning is how many hex digits of an id are needed to find it.
-const minBeginning = 4
+// minPrefixDigits is the length of the shortest id prefix that Find accepts.
+const minPrefixDigits = 4
 
-// Find returns the id that begins with text, with or without "sha256:" before it, if one letter has
-// such an id.
+// Find returns the id of the only letter whose id starts with text. The "sha256:" prefix is
+// optional.
 func (s *Store) Find(text string) (record.ID, error) {
 	digits := strings.ToLower(strings.TrimPrefix(text, "sha256:"))
-	if len(digits) < minBeginning || len(digits) > hex.EncodedLen(len(record.ID{})) ||
+	if len(digits) < minPrefixDigits || len(digits) > hex.EncodedLen(len(record.ID{})) ||
 		strings.Trim(digits, "0123456789abcdef") != "" {
-		return record.ID{}, fmt.Errorf("deadletter: %q is no id: give its first hex digits, at least %d", text,
-			minBeginning)
+		return record.ID{}, fmt.Errorf("deadletter: %q is not an id: give at least its first %d hex digits", text,
+			minPrefixDigits)
 	}
 	var found []key
 	s.mu.Lock()
@@ -119,7 +119,7 @@ func (s *Store) Find(text string) (record.ID, error) {
 		return record.ID{}, fmt.Errorf("%w: %s", ErrNotFound, text)
 	case 1:
 	default:
-		return record.ID{}, fmt.Errorf("deadletter: %d letters begin with %s: give more digits", len(found), text)
+		return record.ID{}, fmt.Errorf("deadletter: %d ids begin with %s: give more digits", len(found), text)
 	}
 	var id record.ID
 	copy(id[:], found[0][:])
@@ -130,8 +130,8 @@ func (s *Store) Find(text string) (record.ID, error) {
 	return letter.ID, err
 }
 
-// Get returns the letter with this id; ErrNotFound where there is none, and a *CorruptError where
-// it does not verify.
+// Get returns the letter with the given id. It returns ErrNotFound if there is none, and a
+// *CorruptError if it fails verification.
 func (s *Store) Get(id record.ID) (Letter, error) {
 	s.mu.Lock()
 	e, ok := s.index[keyOf(id)]
@@ -139,7 +139,7 @@ func (s *Store) Get(id record.ID) (Letter, error) {
 		s.mu.Unlock()
 		return Letter{}, fmt.Errorf("%w: %v", ErrNotFound, id)
 	}
-	f := s.find(e.file)
+	f := s.fileLocked(e.file)
 	size := f.size
 	s.mu.Unlock()
 	var found *Letter
@@ -152,16 +152,21 @@ func (s *Store) Get(id record.ID) (Letter, error) {
 		found = &l
 		return false
 	})
+	s.mu.Lock()
+	changed := s.index[keyOf(id)] != e
+	s.mu.Unlock()
 	switch {
 	case found != nil:
 		return *found, nil
+	case changed: // moved by compaction, requeued or dropped during the read
+		return s.Get(id)
 	case bad != nil:
 		return Letter{}, bad
 	}
-	return Letter{}, fmt.Errorf("deadletter: %v was moved or removed meanwhile: %w", id, ErrNotFound)
+	return Letter{}, fmt.Errorf("deadletter: the file that held %v is gone: %w", id, ErrNotFound)
 }
 
-// exported is a letter as a line of Export.
+// exported is the JSON form of a letter.
 type exported struct {
 	ID       record.ID `json:"id"`
 	Shard    int       `json:"shard"`
@@ -173,11 +178,11 @@ type exported struct {
 	Appended time.Time `json:"appended"`
 	Died     time.Time `json:"died"`
 	Requeued bool      `json:"requeued,omitempty"`
-	Payload  *string   `json:"payload,omitempty"`        // where it is UTF-8
-	Base64   []byte    `json:"payload_base64,omitempty"` // elsewhere
+	Payload  *string   `json:"payload,omitempty"`        // if valid UTF-8
+	Base64   []byte    `json:"payload_base64,omitempty"` // otherwise
 }
 
-// MarshalJSON gives the letter as Export writes it.
+// MarshalJSON encodes the letter in the format of Export.
 func (l Letter) MarshalJSON() ([]byte, error) { return json.Marshal(l.exported()) }
 
 func (l Letter) exported() exported {
@@ -195,8 +200,8 @@ func (l Letter) exported() exported {
 	return out
 }
 
-// Export writes each letter as a line of JSON, and returns how many it wrote. It goes on behind
-// what cannot be read, and then its error says so.
+// Export writes each letter as a line of JSON and returns the number written. It skips unreadable
+// regions and reports them in the returned error.
 func (s *Store) Export(w io.Writer) (int, error) {
 	n, bad := 0, 0
 	var first error
@@ -215,7 +220,7 @@ func (s *Store) Export(w io.Writer) (int, error) {
 		n++
 	}
 	if bad > 0 {
-		return n, fmt.Errorf("deadletter: export: %d places cannot be read, first: %w", bad, first)
+		return n, fmt.Errorf("deadletter: export: %d unreadable regions; the first: %w", bad, first)
 	}
 	return n, nil
 }

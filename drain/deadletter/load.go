@@ -9,11 +9,12 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// loadAttempts is how often a store that is read only is read again because a file went away
-// meanwhile.
+// loadAttempts is how many times a read-only store tries to load if files are removed while it
+// reads them.
 const loadAttempts = 10
 
-// load reads all files.
+// load builds the index from the files. It runs before the store is shared, so it calls Locked
+// methods without taking mu.
 func (s *Store) load() error {
 	for n := 1; ; n++ {
 		err := s.loadOnce()
@@ -27,15 +28,15 @@ func (s *Store) load() error {
 }
 
 func (s *Store) loadOnce() error {
-	s.index, s.files, s.used, s.marked, s.damages = map[key]entry{}, nil, 0, 0, 0
+	s.index, s.files, s.used, s.requeued, s.damages = map[key]entry{}, nil, 0, 0, 0
 	entries, err := s.fs.ReadDir(".")
 	if err != nil {
 		return fmt.Errorf("deadletter: list the store: %w", err)
 	}
 	for _, e := range entries {
-		number, whole := parseFileName(e.Name)
+		number, exact := parseFileName(e.Name)
 		s.highest = max(s.highest, number)
-		if whole && e.Mode.IsRegular() {
+		if exact && e.Mode.IsRegular() {
 			s.files = append(s.files, &file{number: number, name: e.Name, size: e.Size})
 		}
 	}
@@ -61,16 +62,16 @@ func (s *Store) loadFile(f *file, last bool) error {
 		return fmt.Errorf("deadletter: open %s: %w", f.name, err)
 	}
 	if s.opts.ReadOnly {
-		f.handle = handle // it stays readable when it is removed
+		f.handle = handle // stays readable if the owner removes the file
 	} else {
-		defer handle.Close() // read only
+		defer handle.Close() // read-only
 	}
 	w, empty, err := openWalker(f.name, handle, f.size, s.opts.Codec)
 	if _, ok := errors.AsType[*CorruptError](err); ok {
 		if empty {
-			return s.discard(f) // made by a run that died before it held a letter
+			return s.discard(f) // left by a crash before the first letter was written
 		}
-		f.damaged, f.unread = true, w != nil
+		f.damaged, f.readFailed = true, w != nil
 		s.damages++
 		return nil
 	}
@@ -80,11 +81,12 @@ func (s *Store) loadFile(f *file, last bool) error {
 	for it, ok := w.next(); ok; it, ok = w.next() {
 		s.apply(f, it, s.opts.ReadOnly && last)
 	}
-	f.unread = w.failed != nil
+	f.readFailed = w.readErr != nil
 	return nil
 }
 
-// apply books one item. growing: the end of the file may be in the middle of being written.
+// apply applies one item to the index. If growing is set, the owner may still be writing the file,
+// so a bad tail is not damage.
 func (s *Store) apply(f *file, it item, growing bool) {
 	switch {
 	case it.damage != nil:
@@ -93,20 +95,20 @@ func (s *Store) apply(f *file, it item, growing bool) {
 			s.damages++
 		}
 	case it.letter != nil:
-		s.put(f, it.at, it.letter)
+		s.putLocked(f, it.at, it.letter)
 	default:
 		for i := range len(it.ids) / 32 {
 			id := idAt(it.ids, i)
-			if it.what == markGone {
-				s.drop(id)
+			if it.markType == markDeleted {
+				s.dropLocked(id)
 			} else {
-				s.mark(id)
+				s.requeueLocked(id)
 			}
 		}
 	}
 }
 
-// discard removes a file without letters from the disk and from the list.
+// discard removes an empty file from the disk and from s.files.
 func (s *Store) discard(f *file) error {
 	if s.opts.ReadOnly {
 		return nil
@@ -118,8 +120,8 @@ func (s *Store) discard(f *file) error {
 	return nil
 }
 
-// find returns the file with this number. Called with mu held, as all below.
-func (s *Store) find(number uint64) *file {
+// fileLocked returns the file with the given number, or nil. The caller holds mu.
+func (s *Store) fileLocked(number uint64) *file {
 	i, ok := slices.BinarySearchFunc(s.files, number, func(f *file, n uint64) int {
 		switch {
 		case f.number < n:
@@ -135,49 +137,50 @@ func (s *Store) find(number uint64) *file {
 	return s.files[i]
 }
 
-// put makes l, which begins at record at of f, the letter that counts for its id.
-func (s *Store) put(f *file, at uint32, l *Letter) {
-	s.drop(l.ID)
+// putLocked indexes l, which starts at record at of f, as the live letter for its id. The caller
+// holds mu.
+func (s *Store) putLocked(f *file, at uint32, l *Letter) {
+	s.dropLocked(l.ID)
 	e := entry{file: f.number, at: at, bytes: uint32(letterBytes(l))}
 	s.index[keyOf(l.ID)] = e
 	f.live++
 	f.bytes += int64(e.bytes)
-	s.used += e.counts()
+	s.used += e.charge()
 	if l.Requeued {
-		s.mark(l.ID)
+		s.requeueLocked(l.ID)
 	}
 }
 
-// drop forgets the letter with this id, if there is one.
-func (s *Store) drop(id [32]byte) {
+// dropLocked removes id from the index, if present. The caller holds mu.
+func (s *Store) dropLocked(id [32]byte) {
 	e, ok := s.index[keyOf(id)]
 	if !ok {
 		return
 	}
 	delete(s.index, keyOf(id))
-	s.used -= e.counts()
-	f := s.find(e.file)
+	s.used -= e.charge()
+	f := s.fileLocked(e.file)
 	f.live--
 	f.bytes -= int64(e.bytes)
 	if e.requeued {
-		s.marked--
-		f.marked--
+		s.requeued--
+		f.requeued--
 	}
 }
 
-// mark notes that the letter with this id, if there is one, is requeued.
-func (s *Store) mark(id [32]byte) {
+// requeueLocked flags id as requeued in the index, if present. The caller holds mu.
+func (s *Store) requeueLocked(id [32]byte) {
 	e, ok := s.index[keyOf(id)]
 	if !ok || e.requeued {
 		return
 	}
 	e.requeued = true
 	s.index[keyOf(id)] = e
-	s.marked++
-	s.find(e.file).marked++
+	s.requeued++
+	s.fileLocked(e.file).requeued++
 }
 
-// handleOf opens f for reading. The returned function ends that.
+// handleOf returns a read handle for f and a function that releases it.
 func (s *Store) handleOf(f *file) (vfs.File, func() error, error) {
 	if f.handle != nil {
 		return f.handle, func() error { return nil }, nil

@@ -7,21 +7,20 @@ import (
 	"github.com/weir-agent/weir/wab/cursorfile"
 )
 
-// Consumer is a shard of the log as one of its consumers sees it. It can be used where a drain takes
-// a shard.
+// Consumer is one consumer's view of a log shard. It implements drain.Shard.
 type Consumer struct {
-	group  *Group
-	shard  *shard
-	name   string
-	before uint64 // records that it had when the log still waited for others
+	group     *Group
+	shard     *shard
+	name      string
+	headStart uint64 // records in the log's backlog at Open that this consumer had already finished
 
-	at cursorfile.Place // guarded by shard.mu
+	at cursorfile.Cursor // guarded by shard.mu
 
-	turn chan struct{} // capacity 1: who has sent to it may use file
-	file cursorfile.File
+	fileLock chan struct{} // capacity 1; send to lock, receive to unlock
+	file     cursorfile.File
 }
 
-// load finds out where the consumer begins.
+// load restores the consumer's starting position.
 func (c *Consumer) load() {
 	st, err := c.file.Load()
 	c.group.failed(c.name, c.shard.number, err)
@@ -30,20 +29,20 @@ func (c *Consumer) load() {
 	if next.Before(st.Next) {
 		next = st.Next
 	}
-	c.before = uint64(max(0, all-c.shard.log.BacklogFrom(next).Records))
+	c.headStart = uint64(max(0, all-c.shard.log.BacklogFrom(next).Records))
 	c.at.Restore(next, st.Marks)
 	c.at.Dirty = next != st.Next
 }
 
-// Cursor is like that of wab.Shard.
+// Cursor is like wab.Shard.Cursor, for this consumer.
 func (c *Consumer) Cursor() (wab.Position, []wab.Position) {
 	c.shard.mu.Lock()
 	defer c.shard.mu.Unlock()
 	return c.at.Next, slices.Clone(c.at.Marks)
 }
 
-// Confirm says that this consumer is done with every record before pos. Otherwise it is like that of
-// wab.Shard.
+// Confirm is like wab.Shard.Confirm, but marks the records before pos as finished only for this
+// consumer.
 func (c *Consumer) Confirm(pos wab.Position, marks []wab.Position) {
 	s := c.shard
 	s.mu.Lock()
@@ -56,7 +55,7 @@ func (c *Consumer) Confirm(pos wab.Position, marks []wab.Position) {
 	}
 }
 
-// StoreCursor is like that of wab.Shard.
+// StoreCursor is like wab.Shard.StoreCursor, for this consumer.
 func (c *Consumer) StoreCursor() error {
 	select {
 	case <-c.group.stop:
@@ -68,11 +67,11 @@ func (c *Consumer) StoreCursor() error {
 
 func (c *Consumer) store() error {
 	select {
-	case c.turn <- struct{}{}:
+	case c.fileLock <- struct{}{}:
 	case <-c.group.closed:
 		return wab.ErrClosed
 	}
-	defer func() { <-c.turn }()
+	defer func() { <-c.fileLock }()
 	c.shard.mu.Lock()
 	st := cursorfile.State{Next: c.at.Next, Highest: c.at.Next.Segment, Marks: slices.Clone(c.at.Marks)}
 	dirty := c.at.Dirty
@@ -91,11 +90,10 @@ func (c *Consumer) store() error {
 	return nil
 }
 
-// NewReader is that of wab.Shard.
+// NewReader calls wab.Shard.NewReader.
 func (c *Consumer) NewReader(from wab.Position) *wab.Reader { return c.shard.log.NewReader(from) }
 
-// Stats returns those of the shard, in which the backlog, what was found at the start and the cursor
-// are this consumer's.
+// Stats returns the shard's stats, with this consumer's cursor, backlog and FoundRecords.
 func (c *Consumer) Stats() wab.Stats {
 	st := c.shard.log.Stats()
 	c.shard.mu.Lock()
@@ -103,6 +101,6 @@ func (c *Consumer) Stats() wab.Stats {
 	c.shard.mu.Unlock()
 	b := c.shard.log.BacklogFrom(st.Confirmed)
 	st.BacklogRecords, st.BacklogBytes, st.Oldest = b.Records, b.Bytes, b.Oldest
-	st.FoundRecords -= min(st.FoundRecords, c.before)
+	st.FoundRecords -= min(st.FoundRecords, c.headStart)
 	return st
 }

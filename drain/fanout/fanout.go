@@ -1,20 +1,20 @@
 // Package fanout lets several consumers deliver the records of a log, each at its own pace. Every
 // consumer gets every record.
 //
-// A consumer has a cursor of its own in each shard, in the file cursor.NAME beside the log's. The
-// log's cursor follows the lowest of them, so that a segment goes once all consumers are done with
-// it. A cursor file is only a hint, as the log's own is. What Open finds decides where a consumer
-// begins:
+// Each consumer has its own cursor in each shard, stored in cursor.NAME next to the log's cursor
+// file. The log's cursor follows the slowest consumer, so a segment is removed once all consumers
+// have finished it. Like the log's cursor file, a consumer's file is only a hint. Open picks the
+// starting position as follows:
 //
-//	file of the consumer                 it begins at
-//	whole                                the position in it, or the log's cursor if that is further
-//	missing, damaged or not readable     the log's cursor: records may repeat, none is skipped
-//	of a consumer that is not named      nowhere: the file is removed and reported
+//	consumer's file                   starting position
+//	intact                            the stored position or the log's cursor, whichever is later
+//	missing, damaged or unreadable    the log's cursor: records may repeat, but none is skipped
+//	name not in Options.Names         none: the file is removed and reported
 //
-// So a consumer that is new, or has a new name, gets everything that any other one still waits for.
-// The log's cursor is never ahead of a consumer's in memory, and segment numbers are never used
-// again while the shard's folder exists. Therefore no position that a file has can be ahead of a
-// record that its consumer did not get.
+// A new or renamed consumer therefore gets every record that is still pending for any other
+// consumer. The log's cursor is never ahead of a consumer's in-memory cursor, and segment numbers
+// are never reused while the shard's directory exists, so a stored position cannot be past a record
+// that its consumer has not received.
 package fanout
 
 import (
@@ -30,49 +30,51 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// storeInterval is how soon a confirm reaches the disk.
+// storeInterval is the minimum time between background writes of the cursors.
 const storeInterval = 500 * time.Millisecond
 
-// filePrefix begins the names of the cursor files in the folder of a shard.
+// filePrefix is the name prefix of the consumers' cursor files in a shard directory.
 const filePrefix = "cursor."
 
-// Options say what a Group is made of.
+// Options configures a Group.
 type Options struct {
-	// FS is the data folder of Log.
+	// FS is the data directory of Log.
 	FS  vfs.FS
 	Log *wab.Log
-	// Names are the consumers. A name is part of a file's name.
+	// Names lists the consumers. Each name becomes part of a file name.
 	Names []string
-	// Failed is called when a cursor cannot be read, stored or removed. Nothing is lost by that, and
-	// storing is tried again. May be nil.
+	// Failed, if not nil, is called when a cursor cannot be read, stored or removed. No records are
+	// lost, and failed stores are retried.
 	Failed func(name string, shard int, err error)
 }
 
-// Group is the consumers of a log. Its methods are safe for use by several goroutines.
+// Group manages the consumers of a log. It is safe for concurrent use.
 type Group struct {
 	opts    Options
 	shards  []*shard
 	removed []Removed
-	changed chan struct{} // capacity 1: a cursor moved
-	stop    chan struct{} // closed when nothing more is to be stored but by Close
-	closed  chan struct{} // closed before the files are
+	changed chan struct{} // capacity 1; signaled when a cursor moves
+	stop    chan struct{} // closed when Close starts; only Close stores cursors after that
+	closed  chan struct{} // closed just before the files are closed
 	wg      sync.WaitGroup
 }
 
-// Removed is a consumer that an earlier run had and this one has not.
+// Removed describes a consumer from an earlier run that is no longer configured.
 type Removed struct {
 	Name    string
-	Records int64 // that it did not get
+	Records int64 // records it never received
 }
 
-// Open gives each consumer its place in the log. Close the group before the log.
+// Open loads each consumer's position in the log. Close the group before the log.
 func Open(o Options) *Group {
 	g := &Group{opts: o, changed: make(chan struct{}, 1), stop: make(chan struct{}), closed: make(chan struct{})}
 	for _, log := range o.Log.Shards() {
 		s := &shard{log: log, number: log.Stats().Shard}
 		g.shards = append(g.shards, s)
 		for _, name := range o.Names {
-			c := &Consumer{group: g, shard: s, name: name, turn: make(chan struct{}, 1), file: g.file(s.number, name)}
+			c := &Consumer{
+				group: g, shard: s, name: name, fileLock: make(chan struct{}, 1), file: g.file(s.number, name),
+			}
 			c.load()
 			s.consumers = append(s.consumers, c)
 		}
@@ -101,10 +103,10 @@ func (g *Group) failed(name string, shard int, err error) {
 	}
 }
 
-// remove removes the cursor of a consumer that is not there any more.
+// remove deletes the cursor file of a consumer that is no longer configured.
 func (g *Group) remove(s *shard, name string) {
 	file := g.file(s.number, name)
-	st, err := file.Load() // if that fails, all that is left counts
+	st, err := file.Load() // on failure, the whole backlog is counted
 	next, _ := s.log.Cursor()
 	if next.Before(st.Next) {
 		next = st.Next
@@ -122,7 +124,7 @@ func (g *Group) remove(s *shard, name string) {
 // Removed returns the consumers whose cursors Open removed.
 func (g *Group) Removed() []Removed { return g.removed }
 
-// Consumers returns the places of a consumer, one in each shard, in the order of the log.
+// Consumers returns the named consumer's view of each shard, in shard order.
 func (g *Group) Consumers(name string) []*Consumer {
 	i := slices.Index(g.opts.Names, name)
 	all := make([]*Consumer, len(g.shards))
@@ -132,7 +134,7 @@ func (g *Group) Consumers(name string) []*Consumer {
 	return all
 }
 
-// run stores the cursors that moved, at most once in storeInterval.
+// run stores changed cursors, at most once per storeInterval.
 func (g *Group) run() {
 	t := time.NewTimer(storeInterval)
 	defer t.Stop()
@@ -161,7 +163,7 @@ func (g *Group) signal() {
 	}
 }
 
-// store stores all cursors that moved.
+// store stores all changed cursors.
 func (g *Group) store() error {
 	var errs []error
 	for _, s := range g.shards {
@@ -172,7 +174,7 @@ func (g *Group) store() error {
 	return errors.Join(errs...)
 }
 
-// Close stores the cursors and releases their files. It is called once.
+// Close stores the cursors and closes their files. It must be called only once.
 func (g *Group) Close() error {
 	close(g.stop)
 	g.wg.Wait()
@@ -184,7 +186,7 @@ func (g *Group) closeFiles() error {
 	var errs []error
 	for _, s := range g.shards {
 		for _, c := range s.consumers {
-			c.turn <- struct{}{} // for good
+			c.fileLock <- struct{}{} // never released
 			errs = append(errs, c.file.Close())
 		}
 	}
@@ -197,10 +199,10 @@ type shard struct {
 	number    int
 	consumers []*Consumer
 
-	mu sync.Mutex // guards what moves of all consumers
+	mu sync.Mutex // guards every consumer's position
 }
 
-// lowestLocked returns the first position that some consumer is not done with.
+// lowestLocked returns the position of the slowest consumer.
 func (s *shard) lowestLocked() wab.Position {
 	low := s.consumers[0].at.Next
 	for _, c := range s.consumers[1:] {

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
-// ledger is what was acked, and what each consumer got, over all runs.
+// ledger tracks the acked records and those each consumer received, across all runs.
 type ledger struct {
 	acked map[string]bool
 	got   map[string]map[string]bool // by consumer, then by payload
@@ -24,25 +24,25 @@ func newLedger() *ledger {
 
 // run is a log with its consumers.
 type run struct {
-	t     *testing.T
-	log   *wab.Log
-	group *Group
-	book  *ledger
+	t      *testing.T
+	log    *wab.Log
+	group  *Group
+	ledger *ledger
 }
 
-// open opens a log of small segments; nil if the disk is down.
-func open(t *testing.T, fsys vfs.FS, book *ledger, names ...string) *run {
+// open opens a log with small segments. It returns nil if the disk is down.
+func open(t *testing.T, fsys vfs.FS, led *ledger, names ...string) *run {
 	t.Helper()
 	log, err := wab.Open("", wab.Options{FS: fsys, SegmentBytes: wab.MinSegmentBytes, MinFreeBytes: -1})
 	if err != nil {
 		return nil
 	}
-	return &run{t, log, Open(Options{FS: fsys, Log: log, Names: names}), book}
+	return &run{t, log, Open(Options{FS: fsys, Log: log, Names: names}), led}
 }
 
-func mustOpen(t *testing.T, fsys vfs.FS, book *ledger, names ...string) *run {
+func mustOpen(t *testing.T, fsys vfs.FS, led *ledger, names ...string) *run {
 	t.Helper()
-	r := open(t, fsys, book, names...)
+	r := open(t, fsys, led, names...)
 	if r == nil {
 		t.Fatal("the log did not open")
 	}
@@ -59,18 +59,18 @@ func (r *run) close() {
 	}
 }
 
-// push appends n records of 4 KiB and books those that are acked.
+// push appends n records of 4 KiB and adds the acked ones to the ledger.
 func (r *run) push(n int) {
 	for range n {
-		payload := fmt.Appendf(nil, "%04096d", len(r.book.acked))
+		payload := fmt.Appendf(nil, "%04096d", len(r.ledger.acked))
 		ticket, err := r.log.Shards()[0].Append(record.Durable, payload)
 		if err == nil && ticket.Wait() == nil {
-			r.book.acked[string(payload)] = true
+			r.ledger.acked[string(payload)] = true
 		}
 	}
 }
 
-// deliver has a consumer take up to n records from its cursor on, and store its cursor.
+// deliver reads and confirms up to n records as the named consumer, and stores its cursor.
 func (r *run) deliver(name string, n int) {
 	c := r.group.Consumers(name)[0]
 	at, _ := c.Cursor()
@@ -80,29 +80,29 @@ func (r *run) deliver(name string, n int) {
 	if err != nil {
 		return // the disk is down
 	}
-	if r.book.got[name] == nil {
-		r.book.got[name] = map[string]bool{}
+	if r.ledger.got[name] == nil {
+		r.ledger.got[name] = map[string]bool{}
 	}
 	for i := range records {
-		r.book.got[name][string(records[i].Payload)] = true
+		r.ledger.got[name][string(records[i].Payload)] = true
 	}
 	c.Confirm(reader.Position(), nil)
-	_ = c.StoreCursor() // it fails if the disk is down
+	_ = c.StoreCursor() // fails if the disk is down
 }
 
-// settle lets the consumers take all that is left, and compares it with what was acked.
-func (r *run) settle(names ...string) {
+// drainAndCheck delivers the remaining records and checks that each consumer got every acked one.
+func (r *run) drainAndCheck(names ...string) {
 	r.t.Helper()
 	for _, name := range names {
 		r.deliver(name, 1<<20)
 		lost := 0
-		for payload := range r.book.acked {
-			if !r.book.got[name][payload] {
+		for payload := range r.ledger.acked {
+			if !r.ledger.got[name][payload] {
 				lost++
 			}
 		}
 		if lost > 0 {
-			r.t.Errorf("%s did not get %d of %d acked records", name, lost, len(r.book.acked))
+			r.t.Errorf("%s did not get %d of %d acked records", name, lost, len(r.ledger.acked))
 		}
 	}
 	if left := r.log.Shards()[0].Stats().BacklogRecords; left != 0 {
@@ -110,14 +110,14 @@ func (r *run) settle(names ...string) {
 	}
 }
 
-// TestCrashAtEveryOperation cuts the power at each operation on the disk while one consumer is ahead
-// of the other, and segments are removed behind them.
+// TestCrashAtEveryOperation cuts the power at each disk operation while one consumer is ahead of
+// the other and finished segments are being removed.
 func TestCrashAtEveryOperation(t *testing.T) {
 	for at := 0; ; at++ {
-		disk, book := vfstest.NewDisk(), newLedger()
+		disk, led := vfstest.NewDisk(), newLedger()
 		faults := vfstest.NewInjector(disk)
 		faults.Add(vfstest.Fault{Kinds: vfstest.Mutating, At: at, Crash: true})
-		if r := open(t, faults, book, "fast", "slow"); r != nil {
+		if r := open(t, faults, led, "fast", "slow"); r != nil {
 			for range 4 {
 				r.push(10)
 				r.deliver("fast", 10)
@@ -126,8 +126,8 @@ func TestCrashAtEveryOperation(t *testing.T) {
 			_, _ = r.group.Close(), r.log.Close() // they fail if the disk is down
 		}
 		choice := vfstest.Choice{Keep: vfstest.Keep(at % 3), Seed: uint64(at)}
-		r := mustOpen(t, disk.Crash(choice), book, "fast", "slow")
-		r.settle("fast", "slow")
+		r := mustOpen(t, disk.Crash(choice), led, "fast", "slow")
+		r.drainAndCheck("fast", "slow")
 		r.close()
 		if t.Failed() {
 			t.Fatalf("power cut at operation %d", at)
@@ -139,46 +139,45 @@ func TestCrashAtEveryOperation(t *testing.T) {
 	}
 }
 
-// TestRestartsContinueWhereEachEnded: what a consumer has does not come again after an orderly stop,
-// however far behind the other one is.
-func TestRestartsContinueWhereEachEnded(t *testing.T) {
-	disk, book := vfstest.NewDisk(), newLedger()
-	r := mustOpen(t, disk, book, "fast", "slow")
+// After a clean stop a consumer gets no duplicates, however far the other one lags.
+func TestEachConsumerResumesAtItsCursor(t *testing.T) {
+	disk, led := vfstest.NewDisk(), newLedger()
+	r := mustOpen(t, disk, led, "fast", "slow")
 	r.push(50)
 	r.deliver("fast", 40)
 	r.close()
 	for range 3 { // each start uses new segments
-		r = mustOpen(t, disk, book, "fast", "slow")
+		r = mustOpen(t, disk, led, "fast", "slow")
 		st := r.group.Consumers("fast")[0].Stats()
 		if st.BacklogRecords != 10 || st.FoundRecords != 10 {
-			t.Errorf("fast has %d records before it and found %d, want 10", st.BacklogRecords, st.FoundRecords)
+			t.Errorf("fast has a backlog of %d records and found %d, want 10", st.BacklogRecords, st.FoundRecords)
 		}
 		if st := r.group.Consumers("slow")[0].Stats(); st.BacklogRecords != 50 || st.FoundRecords != 50 {
-			t.Errorf("slow has %d records before it and found %d, want 50", st.BacklogRecords, st.FoundRecords)
+			t.Errorf("slow has a backlog of %d records and found %d, want 50", st.BacklogRecords, st.FoundRecords)
 		}
 		r.close()
 	}
-	r = mustOpen(t, disk, book, "fast", "slow")
-	r.settle("fast", "slow")
+	r = mustOpen(t, disk, led, "fast", "slow")
+	r.drainAndCheck("fast", "slow")
 	r.close()
 }
 
-// TestConsumersComeAndGo: a new consumer gets what any other one still waits for, and one that is not
-// there any more holds nothing and is reported.
-func TestConsumersComeAndGo(t *testing.T) {
-	disk, book := vfstest.NewDisk(), newLedger()
-	r := mustOpen(t, disk, book, "fast", "slow")
+// A new consumer gets every record still pending for another. A removed consumer is reported and no
+// longer retains records.
+func TestAddAndRemoveConsumers(t *testing.T) {
+	disk, led := vfstest.NewDisk(), newLedger()
+	r := mustOpen(t, disk, led, "fast", "slow")
 	r.push(50)
 	r.deliver("fast", 50)
 	r.deliver("slow", 20)
 	r.close()
 
-	r = mustOpen(t, disk, book, "fast", "new")
+	r = mustOpen(t, disk, led, "fast", "new")
 	if got := r.group.Removed(); len(got) != 1 || got[0] != (Removed{"slow", 30}) {
 		t.Errorf("removed %v, want slow with 30 records", got)
 	}
 	if got := r.group.Consumers("new")[0].Stats().BacklogRecords; got != 30 {
-		t.Errorf("the new consumer has %d records before it, want 30", got)
+		t.Errorf("the new consumer has a backlog of %d records, want 30", got)
 	}
 	r.deliver("new", 30)
 	if left := r.log.Shards()[0].Stats().BacklogRecords; left != 0 {
@@ -186,15 +185,15 @@ func TestConsumersComeAndGo(t *testing.T) {
 	}
 	r.close()
 
-	r = mustOpen(t, disk, book, "fast", "new")
+	r = mustOpen(t, disk, led, "fast", "new")
 	if got := r.group.Removed(); len(got) != 0 {
 		t.Errorf("removed %v again", got)
 	}
 	r.close()
 }
 
-// TestBadCursorFilesOnlyRepeat damages the file of a consumer that is ahead, in all ways.
-func TestBadCursorFilesOnlyRepeat(t *testing.T) {
+// Damage to the leading consumer's cursor file causes only duplicates.
+func TestDamagedCursorLosesNoRecords(t *testing.T) {
 	const name = "shard_00/cursor.fast"
 	for _, tc := range []struct {
 		name   string
@@ -206,8 +205,8 @@ func TestBadCursorFilesOnlyRepeat(t *testing.T) {
 		{"one slot", func(d *vfstest.Disk) error { return d.FlipBit(name, 33, 1) }},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			disk, book := vfstest.NewDisk(), newLedger()
-			r := mustOpen(t, disk, book, "fast", "slow")
+			disk, led := vfstest.NewDisk(), newLedger()
+			r := mustOpen(t, disk, led, "fast", "slow")
 			for range 3 {
 				r.push(10)
 				r.deliver("fast", 10)
@@ -216,19 +215,18 @@ func TestBadCursorFilesOnlyRepeat(t *testing.T) {
 			if err := tc.damage(disk); err != nil {
 				t.Fatal(err)
 			}
-			r = mustOpen(t, disk, book, "fast", "slow")
+			r = mustOpen(t, disk, led, "fast", "slow")
 			r.push(10)
-			r.settle("fast", "slow")
+			r.drainAndCheck("fast", "slow")
 			r.close()
 		})
 	}
 }
 
-// TestFilesThatCannotBeReadOnlyRepeat: neither a cursor that cannot be read nor a folder that cannot be
-// listed keeps a consumer from its records, or is overlooked.
-func TestFilesThatCannotBeReadOnlyRepeat(t *testing.T) {
-	disk, book := vfstest.NewDisk(), newLedger()
-	r := mustOpen(t, disk, book, "fast", "slow")
+// An unreadable cursor file or shard directory is reported and causes only duplicates.
+func TestUnreadableCursorLosesNoRecords(t *testing.T) {
+	disk, led := vfstest.NewDisk(), newLedger()
+	r := mustOpen(t, disk, led, "fast", "slow")
 	r.push(20)
 	r.deliver("fast", 15)
 	r.close()
@@ -248,23 +246,23 @@ func TestFilesThatCannotBeReadOnlyRepeat(t *testing.T) {
 	if got := group.Consumers("fast")[0].Stats().BacklogRecords; got != 20 || failed != 2 {
 		t.Errorf("%d records and %d failures, want 20 and 2", got, failed)
 	}
-	r = &run{t, log, group, book}
-	r.settle("fast", "slow")
+	r = &run{t, log, group, led}
+	r.drainAndCheck("fast", "slow")
 	r.close()
-	r = mustOpen(t, disk, book, "fast", "slow")
-	r.settle("fast", "slow")
+	r = mustOpen(t, disk, led, "fast", "slow")
+	r.drainAndCheck("fast", "slow")
 	r.close()
 }
 
-// TestConsumersOutliveRandomRestarts mixes orderly stops and power cuts.
-func TestConsumersOutliveRandomRestarts(t *testing.T) {
+// TestConsumersSurviveRandomRestarts mixes clean stops and power cuts.
+func TestConsumersSurviveRandomRestarts(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
-	disk, book := vfstest.NewDisk(), newLedger()
+	disk, led := vfstest.NewDisk(), newLedger()
 	names := []string{"one", "two", "three"}
 	for range 60 {
-		r := mustOpen(t, disk, book, names...)
+		r := mustOpen(t, disk, led, names...)
 		for range random.IntN(8) {
 			r.push(random.IntN(10))
 			r.deliver(names[random.IntN(len(names))], random.IntN(30)+1)
@@ -274,10 +272,10 @@ func TestConsumersOutliveRandomRestarts(t *testing.T) {
 			continue
 		}
 		next := disk.Crash(vfstest.Choice{Keep: vfstest.Keep(random.IntN(3)), Seed: random.Uint64()})
-		_, _ = r.group.Close(), r.log.Close() // of a disk that is down
+		_, _ = r.group.Close(), r.log.Close() // they fail because the disk is down
 		disk = next
 	}
-	r := mustOpen(t, disk, book, names...)
-	r.settle(names...)
+	r := mustOpen(t, disk, led, names...)
+	r.drainAndCheck(names...)
 	r.close()
 }

@@ -8,28 +8,26 @@ import (
 )
 
 const (
-	// MaxBatchRecords is MAX_BATCH_RECORDS_HARD_CAP. A daemon may take fewer.
+	// MaxBatchRecords is the protocol's limit on records per batch. A daemon may accept fewer.
 	MaxBatchRecords = 2048
 	// BatchPrefixBytes is the length of a batch body before its first record.
 	BatchPrefixBytes = 3
-	// BatchRecordOverheadBytes is what a record costs in a batch body beside its
-	// own bytes.
+	// BatchRecordOverheadBytes is the size of each record's length prefix in a batch body.
 	BatchRecordOverheadBytes = 4
 
 	batchVersion = 1
 )
 
-// AppendPushBatch appends a PushBatch frame whose body holds payloads in order.
-// They are copied. Keeping to 1..MaxBatchRecords records of 1 byte or more and
-// to MaxPayloadBytes for the body is up to the caller.
+// AppendPushBatch appends a PushBatch frame with a copy of payloads. The caller must pass 1 to
+// MaxBatchRecords non-empty payloads, and keep the body within MaxPayloadBytes.
 func AppendPushBatch(dst []byte, d record.Durability, payloads ...[]byte) []byte {
 	start := len(dst)
 	dst = AppendBatch(begin(dst, PushBatch, d), payloads...)
 	return finish(dst, start)
 }
 
-// AppendBatch appends a batch body ("PushBatch body"): version u8, record_count
-// u16 LE, then for each record its length as u32 LE and its bytes.
+// AppendBatch appends a batch body: version u8, record count u16 LE, then for each record its
+// length as u32 LE and its bytes.
 func AppendBatch(dst []byte, payloads ...[]byte) []byte {
 	dst = append(dst, batchVersion)
 	dst = binary.LittleEndian.AppendUint16(dst, uint16(len(payloads)))
@@ -40,12 +38,12 @@ func AppendBatch(dst []byte, payloads ...[]byte) []byte {
 	return dst
 }
 
-// ParseBatch checks a whole batch body in the normative order and appends its
-// records to dst; they alias body. On an error dst is returned as it was.
-// maxRecords above MaxBatchRecords and maxRecord (bytes of one record) above
-// MaxPayloadBytes, and either at zero or below, count as those caps.
+// ParseBatch validates a batch body, in the order that the protocol requires, and appends its
+// records to dst. They alias body. On error it returns dst unchanged.
 //
-// Nothing is sized by the declared count: dst grows with the entries found.
+// maxRecords limits the count, and maxRecord the size of each record. If they are not positive or
+// too large, MaxBatchRecords and MaxPayloadBytes apply. Nothing is allocated based on the declared
+// count.
 func ParseBatch(dst [][]byte, body []byte, maxRecords, maxRecord int) ([][]byte, error) {
 	if len(body) < BatchPrefixBytes {
 		return dst, ErrTruncated
@@ -63,7 +61,7 @@ func ParseBatch(dst [][]byte, body []byte, maxRecords, maxRecord int) ([][]byte,
 	if count > maxRecords {
 		return dst, ErrTooManyRecords
 	}
-	most := uint32(payloadCap(maxRecord))
+	limit := uint32(payloadCap(maxRecord))
 	rest := body[BatchPrefixBytes:]
 	out := dst
 	for range count {
@@ -75,7 +73,7 @@ func ParseBatch(dst [][]byte, body []byte, maxRecords, maxRecord int) ([][]byte,
 		switch {
 		case n == 0:
 			return dst, ErrEmptyRecord
-		case n > most:
+		case n > limit:
 			return dst, ErrRecordTooLarge
 		case len(rest) < int(n):
 			return dst, ErrTruncatedRecord
@@ -97,12 +95,11 @@ const (
 	ackBatchVersion     = 1
 )
 
-// Bitmap has a bit for each record of a batch, in order: bit i is byte i/8,
-// mask 1<<(i%8). A set bit says that the record is as safe as it was asked to
-// be; a clear one says nothing.
+// Bitmap has one bit per record of a batch: bit i is byte i/8, mask 1<<(i%8). A set bit means that
+// the record is as durable as requested. A clear bit means that its outcome is unknown.
 type Bitmap []byte
 
-// BitmapLen returns how many bytes the bitmap of n records has.
+// BitmapLen returns the size in bytes of a bitmap for n records.
 func BitmapLen(n int) int { return (n + 7) / 8 }
 
 // Get returns bit i, which must be below 8*len(m).
@@ -111,8 +108,8 @@ func (m Bitmap) Get(i int) bool { return m[i/8]&(1<<(i%8)) != 0 }
 // Set sets bit i, which must be below 8*len(m).
 func (m Bitmap) Set(i int) { m[i/8] |= 1 << (i % 8) }
 
-// AppendAckBatch appends an AckBatch frame for n records, 1 to MaxBatchRecords;
-// bit i is what ok returns for i. ok must not be nil.
+// AppendAckBatch appends an AckBatch frame for n records, 1 to MaxBatchRecords. Bit i is ok(i). ok
+// must not be nil.
 func AppendAckBatch(dst []byte, n int, ok func(i int) bool) []byte {
 	start := len(dst)
 	dst = begin(dst, AckBatch, record.Durable)
@@ -138,8 +135,8 @@ func AppendAckBatchBody(dst []byte, n int, ok func(i int) bool) []byte {
 	return dst
 }
 
-// ParseAckBatch checks the payload of an AckBatch that answers a batch of sent
-// records, and returns its bitmap, which aliases payload.
+// ParseAckBatch validates an AckBatch payload against the number of records sent. The returned
+// bitmap aliases payload.
 func ParseAckBatch(payload []byte, sent int) (Bitmap, error) {
 	if len(payload) < ackBatchPrefixBytes {
 		return nil, ErrTruncated
@@ -161,16 +158,15 @@ func ParseAckBatch(payload []byte, sent int) (Bitmap, error) {
 	return bits, nil
 }
 
-// NackBody is the payload of a Nack ("Nack payload format").
+// NackBody is the payload of a Nack.
 type NackBody struct {
-	// Reason may be an unassigned one; it is to be shown, not guessed at.
+	// Reason may be unassigned. Clients should then report its number and not interpret it.
 	Reason Reason
-	// Version is the daemon's WIRE_VERSION with VersionMismatch, else zero.
+	// Version is the daemon's protocol version if Reason is VersionMismatch, and zero otherwise.
 	Version uint8
 }
 
-// AppendNack appends a Nack frame, 21 bytes, or 22 with VersionMismatch, which
-// carries this side's version.
+// AppendNack appends a 21-byte Nack frame. VersionMismatch adds one byte for Version.
 func AppendNack(dst []byte, r Reason) []byte {
 	start := len(dst)
 	dst = append(begin(dst, Nack, record.Durable), byte(r))
@@ -180,8 +176,8 @@ func AppendNack(dst []byte, r Reason) []byte {
 	return finish(dst, start)
 }
 
-// ParseNack reads the payload of a Nack: ErrTruncated if it is empty,
-// ErrLengthMismatch if its length is not that of its reason.
+// ParseNack parses the payload of a Nack. It returns ErrTruncated if that is empty, and
+// ErrLengthMismatch if its length is wrong for the reason.
 func ParseNack(payload []byte) (NackBody, error) {
 	if len(payload) == 0 {
 		return NackBody{}, ErrTruncated
@@ -201,7 +197,7 @@ func ParseNack(payload []byte) (NackBody, error) {
 }
 
 const (
-	// MaxSegmentBytes is MAX_SEGMENT_NAME_LEN.
+	// MaxSegmentBytes is the maximum length of a segment name.
 	MaxSegmentBytes = 255
 	// MaxCoordinateBytes is the largest AckTracked payload.
 	MaxCoordinateBytes = coordinateFixedBytes + MaxSegmentBytes
@@ -212,16 +208,16 @@ const (
 	coordinateLenAt      = 41
 )
 
-// AppendAckTracked appends an AckTracked frame. c.Segment has at most
-// MaxSegmentBytes bytes of UTF-8; that is up to the caller.
+// AppendAckTracked appends an AckTracked frame. c.Segment must be valid UTF-8, and at most
+// MaxSegmentBytes long.
 func AppendAckTracked(dst []byte, c record.Coordinate) []byte {
 	start := len(dst)
 	dst = AppendCoordinate(begin(dst, AckTracked, record.Durable), c)
 	return finish(dst, start)
 }
 
-// AppendCoordinate appends the payload of an AckTracked ("AckTracked payload"):
-// version u8, index u64 LE, record id, length of the segment u16 LE, segment.
+// AppendCoordinate appends the payload of an AckTracked: version u8, index u64 LE, record id,
+// segment name length u16 LE, segment name.
 func AppendCoordinate(dst []byte, c record.Coordinate) []byte {
 	dst = append(dst, coordinateVersion)
 	dst = binary.LittleEndian.AppendUint64(dst, c.Index)
@@ -230,8 +226,8 @@ func AppendCoordinate(dst []byte, c record.Coordinate) []byte {
 	return append(dst, c.Segment...)
 }
 
-// ParseCoordinate reads a payload that must be exactly one coordinate. The
-// segment is copied. An empty segment is legal here; a daemon never sends one.
+// ParseCoordinate parses a payload of exactly one coordinate, and copies the segment name. It
+// accepts an empty name, although a daemon never sends one.
 func ParseCoordinate(payload []byte) (record.Coordinate, error) {
 	if len(payload) < coordinateFixedBytes {
 		return record.Coordinate{}, ErrTruncated

@@ -30,14 +30,14 @@ func TestParseBatchVerdicts(t *testing.T) {
 		{"no records but bytes", "\x01\x00\x00" + entry(1, "a"), 0, 0, ErrEmptyBatch},
 		{"2049 records in three bytes", "\x01\x01\x08", 0, 0, ErrTooManyRecords},
 		{"65535 records in three bytes", "\x01\xff\xff", 0, 0, ErrTooManyRecords},
-		{"the hard cap holds above it", "\x01\xff\xff", 65535, 0, ErrTooManyRecords},
+		{"limit above the hard cap", "\x01\xff\xff", 65535, 0, ErrTooManyRecords},
 		{"configured cap", "\x01\x03\x00", 2, 0, ErrTooManyRecords},
 		{"2048 records, none there", "\x01\x00\x08", 0, 0, ErrTruncatedRecord},
 		{"length cut", "\x01\x01\x00\x01\x00\x00", 0, 0, ErrTruncatedRecord},
 		{"bytes cut", "\x01\x01\x00" + entry(2, "a"), 0, 0, ErrTruncatedRecord},
 		{"second entry missing", "\x01\x02\x00" + entry(1, "a"), 0, 0, ErrTruncatedRecord},
 		{"empty record", "\x01\x01\x00" + entry(0, ""), 0, 0, ErrEmptyRecord},
-		{"empty record behind a good one", "\x01\x02\x00" + entry(1, "a") + entry(0, ""), 0, 0, ErrEmptyRecord},
+		{"empty record after a valid one", "\x01\x02\x00" + entry(1, "a") + entry(0, ""), 0, 0, ErrEmptyRecord},
 		{
 			"record cap before its bytes are looked for", "\x01\x01\x00" + entry(record.MaxBytes+1, ""), 0, 0,
 			ErrRecordTooLarge,
@@ -45,8 +45,8 @@ func TestParseBatchVerdicts(t *testing.T) {
 		{"largest length", "\x01\x01\x00" + entry(0xFFFFFFFF, "a"), 0, 0, ErrRecordTooLarge},
 		{"configured record cap", "\x01\x01\x00" + entry(3, "abc"), 0, 2, ErrRecordTooLarge},
 		{"at the cap but cut", "\x01\x01\x00" + entry(record.MaxBytes, "a"), 0, 0, ErrTruncatedRecord},
-		{"a byte too much", "\x01\x01\x00" + entry(1, "a") + "x", 0, 0, ErrLengthMismatch},
-		{"a record too much", "\x01\x01\x00" + entry(1, "a") + entry(1, "b"), 0, 0, ErrLengthMismatch},
+		{"trailing byte", "\x01\x01\x00" + entry(1, "a") + "x", 0, 0, ErrLengthMismatch},
+		{"extra record", "\x01\x01\x00" + entry(1, "a") + entry(1, "b"), 0, 0, ErrLengthMismatch},
 		{"one", "\x01\x01\x00" + entry(1, "a"), 1, 1, nil},
 	}
 	for _, tt := range tests {
@@ -75,7 +75,7 @@ func TestBatchRoundTrip(t *testing.T) {
 		}
 		got, err := ParseBatch(nil, body, 0, 0)
 		if err != nil || !slices.EqualFunc(got, want, bytes.Equal) {
-			t.Errorf("%d records do not come back: %v", n, err)
+			t.Errorf("%d records do not round-trip: %v", n, err)
 		}
 	}
 }
@@ -158,7 +158,7 @@ func TestParseCoordinateVerdicts(t *testing.T) {
 		{"declared length above the cap", coordinateBody(1, 256, ""), ErrSegmentTooLong},
 		{"declared and real length above the cap", coordinateBody(1, 256, long), ErrSegmentTooLong},
 		{"short", coordinateBody(1, 3, "ab"), ErrLengthMismatch},
-		{"a byte too much", coordinateBody(1, 1, "ab"), ErrLengthMismatch},
+		{"trailing byte", coordinateBody(1, 1, "ab"), ErrLengthMismatch},
 		{"not UTF-8", coordinateBody(1, 2, "a\xff"), ErrSegmentNotUtf8},
 		{"empty segment", coordinateBody(1, 0, ""), nil},
 		{"at the cap", coordinateBody(1, 255, long[:255]), nil},

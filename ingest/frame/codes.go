@@ -7,8 +7,8 @@ import (
 // Reason is the first payload byte of a Nack.
 type Reason uint8
 
-// The reasons of weir wire v1 ("Nack payload format"). 0x0A is permanently
-// unassigned; so is, in v1, every byte above 0x0B.
+// The Nack reasons of weir wire v1. 0x0A is permanently unassigned, and values above 0x0B are not
+// in use.
 const (
 	BadMagic         Reason = 0x01
 	VersionMismatch  Reason = 0x02
@@ -58,16 +58,14 @@ func (r Reason) Known() bool {
 // connection. InternalError is the only such reason.
 func (r Reason) Transient() bool { return r == InternalError }
 
-// Verdict says why bytes are no frame, batch body, ack-batch body or coordinate
-// of weir wire v1. It is an error, and it is the name that the conformance
-// vectors use.
+// Verdict is the error for an invalid frame, batch body, AckBatch body or coordinate. The
+// conformance vectors refer to verdicts by Name.
 type Verdict uint8
 
-// The verdicts, first those of a whole frame in the order of the checks, then
-// those of the bodies.
+// The verdicts for frames, in the order of the checks, followed by those for bodies.
 const (
-	// ErrTruncatedFrame and ErrTrailingBytes are verdicts on a buffer that must
-	// hold exactly one frame; a reader of a stream never meets them.
+	// ErrTruncatedFrame and ErrTrailingBytes apply to a buffer that must hold exactly one frame.
+	// They are not errors in a stream.
 	ErrTruncatedFrame Verdict = iota + 1
 	ErrBadMagic
 	ErrVersionMismatch
@@ -92,8 +90,7 @@ const (
 	ErrSegmentTooLong
 	ErrSegmentNotUtf8
 
-	// ErrUnexpectedReply is a client's verdict: the type does not answer what
-	// was sent.
+	// ErrUnexpectedReply means that a reply's type does not match the request.
 	ErrUnexpectedReply
 )
 
@@ -159,10 +156,9 @@ func (v Verdict) bodyName() string {
 // Error implements error.
 func (v Verdict) Error() string { return "frame: " + v.Name() }
 
-// Reason returns the reason of the Nack that a daemon sends for a request with
-// this verdict, and false if there is none: a truncated frame is only waited
-// for, trailing bytes are the next frame, and the verdicts on replies are a
-// client's.
+// Reason returns the Nack reason that a daemon sends for v. It returns false if there is none: a
+// daemon waits for the rest of a truncated frame, treats trailing bytes as the next frame, and
+// never parses replies.
 func (v Verdict) Reason() (Reason, bool) {
 	switch v {
 	case ErrBadMagic:

@@ -13,8 +13,8 @@
 //	16       n    payload
 //	16+n     4    CRC-32 of the payload, little-endian
 //
-// What a parser returns aliases the buffer that it was given. Every error is a
-// Verdict, so comparing with == and errors.Is agree.
+// Parse results alias the input buffer. Every error is an unwrapped
+// Verdict, so it can be compared with ==.
 package frame
 
 import (
@@ -27,15 +27,15 @@ import (
 )
 
 const (
-	// Version is WIRE_VERSION. Nothing else is accepted.
+	// Version is the only supported protocol version.
 	Version = 1
 	// HeaderLen is the length of a header in bytes.
 	HeaderLen = 16
 	// TrailerLen is the length of the payload CRC in bytes.
 	TrailerLen = 4
-	// Overhead is what a frame adds to its payload, in bytes.
+	// Overhead is the size of a frame without its payload.
 	Overhead = HeaderLen + TrailerLen
-	// MaxPayloadBytes is MAX_PAYLOAD_HARD_CAP, 16 MiB.
+	// MaxPayloadBytes is the protocol's payload limit, 16 MiB.
 	MaxPayloadBytes = record.MaxBytes
 
 	magic = "WEIR"
@@ -54,7 +54,7 @@ const (
 // Type is the message type of a frame: byte 5 of the header.
 type Type uint8
 
-// The message types of weir wire v1 ("Message types"). 0x0A to 0xFF are unassigned.
+// The message types of weir wire v1. 0x0A to 0xFF are unassigned.
 const (
 	Push                Type = 0x01
 	Ack                 Type = 0x02
@@ -100,8 +100,7 @@ func (t Type) Request() bool {
 	return t == Push || t == HealthCheck || t == PushTracked || t == PushBatch
 }
 
-// Reply returns the type that answers a request with success, or zero if t is
-// no request.
+// Reply returns the type of a successful reply to t, or zero if t is not a request.
 func (t Type) Reply() Type {
 	switch t {
 	case Push:
@@ -133,8 +132,7 @@ func ParseDurability(b byte) (record.Durability, bool) {
 
 // Header is a parsed header.
 type Header struct {
-	// Version is the version byte; it is set with ErrVersionMismatch too, so
-	// that a client can name both sides.
+	// Version is set even with ErrVersionMismatch, so that a client can report both versions.
 	Version    uint8
 	Type       Type
 	Durability record.Durability
@@ -145,10 +143,9 @@ type Header struct {
 // FrameLen returns the length of the whole frame in bytes.
 func (h Header) FrameLen() int { return HeaderLen + h.PayloadLen + TrailerLen }
 
-// ParseHeader reads the header at the start of b in the order of "Frame decode
-// order", steps 1 to 5: length, magic, version, header CRC, type, durability,
-// flags, payload cap. maxPayload is in bytes; above MaxPayloadBytes, or at zero
-// or below, it counts as MaxPayloadBytes. It does not look behind the header.
+// ParseHeader parses the header at the start of b, and ignores the rest. It checks the length,
+// magic, version, header CRC, type, durability, flags and payload limit, in that order. If
+// maxPayload is not positive or too large, MaxPayloadBytes applies.
 func ParseHeader(b []byte, maxPayload int) (Header, error) {
 	if len(b) < HeaderLen {
 		return Header{}, ErrTruncatedFrame
@@ -182,9 +179,9 @@ func ParseHeader(b []byte, maxPayload int) (Header, error) {
 	return h, nil
 }
 
-// ParseRequestHeader is ParseHeader for a daemon: after the cap it rejects an
-// empty Push or PushTracked (ErrEmptyPayload) and a type that only a daemon
-// sends (ErrUnknownMessageType). An empty PushBatch is left to ParseBatch.
+// ParseRequestHeader is ParseHeader for a daemon. It also rejects reply types
+// (ErrUnknownMessageType) and an empty Push or PushTracked (ErrEmptyPayload). An empty PushBatch is
+// left to ParseBatch.
 func ParseRequestHeader(b []byte, maxPayload int) (Header, error) {
 	h, err := ParseHeader(b, maxPayload)
 	if err != nil {
@@ -199,10 +196,9 @@ func ParseRequestHeader(b []byte, maxPayload int) (Header, error) {
 	return h, nil
 }
 
-// ParseReplyHeader is ParseHeader for a client that sent a frame of type sent: a
-// type that answers something else is ErrUnexpectedReply, and a length above
-// MaxReplyBytes of the reply's type is ErrPayloadTooLarge, so that nothing is
-// allocated for either. The durability of a reply is filler and means nothing.
+// ParseReplyHeader is ParseHeader for a client that sent a request of type sent. It also rejects a
+// mismatched type (ErrUnexpectedReply) and a length above MaxReplyBytes (ErrPayloadTooLarge),
+// before the caller allocates anything. A reply's durability has no meaning.
 func ParseReplyHeader(b []byte, sent Type) (Header, error) {
 	h, err := ParseHeader(b, 0)
 	if err != nil {
@@ -230,9 +226,8 @@ func MaxReplyBytes(t Type) int {
 	return 0
 }
 
-// ParsePayload returns the payload of the frame that starts at b[0] and has the
-// header h, once its CRC was verified; the result aliases b. It fails with
-// ErrTruncatedFrame if b ends before the frame, or ErrPayloadCrcMismatch.
+// ParsePayload verifies and returns the payload of the frame at the start of b, whose header is h.
+// The result aliases b. It fails with ErrTruncatedFrame or ErrPayloadCrcMismatch.
 func ParsePayload(b []byte, h Header) ([]byte, error) {
 	if len(b) < h.FrameLen() {
 		return nil, ErrTruncatedFrame
@@ -245,8 +240,8 @@ func ParsePayload(b []byte, h Header) ([]byte, error) {
 	return payload, nil
 }
 
-// Parse reads b, which must hold exactly one frame ("Reference codec: one
-// buffer, one frame"). The payload aliases b. maxPayload is that of ParseHeader.
+// Parse parses b, which must hold exactly one frame. The payload aliases b. See ParseHeader for
+// maxPayload.
 func Parse(b []byte, maxPayload int) (Header, []byte, error) {
 	h, err := ParseHeader(b, maxPayload)
 	if err != nil {
@@ -266,14 +261,13 @@ func payloadCap(n int) int {
 	return n
 }
 
-// begin appends a header whose length and CRC finish fills in.
+// begin appends a header, leaving the length and CRC to finish.
 func begin(dst []byte, t Type, d record.Durability) []byte {
 	dst = append(dst, magic...)
 	return append(dst, Version, byte(t), byte(d), 0, 0, 0, 0, 0, 0, 0, 0, 0)
 }
 
-// finish completes the frame whose header begin wrote at dst[start:] and whose
-// payload is the rest of dst.
+// finish fills in the header at dst[start:], and appends the CRC of the payload that follows it.
 func finish(dst []byte, start int) []byte {
 	f := dst[start:]
 	payload := f[HeaderLen:]
@@ -282,16 +276,15 @@ func finish(dst []byte, start int) []byte {
 	return binary.LittleEndian.AppendUint32(dst, checksum(payload))
 }
 
-// Append appends a frame of any type. The payload is copied; keeping it within
-// MaxPayloadBytes, and right for the type, is up to the caller. d is the tier of
-// a request; replies carry Durable.
+// Append appends a frame of any type, with a copy of payload. The payload must be valid for the
+// type, and at most MaxPayloadBytes long. For replies, d is Durable.
 func Append(dst []byte, t Type, d record.Durability, payload []byte) []byte {
 	start := len(dst)
 	dst = begin(dst, t, d)
 	return finish(append(dst, payload...), start)
 }
 
-// The two replies without a payload, whole: they are sent the most.
+// The two most frequent replies are constant, so they are precomputed.
 const (
 	ackFrame    = "WEIR\x01\x02\x01\x00\x00\x00\x00\x00\xc9\x47\x4b\x3a\x00\x00\x00\x00"
 	healthFrame = "WEIR\x01\x05\x01\x00\x00\x00\x00\x00\x47\x79\xec\xff\x00\x00\x00\x00"
@@ -308,8 +301,8 @@ func AppendHealthCheck(dst []byte) []byte {
 	return Append(dst, HealthCheck, record.Durable, nil)
 }
 
-// checksum returns the CRC-32 of weir wire v1 ("CRC32 algorithm"): the IEEE
-// polynomial, as zlib, PNG and Ethernet use it. Of no bytes it is zero.
+// checksum returns the CRC-32 of b with the IEEE polynomial, as in zlib, PNG and Ethernet. It is
+// zero for empty input.
 func checksum(b []byte) uint32 { return crc32.ChecksumIEEE(b) }
 
 // UpdateChecksum continues the CRC-32 of a payload that arrives in parts: start

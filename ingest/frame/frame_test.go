@@ -71,7 +71,7 @@ func TestWorkedAckTracked(t *testing.T) {
 	}
 }
 
-// edit returns a copy of a frame with byte i set to v, and the header CRC made right again.
+// edit returns a copy of a frame with byte i set to v and the header CRC recomputed.
 func edit(f []byte, i int, v byte) []byte {
 	f = bytes.Clone(f)
 	f[i] = v
@@ -118,7 +118,7 @@ func TestParseVerdicts(t *testing.T) {
 		{"flags before cap", withLength(edit(push, flagsAt, 1), MaxPayloadBytes+1), 0, ErrReservedFlagsSet},
 		{"one over the hard cap", withLength(push, MaxPayloadBytes+1), 0, ErrPayloadTooLarge},
 		{"largest length", withLength(push, 0xFFFFFFFF), 0, ErrPayloadTooLarge},
-		{"the hard cap holds above it", withLength(push, MaxPayloadBytes+1), MaxPayloadBytes * 4, ErrPayloadTooLarge},
+		{"limit above the hard cap", withLength(push, MaxPayloadBytes+1), MaxPayloadBytes * 4, ErrPayloadTooLarge},
 		{"configured cap", push, 4, ErrPayloadTooLarge},
 		{"at the hard cap, bytes missing", withLength(push, MaxPayloadBytes), 0, ErrTruncatedFrame},
 		{"payload missing", push[:HeaderLen], 0, ErrTruncatedFrame},
@@ -138,7 +138,7 @@ func TestParseVerdicts(t *testing.T) {
 	}
 }
 
-func TestParseTakesEveryTypeAndTier(t *testing.T) {
+func TestParseAcceptsEveryTypeAndTier(t *testing.T) {
 	for typ := Push; typ <= AckBatch; typ++ {
 		for wire, want := range map[byte]record.Durability{1: record.Durable, 2: record.Durable, 3: record.Buffered} {
 			f := edit(Append(nil, typ, record.Durable, []byte("p")), durabilityAt, wire)
@@ -209,12 +209,12 @@ func TestParseReplyHeader(t *testing.T) {
 		{"tracked above its cap", PushTracked, reply(AckTracked, 299), ErrPayloadTooLarge},
 		{"batch at its cap", PushBatch, reply(AckBatch, 259), nil},
 		{"batch above its cap", PushBatch, reply(AckBatch, 260), ErrPayloadTooLarge},
-		{"a stray type unlocks no bigger read", Push, reply(AckTracked, 298), ErrUnexpectedReply},
+		{"wrong type does not raise the limit", Push, reply(AckTracked, 298), ErrUnexpectedReply},
 		{"ack to a batch", PushBatch, reply(Ack, 0), ErrUnexpectedReply},
 		{"ack to a health check", HealthCheck, reply(Ack, 0), ErrUnexpectedReply},
 		{"a request", Push, reply(Push, 0), ErrUnexpectedReply},
 		{"bad header CRC", Push, flip(reply(Ack, 0), lengthAt), ErrHeaderCrcMismatch},
-		{"filler durability is not looked at", Push, edit(reply(Ack, 0), durabilityAt, 3), nil},
+		{"filler durability is ignored", Push, edit(reply(Ack, 0), durabilityAt, 3), nil},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -244,7 +244,7 @@ func TestNack(t *testing.T) {
 		{"reserved reason", []byte{0x0A}, NackBody{Reason: 0x0A}, nil},
 		{"version mismatch", []byte{2, 7}, NackBody{Reason: VersionMismatch, Version: 7}, nil},
 		{"version missing", []byte{2}, NackBody{}, ErrLengthMismatch},
-		{"a byte too much", []byte{6, 1}, NackBody{}, ErrLengthMismatch},
+		{"trailing byte", []byte{6, 1}, NackBody{}, ErrLengthMismatch},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

@@ -18,7 +18,7 @@ func FuzzParse(f *testing.F) {
 				t.Fatalf("a payload with %v", err)
 			}
 			if _, ok := err.(Verdict); !ok {
-				t.Fatalf("%v is no verdict", err)
+				t.Fatalf("%v is not a Verdict", err)
 			}
 			return
 		}

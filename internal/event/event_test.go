@@ -7,7 +7,7 @@ import (
 	"github.com/weir-agent/weir/internal/event"
 )
 
-// TestEveryWaiterSeesEachChange: goroutines that wait for a count to reach their number all end.
+// Each goroutine waits for the count to reach a different number, and all of them finish.
 func TestEveryWaiterSeesEachChange(t *testing.T) {
 	var mu sync.Mutex
 	var changed event.Event
@@ -29,7 +29,7 @@ func TestEveryWaiterSeesEachChange(t *testing.T) {
 	for range most {
 		mu.Lock()
 		count++
-		changed.Happened()
+		changed.Broadcast()
 		mu.Unlock()
 	}
 	waiters.Wait()
@@ -37,19 +37,19 @@ func TestEveryWaiterSeesEachChange(t *testing.T) {
 
 func TestNextIsOpenUntilItHappens(t *testing.T) {
 	var e event.Event
-	e.Happened() // nobody waits
+	e.Broadcast() // no waiters yet
 	next := e.Next()
 	select {
 	case <-next:
-		t.Fatal("the event is over before it happened")
+		t.Fatal("the channel was closed before Broadcast")
 	default:
 	}
 	if e.Next() != next {
-		t.Error("two that wait for the same change got two channels")
+		t.Error("two waiters for the same change got different channels")
 	}
-	e.Happened()
+	e.Broadcast()
 	<-next
 	if e.Next() == next {
-		t.Error("the next change has the channel of the last one")
+		t.Error("Next returned the same channel after Broadcast")
 	}
 }

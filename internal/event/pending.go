@@ -5,14 +5,14 @@ import (
 	"sync"
 )
 
-// Pending counts what has begun and is not done. The zero value is ready.
+// Pending counts operations in progress. The zero value is ready to use.
 type Pending struct {
 	mu   sync.Mutex
 	n    int
-	none chan struct{} // closed when n becomes 0; nil while nobody waits
+	none chan struct{} // closed when n reaches 0; nil if there are no waiters
 }
 
-// Add counts n more, or fewer where n is negative.
+// Add adds n, which may be negative, to the count.
 func (p *Pending) Add(n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -22,14 +22,14 @@ func (p *Pending) Add(n int) {
 	}
 }
 
-// Count is how many there are.
+// Count returns the current count.
 func (p *Pending) Count() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.n
 }
 
-// Wait waits until there are none, or ctx ends.
+// Wait blocks until the count is zero or ctx is done.
 func (p *Pending) Wait(ctx context.Context) {
 	p.mu.Lock()
 	if p.n == 0 {

@@ -1,4 +1,4 @@
-// Package faults keeps which steps of a component fail now, and tells an observer.
+// Package faults tracks which steps of a component are failing, and notifies an observer.
 package faults
 
 import (
@@ -15,85 +15,85 @@ type Fault struct {
 	Since time.Time
 }
 
-// List is safe for use by several goroutines, which may hold any lock: the observer is called by Tell. Its
-// exported fields are set before the first call; the observer's may be nil.
+// List is safe for concurrent use. Callers may hold locks, because callbacks are deferred until
+// Notify. Set the exported fields before first use; Failed and Recovered may be nil.
 type List struct {
 	Now       func() time.Time
 	Failed    func(step string, err error)
 	Recovered func(step string)
-	// Wake is called when there is something to tell. It must not wait.
+	// Wake is called when a callback is queued. It must not block.
 	Wake func()
 
 	mu     sync.Mutex
-	wrong  map[string]Fault
+	active map[string]Fault
 	last   error
 	totals map[string]uint64
 	events []func()
 }
 
-// Note says that a step failed, unless err is nil.
-func (l *List) Note(step string, err error) {
+// Record marks a step as failing, unless err is nil.
+func (l *List) Record(step string, err error) {
 	if err == nil {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.wrong == nil {
-		l.wrong, l.totals = map[string]Fault{}, map[string]uint64{}
+	if l.active == nil {
+		l.active, l.totals = map[string]Fault{}, map[string]uint64{}
 	}
-	f, ok := l.wrong[step]
+	f, ok := l.active[step]
 	if !ok {
 		f = Fault{Step: step, Since: l.Now()}
 	}
 	f.Err = err
-	l.wrong[step], l.last = f, err
+	l.active[step], l.last = f, err
 	l.totals[step]++
-	if tell := l.Failed; tell != nil {
-		l.laterLocked(func() { tell(step, err) })
+	if callback := l.Failed; callback != nil {
+		l.enqueueLocked(func() { callback(step, err) })
 	}
 }
 
-// Works says that a step works.
-func (l *List) Works(step string) {
+// Clear marks a step as working.
+func (l *List) Clear(step string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if _, ok := l.wrong[step]; !ok {
+	if _, ok := l.active[step]; !ok {
 		return
 	}
-	delete(l.wrong, step)
-	if tell := l.Recovered; tell != nil {
-		l.laterLocked(func() { tell(step) })
+	delete(l.active, step)
+	if callback := l.Recovered; callback != nil {
+		l.enqueueLocked(func() { callback(step) })
 	}
 }
 
-// Later has Tell call tell, after what was noted before.
-func (l *List) Later(tell func()) {
+// Enqueue adds a callback for the next Notify.
+func (l *List) Enqueue(callback func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.laterLocked(tell)
+	l.enqueueLocked(callback)
 }
 
-func (l *List) laterLocked(tell func()) {
-	l.events = append(l.events, tell)
+func (l *List) enqueueLocked(callback func()) {
+	l.events = append(l.events, callback)
 	l.Wake()
 }
 
-// Tell calls the observer with what happened since the last call.
-func (l *List) Tell() {
+// Notify runs the queued callbacks in order.
+func (l *List) Notify() {
 	l.mu.Lock()
 	events := l.events
 	l.events = nil
 	l.mu.Unlock()
-	for _, tell := range events {
-		tell()
+	for _, callback := range events {
+		callback()
 	}
 }
 
-// Wrong returns the steps that fail now.
-func (l *List) Wrong() []Fault {
+// Active returns the steps that are currently failing.
+func (l *List) Active() []Fault {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.Collect(maps.Values(l.wrong))
+	return slices.Collect(maps.Values(l.active))
 }
 
 // Totals returns how often each step has failed.

@@ -7,20 +7,20 @@ import (
 	"time"
 )
 
-// Histogram counts durations. It is safe for use by several goroutines.
+// Histogram counts durations. It is safe for concurrent use.
 type Histogram struct {
 	bounds []time.Duration
 	counts []atomic.Uint64 // one more than bounds
 	sum    atomic.Int64
 }
 
-// New returns a histogram whose buckets have these upper bounds, in rising order, and one more for
-// what is above all of them.
+// New returns a histogram with the given upper bounds, which must be ascending, plus an overflow
+// bucket.
 func New(bounds ...time.Duration) *Histogram {
 	return &Histogram{bounds: bounds, counts: make([]atomic.Uint64, len(bounds)+1)}
 }
 
-// Add counts d, n times.
+// Add records n observations of d.
 func (h *Histogram) Add(d time.Duration, n uint64) {
 	i := 0
 	for i < len(h.bounds) && d > h.bounds[i] {
@@ -30,7 +30,7 @@ func (h *Histogram) Add(d time.Duration, n uint64) {
 	h.sum.Add(int64(d) * int64(n))
 }
 
-// Times returns what was counted.
+// Times returns a snapshot.
 func (h *Histogram) Times() Times {
 	t := Times{Sum: time.Duration(h.sum.Load()), Buckets: make([]Bucket, len(h.counts))}
 	for i := range h.counts {
@@ -42,21 +42,21 @@ func (h *Histogram) Times() Times {
 	return t
 }
 
-// Times is a histogram at one moment.
+// Times is a snapshot of a histogram.
 type Times struct {
 	Buckets []Bucket
 	Sum     time.Duration
 }
 
-// Bucket counts the durations that are at most UpTo, and above the bucket before. UpTo is 0 in the
-// last one, which has no bound.
+// Bucket counts the durations above the previous bucket's bound and at most UpTo. UpTo is 0 in the
+// overflow bucket.
 type Bucket struct {
 	UpTo  time.Duration
 	Count uint64
 }
 
-// Quantile returns an upper bound of the quantile q: the bound of its bucket, or the highest bound
-// for what is above all of them. It is 0 if nothing was counted.
+// Quantile returns the upper bound of the bucket that contains quantile q, or the highest bound if
+// that is the overflow bucket. It returns 0 for an empty histogram.
 func (t Times) Quantile(q float64) time.Duration {
 	total, seen, highest := uint64(0), uint64(0), time.Duration(0)
 	for _, b := range t.Buckets {

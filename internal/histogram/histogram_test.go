@@ -36,6 +36,6 @@ func TestCountsAndQuantiles(t *testing.T) {
 		}
 	}
 	if got := times.Plus(times).Count(); got != 200 || times.Count() != 100 {
-		t.Errorf("twice the histogram counts %d, and once %d; want 200 and 100", got, times.Count())
+		t.Errorf("count of the sum is %d and of the original %d; want 200 and 100", got, times.Count())
 	}
 }

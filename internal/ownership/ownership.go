@@ -1,7 +1,7 @@
 //go:build linux || darwin
 
-// Package ownership tells whether other users of the machine could change a file or a folder, or put
-// something else in its place. Root is trusted: it can do anything anyway.
+// Package ownership checks whether other local users could modify or replace a file or directory.
+// Root is trusted, since it can do anything anyway.
 package ownership
 
 import (
@@ -13,7 +13,7 @@ import (
 	"syscall"
 )
 
-// ErrForeign: another user owns the file or folder, or may write to it.
+// ErrForeign means that another user owns the file or directory, or can write to it.
 var ErrForeign = errors.New("other users could change it")
 
 const (
@@ -21,9 +21,9 @@ const (
 	othersWrite = 0o022 // group and others
 )
 
-// CheckFolder returns an ErrForeign that says how to mend it, unless this user and root alone may change
-// what is in the folder. sticky allows a folder like /tmp, in which everybody may have files but nobody
-// may touch those of others.
+// CheckFolder checks that only the current user and root can modify the directory. If not, it
+// returns an ErrForeign that explains the fix. If sticky is set, it also accepts a sticky directory
+// owned by root, such as /tmp.
 func CheckFolder(path string, sticky bool) error {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -32,10 +32,10 @@ func CheckFolder(path string, sticky bool) error {
 	if sticky && info.Mode()&fs.ModeSticky != 0 && ownerOf(info) == root {
 		return nil
 	}
-	return check(path, info, ", or use a folder in it")
+	return check(path, info, ", or use a subdirectory")
 }
 
-// CheckFile does the same for a file.
+// CheckFile is like CheckFolder, but for a file.
 func CheckFile(path string, info fs.FileInfo) error { return check(path, info, "") }
 
 func check(path string, info fs.FileInfo, or string) error {
@@ -54,12 +54,12 @@ func ownerOf(info fs.FileInfo) uint32 {
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {
 		return st.Uid
 	}
-	return ^uint32(0) // nobody
+	return ^uint32(0) // matches no user
 }
 
-// FolderOwner returns the user id of the folder's owner if nobody else but root could have made the
-// folder, or can change what is in it. This is how a user recognises the folder of a service, such as
-// /run/weir: only root can write above it.
+// FolderOwner returns the user id of the directory's owner, provided that only root can write to
+// its ancestors and only the owner and root can write to the directory itself. Clients use this to
+// recognize a service's directory, such as /run/weir.
 func FolderOwner(path string) (uid uint32, ok bool) {
 	path, err := filepath.Abs(path)
 	if err != nil {

@@ -2,5 +2,5 @@
 
 package ownership
 
-// CheckFolder does nothing here: what is in a user's own folder is that user's by default.
+// CheckFolder does nothing on this platform, where a user's directories are private by default.
 func CheckFolder(string, bool) error { return nil }

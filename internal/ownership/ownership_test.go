@@ -10,15 +10,15 @@ import (
 	"testing"
 )
 
-// folder makes a folder with an owner and a mode. Other owners than this user need root.
-func folder(t *testing.T, path string, uid int, mode os.FileMode) string {
+// makeDir creates a directory with the given owner and mode. Setting another owner requires root.
+func makeDir(t *testing.T, path string, uid int, mode os.FileMode) string {
 	t.Helper()
 	if err := os.Mkdir(path, 0o700); err != nil {
 		t.Fatal(err)
 	}
 	if uid != os.Geteuid() {
 		if os.Geteuid() != root {
-			t.Skip("left out: only root can give a folder to another user")
+			t.Skip("skipped: only root can give a directory to another user")
 		}
 		if err := os.Chown(path, uid, uid); err != nil {
 			t.Fatal(err)
@@ -32,14 +32,14 @@ func folder(t *testing.T, path string, uid int, mode os.FileMode) string {
 
 const stranger = 54321
 
-func TestFoldersThatOthersMayChangeAreRefused(t *testing.T) {
+func TestDirsWritableByOthersAreRejected(t *testing.T) {
 	own := os.Geteuid()
 	for _, tc := range []struct {
 		name   string
 		uid    int
 		mode   os.FileMode
 		sticky bool
-		mend   string // empty: allowed
+		fix    string // empty if the directory is accepted
 	}{
 		{"private", own, 0o700, false, ""},
 		{"readable", own, 0o755, false, ""},
@@ -52,25 +52,25 @@ func TestFoldersThatOthersMayChangeAreRefused(t *testing.T) {
 		{"sticky, of another owner, who may remove files", stranger, 0o777 | os.ModeSticky, true, "chown "},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			path := folder(t, filepath.Join(t.TempDir(), "d"), tc.uid, tc.mode)
+			path := makeDir(t, filepath.Join(t.TempDir(), "d"), tc.uid, tc.mode)
 			err := CheckFolder(path, tc.sticky)
-			if tc.mend == "" {
+			if tc.fix == "" {
 				if err != nil {
 					t.Errorf("got %v, want no error", err)
 				}
 				return
 			}
-			if !errors.Is(err, ErrForeign) || !strings.Contains(err.Error(), tc.mend) {
-				t.Errorf("got %v, want ErrForeign with %q", err, tc.mend)
+			if !errors.Is(err, ErrForeign) || !strings.Contains(err.Error(), tc.fix) {
+				t.Errorf("got %v, want ErrForeign with %q", err, tc.fix)
 			}
 		})
 	}
 }
 
-// A folder tells who its service is only if nobody but root could have made it.
+// A directory identifies its service only if no one but root could have created it.
 func TestFolderOwner(t *testing.T) {
 	if os.Geteuid() != root {
-		t.Skip("left out: needs root, to make a folder where only root can write above it")
+		t.Skip("skipped: needs root, to create a directory under /run")
 	}
 	above, err := os.MkdirTemp("/run", "weir-test-")
 	if err != nil {
@@ -80,16 +80,16 @@ func TestFolderOwner(t *testing.T) {
 	if err := os.Chmod(above, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	service := folder(t, filepath.Join(above, "service"), stranger, 0o755)
+	service := makeDir(t, filepath.Join(above, "service"), stranger, 0o755)
 	if uid, ok := FolderOwner(service); !ok || uid != stranger {
 		t.Errorf("got %d, %v, want %d, true", uid, ok, stranger)
 	}
-	open := folder(t, filepath.Join(above, "open"), stranger, 0o775)
+	open := makeDir(t, filepath.Join(above, "open"), stranger, 0o775)
 	if _, ok := FolderOwner(open); ok {
-		t.Error("a folder that a group may write to told its owner")
+		t.Error("FolderOwner trusted a group-writable directory")
 	}
-	inTemp := folder(t, filepath.Join(t.TempDir(), "d"), stranger, 0o755)
+	inTemp := makeDir(t, filepath.Join(t.TempDir(), "d"), stranger, 0o755)
 	if _, ok := FolderOwner(inTemp); ok {
-		t.Error("a folder in a temporary folder told its owner")
+		t.Error("FolderOwner trusted a directory under the temporary directory")
 	}
 }

@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// Fault is what is wrong with a setting.
+// Fault is a configuration error.
 type Fault struct {
-	// Origin is where the value comes from: FILE:LINE, a variable or a flag. Empty if it is not known.
+	// Origin is where the value was set: FILE:LINE, a variable or a flag. It is empty if unknown.
 	Origin string
 	Key    string // empty if the fault is not about one key
 	Err    error
@@ -28,15 +28,16 @@ func (f *Fault) Error() string {
 // Unwrap returns Err.
 func (f *Fault) Unwrap() error { return f.Err }
 
-// Faults collects everything that is wrong with the settings of a section.
+// Faults collects the errors in a section.
 type Faults struct {
 	section string
 	all     []*Fault
 }
 
-// Add adds a fault of a key, whose name is without the section. The text must not repeat a secret.
+// Add records a fault for key, which is relative to the section. The message must not contain a
+// secret.
 func (f *Faults) Add(key, format string, args ...any) {
-	f.all = append(f.all, &Fault{Key: below(f.section, key), Err: fmt.Errorf(format, args...)})
+	f.all = append(f.all, &Fault{Key: qualify(f.section, key), Err: fmt.Errorf(format, args...)})
 }
 
 // If adds a fault if wrong is true.
@@ -46,7 +47,7 @@ func (f *Faults) If(wrong bool, key, format string, args ...any) {
 	}
 }
 
-// Join adds the faults that err consists of.
+// Join adds each of the errors joined in err.
 func (f *Faults) Join(err error) {
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
 		for _, one := range joined.Unwrap() {
@@ -61,7 +62,7 @@ func (f *Faults) Join(err error) {
 	}
 }
 
-// Err returns all faults, joined, each on a line of its own; nil if there are none.
+// Err returns all faults joined, one per line, or nil if there are none.
 func (f *Faults) Err() error {
 	all := make([]error, len(f.all))
 	for i, one := range f.all {
@@ -70,8 +71,8 @@ func (f *Faults) Err() error {
 	return errors.Join(all...)
 }
 
-// Complete sets the zero fields of o to their defaults and checks all values. It returns the faults,
-// to which the caller adds what depends on several keys.
+// Complete sets the zero fields of o to their defaults and validates each value. The caller adds
+// the checks that involve several keys to the result.
 func Complete(section string, o Options) *Faults {
 	s := &Section{Name: section}
 	o.Declare(s)
@@ -87,22 +88,22 @@ func Complete(section string, o Options) *Faults {
 	return f
 }
 
-// check returns what is wrong with the value by itself.
+// check validates the value against the key's choices or bounds.
 func (k *Key) check() error {
 	if k.oneOf != nil && !slices.Contains(k.oneOf, k.field.String()) {
-		return fmt.Errorf("%q is none of %s", k.field.String(), strings.Join(k.oneOf, ", "))
+		return fmt.Errorf("%q is not one of %s", k.field.String(), strings.Join(k.oneOf, ", "))
 	}
 	if !k.field.CanInt() {
 		return nil
 	}
 	n := k.field.Int()
 	switch {
-	case n >= k.least && n <= k.most:
+	case n >= k.minValue && n <= k.maxValue:
 		return nil
-	case k.least == 0 && n < 0:
+	case k.minValue == 0 && n < 0:
 		return fmt.Errorf("%s is negative", k.text(n))
-	case n < k.least && !k.bounded:
-		return fmt.Errorf("%s is less than %s", k.text(n), k.text(k.least))
+	case n < k.minValue && !k.bounded:
+		return fmt.Errorf("%s is less than %s", k.text(n), k.text(k.minValue))
 	}
-	return fmt.Errorf("%s is not between %s and %s", k.text(n), k.text(k.least), k.text(k.most))
+	return fmt.Errorf("%s is not between %s and %s", k.text(n), k.text(k.minValue), k.text(k.maxValue))
 }

@@ -16,11 +16,11 @@ type node struct {
 	line     int
 	start    int // offset of the value, or of the table's header
 	value    any
-	children []*node // of a table, by line
-	elements []*node // of an array of tables
+	children []*node // a table's keys, in line order
+	elements []*node // set for an array of tables
 }
 
-// parse reads a TOML text.
+// parse parses a TOML document.
 func parse(text string) (*node, error) {
 	var top map[string]toml.Primitive
 	md, err := toml.Decode(text, &top)
@@ -41,7 +41,7 @@ func children(md *toml.MetaData, text string, table map[string]toml.Primitive) [
 	var all []*node
 	for name, p := range table {
 		n := &node{name: toml.Key{name}.String()}
-		// Reading a value that has been parsed as a value of the same form does not fail.
+		// Decoding an already parsed value into its own type cannot fail.
 		_ = md.PrimitiveDecode(p, &n.value)
 		n.line, n.start = position(md, text, p)
 		switch n.value.(type) {
@@ -68,24 +68,24 @@ func children(md *toml.MetaData, text string, table map[string]toml.Primitive) [
 // errPosition is never seen by a user.
 var errPosition = errors.New("position")
 
-// positioner fails to read any value: the TOML library says in errors alone where a value is.
+// positioner always fails to decode, because the TOML library exposes positions only in errors.
 type positioner struct{}
 
 func (*positioner) UnmarshalTOML(any) error { return errPosition }
 
-// position returns the line of a value and its offset; 0 if the library does not know them.
+// position returns a value's line and offset, or zeros if the library does not know them.
 func position(md *toml.MetaData, text string, p toml.Primitive) (line, start int) {
 	perr, ok := errors.AsType[toml.ParseError](md.PrimitiveDecode(p, new(positioner)))
 	if !ok || perr.Position.Line == 0 {
 		return 0, 0
 	}
-	// The line of the library is where a text of several lines ends.
+	// For a multi-line string the library reports the last line, so count from the offset.
 	start = min(perr.Position.Start, len(text))
 	return 1 + strings.Count(text[:start], "\n"), start
 }
 
-// locateElements corrects the lines of all tables [[NAME]] but the last: the library has one
-// position for keys of the same name. Without the last table, the one before it is the last.
+// locateElements fixes the line numbers in an array of tables. The library keeps only the last
+// position of each key, so this repeatedly cuts off the last table and parses again.
 func (n *node) locateElements(text string) error {
 	for i := len(n.elements) - 1; i > 0; i-- {
 		text = text[:1+strings.LastIndex(text[:n.elements[i].start], "\n")]

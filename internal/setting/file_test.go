@@ -19,7 +19,7 @@ func (n *node) lines(path string) (all []string) {
 	return all
 }
 
-// Every key is found at its line, whatever form of TOML the file uses.
+// Every key gets the right line number, whichever TOML syntax the file uses.
 func TestLinesOfKeys(t *testing.T) {
 	for name, tc := range map[string]struct{ text, want string }{
 		"keys and tables": {"a = 1\n\n[b] # c = 2\nc = 3\n[b.d]\ne = 4\n", "a:1 b:3 b.c:4 b.d:5 b.d.e:6"},

@@ -10,16 +10,16 @@ import (
 	"github.com/BurntSushi/toml"
 )
 
-// Sections are the settings of one section or several.
+// Sections declares the settings of one or more sections.
 type Sections interface {
-	// Declare declares every section. It binds the fields of its receiver and changes none.
+	// Declare declares every section. It binds the receiver's fields without changing them.
 	Declare(s *Set)
 }
 
 // Config is the configuration of a program: a struct with a field for each setting.
 type Config interface {
 	Sections
-	// Check fills in what depends on other settings and reports what is wrong with them.
+	// Check fills in derived settings and reports validation errors to l.
 	Check(l *Loader)
 }
 
@@ -28,28 +28,28 @@ type Config interface {
 type Source struct {
 	File string   // path of a TOML file; empty for none
 	Env  []string // "NAME=value", as from os.Environ
-	// Flags are the values of flags, by the name of their key or by that of a Shared flag.
+	// Flags holds flag values, by key name or, for a Shared flag, by flag name.
 	Flags map[string]string
 }
 
-// Loader is a configuration that has been read, with the origin of each value and all faults.
+// Loader is the result of loading a configuration: the origin of each value, and all faults.
 type Loader struct {
 	Faults
 
-	set      Set
-	sections []*Section // with one for each table of the file
-	keys     map[string]*Key
-	origins  map[string]string    // of the keys that are not defaults, and of the sections in the file
-	reading  []*Fault             // of values that could not be read
-	unread   map[string]bool      // their keys
-	lines    map[string]int       // of the origins that are in the file
-	parts    map[string][]*Loader // of tables that are in the place of a section, by its name
+	set         Set
+	sections    []*Section // includes one for each [[table]] in the file
+	keys        map[string]*Key
+	origins     map[string]string    // for keys that were set and sections in the file
+	parseFaults []*Fault             // values that could not be parsed
+	unparsed    map[string]bool      // keys in parseFaults
+	lines       map[string]int       // line number of each origin in the file
+	parts       map[string][]*Loader // one for each table of a Repeated section, by name
 }
 
-// newLoader returns a loader that knows the settings of c, which have their defaults.
+// newLoader returns a loader bound to c, and sets c's fields to their defaults.
 func newLoader(c Sections) *Loader {
 	l := &Loader{
-		keys: map[string]*Key{}, origins: map[string]string{}, unread: map[string]bool{}, lines: map[string]int{},
+		keys: map[string]*Key{}, origins: map[string]string{}, unparsed: map[string]bool{}, lines: map[string]int{},
 		parts: map[string][]*Loader{},
 	}
 	c.Declare(&l.set)
@@ -59,13 +59,13 @@ func newLoader(c Sections) *Loader {
 	return l
 }
 
-// Load sets every field of c: to its default, or to the value from src. All faults are reported at
-// once by Err. Load reads the file and touches nothing else.
+// Load sets every field of c to its value in src, or else to its default. The result's Err reports
+// all faults together. Load reads the file and has no other side effects.
 func Load(c Config, src Source) *Loader {
 	l := newLoader(c)
 	if src.File != "" {
 		root, fault := readFile(src.File)
-		if fault != nil { // what else there is to say would be misleading
+		if fault != nil { // further faults would be misleading
 			l.all = []*Fault{fault}
 			return l
 		}
@@ -83,22 +83,22 @@ func Load(c Config, src Source) *Loader {
 	l.checkValues()
 	c.Check(l)
 	l.locate()
-	l.takeParts()
+	l.mergeParts()
 	return l
 }
 
-// checkValues checks the sections whose options do not do that themselves.
+// checkValues validates the sections that do not validate themselves.
 func (l *Loader) checkValues() {
 	for _, section := range l.sections {
 		for _, k := range section.keys {
-			if err := k.check(); err != nil && !section.own {
+			if err := k.check(); err != nil && !section.selfChecked {
 				l.Add(k.Name, "%w", err)
 			}
 		}
 	}
 }
 
-// bind gives the fields of a section their defaults and makes its keys known.
+// bind registers a section's keys and sets its fields to their defaults.
 func (l *Loader) bind(section *Section) {
 	l.sections = append(l.sections, section)
 	for _, k := range section.keys {
@@ -107,10 +107,10 @@ func (l *Loader) bind(section *Section) {
 	}
 }
 
-// Origin returns where the value of a key comes from, or "" if it is the default.
+// Origin returns where key was set, or "" if it has its default.
 func (l *Loader) Origin(key string) string { return l.origins[key] }
 
-// SectionOrigin returns where a value of the section comes from, or "" if it has only defaults.
+// SectionOrigin returns where one of the section's keys was set, or "" if none was.
 func (l *Loader) SectionOrigin(section string) string {
 	for _, key := range names(l.keys) {
 		if l.keys[key].Section() == section && l.origins[key] != "" {
@@ -120,7 +120,7 @@ func (l *Loader) SectionOrigin(section string) string {
 	return ""
 }
 
-// Set gives a key a value that comes from origin.
+// Set sets key to v and records its origin.
 func (l *Loader) Set(key, origin string, v any) {
 	l.origins[key] = origin
 	if err := l.keys[key].set(v); err != nil {
@@ -128,14 +128,13 @@ func (l *Loader) Set(key, origin string, v any) {
 	}
 }
 
-// Fault reports that a key has no valid value because of what comes from origin. Other faults of the
-// key are then left out.
+// Fault reports that origin gives key an invalid value. It suppresses the key's validation faults.
 func (l *Loader) Fault(origin, key string, err error) {
-	l.unread[key] = true
-	l.reading = append(l.reading, &Fault{Origin: origin, Key: key, Err: err})
+	l.unparsed[key] = true
+	l.parseFaults = append(l.parseFaults, &Fault{Origin: origin, Key: key, Err: err})
 }
 
-// at returns the origin of what is in a line of the file.
+// at records and returns the origin for a line of the file.
 func (l *Loader) at(path string, line int) string {
 	origin := fmt.Sprintf("%s:%d", path, line)
 	l.lines[origin] = line
@@ -148,17 +147,17 @@ func (l *Loader) locate() {
 	checked := slices.DeleteFunc(l.all, func(f *Fault) bool {
 		repeated := seen[f.Error()]
 		seen[f.Error()] = true
-		return repeated || l.unread[f.Key]
+		return repeated || l.unparsed[f.Key]
 	})
 	for _, f := range checked {
 		if k := l.keys[f.Key]; k != nil && k.Flag != "" && f.Err.Error() == "is required" {
-			f.Err = fmt.Errorf("is required: set it, or give --%s", k.Flag)
+			f.Err = fmt.Errorf("is required: set it, or pass --%s", k.Flag)
 		}
 		for name := f.Key; f.Origin == "" && name != ""; name = name[:max(0, strings.LastIndexByte(name, '.'))] {
 			f.Origin = l.origins[name]
 		}
 	}
-	l.all = append(l.reading, checked...)
+	l.all = append(l.parseFaults, checked...)
 }
 
 func readFile(path string) (*node, *Fault) {
@@ -176,7 +175,7 @@ func readFile(path string) (*node, *Fault) {
 	return root, nil
 }
 
-// readTable takes the values of a table of the file.
+// readTable applies the values in one table of the file.
 func (l *Loader) readTable(path, prefix string, table *node) {
 	for _, n := range table.children {
 		key, origin := prefix+n.name, l.at(path, n.line)
@@ -207,7 +206,7 @@ func (l *Loader) readTable(path, prefix string, table *node) {
 
 func (l *Loader) readTables(path string, t *tables, n *node) {
 	for i, o := range t.grow(len(n.elements)) {
-		section := &Section{Name: fmt.Sprintf("%s[%d]", t.name, i), Help: t.help, own: true, table: true}
+		section := &Section{Name: fmt.Sprintf("%s[%d]", t.name, i), Help: t.help, selfChecked: true, table: true}
 		o.Declare(section)
 		l.bind(section)
 		l.origins[section.Name] = l.at(path, n.elements[i].line)
@@ -247,8 +246,7 @@ func (l *Loader) repeatedOf(name string) *repeated {
 	return nil
 }
 
-// unknown returns the error for a key or section that does not exist, with the nearest one that
-// does.
+// unknown returns the error for an unknown key or section, and suggests the closest match.
 func (l *Loader) unknown(name string, section bool) error {
 	if section {
 		sections := map[string]bool{}
@@ -274,13 +272,13 @@ func (l *Loader) unknown(name string, section bool) error {
 	return fmt.Errorf("unknown key: did you mean %s?", best)
 }
 
-// Variable returns the variable of a key: WEIR_SOCKET_PATH for socket.path.
+// Variable returns a key's environment variable, such as WEIR_SOCKET_PATH for socket.path.
 func (s *Set) Variable(key string) string {
 	return s.Prefix + strings.ToUpper(strings.ReplaceAll(key, ".", "_"))
 }
 
-// readVariables takes the values of variables. An empty variable is ignored. One that begins like
-// those of a section and belongs to no key is a fault; other variables may be somebody else's.
+// readVariables applies environment variables, ignoring empty ones. An unknown variable is a fault
+// only if it has a section's prefix, since others may belong to another program.
 func (l *Loader) readVariables(env []string) {
 	byName := map[string]string{}
 	for _, section := range l.set.sections {
@@ -303,24 +301,24 @@ func (l *Loader) readVariables(env []string) {
 		case value == "" || known && key == "":
 		case known:
 			l.Set(key, name, value)
-		case l.ofSection(name):
+		case l.hasSectionPrefix(name):
 			hint := l.set.Program + " config show lists the keys"
 			if best := Nearest(name, names(byName)); best != "" {
 				hint = "did you mean " + best + "?"
 			}
-			l.reading = append(l.reading, &Fault{Origin: name, Err: errors.New("no key has this variable: " + hint)})
+			l.parseFaults = append(l.parseFaults, &Fault{Origin: name, Err: errors.New("unknown variable: " + hint)})
 		}
 	}
 }
 
-// ofSection reports whether a variable begins like those of a section.
-func (l *Loader) ofSection(name string) bool {
+// hasSectionPrefix reports whether a variable name starts with the prefix of some section.
+func (l *Loader) hasSectionPrefix(name string) bool {
 	return slices.ContainsFunc(l.set.sections, func(s *Section) bool {
 		return s.Name != "" && strings.HasPrefix(name, l.set.Variable(s.Name)+"_")
 	})
 }
 
-// readShared gives the value of a shared flag or variable to the key that it is for.
+// readShared applies a shared flag or variable to the key that Choose selects.
 func (l *Loader) readShared(shared *Shared, src Source) {
 	value, set := src.Flags[shared.Flag]
 	origin := "--" + shared.Flag
@@ -337,7 +335,7 @@ func (l *Loader) readShared(shared *Shared, src Source) {
 	}
 }
 
-// flagOf returns how the origin of a value from the command line is written.
+// flagOf returns the origin for a value set on the command line.
 func flagOf(k *Key) string {
 	if k.Flag == "" {
 		return "--" + k.Name
@@ -345,10 +343,10 @@ func flagOf(k *Key) string {
 	return "--" + k.Flag
 }
 
-// Nearest returns the name that the given one is most likely a misspelling of, or "".
+// Nearest returns the entry in all that is closest to the misspelled name, or "" if none is close.
 func Nearest(name string, all []string) string {
 	last := name[strings.LastIndexAny(name, "._")+1:]
-	best, at := "", min(4, 2+len(last)/3) // a third of it may be wrong
+	best, at := "", min(4, 2+len(last)/3) // allow typos in about a third of the name
 	for _, one := range all {
 		if d := distance(name, one); d < at {
 			best, at = one, d

@@ -83,7 +83,7 @@ func (a *app) Check(l *Loader) {
 	}
 }
 
-// load loads text as a file, and replaces the path in the errors by F.
+// load loads text as a file. In the returned errors, the path is replaced with F.
 func load(t *testing.T, text string, src Source) (*app, *Loader, string) {
 	t.Helper()
 	src.File = filepath.Join(t.TempDir(), "f.toml")
@@ -168,7 +168,7 @@ func TestFlagsBeatVariablesBeatTheFile(t *testing.T) {
 	}
 }
 
-func TestFaultsHaveTheirPlace(t *testing.T) {
+func TestFaultsReportTheirOrigin(t *testing.T) {
 	for name, tc := range map[string]struct {
 		text string
 		src  Source
@@ -178,10 +178,9 @@ func TestFaultsHaveTheirPlace(t *testing.T) {
 			"[main]\nsize = \"-1B\"\nlevel = \"x\"\n[[queue]]\npath = \"/a\"\nkeep = 5\n[[queue]]\nkep = " +
 				"3\n[sink]\npending = 11\n",
 			Source{},
-			"F:2: main.size: -1B is negative\nF:3: main.level: \"x\" is none of low, high\n" +
-				"F:6: queue[0].keep: 5B is less than 4KiB\nF:7: queue[1].path: is required\n" +
-				"F:8: queue[1].kep: unknown key: did you mean queue[1].keep?\n" +
-				"F:10: sink.pending: 11 is not between 1 and 10",
+			"F:2: main.size: -1B is negative\nF:3: main.level: \"x\" is not one of low, high\nF:6: queue[0].keep: " +
+				"5B is less than 4KiB\nF:7: queue[1].path: is required\nF:8: queue[1].kep: unknown key: did you " +
+				"mean queue[1].keep?\nF:10: sink.pending: 11 is not between 1 and 10",
 		},
 		"a value that cannot be read has one fault": {
 			"[main]\ncount = \"x\"\n",
@@ -217,8 +216,8 @@ func TestFaultsHaveTheirPlace(t *testing.T) {
 		"variable": {
 			"",
 			Source{Env: []string{"APP_MAIN_COUNT=9", "APP_MAIN_CONT=1"}},
-			"APP_MAIN_CONT: no key has this variable: did you mean APP_MAIN_COUNT?\n" +
-				"APP_MAIN_COUNT: main.count: 9 is not between 1 and 5",
+			"APP_MAIN_CONT: unknown variable: did you mean APP_MAIN_COUNT?\nAPP_MAIN_COUNT: main.count: 9 is not " +
+				"between 1 and 5",
 		},
 		"flag": {
 			"",
@@ -243,7 +242,7 @@ func TestFaultsHaveTheirPlace(t *testing.T) {
 	}
 }
 
-// An update takes what a running program can change, and keeps the rest.
+// Update applies the reloadable keys and keeps the current values of the rest.
 func TestUpdate(t *testing.T) {
 	was, _, _ := load(t, "name = \"a\"\n[sink]\npending = 2\n", Source{})
 	is, _, _ := load(t, "name = \"b\"\n[main]\nlevel = \"high\"\n[sink]\npending = 3\n", Source{})
@@ -257,7 +256,8 @@ func TestUpdate(t *testing.T) {
 	}
 }
 
-// The template is the default as it is, but for its examples, and with every key uncommented.
+// Apart from its examples, the template yields the defaults, both as written and with every key
+// uncommented.
 func TestTemplateIsTheDefault(t *testing.T) {
 	var b strings.Builder
 	if err := Template(&b, new(app)); err != nil {
@@ -296,7 +296,7 @@ func TestSafeAddress(t *testing.T) {
 		"http://u:p@h/a#b":                                    "http://h/a",
 		"nats://u:p@a:1, tls://t@b":                           "nats://a:1,tls://b",
 		"postgres://u:p@a:1,b:2/d":                            "postgres://a:1,b:2/d",
-		"postgresql://u:p@a:1,b:2,c/d":                        hidden, // net/url cannot read it
+		"postgresql://u:p@a:1,b:2,c/d":                        hidden, // net/url cannot parse it
 		"postgres://u@a:1/d?sslmode=x":                        "postgres://a:1/d?sslmode=" + hidden,
 		"https://hooks.example/in/T0AB1CD2E/abcdefghijklmnop": "https://hooks.example/in/(hidden)/(hidden)",
 		"https://h/api/v1/{segment}/records":                  "https://h/api/v1/{segment}/records",

@@ -9,16 +9,16 @@ import (
 	"strings"
 )
 
-// repeated is a section that a file can have several times, as tables [[name]].
+// repeated is a section that may appear several times, as [[name]] tables.
 type repeated struct {
 	name string
 	list reflect.Value // a slice
 	all  func() []Sections
 }
 
-// Repeated lets a file have tables [[name]], each with the sections below it, in place of the
-// section [name]. Load makes list as long as the file has tables of that name, and reads each like a
-// file of its own with one such section. The program's Check checks them, each with its loader from
+// Repeated lets a file replace the [name] section with several [[name]] tables, each with its own
+// subsections. Load adds one element to list per table, and reads each table as if it were the only
+// such section in a separate file. The program's Check validates them, using the loaders from
 // Loader.Parts.
 func Repeated[T any, P interface {
 	*T
@@ -37,10 +37,10 @@ func Repeated[T any, P interface {
 	})
 }
 
-// Parts returns a loader for each table [[name]] of the file.
+// Parts returns a loader for each [[name]] table in the file.
 func (l *Loader) Parts(name string) []*Loader { return l.parts[name] }
 
-// readRepeated reads the tables that n consists of.
+// readRepeated reads each table in n.
 func (l *Loader) readRepeated(path string, r *repeated, n *node) {
 	r.list.Set(reflect.MakeSlice(r.list.Type(), len(n.elements), len(n.elements)))
 	for i, c := range r.all() {
@@ -52,9 +52,9 @@ func (l *Loader) readRepeated(path string, r *repeated, n *node) {
 	}
 }
 
-// takeParts takes over the faults of the parts and puts all into the order of the file. Those from
-// elsewhere follow.
-func (l *Loader) takeParts() {
+// mergeParts collects the parts' faults and sorts all faults by line. Faults without a line come
+// last.
+func (l *Loader) mergeParts() {
 	for _, parts := range l.parts {
 		for _, part := range parts {
 			part.locate()
@@ -69,7 +69,7 @@ func (l *Loader) takeParts() {
 	})
 }
 
-// isReplaced reports whether the file has tables in place of the section with this name.
+// isReplaced reports whether the file replaces section with repeated tables.
 func (l *Loader) isReplaced(section string) bool {
 	for name := range l.parts {
 		if section == name || strings.HasPrefix(section, name+".") {
@@ -79,26 +79,26 @@ func (l *Loader) isReplaced(section string) bool {
 	return false
 }
 
-// inPart returns the name of a key or section of a part.
-func inPart(name string, i int, key string) string {
+// partKey returns the name of a key or section in part i, such as sink[1].type.
+func partKey(name string, i int, key string) string {
 	return fmt.Sprintf("%s[%d]%s", name, i, strings.TrimPrefix(key, name))
 }
 
-// update is Update for one list. The list is changed as a whole or, if any of it needs a restart, not
-// at all: otherwise a table could get the values of another one.
-func (r *repeated) update(inForce *repeated) (changed, restart []string) {
-	was, is := inForce.all(), r.all()
+// update is Update for one list. If any change needs a restart, the whole list keeps its current
+// values; otherwise a reordered table could receive another table's values.
+func (r *repeated) update(current *repeated) (changed, restart []string) {
+	was, is := current.all(), r.all()
 	whole := len(was) == len(is)
 	for i := 0; whole && i < len(is); i++ {
 		some, others := Update(was[i], is[i])
 		for _, key := range some {
-			changed = append(changed, inPart(r.name, i, key))
+			changed = append(changed, partKey(r.name, i, key))
 		}
 		whole = len(others) == 0
 	}
 	if whole {
 		return changed, nil
 	}
-	r.list.Set(inForce.list)
+	r.list.Set(current.list)
 	return nil, []string{r.name}
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// station is a section that a file can have several times.
+// station is a section that may be repeated.
 type station struct {
 	Name string
 	Sink remote
@@ -19,7 +19,7 @@ func (s *station) Declare(set *Set) {
 	set.Options("station.sink", "Where it sends.", &s.Sink)
 }
 
-// line is a configuration with one station or several.
+// line is a configuration with one or more stations.
 type line struct {
 	One  station
 	Many []station
@@ -104,7 +104,7 @@ func TestUpdateOfRepeatedSections(t *testing.T) {
 	for _, tc := range []struct {
 		name, is         string
 		changed, restart []string
-		pending          int // of the first one, afterwards
+		pending          int // the first station's value after the update
 	}{
 		{"nothing", a + b, nil, nil, 2},
 		{"a value", strings.Replace(a, "2", "5", 1) + b, []string{"station[0].sink.pending"}, nil, 5},

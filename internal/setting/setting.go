@@ -1,17 +1,17 @@
-// Package setting declares the settings of a program, each once: its name, the field it sets, its
-// default, its bounds and what it does. Everything else follows from these declarations: reading a
-// file, variables and flags (Load), the faults that are reported, the values in force (Settings),
-// a commented file with every default (Template) and the reference page (Reference).
+// Package setting lets a program declare each setting once, with its name, field, default, bounds
+// and help. Everything else is derived from the declarations: loading and validating a file,
+// environment variables and flags (Load), the effective values (Loader.Values), a commented file of
+// defaults (Template) and the reference page (Reference).
 //
 // A section of a file is a struct with a Declare method:
 //
 //	func (o *Options) Declare(s *setting.Section) {
 //		s.Text("topic", &o.Topic, "", "Topic of each message. Empty: none.")
-//		s.Int("max_pending", &o.MaxPending, 4096, "Records that may wait for their ack.").Between(1, 65536)
+//		s.Int("max_pending", &o.MaxPending, 4096, "Maximum number of unacked records.").Between(1, 65536)
 //	}
 //
-// A package that is also used without a configuration file calls Complete, which gives zero fields
-// their defaults and checks the values.
+// A package that is also used without a configuration file calls Complete, which sets zero fields
+// to their defaults and validates the values.
 package setting
 
 import (
@@ -24,15 +24,15 @@ import (
 
 // Options are the settings of one section.
 type Options interface {
-	// Declare declares every setting. It binds the fields of its receiver and changes none.
+	// Declare declares every setting. It binds the receiver's fields without changing them.
 	Declare(s *Section)
 }
 
-// Set is all settings of a program.
+// Set holds all of a program's settings.
 type Set struct {
-	// Program is what the command line calls the program, and Prefix what its variables begin with.
+	// Program is the command's name, and Prefix is the prefix of its environment variables.
 	Program, Prefix string
-	// Reload is the command that makes a running program read its configuration again.
+	// Reload is the command that reloads the configuration of a running program.
 	Reload string
 
 	sections []*Section
@@ -46,52 +46,52 @@ type Section struct {
 	Name string // empty for the keys before the first section
 	Help string
 
-	keys   []*Key
-	reload bool
-	own    bool // its Options check the values, and zero means the default
-	table  bool // [[NAME]]
+	keys        []*Key
+	reload      bool
+	selfChecked bool // its Options validate the values, and zero means the default
+	table       bool // [[NAME]]
 }
 
 // Key is one setting.
 type Key struct {
-	Name string // with its section, like drain.linger
+	Name string // includes the section, as in drain.linger
 	Help string // full sentences
-	// Reload: a running program takes a new value. Other keys need a restart.
+	// Reload is set if the key can be changed without a restart.
 	Reload bool
-	// Flag and Variable are short names besides the variable that every key has; empty for none.
+	// Flag and Variable are optional short names, in addition to the variable that every key has.
 	Flag, Variable string
 
-	field       reflect.Value
-	def         reflect.Value
-	least, most int64
-	bounded     bool // most was declared
-	bytes       bool // the number is a size
-	oneOf       []string
-	example     string
-	show        func(string) string // hides what is secret; nil for none
+	field              reflect.Value
+	def                reflect.Value
+	minValue, maxValue int64
+	bounded            bool // a maximum was declared
+	bytes              bool // the number is a size
+	oneOf              []string
+	example            string
+	show               func(string) string // redacts secrets; nil if there are none
 }
 
-// Shared is a flag and a variable that set one of several keys, or something else.
+// Shared is a flag and variable whose target key is chosen at load time.
 type Shared struct {
 	Flag, Help string
 	Variable   string // empty for none
 	List       bool   // the flag can be repeated; its values are joined with commas
-	// Choose returns the name of the key that value is for. It runs after everything else was read. It
-	// returns "" if it has used the value itself, or has reported a fault.
+	// Choose returns the key to set to value, or "" if it has consumed the value itself or reported
+	// a fault. It runs after everything else has been read.
 	Choose func(l *Loader, origin, value string) string
 }
 
-// Section adds a section whose values are checked as they are.
+// Section adds a section that Load validates. A zero value in it does not mean the default.
 func (s *Set) Section(name, help string) *Section {
 	section := &Section{Name: name, Help: help}
 	s.sections = append(s.sections, section)
 	return section
 }
 
-// Options adds the section of o. Its values are checked by o itself, with Complete.
+// Options adds a section for o, which must validate its own values with Complete.
 func (s *Set) Options(name, help string, o Options) *Section {
 	section := s.Section(name, help)
-	section.own = true
+	section.selfChecked = true
 	o.Declare(section)
 	return section
 }
@@ -104,7 +104,7 @@ func (s *Set) Share(shared Shared, keys ...*Key) {
 	}
 }
 
-// Flag is a flag of the command line that sets a key, or one of several.
+// Flag describes a command-line flag that sets a key.
 type Flag struct {
 	Name, Help string
 	Source     string // its name in Source.Flags
@@ -132,7 +132,7 @@ func (s *Set) isShared(k *Key) bool {
 	return slices.ContainsFunc(s.shared, func(shared *Shared) bool { return shared.Flag == k.Flag })
 }
 
-// all returns the sections, and for each kind of table an empty one.
+// all returns the sections, plus an empty section for each array of tables.
 func (s *Set) all() []*Section {
 	all := slices.Clone(s.sections)
 	for _, t := range s.tables {
@@ -141,22 +141,22 @@ func (s *Set) all() []*Section {
 	return all
 }
 
-// tables are the tables [[name]], of which a file may have any number.
+// tables is an array of [[name]] tables, of any length.
 type tables struct {
 	name, help string
-	at         int                   // sections before it
-	grow       func(n int) []Options // makes the list n long
+	at         int                   // number of sections declared before it
+	grow       func(n int) []Options // replaces the list with one of length n
 	empty      func() Options
 }
 
 func (t *tables) template() *Section {
-	section := &Section{Name: t.name, Help: t.help, table: true, own: true}
+	section := &Section{Name: t.name, Help: t.help, table: true, selfChecked: true}
 	t.empty().Declare(section)
 	return section
 }
 
-// Tables adds the tables [[name]]. Load makes list as long as the file has tables of that name.
-// Their values are checked by the program, with Complete.
+// Tables adds an array of [[name]] tables. Load adds one element to list per table. The program
+// must validate them with Complete.
 func Tables[T any, P interface {
 	*T
 	Options
@@ -176,75 +176,76 @@ func Tables[T any, P interface {
 	})
 }
 
-// Reloadable says that a running program takes new values of the keys declared after it.
+// Reloadable marks the keys declared after this call as changeable without a restart.
 func (s *Section) Reloadable() { s.reload = true }
 
-// Key returns the key with this name, which is without the section; nil if there is none.
+// Key returns the key with the given name, relative to the section, or nil.
 func (s *Section) Key(name string) *Key {
 	for _, k := range s.keys {
-		if k.Name == below(s.Name, name) {
+		if k.Name == qualify(s.Name, name) {
 			return k
 		}
 	}
 	return nil
 }
 
-// longest is the longest time that a setting can have. Adding it to a time does not overflow.
-const longest = 100 * 365 * 24 * time.Hour
+// maxDuration limits duration settings, so that adding one to a time cannot overflow.
+const maxDuration = 100 * 365 * 24 * time.Hour
 
 func (s *Section) add(name string, field, def any, help string) *Key {
 	k := &Key{
-		Name: below(s.Name, name), Help: help, Reload: s.reload,
-		field: reflect.ValueOf(field).Elem(), def: reflect.ValueOf(def), least: math.MinInt64, most: math.MaxInt64,
+		Name: qualify(s.Name, name), Help: help, Reload: s.reload,
+		field: reflect.ValueOf(field).Elem(), def: reflect.ValueOf(def),
+		minValue: math.MinInt64, maxValue: math.MaxInt64,
 	}
 	s.keys = append(s.keys, k)
 	return k
 }
 
-// Text declares a text.
+// Text declares a string.
 func (s *Section) Text(name string, field *string, def, help string) *Key {
 	return s.add(name, field, def, help)
 }
 
-// Choice declares a text that is one of values. The first is the default.
+// Choice declares a string that must be one of values. The first is the default.
 func (s *Section) Choice(name string, field *string, help string, values ...string) *Key {
 	k := s.add(name, field, values[0], help)
 	k.oneOf = values
 	return k
 }
 
-// Bool declares a setting that is false unless it is set.
+// Bool declares a boolean that defaults to false.
 func (s *Section) Bool(name string, field *bool, help string) *Key {
 	return s.add(name, field, false, help)
 }
 
-// Int declares a whole number.
+// Int declares an integer.
 func (s *Section) Int(name string, field *int, def int, help string) Number[int] {
 	return Number[int]{s.add(name, field, def, help)}
 }
 
-// Size declares a number of bytes. It is not negative.
+// Size declares a non-negative number of bytes.
 func (s *Section) Size(name string, field *int64, def int64, help string) Number[int64] {
 	k := s.add(name, field, def, help)
-	k.least, k.bytes = 0, true
+	k.minValue, k.bytes = 0, true
 	return Number[int64]{k}
 }
 
 // Bytes is Size for a field of type int.
 func (s *Section) Bytes(name string, field *int, def int, help string) Number[int] {
 	k := s.add(name, field, def, help)
-	k.least, k.bytes = 0, true
+	k.minValue, k.bytes = 0, true
 	return Number[int]{k}
 }
 
-// Time declares a duration. It is not negative.
+// Time declares a non-negative duration.
 func (s *Section) Time(name string, field *time.Duration, def time.Duration, help string) Number[time.Duration] {
 	k := s.add(name, field, def, help)
-	k.least, k.most = 0, int64(longest)
+	k.minValue, k.maxValue = 0, int64(maxDuration)
 	return Number[time.Duration]{k}
 }
 
-// Texts declares a list of texts.
+// Texts declares a list of strings.
 func (s *Section) Texts(name string, field *[]string, def []string, help string) *Key {
 	return s.add(name, field, def, help)
 }
@@ -254,7 +255,7 @@ func (s *Section) IDs(name string, field *[]uint32, help string) *Key {
 	return s.add(name, field, []uint32(nil), help)
 }
 
-// Map declares a table of names and texts.
+// Map declares a table of strings.
 func (s *Section) Map(name string, field *map[string]string, help string) *Key {
 	return s.add(name, field, map[string]string(nil), help)
 }
@@ -262,15 +263,15 @@ func (s *Section) Map(name string, field *map[string]string, help string) *Key {
 // Number is a key whose value has bounds.
 type Number[T int | int64 | time.Duration] struct{ *Key }
 
-// Between sets both bounds, which are allowed values.
-func (n Number[T]) Between(least, most T) *Key {
-	n.least, n.most, n.bounded = int64(least), int64(most), true
+// Between sets inclusive bounds.
+func (n Number[T]) Between(minValue, maxValue T) *Key {
+	n.minValue, n.maxValue, n.bounded = int64(minValue), int64(maxValue), true
 	return n.Key
 }
 
 // AtLeast sets the smallest allowed value.
-func (n Number[T]) AtLeast(least T) *Key {
-	n.least = int64(least)
+func (n Number[T]) AtLeast(minValue T) *Key {
+	n.minValue = int64(minValue)
 	return n.Key
 }
 
@@ -280,34 +281,33 @@ func (k *Key) Short(flag, variable string) *Key {
 	return k
 }
 
-// Reloads says that a running program takes a new value.
+// Reloads marks the key as changeable without a restart.
 func (k *Key) Reloads() *Key {
 	k.Reload = true
 	return k
 }
 
-// Example is a value, written as in a file, with which the template sets the key. Other keys are
+// Example sets the key's value in the template, in TOML syntax. Keys without an example are
 // commented out there.
 func (k *Key) Example(value string) *Key {
 	k.example = value
 	return k
 }
 
-// Address says that the text is one address or several, which are shown without user, password and
-// the values of the query.
+// Address marks the value as one or more addresses, which are displayed through SafeAddress.
 func (k *Key) Address() *Key {
 	k.show = SafeAddress
 	return k
 }
 
-// Secret says that no value is ever shown. The names of a table are.
+// Secret marks the value as never to be displayed. For a table, the keys are still shown.
 func (k *Key) Secret() *Key {
 	k.show = func(string) string { return hidden }
 	return k
 }
 
-// NamesSecret says that the text names a file or variable that holds a secret. Somebody may have put the
-// secret itself there, so that the value is shown only if it is certainly a name.
+// NamesSecret marks the value as the name of a file or variable that holds a secret. A user may
+// have entered the secret itself by mistake, so the value is shown only if it is clearly a name.
 func (k *Key) NamesSecret() *Key {
 	k.show = SafeName
 	return k
@@ -316,8 +316,8 @@ func (k *Key) NamesSecret() *Key {
 // Section returns the name of the section that the key is in.
 func (k *Key) Section() string { return k.Name[:max(0, strings.LastIndex(k.Name, "."))] }
 
-// below returns the name of a key or section in another section.
-func below(section, name string) string {
+// qualify prefixes name with section.
+func qualify(section, name string) string {
 	if section == "" {
 		return name
 	}

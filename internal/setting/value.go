@@ -18,8 +18,8 @@ import (
 
 var durationType = reflect.TypeFor[time.Duration]()
 
-// set puts v into the field: a value of a TOML file, or the text of a variable or flag. The error
-// does not repeat v if the key is secret.
+// set stores v in the field. v is a TOML value, or a string from a variable or flag. If the key is
+// secret, the error does not include v.
 func (k *Key) set(v any) error {
 	var err error
 	if k.bytes {
@@ -27,7 +27,7 @@ func (k *Key) set(v any) error {
 	} else {
 		err = set(k.field, v)
 	}
-	if err != nil && k.show != nil { // what was meant for another key may be secret, too
+	if err != nil && k.show != nil { // a value of the wrong type may still be a secret
 		return errors.New("has a value of the wrong type")
 	}
 	return err
@@ -46,7 +46,7 @@ func set(field reflect.Value, v any) error {
 	switch field.Kind() {
 	case reflect.String:
 		if !isText {
-			return fmt.Errorf("%v is not text: put it in quotes", v)
+			return fmt.Errorf("%v is not a string: put it in quotes", v)
 		}
 		field.SetString(text)
 		return nil
@@ -115,7 +115,7 @@ func setList(field reflect.Value, v any) error {
 	switch v := v.(type) {
 	case []any:
 		items = v
-	case string: // of a variable or flag
+	case string: // from a variable or flag
 		for s := range strings.SplitSeq(v, ",") {
 			if s = strings.TrimSpace(s); s != "" {
 				items = append(items, s)
@@ -137,13 +137,13 @@ func setList(field reflect.Value, v any) error {
 func setMap(field reflect.Value, v any) error {
 	table, ok := v.(map[string]any)
 	if !ok {
-		return fmt.Errorf("%v is not a table of names and texts", v)
+		return fmt.Errorf("%v is not a table of strings", v)
 	}
 	m := reflect.MakeMap(field.Type())
 	for key, item := range table {
 		text, ok := item.(string)
 		if !ok {
-			return fmt.Errorf("%s: %v is not text: put it in quotes", key, item)
+			return fmt.Errorf("%s: %v is not a string: put it in quotes", key, item)
 		}
 		m.SetMapIndex(reflect.ValueOf(key), reflect.ValueOf(text))
 	}
@@ -151,7 +151,7 @@ func setMap(field reflect.Value, v any) error {
 	return nil
 }
 
-// text returns a number as a person writes it.
+// text formats n with the key's unit.
 func (k *Key) text(n int64) string {
 	switch {
 	case k.field.Type() == durationType:
@@ -164,10 +164,10 @@ func (k *Key) text(n int64) string {
 
 const hidden = "(hidden)"
 
-// value returns the value as a file has it, without what is secret.
+// value returns the value in TOML syntax, with secrets redacted.
 func (k *Key) value() string { return k.format(k.field, k.show) }
 
-// full returns the value as a file has it.
+// full returns the value in TOML syntax, unredacted.
 func (k *Key) full() string { return k.format(k.field, nil) }
 
 func (k *Key) format(v reflect.Value, show func(string) string) string {
@@ -206,7 +206,7 @@ func (k *Key) format(v reflect.Value, show func(string) string) string {
 	}
 }
 
-// quote writes a basic string of TOML.
+// quote returns s as a TOML basic string.
 func quote(s string) string {
 	var b strings.Builder
 	b.WriteByte('"')
@@ -226,8 +226,8 @@ func quote(s string) string {
 
 var variableName = regexp.MustCompile(`^[A-Z_][A-Z0-9_]*$`)
 
-// SafeName returns the name of a file or variable, or a text that hides it if it could be something
-// else: a name of a file has a slash, and a name of a variable is in capitals.
+// SafeName returns text if it is clearly a file name (it contains a slash), a variable name (it is
+// upper case) or a credential. Otherwise it returns a placeholder.
 func SafeName(text string) string {
 	if strings.Contains(text, "/") || variableName.MatchString(text) || strings.HasPrefix(text, Credential) {
 		return text
@@ -235,22 +235,22 @@ func SafeName(text string) string {
 	return hidden
 }
 
-// Credential begins the name of a file that systemd passes to a service (LoadCredential=).
+// Credential is the prefix for a file that systemd passes to a service (LoadCredential=).
 const Credential = "credential:"
 
-// LooksSecret reports whether a part of the path of an address may be a token, as webhooks have it: it is
-// long, or has digits or capitals among other letters.
+// LooksSecret reports whether a URL path segment could be a token, as in webhook URLs: it is long,
+// or fairly long and contains digits or capitals.
 func LooksSecret(part string) bool {
 	if strings.ContainsAny(part, "{}") {
-		return false // a place that is filled in
+		return false // a placeholder
 	}
 	mixed := strings.ContainsAny(part, "0123456789") || strings.ToLower(part) != part
 	return len(part) >= 16 || len(part) >= 8 && mixed
 }
 
-// SafeAddress returns an address, or several with commas between them, without user, password,
-// fragment, the values of the query and the parts of the path that may be tokens. An address that
-// cannot be read is hidden as a whole.
+// SafeAddress redacts a comma-separated list of addresses. It removes the user, password, fragment,
+// query values and path segments that could be tokens. An address that cannot be parsed is hidden
+// entirely.
 func SafeAddress(text string) string {
 	all := strings.Split(text, ",")
 	if slices.ContainsFunc(all, func(s string) bool { return !strings.Contains(s, "://") }) {

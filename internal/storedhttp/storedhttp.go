@@ -1,5 +1,5 @@
-// Package storedhttp is the form in which a record holds a whole HTTP request. docs/sources.md,
-// "The stored request", specifies it. The HTTP source writes it and the HTTP sink replays it.
+// Package storedhttp encodes a whole HTTP request as a record. The format is specified in
+// docs/sources.md, "The stored request". The HTTP source writes it and the HTTP sink replays it.
 package storedhttp
 
 import (
@@ -17,19 +17,19 @@ import (
 )
 
 const (
-	// MaxHeadBytes bounds what a request has beside its body: the method, the target, and the names
-	// and values of its header fields.
+	// MaxHeadBytes limits the combined size of the method, the target, and the header names and
+	// values.
 	MaxHeadBytes = 32 << 10
-	// maxFields bounds the number of header fields, and the values of each.
+	// maxFields limits the number of header fields, and the number of values per field.
 	maxFields = 256
-	// Overhead is more than what the record needs beside the body.
+	// Overhead is an upper bound on the size of a record minus its body.
 	Overhead = 64 << 10
 
 	form = "weir-http-1"
 )
 
-// tag is the tag of self-described CBOR (55799), and prefix is how every stored request begins: the
-// tag, the head of an array of five elements, and the first element, the name of the form.
+// tag is the self-described CBOR tag (55799). Every stored request starts with prefix: the tag, the
+// head of a five-element array, and the first element, which names the format.
 const (
 	tag    = "\xd9\xd9\xf7"
 	prefix = tag + "\x85" + "\x6b" + form
@@ -49,10 +49,10 @@ var (
 // Request is an HTTP request.
 type Request struct {
 	_ struct{} `cbor:",toarray"`
-	// Form is the name and version of the form; Encode sets it.
+	// Form is the name and version of the format. Encode sets it.
 	Form   string
 	Method string
-	// Target is the path and the query as in the first line of the request, like "/v1/logs?a=b".
+	// Target is the path and query from the request line, such as "/v1/logs?a=b".
 	Target string
 	// Header has only fields for which Carried is true, under their canonical names.
 	Header http.Header
@@ -62,7 +62,7 @@ type Request struct {
 // Is reports whether a record claims to be a stored request.
 func Is(record []byte) bool { return bytes.HasPrefix(record, []byte(prefix)) }
 
-// Encode returns the record that holds r. It refuses what Decode would refuse.
+// Encode encodes r as a record. It rejects anything that Decode would reject.
 func Encode(r *Request) ([]byte, error) {
 	r.Form = form
 	if err := r.check(); err != nil {
@@ -76,10 +76,10 @@ func Encode(r *Request) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// Decode reads a record that Encode made. It shares no memory with the record.
+// Decode decodes a record produced by Encode. The result shares no memory with the record.
 func Decode(record []byte) (*Request, error) {
 	if !Is(record) {
-		return nil, errors.New("stored request: the record does not begin like one")
+		return nil, errors.New("stored request: the record lacks the format prefix")
 	}
 	r := new(Request)
 	if err := decoding.Unmarshal(record[len(tag):], r); err != nil {
@@ -104,13 +104,13 @@ func (r *Request) check() error {
 		return wrong("method %.20q: only POST, PUT, PATCH and DELETE are stored", r.Method)
 	}
 	if n := r.headBytes(); n > MaxHeadBytes {
-		return wrong("the target and the header have %d bytes, %d are possible", n, MaxHeadBytes)
+		return wrong("the target and header are %d bytes; the limit is %d", n, MaxHeadBytes)
 	}
 	if err := checkTarget(r.Target); err != nil {
 		return wrong("%w", err)
 	}
 	if len(r.Header) > maxFields {
-		return wrong("the header has %d fields, %d are possible", len(r.Header), maxFields)
+		return wrong("the header has %d fields; the limit is %d", len(r.Header), maxFields)
 	}
 	for name, values := range r.Header {
 		if !Carried(name) || textproto.CanonicalMIMEHeaderKey(name) != name || !validName(name) {
@@ -123,7 +123,7 @@ func (r *Request) check() error {
 	return nil
 }
 
-// checkTarget refuses a target that could lead out of the path that the receiver's address has.
+// checkTarget rejects a target that could escape the path of the sink's URL.
 func checkTarget(target string) error {
 	u, err := url.ParseRequestURI(target)
 	if err != nil || !strings.HasPrefix(target, "/") || !utf8.ValidString(target) {
@@ -151,7 +151,7 @@ func validName(s string) bool {
 	})
 }
 
-// Storable reports whether requests of this method are stored: those that bring something.
+// Storable reports whether requests with this method are stored. Only methods that write are.
 func Storable(method string) bool {
 	switch method {
 	case http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete:
@@ -160,8 +160,8 @@ func Storable(method string) bool {
 	return false
 }
 
-// Carried reports whether a header field with this canonical name is stored and replayed. Fields
-// that concern one connection, the message's length, cookies and what weir itself sets are not.
+// Carried reports whether the header field with this canonical name is stored and replayed.
+// Hop-by-hop fields, the content length, cookies and fields that weir sets itself are not.
 func Carried(name string) bool {
 	switch name {
 	case "Connection", "Keep-Alive", "Te", "Trailer", "Transfer-Encoding", "Upgrade", "Content-Length", "Host",

@@ -17,7 +17,7 @@ func example() *Request {
 	}
 }
 
-func TestTheStoredFormIsTheDocumentedOne(t *testing.T) {
+func TestEncodingMatchesTheDocs(t *testing.T) {
 	got, err := Encode(example())
 	if err != nil {
 		t.Fatal(err)
@@ -42,7 +42,7 @@ func TestTheStoredFormIsTheDocumentedOne(t *testing.T) {
 	}
 }
 
-func TestAStoredRequestComesBackWhole(t *testing.T) {
+func TestStoredRequestRoundTrip(t *testing.T) {
 	for _, r := range []*Request{
 		example(),
 		{Method: "DELETE", Target: "/"},
@@ -111,7 +111,7 @@ func TestBadRequestsAreNeitherStoredNorRead(t *testing.T) {
 	}
 }
 
-func TestOnlyTheStrictFormIsRead(t *testing.T) {
+func TestDecodeRejectsMalformedRecords(t *testing.T) {
 	good, err := Encode(example())
 	if err != nil {
 		t.Fatal(err)
@@ -119,7 +119,7 @@ func TestOnlyTheStrictFormIsRead(t *testing.T) {
 	head := prefix + "\x64POST\x61/"
 	for name, bad := range map[string]string{
 		"cut short":         string(good[:len(good)-1]),
-		"more behind it":    string(good) + "\x00",
+		"trailing bytes":    string(good) + "\x00",
 		"another version":   strings.Replace(string(good), "http-1", "http-2", 1),
 		"a name twice":      head + "\xa2\x61A\x81\x61x\x61A\x81\x61y" + "\x40",
 		"a map without end": head + "\xbf\x61A\x81\x61x\xff" + "\x40",
@@ -133,7 +133,7 @@ func TestOnlyTheStrictFormIsRead(t *testing.T) {
 		}
 	}
 	if _, err := Decode([]byte(head + "\xa0\x40")); err != nil {
-		t.Errorf("the form that the cases above break is refused: %v", err)
+		t.Errorf("the valid base case was rejected: %v", err)
 	}
 }
 

@@ -1,5 +1,5 @@
-// Package testaddr gives tests addresses of this machine that nothing else takes, for daemons that
-// must be told a port and find it free again after a restart.
+// Package testaddr reserves local addresses for tests whose daemons need a fixed port that is still
+// free after a restart.
 package testaddr
 
 import (
@@ -9,15 +9,15 @@ import (
 	"testing"
 )
 
-// The ports are below those that systems give to programs that ask for any port, so only another
-// test could take one. Each even port is the lock of the odd one behind it.
+// The ports are below the ephemeral range, so only another test could take one. Each even port
+// serves as the lock for the next odd port.
 const (
 	first = 12000
 	last  = 32000
 )
 
-// Reserve returns a host:port of this machine that is free for TCP and UDP, and that no other caller
-// of Reserve gets before the test has ended.
+// Reserve returns a loopback host:port that is free for TCP and UDP. No other caller of Reserve
+// gets it until the test ends.
 func Reserve(t testing.TB) string {
 	t.Helper()
 	for range last - first {
@@ -43,7 +43,7 @@ func free(address string) bool {
 	if err != nil {
 		return false
 	}
-	defer func() { _ = l.Close() }() // it held the port, and no more
+	defer func() { _ = l.Close() }() // only a probe
 	u, err := net.ListenPacket("udp", address)
 	if err != nil {
 		return false

@@ -1,6 +1,6 @@
 //go:build linux
 
-// Package testclock gives tests programs whose wall clock they can set.
+// Package testclock builds programs whose wall clock a test can set.
 package testclock
 
 import (
@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// clockSource goes into package time of the program. It moves the wall clock by the seconds in a file
-// and leaves the monotonic one alone, as setting the clock of a machine does.
+// clockSource is added to the program's time package. It shifts the wall clock by the number of
+// seconds in a file and leaves the monotonic clock alone, just like setting the system clock.
 const clockSource = `package time
 
 import (
@@ -50,8 +50,8 @@ func wallOffset() int64 {
 }
 `
 
-// Build builds the program in the working directory with a wall clock that a Clock sets, and returns
-// its path.
+// Build builds the program in the working directory so that a Clock controls its wall clock. It
+// returns the path of the binary.
 func Build(t testing.TB, tags string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -97,17 +97,17 @@ type Clock struct {
 	file string
 }
 
-// New returns a clock that is right.
+// New returns a clock set to the real time.
 func New(t testing.TB) Clock {
 	c := Clock{t, filepath.Join(t.TempDir(), "offset")}
 	c.Set(0)
 	return c
 }
 
-// Env is the variable that names the clock.
+// Env returns the environment entry that makes a program use c.
 func (c Clock) Env() string { return "WALL_CLOCK_OFFSET=" + c.file }
 
-// Set moves the clock by offset from the right time.
+// Set sets the clock's offset from the real time.
 func (c Clock) Set(offset time.Duration) {
 	c.t.Helper()
 	f, err := os.OpenFile(c.file, os.O_CREATE|os.O_WRONLY, 0o600)

@@ -1,5 +1,5 @@
-// Package tlsdial connects to a weir on another machine, with the address and the variables that all
-// client libraries share (docs/wire.md, "Over the network").
+// Package tlsdial connects to a remote weir, using the address format and environment variables
+// that all client libraries share (docs/wire.md, "Over the network").
 package tlsdial
 
 import (
@@ -17,14 +17,14 @@ import (
 	"github.com/weir-agent/weir/ingest/frame"
 )
 
-// Scheme begins the address of a weir on another machine, where else the path of a socket stands.
+// Scheme is the prefix that distinguishes a remote address from a socket path.
 const Scheme = "weir+tls://"
 
-// Is reports whether address is one of another machine.
+// Is reports whether address is remote.
 func Is(address string) bool { return strings.HasPrefix(address, Scheme) }
 
-// Dial connects to an address that begins with Scheme and proves who we are, with the files that
-// WEIR_TLS_CERT, WEIR_TLS_KEY and WEIR_TLS_CA name. They are read each time.
+// Dial connects to an address that starts with Scheme. It authenticates with the files named by
+// WEIR_TLS_CERT, WEIR_TLS_KEY and WEIR_TLS_CA, which it reads on every call.
 func Dial(ctx context.Context, address string) (net.Conn, error) {
 	host := strings.TrimPrefix(address, Scheme)
 	if _, _, err := net.SplitHostPort(host); err != nil {
@@ -42,7 +42,7 @@ func Dial(ctx context.Context, address string) (net.Conn, error) {
 		}
 		conf.RootCAs = x509.NewCertPool()
 		if !conf.RootCAs.AppendCertsFromPEM(ca) {
-			return nil, fmt.Errorf("WEIR_TLS_CA: %s holds no certificate in PEM form", name)
+			return nil, fmt.Errorf("WEIR_TLS_CA: %s contains no PEM certificate", name)
 		}
 	}
 	d := tls.Dialer{Config: conf}
@@ -50,20 +50,20 @@ func Dial(ctx context.Context, address string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := ask(ctx, nc); err != nil {
-		return nil, fmt.Errorf("%s did not let us in: %w", host, errors.Join(err, nc.Close()))
+	if err := checkHealth(ctx, nc); err != nil {
+		return nil, fmt.Errorf("%s did not accept the connection: %w", host, errors.Join(err, nc.Close()))
 	}
 	return nc, nil
 }
 
-// ask makes a health check. The daemon looks at our certificate after our side of the handshake is over,
-// so its answer is what tells that we may push.
-func ask(ctx context.Context, nc net.Conn) error {
+// checkHealth performs a health check. The daemon verifies the client certificate after the client
+// has finished its handshake, so only a reply proves that it was accepted.
+func checkHealth(ctx context.Context, nc net.Conn) error {
 	defer context.AfterFunc(ctx, func() { _ = nc.SetDeadline(time.Unix(1, 0)) })()
-	question := frame.AppendHealthCheck(nil)
-	if _, err := nc.Write(question); err != nil {
+	buf := frame.AppendHealthCheck(nil)
+	if _, err := nc.Write(buf); err != nil {
 		return err
 	}
-	_, err := io.ReadFull(nc, question) // the answer is as long
+	_, err := io.ReadFull(nc, buf) // the reply has the same length
 	return err
 }

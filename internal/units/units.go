@@ -1,4 +1,4 @@
-// Package units reads sizes and times as people write them in configurations and flags.
+// Package units parses and formats human-readable sizes and durations.
 package units
 
 import (
@@ -9,14 +9,14 @@ import (
 	"time"
 )
 
-// byName is what a unit of a size is worth; letters in lower case.
+// byName maps lower-case size units to bytes.
 var byName = map[string]int64{
 	"": 1, "b": 1,
 	"kb": 1e3, "mb": 1e6, "gb": 1e9, "tb": 1e12,
 	"kib": 1 << 10, "mib": 1 << 20, "gib": 1 << 30, "tib": 1 << 40,
 }
 
-// ParseSize reads a size as people write it: "64MiB", "1.5 GB", "4096".
+// ParseSize parses a size such as "64MiB", "1.5 GB" or "4096".
 func ParseSize(text string) (int64, error) {
 	t := strings.TrimSpace(text)
 	i := strings.IndexFunc(t, func(r rune) bool { return (r < '0' || r > '9') && r != '.' && r != '-' })
@@ -32,8 +32,8 @@ func ParseSize(text string) (int64, error) {
 	return int64(n * float64(unit)), nil
 }
 
-// ParseDuration reads a time as people write it: "200ms", "1.5h", "1h 30m", "7d". A day has 24
-// hours, a week 7 days.
+// ParseDuration parses a duration such as "200ms", "1.5h", "1h 30m" or "7d". A day is 24 hours and
+// a week is 7 days.
 func ParseDuration(text string) (time.Duration, error) {
 	t := strings.ReplaceAll(text, " ", "")
 	var days float64
@@ -46,7 +46,7 @@ func ParseDuration(text string) (time.Duration, error) {
 			continue
 		}
 		n, err := strconv.ParseFloat(head, 64)
-		if err != nil || !(math.Abs(n) <= maxDays) { // NaN, too
+		if err != nil || !(math.Abs(n) <= maxDays) { // also rejects NaN
 			return 0, notDuration(text)
 		}
 		days += n * u.days
@@ -62,14 +62,14 @@ func ParseDuration(text string) (time.Duration, error) {
 	return d + time.Duration(days*24*float64(time.Hour)), nil
 }
 
-// maxDays is under the largest time there is.
+// maxDays is slightly less than the largest time.Duration.
 const maxDays = 100_000
 
 func notDuration(text string) error {
 	return fmt.Errorf(`%q is not a duration: write it like "200ms", "30s", "5m" or "7d"`, text)
 }
 
-// FormatDuration writes a duration without the parts that are zero: 1m, not 1m0s.
+// FormatDuration formats d without trailing zero units: 1m, not 1m0s.
 func FormatDuration(d time.Duration) string {
 	s := d.String()
 	if strings.HasSuffix(s, "m0s") {
@@ -81,7 +81,7 @@ func FormatDuration(d time.Duration) string {
 	return s
 }
 
-// FormatSize writes a number of bytes exactly, with the largest unit that divides it.
+// FormatSize formats n bytes exactly, in the largest unit that divides n.
 func FormatSize(n int64) string {
 	for _, u := range []struct {
 		bytes int64
@@ -94,7 +94,7 @@ func FormatSize(n int64) string {
 	return fmt.Sprintf("%dB", n)
 }
 
-// RoundSize writes a number of bytes for a person, with three digits.
+// RoundSize formats n bytes, rounded to three significant digits.
 func RoundSize(n int64) string {
 	v, unit := float64(n), "B"
 	for _, u := range []string{"KiB", "MiB", "GiB", "TiB"} {
@@ -112,7 +112,7 @@ func RoundSize(n int64) string {
 	return fmt.Sprintf("%.3g %s", v, unit)
 }
 
-// RoundTime returns a time for people, in its two largest units, like "3 h 10 min".
+// RoundTime formats d in at most its two largest units, such as "3 h 10 min".
 func RoundTime(d time.Duration) string {
 	type unit struct {
 		name string

@@ -36,7 +36,7 @@ func TestParseSize(t *testing.T) {
 	}
 }
 
-func TestSizesAreWritten(t *testing.T) {
+func TestSizeFormatting(t *testing.T) {
 	for n, want := range map[int64][2]string{
 		0: {"0B", "0 B"}, 1000: {"1000B", "1000 B"}, 1536: {"1536B", "1.5 KiB"}, 1<<20 - 1: {"1048575B", "1024 KiB"},
 		64 << 20: {"64MiB", "64 MiB"}, 1000 << 20: {"1000MiB", "1000 MiB"}, 10 << 30: {"10GiB", "10 GiB"},
@@ -47,7 +47,7 @@ func TestSizesAreWritten(t *testing.T) {
 	}
 }
 
-func TestDurationsAreWritten(t *testing.T) {
+func TestDurationFormatting(t *testing.T) {
 	for d, want := range map[time.Duration]string{
 		0: "0s", time.Minute: "1m", time.Hour: "1h", 90 * time.Second: "1m30s", 10 * time.Hour: "10h",
 	} {

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Closed reports whether the peer has closed a connection. A peer that has only shut down its
-// sending direction has not: it may still read.
+// Closed reports whether the peer has closed the connection. A half-close does not count, since the
+// peer may still be reading.
 func Closed(nc *net.UnixConn) bool {
 	closed := true
 	raw, err := nc.SyscallConn()
@@ -20,19 +20,19 @@ func Closed(nc *net.UnixConn) bool {
 	return err != nil || closed
 }
 
-// WaitClosed waits until the peer has closed a connection, or this side has. Nobody may read from
-// the connection meanwhile.
+// WaitClosed blocks until either side closes the connection. It must not be called concurrently
+// with a read.
 func WaitClosed(nc *net.UnixConn) {
 	raw, err := nc.SyscallConn()
 	if err == nil {
-		_ = raw.Read(hungUp) // it fails only on what this side has closed
+		_ = raw.Read(hungUp) // fails only if this side closed the connection
 	}
 }
 
-// hungUp reports whether both directions of a connection have ended.
+// hungUp reports whether both directions of a connection are closed.
 func hungUp(fd uintptr) bool {
 	for {
-		state := []unix.PollFd{{Fd: int32(fd)}} // it asks for no events: a hang-up is always told
+		state := []unix.PollFd{{Fd: int32(fd)}} // no events: poll always reports a hang-up
 		_, err := unix.Poll(state, 0)
 		if !errors.Is(err, unix.EINTR) {
 			return err != nil || state[0].Revents != 0

@@ -19,7 +19,7 @@ func peer(fd int) (Credentials, error) {
 	return c, nil
 }
 
-// newSocket makes a Unix socket that a child process does not inherit.
+// newSocket creates a Unix socket that child processes do not inherit.
 func newSocket() (int, error) {
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM, 0)
 	if err != nil {
@@ -32,8 +32,8 @@ func newSocket() (int, error) {
 	return fd, nil
 }
 
-// bindPrivate gives the socket its name and then socketMode. In between nobody can connect:
-// connect(2) is refused before listen(2).
+// bindPrivate binds the socket and then sets socketMode. This is not a race, because connect(2) is
+// refused until listen(2).
 func bindPrivate(fd int, path string) error {
 	if err := unix.Bind(fd, &unix.SockaddrUnix{Name: path}); err != nil {
 		return fmt.Errorf("unix socket: bind %s: %w", path, err)

@@ -14,13 +14,13 @@ func peer(fd int) (Credentials, error) {
 	return Credentials{UID: cred.Uid, GID: cred.Gid, PID: cred.Pid}, nil
 }
 
-// newSocket makes a Unix socket that a child process does not inherit.
+// newSocket creates a Unix socket that child processes do not inherit.
 func newSocket() (int, error) {
 	return unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 }
 
-// bindPrivate gives the socket its name with socketMode: Linux gives the name the mode of the
-// socket's own inode, so that the name is born with it.
+// bindPrivate binds the socket with socketMode. Linux creates the file with the mode of the
+// socket's inode, so it never has a wider mode.
 func bindPrivate(fd int, path string) error {
 	if err := unix.Fchmod(fd, socketMode); err != nil {
 		return fmt.Errorf("unix socket: set the mode of the socket: %w", err)

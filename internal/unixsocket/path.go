@@ -1,5 +1,5 @@
-// Package unixsocket makes listening Unix sockets that nobody but their owner can reach at any
-// instant, and asks the kernel who is at the other end of one.
+// Package unixsocket creates listening Unix sockets that are private to their owner from the start,
+// and looks up peer credentials.
 package unixsocket
 
 import (
@@ -7,16 +7,16 @@ import (
 	"fmt"
 )
 
-// MaxPathBytes is the room in sockaddr_un.sun_path without its NUL.
+// MaxPathBytes is the size of sockaddr_un.sun_path, excluding the NUL.
 const MaxPathBytes = 107
 
-// CheckPath refuses what no socket can be named.
+// CheckPath rejects a socket path that is empty or too long.
 func CheckPath(path string) error {
 	switch {
 	case path == "":
-		return errors.New("unix socket: it has no path")
+		return errors.New("unix socket: no path given")
 	case len(path) > MaxPathBytes:
-		return fmt.Errorf("unix socket: the path has %d bytes, the operating system takes %d: %s", len(path),
+		return fmt.Errorf("unix socket: the path is %d bytes long; the system limit is %d: %s", len(path),
 			MaxPathBytes, path)
 	}
 	return nil

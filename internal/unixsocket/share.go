@@ -11,16 +11,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The modes of a shared socket: who can connect besides root.
+// Modes for Share. Root can always connect.
 const (
 	ModeOwner     = "0600"
 	ModeGroup     = "0660"
 	ModeEverybody = "0666"
 )
 
-// Share lets others connect to the socket, which only its owner can do before. The group is a name or
-// a number; empty leaves the socket the group of this process. They also need access to the socket's
-// folder.
+// Share lets users other than the owner connect. group is a name or a number; if it is empty, the
+// socket keeps the process's group. The users also need access to the socket's directory.
 func (s *Socket) Share(mode, group string) error {
 	bits := map[string]uint32{ModeOwner: 0o600, ModeGroup: 0o660, ModeEverybody: 0o666}[mode]
 	if bits == 0 {
@@ -28,7 +27,7 @@ func (s *Socket) Share(mode, group string) error {
 	}
 	var st unix.Stat_t
 	if err := unix.Lstat(s.path, &st); err != nil || idOf(&st) != s.id {
-		return fmt.Errorf("unix socket: %s was replaced while it was made", s.path)
+		return fmt.Errorf("unix socket: %s was replaced while it was being created", s.path)
 	}
 	if group != "" {
 		gid, err := groupID(group)
@@ -36,7 +35,8 @@ func (s *Socket) Share(mode, group string) error {
 			return fmt.Errorf("unix socket: %w", err)
 		}
 		if err := unix.Lchown(s.path, -1, gid); err != nil {
-			return fmt.Errorf("unix socket: give %s to the group %s: %w: this process's user must be a member of it",
+			return fmt.Errorf("unix socket: change the group of %s to %s: %w: this process's user must be a "+
+				"member of it",
 				s.path, group, err)
 		}
 	}

@@ -17,8 +17,8 @@ import (
 	"github.com/weir-agent/weir/internal/ownership"
 )
 
-// ErrInUse says that another process listens on the socket, or is about to.
-var ErrInUse = errors.New("unix socket: it is in use")
+// ErrInUse means that another process is listening on the socket, or is about to.
+var ErrInUse = errors.New("unix socket: already in use")
 
 const (
 	lockSuffix = ".lock"
@@ -29,15 +29,14 @@ const (
 
 // Socket is a listening Unix socket that this process owns.
 //
-// Who may own the path is decided by an flock on PATH.lock, held for life, so of
-// many starters exactly one goes on; the lock file stays, since removing it would
-// let two processes lock two files of that name. The socket is made in
-// steps such that nobody else can connect at any instant:
+// The owner holds an flock on PATH.lock until Close, so if several processes start concurrently,
+// exactly one succeeds. The lock file is never removed, since that would let two processes lock
+// different files with the same name. The socket is created so that no other user can connect at
+// any point:
 //
-//  1. socket(2), then fchmod to 0600: Linux gives a bound name the mode of the
-//     socket's own inode, so the name is born with it;
-//  2. bind(2): the name exists, but connect(2) is refused before listen(2);
-//  3. the name is looked at without following links: it is a socket, ours, 0600;
+//  1. socket(2), then fchmod to 0600: Linux creates the file with the mode of the socket's inode;
+//  2. bind(2): the file exists, but connect(2) is refused until listen(2);
+//  3. lstat(2) verifies that the file is a socket, is ours and has mode 0600;
 //  4. listen(2).
 type Socket struct {
 	*net.UnixListener
@@ -45,20 +44,20 @@ type Socket struct {
 	lock *os.File
 	id   fileID
 	once sync.Once
-	err  error // of Close
+	err  error // result of Close
 }
 
-// fileID tells files apart.
+// fileID identifies a file.
 type fileID struct{ dev, ino uint64 }
 
-// Listen takes the path, whose folder must exist, for this process: it locks, clears away a stale
-// socket and listens. ErrInUse: another process has it. What is there and is not a socket stays,
-// and is an error.
+// Listen locks path, removes a stale socket and listens. The directory must exist. Listen returns
+// ErrInUse if another process owns the path. If something other than a socket is there, Listen
+// leaves it alone and fails.
 func Listen(path string) (*Socket, error) {
 	if err := CheckPath(path); err != nil {
 		return nil, err
 	}
-	// Who can write to the folder can put another socket in the place of this one.
+	// Anyone who can write to the directory can replace the socket.
 	if err := ownership.CheckFolder(filepath.Dir(path), true); err != nil {
 		return nil, fmt.Errorf("unix socket: %w", err)
 	}
@@ -76,8 +75,8 @@ func Listen(path string) (*Socket, error) {
 	return s, nil
 }
 
-// lockBeside takes the lock of a socket path without waiting: ErrInUse if
-// another process has it. A link, or what is no plain file of ours, is refused.
+// lockBeside locks a socket path without blocking, and returns ErrInUse if another process holds
+// the lock. The lock file must be a regular file owned by this user, not a symlink.
 func lockBeside(path string) (*os.File, error) {
 	name := path + lockSuffix
 	fd, err := unix.Open(name, unix.O_RDWR|unix.O_CREAT|unix.O_NOFOLLOW|unix.O_CLOEXEC|unix.O_NONBLOCK, socketMode)
@@ -87,10 +86,10 @@ func lockBeside(path string) (*os.File, error) {
 	file := os.NewFile(uintptr(fd), name)
 	var st unix.Stat_t
 	if err := unix.Fstat(fd, &st); err != nil {
-		return nil, errors.Join(fmt.Errorf("unix socket: look at the lock %s: %w", name, err), file.Close())
+		return nil, errors.Join(fmt.Errorf("unix socket: stat the lock %s: %w", name, err), file.Close())
 	}
 	if st.Mode&unix.S_IFMT != unix.S_IFREG || int(st.Uid) != os.Geteuid() {
-		return nil, errors.Join(fmt.Errorf("unix socket: the lock %s is not a plain file of this user", name),
+		return nil, errors.Join(fmt.Errorf("unix socket: the lock %s is not a regular file owned by this user", name),
 			file.Close())
 	}
 	if err := unix.Flock(fd, unix.LOCK_EX|unix.LOCK_NB); err != nil {
@@ -104,8 +103,8 @@ func lockBeside(path string) (*os.File, error) {
 	return file, nil
 }
 
-// removeStale removes a socket of ours that nobody listens on. Whatever else is
-// at path stays, and is an error.
+// removeStale removes a socket that this user owns and that has no listener. Anything else at path
+// is left alone and causes an error.
 func removeStale(path string) error {
 	var st unix.Stat_t
 	err := unix.Lstat(path, &st)
@@ -113,15 +112,15 @@ func removeStale(path string) error {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
 	case err != nil:
-		return fmt.Errorf("unix socket: look at %s: %w", path, err)
+		return fmt.Errorf("unix socket: stat %s: %w", path, err)
 	case st.Mode&unix.S_IFMT != unix.S_IFSOCK:
-		return fmt.Errorf("unix socket: %s exists and is not a socket: it is left alone", path)
+		return fmt.Errorf("unix socket: %s exists and is not a socket; not removing it", path)
 	case int(st.Uid) != os.Geteuid():
-		return fmt.Errorf("unix socket: the socket %s belongs to user id %d: it is left alone", path, st.Uid)
+		return fmt.Errorf("unix socket: the socket %s belongs to user id %d; not removing it", path, st.Uid)
 	}
 	conn, err := net.Dial("unix", path)
 	if err == nil {
-		return errors.Join(fmt.Errorf("%w: something answers at %s", ErrInUse, path), conn.Close())
+		return errors.Join(fmt.Errorf("%w: another process is listening at %s", ErrInUse, path), conn.Close())
 	}
 	if !errors.Is(err, unix.ECONNREFUSED) {
 		return fmt.Errorf("unix socket: cannot tell whether %s is in use: %w", path, err)
@@ -135,7 +134,7 @@ func removeStale(path string) error {
 func (s *Socket) listen() error {
 	fd, err := newSocket()
 	if err != nil {
-		return fmt.Errorf("unix socket: make a socket: %w", err)
+		return fmt.Errorf("unix socket: create a socket: %w", err)
 	}
 	file := os.NewFile(uintptr(fd), s.path)
 	defer file.Close()
@@ -151,44 +150,43 @@ func (s *Socket) listen() error {
 	}
 	unixListener, ok := l.(*net.UnixListener)
 	if !ok {
-		return errors.Join(fmt.Errorf("unix socket: %s is no Unix socket", s.path), l.Close(), s.unlink())
+		return errors.Join(fmt.Errorf("unix socket: %s is not a Unix socket", s.path), l.Close(), s.unlink())
 	}
 	s.UnixListener = unixListener
 	return nil
 }
 
-// bind gives the socket its name, which nobody can connect to yet, and makes
-// sure of its mode.
+// bind binds the socket, which does not accept connections yet, and verifies its mode.
 func (s *Socket) bind(fd int) error {
 	if err := bindPrivate(fd, s.path); err != nil {
 		return err
 	}
 	var st unix.Stat_t
 	if err := unix.Lstat(s.path, &st); err != nil {
-		return fmt.Errorf("unix socket: look at %s: %w", s.path, err)
+		return fmt.Errorf("unix socket: stat %s: %w", s.path, err)
 	}
 	s.id = idOf(&st)
 	if st.Mode&unix.S_IFMT != unix.S_IFSOCK || int(st.Uid) != os.Geteuid() {
-		return fmt.Errorf("unix socket: %s was replaced while it was made", s.path)
+		return fmt.Errorf("unix socket: %s was replaced while it was being created", s.path)
 	}
 	if mode := st.Mode &^ unix.S_IFMT; mode != socketMode {
-		return errors.Join(fmt.Errorf("unix socket: %s was made with mode %#o instead of %#o (check the umask)",
+		return errors.Join(fmt.Errorf("unix socket: %s was created with mode %#o instead of %#o (check the umask)",
 			s.path, mode, socketMode), s.unlink())
 	}
 	return nil
 }
 
-// idOf tells a file apart from others. The type of the device number differs between systems.
+// idOf returns a file's id. The type of the device number differs between systems.
 func idOf(st *unix.Stat_t) fileID { return fileID{dev: uint64(st.Dev), ino: st.Ino} }
 
-// unlink removes the name if it still is this socket's.
+// unlink removes the path if it still refers to this socket.
 func (s *Socket) unlink() error {
 	var st unix.Stat_t
 	if err := unix.Lstat(s.path, &st); err != nil {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
-		return fmt.Errorf("unix socket: look at %s: %w", s.path, err)
+		return fmt.Errorf("unix socket: stat %s: %w", s.path, err)
 	}
 	if idOf(&st) != s.id {
 		return nil
@@ -199,22 +197,23 @@ func (s *Socket) unlink() error {
 	return nil
 }
 
-// Close stops listening, removes the name and gives the lock back, in this
-// order, so that the next owner finds nothing of this one. A second call does nothing.
+// Close stops listening, removes the socket file and releases the lock, in that order, so the next
+// owner starts clean. Further calls do nothing.
 func (s *Socket) Close() error {
 	s.once.Do(func() { s.err = errors.Join(s.UnixListener.Close(), s.unlink(), s.lock.Close()) })
 	return s.err
 }
 
-// Credentials is who is at the other end of a socket.
+// Credentials identifies the peer of a socket.
 type Credentials struct {
 	UID, GID uint32
-	// PID is 0 where the kernel does not tell it. It is an observation: nothing may be allowed
-	// because of it.
+	// PID is 0 if the kernel does not report it. It is informational and must not be used for
+	// authorization.
 	PID int32
 }
 
-// Peer asks the kernel who made the connection, or who listened where this side made it.
+// Peer returns the credentials of the peer: the process that connected or, on the client side, the
+// one that listened.
 func Peer(nc *net.UnixConn) (Credentials, error) {
 	raw, err := nc.SyscallConn()
 	if err != nil {
@@ -231,11 +230,12 @@ func Peer(nc *net.UnixConn) (Credentials, error) {
 	return cred, nil
 }
 
-// DaemonUIDVariable names a user whom clients accept as the one who listens.
+// DaemonUIDVariable is the environment variable that holds an additional user id that clients
+// accept as the listener.
 const DaemonUIDVariable = "WEIR_DAEMON_UID"
 
-// CheckListener returns an error if the process that listens at path may be somebody else's than the
-// user expects. docs/wire.md, "Who listens", has the rule.
+// CheckListener returns an error if the process listening at path belongs to an unexpected user.
+// The rule is in docs/wire.md, "Who listens".
 func CheckListener(nc *net.UnixConn, path string) error {
 	cred, err := Peer(nc)
 	if err != nil {
@@ -248,6 +248,6 @@ func CheckListener(nc *net.UnixConn, path string) error {
 	if owner, ok := ownership.FolderOwner(filepath.Dir(path)); ok && owner == cred.UID {
 		return nil
 	}
-	return fmt.Errorf("unix socket: user id %d listens at %s, who may be anybody; if that is right, set %s=%d",
+	return fmt.Errorf("unix socket: user id %d listens at %s and is not trusted; if that user is expected, set %s=%d",
 		cred.UID, path, DaemonUIDVariable, cred.UID)
 }

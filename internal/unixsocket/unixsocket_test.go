@@ -20,21 +20,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Roles that this test binary plays as a process of its own.
+// Environment and user id for running this test binary as a child process.
 const (
 	roleVar   = "UNIXSOCKET_TEST_ROLE"
 	rolePath  = "UNIXSOCKET_TEST_PATH"
 	nobodyUID = 65534
 )
 
-// TestRole is not a test: it is what a child process runs.
+// TestRole is not a real test. It is the entry point of the child processes.
 func TestRole(t *testing.T) {
 	path := os.Getenv(rolePath)
 	switch os.Getenv(roleVar) {
 	case "":
 		t.Skip("runs in a child process only")
 	case "own":
-		// Take the socket, say so, and hold it until stdin ends.
+		// Listen, report the result, and keep the socket until stdin is closed.
 		s, err := Listen(path)
 		if err != nil {
 			os.Stdout.WriteString("refused: " + err.Error() + "\n")
@@ -52,7 +52,7 @@ func TestRole(t *testing.T) {
 		os.Stdout.WriteString("connected\n")
 		nc.Close()
 	case "knock":
-		// Connect over and over until stdin ends; say how often it worked.
+		// Keep connecting until stdin is closed, then report how many attempts succeeded.
 		over := make(chan struct{})
 		go func() {
 			new(bytes.Buffer).ReadFrom(os.Stdin)
@@ -76,14 +76,14 @@ func TestRole(t *testing.T) {
 	}
 }
 
-// child is a process of this test binary.
+// child is a child process running this test binary.
 type child struct {
 	cmd   *exec.Cmd
 	stdin interface{ Close() error }
 	out   *lines
 }
 
-// lines passes on what a process writes, line by line.
+// lines forwards a process's output line by line.
 type lines struct {
 	mu   sync.Mutex
 	part []byte
@@ -126,7 +126,7 @@ func startChild(t *testing.T, role, path string, attr *syscall.SysProcAttr) *chi
 	return c
 }
 
-// end lets the child finish.
+// end closes the child's stdin and waits for it to exit.
 func (c *child) end(t *testing.T) {
 	t.Helper()
 	c.stdin.Close()
@@ -144,9 +144,9 @@ func mode(t *testing.T, path string) os.FileMode {
 	return info.Mode()
 }
 
-// The name has its final mode from its birth on, whatever the umask, and nobody can connect
-// before the socket listens.
-func TestSocketIsBornPrivate(t *testing.T) {
+// The socket file is created with its final mode regardless of the umask, and refuses connections
+// until the socket listens.
+func TestSocketIsCreatedPrivate(t *testing.T) {
 	old := unix.Umask(0)
 	defer unix.Umask(old)
 	path := filepath.Join(t.TempDir(), "s")
@@ -170,10 +170,10 @@ func TestSocketIsBornPrivate(t *testing.T) {
 	}
 }
 
-// A name that was born with another mode is an error, and goes again.
-func TestUmaskThatTakesRightsOfTheOwner(t *testing.T) {
+// If the socket file is created with a different mode, bind fails and removes it.
+func TestBindRejectsRestrictiveUmask(t *testing.T) {
 	if runtime.GOOS != "linux" {
-		t.Skip("the umask plays no part here")
+		t.Skip("the umask does not apply on this platform")
 	}
 	path := filepath.Join(t.TempDir(), "s")
 	fd, err := newSocket()
@@ -187,12 +187,12 @@ func TestUmaskThatTakesRightsOfTheOwner(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("the name is left: %v", err)
+		t.Errorf("the socket file still exists: %v", err)
 	}
 }
 
-// Another user hammers the path while the socket is made and removed again and
-// again under the most generous umask.
+// Another user keeps trying to connect while the socket is repeatedly created and removed under
+// umask 0.
 func TestNoOtherUserConnectsAtAnyInstant(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root to be another user")
@@ -233,7 +233,7 @@ func TestNoOtherUserConnectsAtAnyInstant(t *testing.T) {
 	}
 }
 
-// TestSharedSocket: members of the group connect, others do not.
+// Members of the group can connect, and other users cannot.
 func TestSharedSocket(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root to be another user")
@@ -267,7 +267,7 @@ func TestSharedSocket(t *testing.T) {
 	}
 }
 
-// openToAll returns a folder that every user can look into, with its parents.
+// openToAll returns a directory that every user can reach and list.
 func openToAll(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -288,17 +288,17 @@ func openToAll(t *testing.T) string {
 	return dir
 }
 
-func TestWhatIsAtThePath(t *testing.T) {
+func TestListenOverExistingFiles(t *testing.T) {
 	tests := []struct {
 		name  string
 		put   func(t *testing.T, path string)
-		want  string // of the error; "" is none
+		want  string // part of the error; "" for success
 		inUse bool
-		keeps bool // what is at path is still there after a refusal
+		keeps bool // the file at path survives the failure
 	}{
 		{"nothing", func(*testing.T, string) {}, "", false, false},
 		{"stale socket", stale, "", false, false},
-		{"live socket of a stranger without a lock", live, "something answers", true, true},
+		{"live socket of a stranger without a lock", live, "another process is listening", true, true},
 		{"file", func(t *testing.T, path string) { write(t, path, "precious") }, "not a socket", false, true},
 		{"folder", func(t *testing.T, path string) { must(t, os.Mkdir(path, 0o700)) }, "not a socket", false, true},
 		{
@@ -314,12 +314,12 @@ func TestWhatIsAtThePath(t *testing.T) {
 			must(t, os.Symlink(path+".real", path+lockSuffix))
 		}, "open the lock", false, false},
 		{
-			"lock is a folder", func(t *testing.T, path string) { must(t, os.Mkdir(path+lockSuffix, 0o700)) },
+			"lock is a directory", func(t *testing.T, path string) { must(t, os.Mkdir(path+lockSuffix, 0o700)) },
 			"open the lock", false, false,
 		},
 		{
 			"lock is a pipe", func(t *testing.T, path string) { must(t, unix.Mkfifo(path+lockSuffix, 0o600)) },
-			"not a plain file", false, false,
+			"not a regular file", false, false,
 		},
 		{"lock left behind", func(t *testing.T, path string) { write(t, path+lockSuffix, "") }, "", false, false},
 	}
@@ -361,7 +361,7 @@ func write(t *testing.T, path, s string) {
 	must(t, os.WriteFile(path, []byte(s), 0o600))
 }
 
-// stale leaves a socket that nobody listens on.
+// stale leaves a socket file without a listener.
 func stale(t *testing.T, path string) {
 	t.Helper()
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
@@ -390,9 +390,8 @@ func TestSocketOfAnotherUserIsLeftAlone(t *testing.T) {
 	mode(t, path)
 }
 
-// Of twenty processes that start at once exactly one owns the socket, over what a
-// killed one left behind.
-func TestTwentyStartersLeaveOneOwner(t *testing.T) {
+// When twenty processes start concurrently over a stale socket, exactly one becomes the owner.
+func TestConcurrentListenHasOneWinner(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	stale(t, path)
 	const n = 20
@@ -406,7 +405,7 @@ func TestTwentyStartersLeaveOneOwner(t *testing.T) {
 		case got == "owner":
 			owners++
 		case !strings.Contains(got, ErrInUse.Error()):
-			t.Errorf("a starter says %q", got)
+			t.Errorf("a child reported %q", got)
 		}
 	}
 	nc, err := net.Dial("unix", path)
@@ -424,9 +423,9 @@ func TestTwentyStartersLeaveOneOwner(t *testing.T) {
 	must(t, s.Close())
 }
 
-// The lock decides, not what is at the path: a starter that finds a stale socket, or none, while
-// another one is about to listen must not go on.
-func TestTheLockDecides(t *testing.T) {
+// The lock determines the owner. Listen must fail while another process holds it, even if the
+// socket file is stale or missing.
+func TestLockDeterminesTheOwner(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	s, err := Listen(path)
 	must(t, err)
@@ -444,7 +443,7 @@ func TestTheLockDecides(t *testing.T) {
 	must(t, s.Close())
 }
 
-// A socket that was put in the place of ours is not removed with ours.
+// Close leaves alone a socket that has replaced ours.
 func TestCloseRemovesOnlyItsOwnSocket(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	s, err := Listen(path)
@@ -459,7 +458,7 @@ func TestLongestPathWorks(t *testing.T) {
 	dir := t.TempDir()
 	room := MaxPathBytes - len(dir) - 1
 	if room < 1 {
-		t.Skip("the temporary folder has a long name")
+		t.Skip("the temporary directory has a long name")
 	}
 	s, err := Listen(filepath.Join(dir, strings.Repeat("x", room)))
 	must(t, err)

@@ -16,14 +16,14 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
-// TestOutcomes: what a real server says to a batch, and what the sink makes of it.
+// Checks how the sink classifies a real server's responses.
 func TestOutcomes(t *testing.T) {
 	server := clickhousetest.Start(t, "")
 	const engine = " ENGINE = ReplacingMergeTree ORDER BY record_id"
 	server.Exec("CREATE TABLE numbers (n UInt64) ENGINE = TinyLog")
 	for i, tc := range []struct {
 		name   string
-		table  string // what follows CREATE TABLE name
+		table  string // the DDL after CREATE TABLE name
 		opts   Options
 		batch  sinks.Batch
 		want   string
@@ -62,7 +62,7 @@ func TestOutcomes(t *testing.T) {
 			sinktest.BatchOf("1", "bad"), "reject", "code 6: ",
 		},
 		{
-			"the same, alone", "", Options{Table: "strict"}, sinktest.BatchOf("bad"), "reject i", "code 6: ",
+			"the same, alone", "", Options{Table: "strict"}, sinktest.BatchOf("bad"), "reject", "code 6: ",
 		},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -95,7 +95,7 @@ func TestOutcomes(t *testing.T) {
 	}
 }
 
-// TestAllColumns: each column has what belongs there.
+// Every optional column gets the right value.
 func TestAllColumns(t *testing.T) {
 	server := clickhousetest.Start(t, "")
 	server.Exec("CREATE TABLE t (record_id String, payload String, s String, n UInt64, at DateTime) ENGINE = TinyLog")
@@ -114,9 +114,9 @@ func TestAllColumns(t *testing.T) {
 	}
 }
 
-// TestServerAway: the server is not there, comes, is killed with statements under way, and comes
-// again. Readers see each record once.
-func TestServerAway(t *testing.T) {
+// The server is down at first, and is later killed with statements in flight. Readers see each
+// record once.
+func TestDeliveryResumesAfterOutage(t *testing.T) {
 	server := clickhousetest.Start(t, "")
 	server.Exec(plainTable)
 	server.Kill()
@@ -133,17 +133,18 @@ func TestServerAway(t *testing.T) {
 	sinktest.WantOnce(t, server.Stored(), append(all, b)...)
 }
 
-// TestNoAnswerInTime: a server that holds the statement is given up.
-func TestNoAnswerInTime(t *testing.T) {
+// A statement to a stalled server times out and can be retried.
+func TestTimeout(t *testing.T) {
 	server := clickhousetest.Start(t, "")
 	server.Exec(plainTable)
 	proxy := sinktest.NewProxy(t, "tcp", server.Address)
 	s := sinktest.Open(t, New, Options{
-		URL: "clickhouse://weir@" + proxy.Address, PasswordFile: clickhousetest.PasswordFile(t), Timeout: 500 * time.Millisecond,
+		URL: "clickhouse://weir@" + proxy.Address, PasswordFile: clickhousetest.PasswordFile(t),
+		Timeout: 500 * time.Millisecond,
 	})
 	_, release := proxy.Stall()
 	b := sinktest.Batch("b", 5)
-	if o := s.Deliver(t.Context(), b)[0]; o.Verdict != sinks.Retry || o.Reason != "no answer in time" {
+	if o := s.Deliver(t.Context(), b)[0]; o.Verdict != sinks.Retry || o.Reason != "timed out waiting for a response" {
 		t.Errorf("%+v", o)
 	}
 	release()
@@ -152,8 +153,8 @@ func TestNoAnswerInTime(t *testing.T) {
 	sinktest.WantOnce(t, server.Stored(), b)
 }
 
-// TestCloseEndsConnections: a server that holds keeps Close no more than a moment.
-func TestCloseEndsConnections(t *testing.T) {
+// A stalled server does not block Close.
+func TestCloseWithStalledServer(t *testing.T) {
 	server := clickhousetest.Start(t, "")
 	server.Exec(plainTable)
 	proxy := sinktest.NewProxy(t, "tcp", server.Address)
@@ -172,20 +173,19 @@ func TestCloseEndsConnections(t *testing.T) {
 	if o := s.Deliver(ctx, sinktest.Batch("held", 1))[0]; o.Verdict != sinks.Retry {
 		t.Errorf("%+v", o)
 	}
-	sinktest.CloseInTime(t, s, 10*time.Second)
+	sinktest.CloseWithin(t, s, 10*time.Second)
 	if o := s.Deliver(t.Context(), sinktest.Batch("late", 1))[0]; o.Verdict != sinks.Retry {
 		t.Errorf("after Close: %+v", o)
 	}
 }
 
-// TestFilesAreReadAgain: a password file that is gone holds, and a new one counts from the next
-// connection on.
-func TestFilesAreReadAgain(t *testing.T) {
+// A missing password file holds delivery, and a new one takes effect on the next connection.
+func TestCredentialsAreReloaded(t *testing.T) {
 	server := clickhousetest.Start(t, "")
 	server.Exec(plainTable)
 	file := sinktest.File(t, "wrong")
 	s := sinktest.Open(t, New, Options{URL: server.URL("weir"), PasswordFile: file})
-	sinktest.ReadAgain(t, s, file, "code 193", "sink.clickhouse.password_file: open ", clickhousetest.Password)
+	sinktest.WantReload(t, s, file, "code 193", "sink.clickhouse.password_file: open ", clickhousetest.Password)
 }
 
 func TestTLS(t *testing.T) {
@@ -210,7 +210,7 @@ func TestTLS(t *testing.T) {
 	}{
 		{"authority given", Options{CAFile: ca}, sinks.Delivered, ""},
 		{"unknown authority", Options{CAFile: otherCA}, sinks.Retry, "unknown authority"},
-		{"authority of the system", Options{TLS: true}, sinks.Retry, "unknown authority"},
+		{"system CAs", Options{TLS: true}, sinks.Retry, "unknown authority"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			o := tc.opts
@@ -221,4 +221,18 @@ func TestTLS(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestColumnNamesMayContainDots(t *testing.T) {
+	server := clickhousetest.Start(t, "")
+	server.Exec("CREATE TABLE t (`record.id` String, `record.payload` String) ENGINE = Memory")
+	s := sinktest.Open(t, New, Options{
+		URL: server.URL("weir"), PasswordFile: clickhousetest.PasswordFile(t),
+		Table: "default.t", IDColumn: "record.id", PayloadColumn: "record.payload",
+	})
+	b := sinktest.BatchOf("a", "b")
+	if o := s.Deliver(t.Context(), b)[0]; o.Verdict != sinks.Delivered {
+		t.Fatalf("got %+v, want delivered", o)
+	}
+	sinktest.WantOnce(t, server.Rows("SELECT * FROM t"), b)
 }

@@ -13,13 +13,13 @@ import (
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
-// outcomeOf returns what the end of a statement means for each of its rows.
+// outcomeOf maps a statement's result to the outcome of all its rows.
 func outcomeOf(err error) sinks.Outcome {
 	if err == nil {
 		return sinks.Outcome{Verdict: sinks.Delivered}
 	}
 	o := sinks.Outcome{Verdict: sinks.Retry, Reason: sinks.CleanReason(err.Error())}
-	if _, ok := errors.AsType[*setup.Unfit](err); ok {
+	if _, ok := errors.AsType[*setup.ConfigError](err); ok {
 		o.Verdict = sinks.Hold
 	} else if e, ok := errors.AsType[*clickhouse.Exception](err); ok {
 		o.Verdict = verdictOf(e.Code)
@@ -29,11 +29,11 @@ func outcomeOf(err error) sinks.Outcome {
 	return o
 }
 
-// verdictOf is the table of the package comment.
+// verdictOf implements the table in the package comment.
 func verdictOf(code int32) sinks.Verdict {
 	switch code {
 	case 10, 16, 47, 53, 60, 62, 81, // column, identifier, type, table, syntax, database
-		115, 164, 192, 193, 194, 195, 291, 492, 497, 516: // setting, read-only, user, password, address, permission
+		115, 164, 192, 193, 194, 195, 291, 452, 492, 497, 516: // setting, read-only, user, password, address, grant
 		return sinks.Hold
 	case 6, 25, 26, 27, 38, 41, 43, 69, 70, 72, 117, 131, 321, 349, 395, 469: // values, constraints and throwIf
 		return sinks.Reject

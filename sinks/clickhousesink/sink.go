@@ -21,41 +21,41 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// Built tells whether this build has the sink.
+// Built reports whether this build includes the sink.
 const Built = true
 
-var errNoAnswer = errors.New("no answer in time")
+var errTimeout = errors.New("timed out waiting for a response")
 
-// Sink is the ClickHouse sink. It is safe for use by several goroutines.
+// Sink is the ClickHouse sink. It is safe for concurrent use.
 type Sink struct {
 	opts   Options
 	sql    string
-	slots  chan struct{}   // one for each session in use
-	ctx    context.Context // ends with Close
+	slots  chan struct{}   // semaphore for sessions in use
+	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
 
 	mu     sync.Mutex
 	idle   []*session     // guarded by mu
 	closed bool           // guarded by mu
-	wg     sync.WaitGroup // of Deliver; raised under mu, and not once closed is set
+	wg     sync.WaitGroup // running inserts; incremented under mu, and only before closed is set
 }
 
-// session is a client with one connection, which it makes when it is first used. The client alone
-// cannot end what it waits for.
+// session is a client with one lazily dialed connection. The client cannot interrupt its own I/O,
+// so cancellation closes the connection through conns.
 type session struct {
 	conns  *setup.Conns
 	client driver.Conn
 }
 
-func (s *session) end() {
+func (s *session) close() {
 	s.conns.Close()
-	_ = s.client.Close() // it is given up: what it says no longer matters
+	_ = s.client.Close() // the connection is being discarded
 }
 
 var _ sinks.Sink = (*Sink)(nil)
 
-// New checks o and the files that it names, and returns the sink. No connection is made. Every
-// fault of o is in the error, each named by its configuration key.
+// New validates o and the files it names, and returns the sink without connecting. The error lists
+// every invalid option by its configuration key.
 func New(o Options) (*Sink, error) {
 	o, err := resolve(o)
 	if err != nil {
@@ -67,7 +67,7 @@ func New(o Options) (*Sink, error) {
 	}
 	s := &Sink{
 		opts: o, slots: make(chan struct{}, o.Connections),
-		sql: "INSERT INTO " + setup.Quote(o.Table, "`") + " (" + strings.Join(names, ", ") + ")",
+		sql: "INSERT INTO " + setup.QuoteTable(o.Table, "`") + " (" + strings.Join(names, ", ") + ")",
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	first, err := s.open()
@@ -78,24 +78,24 @@ func New(o Options) (*Sink, error) {
 	return s, nil
 }
 
-// open reads the files and returns a session.
+// open reads the password and TLS files and returns a new session.
 func (s *Sink) open() (*session, error) {
 	o := &s.opts
-	unfit := func(format string, args ...any) error {
-		return &setup.Unfit{Section: section, Err: fmt.Errorf(format, args...)}
+	configErr := func(format string, args ...any) error {
+		return &setup.ConfigError{Section: section, Err: fmt.Errorf(format, args...)}
 	}
 	password, err := o.password().Read()
 	if err != nil {
-		return nil, unfit("password_file: %w", err)
+		return nil, configErr("password_file: %w", err)
 	}
 	u, err := url.Parse(o.URL)
 	if err != nil {
-		return nil, unfit("url: is not a URL")
+		return nil, configErr("url: is not a URL")
 	}
 	var secure *tls.Config
 	if o.secure() {
-		if secure, err = o.files().Config(); err != nil {
-			return nil, unfit("%w", err)
+		if secure, err = o.tlsFiles().Config(); err != nil {
+			return nil, configErr("%w", err)
 		}
 		secure.ServerName = u.Hostname()
 	}
@@ -107,27 +107,27 @@ func (s *Sink) open() (*session, error) {
 			Password: password,
 		},
 		MaxOpenConns: 1, MaxIdleConns: 1,
-		DialTimeout: 2 * o.Timeout, ReadTimeout: 2 * o.Timeout, // insert ends it before
+		DialTimeout: 2 * o.Timeout, ReadTimeout: 2 * o.Timeout, // insert's timeout fires first
 		DialContext: func(ctx context.Context, address string) (net.Conn, error) {
 			conn, err := conns.Dial(ctx, "tcp", address)
 			if err != nil || secure == nil {
 				return conn, err
 			}
-			over := tls.Client(conn, secure)
-			if err := over.HandshakeContext(ctx); err != nil {
+			tlsConn := tls.Client(conn, secure)
+			if err := tlsConn.HandshakeContext(ctx); err != nil {
 				return nil, errors.Join(err, conn.Close())
 			}
-			return over, nil
+			return tlsConn, nil
 		},
 	})
 	if err != nil {
-		return nil, unfit("url: %w", err)
+		return nil, configErr("url: %w", err)
 	}
 	return &session{conns, client}, nil
 }
 
-// Close ends every connection; a Deliver that is under way then returns Retry. It may be called
-// again.
+// Close closes every connection, so a Deliver in progress returns Retry. It may be called more than
+// once.
 func (s *Sink) Close() error {
 	s.mu.Lock()
 	s.closed = true
@@ -135,8 +135,8 @@ func (s *Sink) Close() error {
 	s.idle = nil
 	s.mu.Unlock()
 	s.cancel()
-	for _, one := range idle {
-		one.end()
+	for _, sess := range idle {
+		sess.close()
 	}
 	s.wg.Wait()
 	return nil
@@ -147,16 +147,10 @@ func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	if len(b.Records) == 0 {
 		return nil
 	}
-	o := outcomeOf(s.insert(ctx, b.Records))
-	o.Isolated = o.Verdict == sinks.Reject && len(b.Records) == 1
-	out := make([]sinks.Outcome, len(b.Records))
-	for i := range out {
-		out[i] = o
-	}
-	return out
+	return sinks.Same(len(b.Records), outcomeOf(s.insert(ctx, b.Records)))
 }
 
-// insert inserts the records. nil says that the server has stored them.
+// insert returns nil once the server has stored the records.
 func (s *Sink) insert(parent context.Context, records []record.Record) error {
 	s.mu.Lock()
 	closed := s.closed
@@ -168,7 +162,7 @@ func (s *Sink) insert(parent context.Context, records []record.Record) error {
 		return setup.ErrClosed
 	}
 	defer s.wg.Done()
-	ctx, cancel := context.WithTimeoutCause(parent, s.opts.Timeout, errNoAnswer)
+	ctx, cancel := context.WithTimeoutCause(parent, s.opts.Timeout, errTimeout)
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
 	select {
@@ -177,16 +171,16 @@ func (s *Sink) insert(parent context.Context, records []record.Record) error {
 		return context.Cause(ctx)
 	}
 	defer func() { <-s.slots }()
-	one, err := s.take()
+	sess, err := s.acquire()
 	if err != nil {
 		return err
 	}
-	stop := context.AfterFunc(ctx, one.conns.Close)
-	err = s.insertOn(ctx, one.client, records)
-	whole := stop()
-	s.give(one, whole && (err == nil || outcomeOf(err).Verdict == sinks.Reject))
+	stop := context.AfterFunc(ctx, sess.conns.Close)
+	err = s.insertOn(ctx, sess.client, records)
+	reusable := stop()
+	s.release(sess, reusable && (err == nil || outcomeOf(err).Verdict == sinks.Reject))
 	if err != nil && ctx.Err() != nil {
-		return context.Cause(ctx) // what followed from it is in other words each time
+		return context.Cause(ctx) // the client's own error text varies
 	}
 	return err
 }
@@ -195,55 +189,64 @@ func (s *Sink) insertOn(ctx context.Context, client driver.Conn, records []recor
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+	server, err := client.ServerVersion() // cached from the handshake
+	if err != nil {
+		return err
+	}
+	// Since 21.11, a user's profile can make the server confirm rows that it has only buffered.
+	// Older servers reject this setting. async_insert=0 is not enough: a table can override it.
+	if v := server.Version; v.Major > 21 || v.Major == 21 && v.Minor >= 11 {
+		ctx = clickhouse.Context(ctx, clickhouse.WithSettings(clickhouse.Settings{"wait_for_async_insert": 1}))
+	}
 	batch, err := client.PrepareBatch(ctx, s.sql)
 	if err != nil {
 		return err
 	}
 	for i, c := range s.opts.columns() {
 		if err := batch.Column(i).Append(c.values(records)); err != nil {
-			// All values of a column are alike, so the column has another type.
-			err = &setup.Unfit{Section: section, Err: fmt.Errorf("table: column %s: %w", c.name, err)}
+			// All values have the same Go type, so the column's type must be wrong.
+			err = &setup.ConfigError{Section: section, Err: fmt.Errorf("table: column %s: %w", c.name, err)}
 			return errors.Join(err, batch.Abort())
 		}
 	}
 	return batch.Send()
 }
 
-// take returns a session that is idle, or a new one.
-func (s *Sink) take() (*session, error) {
+// acquire returns an idle session or opens a new one.
+func (s *Sink) acquire() (*session, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if n := len(s.idle); n > 0 {
-		one := s.idle[n-1]
+		sess := s.idle[n-1]
 		s.idle = s.idle[:n-1]
-		return one, nil
+		return sess, nil
 	}
 	return s.open()
 }
 
-// give takes a session back. After a failure that is no row's fault it is ended, with all that are idle,
-// as they are likely to be of a server that is gone.
-func (s *Sink) give(one *session, whole bool) {
+// release returns a session to the pool. If it is not reusable, release closes it and all idle
+// sessions, because their server has probably gone down.
+func (s *Sink) release(sess *session, reusable bool) {
 	s.mu.Lock()
-	var ended []*session
-	if whole && !s.closed {
-		s.idle = append(s.idle, one)
+	var discard []*session
+	if reusable && !s.closed {
+		s.idle = append(s.idle, sess)
 	} else {
-		ended, s.idle = append(s.idle, one), nil
+		discard, s.idle = append(s.idle, sess), nil
 	}
 	s.mu.Unlock()
-	for _, one := range ended {
-		one.end()
+	for _, sess := range discard {
+		sess.close()
 	}
 }
 
-// column is what the statement fills.
+// column is a table column that the sink writes.
 type column struct {
 	name   string
 	values func(rs []record.Record) any
 }
 
-// columns returns what o wants to be filled.
+// columns returns the configured columns.
 func (o *Options) columns() []column {
 	id := column{o.IDColumn, each(func(r *record.Record) string { return r.ID.String() })}
 	if o.IDType == TypeBinary {
@@ -262,7 +265,7 @@ func (o *Options) columns() []column {
 	return all
 }
 
-// each returns a function that makes a column of a value of each record.
+// each returns a function that collects one value per record into a slice.
 func each[V any](value func(r *record.Record) V) func([]record.Record) any {
 	return func(rs []record.Record) any {
 		all := make([]V, len(rs))

@@ -19,7 +19,7 @@ func TestSuite(t *testing.T) {
 	sinktest.Run(t, func(t *testing.T) sinktest.Fixture {
 		n++
 		table := fmt.Sprintf("suite_%d", n)
-		// This engine keeps rows in the order in which they come, and repeats.
+		// The Memory engine keeps insertion order and duplicates.
 		server.Exec("CREATE TABLE " + table + " (record_id String, payload String) ENGINE = Memory")
 		proxy := sinktest.NewProxy(t, "tcp", server.Address)
 		s := sinktest.Open(t, New, Options{

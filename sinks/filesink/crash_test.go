@@ -11,12 +11,12 @@ import (
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
-// lineOf is the i-th line of the crash tests: long enough for several sectors.
+// lineOf returns the ith test line, which spans several sectors.
 func lineOf(i int) string {
 	return "begin-" + strconv.Itoa(i) + "-" + strings.Repeat(strconv.Itoa(i%10), 700) + "-end"
 }
 
-// deliverAll delivers lines [from, to) one batch each, and adds those that are delivered to ledger.
+// deliverAll sends lines [from, to), one per batch, and adds the delivered ones to ledger.
 func deliverAll(t *testing.T, s *Sink, from, to int, ledger map[string]bool) {
 	t.Helper()
 	for i := from; i < to; i++ {
@@ -26,8 +26,8 @@ func deliverAll(t *testing.T, s *Sink, from, to int, ledger map[string]bool) {
 	}
 }
 
-// verify fails the test unless every line of the ledger is whole in some file of
-// the disk, and no line of a file that is in use is joined to another.
+// verify checks that every line in the ledger is intact in some file, and that no two lines are
+// joined.
 func verify(t *testing.T, d *vfstest.Disk, ledger map[string]bool) {
 	t.Helper()
 	found := map[string]bool{}
@@ -53,8 +53,8 @@ func verify(t *testing.T, d *vfstest.Disk, ledger map[string]bool) {
 	}
 }
 
-// A power cut at each operation, with several of the images that it may leave: what was
-// delivered is there, and the sink goes on.
+// After a power cut at any operation, each of several possible disk images has all delivered lines,
+// and the sink can continue on it.
 func TestPowerCutAtEachOperation(t *testing.T) {
 	opts := Options{Path: "out", Format: FormatLines, RotateBytes: 1800}
 	for k := 1; ; k++ {
@@ -66,7 +66,7 @@ func TestPowerCutAtEachOperation(t *testing.T) {
 		o.FS = in
 		if s, err := New(o); err == nil {
 			deliverAll(t, s, 0, 6, ledger)
-			_ = s.Close() // the world may have ended
+			_ = s.Close() // fails after the simulated crash
 		}
 		for seed := range uint64(6) {
 			image := disk.Image(vfstest.Choice{
@@ -85,7 +85,7 @@ func TestPowerCutAtEachOperation(t *testing.T) {
 			}
 			deliverAll(t, s, 6, 9, after)
 			if !after[lineOf(8)] {
-				t.Errorf("operation %d, image %d: the sink did not go on", k, seed)
+				t.Errorf("operation %d, image %d: the sink did not recover", k, seed)
 			}
 			if err := s.Close(); err != nil {
 				t.Error(err)
@@ -98,7 +98,8 @@ func TestPowerCutAtEachOperation(t *testing.T) {
 	}
 }
 
-// A sync that fails and drops its bytes, on which the next sync returns nil, then a power cut.
+// A sync fails and drops its dirty pages, the next sync succeeds, and then the power fails. No
+// delivered line may be lost.
 func TestDroppedBytesAreNotDelivered(t *testing.T) {
 	for at := 1; at <= 8; at++ {
 		disk := vfstest.NewDisk()

@@ -12,16 +12,15 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// dirFS is the real file system with a log of its operations and a hook that
-// can make each of them fail.
+// dirFS wraps a real directory with an operation log and a fault injection hook.
 type dirFS struct {
 	*vfs.Dir
-	root *os.Root // for the tests to look into the folder
+	root *os.Root // direct access for tests
 
 	mu  sync.Mutex
 	log []string
-	// fail is asked before each operation; an error from it is the operation's.
-	// An operation is "verb name".
+	// fail is called before each operation with "verb name". If it returns an error, the operation
+	// fails with it.
 	fail func(op string) error
 }
 
@@ -152,7 +151,7 @@ func content(t *testing.T, d *dirFS, name string) []string {
 	return strings.SplitAfter(strings.TrimSuffix(string(data), "\n"), "\n")
 }
 
-// names lists the folder without the lock.
+// names lists the directory, omitting the lock file.
 func names(t *testing.T, d *dirFS) []string {
 	t.Helper()
 	entries, err := fs.ReadDir(d.root.FS(), ".")

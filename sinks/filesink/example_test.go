@@ -20,13 +20,13 @@ func Example() {
 	}
 	defer os.RemoveAll(dir)
 	path := filepath.Join(dir, "delivered.txt")
-	folder, err := vfs.OpenDir(filepath.Dir(path))
+	fsys, err := vfs.OpenDir(filepath.Dir(path))
 	if err != nil {
 		fmt.Println(err)
 		return
 	}
-	defer folder.Close()
-	sink, err := filesink.New(filesink.Options{FS: folder, Path: path, Format: filesink.FormatLines})
+	defer fsys.Close()
+	sink, err := filesink.New(filesink.Options{FS: fsys, Path: path, Format: filesink.FormatLines})
 	if err != nil {
 		fmt.Println(err)
 		return

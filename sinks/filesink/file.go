@@ -12,33 +12,32 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// copyBytes is the size of the steps in which a file is searched or copied.
+// copyBytes is the chunk size for scanning and copying a file.
 const copyBytes = 64 << 10
 
-// errChanged is the reason where the file is no longer what was written.
-var errChanged = errors.New("the file was removed, replaced or cut by someone else")
+// errChanged reports that another process modified the file.
+var errChanged = errors.New("the file was removed, replaced or modified by another process")
 
-// output is the file that is being written, and how the next one takes its place.
-// It belongs to one goroutine.
+// output manages the current file and its rotation. It is owned by the writer goroutine.
 type output struct {
 	fs     vfs.FS
 	name   string
-	file   vfs.File // nil where none is open
-	size   int64    // all before it is whole lines that are on stable storage
-	opened int      // how many files were opened so far
-	// failed: the file that has the name must not be opened again, only put aside;
-	// empty: it holds nothing, so that it can be removed instead.
+	file   vfs.File // nil if no file is open
+	size   int64    // length of the complete, synced lines
+	opened int      // number of files opened so far
+	// failed means the file at name must be renamed and never reopened. If empty is also set, it is
+	// removed instead.
 	failed, empty bool
 }
 
-// open opens the file, repairs its end and makes it where it is missing.
+// open opens or creates the file and repairs a torn last line.
 func (o *output) open() error {
 	f, err := o.fs.Open(o.name)
 	if errors.Is(err, fs.ErrNotExist) {
 		f, err = o.fs.Create(o.name)
 		if err == nil {
 			if err = o.fs.SyncDir("."); err != nil {
-				_ = f.Close() // empty, and not used
+				_ = f.Close() // nothing was written
 			}
 		}
 	}
@@ -47,7 +46,7 @@ func (o *output) open() error {
 	}
 	size, err := o.repair(f)
 	if err != nil {
-		_ = f.Close() // nothing of it is believed
+		_ = f.Close() // the repair error takes precedence
 		return fmt.Errorf("repair %s: %w", o.name, err)
 	}
 	o.file, o.size = f, size
@@ -55,9 +54,9 @@ func (o *output) open() error {
 	return nil
 }
 
-// repair moves what follows the last line feed of f, the torn line of a crash, to a
-// file of its own and cuts it off. That line was never said to be delivered. A
-// crash at any step leaves the line where it is or in both places.
+// repair moves any bytes after the last line feed of f to a separate file and truncates f. Such a
+// line was torn by a crash and was never reported as delivered. A crash during repair never loses
+// the line, but may leave it in both files.
 func (o *output) repair(f vfs.File) (int64, error) {
 	size, err := f.Size()
 	if err != nil {
@@ -75,14 +74,14 @@ func (o *output) repair(f vfs.File) (int64, error) {
 			return 0, err
 		}
 	}
-	// Lines that an earlier run wrote and did not sync count from here on.
+	// Make any unsynced lines of an earlier run durable before appending to them.
 	if err := f.SyncData(); err != nil {
 		return 0, err
 	}
 	return whole, o.fs.SyncDir(".")
 }
 
-// lastLineEnd returns the offset behind the last line feed in the first size bytes of f.
+// lastLineEnd returns the offset after the last line feed in the first size bytes of f.
 func lastLineEnd(f vfs.File, size int64) (int64, error) {
 	buf := make([]byte, min(copyBytes, size))
 	for end := size; end > 0; {
@@ -99,7 +98,7 @@ func lastLineEnd(f vfs.File, size int64) (int64, error) {
 	return 0, nil
 }
 
-// readFull reads len(p) bytes; io.EOF with all of them is no error.
+// readFull reads len(p) bytes at off. It ignores io.EOF if p was filled.
 func readFull(f vfs.File, p []byte, off int64) error {
 	n, err := f.ReadAt(p, off)
 	if n == len(p) {
@@ -133,7 +132,7 @@ func (o *output) saveTorn(f vfs.File, from, to int64) error {
 	return o.fs.SyncDir(".")
 }
 
-// nextName returns prefix and a number above every one that is in use.
+// nextName returns prefix followed by a number higher than any in use.
 func (o *output) nextName(prefix string) (string, error) {
 	entries, err := o.fs.ReadDir(".")
 	if err != nil {
@@ -152,11 +151,11 @@ func (o *output) nextName(prefix string) (string, error) {
 	return prefix + strconv.FormatUint(last+1, 10), nil
 }
 
-// append writes whole lines behind the others and puts them on stable storage. After
-// an error the file is closed, and is never written again.
+// append appends complete lines and syncs them. After an error the file is closed and never written
+// again.
 func (o *output) append(parts ...[]byte) error {
 	if o.failed {
-		if err := o.putAside(); err != nil {
+		if err := o.clearFailed(); err != nil {
 			return err
 		}
 	}
@@ -196,8 +195,8 @@ func (o *output) tryAppend(parts [][]byte) error {
 	return nil
 }
 
-// checkName makes sure that the name leads to a file as long as the one that was
-// written: lines in a file that was removed are not delivered.
+// checkName verifies that o.name still refers to a file of the expected size. Lines written to an
+// unlinked file must not count as delivered.
 func (o *output) checkName(size int64) error {
 	f, err := o.fs.OpenRead(o.name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -216,33 +215,33 @@ func (o *output) checkName(size int64) error {
 	return nil
 }
 
-// rotate puts the file aside under the next number. The next append makes a new one.
+// rotate closes the file and renames it to the next number. The next append creates a new one.
 func (o *output) rotate() error {
 	err := o.close()
-	return errors.Join(err, o.setAside())
+	return errors.Join(err, o.renameToNext())
 }
 
-// retire gives the file up for the cause of a failure. What it holds beyond the last sync is cut
-// off if that can be done, so that its lines do not stand here and in the next file too.
+// retire abandons the file after a failure. It tries to truncate the unsynced lines so that they do
+// not appear in both this file and the next.
 func (o *output) retire(cause error) error {
 	o.empty = false
-	if !errors.Is(cause, errChanged) { // else the bytes are someone else's
-		err := o.file.Truncate(o.size) // only to be tidy: nothing relies on it
+	if !errors.Is(cause, errChanged) { // do not truncate another process's data
+		err := o.file.Truncate(o.size) // best effort
 		o.empty = err == nil && o.size == 0
 	}
 	o.failed = true
-	return errors.Join(o.close(), o.putAside())
+	return errors.Join(o.close(), o.clearFailed())
 }
 
-// putAside makes the name of the failed file free. It may be called until it succeeds.
-func (o *output) putAside() error {
+// clearFailed renames or removes the failed file to free its name. It is safe to retry.
+func (o *output) clearFailed() error {
 	var err error
-	if o.empty { // an outage leaves no file behind for each attempt
+	if o.empty { // avoid leaving one empty file per failed attempt
 		if err = o.fs.Remove(o.name); err == nil {
 			err = o.fs.SyncDir(".")
 		}
 	} else {
-		err = o.setAside()
+		err = o.renameToNext()
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -251,7 +250,7 @@ func (o *output) putAside() error {
 	return nil
 }
 
-func (o *output) setAside() error {
+func (o *output) renameToNext() error {
 	name, err := o.nextName(o.name + ".")
 	if err != nil {
 		return err

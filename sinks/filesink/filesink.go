@@ -1,13 +1,14 @@
 // Package filesink delivers records as lines of a file.
 //
-// A record is delivered once its line is on stable storage under the file's name. Records may
-// appear twice, as with every sink: after a failed write or a crash the batch
-// comes again. A full file, by size or age, is renamed to the same name with .1, .2 and
-// so on, counting up with time; the sink removes none of them. A file on which a write or sync
-// failed is renamed the same way and never written again. The torn line that a
-// crash may leave at the end is moved to a file of its own (.torn.1, …).
+// A record is delivered once its line is on stable storage under the file's name. As with every
+// sink, records may appear twice, because a batch is resent after a failed write or a crash.
 //
-// A lock file (.lock) keeps a second sink away from the same file.
+// When the file reaches its size or age limit, it is renamed with the suffix .1, .2 and so on;
+// higher numbers are newer. The sink never removes these files. A file whose write or sync failed
+// is renamed the same way and never written again. A last line torn by a crash is moved to a
+// separate file (.torn.1, …).
+//
+// A lock file (.lock) prevents two sinks from using the same file.
 package filesink
 
 import (
@@ -33,64 +34,65 @@ const (
 )
 
 const (
-	// maxGroupBytes is from where on no more batches join those that share one sync.
+	// maxGroupBytes is the size at which a group of batches that share one sync is full.
 	maxGroupBytes = 16 << 20
 	// maxPooledBytes is the largest buffer that is kept for the next batch.
 	maxPooledBytes = 8 << 20
-	// closeWait bounds how long Close waits for a disk that does not answer.
-	closeWait = 5 * time.Second
+	// closeTimeout is how long Close waits for a hung disk.
+	closeTimeout = 5 * time.Second
 )
 
-// Options says where and how to write. Path is required. Zero fields get their defaults; Declare
-// describes each field.
+// Options configures a Sink. Path is required. Zero fields get their defaults; Declare describes
+// each field.
 type Options struct {
-	// FS is the folder of Path. The sink does not close it. Nil: the sink opens the folder itself.
+	// FS is the directory that contains Path. The sink does not close it. If it is nil, the sink
+	// opens the directory itself.
 	FS vfs.FS
 
-	Path        string // only its last element is used below FS
+	Path        string // if FS is set, only the base name is used
 	Format      string
 	Base64      bool
-	RotateBytes int64 // a group of batches that is larger by itself still makes a larger file
+	RotateBytes int64 // a single group of batches may exceed it
 	RotateAge   time.Duration
 }
 
-// Declare declares the settings of the section [sink.file]. They need a restart, because the file is
-// locked while it is open.
+// Declare declares the settings of the [sink.file] section. Changing them requires a restart,
+// because the file is locked while it is open.
 func (o *Options) Declare(s *setting.Section) {
-	s.Text("path", &o.Path, "", "The file. Empty: delivered.jsonl in the data folder.")
+	s.Text("path", &o.Path, "", "Output file. Empty: delivered.jsonl in the data directory.")
 	s.Choice("format", &o.Format, "jsonl (an object with id, segment, index, appended and payload) or "+
 		"lines (the record itself).", FormatJSONL, FormatLines)
 	s.Bool("base64", &o.Base64, "With jsonl: write every payload as payload_base64, not only those that "+
 		"are not UTF-8.")
 	s.Size("rotate_bytes", &o.RotateBytes, 0, "Size at which the file is renamed to .1, .2 and so on, and "+
 		"a new one is started. Old files are never removed. 0: no limit.")
-	s.Time("rotate_age", &o.RotateAge, 0, "The same, by the time since the first line. 0: no limit.")
+	s.Time("rotate_age", &o.RotateAge, 0, "Rotate the file this long after its first line was written. 0: no limit.")
 }
 
-// Check returns all faults of the options, joined, without touching the file.
+// Check validates o and returns all errors, joined. It does not access the file.
 func (o Options) Check() error { return resolve(&o).Err() }
 
-// Target returns where records go.
+// Target returns the path of the file.
 func (o *Options) Target() string { return o.Path }
 
-// SetDataFolder puts the file into the data folder if no other path is set.
+// SetDataFolder defaults Path to delivered.jsonl in the data directory dir.
 func (o *Options) SetDataFolder(dir string) {
 	if o.Path == "" {
 		o.Path = filepath.Join(dir, "delivered.jsonl")
 	}
 }
 
-// resolve fills the defaults of o and checks it.
+// resolve applies the defaults to o and validates it.
 func resolve(o *Options) *setting.Faults {
 	f := setting.Complete("sink.file", o)
 	name := filepath.Base(o.Path)
 	f.If(o.Path == "" || name == "." || name == ".." || name == string(filepath.Separator), "path",
-		"%q names no file", o.Path)
-	f.If(o.Base64 && o.Format == FormatLines, "base64", "has no meaning with format lines")
+		"%q is not a file name", o.Path)
+	f.If(o.Base64 && o.Format == FormatLines, "base64", "cannot be used with format lines")
 	return f
 }
 
-// Sink is the file sink. It is safe for use by several goroutines.
+// Sink is the file sink. It is safe for concurrent use.
 type Sink struct {
 	opts    Options
 	lock    io.Closer
@@ -99,48 +101,48 @@ type Sink struct {
 	stop    chan struct{} // closed by Close
 	stopped chan struct{} // closed when the writer is done
 	once    sync.Once
-	err     error // of the writer's end; read after stopped
+	err     error // the writer's result; valid once stopped is closed
 }
 
 var _ sinks.Sink = (*Sink)(nil)
 
-// job is a batch's lines on their way to the writer, which owns them from then on.
+// job passes a batch's lines to the writer, which takes ownership of them.
 type job struct {
 	lines *[]byte
-	done  chan<- error // has room for one
+	done  chan<- error // capacity 1
 }
 
 var errClosed = errors.New("filesink: the sink is closed")
 
-// New locks and opens the file, repairs its end, and returns the sink. Where the file cannot be
-// used now for a reason that may pass (no space, an input or output error), that is left to
-// Deliver.
+// New locks and opens the file, repairs a torn last line, and returns the sink. If opening fails
+// with a possibly temporary error, such as a full disk or an I/O error, New succeeds and Deliver
+// tries again.
 func New(o Options) (*Sink, error) {
 	if err := resolve(&o).Err(); err != nil {
 		return nil, err
 	}
-	var folder io.Closer = io.NopCloser(nil)
+	var dirCloser io.Closer = io.NopCloser(nil)
 	if o.FS == nil {
 		dir, err := vfs.OpenShared(filepath.Dir(o.Path))
 		if err != nil {
 			return nil, fmt.Errorf("sink.file.path: %w", err)
 		}
-		o.FS, folder = dir, dir
+		o.FS, dirCloser = dir, dir
 	}
 	name := filepath.Base(o.Path)
 	lock, err := o.FS.Lock(name + ".lock")
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("sink.file.path: %w", err), folder.Close())
+		return nil, errors.Join(fmt.Errorf("sink.file.path: %w", err), dirCloser.Close())
 	}
 	out := &output{fs: o.FS, name: name}
 	if err := out.open(); errors.Is(err, vfs.ErrNotRegular) || errors.Is(err, fs.ErrPermission) ||
 		errors.Is(err, fs.ErrNotExist) || errors.Is(err, ownership.ErrForeign) {
-		return nil, errors.Join(fmt.Errorf("sink.file.path: %w", err), lock.Close(), folder.Close())
+		return nil, errors.Join(fmt.Errorf("sink.file.path: %w", err), lock.Close(), dirCloser.Close())
 	}
 	s := &Sink{opts: o, lock: lock, jobs: make(chan job), stop: make(chan struct{}), stopped: make(chan struct{})}
 	go func() {
 		defer close(s.stopped)
-		s.err = errors.Join(s.write(out), folder.Close())
+		s.err = errors.Join(s.writeLoop(out), dirCloser.Close())
 	}()
 	return s, nil
 }
@@ -165,7 +167,8 @@ func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	return out
 }
 
-// encode appends the lines of b, and puts a Reject into out for each record that is none.
+// encode appends a line for each record of b. Records that the format cannot encode get a Reject in
+// out.
 func (s *Sink) encode(dst []byte, b sinks.Batch, out []sinks.Outcome) []byte {
 	for i := range b.Records {
 		r := &b.Records[i]
@@ -177,24 +180,24 @@ func (s *Sink) encode(dst []byte, b sinks.Batch, out []sinks.Outcome) []byte {
 		default:
 			out[i] = sinks.Outcome{
 				Verdict: sinks.Reject, Isolated: true,
-				Reason: "the record holds a line feed or a carriage return, which format lines cannot carry",
+				Reason: "the record contains a line feed or carriage return, which format lines does not allow",
 			}
 		}
 	}
 	return dst
 }
 
-// submit hands lines to the writer and waits for it, or for the end of ctx.
+// submit passes lines to the writer and waits until they are synced or ctx is done.
 func (s *Sink) submit(ctx context.Context, lines *[]byte) error {
 	if err := ctx.Err(); err != nil || len(*lines) == 0 {
-		s.giveBack(lines)
+		s.putBuffer(lines)
 		return err
 	}
 	done := make(chan error, 1)
 	select {
 	case s.jobs <- job{lines, done}:
 	case <-ctx.Done():
-		s.giveBack(lines)
+		s.putBuffer(lines)
 		return ctx.Err()
 	case <-s.stop:
 		return errClosed
@@ -207,31 +210,31 @@ func (s *Sink) submit(ctx context.Context, lines *[]byte) error {
 	}
 }
 
-func (s *Sink) giveBack(lines *[]byte) {
+func (s *Sink) putBuffer(lines *[]byte) {
 	if cap(*lines) <= maxPooledBytes {
 		s.buffers.Put(lines)
 	}
 }
 
-// Close waits for what is being written, and closes the file. Where the disk does
-// not answer for five seconds it gives up waiting and says so. It may be called again.
+// Close waits for the write in progress and closes the file. It returns an error if the disk hangs
+// for five seconds. It may be called more than once.
 func (s *Sink) Close() error {
 	s.once.Do(func() { close(s.stop) })
-	timer := time.NewTimer(closeWait)
+	timer := time.NewTimer(closeTimeout)
 	defer timer.Stop()
 	select {
 	case <-s.stopped:
 		return s.err
 	case <-timer.C:
-		return fmt.Errorf("filesink: close %s: the disk does not answer", s.opts.Path)
+		return fmt.Errorf("filesink: close %s: the disk is not responding", s.opts.Path)
 	}
 }
 
-// write is the writer: the one goroutine that owns the file.
-func (s *Sink) write(out *output) error {
+// writeLoop is the writer goroutine, which owns the file.
+func (s *Sink) writeLoop(out *output) error {
 	age := time.NewTimer(s.opts.RotateAge)
 	defer age.Stop()
-	aging := 0 // the number of the file that age is about; files are numbered from 1
+	aging := 0 // out.opened of the file that the age timer runs for; 0 if none
 	var group []job
 	for {
 		if s.opts.RotateAge == 0 || out.file == nil || out.size == 0 {
@@ -245,21 +248,22 @@ func (s *Sink) write(out *output) error {
 		case <-s.stop:
 			return errors.Join(out.close(), s.lock.Close())
 		case <-age.C:
-			// A failure leaves the file in use; the next append meets its cause.
+			// If rotation fails, the file stays in use and the next append reports any persistent
+			// error.
 			_ = out.rotate()
 		case first := <-s.jobs:
 			group = s.gather(append(group[:0], first))
 			err := s.writeGroup(out, group)
 			for _, j := range group {
 				j.done <- err
-				s.giveBack(j.lines)
+				s.putBuffer(j.lines)
 			}
 			clear(group)
 		}
 	}
 }
 
-// gather adds the jobs that wait already.
+// gather adds the jobs that are already waiting to group.
 func (s *Sink) gather(group []job) []job {
 	size := len(*group[0].lines)
 	for size < maxGroupBytes {

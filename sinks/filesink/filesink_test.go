@@ -80,7 +80,7 @@ func wantLines(t *testing.T, d *dirFS, name string, want ...string) {
 	}
 }
 
-func TestObjectsHoldTheRecord(t *testing.T) {
+func TestJSONLRoundTrip(t *testing.T) {
 	payloads := []string{
 		"plain", "quote \" back \\ tab \t line \r\n nul \x00 del \x7f é \u2028", "\xff\xfe",
 		"{\"a\":1}",
@@ -127,7 +127,7 @@ func TestObjectsHoldTheRecord(t *testing.T) {
 	}
 }
 
-func TestLinesRejectWhatIsNoLine(t *testing.T) {
+func TestLinesRejectLineBreaks(t *testing.T) {
 	d := newDirFS(t, t.TempDir())
 	s := mustNew(t, Options{FS: d, Format: FormatLines})
 	out := s.Deliver(t.Context(), sinktest.BatchOf("one", "t\nwo", "three", "f\rour"))
@@ -145,7 +145,7 @@ func TestLinesRejectWhatIsNoLine(t *testing.T) {
 	}
 }
 
-func TestFirstDeliveryFollowsTheSyncOfFileAndFolder(t *testing.T) {
+func TestFirstDeliverySyncsFileAndDirectory(t *testing.T) {
 	d := newDirFS(t, t.TempDir())
 	s := mustNew(t, Options{FS: d, Format: FormatLines})
 	mustDeliver(t, s, "a")
@@ -161,12 +161,12 @@ func TestFirstDeliveryFollowsTheSyncOfFileAndFolder(t *testing.T) {
 func TestTornLastLineIsMovedAside(t *testing.T) {
 	long := strings.Repeat("x", 3*copyBytes)
 	for name, tc := range map[string]struct{ before, keep, torn string }{
-		"no file end":      {"one\ntw", "one\n", "tw"},
-		"only a torn line": {"tw", "", "tw"},
-		"whole":            {"one\n", "one\n", ""},
-		"empty":            {"", "", ""},
-		"zeros":            {"one\n\x00\x00\x00", "one\n", "\x00\x00\x00"},
-		"long torn line":   {"one\n" + long, "one\n", long},
+		"no final line feed": {"one\ntw", "one\n", "tw"},
+		"only a torn line":   {"tw", "", "tw"},
+		"whole":              {"one\n", "one\n", ""},
+		"empty":              {"", "", ""},
+		"zeros":              {"one\n\x00\x00\x00", "one\n", "\x00\x00\x00"},
+		"long torn line":     {"one\n" + long, "one\n", long},
 		"line at the block": {
 			long[:copyBytes-1] + "\n" + long[:copyBytes], long[:copyBytes-1] + "\n",
 			long[:copyBytes],
@@ -183,7 +183,7 @@ func TestTornLastLineIsMovedAside(t *testing.T) {
 			}
 			got, err := d.root.ReadFile("out.torn.1")
 			if tc.torn == "" && !errors.Is(err, fs.ErrNotExist) {
-				t.Errorf("a torn file was made: %q, %v", got, err)
+				t.Errorf("a torn file was created: %q, %v", got, err)
 			}
 			if string(got) != tc.torn {
 				t.Errorf("torn = %d bytes, want %d", len(got), len(tc.torn))
@@ -225,7 +225,7 @@ func TestRepairKilledAtEachStep(t *testing.T) {
 			}
 		}
 		if !strings.Contains(torn, "tw\n") {
-			t.Errorf("killed at operation %d: the torn line is nowhere: %q", k, torn)
+			t.Errorf("killed at operation %d: the torn line is lost: %q", k, torn)
 		}
 		if !hit {
 			return
@@ -275,7 +275,7 @@ func TestRotationByAge(t *testing.T) {
 	})
 }
 
-func TestFailedWriteOrSyncEndsTheFile(t *testing.T) {
+func TestFailedWriteOrSyncRetiresTheFile(t *testing.T) {
 	for name, tc := range map[string]struct {
 		op  string
 		err error
@@ -306,7 +306,7 @@ func TestFailedWriteOrSyncEndsTheFile(t *testing.T) {
 	}
 }
 
-func TestFailedFileIsNeverAppendedEvenIfItCannotBePutAside(t *testing.T) {
+func TestFailedFileIsNotReusedIfRenameFails(t *testing.T) {
 	d := newDirFS(t, t.TempDir())
 	s := mustNew(t, Options{FS: d, Format: FormatLines})
 	mustDeliver(t, s, "one")
@@ -355,8 +355,8 @@ func TestFullDiskLeavesNoTrailOfFiles(t *testing.T) {
 	wantLines(t, d, "out", "one")
 }
 
-// Whatever operation fails, nothing is said to be delivered that is not in a
-// file, and the sink goes on once the fault has passed.
+// Whichever operation fails, every line reported as delivered is in a file, and the sink recovers
+// afterwards.
 func TestEachOperationFails(t *testing.T) {
 	for k := 0; ; k++ {
 		d := newDirFS(t, t.TempDir())
@@ -440,29 +440,29 @@ func TestSecondSinkOnTheFileIsRefused(t *testing.T) {
 	mustNew(t, Options{FS: d})
 }
 
-func TestNewRefusesWhatIsNoFile(t *testing.T) {
+func TestNewRejectsNonRegularFiles(t *testing.T) {
 	dir := t.TempDir()
 	if err := errors.Join(os.WriteFile(filepath.Join(dir, "target"), nil, 0o600),
 		os.Symlink("target", filepath.Join(dir, "link")),
-		os.Mkdir(filepath.Join(dir, "folder"), 0o700)); err != nil {
+		os.Mkdir(filepath.Join(dir, "directory"), 0o700)); err != nil {
 		t.Fatal(err)
 	}
 	d := newDirFS(t, dir)
-	for _, path := range []string{"link", "folder"} {
+	for _, path := range []string{"link", "directory"} {
 		if _, err := New(Options{FS: d, Path: path}); !errors.Is(err, vfs.ErrNotRegular) {
 			t.Errorf("New(%q) = %v, want %v", path, err, vfs.ErrNotRegular)
 		}
 	}
 }
 
-func TestNewNamesEveryFault(t *testing.T) {
+func TestNewReportsEveryInvalidOption(t *testing.T) {
 	_, err := New(Options{Format: "xml", RotateBytes: -1, RotateAge: -1})
 	for _, want := range []string{
 		"sink.file.path", "sink.file.format", "sink.file.rotate_bytes",
 		"sink.file.rotate_age",
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("New = %v, want a word of %q", err, want)
+			t.Errorf("New = %v, want it to mention %q", err, want)
 		}
 	}
 	if _, err := New(Options{FS: newDirFS(t, t.TempDir()), Path: "x", Format: FormatLines, Base64: true}); err == nil {
@@ -470,7 +470,7 @@ func TestNewNamesEveryFault(t *testing.T) {
 	}
 }
 
-func TestNewLeavesAFaultThatMayPassToDeliver(t *testing.T) {
+func TestNewToleratesTemporaryErrors(t *testing.T) {
 	d := newDirFS(t, t.TempDir())
 	d.setFail(func(string) error { return syscall.ENOSPC })
 	s := mustNew(t, Options{FS: d, Format: FormatLines})
@@ -479,7 +479,7 @@ func TestNewLeavesAFaultThatMayPassToDeliver(t *testing.T) {
 	mustDeliver(t, s, "one")
 }
 
-func TestHungDiskHoldsNeitherDeliverNorClose(t *testing.T) {
+func TestHungDiskBlocksNeitherDeliverNorClose(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		d := newDirFS(t, dir)
@@ -502,7 +502,7 @@ func TestHungDiskHoldsNeitherDeliverNorClose(t *testing.T) {
 		}
 		close(release)
 		if err := s.Close(); err != nil {
-			t.Errorf("Close once the disk answers: %v", err)
+			t.Errorf("Close after the disk recovers: %v", err)
 		}
 	})
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// AppendLine appends r as one line of format jsonl: an object with id, segment, index, appended and
-// the payload, as AppendPayload has it, then a line feed.
+// AppendLine appends r in the jsonl format: an object with id, segment, index, appended and the
+// payload (see AppendPayload), followed by a line feed.
 func AppendLine(dst []byte, r *record.Record, base64Only bool) []byte {
 	dst = r.ID.AppendText(append(dst, `{"id":"`...))
 	dst = appendString(append(dst, `","segment":`...), r.Segment)
@@ -21,9 +21,8 @@ func AppendLine(dst []byte, r *record.Record, base64Only bool) []byte {
 	return append(dst, "}\n"...)
 }
 
-// AppendPayload appends the member of a JSON object that holds p: "payload" with
-// the text where p is valid UTF-8, else, or where base64Only is set,
-// "payload_base64". The result holds no line feed.
+// AppendPayload appends p as a JSON object member. The member is "payload" if p is valid UTF-8 and
+// base64Only is false, and "payload_base64" otherwise. The output contains no line feed.
 func AppendPayload(dst, p []byte, base64Only bool) []byte {
 	if !base64Only && utf8.Valid(p) {
 		return appendString(append(dst, `"payload":`...), p)
@@ -60,7 +59,7 @@ func appendString[T string | []byte](dst []byte, s T) []byte {
 	return append(append(dst, s[from:]...), '"')
 }
 
-// isLine reports whether format lines can carry p.
+// isLine reports whether p has no line breaks, as FormatLines requires.
 func isLine(p []byte) bool {
 	return bytes.IndexByte(p, '\n') < 0 && bytes.IndexByte(p, '\r') < 0
 }

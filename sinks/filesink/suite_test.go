@@ -44,7 +44,7 @@ func payloadsIn(t *testing.T, d *dirFS, format string) [][]byte {
 	return all
 }
 
-// stall holds every sync of the file.
+// stall blocks every sync of the file.
 func (d *dirFS) stall() (<-chan struct{}, func()) {
 	reached, released := make(chan struct{}), make(chan struct{})
 	var first, last sync.Once

@@ -20,36 +20,35 @@ import (
 // maxPooledBytes is the largest buffer that is kept for the next batch.
 const maxPooledBytes = 8 << 20
 
-var errReleased = errors.New("httpsink: the attempt that this body belongs to is over")
+var errReleased = errors.New("httpsink: request body read after its attempt finished")
 
-// oneWrite is up to which size net/http puts header and body into one write, which it does for a
-// bytes.Reader only.
-const oneWrite = writeBufferBytes / 2
+// maxSingleWrite is the largest body that net/http sends in the same write as the header. It does
+// so only for an in-memory reader such as bytes.Reader.
+const maxSingleWrite = writeBufferBytes / 2
 
-// body is what one attempt sends. Every reader starts at its first byte. After release
-// no reader touches the bytes any more, so that they may be used for something
-// else although the transport has not finished with the request.
+// body is a request body that can be read several times. After release, its readers fail instead of
+// accessing the bytes, so the buffer can be reused even if the transport still holds the request.
 type body struct {
-	size int64
-	own  bool // the bytes are never used for something else
+	size  int64
+	owned bool // data is never reused
 
-	mu    sync.Mutex
-	data  []byte // nil after release; guarded by mu
-	whole bool   // the last reader gave its last byte; guarded by mu
+	mu       sync.Mutex
+	data     []byte // nil after release; guarded by mu
+	consumed bool   // the latest reader reached the end; guarded by mu
 }
 
-// newBody returns a body of bytes that are used for something else after release.
+// newBody returns a body that borrows data until release.
 func newBody(data []byte) *body { return &body{size: int64(len(data)), data: data} }
 
-// newOwnBody returns a body of bytes that nobody else uses.
-func newOwnBody(data []byte) *body { return &body{size: int64(len(data)), data: data, own: true} }
+// newOwnedBody returns a body that takes ownership of data.
+func newOwnedBody(data []byte) *body { return &body{size: int64(len(data)), data: data, owned: true} }
 
 // reader is a retryablehttp.ReaderFunc.
 func (b *body) reader() (io.Reader, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.whole = b.own && b.size <= oneWrite // it goes out whole, or not at all
-	if b.own && b.size <= oneWrite {
+	b.consumed = b.owned && b.size <= maxSingleWrite // sent in one write or not at all
+	if b.owned && b.size <= maxSingleWrite {
 		return bytes.NewReader(b.data), nil
 	}
 	return &bodyReader{body: b}, nil
@@ -59,7 +58,7 @@ func (b *body) reader() (io.Reader, error) {
 func (b *body) sent() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.whole || b.size == 0
+	return b.consumed || b.size == 0
 }
 
 func (b *body) release() {
@@ -85,14 +84,14 @@ func (r *bodyReader) Read(p []byte) (int, error) {
 	n := copy(p, r.body.data[r.off:])
 	r.off += n
 	if r.off == len(r.body.data) {
-		r.body.whole = true
+		r.body.consumed = true
 	}
 	return n, nil
 }
 
 func (r *bodyReader) Close() error { return nil }
 
-// buffers lends byte slices and compressors. It is safe for concurrent use.
+// buffers pools byte slices and compressors. It is safe for concurrent use.
 type buffers struct {
 	compression string
 	plain       sync.Pool // *[]byte
@@ -119,7 +118,7 @@ func (p *buffers) close() error {
 	return p.zstd.Close()
 }
 
-// get returns an empty slice with room for n bytes, to be given back with put.
+// get returns an empty slice with a capacity of at least n. Release it with put.
 func (p *buffers) get(n int) *[]byte {
 	b, ok := p.plain.Get().(*[]byte)
 	if !ok {
@@ -138,8 +137,8 @@ func (p *buffers) put(b *[]byte) {
 	}
 }
 
-// encode returns data as it goes over the wire, and what has to be called when it is
-// no longer needed. The same data gives the same bytes each time.
+// encode compresses data as configured, and returns the result and a function that releases it. The
+// output is deterministic.
 func (p *buffers) encode(data []byte) ([]byte, func()) {
 	if p.compression == CompressionNone {
 		return data, func() {}
@@ -155,7 +154,7 @@ func (p *buffers) encode(data []byte) ([]byte, func()) {
 		w = gzip.NewWriter(out)
 	}
 	w.Reset(out)
-	// A bytes.Buffer takes every write, so neither call can fail.
+	// Writes to a bytes.Buffer cannot fail.
 	_, _ = w.Write(data)
 	_ = w.Close()
 	p.gzip.Put(w)
@@ -163,9 +162,9 @@ func (p *buffers) encode(data []byte) ([]byte, func()) {
 	return *dst, func() { p.put(dst) }
 }
 
-const reasonNotALine = "the record holds a line feed or a carriage return, which ndjson cannot carry"
+const reasonNotALine = "the record contains a line feed or carriage return, which ndjson does not allow"
 
-// linesBytes returns how long appendLines makes its result at most.
+// linesBytes returns an upper bound on the size of appendLines' output.
 func linesBytes(records []record.Record, action string) int {
 	n := 0
 	for i := range records {
@@ -177,8 +176,8 @@ func linesBytes(records []record.Record, action string) int {
 	return n
 }
 
-// appendLines appends each record that has no outcome yet and a line feed, and puts a Reject into out for
-// the records that are no line. It returns how many records it appended.
+// appendLines appends a line for each record that has no outcome yet, and returns how many it
+// appended. Records that contain a line break get a Reject in out instead.
 func appendLines(dst []byte, records []record.Record, action string, out []sinks.Outcome) ([]byte, int) {
 	sent := 0
 	for i := range records {
@@ -200,7 +199,7 @@ func appendLines(dst []byte, records []record.Record, action string, out []sinks
 	return dst, sent
 }
 
-// jsonBytes returns about how long appendJSON makes its result.
+// jsonBytes estimates the size of appendJSON's output.
 func jsonBytes(records []record.Record) int {
 	n := 32
 	for i := range records {
@@ -209,8 +208,8 @@ func jsonBytes(records []record.Record) int {
 	return n
 }
 
-// appendJSON appends the document of format json, with the records that have no outcome yet, and returns
-// how many these are.
+// appendJSON appends a FormatJSON document containing the records that have no outcome yet, and
+// returns their number.
 func appendJSON(dst []byte, records []record.Record, out []sinks.Outcome) ([]byte, int) {
 	dst = append(dst, `{"records":[`...)
 	var segment string
@@ -226,7 +225,7 @@ func appendJSON(dst []byte, records []record.Record, out []sinks.Outcome) ([]byt
 		}
 		if quoted == nil || r.Segment != segment {
 			segment = r.Segment
-			quoted, _ = json.Marshal(segment) // a string always has a JSON form
+			quoted, _ = json.Marshal(segment) // marshaling a string cannot fail
 		}
 		dst = r.ID.AppendText(append(dst, `{"id":"`...))
 		dst = append(append(dst, `","segment":`...), quoted...)

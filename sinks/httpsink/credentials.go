@@ -19,34 +19,34 @@ import (
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
-// files are the bytes of the files that hold credentials; those that are not
-// configured are empty.
-type files struct {
+// credentialFiles holds the contents of the credential files. Fields are empty for files that are
+// not configured.
+type credentialFiles struct {
 	token, password, cert, key, ca []byte
 
-	headers map[string]string // by the name in HeaderFiles
+	headers map[string]string // keyed like Options.HeaderFiles
 }
 
-func (a *files) equal(b *files) bool {
+func (a *credentialFiles) equal(b *credentialFiles) bool {
 	return bytes.Equal(a.token, b.token) && bytes.Equal(a.password, b.password) && a.sameTLS(b) &&
 		maps.Equal(a.headers, b.headers)
 }
 
-func (a *files) sameTLS(b *files) bool {
+func (a *credentialFiles) sameTLS(b *credentialFiles) bool {
 	return bytes.Equal(a.cert, b.cert) && bytes.Equal(a.key, b.key) && bytes.Equal(a.ca, b.ca)
 }
 
-// credentials are what follows from files. They never change once built.
+// credentials are derived from the settings and credentialFiles. They are immutable.
 type credentials struct {
-	files   files
-	header  http.Header // of every request, with Authorization
+	files   credentialFiles
+	header  http.Header // headers for every request, including Authorization
 	tls     *tls.Config // nil for http
-	secrets []string    // what no text may show
+	secrets []string    // values to redact from messages
 }
 
-// readFiles reads every configured file; all that fail are in the error.
-func (s *settings) readFiles() (files, error) {
-	var f files
+// readFiles reads every configured file and returns all errors, joined.
+func (s *settings) readFiles() (credentialFiles, error) {
+	var f credentialFiles
 	var all []error
 	for _, one := range []struct {
 		key, path string
@@ -78,15 +78,15 @@ func (s *settings) readFiles() (files, error) {
 	return f, errors.Join(all...)
 }
 
-// credentials builds what follows from f; every fault is in the error.
-func (s *settings) credentials(f files) (*credentials, error) {
+// credentials builds the credentials from f and returns all errors, joined.
+func (s *settings) credentials(f credentialFiles) (*credentials, error) {
 	c := &credentials{files: f, header: maps.Clone(s.fixed)}
 	var all []error
 	token, password := s.token, s.pass
 	if s.TokenFile != "" {
 		token = string(bytes.TrimSpace(f.token))
 		if !validHeaderValue(token) {
-			all = append(all, errors.New("sink.http.token_file: holds characters that a header cannot carry"))
+			all = append(all, errors.New("sink.http.token_file: contains characters not allowed in a header"))
 		}
 	}
 	if s.PasswordFile != "" {
@@ -108,7 +108,7 @@ func (s *settings) credentials(f files) (*credentials, error) {
 	for name, value := range f.headers {
 		if !validHeaderValue(value) {
 			all = append(all,
-				fmt.Errorf("sink.http.header_files: %s: holds characters that a header cannot carry", name))
+				fmt.Errorf("sink.http.header_files: %s: contains characters not allowed in a header", name))
 		}
 		c.header[textproto.CanonicalMIMEHeaderKey(name)] = []string{value}
 		values = append(values, value)
@@ -132,8 +132,8 @@ func (c *credentials) addSecrets(list ...string) {
 	c.secrets = append(c.secrets, list...)
 }
 
-// addURLSecrets takes every value of the query for a secret, as it is and as it is written in the URL,
-// and the parts of the path that may be tokens.
+// addURLSecrets adds every query value, both escaped and unescaped, and the path segments that look
+// like tokens.
 func (c *credentials) addURLSecrets(u *url.URL) {
 	for part := range strings.SplitSeq(u.Path, "/") {
 		if setting.LooksSecret(part) {
@@ -165,7 +165,7 @@ func (c *credentials) addProxySecrets() {
 	}
 }
 
-func (s *settings) tlsConfig(f files) (*tls.Config, error) {
+func (s *settings) tlsConfig(f credentialFiles) (*tls.Config, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	var all []error
 	if len(f.cert) > 0 && len(f.key) > 0 {
@@ -178,7 +178,7 @@ func (s *settings) tlsConfig(f files) (*tls.Config, error) {
 	if len(f.ca) > 0 {
 		config.RootCAs = x509.NewCertPool()
 		if !config.RootCAs.AppendCertsFromPEM(f.ca) {
-			all = append(all, errors.New("sink.http.ca_file: holds no certificate in PEM form"))
+			all = append(all, errors.New("sink.http.ca_file: contains no certificate in PEM form"))
 		}
 	}
 	return config, errors.Join(all...)

@@ -35,5 +35,5 @@ func Example() {
 	// POST application/x-ndjson
 	// {"n":1}
 	// delivered ""
-	// reject "the record holds a line feed or a carriage return, which ndjson cannot carry"
+	// reject "the record contains a line feed or carriage return, which ndjson does not allow"
 }

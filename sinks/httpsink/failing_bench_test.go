@@ -15,13 +15,12 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// BenchmarkFailedRequests sends 1 MiB to an endpoint that answers 503, again and again, and reports
-// what a leak would make grow: open files and resident memory, after the first tenth and at the
-// end. The endpoint is in the same process. For the figures in docs/performance.md: -benchtime
-// 50000x.
+// BenchmarkFailedRequests looks for leaks by repeatedly sending 1 MiB to an in-process endpoint
+// that returns 503. It reports open files and resident memory early in the run and at the end. The
+// figures in docs/performance.md use -benchtime 50000x.
 func BenchmarkFailedRequests(b *testing.B) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		_, _ = io.Copy(io.Discard, r.Body) // what cannot be read ends the request
+		_, _ = io.Copy(io.Discard, r.Body) // a read error just ends the request
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}))
 	defer server.Close()

@@ -34,7 +34,7 @@ func wantSized(t *testing.T, r request) {
 	}
 }
 
-func TestRawSendsEachRecordByItself(t *testing.T) {
+func TestRawSendsOneRequestPerRecord(t *testing.T) {
 	t.Parallel()
 	e := newEndpoint(t, nil)
 	s := sinktest.Open(t, New, Options{
@@ -42,7 +42,7 @@ func TestRawSendsEachRecordByItself(t *testing.T) {
 		Headers: map[string]string{"x-team": "a b", "Host": "other.example"},
 	})
 	b := sinktest.BatchOf("one", "two\n\x00", strings.Repeat("large", 1<<18))
-	wantWords(t, s.Deliver(t.Context(), b), "delivered, delivered, delivered")
+	wantOutcomes(t, s.Deliver(t.Context(), b), "delivered, delivered, delivered")
 	got := e.all()
 	if len(got) != len(b.Records) {
 		t.Fatalf("%d requests, want %d", len(got), len(b.Records))
@@ -50,7 +50,7 @@ func TestRawSendsEachRecordByItself(t *testing.T) {
 	for _, r := range got {
 		i := slices.IndexFunc(b.Records, func(want record.Record) bool { return bytes.Equal(want.Payload, r.body) })
 		if i < 0 {
-			t.Fatalf("a body of %d bytes is no record", len(r.body))
+			t.Fatalf("a body of %d bytes matches no record", len(r.body))
 		}
 		if r.method != "POST" || r.path != "/in?x=1" || r.host != "other.example" {
 			t.Errorf("request = %s %s, host %s", r.method, r.path, r.host)
@@ -65,7 +65,7 @@ func TestRawSendsEachRecordByItself(t *testing.T) {
 	}
 }
 
-func TestRawKeepsToItsConcurrency(t *testing.T) {
+func TestRawLimitsConcurrency(t *testing.T) {
 	t.Parallel()
 	const limit = 3
 	inside := make(chan struct{}, limit)
@@ -81,7 +81,7 @@ func TestRawKeepsToItsConcurrency(t *testing.T) {
 	s := sinktest.Open(t, New, Options{URL: e.URL, Concurrency: limit})
 	done := make(chan string)
 	for range 4 {
-		go func() { done <- words(s.Deliver(t.Context(), sinktest.BatchOf("a", "b", "c", "d", "e", "f"))) }()
+		go func() { done <- formatOutcomes(s.Deliver(t.Context(), sinktest.BatchOf("a", "b", "c", "d", "e", "f"))) }()
 	}
 	for range 4 {
 		if got := <-done; got != "delivered, delivered, delivered, delivered, delivered, delivered" {
@@ -90,7 +90,7 @@ func TestRawKeepsToItsConcurrency(t *testing.T) {
 	}
 }
 
-func TestRawStopsAfterAnAnswerThatConcernsAll(t *testing.T) {
+func TestRawStopsOnHoldOrThrottling(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		status   int
@@ -113,7 +113,7 @@ func TestRawStopsAfterAnAnswerThatConcernsAll(t *testing.T) {
 		})
 		s := sinktest.Open(t, New, Options{URL: e.URL, Concurrency: 1})
 		out := s.Deliver(t.Context(), sinktest.BatchOf("a", "b", "c", "d"))
-		wantWords(t, out, tc.want)
+		wantOutcomes(t, out, tc.want)
 		if got := len(e.all()); got != tc.requests {
 			t.Errorf("status %d: %d requests, want %d", tc.status, got, tc.requests)
 		}
@@ -129,7 +129,7 @@ func TestNDJSONSendsOneBatch(t *testing.T) {
 	e := newEndpoint(t, nil)
 	s := sinktest.Open(t, New, Options{URL: e.URL + "/{id}", Format: FormatNDJSON, Method: "PUT"})
 	b := sinktest.BatchOf(`{"a":1}`, "anything", " ")
-	wantWords(t, s.Deliver(t.Context(), b), "delivered, delivered, delivered")
+	wantOutcomes(t, s.Deliver(t.Context(), b), "delivered, delivered, delivered")
 	got := e.all()
 	if len(got) != 1 {
 		t.Fatalf("%d requests, want 1", len(got))
@@ -144,13 +144,13 @@ func TestNDJSONSendsOneBatch(t *testing.T) {
 	wantHeader(t, got[0], "Weir-Segment", "")
 }
 
-func TestNDJSONRejectsWhatIsNoLine(t *testing.T) {
+func TestNDJSONRejectsLineBreaks(t *testing.T) {
 	t.Parallel()
 	e := newEndpoint(t, nil)
 	s := sinktest.Open(t, New, Options{URL: e.URL, Format: FormatNDJSON})
 	b := sinktest.BatchOf("one", "t\nwo", "three", "four\r")
-	wantWords(t, s.Deliver(t.Context(), b), "delivered, reject isolated, delivered, reject isolated")
-	wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("\n", "\r")), "reject isolated, reject isolated")
+	wantOutcomes(t, s.Deliver(t.Context(), b), "delivered, reject isolated, delivered, reject isolated")
+	wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("\n", "\r")), "reject isolated, reject isolated")
 	got := e.all()
 	if len(got) != 1 || string(got[0].body) != "one\nthree\n" {
 		t.Fatalf("requests = %+v, want one with two lines", got)
@@ -166,7 +166,7 @@ func TestJSONSendsOneDocument(t *testing.T) {
 	s := sinktest.Open(t, New, Options{URL: e.URL, Format: FormatJSON, ContentType: "application/vnd.x+json"})
 	b := sinktest.BatchOf("one", "\x00\xff\n")
 	b.Records[1].Segment = "shard_01/\"odd\\"
-	wantWords(t, s.Deliver(t.Context(), b), "delivered, delivered")
+	wantOutcomes(t, s.Deliver(t.Context(), b), "delivered, delivered")
 	got := e.all()
 	if len(got) != 1 {
 		t.Fatalf("%d requests, want 1", len(got))
@@ -214,11 +214,11 @@ func TestCompression(t *testing.T) {
 			payload := strings.Repeat("compress me ", 1000)
 			b := sinktest.BatchOf(payload)
 			for range 2 {
-				wantWords(t, s.Deliver(t.Context(), b), "delivered")
+				wantOutcomes(t, s.Deliver(t.Context(), b), "delivered")
 			}
 			got := e.all()
 			if len(got) != 2 || !bytes.Equal(got[0].body, got[1].body) {
-				t.Fatalf("%s %s: the second attempt sent other bytes", format, compression)
+				t.Fatalf("%s %s: the second attempt sent different bytes", format, compression)
 			}
 			wantSized(t, got[0])
 			wantHeader(t, got[0], "Content-Encoding", compression)
@@ -236,15 +236,15 @@ func TestCompression(t *testing.T) {
 				FormatJSON:   jsonOf(b.Records),
 			}[format]
 			if string(plain) != want || len(got[0].body) >= len(want) {
-				t.Errorf("%s %s: %d bytes unfold to %d, want %d", format, compression, len(got[0].body), len(plain),
+				t.Errorf("%s %s: %d bytes decompress to %d, want %d", format, compression, len(got[0].body), len(plain),
 					len(want))
 			}
 		}
 	}
 }
 
-// A transport may read a body after the request is over: it gets an error, not bytes that belong to
-// something else by then.
+// A transport may read a body after the request has finished. It must get an error, not the
+// contents of a reused buffer.
 func TestReleasedBodyIsNotRead(t *testing.T) {
 	t.Parallel()
 	data := []byte("abcdef")
@@ -277,26 +277,26 @@ func TestReleasedBodyIsNotRead(t *testing.T) {
 	}
 }
 
-// After many refusals in a row the rest is not sent, and no record is blamed: the endpoint may
-// refuse everything.
-func TestRawStopsWhereEverythingIsRefused(t *testing.T) {
+// After maxRejections consecutive rejections the rest is not sent. No record is marked Isolated,
+// because the endpoint may be rejecting everything.
+func TestRawStopsAfterConsecutiveRejections(t *testing.T) {
 	t.Parallel()
 	e := newEndpoint(t, func(n int, w http.ResponseWriter, _ *request) {
-		if n >= 2 { // it takes the first two
+		if n >= 2 { // accept the first two
 			w.WriteHeader(http.StatusUnprocessableEntity)
 		}
 	})
 	s := sinktest.Open(t, New, Options{URL: e.URL, Concurrency: 1})
 	out := s.Deliver(t.Context(), sinktest.Batch("refused", 100))
-	if got := len(e.all()); got != 2+maxRefused {
-		t.Errorf("%d requests, want %d", got, 2+maxRefused)
+	if got := len(e.all()); got != 2+maxRejections {
+		t.Errorf("%d requests, want %d", got, 2+maxRejections)
 	}
 	for i, o := range out {
 		want := sinks.Outcome{Verdict: sinks.Retry, Status: 422, Unsent: true, Reason: "not sent: HTTP 422:"}
 		switch {
 		case i < 2:
 			want = sinks.Outcome{Verdict: sinks.Delivered, Status: 200}
-		case i < 2+maxRefused:
+		case i < 2+maxRejections:
 			want = sinks.Outcome{Verdict: sinks.Reject, Status: 422, Reason: "HTTP 422:"}
 		}
 		if o != want {
@@ -310,7 +310,7 @@ func jsonOf(records []record.Record) string {
 	return string(doc)
 }
 
-func TestTemplateMakesTheBodyThatTheEndpointWants(t *testing.T) {
+func TestTemplateRendersBody(t *testing.T) {
 	t.Parallel()
 	e := newEndpoint(t, nil)
 	s := sinktest.Open(t, New, Options{
@@ -319,7 +319,7 @@ func TestTemplateMakesTheBodyThatTheEndpointWants(t *testing.T) {
 	})
 	b := sinktest.BatchOf(`{"text":"a \"quoted\" <word>"}`, `{"other":1}`, `no JSON`,
 		`{"text":{"n":12345678901234567890}}`)
-	wantWords(t, s.Deliver(t.Context(), b), "delivered, reject isolated, reject isolated, delivered")
+	wantOutcomes(t, s.Deliver(t.Context(), b), "delivered, reject isolated, reject isolated, delivered")
 	at := func(i int) string { return strconv.FormatInt(b.Records[i].Appended.UnixNano(), 10) }
 	want := `{"streams":[{"values":[["` + at(0) + `","a \"quoted\" <word>","1"],["` + at(3) +
 		`",{"n":12345678901234567890},"4"]]}]}`
@@ -337,13 +337,13 @@ func TestTemplateWithoutAUsableRecordSendsNothing(t *testing.T) {
 	e := newEndpoint(t, nil)
 	s := sinktest.Open(t, New, Options{URL: e.URL, Format: FormatTemplate, Record: `{{json .Payload}}`})
 	out := s.Deliver(t.Context(), sinktest.BatchOf("\xff"))
-	wantWords(t, out, "reject isolated")
+	wantOutcomes(t, out, "reject isolated")
 	if !strings.Contains(out[0].Reason, "not UTF-8") || len(e.all()) != 0 {
 		t.Errorf("got %q and %d requests, want a reason with UTF-8 and none", out[0].Reason, len(e.all()))
 	}
 }
 
-func TestWrongTemplatesAreFaults(t *testing.T) {
+func TestInvalidTemplatesAreRejected(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
 		"":                      "is required",
@@ -360,7 +360,7 @@ func TestWrongTemplatesAreFaults(t *testing.T) {
 	}
 }
 
-// Some endpoints answer 200 and drop what is not JSON.
+// Some endpoints return 200 and silently drop invalid JSON.
 func TestRecordsThatAreNotJSONAreNotSent(t *testing.T) {
 	t.Parallel()
 	for _, format := range []string{FormatRaw, FormatNDJSON, FormatJSON, FormatTemplate} {
@@ -371,7 +371,7 @@ func TestRecordsThatAreNotJSONAreNotSent(t *testing.T) {
 		}
 		s := sinktest.Open(t, New, o)
 		out := s.Deliver(t.Context(), sinktest.BatchOf(`{"a":1}`, `{"a":}`, `2`))
-		wantWords(t, out, "delivered, reject isolated, delivered")
+		wantOutcomes(t, out, "delivered, reject isolated, delivered")
 		if want := "invalid character '}' looking for beginning of value at byte 6"; !strings.Contains(out[1].Reason,
 			want) {
 			t.Errorf("%s: got %q, want %q", format, out[1].Reason, want)

@@ -33,8 +33,8 @@ func (p *peer) frame(kind, flags byte, stream uint32, payload ...byte) {
 	_, _ = p.Write(append(binary.BigEndian.AppendUint32(b, stream), payload...))
 }
 
-// request2 reads frames up to the end of a request; it returns its stream and body.
-func (p *peer) request2() (uint32, string, error) {
+// readH2Request reads frames up to the end of a request and returns its stream id and body.
+func (p *peer) readH2Request() (uint32, string, error) {
 	body := ""
 	for {
 		var h [9]byte
@@ -66,17 +66,17 @@ func (p *peer) resetStream(stream, code uint32) {
 	p.frame(frameReset, 0, stream, binary.BigEndian.AppendUint32(nil, code)...)
 }
 
-// answer2 answers a stream with 200; 0x88 is :status 200 in the static table.
-func (p *peer) answer2(stream uint32) { p.frame(frameHeaders, flagEnd|flagEndHeaders, stream, 0x88) }
+// respondH2 sends a 200 on stream; 0x88 is ":status: 200" in the HPACK static table.
+func (p *peer) respondH2(stream uint32) { p.frame(frameHeaders, flagEnd|flagEndHeaders, stream, 0x88) }
 
-// The server says GOAWAY, or refuses the stream, after the request was written whole. The
-// request is repeated at once.
+// A fully written request is retried within the attempt if the server sends GOAWAY or refuses the
+// stream.
 func TestGoAwayLosesNoRequest(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(p *peer, stream uint32){
 		"not processed":         func(p *peer, _ uint32) { p.goAway(0) },
 		"perhaps processed":     func(p *peer, stream uint32) { p.goAway(stream) },
-		"processed":             func(p *peer, stream uint32) { p.goAway(stream); p.answer2(stream) },
+		"processed":             func(p *peer, stream uint32) { p.goAway(stream); p.respondH2(stream) },
 		"refused":               func(p *peer, stream uint32) { p.resetStream(stream, errRefused) },
 		"internal error":        func(p *peer, stream uint32) { p.resetStream(stream, errInternal) },
 		"closed without GOAWAY": func(*peer, uint32) {},
@@ -98,7 +98,7 @@ func TestGoAwayLosesNoRequest(t *testing.T) {
 				}
 				p.frame(frameSettings, 0, 0)
 				for first := true; ; first = false {
-					stream, body, err := p.request2()
+					stream, body, err := p.readH2Request()
 					if err != nil {
 						return
 					}
@@ -112,7 +112,7 @@ func TestGoAwayLosesNoRequest(t *testing.T) {
 						}
 						continue
 					}
-					p.answer2(stream)
+					p.respondH2(stream)
 				}
 			})
 			path := filepath.Join(t.TempDir(), "ca")
@@ -124,8 +124,8 @@ func TestGoAwayLosesNoRequest(t *testing.T) {
 				Format: FormatNDJSON, Timeout: long,
 			})
 			b := sinktest.BatchOf("one", "two")
-			wantWords(t, s.Deliver(t.Context(), b), "delivered, delivered")
-			wantWords(t, s.Deliver(t.Context(), b), "delivered, delivered")
+			wantOutcomes(t, s.Deliver(t.Context(), b), "delivered, delivered")
+			wantOutcomes(t, s.Deliver(t.Context(), b), "delivered, delivered")
 			mu.Lock()
 			defer mu.Unlock()
 			if len(bodies) < 2 {
@@ -140,8 +140,9 @@ func TestGoAwayLosesNoRequest(t *testing.T) {
 	}
 }
 
-// A server that ends in the middle of traffic, and another that takes its address.
-func TestServerEndsUnderTraffic(t *testing.T) {
+// The server closes under load and a new one takes over its address. Every record reported as
+// delivered must have arrived.
+func TestServerRestartsUnderLoad(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
 	got := map[string]bool{} // keys
@@ -176,7 +177,7 @@ func TestServerEndsUnderTraffic(t *testing.T) {
 		}()
 		return server, l.Addr().String(), done
 	}
-	server, address, served := start("127.0.0.1:0")
+	server, address, stopped := start("127.0.0.1:0")
 	s := sinktest.Open(t, New, Options{URL: "https://" + address, CAFile: path, Concurrency: 8})
 	delivered := map[string]bool{}
 	for round := range 10 {
@@ -190,8 +191,8 @@ func TestServerEndsUnderTraffic(t *testing.T) {
 		if err := server.Close(); err != nil {
 			t.Fatal(err)
 		}
-		<-served
-		server, _, served = start(address)
+		<-stopped
+		server, _, stopped = start(address)
 		for i, o := range <-result {
 			switch o.Verdict {
 			case sinks.Delivered:
@@ -202,11 +203,11 @@ func TestServerEndsUnderTraffic(t *testing.T) {
 			}
 		}
 	}
-	wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("last")), "delivered")
+	wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("last")), "delivered")
 	if err := server.Close(); err != nil {
 		t.Error(err)
 	}
-	<-served
+	<-stopped
 	mu.Lock()
 	defer mu.Unlock()
 	for k := range delivered {

@@ -17,18 +17,18 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
-// short is a deadline for tests that wait for it to pass; long one that must not.
+// short is for timeouts that a test expects to expire, long for those that must not.
 const (
 	short = 50 * time.Millisecond
 	long  = time.Minute
 )
 
-// peer is one connection at a scripted server.
+// peer is the server side of a scripted connection.
 type peer struct {
 	net.Conn
 	in *bufio.Reader
-	n  int // of the connection, from 0
-	// end is closed with the test.
+	n  int // connection number, from 0
+	// end is closed when the test ends.
 	end <-chan struct{}
 }
 
@@ -42,9 +42,9 @@ func (p *peer) request() (*http.Request, []byte, error) {
 	return r, body, err
 }
 
-func (p *peer) say(s string) { _, _ = io.WriteString(p, s) }
+func (p *peer) send(s string) { _, _ = io.WriteString(p, s) }
 
-// reset ends the connection with a TCP reset.
+// reset closes the connection with a TCP reset.
 func (p *peer) reset() {
 	if c, ok := p.Conn.(*net.TCPConn); ok {
 		_ = c.SetLinger(0)
@@ -52,8 +52,8 @@ func (p *peer) reset() {
 	_ = p.Close()
 }
 
-// serveRaw runs script for each connection and closes it afterwards; it returns the URL. The test's
-// end closes all connections and waits for the scripts.
+// serveRaw starts a server that runs script on each connection and then closes it, and returns its
+// URL. Test cleanup closes all connections and waits for the scripts.
 func serveRaw(t *testing.T, script func(p *peer)) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -99,14 +99,14 @@ func serve(t *testing.T, l net.Listener, script func(p *peer)) {
 
 const ok = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
 
-// A fault of credentials, address or load balancer never costs a record.
-func TestFaultsOfTheEndpointRejectNothing(t *testing.T) {
+// Bad credentials, a wrong address or a failing load balancer never cause a Reject.
+func TestEndpointFaultsRejectNothing(t *testing.T) {
 	t.Parallel()
 	for _, status := range []int{401, 402, 403, 404, 405, 407, 410} {
 		e := newEndpoint(t, func(_ int, w http.ResponseWriter, _ *request) { w.WriteHeader(status) })
 		for _, format := range []string{FormatRaw, FormatNDJSON, FormatJSON} {
 			s := sinktest.Open(t, New, Options{URL: e.URL, Format: format})
-			wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("a", "b")),
+			wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a", "b")),
 				fmt.Sprintf("hold %d, hold %d", status, status))
 		}
 	}
@@ -114,11 +114,11 @@ func TestFaultsOfTheEndpointRejectNothing(t *testing.T) {
 	closed.Close()
 	for _, url := range []string{"http://no-such-host.invalid/", closed.URL} {
 		s := sinktest.Open(t, New, Options{URL: url})
-		wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("a", "b")), "retry, retry")
+		wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a", "b")), "retry, retry")
 	}
 }
 
-// What breaks in the middle of a request or an answer is tried again.
+// A failure in the middle of a request or response results in Retry.
 func TestBrokenExchangesAreRetried(t *testing.T) {
 	t.Parallel()
 	large := strings.Repeat("x", 2<<20)
@@ -134,34 +134,34 @@ func TestBrokenExchangesAreRetried(t *testing.T) {
 		"close after the request": func(p *peer) { _, _, _ = p.request() },
 		"half a status line": func(p *peer) {
 			_, _, _ = p.request()
-			p.say("HTTP/1.1 20")
+			p.send("HTTP/1.1 20")
 		},
 		"half a header": func(p *peer) {
 			_, _, _ = p.request()
-			p.say("HTTP/1.1 200 OK\r\nContent-Le")
+			p.send("HTTP/1.1 200 OK\r\nContent-Le")
 		},
 		"no HTTP": func(p *peer) {
 			_, _, _ = p.request()
-			p.say("220 mail.example ESMTP\r\n")
+			p.send("220 mail.example ESMTP\r\n")
 		},
 		"status 408": func(p *peer) {
 			_, _, _ = p.request()
-			p.say("HTTP/1.1 408 Request Timeout\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
+			p.send("HTTP/1.1 408 Request Timeout\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
 		},
 		"status 425": func(p *peer) {
 			_, _, _ = p.request()
-			p.say("HTTP/1.1 425 Too Early\r\nContent-Length: 0\r\n\r\n")
+			p.send("HTTP/1.1 425 Too Early\r\nContent-Length: 0\r\n\r\n")
 		},
 		"endless header": func(p *peer) {
 			_, _, _ = p.request()
-			p.say("HTTP/1.1 200 OK\r\n")
+			p.send("HTTP/1.1 200 OK\r\n")
 			for line := strings.Repeat("X-Filler: y\r\n", 1000); ; {
 				if _, err := io.WriteString(p, line); err != nil {
 					return
 				}
 			}
 		},
-		"endless interim answers": func(p *peer) {
+		"endless interim responses": func(p *peer) {
 			_, _, _ = p.request()
 			for line := strings.Repeat("HTTP/1.1 103 Early Hints\r\nLink: x\r\n\r\n", 1000); ; {
 				if _, err := io.WriteString(p, line); err != nil {
@@ -183,9 +183,9 @@ func TestBrokenExchangesAreRetried(t *testing.T) {
 	}
 }
 
-// A kept connection that ends just as a request goes out. Whatever becomes of the
-// request, no server ever sees it without its whole body.
-func TestKeptConnectionEnds(t *testing.T) {
+// If a keep-alive connection closes just as it is reused, the server never sees a request with an
+// incomplete body.
+func TestKeepAliveConnectionCloses(t *testing.T) {
 	t.Parallel()
 	for _, format := range []string{FormatRaw, FormatNDJSON} {
 		for name, end := range map[string]func(p *peer){
@@ -206,7 +206,7 @@ func TestKeptConnectionEnds(t *testing.T) {
 					k := r.Header.Get("Idempotency-Key")
 					bodies[k] = append(bodies[k], string(body))
 					mu.Unlock()
-					p.say(ok)
+					p.send(ok)
 					end(p)
 				})
 				s := sinktest.Open(t, New, Options{URL: url, Format: format})
@@ -245,9 +245,9 @@ func TestKeptConnectionEnds(t *testing.T) {
 	}
 }
 
-// The second request of a kept connection is lost with the connection and goes out again,
-// whole and with its key, on a new one.
-func TestLostRequestIsSentAgainWhole(t *testing.T) {
+// If a keep-alive connection closes during its second request, the request is resent on a new
+// connection with the same body and key.
+func TestLostRequestIsResentInFull(t *testing.T) {
 	t.Parallel()
 	for _, format := range []string{FormatRaw, FormatNDJSON} {
 		type seen struct{ key, body, length string }
@@ -265,26 +265,26 @@ func TestLostRequestIsSentAgainWhole(t *testing.T) {
 		url := serveRaw(t, func(p *peer) {
 			if p.n == 0 {
 				_ = take(p)
-				p.say(ok)
+				p.send(ok)
 				_ = take(p)
 				return
 			}
 			for take(p) {
-				p.say(ok)
+				p.send(ok)
 			}
 		})
 		s := sinktest.Open(t, New, Options{URL: url, Format: format})
-		wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("first")), "delivered")
-		wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf(strings.Repeat("second", 1<<16))), "delivered")
+		wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("first")), "delivered")
+		wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf(strings.Repeat("second", 1<<16))), "delivered")
 		<-requests
 		lost, again := <-requests, <-requests
 		if lost != again || !strings.HasPrefix(again.body, "secondsecond") || again.key == "" {
-			t.Errorf("%s: the repeat is %.80v, the first was %.80v", format, again, lost)
+			t.Errorf("%s: the retry is %.80v, the first was %.80v", format, again, lost)
 		}
 	}
 }
 
-// No phase of an exchange can hold a Deliver for longer than its deadline.
+// Every phase of a request has a timeout.
 func TestEachPhaseHasADeadline(t *testing.T) {
 	t.Parallel()
 	hang := func(p *peer) { _, _ = io.Copy(io.Discard, p.in) }
@@ -294,27 +294,27 @@ func TestEachPhaseHasADeadline(t *testing.T) {
 		opts   Options
 		want   string
 	}{
-		"never answers":     {hang, Options{Timeout: short}, "retry"},
-		"never reads":       {func(p *peer) { <-p.end }, Options{Timeout: short}, "retry"},
-		"never answers TLS": {hang, Options{TLSTimeout: short, Timeout: long}, "retry"},
+		"never responds":     {hang, Options{Timeout: short}, "retry"},
+		"never reads":        {func(p *peer) { <-p.end }, Options{Timeout: short}, "retry"},
+		"never responds TLS": {hang, Options{TLSTimeout: short, Timeout: long}, "retry"},
 		"stops in the header": {
-			func(p *peer) { _, _, _ = p.request(); p.say("HTTP/1.1 200 OK\r\nX"); hang(p) },
+			func(p *peer) { _, _, _ = p.request(); p.send("HTTP/1.1 200 OK\r\nX"); hang(p) },
 			Options{Timeout: short},
 			"retry",
 		},
-		"interim answer only": {func(p *peer) {
+		"interim response only": {func(p *peer) {
 			_, _,
 				_ = p.request()
-			p.say("HTTP/1.1 103 Hints\r\n\r\n")
+			p.send("HTTP/1.1 103 Hints\r\n\r\n")
 			hang(p)
 		}, Options{Timeout: short}, "retry"},
 		"stops in a 200 body": {
-			func(p *peer) { _, _, _ = p.request(); p.say(head(200) + "\r\nx"); hang(p) },
+			func(p *peer) { _, _, _ = p.request(); p.send(head(200) + "\r\nx"); hang(p) },
 			Options{AnswerTimeout: short},
 			"delivered",
 		},
 		"stops in a 503 body": {
-			func(p *peer) { _, _, _ = p.request(); p.say(head(503) + "\r\nx"); hang(p) },
+			func(p *peer) { _, _, _ = p.request(); p.send(head(503) + "\r\nx"); hang(p) },
 			Options{AnswerTimeout: short},
 			"retry 503",
 		},
@@ -328,12 +328,12 @@ func TestEachPhaseHasADeadline(t *testing.T) {
 			Options{AnswerTimeout: long},
 			"retry 503",
 		},
-		"stops in a bulk answer": {
-			func(p *peer) { _, _, _ = p.request(); p.say(head(200) + "\r\n{"); hang(p) },
+		"stops in a bulk response": {
+			func(p *peer) { _, _, _ = p.request(); p.send(head(200) + "\r\n{"); hang(p) },
 			Options{AnswerTimeout: short, Partial: PartialBulk},
 			"retry 200",
 		},
-		"endless bulk answer": {
+		"endless bulk response": {
 			func(p *peer) { _, _, _ = p.request(); endless(p, 200) },
 			Options{AnswerTimeout: long, Partial: PartialBulk},
 			"retry 200",
@@ -353,7 +353,7 @@ func TestEachPhaseHasADeadline(t *testing.T) {
 					}
 				}
 				s := sinktest.Open(t, New, o)
-				wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf(large)), tc.want)
+				wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf(large)), tc.want)
 			}
 		})
 	}
@@ -364,7 +364,7 @@ func head(status int) string {
 }
 
 func endless(p *peer, status int) {
-	p.say(head(status) + "\r\n")
+	p.send(head(status) + "\r\n")
 	for line := bytes.Repeat([]byte("x"), 1<<16); ; {
 		if _, err := p.Write(line); err != nil {
 			return
@@ -372,26 +372,26 @@ func endless(p *peer, status int) {
 	}
 }
 
-// Whatever phase a request is in, the end of ctx ends Deliver, and so does Close.
-func TestTheEndOfCtxEndsEveryPhase(t *testing.T) {
+// Both cancellation and Close interrupt Deliver in every phase of a request.
+func TestCancelInterruptsEveryPhase(t *testing.T) {
 	t.Parallel()
 	for name, script := range map[string]func(p *peer, reached func()){
 		"unanswered":    func(p *peer, reached func()) { _, _, _ = p.request(); reached() },
 		"body not read": func(p *peer, reached func()) { _, _ = p.in.ReadString('\n'); reached() },
-		"answer not ended": func(p *peer, reached func()) {
+		"unfinished response": func(p *peer, reached func()) {
 			_, _,
 				_ = p.request()
-			p.say(head(503) + "\r\n")
+			p.send(head(503) + "\r\n")
 			reached()
 		},
-		"interim answer": func(p *peer, reached func()) {
+		"interim response": func(p *peer, reached func()) {
 			_, _,
 				_ = p.request()
-			p.say("HTTP/1.1 103 x\r\n\r\n")
+			p.send("HTTP/1.1 103 x\r\n\r\n")
 			reached()
 		},
 		"TLS handshake TLS":  func(p *peer, reached func()) { _, _ = p.in.ReadByte(); reached() },
-		"half a status line": func(p *peer, reached func()) { _, _, _ = p.request(); p.say("HTTP/1"); reached() },
+		"half a status line": func(p *peer, reached func()) { _, _, _ = p.request(); p.send("HTTP/1"); reached() },
 	} {
 		for _, by := range []string{"ctx", "Close"} {
 			t.Run(name+" "+by, func(t *testing.T) {
@@ -412,7 +412,7 @@ func TestTheEndOfCtxEndsEveryPhase(t *testing.T) {
 				done := make(chan []sinks.Outcome, 1)
 				size := 1
 				if name == "body not read" {
-					size = 16 << 20 // more than the buffers of both ends hold
+					size = 16 << 20 // more than both socket buffers hold
 				}
 				go func() { done <- s.Deliver(ctx, sinktest.BatchOf(strings.Repeat("x", size))) }()
 				<-reached
@@ -429,26 +429,26 @@ func TestTheEndOfCtxEndsEveryPhase(t *testing.T) {
 	}
 }
 
-func TestAnswerBeforeTheBodyWasRead(t *testing.T) {
+func TestResponseBeforeBodyIsRead(t *testing.T) {
 	t.Parallel()
 	for status, want := range map[int]string{413: "split 413", 401: "hold 401", 503: "retry 503"} {
 		url := serveRaw(t, func(p *peer) {
 			if _, err := http.ReadRequest(p.in); err != nil {
 				return
 			}
-			p.say(fmt.Sprintf("HTTP/1.1 %d No\r\nContent-Length: 2\r\nConnection: close\r\n\r\nno", status))
-			_, _ = io.Copy(io.Discard, p.in) // as servers do that let their answer be read
+			p.send(fmt.Sprintf("HTTP/1.1 %d No\r\nContent-Length: 2\r\nConnection: close\r\n\r\nno", status))
+			_, _ = io.Copy(io.Discard, p.in) // linger so that the client can read the response
 		})
 		for _, format := range []string{FormatRaw, FormatNDJSON} {
 			s := sinktest.Open(t, New, Options{URL: url, Format: format})
-			wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf(strings.Repeat("x", 8<<20))),
+			wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf(strings.Repeat("x", 8<<20))),
 				strings.TrimSuffix(want, " isolated"))
 		}
 	}
 }
 
-// An endpoint that takes only requests of known length gets what it wants, on each attempt.
-func TestEndpointThatWantsALength(t *testing.T) {
+// Every attempt has a Content-Length, which some endpoints require.
+func TestContentLengthIsAlwaysSet(t *testing.T) {
 	t.Parallel()
 	url := serveRaw(t, func(p *peer) {
 		for {
@@ -458,40 +458,40 @@ func TestEndpointThatWantsALength(t *testing.T) {
 			}
 			if r.Header.Get("Expect") != "" || len(r.TransferEncoding) > 0 || r.ContentLength <= 0 ||
 				int64(len(body)) != r.ContentLength {
-				p.say("HTTP/1.1 411 Length Required\r\nContent-Length: 0\r\n\r\n")
+				p.send("HTTP/1.1 411 Length Required\r\nContent-Length: 0\r\n\r\n")
 				continue
 			}
-			p.say(ok)
+			p.send(ok)
 		}
 	})
 	for _, format := range []string{FormatRaw, FormatNDJSON, FormatJSON} {
 		for _, compression := range []string{CompressionNone, CompressionGzip, CompressionZstd} {
 			s := sinktest.Open(t, New, Options{URL: url, Format: format, Compression: compression})
 			for range 2 {
-				wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("a", strings.Repeat("b", 1<<20))),
+				wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a", strings.Repeat("b", 1<<20))),
 					"delivered, delivered")
 			}
 		}
 	}
 }
 
-func TestInterimAnswersAreNotTheAnswer(t *testing.T) {
+func TestInterimResponsesAreIgnored(t *testing.T) {
 	t.Parallel()
 	url := serveRaw(t, func(p *peer) {
 		for {
 			if _, _, err := p.request(); err != nil {
 				return
 			}
-			p.say("HTTP/1.1 102 Processing\r\n\r\nHTTP/1.1 103 Early Hints\r\nLink: x\r\n\r\nHTTP/1.1 422 " +
+			p.send("HTTP/1.1 102 Processing\r\n\r\nHTTP/1.1 103 Early Hints\r\nLink: x\r\n\r\nHTTP/1.1 422 " +
 				"No\r\nContent-Length: 0\r\n\r\n")
 		}
 	})
 	s := sinktest.Open(t, New, Options{URL: url})
-	wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "reject 422")
+	wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "reject 422")
 }
 
-// An answer's body of up to 64 KiB is read whole, so its connection is used again.
-func TestConnectionIsUsedAgain(t *testing.T) {
+// A response body of up to 64 KiB is drained, so the connection is reused.
+func TestConnectionIsReused(t *testing.T) {
 	t.Parallel()
 	for _, status := range []int{200, 400, 500} {
 		var mu sync.Mutex
@@ -505,7 +505,7 @@ func TestConnectionIsUsedAgain(t *testing.T) {
 					return
 				}
 				body := strings.Repeat("x", maxDrainBytes-1)
-				p.say(fmt.Sprintf("HTTP/1.1 %d Status\r\nContent-Length: %d\r\n\r\n%s", status, len(body), body))
+				p.send(fmt.Sprintf("HTTP/1.1 %d Status\r\nContent-Length: %d\r\n\r\n%s", status, len(body), body))
 			}
 		})
 		s := sinktest.Open(t, New, Options{URL: url})
@@ -520,22 +520,22 @@ func TestConnectionIsUsedAgain(t *testing.T) {
 	}
 }
 
-func TestAnswersThatAreTooLarge(t *testing.T) {
+func TestOversizedResponses(t *testing.T) {
 	t.Parallel()
 	bulk := newEndpoint(t, func(_ int, w http.ResponseWriter, _ *request) {
-		_, _ = io.WriteString(w, `{"errors":false}`+strings.Repeat(" ", maxAnswerBytes))
+		_, _ = io.WriteString(w, `{"errors":false}`+strings.Repeat(" ", maxResponseBytes))
 	})
 	s := sinktest.Open(t, New, Options{URL: bulk.URL, Format: FormatNDJSON, Partial: PartialBulk})
-	wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "retry 200")
+	wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "retry 200")
 	header := newEndpoint(t, func(_ int, w http.ResponseWriter, _ *request) {
-		w.Header().Set("X-Large", strings.Repeat("x", 2*maxAnswerHeaderBytes))
+		w.Header().Set("X-Large", strings.Repeat("x", 2*maxResponseHeaderBytes))
 	})
 	s = sinktest.Open(t, New, Options{URL: header.URL})
-	wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "retry")
+	wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "retry")
 }
 
-// A batch that waits for its turn leaves when its own ctx ends.
-func TestWaitingForATurnEndsWithCtx(t *testing.T) {
+// A batch that is waiting for a slot returns when its context is canceled.
+func TestCancelWhileWaitingForSlot(t *testing.T) {
 	t.Parallel()
 	held, release := make(chan struct{}), make(chan struct{})
 	e := newEndpoint(t, func(n int, _ http.ResponseWriter, _ *request) {
@@ -550,9 +550,9 @@ func TestWaitingForATurnEndsWithCtx(t *testing.T) {
 	<-held
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	wantWords(t, s.Deliver(ctx, sinktest.BatchOf("a", "b")), "retry, retry")
+	wantOutcomes(t, s.Deliver(ctx, sinktest.BatchOf("a", "b")), "retry, retry")
 	close(release)
-	wantWords(t, <-first, "delivered")
+	wantOutcomes(t, <-first, "delivered")
 	if n := len(e.all()); n != 1 {
 		t.Errorf("%d requests, want 1", n)
 	}

@@ -48,8 +48,8 @@ const (
 	maxConcurrency     = 1024
 )
 
-// Options says where and how to deliver. Only URL is required. Zero fields get their defaults;
-// Declare describes each field.
+// Options configures a Sink. Only URL is required. Zero fields get their defaults; Declare
+// describes each field.
 type Options struct {
 	URL         string
 	Method      string
@@ -86,63 +86,62 @@ type Options struct {
 	BulkAction   string
 }
 
-// Declare declares the settings of the section [sink.http].
+// Declare declares the settings of the [sink.http] section.
 func (o *Options) Declare(s *setting.Section) {
 	s.Reloadable()
-	s.Text("url", &o.URL, "", "Address to send to, http or https. These words in its path are replaced: "+
-		"{id} by the Idempotency-Key, {segment} and {index} by the record's place in the log, {host} by "+
-		"the name of the machine. Required.").Address()
-	s.Choice("method", &o.Method, "POST, or PUT, which needs {id}, or {segment} and {index}, in the address.",
+	s.Text("url", &o.URL, "", "Destination URL, http or https. Its path may contain placeholders: {id} for the "+
+		"Idempotency-Key, {segment} and {index} for the record's position in the log, {host} for the local host "+
+		"name. Required.").Address()
+	s.Choice("method", &o.Method, "POST or PUT. PUT requires {id}, or {segment} and {index}, in the URL.",
 		http.MethodPost, http.MethodPut)
-	s.Choice("format", &o.Format, "raw sends one record in each request; ndjson and json send one batch. "+
-		"template sends one batch that record and its neighbours describe. "+
-		"request sends the requests that source.http has stored, as they came, to their path below the "+
-		"address, and other records like raw.", FormatRaw, FormatNDJSON, FormatJSON, FormatTemplate, FormatRequest)
-	s.Text("record", &o.Record, "", "With the format template: what to send for each record, as a Go template with "+
-		"{{.Payload}}, {{.JSON.NAME}}, {{.ID}}, {{.Segment}}, {{.Index}}, {{.Appended}} and {{.Host}}, and with the "+
-		"functions json, base64 and unix. A record that lacks what it asks for becomes a dead letter.")
-	s.Text("prefix", &o.Prefix, "", "With the format template: what comes before the first record of a request.")
-	s.Text("separator", &o.Separator, "", "What comes between two records.")
-	s.Text("suffix", &o.Suffix, "", "What comes after the last record.")
-	s.Choice("payload", &o.Payload, "json makes records that are not valid JSON dead letters before they "+
-		"are sent, for endpoints that accept and drop them. any sends all.", PayloadAny, PayloadJSON)
-	s.Text("content_type", &o.ContentType, "", "Content-Type of requests. Empty: the usual one for the format.")
-	s.Map("headers", &o.Headers, "Headers of every request, as a table. Host sets the host name of the request. "+
+	s.Choice("format", &o.Format, "raw sends one record per request; ndjson and json send one batch. template sends "+
+		"one batch, built from record, prefix, separator and suffix. request replays the requests stored by "+
+		"source.http unchanged, appending their path to the URL, and sends other records like raw.", FormatRaw,
+		FormatNDJSON, FormatJSON, FormatTemplate, FormatRequest)
+	s.Text("record", &o.Record, "", "For format template: the Go template for each record. It can use {{.Payload}}, "+
+		"{{.JSON.NAME}}, {{.ID}}, {{.Segment}}, {{.Index}}, {{.Appended}} and {{.Host}}, and the functions json, "+
+		"base64 and unix. A record that lacks a referenced field becomes a dead letter.")
+	s.Text("prefix", &o.Prefix, "", "For format template: text before the first record of a request.")
+	s.Text("separator", &o.Separator, "", "For format template: text between records.")
+	s.Text("suffix", &o.Suffix, "", "For format template: text after the last record.")
+	s.Choice("payload", &o.Payload, "json dead-letters records that are not valid JSON without sending them, for "+
+		"endpoints that would silently drop them. any sends every record.", PayloadAny, PayloadJSON)
+	s.Text("content_type", &o.ContentType, "", "Content-Type of requests. Empty: the format's default.")
+	s.Map("headers", &o.Headers, "Headers for every request, as a table. Host sets the host name of the request. "+
 		"Values are never printed.").Secret()
-	s.Map("header_files", &o.HeaderFiles, "Headers whose values are in files, as a table of names and files. "+
-		"credential:NAME is a credential of systemd.").NamesSecret()
-	s.Map("header_env", &o.HeaderEnv, "Headers whose values are in variables, as a table of names and "+
-		"variables.").NamesSecret()
+	s.Map("header_files", &o.HeaderFiles, "Headers read from files, as a table of header names and paths. "+
+		"credential:NAME refers to a systemd credential.").NamesSecret()
+	s.Map("header_env", &o.HeaderEnv, "Headers read from the environment, as a table of header names and variable "+
+		"names.").NamesSecret()
 	setup.DeclareSecret(s, "token", "a bearer token", &o.TokenFile, &o.TokenEnv)
 	s.Text("username", &o.Username, "", "User name for basic authentication.")
 	setup.DeclareSecret(s, "password", "the password", &o.PasswordFile, &o.PasswordEnv)
-	s.Text("cert_file", &o.CertFile, "", "Client certificate, PEM. It is read again when it changes.")
-	s.Text("key_file", &o.KeyFile, "", "Key of the client certificate, PEM. It is read again when it changes.")
+	s.Text("cert_file", &o.CertFile, "", "Client certificate, PEM. Reloaded when it changes.")
+	s.Text("key_file", &o.KeyFile, "", "Key of the client certificate, PEM. Reloaded when it changes.")
 	s.Text("ca_file", &o.CAFile, "", "Certificate authorities to trust instead of the system's, PEM. "+
-		"It is read again when it changes.")
+		"Reloaded when it changes.")
 	s.Choice("compression", &o.Compression, "Compression of request bodies: none, gzip or zstd.",
 		CompressionNone, CompressionGzip, CompressionZstd)
-	s.Int("concurrency", &o.Concurrency, 0, "With the formats raw and request: requests in flight at once. "+
-		"0: 64, or 1 with the format request, so that requests keep their order.").Between(0, maxConcurrency)
+	s.Int("concurrency", &o.Concurrency, 0, "For formats raw and request: maximum requests in flight. 0: 64 for "+
+		"raw, and 1 for request to preserve order.").Between(0, maxConcurrency)
 	s.Bool("disable_http2", &o.DisableHTTP2, "Use HTTP/1.1 even if the server offers HTTP/2.")
-	o.declareTimes(s)
-	s.Map("status", &o.Status, "What answers mean, as a table: a status (\"409\") or class (\"4xx\") and delivered, "+
-		"retry, hold, split or reject.")
-	s.Text("expect_header", &o.ExpectHeader, "", "Header that an answer must have to count as delivered, as Name or "+
-		"Name: value; any other success holds delivery. It tells the endpoint from a captive portal. Empty: none.")
-	s.Text("expect_body", &o.ExpectBody, "", "Text that the body of an answer must have, likewise.")
-	s.Choice("partial", &o.Partial, "How an answer reports each record of a batch: none, bulk "+
-		"(Elasticsearch _bulk) or multistatus "+
-		"(207 with an array).", PartialNone, PartialBulk, PartialMultiStatus)
+	o.declareTimeouts(s)
+	s.Map("status", &o.Status, "Overrides for response handling, as a table that maps a status (\"409\") or class "+
+		"(\"4xx\") to delivered, retry, hold, split or reject.")
+	s.Text("expect_header", &o.ExpectHeader, "", "Header that a response must have to count as delivered, as Name "+
+		"or Name: value. A success without it holds delivery, which guards against captive portals. Empty: none.")
+	s.Text("expect_body", &o.ExpectBody, "", "Text that a response body must contain to count as delivered.")
+	s.Choice("partial", &o.Partial, "How a response reports per-record results: none, bulk (Elasticsearch _bulk) or "+
+		"multistatus (207 with an array).", PartialNone, PartialBulk, PartialMultiStatus)
 	s.Choice("bulk_action", &o.BulkAction, "With ndjson and bulk: put an action line with the record's id "+
 		"before each record: none, create or index.", BulkActionNone, BulkActionCreate, BulkActionIndex)
 }
 
-func (o *Options) declareTimes(s *setting.Section) {
-	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second, "Time for looking up the name and connecting.")
-	s.Time("tls_timeout", &o.TLSTimeout, 10*time.Second, "Time for the TLS handshake.")
-	s.Time("timeout", &o.Timeout, 30*time.Second, "Time from the start of a request to the header of its answer.")
-	s.Time("answer_timeout", &o.AnswerTimeout, 10*time.Second, "Time for reading the body of an answer.")
+func (o *Options) declareTimeouts(s *setting.Section) {
+	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second, "Timeout for name resolution and connecting.")
+	s.Time("tls_timeout", &o.TLSTimeout, 10*time.Second, "Timeout for the TLS handshake.")
+	s.Time("timeout", &o.Timeout, 30*time.Second, "Timeout from the start of a request to its response header.")
+	s.Time("answer_timeout", &o.AnswerTimeout, 10*time.Second, "Timeout for reading a response body.")
 	s.Time("idle_timeout", &o.IdleTimeout, time.Minute, "Unused connections are closed after this time.")
 	s.Time("max_connection_age", &o.MaxConnectionAge, 5*time.Minute,
 		"Older connections are replaced, so that a changed address takes effect.")
@@ -150,33 +149,42 @@ func (o *Options) declareTimes(s *setting.Section) {
 		"Longest wait that an endpoint can ask for with Retry-After.")
 }
 
-// Target returns where records go, without secrets.
+// Check validates o and returns all errors, joined. It does not read files or open connections.
+func (o Options) Check() error {
+	_, f := resolve(o)
+	return f.Err()
+}
+
+// Target returns the destination URL with secrets removed.
 func (o *Options) Target() string { return setting.SafeAddress(o.URL) }
 
-// MaxConnections returns how many connections there can be at once.
-func (o *Options) MaxConnections() int { return o.Concurrency }
+// MaxConnections returns the effective limit on concurrent connections.
+func (o *Options) MaxConnections() int {
+	s, _ := resolve(*o) // Check reports the errors
+	return s.Concurrency
+}
 
-// MaxRetryAfter returns the longest wait that the endpoint can ask for.
+// MaxRetryAfter returns the longest delay that the endpoint can request.
 func (o *Options) MaxRetryAfter() time.Duration { return o.RetryAfterMax }
 
-// settings are Options after filling and validation.
+// settings are validated Options with defaults applied.
 type settings struct {
 	Options
 	url     *url.URL
-	host    string      // the Host header, empty for the URL's
-	fixed   http.Header // headers of every request but the credentials
-	secrets []string    // values of headers that the configuration sets
+	host    string      // Host header; empty to use the URL's host
+	fixed   http.Header // headers for every request, excluding credentials
+	secrets []string    // configured header values, for redaction
 	token   string      // from TokenEnv
 	pass    string      // from PasswordEnv or the URL
 	status  statusTable
 
 	template *template.Template
 
-	places   bool   // the URL has places that each request fills in
-	hostname string // of this host
+	hasPlaceholders bool   // the URL contains placeholders such as {id}
+	hostname        string // name of the local machine
 }
 
-// resolve fills the defaults of o and checks it, without reading any file.
+// resolve applies the defaults to o and validates it, without reading any file.
 func resolve(o Options) (settings, *setting.Faults) {
 	s := settings{Options: o}
 	f := setting.Complete("sink.http", &s.Options)
@@ -187,7 +195,7 @@ func resolve(o Options) (settings, *setting.Faults) {
 		}
 	}
 	s.checkURL(f)
-	s.checkPlaces(f)
+	s.checkPlaceholders(f)
 	s.checkCredentials(f)
 	s.checkHeaders(f)
 	s.checkPartial(f)
@@ -197,7 +205,7 @@ func resolve(o Options) (settings, *setting.Faults) {
 	return s, f
 }
 
-// checkURL parses the URL. Its words never repeat the URL, which may hold secrets.
+// checkURL parses the URL. Its errors never quote the URL, which may contain secrets.
 func (s *settings) checkURL(f *setting.Faults) {
 	if s.URL == "" {
 		f.Add("url", "is required")
@@ -212,10 +220,10 @@ func (s *settings) checkURL(f *setting.Faults) {
 		return
 	}
 	if u.Scheme != "http" && u.Scheme != "https" {
-		f.Add("url", "begins with neither http:// nor https://")
+		f.Add("url", "must begin with http:// or https://")
 	}
 	if u.Hostname() == "" {
-		f.Add("url", "names no host")
+		f.Add("url", "has no host")
 	}
 	if p := u.Port(); p != "" {
 		if n, err := strconv.ParseUint(p, 10, 16); err != nil || n == 0 {
@@ -227,7 +235,7 @@ func (s *settings) checkURL(f *setting.Faults) {
 	}
 	if u.User != nil {
 		if s.Username != "" {
-			f.Add("url", "holds a user name, and sink.http.username is set too")
+			f.Add("url", "contains a user name, but sink.http.username is also set")
 		}
 		s.Username = u.User.Username()
 		s.pass, _ = u.User.Password()
@@ -238,28 +246,28 @@ func (s *settings) checkURL(f *setting.Faults) {
 
 func (s *settings) checkCredentials(f *setting.Faults) {
 	if s.TokenFile != "" && s.TokenEnv != "" {
-		f.Add("token_file", "is set, and sink.http.token_env too: use one")
+		f.Add("token_file", "cannot be combined with sink.http.token_env")
 	}
 	if s.PasswordFile != "" && s.PasswordEnv != "" {
-		f.Add("password_file", "is set, and sink.http.password_env too: use one")
+		f.Add("password_file", "cannot be combined with sink.http.password_env")
 	}
 	hasToken := s.TokenFile != "" || s.TokenEnv != ""
 	if hasToken && s.Username != "" {
-		f.Add("username", "is set, and a bearer token too: use one")
+		f.Add("username", "cannot be combined with a bearer token")
 	}
 	if (s.PasswordFile != "" || s.PasswordEnv != "") && s.Username == "" {
 		f.Add("username", "is required with a password")
 	}
 	if strings.Contains(s.Username, ":") {
-		f.Add("username", "holds a colon, which basic authentication cannot carry")
+		f.Add("username", "contains a colon, which basic authentication does not allow")
 	}
 	setup.TLS{CertFile: s.CertFile, KeyFile: s.KeyFile}.Check(f)
 	if s.url != nil && s.url.Scheme == "http" && (s.CertFile != "" || s.CAFile != "") {
-		f.Add("url", "is http, so cert_file and ca_file have no meaning")
+		f.Add("url", "is http, so cert_file and ca_file do not apply")
 	}
 	s.token = fromEnv(f, "token_env", s.TokenEnv)
 	if s.token != "" && !validHeaderValue(s.token) {
-		f.Add("token_env", "the variable %s holds characters that a header cannot carry", s.TokenEnv)
+		f.Add("token_env", "the variable %s contains characters not allowed in a header", s.TokenEnv)
 	}
 	if s.PasswordEnv != "" {
 		s.pass = fromEnv(f, "password_env", s.PasswordEnv)
@@ -277,8 +285,8 @@ func fromEnv(f *setting.Faults, key, name string) string {
 	return v
 }
 
-// ownHeader tells whether the sink or HTTP itself sets the header of this canonical name.
-func ownHeader(name string) bool {
+// reservedHeader reports whether the sink or net/http sets the header. name must be canonical.
+func reservedHeader(name string) bool {
 	switch name {
 	case "Content-Length", "Transfer-Encoding", "Content-Encoding", "Connection", "Trailer", "Te", "Upgrade", "Expect",
 		"Keep-Alive", "Proxy-Connection", "Idempotency-Key", "Weir-Segment", "Weir-Index", "Weir-Record-Count",
@@ -301,7 +309,7 @@ func (s *settings) checkHeaders(f *setting.Faults) {
 		}[s.Format]
 	}
 	if !validHeaderValue(s.ContentType) {
-		f.Add("content_type", "holds characters that a header cannot carry")
+		f.Add("content_type", "contains characters not allowed in a header")
 	}
 	s.fixed = http.Header{"Content-Type": {s.ContentType}, "User-Agent": {"weir"}}
 	if s.Compression != CompressionNone {
@@ -322,24 +330,24 @@ func (s *settings) checkHeaders(f *setting.Faults) {
 	}
 	for name := range s.HeaderFiles {
 		if s.checkHeader(f, "header_files", name) {
-			s.fixed[textproto.CanonicalMIMEHeaderKey(name)] = nil // until the file is read
+			s.fixed[textproto.CanonicalMIMEHeaderKey(name)] = nil // reserve the name; credentials sets the value
 		}
 	}
 }
 
-// checkHeader reports whether the configuration can set a header, and has not set it already.
+// checkHeader reports whether the header may be configured and is not a duplicate.
 func (s *settings) checkHeader(f *setting.Faults, key, name string) bool {
 	canonical := textproto.CanonicalMIMEHeaderKey(name)
 	_, set := s.fixed[canonical]
 	switch {
 	case !validHeaderName(name):
 		f.Add(key, "%q is not a header name", name)
-	case ownHeader(canonical):
+	case reservedHeader(canonical):
 		f.Add(key, "%s is set by the sink itself", name)
 	case canonical == "Authorization" && (s.Username != "" || s.TokenFile != "" || s.TokenEnv != ""):
-		f.Add(key, "%s is set, and a token or user name too: use one", name)
+		f.Add(key, "%s cannot be combined with a token or user name", name)
 	case canonical == "Host" && key != "headers":
-		f.Add(key, "Host is no secret: set it in headers")
+		f.Add(key, "Host is not a secret: set it in headers")
 	case set && canonical != "User-Agent":
 		f.Add(key, "%s is set twice", name)
 	default:
@@ -352,7 +360,7 @@ func (s *settings) setHeader(f *setting.Faults, key, name, value string) {
 	canonical := textproto.CanonicalMIMEHeaderKey(name)
 	switch {
 	case !validHeaderValue(value):
-		f.Add(key, "the value of %s holds characters that a header cannot carry", name)
+		f.Add(key, "the value of %s contains characters not allowed in a header", name)
 	case canonical == "Host":
 		s.host = value
 	default:
@@ -362,8 +370,8 @@ func (s *settings) setHeader(f *setting.Faults, key, name, value string) {
 }
 
 func (s *settings) checkPartial(f *setting.Faults) {
-	if s.Partial != PartialNone && s.single() {
-		f.Add("partial", "has no meaning with format %s", s.Format)
+	if s.Partial != PartialNone && s.oneByOne() {
+		f.Add("partial", "cannot be used with format %s", s.Format)
 	}
 	if s.BulkAction != BulkActionNone && (s.Format != FormatNDJSON || s.Partial != PartialBulk) {
 		f.Add("bulk_action", `needs format = "ndjson" and partial = "bulk"`)
@@ -386,7 +394,7 @@ func validHeaderValue(s string) bool {
 	return !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' && r != '\t' || r == 0x7f })
 }
 
-// statusTable maps a status to the verdict that the configuration sets for it.
+// statusTable holds the configured overrides of the default verdict for a status.
 type statusTable map[int]sinks.Verdict
 
 func parseStatusTable(in map[string]string, f *setting.Faults) statusTable {

@@ -15,7 +15,7 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
-func TestFaultsOfOptions(t *testing.T) {
+func TestInvalidOptions(t *testing.T) {
 	dir := t.TempDir()
 	empty, text := filepath.Join(dir, "empty"), filepath.Join(dir, "text")
 	for path, data := range map[string]string{empty: " \n", text: "no certificate"} {
@@ -30,9 +30,9 @@ func TestFaultsOfOptions(t *testing.T) {
 		want string
 	}{
 		"no url":      {Options{}, "sink.http.url: is required"},
-		"no scheme":   {Options{URL: "//127.0.0.1/x"}, "sink.http.url: begins with neither"},
-		"scheme":      {Options{URL: "ftp://x/"}, "sink.http.url: begins with neither"},
-		"no host":     {Options{URL: "http:///x"}, "sink.http.url: names no host"},
+		"no scheme":   {Options{URL: "//127.0.0.1/x"}, "sink.http.url: must begin with"},
+		"scheme":      {Options{URL: "ftp://x/"}, "sink.http.url: must begin with"},
+		"no host":     {Options{URL: "http:///x"}, "sink.http.url: has no host"},
 		"port":        {Options{URL: "http://x:70000/"}, "sink.http.url: port"},
 		"fragment":    {Options{URL: "http://x/#y"}, "sink.http.url: has a fragment"},
 		"not parsed":  {Options{URL: "http://x\x7f/"}, "sink.http.url: is not a URL"},
@@ -40,7 +40,7 @@ func TestFaultsOfOptions(t *testing.T) {
 		"format":      {Options{URL: url, Format: "xml"}, "sink.http.format: "},
 		"compression": {Options{URL: url, Compression: "br"}, "sink.http.compression: "},
 		"partial":     {Options{URL: url, Partial: "x", Format: FormatJSON}, "sink.http.partial: "},
-		"partial raw": {Options{URL: url, Partial: PartialBulk}, "sink.http.partial: has no meaning"},
+		"partial raw": {Options{URL: url, Partial: PartialBulk}, "sink.http.partial: cannot be used"},
 		"bulk action": {
 			Options{URL: url, Format: FormatNDJSON, Partial: PartialBulk, BulkAction: "delete"},
 			"sink.http.bulk_action: ",
@@ -50,7 +50,7 @@ func TestFaultsOfOptions(t *testing.T) {
 			"sink.http.bulk_action: needs",
 		},
 		"concurrency":      {Options{URL: url, Concurrency: -1}, "sink.http.concurrency: "},
-		"much concurrency": {Options{URL: url, Concurrency: maxConcurrency + 1}, "sink.http.concurrency: "},
+		"high concurrency": {Options{URL: url, Concurrency: maxConcurrency + 1}, "sink.http.concurrency: "},
 		"connect":          {Options{URL: url, ConnectTimeout: -1}, "sink.http.connect_timeout: "},
 		"tls":              {Options{URL: url, TLSTimeout: -1}, "sink.http.tls_timeout: "},
 		"timeout":          {Options{URL: url, Timeout: -1}, "sink.http.timeout: "},
@@ -65,8 +65,8 @@ func TestFaultsOfOptions(t *testing.T) {
 		},
 		"token and user": {Options{URL: url, TokenFile: text, Username: "x"}, "sink.http.username: "},
 		"password alone": {Options{URL: url, PasswordFile: text}, "sink.http.username: is required"},
-		"colon":          {Options{URL: url, Username: "a:b"}, "sink.http.username: holds a colon"},
-		"user twice":     {Options{URL: "http://me@x/", Username: "x"}, "sink.http.url: holds a user name"},
+		"colon":          {Options{URL: url, Username: "a:b"}, "sink.http.username: contains a colon"},
+		"user twice":     {Options{URL: "http://me@x/", Username: "x"}, "sink.http.url: contains a user name"},
 		"unset variable": {
 			Options{URL: url, TokenEnv: "WEIR_TEST_UNSET"},
 			"sink.http.token_env: the variable WEIR_TEST_UNSET",
@@ -77,18 +77,18 @@ func TestFaultsOfOptions(t *testing.T) {
 		},
 		"bad token": {
 			Options{URL: url, TokenEnv: "WEIR_TEST_BAD"},
-			"sink.http.token_env: the variable WEIR_TEST_BAD holds",
+			"sink.http.token_env: the variable WEIR_TEST_BAD contains",
 		},
 		"no token file":    {Options{URL: url, TokenFile: dir + "/none"}, "sink.http.token_file: "},
 		"empty token file": {Options{URL: url, TokenFile: empty}, "sink.http.token_file: "},
-		"folder":           {Options{URL: url, TokenFile: dir}, "sink.http.token_file: "},
-		"cert alone":       {Options{URL: url, CertFile: text}, "sink.http.cert_file: needs"},
+		"directory":        {Options{URL: url, TokenFile: dir}, "sink.http.token_file: "},
+		"cert alone":       {Options{URL: url, CertFile: text}, "sink.http.cert_file: must be set together"},
 		"bad pair": {
 			Options{URL: url, CertFile: text, KeyFile: text},
 			"sink.http.cert_file, sink.http.key_file: ",
 		},
 		"bad ca":         {Options{URL: url, CAFile: text}, "sink.http.ca_file: "},
-		"ca of http":     {Options{URL: "http://x/", CAFile: text}, "sink.http.url: is http"},
+		"ca with http":   {Options{URL: "http://x/", CAFile: text}, "sink.http.url: is http"},
 		"header name":    {Options{URL: url, Headers: map[string]string{"a b": "x"}}, "sink.http.headers: "},
 		"no header name": {Options{URL: url, Headers: map[string]string{"": "x"}}, "sink.http.headers: "},
 		"header value":   {Options{URL: url, Headers: map[string]string{"A": "x\r\nB: y"}}, "sink.http.headers: "},
@@ -104,15 +104,15 @@ func TestFaultsOfOptions(t *testing.T) {
 			Options{URL: url, Headers: map[string]string{"X-Key": "x"}, HeaderFiles: map[string]string{"x-key": text}},
 			"sink.http.header_files: x-key is set twice",
 		},
-		"host by a file": {
+		"host from a file": {
 			Options{URL: url, HeaderFiles: map[string]string{"Host": text}},
-			"sink.http.header_files: Host is no secret",
+			"sink.http.header_files: Host is not a secret",
 		},
-		"header of no file": {
+		"missing header file": {
 			Options{URL: url, HeaderFiles: map[string]string{"A": dir + "/none"}},
 			"sink.http.header_files: A: open",
 		},
-		"header of no variable": {
+		"unset header variable": {
 			Options{URL: url, HeaderEnv: map[string]string{"A": "WEIR_TEST_UNSET"}},
 			"sink.http.header_env: the variable WEIR_TEST_UNSET is empty",
 		},
@@ -135,13 +135,13 @@ func TestFaultsOfOptions(t *testing.T) {
 			t.Errorf("%s: error %q, want %q in it", name, err, tc.want)
 		}
 		if n := strings.Count(err.Error(), "\n"); n > 0 {
-			t.Errorf("%s: more than one fault: %q", name, err)
+			t.Errorf("%s: more than one error: %q", name, err)
 		}
 	}
 }
 
-// Headers can have their values in files, variables and credentials of systemd. A changed file takes
-// effect with the next request, and no value is in a reason.
+// Header values can come from files, environment variables and systemd credentials. A changed file
+// takes effect on the next request, and the values never appear in a reason.
 func TestHeadersFromFilesAndVariables(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("CREDENTIALS_DIRECTORY", dir)
@@ -177,20 +177,20 @@ func TestHeadersFromFilesAndVariables(t *testing.T) {
 	}
 }
 
-func TestAllFaultsAreReportedAtOnce(t *testing.T) {
+func TestAllOptionErrorsAreReported(t *testing.T) {
 	t.Parallel()
 	_, err := New(Options{
 		URL: "ftp://", Method: "GET", Concurrency: -1, TokenFile: "/none/such",
 		Status: map[string]string{"1": "x"},
 	})
-	for _, want := range []string{"begins with", "names no host", "method", "concurrency", "token_file", "status"} {
+	for _, want := range []string{"must begin with", "has no host", "method", "concurrency", "token_file", "status"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("error %q, want %q in it", err, want)
 		}
 	}
 }
 
-// The age limit replaces connections under traffic, and none in the middle of a request.
+// MaxConnectionAge replaces busy connections, but never in the middle of a request.
 func TestMaxConnectionAge(t *testing.T) {
 	t.Parallel()
 	held, release := make(chan struct{}), make(chan struct{})
@@ -204,10 +204,10 @@ func TestMaxConnectionAge(t *testing.T) {
 				close(held)
 				<-release
 			}
-			p.say(fmt.Sprintf("HTTP/1.1 400 No\r\nContent-Length: 5\r\n\r\n%d %03d", p.n, n))
+			p.send(fmt.Sprintf("HTTP/1.1 400 No\r\nContent-Length: 5\r\n\r\n%d %03d", p.n, n))
 		}
 	})
-	// The answer's text tells the connection and its request.
+	// The response body holds the connection number and the request number.
 	reason := func(s *Sink) string { return s.Deliver(t.Context(), sinktest.BatchOf("a"))[0].Reason }
 	s := sinktest.Open(t, New, Options{URL: url})
 	for i := range 3 {
@@ -215,7 +215,7 @@ func TestMaxConnectionAge(t *testing.T) {
 			t.Errorf("within the age: %q, want %q", got, want)
 		}
 	}
-	s.set.MaxConnectionAge = 1 // older than that at once
+	s.cfg.MaxConnectionAge = 1 // every pool expires immediately
 	first := make(chan []sinks.Outcome)
 	go func() { first <- s.Deliver(t.Context(), sinktest.BatchOf("hold")) }()
 	<-held
@@ -225,27 +225,26 @@ func TestMaxConnectionAge(t *testing.T) {
 		}
 	}
 	close(release)
-	wantWords(t, <-first, "reject 400")
+	wantOutcomes(t, <-first, "reject 400")
 	s.mu.Lock()
-	users := s.current.users
+	users := s.pool.users
 	s.mu.Unlock()
 	if users != 0 {
-		t.Errorf("%d users of the connections are counted when none is there", users)
+		t.Errorf("the idle pool has %d users, want 0", users)
 	}
 	open := s.conns.Open()
 	if open > 1 {
-		t.Errorf("%d connections are open, want those of one age only", open)
+		t.Errorf("%d connections are open, want only the current pool's", open)
 	}
 }
 
-// A proxy is taken from the environment, which net/http reads once a process: the test
-// runs itself again.
+// net/http reads the proxy variables once per process, so this test re-executes itself.
 func TestProxyFromTheEnvironment(t *testing.T) {
 	t.Parallel()
 	if url := os.Getenv("WEIR_TEST_PROXIED"); url != "" {
 		s := sinktest.Open(t, New, Options{URL: url})
 		out := s.Deliver(t.Context(), sinktest.BatchOf("a"))
-		fmt.Printf("outcome: %s %s\n", words(out), out[0].Reason)
+		fmt.Printf("outcome: %s %s\n", formatOutcomes(out), out[0].Reason)
 		return
 	}
 	var status atomic.Int64
@@ -263,10 +262,10 @@ func TestProxyFromTheEnvironment(t *testing.T) {
 	}{
 		{200, "http://endpoint.invalid/in", "outcome: delivered \n"},
 		{407, "http://endpoint.invalid/in", "outcome: hold 407 HTTP 407: [redacted]\n"},
-		{407, "https://endpoint.invalid/in", "outcome: hold 407 the proxy answered 407\n"},
-		{502, "https://endpoint.invalid/in", "outcome: retry 502 the proxy answered 502\n"},
-		{422, "https://endpoint.invalid/in", "outcome: retry 422 the proxy answered 422\n"},
-		{204, "https://endpoint.invalid/in", "outcome: retry 204 the proxy answered 204\n"},
+		{407, "https://endpoint.invalid/in", "outcome: hold 407 the proxy returned 407\n"},
+		{502, "https://endpoint.invalid/in", "outcome: retry 502 the proxy returned 502\n"},
+		{422, "https://endpoint.invalid/in", "outcome: retry 422 the proxy returned 422\n"},
+		{204, "https://endpoint.invalid/in", "outcome: retry 204 the proxy returned 204\n"},
 	} {
 		status.Store(tc.status)
 		got := runSelf(t, "TestProxyFromTheEnvironment", "WEIR_TEST_PROXIED="+tc.url, "HTTP_PROXY="+proxyURL,
@@ -277,7 +276,7 @@ func TestProxyFromTheEnvironment(t *testing.T) {
 	}
 }
 
-// runSelf runs one test of this binary in a process of its own and returns what it prints.
+// runSelf runs one test of this binary in a subprocess and returns its output.
 func runSelf(t *testing.T, test string, env ...string) string {
 	t.Helper()
 	self, err := os.Executable()
@@ -291,4 +290,14 @@ func runSelf(t *testing.T, test string, env ...string) string {
 		t.Fatalf("%v: %s", err, out)
 	}
 	return string(out)
+}
+
+// The daemon reserves file descriptors for this many connections.
+func TestMaxConnectionsIncludesTheDefault(t *testing.T) {
+	for configured, want := range map[int]int{0: 64, 7: 7} {
+		o := Options{URL: "http://localhost/", Concurrency: configured}
+		if got := o.MaxConnections(); got != want {
+			t.Errorf("concurrency %d: got %d connections, want %d", configured, got, want)
+		}
+	}
 }

@@ -10,24 +10,24 @@ import (
 	"github.com/weir-agent/weir/sinks"
 )
 
-// otlpOutcome returns what became of exported telemetry that was answered with 200. The receiver may
-// have thrown away a part of it; then the request is refused, so that it is kept as a dead letter. An
-// answer that cannot be read says nothing more than its status.
-func (a *attempt) otlpOutcome(o sinks.Outcome, answer []byte) sinks.Outcome {
+// otlpOutcome checks a successful OTLP export response for partial success. If the receiver
+// discarded any items, the request is rejected so that it is kept as a dead letter. If the body
+// cannot be parsed, the status decides.
+func (a *attempt) otlpOutcome(o sinks.Outcome, respBody []byte) sinks.Outcome {
 	parse := rejectedProtobuf
-	if bytes.HasPrefix(bytes.TrimSpace(answer), []byte("{")) {
+	if bytes.HasPrefix(bytes.TrimSpace(respBody), []byte("{")) {
 		parse = rejectedJSON
 	}
-	rejected, why := parse(answer)
+	rejected, why := parse(respBody)
 	if rejected == 0 {
 		return o
 	}
 	o.Verdict, o.Isolated = sinks.Reject, true
-	o.Reason = a.reason(fmt.Sprintf("the receiver has thrown away %d items: %s", rejected, why))
+	o.Reason = a.reason(fmt.Sprintf("the receiver discarded %d items: %s", rejected, why))
 	return o
 }
 
-func rejectedJSON(answer []byte) (rejected int64, why string) {
+func rejectedJSON(respBody []byte) (rejected int64, why string) {
 	var doc struct {
 		PartialSuccess struct {
 			RejectedLogRecords, RejectedSpans, RejectedDataPoints, RejectedProfiles json.Number
@@ -35,22 +35,22 @@ func rejectedJSON(answer []byte) (rejected int64, why string) {
 			ErrorMessage string
 		}
 	}
-	if json.Unmarshal(answer, &doc) != nil {
+	if json.Unmarshal(respBody, &doc) != nil {
 		return 0, ""
 	}
 	p := &doc.PartialSuccess
 	for _, n := range []json.Number{p.RejectedLogRecords, p.RejectedSpans, p.RejectedDataPoints, p.RejectedProfiles} {
-		if n, err := n.Int64(); err == nil { // an absent one is empty
+		if n, err := n.Int64(); err == nil { // absent fields are empty and fail to parse
 			rejected += n
 		}
 	}
 	return rejected, p.ErrorMessage
 }
 
-// rejectedProtobuf reads an ExportLogsServiceResponse, or that of another signal: field 1 is a message
-// with the number of rejected items as field 1 and the reason as field 2.
-func rejectedProtobuf(answer []byte) (rejected int64, why string) {
-	eachField(answer, func(n protowire.Number, _ uint64, partial []byte) {
+// rejectedProtobuf parses an ExportLogsServiceResponse or its equivalent for another signal. Field
+// 1 is a message whose field 1 is the number of rejected items and whose field 2 is the reason.
+func rejectedProtobuf(respBody []byte) (rejected int64, why string) {
+	eachField(respBody, func(n protowire.Number, _ uint64, partial []byte) {
 		if n != 1 {
 			return
 		}
@@ -66,7 +66,8 @@ func rejectedProtobuf(answer []byte) (rejected int64, why string) {
 	return rejected, why
 }
 
-// eachField calls do for the fields of a message that are numbers or bytes, up to what cannot be read.
+// eachField calls do for each varint and length-delimited field of a protobuf message. It stops at
+// the first malformed field.
 func eachField(message []byte, do func(n protowire.Number, value uint64, data []byte)) {
 	for len(message) > 0 {
 		number, kind, n := protowire.ConsumeTag(message)

@@ -10,28 +10,28 @@ import (
 	"github.com/weir-agent/weir/sinks"
 )
 
-// itemAnswer is what an answer says of one record.
-type itemAnswer struct {
-	action string // of a bulk item
+// itemResult is one record's result in a bulk or multi-status response.
+type itemResult struct {
+	action string // bulk responses only
 	status int
 	text   string
 }
 
-// apart fills the outcomes that are still open, sent in number, from an
-// answer that may tell records apart. Where it has to, one that cannot be read for
-// certain delivers nothing.
-func (a *attempt) apart(out []sinks.Outcome, sent, status int, body []byte) {
-	set := &a.sink.set
-	var items []itemAnswer
+// applyItemResults fills the unset entries of out from a response that may have per-record results.
+// sent is the number of such entries. If Options.Partial requires per-record results and they
+// cannot be parsed, all of these records are retried.
+func (a *attempt) applyItemResults(out []sinks.Outcome, sent, status int, body []byte) {
+	cfg := &a.sink.cfg
+	var items []itemResult
 	var err error
 	switch {
-	case set.Partial == PartialBulk:
+	case cfg.Partial == PartialBulk:
 		items, err = parseBulk(body, sent)
 	case status == http.StatusMultiStatus:
 		items, err = parseMultiStatus(body, sent)
 	}
-	if items == nil && (err == nil || set.Partial == PartialNone) { // the status answers for the batch as a whole
-		items, err = make([]itemAnswer, sent), nil
+	if items == nil && (err == nil || cfg.Partial == PartialNone) { // the status applies to the whole batch
+		items, err = make([]itemResult, sent), nil
 		for i := range items {
 			items[i].status = status
 		}
@@ -51,35 +51,35 @@ func (a *attempt) apart(out []sinks.Outcome, sent, status int, body []byte) {
 		next++
 	}
 	for i := range out {
-		if out[i].Status != 0 { // what has no status was not sent
+		if out[i].Status != 0 { // records without a status were not sent
 			out[i].Isolated = out[i].Verdict == sinks.Reject && accepted
 		}
 	}
 }
 
-func (a *attempt) itemOutcome(item itemAnswer) sinks.Outcome {
-	set := &a.sink.set
-	o := sinks.Outcome{Verdict: set.status.verdict(item.status), Status: item.status}
-	_, overridden := set.status[item.status]
-	if item.status == http.StatusConflict && set.BulkAction == BulkActionCreate && !overridden {
-		o.Verdict = sinks.Delivered // the document of this id is there: an earlier attempt made it
+func (a *attempt) itemOutcome(item itemResult) sinks.Outcome {
+	cfg := &a.sink.cfg
+	o := sinks.Outcome{Verdict: cfg.status.verdict(item.status), Status: item.status}
+	_, overridden := cfg.status[item.status]
+	if item.status == http.StatusConflict && cfg.BulkAction == BulkActionCreate && !overridden {
+		o.Verdict = sinks.Delivered // an earlier attempt already created the document
 	}
 	switch o.Verdict {
 	case sinks.Delivered:
 		return o
-	case sinks.Split: // the record is alone already
+	case sinks.Split: // a single record cannot be split
 		o.Verdict = sinks.Reject
 	}
 	o.Reason = a.reason("item status " + strconv.Itoa(item.status) + ": " + item.text)
 	return o
 }
 
-var errItemCount = errors.New("the answer does not have one item for each record")
+var errItemCount = errors.New("the response does not have one item per record")
 
-// parseBulk reads an answer of Elasticsearch's _bulk: n items, in order, each an object of one
-// member named for its action; any number if n is negative. Where errors is false the items may be
-// left out.
-func parseBulk(body []byte, n int) ([]itemAnswer, error) {
+// parseBulk parses an Elasticsearch _bulk response. It expects n items in request order, or any
+// number if n is negative. Each item is an object with one member, named after its action. The
+// items may be omitted if "errors" is false.
+func parseBulk(body []byte, n int) ([]itemResult, error) {
 	var doc struct {
 		Errors *bool `json:"errors"`
 		Items  []map[string]struct {
@@ -88,12 +88,12 @@ func parseBulk(body []byte, n int) ([]itemAnswer, error) {
 		} `json:"items"`
 	}
 	if err := json.Unmarshal(body, &doc); err != nil {
-		return nil, fmt.Errorf("the bulk answer cannot be read: %w", err)
+		return nil, fmt.Errorf("parse bulk response: %w", err)
 	}
-	items := make([]itemAnswer, 0, max(n, 0))
+	items := make([]itemResult, 0, max(n, 0))
 	if doc.Items == nil && doc.Errors != nil && !*doc.Errors {
 		for range n {
-			items = append(items, itemAnswer{status: http.StatusOK})
+			items = append(items, itemResult{status: http.StatusOK})
 		}
 		return items, nil
 	}
@@ -102,21 +102,22 @@ func parseBulk(body []byte, n int) ([]itemAnswer, error) {
 	}
 	for _, item := range doc.Items {
 		if len(item) != 1 {
-			return nil, errors.New("an item of the bulk answer does not have exactly one action")
+			return nil, errors.New("an item of the bulk response does not have exactly one action")
 		}
 		for action, result := range item {
 			if result.Status < 200 || result.Status > 599 {
-				return nil, fmt.Errorf("an item of the bulk answer has status %d", result.Status)
+				return nil, fmt.Errorf("an item of the bulk response has status %d", result.Status)
 			}
-			items = append(items, itemAnswer{action, result.Status, string(result.Error)})
+			items = append(items, itemResult{action, result.Status, string(result.Error)})
 		}
 	}
 	return items, nil
 }
 
-// parseMultiStatus reads the body of a 207: an array of n objects with a status, in order, or an
-// object with that array as items, results, responses or records.
-func parseMultiStatus(body []byte, n int) ([]itemAnswer, error) {
+// parseMultiStatus parses the body of a 207 response: an array of n objects with a status, in
+// request order. The array may be wrapped in an object under "items", "results", "responses" or
+// "records".
+func parseMultiStatus(body []byte, n int) ([]itemResult, error) {
 	type item struct {
 		Status  int             `json:"status"`
 		Error   json.RawMessage `json:"error"`
@@ -126,11 +127,11 @@ func parseMultiStatus(body []byte, n int) ([]itemAnswer, error) {
 	if err := json.Unmarshal(body, &list); err != nil {
 		var doc struct{ Items, Results, Responses, Records []item }
 		if err := json.Unmarshal(body, &doc); err != nil {
-			return nil, fmt.Errorf("the multi-status answer cannot be read: %w", err)
+			return nil, fmt.Errorf("parse multi-status response: %w", err)
 		}
 		for _, l := range [][]item{doc.Items, doc.Results, doc.Responses, doc.Records} {
 			if l != nil && list != nil {
-				return nil, errors.New("the multi-status answer has more than one list")
+				return nil, errors.New("the multi-status response has more than one list")
 			}
 			if l != nil {
 				list = l
@@ -140,12 +141,12 @@ func parseMultiStatus(body []byte, n int) ([]itemAnswer, error) {
 	if len(list) != n {
 		return nil, errItemCount
 	}
-	items := make([]itemAnswer, 0, max(n, 0))
+	items := make([]itemResult, 0, max(n, 0))
 	for _, it := range list {
 		if it.Status < 200 || it.Status > 599 {
-			return nil, fmt.Errorf("an item of the multi-status answer has status %d", it.Status)
+			return nil, fmt.Errorf("an item of the multi-status response has status %d", it.Status)
 		}
-		items = append(items, itemAnswer{status: it.Status, text: it.Message + " " + string(it.Error)})
+		items = append(items, itemResult{status: it.Status, text: it.Message + " " + string(it.Error)})
 	}
 	return items, nil
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
-func TestBulkAnswers(t *testing.T) {
+func TestBulkResponses(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct{ body, want string }{
 		"all created":      {`{"took":3,"errors":false,"items":[{"create":{"status":201}},{"create":{"status":201}},{"index":{"status":200}}]}`, "delivered, delivered, delivered"},
@@ -43,9 +43,9 @@ func TestBulkAnswers(t *testing.T) {
 			`{"errors":false,"items":[{"index":{"status":201}},{"ind`,
 			"retry 200, retry 200, retry 200",
 		},
-		"more behind": {`{"errors":false} {"errors":true}`, "retry 200, retry 200, retry 200"},
-		"null":        {`null`, "retry 200, retry 200, retry 200"},
-		"409 is no success": {
+		"trailing data": {`{"errors":false} {"errors":true}`, "retry 200, retry 200, retry 200"},
+		"null":          {`null`, "retry 200, retry 200, retry 200"},
+		"409 is not a success": {
 			`{"items":[{"index":{"status":409}},{"index":{"status":201}},{"index":{"status":201}}]}`,
 			"retry 409, delivered, delivered",
 		},
@@ -53,12 +53,12 @@ func TestBulkAnswers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			e := newEndpoint(t, func(_ int, w http.ResponseWriter, _ *request) { fmt.Fprint(w, tc.body) })
 			s := sinktest.Open(t, New, Options{URL: e.URL, Format: FormatNDJSON, Partial: PartialBulk})
-			wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("a", "b", "c")), tc.want)
+			wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a", "b", "c")), tc.want)
 		})
 	}
 }
 
-func TestBulkSkipsWhatWasNotSent(t *testing.T) {
+func TestBulkSkipsUnsentRecords(t *testing.T) {
 	t.Parallel()
 	e := newEndpoint(t, func(_ int, w http.ResponseWriter, _ *request) {
 		fmt.Fprint(w,
@@ -66,25 +66,25 @@ func TestBulkSkipsWhatWasNotSent(t *testing.T) {
 	})
 	s := sinktest.Open(t, New, Options{URL: e.URL, Format: FormatNDJSON, Partial: PartialBulk})
 	out := s.Deliver(t.Context(), sinktest.BatchOf("no\nline", "bad", "good"))
-	wantWords(t, out, "reject isolated, reject 400 isolated, delivered")
+	wantOutcomes(t, out, "reject isolated, reject 400 isolated, delivered")
 	if !strings.HasPrefix(out[1].Reason, `item status 400: {"type":"x","reason":"no`) {
 		t.Errorf("reason = %q", out[1].Reason)
 	}
 }
 
-// One answer says 429 for some and 200 for others; each record gets its own.
-func TestEachRecordGetsItsOwnAnswer(t *testing.T) {
+// If a response has 429 for some items and 200 for others, each record gets its own outcome.
+func TestEachRecordGetsItsOwnOutcome(t *testing.T) {
 	t.Parallel()
 	e := newEndpoint(t, func(n int, w http.ResponseWriter, _ *request) {
 		fmt.Fprint(w, `{"errors":true,"items":[{"index":{"status":429}},{"index":{"status":200}}]}`)
 	})
 	s := sinktest.Open(t, New, Options{URL: e.URL, Format: FormatNDJSON, Partial: PartialBulk})
 	for range 2 {
-		wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("a", "b")), "retry 429, delivered")
+		wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a", "b")), "retry 429, delivered")
 	}
 }
 
-func TestBulkStatusOfTheWholeAnswer(t *testing.T) {
+func TestBulkErrorStatusAppliesToBatch(t *testing.T) {
 	t.Parallel()
 	for status, want := range map[int]string{
 		429: "retry 429, retry 429", 413: "split 413, split 413",
@@ -95,7 +95,7 @@ func TestBulkStatusOfTheWholeAnswer(t *testing.T) {
 			fmt.Fprint(w, `{"errors":false}`)
 		})
 		s := sinktest.Open(t, New, Options{URL: e.URL, Format: FormatNDJSON, Partial: PartialBulk})
-		wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("a", "b")), want)
+		wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a", "b")), want)
 	}
 }
 
@@ -107,7 +107,7 @@ func TestBulkActions(t *testing.T) {
 		})
 		s := sinktest.Open(t, New, Options{URL: e.URL, Format: FormatNDJSON, Partial: PartialBulk, BulkAction: action})
 		b := sinktest.BatchOf(`{"a":1}`, `{"b":2}`)
-		wantWords(t, s.Deliver(t.Context(), b), conflict+", delivered")
+		wantOutcomes(t, s.Deliver(t.Context(), b), conflict+", delivered")
 		want := fmt.Sprintf("{\"%[1]s\":{\"_id\":\"%[2]s\"}}\n{\"a\":1}\n{\"%[1]s\":{\"_id\":\"%[3]s\"}}\n{\"b\":2}\n",
 			action, b.Records[0].ID, b.Records[1].ID)
 		if got := string(e.all()[0].body); got != want {
@@ -122,7 +122,7 @@ func TestBulkActions(t *testing.T) {
 		URL: e.URL, Format: FormatNDJSON, Partial: PartialBulk, BulkAction: BulkActionCreate,
 		Status: map[string]string{"409": "reject"},
 	})
-	wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "reject 409")
+	wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "reject 409")
 }
 
 func TestMultiStatus(t *testing.T) {
@@ -173,7 +173,7 @@ func TestMultiStatus(t *testing.T) {
 			})
 			s := sinktest.Open(t, New, Options{URL: e.URL, Format: format, Partial: tc.partial})
 			out := s.Deliver(t.Context(), sinktest.BatchOf("a", "b"))
-			if got := words(out); got != tc.want {
+			if got := formatOutcomes(out); got != tc.want {
 				t.Errorf("%s, %s: outcomes = %s, want %s", name, format, got, tc.want)
 			}
 			if strings.Contains(tc.want, "reject") && out[1].Reason != `item status 400: no "x"` {
@@ -190,7 +190,7 @@ func FuzzPartial(f *testing.F) {
 	f.Add([]byte(`{"results":[{"status":200}]}`), 1)
 	f.Fuzz(func(t *testing.T, body []byte, n int) {
 		n &= 1023
-		for name, parse := range map[string]func([]byte, int) ([]itemAnswer, error){
+		for name, parse := range map[string]func([]byte, int) ([]itemResult, error){
 			"bulk":         parseBulk,
 			"multi-status": parseMultiStatus,
 		} {

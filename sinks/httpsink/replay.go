@@ -15,18 +15,18 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// single reports whether each record is a request of its own.
-func (s *settings) single() bool { return s.Format == FormatRaw || s.Format == FormatRequest }
+// oneByOne reports whether each record is sent in a separate request.
+func (s *settings) oneByOne() bool { return s.Format == FormatRaw || s.Format == FormatRequest }
 
 func (s *settings) checkReplay(f *setting.Faults) {
 	if s.Format != FormatRequest {
 		return
 	}
 	if s.Compression != CompressionNone {
-		f.Add("compression", "has no meaning with format request: a body is sent as it came")
+		f.Add("compression", "cannot be used with format request: bodies are sent unchanged")
 	}
-	if s.places {
-		f.Add("url", "has a {place}, which has no meaning with format request: the path is that of the request")
+	if s.hasPlaceholders {
+		f.Add("url", "cannot contain placeholders with format request: each request has its own path")
 	}
 }
 
@@ -37,46 +37,47 @@ func (w *worker) replay(r *record.Record) sinks.Outcome {
 		return sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Reason: w.reason(err.Error())}
 	}
 	header := maps.Clone(w.creds.header)
-	delete(header, "Content-Type") // that of records without a request
-	name(header, r)
+	delete(header, "Content-Type") // the configured type is only for plain records
+	setRecordHeaders(header, r)
 	for field, values := range stored.Header {
-		if !w.sink.set.configured(field) {
+		if !w.sink.cfg.overridesHeader(field) {
 			header[field] = values
 		}
 	}
-	c := call{stored.Method, w.sink.set.below(stored.Target), header, newOwnBody(stored.Body), nil}
-	judge := w.judge(&c)
-	o, answer := w.send(c)
+	c := call{stored.Method, w.sink.cfg.replayURL(stored.Target), header, newOwnedBody(stored.Body), nil}
+	classify := w.bodyClassifier(&c)
+	o, respBody := w.send(c)
 	switch {
-	case judge != nil && o.Verdict == sinks.Delivered:
-		o = judge(o, answer)
-	case o.Status == http.StatusConflict && strings.Contains(c.to.Path, "/_create/"):
-		return sinks.Outcome{Verdict: sinks.Delivered, Status: o.Status} // an earlier attempt made the document
+	case classify != nil && o.Verdict == sinks.Delivered:
+		o = classify(o, respBody)
+	case o.Status == http.StatusConflict && strings.Contains(c.url.Path, "/_create/"):
+		return sinks.Outcome{Verdict: sinks.Delivered, Status: o.Status} // created by an earlier attempt
 	}
-	// The endpoint may repeat what the client sent.
+	// The response may echo the original client's credentials.
 	o.Reason = sinks.CleanReason(o.Reason, stored.Header["Authorization"]...)
 	return o
 }
 
-// judge returns what tells from the body of an answer with 200 what became of the request; nil if the
-// status says it. It makes c ask for the body.
-func (a *attempt) judge(c *call) func(sinks.Outcome, []byte) sinks.Outcome {
-	bulk := storedhttp.IsBulk(c.to.Path)
-	if !bulk && !storedhttp.IsOTLP(c.to.Path) {
+// bodyClassifier returns a function that derives the outcome from the body of a successful
+// response, and sets up c to read that body. It returns nil if the status is enough.
+func (a *attempt) bodyClassifier(c *call) func(sinks.Outcome, []byte) sinks.Outcome {
+	bulk := storedhttp.IsBulk(c.url.Path)
+	if !bulk && !storedhttp.IsOTLP(c.url.Path) {
 		return nil
 	}
-	c.want = func(int) bool { return true }
+	c.needBody = func(int) bool { return true }
 	if !bulk {
 		return a.otlpOutcome
 	}
-	q := c.to.Query()
-	q.Set("filter_path", "errors,items.*.status,items.*.error") // what the answer is needed for
-	c.to.RawQuery = q.Encode()
+	q := c.url.Query()
+	q.Set("filter_path", "errors,items.*.status,items.*.error") // only the fields that parseBulk needs
+	c.url.RawQuery = q.Encode()
 	return a.bulkOutcome
 }
 
-// configured reports whether a header field has a value of the configuration, which then counts.
-func (s *settings) configured(field string) bool {
+// overridesHeader reports whether the configuration sets a header, which then takes precedence over
+// the stored one.
+func (s *settings) overridesHeader(field string) bool {
 	if field == "Authorization" && (s.Username != "" || s.TokenFile != "" || s.TokenEnv != "") {
 		return true
 	}
@@ -90,12 +91,11 @@ func (s *settings) configured(field string) bool {
 	return false
 }
 
-// below returns the URL of a stored target: its path is put behind that of the configured URL, and
-// its query is added.
-func (s *settings) below(target string) *url.URL {
+// replayURL appends the path and query of a stored request target to the configured URL.
+func (s *settings) replayURL(target string) *url.URL {
 	to := *s.url
 	at, err := url.ParseRequestURI(target)
-	if err != nil { // not after Decode
+	if err != nil { // unreachable: Decode validated target
 		return &to
 	}
 	if at.Path != "/" || to.Path == "" {
@@ -109,20 +109,21 @@ func (s *settings) below(target string) *url.URL {
 	return &to
 }
 
-// bulkOutcome returns what became of a bulk request that was answered with 200, which says nothing of
-// its items. If some items may succeed later, all are sent again. If the endpoint refuses some and
-// takes others, the request is refused: as a dead letter it does not repeat the others for ever.
-func (a *attempt) bulkOutcome(o sinks.Outcome, answer []byte) sinks.Outcome {
-	items, err := parseBulk(answer, -1)
+// bulkOutcome derives a stored bulk request's outcome from its items, since a 200 does not mean
+// that they succeeded. If any item is retryable, the whole request is retried. If some are refused
+// and others accepted, the request is dead-lettered so that the accepted items are not resent
+// forever.
+func (a *attempt) bulkOutcome(o sinks.Outcome, respBody []byte) sinks.Outcome {
+	items, err := parseBulk(respBody, -1)
 	if err != nil {
-		return o // it is not Elasticsearch: the status says it
+		return o // not Elasticsearch, so the status decides
 	}
 	first := map[sinks.Verdict]sinks.Outcome{}
 	failed := 0
 	for _, item := range items {
 		one := a.itemOutcome(item)
 		if item.status == http.StatusConflict && item.action == "create" {
-			one.Verdict = sinks.Delivered // the document is there: an earlier attempt made it
+			one.Verdict = sinks.Delivered // an earlier attempt already created the document
 		}
 		if one.Verdict != sinks.Delivered {
 			failed++

@@ -26,7 +26,7 @@ func stored(t *testing.T, target string, header http.Header, bodies ...string) s
 	return sinktest.BatchOf(records...)
 }
 
-func TestStoredRequestsAreSentAsTheyCame(t *testing.T) {
+func TestStoredRequestsAreReplayedUnchanged(t *testing.T) {
 	t.Parallel()
 	e := newEndpoint(t, nil)
 	for _, tc := range []struct{ url, target, want string }{
@@ -38,7 +38,7 @@ func TestStoredRequestsAreSentAsTheyCame(t *testing.T) {
 		{"/in?key=1", "/a?b=2", "/in/a?key=1&b=2"},
 	} {
 		s := sinktest.Open(t, New, Options{URL: e.URL + tc.url, Format: FormatRequest})
-		wantWords(t, s.Deliver(t.Context(), stored(t, tc.target, nil, "x")), "delivered")
+		wantOutcomes(t, s.Deliver(t.Context(), stored(t, tc.target, nil, "x")), "delivered")
 		all := e.all()
 		if got := all[len(all)-1]; got.method != "PUT" || got.path != tc.want || string(got.body) != "x" {
 			t.Errorf("%s below %s: %s %s %q, want %s", tc.target, tc.url, got.method, got.path, got.body, tc.want)
@@ -50,7 +50,7 @@ func TestStoredRequestsWithoutABody(t *testing.T) {
 	t.Parallel()
 	e := newEndpoint(t, nil)
 	s := sinktest.Open(t, New, Options{URL: e.URL, Format: FormatRequest})
-	wantWords(t, s.Deliver(t.Context(), stored(t, "/", nil, "")), "delivered")
+	wantOutcomes(t, s.Deliver(t.Context(), stored(t, "/", nil, "")), "delivered")
 	if got := e.all()[0]; got.length != 0 || len(got.encodings) > 0 {
 		t.Errorf("length %d, %v", got.length, got.encodings)
 	}
@@ -66,8 +66,9 @@ func TestHeadersOfStoredRequests(t *testing.T) {
 		"Content-Type": {"a/b"}, "Content-Encoding": {"br"}, "X-Many": {"1", "2"}, "X-Tenant": {"theirs"},
 		"Authorization": {"Bearer theirs"}, "User-Agent": {"test"},
 	}, "x")
-	wantWords(t, s.Deliver(t.Context(), b), "delivered")
-	wantWords(t, s.Deliver(t.Context(), stored(t, "/", http.Header{"Idempotency-Key": {"theirs"}}, "x")), "delivered")
+	wantOutcomes(t, s.Deliver(t.Context(), b), "delivered")
+	wantOutcomes(t, s.Deliver(t.Context(), stored(t, "/", http.Header{"Idempotency-Key": {"theirs"}}, "x")),
+		"delivered")
 	first, second := e.all()[0], e.all()[1]
 	for name, want := range map[string]string{
 		"Content-Type": "a/b", "Content-Encoding": "br", "X-Many": "1,2", "X-Tenant": "ours", "User-Agent": "test",
@@ -83,7 +84,7 @@ func TestHeadersOfStoredRequests(t *testing.T) {
 	}
 }
 
-// TestStoredRequestsKeepTheirOrder: after a failure that may pass, nothing behind it is sent.
+// After a retryable failure, later requests are not sent.
 func TestStoredRequestsKeepTheirOrder(t *testing.T) {
 	t.Parallel()
 	status := map[string]int{"b": 500, "c": 400}
@@ -96,10 +97,10 @@ func TestStoredRequestsKeepTheirOrder(t *testing.T) {
 	if !s.InOrder() {
 		t.Error("the drain may send several batches at once")
 	}
-	wantWords(t, s.Deliver(t.Context(), stored(t, "/", nil, "a", "b", "c", "d")),
+	wantOutcomes(t, s.Deliver(t.Context(), stored(t, "/", nil, "a", "b", "c", "d")),
 		"delivered, retry 500, retry 500, retry 500")
 	delete(status, "b")
-	wantWords(t, s.Deliver(t.Context(), stored(t, "/", nil, "b", "c", "d")),
+	wantOutcomes(t, s.Deliver(t.Context(), stored(t, "/", nil, "b", "c", "d")),
 		"delivered, reject 400 isolated, delivered")
 	var got []string
 	for _, r := range e.all() {
@@ -110,24 +111,24 @@ func TestStoredRequestsKeepTheirOrder(t *testing.T) {
 	}
 }
 
-func TestARecordThatOnlyClaimsToBeARequest(t *testing.T) {
+func TestMalformedStoredRequestIsRejected(t *testing.T) {
 	t.Parallel()
 	e := newEndpoint(t, nil)
 	s := sinktest.Open(t, New, Options{URL: e.URL, Format: FormatRequest})
 	good := stored(t, "/", nil, "x")
 	cut := good.Records[0].Payload
-	wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf(string(cut[:len(cut)-1]))), "reject isolated")
+	wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf(string(cut[:len(cut)-1]))), "reject isolated")
 	if n := len(e.all()); n != 0 {
 		t.Errorf("%d requests", n)
 	}
 }
 
-// TestBulkAnswersOfStoredRequests: a 200 of _bulk says nothing of the items.
-func TestBulkAnswersOfStoredRequests(t *testing.T) {
+// A 200 from _bulk does not mean that the items succeeded.
+func TestBulkResponsesToStoredRequests(t *testing.T) {
 	t.Parallel()
 	const fine, conflict, mapping, busy, missing = `{"index":{"status":201}}`, `{"create":{"status":409}}`,
 		`{"index":{"status":400,"error":{"type":"mapper"}}}`, `{"index":{"status":429}}`, `{"index":{"status":404}}`
-	for _, tc := range []struct{ answer, want string }{
+	for _, tc := range []struct{ response, want string }{
 		{`{"errors":false,"items":[` + fine + `]}`, "delivered"},
 		{`{"errors":false}`, "delivered"},
 		{`{"errors":true,"items":[` + fine + `,` + conflict + `]}`, "delivered"},
@@ -136,13 +137,13 @@ func TestBulkAnswersOfStoredRequests(t *testing.T) {
 		{`{"errors":true,"items":[` + mapping + `,` + busy + `]}`, "retry 429"},
 		{`{"errors":true,"items":[` + missing + `]}`, "hold 404"},
 		{`{"errors":true,"items":[` + missing + `,` + fine + `]}`, "reject 404 isolated"},
-		{`stored`, "delivered"}, // another server, which has only a status
+		{`stored`, "delivered"}, // not Elasticsearch, so the status decides
 	} {
-		e := newEndpoint(t, func(_ int, w http.ResponseWriter, _ *request) { _, _ = w.Write([]byte(tc.answer)) })
+		e := newEndpoint(t, func(_ int, w http.ResponseWriter, _ *request) { _, _ = w.Write([]byte(tc.response)) })
 		s := sinktest.Open(t, New, Options{URL: e.URL, Format: FormatRequest})
 		out := s.Deliver(t.Context(), stored(t, "/logs/_bulk?filter_path=none", nil, "x"))
-		if words(out) != tc.want {
-			t.Errorf("%s: %+v, want %s", tc.answer, out, tc.want)
+		if formatOutcomes(out) != tc.want {
+			t.Errorf("%s: %+v, want %s", tc.response, out, tc.want)
 		}
 		if got := e.all()[0].path; got != "/logs/_bulk?filter_path=errors%2Citems.%2A.status%2Citems.%2A.error" {
 			t.Errorf("asked for %s", got)
@@ -150,20 +151,20 @@ func TestBulkAnswersOfStoredRequests(t *testing.T) {
 	}
 }
 
-// TestARepeatedCreateIsDelivered: Elasticsearch answers 409 if the document is there.
-func TestARepeatedCreateIsDelivered(t *testing.T) {
+// Elasticsearch returns 409 if the document already exists.
+func TestDuplicateCreateIsDelivered(t *testing.T) {
 	t.Parallel()
 	e := newEndpoint(t, func(_ int, w http.ResponseWriter, _ *request) { w.WriteHeader(http.StatusConflict) })
 	s := sinktest.Open(t, New, Options{URL: e.URL, Format: FormatRequest})
-	wantWords(t, s.Deliver(t.Context(), stored(t, "/logs/_create/7", nil, "{}")), "delivered")
-	wantWords(t, s.Deliver(t.Context(), stored(t, "/logs/_doc/7", nil, "{}")), "retry 409")
+	wantOutcomes(t, s.Deliver(t.Context(), stored(t, "/logs/_create/7", nil, "{}")), "delivered")
+	wantOutcomes(t, s.Deliver(t.Context(), stored(t, "/logs/_doc/7", nil, "{}")), "retry 409")
 }
 
-// TestPartialSuccessOfOTLP: a 200 may say that some of the data was thrown away.
-func TestPartialSuccessOfOTLP(t *testing.T) {
+// An OTLP 200 may report that some of the data was discarded.
+func TestOTLPPartialSuccess(t *testing.T) {
 	t.Parallel()
 	const protobuf, rejected = "application/x-protobuf", "reject 200 isolated"
-	for _, tc := range []struct{ target, contentType, answer, want string }{
+	for _, tc := range []struct{ target, contentType, response, want string }{
 		{"/v1/logs", "application/json", `{}`, "delivered"},
 		{"/v1/logs", "application/json", `{"partialSuccess":{}}`, "delivered"},
 		{
@@ -179,17 +180,17 @@ func TestPartialSuccessOfOTLP(t *testing.T) {
 		{"/v1/metrics", protobuf, "\x0a\x00", "delivered"},
 		{"/v1/metrics", protobuf, "\x0a\x03\x12\x01a", "delivered"},
 		{"/v1/metrics", protobuf, "\x0a\x05\x08\x03\x12\x01a", rejected},
-		{"/v1/metrics", protobuf, "\x0a\x7f", "delivered"}, // not a message
+		{"/v1/metrics", protobuf, "\x0a\x7f", "delivered"}, // malformed
 		{"/other", protobuf, "\x0a\x05\x08\x03\x12\x01a", "delivered"},
 	} {
 		e := newEndpoint(t, func(_ int, w http.ResponseWriter, _ *request) {
 			w.Header().Set("Content-Type", tc.contentType)
-			_, _ = w.Write([]byte(tc.answer))
+			_, _ = w.Write([]byte(tc.response))
 		})
 		s := sinktest.Open(t, New, Options{URL: e.URL, Format: FormatRequest})
 		out := s.Deliver(t.Context(), stored(t, tc.target, nil, "x"))
-		if words(out) != tc.want {
-			t.Errorf("%s, %s %q: %+v, want %s", tc.target, tc.contentType, tc.answer, out, tc.want)
+		if formatOutcomes(out) != tc.want {
+			t.Errorf("%s, %s %q: %+v, want %s", tc.target, tc.contentType, tc.response, out, tc.want)
 		}
 	}
 }

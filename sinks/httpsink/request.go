@@ -20,75 +20,106 @@ import (
 )
 
 const (
-	// maxRepeats is how often a request is repeated within an attempt.
-	maxRepeats = 2
-	// repeatWait is the wait before the first repeat, give or take a quarter; it doubles.
-	repeatWait = 150 * time.Millisecond
-	// repeatWithin: a request that has taken longer is not repeated.
-	repeatWithin = time.Second
-	// singleSpan is how long ago the last 503 must be for one to count as single. More of them ask
-	// for fewer requests, which is the drain's business.
-	singleSpan = 5 * time.Second
+	// maxRetries is how many times a request is retried within one attempt.
+	maxRetries = 2
+	// retryDelay is the delay before the first retry, ± 25%. It doubles for the next one.
+	retryDelay = 150 * time.Millisecond
+	// retryWindow is how long after its start a request may still be retried.
+	retryWindow = time.Second
+	// A 503 is retried only if there was no other within isolated503Gap. Frequent 503s mean
+	// throttling, which the drain handles.
+	isolated503Gap = 5 * time.Second
 )
 
 var (
-	errTooEarly   = errors.New("the endpoint answered before the whole request was sent")
-	errUnexpected = errors.New("the answer is not the endpoint's: it lacks what expect_header or expect_body asks for")
+	errTooEarly   = errors.New("the endpoint responded before the whole request was sent")
+	errUnexpected = errors.New("the response does not match expect_header or expect_body")
 )
 
-// wanted tells whether the body of an answer that delivers is needed; nil is never.
-type wanted func(status int) bool
+// needBodyFunc reports whether the body of a successful response is needed. A nil function means it
+// never is.
+type needBodyFunc func(status int) bool
 
-// call is what one request sends.
+// call describes one request.
 type call struct {
-	method string
-	to     *url.URL
-	header http.Header
-	body   *body
-	want   wanted
+	method   string
+	url      *url.URL
+	header   http.Header
+	body     *body
+	needBody needBodyFunc
 }
 
-// exchange is one request with its repeats.
+// exchange tracks one request across its retries.
 type exchange struct {
 	sink    *Sink
-	begun   time.Time
-	repeats int
-	reached atomic.Bool // there was a connection to send it on
+	started time.Time
+	retries int
+	gotConn atomic.Bool // a connection was obtained
 }
 
-// worker makes one request after the other. They share a context and a timer until one is not
-// delivered, because for small records these cost as much as the rest of what weir does for a request.
+// worker sends requests sequentially. It reuses one context and timer until a request fails,
+// because for small records, creating them costs as much as the rest of weir's per-request work.
 type worker struct {
 	*attempt
-	parent context.Context
-	ctx    context.Context // nil before the first request, and after one that was not delivered
-	cancel context.CancelCauseFunc
-	timer  *time.Timer // cancels ctx
-	x      *exchange
-	retry  *retryablehttp.Client
+	parent  context.Context
+	ctx     context.Context // nil before the first request and after a failed one
+	cancel  context.CancelCauseFunc
+	timer   *time.Timer // cancels ctx
+	x       *exchange
+	retry   *retryablehttp.Client
+	hasSlot bool // holds one of Sink.slots
 }
 
-// begin starts the time of a request.
+// acquireSlot waits for a concurrency slot. The worker keeps its slot between records, because
+// releasing it each time costs 10% of throughput, unless its batch holds more than a fair share of
+// the slots.
+func (w *worker) acquireSlot() error {
+	if w.hasSlot {
+		if w.slotsHeld.Load()*w.sink.attempts.Load() <= int64(cap(w.sink.slots)) {
+			return nil
+		}
+		w.releaseSlot()
+	}
+	select {
+	case w.sink.slots <- struct{}{}:
+		w.hasSlot = true
+		w.slotsHeld.Add(1)
+		return nil
+	case <-w.parent.Done():
+		return w.parent.Err()
+	}
+}
+
+// releaseSlot releases the worker's slot, if it has one.
+func (w *worker) releaseSlot() {
+	if w.hasSlot {
+		w.hasSlot = false
+		w.slotsHeld.Add(-1)
+		<-w.sink.slots
+	}
+}
+
+// begin starts a request's timeout, creating the shared context if needed.
 func (w *worker) begin() {
 	if w.ctx != nil {
-		w.x.begun, w.x.repeats = time.Now(), 0
-		w.x.reached.Store(false)
-		w.timer.Reset(w.sink.set.Timeout)
+		w.x.started, w.x.retries = time.Now(), 0
+		w.x.gotConn.Store(false)
+		w.timer.Reset(w.sink.cfg.Timeout)
 		return
 	}
-	x := &exchange{sink: w.sink, begun: time.Now()}
+	x := &exchange{sink: w.sink, started: time.Now()}
 	ctx, cancel := context.WithCancelCause(w.parent)
-	w.timer = time.AfterFunc(w.sink.set.Timeout, func() { cancel(errNoAnswer) })
+	w.timer = time.AfterFunc(w.sink.cfg.Timeout, func() { cancel(errTimeout) })
 	w.ctx, w.cancel, w.x = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		GotConn: func(httptrace.GotConnInfo) { x.reached.Store(true) },
+		GotConn: func(httptrace.GotConnInfo) { x.gotConn.Store(true) },
 	}), cancel, x
 	w.retry = &retryablehttp.Client{
-		HTTPClient: w.client, RetryMax: maxRepeats, CheckRetry: x.repeat, Backoff: backoff,
+		HTTPClient: w.client, RetryMax: maxRetries, CheckRetry: x.shouldRetry, Backoff: backoff,
 		ErrorHandler: retryablehttp.PassthroughErrorHandler, // Logger is nil: it logs nothing
 	}
 }
 
-// end frees what the requests shared, and ends what is left of the last one.
+// end releases the shared context and timer, which cancels any unfinished request.
 func (w *worker) end() {
 	if w.ctx != nil {
 		w.timer.Stop()
@@ -97,10 +128,10 @@ func (w *worker) end() {
 	}
 }
 
-// send makes one request and returns the outcome that its answer means, and
-// the answer's body where it means delivered and is wanted.
-func (w *worker) send(c call) (o sinks.Outcome, answer []byte) {
-	set := &w.sink.set
+// send sends one request and returns its outcome. It also returns the response body if the request
+// succeeded and c.needBody asks for it.
+func (w *worker) send(c call) (o sinks.Outcome, respBody []byte) {
+	cfg := &w.sink.cfg
 	w.begin()
 	defer func() {
 		if !w.timer.Stop() || o.Verdict != sinks.Delivered {
@@ -108,9 +139,9 @@ func (w *worker) send(c call) (o sinks.Outcome, answer []byte) {
 		}
 	}()
 	req := &retryablehttp.Request{Request: (&http.Request{
-		Method: c.method, URL: c.to, Host: set.host, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Header: c.header,
+		Method: c.method, URL: c.url, Host: cfg.host, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Header: c.header,
 	}).WithContext(w.ctx)}
-	if c.body.size > 0 { // with a body that is empty net/http would send chunks
+	if c.body.size > 0 { // net/http would use chunked encoding for an empty non-nil body
 		if err := req.SetBody(retryablehttp.ReaderFunc(c.body.reader)); err != nil {
 			return w.failed(err), nil
 		}
@@ -118,49 +149,48 @@ func (w *worker) send(c call) (o sinks.Outcome, answer []byte) {
 	}
 	resp, err := w.retry.Do(req)
 	if err == nil && w.ctx.Err() != nil {
-		// The request was given up before its answer was here, and what comes then may say no more
-		// than that the endpoint has noticed: a handler that returns because its client has gone
-		// answers 200.
+		// A response that arrives after cancellation cannot be trusted: a handler that returns
+		// because its client disconnected sends an implicit 200.
 		_ = resp.Body.Close()
 		err = context.Cause(w.ctx)
 	}
 	if err != nil {
-		if context.Cause(w.ctx) == errNoAnswer {
-			err = errNoAnswer
+		if context.Cause(w.ctx) == errTimeout {
+			err = errTimeout
 		}
 		o := w.failed(err)
-		o.Unsent = !w.x.reached.Load()
+		o.Unsent = !w.x.gotConn.Load()
 		return o, nil
 	}
-	w.timer.Reset(set.AnswerTimeout)
-	o, answer = w.read(resp, c.want)
+	w.timer.Reset(cfg.AnswerTimeout)
+	o, respBody = w.readResponse(resp, c.needBody)
 	if o.Verdict == sinks.Delivered && !c.body.sent() {
 		o = w.failed(errTooEarly)
 		o.Status = resp.StatusCode
 	}
-	return o, answer
+	return o, respBody
 }
 
-// repeat reports whether the request is sent again at once: see the package comment. It is a
-// retryablehttp.CheckRetry.
-func (x *exchange) repeat(ctx context.Context, resp *http.Response, err error) (bool, error) {
+// shouldRetry reports whether to retry the request within this attempt; see the package comment. It
+// is a retryablehttp.CheckRetry.
+func (x *exchange) shouldRetry(ctx context.Context, resp *http.Response, err error) (bool, error) {
 	again := false
 	switch {
-	case ctx.Err() != nil || x.repeats == maxRepeats || time.Since(x.begun) > repeatWithin:
+	case ctx.Err() != nil || x.retries == maxRetries || time.Since(x.started) > retryWindow:
 	case err != nil:
 		_, refused := errors.AsType[*proxyError](err)
 		again, _ = retryablehttp.DefaultRetryPolicy(ctx, nil, err)
 		again = again && !refused
-	case x.sink.set.status.verdict(resp.StatusCode) != sinks.Retry:
+	case x.sink.cfg.status.verdict(resp.StatusCode) != sinks.Retry:
 	case resp.StatusCode == http.StatusBadGateway:
 		again = true
 	case resp.StatusCode == http.StatusServiceUnavailable && resp.Header.Get("Retry-After") == "":
 		now := time.Now().UnixNano()
-		again = now-x.sink.unavailable.Swap(now) > int64(singleSpan)
+		again = now-x.sink.last503.Swap(now) > int64(isolated503Gap)
 	}
 	if again {
-		x.repeats++
-		if resp != nil { // its body could take for ever
+		x.retries++
+		if resp != nil { // draining the body could block forever
 			_ = resp.Body.Close()
 			resp.Body = http.NoBody
 		}
@@ -170,52 +200,52 @@ func (x *exchange) repeat(ctx context.Context, resp *http.Response, err error) (
 
 // backoff is a retryablehttp.Backoff.
 func backoff(_, _ time.Duration, n int, _ *http.Response) time.Duration {
-	return time.Duration((0.75 + rand.Float64()/2) * float64(repeatWait<<n))
+	return time.Duration((0.75 + rand.Float64()/2) * float64(retryDelay<<n))
 }
 
-// read turns an answer into an outcome and leaves its connection fit for use
-// where that takes no more than maxDrainBytes.
-func (a *attempt) read(resp *http.Response, want wanted) (sinks.Outcome, []byte) {
+// readResponse converts a response to an outcome. It drains up to maxDrainBytes of the body so that
+// the connection can be reused.
+func (a *attempt) readResponse(resp *http.Response, needBody needBodyFunc) (sinks.Outcome, []byte) {
 	defer resp.Body.Close()
-	set := &a.sink.set
-	o := sinks.Outcome{Verdict: set.status.verdict(resp.StatusCode), Status: resp.StatusCode}
+	cfg := &a.sink.cfg
+	o := sinks.Outcome{Verdict: cfg.status.verdict(resp.StatusCode), Status: resp.StatusCode}
 	if o.Verdict == sinks.Delivered {
-		if set.ExpectBody == "" && (want == nil || !want(resp.StatusCode)) {
-			if resp.Body != http.NoBody { // the status has said it: a body that breaks off changes nothing
+		if cfg.ExpectBody == "" && (needBody == nil || !needBody(resp.StatusCode)) {
+			if resp.Body != http.NoBody { // the status decides, even if the body is truncated
 				_, _ = io.CopyN(io.Discard, resp.Body, maxDrainBytes)
 			}
-			return a.expected(o, resp, nil), nil
+			return a.checkExpected(o, resp, nil), nil
 		}
-		body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes+1))
-		if err == nil && len(body) > maxAnswerBytes {
-			err = errors.New("the answer is larger than 16 MiB")
+		body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes+1))
+		if err == nil && len(body) > maxResponseBytes {
+			err = errors.New("the response is larger than 16 MiB")
 		}
 		if err != nil {
 			o = a.failed(err)
 			o.Status = resp.StatusCode
 			return o, nil
 		}
-		o = a.expected(o, resp, body)
-		if want == nil || !want(resp.StatusCode) {
+		o = a.checkExpected(o, resp, body)
+		if needBody == nil || !needBody(resp.StatusCode) {
 			body = nil
 		}
 		return o, body
 	}
-	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxTextBytes)) // what came before an error serves as well
+	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxTextBytes)) // a partial read is enough for a reason
 	_, _ = io.CopyN(io.Discard, resp.Body, maxDrainBytes-maxTextBytes)
-	o.RetryAfter = retryAfter(resp.Header, time.Now(), set.RetryAfterMax)
+	o.RetryAfter = retryAfter(resp.Header, time.Now(), cfg.RetryAfterMax)
 	o.Reason = a.reason("HTTP " + strconv.Itoa(resp.StatusCode) + ": " + string(text))
 	return o, nil
 }
 
-// expected returns o, or a Hold if the answer is not one of the endpoint's: a captive portal and a
-// server's default page answer 200 to everything.
-func (a *attempt) expected(o sinks.Outcome, resp *http.Response, body []byte) sinks.Outcome {
-	set := &a.sink.set
-	name, value, valued := strings.Cut(set.ExpectHeader, ":")
+// checkExpected returns o, or a Hold if the response does not match ExpectHeader and ExpectBody.
+// This catches captive portals and default pages, which return 200 for everything.
+func (a *attempt) checkExpected(o sinks.Outcome, resp *http.Response, body []byte) sinks.Outcome {
+	cfg := &a.sink.cfg
+	name, value, hasValue := strings.Cut(cfg.ExpectHeader, ":")
 	got := resp.Header.Values(strings.TrimSpace(name))
-	ok := name == "" || len(got) > 0 && (!valued || got[0] == strings.TrimSpace(value))
-	if ok && bytes.Contains(body, []byte(set.ExpectBody)) {
+	ok := name == "" || len(got) > 0 && (!hasValue || got[0] == strings.TrimSpace(value))
+	if ok && bytes.Contains(body, []byte(cfg.ExpectBody)) {
 		return o
 	}
 	return sinks.Outcome{Verdict: sinks.Hold, Status: resp.StatusCode, Reason: a.reason(errUnexpected.Error())}

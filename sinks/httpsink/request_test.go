@@ -14,9 +14,9 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
-// A server that is replaced by another behind a proxy costs no failed attempt, and each repeat is
-// the same request.
-func TestShortRepeatsWithinAnAttempt(t *testing.T) {
+// A rolling restart behind a proxy does not fail the attempt, and each retry is identical to the
+// original request.
+func TestRetriesWithinAnAttempt(t *testing.T) {
 	t.Parallel()
 	abort := func(http.ResponseWriter) { panic(http.ErrAbortHandler) }
 	status := func(code int, header ...string) func(http.ResponseWriter) {
@@ -29,29 +29,29 @@ func TestShortRepeatsWithinAnAttempt(t *testing.T) {
 		}
 	}
 	for name, tc := range map[string]struct {
-		answers  []func(http.ResponseWriter) // then 200
-		want     string
-		requests int
+		responses []func(http.ResponseWriter) // then 200
+		want      string
+		requests  int
 	}{
-		"502 once":               {[]func(http.ResponseWriter){status(502)}, "delivered", 2},
-		"502 twice":              {[]func(http.ResponseWriter){status(502), status(502)}, "delivered", 3},
-		"502 three times":        {[]func(http.ResponseWriter){status(502), status(502), status(502)}, "retry 502", 3},
-		"503 once":               {[]func(http.ResponseWriter){status(503)}, "delivered", 2},
-		"503 twice":              {[]func(http.ResponseWriter){status(503), status(503)}, "retry 503", 2},
-		"503 with Retry-After":   {[]func(http.ResponseWriter){status(503, "Retry-After: 1")}, "retry 503", 1},
-		"a connection that ends": {[]func(http.ResponseWriter){abort, abort}, "delivered", 3},
-		"429":                    {[]func(http.ResponseWriter){status(429)}, "retry 429", 1},
-		"500":                    {[]func(http.ResponseWriter){status(500)}, "retry 500", 1},
+		"502 once":             {[]func(http.ResponseWriter){status(502)}, "delivered", 2},
+		"502 twice":            {[]func(http.ResponseWriter){status(502), status(502)}, "delivered", 3},
+		"502 three times":      {[]func(http.ResponseWriter){status(502), status(502), status(502)}, "retry 502", 3},
+		"503 once":             {[]func(http.ResponseWriter){status(503)}, "delivered", 2},
+		"503 twice":            {[]func(http.ResponseWriter){status(503), status(503)}, "retry 503", 2},
+		"503 with Retry-After": {[]func(http.ResponseWriter){status(503, "Retry-After: 1")}, "retry 503", 1},
+		"connection closes":    {[]func(http.ResponseWriter){abort, abort}, "delivered", 3},
+		"429":                  {[]func(http.ResponseWriter){status(429)}, "retry 429", 1},
+		"500":                  {[]func(http.ResponseWriter){status(500)}, "retry 500", 1},
 	} {
 		for _, format := range []string{FormatRaw, FormatNDJSON} {
 			t.Run(name+"/"+format, func(t *testing.T) {
 				e := newEndpoint(t, func(n int, w http.ResponseWriter, _ *request) {
-					if n < len(tc.answers) {
-						tc.answers[n](w)
+					if n < len(tc.responses) {
+						tc.responses[n](w)
 					}
 				})
 				s := sinktest.Open(t, New, Options{URL: e.URL, Format: format})
-				wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), tc.want)
+				wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), tc.want)
 				all := e.all()
 				if len(all) != tc.requests {
 					t.Errorf("%d requests, want %d", len(all), tc.requests)
@@ -59,7 +59,7 @@ func TestShortRepeatsWithinAnAttempt(t *testing.T) {
 				for _, r := range all {
 					if r.header.Get("Idempotency-Key") != all[0].header.Get("Idempotency-Key") ||
 						string(r.body) != string(all[0].body) {
-						t.Errorf("a repeat is another request: %+v, first %+v", r, all[0])
+						t.Errorf("a retry differs from the original: %+v, first %+v", r, all[0])
 					}
 				}
 			})
@@ -67,7 +67,7 @@ func TestShortRepeatsWithinAnAttempt(t *testing.T) {
 	}
 }
 
-// What could not be sent says so: it is no failure of a record.
+// Records that were never sent are marked Unsent, so the failure does not count against them.
 func TestUnsentRecordsAreMarked(t *testing.T) {
 	t.Parallel()
 	e := newEndpoint(t, func(_ int, w http.ResponseWriter, _ *request) { panic(http.ErrAbortHandler) })
@@ -77,36 +77,36 @@ func TestUnsentRecordsAreMarked(t *testing.T) {
 	}
 	e.Close()
 	if out := s.Deliver(t.Context(), sinktest.BatchOf("a")); out[0].Verdict != sinks.Retry || !out[0].Unsent {
-		t.Errorf("nobody listens: %+v, want it unsent", out[0])
+		t.Errorf("connection refused: %+v, want it unsent", out[0])
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if out := s.Deliver(ctx, sinktest.BatchOf("a")); out[0].Verdict != sinks.Retry {
-		t.Errorf("after the end of ctx: %+v", out[0])
+		t.Errorf("after cancellation: %+v", out[0])
 	}
 }
 
-// An answer that comes before the whole request was sent does not deliver.
+// A success that arrives before the whole request was sent does not count as delivery.
 func TestEarlySuccessDoesNotCount(t *testing.T) {
 	t.Parallel()
 	for _, format := range []string{FormatRaw, FormatNDJSON} {
 		url := serveRaw(t, func(p *peer) {
-			if _, err := p.in.ReadString('\n'); err != nil { // of a request of many megabytes
+			if _, err := p.in.ReadString('\n'); err != nil { // read only the request line
 				return
 			}
-			p.say("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
+			p.send("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
 			<-p.end
 		})
 		s := sinktest.Open(t, New, Options{URL: url, Format: format})
 		out := s.Deliver(t.Context(), sinktest.BatchOf(strings.Repeat("x", 32<<20)))
 		if out[0].Verdict != sinks.Retry || !strings.Contains(out[0].Reason, errTooEarly.Error()) {
-			t.Errorf("%s: %+v, want a retry because the answer came too early", format, out[0])
+			t.Errorf("%s: %+v, want a retry because the response was premature", format, out[0])
 		}
 	}
 }
 
-// With expect_header or expect_body only the endpoint's own answer delivers.
-func TestExpectedAnswer(t *testing.T) {
+// With expect_header or expect_body, only a matching response counts as delivery.
+func TestExpectedResponse(t *testing.T) {
 	t.Parallel()
 	e := newEndpoint(t, func(_ int, w http.ResponseWriter, _ *request) {
 		w.Header().Set("X-Store", "logs")
@@ -128,13 +128,13 @@ func TestExpectedAnswer(t *testing.T) {
 				URL: e.URL, Format: format, ExpectHeader: tc.header,
 				ExpectBody: tc.body,
 			})
-			wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), tc.want)
+			wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), tc.want)
 		}
 	}
 }
 
-// With PUT each request has a place of its own.
-func TestPlacesInTheURL(t *testing.T) {
+// With PUT, each request must have its own URL.
+func TestURLPlaceholders(t *testing.T) {
 	t.Parallel()
 	e := newEndpoint(t, nil)
 	b := sinktest.Batch("place", 2)
@@ -151,7 +151,7 @@ func TestPlacesInTheURL(t *testing.T) {
 			URL: e.URL + tc.path, Method: http.MethodPut, Format: tc.format,
 			Concurrency: 1,
 		})
-		wantWords(t, s.Deliver(t.Context(), b), "delivered, delivered")
+		wantOutcomes(t, s.Deliver(t.Context(), b), "delivered, delivered")
 		all := e.all()
 		if got := all[len(all)-1].path; got != tc.want {
 			t.Errorf("%s %s: the path is %s, want %s", tc.format, tc.path, got, tc.want)
@@ -161,7 +161,7 @@ func TestPlacesInTheURL(t *testing.T) {
 		"http://h/":          "needs {id}",
 		"http://h/{host}":    "needs {id}",
 		"http://h/{index}":   "needs {id}",
-		"http://h/{id}/{no}": "none of",
+		"http://h/{id}/{no}": "unknown placeholder",
 		"http://{id}/x":      "host name",
 	} {
 		if err := (Options{URL: url, Method: http.MethodPut}).Check(); err == nil ||
@@ -171,8 +171,8 @@ func TestPlacesInTheURL(t *testing.T) {
 	}
 }
 
-// Each request says when its records were appended, so that an old backlog does not look new.
-func TestEachRequestTellsTheTime(t *testing.T) {
+// Each request carries its records' append time, so that an old backlog does not look new.
+func TestRequestsCarryAppendTime(t *testing.T) {
 	t.Parallel()
 	e := newEndpoint(t, nil)
 	b := sinktest.BatchOf("a")
@@ -180,7 +180,7 @@ func TestEachRequestTellsTheTime(t *testing.T) {
 	const want = "2026-12-01T09:11:12.13Z"
 	for _, format := range []string{FormatRaw, FormatNDJSON, FormatJSON} {
 		s := sinktest.Open(t, New, Options{URL: e.URL, Format: format})
-		wantWords(t, s.Deliver(t.Context(), b), "delivered")
+		wantOutcomes(t, s.Deliver(t.Context(), b), "delivered")
 		all := e.all()
 		got := all[len(all)-1]
 		if h := got.header.Get("Weir-Appended"); h != want {
@@ -192,30 +192,35 @@ func TestEachRequestTellsTheTime(t *testing.T) {
 	}
 }
 
-// A long batch to a slow endpoint does not keep the batches of other shards waiting until it ends.
-func TestBatchesTakeTurns(t *testing.T) {
+// A long batch does not starve the batches of other shards.
+func TestBatchesShareSlots(t *testing.T) {
 	t.Parallel()
 	const long = 2000
-	first := make(chan struct{})
-	e := newEndpoint(t, func(n int, _ http.ResponseWriter, _ *request) {
-		if n == 0 {
-			close(first)
-		}
-	})
-	s := sinktest.Open(t, New, Options{URL: e.URL, Format: FormatRaw, Concurrency: 1})
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		s.Deliver(t.Context(), sinktest.BatchOf(slices.Repeat([]string{"long"}, long)...))
-	}()
-	<-first
-	wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("short")), "delivered")
-	<-done
-	all := e.all()
-	if at := slices.IndexFunc(all, func(r request) bool { return string(r.body) == "short" }); at == long {
-		t.Errorf("the second batch was sent after all %d records of the first", long)
-	}
-	if len(all) != long+1 {
-		t.Errorf("%d requests came, want %d", len(all), long+1)
+	for _, concurrency := range []int{1, 4} {
+		t.Run(fmt.Sprint(concurrency, " concurrent"), func(t *testing.T) {
+			first := make(chan struct{})
+			e := newEndpoint(t, func(n int, _ http.ResponseWriter, _ *request) {
+				if n == 0 {
+					close(first)
+				}
+			})
+			s := sinktest.Open(t, New, Options{URL: e.URL, Format: FormatRaw, Concurrency: concurrency})
+			done := make(chan struct{})
+			go func() {
+				defer close(done)
+				s.Deliver(t.Context(), sinktest.BatchOf(slices.Repeat([]string{"long"}, long)...))
+			}()
+			<-first
+			wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("short")), "delivered")
+			<-done
+			all := e.all()
+			at := slices.IndexFunc(all, func(r request) bool { return string(r.body) == "short" })
+			if at > long-concurrency {
+				t.Errorf("the second batch was sent after all %d records of the first", long)
+			}
+			if len(all) != long+1 {
+				t.Errorf("%d requests arrived, want %d", len(all), long+1)
+			}
+		})
 	}
 }

@@ -15,9 +15,10 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// Sample returns the request that would deliver a sample record, without sending it and without secrets.
+// Sample returns the text of the request for a sample record, with secrets redacted. It sends
+// nothing.
 func (o Options) Sample() (string, error) {
-	o.Compression = CompressionNone // so that the body can be read
+	o.Compression = CompressionNone // keep the body readable
 	s, err := New(o)
 	if err != nil {
 		return "", err
@@ -25,30 +26,30 @@ func (o Options) Sample() (string, error) {
 	defer s.Close() // nothing was sent
 	r := sampleRecord
 	r.ID = record.ComputeID(r.Segment, r.Index, r.Payload)
-	sent := new(captured)
+	sent := new(captureTransport)
 	a := &attempt{sink: s, client: &http.Client{Transport: sent}, creds: s.creds}
 	var out []sinks.Outcome
-	if s.set.single() {
-		out = a.raw(context.Background(), []record.Record{r})
+	if s.cfg.oneByOne() {
+		out = a.sendEach(context.Background(), []record.Record{r})
 	} else {
-		out = a.batch(context.Background(), sinks.Batch{
+		out = a.sendBatch(context.Background(), sinks.Batch{
 			Records: []record.Record{r},
 			Key:     record.BatchKey([]record.Record{r}),
 		})
 	}
 	if sent.request == nil {
-		return "", fmt.Errorf("a record %s cannot be sent: %s", r.Payload, out[0].Reason)
+		return "", fmt.Errorf("the sample record %s cannot be sent: %s", r.Payload, out[0].Reason)
 	}
 	return sent.text(s.creds.secrets), nil
 }
 
-// captured is a transport that keeps the request and answers 200.
-type captured struct {
+// captureTransport records the request and responds with 200.
+type captureTransport struct {
 	request *http.Request
 	body    []byte
 }
 
-func (c *captured) RoundTrip(r *http.Request) (*http.Response, error) {
+func (c *captureTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	var err error
 	c.request = r
 	c.body, err = io.ReadAll(r.Body)
@@ -58,7 +59,7 @@ func (c *captured) RoundTrip(r *http.Request) (*http.Response, error) {
 	}, err
 }
 
-func (c *captured) text(secrets []string) string {
+func (c *captureTransport) text(secrets []string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s %s\n", c.request.Method, setting.SafeAddress(c.request.URL.String()))
 	for _, name := range slices.Sorted(maps.Keys(c.request.Header)) {

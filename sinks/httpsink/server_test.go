@@ -19,7 +19,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// request is one request as an endpoint got it.
+// request is a request received by an endpoint.
 type request struct {
 	method, path, host, proto string
 	header                    http.Header
@@ -28,7 +28,7 @@ type request struct {
 	body                      []byte
 }
 
-// endpoint is an HTTP server that keeps what it gets and answers by script.
+// endpoint is an HTTP server that records requests and sends scripted responses.
 type endpoint struct {
 	*httptest.Server
 
@@ -36,17 +36,17 @@ type endpoint struct {
 	requests []request
 }
 
-// newEndpoint starts a server whose n-th request (from 0) is answered by answer; nil
-// answers 200 to all.
-func newEndpoint(t *testing.T, answer func(n int, w http.ResponseWriter, r *request)) *endpoint {
+// newEndpoint starts a server that calls respond for the nth request, counting from 0. If respond
+// is nil, every request gets a 200.
+func newEndpoint(t *testing.T, respond func(n int, w http.ResponseWriter, r *request)) *endpoint {
 	t.Helper()
-	e := newUnstarted(answer)
+	e := newUnstarted(respond)
 	e.Start()
 	t.Cleanup(e.Close)
 	return e
 }
 
-func newUnstarted(answer func(n int, w http.ResponseWriter, r *request)) *endpoint {
+func newUnstarted(respond func(n int, w http.ResponseWriter, r *request)) *endpoint {
 	e := &endpoint{}
 	e.Server = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
@@ -61,8 +61,8 @@ func newUnstarted(answer func(n int, w http.ResponseWriter, r *request)) *endpoi
 		n := len(e.requests)
 		e.requests = append(e.requests, got)
 		e.mu.Unlock()
-		if answer != nil {
-			answer(n, w, &got)
+		if respond != nil {
+			respond(n, w, &got)
 		}
 	}))
 	e.Config.ErrorLog = discardLog()
@@ -76,8 +76,8 @@ func (e *endpoint) all() []request {
 	return append([]request(nil), e.requests...)
 }
 
-// words shows outcomes as "delivered", "retry 503", "reject 400 isolated".
-func words(out []sinks.Outcome) string {
+// formatOutcomes formats outcomes like "delivered, retry 503, reject 400 isolated".
+func formatOutcomes(out []sinks.Outcome) string {
 	var all []string
 	for _, o := range out {
 		w := o.Verdict.String()
@@ -92,9 +92,9 @@ func words(out []sinks.Outcome) string {
 	return strings.Join(all, ", ")
 }
 
-func wantWords(t *testing.T, out []sinks.Outcome, want string) {
+func wantOutcomes(t *testing.T, out []sinks.Outcome, want string) {
 	t.Helper()
-	if got := words(out); got != want {
+	if got := formatOutcomes(out); got != want {
 		t.Errorf("outcomes = %s, want %s", got, want)
 		for i, o := range out {
 			t.Logf("%d: %+v", i, o)

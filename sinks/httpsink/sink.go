@@ -1,14 +1,14 @@
-// Package httpsink delivers records by HTTP: one record a request (raw), one batch a request (ndjson,
-// json), or requests that the HTTP source has stored (request). docs/delivery.md says what each
-// answer means.
+// Package httpsink delivers records over HTTP. It sends one request per record (format raw) or per
+// batch (ndjson, json, template), or replays requests stored by the HTTP source (request).
+// docs/delivery.md lists how each response is handled.
 //
-// Each call of Deliver is one attempt; when to make the next is the caller's. Within an attempt a
-// request is repeated up to twice, in less than two seconds, if its connection broke or a proxy
-// answered 502 or a single 503: a server that is replaced by another costs no more than that. A
-// repeat has the same bytes and the same Idempotency-Key.
+// Each Deliver call is one attempt; the caller schedules the next. Within an attempt, a request is
+// retried up to twice in under two seconds after a broken connection, a 502 or an isolated 503,
+// which is enough to ride out a rolling restart. A retry has the same body and Idempotency-Key.
 //
-// Only an answer to the whole request delivers. Whatever else happens is Retry, and then the
-// endpoint may have the records: the key lets it drop the repeat.
+// A record is delivered only if the endpoint responds with success after the whole request was
+// sent. A missing or premature response results in Retry. The endpoint may have the records anyway,
+// and can use the key to drop the duplicate.
 package httpsink
 
 import (
@@ -31,112 +31,117 @@ import (
 )
 
 const (
-	// maxDrainBytes is how much of an answer's body is read so that its
-	// connection can be used again.
+	// maxDrainBytes is how much of a response body is drained so that the connection can be reused.
 	maxDrainBytes = 64 << 10
-	// maxAnswerBytes bounds an answer that tells records apart.
-	maxAnswerBytes = 16 << 20
-	// maxTextBytes is how much of an answer is looked at for a reason.
+	// maxResponseBytes limits a response body that must be inspected.
+	maxResponseBytes = 16 << 20
+	// maxTextBytes is how much of a response body is read for Outcome.Reason.
 	maxTextBytes = 4 << 10
 )
 
-var errNoAnswer = errors.New("httpsink: no answer in time")
+var errTimeout = errors.New("httpsink: timed out waiting for a response")
 
-// Sink is the HTTP sink. It is safe for use by several goroutines.
+// Sink is the HTTP sink. It is safe for concurrent use.
 type Sink struct {
-	set     settings
-	conns   *setup.Conns
-	buffers *buffers
-	slots   chan struct{} // one for each raw request under way
-	// unavailable is when an answer was 503 last, in nanoseconds since 1970.
-	unavailable atomic.Int64
+	cfg      settings
+	conns    *setup.Conns
+	buffers  *buffers
+	slots    chan struct{} // semaphore that limits concurrent per-record requests
+	attempts atomic.Int64  // attempts that are sharing slots
+	// last503 is the time of the last 503 response, in Unix nanoseconds.
+	last503 atomic.Int64
 
-	mu      sync.Mutex
-	creds   *credentials // guarded by mu
-	current *generation  // guarded by mu
+	mu    sync.Mutex
+	creds *credentials // guarded by mu
+	pool  *connPool    // guarded by mu
 }
 
 var _ sinks.Sink = (*Sink)(nil)
 
-// New checks o and returns the sink. Nothing is sent and no connection made. Every
-// fault of o is in the error (errors.Join), each named by its configuration key.
+// New validates o and returns a sink without connecting. The error joins all problems with o, each
+// prefixed with its configuration key.
 func New(o Options) (*Sink, error) {
-	set, f := resolve(o)
-	fresh, unread := set.readFiles()
-	creds, unfit := set.credentials(fresh)
-	if err := errors.Join(f.Err(), unread, unfit); err != nil {
+	cfg, f := resolve(o)
+	fresh, readErr := cfg.readFiles()
+	creds, credsErr := cfg.credentials(fresh)
+	if err := errors.Join(f.Err(), readErr, credsErr); err != nil {
 		return nil, err
 	}
-	b, err := newBuffers(set.Compression)
+	b, err := newBuffers(cfg.Compression)
 	if err != nil {
 		return nil, err
 	}
 	return &Sink{
-		set:     set,
-		conns:   setup.NewConns(set.ConnectTimeout),
+		cfg:     cfg,
+		conns:   setup.NewConns(cfg.ConnectTimeout),
 		buffers: b,
-		slots:   make(chan struct{}, set.Concurrency),
+		slots:   make(chan struct{}, cfg.Concurrency),
 		creds:   creds,
 	}, nil
 }
 
-// Close ends every connection; a Deliver that is under way then returns Retry. It may be called
-// again.
+// Close closes every connection, so running Deliver calls return Retry. It may be called more than
+// once.
 func (s *Sink) Close() error {
 	s.conns.Close()
 	s.mu.Lock()
-	g := s.current
+	pool := s.pool
 	s.mu.Unlock()
-	if g != nil {
-		g.transport.CloseIdleConnections()
+	if pool != nil {
+		pool.transport.CloseIdleConnections()
 	}
 	return s.buffers.close()
 }
 
-// OneByOne reports whether each record is a request of its own.
-func (s *Sink) OneByOne() bool { return s.set.single() }
+// OneByOne reports whether each record is sent in a separate request.
+func (s *Sink) OneByOne() bool { return s.cfg.oneByOne() }
 
-// InOrder reports whether the sink keeps the order of its records: that of stored requests, which may
-// depend on each other.
-func (s *Sink) InOrder() bool { return s.set.Format == FormatRequest && s.set.Concurrency == 1 }
+// InOrder reports whether the sink preserves record order. By default it does for stored requests,
+// which may depend on each other.
+func (s *Sink) InOrder() bool { return s.cfg.Format == FormatRequest && s.cfg.Concurrency == 1 }
 
 // Deliver makes one attempt for each record of b. See sinks.Sink.
 func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	if len(b.Records) == 0 {
 		return nil
 	}
-	g, creds, err := s.enter(time.Now())
-	defer s.leave(g)
-	a := &attempt{sink: s, client: g.client, creds: creds, fileFault: err}
-	if s.set.single() {
-		return a.raw(ctx, b.Records)
+	pool, creds, err := s.acquirePool(time.Now())
+	defer s.releasePool(pool)
+	a := &attempt{sink: s, client: pool.client, creds: creds, reloadErr: err}
+	if s.cfg.oneByOne() {
+		return a.sendEach(ctx, b.Records)
 	}
-	return a.batch(ctx, b)
+	return a.sendBatch(ctx, b)
 }
 
-// attempt is one Deliver.
+// attempt is the state of one Deliver call.
 type attempt struct {
 	sink      *Sink
 	client    *http.Client
 	creds     *credentials
-	fileFault error // the credentials are old ones because the files are faulty
+	reloadErr error        // why creds could not be reloaded, or nil
+	slotsHeld atomic.Int64 // slots held by its workers
 }
 
-// span tells when a request ran, in steps of a clock that counts the starts and ends of all.
+// span is a request's start and end on a logical clock that ticks whenever a request of the attempt
+// starts or ends.
 type span struct{ start, end int64 }
 
-// maxRefused is how many refusals in a row end an attempt at records that are sent by themselves.
-const maxRefused = 16
+// maxRejections is how many consecutive rejections make sendEach stop.
+const maxRejections = 16
 
-// raw sends each record by itself, several at once. After an answer that concerns all of them, and
-// after many refusals in a row, the rest is not sent.
-func (a *attempt) raw(ctx context.Context, records []record.Record) []sinks.Outcome {
+// sendEach sends one request per record, concurrently. It leaves the remaining records unsent after
+// an outcome that affects the whole batch, or after maxRejections consecutive rejections.
+func (a *attempt) sendEach(ctx context.Context, records []record.Record) []sinks.Outcome {
 	out, spans := make([]sinks.Outcome, len(records)), make([]span, len(records))
-	var next, clock, refused atomic.Int64
+	var next, clock, rejections atomic.Int64
 	var stop atomic.Pointer[sinks.Outcome]
+	a.sink.attempts.Add(1)
+	defer a.sink.attempts.Add(-1)
 	work := func() {
 		w := worker{attempt: a, parent: ctx}
 		defer w.end()
+		defer w.releaseSlot()
 		for {
 			i := int(next.Add(1)) - 1
 			if i >= len(records) {
@@ -147,18 +152,18 @@ func (a *attempt) raw(ctx context.Context, records []record.Record) []sinks.Outc
 				continue
 			}
 			spans[i].start = clock.Add(1)
-			out[i] = w.one(&records[i])
+			out[i] = w.sendRecord(&records[i])
 			spans[i].end = clock.Add(1)
 			switch out[i].Verdict {
 			case sinks.Delivered:
-				refused.Store(0)
+				rejections.Store(0)
 				continue
 			case sinks.Reject:
-				if refused.Add(1) < maxRefused {
+				if rejections.Add(1) < maxRejections {
 					continue
 				}
 			default:
-				if !stops(out[i]) && !(out[i].Verdict == sinks.Retry && a.sink.InOrder()) {
+				if !stopsBatch(out[i]) && !(out[i].Verdict == sinks.Retry && a.sink.InOrder()) {
 					continue
 				}
 			}
@@ -171,7 +176,7 @@ func (a *attempt) raw(ctx context.Context, records []record.Record) []sinks.Outc
 		}
 	}
 	var wg sync.WaitGroup
-	for range min(len(records), a.sink.set.Concurrency) - 1 {
+	for range min(len(records), a.sink.cfg.Concurrency) - 1 {
 		wg.Go(work)
 	}
 	work()
@@ -180,11 +185,11 @@ func (a *attempt) raw(ctx context.Context, records []record.Record) []sinks.Outc
 	return out
 }
 
-// isolate marks the refused records for which the endpoint accepted others before and after it
-// refused them: an endpoint that begins or ends to refuse everything while the records are sent
-// does not blame them.
+// isolate sets Isolated on a rejected record if the endpoint accepted others both before and after
+// it. Requiring both avoids blaming records when the endpoint starts or stops rejecting everything
+// in mid-batch.
 func isolate(out []sinks.Outcome, spans []span) {
-	first, last := int64(math.MaxInt64), int64(0) // the end of the first accepted request, and the start of the last
+	first, last := int64(math.MaxInt64), int64(0) // earliest end and latest start of an accepted request
 	for i := range out {
 		if out[i].Verdict == sinks.Delivered {
 			first, last = min(first, spans[i].end), max(last, spans[i].start)
@@ -197,35 +202,32 @@ func isolate(out []sinks.Outcome, spans []span) {
 	}
 }
 
-// one sends one record as a request of its own, when its turn comes.
-func (w *worker) one(r *record.Record) sinks.Outcome {
-	select {
-	case w.sink.slots <- struct{}{}:
-	case <-w.parent.Done():
-		o := w.failed(w.parent.Err())
+// sendRecord waits for a slot and sends r in its own request.
+func (w *worker) sendRecord(r *record.Record) sinks.Outcome {
+	if err := w.acquireSlot(); err != nil {
+		o := w.failed(err)
 		o.Unsent = true
 		return o
 	}
-	defer func() { <-w.sink.slots }()
-	if w.sink.set.Format == FormatRequest && storedhttp.Is(r.Payload) {
+	if w.sink.cfg.Format == FormatRequest && storedhttp.Is(r.Payload) {
 		return w.replay(r)
 	}
-	if w.sink.set.Payload == PayloadJSON {
+	if w.sink.cfg.Payload == PayloadJSON {
 		if err := jsonError(r.Payload); err != nil {
 			return rejected(err.Error())
 		}
 	}
 	data, done := w.sink.buffers.encode(r.Payload)
-	content := newOwnBody(bytes.Clone(data)) // net/http may read it after the request has failed
+	content := newOwnedBody(bytes.Clone(data)) // net/http may read it after the request has failed
 	done()
 	header := maps.Clone(w.creds.header)
-	key := name(header, r)
-	o, _ := w.send(call{w.sink.set.Method, w.sink.set.target(key, r), header, content, nil})
+	key := setRecordHeaders(header, r)
+	o, _ := w.send(call{w.sink.cfg.Method, w.sink.cfg.target(key, r), header, content, nil})
 	return o
 }
 
-// name adds the header fields that tell which record a request has, and returns its key.
-func name(header http.Header, r *record.Record) (key string) {
+// setRecordHeaders sets the headers that identify r and returns its idempotency key.
+func setRecordHeaders(header http.Header, r *record.Record) (key string) {
 	values := []string{r.ID.String(), r.Segment, strconv.FormatUint(r.Index, 10), appendedAt(r)}
 	header["Idempotency-Key"] = values[0:1:1]
 	header["Weir-Segment"] = values[1:2:2]
@@ -234,26 +236,26 @@ func name(header http.Header, r *record.Record) (key string) {
 	return values[0]
 }
 
-// appendedAt returns the time at which r was appended to the log, as every request tells it.
+// appendedAt formats r's append time for the Weir-Appended header.
 func appendedAt(r *record.Record) string { return r.Appended.UTC().Format(time.RFC3339Nano) }
 
-// batch sends all records that the format can carry in one request.
-func (a *attempt) batch(ctx context.Context, b sinks.Batch) []sinks.Outcome {
+// sendBatch sends one request with all the records that the format can encode.
+func (a *attempt) sendBatch(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	out := make([]sinks.Outcome, len(b.Records))
-	set, pool := &a.sink.set, a.sink.buffers
-	set.rejectNonJSON(b.Records, out)
+	cfg, pool := &a.sink.cfg, a.sink.buffers
+	cfg.rejectNonJSON(b.Records, out)
 	key, sent := b.Key, 0
 	var plain *[]byte
-	switch set.Format {
+	switch cfg.Format {
 	case FormatJSON:
 		plain = pool.get(jsonBytes(b.Records))
 		*plain, sent = appendJSON(*plain, b.Records, out)
 	case FormatTemplate:
 		plain = pool.get(jsonBytes(b.Records))
-		*plain, sent = set.appendTemplate(*plain, b.Records, out)
+		*plain, sent = cfg.appendTemplate(*plain, b.Records, out)
 	default:
-		plain = pool.get(linesBytes(b.Records, set.BulkAction))
-		*plain, sent = appendLines(*plain, b.Records, set.BulkAction, out)
+		plain = pool.get(linesBytes(b.Records, cfg.BulkAction))
+		*plain, sent = appendLines(*plain, b.Records, cfg.BulkAction, out)
 	}
 	defer pool.put(plain)
 	if sent == 0 {
@@ -270,14 +272,14 @@ func (a *attempt) batch(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	header["Idempotency-Key"] = []string{key.String()}
 	header["Weir-Record-Count"] = []string{strconv.Itoa(sent)}
 	header["Weir-Appended"] = []string{appendedAt(&b.Records[0])}
-	to := set.target(key.String(), &b.Records[0])
+	to := cfg.target(key.String(), &b.Records[0])
 	w := worker{attempt: a, parent: ctx}
 	defer w.end()
-	o, answer := w.send(call{set.Method, to, header, content, func(status int) bool {
-		return set.Partial == PartialBulk || status == http.StatusMultiStatus
+	o, respBody := w.send(call{cfg.Method, to, header, content, func(status int) bool {
+		return cfg.Partial == PartialBulk || status == http.StatusMultiStatus
 	}})
-	if o.Verdict == sinks.Delivered && answer != nil {
-		a.apart(out, sent, o.Status, answer)
+	if o.Verdict == sinks.Delivered && respBody != nil {
+		a.applyItemResults(out, sent, o.Status, respBody)
 		return out
 	}
 	for i := range out {
@@ -288,8 +290,8 @@ func (a *attempt) batch(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	return out
 }
 
-// keyOfSent returns the key over the records that no outcome excludes yet: it is
-// the key that the rest has as a batch of its own, so one key always means the same body.
+// keyOfSent returns the batch key of the records that have no outcome yet. They would have the same
+// key as a batch of their own, so a key always identifies the same body.
 func keyOfSent(records []record.Record, out []sinks.Outcome) record.ID {
 	var sent []record.Record
 	for i := range records {
@@ -300,16 +302,16 @@ func keyOfSent(records []record.Record, out []sinks.Outcome) record.ID {
 	return record.BatchKey(sent)
 }
 
-// failed is the outcome of an attempt that got no answer from the endpoint. A proxy
-// can hold it, but no proxy's word delivers or rejects a record.
+// failed returns the outcome of a request that got no usable response from the endpoint. A proxy's
+// CONNECT status can cause a Hold, but never delivers or rejects a record.
 func (a *attempt) failed(err error) sinks.Outcome {
 	if e, ok := errors.AsType[*url.Error](err); ok {
-		err = e.Err // without the URL, which may hold secrets
+		err = e.Err // drop the URL, which may contain secrets
 	}
 	o := sinks.Outcome{Verdict: sinks.Retry, Reason: a.reason(err.Error())}
 	if e, ok := errors.AsType[*proxyError](err); ok {
 		o.Status = e.status
-		if a.sink.set.status.verdict(e.status) == sinks.Hold {
+		if a.sink.cfg.status.verdict(e.status) == sinks.Hold {
 			o.Verdict = sinks.Hold
 		}
 	}
@@ -317,8 +319,8 @@ func (a *attempt) failed(err error) sinks.Outcome {
 }
 
 func (a *attempt) reason(text string) string {
-	if a.fileFault != nil {
-		text = "old credentials are in use (" + a.fileFault.Error() + "); " + text
+	if a.reloadErr != nil {
+		text = "old credentials are in use (" + a.reloadErr.Error() + "); " + text
 	}
 	return sinks.CleanReason(text, a.creds.secrets...)
 }

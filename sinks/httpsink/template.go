@@ -17,7 +17,8 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// templateRecord is what sink.http.record can use of a record: {{.Payload}}, {{.JSON.user}} and so on.
+// templateRecord is the data passed to the sink.http.record template: {{.Payload}}, {{.JSON.user}}
+// and so on.
 type templateRecord struct {
 	Payload  string
 	JSON     any // the parsed payload
@@ -28,15 +29,15 @@ type templateRecord struct {
 	Host     string // the name of this machine
 }
 
-// templateFuncs are the functions of sink.http.record besides those of text/template.
+// templateFuncs are the extra functions available in sink.http.record.
 var templateFuncs = template.FuncMap{
 	"json":   templateJSON,
 	"base64": func(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) },
-	// unix gives seconds with their fraction, which stays exact.
+	// unix formats a time as Unix seconds with an exact nanosecond fraction.
 	"unix": func(t time.Time) string { return fmt.Sprintf("%d.%09d", t.Unix(), t.Nanosecond()) },
 }
 
-var errNotUTF8 = errors.New("the payload is not UTF-8, which JSON cannot carry: use base64")
+var errNotUTF8 = errors.New("the payload is not UTF-8, which JSON requires: use base64")
 
 func templateJSON(v any) (string, error) {
 	if s, ok := v.(string); ok && !utf8.ValidString(s) {
@@ -49,14 +50,14 @@ func templateJSON(v any) (string, error) {
 	return strings.TrimSuffix(out.String(), "\n"), err
 }
 
-// sampleRecord is what config check shows a request for.
+// sampleRecord is the record in the request that weir config check prints.
 var sampleRecord = record.Record{
-	Coordinate: record.Coordinate{Segment: "shard_00/seg_00000001-0000000000000000.sealed.wab", Index: 1},
+	Coordinate: record.Coordinate{Segment: "shard_00/seg_00000001-0000000000000000.wab.sealed", Index: 1},
 	Payload:    []byte(`{"message":"hello"}`),
 	Appended:   time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC),
 }
 
-// checkTemplate parses the template and tries it with a sample record.
+// checkTemplate parses the template and executes it on a sample record.
 func (s *settings) checkTemplate(f *setting.Faults) {
 	if s.Format != FormatTemplate {
 		f.If(s.Record != "", "record", "needs format = %q", FormatTemplate)
@@ -74,13 +75,14 @@ func (s *settings) checkTemplate(f *setting.Faults) {
 		return
 	}
 	s.template = t
-	// A record may lack what the template asks of .JSON, but nothing else.
+	// Report only unknown fields of templateRecord. Real records may have .JSON keys that the
+	// sample lacks.
 	if err := s.execute(io.Discard, &sampleRecord); err != nil && strings.Contains(err.Error(), "templateRecord") {
-		f.Add("record", "%s: there are Payload, JSON, ID, Segment, Index, Appended and Host", templateReason(err))
+		f.Add("record", "%s: the fields are Payload, JSON, ID, Segment, Index, Appended and Host", templateReason(err))
 	}
 }
 
-// templateReason returns an error of text/template without its position in a file that does not exist.
+// templateReason formats a text/template error without its file position, since there is no file.
 func templateReason(err error) string {
 	text := strings.TrimPrefix(err.Error(), "template: ")
 	if _, rest, ok := strings.Cut(text, `<.`); ok {
@@ -96,7 +98,7 @@ func (s *settings) execute(w io.Writer, r *record.Record) error {
 	}
 	if strings.Contains(s.Record, "JSON") {
 		dec := json.NewDecoder(bytes.NewReader(r.Payload))
-		dec.UseNumber() // so that a large number stays as it is
+		dec.UseNumber() // preserve large numbers exactly
 		if err := dec.Decode(&values.JSON); err != nil {
 			return jsonError(r.Payload)
 		}
@@ -104,9 +106,8 @@ func (s *settings) execute(w io.Writer, r *record.Record) error {
 	return s.template.Execute(w, values)
 }
 
-// appendTemplate appends the records that have no outcome yet, each as the template makes it, between
-// prefix and suffix. A record that the template cannot make is rejected. It returns how many records it
-// appended.
+// appendTemplate renders the records that have no outcome yet between Prefix and Suffix, and
+// returns how many it appended. Records that fail to render get a Reject in out.
 func (s *settings) appendTemplate(dst []byte, records []record.Record, out []sinks.Outcome) ([]byte, int) {
 	b := bytes.NewBuffer(dst)
 	b.WriteString(s.Prefix)
@@ -130,12 +131,12 @@ func (s *settings) appendTemplate(dst []byte, records []record.Record, out []sin
 	return b.Bytes(), sent
 }
 
-// rejected is the outcome of a record that no request can carry.
+// rejected returns the outcome for a record that cannot be encoded.
 func rejected(reason string) sinks.Outcome {
 	return sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Reason: sinks.CleanReason(reason)}
 }
 
-// jsonError says where a payload stops being JSON. It is nil if all of it is.
+// jsonError returns nil if payload is valid JSON, or else an error with the offending offset.
 func jsonError(payload []byte) error {
 	if json.Valid(payload) {
 		return nil
@@ -148,7 +149,7 @@ func jsonError(payload []byte) error {
 	return fmt.Errorf("the record is not JSON: %w", err)
 }
 
-// rejectNonJSON rejects the records whose payload is not JSON, if the settings ask for that.
+// rejectNonJSON rejects records that are not valid JSON, if Options.Payload is PayloadJSON.
 func (s *settings) rejectNonJSON(records []record.Record, out []sinks.Outcome) {
 	if s.Payload != PayloadJSON {
 		return

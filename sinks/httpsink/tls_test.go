@@ -18,7 +18,7 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
-// replace puts data under path in one step, as tools that rotate files do.
+// replace atomically replaces the file at path, as rotation tools do.
 func replace(t *testing.T, path string, data []byte) {
 	t.Helper()
 	if err := errors.Join(os.WriteFile(path+".new", data, 0o600), os.Rename(path+".new", path)); err != nil {
@@ -34,7 +34,7 @@ func TestProtocolIsNegotiated(t *testing.T) {
 		e.StartTLS()
 		t.Cleanup(e.Close)
 		s := sinktest.Open(t, New, Options{URL: e.URL, CAFile: caFileOf(t, e), DisableHTTP2: disable})
-		wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
+		wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
 		want := "HTTP/2.0"
 		if disable {
 			want = "HTTP/1.1"
@@ -54,7 +54,7 @@ func TestUnknownAuthorityIsRetried(t *testing.T) {
 	t.Cleanup(e.Close)
 	s := sinktest.Open(t, New, Options{URL: e.URL})
 	out := s.Deliver(t.Context(), sinktest.BatchOf("a"))
-	wantWords(t, out, "retry")
+	wantOutcomes(t, out, "retry")
 	if !strings.Contains(out[0].Reason, "certificate") {
 		t.Errorf("reason = %q", out[0].Reason)
 	}
@@ -63,14 +63,14 @@ func TestUnknownAuthorityIsRetried(t *testing.T) {
 	}
 }
 
-// The client certificate and the authority are read again when their files change.
+// The client certificate and the CA are reloaded when their files change.
 func TestCertificatesRotate(t *testing.T) {
 	t.Parallel()
 	oldCA, newCA, clients := sinktest.NewAuthority(t, "old"), sinktest.NewAuthority(t,
 		"new"), sinktest.NewAuthority(t, "clients")
 	var mu sync.Mutex
 	server := oldCA.Pair(t, "server") // guarded by mu
-	var names []string                // of the clients, guarded by mu
+	var names []string                // client names; guarded by mu
 	e := newUnstarted(nil)
 	verify := func(s tls.ConnectionState) error {
 		mu.Lock()
@@ -100,34 +100,34 @@ func TestCertificatesRotate(t *testing.T) {
 	replace(t, ca, oldCA.PEM)
 	rotateClient("first")
 	s := sinktest.Open(t, New, Options{URL: e.URL, CAFile: ca, CertFile: cert, KeyFile: key})
-	wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
-	wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
+	wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
+	wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
 	rotateClient("second")
-	wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
+	wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
 	mu.Lock()
 	if got := strings.Join(names, " "); got != "first second" {
 		t.Errorf("clients seen: %s, want first second", got)
 	}
 	server = newCA.Pair(t, "server")
 	mu.Unlock()
-	rotateClient("third") // new connections meet the new server certificate
-	wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "retry")
+	rotateClient("third") // forces a new connection, which sees the new server certificate
+	wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "retry")
 	replace(t, ca, newCA.PEM)
-	wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
+	wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
 
-	// Half a rotation and nonsense keep what is good in use.
+	// After a partial rotation or an invalid file, the last good credentials stay in use.
 	c, _ := clients.Issue(t, "half")
 	replace(t, cert, c)
-	wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
+	wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
 	replace(t, ca, []byte("no certificate"))
-	wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
+	wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
 	if err := os.Remove(key); err != nil {
 		t.Fatal(err)
 	}
-	wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
+	wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
 }
 
-// The token is read again when its file changes.
+// The token is reloaded when its file changes.
 func TestTokenRotates(t *testing.T) {
 	t.Parallel()
 	e := newEndpoint(t, func(_ int, w http.ResponseWriter, r *request) {
@@ -138,16 +138,16 @@ func TestTokenRotates(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "token")
 	replace(t, path, []byte("token-1\n"))
 	s := sinktest.Open(t, New, Options{URL: e.URL, TokenFile: path})
-	wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
+	wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
 	replace(t, path, []byte("token-2\n"))
-	wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
+	wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
 	for _, bad := range []string{"", " \n", "to\x01ken", strings.Repeat("x", 1<<20+1)} {
 		replace(t, path, []byte(bad))
-		wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
+		wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
 	}
 	replace(t, path, []byte("token-3"))
 	out := s.Deliver(t.Context(), sinktest.BatchOf("a"))
-	wantWords(t, out, "hold 401")
+	wantOutcomes(t, out, "hold 401")
 	if out[0].Reason != "HTTP 401: no: [redacted]" {
 		t.Errorf("reason = %q", out[0].Reason)
 	}
@@ -184,7 +184,7 @@ func TestBasicAuthentication(t *testing.T) {
 		{Options{URL: e.URL, Username: "me"}, "me:"},
 	} {
 		s := sinktest.Open(t, New, tc.o)
-		wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
+		wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
 		all := e.all()
 		r := http.Request{Header: all[len(all)-1].header}
 		user, password, _ := r.BasicAuth()
@@ -193,9 +193,9 @@ func TestBasicAuthentication(t *testing.T) {
 		}
 	}
 	s := sinktest.Open(t, New, Options{URL: e.URL, Username: "me", PasswordFile: path})
-	wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
+	wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
 	replace(t, path, []byte("second"))
-	wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
+	wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
 	all := e.all()
 	r := http.Request{Header: all[len(all)-1].header}
 	if _, password, _ := r.BasicAuth(); password != "second" {
@@ -207,7 +207,7 @@ func TestTokenFromTheEnvironment(t *testing.T) {
 	e := newEndpoint(t, nil)
 	t.Setenv("WEIR_TEST_TOKEN", "abcd")
 	s := sinktest.Open(t, New, Options{URL: e.URL, TokenEnv: "WEIR_TEST_TOKEN"})
-	wantWords(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
+	wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "delivered")
 	wantHeader(t, e.all()[0], "Authorization", "Bearer abcd")
 }
 
@@ -253,19 +253,19 @@ func TestSecretsStayOutOfReasons(t *testing.T) {
 	}
 }
 
-// TestAnswerThatComesAfterTheEnd: a handler that returns because its client has gone answers 200,
-// which may still arrive: a client that ends a TLS connection says so before it closes it. Such an
-// answer delivers nothing.
-func TestAnswerThatComesAfterTheEnd(t *testing.T) {
-	for range 8 { // together, so that each is interrupted at many places
+// A handler that returns because its client disconnected sends an implicit 200. The client may
+// still receive it, because it sends a TLS close_notify before closing the socket. Such a response
+// must not count as delivery.
+func TestResponseAfterCancelIsIgnored(t *testing.T) {
+	for range 8 { // in parallel, for more varied scheduling
 		t.Run("", func(t *testing.T) {
 			t.Parallel()
-			begun := make(chan struct{})
+			started := make(chan struct{})
 			server := httptest.NewTLSServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 				if _, err := io.Copy(io.Discard, r.Body); err != nil {
 					return
 				}
-				begun <- struct{}{}
+				started <- struct{}{}
 				<-r.Context().Done()
 			}))
 			t.Cleanup(server.Close)
@@ -276,7 +276,7 @@ func TestAnswerThatComesAfterTheEnd(t *testing.T) {
 				ctx, cancel := context.WithCancel(t.Context())
 				done := make(chan []sinks.Outcome, 1)
 				go func() { done <- s.Deliver(ctx, sinktest.BatchOf("x")) }()
-				<-begun
+				<-started
 				cancel()
 				if got := <-done; len(got) != 1 || got[0].Verdict != sinks.Retry {
 					t.Fatalf("outcomes = %+v, want a retry", got)

@@ -14,14 +14,14 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
-// broker is a server with all listeners, and what stands before one of them.
+// broker is a server with every kind of listener, and a proxy in front of one of them.
 type broker struct {
 	*kafkatest.Server
 	proxy         *sinktest.Proxy
 	ca, cert, key string
 }
 
-// TestBroker runs everything against one real broker, as one takes seconds to start.
+// TestBroker shares one real broker among its subtests, because a broker takes seconds to start.
 func TestBroker(t *testing.T) {
 	b := broker{}
 	b.ca, b.cert, b.key = sinktest.NewAuthority(t, "ours").Files(t, "server")
@@ -33,20 +33,20 @@ func TestBroker(t *testing.T) {
 		},
 	})
 	for name, test := range map[string]func(*testing.T, broker){
-		"outcomes": testOutcomes, "logins": testLogins, "TLS": testTLS, "partitions and keys": testPlaces,
-		"topic made anew":      testTopicMadeAnew,
-		"files are read again": testFilesAreReadAgain, "no ack in time": testNoAckInTime,
-		"cancel ends a write": testCancelEndsAWrite,
-		"room is waited for":  testRoomIsWaitedFor, "close ends a dial": testCloseEndsADial,
+		"outcomes": testOutcomes, "logins": testLogins, "TLS": testTLS, "partitions and keys": testPartitioning,
+		"topic recreated":          testTopicRecreated,
+		"credentials are reloaded": testCredentialsAreReloaded, "ack timeout": testAckTimeout,
+		"cancel interrupts a write": testCancelInterruptsWrite,
+		"max pending":               testMaxPending, "close interrupts a dial": testCloseInterruptsDial,
 		"a large record among others": testLargeAmongOthers, "suite": testSuite,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, b) })
 	}
-	t.Run("away", func(t *testing.T) { testBrokerAway(t, b) }) // the last one, as it kills the broker
+	t.Run("away", func(t *testing.T) { testOutage(t, b) }) // last, because it kills the broker
 }
 
-// wantOutcomes checks the verdicts, the last of want being that of all that follow, and what the
-// last reason begins with.
+// wantOutcomes checks the verdicts and the prefix of the last reason. The last element of want
+// applies to all remaining records.
 func wantOutcomes(t *testing.T, out []sinks.Outcome, n int, reason string, want ...sinks.Verdict) {
 	t.Helper()
 	if len(out) != n {
@@ -54,11 +54,12 @@ func wantOutcomes(t *testing.T, out []sinks.Outcome, n int, reason string, want 
 	}
 	for i, o := range out {
 		v := want[min(i, len(want)-1)]
-		if o.Verdict != v || o.Isolated != (v == sinks.Reject) {
+		isolated := v == sinks.Reject && reason != "INVALID_RECORD" // only size proves the record at fault
+		if o.Verdict != v || o.Isolated != isolated {
 			t.Errorf("record %d: %+v, want %v", i, o, v)
 		}
 		if strings.Contains(o.Reason, kafkatest.Password) {
-			t.Errorf("the reason tells the password: %s", o.Reason)
+			t.Errorf("the reason reveals the password: %s", o.Reason)
 		}
 	}
 	if last := out[n-1]; !strings.HasPrefix(last.Reason, reason) {
@@ -70,7 +71,7 @@ func testOutcomes(t *testing.T, b broker) {
 	delivered, reject, retry, hold, split := sinks.Delivered, sinks.Reject, sinks.Retry, sinks.Hold, sinks.Split
 	for i, tc := range []struct {
 		name   string
-		topic  []string // its configuration; nil: there is none
+		topic  []string // topic configuration; nil if the topic does not exist
 		opts   Options
 		batch  sinks.Batch
 		want   []sinks.Verdict
@@ -120,7 +121,7 @@ func testOutcomes(t *testing.T, b broker) {
 			Options{},
 			sinktest.Batch("b", 2),
 			[]sinks.Verdict{hold},
-			"a compacted topic may want keys (sink.kafka.key): INVALID_RECORD",
+			"a compacted topic may require keys (sink.kafka.key): INVALID_RECORD",
 		},
 		{
 			"a compacted topic with keys",
@@ -130,19 +131,19 @@ func testOutcomes(t *testing.T, b broker) {
 			[]sinks.Verdict{delivered},
 			"",
 		},
-		{"a stamp that the topic refuses", []string{
+		{"a timestamp that the topic refuses", []string{
 			"message.timestamp.after.max.ms", "0",
 			"message.timestamp.before.max.ms", "0",
 		}, Options{}, sinktest.Batch("b", 2), []sinks.Verdict{hold}, "INVALID_TIMESTAMP"},
 		{
-			"nobody listens", nil,
+			"connection refused", nil,
 			Options{Brokers: "127.0.0.1:1"},
 			sinktest.Batch("b", 2),
 			[]sinks.Verdict{retry},
 			"unable to dial: dial tcp 127.0.0.1:1: connect: connection refused",
 		},
 		{
-			"a login is wanted", nil,
+			"login required", nil,
 			Options{Brokers: b.Login},
 			sinktest.Batch("b", 1),
 			[]sinks.Verdict{retry},
@@ -176,8 +177,7 @@ func testOutcomes(t *testing.T, b broker) {
 	}
 }
 
-// testLargeAmongOthers: of what is refused together only what is too large itself is rejected, in
-// the pieces that the drain makes.
+// Once the drain has split a batch into single records, only the oversized one is rejected.
 func testLargeAmongOthers(t *testing.T, b broker) {
 	b.AddTopic("among", 1, "max.message.bytes", "1000")
 	s := sinktest.Open(t, New, Options{Brokers: b.Address, Topic: "among", Compression: "none"})
@@ -234,7 +234,7 @@ func testLogins(t *testing.T, b broker) {
 			Options{SASL: SASLPlain, Username: kafkatest.Reader, PasswordFile: right},
 			sinks.Hold, "TOPIC_AUTHORIZATION_FAILED",
 		},
-		"login where there is none": {Options{
+		"listener without SASL": {Options{
 			SASL: SASLPlain, Username: kafkatest.Reader, PasswordFile: right,
 			Brokers: b.Address,
 		}, sinks.Hold, "ILLEGAL_SASL_STATE"},
@@ -264,7 +264,7 @@ func testTLS(t *testing.T, b broker) {
 		{"client certificate", b.Mutual, Options{CAFile: b.ca, CertFile: b.cert, KeyFile: b.key}, sinks.Delivered, ""},
 		{"no client certificate", b.Mutual, Options{CAFile: b.ca}, sinks.Retry, "tls: "},
 		{
-			"client certificate of a stranger", b.Mutual,
+			"untrusted client certificate", b.Mutual,
 			Options{CAFile: b.ca, CertFile: otherCert, KeyFile: otherKey},
 			sinks.Retry, "tls: ",
 		},
@@ -295,8 +295,8 @@ func testTLS(t *testing.T, b broker) {
 	}
 }
 
-// testPlaces: where records go, and in which order.
-func testPlaces(t *testing.T, b broker) {
+// Checks each record's topic, partition, key and order.
+func testPartitioning(t *testing.T, b broker) {
 	for _, partition := range []string{PartitionShard, PartitionID, PartitionSticky} {
 		b.AddTopic("places-"+partition, 4)
 		s := sinktest.Open(t, New, Options{
@@ -311,15 +311,15 @@ func testPlaces(t *testing.T, b broker) {
 			sinktest.DeliverAll(t, s, batch)
 		}
 		sinktest.WantStored(t, b.Stored("places-"+partition), want...)
-		places := map[int32][]string{}
+		partitions := map[int32][]string{}
 		for _, r := range b.Records("places-" + partition) {
-			places[r.Partition] = append(places[r.Partition], string(r.Value))
+			partitions[r.Partition] = append(partitions[r.Partition], string(r.Value))
 			if key := "7 of " + s.host + ": " + kafkatest.ID(r); string(r.Key) != key {
 				t.Errorf("%s: key %q, want %q", partition, r.Key, key)
 			}
 		}
-		if (len(places) == 1) != (partition == PartitionShard) {
-			t.Errorf("%s: in %d partitions", partition, len(places))
+		if (len(partitions) == 1) != (partition == PartitionShard) {
+			t.Errorf("%s: in %d partitions", partition, len(partitions))
 		}
 		if partition != PartitionShard {
 			continue
@@ -330,9 +330,9 @@ func testPlaces(t *testing.T, b broker) {
 				order = append(order, string(r.Payload))
 			}
 		}
-		for _, got := range places {
+		for _, got := range partitions {
 			if fmt.Sprint(got) != fmt.Sprint(order) {
-				t.Error("the order of the shard is not kept")
+				t.Error("the shard's records are out of order")
 			}
 		}
 	}
@@ -347,39 +347,37 @@ func testPlaces(t *testing.T, b broker) {
 	}
 }
 
-// testTopicMadeAnew: a topic that is deleted holds its records, and one of its name that is made
-// after that gets them.
-func testTopicMadeAnew(t *testing.T, b broker) {
-	b.AddTopic("anew", 1)
+// Deleting the topic holds delivery, and recreating it resumes delivery.
+func testTopicRecreated(t *testing.T, b broker) {
+	b.AddTopic("recreated", 1)
 	b.AddTopic("beside", 1)
-	s := sinktest.Open(t, New, Options{Brokers: b.Address, Topic: "anew"})
+	s := sinktest.Open(t, New, Options{Brokers: b.Address, Topic: "recreated"})
 	sinktest.DeliverAll(t, s, sinktest.Batch("first", 2))
 	first := s.current
-	b.DeleteTopic("anew")
+	b.DeleteTopic("recreated")
 	batch := sinktest.Batch("second", 2)
 	wantOutcomes(t, s.Deliver(t.Context(), batch), 2, "UNKNOWN_TOPIC", sinks.Hold)
-	b.AddTopic("anew", 1)
+	b.AddTopic("recreated", 1)
 	sinktest.DeliverAll(t, s, batch)
-	sinktest.WantStored(t, b.Stored("anew"), batch)
+	sinktest.WantStored(t, b.Stored("recreated"), batch)
 	if s.current != first {
-		t.Error("the fault of one topic cost the connections of all")
+		t.Error("a topic error replaced the shared client")
 	}
 }
 
-// testFilesAreReadAgain: a password file that is gone holds, and a new one counts from the next
-// connection on.
-func testFilesAreReadAgain(t *testing.T, b broker) {
+// A missing password file holds delivery, and a new one takes effect on the next connection.
+func testCredentialsAreReloaded(t *testing.T, b broker) {
 	b.AddTopic("files", 1)
 	file := sinktest.File(t, "wrong password")
 	s := sinktest.Open(t, New, Options{
 		Brokers: b.Login, Topic: "files", SASL: SASLScram256,
 		Username: kafkatest.Writer, PasswordFile: file,
 	})
-	sinktest.ReadAgain(t, s, file, "SASL_AUTHENTICATION_FAILED", "sink.kafka.password_file: open ", kafkatest.Password)
+	sinktest.WantReload(t, s, file, "SASL_AUTHENTICATION_FAILED", "sink.kafka.password_file: open ", kafkatest.Password)
 }
 
-// testNoAckInTime: what is not acked in time is sent again, over new connections.
-func testNoAckInTime(t *testing.T, b broker) {
+// Records that are not acked in time can be resent over new connections.
+func testAckTimeout(t *testing.T, b broker) {
 	b.AddTopic("late", 1)
 	s := sinktest.Open(t, New, Options{Brokers: b.Proxied, Topic: "late", AckTimeout: time.Minute})
 	before := sinktest.Batch("before", 1)
@@ -388,19 +386,19 @@ func testNoAckInTime(t *testing.T, b broker) {
 	_, release := b.proxy.Stall()
 	defer release()
 	batch := sinktest.Batch("late", 10)
-	wantOutcomes(t, s.Deliver(t.Context(), batch), 10, "not every ack came in time", sinks.Retry)
+	wantOutcomes(t, s.Deliver(t.Context(), batch), 10, "timed out waiting for acks", sinks.Retry)
 	release()
 	s.opts.AckTimeout = time.Minute
 	sinktest.DeliverAll(t, s, batch)
 	if n := s.current.client.BufferedProduceRecords(); n != 0 {
 		t.Errorf("%d records are still buffered", n)
 	}
-	t.Logf("%d repeats", sinktest.WantStored(t, b.Stored("late"), before, batch))
+	t.Logf("%d duplicates", sinktest.WantStored(t, b.Stored("late"), before, batch))
 }
 
-// testCancelEndsAWrite: a write that blocks ends with the context, and what was buffered behind it
-// is never produced.
-func testCancelEndsAWrite(t *testing.T, b broker) {
+// Canceling the context interrupts a blocked write, and the records buffered behind it are never
+// produced.
+func testCancelInterruptsWrite(t *testing.T, b broker) {
 	b.AddTopic("cancel", 1)
 	s := sinktest.Open(t, New, Options{
 		Brokers: b.Proxied, Topic: "cancel", Compression: "none",
@@ -412,7 +410,7 @@ func testCancelEndsAWrite(t *testing.T, b broker) {
 	defer release()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	// Larger than all buffers on the way.
+	// Larger than all socket buffers combined.
 	sizes := make([]int, 40)
 	for i := range sizes {
 		sizes[i] = 900_000
@@ -437,20 +435,19 @@ func testCancelEndsAWrite(t *testing.T, b broker) {
 	sinktest.WantStored(t, b.Stored("cancel"), before, after, large)
 }
 
-// testRoomIsWaitedFor: a batch of more records than may wait for their acks goes on when there is
-// room.
-func testRoomIsWaitedFor(t *testing.T, b broker) {
+// A batch with more than MaxPending records waits for capacity instead of failing.
+func testMaxPending(t *testing.T, b broker) {
 	b.AddTopic("room", 1)
 	s := sinktest.Open(t, New, Options{Brokers: b.Address, Topic: "room", MaxPending: 1})
 	batch := sinktest.Batch("b", 50)
 	wantOutcomes(t, s.Deliver(t.Context(), batch), 50, "", sinks.Delivered)
 	if n := sinktest.WantStored(t, b.Stored("room"), batch); n != 0 {
-		t.Errorf("%d repeats", n)
+		t.Errorf("%d duplicates", n)
 	}
 }
 
-// testCloseEndsADial: a broker that says nothing keeps neither Deliver nor Close.
-func testCloseEndsADial(t *testing.T, b broker) {
+// An unresponsive broker blocks neither Deliver nor Close.
+func testCloseInterruptsDial(t *testing.T, b broker) {
 	b.AddTopic("dial", 1)
 	reached, release := b.proxy.Stall()
 	defer release()
@@ -471,9 +468,8 @@ func testCloseEndsADial(t *testing.T, b broker) {
 	wantOutcomes(t, s.Deliver(t.Context(), sinktest.Batch("b", 1)), 1, "the sink is closed", sinks.Retry)
 }
 
-// testBrokerAway: the broker is not there, comes, is killed with records on their way, and comes
-// again.
-func testBrokerAway(t *testing.T, server broker) {
+// The broker is down at first, and is later killed with records in flight.
+func testOutage(t *testing.T, server broker) {
 	server.AddTopic("away", 3)
 	server.Kill()
 	s := sinktest.Open(t, New, Options{Brokers: server.Address, Topic: "away", Partition: PartitionID})
@@ -483,7 +479,7 @@ func testBrokerAway(t *testing.T, server broker) {
 	server.Restart()
 	sinktest.DeliverAll(t, s, b)
 	all := sinktest.UnderKills(t, s, 2, server.Kill, server.Run)
-	t.Logf("%d repeats", sinktest.WantStored(t, server.Stored("away"), append(all, b)...))
+	t.Logf("%d duplicates", sinktest.WantStored(t, server.Stored("away"), append(all, b)...))
 	server.Kill()
 	s.opts.AckTimeout = 3 * time.Second
 	if o := s.Deliver(t.Context(), sinktest.Batch("last", 1))[0]; o.Verdict != sinks.Retry ||

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
@@ -23,8 +24,8 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
-// TestAnswers: each answer that a broker may give to a produce request.
-func TestAnswers(t *testing.T) {
+// Checks the verdict for each error that a produce request can return.
+func TestErrorVerdicts(t *testing.T) {
 	for _, tc := range []struct {
 		want sinks.Verdict
 		errs []error
@@ -36,7 +37,7 @@ func TestAnswers(t *testing.T) {
 			kerr.BrokerNotAvailable,
 			kerr.OutOfOrderSequenceNumber, kerr.UnknownProducerID, kerr.InvalidProducerEpoch,
 			kerr.ThrottlingQuotaExceeded, kerr.FencedLeaderEpoch,
-			errNoAck, errGivenUp, errors.New("dial tcp"), errNoPartitions,
+			errAckTimeout, errAborted, errors.New("dial tcp"), errNoPartitions,
 		}},
 		{sinks.Hold, []error{
 			kerr.UnknownTopicOrPartition, kerr.UnknownTopicID, kerr.InvalidTopicException,
@@ -45,7 +46,7 @@ func TestAnswers(t *testing.T) {
 			kerr.UnsupportedVersion, kerr.UnsupportedForMessageFormat,
 			kerr.UnsupportedCompressionType, kerr.InvalidRequiredAcks, kerr.PolicyViolation, kerr.InvalidTimestamp,
 			kerr.InvalidConfig, kerr.SecurityDisabled,
-			&setup.Unfit{Section: section, Err: errors.New("password_file: no such file")},
+			&setup.ConfigError{Section: section, Err: errors.New("password_file: no such file")},
 		}},
 		{sinks.Split, []error{kerr.MessageTooLarge, kerr.RecordListTooLarge}},
 		{sinks.Reject, []error{kerr.InvalidRecord}},
@@ -60,7 +61,7 @@ func TestAnswers(t *testing.T) {
 			if o.Verdict != tc.want || (o.Reason == "") != (err == nil) || o.Isolated {
 				t.Errorf("%v: %+v, want %v", err, o, tc.want)
 			}
-			if answer, ok := errors.AsType[*kerr.Error](err); ok && o.Status != int(answer.Code) {
+			if brokerErr, ok := errors.AsType[*kerr.Error](err); ok && o.Status != int(brokerErr.Code) {
 				t.Errorf("%v: status %d", err, o.Status)
 			}
 		}
@@ -71,8 +72,8 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-// fake runs brokers in this process, with the topic s of one partition, that answer what a real one
-// cannot be brought to.
+// fake runs an in-process cluster with the single-partition topic s, for responses that are hard to
+// provoke from a real broker.
 func fake(t *testing.T, opts ...kfake.Opt) *kfake.Cluster {
 	t.Helper()
 	c, err := kfake.NewCluster(append(opts, kfake.SeedTopics(1, "s"))...)
@@ -95,7 +96,7 @@ func sinkOf(t *testing.T, c *kfake.Cluster, o Options) *Sink {
 	return s
 }
 
-// refuse is the answer code to a produce request, for each of its partitions.
+// refuse returns a produce response with the given error code for every partition in req.
 func refuse(req kmsg.Request, code int16) kmsg.Response {
 	in := req.(*kmsg.ProduceRequest)
 	out := in.ResponseKind().(*kmsg.ProduceResponse)
@@ -112,8 +113,8 @@ func refuse(req kmsg.Request, code int16) kmsg.Response {
 	return out
 }
 
-// holds tells whether a produce request has text in a record.
-func holds(req kmsg.Request, text string) bool {
+// contains reports whether a record in the produce request contains text.
+func contains(req kmsg.Request, text string) bool {
 	for _, topic := range req.(*kmsg.ProduceRequest).Topics {
 		for _, p := range topic.Partitions {
 			if bytes.Contains(p.Records, []byte(text)) {
@@ -124,13 +125,13 @@ func holds(req kmsg.Request, text string) bool {
 	return false
 }
 
-// refuseThose makes c answer code to each request with text in a record. It returns how many it
-// refused.
-func refuseThose(c *kfake.Cluster, text string, code int16) *int {
+// refuseMatching makes c respond with code to every produce request that contains text. It returns
+// a counter of those requests.
+func refuseMatching(c *kfake.Cluster, text string, code int16) *int {
 	n := new(int)
 	c.ControlKey(int16(kmsg.Produce), func(req kmsg.Request) (kmsg.Response, error, bool) {
 		c.KeepControl()
-		if !holds(req, text) {
+		if !contains(req, text) {
 			return nil, nil, false
 		}
 		*n++
@@ -139,40 +140,44 @@ func refuseThose(c *kfake.Cluster, text string, code int16) *int {
 	return n
 }
 
-// TestOneRecordIsAtFault: what is wrong with one record is not laid on those of other batches in
-// the same request.
+// A bad record does not fail records of other batches that share its request.
 func TestOneRecordIsAtFault(t *testing.T) {
-	for _, answer := range []*kerr.Error{kerr.MessageTooLarge, kerr.RecordListTooLarge, kerr.InvalidRecord} {
-		t.Run(answer.Message, func(t *testing.T) {
+	for _, brokerErr := range []*kerr.Error{kerr.MessageTooLarge, kerr.RecordListTooLarge, kerr.InvalidRecord} {
+		t.Run(brokerErr.Message, func(t *testing.T) {
 			c := fake(t)
 			s := sinkOf(t, c, Options{Key: "k"})
-			// The first request is held, so that all that comes meanwhile goes into the next.
-			under, goOn := make(chan struct{}), make(chan struct{})
+			// Stall the first request so that the later records share the next one.
+			stalled, resume := make(chan struct{}), make(chan struct{})
 			c.ControlKey(int16(kmsg.Produce), func(kmsg.Request) (kmsg.Response, error, bool) {
 				c.DropControl()
 				c.SleepControl(func() {
-					close(under)
-					<-goOn
+					close(stalled)
+					<-resume
 				})
 				return nil, nil, false
 			})
-			refused := refuseThose(c, `"bad"`, answer.Code)
+			refused := refuseMatching(c, `"bad"`, brokerErr.Code)
 			batches := []sinks.Batch{sinktest.Batch("first", 1), sinktest.Batch("bad", 1), sinktest.Batch("good", 1)}
 			outs := make([][]sinks.Outcome, len(batches))
 			var wg sync.WaitGroup
 			for i, b := range batches {
 				wg.Go(func() { outs[i] = s.Deliver(t.Context(), b) })
 				if i == 0 {
-					<-under
+					<-stalled
 				}
 			}
-			for s.current.client.BufferedProduceRecords() < int64(len(batches)) && t.Context().Err() == nil {
+			deadline := time.Now().Add(sinktest.WaitTimeout)
+			for s.current.client.BufferedProduceRecords() < int64(len(batches)) {
+				if time.Now().After(deadline) {
+					t.Errorf("fewer than %d records buffered after %v", len(batches), sinktest.WaitTimeout)
+					break
+				}
 				runtime.Gosched()
 			}
-			close(goOn)
+			close(resume)
 			wg.Wait()
 			wantOutcomes(t, outs[0], 1, "", sinks.Delivered)
-			wantOutcomes(t, outs[1], 1, answer.Message, sinks.Reject)
+			wantOutcomes(t, outs[1], 1, brokerErr.Message, sinks.Reject)
 			wantOutcomes(t, outs[2], 1, "", sinks.Delivered)
 			if *refused < 2 {
 				t.Errorf("%d requests were refused: the records did not share one", *refused)
@@ -182,11 +187,11 @@ func TestOneRecordIsAtFault(t *testing.T) {
 	}
 }
 
-// TestInvalidAmongOthers: a batch with a record that the broker refuses is rejected without its
-// name, for the drain to find it.
+// A batch with an invalid record is rejected without Isolated, so the drain searches for the
+// record.
 func TestInvalidAmongOthers(t *testing.T) {
 	c := fake(t)
-	refuseThose(c, `"n":2`, kerr.InvalidRecord.Code)
+	refuseMatching(c, `"n":2`, kerr.InvalidRecord.Code)
 	s := sinkOf(t, c, Options{Key: "k", BatchMaxBytes: 1 << 20})
 	for _, o := range s.Deliver(t.Context(), sinktest.Batch("b", 4))[1:] {
 		if o.Verdict != sinks.Reject && o.Verdict != sinks.Delivered || o.Isolated {
@@ -195,33 +200,41 @@ func TestInvalidAmongOthers(t *testing.T) {
 	}
 }
 
-// TestPassingAnswers: the client itself sends again what a broker refuses for now, and no record is
-// stored twice.
-func TestPassingAnswers(t *testing.T) {
-	for _, answer := range []*kerr.Error{kerr.NotEnoughReplicas, kerr.RequestTimedOut, kerr.KafkaStorageError} {
-		t.Run(answer.Message, func(t *testing.T) {
+// A broker may find every record invalid, so the drain must compare before it dead-letters one.
+func TestInvalidRecordAloneIsNotIsolated(t *testing.T) {
+	c := fake(t)
+	refuseMatching(c, `"n":`, kerr.InvalidRecord.Code)
+	s := sinkOf(t, c, Options{Key: "k"})
+	if o := s.Deliver(t.Context(), sinktest.Batch("b", 1))[0]; o.Verdict != sinks.Reject || o.Isolated {
+		t.Errorf("got %+v, want a rejection without Isolated", o)
+	}
+}
+
+// The client retries transient errors itself, without creating duplicates.
+func TestTransientErrors(t *testing.T) {
+	for _, brokerErr := range []*kerr.Error{kerr.NotEnoughReplicas, kerr.RequestTimedOut, kerr.KafkaStorageError} {
+		t.Run(brokerErr.Message, func(t *testing.T) {
 			c := fake(t)
 			c.ControlKey(int16(kmsg.Produce), func(req kmsg.Request) (kmsg.Response, error,
 				bool,
 			) {
-				return refuse(req, answer.Code), nil, true
+				return refuse(req, brokerErr.Code), nil, true
 			})
 			s := sinkOf(t, c, Options{})
 			b := sinktest.Batch("b", 10)
 			wantOutcomes(t, s.Deliver(t.Context(), b), 10, "", sinks.Delivered)
 			if n := sinktest.WantStored(t, kafkatest.At(t, c.ListenAddrs()[0]).Stored("s"), b); n != 0 {
-				t.Errorf("%d repeats", n)
+				t.Errorf("%d duplicates", n)
 			}
 		})
 	}
 }
 
-// TestLastingAnswers: what does not pass is given back with the words of the broker, and goes
-// through once it has passed.
-func TestLastingAnswers(t *testing.T) {
+// A persistent error is reported with the broker's message, and delivery resumes once it clears.
+func TestPersistentErrors(t *testing.T) {
 	for _, tc := range []struct {
-		answer *kerr.Error
-		want   sinks.Verdict
+		brokerErr *kerr.Error
+		want      sinks.Verdict
 	}{
 		{kerr.NotEnoughReplicas, sinks.Retry},
 		{kerr.UnknownServerError, sinks.Retry},
@@ -230,43 +243,43 @@ func TestLastingAnswers(t *testing.T) {
 		{kerr.UnsupportedCompressionType, sinks.Hold},
 		{kerr.UnknownTopicID, sinks.Hold},
 	} {
-		t.Run(tc.answer.Message, func(t *testing.T) {
-			t.Parallel() // most of it is back-off
+		t.Run(tc.brokerErr.Message, func(t *testing.T) {
+			t.Parallel() // most of the time is spent in backoff
 			c := fake(t)
 			var mu sync.Mutex
-			mended := false
+			fixed := false
 			c.ControlKey(int16(kmsg.Produce), func(req kmsg.Request) (kmsg.Response, error, bool) {
 				c.KeepControl()
 				mu.Lock()
 				defer mu.Unlock()
-				if mended {
+				if fixed {
 					return nil, nil, false
 				}
-				return refuse(req, tc.answer.Code), nil, true
+				return refuse(req, tc.brokerErr.Code), nil, true
 			})
 			s := sinkOf(t, c, Options{})
 			b := sinktest.Batch("b", 3)
-			wantOutcomes(t, s.Deliver(t.Context(), b), 3, tc.answer.Message, tc.want)
+			wantOutcomes(t, s.Deliver(t.Context(), b), 3, tc.brokerErr.Message, tc.want)
 			mu.Lock()
-			mended = true
+			fixed = true
 			mu.Unlock()
 			wantOutcomes(t, s.Deliver(t.Context(), b), 3, "", sinks.Delivered)
 		})
 	}
 }
 
-// TestLateAck: an ack that comes after the end of the context is not believed.
+// An ack that arrives after the context is canceled is ignored.
 func TestLateAck(t *testing.T) {
 	c := fake(t)
 	s := sinkOf(t, c, Options{})
 	var cancel context.CancelFunc
 	c.ControlKey(int16(kmsg.Produce), func(kmsg.Request) (kmsg.Response, error, bool) {
 		cancel()
-		return nil, nil, false // it is carried out, and answered
+		return nil, nil, false // handle the request normally
 	})
 	ctx, end := context.WithCancel(t.Context())
 	defer end()
-	a := newAnswers(ctx, 2)
+	a := newResults(ctx, 2)
 	a.set(0, nil)
 	end()
 	a.set(1, nil)
@@ -284,7 +297,7 @@ func TestLateAck(t *testing.T) {
 	}
 }
 
-// cuttable keeps the connections that it accepts, to end them.
+// cuttable is a listener that can close all connections it has accepted.
 type cuttable struct {
 	net.Listener
 	mu  sync.Mutex
@@ -308,9 +321,9 @@ func (l *cuttable) cut() {
 	l.all = nil
 }
 
-// TestLostAnswer: a connection that ends before the answer leaves no repeat, as the client's number
-// of the request tells the broker.
-func TestLostAnswer(t *testing.T) {
+// Losing the connection before the response creates no duplicates, because the broker recognizes
+// the resent sequence number.
+func TestLostResponse(t *testing.T) {
 	l := new(cuttable)
 	c := fake(t, kfake.NumBrokers(1), kfake.ListenFn(func(network, address string) (net.Listener, error) {
 		var err error
@@ -324,21 +337,21 @@ func TestLostAnswer(t *testing.T) {
 	c.ControlKey(int16(kmsg.Produce), func(kmsg.Request) (kmsg.Response, error, bool) {
 		c.KeepControl()
 		if requests++; requests == 1 {
-			l.cut() // and then the request is carried out
+			l.cut() // the request is still processed
 		}
 		return nil, nil, false
 	})
 	b := sinktest.Batch("b", 10)
 	wantOutcomes(t, s.Deliver(t.Context(), b), 10, "", sinks.Delivered)
 	if requests < 2 {
-		t.Errorf("%d requests: no answer was lost", requests)
+		t.Errorf("%d requests: no response was lost", requests)
 	}
 	if n := sinktest.WantStored(t, kafkatest.At(t, c.ListenAddrs()[0]).Stored("s"), first, b); n != 0 {
-		t.Errorf("%d repeats", n)
+		t.Errorf("%d duplicates", n)
 	}
 }
 
-// TestLeaderMoves: deliveries follow the leader, in one attempt each, in order and without repeats.
+// Delivery follows leader changes without extra attempts or duplicates.
 func TestLeaderMoves(t *testing.T) {
 	c := fake(t, kfake.NumBrokers(3))
 	s := sinkOf(t, c, Options{})
@@ -352,12 +365,11 @@ func TestLeaderMoves(t *testing.T) {
 		wantOutcomes(t, s.Deliver(t.Context(), b), 10, "", sinks.Delivered)
 	}
 	if n := sinktest.WantStored(t, kafkatest.At(t, strings.Join(c.ListenAddrs(), ",")).Stored("s"), all...); n != 0 {
-		t.Errorf("%d repeats", n)
+		t.Errorf("%d duplicates", n)
 	}
 }
 
-// TestProducerIsRefused: a client that got no producer's id is not used again, as it would fail for
-// ever.
+// A client that was denied a producer id is replaced, because it would fail forever.
 func TestProducerIsRefused(t *testing.T) {
 	c := fake(t)
 	c.ControlKey(int16(kmsg.InitProducerID), func(req kmsg.Request) (kmsg.Response, error, bool) {
@@ -375,7 +387,7 @@ func TestProducerIsRefused(t *testing.T) {
 	wantOutcomes(t, s.Deliver(t.Context(), b), 3, "", sinks.Delivered)
 }
 
-// TestMechanismIsUnknown: a way to log in that the brokers do not have is for the operator to mend.
+// An unsupported SASL mechanism holds delivery.
 func TestMechanismIsUnknown(t *testing.T) {
 	c := fake(t, kfake.EnableSASL(), kfake.Superuser("PLAIN", "u", "pass-word"))
 	c.ControlKey(int16(kmsg.SASLHandshake), func(req kmsg.Request) (kmsg.Response, error, bool) {

@@ -1,26 +1,26 @@
-// Package kafkasink delivers records to a topic of Apache Kafka: one Kafka record a record, with
-// the record's id in the header weir-record-id, by an idempotent producer that waits for all
-// in-sync replicas. A record is delivered when its partition's leader says so, and then as safe as
-// the topic makes it: see docs/sinks/kafka.md.
+// Package kafkasink delivers records to an Apache Kafka topic. Each record becomes one Kafka
+// record, with its id in the weir-record-id header. The producer is idempotent and waits for all
+// in-sync replicas. A record is delivered when the partition leader acks it; its durability then
+// depends on the topic's settings. See docs/sinks/kafka.md.
 //
-// All batches share one client, which sends again by itself, and without a repeat, what a lost
-// connection or a change of leaders left open. When the context of a batch ends, or AckTimeout, the
-// client is given up with all that it has buffered, so that nothing of it is sent later; the next
-// Deliver makes a new one. What becomes of a record:
+// All batches share one client, which retries lost connections and leader changes itself without
+// creating duplicates. When a batch's context is canceled or AckTimeout expires, the client is
+// discarded with its buffered records, so none of them is sent later. The next Deliver creates a
+// new client. The outcomes are:
 //
-//	acked by all in-sync replicas                                      delivered
-//	no broker, a lost connection, no ack in time, TLS, DNS             retry
-//	no leader, a change of leaders, too few in-sync replicas, a quota  retry
-//	CORRUPT_MESSAGE, UNKNOWN_SERVER_ERROR, errors of the producer's id retry
-//	login refused, no permission, a credential file that is missing    hold
-//	no such topic, a bad name, a codec or version it does not support  hold
-//	INVALID_RECORD without a key, as a compacted topic answers         hold
-//	any other error that Kafka does not call retriable                 hold
-//	larger than batch_max_bytes                                        reject, isolated
-//	MESSAGE_TOO_LARGE, RECORD_LIST_TOO_LARGE                           split; reject when it was alone in its request
-//	INVALID_RECORD with a key                                          reject; isolated when it was alone in its request
+//	acked by all in-sync replicas                                delivered
+//	broker down, connection lost, ack timeout, TLS or DNS error  retry
+//	no leader, leader change, too few in-sync replicas, quota    retry
+//	CORRUPT_MESSAGE, UNKNOWN_SERVER_ERROR, producer id errors    retry
+//	login refused, permission denied, missing credential file    hold
+//	unknown or invalid topic, unsupported codec or version       hold
+//	INVALID_RECORD without a key, as from a compacted topic      hold
+//	any other error that Kafka does not mark retriable           hold
+//	larger than batch_max_bytes                                  reject, isolated
+//	MESSAGE_TOO_LARGE, RECORD_LIST_TOO_LARGE                     split; reject if sent alone
+//	INVALID_RECORD with a key                                    reject: drain finds the record
 //
-// A build with the tag nokafka has no client of Kafka, and New of it returns an error.
+// The nokafka build tag excludes the Kafka client; New then returns an error.
 package kafkasink
 
 import (
@@ -49,16 +49,16 @@ const (
 )
 
 const (
-	// mostBatchMaxBytes stays below what a broker reads of a request by default, 100 MiB.
-	mostBatchMaxBytes = 96 << 20
-	// mostTopicBytes is the longest name of a topic.
-	mostTopicBytes = 249
+	// batchMaxBytesLimit stays below a broker's default request size limit of 100 MiB.
+	batchMaxBytesLimit = 96 << 20
+	// maxTopicBytes is the maximum length of a topic name.
+	maxTopicBytes = 249
 )
 
-// section is the one of the configuration file.
+// section is the sink's section in the configuration file.
 const section = "sink.kafka"
 
-// Options says where and how to deliver. Brokers and Topic are required. Other zero fields get their
+// Options configures the sink. Brokers and Topic are required. Other zero fields get their
 // defaults; Declare describes each field.
 type Options struct {
 	Brokers     string
@@ -82,41 +82,39 @@ type Options struct {
 // Declare declares the settings of the section [sink.kafka].
 func (o *Options) Declare(s *setting.Section) {
 	s.Reloadable()
-	s.Text("brokers", &o.Brokers, "", "Addresses of some brokers of the cluster, host:port, separated by commas. "+
-		"Required.").Address()
-	s.Text("topic", &o.Topic, "", "Topic to produce to, which must exist. {shard} in it is replaced by "+
-		"the number of the shard, {host} by the name of the machine. Required.")
-	s.Choice("partition", &o.Partition, "What selects the partition: shard (the shard and the machine, "+
-		"which keeps the order of a shard), id (of the record) or sticky (the key if there is one, else "+
-		"whatever fills requests).",
+	s.Text("brokers", &o.Brokers, "", "Comma-separated bootstrap brokers, as host:port. Required.").Address()
+	s.Text("topic", &o.Topic, "", "Topic to produce to, which must exist. {shard} expands to the shard number and "+
+		"{host} to the host name. Required.")
+	s.Choice("partition", &o.Partition, "Partitioning: shard (by shard and host, which preserves a shard's order), "+
+		"id (by record id) or sticky (by key if there is one, otherwise one partition at a time).",
 		PartitionShard, PartitionID, PartitionSticky)
-	s.Text("key", &o.Key, "", "Key of each Kafka record. {id} in it is replaced by the record's id, "+
-		"{shard} and {host} as in the topic. Empty: none.")
+	s.Text("key", &o.Key, "",
+		"Key of each Kafka record. {id} expands to the record's id; {shard} and {host} as in the topic. Empty: none.")
 	s.Choice("compression", &o.Compression, "snappy, lz4, zstd, "+
 		"gzip or none.", "snappy", "lz4", "zstd", "gzip", "none")
-	s.Choice("sasl", &o.SASL, "How to log in: none, plain, scram-sha-256 or scram-sha-512.",
+	s.Choice("sasl", &o.SASL, "SASL mechanism: none, plain, scram-sha-256 or scram-sha-512.",
 		SASLNone, SASLPlain, SASLScram256, SASLScram512)
 	s.Text("username", &o.Username, "", "User name.")
 	setup.DeclareSecret(s, "password", "the password", &o.PasswordFile, &o.PasswordEnv)
-	s.Bool("tls", &o.TLS, "Use TLS. It is also used if any of the files below is set.")
+	s.Bool("tls", &o.TLS, "Use TLS. Implied by cert_file, key_file and ca_file.")
 	s.Text("cert_file", &o.CertFile, "", "Client certificate, PEM.")
 	s.Text("key_file", &o.KeyFile, "", "Key of the client certificate, PEM.")
 	s.Text("ca_file", &o.CAFile, "", "Certificate authorities to trust instead of the system's, PEM.")
-	// The default is below what a broker accepts by default, 1,048,588 bytes.
-	s.Int("batch_max_bytes", &o.BatchMaxBytes, 1_000_012, "Bytes of one partition in a request, before "+
-		"compression; at most max.message.bytes of the topic. "+
-		"A larger record becomes a dead letter.").Between(1024, mostBatchMaxBytes)
-	s.Int("max_pending", &o.MaxPending, 10_000, "Records that wait for "+
-		"their ack, over all batches.").Between(1, 1_000_000)
-	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second, "Time for look-up, connect and TLS at each broker.")
-	s.Time("ack_timeout", &o.AckTimeout, 30*time.Second, "Time from the start of a batch to its last ack. Then weir "+
-		"reconnects and sends the records without an ack again.")
+	// This is below a broker's default limit of 1,048,588 bytes.
+	s.Int("batch_max_bytes", &o.BatchMaxBytes, 1_000_012, "Maximum uncompressed bytes per partition in a request. "+
+		"Must not exceed the topic's max.message.bytes. A larger record becomes a "+
+		"dead letter.").Between(1024, batchMaxBytesLimit)
+	s.Int("max_pending", &o.MaxPending, 10_000, "Maximum unacked records across all batches.").Between(1, 1_000_000)
+	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second,
+		"Timeout for name resolution, connecting and the TLS handshake, per broker.")
+	s.Time("ack_timeout", &o.AckTimeout, 30*time.Second, "Timeout from the start of a batch to its last ack. When it "+
+		"expires, weir reconnects and resends the unacked records.")
 }
 
-// Target returns where records go.
+// Target describes the destination.
 func (o *Options) Target() string { return setting.SafeAddress(o.Brokers) + " " + o.Topic }
 
-// Check returns all faults of the options, joined, without reading a file or opening a connection.
+// Check validates the options and returns all errors, joined. It does no I/O.
 func (o Options) Check() error {
 	_, err := resolve(o)
 	return err
@@ -126,28 +124,28 @@ func (o *Options) password() setup.Secret {
 	return setup.Secret{File: o.PasswordFile, Env: o.PasswordEnv}
 }
 
-func (o *Options) files() setup.TLS {
+func (o *Options) tlsFiles() setup.TLS {
 	return setup.TLS{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile}
 }
 
-// resolve fills the defaults of o and checks it.
+// resolve applies defaults to o and validates it.
 func resolve(o Options) (Options, error) {
 	f := setting.Complete(section, &o)
 	o.checkBrokers(f)
 	if o.Topic == "" {
 		f.Add("topic", "is required")
-	} else if !validTopic(expand(o.Topic, 0, "host", "")) {
-		f.Add("topic", "%q is not the name of a topic; {shard} and {host} may be in it", o.Topic)
+	} else if !validTopic(expand(o.Topic, 0, "host", "{id}")) { // {id} is for keys only
+		f.Add("topic", "%q is not a valid topic name; the placeholders are {shard} and {host}", o.Topic)
 	}
 	if strings.ContainsAny(expand(o.Key, 0, "", ""), "{}") {
-		f.Add("key", "%q has braces around something other than id, shard or host", o.Key)
+		f.Add("key", "%q has a placeholder other than {id}, {shard} or {host}", o.Key)
 	}
 	o.checkLogin(f)
-	o.files().Check(f)
+	o.tlsFiles().Check(f)
 	return o, f.Err()
 }
 
-// checkBrokers never repeats an address, as one may hold a password by mistake.
+// checkBrokers never quotes an address in an error, because it may contain a password by mistake.
 func (o *Options) checkBrokers(f *setting.Faults) {
 	if o.Brokers == "" {
 		f.Add("brokers", "is required")
@@ -162,7 +160,7 @@ func (o *Options) checkBrokers(f *setting.Faults) {
 	}
 }
 
-// seeds returns the addresses.
+// seeds returns the addresses in Brokers.
 func (o *Options) seeds() []string {
 	var all []string
 	for address := range strings.SplitSeq(o.Brokers, ",") {
@@ -183,7 +181,7 @@ func (o *Options) checkLogin(f *setting.Faults) {
 	}
 }
 
-// expand replaces the words in braces.
+// expand replaces the {shard}, {host} and {id} placeholders.
 func expand(text string, shard int, host, id string) string {
 	if !strings.Contains(text, "{") {
 		return text
@@ -191,9 +189,9 @@ func expand(text string, shard int, host, id string) string {
 	return strings.NewReplacer("{shard}", strconv.Itoa(shard), "{host}", host, "{id}", id).Replace(text)
 }
 
-// validTopic reports whether name can be a topic's.
+// validTopic reports whether name is a legal topic name.
 func validTopic(name string) bool {
-	if name == "" || name == "." || name == ".." || len(name) > mostTopicBytes {
+	if name == "" || name == "." || name == ".." || len(name) > maxTopicBytes {
 		return false
 	}
 	return strings.IndexFunc(name, badInTopic) < 0

@@ -14,7 +14,7 @@ func TestOptionsCheck(t *testing.T) {
 		Brokers: "a:9092, [::1]:9093", Topic: "s.{shard}.{host}", Key: "{host}/{id}", SASL: SASLPlain,
 		Username: "u", PasswordEnv: "KAFKASINK_TEST_SET",
 	}
-	sinktest.Faults(t, good, map[string]struct {
+	sinktest.WantCheckErrors(t, good, map[string]struct {
 		Change func(o *Options)
 		Want   string
 	}{
@@ -38,31 +38,35 @@ func TestOptionsCheck(t *testing.T) {
 		"no topic": {func(o *Options) { o.Topic = "" }, "sink.kafka.topic: is required"},
 		"topic": {
 			func(o *Options) { o.Topic = "a b" },
-			`sink.kafka.topic: "a b" is not the name of a topic; {shard} and {host} may be in it`,
+			`sink.kafka.topic: "a b" is not a valid topic name; the placeholders are {shard} and {host}`,
 		},
 		"topic by id": {
+			func(o *Options) { o.Topic = "s.{id}" },
+			`sink.kafka.topic: "s.{id}" is not a valid topic name; the placeholders are {shard} and {host}`,
+		},
+		"unknown placeholder": {
 			func(o *Options) { o.Topic = "{ids}" },
-			`sink.kafka.topic: "{ids}" is not the name of a topic; {shard} and {host} may be in it`,
+			`sink.kafka.topic: "{ids}" is not a valid topic name; the placeholders are {shard} and {host}`,
 		},
 		"topic .": {
 			func(o *Options) { o.Topic = "." },
-			`sink.kafka.topic: "." is not the name of a topic; {shard} and {host} may be in it`,
+			`sink.kafka.topic: "." is not a valid topic name; the placeholders are {shard} and {host}`,
 		},
 		"key": {
 			func(o *Options) { o.Key = "{user}" },
-			`sink.kafka.key: "{user}" has braces around something other than id, shard or host`,
+			`sink.kafka.key: "{user}" has a placeholder other than {id}, {shard} or {host}`,
 		},
 		"partition": {
 			func(o *Options) { o.Partition = "x" },
-			`sink.kafka.partition: "x" is none of shard, id, sticky`,
+			`sink.kafka.partition: "x" is not one of shard, id, sticky`,
 		},
 		"compression": {
 			func(o *Options) { o.Compression = "x" },
-			`sink.kafka.compression: "x" is none of snappy, lz4, zstd, gzip, none`,
+			`sink.kafka.compression: "x" is not one of snappy, lz4, zstd, gzip, none`,
 		},
 		"sasl": {
 			func(o *Options) { o.SASL = "x" },
-			`sink.kafka.sasl: "x" is none of none, plain, scram-sha-256, scram-sha-512`,
+			`sink.kafka.sasl: "x" is not one of none, plain, scram-sha-256, scram-sha-512`,
 		},
 		"login without sasl": {
 			func(o *Options) { o.SASL = "" },
@@ -75,7 +79,7 @@ func TestOptionsCheck(t *testing.T) {
 		},
 		"two passwords": {
 			func(o *Options) { o.PasswordFile = "f" },
-			"sink.kafka.password_file: is set, and password_env too: use one",
+			"sink.kafka.password_file: cannot be combined with password_env",
 		},
 		"empty variable": {
 			func(o *Options) { o.PasswordEnv = "KAFKASINK_TEST_UNSET" },
@@ -83,7 +87,7 @@ func TestOptionsCheck(t *testing.T) {
 		},
 		"key without cert": {
 			func(o *Options) { o.KeyFile = "f" },
-			"sink.kafka.cert_file: needs key_file, and the other way round",
+			"sink.kafka.cert_file: must be set together with key_file",
 		},
 		"batch": {
 			func(o *Options) { o.BatchMaxBytes = 10 },
@@ -103,6 +107,6 @@ func TestOptionsCheck(t *testing.T) {
 		},
 	})
 	if err := (Options{}).Check(); err == nil || strings.Count(err.Error(), "\n") != 1 {
-		t.Errorf("of two faults: %v", err)
+		t.Errorf("got %v, want two errors", err)
 	}
 }

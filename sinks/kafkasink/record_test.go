@@ -9,8 +9,7 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
-// A record has the time at which it was appended, not that of its delivery.
-func TestRecordTellsTheTime(t *testing.T) {
+func TestTimestampIsAppendTime(t *testing.T) {
 	r := sinktest.BatchOf("a").Records[0]
 	r.Appended = time.Date(2026, 12, 1, 9, 11, 12, 0, time.UTC)
 	if got := new(Sink).recordOf("t", 0, 0, &r).Timestamp; !got.Equal(r.Appended) {

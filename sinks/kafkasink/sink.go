@@ -18,54 +18,53 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// Built tells whether this build has the sink.
+// Built reports whether this build includes the sink.
 const Built = true
 
-// IDHeader is the header that has the record's id, "sha256:" and 64 hexadecimal digits.
+// IDHeader is the header that carries the record id: "sha256:" and 64 hex digits.
 const IDHeader = "weir-record-id"
 
-// maxOverheadBytes is what a Kafka record of ours has at most besides its payload and key, alone in
-// its batch.
+// maxOverheadBytes bounds the size of a single-record Kafka batch, excluding payload and key.
 const maxOverheadBytes = 256
 
 var (
-	errNoAck    = errors.New("not every ack came in time")
-	errTooLarge = errors.New("the record is larger than sink.kafka.batch_max_bytes")
+	errAckTimeout = errors.New("timed out waiting for acks")
+	errTooLarge   = errors.New("the record is larger than sink.kafka.batch_max_bytes")
 )
 
-// Sink is the Kafka sink. It is safe for use by several goroutines.
+// Sink is the Kafka sink. It is safe for concurrent use.
 type Sink struct {
 	opts Options
 	host string
-	ctx  context.Context // ends with Close
+	ctx  context.Context // canceled by Close
 	stop context.CancelFunc
 
 	mu      sync.Mutex
-	current *link // the newest; guarded by mu
+	current *producer // the most recent one; guarded by mu
 }
 
 var _ sinks.Sink = (*Sink)(nil)
 
-// New checks o and the files that it names, and returns the sink. No connection is made. Every
-// fault of o is in the error, each named by its configuration key.
+// New validates o and the files it names, and returns the sink without connecting. The error lists
+// every invalid option by its configuration key.
 func New(o Options) (*Sink, error) {
 	o, err := resolve(o)
 	if err != nil {
 		return nil, err
 	}
-	if err := o.login(); err != nil {
+	if err := o.checkFiles(); err != nil {
 		return nil, err
 	}
 	host, err := os.Hostname()
 	if err != nil {
-		return nil, fmt.Errorf("sink.kafka: the name of this machine: %w", err)
+		return nil, fmt.Errorf("sink.kafka: get host name: %w", err)
 	}
 	s := &Sink{opts: o, host: hostToken(host)}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	return s, nil
 }
 
-// hostToken returns a machine's name as a part of a topic's.
+// hostToken makes a host name safe for use in a topic name.
 func hostToken(name string) string {
 	return strings.Map(func(r rune) rune {
 		if badInTopic(r) {
@@ -75,14 +74,14 @@ func hostToken(name string) string {
 	}, name)
 }
 
-// Close ends the client; a Deliver that is under way then returns Retry. It may be called again.
+// Close closes the client, so a Deliver in progress returns Retry. It may be called more than once.
 func (s *Sink) Close() error {
 	s.mu.Lock()
-	s.stop() // no client is made after this
-	l := s.current
+	s.stop() // prevents new clients
+	p := s.current
 	s.mu.Unlock()
-	if l != nil {
-		l.cut()
+	if p != nil {
+		p.abort()
 	}
 	return nil
 }
@@ -92,40 +91,39 @@ func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	if len(b.Records) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, s.opts.AckTimeout, errNoAck)
+	ctx, cancel := context.WithTimeoutCause(ctx, s.opts.AckTimeout, errAckTimeout)
 	defer cancel()
-	l, err := s.connect(ctx)
+	p, err := s.connect(ctx)
 	if err != nil {
 		return sinks.Same(len(b.Records), outcomeOf(err, s.opts.Key != ""))
 	}
-	out := s.attempt(ctx, l, b)
+	out := s.attempt(ctx, p, b)
 	if v := out[0].Verdict; len(out) == 1 && !out[0].Isolated && (v == sinks.Split || v == sinks.Reject) {
-		return s.alone(ctx, b)
+		return s.deliverAlone(ctx, b)
 	}
 	return out
 }
 
-// alone delivers one record by a client of its own: what the broker refused may have been a record
-// of another batch in the same request.
-func (s *Sink) alone(ctx context.Context, b sinks.Batch) []sinks.Outcome {
+// deliverAlone retries a single record on a dedicated client. On the shared client, the broker may
+// have rejected the request because of another batch's record.
+func (s *Sink) deliverAlone(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
-	l, err := s.open()
+	p, err := s.open()
 	if err != nil {
 		return sinks.Same(1, outcomeOf(err, s.opts.Key != ""))
 	}
-	defer l.cut()
-	out := s.attempt(ctx, l, b)
+	defer p.abort()
+	out := s.attempt(ctx, p, b)
 	if out[0].Verdict == sinks.Split {
-		out[0].Verdict = sinks.Reject
+		out[0].Verdict, out[0].Isolated = sinks.Reject, true // too large even alone
 	}
-	out[0].Isolated = out[0].Verdict == sinks.Reject
 	return out
 }
 
-// connect returns the client that all batches share, and makes it where there is none.
-func (s *Sink) connect(ctx context.Context) (*link, error) {
+// connect returns the shared producer, creating it if necessary.
+func (s *Sink) connect(ctx context.Context) (*producer, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ctx.Err() != nil {
@@ -134,91 +132,91 @@ func (s *Sink) connect(ctx context.Context) (*link, error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
-	if s.current == nil || s.current.over() {
-		l, err := s.open()
+	if s.current == nil || s.current.aborted() {
+		p, err := s.open()
 		if err != nil {
 			return nil, err
 		}
-		s.current = l
+		s.current = p
 	}
 	return s.current, nil
 }
 
-// attempt produces the records of b by l. After the end of ctx it is not known what is under way,
-// and the client may be what is stuck: it is given up, with all that it has buffered.
-func (s *Sink) attempt(ctx context.Context, l *link, b sinks.Batch) []sinks.Outcome {
-	keep := context.AfterFunc(ctx, l.cut)
+// attempt produces the records of b on p. If ctx is canceled, it aborts p: the state of the records
+// in flight is unknown, and the client itself may be stuck.
+func (s *Sink) attempt(ctx context.Context, p *producer, b sinks.Batch) []sinks.Outcome {
+	stopAbort := context.AfterFunc(ctx, p.abort)
 	defer func() {
-		if !keep() {
-			<-l.gone
+		if !stopAbort() {
+			<-p.done
 		}
 	}()
 	topic, keyed := expand(s.opts.Topic, b.Shard, s.host, ""), s.opts.Key != ""
-	if err := l.find(ctx, topic); err != nil {
-		return sinks.Same(len(b.Records), outcomeOf(l.why(ctx, err), keyed))
+	if err := p.checkTopic(ctx, topic); err != nil {
+		return sinks.Same(len(b.Records), outcomeOf(p.rootCause(ctx, err), keyed))
 	}
-	a := newAnswers(ctx, len(b.Records))
-	place := s.placeOf(b.Shard)
+	a := newResults(ctx, len(b.Records))
+	hash := s.shardHash(b.Shard)
 	for i := range b.Records {
 		if err := ctx.Err(); err != nil {
 			a.set(i, err)
 			continue
 		}
-		r := s.recordOf(topic, place, b.Shard, &b.Records[i])
+		r := s.recordOf(topic, hash, b.Shard, &b.Records[i])
 		if len(r.Key)+len(r.Value)+maxOverheadBytes > s.opts.BatchMaxBytes {
 			a.set(i, errTooLarge)
 			continue
 		}
-		l.client.Produce(ctx, r, func(_ *kgo.Record, err error) { a.set(i, err) })
+		p.client.Produce(ctx, r, func(_ *kgo.Record, err error) { a.set(i, err) })
 	}
 	select {
 	case <-a.all:
-	case <-l.gone: // it answers no more for what came after its end
+	case <-p.done: // a closed client may never call back
 	}
-	return s.judge(ctx, l, topic, a.take())
+	return s.outcomes(ctx, p, topic, a.take())
 }
 
-// judge returns the outcomes of errs, and makes the client ask again where that helps.
-func (s *Sink) judge(ctx context.Context, l *link, topic string, errs []error) []sinks.Outcome {
+// outcomes maps errs to outcomes. If an error calls for it, it also aborts p or resets the topic.
+func (s *Sink) outcomes(ctx context.Context, p *producer, topic string, errs []error) []sinks.Outcome {
 	out := make([]sinks.Outcome, len(errs))
-	forget, cut := false, false
+	forget, abort := false, false
 	for i, err := range errs {
 		if errors.Is(err, errTooLarge) {
 			out[i] = sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Reason: err.Error()}
 			continue
 		}
 		if err != nil {
-			err = l.why(ctx, err)
-			forget = forget || ofTopic(err)
-			cut = cut || ofProducer(err)
+			err = p.rootCause(ctx, err)
+			forget = forget || isTopicError(err)
+			abort = abort || isFatal(err)
 		}
 		out[i] = outcomeOf(err, s.opts.Key != "")
 	}
 	switch {
-	case cut:
-		l.cut()
+	case abort:
+		p.abort()
 	case forget:
-		l.forget(topic)
+		p.forget(topic)
 	}
 	return out
 }
 
-// placeOf returns the number that chooses the partition of a shard's records.
-func (s *Sink) placeOf(shard int) int32 {
+// shardHash returns the hash that selects the partition for a shard's records.
+func (s *Sink) shardHash(shard int) int32 {
 	h := fnv.New32a()
 	fmt.Fprintf(h, "%s/%d", s.host, shard)
 	return int32(h.Sum32() >> 1)
 }
 
-// recordOf returns r as Kafka has it. It shares the payload. Its partition is a number that the
-// partitioner takes modulo the partitions that there are.
-func (s *Sink) recordOf(topic string, place int32, shard int, r *record.Record) *kgo.Record {
+// recordOf converts r to a Kafka record without copying the payload. It sets Partition to a hash,
+// which the partitioner reduces modulo the partition count.
+func (s *Sink) recordOf(topic string, hash int32, shard int, r *record.Record) *kgo.Record {
 	id := r.ID.String()
 	k := &kgo.Record{
 		Topic: topic, Value: r.Payload, Headers: []kgo.RecordHeader{{
 			Key:   IDHeader,
 			Value: []byte(id),
-		}}, Partition: place,
+		}}, Partition: hash,
 		Timestamp: r.Appended, // not the time of delivery, which may be days later
 	}
 	if s.opts.Partition == PartitionID {
@@ -230,27 +228,27 @@ func (s *Sink) recordOf(topic string, place int32, shard int, r *record.Record) 
 	return k
 }
 
-// answers gathers what became of each record of a batch.
-type answers struct {
-	ctx context.Context // of the batch
-	all chan struct{}   // closed when each has its answer
+// results collects the produce result of each record in a batch.
+type results struct {
+	ctx context.Context // the batch's context
+	all chan struct{}   // closed when every record has a result
 
 	mu   sync.Mutex
-	errs []error // errGivenUp where there is no answer yet; guarded by mu; nil once taken
+	errs []error // errAborted until set; nil after take; guarded by mu
 	left int     // guarded by mu
 }
 
-func newAnswers(ctx context.Context, n int) *answers {
-	a := &answers{ctx: ctx, all: make(chan struct{}), errs: make([]error, n), left: n}
+func newResults(ctx context.Context, n int) *results {
+	a := &results{ctx: ctx, all: make(chan struct{}), errs: make([]error, n), left: n}
 	for i := range a.errs {
-		a.errs[i] = errGivenUp
+		a.errs[i] = errAborted
 	}
 	return a
 }
 
-// set books the answer for record i, once each; nil for an ack, which is not believed after the end
-// of the context. After take it counts for nothing.
-func (a *answers) set(i int, err error) {
+// set records the result for record i, and is called once per record. A nil err is an ack, which is
+// ignored if the context is done. set does nothing after take.
+func (a *results) set(i int, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.errs == nil {
@@ -265,8 +263,8 @@ func (a *answers) set(i int, err error) {
 	}
 }
 
-// take returns the answers so far.
-func (a *answers) take() []error {
+// take returns the results so far.
+func (a *results) take() []error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	errs := a.errs

@@ -17,8 +17,8 @@ import (
 
 const plainTable = "CREATE TABLE weir_records (record_id varchar(71) PRIMARY KEY, payload longblob NOT NULL)"
 
-// words writes outcomes in short: verdicts, and an i where the record is isolated.
-func words(out []sinks.Outcome) string {
+// verdicts formats outcomes as a list of verdicts, marking isolated records with "i".
+func verdicts(out []sinks.Outcome) string {
 	var all []string
 	for _, o := range out {
 		w := o.Verdict.String()
@@ -30,7 +30,7 @@ func words(out []sinks.Outcome) string {
 	return strings.Join(all, ", ")
 }
 
-// TestOutcomes: what a real server says to a batch, and what the sink makes of it.
+// Checks how the sink classifies a real server's responses.
 func TestOutcomes(t *testing.T) {
 	server := mysqltest.Start(t, "--max-allowed-packet=1M", "--innodb-lock-wait-timeout=1")
 	server.Exec("CREATE USER outsider IDENTIFIED BY '" + mysqltest.Password + "'")
@@ -38,11 +38,11 @@ func TestOutcomes(t *testing.T) {
 	text, json := Options{PayloadType: TypeText}, Options{PayloadType: TypeJSON}
 	for i, tc := range []struct {
 		name   string
-		table  string // what follows CREATE TABLE name
+		table  string // the DDL after CREATE TABLE name
 		opts   Options
 		batch  sinks.Batch
 		want   string
-		reason string // of the first that is not delivered: it has this
+		reason string // substring of the first failure's reason
 	}{
 		{
 			"bytes", "(" + key + "payload blob)",
@@ -56,11 +56,11 @@ func TestOutcomes(t *testing.T) {
 			sinktest.BatchOf("a", "b"), "delivered, delivered", "",
 		},
 		{
-			"text that is none", "(" + key + "payload text)", text, sinktest.BatchOf("a", "\xff", "b"),
+			"invalid text", "(" + key + "payload text)", text, sinktest.BatchOf("a", "\xff", "b"),
 			"delivered, reject i, delivered", "the record is not UTF-8",
 		},
 		{
-			"JSON that is none", "(" + key + "payload json)", json, sinktest.BatchOf(`{"a":1}`, `{"a":`),
+			"invalid JSON", "(" + key + "payload json)", json, sinktest.BatchOf(`{"a":1}`, `{"a":`),
 			"delivered, reject i", "the record is not JSON",
 		},
 		{
@@ -79,10 +79,14 @@ func TestOutcomes(t *testing.T) {
 			"another unique key", "(" + key + "payload varchar(9) UNIQUE)", text, sinktest.BatchOf("a", "a"),
 			"reject, reject", "error 1048 (23000): Column 'record_id' cannot be null",
 		},
+		{
+			"another unique key and a nullable id", "(record_id varchar(71) UNIQUE, payload varchar(9) UNIQUE)",
+			text, sinktest.BatchOf("a", "a"), "hold, hold", "must be NOT NULL",
+		},
 		{"no table", "", Options{Table: "nothing"}, sinktest.BatchOf("a"), "hold", "error 1146 (42S02)"},
 		{"no column", "(" + key + "other int)", Options{}, sinktest.BatchOf("a"), "hold", "error 1054 (42S22)"},
 		{
-			"a column that nobody fills", "(" + key + "payload blob, more int NOT NULL)",
+			"a column without a default", "(" + key + "payload blob, more int NOT NULL)",
 			Options{},
 			sinktest.BatchOf("a"),
 			"hold", "error 1364",
@@ -131,13 +135,13 @@ func TestOutcomes(t *testing.T) {
 			"delivered, delivered", "",
 		},
 		{
-			"more than the server takes", "(" + key + "payload longblob)",
+			"a batch over max_allowed_packet", "(" + key + "payload longblob)",
 			Options{},
 			sinktest.Sized(1, 2<<20),
 			"split, split", "max_allowed_packet",
 		},
 		{
-			"one record that the server does not take", "(" + key + "payload longblob)",
+			"a record over max_allowed_packet", "(" + key + "payload longblob)",
 			Options{},
 			sinktest.Sized(2 << 20),
 			"reject i", "max_allowed_packet",
@@ -155,7 +159,7 @@ func TestOutcomes(t *testing.T) {
 			}
 			o.URL, o.PasswordFile = server.URL(user), mysqltest.PasswordFile(t)
 			out := sinktest.Open(t, New, o).Deliver(t.Context(), tc.batch)
-			if got := words(out); got != tc.want {
+			if got := verdicts(out); got != tc.want {
 				t.Errorf("got  %s\nwant %s\n%+v", got, tc.want, out)
 			}
 			for _, o := range out {
@@ -170,7 +174,7 @@ func TestOutcomes(t *testing.T) {
 	}
 }
 
-// TestAllColumns: names can be anything, and each column has what belongs there.
+// Names may contain special characters, and every optional column gets the right value.
 func TestAllColumns(t *testing.T) {
 	server := mysqltest.Start(t)
 	server.Exec("CREATE TABLE `a``; b` (`i d` varchar(71) PRIMARY KEY, `SELECT` longtext, s text, n bigint, t timestamp(6))")
@@ -191,9 +195,8 @@ func TestAllColumns(t *testing.T) {
 	}
 }
 
-// TestServerAway: the server is not there, comes, is killed with statements under way, and comes
-// again.
-func TestServerAway(t *testing.T) {
+// The server is down at first, and is later killed with statements in flight.
+func TestDeliveryResumesAfterOutage(t *testing.T) {
 	server := mysqltest.Start(t)
 	server.Exec(plainTable)
 	server.Kill()
@@ -209,17 +212,18 @@ func TestServerAway(t *testing.T) {
 	sinktest.WantOnce(t, server.Stored(), append(all, b)...)
 }
 
-// TestNoAnswerInTime: a server that holds the statement is given up.
-func TestNoAnswerInTime(t *testing.T) {
+// A statement to a stalled server times out and can be retried.
+func TestTimeout(t *testing.T) {
 	server := mysqltest.Start(t)
 	server.Exec(plainTable)
 	proxy := sinktest.NewProxy(t, "tcp", server.Address)
 	s := sinktest.Open(t, New, Options{
-		URL: "mysql://weir@" + proxy.Address + "/weir", PasswordFile: mysqltest.PasswordFile(t), Timeout: 500 * time.Millisecond,
+		URL: "mysql://weir@" + proxy.Address + "/weir", PasswordFile: mysqltest.PasswordFile(t),
+		Timeout: 500 * time.Millisecond,
 	})
 	_, release := proxy.Stall()
 	b := sinktest.Batch("b", 5)
-	if o := s.Deliver(t.Context(), b)[0]; o.Verdict != sinks.Retry || o.Reason != "no answer in time" {
+	if o := s.Deliver(t.Context(), b)[0]; o.Verdict != sinks.Retry || o.Reason != "timed out waiting for a response" {
 		t.Errorf("%+v", o)
 	}
 	release()
@@ -228,8 +232,8 @@ func TestNoAnswerInTime(t *testing.T) {
 	sinktest.WantOnce(t, server.Stored(), b)
 }
 
-// TestCloseEndsConnections: a server that holds keeps Close no more than a moment.
-func TestCloseEndsConnections(t *testing.T) {
+// A stalled server does not block Close.
+func TestCloseWithStalledServer(t *testing.T) {
 	server := mysqltest.Start(t)
 	server.Exec(plainTable)
 	proxy := sinktest.NewProxy(t, "tcp", server.Address)
@@ -248,7 +252,7 @@ func TestCloseEndsConnections(t *testing.T) {
 	if o := s.Deliver(ctx, sinktest.Batch("held", 1))[0]; o.Verdict != sinks.Retry {
 		t.Errorf("%+v", o)
 	}
-	sinktest.CloseInTime(t, s, 10*time.Second)
+	sinktest.CloseWithin(t, s, 10*time.Second)
 	if n := s.conns.Open(); n != 0 {
 		t.Errorf("%d connections are open", n)
 	}
@@ -257,14 +261,13 @@ func TestCloseEndsConnections(t *testing.T) {
 	}
 }
 
-// TestFilesAreReadAgain: a password file that is gone holds, and a new one counts from the next
-// connection on.
-func TestFilesAreReadAgain(t *testing.T) {
+// A missing password file holds delivery, and a new one takes effect on the next connection.
+func TestCredentialsAreReloaded(t *testing.T) {
 	server := mysqltest.Start(t)
 	server.Exec(plainTable)
 	file := sinktest.File(t, "wrong")
 	s := sinktest.Open(t, New, Options{URL: server.URL("weir"), PasswordFile: file})
-	sinktest.ReadAgain(t, s, file, "error 1045", "sink.mysql.password_file: open ", mysqltest.Password)
+	sinktest.WantReload(t, s, file, "error 1045", "sink.mysql.password_file: open ", mysqltest.Password)
 }
 
 func TestTLS(t *testing.T) {
@@ -298,4 +301,26 @@ func TestTLS(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestColumnNamesMayContainDots(t *testing.T) {
+	server := mysqltest.Start(t)
+	server.Exec("CREATE TABLE t (`record.id` varchar(71) PRIMARY KEY, `record.payload` blob)")
+	s := sinktest.Open(t, New, Options{
+		URL: server.URL("weir"), PasswordFile: mysqltest.PasswordFile(t),
+		Table: "weir.t", IDColumn: "record.id", PayloadColumn: "record.payload",
+	})
+	b := sinktest.BatchOf("a", "b")
+	sinktest.DeliverAll(t, s, b)
+	sinktest.WantOnce(t, server.Rows("SELECT * FROM t"), b)
+}
+
+// Delivered rows are committed even if the server's default is autocommit=0.
+func TestServerWithoutAutocommit(t *testing.T) {
+	server := mysqltest.Start(t)
+	server.Exec(plainTable, "SET GLOBAL autocommit=0")
+	s := sinktest.Open(t, New, Options{URL: server.URL("weir"), PasswordFile: mysqltest.PasswordFile(t)})
+	b := sinktest.BatchOf("a", "b")
+	sinktest.DeliverAll(t, s, b)
+	sinktest.WantOnce(t, server.Stored(), b)
 }

@@ -1,21 +1,21 @@
-// Package mysqlsink delivers records to a table of MySQL or MariaDB: one INSERT a batch, one row a
-// record, with the record's id under a unique key, so that a repeat changes nothing. A record is
-// delivered when the server has said that the statement is committed: see docs/sinks/mysql.md.
+// Package mysqlsink delivers records to a MySQL or MariaDB table, with one INSERT per batch and one
+// row per record. A unique key on the record id makes redelivery a no-op. A record is delivered
+// when the server reports the commit. See docs/sinks/mysql.md.
 //
-// The whole statement is committed or nothing of it. What becomes of a batch:
+// Each statement is atomic. The outcomes are:
 //
-//	committed, also where rows were there already                                delivered
-//	no server, a lost connection, no answer in time, TLS, DNS                    retry
-//	read-only, a deadlock, a lock timeout, a full table and what is not below    retry
-//	SQLSTATE 28 login, 42 database, table, column, permission                    hold
-//	1364 a column without a default that the sink does not fill                  hold
-//	1526 no partition for the row                                                hold
-//	no unique key on the id alone, or an engine without transactions             hold, and nothing is sent
-//	SQLSTATE 22 data, 23 constraint, 45 raised by a trigger, a row too large     reject: drain looks for the row
-//	not UTF-8, or not JSON, where the payload is text or json                    reject, isolated, and not sent
-//	more than max_allowed_packet of the server, or too many values               split
+//	committed, even if some rows already existed                 delivered
+//	server down, connection lost, timeout, TLS or DNS error      retry
+//	read-only, deadlock, lock timeout, table full, other errors  retry
+//	SQLSTATE 28 login, 42 database, table, column, permission    hold
+//	1364 a column that the sink does not write has no default    hold
+//	1526 no partition for the row                                hold
+//	id nullable or not a unique key, non-transactional engine    hold, not sent
+//	SQLSTATE 22 data, 23 constraint, 45 trigger, row too large   reject: drain finds the row
+//	invalid UTF-8 or JSON for payload type text or json          reject, isolated, not sent
+//	exceeds max_allowed_packet, too many placeholders            split
 //
-// A build with the tag nomysql has no client of MySQL, and New of it returns an error.
+// The nomysql build tag excludes the MySQL client; New then returns an error.
 package mysqlsink
 
 import (
@@ -41,14 +41,14 @@ const (
 	TLSOff       = "off"
 )
 
-// maxNameBytes is less than MySQL allows, which counts 64 characters.
+// maxNameBytes is conservative: MySQL allows 64 characters.
 const maxNameBytes = 64
 
-// section is the one of the configuration file.
+// section is the sink's section in the configuration file.
 const section = "sink.mysql"
 
-// Options says where and how to deliver. Only URL is required. Zero fields get their defaults;
-// Declare describes each field.
+// Options configures the sink. Only URL is required. Zero fields get their defaults; Declare
+// describes each field.
 type Options struct {
 	URL                       string
 	PasswordFile, PasswordEnv string
@@ -75,32 +75,32 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("url", &o.URL, "", "mysql://user@host:port/database without a password, or "+
 		"mysql://user@/database?socket=PATH for a Unix socket. Required.").Address()
 	setup.DeclareSecret(s, "password", "the password", &o.PasswordFile, &o.PasswordEnv)
-	s.Choice("tls", &o.TLS, "preferred takes TLS where the server offers it, and does not check with whom it "+
-		"speaks; verify checks that; off never uses TLS. ca_file and cert_file make verify of preferred.",
+	s.Choice("tls", &o.TLS, "preferred uses TLS if the server offers it, without verifying the server; verify "+
+		"requires TLS and verifies the server; off never uses TLS. ca_file and cert_file turn preferred into verify.",
 		TLSPreferred, TLSVerify, TLSOff)
 	s.Text("cert_file", &o.CertFile, "", "Client certificate, PEM.")
 	s.Text("key_file", &o.KeyFile, "", "Key of the client certificate, PEM.")
 	s.Text("ca_file", &o.CAFile, "", "Certificate authorities to trust, PEM.")
 	s.Text("table", &o.Table, "weir_records", "The table, as name or database.name.")
 	s.Text("id_column", &o.IDColumn, "record_id", "Column for the record's id. It needs a unique key of its own.")
-	s.Choice("id_type", &o.IDType, "Type of the id: text (sha256: and 64 digits) or binary (32 bytes).",
+	s.Choice("id_type", &o.IDType, "Type of the id: text (sha256: and 64 hex digits) or binary (32 bytes).",
 		TypeText, TypeBinary)
-	s.Text("payload_column", &o.PayloadColumn, "payload", "Column for the record.")
-	s.Choice("payload_type", &o.PayloadType, "Type of the record: blob, text or json. A record that does not "+
-		"have the type becomes a dead letter.", TypeBlob, TypeText, TypeJSON)
-	s.Text("segment_column", &o.SegmentColumn, "", "Column, a text, for the segment of weir's log. Empty: none.")
-	s.Text("index_column", &o.IndexColumn, "", "Column, of type bigint, for the number in the segment. Empty: none.")
-	s.Text("appended_column", &o.AppendedColumn, "", "Column, of type datetime(6) or timestamp(6), for the time, in "+
-		"UTC, at which weir stored the record. Empty: none.")
-	s.Int("connections", &o.Connections, 4, "Connections at once.").Between(1, 64)
-	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second, "Time for the connect.")
-	s.Time("timeout", &o.Timeout, 30*time.Second, "Time for one batch, including connecting.")
+	s.Text("payload_column", &o.PayloadColumn, "payload", "Column for the payload.")
+	s.Choice("payload_type", &o.PayloadType, "Type of the payload: blob, text or json. A record that is invalid for "+
+		"the type becomes a dead letter.", TypeBlob, TypeText, TypeJSON)
+	s.Text("segment_column", &o.SegmentColumn, "", "Text column for the record's log segment. Empty: none.")
+	s.Text("index_column", &o.IndexColumn, "", "Bigint column for the record's index in its segment. Empty: none.")
+	s.Text("appended_column", &o.AppendedColumn, "",
+		"Column of type datetime(6) or timestamp(6) for the UTC time weir stored the record. Empty: none.")
+	s.Int("connections", &o.Connections, 4, "Maximum open connections.").Between(1, 64)
+	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second, "Timeout for connecting.")
+	s.Time("timeout", &o.Timeout, 30*time.Second, "Timeout for one batch, including connecting.")
 }
 
-// Target returns where records go, without secrets.
+// Target describes the destination, without secrets.
 func (o *Options) Target() string { return setting.SafeAddress(o.URL) + " " + o.Table }
 
-// Check returns all faults of the options, joined, without reading a file or opening a connection.
+// Check validates the options and returns all errors, joined. It does no I/O.
 func (o Options) Check() error {
 	_, err := resolve(o)
 	return err
@@ -110,17 +110,17 @@ func (o *Options) password() setup.Secret {
 	return setup.Secret{File: o.PasswordFile, Env: o.PasswordEnv}
 }
 
-func (o *Options) files() setup.TLS {
+func (o *Options) tlsFiles() setup.TLS {
 	return setup.TLS{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile}
 }
 
-// resolve fills the defaults of o and checks it.
+// resolve applies defaults to o and validates it.
 func resolve(o Options) (Options, error) {
 	f := setting.Complete(section, &o)
 	o.checkURL(f)
 	o.password().Check(f, "password")
-	o.files().Check(f)
-	f.If(o.TLS == TLSOff && o.files().Set(), "tls", "is off, and the files are for TLS: leave one of them out")
+	o.tlsFiles().Check(f)
+	f.If(o.TLS == TLSOff && o.tlsFiles().Set(), "tls", "is off, but TLS files are set")
 	setup.Columns{
 		ID: o.IDColumn, Payload: o.PayloadColumn, Segment: o.SegmentColumn, Index: o.IndexColumn,
 		Appended: o.AppendedColumn,
@@ -128,7 +128,7 @@ func resolve(o Options) (Options, error) {
 	return o, f.Err()
 }
 
-// checkURL never repeats the address, as it may hold a password.
+// checkURL never quotes the URL in an error, because it may contain a password.
 func (o *Options) checkURL(f *setting.Faults) {
 	if o.URL == "" {
 		f.Add("url", "is required")
@@ -139,13 +139,13 @@ func (o *Options) checkURL(f *setting.Faults) {
 		f.Add("url", "is not a URL")
 		return
 	}
-	f.If(u.Scheme != "mysql" && u.Scheme != "mariadb", "url", "begins with neither mysql:// nor mariadb://")
+	f.If(u.Scheme != "mysql" && u.Scheme != "mariadb", "url", "must start with mysql:// or mariadb://")
 	_, secret := u.User.Password()
-	f.If(secret, "url", "holds a password: use sink.mysql.password_file")
-	f.If(len(u.Path) < 2, "url", "names no database: mysql://user@host:port/database")
+	f.If(secret, "url", "contains a password: use sink.mysql.password_file")
+	f.If(len(u.Path) < 2, "url", "has no database: use mysql://user@host:port/database")
 	query := u.Query()
 	f.If(u.Host == "" && query.Get("socket") == "", "url", "has neither a host nor ?socket=PATH")
 	for key := range query {
-		f.If(key != "socket", "url", "holds %s: only socket is possible, all else has keys of its own", key)
+		f.If(key != "socket", "url", "contains %s: the only supported parameter is socket", key)
 	}
 }

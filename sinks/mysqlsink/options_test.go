@@ -10,22 +10,23 @@ func TestOptionsCheck(t *testing.T) {
 	if err := (Options{URL: "mariadb://weir@/records?socket=/run/mysqld/mysqld.sock"}).Check(); err != nil {
 		t.Errorf("a Unix socket: %v", err)
 	}
-	sinktest.Faults(t, Options{URL: "mysql://weir@a:3306/records", Table: "d.t`"}, map[string]struct {
+	sinktest.WantCheckErrors(t, Options{URL: "mysql://weir@a:3306/records", Table: "d.t`"}, map[string]struct {
 		Change func(o *Options)
 		Want   string
 	}{
 		"no url": {func(o *Options) { o.URL = "" }, "sink.mysql.url: is required"},
 		"scheme": {
 			func(o *Options) { o.URL = "postgres://a/d" },
-			"sink.mysql.url: begins with neither mysql:// nor mariadb://",
+			"sink.mysql.url: must start with mysql:// or mariadb://",
 		},
 		"not a url": {func(o *Options) { o.URL = "mysql://[" }, "sink.mysql.url: is not a URL"},
 		"password": {
-			func(o *Options) { o.URL = "mysql://u:p4ss@a/d" }, "sink.mysql.url: holds a password: use sink.mysql.password_file",
+			func(o *Options) { o.URL = "mysql://u:p4ss@a/d" },
+			"sink.mysql.url: contains a password: use sink.mysql.password_file",
 		},
 		"no database": {
 			func(o *Options) { o.URL = "mysql://u@a" },
-			"sink.mysql.url: names no database: mysql://user@host:port/database",
+			"sink.mysql.url: has no database: use mysql://user@host:port/database",
 		},
 		"no host": {
 			func(o *Options) { o.URL = "mysql:///d" },
@@ -33,13 +34,13 @@ func TestOptionsCheck(t *testing.T) {
 		},
 		"parameter": {
 			func(o *Options) { o.URL = "mysql://a/d?multiStatements=true" },
-			"sink.mysql.url: holds multiStatements: only socket is possible, all else has keys of its own",
+			"sink.mysql.url: contains multiStatements: the only supported parameter is socket",
 		},
 		"TLS": {
 			func(o *Options) {
 				o.TLS, o.CAFile = TLSOff,
 					"f"
-			}, "sink.mysql.tls: is off, and the files are for TLS: leave one of them out",
+			}, "sink.mysql.tls: is off, but TLS files are set",
 		},
 		"table": {
 			func(o *Options) { o.Table = "a.b.c" },
@@ -47,11 +48,11 @@ func TestOptionsCheck(t *testing.T) {
 		},
 		"a column twice": {
 			func(o *Options) { o.SegmentColumn = "payload" },
-			`sink.mysql.segment_column: "payload" is payload_column already`,
+			`sink.mysql.segment_column: "payload" is already used for payload_column`,
 		},
 		"payload type": {
 			func(o *Options) { o.PayloadType = "xml" },
-			`sink.mysql.payload_type: "xml" is none of blob, text, json`,
+			`sink.mysql.payload_type: "xml" is not one of blob, text, json`,
 		},
 	})
 }

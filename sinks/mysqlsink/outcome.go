@@ -14,39 +14,39 @@ import (
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
-// outcomeOf returns what the end of a statement means for each of its rows.
+// outcomeOf maps a statement's result to the outcome of all its rows.
 func outcomeOf(err error) sinks.Outcome {
 	if err == nil {
 		return sinks.Outcome{Verdict: sinks.Delivered}
 	}
 	o := sinks.Outcome{Verdict: sinks.Retry, Reason: sinks.CleanReason(err.Error())}
-	if _, ok := errors.AsType[*setup.Unfit](err); ok {
+	if _, ok := errors.AsType[*setup.ConfigError](err); ok {
 		o.Verdict = sinks.Hold
 	} else if errors.Is(err, mysql.ErrPktTooLarge) {
 		o.Verdict = sinks.Split
 	} else if e, ok := errors.AsType[*mysql.MySQLError](err); ok {
 		o.Verdict = verdictOf(e)
-		text := values.ReplaceAllString(e.Message, "$1$2")
+		text := rowValues.ReplaceAllString(e.Message, "$1$2")
 		o.Reason = sinks.CleanReason(fmt.Sprintf("error %d (%s): %s", e.Number, e.SQLState[:], text))
 	}
 	return o
 }
 
-// values finds the values of rows in the messages of the server, which are left out.
-var values = regexp.MustCompile(`(?s)((?:entry|value:?)) '.*'( for )`)
+// rowValues matches row data in server messages, so that it can be removed from reasons.
+var rowValues = regexp.MustCompile(`(?s)((?:entry|value:?)) '.*'( for )`)
 
-// verdictOf is the table of the package comment.
+// verdictOf implements the table in the package comment.
 func verdictOf(e *mysql.MySQLError) sinks.Verdict {
 	switch e.Number {
 	case 1153, 1390: // larger than max_allowed_packet, too many placeholders
 		return sinks.Split
-	case 1105: // unknown
+	case 1105: // unknown error
 		if strings.Contains(e.Message, "max_allowed_packet") {
 			return sinks.Split
 		}
 	case 1364, 1526: // no default, no partition
 		return sinks.Hold
-	case 1118, 1265, 1366, 3819, 4025: // row too large, data truncated, incorrect text, a check (MySQL, MariaDB)
+	case 1118, 1265, 1366, 3819, 4025: // row too large, truncated, bad string, CHECK (MySQL, MariaDB)
 		return sinks.Reject
 	}
 	switch string(e.SQLState[:2]) {

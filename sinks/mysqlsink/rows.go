@@ -12,13 +12,13 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// column is what the statement fills.
+// column is a table column that the sink writes.
 type column struct {
 	name  string
 	value func(r *record.Record) any
 }
 
-// columns returns what o wants to be filled, the id and the payload first.
+// columns returns the configured columns, starting with the id and the payload.
 func (o *Options) columns() []column {
 	id := column{o.IDColumn, func(r *record.Record) any { return r.ID.String() }}
 	if o.IDType == TypeBinary {
@@ -41,8 +41,9 @@ func (o *Options) columns() []column {
 	return all
 }
 
-// statement returns the statement for n rows. MySQL cannot name the key whose conflict is a repeat. So
-// a row that conflicts on another one is given the id NULL, which the server refuses.
+// statement returns the INSERT for n rows. ON DUPLICATE KEY fires for any unique key, but only a
+// conflict on the id is a duplicate. Any other conflict sets the id to NULL, which fails the
+// statement.
 func statement(o *Options, n int) string {
 	var names []string
 	for _, c := range o.columns() {
@@ -50,7 +51,7 @@ func statement(o *Options, n int) string {
 	}
 	row := "(" + strings.Repeat("?,", len(names)-1) + "?)"
 	var b strings.Builder
-	b.WriteString("INSERT INTO " + setup.Quote(o.Table, "`") + " (" + strings.Join(names, ",") + ") VALUES " + row)
+	b.WriteString("INSERT INTO " + setup.QuoteTable(o.Table, "`") + " (" + strings.Join(names, ",") + ") VALUES " + row)
 	for range n - 1 {
 		b.WriteString("," + row)
 	}
@@ -59,14 +60,14 @@ func statement(o *Options, n int) string {
 	return b.String()
 }
 
-// rows returns the values of those records that the payload's type can hold, and how many these are. It
-// puts a Reject into out for each other one.
+// rows returns the statement arguments for the n records that are valid for the payload type. It
+// stores a Reject in out for each other record.
 func (s *Sink) rows(records []record.Record, out []sinks.Outcome) (args []any, n int) {
 	columns := s.opts.columns()
 	args = make([]any, 0, len(records)*len(columns))
 	for i := range records {
-		if fault := s.opts.unfit(records[i].Payload); fault != "" {
-			out[i] = sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Reason: fault}
+		if reason := s.opts.checkPayload(records[i].Payload); reason != "" {
+			out[i] = sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Reason: reason}
 			continue
 		}
 		n++
@@ -77,8 +78,8 @@ func (s *Sink) rows(records []record.Record, out []sinks.Outcome) (args []any, n
 	return args, n
 }
 
-// unfit tells why a payload cannot be a value of the payload's type.
-func (o *Options) unfit(payload []byte) string {
+// checkPayload returns why payload is invalid for the payload type, or "" if it is valid.
+func (o *Options) checkPayload(payload []byte) string {
 	switch {
 	case o.PayloadType == TypeBlob:
 		return ""

@@ -19,35 +19,35 @@ import (
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
-// Built tells whether this build has the sink.
+// Built reports whether this build includes the sink.
 const Built = true
 
-var errNoAnswer = errors.New("no answer in time")
+var errTimeout = errors.New("timed out waiting for a response")
 
-// Sink is the MySQL sink. It is safe for use by several goroutines.
+// Sink is the MySQL sink. It is safe for concurrent use.
 type Sink struct {
 	opts  Options
 	conns *setup.Conns
 	db    *sql.DB
-	// known: the table was looked at since the last failure.
-	known atomic.Bool
+	// tableChecked is set if checkTable has succeeded since the last failure.
+	tableChecked atomic.Bool
 
 	mu     sync.Mutex
 	closed bool           // guarded by mu
-	wg     sync.WaitGroup // of Deliver; raised under mu, and not once closed is set
+	wg     sync.WaitGroup // running inserts; incremented under mu, and only before closed is set
 }
 
 var _ sinks.Sink = (*Sink)(nil)
 
-// New checks o and the files that it names, and returns the sink. No connection is made. Every
-// fault of o is in the error, each named by its configuration key.
+// New validates o and the files it names, and returns the sink without connecting. The error lists
+// every invalid option by its configuration key.
 func New(o Options) (*Sink, error) {
 	o, err := resolve(o)
 	if err != nil {
 		return nil, err
 	}
 	s := &Sink{opts: o, conns: setup.NewConns(o.ConnectTimeout)}
-	if _, err := s.login(); err != nil {
+	if _, err := s.newConnector(); err != nil {
 		return nil, err
 	}
 	s.db = sql.OpenDB(connector{s})
@@ -56,34 +56,34 @@ func New(o Options) (*Sink, error) {
 	return s, nil
 }
 
-// connector makes the connections. It reads the files anew for each.
+// connector opens connections, rereading the password and TLS files each time.
 type connector struct{ s *Sink }
 
 // Connect implements driver.Connector.
 func (c connector) Connect(ctx context.Context) (driver.Conn, error) {
-	login, err := c.s.login()
+	inner, err := c.s.newConnector()
 	if err != nil {
 		return nil, err
 	}
-	return login.Connect(ctx)
+	return inner.Connect(ctx)
 }
 
 // Driver implements driver.Connector.
 func (c connector) Driver() driver.Driver { return mysql.MySQLDriver{} }
 
-// login reads the files and returns what makes one connection.
-func (s *Sink) login() (driver.Connector, error) {
+// newConnector reads the password and TLS files and returns a connector that uses them.
+func (s *Sink) newConnector() (driver.Connector, error) {
 	o := &s.opts
-	unfit := func(format string, args ...any) error {
-		return &setup.Unfit{Section: section, Err: fmt.Errorf(format, args...)}
+	configErr := func(format string, args ...any) error {
+		return &setup.ConfigError{Section: section, Err: fmt.Errorf(format, args...)}
 	}
 	password, err := o.password().Read()
 	if err != nil {
-		return nil, unfit("password_file: %w", err)
+		return nil, configErr("password_file: %w", err)
 	}
 	u, err := url.Parse(o.URL)
 	if err != nil {
-		return nil, unfit("url: is not a URL")
+		return nil, configErr("url: is not a URL")
 	}
 	c := mysql.NewConfig()
 	c.User, c.Passwd, c.DBName = u.User.Username(), password, strings.TrimPrefix(u.Path, "/")
@@ -92,34 +92,36 @@ func (s *Sink) login() (driver.Connector, error) {
 		c.Net, c.Addr = "unix", path
 	}
 	c.DialFunc, c.Logger = s.conns.Dial, &mysql.NopLogger{}
-	// One round trip a batch. The client takes the server's limit, and tells if a batch is over it.
+	// Interpolation needs only one round trip per batch. MaxAllowedPacket 0 makes the client fetch
+	// the server's limit and enforce it.
 	c.InterpolateParams, c.MaxAllowedPacket = true, 0
-	c.RejectReadOnly = true // the next attempt finds the server that can be written
-	// Otherwise the server changes values until they fit.
+	c.RejectReadOnly = true // reconnect after a failover to find the writable server
+	// Without strict mode, the server silently alters values to make them fit.
 	c.Params = map[string]string{"sql_mode": "'STRICT_ALL_TABLES'", "time_zone": "'+00:00'"}
-	if o.TLS == TLSVerify || o.TLS == TLSPreferred && o.files().Set() {
-		if c.TLS, err = o.files().Config(); err != nil {
-			return nil, unfit("%w", err)
+	c.Params["autocommit"] = "1" // if the server's default is 0, no INSERT would ever be committed
+	if o.TLS == TLSVerify || o.TLS == TLSPreferred && o.tlsFiles().Set() {
+		if c.TLS, err = o.tlsFiles().Config(); err != nil {
+			return nil, configErr("%w", err)
 		}
 	} else if o.TLS == TLSPreferred {
 		c.TLSConfig = "preferred"
 	}
-	login, err := mysql.NewConnector(c)
+	inner, err := mysql.NewConnector(c)
 	if err != nil {
-		return nil, unfit("url: %w", err)
+		return nil, configErr("url: %w", err)
 	}
-	return login, nil
+	return inner, nil
 }
 
-// Close ends every connection; a Deliver that is under way then returns Retry. It may be called
-// again.
+// Close closes every connection, so a Deliver in progress returns Retry. It may be called more than
+// once.
 func (s *Sink) Close() error {
 	s.mu.Lock()
 	s.closed = true
 	s.mu.Unlock()
 	s.conns.Close()
 	s.wg.Wait()
-	_ = s.db.Close() // of connections that are cut off
+	_ = s.db.Close() // the connections are already closed
 	return nil
 }
 
@@ -132,12 +134,11 @@ func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	args, n := s.rows(b.Records, out)
 	o := outcomeOf(s.insert(ctx, args, n))
 	if o.Verdict == sinks.Split && n == 1 {
-		o.Verdict = sinks.Reject
+		o.Verdict, o.Isolated = sinks.Reject, true // the record alone exceeds max_allowed_packet
 	}
 	if o.Verdict != sinks.Delivered && o.Verdict != sinks.Reject {
-		s.known.Store(false) // the next one may be another server
+		s.tableChecked.Store(false) // the next attempt may reach a different server
 	}
-	o.Isolated = o.Verdict == sinks.Reject && n == 1
 	for i := range out {
 		if out[i].Verdict == sinks.Invalid {
 			out[i] = o
@@ -146,7 +147,7 @@ func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	return out
 }
 
-// insert runs the statement for n rows. nil says that it was committed.
+// insert runs the statement for n rows and returns nil once it is committed.
 func (s *Sink) insert(parent context.Context, args []any, n int) error {
 	if n == 0 {
 		return nil
@@ -161,22 +162,22 @@ func (s *Sink) insert(parent context.Context, args []any, n int) error {
 		return setup.ErrClosed
 	}
 	defer s.wg.Done()
-	ctx, cancel := context.WithTimeoutCause(parent, s.opts.Timeout, errNoAnswer)
+	ctx, cancel := context.WithTimeoutCause(parent, s.opts.Timeout, errTimeout)
 	defer cancel()
-	err := s.look(ctx)
+	err := s.checkTable(ctx)
 	if err == nil {
 		_, err = s.db.ExecContext(ctx, statement(&s.opts, n), args...)
 	}
 	if err != nil && ctx.Err() != nil {
-		return context.Cause(ctx) // what followed from it is in other words each time
+		return context.Cause(ctx) // the client's own error text varies
 	}
 	return err
 }
 
-// look checks what the server would not say: that a repeat finds its row, and that a committed row
-// stays.
-func (s *Sink) look(ctx context.Context) error {
-	if s.known.Load() {
+// checkTable detects problems that an INSERT would not report. A non-transactional engine or a
+// nullable id can lose rows, and a missing unique key on the id lets duplicates in.
+func (s *Sink) checkTable(ctx context.Context) error {
+	if s.tableChecked.Load() {
 		return nil
 	}
 	where, args := "TABLE_SCHEMA=DATABASE() AND TABLE_NAME=?", []any{s.opts.Table}
@@ -187,7 +188,7 @@ func (s *Sink) look(ctx context.Context) error {
 	err := s.db.QueryRowContext(ctx, "SELECT COALESCE(ENGINE,'view') FROM information_schema.TABLES WHERE "+where,
 		args...).Scan(&engine)
 	if errors.Is(err, sql.ErrNoRows) {
-		return nil // the insert says why
+		return nil // the INSERT will fail with a better message
 	}
 	if err != nil {
 		return err
@@ -199,26 +200,31 @@ func (s *Sink) look(ctx context.Context) error {
 		return err
 	}
 	if transactions != "YES" {
-		return s.unfitTable("its engine %s has no transactions, so that rows could be lost: use InnoDB", engine)
+		return s.tableError("its engine %s has no transactions, so rows could be lost: use InnoDB", engine)
 	}
-	var keys int
+	var keys, nullable int
 	err = s.db.QueryRowContext(ctx,
-		"SELECT COUNT(*) FROM (SELECT INDEX_NAME FROM information_schema.STATISTICS WHERE "+
+		"SELECT COUNT(*), COALESCE(SUM(n),0) FROM "+
+			"(SELECT MAX(NULLABLE='YES') AS n FROM information_schema.STATISTICS WHERE "+
 			where+" AND NON_UNIQUE=0 GROUP BY INDEX_NAME HAVING COUNT(*)=1 AND MAX(COLUMN_NAME)=? AND MAX(SUB_PART) "+
 			"IS NULL) AS k",
-		append(args, s.opts.IDColumn)...).Scan(&keys)
+		append(args, s.opts.IDColumn)...).Scan(&keys, &nullable)
 	if err != nil {
 		return err
 	}
 	if keys == 0 {
-		return s.unfitTable("the column %s has no unique key of its own, so that repeats would be stored",
+		return s.tableError("the column %s has no unique key of its own, so duplicates would be stored",
 			s.opts.IDColumn)
 	}
-	s.known.Store(true)
+	if nullable > 0 { // see statement
+		return s.tableError("the column %s must be NOT NULL, or a conflict on another key could lose rows",
+			s.opts.IDColumn)
+	}
+	s.tableChecked.Store(true)
 	return nil
 }
 
-func (s *Sink) unfitTable(format string, args ...any) error {
-	return &setup.Unfit{Section: section, Err: fmt.Errorf("table: %s: "+format,
+func (s *Sink) tableError(format string, args ...any) error {
+	return &setup.ConfigError{Section: section, Err: fmt.Errorf("table: %s: "+format,
 		append([]any{s.opts.Table}, args...)...)}
 }

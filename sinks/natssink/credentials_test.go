@@ -18,7 +18,7 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
-// signed returns a JWT of NATS for the holder of subject.
+// signed returns a NATS JWT for subject, signed by issuer.
 func signed(t *testing.T, issuer, subject nkeys.KeyPair, expires time.Time, claims map[string]any) string {
 	t.Helper()
 	claims["version"] = 2
@@ -69,7 +69,7 @@ func seed(t *testing.T, kp nkeys.KeyPair) string {
 	return string(text)
 }
 
-// TestCredentialsFile: a file of nsc lets in, and one that has expired holds.
+// A valid nsc credentials file is accepted, and an expired one holds delivery.
 func TestCredentialsFile(t *testing.T) {
 	system := pair(t, nkeys.PrefixByteAccount)
 	operator, account, user := pair(t, nkeys.PrefixByteOperator), pair(t, nkeys.PrefixByteAccount), pair(t,

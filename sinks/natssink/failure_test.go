@@ -22,7 +22,8 @@ import (
 
 const password = "s3cret-passw0rd"
 
-// users are an administrator, a writer that may publish to s.>, and one that may publish nothing.
+// users defines an administrator, a writer that may publish to s.>, a reader that may not, and a
+// user that cannot receive acks.
 const users = `
 authorization { users [
 	{ user: admin, password: "` + password + `" }
@@ -34,7 +35,7 @@ authorization { users [
 
 func one(verdict sinks.Verdict) []sinks.Verdict { return []sinks.Verdict{verdict} }
 
-// TestOutcomes: what a real server does to a batch, and what the sink makes of it.
+// Checks how the sink classifies a real server's responses.
 func TestOutcomes(t *testing.T) {
 	delivered, reject, retry, hold := sinks.Delivered, sinks.Reject, sinks.Retry, sinks.Hold
 	for _, tc := range []struct {
@@ -42,16 +43,16 @@ func TestOutcomes(t *testing.T) {
 		stream       *jetstream.StreamConfig
 		opts         Options
 		batch        sinks.Batch
-		want         []sinks.Verdict // of the records, the last one of all that follow
-		reason       string          // that the last one's begins with
+		want         []sinks.Verdict // per record; the last applies to all remaining records
+		reason       string          // prefix of the last record's reason
 	}{
 		{
-			name: "no stream takes the subject", batch: sinktest.Batch("b", 3), want: one(hold),
-			reason: "no stream takes the subject s.x",
+			name: "no stream matches the subject", batch: sinktest.Batch("b", 3), want: one(hold),
+			reason: "no stream matches the subject s.x",
 		},
 		{
 			name: "JetStream is off", config: "jetstream: disabled\n", batch: sinktest.Batch("b", 3),
-			want: one(hold), reason: "the server has no JetStream",
+			want: one(hold), reason: "JetStream is not enabled",
 		},
 		{
 			name: "another stream", stream: &jetstream.StreamConfig{}, opts: Options{Stream: "T"},
@@ -106,7 +107,7 @@ func TestOutcomes(t *testing.T) {
 			reason: `nats: permissions violation: Permissions Violation for Publish to "s.x"`,
 		},
 		{
-			name: "no permission to hear acks", config: users, stream: &jetstream.StreamConfig{},
+			name: "no permission to receive acks", config: users, stream: &jetstream.StreamConfig{},
 			opts:  Options{Username: "deaf"},
 			batch: sinktest.Batch("b", 3), want: one(hold),
 			reason: `nats: permissions violation: Permissions Violation for Subscription to "_INBOX.`,
@@ -127,7 +128,7 @@ func TestOutcomes(t *testing.T) {
 			}
 			o := tc.opts
 			o.URL, o.Subject = strings.TrimSuffix(o.URL, "tls://")+server.URL(), "s.x"
-			o.AckTimeout = time.Hour // nothing here needs it
+			o.AckTimeout = time.Hour // no case should rely on the timeout
 			if tc.opts.URL != "" {
 				o.URL = tc.opts.URL + server.Address
 			}
@@ -142,7 +143,7 @@ func TestOutcomes(t *testing.T) {
 					t.Errorf("record %d: %+v, want %v", i, o, want)
 				}
 				if strings.Contains(o.Reason, password) {
-					t.Errorf("the reason tells the password: %s", o.Reason)
+					t.Errorf("the reason reveals the password: %s", o.Reason)
 				}
 			}
 			if last := out[len(out)-1]; !strings.HasPrefix(last.Reason, tc.reason) {
@@ -155,21 +156,20 @@ func TestOutcomes(t *testing.T) {
 	}
 }
 
-// addStream makes the stream S of s.>.
+// addStream creates the stream S for the subjects s.>.
 func addStream(t *testing.T, js jetstream.JetStream, c jetstream.StreamConfig) {
 	t.Helper()
 	c.Name, c.Subjects = "S", []string{"s.>"}
 	sealed := c.Sealed
-	c.Sealed = false // a stream cannot be made sealed
+	c.Sealed = false // a stream can only be sealed by an update
 	natstest.AddStream(t, js, c)
 	if c.Sealed = sealed; sealed {
 		natstest.AddStream(t, js, c)
 	}
 }
 
-// TestServerAway: the server is not there, comes, is killed with records on their way, and comes
-// again.
-func TestServerAway(t *testing.T) {
+// The server is down at first, and is later killed with records in flight.
+func TestDeliveryResumesAfterOutage(t *testing.T) {
 	server := natstest.Start(t, "")
 	js := natstest.Connect(t, server.URL())
 	addStream(t, js, jetstream.StreamConfig{})
@@ -186,8 +186,7 @@ func TestServerAway(t *testing.T) {
 	sinktest.WantOnce(t, natstest.Stored(t, js, "S"), append(all, b)...)
 }
 
-// TestClusterLosesANode: of three servers the leader of the stream is killed; deliveries go on with
-// the two that are left.
+// Delivery continues on the other two servers after the stream leader is killed.
 func TestClusterLosesANode(t *testing.T) {
 	nodes := natstest.Cluster(t, 3)
 	var urls []string
@@ -214,9 +213,9 @@ func TestClusterLosesANode(t *testing.T) {
 	sinktest.WantOnce(t, natstest.Stored(t, js, "S"), all...)
 }
 
-// TestNobodyToAsk: a user who may not ask for streams is held before the first ack, and tries again
-// after it, as the stream may be without a leader for a moment.
-func TestNobodyToAsk(t *testing.T) {
+// If the user may not look up streams, a missing stream is a Hold before the first ack. After that
+// it is a Retry, because the stream may only be electing a leader.
+func TestStreamLookupDenied(t *testing.T) {
 	server := natstest.Start(t, users)
 	js := natstest.Connect(t, server.URL(), nats.UserInfo("admin", password))
 	s := sinktest.Open(t, New, Options{
@@ -237,7 +236,7 @@ func TestNobodyToAsk(t *testing.T) {
 		t.Errorf("after it: %+v", o)
 	}
 	if s.current != first {
-		t.Error("a question that was refused cost the connection")
+		t.Error("a denied stream lookup closed the connection")
 	}
 }
 
@@ -251,8 +250,8 @@ func leader(t *testing.T, js jetstream.JetStream) (n int) {
 	return n
 }
 
-// TestNoAckInTime: what is not acked in time is sent again, over a new connection, and kept once.
-func TestNoAckInTime(t *testing.T) {
+// Records that are not acked in time can be resent over a new connection, and are stored once.
+func TestAckTimeout(t *testing.T) {
 	server := natstest.Start(t, "")
 	js := natstest.Connect(t, server.URL())
 	addStream(t, js, jetstream.StreamConfig{})
@@ -261,7 +260,7 @@ func TestNoAckInTime(t *testing.T) {
 	sinktest.DeliverAll(t, s, sinktest.Batch("before", 1))
 	_, release := proxy.Stall()
 	defer release()
-	// Larger than all buffers on the way, so that a write blocks.
+	// Larger than all socket buffers combined, so that a write blocks.
 	b := sinktest.Sized(slices.Repeat([]int{1_000_000}, 40)...)
 	for i, o := range s.Deliver(t.Context(), b) {
 		if o.Verdict != sinks.Retry || !strings.Contains(o.Reason, "ack") {
@@ -274,9 +273,9 @@ func TestNoAckInTime(t *testing.T) {
 	sinktest.WantOnce(t, natstest.Stored(t, js, "S"), sinktest.Batch("before", 1), b)
 }
 
-// TestCancelEndsAWrite: a write that blocks ends with the context, and what was under way takes no
-// room of what comes next.
-func TestCancelEndsAWrite(t *testing.T) {
+// Canceling the context interrupts a blocked write, and the abandoned records no longer count
+// against MaxPending.
+func TestCancelInterruptsWrite(t *testing.T) {
 	server := natstest.Start(t, "")
 	js := natstest.Connect(t, server.URL())
 	addStream(t, js, jetstream.StreamConfig{})
@@ -290,7 +289,7 @@ func TestCancelEndsAWrite(t *testing.T) {
 	defer release()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	// Larger than all buffers on the way.
+	// Larger than all socket buffers combined.
 	large := sinktest.Sized(slices.Repeat([]int{1_000_000}, 40)...)
 	go func() {
 		<-reached
@@ -306,14 +305,13 @@ func TestCancelEndsAWrite(t *testing.T) {
 	sinktest.WantOnce(t, natstest.Stored(t, js, "S"), sinktest.Batch("before", 1), large)
 }
 
-// TestRoomIsWaitedFor: a batch of more records than may wait for their acks goes on when there is
-// room.
-func TestRoomIsWaitedFor(t *testing.T) {
+// A batch with more than MaxPending records waits for capacity instead of failing.
+func TestMaxPending(t *testing.T) {
 	server := natstest.Start(t, "")
 	js := natstest.Connect(t, server.URL())
 	addStream(t, js, jetstream.StreamConfig{})
 	s := sinktest.Open(t, New, Options{URL: server.URL(), Subject: "s.x", MaxPending: 1})
-	s.publishing = append(s.publishing, jetstream.WithStallWait(time.Nanosecond))
+	s.publishOpts = append(s.publishOpts, jetstream.WithStallWait(time.Nanosecond))
 	b := sinktest.Batch("b", 50)
 	for i, o := range s.Deliver(t.Context(), b) {
 		if o.Verdict != sinks.Delivered {
@@ -323,17 +321,16 @@ func TestRoomIsWaitedFor(t *testing.T) {
 	sinktest.WantOnce(t, natstest.Stored(t, js, "S"), b)
 }
 
-// TestFilesAreReadAgain: a password file that is gone holds, and a new one counts from the next
-// connection on.
-func TestFilesAreReadAgain(t *testing.T) {
+// A missing password file holds delivery, and a new one takes effect on the next connection.
+func TestCredentialsAreReloaded(t *testing.T) {
 	server := natstest.Start(t, users)
 	addStream(t, natstest.Connect(t, server.URL(), nats.UserInfo("admin", password)), jetstream.StreamConfig{})
 	file := sinktest.File(t, "wrong password")
 	s := sinktest.Open(t, New, Options{URL: server.URL(), Subject: "s.x", Username: "writer", PasswordFile: file})
-	sinktest.ReadAgain(t, s, file, "Authorization Violation", "sink.nats.password_file: open ", password)
+	sinktest.WantReload(t, s, file, "Authorization Violation", "sink.nats.password_file: open ", password)
 }
 
-// TestLogins: each way to log in lets in.
+// Token, password and nkey authentication all work.
 func TestLogins(t *testing.T) {
 	user := pair(t, nkeys.PrefixByteUser)
 	t.Setenv("NATSSINK_TEST_TOKEN", password)
@@ -376,7 +373,7 @@ func TestLogins(t *testing.T) {
 	}
 }
 
-// TestSubject: the number of the shard and the name of the machine come into the subject.
+// The {shard} and {host} placeholders are expanded.
 func TestSubject(t *testing.T) {
 	server := natstest.Start(t, "")
 	js := natstest.Connect(t, server.URL())
@@ -398,8 +395,8 @@ func TestSubject(t *testing.T) {
 	}
 }
 
-// TestCloseEndsADial: a server that says nothing keeps neither Deliver nor Close.
-func TestCloseEndsADial(t *testing.T) {
+// An unresponsive server blocks neither Deliver nor Close.
+func TestCloseInterruptsDial(t *testing.T) {
 	server := natstest.Start(t, "")
 	proxy := sinktest.NewProxy(t, "tcp", server.Address)
 	reached, release := proxy.Stall()

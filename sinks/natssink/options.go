@@ -1,22 +1,21 @@
-// Package natssink delivers records to a stream of NATS JetStream: one message a record, with the
-// record's id as Nats-Msg-Id, so that the stream drops a repeat that comes within its duplicate
-// window. A record is delivered when the stream has acked it, and then as safe as the stream makes
-// it: see docs/sinks/nats.md.
+// Package natssink delivers records to a NATS JetStream stream, one message per record. The record
+// id is sent as Nats-Msg-Id, so the stream drops redeliveries within its duplicate window. A record
+// is delivered when the stream acks it; its durability then depends on the stream's settings. See
+// docs/sinks/nats.md.
 //
-// The sink makes one connection, which all batches share, and makes it anew when it was lost, in
-// the next Deliver. What becomes of a record:
+// All batches share one connection. If it is lost, the next Deliver reconnects. The outcomes are:
 //
-//	an ack of a stream, also one that calls it a duplicate            delivered
-//	no server, a lost connection, no ack in time, TLS, DNS            retry
-//	no stream takes the subject, but one is meant to (no leader now)  retry
-//	a full stream or account, 408, 409, 429, 5xx of JetStream         retry
-//	login refused, no permission, a credential file that is missing   hold
-//	no stream takes the subject, JetStream is off, the wrong stream   hold
-//	nobody says whether a stream should take it                       hold; retry after a first ack
-//	any other 4xx of JetStream                                        hold
-//	larger than the server or the stream allows                       reject, isolated
+//	acked by a stream, even as a duplicate                       delivered
+//	server down, connection lost, ack timeout, TLS or DNS error  retry
+//	the stream exists but does not respond (no leader)           retry
+//	stream or account full; JetStream 408, 409, 429, 5xx         retry
+//	login refused, permission denied, missing credential file    hold
+//	no stream for the subject, wrong stream, JetStream disabled  hold
+//	no responders, and the stream lookup fails                   hold; retry after the first ack
+//	any other JetStream 4xx                                      hold
+//	larger than the server or the stream allows                  reject, isolated
 //
-// A build with the tag nonats has no client of NATS, and New of it returns an error.
+// The nonats build tag excludes the NATS client; New then returns an error.
 package natssink
 
 import (
@@ -29,15 +28,15 @@ import (
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
-// section is the one of the configuration file.
+// section is the sink's section in the configuration file.
 const section = "sink.nats"
 
-// AppendedHeader is the header that tells when the record was appended to weir's log (RFC 3339):
-// the server stamps each message with the time of its delivery, which may be days later.
+// AppendedHeader carries the time the record was appended to weir's log, in RFC 3339 format. The
+// server's own timestamp is the delivery time, which may be days later.
 const AppendedHeader = "Weir-Appended"
 
-// Options says where and how to deliver. URL and Subject are required. Other zero fields get their
-// defaults; Declare describes each field.
+// Options configures the sink. URL and Subject are required. Other zero fields get their defaults;
+// Declare describes each field.
 type Options struct {
 	URL     string
 	Subject string
@@ -60,13 +59,13 @@ type Options struct {
 // Declare declares the settings of the section [sink.nats].
 func (o *Options) Declare(s *setting.Section) {
 	s.Reloadable()
-	s.Text("url", &o.URL, "", "Addresses of the servers of a cluster, nats://host:port or "+
-		"tls://host:port, separated by commas. Required.").Address()
-	s.Text("subject", &o.Subject, "", "Subject to publish to. {shard} in it is replaced by the number of "+
-		"the shard, {host} by the name of the machine with _ for each dot. Required.")
-	s.Text("stream", &o.Stream, "", "Stream that must store the records. Empty: any stream that takes the subject.")
-	s.Text("credentials_file", &o.CredentialsFile, "", "File with a JWT and its seed, as nsc writes it. "+
-		"All files are read again for each connection.")
+	s.Text("url", &o.URL, "",
+		"Comma-separated servers of one cluster, as nats://host:port or tls://host:port. Required.").Address()
+	s.Text("subject", &o.Subject, "", "Subject to publish to. {shard} expands to the shard number and {host} to the "+
+		"host name with _ for each dot. Required.")
+	s.Text("stream", &o.Stream, "", "Stream that must store the records. Empty: any stream that matches the subject.")
+	s.Text("credentials_file", &o.CredentialsFile, "",
+		"File with a JWT and its seed, as nsc writes it. All files are reloaded for each connection.")
 	s.Text("nkey_file", &o.NkeyFile, "", "File with the seed of an nkey.").NamesSecret()
 	setup.DeclareSecret(s, "token", "a token", &o.TokenFile, &o.TokenEnv)
 	s.Text("username", &o.Username, "", "User name.")
@@ -78,18 +77,18 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Bool("tls_first", &o.TLSFirst, "Start with the TLS handshake, for servers with handshake_first.")
 	s.Text("inbox_prefix", &o.InboxPrefix, "", "Prefix of the subjects for acks, for accounts that cannot "+
 		"use _INBOX.")
-	// More would make the client drop acks that wait.
-	s.Int("max_pending", &o.MaxPending, 4096, "Records that wait for their ack, over all batches.").Between(1, 65536)
-	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second, "Time for look-up, connect, TLS and "+
-		"login at each server.")
-	s.Time("ack_timeout", &o.AckTimeout, 30*time.Second, "Time from the start of a batch to its last ack. Then weir "+
-		"reconnects and sends the records without an ack again.")
+	// Above this maximum, the client could drop queued acks.
+	s.Int("max_pending", &o.MaxPending, 4096, "Maximum unacked records across all batches.").Between(1, 65536)
+	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second,
+		"Timeout for name resolution, connecting, the TLS handshake and login, per server.")
+	s.Time("ack_timeout", &o.AckTimeout, 30*time.Second, "Timeout from the start of a batch to its last ack. When it "+
+		"expires, weir reconnects and resends the unacked records.")
 }
 
-// Target returns where records go, without secrets.
+// Target describes the destination, without secrets.
 func (o *Options) Target() string { return setting.SafeAddress(o.URL) + " " + o.Subject }
 
-// Check returns all faults of the options, joined, without reading a file or opening a connection.
+// Check validates the options and returns all errors, joined. It does no I/O.
 func (o Options) Check() error {
 	_, err := resolve(o)
 	return err
@@ -104,7 +103,7 @@ func (o *Options) tls() setup.TLS {
 	return setup.TLS{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile}
 }
 
-// resolve fills the defaults of o and checks it.
+// resolve applies defaults to o and validates it.
 func resolve(o Options) (Options, error) {
 	f := setting.Complete(section, &o)
 	o.checkURL(f)
@@ -112,15 +111,15 @@ func resolve(o Options) (Options, error) {
 	o.checkLogin(f)
 	o.tls().Check(f)
 	if strings.ContainsAny(o.Stream, " \t\r\n.*>/\\") {
-		f.Add("stream", "%q is not the name of a stream", o.Stream)
+		f.Add("stream", "%q is not a valid stream name", o.Stream)
 	}
 	if o.InboxPrefix != "" && !validSubject(o.InboxPrefix) {
-		f.Add("inbox_prefix", "%q is not a subject without wildcards", o.InboxPrefix)
+		f.Add("inbox_prefix", "%q must be a valid subject without wildcards", o.InboxPrefix)
 	}
 	return o, f.Err()
 }
 
-// checkURL never repeats an address, as one may hold a password.
+// checkURL never quotes an address in an error, because it may contain a password.
 func (o *Options) checkURL(f *setting.Faults) {
 	if o.URL == "" {
 		f.Add("url", "is required")
@@ -132,12 +131,12 @@ func (o *Options) checkURL(f *setting.Faults) {
 		case err != nil:
 			f.Add("url", "address %d is not a URL", i+1)
 		case u.Scheme != "nats" && u.Scheme != "tls":
-			f.Add("url", "address %d begins with neither nats:// nor tls://", i+1)
+			f.Add("url", "address %d must start with nats:// or tls://", i+1)
 		case u.Hostname() == "":
-			f.Add("url", "address %d names no host", i+1)
+			f.Add("url", "address %d has no host", i+1)
 		case u.User != nil:
-			f.Add("url", "address %d holds a user or password: use sink.nats.username and "+
-				"sink.nats.password_file", i+1)
+			f.Add("url",
+				"address %d contains a user or password: use sink.nats.username and sink.nats.password_file", i+1)
 		case u.Path != "" && u.Path != "/" || u.RawQuery != "" || u.Fragment != "":
 			f.Add("url", "address %d has more than host and port", i+1)
 		}
@@ -150,7 +149,8 @@ func (o *Options) checkSubject(f *setting.Faults) {
 		return
 	}
 	if s := o.subject(0, "host"); !validSubject(s) || strings.ContainsAny(s, "{}") {
-		f.Add("subject", "%q is not a subject without wildcards; {shard} and {host} may be in it", o.Subject)
+		f.Add("subject",
+			"%q must be a valid subject without wildcards; the placeholders are {shard} and {host}", o.Subject)
 	}
 }
 

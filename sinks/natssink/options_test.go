@@ -14,19 +14,19 @@ func TestOptionsCheck(t *testing.T) {
 		URL: "nats://a:4222,tls://b", Subject: "s.{shard}.{host}", Username: "u",
 		PasswordEnv: "NATSSINK_TEST_SET",
 	}
-	sinktest.Faults(t, good, map[string]struct {
+	sinktest.WantCheckErrors(t, good, map[string]struct {
 		Change func(o *Options)
 		Want   string
 	}{
 		"no url": {func(o *Options) { o.URL = "" }, "sink.nats.url: is required"},
 		"scheme": {
 			func(o *Options) { o.URL = "nats://a,http://b" },
-			"sink.nats.url: address 2 begins with neither nats:// nor tls://",
+			"sink.nats.url: address 2 must start with nats:// or tls://",
 		},
-		"no host": {func(o *Options) { o.URL = "nats://:4222" }, "sink.nats.url: address 1 names no host"},
+		"no host": {func(o *Options) { o.URL = "nats://:4222" }, "sink.nats.url: address 1 has no host"},
 		"password in url": {
 			func(o *Options) { o.URL = "nats://u:p@a" },
-			"sink.nats.url: address 1 holds a user or password: use sink.nats.username and sink.nats.password_file",
+			"sink.nats.url: address 1 contains a user or password: use sink.nats.username and sink.nats.password_file",
 		},
 		"path in url": {
 			func(o *Options) { o.URL = "nats://a/b" },
@@ -36,36 +36,39 @@ func TestOptionsCheck(t *testing.T) {
 		"no subject": {func(o *Options) { o.Subject = "" }, "sink.nats.subject: is required"},
 		"wildcard": {
 			func(o *Options) { o.Subject = "s.>" },
-			`sink.nats.subject: "s.>" is not a subject without wildcards; {shard} and {host} may be in it`,
+			`sink.nats.subject: "s.>" must be a valid subject without wildcards; ` +
+				`the placeholders are {shard} and {host}`,
 		},
 		"empty token": {
 			func(o *Options) { o.Subject = "s..x" },
-			`sink.nats.subject: "s..x" is not a subject without wildcards; {shard} and {host} may be in it`,
+			`sink.nats.subject: "s..x" must be a valid subject without wildcards; ` +
+				`the placeholders are {shard} and {host}`,
 		},
 		"unknown word": {
 			func(o *Options) { o.Subject = "s.{id}" },
-			`sink.nats.subject: "s.{id}" is not a subject without wildcards; {shard} and {host} may be in it`,
+			`sink.nats.subject: "s.{id}" must be a valid subject without wildcards; ` +
+				`the placeholders are {shard} and {host}`,
 		},
 		"stream": {
 			func(o *Options) { o.Stream = "a b" },
-			`sink.nats.stream: "a b" is not the name of a stream`,
+			`sink.nats.stream: "a b" is not a valid stream name`,
 		},
 		"inbox": {
 			func(o *Options) { o.InboxPrefix = "_IN.*" },
-			`sink.nats.inbox_prefix: "_IN.*" is not a subject without wildcards`,
+			`sink.nats.inbox_prefix: "_IN.*" must be a valid subject without wildcards`,
 		},
 		"two logins": {
 			func(o *Options) { o.NkeyFile = "f" },
 			"sink.nats.credentials_file: is one of four ways to log in (credentials_file, nkey_file, token, " +
 				"username): use one",
 		},
-		"password of nobody": {
+		"password without user": {
 			func(o *Options) { o.Username = "" },
 			"sink.nats.username: is required with a password",
 		},
 		"two passwords": {
 			func(o *Options) { o.PasswordFile = "f" },
-			"sink.nats.password_file: is set, and password_env too: use one",
+			"sink.nats.password_file: cannot be combined with password_env",
 		},
 		"empty variable": {
 			func(o *Options) { o.PasswordEnv = "NATSSINK_TEST_UNSET" },
@@ -73,7 +76,7 @@ func TestOptionsCheck(t *testing.T) {
 		},
 		"key without cert": {
 			func(o *Options) { o.KeyFile = "f" },
-			"sink.nats.cert_file: needs key_file, and the other way round",
+			"sink.nats.cert_file: must be set together with key_file",
 		},
 		"pending": {
 			func(o *Options) { o.MaxPending = -1 },
@@ -85,6 +88,6 @@ func TestOptionsCheck(t *testing.T) {
 		},
 	})
 	if err := (Options{}).Check(); err == nil || strings.Count(err.Error(), "\n") != 1 {
-		t.Errorf("of two faults: %v", err)
+		t.Errorf("got %v, want two errors", err)
 	}
 }

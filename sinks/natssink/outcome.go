@@ -15,17 +15,17 @@ import (
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
-// Codes of JetStream that its client has no name for.
+// JetStream error codes that the client library does not define.
 const (
 	codeHeaderTooLarge  jetstream.ErrorCode = 10097
 	codeAccountResource jetstream.ErrorCode = 10002
 )
 
-// login reads the files and returns the client's options that follow from them.
-func (o *Options) login() ([]nats.Option, error) {
+// authOptions reads the credential and TLS files and returns the corresponding client options.
+func (o *Options) authOptions() ([]nats.Option, error) {
 	var opts []nats.Option
 	fail := func(key string, err error) ([]nats.Option, error) {
-		return nil, &setup.Unfit{Section: section, Err: fmt.Errorf("%s: %w", key, err)}
+		return nil, &setup.ConfigError{Section: section, Err: fmt.Errorf("%s: %w", key, err)}
 	}
 	switch {
 	case o.CredentialsFile != "":
@@ -65,7 +65,7 @@ func (o *Options) login() ([]nats.Option, error) {
 	}
 	config, err := o.tls().Config()
 	if err != nil {
-		return nil, &setup.Unfit{Section: section, Err: err}
+		return nil, &setup.ConfigError{Section: section, Err: err}
 	}
 	if o.tls().Set() {
 		opts = append(opts, nats.Secure(config))
@@ -76,8 +76,8 @@ func (o *Options) login() ([]nats.Option, error) {
 	return opts, nil
 }
 
-// outcomeOf returns what the end of an attempt at a record means; for jetstream.ErrNoStreamResponse
-// the zero value, as that needs a question to the server.
+// outcomeOf maps the result of a publish to an outcome. It returns the zero value for
+// jetstream.ErrNoStreamResponse, which the caller must resolve with diagnose.
 func outcomeOf(err error) sinks.Outcome {
 	if err == nil {
 		return sinks.Outcome{Verdict: sinks.Delivered}
@@ -86,12 +86,12 @@ func outcomeOf(err error) sinks.Outcome {
 		return sinks.Outcome{}
 	}
 	o := sinks.Outcome{Verdict: sinks.Retry, Reason: sinks.CleanReason(err.Error())}
-	_, badFiles := errors.AsType[*setup.Unfit](err)
+	_, badFiles := errors.AsType[*setup.ConfigError](err)
 	switch api, ok := errors.AsType[*jetstream.APIError](err); {
 	case ok:
 		o.Status = api.Code
 		o.Verdict = verdictOf(api)
-	case badFiles, refusesLogin(err), errors.Is(err, nats.ErrPermissionViolation), errors.Is(err,
+	case badFiles, isAuthError(err), errors.Is(err, nats.ErrPermissionViolation), errors.Is(err,
 		nats.ErrSecureConnRequired),
 		errors.Is(err, nats.ErrSecureConnWanted), errors.Is(err, nats.ErrHeadersNotSupported), errors.Is(err,
 			jetstream.ErrInvalidJSAck):
@@ -104,13 +104,13 @@ func outcomeOf(err error) sinks.Outcome {
 	return o
 }
 
-// verdictOf returns what an error of the stream means.
+// verdictOf classifies a JetStream API error.
 func verdictOf(e *jetstream.APIError) sinks.Verdict {
 	switch e.ErrorCode {
 	case jetstream.JSErrCodeStreamMessageExceedsMaximum, codeHeaderTooLarge:
 		return sinks.Reject
 	case codeAccountResource:
-		return sinks.Retry // a full account: what it holds may be consumed or grow old
+		return sinks.Retry // the account is full until messages are consumed or expire
 	case jetstream.JSErrCodeJetStreamNotEnabled, jetstream.JSErrCodeJetStreamNotEnabledForAccount:
 		return sinks.Hold
 	}
@@ -119,13 +119,13 @@ func verdictOf(e *jetstream.APIError) sinks.Verdict {
 		return sinks.Retry
 	}
 	if e.Code/100 == 4 {
-		return sinks.Hold // no record is at fault for its own sake but by its size
+		return sinks.Hold // a record can only be at fault because of its size
 	}
 	return sinks.Retry
 }
 
-// refusesLogin tells whether the server does not let this user in, or not any more.
-func refusesLogin(err error) bool {
+// isAuthError reports whether the credentials were rejected, have expired or were revoked.
+func isAuthError(err error) bool {
 	for _, one := range []error{
 		nats.ErrAuthorization, nats.ErrAuthExpired, nats.ErrAuthRevoked,
 		nats.ErrAccountAuthExpired,

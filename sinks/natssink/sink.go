@@ -19,55 +19,55 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// Built tells whether this build has the sink.
+// Built reports whether this build includes the sink.
 const Built = true
 
 const (
-	// stallWait is how long a publish waits for room under MaxPending before it looks whether it
-	// still may.
+	// stallWait is how often a publish that is blocked by MaxPending checks for cancellation.
 	stallWait = 100 * time.Millisecond
-	// askTimeout bounds the question whether a stream takes the subject.
-	askTimeout = 2 * time.Second
+	// lookupTimeout bounds the stream lookup in diagnose.
+	lookupTimeout = 2 * time.Second
 )
 
 var (
-	errNoAck = errors.New("natssink: not every ack came in time")
-	errLost  = errors.New("natssink: the connection was lost")
+	errAckTimeout = errors.New("natssink: timed out waiting for acks")
+	errLost       = errors.New("natssink: the connection was lost")
 )
 
-// Sink is the NATS sink. It is safe for use by several goroutines.
+// Sink is the NATS sink. It is safe for concurrent use.
 type Sink struct {
 	opts Options
 	host string
-	// publishing are the client's options of each message: the drain alone tries again.
-	publishing []jetstream.PublishOpt
-	ctx        context.Context // ends with Close
-	stop       context.CancelFunc
-	wg         sync.WaitGroup // dials; raised under mu, and not once ctx has ended
-	// acked tells that a stream has acked something since the start.
+	// publishOpts apply to every message. They disable the client's retries, because the drain
+	// retries.
+	publishOpts []jetstream.PublishOpt
+	ctx         context.Context // canceled by Close
+	stop        context.CancelFunc
+	wg          sync.WaitGroup // running dials; incremented under mu, and only before ctx is canceled
+	// acked is set once any record has been acked.
 	acked atomic.Bool
 
 	mu      sync.Mutex
-	current *dial // the newest; guarded by mu
+	current *dial // the most recent one; guarded by mu
 }
 
 var _ sinks.Sink = (*Sink)(nil)
 
-// New checks o and the files that it names, and returns the sink. No connection is made. Every
-// fault of o is in the error, each named by its configuration key.
+// New validates o and the files it names, and returns the sink without connecting. The error lists
+// every invalid option by its configuration key.
 func New(o Options) (*Sink, error) {
 	o, err := resolve(o)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := o.login(); err != nil {
+	if _, err := o.authOptions(); err != nil {
 		return nil, err
 	}
 	host, err := hostToken()
 	if err != nil && strings.Contains(o.Subject, "{host}") {
-		return nil, fmt.Errorf("sink.nats.subject: the name of this machine: %w", err)
+		return nil, fmt.Errorf("sink.nats.subject: get host name: %w", err)
 	}
-	s := &Sink{opts: o, host: host, publishing: []jetstream.PublishOpt{
+	s := &Sink{opts: o, host: host, publishOpts: []jetstream.PublishOpt{
 		jetstream.WithRetryAttempts(0),
 		jetstream.WithStallWait(stallWait),
 	}}
@@ -75,19 +75,19 @@ func New(o Options) (*Sink, error) {
 	return s, nil
 }
 
-// Close ends the connection; a Deliver that is under way then returns Retry. It may be called
-// again.
+// Close closes the connection, so a Deliver in progress returns Retry. It may be called more than
+// once.
 func (s *Sink) Close() error {
 	s.mu.Lock()
-	s.stop() // no dial begins after this
+	s.stop() // prevents new dials
 	s.mu.Unlock()
 	s.wg.Wait()
 	s.mu.Lock()
 	d := s.current
 	s.mu.Unlock()
-	if d != nil && d.link != nil {
-		d.link.cut() // a write that blocks would keep the next call waiting
-		d.link.conn.Close()
+	if d != nil && d.connection != nil {
+		d.connection.abort() // otherwise a blocked write would block conn.Close
+		d.connection.conn.Close()
 	}
 	return nil
 }
@@ -97,38 +97,37 @@ func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	if len(b.Records) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, s.opts.AckTimeout, errNoAck)
+	ctx, cancel := context.WithTimeoutCause(ctx, s.opts.AckTimeout, errAckTimeout)
 	defer cancel()
-	l, err := s.connect(ctx)
+	c, err := s.connect(ctx)
 	if err != nil {
 		return sinks.Same(len(b.Records), outcomeOf(err))
 	}
-	// After the end of ctx nothing is known of what is under way, and the connection may be what is
-	// stuck: it is given up, which also ends a write that blocks and frees all that waits for an
-	// ack.
-	defer context.AfterFunc(ctx, l.cut)()
+	// Once ctx is canceled, the state of the messages in flight is unknown, and the connection
+	// itself may be stuck. Aborting it interrupts blocked writes and releases all pending acks.
+	defer context.AfterFunc(ctx, c.abort)()
 	subject := s.opts.subject(b.Shard, s.host)
 	futures := make([]jetstream.PubAckFuture, len(b.Records))
 	out := make([]sinks.Outcome, len(b.Records))
 	for i := range b.Records {
-		if futures[i], err = s.publish(ctx, l, subject, &b.Records[i]); err != nil {
-			out[i] = outcomeOf(l.why(ctx, err))
+		if futures[i], err = s.publish(ctx, c, subject, &b.Records[i]); err != nil {
+			out[i] = outcomeOf(c.rootCause(ctx, err))
 		}
 	}
-	unanswered := false
+	noResponders := false
 	for i, f := range futures {
 		if f == nil {
 			continue
 		}
-		err := l.await(ctx, f)
-		unanswered = unanswered || errors.Is(err, jetstream.ErrNoStreamResponse)
+		err := c.await(ctx, f)
+		noResponders = noResponders || errors.Is(err, jetstream.ErrNoStreamResponse)
 		if err == nil && !s.acked.Load() {
 			s.acked.Store(true)
 		}
 		out[i] = outcomeOf(err)
 	}
-	if unanswered {
-		o := l.ask(ctx, subject, s.acked.Load())
+	if noResponders {
+		o := c.diagnose(ctx, subject, s.acked.Load())
 		for i := range out {
 			if out[i].Verdict == sinks.Invalid {
 				out[i] = o
@@ -138,7 +137,7 @@ func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	return out
 }
 
-// message returns r as NATS has it. It shares the payload.
+// message converts r to a NATS message without copying the payload.
 func (s *Sink) message(subject string, r *record.Record) *nats.Msg {
 	m := &nats.Msg{Subject: subject, Data: r.Payload, Header: nats.Header{
 		jetstream.MsgIDHeader: {r.ID.String()},
@@ -150,21 +149,23 @@ func (s *Sink) message(subject string, r *record.Record) *nats.Msg {
 	return m
 }
 
-// publish sends one record, when there is room for one more that waits for its ack.
-func (s *Sink) publish(ctx context.Context, l *link, subject string, r *record.Record) (jetstream.PubAckFuture, error) {
+// publish sends one record. It blocks while MaxPending records are unacked.
+func (s *Sink) publish(
+	ctx context.Context, c *connection, subject string, r *record.Record,
+) (jetstream.PubAckFuture, error) {
 	m := s.message(subject, r)
 	for {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
-		f, err := l.js.PublishMsgAsync(m, s.publishing...)
-		if !errors.Is(err, jetstream.ErrTooManyStalledMsgs) || l.lost() {
+		f, err := c.js.PublishMsgAsync(m, s.publishOpts...)
+		if !errors.Is(err, jetstream.ErrTooManyStalledMsgs) || c.lost() {
 			return f, err
 		}
 	}
 }
 
-// hostToken returns the machine's name as one token of a subject.
+// hostToken returns the host name as a single subject token.
 func hostToken() (string, error) {
 	name, err := os.Hostname()
 	if err != nil {

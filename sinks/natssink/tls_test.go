@@ -20,7 +20,7 @@ func TestTLS(t *testing.T) {
 	ca, cert, key := ours.Files(t, "server")
 	otherCA, otherCert, otherKey := other.Files(t, "stranger")
 	for _, tc := range []struct {
-		name, server string // what the server's tls block has besides its files
+		name, server string // server: extra settings for its tls block
 		scheme       string
 		opts         Options
 		want         sinks.Verdict
@@ -41,7 +41,7 @@ func TestTLS(t *testing.T) {
 		},
 		{"no client certificate", "verify: true", "tls://", Options{CAFile: ca}, sinks.Retry, "tls"},
 		{
-			"client certificate of a stranger", "verify: true", "tls://",
+			"untrusted client certificate", "verify: true", "tls://",
 			Options{CAFile: ca, CertFile: otherCert, KeyFile: otherKey},
 			sinks.Retry, "tls",
 		},
@@ -72,13 +72,13 @@ func TestTLS(t *testing.T) {
 	}
 }
 
-// TestFilesMustBeThere: a sink whose files are missing, or hold something else, is not made.
-func TestFilesMustBeThere(t *testing.T) {
+// Files with invalid contents are refused too.
+func TestNewFailsOnMissingFiles(t *testing.T) {
 	text := sinktest.File(t, "nothing of the kind")
 	for key, o := range map[string]Options{
 		"credentials_file: nkeys": {CredentialsFile: text}, "nkey_file: nkeys": {NkeyFile: text},
-		"ca_file: holds no certificate": {CAFile: text},
-		"ca_file":                       {CAFile: "none"}, "cert_file": {
+		"ca_file: contains no certificate": {CAFile: text},
+		"ca_file":                          {CAFile: "none"}, "cert_file": {
 			CertFile: "none",
 			KeyFile:  "none",
 		}, "credentials_file": {CredentialsFile: "none"},

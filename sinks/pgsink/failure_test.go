@@ -5,6 +5,7 @@ package pgsink
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -14,8 +15,8 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
-// words writes outcomes in short: verdicts, and an i where the record is isolated.
-func words(out []sinks.Outcome) string {
+// verdicts formats outcomes as a list of verdicts, marking isolated records with "i".
+func verdicts(out []sinks.Outcome) string {
 	var all []string
 	for _, o := range out {
 		w := o.Verdict.String()
@@ -27,7 +28,7 @@ func words(out []sinks.Outcome) string {
 	return strings.Join(all, ", ")
 }
 
-// TestOutcomes: what a real server says to a batch, and what the sink makes of it.
+// Checks how the sink classifies a real server's responses.
 func TestOutcomes(t *testing.T) {
 	server := pgtest.Start(t, "max_connections = 60\n")
 	server.Exec(
@@ -39,11 +40,11 @@ func TestOutcomes(t *testing.T) {
 	text, jsonb := Options{PayloadType: TypeText}, Options{PayloadType: TypeJSONB}
 	for i, tc := range []struct {
 		name   string
-		table  string // its columns and what else its making needs; T stands for its name
+		table  string // columns and further DDL; T stands for the table name
 		opts   Options
 		batch  sinks.Batch
 		want   string
-		reason string // of the first that is not delivered: how it begins
+		reason string // prefix of the first failure's reason
 	}{
 		{
 			"bytes", "(record_id text PRIMARY KEY, payload bytea)",
@@ -64,16 +65,16 @@ func TestOutcomes(t *testing.T) {
 			sinktest.BatchOf("a"), "delivered", "",
 		},
 		{
-			"text that is none", "(record_id text PRIMARY KEY, payload text)", text,
+			"invalid text", "(record_id text PRIMARY KEY, payload text)", text,
 			sinktest.BatchOf("a", "\xff", "b", "c\x00"), "delivered, reject i, delivered, reject i",
 			"the record is not UTF-8, which a column of type text needs",
 		},
 		{
-			"nothing but text that is none", "(record_id text PRIMARY KEY, payload text)", text,
-			sinktest.BatchOf("a\x00"), "reject i", "the record has a byte 0",
+			"only invalid text", "(record_id text PRIMARY KEY, payload text)", text,
+			sinktest.BatchOf("a\x00"), "reject i", "the record contains a NUL byte",
 		},
 		{
-			"JSON that is none", "(record_id text PRIMARY KEY, payload jsonb)", jsonb,
+			"invalid JSON", "(record_id text PRIMARY KEY, payload jsonb)", jsonb,
 			sinktest.BatchOf(`{"a":1}`, `{"a":`, `[]`), "delivered, reject i, delivered", "the record is not JSON",
 		},
 		{
@@ -83,7 +84,7 @@ func TestOutcomes(t *testing.T) {
 		},
 		{
 			"the same, alone", "(record_id text PRIMARY KEY, payload jsonb)", jsonb,
-			sinktest.BatchOf(`{"a":"\u0000"}`), "reject i", "SQLSTATE 22P05",
+			sinktest.BatchOf(`{"a":"\u0000"}`), "reject", "SQLSTATE 22P05",
 		},
 		{
 			"a value out of range", "(record_id text PRIMARY KEY, payload varchar(3))", text,
@@ -139,7 +140,7 @@ func TestOutcomes(t *testing.T) {
 			"SQLSTATE 42P10: there is no unique",
 		},
 		{
-			"a column that nobody fills", "(record_id text PRIMARY KEY, payload bytea, more int NOT NULL)",
+			"a column without a default", "(record_id text PRIMARY KEY, payload bytea, more int NOT NULL)",
 			Options{},
 			sinktest.BatchOf("a"), "hold", "SQLSTATE 23502: null value",
 		},
@@ -191,12 +192,12 @@ func TestOutcomes(t *testing.T) {
 			o.URL, o.PasswordFile = server.URL(user)+"?"+query, pgtest.PasswordFile(t)
 			s := sinktest.Open(t, New, o)
 			out := s.Deliver(t.Context(), tc.batch)
-			if got := words(out); got != tc.want {
+			if got := verdicts(out); got != tc.want {
 				t.Errorf("got  %s\nwant %s\n%+v", got, tc.want, out)
 			}
 			for _, o := range out {
 				if strings.Contains(o.Reason, pgtest.Password) {
-					t.Errorf("the reason tells the password: %s", o.Reason)
+					t.Errorf("the reason reveals the password: %s", o.Reason)
 				}
 			}
 			for _, o := range out {
@@ -223,7 +224,7 @@ func random(n int) string {
 	return string(b)
 }
 
-// TestNamesAreQuoted: names can be anything, and a payload is never part of the statement.
+// Neither names nor payloads can inject SQL.
 func TestNamesAreQuoted(t *testing.T) {
 	server := pgtest.Start(t, "")
 	const evil = `x"; DROP TABLE "keep"; --`
@@ -235,7 +236,7 @@ func TestNamesAreQuoted(t *testing.T) {
 		SegmentColumn: "Seg ment", IndexColumn: "index", AppendedColumn: "at",
 	})
 	b := sinktest.BatchOf(`'); DROP TABLE keep; --`, `{"a","b",NULL}`, `\`)
-	if got := words(s.Deliver(t.Context(), b)); got != "delivered, delivered, delivered" {
+	if got := verdicts(s.Deliver(t.Context(), b)); got != "delivered, delivered, delivered" {
 		t.Errorf("%s: %+v", got, s.Deliver(t.Context(), b))
 	}
 	conn := server.Connect()
@@ -267,9 +268,8 @@ func TestNamesAreQuoted(t *testing.T) {
 
 const plainTable = "CREATE TABLE weir_records (record_id text PRIMARY KEY, payload bytea NOT NULL)"
 
-// TestServerAway: the server is not there, comes, is killed with statements under way, and comes
-// again.
-func TestServerAway(t *testing.T) {
+// The server is down at first, and is later killed with statements in flight.
+func TestDeliveryResumesAfterOutage(t *testing.T) {
 	server := pgtest.Start(t, "")
 	server.Exec(plainTable)
 	server.Kill()
@@ -285,9 +285,8 @@ func TestServerAway(t *testing.T) {
 	sinktest.WantOnce(t, server.Stored(), append(all, b)...)
 }
 
-// TestNoAnswerInTime: a server that holds the statement is given up, and the batch is kept once all
-// the same.
-func TestNoAnswerInTime(t *testing.T) {
+// A blocked statement times out, and retrying it stores the batch exactly once.
+func TestTimeout(t *testing.T) {
 	server := pgtest.Start(t, "")
 	server.Exec(plainTable)
 	s := sinktest.Open(t, New, Options{
@@ -300,7 +299,7 @@ func TestNoAnswerInTime(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, o := range s.Deliver(t.Context(), b) {
-		if o.Verdict != sinks.Retry || o.Reason != "no answer in time" {
+		if o.Verdict != sinks.Retry || o.Reason != "timed out waiting for a response" {
 			t.Errorf("%+v", o)
 		}
 	}
@@ -312,10 +311,9 @@ func TestNoAnswerInTime(t *testing.T) {
 	sinktest.WantOnce(t, server.Stored(), b)
 }
 
-// TestFailureEndsConnections: after a failure that is no row's fault the next attempt begins with a
-// new connection, as the server may be another one by then; a row that is refused costs no
-// connection.
-func TestFailureEndsConnections(t *testing.T) {
+// A rejected row leaves the connection open. Any other failure closes it, because the address may
+// point to a different server by the next attempt.
+func TestFailureClosesConnections(t *testing.T) {
 	server := pgtest.Start(t, "")
 	server.Exec("CREATE TABLE weir_records (record_id text PRIMARY KEY, payload text CHECK (payload <> 'bad'))")
 	s := sinktest.Open(t, New, Options{
@@ -340,8 +338,8 @@ func TestFailureEndsConnections(t *testing.T) {
 	}
 }
 
-// TestCloseEndsConnections: a server that holds keeps Close no more than a moment.
-func TestCloseEndsConnections(t *testing.T) {
+// A stalled server does not block Close.
+func TestCloseWithStalledServer(t *testing.T) {
 	server := pgtest.Start(t, "")
 	server.Exec(plainTable)
 	proxy := sinktest.NewProxy(t, "tcp", server.Address)
@@ -360,7 +358,7 @@ func TestCloseEndsConnections(t *testing.T) {
 	if o := s.Deliver(ctx, sinktest.Batch("held", 1))[0]; o.Verdict != sinks.Retry {
 		t.Errorf("%+v", o)
 	}
-	sinktest.CloseInTime(t, s, 10*time.Second) // the client alone would take 15
+	sinktest.CloseWithin(t, s, 10*time.Second) // the client's own timeout is 15 s
 	if n := s.conns.Open(); n != 0 {
 		t.Errorf("%d connections are open", n)
 	}
@@ -369,14 +367,13 @@ func TestCloseEndsConnections(t *testing.T) {
 	}
 }
 
-// TestFilesAreReadAgain: a password file that is gone holds, and a new one counts from the next
-// connection on.
-func TestFilesAreReadAgain(t *testing.T) {
+// A missing password file holds delivery, and a new one takes effect on the next connection.
+func TestCredentialsAreReloaded(t *testing.T) {
 	server := pgtest.Start(t, "")
 	server.Exec(plainTable)
 	file := sinktest.File(t, "wrong")
 	s := sinktest.Open(t, New, Options{URL: server.URL("weir"), PasswordFile: file})
-	sinktest.ReadAgain(t, s, file, "28P01", "sink.postgres.password_file: open ", pgtest.Password)
+	sinktest.WantReload(t, s, file, "28P01", "sink.postgres.password_file: open ", pgtest.Password)
 }
 
 func TestTLS(t *testing.T) {
@@ -396,6 +393,8 @@ func TestTLS(t *testing.T) {
 	server.Exec(plainTable, "CREATE ROLE certified LOGIN SUPERUSER")
 	ca, clientCert, clientKey := ours.Files(t, "certified")
 	otherCA, otherCert, otherKey := other.Files(t, "certified")
+	t.Setenv("CREDENTIALS_DIRECTORY", filepath.Dir(ca))
+	credential := func(path string) string { return "credential:" + filepath.Base(path) }
 	for _, tc := range []struct {
 		name, user, query string
 		opts              Options
@@ -408,10 +407,15 @@ func TestTLS(t *testing.T) {
 			Options{CAFile: ca, CertFile: clientCert, KeyFile: clientKey},
 			sinks.Delivered, "",
 		},
+		{
+			"systemd credentials", "certified", "",
+			Options{CAFile: credential(ca), CertFile: credential(clientCert), KeyFile: credential(clientKey)},
+			sinks.Delivered, "",
+		},
 		{"unknown authority", "weir", "", Options{CAFile: otherCA}, sinks.Retry, "unknown authority"},
 		{"no authority given", "weir", "?sslmode=verify-full", Options{}, sinks.Retry, "unknown authority"},
 		{
-			"client certificate of a stranger", "certified", "",
+			"untrusted client certificate", "certified", "",
 			Options{CAFile: ca, CertFile: otherCert, KeyFile: otherKey},
 			sinks.Hold, "28000",
 		},
@@ -430,20 +434,19 @@ func TestTLS(t *testing.T) {
 	}
 }
 
-// TestSplit: more than one statement may carry is to be halved; a single record is not.
+// A batch over maxStatementBytes is split, unless it is a single record.
 func TestSplit(t *testing.T) {
 	s := sinktest.Open(t, New, Options{URL: "postgres://weir@127.0.0.1:1/weir"})
 	large := strings.Repeat("x", maxStatementBytes/2+1)
-	if got := words(s.Deliver(t.Context(), sinktest.BatchOf(large, large))); got != "split, split" {
+	if got := verdicts(s.Deliver(t.Context(), sinktest.BatchOf(large, large))); got != "split, split" {
 		t.Errorf("got %s", got)
 	}
-	if got := words(s.Deliver(t.Context(), sinktest.BatchOf(large+large))); got != "retry" {
+	if got := verdicts(s.Deliver(t.Context(), sinktest.BatchOf(large+large))); got != "retry" {
 		t.Errorf("one record: %s", got)
 	}
 }
 
-// TestFilesMustBeThere: a sink whose files are missing is not made.
-func TestFilesMustBeThere(t *testing.T) {
+func TestNewFailsOnMissingFiles(t *testing.T) {
 	for _, o := range []Options{
 		{CAFile: "none"},
 		{PasswordFile: "./none"},

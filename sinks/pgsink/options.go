@@ -1,21 +1,21 @@
-// Package pgsink delivers records to a table of PostgreSQL: one INSERT a batch, one row a record,
-// with the record's id under a unique constraint, so that a repeat changes nothing (ON CONFLICT DO
-// NOTHING). A record is delivered when the server has said that the statement is committed: see
-// docs/sinks/postgres.md.
+// Package pgsink delivers records to a PostgreSQL table, with one INSERT per batch and one row per
+// record. A unique constraint on the record id makes redelivery a no-op (ON CONFLICT DO NOTHING). A
+// record is delivered when the server reports the commit. See docs/sinks/postgres.md.
 //
-// The whole statement is committed or nothing of it. What becomes of a batch, by SQLSTATE:
+// Each statement is atomic. The outcomes, by SQLSTATE, are:
 //
-//	committed, also where rows were there already                                delivered
-//	no server, a lost connection, no answer in time, TLS, DNS                    retry
-//	08, 25, 40, 53, 55, 57, 58, XX and what is not below                         retry
-//	28 login, 3D database, 3F schema, 42 table, column, type, permission, 0A     hold
-//	23502 a column without a default that the sink does not fill                 hold
-//	23514 of no constraint: no partition for the row                             hold
-//	22 data, 23 any other constraint, 44 view, 54 too large, P0 raised           reject: drain looks for the row
-//	not UTF-8, a NUL, or not JSON where the payload is text or jsonb             reject, isolated, and not sent
-//	more than 256 MiB at once                                                    split
+//	committed, even if some rows already existed                     delivered
+//	server down, connection lost, timeout, TLS or DNS error          retry
+//	08, 25, 40, 53, 55, 57, 58, XX and any unlisted class            retry
+//	28 login, 3D database, 3F schema, 0A unsupported                 hold
+//	42 table, column, type, permission                               hold
+//	23502 a column that the sink does not write has no default       hold
+//	23514 without a constraint name: no partition for the row        hold
+//	22 data, 23 other constraints, 44 view, 54 too large, P0 raised  reject: drain finds the row
+//	invalid UTF-8, NUL or invalid JSON for type text or jsonb        reject, isolated, not sent
+//	batch larger than 256 MiB                                        split
 //
-// A build with the tag nopostgres has no client of PostgreSQL, and New of it returns an error.
+// The nopostgres build tag excludes the PostgreSQL client; New then returns an error.
 package pgsink
 
 import (
@@ -27,21 +27,21 @@ import (
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
-// The values of Options.PayloadType and, the first two, of Options.IDType.
+// The values of Options.PayloadType. Options.IDType accepts the first two.
 const (
 	TypeBytea = "bytea"
 	TypeText  = "text"
 	TypeJSONB = "jsonb"
 )
 
-// maxNameBytes is what PostgreSQL keeps of a name.
+// maxNameBytes is the length at which PostgreSQL truncates identifiers.
 const maxNameBytes = 63
 
-// section is the one of the configuration file.
+// section is the sink's section in the configuration file.
 const section = "sink.postgres"
 
-// Options says where and how to deliver. Only URL is required. Zero fields get their defaults;
-// Declare describes each field.
+// Options configures the sink. Only URL is required. Zero fields get their defaults; Declare
+// describes each field.
 type Options struct {
 	URL                       string
 	PasswordFile, PasswordEnv string
@@ -64,35 +64,34 @@ type Options struct {
 // Declare declares the settings of the section [sink.postgres].
 func (o *Options) Declare(s *setting.Section) {
 	s.Reloadable()
-	s.Text("url", &o.URL, "", "postgres://user@host:port/database?sslmode=verify-full, as libpq takes it, without a "+
+	s.Text("url", &o.URL, "", "postgres://user@host:port/database?sslmode=verify-full, in libpq's format, without a "+
 		"password. Required.").Address()
 	setup.DeclareSecret(s, "password", "the password", &o.PasswordFile, &o.PasswordEnv)
 	s.Text("cert_file", &o.CertFile, "", "Client certificate, PEM.")
 	s.Text("key_file", &o.KeyFile, "", "Key of the client certificate, PEM.")
-	s.Text("ca_file", &o.CAFile, "", "Certificate authorities to trust, PEM. It makes sslmode verify-full "+
-		"unless the address has another.")
+	s.Text("ca_file", &o.CAFile, "",
+		"Certificate authorities to trust, PEM. Implies sslmode=verify-full unless the URL sets sslmode.")
 	s.Text("table", &o.Table, "weir_records", "The table, as name or schema.name.")
 	s.Text("id_column", &o.IDColumn, "record_id", "Column for the record's id. It needs a unique "+
 		"constraint of its own.")
-	s.Choice("id_type", &o.IDType, "Type of the id: text (sha256: "+
-		"and 64 digits) or bytea (32 bytes).", TypeText, TypeBytea)
-	s.Text("payload_column", &o.PayloadColumn, "payload", "Column for the record.")
-	s.Choice("payload_type", &o.PayloadType, "Type of the record: bytea, text or jsonb. A record that "+
-		"does not have the type becomes a dead letter.", TypeBytea, TypeText, TypeJSONB)
-	s.Text("segment_column", &o.SegmentColumn, "", "Column, of type text, for the segment of weir's log. "+
-		"Empty: none.")
-	s.Text("index_column", &o.IndexColumn, "", "Column, of type bigint, for the number in the segment. Empty: none.")
-	s.Text("appended_column", &o.AppendedColumn, "", "Column, of type timestamptz, for the time at which "+
-		"weir stored the record. Empty: none.")
-	s.Int("connections", &o.Connections, 4, "Connections at once.").Between(1, 64)
-	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second, "Time for connect and login at each host.")
-	s.Time("timeout", &o.Timeout, 30*time.Second, "Time for one batch, including connecting.")
+	s.Choice("id_type", &o.IDType,
+		"Type of the id: text (sha256: and 64 hex digits) or bytea (32 bytes).", TypeText, TypeBytea)
+	s.Text("payload_column", &o.PayloadColumn, "payload", "Column for the payload.")
+	s.Choice("payload_type", &o.PayloadType, "Type of the payload: bytea, text or jsonb. A record that is invalid "+
+		"for the type becomes a dead letter.", TypeBytea, TypeText, TypeJSONB)
+	s.Text("segment_column", &o.SegmentColumn, "", "Text column for the record's log segment. Empty: none.")
+	s.Text("index_column", &o.IndexColumn, "", "Bigint column for the record's index in its segment. Empty: none.")
+	s.Text("appended_column", &o.AppendedColumn, "",
+		"Column of type timestamptz for the time weir stored the record. Empty: none.")
+	s.Int("connections", &o.Connections, 4, "Maximum open connections.").Between(1, 64)
+	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second, "Timeout for connecting and logging in, per host.")
+	s.Time("timeout", &o.Timeout, 30*time.Second, "Timeout for one batch, including connecting.")
 }
 
-// Target returns where records go, without secrets.
+// Target describes the destination, without secrets.
 func (o *Options) Target() string { return setting.SafeAddress(o.URL) + " " + o.Table }
 
-// Check returns all faults of the options, joined, without reading a file or opening a connection.
+// Check validates the options and returns all errors, joined. It does no I/O.
 func (o Options) Check() error {
 	_, err := resolve(o)
 	return err
@@ -102,7 +101,7 @@ func (o *Options) password() setup.Secret {
 	return setup.Secret{File: o.PasswordFile, Env: o.PasswordEnv}
 }
 
-// resolve fills the defaults of o and checks it.
+// resolve applies defaults to o and validates it.
 func resolve(o Options) (Options, error) {
 	f := setting.Complete(section, &o)
 	o.checkURL(f)
@@ -115,7 +114,7 @@ func resolve(o Options) (Options, error) {
 	return o, f.Err()
 }
 
-// checkURL never repeats the address, as it may hold a password.
+// checkURL never quotes the URL in an error, because it may contain a password.
 func (o *Options) checkURL(f *setting.Faults) {
 	if o.URL == "" {
 		f.Add("url", "is required")
@@ -127,27 +126,27 @@ func (o *Options) checkURL(f *setting.Faults) {
 		return
 	}
 	if u.Scheme != "postgres" && u.Scheme != "postgresql" {
-		f.Add("url", "begins with neither postgres:// nor postgresql://")
+		f.Add("url", "must start with postgres:// or postgresql://")
 	}
 	if u.Fragment != "" {
 		f.Add("url", "has a fragment (#)")
 	}
 	_, inUser := u.User.Password()
 	if inUser || u.Query().Has("password") || u.Query().Has("sslpassword") {
-		f.Add("url", "holds a password: use sink.postgres.password_file")
+		f.Add("url", "contains a password: use sink.postgres.password_file")
 	}
 	for key, own := range map[string]string{
 		"sslrootcert": "ca_file", "sslcert": "cert_file", "sslkey": "key_file",
 		"connect_timeout": "connect_timeout",
 	} {
 		if u.Query().Has(key) {
-			f.Add("url", "holds %s: use sink.postgres.%s", key, own)
+			f.Add("url", "contains %s: use sink.postgres.%s", key, own)
 		}
 	}
 }
 
-// parseURL parses a URL that may have several hosts, with commas between them, which net/url reads
-// in some cases only.
+// parseURL parses a URL that may list several comma-separated hosts, which net/url does not always
+// accept. It keeps only the first host.
 func parseURL(text string) (*url.URL, error) {
 	scheme, rest, ok := strings.Cut(text, "://")
 	if !ok {

@@ -17,27 +17,27 @@ func TestOptionsCheck(t *testing.T) {
 	if err := (Options{URL: "postgres://weir@/records?host=/run/postgresql"}).Check(); err != nil {
 		t.Errorf("a Unix socket: %v", err)
 	}
-	sinktest.Faults(t, good, map[string]struct {
+	sinktest.WantCheckErrors(t, good, map[string]struct {
 		Change func(o *Options)
 		Want   string
 	}{
 		"no url": {func(o *Options) { o.URL = "" }, "sink.postgres.url: is required"},
 		"scheme": {
 			func(o *Options) { o.URL = "mysql://a" },
-			"sink.postgres.url: begins with neither postgres:// nor postgresql://",
+			"sink.postgres.url: must start with postgres:// or postgresql://",
 		},
 		"keyword form": {
 			func(o *Options) { o.URL = "host=a password=b" },
-			"sink.postgres.url: begins with neither postgres:// nor postgresql://",
+			"sink.postgres.url: must start with postgres:// or postgresql://",
 		},
 		"not a url": {func(o *Options) { o.URL = "postgres://[" }, "sink.postgres.url: is not a URL"},
 		"password": {
 			func(o *Options) { o.URL = "postgres://u:p4ss@a,b/d" },
-			"sink.postgres.url: holds a password: use sink.postgres.password_file",
+			"sink.postgres.url: contains a password: use sink.postgres.password_file",
 		},
 		"password in query": {
 			func(o *Options) { o.URL = "postgres://u@a/d?password=p4ss" },
-			"sink.postgres.url: holds a password: use sink.postgres.password_file",
+			"sink.postgres.url: contains a password: use sink.postgres.password_file",
 		},
 		"fragment": {
 			func(o *Options) { o.URL = "postgres://u@a/d#x" },
@@ -45,11 +45,11 @@ func TestOptionsCheck(t *testing.T) {
 		},
 		"certificate": {
 			func(o *Options) { o.URL = "postgres://u@a/d?sslcert=f" },
-			"sink.postgres.url: holds sslcert: use sink.postgres.cert_file",
+			"sink.postgres.url: contains sslcert: use sink.postgres.cert_file",
 		},
 		"two passwords": {
 			func(o *Options) { o.PasswordFile = "f" },
-			"sink.postgres.password_file: is set, and password_env too: use one",
+			"sink.postgres.password_file: cannot be combined with password_env",
 		},
 		"empty variable": {
 			func(o *Options) { o.PasswordEnv = "PGSINK_TEST_UNSET" },
@@ -57,7 +57,7 @@ func TestOptionsCheck(t *testing.T) {
 		},
 		"key without cert": {
 			func(o *Options) { o.KeyFile = "f" },
-			"sink.postgres.cert_file: needs key_file, and the other way round",
+			"sink.postgres.cert_file: must be set together with key_file",
 		},
 		"table": {
 			func(o *Options) { o.Table = "a.b.c" },
@@ -77,15 +77,15 @@ func TestOptionsCheck(t *testing.T) {
 		},
 		"a column twice": {
 			func(o *Options) { o.SegmentColumn = "payload" },
-			`sink.postgres.segment_column: "payload" is payload_column already`,
+			`sink.postgres.segment_column: "payload" is already used for payload_column`,
 		},
 		"id type": {
 			func(o *Options) { o.IDType = "uuid" },
-			`sink.postgres.id_type: "uuid" is none of text, bytea`,
+			`sink.postgres.id_type: "uuid" is not one of text, bytea`,
 		},
 		"payload type": {
 			func(o *Options) { o.PayloadType = "xml" },
-			`sink.postgres.payload_type: "xml" is none of bytea, text, jsonb`,
+			`sink.postgres.payload_type: "xml" is not one of bytea, text, jsonb`,
 		},
 		"connections": {
 			func(o *Options) { o.Connections = 65 },

@@ -15,48 +15,51 @@ import (
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
-// SQLSTATEs that differ from the others of their class.
+// SQLSTATEs that are handled differently from the rest of their class.
 const (
 	notNullViolation = "23502"
 	checkViolation   = "23514"
 )
 
-// login reads the files and returns the client's configuration for one connection.
-func (s *Sink) login() (*pgx.ConnConfig, error) {
+// connConfig reads the password and TLS files and returns the configuration for one connection.
+func (s *Sink) connConfig() (*pgx.ConnConfig, error) {
 	o := &s.opts
 	password, err := o.password().Read()
 	if err != nil {
-		return nil, &setup.Unfit{Section: section, Err: fmt.Errorf("password_file: %w", err)}
+		return nil, &setup.ConfigError{Section: section, Err: fmt.Errorf("password_file: %w", err)}
 	}
 	address, sep := o.URL, "?"
 	if strings.Contains(address, "?") {
 		sep = "&"
 	}
-	for _, p := range []struct{ key, value string }{
-		{"sslrootcert", o.CAFile},
-		{"sslcert", o.CertFile},
-		{"sslkey", o.KeyFile},
-		{"sslmode", o.mode()},
+	for _, p := range []struct{ setting, key, value string }{
+		{"ca_file", "sslrootcert", o.CAFile},
+		{"cert_file", "sslcert", o.CertFile},
+		{"key_file", "sslkey", o.KeyFile},
+		{"url", "sslmode", o.sslMode()},
 	} {
-		if p.value != "" {
-			address += sep + p.key + "=" + strings.ReplaceAll(url.QueryEscape(p.value), "+", "%20")
+		value, err := setup.Path(p.value)
+		if err != nil {
+			return nil, &setup.ConfigError{Section: section, Err: fmt.Errorf("%s: %w", p.setting, err)}
+		}
+		if value != "" {
+			address += sep + p.key + "=" + strings.ReplaceAll(url.QueryEscape(value), "+", "%20")
 			sep = "&"
 		}
 	}
 	config, err := pgx.ParseConfig(address)
 	if err != nil {
 		if e, ok := errors.AsType[*pgconn.ParseConfigError](err); ok && e.Unwrap() != nil {
-			err = e.Unwrap() // without the address
+			err = e.Unwrap() // omit the URL
 		}
-		return nil, &setup.Unfit{Section: section, Err: fmt.Errorf("url or TLS files: %w", err)}
+		return nil, &setup.ConfigError{Section: section, Err: fmt.Errorf("url or TLS files: %w", err)}
 	}
 	if o.password().Set() {
 		config.Password = password
 	}
 	config.ConnectTimeout = o.ConnectTimeout
 	config.DialFunc = s.conns.Dial
-	// Nothing of the statement stays with a connection of the server, so a pooler between them does
-	// no harm.
+	// This mode leaves no prepared statement on the server, so it works through connection poolers.
 	config.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe
 	if config.RuntimeParams["application_name"] == "" {
 		config.RuntimeParams["application_name"] = "weir"
@@ -64,39 +67,38 @@ func (s *Sink) login() (*pgx.ConnConfig, error) {
 	return config, nil
 }
 
-// mode is the sslmode that is added to the address: none where it has one, or where nothing asks
-// for TLS.
-func (o *Options) mode() string {
+// sslMode returns the sslmode to add to the URL, or "" if the URL has one or CAFile is not set.
+func (o *Options) sslMode() string {
 	if u, err := parseURL(o.URL); err != nil || o.CAFile == "" || u.Query().Has("sslmode") {
 		return ""
 	}
 	return "verify-full"
 }
 
-// outcomeOf returns what the end of a statement means for each of its rows.
+// outcomeOf maps a statement's result to the outcome of all its rows.
 func outcomeOf(err error) sinks.Outcome {
 	if err == nil {
 		return sinks.Outcome{Verdict: sinks.Delivered}
 	}
 	o := sinks.Outcome{Verdict: sinks.Retry, Reason: sinks.CleanReason(err.Error())}
-	if _, ok := errors.AsType[*setup.Unfit](err); ok {
+	if _, ok := errors.AsType[*setup.ConfigError](err); ok {
 		o.Verdict = sinks.Hold
 	} else if e, ok := errors.AsType[*pgconn.PgError](err); ok {
 		o.Verdict = verdictOf(e)
-		// The message alone: Detail of the error may have the row in it.
+		// Omit e.Detail, which may contain the row.
 		o.Reason = sinks.CleanReason("SQLSTATE " + e.Code + ": " + e.Message)
 	}
 	return o
 }
 
-// verdictOf is the table of the package comment.
+// verdictOf implements the table in the package comment.
 func verdictOf(e *pgconn.PgError) sinks.Verdict {
 	switch e.Code {
 	case notNullViolation:
-		return sinks.Hold // each record fills all columns of the sink
+		return sinks.Hold // the sink never writes NULL, so the schema is at fault
 	case checkViolation:
 		if e.ConstraintName == "" {
-			return sinks.Hold // no partition takes the row
+			return sinks.Hold // no partition for the row
 		}
 	}
 	switch e.Code[:min(2, len(e.Code))] {

@@ -16,15 +16,15 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// column is what the statement fills.
+// column is a table column that the sink writes.
 type column struct {
 	name string
-	kind string // of the parameter, which is an array of it
-	cast string // of each value to what the column has; empty for none
+	kind string // element type of the array parameter
+	cast string // cast to the column's type, or empty
 	args func(rs []record.Record) any
 }
 
-// columns returns what o wants to be filled, the id and the payload first.
+// columns returns the configured columns, starting with the id and the payload.
 func (o *Options) columns() []column {
 	id := column{name: o.IDColumn, kind: "text", args: func(rs []record.Record) any {
 		return each(rs, func(r *record.Record) string { return r.ID.String() })
@@ -72,9 +72,9 @@ func each[V any](rs []record.Record, value func(r *record.Record) V) []V {
 	return out
 }
 
-// statement is the one statement of the sink: it takes an array for each column, so that it is the
-// same for any number of rows. The conflict is named by its column: one on any other constraint
-// must not pass for a repeat.
+// statement returns the sink's INSERT. It takes one array per column, so its text does not depend
+// on the number of rows. ON CONFLICT names the id column so that a conflict on another constraint
+// is not mistaken for a duplicate.
 func statement(o *Options) string {
 	var names, from, values []string
 	for i, c := range o.columns() {
@@ -94,46 +94,46 @@ func statement(o *Options) string {
 // rows are the arguments of one statement.
 type rows struct {
 	n     int
-	bytes int // of their payloads
+	bytes int // total payload size
 	args  []any
 }
 
-// rows returns those of the records that the payload's type can hold, and puts a Reject into out
-// for each other one.
+// rows returns the statement arguments for the records that are valid for the payload type. It
+// stores a Reject in out for each other record.
 func (s *Sink) rows(records []record.Record, out []sinks.Outcome) rows {
 	var r rows
-	fit := records
+	valid := records
 	for i := range records {
-		fault := s.opts.unfit(records[i].Payload)
-		if fault == "" {
+		reason := s.opts.checkPayload(records[i].Payload)
+		if reason == "" {
 			r.bytes += len(records[i].Payload)
-			if len(fit) < len(records) {
-				fit = append(fit, records[i])
+			if len(valid) < len(records) {
+				valid = append(valid, records[i])
 			}
 			continue
 		}
-		out[i] = sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Reason: fault}
-		if len(fit) == len(records) {
-			fit = append(make([]record.Record, 0, len(records)-1), records[:i]...)
+		out[i] = sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Reason: reason}
+		if len(valid) == len(records) {
+			valid = append(make([]record.Record, 0, len(records)-1), records[:i]...)
 		}
 	}
-	r.n = len(fit)
+	r.n = len(valid)
 	for _, c := range s.opts.columns() {
-		r.args = append(r.args, c.args(fit))
+		r.args = append(r.args, c.args(valid))
 	}
 	return r
 }
 
-// unfit tells why a payload cannot be a value of the payload's type. Of JSON the server refuses
-// more, such as \u0000 in a string.
-func (o *Options) unfit(payload []byte) string {
+// checkPayload returns why payload is invalid for the payload type, or "" if it is valid. The
+// server is stricter about JSON: for example, it rejects \u0000 in a string.
+func (o *Options) checkPayload(payload []byte) string {
 	switch {
 	case o.PayloadType == TypeBytea:
 		return ""
 	case !utf8.Valid(payload):
 		return "the record is not UTF-8, which a column of type " + o.PayloadType + " needs"
 	case bytes.IndexByte(payload, 0) >= 0:
-		return "the record has a byte 0, which a column of type " + o.PayloadType + " cannot hold"
+		return "the record contains a NUL byte, which a column of type " + o.PayloadType + " cannot hold"
 	case o.PayloadType == TypeJSONB && !json.Valid(payload):
 		return "the record is not JSON"
 	}

@@ -14,27 +14,27 @@ import (
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
-// Built tells whether this build has the sink.
+// Built reports whether this build includes the sink.
 const Built = true
 
 const (
-	// maxStatementBytes is the most payload that goes into one statement: the server has a limit of
-	// 1 GiB for a value, of which all payloads of a batch are one.
+	// maxStatementBytes bounds the payload bytes in one statement. A batch's payloads form a single
+	// array value, and the server limits a value to 1 GiB.
 	maxStatementBytes = 256 << 20
-	// goodbye bounds how long closing a connection may take.
-	goodbye = time.Second
+	// closeTimeout bounds the time to close a connection gracefully.
+	closeTimeout = time.Second
 )
 
-var errNoAnswer = errors.New("no answer in time")
+var errTimeout = errors.New("timed out waiting for a response")
 
-// Sink is the PostgreSQL sink. It is safe for use by several goroutines.
+// Sink is the PostgreSQL sink. It is safe for concurrent use.
 type Sink struct {
 	opts  Options
 	sql   string
 	conns *setup.Conns
-	slots chan struct{} // one for each connection in use
-	// statements, and ends of connections; from nought it is raised under mu, and not once closed
-	// is set
+	slots chan struct{} // semaphore for connections in use
+	// wg counts running statements and closing connections. Statements are added under mu, and only
+	// before closed is set.
 	wg sync.WaitGroup
 
 	mu     sync.Mutex
@@ -44,8 +44,8 @@ type Sink struct {
 
 var _ sinks.Sink = (*Sink)(nil)
 
-// New checks o and the files that it names, and returns the sink. No connection is made. Every
-// fault of o is in the error, each named by its configuration key.
+// New validates o and the files it names, and returns the sink without connecting. The error lists
+// every invalid option by its configuration key.
 func New(o Options) (*Sink, error) {
 	o, err := resolve(o)
 	if err != nil {
@@ -55,14 +55,14 @@ func New(o Options) (*Sink, error) {
 		opts: o, sql: statement(&o), conns: setup.NewConns(o.ConnectTimeout),
 		slots: make(chan struct{}, o.Connections),
 	}
-	if _, err := s.login(); err != nil {
+	if _, err := s.connConfig(); err != nil {
 		return nil, err
 	}
 	return s, nil
 }
 
-// Close ends every connection; a Deliver that is under way then returns Retry. It may be called
-// again.
+// Close closes every connection, so a Deliver in progress returns Retry. It may be called more than
+// once.
 func (s *Sink) Close() error {
 	s.mu.Lock()
 	s.closed = true
@@ -70,7 +70,7 @@ func (s *Sink) Close() error {
 	s.idle = nil
 	s.mu.Unlock()
 	for _, c := range idle {
-		s.end(context.Background(), c)
+		s.closeConn(context.Background(), c)
 	}
 	s.conns.Close()
 	s.wg.Wait()
@@ -84,11 +84,10 @@ func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	}
 	out := make([]sinks.Outcome, len(b.Records))
 	rows := s.rows(b.Records, out)
-	o := sinks.Outcome{Verdict: sinks.Split, Reason: "the batch has more than 256 MiB"}
+	o := sinks.Outcome{Verdict: sinks.Split, Reason: "the batch is larger than 256 MiB"}
 	if rows.bytes <= maxStatementBytes || rows.n == 1 {
 		o = outcomeOf(s.insert(ctx, rows))
 	}
-	o.Isolated = o.Verdict == sinks.Reject && rows.n == 1
 	for i := range out {
 		if out[i].Verdict == sinks.Invalid {
 			out[i] = o
@@ -97,16 +96,16 @@ func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	return out
 }
 
-// insert runs the statement for rows. nil says that it was committed.
+// insert runs the statement for rows and returns nil once it is committed.
 func (s *Sink) insert(parent context.Context, rows rows) error {
 	if rows.n == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeoutCause(parent, s.opts.Timeout, errNoAnswer)
+	ctx, cancel := context.WithTimeoutCause(parent, s.opts.Timeout, errTimeout)
 	defer cancel()
 	err := s.insertOn(ctx, rows)
 	if err != nil && ctx.Err() != nil {
-		return context.Cause(ctx) // what followed from it is in other words each time
+		return context.Cause(ctx) // the client's own error text varies
 	}
 	return err
 }
@@ -131,17 +130,17 @@ func (s *Sink) insertOn(ctx context.Context, rows rows) error {
 		return ctx.Err()
 	}
 	defer func() { <-s.slots }()
-	c, err := s.take(ctx)
+	c, err := s.acquire(ctx)
 	if err != nil {
 		return err
 	}
 	_, err = c.Exec(ctx, s.sql, rows.args...)
-	s.give(ctx, c, err)
+	s.release(ctx, c, err)
 	return err
 }
 
-// take returns a connection that is idle, or a new one.
-func (s *Sink) take(ctx context.Context) (*pgx.Conn, error) {
+// acquire returns an idle connection or opens a new one.
+func (s *Sink) acquire(ctx context.Context) (*pgx.Conn, error) {
 	s.mu.Lock()
 	if n := len(s.idle); n > 0 {
 		c := s.idle[n-1]
@@ -150,37 +149,37 @@ func (s *Sink) take(ctx context.Context) (*pgx.Conn, error) {
 		return c, nil
 	}
 	s.mu.Unlock()
-	config, err := s.login()
+	config, err := s.connConfig()
 	if err != nil {
 		return nil, err
 	}
 	return pgx.ConnectConfig(ctx, config)
 }
 
-// give takes a connection back after err. One that the server refused the rows on is as good as
-// before; after any other failure it is ended, with all that are idle, as they are likely to be of
-// a server that is gone, or of one that may not be written any more.
-func (s *Sink) give(ctx context.Context, c *pgx.Conn, err error) {
-	var ended []*pgx.Conn
+// release returns c to the pool if its statement succeeded or only a row was rejected. After any
+// other failure it closes c and all idle connections, because their server has probably gone down
+// or become read-only.
+func (s *Sink) release(ctx context.Context, c *pgx.Conn, err error) {
+	var discard []*pgx.Conn
 	s.mu.Lock()
 	if s.closed || c.IsClosed() || err != nil && outcomeOf(err).Verdict != sinks.Reject {
-		ended = append(s.idle, c)
+		discard = append(s.idle, c)
 		s.idle = nil
 	} else {
 		s.idle = append(s.idle, c)
 	}
 	s.mu.Unlock()
-	for _, c := range ended {
-		s.end(ctx, c)
+	for _, c := range discard {
+		s.closeConn(ctx, c)
 	}
 }
 
-// end closes a connection. What is left to do of it Close waits for.
-func (s *Sink) end(ctx context.Context, c *pgx.Conn) {
-	s.wg.Go(func() { // under a statement or in Close
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), goodbye)
+// closeConn closes c in the background. Close waits for it to finish.
+func (s *Sink) closeConn(ctx context.Context, c *pgx.Conn) {
+	s.wg.Go(func() { // the caller is a running statement or Close, so this cannot race with Wait
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 		defer cancel()
-		_ = c.Close(ctx) // it is given up: what it says no longer matters
+		_ = c.Close(ctx) // the connection is being discarded
 		<-c.PgConn().CleanupDone()
 	})
 }

@@ -36,14 +36,14 @@ func TestSuite(t *testing.T) {
 	}
 }
 
-// payloads returns what the table has, in the order in which it came.
+// payloads returns the table's payloads in insertion order.
 func payloads(t *testing.T, server *pgtest.Server, table, kind string) [][]byte {
 	t.Helper()
 	sql := "SELECT payload FROM " + table + " ORDER BY n"
 	switch kind {
 	case TypeText:
 		sql = "SELECT convert_to(payload, 'UTF8') FROM " + table + " ORDER BY n"
-	case TypeJSONB: // as sinktest writes its payloads
+	case TypeJSONB: // rebuild sinktest's formatting, which jsonb does not preserve
 		sql = `SELECT convert_to('{"batch":' || (payload->'batch')::text || ',"n":' || (payload->'n')::text || '}', 'UTF8') FROM ` + table + " ORDER BY n"
 	}
 	conn := server.Connect()

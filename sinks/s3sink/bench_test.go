@@ -25,14 +25,14 @@ func BenchmarkDeliver(b *testing.B) {
 		b.Run(o.Format+" "+o.Compression, func(b *testing.B) {
 			server := s3test.Start(b)
 			server.MakeBucket("records")
-			s := sinktest.Open(b, New, of(b, server, o))
+			s := sinktest.Open(b, New, optionsFor(b, server, o))
 			sinktest.Bench(b, s)
 		})
 	}
 }
 
-// BenchmarkFloor writes objects as large as those of BenchmarkDeliver in jsonl without compression,
-// with the client alone.
+// BenchmarkFloor is the baseline for BenchmarkDeliver with uncompressed jsonl: it writes objects of
+// the same size with the bare client.
 func BenchmarkFloor(b *testing.B) {
 	server := s3test.Start(b)
 	server.MakeBucket("records")

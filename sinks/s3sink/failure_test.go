@@ -25,8 +25,8 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
-// started returns a server with the bucket records.
-func started(t *testing.T, args ...string) *s3test.Server {
+// startServer starts a server with the bucket "records".
+func startServer(t *testing.T, args ...string) *s3test.Server {
 	t.Helper()
 	server := s3test.Start(t, args...)
 	server.MakeBucket("records")
@@ -42,7 +42,7 @@ func wantOutcome(t *testing.T, s *Sink, b sinks.Batch, want sinks.Verdict, reaso
 	}
 }
 
-// wantOnce checks that the bucket has each record of the batches once, and one object a batch.
+// wantOnce checks that the bucket has each record exactly once, in one object per batch.
 func wantOnce(t *testing.T, server *s3test.Server, batches ...sinks.Batch) {
 	t.Helper()
 	var got []sinktest.Stored
@@ -67,17 +67,17 @@ func random(n, bytes int) sinks.Batch {
 	return sinktest.BatchOf(payloads...)
 }
 
-// TestPartsOfTheServer: a real server takes an object in parts with each checksum, keeps it whole,
-// and nothing besides it.
-func TestPartsOfTheServer(t *testing.T) {
-	server := started(t)
+// A real server accepts a multipart upload with each checksum type, stores it intact, and is left
+// with no unfinished uploads.
+func TestMultipartWithRealServer(t *testing.T) {
+	server := startServer(t)
 	for _, sum := range []string{ChecksumCRC32, ChecksumSHA256, ChecksumNone} {
 		t.Run(sum, func(t *testing.T) {
-			s := sinktest.Open(t, New, of(t, server,
+			s := sinktest.Open(t, New, optionsFor(t, server,
 				Options{MultipartBytes: minMultipartBytes, Format: FormatLength, Prefix: sum + "/", Checksum: sum}))
 			b := random(12, 1<<20)
 			wantOutcome(t, s, b, sinks.Delivered, "")
-			wantOutcome(t, s, b, sinks.Delivered, "") // over itself
+			wantOutcome(t, s, b, sinks.Delivered, "") // overwrites the object
 			n := 0
 			for _, o := range server.Objects("records") {
 				if !strings.HasPrefix(o.Name, sum+"/") {
@@ -86,7 +86,7 @@ func TestPartsOfTheServer(t *testing.T) {
 				n++
 				for i, r := range s3test.Records(t, o) {
 					if !bytes.Equal([]byte(r.Payload), b.Records[i].Payload) {
-						t.Errorf("record %d is another one", i)
+						t.Errorf("record %d differs", i)
 					}
 				}
 			}
@@ -102,10 +102,9 @@ func TestPartsOfTheServer(t *testing.T) {
 	}
 }
 
-// TestRefusals: what the server holds against the options holds the batch, with words that tell
-// what to mend.
+// A configuration error reported by the server holds the batch, with a reason that identifies it.
 func TestRefusals(t *testing.T) {
-	server := started(t, "--iam-dir", t.TempDir())
+	server := startServer(t, "--iam-dir", t.TempDir())
 	const stranger = "str4nger-secret"
 	server.Admin("create-user", "--access", "STRANGER", "--secret", stranger, "--role", "user")
 	t.Setenv("S3SINK_TEST_SECRET", stranger)
@@ -125,7 +124,7 @@ func TestRefusals(t *testing.T) {
 		"region": {func(o *Options) { o.Region = "mars-1" }, "400 AuthorizationHeaderMalformed: "},
 	} {
 		t.Run(name, func(t *testing.T) {
-			o := of(t, server, Options{})
+			o := optionsFor(t, server, Options{})
 			tc.change(&o)
 			wantOutcome(t, sinktest.Open(t, New, o), sinktest.Batch("b", 2), sinks.Hold, tc.want)
 		})
@@ -135,20 +134,19 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// TestServerKilled: a server that dies under load loses nothing and gets nothing twice.
+// Killing the server under load causes no loss and no duplicates.
 func TestServerKilled(t *testing.T) {
-	server := started(t)
-	s := sinktest.Open(t, New, of(t, server, Options{}))
+	server := startServer(t)
+	s := sinktest.Open(t, New, optionsFor(t, server, Options{}))
 	all := sinktest.UnderKills(t, s, 4, server.Kill, server.Run)
 	server.AwaitReady()
 	wantOnce(t, server, all...)
 }
 
-// TestNoServer: an address that nobody answers at is tried again, in words without the name of the
-// object.
+// A refused connection is a Retry, and the reason omits the object name.
 func TestNoServer(t *testing.T) {
-	server := started(t)
-	s := sinktest.Open(t, New, of(t, server, Options{}))
+	server := startServer(t)
+	s := sinktest.Open(t, New, optionsFor(t, server, Options{}))
 	server.Kill()
 	b := sinktest.Batch("b", 2)
 	first := s.Deliver(t.Context(), b)[0]
@@ -162,28 +160,27 @@ func TestNoServer(t *testing.T) {
 	wantOnce(t, server, b)
 }
 
-// TestNoAnswerInTime: a server that holds the request is given up, and the batch is kept once all
-// the same.
-func TestNoAnswerInTime(t *testing.T) {
-	server := started(t)
+// A stalled request times out, and retrying it stores the batch exactly once.
+func TestTimeout(t *testing.T) {
+	server := startServer(t)
 	proxy := sinktest.NewProxy(t, "tcp", server.Address)
-	o := of(t, server, Options{Timeout: 200 * time.Millisecond})
+	o := optionsFor(t, server, Options{Timeout: 200 * time.Millisecond})
 	o.Endpoint = "http://" + proxy.Address
 	s := sinktest.Open(t, New, o)
 	b := sinktest.Batch("b", 5)
 	_, release := proxy.Stall()
-	wantOutcome(t, s, b, sinks.Retry, "no answer in time")
+	wantOutcome(t, s, b, sinks.Retry, "timed out waiting for a response")
 	release()
 	s.opts.Timeout = time.Minute
 	wantOutcome(t, s, b, sinks.Delivered, "")
 	wantOnce(t, server, b)
 }
 
-// TestCloseEndsConnections: a server that holds keeps Close no more than a moment.
-func TestCloseEndsConnections(t *testing.T) {
-	server := started(t)
+// A stalled server does not block Close.
+func TestCloseWithStalledServer(t *testing.T) {
+	server := startServer(t)
 	proxy := sinktest.NewProxy(t, "tcp", server.Address)
-	o := of(t, server, Options{})
+	o := optionsFor(t, server, Options{})
 	o.Endpoint = "http://" + proxy.Address
 	s := sinktest.Open(t, New, o)
 	wantOutcome(t, s, sinktest.Batch("before", 1), sinks.Delivered, "")
@@ -192,48 +189,47 @@ func TestCloseEndsConnections(t *testing.T) {
 	held := make(chan sinks.Outcome, 1)
 	go func() { held <- s.Deliver(context.Background(), sinktest.Batch("held", 1))[0] }()
 	<-reached
-	sinktest.CloseInTime(t, s, 20*time.Second) // the attempt alone would take a minute
+	sinktest.CloseWithin(t, s, 20*time.Second) // the attempt's own timeout is a minute
 	if o := <-held; o.Verdict != sinks.Retry || s.conns.Open() != 0 {
 		t.Errorf("%d connections open, Deliver: %+v", s.conns.Open(), o)
 	}
 	wantOutcome(t, s, sinktest.Batch("late", 1), sinks.Retry, "closed")
 }
 
-// TestFilesAreReadAgain: a secret file that is gone holds, and a new one counts from the next batch
-// on.
-func TestFilesAreReadAgain(t *testing.T) {
-	server := started(t)
-	o := of(t, server, Options{})
+// A missing secret file holds delivery, and a new one takes effect on the next batch.
+func TestCredentialsAreReloaded(t *testing.T) {
+	server := startServer(t)
+	o := optionsFor(t, server, Options{})
 	file := o.SecretKeyFile
 	sinktest.WriteFile(t, file, "wrong")
 	s := sinktest.Open(t, New, o)
-	sinktest.ReadAgain(t, s, file, "SignatureDoesNotMatch", "sink.s3.secret_key_file: open ", s3test.SecretKey)
+	sinktest.WantReload(t, s, file, "SignatureDoesNotMatch", "sink.s3.secret_key_file: open ", s3test.SecretKey)
 }
 
-// TestRefusedByItsHead: a server that answers before it has read the body of a request, and says
-// why only after that, is understood.
-func TestRefusedByItsHead(t *testing.T) {
+// The server sends its response header before it reads the request body, and the error body
+// afterwards. The sink still reports the error.
+func TestRefusalDuringUpload(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
 	served := make(chan error, 1)
-	go func() { served <- refuseByHead(l) }()
+	go func() { served <- refuseEarly(l) }()
 	s := sinktest.Open(t, New, Options{
 		Bucket: "records", Endpoint: "http://" + l.Addr().String(), Region: s3test.Region, PathStyle: true,
 		AccessKey: s3test.AccessKey, SecretKeyFile: s3test.SecretFile(t),
 		Format: FormatLength, Compression: CompressionNone,
 	})
-	// More than all buffers on the way, so that the body is still being sent when the answer comes.
+	// Larger than all socket buffers combined, so the response arrives during the upload.
 	wantOutcome(t, s, sinktest.Sized(12<<20), sinks.Hold, "SignatureDoesNotMatch")
 	if err := <-served; err != nil {
 		t.Errorf("the server: %v", err)
 	}
 }
 
-// refuseByHead serves one request.
-func refuseByHead(l net.Listener) error {
+// refuseEarly serves one request.
+func refuseEarly(l net.Listener) error {
 	nc, err := l.Accept()
 	if err != nil {
 		return err
@@ -256,10 +252,9 @@ func refuseByHead(l net.Listener) error {
 	return err
 }
 
-// TestChain: without an access key the standard chain counts, and is gone through again after a
-// refusal.
-func TestChain(t *testing.T) {
-	server := started(t)
+// Without an access key the sink uses the default credential chain, and reloads it after a refusal.
+func TestCredentialChain(t *testing.T) {
+	server := startServer(t)
 	dir := t.TempDir()
 	t.Setenv("AWS_CONFIG_FILE", filepath.Join(dir, "config"))
 	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", filepath.Join(dir, "credentials"))
@@ -270,7 +265,7 @@ func TestChain(t *testing.T) {
 	} {
 		t.Setenv(name, "")
 	}
-	o := of(t, server, Options{})
+	o := optionsFor(t, server, Options{})
 	o.AccessKey, o.SecretKeyFile, o.Region = "", "", ""
 	if err := os.WriteFile(filepath.Join(dir, "config"), []byte("[default]\nregion = "+s3test.Region+"\n"),
 		0o600); err != nil {
@@ -298,7 +293,7 @@ func TestTLS(t *testing.T) {
 	ca, cert, key := ours.Files(t, "server")
 	otherCA, _, _ := other.Files(t, "server")
 	server := s3test.Start(t, "--cert", cert, "--key", key)
-	if err := os.Mkdir(filepath.Join(server.Dir, "records"), 0o700); err != nil { // a folder is a bucket
+	if err := os.Mkdir(filepath.Join(server.Dir, "records"), 0o700); err != nil { // each directory is a bucket
 		t.Fatal(err)
 	}
 	plain := s3test.Start(t)
@@ -313,7 +308,7 @@ func TestTLS(t *testing.T) {
 		{"no TLS at the server", "https://" + plain.Address, ca, sinks.Retry, "HTTP response to HTTPS client"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			o := of(t, server, Options{CAFile: tc.ca})
+			o := optionsFor(t, server, Options{CAFile: tc.ca})
 			o.Endpoint = tc.endpoint
 			s := sinktest.Open(t, New, o)
 			wantOutcome(t, s, sinktest.Batch("b", 1), tc.want, tc.reason)
@@ -323,7 +318,7 @@ func TestTLS(t *testing.T) {
 	}
 	t.Run("new authority", func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "ca.pem")
-		o := of(t, server, Options{CAFile: file})
+		o := optionsFor(t, server, Options{CAFile: file})
 		o.Endpoint = "https://" + server.Address
 		if err := os.WriteFile(file, other.PEM, 0o600); err != nil {
 			t.Fatal(err)
@@ -337,8 +332,8 @@ func TestTLS(t *testing.T) {
 	})
 }
 
-// TestFilesMustBeThere: a sink whose files are missing is not made, nor one that knows no region.
-func TestFilesMustBeThere(t *testing.T) {
+// A missing region is an error too.
+func TestNewFailsOnMissingFiles(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("AWS_CONFIG_FILE", filepath.Join(dir, "config"))
 	t.Setenv("AWS_REGION", "")
@@ -350,7 +345,7 @@ func TestFilesMustBeThere(t *testing.T) {
 			AccessKey:     "A",
 			SecretKeyFile: none, Region: "r",
 		},
-		"sink.s3.region: is neither here nor in AWS_REGION nor in the profile": {},
+		"sink.s3.region: is not set here, in AWS_REGION or in the profile": {},
 	} {
 		o.Bucket = "b"
 		s, err := New(o)

@@ -18,27 +18,27 @@ import (
 )
 
 const (
-	// lengthBytes is what stands before each record of format length.
+	// lengthBytes is the size of the length prefix in FormatLength.
 	lengthBytes = 4
-	// lineBytes is about what a line of format jsonl has besides the payload.
+	// lineBytes is the approximate overhead per record in FormatJSONL.
 	lineBytes = 256
-	// windowBytes is how far back zstd looks, and about what each of its encoders keeps: larger
-	// ones make objects hardly smaller.
+	// windowBytes is the zstd window size, and roughly the memory per encoder. Larger windows
+	// barely improve compression.
 	windowBytes = 512 << 10
 	// maxPooledBytes is the largest buffer that is kept for the next batch.
 	maxPooledBytes = 8 << 20
 )
 
-// name returns the name of the object of b, which has a record.
+// name returns the object name for b, which must not be empty.
 func (o *Options) name(b *sinks.Batch, host string) string {
 	first := &b.Records[0]
-	place := strings.TrimSuffix(first.Segment, ".wab.sealed")
-	place = plainName(place[:min(len(place), maxPlaceBytes)])
-	return fmt.Sprintf("%s%s-%010d-%s%s", o.prefix(b.Shard, host, first.Appended), place, first.Index,
-		hex.EncodeToString(b.Key[:]), o.ending())
+	segment := strings.TrimSuffix(first.Segment, ".wab.sealed")
+	segment = safeName(segment[:min(len(segment), maxSegmentBytes)])
+	return fmt.Sprintf("%s%s-%010d-%s%s", o.prefix(b.Shard, host, first.Appended), segment, first.Index,
+		hex.EncodeToString(b.Key[:]), o.extension())
 }
 
-func (o *Options) ending() string {
+func (o *Options) extension() string {
 	return "." + o.Format + map[string]string{CompressionZstd: ".zst", CompressionGzip: ".gz"}[o.Compression]
 }
 
@@ -54,8 +54,8 @@ func (o *Options) contentType() string {
 	return "application/octet-stream"
 }
 
-// plainName replaces what a name of a file or an object had better not have.
-func plainName(s string) string {
+// safeName replaces characters that are unsafe in file or object names.
+func safeName(s string) string {
 	return strings.Map(func(r rune) rune {
 		if r >= '0' && r <= '9' || r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r == '.' || r == '_' || r == '-' {
 			return r
@@ -64,11 +64,11 @@ func plainName(s string) string {
 	}, s)
 }
 
-// encoder turns batches into objects. It is safe for use by several goroutines.
+// encoder turns batches into objects. It is safe for concurrent use.
 type encoder struct {
 	format      string
 	compression string
-	scratch     sync.Pool // *[]byte: nothing that is sent
+	scratch     sync.Pool // *[]byte; never passed to the client
 	gzip        sync.Pool // *gzip.Writer
 	zstd        *zstd.Encoder
 }
@@ -85,37 +85,37 @@ func newEncoder(o *Options) (*encoder, error) {
 	return e, nil
 }
 
-// object returns the bytes of b's object: the same for the same batch. They are new, as the client
-// may still read them after the attempt that they were made for has ended.
+// object encodes b deterministically. The result is newly allocated, because the client may still
+// read it after the attempt has returned.
 func (e *encoder) object(b *sinks.Batch) []byte {
 	if e.compression == CompressionNone {
 		return e.append(make([]byte, 0, e.bytes(b)), b)
 	}
-	plain, packed := e.borrow(), e.borrow()
+	plain, packed := e.getBuffer(), e.getBuffer()
 	*plain = e.append(*plain, b)
 	*packed = e.compress(*packed, *plain)
 	out := bytes.Clone(*packed)
-	e.giveBack(plain)
-	e.giveBack(packed)
+	e.putBuffer(plain)
+	e.putBuffer(packed)
 	return out
 }
 
-// borrow returns an empty slice.
-func (e *encoder) borrow() *[]byte {
+// getBuffer returns an empty buffer.
+func (e *encoder) getBuffer() *[]byte {
 	if buf, ok := e.scratch.Get().(*[]byte); ok {
 		return buf
 	}
 	return new([]byte)
 }
 
-func (e *encoder) giveBack(buf *[]byte) {
+func (e *encoder) putBuffer(buf *[]byte) {
 	if cap(*buf) <= maxPooledBytes {
 		*buf = (*buf)[:0]
 		e.scratch.Put(buf)
 	}
 }
 
-// bytes returns about how long append makes an empty slice.
+// bytes estimates the uncompressed size of b's object.
 func (e *encoder) bytes(b *sinks.Batch) int {
 	each, n := lengthBytes, 0
 	if e.format == FormatJSONL {
@@ -150,7 +150,7 @@ func (e *encoder) compress(dst, plain []byte) []byte {
 		w = gzip.NewWriter(out)
 	}
 	w.Reset(out)
-	// A bytes.Buffer takes every write, so neither call can fail.
+	// Writes to a bytes.Buffer cannot fail.
 	_, _ = w.Write(plain)
 	_ = w.Close()
 	e.gzip.Put(w)

@@ -17,8 +17,7 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// TestName: names are told apart by the key, sort as the log does, and hold nothing but what a name
-// may.
+// Names include the batch key, sort in log order, and contain only safe characters.
 func TestName(t *testing.T) {
 	o, err := resolve(Options{Bucket: "b", Prefix: "{yyyy}/{shard}/"})
 	if err != nil {
@@ -62,9 +61,8 @@ func TestName(t *testing.T) {
 	}
 }
 
-// TestObjectIsTheBatch: whatever is in a batch, its object has it in its order, and is the same
-// bytes each time.
-func TestObjectIsTheBatch(t *testing.T) {
+// An object contains its batch's records in order, and encoding is deterministic.
+func TestObjectRoundTrip(t *testing.T) {
 	for _, format := range []string{FormatJSONL, FormatLength} {
 		for _, compression := range []string{CompressionZstd, CompressionGzip, CompressionNone} {
 			t.Run(format+" "+compression, func(t *testing.T) {
@@ -85,9 +83,9 @@ func TestObjectIsTheBatch(t *testing.T) {
 					}
 					data := e.object(&b)
 					if again := e.object(&b); !bytes.Equal(data, again) {
-						rt.Fatal("the object is another one the second time")
+						rt.Fatal("the object differs when encoded again")
 					}
-					got := s3test.Records(t, s3test.Unpack(t, s3test.Object{Name: "x" + o.ending(), Data: data}))
+					got := s3test.Records(t, s3test.Unpack(t, s3test.Object{Name: "x" + o.extension(), Data: data}))
 					if len(got) != len(b.Records) {
 						rt.Fatalf("%d records of %d", len(got), len(b.Records))
 					}
@@ -106,7 +104,7 @@ func TestObjectIsTheBatch(t *testing.T) {
 	}
 }
 
-// TestLengthBytes: the format is what the document says.
+// The length format matches docs/sinks/s3.md.
 func TestLengthBytes(t *testing.T) {
 	o := Options{Format: FormatLength, Compression: CompressionNone}
 	e, err := newEncoder(&o)

@@ -22,53 +22,53 @@ func TestOptionsCheck(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	const notPrefix = " is not the beginning of a name of at most 512 bytes without empty elements; {yyyy}, {mm}, " +
-		"{dd}, {hh}, {host} and {shard} may be in it"
-	sinktest.Faults(t, good, map[string]struct {
+	const notPrefix = " must be a name prefix of at most 512 bytes without empty path elements; the placeholders are " +
+		"{yyyy}, {mm}, {dd}, {hh}, {host} and {shard}"
+	sinktest.WantCheckErrors(t, good, map[string]struct {
 		Change func(o *Options)
 		Want   string
 	}{
 		"no bucket": {func(o *Options) { o.Bucket = "" }, "sink.s3.bucket: is required"},
 		"bucket and prefix": {
 			func(o *Options) { o.Bucket = "a/b" },
-			`sink.s3.bucket: "a/b" is not the name of a bucket`,
+			`sink.s3.bucket: "a/b" is not a valid bucket name`,
 		},
 		"endpoint's scheme": {
 			func(o *Options) { o.Endpoint = "s3://b" },
-			"sink.s3.endpoint: begins with neither http:// nor https://",
+			"sink.s3.endpoint: must start with http:// or https://",
 		},
 		"endpoint": {func(o *Options) { o.Endpoint = "http://[" }, "sink.s3.endpoint: is not a URL"},
-		"no host":  {func(o *Options) { o.Endpoint = "http:///x" }, "sink.s3.endpoint: names no host"},
+		"no host":  {func(o *Options) { o.Endpoint = "http:///x" }, "sink.s3.endpoint: has no host"},
 		"password": {
 			func(o *Options) { o.Endpoint = "http://u:p4ss@h" },
-			"sink.s3.endpoint: holds a user or password: use sink.s3.access_key and sink.s3.secret_key_file",
+			"sink.s3.endpoint: contains a user or password: use sink.s3.access_key and sink.s3.secret_key_file",
 		},
 		"query": {
 			func(o *Options) { o.Endpoint = "http://h/?a=b" },
 			"sink.s3.endpoint: has a query (?) or fragment (#)",
 		},
-		"unknown place": {func(o *Options) { o.Prefix = "{day}/" }, `sink.s3.prefix: "{day}/"` + notPrefix},
-		"empty element": {func(o *Options) { o.Prefix = "a//b" }, `sink.s3.prefix: "a//b"` + notPrefix},
-		"leading slash": {func(o *Options) { o.Prefix = "/a" }, `sink.s3.prefix: "/a"` + notPrefix},
-		"dots":          {func(o *Options) { o.Prefix = "a/../b" }, `sink.s3.prefix: "a/../b"` + notPrefix},
+		"unknown placeholder": {func(o *Options) { o.Prefix = "{day}/" }, `sink.s3.prefix: "{day}/"` + notPrefix},
+		"empty element":       {func(o *Options) { o.Prefix = "a//b" }, `sink.s3.prefix: "a//b"` + notPrefix},
+		"leading slash":       {func(o *Options) { o.Prefix = "/a" }, `sink.s3.prefix: "/a"` + notPrefix},
+		"dots":                {func(o *Options) { o.Prefix = "a/../b" }, `sink.s3.prefix: "a/../b"` + notPrefix},
 		"long prefix": {
 			func(o *Options) { o.Prefix = strings.Repeat("x", 513) },
 			`sink.s3.prefix: "` + strings.Repeat("x", 513) + `"` + notPrefix,
 		},
-		"format": {func(o *Options) { o.Format = "csv" }, `sink.s3.format: "csv" is none of jsonl, length`},
+		"format": {func(o *Options) { o.Format = "csv" }, `sink.s3.format: "csv" is not one of jsonl, length`},
 		"compression": {
 			func(o *Options) { o.Compression = "lz4" },
-			`sink.s3.compression: "lz4" is none of zstd, gzip, none`,
+			`sink.s3.compression: "lz4" is not one of zstd, gzip, none`,
 		},
 		"checksum": {
 			func(o *Options) { o.Checksum = "md5" },
-			`sink.s3.checksum: "md5" is none of crc32, sha256, none`,
+			`sink.s3.checksum: "md5" is not one of crc32, sha256, none`,
 		},
 		"encryption": {
 			func(o *Options) { o.Encryption = "rot13" },
-			`sink.s3.encryption: "rot13" is none of AES256, aws:kms, aws:kms:dsse`,
+			`sink.s3.encryption: "rot13" is not one of AES256, aws:kms, aws:kms:dsse`,
 		},
-		"key of no use": {func(o *Options) { o.KMSKey = "k" }, `sink.s3.kms_key: needs encryption = "aws:kms"`},
+		"unused KMS key": {func(o *Options) { o.KMSKey = "k" }, `sink.s3.kms_key: needs encryption = "aws:kms"`},
 		"small parts": {
 			func(o *Options) { o.MultipartBytes = 5<<20 - 1 },
 			"sink.s3.multipart_bytes: 5242879B is not between 5MiB and 1GiB",
@@ -79,7 +79,7 @@ func TestOptionsCheck(t *testing.T) {
 		},
 		"storage class": {
 			func(o *Options) { o.StorageClass = "A\r\nB: c" },
-			`sink.s3.storage_class: "A\r\nB: c" has spaces or characters that cannot be printed`,
+			`sink.s3.storage_class: "A\r\nB: c" contains spaces or unprintable characters`,
 		},
 		"no secret": {
 			func(o *Options) { o.SecretKeyEnv = "" },
@@ -91,7 +91,7 @@ func TestOptionsCheck(t *testing.T) {
 		},
 		"two secrets": {
 			func(o *Options) { o.SecretKeyFile = "f" },
-			"sink.s3.secret_key_file: is set, and secret_key_env too: use one",
+			"sink.s3.secret_key_file: cannot be combined with secret_key_env",
 		},
 		"empty variable": {
 			func(o *Options) { o.SessionTokenEnv = "S3SINK_TEST_UNSET" },

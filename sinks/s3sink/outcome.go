@@ -16,62 +16,62 @@ import (
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
-// regionHeader is where AWS says which region a bucket is in.
+// regionHeader is the response header in which AWS reports a bucket's region.
 const regionHeader = "X-Amz-Bucket-Region"
 
-// outcomeOf returns what the end of an attempt over l means for its batch; l is nil where it came
-// to none.
-func outcomeOf(err error, l *link) sinks.Outcome {
+// outcomeOf maps the result of an attempt to the batch's outcome. c is nil if the attempt failed
+// before it had a client.
+func outcomeOf(err error, c *client) sinks.Outcome {
 	if err == nil {
 		return sinks.Outcome{Verdict: sinks.Delivered}
 	}
 	var secrets []string
-	if l != nil {
-		secrets = []string{l.files.secretKey, l.files.sessionToken}
+	if c != nil {
+		secrets = []string{c.files.secretKey, c.files.sessionToken}
 	}
-	say := func(v sinks.Verdict, status int, text string) sinks.Outcome {
+	outcome := func(v sinks.Verdict, status int, text string) sinks.Outcome {
 		return sinks.Outcome{Verdict: v, Status: status, Reason: sinks.CleanReason(text, secrets...)}
 	}
-	if _, ok := errors.AsType[*setup.Unfit](err); ok {
-		return say(sinks.Hold, 0, err.Error())
+	if _, ok := errors.AsType[*setup.ConfigError](err); ok {
+		return outcome(sinks.Hold, 0, err.Error())
 	}
 	if send, ok := errors.AsType[*smithyhttp.RequestSendError](err); ok {
 		err = send.Err
 		if u, ok := errors.AsType[*url.Error](err); ok {
-			err = u.Err // without the address, which is another one for each object
+			err = u.Err // omit the URL, which differs for each object
 		}
-		return say(sinks.Retry, 0, err.Error())
+		return outcome(sinks.Retry, 0, err.Error())
 	}
-	answer, ok := errors.AsType[*smithyhttp.ResponseError](err)
-	if !ok || answer.Response == nil || answer.Response.Response == nil {
+	resp, ok := errors.AsType[*smithyhttp.ResponseError](err)
+	if !ok || resp.Response == nil || resp.Response.Response == nil {
 		if _, ok := errors.AsType[*smithy.OperationError](err); ok {
-			return say(sinks.Hold, 0, err.Error()) // the client cannot make a request of such options
+			return outcome(sinks.Hold, 0, err.Error()) // the SDK could not build a request from the options
 		}
-		return say(sinks.Retry, 0, err.Error())
+		return outcome(sinks.Retry, 0, err.Error())
 	}
-	status, header := answer.HTTPStatusCode(), answer.Response.Header
-	fault, ok := errors.AsType[smithy.APIError](err)
+	status, header := resp.HTTPStatusCode(), resp.Response.Header
+	apiErr, ok := errors.AsType[smithy.APIError](err)
 	if !ok {
-		return say(verdictOf("", status), status, strconv.Itoa(status)+": "+answer.Err.Error())
+		return outcome(verdictOf("", status), status, strconv.Itoa(status)+": "+resp.Err.Error())
 	}
-	text := strconv.Itoa(status) + " " + fault.ErrorCode() + ": " + fault.ErrorMessage()
-	if region := header.Get(regionHeader); l != nil && region != "" && region != l.region {
-		text = strconv.Itoa(status) + " " + fault.ErrorCode() + ": the bucket is in the region " + region +
-			", not in " + l.region
+	text := strconv.Itoa(status) + " " + apiErr.ErrorCode() + ": " + apiErr.ErrorMessage()
+	if region := header.Get(regionHeader); c != nil && region != "" && region != c.region {
+		text = strconv.Itoa(status) + " " + apiErr.ErrorCode() + ": the bucket is in the region " + region +
+			", not in " + c.region
 	}
-	verdict := verdictOf(fault.ErrorCode(), status)
-	if slowsDown(fault.ErrorCode()) && status != http.StatusTooManyRequests {
-		status = http.StatusServiceUnavailable // for the drain, which sends less after either
+	verdict := verdictOf(apiErr.ErrorCode(), status)
+	if isThrottling(apiErr.ErrorCode()) && status != http.StatusTooManyRequests {
+		status = http.StatusServiceUnavailable // the drain slows down on 429 and 503
 	}
-	o := say(verdict, status, text)
+	o := outcome(verdict, status, text)
 	if verdict == sinks.Retry {
 		o.RetryAfter = retryAfter(header)
 	}
 	return o
 }
 
-// retryAfter returns what a server asks for in whole seconds; 0 for none, and for anything else.
-// The drain bounds it.
+// retryAfter parses a Retry-After header in whole seconds. It returns 0 if the header is missing or
+// has another form. The drain caps the value.
 func retryAfter(h http.Header) time.Duration {
 	seconds, err := strconv.ParseUint(h.Get("Retry-After"), 10, 31)
 	if err != nil {
@@ -80,8 +80,8 @@ func retryAfter(h http.Header) time.Duration {
 	return time.Duration(seconds) * time.Second
 }
 
-// slowsDown tells the codes by which a server asks for fewer requests.
-func slowsDown(code string) bool {
+// isThrottling reports whether an error code asks the client to slow down.
+func isThrottling(code string) bool {
 	switch code {
 	case "SlowDown", "SlowDownRead", "SlowDownWrite", "ServiceUnavailable", "Busy", "Throttling",
 		"ThrottlingException", "TooManyRequests",
@@ -91,19 +91,19 @@ func slowsDown(code string) bool {
 	return false
 }
 
-// verdictOf is the table of the package comment.
+// verdictOf implements the table in the package comment.
 func verdictOf(code string, status int) sinks.Verdict {
 	switch code {
 	case "EntityTooLarge", "MaxMessageLengthExceeded":
 		return sinks.Split
 	case "RequestTimeout", "InternalError", "OperationAborted", "ConditionalRequestConflict",
-		// damaged on the way
+		// corrupted in transit
 		"BadDigest", "InvalidDigest", "IncompleteBody", "XAmzContentSHA256Mismatch", "XAmzContentChecksumMismatch",
-		"NoSuchUpload", "InvalidPart", "InvalidPartOrder": // the next attempt makes an upload of its own
+		"NoSuchUpload", "InvalidPart", "InvalidPartOrder": // the next attempt starts a new upload
 		return sinks.Retry
 	}
 	switch {
-	case slowsDown(code):
+	case isThrottling(code):
 		return sinks.Retry
 	case status == http.StatusRequestEntityTooLarge:
 		return sinks.Split
@@ -112,8 +112,8 @@ func verdictOf(code string, status int) sinks.Verdict {
 		status == http.StatusTooEarly, status == http.StatusTooManyRequests:
 		return sinks.Retry
 	case status == http.StatusNotImplemented:
-		return sinks.Hold // a header that the options ask for
-	case status >= http.StatusInternalServerError, status < http.StatusMultipleChoices: // an error in an answer that began well
+		return sinks.Hold // the server does not support one of the options
+	case status >= http.StatusInternalServerError, status < http.StatusMultipleChoices: // a 2xx can carry an error
 		return sinks.Retry
 	}
 	return sinks.Hold

@@ -24,43 +24,42 @@ import (
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
-// Built tells whether this build has the sink.
+// Built reports whether this build includes the sink.
 const Built = true
 
 const (
-	// abortTimeout bounds how long weir asks a server to forget the parts of an upload that failed,
-	// and maxAborts how many at once; what is beyond is left to the bucket's rule for unfinished
-	// uploads.
+	// abortTimeout bounds the time to abort a failed multipart upload, and maxAborts the number of
+	// concurrent aborts. Uploads beyond these limits are left to the bucket's lifecycle rule.
 	abortTimeout = 5 * time.Second
 	maxAborts    = 8
-	// goodbye bounds how long Close waits for that.
-	goodbye = time.Second
+	// closeTimeout bounds how long Close waits for attempts and aborts.
+	closeTimeout = time.Second
 )
 
 var (
-	errNoAnswer = errors.New("no answer in time")
-	errNoETag   = errors.New("the answer has no ETag: this is no server of S3")
-	errNoUpload = errors.New("the answer has no upload id: this is no server of S3")
+	errTimeout  = errors.New("timed out waiting for a response")
+	errNoETag   = errors.New("the response has no ETag: this is not an S3 server")
+	errNoUpload = errors.New("the response has no upload id: this is not an S3 server")
 )
 
-// Sink is the S3 sink. It is safe for use by several goroutines.
+// Sink is the S3 sink. It is safe for concurrent use.
 type Sink struct {
 	opts   Options
 	host   string
 	enc    *encoder
 	conns  *setup.Conns
-	aborts chan struct{}  // a place for each that is under way
-	wg     sync.WaitGroup // attempts, raised under mu and not once closed is set, and aborts, raised within attempts
+	aborts chan struct{}  // semaphore for running aborts
+	wg     sync.WaitGroup // attempts (added under mu, before closed is set) and the aborts they start
 
 	mu      sync.Mutex
-	current *link // nil where the next attempt has to make one; guarded by mu
-	closed  bool  // guarded by mu
+	current *client // nil if the next attempt must create one; guarded by mu
+	closed  bool    // guarded by mu
 }
 
 var _ sinks.Sink = (*Sink)(nil)
 
-// New checks o and the files that it names, and returns the sink. No connection is made. Every
-// fault of o is in the error, each named by its configuration key.
+// New validates o and the files it names, and returns the sink without connecting. The error lists
+// every invalid option by its configuration key.
 func New(o Options) (*Sink, error) {
 	o, err := resolve(o)
 	if err != nil {
@@ -68,29 +67,29 @@ func New(o Options) (*Sink, error) {
 	}
 	host, err := os.Hostname()
 	if err != nil && strings.Contains(o.Prefix, "{host}") {
-		return nil, fmt.Errorf("sink.s3.prefix: the name of this machine: %w", err)
+		return nil, fmt.Errorf("sink.s3.prefix: get host name: %w", err)
 	}
 	enc, err := newEncoder(&o)
 	if err != nil {
 		return nil, fmt.Errorf("sink.s3.compression: %w", err)
 	}
 	s := &Sink{
-		opts: o, host: plainName(host), enc: enc, conns: setup.NewConns(o.ConnectTimeout),
+		opts: o, host: safeName(host), enc: enc, conns: setup.NewConns(o.ConnectTimeout),
 		aborts: make(chan struct{}, maxAborts),
 	}
-	if _, err := s.link(context.Background()); err != nil {
+	if _, err := s.client(context.Background()); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
 	return s, nil
 }
 
-// Close ends every connection, a second after its call at the latest; a Deliver that is under way
-// then returns Retry. It may be called again.
+// Close closes every connection within a second, so a Deliver that is still in progress returns
+// Retry. It may be called more than once.
 func (s *Sink) Close() error {
 	s.mu.Lock()
 	s.closed = true
 	s.mu.Unlock()
-	cut := time.AfterFunc(goodbye, s.conns.Close)
+	cut := time.AfterFunc(closeTimeout, s.conns.Close)
 	s.wg.Wait()
 	cut.Stop()
 	s.conns.Close()
@@ -98,7 +97,7 @@ func (s *Sink) Close() error {
 	return s.enc.close()
 }
 
-// Deliver writes the object of b. See sinks.Sink.
+// Deliver writes b as one object. See sinks.Sink.
 func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	if len(b.Records) == 0 {
 		return nil
@@ -117,59 +116,58 @@ func (s *Sink) deliver(parent context.Context, b *sinks.Batch) sinks.Outcome {
 		return outcomeOf(setup.ErrClosed, nil)
 	}
 	defer s.wg.Done()
-	ctx, cancel := context.WithTimeoutCause(parent, s.opts.Timeout, errNoAnswer)
+	ctx, cancel := context.WithTimeoutCause(parent, s.opts.Timeout, errTimeout)
 	defer cancel()
-	l, err := s.attempt(ctx, b)
+	c, err := s.attempt(ctx, b)
 	if ctx.Err() != nil {
-		// an answer that came with the end is not believed, and an error is in other words each
-		// time
+		// Ignore a response that raced with cancellation, and report a stable error text.
 		err = context.Cause(ctx)
 	}
-	o := outcomeOf(err, l)
+	o := outcomeOf(err, c)
 	if o.Verdict == sinks.Hold {
-		s.replace(nil) // the chain of credentials may find others, and the profile another region
+		s.replace(nil) // reload the credential chain and the profile's region
 	}
 	return o
 }
 
-// attempt writes the object of b. nil says that the server keeps it.
-func (s *Sink) attempt(ctx context.Context, b *sinks.Batch) (*link, error) {
+// attempt writes b's object and returns a nil error once the server has stored it.
+func (s *Sink) attempt(ctx context.Context, b *sinks.Batch) (*client, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	l, err := s.link(ctx)
+	c, err := s.client(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := l.creds.Retrieve(ctx); err != nil {
-		return l, &setup.Unfit{Section: section, Err: fmt.Errorf("access_key: no credentials: %w", err)}
+	if _, err := c.creds.Retrieve(ctx); err != nil {
+		return c, &setup.ConfigError{Section: section, Err: fmt.Errorf("access_key: no credentials: %w", err)}
 	}
 	name, data := s.opts.name(b, s.host), s.enc.object(b)
 	if int64(len(data)) > s.opts.MultipartBytes {
-		return l, s.putParts(ctx, l, name, data)
+		return c, s.putParts(ctx, c, name, data)
 	}
-	return l, s.put(ctx, l, name, data)
+	return c, s.put(ctx, c, name, data)
 }
 
 // put writes an object with one request.
-func (s *Sink) put(ctx context.Context, l *link, name string, data []byte) error {
+func (s *Sink) put(ctx context.Context, c *client, name string, data []byte) error {
 	in := &s3.PutObjectInput{
 		Bucket: &s.opts.Bucket, Key: &name, Body: bytes.NewReader(data), ContentType: aws.String(s.opts.contentType()),
 		StorageClass:         types.StorageClass(s.opts.StorageClass),
 		ServerSideEncryption: types.ServerSideEncryption(s.opts.Encryption), SSEKMSKeyId: s.kmsKey(),
 	}
 	in.ChecksumCRC32, in.ChecksumSHA256 = s.sums(data)
-	out, err := l.api.PutObject(ctx, in)
+	out, err := c.api.PutObject(ctx, in)
 	if err == nil && aws.ToString(out.ETag) == "" {
 		return errNoETag
 	}
 	return err
 }
 
-// putParts writes an object in parts of MultipartBytes, one after the other. It is there with the
-// last request, or not at all.
-func (s *Sink) putParts(ctx context.Context, l *link, name string, data []byte) error {
-	made, err := l.api.CreateMultipartUpload(ctx, &s3.CreateMultipartUploadInput{
+// putParts uploads an object sequentially in parts of MultipartBytes. The object becomes visible
+// only with the final request.
+func (s *Sink) putParts(ctx context.Context, c *client, name string, data []byte) error {
+	created, err := c.api.CreateMultipartUpload(ctx, &s3.CreateMultipartUploadInput{
 		Bucket: &s.opts.Bucket, Key: &name, ContentType: aws.String(s.opts.contentType()),
 		ChecksumAlgorithm:    s.algorithm(),
 		StorageClass:         types.StorageClass(s.opts.StorageClass),
@@ -178,14 +176,14 @@ func (s *Sink) putParts(ctx context.Context, l *link, name string, data []byte) 
 	if err != nil {
 		return err
 	}
-	if aws.ToString(made.UploadId) == "" {
+	if aws.ToString(created.UploadId) == "" {
 		return errNoUpload
 	}
-	parts, err := s.sendParts(ctx, l, name, *made.UploadId, data)
+	parts, err := s.sendParts(ctx, c, name, *created.UploadId, data)
 	if err == nil {
 		var out *s3.CompleteMultipartUploadOutput
-		out, err = l.api.CompleteMultipartUpload(ctx, &s3.CompleteMultipartUploadInput{
-			Bucket: &s.opts.Bucket, Key: &name, UploadId: made.UploadId,
+		out, err = c.api.CompleteMultipartUpload(ctx, &s3.CompleteMultipartUploadInput{
+			Bucket: &s.opts.Bucket, Key: &name, UploadId: created.UploadId,
 			MultipartUpload: &types.CompletedMultipartUpload{Parts: parts},
 		})
 		if err == nil && aws.ToString(out.ETag) == "" {
@@ -193,12 +191,12 @@ func (s *Sink) putParts(ctx context.Context, l *link, name string, data []byte) 
 		}
 	}
 	if err != nil {
-		s.abort(ctx, l, name, *made.UploadId)
+		s.abort(ctx, c, name, *created.UploadId)
 	}
 	return err
 }
 
-func (s *Sink) sendParts(ctx context.Context, l *link, name, upload string, data []byte) ([]types.CompletedPart,
+func (s *Sink) sendParts(ctx context.Context, c *client, name, upload string, data []byte) ([]types.CompletedPart,
 	error,
 ) {
 	var parts []types.CompletedPart
@@ -210,7 +208,7 @@ func (s *Sink) sendParts(ctx context.Context, l *link, name, upload string, data
 			PartNumber: aws.Int32(int32(len(parts) + 1)), Body: bytes.NewReader(part),
 		}
 		in.ChecksumCRC32, in.ChecksumSHA256 = s.sums(part)
-		out, err := l.api.UploadPart(ctx, in)
+		out, err := c.api.UploadPart(ctx, in)
 		if err != nil {
 			return nil, err
 		}
@@ -225,9 +223,9 @@ func (s *Sink) sendParts(ctx context.Context, l *link, name, upload string, data
 	return parts, nil
 }
 
-// abort tells the server to forget the parts of an upload, also where ctx has ended. Nobody waits
-// for it but Close.
-func (s *Sink) abort(ctx context.Context, l *link, name, upload string) {
+// abort aborts a multipart upload in the background, even if ctx is canceled. Only Close waits for
+// it.
+func (s *Sink) abort(ctx context.Context, c *client, name, upload string) {
 	select {
 	case s.aborts <- struct{}{}:
 	default:
@@ -237,9 +235,8 @@ func (s *Sink) abort(ctx context.Context, l *link, name, upload string) {
 		defer func() { <-s.aborts }()
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 		defer cancel()
-		// What is not forgotten costs space until the bucket's rule for unfinished uploads removes
-		// it, and nothing else.
-		_, _ = l.api.AbortMultipartUpload(ctx, &s3.AbortMultipartUploadInput{
+		// A failure only wastes space until the bucket's lifecycle rule removes the parts.
+		_, _ = c.api.AbortMultipartUpload(ctx, &s3.AbortMultipartUploadInput{
 			Bucket: &s.opts.Bucket, Key: &name,
 			UploadId: &upload,
 		})
@@ -263,7 +260,7 @@ func (s *Sink) algorithm() types.ChecksumAlgorithm {
 	return ""
 }
 
-// sums returns the checksum of data that is asked for, as the header has it.
+// sums returns the configured checksum of data, encoded for its header.
 func (s *Sink) sums(data []byte) (crc, sha *string) {
 	switch s.opts.Checksum {
 	case ChecksumCRC32:

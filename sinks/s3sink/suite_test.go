@@ -24,10 +24,10 @@ func TestSuite(t *testing.T) {
 				bucket := fmt.Sprintf("suite-%d", n)
 				server.MakeBucket(bucket)
 				proxy := sinktest.NewProxy(t, "tcp", server.Address)
-				o := of(t, server, tc)
+				o := optionsFor(t, server, tc)
 				o.Endpoint, o.Bucket = "http://"+proxy.Address, bucket
 				return sinktest.Fixture{
-					// objects have no order but that of their names
+					// Objects are listed by name, not in arrival order.
 					Sink: sinktest.Open(t, New, o), Once: true, Unordered: true, Stall: proxy.Stall,
 					Got: func() (all [][]byte) {
 						for _, r := range stored(t, server, bucket) {
@@ -41,8 +41,8 @@ func TestSuite(t *testing.T) {
 	}
 }
 
-// of fills in what o needs to deliver to the bucket records of a server.
-func of(t testing.TB, server *s3test.Server, o Options) Options {
+// optionsFor points o at the server's bucket "records".
+func optionsFor(t testing.TB, server *s3test.Server, o Options) Options {
 	t.Helper()
 	o.Bucket, o.Endpoint, o.Region, o.PathStyle = "records", server.URL(), s3test.Region, true
 	o.AccessKey, o.SecretKeyFile = s3test.AccessKey, s3test.SecretFile(t)

@@ -6,20 +6,20 @@ import (
 	"github.com/weir-agent/weir/internal/setting"
 )
 
-// Columns are the columns of a table that a sink fills. Segment, Index and Appended may be empty.
+// Columns names the table columns that a sink writes. Segment, Index and Appended may be empty.
 type Columns struct{ ID, Payload, Segment, Index, Appended string }
 
-// Check books what is wrong with the table and with the names of the columns. A name can hold any
-// character but NUL, as sinks quote it, and has most bytes at most. above is what stands before the dot
-// in the name of a table, like schema.
-func (c Columns) Check(f *setting.Faults, table, above string, most int) {
+// Check validates the table and column names and adds any errors to f. Sinks quote names, so a name
+// may contain any character except NUL, up to maxBytes. qualifier is the database's term for the
+// part of a table name before the dot, such as "schema".
+func (c Columns) Check(f *setting.Faults, table, qualifier string, maxBytes int) {
 	name := func(key, name string) {
-		if name == "" || len(name) > most || strings.Contains(name, "\x00") {
-			f.Add(key, "%q is not a name of 1 to %d bytes", name, most)
+		if name == "" || len(name) > maxBytes || strings.Contains(name, "\x00") {
+			f.Add(key, "%q is not a name of 1 to %d bytes", name, maxBytes)
 		}
 	}
 	if parts := strings.Split(table, "."); len(parts) > 2 {
-		f.Add("table", "%q is neither name nor %s.name", table, above)
+		f.Add("table", "%q is neither name nor %s.name", table, qualifier)
 	} else {
 		for _, part := range parts {
 			name("table", part)
@@ -38,17 +38,22 @@ func (c Columns) Check(f *setting.Faults, table, above string, most int) {
 		}
 		name(one.key, one.name)
 		if other := seen[one.name]; other != "" {
-			f.Add(one.key, "%q is %s already", one.name, other)
+			f.Add(one.key, "%q is already used for %s", one.name, other)
 		}
 		seen[one.name] = one.key
 	}
 }
 
-// Quote returns the name of a table or column in quotes of this kind. A table may have a dot.
+// Quote quotes a single identifier, such as a column name, with the given quote character.
 func Quote(name, quote string) string {
+	return quote + strings.ReplaceAll(name, quote, quote+quote) + quote
+}
+
+// QuoteTable quotes each dot-separated part of a possibly qualified table name.
+func QuoteTable(name, quote string) string {
 	parts := strings.Split(name, ".")
 	for i, part := range parts {
-		parts[i] = quote + strings.ReplaceAll(part, quote, quote+quote) + quote
+		parts[i] = Quote(part, quote)
 	}
 	return strings.Join(parts, ".")
 }

@@ -8,14 +8,14 @@ import (
 	"time"
 )
 
-// ErrClosed is the error of a dial after Close.
+// ErrClosed is returned by a Dial that completes after Close.
 var ErrClosed = errors.New("the sink is closed")
 
-// Conns makes and knows every connection of a client, so that Close can end them, whatever the
-// client is doing on them. It is safe for use by several goroutines.
+// Conns dials and tracks a client's connections, so that Close can interrupt any operation on them.
+// It is safe for concurrent use.
 type Conns struct {
 	dialer net.Dialer
-	ctx    context.Context // ends with Close
+	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
 
 	mu     sync.Mutex
@@ -23,14 +23,14 @@ type Conns struct {
 	closed bool               // guarded by mu
 }
 
-// NewConns returns Conns whose look-up and connect take no longer than connectTimeout.
+// NewConns returns a Conns that allows connectTimeout for name resolution and connecting.
 func NewConns(connectTimeout time.Duration) *Conns {
 	c := &Conns{dialer: net.Dialer{Timeout: connectTimeout}, open: map[*conn]struct{}{}}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c
 }
 
-// Dial connects, as net.Dialer.DialContext does; it ends with Close, too.
+// Dial is like net.Dialer.DialContext, but is also canceled by Close.
 func (c *Conns) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -52,7 +52,8 @@ func (c *Conns) Dial(ctx context.Context, network, address string) (net.Conn, er
 	return one, nil
 }
 
-// Close ends every connection and every dial, and refuses new ones. It may be called again.
+// Close closes every connection, cancels pending dials and refuses new ones. It may be called more
+// than once.
 func (c *Conns) Close() {
 	c.cancel()
 	c.mu.Lock()
@@ -61,7 +62,7 @@ func (c *Conns) Close() {
 	c.open = nil
 	c.mu.Unlock()
 	for one := range open {
-		_ = one.Conn.Close() // the connection is given up: what it says no longer matters
+		_ = one.Conn.Close() // the connection is being discarded
 	}
 }
 

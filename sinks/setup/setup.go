@@ -1,6 +1,6 @@
-// Package setup has what network sinks share on the way from their options to a client: where secrets
-// come from, TLS, and connections. Files are read when they are needed, so that a new file takes
-// effect with the next connection.
+// Package setup holds the code that network sinks share to build a client from their options:
+// secrets, TLS and connections. Files are read on demand, so a changed file takes effect on the
+// next connection.
 package setup
 
 import (
@@ -21,46 +21,46 @@ import (
 // maxFileBytes bounds each file that holds a secret or a certificate.
 const maxFileBytes = 1 << 20
 
-// Unfit is a fault of the options below one section of the configuration, or of what they name,
-// that is found when a connection is made: an operator must mend it.
-type Unfit struct {
+// ConfigError is a configuration error found while connecting, in a section's options or in a resource
+// that they refer to. An operator must fix it.
+type ConfigError struct {
 	Section string
-	// Err begins with the key.
+	// Err is the cause. Its text starts with the configuration key.
 	Err error
 }
 
-func (e *Unfit) Error() string { return e.Section + "." + e.Err.Error() }
+func (e *ConfigError) Error() string { return e.Section + "." + e.Err.Error() }
 
 // Unwrap returns Err.
-func (e *Unfit) Unwrap() error { return e.Err }
+func (e *ConfigError) Unwrap() error { return e.Err }
 
-// Secret is where a password or token comes from: a file, a variable, or neither.
+// Secret is the source of a password or token: a file, an environment variable, or neither.
 type Secret struct{ File, Env string }
 
-// DeclareSecret declares the keys NAME_file and NAME_env for a secret. what names it in their help, like
-// "the password".
+// DeclareSecret declares the keys NAME_file and NAME_env for a secret. what describes it in the
+// help text, for example "the password".
 func DeclareSecret(s *setting.Section, name, what string, file, env *string) {
 	s.Text(name+"_file", file, "",
-		"File with "+what+", or credential:NAME for a credential of systemd. All files are "+
-			"read again when they change.").NamesSecret()
-	s.Text(name+"_env", env, "", "Name of the variable with "+what+".").NamesSecret()
+		"File containing "+what+", or credential:NAME for a systemd credential. Files are reloaded when they "+
+			"change.").NamesSecret()
+	s.Text(name+"_env", env, "", "Environment variable containing "+what+".").NamesSecret()
 }
 
-// Set tells whether there is one.
+// Set reports whether the secret is configured.
 func (s Secret) Set() bool { return s.File != "" || s.Env != "" }
 
-// Check books what is wrong with the secret whose keys are NAME_file and NAME_env, without reading
-// the file.
+// Check validates the keys NAME_file and NAME_env and adds any errors to f. It does not read the
+// file.
 func (s Secret) Check(f *setting.Faults, name string) {
 	if s.File != "" && s.Env != "" {
-		f.Add(name+"_file", "is set, and %s_env too: use one", name)
+		f.Add(name+"_file", "cannot be combined with %s_env", name)
 	}
 	if s.Env != "" && os.Getenv(s.Env) == "" {
 		f.Add(name+"_env", "the variable %s is empty or not set", setting.SafeName(s.Env))
 	}
 }
 
-// Read returns the secret, without the line feed at the end of a file; empty where there is none.
+// Read returns the secret, or "" if none is configured. It trims trailing line breaks from a file.
 func (s Secret) Read() (string, error) {
 	if s.File == "" {
 		return os.Getenv(s.Env), nil
@@ -69,7 +69,8 @@ func (s Secret) Read() (string, error) {
 	return string(bytes.TrimRight(data, "\r\n")), err
 }
 
-// Path returns the path of a file, which is in a folder of systemd for credential:NAME.
+// Path resolves credential:NAME to a file in systemd's credentials directory. It returns any other
+// name unchanged.
 func Path(name string) (string, error) {
 	credential, ok := strings.CutPrefix(name, setting.Credential)
 	if !ok {
@@ -77,13 +78,13 @@ func Path(name string) (string, error) {
 	}
 	dir := os.Getenv("CREDENTIALS_DIRECTORY")
 	if dir == "" || credential != filepath.Base(credential) {
-		return "", fmt.Errorf("%s: systemd has passed no such credential: add LoadCredential= to the unit", name)
+		return "", fmt.Errorf("%s: systemd did not pass this credential: add LoadCredential= to the unit", name)
 	}
 	return filepath.Join(dir, credential), nil
 }
 
-// ReadFile reads a file of at most 1 MiB that is not empty. Its errors name the file and nothing
-// that is in it, and not even the file if its name may be the secret itself.
+// ReadFile reads a non-empty file of at most 1 MiB. Its errors never include the contents, and omit
+// the name too if it may be a misplaced secret.
 func ReadFile(name string) ([]byte, error) {
 	path, err := Path(name)
 	if err != nil {
@@ -91,7 +92,7 @@ func ReadFile(name string) ([]byte, error) {
 	}
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) && setting.SafeName(path) != path {
-		return nil, fmt.Errorf("%w: name the file with its folder", fs.ErrNotExist)
+		return nil, fmt.Errorf("%w: give the path including its directory", fs.ErrNotExist)
 	}
 	if err != nil {
 		return nil, err
@@ -110,21 +111,21 @@ func ReadFile(name string) ([]byte, error) {
 	return data, nil
 }
 
-// TLS names the files of a TLS connection, PEM; each may be empty.
+// TLS holds the paths of the PEM files for a TLS connection. Each may be empty.
 type TLS struct{ CertFile, KeyFile, CAFile string }
 
-// Set tells whether any is named.
+// Set reports whether any file is configured.
 func (t TLS) Set() bool { return t != TLS{} }
 
-// Check books what is wrong with the names, without reading a file.
+// Check validates the combination of paths and adds any errors to f. It does not read the files.
 func (t TLS) Check(f *setting.Faults) {
 	if (t.CertFile == "") != (t.KeyFile == "") {
-		f.Add("cert_file", "needs key_file, and the other way round")
+		f.Add("cert_file", "must be set together with key_file")
 	}
 }
 
-// Config reads the files. The result trusts the authorities of CAFile, or the system's where there
-// is none, and checks the name of the server where its user sets ServerName.
+// Config reads the files and returns a configuration that trusts the CAs in CAFile, or the system
+// roots if CAFile is empty. The caller sets ServerName for host name verification.
 func (t TLS) Config() (*tls.Config, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if t.CertFile != "" {
@@ -149,7 +150,7 @@ func (t TLS) Config() (*tls.Config, error) {
 		}
 		config.RootCAs = x509.NewCertPool()
 		if !config.RootCAs.AppendCertsFromPEM(ca) {
-			return nil, errors.New("ca_file: holds no certificate in PEM form")
+			return nil, errors.New("ca_file: contains no certificate in PEM form")
 		}
 	}
 	return config, nil

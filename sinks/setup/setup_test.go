@@ -22,12 +22,12 @@ func TestSecret(t *testing.T) {
 		want   string
 		fails  bool
 	}{
-		"none":                {setup.Secret{}, "", false},
-		"variable":            {setup.Secret{Env: "SETUP_TEST"}, "from the env ", false},
-		"file":                {setup.Secret{File: sinktest.File(t, " a b \r\n")}, " a b ", false},
-		"file without an end": {setup.Secret{File: sinktest.File(t, "x")}, "x", false},
-		"empty file":          {setup.Secret{File: sinktest.File(t, " \n")}, "", true},
-		"no file":             {setup.Secret{File: filepath.Join(t.TempDir(), "none")}, "", true},
+		"none":               {setup.Secret{}, "", false},
+		"variable":           {setup.Secret{Env: "SETUP_TEST"}, "from the env ", false},
+		"file":               {setup.Secret{File: sinktest.File(t, " a b \r\n")}, " a b ", false},
+		"no final line feed": {setup.Secret{File: sinktest.File(t, "x")}, "x", false},
+		"empty file":         {setup.Secret{File: sinktest.File(t, " \n")}, "", true},
+		"no file":            {setup.Secret{File: filepath.Join(t.TempDir(), "none")}, "", true},
 		"file that is too big": {
 			setup.Secret{File: sinktest.File(t, string(bytes.Repeat([]byte("x"), 1<<20+1)))},
 			"", true,
@@ -45,7 +45,7 @@ func TestSecret(t *testing.T) {
 	}
 }
 
-// The errors of a secret that was given where its file or variable belongs do not show it.
+// If a secret is mistakenly given as the file or variable name, the error does not reveal it.
 func TestMisplacedSecretsAreNotShown(t *testing.T) {
 	_, err := setup.Secret{File: "s3cret"}.Read()
 	var f setting.Faults
@@ -57,7 +57,7 @@ func TestMisplacedSecretsAreNotShown(t *testing.T) {
 	}
 }
 
-func TestCredentialsOfSystemd(t *testing.T) {
+func TestSystemdCredentials(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "key"), []byte("x\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -72,7 +72,7 @@ func TestCredentialsOfSystemd(t *testing.T) {
 		t.Errorf("got %q, %v", got, err)
 	}
 	if _, err := (setup.Secret{File: "credential:../key"}).Read(); err == nil {
-		t.Error("a credential outside its folder was read")
+		t.Error("a credential outside its directory was read")
 	}
 }
 
@@ -82,7 +82,7 @@ func TestTLSFaults(t *testing.T) {
 		files setup.TLS
 		want  string
 	}{
-		"authorities": {setup.TLS{CAFile: text}, "ca_file: holds no certificate in PEM form"},
+		"authorities": {setup.TLS{CAFile: text}, "ca_file: contains no certificate in PEM form"},
 		"certificate": {
 			setup.TLS{CertFile: text, KeyFile: text},
 			"cert_file, key_file: tls: failed to find any PEM data in certificate input",
@@ -136,10 +136,10 @@ func TestConns(t *testing.T) {
 	}()
 	c.Close()
 	if err := <-read; !errors.Is(err, net.ErrClosed) {
-		t.Errorf("a read while Close: %v", err)
+		t.Errorf("read during Close: %v", err)
 	}
 	if _, err := c.Dial(t.Context(), "tcp", l.Addr().String()); err == nil {
-		t.Error("Dial after Close gives a connection")
+		t.Error("Dial after Close returned a connection")
 	}
 	c.Close()
 }

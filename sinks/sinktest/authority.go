@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// Authority issues certificates for tests, of servers on 127.0.0.1 and of clients.
+// Authority is a test CA. It issues certificates for clients and for servers on 127.0.0.1.
 type Authority struct {
 	// PEM is the authority's own certificate.
 	PEM []byte
@@ -25,7 +25,7 @@ type Authority struct {
 	key  *ecdsa.PrivateKey
 }
 
-// NewAuthority makes an authority of that name.
+// NewAuthority creates a CA with the given common name.
 func NewAuthority(t testing.TB, name string) *Authority {
 	t.Helper()
 	a := &Authority{}
@@ -33,14 +33,14 @@ func NewAuthority(t testing.TB, name string) *Authority {
 	return a
 }
 
-// Issue returns a certificate for name and its key, PEM.
+// Issue returns a PEM-encoded certificate and key for name.
 func (a *Authority) Issue(t testing.TB, name string) (cert, key []byte) {
 	t.Helper()
 	_, _, cert, key = issue(t, name, a)
 	return cert, key
 }
 
-// Pair is Issue for crypto/tls.
+// Pair is like Issue, but returns a tls.Certificate.
 func (a *Authority) Pair(t testing.TB, name string) tls.Certificate {
 	t.Helper()
 	pair, err := tls.X509KeyPair(a.Issue(t, name))
@@ -50,7 +50,8 @@ func (a *Authority) Pair(t testing.TB, name string) tls.Certificate {
 	return pair
 }
 
-// Files is Issue into files of a temporary folder, and the authority's own certificate beside them.
+// Files is like Issue, but writes the CA certificate, the certificate and the key to a temporary
+// directory and returns their paths.
 func (a *Authority) Files(t testing.TB, name string) (ca, cert, key string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -69,14 +70,14 @@ func (a *Authority) Files(t testing.TB, name string) (ca, cert, key string) {
 	return paths[0], paths[1], paths[2]
 }
 
-// Pool has the authority.
+// Pool returns a pool that contains the CA certificate.
 func (a *Authority) Pool() *x509.CertPool {
 	p := x509.NewCertPool()
 	p.AddCert(a.cert)
 	return p
 }
 
-// issue makes a certificate for 127.0.0.1, signed by ca or by itself.
+// issue creates a certificate for 127.0.0.1. It is self-signed if ca is nil.
 func issue(t testing.TB, name string, ca *Authority) (*x509.Certificate, *ecdsa.PrivateKey, []byte, []byte) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

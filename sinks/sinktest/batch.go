@@ -11,7 +11,7 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// Batch returns n records whose payloads, without line feeds, are unique to name.
+// Batch returns a batch of n single-line records whose payloads are unique to name.
 func Batch(name string, n int) sinks.Batch {
 	all := make([]string, n)
 	for i := range all {
@@ -20,10 +20,10 @@ func Batch(name string, n int) sinks.Batch {
 	return BatchOf(all...)
 }
 
-// BatchOf returns a batch of these payloads, the first of its segment.
+// BatchOf returns a batch of the given payloads, with record indexes starting at 1.
 func BatchOf(payloads ...string) sinks.Batch { return BatchAt(1, payloads...) }
 
-// Sized returns a batch of records of these sizes in bytes.
+// Sized returns a batch of records with the given sizes in bytes.
 func Sized(sizes ...int) sinks.Batch {
 	all := make([]string, len(sizes))
 	for i, n := range sizes {
@@ -32,8 +32,7 @@ func Sized(sizes ...int) sinks.Batch {
 	return BatchOf(all...)
 }
 
-// BatchAt returns a batch of these payloads that follow the first-1 records before them in their
-// segment.
+// BatchAt returns a batch of the given payloads, with record indexes starting at first.
 func BatchAt(first int, payloads ...string) sinks.Batch {
 	b := sinks.Batch{Attempt: 1}
 	for i, p := range payloads {
@@ -56,7 +55,7 @@ func payloads(batches ...sinks.Batch) [][]byte {
 	return all
 }
 
-// Open returns the sink that a package's New makes of o. The end of the test closes it.
+// Open calls a sink's constructor with o and closes the sink when the test ends.
 func Open[O any, S sinks.Sink](t testing.TB, open func(O) (S, error), o O) S {
 	t.Helper()
 	s, err := open(o)

@@ -11,8 +11,8 @@ import (
 	"github.com/weir-agent/weir/sinks"
 )
 
-// A batch of a benchmark is benchRecords records of benchBytes bytes, and BenchCallers of them are
-// under way at once, as the drain has them.
+// A benchmark batch has benchRecords records of benchBytes bytes. BenchCallers batches are in
+// flight at a time, matching the drain's default.
 const (
 	benchRecords = 1000
 	benchBytes   = 256
@@ -24,7 +24,7 @@ func BenchBatch(n int) sinks.Batch {
 	return BatchAt(n*benchRecords, slices.Repeat([]string{strings.Repeat("x", benchBytes)}, benchRecords)...)
 }
 
-// Bench delivers batches to a server that takes them all.
+// Bench benchmarks a sink whose server accepts every record.
 func Bench(b *testing.B, s sinks.Sink) {
 	InParallel(b, func(n int) error {
 		for i, o := range s.Deliver(b.Context(), BenchBatch(n)) {
@@ -36,15 +36,15 @@ func Bench(b *testing.B, s sinks.Sink) {
 	})
 }
 
-// InParallel runs one, which delivers the n-th batch, for each iteration, and reports records and
-// their bytes a second.
-func InParallel(b *testing.B, one func(n int) error) {
+// InParallel calls deliver once per iteration with the batch number, from BenchCallers goroutines.
+// It reports records and megabytes per second.
+func InParallel(b *testing.B, deliver func(n int) error) {
 	jobs := make(chan int)
 	var wg sync.WaitGroup
 	for range BenchCallers {
 		wg.Go(func() {
 			for n := range jobs {
-				if err := one(n); err != nil {
+				if err := deliver(n); err != nil {
 					b.Error(err)
 				}
 			}

@@ -2,14 +2,14 @@ package sinktest
 
 import "sync"
 
-// Gate holds who passes it while a test wants that. The zero value lets all pass.
+// Gate lets a test block the goroutines that call Pass. The zero value is open.
 type Gate struct {
 	mu      sync.Mutex
-	reached chan struct{} // closed when somebody is held; guarded by mu
-	release chan struct{} // nil: nobody is to be held; guarded by mu
+	reached chan struct{} // closed when the first caller blocks; guarded by mu
+	release chan struct{} // nil while the gate is open; guarded by mu
 }
 
-// Stall is what Fixture.Stall wants: it holds every request from now on.
+// Stall closes the gate until release is called. It can be used as Fixture.Stall.
 func (g *Gate) Stall() (reached <-chan struct{}, release func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -23,7 +23,7 @@ func (g *Gate) Stall() (reached <-chan struct{}, release func()) {
 	})
 }
 
-// Pass returns at once, or on release while the gate holds.
+// Pass blocks while the gate is closed.
 func (g *Gate) Pass() {
 	g.mu.Lock()
 	release := g.release

@@ -1,6 +1,7 @@
 package sinktest
 
 import (
+	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -11,32 +12,36 @@ import (
 	"time"
 )
 
-// Process is a server that runs in a process of its own, one at a time, which can be killed and
-// started again.
-type Process struct {
-	// Command returns what starts it.
-	Command func() *exec.Cmd
-	// Log is the file that what it writes is appended to.
-	Log string
-	// Serves tells whether it answers.
-	Serves func() bool
-	// Again is what its log has where it ended and may only be started again; empty where there is
-	// no such end.
-	Again string
-	// End is the signal of Stop, which also ends it with the test; the zero value is SIGKILL.
-	End syscall.Signal
+// WaitTimeout is how long a test waits for a server before it fails. It is generous, because
+// servers start slowly on a busy machine.
+const WaitTimeout = 5 * time.Minute
 
-	t     testing.TB
-	cmd   *exec.Cmd
-	ended chan struct{} // closed once it was waited for
+// Process is a server subprocess that can be killed and restarted. One instance runs at a time.
+type Process struct {
+	// Command returns the command that starts the server.
+	Command func() *exec.Cmd
+	// Log is the file to which its stdout and stderr are appended.
+	Log string
+	// Ready reports whether the server is ready.
+	Ready func() bool
+	// RestartOn, if not empty, is log text that marks a temporary startup failure. If the server exits
+	// with it, AwaitReady restarts the server.
+	RestartOn string
+	// StopSignal is the signal sent by Stop and at the end of the test; default SIGKILL.
+	StopSignal syscall.Signal
+
+	t        testing.TB
+	cmd      *exec.Cmd
+	logStart int64         // where the current run begins in Log
+	exited   chan struct{} // closed when cmd.Wait returns
 }
 
-// Start starts p and returns once it serves. The end of the test ends it.
+// Start starts the server and waits until it is ready. It is stopped when the test ends.
 func (p *Process) Start(t testing.TB) {
 	t.Helper()
 	p.t = t
-	if p.End == 0 {
-		p.End = syscall.SIGKILL
+	if p.StopSignal == 0 {
+		p.StopSignal = syscall.SIGKILL
 	}
 	t.Cleanup(func() {
 		if p.cmd != nil {
@@ -46,7 +51,7 @@ func (p *Process) Start(t testing.TB) {
 	p.Restart()
 }
 
-// Run starts the process and does not wait until it serves.
+// Run starts the server without waiting for it to be ready.
 func (p *Process) Run() {
 	p.t.Helper()
 	log, err := os.OpenFile(p.Log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
@@ -54,54 +59,63 @@ func (p *Process) Run() {
 		p.t.Fatal(err)
 	}
 	defer log.Close()
-	cmd, ended := p.Command(), make(chan struct{})
+	if p.logStart, err = log.Seek(0, io.SeekEnd); err != nil {
+		p.t.Fatal(err)
+	}
+	cmd, exited := p.Command(), make(chan struct{})
 	cmd.Stdout, cmd.Stderr = log, log
 	if err := cmd.Start(); err != nil {
 		p.t.Fatal(err)
 	}
 	go func() {
-		_ = cmd.Wait() // it ends by a signal
-		close(ended)
+		_ = cmd.Wait() // being killed by a signal is expected
+		close(exited)
 	}()
-	p.cmd, p.ended = cmd, ended
+	p.cmd, p.exited = cmd, exited
 }
 
-// Kill ends the process by SIGKILL.
+// Kill sends SIGKILL and waits for the process to exit.
 func (p *Process) Kill() {
 	p.t.Helper()
 	if err := p.cmd.Process.Kill(); err != nil {
 		p.t.Fatal(err)
 	}
-	<-p.ended
+	<-p.exited
 }
 
-// Stop ends the process by the signal End, as its service manager would. It may have ended already.
+// Stop sends StopSignal, as a service manager would, and waits for the process to exit. It is
+// safe to call if the process has already exited.
 func (p *Process) Stop() {
-	_ = p.cmd.Process.Signal(p.End)
-	<-p.ended
+	_ = p.cmd.Process.Signal(p.StopSignal)
+	<-p.exited
 }
 
-// Restart starts a server that was killed, and returns once it serves.
+// Restart starts a stopped server and waits until it is ready.
 func (p *Process) Restart() {
 	p.t.Helper()
 	p.Run()
 	p.AwaitReady()
 }
 
-// AwaitReady returns once the server serves.
+// AwaitReady waits until Ready returns true. It fails the test after WaitTimeout.
 func (p *Process) AwaitReady() {
 	p.t.Helper()
-	look := time.NewTicker(25 * time.Millisecond) // not more often: the server needs the processor to start
-	defer look.Stop()
-	for ; p.t.Context().Err() == nil; <-look.C {
-		if p.Serves() {
+	poll := time.NewTicker(25 * time.Millisecond) // faster polling would take CPU from the starting server
+	defer poll.Stop()
+	deadline := time.Now().Add(WaitTimeout)
+	for ; p.t.Context().Err() == nil; <-poll.C {
+		if p.Ready() {
 			return
 		}
+		if time.Now().After(deadline) {
+			log, _ := os.ReadFile(p.Log) // best effort
+			p.t.Fatalf("%s is not ready after %v:\n%s", filepath.Base(p.cmd.Path), WaitTimeout, log)
+		}
 		select {
-		case <-p.ended:
-			log, _ := os.ReadFile(p.Log) // what there is of it is shown
-			if p.Again == "" || !strings.Contains(string(log), p.Again) {
-				p.t.Fatalf("%s ended:\n%s", filepath.Base(p.cmd.Path), log)
+		case <-p.exited:
+			log, _ := os.ReadFile(p.Log) // best effort
+			if p.RestartOn == "" || !strings.Contains(string(log[min(p.logStart, int64(len(log))):]), p.RestartOn) {
+				p.t.Fatalf("%s exited:\n%s", filepath.Base(p.cmd.Path), log)
 			}
 			p.Run()
 		default:
@@ -110,7 +124,7 @@ func (p *Process) AwaitReady() {
 	p.t.Fatal(p.t.Context().Err())
 }
 
-// Listens tells whether somebody takes connections at a TCP address.
+// Listens reports whether a TCP address accepts connections.
 func Listens(address string) bool {
 	conn, err := net.Dial("tcp", address)
 	if err != nil {
@@ -120,20 +134,19 @@ func Listens(address string) bool {
 	return true
 }
 
-// Program returns the path of a program that install installs. Where it is missing the test is left
-// out, see LeaveOut.
+// Program looks up a program in PATH and calls SkipMissing if it is missing.
 func Program(t testing.TB, name, install string) string {
 	t.Helper()
 	path, err := exec.LookPath(name)
 	if err != nil {
-		LeaveOut(t, name, install)
+		SkipMissing(t, name, install)
 	}
 	return path
 }
 
-// LeaveOut skips the test because there is no server that install installs. With CI=true the test
-// fails.
-func LeaveOut(t testing.TB, server, install string) {
+// SkipMissing skips the test because server is missing; install explains how to get it. With CI=true
+// it fails the test instead.
+func SkipMissing(t testing.TB, server, install string) {
 	t.Helper()
 	if os.Getenv("CI") == "true" {
 		t.Fatal("missing: " + server)
@@ -141,8 +154,7 @@ func LeaveOut(t testing.TB, server, install string) {
 	t.Skipf("left out: %s is missing (%s)", server, install)
 }
 
-// File writes text to a file of a temporary folder, which nobody else can read, and returns its
-// path.
+// File writes text to a temporary file with mode 0600 and returns its path.
 func File(t testing.TB, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "file")
@@ -150,7 +162,7 @@ func File(t testing.TB, text string) string {
 	return path
 }
 
-// WriteFile writes text to the file path, which nobody else can read.
+// WriteFile writes text to path with mode 0600.
 func WriteFile(t testing.TB, path, text string) {
 	t.Helper()
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {

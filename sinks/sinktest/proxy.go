@@ -7,15 +7,15 @@ import (
 	"testing"
 )
 
-// bufferBytes is what the kernel keeps of a sink's bytes while the proxy holds, besides what it
-// keeps at the sink's side.
+// bufferBytes is the proxy's socket receive buffer. While the proxy is stalled, a sink can write
+// this much plus its own send buffer.
 const bufferBytes = 64 << 10
 
-// Proxy stands between a sink and the server that it delivers to, so that a test can hold what goes
-// to the server, or cut it off.
+// Proxy sits between a sink and its server, so that a test can stall the traffic to the server or
+// cut the connections.
 type Proxy struct {
 	Gate
-	// Address is where the sink connects to.
+	// Address is the proxy's listen address.
 	Address string
 
 	network, target string
@@ -26,8 +26,8 @@ type Proxy struct {
 	open map[net.Conn]struct{} // guarded by mu
 }
 
-// NewProxy starts a proxy on a loopback address to target, which network names as for net.Dial. The
-// end of the test ends it.
+// NewProxy starts a loopback proxy that runs until the test ends. network and target are passed to
+// net.Dial.
 func NewProxy(t testing.TB, network, target string) *Proxy {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -47,7 +47,7 @@ func NewProxy(t testing.TB, network, target string) *Proxy {
 	return p
 }
 
-// Cut ends every connection.
+// Cut closes every connection.
 func (p *Proxy) Cut() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -63,7 +63,7 @@ func (p *Proxy) accept() {
 			return
 		}
 		if tcp, ok := client.(*net.TCPConn); ok {
-			_ = tcp.SetReadBuffer(bufferBytes) // the kernel would take many megabytes before a write blocks
+			_ = tcp.SetReadBuffer(bufferBytes) // by default the kernel buffers megabytes before a write blocks
 		}
 		server, err := net.Dial(p.network, p.target)
 		if err != nil {
@@ -83,7 +83,7 @@ func (p *Proxy) accept() {
 		})
 		p.wg.Go(func() {
 			defer end()
-			_, _ = io.Copy(held{server, p}, client) // it ends with either side
+			_, _ = io.Copy(gatedConn{server, p}, client) // returns when either side closes
 		})
 		p.wg.Go(func() {
 			defer end()
@@ -92,18 +92,18 @@ func (p *Proxy) accept() {
 	}
 }
 
-// held writes to a connection, and waits before that while the proxy holds.
-type held struct {
+// gatedConn blocks writes while the proxy is stalled.
+type gatedConn struct {
 	net.Conn
 	p *Proxy
 }
 
-func (h held) Write(b []byte) (int, error) {
+func (h gatedConn) Write(b []byte) (int, error) {
 	h.p.Pass()
 	return h.Conn.Write(b)
 }
 
-// ReadFrom hides that of the connection, which would pass by Write.
-func (h held) ReadFrom(r io.Reader) (int64, error) {
+// ReadFrom ensures that io.Copy does not bypass Write.
+func (h gatedConn) ReadFrom(r io.Reader) (int64, error) {
 	return io.Copy(struct{ io.Writer }{h}, r)
 }

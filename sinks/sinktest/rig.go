@@ -12,21 +12,28 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// DeliverAll does what the drain does: what has to be sent again is sent again, until all of b is
-// delivered. It returns the number of attempts. Several goroutines of a test may call it.
+// DeliverAll retries failed records, as the drain would, until all of b is delivered. It returns
+// the number of attempts. It gives up after WaitTimeout, or once the test has failed. It may be
+// called concurrently.
 func DeliverAll(t testing.TB, s sinks.Sink, b sinks.Batch) (attempts int) {
 	t.Helper()
+	deadline := time.Now().Add(WaitTimeout)
 	for len(b.Records) > 0 && t.Context().Err() == nil {
 		attempts++
 		var left []record.Record
+		var reason string
 		for i, o := range s.Deliver(t.Context(), b) {
 			switch o.Verdict {
 			case sinks.Delivered:
 			case sinks.Retry:
-				left = append(left, b.Records[i])
+				left, reason = append(left, b.Records[i]), o.Reason
 			default:
 				t.Errorf("record %d: %+v", i, o)
 			}
+		}
+		if len(left) > 0 && (time.Now().After(deadline) || t.Failed()) {
+			t.Errorf("%d records are undelivered after %d attempts: %s", len(left), attempts, reason)
+			break
 		}
 		b.Records, b.Key = left, record.BatchKey(left)
 		b.Attempt++
@@ -34,16 +41,16 @@ func DeliverAll(t testing.TB, s sinks.Sink, b sinks.Batch) (attempts int) {
 	return attempts
 }
 
-// The load of UnderKills: so many callers each have so many batches delivered before the server is
-// killed.
+// In UnderKills, killCallers goroutines each deliver killBatches batches of killRecords records
+// before each kill.
 const (
 	killCallers = 3
 	killBatches = 2
 	killRecords = 100
 )
 
-// UnderKills delivers batches by several callers at once while the server is killed and started
-// again, so often, and returns them once all are delivered.
+// UnderKills delivers batches concurrently while the server is killed and restarted kills times. It
+// returns the batches once all are delivered.
 func UnderKills(t *testing.T, s sinks.Sink, kills int, kill, start func()) []sinks.Batch {
 	t.Helper()
 	var mu sync.Mutex
@@ -52,7 +59,7 @@ func UnderKills(t *testing.T, s sinks.Sink, kills int, kill, start func()) []sin
 	next := func() sinks.Batch {
 		mu.Lock()
 		defer mu.Unlock()
-		first := 1_000_000 + len(all)*killRecords // behind whatever the test delivers besides
+		first := 1_000_000 + len(all)*killRecords // above any other index the test uses
 		lines := make([]string, killRecords)
 		for i := range lines {
 			lines[i] = fmt.Sprintf(`{"n":%d}`, first+i)
@@ -62,13 +69,13 @@ func UnderKills(t *testing.T, s sinks.Sink, kills int, kill, start func()) []sin
 	}
 	for range kills {
 		killed := make(chan struct{})
-		var under, done sync.WaitGroup
-		under.Add(killCallers)
+		var warmedUp, done sync.WaitGroup
+		warmedUp.Add(killCallers)
 		for range killCallers {
 			done.Go(func() {
 				for i, last := 0, false; !last || i <= killBatches; i++ {
 					if i == killBatches {
-						under.Done()
+						warmedUp.Done()
 					}
 					select {
 					case <-killed:
@@ -82,7 +89,7 @@ func UnderKills(t *testing.T, s sinks.Sink, kills int, kill, start func()) []sin
 				}
 			})
 		}
-		under.Wait()
+		warmedUp.Wait()
 		kill()
 		close(killed)
 		start()
@@ -92,12 +99,12 @@ func UnderKills(t *testing.T, s sinks.Sink, kills int, kill, start func()) []sin
 	return all
 }
 
-// Stored is a record as an engine has it.
+// Stored is a record as read back from a server.
 type Stored struct{ ID, Payload string }
 
-// WantStored checks that got has each record of the batches, whole, and nothing else. It returns
-// how many repeats there are.
-func WantStored(t testing.TB, got []Stored, batches ...sinks.Batch) (repeats int) {
+// WantStored checks that got contains every record of the batches, intact, and nothing else. It
+// returns the number of duplicates.
+func WantStored(t testing.TB, got []Stored, batches ...sinks.Batch) (duplicates int) {
 	t.Helper()
 	seen := map[Stored]int{}
 	for _, r := range got {
@@ -110,28 +117,29 @@ func WantStored(t testing.TB, got []Stored, batches ...sinks.Batch) (repeats int
 				t.Errorf("record %s, %.40q, is missing", r.ID, r.Payload)
 				continue
 			}
-			repeats += seen[want] - 1
+			duplicates += seen[want] - 1
 			delete(seen, want)
 		}
 	}
 	if len(seen) > 0 {
-		t.Errorf("%d records are there that nobody delivered", len(seen))
+		t.Errorf("%d records are stored but were never delivered", len(seen))
 	}
-	return repeats
+	return duplicates
 }
 
-// WantOnce is WantStored where the engine drops repeats by their id.
+// WantOnce is like WantStored, but also fails on duplicates.
 func WantOnce(t testing.TB, got []Stored, batches ...sinks.Batch) {
 	t.Helper()
 	if n := WantStored(t, got, batches...); n != 0 {
-		t.Errorf("%d records are there more than once", n)
+		t.Errorf("%d records are stored more than once", n)
 	}
 }
 
-// ReadAgain checks that the sink reads a file again when it needs it: the wrong content that it has
-// holds, with a reason that has the word wrong, a missing file holds, with a reason that begins
-// with missing, and right delivers. No reason may tell what is right.
-func ReadAgain(t *testing.T, s sinks.Sink, file, wrong, missing, right string) {
+// WantReload checks that the sink reloads a credential file, which must initially have the wrong
+// contents. It expects a Hold whose reason contains wrong; after removing the file, a Hold whose
+// reason starts with missing; and after writing right to the file, delivery. No reason may reveal
+// right.
+func WantReload(t *testing.T, s sinks.Sink, file, wrong, missing, right string) {
 	t.Helper()
 	b := Batch("read again", 1)
 	deliver := func(when string, want sinks.Verdict) (reason string) {
@@ -155,8 +163,9 @@ func ReadAgain(t *testing.T, s sinks.Sink, file, wrong, missing, right string) {
 	deliver("with the right file", sinks.Delivered)
 }
 
-// CloseInTime closes the sink and fails the test where that takes longer than limit, which is much.
-func CloseInTime(t *testing.T, s sinks.Sink, limit time.Duration) {
+// CloseWithin closes the sink and fails the test if that takes longer than limit, which should be
+// generous.
+func CloseWithin(t *testing.T, s sinks.Sink, limit time.Duration) {
 	t.Helper()
 	closed := make(chan error, 1)
 	go func() { closed <- s.Close() }()
@@ -168,13 +177,13 @@ func CloseInTime(t *testing.T, s sinks.Sink, limit time.Duration) {
 			t.Errorf("Close: %v", err)
 		}
 	case <-hang.C:
-		t.Fatal("Close waits for the server")
+		t.Fatal("Close blocked on the server")
 	}
 }
 
-// Faults checks that good options pass their Check, and that each of changes gives the one fault it
-// names.
-func Faults[O interface{ Check() error }](t *testing.T, good O, changes map[string]struct {
+// WantCheckErrors checks that good passes Check, and that each change to it produces exactly the expected
+// error.
+func WantCheckErrors[O interface{ Check() error }](t *testing.T, good O, changes map[string]struct {
 	Change func(o *O)
 	Want   string
 },

@@ -7,7 +7,7 @@ import (
 	"github.com/weir-agent/weir/sinks"
 )
 
-// recorder counts the faults that a check finds.
+// recorder counts calls to Errorf.
 type recorder struct {
 	testing.TB
 	faults int
@@ -16,8 +16,7 @@ type recorder struct {
 func (r *recorder) Helper()               {}
 func (r *recorder) Errorf(string, ...any) { r.faults++ }
 
-// TestWantOnce: what the tests of every engine rely on finds what is missing, changed, strange or
-// there twice.
+// Sink tests rely on WantOnce to detect missing, changed, unexpected and duplicate records.
 func TestWantOnce(t *testing.T) {
 	b := BatchOf("a", "b")
 	a := Stored{b.Records[0].ID.String(), "a"}
@@ -26,13 +25,13 @@ func TestWantOnce(t *testing.T) {
 		got    []Stored
 		faults int
 	}{
-		"all":       {[]Stored{second, a}, 0},
-		"missing":   {[]Stored{a}, 1},
-		"changed":   {[]Stored{a, {second.ID, "c"}}, 2}, // missing, and strange
-		"strange":   {[]Stored{a, second, {"x", "x"}}, 1},
-		"twice":     {[]Stored{a, second, a}, 1},
-		"none":      {nil, 2},
-		"id of two": {[]Stored{{second.ID, "a"}, {a.ID, "b"}}, 3},
+		"all":         {[]Stored{second, a}, 0},
+		"missing":     {[]Stored{a}, 1},
+		"changed":     {[]Stored{a, {second.ID, "c"}}, 2}, // one missing, one unexpected
+		"unexpected":  {[]Stored{a, second, {"x", "x"}}, 1},
+		"twice":       {[]Stored{a, second, a}, 1},
+		"none":        {nil, 2},
+		"swapped ids": {[]Stored{{second.ID, "a"}, {a.ID, "b"}}, 3},
 	} {
 		r := &recorder{TB: t}
 		WantOnce(r, tc.got, b)
@@ -42,7 +41,7 @@ func TestWantOnce(t *testing.T) {
 	}
 }
 
-// half delivers every other record at each attempt, and keeps what it was given.
+// half is a sink that accepts and stores every other record of each attempt.
 type half struct{ got []Stored }
 
 func (h *half) Deliver(_ context.Context, b sinks.Batch) []sinks.Outcome {
@@ -59,7 +58,7 @@ func (h *half) Deliver(_ context.Context, b sinks.Batch) []sinks.Outcome {
 
 func (h *half) Close() error { return nil }
 
-// TestDeliverAll: what is to be sent again is, alone, until all is delivered.
+// DeliverAll resends only the failed records until all are delivered.
 func TestDeliverAll(t *testing.T) {
 	s, b := &half{}, Batch("b", 8)
 	if n := DeliverAll(t, s, b); n != 4 {
@@ -67,6 +66,6 @@ func TestDeliverAll(t *testing.T) {
 	}
 	WantOnce(t, s.got, b)
 	if len(b.Records) != 8 {
-		t.Error("the batch of the caller has changed")
+		t.Error("DeliverAll modified the caller's batch")
 	}
 }

@@ -1,6 +1,5 @@
-// Package sinktest is the behaviour suite that every sink passes, and what the tests of sinks share
-// besides: batches, servers that can be killed, what stands before them, load while they are
-// killed, and the check of what they have in the end.
+// Package sinktest provides the conformance suite that every sink must pass, and helpers for sink
+// tests: batches, killable servers, a proxy, load generation, and checks of the stored records.
 package sinktest
 
 import (
@@ -16,25 +15,23 @@ import (
 	"github.com/weir-agent/weir/sinks"
 )
 
-// Fixture is a sink that was just opened, and what the suite may ask of its other end.
+// Fixture is a newly opened sink, with hooks to inspect and control its destination.
 type Fixture struct {
 	Sink sinks.Sink
-	// Got returns the payloads that arrived, repeats included, in order of arrival. It is nil where
-	// the end keeps nothing.
+	// Got returns the received payloads in arrival order, including duplicates. It is nil if the
+	// destination stores nothing.
 	Got func() [][]byte
-	// Unordered says that the records of one batch may arrive in any order.
+	// Unordered is set if the records of one batch may arrive in any order.
 	Unordered bool
-	// Once says that the end keeps each record once, whatever comes: it knows a repeat by the
-	// record's id.
+	// Once is set if the destination deduplicates by record id.
 	Once bool
-	// Stall makes the end hold everything that arrives from now on: reached is closed when
-	// something is held, and release lets it go on, for good. It is nil where the end cannot be
-	// held.
+	// Stall makes the destination block all further requests until release is called. reached is
+	// closed when the first one blocks. Stall is nil if the destination cannot be stalled.
 	Stall func() (reached <-chan struct{}, release func())
 }
 
-// Run runs the suite on the sinks that open makes. What open starts, it ends by t.Cleanup;
-// closing the sink is the suite's.
+// Run runs the suite, calling open for each test. The suite closes the sink; open must register any
+// other cleanup with t.Cleanup.
 func Run(t *testing.T, open func(t *testing.T) Fixture) {
 	for _, tc := range []struct {
 		name string
@@ -42,16 +39,16 @@ func Run(t *testing.T, open func(t *testing.T) Fixture) {
 	}{
 		{"one outcome for each record", testAccounting},
 		{"batches arrive in order", testOrder},
-		{"the same batch again", testAgain},
-		{"nothing of the batch is kept", testKeepsNothing},
-		{"ctx has ended", testEnded},
-		{"ctx ends while the end holds", testCancel},
-		{"close while the end holds", testCloseHeld},
-		{"many at once", testConcurrent},
+		{"redelivery", testRedelivery},
+		{"batch is not retained", testKeepsNothing},
+		{"already canceled", testAlreadyCanceled},
+		{"cancel while stalled", testCancel},
+		{"close while stalled", testCloseStalled},
+		{"concurrent calls", testConcurrent},
 		{"close twice", testCloseTwice},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			before := goleak.IgnoreCurrent() // of a server that all of them share
+			before := goleak.IgnoreCurrent() // goroutines of a server shared by all subtests
 			t.Cleanup(func() { goleak.VerifyNone(t, before) })
 			f := open(t)
 			t.Cleanup(func() {
@@ -84,7 +81,7 @@ func deliver(t *testing.T, f Fixture, b sinks.Batch) {
 	wantAll(t, f.Sink.Deliver(t.Context(), b), b, sinks.Delivered)
 }
 
-// wantGot compares what arrived with want, as sets where sorted is set.
+// wantGot compares the received payloads with want, ignoring order if sorted is set.
 func wantGot(t *testing.T, f Fixture, want [][]byte, sorted bool) {
 	t.Helper()
 	if f.Got == nil {
@@ -124,7 +121,7 @@ func testOrder(t *testing.T, f Fixture) {
 	}
 }
 
-func testAgain(t *testing.T, f Fixture) {
+func testRedelivery(t *testing.T, f Fixture) {
 	b := Batch("again", 3)
 	before := payloads(b)
 	deliver(t, f, b)
@@ -151,7 +148,7 @@ func testKeepsNothing(t *testing.T, f Fixture) {
 	wantGot(t, f, append(want, payloads(Batch("next", 1))...), true)
 }
 
-func testEnded(t *testing.T, f Fixture) {
+func testAlreadyCanceled(t *testing.T, f Fixture) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	b := Batch("late", 10)
@@ -161,7 +158,7 @@ func testEnded(t *testing.T, f Fixture) {
 
 func testCancel(t *testing.T, f Fixture) {
 	if f.Stall == nil {
-		t.Skip("the end cannot be held")
+		t.Skip("the destination cannot be stalled")
 	}
 	reached, release := f.Stall()
 	defer release()
@@ -172,14 +169,14 @@ func testCancel(t *testing.T, f Fixture) {
 	for _, b := range []sinks.Batch{held, waiting} {
 		wg.Go(func() {
 			wantAll(t, f.Sink.Deliver(ctx, b), b, sinks.Retry)
-			for i := range b.Records { // what arrives later must not be this
+			for i := range b.Records { // detects a sink that still reads the batch after returning
 				clear(b.Records[i].Payload)
 			}
 		})
 	}
 	<-reached
 	cancel()
-	wg.Wait() // while the end still holds
+	wg.Wait() // must return while the destination is still stalled
 	release()
 	held, waiting = Batch("held", 10), Batch("waiting", 10)
 	deliver(t, f, held)
@@ -195,9 +192,9 @@ func testCancel(t *testing.T, f Fixture) {
 	}
 }
 
-func testCloseHeld(t *testing.T, f Fixture) {
+func testCloseStalled(t *testing.T, f Fixture) {
 	if f.Stall == nil {
-		t.Skip("the end cannot be held")
+		t.Skip("the destination cannot be stalled")
 	}
 	reached, release := f.Stall()
 	defer release()

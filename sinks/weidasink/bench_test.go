@@ -10,11 +10,11 @@ import (
 	"github.com/weir-agent/weir/weida"
 )
 
-// BenchmarkDeliver delivers batches of 1,000 records of 256 bytes to a listener in the same process
-// that confirms them at once.
+// BenchmarkDeliver delivers batches of 1,000 records of 256 bytes to an in-process listener that
+// confirms them immediately.
 func BenchmarkDeliver(b *testing.B) {
-	far := newBroker(b, brokerOptions{quiet: true, answer: func(_ int, r *weida.IncomingRequest, _ []byte) {
-		// the sink waits for it
+	far := newBroker(b, brokerOptions{quiet: true, handler: func(_ int, r *weida.IncomingRequest, _ []byte) {
+		// A failure shows up in Deliver.
 		_ = r.Respond(context.Background(), weida.Meta{Achieved: weida.Some(weida.LevelStored)}, nil)
 	}})
 	s := sinktest.Open(b, New, Options{URL: far.url()})

@@ -17,32 +17,31 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// long is a time that no test waits for.
+// long is a timeout that no test should reach.
 const long = 10 * time.Minute
 
-// arrived is a request as the far end got it.
+// arrived is a request as the broker received it.
 type arrived struct {
 	meta weida.IncomingMeta
 	body []byte
 }
 
-// answer says what becomes of the n-th request, counted from 0. The request is closed when it
-// returns.
-type answer func(n int, r *weida.IncomingRequest, body []byte)
+// handler handles the n-th request, counting from 0. The request is closed when it returns.
+type handler func(n int, r *weida.IncomingRequest, body []byte)
 
-// confirm answers with a level.
-func confirm(level weida.Level) answer {
+// confirm replies with the given level.
+func confirm(level weida.Level) handler {
 	return func(_ int, r *weida.IncomingRequest, _ []byte) {
 		_ = r.Respond(context.Background(), weida.Meta{Achieved: weida.Some(level)}, nil) // the sink may have gone
 	}
 }
 
-// refuse answers with an error.
-func refuse(code weida.ErrorCode, message string) answer {
+// refuse replies with an error.
+func refuse(code weida.ErrorCode, message string) handler {
 	return func(_ int, r *weida.IncomingRequest, _ []byte) { _ = r.Refuse(code, message) } // the sink may have gone
 }
 
-// broker is a listener with one path, over QUIC, that keeps what it gets and answers by script.
+// broker is a fake QUIC broker with one path. It records each request and passes it to a handler.
 type broker struct {
 	rt   *weida.Runtime
 	id   *weida.Identity
@@ -56,19 +55,19 @@ type broker struct {
 
 const path = "/queue"
 
-// brokerOptions are what tests change; the zero value is a broker that confirms Stored.
+// brokerOptions configures a fake broker. The zero value confirms Stored.
 type brokerOptions struct {
 	runtime weida.Options
-	core    bool // it promises nothing
-	quiet   bool // it keeps nothing of what it gets
+	core    bool // offer no guarantees
+	quiet   bool // do not record requests
 	id      *weida.Identity
 	addr    string
 	clients *weida.Trust
-	path    string // in place of path
-	answer  answer
+	path    string // overrides the default path
+	handler handler
 }
 
-// newBroker starts a broker; it is shut down with the test, or by close.
+// newBroker starts a broker that runs until close is called or the test ends.
 func newBroker(t testing.TB, o brokerOptions) *broker {
 	t.Helper()
 	b := &broker{id: o.id, quiet: o.quiet}
@@ -88,8 +87,8 @@ func newBroker(t testing.TB, o brokerOptions) *broker {
 	if o.path == "" {
 		o.path = path
 	}
-	if o.answer == nil {
-		o.answer = confirm(weida.LevelStored)
+	if o.handler == nil {
+		o.handler = confirm(weida.LevelStored)
 	}
 	replier, err := l.Replier(o.path)
 	if err != nil {
@@ -106,7 +105,7 @@ func newBroker(t testing.TB, o brokerOptions) *broker {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		b.serve(replier, o.answer)
+		b.serve(replier, o.handler)
 	}()
 	t.Cleanup(func() {
 		b.close(t)
@@ -122,7 +121,7 @@ func (b *broker) close(t testing.TB) {
 	}
 }
 
-func (b *broker) serve(replier *weida.Replier, f answer) {
+func (b *broker) serve(replier *weida.Replier, f handler) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for n := 0; ; n++ {
@@ -157,14 +156,13 @@ func (b *broker) url() string {
 	return fmt.Sprintf("weida://%v@%s%s", b.id.Fingerprint(), b.addr, path)
 }
 
-// silent is an address of this host at which nobody answers: what is sent there is received and not
-// read.
+// silent returns a local UDP address that receives packets and never replies.
 func silent(t *testing.T) string {
 	t.Helper()
 	c, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = c.Close() }) // nothing depends on it
+	t.Cleanup(func() { _ = c.Close() })
 	return c.LocalAddr().String()
 }

@@ -12,26 +12,26 @@ import (
 	"github.com/weir-agent/weir/weida"
 )
 
-// chunkBytes is how much of a payload is written at a time, so that a large record on a slow link
-// is seen to get on.
+// chunkBytes is the size of each payload write, so that a large record on a slow link keeps
+// resetting the progress timer.
 const chunkBytes = 256 << 10
 
-// attempt is one Deliver: one goroutine opens an exchange for each record, in their order, and the
-// caller's reads the confirms in the same order.
+// attempt is the state of one Deliver call. A background goroutine opens an exchange for each
+// record in order, and the calling goroutine reads the confirms in the same order.
 type attempt struct {
-	sink  *Sink
-	ctx   context.Context
-	timer *time.Timer                   // ends ctx when nothing gets done
-	stop  atomic.Pointer[sinks.Outcome] // why the rest is not sent
-	begun chan exchange
+	sink    *Sink
+	ctx     context.Context
+	timer   *time.Timer                   // cancels ctx if there is no progress
+	stop    atomic.Pointer[sinks.Outcome] // the failure that stopped sending
+	started chan exchange
 }
 
-// exchange is a record under way.
+// exchange is a record in flight.
 type exchange struct {
 	at     int
 	record *record.Record
-	reply  *weida.ReplyStream // nil if there is none
-	err    error              // of the request
+	reply  *weida.ReplyStream // nil if the exchange could not be opened
+	err    error              // error from sending the request
 }
 
 // Deliver makes one attempt for each record of b. See sinks.Sink.
@@ -40,31 +40,31 @@ func (s *Sink) Deliver(parent context.Context, b sinks.Batch) []sinks.Outcome {
 		return nil
 	}
 	if err := s.connect(parent); err != nil {
-		return sinks.Same(len(b.Records), s.failed(err))
+		return sinks.Same(len(b.Records), s.errorOutcome(err))
 	}
 	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
-	a := &attempt{sink: s, ctx: ctx, begun: make(chan exchange, min(len(b.Records), s.set.MaxInFlight))}
-	a.timer = time.AfterFunc(s.set.Timeout, func() { cancel(errNoConfirm) })
+	a := &attempt{sink: s, ctx: ctx, started: make(chan exchange, min(len(b.Records), s.set.MaxInFlight))}
+	a.timer = time.AfterFunc(s.set.Timeout, func() { cancel(errNoProgress) })
 	defer a.timer.Stop()
 	out := make([]sinks.Outcome, len(b.Records))
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		defer close(a.begun)
+		defer close(a.started)
 		a.send(b.Records)
 	})
-	for e := range a.begun {
+	for e := range a.started {
 		out[e.at] = a.receive(e)
 		if e.reply != nil {
 			<-s.slots
 		}
 	}
 	wg.Wait()
-	a.account(b.Records, out)
+	a.fillUnsent(b.Records, out)
 	return out
 }
 
-// send opens the exchanges, until one has come to something that concerns all of them.
+// send opens an exchange for each record until a failure stops the batch.
 func (a *attempt) send(records []record.Record) {
 	for i := range records {
 		if a.stop.Load() != nil {
@@ -76,7 +76,7 @@ func (a *attempt) send(records []record.Record) {
 		select {
 		case a.sink.slots <- struct{}{}:
 		case <-a.ctx.Done():
-			a.begun <- exchange{at: i, err: context.Cause(a.ctx)}
+			a.started <- exchange{at: i, err: context.Cause(a.ctx)}
 			return
 		}
 		e := a.request(&records[i])
@@ -84,15 +84,15 @@ func (a *attempt) send(records []record.Record) {
 		if e.reply == nil {
 			<-a.sink.slots
 		}
-		a.begun <- e
+		a.started <- e
 		if e.reply == nil {
 			return
 		}
 	}
 }
 
-// request sends one record. With a reply stream, what becomes of the record is for that to say,
-// also where the request failed.
+// request sends one record. If the result has a reply stream, the reply determines the outcome,
+// even if sending failed.
 func (a *attempt) request(r *record.Record) exchange {
 	set := &a.sink.set
 	meta := weida.Meta{
@@ -111,57 +111,57 @@ func (a *attempt) request(r *record.Record) exchange {
 		a.progress()
 	}
 	if err == nil {
-		_, err = t.Finish() // nobody waits for the receipt, and there is none
+		_, err = t.Finish() // receipts are disabled
 	}
 	return exchange{record: r, reply: reply, err: err}
 }
 
-// progress says that something got done.
+// progress resets the timeout.
 func (a *attempt) progress() { a.timer.Reset(a.sink.set.Timeout) }
 
-// receive waits for what becomes of a record.
+// receive waits for a record's outcome.
 func (a *attempt) receive(e exchange) sinks.Outcome {
 	o := sinks.Outcome{}
 	if e.reply == nil {
-		o = a.sink.failed(e.err)
+		o = a.sink.errorOutcome(e.err)
 	} else {
 		o = a.confirm(e)
 		a.progress()
 	}
-	if stops(o) {
+	if stopsBatch(o) {
 		a.stop.CompareAndSwap(nil, &o)
 	}
 	return o
 }
 
-// confirm reads the reply to a request. What comes after ctx has ended is not believed: a link that
-// is taken down may say anything. A record that a node has not looked at, because it is about to stop,
-// goes to another one at once.
+// confirm reads the reply to a request. It ignores a reply read after ctx is canceled, because a
+// link that is being torn down is unreliable. If a stopping node refused the record without reading
+// it, confirm immediately resends it to another node.
 func (a *attempt) confirm(e exchange) sinks.Outcome {
 	for tries := 0; ; tries++ {
 		in, err := e.reply.Recv()
 		if err == nil {
-			_, err = in.Collect(0) // a confirm is a header alone
+			_, err = in.Collect(0) // a confirm has no payload
 		}
 		if a.ctx.Err() != nil {
-			return a.sink.failed(context.Cause(a.ctx))
+			return a.sink.errorOutcome(context.Cause(a.ctx))
 		}
 		if err == nil {
-			return a.sink.judge(in.Meta())
+			return a.sink.confirmOutcome(in.Meta())
 		}
-		if _, answered := errors.AsType[*weida.ReplyError](err); answered || !errors.Is(err, weida.ErrRejected) ||
+		if _, replied := errors.AsType[*weida.ReplyError](err); replied || !errors.Is(err, weida.ErrRejected) ||
 			tries == len(a.sink.set.urls) {
-			return a.sink.failed(worse(e.err, err))
+			return a.sink.errorOutcome(moreSpecific(e.err, err))
 		}
 		if e = a.request(e.record); e.reply == nil {
-			return a.sink.failed(e.err)
+			return a.sink.errorOutcome(e.err)
 		}
 	}
 }
 
-// account gives an outcome to the records that were not sent: those that are too large, and those
-// behind what has stopped the attempt.
-func (a *attempt) account(records []record.Record, out []sinks.Outcome) {
+// fillUnsent sets the outcomes of records that were too large to send, or that were skipped after a
+// failure stopped the batch.
+func (a *attempt) fillUnsent(records []record.Record, out []sinks.Outcome) {
 	var unsent sinks.Outcome
 	if first := a.stop.Load(); first != nil {
 		unsent = *first
@@ -170,7 +170,7 @@ func (a *attempt) account(records []record.Record, out []sinks.Outcome) {
 	for i := range out {
 		switch {
 		case a.sink.tooLarge(&records[i]):
-			out[i] = a.sink.refused(&records[i])
+			out[i] = a.sink.tooLargeOutcome(&records[i])
 		case out[i].Verdict == sinks.Invalid:
 			out[i] = unsent
 		}

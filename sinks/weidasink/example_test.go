@@ -11,7 +11,7 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// A sink whose broker is not there says so for each record; the caller decides when to try again.
+// If the broker is down, the sink reports Retry for each record. The caller decides when to retry.
 func Example() {
 	s, err := weidasink.New(weidasink.Options{
 		URL:            "weida://sha256:0000000000000000000000000000000000000000000000000000000000000000@127.0.0.1:9/orders",
@@ -26,5 +26,5 @@ func Example() {
 	for _, o := range s.Deliver(context.Background(), sinks.Batch{Records: []record.Record{r}, Attempt: 1}) {
 		fmt.Println(o.Verdict, "-", o.Reason)
 	}
-	// Output: retry - the broker does not answer
+	// Output: retry - the broker is not responding
 }

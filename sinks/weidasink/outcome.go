@@ -12,95 +12,96 @@ import (
 )
 
 var (
-	// errNoAnswer: a dial was given up.
-	errNoAnswer = errors.New("the broker does not answer")
-	// errNoConfirm: an attempt was given up.
-	errNoConfirm = errors.New("the broker confirms nothing and takes nothing")
+	// errConnectTimeout means a dial exceeded Options.ConnectTimeout.
+	errConnectTimeout = errors.New("the broker is not responding")
+	// errNoProgress means an attempt stalled for Options.Timeout.
+	errNoProgress = errors.New("timed out waiting for the broker to read or confirm records")
 )
 
-// judge returns what a confirm is worth.
-func (s *Sink) judge(m *weida.IncomingMeta) sinks.Outcome {
+// confirmOutcome maps a confirm to an outcome.
+func (s *Sink) confirmOutcome(m *weida.IncomingMeta) sinks.Outcome {
 	switch level := m.Achieved.Value; {
 	case !m.Achieved.Set:
-		return hold("what answers at %q confirms nothing: it is no queue; correct sink.weida.url", s.set.addr.Path)
+		return hold("the reply is not a confirm, so there is no queue at %q: correct sink.weida.url", s.set.addr.Path)
 	case level < s.set.level:
-		return hold("the broker confirms %q, and sink.weida.required_ack is %q: give its queue a store on disk, or "+
-			"ask for less", level.String(), s.set.RequiredAck)
+		return hold("the broker confirms %q, but sink.weida.required_ack is %q: give its queue a store on disk, or "+
+			"lower required_ack", level.String(), s.set.RequiredAck)
 	}
 	s.confirmed.Store(time.Now().UnixNano())
 	return sinks.Outcome{Verdict: sinks.Delivered}
 }
 
-// wasThere reports whether the queue was there a moment ago.
-func (s *Sink) wasThere() bool {
-	return time.Since(time.Unix(0, s.confirmed.Load())) < vanished
+// recentlyConfirmed reports whether the queue confirmed a record within queueGoneGrace.
+func (s *Sink) recentlyConfirmed() bool {
+	return time.Since(time.Unix(0, s.confirmed.Load())) < queueGoneGrace
 }
 
-// failed returns what it means that a record, or the link, failed with err. What is the broker's
-// fault, or the address's, holds; what may pass is tried again, whether it is certain that nothing
-// was done or not, since the broker knows a repeat by its id.
-func (s *Sink) failed(err error) sinks.Outcome {
+// errorOutcome classifies a record or link error. A misconfigured broker or address is a Hold.
+// Anything else is a Retry, even if the record may have been stored, because the broker
+// deduplicates by id.
+func (s *Sink) errorOutcome(err error) sinks.Outcome {
 	if op, ok := errors.AsType[*weida.OpError](err); ok {
-		err = op.Err // where it goes is known, and long
+		err = op.Err // omit the long, already known address
 	}
 	if untrusted, ok := errors.AsType[*weida.UntrustedError](err); ok {
-		return hold("%s proved another key than the one in sink.weida.url, nothing was sent to it: %s. Correct the "+
-			"address if that is the broker",
+		return hold("%s presented a different key than sink.weida.url specifies, so nothing was sent: %s. If this is "+
+			"the right broker, correct the address",
 			s.set.addr.Authority(), untrusted.Fingerprint)
 	}
 	switch {
-	case errors.Is(err, weida.ErrUnknownEndpoint) && s.wasThere():
+	case errors.Is(err, weida.ErrUnknownEndpoint) && s.recentlyConfirmed():
 		return sinks.Outcome{
 			Verdict: sinks.Retry,
-			Reason: fmt.Sprintf("the broker has its queue no more: it is about to end, or has just begun (%.200q)",
+			Reason: fmt.Sprintf("the queue has disappeared: the broker may be restarting (%.200q)",
 				s.set.addr.Path),
 		}
 	case errors.Is(err, weida.ErrUnknownEndpoint):
-		return hold("the broker has no queue at %q: make it there, or correct sink.weida.url", s.set.addr.Path)
+		return hold("the broker has no queue at %q: create it, or correct sink.weida.url", s.set.addr.Path)
 	case errors.Is(err, weida.ErrUnsupported):
-		return hold("what is at %q of the broker is no queue: correct sink.weida.url", s.set.addr.Path)
+		return hold("the broker has an endpoint but no queue at %q: correct sink.weida.url", s.set.addr.Path)
 	case errors.Is(err, weida.ErrTLS):
-		return hold("the handshake failed; if the broker admits only keys that it knows, add this one there: %s (%v)",
+		return hold("the handshake failed; if the broker only accepts known keys, add this one: %s (%v)",
 			s.key, err)
 	case errors.Is(err, weida.ErrNegotiation):
-		return hold("the broker does not promise what sink.weida.required_ack = %q asks for: that every one of its "+
-			"queues is on disk and flushed. Change its queues, or ask for less (%v)",
+		return hold("the broker does not guarantee what sink.weida.required_ack = %q needs: all of its queues must "+
+			"flush to disk. Change its queues, or lower required_ack (%v)",
 			s.set.RequiredAck, err)
 	case errors.Is(err, weida.ErrLimitExceeded):
 		return sinks.Outcome{Verdict: sinks.Retry, Reason: sinks.CleanReason("the broker is at a limit: " +
 			err.Error())}
 	case errors.Is(err, weida.ErrRejected):
-		return sinks.Outcome{Verdict: sinks.Retry, Reason: sinks.CleanReason("the broker declines: " + err.Error())}
+		return sinks.Outcome{Verdict: sinks.Retry, Reason: sinks.CleanReason("the broker refused " +
+			"the record: " + err.Error())}
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
-		return sinks.Outcome{Verdict: sinks.Retry, Reason: "the attempt was ended before the broker confirmed it"}
+		return sinks.Outcome{Verdict: sinks.Retry, Reason: "the attempt was canceled before the broker confirmed it"}
 	}
 	return sinks.Outcome{Verdict: sinks.Retry, Reason: sinks.CleanReason(err.Error())}
 }
 
-// worse returns which of the errors of a request and its reply says more. That the reply is missing
-// is told best by what ended the request.
-func worse(request, reply error) error {
+// moreSpecific returns the more informative of an exchange's two errors. If the reply is just
+// missing, the request's error explains why.
+func moreSpecific(request, reply error) error {
 	if request != nil && errors.Is(reply, weida.ErrIndeterminate) {
 		return request
 	}
 	return reply
 }
 
-// stops tells whether what became of one record means that the others need not be tried now.
-func stops(o sinks.Outcome) bool { return o.Verdict == sinks.Hold || o.Verdict == sinks.Retry }
+// stopsBatch reports whether o makes it pointless to send the remaining records.
+func stopsBatch(o sinks.Outcome) bool { return o.Verdict == sinks.Hold || o.Verdict == sinks.Retry }
 
-// hold is the outcome where the broker or the configuration is at fault.
+// hold returns the outcome for a misconfigured broker or sink.
 func hold(format string, args ...any) sinks.Outcome {
 	return sinks.Outcome{Verdict: sinks.Hold, Reason: sinks.CleanReason(fmt.Sprintf(format, args...))}
 }
 
-// tooLarge reports whether a record is never sent.
+// tooLarge reports whether r exceeds MaxRecordBytes.
 func (s *Sink) tooLarge(r *record.Record) bool {
 	return s.set.MaxRecordBytes > 0 && int64(len(r.Payload)) > s.set.MaxRecordBytes
 }
 
-// refused is the outcome of a record that is too large.
-func (s *Sink) refused(r *record.Record) sinks.Outcome {
+// tooLargeOutcome rejects a record that exceeds MaxRecordBytes.
+func (s *Sink) tooLargeOutcome(r *record.Record) sinks.Outcome {
 	reason := fmt.Sprintf("%d bytes, more than sink.weida.max_record_bytes, %d", len(r.Payload), s.set.MaxRecordBytes)
 	return sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Reason: reason}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/weir-agent/weir/weida"
 )
 
-// want is the outcome of a record: its verdict, and words that its reason must have.
+// want is an expected outcome: a verdict and substrings of the reason.
 type want struct {
 	verdict sinks.Verdict
 	words   []string
@@ -41,14 +41,14 @@ func (w want) check(t *testing.T, out []sinks.Outcome, n int) {
 	}
 }
 
-// TestAnswers: what each answer of a broker means.
-func TestAnswers(t *testing.T) {
+// Checks the outcome for each kind of reply.
+func TestReplies(t *testing.T) {
 	long := strings.Repeat("é\x00", 300)
 	for _, tc := range []struct {
-		name   string
-		ack    string
-		answer answer
-		want   want
+		name    string
+		ack     string
+		handler handler
+		want    want
 	}{
 		{"stored", "", confirm(weida.LevelStored), want{sinks.Delivered, nil}},
 		{"processed", "", confirm(weida.LevelProcessed), want{sinks.Delivered, nil}},
@@ -62,13 +62,13 @@ func TestAnswers(t *testing.T) {
 		{"stored is more than accepted", AckAccepted, confirm(weida.LevelStored), want{sinks.Delivered, nil}},
 		{"a receipt is less than accepted", AckAccepted, confirm(weida.LevelTransportReceipt), want{sinks.Hold, nil}},
 		{"a reply without a level", AckAccepted, func(_ int, r *weida.IncomingRequest, _ []byte) {
-			_ = r.Respond(context.Background(), weida.Meta{}, nil) // the sink reads it
+			_ = r.Respond(context.Background(), weida.Meta{}, nil) // a failure shows up in Deliver
 		}, want{sinks.Hold, []string{"no queue", "sink.weida.url"}}},
 		{"a confirm with a payload", "", func(_ int, r *weida.IncomingRequest, _ []byte) {
-			// the sink refuses it
+			// May fail, because the sink refuses the payload.
 			_ = r.Respond(context.Background(), weida.Meta{Achieved: weida.Some(weida.LevelStored)}, []byte("x"))
 		}, want{sinks.Retry, nil}},
-		{"a confirm that is taken back", "", func(_ int, r *weida.IncomingRequest, _ []byte) {
+		{"a canceled confirm", "", func(_ int, r *weida.IncomingRequest, _ []byte) {
 			if reply, err := r.Reply(context.Background(),
 				weida.Meta{Achieved: weida.Some(weida.LevelStored)}); err == nil {
 				reply.Cancel()
@@ -76,15 +76,15 @@ func TestAnswers(t *testing.T) {
 		}, want{sinks.Retry, nil}},
 		{
 			"rejected", "", refuse(weida.CodeRejected, "the queue is full"),
-			want{sinks.Retry, []string{"declines", "the queue is full"}},
+			want{sinks.Retry, []string{"refused the record", "the queue is full"}},
 		},
 		{
 			"a long and dirty message", "", refuse(weida.CodeRejected, long),
-			want{sinks.Retry, []string{"declines", "é"}},
+			want{sinks.Retry, []string{"refused the record", "é"}},
 		},
 		{"internal", "", refuse(weida.CodeInternal, "disk"), want{sinks.Retry, []string{"disk"}}},
 		{"no reply", "", func(int, *weida.IncomingRequest, []byte) {}, want{sinks.Retry, []string{"no reply"}}},
-		{"a code that nobody knows", "", refuse(77, ""), want{sinks.Retry, nil}},
+		{"an unknown code", "", refuse(77, ""), want{sinks.Retry, nil}},
 		{
 			"unknown endpoint", "", refuse(weida.CodeUnknownEndpoint, ""),
 			want{sinks.Hold, []string{`no queue at "/queue"`}},
@@ -92,7 +92,7 @@ func TestAnswers(t *testing.T) {
 		{"unsupported", "", refuse(weida.CodeUnsupported, ""), want{sinks.Hold, []string{`"/queue"`, "no queue"}}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			b := newBroker(t, brokerOptions{answer: tc.answer})
+			b := newBroker(t, brokerOptions{handler: tc.handler})
 			s := sinktest.Open(t, New, Options{URL: b.url(), RequiredAck: tc.ack})
 			tc.want.check(t, s.Deliver(t.Context(), sinktest.BatchOf("one")), 1)
 			if n := len(b.all()); n != 1 {
@@ -102,7 +102,7 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-// TestBrokers: what the broker at the address may be.
+// Checks the outcome for brokers with different paths, keys and guarantees.
 func TestBrokers(t *testing.T) {
 	other, err := weida.GenerateIdentity()
 	if err != nil {
@@ -112,7 +112,7 @@ func TestBrokers(t *testing.T) {
 	written := weida.Options{Offered: weida.Guarantees{Acknowledgement: weida.AckStored, Durability: weida.Written}}
 	memory := weida.Options{Offered: weida.Guarantees{Acknowledgement: weida.AckAccepted}}
 	flushed := weida.Options{Offered: weida.Guarantees{Acknowledgement: weida.AckStored, Durability: weida.Flushed}}
-	unpromised := want{sinks.Hold, []string{"does not promise", `required_ack = "stored"`, "ask for less"}}
+	unpromised := want{sinks.Hold, []string{"does not guarantee", `required_ack = "stored"`, "lower required_ack"}}
 	for _, tc := range []struct {
 		name    string
 		ack     string
@@ -120,14 +120,14 @@ func TestBrokers(t *testing.T) {
 		url     func(b *broker) string
 		want    want
 		named   bool // the reason names the sink's own key
-		arrives bool // a record does, though it holds
+		arrives bool // a record reaches the broker despite the Hold
 	}{
 		{
 			name: "another path", broker: brokerOptions{path: "/other"},
 			want: want{sinks.Hold, []string{`no queue at "/queue"`}},
 		},
 		{
-			name: "another key", want: want{sinks.Hold, []string{"another key", "sha256:", "sink.weida.url"}},
+			name: "different key", want: want{sinks.Hold, []string{"different key", "sha256:", "sink.weida.url"}},
 			url: func(b *broker) string {
 				return fmt.Sprintf("weida://%v@%s%s", other.Fingerprint(), b.addr, path)
 			},
@@ -153,7 +153,7 @@ func TestBrokers(t *testing.T) {
 				sinks.Hold,
 				[]string{`"accepted"`, `"written"`},
 			}, arrives: true,
-			broker: brokerOptions{core: true, answer: confirm(weida.LevelAccepted)},
+			broker: brokerOptions{core: true, handler: confirm(weida.LevelAccepted)},
 		},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -174,10 +174,9 @@ func TestBrokers(t *testing.T) {
 	}
 }
 
-// TestQueueThatWasThere: a queue that has confirmed records and is gone will be back, unless it
-// stays away.
-func TestQueueThatWasThere(t *testing.T) {
-	b := newBroker(t, brokerOptions{answer: func(n int, r *weida.IncomingRequest, body []byte) {
+// A missing queue is a Retry within queueGoneGrace of its last confirm, and a Hold after that.
+func TestQueueGoneGrace(t *testing.T) {
+	b := newBroker(t, brokerOptions{handler: func(n int, r *weida.IncomingRequest, body []byte) {
 		if n == 0 {
 			confirm(weida.LevelStored)(n, r, body)
 			return
@@ -186,12 +185,12 @@ func TestQueueThatWasThere(t *testing.T) {
 	}})
 	s := sinktest.Open(t, New, Options{URL: b.url()})
 	want{sinks.Delivered, nil}.check(t, s.Deliver(t.Context(), sinktest.BatchOf("one")), 1)
-	want{sinks.Retry, []string{"no more", `"/queue"`}}.check(t, s.Deliver(t.Context(), sinktest.BatchOf("two")), 1)
-	s.confirmed.Store(time.Now().Add(-vanished).UnixNano())
+	want{sinks.Retry, []string{"disappeared", `"/queue"`}}.check(t, s.Deliver(t.Context(), sinktest.BatchOf("two")), 1)
+	s.confirmed.Store(time.Now().Add(-queueGoneGrace).UnixNano())
 	want{sinks.Hold, []string{`no queue at "/queue"`}}.check(t, s.Deliver(t.Context(), sinktest.BatchOf("two")), 1)
 }
 
-// TestOneWayPath: a path that serves no exchanges is no queue.
+// A path that does not serve exchanges is not a queue.
 func TestOneWayPath(t *testing.T) {
 	b := newBroker(t, brokerOptions{path: "/other"})
 	l := b.rt.Listener()
@@ -208,8 +207,8 @@ func TestOneWayPath(t *testing.T) {
 		s.Deliver(t.Context(), sinktest.BatchOf("one")), 1)
 }
 
-// TestNobodyAnswers: the first dial is given up after its time, and all who waited for it are told.
-func TestNobodyAnswers(t *testing.T) {
+// When the first dial times out, every caller waiting for it gets the error.
+func TestConnectTimeout(t *testing.T) {
 	id, err := weida.GenerateIdentity()
 	if err != nil {
 		t.Fatal(err)
@@ -221,28 +220,27 @@ func TestNobodyAnswers(t *testing.T) {
 		go func() { results <- s.Deliver(t.Context(), sinktest.BatchOf("one", "two")) }()
 	}
 	for range 3 {
-		want{sinks.Retry, []string{"does not answer"}}.check(t, <-results, 2)
+		want{sinks.Retry, []string{"not responding"}}.check(t, <-results, 2)
 	}
 }
 
-// TestSilentBroker: a broker that takes records and says nothing is given up after its time.
+// An attempt times out if the broker reads records but never replies.
 func TestSilentBroker(t *testing.T) {
 	release := make(chan struct{})
-	b := newBroker(t, brokerOptions{answer: func(int, *weida.IncomingRequest, []byte) { <-release }})
+	b := newBroker(t, brokerOptions{handler: func(int, *weida.IncomingRequest, []byte) { <-release }})
 	t.Cleanup(func() { close(release) })
 	s := sinktest.Open(t, New, Options{URL: b.url(), Timeout: 50 * time.Millisecond, MaxInFlight: 2})
-	want{sinks.Retry, []string{"confirms nothing"}}.check(t,
+	want{sinks.Retry, []string{"read or confirm"}}.check(t,
 		s.Deliver(t.Context(), sinktest.BatchOf("one", "two", "three")), 3)
 }
 
-// TestLostBeforeTheConfirm: a link that ends when the broker has the record, and has not confirmed
-// it, delivers nothing.
+// A record is not Delivered if the link closes after the broker received it but before the confirm.
 func TestLostBeforeTheConfirm(t *testing.T) {
 	var b *broker
 	ready := make(chan struct{})
-	b = newBroker(t, brokerOptions{answer: func(int, *weida.IncomingRequest, []byte) {
+	b = newBroker(t, brokerOptions{handler: func(int, *weida.IncomingRequest, []byte) {
 		<-ready
-		go func() { _ = b.rt.Shutdown() }() // it waits for this very goroutine
+		go func() { _ = b.rt.Shutdown() }() // Shutdown waits for this handler
 	}})
 	close(ready)
 	s := sinktest.Open(t, New, Options{URL: b.url()})
@@ -252,9 +250,9 @@ func TestLostBeforeTheConfirm(t *testing.T) {
 	}
 }
 
-// TestHoldEndsTheBatch: behind an answer that concerns all records the rest is not sent.
+// After a Hold, the rest of the batch is not sent.
 func TestHoldEndsTheBatch(t *testing.T) {
-	b := newBroker(t, brokerOptions{answer: confirm(weida.LevelAccepted)})
+	b := newBroker(t, brokerOptions{handler: confirm(weida.LevelAccepted)})
 	s := sinktest.Open(t, New, Options{URL: b.url(), MaxInFlight: 1})
 	var payloads []string
 	for i := range 100 {
@@ -270,7 +268,7 @@ func TestHoldEndsTheBatch(t *testing.T) {
 	}
 }
 
-// TestTooLarge: a record above the bound is rejected by itself and never sent, wherever it stands.
+// An oversized record is rejected as isolated and never sent, at any position in the batch.
 func TestTooLarge(t *testing.T) {
 	b := newBroker(t, brokerOptions{})
 	s := sinktest.Open(t, New, Options{URL: b.url(), MaxRecordBytes: 4})
@@ -288,31 +286,31 @@ func TestTooLarge(t *testing.T) {
 	}
 }
 
-// TestAnswerThatComesAfterTheEnd: a confirm that is read after the attempt has been ended is not
-// believed, whether the broker gave it before or because of it.
-func TestAnswerThatComesAfterTheEnd(t *testing.T) {
+// A confirm that is read after the attempt was canceled is ignored, even if the broker sent it
+// earlier.
+func TestConfirmAfterCancelIsIgnored(t *testing.T) {
 	const behind = 64
-	var answered sync.WaitGroup
-	begun, ended := make(chan struct{}), make(chan struct{})
-	b := newBroker(t, brokerOptions{answer: func(n int, r *weida.IncomingRequest, body []byte) {
+	var replied sync.WaitGroup
+	started, ended := make(chan struct{}), make(chan struct{})
+	b := newBroker(t, brokerOptions{handler: func(n int, r *weida.IncomingRequest, body []byte) {
 		if string(body) == "head" {
-			begun <- struct{}{}
+			started <- struct{}{}
 			<-ended
 			confirm(weida.LevelStored)(n, r, body)
 			return
 		}
 		confirm(weida.LevelStored)(n, r, body)
-		answered.Done()
+		replied.Done()
 	}})
 	s := sinktest.Open(t, New, Options{URL: b.url(), Timeout: long})
 	payloads := append([]string{"head"}, slices.Repeat([]string{"x"}, behind)...)
 	for range 50 {
-		answered.Add(behind)
+		replied.Add(behind)
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan []sinks.Outcome, 1)
 		go func() { done <- s.Deliver(ctx, sinktest.BatchOf(payloads...)) }()
-		<-begun
-		answered.Wait() // they wait behind the head
+		<-started
+		replied.Wait() // these confirms are queued behind the first record's
 		cancel()
 		ended <- struct{}{}
 		want{sinks.Retry, nil}.check(t, <-done, 1+behind)

@@ -15,8 +15,8 @@ import (
 	"github.com/weir-agent/weir/weida/broker/wabstore"
 )
 
-// newQueue starts a broker with one queue of so many bytes, stored in dir, and returns it with its
-// address. What it returns last ends it.
+// newQueue starts a real broker with one queue of size bytes, stored in dir. It returns the broker,
+// its URL and a function that stops it.
 func newQueue(t *testing.T, dir string, size int, id *weida.Identity) (*queues.Broker, string, func()) {
 	t.Helper()
 	fail := func(err error) {
@@ -61,22 +61,22 @@ func statsOf(t *testing.T, b *queues.Broker) queues.QueueStats {
 	return st
 }
 
-// TestRepeatsAtAQueue: what was delivered is on the broker's disk, and what is sent again is
-// delivered and not stored again, also after both were started anew.
-func TestRepeatsAtAQueue(t *testing.T) {
+// Delivered records are on the broker's disk. Resending them succeeds without storing duplicates,
+// even after both sides restart.
+func TestQueueDropsDuplicates(t *testing.T) {
 	id, err := weida.GenerateIdentity()
 	if err != nil {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	// the last one takes several records of the store
+	// The last message spans several records in the store.
 	batch := sinktest.BatchOf("one", "two", strings.Repeat("large", 600_000))
-	for round, repeats := range []uint64{0, 3} {
+	for round, duplicates := range []uint64{0, 3} {
 		b, url, end := newQueue(t, dir, 64<<20, id)
 		s := sinktest.Open(t, New, Options{URL: url})
 		want{sinks.Delivered, nil}.check(t, s.Deliver(t.Context(), batch), 3)
 		want{sinks.Delivered, nil}.check(t, s.Deliver(t.Context(), batch), 3)
-		if st := statsOf(t, b); st.Messages != 3 || st.Repeats != repeats+3 {
+		if st := statsOf(t, b); st.Messages != 3 || st.Repeats != duplicates+3 {
 			t.Errorf("round %d: %+v", round, st)
 		}
 		end()
@@ -96,23 +96,23 @@ func TestRepeatsAtAQueue(t *testing.T) {
 			found = found || bytes.Equal(r.Payload, m.Message.Body) && queues.ID(r.ID) == m.Message.ID
 		}
 		if !found {
-			t.Errorf("message %d is none of the batch", m.Seq)
+			t.Errorf("message %d is not from the batch", m.Seq)
 		}
 	}
 }
 
-// TestFullQueue: what a queue has no room for is tried again, and arrives when there is room.
+// Records that do not fit in the queue get Retry, and are delivered once there is space.
 func TestFullQueue(t *testing.T) {
 	id, err := weida.GenerateIdentity()
 	if err != nil {
 		t.Fatal(err)
 	}
-	const room = 8
-	b, url, end := newQueue(t, t.TempDir(), room*(queues.MessageCharge+len("application/octet-stream")+1000), id)
+	const capacity = 8
+	b, url, end := newQueue(t, t.TempDir(), capacity*(queues.MessageCharge+len("application/octet-stream")+1000), id)
 	defer end()
 	s := sinktest.Open(t, New, Options{URL: url})
 	batch := sinktest.BatchOf(strings.Split(strings.TrimSuffix(strings.Repeat(strings.Repeat("x", 1000)+" ",
-		2*room), " "), " ")...)
+		2*capacity), " "), " ")...)
 	left := batch
 	left.Records = nil
 	for i, o := range s.Deliver(t.Context(), batch) {
@@ -124,7 +124,7 @@ func TestFullQueue(t *testing.T) {
 			t.Errorf("record %d: %+v", i, o)
 		}
 	}
-	if st := statsOf(t, b); len(left.Records) != room || st.Messages != room {
+	if st := statsOf(t, b); len(left.Records) != capacity || st.Messages != capacity {
 		t.Fatalf("%d records are left, the queue has %d", len(left.Records), st.Messages)
 	}
 
@@ -138,12 +138,12 @@ func TestFullQueue(t *testing.T) {
 		}
 	}()
 	sub := consumer.Subscriber(weida.ClientTLS{})
-	for _, err := range []error{sub.Subscribe(""), sub.Connect(t.Context(), url), sub.Grant("", room)} {
+	for _, err := range []error{sub.Subscribe(""), sub.Connect(t.Context(), url), sub.Grant("", capacity)} {
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	for range room {
+	for range capacity {
 		in, err := sub.Recv(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -157,11 +157,10 @@ func TestFullQueue(t *testing.T) {
 	}
 	for statsOf(t, b).Messages > 0 {
 	}
-	want{sinks.Delivered, nil}.check(t, s.Deliver(t.Context(), left), room)
+	want{sinks.Delivered, nil}.check(t, s.Deliver(t.Context(), left), capacity)
 }
 
-// TestAnotherNodeTakesOver: of several addresses those that answer are used, and the others hold up
-// nothing.
+// With several addresses, a node that is down does not block delivery to the others.
 func TestAnotherNodeTakesOver(t *testing.T) {
 	id, err := weida.GenerateIdentity()
 	if err != nil {
@@ -175,7 +174,7 @@ func TestAnotherNodeTakesOver(t *testing.T) {
 	before := statsOf(t, first).Messages + statsOf(t, second).Messages
 	endFirst()
 	batch := sinktest.BatchOf("three", "four", "five")
-	for { // the loss of the link may reach the sink in the middle of the first attempts
+	for { // the first attempts may fail while the sink detects the lost link
 		out := s.Deliver(t.Context(), batch)
 		if out[0].Verdict == sinks.Delivered && out[1].Verdict == sinks.Delivered &&
 			out[2].Verdict == sinks.Delivered {

@@ -1,15 +1,14 @@
-// Package weidasink delivers records to a queue of a weida broker. Each record is one request, and
-// the reply confirms how safe the broker has made it. docs/sinks/weida.md says what is guaranteed,
-// docs/weida-protocol.md, "Admission", what the broker does.
+// Package weidasink delivers records to a queue on a weida broker. Each record is one request, and
+// the reply confirms how durably the broker stored it. See docs/sinks/weida.md for the guarantees,
+// and docs/weida-protocol.md, "Admission", for the broker's side.
 //
-// A message is a DATA header with the content type, the topic, and the 32-byte record id under
-// extension key 64, by which the broker knows repeats; then the payload. A record is delivered when
-// its confirm reaches Options.RequiredAck, on a link whose broker promises as much, and in no other
-// way. What was sent and has no confirm may be at the broker: it is sent again, and the id lets the
-// broker drop the repeat.
+// A message is a DATA header followed by the payload. The header carries the content type, the
+// topic, and the 32-byte record id under extension key 64. A record is delivered only when its
+// confirm reaches Options.RequiredAck, on a link whose broker guarantees that level. An unconfirmed
+// record may still have been stored; it is resent, and the broker deduplicates it by id.
 //
-// Each call of Deliver is one attempt. A link that is lost is dialled again by package weida; the
-// first dial is an attempt of a Deliver.
+// Each Deliver call is one attempt. Deliver makes the first dial, and package weida redials a lost
+// link.
 package weidasink
 
 import (
@@ -27,46 +26,46 @@ import (
 // RecordIDExtension is the extension key of the 32-byte record id.
 const RecordIDExtension = 64
 
-// vanished is how long after a confirm it counts as passing that the queue is not there: a queue
-// goes when its broker is about to end, and it may be a moment until the next one has it.
-const vanished = time.Minute
+// queueGoneGrace is how long after the last confirm a missing queue is treated as temporary: a
+// restarting broker removes its queues first.
+const queueGoneGrace = time.Minute
 
 // redialMax is the longest wait between two attempts to restore a lost link.
 const redialMax = 5 * time.Second
 
-// Sink is the weida sink. It is safe for use by several goroutines.
+// Sink is the weida sink. It is safe for concurrent use.
 type Sink struct {
 	set       settings
 	rt        *weida.Runtime
 	requester *weida.Requester
-	key       string // the fingerprint of its own identity; empty where it has none
+	key       string // the sink's key fingerprint; empty if anonymous
 	slots     chan struct{}
-	confirmed atomic.Int64 // when the queue confirmed something last, in nanoseconds; 0: not yet
+	confirmed atomic.Int64 // time of the last confirm in Unix nanoseconds, or 0
 
-	dialling chan struct{} // holds a token while somebody connects
+	dialLock chan struct{} // lets one caller dial at a time
 	mu       sync.Mutex
-	dials    int             // that have ended; guarded by mu
-	dialErr  error           // of the last one; guarded by mu
-	under    map[string]bool // addresses that are being dialled; guarded by mu
+	dials    int             // completed dials; guarded by mu
+	dialErr  error           // result of the last dial; guarded by mu
+	dialing  map[string]bool // addresses being dialed; guarded by mu
 	closed   bool            // guarded by mu
 	dialers  sync.WaitGroup
 }
 
 var _ sinks.Sink = (*Sink)(nil)
 
-// New checks o, opens the identity or makes it, and returns the sink. No connection is made. Every
-// fault of o is in the error (errors.Join), each named by its configuration key.
+// New validates o, loads or creates the identity, and returns the sink without connecting. The
+// error lists every invalid option by its configuration key.
 func New(o Options) (*Sink, error) {
 	set, err := resolve(o)
 	if err != nil {
 		return nil, err
 	}
 	s := &Sink{
-		set: set, slots: make(chan struct{}, set.MaxInFlight), dialling: make(chan struct{}, 1),
-		under: map[string]bool{},
+		set: set, slots: make(chan struct{}, set.MaxInFlight), dialLock: make(chan struct{}, 1),
+		dialing: map[string]bool{},
 	}
-	var terms weida.ClientTLS
-	if set.IdentityDir != "" && set.addr.Carrier == weida.OverQUIC {
+	var clientTLS weida.ClientTLS
+	if set.IdentityDir != "" && set.usesQUIC {
 		dir, err := weida.OpenIdentityDir(set.IdentityDir)
 		if err != nil {
 			return nil, fmt.Errorf("sink.weida.identity_dir: %w", err)
@@ -75,27 +74,27 @@ func New(o Options) (*Sink, error) {
 		if err != nil {
 			return nil, fmt.Errorf("sink.weida.identity_dir: %w", err)
 		}
-		terms.Identity, s.key = dir, id.Fingerprint().String()
+		clientTLS.Identity, s.key = dir, id.Fingerprint().String()
 	}
 	s.rt, err = weida.NewRuntime(weida.Options{
-		Limits:      weida.Limits{NoReceipts: true}, // the confirm is worth more
-		Offered:     set.promised,
-		Required:    set.promised,
+		Limits:      weida.Limits{NoReceipts: true}, // confirms make receipts redundant
+		Offered:     set.guarantees,
+		Required:    set.guarantees,
 		Reconnect:   weida.ReconnectPolicy{Max: redialMax},
 		SendTimeout: set.ConnectTimeout,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("weidasink: %w", err)
 	}
-	s.requester = s.rt.Requester(terms)
+	s.requester = s.rt.Requester(clientTLS)
 	return s, nil
 }
 
-// Identity is the fingerprint by which a broker knows this sink, for its list of those who may
-// connect. It is empty where the sink proves none.
+// Identity returns the sink's key fingerprint, for a broker's list of trusted clients. It is empty
+// if the sink is anonymous.
 func (s *Sink) Identity() string { return s.key }
 
-// Close ends the link; a Deliver that is under way then returns Retry. It may be called again.
+// Close closes the link, so a Deliver in progress returns Retry. It may be called more than once.
 func (s *Sink) Close() error {
 	s.mu.Lock()
 	s.closed = true
@@ -105,28 +104,28 @@ func (s *Sink) Close() error {
 	return err
 }
 
-// dial connects to all addresses and returns when one is connected, or all have failed. It does
-// nothing for an address that is connected or being restored.
+// dial dials all addresses and returns when one has connected or all have failed. It skips
+// addresses that are connected or reconnecting.
 func (s *Sink) dial(ctx context.Context) error {
 	if len(s.set.urls) == 1 {
 		return s.requester.Connect(ctx, s.set.URL)
 	}
 	outcomes := make(chan error, len(s.set.urls))
-	begun := 0
+	started := 0
 	s.mu.Lock()
 	for _, url := range s.set.urls {
-		if s.closed || s.under[url] {
+		if s.closed || s.dialing[url] {
 			continue
 		}
-		s.under[url] = true
-		begun++
+		s.dialing[url] = true
+		started++
 		s.dialers.Go(func() {
-			// A node that is away must not hold up the others, so this goes on after dial has returned.
-			ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), s.set.ConnectTimeout, errNoAnswer)
+			// This may outlive dial, so that a node that is down does not delay the others.
+			ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), s.set.ConnectTimeout, errConnectTimeout)
 			defer cancel()
 			err := s.requester.Connect(ctx, url)
 			s.mu.Lock()
-			delete(s.under, url)
+			delete(s.dialing, url)
 			s.mu.Unlock()
 			outcomes <- err
 		})
@@ -135,8 +134,8 @@ func (s *Sink) dial(ctx context.Context) error {
 	if s.requester.PeerCount() > 0 {
 		return nil
 	}
-	err := errNoAnswer
-	for range begun {
+	err := errConnectTimeout
+	for range started {
 		select {
 		case one := <-outcomes:
 			if one == nil {
@@ -150,8 +149,8 @@ func (s *Sink) dial(ctx context.Context) error {
 	return err
 }
 
-// connect makes sure that there is a link, or one that package weida is about to restore. Of
-// several callers one dials, and its failure is that of all who waited for it.
+// connect ensures that a link exists or is being redialed. One caller dials at a time, and the
+// callers waiting for it share its error.
 func (s *Sink) connect(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return context.Cause(ctx)
@@ -160,26 +159,26 @@ func (s *Sink) connect(ctx context.Context) error {
 	seen := s.dials
 	s.mu.Unlock()
 	select {
-	case s.dialling <- struct{}{}:
+	case s.dialLock <- struct{}{}:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	defer func() { <-s.dialling }()
+	defer func() { <-s.dialLock }()
 	s.mu.Lock()
-	failed := s.dialErr
+	lastErr := s.dialErr
 	waited := s.dials != seen
 	s.mu.Unlock()
-	if waited && failed != nil {
-		return failed
+	if waited && lastErr != nil {
+		return lastErr
 	}
-	limit, cancel := context.WithTimeoutCause(ctx, s.set.ConnectTimeout, errNoAnswer)
+	limit, cancel := context.WithTimeoutCause(ctx, s.set.ConnectTimeout, errConnectTimeout)
 	defer cancel()
 	err := s.dial(limit)
 	if ctx.Err() != nil {
-		return context.Cause(ctx) // that it failed says nothing to others
+		return context.Cause(ctx) // do not share this caller's cancellation
 	}
 	if err != nil && errors.Is(limit.Err(), context.DeadlineExceeded) {
-		err = errNoAnswer
+		err = errConnectTimeout
 	}
 	s.mu.Lock()
 	s.dials++

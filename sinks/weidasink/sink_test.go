@@ -18,7 +18,7 @@ import (
 	"github.com/weir-agent/weir/weida"
 )
 
-// TestMessage: what the broker gets with a record.
+// The broker receives each record's payload, id and metadata.
 func TestMessage(t *testing.T) {
 	b := newBroker(t, brokerOptions{})
 	s := sinktest.Open(t, New, Options{
@@ -53,22 +53,21 @@ func TestMessage(t *testing.T) {
 	}
 }
 
-// TestNodeThatStopsCostsNothing: what a node refuses because it is about to stop goes to another one in
-// the same attempt.
-func TestNodeThatStopsCostsNothing(t *testing.T) {
+// Records refused by a stopping node go to another node within the same attempt.
+func TestFailoverFromStoppingNode(t *testing.T) {
 	stays := newBroker(t, brokerOptions{})
 	var drained sync.WaitGroup
 	defer drained.Wait()
 	var stops *broker
-	stops = newBroker(t, brokerOptions{answer: func(n int, r *weida.IncomingRequest, body []byte) {
+	stops = newBroker(t, brokerOptions{handler: func(n int, r *weida.IncomingRequest, body []byte) {
 		if n == 0 {
-			drained.Go(func() { _, _ = stops.rt.Drain(long) }) // what it counts is of no interest
+			drained.Go(func() { _, _ = stops.rt.Drain(long) }) // the result does not matter
 		}
 		confirm(weida.LevelStored)(n, r, body)
 	}})
 	s := sinktest.Open(t, New, Options{URL: stops.url() + "," + stays.url()})
 	batch := sinktest.BatchOf(strings.Split(strings.Repeat("x ", 1000), " ")...)
-	for range 3 { // it may connect to the one that stops a little later
+	for range 3 { // the link to the stopping node may come up late
 		want{sinks.Delivered, nil}.check(t, s.Deliver(t.Context(), batch), len(batch.Records))
 	}
 	if len(stops.all()) == 0 || len(stays.all()) == 0 {
@@ -76,7 +75,7 @@ func TestNodeThatStopsCostsNothing(t *testing.T) {
 	}
 }
 
-// TestDefaults: without a topic none is sent, and a sink without an identity proves none.
+// By default the sink is anonymous and sends no topic.
 func TestDefaults(t *testing.T) {
 	b := newBroker(t, brokerOptions{})
 	s := sinktest.Open(t, New, Options{URL: b.url()})
@@ -88,8 +87,8 @@ func TestDefaults(t *testing.T) {
 	}
 }
 
-// TestIdentityStays: the key is made once, and a later sink has the same.
-func TestIdentityStays(t *testing.T) {
+// The key is created once and reused by later sinks.
+func TestIdentityPersists(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "key")
 	id, err := weida.GenerateIdentity()
 	if err != nil {
@@ -108,24 +107,40 @@ func TestIdentityStays(t *testing.T) {
 	}
 }
 
-// TestInFlight: the bound on records under way is used in full and never exceeded, over all
-// batches.
+// The sink presents its key to a QUIC broker even if a Unix socket is listed first.
+func TestIdentityWithMixedAddresses(t *testing.T) {
+	o := Options{IdentityDir: filepath.Join(t.TempDir(), "key"), Timeout: long}
+	dir, err := weida.OpenIdentityDir(o.IdentityDir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	id, err := dir.Current()
+	if err != nil {
+		t.Fatal(err)
+	}
+	trust := weida.TrustPins(id.Fingerprint())
+	b := newBroker(t, brokerOptions{clients: &trust})
+	o.URL = "weida+unix://%2Fmissing.sock" + path + "," + b.url()
+	want{sinks.Delivered, nil}.check(t, sinktest.Open(t, New, o).Deliver(t.Context(), sinktest.BatchOf("a")), 1)
+}
+
+// MaxInFlight is reached but never exceeded, across all batches.
 func TestInFlight(t *testing.T) {
 	const most, batches, each = 4, 3, 8
 	var mu sync.Mutex
-	under, peak := 0, 0
+	inFlight, peak := 0, 0
 	full := make(chan struct{})
-	b := newBroker(t, brokerOptions{answer: func(n int, r *weida.IncomingRequest, body []byte) {
+	b := newBroker(t, brokerOptions{handler: func(n int, r *weida.IncomingRequest, body []byte) {
 		mu.Lock()
-		under++
-		peak = max(peak, under)
-		if under == most && n < most {
+		inFlight++
+		peak = max(peak, inFlight)
+		if inFlight == most && n < most {
 			close(full)
 		}
 		mu.Unlock()
-		<-full // so that the first ones wait for each other
+		<-full // hold the first requests until the limit is reached
 		mu.Lock()
-		under--
+		inFlight--
 		mu.Unlock()
 		confirm(weida.LevelStored)(n, r, body)
 	}})
@@ -143,7 +158,7 @@ func TestInFlight(t *testing.T) {
 	wg.Wait()
 	mu.Lock()
 	if peak != most {
-		t.Errorf("%d records were under way at once, want %d", peak, most)
+		t.Errorf("%d records were in flight, want %d", peak, most)
 	}
 	mu.Unlock()
 	if n := len(b.all()); n != batches*each {
@@ -151,7 +166,6 @@ func TestInFlight(t *testing.T) {
 	}
 }
 
-// TestOneInFlightKeepsTheOrder: with one record under way at a time they arrive in their order.
 func TestOneInFlightKeepsTheOrder(t *testing.T) {
 	b := newBroker(t, brokerOptions{})
 	s := sinktest.Open(t, New, Options{URL: b.url(), MaxInFlight: 1})
@@ -159,13 +173,12 @@ func TestOneInFlightKeepsTheOrder(t *testing.T) {
 	want{sinks.Delivered, nil}.check(t, s.Deliver(t.Context(), batch), 6)
 	for i, a := range b.all() {
 		if !bytes.Equal(a.body, batch.Records[i].Payload) {
-			t.Errorf("at %d came %q", i, a.body)
+			t.Errorf("record %d is %q", i, a.body)
 		}
 	}
 }
 
-// TestBrokerComesBack: after the end of a broker the same sink delivers to the next one at its
-// address with its key, and not to one with another key.
+// The sink reconnects to a new broker at the same address only if it has the same key.
 func TestBrokerComesBack(t *testing.T) {
 	first := newBroker(t, brokerOptions{})
 	s := sinktest.Open(t, New, Options{URL: first.url(), ConnectTimeout: long})
@@ -173,10 +186,10 @@ func TestBrokerComesBack(t *testing.T) {
 	first.close(t)
 
 	impostor := newBroker(t, brokerOptions{addr: first.addr})
-	for { // it is dialled again beside the attempts, which wait for that
+	for { // redialing happens in the background
 		out := s.Deliver(t.Context(), sinktest.BatchOf("two"))
 		if out[0].Verdict == sinks.Hold {
-			want{sinks.Hold, []string{"another key", impostor.id.Fingerprint().String()}}.check(t, out, 1)
+			want{sinks.Hold, []string{"different key", impostor.id.Fingerprint().String()}}.check(t, out, 1)
 			break
 		}
 		want{sinks.Retry, nil}.check(t, out, 1)
@@ -199,26 +212,25 @@ func TestBrokerComesBack(t *testing.T) {
 	}
 }
 
-// TestStopWithoutALink: an attempt that is ended, or a sink that is closed, while the broker is
-// dialled or awaited, returns at once.
+// Cancellation and Close both interrupt a Deliver that is waiting for a link.
 func TestStopWithoutALink(t *testing.T) {
 	id, err := weida.GenerateIdentity()
 	if err != nil {
 		t.Fatal(err)
 	}
-	nobody := &broker{id: id, addr: silent(t)}
+	unreachable := &broker{id: id, addr: silent(t)}
 	for _, tc := range []struct {
 		name  string
-		lost  bool // there was a link
-		close bool // the sink is closed, else the attempt ended
+		lost  bool // a link existed earlier
+		close bool // close the sink instead of canceling the attempt
 	}{
-		{"first dial, ended", false, false},
+		{"first dial, canceled", false, false},
 		{"first dial, closed", false, true},
-		{"lost link, ended", true, false},
+		{"lost link, canceled", true, false},
 		{"lost link, closed", true, true},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			at := nobody
+			at := unreachable
 			if tc.lost {
 				at = newBroker(t, brokerOptions{})
 			}
@@ -248,7 +260,7 @@ func TestStopWithoutALink(t *testing.T) {
 	}
 }
 
-// TestOverASocket: a broker on the same machine is reached without keys.
+// A Unix socket needs no keys.
 func TestOverASocket(t *testing.T) {
 	b := newBroker(t, brokerOptions{path: "/other"})
 	l := b.rt.Listener()
@@ -273,12 +285,12 @@ func TestOverASocket(t *testing.T) {
 	s := sinktest.Open(t, New, Options{URL: "weida+unix://" + url.PathEscape(socket) + path, IdentityDir: dir})
 	want{sinks.Delivered, nil}.check(t, s.Deliver(t.Context(), sinktest.BatchOf("one", "two")), 2)
 	if _, err := os.Lstat(dir); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("a key was made that nobody asks for: %v", err)
+		t.Errorf("an unneeded key was created: %v", err)
 	}
 }
 
-// TestFaultsOfOptions: each is named by its key, and all are told at once.
-func TestFaultsOfOptions(t *testing.T) {
+// All invalid options are reported together, each by its key.
+func TestOptionsCheck(t *testing.T) {
 	good := "weida://sha256:" + strings.Repeat("a", 64) + "@host:7443/q"
 	for _, tc := range []struct {
 		name string
@@ -288,8 +300,8 @@ func TestFaultsOfOptions(t *testing.T) {
 		{"good", Options{URL: good}, nil},
 		{"nothing", Options{}, []string{"url: is required"}},
 		{"no address", Options{URL: "http://host/"}, []string{"url: invalid address"}},
-		{"no pin", Options{URL: "weida://host:7443/q"}, []string{"url: does not say which broker must answer"}},
-		{"a bus", Options{URL: "weida+inproc://bus/q"}, []string{"url: is of a kind that leaves no process"}},
+		{"no pin", Options{URL: "weida://host:7443/q"}, []string{"url: does not identify the broker"}},
+		{"a bus", Options{URL: "weida+inproc://bus/q"}, []string{"url: has an unsupported scheme"}},
 		{
 			"labels",
 			Options{URL: good, Topic: strings.Repeat("x", 257), ContentType: "\xff"},
@@ -298,7 +310,7 @@ func TestFaultsOfOptions(t *testing.T) {
 		{
 			"ack",
 			Options{URL: good, RequiredAck: "processed"},
-			[]string{`required_ack: "processed" is none of stored, replicated, written, accepted`},
+			[]string{`required_ack: "processed" is not one of stored, replicated, written, accepted`},
 		},
 		{
 			"numbers",
@@ -321,7 +333,7 @@ func TestFaultsOfOptions(t *testing.T) {
 				}
 			}
 			if _, newErr := New(tc.o); err != nil && newErr == nil {
-				t.Error("New takes what Check refuses")
+				t.Error("New accepted options that Check rejects")
 			}
 		})
 	}

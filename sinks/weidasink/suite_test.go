@@ -10,7 +10,7 @@ import (
 func TestSuite(t *testing.T) {
 	sinktest.Run(t, func(t *testing.T) sinktest.Fixture {
 		var gate sinktest.Gate
-		b := newBroker(t, brokerOptions{answer: func(n int, r *weida.IncomingRequest, body []byte) {
+		b := newBroker(t, brokerOptions{handler: func(n int, r *weida.IncomingRequest, body []byte) {
 			gate.Pass()
 			confirm(weida.LevelStored)(n, r, body)
 		}})

@@ -2,7 +2,9 @@ package filesource
 
 import (
 	"bytes"
+	"errors"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -11,12 +13,12 @@ import (
 	"time"
 )
 
-// maxKnownBytes is how many bytes before a position are remembered.
+// maxKnownBytes is the maximum length of position.Known.
 const maxKnownBytes = 1 << 10
 
-const nonBlocking = syscall.O_NONBLOCK // what was a file a moment ago may be a pipe now
+const nonBlocking = syscall.O_NONBLOCK // the file may have just been replaced by a FIFO
 
-// identity tells files apart.
+// identity identifies a file across renames.
 type identity struct {
 	Device uint64 `json:"device"`
 	Inode  uint64 `json:"inode"`
@@ -30,39 +32,41 @@ func identityOf(info os.FileInfo) identity {
 	return identity{Device: uint64(st.Dev), Inode: st.Ino} // the type of Dev differs between systems
 }
 
-// position is how far a file was stored.
+// position records how much of a file has been stored.
 type position struct {
-	// Path is the name under which the file was found first.
+	// Path is the followed path that the file belongs to, without any rotation suffix.
 	Path   string   `json:"path"`
 	ID     identity `json:"id"`
 	Offset int64    `json:"offset"`
-	// Known are the last bytes before Offset, or the first of the file if Offset is 0, and KnownAt is
-	// where they are. A file that has others there was truncated, or is another one.
+	// Known is a fingerprint: the last bytes before Offset, or the file's first bytes if Offset is
+	// 0. KnownAt is their offset. If the file has different bytes there, it was truncated or
+	// replaced.
 	Known   []byte `json:"known"`
 	KnownAt int64  `json:"known_at"`
 }
 
-// file is a file that is followed.
+// file is the state of a followed file.
 type file struct {
 	position
-	name    string    // where it is now
-	named   bool      // a pattern of the configuration finds it
-	rotated bool      // it has the name of a followed file with a suffix
-	found   time.Time // when look has found it last
-	size    int64     // as look has seen it
-	grown   bool      // size has changed since it was read last
+	name    string    // current path
+	matched bool      // name matches a configured pattern
+	rotated bool      // name is a followed path plus a suffix
+	found   time.Time // when scan last found it
+	size    int64     // size at the last scan
+	unread  bool      // size changed since the last read, or closed with an incomplete record
 
 	open     *os.File
-	end      int64     // its size when it was read last
-	changed  time.Time // when end has changed last
-	finished bool      // it was read to its end, and had no followed name any more
+	end      int64     // size at the last read
+	changed  time.Time // when end last changed
+	finished bool      // fully read after it stopped matching a pattern
 
-	truncated bool // it does not have the known bytes any more
-	copied    bool // it may be a copy that is not complete yet
+	truncated bool // Known no longer matches
+	copied    bool // may be a copy that is still being written
 }
 
-// remember moves the position over the first n bytes of data, which are at the position.
-func (f *file) remember(data []byte, n int) {
+// advance moves the position forward by n bytes and updates Known. data is the file's contents from
+// Offset on.
+func (f *file) advance(data []byte, n int) {
 	if f.Offset == 0 && n == 0 {
 		f.Known = bytes.Clone(data[:min(len(data), maxKnownBytes)])
 		return
@@ -80,9 +84,10 @@ func (f *file) remember(data []byte, n int) {
 	f.copied = false
 }
 
-// replaced is called for a file that does not have the known bytes any more. It keeps its position
-// until look had the chance to find the copy of what was there before.
-func (s *Source) replaced(f *file, now time.Time) bool {
+// rewind restarts a file whose Known bytes no longer match. It first keeps the position for one
+// more scan, so that a copy of the old contents can inherit it. It reports whether to poll again
+// immediately.
+func (s *Source) rewind(f *file, now time.Time) bool {
 	if f.copied && now.Sub(f.changed) < s.set.flushAfter {
 		return false
 	}
@@ -91,8 +96,8 @@ func (s *Source) replaced(f *file, now time.Time) bool {
 		return true
 	}
 	path := f.Path
-	if f.named {
-		path = f.name // the number of a file that was removed may belong to one with another name now
+	if f.matched {
+		path = f.name // the inode may have been reused for a different file
 	}
 	f.position = position{Path: path, ID: f.ID}
 	f.truncated, f.copied, f.end = false, false, 0
@@ -100,22 +105,22 @@ func (s *Source) replaced(f *file, now time.Time) bool {
 	return true
 }
 
-// resume looks whether a file that was just found is the copy of a known one, which is truncated when
-// the copy is complete, and sets its position accordingly. The copy is read from its start if
-// that is not certain, because fewer bytes than the most are known; then some lines come again.
+// resume checks whether a new file is a copytruncate copy of a followed file, and if so gives it
+// that file's position. If the fingerprint is shorter than maxKnownBytes, the match is uncertain,
+// so the copy is read from the start and some lines are duplicated.
 func (s *Source) resume(f *file, name string) {
 	in, err := os.Open(name)
 	if err != nil {
-		return // it is reported when the file is read
+		return // reopen reports the error
 	}
-	defer in.Close() // only read
+	defer in.Close() // read-only
 	for _, other := range s.files {
 		if name == other.Path || !strings.HasPrefix(name, other.Path) || len(other.Known) < maxKnownBytes ||
 			other.Offset <= f.Offset {
 			continue
 		}
 		there := make([]byte, maxKnownBytes)
-		n, _ := in.ReadAt(there, other.KnownAt) // what cannot be read is not the same
+		n, _ := in.ReadAt(there, other.KnownAt) // a failed read does not match
 		same := bytes.Equal(there[:n], other.Known)
 		if !same && n < maxKnownBytes {
 			f.copied = sameStart(in, other.name)
@@ -127,24 +132,24 @@ func (s *Source) resume(f *file, name string) {
 	}
 }
 
-// sameStart reports whether a file that is being copied begins like the one at name.
+// sameStart reports whether the partial copy in starts with the same bytes as the file at name.
 func sameStart(in io.ReaderAt, name string) bool {
 	original, err := os.Open(name)
 	if err != nil {
 		return false
 	}
-	defer original.Close() // only read
+	defer original.Close() // read-only
 	a, b := make([]byte, maxKnownBytes), make([]byte, maxKnownBytes)
 	n, _ := in.ReadAt(a, 0)
 	m, _ := original.ReadAt(b, 0)
 	return n > 0 && m >= n && bytes.Equal(a[:n], b[:n])
 }
 
-// folders returns the folders that can have files to follow.
-func (s *Source) folders() map[string]bool {
+// directories returns the directories that may contain followed files.
+func (s *Source) directories() map[string]bool {
 	all := map[string]bool{}
 	for _, pattern := range s.set.Paths {
-		dirs, _ := filepath.Glob(filepath.Dir(pattern)) // the pattern was checked
+		dirs, _ := filepath.Glob(filepath.Dir(pattern)) // the pattern was validated
 		for _, dir := range dirs {
 			all[dir] = true
 		}
@@ -155,24 +160,54 @@ func (s *Source) folders() map[string]bool {
 	return all
 }
 
-// rotated returns the files in folders that have the path of a followed one with a suffix, but those that
-// are compressed, each with that path. There may be no file at that path now. It reads each folder once,
-// however many files there are.
-func (s *Source) rotated(folders map[string]bool) map[string]string {
+// checkParents marks the unreadable directories above pattern. filepath.Glob skips them silently.
+func (s *Source) checkParents(pattern string) {
+	for ; pattern != filepath.Dir(pattern); pattern = filepath.Dir(pattern) {
+		parents, _ := filepath.Glob(filepath.Dir(pattern)) // the pattern was validated
+		for _, dir := range parents {
+			_, err := os.Stat(dir + "/.") // needs search permission
+			if err == nil && strings.ContainsAny(filepath.Base(pattern), `*?[\`) {
+				_, err = os.ReadDir(dir)
+			}
+			s.markUnreadable(dir, err)
+		}
+	}
+}
+
+// markUnreadable records that the current scan could not read path, unless err is nil or path does
+// not exist.
+func (s *Source) markUnreadable(path string, err error) {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) {
+		s.unreadable[path] = err
+	}
+}
+
+// isUnreadable reports whether the current scan failed to read path or a directory above it.
+func (s *Source) isUnreadable(path string) bool {
+	for s.unreadable[path] == nil && path != filepath.Dir(path) {
+		path = filepath.Dir(path)
+	}
+	return s.unreadable[path] != nil
+}
+
+// rotated finds uncompressed files whose name is a followed path plus a suffix, and maps each name
+// to that path, which need not exist. It reads each directory only once.
+func (s *Source) rotated(directories map[string]bool) map[string]string {
 	followed, all := map[string]bool{}, map[string]string{}
 	for _, f := range s.files {
 		followed[f.Path] = true
 	}
 	follows := func(path string) bool {
 		return followed[path] || slices.ContainsFunc(s.set.Paths, func(pattern string) bool {
-			match, _ := filepath.Match(pattern, path) // the pattern was checked
+			match, _ := filepath.Match(pattern, path) // the pattern was validated
 			return match
 		})
 	}
-	for dir := range folders {
+	for dir := range directories {
 		entries, err := os.ReadDir(dir)
 		if err != nil {
-			continue // its files cannot be read either, which is reported
+			s.markUnreadable(dir, err)
+			continue
 		}
 		for _, e := range entries {
 			name := filepath.Join(dir, e.Name())
@@ -190,12 +225,12 @@ func (s *Source) rotated(folders map[string]bool) map[string]string {
 	return all
 }
 
-// changed returns when a name has last changed in each of the folders.
-func changed(folders map[string]bool) map[string]time.Time {
+// modTimes returns the modification time of each directory, or the zero time if Stat fails.
+func modTimes(directories map[string]bool) map[string]time.Time {
 	all := map[string]time.Time{}
-	for dir := range folders {
+	for dir := range directories {
 		all[dir] = time.Time{}
-		if info, err := os.Stat(dir); err == nil { // otherwise its files cannot be read either
+		if info, err := os.Stat(dir); err == nil {
 			all[dir] = info.ModTime()
 		}
 	}

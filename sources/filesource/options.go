@@ -16,19 +16,19 @@ const (
 	FormatJSON = "json"
 )
 
-// Options says which files to follow. Paths and State are required. Zero fields get their defaults;
+// Options configures the source. Paths and State are required. Zero fields get their defaults;
 // Declare describes each field.
 type Options struct {
 	Paths       []string
 	Format      string
 	RecordStart string
 
-	// State is the file that keeps the positions. Its folder must exist.
+	// State is the file that stores the positions. Its directory must exist.
 	State string
-	// Observer is called for events that an operator may want to know.
+	// Observer receives events of interest to an operator.
 	Observer Observer
 
-	// Tests set these; see the defaults.
+	// Overridden in tests; see the default constants.
 	interval, closeAfter, flushAfter time.Duration
 	maxOpen                          int
 }
@@ -37,32 +37,32 @@ type Options struct {
 func (o *Options) Declare(s *setting.Section) {
 	s.Texts("paths", &o.Paths, nil, "Absolute paths of files to follow, or patterns like /var/log/app/*.log. "+
 		"Empty: no files are followed.")
-	s.Choice("format", &o.Format, "What a record is: line (the text alone), or json, an object with the text as "+
+	s.Choice("format", &o.Format, "Record format: line (the text alone), or json, an object with the text as "+
 		"\"line\" and the path of its file as \"file\".", FormatLine, FormatJSON)
 	s.Text("record_start", &o.RecordStart, "", "Regular expression for the first line of a record. Lines that do "+
 		"not match belong to the record before them. Empty: each line is a record.")
 }
 
-// Observer is a set of functions that the source calls, each of which may be nil.
+// Observer is a set of callbacks. Each may be nil.
 type Observer struct {
-	// Stored: all records of a file before this offset are stored.
+	// Stored is called when all of a file's records before offset are stored.
 	Stored func(path string, offset int64)
-	// Failed: the log took no records, a file cannot be read, or the positions cannot be saved. It is
-	// tried again.
+	// Failed is called when appending records, reading a file or directory, or saving the positions
+	// fails. The operation is retried.
 	Failed func(error)
-	// Gone: a file was removed or compressed before it was read from this offset to its end.
+	// Gone is called when a file was removed or compressed before the data after offset was read.
 	Gone func(path string, offset int64)
 }
 
-// SetDataFolder puts the positions into the data folder if no other file is set.
+// SetDataFolder defaults State to a file in the data directory dir.
 func (o *Options) SetDataFolder(dir string) {
 	if o.State == "" {
 		o.State = filepath.Join(dir, "source-file.json")
 	}
 }
 
-// Check returns all faults of the options, joined, each named by its configuration key. It opens
-// nothing.
+// Check validates the options and returns all errors, joined. Each starts with its configuration
+// key. Check does no I/O.
 func (o *Options) Check() error {
 	set := *o
 	return set.complete()
@@ -76,7 +76,7 @@ func (o *Options) complete() error {
 		o.Paths[i] = filepath.Clean(p)
 		f.If(!filepath.IsAbs(p), "paths", "%q is not an absolute path", p)
 		_, err := filepath.Match(p, "")
-		f.If(err != nil, "paths", "%q is not a pattern: a [ has no ]", p)
+		f.If(err != nil, "paths", "%q is not a valid pattern: check for an unclosed [", p)
 	}
 	if _, err := regexp.Compile(o.RecordStart); err != nil {
 		f.Add("record_start", "%w", err)

@@ -5,14 +5,14 @@ import (
 	"encoding/json"
 )
 
-// cut returns the records that are complete in data, and how many bytes they take with their line
-// ends. With flush the last record does not wait for more lines; with left the last line does not wait
-// for its end.
-func (s *Source) cut(data []byte, flush, left bool) (records [][]byte, used int) {
-	begin := 0 // of the record that is gathered
+// split returns the complete records in data and the number of bytes they use, including line
+// endings. If flush is set, the last record does not wait for continuation lines. If final is set,
+// the last line does not need a newline.
+func (s *Source) split(data []byte, flush, final bool) (records [][]byte, used int) {
+	begin := 0 // start of the current record
 	for at := 0; at < len(data) && len(records) < maxRecords; {
 		end := bytes.IndexByte(data[at:], '\n') + 1
-		if end == 0 && !left {
+		if end == 0 && !final {
 			break
 		}
 		if end == 0 {
@@ -27,7 +27,7 @@ func (s *Source) cut(data []byte, flush, left bool) (records [][]byte, used int)
 		used = at
 	}
 	if s.start != nil {
-		if flush && used > begin {
+		if flush && used > begin && len(records) < maxRecords {
 			records, begin = add(records, data[begin:used]), used
 		}
 		used = begin
@@ -38,8 +38,8 @@ func (s *Source) cut(data []byte, flush, left bool) (records [][]byte, used int)
 	return records, used
 }
 
-// add adds a record without its line end. Empty lines are no records, and the zeros that a program
-// leaves at the start of a line, if it does not notice that its file was truncated, belong to none.
+// add appends text as a record, without its line ending, unless it is empty. It strips leading
+// NULs, which appear when a writer keeps its old offset after the file is truncated.
 func add(records [][]byte, text []byte) [][]byte {
 	text = bytes.TrimLeft(bytes.TrimRight(text, "\r\n"), "\x00")
 	if len(text) == 0 {
@@ -48,13 +48,13 @@ func add(records [][]byte, text []byte) [][]byte {
 	return append(records, text)
 }
 
-// format returns the records in the form of the configuration.
+// format converts records to the configured format, in place.
 func (s *Source) format(f *file, records [][]byte) [][]byte {
 	if s.set.Format != FormatJSON {
 		return records
 	}
 	for i, text := range records {
-		records[i], _ = json.Marshal(struct { // strings always have a JSON form
+		records[i], _ = json.Marshal(struct { // cannot fail
 			File string `json:"file"`
 			Line string `json:"line"`
 		}{f.Path, string(text)})

@@ -19,26 +19,26 @@ import (
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
-// book is a log that counts how often each record was stored.
-type book struct {
+// recorder is a log that counts how often each record was stored.
+type recorder struct {
 	sources.Log
-	mu    sync.Mutex
-	times map[string]int
-	order []string
-	news  chan struct{} // closed and replaced when records were stored
+	mu      sync.Mutex
+	times   map[string]int
+	order   []string
+	updated chan struct{} // closed and replaced when records were stored
 }
 
-func newBook(t testing.TB) *book {
+func newRecorder(t testing.TB) *recorder {
 	t.Helper()
 	log, err := wab.Open("", wab.Options{FS: vfstest.NewDisk(), SegmentBytes: 1 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { log.Close() }) // on a disk of memory
-	return &book{Log: log.Writable()[0], times: map[string]int{}, news: make(chan struct{})}
+	t.Cleanup(func() { log.Close() }) // the disk is in memory
+	return &recorder{Log: log.Writable()[0], times: map[string]int{}, updated: make(chan struct{})}
 }
 
-func (b *book) Append(d record.Durability, payloads ...[]byte) (wab.Ticket, error) {
+func (b *recorder) Append(d record.Durability, payloads ...[]byte) (wab.Ticket, error) {
 	t, err := b.Log.Append(d, payloads...)
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -46,21 +46,21 @@ func (b *book) Append(d record.Durability, payloads ...[]byte) (wab.Ticket, erro
 		b.times[string(p)]++
 		b.order = append(b.order, string(p))
 	}
-	close(b.news)
-	b.news = make(chan struct{})
+	close(b.updated)
+	b.updated = make(chan struct{})
 	return t, err
 }
 
 // await waits until all records are stored.
-func (b *book) await(t *testing.T, want ...string) {
+func (b *recorder) await(t *testing.T, want ...string) {
 	t.Helper()
 	for _, text := range want {
 		b.mu.Lock()
 		for b.times[text] == 0 {
-			news := b.news
+			updated := b.updated
 			b.mu.Unlock()
 			select {
-			case <-news:
+			case <-updated:
 			case <-time.After(20 * time.Second):
 				t.Fatalf("%q is missing", text)
 			}
@@ -70,17 +70,17 @@ func (b *book) await(t *testing.T, want ...string) {
 	}
 }
 
-// rig is a folder with files, and a source that may be running.
+// rig is a directory of files and a source that can be started and stopped.
 type rig struct {
-	t    testing.TB
-	dir  string
-	set  Options
-	book *book
-	stop func()
+	t        testing.TB
+	dir      string
+	set      Options
+	recorder *recorder
+	stop     func()
 }
 
 func newRig(t testing.TB, o Options) *rig {
-	r := &rig{t: t, dir: t.TempDir(), book: newBook(t), set: o, stop: func() {}}
+	r := &rig{t: t, dir: t.TempDir(), recorder: newRecorder(t), set: o, stop: func() {}}
 	r.set.State = filepath.Join(t.TempDir(), "state")
 	r.set.interval = time.Millisecond
 	for i, p := range r.set.Paths {
@@ -92,7 +92,7 @@ func newRig(t testing.TB, o Options) *rig {
 
 func (r *rig) start() {
 	r.t.Helper()
-	s, err := New(r.set, r.book)
+	s, err := New(r.set, r.recorder)
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -108,7 +108,7 @@ func (r *rig) start() {
 	}
 }
 
-// kill ends the source as a crash would: the positions are those that were saved before.
+// kill simulates a crash: it stops the source and undoes its final save.
 func (r *rig) kill() {
 	r.t.Helper()
 	state, err := os.ReadFile(r.set.State)
@@ -123,14 +123,13 @@ func (r *rig) write(name, text string) {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	defer out.Close() // the write tells
+	defer out.Close() // the write reports errors
 	if _, err := io.WriteString(out, text); err != nil {
 		r.t.Fatal(err)
 	}
 }
 
-// rotate gives each old file the next number, and the file itself number 1: by its name, or by a copy
-// before it is truncated.
+// rotate renumbers the old files and moves name to name.1, by renaming or by copytruncate.
 func (r *rig) rotate(name string, byCopy bool) {
 	r.t.Helper()
 	path := filepath.Join(r.dir, name)
@@ -162,9 +161,9 @@ func (r *rig) must(err error) {
 	}
 }
 
-// TestNoLineIsLostWhateverHappens kills the source and rotates the file at random moments, with and
-// without the source running.
-func TestNoLineIsLostWhateverHappens(t *testing.T) {
+// Kills the source and rotates the file at random, both while the source runs and while it is
+// stopped.
+func TestNoLineIsLostUnderRandomRotation(t *testing.T) {
 	for seed := range uint64(5) {
 		for _, pattern := range []string{"app.log", "app.log*"} {
 			t.Run(fmt.Sprint(pattern, " seed ", seed), func(t *testing.T) {
@@ -189,8 +188,8 @@ func TestNoLineIsLostWhateverHappens(t *testing.T) {
 						r.rotate("app.log", random.IntN(2) == 0)
 						r.write("app.log", "")
 					case 3:
-						if running && len(want) > 0 { // the source gets time to save and to see the end
-							r.book.await(t, want[len(want)-1])
+						if running && len(want) > 0 { // let the source catch up
+							r.recorder.await(t, want[len(want)-1])
 						}
 					default:
 						for range random.IntN(40) {
@@ -205,14 +204,14 @@ func TestNoLineIsLostWhateverHappens(t *testing.T) {
 				if !running {
 					r.start()
 				}
-				r.book.await(t, want...)
+				r.recorder.await(t, want...)
 				r.stop()
 				known := map[string]bool{}
 				for _, line := range want {
 					known[line] = true
 				}
 				again := -len(want)
-				for _, line := range r.book.order {
+				for _, line := range r.recorder.order {
 					again++
 					if !known[line] {
 						t.Errorf("%q was stored and never written", line)
@@ -224,15 +223,15 @@ func TestNoLineIsLostWhateverHappens(t *testing.T) {
 	}
 }
 
-// TestNothingIsMissedWhileFilesAreRenamed starts the source while files that were written long before
-// get new names, so that it may find one of them under neither.
+// Starts the source while old files are being renamed, so that a scan may miss a file under both
+// its names.
 func TestNothingIsMissedWhileFilesAreRenamed(t *testing.T) {
 	const files = 100
 	for round := range 10 {
 		r := newRig(t, Options{Paths: []string{"app.log"}})
 		r.write("app.log", "")
 		earlier := time.Now().Add(-time.Minute)
-		state, err := json.Marshal(state{Looked: earlier})
+		state, err := json.Marshal(state{LastScan: earlier})
 		r.must(err)
 		r.must(os.WriteFile(r.set.State, state, 0o600))
 		var want []string
@@ -257,46 +256,45 @@ func TestNothingIsMissedWhileFilesAreRenamed(t *testing.T) {
 		<-began
 		r.start()
 		<-renamed
-		r.book.await(t, want...)
+		r.recorder.await(t, want...)
 		r.stop()
 	}
 }
 
-// rotatedEarlier returns a source that has not run for a minute, in which app.log was written to and rotated.
+// rotatedEarlier returns a source that was stopped for a minute, during which app.log was written
+// and rotated.
 func rotatedEarlier(t *testing.T) (*rig, *Source, time.Time) {
 	r := newRig(t, Options{Paths: []string{"app.log"}})
 	now := time.Now()
-	state, err := json.Marshal(state{Looked: now.Add(-time.Minute)})
+	state, err := json.Marshal(state{LastScan: now.Add(-time.Minute)})
 	r.must(err)
 	r.must(os.WriteFile(r.set.State, state, 0o600))
 	r.write("app.log", "old\n")
 	r.must(os.Chtimes(filepath.Join(r.dir, "app.log"), time.Time{}, now.Add(-30*time.Second)))
 	r.rotate("app.log", false)
-	s, err := New(r.set, r.book)
+	s, err := New(r.set, r.recorder)
 	r.must(err)
 	return r, s, now
 }
 
-// TestARotatedFileIsReadWithoutASuccessor: some programs make the new file only when they have something to
-// write.
+// Some programs do not create the new file until they have something to write.
 func TestARotatedFileIsReadWithoutASuccessor(t *testing.T) {
 	r, s, now := rotatedEarlier(t)
-	s.look(now.Add(time.Minute))
+	s.scan(now.Add(time.Minute))
 	r.write("app.log", "")
-	s.look(now.Add(2 * time.Minute))
+	s.scan(now.Add(2 * time.Minute))
 	for _, f := range s.files {
 		s.follow(f, now)
 	}
-	r.book.await(t, "old")
+	r.recorder.await(t, "old")
 }
 
-// TestAFileIsNotForgottenWhileFilesAreRenamed: a file was found and not opened yet when it gets a new name,
-// and the next look finds it under neither.
+// A file is found, renamed before it is opened, and then missed by the next scan.
 func TestAFileIsNotForgottenWhileFilesAreRenamed(t *testing.T) {
 	r, s, now := rotatedEarlier(t)
 	r.write("app.log", "")
 	now = now.Add(time.Minute)
-	s.look(now) // no name changes meanwhile
+	s.scan(now) // a scan without concurrent renames
 	away := filepath.Join(t.TempDir(), "away")
 	r.must(os.Rename(filepath.Join(r.dir, "app.log.1"), away))
 	changed, err := os.Stat(r.dir)
@@ -304,12 +302,12 @@ func TestAFileIsNotForgottenWhileFilesAreRenamed(t *testing.T) {
 	for _, f := range s.files {
 		s.follow(f, now)
 	}
-	s.look(changed.ModTime())
+	s.scan(changed.ModTime())
 	s.forget(now)
 	r.must(os.Rename(away, filepath.Join(r.dir, "app.log.2")))
-	s.look(now)
+	s.scan(now)
 	for _, f := range s.files {
 		s.follow(f, now)
 	}
-	r.book.await(t, "old")
+	r.recorder.await(t, "old")
 }

@@ -1,18 +1,18 @@
-// Package filesource follows files and stores each line that is added to them.
+// Package filesource follows files and stores each line that is appended to them.
 //
-// A position is the offset up to which the records of a file are stored. It is saved only after the
-// log has acked them, so after a crash some lines come again and none is missing. What may happen to a
-// file, also while weir is not running, and several times:
+// A file's position is the offset up to which its records are stored. It is saved only after the
+// log acks them, so a crash may duplicate lines but never loses any. The source handles these
+// changes to a file, even if they happen repeatedly or while weir is not running:
 //
-//	it grows                    its new lines are read
-//	it is renamed               it is read to its end
-//	it is copied and truncated  the copy is read from the position on, and the file from its start
-//	it is truncated             it is read from its start
-//	it is removed               it is read to its end if it was open; else Observer.Gone is called
+//	appended to           the new lines are read
+//	renamed               it is read to the end
+//	copied and truncated  the copy is read from the position, and the file from the start
+//	truncated             it is read from the start
+//	removed               it is read to the end if it was open; otherwise Observer.Gone is called
 //
-// To find renamed files and copies, the source also reads files that have the name of a followed file
-// with a suffix (app.log.1, app.log-20260101), if they were written to since it looked last. It knows a
-// file by device and inode, and by the bytes before the position (see position).
+// To find renamed files and copies, the source also reads files whose name is a followed path plus
+// a suffix (app.log.1, app.log-20260101), if they were modified since the last scan. It identifies
+// a file by its device, its inode, and the bytes before its position.
 package filesource
 
 import (
@@ -32,26 +32,28 @@ import (
 )
 
 const (
-	// maxRecordBytes is the most that one record takes of a file. A longer line becomes several.
+	// maxRecordBytes is the length at which a long line is split into several records.
 	maxRecordBytes = 1 << 20
-	// maxRecords is how many records are stored at once.
+	// maxRecords bounds the number of records stored per read.
 	maxRecords = 4096
-	// defaultMaxOpen is how many files may stay open while nothing is added to them.
+	// defaultMaxOpen is how many idle files may stay open.
 	defaultMaxOpen = 256
-	// defaultInterval is how often the source looks for new files and new lines.
+	// defaultInterval is how often the source polls for new files and lines.
 	defaultInterval = 500 * time.Millisecond
-	// defaultCloseAfter is how long a file without a followed name may stand still before it is closed.
+	// defaultCloseAfter is how long a file that matches no pattern may be idle before it is closed.
 	defaultCloseAfter = time.Minute
-	// forgetAfter is how long a rotated file must stand still before it is forgotten; more than timeSlack.
+	// forgetAfter is how long a rotated file must be idle before it is forgotten. It must exceed
+	// timeSlack.
 	forgetAfter = time.Minute
-	// defaultFlushAfter is how long the last record of a file waits for more lines, with record_start.
+	// defaultFlushAfter is how long a file's last record waits for continuation lines when
+	// record_start is set.
 	defaultFlushAfter = 2 * time.Second
 	// saveEvery is how often positions are saved.
 	saveEvery = time.Second
-	// timeSlack is how far the times of files may be behind the clock.
+	// timeSlack is how far file modification times may lag the clock.
 	timeSlack = 2 * time.Second
-	// folderSlack is more than the unit in which file systems store when a folder has changed.
-	folderSlack = 50 * time.Millisecond
+	// dirSlack exceeds the granularity of directory modification times.
+	dirSlack = 50 * time.Millisecond
 )
 
 // Source is the file source. Its fields belong to the goroutine in Run.
@@ -60,28 +62,29 @@ type Source struct {
 	log    sources.Log
 	start  *regexp.Regexp // nil: each line is a record
 	files  []*file
-	opened int // how many of them are open
+	opened int // number of open files
 	buffer []byte
 
-	looked time.Time // when the source has last looked for files and missed none
-	missed bool      // since then it has looked, and may have missed some
-	saved  time.Time
-	dirty  bool // a position has changed since saved
+	lastScan   time.Time        // time of the last scan that cannot have missed a file
+	missed     bool             // the latest scan may have missed a file
+	unreadable map[string]error // paths that the latest scan could not read
+	saved      time.Time
+	dirty      bool // a position has changed since the last save
 }
 
 var _ sources.Source = (*Source)(nil)
 
-// New checks o and reads the saved positions. It opens no other file.
+// New validates o and loads the saved positions. It does not open the followed files.
 func New(o Options, to sources.Log) (*Source, error) {
 	if err := o.complete(); err != nil {
 		return nil, err
 	}
 	s := &Source{set: o, log: to, buffer: make([]byte, maxKnownBytes+maxRecordBytes)}
 	if o.RecordStart != "" {
-		s.start = regexp.MustCompile(o.RecordStart) // complete has compiled it
+		s.start = regexp.MustCompile(o.RecordStart) // validated by complete
 	}
 	if err := s.load(); err != nil {
-		return nil, fmt.Errorf("source.file: the positions: %w", err)
+		return nil, fmt.Errorf("source.file: load positions: %w", err)
 	}
 	return s, nil
 }
@@ -90,7 +93,7 @@ func New(o Options, to sources.Log) (*Source, error) {
 func (s *Source) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		now := time.Now()
-		s.look(now)
+		s.scan(now)
 		busy := false
 		for _, f := range s.files {
 			if ctx.Err() == nil && s.follow(f, now) {
@@ -123,7 +126,8 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// Close implements sources.Source. Run closes the files, and waits for nothing but the log.
+// Close implements sources.Source. It does nothing: Run closes the files, and blocks only on the
+// log.
 func (s *Source) Close() error { return nil }
 
 func (s *Source) failed(err error) {
@@ -132,48 +136,55 @@ func (s *Source) failed(err error) {
 	}
 }
 
-// look finds new files, and says of the known ones where they are now.
-func (s *Source) look(now time.Time) {
+// scan finds new files and updates the names of known ones.
+func (s *Source) scan(now time.Time) {
 	known := map[identity]*file{}
 	for _, f := range s.files {
 		known[f.ID] = f
-		f.named, f.rotated = false, false
+		f.matched, f.rotated = false, false
 	}
-	since := s.looked.Add(-timeSlack)
-	folders := s.folders()
-	before := changed(folders)
+	s.unreadable = map[string]error{}
+	since := s.lastScan.Add(-timeSlack)
+	directories := s.directories()
+	before := modTimes(directories)
 	for _, pattern := range s.set.Paths {
-		paths, _ := filepath.Glob(pattern) // the pattern was checked
+		s.checkParents(filepath.Dir(pattern)) // rotated checks the directory itself
+		paths, _ := filepath.Glob(pattern)    // the pattern was validated
 		for _, path := range paths {
-			if f := s.see(known, path, path, time.Time{}); f != nil {
-				f.named = true
+			if f := s.track(known, path, path, time.Time{}); f != nil {
+				f.matched = true
 			}
 		}
 	}
-	for name, path := range s.rotated(folders) {
-		if f := s.see(known, path, name, since); f != nil {
+	for name, path := range s.rotated(directories) {
+		if f := s.track(known, path, name, since); f != nil {
 			f.rotated = true
 		}
 	}
 	for _, f := range s.files {
-		if f.named || f.rotated {
+		if f.matched || f.rotated || s.isUnreadable(f.Path) {
 			f.found = now
 		}
 	}
-	// While files were renamed, one may have been missed under both its names. Then the next look takes
-	// up again what was written since the last one that missed nothing, and forget keeps the file.
-	settled := func(a, b time.Time) bool { return a.Equal(b) && now.Sub(a) > folderSlack }
-	s.missed = !maps.EqualFunc(before, changed(s.folders()), settled)
+	for _, err := range s.unreadable {
+		s.failed(err)
+	}
+	// A file that is renamed during the scan can be missed under both names. If a directory
+	// changed or was unreadable, keep lastScan, so that the next scan covers the same period, and
+	// have forget keep missing files.
+	settled := func(a, b time.Time) bool { return a.Equal(b) && now.Sub(a) > dirSlack }
+	s.missed = len(s.unreadable) > 0 || !maps.EqualFunc(before, modTimes(s.directories()), settled)
 	if !s.missed {
-		s.looked = now
+		s.lastScan = now
 	}
 }
 
-// see takes note of the file that has a name now, and returns it. One that is not known is followed if
-// it was written to since then; its records are those of path.
-func (s *Source) see(known map[identity]*file, path, name string, since time.Time) *file {
+// track updates and returns the file that is currently called name. An unknown file is added, with
+// its records attributed to path, unless it was last modified before since.
+func (s *Source) track(known map[identity]*file, path, name string, since time.Time) *file {
 	info, err := os.Stat(name)
 	if err != nil || !info.Mode().IsRegular() {
+		s.markUnreadable(name, err)
 		return nil // it may be gone already
 	}
 	f := known[identityOf(info)]
@@ -187,17 +198,17 @@ func (s *Source) see(known map[identity]*file, path, name string, since time.Tim
 		s.files = append(s.files, f)
 		s.dirty = true
 	}
-	f.grown = f.grown || info.Size() != f.size
+	f.unread = f.unread || info.Size() != f.size
 	f.name, f.size = name, info.Size()
 	return f
 }
 
-// forget drops the files that are closed and have no followed name. One that was rotated is dropped when
-// it has stood still for so long that look does not take it for a new one.
+// forget drops closed files that no longer match a pattern. It keeps a rotated file until it has
+// been idle long enough that scan will not mistake it for a new one.
 func (s *Source) forget(now time.Time) {
 	kept := s.files[:0]
 	for _, f := range s.files {
-		if f.open != nil || f.named || f.rotated && (f.grown || s.looked.Sub(f.changed) < forgetAfter) ||
+		if f.open != nil || f.matched || f.rotated && (f.unread || s.lastScan.Sub(f.changed) < forgetAfter) ||
 			!f.rotated && s.missed && now.Sub(f.found) < forgetAfter {
 			kept = append(kept, f)
 			continue
@@ -211,13 +222,12 @@ func (s *Source) forget(now time.Time) {
 	s.files = kept
 }
 
-// follow stores what was added to a file, as much as the buffer holds. It reports whether there may be
-// more to do at once.
+// follow stores up to one buffer of new data from f. It reports whether to poll again immediately.
 func (s *Source) follow(f *file, now time.Time) bool {
-	if f.open == nil && (!f.grown || !s.reopen(f, now)) {
+	if f.open == nil && (!f.unread || !s.reopen(f, now)) {
 		return false
 	}
-	f.grown = false
+	f.unread = false
 	if info, err := f.open.Stat(); err == nil && info.Size() != f.end {
 		f.end, f.changed = info.Size(), now
 	}
@@ -227,18 +237,20 @@ func (s *Source) follow(f *file, now time.Time) bool {
 		return false
 	}
 	if !bytes.HasPrefix(s.buffer[:n], f.Known) {
-		return s.replaced(f, now)
+		return s.rewind(f, now)
 	}
 	f.truncated = false
 	data := s.buffer[f.Offset-f.KnownAt : n]
 	idle := now.Sub(f.changed)
-	left := !f.named && idle >= s.set.closeAfter // no line will be completed any more
-	records, used := s.cut(data, idle >= s.set.flushAfter, left)
+	atEOF := n < len(s.buffer)
+	final := atEOF && !f.matched && idle >= s.set.closeAfter // a partial line will never be completed
+	records, used := s.split(data, atEOF && idle >= s.set.flushAfter, final)
 	if used == 0 {
-		f.remember(data, 0)
-		// A file that is open is read to its end whatever happens to its name.
-		if left || s.opened > s.set.maxOpen {
-			f.finished = !f.named
+		f.advance(data, 0)
+		// Keep the file open if possible, so that it can still be read after a rename or removal.
+		if final || s.opened > s.set.maxOpen {
+			f.unread = len(data) > 0 // keep polling until a timeout completes the last record
+			f.finished = !f.matched && !f.unread
 			s.close(f)
 		}
 		return false
@@ -247,7 +259,7 @@ func (s *Source) follow(f *file, now time.Time) bool {
 		s.failed(err)
 		return false
 	}
-	f.remember(data, used)
+	f.advance(data, used)
 	s.dirty = true
 	if stored := s.set.Observer.Stored; stored != nil {
 		stored(f.Path, f.Offset)
@@ -264,18 +276,21 @@ func (s *Source) reopen(f *file, now time.Time) bool {
 		return false
 	}
 	info, err := in.Stat()
-	if err != nil || identityOf(info) != f.ID { // it was renamed just now: look finds it
+	if err != nil || identityOf(info) != f.ID { // just renamed; the next scan finds it
 		in.Close()
 		return false
 	}
-	f.open, f.changed = in, now
+	f.open = in
+	if f.changed.IsZero() { // reopening must not restart the idle timeouts
+		f.changed = now
+	}
 	s.opened++
 	return true
 }
 
 func (s *Source) close(f *file) {
 	if f.open != nil {
-		f.open.Close() // only read
+		f.open.Close() // read-only
 		f.open = nil
 		s.opened--
 	}

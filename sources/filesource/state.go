@@ -10,19 +10,19 @@ import (
 	"time"
 )
 
-// state is what the file of positions holds, as JSON.
+// state is the JSON content of the state file.
 type state struct {
-	// Looked is when the source has looked for files last.
-	Looked time.Time  `json:"looked"`
-	Files  []position `json:"files"`
+	// LastScan is the time of the last complete scan.
+	LastScan time.Time  `json:"looked"`
+	Files    []position `json:"files"`
 }
 
-// load reads the saved positions. At the first start there are none, and files that were rotated before
-// it are not read.
+// load reads the saved positions. On the first start it creates the state file with the current
+// time, so that files rotated earlier are skipped.
 func (s *Source) load() error {
 	text, err := os.ReadFile(s.set.State)
 	if errors.Is(err, fs.ErrNotExist) {
-		s.looked = time.Now()
+		s.lastScan = time.Now()
 		return s.write()
 	}
 	if err != nil {
@@ -30,14 +30,13 @@ func (s *Source) load() error {
 	}
 	var saved state
 	if err := json.Unmarshal(text, &saved); err != nil {
-		return fmt.Errorf("%s: %w: remove it to read all files from their start", s.set.State, err)
+		return fmt.Errorf("%s: %w: remove it to read all files from the beginning", s.set.State, err)
 	}
-	s.looked = saved.Looked
+	s.lastScan = saved.LastScan
 	for _, p := range saved.Files {
 		if p.Offset < p.KnownAt || p.KnownAt < 0 || p.Offset > 0 && p.Offset != p.KnownAt+int64(len(p.Known)) ||
 			len(p.Known) > maxKnownBytes {
-			return fmt.Errorf("%s: the position of %s makes no sense: remove the file to read all files from their "+
-				"start",
+			return fmt.Errorf("%s: the position of %s is invalid: remove the file to read all files from the beginning",
 				s.set.State, p.Path)
 		}
 		s.files = append(s.files, &file{position: p, size: -1, found: time.Now()})
@@ -45,7 +44,8 @@ func (s *Source) load() error {
 	return nil
 }
 
-// save saves the positions. If that fails, it is tried again, and after a crash more lines come again.
+// save writes the positions. A failure is retried later, and only means more duplicates after a
+// crash.
 func (s *Source) save(now time.Time) {
 	s.saved = now
 	if err := s.write(); err != nil {
@@ -56,15 +56,15 @@ func (s *Source) save(now time.Time) {
 }
 
 func (s *Source) write() error {
-	saved := state{Looked: s.looked}
+	saved := state{LastScan: s.lastScan}
 	for _, f := range s.files {
 		saved.Files = append(saved.Files, f.position)
 	}
-	text, _ := json.Marshal(saved) // it always has a JSON form
+	text, _ := json.Marshal(saved) // cannot fail
 	return replace(s.set.State, text)
 }
 
-// replace gives a file another content: the old or the new one is there after a crash.
+// replace atomically and durably replaces a file's contents.
 func replace(path string, text []byte) error {
 	out, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {

@@ -17,24 +17,24 @@ type writer struct {
 	*Source
 	path string
 
-	mu     sync.Mutex
-	size   int64 // of the file
-	stored int64
-	failed error         // of the last try
-	news   chan struct{} // closed and replaced when something has changed
-	ended  bool
+	mu      sync.Mutex
+	size    int64 // file size
+	stored  int64
+	failed  error         // error from the last attempt
+	updated chan struct{} // closed and replaced when something has changed
+	ended   bool
 }
 
-func (w *writer) tell(change func()) {
+func (w *writer) update(change func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	change()
-	close(w.news)
-	w.news = make(chan struct{})
+	close(w.updated)
+	w.updated = make(chan struct{})
 }
 
 func (w *writer) Close() error {
-	w.tell(func() { w.ended = true })
+	w.update(func() { w.ended = true })
 	return w.Source.Close()
 }
 
@@ -52,9 +52,9 @@ func (w *writer) send(text string) error {
 	w.size += int64(n)
 	w.failed = nil
 	for end := w.size; w.stored < end && w.failed == nil && !w.ended; {
-		news := w.news
+		updated := w.updated
 		w.mu.Unlock()
-		<-news
+		<-updated
 		w.mu.Lock()
 	}
 	if w.ended {
@@ -66,14 +66,14 @@ func (w *writer) send(text string) error {
 func TestSuite(t *testing.T) {
 	sourcetest.Run(t, func(t *testing.T, log sources.Log) sourcetest.Fixture {
 		dir := t.TempDir()
-		w := &writer{path: filepath.Join(dir, "app.log"), news: make(chan struct{})}
+		w := &writer{path: filepath.Join(dir, "app.log"), updated: make(chan struct{})}
 		var err error
 		w.Source, err = New(Options{
 			Paths: []string{filepath.Join(dir, "*.log")}, State: filepath.Join(dir,
 				"state"), interval: time.Millisecond,
 			Observer: Observer{
-				Stored: func(_ string, offset int64) { w.tell(func() { w.stored = offset }) },
-				Failed: func(err error) { w.tell(func() { w.failed = err }) },
+				Stored: func(_ string, offset int64) { w.update(func() { w.stored = offset }) },
+				Failed: func(err error) { w.update(func() { w.failed = err }) },
 			},
 		}, log)
 		if err != nil {

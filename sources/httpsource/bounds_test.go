@@ -21,7 +21,7 @@ func TestRequestsThatAreRefused(t *testing.T) {
 	e, guarded := start(t, Options{MaxBodyBytes: 100}), start(t, Options{TokenFile: token})
 	for _, tc := range []struct {
 		name   string
-		to     *end
+		to     *rig
 		method string
 		target string
 		body   string
@@ -31,16 +31,16 @@ func TestRequestsThatAreRefused(t *testing.T) {
 		{"a web page", e, "POST", "/", "x", []string{"Origin", "https://evil.example"}, 403},
 		{"a web page without a name", e, "POST", "/", "x", []string{"Origin", "null"}, 403},
 		{"a form of a web page", e, "POST", "/", "x", []string{"Sec-Fetch-Site", "cross-site"}, 403},
-		{"a name that a web page points here", e, "POST", "/", "x", []string{"Host", "evil.example:80"}, 421},
+		{"DNS rebinding", e, "POST", "/", "x", []string{"Host", "evil.example:80"}, 421},
 		{"localhost", e, "POST", "/", "x", []string{"Host", "localhost:80"}, 200},
-		{"a question", e, "GET", "/search?q=a", "", nil, 405},
-		{"a path that leads up", e, "POST", "/a/../b", "x", nil, 400},
-		{"a body of the most", e, "POST", "/", strings.Repeat("x", 100), nil, 200},
+		{"a GET", e, "GET", "/search?q=a", "", nil, 405},
+		{"path traversal", e, "POST", "/a/../b", "x", nil, 400},
+		{"a body at the limit", e, "POST", "/", strings.Repeat("x", 100), nil, 200},
 		{"a body over it", e, "POST", "/", strings.Repeat("x", 101), nil, 413},
 		{"a long target", e, "POST", "/" + strings.Repeat("x", 40_000), "x", nil, 400},
 		{"no token", guarded, "POST", "/", "x", nil, 401},
 		{"another token", guarded, "POST", "/", "x", []string{"Authorization", "Bearer secre"}, 401},
-		{"no token, and a question", guarded, "GET", "/ready", "", nil, 401},
+		{"no token, and a GET", guarded, "GET", "/ready", "", nil, 401},
 		{"the token", guarded, "POST", "/", "x", []string{"Authorization", "Bearer secret"}, 200},
 		{"the token as Splunk's", guarded, "POST", "/", "x", []string{"Authorization", "Splunk secret"}, 200},
 		{
@@ -62,8 +62,8 @@ func TestRequestsThatAreRefused(t *testing.T) {
 	}
 }
 
-// TestABodyWithoutALengthIsBounded sends more than is allowed in chunks, so that only the bytes tell.
-func TestABodyWithoutALengthIsBounded(t *testing.T) {
+// The size limit also applies to a body without Content-Length.
+func TestChunkedBodyIsBounded(t *testing.T) {
 	e := start(t, Options{MaxBodyBytes: 100_000})
 	for n, want := range map[int]int{100_000: 200, 100_001: 413} {
 		resp, err := e.Post(e.url, "", io.LimitReader(zeros{}, int64(n)))
@@ -81,14 +81,14 @@ type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) { return len(p), nil }
 
-// TestMemoryOfAllRequestsIsBounded has other requests use the memory: the next one is told to come
-// again, and is taken when there is room.
-func TestMemoryOfAllRequestsIsBounded(t *testing.T) {
+// While other requests use up the memory budget, a request gets 503. It succeeds once the memory is
+// released.
+func TestMemoryBudget(t *testing.T) {
 	for _, format := range []string{FormatRequest, FormatRecord, FormatLines} {
 		e := start(t, Options{Format: format})
 		body := strings.Repeat("x\n", 1<<20)
 		others := charge{budget: &e.src.memory}
-		for _, free := range []int{0, 1 << 20, 2 << 20} { // less than the body, and less than what it becomes
+		for _, free := range []int{0, 1 << 20, 2 << 20} { // too little for the body, or for its records
 			if !others.take(e.src.set.MemoryBytes - free - others.bytes) {
 				t.Fatal("the memory is in use already")
 			}
@@ -103,7 +103,7 @@ func TestMemoryOfAllRequestsIsBounded(t *testing.T) {
 			others.bytes = 0
 		}
 		if got := e.do("POST", "/", body); got.status != 200 || e.src.Stats().MemoryBytes != 0 {
-			t.Errorf("%s, with room again: %d %s, %+v", format, got.status, got.body, e.src.Stats())
+			t.Errorf("%s, with free memory: %d %s, %+v", format, got.status, got.body, e.src.Stats())
 		}
 	}
 }
@@ -132,19 +132,19 @@ func TestConnectionsAreBounded(t *testing.T) {
 		t.Errorf("a third connection: %v %v, want 503", resp, err)
 	}
 	open[0].Close()
-	for served := false; !served; { // until the source has seen that one has left
+	for accepted := false; !accepted; { // until the source notices the closed connection
 		conn, err := net.Dial("tcp", e.src.Addr().String())
 		if err != nil {
 			t.Fatal(err)
 		}
 		fmt.Fprint(conn, "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\nx")
-		resp, err := http.ReadResponse(bufio.NewReader(conn), nil) // a connection that is refused may break first
-		served = err == nil && resp.StatusCode == 200
+		resp, err := http.ReadResponse(bufio.NewReader(conn), nil) // a refused connection may be reset
+		accepted = err == nil && resp.StatusCode == 200
 		conn.Close()
 	}
 }
 
-func TestASlowRequestEnds(t *testing.T) {
+func TestSlowRequestTimesOut(t *testing.T) {
 	e := start(t, Options{Timeout: 50 * time.Millisecond})
 	conn, err := net.Dial("tcp", e.src.Addr().String())
 	if err != nil {
@@ -177,5 +177,16 @@ func TestOptionsAreChecked(t *testing.T) {
 	}
 	if err := (&Options{Listen: "[::1]:4318"}).Check(); err != nil {
 		t.Error(err)
+	}
+}
+
+// A request that alone exceeds the budget must not get 503, or its client would retry forever.
+func TestRequestLargerThanMemoryBudget(t *testing.T) {
+	e := start(t, Options{Format: FormatLines})
+	if got := e.do("POST", "/", strings.Repeat("x\n", 3<<20)); got.status != 413 {
+		t.Errorf("got %d %s, want 413", got.status, got.body)
+	}
+	if s := e.src.Stats(); s.Refused != 1 || s.Busy != 0 || s.MemoryBytes != 0 {
+		t.Errorf("got %+v, want 1 refused, none busy and no memory in use", s)
 	}
 }

@@ -12,21 +12,21 @@ import (
 )
 
 const (
-	// maxActionBytes bounds the line that says what to do with a document.
+	// maxActionBytes bounds the length of an action line.
 	maxActionBytes = 32 << 10
-	// maxBulkBytes bounds what is read of a compressed body to count its items.
+	// maxBulkBytes bounds the decompressed size of a bulk body.
 	maxBulkBytes = 256 << 20
 )
 
-// bulkItem is one action of a request to Elasticsearch's _bulk.
+// bulkItem is one action of an Elasticsearch _bulk request.
 type bulkItem struct {
 	action string
 	Index  string `json:"_index,omitempty"`
 	ID     string `json:"_id,omitempty"`
 }
 
-// documents returns the lines of a bulk request that are documents, in the same memory. The request
-// was read by eachItem before.
+// documents filters the lines of a bulk request in place, keeping only the documents. eachItem must
+// have validated the request.
 func documents(lines [][]byte) [][]byte {
 	out := lines[:0]
 	for i := 0; i < len(lines); i++ {
@@ -40,7 +40,7 @@ func documents(lines [][]byte) [][]byte {
 	return out
 }
 
-// eachItem calls do for each action of a bulk body. It keeps no more than one line.
+// eachItem calls do for each action of a bulk body. It buffers at most one line.
 func eachItem(in io.Reader, do func(bulkItem) error) error {
 	limit := &io.LimitedReader{R: in, N: maxBulkBytes}
 	lines := bufio.NewReaderSize(limit, maxActionBytes)
@@ -49,7 +49,7 @@ func eachItem(in io.Reader, do func(bulkItem) error) error {
 		if err == io.EOF && len(bytes.TrimSpace(line)) == 0 {
 			if limit.N == 0 {
 				return refuse(http.StatusRequestEntityTooLarge,
-					"the body has more than 256 MiB without its compression")
+					"the decompressed body is larger than 256 MiB")
 			}
 			return nil
 		}
@@ -87,10 +87,10 @@ func parseAction(line []byte) (item bulkItem, err error) {
 			return item, nil
 		}
 	}
-	return item, errors.New("the action is none of index, create, update and delete")
+	return item, errors.New("the action is not index, create, update or delete")
 }
 
-// skipLine reads to the end of a line that is not empty.
+// skipLine discards one line. It returns an error if the line is blank.
 func skipLine(in *bufio.Reader) error {
 	for n := 0; ; {
 		part, err := in.ReadSlice('\n')
@@ -107,10 +107,10 @@ func skipLine(in *bufio.Reader) error {
 	}
 }
 
-// bulkReply returns the answer to a bulk request: one item for each action, in order. It is written
-// as the body is read again, so it takes no memory however many items there are.
+// bulkReply validates a bulk request and returns its response, which has one item per action, in
+// order. The response is streamed from a second pass over the body, so its memory use is constant.
 func bulkReply(path string, body []byte, encoding string) (reply, error) {
-	in, err := unfold(body, encoding)
+	in, err := decompress(body, encoding)
 	if err != nil {
 		return nil, err
 	}
@@ -122,16 +122,16 @@ func bulkReply(path string, body []byte, encoding string) (reply, error) {
 	}
 	index := strings.Trim(strings.TrimSuffix(path, "/_bulk"), "/")
 	return func(w http.ResponseWriter) {
-		elastic(w)
+		setElasticHeader(w)
 		w.Header().Set("Content-Type", typeJSON)
 		out := bufio.NewWriter(w)
-		out.WriteString(`{"took":0,"errors":false,"items":[`) // its errors come back from Flush
-		in, err := unfold(body, encoding)
+		out.WriteString(`{"took":0,"errors":false,"items":[`) // Flush reports write errors
+		in, err := decompress(body, encoding)
 		if err != nil {
-			return // not after it was read before
+			return // cannot happen: the first pass succeeded
 		}
 		comma := ""
-		_ = eachItem(in, func(item bulkItem) error { // it was read before; a client that is gone sends again
+		_ = eachItem(in, func(item bulkItem) error { // only writes can fail, and the client will retry
 			if item.Index == "" {
 				item.Index = index
 			}
@@ -144,7 +144,7 @@ func bulkReply(path string, body []byte, encoding string) (reply, error) {
 	}, nil
 }
 
-// itemResult is what Elasticsearch answers to one action.
+// itemResult is Elasticsearch's result for one action.
 type itemResult struct {
 	bulkItem
 	Status int    `json:"status,omitempty"`
@@ -158,31 +158,31 @@ func (i bulkItem) outcome() itemResult {
 	return itemResult{i, http.StatusOK, i.action + "d"} // updated, deleted
 }
 
-// result returns the item of the answer.
+// result returns the item's entry in the response, as JSON.
 func (i bulkItem) result() string {
-	line, _ := json.Marshal(map[string]any{i.action: i.outcome()}) // it always has a JSON form
+	line, _ := json.Marshal(map[string]any{i.action: i.outcome()}) // cannot fail
 	return string(line)
 }
 
-// isDocument reports whether a path is that of a single document: /INDEX/_doc, with an id or without.
+// isDocument reports whether path is /INDEX/_doc or /INDEX/_create, with an optional id.
 func isDocument(path string) bool {
 	parts := strings.Split(path, "/")
 	return len(parts) >= 3 && len(parts) <= 4 && (parts[2] == "_doc" || parts[2] == "_create")
 }
 
-// documentReply answers a request for a single document.
+// documentReply returns the response to a single-document request.
 func documentReply(method, path string) reply {
 	parts := append(strings.Split(path, "/"), "")
 	item := bulkItem{action: "index", Index: parts[1], ID: parts[3]}
 	if method == http.MethodDelete {
 		item.action = "delete"
 	}
-	answer := item.outcome()
-	status := answer.Status
-	answer.Status = 0               // only an item of a bulk request has it
-	body, _ := json.Marshal(answer) // it always has a JSON form
+	response := item.outcome()
+	status := response.Status
+	response.Status = 0               // only bulk items include it
+	body, _ := json.Marshal(response) // cannot fail
 	return func(w http.ResponseWriter) {
-		elastic(w)
+		setElasticHeader(w)
 		text(status, typeJSON, string(body))(w)
 	}
 }

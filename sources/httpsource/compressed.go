@@ -11,14 +11,14 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// maxWindowBytes bounds what a zstd stream may ask for to be read.
+// maxWindowBytes bounds the window size that a zstd stream may require.
 const maxWindowBytes = 8 << 20
 
-// isPlain reports whether a Content-Encoding says that a body is not compressed.
+// isPlain reports whether a Content-Encoding means no compression.
 func isPlain(encoding string) bool { return encoding == "" || strings.EqualFold(encoding, "identity") }
 
-// unfold returns a reader of a body without its compression.
-func unfold(body []byte, encoding string) (io.Reader, error) {
+// decompress returns a reader of the decompressed body.
+func decompress(body []byte, encoding string) (io.Reader, error) {
 	in := bytes.NewReader(body)
 	switch {
 	case isPlain(encoding):
@@ -26,20 +26,20 @@ func unfold(body []byte, encoding string) (io.Reader, error) {
 	case strings.EqualFold(encoding, "gzip"):
 		r, err := gzip.NewReader(in)
 		if err != nil {
-			return nil, refuse(http.StatusBadRequest, "the body is not gzip, as its Content-Encoding says: %v", err)
+			return nil, refuse(http.StatusBadRequest, "the body is not valid gzip: %v", err)
 		}
 		return r, nil
 	case strings.EqualFold(encoding, "deflate"):
 		r, err := zlib.NewReader(in)
 		if err != nil {
-			return nil, refuse(http.StatusBadRequest, "the body is not deflate, as its Content-Encoding says: %v", err)
+			return nil, refuse(http.StatusBadRequest, "the body is not valid deflate: %v", err)
 		}
 		return r, nil
 	case strings.EqualFold(encoding, "zstd"):
 		r, err := zstd.NewReader(in, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindowBytes),
 			zstd.WithDecoderLowmem(true))
 		if err != nil {
-			return nil, refuse(http.StatusBadRequest, "the body is not zstd, as its Content-Encoding says: %v", err)
+			return nil, refuse(http.StatusBadRequest, "the body is not valid zstd: %v", err)
 		}
 		return r, nil
 	}

@@ -22,17 +22,18 @@ const (
 	FormatLines   = "lines"
 )
 
-// MaxBodyBytes is the largest body that fits into a record with its request.
+// MaxBodyBytes is the largest body that fits in a record together with the request's target and
+// headers.
 const MaxBodyBytes = record.MaxBytes - storedhttp.Overhead
 
-// minMemoryBytes is the least budget: one request of any size, stored and on its way.
+// minMemoryBytes is the smallest budget: enough to store one whole request of any size.
 const minMemoryBytes = 3 * record.MaxBytes
 
-// Options says where to listen and what to store. Only Listen is required. Zero fields get their
-// defaults; Declare describes each field.
+// Options configures the source. Only Listen is required. Zero fields get their defaults; Declare
+// describes each field.
 type Options struct {
 	Listen              string
-	Mode, Group         string // of a Unix socket
+	Mode, Group         string // for a Unix socket
 	Format              string
 	Headers             []string
 	TokenFile, TokenEnv string
@@ -45,32 +46,32 @@ type Options struct {
 // Declare declares the settings of the section [source.http].
 func (o *Options) Declare(s *setting.Section) {
 	s.Text("listen", &o.Listen, "", "Where to listen: a loopback address with a port, like 127.0.0.1:4318, or the "+
-		"absolute path of a Unix socket. Empty: requests are not taken.")
+		"absolute path of a Unix socket. Empty: the HTTP source is disabled.")
 	s.Choice("mode", &o.Mode, "Who can connect to a Unix socket, as for socket.mode: 0600, 0660 or 0666.",
 		unixsocket.ModeOwner, unixsocket.ModeGroup, unixsocket.ModeEverybody)
 	s.Text("group", &o.Group, "", "The group of a Unix socket, as for socket.group.")
 	s.Choice("format", &o.Format, "What becomes a record: request (the whole request, for a sink.http with "+
 		"the same format), record (the body) or lines (each line of the body).",
 		FormatRequest, FormatRecord, FormatLines)
-	s.Texts("headers", &o.Headers, nil, "With the format request: the header fields that are stored besides "+
-		"Content-Type and Content-Encoding. Empty: all but Authorization. Cookies never are.")
+	s.Texts("headers", &o.Headers, nil, "For format request: the headers to store in addition to Content-Type and "+
+		"Content-Encoding. Empty: all except Authorization. Cookies are never stored.")
 	setup.DeclareSecret(s, "token", "a token that each request must have in Authorization", &o.TokenFile, &o.TokenEnv)
-	s.Int("max_connections", &o.MaxConnections, 256, "Connections at once. One more is answered "+
-		"503.").Between(1, 65536)
-	s.Bytes("max_body_bytes", &o.MaxBodyBytes, MaxBodyBytes, "Largest body of a request.").Between(1, MaxBodyBytes)
-	s.Bytes("memory_bytes", &o.MemoryBytes, 64<<20, "Memory for the requests of all connections together. What "+
-		"does not fit is answered 503.").AtLeast(minMemoryBytes)
-	s.Time("timeout", &o.Timeout, 30*time.Second, "Time for a request to arrive.").AtLeast(time.Millisecond)
+	s.Int("max_connections", &o.MaxConnections, 256,
+		"Maximum open connections. Further connections get 503.").Between(1, 65536)
+	s.Bytes("max_body_bytes", &o.MaxBodyBytes, MaxBodyBytes, "Maximum size of a request body.").Between(1, MaxBodyBytes)
+	s.Bytes("memory_bytes", &o.MemoryBytes, 64<<20, "Memory budget shared by all requests. A request that does "+
+		"not fit gets 503, or 413 if it alone exceeds the budget.").AtLeast(minMemoryBytes)
+	s.Time("timeout", &o.Timeout, 30*time.Second, "Timeout for reading a request.").AtLeast(time.Millisecond)
 }
 
-// Check returns all faults of the options, joined, each named by its configuration key. It opens
-// nothing.
+// Check validates the options and returns all errors, joined. Each starts with its configuration
+// key. Check does no I/O.
 func (o *Options) Check() error {
 	set := *o
 	return set.complete().Err()
 }
 
-// complete fills in the defaults and checks the values.
+// complete applies defaults and validates the options.
 func (o *Options) complete() *setting.Faults {
 	f := setting.Complete("source.http", o)
 	o.token().Check(f, "token")
@@ -79,7 +80,7 @@ func (o *Options) complete() *setting.Faults {
 	} else if !filepath.IsAbs(o.Listen) {
 		o.checkAddress(f)
 		f.If(o.Mode != unixsocket.ModeOwner || o.Group != "", "mode",
-			"and group have a meaning for a Unix socket only")
+			"and group apply only to a Unix socket")
 	}
 	o.Headers = slices.Clone(o.Headers)
 	for i, name := range o.Headers {
@@ -87,15 +88,15 @@ func (o *Options) complete() *setting.Faults {
 		o.Headers[i] = canonical
 		f.If(!storedhttp.Carried(canonical), "headers", "%s is never stored", canonical)
 		f.If(canonical == "Authorization" && o.token().Set(), "headers",
-			"Authorization has weir's own token, which is not sent on")
+			"Authorization carries weir's own token and cannot be forwarded")
 	}
 	return f
 }
 
 func (o *Options) token() setup.Secret { return setup.Secret{File: o.TokenFile, Env: o.TokenEnv} }
 
-// checkAddress allows addresses of this machine only: what weir takes it has to answer for, and it
-// cannot tell the programs of another machine apart.
+// checkAddress allows only loopback addresses. weir takes responsibility for every request it
+// accepts, and this source cannot identify remote clients.
 func (o *Options) checkAddress(f *setting.Faults) {
 	host, port, err := net.SplitHostPort(o.Listen)
 	if err != nil || port == "" {
@@ -103,6 +104,6 @@ func (o *Options) checkAddress(f *setting.Faults) {
 		return
 	}
 	if ip := net.ParseIP(host); host != "localhost" && (ip == nil || !ip.IsLoopback()) {
-		f.Add("listen", "%q is not an address of this machine alone: use 127.0.0.1, [::1] or localhost", o.Listen)
+		f.Add("listen", "%q is not a loopback address: use 127.0.0.1, [::1] or localhost", o.Listen)
 	}
 }

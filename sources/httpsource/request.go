@@ -20,7 +20,7 @@ import (
 	"github.com/weir-agent/weir/sources"
 )
 
-// refusal is an answer to a request that is not stored.
+// refusal is the error response to a request that is not stored.
 type refusal struct {
 	status int
 	text   string
@@ -32,14 +32,14 @@ func refuse(status int, format string, args ...any) error {
 	return &refusal{status, fmt.Sprintf(format, args...)}
 }
 
-// serve takes one request: it checks who sends it, reads it, stores it, and answers.
+// serve authorizes, reads and stores one request, then responds.
 func (s *Source) serve(w http.ResponseWriter, r *http.Request) {
 	err := s.admit(r)
-	if err == nil && answerQuestion(w, r) {
+	if err == nil && serveProbe(w, r) {
 		return
 	}
 	if err == nil {
-		err = s.take(w, r)
+		err = s.store(w, r)
 	}
 	if err == nil {
 		return
@@ -58,35 +58,35 @@ func (s *Source) serve(w http.ResponseWriter, r *http.Request) {
 	http.Error(w, "weir: "+err.Error(), status)
 }
 
-// admit refuses requests that a web page in a browser could send, and those without the token.
+// admit refuses requests that may come from a web page or that lack the token.
 func (s *Source) admit(r *http.Request) error {
 	site := r.Header.Get("Sec-Fetch-Site")
 	if r.Header.Get("Origin") != "" || site != "" && site != "none" {
-		return refuse(http.StatusForbidden, "requests of web pages are not taken")
+		return refuse(http.StatusForbidden, "requests from web pages are not accepted")
 	}
-	if !s.local && !local(r.Host) {
+	if !s.local && !isDirectHost(r.Host) {
 		return refuse(http.StatusMisdirectedRequest, "send to the IP address, or to localhost, not to %.100q", r.Host)
 	}
 	if s.set.token().Set() {
 		sum := sha256.Sum256([]byte(tokenOf(r.Header.Get("Authorization"))))
 		if subtle.ConstantTimeCompare(sum[:], s.token[:]) != 1 {
-			return refuse(http.StatusUnauthorized, "the token of source.http is missing or wrong in Authorization")
+			return refuse(http.StatusUnauthorized, "the Authorization header does not contain the source.http token")
 		}
 	}
 	return nil
 }
 
-// local reports whether a Host header names this machine. A web page could reach weir by a name of
-// its own that it points at this machine.
-func local(host string) bool {
+// isDirectHost reports whether a Host header is localhost or an IP address. Any other name could be
+// a DNS rebinding attack.
+func isDirectHost(host string) bool {
 	if h, _, err := net.SplitHostPort(host); err == nil {
 		host = h
 	}
 	return host == "localhost" || net.ParseIP(strings.Trim(host, "[]")) != nil
 }
 
-// tokenOf returns the token of an Authorization header: what follows the scheme (Bearer, Splunk,
-// ApiKey), or the password of basic authentication.
+// tokenOf returns the token in an Authorization header: the text after the scheme (Bearer, Splunk,
+// ApiKey), or the basic authentication password.
 func tokenOf(authorization string) string {
 	scheme, token, _ := strings.Cut(authorization, " ")
 	if !strings.EqualFold(scheme, "Basic") {
@@ -100,11 +100,11 @@ func tokenOf(authorization string) string {
 	return password
 }
 
-// take reads a request, stores it and answers it.
-func (s *Source) take(w http.ResponseWriter, r *http.Request) error {
+// store reads and stores a request, then writes the success response.
+func (s *Source) store(w http.ResponseWriter, r *http.Request) error {
 	if !storedhttp.Storable(r.Method) {
 		w.Header().Set("Allow", "POST, PUT, PATCH, DELETE")
-		return refuse(http.StatusMethodNotAllowed, "%s is not taken: weir stores what is sent to it", r.Method)
+		return refuse(http.StatusMethodNotAllowed, "%s is not allowed: weir only stores write requests", r.Method)
 	}
 	memory := charge{budget: &s.memory}
 	defer memory.release()
@@ -118,9 +118,9 @@ func (s *Source) take(w http.ResponseWriter, r *http.Request) error {
 	}
 	var records [][]byte
 	if s.set.Format == FormatRequest {
-		records, err = s.whole(r, body, &memory)
+		records, err = s.requestRecord(r, body, &memory)
 	} else {
-		records, err = s.plain(r, body, &memory)
+		records, err = s.bodyRecords(r, body, &memory)
 	}
 	if err != nil {
 		return err
@@ -134,9 +134,23 @@ func (s *Source) take(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-var errBusy = refuse(http.StatusServiceUnavailable, "too many requests at once for source.http.memory_bytes")
+var errBusy = refuse(http.StatusServiceUnavailable, "concurrent requests exceed source.http.memory_bytes")
 
-// firstBodyBytes is what a body is read into first.
+// reserve charges n more bytes to a request. A request that could never fit in the budget gets 413
+// rather than 503, because retrying would not help.
+func (s *Source) reserve(memory *charge, n int) error {
+	if memory.bytes+n > s.set.MemoryBytes {
+		return refuse(http.StatusRequestEntityTooLarge, "the request needs more than source.http.memory_bytes, %d",
+			s.set.MemoryBytes)
+	}
+	if !memory.take(n) {
+		s.count.busy.Add(1)
+		return errBusy
+	}
+	return nil
+}
+
+// firstBodyBytes is the initial size of a body buffer.
 const firstBodyBytes = 16 << 10
 
 // read returns the body of a request. Its buffer grows as the bytes arrive.
@@ -148,18 +162,17 @@ func (s *Source) read(w http.ResponseWriter, r *http.Request, memory *charge) ([
 	}
 	control := http.NewResponseController(w)
 	defer context.AfterFunc(s.stopping, func() {
-		_ = control.SetReadDeadline(time.Unix(1, 0)) // an error means that the connection is closed
+		_ = control.SetReadDeadline(time.Unix(1, 0)) // fails only if the connection is closed
 	})()
 	var buf []byte
 	for {
 		if len(buf) == cap(buf) {
 			size := min(max(2*cap(buf), firstBodyBytes), s.set.MaxBodyBytes+1)
 			if left := r.ContentLength + 1 - int64(len(buf)); r.ContentLength >= 0 && left < int64(size-cap(buf)) {
-				size = len(buf) + int(left) // one more byte, to see the end
+				size = len(buf) + int(left) // includes one extra byte to detect EOF
 			}
-			if !memory.take(size - cap(buf)) {
-				s.count.busy.Add(1)
-				return nil, errBusy
+			if err := s.reserve(memory, size-cap(buf)); err != nil {
+				return nil, err
 			}
 			buf = append(make([]byte, 0, size), buf...)
 		}
@@ -176,19 +189,18 @@ func (s *Source) read(w http.ResponseWriter, r *http.Request, memory *charge) ([
 			return nil, refuse(http.StatusRequestTimeout, "the request took longer than source.http.timeout, %v",
 				s.set.Timeout)
 		case err != nil:
-			return nil, refuse(http.StatusBadRequest, "the body broke off: %v", err)
+			return nil, refuse(http.StatusBadRequest, "read the body: %v", err)
 		}
 	}
 }
 
-// whole returns the record that holds the request.
-func (s *Source) whole(r *http.Request, body []byte, memory *charge) ([][]byte, error) {
-	if !memory.take(len(body) + storedhttp.Overhead) {
-		s.count.busy.Add(1)
-		return nil, errBusy
+// requestRecord encodes the whole request as one record.
+func (s *Source) requestRecord(r *http.Request, body []byte, memory *charge) ([][]byte, error) {
+	if err := s.reserve(memory, len(body)+storedhttp.Overhead); err != nil {
+		return nil, err
 	}
 	stored, err := storedhttp.Encode(&storedhttp.Request{
-		Method: r.Method, Target: r.URL.RequestURI(), Header: s.kept(r.Header), Body: body,
+		Method: r.Method, Target: r.URL.RequestURI(), Header: s.storedHeaders(r.Header), Body: body,
 	})
 	if err != nil {
 		return nil, refuse(http.StatusBadRequest, "%v", err)
@@ -196,24 +208,23 @@ func (s *Source) whole(r *http.Request, body []byte, memory *charge) ([][]byte, 
 	return [][]byte{stored}, nil
 }
 
-// kept returns the header fields of a request that are stored.
-func (s *Source) kept(h http.Header) http.Header {
+// storedHeaders returns the request headers to store.
+func (s *Source) storedHeaders(h http.Header) http.Header {
 	out := http.Header{}
 	for name, values := range h {
 		chosen := name != "Authorization"
 		if len(s.set.Headers) > 0 {
 			chosen = slices.Contains(s.set.Headers, name) || name == "Content-Type" || name == "Content-Encoding"
 		}
-		if chosen && storedhttp.Carried(name) && !ofConnection(h, name) {
+		if chosen && storedhttp.Carried(name) && !isHopByHop(h, name) {
 			out[name] = values
 		}
 	}
 	return out
 }
 
-// ofConnection reports whether the Connection header names a field, which then concerns this
-// connection only.
-func ofConnection(h http.Header, name string) bool {
+// isHopByHop reports whether the Connection header lists name.
+func isHopByHop(h http.Header, name string) bool {
 	for _, value := range h["Connection"] {
 		for option := range strings.SplitSeq(value, ",") {
 			if strings.EqualFold(strings.TrimSpace(option), name) {
@@ -224,15 +235,15 @@ func ofConnection(h http.Header, name string) bool {
 	return false
 }
 
-// plain returns the body as one record, or each of its lines, without the compression of the
-// request. Empty lines, an empty body, and the action lines of a bulk request are no records.
-func (s *Source) plain(r *http.Request, body []byte, memory *charge) ([][]byte, error) {
+// bodyRecords returns the decompressed body as one record, or as one record per line. It skips an
+// empty body, empty lines, and the action lines of a bulk request.
+func (s *Source) bodyRecords(r *http.Request, body []byte, memory *charge) ([][]byte, error) {
 	if encoding := r.Header.Get("Content-Encoding"); !isPlain(encoding) {
-		in, err := unfold(body, encoding)
+		in, err := decompress(body, encoding)
 		if err != nil {
 			return nil, err
 		}
-		if body, err = s.readUnfolded(in, memory); err != nil {
+		if body, err = s.readDecompressed(in, memory); err != nil {
 			return nil, err
 		}
 	}
@@ -242,10 +253,9 @@ func (s *Source) plain(r *http.Request, body []byte, memory *charge) ([][]byte, 
 	if s.set.Format == FormatRecord {
 		return [][]byte{body}, nil
 	}
-	const perLine = 24 // of a slice
-	if !memory.take(perLine * (bytes.Count(body, []byte{'\n'}) + 1)) {
-		s.count.busy.Add(1)
-		return nil, errBusy
+	const perLine = 24 // size of a slice header
+	if err := s.reserve(memory, perLine*(bytes.Count(body, []byte{'\n'})+1)); err != nil {
+		return nil, err
 	}
 	lines := make([][]byte, 0, bytes.Count(body, []byte{'\n'})+1)
 	for line := range bytes.SplitSeq(body, []byte{'\n'}) {
@@ -259,19 +269,19 @@ func (s *Source) plain(r *http.Request, body []byte, memory *charge) ([][]byte, 
 	return lines, nil
 }
 
-// readUnfolded reads a body without its compression, within the same bounds.
-func (s *Source) readUnfolded(in io.Reader, memory *charge) ([]byte, error) {
+// readDecompressed reads a decompressed body, within MaxBodyBytes and the memory budget.
+func (s *Source) readDecompressed(in io.Reader, memory *charge) ([]byte, error) {
 	var out bytes.Buffer
 	for {
-		if !memory.take(firstBodyBytes * 3) { // a bytes.Buffer has up to three times what is in it, while it grows
-			s.count.busy.Add(1)
-			return nil, errBusy
+		// A growing bytes.Buffer uses up to three times its length.
+		if err := s.reserve(memory, firstBodyBytes*3); err != nil {
+			return nil, err
 		}
 		_, err := io.CopyN(&out, in, firstBodyBytes)
 		switch {
 		case out.Len() > s.set.MaxBodyBytes:
 			return nil, refuse(http.StatusRequestEntityTooLarge,
-				"the body without its compression is larger than source.http.max_body_bytes, %d", s.set.MaxBodyBytes)
+				"the decompressed body is larger than source.http.max_body_bytes, %d", s.set.MaxBodyBytes)
 		case err == io.EOF:
 			return out.Bytes(), nil
 		case err != nil:

@@ -1,12 +1,12 @@
-// Package httpsource takes records by HTTP, from programs that can send to an HTTP endpoint and know
-// nothing of weir. Each request is on stable storage before it is answered. docs/sources.md has the
-// table of requests and answers.
+// Package httpsource accepts records over HTTP from programs that are unaware of weir. It responds
+// only after the request is on stable storage. docs/sources.md lists the responses for each
+// protocol.
 //
-// # Memory that peers can make us use
+// # Memory limits
 //
-// Options.MaxConnections times about 100 KiB for headers and buffers, and Options.MemoryBytes for the
-// bodies of all connections and what is stored of them. A body is charged as its bytes arrive, not as
-// its header promises.
+// Each of up to Options.MaxConnections connections uses about 100 KiB for headers and buffers.
+// Bodies and the records built from them share Options.MemoryBytes. A body is charged as its bytes
+// arrive, not by its Content-Length.
 package httpsource
 
 import (
@@ -35,24 +35,24 @@ const idleTimeout = 2 * time.Minute
 type Source struct {
 	set   Options
 	log   sources.Log
-	token [sha256.Size]byte // hash of the token; meaningless without one
-	local bool              // it listens on a Unix socket, which no web page can reach
+	token [sha256.Size]byte // hash of the token, if one is configured
+	local bool              // listening on a Unix socket, which web pages cannot reach
 
 	listener net.Listener
 	server   *http.Server
-	// stopping ends when no more is read from clients.
+	// stopping is canceled when the source stops reading from clients.
 	stopping context.Context
 	stop     context.CancelFunc
-	fresh    connections // which have sent nothing yet
+	fresh    newConns
 
 	memory budget
 	count  counters
-	acks   atomic.Int64 // of Splunk's protocol
+	acks   atomic.Int64 // last Splunk ackId issued
 }
 
 var _ sources.Source = (*Source)(nil)
 
-// New checks o and listens: clients may connect once it has returned, and Run answers them.
+// New validates o and starts listening. Clients can connect once it returns; Run serves them.
 func New(o Options, to sources.Log) (*Source, error) {
 	if err := o.complete().Err(); err != nil {
 		return nil, err
@@ -70,7 +70,7 @@ func New(o Options, to sources.Log) (*Source, error) {
 	s.server = &http.Server{
 		Handler: http.HandlerFunc(s.serve), ReadTimeout: o.Timeout, WriteTimeout: 2 * o.Timeout,
 		IdleTimeout: idleTimeout, MaxHeaderBytes: 2 * storedhttp.MaxHeadBytes,
-		ConnState: s.fresh.changed, ErrorLog: log.New(io.Discard, "", 0), // it logs what clients do wrong
+		ConnState: s.fresh.connState, ErrorLog: log.New(io.Discard, "", 0), // suppress client errors
 	}
 	return s, nil
 }
@@ -89,7 +89,7 @@ func listen(o *Options) (net.Listener, error) {
 	return socket, nil
 }
 
-// Addr returns where the source listens.
+// Addr returns the listen address.
 func (s *Source) Addr() net.Addr { return s.listener.Addr() }
 
 // Run implements sources.Source.
@@ -99,9 +99,9 @@ func (s *Source) Run(ctx context.Context) error {
 		defer close(ended)
 		s.stop()
 		s.fresh.close()
-		_ = s.server.Shutdown(context.Background()) // what it cannot close is closed already
+		_ = s.server.Shutdown(context.Background()) // fails only if the listener is already closed
 	})()
-	err := s.server.Serve(&limited{Listener: s.listener, max: int64(s.set.MaxConnections), count: &s.count})
+	err := s.server.Serve(&limitListener{Listener: s.listener, max: int64(s.set.MaxConnections), count: &s.count})
 	if !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("source.http: %w", err)
 	}
@@ -121,22 +121,22 @@ func (s *Source) Close() error {
 	return err
 }
 
-// connections are those that were accepted and have not sent a byte. http.Server.Shutdown would wait
-// for them.
-type connections struct {
-	mu   sync.Mutex
-	over bool
-	all  map[net.Conn]struct{}
+// newConns tracks accepted connections that have sent nothing yet. They must be closed on shutdown,
+// because http.Server.Shutdown would wait for them.
+type newConns struct {
+	mu     sync.Mutex
+	closed bool
+	all    map[net.Conn]struct{}
 }
 
-// changed is an http.Server.ConnState.
-func (c *connections) changed(conn net.Conn, to http.ConnState) {
+// connState is the http.Server.ConnState hook.
+func (c *newConns) connState(conn net.Conn, to http.ConnState) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
 	case to != http.StateNew:
 		delete(c.all, conn)
-	case c.over:
+	case c.closed:
 		conn.Close()
 	default:
 		if c.all == nil {
@@ -146,78 +146,78 @@ func (c *connections) changed(conn net.Conn, to http.ConnState) {
 	}
 }
 
-func (c *connections) close() {
+func (c *newConns) close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.over = true
+	c.closed = true
 	for conn := range c.all {
 		conn.Close()
 	}
 }
 
-// limited is a listener that answers 503 when there are too many connections.
-type limited struct {
+// limitListener responds with 503 to connections over the limit.
+type limitListener struct {
 	net.Listener
 	max   int64
 	count *counters
 }
 
-const busyAnswer = "HTTP/1.1 503 Service Unavailable\r\nRetry-After: 1\r\nConnection: close\r\nContent-Length: " +
+const busyResponse = "HTTP/1.1 503 Service Unavailable\r\nRetry-After: 1\r\nConnection: close\r\nContent-Length: " +
 	"0\r\n\r\n"
 
-func (l *limited) Accept() (net.Conn, error) {
+func (l *limitListener) Accept() (net.Conn, error) {
 	for {
 		conn, err := l.Listener.Accept()
 		if err != nil {
 			return nil, err
 		}
 		if l.count.open.Add(1) <= l.max {
-			return &counted{Conn: conn, open: &l.count.open}, nil
+			return &countedConn{Conn: conn, open: &l.count.open}, nil
 		}
 		l.count.open.Add(-1)
 		l.count.busy.Add(1)
 		// The socket buffer of a new connection is empty, so this does not block.
 		if conn.SetWriteDeadline(time.Now().Add(100*time.Millisecond)) == nil {
-			_, _ = io.WriteString(conn, busyAnswer) // a client that is gone needs no answer
+			_, _ = io.WriteString(conn, busyResponse) // best effort
 		}
 		conn.Close()
 	}
 }
 
-// counted is a connection that counts while it is open.
-type counted struct {
+// countedConn decrements open when it is closed.
+type countedConn struct {
 	net.Conn
 	once sync.Once
 	open *atomic.Int64
 }
 
-func (c *counted) Close() error {
+func (c *countedConn) Close() error {
 	c.once.Do(func() { c.open.Add(-1) })
 	return c.Conn.Close()
 }
 
-// counters are what Stats returns.
+// counters back Stats.
 type counters struct {
 	open                                   atomic.Int64
 	stored, records, refused, failed, busy atomic.Uint64
 }
 
-// Stats is what a source has counted since New. Open and MemoryBytes are the present values.
+// Stats holds the source's counters since New. Open and MemoryBytes are gauges.
 type Stats struct {
 	// Open is the number of open connections.
 	Open int64
-	// Stored is the number of requests that were stored, and Records of the records in them.
+	// Stored counts stored requests, and Records the records in them.
 	Stored, Records uint64
-	// Refused is the number of requests that weir does not take, whenever they come.
+	// Refused counts requests that got a 4xx response.
 	Refused uint64
-	// Failed is the number of requests that the log did not take, and Busy of requests and
-	// connections that were more than the bounds allow. Both were answered 503.
+	// Failed counts requests that the log did not accept. Busy counts requests and connections that
+	// exceeded a limit. Both get 503.
 	Failed, Busy uint64
-	// MemoryBytes is what is charged to the budget.
+	// MemoryBytes is the part of the memory budget in use.
 	MemoryBytes int64
 }
 
-// Stats returns a snapshot; its parts may be a moment apart.
+// Stats returns the current counters. They are not read atomically as a group.
 func (s *Source) Stats() Stats {
 	c := &s.count
 	return Stats{
@@ -226,13 +226,13 @@ func (s *Source) Stats() Stats {
 	}
 }
 
-// budget counts memory that is in use against a limit.
+// budget tracks memory use against a limit.
 type budget struct {
 	limit int64
 	used  atomic.Int64
 }
 
-// take charges n bytes, or reports that there is no room for them.
+// take reserves n bytes and reports whether they fit.
 func (b *budget) take(n int) bool {
 	if b.used.Add(int64(n)) <= b.limit {
 		return true
@@ -241,7 +241,7 @@ func (b *budget) take(n int) bool {
 	return false
 }
 
-// charge is what one request has taken of the budget.
+// charge is one request's share of the budget.
 type charge struct {
 	budget *budget
 	bytes  int

@@ -15,7 +15,7 @@ import (
 	"github.com/weir-agent/weir/sources/sourcetest"
 )
 
-// dial returns a client of a source and the URL to send to.
+// dial returns a client for s and the URL to send to.
 func dial(t *testing.T, s *Source) (*http.Client, string) {
 	t.Helper()
 	transport := &http.Transport{MaxIdleConnsPerHost: 16}

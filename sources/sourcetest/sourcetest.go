@@ -1,6 +1,5 @@
-// Package sourcetest is the behaviour suite that every source passes. Each test runs the source on a
-// real log, on a disk whose power can be cut, and compares what the source has acked with what is
-// found afterwards.
+// Package sourcetest provides the conformance suite that every source must pass. Each test runs the
+// source with a real log on a simulated disk, and checks that acked records survive a power cut.
 package sourcetest
 
 import (
@@ -19,28 +18,28 @@ import (
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
-// Fixture is a source that was just made on a log, and what stands at its other end.
+// Fixture is a newly created source, with hooks to send to it.
 type Fixture struct {
 	Source sources.Source
-	// Send hands a text of one line to the source and waits until the source has acked it, which is
-	// a nil error, or has told that it did not store it. Several goroutines may call it.
+	// Send passes one line of text to the source and waits for the result. A nil error is an ack.
+	// Send may be called concurrently.
 	Send func(text string) error
-	// Text returns the text that a stored record was made of; nil: the record is the text.
+	// Text extracts the sent text from a stored record. If it is nil, the record is the text.
 	Text func(record []byte) string
 }
 
-// Run runs the suite on the sources that open makes. What open starts, it ends by t.Cleanup; running
-// and closing the source is the suite's.
+// Run runs the suite, calling open for each test. The suite runs and closes the source; open must
+// register any other cleanup with t.Cleanup.
 func Run(t *testing.T, open func(t *testing.T, log sources.Log) Fixture) {
 	for _, tc := range []struct {
 		name string
 		test func(r *rig)
 	}{
 		{"acked records survive a power cut", testPowerCut},
-		{"many senders at once", testConcurrent},
+		{"concurrent senders", testConcurrent},
 		{"the log is full", testFull},
 		{"the disk fails", testFailingDisk},
-		{"the end of ctx while records come", testStop},
+		{"cancel under load", testStop},
 		{"close without Run", testClose},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -51,7 +50,7 @@ func Run(t *testing.T, open func(t *testing.T, log sources.Log) Fixture) {
 	}
 }
 
-// rig is a source on a log of its own.
+// rig is a source with its own log.
 type rig struct {
 	Fixture
 	t    *testing.T
@@ -69,13 +68,13 @@ func newRig(t *testing.T, open func(t *testing.T, log sources.Log) Fixture) *rig
 	log := openLog(t, r.inj)
 	r.log = &refusing{Log: log.Writable()[0]}
 	r.Fixture = open(t, r.log)
-	t.Cleanup(func() { // before what open has registered
+	t.Cleanup(func() { // runs before the cleanups that open registered
 		for range 2 {
 			if err := r.Source.Close(); err != nil {
 				t.Errorf("Close: %v", err)
 			}
 		}
-		log.Close() // it has an error if the disk has failed
+		log.Close() // fails if a disk fault was injected
 	})
 	return r
 }
@@ -89,7 +88,7 @@ func openLog(t *testing.T, fsys vfs.FS) *wab.Log {
 	return log
 }
 
-// refusing is a log that can be made to refuse everything, as a full one does.
+// refusing is a log that can simulate being full.
 type refusing struct {
 	sources.Log
 	mu   sync.Mutex
@@ -112,7 +111,7 @@ func (l *refusing) Append(d record.Durability, payloads ...[]byte) (wab.Ticket, 
 	return l.Log.Append(d, payloads...)
 }
 
-// run runs the source until the function that it returns is called, or the test ends.
+// run runs the source until stop is called or the test ends.
 func (r *rig) run() (stop func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(r.t.Context()))
 	ended := make(chan error, 1)
@@ -120,14 +119,14 @@ func (r *rig) run() (stop func()) {
 	stop = sync.OnceFunc(func() {
 		cancel()
 		if err := <-ended; err != nil {
-			r.t.Errorf("Run returned %v after the end of ctx, want nil", err)
+			r.t.Errorf("Run returned %v after cancellation, want nil", err)
 		}
 	})
 	r.t.Cleanup(stop)
 	return stop
 }
 
-// send sends a text and books it if it was acked.
+// send sends text and records it if it was acked.
 func (r *rig) send(text string) error {
 	err := r.Send(text)
 	if err == nil {
@@ -138,14 +137,15 @@ func (r *rig) send(text string) error {
 	return err
 }
 
-// check compares what was acked until now with what is found if the power is cut now.
+// check verifies that every record acked so far would survive a power cut. It returns the surviving
+// records.
 func (r *rig) check() (found []string) {
 	r.t.Helper()
 	r.mu.Lock()
 	acked := slices.Clone(r.acked)
 	r.mu.Unlock()
 	log := openLog(r.t, r.disk.Image(vfstest.Choice{Keep: vfstest.KeepNone}))
-	defer log.Close() // only read
+	defer log.Close() // read-only
 	reader := log.Shards()[0].NewReader(wab.Position{})
 	defer reader.Close()
 	for {
@@ -200,7 +200,7 @@ func testConcurrent(r *rig) {
 			}
 		})
 	}
-	r.check() // in the middle of it
+	r.check() // while the senders are running
 	wg.Wait()
 	if n := len(r.check()); n != 200 {
 		r.t.Errorf("%d records in the log, want 200", n)
@@ -211,11 +211,11 @@ func testFull(r *rig) {
 	r.run()
 	r.log.set(true)
 	if err := r.send("too much"); err == nil {
-		r.t.Error("a record was acked that the log has refused")
+		r.t.Error("the source acked a record that the log refused")
 	}
 	r.log.set(false)
 	if err := r.send("room again"); err != nil {
-		r.t.Errorf("the log takes records again, and the source does not: %v", err)
+		r.t.Errorf("the source did not recover with the log: %v", err)
 	}
 	r.check()
 }
@@ -227,7 +227,7 @@ func testFailingDisk(r *rig) {
 	}
 	r.inj.Add(vfstest.Fault{Kinds: vfstest.SyncData, Err: fmt.Errorf("the disk fails"), Drop: true, Sticky: true})
 	if err := r.send("while it fails"); err == nil {
-		r.t.Error("a record was acked that is not on the disk")
+		r.t.Error("the source acked a record that is not on disk")
 	}
 	r.inj.Clear()
 	r.check()

@@ -16,16 +16,15 @@ import (
 	"time"
 )
 
-// authority signs certificates, until the end of the test.
+// authority is a test CA.
 type authority struct {
-	File string // its certificate, PEM
+	File string // path of the CA certificate, PEM
 
 	t    testing.TB
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 }
 
-// newAuthority returns an authority.
 func newAuthority(t testing.TB) *authority {
 	t.Helper()
 	a := &authority{t: t, cert: &x509.Certificate{
@@ -38,14 +37,14 @@ func newAuthority(t testing.TB) *authority {
 
 // pair is a certificate with its key.
 type pair struct {
-	Cert, Key string // files, PEM
-	Pin       string // the public key, as listener.tls.clients has it
+	Cert, Key string // paths of PEM files
+	Pin       string // key fingerprint, in the format of listener.tls.clients
 }
 
-// Issue returns a certificate for a name, which is good for localhost as well.
+// Issue returns a certificate that is valid for name and for localhost.
 func (a *authority) Issue(name string) pair { return a.IssueUntil(name, time.Now().Add(time.Hour)) }
 
-// IssueUntil is Issue with the end of its validity.
+// IssueUntil is like Issue, with an expiry time.
 func (a *authority) IssueUntil(name string, end time.Time) pair {
 	a.t.Helper()
 	var p pair
@@ -64,7 +63,7 @@ func (a *authority) IssueUntil(name string, end time.Time) pair {
 	return p
 }
 
-// make writes a certificate that parent signs; signer nil: itself.
+// make writes a certificate issued by parent. It is self-signed if signer is nil.
 func (a *authority) make(cert, parent *x509.Certificate, signer *ecdsa.PrivateKey) (certFile, keyFile string,
 	key *ecdsa.PrivateKey,
 ) {

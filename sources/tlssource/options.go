@@ -10,11 +10,13 @@ import (
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
-// pinPrefix begins a pinned key among Options.Clients.
+// pinPrefix marks an entry of Options.Clients as a pinned key.
 const pinPrefix = "sha256:"
 
-// Options says where to listen and whom to let in. Zero fields get their defaults; Declare describes
-// each field.
+func isPin(client string) bool { return strings.HasPrefix(client, pinPrefix) }
+
+// Options configures the listener and which clients it accepts. Zero fields get their defaults;
+// Declare describes each field.
 type Options struct {
 	Listen                    string
 	CertFile, KeyFile, CAFile string
@@ -25,24 +27,24 @@ type Options struct {
 
 // Declare declares the settings of the section [listener.tls].
 func (o *Options) Declare(s *setting.Section) {
-	s.Text("listen", &o.Listen, "", "Address to listen on, like :7443. Empty: producers of other machines cannot push.")
-	s.Text("cert_file", &o.CertFile, "", "weir's certificate, PEM, with its chain. It must be good for the name that "+
-		"producers connect to. All files are read again for each connection.")
+	s.Text("listen", &o.Listen, "", "Address to listen on, like :7443. Empty: remote producers cannot push.")
+	s.Text("cert_file", &o.CertFile, "", "weir's certificate, PEM, with its chain. It must be valid for the name "+
+		"that producers connect to. All files are reloaded for each connection.")
 	s.Text("key_file", &o.KeyFile, "",
-		"The key of the certificate, PEM, or credential:NAME for a credential of systemd.").
+		"The key of the certificate, PEM, or credential:NAME for a systemd credential.").
 		NamesSecret()
-	s.Text("ca_file", &o.CAFile, "", "The authorities that sign the certificates of producers, PEM. Empty: only the "+
-		"keys in clients can push.")
-	s.Texts("clients", &o.Clients, nil, "Who can push: names in certificates that ca_file has signed, and keys as "+
-		"sha256: with 64 hex digits, whatever their certificate says. Empty: every certificate that ca_file has "+
-		"signed.")
-	s.Int("max_connections", &o.MaxConnections, 256, "Connections at once, those that have not proved who they are "+
-		"too. They also count as connections of the socket, and have its limits.").Between(1, 65536)
-	s.Time("timeout", &o.Timeout, 10*time.Second, "Time for a handshake.").AtLeast(time.Millisecond)
+	s.Text("ca_file", &o.CAFile, "",
+		"Certificate authorities for producer certificates, PEM. Empty: only the keys in clients can push.")
+	s.Texts("clients", &o.Clients, nil, "Clients that may push: names in certificates signed by ca_file, and pinned "+
+		"keys (sha256: and 64 hex digits), which are accepted with any certificate. Empty: every certificate "+
+		"signed by ca_file.")
+	s.Int("max_connections", &o.MaxConnections, 256, "Maximum open connections, including those still in the "+
+		"handshake. The socket's connection limits also apply to them.").Between(1, 65536)
+	s.Time("timeout", &o.Timeout, 10*time.Second, "Timeout for the TLS handshake.").AtLeast(time.Millisecond)
 }
 
-// Check returns all faults of the options, joined, each named by its configuration key. It opens
-// nothing.
+// Check validates the options and returns all errors, joined. Each starts with its configuration
+// key. Check does no I/O.
 func (o *Options) Check() error {
 	set := *o
 	return set.complete().Err()
@@ -65,7 +67,7 @@ func (o *Options) complete() *setting.Faults {
 			f.Add("clients", "%q is not %s and 64 hex digits", c, pinPrefix)
 		}
 	}
-	f.If(o.CAFile == "" && len(o.Clients) == 0, "ca_file", "is required, or keys in clients: nobody could push")
+	f.If(o.CAFile == "" && len(o.Clients) == 0, "ca_file", "is required unless clients lists pinned keys")
 	f.If(o.CAFile == "" && pins < len(o.Clients), "clients", "has names, which need ca_file")
 	return f
 }

@@ -1,14 +1,14 @@
-// Package tlssource lets producers of other machines push: the frames of the Unix socket over TCP with
+// Package tlssource accepts remote producers. They use the Unix socket's protocol over TCP with
 // mutual TLS 1.3 (docs/wire.md, "Over the network").
 //
-// It ends TLS, and hands each connection to the server of the socket as one end of a socket pair, so
-// that frames, acks, limits and the budget of memory are the same for all producers.
+// It terminates TLS and passes each connection to the ingest server through a socket pair, so all
+// producers share the same framing, acks, limits and memory budget.
 //
-// # What peers can make us use
+// # Resource limits
 //
-// Options.MaxConnections connections, of which a quarter may be in their handshake, each for
-// Options.Timeout. A connection takes three descriptors and two buffers of 16 KiB, besides those of
-// crypto/tls.
+// At most Options.MaxConnections connections are open. About a quarter of them may be handshaking,
+// each for up to Options.Timeout. A connection uses three file descriptors and two 16 KiB buffers,
+// plus the buffers of crypto/tls.
 package tlssource
 
 import (
@@ -23,6 +23,7 @@ import (
 	"net"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -30,39 +31,39 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Server takes producers' connections; *ingest.Server is one.
+// Server serves producer connections; *ingest.Server implements it.
 type Server interface {
-	// Attach serves a connection whose peer may push, and closes it in the end.
+	// Attach serves an authorized connection and eventually closes it.
 	Attach(nc *net.UnixConn)
 }
 
-// Source listens for producers of other machines. Its methods are safe for use by several goroutines.
+// Source listens for remote producers. It is safe for concurrent use.
 type Source struct {
-	opts Options
-	to   Server
-	l    net.Listener
-	// refused is called with each connection that was not let in, and why.
+	opts   Options
+	server Server
+	l      net.Listener
+	// refused is called when accepting or authenticating a connection fails.
 	refused func(peer string, err error)
 
-	Refused atomic.Uint64 // connections that were not let in
+	Refused atomic.Uint64 // number of refused connections
 
-	mu      sync.Mutex
-	open    map[net.Conn]struct{} // guarded by mu
-	shaking int                   // in their handshake; guarded by mu
-	closed  bool                  // guarded by mu
-	wg      sync.WaitGroup
+	mu         sync.Mutex
+	open       map[net.Conn]struct{} // guarded by mu
+	handshakes int                   // handshakes in progress; guarded by mu
+	closed     bool                  // guarded by mu
+	wg         sync.WaitGroup
 }
 
-// New checks opts, reads the files and listens; Run accepts. refused is called when a peer is not let
-// in; it may be nil.
-func New(opts Options, to Server, refused func(peer string, err error)) (*Source, error) {
+// New validates opts, reads the TLS files and starts listening; Run accepts connections. refused,
+// if not nil, is called when accepting or authenticating a connection fails.
+func New(opts Options, server Server, refused func(peer string, err error)) (*Source, error) {
 	if err := opts.complete().Err(); err != nil {
 		return nil, err
 	}
 	if refused == nil {
 		refused = func(string, error) {}
 	}
-	s := &Source{opts: opts, to: to, refused: refused, open: map[net.Conn]struct{}{}}
+	s := &Source{opts: opts, server: server, refused: refused, open: map[net.Conn]struct{}{}}
 	if _, err := s.config(); err != nil {
 		return nil, err
 	}
@@ -73,35 +74,36 @@ func New(opts Options, to Server, refused func(peer string, err error)) (*Source
 	return s, nil
 }
 
-// Addr returns the address that it listens on.
+// Addr returns the listen address.
 func (s *Source) Addr() net.Addr { return s.l.Addr() }
 
-// config reads the files, so that new ones hold from the next connection on.
+// config rereads the TLS files, so that changes apply to the next connection.
 func (s *Source) config() (*tls.Config, error) {
 	conf, err := s.opts.files().Config()
 	if err != nil {
 		return nil, fmt.Errorf("listener.tls.%w", err)
 	}
 	conf.MinVersion = tls.VersionTLS13
-	conf.ClientAuth = tls.RequireAnyClientCert // policy looks at it, which knows of pinned keys
-	// A ticket would come before the first answer, and a resumed session would not be checked again.
+	conf.ClientAuth = tls.RequireAnyClientCert // verified by authorize, which also handles pinned keys
+	// A session ticket would arrive before the first reply, and a resumed session would skip
+	// verification.
 	conf.SessionTicketsDisabled = true
 	roots := conf.RootCAs
-	conf.VerifyConnection = func(st tls.ConnectionState) error { return s.opts.allows(st.PeerCertificates, roots) }
+	conf.VerifyConnection = func(st tls.ConnectionState) error { return s.opts.authorize(st.PeerCertificates, roots) }
 	return conf, nil
 }
 
-// allows returns why the owner of a certificate may not push. chain begins with it.
-func (o *Options) allows(chain []*x509.Certificate, roots *x509.CertPool) error {
+// authorize returns an error if the owner of chain[0] may not push.
+func (o *Options) authorize(chain []*x509.Certificate, roots *x509.CertPool) error {
 	leaf := chain[0]
 	key := sha256.Sum256(leaf.RawSubjectPublicKeyInfo)
 	pin := pinPrefix + hex.EncodeToString(key[:])
-	if slices.Contains(o.Clients, pin) {
+	if slices.ContainsFunc(o.Clients, func(c string) bool { return isPin(c) && strings.EqualFold(c, pin) }) {
 		return nil
 	}
 	who := fmt.Sprintf("%q with the key %s", leaf.Subject.CommonName, pin)
 	if roots == nil {
-		return fmt.Errorf("%s is not among listener.tls.clients", who)
+		return fmt.Errorf("%s is not listed in listener.tls.clients", who)
 	}
 	opts := x509.VerifyOptions{
 		Roots: roots, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
@@ -113,19 +115,20 @@ func (o *Options) allows(chain []*x509.Certificate, roots *x509.CertPool) error 
 		return fmt.Errorf("the certificate of %s: %w", who, err)
 	}
 	names := append([]string{leaf.Subject.CommonName}, leaf.DNSNames...)
+	names = slices.DeleteFunc(names, isPin) // only the key itself may match a pin
 	if len(o.Clients) > 0 && !slices.ContainsFunc(names, func(n string) bool { return slices.Contains(o.Clients, n) }) {
-		return fmt.Errorf("%s is not among listener.tls.clients", who)
+		return fmt.Errorf("%s is not listed in listener.tls.clients", who)
 	}
 	return nil
 }
 
-// acceptPause is how long accepting rests after a failure.
+// acceptPause is the delay after a failed Accept.
 const acceptPause = 100 * time.Millisecond
 
-// Run accepts connections until ctx ends, and returns when all have ended. Those that were let in end
-// with the server that they were handed to.
+// Run accepts connections until ctx is canceled, then waits for them to close. Attached connections
+// close when their Server shuts down.
 func (s *Source) Run(ctx context.Context) error {
-	defer context.AfterFunc(ctx, func() { _ = s.l.Close() })() // what it says changes nothing
+	defer context.AfterFunc(ctx, func() { _ = s.l.Close() })() // unblocks Accept
 	for {
 		nc, err := s.l.Accept()
 		switch {
@@ -149,13 +152,13 @@ func (s *Source) Run(ctx context.Context) error {
 func (s *Source) admit(nc net.Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed || len(s.open) >= s.opts.MaxConnections || s.shaking > s.opts.MaxConnections/4 {
+	if s.closed || len(s.open) >= s.opts.MaxConnections || s.handshakes > s.opts.MaxConnections/4 {
 		s.Refused.Add(1)
 		nc.Close()
 		return
 	}
 	s.open[nc] = struct{}{}
-	s.shaking++
+	s.handshakes++
 	s.wg.Go(func() {
 		s.serve(nc)
 		nc.Close()
@@ -165,35 +168,36 @@ func (s *Source) admit(nc net.Conn) {
 	})
 }
 
-// serve lets a peer in and moves bytes until the connection ends.
+// serve authenticates a peer and relays its traffic until the connection closes.
 func (s *Source) serve(nc net.Conn) {
-	outer, err := s.shake(nc)
+	outer, err := s.handshake(nc)
 	s.mu.Lock()
-	s.shaking--
+	s.handshakes--
 	s.mu.Unlock()
 	if err == nil {
 		var inner, theirs *net.UnixConn
-		if inner, theirs, err = pair(); err == nil {
-			s.to.Attach(theirs)
+		if inner, theirs, err = socketPair(); err == nil {
+			s.server.Attach(theirs)
 			relay(outer, inner, s.opts.Timeout)
 			return
 		}
 	}
 	s.Refused.Add(1)
 	s.refused(nc.RemoteAddr().String(), err)
-	sayWhy(nc)
+	linger(nc)
 }
 
-// sayWhy lets a peer that was not let in read the alert that says why. With TLS 1.3 it may be writing
-// already, and closing a connection with unread bytes would reset it.
-func sayWhy(nc net.Conn) {
-	if tcp, ok := nc.(*net.TCPConn); !ok || tcp.CloseWrite() != nil || nc.SetReadDeadline(time.Now().Add(lastWord)) != nil {
+// linger gives a refused peer time to read the TLS alert. With TLS 1.3 the peer may already be
+// writing, and closing a connection with unread data would reset it.
+func linger(nc net.Conn) {
+	if tcp, ok := nc.(*net.TCPConn); !ok || tcp.CloseWrite() != nil ||
+		nc.SetReadDeadline(time.Now().Add(lingerTimeout)) != nil {
 		return
 	}
-	_, _ = io.CopyBuffer(writerOnly{io.Discard}, nc, make([]byte, relayBytes)) // whatever ends it, nc is closed next
+	_, _ = io.CopyBuffer(writerOnly{io.Discard}, nc, make([]byte, relayBytes)) // nc is closed next, whatever the result
 }
 
-func (s *Source) shake(nc net.Conn) (*tls.Conn, error) {
+func (s *Source) handshake(nc net.Conn) (*tls.Conn, error) {
 	conf, err := s.config()
 	if err != nil {
 		return nil, err
@@ -208,17 +212,17 @@ func (s *Source) shake(nc net.Conn) (*tls.Conn, error) {
 	return outer, nc.SetDeadline(time.Time{})
 }
 
-// pair returns two Unix sockets that are connected to each other.
-func pair() (a, b *net.UnixConn, err error) {
+// socketPair returns two connected Unix sockets.
+func socketPair() (a, b *net.UnixConn, err error) {
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM, 0)
 	if err != nil {
-		return nil, nil, fmt.Errorf("make a pair of sockets: %w", err)
+		return nil, nil, fmt.Errorf("create a socket pair: %w", err)
 	}
 	var ends [2]*net.UnixConn
 	for i, fd := range fds {
 		unix.CloseOnExec(fd)
 		f := os.NewFile(uintptr(fd), "tls")
-		nc, e := net.FileConn(f) // a copy of the descriptor
+		nc, e := net.FileConn(f) // duplicates the descriptor
 		err = errors.Join(err, e, f.Close())
 		if e == nil {
 			ends[i] = nc.(*net.UnixConn)
@@ -235,15 +239,15 @@ func pair() (a, b *net.UnixConn, err error) {
 	return ends[0], ends[1], nil
 }
 
-// relayBytes is the buffer of one direction: a record of TLS.
+// relayBytes is the buffer size for each direction: one TLS record.
 const relayBytes = 16 << 10
 
-// relay moves bytes between the peer and the server of the socket until either end is closed. A peer
-// that does not read for longer than stall is given up.
+// relay copies data between the peer and the ingest server until either side closes. It disconnects
+// a peer that does not read for longer than stall.
 func relay(outer *tls.Conn, inner *net.UnixConn, stall time.Duration) {
 	var up sync.WaitGroup
 	up.Go(func() {
-		// An error of either side ends this direction. What was read before is still answered.
+		// An error on either side ends this direction. Frames already relayed still get replies.
 		_, _ = io.CopyBuffer(writerOnly{inner}, outer, make([]byte, relayBytes))
 		_ = inner.CloseWrite()
 	})
@@ -262,9 +266,10 @@ func relay(outer *tls.Conn, inner *net.UnixConn, stall time.Duration) {
 			break
 		}
 	}
-	// The server has said its last word. The peer may still be writing, and shall be able to read it.
+	// The server has sent its last reply. Give the peer, which may still be writing, time to read
+	// it.
 	if outer.CloseWrite() == nil {
-		_ = outer.SetReadDeadline(time.Now().Add(lastWord))
+		_ = outer.SetReadDeadline(time.Now().Add(lingerTimeout))
 		up.Wait()
 	}
 	outer.Close()
@@ -272,13 +277,13 @@ func relay(outer *tls.Conn, inner *net.UnixConn, stall time.Duration) {
 	up.Wait()
 }
 
-// lastWord is how long a peer has to read the last reply before its connection is reset.
-const lastWord = time.Second
+// lingerTimeout is how long a peer has to read the last reply before its connection is reset.
+const lingerTimeout = time.Second
 
-// writerOnly hides the methods by which io.Copy would bring its own buffer.
+// writerOnly hides ReadFrom, so that io.CopyBuffer uses the buffer it is given.
 type writerOnly struct{ io.Writer }
 
-// Close stops listening and cuts off the connections that are left.
+// Close stops listening and closes the remaining connections.
 func (s *Source) Close() error {
 	s.mu.Lock()
 	s.closed = true

@@ -26,7 +26,7 @@ type rig struct {
 	log    *wab.Log
 	to     string // the address for clients
 
-	why chan string // peers were refused
+	why chan string // reasons for refusals
 }
 
 func start(t *testing.T, opts tlssource.Options) *rig {
@@ -45,7 +45,7 @@ func start(t *testing.T, opts tlssource.Options) *rig {
 	r.source, err = tlssource.New(opts, srv, func(_ string, err error) {
 		select {
 		case r.why <- err.Error():
-		default: // the test does not ask
+		default: // the test is not reading
 		}
 	})
 	if err != nil {
@@ -74,8 +74,8 @@ func start(t *testing.T, opts tlssource.Options) *rig {
 	return r
 }
 
-// as makes the clients of the test use this certificate.
-func as(t *testing.T, ca string, p pair) {
+// useCert makes the test's clients use the given certificate.
+func useCert(t *testing.T, ca string, p pair) {
 	t.Setenv("WEIR_TLS_CA", ca)
 	t.Setenv("WEIR_TLS_CERT", p.Cert)
 	t.Setenv("WEIR_TLS_KEY", p.Key)
@@ -88,34 +88,36 @@ func push(t *testing.T, to string) error {
 	return c.Push(t.Context(), weir.Durable, []byte("over the network"))
 }
 
-// TestRightsByIdentity: who may push is decided by the certificate, and the log says who was refused
-// and why.
-func TestRightsByIdentity(t *testing.T) {
+// The certificate determines who may push, and each refusal is reported with its reason.
+func TestAuthorization(t *testing.T) {
 	ours, theirs := newAuthority(t), newAuthority(t)
 	server, app, other := ours.Issue("weir"), ours.Issue("app"), ours.Issue("other")
 	pinned, stranger := theirs.Issue("pinned"), theirs.Issue("stranger")
 	old := ours.IssueUntil("app", time.Now().Add(-time.Minute))
 	all := tlssource.Options{CertFile: server.Cert, KeyFile: server.Key, CAFile: ours.File}
-	named, pins := all, all
+	named, pins, upper := all, all, all
+	upper.Clients = []string{"sha256:" + strings.ToUpper(strings.TrimPrefix(pinned.Pin, "sha256:"))}
 	named.Clients = []string{"app", pinned.Pin}
 	pins.CAFile, pins.Clients = "", []string{pinned.Pin}
 	for name, tc := range map[string]struct {
 		opts tlssource.Options
 		who  pair
-		why  string // empty: it can push
+		why  string // empty if the push succeeds
 	}{
 		"signed":                    {all, app, ""},
-		"signed by somebody else":   {all, stranger, "certificate signed by unknown authority"},
+		"signed by another CA":      {all, stranger, "certificate signed by unknown authority"},
 		"expired":                   {all, old, "expired"},
 		"named":                     {named, app, ""},
-		"not named":                 {named, other, `"other" with the key ` + other.Pin + " is not among"},
+		"not named":                 {named, other, `"other" with the key ` + other.Pin + " is not listed in"},
 		"pinned":                    {named, pinned, ""},
 		"pinned, without authority": {pins, pinned, ""},
-		"not pinned":                {pins, app, "is not among listener.tls.clients"},
+		"pinned in upper case":      {upper, pinned, ""},
+		"named after a pin":         {named, ours.Issue(pinned.Pin), "is not listed in listener.tls.clients"},
+		"not pinned":                {pins, app, "is not listed in listener.tls.clients"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := start(t, tc.opts)
-			as(t, ours.File, tc.who)
+			useCert(t, ours.File, tc.who)
 			err := push(t, r.to)
 			if (err == nil) != (tc.why == "") {
 				t.Fatalf("push: %v", err)
@@ -133,9 +135,8 @@ func TestRightsByIdentity(t *testing.T) {
 	}
 }
 
-// TestARefusedPeerReadsWhy: a peer that writes before it reads learns that its certificate was refused, and
-// does not just see its connection reset.
-func TestARefusedPeerReadsWhy(t *testing.T) {
+// A refused peer that writes before it reads gets the TLS alert, not a connection reset.
+func TestRefusedPeerGetsAlert(t *testing.T) {
 	ours, theirs := newAuthority(t), newAuthority(t)
 	server, stranger := ours.Issue("weir"), theirs.Issue("stranger")
 	r := start(t, tlssource.Options{CertFile: server.Cert, KeyFile: server.Key, CAFile: ours.File})
@@ -153,7 +154,7 @@ func TestARefusedPeerReadsWhy(t *testing.T) {
 		t.Fatal(err)
 	}
 	<-r.why
-	for range 100 { // the first one to a closed connection would make the next one fail
+	for range 100 { // on a closed connection, only later writes fail
 		if _, err := conn.Write(make([]byte, 1<<10)); err != nil {
 			t.Fatal(err)
 		}
@@ -163,8 +164,7 @@ func TestARefusedPeerReadsWhy(t *testing.T) {
 	}
 }
 
-// TestPlainPeersGetNothing: without a certificate, or without TLS, no byte reaches the server.
-func TestPlainPeersGetNothing(t *testing.T) {
+func TestPlaintextPeerIsRefused(t *testing.T) {
 	ca := newAuthority(t)
 	server := ca.Issue("weir")
 	r := start(t, tlssource.Options{CertFile: server.Cert, KeyFile: server.Key, CAFile: ca.File})
@@ -177,15 +177,15 @@ func TestPlainPeersGetNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := io.ReadAll(nc); err != nil {
-		t.Logf("read: %v", err) // a reset is as good
+		t.Logf("read: %v", err) // a reset is fine too
 	}
 	if why := <-r.why; !strings.Contains(why, "TLS handshake") {
 		t.Errorf("refused because of %q", why)
 	}
 }
 
-// TestNewFilesHoldFromTheNextConnectionOn replaces the authority while the listener runs.
-func TestNewFilesHoldFromTheNextConnectionOn(t *testing.T) {
+// The CA can be replaced while the listener runs.
+func TestFilesAreReloaded(t *testing.T) {
 	before, after := newAuthority(t), newAuthority(t)
 	server := before.Issue("weir")
 	file := filepath.Join(t.TempDir(), "ca.pem")
@@ -200,7 +200,7 @@ func TestNewFilesHoldFromTheNextConnectionOn(t *testing.T) {
 	}
 	replace(before.File)
 	r := start(t, tlssource.Options{CertFile: server.Cert, KeyFile: server.Key, CAFile: file})
-	as(t, before.File, after.Issue("app"))
+	useCert(t, before.File, after.Issue("app"))
 	if err := push(t, r.to); err == nil {
 		t.Fatal("a certificate of the next authority was accepted too soon")
 	}
@@ -210,7 +210,7 @@ func TestNewFilesHoldFromTheNextConnectionOn(t *testing.T) {
 	}
 }
 
-// TestConnectionsAreBounded: peers that never finish their handshake leave room for those that do.
+// Peers that never finish their handshake do not lock out other peers.
 func TestConnectionsAreBounded(t *testing.T) {
 	ca := newAuthority(t)
 	server := ca.Issue("weir")
@@ -225,10 +225,11 @@ func TestConnectionsAreBounded(t *testing.T) {
 		}
 		defer nc.Close()
 	}
-	as(t, ca.File, ca.Issue("app"))
-	for push(t, r.to) != nil { // until the handshakes have run out of time
-		if t.Context().Err() != nil {
-			t.Fatal("nobody can push any more")
+	useCert(t, ca.File, ca.Issue("app"))
+	deadline := time.Now().Add(2 * time.Minute)
+	for push(t, r.to) != nil { // until the stalled handshakes time out
+		if time.Now().After(deadline) {
+			t.Fatal("stalled handshakes still lock out a valid client after 2 minutes")
 		}
 	}
 	if r.source.Refused.Load() < 20 {
@@ -236,12 +237,12 @@ func TestConnectionsAreBounded(t *testing.T) {
 	}
 }
 
-// TestProducerOverTLS sends many records with several in flight, more than the buffers between hold.
+// TestProducerOverTLS pipelines more data than the relay's buffers hold.
 func TestProducerOverTLS(t *testing.T) {
 	ca := newAuthority(t)
 	server := ca.Issue("weir")
 	r := start(t, tlssource.Options{CertFile: server.Cert, KeyFile: server.Key, CAFile: ca.File})
-	as(t, ca.File, ca.Issue("app"))
+	useCert(t, ca.File, ca.Issue("app"))
 	const records, size = 2000, 5000
 	p := weir.NewProducer(weir.ProducerOptions{Path: r.to})
 	var failed atomic.Int64

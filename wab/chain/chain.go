@@ -1,9 +1,10 @@
-// Package chain keeps evidence of what became of the sealed segments of a shard: a list of entries, each
-// with a SHA-256 over itself and the one before it. The last one is the head. Who keeps a head elsewhere
-// can tell later whether anything before it was changed. The byte diagram is in wab/README.md, "Evidence".
+// Package chain maintains a tamper-evident hash chain of a shard's sealed and removed segments.
+// Each entry has a link, a SHA-256 of the entry and the previous link. The last link is the head. A
+// head saved elsewhere can later prove that no earlier entry was changed. The byte diagram is in
+// wab/README.md, "Evidence".
 //
-// A file is written by one run of the log, and never after a write to it failed. The next one continues
-// its last entry that is whole.
+// Each file is written by a single run of the log, and is abandoned after a failed write. The next
+// file continues from its last complete entry.
 package chain
 
 import (
@@ -21,7 +22,7 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// Prefix begins the names of the files of a chain, in the folder of their shard.
+// Prefix is the name prefix of the chain files in a shard's directory.
 const Prefix = "chain."
 
 const (
@@ -30,20 +31,20 @@ const (
 	headerBytes = 64
 	entryBytes  = 104
 	linkAt      = 72
-	// fileEntries bounds a file. Files whose segments are all gone are removed while keepEntries are left.
+	// fileEntries is the maximum number of entries per file. Trimming keeps at least keepEntries.
 	fileEntries = 1024
 	keepEntries = 8 * fileEntries
 )
 
-// Sum is a SHA-256.
+// Sum is a SHA-256 digest.
 type Sum [sha256.Size]byte
 
 const sumPrefix = "sha256:"
 
-// String returns "sha256:" and the digits.
+// String returns "sha256:" followed by 64 hex digits.
 func (s Sum) String() string { return sumPrefix + hex.EncodeToString(s[:]) }
 
-// ParseSum reads what String returns.
+// ParseSum is the inverse of String.
 func ParseSum(text string) (s Sum, err error) {
 	digits, ok := strings.CutPrefix(text, sumPrefix)
 	b, err := hex.DecodeString(digits)
@@ -53,33 +54,33 @@ func ParseSum(text string) (s Sum, err error) {
 	return Sum(b), nil
 }
 
-// Kind says what an entry is about.
+// Kind is the type of event that an entry records.
 type Kind uint32
 
 const (
-	// Sealed: the log sealed the segment, whose file has the sum.
+	// Sealed means that the log sealed the segment.
 	Sealed Kind = 1
-	// Removed: it was delivered, and its file is removed next.
+	// Removed means that the segment was delivered and is about to be removed.
 	Removed Kind = 2
-	// Found: a sealed segment was there at a start, and no entry knew of it.
+	// Found means that a sealed segment without an entry existed at startup.
 	Found Kind = 3
-	// Missing: a segment was gone at a start, and the log had not removed it.
+	// Missing means that a segment was absent at startup, although the log had not removed it.
 	Missing Kind = 4
 )
 
-// Entry is one entry.
+// Entry records one event for a segment.
 type Entry struct {
 	Kind   Kind
-	Number uint64 // of the segment
+	Number uint64 // segment number
 	Run    uint64
-	Size   int64 // of its file
+	Size   int64 // file size
 	Time   int64 // Unix nanoseconds
-	Sum    Sum   // of its file; zero for Removed and Missing
-	Link   Sum   // of this entry and all before it
+	Sum    Sum   // digest of the file; zero for Removed and Missing
+	Link   Sum   // digest that covers this entry and all earlier ones
 }
 
-// There reports whether a segment with this as its last entry should be there.
-func (e Entry) There() bool { return e.Kind == Sealed || e.Kind == Found }
+// Present reports whether the segment should exist if e is its latest entry.
+func (e Entry) Present() bool { return e.Kind == Sealed || e.Kind == Found }
 
 func (e Entry) append(b []byte, before Sum) []byte {
 	from := len(b)
@@ -98,7 +99,7 @@ func linkOf(before Sum, entry []byte) Sum {
 	return sha256.Sum256(append(before[:len(before):len(before)], entry...))
 }
 
-// parse reads the entry that follows one with the link before.
+// parse decodes an entry and verifies it against before, the previous link.
 func parse(b []byte, before Sum) (e Entry, ok bool) {
 	e = Entry{
 		Kind: Kind(binary.LittleEndian.Uint32(b)), Number: binary.LittleEndian.Uint64(b[8:]),
@@ -117,16 +118,16 @@ func header(shard int, before uint64, base Sum) []byte {
 	return append(b, base[:]...)
 }
 
-// Chain is what the files of a shard hold.
+// Chain is the contents of a shard's chain files.
 type Chain struct {
-	Before  uint64 // entries that were there before Entries, and are not kept any more
-	Base    Sum    // the link of the last one of these
+	Before  uint64 // number of entries trimmed before Entries
+	Base    Sum    // link of the last trimmed entry
 	Entries []Entry
 
 	files []file
 }
 
-// file is one of the files, in order.
+// file is one chain file.
 type file struct {
 	name    string
 	entries []Entry
@@ -149,15 +150,15 @@ func (c *Chain) Last() map[uint64]Entry {
 	return last
 }
 
-// BrokenError says where a chain does not hold together.
+// BrokenError reports where a chain fails verification.
 type BrokenError struct{ File, Reason string }
 
 func (e *BrokenError) Error() string {
 	return fmt.Sprintf("%s: the chain is broken: %s", e.File, e.Reason)
 }
 
-// Read reads the chain in the folder of a shard. The error is a *BrokenError if something in it was changed;
-// what is before that is returned. It changes nothing.
+// Read reads the chain in a shard's directory, without changing it. If the chain was tampered with,
+// Read returns the valid prefix and a *BrokenError.
 func Read(fsys vfs.FS, dir string) (c Chain, err error) {
 	names, err := Files(fsys, dir)
 	if err != nil {
@@ -166,7 +167,7 @@ func Read(fsys vfs.FS, dir string) (c Chain, err error) {
 	for _, name := range names {
 		name = path.Join(dir, name)
 		b, err := read(fsys, name)
-		if errors.Is(err, fs.ErrNotExist) { // it was removed meanwhile, so it is none that counts
+		if errors.Is(err, fs.ErrNotExist) { // trimmed since it was listed
 			continue
 		}
 		if err != nil {
@@ -179,7 +180,7 @@ func Read(fsys vfs.FS, dir string) (c Chain, err error) {
 	return c, nil
 }
 
-// Files returns the names of the files of a chain, in order.
+// Files returns the names of the chain files, in order.
 func Files(fsys vfs.FS, dir string) (names []string, err error) {
 	entries, err := fsys.ReadDir(dir)
 	if err != nil {
@@ -204,17 +205,17 @@ func read(fsys vfs.FS, name string) ([]byte, error) {
 	return b, err
 }
 
-// add reads the file that follows. The last entry of the one before it may not be whole, or not count: its
-// write or sync failed, or was cut off.
+// add appends the entries of the next file. If that file does not continue from the current last
+// entry, the entry is dropped: its write or sync failed or was interrupted.
 func (c *Chain) add(name string, b []byte) error {
-	if len(b) < headerBytes+entryBytes { // it was being made when the power went
+	if len(b) < headerBytes+entryBytes { // a power cut interrupted its creation
 		return nil
 	}
 	if string(b[:8]) != magic || binary.LittleEndian.Uint32(b[8:]) != version {
-		if len(b) < headerBytes+2*entryBytes { // a power cut may have left anything of the first write
+		if len(b) < headerBytes+2*entryBytes { // a torn first write can leave garbage
 			return nil
 		}
-		return &BrokenError{name, "it does not begin as a file of this version"}
+		return &BrokenError{name, "invalid header or unsupported version"}
 	}
 	before, base := binary.LittleEndian.Uint64(b[16:]), Sum(b[32:headerBytes])
 	f := file{name: name}
@@ -241,13 +242,13 @@ func (c *Chain) add(name string, b []byte) error {
 		last := &c.files[len(c.files)-1]
 		last.entries = last.entries[:len(last.entries)-1]
 	default:
-		return &BrokenError{name, "it does not continue the file before it"}
+		return &BrokenError{name, "it does not continue the previous file"}
 	}
 	c.Entries, c.files = append(c.Entries, f.entries...), append(c.files, f)
 	return nil
 }
 
-// Log appends to the chain of a shard. It is for one goroutine.
+// Log appends to a shard's chain. It is not safe for concurrent use.
 type Log struct {
 	fs    vfs.FS
 	dir   string
@@ -256,11 +257,11 @@ type Log struct {
 	last  map[uint64]Entry
 	next  uint64 // number of the next file
 
-	out  vfs.File // nil: the next entry begins a file
+	out  vfs.File // nil if the next entry starts a new file
 	size int64
 }
 
-// Open continues the chain in the folder dir of a shard, or begins one.
+// Open opens the chain in a shard's directory, or starts a new one.
 func Open(fsys vfs.FS, dir string, shard int) (*Log, error) {
 	c, err := Read(fsys, dir)
 	if err != nil {
@@ -274,7 +275,7 @@ func Open(fsys vfs.FS, dir string, shard int) (*Log, error) {
 	if err := syncLast(fsys, dir, names); err != nil {
 		return nil, err
 	}
-	for _, name := range names { // one that holds nothing has a number too
+	for _, name := range names { // including files without entries
 		if n, err := strconv.ParseUint(strings.TrimPrefix(name, Prefix), 10, 64); err == nil {
 			l.next = max(l.next, n+1)
 		}
@@ -282,8 +283,8 @@ func Open(fsys vfs.FS, dir string, shard int) (*Log, error) {
 	return l, nil
 }
 
-// syncLast puts what was read of the last file on stable storage, which a process that was killed may not
-// have done, so that the next file can build on it.
+// syncLast syncs the last file before a new one builds on it. A killed process may have left it
+// unsynced.
 func syncLast(fsys vfs.FS, dir string, names []string) error {
 	if len(names) == 0 {
 		return nil
@@ -299,17 +300,20 @@ func syncLast(fsys vfs.FS, dir string, names []string) error {
 	return nil
 }
 
-// Last returns the last entry of each segment. It belongs to l.
+// Last returns the last entry of each segment. The caller must not modify the map.
 func (l *Log) Last() map[uint64]Entry { return l.last }
 
-// Head returns the head, and how many entries there are up to it.
+// Head returns the head and the number of entries it covers.
 func (l *Log) Head() (Sum, uint64) {
 	return l.chain.Head(), l.chain.Before + uint64(len(l.chain.Entries))
 }
 
-// Append adds an entry, whose Link it computes, and returns when it is on stable storage. After an error
-// it may be there or not, and the next one does not build on it.
+// Append computes e's Link and writes e durably. After a failed write the entry may or may not be
+// on disk, and the next entry does not build on it.
 func (l *Log) Append(e Entry) error {
+	if err := l.trim(); err != nil { // first, so that a retry after this error adds e only once
+		return err
+	}
 	if l.out != nil && l.size >= headerBytes+fileEntries*entryBytes {
 		if err := l.Close(); err != nil {
 			return err
@@ -322,7 +326,7 @@ func (l *Log) Append(e Entry) error {
 		l.next++
 		f, err := l.fs.Create(name)
 		if err != nil {
-			return fmt.Errorf("chain: make %s: %w", name, err)
+			return fmt.Errorf("chain: create %s: %w", name, err)
 		}
 		l.out, l.size = f, 0
 		b = header(l.shard, count, head)
@@ -347,15 +351,15 @@ func (l *Log) Append(e Entry) error {
 	last := &l.chain.files[len(l.chain.files)-1]
 	last.entries = append(last.entries, e)
 	l.last[e.Number] = e
-	return l.trim()
+	return nil
 }
 
-// trim removes the oldest file while enough entries are left and none of its segments is there.
+// trim removes the oldest files, as long as keepEntries remain and all their segments are gone.
 func (l *Log) trim() error {
 	for len(l.chain.files) > 1 && len(l.chain.Entries)-len(l.chain.files[0].entries) >= keepEntries {
 		old := l.chain.files[0]
 		for _, e := range old.entries {
-			if l.last[e.Number].There() {
+			if l.last[e.Number].Present() {
 				return nil
 			}
 		}

@@ -2,15 +2,17 @@ package chain_test
 
 import (
 	"errors"
+	"syscall"
 	"testing"
 
 	"github.com/weir-agent/weir/wab/chain"
+	"github.com/weir-agent/weir/wab/vfs"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
-// A power cut may leave anything of the first write of a file. That is no change by somebody, and the
-// chain goes on behind it. More than one write can't be left like that, as the first one was synced.
-func TestTornFirstWriteIsNoChange(t *testing.T) {
+// A power cut can turn a file's first write into garbage. That is not tampering, and the chain
+// continues. Longer garbage is tampering, because the first write is synced before the second.
+func TestTornFirstWriteIsNotTampering(t *testing.T) {
 	for _, tc := range []struct {
 		bytes  int
 		broken bool
@@ -51,5 +53,32 @@ func TestTornFirstWriteIsNoChange(t *testing.T) {
 		if c, err := chain.Read(disk, "shard_00"); err != nil || len(c.Entries) != 2 {
 			t.Errorf("%d bytes of garbage: %d entries follow, %v, want 2", tc.bytes, len(c.Entries), err)
 		}
+	}
+}
+
+// noRemove is a file system on which Remove fails.
+type noRemove struct{ vfs.FS }
+
+func (noRemove) Remove(string) error { return syscall.EIO }
+
+// Callers retry a failed Append, so it must not have added the entry.
+func TestFailedAppendAddsNothing(t *testing.T) {
+	disk := vfstest.NewDisk()
+	if err := disk.Mkdir("shard_00"); err != nil {
+		t.Fatal(err)
+	}
+	l, err := chain.Open(noRemove{disk}, "shard_00", 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const enoughToTrim = 10_000
+	added := 0
+	for added < enoughToTrim && l.Append(chain.Entry{Kind: chain.Removed, Number: uint64(added + 1)}) == nil {
+		added++
+	}
+	c, err := chain.Read(disk, "shard_00")
+	if err != nil || len(c.Entries) != added || added == enoughToTrim {
+		t.Errorf("got %d entries after %d successful appends, %v, want as many, then a failure",
+			len(c.Entries), added, err)
 	}
 }

@@ -23,12 +23,13 @@ func SumOf(f vfs.File, size int64) (s Sum, err error) {
 	return Sum(h.Sum(nil)), err
 }
 
-// onlyWriter hides the methods by which io.Copy would bring its own buffer.
+// onlyWriter hides any ReadFrom method, so that io.CopyBuffer uses the given buffer.
 type onlyWriter struct{ io.Writer }
 
-// Verify compares the sealed segments of a shard with its chain, and returns each fault in words. Those that
-// the chain itself tells of, like a segment that was missing at a start, count only behind since, a head
-// that was kept; the zero Sum stands for the beginning. It changes nothing, and the log may be in use.
+// Verify compares a shard's sealed segments with its chain, and describes each fault. Faults
+// recorded in the chain itself, such as a segment missing at startup, are included only if they
+// come after since, a saved head. A zero since includes all of them. Verify changes nothing, and is
+// safe while the log is open.
 func Verify(fsys vfs.FS, shard int, since Sum) (faults []string, err error) {
 	dir := segfile.ShardDir(shard)
 	before, err := Read(fsys, dir)
@@ -39,7 +40,7 @@ func Verify(fsys vfs.FS, shard int, since Sum) (faults []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	// What the log did meanwhile is no fault.
+	// Ignore segments that the log sealed or removed during the comparison.
 	now, err := Read(fsys, dir)
 	if err != nil {
 		return brokenOr(err)
@@ -51,7 +52,7 @@ func Verify(fsys vfs.FS, shard int, since Sum) (faults []string, err error) {
 		}
 	}
 	slices.Sort(faults)
-	return append(now.told(dir, since), faults...), nil
+	return append(now.recordedFaults(dir, since), faults...), nil
 }
 
 func brokenOr(err error) ([]string, error) {
@@ -61,17 +62,17 @@ func brokenOr(err error) ([]string, error) {
 	return nil, err
 }
 
-// Has reports whether a head that was kept is one of the chain.
+// Has reports whether a saved head is part of the chain.
 func (c *Chain) Has(head Sum) bool {
 	return head == c.Base || slices.ContainsFunc(c.Entries, func(e Entry) bool { return e.Link == head })
 }
 
-// told returns the faults that the chain tells of, behind since.
-func (c *Chain) told(dir string, since Sum) (faults []string) {
+// recordedFaults describes the Found and Missing entries after since.
+func (c *Chain) recordedFaults(dir string, since Sum) (faults []string) {
 	entries := c.Entries
 	if i := slices.IndexFunc(entries, func(e Entry) bool { return e.Link == since }); i >= 0 {
 		entries = entries[i+1:]
-	} else if c.Before == 0 { // what was there when the chain began is no fault
+	} else if c.Before == 0 { // segments that predate the chain are expected
 		i := slices.IndexFunc(entries, func(e Entry) bool { return e.Kind != Found })
 		entries = entries[max(i, 0):]
 		if i < 0 {
@@ -84,17 +85,17 @@ func (c *Chain) told(dir string, since Sum) (faults []string) {
 		switch e.Kind {
 		case Found:
 			faults = append(faults,
-				fmt.Sprintf("%s: was added: it was there at the start of %s, and weir had not sealed it",
+				fmt.Sprintf("%s: was added: found at startup at %s, but not sealed by weir",
 					name, at))
 		case Missing:
-			faults = append(faults, fmt.Sprintf("%s: was removed: it was gone at the start of %s, and not delivered",
+			faults = append(faults, fmt.Sprintf("%s: was removed: missing at startup at %s, but not delivered",
 				name, at))
 		}
 	}
 	return faults
 }
 
-// compare returns the faults of the files, by the number of their segment.
+// compare checks the files against c, and returns the faults by segment number.
 func compare(fsys vfs.FS, dir string, c *Chain) (map[uint64]string, error) {
 	entries, err := fsys.ReadDir(dir)
 	if err != nil {
@@ -103,7 +104,7 @@ func compare(fsys vfs.FS, dir string, c *Chain) (map[uint64]string, error) {
 	last, faults, seen := c.Last(), map[uint64]string{}, map[uint64]bool{}
 	owner := map[Sum]uint64{}
 	for _, e := range c.Entries {
-		if e.There() {
+		if e.Present() {
 			owner[e.Sum] = e.Number
 		}
 	}
@@ -114,7 +115,7 @@ func compare(fsys vfs.FS, dir string, c *Chain) (map[uint64]string, error) {
 		}
 		seen[name.Number] = true
 		if name.Suffix != segfile.SealedSuffix {
-			continue // it is not sealed yet, or not a segment any more
+			continue // not sealed yet, or already a spare
 		}
 		path := dir + "/" + file.Name
 		sum, err := sumOfName(fsys, path, file.Size)
@@ -129,19 +130,19 @@ func compare(fsys vfs.FS, dir string, c *Chain) (map[uint64]string, error) {
 		other, has := owner[sum]
 		switch {
 		case !known:
-			faults[name.Number] = path + ": was added: weir has not sealed it"
-		case e.There() && e.Sum == sum && e.Run == name.Run:
+			faults[name.Number] = path + ": was added: not sealed by weir"
+		case e.Present() && e.Sum == sum && e.Run == name.Run:
 		case has && other != name.Number:
-			faults[name.Number] = fmt.Sprintf("%s: was swapped: it holds what segment %d held", path, other)
-		case !e.There() && has: // its removal was under way when weir ended
+			faults[name.Number] = fmt.Sprintf("%s: was swapped: it has the contents of segment %d", path, other)
+		case !e.Present() && has: // weir stopped while removing it
 		default:
 			faults[name.Number] = path + ": was changed"
 		}
 	}
 	for number, e := range last {
-		if e.There() && !seen[number] {
+		if e.Present() && !seen[number] {
 			stem := segfile.Name{Number: number, Run: e.Run}.Stem()
-			faults[number] = fmt.Sprintf("%s/%s: was removed, and weir did not do it", dir, stem)
+			faults[number] = fmt.Sprintf("%s/%s: was removed, but not by weir", dir, stem)
 		}
 	}
 	return faults, nil

@@ -18,14 +18,14 @@ import (
 const (
 	// MaxMarks is how many marks a slot holds.
 	MaxMarks = 64
-	// LostNumbers is more than the highest segment number of one slot is ahead of the other's, either
-	// of which may be lost. No name goes before a slot has its number.
+	// LostNumbers is how many segment numbers to skip after a slot is lost. The slots' Highest
+	// values always differ by less, and no segment file is removed before a slot covers its number.
 	LostNumbers = 1000
 )
 
-// The file has two slots; each write goes to the older one and is synced, so
-// that progress needs no free space and a torn write leaves the other slot. What it says is a
-// hint: with no cursor at all records are delivered again, none is skipped.
+// The file has two slots. Each save overwrites and syncs the older one, so it needs no free space
+// and a torn write leaves the other slot intact. The cursor is only a hint: if it is lost, records
+// are redelivered, never skipped.
 //
 //	 0  8  magic "weir-cur"     40  8  next record: index       72  4  number of marks
 //	 8  8  generation           48  8  highest segment number   76  4  0
@@ -39,23 +39,23 @@ const (
 	markBytes  = 16
 )
 
-// State is what one slot holds.
+// State is the contents of one slot.
 type State struct {
-	Next    segfile.Position // the first record that is not confirmed
-	Highest uint64           // segment number
+	Next    segfile.Position // the first unconfirmed record
+	Highest uint64           // the highest segment number used
 	Synced  segfile.Position // the last record known to be on stable storage
 	Marks   []segfile.Position
 }
 
-// Place is how far records are confirmed.
-type Place struct {
-	Next  segfile.Position // the first record that is not confirmed
+// Cursor is an in-memory cursor.
+type Cursor struct {
+	Next  segfile.Position // the first unconfirmed record
 	Marks []segfile.Position
-	Dirty bool // what is stored is older
+	Dirty bool // changed since the last save
 }
 
-// Move confirms what is before pos, unless that was confirmed already, and takes over the marks.
-func (p *Place) Move(pos segfile.Position, marks []segfile.Position) {
+// Move advances the cursor to pos, never backwards, and copies up to MaxMarks marks.
+func (p *Cursor) Move(pos segfile.Position, marks []segfile.Position) {
 	if p.Next.Before(pos) {
 		p.Next = pos
 	}
@@ -63,19 +63,19 @@ func (p *Place) Move(pos segfile.Position, marks []segfile.Position) {
 	p.Dirty = true
 }
 
-// Restore begins at next, and keeps those marks that are behind it.
-func (p *Place) Restore(next segfile.Position, marks []segfile.Position) {
+// Restore sets the cursor to next, and keeps only the marks after it.
+func (p *Cursor) Restore(next segfile.Position, marks []segfile.Position) {
 	p.Next = next
 	p.Marks = slices.DeleteFunc(slices.Clone(marks), func(m segfile.Position) bool { return !next.Before(m) })
 }
 
-// File is the cursor file of one shard; it is used by one goroutine at a time.
+// File is a shard's cursor file. It is not safe for concurrent use.
 type File struct {
-	// Name is its path in the data folder.
+	// Name is the path within the data directory.
 	Name string
 
 	fsys       vfs.FS
-	file       vfs.File // nil until the first Save
+	file       vfs.File // nil until loaded or created
 	instance   uint64
 	shard      int
 	generation uint64
@@ -83,8 +83,8 @@ type File struct {
 	slots      [2]slotState
 }
 
-// New describes the cursor file of a shard. instance is the id of the data folder; slots that were
-// written for another one do not count.
+// New returns a File without opening it. instance is the id of the data directory; slots with
+// another id are invalid.
 func New(fsys vfs.FS, name string, instance uint64, shard int) File {
 	return File{Name: name, fsys: fsys, instance: instance, shard: shard}
 }
@@ -92,12 +92,12 @@ func New(fsys vfs.FS, name string, instance uint64, shard int) File {
 // Found reports whether a slot was read or written.
 func (c *File) Found() bool { return c.generation > 0 }
 
-// Damaged reports whether a slot was written once and does not verify, or is not there.
+// Damaged reports whether Load found a slot invalid or missing.
 func (c *File) Damaged() bool { return c.damaged }
 
-// slotState is what is known of a slot on disk.
+// slotState tracks a slot on disk.
 type slotState struct {
-	whole   bool
+	valid   bool
 	highest uint64
 }
 
@@ -116,7 +116,7 @@ func (c *File) appendSlot(b []byte, st State) []byte {
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)))
 }
 
-// parseSlot returns the state and the generation of a slot that is whole and of this shard.
+// parseSlot returns a slot's state and generation, and whether it is valid for this shard.
 func (c *File) parseSlot(b []byte) (State, uint64, bool) {
 	if len(b) < fixedBytes+4 || string(b[:8]) != magic {
 		return State{}, 0, false
@@ -144,8 +144,8 @@ func (c *File) parseSlot(b []byte) (State, uint64, bool) {
 	return st, word(1), true
 }
 
-// Load reads the newer of the two slots that are whole. Where there is none, the
-// zero state is returned: everything on disk is delivered again.
+// Load returns the newest valid slot. If there is none it returns the zero State, so that every
+// record on disk is redelivered.
 func (c *File) Load() (State, error) {
 	f, err := c.fsys.Open(c.Name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -176,9 +176,8 @@ func (c *File) Load() (State, error) {
 	return newest, nil
 }
 
-// Save writes st to the older slot and syncs it. Then it writes the other one too, if that would be
-// no substitute for this one: it is not whole, or so old that LostNumbers does not reach from its
-// highest number.
+// Save writes st to the older slot and syncs it. It also rewrites the other slot if that could not
+// serve as a fallback, because it is invalid or lags by LostNumbers/2 segments or more.
 func (c *File) Save(st State) error {
 	if c.file == nil {
 		if err := c.Create(st); err != nil {
@@ -188,12 +187,12 @@ func (c *File) Save(st State) error {
 	if err := c.saveSlot(st); err != nil {
 		return err
 	}
-	if err := segfile.HasName(c.file); err != nil { // somebody removed it: the next save makes a new one
+	if err := segfile.HasName(c.file); err != nil { // deleted: the next save recreates it
 		err = fmt.Errorf("wab: save cursor: %w", errors.Join(err, c.file.Close()))
 		c.file = nil
 		return err
 	}
-	if other := c.slots[(c.generation+1)%2]; !other.whole || other.highest+LostNumbers/2 <= st.Highest {
+	if other := c.slots[(c.generation+1)%2]; !other.valid || other.highest+LostNumbers/2 <= st.Highest {
 		return c.saveSlot(st)
 	}
 	return nil
@@ -204,8 +203,8 @@ func (c *File) saveSlot(st State) error {
 	which := c.generation % 2
 	c.slots[which] = slotState{} // until it is synced
 	slot := c.appendSlot(make([]byte, 0, fixedBytes+MaxMarks*markBytes+4), st)
-	// The write makes the slot's pages dirty again, so that a sync after a failed one is to be
-	// believed for them.
+	// The write dirties the slot's pages again, so this sync can be trusted even if an earlier one
+	// failed.
 	if _, err := c.file.WriteAt(slot, int64(which)*slotBytes); err != nil {
 		return fmt.Errorf("wab: write cursor: %w", err)
 	}
@@ -216,8 +215,8 @@ func (c *File) saveSlot(st State) error {
 	return nil
 }
 
-// Create makes the file, which Load did not find; an earlier try may have left a part of it. Both
-// slots are written, so a slot that fails verification, even all zeros, is damaged, not unused.
+// Create creates the file, or overwrites the remains of a failed attempt. Both slots are written,
+// so a slot that fails verification, even all zeros, is damaged, not unused.
 func (c *File) Create(st State) error {
 	f, err := vfs.CreateIn(c.fsys, c.Name)
 	if errors.Is(err, fs.ErrExist) {
@@ -232,7 +231,7 @@ func (c *File) Create(st State) error {
 	both = append(both, both...)
 	_, err = f.WriteAt(both, 0)
 	if err == nil {
-		err = f.SyncData() // a file that is shorter has lost a slot
+		err = f.SyncData() // otherwise a crash could leave a short file, which looks damaged
 	}
 	if err == nil {
 		err = c.fsys.SyncDir(path.Dir(c.Name))

@@ -1,5 +1,4 @@
-// Package folder is a log's data folder: who has it locked, its id, and how its files are listed and
-// set aside.
+// Package folder manages a log's data directory: its lock, its id and its free space.
 package folder
 
 import (
@@ -23,35 +22,35 @@ const (
 	instanceName = "instance"
 )
 
-// Folder is a locked data folder.
+// Folder is a locked data directory.
 type Folder struct {
 	vfs.FS
-	// Instance is the id of the folder; it ties the cursor files to it.
+	// Instance is the directory's id, which ties the cursor files to it.
 	Instance uint64
 
-	// MinFree is the free space under which it is said to be low; negative: never.
+	// MinFree is the low-space threshold in bytes. A negative value disables it.
 	MinFree int64
 
 	retry time.Duration
-	locks [2]vfs.Lock // of the folder, and of the lock file
+	locks [2]vfs.Lock // on the directory and on the lock file
 
 	lowSpace, moved atomic.Bool
-	mu              sync.Mutex // held over the I/O of Check
-	looked          time.Time  // guarded by mu
+	mu              sync.Mutex // held during Check's I/O
+	lastCheck       time.Time  // guarded by mu
 }
 
-// minCheckPause is the least time between two looks of Check.
+// minCheckPause is the minimum interval between checks.
 const minCheckPause = 250 * time.Millisecond
 
-// Check notes whether the folder is in its place and locked, and whether there is enough free space. It
-// reports whether it did, and the error of the locks.
-func (f *Folder) Check() (looked bool, err error) {
+// Check verifies the locks and refreshes Moved and LowSpace. It returns any lock error. If the last
+// check was too recent, it does nothing and returns false.
+func (f *Folder) Check() (checked bool, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if time.Since(f.looked) < minCheckPause {
+	if time.Since(f.lastCheck) < minCheckPause {
 		return false, nil
 	}
-	f.looked = time.Now()
+	f.lastCheck = time.Now()
 	if err := f.CheckLocks(); err != nil {
 		f.moved.Store(f.moved.Load() || errors.Is(err, vfs.ErrMoved))
 		return true, err
@@ -63,7 +62,7 @@ func (f *Folder) Check() (looked bool, err error) {
 	return true, nil
 }
 
-// Moved reports whether the folder was removed, moved or replaced.
+// Moved reports whether the directory was removed, moved or replaced.
 func (f *Folder) Moved() bool { return f.moved.Load() }
 
 // LowSpace reports whether there is less free space than MinFree.
@@ -84,24 +83,24 @@ func (f *Folder) CheckSpace(n int64) error {
 	return nil
 }
 
-// Lock takes the locks, or returns vfs.ErrLocked if another process has them. retry is how long a read
-// that fails is tried again.
+// Lock locks the directory, or returns vfs.ErrLocked if another process holds the lock. retry is
+// how long failed reads are retried.
 func Lock(fsys vfs.FS, retry time.Duration) (*Folder, error) {
 	f := &Folder{FS: fsys, retry: retry}
-	// The folder itself is locked too: a lock file can be removed, and a second daemon would make a
-	// new one.
+	// Lock the directory itself too: if the lock file were deleted, a second daemon would just
+	// create a new one.
 	for i, name := range []string{".", lockName} {
 		lock, err := fsys.Lock(name)
 		if err != nil {
-			return nil, errors.Join(fmt.Errorf("wab: lock the data folder: %w", err), f.Unlock())
+			return nil, errors.Join(fmt.Errorf("wab: lock the data directory: %w", err), f.Unlock())
 		}
 		f.locks[i] = lock
 	}
 	return f, nil
 }
 
-// CheckLocks returns nil if the folder is in its place and locked. vfs.ErrMoved: it was removed, moved or
-// replaced.
+// CheckLocks returns nil if the directory is still in place and locked, and vfs.ErrMoved if it was
+// removed, moved or replaced.
 func (f *Folder) CheckLocks() error {
 	for _, lock := range f.locks {
 		if err := lock.Check(); err != nil {
@@ -111,7 +110,7 @@ func (f *Folder) CheckLocks() error {
 	return nil
 }
 
-// Unlock gives the folder free.
+// Unlock releases the locks.
 func (f *Folder) Unlock() error {
 	var errs []error
 	for _, lock := range f.locks {
@@ -123,8 +122,8 @@ func (f *Folder) Unlock() error {
 	return errors.Join(errs...)
 }
 
-// Retry calls read again while it returns a segfile.ReadError, for a bounded time: a path that fails
-// over must not cost what is read only once.
+// Retry retries read for a limited time while it returns a segfile.ReadError, so that files read
+// only at startup survive a transient error such as a multipath failover.
 func (f *Folder) Retry(read func() error) error {
 	const tries = 5
 	for try := 1; ; try++ {
@@ -136,7 +135,7 @@ func (f *Folder) Retry(read func() error) error {
 	}
 }
 
-// List lists a folder in the data folder.
+// List reads a directory, with retries.
 func (f *Folder) List(name string) (entries []vfs.Entry, err error) {
 	err = f.Retry(func() (err error) {
 		entries, err = f.ReadDir(name)
@@ -148,7 +147,7 @@ func (f *Folder) List(name string) (entries []vfs.Entry, err error) {
 	return entries, nil
 }
 
-// SegmentBytes is the size of all segment files.
+// SegmentBytes returns the total size of all segment files.
 func (f *Folder) SegmentBytes() (sum int64, err error) {
 	entries, err := f.List(".")
 	if err != nil {
@@ -171,39 +170,39 @@ func (f *Folder) SegmentBytes() (sum int64, err error) {
 	return sum, nil
 }
 
-// SetAside gives a file that is of no use now the first free name that begins with to.
-func (f *Folder) SetAside(name, to string) error {
+// MoveAside renames an unusable file to "<to>.damaged-N", with the first free N.
+func (f *Folder) MoveAside(name, to string) error {
 	for n := 1; ; n++ {
 		err := f.Rename(name, fmt.Sprintf("%s.damaged-%d", to, n))
 		switch {
-		case err == nil, errors.Is(err, fs.ErrNotExist): // what could not be opened may not be there either
+		case err == nil, errors.Is(err, fs.ErrNotExist): // a file that failed to open may not exist
 			return nil
 		case !errors.Is(err, fs.ErrExist):
-			return fmt.Errorf("wab: set %s aside: %w", name, err)
+			return fmt.Errorf("wab: move %s aside: %w", name, err)
 		}
 	}
 }
 
-// SyncNames makes the names lasting that an earlier process may have made and not synced: it was
-// killed in between, and what rests on them is promised from now on.
-func (f *Folder) SyncNames(folders ...string) error {
-	for _, name := range folders {
+// SyncDirs syncs directories. An earlier process may have been killed between creating an entry and
+// syncing it, and new acks will depend on that entry.
+func (f *Folder) SyncDirs(dirs ...string) error {
+	for _, name := range dirs {
 		if err := f.SyncDir(name); err != nil {
-			return fmt.Errorf("wab: sync the folder %s: %w", name, err)
+			return fmt.Errorf("wab: sync directory %s: %w", name, err)
 		}
 	}
 	return nil
 }
 
-// Identify reads the id of the folder, or makes one from random. One that cannot be read or does not
-// parse is kept aside and replaced: it only ties the cursor files to the folder.
+// Identify loads the directory's id, or generates one from random. An unreadable or invalid id file
+// is moved aside and replaced, which only invalidates the cursor files.
 func (f *Folder) Identify(random io.Reader) error {
 	err := f.Retry(f.readInstance)
 	if err == nil {
 		return nil
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
-		if err := f.SetAside(instanceName, instanceName); err != nil {
+		if err := f.MoveAside(instanceName, instanceName); err != nil {
 			return err
 		}
 	}
@@ -234,7 +233,7 @@ func (f *Folder) readInstance() error {
 	return err
 }
 
-var errInstance = errors.New("wab: the instance file does not hold 16 hex digits")
+var errInstance = errors.New("wab: the instance file does not contain 16 hex digits")
 
 func parseInstance(b []byte) (uint64, error) {
 	text := strings.TrimSuffix(string(b), "\n")
@@ -245,7 +244,7 @@ func parseInstance(b []byte) (uint64, error) {
 	return n, nil
 }
 
-// RandomID returns a random number that is not 0.
+// RandomID returns a random non-zero number.
 func RandomID(r io.Reader) (uint64, error) {
 	var b [8]byte
 	for {

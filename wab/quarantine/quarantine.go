@@ -1,6 +1,6 @@
-// Package quarantine keeps what is wrong with a log: a report of each piece of damage with a copy
-// of its bytes, and whole segments that could not be read. It is a folder beside the shards; its
-// files may be removed at any time.
+// Package quarantine preserves a log's damaged data: a report and a copy of each damaged range, and
+// whole segments that could not be read. Its directory is next to the shards, and an operator may
+// remove its files at any time.
 package quarantine
 
 import (
@@ -17,7 +17,7 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// Dir is the name of the folder in the data folder.
+// Dir is the quarantine's name within the data directory.
 const Dir = "quarantine"
 
 const (
@@ -29,8 +29,8 @@ const (
 	maxReportBytes = 64 << 10
 )
 
-// Move moves the file of a segment with this header out of the folder dir of its shard. stem begins its name,
-// whatever its state is. It returns the name that the file has then.
+// Move moves the segment file name from the shard directory dir to quarantine. stem is its base
+// name without the suffix. Move returns the file's current path, even on error.
 func Move(fsys vfs.FS, dir, stem, name string, header segment.Header) (string, error) {
 	to := path.Join(Dir, dir+"-"+stem+wholeSuffix)
 	if err := segfile.Rename(fsys, name, to, header); err != nil {
@@ -39,8 +39,8 @@ func Move(fsys vfs.FS, dir, stem, name string, header segment.Header) (string, e
 	return to, errors.Join(fsys.SyncDir(Dir), fsys.SyncDir(dir))
 }
 
-// Keep makes the report of d durable, with a copy of the damaged bytes of src unless that is nil.
-// It returns whether the damage is new.
+// Keep durably stores a report of d and, if src is not nil, a copy of the damaged bytes. It reports
+// whether the damage is new.
 func Keep(fsys vfs.FS, src vfs.File, d *segfile.Damage) (fresh bool, err error) {
 	report := path.Join(Dir, d.Name()+reportSuffix)
 	if f, err := fsys.OpenRead(report); err == nil {
@@ -70,7 +70,7 @@ func Keep(fsys vfs.FS, src vfs.File, d *segfile.Damage) (fresh bool, err error) 
 	return true, nil
 }
 
-// Bytes returns what the folder holds.
+// Bytes returns the total size of the quarantine.
 func Bytes(fsys vfs.FS) (sum int64, err error) {
 	entries, err := fsys.ReadDir(Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -82,16 +82,16 @@ func Bytes(fsys vfs.FS) (sum int64, err error) {
 	return sum, nil
 }
 
-// CheckRoom returns an error if n more bytes would bring the folder over most.
-func CheckRoom(fsys vfs.FS, n, most int64) error {
-	held, err := Bytes(fsys)
-	if err == nil && held+n > most {
-		err = fmt.Errorf("wab: the quarantine holds %d bytes and may hold %d: remove what you are done with", held, most)
+// CheckCapacity returns an error if n more bytes would take the quarantine over limit.
+func CheckCapacity(fsys vfs.FS, n, limit int64) error {
+	used, err := Bytes(fsys)
+	if err == nil && used+n > limit {
+		err = fmt.Errorf("wab: the quarantine is full (%d of %d bytes): remove files you no longer need", used, limit)
 	}
 	return err
 }
 
-// CopyRange copies n bytes of src, or up to its end. The error of a failed read is a
+// CopyRange copies up to n bytes at off in src to the start of dst. It wraps read errors in
 // segfile.ReadError.
 func CopyRange(dst, src vfs.File, off, n int64) error {
 	buf := make([]byte, min(n, copyChunk))
@@ -111,16 +111,16 @@ func CopyRange(dst, src vfs.File, off, n int64) error {
 	return nil
 }
 
-// Report is one report in the folder.
+// Report is a stored damage report.
 type Report struct {
 	Name string `json:"name"`
 	segfile.Damage
-	// Kept is how many damaged bytes are kept beside the report.
+	// Kept is the size of the copy of the damaged bytes.
 	Kept int64 `json:"kept_bytes"`
 }
 
-// List returns the reports in the order of their names. It takes no lock and changes nothing. A
-// report that cannot be read is in the list with the reason in Reason.
+// List returns the reports, sorted by name. It takes no lock and changes nothing. Unreadable
+// reports are included, with the error in Reason.
 func List(fsys vfs.FS) ([]Report, error) {
 	entries, err := fsys.ReadDir(Dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -169,8 +169,8 @@ func readFile(fsys vfs.FS, name string, n int64) ([]byte, error) {
 	return b[:got], errors.Join(err, f.Close())
 }
 
-// Salvage goes through the kept bytes of a report and gives found each stretch that has the form of
-// a record. No checksum vouches for its contents. It returns how many there were.
+// Salvage calls found for each probable payload in a report's damaged bytes, and returns the count.
+// The payloads are unverified.
 func Salvage(fsys vfs.FS, r Report, found func(payload []byte) error) (int, error) {
 	if r.Kept == 0 {
 		return 0, nil

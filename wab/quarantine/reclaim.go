@@ -13,17 +13,16 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// reclaimRecords and reclaimBytes bound what Reclaim hands over at once.
+// reclaimRecords and reclaimBytes limit one batch of Reclaim.
 const (
 	reclaimRecords = 1000
 	reclaimBytes   = 4 << 20
 )
 
-// Reclaim reads the segments that are kept whole in quarantine again and hands over the records
-// that could not be read before and can be now. found must make them durable elsewhere before it
-// returns nil, and may be given a record again. What was handed over is removed from quarantine;
-// the rest is kept for the next call. codec unpacks groups; it may be nil. It returns how many records
-// that were.
+// Reclaim rereads the quarantined segments, passes the records that have become readable to found,
+// and returns their count. found must store them durably before returning nil, and must tolerate
+// duplicates. Fully recovered segments and their reports are removed; the rest are kept for the
+// next call. codec may be nil.
 func Reclaim(fsys vfs.FS, codec *segment.Codec, found func(shard int, records []record.Record) error) (int, error) {
 	entries, err := fsys.ReadDir(Dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -65,14 +64,14 @@ func Reclaim(fsys vfs.FS, codec *segment.Codec, found func(shard int, records []
 	return total, errors.Join(errs...)
 }
 
-// reclaim is one segment that is read again.
+// reclaim is the state of rereading one segment.
 type reclaim struct {
 	fs      vfs.FS
 	info    segfile.Info
 	shard   int
 	found   func(shard int, records []record.Record) error
-	missing []Report         // what could not be read before
-	bad     []segfile.Damage // what cannot be read now
+	missing []Report         // previously unreadable ranges
+	bad     []segfile.Damage // ranges that are still bad
 	records []record.Record
 	bytes   int
 	count   int
@@ -81,7 +80,7 @@ type reclaim struct {
 func (c *reclaim) run() (int, error) {
 	err := c.read()
 	if err != nil {
-		return c.count, fmt.Errorf("wab: read %s again: %w", c.info.Name, err)
+		return c.count, fmt.Errorf("wab: reclaim %s: %w", c.info.Name, err)
 	}
 	for _, r := range c.missing {
 		if c.stillBad(r.Damage) {
@@ -111,7 +110,7 @@ func (c *reclaim) read() error {
 	return c.flush()
 }
 
-// item takes one item of the segment.
+// item is the callback for segfile.Walk.
 func (c *reclaim) item(r *record.Record, d *segfile.Damage) error {
 	if d != nil {
 		c.bad = append(c.bad, *d)
@@ -150,7 +149,7 @@ func (c *reclaim) wasMissing(index uint64) bool {
 	return false
 }
 
-// stillBad reports whether some of what d names cannot be read now either.
+// stillBad reports whether any record in d is still unreadable.
 func (c *reclaim) stillBad(d segfile.Damage) bool {
 	for _, b := range c.bad {
 		if b.Covers(d.FirstIndex) || d.Covers(b.FirstIndex) {

@@ -1,6 +1,5 @@
-// Package record holds the words that every part of weir shares about one
-// record: its coordinate, its id and the durability that its producer asked
-// for. It does no I/O.
+// Package record defines the record types that all parts of weir share: coordinates, ids and
+// durability tiers. It does no I/O.
 package record
 
 import (
@@ -13,19 +12,18 @@ import (
 	"time"
 )
 
-// MaxBytes is the largest payload of one record: MAX_PAYLOAD_HARD_CAP of
-// weir wire v1, 16 MiB.
+// MaxBytes is the maximum payload size of a record, 16 MiB, as in weir wire v1.
 const MaxBytes = 16 << 20
 
-// Durability says how safe a record has to be before its producer gets an ack.
-// The values are the durability bytes of weir wire v1.
+// Durability is the guarantee that a record must meet before it is acked. The values are the
+// durability bytes of weir wire v1.
 type Durability uint8
 
 const (
 	// Durable is acked once the record is on stable storage.
 	Durable Durability = 1
-	// Buffered is acked once the write of the record reached the operating
-	// system; it survives the death of the daemon, not of the machine.
+	// Buffered is acked once the record is written to the operating system. It survives a crash of
+	// the daemon, but not of the machine.
 	Buffered Durability = 3
 )
 
@@ -51,8 +49,8 @@ func ParseDurability(s string) (Durability, error) {
 	return 0, fmt.Errorf("record: unknown durability %q: use durable or buffered", s)
 }
 
-// ID is a record id: the SHA-256 digest that names one record for ever. It is
-// the key that a sink gets with the record, and the id in an AckTracked.
+// ID is the SHA-256 digest that permanently identifies a record. Sinks receive it as the record's
+// key, and producers in an AckTracked.
 type ID [sha256.Size]byte
 
 const idPrefix = "sha256:"
@@ -68,7 +66,7 @@ func (id ID) AppendText(b []byte) []byte {
 // MarshalText implements encoding.TextMarshaler with the text form.
 func (id ID) MarshalText() ([]byte, error) { return id.AppendText(nil), nil }
 
-// UnmarshalText implements encoding.TextUnmarshaler; it takes what ParseID takes.
+// UnmarshalText implements encoding.TextUnmarshaler using ParseID.
 func (id *ID) UnmarshalText(b []byte) error {
 	v, err := ParseID(string(b))
 	if err != nil {
@@ -80,7 +78,7 @@ func (id *ID) UnmarshalText(b []byte) error {
 
 var errID = errors.New(`record: an id is "sha256:" and 64 hex digits`)
 
-// ParseID reads the text form of an id.
+// ParseID parses the text form of an id.
 func ParseID(s string) (ID, error) {
 	var id ID
 	digits, ok := strings.CutPrefix(s, idPrefix)
@@ -93,23 +91,22 @@ func ParseID(s string) (ID, error) {
 	return id, nil
 }
 
-// ComputeID returns the id of the record at index (1-based) of the segment
-// whose address is segment: SHA-256 over len(segment), segment, index,
-// len(payload), payload, each number a little-endian u64 (weir wire v1,
-// "AckTracked payload").
+// ComputeID returns the id of the record at index (1-based) in the segment with the given address.
+// It is the SHA-256 of len(segment), segment, index, len(payload) and payload, with each number as
+// a little-endian u64 (see AckTracked in docs/wire.md).
 func ComputeID(segment string, index uint64, payload []byte) ID {
 	var h IDHasher
 	return h.ID(segment, index, payload)
 }
 
-// IDHasher computes ids without an allocation for each; the zero value is
-// ready. It must not be used by two goroutines at once.
+// IDHasher computes ids with a reused buffer. The zero value is ready to use. It is not safe for
+// concurrent use.
 type IDHasher struct {
 	segment string
-	buf     []byte // what is hashed in front of the index, and room for the rest
+	buf     []byte // the last hash input; its segment prefix is reused
 }
 
-// ID returns what ComputeID returns.
+// ID is equivalent to ComputeID.
 func (h *IDHasher) ID(segment string, index uint64, payload []byte) ID {
 	if n := 8 + len(segment); segment == h.segment && len(h.buf) > n {
 		h.buf = h.buf[:n]
@@ -140,7 +137,7 @@ func BatchKey(records []Record) ID {
 	return ID(h.Sum(nil))
 }
 
-// Coordinate names one record: where it is read from, and its id.
+// Coordinate is a record's location and id.
 type Coordinate struct {
 	// Segment is the address "<shard dir>/<sealed file name>", at most 255
 	// bytes. It is opaque and stable from the first ack on.
@@ -151,14 +148,13 @@ type Coordinate struct {
 	ID ID
 }
 
-// Source is the number of the place that a record came from, 0 to MaxSource. What it stands for is
-// for the user of a log to say.
+// Source identifies where a record came from, 0 to MaxSource. The application defines the values.
 type Source uint8
 
 // MaxSource is the highest source that the log can store.
 const MaxSource Source = 7
 
-// Sources is a set of sources. The zero value has all of them.
+// Sources is a set of sources. The zero value contains all sources.
 type Sources uint8
 
 // SourcesOf returns the set of these sources.
@@ -179,8 +175,8 @@ type Record struct {
 	Source Source
 	// Payload is the producer's bytes, 1 to MaxBytes.
 	Payload []byte
-	// Appended is when the group commit that holds the record was begun, by the wall clock. If that
-	// was since the log was opened it has a monotonic reading too, so time.Since is right even if
-	// the clock was set.
+	// Appended is the wall-clock time at which the record's group was started. For records appended
+	// since the log was opened it includes a monotonic reading, so time.Since is not affected by
+	// clock changes.
 	Appended time.Time
 }

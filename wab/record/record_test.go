@@ -8,13 +8,13 @@ import (
 	"testing"
 )
 
-// The worked value of weir wire v1.
+// The worked example of weir wire v1.
 const (
 	workedSegment = "shard_00/seg_00000001.wab.sealed"
 	workedID      = "sha256:ce1ed3cfba2bd8f479aada1e16a60f784179ef1a1226b75b247c3624bf6c1fae"
 )
 
-func TestComputeIDWorkedValue(t *testing.T) {
+func TestComputeIDWorkedExample(t *testing.T) {
 	if got := ComputeID(workedSegment, 7, []byte("hello")).String(); got != workedID {
 		t.Errorf("ComputeID = %s, want %s", got, workedID)
 	}
@@ -27,7 +27,7 @@ func TestIDHasherLongAndShortPayloadsAgree(t *testing.T) {
 		p := bytes.Repeat([]byte{'x'}, n)
 		id := h.ID("s", 1, p)
 		if id != ComputeID("s", 1, p) {
-			t.Errorf("payload of %d bytes: the reused hasher gives another id", n)
+			t.Errorf("payload of %d bytes: the reused hasher returns a different id", n)
 		}
 		if other, ok := seen[id]; ok {
 			t.Errorf("payloads of %d and %d bytes share an id", n, other)
@@ -36,9 +36,8 @@ func TestIDHasherLongAndShortPayloadsAgree(t *testing.T) {
 	}
 }
 
-// TestIDHasherGoesFromSegmentToSegment: what the hasher keeps of one address is never in an id of
-// another one.
-func TestIDHasherGoesFromSegmentToSegment(t *testing.T) {
+// The hasher's cached prefix must not leak into the ids of another segment.
+func TestIDHasherAcrossSegments(t *testing.T) {
 	var h IDHasher
 	for i, segment := range []string{"", "", "s/1", "s/2", "s/2", "s/22", "s/2", "", "s/1"} {
 		for _, n := range []int{1, 5000, 0, 100} {
@@ -53,7 +52,7 @@ func TestIDHasherGoesFromSegmentToSegment(t *testing.T) {
 				want.Write(b)
 			}
 			if got := h.ID(segment, uint64(i), p); got != ID(want.Sum(nil)) {
-				t.Errorf("step %d, %d bytes in %q: the reused hasher gives another id", i, n, segment)
+				t.Errorf("step %d, %d bytes in %q: the reused hasher returns a different id", i, n, segment)
 			}
 		}
 	}

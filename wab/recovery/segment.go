@@ -8,15 +8,15 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// Examine learns where the records of a segment end, and whether it holds anything. After an error f is of
-// no use.
-func (d *Folder) Examine(f *Segment) (held bool, err error) {
-	file, err := d.FS.OpenRead(f.Path)
+// Examine finds the end of f's records, and reports whether f contains data. After an error f must
+// be discarded.
+func (s *Scanner) Examine(f *Segment) (hasData bool, err error) {
+	file, err := s.FS.OpenRead(f.Path)
 	if err != nil {
 		return false, fmt.Errorf("wab: open %s: %w", f.Path, err)
 	}
 	defer file.Close() // read only
-	x, err := segfile.Measure(file, f.Name, d.Shard, f.Size, f.Partial, d.Codec)
+	x, err := segfile.Measure(file, f.Name, s.Shard, f.Size, f.Partial, s.Codec)
 	if err != nil {
 		return false, fmt.Errorf("wab: read %s: %w", f.Path, err)
 	}
@@ -28,65 +28,65 @@ func (d *Folder) Examine(f *Segment) (held bool, err error) {
 	if x.Complete && f.Sealed() {
 		return true, nil
 	}
-	return d.examineEnd(f, file, x)
+	return s.examineEnd(f, file, x)
 }
 
 // Sealed reports whether the file has the name of a sealed segment.
 func (f *Segment) Sealed() bool { return f.Suffix == segfile.SealedSuffix }
 
-// examineEnd looks at what is behind the records of a segment that has no footer at its end: one that was
-// active, or one that was cut or damaged. It reports whether the segment holds anything.
-func (d *Folder) examineEnd(f *Segment, file vfs.File, x segfile.Extent) (held bool, err error) {
-	proven := uint64(0) // the last record that the cursor file says was on stable storage
-	if d.Cursor.Synced.Segment == f.Number {
-		proven = d.Cursor.Synced.Index
+// examineEnd checks the tail of a segment that was active, truncated or damaged. It reports whether
+// the segment contains data.
+func (s *Scanner) examineEnd(f *Segment, file vfs.File, x segfile.Extent) (hasData bool, err error) {
+	proven := uint64(0) // the last synced record, according to the cursor file
+	if s.Cursor.Synced.Segment == f.Number {
+		proven = s.Cursor.Synced.Index
 	}
-	if err := d.reportTorn(f, file, x.Torn, proven); err != nil {
+	if err := s.reportTorn(f, file, x.Torn, proven); err != nil {
 		return false, err
 	}
-	footless := f.Sealed() && !x.Complete
+	footerMissing := f.Sealed() && !x.Complete
 	switch {
-	case f.Unusable && (proven > 0 || f.Sealed() || x.Tail.Begun): // the file is kept completely later
+	case f.Unusable && (proven > 0 || f.Sealed() || x.Tail.Begun): // the whole file is quarantined later
 		f.Records = proven
 	case proven > f.Records:
 		f.Records = proven // the reader reports what is missing
-		err = d.reportTail(f, file, x.Tail, x.Tail.Len, "acknowledged bytes do not verify")
-	case footless:
-		err = d.reportTail(f, file, x.Tail, x.Tail.Len, "the end of a sealed segment is missing: records may be lost")
-	case x.Tail.Begun: // a group that is longer than the usual holds but one record
-		err = d.reportTail(f, file, x.Tail, d.GroupBytes, "the tail does not verify: "+tornOrDamaged)
+		err = s.reportTail(f, file, x.Tail, x.Tail.Len, "acknowledged bytes are corrupt")
+	case footerMissing:
+		err = s.reportTail(f, file, x.Tail, x.Tail.Len, "the end of a sealed segment is missing: records may be lost")
+	case x.Tail.Begun: // a group larger than GroupBytes has only one record
+		err = s.reportTail(f, file, x.Tail, s.GroupBytes, "the tail is invalid: "+tornOrDamaged)
 	case f.Records == 0:
 		return f.Partial, nil
 	}
-	f.Suspect = f.Suspect || footless || f.Unusable // verified again before it is removed
+	f.Suspect = f.Suspect || footerMissing || f.Unusable // verified again before it is removed
 	return true, err
 }
 
 const tornOrDamaged = "a torn write that was not acknowledged as durable, or damage"
 
-// reportTorn reports groups that do not verify and of which no later one says that they were synced. As a
-// rule a power cut tore them while their sync ran, and none of their records was acked as durable. This
-// cannot be told apart from damage to the group that was synced last, so none counts as lost, now or when
-// a reader passes them. What is torn is found by segfile.Extent.
-func (d *Folder) reportTorn(f *Segment, file vfs.File, torn []segment.Item, proven uint64) error {
+// reportTorn reports invalid groups that were never proved synced (segfile.Extent.Torn). Most
+// likely a power cut interrupted their sync, so none of their records was acked as durable. This is
+// indistinguishable from damage to the last synced group. The records are not counted as lost,
+// either here or when a reader skips them.
+func (s *Scanner) reportTorn(f *Segment, file vfs.File, torn []segment.Item, proven uint64) error {
 	for _, it := range torn {
 		if f.Sealed() || f.Partial || it.Index <= proven {
 			continue
 		}
 		f.Torn += it.Lost
-		err := d.Report(file, segfile.Damage{
+		err := s.Report(file, segfile.Damage{
 			Segment: f.Address, Offset: it.Off, Length: it.Len, FirstIndex: it.Index, Reason: tornOrDamaged,
 		})
 		if segfile.IsReadError(err) {
 			return err
 		}
 	}
-	return nil // what could not be copied is looked at again by the reader
+	return nil // the reader retries any report that failed
 }
 
-// reportTail copies at most n of the bytes behind the last record to quarantine, as far as they may mean
-// something. The error is that of a read.
-func (d *Folder) reportTail(f *Segment, file vfs.File, tail segment.Item, n int64, reason string) error {
+// reportTail quarantines up to n bytes after the last record, excluding trailing zeros. It returns
+// only read errors.
+func (s *Scanner) reportTail(f *Segment, file vfs.File, tail segment.Item, n int64, reason string) error {
 	used, err := segfile.UsedLength(file, tail.Off, min(n, tail.Len), f.Partial)
 	if err != nil {
 		return err
@@ -98,9 +98,9 @@ func (d *Folder) reportTail(f *Segment, file vfs.File, tail segment.Item, n int6
 		damage.Lost = -1
 	}
 	if f.Partial {
-		damage.Unreadable, file = true, nil // the file will be kept whole
+		damage.Unreadable, file = true, nil // the whole file is quarantined later
 	}
-	if err := d.Report(file, damage); segfile.IsReadError(err) {
+	if err := s.Report(file, damage); segfile.IsReadError(err) {
 		return err
 	} else if err != nil {
 		f.Untouched = err
@@ -108,11 +108,12 @@ func (d *Folder) reportTail(f *Segment, file vfs.File, tail segment.Item, n int6
 	return nil
 }
 
-// Missing returns a report of the segment whose records end before end, if it is not there and was not
-// confirmed, and of those before it. has reports whether a segment is there.
-func (d *Folder) Missing(end segfile.Position, has func(number uint64) bool) []segfile.Damage {
-	cursor := d.Cursor.Next
-	if !cursor.Before(end) || has(end.Segment) { // or it was confirmed and removed
+// Missing returns a damage report if the segment that ends at end is absent but not confirmed. If
+// the segment at the cursor is absent too, a second report covers the range in between. has reports
+// whether a segment exists.
+func (s *Scanner) Missing(end segfile.Position, has func(number uint64) bool) []segfile.Damage {
+	cursor := s.Cursor.Next
+	if !cursor.Before(end) || has(end.Segment) { // confirmed, or still present
 		return nil
 	}
 	first := uint64(1)
@@ -120,26 +121,26 @@ func (d *Folder) Missing(end segfile.Position, has func(number uint64) bool) []s
 		first = max(1, cursor.Index)
 	}
 	last := segfile.Damage{FirstIndex: first, Lost: int64(end.Index - first), Reason: "the segment is missing"}
-	if d.CursorLost {
+	if s.CursorLost {
 		last.Lost = -1
-		last.Reason = "the segment is missing; whether its records were confirmed is not known, because the cursor " +
+		last.Reason = "the segment is missing; its records may or may not have been confirmed, because the cursor " +
 			"is damaged or missing"
 	}
-	all := []segfile.Damage{d.gone(end.Segment, last)}
-	// Nothing names the segments before it any more. Delivery had got to the one at the cursor.
+	all := []segfile.Damage{s.missingReport(end.Segment, last)}
+	// No footer refers to the earlier segments any more, so the cursor is the only evidence.
 	if cursor.Segment > 0 && cursor.Segment < end.Segment && !has(cursor.Segment) {
-		all = append(all, d.gone(cursor.Segment, segfile.Damage{
+		all = append(all, s.missingReport(cursor.Segment, segfile.Damage{
 			FirstIndex: cursor.Index, Lost: -1,
-			Reason: fmt.Sprintf("the segments from here to number %d are missing; how many of their records waited "+
+			Reason: fmt.Sprintf("the segments from here to number %d are missing; the number of undelivered records "+
 				"is not known", end.Segment-1),
 		}))
 	}
 	return all
 }
 
-// gone completes the report of a segment of which only the number is known: what else was in its name went
-// with it.
-func (d *Folder) gone(number uint64, damage segfile.Damage) segfile.Damage {
-	damage.Segment, damage.Durable = d.path(fmt.Sprintf("seg_%08d", number)), true
+// missingReport completes the report for a missing segment. The name has only its number, because
+// its run is unknown.
+func (s *Scanner) missingReport(number uint64, damage segfile.Damage) segfile.Damage {
+	damage.Segment, damage.Durable = s.path(fmt.Sprintf("seg_%08d", number)), true
 	return damage
 }

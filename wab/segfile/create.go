@@ -8,26 +8,25 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// Plan says how to make a segment file.
+// Plan describes a segment file to create.
 type Plan struct {
-	Dir    string // of the shard
+	Dir    string // the shard's directory
 	Header segment.Header
-	// Spare is a file to use again, of Filled bytes. Empty: make a new one.
+	// Spare names a file to reuse, and Filled is its size. If it is empty, a new file is created.
 	Spare  string
 	Filled int64
 	Size   int64
-	// Awaited reports whether somebody waits for the segment. Then it becomes as long as it is by
-	// then, but not shorter than Least.
+	// Awaited reports whether a producer is waiting for the segment. If so, zero-filling stops
+	// early, as soon as the file has reached MinSize.
 	Awaited func() bool
-	Least   int64
+	MinSize int64
 }
 
-// zeroChunk is how much zero fill is written between two looks at whether somebody waits.
+// zeroChunk is the number of zero bytes written between calls to Awaited.
 const zeroChunk = 1 << 20
 
-// Create makes a segment file that takes groups, and returns its name and size, too. Its header and its
-// name are on stable storage then. After an error no file is left, the spare one neither: the space is
-// wanted.
+// Create creates an empty segment whose header and directory entry are durable. On error it removes
+// the file, even a spare, to free the space.
 func Create(fsys vfs.FS, p Plan) (file vfs.File, name string, size int64, err error) {
 	stem := path.Join(p.Dir, Name{Number: p.Header.Number, Run: p.Header.Run}.Stem())
 	if name = p.Spare; name != "" {
@@ -52,12 +51,12 @@ func Create(fsys vfs.FS, p Plan) (file vfs.File, name string, size int64, err er
 	if file != nil {
 		err = errors.Join(err, file.Close())
 	}
-	// what cannot be removed now is removed at the next start
+	// If the removal fails, the next start cleans up.
 	return nil, "", 0, errors.Join(err, vfs.RemoveAny(fsys, name))
 }
 
-// fill reserves the file's space, writes zeros behind what is filled, writes the header and syncs. An
-// fdatasync into space that holds zeros already has no metadata to write. It returns the size.
+// fill preallocates and zero-fills the file, writes the header, syncs, and returns the size.
+// Zero-filling saves each later fdatasync a metadata update.
 func (p Plan) fill(file vfs.File) (int64, error) {
 	filled, size := p.Filled, max(p.Size, p.Filled)
 	if filled < size {
@@ -67,7 +66,7 @@ func (p Plan) fill(file vfs.File) (int64, error) {
 	}
 	var zeros []byte
 	for filled < size {
-		if filled >= p.Least && p.Awaited() {
+		if filled >= p.MinSize && p.Awaited() {
 			if err := file.Truncate(filled); err != nil {
 				return 0, err
 			}
@@ -82,7 +81,7 @@ func (p Plan) fill(file vfs.File) (int64, error) {
 			return 0, err
 		}
 		if filled += n; filled < size {
-			// Bit by bit: all at once would keep the disk from the syncs that producers wait for.
+			// Sync each chunk: one large flush would delay the syncs that producers wait for.
 			if err := file.SyncData(); err != nil {
 				return 0, err
 			}

@@ -9,28 +9,27 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// Extent is what a segment file holds, as far as its bytes tell.
+// Extent summarizes the contents of a segment file.
 type Extent struct {
 	Header segment.Header
-	// Unusable: neither the header nor a group verifies, so nothing can be read.
+	// Unusable means that neither the header nor any group verifies.
 	Unusable bool
-	// Complete: it has a footer at its end. Otherwise the records were walked through, and the rest
-	// says what is behind them.
+	// Complete means that the segment has a footer. Otherwise the fields below come from a scan,
+	// and Tail describes the bytes after the last record.
 	Complete bool
 	Footer   segment.Footer
 
-	End     int64  // behind the last group
+	End     int64  // end of the last group
 	Records uint64 // index of the last record
 	First   int64  // append times, Unix nanoseconds
 	Last    int64
 	Tail    segment.Item
-	Torn    []segment.Item // bytes that do not verify, and that no later group proves were synced
+	Torn    []segment.Item // invalid ranges not known to have been synced
 }
 
-// Measure finds out what a segment holds. file has size bytes and should be the segment that name
-// and shard say; a CorruptError says that it is another one. It reads a segment with a footer at
-// its ends alone, and any other one completely, one window at a time. partial: what cannot be read
-// counts as zeros.
+// Measure returns the extent of a segment file of the given size. If the header does not match name
+// and shard, it returns a CorruptError. A sealed segment with a valid header and footer is not read
+// further; any other is scanned. If partial is set, unreadable bytes are treated as zeros.
 func Measure(file vfs.File, name Name, shard int, size int64, partial bool, codec *segment.Codec) (Extent, error) {
 	head := make([]byte, segment.HeaderBytes)
 	n, err := ReadFull(file, head, 0, partial)
@@ -56,8 +55,8 @@ func Measure(file vfs.File, name Name, shard int, size int64, partial bool, code
 	case h.Number != name.Number || h.Run != name.Run || h.Shard != uint32(shard):
 		return x, &CorruptError{
 			Segment: name.Address(shard),
-			Reason: fmt.Sprintf("the header is of segment %d of shard %d: the file was moved or renamed; "+
-				"move it out of the data folder or give it back its name", h.Number, h.Shard),
+			Reason: fmt.Sprintf("the header belongs to segment %d of shard %d: the file was moved or renamed; "+
+				"move it out of the data directory or restore its name", h.Number, h.Shard),
 		}
 	}
 	x.First, x.Last = x.Header.Created, x.Header.Created
@@ -79,7 +78,7 @@ func (x *Extent) complete(foot segment.Footer) {
 	x.End, x.Records, x.First, x.Last = foot.End, foot.Records, foot.First, foot.Last
 }
 
-// walk finds the end of the records. Memory: one window.
+// walk scans for the end of the records, one window at a time.
 func (x *Extent) walk(file vfs.File, size int64, partial bool, codec *segment.Codec) error {
 	w := Window{
 		File: file, Scanner: segment.NewScanner(x.Header.Nonce, segment.HeaderBytes, 1, size),
@@ -98,7 +97,9 @@ func (x *Extent) walk(file vfs.File, size int64, partial bool, codec *segment.Co
 			if !seen && it.Time != 0 {
 				x.First, seen = it.Time, true
 			}
-			x.Last = max(x.Last, it.Time)
+			if x.Last = max(x.Last, it.Time); it.Time == 0 {
+				x.Last = 0 // unknown, unless an intact group follows
+			}
 			x.End, x.Records = w.Scanner.Offset(), it.Index
 		case segment.Damage:
 			x.Torn = append(x.Torn, it)
@@ -114,10 +115,10 @@ func (x *Extent) walk(file vfs.File, size int64, partial bool, codec *segment.Co
 	}
 }
 
-// groupEnd is the end of the group that ends with the record at off.
+// groupEnd adds a group's padding to off, the end of its last record.
 func groupEnd(off int64) int64 { return (off + 7) / 8 * 8 }
 
-// findNonce looks through a file whose header is lost. It returns 0 where there is no nonce.
+// findNonce searches a file that lost its header for the nonce. It returns 0 if there is none.
 func findNonce(file vfs.File, name Name, size int64, partial bool) (uint64, error) {
 	b := make([]byte, WindowBytes)
 	for off := int64(segment.HeaderBytes); off < size; off += WindowBytes - segment.SectorBytes {
@@ -132,7 +133,7 @@ func findNonce(file vfs.File, name Name, size int64, partial bool) (uint64, erro
 	return 0, nil
 }
 
-// UsedLength is how far the non-zero bytes of a range go.
+// UsedLength returns the length of the range [off, off+n) without its trailing zeros.
 func UsedLength(file vfs.File, off, n int64, partial bool) (used int64, err error) {
 	b := make([]byte, min(n, WindowBytes))
 	for at := int64(0); at < n; at += int64(len(b)) {

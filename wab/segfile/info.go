@@ -1,6 +1,7 @@
 package segfile
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,21 +13,19 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// Info is what can be said of a segment file from its header and its footer.
+// Info describes a segment file, based on its header and footer.
 type Info struct {
-	Name    string // path in the data folder
-	Address string // the segment in coordinates
+	Name    string // path within the data directory
+	Address string // as in record.Coordinate
 	Shard   int
 	Number  uint64
 	Sealed  bool
 	Bytes   int64
-	// Records is the index of the last record; of a segment without a footer it is known after a
-	// Walk only.
+	// Records is the index of the last record. If there is no footer, only Walk sets it.
 	Records uint64
-	First   time.Time // append times, of a segment with a footer
+	First   time.Time // append times; zero without a footer
 	Last    time.Time
-	// Problem says why header or footer do not tell all; empty for a sealed segment that looks
-	// whole.
+	// Problem describes what is wrong with the header or footer, if anything.
 	Problem string
 
 	// Codec unpacks the groups for Walk. It may be nil.
@@ -35,12 +34,12 @@ type Info struct {
 	header segment.Header
 }
 
-// List lists the segment files of all shards in order. It takes no lock and changes nothing, so it
-// may be used while another process has the log open; a segment that goes meanwhile is left out.
+// List returns the segment files of all shards in order. It is safe while another process has the
+// log open. Segments that disappear during the call are omitted.
 func List(fsys vfs.FS) ([]Info, error) {
 	shards, err := fsys.ReadDir(".")
 	if err != nil {
-		return nil, fmt.Errorf("wab: list the data folder: %w", err)
+		return nil, fmt.Errorf("wab: list the data directory: %w", err)
 	}
 	var all []Info
 	for _, dir := range shards {
@@ -73,20 +72,19 @@ func List(fsys vfs.FS) ([]Info, error) {
 	return all, nil
 }
 
-// Open completes info, which has at least the name, the address, the state and the size of a
-// segment file, with what its ends say.
+// Open completes info from the file's header and footer. Name, Address, Sealed and Bytes must be
+// set.
 func Open(fsys vfs.FS, info Info) (Info, error) {
 	f, err := fsys.OpenRead(info.Name)
 	if err != nil {
 		return info, fmt.Errorf("wab: open %s: %w", info.Name, err)
 	}
-	defer f.Close() // only read
+	defer f.Close() // read only
 	return info, info.read(f)
 }
 
-// read fills in what header and footer say.
 func (i *Info) read(f vfs.File) error {
-	head := make([]byte, segment.HeaderBytes+segment.GroupHeaderBytes)
+	head := make([]byte, segment.HeaderBytes)
 	n, err := ReadFull(f, head, 0, false)
 	if err != nil {
 		return fmt.Errorf("wab: read %s: %w", i.Name, err)
@@ -95,18 +93,19 @@ func (i *Info) read(f vfs.File) error {
 	if _, err := ReadFull(f, end, i.Bytes-int64(len(end)), false); err != nil {
 		return fmt.Errorf("wab: read %s: %w", i.Name, err)
 	}
-	h, damaged, err := segment.ParseHeader(head[:min(n, segment.HeaderBytes)])
+	h, damaged, err := segment.ParseHeader(head[:n])
 	switch {
 	case errors.Is(err, segment.ErrHeader):
-		i.Problem = "no copy of the header verifies"
-		if nonce, ok := segment.FindNonce(head[min(n, segment.HeaderBytes):n], end, i.Bytes); ok {
-			h = segment.Header{Nonce: nonce}
+		i.Problem = "both copies of the header are corrupt"
+		name, _ := ParseName(path.Base(i.Address)) // an invalid name matches no nonce
+		if h.Nonce, err = findNonce(f, name, i.Bytes, true); err != nil {
+			return fmt.Errorf("wab: read %s: %w", i.Name, err)
 		}
 	case err != nil:
 		i.Problem = err.Error()
 		return nil
 	case damaged:
-		i.Problem = "one copy of the header does not verify"
+		i.Problem = "one copy of the header is corrupt"
 	}
 	i.header = h
 	foot, ok := segment.ParseFooter(end, h.Nonce, i.Bytes-int64(len(end)))
@@ -119,23 +118,22 @@ func (i *Info) read(f vfs.File) error {
 	return nil
 }
 
-// Walk reads a segment from its beginning to its end. found is called with each record and, in its
-// place, with each piece of damage; the record's payload is valid during the call only. An error of
-// found ends the walk and is returned. In a segment that is being written the end is where the last
-// whole group ends. Walk takes no lock and changes nothing.
+// Walk calls found for each record and each damaged range of a segment, in order. A payload is
+// valid only during the call. If found returns an error, Walk stops and returns it. In an active
+// segment Walk stops after the last complete group. It takes no lock and changes nothing.
 func Walk(fsys vfs.FS, info Info, found func(r *record.Record, d *Damage) error) (Info, error) {
 	if info.header.Nonce == 0 {
-		return info, &CorruptError{Segment: info.Name, Reason: "nothing in it can be read: " + info.Problem}
+		return info, &CorruptError{Segment: info.Name, Reason: "the segment cannot be read: " + info.Problem}
 	}
 	f, err := fsys.OpenRead(info.Name)
-	if errors.Is(err, fs.ErrNotExist) { // it was sealed meanwhile
+	if errors.Is(err, fs.ErrNotExist) { // sealed since it was listed
 		f, err = fsys.OpenRead(info.Address)
 	}
 	if err != nil {
 		return info, fmt.Errorf("wab: open %s: %w", info.Name, err)
 	}
-	defer f.Close()                        // only read
-	if size, err := f.Size(); err == nil { // it was cut to its length meanwhile
+	defer f.Close()                        // read only
+	if size, err := f.Size(); err == nil { // sealing may have truncated it
 		info.Bytes = min(info.Bytes, size)
 	}
 	w := Window{
@@ -157,6 +155,9 @@ func Walk(fsys vfs.FS, info Info, found func(r *record.Record, d *Damage) error)
 					ID: record.ComputeID(info.Address, it.Index, it.Payload),
 				},
 				Source: it.Source, Payload: it.Payload, Appended: time.Unix(0, it.Time),
+			}
+			if it.Time == 0 { // see State.Last
+				r.Appended = cmp.Or(info.Last, time.Now())
 			}
 			err = found(&r, nil)
 		case segment.Damage:

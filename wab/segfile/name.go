@@ -1,6 +1,6 @@
-// Package segfile is about the segment files of a log: their names, their ends, what is in them, and how one
-// is made. What reads takes no lock and changes nothing, so it can be used while another process has the log
-// open. The format itself is package segment's.
+// Package segfile names, creates and reads segment files. Its read functions take no file lock and
+// change nothing, so they can be used while another process has the log open. Package segment
+// defines the format.
 package segfile
 
 import (
@@ -13,7 +13,7 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// The endings of a segment's name. They say what state it is in.
+// File name suffixes, which indicate a segment's state.
 const (
 	ActiveSuffix = ".wab"
 	SealedSuffix = ".wab.sealed"
@@ -21,13 +21,13 @@ const (
 	TempSuffix   = ".tmp"   // it never held an acked record
 )
 
-// MaxShards bounds the number in the name of a shard's folder.
+// MaxShards is the maximum number of shard directories.
 const MaxShards = 64
 
-// ShardDir is the name of the folder of shard n.
+// ShardDir returns the directory name of shard n.
 func ShardDir(n int) string { return fmt.Sprintf("shard_%02d", n) }
 
-// ParseShardDir returns the number of the shard whose folder has this name.
+// ParseShardDir is the inverse of ShardDir.
 func ParseShardDir(name string) (int, bool) {
 	digits, ok := strings.CutPrefix(name, "shard_")
 	if !ok {
@@ -37,21 +37,21 @@ func ParseShardDir(name string) (int, bool) {
 	return n, err == nil && n >= 0 && n < MaxShards && ShardDir(n) == name
 }
 
-// Name is the name of a segment file in its folder.
+// Name is a parsed segment file name.
 type Name struct {
-	Number uint64 // in its shard, from 1
-	Run    uint64 // of the opening of the log that made it
-	Suffix string // see the constants; anything else is not weir's
+	Number uint64 // 1-based, within the shard
+	Run    uint64 // the run that created the segment
+	Suffix string // one of the suffix constants, unless the file is foreign
 }
 
-// Stem is the part of the name that the state does not change.
+// Stem returns the name without its suffix.
 func (n Name) Stem() string { return fmt.Sprintf("seg_%08d-%016x", n.Number, n.Run) }
 
-// Address is the segment in coordinates, whatever its state is.
+// Address returns the segment's name in record coordinates, which is the same in every state.
 func (n Name) Address(shard int) string { return ShardDir(shard) + "/" + n.Stem() + SealedSuffix }
 
-// ParseName reads any name that begins as a segment's does, whatever follows: each of them keeps
-// its number from being used again.
+// ParseName parses a segment file name. It accepts any suffix, because any such file must prevent
+// its number from being reused.
 func ParseName(name string) (Name, bool) {
 	rest, ok := strings.CutPrefix(name, "seg_")
 	if !ok {
@@ -73,10 +73,10 @@ func ParseName(name string) (Name, bool) {
 	return n, name == n.Stem()+n.Suffix
 }
 
-// ErrRemoved: somebody removed a file that is open, so what is in it would vanish with the process.
+// ErrRemoved means that an open file was deleted, so its contents will be lost when it is closed.
 var ErrRemoved = errors.New("wab: the file was removed")
 
-// HasName returns ErrRemoved if the file has no name any more, and an error if that is not known.
+// HasName returns ErrRemoved if the file has been unlinked, or another error if the check fails.
 func HasName(file vfs.File) error {
 	n, err := file.Links()
 	if err == nil && n == 0 {
@@ -85,8 +85,8 @@ func HasName(file vfs.File) error {
 	return err
 }
 
-// Rename gives the file of the segment with this header another name. A failed Rename may still have
-// taken effect: if the new name is the segment's already, the old one goes.
+// Rename renames the segment with the given header. A failed rename may still have taken effect: if
+// the new name already refers to this segment, Rename removes the old name and succeeds.
 func Rename(fsys vfs.FS, from, to string, header segment.Header) error {
 	err := fsys.Rename(from, to)
 	if err == nil {

@@ -1,6 +1,7 @@
 package segfile
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,77 +26,81 @@ func (p Position) Before(q Position) bool {
 	return p.Segment < q.Segment || p.Segment == q.Segment && p.Index < q.Index
 }
 
-// Shard is where a Reader reads.
+// Shard provides the segments that a Reader reads.
 type Shard interface {
 	// From returns the first segment at or after pos, or nil.
 	From(pos Position) Segment
-	// Await returns nil when a record at or after pos is committed.
+	// Await blocks until a record at or after pos is committed.
 	Await(ctx context.Context, pos Position) error
 }
 
-// Segment is one segment of a shard. Two of them are equal if they are the same one.
+// Segment is one segment of a shard. Values that refer to the same segment must compare equal.
 type Segment interface {
 	State() State
 	// Open opens the file. The error is fs.ErrNotExist if it is gone.
 	Open() (vfs.File, error)
 	// Recent fills b with the bytes at off if they are in memory.
 	Recent(b []byte, off int64) bool
-	// ReadFailed says that a read failed, and returns whether to go on without what cannot be read.
+	// ReadFailed records a read error, and reports whether to skip the unreadable parts.
 	ReadFailed(err error) (partial bool)
-	// ReadWorks says that a read worked after one that failed.
-	ReadWorks()
-	// Report says what is missing. file is nil if it could not be opened.
+	// ReadRecovered records that a read succeeded after a failure.
+	ReadRecovered()
+	// Report records damage. file is nil if it could not be opened.
 	Report(file vfs.File, d Damage)
 }
 
-// State is a segment at one instant.
+// State is a snapshot of a segment.
 type State struct {
+	// Last is the latest append time. It stands in for a time lost with a damaged group header,
+	// because an earlier guess could expire the record.
+	Last int64
+
 	Number  uint64
 	Address string
-	Size    int64 // of the file
-	// End is how far it may be read: up to the first record that still waits for its sync. Index is
-	// that of the last record before it. Final: both will not change any more.
+	Size    int64 // file size
+	// End is the read limit, which is before the first record awaiting its sync. Index is the last
+	// record before End. Final means that neither will change.
 	End    int64
 	Index  uint64
 	Final  bool
-	Synced int64 // what is before this offset was on stable storage
+	Synced int64 // offset up to which the file is known to be synced
 
 	Clocks Clocks
 	Nonce  uint64
 	Codec  *segment.Codec
-	Unread bool // what it holds is not known yet
-	// Unusable: neither its header nor a group verifies.
+	Unread bool // recovery could not read it yet
+	// Unusable means that neither the header nor any group verifies.
 	Unusable bool
-	Partial  bool // go on without what cannot be read
+	Partial  bool // skip the unreadable parts
 	Failing  bool // the last read failed
 }
 
-// Reader reads the committed records of a shard in order, from sealed segments into the one that is being
-// written, and past what is damaged. It is for one goroutine.
+// Reader reads a shard's committed records in order, from both sealed and active segments, and
+// skips damage. It is not safe for concurrent use.
 type Reader struct {
-	shard   Shard
-	pos     Position
-	seg     Segment // nil while none is open
-	state   State   // of seg, as far as is known
-	w       Window
-	pending segment.Item // a record that is read but not returned yet; Kind End: none
-	failing bool         // the last read failed
-	passed  Segment      // nothing of it can be read, and that was reported
-	hasher  record.IDHasher
-	only    record.Sources
-	others  uint64 // records that were passed over because of only
+	shard    Shard
+	pos      Position
+	seg      Segment // nil while none is open
+	state    State   // last snapshot of seg
+	w        Window
+	pending  segment.Item // record read but not yet returned; Kind is End if there is none
+	failing  bool         // the last read failed
+	reported Segment      // the last segment reported as completely unreadable
+	hasher   record.IDHasher
+	only     record.Sources
+	others   uint64 // number of records filtered out by only
 }
 
 // NewReader returns a reader whose first record is the first one at or after from.
 func NewReader(s Shard, from Position) *Reader { return &Reader{shard: s, pos: from} }
 
-// Only makes the reader pass over the records of other sources. It is called before Next.
+// Only makes the reader skip records from other sources. Call it before Next.
 func (r *Reader) Only(sources record.Sources) { r.only = sources }
 
-// Others returns how many records of other sources were passed over.
+// Others returns the number of records skipped because of Only.
 func (r *Reader) Others() uint64 { return r.others }
 
-// Position returns the position behind the last record that Next returned, past damage too.
+// Position returns the position after the last record that Next returned or skipped.
 func (r *Reader) Position() Position { return r.pos }
 
 // Close releases the open file. The reader must not be used afterwards.
@@ -108,18 +113,21 @@ func (r *Reader) Close() error {
 	return err
 }
 
-// Next appends to dst the records that are committed now: at most maxRecords, of at most maxBytes
-// payload bytes in all (but at least one record, whatever its size), and none at or past end unless
-// end is the zero Position. It does not wait; no records and a nil error mean that the reader is at
-// the committed end or at end, or that it has passed over many records of other sources. The
-// payloads are the caller's to keep. Damage is passed over, counted and kept in quarantine. An error means that a read failed, which is not damage: call Next
-// again after a pause. After Options.ReadTimeout it goes on without what cannot be read.
+// Next appends committed records to dst, up to maxRecords records and maxBytes of payload. The
+// first record may exceed maxBytes. If end is not zero, Next stops before it. The caller owns the
+// payloads.
+//
+// Next does not wait for new records. It returns no records and a nil error if the reader has
+// caught up, has reached end, or has skipped many records from other sources.
+//
+// Damage is skipped, counted and quarantined. An error means that a read failed, which is not
+// damage: retry after a pause. After wab.Options.ReadTimeout, Next skips the unreadable parts.
 func (r *Reader) Next(dst []record.Record, maxRecords, maxBytes int, end Position) ([]record.Record, error) {
 	first := len(dst)
 	bytes := 0
 	others := r.others
 	for len(dst)-first < maxRecords {
-		if end == (Position{}) && r.others-others >= mostOthers {
+		if end == (Position{}) && r.others-others >= maxFiltered {
 			return dst, nil // so that the caller can confirm them
 		}
 		it, err := r.peek(end)
@@ -131,7 +139,7 @@ func (r *Reader) Next(dst []record.Record, maxRecords, maxBytes int, end Positio
 				return dst, nil
 			}
 			dst = r.add(dst, it.Source, it.Index, slices.Clip(slices.Clone(it.Payload)),
-				r.state.Clocks.AppendTime(it.Index, it.Time))
+				r.state.Clocks.AppendTime(it.Index, cmp.Or(it.Time, r.state.Last)))
 		} else {
 			r.pos.Index = it.Index + 1
 			r.others++
@@ -148,9 +156,9 @@ func (r *Reader) Next(dst []record.Record, maxRecords, maxBytes int, end Positio
 	return dst, nil
 }
 
-// run appends records that follow in their group, as many as are in memory, verify and have room;
-// all others are for peek. It returns their payload bytes, too. What it saves is that each record
-// is an item of its own.
+// run is the fast path of Next, which avoids one Item per record. It appends the current group's
+// valid, buffered records up to the limits, and returns their payload size. Everything else is left
+// to peek.
 func (r *Reader) run(dst []record.Record, maxRecords, maxBytes int, end Position) ([]record.Record, int) {
 	if end != (Position{}) {
 		if !r.pos.Before(end) {
@@ -162,14 +170,14 @@ func (r *Reader) run(dst []record.Record, maxRecords, maxBytes int, end Position
 	}
 	n, run := r.w.Run(maxRecords, min(maxBytes, SlabBytes))
 	if r.only == 0 {
-		run = append([]byte(nil), run...) // one allocation, which is not cleared before
+		run = append([]byte(nil), run...) // one allocation, without zeroing
 	}
 	at, size := r.state.Clocks.AppendTime(r.pos.Index, r.w.Scanner.Time()), 0
 	for range n {
 		var payload []byte
 		from := segment.SourceOf(run)
 		payload, run = segment.NextPayload(run)
-		if r.only != 0 { // few may be left, and must not keep the others in memory
+		if r.only != 0 { // copy individually, so that a few matches do not pin a whole slab
 			if !r.only.Has(from) {
 				r.pos.Index++
 				r.others++
@@ -183,25 +191,27 @@ func (r *Reader) run(dst []record.Record, maxRecords, maxBytes int, end Position
 	return dst, size
 }
 
-// add appends one record, of which payload is the caller's to keep.
+// add appends one record to dst, without copying payload.
 func (r *Reader) add(dst []record.Record, from record.Source, index uint64, payload []byte, at time.Time,
 ) []record.Record {
 	r.pos.Index = index + 1
 	return append(dst, record.Record{
-		Source:     from,
-		Coordinate: record.Coordinate{Segment: r.state.Address, Index: index, ID: r.hasher.ID(r.state.Address, index, payload)},
-		Payload:    payload,
-		Appended:   at,
+		Source: from,
+		Coordinate: record.Coordinate{
+			Segment: r.state.Address, Index: index, ID: r.hasher.ID(r.state.Address, index, payload),
+		},
+		Payload:  payload,
+		Appended: at,
 	})
 }
 
-// mostOthers is how many records of other sources Next passes over, at most, before it returns.
-const mostOthers = 1 << 16
+// maxFiltered is the number of records from other sources after which Next returns early.
+const maxFiltered = 1 << 16
 
-// SlabBytes is how many payload bytes share one allocation, at most.
+// SlabBytes is the maximum number of payload bytes that share one allocation.
 const SlabBytes = 64 << 10
 
-// peek returns the next record without taking it, or an item of kind End where there is none.
+// peek returns the next record without consuming it, or an End item if there is none.
 func (r *Reader) peek(end Position) (segment.Item, error) {
 	for {
 		if end != (Position{}) && !r.pos.Before(end) {
@@ -225,15 +235,15 @@ func (r *Reader) peek(end Position) (segment.Item, error) {
 	}
 }
 
-// step scans one item of the open segment, or leaves it. It reports false at the committed end.
+// step scans one item or moves to the next segment. It returns false once the reader has caught up.
 func (r *Reader) step() (bool, error) {
-	if r.w.Scanner.Offset() >= r.state.End { // what may be read only grows
+	if r.w.Scanner.Offset() >= r.state.End { // the limit may have grown
 		r.state = r.seg.State()
 		r.w.Scanner.SetLimit(r.state.End)
 		switch {
 		case r.w.Scanner.Offset() < r.state.End:
 		case r.state.Final:
-			return r.leave()
+			return r.nextSegment()
 		default:
 			return false, nil
 		}
@@ -243,7 +253,7 @@ func (r *Reader) step() (bool, error) {
 		return false, err
 	}
 	if r.failing {
-		r.seg.ReadWorks()
+		r.seg.ReadRecovered()
 		r.failing = false
 	}
 	switch it.Kind {
@@ -253,18 +263,18 @@ func (r *Reader) step() (bool, error) {
 			r.pos.Index = it.Index
 		}
 	case segment.Damage:
-		r.pass(it, it.Index+it.Lost)
+		r.skipDamage(it, it.Index+it.Lost)
 	case segment.Tail:
-		r.pass(it, r.state.Index+1)
+		r.skipDamage(it, r.state.Index+1)
 		r.w.Scanner.Skip(r.state.End, r.state.Index+1)
 	}
 	return true, nil
 }
 
-// pass goes past damage.
-func (r *Reader) pass(it segment.Item, next uint64) {
+// skipDamage reports damage and advances to index next.
+func (r *Reader) skipDamage(it segment.Item, next uint64) {
 	if next < r.pos.Index || next == r.pos.Index && it.Lost > 0 {
-		return // before the place where this reader began: seen by an earlier one
+		return // before this reader's start, so an earlier reader reported it
 	}
 	d := Describe(r.state.Address, it, int64(next-it.Index), r.w.Unreadable(it))
 	d.Durable = d.Durable || it.Off < r.state.Synced
@@ -272,9 +282,8 @@ func (r *Reader) pass(it segment.Item, next uint64) {
 	r.pos.Index = max(r.pos.Index, next)
 }
 
-// leave goes from a segment that is read to its end into the next one. It reports false where there
-// is none yet.
-func (r *Reader) leave() (bool, error) {
+// nextSegment moves on from a fully read segment. It returns false if there is no next one yet.
+func (r *Reader) nextSegment() (bool, error) {
 	if index := r.state.Index; r.pos.Index <= index {
 		r.seg.Report(r.w.File, Damage{
 			Segment: r.state.Address, Offset: r.w.Scanner.Offset(), FirstIndex: r.pos.Index,
@@ -293,7 +302,7 @@ func (r *Reader) leave() (bool, error) {
 	return true, nil
 }
 
-// open opens the segment at the reader's position. It reports false where there is none.
+// open opens the segment at the reader's position. It returns false if none is available.
 func (r *Reader) open() (bool, error) {
 	for {
 		seg := r.shard.From(r.pos)
@@ -323,31 +332,31 @@ func (r *Reader) open() (bool, error) {
 			r.w = r.w.Reuse(Window{File: file, Scanner: scanner, Partial: st.Partial, Recent: seg.Recent})
 			return true, nil
 		}
-		if !r.unreadable(seg, st, file) {
+		if !r.skipSegment(seg, st, file) {
 			return false, nil
 		}
 	}
 }
 
-// unreadable passes a segment of which nothing can be read. It reports false where there is none
-// behind it yet.
-func (r *Reader) unreadable(seg Segment, st State, file vfs.File) bool {
+// skipSegment reports and skips a completely unreadable segment. It returns false if there is no
+// next one yet.
+func (r *Reader) skipSegment(seg Segment, st State, file vfs.File) bool {
 	d := Damage{
 		Segment: st.Address, FirstIndex: r.pos.Index, Lost: int64(st.Index+1) - int64(r.pos.Index),
 		Reason: "the file is missing", Durable: true,
 	}
 	switch {
 	case st.Unusable:
-		d.Length, d.Reason = st.Size, "neither the header nor a group verifies"
+		d.Length, d.Reason = st.Size, "the header and all groups are corrupt"
 		if st.Index == 0 {
 			d.Lost = -1
 		}
 	case st.Partial:
 		d.Reason = "the file cannot be opened"
 	}
-	if r.passed != seg {
+	if r.reported != seg {
 		seg.Report(file, d)
-		r.passed = seg
+		r.reported = seg
 	}
 	if file != nil {
 		file.Close() // read only
@@ -361,7 +370,7 @@ func (r *Reader) unreadable(seg Segment, st State, file vfs.File) bool {
 	return true
 }
 
-// failed says that a read of the open segment failed.
+// failed records a read error in the open segment.
 func (r *Reader) failed(err error) error {
 	err = fmt.Errorf("wab: read %s: %w", r.state.Address, err)
 	r.failing = true
@@ -369,40 +378,37 @@ func (r *Reader) failed(err error) error {
 	return err
 }
 
-// Wait returns nil when a record is committed that Next has not returned yet, or the error of ctx,
-// or wab.ErrClosed.
+// Wait blocks until Next has a committed record to return. It fails with ctx's error or
+// wab.ErrClosed.
 func (r *Reader) Wait(ctx context.Context) error { return r.shard.Await(ctx, r.pos) }
 
-// The time that is stored with a group is that of the wall clock, which may be set at any moment.
-// So that ages stay right, a segment remembers how the wall clock and the monotonic one stood to
-// each other when its records were appended.
-
-// Clocks are the readings for the records of one segment, in order.
+// Clocks maps a segment's stored wall-clock times to the monotonic clock, so that record ages stay
+// correct when the wall clock is changed. The readings are ordered by index.
 type Clocks []clockReading
 
 // clockReading is one reading of both clocks.
 type clockReading struct {
-	index uint64 // of the first record for which it holds
+	index uint64 // first record that the reading applies to
 	at    time.Time
 }
 
-// clockSlack is by how much the clocks may drift apart before there is another reading.
-const clockSlack = time.Second
+// maxClockDrift is how far the clocks may diverge before a new reading is taken.
+const maxClockDrift = time.Second
 
-// Read returns c with a reading for the records from index on, if the wall clock was set since the last
-// one. It never changes what is in c.
+// Read appends a reading for the records starting at index, if c is empty or the wall clock has
+// changed since the last one. It does not modify existing elements.
 func (c Clocks) Read(now time.Time, index uint64) Clocks {
 	if n := len(c); n > 0 {
 		last := c[n-1].at
-		if set := now.Round(0).Sub(last.Round(0)) - now.Sub(last); set.Abs() < clockSlack {
+		if set := now.Round(0).Sub(last.Round(0)) - now.Sub(last); set.Abs() < maxClockDrift {
 			return c
 		}
 	}
 	return append(c, clockReading{index, now})
 }
 
-// AppendTime returns the time of the append of a record, given the stored one. It has a monotonic
-// reading if there is a reading for the record; there is none for those of an earlier run.
+// AppendTime converts a record's stored append time. The result includes a monotonic reading unless
+// the record is from an earlier run.
 func (c Clocks) AppendTime(index uint64, stored int64) time.Time {
 	for i := len(c) - 1; i >= 0; i-- {
 		if r := c[i]; r.index <= index {

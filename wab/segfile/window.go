@@ -10,17 +10,16 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// WindowBytes is how much of a segment a reader has in memory. A record that is larger makes the
-// window larger for as long as it is read.
+// WindowBytes is the size of a reader's buffer. It grows temporarily for larger records.
 const WindowBytes = 256 << 10
 
-// Window feeds a scanner from a file. Its exported fields are set before the first call.
+// Window feeds a scanner from a file. Set its exported fields before first use.
 type Window struct {
 	File    vfs.File
 	Scanner *segment.Scanner
-	// Partial: go on where reads fail, as if there were zeros. Unreadable tells where they did.
+	// Partial treats unreadable bytes as zeros. Unreadable identifies the affected items.
 	Partial bool
-	// Recent fills b with the bytes at off if they are in memory; nil where they never are.
+	// Recent, if not nil, fills b with the bytes at off if they are in memory.
 	Recent func(b []byte, off int64) bool
 
 	buf    []byte
@@ -28,13 +27,13 @@ type Window struct {
 	failed []badRange
 }
 
-// Reuse returns a window on another file that has the buffer of w.
+// Reuse returns next with w's buffer.
 func (w *Window) Reuse(next Window) Window {
 	next.buf = w.buf[:0]
 	return next
 }
 
-// Next returns the scanner's next item. Its payload is valid until the call after it.
+// Next returns the scanner's next item. Its payload is valid until the next call.
 func (w *Window) Next() (segment.Item, error) {
 	for {
 		have := w.from + int64(len(w.buf)) - w.Scanner.Offset()
@@ -43,7 +42,7 @@ func (w *Window) Next() (segment.Item, error) {
 		}
 		it, need := w.Scanner.Next(w.buf[int64(len(w.buf))-have:])
 		if it.Kind == segment.Locked {
-			// The bytes may be well, so this is no damage.
+			// The bytes may be intact, so this is a read error, not damage.
 			err := ReadFailed(errors.New(it.Reason))
 			if !w.Partial {
 				return segment.Item{}, err
@@ -61,8 +60,7 @@ func (w *Window) Next() (segment.Item, error) {
 	}
 }
 
-// Run returns the bytes of the records that the scanner's Run takes off what is in memory, and
-// their number. They are valid until the next call.
+// Run calls Scanner.Run on the buffered bytes. The result is valid until the next call.
 func (w *Window) Run(maxRecords, maxBytes int) (n int, run []byte) {
 	at := w.Scanner.Offset() - w.from
 	if at < 0 || at > int64(len(w.buf)) {
@@ -101,8 +99,8 @@ func (w *Window) read(b []byte, off int64) (int, error) {
 	if err == nil || !errors.Is(err, io.EOF) {
 		return n, ReadFailed(err)
 	}
-	// The file is shorter than its records. Only if its size says so, too, were they read and are
-	// gone.
+	// The read ended before the last record. Treat that as damage only if the file size confirms
+	// it.
 	size, err := w.File.Size()
 	if err != nil {
 		return n, ReadFailed(err)
@@ -114,8 +112,9 @@ func (w *Window) read(b []byte, off int64) (int, error) {
 	return len(b), nil
 }
 
-// Verify calls found with each piece of damage in a file, of which the last record has index last, and what is
-// before synced was on stable storage. An error of found ends it and is returned.
+// Verify calls found for each damaged range in a file. last is the index of the last record, and
+// synced is the offset up to which the file is known to be synced. If found returns an error,
+// Verify stops and returns it.
 func Verify(file vfs.File, scanner *segment.Scanner, address string, last uint64, synced int64,
 	found func(Damage) error,
 ) error {
@@ -143,11 +142,11 @@ func Verify(file vfs.File, scanner *segment.Scanner, address string, last uint64
 	}
 }
 
-// pageBytes is the grain at which a partial read finds out what can be read.
+// pageBytes is the granularity at which readPartly isolates read errors.
 const pageBytes = 4096
 
-// readPartly fills b with what can be read of file at off, and with zeros where reads fail or the
-// file has ended. It returns where they fail.
+// readPartly fills b from file at off, substituting zeros for bytes that are unreadable or past the
+// end. It returns the unreadable ranges.
 func readPartly(file vfs.File, b []byte, off int64) (failed []badRange) {
 	clear(b)
 	if _, err := file.ReadAt(b, off); err == nil {
@@ -167,8 +166,8 @@ func readPartly(file vfs.File, b []byte, off int64) (failed []badRange) {
 	return failed
 }
 
-// ReadFull fills b with the bytes of file at off, or up to its end. Of a partial segment it returns
-// zeros for what cannot be read.
+// ReadFull reads from file at off until b is full or the file ends. If partial is set, it
+// substitutes zeros for bytes that it cannot read.
 func ReadFull(file vfs.File, b []byte, off int64, partial bool) (int, error) {
 	if partial {
 		readPartly(file, b, off)
@@ -181,14 +180,13 @@ func ReadFull(file vfs.File, b []byte, off int64, partial bool) (int, error) {
 	return n, nil
 }
 
-// badRange is a part of a file where reads fail.
+// badRange is an unreadable range of a file.
 type badRange struct {
 	from, to int64
 	err      error
 }
 
-// Unreadable returns why the bytes of an item could not be read, or nil if they were. Items must be
-// given in order.
+// Unreadable returns the read error that affected an item, or nil. Pass items in file order.
 func (w *Window) Unreadable(it segment.Item) (err error) {
 	rest := w.failed[:0]
 	for _, f := range w.failed {
@@ -203,12 +201,12 @@ func (w *Window) Unreadable(it segment.Item) (err error) {
 	return err
 }
 
-// ReadError is a read that failed. It says nothing about what is on the disk.
+// ReadError wraps the error of a failed read. The data on disk may be intact.
 type ReadError struct{ error }
 
 func (e ReadError) Unwrap() error { return e.error }
 
-// ReadFailed marks err as that of a read, unless it says that the name is not there.
+// ReadFailed wraps err in a ReadError, unless it is nil or fs.ErrNotExist.
 func ReadFailed(err error) error {
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -216,27 +214,28 @@ func ReadFailed(err error) error {
 	return ReadError{err}
 }
 
-// IsReadError reports whether err is that of a failed read.
+// IsReadError reports whether err wraps a ReadError.
 func IsReadError(err error) bool {
 	_, ok := errors.AsType[ReadError](err)
 	return ok
 }
 
-// recentBytes is how many of the newest bytes that were written each shard keeps in memory for its readers.
+// recentBytes is the maximum size of each shard's cache of recent writes.
 const recentBytes = 4 << 20
 
-// Recent holds the newest bytes of one file as they were written, so a reader at the end of the log
-// needs no I/O. It is safe for use by several goroutines. It is a ring: the byte at offset o of the file
-// is at ring[o % len(ring)].
-// Between groups it holds zeros; the file may hold anything there that does not parse.
+// Recent caches the latest writes to one file, so that a reader that has caught up needs no I/O. It
+// is safe for concurrent use.
+//
+// The byte at file offset o is at ring[o % len(ring)]. Gaps between groups read as zeros, although
+// the file may contain stale bytes there.
 type Recent struct {
-	mu       sync.Mutex // held for a copy of a group or a window at most
+	mu       sync.Mutex // held only while copying one group or window
 	ring     []byte
-	file     any   // a pointer that tells files apart
-	from, to int64 // what of file is in the ring
+	file     any   // a pointer that identifies the file
+	from, to int64 // the cached range
 }
 
-// Add takes over a group that was written to f at start. limit bounds the ring.
+// Add caches a group that was written to f at start. limit caps the size of the ring.
 func (h *Recent) Add(f any, start int64, group []byte, limit int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -260,7 +259,7 @@ func (h *Recent) Add(f any, start int64, group []byte, limit int64) {
 	h.from = max(h.from, h.to-size)
 }
 
-// Read fills b with the bytes of f from off on, and reports whether it has all of them.
+// Read fills b with the bytes of f at off. It returns false unless all of them are cached.
 func (h *Recent) Read(f any, b []byte, off int64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -44,8 +44,8 @@ func FuzzParseFooter(f *testing.F) {
 	})
 }
 
-// FuzzScanner gives the scanner any bytes; scan holds it to its bounds. Every record that it finds
-// has the right size, and indexes rise.
+// FuzzScanner scans arbitrary bytes. The scanner must stay in bounds, and return only records with
+// a valid size and ascending indexes.
 func FuzzScanner(f *testing.F) {
 	f.Add(write(testNonce, true, smallGroups()...).bytes)
 	f.Add(write(testNonce, false, smallGroups()...).bytes)
@@ -74,8 +74,8 @@ func FuzzScanner(f *testing.F) {
 	})
 }
 
-// FuzzDamagedSegment damages a real segment in one stretch: no record is invented, and groups that
-// were not touched are read.
+// FuzzDamagedSegment overwrites one range of a valid segment. The scanner must not invent records,
+// and must read every untouched group.
 func FuzzDamagedSegment(f *testing.F) {
 	f.Add(uint16(1100), []byte{0, 0, 0, 0})
 	f.Add(uint16(1024), bytes.Repeat([]byte{0xff}, 600))
@@ -84,15 +84,15 @@ func FuzzDamagedSegment(f *testing.F) {
 		off := segment.HeaderBytes + int(at)%(len(w.bytes)-segment.HeaderBytes)
 		n := copy(w.bytes[off:], patch)
 		clean := write(testNonce, true, smallGroups()...)
-		for _, i := range clean.hold(t, scan(t, w.bytes, testNonce)) {
-			if from, to := clean.place(clean.group[i-1]); to <= int64(off) || from >= int64(off+n) {
-				t.Errorf("record %d of the group at %d..%d is missing; damaged were %d..%d", i, from, to, off, off+n)
+		for _, i := range clean.checkRecords(t, scan(t, w.bytes, testNonce)) {
+			if from, to := clean.groupBounds(clean.group[i-1]); to <= int64(off) || from >= int64(off+n) {
+				t.Errorf("record %d of the group at %d..%d is missing; damage at %d..%d", i, from, to, off, off+n)
 			}
 		}
 	})
 }
 
-// FuzzGroup writes any payloads and reads them back.
+// FuzzGroup round-trips arbitrary payloads.
 func FuzzGroup(f *testing.F) {
 	f.Add([]byte("abc\x00def"), uint64(1), uint64(9))
 	f.Fuzz(func(t *testing.T, b []byte, nonce, first uint64) {
@@ -114,7 +114,7 @@ func FuzzGroup(f *testing.F) {
 		size := g.Bytes()
 		out := g.Seal(segment.HeaderBytes, segment.HeaderBytes, 1)
 		if int64(len(out)) != size || size%8 != 0 {
-			t.Fatalf("%d bytes, announced were %d", len(out), size)
+			t.Fatalf("%d bytes, but Bytes returned %d", len(out), size)
 		}
 		sc := segment.NewScanner(nonce, segment.HeaderBytes, first, segment.HeaderBytes+size)
 		for i := range want {

@@ -12,17 +12,16 @@ const (
 	GroupHeaderBytes = 56
 	// FooterBytes is the size of a footer.
 	FooterBytes = 64
-	// MaxGroupBytes bounds a group with its header, for the writer and for each reader.
+	// MaxGroupBytes limits the size of a group, including its header, for writers and readers.
 	MaxGroupBytes = 64 << 20
 )
 
-// RecordBytes is the space that a payload of n bytes takes in a group.
+// RecordBytes returns the encoded size of a record with an n-byte payload.
 func RecordBytes(n int) int64 { return recordOverhead + int64(n) }
 
-// Group gathers the records of one group commit in their final form.
-// The zero value must be Reset before use.
+// Group encodes the records of one group commit. The zero value must be Reset before use.
 type Group struct {
-	// Codec packs the group when it is sealed; nil for none. It is set before the first record.
+	// Codec, if not nil, packs the group when it is sealed. Set it before adding records.
 	Codec *Codec
 
 	buf   []byte
@@ -32,8 +31,8 @@ type Group struct {
 	count int
 }
 
-// Reset empties g and ties it to the segment with nonce; its first record gets index first.
-// The buffer is kept.
+// Reset empties g and binds it to the segment with the given nonce, starting at index first. It
+// reuses the buffer.
 func (g *Group) Reset(nonce, first uint64) {
 	if cap(g.buf) < GroupHeaderBytes {
 		g.buf = make([]byte, GroupHeaderBytes, 4096)
@@ -42,12 +41,12 @@ func (g *Group) Reset(nonce, first uint64) {
 	g.nonce, g.seed, g.first, g.count = nonce, seedOf(nonce), first, 0
 }
 
-// Add copies payload, of 1 to record.MaxBytes bytes, into the group. The caller keeps
+// Add copies payload, which must be 1 to record.MaxBytes long, into the group. The caller must keep
 // Bytes within MaxGroupBytes.
 func (g *Group) Add(payload []byte) { g.AddFrom(0, payload) }
 
-// AddFrom is Add for a record from a source. One other than 0 needs a segment whose header is
-// Extended.
+// AddFrom is like Add, and tags the record with a source. A non-zero source requires
+// Header.Extended.
 func (g *Group) AddFrom(source record.Source, payload []byte) {
 	at := len(g.buf)
 	g.buf = binary.LittleEndian.AppendUint32(g.buf, uint32(len(payload))|uint32(source)<<sourceShift)
@@ -58,7 +57,7 @@ func (g *Group) AddFrom(source record.Source, payload []byte) {
 	g.count++
 }
 
-// Rebind ties the records that g holds to another segment and first index.
+// Rebind recomputes the record checksums for another segment and first index.
 func (g *Group) Rebind(nonce, first uint64) {
 	g.nonce, g.seed, g.first = nonce, seedOf(nonce), first
 	at, index := GroupHeaderBytes, first
@@ -71,27 +70,27 @@ func (g *Group) Rebind(nonce, first uint64) {
 	}
 }
 
-// Count is the number of records, First the index of the first one.
+// Count returns the number of records.
 func (g *Group) Count() int { return g.count }
 
-// First is the index of the first record.
+// First returns the index of the first record.
 func (g *Group) First() uint64 { return g.first }
 
-// Bytes is what Seal will return, in bytes, or more if it packs the group.
+// Bytes returns the length of Seal's result. With a codec it is an upper bound.
 func (g *Group) Bytes() int64 {
 	n := int64(len(g.buf))
 	if g.Codec.Packs() {
-		n += packedBytes
+		n += packedOverhead
 	}
 	return alignUp(n, align)
 }
 
-// BufferBytes is the memory that g keeps.
+// BufferBytes returns the capacity of g's buffer.
 func (g *Group) BufferBytes() int { return cap(g.buf) }
 
-// Seal completes the group for writing at offset off, a multiple of 8. Bytes
-// of the file below durable are on stable storage. now is Unix time in nanoseconds. The result is
-// valid until the next Reset.
+// Seal returns the encoded group, to be written at off, a multiple of 8. durable is the offset up
+// to which the file is synced, and now is Unix time in nanoseconds. The result is valid until the
+// next Reset.
 func (g *Group) Seal(off, durable, now int64) []byte {
 	body := len(g.buf) - GroupHeaderBytes
 	out := g.buf
@@ -114,8 +113,8 @@ func (g *Group) Seal(off, durable, now int64) []byte {
 	return out
 }
 
-// recordSum is the checksum of an encoded record (length, checksum, payload)
-// without its index mask: over the length and the payload.
+// recordSum returns the checksum of an encoded record's length field and payload, without the index
+// mask.
 func recordSum(rec []byte, seed uint32) uint32 {
 	return checksum(checksum(seed, rec[:4]), rec[recordOverhead:])
 }
@@ -131,14 +130,13 @@ type groupHeader struct {
 
 func (h groupHeader) last() uint64 { return h.first + h.count - 1 }
 
-// isGroup reports whether the header of a group, plain or packed, may begin b.
+// isGroup reports whether b starts with the magic of a plain or packed group.
 func isGroup(b []byte) bool {
 	magic := binary.LittleEndian.Uint32(b)
 	return magic == groupMagic || magic == packedMagic
 }
 
-// parseGroupHeader reads a group header that must stand at off, with everything
-// that it announces ending at or before limit.
+// parseGroupHeader parses the group header at file offset off. The group must end by limit.
 func parseGroupHeader(b []byte, nonce uint64, seed uint32, off, limit int64) (groupHeader, bool) {
 	if len(b) < GroupHeaderBytes || !isGroup(b) ||
 		binary.LittleEndian.Uint64(b[8:]) != nonce || binary.LittleEndian.Uint64(b[16:]) != uint64(off) ||
@@ -153,46 +151,46 @@ func parseGroupHeader(b []byte, nonce uint64, seed uint32, off, limit int64) (gr
 		count:   uint64(binary.LittleEndian.Uint32(b[52:])),
 		packed:  binary.LittleEndian.Uint32(b) == packedMagic,
 	}
-	least := int64(h.count) * (recordOverhead + 1)
+	minBody := int64(h.count) * (recordOverhead + 1)
 	if h.packed {
-		least = packedHeader + 1
+		minBody = packedHeader + 1
 	}
 	ok := h.first > 0 && h.first < 1<<62 && h.count > 0 && h.durable >= 0 && h.durable <= off &&
-		h.body >= least && h.body <= MaxGroupBytes-GroupHeaderBytes &&
+		h.body >= minBody && h.body <= MaxGroupBytes-GroupHeaderBytes &&
 		off+GroupHeaderBytes+h.body <= limit
 	return h, ok
 }
 
-// The first field of a record has its length, and above sourceShift its source.
+// A record's first field holds its length, and its source in the bits from sourceShift up.
 const sourceShift = 29
 
 func recordLength(b []byte) int { return int(binary.LittleEndian.Uint32(b) & (1<<sourceShift - 1)) }
 
-// SourceOf returns the source of the encoded record that b begins with.
+// SourceOf returns the source of the encoded record at the start of b.
 func SourceOf(b []byte) record.Source {
 	return record.Source(binary.LittleEndian.Uint32(b) >> sourceShift)
 }
 
-// parseRecordLength returns the length that the record at b announces, if it is possible
-// in room bytes.
-func parseRecordLength(b []byte, room int64) (int64, bool) {
+// parseRecordLength returns the payload length of the record at the start of b, and whether it is
+// valid and fits into the remaining bytes.
+func parseRecordLength(b []byte, remaining int64) (int64, bool) {
 	n := int64(recordLength(b))
-	return n, n >= 1 && n <= record.MaxBytes && recordOverhead+n <= room
+	return n, n >= 1 && n <= record.MaxBytes && recordOverhead+n <= remaining
 }
 
-// Footer closes a segment.
+// Footer marks a segment as complete.
 type Footer struct {
 	Records uint64 // the index of the last record; 0 for none
-	End     int64  // offset behind the last group
+	End     int64  // end offset of the last group
 	First   int64  // append time of the first group, Unix nanoseconds
 	Last    int64  // append time of the last group
-	// Back is how much lower the number of the segment with records before this one is, and
-	// BackRecords the index of its last record. They show it if that segment goes missing. 0:
-	// none was there, or they do not fit.
+	// Back and BackRecords identify the previous non-empty segment, so that its loss is detected.
+	// Back is the difference between the segment numbers, and BackRecords is the index of its last
+	// record. Both are 0 if there is no such segment or a value does not fit.
 	Back, BackRecords uint32
 }
 
-// AppendFooter appends the footer that stands at off, a multiple of 8, in the segment with nonce.
+// AppendFooter appends the encoding of f for file offset off, a multiple of 8.
 func AppendFooter(dst []byte, f Footer, nonce uint64, off int64) []byte {
 	var b [FooterBytes]byte
 	binary.LittleEndian.PutUint32(b[0:], footerMagic)
@@ -208,7 +206,7 @@ func AppendFooter(dst []byte, f Footer, nonce uint64, off int64) []byte {
 	return append(dst, b[:]...)
 }
 
-// ParseFooter reads the footer that must stand at off.
+// ParseFooter parses the footer at file offset off.
 func ParseFooter(b []byte, nonce uint64, off int64) (Footer, bool) {
 	if len(b) < FooterBytes || binary.LittleEndian.Uint32(b) != footerMagic ||
 		binary.LittleEndian.Uint64(b[8:]) != nonce || binary.LittleEndian.Uint64(b[16:]) != uint64(off) ||
@@ -227,8 +225,8 @@ func ParseFooter(b []byte, nonce uint64, off int64) (Footer, bool) {
 	return f, f.End >= HeaderBytes && f.End <= off && f.Records < 1<<62
 }
 
-// The checksum of the format is CRC-32C (Castagnoli), which the processor
-// computes. It is not the checksum of the wire.
+// Segments use CRC-32C (Castagnoli), which CPUs compute in hardware. The wire protocol uses a
+// different polynomial.
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // checksum returns the CRC-32C of b continued from seed.
@@ -241,10 +239,9 @@ func seedOf(nonce uint64) uint32 {
 	return checksum(0, b[:])
 }
 
-// indexMask ties a record's checksum to its segment and its index. It is
-// combined by exclusive or, so that a reader that lost its place can tell the index from
-// a record that verifies. It must not be linear as the checksum is: two checksums with one seed
-// over the same number of bytes, combined by exclusive or, do not depend on the seed.
+// indexMask ties a record's checksum to its segment and index. It is XORed into the checksum, so
+// that a reader can recover the index of an intact record after damage. It must not be linear like
+// a CRC: XORing two CRCs with the same seed and input length cancels the seed.
 func indexMask(seed uint32, index uint64) uint32 {
 	x := index ^ uint64(seed)<<32 ^ uint64(seed)*0x9e3779b97f4a7c15
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9

@@ -1,13 +1,13 @@
-// Package segment is the on-disk format of a segment file: slices in, slices
-// out, no I/O. The byte diagrams and the reasons are in wab/README.md.
+// Package segment encodes and decodes segment files. It does no I/O. See wab/README.md for the byte
+// diagrams and the rationale.
 //
 //	segment  = header, { gap, group }, [ gap, footer ], rest
-//	header   = 2 equal copies of 512 bytes, so that one bad sector loses neither
+//	header   = 2 identical copies of 512 bytes, so that it survives one bad sector
 //	group    = group header (56), records, padding to 8 bytes
 //	record   = length and source u32, checksum u32, payload
-//	footer   = 64 bytes; its presence says that the segment is complete
-//	gap      = nothing, or what is left of a 512-byte sector
-//	rest     = zeros, or what a recycled file held before; never parses
+//	footer   = 64 bytes; marks the segment as complete
+//	gap      = empty, or the rest of a 512-byte sector
+//	rest     = zeros, or the stale contents of a recycled file; never parses
 //
 // All numbers are little-endian. A zero length, count or magic is invalid.
 package segment
@@ -22,10 +22,9 @@ const (
 	// Version is the newest format version that this package reads. Segments have version 1,
 	// which older releases read, unless Header.Extended is set.
 	Version = 2
-	// SectorBytes is the unit that a disk writes whole or not at all; see
-	// the assumptions in wab/README.md.
+	// SectorBytes is the granularity of torn writes; see the disk assumptions in wab/README.md.
 	SectorBytes = 512
-	// HeaderBytes is the space of the two copies of the header; groups begin behind it.
+	// HeaderBytes is the size of both header copies, and the offset of the first group.
 	HeaderBytes = 2 * SectorBytes
 
 	align          = 8
@@ -40,21 +39,21 @@ const (
 var (
 	// ErrVersion is returned for a segment that a newer weir wrote.
 	ErrVersion = errors.New("segment: written in a newer format version")
-	// ErrHeader is returned where neither copy of a header verifies.
-	ErrHeader = errors.New("segment: no copy of the header verifies")
+	// ErrHeader is returned if neither copy of a header verifies.
+	ErrHeader = errors.New("segment: both copies of the header are corrupt")
 )
 
-// Header opens a segment.
+// Header identifies a segment.
 type Header struct {
-	Run      uint64 // random, new each time the log is opened; also in the name of the file
+	Run      uint64 // random for each opening of the log; also part of the file name
 	Shard    uint32 // below 65,536
-	Number   uint64 // of the segment in its shard, from 1
-	Nonce    uint64 // not 0, of this use of the file, see MakeNonce; in the seed of each checksum behind it
+	Number   uint64 // 1-based segment number within the shard
+	Nonce    uint64 // non-zero; seeds every checksum after the header; see MakeNonce
 	Created  int64  // Unix time in nanoseconds
-	Extended bool   // it may have packed groups, and records with a source other than 0
+	Extended bool   // the segment may contain packed groups and non-zero sources
 }
 
-// AppendHeader appends both copies, HeaderBytes in all.
+// AppendHeader appends both copies of h, HeaderBytes in total.
 func AppendHeader(dst []byte, h Header) []byte {
 	var b [SectorBytes]byte
 	copy(b[:], headerMagic)
@@ -72,8 +71,8 @@ func AppendHeader(dst []byte, h Header) []byte {
 	return append(dst, b[:]...)
 }
 
-// ParseHeader reads the first HeaderBytes of a segment. One good copy is enough;
-// damaged tells that the other one does not verify. The errors wrap ErrVersion or ErrHeader.
+// ParseHeader parses the first HeaderBytes of a segment. One valid copy is enough; damaged reports
+// whether a copy failed verification. Errors wrap ErrVersion or ErrHeader.
 func ParseHeader(b []byte) (h Header, damaged bool, err error) {
 	bad := 0
 	for i := range 2 {
@@ -126,21 +125,20 @@ func alignUp(n, to int64) int64 { return (n + to - 1) / to * to }
 // SectorUp returns the first sector boundary at or after off.
 func SectorUp(off int64) int64 { return alignUp(off, SectorBytes) }
 
-// MakeNonce returns the nonce of the use of a file as this segment: its upper half is random, its
-// lower half says what it belongs to, so that a nonce of an earlier use that still stands in the
-// file can be recognised.
-func MakeNonce(random, instance, number uint64) uint64 {
+// MakeNonce returns a nonce for a new segment. The upper half is random. The lower half ties it to
+// run and number, which distinguishes it from stale nonces in a recycled file.
+func MakeNonce(random, run, number uint64) uint64 {
 	var b [20]byte
 	upper := uint32(random) | 1
 	binary.LittleEndian.PutUint32(b[0:], upper)
-	binary.LittleEndian.PutUint64(b[4:], instance)
+	binary.LittleEndian.PutUint64(b[4:], run)
 	binary.LittleEndian.PutUint64(b[12:], number)
 	return uint64(upper)<<32 | uint64(checksum(0, b[:]))
 }
 
-// FindNonce looks for the nonce of a segment whose header is lost, in a file that had no earlier
-// use: in a footer at the end of the file, or in the first group. A nonce counts only where the
-// checksum it seeds verifies.
+// FindNonce recovers the nonce of a segment that lost its header, from the footer or the first
+// group. The file must not have been recycled. A nonce is accepted only if the checksum it seeds
+// verifies.
 func FindNonce(firstGroup, end []byte, size int64) (uint64, bool) {
 	if len(end) >= FooterBytes {
 		b := end[len(end)-FooterBytes:]
@@ -158,16 +156,16 @@ func FindNonce(firstGroup, end []byte, size int64) (uint64, bool) {
 	return 0, false
 }
 
-// SearchNonce looks for the nonce of a segment whose header is lost in b, the bytes at off, a
-// multiple of 8, of a file of size bytes: in a group header or a footer. A nonce counts only where
-// it belongs to the segment and the checksum that it seeds verifies.
-func SearchNonce(b []byte, off, size int64, instance, number uint64) (uint64, bool) {
+// SearchNonce recovers the nonce of a segment that lost its header, from any group header or footer
+// in b. b starts at file offset off, a multiple of 8, and size is the file size. A nonce is
+// accepted only if it matches run and number and the checksum it seeds verifies.
+func SearchNonce(b []byte, off, size int64, run, number uint64) (uint64, bool) {
 	for at := 0; at+GroupHeaderBytes <= len(b); at += align {
 		if !isGroup(b[at:]) && binary.LittleEndian.Uint32(b[at:]) != footerMagic {
 			continue
 		}
 		nonce := binary.LittleEndian.Uint64(b[at+8:])
-		if nonce != MakeNonce(nonce>>32, instance, number) {
+		if nonce != MakeNonce(nonce>>32, run, number) {
 			continue
 		}
 		if _, ok := parseGroupHeader(b[at:], nonce, seedOf(nonce), off+int64(at), size); ok {

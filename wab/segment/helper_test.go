@@ -18,7 +18,7 @@ const (
 
 var update = flag.Bool("update", false, "write the golden files")
 
-// golden compares got with a file of testdata.
+// golden compares got with a file in testdata.
 func golden(t *testing.T, name string, got []byte) {
 	t.Helper()
 	path := filepath.Join("testdata", name)
@@ -39,31 +39,31 @@ func golden(t *testing.T, name string, got []byte) {
 	}
 }
 
-// wrote is a segment as its writer made it, and what is in it.
-type wrote struct {
+// testSegment is an encoded segment and its expected contents.
+type testSegment struct {
 	bytes   []byte
 	records []string // record i has index i+1
 	group   []int    // the group that record i is in
-	end     int64    // behind the last group
+	end     int64    // end of the last group
 }
 
 func testHeader(nonce uint64) segment.Header {
 	return segment.Header{Run: 0xfeedface, Shard: 3, Number: 7, Nonce: nonce, Created: testTime}
 }
 
-// sourceOf is the source of the records that write makes.
+// sourceOf returns the source that write assigns to a record.
 func sourceOf(index uint64) record.Source {
 	return record.Source(index % (uint64(record.MaxSource) + 1))
 }
 
-// write makes a segment of these groups, with records of all sources. Each second one starts in a new
-// sector, as behind a sync. footer ends it.
-func write(nonce uint64, footer bool, groups ...[]string) wrote {
+// write encodes a segment with the given groups, cycling through all sources. Every other group
+// starts a new sector, as it would after a sync.
+func write(nonce uint64, footer bool, groups ...[]string) testSegment {
 	return writeFrom(sourceOf, nonce, footer, groups...)
 }
 
-func writeFrom(source func(index uint64) record.Source, nonce uint64, footer bool, groups ...[]string) wrote {
-	w := wrote{bytes: segment.AppendHeader(nil, testHeader(nonce))}
+func writeFrom(source func(index uint64) record.Source, nonce uint64, footer bool, groups ...[]string) testSegment {
+	w := testSegment{bytes: segment.AppendHeader(nil, testHeader(nonce))}
 	var g segment.Group
 	durable := int64(segment.HeaderBytes)
 	for i, payloads := range groups {
@@ -94,19 +94,19 @@ func writeFrom(source func(index uint64) record.Source, nonce uint64, footer boo
 	return w
 }
 
-// scan walks b as the log does, with no more bytes than the scanner asks for, and holds it to its
-// bounds.
+// scan returns all items in b. It gives the scanner only the bytes it asks for, and checks that it
+// stays in bounds.
 func scan(t testing.TB, b []byte, nonce uint64) []segment.Item {
 	t.Helper()
 	limit := int64(len(b))
 	sc := segment.NewScanner(nonce, segment.HeaderBytes, 1, limit)
 	var items []segment.Item
-	end := int64(0) // of the bytes that the scanner is given
-	var run []byte  // what Run takes off them, which Next must say too
+	end := int64(0) // end of the bytes given to the scanner
+	var run []byte  // records returned by Run; Next must return the same ones
 	left := 0
 	for calls := 0; ; calls++ {
 		if calls > 3*len(b)+16 {
-			t.Fatalf("the scanner does not come to an end: %d calls for %d bytes", calls, len(b))
+			t.Fatalf("the scanner does not terminate: %d calls for %d bytes", calls, len(b))
 		}
 		from := sc.Offset()
 		given := b[min(from, limit):max(end, min(from, limit))]
@@ -130,7 +130,7 @@ func scan(t testing.TB, b []byte, nonce uint64) []segment.Item {
 				t.Fatalf("a run has record %d of %d bytes, Next has %+v", index, len(payload), it)
 			}
 			if left == 0 && len(run) > 0 {
-				t.Fatalf("%d bytes behind a run", len(run))
+				t.Fatalf("%d bytes left after a run", len(run))
 			}
 		}
 		if off := sc.Offset(); off > max(limit, segment.HeaderBytes) || off < from {
@@ -156,9 +156,9 @@ func scan(t testing.TB, b []byte, nonce uint64) []segment.Item {
 	}
 }
 
-// hold checks that every record found is one that was written, in order and once, and returns the
-// indexes that are missing.
-func (w wrote) hold(t testing.TB, items []segment.Item) (missing []uint64) {
+// checkRecords checks that items contains only written records, in order and without duplicates. It
+// returns the missing indexes.
+func (w testSegment) checkRecords(t testing.TB, items []segment.Item) (missing []uint64) {
 	t.Helper()
 	next := uint64(1)
 	for _, it := range items {
@@ -182,8 +182,8 @@ func (w wrote) hold(t testing.TB, items []segment.Item) (missing []uint64) {
 	return missing
 }
 
-// oneGroup reports whether the missing records are of one group.
-func (w wrote) oneGroup(missing []uint64) bool {
+// oneGroup reports whether the missing records all belong to one group.
+func (w testSegment) oneGroup(missing []uint64) bool {
 	for _, i := range missing {
 		if w.group[i-1] != w.group[missing[0]-1] {
 			return false
@@ -192,8 +192,8 @@ func (w wrote) oneGroup(missing []uint64) bool {
 	return true
 }
 
-// told adds up what the damage of a scan says is missing.
-func told(items []segment.Item) (lost uint64) {
+// reportedLost returns the number of records that a scan reported as lost.
+func reportedLost(items []segment.Item) (lost uint64) {
 	for _, it := range items {
 		if it.Kind == segment.Damage {
 			lost += it.Lost

@@ -13,32 +13,31 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// A packed group holds its records compressed, encrypted, or both. Behind the group header, whose body
-// it begins, stands
+// A packed group is compressed, encrypted, or both. The body after its group header is:
 //
-//	0  4  checksum of 4..23 and of all that follows     12  4  length of the records
-//	4  2  flags: 1 compressed, 2 encrypted               16  4  random part of the AEAD's nonce
-//	6  2  0                                              20  4  0
-//	8  4  id of the key; 0 if it is not encrypted        24 ..  the packed records
+//	0  4  checksum of the rest of the body              12  4  length of the records
+//	4  2  flags: 1 compressed, 2 encrypted              16  4  random part of the AEAD's nonce
+//	6  2  0                                             20  4  0
+//	8  4  key id; 0 if not encrypted                    24 ..  the packed records
 const (
 	packedMagic  = 0x6b617057 // "Wpak"
 	packedHeader = 24
 	flagZstd     = 1
 	flagAES      = 2
-	// sealBytes is what encryption adds to the records.
-	sealBytes = 16
-	// packedBytes is by how much a packed group can be longer than a plain one.
-	packedBytes = packedHeader + sealBytes
-	// leastPacked is the least length of records that are compressed: below it that costs more time
-	// than the disk needs for them.
-	leastPacked = 4 << 10
+	// tagBytes is the size of the AEAD's authentication tag.
+	tagBytes = 16
+	// packedOverhead is the most that packing adds to a group.
+	packedOverhead = packedHeader + tagBytes
+	// minCompressBytes is the smallest body that is compressed. Smaller ones take longer to
+	// compress than to write.
+	minCompressBytes = 4 << 10
 
 	// KeyBytes is the length of a key.
 	KeyBytes = 32
 )
 
-// Codec packs and unpacks groups. A nil Codec packs nothing, and unpacks what is only compressed. It is
-// safe for concurrent use.
+// Codec packs and unpacks groups. With a nil Codec, groups are written plain and only unencrypted
+// groups can be read. It is safe for concurrent use.
 type Codec struct {
 	keys    []groupKey    // the first one encrypts
 	encoder *zstd.Encoder // nil: groups are not compressed
@@ -50,8 +49,8 @@ type groupKey struct {
 	secret []byte
 }
 
-// NewCodec returns a codec that compresses, if asked to, and encrypts with the first of keys, if there are
-// any. It decrypts with all of them. Each has KeyBytes random bytes.
+// NewCodec returns a codec that optionally compresses. If keys are given, it encrypts with the
+// first and decrypts with any of them. Each key must be KeyBytes random bytes.
 func NewCodec(compress bool, keys ...[]byte) (*Codec, error) {
 	c := new(Codec)
 	var err error
@@ -66,20 +65,20 @@ func NewCodec(compress bool, keys ...[]byte) (*Codec, error) {
 	}
 	for i, k := range keys {
 		if len(k) != KeyBytes {
-			return nil, fmt.Errorf("segment: key %d has %d bytes: %d are needed", i+1, len(k), KeyBytes)
+			return nil, fmt.Errorf("segment: key %d has %d bytes: it must have %d", i+1, len(k), KeyBytes)
 		}
 		c.keys = append(c.keys, groupKey{keyID(k), k})
 	}
 	return c, nil
 }
 
-// keyID tells keys apart without saying anything about them.
+// keyID identifies a key without revealing it.
 func keyID(secret []byte) uint32 {
 	sum := sha256.Sum256(append([]byte("weir key id\x00"), secret...))
 	return binary.LittleEndian.Uint32(sum[:]) | 1
 }
 
-// Packs reports whether c changes the groups that are written.
+// Packs reports whether c compresses or encrypts.
 func (c *Codec) Packs() bool { return c != nil && (c.encoder != nil || len(c.keys) > 0) }
 
 // aead returns the cipher for the groups of one segment: no two segments share a key.
@@ -95,27 +94,28 @@ func (k groupKey) aead(nonce uint64) cipher.AEAD {
 		aead, err = cipher.NewGCM(block)
 	}
 	if err != nil {
-		panic(err) // only for other lengths than KeyBytes, which NewCodec refuses
+		panic(err) // unreachable: NewCodec checks the key length
 	}
 	return aead
 }
 
-// aeadNonce is unique in a segment, because no offset is written twice. The random part is for copies of
-// a running machine, which write different records to the same place.
+// aeadNonce returns a nonce that is unique within a segment, because no offset is written twice.
+// The random part protects clones of a running machine, which write different records at the same
+// offset.
 func aeadNonce(random []byte, off int64) []byte {
 	return binary.LittleEndian.AppendUint64(append([]byte(nil), random...), uint64(off))
 }
 
-// pack packs a complete plain group that stands at off. It returns the group as it is if packing does not
-// make it smaller and nothing has to be encrypted.
+// pack packs a sealed plain group for file offset off. It returns plain unchanged if encryption is
+// off and compression saves nothing.
 func (c *Codec) pack(plain []byte, nonce uint64, seed uint32, off int64) []byte {
 	size := int(binary.LittleEndian.Uint32(plain[48:]))
 	count := binary.LittleEndian.Uint32(plain[52:])
 	records := plain[GroupHeaderBytes : GroupHeaderBytes+size]
-	out := make([]byte, GroupHeaderBytes+packedHeader, GroupHeaderBytes+packedBytes+size+align)
+	out := make([]byte, GroupHeaderBytes+packedHeader, GroupHeaderBytes+packedOverhead+size+align)
 	copy(out, plain[:GroupHeaderBytes])
 	flags := uint16(0)
-	if c.encoder != nil && size >= leastPacked && count > 1 {
+	if c.encoder != nil && size >= minCompressBytes && count > 1 {
 		if out = c.encoder.EncodeAll(records, out); len(out)-GroupHeaderBytes-packedHeader < size {
 			flags |= flagZstd
 		} else {
@@ -136,14 +136,14 @@ func (c *Codec) pack(plain []byte, nonce uint64, seed uint32, off int64) []byte 
 		flags |= flagAES
 		binary.LittleEndian.PutUint32(ext[8:], c.keys[0].id)
 		rand.Read(ext[16:20])
-		body += sealBytes
+		body += tagBytes
 	}
 	binary.LittleEndian.PutUint16(ext[4:], flags)
 	binary.LittleEndian.PutUint32(out[48:], uint32(body))
 	if flags&flagAES != 0 {
 		data := out[GroupHeaderBytes+packedHeader:]
-		out = append(out, make([]byte, sealBytes)...)
-		c.keys[0].aead(nonce).Seal(data[:0], aeadNonce(ext[16:20], off), data, additional(out))
+		out = append(out, make([]byte, tagBytes)...)
+		c.keys[0].aead(nonce).Seal(data[:0], aeadNonce(ext[16:20], off), data, additionalData(out))
 	}
 	ext = out[GroupHeaderBytes:]
 	binary.LittleEndian.PutUint32(ext, checksum(seed, ext[4:]))
@@ -154,23 +154,22 @@ func (c *Codec) pack(plain []byte, nonce uint64, seed uint32, off int64) []byte 
 	return out
 }
 
-// additional is what the AEAD covers besides the records: both headers, without their checksums.
-func additional(group []byte) []byte {
+// additionalData returns the AEAD's additional data: both headers, without their checksums.
+func additionalData(group []byte) []byte {
 	all := append([]byte(nil), group[8:GroupHeaderBytes]...)
 	return append(all, group[GroupHeaderBytes+4:GroupHeaderBytes+packedHeader]...)
 }
 
-// errUnpack: the bytes of a packed group do not verify.
-var errUnpack = errors.New("a packed group does not verify")
+var errUnpack = errors.New("a packed group is corrupt")
 
-// MissingKeyError says that a group was encrypted with a key that is not there. The group may be well.
+// MissingKeyError means that a group's encryption key is not configured. The group may be intact.
 type MissingKeyError struct{ ID uint32 }
 
 func (e *MissingKeyError) Error() string {
 	return fmt.Sprintf("it is encrypted with the key %08x, which is not configured", e.ID)
 }
 
-// unpack appends the records of the packed group b, which stands at off, to dst.
+// unpack appends the records of b, the packed group at file offset off, to dst.
 func (c *Codec) unpack(dst, b []byte, nonce uint64, seed uint32, off int64) ([]byte, error) {
 	ext := b[GroupHeaderBytes:][:binary.LittleEndian.Uint32(b[48:])]
 	size := int(binary.LittleEndian.Uint32(ext[12:]))
@@ -185,7 +184,7 @@ func (c *Codec) unpack(dst, b []byte, nonce uint64, seed uint32, off int64) ([]b
 			return nil, &MissingKeyError{id}
 		}
 		var err error
-		if data, err = key.aead(nonce).Open(nil, aeadNonce(ext[16:20], off), data, additional(b)); err != nil {
+		if data, err = key.aead(nonce).Open(nil, aeadNonce(ext[16:20], off), data, additionalData(b)); err != nil {
 			return nil, errUnpack
 		}
 	}

@@ -23,7 +23,7 @@ func codec(t testing.TB, compress bool, keys ...[]byte) *segment.Codec {
 	return c
 }
 
-// codecs are all ways to write a group.
+// codecs returns every combination of compression and encryption.
 func codecs(t testing.TB) map[string]*segment.Codec {
 	return map[string]*segment.Codec{
 		"plain": nil, "compressed": codec(t, true), "encrypted": codec(t, false, oneKey),
@@ -57,7 +57,8 @@ func writeGroups(c *segment.Codec, nonce uint64, groups ...int) (file []byte, pa
 	return file, payloads
 }
 
-// readGroups returns the payloads of file, how many records are missing, and the id of the key that is.
+// readGroups returns the payloads in file, the number of lost records, and the error text if a key
+// is missing.
 func readGroups(file []byte, nonce uint64, c *segment.Codec) (payloads []string, lost uint64, locked string) {
 	sc := segment.NewScanner(nonce, segment.HeaderBytes, 1, int64(len(file)))
 	sc.Codec = c
@@ -105,7 +106,7 @@ func TestPackedGroupsReadBack(t *testing.T) {
 	}
 }
 
-// TestDamageCostsOnePackedGroup flips one bit at each of many places.
+// TestDamageCostsOnePackedGroup flips one bit at a time, at many offsets.
 func TestDamageCostsOnePackedGroup(t *testing.T) {
 	nonce := segment.MakeNonce(5, 1, 1)
 	for name, c := range codecs(t) {
@@ -138,13 +139,13 @@ func TestMissingKeyIsNotDamage(t *testing.T) {
 			t.Errorf("got %d records, %d lost, %q, want a missing key", len(got), lost, locked)
 		}
 	}
-	// After a rotation the old key only reads.
+	// After a key rotation the old key still decrypts.
 	if got, _, locked := readGroups(file, nonce, codec(t, false, anotherKey, oneKey)); len(got) != len(want) {
-		t.Errorf("got %d records, %q, want %d with the old key behind the new one", len(got), locked, len(want))
+		t.Errorf("got %d records, %q, want %d with the old key listed second", len(got), locked, len(want))
 	}
 }
 
-// Equal records must not show as equal bytes, neither in one segment nor in two.
+// Identical records must not produce identical ciphertext.
 func TestEqualRecordsAreEncryptedDifferently(t *testing.T) {
 	c := codec(t, false, oneKey)
 	seen := map[string]bool{}
@@ -162,8 +163,8 @@ func TestEqualRecordsAreEncryptedDifferently(t *testing.T) {
 	}
 }
 
-func TestWrongKeysAreRefused(t *testing.T) {
+func TestShortKeyIsRefused(t *testing.T) {
 	if _, err := segment.NewCodec(false, []byte("short")); err == nil || !strings.Contains(err.Error(), "5 bytes") {
-		t.Errorf("got %v, want an error that tells the length", err)
+		t.Errorf("got %v, want an error that includes the length", err)
 	}
 }

@@ -2,10 +2,9 @@ package segment
 
 import "encoding/binary"
 
-// Salvage returns the stretches of damaged bytes that have the form of records: a possible length
-// and as many bytes behind the checksum, or the rest where the length is impossible. b begins where
-// the damage does, at a record or at a group. No checksum covers the contents. The results are
-// parts of b.
+// Salvage extracts probable payloads from damaged bytes by following their length fields. b must
+// start at a record or a group. After an invalid length, the remainder is returned as one payload.
+// The results are unverified, and alias b.
 func Salvage(b []byte) [][]byte {
 	if len(b) >= GroupHeaderBytes && binary.LittleEndian.Uint32(b) == groupMagic {
 		b = b[GroupHeaderBytes:]
@@ -13,7 +12,7 @@ func Salvage(b []byte) [][]byte {
 	var out [][]byte
 	for len(b) > recordOverhead {
 		n, ok := parseRecordLength(b, int64(len(b)))
-		if !ok { // the length is what is damaged: the rest may be the payload
+		if !ok { // the length is damaged, but the rest may be the payload
 			return append(out, b[recordOverhead:])
 		}
 		out = append(out, b[recordOverhead:recordOverhead+n])

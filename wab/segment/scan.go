@@ -7,50 +7,49 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// Kind says what an Item is.
+// Kind is the type of an Item.
 type Kind uint8
 
 const (
-	// End: the limit is reached, and all before it was accounted for.
+	// End means that the scan reached the limit with every byte accounted for.
 	End Kind = iota
-	// Record: one record that verifies.
+	// Record is a verified record.
 	Record
-	// Damage: bytes that were written once and do not verify. Records before and
-	// after them are still found.
+	// Damage is a range that was written but fails verification. The scan continues after it.
 	Damage
-	// Complete: the footer. Nothing follows.
+	// Complete is the footer. Nothing follows it.
 	Complete
-	// Tail: from here to the limit nothing verifies: space that was never
-	// written, a torn group, or damage that no later group gives evidence of.
+	// Tail means that nothing verifies from here to the limit. It may be unwritten space, a torn
+	// group, or damage to the last groups.
 	Tail
-	// Locked: a group was encrypted with a key that is not there. The next call looks at it again.
+	// Locked is a group whose encryption key is not configured. The next call retries it.
 	Locked
 )
 
-// Item is what a Scanner found next.
+// Item is one result of a scan.
 type Item struct {
 	Kind   Kind
-	Off    int64  // file offset of the first byte concerned
-	Len    int64  // bytes concerned
+	Off    int64  // file offset
+	Len    int64  // length in bytes
 	Index  uint64 // Record: its index; Damage: the first index that is missing
 	Lost   uint64 // Damage: how many indexes are missing; may be 0
-	Reason string // Damage, in words
-	// Durable, with Damage: a later group says that these bytes were on stable storage.
+	Reason string // Damage, Locked: a description
+	// Durable is set on Damage if a later group or the footer proves that the bytes were synced.
 	Durable bool
-	// Begun, with Tail: a group of this segment was begun here.
+	// Begun is set on a Tail that starts with part of a group of this segment.
 	Begun   bool
-	Payload []byte // Record: part of the bytes given to Next
-	Time    int64  // Record: append time of its group, Unix nanoseconds
+	Payload []byte // Record: aliases the input of Next or the scanner's buffer
+	Time    int64  // Record: append time of its group, Unix nanoseconds; 0 if the header is damaged
 	Source  record.Source
 	Footer  Footer // Complete
 }
 
 const (
-	// searchBytes bounds how far a reader looks for the next record behind a damaged length.
+	// searchBytes limits how far the scanner searches for a record after a damaged length.
 	searchBytes = 1 << 20
-	// searchSumBytes bounds the bytes that it checksums while it looks.
+	// searchSumBytes limits how many bytes that search checksums.
 	searchSumBytes = 32 << 20
-	// searchIndexes bounds how many records it looks past.
+	// searchIndexes limits how many records that search can skip.
 	searchIndexes = 256
 )
 
@@ -60,12 +59,12 @@ const (
 	between  scanState = iota // at the end of a group
 	inGroup                   // in a group whose header verifies
 	inPacked                  // in a packed group; its records are in plain
-	salvage                   // behind a group header that does not verify, while records do
+	salvage                   // reading valid records after a damaged group header
 	resync                    // looking for the next group
 )
 
-// Scanner walks the bytes of one segment in order. It does no I/O: its caller
-// hands it windows. The zero value is not usable.
+// Scanner decodes a segment sequentially. It does no I/O: the caller supplies the bytes. The zero
+// value is not usable.
 type Scanner struct {
 	// Codec unpacks groups. It may be nil.
 	Codec *Codec
@@ -75,61 +74,60 @@ type Scanner struct {
 	limit int64
 
 	state scanState
-	off   int64  // of the next byte to look at
-	next  uint64 // the index that the next record must have
+	off   int64  // file offset of the next byte
+	next  uint64 // expected index of the next record
 
 	end  int64 // inGroup: end of the body
 	last uint64
 	time int64
 
-	from  int64 // resync: where it began
+	from  int64 // resync: where the search began
 	begun bool
 
-	durable int64 // below it all was on stable storage, as the groups say
+	durable int64 // highest synced offset in any group header so far
 
-	plain []byte // inPacked: the records of the group, of which those before at were taken
+	plain []byte // inPacked: the unpacked records; plain[at:] is unread
 	at    int
-	// unpacked: plain is valid; else the whole group is damaged.
+	// unpacked is true if plain is valid. Otherwise the whole group is damaged.
 	unpacked   bool
-	passLocked bool
+	skipLocked bool
 }
 
-// NewScanner starts at off, a group boundary, where the next record has index next. Nothing at
-// or past limit is looked at.
+// NewScanner returns a scanner for the range [off, limit). off must be a group boundary, and next
+// is the index of the record there.
 func NewScanner(nonce uint64, off int64, next uint64, limit int64) *Scanner {
 	return &Scanner{nonce: nonce, seed: seedOf(nonce), off: off, next: next, limit: limit}
 }
 
-// GiveUp makes the scanner pass the Locked group that it returned last like a damaged one.
-func (s *Scanner) GiveUp() { s.passLocked = true }
+// GiveUp makes the scanner treat the Locked group it just returned as damage.
+func (s *Scanner) GiveUp() { s.skipLocked = true }
 
-// Offset is where the bytes given to the next call of Next must begin.
+// Offset returns the file offset at which the input to Next must start.
 func (s *Scanner) Offset() int64 { return s.off }
 
-// Index is the index that the next record must have.
+// Index returns the expected index of the next record.
 func (s *Scanner) Index() uint64 { return s.next }
 
-// Limit is where the scan ends.
+// Limit returns the offset at which the scan ends.
 func (s *Scanner) Limit() int64 { return s.limit }
 
-// Durable is the offset below which everything was on stable storage, as the groups up to now bear
-// witness.
+// Durable returns the offset up to which the groups scanned so far prove that the file was synced.
 func (s *Scanner) Durable() int64 { return s.durable }
 
-// SetLimit moves the limit up. Only group boundaries are limits of a file that is being written.
+// SetLimit raises the limit. In a file that is being written, limit must be a group boundary.
 func (s *Scanner) SetLimit(limit int64) { s.limit = max(s.limit, limit) }
 
-// Skip leaves everything before off unseen; the next record there has index next.
+// Skip moves the scanner to off, where the next record has index next.
 func (s *Scanner) Skip(off int64, next uint64) {
 	s.off, s.next, s.state = off, next, between
 }
 
-// Next looks at b, the bytes at Offset, as many as the caller has. It returns an Item, or the
-// number of bytes (more than b has, never past the limit) that it must see.
+// Next decodes the next item from b, which must start at Offset. If b is too short, Next instead
+// returns the number of bytes it needs at the new Offset. It never asks for bytes past the limit.
 func (s *Scanner) Next(b []byte) (Item, int) {
 	for {
-		if room := max(0, s.limit-s.off); int64(len(b)) > room { // a file may end within its header
-			b = b[:room]
+		if remaining := max(0, s.limit-s.off); int64(len(b)) > remaining { // a file may end within its header
+			b = b[:remaining]
 		}
 		at := s.off
 		var it Item
@@ -157,20 +155,20 @@ func (s *Scanner) Next(b []byte) (Item, int) {
 	}
 }
 
-// Run takes whole records off the front of b, the bytes at Offset, as long as they stand in the
-// group that the scan is in and verify: at most maxRecords, of at most maxBytes payload bytes in
-// all. It returns how many, and their bytes, from which NextPayload gets them one by one; the first has
-// the index that Index returned before. None means that Next has to say what comes, or that the first
-// is over maxBytes.
+// Run is a fast path for Next. It consumes consecutive valid records of the current group from b,
+// which must start at Offset, up to maxRecords records and maxBytes of payload. It returns their
+// count and their encoding; use NextPayload to split it. The first record's index is the value of
+// Index before the call. If Run returns no records, either the first exceeds maxBytes or the caller
+// must use Next.
 func (s *Scanner) Run(b []byte, maxRecords, maxBytes int) (records int, run []byte) {
 	switch s.state {
 	case inGroup:
-		n, size := s.whole(b, s.end-s.off, maxRecords, maxBytes)
+		n, size := s.consumeValid(b, s.end-s.off, maxRecords, maxBytes)
 		s.off += size
 		return n, b[:size]
 	case inPacked:
 		b = s.plain[s.at:]
-		n, size := s.whole(b, int64(len(b)), maxRecords, maxBytes)
+		n, size := s.consumeValid(b, int64(len(b)), maxRecords, maxBytes)
 		s.at += int(size)
 		s.leavePacked()
 		return n, b[:size]
@@ -178,14 +176,15 @@ func (s *Scanner) Run(b []byte, maxRecords, maxBytes int) (records int, run []by
 	return 0, nil
 }
 
-// whole counts the whole records at the front of b, of which room bytes belong to the group.
-func (s *Scanner) whole(b []byte, room int64, maxRecords, maxBytes int) (records int, size int64) {
+// consumeValid consumes the valid records at the start of b. remaining is the number of bytes left
+// in the group.
+func (s *Scanner) consumeValid(b []byte, remaining int64, maxRecords, maxBytes int) (records int, size int64) {
 	for records < maxRecords && s.next <= s.last {
 		rest := b[size:]
-		if room <= recordOverhead || len(rest) < recordOverhead {
+		if remaining <= recordOverhead || len(rest) < recordOverhead {
 			break
 		}
-		n, ok := parseRecordLength(rest, room)
+		n, ok := parseRecordLength(rest, remaining)
 		if !ok || n > int64(maxBytes) || int64(len(rest)) < recordOverhead+n ||
 			!s.verifies(rest[:recordOverhead+n], s.next) {
 			break
@@ -193,56 +192,56 @@ func (s *Scanner) whole(b []byte, room int64, maxRecords, maxBytes int) (records
 		records++
 		maxBytes -= int(n)
 		size += recordOverhead + n
-		room -= recordOverhead + n
+		remaining -= recordOverhead + n
 		s.next++
 	}
 	return records, size
 }
 
-// Time is the append time of the group that the scan is in, Unix nanoseconds.
+// Time returns the append time of the current group, in Unix nanoseconds.
 func (s *Scanner) Time() int64 { return s.time }
 
-// NextPayload returns the payload of the first record of a run, and what is behind it.
+// NextPayload returns the first payload in a result of Run, and the remaining records.
 func NextPayload(run []byte) (payload, rest []byte) {
 	end := recordOverhead + recordLength(run)
 	return run[recordOverhead:end:end], run[end:]
 }
 
-// Each step returns an item (done), or how many bytes it needs, or neither when
-// it moved on without a finding.
+// Each state's method returns an item (done), or the number of bytes it needs, or neither if it
+// only advanced.
 
 func (s *Scanner) between(b []byte) (Item, int64, bool) {
-	room := s.limit - s.off
-	if room <= 0 {
+	remaining := s.limit - s.off
+	if remaining <= 0 {
 		return Item{Kind: End, Off: s.off}, 0, true
 	}
 	gap := SectorUp(s.off) - s.off
-	if want := min(room, gap+FooterBytes); int64(len(b)) < want {
+	if want := min(remaining, gap+FooterBytes); int64(len(b)) < want {
 		return Item{}, want, false
 	}
 	starts := []int64{0, gap}
 	if gap == 0 {
 		starts = starts[:1]
 	}
-	if it, need, done, ok := s.following(b, starts, false); ok {
+	if it, need, done, ok := s.enterNext(b, starts, false); ok {
 		return it, need, done
 	}
 	for _, c := range starts {
-		ok, need := s.headless(b, c)
+		ok, need := s.recordAfterBadHeader(b, c)
 		if need > 0 {
 			return Item{}, need, false
 		}
 		if ok {
 			it := Item{
 				Kind: Damage, Off: s.off + c, Len: GroupHeaderBytes, Index: s.next,
-				Reason: "a group header does not verify; its records do",
+				Reason: "a group header is corrupt; its records are intact",
 			}
 			s.off += c + GroupHeaderBytes
-			s.state = salvage
+			s.state, s.time = salvage, 0
 			return it, 0, true
 		}
 	}
-	if it, need, done, ok := s.following(b, starts, true); ok {
+	if it, need, done, ok := s.enterNext(b, starts, true); ok {
 		return it, need, done
 	}
 	s.begun = false
@@ -250,14 +249,14 @@ func (s *Scanner) between(b []byte) (Item, int64, bool) {
 		s.begun = s.begun || s.looksBegun(b, c)
 	}
 	s.from, s.state = s.off, resync
-	s.off += min(align, room)
+	s.off += min(align, remaining)
 	return Item{}, 0, false
 }
 
-// following goes into the group or to the footer that verifies at one of starts. One that says that
-// records are missing before it counts only if missing is set: they may stand behind a header that
-// does not verify.
-func (s *Scanner) following(b []byte, starts []int64, missing bool) (it Item, need int64, done, ok bool) {
+// enterNext looks for a valid group header or footer at each offset in starts, and consumes the
+// first it finds. It accepts a gap in the indexes only if missing is set, because the records in
+// the gap may be intact after a damaged group header.
+func (s *Scanner) enterNext(b []byte, starts []int64, missing bool) (it Item, need int64, done, ok bool) {
 	for _, c := range starts {
 		if c >= int64(len(b)) {
 			break
@@ -279,23 +278,23 @@ func (s *Scanner) following(b []byte, starts []int64, missing bool) (it Item, ne
 	return Item{}, 0, false, false
 }
 
-// enter goes into the group whose header stands c bytes ahead. Where indexes are missing
-// before it, that is said first.
+// enter consumes the group header c bytes ahead. It returns an item if records are missing before
+// the group, or if the group is Locked.
 func (s *Scanner) enter(h groupHeader, b []byte, c int64) (Item, bool) {
 	if h.packed {
 		if s.Codec == nil {
-			// For a log that is not packed any more. It fails for other arguments only.
+			// Compression has been turned off since. NewCodec(false) cannot fail.
 			s.Codec, _ = NewCodec(false)
 		}
 		var locked *MissingKeyError
 		plain, err := s.Codec.unpack(s.plain[:0], b[c:], s.nonce, s.seed, s.off+c)
-		if errors.As(err, &locked) && !s.passLocked {
+		if errors.As(err, &locked) && !s.skipLocked {
 			return Item{
 				Kind: Locked, Off: s.off + c, Len: GroupHeaderBytes + h.body, Index: s.next,
 				Reason: err.Error(),
 			}, true
 		}
-		s.plain, s.at, s.unpacked, s.passLocked = plain, 0, err == nil, false
+		s.plain, s.at, s.unpacked, s.skipLocked = plain, 0, err == nil, false
 	}
 	it := Item{
 		Kind: Damage, Off: s.off, Len: c, Index: s.next, Lost: h.first - s.next,
@@ -310,14 +309,14 @@ func (s *Scanner) enter(h groupHeader, b []byte, c int64) (Item, bool) {
 	return it, it.Lost > 0
 }
 
-// leavePacked goes behind a packed group once its last record is taken.
+// leavePacked moves past a packed group once its last record is consumed.
 func (s *Scanner) leavePacked() {
 	if s.next > s.last {
 		s.off, s.state = min(alignUp(s.end, align), s.limit), between
 	}
 }
 
-// inPacked takes the next record of a packed group. Offset stays in the group until all are taken.
+// inPacked returns the next record of a packed group. Offset does not advance until the last one.
 func (s *Scanner) inPacked() (Item, bool) {
 	b := s.plain[min(s.at, len(s.plain)):]
 	if s.next <= s.last && s.unpacked && len(b) > recordOverhead {
@@ -352,9 +351,9 @@ func (s *Scanner) complete(f Footer, c int64) (Item, bool) {
 	return it, true
 }
 
-// headless reports whether the next record stands where it would if the group
-// header c bytes ahead were merely damaged.
-func (s *Scanner) headless(b []byte, c int64) (ok bool, need int64) {
+// recordAfterBadHeader reports whether the next record verifies, assuming that a damaged group
+// header starts c bytes ahead.
+func (s *Scanner) recordAfterBadHeader(b []byte, c int64) (ok bool, need int64) {
 	at := c + GroupHeaderBytes
 	if s.off+at+recordOverhead >= s.limit {
 		return false, 0
@@ -394,14 +393,14 @@ func (s *Scanner) take(b []byte, n int64) (Item, int64, bool) {
 }
 
 func (s *Scanner) inGroup(b []byte) (Item, int64, bool) {
-	room := s.end - s.off
-	if s.next > s.last || room <= recordOverhead {
-		return s.leave(room)
+	remaining := s.end - s.off
+	if s.next > s.last || remaining <= recordOverhead {
+		return s.leave(remaining)
 	}
 	if int64(len(b)) < recordOverhead {
 		return Item{}, recordOverhead, false
 	}
-	n, ok := parseRecordLength(b, room)
+	n, ok := parseRecordLength(b, remaining)
 	if ok {
 		if int64(len(b)) < recordOverhead+n {
 			return Item{}, recordOverhead + n, false
@@ -410,67 +409,67 @@ func (s *Scanner) inGroup(b []byte) (Item, int64, bool) {
 			return s.take(b, n)
 		}
 	}
-	return s.bad(b, n, ok, room)
+	return s.skipBadRecord(b, n, ok, remaining)
 }
 
-// leave ends a group; what it announced and did not hold is missing.
-func (s *Scanner) leave(room int64) (Item, int64, bool) {
+// leave moves past the current group, and reports any records still expected as damage.
+func (s *Scanner) leave(remaining int64) (Item, int64, bool) {
 	it := Item{
-		Kind: Damage, Off: s.off, Len: room, Index: s.next, Lost: s.last + 1 - s.next,
-		Reason: "the end of a group does not verify",
+		Kind: Damage, Off: s.off, Len: remaining, Index: s.next, Lost: s.last + 1 - s.next,
+		Reason: "the end of a group is corrupt",
 	}
 	s.next = s.last + 1
 	s.off, s.state = min(alignUp(s.end, align), s.limit), between
-	return it, 0, it.Lost > 0 || room > 0
+	return it, 0, it.Lost > 0 || remaining > 0
 }
 
-// bad passes a record that does not verify, at the least loss that can be proved.
-func (s *Scanner) bad(b []byte, n int64, lengthOK bool, room int64) (Item, int64, bool) {
+// skipBadRecord skips a record that fails verification, losing as few others as possible.
+func (s *Scanner) skipBadRecord(b []byte, n int64, lengthOK bool, remaining int64) (Item, int64, bool) {
 	if lengthOK {
 		after := recordOverhead + n
-		ok, need := s.follows(b, after, s.next+1, room)
+		ok, need := s.follows(b, after, s.next+1, remaining)
 		if need > 0 {
 			return Item{}, need, false
 		}
 		if ok {
-			return s.pass(after, 1, "a record does not verify")
+			return s.skipDamage(after, 1, "a record is corrupt")
 		}
 	}
-	if want := min(room, searchBytes); int64(len(b)) < want {
+	if want := min(remaining, searchBytes); int64(len(b)) < want {
 		return Item{}, want, false
 	}
-	if at, index := s.search(b, room); at > 0 {
-		return s.pass(at, index-s.next, "a record's length or several records do not verify")
+	if at, index := s.search(b, remaining); at > 0 {
+		return s.skipDamage(at, index-s.next, "a record's length or several records are corrupt")
 	}
 	it := Item{
-		Kind: Damage, Off: s.off, Len: room, Index: s.next, Lost: s.last + 1 - s.next,
-		Reason: "the rest of a group does not verify",
+		Kind: Damage, Off: s.off, Len: remaining, Index: s.next, Lost: s.last + 1 - s.next,
+		Reason: "the rest of a group is corrupt",
 	}
 	s.next = s.last + 1
 	s.off, s.state = min(alignUp(s.end, align), s.limit), between
 	return it, 0, true
 }
 
-func (s *Scanner) pass(n int64, lost uint64, reason string) (Item, int64, bool) {
+func (s *Scanner) skipDamage(n int64, lost uint64, reason string) (Item, int64, bool) {
 	it := Item{Kind: Damage, Off: s.off, Len: n, Index: s.next, Lost: lost, Reason: reason}
 	s.off += n
 	s.next += lost
 	return it, 0, true
 }
 
-// follows reports whether what stands at bytes into the rest of the group is what must
-// follow: the record with this index, or the end of the group.
-func (s *Scanner) follows(b []byte, at int64, index uint64, room int64) (ok bool, need int64) {
-	if at == room {
+// follows reports whether b[at:] starts with the valid record index, or is the end of a group whose
+// last record is index-1.
+func (s *Scanner) follows(b []byte, at int64, index uint64, remaining int64) (ok bool, need int64) {
+	if at == remaining {
 		return index == s.last+1, 0
 	}
-	if index > s.last || room-at <= recordOverhead {
+	if index > s.last || remaining-at <= recordOverhead {
 		return false, 0
 	}
 	if int64(len(b)) < at+recordOverhead {
 		return false, at + recordOverhead
 	}
-	n, ok := parseRecordLength(b[at:], room-at)
+	n, ok := parseRecordLength(b[at:], remaining-at)
 	if !ok {
 		return false, 0
 	}
@@ -480,12 +479,12 @@ func (s *Scanner) follows(b []byte, at int64, index uint64, room int64) (ok bool
 	return s.verifies(b[at:at+recordOverhead+n], index), 0
 }
 
-// search looks for the nearest record that verifies and is followed by what must follow it,
-// so that a chance match of one checksum convinces nobody.
-func (s *Scanner) search(b []byte, room int64) (at int64, index uint64) {
+// search finds the nearest valid record. To rule out a chance checksum match, the record must be
+// followed by its successor or by the end of the group.
+func (s *Scanner) search(b []byte, remaining int64) (at int64, index uint64) {
 	budget := int64(searchSumBytes)
 	for at = 1; at+recordOverhead < min(int64(len(b)), searchBytes) && budget > 0; at++ {
-		n, ok := parseRecordLength(b[at:], room-at)
+		n, ok := parseRecordLength(b[at:], remaining-at)
 		if !ok || at+recordOverhead+n > int64(len(b)) {
 			continue
 		}
@@ -496,7 +495,7 @@ func (s *Scanner) search(b []byte, room int64) (at int64, index uint64) {
 			if indexMask(s.seed, index) != mask {
 				continue
 			}
-			if ok, need := s.follows(b, at+recordOverhead+n, index+1, room); ok && need == 0 {
+			if ok, need := s.follows(b, at+recordOverhead+n, index+1, remaining); ok && need == 0 {
 				return at, index
 			}
 		}
@@ -505,12 +504,12 @@ func (s *Scanner) search(b []byte, room int64) (at int64, index uint64) {
 }
 
 func (s *Scanner) salvage(b []byte) (Item, int64, bool) {
-	room := s.limit - s.off
-	if room > recordOverhead {
+	remaining := s.limit - s.off
+	if remaining > recordOverhead {
 		if int64(len(b)) < recordOverhead {
 			return Item{}, recordOverhead, false
 		}
-		if n, ok := parseRecordLength(b, room); ok {
+		if n, ok := parseRecordLength(b, remaining); ok {
 			if int64(len(b)) < recordOverhead+n {
 				return Item{}, recordOverhead + n, false
 			}
@@ -530,11 +529,11 @@ func (s *Scanner) resync(b []byte) (Item, int64, bool) {
 		switch binary.LittleEndian.Uint32(b[at:]) {
 		case groupMagic, packedMagic:
 			if h, ok := parseGroupHeader(b[at:], s.nonce, s.seed, s.off+at, s.limit); ok && h.first >= s.next {
-				return s.found(at, h.first, h.durable > s.from)
+				return s.finishResync(at, h.first, h.durable > s.from)
 			}
 		case footerMagic:
 			if f, ok := ParseFooter(b[at:], s.nonce, s.off+at); ok && f.Records+1 >= s.next {
-				return s.found(at, f.Records+1, true)
+				return s.finishResync(at, f.Records+1, true)
 			}
 		}
 	}
@@ -547,13 +546,13 @@ func (s *Scanner) resync(b []byte) (Item, int64, bool) {
 	return Item{}, min(s.limit-s.off, scanBytes), false
 }
 
-// scanBytes is the window that a search for the next group asks for.
+// scanBytes is how much resync asks for at a time.
 const scanBytes = 64 << 10
 
-func (s *Scanner) found(at int64, index uint64, durable bool) (Item, int64, bool) {
+func (s *Scanner) finishResync(at int64, index uint64, durable bool) (Item, int64, bool) {
 	it := Item{
 		Kind: Damage, Off: s.from, Len: s.off + at - s.from, Index: s.next, Lost: index - s.next,
-		Reason: "bytes between two groups do not verify", Durable: durable,
+		Reason: "bytes between two groups are corrupt", Durable: durable,
 	}
 	s.off += at
 	s.next, s.state = index, between

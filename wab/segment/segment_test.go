@@ -100,16 +100,16 @@ func TestFooter(t *testing.T) {
 		ok    bool
 	}{
 		{"whole", whole, testNonce, 4096, true},
-		{"at another place", whole, testNonce, 4608, false},
-		{"of another use of the file", whole, testNonce + 1, 4096, false},
+		{"wrong offset", whole, testNonce, 4608, false},
+		{"stale nonce", whole, testNonce + 1, 4096, false},
 		{"cut", whole[:63], testNonce, 4096, false},
 		{"zeros", make([]byte, 64), testNonce, 4096, false},
 		{
-			"its end behind itself", segment.AppendFooter(nil, segment.Footer{Records: 1, End: 5000}, testNonce, 4096),
+			"end after the footer", segment.AppendFooter(nil, segment.Footer{Records: 1, End: 5000}, testNonce, 4096),
 			testNonce, 4096, false,
 		},
 		{
-			"its end in the header", segment.AppendFooter(nil, segment.Footer{Records: 1, End: 100}, testNonce, 4096),
+			"end inside the header", segment.AppendFooter(nil, segment.Footer{Records: 1, End: 100}, testNonce, 4096),
 			testNonce, 4096, false,
 		},
 	} {
@@ -133,8 +133,8 @@ func TestScanReadsWhatWasWritten(t *testing.T) {
 	for _, footer := range []bool{false, true} {
 		w := write(testNonce, footer, smallGroups()...)
 		items := scan(t, w.bytes, testNonce)
-		if missing := w.hold(t, items); len(missing) > 0 || told(items) > 0 {
-			t.Errorf("footer %v: records %v are missing, %d are said to be", footer, missing, told(items))
+		if missing := w.checkRecords(t, items); len(missing) > 0 || reportedLost(items) > 0 {
+			t.Errorf("footer %v: records %v are missing, %d were reported", footer, missing, reportedLost(items))
 		}
 		last := items[len(items)-1]
 		if want := map[bool]segment.Kind{false: segment.End, true: segment.Complete}[footer]; last.Kind != want {
@@ -148,7 +148,7 @@ func TestScanReadsWhatWasWritten(t *testing.T) {
 	}
 }
 
-// TestEveryFlippedBit flips each bit behind the header in turn.
+// TestEveryFlippedBit flips each bit after the header in turn.
 func TestEveryFlippedBit(t *testing.T) {
 	for _, footer := range []bool{false, true} {
 		w := write(testNonce, footer, smallGroups()...)
@@ -157,19 +157,19 @@ func TestEveryFlippedBit(t *testing.T) {
 			b := bytes.Clone(w.bytes)
 			b[bit/8] ^= 1 << (bit % 8)
 			items := scan(t, b, testNonce)
-			missing := w.hold(t, items)
+			missing := w.checkRecords(t, items)
 			most = max(most, len(missing))
 			if !w.oneGroup(missing) {
-				t.Fatalf("footer %v, bit %d of byte %d: records %v are missing: of more than one group", footer,
+				t.Fatalf("footer %v, bit %d of byte %d: records %v are missing, from more than one group", footer,
 					bit%8, bit/8, missing)
 			}
-			if tail := items[len(items)-1].Kind == segment.Tail; !tail && told(items) != uint64(len(missing)) {
-				t.Fatalf("footer %v, bit %d of byte %d: records %v are missing, the scan says %d", footer, bit%8,
-					bit/8, missing, told(items))
+			if tail := items[len(items)-1].Kind == segment.Tail; !tail && reportedLost(items) != uint64(len(missing)) {
+				t.Fatalf("footer %v, bit %d of byte %d: records %v are missing, the scan reports %d", footer, bit%8,
+					bit/8, missing, reportedLost(items))
 			}
 		}
 		if most > 1 {
-			t.Errorf("footer %v: one flipped bit has cost %d records, want at most 1", footer, most)
+			t.Errorf("footer %v: one flipped bit lost %d records, want at most 1", footer, most)
 		}
 	}
 }
@@ -184,22 +184,22 @@ func TestEveryZeroedSector(t *testing.T) {
 		b := bytes.Clone(w.bytes)
 		clear(b[at:min(len(b), at+segment.SectorBytes)])
 		items := scan(t, b, testNonce)
-		missing := w.hold(t, items)
+		missing := w.checkRecords(t, items)
 		for _, i := range missing {
-			// A record may only be missing where its group has a byte in the sector.
-			if from, to := w.place(w.group[i-1]); to <= int64(at) || from >= int64(at+segment.SectorBytes) {
+			// A record may be missing only if its group overlaps the sector.
+			if from, to := w.groupBounds(w.group[i-1]); to <= int64(at) || from >= int64(at+segment.SectorBytes) {
 				t.Errorf("the sector at %d is zero, and record %d of the group at %d..%d is missing", at, i, from, to)
 			}
 		}
-		if items[len(items)-1].Kind == segment.Complete && told(items) != uint64(len(missing)) {
-			t.Errorf("the sector at %d is zero: %d records are missing, the scan says %d", at, len(missing),
-				told(items))
+		if items[len(items)-1].Kind == segment.Complete && reportedLost(items) != uint64(len(missing)) {
+			t.Errorf("the sector at %d is zero: %d records are missing, the scan reports %d", at, len(missing),
+				reportedLost(items))
 		}
 	}
 }
 
-// place returns where group i is, found by its header.
-func (w wrote) place(i int) (from, to int64) {
+// groupBounds returns the byte range of group i.
+func (w testSegment) groupBounds(i int) (from, to int64) {
 	at := int64(segment.HeaderBytes)
 	for n := 0; ; n++ {
 		if n%2 == 0 {
@@ -217,21 +217,21 @@ func (w wrote) place(i int) (from, to int64) {
 func TestCutAnywhere(t *testing.T) {
 	w := write(testNonce, true, smallGroups()...)
 	for n := range w.bytes {
-		missing := w.hold(t, scan(t, w.bytes[:n], testNonce))
+		missing := w.checkRecords(t, scan(t, w.bytes[:n], testNonce))
 		whole := 0
 		for i := range w.records {
-			if _, to := w.place(w.group[i]); to <= int64(n) {
+			if _, to := w.groupBounds(w.group[i]); to <= int64(n) {
 				whole = i + 1
 			}
 		}
 		if len(missing) > 0 && int(missing[0]) <= whole {
-			t.Fatalf("cut at %d: record %d is missing, its group is whole", n, missing[0])
+			t.Fatalf("cut at %d: record %d is missing, but its group is intact", n, missing[0])
 		}
 	}
 }
 
-// TestStaleBytesNeverParse lays a short segment over a full one of an earlier use of the file, at
-// every length.
+// TestStaleBytesNeverParse simulates a recycled file by writing a growing segment over an older,
+// longer one.
 func TestStaleBytesNeverParse(t *testing.T) {
 	old := write(testNonce+1, true, append(smallGroups(), smallGroups()...)...)
 	groups := smallGroups()
@@ -240,7 +240,7 @@ func TestStaleBytesNeverParse(t *testing.T) {
 		b := bytes.Clone(old.bytes)
 		copy(b, w.bytes)
 		items := scan(t, b, testNonce)
-		if missing := w.hold(t, items); len(missing) > 0 || told(items) > 0 {
+		if missing := w.checkRecords(t, items); len(missing) > 0 || reportedLost(items) > 0 {
 			t.Errorf("%d groups: records %v are missing", n, missing)
 		}
 		if last := items[len(items)-1]; last.Kind != segment.Tail || last.Begun {
@@ -249,8 +249,8 @@ func TestStaleBytesNeverParse(t *testing.T) {
 	}
 }
 
-// TestStaleRecordsOfEveryLength has stale groups with one record right behind a new header, where
-// the first group would be: also a record whose group header is of another segment must not verify.
+// TestStaleRecordsOfEveryLength puts a stale one-record group directly after a new header. The
+// scanner sees a bad group header, and must not salvage the record after it.
 func TestStaleRecordsOfEveryLength(t *testing.T) {
 	for n := 1; n < 200; n++ {
 		b := write(testNonce+uint64(n), true, []string{strings.Repeat("s", n)}).bytes
@@ -263,8 +263,8 @@ func TestStaleRecordsOfEveryLength(t *testing.T) {
 	}
 }
 
-// TestPayloadThatLooksLikeAGroup stores the bytes of whole groups and footers as payloads, and
-// damages what is around them.
+// TestPayloadThatLooksLikeAGroup stores encoded groups and footers as payloads, and then flips each
+// bit in turn.
 func TestPayloadThatLooksLikeAGroup(t *testing.T) {
 	var g segment.Group
 	g.Reset(testNonce+1, 2)
@@ -275,7 +275,7 @@ func TestPayloadThatLooksLikeAGroup(t *testing.T) {
 	for bit := 8 * segment.HeaderBytes; bit < 8*len(w.bytes); bit++ {
 		b := bytes.Clone(w.bytes)
 		b[bit/8] ^= 1 << (bit % 8)
-		if missing := w.hold(t, scan(t, b, testNonce)); len(missing) > 1 {
+		if missing := w.checkRecords(t, scan(t, b, testNonce)); len(missing) > 1 {
 			t.Fatalf("bit %d: records %v are missing", bit, missing)
 		}
 	}
@@ -330,10 +330,10 @@ func TestSearchNonce(t *testing.T) {
 	w := write(nonce, true, smallGroups()...)
 	size := int64(len(w.bytes))
 	for _, test := range []struct {
-		name             string
-		from, to         int64
-		instance, number uint64
-		ok               bool
+		name        string
+		from, to    int64
+		run, number uint64
+		ok          bool
 	}{
 		{"whole", segment.HeaderBytes, size, h.Run, h.Number, true},
 		{"only the last group", 2048, 2120, h.Run, h.Number, true},
@@ -341,10 +341,10 @@ func TestSearchNonce(t *testing.T) {
 		{"between two groups", 1224, 1536, h.Run, h.Number, false},
 		{"cut in the footer", size - segment.FooterBytes, size - 1, h.Run, h.Number, false},
 		{"nothing", size, size, h.Run, h.Number, false},
-		{"of an earlier use", segment.HeaderBytes, size, h.Run, h.Number + 1, false},
-		{"of another folder", segment.HeaderBytes, size, h.Run + 1, h.Number, false},
+		{"stale nonce", segment.HeaderBytes, size, h.Run, h.Number + 1, false},
+		{"from another directory", segment.HeaderBytes, size, h.Run + 1, h.Number, false},
 	} {
-		got, ok := segment.SearchNonce(w.bytes[test.from:test.to], test.from, size, test.instance, test.number)
+		got, ok := segment.SearchNonce(w.bytes[test.from:test.to], test.from, size, test.run, test.number)
 		if ok != test.ok || ok && got != nonce {
 			t.Errorf("%s: got %#x, %v, want %v", test.name, got, ok, test.ok)
 		}
@@ -353,7 +353,7 @@ func TestSearchNonce(t *testing.T) {
 	for random := range uint64(1000) {
 		n := segment.MakeNonce(2*random, 0, 0)
 		if n == 0 || seen[n] {
-			t.Fatalf("nonce %#x is zero or there twice", n)
+			t.Fatalf("nonce %#x is zero or a duplicate", n)
 		}
 		seen[n] = true
 	}

@@ -20,37 +20,35 @@ import (
 	"github.com/weir-agent/weir/internal/ownership"
 )
 
-// Permissions of what Dir makes. The umask can only take away from them.
+// Permissions of new files and directories, before the umask.
 const (
-	fileMode   fs.FileMode = 0o600
-	folderMode fs.FileMode = 0o700
+	fileMode fs.FileMode = 0o600
+	dirMode  fs.FileMode = 0o700
 )
 
-// openFlags go with every open of a file: a FIFO must not block it and a terminal must
-// not become ours. os.Root adds O_CLOEXEC and O_NOFOLLOW.
+// openFlags keep an open from blocking on a FIFO or acquiring a controlling terminal. os.Root adds
+// O_CLOEXEC and O_NOFOLLOW.
 const openFlags = syscall.O_NONBLOCK | syscall.O_NOCTTY
 
-// maxLockTries bounds how often Lock starts again because the file came or went between
-// its two looks.
+// maxLockTries limits Lock's retries when the file disappears between the create and the open.
 const maxLockTries = 8
 
-// Dir is the FS of the operating system: one folder and what is below it.
+// Dir implements FS on a directory tree of the operating system.
 //
-// os.Root keeps every operation inside the folder, but it follows links that stay in it, even
-// where O_NOFOLLOW is asked for. So Dir looks at a name (lstat), opens it, and compares
-// the two identities: what it returns is the very file that stood under the name and was no
-// link. It keeps no handle but that of the top folder.
+// os.Root confines operations to the directory, but follows symlinks within it, even with
+// O_NOFOLLOW. Dir therefore calls lstat before each open, and checks that it opened the same file.
+// It keeps only the top directory open.
 type Dir struct {
 	root *os.Root
-	path string // absolute, so that Check finds the folder after a change of the working folder
-	// checkFiles: a file that others may change is not opened for writing.
+	path string // absolute, so that Check still works after a chdir
+	// checkFiles refuses to open a file for writing if other users can modify it.
 	checkFiles bool
 }
 
 var _ FS = (*Dir)(nil)
 
-// OpenDir opens an existing folder. Its path may lead through symbolic links, but the folder
-// itself must not be one: the error is then syscall.ENOTDIR. The caller closes it.
+// OpenDir opens an existing directory. The path may contain symlinks, but if its last element is
+// one, OpenDir fails with syscall.ENOTDIR. The caller must close the Dir.
 func OpenDir(dir string) (*Dir, error) {
 	dir = filepath.Clean(dir)
 	seen, err := os.Lstat(dir)
@@ -62,7 +60,7 @@ func OpenDir(dir string) (*Dir, error) {
 	}
 	root, err := os.OpenRoot(dir)
 	if err == nil {
-		root, err = sameFolder(root, seen)
+		root, err = sameDir(root, seen)
 	}
 	if err != nil {
 		return nil, pathError("opendir", dir, err)
@@ -74,12 +72,13 @@ func OpenDir(dir string) (*Dir, error) {
 	return &Dir{root: root, path: path}, nil
 }
 
-// OpenPrivate is OpenDir for a folder that this user and root alone may change. Any other one is an
-// ownership.ErrForeign.
+// OpenPrivate is like OpenDir, but returns ownership.ErrForeign unless only this user and root can
+// modify the directory.
 func OpenPrivate(dir string) (*Dir, error) { return openOwn(dir, false) }
 
-// OpenShared is OpenDir for a folder in which others may have files too, if they cannot touch those of
-// this user. A file in it that others may change is not opened for writing: an ownership.ErrForeign.
+// OpenShared is like OpenPrivate, but allows other users to create files in the directory as long
+// as they cannot replace this user's. Opening a file for writing fails with ownership.ErrForeign if
+// other users can modify it.
 func OpenShared(dir string) (*Dir, error) { return openOwn(dir, true) }
 
 func openOwn(dir string, shared bool) (*Dir, error) {
@@ -94,7 +93,7 @@ func openOwn(dir string, shared bool) (*Dir, error) {
 	return d, nil
 }
 
-// Close releases the folder. Open files and locks stay as they are.
+// Close releases the directory. Open files and locks are not affected.
 func (d *Dir) Close() error { return d.root.Close() }
 
 // Create implements FS.
@@ -126,19 +125,19 @@ func (d *Dir) OpenRead(name string) (File, error) {
 
 // Mkdir implements FS.
 func (d *Dir) Mkdir(name string) error {
-	folder, err := d.parent(name)
+	dir, err := d.parent(name)
 	if err != nil {
 		return pathError("mkdir", name, err)
 	}
-	defer folder.Close()
-	if err := folder.Mkdir(path.Base(name), folderMode); err != nil {
+	defer dir.Close()
+	if err := dir.Mkdir(path.Base(name), dirMode); err != nil {
 		return pathError("mkdir", name, err)
 	}
 	return nil
 }
 
-// Rename implements FS. Where the file system cannot rename without replacing, it links the new
-// name and then removes the old one: a crash, or an error, between the two leaves both.
+// Rename implements FS. Across directories, or if the file system has no non-replacing rename, it
+// links the new name and unlinks the old one. A crash or error in between leaves both names.
 func (d *Dir) Rename(oldname, newname string) error {
 	if err := d.rename(oldname, newname); err != nil {
 		return fmt.Errorf("vfs: %w", &os.LinkError{Op: "rename", Old: oldname, New: newname, Err: cause(err)})
@@ -172,18 +171,18 @@ func (d *Dir) rename(oldname, newname string) error {
 
 // Remove implements FS.
 func (d *Dir) Remove(name string) error {
-	folder, err := d.parent(name)
+	dir, err := d.parent(name)
 	if err != nil {
 		return pathError("remove", name, err)
 	}
-	defer folder.Close()
-	if err := folder.Remove(path.Base(name)); err != nil {
+	defer dir.Close()
+	if err := dir.Remove(path.Base(name)); err != nil {
 		return pathError("remove", name, err)
 	}
 	return nil
 }
 
-// ReadDir implements FS. A name that is removed while it runs is left out.
+// ReadDir implements FS. Entries removed during the call are omitted.
 func (d *Dir) ReadDir(name string) ([]Entry, error) {
 	entries, err := d.readDir(name)
 	if err != nil {
@@ -193,12 +192,12 @@ func (d *Dir) ReadDir(name string) ([]Entry, error) {
 }
 
 func (d *Dir) readDir(name string) ([]Entry, error) {
-	folder, err := d.folder(name)
+	dir, err := d.dir(name)
 	if err != nil {
 		return nil, err
 	}
-	defer folder.Close()
-	f, err := folder.Open(".")
+	defer dir.Close()
+	f, err := dir.Open(".")
 	if err != nil {
 		return nil, err
 	}
@@ -210,7 +209,7 @@ func (d *Dir) readDir(name string) ([]Entry, error) {
 	slices.Sort(names)
 	entries := make([]Entry, 0, len(names))
 	for _, n := range names {
-		info, err := folder.Lstat(n)
+		info, err := dir.Lstat(n)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
@@ -228,11 +227,11 @@ func (d *Dir) readDir(name string) ([]Entry, error) {
 
 // SyncDir implements FS.
 func (d *Dir) SyncDir(name string) error {
-	f, err := d.folderFile(name)
+	f, err := d.dirFile(name)
 	if err != nil {
 		return pathError("syncdir", name, err)
 	}
-	// Nothing was written through this handle, so the outcome of its close says nothing.
+	// Nothing was written through this handle, so a close error does not matter.
 	defer f.Close()
 	if err := f.Sync(); err != nil {
 		return pathError("syncdir", name, err)
@@ -240,7 +239,7 @@ func (d *Dir) SyncDir(name string) error {
 	return nil
 }
 
-// Lock implements FS, by flock: the lock ends with the process, however it ends.
+// Lock implements FS with flock, so the lock is released however the process exits.
 func (d *Dir) Lock(name string) (Lock, error) {
 	l := &dirLock{dir: d, name: name}
 	if err := l.take(); err != nil {
@@ -249,8 +248,7 @@ func (d *Dir) Lock(name string) (Lock, error) {
 	return l, nil
 }
 
-// dirLock is the lock of a file, or of the folder itself. It is not safe for use by several
-// goroutines.
+// dirLock is a lock on a file or on the directory itself. It is not safe for concurrent use.
 type dirLock struct {
 	dir  *Dir
 	name string
@@ -260,7 +258,7 @@ type dirLock struct {
 func (l *dirLock) take() (err error) {
 	var f *os.File
 	if l.name == "." {
-		f, err = l.dir.folderFile(".")
+		f, err = l.dir.dirFile(".")
 	} else {
 		f, err = l.dir.openOrCreate(l.name)
 	}
@@ -280,14 +278,14 @@ func (l *dirLock) Check() error {
 	if l.name != "." {
 		path = filepath.Join(path, l.name)
 	}
-	there, err := os.Lstat(path)
+	current, err := os.Lstat(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return pathError("lock", l.name, err)
 	}
 	held, err := l.file.Stat()
 	switch {
 	case err != nil:
-	case there != nil && os.SameFile(there, held):
+	case current != nil && os.SameFile(current, held):
 		return nil
 	case l.name == ".":
 		err = ErrMoved
@@ -321,7 +319,7 @@ func (d *Dir) openOrCreate(name string) (*os.File, error) {
 
 // Space implements FS.
 func (d *Dir) Space() (free, total int64, err error) {
-	f, err := d.folderFile(".")
+	f, err := d.dirFile(".")
 	if err != nil {
 		return 0, 0, pathError("space", ".", err)
 	}
@@ -337,38 +335,37 @@ func (d *Dir) Space() (free, total int64, err error) {
 	return free, total, nil
 }
 
-// create makes a new regular file. O_EXCL makes it fail on whatever stands under the name, a link
-// too.
+// create creates a regular file. O_EXCL makes it fail if the name exists, even as a symlink.
 func (d *Dir) create(name string) (*os.File, error) {
-	folder, err := d.parent(name)
+	dir, err := d.parent(name)
 	if err != nil {
 		return nil, err
 	}
-	defer folder.Close()
-	return folder.OpenFile(path.Base(name), os.O_RDWR|os.O_CREATE|os.O_EXCL|openFlags, fileMode)
+	defer dir.Close()
+	return dir.OpenFile(path.Base(name), os.O_RDWR|os.O_CREATE|os.O_EXCL|openFlags, fileMode)
 }
 
-// open opens an existing regular file that is not reached through a link.
+// open opens an existing regular file without following symlinks.
 func (d *Dir) open(name string, flag int) (*os.File, error) {
-	folder, err := d.parent(name)
+	dir, err := d.parent(name)
 	if err != nil {
 		return nil, err
 	}
-	defer folder.Close()
-	seen, err := folder.Lstat(path.Base(name))
+	defer dir.Close()
+	seen, err := dir.Lstat(path.Base(name))
 	if err != nil {
 		return nil, err
 	}
 	if !seen.Mode().IsRegular() {
 		return nil, ErrNotRegular
 	}
-	f, err := folder.OpenFile(path.Base(name), flag|openFlags, 0)
+	f, err := dir.OpenFile(path.Base(name), flag|openFlags, 0)
 	if err != nil {
 		return nil, err
 	}
 	info, err := f.Stat()
 	if err == nil && !os.SameFile(seen, info) {
-		err = ErrNotRegular // replaced between the look and the open
+		err = ErrNotRegular // replaced between the lstat and the open
 	}
 	if err == nil && d.checkFiles && flag == os.O_RDWR {
 		err = ownership.CheckFile(filepath.Join(d.path, name), info)
@@ -379,17 +376,16 @@ func (d *Dir) open(name string, flag int) (*os.File, error) {
 	return f, nil
 }
 
-// parent opens the folder that holds name, which must not be ".".
+// parent opens the directory that contains name, which must not be ".".
 func (d *Dir) parent(name string) (*os.Root, error) {
 	if name == "." || !fs.ValidPath(name) {
 		return nil, fs.ErrInvalid
 	}
-	return d.folder(path.Dir(name))
+	return d.dir(path.Dir(name))
 }
 
-// folder opens a folder, element by element, and refuses a link as any of them. The caller closes
-// it.
-func (d *Dir) folder(name string) (*os.Root, error) {
+// dir opens a directory one path element at a time, and refuses symlinks. The caller must close it.
+func (d *Dir) dir(name string) (*os.Root, error) {
 	if !fs.ValidPath(name) {
 		return nil, fs.ErrInvalid
 	}
@@ -398,9 +394,9 @@ func (d *Dir) folder(name string) (*os.Root, error) {
 	}
 	at := d.root
 	for element := range strings.SplitSeq(name, "/") {
-		next, err := subfolder(at, element)
+		next, err := subdir(at, element)
 		if at != d.root {
-			at.Close() // a handle for looking: its close says nothing
+			at.Close() // read only
 		}
 		if err != nil {
 			return nil, err
@@ -414,19 +410,19 @@ func (d *Dir) parentFile(name string) (*os.File, error) {
 	if name == "." || !fs.ValidPath(name) {
 		return nil, fs.ErrInvalid
 	}
-	return d.folderFile(path.Dir(name))
+	return d.dirFile(path.Dir(name))
 }
 
-func (d *Dir) folderFile(name string) (*os.File, error) {
-	folder, err := d.folder(name)
+func (d *Dir) dirFile(name string) (*os.File, error) {
+	dir, err := d.dir(name)
 	if err != nil {
 		return nil, err
 	}
-	defer folder.Close()
-	return folder.Open(".")
+	defer dir.Close()
+	return dir.Open(".")
 }
 
-func subfolder(at *os.Root, element string) (*os.Root, error) {
+func subdir(at *os.Root, element string) (*os.Root, error) {
 	seen, err := at.Lstat(element)
 	if err != nil {
 		return nil, err
@@ -438,15 +434,14 @@ func subfolder(at *os.Root, element string) (*os.Root, error) {
 	if err != nil {
 		return nil, err
 	}
-	return sameFolder(next, seen)
+	return sameDir(next, seen)
 }
 
-// sameFolder returns root if it is the folder that was seen before it was opened, and
-// closes it otherwise.
-func sameFolder(root *os.Root, seen fs.FileInfo) (*os.Root, error) {
+// sameDir returns root if it is the same directory as seen. Otherwise it closes root.
+func sameDir(root *os.Root, seen fs.FileInfo) (*os.Root, error) {
 	info, err := root.Stat(".")
 	if err == nil && !os.SameFile(seen, info) {
-		err = syscall.ENOTDIR // replaced between the look and the open
+		err = syscall.ENOTDIR // replaced between the lstat and the open
 	}
 	if err != nil {
 		return nil, errors.Join(err, root.Close())
@@ -454,12 +449,12 @@ func sameFolder(root *os.Root, seen fs.FileInfo) (*os.Root, error) {
 	return root, nil
 }
 
-// pathError gives err the operation and the name that this package's callers know.
+// pathError wraps err with the operation and name that the caller used.
 func pathError(op, name string, err error) error {
 	return fmt.Errorf("vfs: %w", &fs.PathError{Op: op, Path: name, Err: cause(err)})
 }
 
-// cause takes off the wrapping of package os, which names a step and a path of its own.
+// cause strips the operation and path that package os adds to an error.
 func cause(err error) error {
 	switch e := err.(type) {
 	case *fs.PathError:
@@ -472,7 +467,7 @@ func cause(err error) error {
 	return err
 }
 
-// blockBytes returns n blocks of size bytes, at most the greatest int64.
+// blockBytes returns n*size, capped at math.MaxInt64.
 func blockBytes(n, size uint64) int64 {
 	hi, lo := bits.Mul64(n, size)
 	if hi != 0 || lo > math.MaxInt64 {
@@ -481,8 +476,8 @@ func blockBytes(n, size uint64) int64 {
 	return int64(lo)
 }
 
-// osFile is one open regular file. ReadAt, WriteAt and Close are those of os.File: WriteAt goes
-// on after a short write, and returns the count with the error where it cannot.
+// osFile implements File. It inherits ReadAt, WriteAt and Close from os.File, so WriteAt continues
+// after a short write, and returns the partial count on error.
 type osFile struct {
 	*os.File
 	conn syscall.RawConn
@@ -490,7 +485,7 @@ type osFile struct {
 
 var _ File = (*osFile)(nil)
 
-// newFile takes f over.
+// newFile takes ownership of f.
 func newFile(f *os.File) (File, error) {
 	conn, err := f.SyscallConn()
 	if err != nil {
@@ -534,7 +529,7 @@ func statLinks(fd int) (int, error) {
 	return int(st.Nlink), err
 }
 
-// control runs call on the descriptor, which stays open for its time.
+// control runs call on the descriptor, and keeps it open meanwhile.
 func (f *osFile) control(op string, call func(fd int) error) error {
 	if err := onConn(f.conn, call); err != nil {
 		return pathError(op, f.Name(), err)
@@ -559,13 +554,13 @@ func onFDs(a, b *os.File, call func(fdA, fdB int) error) error {
 func onConn(conn syscall.RawConn, call func(fd int) error) error {
 	var failure error
 	if conn.Control(func(fd uintptr) { failure = call(int(fd)) }) != nil {
-		return fs.ErrClosed // the one error of Control, under another name
+		return fs.ErrClosed // Control fails only if the file is closed
 	}
 	return failure
 }
 
-// retryEINTR repeats a call that a signal interrupted. A rename that is repeated after it
-// took effect fails; it never seems to succeed where it did not.
+// retryEINTR retries a call that a signal interrupted. Retrying a rename that already took effect
+// can produce a false error, but never a false success.
 func retryEINTR(call func() error) error {
 	for {
 		if err := call(); err != unix.EINTR {
@@ -574,7 +569,7 @@ func retryEINTR(call func() error) error {
 	}
 }
 
-// lockFile takes the exclusive lock, or fails at once with ErrLocked.
+// lockFile takes an exclusive lock, or fails immediately with ErrLocked.
 func lockFile(f *os.File) error {
 	return onFD(f, func(fd int) error {
 		err := retryEINTR(func() error { return unix.Flock(fd, unix.LOCK_EX|unix.LOCK_NB) })

@@ -66,7 +66,7 @@ func TestOpenDirRefuses(t *testing.T) {
 	openDir(t, filepath.Join(dir, "real"))
 }
 
-// openers are the operations that open what stands under a name.
+// openers runs each operation that requires name to be a regular file, and returns the errors.
 func openers(d *vfs.Dir, name string) map[string]error {
 	_, openErr := d.Open(name)
 	_, readErr := d.OpenRead(name)
@@ -76,7 +76,7 @@ func openers(d *vfs.Dir, name string) map[string]error {
 	}
 }
 
-func TestDirRefusesWhatIsNotRegular(t *testing.T) {
+func TestDirRefusesNonRegularFiles(t *testing.T) {
 	dir := t.TempDir()
 	d := openDir(t, dir)
 	must(t, os.WriteFile(filepath.Join(dir, "file"), []byte("x"), 0o600))
@@ -98,15 +98,15 @@ func TestDirRefusesWhatIsNotRegular(t *testing.T) {
 		}
 	}
 	if _, err := os.Lstat(filepath.Join(dir, "nowhere")); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("the target of a dangling link was made: %v", err)
+		t.Errorf("the target of a dangling link was created: %v", err)
 	}
 	must(t, d.Remove("link"))
 	if _, err := os.Lstat(filepath.Join(dir, "file")); err != nil {
-		t.Errorf("remove of a link took its target: %v", err)
+		t.Errorf("removing a link removed its target: %v", err)
 	}
 }
 
-func TestDirRefusesLinkedFolders(t *testing.T) {
+func TestDirRefusesSymlinkedDirectories(t *testing.T) {
 	dir := t.TempDir()
 	d := openDir(t, dir)
 	must(t, os.Mkdir(filepath.Join(dir, "real"), 0o700))
@@ -127,7 +127,7 @@ func TestDirRefusesLinkedFolders(t *testing.T) {
 	}
 	entries, err := d.ReadDir("real")
 	if err != nil || len(entries) != 1 || entries[0].Name != "a" {
-		t.Errorf("the linked folder has changed: %v, %v", entries, err)
+		t.Errorf("the linked directory has changed: %v, %v", entries, err)
 	}
 	entries, err = d.ReadDir(".")
 	if err != nil || len(entries) != 3 || entries[1].Mode.Type() != fs.ModeSymlink {
@@ -135,7 +135,7 @@ func TestDirRefusesLinkedFolders(t *testing.T) {
 	}
 }
 
-func TestDirStaysWithItsFolder(t *testing.T) {
+func TestDirFollowsRenamedDirectory(t *testing.T) {
 	parent := t.TempDir()
 	must(t, os.Mkdir(filepath.Join(parent, "data"), 0o700))
 	d := openDir(t, filepath.Join(parent, "data"))
@@ -148,8 +148,8 @@ func TestDirStaysWithItsFolder(t *testing.T) {
 	}
 }
 
-// TestDirUnderSwaps replaces a file by a link, by a FIFO, and back, all the time: what is opened is
-// never the link's target, and no open waits for a writer of the FIFO.
+// TestDirUnderSwaps keeps swapping a file with a symlink and a FIFO. Open must never follow the
+// symlink or block on the FIFO.
 func TestDirUnderSwaps(t *testing.T) {
 	dir := t.TempDir()
 	d := openDir(t, dir)
@@ -192,11 +192,11 @@ func TestDirUnderSwaps(t *testing.T) {
 	close(stop)
 	wg.Wait()
 	if opened == 0 {
-		t.Log("nothing could be opened: this run has shown nothing")
+		t.Log("nothing could be opened: this run is inconclusive")
 	}
 }
 
-func TestLockOfAFolderThatWasMovedFails(t *testing.T) {
+func TestLockDetectsMovedDirectory(t *testing.T) {
 	for name, change := range map[string]func(dir string) error{
 		"removed":  os.RemoveAll,
 		"moved":    func(dir string) error { return os.Rename(dir, dir+".old") },
@@ -217,9 +217,9 @@ func TestLockOfAFolderThatWasMovedFails(t *testing.T) {
 	}
 }
 
-// TestFilesOfOthersAreNotWritten: somebody who may write to a shared folder makes the file first, so as
-// to read or change what is written to it.
-func TestFilesOfOthersAreNotWritten(t *testing.T) {
+// In a shared directory, an attacker could create the file first, and then read or modify what is
+// written to it.
+func TestForeignFilesAreNotWritten(t *testing.T) {
 	path := t.TempDir()
 	if err := os.WriteFile(path+"/open", nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -241,7 +241,7 @@ func TestFilesOfOthersAreNotWritten(t *testing.T) {
 	}
 	f.Close()
 	if f, err = d.Open("own"); err != nil {
-		t.Errorf("Open of an own file: %v", err)
+		t.Errorf("Open of our own file: %v", err)
 	} else {
 		f.Close()
 	}
@@ -253,7 +253,7 @@ func TestFilesOfOthersAreNotWritten(t *testing.T) {
 		"OpenPrivate": vfs.OpenPrivate,
 	} {
 		if _, err := open(path); !errors.Is(err, ownership.ErrForeign) {
-			t.Errorf("%s of a folder in which anybody may replace files: got %v, want ErrForeign", name, err)
+			t.Errorf("%s of a world-writable directory: got %v, want ErrForeign", name, err)
 		}
 	}
 }

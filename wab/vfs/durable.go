@@ -6,12 +6,12 @@ import (
 	"path"
 )
 
-// tempSuffix ends the name of a file that WriteFile has not finished.
+// tempSuffix marks a file that WriteFile has not finished.
 const tempSuffix = ".tmp"
 
-// WriteFile makes a file with what fill writes: completely and durably, or not at all. A half-made
-// one of an earlier try is replaced. If the name is taken the file there is kept, because it is the
-// result of a try that failed after its last step.
+// WriteFile atomically and durably creates a file with the contents that fill writes. It replaces
+// any leftover temporary file. If name already exists it is kept, because it comes from an earlier
+// attempt that failed after the rename.
 func WriteFile(fsys FS, name string, fill func(File) error) error {
 	temp := name + tempSuffix
 	if err := RemoveAny(fsys, temp); err != nil {
@@ -36,7 +36,7 @@ func WriteFile(fsys FS, name string, fill func(File) error) error {
 	return fsys.SyncDir(path.Dir(name))
 }
 
-// CreateIn makes a file, and its folder too if somebody removed that.
+// CreateIn creates a file, and recreates its directory if that was deleted.
 func CreateIn(fsys FS, name string) (File, error) {
 	f, err := fsys.Create(name)
 	if !errors.Is(err, fs.ErrNotExist) {
@@ -48,7 +48,7 @@ func CreateIn(fsys FS, name string) (File, error) {
 	return fsys.Create(name)
 }
 
-// MkdirDurable makes a folder whose name survives a power cut.
+// MkdirDurable creates a directory and syncs its parent.
 func MkdirDurable(fsys FS, name string) error {
 	if err := fsys.Mkdir(name); err != nil {
 		return err
@@ -56,7 +56,7 @@ func MkdirDurable(fsys FS, name string) error {
 	return fsys.SyncDir(path.Dir(name))
 }
 
-// RemoveAny removes a file that may be gone already.
+// RemoveAny removes a file if it exists.
 func RemoveAny(fsys FS, name string) error {
 	if err := fsys.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -89,7 +89,7 @@ func TestBlockBytes(t *testing.T) {
 	}
 }
 
-// A file must not survive into a program that is started.
+// Child processes must not inherit open files.
 func TestFilesAreCloseOnExec(t *testing.T) {
 	d, err := OpenDir(t.TempDir())
 	if err != nil {
@@ -104,7 +104,7 @@ func TestFilesAreCloseOnExec(t *testing.T) {
 	err = f.(*osFile).control("getfd", func(fd int) error {
 		flags, err := unix.FcntlInt(uintptr(fd), unix.F_GETFD, 0)
 		if flags&unix.FD_CLOEXEC == 0 {
-			t.Error("it is not")
+			t.Error("FD_CLOEXEC is not set")
 		}
 		return err
 	})

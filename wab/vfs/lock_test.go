@@ -12,18 +12,18 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// lockDirVariable tells the test binary to be the other process of TestLockEndsWithItsProcess.
+// lockDirVariable makes the test binary act as the child of TestLockEndsWithItsProcess.
 const lockDirVariable = "VFS_TEST_LOCK_DIR"
 
 func TestLockHelper(t *testing.T) {
 	dir := os.Getenv(lockDirVariable)
 	if dir == "" {
-		t.Skip("runs as the other process of TestLockEndsWithItsProcess")
+		t.Skip("runs as the child of TestLockEndsWithItsProcess")
 	}
 	_, err := openDir(t, dir).Lock("LOCK")
 	must(t, err)
 	os.Stdout.WriteString("locked\n")
-	bufio.NewReader(os.Stdin).ReadByte() // until the other side goes away
+	bufio.NewReader(os.Stdin).ReadByte() // block until the parent exits
 }
 
 func TestLockEndsWithItsProcess(t *testing.T) {
@@ -37,7 +37,7 @@ func TestLockEndsWithItsProcess(t *testing.T) {
 	must(t, err)
 	must(t, cmd.Start())
 	if line, err := bufio.NewReader(stdout).ReadString('\n'); line != "locked\n" {
-		t.Errorf("the other process says %q, %v", line, err)
+		t.Errorf("the child printed %q, %v", line, err)
 	}
 	d := openDir(t, dir)
 	if _, err := d.Lock("LOCK"); !errors.Is(err, vfs.ErrLocked) {
@@ -45,7 +45,7 @@ func TestLockEndsWithItsProcess(t *testing.T) {
 	}
 	must(t, cmd.Process.Kill())
 	if err := cmd.Wait(); err == nil {
-		t.Error("the other process ended by itself")
+		t.Error("the child exited before it was killed")
 	}
 	l, err := d.Lock("LOCK")
 	must(t, err)

@@ -2,7 +2,7 @@ package vfs
 
 import "golang.org/x/sys/unix"
 
-// syncData asks the drive to empty its cache: fsync alone does not on this system.
+// syncData uses F_FULLFSYNC, because fsync on macOS does not flush the drive's cache.
 func syncData(fd int) error {
 	return retryEINTR(func() error {
 		_, err := unix.FcntlInt(uintptr(fd), unix.F_FULLFSYNC, 0)
@@ -12,7 +12,7 @@ func syncData(fd int) error {
 
 func links(fd int) (int, error) { return statLinks(fd) }
 
-// preallocate reserves what is missing behind the end and then extends the file over it.
+// preallocate reserves the space past the end of the file, and then extends the file.
 func preallocate(fd int, off, n int64) error {
 	var st unix.Stat_t
 	if err := retryEINTR(func() error { return unix.Fstat(fd, &st) }); err != nil {

@@ -6,19 +6,19 @@ func syncData(fd int) error {
 	return retryEINTR(func() error { return unix.Fdatasync(fd) })
 }
 
-// links asks for the number of names alone. Since Linux 6.13 a stat that also reads the time of the
-// last write makes the next write store a new one in the inode, and each sync a third slower.
+// links requests only the link count. Since Linux 6.13, reading the mtime forces the next write to
+// update the inode, which makes each sync a third slower.
 func links(fd int) (int, error) {
 	var st unix.Statx_t
 	err := retryEINTR(func() error { return unix.Statx(fd, "", unix.AT_EMPTY_PATH, unix.STATX_NLINK, &st) })
-	// A kernel or a container's filter that does not know the call.
+	// The kernel or a container's seccomp filter may not support statx.
 	if err == unix.ENOSYS || err == unix.EPERM || err == nil && st.Mask&unix.STATX_NLINK == 0 {
 		return statLinks(fd)
 	}
 	return int(st.Nlink), err
 }
 
-// preallocate reserves blocks, or only extends where the file system knows no reservation.
+// preallocate reserves blocks. If the file system cannot, it only extends the file.
 func preallocate(fd int, off, n int64) error {
 	err := retryEINTR(func() error { return unix.Fallocate(fd, 0, off, n) })
 	if err == unix.EOPNOTSUPP || err == unix.ENOSYS {
@@ -31,7 +31,7 @@ func renameNoReplace(olddir int, oldname string, newdir int, newname string) err
 	err := retryEINTR(func() error {
 		return unix.Renameat2(olddir, oldname, newdir, newname, unix.RENAME_NOREPLACE)
 	})
-	// EINVAL is a file system that does not know the flag, ENOSYS a kernel without the call.
+	// EINVAL means that the file system lacks the flag, ENOSYS that the kernel lacks the call.
 	if err == unix.EINVAL || err == unix.ENOSYS || err == unix.EOPNOTSUPP {
 		return linkThenUnlink(olddir, oldname, newdir, newname, func() error { return nil })
 	}

@@ -41,7 +41,7 @@ func TestPreallocateReservesBlocks(t *testing.T) {
 	}
 }
 
-// The kernel refuses to sync a pipe and a folder of /proc: so it was asked.
+// The kernel refuses to sync a pipe or /proc, so EINVAL proves that the system call was made.
 func TestSyncsReachTheKernel(t *testing.T) {
 	r, w, err := os.Pipe()
 	if err != nil {

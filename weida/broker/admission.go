@@ -5,34 +5,29 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 
 	"github.com/weir-agent/weir/weida"
 )
 
-// firstReadBytes is how much room for a body is made before anything of it has come; from there it
-// doubles.
+// firstReadBytes is the initial size of a body's buffer. The buffer doubles as data arrives.
 const firstReadBytes = 512
 
-// errRecordID: the record id has a wrong length.
-var errRecordID = fmt.Errorf("the record id (extension %d) must be of %d bytes", RecordIDExtension, len(ID{}))
+var errRecordID = fmt.Errorf("the record id (extension %d) must be %d bytes long", RecordIDExtension, len(ID{}))
 
-// errStore: the store did not take the message. What it said is in the log: it is nothing for a
-// peer.
+// errStore is what a peer sees when the store fails. The store's own error is only logged.
 var errStore = errors.New("the queue could not store the message")
 
-// errBusy: the queue takes in as many messages as it may at a time.
-var errBusy = errors.New("too many messages at a time")
+// errBusy means that the queue has reached Options.MaxAdmitting.
+var errBusy = errors.New("too many concurrent messages")
 
-// errNotAllowed: the peer may not publish here.
 var errNotAllowed = errors.New("this key or user may not publish to the queue")
 
-// incoming takes in what a producer sends, in a goroutine of its own: a body may be long in coming.
-// answering is for the answer, and outlives ctx.
-func (s *served) incoming(ctx, answering context.Context, in weida.Incoming) {
-	if peer := in.Peer(); !s.publish(peer) {
-		s.countRefusal()
-		s.notAllowed(peer, "publish")
+// handleRequest admits a message and confirms it. It starts a goroutine, because the body may
+// arrive slowly. replyCtx bounds the reply and outlives ctx.
+func (s *queueServer) handleRequest(ctx, replyCtx context.Context, in *weida.IncomingRequest) {
+	if !s.allowed(in.Body()) {
 		s.refuse(in, errNotAllowed)
 		return
 	}
@@ -45,68 +40,93 @@ func (s *served) incoming(ctx, answering context.Context, in weida.Incoming) {
 	}
 	s.work.Go(func() {
 		defer func() { <-s.admitting }()
-		body := in.Transfer
-		if in.Request != nil {
-			body = in.Request.Body()
-			defer func() { _ = in.Request.Close() }() // it always returns nil
+		defer func() { _ = in.Close() }() // it always returns nil
+		m, reserved, err := s.readRequest(ctx, in.Body())
+		if err == nil {
+			a := newAdmission(m, in.Body().Reporter())
+			s.admit(a, m, in.Body(), reserved)
+			defer s.replyDone()
+			err = <-a.outcome // storeLoop completes every admission, even after ctx is canceled
 		}
-		owed, err := s.admit(ctx, body)
-		defer s.answered(owed)
 		switch {
-		case err == nil && in.Request != nil:
-			// The message is in the queue, whether the producer hears of it or not.
-			if err := in.Request.Respond(answering, weida.Meta{Achieved: weida.Some(s.level)}, nil); err != nil {
+		case err == nil:
+			// The message stays in the queue even if the confirm is lost.
+			if err := in.Respond(replyCtx, weida.Meta{Achieved: weida.Some(s.level)}, nil); err != nil {
 				s.log.Debug("a confirm could not be sent", "error", err)
 			}
-		case err == nil, errors.Is(err, ErrUnknown): // closing the request says that no answer will come
-		case isPeerFault(err):
-			_ = body.Close() // it always returns nil; nobody is there to be answered
+		case errors.Is(err, ErrUnknown), isPeerError(err): // closing the request signals that there is no reply
 		default:
 			s.refuse(in, err)
 		}
 	})
 }
 
-// peerFault is the failure of a producer in the middle of a body.
-type peerFault struct{ error }
-
-func isPeerFault(err error) bool { return errors.As(err, new(peerFault)) }
-
-// refuse tells a producer that its message is not in the queue. err is one of this package's, whose
-// texts are for peers. Another broker learns from the code that the queue is not served here any more,
-// and looks for its next owner.
-func (s *served) refuse(in weida.Incoming, err error) {
-	if in.Request == nil {
-		_ = in.Transfer.Close() // it always returns nil
-		return
+// readRequest reads the message of a request. If the queue is full, it fails without reading the
+// body.
+func (s *queueServer) readRequest(
+	ctx context.Context, t *weida.IncomingTransfer,
+) (m *Message, reserved int, err error) {
+	if m, err = s.parseHeader(t); err == nil {
+		if reserved = s.reserve(m.charge(), m.charge()+min(contentLen(t), firstReadBytes)); reserved == 0 {
+			err = s.reserveError()
+		}
 	}
+	if err == nil {
+		reserved, err = s.read(ctx, t, m, reserved)
+	}
+	if err != nil && !isPeerError(err) {
+		s.countRefusal()
+	}
+	return m, reserved, err
+}
+
+// allowed reports whether the sender may publish. It counts and logs a denial.
+func (s *queueServer) allowed(in *weida.IncomingTransfer) bool {
+	ok := s.publish(in.Peer())
+	if !ok {
+		s.countRefusal()
+		s.logDenied(in.Peer(), "publish")
+	}
+	return ok
+}
+
+// peerError wraps a producer's failure in the middle of a body.
+type peerError struct{ error }
+
+func isPeerError(err error) bool { return errors.As(err, new(peerError)) }
+
+// refuse tells a producer that its message was not queued. err must be one of this package's
+// errors, which are safe to show to peers. If the queue is retired, a forwarding broker gets
+// CodeUnknownEndpoint and looks for the next owner.
+func (s *queueServer) refuse(in *weida.IncomingRequest, err error) {
 	code := weida.CodeRejected
 	if s.forwarded && errors.Is(err, ErrRetired) {
 		code = weida.CodeUnknownEndpoint
 	}
-	// Whoever cannot be told learns from the end of its link that the outcome is unknown.
-	_ = in.Request.Refuse(code, err.Error())
+	// If the refusal cannot be sent, the producer sees the link close and treats the outcome as
+	// unknown.
+	_ = in.Refuse(code, err.Error())
 }
 
-func (s *served) countRefusal() {
+func (s *queueServer) countRefusal() {
 	s.mu.Lock()
 	s.totals.Refused++
 	s.mu.Unlock()
 }
 
-// admission is a message whose outcome the store decides.
+// admission tracks a message that is waiting to be stored.
 type admission struct {
-	outcome  chan error // holds one
-	reporter *weida.Reporter
-	bytes    uint64
-	repeat   bool
+	outcome   chan error // capacity 1; nil for a one-way message
+	reporter  *weida.Reporter
+	bytes     uint64
+	duplicate bool
 }
 
 func newAdmission(m *Message, r *weida.Reporter) *admission {
 	return &admission{outcome: make(chan error, 1), reporter: r, bytes: uint64(len(m.Body))}
 }
 
-// wait returns nil when the store has the message.
+// wait returns nil once the message is stored.
 func (a *admission) wait(ctx context.Context) error {
 	select {
 	case err := <-a.outcome:
@@ -116,74 +136,67 @@ func (a *admission) wait(ctx context.Context) error {
 	}
 }
 
-// admit reads a message and returns nil when the store has it, as this message or as one before it
-// of the same id. owed is what it has added to the answers that are owed.
-func (s *served) admit(ctx context.Context, t *weida.IncomingTransfer) (owed int, err error) {
-	stop := context.AfterFunc(ctx, func() { _ = t.Close() }) // it always returns nil
-	defer stop()
-	m, reserved, err := s.read(t)
-	if err != nil {
-		s.release(reserved)
-		if ctx.Err() != nil && isPeerFault(err) {
-			err = ErrRetired
-		}
-		if !isPeerFault(err) {
-			s.countRefusal()
-		}
-		return 0, err
-	}
-	a := newAdmission(m, t.Reporter())
+// admit adds a fully read message to the queue and releases its reservation. The store's result
+// completes a.
+func (s *queueServer) admit(a *admission, m *Message, t *weida.IncomingTransfer, reserved int) {
 	s.update(func(q *Queue) {
 		s.reading -= reserved
-		s.owed++
-		var seq Seq
-		if s.forwarded && isDeadLetter(t.Meta()) {
-			seq, a.repeat, err = q.AdmitDead(m)
-		} else {
-			seq, a.repeat, err = q.Admit(m)
+		if a.outcome != nil {
+			s.pendingReplies++
 		}
-		s.expect(a, seq, err)
+		var seq Seq
+		var err error
+		if s.forwarded && isDeadLetter(t.Meta()) {
+			seq, a.duplicate, err = q.AdmitDead(m)
+		} else {
+			seq, a.duplicate, err = q.Admit(m)
+		}
+		s.awaitStoreLocked(a, seq, err)
 	})
-	return 1, <-a.outcome // storing decides on all that is admitted, also when ctx ends
 }
 
-// expect has the store decide on an admission, unless that is decided: by an error, or with seq 0
-// as the repeat of a message that is stored. The lock is held.
-func (s *served) expect(a *admission, seq Seq, err error) {
+// awaitStoreLocked registers a to be completed once seq is stored. It completes a immediately on an
+// error, or if seq is 0, which marks a duplicate of a stored message.
+func (s *queueServer) awaitStoreLocked(a *admission, seq Seq, err error) {
 	if err != nil || seq == 0 {
-		s.decide(a, 0, err)
+		s.completeLocked(a, 0, err)
 		return
 	}
 	s.waiting[seq] = append(s.waiting[seq], a)
 }
 
-// answered notes that answers are not owed any more.
-func (s *served) answered(owed int) {
+// replyDone records that one pending reply has been sent or abandoned.
+func (s *queueServer) replyDone() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.owed -= owed
-	s.settleRetirement()
+	s.pendingReplies--
+	s.checkIdleLocked()
 }
 
-// decide tells a producer what became of its message: it sends the reports that the producer
-// ordered and lets admit return. A report on Processed waits for the consumer's. A refusal reports
-// nothing. The lock is held.
-func (s *served) decide(a *admission, seq Seq, err error) {
+// completeLocked counts and signals the outcome of an admission, and sends the reports that the
+// producer requested. Processed is reported later, when the consumer reports it. A refusal ends the
+// report without any level.
+func (s *queueServer) completeLocked(a *admission, seq Seq, err error) {
 	if err == nil {
-		if a.repeat {
+		if a.duplicate {
 			s.totals.Repeats++
 		} else {
 			s.totals.Admitted++
 			s.totals.AdmittedBytes += a.bytes
 		}
-		s.certify(a, seq)
+		s.reportStoredLocked(a, seq)
 	} else {
 		s.totals.Refused++
+		if a.reporter != nil {
+			a.reporter.Finish()
+		}
 	}
-	a.outcome <- err
+	if a.outcome != nil {
+		a.outcome <- err
+	}
 }
 
-func (s *served) certify(a *admission, seq Seq) {
+func (s *queueServer) reportStoredLocked(a *admission, seq Seq) {
 	if a.reporter == nil {
 		return
 	}
@@ -192,16 +205,16 @@ func (s *served) certify(a *admission, seq Seq) {
 			a.reporter.Report(level, a.bytes)
 		}
 	}
-	if seq != 0 && !a.repeat && slices.Contains(a.reporter.Levels(), weida.LevelProcessed) {
+	if seq != 0 && !a.duplicate && slices.Contains(a.reporter.Levels(), weida.LevelProcessed) {
 		s.relays[seq] = a.reporter
 		return
 	}
 	a.reporter.Finish()
 }
 
-// relay passes the consumer's report on to the producer, one hop, or ends the producer's report if
-// nothing was processed. The lock is held.
-func (s *served) relay(seq Seq, processed bool, offset uint64) {
+// relayLocked forwards the consumer's Processed report, if any, one hop back to the producer, and
+// ends the producer's report.
+func (s *queueServer) relayLocked(seq Seq, processed bool, offset uint64) {
 	r := s.relays[seq]
 	if r == nil {
 		return
@@ -213,68 +226,80 @@ func (s *served) relay(seq Seq, processed bool, offset uint64) {
 	delete(s.relays, seq)
 }
 
-// read reads a message. Memory for the body is charged to the queue before it is allocated; the
-// caller must release reserved, also after an error. A full queue refuses the message without
-// reading the body, and reading stops when the room is used up.
-func (s *served) read(t *weida.IncomingTransfer) (m *Message, reserved int, err error) {
-	if m, err = message(t.Meta(), t.Peer()); err != nil {
-		return nil, 0, err
+// parseHeader returns the message of t without its body.
+func (s *queueServer) parseHeader(t *weida.IncomingTransfer) (*Message, error) {
+	m, err := newMessage(t.Meta(), t.Peer())
+	if err == nil && s.forwarded {
+		err = parseForwarded(m, t.Meta())
 	}
-	if s.forwarded {
-		if err = forwarded(m, t.Meta()); err != nil {
-			return nil, 0, err
-		}
-	}
-	if reserved = m.charge(); s.reserve(reserved, reserved) == 0 {
-		return nil, 0, s.noRoom()
-	}
-	var body []byte
-	for {
-		if len(body) == cap(body) {
-			more := s.reserve(1, max(firstReadBytes, len(body)))
-			reserved += more
-			if more == 0 {
-				if n, err := t.Read(make([]byte, 1)); n > 0 || !errors.Is(err, io.EOF) {
-					return nil, reserved, s.noRoom()
-				}
-				break
-			}
-			body = append(make([]byte, 0, len(body)+more), body...)
-		}
-		n, err := t.Read(body[len(body):cap(body)])
-		body = body[:len(body)+n]
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if err != nil {
-			return nil, reserved, peerFault{err}
-		}
-	}
-	m.Body = append(make([]byte, 0, len(body)), body...) // so that a message holds what it is charged for
-	return m, reserved, nil
+	return m, err
 }
 
-// reserve charges up to n bytes to the queue for what is being read. It returns how many, or 0 if fewer
-// than least are free.
-func (s *served) reserve(least, n int) int {
+// contentLen returns the declared length of the body, or 0 if there is none.
+func contentLen(t *weida.IncomingTransfer) int {
+	return int(min(t.Meta().ContentLen.Value, math.MaxInt32)) //nolint:gosec // it fits
+}
+
+// read reads the body of m, for which the caller has already reserved some bytes. It reserves more
+// before growing the buffer, and fails if the queue is full. It returns the total reservation, or
+// releases it on error.
+func (s *queueServer) read(ctx context.Context, t *weida.IncomingTransfer, m *Message, reserved int) (int, error) {
+	defer context.AfterFunc(ctx, func() { _ = t.Close() })() // it always returns nil
+	body, err := make([]byte, 0, reserved-m.charge()), error(nil)
+	for err == nil {
+		n := 0
+		if len(body) < cap(body) {
+			n, err = t.Read(body[len(body):cap(body)])
+			body = body[:len(body)+n]
+			continue
+		}
+		var next [1]byte
+		if n, err = t.Read(next[:]); n == 0 {
+			continue
+		}
+		more := s.reserve(1, max(firstReadBytes, len(body)))
+		if more == 0 {
+			err = s.reserveError()
+			break
+		}
+		reserved += more
+		body = append(append(make([]byte, 0, len(body)+more), body...), next[0])
+	}
+	switch {
+	case errors.Is(err, io.EOF):
+		m.Body = append(make([]byte, 0, len(body)), body...) // drop spare capacity, which is not charged
+		return reserved, nil
+	case ctx.Err() != nil:
+		err = ErrRetired
+	case !errors.Is(err, ErrFull) && !errors.Is(err, ErrRetired):
+		err = peerError{err}
+	}
+	s.release(reserved)
+	return 0, err
+}
+
+// reserve reserves up to n bytes of the queue for a message being read. It returns the number
+// reserved, or 0 if fewer than minimum are free.
+func (s *queueServer) reserve(minimum, n int) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n = min(n, s.q.Free()-s.reading)
-	if n < least {
+	if n < minimum {
 		return 0
 	}
 	s.reading += n
 	return n
 }
 
-func (s *served) release(n int) {
+func (s *queueServer) release(n int) {
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.reading -= n
-	s.mu.Unlock()
+	s.signalSpaceLocked()
 }
 
-// noRoom returns why there is no room.
-func (s *served) noRoom() error {
+// reserveError returns the reason that reserve failed.
+func (s *queueServer) reserveError() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.q.closing {

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// RecordIDExtension is the extension key under which a producer puts the 32-byte record id on a
-	// message, and under which the broker hands it on to the consumer.
+	// RecordIDExtension is the extension key of a message's 32-byte record id. The producer sets
+	// it, and the broker passes it to the consumer.
 	RecordIDExtension = 64
 
 	defaultMaxQueues    = 64
@@ -25,55 +25,56 @@ const (
 type QueueOptions struct {
 	// Path is where producers and consumers find the queue.
 	Path string
-	// Publish and Consume report whether a peer may do that. Nil: everybody who can connect.
+	// Publish and Consume authorize a peer. A nil function allows every peer that can connect.
 	Publish, Consume func(weida.PeerIdentity) bool
-	// Config bounds it.
+	// Config sets the queue's limits.
 	Config Config
-	// Store keeps it; nil is a Memory. The broker loads it and appends to it, and the caller closes
-	// it once Serve has returned.
+	// Store persists the queue; nil means a Memory. The broker loads it and appends to it. The
+	// caller closes it after Serve returns.
 	Store Store
-	// DeadLetter is the path of the queue of this broker that takes what has come back
-	// Config.MaxAttempts times. One is needed if and only if there is such a bound. It is an
-	// ordinary queue; one that is full keeps the dead letters where they died until it has room.
+	// DeadLetter is the path of another queue of this broker that receives messages after
+	// Config.MaxAttempts failed deliveries. Set both or neither. The dead-letter queue is an
+	// ordinary queue; while it is full, dead letters stay in their original queue.
 	DeadLetter string
-	// TakeDeadLetter, if set, takes the dead letters in place of a queue of this broker: DeadLetter
-	// then only names where they go. It returns nil once the message is as safe there as here. One
-	// that it did not take is offered again.
+	// TakeDeadLetter, if set, receives the dead letters instead of a local queue, and DeadLetter
+	// only names the destination. It must return nil only once the message is as durable there as
+	// it is here. Failed calls are retried.
 	TakeDeadLetter func(context.Context, *Message) error
-	// Forwarded says that messages come from other brokers alone, which have checked the rights of the
-	// producers, and say in ForwardExtension for whom they speak.
+	// Forwarded means that all messages come from other brokers, which have authorized the producer
+	// and identify it in ForwardExtension.
 	Forwarded bool
 }
 
 // Options configures a broker.
 type Options struct {
 	Queues []QueueOptions
-	// MaxQueues bounds them, 64 by default; more fail with weida.ErrLimitExceeded before any path
-	// is claimed.
+	// MaxQueues limits the number of queues; default 64. With more, New fails with
+	// weida.ErrLimitExceeded before claiming any path.
 	MaxQueues int
-	// MaxAdmitting is how many messages a queue takes in at a time, 8192 by default; one more is
-	// rejected. What is read of their bodies counts against the byte bound of the queue as it comes
-	// in.
+	// MaxAdmitting limits the concurrent requests per queue; default 8192. Further requests are
+	// rejected. Bodies count against the queue's byte limit as they are read. One-way messages are
+	// read one at a time per link; those with slow bodies continue in the background and share this
+	// limit.
 	MaxAdmitting int
-	// Log gets what is not reported to peers; nil discards it.
+	// Log receives events that are not reported to peers; nil discards them.
 	Log *slog.Logger
 }
 
 // Broker serves queues on a listener (docs/weida-protocol.md, "Queues"). Messages arrive as one-way
-// transfers or as requests, which are confirmed with the level that the queue's store has reached.
-// They go to subscribers that have granted credit, until one reports them Processed. Its methods
-// may be called by several goroutines at once.
+// transfers or as requests; a request is confirmed with the level of the queue's store. Each
+// message is delivered to subscribers that have granted credit until one reports it Processed. A
+// Broker is safe for concurrent use.
 type Broker struct {
 	log    *slog.Logger
-	queues []*served
-	byPath map[string]*served
-	retire atomic.Bool // Retire was called: that the listener closes is no fault any more
+	queues []*queueServer
+	byPath map[string]*queueServer
+	retire atomic.Bool // Retire was called, so a closed listener is no longer an error
 }
 
-// New loads the stores and claims the paths of the queues on a listener. A broker whose
-// construction failed leaves paths claimed: it is an error of the configuration, and not to be
-// tried again on the same listener. It fails with ErrConfig, with weida.ErrLimitExceeded, as a
-// store's Load does, or as weida.Listener.QueueAcceptor does, and names the queue.
+// New loads the stores and claims the queues' paths on l. Its error wraps ErrConfig,
+// weida.ErrLimitExceeded, or an error from Store.Load or weida.Listener.QueueAcceptor, and names
+// the queue at fault. A failed call may leave paths claimed, so do not retry it on the same
+// listener.
 func New(l *weida.Listener, o Options) (*Broker, error) {
 	if o.MaxQueues == 0 {
 		o.MaxQueues = defaultMaxQueues
@@ -87,53 +88,53 @@ func New(l *weida.Listener, o Options) (*Broker, error) {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
-	b := &Broker{log: o.Log, byPath: make(map[string]*served, len(o.Queues))}
+	b := &Broker{log: o.Log, byPath: make(map[string]*queueServer, len(o.Queues))}
 	for _, qo := range o.Queues {
-		s, err := newServed(qo, o)
+		s, err := newQueueServer(qo, o)
 		if err != nil {
 			return nil, fmt.Errorf("queue %s: %w", qo.Path, err)
 		}
 		if b.byPath[qo.Path] != nil {
-			return nil, fmt.Errorf("queue %s: %w: the path is there twice", qo.Path, ErrConfig)
+			return nil, fmt.Errorf("queue %s: %w: duplicate path", qo.Path, ErrConfig)
 		}
 		b.queues = append(b.queues, s)
 		b.byPath[qo.Path] = s
 	}
 	for i, qo := range o.Queues {
-		if err := b.connect(b.queues[i], qo); err != nil {
+		if err := b.routeDeadLetters(b.queues[i], qo); err != nil {
 			return nil, fmt.Errorf("queue %s: %w", qo.Path, err)
 		}
 	}
 	for _, s := range b.queues {
 		var err error
-		if s.acceptor, err = l.QueueAcceptor(s.path); err != nil {
+		if s.acceptor, err = l.QueueAcceptor(s.path, s.handleOneWay); err != nil {
 			return nil, fmt.Errorf("queue %s: %w", s.path, err)
 		}
 	}
 	return b, nil
 }
 
-// connect sets the way of the dead letters of a queue.
-func (b *Broker) connect(s *served, o QueueOptions) error {
+// routeDeadLetters validates and sets the destination of a queue's dead letters.
+func (b *Broker) routeDeadLetters(s *queueServer, o QueueOptions) error {
 	switch {
 	case o.DeadLetter == "" && o.Config.MaxAttempts == 0:
 		return nil
 	case o.DeadLetter == "":
-		return fmt.Errorf("%w: a bound on attempts needs a queue for dead letters", ErrConfig)
+		return fmt.Errorf("%w: MaxAttempts requires DeadLetter", ErrConfig)
 	case o.Config.MaxAttempts == 0:
-		return fmt.Errorf("%w: a queue for dead letters needs a bound on attempts", ErrConfig)
+		return fmt.Errorf("%w: DeadLetter requires MaxAttempts", ErrConfig)
 	case o.TakeDeadLetter != nil:
 		s.deadLetterPath, s.takeDeadLetter = o.DeadLetter, o.TakeDeadLetter
 		return nil
 	case o.DeadLetter == o.Path || b.byPath[o.DeadLetter] == nil:
 		return fmt.Errorf("%w: %q is not another queue of this broker", ErrConfig, o.DeadLetter)
 	}
-	s.deadLetterPath, s.takeDeadLetter = o.DeadLetter, b.byPath[o.DeadLetter].take
+	s.deadLetterPath, s.takeDeadLetter = o.DeadLetter, b.byPath[o.DeadLetter].admitDeadLetter
 	return nil
 }
 
-// Serve serves all queues until ctx ends, and waits for their goroutines. A queue that fails is
-// named in the log and in the error, and the others go on.
+// Serve serves all queues until ctx is canceled, and waits for their goroutines. If a queue fails,
+// the others continue; the failure is logged and included in the returned error.
 func (b *Broker) Serve(ctx context.Context) error {
 	errs := make([]error, len(b.queues))
 	var wg sync.WaitGroup
@@ -149,29 +150,29 @@ func (b *Broker) Serve(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// QueueStats is a queue at one instant, and what became of its messages since Serve began. Its
-// Bytes hold what is being taken in, too.
+// QueueStats is a snapshot of a queue and its counters. Bytes includes messages that are still
+// being read.
 type QueueStats struct {
 	Stats
 	Totals
-	// Admitting is how many messages are being taken in.
+	// Admitting is the number of admissions in progress; see Options.MaxAdmitting.
 	Admitting int
-	// StoreError is why the store did not take the last change; nil if it did.
+	// StoreError is the error of the last append to the store, or nil.
 	StoreError error
 }
 
 // Totals counts messages since Serve began.
 type Totals struct {
-	Admitted, AdmittedBytes uint64 // that the store took
-	Repeats                 uint64 // confirmed without being taken in again
-	Refused                 uint64 // no room, refused by the store, or the queue is retired
-	Delivered               uint64 // written to consumers, every attempt
+	Admitted, AdmittedBytes uint64 // accepted by the store
+	Repeats                 uint64 // duplicates, confirmed but not queued again
+	Refused                 uint64 // for example: queue full or retired, or store failure
+	Delivered               uint64 // written to consumers, including redeliveries
 	Settled                 uint64
-	Requeued                uint64 // came back without having been processed
-	DeadLettered            uint64 // taken by the queue for dead letters
+	Requeued                uint64 // returned unprocessed
+	DeadLettered            uint64 // accepted by the dead-letter queue
 }
 
-// Paths returns the paths of the queues in the order of the configuration.
+// Paths returns the paths of the queues in configuration order.
 func (b *Broker) Paths() []string {
 	paths := make([]string, len(b.queues))
 	for i, s := range b.queues {
@@ -180,7 +181,7 @@ func (b *Broker) Paths() []string {
 	return paths
 }
 
-// Stats returns the state of a queue, and whether there is one at the path.
+// Stats returns the state of the queue at path, and whether it exists.
 func (b *Broker) Stats(path string) (QueueStats, bool) {
 	s := b.byPath[path]
 	if s == nil {
@@ -193,9 +194,8 @@ func (b *Broker) Stats(path string) (QueueStats, bool) {
 	return QueueStats{Stats: st, Totals: s.totals, Admitting: len(s.admitting), StoreError: s.storeErr}, true
 }
 
-// Peek returns at most limit messages of a queue behind the seq after, oldest first, as Queue.Peek
-// does, and whether there is a queue at the path. The messages are the queue's and not to be
-// changed.
+// Peek calls Queue.Peek on the queue at path, and reports whether it exists. The caller must not
+// modify the messages.
 func (b *Broker) Peek(path string, after Seq, limit int) ([]Peeked, bool) {
 	s := b.byPath[path]
 	if s == nil {
@@ -206,7 +206,7 @@ func (b *Broker) Peek(path string, after Seq, limit int) ([]Peeked, bool) {
 	return s.q.Peek(after, limit), true
 }
 
-// Newest is Peek for the newest limit messages.
+// Newest is like Peek but returns the newest limit messages.
 func (b *Broker) Newest(path string, limit int) ([]Peeked, bool) {
 	s := b.byPath[path]
 	if s == nil {
@@ -217,8 +217,8 @@ func (b *Broker) Newest(path string, limit int) ([]Peeked, bool) {
 	return s.q.Peek(s.q.Newest(limit), limit), true
 }
 
-// Arrived waits until the store has taken a message of a queue behind the seq after. It returns
-// false if ctx ended first, or there is no queue at the path.
+// Arrived waits until the queue at path holds a stored message with a seq greater than after. It
+// returns false if ctx is canceled first or the queue does not exist.
 func (b *Broker) Arrived(ctx context.Context, path string, after Seq) bool {
 	s := b.byPath[path]
 	if s == nil {
@@ -226,9 +226,9 @@ func (b *Broker) Arrived(ctx context.Context, path string, after Seq) bool {
 	}
 	for {
 		s.mu.Lock()
-		there, changed := s.q.Newest(0) > after, s.arrived.Next()
+		exists, changed := s.q.Newest(0) > after, s.arrived.Next()
 		s.mu.Unlock()
-		if there {
+		if exists {
 			return true
 		}
 		select {
@@ -239,11 +239,12 @@ func (b *Broker) Arrived(ctx context.Context, path string, after Seq) bool {
 	}
 }
 
-// Retire stops the queues: new messages are rejected, and deliveries continue under the existing
-// credit until none is unsettled and none can be made, or until the deadline. Deliveries that are
-// unsettled then go back to their queue. Retire returns what became of the deliveries of each
-// queue. Afterwards close the listener, then end Serve: peers then see their connection close and
-// not a path that is unknown.
+// Retire shuts the queues down gracefully. New messages are rejected. Deliveries continue under the
+// existing credit until all are settled and no more are possible, or until the deadline, which
+// requeues the unsettled ones. Retire returns the delivery counts of each queue.
+//
+// Afterwards, close the listener before canceling Serve, so that peers see a closed connection
+// rather than an unknown path.
 func (b *Broker) Retire(deadline time.Duration) map[string]Retirement {
 	b.retire.Store(true)
 	ctx, cancel := context.WithTimeout(context.Background(), deadline)

@@ -4,26 +4,27 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/weir-agent/weir/weida"
 )
 
-// retryInterval is after what time a dead letter that the other queue did not take is offered
-// again.
+// retryInterval is the delay before a refused dead letter is retried.
 const retryInterval = time.Second
 
-// sendDeadLetters hands dead letters to the queue for them, one after the other, until ctx ends. One that is
-// not taken stays where it is, also over the death of the broker; one that does not fit lets the
-// others go first.
-func (s *served) sendDeadLetters(ctx context.Context) {
-	misfits, refused := 0, false // of those since the last that was taken
+// sendDeadLetters moves dead letters to the dead-letter queue, one at a time, until ctx is
+// canceled. A refused one stays in this queue, even across a crash. One that does not fit moves to
+// the back of the line.
+func (s *queueServer) sendDeadLetters(ctx context.Context) {
+	tooLarge, refused := 0, false // since the last success
 	for {
 		s.mu.Lock()
 		var d Delivery
-		some := len(s.dead)
-		if some > 0 {
+		backlog := len(s.dead)
+		if backlog > 0 {
 			d = s.dead[0]
 		}
 		s.mu.Unlock()
-		if some == 0 {
+		if backlog == 0 {
 			select {
 			case <-s.deadWake:
 				continue
@@ -33,29 +34,29 @@ func (s *served) sendDeadLetters(ctx context.Context) {
 		}
 		err := s.takeDeadLetter(ctx, d.Message)
 		if err == nil {
-			s.log.Warn("a message is dead", "to", s.deadLetterPath, "seq", uint64(d.Seq), "attempts", d.Attempt)
+			s.log.Warn("message dead-lettered", "to", s.deadLetterPath, "seq", uint64(d.Seq), "attempts", d.Attempt)
 			s.update(func(q *Queue) {
 				s.dead = s.dead[1:]
 				s.totals.DeadLettered++
 				q.Settle(d.Seq)
-				s.relay(d.Seq, false, 0)
+				s.relayLocked(d.Seq, false, 0)
 			})
-			misfits, refused = 0, false
+			tooLarge, refused = 0, false
 			continue
 		}
 		if !refused && ctx.Err() == nil {
 			refused = true
-			s.log.Warn("a dead letter was not taken and is offered again", "to", s.deadLetterPath, "error", err)
+			s.log.Warn("the dead-letter queue did not accept a message; retrying", "to", s.deadLetterPath, "error", err)
 		}
-		if errors.Is(err, ErrFull) {
+		if errors.Is(err, ErrFull) || errors.Is(err, weida.ErrRejected) { // the latter from another node
 			s.mu.Lock()
 			s.dead = append(s.dead[1:], d)
 			s.mu.Unlock()
-			if misfits++; misfits < some {
+			if tooLarge++; tooLarge < backlog {
 				continue
 			}
 		}
-		misfits = 0
+		tooLarge = 0
 		select {
 		case <-time.After(retryInterval):
 		case <-ctx.Done():
@@ -64,17 +65,17 @@ func (s *served) sendDeadLetters(ctx context.Context) {
 	}
 }
 
-// take admits a dead letter of another queue and returns nil when the store has it.
-func (s *served) take(ctx context.Context, m *Message) error {
+// admitDeadLetter admits a dead letter from another queue and returns nil once it is stored.
+func (s *queueServer) admitDeadLetter(ctx context.Context, m *Message) error {
 	a := newAdmission(m, nil)
 	s.update(func(q *Queue) {
 		if q.Free()-s.reading < m.charge() {
-			s.expect(a, 0, ErrFull)
+			s.awaitStoreLocked(a, 0, ErrFull)
 			return
 		}
-		seq, repeat, err := q.AdmitDead(m)
-		a.repeat = repeat
-		s.expect(a, seq, err)
+		seq, duplicate, err := q.AdmitDead(m)
+		a.duplicate = duplicate
+		s.awaitStoreLocked(a, seq, err)
 	})
 	return a.wait(ctx)
 }

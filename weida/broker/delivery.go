@@ -8,30 +8,30 @@ import (
 	"github.com/weir-agent/weir/weida"
 )
 
-// consumer is a link with subscriptions to a queue. One goroutine writes to it, so that a slow one
-// delays nobody else; what waits for it is bounded by Config.MaxUnsettled for each of its
-// subscriptions.
+// consumer is a link with subscriptions to a queue. Each has its own writer goroutine, so a slow
+// consumer does not delay the others. Its backlog is limited to Config.MaxUnsettled per
+// subscription.
 type consumer struct {
-	id   ConsumerID
-	link *weida.Consumer
-	wake chan struct{} // holds one token while queue may hold something
-	end  context.CancelFunc
+	id     ConsumerID
+	link   *weida.Consumer
+	wake   chan struct{} // capacity 1; signals that queue may be non-empty
+	cancel context.CancelFunc
 
-	// Guarded by the lock of the served queue.
+	// Guarded by queueServer.mu.
 	queue   []Delivery
-	watched map[*weida.Cursors]Delivery // by the report that is waited for
+	watched map[*weida.Cursors]Delivery // deliveries awaiting a report
 }
 
-// subscription takes news of a subscription.
-func (s *served) subscription(ctx context.Context, e *weida.SubscriptionEvent) {
+// handleSubscription applies a subscription event to the queue.
+func (s *queueServer) handleSubscription(ctx context.Context, e *weida.SubscriptionEvent) {
 	forbidden := false
 	defer func() {
 		if forbidden {
-			s.notAllowed(e.Consumer.Peer(), "consume")
+			s.logDenied(e.Consumer.Peer(), "consume")
 		}
 	}()
 	s.update(func(q *Queue) {
-		c := s.consumer(ctx, e.Consumer)
+		c := s.consumerLocked(ctx, e.Consumer)
 		key := Key{Consumer: c.id, Filter: e.Filter}
 		switch e.Kind {
 		case weida.Subscribed:
@@ -40,45 +40,45 @@ func (s *served) subscription(ctx context.Context, e *weida.SubscriptionEvent) {
 				return
 			}
 			if err := q.Subscribe(key); err != nil {
-				s.log.Warn("a subscription is not served", "peer", e.Consumer.Peer().String(), "filter", e.Filter,
+				s.log.Warn("subscription ignored", "peer", e.Consumer.Peer().String(), "filter", e.Filter,
 					"error", err)
 			}
 		case weida.Granted:
 			q.Grant(key, e.Limit)
 		case weida.Unsubscribed:
-			s.settleReported(c, func(k Key) bool { return k == key })
-			s.takeBack(c, func(k Key) bool { return k == key })
+			s.settleReportedLocked(c, func(k Key) bool { return k == key })
+			s.returnUnsentLocked(c, func(k Key) bool { return k == key })
 			q.Unsubscribe(key)
-			c.unwatch(e.Filter)
+			c.unwatchLocked(e.Filter)
 		case weida.ConsumerGone:
-			s.settleReported(c, func(Key) bool { return true })
-			s.takeBack(c, func(Key) bool { return true })
+			s.settleReportedLocked(c, func(Key) bool { return true })
+			s.returnUnsentLocked(c, func(Key) bool { return true })
 			q.Close(c.id)
-			c.end()
+			c.cancel()
 			delete(s.consumers, e.Consumer)
 			delete(s.byID, c.id)
 		}
 	})
 }
 
-// consumer returns what is known of a link, or makes it and its writer. The lock is held.
-func (s *served) consumer(ctx context.Context, link *weida.Consumer) *consumer {
+// consumerLocked returns the consumer for link, creating it and starting its writer if necessary.
+func (s *queueServer) consumerLocked(ctx context.Context, link *weida.Consumer) *consumer {
 	c := s.consumers[link]
 	if c != nil {
 		return c
 	}
 	s.lastID++
 	c = &consumer{id: s.lastID, link: link, wake: make(chan struct{}, 1), watched: map[*weida.Cursors]Delivery{}}
-	ctx, c.end = context.WithCancel(ctx)
+	ctx, c.cancel = context.WithCancel(ctx)
 	s.consumers[link], s.byID[c.id] = c, c
-	s.work.Go(func() { s.write(ctx, c) })
+	s.work.Go(func() { s.writeLoop(ctx, c) })
 	return c
 }
 
-// unwatch turns away the reports on the deliveries of a subscription that has ended: they are the
-// queue's again, and a consumer that subscribes again and again must not pile them up. A report
-// that has begun is heard to its end. The lock is held.
-func (c *consumer) unwatch(filter string) {
+// unwatchLocked stops waiting for reports on the deliveries of an ended subscription. The messages
+// have been requeued, and a consumer that keeps resubscribing must not accumulate watchers. A
+// report that has already started is read to its end.
+func (c *consumer) unwatchLocked(filter string) {
 	for cursors, d := range c.watched {
 		if d.Key.Filter == filter {
 			_ = cursors.Close() // it always returns nil
@@ -86,27 +86,26 @@ func (c *consumer) unwatch(filter string) {
 	}
 }
 
-// settleReported settles the deliveries that the consumer has reported as processed, before the end of its
-// subscription requeues the rest. The goroutine that watches the reports may not have seen them yet. The
-// lock is held.
-func (s *served) settleReported(c *consumer, match func(Key) bool) {
+// settleReportedLocked settles the deliveries already reported as processed, which watch may not
+// have seen yet. It runs before the end of a subscription requeues the rest.
+func (s *queueServer) settleReportedLocked(c *consumer, match func(Key) bool) {
 	for cursors, d := range c.watched {
 		if n, ok := cursors.Offset(weida.LevelProcessed); ok && n >= uint64(len(d.Message.Body)) && match(d.Key) {
-			s.settle(d)
+			s.settleLocked(d)
 		}
 	}
 }
 
-// settle takes a message that was processed out of the queue, once. The lock is held.
-func (s *served) settle(d Delivery) {
+// settleLocked removes a processed message from the queue. It is idempotent.
+func (s *queueServer) settleLocked(d Delivery) {
 	if s.q.Settle(d.Seq) {
 		s.totals.Settled++
-		s.relay(d.Seq, true, uint64(len(d.Message.Body)))
+		s.relayLocked(d.Seq, true, uint64(len(d.Message.Body)))
 	}
 }
 
-// takeBack gives deliveries that were not begun back to the queue as never made. The lock is held.
-func (s *served) takeBack(c *consumer, match func(Key) bool) {
+// returnUnsentLocked returns unsent deliveries to the queue without counting an attempt.
+func (s *queueServer) returnUnsentLocked(c *consumer, match func(Key) bool) {
 	var back []Delivery
 	c.queue = slices.DeleteFunc(c.queue, func(d Delivery) bool {
 		if match(d.Key) {
@@ -120,31 +119,31 @@ func (s *served) takeBack(c *consumer, match func(Key) bool) {
 	}
 }
 
-// enqueue hands a delivery to the writer of its consumer. The lock is held.
-func (s *served) enqueue(d Delivery) {
+// enqueueLocked passes a delivery to its consumer's writer.
+func (s *queueServer) enqueueLocked(d Delivery) {
 	c := s.byID[d.Key.Consumer]
-	if c == nil { // its subscriptions are gone, and the message is back in its place
+	if c == nil { // the consumer is gone and the message has been requeued
 		return
 	}
 	c.queue = append(c.queue, d)
-	poke(c.wake)
+	notify(c.wake)
 }
 
-// write writes what is handed to a consumer, until ctx ends.
-func (s *served) write(ctx context.Context, c *consumer) {
-	// What is left goes back to the queue with its subscriptions. If another broker serves the queue
-	// by now, its attempt was not stored, and it must not go out.
+// writeLoop writes a consumer's deliveries until ctx is canceled.
+func (s *queueServer) writeLoop(ctx context.Context, c *consumer) {
+	// Remaining deliveries are requeued when their subscriptions end. They must not be sent: if
+	// another broker owns the queue by now, their attempts were not stored.
 	for ctx.Err() == nil {
 		s.mu.Lock()
 		var d Delivery
-		some := len(c.queue) > 0
-		if some {
+		ok := len(c.queue) > 0
+		if ok {
 			d = c.queue[0]
 			c.queue[0] = Delivery{}
 			c.queue = c.queue[1:]
 		}
 		s.mu.Unlock()
-		if some {
+		if ok {
 			s.deliver(ctx, c, d)
 			continue
 		}
@@ -156,14 +155,14 @@ func (s *served) write(ctx context.Context, c *consumer) {
 	}
 }
 
-// deliver writes one delivery and has its report watched.
-func (s *served) deliver(ctx context.Context, c *consumer, d Delivery) {
-	t, err := begin(ctx, c.link, d)
+// deliver writes one delivery and starts watching for its report.
+func (s *queueServer) deliver(ctx context.Context, c *consumer, d Delivery) {
+	t, err := openTransfer(ctx, c.link, d)
 	if err == nil {
 		s.mu.Lock()
-		c.watched[t.Cursors()] = d // before the consumer can have all of it
+		c.watched[t.Cursors()] = d // register before the consumer can report
 		s.mu.Unlock()
-		err = finish(t, d)
+		err = writeBody(t, d)
 	}
 	if err != nil {
 		s.log.Debug("a delivery could not be written", "peer", c.link.Peer().String(), "error", err)
@@ -171,14 +170,14 @@ func (s *served) deliver(ctx context.Context, c *consumer, d Delivery) {
 			if t != nil {
 				delete(c.watched, t.Cursors())
 			}
-			s.notWritten(q, d, err)
+			s.writeFailedLocked(q, d, err)
 		})
 		return
 	}
 	s.mu.Lock()
 	s.totals.Delivered++
 	if _, subscribed := s.q.Delivered(d.Key); !subscribed && s.byID[c.id] != nil {
-		c.unwatch(d.Key.Filter) // the subscription has ended meanwhile
+		c.unwatchLocked(d.Key.Filter) // the subscription ended during the write
 	}
 	s.mu.Unlock()
 	s.work.Go(func() {
@@ -189,10 +188,11 @@ func (s *served) deliver(ctx context.Context, c *consumer, d Delivery) {
 	})
 }
 
-// notWritten gives a delivery back that could not be written. One that the consumer refused in the
-// middle was an attempt: it counts, so that a message that nobody takes dies, and it goes out again
-// at once, since nothing else need ever happen in the queue. The lock is held.
-func (s *served) notWritten(q *Queue, d Delivery, err error) {
+// writeFailedLocked requeues a delivery that could not be sent. If the consumer
+// refused it midway, it counts as an attempt, so that a message that is always refused is
+// eventually dead-lettered. It is also redelivered immediately, because the queue may never see
+// another event.
+func (s *queueServer) writeFailedLocked(q *Queue, d Delivery, err error) {
 	if !errors.Is(err, weida.ErrRejected) {
 		q.Failed(d.Seq, d.Attempt)
 	} else if q.Requeue(d.Seq, d.Attempt) {
@@ -200,8 +200,8 @@ func (s *served) notWritten(q *Queue, d Delivery, err error) {
 	}
 }
 
-// begin begins the transfer of a message to a consumer, with a report ordered on it.
-func begin(ctx context.Context, link *weida.Consumer, d Delivery) (*weida.OutgoingTransfer, error) {
+// openTransfer opens a transfer to a consumer and requests a Processed report.
+func openTransfer(ctx context.Context, link *weida.Consumer, d Delivery) (*weida.OutgoingTransfer, error) {
 	m := d.Message
 	meta := weida.Meta{
 		ContentType: m.ContentType, ContentLen: uint64(len(m.Body)), Topic: m.Topic,
@@ -217,8 +217,8 @@ func begin(ctx context.Context, link *weida.Consumer, d Delivery) (*weida.Outgoi
 	return link.Open(ctx, meta)
 }
 
-// finish writes the message.
-func finish(t *weida.OutgoingTransfer, d Delivery) error {
+// writeBody writes the message body and finishes the transfer.
+func writeBody(t *weida.OutgoingTransfer, d Delivery) error {
 	defer t.Cancel()
 	_, err := t.Write(d.Message.Body)
 	if err == nil {
@@ -232,15 +232,14 @@ func finish(t *weida.OutgoingTransfer, d Delivery) error {
 	return err
 }
 
-// watch settles a delivery when its consumer reports all of it Processed. If the report or the link ends
-// before that, the message goes back to the queue: a consumer that processed a part and died has not
-// done its work.
-func (s *served) watch(ctx context.Context, d Delivery, cursors *weida.Cursors) {
+// watch settles a delivery when the consumer reports the whole body as Processed. If the report or
+// the link ends first, the message is requeued, even if it was partly processed.
+func (s *queueServer) watch(ctx context.Context, d Delivery, cursors *weida.Cursors) {
 	defer func() { _ = cursors.Close() }() // it always returns nil
 	err := cursors.Wait(ctx, weida.LevelProcessed, uint64(len(d.Message.Body)))
 	s.update(func(q *Queue) {
 		if err == nil {
-			s.settle(d)
+			s.settleLocked(d)
 		} else if q.Requeue(d.Seq, d.Attempt) {
 			s.totals.Requeued++
 		}

@@ -1,23 +1,23 @@
-// Package broker is the broker of weida: a queue as a state machine, what it asks of a store,
-// and the serving of queues on a listener.
+// Package broker implements weida's message broker: the queue state machine, the Store interface,
+// and a server that exposes queues on a listener.
 //
-// A Broker takes messages in at the path of each queue, from one-way transfers and from exchanges,
-// and hands them to subscribers that have granted credit (docs/weida-protocol.md, "Queues"). What
-// waits in it is bounded in bytes for each queue, bodies that are still being read included, and
-// everything else by that or by the limits of the links. Work on one queue delays no other, and a
-// consumer that does not read delays no other consumer.
+// A Broker accepts one-way transfers and exchanges at the path of each queue, and delivers the
+// messages to subscribers that have granted credit (docs/weida-protocol.md, "Queues"). Each queue
+// has a byte limit, which includes bodies that are still being read. All other memory is bounded by
+// that limit or by the limits of the links. Queues do not delay each other, and a stalled consumer
+// does not delay other consumers.
 //
-// A Queue does no I/O, has no clock and starts no goroutine. Events go in (Admit, Subscribe, Grant,
-// Settle, Requeue, …); what has to be stored comes out of Step, and what may be done once it is
-// stored (confirms, refusals, deliveries, dead letters) comes out of Done:
+// A Queue does no I/O, has no clock and starts no goroutines. The caller feeds it events (Admit,
+// Subscribe, Grant, Settle, Requeue, …). Step returns the changes to store, and Done returns the
+// effects (confirms, refusals, deliveries, dead letters) to carry out once they are stored:
 //
 //	for q.Work() {
 //		effects := q.Done(store.Append(q.Step()))
 //		…
 //	}
 //
-// A confirm is never a false confirm: a message is confirmed only after Append returned no error
-// for it. A message that was confirmed leaves the queue by settlement alone, or as a dead letter
-// that somebody took. A delivery goes out after its attempt is stored, so that a consumer is told
-// of a possible repeat also when the broker died in between.
+// A confirm is never a false confirm: a message is confirmed only after Append has succeeded for
+// it. A confirmed message leaves the queue only when it is settled or the dead-letter queue accepts
+// it. Each attempt is stored before the delivery is sent, so a redelivery is marked as such even
+// after a broker crash.
 package broker

@@ -8,22 +8,22 @@ import (
 	"github.com/weir-agent/weir/weida"
 )
 
-// ForwardExtension is the extension key under which one broker tells another, which owns the queue,
-// for whom it speaks: a byte, 1 for a dead letter and else 0, and Message.Known. Only a queue with
-// QueueOptions.Forwarded looks at it.
+// ForwardExtension is the extension key that identifies the original producer when a broker
+// forwards a message to the queue's owner. The value is one byte (1 for a dead letter, otherwise 0)
+// followed by Message.Known. It is ignored unless QueueOptions.Forwarded is set.
 const ForwardExtension = 65
 
-// errForwarded: another broker has sent something that this version does not understand.
+// errForwarded means that ForwardExtension is missing or has an unknown format.
 var errForwarded = fmt.Errorf(
-	"the forwarding mark (extension %d) must be of %d bytes",
+	"the forwarding mark (extension %d) must be %d bytes long",
 	ForwardExtension,
 	1+len(ID{}),
 )
 
-// Forward returns the header with which a broker passes on a message of a producer to the owner of
-// the queue. It fails if the message has a malformed record id.
+// Forward returns the header for forwarding a producer's message to the queue's owner. It fails if
+// the record id is malformed.
 func Forward(meta *weida.IncomingMeta, producer weida.PeerIdentity) (weida.Meta, error) {
-	m, err := message(meta, producer)
+	m, err := newMessage(meta, producer)
 	if err != nil {
 		return weida.Meta{}, err
 	}
@@ -32,15 +32,14 @@ func Forward(meta *weida.IncomingMeta, producer weida.PeerIdentity) (weida.Meta,
 	return h, nil
 }
 
-// ForwardMessage returns the header with which a broker sends a message of its own to the owner of a
-// queue.
+// ForwardMessage returns the header for sending a broker's own message to the queue's owner.
 func ForwardMessage(m *Message) weida.Meta {
 	h := header(m, false)
 	h.ContentLen = uint64(len(m.Body))
 	return h
 }
 
-// ForwardDeadLetter returns the header with which a broker passes on a dead letter.
+// ForwardDeadLetter returns the header for forwarding a dead letter.
 func ForwardDeadLetter(m *Message) weida.Meta {
 	h := header(m, true)
 	h.ContentLen = uint64(len(m.Body))
@@ -65,8 +64,8 @@ func header(m *Message, dead bool) weida.Meta {
 	return h
 }
 
-// forwarded sets Known from the mark of another broker, which knows who the producer is.
-func forwarded(m *Message, meta *weida.IncomingMeta) error {
+// parseForwarded sets m.Known from ForwardExtension; only the forwarding broker knows the producer.
+func parseForwarded(m *Message, meta *weida.IncomingMeta) error {
 	mark, _ := meta.Extension(ForwardExtension)
 	if len(mark) != 1+len(m.Known) || mark[0] > 1 {
 		return errForwarded
@@ -75,13 +74,13 @@ func forwarded(m *Message, meta *weida.IncomingMeta) error {
 	return nil
 }
 
-// isDeadLetter reports whether a forwarded message is one.
+// isDeadLetter reports whether a forwarded message is a dead letter.
 func isDeadLetter(meta *weida.IncomingMeta) bool {
 	mark, _ := meta.Extension(ForwardExtension)
 	return mark != "" && mark[0] == 1
 }
 
-// senderOf names a peer for as long as it keeps its key or user.
+// senderOf returns an identifier that is stable as long as the peer keeps its key or user.
 func senderOf(peer weida.PeerIdentity) string {
 	if f, ok := peer.Fingerprint(); ok {
 		return string(f[:])
@@ -89,23 +88,23 @@ func senderOf(peer weida.PeerIdentity) string {
 	return peer.String()
 }
 
-// message returns what the header of a transfer says, without its body.
-func message(meta *weida.IncomingMeta, peer weida.PeerIdentity) (*Message, error) {
+// newMessage builds a Message, without a body, from the header of a transfer.
+func newMessage(meta *weida.IncomingMeta, peer weida.PeerIdentity) (*Message, error) {
 	m := &Message{
 		Topic: meta.Topic.Value, ContentType: meta.ContentType,
 		TraceParent: meta.Trace.Traceparent(), TraceState: meta.Trace.State,
 	}
-	id, there := meta.Extension(RecordIDExtension)
-	if there && len(id) != len(m.ID) {
+	id, exists := meta.Extension(RecordIDExtension)
+	if exists && len(id) != len(m.ID) {
 		return nil, errRecordID
 	}
 	copy(m.ID[:], id)
-	if there {
+	if exists {
 		m.Known = sha256.Sum256(append([]byte(senderOf(peer)), id...))
 	}
 	return m, nil
 }
 
-// ErrUnknown is for the errors of a store that cannot tell whether it has a change: the producer is
-// told nothing then, rather than that its message was refused.
+// ErrUnknown is wrapped by a store that cannot tell whether a change was stored. The producer then
+// gets no reply instead of a refusal.
 var ErrUnknown = errors.New("broker: it is unknown whether the change was stored")

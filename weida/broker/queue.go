@@ -8,14 +8,15 @@ import (
 )
 
 const (
-	// MessageCharge is the fixed charge of a message in bytes, so that empty messages are not free.
+	// MessageCharge is the fixed overhead in bytes charged per message, so that empty messages are
+	// not free.
 	MessageCharge = 256
-	// HeldGrants is how many credits a queue holds that came before their subscription.
+	// HeldGrants limits the grants that a queue keeps for subscriptions that do not exist yet.
 	HeldGrants = 64
-	// MaxSubscriptions bounds the subscriptions of a queue.
+	// MaxSubscriptions limits the subscriptions per queue.
 	MaxSubscriptions = 4096
 
-	// DefaultWindow is Config.Window where it is zero. Stores keep as many ids.
+	// DefaultWindow is the default of Config.Window, and of the number of ids that stores keep.
 	DefaultWindow = 65536
 
 	defaultBytes        = 8 << 20
@@ -23,33 +24,33 @@ const (
 )
 
 var (
-	// ErrFull: the message does not fit into the byte bound of the queue.
+	// ErrFull means that the message would exceed the queue's byte limit.
 	ErrFull = errors.New("broker: the queue is full")
-	// ErrRetired: the queue admits no more messages.
+	// ErrRetired means that the queue no longer admits messages.
 	ErrRetired = errors.New("broker: the queue is retired")
-	// ErrConfig: a value of a Config or of a State is out of its bounds.
+	// ErrConfig means that a configuration or a State is invalid.
 	ErrConfig = errors.New("broker: configuration")
-	// ErrSubscriptions: the queue has MaxSubscriptions already.
+	// ErrSubscriptions means that the queue has reached MaxSubscriptions.
 	ErrSubscriptions = errors.New("broker: too many subscriptions")
 )
 
 // Config configures a queue. The zero value is usable.
 type Config struct {
-	// Bytes bounds the charge of all messages, unsettled ones too; default 8 MiB. Messages that a
-	// store gave back count, but are never refused.
+	// Bytes limits the total charge of all messages, including unsettled deliveries; default 8 MiB.
+	// Messages loaded from the store count against it but are never refused.
 	Bytes int
-	// MaxUnsettled bounds the deliveries of one subscription that are not settled; default 256;
-	// negative: nothing is ever delivered.
+	// MaxUnsettled limits the unsettled deliveries per subscription; default 256. A negative value
+	// disables delivery.
 	MaxUnsettled int
-	// MaxAttempts is after how many attempts a message that comes back becomes a dead letter; 0:
-	// never.
+	// MaxAttempts is the number of failed deliveries after which a message is dead-lettered; 0
+	// means no limit.
 	MaxAttempts uint64
-	// Window is how many ids are known for the suppression of repeats; default 65536, negative:
-	// none.
+	// Window is the number of ids remembered for deduplication; default 65536. A negative value
+	// disables deduplication.
 	Window int
 }
 
-func (c Config) filled() (Config, error) {
+func (c Config) withDefaults() (Config, error) {
 	if c.Bytes < 0 {
 		return c, fmt.Errorf("%w: Bytes must not be negative", ErrConfig)
 	}
@@ -65,55 +66,55 @@ func (c Config) filled() (Config, error) {
 	return c, nil
 }
 
-// state is where a message is. A message goes pending → ready → leaving → out, from there back to
-// ready, to dead, or it is settled.
+// state is a stage in a message's life: pending → ready → assigned → out, and then ready again,
+// dead or gone.
 type state uint8
 
 const (
-	pending state = iota // the store has not taken it yet
-	ready                // to be handed out
-	leaving              // an attempt is being stored
-	out                  // handed out, not settled
-	dead                 // a dead letter that is not taken yet
-	gone                 // settled or refused; it stays in the list until that is tidied
+	pending  state = iota // not yet stored
+	ready                 // waiting for a consumer
+	assigned              // has a subscription; the attempt is being stored
+	out                   // delivered but not settled
+	dead                  // waiting to move to the dead-letter queue
+	gone                  // settled or refused; stays in Queue.all until that is compacted
 )
 
 type entry struct {
 	seq      Seq
 	message  *Message
 	attempts uint64
-	state    state         // changed by turn alone
-	sub      *subscription // of leaving and out; nil if it is gone
-	slot     int           // in sub.has
+	state    state         // changed only by setState
+	sub      *subscription // set while assigned or out; nil if the subscription has ended
+	slot     int           // index in sub.unsettled
 }
 
-// Queue is the state of one queue. It is for one goroutine.
+// Queue is the state machine of one queue. It is not safe for concurrent use.
 type Queue struct {
-	config  Config
-	next    Seq
-	all     []*entry // in the order of seq
-	bySeq   map[Seq]*entry
-	count   [gone + 1]int // of all, how many are in each state
-	bytes   int           // charged
-	ids     window
-	subs    []*subscription // in the order of their keys
-	last    Key             // that got a delivery last
-	more    bool            // deliver stopped before it was done
-	resume  Key             // where it goes on then
-	held    []grant         // oldest first
-	ops     []Op            // for the next step
-	again   []Op            // settlements that the store did not take; they go with the next step that there is
-	flight  []Op            // of the step that is being stored
-	effects Effects         // for the next Done
-	retired Retirement
-	closing bool // Retire was called
-	paused  bool // nothing is handed out any more
+	config   Config
+	next     Seq
+	all      []*entry // sorted by seq
+	bySeq    map[Seq]*entry
+	count    [gone + 1]int // number of entries in each state
+	bytes    int           // total charge
+	ids      window
+	subs     []*subscription // sorted by key
+	last     Key             // subscription that got the latest delivery
+	more     bool            // deliver reached maxScan
+	resume   Key             // where deliver resumes if more is set
+	held     []grant         // oldest first
+	ops      []Op            // for the next step
+	retryOps []Op            // settlements that failed to store; retried with the next step
+	inFlight []Op            // the step being stored
+	effects  Effects         // for the next Done
+	retired  Retirement
+	closing  bool // Retire was called
+	paused   bool // deliveries have stopped
 }
 
-// NewQueue returns a queue with what a store gave back. Messages that were handed out MaxAttempts
-// times are dead letters at once.
+// NewQueue returns a queue with the state loaded from a store. Messages that have already reached
+// MaxAttempts become dead letters immediately.
 func NewQueue(c Config, st State) (*Queue, error) {
-	c, err := c.filled()
+	c, err := c.withDefaults()
 	if err != nil {
 		return nil, err
 	}
@@ -129,13 +130,12 @@ func NewQueue(c Config, st State) (*Queue, error) {
 		last = m.Seq
 		e := &entry{seq: m.Seq, message: m.Message, attempts: m.Attempts}
 		q.insert(e)
-		q.back(e)
+		q.putBack(e)
 	}
 	return q, nil
 }
 
-// turn changes the state of a message.
-func (q *Queue) turn(e *entry, to state) {
+func (q *Queue) setState(e *entry, to state) {
 	q.count[e.state]--
 	q.count[to]++
 	e.state = to
@@ -149,9 +149,9 @@ func (q *Queue) insert(e *entry) {
 	q.ids.add(e.message.KnownID(), e.seq)
 }
 
-// remove takes a message out of the books. Its id stays known.
+// remove deletes a message. Its id stays in the deduplication window.
 func (q *Queue) remove(e *entry) {
-	q.turn(e, gone)
+	q.setState(e, gone)
 	q.bytes -= e.message.charge()
 	delete(q.bySeq, e.seq)
 	e.message = nil
@@ -161,8 +161,8 @@ func (q *Queue) remove(e *entry) {
 	}
 }
 
-// Free returns how many bytes may be charged now, or -1 if nothing is admitted any more. It may be
-// negative for a queue that was loaded with more than its bound.
+// Free returns the free capacity in bytes, or -1 if the queue is retired. It is also negative if
+// the queue was loaded with more than its limit.
 func (q *Queue) Free() int {
 	if q.closing {
 		return -1
@@ -170,50 +170,53 @@ func (q *Queue) Free() int {
 	return q.config.Bytes - q.bytes
 }
 
-// Room returns how long the body of a message with these labels may be now. If it is negative, the
-// message is refused unread.
+// Room returns the size of the largest body that currently fits along with m's metadata. If it is
+// negative, the message can be refused unread.
 func (q *Queue) Room(m *Message) int {
 	return q.Free() - (m.charge() - len(m.Body))
 }
 
-// Admit takes a message in. Its outcome comes in the Effects of a later Done under the seq that it
-// returns. Where the id is known, repeat is true and the message is not taken in: seq is that of
-// the first one if the store has yet to take that, and its outcome is the repeat's as well; seq is
-// 0 if the repeat may be confirmed at once. Admit fails with ErrFull or ErrRetired.
-func (q *Queue) Admit(m *Message) (seq Seq, repeat bool, err error) {
+// Admit adds a message and returns its seq. A later Done reports the outcome under that seq.
+//
+// If the id is known, duplicate is true and the message is not added. If the original is still
+// being stored, seq is the original's, and the two share its outcome. Otherwise seq is 0 and the
+// duplicate can be confirmed immediately.
+//
+// Admit fails with ErrFull or ErrRetired.
+func (q *Queue) Admit(m *Message) (seq Seq, duplicate bool, err error) {
 	if q.closing {
 		return 0, false, ErrRetired
 	}
 	if first, known := q.ids.find(m.KnownID()); known {
-		return q.pendingUnder(first), true, nil
+		return q.seqIfPending(first), true, nil
 	}
 	return q.admit(m)
 }
 
-// AdmitDead is Admit for a dead letter of another queue: it is a repeat only if a live
-// message here has the same id. One that was settled or is dead does not count: two queues can be each
-// other's queue for dead letters, and then a message comes back after it has died again.
-func (q *Queue) AdmitDead(m *Message) (seq Seq, repeat bool, err error) {
+// AdmitDead is like Admit for a dead letter from another queue. The message is a duplicate only if
+// a live message has the same id. Settled and dead messages do not count, because two queues can be
+// each other's dead-letter queue, so a message can legitimately return.
+func (q *Queue) AdmitDead(m *Message) (seq Seq, duplicate bool, err error) {
 	if q.closing {
 		return 0, false, ErrRetired
 	}
 	if first, known := q.ids.find(m.KnownID()); known {
 		if e := q.bySeq[first]; e != nil && e.state != dead {
-			return q.pendingUnder(first), true, nil
+			return q.seqIfPending(first), true, nil
 		}
 	}
 	return q.admit(m)
 }
 
-// pendingUnder returns seq if its message waits for the store, else 0.
-func (q *Queue) pendingUnder(seq Seq) Seq {
+// seqIfPending returns seq if its message is not yet stored, and otherwise 0.
+func (q *Queue) seqIfPending(seq Seq) Seq {
 	if e := q.bySeq[seq]; e != nil && e.state == pending {
 		return seq
 	}
 	return 0
 }
 
-func (q *Queue) admit(m *Message) (seq Seq, repeat bool, err error) {
+func (q *Queue) admit(m *Message) (seq Seq, duplicate bool, err error) {
 	if q.Room(m) < len(m.Body) {
 		return 0, false, ErrFull
 	}
@@ -224,10 +227,9 @@ func (q *Queue) admit(m *Message) (seq Seq, repeat bool, err error) {
 	return e.seq, false, nil
 }
 
-// Settle says that a consumer has processed a message, or that somebody took a dead letter. A
-// message that was handed out and has come back counts, too: the end of a link may be faster than
-// the report that came before it. Settle reports whether the message was still there, and had been
-// handed out.
+// Settle removes a message that a consumer has processed or the dead-letter queue has accepted. A
+// requeued message can be settled too, because the close of a link may overtake an earlier report.
+// Settle returns false if the message is already gone or was never delivered.
 func (q *Queue) Settle(seq Seq) bool {
 	e := q.bySeq[seq]
 	if e == nil || e.state == pending || e.attempts == 0 {
@@ -236,19 +238,19 @@ func (q *Queue) Settle(seq Seq) bool {
 	if e.state == out {
 		q.retired.Settled++
 	}
-	if e.state == leaving && e.sub != nil {
+	if e.state == assigned && e.sub != nil {
 		e.sub.delivered-- // it will never be written
 	}
-	e.free()
+	e.unassign()
 	q.remove(e)
 	q.ops = append(q.ops, Op{Kind: OpSettle, Seq: seq})
 	q.scan()
 	return true
 }
 
-// Requeue says that the report on a delivery, the attempt-th one of its message, ended without
-// Processed. The message goes back to its old place. One that is not out under that attempt any
-// more is left alone. Requeue reports whether it was.
+// Requeue records that the given delivery attempt ended without a Processed report, and returns the
+// message to its original position. If that attempt is no longer outstanding, Requeue does nothing
+// and returns false.
 func (q *Queue) Requeue(seq Seq, attempt uint64) bool {
 	e := q.bySeq[seq]
 	if e == nil || e.state != out || e.attempts != attempt {
@@ -260,16 +262,16 @@ func (q *Queue) Requeue(seq Seq, attempt uint64) bool {
 }
 
 func (q *Queue) requeue(e *entry) {
-	e.free()
+	e.unassign()
 	if q.closing {
 		q.retired.Requeued++
 	}
-	q.back(e)
+	q.putBack(e)
 }
 
-// Failed says that a delivery could not be written. It does not count as an attempt or against the
-// credit, and the subscription gets nothing until something else happens in the queue. A message
-// that is not out under that attempt any more is left alone.
+// Failed records that a delivery could not be written. The delivery counts neither as an attempt
+// nor against the credit, and the subscription is skipped until the queue's next event. Failed does
+// nothing if that attempt is no longer outstanding.
 func (q *Queue) Failed(seq Seq, attempt uint64) {
 	e := q.bySeq[seq]
 	if e == nil || e.state != out || e.attempts != attempt {
@@ -280,47 +282,47 @@ func (q *Queue) Failed(seq Seq, attempt uint64) {
 		sub.delivered--
 		sub.failed = true
 	}
-	e.free()
-	q.back(e)
+	e.unassign()
+	q.putBack(e)
 	q.deliver()
 }
 
-// back makes a message ready, or a dead letter.
-func (q *Queue) back(e *entry) {
+// putBack marks a message as ready, or as dead if it has reached MaxAttempts.
+func (q *Queue) putBack(e *entry) {
 	if q.config.MaxAttempts > 0 && e.attempts >= q.config.MaxAttempts {
-		q.turn(e, dead)
+		q.setState(e, dead)
 		q.effects.Dead = append(q.effects.Dead, Delivery{Seq: e.seq, Attempt: e.attempts, Message: e.message})
 		return
 	}
-	q.turn(e, ready)
+	q.setState(e, ready)
 	for _, s := range q.subs {
-		s.passed = min(s.passed, e.seq-1)
+		s.scannedTo = min(s.scannedTo, e.seq-1)
 	}
 }
 
-// free ends the hold of a delivery on the slot of its subscription.
-func (e *entry) free() {
+// unassign removes e from its subscription's unsettled deliveries.
+func (e *entry) unassign() {
 	if s := e.sub; s != nil {
-		end := len(s.has) - 1
-		s.has[e.slot] = s.has[end]
-		s.has[e.slot].slot = e.slot
-		s.has[end] = nil
-		s.has = s.has[:end]
+		end := len(s.unsettled) - 1
+		s.unsettled[e.slot] = s.unsettled[end]
+		s.unsettled[e.slot].slot = e.slot
+		s.unsettled[end] = nil
+		s.unsettled = s.unsettled[:end]
 		e.sub = nil
 	}
 }
 
-// Peeked is a message as Peek finds it.
+// Peeked is a message returned by Peek.
 type Peeked struct {
 	Seq      Seq
 	Attempts uint64
-	Out      bool // handed out, not settled
+	Out      bool // delivered but not settled
 	Dead     bool
 	Message  *Message
 }
 
-// Peek returns at most limit messages behind the seq after that the store has taken, oldest first,
-// and leaves them where they are.
+// Peek returns up to limit stored messages with a seq greater than after, oldest first, without
+// removing them.
 func (q *Queue) Peek(after Seq, limit int) []Peeked {
 	i, _ := slices.BinarySearchFunc(q.all, after+1, func(e *entry, seq Seq) int { return cmp.Compare(e.seq, seq) })
 	var found []Peeked
@@ -331,14 +333,14 @@ func (q *Queue) Peek(after Seq, limit int) []Peeked {
 		if e.state != gone && e.state != pending {
 			found = append(found, Peeked{
 				Seq: e.seq, Attempts: e.attempts,
-				Out: e.state == leaving || e.state == out, Dead: e.state == dead, Message: e.message,
+				Out: e.state == assigned || e.state == out, Dead: e.state == dead, Message: e.message,
 			})
 		}
 	}
 	return found
 }
 
-// Newest returns the seq behind which Peek finds the newest n messages.
+// Newest returns the seq to pass to Peek to get the newest n messages.
 func (q *Queue) Newest(n int) Seq {
 	for i := len(q.all) - 1; i >= 0; i-- {
 		if e := q.all[i]; e.state != gone && e.state != pending {
@@ -350,28 +352,28 @@ func (q *Queue) Newest(n int) Seq {
 	return 0
 }
 
-// Stats is a queue at one instant.
+// Stats is a snapshot of a queue.
 type Stats struct {
-	Messages  int // all that are not settled
-	Unsettled int // of these, handed out
-	Dead      int // of these, dead letters that nobody took yet
-	Bytes     int // charged
+	Messages  int // all messages in the queue
+	Unsettled int // those delivered but not settled
+	Dead      int // those waiting to move to the dead-letter queue
+	Bytes     int // total charge
 	Consumers int // subscriptions
 }
 
 // Stats returns the state of the queue.
 func (q *Queue) Stats() Stats {
 	return Stats{
-		Messages: len(q.bySeq), Unsettled: q.count[leaving] + q.count[out], Dead: q.count[dead],
+		Messages: len(q.bySeq), Unsettled: q.count[assigned] + q.count[out], Dead: q.count[dead],
 		Bytes: q.bytes, Consumers: len(q.subs),
 	}
 }
 
-// Retirement counts what became of the deliveries since Retire.
+// Retirement counts the outcomes of deliveries since Retire.
 type Retirement struct {
 	Settled   int // settled since Retire
-	Unsettled int // handed out when the deadline passed, and put back
-	Requeued  int // came back by themselves
+	Unsettled int // still outstanding at the deadline, and put back
+	Requeued  int // returned unprocessed before the deadline
 }
 
 // Retire makes the queue refuse new messages. It continues to deliver under the existing credit.
@@ -382,8 +384,7 @@ func (q *Queue) Retire() {
 	}
 }
 
-// EndRetire is for the deadline of a retirement: nothing is handed out any more, and what is out
-// goes back to its place.
+// EndRetire completes a retirement: it stops delivery and puts unsettled deliveries back.
 func (q *Queue) EndRetire() Retirement {
 	q.Retire()
 	q.paused = true
@@ -391,13 +392,13 @@ func (q *Queue) EndRetire() Retirement {
 		switch e.state {
 		case out:
 			q.retired.Unsettled++
-		case leaving:
+		case assigned:
 			e.attempts-- // never written
 		default:
 			continue
 		}
-		e.free()
-		q.back(e)
+		e.unassign()
+		q.putBack(e)
 	}
 	return q.retired
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// rig is a queue on a store that fails when it is told to, with what came out of it.
+// rig drives a queue on a store that can be made to fail, and collects the effects.
 type rig struct {
 	t     *testing.T
 	q     *broker.Queue
@@ -43,7 +43,7 @@ func (r *rig) step() {
 	r.out.Dead = append(r.out.Dead, e.Dead...)
 }
 
-// run goes on until nothing is left to do, and returns what came out since the last run.
+// run steps until the queue is idle and returns the effects since the last run.
 func (r *rig) run() broker.Effects {
 	for r.q.Work() {
 		r.step()
@@ -56,8 +56,8 @@ func (r *rig) run() broker.Effects {
 func (r *rig) admit(topics ...string) {
 	r.t.Helper()
 	for _, topic := range topics {
-		if _, repeat, err := r.q.Admit(&broker.Message{Topic: topic}); err != nil || repeat {
-			r.t.Fatalf("Admit(%q): repeat %t, %v", topic, repeat, err)
+		if _, duplicate, err := r.q.Admit(&broker.Message{Topic: topic}); err != nil || duplicate {
+			r.t.Fatalf("Admit(%q): duplicate %t, %v", topic, duplicate, err)
 		}
 	}
 }
@@ -110,7 +110,7 @@ func TestDelivery(t *testing.T) {
 			r.subscribe(1, "", 2)
 			r.want()
 		},
-		"an early credit is held, the highest of them": func(r *rig) {
+		"the highest early grant is kept": func(r *rig) {
 			r.admit("a", "a", "a")
 			key := broker.Key{Consumer: 1}
 			r.q.Grant(key, 2)
@@ -119,7 +119,7 @@ func TestDelivery(t *testing.T) {
 			r.subscribe(1, "", 0)
 			r.want("1:1/1", "1:2/1")
 		},
-		"held credits are bounded, the oldest goes": func(r *rig) {
+		"the oldest early grant is dropped at the limit": func(r *rig) {
 			r.admit("a", "a")
 			for c := range broker.HeldGrants + 1 {
 				r.q.Grant(broker.Key{Consumer: broker.ConsumerID(c)}, 1)
@@ -129,7 +129,7 @@ func TestDelivery(t *testing.T) {
 			r.subscribe(1, "", 0)
 			r.want("1:1/1")
 		},
-		"held credits go with their connection": func(r *rig) {
+		"early grants are dropped with their connection": func(r *rig) {
 			r.admit("a")
 			r.q.Grant(broker.Key{Consumer: 1}, 1)
 			r.q.Close(1)
@@ -144,14 +144,14 @@ func TestDelivery(t *testing.T) {
 			r.subscribe(1, "", 0)
 			r.want()
 		},
-		"the first message that somebody may take, not the head": func(r *rig) {
+		"the first matching message is delivered, not the head": func(r *rig) {
 			r.admit("a", "b", "a", "b.c")
 			r.subscribe(1, "b.#", 9)
 			r.want("1:2/1", "1:4/1")
 			r.subscribe(2, "a", 9)
 			r.want("2:1/1", "2:3/1")
 		},
-		"a message without a topic is for the filters that match the empty one": func(r *rig) {
+		"a message without a topic matches as the empty topic": func(r *rig) {
 			r.admit("")
 			r.subscribe(1, "a", 9)
 			r.want()
@@ -172,7 +172,7 @@ func TestDelivery(t *testing.T) {
 			r.q.Settle(2)
 			r.want("1:4/1")
 		},
-		"what comes back keeps its place": func(r *rig) {
+		"a requeued message keeps its position": func(r *rig) {
 			r.admit("a", "a", "a")
 			r.subscribe(1, "", 9)
 			r.want("1:1/1", "1:2/1", "1:3/1")
@@ -183,7 +183,7 @@ func TestDelivery(t *testing.T) {
 			r.subscribe(2, "", 3)
 			r.want("2:1/2", "2:2/3", "2:3/2")
 		},
-		"what an earlier attempt comes to does not touch a later one": func(r *rig) {
+		"a stale outcome does not affect a later attempt": func(r *rig) {
 			r.admit("a")
 			key := r.subscribe(1, "", 9)
 			r.want("1:1/1")
@@ -197,7 +197,7 @@ func TestDelivery(t *testing.T) {
 				r.t.Errorf("peeked %+v", p)
 			}
 		},
-		"settled though it has come back, also while the next attempt is being stored": func(r *rig) {
+		"settled after a requeue, even while the next attempt is being stored": func(r *rig) {
 			r.admit("a", "b", "c")
 			key := r.subscribe(1, "", 2)
 			r.want("1:1/1", "1:2/1")
@@ -225,14 +225,14 @@ func TestDelivery(t *testing.T) {
 			r.admit("b")
 			r.want("2:2/1")
 		},
-		"never handed out, never settled": func(r *rig) {
+		"an undelivered message cannot be settled": func(r *rig) {
 			r.admit("a")
 			r.want()
 			if r.q.Settle(1) {
 				r.t.Error("settled")
 			}
 		},
-		"settled once, settled for good": func(r *rig) {
+		"settlement is final": func(r *rig) {
 			r.admit("a")
 			key := r.subscribe(1, "", 9)
 			r.want("1:1/1")
@@ -243,7 +243,7 @@ func TestDelivery(t *testing.T) {
 			r.subscribe(2, "", 9)
 			r.want()
 		},
-		"a failed write is no attempt, costs no credit and goes elsewhere": func(r *rig) {
+		"a failed write costs no attempt or credit and goes elsewhere": func(r *rig) {
 			r.admit("a")
 			key := r.subscribe(1, "", 1)
 			r.want("1:1/1")
@@ -257,19 +257,19 @@ func TestDelivery(t *testing.T) {
 			r.admit("a")
 			r.want("1:2/1")
 		},
-		"a subscription that goes while the attempt is being stored": func(r *rig) {
+		"the subscription ends while the attempt is being stored": func(r *rig) {
 			r.admit("a")
 			r.step()
 			r.subscribe(1, "", 1)
 			ops := r.q.Step()
 			r.q.Close(1)
 			if e := r.q.Done(r.store.Append(ops)); len(e.Deliver) != 0 {
-				t.Errorf("delivered to nobody: %v", e.Deliver)
+				t.Errorf("delivered to a closed consumer: %v", e.Deliver)
 			}
 			r.subscribe(2, "", 1)
 			r.want("2:1/1")
 		},
-		"nothing goes out before the message is stored": func(r *rig) {
+		"nothing is delivered before the message is stored": func(r *rig) {
 			r.subscribe(1, "", 1)
 			r.admit("a")
 			ops := r.q.Step()
@@ -331,8 +331,8 @@ func TestStoreRefuses(t *testing.T) {
 	r.run()
 	r.fail = broken
 	seq, _, _ := r.q.Admit(&broker.Message{ID: id, Body: []byte("x")})
-	if again, repeat, err := r.q.Admit(&broker.Message{ID: id}); again != seq || !repeat || err != nil {
-		t.Fatalf("repeat of a message that is being stored: %d, %t, %v", again, repeat, err)
+	if again, duplicate, err := r.q.Admit(&broker.Message{ID: id}); again != seq || !duplicate || err != nil {
+		t.Fatalf("duplicate of a message that is being stored: %d, %t, %v", again, duplicate, err)
 	}
 	out := r.run()
 	if len(out.Confirmed) != 0 || len(out.Refused) != 1 || out.Refused[0].Seq != seq ||
@@ -343,13 +343,13 @@ func TestStoreRefuses(t *testing.T) {
 		t.Errorf("after the refusal: %+v", st)
 	}
 	r.subscribe(1, "", 9)
-	r.want("1:1/1") // deliveries go on
+	r.want("1:1/1") // deliveries continue
 	r.q.Settle(1)
 	r.run()
 	r.fail, r.ops = nil, nil
-	seq, repeat, err := r.q.Admit(&broker.Message{ID: id})
-	if repeat || err != nil {
-		t.Fatalf("sent again: repeat %t, %v", repeat, err)
+	seq, duplicate, err := r.q.Admit(&broker.Message{ID: id})
+	if duplicate || err != nil {
+		t.Fatalf("sent again: duplicate %t, %v", duplicate, err)
 	}
 	if out := r.run(); !slices.Equal(out.Confirmed, []broker.Seq{seq}) {
 		t.Errorf("confirmed %v, want %d", out.Confirmed, seq)
@@ -359,14 +359,14 @@ func TestStoreRefuses(t *testing.T) {
 	}
 }
 
-func TestRepeats(t *testing.T) {
+func TestDeduplication(t *testing.T) {
 	ids := func(b byte) *broker.Message { return &broker.Message{ID: broker.ID{b}} }
 	r := newRig(t, broker.Config{Window: 2}, broker.State{IDs: []broker.ID{{9}}, Next: 5})
 	r.subscribe(1, "", 9)
 	check := func(b byte, want bool) {
 		t.Helper()
-		if seq, repeat, err := r.q.Admit(ids(b)); repeat != want || err != nil || repeat && seq != 0 {
-			t.Fatalf("id %d: seq %d, repeat %t, %v; want repeat %t", b, seq, repeat, err, want)
+		if seq, duplicate, err := r.q.Admit(ids(b)); duplicate != want || err != nil || duplicate && seq != 0 {
+			t.Fatalf("id %d: seq %d, duplicate %t, %v; want duplicate %t", b, seq, duplicate, err, want)
 		}
 		r.run()
 	}
@@ -375,13 +375,13 @@ func TestRepeats(t *testing.T) {
 	check(1, true)
 	r.q.Settle(5)
 	check(1, true)
-	check(2, false) // 9 goes
-	check(9, false) // 1 goes
+	check(2, false) // evicts 9
+	check(9, false) // evicts 1
 	check(2, true)
 	check(1, false)
-	for range 2 { // none is no id
-		if _, repeat, _ := r.q.Admit(ids(0)); repeat {
-			t.Fatal("a message without an id is a repeat")
+	for range 2 { // the zero ID is never deduplicated
+		if _, duplicate, _ := r.q.Admit(ids(0)); duplicate {
+			t.Fatal("a message without an id was treated as a duplicate")
 		}
 	}
 }
@@ -407,19 +407,18 @@ func TestDeadLetters(t *testing.T) {
 	r.q.Settle(2)
 	r.run()
 	if st := r.q.Stats(); st != (broker.Stats{Consumers: 1}) {
-		t.Errorf("after they were taken: %+v", st)
+		t.Errorf("after settling the dead letters: %+v", st)
 	}
 }
 
-// An id that was settled here stands for no message that died elsewhere since; one that is still
-// here does.
-func TestDeadLetterOfAKnownID(t *testing.T) {
+// A dead letter is a duplicate of a message that is still queued, but not of a settled one.
+func TestDeadLetterWithKnownID(t *testing.T) {
 	r := newRig(t, broker.Config{}, broker.State{})
 	m := &broker.Message{ID: broker.ID{1}}
-	admit := func(wantSeq broker.Seq, wantRepeat bool) {
+	admit := func(wantSeq broker.Seq, wantDuplicate bool) {
 		t.Helper()
-		if seq, repeat, err := r.q.AdmitDead(m); seq != wantSeq || repeat != wantRepeat || err != nil {
-			t.Fatalf("AdmitDead = %d, %t, %v; want %d, %t", seq, repeat, err, wantSeq, wantRepeat)
+		if seq, duplicate, err := r.q.AdmitDead(m); seq != wantSeq || duplicate != wantDuplicate || err != nil {
+			t.Fatalf("AdmitDead = %d, %t, %v; want %d, %t", seq, duplicate, err, wantSeq, wantDuplicate)
 		}
 	}
 	admit(1, false)
@@ -430,8 +429,8 @@ func TestDeadLetterOfAKnownID(t *testing.T) {
 	r.want("1:1/1")
 	r.q.Settle(1)
 	r.run()
-	if _, repeat, _ := r.q.Admit(m); !repeat {
-		t.Fatal("a producer's repeat was taken in")
+	if _, duplicate, _ := r.q.Admit(m); !duplicate {
+		t.Fatal("a producer's duplicate was admitted")
 	}
 	admit(2, false)
 	r.want("1:2/1")
@@ -441,7 +440,7 @@ func TestPeek(t *testing.T) {
 	r := newRig(t, broker.Config{}, broker.State{})
 	r.admit("a", "b", "c", "d")
 	if got := r.q.Peek(0, 9); len(got) != 0 {
-		t.Errorf("before the store took them: %+v", got)
+		t.Errorf("before they were stored: %+v", got)
 	}
 	r.run()
 	topics := func(after broker.Seq, limit int) (all string) {
@@ -476,7 +475,7 @@ func TestRetire(t *testing.T) {
 	r.subscribe(2, "", 9)
 	r.want()
 	if st := r.q.Stats(); st.Messages != 3 || st.Unsettled != 0 {
-		t.Errorf("after it: %+v", st)
+		t.Errorf("after EndRetire: %+v", st)
 	}
 }
 
@@ -509,8 +508,8 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// A dead letter that comes back to the queue where it died before that has let go of it is a
-// message of its own: nobody else has it.
+// A dead letter that returns to its original queue before that queue has removed it must be
+// admitted as a new message, or it would be lost.
 func TestDeadLetterThatReturns(t *testing.T) {
 	r := newRig(t, broker.Config{MaxAttempts: 1}, broker.State{})
 	m := &broker.Message{ID: broker.ID{1}}
@@ -524,9 +523,9 @@ func TestDeadLetterThatReturns(t *testing.T) {
 	if dead := r.run().Dead; len(dead) != 1 {
 		t.Fatalf("dead %v", dead)
 	}
-	second, repeat, err := r.q.AdmitDead(m)
-	if err != nil || repeat || second == first {
-		t.Fatalf("seq %d, repeat %t, %v", second, repeat, err)
+	second, duplicate, err := r.q.AdmitDead(m)
+	if err != nil || duplicate || second == first {
+		t.Fatalf("seq %d, duplicate %t, %v", second, duplicate, err)
 	}
 	r.q.Settle(first)
 	r.run()
@@ -535,9 +534,9 @@ func TestDeadLetterThatReturns(t *testing.T) {
 	}
 }
 
-// TestFiltersThatMatchNothingDelayNobody: many subscriptions look through a long queue in small pieces,
-// and one that can use a message gets it meanwhile.
-func TestFiltersThatMatchNothingDelayNobody(t *testing.T) {
+// Many subscriptions scan a long queue in small increments, so a subscription that matches still
+// gets its messages promptly.
+func TestUnmatchedFiltersDoNotStarveOthers(t *testing.T) {
 	const messages, hostile = 20_000, 1000
 	r := newRig(t, broker.Config{Bytes: 1 << 30, MaxUnsettled: messages}, broker.State{})
 	for range messages {
@@ -551,23 +550,23 @@ func TestFiltersThatMatchNothingDelayNobody(t *testing.T) {
 	steps := 0
 	for len(r.out.Deliver) < 3 {
 		if !r.q.Work() {
-			t.Fatalf("the queue has come to rest after %d steps with %d deliveries, want 3", steps, len(r.out.Deliver))
+			t.Fatalf("the queue is idle after %d steps with %d deliveries, want 3", steps, len(r.out.Deliver))
 		}
 		r.step()
 		steps++
 	}
-	// In one turn of all each filter looks at 256 messages, and a step at 8,192.
-	if most := 3*(hostile*256/8192) + 10; steps > most {
-		t.Errorf("three messages took %d steps, want %d at most", steps, most)
+	// Each filter scans 256 messages per turn, and a step scans 8,192 in total.
+	if maxSteps := 3*(hostile*256/8192) + 10; steps > maxSteps {
+		t.Errorf("three messages took %d steps, want %d at most", steps, maxSteps)
 	}
 	if !r.q.Work() {
-		t.Error("the filters have looked at all messages already: a step was not bounded")
+		t.Error("the filters have already scanned all messages: a step was not bounded")
 	}
 	r.q.Close(1)
 	for steps = 0; r.q.Work(); steps++ {
 		r.step()
 	}
 	if steps > 5 {
-		t.Errorf("the queue went on for %d steps after the filters had gone", steps)
+		t.Errorf("the queue ran %d more steps after the filters were removed", steps)
 	}
 }

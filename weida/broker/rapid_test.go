@@ -10,7 +10,7 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// model is what a queue is held to: what of each message is known outside of it.
+// model is the reference for a queue: the externally visible state of each message.
 type model struct {
 	config    broker.Config
 	q         *broker.Queue
@@ -21,7 +21,7 @@ type model struct {
 	dead      map[broker.Seq]bool
 	limits    map[broker.Key]uint64
 	delivered map[broker.Key]uint64
-	failed    bool // a write failed, and nothing that must begin a new round happened since: a subscription may wait
+	failed    bool // a write failed and no event has forced a rescan since, so a subscription may be idle
 }
 
 var errModel = errors.New("store")
@@ -60,11 +60,11 @@ func (m *model) deliver(t *rapid.T, d broker.Delivery) {
 	m.attempts[d.Seq]++
 	m.delivered[d.Key]++
 	_, twice := m.out[d.Seq]
-	limit, there := m.limits[d.Key]
+	limit, exists := m.limits[d.Key]
 	switch {
 	case twice || m.dead[d.Seq] || !m.confirmed[d.Seq] || m.messages[d.Seq] != d.Message:
-		t.Fatalf("%d handed out twice, or not in the queue: %+v", d.Seq, d)
-	case !there || m.delivered[d.Key] > limit:
+		t.Fatalf("%d delivered twice, or not in the queue: %+v", d.Seq, d)
+	case !exists || m.delivered[d.Key] > limit:
 		t.Fatalf("delivery %d of %v with a credit of %d", m.delivered[d.Key], d.Key, limit)
 	case d.Attempt != m.attempts[d.Seq]:
 		t.Fatalf("%d has attempt %d, want %d", d.Seq, d.Attempt, m.attempts[d.Seq])
@@ -74,8 +74,7 @@ func (m *model) deliver(t *rapid.T, d broker.Delivery) {
 	m.out[d.Seq] = d
 }
 
-// check holds the books of a queue that is at rest, and that nobody waits for a message that is
-// there.
+// check verifies the stats of an idle queue, and that no deliverable message is waiting.
 func (m *model) check(t *rapid.T) {
 	bytes := 0
 	unsettled := map[broker.Key]int{}
@@ -90,7 +89,7 @@ func (m *model) check(t *rapid.T) {
 		for key, limit := range m.limits {
 			if m.delivered[key] < limit && unsettled[key] < m.config.MaxUnsettled &&
 				wire.Match(key.Filter, msg.Topic) {
-				t.Fatalf("%d waits, and %v could have it", seq, key)
+				t.Fatalf("message %d is waiting although %v could receive it", seq, key)
 			}
 		}
 	}
@@ -108,7 +107,7 @@ func (m *model) check(t *rapid.T) {
 	}
 }
 
-func (m *model) end(key broker.Key) {
+func (m *model) stop(key broker.Key) {
 	delete(m.limits, key)
 	delete(m.delivered, key)
 	for seq, d := range m.out {
@@ -118,7 +117,7 @@ func (m *model) end(key broker.Key) {
 	}
 }
 
-// event does one thing that a queue may see.
+// event applies one random event to the queue.
 func (m *model) event(t *rapid.T) {
 	key := broker.Key{
 		Consumer: broker.ConsumerID(rapid.IntRange(1, 3).Draw(t, "consumer")),
@@ -133,10 +132,10 @@ func (m *model) event(t *rapid.T) {
 			Topic: rapid.SampledFrom([]string{"", "a", "a.b"}).Draw(t, "topic"),
 			Body:  make([]byte, rapid.IntRange(0, 600).Draw(t, "body")),
 		}
-		room := m.q.Room(msg)
+		capacity := m.q.Room(msg)
 		seq, _, err := m.q.Admit(msg)
-		if (err == nil) != (room >= len(msg.Body)) {
-			t.Fatalf("admitted %d bytes with room for %d: %v", len(msg.Body), room, err)
+		if (err == nil) != (capacity >= len(msg.Body)) {
+			t.Fatalf("admitted %d bytes with room for %d: %v", len(msg.Body), capacity, err)
 		}
 		if err == nil {
 			m.messages[seq], m.failed = msg, false
@@ -156,7 +155,7 @@ func (m *model) event(t *rapid.T) {
 		}
 	case 6:
 		m.q.Unsubscribe(key)
-		m.end(key)
+		m.stop(key)
 	case 7:
 		settled := m.q.Settle(seq)
 		if want := m.messages[seq] != nil && m.attempts[seq] > 0; settled != want {
@@ -181,7 +180,7 @@ func (m *model) event(t *rapid.T) {
 	}
 }
 
-func TestQueueHoldsItsPromises(t *testing.T) {
+func TestQueueMatchesModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := &model{
 			config: broker.Config{

@@ -4,36 +4,37 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"runtime"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/broker"
 )
 
-func TestConfirmSaysWhatTheStoreReached(t *testing.T) {
-	w := newWorld(t, broker.Options{Queues: []broker.QueueOptions{
+func TestConfirmCarriesStoreLevel(t *testing.T) {
+	w := newFixture(t, broker.Options{Queues: []broker.QueueOptions{
 		{Path: "/memory"}, {Path: "/stored", Store: &store{level: weida.LevelStored}},
 	}})
 	for path, want := range map[string]weida.Level{"/memory": weida.LevelAccepted, "/stored": weida.LevelStored} {
-		if got, err := ask(t, w.producer(path), weida.Meta{}, "x"); got != want || err != nil {
+		if got, err := request(t, w.producer(path), weida.Meta{}, "x"); got != want || err != nil {
 			t.Errorf("%s: achieved %v, %v; want %v", path, got, err, want)
 		}
 	}
-	_, err := ask(t, w.producer("/nothing"), weida.Meta{}, "x")
+	_, err := request(t, w.producer("/nothing"), weida.Meta{}, "x")
 	if !errors.Is(err, weida.ErrUnknownEndpoint) {
 		t.Errorf("unknown queue: %v", err)
 	}
 }
 
-// A one-way producer hears by its report: what the store reached, and what the consumer processed,
-// relayed.
-func TestReportsOfOneWayProducers(t *testing.T) {
-	w := newWorld(t, broker.Options{Queues: []broker.QueueOptions{{
+// A one-way producer's report carries the store's level and the consumer's Processed.
+func TestOneWayProducerGetsReports(t *testing.T) {
+	w := newFixture(t, broker.Options{Queues: []broker.QueueOptions{{
 		Path:  "/q",
 		Store: &store{level: weida.LevelStored},
 	}}})
@@ -63,8 +64,7 @@ func TestReportsOfOneWayProducers(t *testing.T) {
 	if err := out.Cursors().Wait(deadline(t), weida.LevelReplicated, 0); !errors.Is(err, weida.ErrReportEnded) {
 		t.Errorf("the end of the report: %v", err)
 	}
-	// Without a level that waits for the consumer the report ends at once; a refusal reports
-	// nothing.
+	// The report ends immediately unless Processed was requested. A refusal reports nothing.
 	short := weida.ReportOrder{Levels: []weida.Level{weida.LevelAccepted}}
 	for _, c := range []struct {
 		meta weida.Meta
@@ -92,8 +92,8 @@ func TestReportsOfOneWayProducers(t *testing.T) {
 	}
 }
 
-func TestLabelsGoThroughAQueue(t *testing.T) {
-	w := newWorld(t, queue("/q", broker.Config{}))
+func TestQueuePreservesMetadata(t *testing.T) {
+	w := newFixture(t, queue("/q", broker.Config{}))
 	trace := weida.NewTrace()
 	trace.State = "a=b"
 	id := strings.Repeat("i", 32)
@@ -101,7 +101,7 @@ func TestLabelsGoThroughAQueue(t *testing.T) {
 		ContentType: "text/plain", Topic: "a.b", Trace: trace,
 		Extensions: []weida.Extension{{Key: broker.RecordIDExtension, Value: id}},
 	}
-	_, err := ask(t, w.producer("/q"), meta, "x")
+	_, err := request(t, w.producer("/q"), meta, "x")
 	must(t, err)
 	_, in := next(t, w.consumer(weida.Options{}, "/q", "a.*", 1))
 	m := in.Meta()
@@ -112,9 +112,9 @@ func TestLabelsGoThroughAQueue(t *testing.T) {
 	}
 }
 
-// TestMessageProcessedInPartComesAgain: only a report that covers the whole message settles it.
-func TestMessageProcessedInPartComesAgain(t *testing.T) {
-	w := newWorld(t, queue("/q", broker.Config{}))
+// Only a report that covers the whole message settles it.
+func TestPartlyProcessedMessageIsRedelivered(t *testing.T) {
+	w := newFixture(t, queue("/q", broker.Config{}))
 	w.confirmed(w.producer("/q"), "hello")
 	for _, want := range []string{"hello/1", "hello/2"} {
 		got, in := next(t, w.consumer(weida.Options{}, "/q", "", 1))
@@ -129,7 +129,7 @@ func TestMessageProcessedInPartComesAgain(t *testing.T) {
 }
 
 func TestCreditAndSettlement(t *testing.T) {
-	w := newWorld(t, queue("/q", broker.Config{MaxUnsettled: 2}))
+	w := newFixture(t, queue("/q", broker.Config{MaxUnsettled: 2}))
 	w.confirmed(w.producer("/q"), "a", "b", "c", "d")
 	s := w.consumer(weida.Options{}, "/q", "", 0)
 	w.until("/q", func(st broker.QueueStats) bool { return st.Consumers == 1 })
@@ -140,10 +140,10 @@ func TestCreditAndSettlement(t *testing.T) {
 	first, in := next(t, s)
 	second, in2 := next(t, s)
 	if got := []string{first, second}; !slices.Contains(got, "a/1") || !slices.Contains(got, "b/1") {
-		t.Fatalf("got %s", got) // each is a stream of its own: they may overtake each other
+		t.Fatalf("got %s", got) // separate streams may overtake each other
 	}
 	if st, _ := w.b.Stats("/q"); st.Unsettled != 2 || st.Messages != 4 {
-		t.Errorf("with two out: %+v", st)
+		t.Errorf("with two unsettled: %+v", st)
 	}
 	settle(in2)
 	w.want(s, "c/1")
@@ -154,19 +154,19 @@ func TestCreditAndSettlement(t *testing.T) {
 	w.untilEmpty("/q")
 }
 
-// What a consumer did not process goes to the next one, in the old order, and says so.
-func TestDeliveriesComeBack(t *testing.T) {
-	for name, end := range map[string]func(*world, *weida.Subscriber, []*weida.IncomingTransfer){
-		"the report ends without it": func(_ *world, _ *weida.Subscriber, in []*weida.IncomingTransfer) {
+// Unprocessed messages go to the next consumer in their original order, marked as redeliveries.
+func TestUnprocessedDeliveriesAreRequeued(t *testing.T) {
+	for name, stop := range map[string]func(*fixture, *weida.Subscriber, []*weida.IncomingTransfer){
+		"report ends without Processed": func(_ *fixture, _ *weida.Subscriber, in []*weida.IncomingTransfer) {
 			for _, t := range in {
 				t.Reporter().Finish()
 			}
 		},
-		"unsubscribed": func(_ *world, s *weida.Subscriber, _ []*weida.IncomingTransfer) { s.Unsubscribe("") },
-		"link closed":  func(w *world, s *weida.Subscriber, _ []*weida.IncomingTransfer) { must(w.t, s.Close()) },
+		"unsubscribed": func(_ *fixture, s *weida.Subscriber, _ []*weida.IncomingTransfer) { s.Unsubscribe("") },
+		"link closed":  func(w *fixture, s *weida.Subscriber, _ []*weida.IncomingTransfer) { must(w.t, s.Close()) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t, queue("/q", broker.Config{}))
+			w := newFixture(t, queue("/q", broker.Config{}))
 			w.confirmed(w.producer("/q"), "a", "b", "c")
 			s := w.consumer(weida.Options{}, "/q", "", 3)
 			var all []*weida.IncomingTransfer
@@ -174,7 +174,7 @@ func TestDeliveriesComeBack(t *testing.T) {
 				_, in := next(t, s)
 				all = append(all, in)
 			}
-			end(w, s, all)
+			stop(w, s, all)
 			w.until("/q", func(st broker.QueueStats) bool { return st.Unsettled == 0 })
 			again := w.consumer(weida.Options{}, "/q", "", 1)
 			for i, want := range []string{"a/2", "b/2", "c/2"} {
@@ -186,10 +186,9 @@ func TestDeliveriesComeBack(t *testing.T) {
 	}
 }
 
-// A consumer that subscribes again and again and reports nothing leaves nothing behind in the
-// broker.
-func TestSubscribingAgainPilesNothingUp(t *testing.T) {
-	w := newWorld(t, queue("/q", broker.Config{}))
+// A consumer that keeps resubscribing without reporting leaks no goroutines in the broker.
+func TestResubscribingLeaksNoGoroutines(t *testing.T) {
+	w := newFixture(t, queue("/q", broker.Config{}))
 	w.confirmed(w.producer("/q"), "a")
 	s := w.consumer(weida.Options{}, "/q", "", 1)
 	const rounds = 100
@@ -210,8 +209,8 @@ func TestSubscribingAgainPilesNothingUp(t *testing.T) {
 }
 
 func TestByteBound(t *testing.T) {
-	const room = 10_000
-	w := newWorld(t, queue("/q", broker.Config{Bytes: room + broker.MessageCharge}))
+	const capacity = 10_000
+	w := newFixture(t, queue("/q", broker.Config{Bytes: capacity + broker.MessageCharge}))
 	p := w.producer("/q")
 	refused := func(name string, err error) {
 		t.Helper()
@@ -219,15 +218,14 @@ func TestByteBound(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	_, err := ask(t, p, weida.Meta{}, strings.Repeat("x", room+1))
-	refused("one byte too much", err)
-	_, err = ask(t, p, weida.Meta{Topic: "t"}, strings.Repeat("x", room))
+	_, err := request(t, p, weida.Meta{}, strings.Repeat("x", capacity+1))
+	refused("one byte too many", err)
+	_, err = request(t, p, weida.Meta{Topic: "t"}, strings.Repeat("x", capacity))
 	refused("labels count", err)
 	if st, _ := w.b.Stats("/q"); st.Bytes != 0 || st.Messages != 0 || st.Refused != 2 {
 		t.Errorf("after refusals: %+v", st)
 	}
-	// A body without an end is refused once the room is used up, and what was read of it is free
-	// again.
+	// An endless body is refused when the queue is full, and its reservation is released.
 	out, reply, err := p.OpenBi(deadline(t), weida.Meta{})
 	must(t, err)
 	for err == nil {
@@ -235,18 +233,12 @@ func TestByteBound(t *testing.T) {
 	}
 	_, err = reply.Recv()
 	refused("endless", err)
-	// What fits exactly is taken; then there is room for nothing.
-	w.confirmed(p, strings.Repeat("x", room))
-	_, err = ask(t, p, weida.Meta{}, "")
+	// A message that fits exactly is accepted and fills the queue.
+	w.confirmed(p, strings.Repeat("x", capacity))
+	_, err = request(t, p, weida.Meta{}, "")
 	refused("full", err)
-	one, err := p.Open(t.Context(), weida.Meta{})
-	must(t, err)
-	if receipt, err := one.Finish(); err == nil {
-		receipt.Discard()
-	}
-	w.until("/q", func(st broker.QueueStats) bool { return st.Refused == 5 })
 	got, in := next(t, w.consumer(weida.Options{}, "/q", "", 1))
-	if len(got) != room+len("/1") {
+	if len(got) != capacity+len("/1") {
 		t.Errorf("got %d bytes", len(got))
 	}
 	settle(in)
@@ -254,17 +246,90 @@ func TestByteBound(t *testing.T) {
 	w.confirmed(p, "")
 }
 
-// Bodies that are being read count against the bound before they are whole.
+// push sends a one-way message.
+func push(t *testing.T, p *weida.Peer, body string) {
+	t.Helper()
+	out, err := p.Open(deadline(t), weida.Meta{ContentLen: uint64(len(body))})
+	must(t, err)
+	_, err = io.WriteString(out, body)
+	must(t, err)
+	receipt, err := out.Finish()
+	must(t, err)
+	receipt.Discard()
+}
+
+// One-way messages get no reply, so they wait for space, in order. A message that can never fit is
+// refused.
+func TestOneWayMessagesWaitForSpace(t *testing.T) {
+	w := newFixture(t, queue("/q", broker.Config{Bytes: 3 * (broker.MessageCharge + 1)}))
+	p := w.producer("/q")
+	long, err := p.Open(t.Context(), weida.Meta{ContentLen: 1000})
+	must(t, err)
+	for err == nil {
+		_, err = long.Write(make([]byte, 1000))
+	}
+	if !errors.Is(err, weida.ErrRejected) {
+		t.Errorf("message larger than the queue: %v", err)
+	}
+	for i := range 9 {
+		push(t, p, fmt.Sprint(i))
+	}
+	w.until("/q", func(st broker.QueueStats) bool { return st.Messages == 3 })
+	if _, err := request(t, p, weida.Meta{}, ""); !errors.Is(err, weida.ErrRejected) {
+		t.Errorf("a request to a full queue: %v", err)
+	}
+	w.want(w.consumer(weida.Options{}, "/q", "", 9), "0/1", "1/1", "2/1", "3/1", "4/1", "5/1", "6/1", "7/1", "8/1")
+	if st, _ := w.b.Stats("/q"); st.Refused != 2 || st.Admitted != 9 {
+		t.Errorf("%+v", st)
+	}
+}
+
+// A blocked message is released when its link closes or the queue stops.
+func TestBlockedOneWayMessagesAreReleased(t *testing.T) {
+	w := newFixture(t, queue("/q", broker.Config{Bytes: broker.MessageCharge}))
+	gone, stays := w.producer("/q"), w.producer("/q")
+	push(t, gone, "")
+	push(t, gone, "")
+	push(t, stays, "")
+	w.until("/q", func(st broker.QueueStats) bool { return st.Messages == 1 })
+	must(t, gone.Close())
+}
+
+// A stalled body blocks later messages only briefly, and is queued once it is complete.
+func TestSlowBodyLosesItsPlace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newFixture(t, queue("/q", broker.Config{}))
+		p := w.producer("/q")
+		slow, err := p.Open(t.Context(), weida.Meta{})
+		must(t, err)
+		_, err = io.WriteString(slow, "sl")
+		must(t, err)
+		push(t, p, "quick")
+		time.Sleep(100 * time.Millisecond) // synctest's fake clock
+		if st, _ := w.b.Stats("/q"); st.Messages != 0 {
+			t.Errorf("%d messages have overtaken the first", st.Messages)
+		}
+		time.Sleep(2 * time.Second)
+		_, err = io.WriteString(slow, "ow")
+		must(t, err)
+		receipt, err := slow.Finish()
+		must(t, err)
+		receipt.Discard()
+		w.want(w.consumer(weida.Options{}, "/q", "", 2), "quick/1", "slow/1")
+	})
+}
+
+// Partly read bodies count against the byte limit.
 func TestUnfinishedBodiesCount(t *testing.T) {
-	w := newWorld(t, queue("/q", broker.Config{Bytes: 40_000}))
+	w := newFixture(t, queue("/q", broker.Config{Bytes: 40_000}))
 	p := w.producer("/q")
 	slow, reply, err := p.OpenBi(t.Context(), weida.Meta{})
 	must(t, err)
 	_, err = slow.Write(make([]byte, 30_000))
 	must(t, err)
 	w.until("/q", func(st broker.QueueStats) bool { return st.Bytes > 30_000 })
-	if _, err := ask(t, p, weida.Meta{}, strings.Repeat("x", 15_000)); !errors.Is(err, weida.ErrRejected) {
-		t.Errorf("beside an unfinished body: %v", err)
+	if _, err := request(t, p, weida.Meta{}, strings.Repeat("x", 15_000)); !errors.Is(err, weida.ErrRejected) {
+		t.Errorf("with an unfinished body in the queue: %v", err)
 	}
 	slow.Cancel()
 	if _, err := reply.Recv(); err == nil {
@@ -281,21 +346,21 @@ func recordID(n byte) weida.Meta {
 	}}}
 }
 
-// A repeat is confirmed when, and only when, the message that it repeats is stored.
-func TestRepeatsWaitForTheFirst(t *testing.T) {
+// A duplicate is confirmed when the original is stored, and no earlier.
+func TestDuplicatesWaitForOriginal(t *testing.T) {
 	st := &store{level: weida.LevelStored, gate: make(chan struct{})}
-	w := newWorld(t, broker.Options{Queues: []broker.QueueOptions{{Path: "/q", Store: st}}})
+	w := newFixture(t, broker.Options{Queues: []broker.QueueOptions{{Path: "/q", Store: st}}})
 	p := w.producer("/q")
 	results := make(chan error, 4)
 	for range 4 {
 		go func() {
-			_, err := ask(t, p, recordID(1), "x")
+			_, err := request(t, p, recordID(1), "x")
 			results <- err
 		}()
 	}
 	select {
 	case err := <-results:
-		t.Fatalf("answered before the store was: %v", err)
+		t.Fatalf("got a reply before the message was stored: %v", err)
 	case st.gate <- struct{}{}:
 	}
 	close(st.gate)
@@ -308,18 +373,18 @@ func TestRepeatsWaitForTheFirst(t *testing.T) {
 	s := w.consumer(weida.Options{}, "/q", "", 9)
 	w.want(s, "x/1")
 	w.untilEmpty("/q")
-	_, err := ask(t, p, recordID(1), "x")
+	_, err := request(t, p, recordID(1), "x")
 	must(t, err)
-	_, err = ask(t, p, recordID(2), "y")
+	_, err = request(t, p, recordID(2), "y")
 	must(t, err)
 	w.want(s, "y/1")
 }
 
-func TestStoreThatFails(t *testing.T) {
+func TestStoreFailureAndRecovery(t *testing.T) {
 	st := &store{level: weida.LevelStored, fail: errors.New("/secret/path: no space")}
-	w := newWorld(t, broker.Options{Queues: []broker.QueueOptions{{Path: "/q", Store: st}}})
+	w := newFixture(t, broker.Options{Queues: []broker.QueueOptions{{Path: "/q", Store: st}}})
 	p := w.producer("/q")
-	_, err := ask(t, p, recordID(1), "x")
+	_, err := request(t, p, recordID(1), "x")
 	if !errors.Is(err, weida.ErrRejected) || strings.Contains(err.Error(), "secret") {
 		t.Fatalf("got %v", err)
 	}
@@ -327,13 +392,13 @@ func TestStoreThatFails(t *testing.T) {
 		t.Errorf("got %+v", stats)
 	}
 	st.failWith(nil)
-	if _, err := ask(t, p, recordID(1), "x"); err != nil {
-		t.Fatalf("when it is well again: %v", err)
+	if _, err := request(t, p, recordID(1), "x"); err != nil {
+		t.Fatalf("after the store recovered: %v", err)
 	}
 	if stats, _ := w.b.Stats("/q"); stats.Messages != 1 || stats.StoreError != nil {
 		t.Errorf("got %+v", stats)
 	}
-	// A settlement that was not stored goes with a later step.
+	// A settlement that failed to store is retried with a later step.
 	s := w.consumer(weida.Options{}, "/q", "", 9)
 	_, in := next(t, s)
 	st.failWith(errors.New("no space"))
@@ -351,16 +416,16 @@ func TestStoreThatFails(t *testing.T) {
 	}
 }
 
-// What is told of a store that fails does not grow with the group that failed.
-func TestStoreErrorIsOne(t *testing.T) {
+// StoreError is a single error, however large the failed group was.
+func TestStoreErrorIsNotJoined(t *testing.T) {
 	st := &store{level: weida.LevelStored, gate: make(chan struct{}), fail: errors.New("no space")}
-	w := newWorld(t, broker.Options{Queues: []broker.QueueOptions{{Path: "/q", Store: st}}})
+	w := newFixture(t, broker.Options{Queues: []broker.QueueOptions{{Path: "/q", Store: st}}})
 	p := w.producer("/q")
 	const producers = 5
 	results := make(chan error, producers)
 	for range producers {
 		go func() {
-			_, err := ask(t, p, weida.Meta{}, "x")
+			_, err := request(t, p, weida.Meta{}, "x")
 			results <- err
 		}()
 	}
@@ -376,16 +441,16 @@ func TestStoreErrorIsOne(t *testing.T) {
 	}
 }
 
-// While one group is being stored the next one gathers.
+// The next group accumulates while the current one is being stored.
 func TestGroupCommit(t *testing.T) {
 	st := &store{level: weida.LevelStored, gate: make(chan struct{})}
-	w := newWorld(t, broker.Options{Queues: []broker.QueueOptions{{Path: "/q", Store: st}}})
+	w := newFixture(t, broker.Options{Queues: []broker.QueueOptions{{Path: "/q", Store: st}}})
 	const producers = 20
 	results := make(chan error, producers)
 	p := w.producer("/q")
 	for range producers {
 		go func() {
-			_, err := ask(t, p, weida.Meta{}, "x")
+			_, err := request(t, p, weida.Meta{}, "x")
 			results <- err
 		}()
 	}
@@ -401,9 +466,9 @@ func TestGroupCommit(t *testing.T) {
 	}
 }
 
-// A consumer that does not read delays nobody else.
+// A stalled consumer does not delay the others.
 func TestWriterPerConsumer(t *testing.T) {
-	w := newWorld(t, queue("/q", broker.Config{MaxUnsettled: 1}))
+	w := newFixture(t, queue("/q", broker.Config{MaxUnsettled: 1}))
 	p := w.producer("/q")
 	slow := w.consumer(weida.Options{Limits: weida.Limits{
 		StreamReceiveWindow:     16 << 10,
@@ -411,12 +476,12 @@ func TestWriterPerConsumer(t *testing.T) {
 	}}, "/q", "slow", 9)
 	fast := w.consumer(weida.Options{}, "/q", "fast", 9)
 	big := strings.Repeat("x", 1<<20)
-	_, err := ask(t, p, weida.Meta{Topic: "slow"}, big)
+	_, err := request(t, p, weida.Meta{Topic: "slow"}, big)
 	must(t, err)
 	in, err := slow.Recv(deadline(t))
 	must(t, err)
 	for range 3 {
-		_, err := ask(t, p, weida.Meta{Topic: "fast"}, "f")
+		_, err := request(t, p, weida.Meta{Topic: "fast"}, "f")
 		must(t, err)
 	}
 	w.want(fast, "f/1", "f/1", "f/1")
@@ -429,14 +494,14 @@ func TestWriterPerConsumer(t *testing.T) {
 }
 
 func TestDeadLetterQueue(t *testing.T) {
-	w := newWorld(t, broker.Options{Queues: []broker.QueueOptions{
+	w := newFixture(t, broker.Options{Queues: []broker.QueueOptions{
 		{Path: "/q", Config: broker.Config{MaxAttempts: 2}, DeadLetter: "/dead"},
 		{Path: "/dead", Config: broker.Config{Bytes: 2 * (broker.MessageCharge + 10)}},
 	}})
 	dead := w.producer("/dead")
 	w.confirmed(dead, "1234567890", "1234567890") // it is full
 	p := w.producer("/q")
-	_, err := ask(t, p, weida.Meta{Topic: "poison", Extensions: recordID(7).Extensions}, "poison")
+	_, err := request(t, p, weida.Meta{Topic: "poison", Extensions: recordID(7).Extensions}, "poison")
 	must(t, err)
 	w.confirmed(p, "good")
 	s := w.consumer(weida.Options{}, "/q", "", 9)
@@ -468,9 +533,9 @@ func TestDeadLetterQueue(t *testing.T) {
 	}
 }
 
-// A dead letter that is too large for the queue for them keeps no other from it.
+// A message too large for the dead-letter queue does not block other dead letters.
 func TestDeadLetterThatNeverFits(t *testing.T) {
-	w := newWorld(t, broker.Options{Queues: []broker.QueueOptions{
+	w := newFixture(t, broker.Options{Queues: []broker.QueueOptions{
 		{Path: "/q", Config: broker.Config{MaxAttempts: 1}, DeadLetter: "/dead"},
 		{Path: "/dead", Config: broker.Config{Bytes: broker.MessageCharge + 10}},
 	}})
@@ -490,13 +555,13 @@ func TestDeadLetterThatNeverFits(t *testing.T) {
 	w.want(w.consumer(weida.Options{}, "/dead", "", 1), "small/1")
 }
 
-// A message that its consumer refuses before all of it was written comes back as one that it did
-// not process: nothing else need happen in the queue.
+// A message that the consumer refuses midway counts as an attempt, and is redelivered without
+// waiting for another event.
 func TestRefusedDeliveriesAreAttempts(t *testing.T) {
-	w := newWorld(t, broker.Options{Queues: []broker.QueueOptions{
+	w := newFixture(t, broker.Options{Queues: []broker.QueueOptions{
 		{Path: "/q", Config: broker.Config{MaxAttempts: 2}, DeadLetter: "/dead"}, {Path: "/dead"},
 	}})
-	_, err := ask(t, w.producer("/q"), weida.Meta{}, strings.Repeat("x", 1<<20))
+	_, err := request(t, w.producer("/q"), weida.Meta{}, strings.Repeat("x", 1<<20))
 	must(t, err)
 	small := weida.Options{Limits: weida.Limits{StreamReceiveWindow: 16 << 10, ConnectionReceiveWindow: 16 << 10}}
 	s := w.consumer(small, "/q", "", 9)
@@ -512,7 +577,7 @@ func TestRefusedDeliveriesAreAttempts(t *testing.T) {
 }
 
 func TestBrokerRetires(t *testing.T) {
-	w := newWorld(t, queue("/q", broker.Config{}))
+	w := newFixture(t, queue("/q", broker.Config{}))
 	p := w.producer("/q")
 	w.confirmed(p, "a", "b", "c")
 	s := w.consumer(weida.Options{}, "/q", "", 2)
@@ -522,7 +587,7 @@ func TestBrokerRetires(t *testing.T) {
 	go func() { done <- w.b.Retire(time.Minute) }()
 	ctx := deadline(t)
 	for {
-		_, err := ask(t, p, weida.Meta{}, "")
+		_, err := request(t, p, weida.Meta{}, "")
 		if errors.Is(err, weida.ErrRejected) {
 			break
 		}
@@ -535,8 +600,8 @@ func TestBrokerRetires(t *testing.T) {
 	if got, want := (<-done)["/q"], (broker.Retirement{Settled: 1, Requeued: 1}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
-	// A deadline that has passed puts back what is out.
-	late := newWorld(t, queue("/q", broker.Config{}))
+	// Unsettled deliveries are put back at the deadline.
+	late := newFixture(t, queue("/q", broker.Config{}))
 	late.confirmed(late.producer("/q"), "a")
 	next(t, late.consumer(weida.Options{}, "/q", "", 1))
 	if got, want := late.b.Retire(time.Nanosecond)["/q"], (broker.Retirement{Unsettled: 1}); got != want {
@@ -544,18 +609,18 @@ func TestBrokerRetires(t *testing.T) {
 	}
 }
 
-// What was read whole before the retirement is stored and confirmed before it ends.
-func TestRetireAnswersWhatIsBeingStored(t *testing.T) {
+// A message fully read before Retire is stored and confirmed before Retire returns.
+func TestRetireConfirmsPendingMessages(t *testing.T) {
 	st := &store{level: weida.LevelStored, gate: make(chan struct{})}
-	// It has room for that one message, so that none after it waits for the store.
-	w := newWorld(t, broker.Options{Queues: []broker.QueueOptions{{
+	// Only one message fits, so later ones cannot block on the store.
+	w := newFixture(t, broker.Options{Queues: []broker.QueueOptions{{
 		Path: "/q", Store: st,
 		Config: broker.Config{Bytes: broker.MessageCharge + 1},
 	}}})
 	p := w.producer("/q")
 	confirm := make(chan error, 1)
 	go func() {
-		_, err := ask(t, p, weida.Meta{}, "x")
+		_, err := request(t, p, weida.Meta{}, "x")
 		confirm <- err
 	}()
 	w.until("/q", func(st broker.QueueStats) bool { return st.Messages == 1 })
@@ -564,13 +629,13 @@ func TestRetireAnswersWhatIsBeingStored(t *testing.T) {
 		w.b.Retire(time.Minute)
 		st, _ := w.b.Stats("/q")
 		admitted <- st.Admitted
-		w.end()
+		w.stop()
 	}()
-	for retired := 0; retired < 3; { // round trips, in which a retirement that does not wait would end
-		_, err := ask(t, p, weida.Meta{}, "late")
+	for retired := 0; retired < 3; { // these round trips give Retire time to return too early
+		_, err := request(t, p, weida.Meta{}, "late")
 		if !errors.Is(err, weida.ErrRejected) {
 			t.Errorf("late: %v", err)
-			break // the store still has to be let go
+			break // the store must still be unblocked
 		}
 		if strings.Contains(err.Error(), "retired") {
 			retired++
@@ -583,15 +648,15 @@ func TestRetireAnswersWhatIsBeingStored(t *testing.T) {
 	must(t, <-confirm)
 }
 
-// What was read whole before the service ends is stored and confirmed. What comes later is refused, so
-// that its producer may send it to the next owner of the queue at once.
-func TestEndAnswersWhatIsBeingStored(t *testing.T) {
+// A message fully read before Serve is canceled is stored and confirmed. Later ones are refused, so
+// that the producer can resend them to the next owner immediately.
+func TestShutdownConfirmsPendingMessages(t *testing.T) {
 	st := &store{level: weida.LevelStored, gate: make(chan struct{})}
-	w := newWorld(t, broker.Options{Queues: []broker.QueueOptions{{Path: "/q", Store: st}}})
+	w := newFixture(t, broker.Options{Queues: []broker.QueueOptions{{Path: "/q", Store: st}}})
 	p := w.producer("/q")
 	confirm := make(chan error, 1)
 	go func() {
-		_, err := ask(t, p, weida.Meta{}, "x")
+		_, err := request(t, p, weida.Meta{}, "x")
 		confirm <- err
 	}()
 	w.until("/q", func(st broker.QueueStats) bool { return st.Messages == 1 })
@@ -601,28 +666,28 @@ func TestEndAnswersWhatIsBeingStored(t *testing.T) {
 	_, err = io.WriteString(half, "half")
 	must(t, err)
 	w.until("/q", func(st broker.QueueStats) bool { return st.Admitting == 2 })
-	w.end()
+	w.stop()
 	if _, err := reply.Recv(); !weida.IsDefinite(err) {
 		t.Errorf("a message that was read in part: %v, want a refusal", err)
 	}
-	if _, err := ask(t, p, weida.Meta{}, "late"); !errors.Is(err, weida.ErrUnknownEndpoint) {
+	if _, err := request(t, p, weida.Meta{}, "late"); !errors.Is(err, weida.ErrUnknownEndpoint) {
 		t.Errorf("late: %v", err)
 	}
 	close(st.gate)
 	must(t, <-confirm)
 }
 
-func TestTooManyAtATime(t *testing.T) {
+func TestMaxAdmitting(t *testing.T) {
 	o := queue("/q", broker.Config{})
 	o.MaxAdmitting = 1
-	w := newWorld(t, o)
+	w := newFixture(t, o)
 	p := w.producer("/q")
 	slow, reply, err := p.OpenBi(t.Context(), weida.Meta{})
 	must(t, err)
 	_, err = slow.Write([]byte("x"))
 	must(t, err)
 	w.until("/q", func(st broker.QueueStats) bool { return st.Admitting == 1 })
-	if _, err := ask(t, p, weida.Meta{}, "y"); !errors.Is(err, weida.ErrRejected) {
+	if _, err := request(t, p, weida.Meta{}, "y"); !errors.Is(err, weida.ErrRejected) {
 		t.Errorf("one too many: %v", err)
 	}
 	receipt, err := slow.Finish()
@@ -634,12 +699,12 @@ func TestTooManyAtATime(t *testing.T) {
 }
 
 func TestPeekAndArrived(t *testing.T) {
-	w := newWorld(t, queue("/q", broker.Config{}))
+	w := newFixture(t, queue("/q", broker.Config{}))
 	arrived := make(chan bool, 1)
 	go func() { arrived <- w.b.Arrived(t.Context(), "/q", 1) }()
 	w.confirmed(w.producer("/q"), "a", "b")
 	if !<-arrived {
-		t.Error("it did not arrive")
+		t.Error("Arrived = false, want true")
 	}
 	if got, ok := w.b.Peek("/q", 0, 1); !ok || len(got) != 1 || string(got[0].Message.Body) != "a" {
 		t.Errorf("peeked %+v", got)
@@ -650,12 +715,12 @@ func TestPeekAndArrived(t *testing.T) {
 	_, ok := w.b.Peek("/none", 0, 1)
 	_, ok2 := w.b.Newest("/none", 1)
 	if ok || ok2 || w.b.Arrived(t.Context(), "/none", 0) {
-		t.Error("a queue that is not there")
+		t.Error("found a queue that does not exist")
 	}
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	if w.b.Arrived(ended, "/q", 2) {
-		t.Error("arrived after the end")
+		t.Error("Arrived = true after cancellation")
 	}
 }
 
@@ -692,12 +757,12 @@ func TestBrokerOptions(t *testing.T) {
 			broker.Options{Queues: []broker.QueueOptions{q("/q", "", 0)}},
 			weida.ErrAlreadyRegistered,
 		},
-		"attempts without a way": {
+		"MaxAttempts without DeadLetter": {
 			rt.Listener(),
 			broker.Options{Queues: []broker.QueueOptions{q("/a", "", 3)}},
 			broker.ErrConfig,
 		},
-		"a way without attempts": {rt.Listener(), broker.Options{Queues: []broker.QueueOptions{
+		"DeadLetter without MaxAttempts": {rt.Listener(), broker.Options{Queues: []broker.QueueOptions{
 			q("/a", "/b", 0),
 			q("/b", "", 0),
 		}}, broker.ErrConfig},
@@ -721,7 +786,7 @@ func TestBrokerOptions(t *testing.T) {
 	}
 }
 
-func TestQueuesThatFailAreNamed(t *testing.T) {
+func TestServeErrorNamesFailedQueues(t *testing.T) {
 	rt, err := weida.NewRuntime(weida.Options{})
 	must(t, err)
 	l := rt.Listener()
@@ -735,29 +800,29 @@ func TestQueuesThatFailAreNamed(t *testing.T) {
 	}
 }
 
-// TestRightsOfAQueue: who may not publish is refused in words, and who may not consume gets nothing.
-func TestRightsOfAQueue(t *testing.T) {
-	friend, err := weida.GenerateIdentity()
+// An unauthorized producer is refused with a reason, and an unauthorized consumer gets nothing.
+func TestQueueAuthorization(t *testing.T) {
+	authorized, err := weida.GenerateIdentity()
 	must(t, err)
-	mayOnly := func(who weida.PeerIdentity) bool {
+	isAuthorized := func(who weida.PeerIdentity) bool {
 		f, ok := who.Fingerprint()
-		return ok && f == friend.Fingerprint()
+		return ok && f == authorized.Fingerprint()
 	}
-	w := newWorld(t, broker.Options{Queues: []broker.QueueOptions{
-		{Path: "/in", Publish: mayOnly}, {Path: "/out", Consume: mayOnly},
+	w := newFixture(t, broker.Options{Queues: []broker.QueueOptions{
+		{Path: "/in", Publish: isAuthorized}, {Path: "/out", Consume: isAuthorized},
 	}})
 	stranger := w.producer("/in")
-	if _, err := ask(t, stranger, weida.Meta{}, "x"); !errors.Is(err, weida.ErrRejected) ||
+	if _, err := request(t, stranger, weida.Meta{}, "x"); !errors.Is(err, weida.ErrRejected) ||
 		!strings.Contains(err.Error(), "may not publish") {
 		t.Errorf("a stranger published: %v, want a refusal that says why", err)
 	}
-	known := w.runtime(weida.Options{}).Peer(weida.ClientTLS{Identity: friend})
+	known := w.runtime(weida.Options{}).Peer(weida.ClientTLS{Identity: authorized})
 	must(t, known.Connect(deadline(t), w.url+"/in"))
 	w.confirmed(known, "x")
 
 	w.confirmed(w.producer("/out"), "secret")
-	thief := w.consumer(weida.Options{}, "/out", "", 10)
-	reader := w.runtime(weida.Options{}).Subscriber(weida.ClientTLS{Identity: friend})
+	denied := w.consumer(weida.Options{}, "/out", "", 10)
+	reader := w.runtime(weida.Options{}).Subscriber(weida.ClientTLS{Identity: authorized})
 	must(t, reader.Subscribe(""))
 	must(t, reader.Connect(deadline(t), w.url+"/out"))
 	must(t, reader.Grant("", 10))
@@ -766,25 +831,26 @@ func TestRightsOfAQueue(t *testing.T) {
 	if st, _ := w.b.Stats("/out"); st.Delivered != 1 {
 		t.Errorf("%d deliveries, want 1", st.Delivered)
 	}
-	must(t, thief.Close())
+	must(t, denied.Close())
 }
 
-// TestNobodyKeepsOutTheMessagesOfOthers: a repeat is one of the same sender.
-func TestNobodyKeepsOutTheMessagesOfOthers(t *testing.T) {
-	w := newWorld(t, queue("/q", broker.Config{}))
+// One sender cannot suppress another's messages by using the same id.
+func TestDeduplicationIsPerSender(t *testing.T) {
+	w := newFixture(t, queue("/q", broker.Config{}))
 	id := weida.Meta{Extensions: []weida.Extension{{Key: broker.RecordIDExtension, Value: strings.Repeat("i", 32)}}}
 	for i, identity := range []string{"first", "second"} {
 		key, err := weida.GenerateIdentity()
 		must(t, err)
 		p := w.runtime(weida.Options{}).Peer(weida.ClientTLS{Identity: key})
 		must(t, p.Connect(deadline(t), w.url+"/q"))
-		for range 2 { // the second one is a repeat
-			if _, err := ask(t, p, id, identity); err != nil {
+		for range 2 { // the second is a duplicate
+			if _, err := request(t, p, id, identity); err != nil {
 				t.Fatal(err)
 			}
 		}
 		if st, _ := w.b.Stats("/q"); st.Messages != i+1 || st.Repeats != uint64(i+1) {
-			t.Errorf("%s sender: %d messages and %d repeats, want %d of each", identity, st.Messages, st.Repeats, i+1)
+			t.Errorf(
+				"%s sender: %d messages and %d duplicates, want %d of each", identity, st.Messages, st.Repeats, i+1)
 		}
 	}
 }

@@ -8,57 +8,56 @@ type Delivery struct {
 	Message *Message
 }
 
-// Refusal is an admission that the store did not take.
+// Refusal is an admission that the store failed to write.
 type Refusal struct {
 	Seq Seq
 	Err error
 }
 
-// Effects is what may be done once a step is stored.
+// Effects lists the actions to take once a step is stored.
 type Effects struct {
-	// Confirmed are the admissions that are as safe as the store's level.
+	// Confirmed lists the admissions that have reached the store's level.
 	Confirmed []Seq
-	// Refused are those that are not; the messages are not in the queue.
+	// Refused lists the admissions that failed. These messages are not in the queue.
 	Refused []Refusal
-	// Deliver is to be written to the consumers. Each one ends with Settle, Requeue or Failed, or
-	// with its subscription.
+	// Deliver lists the messages to write to consumers. Follow each with Settle, Requeue or Failed,
+	// unless its subscription ends first.
 	Deliver []Delivery
-	// Dead are new dead letters. Each one ends with Settle once somebody has taken it.
+	// Dead lists new dead letters. Settle each one when its destination has accepted it.
 	Dead []Delivery
 }
 
-// Work reports whether there is something to store or to do: whether Step and Done should be
-// called.
+// Work reports whether Step and Done should be called.
 func (q *Queue) Work() bool {
 	e := &q.effects
-	return len(q.flight) == 0 && (q.more || len(q.ops) > 0 ||
+	return len(q.inFlight) == 0 && (q.more || len(q.ops) > 0 ||
 		len(e.Confirmed)+len(e.Refused)+len(e.Deliver)+len(e.Dead) > 0)
 }
 
-// Step returns what the store must take now; the slice is the queue's, valid until Done. Without
-// anything to store it returns nothing. While a step is being stored it returns nothing as well;
-// events may go on.
+// Step returns the changes to store next. The slice belongs to the queue and is valid until Done.
+// Step returns nil if there is nothing to store or a step is already in flight. Events may be
+// applied while a step is in flight.
 func (q *Queue) Step() []Op {
-	if len(q.flight) > 0 || len(q.ops) == 0 {
+	if len(q.inFlight) > 0 || len(q.ops) == 0 {
 		return nil
 	}
-	q.flight = append(q.again, q.ops...)
-	q.again, q.ops = nil, nil
-	return q.flight
+	q.inFlight = append(q.retryOps, q.ops...)
+	q.retryOps, q.ops = nil, nil
+	return q.inFlight
 }
 
-// Done takes the errors of the last step from Store.Append and returns what may be done now;
-// without a step in flight, what may be done anyway.
+// Done completes the step in flight, if any, with the result of Store.Append, and returns the
+// pending effects.
 //
-// An admission that failed is refused, and its id forgotten, so that it can be sent again. A
-// settlement that failed goes with the next step. If an attempt cannot be stored, the message is
-// delivered anyway, so that a full disk cannot stop the queue from emptying. If the broker then dies,
-// the next delivery may not be marked as a repeat.
+// A failed admission is refused, and its id is forgotten so that the message can be resent. A
+// failed settlement is retried with the next step. If an attempt cannot be stored, the message is
+// delivered anyway, so that a full disk cannot stop the queue from emptying. If the broker then
+// crashes, the next delivery might not be marked as a redelivery.
 func (q *Queue) Done(errs []error) Effects {
-	flight := q.flight
-	q.flight = nil
+	inFlight := q.inFlight
+	q.inFlight = nil
 	admitted := false
-	for i, op := range flight {
+	for i, op := range inFlight {
 		var err error
 		if errs != nil {
 			err = errs[i]
@@ -71,7 +70,7 @@ func (q *Queue) Done(errs []error) Effects {
 			q.attempted(op)
 		case OpSettle:
 			if err != nil {
-				q.again = append(q.again, op)
+				q.retryOps = append(q.retryOps, op)
 			}
 		}
 	}
@@ -94,23 +93,23 @@ func (q *Queue) admitted(seq Seq, err error) {
 		return
 	}
 	q.effects.Confirmed = append(q.effects.Confirmed, seq)
-	q.turn(e, ready)
+	q.setState(e, ready)
 }
 
-// attempted lets a delivery go. Where its subscription went meanwhile, or the retirement ended, the
-// message was never written.
+// attempted releases a delivery once its attempt has been through the store. Nothing is delivered
+// if the subscription has ended or EndRetire was called in the meantime.
 func (q *Queue) attempted(op Op) {
 	e := q.bySeq[op.Seq]
-	if e == nil || e.state != leaving || e.attempts != op.Attempt {
+	if e == nil || e.state != assigned || e.attempts != op.Attempt {
 		return
 	}
 	if e.sub == nil {
 		e.attempts--
-		q.back(e)
+		q.putBack(e)
 		q.scan()
 		return
 	}
-	q.turn(e, out)
+	q.setState(e, out)
 	q.effects.Deliver = append(q.effects.Deliver, Delivery{
 		Key: e.sub.key, Seq: e.seq, Attempt: e.attempts,
 		Message: e.message,

@@ -7,19 +7,19 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// Seq numbers the messages of one queue in the order of their admission. It starts at 1, and a
-// store never lets one return for another message.
+// Seq numbers the messages of a queue in admission order, starting at 1. A store never reuses one.
 type Seq uint64
 
 // ID is the record id that a producer put on a message (extension key 64). The zero ID means that
 // there is none.
 type ID [32]byte
 
-// Message is what a queue keeps of a message. Nobody changes it once it was admitted.
+// Message is a queued message. It must not be modified after admission.
 type Message struct {
 	ID ID
-	// Known is a digest of the sender and ID, by which a repeat is recognised: nobody can keep out the
-	// messages of others by using their ids first. Zero: ID alone counts.
+	// Known is the deduplication key, a digest of the sender and ID. Including the sender prevents
+	// one producer from suppressing another's messages by using their ids first. If Known is zero,
+	// ID is the key.
 	Known       ID
 	Topic       string
 	ContentType string
@@ -28,7 +28,7 @@ type Message struct {
 	Body        []byte
 }
 
-// KnownID is what a repeat of the message has, too; zero for none.
+// KnownID returns the message's deduplication key, or zero if it has none.
 func (m *Message) KnownID() ID {
 	if m.Known == (ID{}) {
 		return m.ID
@@ -36,72 +36,69 @@ func (m *Message) KnownID() ID {
 	return m.Known
 }
 
-// charge is what a message counts against the byte bound of its queue.
+// charge returns the number of bytes that m counts against its queue's limit.
 func (m *Message) charge() int {
 	return MessageCharge + len(m.Topic) + len(m.ContentType) + len(m.TraceParent) + len(m.TraceState) + len(m.Body)
 }
 
-// OpKind says what an Op is.
+// OpKind is the kind of an Op.
 type OpKind uint8
 
 // The kinds of an Op.
 const (
-	// OpAdmit: the message is in the queue from now on.
+	// OpAdmit adds the message to the queue.
 	OpAdmit OpKind = 1
-	// OpAttempt: the message is about to be handed out for the Attempt-th time.
+	// OpAttempt records that delivery number Attempt is about to be sent.
 	OpAttempt OpKind = 2
-	// OpSettle: the message is done with. Its id stays in the window of known ids.
+	// OpSettle removes the message. Its id stays in the deduplication window.
 	OpSettle OpKind = 3
 )
 
-// Op is one change of a queue that a store makes durable.
+// Op is one change to a queue, for the store to persist.
 type Op struct {
 	Kind    OpKind
 	Seq     Seq
-	Message *Message // of OpAdmit
-	Attempt uint64   // of OpAttempt
+	Message *Message // for OpAdmit
+	Attempt uint64   // for OpAttempt
 }
 
-// Stored is a message that a store gave back.
+// Stored is a message loaded from a store.
 type Stored struct {
 	Seq     Seq
 	Message *Message
-	// Attempts is how often the message was handed out, as far as it is known.
+	// Attempts is the number of recorded delivery attempts.
 	Attempts uint64
 }
 
-// State is what a store found when it was opened.
+// State is the content of a store when it is opened.
 type State struct {
-	// Messages are those that are not settled, in the order of their Seq.
+	// Messages lists the unsettled messages, sorted by Seq.
 	Messages []Stored
-	// IDs are those of messages that were settled and whose repeats are still suppressed, oldest
+	// IDs lists the ids of settled messages that are still in the deduplication window, oldest
 	// first.
 	IDs []ID
-	// Next is above every Seq that was ever stored.
+	// Next is greater than every Seq ever stored.
 	Next Seq
 }
 
-// Store keeps the changes of one queue. A queue has one store and calls it from one goroutine at a
-// time.
+// Store persists the changes to one queue. Its methods are never called concurrently.
 type Store interface {
-	// Load returns what is there. It is called once, before the first Append.
+	// Load returns the stored state. It is called once, before the first Append.
 	Load() (State, error)
-	// Append stores ops in their order and returns when they are as safe as Level says: nil if all
-	// are, else an error or nil for each. What failed may be found by a later Load all the same.
-	// The messages stay the queue's; the store may keep them.
+	// Append stores ops in order and returns once they have reached Level. The result is nil if all
+	// succeeded, and otherwise has one element per op. A failed op may still appear in a later
+	// Load. The queue owns the messages, but the store may retain them.
 	Append(ops []Op) []error
-	// Level is what a confirm may say about a message that was appended.
+	// Level returns the level at which an appended message can be confirmed.
 	Level() wire.Level
-	// Close ends the use of the store. What was appended is there at the next opening, as far as
-	// Level says.
+	// Close closes the store. Appended changes survive reopening to the extent that Level promises.
 	Close() error
 }
 
-// ErrStoreClosed: the store was closed.
+// ErrStoreClosed is returned by Append after Close.
 var ErrStoreClosed = errors.New("broker: the store is closed")
 
-// Memory is a store that keeps nothing beyond the life of the process: its level is Accepted. The
-// zero value is ready for use.
+// Memory is a store that persists nothing; its level is Accepted. The zero value is ready for use.
 type Memory struct{ closed bool }
 
 var _ Store = (*Memory)(nil)
@@ -109,7 +106,7 @@ var _ Store = (*Memory)(nil)
 // Load returns the state of an empty queue.
 func (*Memory) Load() (State, error) { return State{Next: 1}, nil }
 
-// Append returns nil: what a queue holds in memory is as safe as this store promises.
+// Append does nothing, since the queue already holds the messages in memory.
 func (m *Memory) Append(ops []Op) []error {
 	if m.closed {
 		return slices.Repeat([]error{ErrStoreClosed}, len(ops))
@@ -120,7 +117,7 @@ func (m *Memory) Append(ops []Op) []error {
 // Level returns Accepted.
 func (*Memory) Level() wire.Level { return wire.LevelAccepted }
 
-// Close lets every later Append fail.
+// Close makes every later Append fail.
 func (m *Memory) Close() error {
 	m.closed = true
 	return nil

@@ -7,10 +7,10 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// ConsumerID names the connection of a consumer.
+// ConsumerID identifies a consumer's connection.
 type ConsumerID uint64
 
-// Key names a subscription.
+// Key identifies a subscription.
 type Key struct {
 	Consumer ConsumerID
 	Filter   string
@@ -22,11 +22,11 @@ func compareKeys(a, b Key) int {
 
 type subscription struct {
 	key       Key
-	limit     uint64 // deliveries that it will ever take
+	limit     uint64 // credit: total deliveries allowed
 	delivered uint64
-	has       []*entry // handed out or about to be, and not settled
-	failed    bool     // a write failed in this round
-	passed    Seq      // no ready message up to here matches the filter
+	unsettled []*entry // entries in state assigned or out
+	failed    bool     // a write has failed since the last scan
+	scannedTo Seq      // no ready message up to here matches the filter
 }
 
 type grant struct {
@@ -38,14 +38,14 @@ func (q *Queue) find(key Key) (int, bool) {
 	return slices.BinarySearchFunc(q.subs, key, func(s *subscription, k Key) int { return compareKeys(s.key, k) })
 }
 
-// Subscribe makes a subscription without credit, or leaves it as it is if it is there. A credit
-// that came before it takes effect. It fails with wire.ErrFilter or ErrSubscriptions.
+// Subscribe creates a subscription unless it exists. It has no credit unless a grant arrived
+// earlier. Subscribe fails with wire.ErrFilter or ErrSubscriptions.
 func (q *Queue) Subscribe(key Key) error {
 	if err := wire.CheckFilter(key.Filter); err != nil {
 		return err
 	}
-	i, there := q.find(key)
-	if there {
+	i, exists := q.find(key)
+	if exists {
 		return nil
 	}
 	if len(q.subs) >= MaxSubscriptions {
@@ -69,7 +69,7 @@ func (q *Queue) findHeld(key Key) int {
 // nothing. A grant that arrives before its subscription is kept; beyond HeldGrants the oldest is
 // dropped. See docs/weida-protocol.md, "Credit".
 func (q *Queue) Grant(key Key, limit uint64) {
-	if i, there := q.find(key); there {
+	if i, exists := q.find(key); exists {
 		if limit > q.subs[i].limit {
 			q.subs[i].limit = limit
 			q.scan()
@@ -86,7 +86,7 @@ func (q *Queue) Grant(key Key, limit uint64) {
 	q.held = append(q.held, grant{key, limit})
 }
 
-// Unsubscribe ends a subscription; what it had not settled goes back to its place.
+// Unsubscribe ends a subscription and requeues its unsettled deliveries.
 func (q *Queue) Unsubscribe(key Key) { q.drop(func(k Key) bool { return k == key }) }
 
 // Close ends all subscriptions of a consumer, as Unsubscribe does.
@@ -99,7 +99,7 @@ func (q *Queue) drop(match func(Key) bool) {
 	q.subs = slices.DeleteFunc(q.subs, func(s *subscription) bool {
 		if match(s.key) {
 			ended++
-			back = append(back, s.has...)
+			back = append(back, s.unsettled...)
 			return true
 		}
 		return false
@@ -109,8 +109,8 @@ func (q *Queue) drop(match func(Key) bool) {
 	}
 	slices.SortFunc(back, func(a, b *entry) int { return cmp.Compare(a.seq, b.seq) })
 	for _, e := range back {
-		if e.state == leaving {
-			e.free() // Done puts it back
+		if e.state == assigned {
+			e.unassign() // Done puts it back
 		} else {
 			q.requeue(e)
 		}
@@ -118,20 +118,20 @@ func (q *Queue) drop(match func(Key) bool) {
 	q.scan()
 }
 
-// Delivered returns how many deliveries a subscription has had, and whether it is there.
+// Delivered returns the number of deliveries to a subscription, and whether it exists.
 func (q *Queue) Delivered(key Key) (uint64, bool) {
-	i, there := q.find(key)
-	if !there {
+	i, exists := q.find(key)
+	if !exists {
 		return 0, false
 	}
 	return q.subs[i].delivered, true
 }
 
 func (q *Queue) eligible(s *subscription) bool {
-	return !s.failed && s.delivered < s.limit && len(s.has) < q.config.MaxUnsettled
+	return !s.failed && s.delivered < s.limit && len(s.unsettled) < q.config.MaxUnsettled
 }
 
-// scan begins a round: what failed before may be tried again.
+// scan re-enables subscriptions whose writes failed, and calls deliver.
 func (q *Queue) scan() {
 	for _, s := range q.subs {
 		s.failed = false
@@ -140,15 +140,15 @@ func (q *Queue) scan() {
 }
 
 const (
-	// looksAtOnce bounds the messages that deliver compares with filters before it lets others have the
-	// queue, and looksInTurn those for one subscription before the next one has its turn. So a filter
-	// that matches nothing in a long queue delays nobody.
-	looksAtOnce = 8192
-	looksInTurn = 256
+	// maxScan limits the messages that one call of deliver matches against filters, and
+	// maxScanPerTurn limits those for one subscription before the next gets its turn. This keeps a
+	// filter that matches nothing in a long queue from delaying other work.
+	maxScan        = 8192
+	maxScanPerTurn = 256
 )
 
-// deliver picks messages for the subscriptions that may take one, in turns. If there is more to look
-// at than looksAtOnce, Work reports it, and the next Done goes on.
+// deliver assigns messages to eligible subscriptions, round robin. If it stops at maxScan, Work
+// returns true and the next Done resumes it.
 func (q *Queue) deliver() {
 	if q.paused || len(q.subs) == 0 {
 		q.more = false
@@ -158,58 +158,59 @@ func (q *Queue) deliver() {
 	if q.more {
 		from = q.resume
 	}
-	i, there := q.find(from)
-	if there {
+	i, exists := q.find(from)
+	if exists {
 		i++
 	}
 	q.more = false
-	looks := 0
+	total := 0
 	for idle := 0; idle < len(q.subs); i++ {
 		s := q.subs[i%len(q.subs)]
-		e, looked := q.nextFor(s)
-		if looks += looked + 1; looked > 0 {
+		e, scanned := q.nextFor(s)
+		if total += scanned + 1; scanned > 0 {
 			idle = 0
 		} else {
 			idle++
 		}
 		if e != nil {
-			q.leave(e, s)
+			q.assign(e, s)
 		}
-		if looks >= looksAtOnce && idle < len(q.subs) {
+		if total >= maxScan && idle < len(q.subs) {
 			q.more, q.resume = true, s.key
 			return
 		}
 	}
 }
 
-// nextFor returns the oldest message that a subscription can take, or nil, and how many it looked at.
-// Its next call goes on behind them.
-func (q *Queue) nextFor(s *subscription) (found *entry, looked int) {
+// nextFor returns the oldest message deliverable to s, or nil, and the number of messages it
+// examined. The next call resumes after them.
+func (q *Queue) nextFor(s *subscription) (found *entry, scanned int) {
 	if !q.eligible(s) {
 		return nil, 0
 	}
-	i, _ := slices.BinarySearchFunc(q.all, s.passed+1, func(e *entry, seq Seq) int { return cmp.Compare(e.seq, seq) })
+	i, _ := slices.BinarySearchFunc(q.all, s.scannedTo+1,
+		func(e *entry, seq Seq) int { return cmp.Compare(e.seq, seq) })
 	for _, e := range q.all[i:] {
-		if e.state == pending || looked == looksInTurn { // all behind it is pending, too
+		if e.state == pending || scanned == maxScanPerTurn { // pending entries are always last
 			break
 		}
-		looked++
-		// Either it does not match, or it is taken; if it comes back, back takes the mark back.
-		s.passed = e.seq
+		scanned++
+		// e is either skipped or about to be assigned. putBack rewinds scannedTo if e is requeued.
+		s.scannedTo = e.seq
 		if e.state == ready && wire.Match(s.key.Filter, e.message.Topic) {
-			return e, looked
+			return e, scanned
 		}
 	}
-	return nil, looked
+	return nil, scanned
 }
 
-func (q *Queue) leave(e *entry, s *subscription) {
-	q.turn(e, leaving)
+func (q *Queue) assign(e *entry, s *subscription) {
+	q.setState(e, assigned)
 	e.sub = s
 	e.attempts++
 	s.delivered++
-	e.slot = len(s.has)
-	s.has = append(s.has, e)
+	e.slot = len(s.unsettled)
+	s.unsettled = append(s.unsettled, e)
 	q.last = s.key
 	q.ops = append(q.ops, Op{Kind: OpAttempt, Seq: e.seq, Attempt: e.attempts})
 }

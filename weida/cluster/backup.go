@@ -16,12 +16,12 @@ import (
 	"github.com/weir-agent/weir/weida/broker/journal"
 )
 
-// A backup of a queue is gzip, which has a checksum, of:
+// A backup is a gzip stream, which provides the checksum. It contains:
 //
 //	the spec as one line of JSON
-//	(length, record of package journal)…   length: unsigned varint
+//	(length, journal record)…   length: unsigned varint
 
-// restoreWait is how long a restore waits for room on enough nodes.
+// restoreWait is how long a restore waits for enough nodes with free space.
 const restoreWait = 20 * time.Second
 
 // maxBackupLine bounds the spec in a backup, and maxBackupRecord a record.
@@ -30,8 +30,8 @@ const (
 	maxBackupRecord = journal.PartBytes + 1<<16
 )
 
-// Backup writes a queue: its spec, and the messages and known ids that its log has when it is read.
-// The queue is served meanwhile.
+// Backup writes a queue's spec and a snapshot of its messages and known ids. The queue stays
+// available.
 func (n *Node) Backup(ctx context.Context, path string, to io.Writer) error {
 	q := n.queue(path)
 	if q == nil {
@@ -71,8 +71,8 @@ func (n *Node) Backup(ctx context.Context, path string, to io.Writer) error {
 	return z.Close()
 }
 
-// snapshot reads the log as it is now, without a fence.
-func (s *store) snapshot() (*reading, error) {
+// snapshot reads the current log without fencing its owner.
+func (s *store) snapshot() (*replay, error) {
 	for tries := 1; ; tries++ {
 		log, err := s.readAll()
 		if err == nil || tries == loadTries {
@@ -84,11 +84,11 @@ func (s *store) snapshot() (*reading, error) {
 	}
 }
 
-// Restore makes a queue from a backup. There must be none at its path.
+// Restore creates a queue from a backup. Its path must not be in use.
 func (n *Node) Restore(ctx context.Context, from io.Reader) error {
 	z, err := gzip.NewReader(from)
 	if err != nil {
-		return fmt.Errorf("%w: this is no backup: %w", ErrSpec, err)
+		return fmt.Errorf("%w: not a backup file: %w", ErrSpec, err)
 	}
 	r := bufio.NewReaderSize(z, maxBackupLine)
 	line, err := r.ReadSlice('\n')
@@ -97,7 +97,7 @@ func (n *Node) Restore(ctx context.Context, from io.Reader) error {
 		err = json.Unmarshal(line, &spec)
 	}
 	if err != nil {
-		return fmt.Errorf("%w: this is no backup: %w", ErrSpec, err)
+		return fmt.Errorf("%w: not a backup file: %w", ErrSpec, err)
 	}
 	if err := n.check(&spec); err != nil {
 		return err
@@ -105,12 +105,12 @@ func (n *Node) Restore(ctx context.Context, from io.Reader) error {
 	if n.queue(spec.Path) != nil {
 		return fmt.Errorf("queue %s: %w", spec.Path, ErrExists)
 	}
-	// Nobody owns the log before there is a resource that names it.
+	// The log has no owner until a resource refers to it.
 	q := Queue{Generation: 1, Stream: "Q" + randomName(), Spec: spec}
-	if err := n.realizeSoon(ctx, q); err != nil {
+	if err := n.reconcileWithRetry(ctx, q); err != nil {
 		return err
 	}
-	err = n.fill(ctx, q, r)
+	err = n.restoreRecords(ctx, q, r)
 	if err == nil {
 		err = n.add(ctx, q)
 	}
@@ -123,18 +123,18 @@ func (n *Node) Restore(ctx context.Context, from io.Reader) error {
 		n.engine.JS.DeleteStream(clean, q.Stream))
 }
 
-// realizeSoon is realize for a cluster that may just have begun: a node that came back counts as
-// away for some seconds.
-func (n *Node) realizeSoon(ctx context.Context, q Queue) error {
-	end := time.After(restoreWait)
+// reconcileWithRetry retries reconcile for up to restoreWait. The cluster may have just started,
+// and a restarted node counts as down for a few seconds.
+func (n *Node) reconcileWithRetry(ctx context.Context, q Queue) error {
+	deadline := time.After(restoreWait)
 	for {
-		err := n.realize(ctx, q)
+		err := n.reconcile(ctx, q)
 		if err == nil {
 			return nil
 		}
 		select {
 		case <-time.After(controlInterval):
-		case <-end:
+		case <-deadline:
 			return unavailable(err)
 		case <-ctx.Done():
 			return unavailable(err)
@@ -142,8 +142,8 @@ func (n *Node) realizeSoon(ctx context.Context, q Queue) error {
 	}
 }
 
-// fill writes the records of a backup into a new log.
-func (n *Node) fill(ctx context.Context, q Queue, r *bufio.Reader) error {
+// restoreRecords writes the records of a backup to a new log.
+func (n *Node) restoreRecords(ctx context.Context, q Queue, r *bufio.Reader) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	s := newStore(ctx, cancel, n.engine, q.Stream, q.Spec.KnownIDs)

@@ -17,9 +17,9 @@ import (
 	"github.com/weir-agent/weir/weida/broker/wabstore"
 )
 
-// BenchmarkConfirm compares a queue of one, three and five nodes with plain JetStream, which syncs
-// as often: messages of 256 bytes, each confirmed by a majority, with so many in flight. One node
-// is a broker alone, with its own log.
+// BenchmarkConfirm compares a queue on one, three and five nodes with plain JetStream under the
+// same sync policy. Messages are 256 bytes, and a majority confirms each. The one-node case is a
+// standalone broker with its own log.
 func BenchmarkConfirm(b *testing.B) {
 	body := make([]byte, 256)
 	for _, nodes := range []int{1, 3, 5} {
@@ -40,7 +40,7 @@ func BenchmarkConfirm(b *testing.B) {
 		b.Run(fmt.Sprint("Queue/", nodes), func(b *testing.B) {
 			var to *weida.Requester
 			if nodes == 1 {
-				to = startAlone(b)
+				to = startStandalone(b)
 			} else {
 				_, to = startQueue(b, nodes)
 			}
@@ -86,7 +86,7 @@ func measure(b *testing.B, send func() error) {
 	}
 }
 
-// startServer starts a NATS server that is in no cluster, with a stream.
+// startServer starts a standalone NATS server with one stream.
 func startServer(b *testing.B, stream string) jetstream.JetStream {
 	b.Helper()
 	s, err := server.NewServer(&server.Options{
@@ -116,8 +116,8 @@ func startServer(b *testing.B, stream string) jetstream.JetStream {
 	return js
 }
 
-// startAlone starts a broker that is no node of a cluster, and a producer.
-func startAlone(b *testing.B) *weida.Requester {
+// startStandalone starts a standalone broker and returns a producer connected to it.
+func startStandalone(b *testing.B) *weida.Requester {
 	b.Helper()
 	rt, err := weida.NewRuntime(weida.Options{})
 	if err != nil {

@@ -13,13 +13,14 @@ import (
 	"github.com/weir-agent/weir/weida/cluster/engine"
 )
 
-// errLongLog: the log of a queue is longer than its new limit. It gets shorter as messages are settled.
-var errLongLog = errors.New("cluster: the log of the queue is longer than its new limit")
+// errLongLog is temporary: the log shrinks as messages are settled.
+var errLongLog = errors.New("cluster: the queue's log exceeds its new limit")
 
-// control creates, changes and deletes the streams to match the resources. Only the leader of the
-// engine does it. If two nodes take themselves for the leader for a moment, both do the same.
+// control creates, updates and deletes streams to match the resources. It acts only on the engine's
+// leader. Two nodes may briefly both act as leader, which is harmless because they make the same
+// changes.
 func (n *Node) control(ctx context.Context) {
-	observed := map[string]uint64{} // generation of each stream that matches its resource
+	observed := map[string]uint64{} // last reconciled generation, by stream
 	for {
 		changed := n.changed.Next()
 		if !n.engine.Server.JetStreamIsLeader() {
@@ -29,12 +30,12 @@ func (n *Node) control(ctx context.Context) {
 				if observed[q.Stream] == q.Generation {
 					continue
 				}
-				err := n.realize(ctx, q)
+				err := n.reconcile(ctx, q)
 				if err == nil {
 					observed[q.Stream] = q.Generation
 				} else if !errors.Is(err, errLongLog) {
 					n.opts.Log.Warn("a queue cannot be set up yet", "queue", q.Spec.Path, "error", err)
-					n.explain(ctx, q, err)
+					n.reportPending(ctx, q, err)
 				}
 			}
 		}
@@ -47,8 +48,9 @@ func (n *Node) control(ctx context.Context) {
 	}
 }
 
-// realize makes the stream of a queue what its resource says. With errLongLog all but its size is.
-func (n *Node) realize(ctx context.Context, q Queue) error {
+// reconcile makes a queue's stream match its resource. errLongLog means that everything but the
+// size limit was applied.
+func (n *Node) reconcile(ctx context.Context, q Queue) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	if q.Deleting {
@@ -68,7 +70,7 @@ func (n *Node) realize(ctx context.Context, q Queue) error {
 		AllowDirect: true,
 		Description: q.Spec.Path, Duplicates: time.Second,
 	}
-	// A full log takes no settlements, so it could never get shorter.
+	// Keep the old limit for now: a full log accepts no settlements, so it could never shrink.
 	var long error
 	stream, err := n.engine.JS.Stream(ctx, q.Stream)
 	if err == nil {
@@ -85,9 +87,9 @@ func (n *Node) realize(ctx context.Context, q Queue) error {
 	return long
 }
 
-// explain writes to the status why a queue cannot be set up. If it has an owner, that writes the
-// status.
-func (n *Node) explain(ctx context.Context, q Queue, err error) {
+// reportPending records in the status why a queue cannot be set up. It leaves the status of an
+// owned queue to the owner.
+func (n *Node) reportPending(ctx context.Context, q Queue, err error) {
 	s := n.Status(q.Spec.Path)
 	if s.Owner != "" || s.Reason == err.Error() {
 		return

@@ -1,15 +1,15 @@
-// Package cluster replicates the queues of weida on several machines. It needs -tags cluster, since
-// the embedded NATS server that replicates the logs doubles the size of the program.
+// Package cluster replicates weida queues across machines. It requires -tags cluster, because the
+// embedded NATS server that replicates the logs doubles the size of the binary.
 //
 //	producer / consumer ── weida ──▶ any node
 //
-//	front    serves the path of every queue on every node, and forwards everything to the owner
-//	broker   weida/broker as it is on one machine, with one Broker for each queue that a node owns
-//	store    a broker.Store on a replicated stream: one step of a queue is one message or more. Package
-//	         compaction tracks what of it is still needed
-//	control  creates, changes and deletes the streams to match the resources
-//	connect  runs the connectors of the queues that a node owns (package connector)
-//	engine   the NATS server, used as a conditional log, a key-value bucket and a leader election
+//	proxy       serves every queue's path on every node and forwards traffic to the owner
+//	broker      the unmodified weida/broker, with one Broker per owned queue
+//	store       a broker.Store on a replicated stream, with one or more messages per step;
+//	            package compaction tracks which are still needed
+//	control     creates, updates and deletes streams to match the resources
+//	connectors  runs the connectors of the owned queues (package connector)
+//	engine      the NATS server: conditional appends, a key-value bucket and leader election
 //
 // # Ownership
 //
@@ -20,24 +20,25 @@
 //	     │                    ▼
 //	     └──lost or fenced── serve
 //
-// Each append names the sequence of the last message that it expects in the stream. Once a new
-// owner has appended its fence, the appends of the old one fail, so the old one confirms nothing.
+// Each append is conditional on the stream's last sequence. Once a new owner has appended its
+// fence, the old owner's appends fail, so it cannot confirm anything.
 //
 // # Results of an append
 //
-//	answer                     what the store does
-//	stored                     the message is stored: a quorum has synced it
-//	no answer, no leader       it repeats the append with the same sequence while the queue is served
-//	another last sequence      it reads the message that has the sequence. If that is its own and the last
-//	                           one, the message is stored. Otherwise the queue has another owner, and the
-//	                           result of the whole step is unknown
-//	no room                    the message is not stored. Changes that earlier messages of the step hold
-//	                           in full are
+//	reply                 handling
+//	stored                A quorum has synced the message.
+//	none, or no leader    Retry with the same sequence for as long as the queue is served.
+//	wrong last sequence   Read the message at the intended sequence. If it is this append and
+//	                      is the newest, it is stored. Otherwise the queue has a new owner and
+//	                      the outcome of the whole step is unknown.
+//	stream full           The message is not stored. Changes fully contained in earlier
+//	                      messages of the step stay stored.
 //
 // # Resources
 //
-// The bucket "weida" has queue.ID (Queue, written by the administrator), status.ID (Status, written
-// by the owner, or by control where there is none) and node.NAME (Member, written by that node).
-// ID is a digest of the path. A connector has connector.NAME (Connector) and status.connector.NAME.
-// A queue is ready when the status has its generation and the phase Ready.
+// The bucket "weida" holds queue.ID (Queue, written by the administrator), status.ID (Status,
+// written by the owner, or by control if there is no owner) and node.NAME (Member, written by that
+// node). ID is a digest of the path. A connector has connector.NAME (Connector) and
+// status.connector.NAME. A queue is ready when its status has the current generation and the phase
+// Ready.
 package cluster

@@ -18,34 +18,35 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/weir-agent/weir/internal/event"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/cluster/engine"
 )
 
 const (
-	// lookInterval is how often a node asks the engine which queues it owns.
-	lookInterval = 100 * time.Millisecond
+	// pollInterval is how often a node polls the engine for ownership and resource changes.
+	pollInterval = 100 * time.Millisecond
 	// controlInterval is how often the leader compares the streams with the resources.
 	controlInterval = time.Second
-	// maxPeerConnections bounds the connections of other nodes: one for each subscription that
-	// comes through them, and some for producers.
+	// maxPeerConnections limits connections from other nodes, which open one per relayed
+	// subscription and a few for producers.
 	maxPeerConnections = 16384
 )
 
-// Options says what a node is and whom it knows. All fields without a default are required.
+// Options configures a node. All fields without a default are required.
 type Options struct {
-	Name     string              // of the cluster
-	Node     string              // of this node; never given to another machine
+	Name     string              // cluster name
+	Node     string              // this node's name; never reuse it for another machine
 	Listen   string              // host:port for other nodes, TCP and UDP
-	Seeds    []string            // where to find the others, and perhaps itself
+	Seeds    []string            // addresses of the other nodes; may include this one
 	Peers    []weida.Fingerprint // the keys of all nodes
-	MaxStore int64               // bytes that the logs may take; 0: three quarters of the free space
+	MaxStore int64               // size limit of all logs in bytes; default 75% of the free space
 	DataDir  string
 	Identity weida.IdentitySource
-	// Rights returns who may publish to a queue and who may consume from it.
+	// Rights turns a queue's publish and consume lists into authorization functions.
 	Rights func(publish, consume []string) (mayPublish, mayConsume func(weida.PeerIdentity) bool, err error)
-	// Answer answers a question that another node asks with Ask.
-	Answer func(ctx context.Context, question string) ([]byte, error)
+	// Answer handles a query that another node sends with Ask.
+	Answer func(ctx context.Context, query string) ([]byte, error)
 	Log    *slog.Logger
 }
 
@@ -56,31 +57,31 @@ func (o *Options) engine() *engine.Options {
 	}
 }
 
-// Node is one machine of a cluster. Its methods may be called by several goroutines at once.
+// Node is one member of a cluster. It is safe for concurrent use.
 type Node struct {
 	opts    Options
 	engine  *engine.Engine
 	kv      jetstream.KeyValue
-	runtime *weida.Runtime  // to and from other nodes
-	inner   *weida.Listener // where they reach the queues that this node owns
-	front   *weida.Listener // where producers and consumers reach all queues
-	own     Member
-	changed signal         // what is known has changed
-	loaded  chan struct{}  // closed when all that there was at the start is known
-	owning  sync.WaitGroup // what serves the queues that this node owns
-	work    sync.WaitGroup // the rest
+	runtime *weida.Runtime  // for traffic between nodes
+	inner   *weida.Listener // serves the owned queues to proxies
+	front   *weida.Listener // serves all queues to producers and consumers
+	self    Member
+	changed event.Signal   // fires when the cache or ownership changes
+	loaded  chan struct{}  // closed after the initial read of the bucket
+	owning  sync.WaitGroup // goroutines that serve owned queues
+	work    sync.WaitGroup // all other goroutines
 
 	mu       sync.Mutex
-	known    known
-	owned    map[string]*ownership // by stream
-	running  map[string]*running   // connectors, by name; only serve uses it
-	proxies  map[string]*proxy     // by path
-	retiring bool                  // it gives up the queues that it owns
+	cache    bucketCache
+	owned    map[string]*ownership        // by stream
+	running  map[string]*runningConnector // connectors, by name; only serve uses it
+	proxies  map[string]*proxy            // by path
+	retiring bool                         // the node is handing over its queues
 }
 
-// known is what a node has read from the bucket, by id or name.
-type known struct {
-	seen    uint64 // sequence of the last change that was read; all before it are known
+// bucketCache is a node's copy of the bucket, keyed by id or name.
+type bucketCache struct {
+	seen    uint64 // all changes up to this sequence have been applied
 	queues  map[string]Queue
 	status  map[string]Status
 	members map[string]Member
@@ -88,24 +89,24 @@ type known struct {
 	connectors map[string]Connector
 }
 
-func newKnown() known {
-	return known{
+func newBucketCache() bucketCache {
+	return bucketCache{
 		queues: map[string]Queue{}, status: map[string]Status{}, members: map[string]Member{},
 		connectors: map[string]Connector{},
 	}
 }
 
-// Guarantees is what every queue of a cluster confirms: at least two machines have synced a
-// message.
+// Guarantees returns the guarantees of every clustered queue: a confirmed message is synced on at
+// least two machines.
 func Guarantees() weida.Guarantees {
 	return weida.Guarantees{Acknowledgement: weida.AckReplicated, Durability: weida.Flushed, Replicas: 2}
 }
 
-// Start starts a node. It claims the paths of all queues on front while Run runs.
+// Start starts a node. During Run, the node claims the paths of all queues on front.
 func Start(o Options, front *weida.Listener) (*Node, error) {
 	if len(o.Peers) < 3 {
 		return nil, fmt.Errorf(
-			"cluster.peers has %d keys: a cluster needs three nodes at least, since two are lost when one is",
+			"cluster.peers has %d keys: a cluster needs at least three nodes to survive losing one",
 			len(o.Peers),
 		)
 	}
@@ -114,12 +115,12 @@ func Start(o Options, front *weida.Listener) (*Node, error) {
 		return nil, err
 	}
 	if !slices.Contains(o.Peers, id.Fingerprint()) {
-		return nil, fmt.Errorf("cluster.peers does not have the key of this node, %s", id.Fingerprint())
+		return nil, fmt.Errorf("cluster.peers does not list this node's key, %s", id.Fingerprint())
 	}
 	n := &Node{
-		opts: o, front: front, loaded: make(chan struct{}), known: newKnown(), owned: map[string]*ownership{},
-		running: map[string]*running{}, proxies: map[string]*proxy{},
-		own: Member{Name: o.Node, Fingerprint: id.Fingerprint(), Peer: o.Listen},
+		opts: o, front: front, loaded: make(chan struct{}), cache: newBucketCache(), owned: map[string]*ownership{},
+		running: map[string]*runningConnector{}, proxies: map[string]*proxy{},
+		self: Member{Name: o.Node, Fingerprint: id.Fingerprint(), Peer: o.Listen},
 	}
 	if n.engine, err = engine.Start(n.opts.engine()); err != nil {
 		return nil, err
@@ -130,8 +131,8 @@ func Start(o Options, front *weida.Listener) (*Node, error) {
 	return n, nil
 }
 
-// ownBus is where a node reaches the queues that it owns itself.
-const ownBus = "owner"
+// localBus is the in-process address at which a node reaches its own queues.
+const localBus = "owner"
 
 func (n *Node) listen() error {
 	trust := weida.TrustPins(n.opts.Peers...)
@@ -155,38 +156,39 @@ func (n *Node) listen() error {
 	}); err != nil {
 		return errors.Join(fmt.Errorf("cluster.listen: %w", err), n.runtime.Shutdown())
 	}
-	if _, err := n.inner.BindInproc(ownBus); err != nil {
+	if _, err := n.inner.BindInproc(localBus); err != nil {
 		return errors.Join(err, n.runtime.Shutdown())
 	}
 	return nil
 }
 
-// Door says how a node that runs begins and ends to serve clients.
+// Door holds the callbacks that Run uses to start and stop serving clients.
 type Door struct {
-	// Open begins to accept clients. It is called when the node has joined the cluster and serves
-	// the paths of all queues. It returns the addresses of this node.
+	// Open starts accepting clients and returns the node's client addresses. It is called once the
+	// node has joined the cluster and claimed the paths of all queues.
 	Open func() ([]string, error)
-	// Ready is called when the other nodes know these addresses.
+	// Ready is called once those addresses are published to the cluster.
 	Ready func() error
-	// Leave asks clients to use other nodes, and waits for their requests to end. It is called when
-	// the queues of this node have other owners.
+	// Leave asks clients to use other nodes and waits for their requests to finish. It is called
+	// after this node has handed over its queues.
 	Leave func()
 }
 
-// Run serves the queues until ctx ends. Then it hands over the queues that it owns, and stops.
+// Run serves the queues until ctx is canceled, then hands over the owned queues and closes the
+// node.
 func (n *Node) Run(ctx context.Context, door Door) error {
 	err := n.join(ctx)
 	if err == nil {
-		// Clients are served until the queues have other owners.
-		serving, end := context.WithCancel(context.WithoutCancel(ctx))
-		n.work.Go(func() { n.answer(serving) })
+		// Keep serving clients until the handover is complete.
+		serving, stopServing := context.WithCancel(context.WithoutCancel(ctx))
+		n.work.Go(func() { n.serveQueries(serving) })
 		n.work.Go(func() { n.watch(serving) })
 		select {
 		case <-n.loaded:
 		case <-ctx.Done():
 		}
 		n.updateProxies(serving)
-		if n.own.Clients, err = door.Open(); err == nil {
+		if n.self.Clients, err = door.Open(); err == nil {
 			n.work.Go(func() { n.control(serving) })
 			n.register(ctx)
 			if err = door.Ready(); err == nil {
@@ -194,7 +196,7 @@ func (n *Node) Run(ctx context.Context, door Door) error {
 			}
 		}
 		door.Leave()
-		end()
+		stopServing()
 		n.owning.Wait()
 		n.work.Wait()
 	}
@@ -204,24 +206,24 @@ func (n *Node) Run(ctx context.Context, door Door) error {
 	return errors.Join(err, n.Close())
 }
 
-// Close ends a node that does not run.
+// Close releases a node that is not running.
 func (n *Node) Close() error { return errors.Join(n.runtime.Shutdown(), n.engine.Close()) }
 
-// join waits until the cluster has a quorum, and makes the bucket if there is none.
+// join waits until the cluster has a quorum, and creates the bucket if necessary.
 func (n *Node) join(ctx context.Context) error {
-	began, told := time.Now(), false
+	began, reported := time.Now(), false
 	for {
 		err := n.tryJoin(ctx)
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
-		if !told && time.Since(began) > 5*time.Second {
-			told = true
-			n.opts.Log.Warn("waiting for the cluster: more than half of the nodes must run and reach each other",
+		if !reported && time.Since(began) > 5*time.Second {
+			reported = true
+			n.opts.Log.Warn("waiting for the cluster: more than half of the nodes must be up and connected",
 				"error", err)
 		}
 		select {
-		case <-time.After(lookInterval):
+		case <-time.After(pollInterval):
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -250,24 +252,23 @@ func (n *Node) tryJoin(ctx context.Context) error {
 	return nil
 }
 
-// register writes this node to the bucket, where the others see it.
+// register publishes this node in the bucket.
 func (n *Node) register(ctx context.Context) {
 	for ctx.Err() == nil {
 		call, cancel := context.WithTimeout(ctx, engine.CallTimeout)
-		_, err := n.kv.Put(call, nodePrefix+n.own.Name, encode(n.own))
+		_, err := n.kv.Put(call, nodePrefix+n.self.Name, encode(n.self))
 		cancel()
 		if err == nil {
 			return
 		}
 		select {
-		case <-time.After(retryPause):
+		case <-time.After(retryDelay):
 		case <-ctx.Done():
 		}
 	}
 }
 
-// watch reads new changes from the bucket, again and again. It reads from any replica, so it works
-// without a leader.
+// watch polls the bucket for changes. It reads from any replica, so it works without a leader.
 func (n *Node) watch(ctx context.Context) {
 	timeout := firstTimeout
 	for loaded := false; ; {
@@ -282,8 +283,8 @@ func (n *Node) watch(ctx context.Context) {
 			key := strings.TrimPrefix(m.Header.Get("Nats-Subject"), bucketSubject)
 			n.mu.Lock()
 			defer n.mu.Unlock()
-			n.known.seen = max(n.known.seen, engine.Sequence(m))
-			if err := n.known.take(key, value); err != nil {
+			n.cache.seen = max(n.cache.seen, engine.Sequence(m))
+			if err := n.cache.applyLocked(key, value); err != nil {
 				n.opts.Log.Error("a resource cannot be read", "key", key, "error", err)
 			}
 			return true, nil
@@ -294,7 +295,7 @@ func (n *Node) watch(ctx context.Context) {
 			n.opts.Log.Debug("the resources cannot be read", "error", err)
 		}
 		if n.seen() > before {
-			if n.changed.Happened(); !loaded {
+			if n.changed.Broadcast(); !loaded {
 				continue // there may be more
 			}
 		} else if err == nil && !loaded {
@@ -302,21 +303,21 @@ func (n *Node) watch(ctx context.Context) {
 			close(n.loaded)
 		}
 		select {
-		case <-time.After(lookInterval):
+		case <-time.After(pollInterval):
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// Why a node stops by itself. It may be started again.
+// Errors that stop a node. The node can be restarted afterwards.
 var (
 	ErrDisk    = engine.ErrDisk
 	ErrRemoved = engine.ErrRemoved
 )
 
-// serve serves the queues whose streams this node leads, and the proxies of all queues. When ctx
-// ends it hands the queues over. It fails with ErrDisk or ErrRemoved.
+// serve runs the proxies of all queues and serves the queues whose streams this node leads. When
+// ctx is canceled, it hands them over. It fails with ErrDisk or ErrRemoved.
 func (n *Node) serve(ctx, serving context.Context) error {
 	retired := make(chan struct{})
 	n.work.Go(func() {
@@ -333,12 +334,12 @@ func (n *Node) serve(ctx, serving context.Context) error {
 			return err
 		}
 		changed := n.changed.Next()
-		n.takeOwnership(serving)
+		n.updateOwnership(serving)
 		n.updateProxies(serving)
-		n.connect()
+		n.updateConnectors()
 		select {
 		case <-changed:
-		case <-time.After(lookInterval):
+		case <-time.After(pollInterval):
 		case <-retired:
 			return nil
 		}
@@ -346,31 +347,31 @@ func (n *Node) serve(ctx, serving context.Context) error {
 }
 
 const (
-	// handoverLimit is how long a node that stops waits at most until other nodes own its queues.
-	handoverLimit = 2 * time.Second
-	// replicasLimit is how long it first waits at most until the other replicas are up to date.
-	replicasLimit = 5 * time.Second
-	// askPause is the time between two checks of these conditions.
-	askPause = 10 * time.Millisecond
+	// handoverTimeout is how long a stopping node waits for other nodes to take over its queues.
+	handoverTimeout = 2 * time.Second
+	// catchUpTimeout is how long it waits before that for the other replicas to catch up.
+	catchUpTimeout = 5 * time.Second
+	// handoverPoll is the polling interval for both.
+	handoverPoll = 10 * time.Millisecond
 )
 
 // retire hands the queues of this node over to others, and waits until they serve them. This node
 // must run until then: the next leader may need its vote.
 func (n *Node) retire() {
 	n.awaitReplicas()
-	ctx, cancel := context.WithTimeout(context.Background(), handoverLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), handoverTimeout)
 	defer cancel()
-	// The bucket goes first: the next owners of the queues write there that they are ready.
+	// Hand over the bucket first, because the new owners write their status to it.
 	const bucket = "KV_" + bucketName
 	if n.leads(bucket) && n.engine.Server.JetStreamStepdownStream(engine.Account, bucket) == nil {
 		for ctx.Err() == nil && !n.ledByAnother(ctx, bucket) {
-			time.Sleep(askPause)
+			time.Sleep(handoverPoll)
 		}
 	}
 	n.mu.Lock()
 	n.retiring = true
 	n.mu.Unlock()
-	n.changed.Happened()
+	n.changed.Broadcast()
 	for {
 		changed := n.changed.Next()
 		if !slices.ContainsFunc(n.Resources(), func(r Resource) bool {
@@ -391,9 +392,9 @@ func (n *Node) ledByAnother(ctx context.Context, stream string) bool {
 	return group.Leader != "" && group.Leader != n.opts.Node
 }
 
-// group returns what the leader of a stream tells of the nodes that keep it; nothing without one.
+// group returns the state of a stream's Raft group, or the zero value if it has no leader.
 func (n *Node) group(ctx context.Context, stream string) jetstream.ClusterInfo {
-	ctx, cancel := context.WithTimeout(ctx, retryPause)
+	ctx, cancel := context.WithTimeout(ctx, retryDelay)
 	defer cancel()
 	s, err := n.engine.JS.Stream(ctx, stream)
 	if err != nil || s.CachedInfo().Cluster == nil {
@@ -402,10 +403,10 @@ func (n *Node) group(ctx context.Context, stream string) jetstream.ClusterInfo {
 	return *s.CachedInfo().Cluster
 }
 
-// awaitReplicas waits until the other nodes have a majority of up-to-date replicas of each stream
-// that this node leads. Without it they could not elect a leader.
+// awaitReplicas waits until, for each stream that this node leads, the up-to-date replicas on other
+// nodes form a majority. Otherwise they could not elect a leader.
 func (n *Node) awaitReplicas() {
-	ctx, cancel := context.WithTimeout(context.Background(), replicasLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), catchUpTimeout)
 	defer cancel()
 	for _, stream := range append(streamsOf(n.Queues()), "KV_"+bucketName) {
 		for n.leads(stream) && ctx.Err() == nil {
@@ -418,14 +419,13 @@ func (n *Node) awaitReplicas() {
 			if current > (len(others)+1)/2 {
 				break
 			}
-			time.Sleep(askPause)
+			time.Sleep(handoverPoll)
 		}
 	}
 }
 
-// Behind returns how many of the logs that this node keeps are not up to date, for example after a
-// restart or on a new disk. While there are any, the loss of another machine may leave too few
-// copies.
+// Behind returns the number of this node's replicas that are not up to date, for example after a
+// restart or on a new disk. Until it is zero, losing another machine may leave too few copies.
 func (n *Node) Behind(ctx context.Context) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, engine.CallTimeout)
 	defer cancel()
@@ -444,11 +444,11 @@ func (n *Node) leads(stream string) bool {
 	return n.engine.Server.JetStreamIsStreamLeader(engine.Account, stream)
 }
 
-// Queues returns the resources in the order of their paths.
+// Queues returns the queue resources, sorted by path.
 func (n *Node) Queues() []Queue {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return slices.SortedFunc(maps.Values(n.known.queues),
+	return slices.SortedFunc(maps.Values(n.cache.queues),
 		func(a, b Queue) int { return cmp.Compare(a.Spec.Path, b.Spec.Path) })
 }
 
@@ -456,14 +456,14 @@ func (n *Node) Queues() []Queue {
 func (n *Node) Status(path string) Status {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	s, there := n.known.status[queueID(path)]
-	if !there {
+	s, exists := n.cache.status[queueID(path)]
+	if !exists {
 		s.Phase = Pending
 	}
 	return s
 }
 
-// Resources returns the queues with their statuses in the order of their paths.
+// Resources returns the queues and their statuses, sorted by path.
 func (n *Node) Resources() []Resource {
 	all := []Resource{}
 	for _, q := range n.Queues() {
@@ -472,17 +472,17 @@ func (n *Node) Resources() []Resource {
 	return all
 }
 
-// Members returns the nodes in the order of their names.
+// Members returns the nodes, sorted by name.
 func (n *Node) Members() []Member {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return slices.SortedFunc(maps.Values(n.known.members), func(a, b Member) int { return cmp.Compare(a.Name, b.Name) })
+	return slices.SortedFunc(maps.Values(n.cache.members), func(a, b Member) int { return cmp.Compare(a.Name, b.Name) })
 }
 
 func (n *Node) queue(path string) *Queue {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if q, there := n.known.queues[queueID(path)]; there {
+	if q, exists := n.cache.queues[queueID(path)]; exists {
 		return &q
 	}
 	return nil
@@ -491,8 +491,8 @@ func (n *Node) queue(path string) *Queue {
 func (n *Node) member(name string) (Member, bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	m, there := n.known.members[name]
-	return m, there
+	m, exists := n.cache.members[name]
+	return m, exists
 }
 
 func randomName() string { return rand.Text() }

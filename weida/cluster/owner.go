@@ -13,17 +13,17 @@ import (
 // ownership is a queue that this node serves, or is about to serve.
 type ownership struct {
 	generation uint64
-	end        context.CancelFunc
-	broker     *broker.Broker  // nil while its log is read
-	ctx        context.Context // ends with the service
-	term       uint64          // its fence
+	cancel     context.CancelFunc
+	broker     *broker.Broker  // nil while the log is loading
+	ctx        context.Context // canceled when the node stops serving the queue
+	term       uint64          // sequence of the fence
 }
 
-// takeOwnership starts to serve the queues whose streams this node leads, and ends the others. A
-// node that is draining or stopping serves none: it gives up the lead of each stream when all
+// updateOwnership starts serving the queues whose streams this node leads, and stops serving all
+// others. A draining or stopping node serves none, and steps down from each stream once its
 // settlements are stored.
-func (n *Node) takeOwnership(ctx context.Context) {
-	own, _ := n.member(n.opts.Node)
+func (n *Node) updateOwnership(ctx context.Context) {
+	self, _ := n.member(n.opts.Node)
 	var led []Queue
 	for _, q := range n.Queues() {
 		if !q.Deleting && n.leads(q.Stream) {
@@ -31,67 +31,67 @@ func (n *Node) takeOwnership(ctx context.Context) {
 		}
 	}
 	n.mu.Lock()
-	leaving := own.Draining || n.retiring
-	wanted, unserved := map[string]Queue{}, []string{}
+	leaving := self.Draining || n.retiring
+	wanted, stepDown := map[string]Queue{}, []string{}
 	for _, q := range led {
 		if !leaving {
 			wanted[q.Stream] = q
 		} else if n.owned[q.Stream] == nil {
-			unserved = append(unserved, q.Stream)
+			stepDown = append(stepDown, q.Stream)
 		}
 	}
 	for stream, o := range n.owned {
 		if q, still := wanted[stream]; !still || q.Generation != o.generation {
-			o.end()
+			o.cancel()
 		}
 	}
 	for stream, q := range wanted {
-		if n.owned[stream] == nil { // one that ends is served again at the next look
-			n.begin(ctx, q)
+		if n.owned[stream] == nil { // a queue that is still stopping restarts on the next poll
+			n.startOwnedLocked(ctx, q)
 		}
 	}
 	n.mu.Unlock()
-	for _, stream := range unserved {
-		_ = n.engine.Server.JetStreamStepdownStream(engine.Account, stream) // it is tried again if it fails
+	for _, stream := range stepDown {
+		_ = n.engine.Server.JetStreamStepdownStream(engine.Account, stream) // retried on the next poll
 	}
 }
 
-// disown ends the service of all queues at once. Other nodes may own them by now, and hand out what
-// waits for consumers here.
+// disown stops serving all queues immediately. Other nodes may already own them and be delivering
+// the messages that are waiting here.
 func (n *Node) disown() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, o := range n.owned {
-		o.end()
+		o.cancel()
 	}
 }
 
-// begin serves a queue in a goroutine of its own. The lock is held.
-func (n *Node) begin(ctx context.Context, q Queue) {
-	serving, end := context.WithCancel(ctx)
-	o := &ownership{generation: q.Generation, end: end, ctx: serving}
+// startOwnedLocked starts a goroutine that serves q.
+func (n *Node) startOwnedLocked(ctx context.Context, q Queue) {
+	serving, cancel := context.WithCancel(ctx)
+	o := &ownership{generation: q.Generation, cancel: cancel, ctx: serving}
 	n.owned[q.Stream] = o
 	n.owning.Go(func() {
-		n.serveOwned(serving, end, o, q)
-		end()
+		n.serveOwned(serving, cancel, o, q)
+		cancel()
 		n.mu.Lock()
 		delete(n.owned, q.Stream)
 		n.mu.Unlock()
-		n.changed.Happened()
+		n.changed.Broadcast()
 	})
 }
 
-// lastSteps is how long settlements are still stored after a queue is not served any more.
-const lastSteps = 500 * time.Millisecond
+// settleGrace is how long settlements are still stored after the node stops serving a queue.
+const settleGrace = 500 * time.Millisecond
 
-// serveOwned serves a queue until ctx ends, which it does if the queue gets another owner.
+// serveOwned serves a queue until ctx is canceled, for example because ownership has changed.
 func (n *Node) serveOwned(ctx context.Context, lost context.CancelFunc, o *ownership, q Queue) {
 	began := time.Now()
 	log := n.opts.Log.With("queue", q.Spec.Path)
-	// Settlements are stored for a moment after ctx has ended, unless the queue has another owner.
+	// The store outlives ctx by settleGrace, unless the queue has a new owner.
 	storing, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(lastSteps, stop) })()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(settleGrace, stop) })()
 	s := newStore(storing, func() { lost(); stop() }, n.engine, q.Stream, q.Spec.KnownIDs)
 	options := broker.QueueOptions{
 		Path: q.Spec.Path, Store: s, Forwarded: true,
@@ -103,20 +103,19 @@ func (n *Node) serveOwned(ctx context.Context, lost context.CancelFunc, o *owner
 	if to := q.Spec.DeadLetter; to != "" {
 		options.DeadLetter = to
 		options.TakeDeadLetter = func(ctx context.Context, m *broker.Message) error {
-			return n.sendDeadLetter(ctx, to,
-				m)
+			return n.sendDeadLetter(ctx, to, m)
 		}
 	}
 	b, err := broker.New(n.inner, broker.Options{Queues: []broker.QueueOptions{options}, Log: n.opts.Log})
 	if ctx.Err() != nil {
 		if b != nil {
-			_ = b.Serve(ctx) // gives the path back
+			_ = b.Serve(ctx) // releases the path
 		}
 		return
 	}
 	if err != nil {
 		log.Error("the queue cannot be served", "error", err)
-		n.tell(ctx, q, Status{Phase: Degraded, Term: s.fence, Reason: err.Error()})
+		n.reportQueue(ctx, q, Status{Phase: Degraded, Term: s.fence, Reason: err.Error()})
 		select {
 		case <-time.After(controlInterval):
 		case <-ctx.Done():
@@ -127,20 +126,20 @@ func (n *Node) serveOwned(ctx context.Context, lost context.CancelFunc, o *owner
 	o.broker, o.term = b, s.fence
 	n.mu.Unlock()
 	log.Info("this node owns the queue", "term", s.fence, "after", time.Since(began).Round(time.Millisecond))
-	n.work.Go(func() { n.tell(ctx, q, Status{Phase: Ready, Term: s.fence}) })
+	n.work.Go(func() { n.reportQueue(ctx, q, Status{Phase: Ready, Term: s.fence}) })
 	if err := b.Serve(ctx); err != nil {
-		log.Error("the queue is not served any more", "error", err)
+		log.Error("stopped serving the queue", "error", err)
 	}
-	log.Info("this node does not own the queue any more")
+	log.Info("this node no longer owns the queue")
 }
 
-// tell writes the status of a queue that this node owns, until that has succeeded or ctx ends.
-func (n *Node) tell(ctx context.Context, q Queue, s Status) {
+// reportQueue calls report for a queue that this node owns.
+func (n *Node) reportQueue(ctx context.Context, q Queue, s Status) {
 	s.ObservedGeneration = q.Generation
 	n.report(ctx, queueID(q.Spec.Path), s)
 }
 
-// report writes a status of this node until that has succeeded or ctx ends.
+// report writes a status with this node as the owner, retrying until ctx is canceled.
 func (n *Node) report(ctx context.Context, id string, s Status) {
 	s.Owner = n.opts.Node
 	for timeout := firstTimeout; ctx.Err() == nil; timeout = min(2*timeout, engine.CallTimeout) {
@@ -151,7 +150,7 @@ func (n *Node) report(ctx context.Context, id string, s Status) {
 			return
 		}
 		select {
-		case <-time.After(retryPause):
+		case <-time.After(retryDelay):
 		case <-ctx.Done():
 		}
 	}

@@ -21,7 +21,7 @@ import (
 const (
 	bucketName    = "weida"
 	bucketSubject = "$KV." + bucketName + "."
-	// bucketBytes bounds the bucket: more than maxQueues need.
+	// bucketBytes limits the bucket's size. It is ample for maxQueues.
 	bucketBytes = 64 << 20
 
 	queuePrefix     = "queue."
@@ -35,14 +35,14 @@ const (
 	maxQueues = 1000
 )
 
-// Errors of changes to queues and connectors.
+// Errors returned when changing queues and connectors.
 var (
-	ErrExists   = errors.New("the queue exists already")
-	ErrNotFound = errors.New("there is no such queue")
-	ErrSpec     = errors.New("the queue cannot be like that")
+	ErrExists   = errors.New("it already exists")
+	ErrNotFound = errors.New("not found")
+	ErrSpec     = errors.New("invalid request")
 )
 
-// Spec is what an administrator asks of a queue.
+// Spec is the desired configuration of a queue.
 type Spec struct {
 	Path         string   `json:"path"`
 	Replicas     int      `json:"replicas"`
@@ -57,19 +57,19 @@ type Spec struct {
 
 // Queue is the resource of a queue.
 type Queue struct {
-	// Generation counts the changes of Spec from 1 on.
+	// Generation starts at 1 and increases with each change.
 	Generation uint64 `json:"generation"`
-	// Stream names the log. A queue that is created again at the same path gets a new one, so that
+	// Stream is the name of the log. A queue recreated at the same path gets a new stream, so that
 	// owners of the old queue cannot write to it.
 	Stream string `json:"stream"`
-	// Deleting: the log is about to be deleted, and then the resource.
+	// Deleting marks the queue for deletion. The log is deleted first, then the resource.
 	Deleting bool `json:"deleting,omitempty"`
 	Spec     Spec `json:"spec"`
 }
 
 // The phases of a queue.
 const (
-	Pending  = "pending"  // it has no owner yet, or its log cannot be made
+	Pending  = "pending"  // it has no owner yet, or its log cannot be created
 	Ready    = "ready"    // its owner serves it
 	Degraded = "degraded" // its owner cannot serve it
 	Deleting = "deleting"
@@ -91,12 +91,12 @@ type Resource struct {
 	Status Status `json:"status"`
 }
 
-// Ready reports whether the queue is served as the resource says.
+// Ready reports whether the queue is being served with its current spec.
 func (r *Resource) Ready() bool {
 	return r.Status.Phase == Ready && r.Status.ObservedGeneration == r.Queue.Generation && !r.Queue.Deleting
 }
 
-// State describes the status in words.
+// State returns a human-readable status.
 func (r *Resource) State() string {
 	switch s := r.Status; {
 	case r.Queue.Deleting:
@@ -104,7 +104,7 @@ func (r *Resource) State() string {
 	case r.Ready():
 		return Ready + " on " + s.Owner
 	case s.Phase == Ready:
-		return Pending + ": its change is not in force yet"
+		return Pending + ": the change has not been applied yet"
 	case s.Reason != "":
 		return s.Phase + ": " + s.Reason
 	default:
@@ -116,10 +116,11 @@ func (r *Resource) State() string {
 type Member struct {
 	Name        string            `json:"name"`
 	Fingerprint weida.Fingerprint `json:"fingerprint"`
-	// Peer is where other nodes reach it, and Clients are where producers and consumers do.
+	// Peer is the address for other nodes, and Clients are the addresses for producers and
+	// consumers.
 	Peer    string   `json:"peer"`
 	Clients []string `json:"clients"`
-	// Draining: it hands over the queues that it owns, until it is started again.
+	// Draining means that the node hands over its queues and owns none until it restarts.
 	Draining bool `json:"draining,omitempty"`
 }
 
@@ -128,34 +129,34 @@ func queueID(path string) string {
 	return hex.EncodeToString(digest[:16])
 }
 
-// fill sets the defaults of a spec and returns what is wrong with it.
-func (s *Spec) fill() error {
+// normalize applies the defaults and validates the spec.
+func (s *Spec) normalize() error {
 	if s.Replicas == 0 {
 		s.Replicas = defaultReplicas
 	}
 	if s.MaxBytes == 0 {
 		s.MaxBytes = defaultMaxBytes
 	}
-	wrong := func(format string, v ...any) error {
+	invalid := func(format string, v ...any) error {
 		return fmt.Errorf("queue %s: %w: %s", s.Path, ErrSpec, fmt.Sprintf(format, v...))
 	}
 	if err := weida.CheckPath(s.Path); err != nil {
-		return fmt.Errorf("%w: %w: a path is like \"/orders\"", ErrSpec, err)
+		return fmt.Errorf("%w: %w: use a path such as \"/orders\"", ErrSpec, err)
 	}
 	switch {
 	case strings.HasPrefix(s.Path, reservedPath):
-		return wrong("paths that begin with %s are the cluster's own", reservedPath)
+		return invalid("paths that begin with %s are reserved", reservedPath)
 	case s.Replicas != 3 && s.Replicas != 5:
-		return wrong("replicas is %d; a queue has 3 or 5, so that a majority is left when a machine is lost",
+		return invalid("replicas is %d; it must be 3 or 5, so that a majority survives losing a machine",
 			s.Replicas)
 	case s.MaxBytes < 4096 || s.MaxBytes > 1<<40:
-		return wrong("max_bytes must be between 4 KiB and 1 TiB")
+		return invalid("max_bytes must be between 4 KiB and 1 TiB")
 	case s.MaxUnsettled < 0 || s.MaxAttempts < 0 || s.KnownIDs < -1:
-		return wrong("max_unsettled and max_attempts must not be negative, and known_ids not less than -1")
+		return invalid("max_unsettled and max_attempts must not be negative, and known_ids must be at least -1")
 	case (s.MaxAttempts > 0) != (s.DeadLetter != ""):
-		return wrong("max_attempts and dead_letter need each other")
+		return invalid("max_attempts and dead_letter must be set together")
 	case s.DeadLetter == s.Path:
-		return wrong("dead_letter must be another queue")
+		return invalid("dead_letter must be another queue")
 	}
 	return nil
 }
@@ -171,14 +172,14 @@ func (n *Node) add(ctx context.Context, q Queue) error {
 			return nil, fmt.Errorf("queue %s: %w", q.Spec.Path, ErrExists)
 		}
 		if len(n.Queues()) >= maxQueues {
-			return nil, fmt.Errorf("%w: the cluster has %d queues, which is the most", ErrSpec, maxQueues)
+			return nil, fmt.Errorf("%w: the cluster has reached its limit of %d queues", ErrSpec, maxQueues)
 		}
 		return &q, n.check(&q.Spec)
 	})
 }
 
 func (n *Node) check(spec *Spec) error {
-	if err := spec.fill(); err != nil {
+	if err := spec.normalize(); err != nil {
 		return err
 	}
 	if _, _, err := n.opts.Rights(spec.Publish, spec.Consume); err != nil {
@@ -187,14 +188,21 @@ func (n *Node) check(spec *Spec) error {
 	if spec.DeadLetter == "" {
 		return nil
 	}
-	if to := n.queue(spec.DeadLetter); to == nil || to.Deleting {
+	to := n.queue(spec.DeadLetter)
+	if to == nil || to.Deleting {
 		return fmt.Errorf("queue %s: %w: dead_letter %s does not exist; create it first", spec.Path, ErrSpec,
 			spec.DeadLetter)
+	}
+	for hops := 0; to != nil && hops < maxQueues; hops++ {
+		if to.Spec.DeadLetter == spec.Path {
+			return fmt.Errorf("queue %s: %w: dead_letter would form a cycle with %s", spec.Path, ErrSpec, to.Spec.Path)
+		}
+		to = n.queue(to.Spec.DeadLetter)
 	}
 	return nil
 }
 
-// Set changes the spec of a queue. The path stays.
+// Set changes the spec of a queue, except for its path.
 func (n *Node) Set(ctx context.Context, path string, change func(*Spec) error) error {
 	return n.update(ctx, path, func(q *Queue) error {
 		if q.Deleting {
@@ -208,12 +216,12 @@ func (n *Node) Set(ctx context.Context, path string, change func(*Spec) error) e
 	})
 }
 
-// Delete deletes a queue with all that is in it.
+// Delete deletes a queue and its messages.
 func (n *Node) Delete(ctx context.Context, path string) error {
 	return n.update(ctx, path, func(q *Queue) error {
 		for _, other := range n.Queues() {
 			if other.Spec.DeadLetter == path && !other.Deleting {
-				return fmt.Errorf("queue %s: %w: it takes the dead letters of %s", path, ErrSpec, other.Spec.Path)
+				return fmt.Errorf("queue %s: %w: it receives the dead letters of %s", path, ErrSpec, other.Spec.Path)
 			}
 		}
 		for _, c := range n.connectors() {
@@ -232,7 +240,7 @@ func (n *Node) update(ctx context.Context, path string, change func(*Queue) erro
 		if now == nil {
 			return nil, fmt.Errorf("queue %s: %w", path, ErrNotFound)
 		}
-		var q Queue // shares nothing with what is known
+		var q Queue // deep copy of the cached resource
 		if err := json.Unmarshal(encode(now), &q); err != nil {
 			return nil, err
 		}
@@ -241,13 +249,14 @@ func (n *Node) update(ctx context.Context, path string, change func(*Queue) erro
 	})
 }
 
-// commitTimeout bounds how long a change waits until this node knows all earlier ones.
+// commitTimeout limits a commit, including the wait for this node to catch up.
 const commitTimeout = 10 * time.Second
 
-// commit writes the resource that decide returns, unless the bucket has changed since this node read
-// it: decide may have looked at any of it. If it has changed, or no answer comes, commit calls decide
-// again, which may then find its own change. When commit returns, this node knows the change.
-func (n *Node) commit(ctx context.Context, key string, decide func() (any, error)) error {
+// commit writes the resource that build returns, on condition that the bucket has not changed since
+// this node read it, because build may depend on any part of it. After a conflict or a missing
+// reply, commit calls build again, which may then see its own change. On success, the change is in
+// this node's cache.
+func (n *Node) commit(ctx context.Context, key string, build func() (any, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	select {
@@ -257,7 +266,7 @@ func (n *Node) commit(ctx context.Context, key string, decide func() (any, error
 	}
 	for {
 		seen := n.seen()
-		resource, err := decide()
+		resource, err := build()
 		if err != nil {
 			return err
 		}
@@ -266,28 +275,28 @@ func (n *Node) commit(ctx context.Context, key string, decide func() (any, error
 			jetstream.WithExpectLastSequence(seen), jetstream.WithRetryAttempts(0))
 		done()
 		if err == nil {
-			return n.learn(ctx, ack.Sequence)
+			return n.awaitSeq(ctx, ack.Sequence)
 		}
 		if api, refused := errors.AsType[*jetstream.APIError](err); refused && !isWrongLast(api) {
 			return unavailable(err)
 		}
 		select {
-		case <-time.After(retryPause):
+		case <-time.After(retryDelay):
 		case <-ctx.Done():
 			return unavailable(err)
 		}
 	}
 }
 
-// seen returns the sequence in the bucket up to which this node knows everything.
+// seen returns the sequence up to which this node has read the bucket.
 func (n *Node) seen() uint64 {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.known.seen
+	return n.cache.seen
 }
 
-// learn waits until this node has read the bucket up to a sequence.
-func (n *Node) learn(ctx context.Context, seq uint64) error {
+// awaitSeq waits until this node has read the bucket up to seq.
+func (n *Node) awaitSeq(ctx context.Context, seq uint64) error {
 	for {
 		changed := n.changed.Next()
 		if n.seen() >= seq {
@@ -301,10 +310,10 @@ func (n *Node) learn(ctx context.Context, seq uint64) error {
 	}
 }
 
-// Drain has a node hand over its queues.
+// Drain asks a node to hand over its queues.
 func (n *Node) Drain(ctx context.Context, name string) error {
-	m, there := n.member(name)
-	if !there {
+	m, exists := n.member(name)
+	if !exists {
 		return fmt.Errorf("there is no node %s", name)
 	}
 	m.Draining = true
@@ -312,18 +321,18 @@ func (n *Node) Drain(ctx context.Context, name string) error {
 	return unavailable(err)
 }
 
-// Remove removes a node that is gone for good, so that its replicas move to other nodes. One that runs would
-// join again at once, with what it has missed.
+// Remove removes a permanently lost node, so that its replicas move to other nodes. It refuses a
+// running node, which would rejoin immediately with stale data.
 func (n *Node) Remove(ctx context.Context, name string) error {
 	if name == n.opts.Node {
-		return errors.New("a node does not remove itself: stop it, and ask another one")
+		return errors.New("a node cannot remove itself: stop it and run the command on another node")
 	}
 	running, err := n.engine.Runs(ctx, name)
 	if err != nil {
 		return unavailable(err)
 	}
 	if running {
-		return fmt.Errorf("%s is running, and would join again: stop it first", name)
+		return fmt.Errorf("%s is running and would rejoin: stop it first", name)
 	}
 	if err := n.engine.RemoveServer(ctx, name); err != nil {
 		return err
@@ -350,12 +359,12 @@ func (n *Node) putStatus(ctx context.Context, id string, s Status) error {
 	return err
 }
 
-// unavailable adds to an error of the bucket what the user can check.
+// unavailable adds a troubleshooting hint to an error from the bucket.
 func unavailable(err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("the cluster does not answer: %w (do more than half of the nodes run and reach each other?)", err)
+	return fmt.Errorf("the cluster is unavailable: %w (are more than half of the nodes up and connected?)", err)
 }
 
 // encode returns a resource as JSON, which cannot fail.
@@ -367,29 +376,29 @@ func encode(v any) []byte {
 	return b
 }
 
-// take applies a change of the bucket to what the node knows. The lock is held.
-func (k *known) take(key string, value []byte) error {
-	take := func(prefix string, apply func(id string) error) (bool, error) {
+// applyLocked applies one change of the bucket to the cache. The caller holds Node.mu.
+func (k *bucketCache) applyLocked(key string, value []byte) error {
+	tryPrefix := func(prefix string, apply func(id string) error) (bool, error) {
 		id, ok := strings.CutPrefix(key, prefix)
 		if !ok {
 			return false, nil
 		}
 		return true, apply(id)
 	}
-	if ok, err := take(queuePrefix, func(id string) error { return put(k.queues, id, value) }); ok {
+	if ok, err := tryPrefix(queuePrefix, func(id string) error { return put(k.queues, id, value) }); ok {
 		return err
 	}
-	if ok, err := take(statusPrefix, func(id string) error { return put(k.status, id, value) }); ok {
+	if ok, err := tryPrefix(statusPrefix, func(id string) error { return put(k.status, id, value) }); ok {
 		return err
 	}
-	if ok, err := take(connectorPrefix, func(id string) error { return put(k.connectors, id, value) }); ok {
+	if ok, err := tryPrefix(connectorPrefix, func(id string) error { return put(k.connectors, id, value) }); ok {
 		return err
 	}
-	_, err := take(nodePrefix, func(id string) error { return put(k.members, id, value) })
+	_, err := tryPrefix(nodePrefix, func(id string) error { return put(k.members, id, value) })
 	return err
 }
 
-// put sets an entry of a map, or removes it if there is no value.
+// put decodes value into m[id], or deletes the entry if value is nil.
 func put[T any](m map[string]T, id string, value []byte) error {
 	if value == nil {
 		delete(m, id)

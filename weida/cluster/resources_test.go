@@ -13,10 +13,9 @@ import (
 	"github.com/weir-agent/weir/weida"
 )
 
-// TestClusterChangesAreChecked: what a change of a resource was checked against still holds when it
-// is made, also if other nodes change others at the same time. Here a queue gets another one for
-// its dead letters while that is deleted.
-func TestClusterChangesAreChecked(t *testing.T) {
+// Validation and commit are atomic, even when nodes change different resources concurrently. Here
+// one node makes a queue the dead-letter queue of another while a second node deletes it.
+func TestClusterValidatesConcurrentChanges(t *testing.T) {
 	t.Parallel()
 	nodes, _ := startQueue(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -36,7 +35,7 @@ func TestClusterChangesAreChecked(t *testing.T) {
 		deleted := nodes[1].Delete(ctx, "/dead")
 		err := <-set
 		if (err == nil) == (deleted == nil) {
-			t.Fatalf("/q got /dead for its dead letters: %v; /dead was deleted: %v; want one of them", err, deleted)
+			t.Fatalf("Set: %v; Delete: %v; want exactly one to succeed", err, deleted)
 		}
 		if err == nil {
 			err = errors.Join(nodes[2].Set(ctx, "/q", to("", 0)), nodes[2].Delete(ctx, "/dead"))
@@ -44,7 +43,7 @@ func TestClusterChangesAreChecked(t *testing.T) {
 			err = nil
 		}
 		for err == nil && nodes[0].queue("/dead") != nil {
-			err = nodes[0].learn(ctx, nodes[0].seen()+1)
+			err = nodes[0].awaitSeq(ctx, nodes[0].seen()+1)
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -52,7 +51,7 @@ func TestClusterChangesAreChecked(t *testing.T) {
 	}
 }
 
-// ownsNothing waits until a node serves no queue of its own any more.
+// ownsNothing waits until n owns no queues.
 func ownsNothing(t testing.TB, n *Node) {
 	t.Helper()
 	limit := time.NewTimer(time.Minute)
@@ -67,20 +66,20 @@ func ownsNothing(t testing.TB, n *Node) {
 	}
 }
 
-// TestClusterFailedDiskEndsService: the owner of a queue whose disk has failed hands out nothing more while
-// it waits for its clients to leave. Another node delivers by then.
-func TestClusterFailedDiskEndsService(t *testing.T) {
+// An owner whose disk has failed stops delivering before it waits for its clients to leave, because
+// another node has taken over by then.
+func TestClusterFailedDiskStopsDelivery(t *testing.T) {
 	t.Parallel()
 	nodes, _ := startQueue(t, 3)
 	i := slices.IndexFunc(nodes, func(n *Node) bool { return len(n.Paths()) > 0 })
-	if err := nodes[i].engine.Server.ShutdownJetStream(); err != nil { // as the engine does then
+	if err := nodes[i].engine.Server.ShutdownJetStream(); err != nil { // as the engine does on a disk failure
 		t.Fatal(err)
 	}
 	ownsNothing(t, nodes[i])
 }
 
-// startQueue starts nodes with the queue /q on all of them, and a producer that is connected to
-// one.
+// startQueue starts count nodes that all replicate the queue /q, and a producer connected to the
+// first.
 func startQueue(b testing.TB, count int) ([]*Node, *weida.Requester) {
 	b.Helper()
 	rt, err := weida.NewRuntime(weida.Options{Offered: Guarantees()})
@@ -124,7 +123,7 @@ func startQueue(b testing.TB, count int) ([]*Node, *weida.Requester) {
 	select {
 	case <-entered:
 	case <-time.After(time.Minute):
-		b.Fatal("the nodes do not begin")
+		b.Fatal("the nodes did not start")
 	}
 	if err := r.Connect(ctx, "weida+inproc://n0/q"); err != nil {
 		b.Fatal(err)

@@ -23,43 +23,43 @@ import (
 )
 
 const (
-	// chunkBytes bounds what one message of the stream holds, unless one record is longer.
+	// chunkBytes limits the size of a stream message, unless a single record is larger.
 	chunkBytes = 1 << 20
-	// batchMessages and batchBytes bound one answer while a log is read.
+	// batchMessages and batchBytes limit one batch when reading a log.
 	batchMessages = 1000
 	batchBytes    = 8 << 20
-	// loadTries is how often a log is read again if it changes meanwhile, and how often a request
-	// for a part of it is made.
+	// loadTries limits the attempts to read a log that keeps changing, and the failed batch
+	// requests within each attempt.
 	loadTries = 10
-	// retryPause is how long a request that failed waits before it is repeated.
-	retryPause = 50 * time.Millisecond
-	// firstTimeout is the timeout of the first requests of an owner. It is short, because nodes
-	// drop requests while the leader changes.
+	// retryDelay is the delay before a failed request is retried.
+	retryDelay = 50 * time.Millisecond
+	// firstTimeout is a new owner's initial request timeout. It is short, because nodes drop
+	// requests during a leader change.
 	firstTimeout = 100 * time.Millisecond
 
-	// stepHeader names the owner and the step that a message comes from.
+	// stepHeader identifies the owner and the step that wrote a message.
 	stepHeader = "Weida-Step"
 )
 
 var (
-	errLost = fmt.Errorf("%w: the queue has another owner now, or is not served any more", broker.ErrUnknown)
-	errFull = errors.New("cluster: the log of the queue is full")
-	// errLog: this version cannot read all of the log, so it does not serve the queue.
-	errLog = errors.New("cluster: the log of the queue is damaged")
+	errLost = fmt.Errorf("%w: the queue has a new owner or is no longer served", broker.ErrUnknown)
+	errFull = errors.New("cluster: the queue's log is full")
+	// errLog means that this version cannot read the whole log. The queue is then not served.
+	errLog = errors.New("cluster: the queue's log is damaged")
 )
 
-// store is a broker.Store on a replicated stream. ctx ends when the queue is not served any more;
-// the store calls lost to end it.
+// store is a broker.Store on a replicated stream. ctx is canceled when the queue is no longer
+// served; the store calls lost to cancel it.
 //
-// A message of the stream is a sequence of records of package journal, each behind its length.
+// Each stream message is a sequence of length-prefixed journal records.
 type store struct {
 	ctx    context.Context
 	lost   context.CancelFunc
 	engine *engine.Engine
 	js     jetstream.JetStream
-	stream string // its subject, too
-	term   string // names this owner
-	// timeout is how long a request may take. It doubles with each that gets no answer.
+	stream string // stream name and subject
+	term   string // identifies this owner
+	// timeout is the current request timeout; see backOff.
 	timeout time.Duration
 	steps   uint64
 	last    uint64 // sequence of the newest message of the stream
@@ -76,7 +76,7 @@ func newStore(ctx context.Context, lost context.CancelFunc, e *engine.Engine, st
 	}
 }
 
-// Level returns Replicated: a quorum has synced what Append returned nil for.
+// Level returns Replicated: Append succeeds only after a quorum has synced.
 func (*store) Level() weida.Level { return weida.LevelReplicated }
 
 // Close does nothing: the stream stays.
@@ -119,7 +119,7 @@ func (s *store) load() (broker.State, error) {
 	return s.entries.Load(log.fold, log.places, log.offset), nil
 }
 
-// backOff notes that a request got no answer.
+// backOff doubles the request timeout, up to engine.CallTimeout.
 func (s *store) backOff() { s.timeout = min(2*s.timeout, engine.CallTimeout) }
 
 func (s *store) info() (*jetstream.StreamState, error) {
@@ -133,12 +133,12 @@ func (s *store) info() (*jetstream.StreamState, error) {
 }
 
 // readAll reads the log up to its end.
-func (s *store) readAll() (*reading, error) {
+func (s *store) readAll() (*replay, error) {
 	info, err := s.info()
 	if err != nil {
 		return nil, err
 	}
-	log := &reading{
+	log := &replay{
 		fold:   journal.NewFold(),
 		places: map[broker.Seq]compaction.Place{},
 		next:   max(info.FirstSeq, 1),
@@ -157,17 +157,17 @@ func (s *store) readAll() (*reading, error) {
 	return log, nil
 }
 
-// reading is a log that is being read.
-type reading struct {
+// replay tracks the progress of reading a log.
+type replay struct {
 	fold   *journal.Fold
 	places map[broker.Seq]compaction.Place
 	next   uint64 // sequence of the next message
 	last   uint64 // sequence of the last one to read
-	offset int    // bytes before it
+	offset int    // offset of the next message
 }
 
-// read applies as many messages of the stream as one answer has.
-func (s *store) read(log *reading) error {
+// read fetches and applies one batch of stream messages.
+func (s *store) read(log *replay) error {
 	began := log.next
 	err := s.engine.Read(s.stream, s.timeout, map[string]any{
 		"seq": log.next, "batch": min(batchMessages, log.last-log.next+1), "max_bytes": batchBytes,
@@ -188,7 +188,7 @@ func (s *store) read(log *reading) error {
 }
 
 // apply applies the records of the next message.
-func (r *reading) apply(data []byte) error {
+func (r *replay) apply(data []byte) error {
 	here := compaction.Place{At: r.next, Offset: r.offset}
 	r.next++
 	r.offset += len(data) + compaction.StepBytes
@@ -216,7 +216,7 @@ func (r *reading) apply(data []byte) error {
 // stored. Otherwise all of them have one outcome.
 func (s *store) Append(ops []broker.Op) []error {
 	var records [][]byte
-	ends := make([]int, len(ops)) // behind the records of each change
+	ends := make([]int, len(ops)) // end of each op in records
 	for i, op := range ops {
 		records = journal.AppendOp(records, op)
 		ends[i] = len(records)
@@ -232,11 +232,11 @@ func (s *store) Append(ops []broker.Op) []error {
 		}
 		s.entries.Apply(op, at)
 	}
-	s.tidy(s.entries.End() - at.Offset)
+	s.compact(s.entries.End() - at.Offset)
 	return nil
 }
 
-// end is the place of the next message.
+// end returns the position of the next message.
 func (s *store) end() compaction.Place {
 	return compaction.Place{At: s.last + 1, Offset: s.entries.End()}
 }
@@ -263,7 +263,7 @@ func (s *store) writeCounted(records [][]byte) (written int, err error) {
 	return written, nil
 }
 
-// publish appends one message, as the table in the package comment says.
+// publish appends one message. See "Results of an append" in the package comment.
 func (s *store) publish(data []byte) error {
 	s.steps++
 	step := s.term + " " + strconv.FormatUint(s.steps, 10)
@@ -309,22 +309,22 @@ func (s *store) publish(data []byte) error {
 	}
 }
 
-// Codes of the engine's errors.
+// JetStream error codes.
 const (
 	codeNoStream          = 10059
 	codeWrongLast         = 10071
 	codeWrongLastConstant = 10164
 )
 
-// isWrongLast reports whether an append named another last sequence than the stream has.
+// isWrongLast reports whether an append failed because the stream's last sequence was not the
+// expected one.
 func isWrongLast(err *jetstream.APIError) bool {
 	return err.ErrorCode == codeWrongLast || err.ErrorCode == codeWrongLastConstant
 }
 
-// isOurs reports whether the message after s.last is the given step of this owner and the newest
-// one of the stream. If there is a newer one, the queue has a new owner, which delivers the
-// messages, so this one must not. If there is no message after s.last, an append may still be under
-// way, and known is false.
+// isOurs reports whether the message after s.last is the given step and is the newest in the
+// stream. A newer message means that a new owner is delivering, so this one must not. If there is
+// no message after s.last, an append may still be in flight, and known is false.
 func (s *store) isOurs(step string) (ours, known bool) {
 	ctx, cancel := context.WithTimeout(s.ctx, engine.CallTimeout)
 	defer cancel()
@@ -345,17 +345,16 @@ func (s *store) isOurs(step string) (ours, known bool) {
 
 func (s *store) pause() error {
 	select {
-	case <-time.After(retryPause):
+	case <-time.After(retryDelay):
 		return nil
 	case <-s.ctx.Done():
 		return s.ctx.Err()
 	}
 }
 
-// tidy keeps the log short: it copies what is still needed from the front to the end, and removes
-// the front. appended is the size of the last step in bytes. If tidy fails, it continues after the
-// next step.
-func (s *store) tidy(appended int) {
+// compact copies live data from the front of the log to the end, and purges the front. appended is
+// the size of the last step in bytes. After a failure, compaction resumes with the next step.
+func (s *store) compact(appended int) {
 	if records, old := s.entries.Old(appended); len(old) > 0 {
 		to := s.end()
 		if s.write(records) != nil {

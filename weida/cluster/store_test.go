@@ -23,7 +23,7 @@ import (
 	"github.com/weir-agent/weir/weida/cluster/engine"
 )
 
-// newOptions are those of nodes that know each other.
+// newOptions returns the options for each node of a cluster.
 func newOptions(t testing.TB, nodes int) []*Options {
 	t.Helper()
 	options := make([]*Options, nodes)
@@ -48,7 +48,7 @@ func newOptions(t testing.TB, nodes int) []*Options {
 	return options
 }
 
-// startEngines starts engines that know each other.
+// startEngines starts the engines of a cluster.
 func startEngines(t testing.TB, nodes int) []*engine.Engine {
 	t.Helper()
 	options := newOptions(t, nodes)
@@ -67,7 +67,7 @@ func startEngines(t testing.TB, nodes int) []*engine.Engine {
 	return engines
 }
 
-// newStream makes the log of a queue, as soon as the engines have found each other.
+// newStream creates a queue's log, retrying until the cluster has formed.
 func newStream(t testing.TB, e *engine.Engine, replicas int, maxBytes int64) string {
 	t.Helper()
 	n := &Node{engine: e}
@@ -78,12 +78,12 @@ func newStream(t testing.TB, e *engine.Engine, replicas int, maxBytes int64) str
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for {
-		err := n.realize(ctx, q)
+		err := n.reconcile(ctx, q)
 		if err == nil {
 			return q.Stream
 		}
 		if ctx.Err() != nil {
-			t.Fatal("the log cannot be made: ", err)
+			t.Fatal("create the log: ", err)
 		}
 	}
 }
@@ -113,8 +113,8 @@ func mustAppend(t *testing.T, s *store, ops ...broker.Op) {
 	}
 }
 
-// closingLeader is a JetStream whose leader closes its store while it appends the first message: a
-// quorum has the message, but the answer is an error.
+// closingLeader simulates a leader that closes its store during the first append: a quorum has the
+// message, but the reply is an error.
 type closingLeader struct {
 	jetstream.JetStream
 	closed bool
@@ -134,8 +134,8 @@ func (l *closingLeader) PublishMsg(
 	return ack, err
 }
 
-// TestStore: a log that lives through many messages stays short and gives back what is in it, and
-// an owner that was replaced can store nothing.
+// The log stays short and loads correctly after many messages, and a replaced owner cannot write to
+// it.
 func TestStore(t *testing.T) {
 	t.Parallel()
 	engines := startEngines(t, 3)
@@ -147,7 +147,7 @@ func TestStore(t *testing.T) {
 			t.Fatalf("a new log has %+v", state)
 		}
 		mustAppend(t, s,
-			broker.Op{Kind: broker.OpAdmit, Seq: 1, Message: message(1, 3*size)}) // stays, and has several records
+			broker.Op{Kind: broker.OpAdmit, Seq: 1, Message: message(1, 3*size)}) // spans records; never settled
 		mustAppend(t, s, broker.Op{Kind: broker.OpAttempt, Seq: 1, Attempt: 2})
 		last := broker.Seq(60)
 		for seq := broker.Seq(2); seq <= last; seq++ {
@@ -159,8 +159,8 @@ func TestStore(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, most := info.CachedInfo().State.Bytes, uint64(compaction.SlackBytes+4*3*size); got > most {
-			t.Errorf("the log has %d bytes after 62 MiB of messages, want %d at most", got, most)
+		if got, maxSize := info.CachedInfo().State.Bytes, uint64(compaction.SlackBytes+4*3*size); got > maxSize {
+			t.Errorf("the log has %d bytes after 62 MiB of messages, want %d at most", got, maxSize)
 		}
 		_, state = openStore(t, engines[1], stream)
 		if len(state.Messages) != 1 || state.Next != last+1 || len(state.IDs) != int(last)-1 {
@@ -185,7 +185,7 @@ func TestStore(t *testing.T) {
 		)
 		if len(errs) != 2 ||
 			slices.ContainsFunc(errs, func(err error) bool { return !errors.Is(err, broker.ErrUnknown) }) {
-			t.Errorf("the old owner got %v, want two errors that say that the outcome is unknown", errs)
+			t.Errorf("the old owner got %v, want two ErrUnknown", errs)
 		}
 		if old.ctx.Err() == nil {
 			t.Error("the old owner still serves the queue")
@@ -193,11 +193,10 @@ func TestStore(t *testing.T) {
 		mustAppend(t, owner, broker.Op{Kind: broker.OpAttempt, Seq: 1, Attempt: 1})
 		if _, state := openStore(t, engines[1], stream); len(state.Messages) != 1 ||
 			state.Messages[0].Attempts != 1 {
-			t.Errorf("the log has %+v, want what the new owner has stored alone", state.Messages)
+			t.Errorf("the log has %+v, want only the new owner's changes", state.Messages)
 		}
 	})
-	// The log has no room for the last part of a step. What is stored of it counts, message by
-	// message.
+	// If the end of a step does not fit, the changes before it still count as stored.
 	t.Run("FullLog", func(t *testing.T) {
 		const size = 1 << 20
 		stream := newStream(t, engines[0], 3, 1<<20)
@@ -217,8 +216,9 @@ func TestStore(t *testing.T) {
 			{Kind: broker.OpAdmit, Seq: 3, Message: message(3, 4*size)},
 			{Kind: broker.OpSettle, Seq: 1},
 		})
-		if len(errs) != 4 || errs[0] != nil || errs[1] != nil || !errors.Is(errs[2], errFull) || !errors.Is(errs[3], errFull) {
-			t.Fatalf("got %v, want that the first two changes are stored, and no room for the others", errs)
+		if len(errs) != 4 || errs[0] != nil || errs[1] != nil || !errors.Is(errs[2], errFull) ||
+			!errors.Is(errs[3], errFull) {
+			t.Fatalf("got %v, want nil for the first two changes and errFull for the rest", errs)
 		}
 		mustAppend(t, s, broker.Op{Kind: broker.OpSettle, Seq: 1})
 		_, state := openStore(t, engines[1], stream)
@@ -228,8 +228,7 @@ func TestStore(t *testing.T) {
 				len(state.Messages), state.IDs, state.Next)
 		}
 	})
-	// An owner died while it moved a message to the end of the log, so only a part of the copy is
-	// there.
+	// An owner crashed while copying a message to the end of the log, leaving a partial copy.
 	t.Run("HalfMoved", func(t *testing.T) {
 		stream := newStream(t, engines[0], 3, 8<<20)
 		s, _ := openStore(t, engines[0], stream)
@@ -239,12 +238,12 @@ func TestStore(t *testing.T) {
 			t.Fatal(err)
 		}
 		next, _ := openStore(t, engines[1], stream)
-		mustAppend(t, next, broker.Op{Kind: broker.OpAttempt, Seq: 1, Attempt: 1}) // it tidies up, too
+		mustAppend(t, next, broker.Op{Kind: broker.OpAttempt, Seq: 1, Attempt: 1}) // also compacts
 		if _, state := openStore(t, engines[2], stream); len(state.Messages) != 1 {
 			t.Errorf("%d messages are left, want 1", len(state.Messages))
 		}
 	})
-	// A queue gets a smaller max_bytes while it has more messages than that: they can still be settled.
+	// Messages can still be settled after max_bytes is lowered below the queue's current size.
 	t.Run("SmallerQueue", func(t *testing.T) {
 		const size = 8 << 20
 		stream := newStream(t, engines[0], 1, 10*size)
@@ -255,13 +254,13 @@ func TestStore(t *testing.T) {
 		}
 		n := &Node{engine: engines[0]}
 		smaller := Queue{Generation: 2, Stream: stream, Spec: Spec{Path: "/q", Replicas: 1, MaxBytes: 4096}}
-		if err := n.realize(t.Context(), smaller); !errors.Is(err, errLongLog) {
-			t.Errorf("got %v, want that the log is too long for its new limit", err)
+		if err := n.reconcile(t.Context(), smaller); !errors.Is(err, errLongLog) {
+			t.Errorf("got %v, want errLongLog", err)
 		}
 		for seq := broker.Seq(1); seq <= last; seq++ {
 			mustAppend(t, s, broker.Op{Kind: broker.OpSettle, Seq: seq})
 		}
-		if err := n.realize(t.Context(), smaller); err != nil {
+		if err := n.reconcile(t.Context(), smaller); err != nil {
 			t.Error("the limit cannot be lowered though the queue is empty: ", err)
 		}
 	})
@@ -270,10 +269,10 @@ func TestStore(t *testing.T) {
 		s.js = &closingLeader{JetStream: s.js}
 		mustAppend(t, s, broker.Op{Kind: broker.OpAdmit, Seq: 1, Message: message(1, 10)})
 	})
-	// The answer to an append was lost, so it is repeated. If there is another owner by then, that
-	// has counted the attempt, and the old one must not hand the message out, too.
+	// An append is retried because its reply was lost. If there is a new owner by then, it has
+	// counted the attempt, and the old owner must not deliver the message as well.
 	for _, replaced := range []bool{false, true} {
-		t.Run(fmt.Sprint("LostAnswer/", replaced), func(t *testing.T) {
+		t.Run(fmt.Sprint("LostReply/", replaced), func(t *testing.T) {
 			stream := newStream(t, engines[0], 3, 1<<20)
 			old, _ := openStore(t, engines[0], stream)
 			mustAppend(t, old, broker.Op{Kind: broker.OpAdmit, Seq: 1, Message: message(1, 10)})
@@ -285,8 +284,9 @@ func TestStore(t *testing.T) {
 					t.Fatalf("the new owner knows of %d attempts, want 1", state.Messages[0].Attempts)
 				}
 			}
-			if err := errors.Join(again.Append(attempt)...); errors.Is(err, broker.ErrUnknown) != replaced || !replaced && err != nil {
-				t.Errorf("the repeated append got %v; there is another owner: %v", err, replaced)
+			if err := errors.Join(again.Append(attempt)...); errors.Is(err, broker.ErrUnknown) != replaced ||
+				!replaced && err != nil {
+				t.Errorf("the retried append got %v; there is another owner: %v", err, replaced)
 			}
 		})
 	}

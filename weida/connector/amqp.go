@@ -18,12 +18,12 @@ type amqpRemote struct {
 	queue   string
 	conn    *amqp.Connection
 	channel *amqp.Channel
-	asked   chan question
+	queries chan returnQuery
 	closed  chan struct{}
 }
 
-// question asks whether a message was returned because there is no queue for it.
-type question struct {
+// returnQuery asks whether the server returned a message as unroutable.
+type returnQuery struct {
 	id       string
 	returned chan bool
 }
@@ -33,13 +33,13 @@ func openAMQP(a *Address) (_ Remote, err error) {
 	if a.tls != nil {
 		u.Scheme = "amqps"
 	}
-	var login []amqp.Authentication // nil: by user and password
+	var login []amqp.Authentication // nil means user and password
 	if a.user != "" {
 		u.User = url.UserPassword(a.user, a.password)
 	} else if a.tls != nil && a.tls.Certificates != nil {
 		login = []amqp.Authentication{&amqp.ExternalAuth{}}
 	}
-	r := &amqpRemote{queue: a.name, asked: make(chan question), closed: make(chan struct{})}
+	r := &amqpRemote{queue: a.name, queries: make(chan returnQuery), closed: make(chan struct{})}
 	r.conn, err = amqp.DialConfig(u.String(), amqp.Config{
 		SASL: login, TLSClientConfig: a.tls, Dial: func(network, addr string) (net.Conn, error) {
 			return amqp.DefaultDial(connectTimeout)(network, addr)
@@ -60,21 +60,21 @@ func openAMQP(a *Address) (_ Remote, err error) {
 	return r, nil
 }
 
-// watch remembers which messages the server has returned. It returns a message before it confirms it,
-// so the answer to a question after the confirm is final.
+// watch tracks the messages that the server has returned. A return precedes the confirm, so a query
+// made after the confirm gets a final result.
 func (r *amqpRemote) watch(returns <-chan amqp.Return) {
 	defer close(r.closed)
-	back := map[string]bool{}
+	returnedIDs := map[string]bool{}
 	for {
 		select {
 		case m, open := <-returns:
 			if !open {
 				return
 			}
-			back[m.MessageId] = true
-		case q := <-r.asked:
-			q.returned <- back[q.id]
-			delete(back, q.id)
+			returnedIDs[m.MessageId] = true
+		case q := <-r.queries:
+			q.returned <- returnedIDs[q.id]
+			delete(returnedIDs, q.id)
 		}
 	}
 }
@@ -92,23 +92,25 @@ func (r *amqpRemote) Send(ctx context.Context, m *Message) error {
 	if err != nil {
 		return err
 	}
-	taken, err := confirm.WaitContext(ctx)
+	acked, err := confirm.WaitContext(ctx)
 	if err != nil {
 		return err
 	}
-	q := question{id, make(chan bool, 1)}
+	q := returnQuery{id, make(chan bool, 1)}
 	select {
-	case r.asked <- q:
+	case r.queries <- q:
 	case <-r.closed:
 		return amqp.ErrClosed
 	}
-	if !taken || <-q.returned {
-		return fmt.Errorf("the server did not take a message for queue %s", r.queue)
+	if !acked || <-q.returned {
+		return fmt.Errorf("the server did not accept a message for queue %s", r.queue)
 	}
 	return nil
 }
 
-func (r *amqpRemote) Receive(ctx context.Context, subscribed func(), take func(context.Context, *Message) error) error {
+func (r *amqpRemote) Receive(
+	ctx context.Context, subscribed func(), handle func(context.Context, *Message) error,
+) error {
 	if err := r.channel.Qos(inFlight, 0, false); err != nil {
 		return err
 	}
@@ -128,11 +130,11 @@ func (r *amqpRemote) Receive(ctx context.Context, subscribed func(), take func(c
 				work.Go(func() error {
 					m := &Message{ContentType: d.ContentType, Body: d.Body}
 					topic, _ := d.Headers[topicHeader].(string)
-					m.about(topic)
+					m.setTopic(topic)
 					if d.MessageId != "" {
-						m.identify(d.MessageId, r.queue, d.MessageId)
+						m.setID(d.MessageId, r.queue, d.MessageId)
 					}
-					if err := take(ctx, m); err != nil {
+					if err := handle(ctx, m); err != nil {
 						return err
 					}
 					return d.Ack(false)
@@ -145,4 +147,4 @@ func (r *amqpRemote) Receive(ctx context.Context, subscribed func(), take func(c
 	return work.Wait()
 }
 
-func (r *amqpRemote) Close() { _ = r.conn.Close() } // what is not confirmed comes again
+func (r *amqpRemote) Close() { _ = r.conn.Close() } // unconfirmed messages are redelivered

@@ -18,11 +18,11 @@ import (
 )
 
 const (
-	// inFlight is how many messages wait for a confirm at a time.
+	// inFlight limits the number of unconfirmed messages.
 	inFlight = 256
-	// connectTimeout bounds the time until the other side answers at first.
+	// connectTimeout limits connection setup.
 	connectTimeout = 10 * time.Second
-	// maxTopicBytes is the length of the longest topic of a queue's message.
+	// maxTopicBytes is the maximum length of a weida topic.
 	maxTopicBytes = 256
 
 	idHeader    = "weida-record-id"
@@ -37,70 +37,69 @@ type Message struct {
 	Body        []byte
 }
 
-// Remote is a connection to the other side. Once a method has failed it is of no more use.
+// Remote is a connection to another messaging system. It is unusable after any method fails.
 type Remote interface {
-	// Send returns nil when the other side has confirmed that it has the message. It may be called by
-	// several goroutines at once.
+	// Send returns nil once the server has confirmed the message. It is safe for concurrent use.
 	Send(ctx context.Context, m *Message) error
-	// Receive calls subscribed when the other side has agreed to send its messages, and perhaps again
-	// later. It calls take for each message, for several at once, and confirms those for which it returns
-	// nil. It returns the first error, also that of ctx.
-	Receive(ctx context.Context, subscribed func(), take func(context.Context, *Message) error) error
+	// Receive calls subscribed once the server accepts the subscription, and possibly again later.
+	// It calls handle concurrently for each message and acks those for which handle returns nil. It
+	// returns the first error, which may be ctx's.
+	Receive(ctx context.Context, subscribed func(), handle func(context.Context, *Message) error) error
 	Close()
 }
 
-// Login says who this side is, and whom it trusts. Each field may be empty.
+// Login holds the client's credentials and trust roots. All fields are optional.
 type Login struct {
-	Password string `json:"password,omitempty"` // of the user in the address
-	// SASL is how to log in to Kafka: plain, which is the default, scram-sha-256 or scram-sha-512.
+	Password string `json:"password,omitempty"` // for the user in the address
+	// SASL is the mechanism for Kafka: plain (the default), scram-sha-256 or scram-sha-512.
 	SASL string `json:"sasl,omitempty"`
-	// CA, Cert and Key are in PEM form: the authorities to trust instead of the system's, and a client
-	// certificate.
+	// CA replaces the system's trust roots. Cert and Key are a client certificate. All are
+	// PEM-encoded.
 	CA   string `json:"ca,omitempty"`
 	Cert string `json:"cert,omitempty"`
 	Key  string `json:"key,omitempty"`
 }
 
-// Address is a topic, queue or subject of a server, and how to log in there.
+// Address is a topic, queue or subject on a server, with the credentials for it.
 type Address struct {
 	protocol             string
 	host                 string
-	name                 string // of the topic, queue or subject
+	name                 string // topic, queue or subject
 	user, password, sasl string
-	tls                  *tls.Config // nil: plain
-	shown                string
+	tls                  *tls.Config // nil means no TLS
+	display              string
 }
 
 // String returns the address as it was given.
-func (a *Address) String() string { return a.shown }
+func (a *Address) String() string { return a.display }
 
-// ports are the usual ones.
-var ports = map[string]string{"mqtt": "1883", "amqp": "5672", "nats": "4222", "kafka": "9092"}
+var defaultPorts = map[string]string{"mqtt": "1883", "amqp": "5672", "nats": "4222", "kafka": "9092"}
 
-// ParseAddress parses an address as the package comment has it, and checks the login for it.
+// ParseAddress parses an address (see the package comment) and validates login against it.
 func ParseAddress(text string, login *Login) (*Address, error) {
-	u, err := url.Parse(strings.ReplaceAll(text, "#", "%23")) // a filter of MQTT may end in one
+	u, err := url.Parse(strings.ReplaceAll(text, "#", "%23")) // an MQTT filter may end in #
 	if err != nil {
-		return nil, errors.New("this is no address like kafka://host:9092/topic") // err may have a password
+		return nil, errors.New(
+			"invalid address: expected a URL such as kafka://host:9092/topic") // err may contain a password
 	}
 	protocol, encrypted := strings.CutSuffix(u.Scheme, "+tls")
 	a := &Address{
 		protocol: protocol, host: u.Host, name: strings.TrimPrefix(u.Path, "/"), user: u.User.Username(),
-		password: login.Password, sasl: login.SASL, shown: strings.ReplaceAll(u.Redacted(), "%23", "#"),
+		password: login.Password, sasl: login.SASL, display: strings.ReplaceAll(u.Redacted(), "%23", "#"),
 	}
-	port, known := ports[protocol]
-	_, open := u.User.Password()
+	port, known := defaultPorts[protocol]
+	_, hasPassword := u.User.Password()
 	switch {
 	case !known:
 		return nil, fmt.Errorf("%q is not mqtt, amqp, nats or kafka", u.Scheme)
-	case open:
-		return nil, fmt.Errorf("%s has a password, which others can see: put it into a file", a)
+	case hasPassword:
+		return nil, fmt.Errorf("%s contains a password, which others could see: put it in a file", a)
 	case u.Hostname() == "" || a.name == "" || u.RawQuery != "":
-		return nil, fmt.Errorf("%s is not like %s://host:%s/name", a, protocol, port)
+		return nil, fmt.Errorf("%s is not of the form %s://host:%s/name", a, protocol, port)
 	case (a.user == "") != (login.Password == ""):
-		return nil, fmt.Errorf("%s needs a user before the host and a password, or neither", a)
+		return nil, fmt.Errorf("%s needs both a user before the host and a password, or neither", a)
 	case login.SASL != "" && (protocol != "kafka" || a.user == ""):
-		return nil, errors.New("a SASL mechanism is for users of Kafka")
+		return nil, errors.New("a SASL mechanism requires a Kafka address with a user")
 	case u.Port() == "":
 		a.host += ":" + port
 	}
@@ -120,21 +119,21 @@ func (l *Login) config(host string) (*tls.Config, error) {
 	if l.CA != "" {
 		config.RootCAs = x509.NewCertPool()
 		if !config.RootCAs.AppendCertsFromPEM([]byte(l.CA)) {
-			return nil, errors.New("the file with authorities has no certificate in PEM form")
+			return nil, errors.New("the CA file contains no PEM certificate")
 		}
 	}
 	if l.Cert != "" || l.Key != "" {
 		pair, err := tls.X509KeyPair([]byte(l.Cert), []byte(l.Key))
 		if err != nil {
-			return nil, fmt.Errorf("the client certificate and its key: %w", err)
+			return nil, fmt.Errorf("load the client certificate and key: %w", err)
 		}
 		config.Certificates = []tls.Certificate{pair}
 	}
 	return config, nil
 }
 
-// Open connects to the other side. name is that of the connector: under it the other side remembers
-// what it has still to deliver.
+// Open connects to the server at a. name is the connector's name, under which the server tracks
+// undelivered messages.
 func Open(ctx context.Context, a *Address, name string) (Remote, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
@@ -157,7 +156,7 @@ func (m *Message) id() string {
 	return hex.EncodeToString(m.ID[:])
 }
 
-// headers calls add for what other protocols carry beside the body.
+// headers calls add for the id and topic headers, if the message has them.
 func (m *Message) headers(add func(key, value string)) {
 	if id := m.id(); id != "" {
 		add(idHeader, id)
@@ -167,25 +166,26 @@ func (m *Message) headers(add func(key, value string)) {
 	}
 }
 
-// identify sets the id: the one that the message carries, or a digest of what tells it from others.
-func (m *Message) identify(carried string, place ...string) {
+// setID uses carried if it is a valid id. Otherwise it derives the id from origin and the body, or
+// leaves it zero if there is no origin.
+func (m *Message) setID(carried string, origin ...string) {
 	if id, err := hex.DecodeString(carried); err == nil && len(id) == len(m.ID) {
 		m.ID = [32]byte(id)
 		return
 	}
-	if len(place) == 0 {
+	if len(origin) == 0 {
 		return
 	}
 	h := sha256.New()
-	for _, part := range append(place, string(m.Body)) {
-		h.Write(binary.AppendUvarint(nil, uint64(len(part)))) // so that no two lists are alike
+	for _, part := range append(origin, string(m.Body)) {
+		h.Write(binary.AppendUvarint(nil, uint64(len(part)))) // makes the encoding unambiguous
 		h.Write([]byte(part))
 	}
 	m.ID = [32]byte(h.Sum(nil))
 }
 
-// about sets the topic to the first that a queue can have.
-func (m *Message) about(topics ...string) {
+// setTopic sets the topic to the first valid, non-empty candidate.
+func (m *Message) setTopic(topics ...string) {
 	for _, t := range topics {
 		if t != "" && len(t) <= maxTopicBytes && utf8.ValidString(t) {
 			m.Topic = t

@@ -1,20 +1,22 @@
-// Package connector forwards messages between a queue and another messaging system, at least once in
-// both directions. It is built with -tags cluster alone.
+// Package connector forwards messages between a queue and another messaging system, at least once
+// in both directions. It requires -tags cluster.
 //
-//	address                     the other side          it has a message when      Receive confirms by
-//	mqtt://host/TOPIC           MQTT 5, QoS 1           PUBACK names a subscriber  PUBACK
-//	amqp://host/QUEUE           AMQP 0-9-1              publisher confirm          basic.ack
-//	nats://host/SUBJECT         NATS with JetStream     the stream's ack           double ack
-//	kafka://host/TOPIC          Apache Kafka            all in-sync replicas       offset commit
+//	address               protocol              Send waits for             Receive acks with
+//	mqtt://host/TOPIC     MQTT 5, QoS 1         PUBACK with a subscriber   PUBACK
+//	amqp://host/QUEUE     AMQP 0-9-1            publisher confirm          basic.ack
+//	nats://host/SUBJECT   NATS with JetStream   the stream's ack           double ack
+//	kafka://host/TOPIC    Apache Kafka          all in-sync replicas       offset commit
 //
-// An address may have user@ before the host, and +tls behind the scheme. The password and certificates
-// are in a Login. AMQP takes a client certificate for a login (EXTERNAL) if there is no user.
+// An address may have user@ before the host and +tls after the scheme. The password and
+// certificates go in a Login. Without a user, AMQP authenticates with the client certificate
+// (EXTERNAL).
 //
-// # Repeats
+// # Duplicates
 //
-// A message that goes out carries its id, 64 hexadecimal digits, in the header "weida-record-id"
-// (AMQP: message-id; NATS also Nats-Msg-Id, so a stream drops repeats), and its topic in
-// "weida-topic". One that comes in with such an id keeps it. Otherwise its id is a digest of its
-// place in the log of Kafka or the stream of NATS and its bytes, or of AMQP's message-id and its
-// bytes; a message without any of these has none.
+// An outgoing message carries its id as 64 hex digits in the header "weida-record-id", and its
+// topic in "weida-topic". The id is also sent as AMQP's message-id, and as Nats-Msg-Id so that a
+// NATS stream drops duplicates.
+//
+// An incoming message keeps such an id. Otherwise its id is a digest of its body and its Kafka
+// offset, NATS stream position or AMQP message-id. A message with none of these has no id.
 package connector

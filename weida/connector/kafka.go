@@ -20,7 +20,7 @@ type kafkaRemote struct {
 	client  *kgo.Client
 }
 
-// mechanisms are those of SASL, by their names in Login.
+// mechanisms maps the values of Login.SASL to SASL mechanisms.
 var mechanisms = map[string]func(user, password string) sasl.Mechanism{
 	"": usePlain, "plain": usePlain,
 	"scram-sha-256": func(user, password string) sasl.Mechanism {
@@ -69,10 +69,10 @@ func (r *kafkaRemote) Send(ctx context.Context, m *Message) error {
 }
 
 func (r *kafkaRemote) Receive(
-	ctx context.Context, subscribed func(), take func(context.Context, *Message) error,
+	ctx context.Context, subscribed func(), handle func(context.Context, *Message) error,
 ) error {
-	// Under an instance id the next owner of the queue takes the place of this member at once, instead of
-	// waiting until the group has missed it.
+	// With a static instance id, the queue's next owner replaces this group member immediately
+	// instead of waiting for its session to time out.
 	client, err := kgo.NewClient(append(r.options, kgo.ConsumerGroup(r.group), kgo.InstanceID(r.group),
 		kgo.ConsumeTopics(r.topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit(),
 		kgo.BlockRebalanceOnPoll(),
@@ -86,9 +86,9 @@ func (r *kafkaRemote) Receive(
 		if err := fetches.Err0(); err != nil {
 			return err
 		}
-		work, taking := errgroup.WithContext(ctx)
+		work, handleCtx := errgroup.WithContext(ctx)
 		fetches.EachError(func(_ string, _ int32, err error) { work.Go(func() error { return err }) })
-		fetches.EachRecord(func(in *kgo.Record) { work.Go(func() error { return take(taking, fromRecord(in)) }) })
+		fetches.EachRecord(func(in *kgo.Record) { work.Go(func() error { return handle(handleCtx, fromRecord(in)) }) })
 		if err := work.Wait(); err != nil {
 			return err
 		}
@@ -105,8 +105,8 @@ func fromRecord(in *kgo.Record) *Message {
 		headers[h.Key] = string(h.Value)
 	}
 	m := &Message{ContentType: headers["content-type"], Body: in.Value}
-	m.about(headers[topicHeader])
-	m.identify(headers[idHeader], in.Topic, strconv.Itoa(int(in.Partition)), strconv.FormatInt(in.Offset, 10),
+	m.setTopic(headers[topicHeader])
+	m.setID(headers[idHeader], in.Topic, strconv.Itoa(int(in.Partition)), strconv.FormatInt(in.Offset, 10),
 		in.Timestamp.String())
 	return m
 }

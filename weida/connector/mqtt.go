@@ -17,15 +17,15 @@ import (
 )
 
 const (
-	// sessionSeconds is how long the server keeps what it has not delivered while no node is connected.
+	// sessionSeconds is how long the server keeps undelivered messages while no node is connected.
 	sessionSeconds = 24 * 60 * 60
 	keepAlive      = 30 // seconds
-	// noSubscriber is the reason code of a PUBACK for a message that the server has thrown away.
+	// noSubscriber is the PUBACK reason code for a message that matched no subscription and was
+	// discarded.
 	noSubscriber = 0x10
 )
 
-// mqttReasons are the names that MQTT 5 gives to the reason codes of a server that refuses something, in
-// section 2.4.
+// mqttReasons names the error reason codes of MQTT 5, section 2.4.
 var mqttReasons = map[byte]string{
 	0x80: "unspecified error", 0x81: "malformed packet", 0x82: "protocol error",
 	0x83: "implementation specific error", 0x84: "unsupported protocol version",
@@ -45,9 +45,9 @@ type mqttRemote struct {
 	topic    string
 	client   *paho.Client
 	received chan *paho.Publish
-	ended    chan struct{}
+	done     chan struct{}
 	once     sync.Once
-	err      error // why it has ended; set before
+	err      error // set before done is closed
 }
 
 func openMQTT(ctx context.Context, a *Address, name string) (Remote, error) {
@@ -59,30 +59,30 @@ func openMQTT(ctx context.Context, a *Address, name string) (Remote, error) {
 	if a.tls != nil {
 		conn = packets.NewThreadSafeConn(tls.Client(conn, a.tls))
 	}
-	r := &mqttRemote{topic: a.name, received: make(chan *paho.Publish, inFlight), ended: make(chan struct{})}
+	r := &mqttRemote{topic: a.name, received: make(chan *paho.Publish, inFlight), done: make(chan struct{})}
 	r.client = paho.NewClient(paho.ClientConfig{
 		ClientID: name, Conn: conn, EnableManualAcknowledgment: true,
 		OnPublishReceived: []func(paho.PublishReceived) (bool, error){func(p paho.PublishReceived) (bool, error) {
 			select {
 			case r.received <- p.Packet:
-			case <-r.ended:
+			case <-r.done:
 			}
 			return true, nil
 		}},
-		OnClientError: r.end,
+		OnClientError: r.fail,
 		OnServerDisconnect: func(d *paho.Disconnect) {
-			r.end(refusal("the server has ended the connection", d.ReasonCode))
+			r.fail(refusal("the server closed the connection", d.ReasonCode))
 		},
 	})
 	session, window := uint32(sessionSeconds), uint16(inFlight)
-	answer, err := r.client.Connect(ctx, &paho.Connect{
+	reply, err := r.client.Connect(ctx, &paho.Connect{
 		ClientID: name, KeepAlive: keepAlive, Username: a.user, UsernameFlag: a.user != "",
 		Password:     []byte(a.password),
 		PasswordFlag: a.password != "",
 		Properties:   &paho.ConnectProperties{SessionExpiryInterval: &session, ReceiveMaximum: &window},
 	})
-	if answer != nil && answer.ReasonCode != 0 {
-		err = refusal("the server refuses the connection", answer.ReasonCode)
+	if reply != nil && reply.ReasonCode != 0 {
+		err = refusal("the server refused the connection", reply.ReasonCode)
 	}
 	if err != nil {
 		_ = conn.Close() // the client may have closed it already
@@ -95,36 +95,38 @@ func refusal(what string, code byte) error {
 	return fmt.Errorf("%s: %s (%#x)", what, cmp.Or(mqttReasons[code], "unknown reason"), code)
 }
 
-func (r *mqttRemote) end(err error) {
+func (r *mqttRemote) fail(err error) {
 	r.once.Do(func() {
 		r.err = err
-		close(r.ended)
+		close(r.done)
 	})
 }
 
 func (r *mqttRemote) Send(ctx context.Context, m *Message) error {
 	p := &paho.PublishProperties{ContentType: m.ContentType}
 	m.headers(func(key, value string) { p.User.Add(key, value) })
-	answer, err := r.client.Publish(ctx, &paho.Publish{QoS: 1, Topic: r.topic, Properties: p, Payload: m.Body})
+	reply, err := r.client.Publish(ctx, &paho.Publish{QoS: 1, Topic: r.topic, Properties: p, Payload: m.Body})
 	switch {
-	case answer == nil || answer.ReasonCode == 0:
+	case reply == nil || reply.ReasonCode == 0:
 		return err
-	case answer.ReasonCode == noSubscriber:
-		return fmt.Errorf("nobody subscribes to %s, so the server keeps no message for it", r.topic)
+	case reply.ReasonCode == noSubscriber:
+		return fmt.Errorf("no subscriber for %s, so the server discarded the message", r.topic)
 	}
-	return refusal("the server refuses a message for "+r.topic, answer.ReasonCode)
+	return refusal("the server refused a message for "+r.topic, reply.ReasonCode)
 }
 
-func (r *mqttRemote) Receive(ctx context.Context, subscribed func(), take func(context.Context, *Message) error) error {
-	answer, err := r.client.Subscribe(ctx, &paho.Subscribe{
+func (r *mqttRemote) Receive(
+	ctx context.Context, subscribed func(), handle func(context.Context, *Message) error,
+) error {
+	reply, err := r.client.Subscribe(ctx, &paho.Subscribe{
 		Subscriptions: []paho.SubscribeOptions{{Topic: r.topic, QoS: 1}},
 	})
 	switch {
 	case err == nil:
-	case answer != nil && len(answer.Reasons) == 1:
-		return refusal("the server refuses a subscription to "+r.topic, answer.Reasons[0])
-	case errors.Is(err, paho.ErrConnectionLost): // some servers refuse by ending the connection
-		<-r.ended
+	case reply != nil && len(reply.Reasons) == 1:
+		return refusal("the server refused a subscription to "+r.topic, reply.Reasons[0])
+	case errors.Is(err, paho.ErrConnectionLost): // some servers refuse by disconnecting
+		<-r.done
 		return r.err
 	default:
 		return err
@@ -140,15 +142,15 @@ func (r *mqttRemote) Receive(ctx context.Context, subscribed func(), take func(c
 					carried := ""
 					if p := in.Properties; p != nil {
 						m.ContentType, carried = p.ContentType, p.User.Get(idHeader)
-						m.about(p.User.Get(topicHeader), in.Topic)
+						m.setTopic(p.User.Get(topicHeader), in.Topic)
 					}
-					m.identify(carried)
-					if err := take(ctx, m); err != nil {
+					m.setID(carried)
+					if err := handle(ctx, m); err != nil {
 						return err
 					}
 					return r.client.Ack(in)
 				})
-			case <-r.ended:
+			case <-r.done:
 				return r.err
 			case <-ctx.Done():
 				return ctx.Err()
@@ -159,6 +161,6 @@ func (r *mqttRemote) Receive(ctx context.Context, subscribed func(), take func(c
 }
 
 func (r *mqttRemote) Close() {
-	r.end(net.ErrClosed)
-	_ = r.client.Disconnect(&paho.Disconnect{}) // what is not confirmed comes again
+	r.fail(net.ErrClosed)
+	_ = r.client.Disconnect(&paho.Disconnect{}) // unconfirmed messages are redelivered
 }

@@ -11,20 +11,21 @@ import (
 	"github.com/eclipse/paho.golang/packets"
 )
 
-// refusingServer lets the first client in, unless it refuses that, and answers one type of packet.
-func refusingServer(t *testing.T, refused byte, answer packets.Packet) (address string) {
+// refusingServer serves one client and sends reply to every packet of type refused. It accepts
+// CONNECT unless that is the refused type.
+func refusingServer(t *testing.T, refused byte, reply packets.Packet) (address string) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	served := make(chan struct{})
+	stopped := make(chan struct{})
 	t.Cleanup(func() {
 		_ = l.Close()
-		<-served
+		<-stopped
 	})
 	go func() {
-		defer close(served)
+		defer close(stopped)
 		conn, err := l.Accept()
 		if err != nil {
 			return
@@ -35,7 +36,7 @@ func refusingServer(t *testing.T, refused byte, answer packets.Packet) (address 
 			if err != nil {
 				return // the client has left
 			}
-			out := answer
+			out := reply
 			switch {
 			case in.Type == refused:
 			case in.Type == packets.CONNECT:
@@ -57,44 +58,44 @@ func refusingServer(t *testing.T, refused byte, answer packets.Packet) (address 
 	return l.Addr().String()
 }
 
-// TestMQTTRefusals: whatever a server of MQTT refuses, the error says what it was, and why in words.
+// The error for an MQTT refusal names the operation and the reason.
 func TestMQTTRefusals(t *testing.T) {
 	t.Parallel()
 	receive := func(r Remote) error {
-		return r.Receive(t.Context(), func() { t.Error("a refused subscription counts as one") },
+		return r.Receive(t.Context(), func() { t.Error("subscribed was called despite the refusal") },
 			func(context.Context, *Message) error { return nil })
 	}
 	send := func(r Remote) error { return r.Send(t.Context(), &Message{Body: []byte("m")}) }
 	no := &packets.Properties{}
 	for _, c := range []struct {
 		packet byte
-		answer packets.Packet
+		reply  packets.Packet
 		do     func(Remote) error
 		want   string
 	}{
 		{
 			packets.CONNECT, &packets.Connack{ReasonCode: 0x86, Properties: no}, nil,
-			"the server refuses the connection: bad user name or password (0x86)",
+			"the server refused the connection: bad user name or password (0x86)",
 		},
 		{
 			packets.CONNECT, &packets.Connack{ReasonCode: 0xf0, Properties: no}, nil,
-			"the server refuses the connection: unknown reason (0xf0)",
+			"the server refused the connection: unknown reason (0xf0)",
 		},
 		{
 			packets.SUBSCRIBE, &packets.Suback{Reasons: []byte{0x87}, Properties: no}, receive,
-			"the server refuses a subscription to a/b: not authorized (0x87)",
+			"the server refused a subscription to a/b: not authorized (0x87)",
 		},
 		{
 			packets.PUBLISH, &packets.Puback{ReasonCode: 0x97, Properties: no}, send,
-			"the server refuses a message for a/b: quota exceeded (0x97)",
+			"the server refused a message for a/b: quota exceeded (0x97)",
 		},
-		{packets.PUBLISH, &packets.Puback{ReasonCode: 0x10, Properties: no}, send, "nobody subscribes to a/b"},
+		{packets.PUBLISH, &packets.Puback{ReasonCode: 0x10, Properties: no}, send, "no subscriber for a/b"},
 		{
 			packets.SUBSCRIBE, &packets.Disconnect{ReasonCode: 0x8e, Properties: no}, receive,
-			"the server has ended the connection: session taken over (0x8e)",
+			"the server closed the connection: session taken over (0x8e)",
 		},
 	} {
-		address, err := ParseAddress("mqtt://"+refusingServer(t, c.packet, c.answer)+"/a/b", new(Login))
+		address, err := ParseAddress("mqtt://"+refusingServer(t, c.packet, c.reply)+"/a/b", new(Login))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -51,7 +51,9 @@ func (r *natsRemote) Send(ctx context.Context, m *Message) error {
 	return err
 }
 
-func (r *natsRemote) Receive(ctx context.Context, subscribed func(), take func(context.Context, *Message) error) error {
+func (r *natsRemote) Receive(
+	ctx context.Context, subscribed func(), handle func(context.Context, *Message) error,
+) error {
 	setup, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	stream, err := r.js.StreamNameBySubject(setup, r.subject)
@@ -77,21 +79,23 @@ func (r *natsRemote) Receive(ctx context.Context, subscribed func(), take func(c
 			if err != nil {
 				return err
 			}
-			work.Go(func() error { return r.pass(ctx, in, take) })
+			work.Go(func() error { return r.handleMsg(ctx, in, handle) })
 		}
 	})
 	return work.Wait()
 }
 
-func (r *natsRemote) pass(ctx context.Context, in jetstream.Msg, take func(context.Context, *Message) error) error {
+func (r *natsRemote) handleMsg(
+	ctx context.Context, in jetstream.Msg, handle func(context.Context, *Message) error,
+) error {
 	at, err := in.Metadata()
 	if err != nil {
 		return err
 	}
 	m := &Message{ContentType: in.Headers().Get("Content-Type"), Body: in.Data()}
-	m.about(in.Headers().Get(topicHeader), in.Subject())
-	m.identify(in.Headers().Get(idHeader), at.Stream, strconv.FormatUint(at.Sequence.Stream, 10), at.Timestamp.String())
-	if err := take(ctx, m); err != nil {
+	m.setTopic(in.Headers().Get(topicHeader), in.Subject())
+	m.setID(in.Headers().Get(idHeader), at.Stream, strconv.FormatUint(at.Sequence.Stream, 10), at.Timestamp.String())
+	if err := handle(ctx, m); err != nil {
 		return err
 	}
 	return in.DoubleAck(ctx)

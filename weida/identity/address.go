@@ -14,19 +14,19 @@ import (
 	"github.com/weir-agent/weir/weida/transport/localtransport"
 )
 
-// The schemes of addresses. Each names its transport; there is no fallback from one to another.
+// Address schemes. Each selects one transport, with no fallback to another.
 const (
-	// Scheme is for what is reached over QUIC.
+	// Scheme selects QUIC.
 	Scheme = "weida"
-	// SchemeInproc is for what is reached within a process.
+	// SchemeInproc selects the in-process transport.
 	SchemeInproc = "weida+inproc"
-	// SchemeUnix is for what is reached over a Unix socket.
+	// SchemeUnix selects a Unix socket.
 	SchemeUnix = "weida+unix"
-	// SchemePipe is for what is reached over a named pipe of Windows.
+	// SchemePipe selects a Windows named pipe.
 	SchemePipe = "weida+pipe"
 )
 
-// Carrier is what an address is reached over.
+// Carrier identifies the transport of an address.
 type Carrier uint8
 
 // The carriers, in the order of the schemes.
@@ -41,57 +41,55 @@ const (
 func (c Carrier) Scheme() string { return [...]string{Scheme, SchemeInproc, SchemeUnix, SchemePipe}[c] }
 
 const (
-	// MaxPathBytes is the longest endpoint path.
+	// MaxPathBytes is the maximum length of an endpoint path.
 	MaxPathBytes = 512
-	// maxHostBytes is the longest name that DNS can hold.
+	// maxHostBytes is the maximum length of a DNS name.
 	maxHostBytes = 253
 )
 
-// What an address or a path was refused for; the errors of ParseAddress and CheckPath wrap one of
-// them.
+// Errors from ParseAddress and CheckPath wrap one of these.
 var (
 	// ErrInvalidAddress: the address does not follow the grammar.
 	ErrInvalidAddress = errors.New("invalid address")
-	// ErrInvalidEndpointPath: the path is empty, too long, or holds what a path may not.
+	// ErrInvalidEndpointPath: the path is empty, too long or malformed.
 	ErrInvalidEndpointPath = errors.New("invalid endpoint path")
 	// ErrInvalidFingerprint: the fingerprint is not "sha256:" and 64 lower-case hexadecimal digits.
 	ErrInvalidFingerprint = transport.ErrFingerprint
 )
 
-// Address says where to dial, which endpoint to ask for there and, if it names a fingerprint, who
-// must answer:
+// Address identifies a listener, an endpoint on it and, optionally, the key that the listener must
+// authenticate with:
 //
 //	weida://[sha256:<64 hex>@]host:port/path
 //	weida+inproc://bus/path
-//	weida+unix://<percent-encoded path of the socket>/path
+//	weida+unix://<percent-encoded socket path>/path
 //	weida+pipe://name/path
 //
 // It is comparable.
 type Address struct {
-	// Carrier says which of the following fields are set: Pin, Pinned, Host and Port for OverQUIC,
-	// Local for the others.
+	// Carrier determines which fields are set: Pin, Pinned, Host and Port for OverQUIC, and Local
+	// otherwise.
 	Carrier Carrier
-	// Local is the name of the bus or the pipe, or the path of the socket.
+	// Local is the bus name, pipe name or socket path.
 	Local string
-	// Pin is the only peer that may answer, if Pinned is set. It overrides every trust.
+	// Pin is the only key accepted if Pinned is set. It overrides any Trust.
 	Pin    Fingerprint
 	Pinned bool
-	// Host is a name or an IP address as it was written, an IPv6 address without its brackets. It
-	// is also the name that an anchor's certificate must be for.
+	// Host is the host name or IP address as written, without IPv6 brackets. A certificate verified
+	// against an anchor must be valid for it.
 	Host string
 	// Port is 1 to 65535.
 	Port uint16
-	// Path names the endpoint. It begins with a slash and means nothing beyond being equal to
-	// another.
+	// Path names the endpoint. It begins with a slash and is otherwise opaque.
 	Path string
 }
 
-// ParseAddress reads an address (docs/weida-protocol.md, "Addresses"). Its error wraps
+// ParseAddress parses an address (docs/weida-protocol.md, "Addresses"). Its error wraps
 // ErrInvalidAddress, ErrInvalidFingerprint or ErrInvalidEndpointPath.
 func ParseAddress(s string) (Address, error) {
 	scheme, rest, ok := strings.Cut(s, "://")
 	if !ok {
-		return Address{}, fmt.Errorf("%w: it does not begin with %s://", ErrInvalidAddress, Scheme)
+		return Address{}, fmt.Errorf("%w: must begin with %s://", ErrInvalidAddress, Scheme)
 	}
 	authority, path := rest, ""
 	if i := strings.IndexByte(rest, '/'); i >= 0 {
@@ -112,7 +110,7 @@ func ParseAddress(s string) (Address, error) {
 		a.Carrier, a.Local = OverPipe, authority
 		err = CheckPipe(authority)
 	default:
-		err = errors.New("its scheme is not known")
+		err = errors.New("unknown scheme")
 	}
 	if err != nil {
 		return Address{}, fmt.Errorf("%w: %w", ErrInvalidAddress, err)
@@ -123,7 +121,7 @@ func ParseAddress(s string) (Address, error) {
 	return a, nil
 }
 
-// setRemote reads the authority of an address over QUIC.
+// setRemote parses the authority of a QUIC address.
 func (a *Address) setRemote(authority string) error {
 	if pin, host, ok := strings.Cut(authority, "@"); ok {
 		f, err := ParseFingerprint(pin)
@@ -137,18 +135,18 @@ func (a *Address) setRemote(authority string) error {
 	return err
 }
 
-// CheckBus refuses what cannot stand as a bus in an address. No key can be named there.
+// CheckBus validates a bus name for use in an address. In-process addresses cannot have a pin.
 func CheckBus(name string) error {
 	if strings.ContainsAny(name, "/@") {
-		return errors.New("the name of the bus holds a slash or an at sign")
+		return errors.New("the bus name must not contain / or @")
 	}
 	return localtransport.CheckBus(name)
 }
 
-// socketPath reads the path of a socket. No key can be named before it.
+// socketPath decodes and validates a socket path. Unix addresses cannot have a pin.
 func socketPath(authority string) (string, error) {
 	if strings.Contains(authority, "@") {
-		return "", errors.New("the path of the socket holds an at sign that is not percent-encoded")
+		return "", errors.New("@ in the socket path must be percent-encoded")
 	}
 	path, err := url.PathUnescape(authority)
 	if err != nil {
@@ -157,25 +155,25 @@ func socketPath(authority string) (string, error) {
 	return path, localtransport.CheckSocket(path)
 }
 
-// CheckPipe refuses what cannot stand as a pipe in an address. No key can be named there.
+// CheckPipe validates a pipe name for use in an address. Pipe addresses cannot have a pin.
 func CheckPipe(name string) error {
 	if strings.ContainsAny(name, "/@") {
-		return errors.New("the name of the pipe holds a slash or an at sign")
+		return errors.New("the pipe name must not contain / or @")
 	}
 	return localtransport.CheckPipe(name)
 }
 
-// splitHostPort takes "host:port" or "[IPv6]:port" apart.
+// splitHostPort parses "host:port" or "[IPv6]:port".
 func splitHostPort(s string) (string, uint16, error) {
 	host, port, err := net.SplitHostPort(s)
 	if err != nil {
-		return "", 0, errors.New("it wants host:port, an IPv6 address in brackets")
+		return "", 0, errors.New("expected host:port or [IPv6]:port")
 	}
 	if strings.HasPrefix(s, "[") {
 		if ip, err := netip.ParseAddr(host); err != nil || !ip.Is6() {
-			return "", 0, errors.New("what is in brackets is not an IPv6 address")
+			return "", 0, errors.New("the host in brackets is not an IPv6 address")
 		}
-	} else if err := checkName(host); err != nil {
+	} else if err := checkHost(host); err != nil {
 		return "", 0, err
 	}
 	n, err := strconv.ParseUint(port, 10, 16)
@@ -185,40 +183,40 @@ func splitHostPort(s string) (string, uint16, error) {
 	return host, uint16(n), nil
 }
 
-// checkName accepts what can be a host name or an IPv4 address, and leaves to the resolver whether
-// it is one.
-func checkName(host string) error {
+// checkHost checks the length and characters of a host name or IPv4 address. It leaves the rest to
+// the resolver.
+func checkHost(host string) error {
 	if host == "" || len(host) > maxHostBytes {
-		return fmt.Errorf("the host is not of 1 to %d bytes", maxHostBytes)
+		return fmt.Errorf("the host must be 1 to %d bytes long", maxHostBytes)
 	}
 	for _, c := range []byte(host) {
 		switch {
 		case c >= 'a' && c <= 'z', c >= 'A' && c <= 'Z', c >= '0' && c <= '9', c == '-', c == '.', c == '_':
 		default:
-			return fmt.Errorf("the host holds the byte 0x%02x", c)
+			return fmt.Errorf("the host contains the invalid byte 0x%02x", c)
 		}
 	}
 	return nil
 }
 
-// CheckPath refuses what cannot be an endpoint path: it begins with a slash, is UTF-8 of 1 to
-// MaxPathBytes bytes, and holds no byte below 0x20. Its error wraps ErrInvalidEndpointPath.
+// CheckPath validates an endpoint path. The path must begin with a slash, be valid UTF-8 of at most
+// MaxPathBytes bytes, and contain no byte below 0x20. The error wraps ErrInvalidEndpointPath.
 func CheckPath(path string) error {
 	switch {
 	case !strings.HasPrefix(path, "/"):
-		return fmt.Errorf("%w: it does not begin with a slash", ErrInvalidEndpointPath)
+		return fmt.Errorf("%w: must begin with a slash", ErrInvalidEndpointPath)
 	case len(path) > MaxPathBytes:
-		return fmt.Errorf("%w: it is longer than %d bytes", ErrInvalidEndpointPath, MaxPathBytes)
+		return fmt.Errorf("%w: longer than %d bytes", ErrInvalidEndpointPath, MaxPathBytes)
 	case !utf8.ValidString(path):
-		return fmt.Errorf("%w: it is not UTF-8", ErrInvalidEndpointPath)
+		return fmt.Errorf("%w: not valid UTF-8", ErrInvalidEndpointPath)
 	case strings.ContainsFunc(path, func(r rune) bool { return r < 0x20 }):
-		return fmt.Errorf("%w: it holds a control character", ErrInvalidEndpointPath)
+		return fmt.Errorf("%w: contains a control character", ErrInvalidEndpointPath)
 	}
 	return nil
 }
 
-// Authority returns what stands between the scheme and the path, without a pin: host:port with an
-// IPv6 address in brackets, or the local name, percent-encoded for a socket.
+// Authority returns the part between the scheme and the path, without the pin: host:port (with an
+// IPv6 address in brackets), the bus or pipe name, or the percent-encoded socket path.
 func (a Address) Authority() string {
 	switch a.Carrier {
 	case OverUnix:
@@ -230,13 +228,13 @@ func (a Address) Authority() string {
 	return net.JoinHostPort(a.Host, strconv.FormatUint(uint64(a.Port), 10))
 }
 
-// WithPin returns the address with the only peer that may answer.
+// WithPin returns a copy of a that is pinned to f.
 func (a Address) WithPin(f Fingerprint) Address {
 	a.Pin, a.Pinned = f, true
 	return a
 }
 
-// String returns the address as ParseAddress reads it.
+// String formats the address in the syntax that ParseAddress accepts.
 func (a Address) String() string {
 	pin := ""
 	if a.Pinned {

@@ -49,7 +49,7 @@ func TestParseAddress(t *testing.T) {
 
 		{"no socket", "weida+unix:///x", Address{}, ErrInvalidAddress},
 		{"a pin before a socket", "weida+unix://sha256:" + digits + "@s/x", Address{}, ErrInvalidAddress},
-		{"socket of another name space", "weida+unix://%40s/x", Address{}, ErrInvalidAddress},
+		{"abstract socket", "weida+unix://%40s/x", Address{}, ErrInvalidAddress},
 		{"zero byte in the socket", "weida+unix://a%00b/x", Address{}, ErrInvalidAddress},
 		{"half an escape in the socket", "weida+unix://a%2/x", Address{}, ErrInvalidAddress},
 		{"socket too long", "weida+unix://" + strings.Repeat("s", 108) + "/x", Address{}, ErrInvalidAddress},
@@ -70,7 +70,7 @@ func TestParseAddress(t *testing.T) {
 		{"port 0", "weida://h:0/x", Address{}, ErrInvalidAddress},
 		{"port too large", "weida://h:65536/x", Address{}, ErrInvalidAddress},
 		{"port with a sign", "weida://h:+1/x", Address{}, ErrInvalidAddress},
-		{"port with a zero before", "weida://h:01/x", Address{}, ErrInvalidAddress},
+		{"port with a leading zero", "weida://h:01/x", Address{}, ErrInvalidAddress},
 		{"port by name", "weida://h:http/x", Address{}, ErrInvalidAddress},
 		{"no host", "weida://:1/x", Address{}, ErrInvalidAddress},
 		{"IPv6 without brackets", "weida://::1:7443/x", Address{}, ErrInvalidAddress},
@@ -100,7 +100,7 @@ func TestParseAddress(t *testing.T) {
 				t.Errorf("got %+v, want %+v", got, tt.want)
 			}
 			if tt.err == nil && got.String() != tt.in {
-				t.Errorf("it reads %s when written again", got)
+				t.Errorf("String returned %s, want the input", got)
 			}
 		})
 	}
@@ -122,8 +122,8 @@ func FuzzParseAddress(f *testing.F) {
 		if (a.Carrier == OverQUIC) != remote || remote == (a.Local != "") || CheckPath(a.Path) != nil {
 			t.Errorf("%q was accepted as %+v", s, a)
 		}
-		if a.Carrier != OverUnix && a.String() != s { // a socket may be percent-encoded in more than one way
-			t.Errorf("%q reads %q when written again", s, a)
+		if a.Carrier != OverUnix && a.String() != s { // percent-encoding is not unique
+			t.Errorf("%q is formatted as %q", s, a)
 		}
 		if again, err := ParseAddress(a.String()); err != nil || again != a {
 			t.Errorf("%q: got %+v, %v when read again, want %+v", s, again, err, a)
@@ -138,7 +138,7 @@ func TestCheckPath(t *testing.T) {
 	}{
 		{"plain", "/jobs", true},
 		{"unicode", "/größe", true},
-		{"delete is no control byte here", "/\x7f", true},
+		{"DEL is allowed", "/\x7f", true},
 		{"empty", "", false},
 		{"no slash", "jobs", false},
 		{"NUL", "/\x00", false},

@@ -1,5 +1,5 @@
-// Package identity says who is who: keys and the trust in them, and the addresses at which peers are
-// reached. Package weida has all of it under the same names.
+// Package identity provides keys, trust policies and peer addresses. Package weida re-exports them
+// under the same names.
 package identity
 
 import (
@@ -20,31 +20,32 @@ import (
 	"math/big"
 	"net"
 	"os"
+	"runtime"
 	"time"
 
 	"github.com/weir-agent/weir/weida/transport"
 )
 
-// Fingerprint is the SHA-256 of a key's DER SubjectPublicKeyInfo: the one value by which peers are
-// pinned, named in addresses and reported. Its text is "sha256:" and 64 lower-case hexadecimal
+// Fingerprint is the SHA-256 of a key's DER SubjectPublicKeyInfo. It identifies a peer in pins,
+// addresses and diagnostics. Its text form is "sha256:" followed by 64 lower-case hexadecimal
 // digits.
 type Fingerprint = transport.Fingerprint
 
-// ParseFingerprint reads the text of a fingerprint. Its error wraps ErrInvalidFingerprint.
+// ParseFingerprint parses the text form of a fingerprint. Its error wraps ErrInvalidFingerprint.
 func ParseFingerprint(s string) (Fingerprint, error) { return transport.ParseFingerprint(s) }
 
-// maxPEMBytes bounds what is read of a file with certificates or keys.
+// maxPEMBytes is the maximum size of a certificate or key file.
 const maxPEMBytes = 1 << 20
 
-// IdentitySource gives the identity of an endpoint each time that a handshake needs it. An
-// *Identity is one that never changes, an IdentityDir is one that follows its files.
+// IdentitySource supplies an endpoint's identity for each handshake. An *Identity is a fixed
+// source, and an *IdentityDir reloads its file when it changes.
 type IdentitySource interface {
-	// Current returns the identity to prove now.
+	// Current returns the identity to present.
 	Current() (*Identity, error)
 }
 
-// Identity is who an endpoint is: a certificate chain and the private key of its first certificate.
-// It does not change, and no method that formats it shows the key.
+// Identity is a certificate chain and the private key of its leaf. It is immutable, and its
+// formatting methods never reveal the key.
 type Identity struct {
 	cert        tls.Certificate
 	key         []byte // PKCS #8
@@ -56,10 +57,9 @@ var (
 	_ slog.LogValuer = (*Identity)(nil)
 )
 
-// GenerateIdentity makes a new key and a self-signed certificate for it, with the host names and IP
-// addresses given, which are needed only where the certificate is to be an anchor. The certificate
-// is valid from 1990 to 2100: a pin does not look at it, and a clock that is wrong must not lock
-// anybody out.
+// GenerateIdentity creates a key and a self-signed certificate for the given host names and IP
+// addresses. The names matter only if the certificate is used as an anchor. It is valid from 1990
+// to 2100, because pinning ignores the dates and a wrong clock must not lock peers out.
 func GenerateIdentity(names ...string) (*Identity, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -87,8 +87,8 @@ func GenerateIdentity(names ...string) (*Identity, error) {
 	return newIdentity(tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key})
 }
 
-// IdentityFromPEM reads a certificate chain, the leaf first, and the private key of the leaf. Both
-// may be the same bytes: what is not of the kind sought is passed over.
+// IdentityFromPEM parses a certificate chain, leaf first, and the leaf's private key. Unrelated PEM
+// blocks are skipped, so chain and key may be the same data.
 func IdentityFromPEM(chain, key []byte) (*Identity, error) {
 	cert, err := tls.X509KeyPair(chain, key)
 	if err != nil {
@@ -97,8 +97,8 @@ func IdentityFromPEM(chain, key []byte) (*Identity, error) {
 	return newIdentity(cert)
 }
 
-// IdentityFromFiles reads what IdentityFromPEM does from two files, which may be one and the same,
-// of at most 1 MiB. The file of the key must be a regular file that nobody but its owner may read.
+// IdentityFromFiles is like IdentityFromPEM, but reads files of at most 1 MiB each. They may be the
+// same file. keyFile must be a regular file accessible only to its owner.
 func IdentityFromFiles(chainFile, keyFile string) (*Identity, error) {
 	chain, err := readPEMFile(chainFile, false)
 	if err != nil {
@@ -124,10 +124,10 @@ func newIdentity(cert tls.Certificate) (*Identity, error) {
 	return &Identity{cert: cert, key: key, fingerprint: transport.CertificateFingerprint(leaf)}, nil
 }
 
-var errExposedKey = errors.New("a private key must be in a regular file that its owner alone can read (mode 0600)")
+var errExposedKey = errors.New("a private key must be in a regular file that only its owner can read (mode 0600)")
 
-// readPEMFile reads a whole file of at most maxPEMBytes; secret refuses one that others than its
-// owner may read.
+// readPEMFile reads a file of at most maxPEMBytes. If secret is set, it must be a regular file
+// accessible only to its owner.
 func readPEMFile(path string, secret bool) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -138,7 +138,9 @@ func readPEMFile(path string, secret bool) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if secret && (!info.Mode().IsRegular() || info.Mode().Perm()&0o077 != 0) {
+	// Windows uses ACLs, which the mode does not reflect.
+	exposed := runtime.GOOS != "windows" && info.Mode().Perm()&0o077 != 0
+	if secret && (!info.Mode().IsRegular() || exposed) {
 		return nil, fmt.Errorf("%s: %w", path, errExposedKey)
 	}
 	data, err := io.ReadAll(io.LimitReader(f, maxPEMBytes+1))
@@ -154,10 +156,10 @@ func readPEMFile(path string, secret bool) ([]byte, error) {
 // Current returns the identity itself.
 func (i *Identity) Current() (*Identity, error) { return i, nil }
 
-// Fingerprint is what peers pin.
+// Fingerprint returns the fingerprint of the identity's key, for peers to pin.
 func (i *Identity) Fingerprint() Fingerprint { return i.fingerprint }
 
-// CertificatePEM returns the certificate chain, which may be given to anybody.
+// CertificatePEM returns the certificate chain, which is safe to share.
 func (i *Identity) CertificatePEM() []byte {
 	var b bytes.Buffer
 	for _, der := range i.cert.Certificate {
@@ -166,8 +168,8 @@ func (i *Identity) CertificatePEM() []byte {
 	return b.Bytes()
 }
 
-// PEM returns the certificate chain and the private key, as IdentityFromPEM reads them. It is a
-// secret.
+// PEM returns the certificate chain and the private key in the format that IdentityFromPEM accepts.
+// Keep the result secret.
 func (i *Identity) PEM() []byte {
 	return append(i.CertificatePEM(), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: i.key})...)
 }
@@ -175,14 +177,15 @@ func (i *Identity) PEM() []byte {
 // String returns the fingerprint.
 func (i *Identity) String() string { return i.fingerprint.String() }
 
-// GoString returns the fingerprint, so that no format shows the key.
+// GoString returns the fingerprint, so that %#v does not reveal the key.
 func (i *Identity) GoString() string { return "weida.Identity(" + i.String() + ")" }
 
 // LogValue returns the fingerprint.
 func (i *Identity) LogValue() slog.Value { return slog.StringValue(i.String()) }
 
-// ResetKey returns the secret by which peers of an earlier process with the same key learn that
-// their links are gone. It is derived from the private key and tells nothing about it.
+// ResetKey returns the secret key for QUIC stateless resets, which let a restarted process notify
+// peers that their old links are gone. It is derived from the private key and reveals nothing about
+// it.
 func (i *Identity) ResetKey() (*[32]byte, error) {
 	derived, err := hkdf.Key(sha256.New, i.key, nil, "weida stateless reset", sha256.Size)
 	if err != nil {

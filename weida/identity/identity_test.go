@@ -33,7 +33,7 @@ func writeFile(t *testing.T, path string, data []byte, mode fs.FileMode) {
 	}
 }
 
-func TestIdentityThroughPEM(t *testing.T) {
+func TestIdentityPEMRoundTrip(t *testing.T) {
 	id := generate(t, "host")
 	again, err := IdentityFromPEM(id.PEM(), id.PEM())
 	if err != nil {
@@ -74,7 +74,7 @@ func TestIdentityFromPEMRefuses(t *testing.T) {
 	}
 }
 
-func TestNoFormatShowsTheKey(t *testing.T) {
+func TestFormattingHidesKey(t *testing.T) {
 	id := generate(t)
 	var log bytes.Buffer
 	slog.New(slog.NewTextHandler(&log, nil)).Info("identity", "id", id)
@@ -157,12 +157,12 @@ func TestIdentityDirBootstraps(t *testing.T) {
 	if err != nil || info.Mode() != identityMode {
 		t.Errorf("the file has mode %v, %v", info.Mode(), err)
 	}
-	if info, err = os.Stat(dir); err != nil || info.Mode().Perm() != identityDir {
+	if info, err = os.Stat(dir); err != nil || info.Mode().Perm() != 0o700 {
 		t.Errorf("the directory has mode %v, %v", info.Mode(), err)
 	}
 }
 
-func TestIdentityDirFollowsItsFile(t *testing.T) {
+func TestIdentityDirReloads(t *testing.T) {
 	dir := t.TempDir()
 	d, err := OpenIdentityDir(dir)
 	if err != nil {
@@ -192,7 +192,7 @@ func TestIdentityDirFollowsItsFile(t *testing.T) {
 	}
 	replace(first.PEM())
 	if got, err := d.Current(); err != nil || got.Fingerprint() != first.Fingerprint() {
-		t.Errorf("after it was mended: got %v, %v, want %s", got, err, first)
+		t.Errorf("after restoring the file: got %v, %v, want %s", got, err, first)
 	}
 }
 
@@ -209,7 +209,7 @@ func TestIdentityDirRefuses(t *testing.T) {
 		}},
 		{"somebody else owns the directory", func(dir string) {
 			if os.Getuid() != 0 {
-				t.Skip("left out, for want of root: that the identity folder of another user is refused")
+				t.Skip("needs root to change the directory's owner")
 			}
 			if err := os.Chown(dir, 12345, 12345); err != nil {
 				t.Fatal(err)
@@ -231,13 +231,13 @@ func TestIdentityDirRefuses(t *testing.T) {
 			dir := t.TempDir()
 			tt.make(dir)
 			if _, err := OpenIdentityDir(dir); err == nil {
-				t.Error("it was opened")
+				t.Error("OpenIdentityDir succeeded, want an error")
 			}
 		})
 	}
 }
 
-func TestResetKeyFollowsTheKey(t *testing.T) {
+func TestResetKeyDependsOnPrivateKey(t *testing.T) {
 	a, b := generate(t), generate(t)
 	again, err := IdentityFromPEM(a.PEM(), a.PEM())
 	if err != nil {
@@ -252,6 +252,6 @@ func TestResetKeyFollowsTheKey(t *testing.T) {
 		keys = append(keys, k)
 	}
 	if *keys[0] != *keys[1] || *keys[0] == *keys[2] {
-		t.Error("the reset key is not one for each private key")
+		t.Error("reset keys must be equal exactly when the private keys are")
 	}
 }

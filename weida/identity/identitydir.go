@@ -8,36 +8,35 @@ import (
 	"path/filepath"
 	"sync"
 
+	"github.com/weir-agent/weir/internal/durabledir"
 	"github.com/weir-agent/weir/internal/ownership"
 )
 
 const (
 	identityFile = "identity.pem"
 	identityMode = 0o600
-	identityDir  = 0o700
 )
 
-// IdentityDir is an identity that lives in a directory, in the file identity.pem: the certificate
-// chain and the private key. It follows the file: when that is replaced, the next handshake proves
-// the new one. A new certificate for the same key changes nothing for peers that pin the key; a new
-// key is a new peer. Its methods may be called by several goroutines at once.
+// IdentityDir is an identity stored in a directory. The file identity.pem holds the certificate
+// chain and the private key. If the file is replaced, the next handshake uses the new identity. A
+// new certificate for the same key does not affect peers that pin the key, but a new key makes this
+// a different peer. It is safe for concurrent use.
 type IdentityDir struct {
 	path string
 
 	mu      sync.Mutex
 	current *Identity
-	read    fs.FileInfo // of the file that current was read from
+	loaded  fs.FileInfo // the file that current was loaded from
 }
 
 var _ IdentitySource = (*IdentityDir)(nil)
 
-// OpenIdentityDir opens the identity in dir. If there is none, it makes dir (0700) and an identity
-// with the given names in it (0600); when several processes do so at once, one of them wins and all
-// have the same identity. It refuses a directory that others may write to and a file that others
-// may read.
+// OpenIdentityDir opens the identity in dir. If there is none, it creates dir (0700) and an
+// identity file (0600) for the given names. Processes that race to create it all get the same
+// identity. It rejects a directory that other users can write to and a file that they can read.
 func OpenIdentityDir(dir string, names ...string) (*IdentityDir, error) {
 	d := &IdentityDir{path: filepath.Join(dir, identityFile)}
-	if err := os.MkdirAll(dir, identityDir); err != nil {
+	if err := durabledir.MkdirAll(dir); err != nil {
 		return nil, fmt.Errorf("open identity directory: %w", err)
 	}
 	if err := ownership.CheckFolder(dir, false); err != nil {
@@ -54,8 +53,8 @@ func OpenIdentityDir(dir string, names ...string) (*IdentityDir, error) {
 	return d, nil
 }
 
-// bootstrapIdentity makes an identity and puts it into dir, unless somebody else was faster. It is
-// on stable storage, name included, before anybody can pin it.
+// bootstrapIdentity creates an identity in dir, unless another process does so first. It syncs the
+// file and the directory, so that the key is durable before a peer can pin it.
 func bootstrapIdentity(dir string, names []string) (err error) {
 	id, err := GenerateIdentity(names...)
 	if err != nil {
@@ -71,19 +70,15 @@ func bootstrapIdentity(dir string, names []string) (err error) {
 	if err != nil {
 		return err
 	}
-	// A link, unlike a rename, never replaces what is there.
+	// Unlike Rename, Link never replaces an existing file.
 	if err := os.Link(f.Name(), filepath.Join(dir, identityFile)); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
+	return durabledir.Sync(dir)
 }
 
-// Current returns the identity that the file holds now. When the file was replaced by something
-// that is no identity, it fails, and goes on failing until that is mended.
+// Current returns the identity in the file, reloading it if the file has changed. It fails for as
+// long as the file is invalid.
 func (d *IdentityDir) Current() (*Identity, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -91,8 +86,8 @@ func (d *IdentityDir) Current() (*Identity, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read identity: %w", err)
 	}
-	if d.current != nil && os.SameFile(info, d.read) && info.ModTime().Equal(d.read.ModTime()) &&
-		info.Size() == d.read.Size() {
+	if d.current != nil && os.SameFile(info, d.loaded) && info.ModTime().Equal(d.loaded.ModTime()) &&
+		info.Size() == d.loaded.Size() {
 		return d.current, nil
 	}
 	if !info.Mode().IsRegular() {
@@ -102,6 +97,6 @@ func (d *IdentityDir) Current() (*Identity, error) {
 	if err != nil {
 		return nil, err
 	}
-	d.current, d.read = id, info
+	d.current, d.loaded = id, info
 	return id, nil
 }

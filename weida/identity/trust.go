@@ -10,16 +10,16 @@ import (
 	"slices"
 )
 
-// UntrustedError says that the peer proved to be somebody whom this side does not accept. Nothing
-// was sent to it.
+// UntrustedError reports that the peer presented a key that this side does not trust. No
+// application data was sent to it.
 type UntrustedError struct {
-	// Fingerprint is who answered, so that an operator can decide whether to pin it.
+	// Fingerprint identifies the peer's key, so that an operator can decide whether to pin it.
 	Fingerprint Fingerprint
-	// Err is why an anchor did not accept it, nil where no anchor was asked.
+	// Err is the chain verification error, or nil if no anchors were tried.
 	Err error
 }
 
-// Error names who answered.
+// Error returns a message that includes the peer's fingerprint.
 func (e *UntrustedError) Error() string {
 	if e.Err != nil {
 		return fmt.Sprintf("untrusted peer %s: %v", e.Fingerprint, e.Err)
@@ -27,29 +27,30 @@ func (e *UntrustedError) Error() string {
 	return fmt.Sprintf("untrusted peer %s", e.Fingerprint)
 }
 
-// Unwrap returns why an anchor did not accept the peer.
+// Unwrap returns the chain verification error, if any.
 func (e *UntrustedError) Unwrap() error { return e.Err }
 
 var (
-	// ErrNoTrust is returned where nobody could be accepted: by a dial of an address without a
-	// fingerprint under an empty trust, before a packet leaves, and by a binding that requires
-	// clients and trusts none.
-	ErrNoTrust = errors.New("nobody is trusted: no pin, no anchor, and no fingerprint in the address")
+	// ErrNoTrust is returned if the configuration cannot accept any peer. A dial returns it, before
+	// sending anything, if the address has no pin and the Trust is empty. A binding returns it if
+	// ClientTrust is set but empty.
+	ErrNoTrust = errors.New("no trusted peers: no pin, no anchor, and no fingerprint in the address")
 	// ErrNoIdentity is returned by a binding that was given no identity.
 	ErrNoIdentity = errors.New("a binding needs an identity")
 )
 
-// Trust is whom an endpoint accepts: pinned keys, and every key that an anchor has signed. The zero value
-// accepts nobody but whom addresses name. It does not change; With… methods return another one.
+// Trust is the set of peers that an endpoint accepts: pinned keys, and keys certified by an anchor.
+// The zero value accepts only keys pinned in addresses. It is immutable; the With methods return a
+// copy.
 type Trust struct {
-	pins    []Fingerprint       // ascending, each once
-	anchors []*x509.Certificate // each once, in order of their bytes
+	pins    []Fingerprint       // sorted, no duplicates
+	anchors []*x509.Certificate // sorted by DER encoding, no duplicates
 }
 
-// TrustPins accepts peers that prove one of these keys, whatever their certificates say.
+// TrustPins returns a Trust that accepts these keys, regardless of their certificates.
 func TrustPins(pins ...Fingerprint) Trust { return Trust{}.WithPins(pins...) }
 
-// WithPins also accepts peers that prove one of these keys.
+// WithPins returns a copy of t that also accepts these keys.
 func (t Trust) WithPins(pins ...Fingerprint) Trust {
 	all := append(slices.Clone(t.pins), pins...)
 	slices.SortFunc(all, func(a, b Fingerprint) int { return slices.Compare(a[:], b[:]) })
@@ -57,9 +58,9 @@ func (t Trust) WithPins(pins ...Fingerprint) Trust {
 	return t
 }
 
-// WithAnchors also accepts peers whose chain reaches one of the certificates in data and whose
-// certificate is for the host that was dialled. data is PEM with at least one certificate; blocks
-// of other kinds are passed over.
+// WithAnchors returns a copy of t that also accepts certificates that chain to one in data and are
+// valid for the dialled host. data must be PEM with at least one certificate. Other block types are
+// skipped.
 func (t Trust) WithAnchors(data []byte) (Trust, error) {
 	all := slices.Clone(t.anchors)
 	found := false
@@ -85,7 +86,7 @@ func (t Trust) WithAnchors(data []byte) (Trust, error) {
 	return t, nil
 }
 
-// WithAnchorFile reads WithAnchors' PEM from a file of at most 1 MiB.
+// WithAnchorFile is like WithAnchors, but reads a file of at most 1 MiB.
 func (t Trust) WithAnchorFile(path string) (Trust, error) {
 	data, err := readPEMFile(path, false)
 	if err != nil {
@@ -94,15 +95,15 @@ func (t Trust) WithAnchorFile(path string) (Trust, error) {
 	return t.WithAnchors(data)
 }
 
-// IsEmpty reports whether nobody is accepted but whom addresses name.
+// IsEmpty reports whether t has no pins and no anchors.
 func (t Trust) IsEmpty() bool { return len(t.pins) == 0 && len(t.anchors) == 0 }
 
-// Equal reports whether both accept the same peers for the same reasons.
+// Equal reports whether t and o have the same pins and anchors.
 func (t Trust) Equal(o Trust) bool {
 	return slices.Equal(t.pins, o.pins) && slices.EqualFunc(t.anchors, o.anchors, (*x509.Certificate).Equal)
 }
 
-// Digest names the content of a trust, for use as a map key.
+// Digest returns a hash of t's pins and anchors, for use as a map key.
 func (t Trust) Digest() [sha256.Size]byte {
 	h := sha256.New()
 	for _, p := range t.pins {
@@ -110,44 +111,43 @@ func (t Trust) Digest() [sha256.Size]byte {
 	}
 	for _, a := range t.anchors {
 		sum := sha256.Sum256(a.Raw)
-		h.Write([]byte{0}) // no pin is one byte longer
+		h.Write([]byte{0}) // the extra byte distinguishes an anchor from a pin
 		h.Write(sum[:])
 	}
 	return [sha256.Size]byte(h.Sum(nil))
 }
 
-// ClientTLS is on what terms an endpoint dials.
+// ClientTLS holds the TLS settings for dialling.
 type ClientTLS struct {
-	// Trust is whom it accepts.
+	// Trust is the set of servers to accept.
 	Trust Trust
-	// Identity is who it proves to be; nil dials anonymously.
+	// Identity is presented to the server. If it is nil, the client is anonymous.
 	Identity IdentitySource
 }
 
-// ServerTLS is on what terms a binding is dialled.
+// ServerTLS holds the TLS settings of a binding.
 type ServerTLS struct {
-	// Identity is who the binding proves to be. It is required.
+	// Identity is presented to clients. It is required.
 	Identity IdentitySource
-	// ClientTrust, if not nil, requires of every client that it proves to be somebody who is
-	// trusted. It may then not be empty. If it is nil, anybody may connect, and a client that
-	// proves a key is known by it all the same.
+	// ClientTrust, if not nil, requires every client to authenticate with a trusted key, and must
+	// not be empty. If it is nil, any client may connect, and one that presents a key is still
+	// identified by it.
 	ClientTrust *Trust
 }
 
-// policy decides which peers are accepted, in both directions (docs/weida-protocol.md,
-// "Identities").
+// policy decides which servers or clients to accept (docs/weida-protocol.md, "Identities").
 type policy struct {
-	pin   *Fingerprint // of the address: then nothing else counts
+	pin   *Fingerprint // from the address; overrides trust
 	trust Trust
-	name  string // the host that was dialled; empty for clients, which have none
+	name  string // the dialled host; empty when verifying clients
 	usage x509.ExtKeyUsage
 }
 
-// verify decides on a peer that has proved the key of its first certificate. The handshake's
-// signature was checked before.
+// verify checks whether the peer's certificate chain is trusted. crypto/tls separately verifies
+// that the peer holds the leaf's private key.
 func (p policy) verify(chain []*x509.Certificate) error {
 	if len(chain) == 0 {
-		return errors.New("the peer proved no identity")
+		return errors.New("the peer presented no certificate")
 	}
 	leaf := chain[0]
 	f := Fingerprint(sha256.Sum256(leaf.RawSubjectPublicKeyInfo))
@@ -179,8 +179,8 @@ func (p policy) verify(chain []*x509.Certificate) error {
 	return nil
 }
 
-// Config returns the TLS configuration for dialling a. It fails with ErrNoTrust where nobody could
-// be accepted.
+// Config returns the TLS configuration for dialling a. It returns ErrNoTrust if a has no pin and
+// c.Trust is empty.
 func (c ClientTLS) Config(a Address) (*tls.Config, error) {
 	p := policy{trust: c.Trust, name: a.Host, usage: x509.ExtKeyUsageServerAuth}
 	if a.Pinned {
@@ -191,7 +191,7 @@ func (c ClientTLS) Config(a Address) (*tls.Config, error) {
 	conf := &tls.Config{
 		MinVersion: tls.VersionTLS13,
 		ServerName: a.Host,
-		// The policy takes the place of crypto/tls's own verification, which knows no pins.
+		// The policy replaces crypto/tls's chain verification, which does not support pins.
 		InsecureSkipVerify: true,
 		VerifyConnection:   func(s tls.ConnectionState) error { return p.verify(s.PeerCertificates) },
 	}

@@ -41,8 +41,8 @@ func newAuthority(t *testing.T) *authority {
 	return a
 }
 
-// sign fills in what every certificate has and signs it with the authority's key, by parent or by
-// itself.
+// sign fills in c's common fields and signs it with the authority's key. If parent is nil, c is its
+// own issuer.
 func (a *authority) sign(t *testing.T, c, parent *x509.Certificate, public *ecdsa.PublicKey) *x509.Certificate {
 	t.Helper()
 	c.SerialNumber = big.NewInt(1)
@@ -68,7 +68,7 @@ func (a *authority) pem() []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: a.cert.Raw})
 }
 
-// issue makes an identity that the authority vouches for.
+// issue creates an identity signed by the authority.
 func (a *authority) issue(t *testing.T, c *x509.Certificate) *Identity {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -92,19 +92,19 @@ func anchors(t *testing.T, base Trust, pem []byte) Trust {
 	return trust
 }
 
-// outcome is what a dial came to, as seen by the dialling side.
+// outcome is the result of a dial as the client sees it.
 type outcome uint8
 
 const (
 	accepted   outcome = iota
-	untrusted          // the dialling side refused who answered
+	untrusted          // the client rejected the server
 	noTrust            // nothing was sent
-	refused            // the accepting side refused the client
-	tlsFailure         // the handshake failed otherwise
+	refused            // the server rejected the client
+	tlsFailure         // any other handshake failure
 )
 
-// handshake dials a binding under both sides' terms and returns the outcome and the link's end at
-// the binding, if there is one.
+// handshake connects a client to a server. It returns the outcome and, on success, the client's
+// identity as the server sees it.
 func handshake(t *testing.T, server ServerTLS, client ClientTLS, to Address) (outcome, transport.Identity) {
 	t.Helper()
 	network := simnet.New(1, simnet.Conditions{})
@@ -136,7 +136,8 @@ func handshake(t *testing.T, server ServerTLS, client ClientTLS, to Address) (ou
 	if err != nil {
 		return failed(t, err, server), transport.Identity{}
 	}
-	// A client is refused only after its own handshake is complete, so either side may speak first.
+	// The server rejects a client only after the client's handshake has completed, so wait for
+	// either an accepted link or a close.
 	got, err := listener.Accept(contextUntil(t, link.Done()))
 	if err != nil {
 		<-link.Done()
@@ -225,7 +226,7 @@ func TestVerification(t *testing.T) {
 			"the address outranks an anchor", issued, anchors(t, Trust{}, ca.pem()), host.WithPin(other.Fingerprint()),
 			untrusted,
 		},
-		{"nobody is trusted", self, Trust{}, host, noTrust},
+		{"empty trust", self, Trust{}, host, noTrust},
 		{"anchor and name", issued, anchors(t, Trust{}, ca.pem()), host, accepted},
 		{"anchor and another name", issued, anchors(t, Trust{}, ca.pem()), at("else"), untrusted},
 		{"anchor and IPv4 address", byIP, anchors(t, Trust{}, ca.pem()), at("10.0.0.1"), accepted},
@@ -235,7 +236,7 @@ func TestVerification(t *testing.T) {
 		{"one of two anchors", issued, anchors(t, Trust{}, append(otherCA.pem(), ca.pem()...)), host, accepted},
 		{"anchor, and a pin of another", issued, anchors(t, TrustPins(other.Fingerprint()), ca.pem()), host, accepted},
 		{
-			"a pin asks for no name", issued, anchors(t, TrustPins(issued.Fingerprint()), otherCA.pem()), at("else"),
+			"a pin ignores the name", issued, anchors(t, TrustPins(issued.Fingerprint()), otherCA.pem()), at("else"),
 			accepted,
 		},
 		{"expired, by anchor", expired, anchors(t, Trust{}, ca.pem()), host, untrusted},
@@ -288,7 +289,7 @@ func TestClientIdentity(t *testing.T) {
 			got, peer := handshake(t, ServerTLS{Identity: server, ClientTrust: tt.trust},
 				ClientTLS{Identity: tt.client}, to)
 			if got == tlsFailure && tt.want == refused {
-				got = refused // the alert can be here before the dial is done
+				got = refused // the alert may arrive before Dial returns
 			}
 			if got != tt.want || peer != tt.peer {
 				t.Errorf("got outcome %d and peer %v, want %d and %v", got, peer, tt.want, tt.peer)
@@ -297,8 +298,8 @@ func TestClientIdentity(t *testing.T) {
 	}
 }
 
-// TestTheKeyMustBeHeld shows the certificate of a pinned peer with another key.
-func TestTheKeyMustBeHeld(t *testing.T) {
+// TestStolenCertificateIsRejected presents a pinned peer's certificate without its private key.
+func TestStolenCertificateIsRejected(t *testing.T) {
 	pinned, thief := generate(t), generate(t)
 	stolen := &Identity{
 		cert:        tls.Certificate{Certificate: pinned.cert.Certificate, PrivateKey: thief.cert.PrivateKey},
@@ -311,7 +312,7 @@ func TestTheKeyMustBeHeld(t *testing.T) {
 	}
 }
 
-func TestBindingTermsAreChecked(t *testing.T) {
+func TestServerTLSIsValidated(t *testing.T) {
 	id := generate(t)
 	empty := Trust{}
 	dir, err := OpenIdentityDir(t.TempDir())
@@ -322,9 +323,9 @@ func TestBindingTermsAreChecked(t *testing.T) {
 		t.Fatal(err)
 	}
 	tests := []struct {
-		name  string
-		terms ServerTLS
-		want  error
+		name   string
+		server ServerTLS
+		want   error
 	}{
 		{"no identity", ServerTLS{}, ErrNoIdentity},
 		{"requires clients and trusts none", ServerTLS{Identity: id, ClientTrust: &empty}, ErrNoTrust},
@@ -332,14 +333,14 @@ func TestBindingTermsAreChecked(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			if _, err := tt.terms.Config(); !errors.Is(err, tt.want) {
+			if _, err := tt.server.Config(); !errors.Is(err, tt.want) {
 				t.Errorf("got %v, want %v", err, tt.want)
 			}
 		})
 	}
 }
 
-func TestTrustByContent(t *testing.T) {
+func TestTrustEquality(t *testing.T) {
 	a, b := generate(t), generate(t)
 	ca := newAuthority(t)
 	file := filepath.Join(t.TempDir(), "anchors.pem")
@@ -355,7 +356,7 @@ func TestTrustByContent(t *testing.T) {
 	}{
 		{"empty", Trust{}, TrustPins(), true},
 		{
-			"order and repeats", TrustPins(a.Fingerprint(), b.Fingerprint(), a.Fingerprint()),
+			"order and duplicates", TrustPins(a.Fingerprint(), b.Fingerprint(), a.Fingerprint()),
 			TrustPins(b.Fingerprint()).WithPins(a.Fingerprint()), true,
 		},
 		{"one more pin", TrustPins(a.Fingerprint()), TrustPins(a.Fingerprint(), b.Fingerprint()), false},

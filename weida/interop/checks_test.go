@@ -14,16 +14,16 @@ import (
 	"github.com/weir-agent/weir/weida"
 )
 
-// large is more than any receiver takes without reading.
+// large exceeds every receiver's window.
 const large = 8 * mib
 
-// caller runs the checks of this repository's packages against a server.
+// caller runs the Go checks against a server.
 type caller struct {
 	t      testing.TB
 	ctx    context.Context
 	rt     *weida.Runtime
 	at     map[string]string // base, trusted, ordered, socket
-	client *weida.Identity   // whom the server trusts
+	client *weida.Identity   // trusted by the server
 }
 
 var goChecks = map[string]func(c *caller){
@@ -37,17 +37,18 @@ var goChecks = map[string]func(c *caller){
 	"queue": (*caller).queue, "pushed_queue": (*caller).pushedQueue,
 }
 
-// leftOut are checks that the crates fail against themselves, too, by who calls whom.
-var leftOut = map[string][]string{
-	// The crates' receiver may take another transfer than the first for the beginning of a sequence.
+// skipped lists, by client, server and carrier, the checks that the crates also fail against
+// themselves.
+var skipped = map[string][]string{
+	// The crates' receiver may mistake a later transfer for the start of a sequence.
 	"go to rust over quic":   {"order"},
 	"rust to rust over quic": {"order"},
-	// Over Unix sockets their server reads to the end what it refuses, and closes the connection of a
-	// request to an unknown path without an answer. A report that finds no parked connection at once is
-	// never sent.
+	// Over Unix sockets, their server reads refused transfers to the end, and closes a request to
+	// an unknown path without replying. It drops a report unless a parked connection is available
+	// immediately.
 	"go to rust over unix": {"order", "refused_push", "refused_requests", "reports"},
-	// Their client gets reports only where it parks connections, as subscribers do. A reply that it
-	// does not want any more, it reads.
+	// Their client receives reports only if it parks connections, as subscribers do. It keeps
+	// reading a reply that it has abandoned.
 	"rust to go over unix":   {"abandoned_reply", "reports"},
 	"rust to rust over unix": {"abandoned_reply", "order", "refused_push", "refused_requests", "reports"},
 }
@@ -215,7 +216,7 @@ func (c *caller) refusedPush() {
 	} {
 		if c.unix() {
 			if path == "/echo" {
-				continue // a stream has no kind there
+				continue // sockets have no stream kinds
 			}
 			want = weida.ErrCanceled
 		}
@@ -249,9 +250,8 @@ func (c *caller) published(s *weida.Subscriber, topic string, body []byte) {
 	c.equal("body", digest(m), digestOf(body))
 }
 
-// publishUntilHeard publishes until there is a subscriber for it, which takes as long as its
-// SUBSCRIBE.
-func (c *caller) publishUntilHeard(publish *weida.Requester, order string) {
+// publishUntilSubscribed publishes repeatedly until the SUBSCRIBE has reached the server.
+func (c *caller) publishUntilSubscribed(publish *weida.Requester, order string) {
 	c.t.Helper()
 	for c.ask(publish, order) == "0" {
 	}
@@ -262,13 +262,13 @@ func (c *caller) publish() {
 	check(c.t, s.Subscribe("px.*"))
 	check(c.t, s.Connect(c.ctx, c.at["base"]+"/topics"))
 	publish := c.requester("/publish")
-	c.publishUntilHeard(publish, "px.eur 1 0")
+	c.publishUntilSubscribed(publish, "px.eur 1 0")
 	c.published(s, "px.eur", []byte("0 "))
 	for _, topic := range []string{"px", "px.eur.spot", "pxx.eur"} {
 		c.equal(topic, c.ask(publish, topic+" 1 0"), "0")
 	}
 	check(c.t, s.Subscribe("all.#"))
-	c.publishUntilHeard(publish, "all 1 0")
+	c.publishUntilSubscribed(publish, "all 1 0")
 	c.published(s, "all", []byte("0 "))
 	c.equal("copies", c.ask(publish, "all.of.it 5 100000"), "5")
 	var want, got []string
@@ -300,7 +300,7 @@ func (c *caller) survey() {
 	s := c.rt.Surveyor(weida.ClientTLS{})
 	check(c.t, s.Connect(c.ctx, c.at["base"]+"/survey/a"))
 	check(c.t, s.Connect(c.ctx, c.at["base"]+"/survey/b"))
-	run := must(s.Survey(c.ctx, weida.Meta{}, []byte("who?"), patience))(c.t)
+	run := must(s.Survey(c.ctx, weida.Meta{}, []byte("who?"), checkTimeout))(c.t)
 	defer run.Close()
 	var got []string
 	for {
@@ -379,7 +379,7 @@ func (c *caller) identities() {
 	}
 }
 
-// ordered returns a caller whose runtime demands order.
+// ordered returns a caller whose runtime requires ordering.
 func (c *caller) ordered() *caller {
 	o := *c
 	o.rt = must(weida.NewRuntime(orderedOptions()))(c.t)
@@ -403,15 +403,15 @@ func (c *caller) order() {
 func (c *caller) publishedOrder() {
 	o := c.ordered()
 	publish := o.requester("/publish")
-	o.ask(publish, "late 10 0") // somebody else has had the first messages of the topic
+	o.ask(publish, "late 10 0") // start the topic before subscribing
 	s := o.rt.Subscriber(weida.ClientTLS{})
 	check(c.t, s.Subscribe("#"))
 	check(c.t, s.Connect(c.ctx, o.at["base"]+"/topics"))
-	o.publishUntilHeard(publish, "late 1 0")
+	o.publishUntilSubscribed(publish, "late 1 0")
 	o.published(s, "late", []byte("0 "))
 	n := 200
 	if c.unix() {
-		n = 5 // each needs a connection that the subscriber has parked
+		n = 5 // each copy needs a parked connection
 	}
 	c.equal("copies", o.ask(publish, fmt.Sprintf("late %d 0", n)), n)
 	for i := range n {
@@ -443,19 +443,19 @@ func (c *caller) queue() {
 		return string(body)
 	}
 	check(c.t, s.Grant("job", 1))
-	c.equal("first", take(1), "one") // a part is no settlement: the message comes again
+	c.equal("first", take(1), "one") // a partial report does not settle the message
 	check(c.t, s.Grant("job", 3))
 	rest := []string{take(mib), take(mib)}
-	slices.Sort(rest) // the first comes back at some time
+	slices.Sort(rest) // the redelivery may arrive in any position
 	c.equal("rest", rest, []string{"one", "two"})
-	send("three") // what was settled does not come again
+	send("three") // settled messages are not redelivered
 	check(c.t, s.Grant("job", 100))
 	c.equal("last", take(mib), "three")
 }
 
 func (c *caller) pushedQueue() {
 	if c.unix() {
-		return // a stream has no kind there, and a queue takes both
+		return // sockets have no stream kinds, and a queue accepts both
 	}
 	check(c.t, c.pusher("/more").Send(c.ctx, weida.Meta{Topic: "a"}, payload(100_000)))
 	s := c.rt.Subscriber(weida.ClientTLS{})
@@ -465,5 +465,5 @@ func (c *caller) pushedQueue() {
 	c.published(s, "a", payload(100_000))
 }
 
-// patience is how long a check may take before it has failed.
-const patience = 30 * time.Second
+// checkTimeout is the time limit for one check.
+const checkTimeout = 30 * time.Second

@@ -1,4 +1,4 @@
-// Package interop tests weida against another implementation of its protocol. README.md says how.
+// Package interop tests weida against another implementation of its protocol. See README.md.
 package interop
 
 import (
@@ -32,8 +32,8 @@ func check(t testing.TB, err error) {
 	}
 }
 
-// buildPeer builds the program on the crates and returns its path. What cargo has built stays in
-// the user's cache folder.
+// buildPeer builds the Rust program and returns its path. Build output is kept in the user's cache
+// directory.
 func buildPeer(t *testing.T) string {
 	cargo, err := exec.LookPath("cargo")
 	if err != nil {
@@ -46,7 +46,7 @@ func buildPeer(t *testing.T) string {
 	if set := os.Getenv("CARGO_TARGET_DIR"); set != "" {
 		target = set
 	}
-	// A copy, so that cargo's lock file stays out of the repository.
+	// Build from a copy to keep cargo's lock file out of the repository.
 	source := t.TempDir()
 	check(t, os.CopyFS(source, os.DirFS("rust")))
 	build := exec.CommandContext(t.Context(), cargo, "build", "--quiet", "--target-dir", target)
@@ -57,7 +57,7 @@ func buildPeer(t *testing.T) string {
 	return filepath.Join(target, "debug", "interop")
 }
 
-// startRust runs the server on the crates until the test ends, and returns its addresses.
+// startRust runs the Rust server until the test ends, and returns its addresses.
 func startRust(t *testing.T, program string, client weida.Fingerprint) map[string]string {
 	cmd := exec.Command(program, "serve", socketDir(t), client.String())
 	cmd.Stderr = os.Stderr
@@ -75,13 +75,13 @@ func startRust(t *testing.T, program string, client weida.Fingerprint) map[strin
 		at[name] = address
 	}
 	check(t, lines.Err())
-	go func() { _, _ = io.Copy(io.Discard, stdout) }() // it ends with the program
+	go func() { _, _ = io.Copy(io.Discard, stdout) }() // returns when the program exits
 	return at
 }
 
-// checkFromRust runs the checks on the crates, each as a test of its own. alone says that the server is
-// theirs, too, so that a failure is not ours.
-func checkFromRust(t *testing.T, program string, alone bool, names []string, at map[string]string) {
+// checkFromRust runs the Rust checks and reports each as a subtest. rustServer means that the
+// server is also Rust, so a failure is not ours.
+func checkFromRust(t *testing.T, program string, rustServer bool, names []string, at map[string]string) {
 	args := []string{"check"}
 	for k, v := range at {
 		args = append(args, k+"="+v)
@@ -103,7 +103,7 @@ func checkFromRust(t *testing.T, program string, alone bool, names []string, at 
 		t.Run(name, func(t *testing.T) {
 			switch {
 			case results[name] == "ok":
-			case alone:
+			case rustServer:
 				t.Skipf("the crates fail against themselves: %s", results[name])
 			default:
 				t.Errorf("got %q, want ok", results[name])
@@ -115,7 +115,7 @@ func checkFromRust(t *testing.T, program string, alone bool, names []string, at 
 func checkFromGo(t *testing.T, names []string, at map[string]string, client *weida.Identity) {
 	for _, name := range names {
 		t.Run(name, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			ctx, cancel := context.WithTimeout(t.Context(), checkTimeout)
 			defer cancel()
 			rt := must(weida.NewRuntime(weida.Options{}))(t)
 			defer func() { check(t, rt.Shutdown()) }()
@@ -148,7 +148,7 @@ func TestInterop(t *testing.T) {
 				title := fmt.Sprintf("%s to %s over %s", caller, server, carrier)
 				t.Run(title, func(t *testing.T) {
 					names := slices.DeleteFunc(slices.Sorted(maps.Keys(goChecks)), func(name string) bool {
-						return slices.Contains(leftOut[title], name)
+						return slices.Contains(skipped[title], name)
 					})
 					at := start(t)
 					run(t, server, names, map[string]string{

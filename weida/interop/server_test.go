@@ -18,10 +18,10 @@ import (
 	"github.com/weir-agent/weir/weida/broker"
 )
 
-// mib is the longest payload that is read as a whole.
+// mib is the largest payload that is read into memory.
 const mib = 1 << 20
 
-// payload is the payload of a length that both sides know.
+// payload returns n bytes of a pattern that both sides can generate.
 func payload(n int) []byte {
 	b := make([]byte, n)
 	for i := range b {
@@ -30,7 +30,7 @@ func payload(n int) []byte {
 	return b
 }
 
-// digest says what was read of a transfer, or that it was broken off.
+// digest returns a transfer's length and hash, or "broken off" if reading fails.
 func digest(r io.Reader) string {
 	h := fnv.New64a()
 	n, err := io.Copy(h, r)
@@ -42,7 +42,7 @@ func digest(r io.Reader) string {
 
 func digestOf(b []byte) string { return digest(strings.NewReader(string(b))) }
 
-// events is what a server has seen, by the path where it happened.
+// events records the server's observations, by path.
 type events struct {
 	mu     sync.Mutex
 	byPath map[string]chan string
@@ -60,7 +60,7 @@ func (e *events) of(path string) chan string {
 	return e.byPath[path]
 }
 
-// goServer is the server on this repository's packages.
+// goServer is the Go implementation of the test server.
 type goServer struct {
 	t      testing.TB
 	ctx    context.Context
@@ -110,14 +110,14 @@ func startGo(t testing.TB, client weida.Fingerprint) map[string]string {
 	return at
 }
 
-// socketDir returns a folder whose path is short enough for a socket.
+// socketDir returns a directory whose path is short enough for a socket.
 func socketDir(t testing.TB) string {
 	dir := must(os.MkdirTemp("", "weida"))(t)
 	t.Cleanup(func() { check(t, os.RemoveAll(dir)) })
 	return dir
 }
 
-// answer answers each request of a path in a goroutine of its own.
+// answer handles each request to path in a new goroutine.
 func (s *goServer) answer(path string, handle func(r *weida.IncomingRequest) error) {
 	replier := must(s.l.Replier(path))(s.t)
 	s.serves.Go(func() {
@@ -128,13 +128,13 @@ func (s *goServer) answer(path string, handle func(r *weida.IncomingRequest) err
 			}
 			s.serves.Go(func() {
 				defer r.Close()
-				_ = handle(r) // what a peer breaks off fails nothing here
+				_ = handle(r) // peers may abort requests
 			})
 		}
 	})
 }
 
-// receive hands each transfer of a path to handle.
+// receive passes each transfer from recv to handle.
 func (s *goServer) receive(recv func(context.Context) (*weida.IncomingTransfer, error),
 	handle func(t *weida.IncomingTransfer),
 ) {
@@ -228,7 +228,7 @@ func (s *goServer) requests() {
 		case what := <-s.seen.of(string(path)):
 			return s.respond(r, what)
 		case <-r.Canceled():
-			return errors.New("nobody waits")
+			return errors.New("request canceled")
 		}
 	})
 }
@@ -280,7 +280,7 @@ func (s *goServer) transfers() {
 	})
 }
 
-// publish carries out an order of /publish and returns how many copies went out.
+// publish executes a /publish command and returns the number of copies queued.
 func (s *goServer) publish(p *weida.Publisher, order string) (int, error) {
 	words := strings.Split(order, " ")
 	length, err := strconv.Atoi(words[2])
@@ -295,7 +295,7 @@ func (s *goServer) publish(p *weida.Publisher, order string) (int, error) {
 		}
 		defer w.Cancel()
 		for chunk := range slices.Chunk(payload(length), 64<<10) {
-			if _, err := w.WriteWithin(chunk, patience); err != nil {
+			if _, err := w.WriteWithin(chunk, checkTimeout); err != nil {
 				return 0, err
 			}
 		}

@@ -10,55 +10,54 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// The outcomes of an operation. Every error of this package wraps one of them: test with errors.Is.
-// IsDefinite reports whether the operation certainly had no effect. See docs/weida.md, "What each
-// outcome means".
+// Operation outcomes. Every error from this package wraps one of them; test with errors.Is.
+// IsDefinite reports whether the operation is known to have had no effect. See docs/weida.md, "What
+// each outcome means".
 var (
-	// ErrAlreadyRegistered: the path is taken in this listener.
+	// ErrAlreadyRegistered means the listener already has an endpoint at the path.
 	ErrAlreadyRegistered = errors.New("path already registered")
-	// ErrNotConnected: the endpoint was never connected to anybody.
+	// ErrNotConnected means the endpoint has never been connected.
 	ErrNotConnected = errors.New("not connected")
-	// ErrConnectionLost: the link ended before the operation was complete. Every such error is a
+	// ErrConnectionLost means the link closed before the operation completed. Every such error is a
 	// *ConnectionLostError.
 	ErrConnectionLost = errors.New("connection lost")
-	// ErrNegotiation: the two sides do not agree on version, capabilities or guarantees.
+	// ErrNegotiation means the peers disagree on version, capabilities or guarantees.
 	ErrNegotiation = errors.New("negotiation failed")
-	// ErrProtocol: one side broke the protocol.
+	// ErrProtocol means one side violated the protocol.
 	ErrProtocol = errors.New("protocol violation")
-	// ErrRejected: the receiver declined.
+	// ErrRejected means the receiver declined the transfer.
 	ErrRejected = errors.New("rejected")
-	// ErrUnknownEndpoint: nothing is registered at the path, or the receiver does not say.
+	// ErrUnknownEndpoint means nothing is registered at the path, or the receiver hides it.
 	ErrUnknownEndpoint = errors.New("unknown endpoint")
-	// ErrUnsupported: the path does not serve this kind of stream.
+	// ErrUnsupported means the endpoint does not accept this kind of stream.
 	ErrUnsupported = errors.New("unsupported")
-	// ErrNoReply: the request was taken and no reply will come. It may have had an effect.
+	// ErrNoReply means the request was accepted but will get no reply. It may have had an effect.
 	ErrNoReply = errors.New("no reply")
-	// ErrPeerInternal: the receiver failed while it served the request.
+	// ErrPeerInternal means the receiver failed while handling the request.
 	ErrPeerInternal = errors.New("peer reported an internal error")
-	// ErrApplication: the receiver answered with an error code of its own. It is in a *ReplyError.
+	// ErrApplication means the receiver sent an application-defined error code; see ReplyError.
 	ErrApplication = errors.New("application error")
-	// ErrCanceled: the other side abandoned the transfer.
+	// ErrCanceled means the peer abandoned the transfer.
 	ErrCanceled = errors.New("canceled")
-	// ErrIndeterminate: the link ended when the operation may or may not have had its effect.
+	// ErrIndeterminate means the link closed and the operation may or may not have taken effect.
 	ErrIndeterminate = errors.New("outcome unknown")
-	// ErrLimitExceeded: a bound was reached, here or at the peer.
+	// ErrLimitExceeded means a limit was reached, locally or at the peer.
 	ErrLimitExceeded = errors.New("limit exceeded")
-	// ErrTLS: the handshake failed for another reason than that the peer is untrusted, which is an
-	// *UntrustedError.
+	// ErrTLS means the handshake failed. An untrusted peer yields an *UntrustedError instead.
 	ErrTLS = errors.New("TLS failure")
-	// ErrTransport: the transport failed in another way.
+	// ErrTransport covers all other transport failures.
 	ErrTransport = errors.New("transport failure")
-	// ErrClosed: the runtime, the endpoint or the transfer was closed by this side.
+	// ErrClosed means the runtime, endpoint or transfer was closed locally.
 	ErrClosed = errors.New("closed")
-	// ErrInvalidFilter: a filter is too long or breaks its grammar.
+	// ErrInvalidFilter means a filter is too long or malformed.
 	ErrInvalidFilter = errors.New("invalid filter")
-	// ErrNotSubscribed: there is no subscription with that filter.
+	// ErrNotSubscribed means there is no subscription with the given filter.
 	ErrNotSubscribed = errors.New("not subscribed")
-	// ErrReplied: the request was answered before.
+	// ErrReplied means the request has already been answered.
 	ErrReplied = errors.New("request already answered")
 )
 
-// ErrorCode is why a request gets no reply.
+// ErrorCode is the reason a request was refused.
 type ErrorCode = wire.ErrorCode
 
 // The codes for IncomingRequest.Refuse.
@@ -69,11 +68,11 @@ const (
 	CodeInternal        = wire.CodeInternal
 	CodeNoReply         = wire.CodeNoReply
 
-	// FirstApplicationCode is the first of the codes that applications give a meaning of their own.
+	// FirstApplicationCode is the lowest application-defined code.
 	FirstApplicationCode = wire.FirstApplicationCode
 )
 
-// Cause is why a link ended.
+// Cause is the reason a link closed.
 type Cause = transport.Cause
 
 // The causes of a ConnectionLostError.
@@ -85,10 +84,10 @@ const (
 	CauseTransport     = transport.CauseTransport
 )
 
-// ConnectionLostError says that a link ended, and why. It matches ErrConnectionLost.
+// ConnectionLostError reports why a link closed. It matches ErrConnectionLost.
 type ConnectionLostError struct {
 	Cause Cause
-	// Err is what the transport says of it.
+	// Err is the underlying transport error.
 	Err error
 }
 
@@ -100,19 +99,18 @@ func (e *ConnectionLostError) Error() string {
 	return fmt.Sprintf("%v: %v", ErrConnectionLost, e.Err)
 }
 
-// Unwrap returns what the transport says.
+// Unwrap returns the underlying transport error.
 func (e *ConnectionLostError) Unwrap() error { return e.Err }
 
 // Is reports whether target is ErrConnectionLost.
 func (e *ConnectionLostError) Is(target error) bool { return target == ErrConnectionLost }
 
-// ReplyError is the error with which a replier has answered a request, found by errors.As. It
-// matches the outcome of its code, such as ErrRejected, or ErrApplication.
+// ReplyError is an error sent by a replier instead of a reply. Extract it with errors.As. It
+// matches the outcome for its code, such as ErrRejected or ErrApplication.
 type ReplyError struct {
-	// Code is one of the codes of this package, or the application's own from FirstApplicationCode
-	// on.
+	// Code is a predefined code, or an application-defined one from FirstApplicationCode up.
 	Code ErrorCode
-	// Message is what the replier said of it, and may be empty.
+	// Message is the replier's optional explanation.
 	Message string
 }
 
@@ -131,7 +129,7 @@ func (e *ReplyError) Error() string {
 // Unwrap returns the outcome.
 func (e *ReplyError) Unwrap() error { return errorOutcome(e.Code) }
 
-// OpError says which operation failed, and on which path or address.
+// OpError records a failed operation and the path or address involved.
 type OpError struct {
 	// Op is "connect", "open", "write", "receipt", "reply" and the like.
 	Op string
@@ -146,7 +144,7 @@ func (e *OpError) Error() string { return e.Op + " " + e.Target + ": " + e.Err.E
 // Unwrap returns the cause.
 func (e *OpError) Unwrap() error { return e.Err }
 
-// Failed says of an error which operation it ended, and on what. It returns nil for none.
+// Failed wraps err in an OpError. It returns nil if err is nil.
 func Failed(op, target string, err error) error {
 	if err == nil {
 		return nil
@@ -154,17 +152,17 @@ func Failed(op, target string, err error) error {
 	return &OpError{Op: op, Target: target, Err: err}
 }
 
-// Answered marks the error of a reply that broke off: the peer has served the request, whatever the error
-// says of the reply.
+// Answered marks err as a failure to read a reply. The peer has already handled the request, so
+// IsDefinite is false for the result.
 func Answered(err error) error { return answeredError{err} }
 
 type answeredError struct{ error }
 
 func (e answeredError) Unwrap() error { return e.error }
 
-// IsDefinite reports whether err says that the operation had no effect at the other side, so that
-// it may be tried again without being done twice. It is false for whatever leaves that open,
-// ErrIndeterminate and ErrNoReply above all.
+// IsDefinite reports whether err proves that the operation had no effect at the peer, which makes
+// it safe to retry. It is false whenever that is uncertain, notably for ErrIndeterminate and
+// ErrNoReply.
 func IsDefinite(err error) bool {
 	_, answered := errors.AsType[answeredError](err)
 	if answered || errors.Is(err, ErrIndeterminate) || errors.Is(err, ErrNoReply) {
@@ -182,8 +180,8 @@ func IsDefinite(err error) bool {
 	return untrusted
 }
 
-// stopOutcome returns what a sender gets whose stream the peer stopped (docs/weida-protocol.md,
-// "Stream and connection codes").
+// stopOutcome maps the peer's stop code to the sender's error (docs/weida-protocol.md, "Stream and
+// connection codes").
 func stopOutcome(code uint64) error {
 	switch code {
 	case transport.CodeRejected, transport.CodeShutdown:
@@ -200,8 +198,8 @@ func stopOutcome(code uint64) error {
 	return ErrTransport
 }
 
-// errorOutcome returns the outcome that an ERROR frame stands for (docs/weida-protocol.md, "Errors
-// and codes").
+// errorOutcome maps the code in an ERROR frame to an outcome (docs/weida-protocol.md, "Errors and
+// codes").
 func errorOutcome(code wire.ErrorCode) error {
 	switch code {
 	case wire.CodeUnknownEndpoint:
@@ -221,7 +219,7 @@ func errorOutcome(code wire.ErrorCode) error {
 	return ErrTransport
 }
 
-// closeOutcome returns what an operation gets whose link ended (docs/weida-protocol.md, "Lost
+// closeOutcome returns the error for an operation whose link closed (docs/weida-protocol.md, "Lost
 // connections").
 func closeOutcome(e *transport.CloseError) error {
 	if untrusted, ok := errors.AsType[*identity.UntrustedError](e); ok {
@@ -245,8 +243,8 @@ func closeOutcome(e *transport.CloseError) error {
 	return &ConnectionLostError{Cause: e.Cause, Err: e}
 }
 
-// Loss returns why a slot lost its link. Later operations fail with it. A link that has not
-// ended is one whose peer is about to stop.
+// Loss converts a link's close error to the error that later operations return. A nil err means the
+// link is still open but the peer has announced its shutdown.
 func Loss(err error) *ConnectionLostError {
 	if err == nil {
 		err = &transport.CloseError{
@@ -264,8 +262,7 @@ func Loss(err error) *ConnectionLostError {
 	return &ConnectionLostError{Cause: cause, Err: e}
 }
 
-// Outcome turns an error of package transport into one of this package. An error that is none of
-// its own stays as it is.
+// Outcome maps an error from package transport to an outcome. Other errors are returned unchanged.
 func Outcome(err error) error {
 	if e, ok := errors.AsType[*transport.StopError](err); ok {
 		return fmt.Errorf("%w: %w", stopOutcome(e.Code), e)
@@ -285,8 +282,7 @@ func Outcome(err error) error {
 	return err
 }
 
-// Ended returns ctx's cause where a transfer was abandoned because ctx ended, and otherwise the
-// outcome of err.
+// Ended is like Outcome, but returns ctx's cause if the transfer was abandoned because ctx is done.
 func Ended(ctx context.Context, err error) error {
 	if errors.Is(err, transport.ErrAbandoned) && ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -294,7 +290,7 @@ func Ended(ctx context.Context, err error) error {
 	return Outcome(err)
 }
 
-// Opened says of an error that it came of an open.
+// Opened prefixes err with "open". It returns nil if err is nil.
 func Opened(err error) error {
 	if err == nil {
 		return nil

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-agent/weir/weida/transport"
 )
 
-// TestOutcomes is the tables of docs/weida-protocol.md, "Errors and codes".
+// TestOutcomes checks the tables in docs/weida-protocol.md, "Errors and codes".
 func TestOutcomes(t *testing.T) {
 	closed := func(cause transport.Cause, code uint64) error { return &transport.CloseError{Cause: cause, Code: code} }
 	stop := func(code uint64) error { return &transport.StopError{Code: code} }
@@ -91,7 +91,7 @@ func TestOutcomes(t *testing.T) {
 	}
 }
 
-// What a slot remembers of a loss is a cause, whatever the operation in flight was told.
+// Loss reduces a close error to its cause, regardless of the close code.
 func TestLossCause(t *testing.T) {
 	tests := []struct {
 		in   transport.CloseError

@@ -1,5 +1,5 @@
-// Package message is what goes with a transfer beside its payload, and the errors that say what became of
-// it. Package weida has what applications need of it under the same names.
+// Package message defines transfer metadata and the errors that describe a transfer's outcome.
+// Package weida re-exports the names that applications need.
 package message
 
 import (
@@ -8,12 +8,12 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// Guarantees is one level for each dimension that two sides negotiate (docs/weida-protocol.md,
-// "Guarantees"). The zero value is the default, called core, which every peer supports.
+// Guarantees holds a level for each dimension that two peers negotiate (docs/weida-protocol.md,
+// "Guarantees"). The zero value, called core, is the default, and every peer supports it.
 type Guarantees = wire.Guarantees
 
-// The levels that this library honours, and those that a broker may offer and its clients require,
-// for the fields of Guarantees; the rest is in package wire.
+// Values for the fields of Guarantees that this library or a broker implements. Package wire
+// defines the rest.
 const (
 	OrderDetect     = wire.OrderDetect
 	OrderReassemble = wire.OrderReassemble
@@ -25,8 +25,8 @@ const (
 	Flushed         = wire.Flushed
 )
 
-// Level is a completion level of a report or a confirm. Applications give those from
-// wire.FirstApplicationLevel on a meaning of their own.
+// Level is a completion level in a report or a confirm. Levels from FirstApplicationLevel up are
+// application-defined.
 type Level = wire.Level
 
 // The levels that weida defines.
@@ -39,97 +39,96 @@ const (
 	FirstApplicationLevel = wire.FirstApplicationLevel
 )
 
-// Opt is a value that may be absent; its zero value is.
+// Opt is an optional value. The zero value is unset.
 type Opt[T any] = wire.Opt[T]
 
-// Some returns a value that is there.
+// Some returns an Opt set to v.
 func Some[T any](v T) Opt[T] { return wire.Some(v) }
 
-// Extension is a byte string that goes with a transfer under a key of 64 or more.
+// Extension is a byte string attached to a transfer under a key of 64 or higher.
 type Extension = wire.Extension
 
-// PeerIdentity is who a peer proved to be. It comes from the handshake or the kernel and never from
-// what the peer says.
+// PeerIdentity is a peer's authenticated identity. It comes from the handshake or the kernel, never
+// from the peer's own claims.
 type PeerIdentity = transport.Identity
 
-// Meta is what a sender says with a transfer. The zero value says nothing.
+// Meta is the metadata a sender attaches to a transfer. All fields are optional.
 type Meta struct {
 	// ContentType is an opaque label of at most 256 bytes.
 	ContentType string
-	// ContentLen is how long the payload will be, in bytes, for the receiver's information; 0 says
-	// nothing.
+	// ContentLen is an advisory payload length in bytes, or 0 if unknown.
 	ContentLen uint64
 	// Topic is opaque, at most 256 bytes.
 	Topic string
-	// Trace is the trace context to pass on.
+	// Trace is the trace context to propagate.
 	Trace Trace
-	// Report orders a report on this transfer, to be read from OutgoingTransfer.Cursors.
+	// Report requests a progress report; read it from OutgoingTransfer.Cursors.
 	Report ReportOrder
-	// Achieved is the level reached for the message that is answered. It belongs on replies.
+	// Achieved is set on a reply to give the level that the request reached.
 	Achieved Opt[Level]
-	// DeliveryAttempt is for queues alone: how often they have handed the message out, this time
-	// included. It is written from 2 on.
+	// DeliveryAttempt is set by queues only. It counts the deliveries of the message, including
+	// this one. Values below 2 are omitted on the wire.
 	DeliveryAttempt uint64
-	// Extensions are at most 16, ascending by key.
+	// Extensions holds at most 16 entries, in ascending key order.
 	Extensions []Extension
 }
 
-// Outgoing is a Meta with what the library adds to it.
+// Outgoing is a Meta plus the fields that the library fills in.
 type Outgoing struct {
 	Meta
-	// Sequence is the transfer's number, where ordering was negotiated.
+	// Sequence is the transfer's sequence number, if ordering was negotiated.
 	Sequence Opt[uint64]
-	// First is the beginning of the payload, which is written together with the header. It is short.
+	// First is a short payload prefix that is written together with the header.
 	First []byte
-	// Whole says that nothing follows First. Such a transfer is short enough to be written at once, so
-	// nobody has to watch for the end of its context.
+	// Whole means that First is the entire payload. Such a transfer fits in a single write, so its
+	// context is not watched for cancellation.
 	Whole bool
 }
 
-// JoinedBytes is the longest payload that is copied behind the header of each copy, to be written
-// at once; a longer one is shared by all.
+// JoinedBytes is the largest payload that is appended to its header and sent in one write. A larger
+// payload is written separately and shared by all copies of the message.
 const JoinedBytes = 1024
 
-// ReportOrder is which levels a sender wants reported. No levels order no report.
+// ReportOrder lists the levels a sender wants reported. If Levels is empty, no report is requested.
 type ReportOrder struct {
-	// Levels are at most 16, strictly ascending.
+	// Levels holds at most 16 levels, strictly ascending.
 	Levels []Level
-	// FinalOnly wants one record for each level, when there is no more to come.
+	// FinalOnly requests only the final record for each level.
 	FinalOnly bool
 }
 
-// IncomingMeta is what is known of a transfer from its header and its link.
+// IncomingMeta is the metadata of a received transfer, taken from its header and its link.
 type IncomingMeta struct {
-	// Endpoint is the path addressed; it is empty on a reply.
+	// Endpoint is the destination path. It is empty on a reply.
 	Endpoint    string
 	ContentType string
-	// ContentLen is what the sender expects the payload to be. It may be wrong, and nothing may be
-	// reserved because of it.
+	// ContentLen is the payload length the sender declared. It may be wrong; do not allocate memory
+	// based on it.
 	ContentLen Opt[uint64]
 	Topic      Opt[string]
-	// Trace is the zero value where the sender gave none, or none that is well formed.
+	// Trace is zero if the trace context is missing or malformed.
 	Trace Trace
-	// Peer is who is at the other end of the link.
+	// Peer is the identity of the remote end of the link.
 	Peer PeerIdentity
-	// Sequence counts the sender's transfers where ordering was negotiated.
+	// Sequence is the transfer's sequence number, if ordering was negotiated.
 	Sequence Opt[uint64]
-	// Gap says which numbers before this transfer's were missed, where ordering was negotiated.
+	// Gap is the range of sequence numbers missing before this one, if ordering was negotiated.
 	Gap Gap
-	// Producer names the producer where it is not Peer. It is a claim.
+	// Producer identifies the original producer if it differs from Peer. It is not authenticated.
 	Producer Opt[identity.Fingerprint]
-	// Achieved is the level that the peer has reached for the message that this reply answers.
+	// Achieved, on a reply, is the level that the request reached at the peer.
 	Achieved Opt[Level]
-	// Report is what the sender wants reported.
+	// Report is the report the sender requested.
 	Report ReportOrder
-	// DeliveryAttempt is how often a queue has handed this message out, 1 for the first time. More
-	// than 1 means that it may be a repeat.
+	// DeliveryAttempt counts a queue's deliveries of this message, starting at 1. A higher value
+	// means the message may be a duplicate.
 	DeliveryAttempt uint64
 	Extensions      []Extension
-	// Guarantees is what the link agreed on.
+	// Guarantees holds the levels negotiated for the link.
 	Guarantees Guarantees
 }
 
-// Extension returns the value of an extension key, and whether it is there.
+// Extension returns the value for an extension key and whether it is present.
 func (m *IncomingMeta) Extension(key uint64) (string, bool) {
 	for _, e := range m.Extensions {
 		if e.Key == key {
@@ -139,24 +138,24 @@ func (m *IncomingMeta) Extension(key uint64) (string, bool) {
 	return "", false
 }
 
-// Gap says that transfers between two numbers are missing before the one that it came with: lost,
-// dropped, or late. The zero value is none.
+// Gap is a range of transfers missing before a received one. They may be lost, dropped or late. The
+// zero value means no gap.
 type Gap struct {
-	// Expected is the number that should have come, and Seen the one that came.
+	// Expected is the sequence number that was due, and Seen is the one that arrived.
 	Expected, Seen uint64
 }
 
-// Missed is how many transfers are missing.
+// Missed returns the number of missing transfers.
 func (g Gap) Missed() uint64 { return g.Seen - g.Expected }
 
-// NonZero returns a value that is there unless it is the zero value.
+// NonZero returns v as an Opt that is unset if v is the zero value.
 func NonZero[T comparable](v T) wire.Opt[T] {
 	var zero T
 	return wire.Opt[T]{Value: v, Set: v != zero}
 }
 
-// WithBody returns the meta with which a whole payload is sent, and what of the payload does not go with
-// the header.
+// WithBody prepares a complete payload for sending. A short body is inlined in the Outgoing; a long
+// one is returned for the caller to write after the header.
 func WithBody(m Meta, body []byte) (Outgoing, []byte) {
 	if len(body) > JoinedBytes {
 		return Outgoing{Meta: m}, body
@@ -180,7 +179,7 @@ func (m *Outgoing) Header(path string, reportID uint64) wire.Data {
 	return d
 }
 
-// NewIncomingMeta returns what a header says on a link to a peer.
+// NewIncomingMeta builds the metadata for header d, received from peer.
 func NewIncomingMeta(peer PeerIdentity, g Guarantees, d *wire.Data) IncomingMeta {
 	m := IncomingMeta{
 		Endpoint: d.Endpoint.Value, ContentType: d.ContentType.Value, ContentLen: d.ContentLen, Topic: d.Topic,
@@ -192,7 +191,7 @@ func NewIncomingMeta(peer PeerIdentity, g Guarantees, d *wire.Data) IncomingMeta
 		Report: ReportOrder{d.Report.Value.Levels, d.Report.Value.FinalOnly}, Guarantees: g,
 	}
 	if g.Ordering == wire.OrderNone {
-		m.Sequence = Opt[uint64]{} // a peer that has not negotiated it ignores it
+		m.Sequence = Opt[uint64]{} // ignored unless ordering was negotiated
 	}
 	if d.Traceparent.Set {
 		if t, err := ParseTraceparent(d.Traceparent.Value); err == nil {

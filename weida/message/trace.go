@@ -6,12 +6,12 @@ import (
 	"errors"
 )
 
-// Trace is a W3C trace context. The zero value is none: nothing is sent, and nothing is made up.
+// Trace is a W3C trace context. The zero value means no trace: none is sent or generated.
 type Trace struct {
 	TraceID [16]byte
 	SpanID  [8]byte
 	Flags   byte
-	// State is opaque and goes with the rest, at most 512 bytes.
+	// State is the opaque tracestate, at most 512 bytes.
 	State string
 }
 
@@ -20,11 +20,11 @@ const traceparentBytes = 55 // 00-<32 hex>-<16 hex>-<2 hex>
 // ErrTraceparent is returned by ParseTraceparent.
 var ErrTraceparent = errors.New("malformed traceparent")
 
-// NewTrace begins a new trace. Nothing in this package calls it: a context is sent if the
-// application has one.
+// NewTrace starts a new trace. The library never calls it; it only propagates traces that the
+// application supplies.
 func NewTrace() Trace {
 	t := Trace{Flags: 1}
-	_, _ = rand.Read(t.TraceID[:]) // it never fails
+	_, _ = rand.Read(t.TraceID[:]) // never fails
 	_, _ = rand.Read(t.SpanID[:])
 	return t
 }
@@ -32,7 +32,7 @@ func NewTrace() Trace {
 // IsZero reports whether there is no context.
 func (t Trace) IsZero() bool { return t.TraceID == [16]byte{} || t.SpanID == [8]byte{} }
 
-// Traceparent returns the W3C header value, and nothing for the zero value.
+// Traceparent returns the W3C header value, or "" for the zero Trace.
 func (t Trace) Traceparent() string {
 	if t.IsZero() {
 		return ""
@@ -44,8 +44,7 @@ func (t Trace) Traceparent() string {
 	return string(b)
 }
 
-// ParseTraceparent reads a W3C header value. Of a later version than 00 it reads the fields that it
-// knows.
+// ParseTraceparent parses a W3C header value. For versions after 00, it ignores unknown fields.
 func ParseTraceparent(s string) (Trace, error) {
 	if len(s) < traceparentBytes || s[2] != '-' || s[35] != '-' || s[52] != '-' || s[:2] == "ff" {
 		return Trace{}, ErrTraceparent

@@ -1,74 +1,74 @@
-// Package order puts the one-way transfers of a link into the order in which they were begun, and finds
-// gaps and repeats (docs/weida-protocol.md, "Order and repeats"). It does no I/O.
+// Package order restores the send order of a link's one-way transfers and detects gaps and
+// duplicates (docs/weida-protocol.md, "Ordering and duplicates"). It does no I/O.
 package order
 
 import "sync"
 
-// Arrivals keeps the one-way transfers of a link in the order in which the peer has begun them, which
-// is the order in which the transport yields their streams. Headers are read as they come. A transfer
-// goes on to its path when the headers of all streams before it are known, so that it overtakes none,
-// and a full endpoint holds up no other path.
+// Arrivals keeps a link's one-way transfers in the order the peer opened them, which is the order
+// the transport yields their streams. Headers are read concurrently. A transfer is released to its
+// path's queue once the headers of all earlier streams have been read. It therefore cannot overtake
+// an earlier transfer, and a full endpoint does not block other paths.
 type Arrivals struct {
-	mu     sync.Mutex
-	first  uint64 // the place of places[0]
-	places []place
-	paths  map[string]*PathQueue
+	mu    sync.Mutex
+	first uint64 // position of slots[0]
+	slots []slot
+	paths map[string]*PathQueue
 }
 
-// place is a stream's place in the order, kept until its header and all earlier ones are read.
-type place struct {
-	known    bool
-	transfer *Arrival // nil if the stream is no transfer
+// slot holds a stream's position until its header and all earlier headers have been read.
+type slot struct {
+	resolved bool
+	transfer *Arrival // nil if the stream is not a transfer
 }
 
-// PathQueue is the transfers to a path whose turn has come. One goroutine at a time takes them.
+// PathQueue holds the transfers that are ready for one path. One goroutine at a time drains it.
 type PathQueue struct {
-	path  string
-	ready []Arrival
-	taken bool
+	path    string
+	ready   []Arrival
+	claimed bool
 }
 
-// maxIdlePaths is how many queues without a transfer a link keeps for the next one.
+// maxIdlePaths is the number of empty queues a link keeps for reuse.
 const maxIdlePaths = 16
 
-// Join gives a stream the next place.
-func (a *Arrivals) Join() uint64 {
+// Reserve reserves the next slot for a stream and returns its position.
+func (a *Arrivals) Reserve() uint64 {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.places = append(a.places, place{})
-	return a.first + uint64(len(a.places)) - 1
+	a.slots = append(a.slots, slot{})
+	return a.first + uint64(len(a.slots)) - 1
 }
 
-// Settle says what is at a place, once its header is read or never will be, and returns the queues
-// that have got something and that the caller is to empty. A second call for a place changes nothing.
-func (a *Arrivals) Settle(at uint64, transfer *Arrival) []*PathQueue {
+// Resolve fills a slot once its stream's header has been read or has failed. It returns the queues
+// that the caller must now drain. Resolving a slot again has no effect.
+func (a *Arrivals) Resolve(at uint64, transfer *Arrival) []*PathQueue {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if at < a.first || a.places[at-a.first].known {
+	if at < a.first || a.slots[at-a.first].resolved {
 		return nil
 	}
-	a.places[at-a.first] = place{true, transfer}
+	a.slots[at-a.first] = slot{true, transfer}
 	var due []*PathQueue
-	for len(a.places) > 0 && a.places[0].known {
-		t := a.places[0].transfer
-		a.places[0] = place{}
-		a.places = a.places[1:]
+	for len(a.slots) > 0 && a.slots[0].resolved {
+		t := a.slots[0].transfer
+		a.slots[0] = slot{}
+		a.slots = a.slots[1:]
 		a.first++
 		if t == nil {
 			continue
 		}
-		q := a.queue(t.Data.Endpoint.Value)
+		q := a.queueLocked(t.Data.Endpoint.Value)
 		q.ready = append(q.ready, *t)
-		if !q.taken {
-			q.taken = true
+		if !q.claimed {
+			q.claimed = true
 			due = append(due, q)
 		}
 	}
 	return due
 }
 
-// queue returns the queue of a path. a.mu is held.
-func (a *Arrivals) queue(path string) *PathQueue {
+// queueLocked returns the queue for path, creating it if needed.
+func (a *Arrivals) queueLocked(path string) *PathQueue {
 	q := a.paths[path]
 	if q == nil {
 		if a.paths == nil {
@@ -80,12 +80,12 @@ func (a *Arrivals) queue(path string) *PathQueue {
 	return q
 }
 
-// Next returns the next transfer of a queue, or gives the queue up where it is empty.
+// Next returns the next transfer in q. If q is empty, it releases the caller's claim on q.
 func (a *Arrivals) Next(q *PathQueue) (Arrival, bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if len(q.ready) == 0 {
-		q.ready, q.taken = nil, false
+		q.ready, q.claimed = nil, false
 		if len(a.paths) > maxIdlePaths {
 			delete(a.paths, q.path)
 		}

@@ -20,8 +20,8 @@ import (
 	"github.com/weir-agent/weir/weida/transport/quictransport"
 )
 
-// bookKey names a peer by where it was dialled and on what terms.
-type bookKey struct {
+// identityKey is a dialled address together with its TLS configuration.
+type identityKey struct {
 	authority string
 	trust     [sha256.Size]byte
 	identity  identity.Fingerprint
@@ -29,40 +29,39 @@ type bookKey struct {
 	pin       identity.Fingerprint
 }
 
-// bookEntry is who answered there, while links to it live.
-type bookEntry struct {
+// identityEntry is the peer found at an identityKey and the number of live links to it.
+type identityEntry struct {
 	peer identity.Fingerprint
 	live int
 }
 
-// peerBook holds the links of a peer to one identity (docs/weida-protocol.md, "Identities"): a new
-// link to the address of a live one, on the same terms, must prove the same key. Links that have
-// ended are forgotten.
-type peerBook struct {
+// identityTable ensures that live links with the same address and TLS configuration all reach the
+// same key (docs/weida-protocol.md, "Identities"). An entry is removed when its last link closes.
+type identityTable struct {
 	mu   sync.Mutex
-	live map[bookKey]*bookEntry
+	live map[identityKey]*identityEntry
 }
 
-// admit counts a link, or refuses it because another peer answered.
-func (b *peerBook) admit(key bookKey, peer identity.Fingerprint) error {
+// admit records a link, or fails if a live link for key reached a different peer.
+func (b *identityTable) admit(key identityKey, peer identity.Fingerprint) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	e := b.live[key]
 	if e == nil {
-		e = &bookEntry{peer: peer}
+		e = &identityEntry{peer: peer}
 		b.live[key] = e
 	}
 	if e.peer != peer {
 		return &identity.UntrustedError{
 			Fingerprint: peer,
-			Err:         fmt.Errorf("a live connection to the same address is to %v", e.peer),
+			Err:         fmt.Errorf("already connected to %v at this address", e.peer),
 		}
 	}
 	e.live++
 	return nil
 }
 
-func (b *peerBook) release(key bookKey) {
+func (b *identityTable) release(key identityKey) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if e := b.live[key]; e != nil {
@@ -72,10 +71,10 @@ func (b *peerBook) release(key bookKey) {
 	}
 }
 
-// Dialler makes links to addresses, all from one socket.
+// Dialler dials links. All QUIC links share one socket.
 type Dialler struct {
-	host *session.Host
-	book peerBook
+	host       *session.Host
+	identities identityTable
 
 	mu     sync.Mutex
 	closed bool
@@ -83,14 +82,15 @@ type Dialler struct {
 	quic   *quictransport.Dialler
 }
 
-// NewDialler returns a dialler for a host. It opens no socket before it must.
+// NewDialler returns a dialler for h. Its socket is opened on first use.
 func NewDialler(h *session.Host) *Dialler {
 	return &Dialler{
-		host: h, peers: make(map[*Peers]struct{}), book: peerBook{live: make(map[bookKey]*bookEntry)},
+		host: h, peers: make(map[*Peers]struct{}),
+		identities: identityTable{live: make(map[identityKey]*identityEntry)},
 	}
 }
 
-// socket returns what dials over QUIC, which is made when it is first asked for.
+// socket returns the QUIC dialler, creating it on first use.
 func (d *Dialler) socket() (*quictransport.Dialler, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -107,7 +107,7 @@ func (d *Dialler) socket() (*quictransport.Dialler, error) {
 	return d.quic, nil
 }
 
-// Close closes every set of peers with SHUTDOWN and lets none begin.
+// Close closes every peer set with SHUTDOWN. Sets created afterwards start out closed.
 func (d *Dialler) Close() {
 	d.mu.Lock()
 	d.closed = true
@@ -118,16 +118,16 @@ func (d *Dialler) Close() {
 	}
 }
 
-// Wait closes the socket and waits until it is idle, or ctx ends.
+// Wait closes the socket and waits until it is idle or ctx is done. Call it after Close.
 func (d *Dialler) Wait(ctx context.Context) error {
-	if d.quic == nil { // nobody makes one any more
+	if d.quic == nil { // d.quic no longer changes after Close
 		return nil
 	}
-	_ = d.quic.Close() // it always returns nil
+	_ = d.quic.Close() // always returns nil
 	return WaitIdle(ctx, d.quic.Wait)
 }
 
-// WaitIdle waits for a socket. That the time has run out is what a shutdown allows.
+// WaitIdle waits for a socket to become idle. Timing out is not an error during shutdown.
 func WaitIdle(ctx context.Context, wait func(context.Context) error) error {
 	if err := wait(ctx); err != nil && ctx.Err() == nil {
 		return err
@@ -135,37 +135,35 @@ func WaitIdle(ctx context.Context, wait func(context.Context) error) error {
 	return nil
 }
 
-// dial makes a link to an address, on which negotiation has succeeded. ctx bounds all of it.
-func (d *Dialler) dial(ctx context.Context, a identity.Address, terms identity.ClientTLS, ns *session.Namespace) (
-	*session.Conn, error,
-) {
+// dial connects to a on behalf of s and completes negotiation. ctx bounds both steps.
+func (d *Dialler) dial(ctx context.Context, a identity.Address, s *Peers) (*session.Conn, error) {
 	if a.Carrier != identity.OverQUIC {
 		link, err := d.dialLocal(ctx, a)
 		if err != nil {
 			return nil, err
 		}
-		return d.negotiate(ctx, link, ns, nil)
+		return d.negotiate(ctx, link, s.Namespace, nil)
 	}
-	link, err := d.dialLink(ctx, a, terms)
+	link, err := d.dialLink(ctx, a, s)
 	if err != nil {
 		return nil, err
 	}
-	key := bookKey{authority: a.Authority(), trust: terms.Trust.Digest(), pinned: a.Pinned, pin: a.Pin}
-	if terms.Identity != nil {
-		if id, err := terms.Identity.Current(); err == nil {
+	key := identityKey{authority: a.Authority(), trust: s.tlsConf.Trust.Digest(), pinned: a.Pinned, pin: a.Pin}
+	if s.tlsConf.Identity != nil {
+		if id, err := s.tlsConf.Identity.Current(); err == nil {
 			key.identity = id.Fingerprint()
 		}
 	}
-	peer, _ := link.Info().Peer.Fingerprint() // over QUIC a server proves one
-	if err := d.book.admit(key, peer); err != nil {
+	peer, _ := link.Info().Peer.Fingerprint() // a QUIC server always has one
+	if err := d.identities.admit(key, peer); err != nil {
 		link.Close(transport.CodeCanceled, "another peer answered")
 		return nil, err
 	}
-	return d.negotiate(ctx, link, ns, func() { d.book.release(key) })
+	return d.negotiate(ctx, link, s.Namespace, func() { d.identities.release(key) })
 }
 
-// negotiate takes over a link that was dialled, and waits until both sides have agreed. ended is
-// called once, when the link has ended; it may be nil.
+// negotiate takes ownership of a dialled link and waits for negotiation to complete. If ended is
+// not nil, it is called once when the link closes.
 func (d *Dialler) negotiate(ctx context.Context, link transport.Link, ns *session.Namespace, ended func()) (
 	*session.Conn, error,
 ) {
@@ -183,8 +181,8 @@ func (d *Dialler) negotiate(ctx context.Context, link transport.Link, ns *sessio
 	return c, nil
 }
 
-// dialLocal makes a link over every carrier but QUIC: all others stay within the machine. If nobody
-// listens there, the peer counts as closed.
+// dialLocal dials over any carrier other than QUIC. A missing listener is reported as
+// CausePeerClosed.
 func (d *Dialler) dialLocal(ctx context.Context, a identity.Address) (transport.Link, error) {
 	var link transport.Link
 	var err error
@@ -195,7 +193,7 @@ func (d *Dialler) dialLocal(ctx context.Context, a identity.Address) (transport.
 		link, err = d.host.Options.Buses.Dial(ctx, a.Local)
 	case identity.OverPipe:
 		link, err = localtransport.DialPipe(ctx, a.Local, d.host.Options.Local())
-	case identity.OverQUIC: // not within the machine
+	case identity.OverQUIC: // not local
 	}
 	if errors.Is(err, localtransport.ErrUnavailable) {
 		return nil, fmt.Errorf("%w: %s on %s", message.ErrUnsupported, a.Carrier.Scheme(), runtime.GOOS)
@@ -207,14 +205,17 @@ func (d *Dialler) dialLocal(ctx context.Context, a identity.Address) (transport.
 }
 
 // dialLink tries the addresses of a host in order.
-func (d *Dialler) dialLink(ctx context.Context, a identity.Address, terms identity.ClientTLS) (transport.Link, error) {
-	conf, err := terms.Config(a)
+func (d *Dialler) dialLink(ctx context.Context, a identity.Address, s *Peers) (transport.Link, error) {
+	conf, err := s.tlsConf.Config(a)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", message.ErrTLS, err)
 	}
 	socket, err := d.socket()
 	if err != nil {
 		return nil, err
+	}
+	if s.NoReceipts {
+		socket = socket.WithoutReceipts()
 	}
 	addrs, err := d.resolve(ctx, a.Host)
 	if err != nil {

@@ -10,25 +10,25 @@ import (
 	"github.com/weir-agent/weir/weida/message"
 )
 
-// PeerEvent is what happens to a peer that an endpoint was connected to: Connected, Lost, Retrying,
-// GaveUp, or Missed. In one outage they come in the order Lost, Retrying…, Connected.
+// PeerEvent is a change in the state of an endpoint's link: Connected, Lost, Retrying, GaveUp or
+// Missed. An outage produces Lost, one or more Retrying, then Connected.
 type PeerEvent interface{ isPeerEvent() }
 
-// Connected says that a link is up, the first or a later one.
+// Connected reports that a link is up, after Connect or a redial.
 type Connected struct {
 	URL  string
 	Peer message.PeerIdentity
-	// Guarantees is what the link agreed on.
+	// Guarantees holds the levels negotiated for the link.
 	Guarantees message.Guarantees
 }
 
-// Lost says that a link has ended.
+// Lost reports that a link was lost.
 type Lost struct {
 	URL string
 	Err *message.ConnectionLostError
 }
 
-// Retrying says that a link will be dialled after a delay.
+// Retrying reports that an address will be redialled after a delay.
 type Retrying struct {
 	URL string
 	// Attempt counts from 1 for each outage.
@@ -36,20 +36,20 @@ type Retrying struct {
 	Delay   time.Duration
 }
 
-// GaveUp says that an address will not be dialled again, unless Connect is called.
+// GaveUp reports that an address will not be dialled again unless Connect is called.
 type GaveUp struct {
 	URL    string
 	Reason GiveUpReason
-	// Attempts is how often it was tried, for GaveUpPolicy.
+	// Attempts is the number of redial attempts, for GaveUpPolicy.
 	Attempts int
-	// Presented is who answered in place of the peer, for GaveUpPeerChanged; nil where nobody
-	// proved anything.
+	// Presented is the unexpected key, for GaveUpPeerChanged. It is nil if the server did not
+	// authenticate.
 	Presented *identity.Fingerprint
 	// Err is the last failure.
 	Err error
 }
 
-// Missed says that so many events were lost to a reader who was too slow.
+// Missed reports that the reader fell behind and missed Count events.
 type Missed struct{ Count uint64 }
 
 func (Connected) isPeerEvent() {}
@@ -58,29 +58,28 @@ func (Retrying) isPeerEvent()  {}
 func (GaveUp) isPeerEvent()    {}
 func (Missed) isPeerEvent()    {}
 
-// GiveUpReason is why an address was given up.
+// GiveUpReason is the reason redialling stopped.
 type GiveUpReason uint8
 
-// The reasons of a GaveUp.
+// Values of GiveUpReason.
 const (
-	// GaveUpPolicy: the policy does not dial again, or not any more.
+	// GaveUpPolicy means the ReconnectPolicy allows no further attempts.
 	GaveUpPolicy GiveUpReason = iota + 1
-	// GaveUpPeerChanged: another key answered, or none. The first link's key is the only one that
-	// later ones may prove.
+	// GaveUpPeerChanged means the server did not authenticate with the key of the first link.
 	GaveUpPeerChanged
-	// GaveUpFailed: a failure that another attempt would meet again.
+	// GaveUpFailed means the dial failed with a permanent error.
 	GaveUpFailed
 )
 
 // eventDepth is how many events an endpoint keeps for slow readers.
 const eventDepth = 64
 
-// eventLog keeps the last events of an endpoint.
+// eventLog is a ring buffer of an endpoint's recent events.
 type eventLog struct {
 	mu     sync.Mutex
 	ring   [eventDepth]PeerEvent
 	next   uint64      // the number of the next event
-	wake   event.Event // there is another event, or the end
+	wake   event.Event // fires on a new event and on close
 	closed bool
 }
 
@@ -89,18 +88,18 @@ func (l *eventLog) add(e PeerEvent) {
 	defer l.mu.Unlock()
 	l.ring[l.next%eventDepth] = e
 	l.next++
-	l.wake.Happened()
+	l.wake.Broadcast()
 }
 
 func (l *eventLog) close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.closed = true
-	l.wake.Happened()
+	l.wake.Broadcast()
 }
 
-// Events reads the events of an endpoint from the moment on at which it was made. One goroutine
-// reads.
+// Events reads the endpoint's events that occur after the reader's creation. It is not safe for
+// concurrent use.
 type Events struct {
 	log *eventLog
 	at  uint64
@@ -112,8 +111,8 @@ func (l *eventLog) reader() *Events {
 	return &Events{log: l, at: l.next}
 }
 
-// Next returns the next event. It fails with ErrClosed when the endpoint is closed and everything
-// was read, or with ctx's error.
+// Next returns the next event. It returns ErrClosed once the endpoint is closed and all events have
+// been read, or ctx's error.
 func (e *Events) Next(ctx context.Context) (PeerEvent, error) {
 	for {
 		event, wake := e.poll()
@@ -131,7 +130,7 @@ func (e *Events) Next(ctx context.Context) (PeerEvent, error) {
 	}
 }
 
-// poll returns an event if there is one, otherwise what to wait for, otherwise nothing.
+// poll returns the next event or a channel to wait on. Both are nil at the end of a closed log.
 func (e *Events) poll() (PeerEvent, <-chan struct{}) {
 	l := e.log
 	l.mu.Lock()

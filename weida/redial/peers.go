@@ -1,10 +1,9 @@
-// Package redial makes connections to addresses, and makes them again when they are lost.
+// Package redial dials connections and re-establishes them when they are lost.
 package redial
 
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -17,42 +16,44 @@ import (
 	"github.com/weir-agent/weir/weida/transport/localtransport"
 )
 
-// Peers keeps the connections of one endpoint that dials, such as a Requester or a Pusher. It
-// reconnects them, each in a slot of its own, and picks the next live one (Turn).
+// Peers manages the connections of one dialling endpoint, such as a Requester or Pusher. It keeps a
+// slot per address, redials lost links and picks live ones round-robin.
 type Peers struct {
 	Host      *session.Host
-	from      *Dialler
-	terms     identity.ClientTLS
-	Namespace *session.Namespace // where the streams that the peers begin find endpoints
+	dialler   *Dialler
+	tlsConf   identity.ClientTLS
+	Namespace *session.Namespace // routes streams opened by the peers
 	events    eventLog
-	// what is done on each link before it is up; may be nil
+	// Attach, if not nil, runs on each new link before the link is used.
 	Attach func(ctx context.Context, c *session.Conn, path string) error
+	// NoReceipts disables receipts, which account for 10-25% of a transfer's CPU time. It must be
+	// set before the first Connect.
+	NoReceipts bool
 
-	mu      sync.Mutex
-	slots   []*slot
-	next    int         // of the round robin
-	changed event.Event // a slot came up or ended
-	ever    bool        // a slot was there at some time
-	lost    *message.ConnectionLostError
-	closed  bool
+	mu            sync.Mutex
+	slots         []*slot
+	next          int         // round-robin position
+	changed       event.Event // fires when a slot connects or ends
+	everConnected bool        // Connect has succeeded at least once
+	lost          *message.ConnectionLostError
+	closed        bool
 }
 
-// slot is an address with the link to it. All but the first four fields are guarded by the set's
-// lock.
+// slot is an address and its current link. Peers.mu guards conn, lost and givenUp.
 type slot struct {
-	url  string
-	addr identity.Address
-	ctx  context.Context // ends with the slot
-	end  context.CancelFunc
+	url    string
+	addr   identity.Address
+	ctx    context.Context // canceled when the slot ends
+	cancel context.CancelFunc
 
-	conn *session.Conn                // nil while it is down
-	lost *message.ConnectionLostError // why it is down
-	gone bool                         // it will not be dialled again
+	conn    *session.Conn                // nil while it is down
+	lost    *message.ConnectionLostError // why it is down
+	givenUp bool                         // it will not be redialled
 }
 
-// NewPeers returns a set without peers, which are dialled on terms.
-func (d *Dialler) NewPeers(terms identity.ClientTLS) *Peers {
-	s := &Peers{Host: d.host, from: d, terms: terms, Namespace: session.NewNamespace()}
+// NewPeers returns an empty peer set that dials with tlsConf.
+func (d *Dialler) NewPeers(tlsConf identity.ClientTLS) *Peers {
+	s := &Peers{Host: d.host, dialler: d, tlsConf: tlsConf, Namespace: session.NewNamespace()}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	s.closed = d.closed
@@ -60,7 +61,8 @@ func (d *Dialler) NewPeers(terms identity.ClientTLS) *Peers {
 	return s
 }
 
-// Connect dials an address once, and keeps the link up from then on.
+// Connect makes one attempt to dial url. If that succeeds, the link is redialled whenever it is
+// lost.
 func (s *Peers) Connect(ctx context.Context, url string) error {
 	addr, err := identity.ParseAddress(url)
 	if err != nil {
@@ -77,9 +79,9 @@ func (s *Peers) Connect(ctx context.Context, url string) error {
 		addr = addr.WithPin(peer) // later connections must reach the same peer
 	}
 	sl := &slot{url: url, addr: addr, conn: c}
-	sl.ctx, sl.end = context.WithCancel(context.Background())
+	sl.ctx, sl.cancel = context.WithCancel(context.Background())
 	if !s.add(sl) {
-		sl.end()
+		sl.cancel()
 		c.Link.Close(transport.CodeNoError, "")
 		_, err := s.known(url)
 		return message.Failed("connect", url, err)
@@ -87,9 +89,9 @@ func (s *Peers) Connect(ctx context.Context, url string) error {
 	return nil
 }
 
-// dial makes a link on which all is done that must be before it is up.
+// dial dials a link and runs Attach on it.
 func (s *Peers) dial(ctx context.Context, a identity.Address) (*session.Conn, error) {
-	c, err := s.from.dial(ctx, a, s.terms, s.Namespace)
+	c, err := s.dialler.dial(ctx, a, s)
 	if err != nil || s.Attach == nil {
 		return c, err
 	}
@@ -100,54 +102,54 @@ func (s *Peers) dial(ctx context.Context, a identity.Address) (*session.Conn, er
 	return c, nil
 }
 
-// known reports whether there is a slot for an address that was not given up.
+// known reports whether url is connected or being redialled.
 func (s *Peers) known(url string) (bool, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
 		return false, message.ErrClosed
 	}
-	return slices.ContainsFunc(s.slots, func(sl *slot) bool { return sl.url == url && !sl.gone }), nil
+	return slices.ContainsFunc(s.slots, func(sl *slot) bool { return sl.url == url && !sl.givenUp }), nil
 }
 
-// add puts a slot with a live link into the set, in place of one that was given up. It does nothing
-// if somebody was faster, or the set is closed.
+// add adds a connected slot, replacing any given-up slot for its URL. It returns false if a
+// concurrent Connect won the race or the set is closed.
 func (s *Peers) add(sl *slot) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed || slices.ContainsFunc(s.slots, func(o *slot) bool { return o.url == sl.url && !o.gone }) {
+	if s.closed || slices.ContainsFunc(s.slots, func(o *slot) bool { return o.url == sl.url && !o.givenUp }) {
 		return false
 	}
-	if !s.Host.Spawn(func() { s.keep(sl) }) {
+	if !s.Host.Spawn(func() { s.maintain(sl) }) {
 		return false
 	}
 	s.slots = slices.DeleteFunc(s.slots, func(o *slot) bool { return o.url == sl.url })
 	s.slots = append(s.slots, sl)
-	s.ever = true
-	s.announce()
-	s.connected(sl)
+	s.everConnected = true
+	s.notifyLocked()
+	s.emitConnectedLocked(sl)
 	return true
 }
 
-// connected tells of a link that is up. s.mu is held, so that events come in order.
-func (s *Peers) connected(sl *slot) {
+// emitConnectedLocked emits a Connected event. Holding s.mu keeps events in order.
+func (s *Peers) emitConnectedLocked(sl *slot) {
 	s.events.add(Connected{URL: sl.url, Peer: sl.conn.Link.Info().Peer, Guarantees: sl.conn.Agreed.Guarantees})
 }
 
-// announce wakes all that wait for a slot. s.mu is held.
-func (s *Peers) announce() {
-	s.changed.Happened()
+// notifyLocked wakes goroutines waiting for a live slot.
+func (s *Peers) notifyLocked() {
+	s.changed.Broadcast()
 }
 
-// keep is a slot's goroutine: it waits for the loss of the link and dials again.
-func (s *Peers) keep(sl *slot) {
-	defer sl.end()
+// maintain is a slot's goroutine. It redials whenever the link is lost.
+func (s *Peers) maintain(sl *slot) {
+	defer sl.cancel()
 	for {
-		c := sl.conn // nobody else changes it
+		c := sl.conn // only this goroutine writes sl.conn
 		select {
 		case <-c.Link.Done():
 		case <-c.Leaving:
-			// What has begun ends on the old link, which the peer closes.
+			// In-flight work finishes on the old link, which the peer then closes.
 			s.Host.Spawn(func() {
 				select {
 				case <-c.Link.Done():
@@ -170,7 +172,7 @@ func (s *Peers) keep(sl *slot) {
 		next, gaveUp := s.redial(sl, lost)
 		if next == nil {
 			s.giveUp(sl, gaveUp)
-			select { // the end of the slot would end what has begun on the link of a peer that leaves
+			select { // canceling the slot now would abort in-flight work on a draining peer's link
 			case <-c.Link.Done():
 			case <-sl.ctx.Done():
 			}
@@ -178,18 +180,18 @@ func (s *Peers) keep(sl *slot) {
 		}
 		s.mu.Lock()
 		sl.conn = next
-		s.announce()
-		s.connected(sl)
+		s.notifyLocked()
+		s.emitConnectedLocked(sl)
 		s.mu.Unlock()
 	}
 }
 
-// giveUp ends a slot that stays in the set for the cause of its loss. Nothing is told of one that
-// this side has ended.
+// giveUp marks a slot as no longer redialled. The slot stays in the set to record why it was lost.
+// No event is emitted if it was closed locally.
 func (s *Peers) giveUp(sl *slot, why GaveUp) {
 	s.mu.Lock()
-	sl.gone = true
-	s.announce()
+	sl.givenUp = true
+	s.notifyLocked()
 	s.mu.Unlock()
 	if sl.ctx.Err() == nil {
 		why.URL = sl.url
@@ -197,7 +199,7 @@ func (s *Peers) giveUp(sl *slot, why GaveUp) {
 	}
 }
 
-// redial dials until there is a link, or says why it gave up.
+// redial retries until it has a link, or returns the reason it gave up.
 func (s *Peers) redial(sl *slot, lost *message.ConnectionLostError) (*session.Conn, GaveUp) {
 	p := &s.Host.Options.Reconnect
 	if p.Never || lost.Cause == message.CauseLocallyClosed ||
@@ -207,12 +209,12 @@ func (s *Peers) redial(sl *slot, lost *message.ConnectionLostError) (*session.Co
 	var err error = lost
 	for attempt := 1; p.MaxAttempts == 0 || attempt <= p.MaxAttempts; attempt++ {
 		pause := delay(p, attempt)
-		taken, back := s.absent(sl, err)
+		bound, back := s.watchBus(sl, err)
 		if back {
 			pause = 0
 		}
 		s.events.add(Retrying{sl.url, attempt, pause})
-		if !s.pause(sl, pause, taken) {
+		if !s.pause(sl, pause, bound) {
 			return nil, GaveUp{}
 		}
 		var c *session.Conn
@@ -222,25 +224,25 @@ func (s *Peers) redial(sl *slot, lost *message.ConnectionLostError) (*session.Co
 		if err == nil {
 			return c, GaveUp{}
 		}
-		if why, final := judgeRedial(err, sl.addr.Pinned); final {
+		if why, final := permanentFailure(err, sl.addr.Pinned); final {
 			return nil, why
 		}
 	}
 	return nil, GaveUp{Reason: GaveUpPolicy, Attempts: p.MaxAttempts, Err: err}
 }
 
-// pause waits before an attempt, and reports whether there is to be one. In a process nobody waits
-// longer than until somebody listens, where nobody did.
-func (s *Peers) pause(sl *slot, delay time.Duration, taken <-chan struct{}) bool {
+// pause waits out the backoff delay and reports whether to dial. For an in-process address it
+// returns as soon as the bus has a listener again.
+func (s *Peers) pause(sl *slot, delay time.Duration, bound <-chan struct{}) bool {
 	timer := time.NewTimer(delay)
 	defer timer.Stop()
 	for {
 		select {
 		case <-timer.C:
 			return true
-		case <-taken:
+		case <-bound:
 			var listens bool
-			if listens, taken = s.Host.Options.Buses.Await(sl.addr.Local); listens {
+			if listens, bound = s.Host.Options.Buses.Await(sl.addr.Local); listens {
 				return true
 			}
 		case <-sl.ctx.Done():
@@ -249,64 +251,20 @@ func (s *Peers) pause(sl *slot, delay time.Duration, taken <-chan struct{}) bool
 	}
 }
 
-// absent returns what to wait for where nobody listens on the bus of a slot, and nil where somebody
-// does or it has none. A bus that was taken since it was dialled in vain is nothing to wait for:
-// back is then true.
-func (s *Peers) absent(sl *slot, err error) (taken <-chan struct{}, back bool) {
+// watchBus returns a channel to wait on if the slot's address is an in-process bus with no
+// listener, and nil otherwise. back reports that a listener has appeared since the failed dial.
+func (s *Peers) watchBus(sl *slot, err error) (bound <-chan struct{}, back bool) {
 	if sl.addr.Carrier != identity.OverInproc {
 		return nil, false
 	}
-	listens, taken := s.Host.Options.Buses.Await(sl.addr.Local)
+	listens, bound := s.Host.Options.Buses.Await(sl.addr.Local)
 	if listens {
 		return nil, errors.Is(err, localtransport.ErrNoBus)
 	}
-	return taken, false
+	return bound, false
 }
 
-// attemptTimeout bounds an attempt to dial again, counted from 1. QUIC repeats its first packet less
-// and less often, so a peer that comes back is found sooner by a new attempt than by a long one. Some
-// are long all the same, for a peer that has become slow.
-func attemptTimeout(attempt int) time.Duration {
-	if attempt%16 == 0 {
-		return 10 * time.Second
-	}
-	return 2 * time.Second
-}
-
-// delay is how long a policy waits before an attempt, counted from 1.
-func delay(p *session.ReconnectPolicy, attempt int) time.Duration {
-	d := p.Initial
-	for i := 1; i < attempt && d < p.Max; i++ {
-		d *= 2
-	}
-	d = min(d, p.Max)
-	if !p.NoJitter {
-		d = d/2 + rand.N(d/2+1)
-	}
-	return d
-}
-
-// judgeRedial reports whether redialling is pointless because the same failure would repeat.
-func judgeRedial(err error, pinned bool) (GaveUp, bool) {
-	if untrusted, ok := errors.AsType[*identity.UntrustedError](err); ok {
-		return GaveUp{Reason: GaveUpPeerChanged, Presented: &untrusted.Fingerprint, Err: err}, true
-	}
-	if errors.Is(err, message.ErrTLS) && pinned {
-		return GaveUp{Reason: GaveUpPeerChanged, Err: err}, true
-	}
-	for _, final := range []error{
-		message.ErrTLS, message.ErrNegotiation, message.ErrAlreadyRegistered, message.ErrUnsupported,
-		identity.ErrInvalidAddress,
-		message.ErrClosed,
-	} {
-		if errors.Is(err, final) {
-			return GaveUp{Reason: GaveUpFailed, Err: err}, true
-		}
-	}
-	return GaveUp{}, false
-}
-
-// Disconnect ends a slot and its link.
+// Disconnect removes the slot for url and closes its link.
 func (s *Peers) Disconnect(url string) error {
 	s.mu.Lock()
 	i := slices.IndexFunc(s.slots, func(sl *slot) bool { return sl.url == url })
@@ -320,16 +278,16 @@ func (s *Peers) Disconnect(url string) error {
 		s.lost = &message.ConnectionLostError{Cause: message.CauseLocallyClosed}
 	}
 	c := sl.conn
-	s.announce()
+	s.notifyLocked()
 	s.mu.Unlock()
-	sl.end()
+	sl.cancel()
 	if c != nil {
 		c.Link.Close(transport.CodeNoError, "")
 	}
 	return nil
 }
 
-// Events returns a reader of what happens to the links from now on.
+// Events returns a reader for future link events.
 func (s *Peers) Events() *Events { return s.events.reader() }
 
 // Live returns how many slots have a link.
@@ -338,19 +296,21 @@ func (s *Peers) Live() int {
 	defer s.mu.Unlock()
 	n := 0
 	for _, sl := range s.slots {
-		if sl.up() {
+		if sl.upLocked() {
 			n++
 		}
 	}
 	return n
 }
 
-// up reports whether a slot has a link for new work. The set's lock is held.
-func (sl *slot) up() bool { return sl.conn != nil && sl.conn.Link.Err() == nil && !sl.conn.IsLeaving() }
+// upLocked reports whether the slot's link can accept new work. The caller holds Peers.mu.
+func (sl *slot) upLocked() bool {
+	return sl.conn != nil && sl.conn.Link.Err() == nil && !sl.conn.IsLeaving()
+}
 
-// Turn returns the next slot in turn that has a link. Where there is none, it returns what to wait
-// for, or why waiting is of no use.
-func (s *Peers) Turn() (c *session.Conn, path string, wait <-chan struct{}, err error) {
+// NextLive returns the next live link, round-robin. If there is none, it returns a channel to wait
+// on, or an error if no link can come up.
+func (s *Peers) NextLive() (c *session.Conn, path string, wait <-chan struct{}, err error) {
 	if s.Host.Draining.Load() {
 		return nil, "", nil, message.ErrClosed
 	}
@@ -359,29 +319,29 @@ func (s *Peers) Turn() (c *session.Conn, path string, wait <-chan struct{}, err 
 	if s.closed {
 		return nil, "", nil, message.ErrClosed
 	}
-	if !s.ever {
+	if !s.everConnected {
 		return nil, "", nil, message.ErrNotConnected
 	}
-	hope := false
+	redialling := false
 	for i := range s.slots {
 		at := (s.next + i) % len(s.slots)
 		sl := s.slots[at]
-		if sl.up() {
+		if sl.upLocked() {
 			s.next = at + 1
 			return sl.conn, sl.addr.Path, nil, nil
 		}
-		hope = hope || !sl.gone
+		redialling = redialling || !sl.givenUp
 	}
-	if !hope {
+	if !redialling {
 		return nil, "", nil, s.lost
 	}
 	return nil, "", s.changed.Next(), nil
 }
 
-// pick returns the next live peer in turn, waiting for one until ctx ends or for
-// Options.SendTimeout; then it fails with why the last link was lost.
+// pick is like NextLive but waits for a live link until ctx is done. If Options.SendTimeout expires
+// first, it returns the most recent connection loss.
 func (s *Peers) pick(ctx context.Context) (c *session.Conn, path string, err error) {
-	c, path, wait, err := s.Turn()
+	c, path, wait, err := s.NextLive()
 	if c != nil || err != nil {
 		return c, path, err
 	}
@@ -399,32 +359,32 @@ func (s *Peers) pick(ctx context.Context) (c *session.Conn, path string, err err
 		case <-ctx.Done():
 			return nil, "", context.Cause(ctx)
 		}
-		if c, path, wait, err = s.Turn(); c != nil || err != nil {
+		if c, path, wait, err = s.NextLive(); c != nil || err != nil {
 			return c, path, err
 		}
 	}
 }
 
-// lastLoss is why there is no live peer.
+// lastLoss returns the most recent connection loss.
 func (s *Peers) lastLoss() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.lost == nil {
-		// A link has ended whose slot does not know it yet.
+		// A link has closed, but its slot has not noticed yet.
 		return &message.ConnectionLostError{Cause: message.CauseTransport}
 	}
 	return s.lost
 }
 
-// Open opens a one-way transfer to the next live peer. A peer that is lost before anything was
-// written is passed over.
+// Open opens a one-way transfer to the next live peer, skipping peers that are lost before the
+// first write.
 func (s *Peers) Open(ctx context.Context, meta *message.Outgoing) (*session.OutgoingTransfer, error) {
 	for {
 		c, path, err := s.pick(ctx)
 		if err != nil {
 			return nil, err
 		}
-		if err := c.Queue.Flushed(ctx); err != nil { // it would overtake what waits
+		if err := c.Queue.WaitFlushed(ctx); err != nil { // do not overtake queued messages
 			return nil, err
 		}
 		w, err := c.Link.OpenUni(ctx)
@@ -437,8 +397,7 @@ func (s *Peers) Open(ctx context.Context, meta *message.Outgoing) (*session.Outg
 	}
 }
 
-// OpenBi opens an exchange with the next live peer. A peer that is lost before anything was written
-// is passed over.
+// OpenBi is like Open but opens an exchange.
 func (s *Peers) OpenBi(ctx context.Context, meta *message.Outgoing, wantReceipt bool) (
 	*session.OutgoingTransfer, *session.ReplyStream, error,
 ) {
@@ -452,7 +411,7 @@ func (s *Peers) OpenBi(ctx context.Context, meta *message.Outgoing, wantReceipt 
 			reply := session.NewReplyStream(ctx, c, r, path)
 			t, err := session.NewOutgoing(ctx, c, w, path, meta, wantReceipt)
 			if err != nil {
-				_ = reply.Close() // it always returns nil
+				_ = reply.Close() // always returns nil
 				return nil, nil, err
 			}
 			return t, reply, nil
@@ -463,8 +422,8 @@ func (s *Peers) OpenBi(ctx context.Context, meta *message.Outgoing, wantReceipt 
 	}
 }
 
-// Close ends every slot and its link. It does not wait for their goroutines, which are the
-// runtime's.
+// Close cancels every slot and closes its link. It does not wait for the slots' goroutines; the
+// runtime does.
 func (s *Peers) Close(code uint64, text string) {
 	s.mu.Lock()
 	s.closed = true
@@ -475,27 +434,27 @@ func (s *Peers) Close(code uint64, text string) {
 			conns = append(conns, sl.conn)
 		}
 	}
-	s.announce()
+	s.notifyLocked()
 	s.mu.Unlock()
 	for _, sl := range slots {
-		sl.end()
+		sl.cancel()
 	}
 	for _, c := range conns {
 		c.Link.Close(code, text)
 	}
 	s.Namespace.Close()
 	s.events.close()
-	s.from.mu.Lock()
-	delete(s.from.peers, s)
-	s.from.mu.Unlock()
+	s.dialler.mu.Lock()
+	delete(s.dialler.peers, s)
+	s.dialler.mu.Unlock()
 }
 
-// Occupied reports whether there is a slot that was not given up.
+// Occupied reports whether any slot is connected or being redialled.
 func (s *Peers) Occupied() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, sl := range s.slots {
-		if !sl.gone {
+		if !sl.givenUp {
 			return true
 		}
 	}
@@ -505,12 +464,12 @@ func (s *Peers) Occupied() bool {
 // Target is a live peer.
 type Target struct {
 	Conn *session.Conn
-	Url  string
+	URL  string
 	Path string
 }
 
-// Targets returns the live peers, and how many there are that are not.
-func (s *Peers) Targets() (live []Target, away int, err error) {
+// Targets returns the live peers and the number of peers that are down.
+func (s *Peers) Targets() (live []Target, down int, err error) {
 	if s.Host.Draining.Load() {
 		return nil, 0, message.ErrClosed
 	}
@@ -520,11 +479,11 @@ func (s *Peers) Targets() (live []Target, away int, err error) {
 		return nil, 0, message.ErrClosed
 	}
 	for _, sl := range s.slots {
-		if sl.up() {
+		if sl.upLocked() {
 			live = append(live, Target{sl.conn, sl.url, sl.addr.Path})
 		} else {
-			away++
+			down++
 		}
 	}
-	return live, away, nil
+	return live, down, nil
 }

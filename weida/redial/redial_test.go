@@ -10,10 +10,10 @@ import (
 	"github.com/weir-agent/weir/weida/session"
 )
 
-// Under the same terms an authority is one peer, as long as a link to it lives.
-func TestPeerBook(t *testing.T) {
-	b := peerBook{live: make(map[bookKey]*bookEntry)}
-	key, other := bookKey{authority: "a:1"}, bookKey{authority: "b:1"}
+// While a link is live, its address and TLS configuration are bound to one peer.
+func TestIdentityTable(t *testing.T) {
+	b := identityTable{live: make(map[identityKey]*identityEntry)}
+	key, other := identityKey{authority: "a:1"}, identityKey{authority: "b:1"}
 	one, two := identity.Fingerprint{1}, identity.Fingerprint{2}
 	if err := b.admit(key, one); err != nil {
 		t.Error(err)
@@ -26,11 +26,11 @@ func TestPeerBook(t *testing.T) {
 	}
 	err := b.admit(key, two)
 	if e, ok := errors.AsType[*identity.UntrustedError](err); !ok || e.Fingerprint != two {
-		t.Errorf("got %v, want that %v is untrusted", err, two)
+		t.Errorf("got %v, want an UntrustedError for %v", err, two)
 	}
 	b.release(key)
 	if b.admit(key, two) == nil {
-		t.Error("another peer was taken while a link lives")
+		t.Error("a different peer was admitted while a link is live")
 	}
 	b.release(key)
 	if err := b.admit(key, two); err != nil {

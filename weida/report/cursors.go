@@ -1,6 +1,6 @@
-// Package report tells the sender of a transfer how far it has come at the receiver
-// (docs/weida-protocol.md, "Reports"). A sender orders a report and reads Cursors; a receiver has a
-// Reporter.
+// Package report carries progress reports from a transfer's receiver back to its sender
+// (docs/weida-protocol.md, "Reports"). The sender requests a report and reads it from Cursors; the
+// receiver writes it with a Reporter.
 package report
 
 import (
@@ -16,7 +16,8 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// Orders is which reports were ordered on a link and have not ended. The zero value is ready.
+// Orders tracks the reports requested on a link whose streams have not arrived yet. The zero value
+// is ready to use.
 type Orders struct {
 	mu    sync.Mutex
 	last  uint64
@@ -32,10 +33,10 @@ func (t *Orders) Add(o message.ReportOrder) *Cursors {
 	c := &Cursors{
 		table: t, id: t.last, levels: slices.Clone(o.Levels),
 		offsets: make(map[message.Level]uint64, len(o.Levels)), changed: make(chan struct{}, 1),
-		over: make(chan struct{}),
+		done: make(chan struct{}),
 	}
 	if t.ended {
-		close(c.over)
+		close(c.done)
 		return c
 	}
 	if t.byID == nil {
@@ -45,14 +46,14 @@ func (t *Orders) Add(o message.ReportOrder) *Cursors {
 	return c
 }
 
-// Count returns how many are awaited.
+// Count returns the number of awaited reports.
 func (t *Orders) Count() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return len(t.byID)
 }
 
-// claim takes the report with an id out of the table, for the one stream that brings it.
+// claim removes and returns the report with the given id, so that only one stream can deliver it.
 func (t *Orders) claim(id uint64) *Cursors {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -61,46 +62,46 @@ func (t *Orders) claim(id uint64) *Cursors {
 	return c
 }
 
-// End ends every report that has not begun; the streams of the others end by themselves.
+// End ends all reports whose streams have not arrived. The others end with their streams.
 func (t *Orders) End() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.ended = true
 	for _, c := range t.byID {
-		close(c.over)
+		close(c.done)
 	}
 	t.byID = nil
 }
 
-// Cursors is what the receiver of a transfer reports on it: for each level how many bytes of the
-// payload, from its beginning, have reached it. A level that nobody reports stays absent, and
-// nothing tells why. Its methods may be called by several goroutines at once.
+// Cursors tracks the progress reported by a transfer's receiver: for each level, the length of the
+// payload prefix that has reached it. A level the receiver does not report is simply absent. It is
+// safe for concurrent use.
 type Cursors struct {
 	table   *Orders
 	id      uint64
 	levels  []message.Level
-	changed chan struct{} // holds one token while a change was not seen
-	over    chan struct{} // closed when no more will come
+	changed chan struct{} // signaled while there is an unseen update
+	done    chan struct{} // closed when the report ends
 
 	mu      sync.Mutex
 	offsets map[message.Level]uint64
 }
 
-// ErrReportEnded is returned by Changed when no more will come: the receiver has ended the report,
-// or the link is gone.
+// ErrReportEnded is returned by Changed once the receiver has ended the report or the link has
+// closed.
 var ErrReportEnded = errors.New("report ended")
 
-// ID names the report on the link.
+// ID identifies the report on its link.
 func (c *Cursors) ID() uint64 { return c.id }
 
-// Snapshot returns the offsets of the levels reported so far. The map is the caller's.
+// Snapshot returns a copy of the offsets reported so far.
 func (c *Cursors) Snapshot() map[message.Level]uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return maps.Clone(c.offsets)
 }
 
-// Offset returns how far a level has come, and whether it was reported.
+// Offset returns the offset for a level and whether one has been reported.
 func (c *Cursors) Offset(l message.Level) (uint64, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -108,9 +109,9 @@ func (c *Cursors) Offset(l message.Level) (uint64, bool) {
 	return o, ok
 }
 
-// Changed waits for news since the last call. It returns nil for news, ErrReportEnded when there
-// will be none, and ctx's error. A peer that never reports is silent until the link ends, so ctx
-// should have a deadline.
+// Changed waits until an offset has changed since the last call. It returns ErrReportEnded if there
+// will be no more updates, or ctx's error. If the peer never reports, Changed blocks until the link
+// closes, so ctx should have a deadline.
 func (c *Cursors) Changed(ctx context.Context) error {
 	select {
 	case <-c.changed:
@@ -120,9 +121,9 @@ func (c *Cursors) Changed(ctx context.Context) error {
 	select {
 	case <-c.changed:
 		return nil
-	case <-c.over:
+	case <-c.done:
 		select {
-		case <-c.changed: // the last news came before the end
+		case <-c.changed: // deliver the final update first
 			return nil
 		default:
 			return ErrReportEnded
@@ -132,7 +133,7 @@ func (c *Cursors) Changed(ctx context.Context) error {
 	}
 }
 
-// Wait waits until a level has come to an offset. Its errors are Changed's.
+// Wait waits until level l reaches offset. Errors are as for Changed.
 func (c *Cursors) Wait(ctx context.Context, l message.Level, offset uint64) error {
 	for {
 		if o, ok := c.Offset(l); ok && o >= offset {
@@ -144,29 +145,27 @@ func (c *Cursors) Wait(ctx context.Context, l message.Level, offset uint64) erro
 	}
 }
 
-// Close says that nobody looks any more. A report that comes later is turned away. It always
-// returns nil.
+// Close abandons the report. If its stream arrives later, it is refused. Close always returns nil.
 func (c *Cursors) Close() error {
 	if c.table.claim(c.id) != nil {
-		close(c.over)
+		close(c.done)
 	}
 	return nil
 }
 
-// note takes a record. Levels that were not ordered, and offsets behind what is known, change
-// nothing.
-func (c *Cursors) note(r wire.Record) {
+// apply applies a record, ignoring unrequested levels and offsets that move backwards.
+func (c *Cursors) apply(r wire.Record) {
 	if !slices.Contains(c.levels, r.Level) {
 		return
 	}
 	c.mu.Lock()
 	known, ok := c.offsets[r.Level]
-	news := !ok || r.Offset > known
-	if news {
+	updated := !ok || r.Offset > known
+	if updated {
 		c.offsets[r.Level] = r.Offset
 	}
 	c.mu.Unlock()
-	if news {
+	if updated {
 		select {
 		case c.changed <- struct{}{}:
 		default:
@@ -174,8 +173,8 @@ func (c *Cursors) note(r wire.Record) {
 	}
 }
 
-// Read reads a report whose header has come. A report that was not ordered, or
-// is no longer wanted, is stopped; the link stays up.
+// Read consumes a report stream whose header has been read. If the report is unknown or abandoned,
+// it stops the stream and leaves the link open.
 func (t *Orders) Read(s transport.ReceiveStream, header []byte) error {
 	id, err := wire.ParseCursor(header)
 	if err != nil {
@@ -186,7 +185,7 @@ func (t *Orders) Read(s transport.ReceiveStream, header []byte) error {
 		s.Stop(transport.CodeCanceled)
 		return nil
 	}
-	defer close(cursors.over)
+	defer close(cursors.done)
 	var buf [8 * wire.MaxRecordBytes]byte
 	n := 0
 	for {
@@ -201,7 +200,7 @@ func (t *Orders) Read(s transport.ReceiveStream, header []byte) error {
 			if perr != nil {
 				return perr
 			}
-			cursors.note(r)
+			cursors.apply(r)
 			used += size
 		}
 		n = copy(buf[:], buf[used:n])
@@ -209,7 +208,7 @@ func (t *Orders) Read(s transport.ReceiveStream, header []byte) error {
 		case errors.Is(err, io.EOF) && n == 0:
 			return nil
 		case errors.Is(err, io.EOF):
-			return wire.ErrIncomplete // a record that is cut is a violation, a reset is not
+			return wire.ErrIncomplete // unlike a reset, a truncated record is a violation
 		case err != nil:
 			return err
 		}

@@ -2,11 +2,11 @@ package report
 
 import "testing"
 
-// Reports without a place wait in their order, so many at most; one more is not made.
-func TestReportsThatWaitAreBounded(t *testing.T) {
-	l := NewLink(Options{Places: 1})
-	if !l.enter(&Reporter{}) {
-		t.Fatal("the first has no place")
+// Reports wait for a slot in FIFO order, and those beyond the limit are dropped.
+func TestWaitingReportsAreBounded(t *testing.T) {
+	l := NewLink(Options{MaxActive: 1})
+	if !l.acquire(&Reporter{}) {
+		t.Fatal("the first report got no slot")
 	}
 	first, last, beyond := &Reporter{}, &Reporter{}, &Reporter{}
 	waiting := append(append([]*Reporter{first}, make([]*Reporter, maxWaitingReports-2)...), last)
@@ -14,19 +14,19 @@ func TestReportsThatWaitAreBounded(t *testing.T) {
 		if r == nil {
 			waiting[i] = &Reporter{}
 		}
-		if l.enter(waiting[i]) {
-			t.Fatalf("number %d has a place", i)
+		if l.acquire(waiting[i]) {
+			t.Fatalf("report %d got a slot, want it queued", i)
 		}
 	}
-	if l.enter(beyond) || !beyond.ended || last.ended {
-		t.Errorf("beyond the bound: ended %v, and the last within it %v", beyond.ended, last.ended)
+	if l.acquire(beyond) || !beyond.ended || last.ended {
+		t.Errorf("ended: %v over the limit and %v within it, want true and false", beyond.ended, last.ended)
 	}
 	for i, want := range waiting {
-		if got := l.leave(); got != want {
-			t.Fatalf("the place goes to another than number %d", i)
+		if got := l.release(); got != want {
+			t.Fatalf("the slot did not go to report %d", i)
 		}
 	}
-	if l.leave() != nil || !l.enter(&Reporter{}) {
-		t.Error("the place was not given back")
+	if l.release() != nil || !l.acquire(&Reporter{}) {
+		t.Error("the slot was not released")
 	}
 }

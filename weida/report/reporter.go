@@ -12,65 +12,68 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// Reporter tells a sender how far its transfer has come, as far as it has asked. Nothing waits for
-// it, and nothing tells whether it arrived. It must be finished. Its methods may be called by
-// several goroutines at once.
+// Reporter reports a transfer's progress to its sender, for the levels the sender requested.
+// Reports are asynchronous and unacknowledged. The caller must call Finish. It is safe for
+// concurrent use.
 type Reporter struct {
 	link  *Link
 	id    uint64
 	order message.ReportOrder
-	wake  chan struct{} // holds one token while there is news for the goroutine
+	wake  chan struct{} // signaled when the writer goroutine has work
 
 	mu       sync.Mutex
 	offsets  map[message.Level]uint64
 	started  bool
 	finished bool
-	ended    bool // nothing is written any more
+	ended    bool // the writer has stopped
 }
 
-// Levels returns what was ordered.
+// Levels returns the requested levels.
 func (r *Reporter) Levels() []message.Level { return slices.Clone(r.order.Levels) }
 
-// FinalOnly reports whether the sender wants one record for each level, at the end; Report then
-// only remembers.
+// FinalOnly reports whether the sender wants only the final offset of each level. If so, nothing is
+// sent until Finish.
 func (r *Reporter) FinalOnly() bool { return r.order.FinalOnly }
 
-// Report says that the payload has reached a level up to an offset, in bytes from its beginning.
-// Offsets behind what was said, and levels that nobody ordered, are ignored. It does not wait.
+// Report records that the first offset bytes of the payload have reached level l. It ignores
+// unrequested levels and offsets that move backwards. LevelProcessed implies LevelAccepted. It does
+// not block.
 func (r *Reporter) Report(l message.Level, offset uint64) {
+	if l == message.LevelProcessed {
+		r.Report(message.LevelAccepted, offset)
+	}
 	if !slices.Contains(r.order.Levels, l) {
 		return
 	}
 	r.mu.Lock()
 	known, ok := r.offsets[l]
-	news := !r.finished && (!ok || offset > known)
-	if news {
+	updated := !r.finished && (!ok || offset > known)
+	if updated {
 		r.offsets[l] = offset
 	}
 	r.mu.Unlock()
-	if news && !r.order.FinalOnly {
+	if updated && !r.order.FinalOnly {
 		r.signal()
 	}
 }
 
-// Finish sends what was not sent and ends the report. It does not wait. The sender
-// hears of the end even if nothing was reported: to a queue it says that the message was not processed and may
-// go to the next consumer.
+// Finish sends any pending updates and ends the report, without blocking. The sender sees the end
+// even if nothing was reported; a queue takes that to mean that the message was not processed and
+// may go to another consumer.
 func (r *Reporter) Finish() {
 	r.mu.Lock()
-	news := !r.finished
+	updated := !r.finished
 	r.finished = true
-	if news && !r.ended {
+	if updated && !r.ended {
 		r.link.finishing.Add(1)
 	}
 	r.mu.Unlock()
-	if news {
+	if updated {
 		r.signal()
 	}
 }
 
-// signal wakes the goroutine that writes, and starts it for the first news. Without news there is
-// no stream.
+// signal wakes the writer goroutine, starting it on first use. No stream is opened before then.
 func (r *Reporter) signal() {
 	select {
 	case r.wake <- struct{}{}:
@@ -80,66 +83,66 @@ func (r *Reporter) signal() {
 	start := !r.started
 	r.started = true
 	r.mu.Unlock()
-	if start && r.link.enter(r) {
+	if start && r.link.acquire(r) {
 		r.link.spawn(r)
 	}
 }
 
-// maxWaitingReports bounds the reports of a link that wait for a place to be written. One more is
-// not made.
+// maxWaitingReports limits the reports waiting for a writer on one link. Further reports are
+// dropped.
 const maxWaitingReports = 1 << 16
 
-// Link writes the reports of one link, each by a goroutine, and at most so many at a time: a peer that
-// orders reports and takes none of their streams gets no more of them than it may have streams open
-// itself. Those beyond wait in their order, without a goroutine.
+// Link writes the reports of one link, using a goroutine for each of up to Options.MaxActive
+// reports. The rest wait in FIFO order without a goroutine. A peer that requests reports but never
+// accepts their streams therefore ties up no more goroutines than its own stream limit allows.
 type Link struct {
 	opts Options
-	// maxHeaderBytes is what the peer allows.
+	// maxHeaderBytes is the peer's header size limit.
 	maxHeaderBytes uint64
-	finishing      event.Pending // reports that are being ended
+	finishing      event.Pending // finished reports that are not fully written
 
 	mu      sync.Mutex
-	taken   int
+	active  int
 	waiting []*Reporter
 }
 
-// Options is what the reports of a link need.
+// Options configures a Link.
 type Options struct {
 	Link    transport.Link
-	Parking *transport.Parking // gets the receipts
-	// Spawn starts a goroutine, unless the runtime has ended.
+	Parking *transport.Parking // collects the receipts of report streams
+	// Spawn starts a goroutine, unless the runtime has shut down.
 	Spawn func(f func()) bool
-	// Places is how many reports may be written at a time.
-	Places int
-	// Bytes and Interval are how far a level moves, or how long it takes, before the next record is
-	// sent, whichever comes first.
+	// MaxActive is the maximum number of reports written concurrently.
+	MaxActive int
+	// The next record is sent once a level has advanced by Bytes or Interval has elapsed, whichever
+	// comes first.
 	Bytes    uint64
 	Interval time.Duration
 }
 
-// NewLink returns what writes the reports of a link.
+// NewLink returns a report writer for a link.
 func NewLink(o Options) *Link { return &Link{opts: o} }
 
-// Ready tells the longest header that the peer allows. It is called before the first Reporter is made.
-func (l *Link) Ready(maxHeaderBytes uint64) { l.maxHeaderBytes = maxHeaderBytes }
+// SetMaxHeaderBytes sets the peer's header size limit. Call it before creating a Reporter.
+func (l *Link) SetMaxHeaderBytes(maxHeaderBytes uint64) { l.maxHeaderBytes = maxHeaderBytes }
 
-// Wait waits until no finished report is being written, or ctx ends.
+// Wait waits until all finished reports have been written or ctx is done.
 func (l *Link) Wait(ctx context.Context) { l.finishing.Wait(ctx) }
 
-// Reporter returns a reporter for what a sender has ordered.
+// Reporter returns a reporter for the given report order.
 func (l *Link) Reporter(id uint64, order message.ReportOrder) *Reporter {
 	return &Reporter{
 		link: l, id: id, order: order, wake: make(chan struct{}, 1), offsets: make(map[message.Level]uint64),
 	}
 }
 
-// enter takes a place for a report and reports whether it may begin now. Otherwise it waits, or it
-// is not made.
-func (l *Link) enter(r *Reporter) bool {
+// acquire reports whether r got a writer slot. If not, r is queued, or dropped if the queue is
+// full.
+func (l *Link) acquire(r *Reporter) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.taken < l.opts.Places {
-		l.taken++
+	if l.active < l.opts.MaxActive {
+		l.active++
 		return true
 	}
 	if len(l.waiting) < maxWaitingReports {
@@ -150,19 +153,20 @@ func (l *Link) enter(r *Reporter) bool {
 	return false
 }
 
-// Count returns how many are being written and how many wait.
-func (l *Link) Count() (taken, waiting int) {
+// Count returns the number of active and waiting reports.
+func (l *Link) Count() (active, waiting int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.taken, len(l.waiting)
+	return l.active, len(l.waiting)
 }
 
-// leave gives a place back, or returns the report that has it now.
-func (l *Link) leave() *Reporter {
+// release passes a writer slot to the next waiting report and returns it, or frees the slot and
+// returns nil.
+func (l *Link) release() *Reporter {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.waiting) == 0 {
-		l.taken--
+		l.active--
 		return nil
 	}
 	next := l.waiting[0]
@@ -171,22 +175,22 @@ func (l *Link) leave() *Reporter {
 	return next
 }
 
-// spawn writes a report that has a place, and then the next that waits for it.
+// spawn starts a goroutine that writes r and then reuses its slot for waiting reports.
 func (l *Link) spawn(r *Reporter) {
 	if l.opts.Spawn(func() {
-		for next := r; next != nil; next = l.leave() {
+		for next := r; next != nil; next = l.release() {
 			next.run()
 		}
 	}) {
 		return
 	}
-	for next := r; next != nil; next = l.leave() { // the runtime is closed
+	for next := r; next != nil; next = l.release() { // the runtime is closed
 		next.end()
 	}
 }
 
-// run writes the report until it is finished or the link has ended. Errors are ignored: a report is
-// information, and nothing depends on it.
+// run writes the report until it is finished or the link closes. Reports are best effort, so errors
+// are ignored.
 func (r *Reporter) run() {
 	defer r.end()
 	opts := &r.link.opts
@@ -196,7 +200,7 @@ func (r *Reporter) run() {
 	}
 	receipt, err := s.Receipt()
 	if err == nil {
-		defer opts.Parking.Park(receipt) // so that a drain waits until the end of the report has arrived
+		defer opts.Parking.Park(receipt) // a drain waits for the whole report to arrive
 	}
 	frame, err := wire.AppendCursor(nil, r.id, r.link.maxHeaderBytes)
 	if err != nil {
@@ -204,7 +208,7 @@ func (r *Reporter) run() {
 		return
 	}
 	sent := make(map[message.Level]uint64, len(r.order.Levels))
-	pace := time.NewTimer(0) // the first news is sent at once
+	pace := time.NewTimer(0) // send the first update immediately
 	defer pace.Stop()
 	for paced := true; ; {
 		select {
@@ -214,7 +218,7 @@ func (r *Reporter) run() {
 		case <-opts.Link.Done():
 			return
 		}
-		records, finished, far := r.news(sent, opts.Bytes)
+		records, finished, far := r.unsent(sent, opts.Bytes)
 		if !finished && (records == nil || paced && !far) {
 			continue
 		}
@@ -222,7 +226,7 @@ func (r *Reporter) run() {
 			return
 		}
 		if finished {
-			_ = s.CloseWrite() // see above
+			_ = s.CloseWrite() // best effort
 			return
 		}
 		paced = true
@@ -230,7 +234,7 @@ func (r *Reporter) run() {
 	}
 }
 
-// end notes that nothing is written any more.
+// end records that the writer has stopped.
 func (r *Reporter) end() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -240,9 +244,9 @@ func (r *Reporter) end() {
 	}
 }
 
-// news returns what was not sent, in order of the levels, whether that is all, and whether a level
-// has moved by at least step bytes.
-func (r *Reporter) news(sent map[message.Level]uint64, step uint64) (records []wire.Record, finished, far bool) {
+// unsent returns the pending records in level order, whether the report is finished, and whether
+// any level has advanced by at least step bytes.
+func (r *Reporter) unsent(sent map[message.Level]uint64, step uint64) (records []wire.Record, finished, far bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, l := range r.order.Levels {
@@ -257,13 +261,13 @@ func (r *Reporter) news(sent map[message.Level]uint64, step uint64) (records []w
 	return records, r.finished, far
 }
 
-// write writes records behind what of the head was not written yet.
+// write appends records to frame, which holds the header on the first call, and writes the result.
 func (r *Reporter) write(s transport.SendStream, frame []byte, records []wire.Record,
 	sent map[message.Level]uint64,
 ) (rest []byte, err error) {
 	for _, rec := range records {
 		sent[rec.Level] = rec.Offset
-		// A level or an offset that no record can hold stays absent.
+		// Skip a level or offset that cannot be encoded.
 		if b, err := wire.AppendRecord(frame, rec); err == nil {
 			frame = b
 		}

@@ -7,41 +7,42 @@ import (
 	"github.com/weir-agent/weir/weida/transport"
 )
 
-// Cause is why a copy did not go out.
+// Cause is the reason a copy was dropped.
 type Cause uint8
 
 const (
 	NotDropped Cause = iota
 	overBytes
 	overMessages
-	unparked
+	noParkedConn
 	Unsent
 )
 
-// CauseOf is why a copy that could not be written is lost.
+// CauseOf maps a write error to a drop cause.
 func CauseOf(err error) Cause {
 	if errors.Is(err, transport.ErrNoParked) {
-		return unparked
+		return noParkedConn
 	}
 	return Unsent
 }
 
 // Drops counts copies that were not delivered, by cause.
 type Drops struct {
-	// OverBytes did not fit into Limits.SubscriberBufferBytes, and OverMessages not into
-	// Options.EndpointQueue. A streamed copy counts once.
+	// OverBytes and OverMessages count copies that exceeded Limits.SubscriberBufferBytes and
+	// Options.EndpointQueue, respectively. A streamed copy counts once.
 	OverBytes, OverMessages uint64
-	// NoParkedConnection found no connection that the subscriber had parked, over a link that needs
-	// one for each stream toward who has dialled.
+	// NoParkedConnection counts copies for which the subscriber had no parked connection. Sockets
+	// and pipes need one for each stream to the dialling side.
 	NoParkedConnection uint64
-	// Failed could not be written: the link was lost, or the peer refused or could not be reached.
+	// Failed counts copies that could not be written because the link was lost, or the peer refused
+	// them or was unreachable.
 	Failed uint64
 }
 
-// Total is how many there are of all causes.
+// Total returns the sum over all causes.
 func (d Drops) Total() uint64 { return d.OverBytes + d.OverMessages + d.NoParkedConnection + d.Failed }
 
-// DropTable counts drops by topic, for at most so many topics.
+// DropTable counts drops in total, and by topic for up to Topics topics.
 type DropTable struct {
 	mu      sync.Mutex
 	all     Drops
@@ -55,7 +56,7 @@ func (d *Drops) count(cause Cause) {
 		d.OverBytes++
 	case overMessages:
 		d.OverMessages++
-	case unparked:
+	case noParkedConn:
 		d.NoParkedConnection++
 	case Unsent:
 		d.Failed++
@@ -63,7 +64,7 @@ func (d *Drops) count(cause Cause) {
 	}
 }
 
-// Add counts a drop on a topic. NotDropped is none.
+// Add counts a drop on topic. It ignores NotDropped.
 func (t *DropTable) Add(topic string, cause Cause) {
 	if cause == NotDropped {
 		return
@@ -92,7 +93,7 @@ func (t *DropTable) Total() Drops {
 	return t.all
 }
 
-// On returns the drops on a topic, as far as they are counted.
+// On returns the drops on topic, or zero if the topic is not tracked.
 func (t *DropTable) On(topic string) Drops {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -1,5 +1,5 @@
-// Package sendqueue brings copies of messages to one peer, within bounds and without waiting for it, and
-// counts those that are dropped.
+// Package sendqueue implements a bounded, asynchronous queue of messages for one peer, and counts
+// the messages it drops.
 package sendqueue
 
 import (
@@ -10,54 +10,56 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// Queue brings copies to one peer, one after the other, so that a slow one delays nobody else.
-// What waits is bounded in number and in bytes of payload; what does not fit is dropped.
+// Queue sends message copies to one peer in order, so that a slow peer does not delay others. It is
+// bounded by message count and payload bytes, and copies that do not fit are dropped.
 type Queue struct {
-	to                  Link
+	link                Link
 	maxBytes, maxCopies int
 
 	mu      sync.Mutex
 	queue   []Copy
-	bytes   int // of the queue, and of streamed copies
-	walking bool
-	room    event.Event // bytes or queue shrank
-	idle    event.Event // nothing is queued or being written
+	bytes   int // queued payload bytes, including streamed copies
+	popped  int // copies that writeLoop is writing
+	writing bool
+	space   event.Event // fires when space is freed
+	idle    event.Event // fires when nothing is queued or being written
 }
 
-// Link is the link to a peer, as a queue needs it.
+// Link is the connection that a Queue writes to.
 type Link interface {
-	// SendWhole sends copies in one transfer. All but the last are short, and together within BatchBytes.
+	// SendWhole sends copies on one stream. All but the last are short, and their total size is at
+	// most BatchBytes.
 	SendWhole(copies []Copy) error
-	// BatchBytes is how many bytes of short copies a transfer may carry beside its own, as wire.InBatch
-	// counts them.
+	// BatchBytes returns the maximum size of the batch preceding a transfer, as measured by
+	// wire.InBatch.
 	BatchBytes() int
 	// Ended reports whether the link has ended.
 	Ended() bool
-	// Spawn starts a goroutine, unless the runtime has ended.
+	// Spawn starts a goroutine, unless the runtime has shut down.
 	Spawn(f func()) bool
 }
 
-// New returns a queue with its bounds.
-func New(to Link, maxBytes, maxCopies int) *Queue {
-	return &Queue{to: to, maxBytes: maxBytes, maxCopies: maxCopies}
+// New returns a queue with the given limits.
+func New(link Link, maxBytes, maxCopies int) *Queue {
+	return &Queue{link: link, maxBytes: maxBytes, maxCopies: maxCopies}
 }
 
-// Copy is a whole copy. All copies of a message share its payload.
+// Copy is a complete message encoded for one peer. All copies of a message share its payload.
 type Copy struct {
-	Head  []byte // header, and payload where it is short
-	Rest  []byte // payload
-	Bytes int    // of payload
+	Head  []byte // header, followed by the payload if it is short
+	Rest  []byte // payload, if not in Head
+	Bytes int    // payload length
 	Topic string
 	Drops *DropTable
 }
 
-// HeadBytes is how long the header is.
+// HeadBytes returns the length of the header.
 func (p *Copy) HeadBytes() uint64 { return uint64(len(p.Head) + len(p.Rest) - p.Bytes) }
 
-// Put queues a copy, if there is room.
+// Put queues p, or returns the reason it does not fit.
 func (c *Queue) Put(p Copy) Cause {
 	c.mu.Lock()
-	cause := c.full(p.Bytes)
+	cause := c.checkSpaceLocked(p.Bytes)
 	if cause != NotDropped {
 		c.mu.Unlock()
 		return cause
@@ -66,15 +68,15 @@ func (c *Queue) Put(p Copy) Cause {
 	return NotDropped
 }
 
-// PutWhenRoom queues a copy of so many bytes of payload, but waits for room until ctx ends. The copy is
-// made when there is room, so copies are made in the order in which they go out.
-func (c *Queue) PutWhenRoom(ctx context.Context, bytes int, make func() (Copy, error)) error {
+// PutWait waits until there is space for a payload of the given size or ctx is done. It then calls
+// make under the lock and queues the result, so copies are created in the order they are sent.
+func (c *Queue) PutWait(ctx context.Context, bytes int, make func() (Copy, error)) error {
 	c.mu.Lock()
-	for c.full(bytes) != NotDropped {
-		room := c.room.Next()
+	for c.checkSpaceLocked(bytes) != NotDropped {
+		space := c.space.Next()
 		c.mu.Unlock()
 		select {
-		case <-room:
+		case <-space:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -89,8 +91,8 @@ func (c *Queue) PutWhenRoom(ctx context.Context, bytes int, make func() (Copy, e
 	return nil
 }
 
-// full says why there is no room for a copy. c.mu is held.
-func (c *Queue) full(bytes int) Cause {
+// checkSpaceLocked returns the limit that a copy of this size would exceed, or NotDropped.
+func (c *Queue) checkSpaceLocked(bytes int) Cause {
 	switch {
 	case bytes > c.maxBytes-c.bytes:
 		return overBytes
@@ -100,26 +102,25 @@ func (c *Queue) full(bytes int) Cause {
 	return NotDropped
 }
 
-// putAndUnlock queues a copy, and has it written if nobody is at it.
+// putAndUnlock queues p, releases c.mu and starts writeLoop if it is not running.
 func (c *Queue) putAndUnlock(p Copy) {
 	c.queue = append(c.queue, p)
 	c.bytes += p.Bytes
-	walk := !c.walking
-	c.walking = true
+	start := !c.writing
+	c.writing = true
 	c.mu.Unlock()
-	if walk && !c.to.Spawn(c.walk) {
-		c.abandon() // the runtime has ended, and the link with it
+	if start && !c.link.Spawn(c.writeLoop) {
+		c.abandon() // the runtime has shut down and closed the link
 	}
 }
 
-// take takes the first copies out of the queue, as many as one transfer may carry, which frees their
-// room.
-func (c *Queue) take(into []Copy, batchBytes int) []Copy {
+// pop removes as many copies as fit on one stream and frees their space.
+func (c *Queue) pop(into []Copy, batchBytes int) []Copy {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.queue) == 0 {
-		c.queue, c.walking = nil, false
-		c.idle.Happened()
+		c.queue, c.popped, c.writing = nil, 0, false
+		c.idle.Broadcast()
 		return nil
 	}
 	n, bytes := 1, c.queue[0].Bytes
@@ -131,22 +132,29 @@ func (c *Queue) take(into []Copy, batchBytes int) []Copy {
 	}
 	into = append(into[:0], c.queue[:n]...)
 	clear(c.queue[:n])
-	c.queue = c.queue[n:]
-	c.free(bytes)
+	c.queue, c.popped = c.queue[n:], n
+	c.freeLocked(bytes)
 	return into
 }
 
-// Waiting returns what is in the queue: whole copies, and bytes, those of streamed copies included.
+// Waiting returns the number of queued copies and bytes. Only bytes includes streamed copies.
 func (c *Queue) Waiting() (copies, bytes int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.queue), c.bytes
 }
 
-// Flushed waits until nothing is queued or being written.
-func (c *Queue) Flushed(ctx context.Context) error {
+// Unsent returns the number of copies that are queued or being written.
+func (c *Queue) Unsent() int {
 	c.mu.Lock()
-	if !c.walking {
+	defer c.mu.Unlock()
+	return len(c.queue) + c.popped
+}
+
+// WaitFlushed waits until nothing is queued or being written.
+func (c *Queue) WaitFlushed(ctx context.Context) error {
+	c.mu.Lock()
+	if !c.writing {
 		c.mu.Unlock()
 		return nil
 	}
@@ -160,18 +168,18 @@ func (c *Queue) Flushed(ctx context.Context) error {
 	}
 }
 
-// free gives room back. c.mu is held.
-func (c *Queue) free(bytes int) {
+// freeLocked releases space and wakes blocked senders.
+func (c *Queue) freeLocked(bytes int) {
 	c.bytes -= bytes
-	c.room.Happened()
+	c.space.Broadcast()
 }
 
-// walk writes what is in the queue until it is empty or the link has ended.
-func (c *Queue) walk() {
-	for copies := c.take(nil, c.to.BatchBytes()); len(copies) > 0; copies = c.take(copies, c.to.BatchBytes()) {
-		if err := c.to.SendWhole(copies); err != nil {
+// writeLoop writes queued copies until the queue is empty or the link closes.
+func (c *Queue) writeLoop() {
+	for copies := c.pop(nil, c.link.BatchBytes()); len(copies) > 0; copies = c.pop(copies, c.link.BatchBytes()) {
+		if err := c.link.SendWhole(copies); err != nil {
 			drop(copies, CauseOf(err))
-			if c.to.Ended() {
+			if c.link.Ended() {
 				c.abandon()
 				return
 			}
@@ -179,9 +187,9 @@ func (c *Queue) walk() {
 	}
 }
 
-// abandon drops what is left.
+// abandon drops all queued copies.
 func (c *Queue) abandon() {
-	for copies := c.take(nil, 0); len(copies) > 0; copies = c.take(copies, 0) {
+	for copies := c.pop(nil, 0); len(copies) > 0; copies = c.pop(copies, 0) {
 		drop(copies, Unsent)
 	}
 }

@@ -2,7 +2,7 @@ package sendqueue
 
 import "testing"
 
-func TestDropsAreKeptForSoManyTopics(t *testing.T) {
+func TestDropTableTopicLimit(t *testing.T) {
 	table := DropTable{Topics: 2}
 	for _, topic := range []string{"a", "b", "c", "a"} {
 		table.Add(topic, overBytes)

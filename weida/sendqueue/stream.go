@@ -1,66 +1,67 @@
 package sendqueue
 
-// Stream is a copy that is streamed, chunk by chunk. What waits counts for the bounds of the
-// queue of its receiver.
+// Stream is a copy that is sent in chunks. Pending chunks count toward the limits of the receiver's
+// Queue.
 type Stream struct {
-	to   *Queue
-	Wake chan struct{} // holds a token when there is something to write
+	queue *Queue
+	Wake  chan struct{} // signaled when there is something to write
 
-	// What follows is guarded by the lock of to.
-	chunks [][]byte
-	whole  bool // no more chunks will come
-	over   bool // nothing is written any more
+	// The remaining fields are guarded by queue.mu.
+	chunks   [][]byte
+	finished bool // no more chunks will be added
+	ended    bool // the writer has stopped
 }
 
-// NewStream begins a streamed copy for the receiver of a queue.
-func NewStream(to *Queue) *Stream {
-	return &Stream{to: to, Wake: make(chan struct{}, 1)}
+// NewStream starts a streamed copy for the receiver of queue.
+func NewStream(queue *Queue) *Stream {
+	return &Stream{queue: queue, Wake: make(chan struct{}, 1)}
 }
 
-// Next takes the next chunk, which frees its room.
-func (c *Stream) Next() (chunk []byte, whole bool) {
-	c.to.mu.Lock()
-	defer c.to.mu.Unlock()
+// Next removes the next chunk and frees its space.
+func (c *Stream) Next() (chunk []byte, finished bool) {
+	c.queue.mu.Lock()
+	defer c.queue.mu.Unlock()
 	if len(c.chunks) == 0 {
-		return nil, c.whole
+		return nil, c.finished
 	}
 	chunk = c.chunks[0]
 	c.chunks = c.chunks[1:]
-	c.to.free(len(chunk))
+	c.queue.freeLocked(len(chunk))
 	return chunk, false
 }
 
-// End frees what was not written.
+// End discards unwritten chunks and refuses further ones.
 func (c *Stream) End() {
-	c.to.mu.Lock()
-	defer c.to.mu.Unlock()
-	c.over = true
+	c.queue.mu.Lock()
+	defer c.queue.mu.Unlock()
+	c.ended = true
 	left := 0
 	for _, chunk := range c.chunks {
 		left += len(chunk)
 	}
 	c.chunks = nil
-	c.to.free(left)
+	c.queue.freeLocked(left)
 }
 
-// Offer queues a chunk. Where there is no room it returns what to wait for.
-func (c *Stream) Offer(chunk []byte) (cause Cause, room <-chan struct{}) {
-	c.to.mu.Lock()
-	defer c.to.mu.Unlock()
+// Offer queues chunk. If it does not fit, Offer returns a channel that is closed when space is
+// freed.
+func (c *Stream) Offer(chunk []byte) (cause Cause, space <-chan struct{}) {
+	c.queue.mu.Lock()
+	defer c.queue.mu.Unlock()
 	switch {
-	case c.over:
+	case c.ended:
 		return Unsent, nil
-	case len(chunk) > c.to.maxBytes-c.to.bytes:
+	case len(chunk) > c.queue.maxBytes-c.queue.bytes:
 		cause = overBytes
-	case len(c.chunks) >= c.to.maxCopies:
+	case len(c.chunks) >= c.queue.maxCopies:
 		cause = overMessages
 	default:
 		c.chunks = append(c.chunks, chunk)
-		c.to.bytes += len(chunk)
+		c.queue.bytes += len(chunk)
 		c.signal()
 		return NotDropped, nil
 	}
-	return cause, c.to.room.Next()
+	return cause, c.queue.space.Next()
 }
 
 func (c *Stream) signal() {
@@ -70,14 +71,14 @@ func (c *Stream) signal() {
 	}
 }
 
-// Finish says that no more chunks will come, and reports whether the copy was still being written.
+// Finish marks the end of the payload and reports whether the copy was still active.
 func (c *Stream) Finish() bool {
-	c.to.mu.Lock()
-	defer c.to.mu.Unlock()
-	if c.over {
+	c.queue.mu.Lock()
+	defer c.queue.mu.Unlock()
+	if c.ended {
 		return false
 	}
-	c.whole = true
+	c.finished = true
 	c.signal()
 	return true
 }

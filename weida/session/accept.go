@@ -2,46 +2,46 @@ package session
 
 import "sync/atomic"
 
-// maxIdle is how many goroutines wait for a link's next stream. Others end with what they have served.
+// maxIdle limits the goroutines waiting for a link's next stream. Extra ones exit when they finish.
 const maxIdle = 4
 
-// server takes the streams of a link one after the other and serves them side by side. The goroutine
-// that has taken one serves it, while another takes the next. So there is no hand-over, and a goroutine
-// whose stack has grown for one stream serves many.
-type server[T any] struct {
+// streamServer accepts a link's streams one at a time and serves them concurrently. The goroutine
+// that accepts a stream also serves it, while another accepts the next. This avoids a handoff and
+// reuses stacks that have already grown.
+type streamServer[T any] struct {
 	accept func() (T, error)
 	serve  func(T)
 	spawn  func(f func())
 
-	taking chan struct{} // holds a token while a goroutine waits for the next stream
-	idle   atomic.Int32
-	ended  chan struct{}
+	accepting chan struct{} // semaphore held by the goroutine calling accept
+	idle      atomic.Int32
+	ended     chan struct{}
 }
 
-// run serves until accept fails. What it has spawned may still be serving then.
-func (s *server[T]) run() {
-	s.taking, s.ended = make(chan struct{}, 1), make(chan struct{})
+// run serves until accept fails. Handlers may still be running when it returns.
+func (s *streamServer[T]) run() {
+	s.accepting, s.ended = make(chan struct{}, 1), make(chan struct{})
 	s.spawn(s.work)
 	<-s.ended
 }
 
-func (s *server[T]) work() {
+func (s *streamServer[T]) work() {
 	for {
 		s.idle.Add(1)
 		select {
-		case s.taking <- struct{}{}:
+		case s.accepting <- struct{}{}:
 		case <-s.ended:
 			return
 		}
 		stream, err := s.accept()
 		if err != nil {
-			close(s.ended) // with the token, so nobody does it twice
+			close(s.ended) // the semaphore stays held, so this runs only once
 			return
 		}
 		if s.idle.Add(-1) == 0 {
 			s.spawn(s.work)
 		}
-		<-s.taking
+		<-s.accepting
 		s.serve(stream)
 		if s.idle.Load() >= maxIdle {
 			return

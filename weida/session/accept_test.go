@@ -6,13 +6,13 @@ import (
 	"testing"
 )
 
-// Streams are served side by side, however long one takes, and nobody is left when the link has ended.
-func TestStreamsAreServedSideBySide(t *testing.T) {
+// Streams are served concurrently, and all goroutines exit when the link closes.
+func TestStreamsAreServedConcurrently(t *testing.T) {
 	const streams = 100
 	var serving, together sync.WaitGroup
 	together.Add(streams)
 	next := 0
-	s := server[int]{
+	s := streamServer[int]{
 		accept: func() (int, error) {
 			if next++; next > streams {
 				return 0, errors.New("the link has ended")

@@ -10,8 +10,8 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// readFrame reads the header that p announces. If that is a batch, it returns what the batch holds, and reads
-// the frame behind it, which is what the stream is about.
+// readFrame reads the header announced by p. For a BATCH frame, it returns the batch contents
+// together with the DATA frame that follows.
 func (c *Conn) readFrame(s io.Reader, p wire.Preamble) (batch, header []byte, next wire.Preamble, err error) {
 	header, err = readHeader(s, p)
 	if err != nil || p.Kind != wire.KindBatch {
@@ -21,40 +21,40 @@ func (c *Conn) readFrame(s io.Reader, p wire.Preamble) (batch, header []byte, ne
 		return nil, nil, p, wire.ErrUnknownKind
 	}
 	batch = header
-	if p, err = c.readPreamble(s, wire.Initiating); err != nil { // a DATA frame
+	if p, err = c.readPreamble(s, wire.Initiating); err != nil { // must be a DATA frame
 		return nil, nil, p, err
 	}
 	header, err = readHeader(s, p)
 	return batch, header, p, err
 }
 
-// arrive sequences a transfer, and before it the messages of its batch.
+// arrive sequences the messages in a's batch, then a itself.
 func (c *Conn) arrive(a order.Arrival) {
 	for batch := a.Batch; len(batch) > 0; {
 		header, payload, rest, err := wire.NextInBatch(batch, c.Host.Options.Limits.MaxHeaderBytes)
 		var d wire.Data
 		if err == nil {
-			d, err = initiating(header)
+			d, err = parseInitiating(header)
 		}
 		if err == nil && d.Endpoint != a.Data.Endpoint {
 			err = errBatchPath
 		}
 		if err != nil {
-			c.settle(err)
+			c.handleError(err)
 			return
 		}
-		c.sequence(order.Arrival{Stream: &batched{rest: payload}, Data: &d})
+		c.sequence(order.Arrival{Stream: &batched{rest: payload}, Data: &d, Batched: true})
 		batch = rest
 	}
 	a.Batch = nil
 	c.sequence(a)
 }
 
-// errBatchPath: the stream behind a batch must wait for the same endpoint as the messages in it, so that the
-// budget of streams bounds what they take.
-var errBatchPath = errors.New("a batch holds a message to another path")
+// errBatchPath rejects a batch with mixed paths. The stream must block on the same endpoint as its
+// batched messages, so that the stream limit bounds their memory.
+var errBatchPath = errors.New("batch contains a message for a different path")
 
-// batched is a message that came in a batch, as the stream that it would have been.
+// batched presents a message from a batch as a receive stream.
 type batched struct {
 	rest    []byte
 	stopped atomic.Bool
@@ -71,5 +71,5 @@ func (b *batched) Read(p []byte) (int, error) {
 	return n, io.EOF
 }
 
-// Stop tells the sender nothing: it has no stream for that.
+// Stop does not notify the sender, because a batched message has no stream of its own.
 func (b *batched) Stop(uint64) { b.stopped.Store(true) }

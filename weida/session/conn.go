@@ -1,7 +1,7 @@
-// Package session is one connection between two peers: the HELLO, the streams that each side opens and the
-// endpoints that take them, transfers, requests and subscriptions (docs/weida-protocol.md). It knows
-// neither how a connection is made nor the patterns. Package weida has what applications need of it
-// under the same names.
+// Package session implements the protocol on one connection: the HELLO exchange, routing streams to
+// endpoints, transfers, requests and subscriptions (docs/weida-protocol.md). Dialling and the
+// messaging patterns live in higher layers. Package weida re-exports the names that applications
+// need.
 package session
 
 import (
@@ -21,60 +21,58 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// Conn is one link with what weida knows of it. Both sides run the same code. Payload never passes
-// through it: transfers read and write their streams themselves.
+// Conn is a link and its protocol state. Both peers run the same code. Payload does not pass
+// through it: transfers read and write their streams directly.
 type Conn struct {
 	Host  *Host
 	Link  transport.Link
 	since time.Time
-	// ns is where streams of the peer find their endpoints.
+	// ns routes streams opened by the peer.
 	ns *Namespace
-	// Parking holds the receipts that nobody waits for, until they are here or a drain asks for
-	// them.
+	// Parking holds discarded receipts until they complete or a drain collects them.
 	Parking *transport.Parking
-	// working is the requests that are not answered and the transfers that were taken and are not
-	// read.
-	working event.Pending
-	// asked is the requests of this side whose replies were not read.
-	asked event.Pending
-	// orders is the reports that this side has ordered, and reports writes those that the peer has.
-	orders  report.Orders
-	reports *report.Link
-	leave   sync.Once
-	Leaving chan struct{} // closed when the peer has said that it is about to stop
-	hello   *time.Timer   // closes the link if the peer's HELLO does not come
+	// inProgress counts unanswered requests and accepted but unread transfers.
+	inProgress event.Pending
+	// pendingReplies counts outgoing requests whose replies have not been read.
+	pendingReplies event.Pending
+	// orders tracks reports requested locally; reports writes those requested by the peer.
+	orders    report.Orders
+	reports   *report.Link
+	leaveOnce sync.Once
+	Leaving   chan struct{} // closed when the peer announces its shutdown
+	hello     *time.Timer   // closes the link if the peer's HELLO times out
 
-	// ready is closed when agreed is set; agreed does not change afterwards.
+	// ready is closed once Agreed is set. Agreed is immutable afterwards.
 	ready  chan struct{}
 	Agreed wire.Agreed
 
 	// handlers are the goroutines that serve one-way streams.
 	handlers sync.WaitGroup
-	// control holds a token while a SUBSCRIBE, UNSUBSCRIBE or CREDIT is served: one after the
-	// other, so that what an acceptor is told is in order.
+	// control is a semaphore that serializes SUBSCRIBE, UNSUBSCRIBE and CREDIT handling, so that
+	// acceptors receive events in order.
 	control chan struct{}
-	// members and filters are what the peer has subscribed to, by path, and with how many filters
-	// in all. The namespace's lock of subscriptions guards them.
+	// members holds the peer's subscriptions by path, and filters is their total filter count. Both
+	// are guarded by ns.subs.mu.
 	members map[string]*Member
 	filters int
-	// Queue brings whole messages to the peer, for endpoints that dial.
+	// Queue sends complete messages on behalf of dialling endpoints.
 	Queue *sendqueue.Queue
-	// arrivals keeps what the peer sends in order.
+	// arrivals keeps incoming transfers in stream order.
 	arrivals order.Arrivals
-	// numbers counts what this side sends; order judges the numbers of what it receives.
+	// numbers assigns outgoing sequence numbers; order checks incoming ones.
 	numbers numbering
-	order   order.Numbers
+	order   order.Sequencer
 
 	mu sync.Mutex
-	// greeted is set by the first HELLO of the peer.
-	greeted bool
-	// fault is why this side closed the link, where it did so for a fault of the peer.
+	// gotHello is set by the peer's first HELLO.
+	gotHello bool
+	// fault is the peer error, if any, that made this side close the link.
 	fault error
 }
 
-// StartConn takes over a link, or closes it if the runtime is closed. It calls owner when the link has
-// ended; owner may be nil.
-func (h *Host) StartConn(link transport.Link, ns *Namespace, owner func()) (*Conn, error) {
+// StartConn takes ownership of link and starts serving it, or closes it if the runtime is closed.
+// If onClose is not nil, it is called when the link closes.
+func (h *Host) StartConn(link transport.Link, ns *Namespace, onClose func()) (*Conn, error) {
 	c := &Conn{
 		Host: h, Link: link, since: time.Now(), ns: ns, ready: make(chan struct{}), control: make(chan struct{},
 			1), Leaving: make(chan struct{}),
@@ -83,22 +81,22 @@ func (h *Host) StartConn(link transport.Link, ns *Namespace, owner func()) (*Con
 	c.Parking = transport.NewParking(max(0, h.Options.Limits.MaxConcurrentUniStreams) +
 		max(0, h.Options.Limits.MaxConcurrentBidiStreams))
 	c.reports = report.NewLink(report.Options{
-		Link: link, Parking: c.Parking, Spawn: h.Spawn, Places: max(1, h.Options.Limits.MaxConcurrentUniStreams),
+		Link: link, Parking: c.Parking, Spawn: h.Spawn, MaxActive: max(1, h.Options.Limits.MaxConcurrentUniStreams),
 		Bytes: uint64(h.Options.ReportBytes), Interval: h.Options.ReportInterval,
 	})
 	if err := h.addConn(c); err != nil {
 		link.Close(transport.CodeShutdown, "shutting down")
 		return nil, err
 	}
-	defer h.Tasks.Done() // of addConn, so that the runtime waits for what begins here
+	defer h.Tasks.Done() // balances addConn, which keeps shutdown waiting until the tasks below start
 	c.hello = time.AfterFunc(h.Options.Limits.HelloTimeout, func() {
-		c.fail(transport.CodeNegotiationFailed, fmt.Errorf("%w: the peer's HELLO did not come in time",
+		c.fail(transport.CodeNegotiationFailed, fmt.Errorf("%w: timed out waiting for the peer's HELLO",
 			message.ErrNegotiation))
 	})
 	if control, ok := link.(transport.Controlled); ok {
 		w, r := control.Control()
 		h.Tasks.Go(func() { c.sendHello(w) })
-		h.Tasks.Go(func() { c.settle(c.readHello(r)) })
+		h.Tasks.Go(func() { c.handleError(c.readHello(r)) })
 	} else {
 		h.Tasks.Go(func() { c.sendHello(nil) })
 	}
@@ -109,8 +107,8 @@ func (h *Host) StartConn(link transport.Link, ns *Namespace, owner func()) (*Con
 		c.log().Info("weida connection ended", "cause", link.Err())
 		c.orders.End()
 		h.removeConn(c)
-		if owner != nil {
-			owner()
+		if onClose != nil {
+			onClose()
 		}
 		c.handlers.Wait()
 		c.unsubscribeAll()
@@ -121,14 +119,14 @@ func (h *Host) StartConn(link transport.Link, ns *Namespace, owner func()) (*Con
 	return c, nil
 }
 
-// fail closes the link for a fault of the peer.
+// fail closes the link because of an error by the peer.
 func (c *Conn) fail(code uint64, err error) {
 	c.mu.Lock()
 	if c.fault == nil {
 		c.fault = err
 	}
 	c.mu.Unlock()
-	c.log().Warn("weida connection closed for a fault of the peer", "error", err)
+	c.log().Warn("weida connection closed because of a peer error", "error", err)
 	c.Link.Close(code, err.Error())
 }
 
@@ -140,7 +138,7 @@ func (c *Conn) violation(err error) error {
 	return err
 }
 
-// Negotiated waits until both HELLOs are here, the link has ended, or ctx has.
+// Negotiated waits until negotiation completes, the link closes or ctx is done.
 func (c *Conn) Negotiated(ctx context.Context) error {
 	select {
 	case <-c.ready:
@@ -157,14 +155,14 @@ func (c *Conn) Negotiated(ctx context.Context) error {
 	return message.Outcome(c.Link.Err())
 }
 
-// overSocket reports whether each stream is a socket of its own.
+// overSocket reports whether the link uses a separate socket for each stream.
 func (c *Conn) overSocket() bool {
 	_, ok := c.Link.(transport.Controlled)
 	return ok
 }
 
-// ourHello is what this side offers on the link. Sockets do not tell in which order transfers were
-// begun, so there they are numbered.
+// ourHello returns the local HELLO. Sockets do not preserve the order in which streams were opened,
+// so on those links it offers sequence numbers.
 func (c *Conn) ourHello() wire.Hello {
 	h := c.Host.Options.hello()
 	if c.overSocket() && !c.Host.Options.Unordered && h.Offered.Ordering == wire.OrderNone {
@@ -173,8 +171,7 @@ func (c *Conn) ourHello() wire.Hello {
 	return h
 }
 
-// sendHello says who this side is, on the stream that the link has for it, or on one of its own
-// where control is nil.
+// sendHello sends the local HELLO on control, or on a new stream if control is nil.
 func (c *Conn) sendHello(control io.WriteCloser) {
 	hello := c.ourHello()
 	frame, err := wire.AppendHello(nil, &hello)
@@ -187,15 +184,14 @@ func (c *Conn) sendHello(control io.WriteCloser) {
 			err = control.Close()
 		}
 	}
-	// A peer that stops the stream has read what it wants. A link on which this side cannot speak is
-	// of no use; if it has ended, this changes nothing.
+	// The peer may stop the stream once it has read the HELLO. Any other error makes the link
+	// unusable. Close is a no-op if the link is already closed.
 	if _, stopped := errors.AsType[*transport.StopError](err); err != nil && !stopped {
 		c.Link.Close(transport.CodeInternal, "cannot send HELLO")
 	}
 }
 
-// readHello takes the peer's HELLO from the stream that the link has for it, on which nothing else
-// may stand.
+// readHello reads the peer's HELLO from the control stream, which may carry no other frame.
 func (c *Conn) readHello(control io.ReadCloser) error {
 	defer control.Close()
 	p, err := c.readPreamble(control, wire.Uni)
@@ -203,16 +199,16 @@ func (c *Conn) readHello(control io.ReadCloser) error {
 		return err
 	}
 	if p.Kind != wire.KindHello {
-		return fmt.Errorf("%v in place of HELLO", p.Kind)
+		return fmt.Errorf("expected HELLO, got %v", p.Kind)
 	}
 	header, err := readHeader(control, p)
 	if err != nil {
 		return err
 	}
-	return c.takeHello(header)
+	return c.handleHello(header)
 }
 
-// sendFrame sends a frame that is all of a one-way stream.
+// sendFrame sends frame on its own one-way stream.
 func (c *Conn) sendFrame(ctx context.Context, frame []byte) error {
 	s, err := c.Link.OpenUni(ctx)
 	if err != nil {
@@ -224,14 +220,15 @@ func (c *Conn) sendFrame(ctx context.Context, frame []byte) error {
 	return s.CloseWrite()
 }
 
-// FrameReceipt tells when the peer has a frame: by the transport's receipt, or within the machine,
-// where that tells nothing, by the end of the stream. The zero value tells nothing.
+// FrameReceipt signals that the peer has received a frame. It uses the transport's receipt or, on
+// local links, where receipts complete immediately, the end of the stream. The zero value is
+// already settled.
 type FrameReceipt struct {
 	receipt *transport.Receipt
 	retired <-chan struct{}
 }
 
-// Wait waits until the peer has the frame, has refused it, or is gone; or for ctx.
+// Wait waits until the peer has received or refused the frame, the link closes or ctx is done.
 func (h FrameReceipt) Wait(ctx context.Context) error {
 	switch {
 	case h.retired != nil:
@@ -248,7 +245,7 @@ func (h FrameReceipt) Wait(ctx context.Context) error {
 	return nil
 }
 
-// Settled reports whether there is nothing to wait for.
+// Settled reports whether Wait would return immediately.
 func (h FrameReceipt) Settled() bool {
 	switch {
 	case h.retired != nil:
@@ -265,8 +262,8 @@ func (h FrameReceipt) Settled() bool {
 	return true
 }
 
-// SendControl sends a frame that is all of a one-way stream, and returns what tells that the peer
-// has it. A peer that stops reading has read what it wants.
+// SendControl sends frame on its own one-way stream and returns its receipt. A stop from the peer
+// is not an error: the peer has read all it needs.
 func (c *Conn) SendControl(ctx context.Context, frame []byte) (FrameReceipt, error) {
 	s, err := c.Link.OpenUni(ctx)
 	if err != nil {
@@ -287,18 +284,18 @@ func (c *Conn) SendControl(ctx context.Context, frame []byte) (FrameReceipt, err
 	return h, err
 }
 
-// takeHello judges the peer's HELLO.
-func (c *Conn) takeHello(header []byte) error {
+// handleHello parses the peer's HELLO and negotiates.
+func (c *Conn) handleHello(header []byte) error {
 	theirs, err := wire.ParseHello(header)
 	if err != nil {
 		return err
 	}
 	c.mu.Lock()
-	again := c.greeted
-	c.greeted = true
+	again := c.gotHello
+	c.gotHello = true
 	c.mu.Unlock()
 	if again {
-		return errors.New("a second HELLO")
+		return errors.New("duplicate HELLO")
 	}
 	ours := c.ourHello()
 	agreed, err := wire.Negotiate(&ours, &theirs)
@@ -306,60 +303,68 @@ func (c *Conn) takeHello(header []byte) error {
 		c.fail(transport.CodeNegotiationFailed, fmt.Errorf("%w: %w", message.ErrNegotiation, err))
 		return nil
 	}
-	// If the timer has fired, the link is closed, and what is ready then serves nobody.
+	// If the timer has already fired, the link is closed and marking it ready is harmless.
 	c.hello.Stop()
 	c.Agreed = agreed
-	c.reports.Ready(agreed.SendMaxHeaderBytes)
+	c.reports.SetMaxHeaderBytes(agreed.SendMaxHeaderBytes)
 	c.beginSequencing()
 	c.log().Info("weida connection up")
 	close(c.ready)
 	return nil
 }
 
-// arrived is a one-way stream with its place in the order.
-type arrived struct {
+// uniStream is a one-way stream and its position in c.arrivals.
+type uniStream struct {
 	stream transport.ReceiveStream
 	at     uint64
 }
 
-// acceptUni takes the peer's one-way streams until the link ends. Each is handled by a goroutine, of
-// which there are at most as many as the peer may have streams, and a few that wait.
+// acceptUni accepts one-way streams until the link closes. It uses one goroutine per stream,
+// bounded by the peer's stream limit, plus a few idle ones.
 func (c *Conn) acceptUni() {
-	s := server[arrived]{
-		accept: func() (arrived, error) {
+	s := streamServer[uniStream]{
+		accept: func() (uniStream, error) {
 			s, err := c.Link.AcceptUni(context.Background())
 			if err != nil {
-				return arrived{}, err
+				return uniStream{}, err
 			}
-			return arrived{s, c.arrivals.Join()}, nil
+			return uniStream{s, c.arrivals.Reserve()}, nil
 		},
-		serve: func(a arrived) {
-			c.settle(c.handleUni(a.stream, a.at))
-			c.settlePlace(a.at, nil)
+		serve: func(a uniStream) {
+			c.handleError(c.handleUni(a.stream, a.at))
+			c.resolveSlot(a.at, nil)
 		},
 		spawn: c.handlers.Go,
 	}
 	s.run()
 }
 
-// exchange is a stream in both directions.
+// exchange is a bidirectional stream.
 type exchange struct {
 	w transport.SendStream
 	r transport.ReceiveStream
+	// at is the position in c.arrivals, if hasSlot is set. Streams on parked sockets get a slot to
+	// keep published messages in order.
+	at      uint64
+	hasSlot bool
 }
 
-// acceptBi takes the peer's exchanges until the link ends.
+// acceptBi accepts exchanges until the link closes.
 func (c *Conn) acceptBi() {
-	s := server[exchange]{
+	s := streamServer[exchange]{
 		accept: func() (exchange, error) {
 			w, r, err := c.Link.AcceptBi(context.Background())
-			return exchange{w, r}, err
+			x := exchange{w: w, r: r}
+			if err == nil && c.overSocket() && c.Link.Info().Dialled && !c.Host.Options.Unordered {
+				x.at, x.hasSlot = c.arrivals.Reserve(), true
+			}
+			return x, err
 		},
 		serve: func(x exchange) {
 			if k, ok := x.w.(transport.Kindless); ok {
-				c.settle(c.handleKindless(k, x.w, x.r))
+				c.handleError(c.handleKindless(k, x))
 			} else {
-				c.settle(c.handleBi(x.w, x.r))
+				c.handleError(c.handleBi(x.w, x.r))
 			}
 		},
 		spawn: c.Host.Tasks.Go,
@@ -367,24 +372,24 @@ func (c *Conn) acceptBi() {
 	s.run()
 }
 
-// settle closes the link for an error that is the peer's fault. A stream that was reset and a link
-// that has ended are none.
-func (c *Conn) settle(err error) {
+// handleError treats a stream handler's error as a protocol violation, unless the stream was reset
+// or abandoned or the link closed.
+func (c *Conn) handleError(err error) {
 	if err == nil {
 		return
 	}
 	r, reset := errors.AsType[*transport.ResetError](err)
 	if reset && r.Code == transport.CodeShutdown {
-		c.peerLeaves()
+		c.handleLeaving()
 	}
 	_, closed := errors.AsType[*transport.CloseError](err)
 	if !reset && !closed && !errors.Is(err, transport.ErrAbandoned) {
-		_ = c.violation(err) // it is of no interest but to the link
+		_ = c.violation(err) // closing the link is all that is needed
 	}
 }
 
-// handleUni serves one one-way stream, until it is queued, refused or read. The error is why its
-// framing was wrong.
+// handleUni serves a one-way stream until it is queued, refused or consumed. It returns framing
+// errors.
 func (c *Conn) handleUni(s transport.ReceiveStream, at uint64) error {
 	p, err := c.readPreamble(s, wire.Uni)
 	if err != nil {
@@ -398,10 +403,10 @@ func (c *Conn) handleUni(s transport.ReceiveStream, at uint64) error {
 		return err
 	}
 	if p.Kind != wire.KindData {
-		c.settlePlace(at, nil)
-		return c.takeUni(s, p, nil, header)
+		c.resolveSlot(at, nil)
+		return c.dispatchUni(s, p, nil, header)
 	}
-	d, err := initiating(header)
+	d, err := parseInitiating(header)
 	if err != nil {
 		return err
 	}
@@ -409,23 +414,23 @@ func (c *Conn) handleUni(s transport.ReceiveStream, at uint64) error {
 	if c.Host.Options.Unordered {
 		c.arrive(a)
 	} else {
-		c.settlePlace(at, &a)
+		c.resolveSlot(at, &a)
 	}
 	return nil
 }
 
-// takeUni serves a one-way stream by its kind.
-func (c *Conn) takeUni(s transport.ReceiveStream, p wire.Preamble, batch, header []byte) (err error) {
+// dispatchUni dispatches a one-way stream by frame kind.
+func (c *Conn) dispatchUni(s transport.ReceiveStream, p wire.Preamble, batch, header []byte) (err error) {
 	switch p.Kind {
 	case wire.KindHello:
-		if err := c.takeHello(header); err != nil {
+		if err := c.handleHello(header); err != nil {
 			return err
 		}
-		if n, _ := s.Read(make([]byte, 1)); n == 0 { // its end, or that of the link
+		if n, _ := s.Read(make([]byte, 1)); n == 0 { // the stream or the link has ended
 			return nil
 		}
 	case wire.KindData:
-		d, err := initiating(header)
+		d, err := parseInitiating(header)
 		if err == nil {
 			c.arrive(order.Arrival{Stream: s, Data: &d, Batch: batch})
 		}
@@ -433,13 +438,13 @@ func (c *Conn) takeUni(s transport.ReceiveStream, p wire.Preamble, batch, header
 	case wire.KindCursor:
 		return c.orders.Read(s, header)
 	case wire.KindSubscribe, wire.KindUnsubscribe, wire.KindCredit:
-		err = c.takeControl(p.Kind, header)
+		err = c.handleControl(p.Kind, header)
 	}
-	s.Stop(transport.CodeNoError) // nothing may follow that anybody wants
+	s.Stop(transport.CodeNoError) // ignore any trailing bytes
 	return err
 }
 
-// deliver brings a one-way transfer to its endpoint.
+// deliver passes a one-way transfer to its endpoint.
 func (c *Conn) deliver(a order.Arrival) {
 	e, verdict := c.route(a.Data, wire.Uni)
 	if verdict.accept && e.Admit != nil && !e.Admit(c) {
@@ -450,12 +455,22 @@ func (c *Conn) deliver(a order.Arrival) {
 		return
 	}
 	in := newIncoming(context.Background(), c, a.Stream, a.Data)
-	in.meta.Gap, in.identity = a.Gap, a.Identity
+	in.meta.Gap, in.dedupKey = a.Gap, a.DedupKey
+	if e.OneWay != nil {
+		e.callOneWay(in)
+		return
+	}
 	e.put(Incoming{Transfer: in}, c.Link.Done())
 }
 
 // handleBi serves one exchange, until it is queued or refused.
-func (c *Conn) handleBi(w transport.SendStream, r transport.ReceiveStream) error {
+func (c *Conn) handleBi(w transport.SendStream, r transport.ReceiveStream) (err error) {
+	defer func() {
+		// The stream counts against the peer's limit until both halves have ended.
+		if _, canceled := errors.AsType[*transport.ResetError](err); canceled {
+			w.Reset(transport.CodeCanceled)
+		}
+	}()
 	p, err := c.readPreamble(r, wire.Initiating)
 	if err != nil {
 		return err
@@ -467,39 +482,49 @@ func (c *Conn) handleBi(w transport.SendStream, r transport.ReceiveStream) error
 	if err != nil {
 		return err
 	}
-	return c.takeExchange(w, r, header)
+	return c.dispatchExchange(w, r, header)
 }
 
-// handleKindless serves a stream of a transport that does not say whether it is one-way or an
-// exchange (docs/weida-protocol.md, "Local connections"). Its frame and the endpoint at its path
-// decide. Where the endpoint takes both, a number tells a one-way transfer. Without numbers it gets
-// an exchange, and the reply to a one-way transfer is discarded.
-func (c *Conn) handleKindless(k transport.Kindless, w transport.SendStream, r transport.ReceiveStream) error {
-	batch, header, p, err := c.readKindless(r)
+// handleKindless serves a stream on a transport that does not distinguish one-way streams from
+// exchanges (docs/weida-protocol.md, "Local connections"). It infers the kind from the frame and
+// the endpoint. If the endpoint accepts both kinds, a sequence number marks a one-way transfer. An
+// unnumbered one-way transfer is treated as an exchange, and its reply is discarded.
+func (c *Conn) handleKindless(k transport.Kindless, x exchange) error {
+	batch, header, p, err := c.readKindless(x.r)
 	oneWay := err != nil || header == nil || p.Kind != wire.KindData
+	var published *order.Arrival
 	if !oneWay {
-		d, derr := initiating(header)
+		d, derr := parseInitiating(header)
 		if err = derr; err == nil {
 			e := c.ns.Find(d.Endpoint.Value)
 			oneWay = len(batch) > 0 || e != nil && (e.Kind == RoutePuller || e.Kind == RouteAcceptor && d.Sequence.Set)
+			if x.hasSlot && c.published(&d) {
+				published = &order.Arrival{Stream: x.r, Data: &d, Batch: batch}
+				k.OneWay()
+			}
 		}
 	}
+	if x.hasSlot {
+		c.resolveSlot(x.at, published)
+	}
 	switch {
+	case published != nil:
+		return nil
 	case err != nil:
 		k.OneWay()
-		r.Stop(transport.CodeCanceled)
+		x.r.Stop(transport.CodeCanceled)
 		return err
 	case header == nil: // the link has ended
 		return nil
 	case oneWay:
 		k.OneWay()
-		return c.takeUni(r, p, batch, header)
+		return c.dispatchUni(x.r, p, batch, header)
 	}
-	return c.takeExchange(w, r, header)
+	return c.dispatchExchange(x.w, x.r, header)
 }
 
-// readKindless reads the preamble and the header of a stream of no kind. Without a header the link
-// has ended.
+// readKindless reads the preamble and header of a kindless stream. A nil header with a nil error
+// means the link has closed.
 func (c *Conn) readKindless(r transport.ReceiveStream) (batch, header []byte, p wire.Preamble, err error) {
 	p, err = c.readPreamble(r, wire.Uni)
 	if err != nil || c.Negotiated(context.Background()) != nil {
@@ -508,9 +533,9 @@ func (c *Conn) readKindless(r transport.ReceiveStream) (batch, header []byte, p 
 	return c.readFrame(r, p)
 }
 
-// takeExchange dispatches an exchange.
-func (c *Conn) takeExchange(w transport.SendStream, r transport.ReceiveStream, header []byte) error {
-	d, err := initiating(header)
+// dispatchExchange queues an exchange at its endpoint or refuses it.
+func (c *Conn) dispatchExchange(w transport.SendStream, r transport.ReceiveStream, header []byte) error {
+	d, err := parseInitiating(header)
 	if err != nil {
 		return err
 	}
@@ -523,14 +548,14 @@ func (c *Conn) takeExchange(w transport.SendStream, r transport.ReceiveStream, h
 	if verdict.answer == 0 {
 		w.Reset(verdict.stop)
 	} else {
-		c.answerError(w, verdict.answer, "")
+		c.sendError(w, verdict.answer, "")
 	}
 	return nil
 }
 
-// answerError puts an ERROR on a reply half and ends it. That the peer has lost interest or the
-// link has ended is nothing that could be told to anybody.
-func (c *Conn) answerError(w transport.SendStream, code wire.ErrorCode, text string) {
+// sendError writes an ERROR frame to a reply stream and closes the stream. Failures are not
+// reported, since the peer has stopped reading or the link is gone.
+func (c *Conn) sendError(w transport.SendStream, code wire.ErrorCode, text string) {
 	e := wire.Error{Code: code, Message: message.NonZero(text)}
 	frame, err := wire.AppendError(nil, e, c.Agreed.SendMaxHeaderBytes)
 	if err == nil {
@@ -543,7 +568,7 @@ func (c *Conn) answerError(w transport.SendStream, code wire.ErrorCode, text str
 	}
 }
 
-// route finds the endpoint of a stream and what is to be done with it.
+// route finds a stream's endpoint and decides whether to accept the stream.
 func (c *Conn) route(d *wire.Data, half wire.Half) (*Endpoint, decision) {
 	e := c.ns.Find(d.Endpoint.Value)
 	kind := routeNone
@@ -553,8 +578,8 @@ func (c *Conn) route(d *wire.Data, half wire.Half) (*Endpoint, decision) {
 	return e, dispatch(kind, half, c.Host.Draining.Load())
 }
 
-// initiating reads the header of a transfer or a request, which must have an endpoint.
-func initiating(header []byte) (wire.Data, error) {
+// parseInitiating parses the header of a transfer or request, which must name an endpoint.
+func parseInitiating(header []byte) (wire.Data, error) {
 	d, err := wire.ParseData(header)
 	if err == nil && !d.Endpoint.Set {
 		err = wire.ErrMissingKey
@@ -562,7 +587,7 @@ func initiating(header []byte) (wire.Data, error) {
 	return d, err
 }
 
-// readPreamble reads the preamble of a half and no byte more.
+// readPreamble reads a preamble without consuming any further bytes.
 func (c *Conn) readPreamble(s io.Reader, half wire.Half) (wire.Preamble, error) {
 	var buf [wire.MaxPreambleBytes]byte
 	n := 0
@@ -570,7 +595,7 @@ func (c *Conn) readPreamble(s io.Reader, half wire.Half) (wire.Preamble, error) 
 		p, _, err := wire.ParsePreamble(buf[:n], c.Host.Options.Limits.MaxHeaderBytes)
 		switch {
 		case err == nil && !p.Kind.Allowed(half):
-			return p, fmt.Errorf("%v may not stand there", p.Kind)
+			return p, fmt.Errorf("unexpected %v frame", p.Kind)
 		case err == nil:
 			return p, nil
 		case !errors.Is(err, wire.ErrIncomplete):
@@ -584,8 +609,8 @@ func (c *Conn) readPreamble(s io.Reader, half wire.Half) (wire.Preamble, error) 
 	}
 }
 
-// readHeader reads the header behind a preamble. The preamble's length was checked against this
-// side's bound.
+// readHeader reads the header that follows p. Its length has already been checked against the local
+// limit.
 func readHeader(s io.Reader, p wire.Preamble) ([]byte, error) {
 	header := make([]byte, p.HeaderBytes)
 	if _, err := io.ReadFull(s, header); err != nil {
@@ -594,7 +619,7 @@ func readHeader(s io.Reader, p wire.Preamble) ([]byte, error) {
 	return header, nil
 }
 
-// endOfFrame names the end of a stream inside a frame for what it is.
+// endOfFrame converts an EOF inside a frame to wire.ErrIncomplete.
 func endOfFrame(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return wire.ErrIncomplete

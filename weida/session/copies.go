@@ -11,24 +11,23 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// parkedPatience is how long a copy waits, in its subscriber's own queue, for a connection that the
-// subscriber is to park where its link needs one. Replacing one that was used takes a fraction of
-// it; without any of it a burst of more copies than connections would lose all the others.
-const parkedPatience = 2 * time.Second
+// parkedTimeout is how long a copy waits in its subscriber's queue for a parked connection.
+// Replacing a used connection takes far less time. Without the wait, a burst would lose every copy
+// beyond the number of parked connections.
+const parkedTimeout = 2 * time.Second
 
 // OpenCopy opens a stream for a copy.
 func (c *Conn) OpenCopy(ctx context.Context) (transport.SendStream, error) {
 	if l, ok := c.Link.(transport.Parked); ok {
-		return l.OpenParked(ctx, parkedPatience)
+		return l.OpenParked(ctx, parkedTimeout)
 	}
 	return c.Link.OpenUni(ctx)
 }
 
-// CheckParked refuses a link over which the other side could send nothing, though that is what it
-// is for.
+// CheckParked returns an error if the peer cannot open streams because parking is disabled.
 func (c *Conn) CheckParked() error {
 	if l, ok := c.Link.(transport.Parked); ok && l.MaxParked() == 0 {
-		return fmt.Errorf("%w: Limits.MaxParkedReverse keeps no connection for what the peer sends",
+		return fmt.Errorf("%w: cannot receive: Limits.MaxParkedReverse disables parked connections",
 			message.ErrUnsupported)
 	}
 	return nil
@@ -43,10 +42,10 @@ func (c *Conn) NewSendQueue() *sendqueue.Queue {
 // Ended reports whether the link has ended.
 func (c *Conn) Ended() bool { return c.Link.Err() != nil }
 
-// Spawn starts a goroutine that the runtime waits for, unless that has ended.
+// Spawn starts a goroutine tracked by the runtime, unless the runtime has shut down.
 func (c *Conn) Spawn(f func()) bool { return c.Host.Spawn(f) }
 
-// BatchBytes is how many bytes of short copies may go before another one.
+// BatchBytes returns the maximum batch size, or 0 if batching was not negotiated.
 func (c *Conn) BatchBytes() int {
 	if !c.Agreed.Batches {
 		return 0
@@ -54,7 +53,7 @@ func (c *Conn) BatchBytes() int {
 	return int(min(c.Agreed.SendMaxHeaderBytes, wire.DefaultMaxHeaderBytes))
 }
 
-// SendWhole sends copies in one transfer, and leaves its receipt to a drain.
+// SendWhole sends copies on one stream and parks the receipt for a later drain.
 func (c *Conn) SendWhole(copies []sendqueue.Copy) error {
 	head, rest := join(copies)
 	s, err := c.OpenCopy(context.Background())
@@ -63,7 +62,7 @@ func (c *Conn) SendWhole(copies []sendqueue.Copy) error {
 	}
 	receipt, err := s.Receipt()
 	if err != nil {
-		receipt = nil // the link keeps none
+		receipt = nil // receipts are disabled
 	}
 	_, err = s.Write(head)
 	if err == nil && len(rest) > 0 {
@@ -86,7 +85,7 @@ func (c *Conn) SendWhole(copies []sendqueue.Copy) error {
 	return nil
 }
 
-// join returns what a stream carries for copies: a batch of all but the last, and the last.
+// join encodes copies for one stream: a batch of all but the last, followed by the last.
 func join(copies []sendqueue.Copy) (head, rest []byte) {
 	last := copies[len(copies)-1]
 	if len(copies) == 1 {

@@ -5,30 +5,30 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// routeKind is what is registered at a path.
+// routeKind is the kind of endpoint registered at a path.
 type routeKind uint8
 
 const (
 	routeNone      routeKind = iota
-	RoutePuller              // takes one-way transfers
-	RouteReplier             // takes exchanges
-	RouteAcceptor            // takes both; a queue is one
-	RoutePublisher           // takes neither
+	RoutePuller              // accepts one-way transfers
+	RouteReplier             // accepts exchanges
+	RouteAcceptor            // accepts both; used by queues
+	RoutePublisher           // accepts neither
 )
 
-// decision is what is to be done with a stream.
+// decision describes whether to accept a stream, or how to refuse it.
 type decision struct {
 	accept bool
-	// stop is the code with which the sending half of the peer is stopped if it is not accepted.
+	// stop is the code used to stop the peer's sending half on refusal.
 	stop uint64
-	// answer is the ERROR on the reply half of an exchange that is not accepted; 0 resets the reply
-	// half with stop.
+	// answer is the ERROR code sent for a refused exchange. If it is 0, the reply half is reset
+	// with stop instead.
 	answer wire.ErrorCode
 }
 
-// dispatch is the table of docs/weida-protocol.md, "Endpoints and refusals": what to do with a
-// stream that the peer opened, by its kind and by what is registered at its path. A refusal never
-// ends the link.
+// dispatch decides how to handle an incoming stream, given its kind and the endpoint at its path.
+// It implements the table in docs/weida-protocol.md, "Endpoints and refusals". A refusal never
+// closes the link.
 func dispatch(kind routeKind, half wire.Half, draining bool) decision {
 	exchange := half == wire.Initiating
 	switch {
@@ -44,7 +44,7 @@ func dispatch(kind routeKind, half wire.Half, draining bool) decision {
 	return refuse(exchange, transport.CodeUnsupported, wire.CodeUnsupported)
 }
 
-// refuse says it with the stop code, and on an exchange with an ERROR, too.
+// refuse returns a refusal with a stop code and, for an exchange, an ERROR code.
 func refuse(exchange bool, stop uint64, answer wire.ErrorCode) decision {
 	if !exchange {
 		return decision{stop: stop}

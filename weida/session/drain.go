@@ -4,20 +4,21 @@ import (
 	"context"
 	"time"
 
+	"github.com/weir-agent/weir/weida/sendqueue"
 	"github.com/weir-agent/weir/weida/transport"
 )
 
-// Drained is what a drain counted, for the links that were live, from their beginning on: nothing
-// about the peers' applications, and no claim that the peers would make.
+// Drained counts transport receipts over the whole lifetime of the links that were live at the
+// drain. It is a local view and does not show what the peers' applications have processed.
 type Drained struct {
-	// Delivered is how many discarded receipts were received.
+	// Delivered is the number of successful receipts that the application did not wait for.
 	Delivered uint64
-	// Outstanding is how many were not: not acknowledged in time, refused, or dropped because there
-	// was no room.
+	// Outstanding is the number that did not: they timed out, were refused, or were evicted for
+	// lack of space. It includes messages that were still queued at the deadline.
 	Outstanding uint64
 }
 
-// whileUp returns a context that ends with the link, too.
+// whileUp returns a child of ctx that is also canceled when the link closes.
 func (c *Conn) whileUp(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
@@ -30,33 +31,49 @@ func (c *Conn) whileUp(ctx context.Context) (context.Context, context.CancelFunc
 	return ctx, cancel
 }
 
-// drain waits for what has begun on a link until it is done, the link has ended, or ctx has.
+// drain waits until the link's in-flight work completes, the link closes or ctx is done.
 func (c *Conn) drain(ctx context.Context) (delivered, outstanding uint64) {
-	working, cancel := c.whileUp(ctx)
+	linkCtx, cancel := c.whileUp(ctx)
 	defer cancel()
-	_ = c.Queue.Flushed(working) // what is left is not delivered
-	c.working.Wait(working)
-	c.reports.Wait(working)
+	unsent := 0
+	for _, q := range c.sendQueues() {
+		if q.WaitFlushed(linkCtx) != nil {
+			unsent += q.Unsent()
+		}
+	}
+	c.inProgress.Wait(linkCtx)
+	c.reports.Wait(linkCtx)
 	delivered, outstanding = c.Parking.Drain(ctx)
 	if l, ok := c.Link.(transport.Lingering); ok {
 		l.Linger(ctx)
 	}
-	return delivered, outstanding
+	return delivered, outstanding + uint64(unsent)
+}
+
+// sendQueues returns the link's own send queue and those of its subscriptions.
+func (c *Conn) sendQueues() []*sendqueue.Queue {
+	c.ns.subs.mu.RLock()
+	defer c.ns.subs.mu.RUnlock()
+	queues := []*sendqueue.Queue{c.Queue}
+	for _, m := range c.members {
+		queues = append(queues, m.Queue)
+	}
+	return queues
 }
 
 const (
-	// leavingGrace is how long a link stays up at least after all work on it is done. What the peer has
-	// sent meanwhile is refused and not lost, and the peer reads what has come last: the end of a link
-	// takes with it what was not read. It is also at least two round trips.
+	// leavingGrace is the minimum time a link stays open after its work completes, extended to two
+	// round trips if that is longer. Streams the peer has just sent are then refused rather than
+	// lost, and the peer can read the last data, which closing the link would discard.
 	leavingGrace = 100 * time.Millisecond
-	// readLimit is how long it then stays up at most until the peer has read the replies.
-	readLimit = time.Second
+	// readTimeout is how much longer the link stays open, at most, for the peer to read replies.
+	readTimeout = time.Second
 )
 
-// sayLeaving opens a one-way stream and resets it with SHUTDOWN before its first byte
-// (docs/weida-protocol.md, "Leaving"). From a listener it says that it is about to stop, and from the
-// dialling side that it has read all replies.
-func (c *Conn) sayLeaving(ctx context.Context) {
+// sendLeaving opens a one-way stream and resets it with SHUTDOWN before the first byte
+// (docs/weida-protocol.md, "Leaving"). A listener sends this to announce its shutdown; the dialling
+// side sends it once it has read all replies.
+func (c *Conn) sendLeaving(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, leavingGrace)
 	defer cancel()
 	if s, err := c.Link.OpenUni(ctx); err == nil {
@@ -64,7 +81,7 @@ func (c *Conn) sayLeaving(ctx context.Context) {
 	}
 }
 
-// linger leaves the dialling side the time to read and to turn to others.
+// linger gives the dialling side time to read replies and fail over.
 func (c *Conn) linger(ctx context.Context) {
 	if c.Link.Info().Dialled {
 		return
@@ -75,12 +92,12 @@ func (c *Conn) linger(ctx context.Context) {
 	}
 	timer := time.NewTimer(grace)
 	defer timer.Stop()
-	var read <-chan struct{} // counts after the grace
+	var read <-chan struct{} // nil until the grace period is over
 	for range 2 {
 		select {
 		case <-timer.C:
 			read = c.Leaving
-			timer.Reset(readLimit)
+			timer.Reset(readTimeout)
 		case <-read:
 			return
 		case <-c.Link.Done():
@@ -91,23 +108,23 @@ func (c *Conn) linger(ctx context.Context) {
 	}
 }
 
-// peerLeaves takes the signal of sayLeaving. A listener that is about to stop gets no new requests. Once
-// the replies to the earlier ones have been read, it gets the signal back.
-func (c *Conn) peerLeaves() {
-	c.leave.Do(func() {
+// handleLeaving handles the peer's sendLeaving. The dialling side stops sending new requests on the
+// link, and echoes the signal once it has read all outstanding replies.
+func (c *Conn) handleLeaving() {
+	c.leaveOnce.Do(func() {
 		close(c.Leaving)
 		if c.Link.Info().Dialled {
 			c.Host.Spawn(func() {
 				ctx, cancel := c.whileUp(context.Background())
 				defer cancel()
-				c.asked.Wait(ctx)
-				c.sayLeaving(ctx)
+				c.pendingReplies.Wait(ctx)
+				c.sendLeaving(ctx)
 			})
 		}
 	})
 }
 
-// IsLeaving reports whether the peer is about to stop.
+// IsLeaving reports whether the peer has announced its shutdown.
 func (c *Conn) IsLeaving() bool {
 	select {
 	case <-c.Leaving:

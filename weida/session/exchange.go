@@ -14,7 +14,7 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// ReplyStream is the requester's receiving half of an exchange. It must be received from or closed.
+// ReplyStream is the requester's receiving half of an exchange. The caller must call Recv or Close.
 type ReplyStream struct {
 	conn    *Conn
 	ctx     context.Context
@@ -24,9 +24,9 @@ type ReplyStream struct {
 	taken   atomic.Bool
 }
 
-// NewReplyStream returns the receiving half of an exchange that was opened. ctx is its life.
+// NewReplyStream wraps the receiving half of a new exchange. Canceling ctx cancels the reply.
 func NewReplyStream(ctx context.Context, c *Conn, s transport.ReceiveStream, path string) *ReplyStream {
-	c.asked.Add(1)
+	c.pendingReplies.Add(1)
 	r := &ReplyStream{conn: c, ctx: ctx, target: path, recv: s, unwatch: noWatch}
 	if ctx.Done() != nil {
 		r.unwatch = context.AfterFunc(ctx, func() { s.Stop(transport.CodeCanceled) })
@@ -34,9 +34,9 @@ func NewReplyStream(ctx context.Context, c *Conn, s transport.ReceiveStream, pat
 	return r
 }
 
-// Recv waits for the reply and returns it once it has begun; the context of the exchange governs
-// its payload, too. It fails with what the replier said in its place, with ErrIndeterminate if the
-// link ended first, or with ErrProtocol.
+// Recv returns the reply as soon as its header arrives. The exchange's context also applies to
+// reading the payload. It fails with a *ReplyError if the replier refuses, with ErrIndeterminate if
+// the link closes first, or with ErrProtocol.
 func (r *ReplyStream) Recv() (*IncomingTransfer, error) {
 	if !r.taken.CompareAndSwap(false, true) {
 		return nil, message.Failed("reply", r.target, message.ErrClosed)
@@ -45,7 +45,7 @@ func (r *ReplyStream) Recv() (*IncomingTransfer, error) {
 	r.unwatch()
 	if err != nil {
 		r.recv.Stop(transport.CodeCanceled)
-		r.conn.asked.Add(-1)
+		r.conn.pendingReplies.Add(-1)
 		return nil, message.Failed("reply", r.target, err)
 	}
 	return t, nil
@@ -71,7 +71,7 @@ func (r *ReplyStream) read() (*IncomingTransfer, error) {
 	if err != nil {
 		return nil, r.failed(err)
 	}
-	d.Endpoint = wire.Opt[string]{} // it means nothing there
+	d.Endpoint = wire.Opt[string]{} // ignored on replies
 	t := newIncoming(r.ctx, r.conn, r.recv, &d)
 	t.reply = true
 	t.watch()
@@ -85,8 +85,8 @@ func (r *ReplyStream) failed(err error) error {
 	switch {
 	case closed:
 		return message.ErrIndeterminate
-	case reset && e.Code == transport.CodeShutdown: // it was refused before anybody saw it
-		r.conn.peerLeaves()
+	case reset && e.Code == transport.CodeShutdown: // refused before the application saw it
+		r.conn.handleLeaving()
 		return fmt.Errorf("%w: %w", message.ErrRejected, e)
 	case reset, errors.Is(err, transport.ErrAbandoned):
 		return message.Answered(message.Ended(r.ctx, err))
@@ -94,28 +94,27 @@ func (r *ReplyStream) failed(err error) error {
 	return r.conn.violation(err)
 }
 
-// Close says that the reply is not wanted any more. After Recv it does nothing. It always returns
-// nil.
+// Close abandons the reply. It has no effect after Recv and always returns nil.
 func (r *ReplyStream) Close() error {
 	if r.taken.CompareAndSwap(false, true) {
 		r.unwatch()
 		r.recv.Stop(transport.CodeCanceled)
-		r.conn.asked.Add(-1)
+		r.conn.pendingReplies.Add(-1)
 	}
 	return nil
 }
 
-// InlineRequest is the longest body that Request sends before it looks for the reply. A longer one
-// might wait for a replier that waits for its reply to be read.
+// InlineRequest is the largest body that Request writes before reading the reply. Larger bodies are
+// written concurrently, to avoid deadlock with a replier that is blocked writing its reply.
 const InlineRequest = 64 << 10
 
-// Request is ask for a requester who may turn to another peer: again reports that this one is about to
-// stop and has refused the request before anybody saw it. What came of it otherwise goes to
+// Request is RoundTrip for a caller that can fail over. retry reports that the peer is shutting
+// down and refused the request before its application saw it. Any other outcome is passed to
 // Options.OnRequest.
-func Request(t *OutgoingTransfer, reply *ReplyStream, body []byte, begun time.Time) (in *IncomingTransfer, again bool,
+func Request(t *OutgoingTransfer, reply *ReplyStream, body []byte, begun time.Time) (in *IncomingTransfer, retry bool,
 	err error,
 ) {
-	in, err = Ask(t, reply, body)
+	in, err = RoundTrip(t, reply, body)
 	if refused, ok := errors.AsType[*transport.ResetError](err); ok && refused.Code == transport.CodeShutdown {
 		return nil, true, err
 	}
@@ -127,12 +126,12 @@ func Request(t *OutgoingTransfer, reply *ReplyStream, body []byte, begun time.Ti
 	return in, false, err
 }
 
-// Ask sends a whole request and waits for the reply. A body of more than inlineRequest bytes may be
-// read until later.
-func Ask(t *OutgoingTransfer, reply *ReplyStream, body []byte) (*IncomingTransfer, error) {
+// RoundTrip sends a complete request and waits for the reply. A body larger than InlineRequest may
+// still be in use when it returns.
+func RoundTrip(t *OutgoingTransfer, reply *ReplyStream, body []byte) (*IncomingTransfer, error) {
 	if len(body) <= InlineRequest {
 		if err := t.sendRequest(body); err != nil {
-			_ = reply.Close() // it always returns nil
+			_ = reply.Close() // always returns nil
 			return nil, err
 		}
 		return reply.Recv()
@@ -148,19 +147,19 @@ func Ask(t *OutgoingTransfer, reply *ReplyStream, body []byte) (*IncomingTransfe
 		return in, nil
 	}
 	if !errors.Is(err, message.ErrIndeterminate) {
-		t.Cancel() // nobody is interested any more
+		t.Cancel() // the rest of the request is not needed
 		return nil, err
 	}
-	// The link has ended, so the write ends, too, and tells whether that was before the request's
-	// end.
+	// The link has closed, so the write will return. Its result shows whether the request was fully
+	// sent.
 	if lost := <-sent; lost != nil {
 		return nil, lost
 	}
 	return nil, err
 }
 
-// sendRequest writes a whole request. A receiver that does not want all of it may answer all the
-// same, so its refusal is no error here.
+// sendRequest writes a complete request. A stop from the receiver is not an error, because the
+// receiver may reply without reading the whole body.
 func (t *OutgoingTransfer) sendRequest(body []byte) error {
 	defer t.Cancel()
 	var err error
@@ -176,45 +175,44 @@ func (t *OutgoingTransfer) sendRequest(body []byte) error {
 	return err
 }
 
-// IncomingRequest is an exchange that was accepted: a body, and the reply that it is owed. It must
-// be answered, by Reply, Respond or Refuse, or closed, which tells the requester that there will be
-// no reply; `defer r.Close()` is always right. A request that is forgotten is closed when the
-// garbage collector finds it.
+// IncomingRequest is an accepted exchange awaiting a reply. The caller must call Reply, Respond,
+// Refuse or Close. Close tells the requester that there will be no reply, and is always safe to
+// defer. A leaked request is closed when it is garbage collected.
 type IncomingRequest struct {
 	body    *IncomingTransfer
 	half    *replyHalf
 	cleanup runtime.Cleanup
 }
 
-// replyHalf is the sending half that a request is owed.
+// replyHalf is the replier's sending half of an exchange.
 type replyHalf struct {
 	conn     *Conn
 	send     transport.SendStream
 	body     transport.ReceiveStream
 	path     string
 	begun    time.Time
-	taken    atomic.Bool // the body lives on without the request
+	taken    atomic.Bool // TakeBody was called, so the body outlives the request
 	answered atomic.Bool
 }
 
 func newRequest(c *Conn, w transport.SendStream, body *IncomingTransfer) *IncomingRequest {
-	c.working.Add(1)
+	c.inProgress.Add(1)
 	r := &IncomingRequest{body: body, half: &replyHalf{
 		conn: c, send: w, body: body.recv, path: body.meta.Endpoint, begun: time.Now(),
 	}}
-	r.cleanup = runtime.AddCleanup(r, func(h *replyHalf) { c.Host.Spawn(h.forgotten) }, r.half)
+	r.cleanup = runtime.AddCleanup(r, func(h *replyHalf) { c.Host.Spawn(h.finalize) }, r.half)
 	return r
 }
 
-// refuse answers with an error, once answered is set.
+// refuse sends an error. The caller has set h.answered.
 func (h *replyHalf) refuse(code message.ErrorCode, text string) {
-	h.conn.answerError(h.send, code, text)
+	h.conn.sendError(h.send, code, text)
 	h.end(&message.ReplyError{Code: code, Message: text})
 }
 
-// end notes that the request is over. err is what was answered in place of a reply.
+// end marks the request as complete. err is the error sent instead of a reply, if any.
 func (h *replyHalf) end(err error) {
-	h.conn.working.Add(-1)
+	h.conn.inProgress.Add(-1)
 	if observe := h.conn.Host.Options.OnRequest; observe != nil {
 		observe(RequestInfo{
 			Served: true, Path: h.path, Peer: h.conn.Link.Info().Peer, Duration: time.Since(h.begun), Err: err,
@@ -222,8 +220,8 @@ func (h *replyHalf) end(err error) {
 	}
 }
 
-// forgotten answers a request that nobody will.
-func (h *replyHalf) forgotten() {
+// finalize sends NO_REPLY for a leaked request.
+func (h *replyHalf) finalize() {
 	if h.answered.CompareAndSwap(false, true) {
 		h.refuse(wire.CodeNoReply, "")
 		if !h.taken.Load() {
@@ -232,30 +230,30 @@ func (h *replyHalf) forgotten() {
 	}
 }
 
-// Meta is what is known of the request.
+// Meta returns the request's metadata.
 func (r *IncomingRequest) Meta() *message.IncomingMeta { return r.body.Meta() }
 
-// Body is the request's payload. An answer refuses what was not read of it, unless TakeBody was
+// Body returns the request's payload. Replying refuses the unread remainder, unless TakeBody was
 // called.
 func (r *IncomingRequest) Body() *IncomingTransfer { return r.body }
 
-// TakeBody returns the body for reading beside and after the answer; the caller then reads it to
-// its end or closes it.
+// TakeBody returns the body and keeps it readable during and after the reply. The caller must read
+// it to EOF or close it.
 func (r *IncomingRequest) TakeBody() *IncomingTransfer {
 	r.half.taken.Store(true)
 	return r.body
 }
 
-// Canceled is closed when the requester does not want the reply any more, when the link has ended,
-// or when the request was answered.
+// Canceled returns a channel that is closed when the requester abandons the reply, the link closes
+// or the request has been answered.
 func (r *IncomingRequest) Canceled() <-chan struct{} { return r.half.send.Done() }
 
-// Context returns a context for the work on the request. It ends when Canceled is closed.
+// Context returns a context that is done when the Canceled channel is closed.
 func (r *IncomingRequest) Context() context.Context {
 	return requestContext{context.Background(), r.half.send.Done()}
 }
 
-// requestContext ends with the reply half of a request.
+// requestContext is a context that is canceled when a request's reply half ends.
 type requestContext struct {
 	context.Context
 	done <-chan struct{}
@@ -272,8 +270,8 @@ func (c requestContext) Err() error {
 	}
 }
 
-// answer claims the one answer.
-func (r *IncomingRequest) answer() error {
+// claimReply marks the request as answered, or returns ErrReplied if it already is.
+func (r *IncomingRequest) claimReply() error {
 	if !r.half.answered.CompareAndSwap(false, true) {
 		return message.Failed("reply", r.Meta().Endpoint, message.ErrReplied)
 	}
@@ -284,14 +282,14 @@ func (r *IncomingRequest) answer() error {
 	return nil
 }
 
-// Reply begins the reply, which may be long before the end of the request. ctx is the life of the
-// reply. The reply has the request's trace unless meta has one.
+// Reply opens the reply, which may start before the request has fully arrived. Canceling ctx
+// cancels the reply. The reply inherits the request's trace unless meta has one.
 func (r *IncomingRequest) Reply(ctx context.Context, meta message.Meta) (*OutgoingTransfer, error) {
 	return r.reply(ctx, message.Outgoing{Meta: meta})
 }
 
 func (r *IncomingRequest) reply(ctx context.Context, meta message.Outgoing) (*OutgoingTransfer, error) {
-	if err := r.answer(); err != nil {
+	if err := r.claimReply(); err != nil {
 		return nil, err
 	}
 	if meta.Trace.IsZero() {
@@ -306,8 +304,7 @@ func (r *IncomingRequest) reply(ctx context.Context, meta message.Outgoing) (*Ou
 	return t, nil
 }
 
-// Respond sends a whole reply. That it returns nil says that the reply is on its way, not that it
-// arrived.
+// Respond sends a complete reply. A nil error means the reply was written, not that it arrived.
 func (r *IncomingRequest) Respond(ctx context.Context, meta message.Meta, body []byte) error {
 	out, rest := message.WithBody(meta, body)
 	t, err := r.reply(ctx, out)
@@ -317,7 +314,7 @@ func (r *IncomingRequest) Respond(ctx context.Context, meta message.Meta, body [
 	return t.SendAll(rest)
 }
 
-// SendAll writes a payload, finishes the transfer and leaves its receipt to a drain.
+// SendAll writes body, finishes the transfer and discards the receipt.
 func (t *OutgoingTransfer) SendAll(body []byte) error {
 	defer t.Cancel()
 	if len(body) > 0 {
@@ -333,9 +330,9 @@ func (t *OutgoingTransfer) SendAll(body []byte) error {
 	return nil
 }
 
-// Refuse answers with an error in place of a reply, which the requester finds as a *ReplyError. code
-// is one of the codes of this package, or the application's own from FirstApplicationCode on.
-// text is for people and may be empty; what is longer than 1024 bytes is cut.
+// Refuse sends an error instead of a reply; the requester receives it as a *ReplyError. code is a
+// predefined code, or an application-defined one from FirstApplicationCode up. text is an optional
+// human-readable message, truncated to 1024 bytes.
 func (r *IncomingRequest) Refuse(code message.ErrorCode, text string) error {
 	if reserved(code) {
 		return message.Failed("refuse", r.Meta().Endpoint, fmt.Errorf("%w: %v is reserved", message.ErrUnsupported,
@@ -344,19 +341,19 @@ func (r *IncomingRequest) Refuse(code message.ErrorCode, text string) error {
 	if len(text) > wire.MaxMessageBytes {
 		text = strings.ToValidUTF8(text[:wire.MaxMessageBytes], "")
 	}
-	if err := r.answer(); err != nil {
+	if err := r.claimReply(); err != nil {
 		return err
 	}
 	r.half.refuse(code, text)
 	return nil
 }
 
-// reserved reports whether nobody may answer with a code.
+// reserved reports whether code is reserved and must not be sent.
 func reserved(code message.ErrorCode) bool {
 	return code == 0 || code > message.CodeNoReply && code < message.FirstApplicationCode
 }
 
-// refuse is Refuse for a request that nobody has taken.
+// refuse is Refuse for a request that the application never accepted.
 func (r *IncomingRequest) refuse(code wire.ErrorCode, text string) {
 	if r.half.answered.CompareAndSwap(false, true) {
 		r.cleanup.Stop()
@@ -377,18 +374,18 @@ func (r *IncomingRequest) Close() error {
 	return nil
 }
 
-// Fail answers with an error, unless the request was answered.
+// Fail refuses the request with err, unless it has been answered or canceled.
 func (r *IncomingRequest) Fail(err error) {
 	if r.half.answered.Load() || r.Context().Err() != nil {
 		return
 	}
 	e, own := errors.AsType[*message.ReplyError](err)
-	if _, passed := errors.AsType[*message.OpError](err); passed { // it is what another peer has answered
+	if _, passed := errors.AsType[*message.OpError](err); passed { // do not forward another peer's error
 		own = false
 	}
 	if !own || reserved(e.Code) {
 		e = &message.ReplyError{Code: message.CodeInternal}
 		r.half.conn.log().Error("weida handler failed", "path", r.half.path, "error", err)
 	}
-	_ = r.Refuse(e.Code, e.Message) // it fails if there was an answer
+	_ = r.Refuse(e.Code, e.Message) // fails only if already answered
 }

@@ -10,25 +10,25 @@ import (
 	"github.com/weir-agent/weir/weida/message"
 )
 
-// Host is what the links of a runtime share: options, and goroutines that are waited for.
+// Host holds the state shared by a runtime's links: options and tracked goroutines.
 type Host struct {
-	Options  Options
-	Draining atomic.Bool
-	Tasks    sync.WaitGroup
-	Repeats  atomic.Uint64 // transfers that were dropped because they had come before
+	Options    Options
+	Draining   atomic.Bool
+	Tasks      sync.WaitGroup
+	Duplicates atomic.Uint64 // transfers discarded as duplicates
 
 	mu     sync.Mutex
 	closed bool
 	conns  map[*Conn]struct{}
 }
 
-// NewHost returns a host, or says what is wrong with the options.
+// NewHost returns a host, or an error if opts is invalid.
 func NewHost(opts Options) (*Host, error) {
-	filled, err := opts.filled()
+	filled, err := opts.withDefaults()
 	return &Host{Options: filled, conns: make(map[*Conn]struct{})}, err
 }
 
-// addConn registers a link and holds the tasks open for the caller.
+// addConn registers a link. On success, the caller must call h.Tasks.Done.
 func (h *Host) addConn(c *Conn) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -46,7 +46,7 @@ func (h *Host) removeConn(c *Conn) {
 	delete(h.conns, c)
 }
 
-// Spawn starts a goroutine that is waited for, unless the host is closed.
+// Spawn starts a goroutine tracked by h.Tasks, unless the host is closed.
 func (h *Host) Spawn(f func()) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -57,14 +57,14 @@ func (h *Host) Spawn(f func()) bool {
 	return true
 }
 
-// Snapshot returns the links there are.
+// Snapshot returns the current links.
 func (h *Host) Snapshot() []*Conn {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return slices.Collect(maps.Keys(h.conns))
 }
 
-// Close lets no new link and no new task begin.
+// Close prevents new links and tasks.
 func (h *Host) Close() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -72,9 +72,9 @@ func (h *Host) Close() {
 	h.Draining.Store(true)
 }
 
-// Drain has the peers leave, and waits for what has begun until ctx ends.
+// Drain announces the shutdown to peers and waits for in-flight work until ctx is done.
 func (h *Host) Drain(ctx context.Context) Drained {
-	h.mu.Lock() // no link slips in behind this
+	h.mu.Lock() // excludes addConn, so the snapshot below is complete
 	h.Draining.Store(true)
 	h.mu.Unlock()
 	var mu sync.Mutex
@@ -83,7 +83,7 @@ func (h *Host) Drain(ctx context.Context) Drained {
 	for _, c := range h.Snapshot() {
 		wg.Go(func() {
 			if !c.Link.Info().Dialled {
-				c.sayLeaving(ctx)
+				c.sendLeaving(ctx)
 			}
 			delivered, outstanding := c.drain(ctx)
 			c.linger(ctx)

@@ -12,12 +12,12 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// Namespace is which endpoints there are, by path. All bindings of a listener share one.
+// Namespace maps paths to endpoints. All bindings of a listener share one.
 type Namespace struct {
 	mu     sync.RWMutex
 	byPath map[string]*Endpoint
 	closed bool
-	Done   chan struct{} // closed with the namespace
+	Done   chan struct{} // closed by Close
 
 	subs subscriptions
 }
@@ -37,12 +37,12 @@ func (n *Namespace) Find(path string) *Endpoint {
 	return n.byPath[path]
 }
 
-// Register claims a path for an endpoint with a queue of the depth given.
+// Register creates an endpoint at path with the given queue depth.
 func (n *Namespace) Register(path string, kind routeKind, depth int) (*Endpoint, error) {
 	return n.Claim(&Endpoint{Path: path, Kind: kind, Queue: make(chan Incoming, depth)})
 }
 
-// Claim claims the path of an endpoint for it.
+// Claim registers e at e.Path.
 func (n *Namespace) Claim(e *Endpoint) (*Endpoint, error) {
 	path := e.Path
 	if err := identity.CheckPath(path); err != nil {
@@ -61,7 +61,7 @@ func (n *Namespace) Claim(e *Endpoint) (*Endpoint, error) {
 	return e, nil
 }
 
-// Close closes every endpoint and registers no more.
+// Close closes every endpoint and rejects further registrations.
 func (n *Namespace) Close() {
 	n.mu.Lock()
 	if !n.closed {
@@ -75,7 +75,7 @@ func (n *Namespace) Close() {
 	}
 }
 
-// Endpoint is a path with the queue of what has arrived there and was not yet taken.
+// Endpoint is a registered path and its accept queue.
 type Endpoint struct {
 	ns     *Namespace
 	Path   string
@@ -84,21 +84,25 @@ type Endpoint struct {
 	Closed chan struct{}
 	once   sync.Once
 
-	Topics bool               // what arrives is numbered by topic, as a publisher does
-	Told   bool               // subscriptions at the path are told as Incoming
-	Joined func(c *Conn)      // is called when somebody has subscribed; may be nil
-	Admit  func(c *Conn) bool // says whether a link may send here; nil admits all
+	Topics      bool               // incoming transfers are numbered per topic, as by a publisher
+	WantsEvents bool               // subscription events are delivered to Queue
+	Joined      func(c *Conn)      // called on each new subscription; may be nil
+	Admit       func(c *Conn) bool // reports whether a link may send here; nil admits all
+	// OneWay, if not nil, receives one-way transfers instead of Queue. Calls for the same link are
+	// sequential and in order, so each blocks the transfers behind it.
+	OneWay   func(t *IncomingTransfer)
+	oneWayMu sync.RWMutex // read-locked during each call of OneWay
 }
 
-// put queues what has arrived, waiting while the queue is full. This is where back-pressure arises:
-// nobody reads the stream meanwhile. What comes to a closed endpoint is refused. It reports whether
-// it was queued, which it is not when gone is closed first.
+// put queues in and reports whether it did. It blocks while the queue is full, which leaves the
+// stream unread and creates backpressure. It refuses in if the endpoint is closed, and gives up if
+// gone is closed first.
 func (e *Endpoint) put(in Incoming, gone <-chan struct{}) bool {
 	select {
 	case e.Queue <- in:
 		select {
 		case <-e.Closed:
-			e.refuseQueued() // it may have come behind close's own
+			e.refuseQueued() // Close may have emptied the queue before the send
 		default:
 		}
 		return true
@@ -109,22 +113,42 @@ func (e *Endpoint) put(in Incoming, gone <-chan struct{}) bool {
 	return false
 }
 
-// Take returns what has arrived first.
+// callOneWay calls OneWay, or refuses t if the endpoint is closed.
+func (e *Endpoint) callOneWay(t *IncomingTransfer) {
+	e.oneWayMu.RLock()
+	defer e.oneWayMu.RUnlock()
+	select {
+	case <-e.Closed:
+		Incoming{Transfer: t}.refuse(transport.CodeUnknownEndpoint, wire.CodeUnknownEndpoint)
+	default:
+		Incoming{Transfer: t}.markAccepted()
+		e.OneWay(t)
+	}
+}
+
+// Wait waits for running calls of OneWay. Call it after Close.
+func (e *Endpoint) Wait() {
+	e.oneWayMu.Lock()
+	defer e.oneWayMu.Unlock()
+}
+
+// Take removes and returns the oldest queued item, waiting if there is none.
 func (e *Endpoint) Take(ctx context.Context) (Incoming, error) {
 	return TakeFrom(ctx, e.Queue, e.Closed, e.Path)
 }
 
-// TakeFrom takes from the queue of one endpoint or several until closed is closed or ctx ends.
+// TakeFrom receives from queue, which several endpoints may share. It fails if closed is closed or
+// ctx is done first.
 func TakeFrom(ctx context.Context, queue <-chan Incoming, closed <-chan struct{}, name string) (Incoming, error) {
 	select {
 	case in := <-queue:
-		in.taken()
+		in.markAccepted()
 		return in, nil
 	default:
 	}
 	select {
 	case in := <-queue:
-		in.taken()
+		in.markAccepted()
 		return in, nil
 	case <-closed:
 		return Incoming{}, message.Failed("accept", name, message.ErrClosed)
@@ -133,7 +157,7 @@ func TakeFrom(ctx context.Context, queue <-chan Incoming, closed <-chan struct{}
 	}
 }
 
-// Close gives the path back and refuses what waits.
+// Close unregisters the path and refuses all queued items.
 func (e *Endpoint) Close() {
 	e.once.Do(func() {
 		e.ns.mu.Lock()
@@ -155,17 +179,17 @@ func (e *Endpoint) refuseQueued() {
 	}
 }
 
-// Incoming is what an Acceptor yields: one of its fields is set, and the others are nil.
+// Incoming is an item returned by an Acceptor. Exactly one field is set.
 type Incoming struct {
 	// Transfer is a one-way transfer.
 	Transfer *IncomingTransfer
 	// Request is an exchange.
 	Request *IncomingRequest
-	// Subscription is news of a subscription, which comes to a QueueAcceptor alone.
+	// Subscription is a subscription event. Only a QueueAcceptor receives these.
 	Subscription *SubscriptionEvent
 }
 
-// Peer is who sent it.
+// Peer returns the sender's identity.
 func (in Incoming) Peer() message.PeerIdentity {
 	switch {
 	case in.Transfer != nil:
@@ -176,11 +200,12 @@ func (in Incoming) Peer() message.PeerIdentity {
 	return in.Subscription.Consumer.Peer()
 }
 
-// taken makes a drain wait until a transfer is read. For a request it waits from the beginning.
-func (in Incoming) taken() {
+// markAccepted makes a drain wait until the transfer has been read. Requests are already tracked
+// from their arrival.
+func (in Incoming) markAccepted() {
 	if in.Transfer != nil {
-		in.Transfer.work = true
-		in.Transfer.conn.working.Add(1)
+		in.Transfer.tracked = true
+		in.Transfer.conn.inProgress.Add(1)
 	}
 }
 

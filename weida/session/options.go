@@ -14,63 +14,66 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// Limits bounds what one link may make this side hold. Zero fields mean the defaults.
+// Limits bounds the resources one link can use. Zero fields select the defaults.
 type Limits struct {
-	// MaxHeaderBytes is the longest header that is read, 16384 by default. It is told to the peer.
+	// MaxHeaderBytes is the largest accepted header, 16384 by default. It is advertised to the
+	// peer.
 	MaxHeaderBytes int
-	// MaxConcurrentUniStreams and MaxConcurrentBidiStreams are how many streams of each kind the
-	// peer may have open, 2048 and 1024 by default.
+	// MaxConcurrentUniStreams and MaxConcurrentBidiStreams limit the streams the peer may have
+	// open. The defaults are 2048 and 1024.
 	MaxConcurrentUniStreams, MaxConcurrentBidiStreams int
-	// StreamReceiveWindow and ConnectionReceiveWindow are how many unread bytes are held, for a
-	// stream and for all of a link, 1 MiB and 16 MiB by default.
+	// StreamReceiveWindow and ConnectionReceiveWindow limit the unread bytes buffered per stream
+	// and per link. The defaults are 1 MiB and 16 MiB.
 	StreamReceiveWindow, ConnectionReceiveWindow int
-	// KeepAlive is how often a dialling side speaks on an idle link, 300 ms by default; less than 0
-	// is never.
+	// KeepAlive is the interval at which the dialling side pings an idle link, 300 ms by default. A
+	// negative value disables keep-alives.
 	KeepAlive time.Duration
-	// SilenceTimeout ends a link when the peer has answered nothing for this long, 1.25 s by default,
-	// and for at least six round trips. Less than 0 leaves it to IdleTimeout.
+	// SilenceTimeout closes a link whose peer has been unresponsive for this long and for at least
+	// six round trips. The default is 1.25 s. If negative, only IdleTimeout applies.
 	SilenceTimeout time.Duration
-	// IdleTimeout ends a link on which nothing was heard, 5 s by default at a dialling side and 30 s at
-	// the other; the shorter counts.
+	// IdleTimeout closes a link that has received nothing for this long. The default is 5 s when
+	// dialling and 30 s when listening; the shorter of the two peers' values applies.
 	IdleTimeout time.Duration
-	// HelloTimeout ends a link on which the peer's HELLO does not come, 10 s by default.
+	// HelloTimeout is how long to wait for the peer's HELLO before closing, 10 s by default.
 	HelloTimeout time.Duration
-	// MaxSubscriptions is how many filters a peer may hold on a link, over all paths, 256 by
-	// default. One more ends the link with LIMIT_EXCEEDED.
+	// MaxSubscriptions limits a peer's filters on a link across all paths, 256 by default.
+	// Exceeding it closes the link with LIMIT_EXCEEDED.
 	MaxSubscriptions int
-	// SubscriberBufferBytes is how many bytes of payload wait for one subscriber or member of a
-	// bus, 8 MiB by default. What does not fit is dropped for that one alone.
+	// SubscriberBufferBytes limits the payload queued for each subscriber or bus member, 8 MiB by
+	// default. A message that does not fit is dropped for that receiver only.
 	SubscriberBufferBytes int
-	// MaxSequenceScopes is for how many paths and topics numbers are kept on a link, and how many
-	// topics a publisher numbers and counts drops of, 1024 by default. Beyond it nothing is
-	// tracked.
+	// MaxSequenceScopes limits the paths and topics whose sequence numbers a link tracks, and the
+	// topics for which a publisher assigns numbers and counts drops. The default is 1024. Further
+	// ones are not tracked.
 	MaxSequenceScopes int
-	// MaxReorderHold is how many transfers a link holds back to put them in order, 256 by default
-	// and at most half of MaxConcurrentUniStreams.
+	// MaxReorderHold limits the transfers a link holds back for reordering. The default is 256, and
+	// it is capped at half of MaxConcurrentUniStreams. The limit for short, batched messages is 16
+	// times as high.
 	MaxReorderHold int
-	// MaxDedupEntries is how many transfers a link remembers to know repeats, 4096 by default.
+	// MaxDedupEntries limits the transfers a link remembers for deduplication, 4096 by default.
 	MaxDedupEntries int
-	// MaxLocalStreams is how many live streams each side of a link within the machine may have
-	// opened, 255 by default. An open at the bound waits.
+	// MaxLocalStreams limits the streams each side of a local link may have open, 255 by default.
+	// Opening another one blocks.
 	MaxLocalStreams int
-	// MaxParkedReverse is how many connections a dialling side keeps ready for streams of the other
-	// side of a Unix socket, and how many that takes, 8 by default; less than 0 is none.
+	// MaxParkedReverse is the number of idle connections that the dialling side of a Unix socket
+	// parks for streams opened by the listener, and the number a listener accepts. The default is
+	// 8. A negative value disables parking.
 	MaxParkedReverse int
-	// NoReceipts makes links that keep no receipts and pay nothing for them: Receipt.Wait then
-	// fails, and a drain waits for nothing.
+	// NoReceipts disables receipts and their overhead. Receipt.Wait then fails, and a drain cannot
+	// tell which transfers arrived.
 	NoReceipts bool
 }
 
-// Buses are the in-process addresses of the runtimes that share it. The zero value has none and is
-// ready for use.
+// Buses is a registry of in-process addresses that runtimes can share. The zero value is empty and
+// ready to use.
 type Buses = localtransport.Buses
 
-// OutboxFull is what Pusher.Send does when the outbox is full.
+// OutboxFull selects the behaviour of Pusher.Send when the outbox is full.
 type OutboxFull uint8
 
-// The ways of a full outbox.
+// Values of OutboxFull.
 const (
-	// OutboxBlock waits for room until the context of Send ends. It is the default.
+	// OutboxBlock waits for space until Send's context is done. It is the default.
 	OutboxBlock OutboxFull = iota
 	// OutboxDrop discards the message and counts it.
 	OutboxDrop
@@ -78,78 +81,77 @@ const (
 	OutboxReject
 )
 
-// ReconnectPolicy is how a lost link is dialled again. The zero value gives the defaults.
+// ReconnectPolicy controls how a lost link is redialled. Zero fields select the defaults.
 type ReconnectPolicy struct {
 	// Initial is the delay before the first attempt, 100 ms by default. It doubles with each
 	// attempt.
 	Initial time.Duration
 	// Max bounds the delay, 1 s by default.
 	Max time.Duration
-	// NoJitter uses each delay as it is, and not a random part of its upper half.
+	// NoJitter disables jitter. By default each delay is randomized to 50-100% of its value.
 	NoJitter bool
-	// MaxAttempts is how often it is tried before the peer is given up; 0 is for ever.
+	// MaxAttempts is the number of attempts before giving up; 0 means no limit.
 	MaxAttempts int
-	// StopOnPeerClosed gives up a peer that closed the link itself.
+	// StopOnPeerClosed disables redialling if the peer closed the link.
 	StopOnPeerClosed bool
-	// Never gives up at once.
+	// Never disables redialling.
 	Never bool
 }
 
 // Resolver returns the addresses of a host, in the order in which they are tried.
 type Resolver func(ctx context.Context, host string) ([]netip.Addr, error)
 
-// Options is what a Runtime is made with. The zero value gives the defaults.
+// Options configures a Runtime. Zero fields select the defaults.
 type Options struct {
-	// Limits holds for each link.
+	// Limits applies to each link.
 	Limits Limits
-	// MaxConnections is how many links a binding may have, 1024 by default, and
-	// MaxConnectionsPerPeer how many of them one proved key or, over a Unix socket, one process as
-	// the kernel tells, 64 by default. One more is closed with LIMIT_EXCEEDED after its handshake.
+	// MaxConnections limits the links per binding, 1024 by default. MaxConnectionsPerPeer limits
+	// those from one authenticated key or, over a Unix socket, one process, 64 by default. Excess
+	// links are closed with LIMIT_EXCEEDED after the handshake.
 	MaxConnections, MaxConnectionsPerPeer int
-	// EndpointQueue, 256 by default, is a bound on each of three things: transfers that wait at an
-	// endpoint to be taken (further ones are not read, so their senders wait), copies that wait for
-	// one subscriber or member of a bus (further ones are dropped), and handlers that Replier.Serve
-	// runs at a time.
+	// EndpointQueue, 256 by default, limits each of the following:
+	//   - transfers waiting to be accepted at an endpoint (further senders block);
+	//   - copies queued for one subscriber or bus member (further copies are dropped);
+	//   - concurrent handlers in Replier.Serve.
 	EndpointQueue int
-	// MaxResolvedAddresses is how many addresses of a host are tried, 8 by default, and
-	// ConnectAttemptTimeout how long each but the last, 250 ms by default.
+	// MaxResolvedAddresses limits the addresses tried per host, 8 by default. ConnectAttemptTimeout
+	// is the timeout for each address but the last, 250 ms by default.
 	MaxResolvedAddresses  int
 	ConnectAttemptTimeout time.Duration
 	// ShutdownTimeout bounds how long Shutdown waits for sockets to become idle, 1 s by default.
 	ShutdownTimeout time.Duration
-	// Unordered lets the transfers of a peer overtake each other, so that none waits for another that
-	// was lost on its way. By default those to a path come in the order in which the peer has begun
+	// Unordered lets a peer's transfers overtake each other, which avoids head-of-line blocking
+	// after packet loss. By default, transfers to a path are delivered in the order the peer opened
 	// them.
 	Unordered bool
-	// Offered is what links may be asked to honour, and Required, which must be within it, what
-	// each link must honour. Both are core by default. What this version of the library cannot
-	// honour is refused.
+	// Offered holds the guarantees offered to peers. Required holds those that every link must
+	// provide, and must not exceed Offered. Both default to core. NewRuntime rejects guarantees
+	// that the library does not implement.
 	Offered, Required message.Guarantees
-	// Reconnect is how lost links are dialled again.
+	// Reconnect controls how lost links are redialled.
 	Reconnect ReconnectPolicy
-	// SendTimeout is how long an open waits for a live peer; 0 is until its context ends.
+	// SendTimeout limits how long Open waits for a live peer. If 0, only the context limits it.
 	SendTimeout time.Duration
-	// OutboxMessages and OutboxBytes bound what a Pusher holds while no peer is live, 1000 and 8
-	// MiB by default; OutboxFull is what happens at the bound.
+	// OutboxMessages and OutboxBytes limit a Pusher's buffer while all peers are down. The defaults
+	// are 1000 and 8 MiB. OutboxFull selects the behaviour at the limit.
 	OutboxMessages, OutboxBytes int
 	OutboxFull                  OutboxFull
-	// ReportBytes and ReportInterval are how far a level moves, or how long it takes, before the
-	// next record of a report is sent, 1 MiB and 100 ms by default, whichever comes first.
+	// A report's next record is sent once a level has advanced by ReportBytes or ReportInterval has
+	// elapsed, whichever comes first. The defaults are 1 MiB and 100 ms.
 	ReportBytes    int
 	ReportInterval time.Duration
-	// Resolver replaces the system's look-up of addresses.
+	// Resolver overrides the system resolver.
 	Resolver Resolver
-	// Buses are the in-process addresses. Runtimes reach each other through BindInproc if they were
-	// given the same; nil is a set of the runtime's own.
+	// Buses is the registry for BindInproc. Runtimes must share one to reach each other in-process.
+	// If nil, the runtime uses a private registry.
 	Buses *Buses
-	// Log gets the beginning and the end of each link, and the faults of peers; nil discards them.
+	// Log receives connects, disconnects and peer errors. If nil, nothing is logged.
 	Log *slog.Logger
-	// OnRequest is called for each request that was asked with Requester.Request or that came in, when
-	// it is over. It is for metrics: it must be quick, and may be called by several goroutines at
-	// once.
+	// OnRequest is called when an incoming request or a call of Requester.Request completes. It is
+	// meant for metrics, and must be fast and safe for concurrent use.
 	OnRequest func(RequestInfo)
-	// DialFrom is the socket from which links are dialled, and the runtime's from then on; nil
-	// opens one when it is first needed.
+	// DialFrom is the socket for outgoing links. The runtime takes ownership of it. If nil, a
+	// socket is opened on first use.
 	DialFrom net.PacketConn
 }
 
@@ -182,8 +184,8 @@ func orDefault[T comparable](v *T, def T) {
 	}
 }
 
-// filled returns o with every zero replaced, or why it cannot be.
-func (o Options) filled() (Options, error) {
+// withDefaults fills in the defaults and validates the result.
+func (o Options) withDefaults() (Options, error) {
 	orDefault(&o.Limits.MaxHeaderBytes, wire.DefaultMaxHeaderBytes)
 	orDefault(&o.Limits.MaxConcurrentUniStreams, quictransport.DefaultMaxUniStreams)
 	orDefault(&o.Limits.MaxConcurrentBidiStreams, quictransport.DefaultMaxBidiStreams)
@@ -244,8 +246,8 @@ func (o Options) filled() (Options, error) {
 	return o, o.checkGuarantees()
 }
 
-// checkGuarantees refuses what cannot be honoured. An acknowledgement above the transport's is a
-// broker's to honour, and so are its axes.
+// checkGuarantees rejects guarantees that the library does not implement. It allows any
+// acknowledgement, durability and replica settings, because a broker implements those.
 func (o Options) checkGuarantees() error {
 	hello := wire.Hello{Offered: o.Offered, Required: o.Required}
 	if _, err := wire.AppendHello(nil, &hello); err != nil {
@@ -269,7 +271,7 @@ func (o *Options) hello() wire.Hello {
 	}
 }
 
-// QUIC is what of the options belongs to links over QUIC.
+// QUIC returns the configuration for QUIC links.
 func (o *Options) QUIC() quictransport.Config {
 	l := &o.Limits
 	return quictransport.Config{
@@ -279,7 +281,7 @@ func (o *Options) QUIC() quictransport.Config {
 	}
 }
 
-// Local is what of the options belongs to links within the machine.
+// Local returns the configuration for local links.
 func (o *Options) Local() localtransport.Config {
 	return localtransport.Config{
 		Window: o.Limits.StreamReceiveWindow, MaxStreams: o.Limits.MaxLocalStreams,

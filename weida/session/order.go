@@ -12,16 +12,16 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// numbering counts the one-way transfers that this side sends on a link, by path
-// (docs/weida-protocol.md, "Order and repeats"). A link has few paths: those that this side
-// dialled.
+// numbering assigns sequence numbers to a link's outgoing one-way transfers, per path
+// (docs/weida-protocol.md, "Ordering and duplicates"). The map stays small, since it only holds
+// paths that this side sends to.
 type numbering struct {
 	mu   sync.Mutex
 	next map[string]uint64
 }
 
-// Number returns the number of the next transfer to a path, where ordering was negotiated.
-func (c *Conn) Number(path string) wire.Opt[uint64] {
+// NextSequence allocates the next sequence number for path, if ordering was negotiated.
+func (c *Conn) NextSequence(path string) wire.Opt[uint64] {
 	if c.Agreed.Guarantees.Ordering == wire.OrderNone {
 		return wire.Opt[uint64]{}
 	}
@@ -35,28 +35,28 @@ func (c *Conn) Number(path string) wire.Opt[uint64] {
 	return wire.Some(n)
 }
 
-// NewNumbered begins a one-way transfer with the next number of its path.
+// NewNumbered starts a one-way transfer with the next sequence number for path.
 func (c *Conn) NewNumbered(ctx context.Context, w transport.SendStream, path string, meta *message.Outgoing) (
 	*OutgoingTransfer, error,
 ) {
 	m := *meta
-	m.Sequence = c.Number(path)
+	m.Sequence = c.NextSequence(path)
 	return NewOutgoing(ctx, c, w, path, &m, true)
 }
 
-// settlePlace brings to their endpoints all transfers whose turn has come because a place is known.
-func (c *Conn) settlePlace(at uint64, transfer *order.Arrival) {
-	due := c.arrivals.Settle(at, transfer)
+// resolveSlot resolves a slot in c.arrivals and delivers the transfers that this unblocks.
+func (c *Conn) resolveSlot(at uint64, transfer *order.Arrival) {
+	due := c.arrivals.Resolve(at, transfer)
 	for i, q := range due {
 		if i < len(due)-1 {
-			c.handlers.Go(func() { c.empty(q) })
+			c.handlers.Go(func() { c.drainPath(q) })
 		} else {
-			c.empty(q)
+			c.drainPath(q)
 		}
 	}
 }
 
-func (c *Conn) empty(q *order.PathQueue) {
+func (c *Conn) drainPath(q *order.PathQueue) {
 	for {
 		t, ok := c.arrivals.Next(q)
 		if !ok {
@@ -66,18 +66,18 @@ func (c *Conn) empty(q *order.PathQueue) {
 	}
 }
 
-// beginSequencing makes ready for what was negotiated.
+// beginSequencing configures c.order for the negotiated guarantees.
 func (c *Conn) beginSequencing() {
 	l := &c.Host.Options.Limits
-	c.order.Begin(c.Agreed.Guarantees, order.Limits{
-		Shuffled: c.Host.Options.Unordered || c.overSocket(), Scopes: l.MaxSequenceScopes,
-		// What is held uses up the budget of streams, through which the missing one must come.
+	c.order.Init(c.Agreed.Guarantees, order.Limits{
+		OutOfOrder: c.Host.Options.Unordered || c.overSocket(), Scopes: l.MaxSequenceScopes,
+		// Held transfers count against the stream limit, so leave streams for the missing ones.
 		Held: min(l.MaxReorderHold, max(0, l.MaxConcurrentUniStreams/2)), Seen: l.MaxDedupEntries,
 	})
 }
 
-// sequence delivers a transfer to its endpoint when its number allows it. Repeats are read and
-// dropped first; then gaps are detected, or transfers that are ahead are held back.
+// sequence delivers a transfer when its sequence number is due. It first discards duplicates, then
+// detects gaps or holds back early transfers.
 func (c *Conn) sequence(a order.Arrival) {
 	number, numbered := a.Data.Sequence.Get()
 	if !c.order.Negotiated() || !numbered {
@@ -85,37 +85,51 @@ func (c *Conn) sequence(a order.Arrival) {
 		return
 	}
 	in := order.Scope{Path: a.Data.Endpoint.Value}
-	published := !a.Data.Report.Set // a publisher orders no reports, a queue always does
-	if e := c.ns.Find(in.Path); e != nil && e.Topics && published {
-		in.Topic, a.Midway = a.Data.Topic.Value, true
+	if c.published(a.Data) {
+		in.Topic, a.LateJoin = a.Data.Topic.Value, true
 	}
-	if c.order.IsRepeat(&a, in, number) {
-		c.Host.Repeats.Add(1)
-		// The sender is to see nothing of it.
+	if c.order.IsDuplicate(&a, in, number) {
+		c.Host.Duplicates.Add(1)
+		// Consume the duplicate so that the sender sees a normal delivery.
 		if !c.Host.Spawn(func() { _, _ = io.Copy(io.Discard, a.Stream) }) {
 			a.Stream.Stop(transport.CodeShutdown)
 		}
 		return
 	}
-	due, late := c.order.Arrive(in, number, a)
+	due, late, retry := c.order.Arrive(in, number, a)
+	for retry != nil {
+		select {
+		case <-retry:
+		case <-c.Link.Done():
+			return
+		}
+		due, late, retry = c.order.Arrive(in, number, a)
+	}
 	if late != nil {
 		c.deliver(*late)
 	}
-	c.awaitHeld()
+	c.scheduleExpiry()
 	for _, t := range due {
 		c.deliverReady(t)
 	}
 }
 
-// awaitHeld has what is held back delivered after a while, if its predecessors do not come.
-func (c *Conn) awaitHeld() {
-	if !c.order.Await() {
+// published reports whether a transfer comes from a publisher rather than a queue. Publishers never
+// request reports, and queues always do.
+func (c *Conn) published(d *wire.Data) bool {
+	e := c.ns.Find(d.Endpoint.Value)
+	return e != nil && e.Topics && !d.Report.Set
+}
+
+// scheduleExpiry starts a timer that delivers held transfers whose predecessors do not arrive.
+func (c *Conn) scheduleExpiry() {
+	if !c.order.ClaimTimer() {
 		return
 	}
 	time.AfterFunc(order.JoinTimeout, func() {
 		c.Host.Spawn(func() {
-			due := c.order.Overdue(time.Now())
-			c.awaitHeld()
+			due := c.order.Expire(time.Now())
+			c.scheduleExpiry()
 			for _, t := range due {
 				c.deliverReady(t)
 			}
@@ -123,9 +137,8 @@ func (c *Conn) awaitHeld() {
 	})
 }
 
-// deliverReady brings the transfers of a scope that are ready to their endpoint, unless another
-// goroutine is at it.
-func (c *Conn) deliverReady(t *order.Track) {
+// deliverReady delivers a scope's ready transfers, unless another goroutine is already doing so.
+func (c *Conn) deliverReady(t *order.ScopeState) {
 	for first := true; ; first = false {
 		a, ok := c.order.Next(t, first)
 		if !ok {

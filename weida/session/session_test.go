@@ -7,14 +7,14 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// What comes to an endpoint that is closed never stays in its queue.
+// Nothing stays in the queue of a closed endpoint.
 func TestClosedEndpointKeepsNothing(t *testing.T) {
 	e, err := NewNamespace().Register("/p", RoutePuller, 100)
 	if err != nil {
 		t.Fatal(err)
 	}
 	e.Close()
-	for range 100 { // the queue has room, so either branch of put may be taken
+	for range 100 { // the queue has space, so put may take either branch
 		e.put(Incoming{}, nil)
 	}
 	if n := len(e.Queue); n != 0 {
@@ -22,7 +22,7 @@ func TestClosedEndpointKeepsNothing(t *testing.T) {
 	}
 }
 
-// TestDispatch is the table of docs/weida-protocol.md, "Endpoints and refusals".
+// TestDispatch checks the table in docs/weida-protocol.md, "Endpoints and refusals".
 func TestDispatch(t *testing.T) {
 	accept := decision{accept: true}
 	unknown := decision{stop: transport.CodeUnknownEndpoint}
@@ -65,7 +65,7 @@ func (stopped) Write(p []byte) (int, error) { return len(p), nil }
 func (stopped) Close() error                { return &transport.StopError{Code: transport.CodeNoError} }
 
 // A peer may stop the stream of a HELLO as soon as it has read it.
-func TestStoppedHelloIsNoFault(t *testing.T) {
+func TestStoppedHelloKeepsLinkOpen(t *testing.T) {
 	h, err := NewHost(Options{})
 	if err != nil {
 		t.Fatal(err)

@@ -9,61 +9,60 @@ import (
 	"github.com/weir-agent/weir/weida/transport"
 )
 
-// RequestInfo says how a request went, for Options.OnRequest.
+// RequestInfo describes a completed request, for Options.OnRequest.
 type RequestInfo struct {
-	// Served reports whether this side was asked, and not the peer.
+	// Served is true for an incoming request and false for an outgoing one.
 	Served bool
 	Path   string
 	Peer   message.PeerIdentity
-	// Duration is how long it took until the reply began, for who has asked, and until it was whole,
-	// for who was asked.
+	// Duration is the time until the reply's header arrived (outgoing requests), or until the reply
+	// was fully written (incoming requests).
 	Duration time.Duration
-	// Err is why there was no reply: what the requester got, or the *ReplyError that was answered.
+	// Err is the error the requester received, or the *ReplyError the replier sent.
 	Err error
 }
 
-// ConnectionStats is what is known of a link.
+// ConnectionStats describes a link.
 type ConnectionStats struct {
 	Peer message.PeerIdentity
-	// Remote is the peer's address, nil within a process.
+	// Remote is the peer's address, or nil for an in-process link.
 	Remote net.Addr
-	// Dialled reports whether this side has dialled.
+	// Dialled reports whether this side dialled the link.
 	Dialled bool
 	Since   time.Time
-	// Working is how many requests and transfers of the peer have begun and are not done.
+	// Working is the number of incoming requests and transfers in progress.
 	Working int
-	// Transport is what the transport has measured. It is zero within a machine.
+	// Transport holds transport statistics. It is zero for local links.
 	Transport transport.Stats
 }
 
-// Holding is what a link makes this side hold now. All of it is bounded by Limits.
-type Holding struct {
-	// Ahead is transfers that wait for their predecessors.
-	Ahead int
-	// Written and queued are reports on what the peer has sent, and awaited those on what was sent to
-	// it.
-	Written, Queued, Awaited int
-	// Paths is how many the peer has subscribed to.
+// Usage is a link's current resource usage, all of which is bounded by Limits.
+type Usage struct {
+	// Held counts transfers waiting for their predecessors.
+	Held int
+	// Writing and Queued count outgoing reports. Awaited counts reports expected from the peer.
+	Writing, Queued, Awaited int
+	// Paths counts the paths the peer has subscribed to.
 	Paths int
 }
 
-// Holds returns what the link makes this side hold now.
-func (c *Conn) Holds() Holding {
-	h := Holding{Ahead: c.order.Count(), Awaited: c.orders.Count()}
-	h.Written, h.Queued = c.reports.Count()
+// Usage returns the link's current resource usage.
+func (c *Conn) Usage() Usage {
+	h := Usage{Held: c.order.Count(), Awaited: c.orders.Count()}
+	h.Writing, h.Queued = c.reports.Count()
 	c.ns.subs.mu.RLock()
 	defer c.ns.subs.mu.RUnlock()
 	h.Paths = len(c.members)
 	return h
 }
 
-// Connections returns the links that are up now, in no order.
+// Connections returns statistics for the live links, in no particular order.
 func (h *Host) Connections() []ConnectionStats {
 	var all []ConnectionStats
 	for _, c := range h.Snapshot() {
 		info := c.Link.Info()
 		s := ConnectionStats{
-			Peer: info.Peer, Remote: info.Remote, Dialled: info.Dialled, Since: c.since, Working: c.working.Count(),
+			Peer: info.Peer, Remote: info.Remote, Dialled: info.Dialled, Since: c.since, Working: c.inProgress.Count(),
 		}
 		if l, ok := c.Link.(transport.Measured); ok {
 			s.Transport = l.Stats()

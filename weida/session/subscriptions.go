@@ -12,11 +12,11 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// subscriptions is who has subscribed to which path of a namespace, whether there is a publisher or
-// not. Limits.MaxSubscriptions bounds what one link may add.
+// subscriptions tracks a namespace's subscribers by path, whether or not the path has a publisher.
+// Limits.MaxSubscriptions bounds the entries per link.
 type subscriptions struct {
 	mu     sync.RWMutex
-	byPath map[string][]*Member // those with at least one filter
+	byPath map[string][]*Member // members with at least one filter
 }
 
 // Member is a link that has subscribed to a path.
@@ -24,13 +24,13 @@ type Member struct {
 	*sendqueue.Queue
 	Conn     *Conn
 	Path     string
-	Filters  []string // guarded by the lock of the subscriptions
+	Filters  []string // guarded by subscriptions.mu
 	consumer Consumer
-	known    *Endpoint // the acceptor that was told of it; guarded by the link's control token
+	notified *Endpoint // the acceptor that knows of this member; guarded by Conn.control
 }
 
-// Wants reports whether one of the filters selects a topic. The lock of the subscriptions is held.
-func (m *Member) Wants(topic string) bool {
+// MatchesLocked reports whether any filter matches topic. The caller holds subscriptions.mu.
+func (m *Member) MatchesLocked(topic string) bool {
 	for _, f := range m.Filters {
 		if wire.Match(f, topic) {
 			return true
@@ -39,8 +39,8 @@ func (m *Member) Wants(topic string) bool {
 	return false
 }
 
-// EachMember calls f for each subscriber to a path until it returns false. The lock of the
-// subscriptions is held.
+// EachMember calls f for each subscriber to path until f returns false. f runs with
+// subscriptions.mu held.
 func (n *Namespace) EachMember(path string, f func(m *Member) bool) {
 	n.subs.mu.RLock()
 	defer n.subs.mu.RUnlock()
@@ -51,32 +51,33 @@ func (n *Namespace) EachMember(path string, f func(m *Member) bool) {
 	}
 }
 
-// MemberCount is how many subscribers a path has.
+// MemberCount returns the number of subscribers to path.
 func (n *Namespace) MemberCount(path string) int {
 	n.subs.mu.RLock()
 	defer n.subs.mu.RUnlock()
 	return len(n.subs.byPath[path])
 }
 
-// SubscriptionKind is what has happened to a subscription.
+// SubscriptionKind is the type of a SubscriptionEvent.
 type SubscriptionKind uint8
 
-// The kinds of a SubscriptionEvent.
+// Values of SubscriptionKind.
 const (
-	// Subscribed: the consumer wants what Filter selects. It comes once for each filter until
-	// Unsubscribed.
+	// Subscribed means the consumer added Filter. It is not repeated for the same filter until
+	// after Unsubscribed.
 	Subscribed SubscriptionKind = iota + 1
-	// Granted: the consumer takes Limit deliveries on Filter in all, counted from the beginning of
-	// the subscription. It may come before Subscribed, and out of order: the highest limit holds.
+	// Granted means the consumer accepts a total of Limit deliveries on Filter, counted from the
+	// start of the subscription. Grants may arrive before Subscribed and out of order; the highest
+	// limit applies.
 	Granted
-	// Unsubscribed: the consumer wants what Filter selects no more.
+	// Unsubscribed means the consumer removed Filter.
 	Unsubscribed
-	// ConsumerGone: the consumer's link has ended, and all of its subscriptions with it. It is the
-	// last event of a consumer.
+	// ConsumerGone means the consumer's link closed, ending all its subscriptions. It is the
+	// consumer's last event.
 	ConsumerGone
 )
 
-// SubscriptionEvent is news of a subscription.
+// SubscriptionEvent describes a change to a subscription.
 type SubscriptionEvent struct {
 	Kind     SubscriptionKind
 	Consumer *Consumer
@@ -84,24 +85,25 @@ type SubscriptionEvent struct {
 	Limit    uint64
 }
 
-// Consumer is a link from which subscriptions to a path have come. The pointer is the same in all
-// events of the link and the path. Its methods may be called by several goroutines at once.
+// Consumer is a link subscribed to a path. All events for the same link and path carry the same
+// pointer. It is safe for concurrent use.
 type Consumer struct {
 	conn *Conn
 	path string
 }
 
-// Peer is who is at the other end of the link.
+// Peer returns the consumer's identity.
 func (c *Consumer) Peer() message.PeerIdentity { return c.conn.Link.Info().Peer }
 
-// Guarantees is what the link agreed on.
+// Guarantees returns the guarantees negotiated for the link.
 func (c *Consumer) Guarantees() message.Guarantees { return c.conn.Agreed.Guarantees }
 
 // Done is closed when the link has ended.
 func (c *Consumer) Done() <-chan struct{} { return c.conn.Link.Done() }
 
-// Open opens a one-way transfer to the consumer's subscriber. It waits while the consumer's stream
-// budget is used up; ctx is its life. It is numbered only where the link does not tell the order.
+// Open opens a one-way transfer to the consumer, blocking while its stream limit is reached.
+// Canceling ctx cancels the transfer. The transfer has a sequence number only if the link does not
+// preserve stream order.
 func (c *Consumer) Open(ctx context.Context, meta message.Meta) (*OutgoingTransfer, error) {
 	if c.conn.Host.Draining.Load() {
 		return nil, message.Opened(message.ErrClosed)
@@ -112,14 +114,14 @@ func (c *Consumer) Open(ctx context.Context, meta message.Meta) (*OutgoingTransf
 	}
 	out := message.Outgoing{Meta: meta}
 	if c.conn.overSocket() {
-		out.Sequence = c.conn.Number(c.path)
+		out.Sequence = c.conn.NextSequence(c.path)
 	}
 	t, err := NewOutgoing(ctx, c.conn, w, c.path, &out, true)
 	return t, message.Opened(err)
 }
 
-// takeControl serves a SUBSCRIBE, UNSUBSCRIBE or CREDIT. The error is why its framing was wrong.
-func (c *Conn) takeControl(kind wire.Kind, header []byte) error {
+// handleControl handles a SUBSCRIBE, UNSUBSCRIBE or CREDIT frame. It returns framing errors.
+func (c *Conn) handleControl(kind wire.Kind, header []byte) error {
 	var credit wire.Credit
 	var err error
 	if kind == wire.KindCredit {
@@ -147,9 +149,9 @@ func (c *Conn) takeControl(kind wire.Kind, header []byte) error {
 	return nil
 }
 
-// member returns what is known of the peer as a subscriber to a path, or makes it. The lock of the
-// subscriptions is held.
-func (c *Conn) member(path string) *Member {
+// memberLocked returns the link's Member for path, creating it if needed. The caller holds
+// subscriptions.mu.
+func (c *Conn) memberLocked(path string) *Member {
 	m := c.members[path]
 	if m == nil {
 		m = &Member{Queue: c.NewSendQueue(), Conn: c, Path: path, consumer: Consumer{c, path}}
@@ -161,7 +163,7 @@ func (c *Conn) member(path string) *Member {
 	return m
 }
 
-// subscribe records a filter. One beyond the bound ends the link.
+// subscribe adds a filter, or closes the link if that would exceed MaxSubscriptions.
 func (c *Conn) subscribe(path, filter string) {
 	s := &c.ns.subs
 	s.mu.Lock()
@@ -174,7 +176,7 @@ func (c *Conn) subscribe(path, filter string) {
 		c.fail(transport.CodeLimitExceeded, fmt.Errorf("%w: too many subscriptions", message.ErrLimitExceeded))
 		return
 	}
-	m := c.member(path)
+	m := c.memberLocked(path)
 	if len(m.Filters) == 0 {
 		s.byPath[path] = append(s.byPath[path], m)
 	}
@@ -185,37 +187,36 @@ func (c *Conn) subscribe(path, filter string) {
 		if e.Joined != nil {
 			e.Joined(c)
 		}
-		if m.known == e {
-			c.tell(e, m, SubscriptionEvent{Kind: Subscribed, Filter: filter})
+		if m.notified == e {
+			c.notify(e, m, SubscriptionEvent{Kind: Subscribed, Filter: filter})
 		} else {
-			c.introduce(e, m)
+			c.replay(e, m)
 		}
 	}
 }
 
-// introduce tells an acceptor of all of a member's subscriptions. The control token is held.
-func (c *Conn) introduce(e *Endpoint, m *Member) {
+// replay sends e a Subscribed event for each of m's filters. The caller holds c.control.
+func (c *Conn) replay(e *Endpoint, m *Member) {
 	c.ns.subs.mu.RLock()
 	filters := slices.Clone(m.Filters)
 	c.ns.subs.mu.RUnlock()
 	for _, f := range filters {
-		c.tell(e, m, SubscriptionEvent{Kind: Subscribed, Filter: f})
+		c.notify(e, m, SubscriptionEvent{Kind: Subscribed, Filter: f})
 	}
 }
 
-// tell puts an event into the queue of an acceptor that wants it. The control token is held, or the
-// link's handlers have ended.
-func (c *Conn) tell(e *Endpoint, m *Member, event SubscriptionEvent) {
-	if !e.Told {
+// notify queues an event at e if it wants events. The caller holds c.control.
+func (c *Conn) notify(e *Endpoint, m *Member, event SubscriptionEvent) {
+	if !e.WantsEvents {
 		return
 	}
 	event.Consumer = &m.consumer
 	if e.put(Incoming{Subscription: &event}, c.Link.Done()) {
-		m.known = e
+		m.notified = e
 	}
 }
 
-// unsubscribe removes a filter. One that is not there is ignored.
+// unsubscribe removes a filter, if present.
 func (c *Conn) unsubscribe(path, filter string) {
 	s := &c.ns.subs
 	s.mu.Lock()
@@ -231,19 +232,19 @@ func (c *Conn) unsubscribe(path, filter string) {
 	m.Filters = slices.Delete(m.Filters, i, i+1)
 	c.filters--
 	if len(m.Filters) == 0 {
-		s.remove(m)
-		if m.known == nil {
+		s.removeLocked(m)
+		if m.notified == nil {
 			delete(c.members, path)
 		}
 	}
 	s.mu.Unlock()
-	if e := c.ns.Find(path); e != nil && e == m.known {
-		c.tell(e, m, SubscriptionEvent{Kind: Unsubscribed, Filter: filter})
+	if e := c.ns.Find(path); e != nil && e == m.notified {
+		c.notify(e, m, SubscriptionEvent{Kind: Unsubscribed, Filter: filter})
 	}
 }
 
-// remove takes a member off the list of its path. s.mu is held.
-func (s *subscriptions) remove(m *Member) {
+// removeLocked removes m from its path's member list.
+func (s *subscriptions) removeLocked(m *Member) {
 	left := slices.DeleteFunc(s.byPath[m.Path], func(o *Member) bool { return o == m })
 	if len(left) == 0 {
 		delete(s.byPath, m.Path)
@@ -252,21 +253,21 @@ func (s *subscriptions) remove(m *Member) {
 	}
 }
 
-// credit tells an acceptor of a grant. Without an acceptor the grant is ignored.
+// credit passes a grant to the queue acceptor at its path, if there is one.
 func (c *Conn) credit(credit wire.Credit) {
 	e := c.ns.Find(credit.Endpoint)
-	if e == nil || !e.Told {
+	if e == nil || !e.WantsEvents {
 		return
 	}
 	c.ns.subs.mu.Lock()
-	m := c.member(credit.Endpoint)
+	m := c.memberLocked(credit.Endpoint)
 	c.ns.subs.mu.Unlock()
-	c.tell(e, m, SubscriptionEvent{Kind: Granted, Filter: credit.Filter, Limit: credit.Limit})
+	c.notify(e, m, SubscriptionEvent{Kind: Granted, Filter: credit.Filter, Limit: credit.Limit})
 }
 
-// unsubscribeAll drops the subscriptions of a link that has ended, and tells the acceptors that
-// know of it. It waits until they have room: those who wait here are no more than what the
-// acceptors have been told of.
+// unsubscribeAll removes a closed link's subscriptions and sends ConsumerGone to the acceptors that
+// know of it. It blocks while their queues are full. The number of blocked goroutines is bounded by
+// the consumers already announced to the acceptors.
 func (c *Conn) unsubscribeAll() {
 	s := &c.ns.subs
 	s.mu.Lock()
@@ -274,39 +275,39 @@ func (c *Conn) unsubscribeAll() {
 	c.members, c.filters = nil, 0
 	for _, m := range members {
 		if len(m.Filters) > 0 {
-			s.remove(m)
+			s.removeLocked(m)
 			m.Filters = nil
 		}
 	}
 	s.mu.Unlock()
-	c.control <- struct{}{} // tellAll may be at work; it ends with the link
+	c.control <- struct{}{} // ReplaySubscriptions may hold it, but gives up once the link closes
 	defer func() { <-c.control }()
 	for _, m := range members {
-		if m.known != nil {
-			m.known.put(Incoming{Subscription: &SubscriptionEvent{Kind: ConsumerGone, Consumer: &m.consumer}}, nil)
+		if m.notified != nil {
+			m.notified.put(Incoming{Subscription: &SubscriptionEvent{Kind: ConsumerGone, Consumer: &m.consumer}}, nil)
 		}
 	}
 }
 
-// TellAll tells a new acceptor of the subscriptions that are there.
-func (n *Namespace) TellAll(e *Endpoint) {
+// ReplaySubscriptions notifies a new acceptor of the existing subscriptions.
+func (n *Namespace) ReplaySubscriptions(e *Endpoint) {
 	n.subs.mu.RLock()
 	members := slices.Clone(n.subs.byPath[e.Path])
 	n.subs.mu.RUnlock()
 	for _, m := range members {
-		m.Conn.tellNew(e, m)
+		m.Conn.replayIfNew(e, m)
 	}
 }
 
-// tellNew introduces a member to an acceptor, unless its own subscriptions have done so.
-func (c *Conn) tellNew(e *Endpoint, m *Member) {
+// replayIfNew replays m's subscriptions to e, unless e already knows of m.
+func (c *Conn) replayIfNew(e *Endpoint, m *Member) {
 	select {
 	case c.control <- struct{}{}:
 	case <-c.Link.Done():
 		return
 	}
 	defer func() { <-c.control }()
-	if m.known != e {
-		c.introduce(e, m)
+	if m.notified != e {
+		c.replay(e, m)
 	}
 }

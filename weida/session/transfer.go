@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"sync/atomic"
 
 	"github.com/weir-agent/weir/weida/message"
@@ -13,22 +14,21 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// OutgoingTransfer is the sending half of a transfer: write the payload, then Finish. Until then
-// Cancel abandons it, so that `defer t.Cancel()` behind an open leaves no way on which a part of a
-// payload passes for the whole.
+// OutgoingTransfer is the sending half of a transfer. Write the payload, then call Finish. Defer
+// Cancel right after opening it, so that a partial payload is never mistaken for a complete one.
 //
-// The context with which it was opened is the life of the transfer: when it ends before Finish, the
-// transfer is canceled. One goroutine writes; Cancel may be called beside it.
+// The transfer is canceled if the context that opened it is done before Finish. Only one goroutine
+// may write, but Cancel may be called concurrently.
 type OutgoingTransfer struct {
 	conn    *Conn
 	ctx     context.Context
 	target  string
 	send    transport.SendStream
-	receipt *transport.Receipt // nil if none was asked for
-	cursors *report.Cursors    // nil if no report was ordered
+	receipt *transport.Receipt // nil if no receipt was requested
+	cursors *report.Cursors    // nil if no report was requested
 	unwatch func() bool        // stops watching ctx
 	done    atomic.Bool        // finished or canceled
-	ended   func(err error)    // is called once it is; nil where nobody waits
+	ended   func(err error)    // called on finish or cancel; may be nil
 }
 
 // NewOutgoing writes a header to a stream and returns the transfer. The stream is reset if that
@@ -82,16 +82,15 @@ func (t *OutgoingTransfer) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// Done is closed when nothing can be written any more: the receiver has refused the transfer, it is
-// over, or the link has ended.
+// Done returns a channel that is closed when writing is no longer possible: the transfer was
+// refused or has ended, or the link has closed.
 func (t *OutgoingTransfer) Done() <-chan struct{} { return t.send.Done() }
 
-// Err returns why Done is closed.
+// Err returns the reason Done was closed.
 func (t *OutgoingTransfer) Err() error { return message.Ended(t.ctx, t.send.Err()) }
 
-// Finish ends the payload, so that the receiver reads io.EOF behind it, and returns the transport's
-// receipt for it. It does not wait. A refusal that has arrived, or the end of the link, is its
-// error.
+// Finish ends the payload, so that the receiver reads io.EOF, and returns the transport receipt. It
+// does not block. It fails if a refusal has already arrived or the link has closed.
 func (t *OutgoingTransfer) Finish() (*Receipt, error) {
 	if !t.done.CompareAndSwap(false, true) {
 		return nil, message.Failed("finish", t.target, message.ErrClosed)
@@ -116,14 +115,14 @@ func (t *OutgoingTransfer) Cancel() {
 	}
 }
 
-// end says that the transfer is over, and why where it was not finished.
+// end calls t.ended. err is nil if the transfer finished normally.
 func (t *OutgoingTransfer) end(err error) {
 	if t.ended != nil {
 		t.ended(err)
 	}
 }
 
-// abandon frees everything of a transfer that will not be finished.
+// abandon releases the resources of a transfer that will not be finished.
 func (t *OutgoingTransfer) abandon() {
 	t.done.Store(true)
 	t.unwatch()
@@ -140,12 +139,12 @@ func (t *OutgoingTransfer) reset() {
 	}
 }
 
-// Cursors returns what the receiver reports on this transfer, and nil if nothing was ordered. It
-// outlives the transfer.
+// Cursors returns the receiver's report on this transfer, or nil if none was requested. It remains
+// valid after the transfer ends.
 func (t *OutgoingTransfer) Cursors() *report.Cursors { return t.cursors }
 
-// Receipt is the transport's receipt for a finished transfer: the peer's transport holds every
-// byte and the end. It says nothing about the peer's application (docs/weida-protocol.md,
+// Receipt signals that the peer's transport has received every byte of a finished transfer, and its
+// end. It does not mean that the peer's application has read it (docs/weida-protocol.md,
 // "Receipts").
 type Receipt struct {
 	conn    *Conn
@@ -162,15 +161,15 @@ func (r *Receipt) Wait(ctx context.Context) error {
 	return message.Failed("receipt", r.target, message.Outcome(r.receipt.Wait(ctx)))
 }
 
-// Discard says that nobody will Wait. A drain waits in its place.
+// Discard declares that the caller will not call Wait. A drain waits for the receipt instead.
 func (r *Receipt) Discard() {
 	if r.receipt != nil {
 		r.conn.Parking.Park(r.receipt)
 	}
 }
 
-// IncomingTransfer is the receiving half of a transfer: what it says of itself, and its payload. It
-// must be read to io.EOF or closed. One goroutine reads; Close may be called beside it.
+// IncomingTransfer is the receiving half of a transfer. It must be read to io.EOF or closed. Only
+// one goroutine may read, but Close may be called concurrently.
 type IncomingTransfer struct {
 	conn     *Conn
 	ctx      context.Context
@@ -179,9 +178,9 @@ type IncomingTransfer struct {
 	reportID wire.Opt[uint64]
 	reporter atomic.Pointer[report.Reporter]
 	unwatch  func() bool
-	identity *order.Identity // by which a repeat would be known; nil where nothing is remembered
-	over     atomic.Bool     // read to its end, failed, or stopped
-	work     bool            // a drain waits for it
+	dedupKey *order.DedupKey // nil unless deduplication is on
+	done     atomic.Bool     // read to EOF, failed or stopped
+	tracked  bool            // a drain waits for it
 	reply    bool            // it is the reply to a request
 }
 
@@ -194,19 +193,22 @@ func newIncoming(ctx context.Context, c *Conn, s transport.ReceiveStream, d *wir
 	return t
 }
 
-// watch ends the transfer with its context. It is called once all fields are set.
+// watch stops the transfer when its context is done. Call it after all fields are set.
 func (t *IncomingTransfer) watch() {
 	if t.ctx.Done() != nil {
-		// It may run before AfterFunc returns, so it leaves unwatch alone.
+		// The callback may run before AfterFunc returns, so it must not use t.unwatch.
 		t.unwatch = context.AfterFunc(t.ctx, func() { t.halt(transport.CodeCanceled) })
 	}
 }
 
-// Peer is who sends the transfer.
+// Peer returns the sender's identity.
 func (t *IncomingTransfer) Peer() message.PeerIdentity { return t.conn.Link.Info().Peer }
 
-// Settle tells a queue that the message was processed, so that it is not delivered again. It is to be
-// called when the payload was read to its end; size is how long it was.
+// Gone returns a channel that is closed when the transfer's link closes.
+func (t *IncomingTransfer) Gone() <-chan struct{} { return t.conn.Link.Done() }
+
+// Settle tells a queue that the message was processed and must not be redelivered. Call it after
+// reading the whole payload; size is the payload's length.
 func (t *IncomingTransfer) Settle(size int) {
 	if r := t.Reporter(); r != nil {
 		r.Report(message.LevelProcessed, uint64(size))
@@ -214,8 +216,8 @@ func (t *IncomingTransfer) Settle(size int) {
 	}
 }
 
-// Reporter returns the reporter for what the sender of the transfer has ordered, and nil if it has
-// ordered nothing. Each call returns the same.
+// Reporter returns the transfer's reporter, or nil if the sender requested no report. Every call
+// returns the same Reporter.
 func (t *IncomingTransfer) Reporter() *report.Reporter {
 	if !t.reportID.Set || len(t.meta.Report.Levels) == 0 {
 		return nil
@@ -227,7 +229,7 @@ func (t *IncomingTransfer) Reporter() *report.Reporter {
 	return r
 }
 
-// Meta is what is known of the transfer. It is not to be changed.
+// Meta returns the transfer's metadata. The caller must not modify it.
 func (t *IncomingTransfer) Meta() *message.IncomingMeta { return &t.meta }
 
 // Read reads the payload. It returns io.EOF if and only if the sender finished the transfer and all
@@ -237,10 +239,10 @@ func (t *IncomingTransfer) Read(p []byte) (int, error) {
 	if err != nil {
 		t.end()
 		t.unwatch()
-		if err != io.EOF && t.identity != nil {
-			t.conn.order.Forget(*t.identity) // it is not here, so that another attempt is no repeat
+		if err != io.EOF && t.dedupKey != nil {
+			t.conn.order.Forget(*t.dedupKey) // incomplete, so a resend is not a duplicate
 		}
-		if err != io.EOF { //nolint:errorlint // io.EOF itself, as io.Reader has it
+		if err != io.EOF { //nolint:errorlint // io.Reader returns io.EOF unwrapped
 			err = t.failed("read", message.Ended(t.ctx, err))
 		}
 	}
@@ -254,13 +256,14 @@ func (t *IncomingTransfer) failed(op string, err error) error {
 	return message.Failed(op, t.meta.Endpoint, err)
 }
 
-// firstRead is how much Collect reads at first; a longer payload doubles it.
+// firstRead is Collect's initial buffer size. The buffer doubles as needed.
 const firstRead = 512
 
-// Collect reads the whole payload, of at most maxBytes bytes, and closes the transfer. Of a longer
-// one the rest is refused, and ErrLimitExceeded returned.
+// Collect reads the whole payload and closes the transfer. If the payload exceeds maxBytes, it
+// refuses the rest and returns ErrLimitExceeded.
 func (t *IncomingTransfer) Collect(maxBytes int) ([]byte, error) {
 	defer t.Close()
+	maxBytes = min(max(maxBytes, 0), math.MaxInt-1) // one more byte is read to detect excess
 	b := make([]byte, 0, min(firstRead, maxBytes+1))
 	for {
 		n, err := t.Read(b[len(b):cap(b)])
@@ -281,13 +284,13 @@ func (t *IncomingTransfer) Collect(maxBytes int) ([]byte, error) {
 	}
 }
 
-// Close refuses what was not read. After io.EOF it does nothing. It always returns nil.
+// Close refuses any unread payload. It has no effect after io.EOF and always returns nil.
 func (t *IncomingTransfer) Close() error {
 	t.stop(transport.CodeRejected)
 	return nil
 }
 
-// stop tells the sender that no more will be read, unless the end was read.
+// stop asks the sender to stop sending, unless the transfer has already ended.
 func (t *IncomingTransfer) stop(code uint64) {
 	t.unwatch()
 	t.halt(code)
@@ -299,14 +302,14 @@ func (t *IncomingTransfer) halt(code uint64) {
 	}
 }
 
-// end notes that the transfer is over, and reports whether it was not before.
+// end marks the transfer as done and reports whether this call was the first to do so.
 func (t *IncomingTransfer) end() bool {
-	first := t.over.CompareAndSwap(false, true)
+	first := t.done.CompareAndSwap(false, true)
 	switch {
-	case first && t.work:
-		t.conn.working.Add(-1)
+	case first && t.tracked:
+		t.conn.inProgress.Add(-1)
 	case first && t.reply:
-		t.conn.asked.Add(-1)
+		t.conn.pendingReplies.Add(-1)
 	}
 	return first
 }

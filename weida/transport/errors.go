@@ -6,31 +6,31 @@ import (
 	"strings"
 )
 
-// The states that this side brought about, and what cannot be known.
+// Errors for local conditions and unknown outcomes.
 var (
-	// ErrFinished is returned by a write to a stream that CloseWrite has finished.
+	// ErrFinished is returned by a write after CloseWrite.
 	ErrFinished = errors.New("transport: stream is finished")
 	// ErrAbandoned is returned by a write after Reset and by a read after Stop.
 	ErrAbandoned = errors.New("transport: stream was abandoned by this side")
-	// ErrIndeterminate is a receipt's outcome when the link ended after the stream was
-	// finished and before the peer's transport had confirmed all of it: the
-	// peer may have all of it or not.
+	// ErrIndeterminate is a receipt's outcome if the link closed after the stream was finished but
+	// before it was fully acknowledged. The peer may or may not have all of it.
 	ErrIndeterminate = errors.New("transport: link ended before the receipt")
-	// ErrNoReceipt is returned where no receipt can be had: the link was told to keep
-	// none, or it was asked for after the first write.
+	// ErrNoReceipt is returned if receipts are disabled on the link, or if a receipt is requested
+	// after the first write.
 	ErrNoReceipt = errors.New("transport: no receipt")
-	// ErrNoParked is returned where a stream needs a connection that the peer has parked, and there
-	// was none.
-	ErrNoParked = errors.New("transport: the peer has parked no connection")
-	// ErrReceiptEvicted is a receipt's outcome when nobody waited for it and its place was needed.
+	// ErrNoParked is returned if a stream needs a connection parked by the peer and none is
+	// available.
+	ErrNoParked = errors.New("transport: no parked connection available")
+	// ErrReceiptEvicted is the outcome of a receipt that was forgotten, or evicted from a Parking,
+	// before it settled.
 	ErrReceiptEvicted = errors.New("transport: receipt evicted")
 	// ErrListenerClosed is returned by Accept after Close.
 	ErrListenerClosed = errors.New("transport: listener closed")
 )
 
-// StopError says that the peer has stopped reading a stream.
+// StopError reports that the peer stopped reading a stream.
 type StopError struct {
-	// Code is one of the codes of this package, or any other number that the peer sent.
+	// Code is the code the peer sent. It need not be one of this package's constants.
 	Code uint64
 }
 
@@ -38,9 +38,9 @@ func (e *StopError) Error() string {
 	return fmt.Sprintf("transport: peer stopped the stream: %s", CodeName(e.Code))
 }
 
-// ResetError says that the peer has abandoned a stream before its end.
+// ResetError reports that the peer abandoned a stream it was writing.
 type ResetError struct {
-	// Code is one of the codes of this package, or any other number that the peer sent.
+	// Code is the code the peer sent. It need not be one of this package's constants.
 	Code uint64
 }
 
@@ -48,25 +48,25 @@ func (e *ResetError) Error() string {
 	return fmt.Sprintf("transport: peer reset the stream: %s", CodeName(e.Code))
 }
 
-// Cause is why a link ended.
+// Cause is the reason a link closed.
 type Cause uint8
 
 const (
-	// CausePeerClosed: the peer closed the link; Code and Text are what it said.
+	// CausePeerClosed means the peer closed the link with Code and Text.
 	CausePeerClosed Cause = iota + 1
-	// CauseLocallyClosed: this side closed the link with Code and Text.
+	// CauseLocallyClosed means this side closed the link with Code and Text.
 	CauseLocallyClosed
-	// CauseIdleTimeout: nothing was heard of the peer for the idle timeout.
+	// CauseIdleTimeout means the link timed out waiting for a packet from the peer.
 	CauseIdleTimeout
-	// CauseReset: the peer knows nothing of this link any more (a stateless reset).
+	// CauseReset means the peer has no state for the link and sent a stateless reset.
 	CauseReset
-	// CauseTLS: the handshake failed, on either side; Code is the TLS alert.
+	// CauseTLS means the handshake failed on either side. Code is the TLS alert.
 	CauseTLS
-	// CauseTransport: any other failure of the transport itself.
+	// CauseTransport is any other transport failure.
 	CauseTransport
 )
 
-// String returns the cause in words, as logs show it.
+// String describes the cause for logs.
 func (c Cause) String() string {
 	switch c {
 	case CausePeerClosed:
@@ -85,19 +85,18 @@ func (c Cause) String() string {
 	return fmt.Sprintf("cause %d", uint8(c))
 }
 
-// CloseError says why a link ended, or why a dial did not make one.
+// CloseError reports why a link closed or a dial failed.
 type CloseError struct {
 	Cause Cause
-	// Code is one of the codes of this package for CausePeerClosed and CauseLocallyClosed, the TLS
-	// alert for CauseTLS, and otherwise 0.
+	// Code is the application error code for CausePeerClosed and CauseLocallyClosed, the TLS alert
+	// for CauseTLS, and 0 otherwise.
 	Code uint64
-	// Remote reports whether the peer ended the link rather than this side.
+	// Remote reports whether the peer closed the link.
 	Remote bool
-	// Text is what the closing side said, of at most MaxCloseText bytes and without control
-	// characters.
+	// Text is the reason given by the closing side, sanitized by CloseText.
 	Text string
-	// Err is the error that the transport gave, for errors.Is and errors.As, and may be nil.
-	// A refusal by this side's verifier is found in it.
+	// Err is the underlying transport error, if any. If the local TLS verifier rejected the peer,
+	// Err wraps the verifier's error.
 	Err error
 }
 
@@ -120,14 +119,14 @@ func (e *CloseError) Error() string {
 	return b.String()
 }
 
-// Unwrap returns the error that the transport gave.
+// Unwrap returns the underlying transport error.
 func (e *CloseError) Unwrap() error { return e.Err }
 
-// MaxCloseText bounds the text of a close, in bytes, both as sent and as kept.
+// MaxCloseText is the maximum length in bytes of a close reason, sent or received.
 const MaxCloseText = 256
 
-// CloseText returns s as a close may carry it: valid UTF-8 of at most MaxCloseText bytes, with
-// every control character replaced by a space, because it comes from the peer and goes into logs.
+// CloseText sanitizes a close reason, which may come from the peer and end up in logs. The result
+// is valid UTF-8 of at most MaxCloseText bytes, with control characters replaced by spaces.
 func CloseText(s string) string {
 	s = strings.Map(func(r rune) rune {
 		if r < 0x20 || r >= 0x7f && r < 0xa0 {

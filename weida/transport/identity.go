@@ -9,27 +9,28 @@ import (
 	"strings"
 )
 
-// Fingerprint is the SHA-256 of a key's DER SubjectPublicKeyInfo. Its text is "sha256:" and 64
-// lower-case hexadecimal digits. It names the key and not the certificate, so it outlives a
-// renewal.
+// Fingerprint is the SHA-256 of a key's DER SubjectPublicKeyInfo. Its text form is "sha256:"
+// followed by 64 lower-case hexadecimal digits. It identifies the key, not the certificate, so it
+// survives certificate renewal.
 type Fingerprint [sha256.Size]byte
 
 const fingerprintPrefix = "sha256:"
 
-// ErrFingerprint is wrapped by every error of ParseFingerprint.
+// ErrFingerprint is wrapped by every error from ParseFingerprint.
 var ErrFingerprint = errors.New("invalid fingerprint")
 
-// CertificateFingerprint returns the fingerprint of the key of c.
+// CertificateFingerprint returns the fingerprint of c's public key.
 func CertificateFingerprint(c *x509.Certificate) Fingerprint {
 	return sha256.Sum256(c.RawSubjectPublicKeyInfo)
 }
 
-// ParseFingerprint reads the text of a fingerprint; capitals are refused, as is any other form.
+// ParseFingerprint parses the text form of a fingerprint. It rejects any other form, including
+// upper case.
 func ParseFingerprint(s string) (Fingerprint, error) {
 	var f Fingerprint
 	digits, ok := strings.CutPrefix(s, fingerprintPrefix)
 	if !ok {
-		return f, fmt.Errorf("%w: it does not begin with %q", ErrFingerprint, fingerprintPrefix)
+		return f, fmt.Errorf("%w: must begin with %q", ErrFingerprint, fingerprintPrefix)
 	}
 	if len(digits) != hex.EncodedLen(len(f)) || strings.ToLower(digits) != digits {
 		return f, fmt.Errorf("%w: want %d lower-case hexadecimal digits", ErrFingerprint, hex.EncodedLen(len(f)))
@@ -46,7 +47,7 @@ func (f Fingerprint) String() string { return fingerprintPrefix + hex.EncodeToSt
 // MarshalText returns the text form.
 func (f Fingerprint) MarshalText() ([]byte, error) { return []byte(f.String()), nil }
 
-// UnmarshalText reads the text form.
+// UnmarshalText parses the text form.
 func (f *Fingerprint) UnmarshalText(text []byte) error {
 	p, err := ParseFingerprint(string(text))
 	if err != nil {
@@ -56,22 +57,22 @@ func (f *Fingerprint) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// IdentityKind is how a peer proved who it is.
+// IdentityKind is the method by which a peer was authenticated.
 type IdentityKind uint8
 
 const (
-	// IdentityNone: the peer proved nothing (an anonymous client, an in-process peer). Two such
-	// peers are never known to be one.
+	// IdentityNone is an unauthenticated peer: an anonymous client or an in-process peer. Two such
+	// peers are never treated as the same peer.
 	IdentityNone IdentityKind = iota
-	// IdentityKey: the peer proved in the TLS handshake that it holds a key.
+	// IdentityKey is a peer that proved possession of a key in the TLS handshake.
 	IdentityKey
-	// IdentityLocal: the kernel says which user runs the peer.
+	// IdentityLocal is a peer whose Unix user was reported by the kernel.
 	IdentityLocal
-	// IdentityWindows: the system says which user of Windows runs the peer.
+	// IdentityWindows is a peer whose Windows user was reported by the operating system.
 	IdentityWindows
 )
 
-// Identity is who a peer proved to be. It is comparable.
+// Identity is a peer's authenticated identity. It is comparable.
 type Identity struct {
 	Kind IdentityKind
 	// Key is set for IdentityKey.
@@ -80,18 +81,19 @@ type Identity struct {
 	UID, GID uint32
 	// SID is set for IdentityWindows, as "S-1-5-…".
 	SID string
-	// PID is set for both of them where the kernel tells it, otherwise 0. It is an observation, and
-	// nothing may be allowed because of it.
+	// PID is set for IdentityLocal and IdentityWindows if the kernel reports it, and is 0
+	// otherwise. It is informational and must not be used for authorization.
 	PID int32
 }
 
-// KeyIdentity returns the identity of a peer that proved it holds the key of f.
+// KeyIdentity returns the identity of a peer that authenticated with the key whose fingerprint is
+// f.
 func KeyIdentity(f Fingerprint) Identity { return Identity{Kind: IdentityKey, Key: f} }
 
-// Fingerprint returns the proved key's fingerprint, and whether there is one.
+// Fingerprint returns the fingerprint of the peer's key, and whether the peer has one.
 func (i Identity) Fingerprint() (Fingerprint, bool) { return i.Key, i.Kind == IdentityKey }
 
-// LocalUser returns the user id of a peer on this machine, and whether the kernel told it.
+// LocalUser returns the user id of a local peer, and whether it is known.
 func (i Identity) LocalUser() (uid uint32, ok bool) { return i.UID, i.Kind == IdentityLocal }
 
 // String returns the fingerprint, "uid 1000", "sid S-1-5-…" or "anonymous".

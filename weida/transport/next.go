@@ -2,19 +2,19 @@ package transport
 
 import "context"
 
-// Next takes what comes next out of ready, until ended is closed: from then on it returns the error
-// of why. When ctx ends first it returns that of ctx. Links and listeners accept with it.
-func Next[T any](ctx context.Context, ready <-chan T, ended <-chan struct{}, why func() error) (next T, err error) {
+// Next receives the next value from ready. It returns cause() once done is closed, or ctx.Err() if
+// ctx is done first. Links and listeners use it to implement their Accept methods.
+func Next[T any](ctx context.Context, ready <-chan T, done <-chan struct{}, cause func() error) (next T, err error) {
 	select {
-	case <-ended: // also where there is something to take
-		return next, why()
+	case <-done: // takes priority over a ready value
+		return next, cause()
 	default:
 	}
 	select {
 	case next = <-ready:
 		return next, nil
-	case <-ended:
-		return next, why()
+	case <-done:
+		return next, cause()
 	case <-ctx.Done():
 		return next, ctx.Err()
 	}

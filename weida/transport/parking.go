@@ -3,35 +3,36 @@ package transport
 import (
 	"context"
 	"sync"
+
+	"github.com/weir-agent/weir/internal/event"
 )
 
-// Parking keeps the receipts of one link that their owners dropped, so that a drain can count and
-// await them. It holds at most its capacity of receipts that are not settled: for one more, the
-// oldest is evicted and counted outstanding. Its methods may be called by several goroutines at
-// once.
+// Parking holds the receipts of one link that their owners no longer wait for, so that a drain can
+// wait for them and count them. When the unsettled receipts exceed its capacity, the oldest is
+// evicted and counted as outstanding. It is safe for concurrent use.
 type Parking struct {
 	mu             sync.Mutex
 	capacity       int
-	oldest, newest *Receipt // a list through prev and next
+	oldest, newest *Receipt // list linked through Receipt.prev and Receipt.next
 	count          int
-	empty          chan struct{} // closed when the last one leaves; nil while nobody waits
+	empty          event.Event // fires when the list becomes empty
 	delivered      uint64
 	outstanding    uint64
 }
 
-// NewParking returns a parking for at most capacity receipts, and at least one.
+// NewParking returns a Parking that holds up to capacity receipts. The minimum capacity is 1.
 func NewParking(capacity int) *Parking { return &Parking{capacity: max(1, capacity)} }
 
-// Park takes a receipt that nobody awaits. A receipt may be parked once.
+// Park takes ownership of r. A receipt must not be parked twice.
 func (p *Parking) Park(r *Receipt) {
 	p.mu.Lock()
-	p.push(r)
+	p.pushLocked(r)
 	var evicted *Receipt
 	if p.count > p.capacity {
 		evicted = p.oldest
 	}
 	p.mu.Unlock()
-	// It is in the list before it can settle into it.
+	// r must be in the list first, because Settle removes it as soon as it is attached to p.
 	if settled, err := r.park(p); settled {
 		p.settled(r, err)
 	}
@@ -40,8 +41,8 @@ func (p *Parking) Park(r *Receipt) {
 	}
 }
 
-// push appends r to the list. p.mu is held.
-func (p *Parking) push(r *Receipt) {
+// pushLocked appends r to the list.
+func (p *Parking) pushLocked(r *Receipt) {
 	r.prev = p.newest
 	if p.newest != nil {
 		p.newest.next = r
@@ -52,7 +53,7 @@ func (p *Parking) push(r *Receipt) {
 	p.count++
 }
 
-// settled takes r out of the list and counts it.
+// settled removes r from the list and counts its outcome.
 func (p *Parking) settled(r *Receipt, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -74,29 +75,26 @@ func (p *Parking) settled(r *Receipt, err error) {
 	} else {
 		p.outstanding += messages
 	}
-	if p.count == 0 && p.empty != nil {
-		close(p.empty)
-		p.empty = nil
+	if p.count == 0 {
+		p.empty.Broadcast()
 	}
 }
 
-// Len returns how many receipts are parked and not settled.
+// Len returns the number of parked receipts that have not settled.
 func (p *Parking) Len() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.count
 }
 
-// Drain waits for every parked receipt until ctx ends; what is then left is evicted. It returns how
-// many transfers the peer's transport has and how many it may not have, since the parking was made.
+// Drain waits for all parked receipts to settle, and evicts the rest when ctx is done. It returns
+// totals since p was created: the transfers that reached the peer's transport, and those that may
+// not have.
 func (p *Parking) Drain(ctx context.Context) (delivered, outstanding uint64) {
 	p.mu.Lock()
-	var empty chan struct{}
+	var empty <-chan struct{}
 	if p.count > 0 {
-		if p.empty == nil {
-			p.empty = make(chan struct{})
-		}
-		empty = p.empty
+		empty = p.empty.Next()
 	}
 	p.mu.Unlock()
 	if empty != nil {
@@ -111,7 +109,7 @@ func (p *Parking) Drain(ctx context.Context) (delivered, outstanding uint64) {
 	return p.delivered, p.outstanding
 }
 
-// evictAll evicts what is parked now.
+// evictAll evicts all currently parked receipts.
 func (p *Parking) evictAll() {
 	p.mu.Lock()
 	left := make([]*Receipt, 0, p.count)

@@ -5,35 +5,37 @@ import (
 	"sync"
 )
 
-// Receipt says what became of a stream, as far as the peer's transport goes: it settles with nil
-// once that holds every byte and the end (docs/weida-protocol.md, "Receipts"). It says nothing
-// about the peer's application.
+// Receipt reports whether a stream reached the peer's transport (docs/weida-protocol.md,
+// "Receipts"). It does not show that the peer's application read anything. It settles with:
 //
-// It settles with *StopError if the peer stopped the stream instead, with *CloseError if the link
-// ended before the stream was finished, with ErrIndeterminate if it ended after that, with
-// ErrAbandoned if this side reset the stream. Its methods may be called by several goroutines at
-// once.
+//   - nil once the peer's transport has every byte and the end of the stream;
+//   - *StopError if the peer stopped the stream first;
+//   - *CloseError if the link closed before the stream was finished;
+//   - ErrIndeterminate if the link closed after the stream was finished;
+//   - ErrAbandoned if this side reset the stream.
+//
+// It is safe for concurrent use.
 type Receipt struct {
-	// Messages is how many the stream carries, which a parking counts; 0 is one. It is set before the
-	// receipt is parked.
+	// Messages is the number of messages on the stream, for a Parking's totals; 0 counts as 1. It
+	// must be set before the receipt is parked.
 	Messages int
 
 	mu      sync.Mutex
 	settled bool
 	err     error
-	done    chan struct{} // nil until somebody asks
+	done    chan struct{} // created lazily by Done
 	forget  func()
-	parking *Parking // where it is parked, if it is
+	parking *Parking // nil unless parked
 
-	prev, next *Receipt // its neighbours in the parking, guarded by the parking's lock
+	prev, next *Receipt // list links, guarded by Parking.mu
 }
 
-// NewReceipt returns a receipt that a transport will settle. forget is called, without a lock of
-// the receipt held, when the holder wants it no more; it may be nil.
+// NewReceipt returns a receipt for a transport to settle. If forget is not nil, Forget calls it
+// without holding the receipt's lock.
 func NewReceipt(forget func()) *Receipt { return &Receipt{forget: forget} }
 
-// Settle gives the receipt its outcome, nil for received. Only the first call counts. It is for
-// transports.
+// Settle sets the outcome; nil means received. Only the first call has an effect. It is meant for
+// transport implementations.
 func (r *Receipt) Settle(err error) {
 	r.mu.Lock()
 	if r.settled {
@@ -71,7 +73,7 @@ func (r *Receipt) Done() <-chan struct{} {
 	return r.done
 }
 
-// Wait waits for the outcome and returns it, or ctx's error if that ends first.
+// Wait blocks until the receipt settles and returns its outcome, or ctx.Err() if ctx is done first.
 func (r *Receipt) Wait(ctx context.Context) error {
 	select {
 	case <-r.Done():
@@ -82,8 +84,8 @@ func (r *Receipt) Wait(ctx context.Context) error {
 	}
 }
 
-// Forget says that nobody waits any more, which frees what the transport keeps for this receipt. A
-// receipt that was not settled settles with ErrReceiptEvicted.
+// Forget releases the transport's state for a receipt that is no longer needed. An unsettled
+// receipt settles with ErrReceiptEvicted.
 func (r *Receipt) Forget() {
 	r.mu.Lock()
 	forget := r.forget
@@ -94,7 +96,7 @@ func (r *Receipt) Forget() {
 	r.Settle(ErrReceiptEvicted)
 }
 
-// park binds r to p, or reports its outcome if it is settled already.
+// park attaches r to p, or returns its outcome if it has already settled.
 func (r *Receipt) park(p *Parking) (settled bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

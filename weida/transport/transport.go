@@ -1,24 +1,23 @@
-// Package transport holds the contract between weida and what carries it: a
-// link is one connection to a peer, with streams of two kinds in both
-// directions. QUIC is one link (quictransport); sockets and in-process
-// channels are others. Everything above it (frames, negotiation, patterns) is
-// written once and runs over any link.
+// Package transport defines the interface between weida and its transports. A link is one
+// connection to a peer, on which either side can open one-way and bidirectional streams. Package
+// quictransport implements links over QUIC, and localtransport over sockets and in memory. The
+// layers above (frames, negotiation, patterns) run unchanged over any link.
 //
-// A link carries bytes and codes and knows nothing of frames. The codes that end streams and links
-// are the constants of this package.
+// A link carries bytes and error codes, and is unaware of frames. The codes are this package's Code
+// constants.
 //
 // # Outcomes
 //
-// What a call over a link comes to is one of these errors, and a caller tells them
-// apart with errors.AsType or errors.Is:
+// Operations on a link fail with one of these errors, which callers distinguish with errors.AsType
+// or errors.Is:
 //
-//   - *StopError: the peer has stopped reading the stream (STOP_SENDING).
-//   - *ResetError: the peer has abandoned what it was writing (RESET_STREAM). A read
-//     never ends in io.EOF unless the peer finished the stream.
-//   - *CloseError: the link has ended, and why.
-//   - ErrFinished, ErrAbandoned: this side had ended its half before.
-//   - ErrIndeterminate: the link ended after the stream was finished and before
-//     the peer's transport had confirmed all of it.
+//   - *StopError: the peer stopped reading the stream (STOP_SENDING).
+//   - *ResetError: the peer abandoned a stream it was writing (RESET_STREAM). A read returns io.EOF
+//     only if the peer finished the stream.
+//   - *CloseError: the link is closed.
+//   - ErrFinished, ErrAbandoned: this side had already closed its half.
+//   - ErrIndeterminate: the link closed after the stream was finished but before it was fully
+//     acknowledged.
 package transport
 
 import (
@@ -28,156 +27,152 @@ import (
 	"time"
 )
 
-// Link is one connection to one peer. Its methods may be called by several
-// goroutines at once.
+// Link is a connection to one peer. It is safe for concurrent use.
 //
-// A link that has ended fails every call with its *CloseError; nothing waits for
-// a link that is gone. When a call on it or on one of its streams has failed so, Done
-// is closed already.
+// Once a link is closed, all pending and future calls fail with its *CloseError. Done is closed
+// before any call on the link or its streams returns that error.
 type Link interface {
-	// OpenUni opens a one-way stream to the peer. It waits while the peer's stream
-	// budget is used up, until ctx ends. The peer learns of the stream with its
-	// first byte or its end.
+	// OpenUni opens a one-way stream. At the peer's stream limit, it blocks until a stream is
+	// released or ctx is done. The peer does not see the stream until it is written to or closed.
 	OpenUni(ctx context.Context) (SendStream, error)
-	// OpenBi opens an exchange: a stream with two independent halves. It waits as OpenUni does.
+	// OpenBi opens an exchange: a stream with two independent halves. It blocks like OpenUni.
 	OpenBi(ctx context.Context) (SendStream, ReceiveStream, error)
 	// AcceptUni returns the next one-way stream that the peer opened.
 	AcceptUni(ctx context.Context) (ReceiveStream, error)
-	// AcceptBi returns the next exchange that the peer opened. Over a transport
-	// whose streams have no kind, every stream arrives here.
+	// AcceptBi returns the next exchange that the peer opened. If the transport does not
+	// distinguish stream kinds, it returns every stream.
 	AcceptBi(ctx context.Context) (SendStream, ReceiveStream, error)
-	// Close ends the link and every stream on it with a code and a short text that the peer may
-	// show. It does not wait for the peer. Only the first end of a link counts: a later Close
-	// changes nothing.
+	// Close closes the link and all its streams with a code and a short reason for the peer to
+	// display. It does not wait for the peer. It has no effect if the link is already closed.
 	Close(code uint64, text string)
-	// Done is closed when the link has ended, by either side or by failure.
+	// Done is closed when either side closes the link or the link fails.
 	Done() <-chan struct{}
-	// Err returns nil before Done is closed, and the same *CloseError ever after.
+	// Err returns nil until Done is closed, and the same *CloseError from then on.
 	Err() error
-	// Info says who is at the other end. It does not change over the life of a link.
+	// Info describes the link and its peer. The result never changes.
 	Info() Info
 }
 
-// Controlled is a link that comes with a stream for the HELLOs, so that none is opened for them.
+// Controlled is implemented by links that have a built-in control stream for the HELLO frames.
 type Controlled interface {
-	// Control returns the stream's two halves. To close the first ends what this side says; to
-	// close the second drops what comes.
+	// Control returns the two halves of the control stream. Closing the writer finishes this side's
+	// half. Closing the reader discards further input.
 	Control() (io.WriteCloser, io.ReadCloser)
 }
 
-// Kindless is the sending half of a stream of the peer where streams have no kind: what the stream
-// is, the path in its header tells.
+// Kindless is implemented by the sending half of an accepted stream if the transport does not
+// distinguish stream kinds. The caller infers the kind from the path in the header.
 type Kindless interface {
-	// OneWay says that the stream is one-way, so that this half is over without a byte.
+	// OneWay marks the stream as one-way, which closes this half without writing anything.
 	OneWay()
 }
 
-// Parked is a link over which the accepting side opens streams on connections that the dialling
-// side has parked for it (docs/weida-protocol.md, "Local connections").
+// Parked is implemented by links whose accepting side opens streams on connections that the
+// dialling side has parked for it (docs/weida-protocol.md, "Local connections").
 type Parked interface {
-	// OpenParked opens a one-way stream as OpenUni does, but waits at most patience for a place and
-	// a connection; then it fails with ErrNoParked.
-	OpenParked(ctx context.Context, patience time.Duration) (SendStream, error)
-	// MaxParked is how many connections the dialling side keeps parked. Where it is 0, the
-	// accepting side can open nothing.
+	// OpenParked is like OpenUni, but returns ErrNoParked unless it gets a stream slot and a parked
+	// connection within timeout.
+	OpenParked(ctx context.Context, timeout time.Duration) (SendStream, error)
+	// MaxParked returns the number of connections the dialling side keeps parked. If it is 0, the
+	// accepting side cannot open streams.
 	MaxParked() int
 }
 
-// Busy is a link with goroutines of its own, which its owner waits for.
+// Busy is implemented by links that run goroutines their owner must wait for.
 type Busy interface {
-	// WaitTasks waits until the link has ended and its goroutines with it.
+	// WaitTasks blocks until the link is closed and its goroutines have exited.
 	WaitTasks()
 }
 
-// Lingering is a Link whose end can overtake what was finished on it, since a receipt does not say
-// that the peer has read it.
+// Lingering is implemented by links whose Close can discard finished streams that the peer has
+// received but not yet read.
 type Lingering interface {
-	// Linger waits until the peer has read the one-way streams that this side has finished, as far as
-	// the transport can tell, or ctx ends.
+	// Linger blocks until the peer has read all one-way streams that this side has finished, as far
+	// as the transport can tell, or until ctx is done.
 	Linger(ctx context.Context)
 }
 
-// Retiring is a sending half whose receipt says nothing about the peer, as it is within a machine.
+// Retiring is implemented by sending halves whose receipts settle without involving the peer, as on
+// local transports.
 type Retiring interface {
-	// Retired returns a channel that is closed when both sides are done with the stream, or the
-	// link has ended.
+	// Retired returns a channel that is closed when both sides are done with the stream or the link
+	// closes.
 	Retired() <-chan struct{}
 }
 
-// Info is what is known of a link from its making.
+// Info holds the properties of a link that are fixed when it is established.
 type Info struct {
-	// Peer is who the other side proved to be, in the handshake or to the kernel.
+	// Peer is the peer's identity, authenticated by the TLS handshake or the kernel.
 	Peer Identity
-	// Local and Remote are the addresses of the two ends, nil where the transport has none.
+	// Local and Remote are the addresses of the two ends, or nil if the transport has none.
 	Local, Remote net.Addr
-	// Dialled reports whether this side made the link.
+	// Dialled reports whether this side initiated the link.
 	Dialled bool
 }
 
-// SendStream is the writing half of a stream. One goroutine writes at a time;
-// Reset, Done and Err may be called beside it.
+// SendStream is the writing half of a stream. Only one goroutine may write at a time. Reset, Done
+// and Err may be called concurrently with a write.
 type SendStream interface {
-	// Write sends p, waiting for the peer's window where it must. p belongs to the caller again
-	// when Write returns. The errors are *StopError, *CloseError, ErrFinished and ErrAbandoned.
+	// Write sends p, blocking while the peer's flow control window is full. It does not retain p.
+	// It fails with *StopError, *CloseError, ErrFinished or ErrAbandoned.
 	io.Writer
-	// CloseWrite finishes the stream: the peer reads io.EOF behind the last byte.
-	// It does not wait. It fails as Write does; a finished stream stays finished.
+	// CloseWrite finishes the stream: the peer reads io.EOF after the last byte. It does not block.
+	// It fails like Write, but is a no-op on a finished stream.
 	CloseWrite() error
-	// Reset abandons the stream with a code, finished or not: what was not delivered may never be,
-	// and the peer reads a *ResetError if it has not read the end yet. A stream that was stopped or
-	// reset stays as it is.
+	// Reset abandons the stream with a code, even after CloseWrite. Undelivered data may be lost,
+	// and the peer gets a *ResetError unless it has already read io.EOF. Reset has no effect on a
+	// stream that was stopped or reset.
 	Reset(code uint64)
-	// Done is closed when there is no more to write: the stream was finished or
-	// reset, the peer stopped it, or the link ended.
+	// Done is closed when the stream is no longer writable: it was finished or reset, the peer
+	// stopped it, or the link closed.
 	Done() <-chan struct{}
-	// Err returns why the peer takes no more of this stream: a *StopError as soon as the
-	// refusal is here, also on a stream that was finished before, a *CloseError if the
-	// link ended before the end was written, ErrAbandoned after Reset, otherwise nil.
+	// Err returns the reason the stream failed, or nil. It is a *StopError as soon as the peer's
+	// stop arrives, even after CloseWrite; a *CloseError if the link closed before the stream was
+	// finished; and ErrAbandoned after Reset.
 	Err() error
-	// Receipt asks for a receipt. It must be asked for before the first Write: later it
-	// fails with ErrNoReceipt, as it does on a link that was told to keep none.
-	// Asked again, it returns the same receipt.
+	// Receipt returns the stream's receipt, the same one on every call. The first call must precede
+	// the first Write. Otherwise, or if receipts are disabled on the link, it returns ErrNoReceipt.
 	Receipt() (*Receipt, error)
 }
 
-// ReceiveStream is the reading half of a stream. One goroutine reads at a time; Stop may be called
-// beside it.
+// ReceiveStream is the reading half of a stream. Only one goroutine may read at a time. Stop may be
+// called concurrently with a read.
 type ReceiveStream interface {
 	// Read returns io.EOF if and only if the peer finished the stream and all of it was
 	// read. Otherwise it fails with *ResetError, *CloseError, or ErrAbandoned after Stop.
 	io.Reader
-	// Stop tells the peer that no more will be read, with a code, and drops what was not read. On a
-	// stream that was read to its end it does nothing. A stream that is neither read to its end nor
-	// stopped keeps its place in the stream budget.
+	// Stop discards unread data and asks the peer to stop sending, with a code. It has no effect
+	// once Read has returned io.EOF. A stream counts against the stream limit until it is fully
+	// read or stopped.
 	Stop(code uint64)
 }
 
-// Listener accepts links. Its methods may be called by several goroutines at once.
+// Listener accepts links. It is safe for concurrent use.
 type Listener interface {
 	// Accept returns the next link whose handshake has succeeded. It fails with
 	// ErrListenerClosed after Close.
 	Accept(ctx context.Context) (Link, error)
 	// Addr is the address that peers dial.
 	Addr() net.Addr
-	// Close accepts no more; links that were accepted live on. It is idempotent.
+	// Close stops accepting links. Accepted links stay open. It is idempotent.
 	Close() error
-	// Wait waits until every accepted link has ended, and frees the address. When ctx ends first,
-	// the rest is cut off without a word to the peer, and Wait returns ctx's error. Close comes
-	// before it.
+	// Wait blocks until all accepted links are closed, then releases the address. If ctx is done
+	// first, it drops the remaining links, possibly without notifying their peers, and returns
+	// ctx.Err(). Call Close first.
 	Wait(ctx context.Context) error
 }
 
-// Measured is implemented by links that know how well they do.
+// Measured is implemented by links that collect statistics.
 type Measured interface {
 	Link
 	Stats() Stats
 }
 
-// Stats is what a link has measured since it began.
+// Stats holds statistics over the lifetime of a link.
 type Stats struct {
-	// RTT is the round trip, smoothed.
+	// RTT is the smoothed round-trip time.
 	RTT time.Duration
-	// SentBytes and ReceivedBytes count what went over the network, headers and repeats included.
+	// SentBytes and ReceivedBytes count bytes on the wire, including headers and retransmissions.
 	SentBytes, ReceivedBytes uint64
 	// SentPackets, ReceivedPackets and LostPackets count packets.
 	SentPackets, ReceivedPackets, LostPackets uint64

@@ -73,14 +73,14 @@ func TestParking(t *testing.T) {
 			rs[2].Settle(ErrIndeterminate)
 			rs[0].Settle(nil)
 		}, 0, 2, 1},
-		{"the oldest makes room", func(p *Parking) {
+		{"the oldest is evicted", func(p *Parking) {
 			rs := receipts(4)
 			for _, r := range rs {
 				p.Park(r)
 			}
 			rs[0].Settle(nil) // too late: evicted
 		}, 3, 0, 4},
-		{"the settled make room first", func(p *Parking) {
+		{"settled receipts free capacity", func(p *Parking) {
 			rs := receipts(4)
 			for _, r := range rs[:3] {
 				p.Park(r)
@@ -155,7 +155,7 @@ func TestParseFingerprint(t *testing.T) {
 				t.Errorf("got %s back, want %s", f, tt.text)
 			}
 			if !tt.ok && f != (Fingerprint{}) {
-				t.Errorf("a refused text left %s", f)
+				t.Errorf("got %s with an error, want the zero fingerprint", f)
 			}
 		})
 	}

@@ -1,10 +1,12 @@
 package wire
 
-// InBatch returns how many bytes of a BATCH frame a message takes: a whole DATA frame with its payload.
+// InBatch returns the space that a message of the given length occupies in a BATCH frame. A message
+// is a DATA frame with its payload.
 func InBatch(message int) int { return 1<<varintLog(uint64(message)) + message }
 
-// BeginBatch appends the preamble of a BATCH frame whose messages take so many bytes, as InBatch counts
-// them. They follow by AppendToBatch, and behind them the DATA frame that the stream is about.
+// BeginBatch appends the preamble of a BATCH frame. content is the sum of InBatch over its
+// messages. The caller then appends the messages with AppendToBatch, followed by the stream's own
+// DATA frame.
 func BeginBatch(b []byte, content int) []byte {
 	return appendVarint(append(b, magic, byte(KindBatch)), uint64(content))
 }
@@ -14,8 +16,8 @@ func AppendToBatch(b, message []byte) []byte {
 	return append(appendVarint(b, uint64(len(message))), message...)
 }
 
-// NextInBatch takes the first message out of what a BATCH frame holds: its header and its payload, which
-// alias b. maxHeaderBytes is the receiver's bound for headers.
+// NextInBatch parses the first message in b, the content of a BATCH frame. The results alias b.
+// maxHeaderBytes is the receiver's header limit.
 func NextInBatch(b []byte, maxHeaderBytes int) (header, payload, rest []byte, err error) {
 	length, n, err := ParseVarint(b)
 	if err != nil || length > uint64(len(b)-n) {

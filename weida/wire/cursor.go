@@ -2,11 +2,10 @@ package wire
 
 const cursorReportID = 0
 
-// MaxRecordBytes is the longest record of a cursor stream.
+// MaxRecordBytes is the maximum length of a record on a cursor stream.
 const MaxRecordBytes = 2 * maxVarintBytes
 
-// Record says how far a level has come: an absolute offset into the payload of the transfer that
-// the report is about.
+// Record reports that the first Offset bytes of a transfer's payload have reached Level.
 type Record struct {
 	Level  Level
 	Offset uint64
@@ -17,30 +16,30 @@ type cursorHeader struct {
 	ReportID uint64 `cbor:"0,keyasint"`
 }
 
-// AppendCursor appends the head frame of a cursor stream, behind which records follow.
-// maxHeaderBytes is what the peer allows.
+// AppendCursor appends the CURSOR frame that precedes the records on a cursor stream.
+// maxHeaderBytes is the peer's limit.
 func AppendCursor(b []byte, reportID, maxHeaderBytes uint64) ([]byte, error) {
 	return appendFrame(b, KindCursor, &cursorHeader{reportID}, maxHeaderBytes)
 }
 
-// ParseCursor reads a header that a preamble announced as CURSOR, and returns the id of the report.
+// ParseCursor parses a CURSOR header and returns the report id.
 func ParseCursor(header []byte) (reportID uint64, err error) {
-	named := false
+	hasID := false
 	err = readHeader(header, func(key uint64, v value) error {
 		if key != cursorReportID {
 			return v.skip()
 		}
-		named = true
+		hasID = true
 		return v.number(&reportID)
 	})
-	if err == nil && !named {
+	if err == nil && !hasID {
 		err = ErrMissingKey
 	}
 	return reportID, err
 }
 
-// AppendRecord appends a record. It fails with ErrValue for a level that is not defined and with
-// ErrRange for numbers above MaxVarint.
+// AppendRecord appends a record. It returns ErrValue for an undefined level and ErrRange for
+// numbers above MaxVarint.
 func AppendRecord(b []byte, r Record) ([]byte, error) {
 	if !r.Level.Defined() {
 		return nil, ErrValue
@@ -51,9 +50,9 @@ func AppendRecord(b []byte, r Record) ([]byte, error) {
 	return appendVarint(appendVarint(b, uint64(r.Level)), r.Offset), nil
 }
 
-// ParseRecord reads the record at the start of b and returns it with its length, at most
-// MaxRecordBytes. It fails with ErrIncomplete, which at the end of the stream is a violation, or
-// ErrValue.
+// ParseRecord parses the record at the start of b and returns it with its length, at most
+// MaxRecordBytes. It fails with ErrValue or ErrIncomplete. At the end of a stream, ErrIncomplete is
+// a protocol violation.
 func ParseRecord(b []byte) (r Record, n int, err error) {
 	level, l, err := ParseVarint(b)
 	if err != nil {

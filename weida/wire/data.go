@@ -20,58 +20,57 @@ const (
 const (
 	reportProgress  = 0
 	reportFinalOnly = 1
-	// firstRepeat is the lowest delivery attempt that is written.
-	firstRepeat = 2
+	// firstRedelivery is the lowest delivery attempt that is encoded.
+	firstRedelivery = 2
 )
 
-// Data is the header of a DATA frame. Every field may be absent. The strings of a parsed header
-// share one copy of it.
+// Data is the header of a DATA frame. All fields are optional. The strings in a parsed Data share a
+// single copy of the encoded header.
 type Data struct {
-	// Endpoint is the path addressed. Whoever opens a stream must say it; on a reply half it means
-	// nothing.
+	// Endpoint is the destination path. It is required on transfers and requests, and ignored on
+	// replies.
 	Endpoint Opt[string]
-	// ContentLen is how long the payload will be, in bytes, for information alone: nothing may be
-	// reserved or refused because of it.
+	// ContentLen is the payload length in bytes. It is only a hint: receivers must not allocate
+	// memory or refuse a message based on it.
 	ContentLen  Opt[uint64]
 	ContentType Opt[string]
 	// Traceparent and Tracestate are the W3C trace context, not interpreted here.
 	Traceparent, Tracestate Opt[string]
 	// Topic is opaque and never a pattern.
 	Topic Opt[string]
-	// Sequence counts a producer's transfers in one scope, where ordering was negotiated.
+	// Sequence numbers a producer's transfers within one scope, if ordering was negotiated.
 	Sequence Opt[uint64]
-	// Producer is the key's digest of a producer that is not the peer of the link.
+	// Producer is the original producer's key fingerprint, if the producer is not the link's peer.
 	Producer Opt[[ProducerBytes]byte]
-	// Achieved is the level that this hop has reached for the message that it answers. It stands on
-	// reply halves.
+	// Achieved, on a reply, is the level that the request reached at this hop.
 	Achieved Opt[Level]
-	// Report orders a report on this transfer.
+	// Report requests a report on this transfer.
 	Report Opt[Report]
-	// DeliveryAttempt is how often a queue has handed this message out, this time included. 0 and 1
-	// both mean the first time, which is not written.
+	// DeliveryAttempt counts a queue's deliveries of this message, including this one. 0 and 1 both
+	// mean the first attempt and are not encoded.
 	DeliveryAttempt uint64
-	// Extensions are values of keys from FirstExtension on, ascending by key.
+	// Extensions holds the keys from FirstExtension up, in ascending order.
 	Extensions []Extension
 }
 
-// Report is an order for a report.
+// Report is a request for a report.
 type Report struct {
-	// ID names the report on a cursor stream. 0 is never allocated.
+	// ID identifies the report on a cursor stream. 0 is never allocated.
 	ID uint64
-	// Levels are at most MaxReportLevels, strictly ascending, each defined.
+	// Levels lists up to MaxReportLevels defined levels in strictly ascending order.
 	Levels []Level
-	// FinalOnly wants one record for each level, at the end.
+	// FinalOnly requests only the final record for each level.
 	FinalOnly bool
 }
 
-// Extension is a byte string under a key that belongs to applications. Values of other types are
-// skipped.
+// Extension is a byte string under an application-defined key. The parser skips values of other
+// types.
 type Extension struct {
 	Key   uint64
 	Value string
 }
 
-// Extension returns the value of an extension key, and whether it is there.
+// Extension returns the value of an extension key, and whether it is present.
 func (d *Data) Extension(key uint64) (string, bool) {
 	for _, e := range d.Extensions {
 		if e.Key == key {
@@ -81,8 +80,8 @@ func (d *Data) Extension(key uint64) (string, bool) {
 	return "", false
 }
 
-// AppendData appends preamble and header; the payload follows it. maxHeaderBytes is what the peer
-// allows. It fails with the Verdict by which a receiver would refuse the header.
+// AppendData appends a DATA frame without its payload. maxHeaderBytes is the peer's limit. For an
+// invalid header it returns the Verdict that a receiver would.
 func AppendData(b []byte, d *Data, maxHeaderBytes uint64) ([]byte, error) {
 	b, start := beginFrame(b, KindData)
 	w := beginMap(b)
@@ -106,7 +105,7 @@ func AppendData(b []byte, d *Data, maxHeaderBytes uint64) ([]byte, error) {
 	if r, ok := d.Report.Get(); ok {
 		w.report(r)
 	}
-	if d.DeliveryAttempt >= firstRepeat {
+	if d.DeliveryAttempt >= firstRedelivery {
 		w.uint(dataDeliveryAttempt, d.DeliveryAttempt)
 	}
 	w.extensions(d.Extensions)
@@ -162,7 +161,7 @@ func (w *mapWriter) extensions(all []Extension) {
 	}
 }
 
-// checkLevels refuses undefined levels and any order but a strictly ascending one.
+// checkLevels checks that levels are defined and strictly ascending.
 func checkLevels(levels []Level) error {
 	for i, l := range levels {
 		if !l.Defined() {
@@ -175,11 +174,11 @@ func checkLevels(levels []Level) error {
 	return nil
 }
 
-// dataParser holds what is known of a header while its keys are read.
+// dataParser holds the state of ParseData.
 type dataParser struct {
 	reader
 	data      Data
-	whole     string // a copy of the header, made for the first string
+	whole     string // copy of the header, allocated for the first string
 	size      int
 	reportID  Opt[uint64]
 	levels    []Level
@@ -187,8 +186,8 @@ type dataParser struct {
 	finalOnly bool
 }
 
-// ParseData reads a header that a preamble announced as DATA. Nothing of the result aliases header.
-// It allocates once for a header with strings, and once more each for a report and for extensions.
+// ParseData parses a DATA header. The result does not alias header. All strings share one
+// allocation; a report and extensions need more.
 func ParseData(header []byte) (Data, error) {
 	p := dataParser{reader: reader{header}, size: len(header)}
 	m, err := p.pairs()
@@ -259,7 +258,7 @@ func (p *dataParser) field(header []byte, key uint64) error {
 		return err
 	case dataDeliveryAttempt:
 		v, err := p.uint()
-		if v >= firstRepeat {
+		if v >= firstRedelivery {
 			d.DeliveryAttempt = v
 		}
 		return err
@@ -270,8 +269,7 @@ func (p *dataParser) field(header []byte, key uint64) error {
 	return p.skip()
 }
 
-// copied returns s, a part of header that ends where the reader stands, as a part of the one copy
-// of header.
+// copied returns s, the bytes just read from header, as a substring of the shared copy of header.
 func (p *dataParser) copied(header, s []byte) string {
 	if p.whole == "" {
 		p.whole = string(header)

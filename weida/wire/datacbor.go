@@ -1,6 +1,6 @@
 package wire
 
-// This is the codec of DATA headers. The package comment says why they have their own.
+// This file is the hand-written CBOR codec for DATA headers. See the package comment for why.
 
 import (
 	"encoding/binary"
@@ -55,20 +55,20 @@ func appendHead(b []byte, major byte, v uint64) []byte {
 // filled in at the end.
 type mapWriter struct {
 	b     []byte
-	at    int // of the map's initial byte
+	at    int // offset of the map's initial byte
 	pairs byte
-	err   error // the first fault
+	err   error // the first error
 }
 
-// maxPairs is how many pairs an initial byte of one byte can announce; only a DATA header with
-// extensions may have more.
+// maxPairs is the largest pair count that fits in the initial byte. Only a DATA header with
+// extensions can exceed it.
 const maxPairs = infoUint8 - 1
 
 func beginMap(b []byte) mapWriter {
 	return mapWriter{b: append(b, majorMap<<majorShift), at: len(b)}
 }
 
-// end returns the map, or the first fault.
+// end fills in the pair count and returns the buffer, or the first error.
 func (w *mapWriter) end() ([]byte, error) {
 	if w.err != nil {
 		return nil, w.err
@@ -77,7 +77,7 @@ func (w *mapWriter) end() ([]byte, error) {
 		w.b[w.at] |= w.pairs
 		return w.b, nil
 	}
-	w.b = append(w.b, 0) // room for a second byte
+	w.b = append(w.b, 0) // make space for the count byte
 	copy(w.b[w.at+2:], w.b[w.at+1:len(w.b)-1])
 	w.b[w.at], w.b[w.at+1] = majorMap<<majorShift|infoUint8, w.pairs
 	return w.b, nil
@@ -112,12 +112,11 @@ func (w *mapWriter) fail(err error) {
 	}
 }
 
-// reader reads the items of a header. It never reads beyond b, and what it returns aliases b.
+// reader decodes CBOR items from b, with bounds checks. Returned byte slices alias b.
 type reader struct{ b []byte }
 
-// head reads an initial byte with its argument. Reserved and indefinite forms are refused, and so
-// are tags and the simple values and floats that a header may not hold; for a float the argument is
-// its bits.
+// head reads an initial byte and its argument. For a float, the argument is its bits. It rejects
+// reserved and indefinite-length forms, tags, and values that allowedSimple excludes.
 func (r *reader) head() (major byte, v uint64, err error) {
 	if len(r.b) == 0 {
 		return 0, 0, ErrMalformed
@@ -127,7 +126,7 @@ func (r *reader) head() (major byte, v uint64, err error) {
 	if info == infoIndefinite {
 		return 0, 0, ErrIndefinite
 	}
-	if major == majorTag || major == majorSimple && !plain(info) {
+	if major == majorTag || major == majorSimple && !allowedSimple(info) {
 		return 0, 0, ErrForbidden
 	}
 	if info < infoUint8 {
@@ -148,13 +147,13 @@ func (r *reader) head() (major byte, v uint64, err error) {
 	return major, v, nil
 }
 
-// plain reports whether major type 7 with this information may stand in a header: false, true,
-// null, undefined, and floats of 32 and 64 bits.
-func plain(info byte) bool {
+// allowedSimple reports whether a header may contain major type 7 with this additional information:
+// false, true, null, undefined, or a 32-bit or 64-bit float.
+func allowedSimple(info byte) bool {
 	return info >= simpleFalse && info <= simpleUndefined || info == infoUint32 || info == infoUint64
 }
 
-// typed reads an initial byte that must be of one major type.
+// typed is like head, but requires the major type want.
 func (r *reader) typed(want byte) (uint64, error) {
 	major, v, err := r.head()
 	if err == nil && major != want {
@@ -177,7 +176,8 @@ func (r *reader) str(major byte, maxBytes int) ([]byte, error) {
 	return r.take(major, n)
 }
 
-// take takes the n bytes of a string, whose length was not yet checked against what is there.
+// take consumes an n-byte string. It checks n against the remaining input, and text for valid
+// UTF-8.
 func (r *reader) take(major byte, n uint64) ([]byte, error) {
 	if n > uint64(len(r.b)) {
 		return nil, ErrMalformed
@@ -219,7 +219,7 @@ type mapReader struct {
 	any  bool
 }
 
-// pairs begins a map.
+// pairs starts reading a map.
 func (r *reader) pairs() (mapReader, error) {
 	major, n, err := r.head()
 	if err != nil {
@@ -231,7 +231,7 @@ func (r *reader) pairs() (mapReader, error) {
 	return mapReader{reader: r, left: n}, nil
 }
 
-// next reads the next key, which must be greater than the one before. ok is false behind the last
+// next reads the next key, which must be greater than the previous one. ok is false after the last
 // pair.
 func (m *mapReader) next() (key uint64, ok bool, err error) {
 	if m.left == 0 {
@@ -251,10 +251,10 @@ func (m *mapReader) next() (key uint64, ok bool, err error) {
 	return key, true, nil
 }
 
-// skip passes over one item of any type. It keeps a count for each level of nesting instead of
-// calling itself, and refuses a ninth level.
+// skip skips one item of any type. It uses a counter per nesting level instead of recursion, and
+// rejects nesting deeper than maxSkipDepth.
 func (r *reader) skip() error {
-	var left [maxSkipDepth]uint64 // items still to come in each open array or map
+	var left [maxSkipDepth]uint64 // items remaining in each open array or map
 	depth := 0
 	for {
 		major, n, err := r.head()
@@ -268,7 +268,7 @@ func (r *reader) skip() error {
 				return err
 			}
 		case majorArray, majorMap:
-			if n > uint64(len(r.b)) { // every item takes a byte or more
+			if n > uint64(len(r.b)) { // every item is at least one byte
 				return ErrMalformed
 			}
 			if items = n; major == majorMap {
@@ -284,7 +284,7 @@ func (r *reader) skip() error {
 			continue
 		}
 		if major == majorArray || major == majorMap {
-			depth-- // it was empty
+			depth-- // empty container
 		}
 		for depth > 0 {
 			if left[depth-1]--; left[depth-1] > 0 {
@@ -298,7 +298,7 @@ func (r *reader) skip() error {
 	}
 }
 
-// end refuses bytes behind the header map.
+// end rejects trailing bytes after the header map.
 func (r *reader) end() error {
 	if len(r.b) > 0 {
 		return ErrTrailing
@@ -306,7 +306,7 @@ func (r *reader) end() error {
 	return nil
 }
 
-// checkText refuses a string that no reader would take.
+// checkText checks that s is valid UTF-8 of at most maxBytes bytes.
 func checkText(s string, maxBytes int) error {
 	switch {
 	case len(s) > maxBytes:

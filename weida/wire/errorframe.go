@@ -8,8 +8,8 @@ const (
 	errorMessage
 )
 
-// ErrorCode is why an exchange gets no reply. Other numbers than the ones below are reserved: they
-// fail the exchange and nothing else.
+// ErrorCode is the reason an exchange has no reply. Codes not listed below are reserved; receiving
+// one fails only that exchange.
 type ErrorCode uint64
 
 // The codes of ERROR frames.
@@ -20,7 +20,7 @@ const (
 	CodeInternal        ErrorCode = 4
 	CodeNoReply         ErrorCode = 5
 
-	// FirstApplicationCode and all above are for applications.
+	// FirstApplicationCode is the lowest application-defined code.
 	FirstApplicationCode ErrorCode = 64
 )
 
@@ -36,17 +36,17 @@ func (c ErrorCode) String() string {
 // Error is the header of an ERROR frame.
 type Error struct {
 	Code ErrorCode
-	// Message is text for people, at most MaxMessageBytes bytes.
+	// Message is human-readable text of at most MaxMessageBytes bytes.
 	Message Opt[string]
 }
 
-// errorHeader is an Error as it is written.
+// errorHeader is the wire form of Error.
 type errorHeader struct {
 	Code    uint64  `cbor:"0,keyasint"`
 	Message *string `cbor:"1,keyasint,omitempty"`
 }
 
-// AppendError appends a whole ERROR frame. maxHeaderBytes is what the peer allows.
+// AppendError appends an ERROR frame. maxHeaderBytes is the peer's limit.
 func AppendError(b []byte, e Error, maxHeaderBytes uint64) ([]byte, error) {
 	h := errorHeader{Code: uint64(e.Code)}
 	if e.Message.Set {
@@ -58,14 +58,14 @@ func AppendError(b []byte, e Error, maxHeaderBytes uint64) ([]byte, error) {
 	return appendFrame(b, KindError, &h, maxHeaderBytes)
 }
 
-// ParseError reads a header that a preamble announced as ERROR.
+// ParseError parses an ERROR header.
 func ParseError(header []byte) (Error, error) {
 	var e Error
-	coded := false
+	hasCode := false
 	err := readHeader(header, func(key uint64, v value) error {
 		switch key {
 		case errorCode:
-			coded = true
+			hasCode = true
 			return v.number((*uint64)(&e.Code))
 		case errorMessage:
 			e.Message.Set = true
@@ -76,7 +76,7 @@ func ParseError(header []byte) (Error, error) {
 	switch {
 	case err != nil:
 		return Error{}, err
-	case !coded:
+	case !hasCode:
 		return Error{}, ErrMissingKey
 	}
 	return e, nil

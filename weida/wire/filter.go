@@ -5,7 +5,7 @@ import "strings"
 const (
 	segmentSeparator = "."
 	wildcardOne      = "*" // exactly one segment
-	wildcardRest     = "#" // any number of segments, none among them; the last segment alone
+	wildcardRest     = "#" // zero or more segments; only valid as the last segment
 )
 
 // CheckFilter fails with ErrFilter if a filter breaks the grammar (docs/weida-protocol.md, "Topics
@@ -30,8 +30,9 @@ func CheckFilter(filter string) error {
 	}
 }
 
-// Match reports whether a filter that passed CheckFilter selects a topic. It is one walk over both,
-// bounded by the shorter, and allocates nothing. A topic is never a pattern.
+// Match reports whether filter, which must have passed CheckFilter, matches topic. It makes a
+// single pass, stops at the end of the shorter input and does not allocate. Wildcard characters in
+// topic are literal.
 func Match(filter, topic string) bool {
 	if filter == "" {
 		return true

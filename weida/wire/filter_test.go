@@ -40,8 +40,8 @@ func TestMatchFollowsTheGrammar(t *testing.T) {
 	})
 }
 
-// longest are filters and topics that take the most walking.
-func longest() map[string][2]string {
+// matchCases returns pairs of filter and topic, from trivial to worst case.
+func matchCases() map[string][2]string {
 	deep := strings.Repeat("a.", MaxTopicBytes/2-1) + "a"
 	return map[string][2]string{
 		"every topic":  {"", "px.eur.spot"},
@@ -55,7 +55,7 @@ func longest() map[string][2]string {
 }
 
 func TestMatchAllocatesNothing(t *testing.T) {
-	for name, m := range longest() {
+	for name, m := range matchCases() {
 		if n := testing.AllocsPerRun(100, func() { _ = Match(m[0], m[1]) }); n != 0 {
 			t.Errorf("%s: %v allocations", name, n)
 		}
@@ -66,7 +66,7 @@ func TestMatchAllocatesNothing(t *testing.T) {
 }
 
 func BenchmarkMatch(b *testing.B) {
-	for name, m := range longest() {
+	for name, m := range matchCases() {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {

@@ -8,8 +8,8 @@ import (
 	"github.com/fxamacker/cbor/v2"
 )
 
-// rewrite reads a whole frame and writes what was read.
-func rewrite(b []byte) ([]byte, error) {
+// reencode parses a frame and encodes it again.
+func reencode(b []byte) ([]byte, error) {
 	p, n, err := ParsePreamble(b, DefaultMaxHeaderBytes)
 	if err != nil {
 		return nil, err
@@ -64,8 +64,8 @@ func rewrite(b []byte) ([]byte, error) {
 	return AppendCursor(nil, id, most)
 }
 
-// FuzzFrame: what is read can be written, in no more bytes than it took, and what was written reads
-// as the same; and a reader that knows only CBOR agrees that it is a map.
+// FuzzFrame checks that any frame that parses can be re-encoded without growing, that the encoding
+// is stable, and that a generic CBOR decoder reads its header as a map.
 func FuzzFrame(f *testing.F) {
 	for _, seed := range []string{
 		"570105a100622f74", "570101a0", "570010a5008100011940000219040003800480",
@@ -76,17 +76,17 @@ func FuzzFrame(f *testing.F) {
 		f.Add(unhex(f, seed))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		first, err := rewrite(b)
+		first, err := reencode(b)
 		if err != nil {
 			if _, ok := err.(Verdict); !ok {
-				t.Fatalf("%T is no verdict: %v", err, err)
+				t.Fatalf("%T is not a Verdict: %v", err, err)
 			}
 			return
 		}
 		if len(first) > len(b) {
 			t.Errorf("%x became %x", b, first)
 		}
-		again, err := rewrite(first)
+		again, err := reencode(first)
 		if err != nil || !bytes.Equal(first, again) {
 			t.Errorf("%x became %x and then %x, %v", b, first, again, err)
 		}
@@ -98,7 +98,8 @@ func FuzzFrame(f *testing.F) {
 	})
 }
 
-// FuzzRecord: a record takes what it says it takes and is written back in no more bytes.
+// FuzzRecord checks that a record round-trips without growing and that its reported length is
+// right.
 func FuzzRecord(f *testing.F) {
 	f.Add([]byte{0x02, 0x40, 0x40})
 	f.Add([]byte{0x03, 0x80, 0x0f, 0x42, 0x40})
@@ -117,7 +118,7 @@ func FuzzRecord(f *testing.F) {
 	})
 }
 
-// FuzzBatch: what is read of a batch can be written again.
+// FuzzBatch checks that each message parsed from a batch round-trips.
 func FuzzBatch(f *testing.F) {
 	f.Add(unhex(f, "0a570105a100622f746869"))
 	f.Add(unhex(f, "08570105a100622f7408570105a100622f74"))
@@ -128,7 +129,7 @@ func FuzzBatch(f *testing.F) {
 				return
 			}
 			if len(rest) >= len(b) || cap(payload) != len(payload) {
-				t.Fatalf("%x: %x is left, and the payload has room for %d of %d bytes", b, rest, cap(payload), len(payload))
+				t.Fatalf("%x: got rest %x and a payload with cap %d, len %d", b, rest, cap(payload), len(payload))
 			}
 			m := slices.Concat(appendVarint([]byte{magic, byte(KindData)}, uint64(len(header))), header, payload)
 			written := AppendToBatch(nil, m)
@@ -144,8 +145,8 @@ func FuzzBatch(f *testing.F) {
 	})
 }
 
-// FuzzFilter: Match never fails, a filter that matches every topic does, and a literal filter
-// matches itself alone.
+// FuzzFilter checks that Match never panics, that catch-all filters match every topic, and that a
+// literal filter matches only itself.
 func FuzzFilter(f *testing.F) {
 	f.Add("a.*.c", "a.b.c")
 	f.Add("a.#", "a")
@@ -165,7 +166,7 @@ func FuzzFilter(f *testing.F) {
 			t.Errorf("the literal %q and %q: got %v", filter, topic, got)
 		}
 		if got && CheckFilter(filter+".#") == nil && !Match(filter+".#", topic+".x.y") {
-			t.Errorf("%q matches %q, but not with more behind both", filter, topic)
+			t.Errorf("%q matches %q, but not after appending .# and .x.y", filter, topic)
 		}
 	})
 }

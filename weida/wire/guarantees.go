@@ -21,15 +21,15 @@ const (
 	guaranteeControlIsolated
 )
 
-// Guarantees is one level for each dimension. The zero value is the default, called core: what a
-// peer has that declares nothing.
+// Guarantees holds one level for each dimension. The zero value is the default set, called core,
+// which applies to a peer that declares no guarantees.
 type Guarantees struct {
 	Delivery        Delivery
 	Acknowledgement Acknowledgement
-	// Durability qualifies AckStored and AckReplicated, and may be set with those alone.
+	// Durability is only valid with AckStored and AckReplicated.
 	Durability Durability
-	// Replicas, 2 or more with the leader, qualifies AckReplicated and may be set with it alone. 0
-	// says nothing.
+	// Replicas is the replica count including the leader: at least 2, or 0 if unspecified. It is
+	// only valid with AckReplicated.
 	Replicas      uint64
 	Ordering      Ordering
 	Deduplication Deduplication
@@ -40,21 +40,21 @@ type Guarantees struct {
 	ControlIsolated   bool
 }
 
-// Delivery is how often a message arrives.
+// Delivery is the guarantee on how many times a message arrives.
 type Delivery uint8
 
-// The delivery ladder.
+// Delivery guarantees, weakest first.
 const (
 	BestEffort Delivery = iota
 	AtMostOnce
 	AtLeastOnce
 )
 
-// Acknowledgement is the level that the link can report. Its zero value is core's; on the wire each
-// is one more.
+// Acknowledgement is the highest level that the link can report. The constants are their wire
+// values minus one, so that the zero value is the default.
 type Acknowledgement int8
 
-// The acknowledgement ladder.
+// Acknowledgement levels, weakest first.
 const (
 	AckNone             Acknowledgement = -1
 	AckTransportReceipt Acknowledgement = 0
@@ -64,48 +64,49 @@ const (
 	AckProcessed        Acknowledgement = 4
 )
 
-// Durability says what a stored message survives. Its zero value says nothing; on the wire each is
-// one less.
+// Durability is the kind of failure that a stored message survives. The constants are their wire
+// values plus one, so that the zero value means unspecified.
 type Durability uint8
 
-// The durability axis.
+// Durability levels.
 const (
 	DurabilityUnstated Durability = iota
-	// Written survives the death of the process.
+	// Written survives a process crash.
 	Written
 	// Flushed survives a power cut.
 	Flushed
 )
 
-// Ordering is which order of transfers the link keeps or tells.
+// Ordering is the guarantee on the order of transfers.
 type Ordering uint8
 
-// The ordering ladder.
+// Ordering guarantees, weakest first.
 const (
 	OrderNone Ordering = iota
 	// OrderDetect numbers a producer's transfers, so that the receiver sees gaps.
 	OrderDetect
-	// OrderReassemble holds transfers back until their predecessors are there.
+	// OrderReassemble holds transfers back until their predecessors have arrived.
 	OrderReassemble
 	OrderPerKey
 	OrderTotal
 )
 
-// Deduplication is which repeats the receiver drops.
+// Deduplication selects which duplicates the receiver drops.
 type Deduplication uint8
 
-// The deduplication ladder.
+// Deduplication guarantees, weakest first.
 const (
 	DedupNone Deduplication = iota
-	// DedupBounded drops repeats within a window.
+	// DedupBounded drops duplicates within a time window.
 	DedupBounded
 	DedupDurable
 )
 
-// Backpressure is what happens to a message for which there is no room. Its values are not ordered.
+// Backpressure is the policy for messages that exceed the available capacity. Its values are not
+// ordered.
 type Backpressure uint8
 
-// The kinds of backpressure.
+// Backpressure policies.
 const (
 	Block Backpressure = iota
 	RejectOverflow
@@ -114,20 +115,19 @@ const (
 	Coalesce
 )
 
-// ProducerNaming is how a producer is named. Its values are not ordered.
+// ProducerNaming selects how producers are identified. Its values are not ordered.
 type ProducerNaming uint8
 
-// The kinds of producer names.
+// Producer naming schemes.
 const (
 	NamedByFingerprint ProducerNaming = iota
 	NamedStably
 )
 
-// stored reports whether the level may be qualified by a durability.
+// stored reports whether Durability applies to this level.
 func (a Acknowledgement) stored() bool { return a == AckStored || a == AckReplicated }
 
-// Check fails with ErrValue for a value that is not defined and with ErrGuarantees for a
-// combination that is forbidden.
+// Check returns ErrValue for an undefined value and ErrGuarantees for an invalid combination.
 func (g Guarantees) Check() error {
 	switch {
 	case g.Delivery > AtLeastOnce, g.Acknowledgement < AckNone, g.Acknowledgement > AckProcessed,
@@ -144,7 +144,7 @@ func (g Guarantees) Check() error {
 	return nil
 }
 
-// levels returns the dimensions that differ from core, by key, as they are written.
+// levels returns the wire keys and values of the dimensions that differ from core.
 func (g Guarantees) levels() map[uint64]uint64 {
 	isolated := uint64(0)
 	if g.ControlIsolated {
@@ -169,7 +169,7 @@ func (g Guarantees) levels() map[uint64]uint64 {
 	return levels
 }
 
-// read reads a set and checks it.
+// read decodes and validates a guarantee set.
 func (g *Guarantees) read(v value) error {
 	window := false
 	err := v.pairs(ErrValueType, func(key uint64, v value) error {
@@ -192,7 +192,7 @@ func (g *Guarantees) read(v value) error {
 	return g.Check()
 }
 
-// set sets one dimension to a value of the wire, and fails with ErrValue if it is not defined.
+// set sets one dimension from its wire value. It returns ErrValue if the value is undefined.
 func (g *Guarantees) set(key, v uint64) error {
 	limits := [...]uint64{
 		guaranteeDelivery: uint64(AtLeastOnce), guaranteeAcknowledgement: uint64(AckProcessed +
@@ -215,7 +215,7 @@ func (g *Guarantees) set(key, v uint64) error {
 		g.Durability = Durability(v) + 1
 	case guaranteeReplicas:
 		if v < 2 {
-			return ErrGuarantees // 0 would read as unstated
+			return ErrGuarantees // Check would treat 0 as unspecified
 		}
 		g.Replicas = v
 	case guaranteeOrdering:
@@ -234,7 +234,7 @@ func (g *Guarantees) set(key, v uint64) error {
 	return nil
 }
 
-// lacks returns the first dimension on which g does not reach want, or nothing.
+// lacks returns the first dimension in which g does not satisfy want, or "" if there is none.
 func (g Guarantees) lacks(want Guarantees) string {
 	switch {
 	case g.Delivery < want.Delivery:
@@ -260,8 +260,8 @@ func (g Guarantees) lacks(want Guarantees) string {
 	return ""
 }
 
-// String returns the dimensions that differ from core, as the wire writes them: "4:1 5:1 6:500", or
-// "core".
+// String returns the wire keys and values that differ from core, such as "4:1 5:1 6:500", or "core"
+// if there are none.
 func (g Guarantees) String() string {
 	levels := g.levels()
 	if len(levels) == 0 {

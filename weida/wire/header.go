@@ -7,17 +7,17 @@ import (
 	"github.com/fxamacker/cbor/v2"
 )
 
-// The options are constant and valid, so there is no error.
+// The options are constant and valid, so these calls cannot fail.
 var (
 	encoding, _ = cbor.EncOptions{
 		Sort: cbor.SortCoreDeterministic, NilContainers: cbor.NilContainerAsEmpty,
 	}.UserBufferEncMode()
-	// wellFormed lets any value pass that may stand under a key that is not known, at most in a
-	// guarantee set.
+	// wellFormed accepts any value allowed under an unknown key. Its depth limit leaves two levels
+	// for the header map and a guarantee set.
 	wellFormed, _ = cbor.DecOptions{
 		IndefLength: cbor.IndefLengthForbidden, TagsMd: cbor.TagsForbidden, MaxNestedLevels: 2 + maxSkipDepth,
 	}.DecMode()
-	// known reads keys, and the values of known ones, which are never null or any other simple value.
+	// known decodes keys and the values of known keys. It rejects null and all other simple values.
 	known, _ = cbor.DecOptions{SimpleValues: noSimpleValues(), MaxArrayElements: MaxListItems}.DecMode()
 )
 
@@ -29,15 +29,15 @@ func noSimpleValues() *cbor.SimpleValueRegistry {
 			reject = append(reject, cbor.WithRejectedSimpleValue(cbor.SimpleValue(v)))
 		}
 	}
-	none, _ := cbor.NewSimpleValueRegistryFromDefaults(reject...) // they can all be rejected
+	none, _ := cbor.NewSimpleValueRegistryFromDefaults(reject...) // cannot fail for unreserved values
 	return none
 }
 
-// appendFrame appends a whole frame. header is a struct whose fields have their keys as tags.
+// appendFrame appends a complete frame. header is a struct with keyasint field tags.
 func appendFrame(b []byte, k Kind, header any, maxHeaderBytes uint64) ([]byte, error) {
 	var encoded bytes.Buffer
 	if err := encoding.MarshalToBuffer(header, &encoded); err != nil {
-		return nil, ErrMalformed // no header of this package is anything that cannot be written
+		return nil, ErrMalformed // unreachable: all header types can be encoded
 	}
 	b, start := beginFrame(b, k)
 	return endFrame(append(b, encoded.Bytes()...), start, maxHeaderBytes)
@@ -54,11 +54,11 @@ func readHeader(header []byte, field func(key uint64, v value) error) error {
 // value is one item of a header that is known to be well-formed.
 type value []byte
 
-// pairs calls field for each pair of a map, whose keys must be ascending integers. other is the
-// verdict where something else stands.
-func (v value) pairs(other Verdict, field func(key uint64, v value) error) error {
+// pairs calls field for each pair of a map, whose keys must be ascending integers. It returns
+// notMap if v is not a map.
+func (v value) pairs(notMap Verdict, field func(key uint64, v value) error) error {
 	if v[0]>>majorShift != majorMap {
-		return other
+		return notMap
 	}
 	var item cbor.RawMessage
 	rest := v[v.headBytes():]
@@ -82,7 +82,7 @@ func (v value) pairs(other Verdict, field func(key uint64, v value) error) error
 	return nil
 }
 
-// headBytes is how long the first byte of an item and its argument are.
+// headBytes returns the combined length of the item's initial byte and argument.
 func (v value) headBytes() int {
 	if info := v[0] & infoMask; info >= infoUint8 {
 		return 1 + 1<<(info-infoUint8)
@@ -104,13 +104,13 @@ func (v value) text(into *string, maxBytes int) error {
 	return verdictOf(known.Unmarshal(v, into))
 }
 
-// skip judges the value of a key that is not known, by the same rules as in a DATA header.
+// skip validates the value of an unknown key, by the same rules as in a DATA header.
 func (v value) skip() error {
 	r := reader{v}
 	return r.skip()
 }
 
-// verdictOf is what an error of the library says about a header.
+// verdictOf converts an error from the cbor package to a Verdict.
 func verdictOf(err error) error {
 	if err == nil {
 		return nil

@@ -11,26 +11,26 @@ const (
 	helloRequired
 )
 
-// CapabilityBatch says that a side understands BATCH frames.
+// CapabilityBatch advertises support for BATCH frames.
 const CapabilityBatch = 64
 
 // Hello is the header of a HELLO: what one side supports and requires.
 type Hello struct {
-	// Versions are the wire versions that the sender speaks, at most MaxListItems.
+	// Versions lists the wire versions that the sender supports, at most MaxListItems.
 	Versions []uint64
 	// MaxHeaderBytes is the longest header that the sender will receive.
 	MaxHeaderBytes uint64
-	// MaxTransfers is how many transfers at once the sender would like to receive. Nothing enforces
-	// it.
+	// MaxTransfers is the number of concurrent transfers the sender prefers to receive. It is not
+	// enforced.
 	MaxTransfers uint64
 	// Capabilities and RequiredCapabilities are codes, at most MaxListItems each.
 	Capabilities, RequiredCapabilities []uint64
-	// Offered is what the sender can honour, and Required what it demands of the link; it may not
-	// demand what it cannot honour.
+	// Offered holds the guarantees the sender can provide, and Required those it needs from the
+	// link. Required must not exceed Offered.
 	Offered, Required Guarantees
 }
 
-// helloHeader is a Hello as it is written.
+// helloHeader is the wire form of Hello.
 type helloHeader struct {
 	Versions             []uint64          `cbor:"0,keyasint"`
 	MaxHeaderBytes       uint64            `cbor:"1,keyasint"`
@@ -41,8 +41,8 @@ type helloHeader struct {
 	Required             map[uint64]uint64 `cbor:"6,keyasint,omitempty"`
 }
 
-// AppendHello appends a whole HELLO frame. It fails with the Verdict by which a receiver would
-// refuse it.
+// AppendHello appends a HELLO frame. For an invalid header it returns the Verdict that a receiver
+// would.
 func AppendHello(b []byte, h *Hello) ([]byte, error) {
 	if err := h.check(); err != nil {
 		return nil, err
@@ -56,7 +56,7 @@ func AppendHello(b []byte, h *Hello) ([]byte, error) {
 	}, DefaultMaxHeaderBytes)
 }
 
-// ParseHello reads a header that a preamble announced as HELLO. The lists are the caller's.
+// ParseHello parses a HELLO header. The caller owns the returned slices.
 func ParseHello(header []byte) (Hello, error) {
 	var h Hello
 	seen := 0
@@ -96,7 +96,7 @@ func (h *Hello) field(key uint64, v value) error {
 	return v.skip()
 }
 
-// check refuses sets that are forbidden and a demand above the own offer.
+// check validates both guarantee sets and checks that Required does not exceed Offered.
 func (h *Hello) check() error {
 	for _, g := range []Guarantees{h.Offered, h.Required} {
 		if err := g.Check(); err != nil {

@@ -2,9 +2,9 @@ package wire
 
 import "fmt"
 
-// Level says how far a message has come, in a report or a confirm (docs/weida-protocol.md,
-// "Levels"). Levels 0 to 5 are defined and 6 to 15 reserved. From 16 on they are an application's
-// own, which weida carries and never interprets.
+// Level is the stage a message has reached, as stated in a report or a confirm
+// (docs/weida-protocol.md, "Levels"). Levels 0 to 5 are defined and 6 to 15 are reserved. Levels
+// from 16 up are application-defined; weida passes them through.
 type Level uint64
 
 // The defined levels.
@@ -15,12 +15,11 @@ const (
 	LevelStored           Level = 3
 	LevelReplicated       Level = 4
 	LevelProcessed        Level = 5
-	// FirstApplicationLevel is the lowest level that an application may give a meaning.
+	// FirstApplicationLevel is the lowest application-defined level.
 	FirstApplicationLevel Level = 16
 )
 
-// Defined reports whether the level may be sent: one of the ladder that has a meaning, or an
-// application's.
+// Defined reports whether l is valid on the wire, that is, not reserved.
 func (l Level) Defined() bool { return l <= LevelProcessed || l >= FirstApplicationLevel }
 
 // String returns the name of a defined level, or the number.

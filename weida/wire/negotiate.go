@@ -5,43 +5,44 @@ import (
 	"slices"
 )
 
-// Agreed is what two HELLOs come to.
+// Agreed is the result of a negotiation.
 type Agreed struct {
-	// Version is the greatest version that both speak.
+	// Version is the highest version that both sides support.
 	Version uint64
 	// SendMaxHeaderBytes bounds the headers that this side may send.
 	SendMaxHeaderBytes uint64
-	// Guarantees is the weaker of both offers on each dimension, and reaches what both require.
+	// Guarantees is the weaker of the two offers in each dimension. It meets both sides'
+	// requirements.
 	Guarantees Guarantees
-	// Batches: BATCH frames may be sent.
+	// Batches reports whether BATCH frames may be sent.
 	Batches bool
 }
 
-// NegotiateError says why two HELLOs do not go together. A link is closed with NEGOTIATION_FAILED
-// for it.
+// NegotiateError reports why two HELLOs are incompatible. The link is then closed with
+// NEGOTIATION_FAILED.
 type NegotiateError struct {
-	// Reason is one of the reasons below.
+	// Reason is the step that failed.
 	Reason NegotiateReason
-	// Dimension names the guarantee at fault, where one is.
+	// Dimension names the conflicting guarantee, if any.
 	Dimension string
 }
 
-// NegotiateReason is in which step negotiation failed.
+// NegotiateReason identifies the negotiation step that failed.
 type NegotiateReason uint8
 
-// The steps that can fail, in their order.
+// The reasons, in the order they are checked.
 const (
-	// NoCommonVersion: no version is spoken by both.
+	// NoCommonVersion: the two sides have no version in common.
 	NoCommonVersion NegotiateReason = iota + 1
 	// CapabilityRequired: the peer requires a capability that this side does not have.
 	CapabilityRequired
-	// OffersDiffer: the offers differ on a dimension whose values have no order.
+	// OffersDiffer: the offers differ in a dimension that must be equal.
 	OffersDiffer
-	// NotReached: what both offer does not reach what one of them requires.
+	// NotReached: the combined offers do not meet one side's requirements.
 	NotReached
 )
 
-// Name returns the reason as the conformance vectors write it.
+// Name returns the reason's name in the conformance vectors.
 func (r NegotiateReason) Name() string {
 	names := [...]string{"", "NoCommonVersion", "CapabilityRequired", "OffersDiffer", "NotReached"}
 	if int(r) < len(names) {
@@ -50,7 +51,7 @@ func (r NegotiateReason) Name() string {
 	return fmt.Sprintf("NegotiateReason(%d)", uint8(r))
 }
 
-// Error says in words what failed.
+// Error describes the failure.
 func (e *NegotiateError) Error() string {
 	switch e.Reason {
 	case NoCommonVersion:
@@ -60,7 +61,7 @@ func (e *NegotiateError) Error() string {
 	case OffersDiffer:
 		return "negotiate: the offers differ in " + e.Dimension
 	case NotReached:
-		return "negotiate: the guarantees do not reach what is required in " + e.Dimension
+		return "negotiate: the guarantees do not meet the requirement for " + e.Dimension
 	}
 	return "negotiate: " + e.Reason.Name()
 }
@@ -99,8 +100,8 @@ func Negotiate(ours, theirs *Hello) (Agreed, error) {
 
 func (h *Hello) canBatch() bool { return slices.Contains(h.Capabilities, CapabilityBatch) }
 
-// weaker returns the weaker of two offers on each dimension, or the dimension without an order on
-// which they differ.
+// weaker returns the weaker of two offers in each dimension. If they differ in a dimension that
+// must be equal, it returns that dimension's name instead.
 func weaker(a, b Guarantees) (g Guarantees, differ string) {
 	g = Guarantees{
 		Delivery:        min(a.Delivery, b.Delivery),
@@ -111,7 +112,7 @@ func weaker(a, b Guarantees) (g Guarantees, differ string) {
 		ProducerNaming:  a.ProducerNaming,
 		ControlIsolated: a.ControlIsolated && b.ControlIsolated,
 	}
-	// An axis stays where the level that it qualifies does.
+	// Durability and Replicas apply only if the agreed acknowledgement level is high enough.
 	if g.Acknowledgement >= AckStored {
 		if a.Durability != b.Durability {
 			return Guarantees{}, "durability"
@@ -136,8 +137,8 @@ func weaker(a, b Guarantees) (g Guarantees, differ string) {
 	return g, ""
 }
 
-// window returns the shorter window of two sets of which at least one is bounded; a durable one has
-// no end.
+// window returns the shorter deduplication window. At least one set must be DedupBounded.
+// DedupDurable counts as an infinite window.
 func window(a, b Guarantees) uint64 {
 	if a.Deduplication != DedupBounded {
 		return b.DedupWindowMillis

@@ -5,8 +5,8 @@ import "fmt"
 // Kind is the kind of a frame (docs/weida-protocol.md, "Frames").
 type Kind uint8
 
-// The frame kinds. Those below 64 are the protocol's, of which 7 is the first free one; the others need a
-// capability that both sides have.
+// Frame kinds. Kinds below 64 belong to the base protocol, and 7 is the first unassigned one.
+// Higher kinds require a capability on both sides.
 const (
 	KindHello       Kind = 0
 	KindData        Kind = 1
@@ -30,20 +30,20 @@ func (k Kind) String() string {
 	return fmt.Sprintf("kind %d", uint8(k))
 }
 
-// Half is where a frame stands: which half of which kind of stream it opens.
+// Half identifies the stream half that a frame starts.
 type Half uint8
 
-// The halves that a frame can open.
+// Stream halves.
 const (
 	// Uni is a one-way stream.
 	Uni Half = iota
-	// Initiating is the half of an exchange that the side writes which opened it.
+	// Initiating is the request half of an exchange, written by the side that opened it.
 	Initiating
 	// Reply is the other half of an exchange.
 	Reply
 )
 
-// Allowed reports whether a frame of the kind may open the half.
+// Allowed reports whether a frame of kind k may start h.
 func (k Kind) Allowed(h Half) bool {
 	switch h {
 	case Uni:
@@ -58,17 +58,17 @@ func (k Kind) Allowed(h Half) bool {
 
 func (k Kind) known() bool { return k <= KindCursor || k == KindBatch }
 
-// Preamble is what every half of a stream begins with.
+// Preamble is the prefix of every frame.
 type Preamble struct {
 	Kind Kind
-	// HeaderBytes is the length of the header that follows, and at most the bound that the parser
-	// was given.
+	// HeaderBytes is the length of the header that follows. It never exceeds the limit passed to
+	// ParsePreamble.
 	HeaderBytes int
 }
 
-// ParsePreamble reads the preamble at the start of b and returns it with its length, at most
-// MaxPreambleBytes. It judges as much as is there: a wrong magic byte is told from one byte alone.
-// maxHeaderBytes is the receiver's bound for headers. It fails with ErrIncomplete, ErrBadMagic,
+// ParsePreamble parses the preamble at the start of b and returns it with its length, at most
+// MaxPreambleBytes. It validates partial input, so one byte is enough to detect a bad magic byte.
+// maxHeaderBytes is the receiver's header limit. It fails with ErrIncomplete, ErrBadMagic,
 // ErrUnknownKind or ErrHeaderTooLarge.
 func ParsePreamble(b []byte, maxHeaderBytes int) (p Preamble, n int, err error) {
 	if len(b) > 0 && b[0] != magic {
@@ -90,8 +90,9 @@ func ParsePreamble(b []byte, maxHeaderBytes int) (p Preamble, n int, err error) 
 	return Preamble{Kind: Kind(b[1]), HeaderBytes: int(length)}, 2 + n, nil
 }
 
-// PreambleBytes returns how long the preamble is that begins with b, or as much as must be read
-// before that is known. Whoever reads so far and no further reads nothing of the header.
+// PreambleBytes returns the length of the preamble that starts with b or, if b is too short to
+// tell, the number of bytes needed to find out. Reading up to that length never consumes header
+// bytes.
 func PreambleBytes(b []byte) int {
 	const lengthAt = 2
 	if len(b) <= lengthAt {
@@ -100,14 +101,13 @@ func PreambleBytes(b []byte) int {
 	return lengthAt + 1<<(b[lengthAt]>>varintLengthShift)
 }
 
-// beginFrame appends a preamble whose length is not yet known, and returns where the header starts.
+// beginFrame appends a preamble with a placeholder length and returns the header's offset.
 func beginFrame(b []byte, k Kind) (out []byte, start int) {
 	return append(b, magic, byte(k), 0), len(b) + 3
 }
 
-// endFrame fills in the length of the header that starts at start, moving the header where a length
-// of one byte is too short. It fails with ErrHeaderTooLarge if the header is longer than
-// maxHeaderBytes.
+// endFrame fills in the length of the header at b[start:], shifting the header if the length needs
+// more than one byte. It returns ErrHeaderTooLarge if the header exceeds maxHeaderBytes.
 func endFrame(b []byte, start int, maxHeaderBytes uint64) ([]byte, error) {
 	n := len(b) - start
 	if uint64(n) > maxHeaderBytes {
@@ -116,7 +116,7 @@ func endFrame(b []byte, start int, maxHeaderBytes uint64) ([]byte, error) {
 	var length [maxVarintBytes]byte
 	l := appendVarint(length[:0], uint64(n))
 	if more := len(l) - 1; more > 0 {
-		b = append(b, l[:more]...) // room, whatever it holds
+		b = append(b, l[:more]...) // grow b; these bytes are overwritten
 		copy(b[start+more:], b[start:start+n])
 	}
 	copy(b[start-1:], l)

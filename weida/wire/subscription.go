@@ -5,40 +5,41 @@ package wire
 const (
 	subscriptionEndpoint = iota
 	subscriptionFilter
-	subscriptionLimit // CREDIT alone
+	subscriptionLimit // CREDIT only
 )
 
-// Subscription is the header of a SUBSCRIBE or an UNSUBSCRIBE, and names what a CREDIT is for.
+// Subscription is the header of a SUBSCRIBE or UNSUBSCRIBE frame. It also identifies the
+// subscription in a CREDIT frame.
 type Subscription struct {
 	// Endpoint is the path of a publisher or a queue.
 	Endpoint string
-	// Filter says which topics, by the grammar of CheckFilter. It may be empty.
+	// Filter selects topics; see CheckFilter for the grammar. It may be empty.
 	Filter string
 }
 
-// Credit is the header of a CREDIT: how many deliveries a subscription will ever take, counted from
-// its beginning.
+// Credit is the header of a CREDIT frame. Limit is the cumulative number of deliveries allowed
+// since the subscription began.
 type Credit struct {
 	Subscription
 	Limit uint64
 }
 
-// AppendSubscribe appends a whole SUBSCRIBE frame. maxHeaderBytes is what the peer allows.
+// AppendSubscribe appends a SUBSCRIBE frame. maxHeaderBytes is the peer's limit.
 func AppendSubscribe(b []byte, s Subscription, maxHeaderBytes uint64) ([]byte, error) {
 	return appendSubscription(b, KindSubscribe, s, nil, maxHeaderBytes)
 }
 
-// AppendUnsubscribe appends a whole UNSUBSCRIBE frame. maxHeaderBytes is what the peer allows.
+// AppendUnsubscribe appends an UNSUBSCRIBE frame. maxHeaderBytes is the peer's limit.
 func AppendUnsubscribe(b []byte, s Subscription, maxHeaderBytes uint64) ([]byte, error) {
 	return appendSubscription(b, KindUnsubscribe, s, nil, maxHeaderBytes)
 }
 
-// AppendCredit appends a whole CREDIT frame. maxHeaderBytes is what the peer allows.
+// AppendCredit appends a CREDIT frame. maxHeaderBytes is the peer's limit.
 func AppendCredit(b []byte, c Credit, maxHeaderBytes uint64) ([]byte, error) {
 	return appendSubscription(b, KindCredit, c.Subscription, &c.Limit, maxHeaderBytes)
 }
 
-// subscriptionHeader is a Subscription or a Credit as it is written.
+// subscriptionHeader is the wire form of Subscription and Credit.
 type subscriptionHeader struct {
 	Endpoint string  `cbor:"0,keyasint"`
 	Filter   string  `cbor:"1,keyasint"`
@@ -56,13 +57,13 @@ func appendSubscription(b []byte, k Kind, s Subscription, limit *uint64, maxHead
 	return appendFrame(b, k, &subscriptionHeader{s.Endpoint, s.Filter, limit}, maxHeaderBytes)
 }
 
-// ParseSubscription reads a header that a preamble announced as SUBSCRIBE or UNSUBSCRIBE.
+// ParseSubscription parses a SUBSCRIBE or UNSUBSCRIBE header.
 func ParseSubscription(header []byte) (Subscription, error) {
 	c, err := parseSubscription(header, false)
 	return c.Subscription, err
 }
 
-// ParseCredit reads a header that a preamble announced as CREDIT.
+// ParseCredit parses a CREDIT header.
 func ParseCredit(header []byte) (Credit, error) { return parseSubscription(header, true) }
 
 func parseSubscription(header []byte, credit bool) (Credit, error) {

@@ -6,16 +6,15 @@ import (
 )
 
 const (
-	// MaxVarint is the greatest number that a variable-length integer can hold (RFC 9000, section
-	// 16).
+	// MaxVarint is the largest value of a variable-length integer (RFC 9000, section 16).
 	MaxVarint      = 1<<62 - 1
 	maxVarintBytes = 8
 
-	varintLengthShift = 6 // the two highest bits of the first byte say how long it is
+	varintLengthShift = 6 // the top two bits of the first byte encode the length
 	varintFirstMask   = 1<<varintLengthShift - 1
 )
 
-// varintLog returns the base-2 logarithm of the shortest length that holds v, which is at most
+// varintLog returns the base-2 logarithm of v's shortest encoded length. v must not exceed
 // MaxVarint.
 func varintLog(v uint64) int {
 	switch n := bits.Len64(v); {
@@ -29,8 +28,8 @@ func varintLog(v uint64) int {
 	return 3
 }
 
-// AppendVarint appends v in its shortest form. It fails with ErrRange if v is above MaxVarint, and
-// then appends nothing.
+// AppendVarint appends the shortest encoding of v. If v exceeds MaxVarint, it returns b unchanged
+// and ErrRange.
 func AppendVarint(b []byte, v uint64) ([]byte, error) {
 	if v > MaxVarint {
 		return b, ErrRange
@@ -47,8 +46,8 @@ func appendVarint(b []byte, v uint64) []byte {
 	return append(b, short...)
 }
 
-// ParseVarint reads the integer at the start of b and returns it with its length in bytes. Any of
-// the four lengths is accepted for any value that fits. The one error is ErrIncomplete.
+// ParseVarint parses the integer at the start of b and returns it with its length in bytes. It
+// accepts non-minimal encodings. The only possible error is ErrIncomplete.
 func ParseVarint(b []byte) (v uint64, n int, err error) {
 	if len(b) == 0 {
 		return 0, 0, ErrIncomplete

@@ -2,31 +2,31 @@ package wire
 
 import "fmt"
 
-// Verdict is why bytes were refused. Each is an error.
+// Verdict is an error that identifies why the codec rejected its input.
 type Verdict uint8
 
-// The verdicts. They are named in conformance/vectors by what Name returns.
+// The verdicts. The files in conformance/vectors refer to them by Name.
 const (
-	// ErrIncomplete: what is there is the beginning of something valid; more bytes are needed.
-	// Where no more will come, it is a violation.
+	// ErrIncomplete: the input is valid so far, but more bytes are needed. At the end of a stream
+	// this is a protocol violation.
 	ErrIncomplete Verdict = iota + 1
 	// ErrBadMagic: a stream does not begin with 0x57.
 	ErrBadMagic
-	// ErrUnknownKind: there is no such frame kind, or it may not stand there.
+	// ErrUnknownKind: the frame kind is unknown or not allowed in this position.
 	ErrUnknownKind
-	// ErrHeaderTooLarge: the header is longer than the receiver allows. It is judged before
-	// anything is reserved for it.
+	// ErrHeaderTooLarge: the header exceeds the receiver's limit. This is checked before
+	// allocating.
 	ErrHeaderTooLarge
-	// ErrMalformed: the header is not one CBOR item, or ends too soon.
+	// ErrMalformed: the header is truncated or is not well-formed CBOR.
 	ErrMalformed
 	// ErrTrailing: bytes follow the header map.
 	ErrTrailing
 	// ErrNotAMap: the header is not a map.
 	ErrNotAMap
-	// ErrIndefinite: something in the header has an indefinite length.
+	// ErrIndefinite: the header contains an indefinite-length item.
 	ErrIndefinite
-	// ErrForbidden: a tag, a half float or a simple value that is not false, true, null or
-	// undefined.
+	// ErrForbidden: the header contains a tag, a half-precision float, or a simple value other than
+	// false, true, null and undefined.
 	ErrForbidden
 	// ErrTooDeep: a skipped value is nested more than 8 deep.
 	ErrTooDeep
@@ -34,16 +34,15 @@ const (
 	ErrKeyType
 	// ErrKeyOrder: a map key is not greater than the one before it.
 	ErrKeyOrder
-	// ErrValueType: a value is not of its key's type.
+	// ErrValueType: a value has the wrong type for its key.
 	ErrValueType
-	// ErrTooLong: a string is longer than its key's cap, or not of the exact length that its key
-	// wants.
+	// ErrTooLong: a string exceeds its key's limit, or a fixed-length string has the wrong length.
 	ErrTooLong
-	// ErrTooMany: a list has more items than its key's cap.
+	// ErrTooMany: a list exceeds its key's limit.
 	ErrTooMany
 	// ErrNotUTF8: a text string is not UTF-8.
 	ErrNotUTF8
-	// ErrMissingKey: a required key is absent, or one of two that travel together.
+	// ErrMissingKey: a required key is missing, or a key appears without its companion.
 	ErrMissingKey
 	// ErrValue: a value is not defined for its key.
 	ErrValue
@@ -54,7 +53,7 @@ const (
 	ErrGuarantees
 	// ErrFilter: a filter breaks the grammar that CheckFilter describes.
 	ErrFilter
-	// ErrRange: a number cannot be written, as it is above 2^62-1.
+	// ErrRange: a number is too large to encode (above 2^62-1).
 	ErrRange
 
 	lastVerdict = ErrRange
@@ -83,7 +82,7 @@ func Verdicts() []Verdict {
 	return all
 }
 
-// Name returns the verdict as the conformance vectors write it.
+// Name returns the verdict's name in the conformance vectors.
 func (v Verdict) Name() string {
 	if names := verdictNames(); v >= ErrIncomplete && v <= lastVerdict {
 		return names[v]
@@ -91,5 +90,5 @@ func (v Verdict) Name() string {
 	return fmt.Sprintf("Verdict(%d)", uint8(v))
 }
 
-// Error returns the verdict as an error.
+// Error implements the error interface.
 func (v Verdict) Error() string { return "weida wire: " + v.Name() }

@@ -1,50 +1,51 @@
-// Package wire is the codec of weida wire version 0: variable-length integers, stream preambles,
-// the headers of the frame kinds 0 to 6, the records of a cursor stream, the filter grammar,
-// guarantee sets and negotiation. It appends to slices and parses slices; it does no I/O and starts
-// no goroutine.
+// Package wire is the codec for weida wire version 0: variable-length integers, preambles, frame
+// headers, batches, cursor records, the filter grammar, guarantee sets and negotiation. It works on
+// byte slices, does no I/O and starts no goroutines.
 //
-// Every half of a stream begins with
+// Each half of a stream begins with a frame:
 //
 //	Offset  Size  Field
 //	 0       1    magic 0x57
-//	 1       1    frame kind, 0 to 6
+//	 1       1    frame kind, 0 to 6 or 64
 //	 2      1-8   header length n, a QUIC variable-length integer
 //	 …       n    header: exactly one definite-length CBOR map with ascending unsigned keys
 //
-// and, for DATA, goes on with opaque payload up to its end.
+// After a DATA frame, the rest of the stream is opaque payload. A BATCH frame (kind 64) contains
+// length-prefixed messages instead of a map.
 //
 // # Two codecs
 //
-// fxamacker/cbor writes and reads the headers, as header.go tells it, except for those of DATA. There
-// is one of these for every message, so they have a codec of their own in datacbor.go, which
-// allocates once at most. With the library there, too, `weir-bench weida --parts patterns` counted
-// 0.64 times as many pushes of 1 KiB in a process and 0.63 times as many copies of 64 bytes, for 1.4
-// and 1.6 times the CPU each, and over QUIC 1.1 and 1.3 times the CPU (medians of 7 runs by turns).
+// All headers except DATA use fxamacker/cbor, configured in header.go. Every message has a DATA
+// header, so these use a hand-written codec (datacbor.go) that allocates at most once for a typical
+// header. With the library in its place, `weir-bench weida --parts patterns` measured 0.64 times
+// the in-process throughput for 1 KiB pushes and 0.63 times for 64-byte published copies. CPU per
+// message rose by factors of 1.4 and 1.6 in process, and 1.1 and 1.3 over QUIC (medians of 7
+// alternating runs).
 //
-// Both follow the same rules (docs/weida-protocol.md, "Headers"). What stands under an unknown key is
-// judged by datacbor.go in every header.
+// Both codecs follow the same rules (docs/weida-protocol.md, "Headers"), and both use datacbor.go
+// to validate the values of unknown keys.
 //
 // # Errors
 //
-// Every error of a parser is a Verdict, so comparing with == and errors.Is agree. ErrIncomplete
-// says that more bytes are needed; every other Verdict is a violation, for which a link is closed
-// with PROTOCOL_VIOLATION.
+// Every parse error is an unwrapped Verdict, so == works as well as errors.Is. ErrIncomplete means
+// more bytes are needed. Any other Verdict is a violation that closes the link with
+// PROTOCOL_VIOLATION.
 package wire
 
-// Version is the wire version that this package speaks, and the only one.
+// Version is the only wire version that this package implements.
 const Version = 0
 
 const (
 	magic = 0x57
-	// MaxPreambleBytes is the longest preamble: magic, kind and a length of eight bytes.
+	// MaxPreambleBytes is the maximum preamble length: magic, kind and an eight-byte varint.
 	MaxPreambleBytes = 2 + maxVarintBytes
-	// MinFrameBytes is the shortest frame, preamble and empty map.
+	// MinFrameBytes is the minimum frame length: a preamble and an empty map.
 	MinFrameBytes = 4
-	// DefaultMaxHeaderBytes is how long a header may be unless a peer was told otherwise.
+	// DefaultMaxHeaderBytes is the default limit on header length.
 	DefaultMaxHeaderBytes = 16384
 )
 
-// Caps of fields, in bytes or items.
+// Field limits, in bytes or items.
 const (
 	MaxEndpointBytes    = 512
 	MaxContentTypeBytes = 256
@@ -56,8 +57,8 @@ const (
 	ProducerBytes       = 32
 	MaxListItems        = 64
 	MaxReportLevels     = 16
-	// MaxExtensions is how many extensions of a DATA header are kept and written; it is this
-	// implementation's own bound. What a header has beyond it is skipped, as unknown keys are.
+	// MaxExtensions is this implementation's limit on extensions in a DATA header. The encoder
+	// rejects more, and the parser skips the excess like unknown keys.
 	MaxExtensions = 16
 	// FirstExtension is the lowest key of an extension; the keys below belong to the protocol.
 	FirstExtension = 64
@@ -71,8 +72,8 @@ type Opt[T any] struct {
 	Set   bool
 }
 
-// Some returns a value that is there.
+// Some returns an Opt set to v.
 func Some[T any](v T) Opt[T] { return Opt[T]{Value: v, Set: true} }
 
-// Get returns the value, and whether it is there.
+// Get returns the value, and whether it is set.
 func (o Opt[T]) Get() (T, bool) { return o.Value, o.Set }

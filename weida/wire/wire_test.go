@@ -11,8 +11,8 @@ import (
 	"github.com/fxamacker/cbor/v2"
 )
 
-// frameOf returns a whole frame, failing the test if it cannot be written.
-func frameOf(t testing.TB) func(b []byte, err error) []byte {
+// mustFrame returns a function that unwraps an encoder's result and fails the test on an error.
+func mustFrame(t testing.TB) func(b []byte, err error) []byte {
 	return func(b []byte, err error) []byte {
 		t.Helper()
 		if err != nil {
@@ -22,8 +22,8 @@ func frameOf(t testing.TB) func(b []byte, err error) []byte {
 	}
 }
 
-func TestPreambleJudgesWhatIsThere(t *testing.T) {
-	whole := frameOf(t)(AppendData(nil, &Data{ContentType: Some(strings.Repeat("c", 200))}, DefaultMaxHeaderBytes))
+func TestPreambleTruncationAndLimit(t *testing.T) {
+	whole := mustFrame(t)(AppendData(nil, &Data{ContentType: Some(strings.Repeat("c", 200))}, DefaultMaxHeaderBytes))
 	for n := range 4 {
 		if _, _, err := ParsePreamble(whole[:n], DefaultMaxHeaderBytes); err != ErrIncomplete {
 			t.Errorf("%d bytes: got %v, want ErrIncomplete", n, err)
@@ -41,7 +41,7 @@ func TestPreambleJudgesWhatIsThere(t *testing.T) {
 		{"at the cap", p.HeaderBytes, nil},
 		{"above the cap", p.HeaderBytes - 1, ErrHeaderTooLarge},
 		{"no header allowed", 0, ErrHeaderTooLarge},
-		{"a cap below nothing", -1, ErrHeaderTooLarge},
+		{"negative cap", -1, ErrHeaderTooLarge},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -69,12 +69,12 @@ func TestKindAllowed(t *testing.T) {
 		}
 	}
 	if Kind(KindData).Allowed(Reply + 1) {
-		t.Error("a frame may open what is no half")
+		t.Error("a frame is allowed on an undefined Half")
 	}
 }
 
-// What a writer is asked to write it refuses by the verdict that a reader would have.
-func TestWritersRefuseWhatReadersDo(t *testing.T) {
+// Encoders reject invalid input with the same verdict as parsers.
+func TestEncodersRejectInvalidInput(t *testing.T) {
 	long := func(n int) string { return strings.Repeat("x", n) }
 	data := func(d Data) func() ([]byte, error) {
 		return func() ([]byte, error) { return AppendData(nil, &d, DefaultMaxHeaderBytes) }
@@ -144,7 +144,7 @@ func TestWritersRefuseWhatReadersDo(t *testing.T) {
 	}
 }
 
-func TestVerdictsHaveNamesOfTheirOwn(t *testing.T) {
+func TestVerdictNamesAreUnique(t *testing.T) {
 	seen := map[string]bool{}
 	for _, v := range Verdicts() {
 		if seen[v.Name()] || v.Name() == "" || strings.Contains(v.Name(), "(") {
@@ -157,13 +157,13 @@ func TestVerdictsHaveNamesOfTheirOwn(t *testing.T) {
 	}
 }
 
-// Nothing that is returned aliases the header, which a reader uses again.
+// The result must not alias the header, because callers reuse that buffer.
 func TestParseDataCopies(t *testing.T) {
 	want := Data{
 		Endpoint: Some("/endpoint"), Topic: Some("topic"), Producer: Some([ProducerBytes]byte{1, 2, 3}),
 		Report: Some(Report{ID: 7, Levels: []Level{2, 16}}), Extensions: []Extension{{64, "value"}, {70, ""}},
 	}
-	f := frameOf(t)(AppendData(nil, &want, DefaultMaxHeaderBytes))
+	f := mustFrame(t)(AppendData(nil, &want, DefaultMaxHeaderBytes))
 	_, n, err := ParsePreamble(f, DefaultMaxHeaderBytes)
 	if err != nil {
 		t.Fatal(err)
@@ -173,8 +173,8 @@ func TestParseDataCopies(t *testing.T) {
 		t.Fatal(err)
 	}
 	clear(f)
-	again := frameOf(t)(AppendData(nil, &got, DefaultMaxHeaderBytes))
-	if wantFrame := frameOf(t)(AppendData(nil, &want, DefaultMaxHeaderBytes)); !bytes.Equal(again, wantFrame) {
+	again := mustFrame(t)(AppendData(nil, &got, DefaultMaxHeaderBytes))
+	if wantFrame := mustFrame(t)(AppendData(nil, &want, DefaultMaxHeaderBytes)); !bytes.Equal(again, wantFrame) {
 		t.Errorf("after the buffer was used again, got %x, want %x", again, wantFrame)
 	}
 	if v, ok := got.Extension(64); !ok || v != "value" {
@@ -185,19 +185,19 @@ func TestParseDataCopies(t *testing.T) {
 	}
 }
 
-func TestAppendKeepsWhatIsThere(t *testing.T) {
-	for _, size := range []int{0, 50, 70, 400} { // lengths of one byte and of two
+func TestAppendPreservesPrefix(t *testing.T) {
+	for _, size := range []int{0, 50, 70, 400} { // one-byte and two-byte lengths
 		d := &Data{Endpoint: Some("/" + strings.Repeat("e", size))}
-		alone := frameOf(t)(AppendData(nil, d, DefaultMaxHeaderBytes))
-		behind := frameOf(t)(AppendData([]byte("before"), d, DefaultMaxHeaderBytes))
+		alone := mustFrame(t)(AppendData(nil, d, DefaultMaxHeaderBytes))
+		behind := mustFrame(t)(AppendData([]byte("before"), d, DefaultMaxHeaderBytes))
 		if want := append([]byte("before"), alone...); !bytes.Equal(behind, want) {
 			t.Errorf("endpoint of %d: got %x, want %x", size+1, behind, want)
 		}
 	}
 }
 
-// Another reader of CBOR sees in a header what was written into it.
-func TestCBORReadsWhatIsWritten(t *testing.T) {
+// An independent CBOR decoder reads back the encoded values.
+func TestDataHeaderIsCanonicalCBOR(t *testing.T) {
 	d := Data{
 		Endpoint: Some("/t"), ContentLen: Some(uint64(math.MaxUint64)), ContentType: Some("text/plain"),
 		Traceparent: Some("tp"), Tracestate: Some("ts"),
@@ -208,7 +208,7 @@ func TestCBORReadsWhatIsWritten(t *testing.T) {
 	for i := range MaxExtensions {
 		d.Extensions = append(d.Extensions, Extension{Key: uint64(64 + i), Value: strings.Repeat("v", i)})
 	}
-	f := frameOf(t)(AppendData(nil, &d, DefaultMaxHeaderBytes))
+	f := mustFrame(t)(AppendData(nil, &d, DefaultMaxHeaderBytes))
 	_, n, err := ParsePreamble(f, DefaultMaxHeaderBytes)
 	if err != nil {
 		t.Fatal(err)
@@ -217,7 +217,7 @@ func TestCBORReadsWhatIsWritten(t *testing.T) {
 	if err := cbor.Unmarshal(f[n:], &got); err != nil {
 		t.Fatal(err)
 	}
-	// Its own canonical encoding is ours.
+	// Our encoding matches its canonical encoding.
 	mode, err := cbor.CoreDetEncOptions().EncMode()
 	if err != nil {
 		t.Fatal(err)
@@ -230,7 +230,7 @@ func TestCBORReadsWhatIsWritten(t *testing.T) {
 	}
 }
 
-// The library takes more for a number than the protocol does.
+// By default the cbor package decodes more types into an integer than the protocol allows.
 func TestOnlyIntegersAreNumbers(t *testing.T) {
 	for header, want := range map[string]Verdict{
 		"a100f6":         ErrValueType, // null
@@ -238,7 +238,7 @@ func TestOnlyIntegersAreNumbers(t *testing.T) {
 		"a100f90000":     ErrValueType, // 0.0
 		"a1e200":         ErrKeyType,
 		"a1f600":         ErrKeyType,
-		"a2000101f6":     0, // whatever stands under a key that is not known
+		"a2000101f6":     0, // null is allowed under an unknown key
 		"a2000101e2":     ErrForbidden,
 		"a2000101f90000": ErrForbidden,
 	} {
@@ -268,7 +268,7 @@ func TestGuaranteesString(t *testing.T) {
 	}
 }
 
-// Both sides of a link come to the same guarantees.
+// Both sides of a link negotiate the same guarantees.
 func TestNegotiationIsSymmetric(t *testing.T) {
 	sets := []Guarantees{
 		{},
@@ -349,7 +349,7 @@ func TestMinimalHeaderAllocations(t *testing.T) {
 
 func BenchmarkDataMinimal(b *testing.B) {
 	d := Data{Endpoint: Some("/t")}
-	buf := frameOf(b)(AppendData(make([]byte, 0, 64), &d, DefaultMaxHeaderBytes))
+	buf := mustFrame(b)(AppendData(make([]byte, 0, 64), &d, DefaultMaxHeaderBytes))
 	b.Run("encode", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {

@@ -1,5 +1,5 @@
-// Package command is what the command lines of weir and weida share: exit statuses, errors of usage,
-// and the commands for a configuration.
+// Package command holds the command-line code that weir and weida share: exit statuses, usage
+// errors, and the config and version commands.
 package command
 
 import (
@@ -22,18 +22,18 @@ import (
 const (
 	Done   = 0
 	Failed = 1
-	Misuse = 2 // of the command line or the configuration
+	Misuse = 2 // invalid command line or configuration
 )
 
-// ErrSilent fails a command that has printed everything there is to say.
+// ErrSilent fails a command that has already printed its own error message.
 var ErrSilent = errors.New("failed")
 
-// usageError is an error of usage or configuration.
+// usageError is a usage or configuration error.
 type usageError struct{ error }
 
 func (e usageError) Unwrap() error { return e.error }
 
-// Usage marks an error as one of usage or configuration; nil stays nil.
+// Usage marks err as a usage or configuration error. It returns nil if err is nil.
 func Usage(err error) error {
 	if err == nil {
 		return nil
@@ -41,8 +41,8 @@ func Usage(err error) error {
 	return usageError{err}
 }
 
-// Status returns the exit status for the error of a command. The errors in misuse count as errors of
-// usage, too.
+// Status returns the exit status for a command's error. Errors that match one in misuse also count
+// as usage errors.
 func Status(err error, misuse ...error) int {
 	if err == nil {
 		return Done
@@ -58,8 +58,8 @@ func Status(err error, misuse ...error) int {
 	return Failed
 }
 
-// Run runs a command line and returns its error, which it has printed, each part on a line that
-// begins with the name of the program.
+// Run executes a command line. If it fails, Run prints the error, with the program name at the
+// start of each line, and returns it.
 func Run(root *cobra.Command, args []string, errOut io.Writer) error {
 	root.SilenceUsage, root.SilenceErrors = true, true
 	root.SetFlagErrorFunc(flagError)
@@ -74,15 +74,15 @@ func Run(root *cobra.Command, args []string, errOut io.Writer) error {
 	return err
 }
 
-// UntilSignal returns a context that ends with the first SIGTERM or interrupt. A second one ends the
-// process at once.
+// UntilSignal returns a context that is canceled by the first SIGTERM or interrupt. A second signal
+// kills the process.
 func UntilSignal(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, os.Interrupt)
-	context.AfterFunc(ctx, stop) // the next signal has its default effect
+	context.AfterFunc(ctx, stop) // restore the default handling for the next signal
 	return ctx, stop
 }
 
-// flagError adds what the user may have meant to the error of a flag.
+// flagError turns a flag error into a usage error, with a suggestion if the flag is misspelled.
 func flagError(cmd *cobra.Command, err error) error {
 	hint := ""
 	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
@@ -95,7 +95,7 @@ func flagError(cmd *cobra.Command, err error) error {
 	return Usage(fmt.Errorf("%w%s (see %s --help)", err, hint, cmd.CommandPath()))
 }
 
-// checkArgs makes wrong arguments of a command, and of those below it, errors of usage.
+// checkArgs makes c and its subcommands report invalid arguments as usage errors.
 func checkArgs(c *cobra.Command) {
 	for _, sub := range c.Commands() {
 		checkArgs(sub)
@@ -114,7 +114,7 @@ func checkArgs(c *cobra.Command) {
 	c.Args = func(cmd *cobra.Command, args []string) error { return Usage(check(cmd, args)) }
 }
 
-// unknownCommand refuses arguments of a command that only has commands below it.
+// unknownCommand rejects arguments to a command that only groups subcommands.
 func unknownCommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil

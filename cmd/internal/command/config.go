@@ -16,28 +16,28 @@ import (
 	"github.com/weir-agent/weir/internal/setting"
 )
 
-// Config is how the commands of a program find its configuration.
+// Config describes how a program's commands find its configuration.
 type Config struct {
-	Program  string // the command that runs it, like "weir run"
-	FileName string // for examples
+	Program  string // the command that runs the daemon, such as "weir run"
+	FileName string // used in examples
 	New      func() setting.Config
-	// File returns the path of the file if --config is not given; empty for none. FileHelp says which
-	// that is.
+	// File returns the path to use when --config is not given, or "" for none. FileHelp describes
+	// that default in the flag's help.
 	File     func(cmd *cobra.Command) string
 	FileHelp string
 }
 
-// Sampler is a configuration that can show an example of what it means.
+// Sampler is a configuration that can print an example of its effect.
 type Sampler interface{ PrintSample(w io.Writer) error }
 
-// Source adds --config and a flag for each key that has one, and returns what they say once the flags
-// are parsed. A flag that the command has already keeps its meaning.
+// Source adds --config and the keys' flags to cmd, except for flags that cmd already defines. Call
+// the returned function after parsing to get their values.
 func (c Config) Source(cmd *cobra.Command) func() setting.Source {
 	flags := cmd.Flags()
 	file := flags.String("config", "", "TOML file ("+c.FileHelp+")")
 	var set setting.Set
 	c.New().Declare(&set)
-	own := map[string]*pflag.Flag{} // by the name in Source.Flags
+	own := map[string]*pflag.Flag{} // keyed by the name in Source.Flags
 	for _, f := range set.Flags() {
 		switch {
 		case flags.Lookup(f.Name) != nil:
@@ -69,20 +69,20 @@ func (c Config) Source(cmd *cobra.Command) func() setting.Source {
 	}
 }
 
-// name returns the command that config is below.
+// name returns the parent of the config command.
 func (c Config) name() string { return strings.TrimSuffix(c.Program, " run") }
 
-// Command returns the command config, with init, check and show.
+// Command returns the config command, with the subcommands init, check and show.
 func (c Config) Command() *cobra.Command {
 	cmd := &cobra.Command{Use: "config", Short: "Write, check and show the configuration"}
 	cmd.AddCommand(c.initCommand(), c.checkCommand(), c.showCommand(), &cobra.Command{
-		Use: "reference", Short: "Print the reference of all keys in Markdown", Hidden: true,
+		Use: "reference", Short: "Print the configuration reference in Markdown", Hidden: true,
 		RunE: func(cmd *cobra.Command, _ []string) error { return setting.Reference(cmd.OutOrStdout(), c.New()) },
 	})
 	return cmd
 }
 
-// fileMode is the mode of a new configuration file, which may come to hold secrets.
+// fileMode keeps a new configuration file private, since secrets may be added to it.
 const fileMode = 0o600
 
 func (c Config) initCommand() *cobra.Command {
@@ -114,8 +114,8 @@ func (c Config) initCommand() *cobra.Command {
 func (c Config) checkCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "check", Short: "Check the configuration without touching any data",
-		Long: "Reports all faults at once, each with the line, variable or flag it comes from. The exit " +
-			"status is 2 if there are any. Data and sockets are not touched.",
+		Long: "Reports every error, with the line, variable or flag that caused it. Exits with status 2 if there " +
+			"are any. Does not touch data or sockets.",
 		Example: "  " + c.name() + " config check --config " + c.FileName,
 	}
 	source := c.Source(cmd)
@@ -124,7 +124,7 @@ func (c Config) checkCommand() *cobra.Command {
 		if err := setting.Load(cfg, source()).Err(); err != nil {
 			return Usage(err)
 		}
-		fmt.Fprintln(cmd.OutOrStdout(), "the configuration is good")
+		fmt.Fprintln(cmd.OutOrStdout(), "the configuration is valid")
 		if e, ok := cfg.(Sampler); ok {
 			return e.PrintSample(cmd.OutOrStdout())
 		}
@@ -135,10 +135,10 @@ func (c Config) checkCommand() *cobra.Command {
 
 func (c Config) showCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "show", Short: "Print every key with the value in force and where it comes from; secrets are left out",
+		Use: "show", Short: "Print each key's effective value and origin, with secrets hidden",
 		Example: "  " + c.name() + " config show --config " + c.FileName + " | grep -v default",
 	}
-	asJSON := cmd.Flags().Bool("json", false, "print JSON, one object on each line")
+	asJSON := cmd.Flags().Bool("json", false, "print JSON, one object per line")
 	source := c.Source(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		loaded := setting.Load(c.New(), source())

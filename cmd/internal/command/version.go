@@ -9,21 +9,21 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// BuildInfo says what was built, from what, for what.
+// BuildInfo describes the running binary.
 type BuildInfo struct {
 	Version string  `json:"version"`
-	Commit  string  `json:"commit"`         // with "+changes" where the tree was not clean
-	Wire    *uint64 `json:"wire,omitempty"` // version of weida's protocol
+	Commit  string  `json:"commit"`         // ends in "+changes" if the tree was dirty
+	Wire    *uint64 `json:"wire,omitempty"` // weida's protocol version
 	Go      string  `json:"go"`
 	OS      string  `json:"os"`
 	Arch    string  `json:"arch"`
 }
 
-// Of a release these are set by the linker (deploy/build.sh) and never changed; a build without them
-// says what the toolchain knows of the tree.
+// The linker sets these in release builds (deploy/build.sh). Other builds fall back on the
+// toolchain's build information.
 var release, commit string
 
-// Build returns what was built in.
+// Build returns information about the running binary.
 func Build() BuildInfo {
 	b := BuildInfo{
 		Version: "unknown", Commit: "unknown", Go: runtime.Version(), OS: runtime.GOOS,
@@ -51,8 +51,8 @@ func Build() BuildInfo {
 	return b
 }
 
-// Version returns the command that prints what was built. protocol names the version of the program's
-// protocol; wire is that of weida's, if it is to be in the JSON.
+// Version returns the version command. protocol describes the program's protocol version in the
+// text output. If wire is not nil, the JSON output includes it as weida's protocol version.
 func Version(program, protocol string, wire *uint64) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "version", Short: "Print version, commit and protocol", Example: "  " + program + " version",

@@ -1,7 +1,8 @@
-// Package httpadmin serves the status of a daemon over HTTP: on a TCP address to everybody who reaches
-// it, and with more rights on a Unix socket that only the daemon's own user can open.
+// Package httpadmin serves a daemon's admin API over HTTP: read-only on a TCP address, and with
+// full rights on a Unix socket that only the daemon's user can open.
 //
-// No peer can make it hold more than MaxConnections and MaxSocketConnections descriptors: see bound.
+// Peers cannot make it hold more than MaxConnections plus MaxSocketConnections descriptors; see
+// connLimiter.
 package httpadmin
 
 import (
@@ -22,30 +23,30 @@ import (
 	"github.com/weir-agent/weir/internal/unixsocket"
 )
 
-// Settings is the section [admin].
+// Settings is the [admin] section.
 type Settings struct {
-	Listen               string // empty: not on TCP
+	Listen               string // empty disables TCP
 	Hosts                []string
 	Socket               string
 	MaxConnections       int
 	MaxSocketConnections int
 }
 
-// Declare declares the settings. listen is the default address, and pages says what is there.
+// Declare declares the settings. listen is the default address, and pages describes what is served
+// there.
 func (o *Settings) Declare(s *setting.Section, listen, pages string) {
-	s.Text("listen", &o.Listen, listen, "host:port "+
-		"of "+pages+", which are "+
-		"read-only. Empty: none.").Short("admin", "")
-	s.Texts("hosts", &o.Hosts, nil, "Host names by which listen can be asked, besides IP addresses, localhost and "+
-		"the name of this machine: a page on the web could make a browser use others.")
-	s.Text("socket", &o.Socket, "", "Path of the socket for commands, mode 0600. Empty: admin.sock in the "+
-		"data folder.")
-	s.Int("max_connections", &o.MaxConnections, 64, "Connections to admin.listen at once. A further one "+
-		"replaces the one that has been idle longest.").Between(1, 1<<16)
-	s.Int("max_socket_connections", &o.MaxSocketConnections, 64, "The same for admin.socket.").Between(1, 1<<16)
+	s.Text("listen", &o.Listen, listen,
+		"host:port that serves "+pages+", all read-only. Empty: disabled.").Short("admin", "")
+	s.Texts("hosts", &o.Hosts, nil, "Host names to accept in requests to admin.listen, in addition to IP addresses, "+
+		"localhost and this machine's name. Other names are rejected to prevent DNS rebinding.")
+	s.Text("socket", &o.Socket, "", "Path of the admin socket, mode 0600. Empty: admin.sock in the data directory.")
+	s.Int("max_connections", &o.MaxConnections, 64, "Maximum number of connections to admin.listen. At the limit, a "+
+		"new connection replaces the one that has been idle longest.").Between(1, 1<<16)
+	s.Int("max_socket_connections", &o.MaxSocketConnections, 64,
+		"Like max_connections, but for admin.socket.").Between(1, 1<<16)
 }
 
-// Check reports what is wrong with the addresses.
+// Check validates the addresses.
 func (o *Settings) Check(l *setting.Loader) {
 	if err := unixsocket.CheckPath(o.Socket); err != nil {
 		l.Add("admin.socket", "%w", err)
@@ -63,31 +64,31 @@ type Server struct {
 }
 
 const (
-	headerTimeout = 5 * time.Second
-	answerTimeout = 30 * time.Second
-	maxHeader     = 16 << 10
+	headerTimeout   = 5 * time.Second
+	responseTimeout = 30 * time.Second
+	maxHeader       = 16 << 10
 )
 
-// New listens on both addresses. Handler returns what answers there: local is true for the socket. An
-// answer can take maxWait longer than usual.
+// New listens on both addresses. It calls handler once for each, with local set for the Unix
+// socket. maxWait extends the write timeout, for handlers that block.
 func New(o Settings, handler func(local bool) http.Handler, maxWait time.Duration, log *slog.Logger) (*Server, error) {
 	server := func(h http.Handler, maxConnections int) *http.Server {
 		return &http.Server{
-			Handler: h, ReadHeaderTimeout: headerTimeout, ReadTimeout: answerTimeout, WriteTimeout: answerTimeout +
+			Handler: h, ReadHeaderTimeout: headerTimeout, ReadTimeout: responseTimeout, WriteTimeout: responseTimeout +
 				maxWait,
 			MaxHeaderBytes: maxHeader, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
-			ConnState: newBound(maxConnections).changed,
+			ConnState: newConnLimiter(maxConnections).onConnState,
 		}
 	}
 	s := &Server{
-		public: server(fromHere(handler(false), names(o.Hosts)), o.MaxConnections),
+		public: server(sameOriginOnly(handler(false), allowedHosts(o.Hosts)), o.MaxConnections),
 		local:  server(handler(true), o.MaxSocketConnections),
 	}
 	var err error
 	if o.Listen != "" {
 		s.tcp, err = net.Listen("tcp", o.Listen)
-		if errors.Is(err, syscall.EADDRINUSE) { // most likely another daemon on this machine: no reason not to work
-			log.Warn("the status page has no address, because another program uses it: choose one with --admin",
+		if errors.Is(err, syscall.EADDRINUSE) { // probably another daemon on this machine; not fatal
+			log.Warn("the status page is disabled because its address is in use: choose another with --admin",
 				"address", o.Listen)
 			err = nil
 		}
@@ -111,7 +112,7 @@ func (s *Server) Addr() string {
 	return s.tcp.Addr().String()
 }
 
-// Serve answers until Shutdown. It returns the error of a listener that failed.
+// Serve handles requests until Shutdown. It returns the first listener error.
 func (s *Server) Serve() error {
 	errs := make(chan error, 2)
 	n := 1
@@ -129,12 +130,12 @@ func (s *Server) Serve() error {
 	return first
 }
 
-// Shutdown stops the server and waits for unfinished answers until ctx ends.
+// Shutdown stops the server and waits for in-flight requests until ctx is done.
 func (s *Server) Shutdown(ctx context.Context) error {
 	return errors.Join(s.local.Shutdown(ctx), s.public.Shutdown(ctx), s.Close())
 }
 
-// Close stops listening. It does not wait for unfinished answers.
+// Close stops listening without waiting for in-flight requests.
 func (s *Server) Close() error {
 	var errs []error
 	for _, l := range []net.Listener{s.tcp, s.unix} {
@@ -148,8 +149,8 @@ func (s *Server) Close() error {
 	return errors.Join(errs...)
 }
 
-// names returns the host names that are this machine's for certain, and more.
-func names(more []string) map[string]bool {
+// allowedHosts returns the set of localhost, this machine's host name and the names in more.
+func allowedHosts(more []string) map[string]bool {
 	all := map[string]bool{"localhost": true}
 	if own, err := os.Hostname(); err == nil {
 		all[strings.ToLower(own)] = true
@@ -160,19 +161,19 @@ func names(more []string) map[string]bool {
 	return all
 }
 
-// fromHere refuses requests that a page from elsewhere on the web makes a browser send: those for a
-// host name that is not one of names, which such a page could point at this machine, and those with the
-// origin of another host.
-func fromHere(next http.Handler, names map[string]bool) http.Handler {
+// sameOriginOnly rejects requests that another website could make a browser send: cross-origin
+// requests, and requests for a host name that is not in names (DNS rebinding).
+func sameOriginOnly(next http.Handler, names map[string]bool) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host := (&url.URL{Host: r.Host}).Hostname()
 		if net.ParseIP(host) == nil && !names[strings.ToLower(host)] {
-			Text(w, http.StatusMisdirectedRequest, "ask by IP address, as localhost, or by a name in admin.hosts\n")
+			Text(w, http.StatusMisdirectedRequest,
+				"unknown host name: use an IP address, localhost, or a name in admin.hosts\n")
 			return
 		}
 		if origin := r.Header.Get("Origin"); origin != "" {
 			if u, err := url.Parse(origin); err != nil || u.Host != r.Host {
-				Text(w, http.StatusForbidden, "this answer is not for pages of other origins\n")
+				Text(w, http.StatusForbidden, "cross-origin requests are not allowed\n")
 				return
 			}
 		}
@@ -180,7 +181,7 @@ func fromHere(next http.Handler, names map[string]bool) http.Handler {
 	})
 }
 
-// JSON answers with v. An error means that the peer is gone.
+// JSON responds with v. Write errors are ignored, since they mean the client is gone.
 func JSON(w http.ResponseWriter, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
@@ -189,7 +190,7 @@ func JSON(w http.ResponseWriter, v any) {
 	_ = enc.Encode(v)
 }
 
-// Text answers with plain text. An error means that the peer is gone.
+// Text responds with plain text. Write errors are ignored, since they mean the client is gone.
 func Text(w http.ResponseWriter, status int, body string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-store")

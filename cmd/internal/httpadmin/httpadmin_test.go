@@ -13,12 +13,12 @@ import (
 	"time"
 )
 
-// serve starts a server with a bound of two connections. Its answer to /wait comes when release is
-// closed; entered says that it is awaited.
+// serve starts a server limited to two connections. Its /wait handler sends on entered and then
+// blocks until release is closed.
 func serve(t *testing.T) (s *Server, entered, release chan struct{}) {
 	t.Helper()
 	entered, release = make(chan struct{}), make(chan struct{})
-	answers := func(bool) http.Handler {
+	routes := func(bool) http.Handler {
 		mux := http.NewServeMux()
 		mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) { Text(w, http.StatusOK, "here") })
 		mux.HandleFunc("/wait", func(http.ResponseWriter, *http.Request) {
@@ -29,17 +29,17 @@ func serve(t *testing.T) (s *Server, entered, release chan struct{}) {
 	}
 	s, err := New(Settings{
 		Listen: "127.0.0.1:0", Socket: filepath.Join(t.TempDir(), "s"), MaxConnections: 2, MaxSocketConnections: 2,
-	}, answers, 0, slog.New(slog.DiscardHandler))
+	}, routes, 0, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
-	served := make(chan error, 1)
-	go func() { served <- s.Serve() }()
+	serveErr := make(chan error, 1)
+	go func() { serveErr <- s.Serve() }()
 	t.Cleanup(func() {
 		if err := s.Shutdown(t.Context()); err != nil && t.Context().Err() == nil {
 			t.Error(err)
 		}
-		if err := <-served; err != nil {
+		if err := <-serveErr; err != nil {
 			t.Error(err)
 		}
 	})
@@ -66,14 +66,14 @@ func dial(t *testing.T, s *Server) *conn {
 	return &conn{t, c, bufio.NewReader(c)}
 }
 
-func (c *conn) ask(path string) {
+func (c *conn) get(path string) {
 	c.t.Helper()
 	if _, err := io.WriteString(c, "GET "+path+" HTTP/1.1\r\nHost: localhost\r\n\r\n"); err != nil {
 		c.t.Fatal(err)
 	}
 }
 
-func (c *conn) wantAnswer() {
+func (c *conn) wantResponse() {
 	c.t.Helper()
 	resp, err := http.ReadResponse(c.r, nil)
 	if err != nil {
@@ -91,25 +91,25 @@ func (c *conn) wantClosed() {
 	}
 }
 
-// A connection too many replaces the one that has been idle longest. It is closed itself if all others
-// are being answered.
-func TestTheLongestIdleConnectionGivesWay(t *testing.T) {
+// A connection over the limit evicts the one that has been idle longest. If all others are active,
+// the new one is closed.
+func TestLongestIdleConnectionIsEvicted(t *testing.T) {
 	s, entered, release := serve(t)
 	first, second := dial(t, s), dial(t, s)
 	third := dial(t, s)
 	first.wantClosed()
 	for _, c := range []*conn{second, third} {
-		c.ask("/wait")
+		c.get("/wait")
 		<-entered
 	}
 	dial(t, s).wantClosed()
 	close(release)
-	second.wantAnswer()
-	third.wantAnswer()
+	second.wantResponse()
+	third.wantResponse()
 }
 
-// A page from elsewhere on the web gets no answer, whatever name it gives this machine.
-func TestOnlyRequestsFromHereAreAnswered(t *testing.T) {
+// Another website is rejected, whatever host name it uses for this machine.
+func TestForeignHostsAndOriginsAreRejected(t *testing.T) {
 	s, _, _ := serve(t)
 	for name, tc := range map[string]struct {
 		host, origin string

@@ -6,13 +6,13 @@ import (
 	"net/http"
 )
 
-// style is that of all pages.
+// style is the stylesheet that all pages share.
 //
 //go:embed page.css
 var style []byte
 
-// Page adds a page: index.html and the files beside it, with the common page.css. It loads nothing from
-// elsewhere.
+// Page serves files, with index.html at the root, and the shared page.css. The content security
+// policy blocks resources from other origins.
 func Page(mux *http.ServeMux, files fs.FS) {
 	add := func(path string, serve http.HandlerFunc) {
 		mux.HandleFunc("GET "+path, func(w http.ResponseWriter, r *http.Request) {
@@ -33,7 +33,7 @@ func Page(mux *http.ServeMux, files fs.FS) {
 	serve := http.FileServerFS(files)
 	entries, err := fs.ReadDir(files, ".")
 	if err != nil {
-		panic(err) // not with a folder that was embedded
+		panic(err) // cannot happen with an embedded directory
 	}
 	for _, e := range entries {
 		path := "/" + e.Name()

@@ -6,17 +6,16 @@ import (
 	"syscall"
 )
 
-// Descriptors returns how many file descriptors the process can have. It raises the limit as far as
-// the system allows.
+// Descriptors raises the file descriptor limit as far as the system allows and returns it.
 func Descriptors() (int, error) {
 	var limit syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
-		return 0, fmt.Errorf("limit of open files: %w", err)
+		return 0, fmt.Errorf("get the open file limit: %w", err)
 	}
 	if limit.Cur < limit.Max {
 		raised := limit
 		raised.Cur = limit.Max
-		// macOS refuses the maximum that it reports. The present limit is then the one that counts.
+		// macOS rejects the maximum that it reports. In that case the current limit applies.
 		if syscall.Setrlimit(syscall.RLIMIT_NOFILE, &raised) == nil {
 			limit = raised
 		}

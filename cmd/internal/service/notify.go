@@ -9,22 +9,22 @@ import (
 	"time"
 )
 
-// Notifier reports the state of the daemon to the service manager, if there is one that asks for it
-// (NOTIFY_SOCKET of systemd).
+// Notifier reports the daemon's state to the service manager through systemd's NOTIFY_SOCKET. It
+// does nothing if that variable is not set.
 type Notifier struct {
-	path  string
-	every time.Duration // between two signs of life; 0: none are expected
+	path     string
+	interval time.Duration // interval between watchdog pings; 0 if there is no watchdog
 }
 
-// watchdogShare is how many signs of life are sent in the period of the watchdog.
-const watchdogShare = 3
+// pingsPerPeriod is the number of pings sent in each watchdog period.
+const pingsPerPeriod = 3
 
 // NewNotifier returns the notifier for this process.
 func NewNotifier() Notifier {
 	n := Notifier{path: os.Getenv("NOTIFY_SOCKET")}
 	if us, err := strconv.ParseInt(os.Getenv("WATCHDOG_USEC"), 10, 64); err == nil && us > 0 {
 		if pid := os.Getenv("WATCHDOG_PID"); pid == "" || pid == strconv.Itoa(os.Getpid()) {
-			n.every = time.Duration(us) * time.Microsecond / watchdogShare
+			n.interval = time.Duration(us) * time.Microsecond / pingsPerPeriod
 		}
 	}
 	return n
@@ -46,13 +46,13 @@ func (n Notifier) Send(state string) error {
 	return nil
 }
 
-// Watchdog sends signs of life until ctx ends, each after alive has returned. alive must ask every part
-// of the daemon, so that a part that is stuck is noticed.
+// Watchdog pings the service manager until ctx is done. It calls alive before each ping. alive must
+// query every part of the daemon, so that a stuck part stops the pings.
 func (n Notifier) Watchdog(ctx context.Context, alive func(), failed func(error)) {
-	if n.path == "" || n.every == 0 {
+	if n.path == "" || n.interval == 0 {
 		return
 	}
-	tick := time.NewTicker(n.every)
+	tick := time.NewTicker(n.interval)
 	defer tick.Stop()
 	for {
 		alive()

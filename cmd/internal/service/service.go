@@ -1,5 +1,5 @@
-// Package service is what the daemons of weir and weida share towards those who operate them: signals,
-// the log, and the service manager.
+// Package service holds the process-level code that the weir and weida daemons share: signals,
+// logging and service manager notifications.
 package service
 
 import (
@@ -16,7 +16,8 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// OnHangup calls reload for each SIGHUP until ctx ends. The returned function waits for the end.
+// OnHangup calls reload for each SIGHUP until ctx is done. The returned function waits for the
+// handler to exit.
 func OnHangup(ctx context.Context, reload func()) (wait func()) {
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP)
@@ -36,7 +37,7 @@ func OnHangup(ctx context.Context, reload func()) (wait func()) {
 	return func() { <-ended }
 }
 
-// LogSettings is the section [log].
+// LogSettings is the [log] section.
 type LogSettings struct{ Level, Format string }
 
 // Declare declares the settings.
@@ -46,7 +47,7 @@ func (o *LogSettings) Declare(s *setting.Section) {
 	s.Choice("format", &o.Format, "text or json.", "text", "json")
 }
 
-// NewLogger returns a log in the format json or text.
+// NewLogger returns a logger that writes the given format, "json" or "text".
 func NewLogger(w io.Writer, format string, level slog.Leveler) *slog.Logger {
 	options := &slog.HandlerOptions{Level: level}
 	if format == "json" {
@@ -55,17 +56,18 @@ func NewLogger(w io.Writer, format string, level slog.Leveler) *slog.Logger {
 	return slog.New(slog.NewTextHandler(w, options))
 }
 
-// SetLevel sets a level by its name, which the configuration has checked.
+// SetLevel sets level by name. The name must already have been validated.
 func SetLevel(level *slog.LevelVar, name string) {
 	_ = level.UnmarshalText([]byte(name))
 }
 
-// InUse replaces the error for a data folder that another process has locked by one that says what to
-// do. It returns other errors as they are.
+// InUse replaces the error for a locked data directory with one that tells the user what to do. It
+// returns other errors unchanged.
 func InUse(err error, program, dir string) error {
 	if !errors.Is(err, vfs.ErrLocked) {
 		return err
 	}
-	return fmt.Errorf("data folder %s: another %s is running on it; stop it, or choose another folder with --data-dir",
+	return fmt.Errorf("data directory %s: another %s is running on it; stop it, or choose another directory "+
+		"with --data-dir",
 		dir, program)
 }

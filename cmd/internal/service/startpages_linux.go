@@ -8,14 +8,15 @@ import (
 	"syscall"
 )
 
-// ReleaseStartPages gives back the memory that only the start needed: of the heap, and the pages of the
-// program file, most of which nothing reads again. The system reads those that are wanted from its cache.
+// ReleaseStartPages releases memory that only startup needed: unused heap, and the executable's
+// read-only pages. Most of those pages are never read again; the kernel faults the rest back in
+// from the page cache.
 func ReleaseStartPages() {
 	debug.FreeOSMemory()
 	program, err := os.Readlink("/proc/self/exe")
 	maps, mapsErr := os.ReadFile("/proc/self/maps")
 	if err != nil || mapsErr != nil {
-		return // it is only less memory
+		return // best effort
 	}
 	for line := range strings.Lines(string(maps)) {
 		f := strings.Fields(line)

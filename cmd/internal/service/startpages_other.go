@@ -4,5 +4,5 @@ package service
 
 import "runtime/debug"
 
-// ReleaseStartPages gives back the heap that only the start needed.
+// ReleaseStartPages releases the heap memory that only startup needed.
 func ReleaseStartPages() { debug.FreeOSMemory() }

@@ -1,10 +1,10 @@
-"""Peers that take what a QUIC server gives them, and give nothing back.
+"""Hostile peers that tie up the resources of a QUIC server.
 
 hostile.py HOST PORT CONNECTED HALF_OPEN STREAMS
 
-CONNECTED peers finish the handshake, say HELLO, and begin STREAMS streams of each kind with the first
-part of a long header. HALF_OPEN peers send their first packet and nothing more. Who is disconnected
-comes again, until standard input ends.
+CONNECTED peers finish the handshake, send HELLO, and open STREAMS streams of each kind with the
+start of a long header. HALF_OPEN peers send only their first packet. Disconnected peers reconnect
+until standard input is closed.
 """
 
 import asyncio

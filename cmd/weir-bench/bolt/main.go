@@ -1,6 +1,9 @@
-// Command bolt-bench is a queue on bbolt, as weir-bench compares it; a module of its own, so that
-// weir does not depend on bbolt. Arguments: DIR GOROUTINES PUTS-A-TRANSACTION BYTES SECONDS. It
-// prints a line for each transaction: nanoseconds and records.
+// Command bolt-bench is the bbolt queue that weir-bench compare measures. It is a separate module
+// so that weir does not depend on bbolt.
+//
+//	bolt-bench DIR GOROUTINES PUTS_PER_TRANSACTION BYTES SECONDS
+//
+// It prints one line per transaction: the duration in nanoseconds and the record count.
 package main
 
 import (
@@ -39,7 +42,8 @@ func run(dir string, goroutines, puts, size int, d time.Duration) error {
 	if err != nil {
 		return err
 	}
-	db.MaxBatchDelay = time.Millisecond
+	// Commit as soon as every goroutine has joined the batch, rather than waiting for the delay.
+	db.MaxBatchSize, db.MaxBatchDelay = goroutines, time.Millisecond
 	if err := db.Update(func(tx *bolt.Tx) error { _, err := tx.CreateBucket([]byte("q")); return err }); err != nil {
 		return err
 	}
@@ -81,7 +85,7 @@ func run(dir string, goroutines, puts, size int, d time.Duration) error {
 	return db.Close()
 }
 
-// put stores records in one transaction: a shared one where several goroutines put single records.
+// put stores records in one transaction. Concurrent goroutines share transactions through DB.Batch.
 func put(db *bolt.DB, goroutines, puts int, payload []byte) error {
 	do := func(tx *bolt.Tx) error {
 		b := tx.Bucket([]byte("q"))

@@ -1,7 +1,11 @@
-// Command grpc-bench is requests over gRPC, as weir-bench weida compares them; a module of its own, so that
-// weir does not depend on gRPC. Server and client are in this process, over loopback with TLS. Arguments:
-// echo BYTES SECONDS, or large BYTES. It prints a line for each request: nanoseconds and requests, or for a
-// large stream its MiB.
+// Command grpc-bench is the gRPC baseline for weir-bench weida. It is a separate module so that
+// weir does not depend on gRPC. Server and client both run in this process, over loopback TLS.
+//
+//	grpc-bench echo BYTES SECONDS
+//	grpc-bench large BYTES
+//
+// It prints one line per request: the duration in nanoseconds, then 1 for an echo or the size in
+// MiB for a large stream.
 package main
 
 import (
@@ -29,7 +33,7 @@ import (
 
 const (
 	service = "bench"
-	chunk   = 256 << 10 // bytes of a message of the large stream
+	chunk   = 256 << 10 // bytes per message of the large stream
 )
 
 func main() {
@@ -44,11 +48,11 @@ func main() {
 	var err error
 	switch {
 	case len(os.Args) == 4 && os.Args[1] == "echo":
-		err = serving(func(c *grpc.ClientConn) error {
+		err = withServer(func(c *grpc.ClientConn) error {
 			return echo(c, int(args[0]), time.Duration(args[1]*float64(time.Second)))
 		})
 	case len(os.Args) == 3 && os.Args[1] == "large":
-		err = serving(func(c *grpc.ClientConn) error { return large(c, int(args[0])) })
+		err = withServer(func(c *grpc.ClientConn) error { return large(c, int(args[0])) })
 	default:
 		err = errors.New("usage: grpc-bench echo BYTES SECONDS, or grpc-bench large BYTES")
 	}
@@ -57,8 +61,8 @@ func main() {
 	}
 }
 
-// serving runs f with a connection to a server of this process.
-func serving(f func(*grpc.ClientConn) error) error {
+// withServer calls f with a connection to an in-process server.
+func withServer(f func(*grpc.ClientConn) error) error {
 	cert, err := selfSigned()
 	if err != nil {
 		return err
@@ -70,10 +74,10 @@ func serving(f func(*grpc.ClientConn) error) error {
 	s := grpc.NewServer(grpc.Creds(credentials.NewServerTLSFromCert(&cert)))
 	s.RegisterService(&grpc.ServiceDesc{
 		ServiceName: service, HandlerType: (*any)(nil),
-		Methods: []grpc.MethodDesc{{MethodName: "echo", Handler: answer}},
+		Methods: []grpc.MethodDesc{{MethodName: "echo", Handler: handleEcho}},
 		Streams: []grpc.StreamDesc{{StreamName: "sink", Handler: sink, ClientStreams: true}},
 	}, nil)
-	go func() { _ = s.Serve(l) }() // it ends by Stop
+	go func() { _ = s.Serve(l) }() // returns on Stop
 	defer s.Stop()
 	c, err := grpc.NewClient(l.Addr().String(),
 		grpc.WithTransportCredentials(credentials.NewTLS(&tls.Config{InsecureSkipVerify: true})))
@@ -93,7 +97,7 @@ func selfSigned() (tls.Certificate, error) {
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, err
 }
 
-func answer(_ any, _ context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
+func handleEcho(_ any, _ context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
 	in := new(wrapperspb.BytesValue)
 	return in, decode(in)
 }
@@ -110,14 +114,14 @@ func sink(_ any, s grpc.ServerStream) error {
 
 func echo(c *grpc.ClientConn, size int, d time.Duration) error {
 	in, out := wrapperspb.Bytes(make([]byte, size)), new(wrapperspb.BytesValue)
-	ask := func() error { return c.Invoke(context.Background(), "/"+service+"/echo", in, out) }
-	if err := ask(); err != nil { // the first one makes the connection
+	call := func() error { return c.Invoke(context.Background(), "/"+service+"/echo", in, out) }
+	if err := call(); err != nil { // the first call connects
 		return err
 	}
 	var took []time.Duration
 	for until := time.Now().Add(d); time.Now().Before(until); {
 		began := time.Now()
-		if err := ask(); err != nil {
+		if err := call(); err != nil {
 			return err
 		}
 		took = append(took, time.Since(began))

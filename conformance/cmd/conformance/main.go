@@ -1,5 +1,4 @@
-// Command conformance drives codecs and daemons with the conformance vectors of
-// weir wire v1.
+// Command conformance tests codecs and daemons against the conformance vectors.
 package main
 
 import (

@@ -1,7 +1,7 @@
-// Command go is an endpoint for weir's raw format that keeps each record once: receiver ADDRESS FILE.
+// Command go is an endpoint for weir's raw format that stores each record once: receiver ADDRESS FILE.
 //
-// A record counts as received when its line is on stable storage; only then is it answered with 200. What comes
-// again under the same Idempotency-Key is answered with 200 and not kept.
+// It responds with 200 only after the record's line is on stable storage. A duplicate, recognized
+// by its Idempotency-Key, also gets a 200 but is not stored again.
 package main
 
 import (
@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"net"
 	"net/http"
 	"os"
 	"sync"
@@ -40,11 +41,13 @@ func open(path string) (*store, error) {
 			s.seen[l.Key] = true
 		}
 		if err == io.EOF {
-			if len(text) > 0 { // torn by a crash: it was never answered
+			if len(text) > 0 { // torn by a crash, so never acknowledged
 				_, err = file.WriteString("\n")
-				return s, err
+				if err != nil {
+					return nil, err
+				}
 			}
-			return s, nil
+			return s, file.Sync() // an earlier run may have died between a write and its sync
 		} else if err != nil {
 			return nil, err
 		}
@@ -61,11 +64,11 @@ func (s *store) keep(key string, body []byte) error {
 	if err != nil {
 		return err
 	}
-	if _, err := s.file.Write(append(text, '\n')); err != nil {
-		return err
+	if _, err = s.file.Write(append(text, '\n')); err == nil {
+		err = s.file.Sync()
 	}
-	if err := s.file.Sync(); err != nil {
-		log.Fatal(err) // what a failed sync left behind is not known: start again from the file
+	if err != nil {
+		log.Fatal(err) // the file's state is unknown: restart and reread it
 	}
 	s.seen[key] = true
 	return nil
@@ -82,9 +85,13 @@ func main() {
 			err = s.keep(r.Header.Get("Idempotency-Key"), body)
 		}
 		if err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable) // weir sends it again
+			http.Error(w, err.Error(), http.StatusServiceUnavailable) // weir will retry
 		}
 	})
+	listener, err := net.Listen("tcp", os.Args[1])
+	if err != nil {
+		log.Fatal(err)
+	}
 	fmt.Println("receiving")
-	log.Fatal(http.ListenAndServe(os.Args[1], nil))
+	log.Fatal(http.Serve(listener, nil))
 }

@@ -1,7 +1,7 @@
-// An endpoint for weir's raw format that keeps each record once: node receiver.mjs ADDRESS FILE.
+// An endpoint for weir's raw format that stores each record once: node receiver.mjs ADDRESS FILE.
 //
-// A record counts as received when its line is on stable storage; only then is it answered with 200. What comes
-// again under the same Idempotency-Key is answered with 200 and not kept.
+// It responds with 200 only after the record's line is on stable storage. A duplicate, recognized
+// by its Idempotency-Key, also gets a 200 but is not stored again.
 import { createServer } from "node:http";
 import { fdatasyncSync, openSync, readFileSync, writeSync } from "node:fs";
 
@@ -13,10 +13,11 @@ for (const line of text.split("\n")) {
 	try {
 		seen.add(JSON.parse(line).key);
 	} catch {
-		// the end of the file, or a line torn by a crash: it was never answered
+		// the end of the file, or a line torn by a crash, so never acknowledged
 	}
 }
 if (text !== "" && !text.endsWith("\n")) writeAll(Buffer.from("\n"));
+fdatasyncSync(file); // an earlier run may have died between a write and its sync
 
 function writeAll(bytes) {
 	for (let at = 0; at < bytes.length;) at += writeSync(file, bytes, at);
@@ -24,11 +25,11 @@ function writeAll(bytes) {
 
 function keep(key, body) {
 	if (seen.has(key)) return;
-	writeAll(Buffer.from(JSON.stringify({ key, body: body.toString("base64") }) + "\n"));
 	try {
+		writeAll(Buffer.from(JSON.stringify({ key, body: body.toString("base64") }) + "\n"));
 		fdatasyncSync(file);
 	} catch {
-		process.exit(1); // what a failed sync left behind is not known: start again from the file
+		process.exit(1); // the file's state is unknown: restart and reread it
 	}
 	seen.add(key);
 }
@@ -40,7 +41,7 @@ const server = createServer(async (request, response) => {
 		keep(request.headers["idempotency-key"], Buffer.concat(parts));
 		response.writeHead(200).end();
 	} catch {
-		response.writeHead(503).end(); // weir sends it again
+		response.writeHead(503).end(); // weir will retry
 	}
 });
 const colon = address.lastIndexOf(":");

@@ -1,7 +1,7 @@
-"""An endpoint for weir's raw format that keeps each record once: receiver.py ADDRESS FILE.
+"""An endpoint for weir's raw format that stores each record once: receiver.py ADDRESS FILE.
 
-A record counts as received when its line is on stable storage; only then is it answered with 200. What comes
-again under the same Idempotency-Key is answered with 200 and not kept.
+It responds with 200 only after the record's line is on stable storage. A duplicate, recognized
+by its Idempotency-Key, also gets a 200 but is not stored again.
 """
 
 import base64
@@ -23,21 +23,25 @@ class Store:
             try:
                 self.seen.add(json.loads(text)["key"])
             except ValueError:
-                pass  # torn by a crash: it was never answered
+                pass  # torn by a crash, so never acknowledged
         if text and not text.endswith(b"\n"):
             self.file.write(b"\n")
+        self.sync()  # an earlier run may have died between a write and its sync
+
+    def sync(self):
+        self.file.flush()
+        os.fsync(self.file.fileno())
 
     def keep(self, key, body):
         with self.lock:
             if key in self.seen:
                 return
             line = {"key": key, "body": base64.b64encode(body).decode()}
-            self.file.write(json.dumps(line).encode() + b"\n")
-            self.file.flush()
             try:
-                os.fdatasync(self.file.fileno())
+                self.file.write(json.dumps(line).encode() + b"\n")
+                self.sync()
             except OSError:
-                os._exit(1)  # what a failed sync left behind is not known: start again from the file
+                os._exit(1)  # the file's state is unknown: restart and reread it
             self.seen.add(key)
 
 
@@ -45,12 +49,13 @@ class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
 
     def do_POST(self):
-        body = self.rfile.read(int(self.headers["Content-Length"]))
-        try:
+        length = int(self.headers["Content-Length"])
+        body = self.rfile.read(length)
+        if len(body) == length:
             self.server.store.keep(self.headers["Idempotency-Key"], body)
             status = 200
-        except OSError:
-            status = 503  # weir sends it again
+        else:
+            status = 503  # the connection broke; weir will retry
         self.send_response(status)
         self.send_header("Content-Length", "0")
         self.end_headers()

@@ -1,5 +1,5 @@
-// Package clickhousetest runs real ClickHouse servers for tests, each with a data folder of its own, that
-// can be killed and started again.
+// Package clickhousetest runs real ClickHouse servers for tests. Each has its own data directory
+// and can be killed and restarted.
 package clickhousetest
 
 import (
@@ -16,7 +16,7 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
-// Password is that of the user weir.
+// Password is the password of the users weir and reader.
 const Password = "s3cret-passw0rd"
 
 const (
@@ -44,16 +44,16 @@ const (
 `
 )
 
-// Server is one ClickHouse with the users weir, who needs the password, and reader, who may not write.
+// Server is a ClickHouse server with the users weir and reader (read-only).
 type Server struct {
 	sinktest.Process
-	// Address is host:port, the same after a restart.
+	// Address is the server's host:port. It is stable across restarts.
 	Address string
 
 	t testing.TB
 }
 
-// Start makes a data folder and runs a server on it. more is put into its configuration.
+// Start runs a server in a new data directory. more is added to its configuration.
 func Start(t testing.TB, more string) *Server {
 	t.Helper()
 	program := sinktest.Program(t, "clickhouse-server", "Debian: apt-get install clickhouse-server")
@@ -70,7 +70,7 @@ func Start(t testing.TB, more string) *Server {
 	s.Process = sinktest.Process{
 		Command: func() *exec.Cmd { return exec.Command(program, "--config-file="+file) },
 		Log:     filepath.Join(dir, "log"),
-		Serves: func() bool {
+		Ready: func() bool {
 			db := s.connect()
 			defer db.Close()
 			return db.Ping(t.Context()) == nil
@@ -80,12 +80,12 @@ func Start(t testing.TB, more string) *Server {
 	return s
 }
 
-// URL is the address of the database default for a user, without a password.
+// URL returns user's URL for the default database, without a password.
 func (s *Server) URL(user string) string {
 	return "clickhouse://" + user + "@" + s.Address + "/default"
 }
 
-// PasswordFile has the password.
+// PasswordFile returns the path of a file that contains Password.
 func PasswordFile(t testing.TB) string {
 	t.Helper()
 	return sinktest.File(t, Password+"\n")
@@ -112,7 +112,7 @@ func (s *Server) Exec(statements ...string) {
 	}
 }
 
-// Rows returns what a query for an id and a payload finds.
+// Rows runs a query that selects an id and a payload.
 func (s *Server) Rows(query string) (all []sinktest.Stored) {
 	s.t.Helper()
 	db := s.connect()
@@ -135,7 +135,7 @@ func (s *Server) Rows(query string) (all []sinktest.Stored) {
 	return all
 }
 
-// Stored returns the records in the table weir_records, in no order and without repeats.
+// Stored returns the records in weir_records, deduplicated and unordered.
 func (s *Server) Stored() []sinktest.Stored {
 	s.t.Helper()
 	return s.Rows("SELECT record_id, payload FROM weir_records FINAL")

@@ -7,9 +7,9 @@ import org.opensearch.node.Node;
 import org.opensearch.transport.Netty4Plugin;
 
 /**
- * Runs one node of OpenSearch: java OpenSearch.java FOLDER PORT.
+ * Runs one node of OpenSearch: java OpenSearch.java DIR PORT.
  *
- * <p>The main class of OpenSearch cannot do it: it loads the HTTP server as a plugin, which needs a jar
+ * <p>OpenSearch's own main class is unusable: it loads the HTTP server as a plugin, which needs a jar
  * that is not in Maven Central.
  */
 public class OpenSearch extends Node {

@@ -1,4 +1,4 @@
-"""An application like many: it takes one record a request and keeps it in SQLite."""
+"""A typical application: it accepts one record per request and stores it in SQLite."""
 
 import os
 import sqlite3
@@ -9,7 +9,7 @@ app = Flask(__name__)
 
 
 @app.post("/records")
-def take():
+def store():
     record = request.get_json(force=True)
     with sqlite3.connect(os.environ["DATABASE"]) as db:
         db.execute("PRAGMA synchronous = NORMAL")  # with WAL: no sync for each record

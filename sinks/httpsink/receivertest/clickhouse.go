@@ -33,9 +33,8 @@ const (
 `
 )
 
-// ClickHouse runs ClickHouse, which gets one INSERT a batch. It stores all of a batch or nothing.
-// It answers 500 if one record does not fit the table, and 404 if there is no table. It stores
-// repeats again.
+// ClickHouse runs ClickHouse, which gets one atomic INSERT per batch. It returns 500 if a record
+// does not match the table, and 404 if the table is missing. It stores duplicates.
 func ClickHouse(t testing.TB) *Receiver {
 	t.Helper()
 	program := sinktest.Program(t, "clickhouse-server", install)
@@ -48,7 +47,7 @@ func ClickHouse(t testing.TB) *Receiver {
 	config := r.write("config.xml", fmt.Sprintf(clickHouseConfig, port, data, temporary))
 	r.write("users.xml", clickHouseUsers)
 	r.Command = func() *exec.Cmd { return exec.Command(program, "--config-file="+config) }
-	query := func(text string) string { return r.ask("POST", "/", text) }
+	query := func(text string) string { return r.request("POST", "/", text) }
 	r.Record = func(n int) string { return fmt.Sprintf(`{"n":%d}`, n) }
 	r.Bad = func(n int) string { return fmt.Sprintf(`{"n":"number %d"}`, n) }
 	r.Break = func() { query("RENAME TABLE records TO later") }

@@ -28,10 +28,10 @@ service:
       exporters: [file]
 `
 
-// Collector runs an OpenTelemetry Collector that writes logs to a file. Each record is an export
-// request in JSON. It answers 400 if it cannot decode one, and 404 if its configuration has no
-// pipeline for logs. It stores repeats again. The records of the last second are in its memory
-// only, so it is stopped, not killed.
+// Collector runs an OpenTelemetry Collector that writes logs to a file. Each record is a JSON
+// export request. It returns 400 for a request it cannot decode, and 404 if it has no logs
+// pipeline. It stores duplicates. It buffers the last second of records in memory, so tests stop it
+// gracefully instead of killing it.
 func Collector(t testing.TB) *Receiver {
 	t.Helper()
 	program := sinktest.Program(t, "otlp-collector", install)
@@ -54,9 +54,9 @@ func Collector(t testing.TB) *Receiver {
 	}
 	r.Break = func() { restart("traces") }
 	r.Mend = func() { restart("logs") }
-	r.End = syscall.SIGTERM
+	r.StopSignal = syscall.SIGTERM
 	r.Stored = func() []int {
-		r.Stop() // it writes what it has in its memory
+		r.Stop() // flushes its buffer
 		defer r.Restart()
 		text, err := os.ReadFile(out)
 		if err != nil {

@@ -13,9 +13,9 @@ import (
 //go:embed app.py
 var flaskApp string
 
-// Flask runs an application that answers 500 when its code raises an exception: for a record
-// without the field it reads, and for every record if the table is missing, for example before a
-// migration. It drops repeats by the record's id.
+// Flask runs an application that returns 500 on an exception. That happens for a record that lacks
+// the expected field, and for every record if the table is missing, as it might be before a
+// migration. It deduplicates by record id.
 func Flask(t testing.TB) *Receiver {
 	t.Helper()
 	python := Cached(t, "flask/bin/python")

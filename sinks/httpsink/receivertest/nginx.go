@@ -11,8 +11,8 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
-// nginxConfig stores each PUT as a file. With master_process off there is one process, so a kill
-// ends all of nginx.
+// nginxConfig stores each PUT as a file. With master_process off, nginx is a single process, so one
+// kill stops it.
 const nginxConfig = `
 daemon off;
 master_process off;
@@ -33,9 +33,9 @@ http {
 }
 `
 
-// Nginx runs nginx with its WebDAV module. Each record becomes a file named by its id, so a repeat
-// replaces the file. It answers 413 to a record of more than 1 KiB, and 409 to every record if the
-// folder is missing, for example because a volume is not mounted.
+// Nginx runs nginx with its WebDAV module. Each record becomes a file named after its id, so a
+// duplicate overwrites the file. It returns 413 for a record over 1 KiB, and 409 for every record
+// if the directory is missing, as when a volume is not mounted.
 func Nginx(t testing.TB) *Receiver {
 	t.Helper()
 	program := sinktest.Program(t, "nginx", install)

@@ -15,8 +15,8 @@ import (
 //go:embed OpenSearch.java
 var openSearchMain string
 
-// OpenSearch runs OpenSearch. Its answer to a batch has a status for each record: 400 if the record
-// does not fit the mapping of the index, 409 if it is a repeat.
+// OpenSearch runs OpenSearch. Its response has a status for each record: 400 if the record does not
+// match the index mapping, 409 if it is a duplicate.
 func OpenSearch(t testing.TB) *Receiver {
 	t.Helper()
 	jars := Cached(t, "opensearch")
@@ -31,19 +31,19 @@ func OpenSearch(t testing.TB) *Receiver {
 		return exec.Command(java, "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
 			"-cp", filepath.Join(jars, "*"), program, r.dir, port)
 	}
-	r.Serves = func() bool { return r.answers("/_cluster/health?wait_for_status=yellow") }
+	r.Ready = func() bool { return r.responds("/_cluster/health?wait_for_status=yellow") }
 	r.Record = func(n int) string { return fmt.Sprintf(`{"n":%d}`, n) }
 	r.Bad = func(n int) string { return fmt.Sprintf(`{"n":"number %d"}`, n) }
 	// Records are sent to an alias. Break moves the alias to an index with another mapping.
 	point := func(from, to string) {
-		r.ask("POST", "/_aliases", fmt.Sprintf(`{"actions":[
+		r.request("POST", "/_aliases", fmt.Sprintf(`{"actions":[
 			{"remove":{"index":%q,"alias":"records"}},
 			{"add":{"index":%q,"alias":"records"}}]}`, from, to))
 	}
 	r.Break = func() { point("right", "wrong") }
 	r.Mend = func() { point("wrong", "right") }
 	r.Stored = func() []int {
-		r.ask("POST", "/right/_refresh", "")
+		r.request("POST", "/right/_refresh", "")
 		var found struct {
 			Hits struct {
 				Hits []struct {
@@ -51,7 +51,7 @@ func OpenSearch(t testing.TB) *Receiver {
 				}
 			}
 		}
-		if err := json.Unmarshal([]byte(r.ask("GET", "/right/_search?size=10000000", "")), &found); err != nil {
+		if err := json.Unmarshal([]byte(r.request("GET", "/right/_search?size=10000000", "")), &found); err != nil {
 			t.Fatal(err)
 		}
 		var all []int
@@ -63,8 +63,8 @@ func OpenSearch(t testing.TB) *Receiver {
 	r.Start(t)
 	const index = `{"settings":{"number_of_replicas":0,"max_result_window":10000000},` +
 		`"mappings":{"dynamic":"strict","properties":{%q:{"type":"long"}}}}`
-	r.ask("PUT", "/right", fmt.Sprintf(index, "n"))
-	r.ask("PUT", "/wrong", fmt.Sprintf(index, "number"))
-	r.ask("PUT", "/right/_alias/records", "")
+	r.request("PUT", "/right", fmt.Sprintf(index, "n"))
+	r.request("PUT", "/wrong", fmt.Sprintf(index, "number"))
+	r.request("PUT", "/right/_alias/records", "")
 	return r
 }

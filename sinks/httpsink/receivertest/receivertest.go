@@ -1,11 +1,10 @@
-// Package receivertest runs real servers for the HTTP sink to deliver to: OpenSearch, VictoriaLogs, which
-// also stands for Loki, Splunk and Datadog, the OpenTelemetry Collector, ClickHouse, InfluxDB, nginx, and
-// an application written with Flask. The test
-// of this package runs weir in front of each of them and compares the records that weir acked with
-// those that the server stored.
+// Package receivertest runs real servers for the HTTP sink to deliver to: OpenSearch, VictoriaLogs
+// (which also stands in for Loki, Splunk and Datadog), the OpenTelemetry Collector, ClickHouse,
+// InfluxDB, nginx and a Flask application. Its test runs weir in front of each server and compares
+// the acked records with the stored ones.
 //
-// To add a server, write a function like Nginx in a file of its own, add it to the table receivers
-// in receivers_test.go, and install the server in the target receivers-servers of the Makefile.
+// To add a server, write a function like Nginx in a new file, add it to the receivers table in
+// receivers_test.go, and install the server in the Makefile's receivers-servers target.
 package receivertest
 
 import (
@@ -28,33 +27,33 @@ const install = "make receivers-servers"
 // Receiver is a running server. Its store is empty at the start and survives restarts.
 type Receiver struct {
 	sinktest.Process
-	// Address is host:port, the same after a restart.
+	// Address is the server's host:port. It is stable across restarts.
 	Address string
-	// Path comes before the documented path of the address.
+	// Path is prepended to the URL path in the documented configuration.
 	Path string
 	// Record returns record number n in the form that the receiver stores.
 	Record func(n int) string
-	// Bad returns record number n in a form that the receiver refuses.
+	// Bad returns record number n in a form that the receiver rejects.
 	Bad func(n int) string
-	// Stored returns the numbers of all records that the receiver has, repeats included.
+	// Stored returns the numbers of all stored records, including duplicates.
 	Stored func() []int
-	// Break makes the receiver refuse every record, and Mend ends that.
+	// Break makes the receiver reject every record until Mend is called.
 	Break, Mend func()
 
 	t   testing.TB
-	dir string // of its configuration and its data
+	dir string // holds its configuration and data
 }
 
-// newReceiver returns a receiver without a server, for a function that adds one.
+// newReceiver returns a receiver whose Command the caller must set.
 func newReceiver(t testing.TB) *Receiver {
 	t.Helper()
 	r := &Receiver{t: t, dir: t.TempDir(), Address: testaddr.Reserve(t)}
 	r.Log = filepath.Join(r.dir, "log")
-	r.Serves = func() bool { return sinktest.Listens(r.Address) }
+	r.Ready = func() bool { return sinktest.Listens(r.Address) }
 	return r
 }
 
-// write writes a file of the receiver's folder and returns its path.
+// write writes a file in the receiver's directory and returns its path.
 func (r *Receiver) write(name, text string) string {
 	r.t.Helper()
 	path := filepath.Join(r.dir, name)
@@ -62,7 +61,7 @@ func (r *Receiver) write(name, text string) string {
 	return path
 }
 
-// rename renames a file or folder of the receiver's folder.
+// rename renames an entry in the receiver's directory.
 func (r *Receiver) rename(from, to string) {
 	r.t.Helper()
 	if err := os.Rename(filepath.Join(r.dir, from), filepath.Join(r.dir, to)); err != nil {
@@ -70,10 +69,10 @@ func (r *Receiver) rename(from, to string) {
 	}
 }
 
-// answers tells whether a GET of path succeeds.
-func (r *Receiver) answers(path string) bool { return r.answersWith(path, http.StatusOK) }
+// responds reports whether a GET of path returns 200.
+func (r *Receiver) responds(path string) bool { return r.respondsWith(path, http.StatusOK) }
 
-func (r *Receiver) answersWith(path string, status int) bool {
+func (r *Receiver) respondsWith(path string, status int) bool {
 	resp, err := http.Get("http://" + r.Address + path)
 	if err != nil {
 		return false
@@ -82,8 +81,9 @@ func (r *Receiver) answersWith(path string, status int) bool {
 	return resp.StatusCode == status
 }
 
-// ask sends a request to the server and returns the body of its answer, which must be a success.
-func (r *Receiver) ask(method, path, body string) string {
+// request sends a request and returns the response body. It fails the test unless the status is
+// 2xx.
+func (r *Receiver) request(method, path, body string) string {
 	r.t.Helper()
 	req, err := http.NewRequestWithContext(r.t.Context(), method, "http://"+r.Address+path, strings.NewReader(body))
 	if err != nil {
@@ -95,14 +95,14 @@ func (r *Receiver) ask(method, path, body string) string {
 		r.t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	answer, err := io.ReadAll(resp.Body)
+	response, err := io.ReadAll(resp.Body)
 	if err != nil || resp.StatusCode/100 != 2 {
-		r.t.Fatalf("%s %s: %s, %v\n%s", method, path, resp.Status, err, answer)
+		r.t.Fatalf("%s %s: %s, %v\n%s", method, path, resp.Status, err, response)
 	}
-	return string(answer)
+	return string(response)
 }
 
-// values reads JSON values that follow each other.
+// values decodes a stream of JSON values.
 func values[T any](t testing.TB, text []byte) (all []T) {
 	t.Helper()
 	for dec := json.NewDecoder(bytes.NewReader(text)); dec.More(); {
@@ -115,7 +115,7 @@ func values[T any](t testing.TB, text []byte) (all []T) {
 	return all
 }
 
-// numbers returns what number finds in each of the JSON values of text.
+// numbers applies number to each JSON value in text.
 func numbers[T any](t testing.TB, text []byte, number func(T) int) (all []int) {
 	t.Helper()
 	for _, value := range values[T](t, text) {
@@ -129,7 +129,8 @@ type numbered struct{ N int }
 
 func (r numbered) number() int { return r.N }
 
-// Cached returns the path of something that was installed in the user's cache folder.
+// Cached returns the path of a server installed in the user's cache directory. If it is missing,
+// Cached calls sinktest.SkipMissing.
 func Cached(t testing.TB, name string) string {
 	t.Helper()
 	cache, err := os.UserCacheDir()
@@ -138,7 +139,7 @@ func Cached(t testing.TB, name string) string {
 	}
 	path := filepath.Join(cache, "weir", name)
 	if _, err := os.Stat(path); err != nil {
-		sinktest.LeaveOut(t, name, install)
+		sinktest.SkipMissing(t, name, install)
 	}
 	return path
 }

@@ -10,17 +10,17 @@ import (
 	"time"
 )
 
-// report collects what the scenarios show. It is safe for concurrent use.
+// report collects the results of the scenarios. It is safe for concurrent use.
 type report struct {
 	mu      sync.Mutex
 	ledgers map[[2]string]ledger // by receiver and scenario; guarded by mu
-	curves  map[string]curve     // of the scenario away, by receiver; guarded by mu
+	curves  map[string]curve     // for the outage scenario, by receiver; guarded by mu
 }
 
-// curve is how fast records were delivered around an outage.
+// curve is the delivery rate over time around an outage.
 type curve struct {
 	points []point
-	outage float64 // seconds from its begin, which is at 0, to its end
+	outage float64 // length in seconds; the outage starts at 0
 }
 
 type point struct{ second, rate float64 }
@@ -33,14 +33,14 @@ func (r *report) add(receiver, scenario string, l ledger, c curve) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.ledgers[[2]string{receiver, scenario}] = l
-	if scenario == "away" {
+	if scenario == "outage" {
 		r.curves[receiver] = c
 	}
 }
 
-// curve returns the rates over 3 seconds each: a call of the sink may take that long for a batch.
-func (d *daemon) curve(begun, ended time.Time) curve {
-	c := curve{outage: ended.Sub(begun).Seconds()}
+// curve averages the rate over 3-second intervals, because one batch can take that long.
+func (d *daemon) curve(started, ended time.Time) curve {
+	c := curve{outage: ended.Sub(started).Seconds()}
 	if len(d.samples) == 0 {
 		return c
 	}
@@ -48,7 +48,7 @@ func (d *daemon) curve(begun, ended time.Time) curve {
 	for _, s := range d.samples {
 		if took := s.at.Sub(last.at); took >= 3*time.Second {
 			c.points = append(c.points, point{
-				s.at.Sub(begun).Seconds(),
+				s.at.Sub(started).Seconds(),
 				float64(s.delivered-last.delivered) / took.Seconds(),
 			})
 			last = s
@@ -61,7 +61,7 @@ func (d *daemon) curve(begun, ended time.Time) curve {
 func (r *report) write(t *testing.T, file string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	fmt.Print("\nAcked, stored, repeated, set aside, lost:\n\n| receiver |")
+	fmt.Print("\nAcked, stored, duplicated, dead-lettered, lost:\n\n| receiver |")
 	for _, s := range scenarios {
 		fmt.Printf(" %s |", s.name)
 	}
@@ -70,7 +70,7 @@ func (r *report) write(t *testing.T, file string) {
 		fmt.Printf("| %s |", receiver.name)
 		for _, s := range scenarios {
 			l := r.ledgers[[2]string{receiver.name, s.name}]
-			fmt.Printf(" %d, %d, %d, %d, %d |", l.acked, l.stored, l.repeated, l.setAside, l.lost)
+			fmt.Printf(" %d, %d, %d, %d, %d |", l.acked, l.stored, l.duplicates, l.dead, l.lost)
 		}
 		fmt.Println()
 	}
@@ -79,14 +79,14 @@ func (r *report) write(t *testing.T, file string) {
 	}
 }
 
-// The geometry of the plot, in SVG units: panels of one receiver each, two in a row.
+// Plot geometry in SVG units. There is one panel per receiver, two per row.
 const (
 	panelWidth, panelHeight = 400.0, 190.0
 	left, right             = 60.0, 15.0
 	top, bottom             = 35.0, 35.0
 )
 
-// svg is a drawing.
+// svg builds an SVG document.
 type svg struct{ strings.Builder }
 
 func (s *svg) add(format string, args ...any) { fmt.Fprintf(s, format+"\n", args...) }
@@ -95,7 +95,7 @@ func (s *svg) line(x1, y1, x2, y2 float64, style string) {
 	s.add(`<line x1="%.1f" y1="%.1f" x2="%.1f" y2="%.1f" %s/>`, x1, y1, x2, y2, style)
 }
 
-// text writes text at a point that is its start, middle or end.
+// text draws text at x, y. anchor is "start", "middle" or "end".
 func (s *svg) text(x, y float64, anchor, text string) {
 	s.add(`<text x="%.1f" y="%.1f" text-anchor="%s">%s</text>`, x, y, anchor, text)
 }
@@ -110,13 +110,13 @@ func (r *report) plot() string {
 		s.panel(receiver.name, r.curves[receiver.name])
 		s.add(`</g>`)
 	}
-	s.text(panelWidth, height+12, "middle", "seconds since the server went away; "+
-		"grey: it is away; dashed: the records that arrive at weir")
+	s.text(panelWidth, height+12, "middle", "seconds since the server went down; "+
+		"grey: outage; dashed: rate of records arriving at weir")
 	s.add(`</svg>`)
 	return s.String()
 }
 
-// panel draws the records a second that one receiver got.
+// panel plots one receiver's records per second.
 func (s *svg) panel(name string, c curve) {
 	arriving := float64(large.rate)
 	from, to, most := 0.0, 1.0, arriving

@@ -19,15 +19,15 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
-// daemon is a weir that delivers to a receiver, and the books of its producer.
+// daemon is a weir process that delivers to a receiver, plus the records sent to it and acked.
 type daemon struct {
 	sinktest.Process
 
 	t       *testing.T
 	program string
-	dir     string // of its data
+	dir     string // data directory
 	admin   *http.Client
-	first   int // the receiver's number of record 0
+	first   int // offset added to this scenario's record numbers
 
 	mu    sync.Mutex
 	sent  map[string]int // the number of each payload; guarded by mu
@@ -37,13 +37,13 @@ type daemon struct {
 	samples []sample
 }
 
-// sample is how many records were delivered at a time.
+// sample is the delivered count at a point in time.
 type sample struct {
 	at        time.Time
 	delivered int
 }
 
-// status is what the test reads of the daemon's status.
+// status is the subset of the daemon's status that the test uses.
 type status struct {
 	Backlog int                   `json:"backlog_records"`
 	Dead    struct{ Records int } `json:"dead_letters"`
@@ -71,10 +71,10 @@ func documented(t *testing.T, page string) string {
 	return config
 }
 
-// anyAddress is what a documented configuration has in place of a receiver's address.
+// anyAddress matches the example address in a documented configuration.
 var anyAddress = regexp.MustCompile(`127\.0\.0\.1:\d+`)
 
-// startWeir runs the weir program with this configuration and delivers to the receiver at address.
+// startWeir starts weir with config, pointed at the receiver at address.
 func startWeir(t *testing.T, program, config, address string) *daemon {
 	t.Helper()
 	base := t.TempDir()
@@ -97,7 +97,7 @@ func startWeir(t *testing.T, program, config, address string) *daemon {
 	}
 	d.admin = &http.Client{Transport: &http.Transport{DialContext: dial}}
 	t.Cleanup(d.admin.CloseIdleConnections)
-	d.Serves = func() bool {
+	d.Ready = func() bool {
 		_, err := d.status()
 		return err == nil
 	}
@@ -114,8 +114,8 @@ func (d *daemon) status() (st status, err error) {
 	return st, json.NewDecoder(resp.Body).Decode(&st)
 }
 
-// setAside returns the numbers of the dead letters.
-func (d *daemon) setAside() (all []int) {
+// deadLetters returns the record numbers of the dead letters.
+func (d *daemon) deadLetters() (all []int) {
 	d.t.Helper()
 	list := exec.CommandContext(d.t.Context(), d.program, "deadletter", "list", "--json")
 	list.Env = append(os.Environ(), "WEIR_DATA_DIR="+d.dir)
@@ -138,8 +138,8 @@ func (d *daemon) setAside() (all []int) {
 	return all
 }
 
-// load pushes records, numbered from 0, at this rate a second until end is called, which returns
-// when all of them have their answer.
+// load pushes rate records per second, numbered from 0, until end is called. end waits until every
+// record has an outcome.
 func (d *daemon) load(rate int, record func(n int) (payload string, bad bool)) (end func() error) {
 	p := weir.NewProducer(weir.ProducerOptions{Path: filepath.Join(d.dir, "weir.sock")})
 	stop := make(chan struct{})
@@ -147,13 +147,13 @@ func (d *daemon) load(rate int, record func(n int) (payload string, bad bool)) (
 	wg.Go(func() {
 		tick := time.NewTicker(10 * time.Millisecond)
 		defer tick.Stop()
-		for n, begun := 0, time.Now(); ; {
+		for n, started := 0, time.Now(); ; {
 			select {
 			case <-stop:
 				return
 			case <-tick.C:
 			}
-			for due := int(time.Since(begun).Seconds() * float64(rate)); n < due; n++ {
+			for due := int(time.Since(started).Seconds() * float64(rate)); n < due; n++ {
 				payload, bad := record(n)
 				d.push(p, n, payload, bad)
 			}
@@ -164,11 +164,11 @@ func (d *daemon) load(rate int, record func(n int) (payload string, bad bool)) (
 		wg.Wait()
 		return p.Close(d.t.Context())
 	})
-	d.t.Cleanup(func() { _ = end() }) // only a test that has failed gets here without it
+	d.t.Cleanup(func() { _ = end() }) // in case the test fails before calling end
 	return end
 }
 
-// push sends one record and books its ack when it comes.
+// push sends one record and adds it to d.acked when it is acked.
 func (d *daemon) push(p *weir.Producer, n int, payload string, bad bool) {
 	d.mu.Lock()
 	d.sent[payload] = n
@@ -176,7 +176,7 @@ func (d *daemon) push(p *weir.Producer, n int, payload string, bad bool) {
 		d.bad = append(d.bad, n)
 	}
 	d.mu.Unlock()
-	// A record that Send does not take has no ack either, and that is checked.
+	// If Send fails, the record is never acked, which reconcile reports.
 	_ = p.Send(d.t.Context(), []byte(payload), func(o weir.Outcome) {
 		if o.State == weir.Acked {
 			d.mu.Lock()
@@ -198,16 +198,16 @@ func (d *daemon) awaitAcks(n int) {
 	d.await(fmt.Sprint(n, " more acks"), func(status) bool { return count() >= want })
 }
 
-// await returns once done says so of the daemon's status, and keeps samples on the way.
+// await polls the daemon's status, recording samples, until done returns true.
 func (d *daemon) await(what string, done func(status) bool) {
 	d.t.Helper()
-	look := time.NewTicker(100 * time.Millisecond)
-	defer look.Stop()
+	poll := time.NewTicker(100 * time.Millisecond)
+	defer poll.Stop()
 	last, err := d.status()
 	if err != nil {
 		d.t.Fatal(err)
 	}
-	for changed := time.Now(); ; <-look.C {
+	for changed := time.Now(); ; <-poll.C {
 		st, err := d.status()
 		if err != nil {
 			d.t.Fatal(err)
@@ -219,9 +219,9 @@ func (d *daemon) await(what string, done func(status) bool) {
 		if st.Backlog != last.Backlog || st.Shards[0].Drain.Delivered != last.Shards[0].Drain.Delivered {
 			last, changed = st, time.Now()
 		}
-		if time.Since(changed) > patience {
-			log, _ := os.ReadFile(d.Log) // what there is of it is shown
-			d.t.Fatalf("no %s, and nothing has changed for %v; status: %+v\n%s", what, patience, st, log)
+		if time.Since(changed) > stallTimeout {
+			log, _ := os.ReadFile(d.Log) // best effort
+			d.t.Fatalf("no %s, and nothing has changed for %v; status: %+v\n%s", what, stallTimeout, st, log)
 		}
 	}
 }

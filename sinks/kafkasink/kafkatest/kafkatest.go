@@ -1,5 +1,5 @@
-// Package kafkatest runs a real broker of Apache Kafka for tests: one node in KRaft mode with a
-// data folder of its own, that can be killed and started again. Its jars are those of pom.xml.
+// Package kafkatest runs a real Apache Kafka broker for tests: a single KRaft node that has its own
+// data directory and can be killed and restarted. pom.xml lists the jars it needs.
 package kafkatest
 
 import (
@@ -22,9 +22,9 @@ import (
 )
 
 const (
-	// Password is that of the users Writer and Reader.
+	// Password is the password of Writer and Reader.
 	Password = "s3cret-passw0rd"
-	// Writer may do all, Reader nothing.
+	// Writer has all permissions; Reader has none.
 	Writer = "writer"
 	Reader = "reader"
 )
@@ -32,33 +32,32 @@ const (
 // Server is one broker that is its own controller.
 type Server struct {
 	sinktest.Process
-	// Address is host:port of the listener without TLS and login, the same after a restart.
+	// Address is the host:port of the listener without TLS or SASL. It is stable across restarts.
 	Address string
-	// Login is that of the listener with SASL.
+	// Login is the address of the SASL listener.
 	Login string
-	// Proxied, Secure, SecureLogin and Mutual are those that Config asks for.
+	// Proxied, Secure, SecureLogin and Mutual are the addresses of the optional listeners; see
+	// Config.
 	Proxied, Secure, SecureLogin, Mutual string
-	// Dir is the folder of its configuration and its data.
+	// Dir contains the broker's configuration and data.
 	Dir string
 
 	t    testing.TB
 	jars string
 }
 
-// Config says what a server has besides its defaults.
+// Config holds a server's optional settings.
 type Config struct {
-	// Proxy, where it is set, gets the address of a further listener and returns the one that
-	// clients are to use for it.
+	// Proxy, if set, adds the listener Proxied. It maps the listen address to the advertised one.
 	Proxy func(address string) string
-	// CA, Cert and Key, files in PEM form, make the listeners Secure, with TLS, SecureLogin, which wants
-	// SASL as well, and Mutual, which wants a client certificate.
+	// CA, Cert and Key are PEM files. They enable the listeners Secure (TLS), SecureLogin (TLS and
+	// SASL) and Mutual (TLS with a client certificate).
 	CA, Cert, Key string
-	// More is put into its configuration.
+	// More is added to the broker's configuration.
 	More string
 }
 
-// Jars returns the folder of the jars. Where it is missing the test is left out, and fails with
-// CI=true.
+// Jars returns the directory of the Kafka jars, or calls sinktest.SkipMissing.
 func Jars(t testing.TB) string {
 	t.Helper()
 	cache, err := os.UserCacheDir()
@@ -67,15 +66,15 @@ func Jars(t testing.TB) string {
 	}
 	dir := filepath.Join(cache, "weir", "kafka")
 	_, err = exec.LookPath("java")
-	found, _ := filepath.Glob(filepath.Join(dir, "kafka_*.jar")) // the pattern is a good one
+	found, _ := filepath.Glob(filepath.Join(dir, "kafka_*.jar")) // the pattern is valid
 	if err == nil && len(found) > 0 {
 		return dir
 	}
-	sinktest.LeaveOut(t, "the jars of Kafka, or java", "make sinks-servers")
+	sinktest.SkipMissing(t, "the jars of Kafka, or java", "make sinks-servers")
 	return ""
 }
 
-// Start makes a data folder, runs a broker on it and returns when it serves.
+// Start runs a broker in a new data directory and waits until it is ready.
 func Start(t testing.TB, c Config) *Server {
 	t.Helper()
 	s := &Server{
@@ -93,8 +92,8 @@ func Start(t testing.TB, c Config) *Server {
 	s.Process = sinktest.Process{
 		Command: func() *exec.Cmd { return s.java("kafka.Kafka", s.config()) },
 		Log:     filepath.Join(s.Dir, "log"),
-		Serves: func() bool {
-			if !sinktest.Listens(s.Address) { // a client takes much more CPU
+		Ready: func() bool {
+			if !sinktest.Listens(s.Address) { // much cheaper than creating a client
 				return false
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
@@ -108,7 +107,7 @@ func Start(t testing.TB, c Config) *Server {
 	return s
 }
 
-// Program writes a script like the one of this name in a download of Kafka into the folder dir.
+// Program writes a stand-in for the named Kafka distribution script to dir.
 func Program(t testing.TB, dir, name string) {
 	t.Helper()
 	class := map[string]string{
@@ -125,7 +124,7 @@ func Program(t testing.TB, dir, name string) {
 	}
 }
 
-// At returns what asks a broker that somebody else runs at address.
+// At returns a Server for querying a broker that is already running at address.
 func At(t testing.TB, address string) *Server { return &Server{t: t, Address: address} }
 
 func (s *Server) config() string { return filepath.Join(s.Dir, "server.properties") }
@@ -163,7 +162,7 @@ func (s *Server) configure(c Config) {
 			controller, "controller.listener.names=CONTROLLER",
 		"listeners=" + strings.Join(listeners, ","), "advertised.listeners=" + strings.Join(advertised, ","),
 		"listener.security.protocol.map=" + strings.Join(protocols, ","), "inter.broker.listener.name=DIRECT",
-		// one that was killed may come back when its session is over
+		// A killed broker cannot rejoin until its session expires.
 		"broker.session.timeout.ms=2000", "broker.heartbeat.interval.ms=200",
 		"log.dirs=" + filepath.Join(s.Dir, "data"), "auto.create.topics.enable=false",
 		"offsets.topic.replication.factor=1", "transaction.state.log.replication.factor=1",
@@ -181,8 +180,8 @@ func (s *Server) configure(c Config) {
 	s.write("server.properties", strings.Join(text, "\n")+"\n")
 }
 
-// keystore puts key and certificate into one file, as the broker wants them, and that into the
-// configuration.
+// keystore combines the key and certificate in one file, as the broker requires, and adds the TLS
+// settings to c.
 func (s *Server) keystore(c *Config) {
 	s.t.Helper()
 	var both []byte
@@ -210,12 +209,12 @@ func (s *Server) java(class string, args ...string) *exec.Cmd {
 	return exec.Command("java", append(arguments(s.jars, class), args...)...)
 }
 
-// arguments are those of java that run a class of the jars in a small heap.
+// arguments returns the java arguments that run class with a small heap.
 func arguments(jars, class string) []string {
 	return []string{"-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(jars, "*"), class}
 }
 
-// Client returns a client that the end of the test closes.
+// Client returns a client that is closed when the test ends.
 func (s *Server) Client(opts ...kgo.Opt) *kgo.Client {
 	s.t.Helper()
 	c := s.client(opts...)
@@ -235,8 +234,7 @@ func (s *Server) client(opts ...kgo.Opt) *kgo.Client {
 	return c
 }
 
-// AddTopic makes a topic and returns when it can be produced to. configs are names and values in
-// turn.
+// AddTopic creates a topic and waits until it accepts records. configs alternates names and values.
 func (s *Server) AddTopic(name string, partitions int, configs ...string) {
 	s.t.Helper()
 	one := kmsg.NewCreateTopicsRequestTopic()
@@ -279,7 +277,7 @@ func (s *Server) DeleteTopic(name string) {
 	s.await(name, true)
 }
 
-// Records returns all that is in a topic, each partition in its order.
+// Records returns every record in a topic, in order within each partition.
 func (s *Server) Records(topic string) []*kgo.Record {
 	s.t.Helper()
 	ends := s.ends(topic)
@@ -307,7 +305,7 @@ func (s *Server) Records(topic string) []*kgo.Record {
 	return all
 }
 
-// Stored returns what a topic has of each record, each partition in its order.
+// Stored is like Records, but returns only ids and payloads.
 func (s *Server) Stored(topic string) (all []sinktest.Stored) {
 	s.t.Helper()
 	for _, r := range s.Records(topic) {
@@ -316,7 +314,7 @@ func (s *Server) Stored(topic string) (all []sinktest.Stored) {
 	return all
 }
 
-// ends returns the end of each partition of a topic.
+// ends returns the end offset of each partition of a topic.
 func (s *Server) ends(topic string) map[int32]int64 {
 	s.t.Helper()
 	client := s.client()
@@ -363,22 +361,26 @@ func ends(ctx context.Context, client *kgo.Client, topic string) (map[int32]int6
 	return all, nil
 }
 
-// await returns when a topic is there and has leaders, or, with gone, when it is not there any
-// more: the broker answers a change before it has made it.
+// await waits until the topic exists and has leaders or, if gone is set, until it no longer exists.
+// The broker acknowledges these changes before it applies them.
 func (s *Server) await(topic string, gone bool) {
 	s.t.Helper()
-	for s.t.Context().Err() == nil {
-		client := s.client() // one that has not asked before
+	deadline := time.Now().Add(sinktest.WaitTimeout)
+	for {
+		client := s.client() // a new client has no cached metadata
 		_, err := ends(s.t.Context(), client, topic)
 		client.Close()
 		if gone && errors.Is(err, kerr.UnknownTopicOrPartition) || !gone && err == nil {
 			return
 		}
+		if time.Now().After(deadline) {
+			s.t.Fatalf("topic %s: want gone=%t within %v; last lookup error: %v",
+				topic, gone, sinktest.WaitTimeout, err)
+		}
 	}
-	s.t.Fatal(s.t.Context().Err())
 }
 
-// ID returns the header with the record's id.
+// ID returns the value of the weir-record-id header.
 func ID(r *kgo.Record) string {
 	for _, h := range r.Headers {
 		if h.Key == "weir-record-id" {

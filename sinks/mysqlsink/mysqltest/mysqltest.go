@@ -1,5 +1,5 @@
-// Package mysqltest runs real MariaDB servers for tests, each with a data folder of its own, that can be
-// killed and started again.
+// Package mysqltest runs real MariaDB servers for tests. Each has its own data directory and can be
+// killed and restarted.
 package mysqltest
 
 import (
@@ -17,23 +17,23 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
-// Password is that of every user who has one.
+// Password is the password of every test user.
 const Password = "s3cret-passw0rd"
 
-// Server is one MariaDB with the database weir, and the user weir, who needs the password and may do
-// anything in it.
+// Server is a MariaDB server with the database weir and the user weir, who has all privileges on
+// it.
 type Server struct {
 	sinktest.Process
-	// Address is host:port, the same after a restart.
+	// Address is the server's host:port. It is stable across restarts.
 	Address string
-	// Dir is its folder, with the socket.
+	// Dir is the server's directory, which contains its socket.
 	Dir string
 
 	t  testing.TB
-	db *sql.DB // of root
+	db *sql.DB // connected as root
 }
 
-// Start makes a data folder and runs a server on it, with these arguments besides its own.
+// Start runs a server in a new data directory, with the given extra arguments.
 func Start(t testing.TB, args ...string) *Server {
 	t.Helper()
 	const install = "Debian: apt-get install mariadb-server"
@@ -41,7 +41,7 @@ func Start(t testing.TB, args ...string) *Server {
 	prepare := sinktest.Program(t, "mariadb-install-db", install)
 	s := &Server{t: t, Address: testaddr.Reserve(t)}
 	var err error
-	if s.Dir, err = os.MkdirTemp("", "weir-mysql-"); err != nil { // short: it has a socket
+	if s.Dir, err = os.MkdirTemp("", "weir-mysql-"); err != nil { // socket paths must be short
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -50,11 +50,13 @@ func Start(t testing.TB, args ...string) *Server {
 		}
 	})
 	data := "--datadir=" + filepath.Join(s.Dir, "data")
-	user := "--user=root" // the server refuses to run as root unless it is told to
+	// On startup a server deletes every temporary table in tmpdir, so servers must not share one.
+	scratch := "--tmpdir=" + s.Dir
+	user := "--user=root" // required to run the server as root
 	if os.Getuid() != 0 {
 		user = "--skip-name-resolve"
 	}
-	out, err := exec.Command(prepare, "--no-defaults", data, user, "--auth-root-authentication-method=normal",
+	out, err := exec.Command(prepare, "--no-defaults", data, scratch, user, "--auth-root-authentication-method=normal",
 		"--skip-test-db", "--innodb-flush-log-at-trx-commit=0").CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s: %v\n%s", prepare, err, out)
@@ -64,16 +66,16 @@ func Start(t testing.TB, args ...string) *Server {
 		t.Fatal(err)
 	}
 	args = append([]string{
-		"--no-defaults", data, user, "--socket=" + s.Socket(), "--bind-address=" + host, "--port=" + port,
+		"--no-defaults", data, scratch, user, "--socket=" + s.Socket(), "--bind-address=" + host, "--port=" + port,
 		"--innodb-buffer-pool-size=32M", "--skip-name-resolve",
 	}, args...)
 	s.db = s.open("")
 	t.Cleanup(func() { s.db.Close() })
 	s.Process = sinktest.Process{
-		Command: func() *exec.Cmd { return exec.Command(program, args...) },
-		Log:     filepath.Join(s.Dir, "log"),
-		Serves:  func() bool { return s.db.PingContext(t.Context()) == nil },
-		End:     syscall.SIGTERM,
+		Command:    func() *exec.Cmd { return exec.Command(program, args...) },
+		Log:        filepath.Join(s.Dir, "log"),
+		Ready:      func() bool { return s.db.PingContext(t.Context()) == nil },
+		StopSignal: syscall.SIGTERM,
 	}
 	s.Start(t)
 	s.Exec("CREATE DATABASE weir", "CREATE USER weir IDENTIFIED BY '"+Password+"'", "GRANT ALL ON weir.* TO weir")
@@ -93,14 +95,14 @@ func (s *Server) open(database string) *sql.DB {
 		s.t.Fatal(err)
 	}
 	db := sql.OpenDB(login)
-	db.SetMaxIdleConns(-1) // tests look for what the sink leaves behind
+	db.SetMaxIdleConns(-1) // idle connections would trip the goroutine leak check
 	return db
 }
 
-// URL is the address of the database weir for a user, without a password.
+// URL returns user's URL for the database weir, without a password.
 func (s *Server) URL(user string) string { return "mysql://" + user + "@" + s.Address + "/weir" }
 
-// PasswordFile has the password.
+// PasswordFile returns the path of a file that contains Password.
 func PasswordFile(t testing.TB) string {
 	t.Helper()
 	return sinktest.File(t, Password+"\n")
@@ -116,7 +118,7 @@ func (s *Server) Exec(statements ...string) {
 	}
 }
 
-// Rows returns what a query for an id and a payload finds.
+// Rows runs a query that selects an id and a payload.
 func (s *Server) Rows(query string) (all []sinktest.Stored) {
 	s.t.Helper()
 	found, err := s.db.QueryContext(s.t.Context(), query)
@@ -137,7 +139,7 @@ func (s *Server) Rows(query string) (all []sinktest.Stored) {
 	return all
 }
 
-// Stored returns the records in the table weir_records, in no order.
+// Stored returns the records in weir_records, unordered.
 func (s *Server) Stored() []sinktest.Stored {
 	s.t.Helper()
 	return s.Rows("SELECT record_id, payload FROM weir_records")

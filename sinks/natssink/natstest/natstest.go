@@ -1,5 +1,5 @@
-// Package natstest runs real NATS servers for tests: with JetStream on file storage, alone or as a
-// cluster on loopback, that can be killed and started again.
+// Package natstest runs real NATS servers for tests, standalone or as a loopback cluster. They use
+// JetStream with file storage and can be killed and restarted.
 package natstest
 
 import (
@@ -22,17 +22,16 @@ import (
 // Server is one nats-server.
 type Server struct {
 	sinktest.Process
-	// Address is host:port, the same after a restart.
+	// Address is the server's host:port. It is stable across restarts.
 	Address string
-	// Dir is the folder of its configuration and its storage.
+	// Dir contains the server's configuration and storage.
 	Dir string
 
 	t testing.TB
 }
 
-// Start runs a server with JetStream. more is put into its configuration; a line that begins with
-// "listen" in it replaces the server's own choice of an address, and one that begins with
-// "jetstream" its storage.
+// Start runs a server with JetStream. more is added to its configuration. A line that starts with
+// "listen" overrides the address, and one that starts with "jetstream" overrides the storage.
 func Start(t testing.TB, more string) *Server {
 	t.Helper()
 	s := newServer(t)
@@ -48,14 +47,14 @@ func newServer(t testing.TB) *Server {
 	s.Process = sinktest.Process{
 		Command: func() *exec.Cmd { return exec.Command(binary, "-c", s.config()) },
 		Log:     filepath.Join(s.Dir, "log"),
-		Serves:  func() bool { return sinktest.Listens(s.Address) },
+		Ready:   func() bool { return sinktest.Listens(s.Address) },
 	}
 	return s
 }
 
 func (s *Server) config() string { return filepath.Join(s.Dir, "nats.conf") }
 
-// Configure writes the configuration, which counts from the next start on.
+// Configure writes the configuration, which takes effect on the next start.
 func (s *Server) Configure(more string) {
 	s.t.Helper()
 	text := fmt.Sprintf("listen: %q\n", s.Address)
@@ -68,7 +67,7 @@ func (s *Server) Configure(more string) {
 // URL is the address for clients.
 func (s *Server) URL() string { return "nats://" + s.Address }
 
-// Cluster runs n servers as one cluster and returns when it can make streams.
+// Cluster runs n servers as one cluster. It does not wait for a leader; AddStream does.
 func Cluster(t testing.TB, n int) []*Server {
 	t.Helper()
 	var all []*Server
@@ -85,7 +84,7 @@ func Cluster(t testing.TB, n int) []*Server {
 	return all
 }
 
-// Connect returns a client, which the end of the test closes.
+// Connect returns a client that is closed when the test ends.
 func Connect(t testing.TB, url string, opts ...nats.Option) jetstream.JetStream {
 	t.Helper()
 	conn, err := nats.Connect(url, append(opts, nats.MaxReconnects(-1), nats.ReconnectWait(10*time.Millisecond),
@@ -101,7 +100,7 @@ func Connect(t testing.TB, url string, opts ...nats.Option) jetstream.JetStream 
 	return js
 }
 
-// AddStream makes or changes a stream.
+// AddStream creates or updates a stream.
 func AddStream(t testing.TB, js jetstream.JetStream, c jetstream.StreamConfig) {
 	t.Helper()
 	c.Storage = jetstream.FileStorage
@@ -111,7 +110,7 @@ func AddStream(t testing.TB, js jetstream.JetStream, c jetstream.StreamConfig) {
 	})
 }
 
-// Info returns what there is to know of a stream.
+// Info returns a stream's configuration and state.
 func Info(t testing.TB, js jetstream.JetStream, name string) *jetstream.StreamInfo {
 	t.Helper()
 	var info *jetstream.StreamInfo
@@ -125,36 +124,40 @@ func Info(t testing.TB, js jetstream.JetStream, name string) *jetstream.StreamIn
 	return info
 }
 
-// await asks again as long as a cluster has no leader.
-func await(t testing.TB, ask func(ctx context.Context) error) {
+// await retries request while the cluster has no leader.
+func await(t testing.TB, request func(ctx context.Context) error) {
 	t.Helper()
+	deadline := time.Now().Add(sinktest.WaitTimeout)
 	for {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-		err := ask(ctx)
+		err := request(ctx)
 		cancel()
 		if err == nil {
 			return
 		}
-		if t.Context().Err() != nil || !passes(err) {
+		if t.Context().Err() != nil || !isTransient(err) {
 			t.Fatal(err)
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("JetStream is still unavailable after %v: %v", sinktest.WaitTimeout, err)
 		}
 	}
 }
 
-// passes tells the errors of a cluster that has no leader.
-func passes(err error) bool {
+// isTransient reports whether err is expected while a cluster has no leader.
+func isTransient(err error) bool {
 	api, ok := errors.AsType[*jetstream.APIError](err)
 	return ok && api.Code >= 500 || errors.Is(err, context.DeadlineExceeded) ||
 		errors.Is(err, nats.ErrNoResponders) || errors.Is(err, nats.ErrTimeout) ||
 		errors.Is(err, nats.ErrDisconnected)
 }
 
-// Messages returns all that is in a stream, in its order.
+// Messages returns every message in a stream, in order.
 func Messages(t testing.TB, js jetstream.JetStream, stream string) (all []jetstream.Msg) {
 	t.Helper()
 	want := int(Info(t, js, stream).State.Msgs)
 	await(t, func(ctx context.Context) error {
-		all = nil // a question that failed halfway is asked again
+		all = nil // discard the results of a failed attempt
 		last := uint64(0)
 		c, err := js.OrderedConsumer(ctx, stream, jetstream.OrderedConsumerConfig{})
 		if err != nil {
@@ -189,7 +192,7 @@ func Messages(t testing.TB, js jetstream.JetStream, stream string) (all []jetstr
 	return all
 }
 
-// Stored returns the records in a stream, in its order.
+// Stored is like Messages, but returns only ids and payloads.
 func Stored(t testing.TB, js jetstream.JetStream, stream string) (all []sinktest.Stored) {
 	t.Helper()
 	for _, m := range Messages(t, js, stream) {

@@ -1,5 +1,5 @@
-// Package pgtest runs real PostgreSQL servers for tests, each with a data folder of its own, that
-// can be killed and started again.
+// Package pgtest runs real PostgreSQL servers for tests. Each has its own data directory and can be
+// killed and restarted.
 package pgtest
 
 import (
@@ -24,16 +24,16 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
-// Password is that of every user who has one.
+// Password is the password of every test user.
 const Password = "s3cret-passw0rd"
 
-// Server is one PostgreSQL with the database weir, the superuser weir, who needs the password over
-// TCP and none over the Unix socket, and TLS where it was asked for.
+// Server is a PostgreSQL server with the database weir and the superuser weir, who needs Password
+// over TCP but not over the Unix socket.
 type Server struct {
 	sinktest.Process
-	// Address is host:port, the same after a restart.
+	// Address is the server's host:port. It is stable across restarts.
 	Address string
-	// Dir is its folder, with the socket.
+	// Dir is the server's directory, which contains its socket.
 	Dir string
 
 	t     testing.TB
@@ -41,8 +41,7 @@ type Server struct {
 	owner *syscall.Credential
 }
 
-// binaries returns the folder of the server's programs. Where there is none the test is left out,
-// and fails with CI=true.
+// binaries returns the directory of the server's programs, or calls sinktest.SkipMissing.
 func binaries(t testing.TB) string {
 	t.Helper()
 	found, err := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
@@ -58,16 +57,16 @@ func binaries(t testing.TB) string {
 		slices.Sort(found)
 		return filepath.Dir(found[len(found)-1])
 	}
-	sinktest.LeaveOut(t, "PostgreSQL", "Debian: apt-get install postgresql")
+	sinktest.SkipMissing(t, "PostgreSQL", "Debian: apt-get install postgresql")
 	return ""
 }
 
-// Start makes a data folder and runs a server on it. more is put into its configuration.
+// Start runs a server in a new data directory. more is added to its configuration.
 func Start(t testing.TB, more string) *Server {
 	t.Helper()
 	s := &Server{t: t, bin: binaries(t), Address: testaddr.Reserve(t)}
 	var err error
-	// Not t.TempDir, where other users may not enter: the server refuses to run as root.
+	// The server refuses to run as root, and another user could not enter t.TempDir.
 	if s.Dir, err = os.MkdirTemp("", "weir-postgres-"); err != nil {
 		t.Fatal(err)
 	}
@@ -76,7 +75,7 @@ func Start(t testing.TB, more string) *Server {
 			t.Error(err)
 		}
 	})
-	s.disown()
+	s.chooseOwner()
 	s.Write("password", Password)
 	s.do("initdb", "-D", s.data(), "-U", "weir", "--auth-local=trust", "--auth-host=scram-sha-256",
 		"--pwfile="+filepath.Join(s.Dir, "password"), "--encoding=UTF8", "--no-locale", "--no-sync")
@@ -89,10 +88,10 @@ func Start(t testing.TB, more string) *Server {
 	s.Process = sinktest.Process{
 		Command: func() *exec.Cmd { return s.command("postgres", "-D", s.data()) },
 		Log:     filepath.Join(s.Dir, "log"),
-		Serves:  s.serves,
-		// of children of one that was killed, which have not found that out yet
-		Again: "pre-existing shared memory block",
-		End:   syscall.SIGQUIT, // it ends its children at once
+		Ready:   s.ready,
+		// The children of a killed server take a moment to exit.
+		RestartOn:  "pre-existing shared memory block",
+		StopSignal: syscall.SIGQUIT, // immediate shutdown, including child processes
 	}
 	s.Start(t)
 	s.Exec("CREATE DATABASE weir")
@@ -101,8 +100,8 @@ func Start(t testing.TB, more string) *Server {
 
 func (s *Server) data() string { return filepath.Join(s.Dir, "data") }
 
-// disown gives the folder to a user that the server runs as, where this process is root.
-func (s *Server) disown() {
+// chooseOwner picks an unprivileged user to own Dir and run the server, if this process is root.
+func (s *Server) chooseOwner() {
 	s.t.Helper()
 	if os.Getuid() != 0 {
 		return
@@ -136,7 +135,7 @@ func (s *Server) chown(path string) {
 	}
 }
 
-// Write writes a file of the server's folder, which the server can read and nobody else.
+// Write writes a file in Dir that only the server can read.
 func (s *Server) Write(name, text string) (path string) {
 	s.t.Helper()
 	path = filepath.Join(s.Dir, name)
@@ -162,35 +161,35 @@ func (s *Server) do(program string, args ...string) {
 	}
 }
 
-// serves tells whether the server lets in.
-func (s *Server) serves() bool {
+// ready reports whether the server accepts logins.
+func (s *Server) ready() bool {
 	ctx, cancel := context.WithTimeout(s.t.Context(), 5*time.Second)
 	defer cancel()
 	conn, err := pgx.Connect(ctx, s.admin("postgres"))
 	if err != nil {
 		return false
 	}
-	_ = conn.Close(ctx) // it was only to see
+	_ = conn.Close(ctx) // only a probe
 	return true
 }
 
-// admin is the address for the superuser, over the Unix socket.
+// admin returns the superuser's URL over the Unix socket.
 func (s *Server) admin(database string) string {
 	_, port, _ := net.SplitHostPort(s.Address)
 	return fmt.Sprintf("postgres://weir@/%s?host=%s&port=%s", database, url.QueryEscape(s.Dir), port)
 }
 
-// URL is the address of the database weir for a user, without a password.
+// URL returns user's URL for the database weir, without a password.
 func (s *Server) URL(user string) string { return "postgres://" + user + "@" + s.Address + "/weir" }
 
-// PasswordFile has the password, for who runs the test.
+// PasswordFile returns the path of a file that contains Password.
 func PasswordFile(t testing.TB) string {
 	t.Helper()
 	return sinktest.File(t, Password+"\n")
 }
 
-// Connect returns a connection of the superuser to the database weir, which the end of the test
-// closes.
+// Connect connects to the database weir as the superuser. The connection is closed when the test
+// ends.
 func (s *Server) Connect() *pgx.Conn {
 	s.t.Helper()
 	return s.connect("weir")
@@ -206,7 +205,7 @@ func (s *Server) connect(database string) *pgx.Conn {
 	return conn
 }
 
-// Exec runs statements as the superuser, in the database weir where there is one.
+// Exec runs statements as the superuser. All but CREATE DATABASE run in the database weir.
 func (s *Server) Exec(statements ...string) {
 	s.t.Helper()
 	for _, sql := range statements {
@@ -224,7 +223,7 @@ func (s *Server) Exec(statements ...string) {
 	}
 }
 
-// Stored returns the records in the table weir_records, in no order.
+// Stored returns the records in weir_records, unordered.
 func (s *Server) Stored() []sinktest.Stored {
 	s.t.Helper()
 	conn := s.Connect()

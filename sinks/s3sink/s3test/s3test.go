@@ -1,5 +1,5 @@
-// Package s3test runs real servers of S3 for tests: versitygw, which keeps objects as files and
-// checks signatures, and which can be killed and started again.
+// Package s3test runs real S3 servers for tests. It uses versitygw, which stores objects as files,
+// verifies signatures, and can be killed and restarted.
 package s3test
 
 import (
@@ -28,7 +28,7 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
-// AccessKey and SecretKey are those of the server's root user, Region its region.
+// The root user's credentials and the server's region.
 const (
 	AccessKey = "WEIRTESTKEY"
 	SecretKey = "s3cret-access-key"
@@ -38,16 +38,16 @@ const (
 // Server is one versitygw.
 type Server struct {
 	sinktest.Process
-	// Address is host:port, the same after a restart.
+	// Address is the server's host:port. It is stable across restarts.
 	Address string
-	// Dir has the objects, a folder a bucket.
+	// Dir contains the objects, in one directory per bucket.
 	Dir string
 
 	t      testing.TB
 	binary string
 }
 
-// Start runs a server; args are more of its global options.
+// Start runs a server with the given extra global options.
 func Start(t testing.TB, args ...string) *Server {
 	t.Helper()
 	binary := sinktest.Program(t, "versitygw", "go install github.com/versity/versitygw/cmd/versitygw@latest")
@@ -63,8 +63,8 @@ func Start(t testing.TB, args ...string) *Server {
 			cmd.Env = append(os.Environ(), "ROOT_ACCESS_KEY="+AccessKey, "ROOT_SECRET_KEY="+SecretKey)
 			return cmd
 		},
-		Log:    s.Dir + ".log",
-		Serves: func() bool { return sinktest.Listens(s.Address) },
+		Log:   s.Dir + ".log",
+		Ready: func() bool { return sinktest.Listens(s.Address) },
 	}
 	s.Start(t)
 	return s
@@ -73,8 +73,7 @@ func Start(t testing.TB, args ...string) *Server {
 // URL is the address for clients.
 func (s *Server) URL() string { return "http://" + s.Address }
 
-// Admin runs a command of the server's tool for its users, which a server has with the option
-// --iam-dir.
+// Admin runs a versitygw admin command. The server must have been started with --iam-dir.
 func (s *Server) Admin(args ...string) {
 	s.t.Helper()
 	cmd := exec.Command(s.binary, append([]string{
@@ -86,17 +85,17 @@ func (s *Server) Admin(args ...string) {
 	}
 }
 
-// Client returns a client of the root user.
+// Client returns a client with the root user's credentials.
 func (s *Server) Client() *s3.Client {
 	return s3.New(s3.Options{
 		BaseEndpoint: aws.String(s.URL()), Region: Region, UsePathStyle: true,
 		Credentials: credentials.NewStaticCredentialsProvider(AccessKey, SecretKey, ""),
-		// nothing of it is left when a test ends
+		// Idle connections would outlive the test.
 		HTTPClient: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}},
 	})
 }
 
-// MakeBucket makes a bucket.
+// MakeBucket creates a bucket.
 func (s *Server) MakeBucket(name string) {
 	s.t.Helper()
 	if _, err := s.Client().CreateBucket(s.t.Context(), &s3.CreateBucketInput{Bucket: &name}); err != nil {
@@ -104,23 +103,23 @@ func (s *Server) MakeBucket(name string) {
 	}
 }
 
-// SecretFile has the secret key.
+// SecretFile returns the path of a file that contains SecretKey.
 func SecretFile(t testing.TB) string {
 	t.Helper()
 	return sinktest.File(t, SecretKey+"\n")
 }
 
-// Object is one object as the server gives it.
+// Object is an object read from the server.
 type Object struct {
 	Name, Type string
 	Data       []byte
 }
 
-// leftBehind matches what the server leaves in a bucket, and lists, where it is killed while it
-// replaces an object: a second name of the new one.
-var leftBehind = regexp.MustCompile(`(^|/)\.[^/]+\.sgwtmp\.[0-9]+$`)
+// tempName matches the temporary link that the server leaves behind, and lists, if it is killed
+// while overwriting an object.
+var tempName = regexp.MustCompile(`(^|/)\.[^/]+\.sgwtmp\.[0-9]+$`)
 
-// Objects returns all objects of a bucket, unpacked, by name.
+// Objects returns all objects in a bucket, decompressed and sorted by name.
 func (s *Server) Objects(bucket string) []Object {
 	s.t.Helper()
 	client, all := s.Client(), map[string]Object{}
@@ -131,7 +130,7 @@ func (s *Server) Objects(bucket string) []Object {
 			s.t.Fatal(err)
 		}
 		for _, found := range page.Contents {
-			if leftBehind.MatchString(*found.Key) {
+			if tempName.MatchString(*found.Key) {
 				continue
 			}
 			all[*found.Key] = s.object(s.t.Context(), client, bucket, *found.Key)
@@ -158,7 +157,7 @@ func (s *Server) object(ctx context.Context, client *s3.Client, bucket, name str
 	return Unpack(s.t, Object{Name: name, Type: aws.ToString(got.ContentType), Data: data})
 }
 
-// Unpack returns o with its data unpacked, as the ending of its name says.
+// Unpack decompresses o according to its file extension.
 func Unpack(t testing.TB, o Object) Object {
 	t.Helper()
 	var err error
@@ -181,21 +180,21 @@ func Unpack(t testing.TB, o Object) Object {
 	return o
 }
 
-// Record is one record of an object. Format length has payloads only.
+// Record is one record of an object. The length format sets only Payload.
 type Record struct {
 	ID, Payload string
 	Segment     string
 	Index       uint64
 }
 
-// Records returns what is in an object, in its order.
+// Records decodes an object's records, in order.
 func Records(t testing.TB, o Object) []Record {
 	t.Helper()
 	var all []Record
 	if strings.Contains(o.Name, ".length") {
 		for rest := o.Data; len(rest) > 0; {
 			if len(rest) < 4 || uint64(binary.BigEndian.Uint32(rest)) > uint64(len(rest)-4) {
-				t.Fatalf("%s: %d bytes are left that are no record", o.Name, len(rest))
+				t.Fatalf("%s: %d trailing bytes are not a record", o.Name, len(rest))
 			}
 			end := 4 + binary.BigEndian.Uint32(rest)
 			all = append(all, Record{Payload: string(rest[4:end])})

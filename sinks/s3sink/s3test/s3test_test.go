@@ -8,9 +8,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 )
 
-// TestObjectsLeaveOutWhatAKillLeft: the second name of an object that the server was replacing when
-// it was killed is none of the sink's.
-func TestObjectsLeaveOutWhatAKillLeft(t *testing.T) {
+// Temporary files left by a killed server do not count as the sink's objects.
+func TestObjectsSkipsTemporaryFiles(t *testing.T) {
 	server := Start(t)
 	server.MakeBucket("records")
 	for _, name := range []string{

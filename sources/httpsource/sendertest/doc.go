@@ -1,7 +1,6 @@
-// Package sendertest has real programs send events through weir to real servers, while weir is killed
-// and the server is away. Its test compares the events that the programs were told to be stored with
-// those that the server has.
+// Package sendertest sends events from real programs through weir to real servers, while killing
+// weir and stopping the server. It checks that every acked event reaches the server.
 //
-// To add a program, add it to the table senders in senders_test.go, its configuration to
-// deploy/examples, and install it in the target sources-programs of the Makefile.
+// To add a program, add it to senders in senders_test.go, put its configuration in deploy/examples,
+// and install it in the Makefile's sources-programs target.
 package sendertest

@@ -1,4 +1,4 @@
-"""Sends events to an index with the client of Elasticsearch: es_client.py URL COUNT."""
+"""Sends events to an index with the Elasticsearch client: es_client.py URL COUNT."""
 
 import sys
 import time

@@ -9,8 +9,8 @@ from opentelemetry.sdk._logs import LoggerProvider
 from opentelemetry.sdk._logs.export import BatchLogRecordProcessor, LogRecordExportResult
 
 
-class Patient(OTLPLogExporter):
-    """Tries again until a batch is stored. The exporter itself gives up after some tries."""
+class RetryingExporter(OTLPLogExporter):
+    """Retries until a batch is stored. The base exporter gives up after a few attempts."""
 
     def export(self, batch):
         while super().export(batch) != LogRecordExportResult.SUCCESS:
@@ -21,7 +21,7 @@ class Patient(OTLPLogExporter):
 url, count = sys.argv[1], int(sys.argv[2])
 provider = LoggerProvider()
 provider.add_log_record_processor(
-    BatchLogRecordProcessor(Patient(endpoint=url + "/v1/logs"), max_queue_size=count + 1)
+    BatchLogRecordProcessor(RetryingExporter(endpoint=url + "/v1/logs"), max_queue_size=count + 1)
 )
 logger = provider.get_logger("test")
 for n in range(count):

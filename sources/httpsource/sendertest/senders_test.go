@@ -19,55 +19,53 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
-// size is how much happens in a test.
+// size is the scale of a test run.
 type size struct {
 	events int
-	kills  int           // of weir, half of them while it takes requests, half while it delivers
-	apart  int           // requests between two kills
-	away   time.Duration // how long the server is away
+	kills  int           // times weir is killed: half during ingest, half during delivery
+	gap    int           // requests between two kills
+	outage time.Duration // how long the server is down
 }
 
 var (
-	small = size{events: 5000, kills: 4, apart: 1, away: 2 * time.Second}
-	large = size{events: 100_000, kills: 10, apart: 8, away: time.Minute}
+	small = size{events: 5000, kills: 4, gap: 1, outage: 2 * time.Second}
+	large = size{events: 100_000, kills: 10, gap: 8, outage: time.Minute}
 
-	long = flag.Bool("long", false, "send 100,000 events, kill weir 10 times, and let the server be away for a minute")
+	long = flag.Bool("long", false, "send 100,000 events, kill weir 10 times, and stop the server for a minute")
 )
 
 // sender is a program that sends events.
 type sender struct {
 	name   string
 	server func(testing.TB) *server
-	path   string // of sink.http.url
-	// send sends events 0 to count-1 to weir at url, and returns when all of them were answered with
-	// success. With late it returns before that.
-	send func(t *testing.T, url string, count int) error
-	late bool
-	// files: send writes the events to log files instead, in the folder that it gets for url.
+	path   string // path of sink.http.url
+	// send sends events 0 to count-1 to weir at url, and returns once all are acked. If async is
+	// set, it returns without waiting.
+	send  func(t *testing.T, url string, count int) error
+	async bool
+	// files is set if send writes log files instead. url is then their directory.
 	files bool
 }
 
-// senders are programs that are installed here, and the requests of others as their documentation
-// describes them.
+// senders lists real programs, and simulations of others based on their documentation.
 var senders = []sender{
 	{name: "OpenTelemetry Collector", server: victoriaLogs, path: "/insert/opentelemetry", send: collector},
 	{name: "OpenTelemetry SDK", server: otlpCollector, send: script("otel_sdk.py")},
 	{name: "Elasticsearch client", server: openSearch, send: script("es_client.py")},
-	{name: "rsyslog", server: victoriaLogs, path: "/insert/elasticsearch", send: rsyslog, late: true},
+	{name: "rsyslog", server: victoriaLogs, path: "/insert/elasticsearch", send: rsyslog, async: true},
 	{name: "curl", server: victoriaLogs, send: script("curl.sh")},
-	{name: "requests of Fluent Bit", server: victoriaLogs, path: "/insert/elasticsearch", send: requests(fluentBit)},
-	{name: "requests of Vector", server: victoriaLogs, path: "/insert/elasticsearch", send: requests(vector)},
+	{name: "simulated Fluent Bit", server: victoriaLogs, path: "/insert/elasticsearch", send: requests(fluentBit)},
+	{name: "simulated Vector", server: victoriaLogs, path: "/insert/elasticsearch", send: requests(vector)},
 	{name: "requests to Splunk", server: victoriaLogs, path: "/insert/splunk", send: requests(splunk)},
 	{
 		name: "log files with logrotate", server: victoriaLogs, path: "/insert/elasticsearch/_bulk?_msg_field=line",
-		send: logFile, late: true, files: true,
+		send: logFile, async: true, files: true,
 	},
 	{name: "requests to Loki", server: victoriaLogs, path: "/insert", send: requests(loki)},
 }
 
-// TestNothingIsLostOnTheWay runs each program against a weir that is killed, with a server that is away
-// for a while. In the end the server has every event that the program was told to be stored.
-func TestNothingIsLostOnTheWay(t *testing.T) {
+// Every acked event reaches the server, despite a server outage and repeated kills of weir.
+func TestNothingIsLost(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "weir")
 	build := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-w", "-o", program, "../../../cmd/weir")
 	if out, err := build.CombinedOutput(); err != nil {
@@ -83,7 +81,7 @@ func TestNothingIsLostOnTheWay(t *testing.T) {
 			to := s.server(t)
 			d, at := s.startWeir(t, program, "http://"+to.Address+s.path)
 			to.Stop()
-			back := time.After(load.away)
+			back := time.After(load.outage)
 			var failed error
 			sent := make(chan struct{})
 			go func() {
@@ -92,8 +90,8 @@ func TestNothingIsLostOnTheWay(t *testing.T) {
 			}()
 			for range load.kills / 2 {
 				d.await("request", func(st status) bool {
-					return !s.late && isClosed(sent) ||
-						st.Shards[0].Appended >= load.apart
+					return !s.async && isClosed(sent) ||
+						st.Shards[0].Appended >= load.gap
 				})
 				d.Kill()
 				d.Restart()
@@ -102,7 +100,7 @@ func TestNothingIsLostOnTheWay(t *testing.T) {
 			to.Restart()
 			for range load.kills - load.kills/2 {
 				d.await("delivery", func(st status) bool {
-					return isClosed(sent) && st.Backlog == 0 || st.Shards[0].Drain.Delivered >= load.apart
+					return isClosed(sent) && st.Backlog == 0 || st.Shards[0].Drain.Delivered >= load.gap
 				})
 				d.Kill()
 				d.Restart()
@@ -111,7 +109,7 @@ func TestNothingIsLostOnTheWay(t *testing.T) {
 			if failed != nil {
 				t.Fatal(failed)
 			}
-			if s.late {
+			if s.async {
 				to.awaitEvents(t, load.events)
 			}
 			d.await("end of the backlog", func(st status) bool { return st.Backlog == 0 })
@@ -126,17 +124,17 @@ func TestNothingIsLostOnTheWay(t *testing.T) {
 					lost++
 				}
 			}
-			t.Logf("%d sent, %d stored, %d repeated, %d lost", load.events, len(times), len(stored)-len(times), lost)
+			t.Logf("%d sent, %d stored, %d duplicates, %d lost", load.events, len(times), len(stored)-len(times), lost)
 			if lost > 0 || len(times) > load.events {
-				log, _ := os.ReadFile(d.Log) // what there is of it is shown
+				log, _ := os.ReadFile(d.Log) // best effort
 				t.Errorf("%d events are lost\n%s", lost, log[:min(len(log), 20_000)])
 			}
 		})
 	}
 }
 
-// startWeir runs weir between the program and the server at to. The program sends to the address, or
-// writes into the folder, that is returned.
+// startWeir runs weir between the sender and the server at to. It returns the URL or directory that
+// the sender should use.
 func (s *sender) startWeir(t *testing.T, program, to string) (*daemon, string) {
 	if s.files {
 		logs := t.TempDir()
@@ -163,15 +161,15 @@ func isClosed(c <-chan struct{}) bool {
 // server is where the events end up.
 type server struct {
 	*receivertest.Receiver
-	events func() []int // the numbers of all events that it has, repeats included
+	events func() []int // numbers of all stored events, including duplicates
 }
 
-// awaitEvents returns when the server has so many different events, or gets no more.
+// awaitEvents waits until the server has count distinct events or stops receiving new ones.
 func (s *server) awaitEvents(t *testing.T, count int) {
-	look := time.NewTicker(time.Second)
-	defer look.Stop()
+	poll := time.NewTicker(time.Second)
+	defer poll.Stop()
 	last, changed := 0, time.Now()
-	for time.Since(changed) < patience && t.Context().Err() == nil {
+	for time.Since(changed) < stallTimeout && t.Context().Err() == nil {
 		different := map[int]bool{}
 		for _, n := range s.events() {
 			different[n] = true
@@ -182,7 +180,7 @@ func (s *server) awaitEvents(t *testing.T, count int) {
 		if len(different) != last {
 			last, changed = len(different), time.Now()
 		}
-		<-look.C
+		<-poll.C
 	}
 }
 
@@ -196,7 +194,7 @@ func otlpCollector(t testing.TB) *server {
 	return &server{r, r.Stored}
 }
 
-// victoriaLogs runs VictoriaLogs, which takes events in many protocols.
+// victoriaLogs runs VictoriaLogs, which accepts many protocols.
 func victoriaLogs(t testing.TB) *server {
 	r := receivertest.VictoriaLogs(t)
 	return &server{r, func() (all []int) {
@@ -228,7 +226,7 @@ func victoriaLogs(t testing.TB) *server {
 	}}
 }
 
-// script returns a sender that runs a program of this folder: SCRIPT URL COUNT.
+// script returns a sender that runs a script in this directory as SCRIPT URL COUNT.
 func script(name string) func(*testing.T, string, int) error {
 	return func(t *testing.T, url string, count int) error {
 		program := "sh"
@@ -249,7 +247,7 @@ func rsyslog(t *testing.T, url string, count int) error {
 	const install = "make sources-programs"
 	program := sinktest.Program(t, "rsyslogd", install)
 	if modules, _ := filepath.Glob("/usr/lib/*/rsyslog/omelasticsearch.so"); len(modules) == 0 {
-		sinktest.LeaveOut(t, "rsyslog-elasticsearch", install)
+		sinktest.SkipMissing(t, "rsyslog-elasticsearch", install)
 	}
 	config, err := os.ReadFile("../../../deploy/examples/rsyslog.conf")
 	if err != nil {
@@ -270,14 +268,14 @@ func rsyslog(t *testing.T, url string, count int) error {
 			return exec.Command(program, "-n", "-f", filepath.Join(dir, "rsyslog.conf"), "-i",
 				filepath.Join(dir, "pid"))
 		},
-		Log: filepath.Join(dir, "log"), Serves: func() bool { return true },
+		Log: filepath.Join(dir, "log"), Ready: func() bool { return true },
 	}
 	p.Start(t)
 	return nil
 }
 
-// collector runs an OpenTelemetry Collector with the example's configuration, and gives it log records.
-// It answers after weir has stored them.
+// collector runs an OpenTelemetry Collector with the example configuration and sends it log
+// records. The Collector responds only after weir has stored them.
 func collector(t *testing.T, url string, count int) error {
 	program := sinktest.Program(t, "otlp-collector", "make receivers-servers")
 	config, err := os.ReadFile("../../../deploy/examples/otel-collector.yaml")
@@ -289,19 +287,19 @@ func collector(t *testing.T, url string, count int) error {
 	sinktest.WriteFile(t, filepath.Join(dir, "config.yaml"), strings.ReplaceAll(text, "127.0.0.1:4319", address))
 	p := &sinktest.Process{
 		Command: func() *exec.Cmd { return exec.Command(program, "--config", filepath.Join(dir, "config.yaml")) },
-		Log:     filepath.Join(dir, "log"), Serves: func() bool { return sinktest.Listens(address) },
+		Log:     filepath.Join(dir, "log"), Ready: func() bool { return sinktest.Listens(address) },
 	}
 	p.Start(t)
 	return requests(otlp)(t, "http://"+address, count)
 }
 
-// logFile is a program that writes a log file, which logrotate moves away or copies and truncates now
-// and then.
+// logFile writes a log file and has logrotate rotate it, alternately by renaming and by
+// copytruncate.
 func logFile(t *testing.T, dir string, count int) error {
-	const parts, apart = 50, 50 * time.Millisecond // so that some of it happens after each kill
+	const parts, gap = 50, 50 * time.Millisecond // spreads the rotations across the kills
 	rotate := sinktest.Program(t, "logrotate", "make sources-programs")
 	path, config := filepath.Join(dir, "app.log"), filepath.Join(t.TempDir(), "logrotate.conf")
-	next := time.NewTicker(apart)
+	next := time.NewTicker(gap)
 	defer next.Stop()
 	for part := range parts {
 		how := "create"

@@ -15,14 +15,14 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
-// daemon is a weir between a program and a server.
+// daemon is a weir process between a sender and a server.
 type daemon struct {
 	sinktest.Process
 	t     *testing.T
 	admin *http.Client
 }
 
-// startWeir runs weir with an example's configuration, in which it replaces the keys of set.
+// startWeir runs weir with an example configuration, replacing each key of set with its value.
 func startWeir(t *testing.T, program, example string, set map[string]string) *daemon {
 	t.Helper()
 	config, err := os.ReadFile(filepath.Join("../../../deploy/examples", example))
@@ -52,7 +52,7 @@ func startWeir(t *testing.T, program, example string, set map[string]string) *da
 	}
 	d.admin = &http.Client{Transport: &http.Transport{DialContext: dial}}
 	t.Cleanup(d.admin.CloseIdleConnections)
-	d.Serves = func() bool {
+	d.Ready = func() bool {
 		_, err := d.status()
 		return err == nil
 	}
@@ -60,7 +60,7 @@ func startWeir(t *testing.T, program, example string, set map[string]string) *da
 	return d
 }
 
-// status is what the test reads of the daemon's status.
+// status is the part of the daemon's status that the test uses.
 type status struct {
 	Backlog int `json:"backlog_records"`
 	Shards  []struct {
@@ -84,16 +84,16 @@ func (d *daemon) status() (st status, err error) {
 	return st, json.NewDecoder(resp.Body).Decode(&st)
 }
 
-// patience is how long weir may stand still before the test fails.
-const patience = 2 * time.Minute
+// stallTimeout is how long weir may make no progress before the test fails.
+const stallTimeout = 2 * time.Minute
 
-// await returns once done says so of the daemon's status.
+// await polls the daemon's status until done returns true.
 func (d *daemon) await(what string, done func(status) bool) {
 	d.t.Helper()
-	look := time.NewTicker(10 * time.Millisecond)
-	defer look.Stop()
+	poll := time.NewTicker(10 * time.Millisecond)
+	defer poll.Stop()
 	last := status{Backlog: -1}
-	for changed := time.Now(); ; <-look.C {
+	for changed := time.Now(); ; <-poll.C {
 		st, err := d.status()
 		if err != nil {
 			d.t.Fatal(err)
@@ -105,8 +105,8 @@ func (d *daemon) await(what string, done func(status) bool) {
 			st.Shards[0].Drain.Delivered != last.Shards[0].Drain.Delivered {
 			last, changed = st, time.Now()
 		}
-		if time.Since(changed) > patience {
-			d.t.Fatalf("no %s, and nothing has changed for %v; status: %+v", what, patience, st)
+		if time.Since(changed) > stallTimeout {
+			d.t.Fatalf("no %s, and nothing has changed for %v; status: %+v", what, stallTimeout, st)
 		}
 	}
 }

@@ -14,31 +14,29 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// ErrCrashed is what every operation on a disk fails with after its crash.
+// ErrCrashed is returned by every operation on a crashed disk.
 var ErrCrashed = errors.New("vfstest: the disk has crashed")
 
 const (
-	// DiskBytes is the capacity of a new disk. Space that was only reserved takes no memory.
+	// DiskBytes is the capacity of a new disk. Preallocated space uses no memory.
 	DiskBytes int64 = 1 << 40
-	// MaxFileBytes bounds a file, and so the memory that one write can take.
+	// MaxFileBytes limits the size of a file, and so the memory that one write can allocate.
 	MaxFileBytes int64 = 1 << 30
 )
 
-// Disk is a file system in memory that keeps apart what was written and what is on stable
-// storage. SyncData makes a file's bytes and size durable, SyncDir the names of a folder; nothing
-// else makes anything durable. Image, Crash and Kill give the disks that may be found
-// after a failure.
+// Disk is an in-memory file system that distinguishes written data from durable data. SyncData
+// makes a file's contents and size durable, and SyncDir a directory's entries. Image, Crash and
+// Kill return the states that a failure could leave behind.
 //
-// A write costs a copy of its bytes, and a second one when it is synced. Disks that come from
-// Clone, Kill or Image share the bytes of each file until one of them writes to it, which copies
-// that file once. Disk is safe for use by several goroutines; no operation waits for anything but a
-// mutex that is held for a short computation, so it may be used in a synctest bubble.
+// Data is copied once when it is written and again when it is synced. Disks from Clone, Kill or
+// Image share each file's contents, copy-on-write. Disk is safe for concurrent use. Operations
+// block only on a briefly held mutex, so it works in a synctest bubble.
 type Disk struct {
 	mu       sync.Mutex
 	root     *node
-	nodes    uint64 // made so far, for their ids
+	nodes    uint64 // the last node id assigned
 	capacity int64  // bytes
-	used     int64  // bytes of the files that have a name
+	used     int64  // bytes allocated to linked files
 	locked   map[*node]bool
 	crashed  bool
 }
@@ -52,19 +50,18 @@ func NewDisk() *Disk {
 	return d
 }
 
-func (d *Disk) newNode(folder bool) *node {
+func (d *Disk) newNode(isDir bool) *node {
 	d.nodes++
-	n := &node{id: d.nodes, folder: folder, named: true}
-	if folder {
-		n.names, n.lasting = map[string]*node{}, map[string]*node{}
+	n := &node{id: d.nodes, isDir: isDir, named: true}
+	if isDir {
+		n.names, n.durableNames = map[string]*node{}, map[string]*node{}
 	}
 	return n
 }
 
-// SetFree makes the disk fail with ENOSPC after n more bytes, by a short write where part of it
-// fits. Bytes that overwrite or fill reserved space need none; a removed or shortened file
-// gives its bytes back. A file has space from its start to the last byte that was ever
-// written or reserved. SetFree(DiskBytes) lifts the limit.
+// SetFree makes the disk fail with ENOSPC after n more bytes. A write that partly fits is short.
+// Overwrites and writes to preallocated ranges need no space, and removing or truncating a file
+// frees space. Files are not sparse. SetFree(DiskBytes) lifts the limit.
 func (d *Disk) SetFree(n int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -75,20 +72,20 @@ func (d *Disk) SetFree(n int64) {
 func (d *Disk) Create(name string) (vfs.File, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	n, err := d.create(name)
+	n, err := d.createLocked(name)
 	if err != nil {
 		return nil, pathError("create", name, err)
 	}
 	return &diskFile{disk: d, node: n, name: name, writable: true}, nil
 }
 
-func (d *Disk) create(name string) (*node, error) {
-	folder, base, err := d.place(name)
+func (d *Disk) createLocked(name string) (*node, error) {
+	dir, base, err := d.parentOfNewLocked(name)
 	if err != nil {
 		return nil, err
 	}
 	n := d.newNode(false)
-	folder.move(move{name: base, node: n})
+	dir.move(move{name: base, node: n})
 	return n, nil
 }
 
@@ -101,7 +98,7 @@ func (d *Disk) OpenRead(name string) (vfs.File, error) { return d.open(name, fal
 func (d *Disk) open(name string, writable bool) (vfs.File, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	n, err := d.file(name)
+	n, err := d.fileLocked(name)
 	if err != nil {
 		return nil, pathError("open", name, err)
 	}
@@ -112,35 +109,35 @@ func (d *Disk) open(name string, writable bool) (vfs.File, error) {
 func (d *Disk) Mkdir(name string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	folder, base, err := d.place(name)
+	dir, base, err := d.parentOfNewLocked(name)
 	if err != nil {
 		return pathError("mkdir", name, err)
 	}
-	folder.move(move{name: base, node: d.newNode(true)})
+	dir.move(move{name: base, node: d.newNode(true)})
 	return nil
 }
 
-// Rename implements vfs.FS. Within a folder it is one change of names, which a crash undoes or not.
-// Between two folders the new name is durable at once, and a crash may bring the old one back.
+// Rename implements vfs.FS. Within a directory it is atomic, but a crash may undo it. Across
+// directories the new name is immediately durable, and a crash may restore the old name as well.
 func (d *Disk) Rename(oldname, newname string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if err := d.rename(oldname, newname); err != nil {
+	if err := d.renameLocked(oldname, newname); err != nil {
 		return pathError("rename", oldname+" "+newname, err)
 	}
 	return nil
 }
 
-func (d *Disk) rename(oldname, newname string) error {
-	n, err := d.file(oldname)
+func (d *Disk) renameLocked(oldname, newname string) error {
+	n, err := d.fileLocked(oldname)
 	if err != nil {
 		return err
 	}
-	to, base, err := d.place(newname)
+	to, base, err := d.parentOfNewLocked(newname)
 	if err != nil {
 		return err
 	}
-	from, oldbase, err := d.parent(oldname)
+	from, oldbase, err := d.parentLocked(oldname)
 	if err != nil {
 		return err
 	}
@@ -158,18 +155,18 @@ func (d *Disk) rename(oldname, newname string) error {
 func (d *Disk) Remove(name string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	folder, base, err := d.parent(name)
+	dir, base, err := d.parentLocked(name)
 	if err != nil {
 		return pathError("remove", name, err)
 	}
-	n := folder.names[base]
+	n := dir.names[base]
 	switch {
 	case n == nil:
 		return pathError("remove", name, syscall.ENOENT)
 	case len(n.names) > 0:
 		return pathError("remove", name, syscall.ENOTEMPTY)
 	}
-	folder.move(move{name: base, node: n, gone: true})
+	dir.move(move{name: base, node: n, gone: true})
 	n.named = false
 	d.used -= n.alloc
 	return nil
@@ -179,15 +176,15 @@ func (d *Disk) Remove(name string) error {
 func (d *Disk) ReadDir(name string) ([]vfs.Entry, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	folder, err := d.folder(name)
+	dir, err := d.dirLocked(name)
 	if err != nil {
 		return nil, pathError("readdir", name, err)
 	}
-	entries := make([]vfs.Entry, 0, len(folder.names))
-	for _, base := range slices.Sorted(maps.Keys(folder.names)) {
-		n := folder.names[base]
+	entries := make([]vfs.Entry, 0, len(dir.names))
+	for _, base := range slices.Sorted(maps.Keys(dir.names)) {
+		n := dir.names[base]
 		e := vfs.Entry{Name: base, Size: n.now.size, Mode: 0o600}
-		if n.folder {
+		if n.isDir {
 			e.Mode = fs.ModeDir | 0o700
 		}
 		entries = append(entries, e)
@@ -200,12 +197,12 @@ func (d *Disk) SyncDir(name string) error {
 	return d.syncDirTo(name, d.markDir(name))
 }
 
-// markDir names the changes that a folder has now, for syncDirTo.
+// markDir returns a mark that covers the directory's changes so far, for syncDirTo.
 func (d *Disk) markDir(name string) int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if folder, err := d.folder(name); err == nil {
-		return folder.markMoves()
+	if dir, err := d.dirLocked(name); err == nil {
+		return dir.markMoves()
 	}
 	return 0
 }
@@ -213,11 +210,11 @@ func (d *Disk) markDir(name string) int {
 func (d *Disk) syncDirTo(name string, mark int) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	folder, err := d.folder(name)
+	dir, err := d.dirLocked(name)
 	if err != nil {
 		return pathError("syncdir", name, err)
 	}
-	folder.settleMoves(mark)
+	dir.settleMoves(mark)
 	return nil
 }
 
@@ -225,7 +222,7 @@ func (d *Disk) syncDirTo(name string, mark int) error {
 func (d *Disk) Lock(name string) (vfs.Lock, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	n, err := d.lockable(name)
+	n, err := d.lockTargetLocked(name)
 	if err == nil && d.locked[n] {
 		err = vfs.ErrLocked
 	}
@@ -236,14 +233,14 @@ func (d *Disk) Lock(name string) (vfs.Lock, error) {
 	return &diskLock{disk: d, node: n, name: name}, nil
 }
 
-// lockable finds what a Lock of this name locks. A missing file is made.
-func (d *Disk) lockable(name string) (*node, error) {
+// lockTargetLocked returns the node that Lock(name) applies to, and creates it if necessary.
+func (d *Disk) lockTargetLocked(name string) (*node, error) {
 	if name == "." {
-		return d.folder(name)
+		return d.dirLocked(name)
 	}
-	n, err := d.file(name)
+	n, err := d.fileLocked(name)
 	if errors.Is(err, fs.ErrNotExist) {
-		n, err = d.create(name)
+		n, err = d.createLocked(name)
 	}
 	return n, err
 }
@@ -258,9 +255,9 @@ func (d *Disk) Space() (free, total int64, err error) {
 	return max(d.capacity-d.used, 0), d.capacity, nil
 }
 
-// room gives n space for its bytes before end, as far as there is some, and returns how
-// far its space reaches.
-func (d *Disk) room(n *node, end int64) int64 {
+// allocateLocked allocates space for n up to end, or until the disk is full. It returns the offset
+// up to which n can be written.
+func (d *Disk) allocateLocked(n *node, end int64) int64 {
 	if end <= n.alloc || !n.named {
 		return end
 	}
@@ -270,8 +267,8 @@ func (d *Disk) room(n *node, end int64) int64 {
 	return n.alloc
 }
 
-// giveBack ends the space of n behind size.
-func (d *Disk) giveBack(n *node, size int64) {
+// releaseLocked frees n's space beyond size.
+func (d *Disk) releaseLocked(n *node, size int64) {
 	if size >= n.alloc {
 		return
 	}
@@ -281,8 +278,8 @@ func (d *Disk) giveBack(n *node, size int64) {
 	n.alloc = size
 }
 
-// folder finds the folder called name.
-func (d *Disk) folder(name string) (*node, error) {
+// dirLocked looks up a directory.
+func (d *Disk) dirLocked(name string) (*node, error) {
 	if d.crashed {
 		return nil, ErrCrashed
 	}
@@ -301,45 +298,45 @@ func find(at *node, name string) (*node, error) {
 		if at == nil {
 			return nil, syscall.ENOENT
 		}
-		if !at.folder {
+		if !at.isDir {
 			return nil, syscall.ENOTDIR
 		}
 	}
 	return at, nil
 }
 
-// parent finds the folder that holds name.
-func (d *Disk) parent(name string) (folder *node, base string, err error) {
+// parentLocked looks up the directory that contains name.
+func (d *Disk) parentLocked(name string) (dir *node, base string, err error) {
 	if name == "." {
 		return nil, "", fs.ErrInvalid
 	}
 	if !fs.ValidPath(name) {
 		return nil, "", fs.ErrInvalid
 	}
-	folder, err = d.folder(path.Dir(name))
-	return folder, path.Base(name), err
+	dir, err = d.dirLocked(path.Dir(name))
+	return dir, path.Base(name), err
 }
 
-// place finds the folder for a name that must be free.
-func (d *Disk) place(name string) (folder *node, base string, err error) {
-	folder, base, err = d.parent(name)
-	if err == nil && folder.names[base] != nil {
+// parentOfNewLocked is like parentLocked, but fails if name exists.
+func (d *Disk) parentOfNewLocked(name string) (dir *node, base string, err error) {
+	dir, base, err = d.parentLocked(name)
+	if err == nil && dir.names[base] != nil {
 		err = syscall.EEXIST
 	}
-	return folder, base, err
+	return dir, base, err
 }
 
-// file finds the regular file called name.
-func (d *Disk) file(name string) (*node, error) {
-	folder, base, err := d.parent(name)
+// fileLocked looks up a regular file.
+func (d *Disk) fileLocked(name string) (*node, error) {
+	dir, base, err := d.parentLocked(name)
 	if err != nil {
 		return nil, err
 	}
-	n := folder.names[base]
+	n := dir.names[base]
 	switch {
 	case n == nil:
 		return nil, syscall.ENOENT
-	case n.folder:
+	case n.isDir:
 		return nil, vfs.ErrNotRegular
 	}
 	return n, nil
@@ -371,7 +368,7 @@ func (l *diskLock) Close() error {
 func (l *diskLock) Check() error {
 	l.disk.mu.Lock()
 	defer l.disk.mu.Unlock()
-	n, err := l.disk.lockable(l.name)
+	n, err := l.disk.lockTargetLocked(l.name)
 	if err != nil || n == l.node {
 		return err
 	}
@@ -387,15 +384,15 @@ func (l *diskLock) Check() error {
 type diskFile struct {
 	disk     *Disk
 	node     *node
-	name     string // as it was opened
+	name     string // the name it was opened with
 	writable bool
 	closed   bool // guarded by disk.mu
 }
 
 var _ vfs.File = (*diskFile)(nil)
 
-// usable says why an operation cannot be done. The disk's mutex is held.
-func (f *diskFile) usable(writes bool) error {
+// checkLocked returns an error if the file cannot be used. The caller holds disk.mu.
+func (f *diskFile) checkLocked(writes bool) error {
 	switch {
 	case f.closed:
 		return fs.ErrClosed
@@ -411,7 +408,7 @@ func (f *diskFile) usable(writes bool) error {
 func (f *diskFile) ReadAt(p []byte, off int64) (int, error) {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
-	err := f.usable(false)
+	err := f.checkLocked(false)
 	if err == nil && off < 0 {
 		err = syscall.EINVAL
 	}
@@ -424,11 +421,11 @@ func (f *diskFile) ReadAt(p []byte, off int64) (int, error) {
 	return f.node.now.readAt(p, off)
 }
 
-// WriteAt implements vfs.File. Where space runs out it writes what fits.
+// WriteAt implements vfs.File. If space runs out, it writes the part that fits.
 func (f *diskFile) WriteAt(p []byte, off int64) (int, error) {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
-	err := f.usable(true)
+	err := f.checkLocked(true)
 	switch {
 	case err != nil:
 	case off < 0:
@@ -442,7 +439,7 @@ func (f *diskFile) WriteAt(p []byte, off int64) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
 	}
-	fits := min(f.disk.room(f.node, off+int64(len(p)))-off, int64(len(p)))
+	fits := min(f.disk.allocateLocked(f.node, off+int64(len(p)))-off, int64(len(p)))
 	if fits > 0 {
 		f.node.change(change{off: off, data: slices.Clone(p[:fits])})
 	}
@@ -466,7 +463,7 @@ func (f *diskFile) Close() error {
 // SyncData implements vfs.File.
 func (f *diskFile) SyncData() error { return f.settle(f.mark(), false) }
 
-// mark names the changes that the file has now, for settle.
+// mark returns a mark that covers the file's changes so far, for settle.
 func (f *diskFile) mark() int {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
@@ -477,7 +474,7 @@ func (f *diskFile) mark() int {
 func (f *diskFile) settle(mark int, drop bool) error {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
-	if err := f.usable(false); err != nil {
+	if err := f.checkLocked(false); err != nil {
 		return pathError("syncdata", f.name, err)
 	}
 	f.node.settle(mark, drop)
@@ -488,7 +485,7 @@ func (f *diskFile) settle(mark int, drop bool) error {
 func (f *diskFile) Preallocate(off, n int64) error {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
-	err := f.usable(true)
+	err := f.checkLocked(true)
 	switch {
 	case err != nil:
 	case off < 0 || n <= 0 || off > math.MaxInt64-n:
@@ -499,7 +496,7 @@ func (f *diskFile) Preallocate(off, n int64) error {
 	if err != nil {
 		return pathError("preallocate", f.name, err)
 	}
-	f.disk.room(f.node, off+n)
+	f.disk.allocateLocked(f.node, off+n)
 	f.node.change(change{size: off + n})
 	return nil
 }
@@ -508,14 +505,14 @@ func (f *diskFile) Preallocate(off, n int64) error {
 func (f *diskFile) Truncate(size int64) error {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
-	err := f.usable(true)
+	err := f.checkLocked(true)
 	if err == nil && size < 0 {
 		err = syscall.EINVAL
 	}
 	if err != nil {
 		return pathError("truncate", f.name, err)
 	}
-	f.disk.giveBack(f.node, size)
+	f.disk.releaseLocked(f.node, size)
 	f.node.change(change{size: size, cut: true})
 	return nil
 }
@@ -524,7 +521,7 @@ func (f *diskFile) Truncate(size int64) error {
 func (f *diskFile) Size() (int64, error) {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
-	if err := f.usable(false); err != nil {
+	if err := f.checkLocked(false); err != nil {
 		return 0, pathError("size", f.name, err)
 	}
 	return f.node.now.size, nil
@@ -534,7 +531,7 @@ func (f *diskFile) Size() (int64, error) {
 func (f *diskFile) Links() (int, error) {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
-	if err := f.usable(false); err != nil {
+	if err := f.checkLocked(false); err != nil {
 		return 0, pathError("links", f.name, err)
 	}
 	if f.node.named {

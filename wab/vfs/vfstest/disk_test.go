@@ -18,7 +18,7 @@ import (
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
-const seeds = 300 // images that a test looks at; the rarest outcome has a chance of 1 in 20
+const seeds = 300 // images per test; the rarest outcome has a 1 in 20 chance
 
 func must(t testing.TB, err error) {
 	t.Helper()
@@ -42,7 +42,7 @@ func write(t testing.TB, f vfs.File, data string, off int64) {
 	}
 }
 
-// synced makes a file whose bytes and name are durable.
+// synced creates a file whose contents and name are durable.
 func synced(t testing.TB, fsys vfs.FS, name, data string) vfs.File {
 	t.Helper()
 	f := create(t, fsys, name, data)
@@ -58,7 +58,7 @@ func content(t testing.TB, d *vfstest.Disk, name string) string {
 	return string(b)
 }
 
-// describe names what an image holds, sector by sector: the first letter of each, . for a zero.
+// describe summarizes an image by the first byte of each sector, with "." for zero.
 func describe(t testing.TB, d *vfstest.Disk) string {
 	t.Helper()
 	var parts []string
@@ -78,7 +78,7 @@ func describe(t testing.TB, d *vfstest.Disk) string {
 	return strings.Join(parts, " ")
 }
 
-// images returns the distinct images of a disk, with both extremes.
+// images returns the distinct images of a disk, including KeepNone and KeepAll.
 func images(t testing.TB, d *vfstest.Disk, garbage bool) []string {
 	t.Helper()
 	seen := map[string]bool{}
@@ -104,7 +104,7 @@ func sectors(letters string) string {
 	return b.String()
 }
 
-// TestImages says for each state which images there are: all of them, and no other.
+// TestImages checks the exact set of possible images for each state.
 func TestImages(t *testing.T) {
 	for _, test := range []struct {
 		name string
@@ -177,12 +177,12 @@ func TestImages(t *testing.T) {
 			create(t, d, "a", "")
 			create(t, d, "b", "")
 		}, []string{"", "a=", "a= b=", "b="}},
-		{"removed and made again", func(t *testing.T, d *vfstest.Disk) {
+		{"removed and recreated", func(t *testing.T, d *vfstest.Disk) {
 			synced(t, d, "a", sectors("A"))
 			must(t, d.Remove("a"))
 			must(t, create(t, d, "a", sectors("B")).SyncData())
 		}, []string{"", "a=A", "a=B"}},
-		{"a rename to another folder", func(t *testing.T, d *vfstest.Disk) {
+		{"a rename to another directory", func(t *testing.T, d *vfstest.Disk) {
 			synced(t, d, "a", sectors("A"))
 			must(t, d.Mkdir("d"))
 			must(t, d.SyncDir("."))
@@ -209,7 +209,7 @@ func TestImages(t *testing.T) {
 	}
 }
 
-func TestSectorsAreWhole(t *testing.T) {
+func TestSectorWritesAreAtomic(t *testing.T) {
 	d := vfstest.NewDisk()
 	f := synced(t, d, "a", sectors("AAAA"))
 	const off, n = 200, 1500
@@ -219,7 +219,7 @@ func TestSectorsAreWhole(t *testing.T) {
 		for at := 0; at < len(got); at += vfstest.SectorBytes {
 			written := got[max(at, off):min(at+vfstest.SectorBytes, off+n)]
 			if strings.Trim(written, "A") != "" && strings.Trim(written, "x") != "" {
-				t.Fatalf("seed %d: the sector at %d is torn within", seed, at)
+				t.Fatalf("seed %d: the sector at %d is partly written", seed, at)
 			}
 		}
 	}
@@ -234,7 +234,7 @@ func TestGarbageStaysWithinTheWrite(t *testing.T) {
 	for seed := range uint64(seeds) {
 		got := content(t, d.Image(vfstest.Choice{Seed: seed, Garbage: true}), "a")
 		if len(got) != 3*vfstest.SectorBytes || strings.Trim(got[:off]+got[off+n:], "A") != "" {
-			t.Fatalf("seed %d: bytes beside the write have changed", seed)
+			t.Fatalf("seed %d: bytes outside the write have changed", seed)
 		}
 		if strings.Trim(got[off:off+n], "Ax") != "" {
 			garbage++
@@ -265,7 +265,7 @@ func TestBothNames(t *testing.T) {
 	}
 }
 
-// TestImagesWhileWriting takes images beside writers: what a sync has covered is in each of them.
+// TestImagesWhileWriting takes images during concurrent writes. Each must contain all synced data.
 func TestImagesWhileWriting(t *testing.T) {
 	d := vfstest.NewDisk()
 	var wg sync.WaitGroup
@@ -360,7 +360,7 @@ func TestCopiesAreIndependent(t *testing.T) {
 func TestClonesKeepTheirOwnPendingWrites(t *testing.T) {
 	d := vfstest.NewDisk()
 	f := synced(t, d, "a", sectors("ABCD"))
-	for i := range int64(3) { // leaves room for one more in the list of pending writes
+	for i := range int64(3) { // leaves spare capacity in the slice of pending writes
 		write(t, f, "x", i*vfstest.SectorBytes)
 	}
 	c := d.Clone()
@@ -389,11 +389,11 @@ func TestKill(t *testing.T) {
 		t.Errorf("got %s, want all that was written", got)
 	}
 	if !slices.Contains(images(t, after, false), "") {
-		t.Error("what was not synced has become durable")
+		t.Error("unsynced changes became durable")
 	}
 	relock, err := after.Lock("LOCK")
 	must(t, err)
-	must(t, lock.Close()) // of the dead process: frees nothing here
+	must(t, lock.Close()) // the dead process's lock must not release the new one
 	if _, err := after.Lock("LOCK"); !errors.Is(err, vfs.ErrLocked) {
 		t.Errorf("lock: got %v, want %v", err, vfs.ErrLocked)
 	}
@@ -522,8 +522,8 @@ func TestDamage(t *testing.T) {
 	d := vfstest.NewDisk()
 	synced(t, d, "a", "abc")
 	for name, err := range map[string]error{
-		"flip behind the end": d.FlipBit("a", 3, 0), "overwrite over the end": d.Overwrite("a", 2, []byte("xy")),
-		"zero behind the end": d.ZeroSector("a", 3), "longer": d.Cut("a", 4), "negative": d.Cut("a", -1),
+		"flip past the end": d.FlipBit("a", 3, 0), "overwrite over the end": d.Overwrite("a", 2, []byte("xy")),
+		"zero past the end": d.ZeroSector("a", 3), "longer": d.Cut("a", 4), "negative": d.Cut("a", -1),
 	} {
 		if !errors.Is(err, fs.ErrInvalid) {
 			t.Errorf("%s: got %v, want %v", name, err, fs.ErrInvalid)
@@ -534,28 +534,7 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-func TestCopyTree(t *testing.T) {
-	d := vfstest.NewDisk()
-	synced(t, d, "a", strings.Repeat("0123456789", 300_000))
-	must(t, d.Mkdir("d"))
-	create(t, d, "d/b", "B")
-	to := vfstest.NewDisk()
-	must(t, vfstest.CopyTree(to, d))
-	to = to.Crash(vfstest.Choice{Keep: vfstest.KeepNone})
-	if !slices.Equal(to.Names(), []string{"a", "d", "d/b"}) {
-		t.Errorf("names: got %q", to.Names())
-	}
-	for _, name := range []string{"a", "d/b"} {
-		if content(t, to, name) != content(t, d, name) {
-			t.Errorf("%s differs", name)
-		}
-	}
-	if err := vfstest.CopyTree(d, d); !errors.Is(err, fs.ErrExist) {
-		t.Errorf("copy onto itself: got %v, want %v", err, fs.ErrExist)
-	}
-}
-
-// TestOverlappingWrites holds the disk to a plain slice of bytes, over clones and images.
+// TestOverlappingWrites compares the disk with a byte-slice model, across clones and images.
 func TestOverlappingWrites(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		d := vfstest.NewDisk()

@@ -1,9 +1,9 @@
-// Package vfstest has what tests of durability need: a Disk in memory that can crash, an Injector
-// that makes operations of any vfs.FS fail, stop or crash and records them, and the Suite that
-// every vfs.FS passes.
+// Package vfstest supports durability tests. Disk is an in-memory file system that can crash.
+// Injector records the operations on any vfs.FS, and makes them fail, block or crash. Suite is the
+// conformance test for vfs.FS.
 //
-// The two exhaustive loops over a protocol are: add Fault{Kinds: Mutating, At: k, Err: …} or
-// Fault{Kinds: Mutating, At: k, Crash: true} to a fresh Injector on a fresh Disk for k = 1, 2, …,
-// until Fired is empty; after each, recover from images of the Disk (both extremes and some seeds)
-// and from Kill, and compare with what was acked.
+// To test a protocol exhaustively, run it on a fresh Injector and Disk for k = 1, 2, … until Fired
+// is empty, with Fault{Kinds: Mutating, At: k, Err: …} or Fault{Kinds: Mutating, At: k, Crash:
+// true}. After each run, recover from Kill and from several images (KeepNone, KeepAll and some
+// seeds), and compare the result with the acked records.
 package vfstest

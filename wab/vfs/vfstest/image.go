@@ -5,11 +5,11 @@ import (
 	"math/rand/v2"
 )
 
-// Keep says what of the unsynced changes an image holds.
+// Keep selects which unsynced changes an image contains.
 type Keep int
 
 const (
-	// KeepSome keeps a subset that Choice.Seed decides.
+	// KeepSome keeps a random subset, determined by Choice.Seed.
 	KeepSome Keep = iota
 	// KeepNone keeps nothing that was not synced.
 	KeepNone
@@ -17,39 +17,39 @@ const (
 	KeepAll
 )
 
-// Choice picks one of the images that a power cut may leave. Equal choices give equal images of
-// disks with an equal history.
+// Choice selects one of the images that a power cut could leave. The same choice and disk history
+// always produce the same image.
 type Choice struct {
 	Keep Keep
-	Seed uint64 // of KeepSome
-	// Garbage lets KeepSome leave random bytes where a piece of an unsynced write went:
-	// exactly there, and never beside it.
+	Seed uint64 // for KeepSome
+	// Garbage lets KeepSome replace parts of an unsynced write with random bytes. Bytes outside the
+	// write are never affected.
 	Garbage bool
-	// BothNames lets KeepSome leave the old name beside the new one after an unsynced rename within
-	// a folder, as a file system may where vfs.Dir has to link and then remove.
+	// BothNames lets KeepSome keep both names after an unsynced rename within a directory. This can
+	// happen when vfs.Dir falls back to link and unlink.
 	BothNames bool
 }
 
-// Image returns what may be found after a power cut at this moment; d goes on unchanged.
+// Image returns a state that a power cut at this moment could leave. d is not affected.
 //
-// It is the synced state plus any subset of what was not synced. Of each write, every part within
-// one sector of SectorBytes is there, is not, or is garbage; where the write extended the file, the
-// new size is there wholly, up to the end of one of these parts, or not. Every truncation, every
-// preallocation and every change of a name is there or not. All of these are independent, also
-// where a journalling file system would keep an order. What the image holds is durable.
+// An image is the synced state plus a subset of the unsynced changes. Each sector of a write is
+// kept, lost or garbage. If the write extended the file, the file has the old size, the new size,
+// or ends at a sector boundary in between. Each truncation, preallocation and directory change is
+// kept or lost. These choices are independent, even where a journalling file system would order
+// them. Everything in the image is durable.
 //
-// It costs a visit of each file and a copy of those that have unsynced changes.
+// Image visits every file, and copies those with unsynced changes.
 func (d *Disk) Image(choice Choice) *Disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	im := &imager{choice: choice, twins: map[*node]*node{}, odds: odds{writes: 1, sizes: 1, names: 1}}
+	im := &imager{choice: choice, clones: map[*node]*node{}, odds: odds{writes: 1, sizes: 1, names: 1}}
 	if choice.Keep == KeepSome {
 		r := rand.New(rand.NewPCG(choice.Seed, 0))
 		im.odds = odds{writes: pickOdds(r), sizes: pickOdds(r), names: pickOdds(r)}
 	}
 	out := &Disk{nodes: d.nodes, capacity: d.capacity, locked: map[*node]bool{}}
 	out.root = im.node(d.root)
-	for _, n := range im.twins {
+	for _, n := range im.clones {
 		out.used += n.alloc
 	}
 	return out
@@ -61,8 +61,8 @@ func (d *Disk) Crash(choice Choice) *Disk {
 	return d.Image(choice)
 }
 
-// Kill returns what is found after the death of the process alone: all that was written, as
-// little synced as before. Locks are free. d is halted.
+// Kill halts d and returns the state after a process crash: all writes are visible, unsynced
+// changes remain unsynced, and locks are released.
 func (d *Disk) Kill() *Disk {
 	d.Halt()
 	return d.Clone()
@@ -76,7 +76,7 @@ func (d *Disk) Halt() {
 	d.crashed = true
 }
 
-// Clone returns a copy that goes on by itself, with the same unsynced changes and no locks.
+// Clone returns an independent copy, with the same unsynced changes and no locks.
 func (d *Disk) Clone() *Disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -86,37 +86,37 @@ func (d *Disk) Clone() *Disk {
 	}
 }
 
-// odds are the probabilities of one image, so that images where most of one kind is there
-// and most of another is not come up.
+// odds are the probabilities of keeping each kind of change. They are drawn per image, so that some
+// images keep most changes of one kind and few of another.
 type odds struct{ writes, sizes, names float64 }
 
 func pickOdds(r *rand.Rand) float64 {
 	return [...]float64{0, 0.1, 0.5, 0.5, 0.9, 1}[r.IntN(6)]
 }
 
-// oneGarbageIn is how many of the pieces that are not kept there are to a piece of garbage.
+// One in oneGarbageIn lost sectors becomes garbage.
 const oneGarbageIn = 4
 
 type imager struct {
 	choice Choice
 	odds   odds
-	twins  map[*node]*node
+	clones map[*node]*node
 }
 
 // node returns the image of n. The choices for a node depend on the seed and on its id alone.
 func (im *imager) node(n *node) *node {
-	if twin := im.twins[n]; twin != nil {
-		return twin
+	if clone := im.clones[n]; clone != nil {
+		return clone
 	}
-	twin := &node{id: n.id, folder: n.folder, named: true}
-	im.twins[n] = twin
-	if !n.folder {
-		twin.durable = im.content(n)
-		twin.now = twin.durable.share()
-		twin.alloc = min(n.alloc, twin.now.size)
-		return twin
+	clone := &node{id: n.id, isDir: n.isDir, named: true}
+	im.clones[n] = clone
+	if !n.isDir {
+		clone.durable = im.content(n)
+		clone.now = clone.durable.share()
+		clone.alloc = min(n.alloc, clone.now.size)
+		return clone
 	}
-	names := n.lasting
+	names := n.durableNames
 	if len(n.moves) > 0 && im.choice.Keep != KeepNone {
 		names = maps.Clone(names)
 		r := im.rand(n)
@@ -132,12 +132,12 @@ func (im *imager) node(n *node) *node {
 			}
 		}
 	}
-	twin.names = make(map[string]*node, len(names))
+	clone.names = make(map[string]*node, len(names))
 	for name, child := range names {
-		twin.names[name] = im.node(child)
+		clone.names[name] = im.node(child)
 	}
-	twin.lasting = maps.Clone(twin.names)
-	return twin
+	clone.durableNames = maps.Clone(clone.names)
+	return clone
 }
 
 func (im *imager) rand(n *node) *rand.Rand {
@@ -169,7 +169,7 @@ func (im *imager) content(n *node) content {
 	return c
 }
 
-// sizeOfWrite chooses how much of a write's extension of the file there is.
+// sizeOfWrite chooses the file size that survives an extending write.
 func (im *imager) sizeOfWrite(r *rand.Rand, ch *change, size int64) int64 {
 	end := ch.off + int64(len(ch.data))
 	switch {

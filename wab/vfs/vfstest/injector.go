@@ -11,55 +11,53 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// Fault is something that happens at one operation, or from one on. Which one it is says the
-// first group of fields, what happens the second. The zero value holds the first operation
-// for no time and changes nothing.
+// Fault describes a fault to inject. The first group of fields selects operations, and the second
+// sets the effect. The zero value fires at the first operation and has no effect.
 type Fault struct {
-	Kinds  Kind   // of the operations that count; 0 is all
-	Name   string // pattern of path.Match for their (old) name; "" is all
-	At     int    // the fault fires at the At-th operation that counts, from Add on; 0 is the first
-	Sticky bool   // and at every one after it
+	Kinds  Kind   // kinds to match; 0 matches all
+	Name   string // path.Match pattern for the (old) name; "" matches all
+	At     int    // fire at the At-th matching operation after Add; 0 means 1
+	Sticky bool   // also fire at every later match
 
-	// Gate holds the operation, before it takes effect. A held SyncData or SyncDir covers only
-	// what was there when it began.
+	// Gate blocks the operation before it takes effect. A blocked SyncData or SyncDir covers only
+	// the changes made before it was called.
 	Gate *Gate
-	// Err is what the operation fails with, without effect but for Late, Short and Drop.
+	// Err makes the operation fail. It then has no effect, unless Late, Short or Drop is set.
 	Err error
 	// Late lets the operation take effect before it fails with Err.
 	Late bool
 	// Short is how many bytes of a WriteAt are written before Err.
 	Short int
-	// Drop makes a SyncData that fails with Err drop the bytes it was to sync: reads go on to see
-	// them, the next SyncData returns nil, and no sync ever makes them durable. It needs a
-	// Disk.
+	// Drop makes a SyncData that fails with Err discard its dirty bytes. Reads still see them and
+	// the next SyncData returns nil, but they never become durable. It requires a Disk.
 	Drop bool
-	// Crash ends the world: this and every later operation fails with ErrCrashed, and a Disk is
-	// halted. The operation itself has taken effect but is not synced, so that an image holds all,
-	// a part or nothing of it; a sync has made nothing durable.
+	// Crash makes this and all later operations fail with ErrCrashed, and halts a Disk. The
+	// operation takes effect but is not synced, so an image may contain all, part or none of it. A
+	// sync that crashes makes nothing durable.
 	Crash bool
 }
 
-// Firing is one occasion at which a fault fired.
+// Firing records that a fault fired.
 type Firing struct {
 	Fault Fault
 	Op    Op // without its Err
 }
 
-// Gate holds operations until a test releases them.
+// Gate blocks operations until a test releases them.
 type Gate struct {
 	reached, released chan struct{}
 	reach, release    sync.Once
 }
 
-// NewGate returns a closed gate. In a synctest bubble it is made inside the bubble.
+// NewGate returns a closed gate. With synctest, call it inside the bubble.
 func NewGate() *Gate {
 	return &Gate{reached: make(chan struct{}), released: make(chan struct{})}
 }
 
-// Reached is closed when the first operation stands at the gate.
+// Reached returns a channel that is closed when the first operation arrives at the gate.
 func (g *Gate) Reached() <-chan struct{} { return g.reached }
 
-// Release lets all operations pass, now and from now on.
+// Release opens the gate permanently.
 func (g *Gate) Release() { g.release.Do(func() { close(g.released) }) }
 
 func (g *Gate) pass() {
@@ -67,8 +65,8 @@ func (g *Gate) pass() {
 	<-g.released
 }
 
-// Injector is a vfs.FS that numbers the operations on another one, records them, and lets faults
-// happen at them. It is safe for use by several goroutines.
+// Injector wraps a vfs.FS to count and record its operations and inject faults. It is safe for
+// concurrent use.
 type Injector struct {
 	inner vfs.FS
 
@@ -83,17 +81,16 @@ type Injector struct {
 
 type armed struct {
 	Fault
-	seen int // operations that counted
+	seen int // matching operations so far
 }
 
 var _ vfs.FS = (*Injector)(nil)
 
-// NewInjector returns an injector on inner without faults.
+// NewInjector wraps inner, with no faults armed.
 func NewInjector(inner vfs.FS) *Injector { return &Injector{inner: inner} }
 
-// Add arms faults. Where several fire at one operation the first one counts. It panics
-// on a fault that cannot happen: Drop where the file system below is no Disk, Late, Short or Drop
-// without Err, or a malformed pattern.
+// Add arms faults. If several are due at the same operation, the first one wins. Add panics on an
+// invalid fault: Drop without a Disk; Late, Short or Drop without Err; or a malformed pattern.
 func (in *Injector) Add(faults ...Fault) {
 	_, disk := in.inner.(*Disk)
 	in.mu.Lock()
@@ -113,45 +110,42 @@ func (in *Injector) Add(faults ...Fault) {
 	}
 }
 
-// Clear disarms all faults. Operations that are held stay so until their gate is released, and
-// a crash is for good.
+// Clear disarms all faults. It does not release blocked operations or undo a crash.
 func (in *Injector) Clear() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.faults = nil
 }
 
-// Ops returns how many operations there were.
+// Ops returns the number of operations so far.
 func (in *Injector) Ops() int {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return in.ops
 }
 
-// Fired returns the occasions at which faults fired, in order. A loop over "fail operation k" is at
-// its end when there is none.
+// Fired returns the firings in order. A "fail operation k" loop is finished when there are none.
 func (in *Injector) Fired() []Firing {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return slices.Clone(in.fired)
 }
 
-// Record keeps, from now on, every operation of these kinds for Log; 0 ends it.
+// Record starts recording operations of the given kinds for Log. Record(0) stops it.
 func (in *Injector) Record(kinds Kind) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.record = kinds
 }
 
-// Log returns the recorded operations in the order in which they began. One that still runs has no
-// Err.
+// Log returns the recorded operations in the order they started. Err is nil for those in progress.
 func (in *Injector) Log() []Op {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return slices.Clone(in.log)
 }
 
-// do runs an operation, or what a fault makes of it.
+// do runs an operation, applying any fault.
 func (in *Injector) do(op Op, a action) error {
 	fault, entry, err := in.begin(&op)
 	if err == nil {
@@ -165,7 +159,7 @@ func (in *Injector) do(op Op, a action) error {
 	return err
 }
 
-// begin numbers and records the operation; entry is its place in the log, or -1.
+// begin numbers and records the operation. entry is its index in the log, or -1.
 func (in *Injector) begin(op *Op) (fault Fault, entry int, err error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -181,7 +175,7 @@ func (in *Injector) begin(op *Op) (fault Fault, entry int, err error) {
 	}
 	found := false
 	for _, f := range in.faults {
-		if !f.counts(op) {
+		if !f.matches(op) {
 			continue
 		}
 		f.seen++
@@ -193,7 +187,7 @@ func (in *Injector) begin(op *Op) (fault Fault, entry int, err error) {
 	return fault, entry, nil
 }
 
-func (f *armed) counts(op *Op) bool {
+func (f *armed) matches(op *Op) bool {
 	if f.Kinds != 0 && f.Kinds&op.Kind == 0 {
 		return false
 	}
@@ -204,7 +198,7 @@ func (f *armed) counts(op *Op) bool {
 	return err == nil && match
 }
 
-// action is what an operation does; short and drop are nil where a fault cannot ask for them.
+// action implements an operation. short and drop are nil if the operation does not support them.
 type action struct {
 	full  func() error
 	short func(n int)
@@ -240,8 +234,7 @@ func (in *Injector) run(op Op, fault Fault, a action) error {
 	return &fs.PathError{Op: op.Kind.String(), Path: op.Name, Err: fault.Err}
 }
 
-// crash lets the operation take effect, as far as it can be undone by an image, and ends
-// everything.
+// crash applies a mutating operation, unless it is a sync, and then halts the file system.
 func (in *Injector) crash(op Op, a action) error {
 	var err error
 	if op.Kind&Mutating&^(SyncData|SyncDir) != 0 {

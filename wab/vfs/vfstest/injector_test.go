@@ -23,7 +23,7 @@ func TestFailedSyncDropsItsBytes(t *testing.T) {
 	if err := f.SyncData(); !errors.Is(err, syscall.EIO) {
 		t.Fatalf("first sync: got %v, want %v", err, syscall.EIO)
 	}
-	must(t, f.SyncData()) // the lie of a failed sync
+	must(t, f.SyncData()) // succeeds, although the bytes were dropped
 	if got := describe(t, d); got != "a=AB" {
 		t.Errorf("reads: got %s, want a=AB", got)
 	}
@@ -31,7 +31,7 @@ func TestFailedSyncDropsItsBytes(t *testing.T) {
 		t.Errorf("images: got %q, want %q", got, want)
 	}
 	if got := describe(t, d.Kill()); got != "a=AB" {
-		t.Errorf("after the death of the process: got %s, want a=AB", got)
+		t.Errorf("after a kill: got %s, want a=AB", got)
 	}
 }
 
@@ -49,11 +49,11 @@ func TestFailedSyncWithoutDrop(t *testing.T) {
 	}
 }
 
-func TestFaultsByPlace(t *testing.T) {
+func TestFaultSelection(t *testing.T) {
 	for _, test := range []struct {
 		name  string
 		fault vfstest.Fault
-		want  []int // the writes, of a, b, a, b, a, that fail
+		want  []int // indexes of the failing writes, which go to a, b, a, b, a
 	}{
 		{"the first", vfstest.Fault{Err: syscall.EIO}, []int{0}},
 		{"the third", vfstest.Fault{Err: syscall.EIO, At: 3}, []int{2}},
@@ -115,7 +115,7 @@ func TestLateError(t *testing.T) {
 	}
 }
 
-func TestCloseReleasesWhateverHappens(t *testing.T) {
+func TestCloseReleasesDespiteFault(t *testing.T) {
 	for _, fault := range []vfstest.Fault{
 		{Kinds: vfstest.Close, Err: syscall.EIO},
 		{Kinds: vfstest.Close, Crash: true},
@@ -137,7 +137,7 @@ func TestCloseReleasesWhateverHappens(t *testing.T) {
 	}
 }
 
-func TestImpossibleFaultsPanic(t *testing.T) {
+func TestInvalidFaultsPanic(t *testing.T) {
 	for name, fault := range map[string]vfstest.Fault{
 		"drop without error": {Drop: true}, "short without error": {Short: 1}, "late without error": {Late: true},
 		"pattern": {Name: "["},
@@ -172,7 +172,7 @@ func sequence(fsys vfs.FS) error {
 	return fsys.SyncDir(".")
 }
 
-// TestEveryFault fails, and crashes at, operation k for every k.
+// TestEveryFault injects an error, and then a crash, at operation k for every k.
 func TestEveryFault(t *testing.T) {
 	for _, fault := range []vfstest.Fault{{Err: syscall.EIO}, {Crash: true}} {
 		want := fault.Err
@@ -222,7 +222,7 @@ func TestCrashInTheMiddle(t *testing.T) {
 		{vfstest.Create, func(fsys vfs.FS, _ vfs.File) error {
 			f, err := fsys.Create("b")
 			if f != nil {
-				return errors.New("a crash made a handle")
+				return errors.New("a crashed Create returned a handle")
 			}
 			return err
 		}, []string{"a=AB", "a=AB b="}},
@@ -255,7 +255,7 @@ func TestCrashInTheMiddle(t *testing.T) {
 	}
 }
 
-// What is written while a sync is held is not covered by it.
+// A sync does not cover writes made while it is blocked.
 func TestGateHoldsASync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := vfstest.NewDisk()
@@ -299,7 +299,7 @@ func TestGateHoldsASyncDir(t *testing.T) {
 	})
 }
 
-func TestCrashReachesWhatIsHeld(t *testing.T) {
+func TestCrashFailsBlockedOperations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := vfstest.NewDisk()
 		in := vfstest.NewInjector(d)

@@ -5,18 +5,18 @@ import (
 	"maps"
 )
 
-// SectorBytes is the grain at which an unsynced write survives a power cut or does not.
+// SectorBytes is the granularity at which a power cut tears an unsynced write.
 const SectorBytes = 512
 
-// content is the bytes of a file: b, and zeros from there up to size. Its array is copied before
-// the first write after it was shared.
+// content is a file's data: b, followed by zeros up to size. If shared is set, b is copied before
+// the next write.
 type content struct {
 	b      []byte
 	size   int64
 	shared bool
 }
 
-// share returns a second holder of the same bytes. It costs no copy.
+// share returns a copy-on-write copy.
 func (c *content) share() content {
 	c.shared = true
 	return *c
@@ -54,11 +54,11 @@ func (c *content) own(n int) {
 	n = max(n, had)
 	switch {
 	case c.shared || cap(c.b) < n:
-		room := n
+		newCap := n
 		if n > had {
-			room = max(n, 2*had)
+			newCap = max(n, 2*had)
 		}
-		fresh := make([]byte, n, room)
+		fresh := make([]byte, n, newCap)
 		copy(fresh, c.b)
 		c.b, c.shared = fresh, false
 	case n > had:
@@ -74,8 +74,8 @@ func (c *content) setSize(n int64) {
 	c.size = n
 }
 
-// change is one unsynced change of a file: a write where data is not empty, and else a new
-// size, which shrinks the file only where cut is set. It is never modified.
+// change is an immutable, unsynced file change. It is a write if data is not empty. Otherwise it is
+// a resize, which can shrink the file only if cut is set.
 type change struct {
 	off  int64
 	data []byte
@@ -83,8 +83,8 @@ type change struct {
 	cut  bool
 }
 
-// move is one unsynced change of a folder: node got the name, or lost it where gone is set. A
-// rename within a folder is one move, with the name it had before in from.
+// move is an unsynced directory change that links node as name, or unlinks it if gone is set. A
+// rename within a directory is a single move, with the old name in from.
 type move struct {
 	name, from string
 	node       *node
@@ -103,22 +103,22 @@ func (m *move) apply(names map[string]*node) {
 	}
 }
 
-// node is a file or a folder. Its disk's mutex guards it.
+// node is a file or directory. It is guarded by its disk's mutex.
 type node struct {
-	id     uint64 // seeds the choices of an image, so that no order of visits matters
-	folder bool
+	id    uint64 // seeds an image's choices, so that traversal order does not matter
+	isDir bool
 
-	// Of a file: what reads see, what is on stable storage, and the changes in between.
+	// For a file: the visible contents, the durable contents, and the changes between them.
 	now, durable content
 	changes      []change
-	settled      int   // how many changes were made durable or dropped; changes begins there
-	alloc        int64 // bytes [0, alloc) have space
-	named        bool  // it has a name now, so its space is in use
+	settled      int   // number of changes already synced or dropped
+	alloc        int64 // bytes [0, alloc) are allocated
+	named        bool  // still linked, so it counts as used space
 
-	// Of a folder: the same of its names.
-	names, lasting map[string]*node
-	moves          []move
-	settledMoves   int
+	// For a directory: the same for its entries.
+	names, durableNames map[string]*node
+	moves               []move
+	settledMoves        int
 }
 
 func (n *node) change(c change) {
@@ -130,7 +130,7 @@ func (n *node) change(c change) {
 	n.now.setSize(c.resize(n.now.size))
 }
 
-// resize returns the size after a change of size alone.
+// resize returns the file size after c, which must not be a write.
 func (c *change) resize(size int64) int64 {
 	if c.cut {
 		return c.size
@@ -138,11 +138,11 @@ func (c *change) resize(size int64) int64 {
 	return max(size, c.size)
 }
 
-// mark names the changes that there are now, for settle.
+// mark returns a mark that covers the changes so far, for settle.
 func (n *node) mark() int { return n.settled + len(n.changes) }
 
-// settle ends the changes before mark: they become durable, or are dropped for good
-// while reads go on to see them. It costs the bytes of these changes.
+// settle makes the changes before mark durable. With drop, they stay visible but never become
+// durable. Its cost is proportional to their size.
 func (n *node) settle(mark int, drop bool) {
 	count := max(mark-n.settled, 0)
 	for _, c := range n.changes[:count] {
@@ -171,7 +171,7 @@ func (n *node) markMoves() int { return n.settledMoves + len(n.moves) }
 func (n *node) settleMoves(mark int) {
 	count := max(mark-n.settledMoves, 0)
 	for i := range n.moves[:count] {
-		n.moves[i].apply(n.lasting)
+		n.moves[i].apply(n.durableNames)
 	}
 	n.settledMoves += count
 	n.moves = n.moves[count:]
@@ -184,31 +184,31 @@ func (n *node) settleMoves(mark int) {
 type cloner map[*node]*node
 
 func (c cloner) node(n *node) *node {
-	if twin := c[n]; twin != nil {
-		return twin
+	if clone := c[n]; clone != nil {
+		return clone
 	}
-	twin := new(node)
-	*twin = *n
-	c[n] = twin
-	n.changes = n.changes[:len(n.changes):len(n.changes)] // neither side appends into the other's
-	twin.changes = n.changes
-	twin.now, twin.durable = n.now.share(), n.durable.share()
-	if !n.folder {
-		return twin
+	clone := new(node)
+	*clone = *n
+	c[n] = clone
+	n.changes = n.changes[:len(n.changes):len(n.changes)] // so that an append on either side reallocates
+	clone.changes = n.changes
+	clone.now, clone.durable = n.now.share(), n.durable.share()
+	if !n.isDir {
+		return clone
 	}
-	twin.names, twin.lasting = c.names(n.names), c.names(n.lasting)
-	twin.moves = make([]move, len(n.moves))
+	clone.names, clone.durableNames = c.names(n.names), c.names(n.durableNames)
+	clone.moves = make([]move, len(n.moves))
 	for i, m := range n.moves {
 		m.node = c.node(m.node)
-		twin.moves[i] = m
+		clone.moves[i] = m
 	}
-	return twin
+	return clone
 }
 
 func (c cloner) names(names map[string]*node) map[string]*node {
-	twins := maps.Clone(names)
+	clones := maps.Clone(names)
 	for name, n := range names {
-		twins[name] = c.node(n)
+		clones[name] = c.node(n)
 	}
-	return twins
+	return clones
 }

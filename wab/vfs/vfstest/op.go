@@ -30,8 +30,8 @@ const (
 	Links
 )
 
-// Mutating is every kind that may change what is on the disk or make it durable. Only at these does
-// the moment of a crash matter.
+// Mutating is the set of operations that can change the disk or make it durable. They are the only
+// distinct crash points.
 const Mutating = Create | Mkdir | Rename | Remove | SyncDir | Lock | WriteAt | SyncData | Preallocate | Truncate
 
 func (k Kind) String() string {
@@ -52,10 +52,10 @@ func (k Kind) String() string {
 type Op struct {
 	N        int    // 1 for the first operation of the injector
 	Kind     Kind   // exactly one
-	Name     string // as the file was opened, also after a rename
+	Name     string // for an open file, the name it was opened with
 	To       string // the new name of a Rename
-	Off, Len int64  // of ReadAt, WriteAt, Preallocate; Len is the size of a Truncate
-	Err      error  // how it ended
+	Off, Len int64  // for ReadAt, WriteAt and Preallocate; for Truncate, Len is the size
+	Err      error  // the result
 }
 
 // String returns the operation as one line of a trace, without its number.
@@ -75,8 +75,8 @@ func (o Op) String() string {
 	return line
 }
 
-// Trace returns one line for each operation, for comparison with a golden file. Names go through
-// normalize unless it is nil; the texts of errors stay as they are.
+// Trace formats one line per operation, for comparison with a golden file. normalize, if not nil,
+// is applied to names, but not to error texts.
 func Trace(ops []Op, normalize func(name string) string) string {
 	var b strings.Builder
 	for _, o := range ops {

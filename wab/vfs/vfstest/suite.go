@@ -14,9 +14,8 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// Suite holds an implementation of vfs.FS to what the interface promises, as far as it can be seen
-// without a crash. open returns a new, empty file system for each test; it registers its own
-// cleanup.
+// Suite tests an implementation against the vfs.FS contract, except for crash behaviour. open must
+// return a new, empty file system and register its cleanup.
 func Suite(t *testing.T, open func(t *testing.T) vfs.FS) {
 	for _, test := range []struct {
 		name string
@@ -26,7 +25,7 @@ func Suite(t *testing.T, open func(t *testing.T) vfs.FS) {
 		{"create is exclusive", suiteCreate},
 		{"missing names", suiteMissing},
 		{"only regular files open", suiteNotRegular},
-		{"folders", suiteFolders},
+		{"directories", suiteDirs},
 		{"rename never replaces", suiteRename},
 		{"remove", suiteRemove},
 		{"list in order", suiteReadDir},
@@ -37,7 +36,7 @@ func Suite(t *testing.T, open func(t *testing.T) vfs.FS) {
 		{"sync", suiteSync},
 		{"closed files", suiteClosed},
 		{"lock", suiteLock},
-		{"a removed lock file is made again", suiteLostLock},
+		{"a removed lock file is recreated", suiteLostLock},
 		{"links", suiteLinks},
 		{"space", suiteSpace},
 		{"several goroutines", suiteGoroutines},
@@ -62,7 +61,7 @@ func is(t *testing.T, what string, got, want error) {
 	}
 }
 
-// put makes a file that holds data, and leaves it open.
+// put creates a file containing data, and leaves it open.
 func put(t *testing.T, fsys vfs.FS, name, data string) vfs.File {
 	t.Helper()
 	f, err := fsys.Create(name)
@@ -78,8 +77,8 @@ func put(t *testing.T, fsys vfs.FS, name, data string) vfs.File {
 	return f
 }
 
-// holds fails the test unless the file holds exactly want.
-func holds(t *testing.T, f vfs.File, want string) {
+// checkContents fails the test unless the file contains exactly want.
+func checkContents(t *testing.T, f vfs.File, want string) {
 	t.Helper()
 	size, err := f.Size()
 	ok(t, err)
@@ -97,7 +96,7 @@ func holds(t *testing.T, f vfs.File, want string) {
 func everyName(fsys vfs.FS, name string) map[string]error {
 	closed := func(c io.Closer, err error) error {
 		if err == nil {
-			err = errors.Join(errors.New("it worked"), c.Close())
+			err = errors.Join(errors.New("unexpected success"), c.Close())
 		}
 		return err
 	}
@@ -108,7 +107,7 @@ func everyName(fsys vfs.FS, name string) map[string]error {
 	errs["open"] = closed(f, err)
 	f, err = fsys.OpenRead(name)
 	errs["openread"] = closed(f, err)
-	if name != "." { // the folder itself can be locked
+	if name != "." { // the root can be locked
 		l, err := fsys.Lock(name)
 		errs["lock"] = closed(l, err)
 	}
@@ -139,12 +138,12 @@ func suiteCreate(t *testing.T, fsys vfs.FS) {
 	is(t, "create over a file", err, fs.ErrExist)
 	ok(t, fsys.Mkdir("d"))
 	_, err = fsys.Create("d")
-	is(t, "create over a folder", err, fs.ErrExist)
-	holds(t, f, "first")
+	is(t, "create over a directory", err, fs.ErrExist)
+	checkContents(t, f, "first")
 	put(t, fsys, "d/a", "other")
 	r, err := fsys.OpenRead("d/a")
 	ok(t, err)
-	holds(t, r, "other")
+	checkContents(t, r, "other")
 	ok(t, r.Close())
 }
 
@@ -160,7 +159,7 @@ func suiteMissing(t *testing.T, fsys vfs.FS) {
 	is(t, "syncdir", fsys.SyncDir("a"), fs.ErrNotExist)
 	put(t, fsys, "file", "x")
 	for op, err := range everyName(fsys, "no/a") {
-		is(t, op+" in a missing folder", err, fs.ErrNotExist)
+		is(t, op+" in a missing directory", err, fs.ErrNotExist)
 	}
 	for op, err := range everyName(fsys, "file/a") {
 		is(t, op+" below a file", err, syscall.ENOTDIR)
@@ -181,19 +180,19 @@ func suiteNotRegular(t *testing.T, fsys vfs.FS) {
 	is(t, "rename", fsys.Rename("d", "e"), vfs.ErrNotRegular)
 }
 
-func suiteFolders(t *testing.T, fsys vfs.FS) {
+func suiteDirs(t *testing.T, fsys vfs.FS) {
 	ok(t, fsys.Mkdir("d"))
-	is(t, "mkdir over a folder", fsys.Mkdir("d"), fs.ErrExist)
+	is(t, "mkdir over a directory", fsys.Mkdir("d"), fs.ErrExist)
 	put(t, fsys, "f", "x")
 	is(t, "mkdir over a file", fsys.Mkdir("f"), fs.ErrExist)
 	ok(t, fsys.Mkdir("d/e"))
 	put(t, fsys, "d/e/f", "deep")
-	is(t, "remove a folder in use", fsys.Remove("d/e"), syscall.ENOTEMPTY)
+	is(t, "remove a directory in use", fsys.Remove("d/e"), syscall.ENOTEMPTY)
 	ok(t, fsys.Remove("d/e/f"))
 	ok(t, fsys.Remove("d/e"))
 	ok(t, fsys.Remove("d"))
 	_, err := fsys.ReadDir("d")
-	is(t, "readdir of a removed folder", err, fs.ErrNotExist)
+	is(t, "readdir of a removed directory", err, fs.ErrNotExist)
 }
 
 func suiteRename(t *testing.T, fsys vfs.FS) {
@@ -201,9 +200,9 @@ func suiteRename(t *testing.T, fsys vfs.FS) {
 	a := put(t, fsys, "a", "A")
 	b := put(t, fsys, "b", "B")
 	is(t, "rename over a file", fsys.Rename("a", "b"), fs.ErrExist)
-	is(t, "rename over a folder", fsys.Rename("a", "d"), fs.ErrExist)
+	is(t, "rename over a directory", fsys.Rename("a", "d"), fs.ErrExist)
 	is(t, "rename to itself", fsys.Rename("a", "a"), fs.ErrExist)
-	holds(t, b, "B")
+	checkContents(t, b, "B")
 	ok(t, fsys.Rename("a", "c"))
 	_, err := fsys.Open("a")
 	is(t, "open the old name", err, fs.ErrNotExist)
@@ -212,7 +211,7 @@ func suiteRename(t *testing.T, fsys vfs.FS) {
 	ok(t, err)
 	f, err := fsys.OpenRead("d/c")
 	ok(t, err)
-	holds(t, f, "still")
+	checkContents(t, f, "still")
 	ok(t, f.Close())
 }
 
@@ -220,9 +219,9 @@ func suiteRemove(t *testing.T, fsys vfs.FS) {
 	f := put(t, fsys, "a", "kept open")
 	ok(t, fsys.Remove("a"))
 	is(t, "remove again", fsys.Remove("a"), fs.ErrNotExist)
-	holds(t, f, "kept open")
-	holds(t, put(t, fsys, "a", "new"), "new")
-	holds(t, f, "kept open")
+	checkContents(t, f, "kept open")
+	checkContents(t, put(t, fsys, "a", "new"), "new")
+	checkContents(t, f, "kept open")
 }
 
 func suiteReadDir(t *testing.T, fsys vfs.FS) {
@@ -287,16 +286,16 @@ func suiteReadWrite(t *testing.T, fsys vfs.FS) {
 	p := []byte("XY")
 	_, err := f.WriteAt(p, 8)
 	ok(t, err)
-	p[0] = '!' // the bytes belong to the caller again
+	p[0] = '!' // WriteAt must not retain p
 	_, err = f.WriteAt([]byte("B"), 1)
 	ok(t, err)
-	holds(t, f, "aBcdef\x00\x00XY")
+	checkContents(t, f, "aBcdef\x00\x00XY")
 	g, err := fsys.Open("a")
 	ok(t, err)
 	_, err = g.WriteAt([]byte("-"), 0)
 	ok(t, err)
 	ok(t, g.Close())
-	holds(t, f, "-Bcdef\x00\x00XY")
+	checkContents(t, f, "-Bcdef\x00\x00XY")
 }
 
 func suiteReadOnly(t *testing.T, fsys vfs.FS) {
@@ -312,29 +311,29 @@ func suiteReadOnly(t *testing.T, fsys vfs.FS) {
 	if err := f.Preallocate(0, 100); err == nil {
 		t.Error("preallocate worked")
 	}
-	holds(t, f, "abc")
+	checkContents(t, f, "abc")
 	ok(t, f.Close())
 }
 
 func suiteTruncate(t *testing.T, fsys vfs.FS) {
 	f := put(t, fsys, "a", "abcdef")
 	ok(t, f.Truncate(2))
-	holds(t, f, "ab")
+	checkContents(t, f, "ab")
 	ok(t, f.Truncate(4))
-	holds(t, f, "ab\x00\x00")
+	checkContents(t, f, "ab\x00\x00")
 	ok(t, f.Truncate(0))
-	holds(t, f, "")
+	checkContents(t, f, "")
 	is(t, "truncate to -1", f.Truncate(-1), syscall.EINVAL)
 }
 
 func suitePreallocate(t *testing.T, fsys vfs.FS) {
 	f := put(t, fsys, "a", "abc")
 	ok(t, f.Preallocate(0, 8))
-	holds(t, f, "abc\x00\x00\x00\x00\x00")
+	checkContents(t, f, "abc\x00\x00\x00\x00\x00")
 	ok(t, f.Preallocate(0, 2))
-	holds(t, f, "abc\x00\x00\x00\x00\x00")
+	checkContents(t, f, "abc\x00\x00\x00\x00\x00")
 	ok(t, f.Preallocate(8, 1))
-	holds(t, f, "abc\x00\x00\x00\x00\x00\x00")
+	checkContents(t, f, "abc\x00\x00\x00\x00\x00\x00")
 	is(t, "negative offset", f.Preallocate(-1, 1), syscall.EINVAL)
 	is(t, "no bytes", f.Preallocate(0, 0), syscall.EINVAL)
 	is(t, "overflow", f.Preallocate(1<<62, 1<<62), syscall.EINVAL)
@@ -346,7 +345,7 @@ func suiteSync(t *testing.T, fsys vfs.FS) {
 	ok(t, f.SyncData())
 	ok(t, fsys.SyncDir("d"))
 	ok(t, fsys.SyncDir("."))
-	holds(t, f, "abc")
+	checkContents(t, f, "abc")
 }
 
 func suiteClosed(t *testing.T, fsys vfs.FS) {
@@ -390,21 +389,21 @@ func suiteLock(t *testing.T, fsys vfs.FS) {
 }
 
 func suiteLostLock(t *testing.T, fsys vfs.FS) {
-	folder, err := fsys.Lock(".")
+	dir, err := fsys.Lock(".")
 	ok(t, err)
 	_, err = fsys.Lock(".")
-	is(t, "lock the folder twice", err, vfs.ErrLocked)
+	is(t, "lock the directory twice", err, vfs.ErrLocked)
 	file, err := fsys.Lock("LOCK")
 	ok(t, err)
-	ok(t, errors.Join(folder.Check(), file.Check()))
+	ok(t, errors.Join(dir.Check(), file.Check()))
 	ok(t, fsys.Remove("LOCK"))
 	ok(t, file.Check())
 	_, err = fsys.Lock("LOCK")
 	is(t, "lock after the file was removed and checked", err, vfs.ErrLocked)
-	ok(t, errors.Join(file.Close(), folder.Close()))
-	folder, err = fsys.Lock(".")
+	ok(t, errors.Join(file.Close(), dir.Close()))
+	dir, err = fsys.Lock(".")
 	ok(t, err)
-	ok(t, folder.Close())
+	ok(t, dir.Close())
 }
 
 func suiteLinks(t *testing.T, fsys vfs.FS) {
@@ -420,7 +419,7 @@ func suiteLinks(t *testing.T, fsys vfs.FS) {
 	links(1)
 	ok(t, fsys.Remove("b"))
 	links(0)
-	holds(t, f, "abc")
+	checkContents(t, f, "abc")
 	ok(t, f.Close())
 	_, err := f.Links()
 	is(t, "links of a closed file", err, fs.ErrClosed)
@@ -459,8 +458,8 @@ func suiteGoroutines(t *testing.T, fsys vfs.FS) {
 	wg.Wait()
 	for i := range each {
 		if _, found := made.Load(i); !found {
-			t.Errorf("nobody made race%d", i)
+			t.Errorf("no goroutine created race%d", i)
 		}
 	}
-	holds(t, shared, "aaaaaaaaaaaaaaaaaaaabbbbbbbbbbbbbbbbbbbbccccccccccccccccccccdddddddddddddddddddd")
+	checkContents(t, shared, "aaaaaaaaaaaaaaaaaaaabbbbbbbbbbbbbbbbbbbbccccccccccccccccccccdddddddddddddddddddd")
 }

@@ -22,21 +22,21 @@ func (in *Injector) OpenRead(name string) (vfs.File, error) {
 }
 
 func (in *Injector) open(kind Kind, name string, open func(string) (vfs.File, error)) (vfs.File, error) {
-	f, err := made(in, Op{Kind: kind, Name: name}, func() (vfs.File, error) { return open(name) })
+	f, err := openHandle(in, Op{Kind: kind, Name: name}, func() (vfs.File, error) { return open(name) })
 	if err != nil {
 		return nil, err
 	}
-	return &tapped{in: in, inner: f, name: name}, nil
+	return &injectedFile{in: in, inner: f, name: name}, nil
 }
 
-// Lock implements vfs.FS. What is done with the lock is not counted as an operation.
+// Lock implements vfs.FS. Calls on the returned lock do not count as operations.
 func (in *Injector) Lock(name string) (vfs.Lock, error) {
-	return made(in, Op{Kind: Lock, Name: name}, func() (vfs.Lock, error) { return in.inner.Lock(name) })
+	return openHandle(in, Op{Kind: Lock, Name: name}, func() (vfs.Lock, error) { return in.inner.Lock(name) })
 }
 
-// made runs an operation that makes a handle, and closes the handle where a crash takes
-// the outcome away.
-func made[H io.Closer](in *Injector, op Op, make func() (H, error)) (H, error) {
+// openHandle runs an operation that returns a handle. It closes the handle if a fault makes the
+// operation fail after it took effect.
+func openHandle[H io.Closer](in *Injector, op Op, make func() (H, error)) (H, error) {
 	var handle, none H
 	var ok bool
 	err := in.do(op, action{full: func() (err error) {
@@ -48,7 +48,7 @@ func made[H io.Closer](in *Injector, op Op, make func() (H, error)) (H, error) {
 		return handle, nil
 	}
 	if ok {
-		handle.Close() // the error that counts is that of the crash
+		handle.Close() // the injected error takes precedence
 	}
 	return none, err
 }
@@ -98,16 +98,16 @@ func (in *Injector) Space() (free, total int64, err error) {
 	return free, total, err
 }
 
-// tapped is an open file below an Injector.
-type tapped struct {
+// injectedFile is a file opened through an Injector.
+type injectedFile struct {
 	in    *Injector
 	inner vfs.File
 	name  string
 }
 
-var _ vfs.File = (*tapped)(nil)
+var _ vfs.File = (*injectedFile)(nil)
 
-func (f *tapped) ReadAt(p []byte, off int64) (n int, err error) {
+func (f *injectedFile) ReadAt(p []byte, off int64) (n int, err error) {
 	op := Op{Kind: ReadAt, Name: f.name, Off: off, Len: int64(len(p))}
 	err = f.in.do(op, action{full: func() (err error) {
 		n, err = f.inner.ReadAt(p, off)
@@ -116,21 +116,21 @@ func (f *tapped) ReadAt(p []byte, off int64) (n int, err error) {
 	return n, err
 }
 
-func (f *tapped) WriteAt(p []byte, off int64) (n int, err error) {
+func (f *injectedFile) WriteAt(p []byte, off int64) (n int, err error) {
 	op := Op{Kind: WriteAt, Name: f.name, Off: off, Len: int64(len(p))}
 	err = f.in.do(op, action{
 		full: func() (err error) {
 			n, err = f.inner.WriteAt(p, off)
 			return err
 		},
-		// The fault's error stands for whatever else fails.
+		// The injected error takes precedence.
 		short: func(bytes int) { n, _ = f.inner.WriteAt(p[:min(bytes, len(p))], off) },
 	})
 	return n, err
 }
 
-// Close releases the file whatever the fault is, as the operating system does.
-func (f *tapped) Close() error {
+// Close releases the file even if a fault fires, as the operating system does.
+func (f *injectedFile) Close() error {
 	err := f.in.do(Op{Kind: Close, Name: f.name}, action{full: func() error { return nil }})
 	if closeErr := f.inner.Close(); err == nil {
 		err = closeErr
@@ -138,7 +138,7 @@ func (f *tapped) Close() error {
 	return err
 }
 
-func (f *tapped) SyncData() error {
+func (f *injectedFile) SyncData() error {
 	a := action{full: f.inner.SyncData}
 	if file, ok := f.inner.(*diskFile); ok {
 		mark := file.mark()
@@ -148,17 +148,17 @@ func (f *tapped) SyncData() error {
 	return f.in.do(Op{Kind: SyncData, Name: f.name}, a)
 }
 
-func (f *tapped) Preallocate(off, n int64) error {
+func (f *injectedFile) Preallocate(off, n int64) error {
 	op := Op{Kind: Preallocate, Name: f.name, Off: off, Len: n}
 	return f.in.do(op, action{full: func() error { return f.inner.Preallocate(off, n) }})
 }
 
-func (f *tapped) Truncate(size int64) error {
+func (f *injectedFile) Truncate(size int64) error {
 	op := Op{Kind: Truncate, Name: f.name, Len: size}
 	return f.in.do(op, action{full: func() error { return f.inner.Truncate(size) }})
 }
 
-func (f *tapped) Size() (size int64, err error) {
+func (f *injectedFile) Size() (size int64, err error) {
 	err = f.in.do(Op{Kind: Size, Name: f.name}, action{full: func() (err error) {
 		size, err = f.inner.Size()
 		return err
@@ -166,7 +166,7 @@ func (f *tapped) Size() (size int64, err error) {
 	return size, err
 }
 
-func (f *tapped) Links() (n int, err error) {
+func (f *injectedFile) Links() (n int, err error) {
 	err = f.in.do(Op{Kind: Links, Name: f.name}, action{full: func() (err error) {
 		n, err = f.inner.Links()
 		return err

@@ -22,7 +22,7 @@ func mount(t *testing.T, opts disktest.Options) (*disktest.Disk, *vfs.Dir) {
 		if os.Getenv("CI") == "true" {
 			t.Fatal(err)
 		}
-		t.Skipf("left out: %v", err)
+		t.Skipf("cannot mount: %v", err)
 	}
 	at := t.TempDir()
 	disk, err := disktest.Mount(t.TempDir(), at, opts)
@@ -50,8 +50,7 @@ func TestMountIsAFileSystem(t *testing.T) {
 	}
 }
 
-// operations has a call for each kind of operation that it cannot do without. The file "a" and the
-// folder "d" exist.
+// operations maps each Op to a call that requires it. The file "a" and the directory "d" exist.
 var operations = map[disktest.Op]func(dir *vfs.Dir, a vfs.File) error{
 	disktest.Lookup:   func(dir *vfs.Dir, _ vfs.File) error { return opened(dir.OpenRead("a")) },
 	disktest.Stat:     func(_ *vfs.Dir, a vfs.File) error { _, err := a.Size(); return err },
@@ -100,7 +99,7 @@ func TestEveryOperationCanFail(t *testing.T) {
 			if err := dir.Mkdir("d"); err != nil {
 				t.Fatal(err)
 			}
-			if op == disktest.Link { // vfs.Dir links only where a file system cannot rename without replacing
+			if op == disktest.Link { // force vfs.Dir to fall back to link and unlink
 				disk.Add(disktest.Fault{Ops: disktest.Rename, Err: syscall.EINVAL})
 			}
 			run := operations[op]
@@ -125,7 +124,7 @@ func TestShortTransfers(t *testing.T) {
 	}
 	defer f.Close()
 	disk.Add(disktest.Fault{Ops: disktest.Read | disktest.Write, Short: true, Count: 2})
-	// os.File writes the rest with another call, so the file is whole.
+	// os.File continues after a short write.
 	if n, err := f.WriteAt([]byte("abcdefgh"), 0); n != 8 || err != nil {
 		t.Errorf("write: got %d, %v", n, err)
 	}
@@ -135,7 +134,7 @@ func TestShortTransfers(t *testing.T) {
 	}
 }
 
-func TestFaultsChooseByNameAndCount(t *testing.T) {
+func TestFaultsMatchByNameAndCount(t *testing.T) {
 	disk, dir := mount(t, disktest.Options{})
 	for _, name := range []string{"one", "two"} {
 		if err := dir.Mkdir(name); err != nil {
@@ -156,9 +155,9 @@ func TestFaultsChooseByNameAndCount(t *testing.T) {
 	}
 }
 
-// TestImageHasWhatWasSynced: of a synced file, an unsynced write to it, and a file whose name was
-// not synced, an image keeps what the choice says and nothing less than what was synced.
-func TestImageHasWhatWasSynced(t *testing.T) {
+// An image always contains the synced data. The Choice decides whether it also contains an unsynced
+// write and an unsynced name.
+func TestImageContainsSyncedData(t *testing.T) {
 	disk, dir := mount(t, disktest.Options{Record: true})
 	a, err := dir.Create("a")
 	if err != nil {
@@ -195,8 +194,8 @@ func TestImageHasWhatWasSynced(t *testing.T) {
 	}
 }
 
-// TestFailedSyncIsFinal: what a failed sync was to save is still read, and gone after a power cut,
-// though a later sync succeeds.
+// After a failed sync the data is still readable, but a power cut loses it even if a later sync
+// succeeded.
 func TestFailedSyncIsFinal(t *testing.T) {
 	disk, dir := mount(t, disktest.Options{Record: true})
 	a, err := dir.Create("a")

@@ -14,24 +14,24 @@ import (
 // Op is a kind of file operation, or a set of kinds joined by |.
 type Op uint32
 
-// The operations that can fail. Each is what the kernel asks for, so one call of a program may
-// need several: opening a file is a Lookup of each part of its name and an Open.
+// The operations that can fail. They are FUSE requests, so one system call may cause several:
+// opening a file is a Lookup for each path element, and an Open.
 const (
-	Lookup   Op = 1 << iota // find a name in a folder
-	Stat                    // attributes, also of an open file
+	Lookup   Op = 1 << iota // look up a name in a directory
+	Stat                    // stat or fstat
 	Open                    // open an existing file
-	Create                  // make a file and open it
-	Read                    // at most MaxTransfer bytes at once
-	Write                   // the same
+	Create                  // create and open a file
+	Read                    // at most MaxTransfer bytes
+	Write                   // at most MaxTransfer bytes
 	Sync                    // fsync and fdatasync of a file
-	SyncDir                 // fsync of a folder
+	SyncDir                 // fsync of a directory
 	Allocate                // fallocate
-	Truncate                // a new size
+	Truncate                // set the size
 	Rename
 	Link
-	Remove // a file or a folder
+	Remove // unlink or rmdir
 	Mkdir
-	ReadDir // open a folder for listing
+	ReadDir // open a directory for listing
 	Lock    // flock
 	Space   // statfs
 )
@@ -42,7 +42,7 @@ var opNames = [...]string{
 	"rename", "link", "remove", "mkdir", "readdir", "lock", "space",
 }
 
-// Ops returns every kind, one by one.
+// Ops returns every individual Op.
 func Ops() []Op {
 	all := make([]Op, len(opNames))
 	for i := range all {
@@ -61,21 +61,19 @@ func (o Op) String() string {
 	return strings.Join(set, "|")
 }
 
-// Fault is something that goes wrong with some operations. The first group of fields says with
-// which ones, the second what happens. Where several faults match an operation the first one that
-// was added counts.
+// Fault describes a fault to inject. The first group of fields selects operations, and the second
+// sets the effect. If several faults match an operation, the one added first wins.
 type Fault struct {
-	Ops Op // 0 is all
-	// Name is a pattern of path.Match for the name, relative to the mount point, of the file or
-	// folder that the operation is about: of a Rename the old one. A pattern also matches all that
-	// lies below a folder that it matches. "" is all.
+	Ops Op // 0 matches all
+	// Name is a path.Match pattern for the path relative to the mount point (the old path for a
+	// Rename). A pattern that matches a directory also matches everything under it. "" matches all.
 	Name  string
-	After int           // let so many operations pass first
-	Count int           // end after so many; 0 is no end
-	For   time.Duration // end so long after the first one; 0 is no end
+	After int           // skip this many matches first
+	Count int           // end after this many hits; 0 means never
+	For   time.Duration // end this long after the first hit; 0 means never
 
 	Delay time.Duration // wait before the operation
-	Err   syscall.Errno // fail with it, without effect but for Late
+	Err   syscall.Errno // fail with this error; the operation has no effect unless Late is set
 	Late  bool          // let the operation take effect, then fail with Err
 	Short bool          // transfer only the first half of the bytes of a Read or Write
 }
@@ -89,21 +87,21 @@ type Armed struct {
 
 	mu    sync.Mutex
 	seen  int       // operations that matched
-	hits  int       // of these, those that it did something to
-	since time.Time // of the first hit
+	hits  int       // operations that were affected
+	since time.Time // time of the first hit
 }
 
-// Reached is closed when the first operation meets the fault.
+// Reached returns a channel that is closed when the first operation hits the fault.
 func (a *Armed) Reached() <-chan struct{} { return a.reached }
 
-// Hits returns how many operations met the fault.
+// Hits returns how many operations hit the fault.
 func (a *Armed) Hits() int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.hits
 }
 
-// End lets all later operations pass, and ends the delay of those that wait.
+// End disarms the fault and releases any delayed operations.
 func (a *Armed) End() { a.end.Do(func() { close(a.ended) }) }
 
 func (a *Armed) hasEnded() bool {
@@ -115,7 +113,7 @@ func (a *Armed) hasEnded() bool {
 	}
 }
 
-// wait holds an operation for the delay.
+// wait blocks for Delay, or until End is called.
 func (a *Armed) wait() {
 	if a.Delay == 0 {
 		return
@@ -128,7 +126,7 @@ func (a *Armed) wait() {
 	}
 }
 
-// matches reports whether pattern fits name or a folder above it.
+// matches reports whether pattern matches name or one of its ancestors.
 func matches(pattern, name string) bool {
 	for pattern != "" {
 		if ok, err := path.Match(pattern, name); ok || err != nil {
@@ -142,8 +140,8 @@ func matches(pattern, name string) bool {
 	return true
 }
 
-// meets counts an operation and reports whether the fault befalls it.
-func (a *Armed) meets(op Op, name string) bool {
+// fires counts an operation and reports whether the fault applies to it.
+func (a *Armed) fires(op Op, name string) bool {
 	if a.Ops != 0 && a.Ops&op == 0 || !matches(a.Name, name) {
 		return false
 	}
@@ -173,7 +171,7 @@ func (d *Disk) Add(f Fault) *Armed {
 	return a
 }
 
-// Remove ends a fault and forgets it.
+// Remove ends a fault and removes it from the mount.
 func (d *Disk) Remove(a *Armed) {
 	a.End()
 	d.mu.Lock()
@@ -181,13 +179,13 @@ func (d *Disk) Remove(a *Armed) {
 	d.faults = slices.DeleteFunc(slices.Clone(d.faults), func(b *Armed) bool { return a == b })
 }
 
-// fault returns what befalls an operation; the zero value is nothing. It waits for the delay.
+// fault returns the fault for an operation after waiting out its delay, or the zero Fault.
 func (d *Disk) fault(op Op, name string) Fault {
 	d.mu.Lock()
 	faults := d.faults
 	d.mu.Unlock()
 	for _, a := range faults {
-		if a.meets(op, name) {
+		if a.fires(op, name) {
 			a.wait()
 			return a.Fault
 		}
@@ -195,7 +193,7 @@ func (d *Disk) fault(op Op, name string) Fault {
 	return Fault{}
 }
 
-// do runs an operation, or what a fault makes of it.
+// do runs an operation, applying any fault.
 func (d *Disk) do(op Op, name string, run func() syscall.Errno) syscall.Errno {
 	f := d.fault(op, name)
 	if f.Err != 0 && !f.Late {

@@ -19,10 +19,10 @@ import (
 type file struct {
 	*os.File
 	node *node
-	name string // as it was opened, relative to the mount point
+	name string // the name it was opened with, relative to the mount point
 }
 
-// do runs an operation on the descriptor, or what a fault makes of it.
+// do runs an operation on the descriptor, applying any fault.
 func (f *file) do(op Op, run func(fd int) error) syscall.Errno {
 	return f.node.disk.do(op, f.name, func() syscall.Errno { return f.call(run) })
 }
@@ -39,7 +39,7 @@ func (f *file) call(run func(fd int) error) syscall.Errno {
 	return errno(failure)
 }
 
-// transfer runs a Read or Write, of half the bytes where the fault says so.
+// transfer runs a Read or Write, applying any fault. Fault.Short halves its length.
 func (f *file) transfer(op Op, b []byte, run func(b []byte) (int, error)) (n int, no syscall.Errno) {
 	fault := f.node.disk.fault(op, f.name)
 	if fault.Short {
@@ -66,8 +66,8 @@ func (f *file) Write(_ context.Context, b []byte, off int64) (uint32, syscall.Er
 	n, no := f.transfer(Write, b, func(b []byte) (int, error) {
 		n, err := unix.Pwrite(int(f.Fd()), b, off)
 		if n > 0 {
-			err = errors.Join(err, f.node.record(func(twin vfs.File) error {
-				_, err := twin.WriteAt(b[:n], off)
+			err = errors.Join(err, f.node.record(func(shadow vfs.File) error {
+				_, err := shadow.WriteAt(b[:n], off)
 				return err
 			}))
 		}
@@ -76,7 +76,7 @@ func (f *file) Write(_ context.Context, b []byte, off int64) (uint32, syscall.Er
 	return uint32(max(n, 0)), no
 }
 
-// Fsync implements fs.FileFsyncer. No write runs beside it: the kernel holds the file's lock.
+// Fsync implements fs.FileFsyncer. The kernel holds the inode lock, so no write runs concurrently.
 func (f *file) Fsync(_ context.Context, flags uint32) syscall.Errno {
 	no := f.do(Sync, func(fd int) error {
 		sync := unix.Fsync
@@ -100,7 +100,7 @@ func (f *file) Allocate(_ context.Context, off, size uint64, mode uint32) syscal
 		if err := unix.Fallocate(fd, mode, int64(off), int64(size)); err != nil {
 			return err
 		}
-		return f.node.record(func(twin vfs.File) error { return twin.Preallocate(int64(off), int64(size)) })
+		return f.node.record(func(shadow vfs.File) error { return shadow.Preallocate(int64(off), int64(size)) })
 	})
 }
 
@@ -113,8 +113,8 @@ func (f *file) Setlk(_ context.Context, _ uint64, lk *fuse.FileLock, flags uint3
 	return f.do(Lock, func(fd int) error { return unix.Flock(fd, how[lk.Typ]|unix.LOCK_NB) })
 }
 
-// Flush implements fs.FileFlusher: the program closes the file. The lock ends here, for the kernel
-// does not wait for Release.
+// Flush implements fs.FileFlusher, and is called on close. It releases the flock, because the
+// kernel does not wait for Release.
 func (f *file) Flush(context.Context) syscall.Errno {
 	return f.call(func(fd int) error { return unix.Flock(fd, unix.LOCK_UN) })
 }
@@ -145,25 +145,25 @@ type dirStream interface {
 	fs.FileFsyncdirer
 }
 
-// folder is an open folder.
-type folder struct {
+// directory is an open directory.
+type directory struct {
 	dirStream
 	node *node
 }
 
 // Releasedir implements fs.FileReleasedirer.
-func (f *folder) Releasedir(ctx context.Context, flags uint32) {
+func (f *directory) Releasedir(ctx context.Context, flags uint32) {
 	f.node.disk.closed(f)
 	f.dirStream.Releasedir(ctx, flags)
 }
 
 // Fsyncdir implements fs.FileFsyncdirer.
-func (f *folder) Fsyncdir(ctx context.Context, flags uint32) syscall.Errno {
+func (f *directory) Fsyncdir(ctx context.Context, flags uint32) syscall.Errno {
 	name := f.node.name()
 	return f.node.disk.do(SyncDir, name, func() syscall.Errno {
 		no := f.dirStream.Fsyncdir(ctx, flags)
-		if no == 0 && f.node.disk.twin != nil {
-			no = errno(f.node.disk.twin.SyncDir(name))
+		if no == 0 && f.node.disk.shadow != nil {
+			no = errno(f.node.disk.shadow.SyncDir(name))
 		}
 		return no
 	})

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
-// Save writes the files of an image into the folder to, which must exist.
+// Save writes the files of an image into an existing directory.
 func Save(image *vfstest.Disk, to string) error {
 	if err := save(image, ".", to); err != nil {
 		return fmt.Errorf("disktest: save an image: %w", err)

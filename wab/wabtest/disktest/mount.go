@@ -16,28 +16,28 @@ import (
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
-// MaxTransfer is the most bytes of one Read or Write; a longer one comes in pieces.
+// MaxTransfer is the maximum size of one Read or Write. The kernel splits larger ones.
 const MaxTransfer = 1 << 20
 
 // Options configure a mount. The zero value is usable.
 type Options struct {
-	// Record keeps a second copy of all files in memory, for Image. The folder must be empty, and
-	// all changes must go through the mount.
+	// Record keeps a shadow copy of all files in memory, for Image. The directory must start empty,
+	// and all changes must go through the mount.
 	Record bool
 }
 
-// Disk is a mounted folder.
+// Disk is a mounted directory.
 type Disk struct {
 	server *fuse.Server
-	twin   *vfstest.Disk     // with Options.Record
-	drops  *vfstest.Injector // opens the files of twin, and lets failed syncs drop their bytes
+	shadow *vfstest.Disk     // nil without Options.Record
+	drops  *vfstest.Injector // wraps shadow, so that failed syncs can drop their bytes
 
 	mu     sync.Mutex
-	faults []*Armed                 // replaced, never changed
-	open   map[fs.FileHandle]func() // what programs have open, and how to close it
+	faults []*Armed                 // existing elements are never modified
+	open   map[fs.FileHandle]func() // open handles and their close functions
 }
 
-// Mount shows the files of the folder real below the folder at, which must exist.
+// Mount mirrors the directory real at the existing directory at.
 func Mount(real, at string, opts Options) (*Disk, error) {
 	root, err := fs.NewLoopbackRoot(real)
 	if err != nil {
@@ -45,11 +45,11 @@ func Mount(real, at string, opts Options) (*Disk, error) {
 	}
 	d := &Disk{open: map[fs.FileHandle]func(){}}
 	if opts.Record {
-		d.twin = vfstest.NewDisk()
-		d.drops = vfstest.NewInjector(d.twin)
+		d.shadow = vfstest.NewDisk()
+		d.drops = vfstest.NewInjector(d.shadow)
 	}
-	// A child that inherits the connection keeps the mount alive, and waits for ever for answers,
-	// after this process has died. The library does not close it on exec.
+	// go-fuse does not set close-on-exec. A child that inherited the FUSE connection would keep the
+	// mount alive after this process died, and wait forever for replies.
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
 	d.server, err = fs.Mount(at, d.wrap(root), &fs.Options{MountOptions: fuse.MountOptions{
@@ -65,7 +65,7 @@ func Mount(real, at string, opts Options) (*Disk, error) {
 	return d, nil
 }
 
-// closeOnExec marks all descriptors of a device.
+// closeOnExec sets close-on-exec on every descriptor that refers to device.
 func closeOnExec(device string) error {
 	open, err := os.ReadDir("/proc/self/fd")
 	if err != nil {
@@ -73,7 +73,7 @@ func closeOnExec(device string) error {
 	}
 	for _, e := range open {
 		if to, err := os.Readlink("/proc/self/fd/" + e.Name()); err != nil || to != device {
-			continue // one that was closed since, as the list's own, has no target
+			continue // another file, or already closed, like ReadDir's own descriptor
 		}
 		fd, err := strconv.Atoi(e.Name())
 		if err != nil {
@@ -84,7 +84,7 @@ func closeOnExec(device string) error {
 	return nil
 }
 
-// Close ends all faults and unmounts. It fails with EBUSY while a program uses a file below.
+// Close ends all faults and unmounts. It fails with EBUSY if the mount is in use.
 func (d *Disk) Close() error {
 	d.mu.Lock()
 	for _, a := range d.faults {
@@ -95,14 +95,14 @@ func (d *Disk) Close() error {
 		return fmt.Errorf("disktest: unmount: %w", err)
 	}
 	d.server.Wait()
-	// The kernel does not tell of what was still open when its program was killed.
+	// The kernel sends no Release for the handles of a killed program.
 	for _, end := range d.open {
 		end()
 	}
 	return nil
 }
 
-// opened notes a file or folder that Close has to close if no program does.
+// opened registers a handle, so that Close can close it if the program does not.
 func (d *Disk) opened(h fs.FileHandle, end func()) fs.FileHandle {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -116,11 +116,11 @@ func (d *Disk) closed(h fs.FileHandle) {
 	delete(d.open, h)
 }
 
-// Image returns what a power cut at this moment may leave. The mount goes on unchanged. It needs
-// Options.Record.
-func (d *Disk) Image(choice vfstest.Choice) *vfstest.Disk { return d.twin.Image(choice) }
+// Image returns a state that a power cut at this moment could leave. The mount is not affected. It
+// requires Options.Record.
+func (d *Disk) Image(choice vfstest.Choice) *vfstest.Disk { return d.shadow.Image(choice) }
 
-// Available returns why there can be no mount on this machine, or nil.
+// Available returns an error if this machine does not allow mounting.
 func Available() error {
 	if os.Geteuid() != 0 {
 		return errors.New("disktest: only root can mount")
@@ -132,7 +132,7 @@ func Available() error {
 	return f.Close()
 }
 
-// errno returns the number of an error of a system call, EIO where it has none.
+// errno returns the Errno in err, or EIO if it has none.
 func errno(err error) syscall.Errno {
 	if err == nil {
 		return 0

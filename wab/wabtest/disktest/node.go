@@ -17,16 +17,16 @@ import (
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
-// node is a name of the file system. What it does not override goes to the real folder untouched.
+// node is a file or directory. Methods that it does not override pass through to the real one.
 type node struct {
 	*fs.LoopbackNode
-	disk *Disk
-	twin atomic.Pointer[twinFile] // the same file of disk.twin, once it was opened
+	disk   *Disk
+	shadow atomic.Pointer[shadowFile] // its copy in disk.shadow, once opened
 }
 
-type twinFile struct {
+type shadowFile struct {
 	vfs.File
-	name string // as it was opened
+	name string // the name it was opened with
 }
 
 func (d *Disk) wrap(n fs.InodeEmbedder) *node {
@@ -38,7 +38,7 @@ func (n *node) WrapChild(_ context.Context, child fs.InodeEmbedder) fs.InodeEmbe
 	return n.disk.wrap(child)
 }
 
-// name is relative to the mount point; the mount point is ".".
+// name returns the path relative to the mount point, or "." for the root.
 func (n *node) name() string { return path.Join(".", n.Path(n.Root())) }
 
 func (n *node) real() string { return path.Join(n.RootData.Path, n.name()) }
@@ -75,7 +75,7 @@ func (n *node) Setattr(ctx context.Context, f fs.FileHandle, in *fuse.SetAttrIn,
 		if no := set(); no != 0 {
 			return no
 		}
-		return errno(n.record(func(twin vfs.File) error { return twin.Truncate(int64(size)) }))
+		return errno(n.record(func(shadow vfs.File) error { return shadow.Truncate(int64(size)) }))
 	})
 }
 
@@ -87,7 +87,7 @@ func (n *node) Open(_ context.Context, flags uint32) (h fs.FileHandle, _ uint32,
 			return errno(err)
 		}
 		h = n.disk.opened(&file{File: f, node: n, name: n.name()}, func() { f.Close() })
-		return n.openTwin(n.name())
+		return n.openShadow(n.name())
 	})
 	return h, fuse.FOPEN_DIRECT_IO, no
 }
@@ -108,7 +108,7 @@ func (n *node) Create(ctx context.Context, name string, flags, mode uint32, out 
 		}
 		made := child.Operations().(*node)
 		h = n.disk.opened(&file{File: f, node: made, name: n.child(name)}, func() { f.Close() })
-		return made.openTwin(n.child(name))
+		return made.openShadow(n.child(name))
 	})
 	return child, h, fuse.FOPEN_DIRECT_IO, no
 }
@@ -118,8 +118,8 @@ func (n *node) Mkdir(ctx context.Context, name string, mode uint32, out *fuse.En
 	child *fs.Inode, no syscall.Errno,
 ) {
 	no = n.disk.do(Mkdir, n.child(name), func() (no syscall.Errno) {
-		if child, no = n.LoopbackNode.Mkdir(ctx, name, mode, out); no == 0 && n.disk.twin != nil {
-			no = errno(n.disk.twin.Mkdir(n.child(name)))
+		if child, no = n.LoopbackNode.Mkdir(ctx, name, mode, out); no == 0 && n.disk.shadow != nil {
+			no = errno(n.disk.shadow.Mkdir(n.child(name)))
 		}
 		return no
 	})
@@ -139,8 +139,8 @@ func (n *node) Rmdir(ctx context.Context, name string) syscall.Errno {
 func (n *node) remove(name string, run func() syscall.Errno) syscall.Errno {
 	return n.disk.do(Remove, n.child(name), func() syscall.Errno {
 		no := run()
-		if no == 0 && n.disk.twin != nil {
-			no = errno(n.disk.twin.Remove(n.child(name)))
+		if no == 0 && n.disk.shadow != nil {
+			no = errno(n.disk.shadow.Remove(n.child(name)))
 		}
 		return no
 	})
@@ -152,8 +152,8 @@ func (n *node) Rename(
 ) syscall.Errno {
 	return n.disk.do(Rename, n.child(name), func() syscall.Errno {
 		no := n.LoopbackNode.Rename(ctx, name, to, newName, flags)
-		if no == 0 && n.disk.twin != nil {
-			no = errno(n.disk.twin.Rename(n.child(name), to.(*node).child(newName)))
+		if no == 0 && n.disk.shadow != nil {
+			no = errno(n.disk.shadow.Rename(n.child(name), to.(*node).child(newName)))
 		}
 		return no
 	})
@@ -175,46 +175,46 @@ func (n *node) OpendirHandle(context.Context, uint32) (h fs.FileHandle, _ uint32
 	no = n.disk.do(ReadDir, n.name(), func() syscall.Errno {
 		names, no := fs.NewLoopbackDirStream(n.real())
 		if no == 0 {
-			h = n.disk.opened(&folder{dirStream: names.(dirStream), node: n}, names.Close)
+			h = n.disk.opened(&directory{dirStream: names.(dirStream), node: n}, names.Close)
 		}
 		return no
 	})
 	return h, 0, no
 }
 
-// openTwin opens the copy that Options.Record asks for.
-func (n *node) openTwin(name string) syscall.Errno {
-	if n.disk.twin == nil || n.twin.Load() != nil {
+// openShadow opens the file's shadow copy, if Options.Record is set.
+func (n *node) openShadow(name string) syscall.Errno {
+	if n.disk.shadow == nil || n.shadow.Load() != nil {
 		return 0
 	}
-	twin, err := n.disk.drops.Open(name)
+	shadow, err := n.disk.drops.Open(name)
 	if errno(err) == syscall.ENOENT {
-		twin, err = n.disk.drops.Create(name)
+		shadow, err = n.disk.drops.Create(name)
 	}
 	if err == nil {
-		n.twin.Store(&twinFile{twin, name})
+		n.shadow.Store(&shadowFile{shadow, name})
 	}
 	return errno(err)
 }
 
-// record repeats a change for the copy.
-func (n *node) record(change func(twin vfs.File) error) error {
-	if twin := n.twin.Load(); twin != nil {
-		return change(twin.File)
+// record applies a change to the shadow copy.
+func (n *node) record(change func(shadow vfs.File) error) error {
+	if shadow := n.shadow.Load(); shadow != nil {
+		return change(shadow.File)
 	}
 	return nil
 }
 
-// drop repeats a failed sync for the copy. As on a real disk, what was to be synced can still be
-// read, but no later sync makes it durable.
+// drop applies a failed sync to the shadow copy. As on a real disk, the dirty bytes stay readable,
+// but no later sync makes them durable.
 func (n *node) drop() {
-	if twin := n.twin.Load(); twin != nil {
-		n.disk.drops.Add(vfstest.Fault{Kinds: vfstest.SyncData, Name: twin.name, Err: syscall.EIO, Drop: true})
-		_ = twin.SyncData() // it fails with the EIO
+	if shadow := n.shadow.Load(); shadow != nil {
+		n.disk.drops.Add(vfstest.Fault{Kinds: vfstest.SyncData, Name: shadow.name, Err: syscall.EIO, Drop: true})
+		_ = shadow.SyncData() // fails with the injected EIO
 	}
 }
 
-// nameOf returns the name as the file was opened, if it is known: the file may have no name now.
+// nameOf prefers the name that f was opened with, because the file may have been unlinked since.
 func (n *node) nameOf(f fs.FileHandle) string {
 	if f, ok := f.(*file); ok {
 		return f.name

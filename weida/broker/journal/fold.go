@@ -9,15 +9,15 @@ import (
 	"github.com/weir-agent/weir/weida/broker"
 )
 
-// Fold is the state of a queue that its records describe. They are given to Record in the order of
-// the log. A message may be there twice, since a store may have moved it.
+// Fold rebuilds the state of a queue from its records, which must be passed to Record in log order.
+// A message may appear twice, because compaction copies messages.
 type Fold struct {
 	live    map[broker.Seq]broker.Stored
-	byID    map[broker.ID]broker.Seq // of live
+	byID    map[broker.ID]broker.Seq // index of live
 	settled map[broker.Seq]broker.ID
 	next    broker.Seq
-	partial broker.Stored // a message whose parts are still coming
-	need    uint64        // how much of it
+	partial broker.Stored // a message with parts still to come
+	need    uint64        // bytes missing from partial
 }
 
 // NewFold returns the state of an empty queue.
@@ -33,40 +33,40 @@ func (f *Fold) Record(b []byte) error {
 	if len(b) == 0 {
 		return ErrFormat
 	}
-	kind, c := b[0], cursor{b: b[1:]}
+	kind, c := b[0], decoder{b: b[1:]}
 	if kind != kindPart {
-		f.need = 0 // of a message that never was whole, and was not confirmed
+		f.need = 0 // drop an incomplete message; it was never confirmed
 	}
 	switch kind {
-	case kindMessage, kindSent:
-		if s, need := c.message(kind == kindSent); !c.bad {
+	case kindMessageV1, kindMessageV2:
+		if s, need := c.message(kind == kindMessageV2); !c.bad {
 			f.begin(s, need)
 		}
 	case kindPart:
-		seq := broker.Seq(c.number())
+		seq := broker.Seq(c.uvarint())
 		if f.need > 0 && seq == f.partial.Seq && uint64(len(c.b)) <= f.need {
 			m := f.partial.Message
 			m.Body = append(m.Body, c.b...)
 			f.begin(f.partial, f.need-uint64(len(c.b)))
 		}
 	case kindAttempt:
-		seq, attempt := broker.Seq(c.number()), c.number()
+		seq, attempt := broker.Seq(c.uvarint()), c.uvarint()
 		if s, ok := f.live[seq]; ok && !c.bad {
 			s.Attempts = max(s.Attempts, attempt)
 			f.live[seq] = s
 		}
 	case kindSettle:
-		if seq := broker.Seq(c.number()); !c.bad {
+		if seq := broker.Seq(c.uvarint()); !c.bad {
 			f.settle(seq)
 		}
 	case kindIDs:
 		for len(c.b) > 0 && !c.bad {
-			seq := broker.Seq(c.number())
+			seq := broker.Seq(c.uvarint())
 			f.settled[seq] = c.id()
-			f.saw(seq)
+			f.advanceNext(seq)
 		}
 	case kindNext:
-		f.next = max(f.next, broker.Seq(c.number()))
+		f.next = max(f.next, broker.Seq(c.uvarint()))
 	default:
 		c.bad = true
 	}
@@ -76,17 +76,17 @@ func (f *Fold) Record(b []byte) error {
 	return nil
 }
 
-func (f *Fold) saw(seq broker.Seq) { f.next = max(f.next, seq+1) }
+func (f *Fold) advanceNext(seq broker.Seq) { f.next = max(f.next, seq+1) }
 
 func (f *Fold) begin(s broker.Stored, need uint64) {
-	f.saw(s.Seq)
+	f.advanceNext(s.Seq)
 	f.partial, f.need = s, need
 	if need > 0 {
 		return
 	}
 	f.partial = broker.Stored{}
-	// An earlier message of the same id was refused though it was written, or it is older than the
-	// window: this one stands for both.
+	// This message replaces an earlier one with the same id, which was either refused despite being
+	// written or had left the deduplication window.
 	if before, ok := f.byID[s.Message.KnownID()]; ok {
 		s.Attempts = max(s.Attempts, f.live[before].Attempts)
 		delete(f.live, before)
@@ -109,15 +109,15 @@ func (f *Fold) settle(seq broker.Seq) {
 	}
 }
 
-// Next is above the number of every message so far.
+// Next returns a seq greater than that of every message so far.
 func (f *Fold) Next() broker.Seq { return f.next }
 
-// Messages returns what is not settled, in order.
+// Messages returns the unsettled messages, sorted by seq.
 func (f *Fold) Messages() []broker.Stored {
 	return slices.SortedFunc(maps.Values(f.live), func(a, b broker.Stored) int { return cmp.Compare(a.Seq, b.Seq) })
 }
 
-// IDs returns the ids of the last settled messages that had one, at most window, in order.
+// IDs returns up to window ids of the newest settled messages, sorted by seq.
 func (f *Fold) IDs(window int) []KnownID {
 	seqs := slices.Sorted(maps.Keys(f.settled))
 	seqs = seqs[max(0, len(seqs)-window):]

@@ -1,17 +1,16 @@
-// Package journal is how the changes of a queue are written: one record or more for each, in the
-// order in which they happened. Stores differ in where they keep the records, and share this format
-// and the way back from the records to the state of a queue (Fold).
+// Package journal defines the record format shared by the broker's stores. Each change to a queue
+// is written, in order, as one or more records. Fold rebuilds the queue's state from them.
 //
 //	kind  1 byte
-//	 1    seq, attempts, id, four labels, length of the body, its first part (older releases)
-//	 2    seq, the next part of the body of the message before it
+//	 1    seq, attempts, id, four labels, body length, first part of the body (older releases)
+//	 2    seq, next part of the preceding message's body
 //	 3    seq, attempt
 //	 4    seq                                 the message is settled
 //	 5    (seq, id)…                          ids of settled messages
-//	 6    seq                                 the next message has at least this number
-//	 7    as 1, with broker.Message.Known after the id
+//	 6    seq                                 lower bound for the next message's seq
+//	 7    like 1, with broker.Message.Known after the id
 //
-// Numbers are unsigned varints, ids have 32 bytes, and a label is its length and its bytes.
+// Numbers are unsigned varints, ids are 32 bytes, and labels are length-prefixed strings.
 package journal
 
 import (
@@ -24,26 +23,26 @@ import (
 
 // The first byte of a record.
 const (
-	kindMessage = 1 // seq, attempts, id, labels, length of the body, its first part: of a release that knew no senders
-	kindPart    = 2 // seq, the next part of the body of the message before it
-	kindAttempt = 3 // seq, attempt
-	kindSettle  = 4 // seq
-	kindIDs     = 5 // (seq, id) of settled messages
-	kindNext    = 6 // the next seq
-	kindSent    = 7 // as kindMessage, with broker.Message.Known behind the id
+	kindMessageV1 = 1 // seq, attempts, id, labels, body length, first part; written by older releases
+	kindPart      = 2 // seq, next part of the preceding message's body
+	kindAttempt   = 3 // seq, attempt
+	kindSettle    = 4 // seq
+	kindIDs       = 5 // (seq, id) of settled messages
+	kindNext      = 6 // the next seq
+	kindMessageV2 = 7 // like kindMessageV1, with broker.Message.Known after the id
 )
 
 const (
-	// PartBytes is how much of a body one record holds at most.
+	// PartBytes is the maximum number of body bytes in one record.
 	PartBytes = 1 << 20
 	// idsPerRecord bounds a record of kindIDs to about 40 KiB.
 	idsPerRecord = 1000
 )
 
-// ErrFormat: a record that verifies is not one of this version.
-var ErrFormat = errors.New("journal: a record of an unknown kind or form")
+// ErrFormat means that a record is intact but not in a format that this version knows.
+var ErrFormat = errors.New("journal: unknown or malformed record")
 
-func head(kind byte, numbers ...uint64) []byte {
+func newRecord(kind byte, numbers ...uint64) []byte {
 	b := append(make([]byte, 0, 32), kind)
 	for _, n := range numbers {
 		b = binary.AppendUvarint(b, n)
@@ -57,17 +56,17 @@ func AppendOp(dst [][]byte, op broker.Op) [][]byte {
 	case broker.OpAdmit:
 		return AppendMessage(dst, op.Seq, 0, op.Message)
 	case broker.OpAttempt:
-		return append(dst, head(kindAttempt, uint64(op.Seq), op.Attempt))
+		return append(dst, newRecord(kindAttempt, uint64(op.Seq), op.Attempt))
 	case broker.OpSettle:
-		return append(dst, head(kindSettle, uint64(op.Seq)))
+		return append(dst, newRecord(kindSettle, uint64(op.Seq)))
 	}
 	return dst
 }
 
-// Next returns the record that keeps the number of the next message.
-func Next(seq broker.Seq) []byte { return head(kindNext, uint64(seq)) }
+// Next returns a record that stores the seq of the next message.
+func Next(seq broker.Seq) []byte { return newRecord(kindNext, uint64(seq)) }
 
-// KnownID is the id of a settled message, by which a repeat is recognised.
+// KnownID is the id of a settled message, kept for deduplication.
 type KnownID struct {
 	Seq broker.Seq
 	ID  broker.ID
@@ -75,9 +74,9 @@ type KnownID struct {
 
 // AppendIDs appends the records of known ids to dst.
 func AppendIDs(dst [][]byte, ids []KnownID) [][]byte {
-	for some := range slices.Chunk(ids, idsPerRecord) {
-		b := head(kindIDs)
-		for _, known := range some {
+	for chunk := range slices.Chunk(ids, idsPerRecord) {
+		b := newRecord(kindIDs)
+		for _, known := range chunk {
 			b = append(binary.AppendUvarint(b, uint64(known.Seq)), known.ID[:]...)
 		}
 		dst = append(dst, b)
@@ -85,10 +84,10 @@ func AppendIDs(dst [][]byte, ids []KnownID) [][]byte {
 	return dst
 }
 
-// AppendMessage appends the records of a message to dst: one, and one more for each further part of
-// its body.
+// AppendMessage appends the records of a message to dst, one per PartBytes of body and at least
+// one.
 func AppendMessage(dst [][]byte, seq broker.Seq, attempts uint64, m *broker.Message) [][]byte {
-	b := head(kindSent, uint64(seq), attempts)
+	b := newRecord(kindMessageV2, uint64(seq), attempts)
 	b = append(b, m.ID[:]...)
 	b = append(b, m.Known[:]...)
 	for _, label := range []string{m.Topic, m.ContentType, m.TraceParent, m.TraceState} {
@@ -101,18 +100,18 @@ func AppendMessage(dst [][]byte, seq broker.Seq, attempts uint64, m *broker.Mess
 	dst = append(dst, append(b, body[:n]...))
 	for body = body[n:]; len(body) > 0; body = body[n:] {
 		n = min(len(body), PartBytes)
-		dst = append(dst, append(head(kindPart, uint64(seq)), body[:n]...))
+		dst = append(dst, append(newRecord(kindPart, uint64(seq)), body[:n]...))
 	}
 	return dst
 }
 
-// cursor takes a record apart; what is missing makes it bad.
-type cursor struct {
+// decoder reads the fields of a record. It sets bad if the record is malformed.
+type decoder struct {
 	b   []byte
 	bad bool
 }
 
-func (c *cursor) number() uint64 {
+func (c *decoder) uvarint() uint64 {
 	n, size := binary.Uvarint(c.b)
 	if size <= 0 {
 		c.bad = true
@@ -122,7 +121,7 @@ func (c *cursor) number() uint64 {
 	return n
 }
 
-func (c *cursor) bytes(n uint64) []byte {
+func (c *decoder) bytes(n uint64) []byte {
 	if n > uint64(len(c.b)) {
 		c.bad = true
 		return nil
@@ -132,24 +131,24 @@ func (c *cursor) bytes(n uint64) []byte {
 	return b
 }
 
-func (c *cursor) id() (id broker.ID) {
+func (c *decoder) id() (id broker.ID) {
 	copy(id[:], c.bytes(uint64(len(id))))
 	return id
 }
 
-// message reads the first record of a message, which may be of kindSent. need is how much of the
-// body is still to come. Memory follows the bytes that are there.
-func (c *cursor) message(sent bool) (s broker.Stored, need uint64) {
-	s.Seq, s.Attempts = broker.Seq(c.number()), c.number()
+// message decodes the first record of a message; hasKnown is true for kindMessageV2. need is the
+// number of body bytes still to come. It allocates for the bytes present, not the declared length.
+func (c *decoder) message(hasKnown bool) (s broker.Stored, need uint64) {
+	s.Seq, s.Attempts = broker.Seq(c.uvarint()), c.uvarint()
 	m := &broker.Message{ID: c.id()}
-	if sent {
+	if hasKnown {
 		m.Known = c.id()
 	}
 	for _, label := range []*string{&m.Topic, &m.ContentType, &m.TraceParent, &m.TraceState} {
-		*label = string(c.bytes(c.number()))
+		*label = string(c.bytes(c.uvarint()))
 	}
-	total := c.number()
-	m.Body = slices.Clone(c.b) // so that a message does not hold all that was read with it
+	total := c.uvarint()
+	m.Body = slices.Clone(c.b) // do not retain the whole read buffer
 	if total < uint64(len(c.b)) {
 		c.bad = true
 		return s, 0
@@ -158,16 +157,16 @@ func (c *cursor) message(sent bool) (s broker.Stored, need uint64) {
 	return s, total - uint64(len(c.b))
 }
 
-// Holds calls f with the number of each message that a record holds, or whose known id it holds.
-// The record is one that Fold.Record has accepted.
+// Holds calls f with the seq of each message or known id in a record. Fold.Record must have
+// accepted the record.
 func Holds(record []byte, f func(broker.Seq)) {
-	c := cursor{b: record[1:]}
+	c := decoder{b: record[1:]}
 	switch record[0] {
-	case kindMessage, kindSent:
-		f(broker.Seq(c.number()))
+	case kindMessageV1, kindMessageV2:
+		f(broker.Seq(c.uvarint()))
 	case kindIDs:
 		for len(c.b) > 0 && !c.bad {
-			f(broker.Seq(c.number()))
+			f(broker.Seq(c.uvarint()))
 			c.id()
 		}
 	}

@@ -2,5 +2,5 @@
 
 package wabstore_test
 
-// stride is how many operations a crash loop passes over.
+// stride is the distance between the operations that a fault loop tests.
 const stride = 1

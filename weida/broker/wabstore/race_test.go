@@ -2,5 +2,6 @@
 
 package wabstore_test
 
-// stride is how many operations a crash loop passes over: under the race detector it is a sample.
+// stride is the distance between the operations that a fault loop tests. Under the race detector it
+// tests only a sample.
 const stride = 7

@@ -1,20 +1,20 @@
-// Package wabstore keeps the queue of a broker in a log of wab, so that its messages, attempts,
-// settlements and known ids survive the death of the process and of the machine.
+// Package wabstore stores a broker's queue in a wab log, so that its messages, attempts,
+// settlements and known ids survive a process crash or power loss.
 //
-// Every change is a record. Messages and attempts are as safe as Options.Durability says before
-// Append returns; settlements on their own are Buffered, since a settlement that is lost repeats a
-// delivery that is marked as a repeat. At each start what is alive is written again, with a sync;
-// from then on a message that stays is moved to the end of the log when the log has grown to more
-// than twice what is alive, so that it does not keep the log for ever.
+// Every change is a record. Messages and attempts reach Options.Durability before Append returns. A
+// step with only settlements is Buffered, since losing one merely causes a redelivery that is
+// marked as such.
+//
+// Load rewrites and syncs all live data. After that, whenever the log exceeds twice the size of the
+// live data, the oldest live messages are copied to its end, so that one old message cannot pin the
+// log forever.
 package wabstore
 
 import (
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
 
+	"github.com/weir-agent/weir/internal/durabledir"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/weida/broker"
@@ -23,39 +23,39 @@ import (
 )
 
 const (
-	chunkRecords = 1024    // of one append to the log
-	chunkBytes   = 2 << 20 // of one append to the log, or one record
+	chunkRecords = 1024    // limit per append to the log
+	chunkBytes   = 2 << 20 // limit per append, unless a single record is larger
 	loadRecords  = 1024
 	loadBytes    = 8 << 20
-	loadTries    = 16       // of reading what cannot be read
-	moveBytes    = 1 << 20  // that one Append moves at most, and four times what it appends
+	loadTries    = 16       // read errors after which Load fails
+	moveBytes    = 1 << 20  // compaction budget per Append, or four times the appended bytes if larger
 	defaultSlack = 64 << 20 // bytes
 
-	// What a segment of the log is at most, as wab has it.
+	// These mirror wab's limits on the segment size.
 	defaultSegment = 64 << 20
-	segmentsOfCap  = 8
+	minSegments    = 8
 )
 
-// ErrFormat: a record that verifies is not one of this version.
+// ErrFormat means that a record is intact but not in a format that this version knows.
 var ErrFormat = journal.ErrFormat
 
-// ErrFull: the log has no room for another message until some are settled. What is left under its
-// cap is for moving what is alive, without which it would never be shorter.
-var ErrFull = errors.New("wabstore: the log of the queue is full")
+// ErrFull means that the log cannot accept another message until some are settled. The remaining
+// space is reserved for compaction, without which the log could never shrink.
+var ErrFull = errors.New("wabstore: the queue's log is full")
 
 // Options configures a store. The zero value is usable.
 type Options struct {
-	// Log are the options of the log. Its Shards is always 1. MaxBytes should leave room for the
-	// messages of the queue six times.
+	// Log configures the log. Shards is always 1. MaxBytes should be at least six times the queue's
+	// byte limit.
 	Log wab.Options
-	// Durability is how safe messages and attempts are; default record.Durable, which is
-	// Stored(Flushed); record.Buffered is Stored(Written).
+	// Durability applies to messages and attempts. The default, record.Durable, gives
+	// Stored(Flushed); record.Buffered gives Stored(Written).
 	Durability record.Durability
-	// Window is how many ids of settled messages are kept; default 65536, negative: none. It should
-	// be the window of the queue.
+	// Window is the number of settled ids to keep; default 65536, negative for none. It should
+	// match the queue's Window.
 	Window int
-	// SlackBytes is how far the log may grow beyond twice what is alive, if that is more than two
-	// of its segments; default 64 MiB.
+	// SlackBytes is how far the log may grow beyond twice the live data; default 64 MiB. At least
+	// two segments are always allowed.
 	SlackBytes int64
 }
 
@@ -65,51 +65,31 @@ type entry struct {
 	size     int64
 	seq      broker.Seq
 	attempts uint64
-	message  *broker.Message // nil: settled
-	id       broker.ID       // zero: none, or no longer known
+	message  *broker.Message // nil once settled
+	id       broker.ID       // zero if absent or evicted from the window
 }
 
-func (e *entry) alive() bool { return e.message != nil || e.id != broker.ID{} }
+func (e *entry) live() bool { return e.message != nil || e.id != broker.ID{} }
 
-// Store is a durable broker.Store. Like every store it is for one goroutine.
+// Store is a durable broker.Store. It is not safe for concurrent use.
 type Store struct {
 	opts    Options
 	log     *wab.Log
 	shard   *wab.Shard
-	order   []*entry // in the order of their records
+	order   []*entry // in log order
 	bySeq   map[broker.Seq]*entry
 	known   []*entry // settled, with an id, oldest first
 	next    broker.Seq
-	segment int64        // size of one segment, about
-	base    wab.Position // at or before the newest record of kindNext
-	bytes   int64        // appended since the start
-	alive   int64        // bytes of the entries that are alive
+	segment int64        // approximate segment size
+	base    wab.Position // at or before the newest journal.Next record
+	bytes   int64        // appended since Open
+	live    int64        // total size of the live entries
 }
 
 var _ broker.Store = (*Store)(nil)
 
-// makeFolder makes a folder whose parent exists, and syncs its name: what is stored in a folder
-// without a name is lost with the power.
-func makeFolder(dir string) error {
-	err := os.Mkdir(dir, 0o700)
-	if errors.Is(err, fs.ErrExist) {
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("wabstore: %w", err)
-	}
-	parent, err := os.Open(filepath.Dir(dir))
-	if err == nil {
-		err = errors.Join(parent.Sync(), parent.Close())
-	}
-	if err != nil {
-		return fmt.Errorf("wabstore: sync the folder of %s: %w", dir, err)
-	}
-	return nil
-}
-
-// Open opens the log of one queue in the folder dir, or makes it; the parent of dir must exist. It
-// fails as wab.Open does.
+// Open opens or creates a queue's log in dir, whose parent must exist. It returns errors from
+// wab.Open unchanged.
 func Open(dir string, opts Options) (*Store, error) {
 	opts.Log.Shards = 1
 	if opts.Durability == 0 {
@@ -126,8 +106,8 @@ func Open(dir string, opts Options) (*Store, error) {
 		opts.SlackBytes = defaultSlack
 	}
 	if opts.Log.FS == nil {
-		if err := makeFolder(dir); err != nil {
-			return nil, err
+		if err := durabledir.Mkdir(dir); err != nil {
+			return nil, fmt.Errorf("wabstore: %w", err)
 		}
 	}
 	log, err := wab.Open(dir, opts.Log)
@@ -139,7 +119,7 @@ func Open(dir string, opts Options) (*Store, error) {
 		segment = opts.Log.SegmentBytes
 	}
 	return &Store{
-		opts: opts, log: log, segment: min(segment, log.MaxBytes()/segmentsOfCap),
+		opts: opts, log: log, segment: min(segment, log.MaxBytes()/minSegments),
 		shard: log.Writable()[0], bySeq: map[broker.Seq]*entry{}, next: 1,
 	}, nil
 }
@@ -148,17 +128,17 @@ func Open(dir string, opts Options) (*Store, error) {
 func (*Store) Level() wire.Level { return wire.LevelStored }
 
 // Flushed reports whether Stored means Stored(Flushed) here.
-func (s *Store) Flushed() bool { return s.opts.Durability == record.Durable }
+func (s *Store) WaitFlushed() bool { return s.opts.Durability == record.Durable }
 
 // Close closes the log.
 func (s *Store) Close() error { return s.log.Close() }
 
-// Load reads the log. It fails where the log cannot be read, and with ErrFormat on what a newer
-// version wrote.
+// Load reads the log. It fails on persistent read errors, and with ErrFormat on records from a
+// newer version.
 //
-// After the death of a process what is read need not be on stable storage, and a repeat would be
-// confirmed from it. So all of it is written again and synced first; where that fails, the messages
-// come back without their ids and the known ids are forgotten: a repeat is then stored again.
+// After a process crash, the data read may not be on stable storage yet, so it is not safe to
+// confirm duplicates against it. Load therefore rewrites and syncs it first. If that fails, Load
+// returns the messages without ids and no known ids, so duplicates are stored again.
 func (s *Store) Load() (broker.State, error) {
 	from, _ := s.shard.Cursor()
 	f, err := s.read(from)
@@ -167,19 +147,19 @@ func (s *Store) Load() (broker.State, error) {
 	}
 	s.next, s.base = f.Next(), from
 	for _, known := range f.IDs(s.opts.Window) {
-		e := s.keep(&entry{pos: from, seq: known.Seq, id: known.ID})
+		e := s.track(&entry{pos: from, seq: known.Seq, id: known.ID})
 		s.known = append(s.known, e)
 	}
 	messages := f.Messages()
 	for _, m := range messages {
-		s.keep(&entry{pos: from, seq: m.Seq, attempts: m.Attempts, message: m.Message, id: m.Message.KnownID()})
+		s.track(&entry{pos: from, seq: m.Seq, attempts: m.Attempts, message: m.Message, id: m.Message.KnownID()})
 	}
 	st := broker.State{Messages: messages, Next: f.Next()}
 	if err := s.move(len(s.order)); err != nil {
 		for i, m := range st.Messages {
-			nameless := *m.Message
-			nameless.ID, nameless.Known = broker.ID{}, broker.ID{}
-			st.Messages[i].Message = &nameless
+			withoutID := *m.Message
+			withoutID.ID, withoutID.Known = broker.ID{}, broker.ID{}
+			st.Messages[i].Message = &withoutID
 		}
 		return st, nil
 	}
@@ -213,7 +193,7 @@ func (s *Store) read(from wab.Position) (*journal.Fold, error) {
 	}
 }
 
-func (s *Store) keep(e *entry) *entry {
+func (s *Store) track(e *entry) *entry {
 	if e.message != nil {
 		e.size = int64(broker.MessageCharge + len(e.message.Body))
 	} else {
@@ -221,11 +201,11 @@ func (s *Store) keep(e *entry) *entry {
 	}
 	s.order = append(s.order, e)
 	s.bySeq[e.seq] = e
-	s.alive += e.size
+	s.live += e.size
 	return e
 }
 
-// Append stores ops as broker.Store says. The errors are ErrFull and those of wab.
+// Append implements broker.Store. Each error is ErrFull or comes from wab.
 func (s *Store) Append(ops []broker.Op) []error {
 	var payloads [][]byte
 	var errs []error
@@ -235,13 +215,13 @@ func (s *Store) Append(ops []broker.Op) []error {
 		}
 		errs[i] = errors.Join(errs[i], err)
 	}
-	ends := make([]int, len(ops)) // behind the payloads of each op
+	ends := make([]int, len(ops)) // end of each op in payloads
 	tier := record.Buffered
-	room := s.room()
+	freeBytes := s.freeBytes()
 	for i, op := range ops {
 		switch op.Kind {
 		case broker.OpAdmit:
-			if room -= int64(broker.MessageCharge + len(op.Message.Body)); room < 0 {
+			if freeBytes -= int64(broker.MessageCharge + len(op.Message.Body)); freeBytes < 0 {
 				fail(i, ErrFull)
 				break
 			}
@@ -269,22 +249,22 @@ func (s *Store) Append(ops []broker.Op) []error {
 		}
 		s.apply(op, pos, err)
 	}
-	s.tidy(s.bytes - before)
+	s.compact(s.bytes - before)
 	return errs
 }
 
-// apply keeps the books. A settlement counts even if it was not stored: what a queue has settled
-// need not be kept.
+// apply updates the entries. A settlement counts even if it failed to store, since the message is
+// no longer needed.
 func (s *Store) apply(op broker.Op, pos wab.Position, err error) {
 	s.next = max(s.next, op.Seq+1)
 	e := s.bySeq[op.Seq]
 	switch {
 	case op.Kind == broker.OpAdmit && err == nil:
-		s.keep(&entry{pos: pos, seq: op.Seq, message: op.Message, id: op.Message.KnownID()})
+		s.track(&entry{pos: pos, seq: op.Seq, message: op.Message, id: op.Message.KnownID()})
 	case op.Kind == broker.OpAttempt && e != nil:
 		e.attempts = max(e.attempts, op.Attempt)
 	case op.Kind == broker.OpSettle && e != nil && e.message != nil:
-		s.alive -= e.size
+		s.live -= e.size
 		e.message, e.size = nil, 0
 		if e.id == (broker.ID{}) || s.opts.Window == 0 {
 			e.id = broker.ID{}
@@ -292,12 +272,12 @@ func (s *Store) apply(op broker.Op, pos wab.Position, err error) {
 			return
 		}
 		e.size = int64(len(e.id))
-		s.alive += e.size
+		s.live += e.size
 		s.known = append(s.known, e)
 		if len(s.known) > s.opts.Window {
 			oldest := s.known[0]
 			s.known = s.known[1:]
-			s.alive -= oldest.size
+			s.live -= oldest.size
 			oldest.id, oldest.size = broker.ID{}, 0
 			delete(s.bySeq, oldest.seq)
 		}
@@ -315,7 +295,7 @@ func (s *Store) write(tier record.Durability, payloads [][]byte) []error {
 		}
 		ticket, err := s.shard.Append(tier, payloads[:n]...)
 		if err == nil {
-			_ = ticket.Wait() // the error of each record is asked for below
+			_ = ticket.Wait() // errors are read per record below
 		}
 		for i := range n {
 			if err != nil {

@@ -31,8 +31,8 @@ func options(fsys vfs.FS) wabstore.Options {
 	}
 }
 
-// world is a broker's queue on a disk, and what producers and consumers know of it.
-type world struct {
+// fixture is a queue on a disk, with a ledger of its confirms and deliveries.
+type fixture struct {
 	store     *wabstore.Store
 	q         *broker.Queue
 	key       broker.Key
@@ -40,19 +40,19 @@ type world struct {
 	bySeq     map[broker.Seq]*broker.Message
 	confirmed map[broker.ID]*broker.Message
 	delivered map[broker.ID]uint64
-	attempts  map[broker.Seq]uint64 // that the store took
+	attempts  map[broker.Seq]uint64 // stored attempts
 	out       []broker.Delivery
 	refused   []error
 }
 
-func newWorld() *world {
-	return &world{
+func newFixture() *fixture {
+	return &fixture{
 		confirmed: map[broker.ID]*broker.Message{}, delivered: map[broker.ID]uint64{},
 		attempts: map[broker.Seq]uint64{},
 	}
 }
 
-func (w *world) open(opts wabstore.Options) error {
+func (w *fixture) open(opts wabstore.Options) error {
 	store, err := wabstore.Open("", opts)
 	if err != nil {
 		return err
@@ -69,7 +69,7 @@ func (w *world) open(opts wabstore.Options) error {
 	return w.q.Subscribe(w.key)
 }
 
-func (w *world) message(n int) *broker.Message {
+func (w *fixture) message(n int) *broker.Message {
 	w.next++
 	m := &broker.Message{
 		Topic: fmt.Sprint("t.", w.next), ContentType: "c", TraceParent: "p", TraceState: "s",
@@ -79,14 +79,14 @@ func (w *world) message(n int) *broker.Message {
 	return m
 }
 
-func (w *world) admit(m *broker.Message) {
-	if seq, repeat, err := w.q.Admit(m); err == nil && !repeat {
+func (w *fixture) admit(m *broker.Message) {
+	if seq, duplicate, err := w.q.Admit(m); err == nil && !duplicate {
 		w.bySeq[seq] = m
 	}
 }
 
-// run lets the queue do what it can.
-func (w *world) run() {
+// run steps until the queue is idle.
+func (w *fixture) run() {
 	for w.q.Work() {
 		ops := slices.Clone(w.q.Step())
 		errs := w.store.Append(ops)
@@ -109,17 +109,17 @@ func (w *world) run() {
 	}
 }
 
-// settle settles all that is out but the first delivery.
-func (w *world) settle() {
+// settle settles every outstanding delivery except the first.
+func (w *fixture) settle() {
 	for len(w.out) > 1 {
 		w.q.Settle(w.out[1].Seq)
 		w.out = slices.Delete(w.out, 1, 2)
 	}
 }
 
-// scenario is a run that touches everything: it admits, hands out, settles all but one, moves that
-// one, closes and goes on.
-func scenario(fsys vfs.FS, w *world, opts wabstore.Options) error {
+// scenario exercises the whole store: it admits, delivers, settles all but one message, compacts,
+// and then reopens the store and does it again.
+func scenario(fsys vfs.FS, w *fixture, opts wabstore.Options) error {
 	opts.Log.FS = fsys
 	for round := range 2 {
 		if err := w.open(opts); err != nil {
@@ -149,8 +149,8 @@ func scenario(fsys vfs.FS, w *world, opts wabstore.Options) error {
 	return nil
 }
 
-// verify opens an image twice and holds what is there to what the world knows.
-func verify(t *testing.T, disk *vfstest.Disk, w *world, what string) {
+// verify opens a disk image twice and checks its contents against the ledger.
+func verify(t *testing.T, disk *vfstest.Disk, w *fixture, what string) {
 	t.Helper()
 	for again := range 2 {
 		store, err := wabstore.Open("", options(disk))
@@ -175,7 +175,7 @@ func verify(t *testing.T, disk *vfstest.Disk, w *world, what string) {
 			}
 		}
 		if len(live) != len(st.Messages) {
-			t.Fatalf("%s, opening %d: a message is there twice", what, again)
+			t.Fatalf("%s, opening %d: duplicate message", what, again)
 		}
 		for id, m := range w.confirmed {
 			if got, ok := live[id]; ok && !reflect.DeepEqual(got.Message, m) {
@@ -183,7 +183,7 @@ func verify(t *testing.T, disk *vfstest.Disk, w *world, what string) {
 			} else if !ok && !slices.Contains(st.IDs, id) {
 				t.Fatalf("%s, opening %d: message %s is lost", what, again, m.Topic)
 			} else if !ok && w.delivered[id] == 0 {
-				t.Fatalf("%s, opening %d: message %s was never handed out and is gone", what, again, m.Topic)
+				t.Fatalf("%s, opening %d: message %s was never delivered and is gone", what, again, m.Topic)
 			}
 		}
 	}
@@ -206,7 +206,7 @@ func everyOperation(t *testing.T, stride int, fault func(k int) vfstest.Fault) {
 			disk := vfstest.NewDisk()
 			inj := vfstest.NewInjector(disk)
 			inj.Add(fault(k))
-			w := newWorld()
+			w := newFixture()
 			err := scenario(inj, w, options(nil))
 			fired = len(inj.Fired()) > 0
 			confirmed.Add(int64(len(w.confirmed)))
@@ -255,7 +255,7 @@ func TestFailEveryOperation(t *testing.T) {
 func TestReopen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfstest.NewDisk()
-		w := newWorld()
+		w := newFixture()
 		if err := w.open(options(disk)); err != nil {
 			t.Fatal(err)
 		}
@@ -306,7 +306,7 @@ func TestOneStuckMessageDoesNotKeepTheLog(t *testing.T) {
 		disk := vfstest.NewDisk()
 		opts := options(disk)
 		opts.Window = 10
-		w := newWorld()
+		w := newFixture()
 		if err := w.open(opts); err != nil {
 			t.Fatal(err)
 		}
@@ -334,7 +334,7 @@ func TestOneStuckMessageDoesNotKeepTheLog(t *testing.T) {
 		if err := w.store.Close(); err != nil {
 			t.Fatal(err)
 		}
-		again := newWorld()
+		again := newFixture()
 		if err := again.open(opts); err != nil {
 			t.Fatal(err)
 		}
@@ -344,11 +344,11 @@ func TestOneStuckMessageDoesNotKeepTheLog(t *testing.T) {
 		if len(again.out) != 1 || again.out[0].Seq != 1 || again.out[0].Attempt != 2 {
 			t.Errorf("after a restart %v, want the second attempt of message 1", again.out)
 		}
-		if _, repeat, _ := again.q.Admit(again.message(1)); !repeat {
+		if _, duplicate, _ := again.q.Admit(again.message(1)); !duplicate {
 			t.Error("the id of the stuck message is not known")
 		}
-		if seq, repeat, _ := again.q.Admit(w.message(1)); repeat || seq != 1001 {
-			t.Errorf("a new message: seq %d, repeat %t", seq, repeat)
+		if seq, duplicate, _ := again.q.Admit(w.message(1)); duplicate || seq != 1001 {
+			t.Errorf("a new message: seq %d, duplicate %t", seq, duplicate)
 		}
 	})
 }
@@ -357,7 +357,7 @@ func TestDiskFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfstest.NewDisk()
 		inj := vfstest.NewInjector(disk)
-		w := newWorld()
+		w := newFixture()
 		if err := w.open(options(inj)); err != nil {
 			t.Fatal(err)
 		}
@@ -398,7 +398,7 @@ func TestFormat(t *testing.T) {
 		"unknown kind": {99}, "cut message": {1, 1}, "cut attempt": {3, 1}, "cut settlement": {4}, "cut ids": {
 			5, 1,
 			2,
-		}, "body longer than said": append(append([]byte{1, 1, 0}, make([]byte, 32+4+1)...), 7),
+		}, "body longer than declared": append(append([]byte{1, 1, 0}, make([]byte, 32+4+1)...), 7),
 	} {
 		t.Run(name, func(t *testing.T) {
 			disk := vfstest.NewDisk()
@@ -422,14 +422,14 @@ func TestFormat(t *testing.T) {
 	}
 }
 
-// A log at its cap is never stuck: messages are refused before there is no room to move what is
-// alive, and admitted again when some were settled. Small changes, each of which takes a sector on
-// disk, make it no longer than it may be.
+// A log at its size limit never gets stuck: it refuses messages while there is still space to
+// compact, and accepts them again after settlements. Small changes, which use a sector each, do not
+// push it over the limit.
 func TestLogIsNeverStuckAtItsCap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		opts := options(vfstest.NewDisk())
 		opts.Log.MaxBytes = 2 << 20
-		w := newWorld()
+		w := newFixture()
 		if err := w.open(opts); err != nil {
 			t.Fatal(err)
 		}
@@ -447,7 +447,7 @@ func TestLogIsNeverStuckAtItsCap(t *testing.T) {
 		for round := range 20 {
 			w.q.Grant(w.key, uint64(1000*(round+1)))
 			w.run()
-			for range 200 { // the first message comes back again and again
+			for range 200 { // redeliver the first message repeatedly
 				w.q.Requeue(w.out[0].Seq, w.out[0].Attempt)
 				w.out = w.out[1:]
 				w.run()
@@ -456,7 +456,7 @@ func TestLogIsNeverStuckAtItsCap(t *testing.T) {
 			w.settle()
 			w.run()
 			again := 0
-			for range 5 { // as a producer does that was refused
+			for range 5 { // retry like a refused producer
 				<-time.After(time.Second) // the log removes segments in the background
 				synctest.Wait()
 				again += fill()

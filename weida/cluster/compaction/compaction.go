@@ -1,5 +1,5 @@
-// Package compaction tracks which parts of the log of a queue are still needed, so that it stays short:
-// what is needed of its front is written again at its end, and the front is removed.
+// Package compaction tracks the live data in a queue's log. To keep the log short, the caller
+// copies live data from the front to the end and then purges the front.
 package compaction
 
 import (
@@ -11,28 +11,26 @@ import (
 )
 
 const (
-	// recordBytes is about how much a record takes in the log in addition to its own bytes.
+	// recordBytes is the approximate overhead of a record in the log.
 	recordBytes = 64
-	// StepBytes is added to the size of each message of the log, since reading a message takes as
-	// long as reading so many bytes. The next owner of the queue reads all messages before it
-	// serves.
+	// StepBytes is added to the size of each log message: the fixed cost of reading a message
+	// equals that of reading this many bytes. This matters because a new owner reads the whole log
+	// before serving.
 	StepBytes = 4 << 10
-	// SlackBytes is how far a log may grow beyond twice what is alive.
+	// SlackBytes is how far a log may grow beyond twice its live data.
 	SlackBytes = 16 << 20
-	// moveBytes is how much is moved after an append if the log is too long, or four times the size
-	// of the append if that is more.
+	// moveBytes is the compaction budget per append, unless four times the append's size is larger.
 	moveBytes = 1 << 20
-	// PurgeBytes is how much the front of a log has before it is removed.
+	// PurgeBytes is the smallest obsolete prefix that is worth purging.
 	PurgeBytes = 4 << 20
 )
 
-// Limit is the maximum size of the log of a queue: twice what is alive, and room for what is
-// being moved and for settlements.
+// Limit returns the maximum log size for a queue of maxBytes: twice the live data, plus space for
+// compaction and settlements.
 func Limit(maxBytes int64) int64 { return 4*maxBytes + 4*SlackBytes }
 
-// Place is where something is in the log: the sequence of its message, and the length of the log
-// before it, in bytes with StepBytes for each message, counted from where the log began when it was
-// loaded.
+// Place is a position in the log. At is the sequence of the log message. Offset is the distance in
+// bytes from where the log began when it was loaded, including StepBytes per message.
 type Place struct {
 	At     uint64
 	Offset int
@@ -43,11 +41,11 @@ type entry struct {
 	Place
 	seq      broker.Seq
 	attempts uint64
-	message  *broker.Message // nil: settled
-	id       broker.ID       // zero: none, or no longer known
+	message  *broker.Message // nil once settled
+	id       broker.ID       // zero if absent or evicted from the window
 }
 
-// Wrote notes a message at the end of the log.
+// Wrote records that a message of size bytes was appended to the log.
 func (l *Log) Wrote(size int) { l.end += size + StepBytes }
 
 func (e *entry) size() int {
@@ -60,20 +58,20 @@ func (e *entry) size() int {
 	return 0
 }
 
-// Log tracks the log of one queue. New makes one.
+// Log tracks the log of one queue. Create it with New.
 type Log struct {
 	window int
-	order  []*entry // in the order of their places
+	order  []*entry // in log order
 	bySeq  map[broker.Seq]*entry
 	known  []*entry // settled, with an id, oldest first
 	next   broker.Seq
-	end    int // offset behind the log
-	start  int // offset of its beginning
-	alive  int // bytes of what is needed
+	end    int // offset of the end of the log
+	start  int // offset of its start
+	live   int // bytes of live data
 }
 
-// New returns the state of an empty log. window is how many ids of settled messages the queue knows: 0 is
-// broker.DefaultWindow, less than 0 none.
+// New returns an empty Log. window is the number of settled ids to keep: 0 means
+// broker.DefaultWindow, and a negative value means none.
 func New(window int) Log {
 	if window == 0 {
 		window = broker.DefaultWindow
@@ -81,24 +79,24 @@ func New(window int) Log {
 	return Log{window: max(window, 0), bySeq: map[broker.Seq]*entry{}, next: 1}
 }
 
-func (l *Log) keep(e *entry) *entry {
+func (l *Log) track(e *entry) *entry {
 	l.order = append(l.order, e)
 	l.bySeq[e.seq] = e
-	l.alive += e.size()
+	l.live += e.size()
 	return e
 }
 
-// Load takes over what was read of a log and returns the state of the queue.
+// Load resets l from a replayed log and returns the state of the queue.
 func (l *Log) Load(f *journal.Fold, places map[broker.Seq]Place, end int) broker.State {
 	*l = New(cmp.Or(l.window, -1))
 	l.next, l.end = f.Next(), end
 	state := broker.State{Messages: f.Messages(), Next: f.Next()}
 	for _, known := range f.IDs(l.window) {
 		state.IDs = append(state.IDs, known.ID)
-		l.known = append(l.known, l.keep(&entry{Place: places[known.Seq], seq: known.Seq, id: known.ID}))
+		l.known = append(l.known, l.track(&entry{Place: places[known.Seq], seq: known.Seq, id: known.ID}))
 	}
 	for _, m := range state.Messages {
-		l.keep(&entry{
+		l.track(&entry{
 			Place: places[m.Seq], seq: m.Seq, attempts: m.Attempts, message: m.Message,
 			id: m.Message.KnownID(),
 		})
@@ -107,13 +105,13 @@ func (l *Log) Load(f *journal.Fold, places map[broker.Seq]Place, end int) broker
 	return state
 }
 
-// Apply notes a change that was stored at a place.
+// Apply records that op was stored at the given place.
 func (l *Log) Apply(op broker.Op, at Place) {
 	l.next = max(l.next, op.Seq+1)
 	e := l.bySeq[op.Seq]
 	switch {
 	case op.Kind == broker.OpAdmit:
-		l.keep(&entry{Place: at, seq: op.Seq, message: op.Message, id: op.Message.KnownID()})
+		l.track(&entry{Place: at, seq: op.Seq, message: op.Message, id: op.Message.KnownID()})
 	case op.Kind == broker.OpAttempt && e != nil:
 		e.attempts = max(e.attempts, op.Attempt)
 	case op.Kind == broker.OpSettle && e != nil && e.message != nil:
@@ -122,28 +120,28 @@ func (l *Log) Apply(op broker.Op, at Place) {
 }
 
 func (l *Log) settle(e *entry) {
-	l.alive -= e.size()
+	l.live -= e.size()
 	e.message = nil
 	if e.id == (broker.ID{}) || l.window == 0 {
 		e.id = broker.ID{}
 		delete(l.bySeq, e.seq)
 		return
 	}
-	l.alive += e.size()
+	l.live += e.size()
 	if l.known = append(l.known, e); len(l.known) > l.window {
 		oldest := l.known[0]
 		l.known = l.known[1:]
-		l.alive -= oldest.size()
+		l.live -= oldest.size()
 		oldest.id = broker.ID{}
 		delete(l.bySeq, oldest.seq)
 	}
 }
 
-// Old returns what must be moved before the front of the log can be removed, or nothing if the log
-// is not too long. appended is the size of the last step in bytes.
+// Old returns the oldest entries and the records that copy them, or nil if the log needs no
+// compaction. appended is the size of the last step in bytes.
 func (l *Log) Old(appended int) (records [][]byte, from []*entry) {
 	l.trim()
-	if l.end-l.start <= 2*l.alive+SlackBytes {
+	if l.end-l.start <= 2*l.live+SlackBytes {
 		return nil, nil
 	}
 	var ids []journal.KnownID
@@ -163,7 +161,7 @@ func (l *Log) Old(appended int) (records [][]byte, from []*entry) {
 	return journal.AppendIDs(records, ids), from
 }
 
-// Moved notes that the first entries were written again.
+// Moved records that the entries returned by Old have been copied.
 func (l *Log) Moved(from []*entry, to Place) {
 	l.order = l.order[len(from):]
 	for _, e := range from {
@@ -174,7 +172,7 @@ func (l *Log) Moved(from []*entry, to Place) {
 	}
 }
 
-// trim forgets what is not needed at the front.
+// trim drops obsolete entries from the front.
 func (l *Log) trim() {
 	n := 0
 	for n < len(l.order) && l.order[n].size() == 0 {
@@ -184,8 +182,8 @@ func (l *Log) trim() {
 	l.order = l.order[n:]
 }
 
-// Front returns the first Place that is still needed, and whether it is worth removing what is
-// before it.
+// Front returns the first Place that is still needed, and whether the prefix before it is worth
+// purging.
 func (l *Log) Front(end Place) (first Place, worth bool) {
 	l.trim()
 	first = end
@@ -195,14 +193,14 @@ func (l *Log) Front(end Place) (first Place, worth bool) {
 	return first, first.Offset-l.start >= PurgeBytes
 }
 
-// Removed notes that the log begins at a place that Front has returned.
+// Removed records that the log was purged up to a place returned by Front.
 func (l *Log) Removed(first Place) { l.start = first.Offset }
 
-// End is the length of the log in bytes, as the offset of a Place counts them.
+// End returns the Place.Offset of the end of the log.
 func (l *Log) End() int { return l.end }
 
-// Next is the number of the next message of the queue.
+// Next returns the seq of the queue's next message.
 func (l *Log) Next() broker.Seq { return l.next }
 
-// Window is how many ids of settled messages the queue knows.
+// Window returns the maximum number of settled ids kept.
 func (l *Log) Window() int { return l.window }

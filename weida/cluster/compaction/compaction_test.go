@@ -7,12 +7,12 @@ import (
 	"github.com/weir-agent/weir/weida/broker"
 )
 
-// TestLogOfSmallStepsStaysShort: the next owner of a queue reads every message of the log before it
-// serves, so there are not many, however small they are.
+// A new owner reads every log message before serving, so their number must stay low however small
+// they are.
 func TestLogOfSmallStepsStaysShort(t *testing.T) {
-	const steps, most = 300_000, 10_000
+	const steps, maxMessages = 300_000, 10_000
 	l := New(0)
-	first, next := uint64(1), uint64(1) // messages of the log
+	first, next := uint64(1), uint64(1) // log sequences
 	write := func(size int) Place {
 		at := Place{next, l.end}
 		l.Wrote(size)
@@ -39,8 +39,9 @@ func TestLogOfSmallStepsStaysShort(t *testing.T) {
 			first = from.At
 			l.Removed(from)
 		}
-		if next-first > most {
-			t.Fatalf("the log has %d messages after %d messages of the queue, want %d at most", next-first, i+1, most)
+		if next-first > maxMessages {
+			t.Fatalf("the log has %d messages after %d messages of the queue, want %d at most", next-first, i+1,
+				maxMessages)
 		}
 	}
 	if len(l.known) != broker.DefaultWindow {

@@ -1,3 +1,3 @@
-// Package engine is the NATS server in a node of a cluster: replicated logs, a key-value bucket and
-// the election of leaders. It is built with -tags cluster alone.
+// Package engine embeds a NATS server in a cluster node, providing replicated logs, a key-value
+// bucket and leader election. It requires -tags cluster.
 package engine

@@ -29,19 +29,20 @@ import (
 )
 
 const (
-	// Account is where the engine keeps the streams, and system the Account that may remove nodes.
+	// Account is the NATS account that holds the streams. system is the account that may remove
+	// nodes.
 	Account = "$G"
 	system  = "$SYS"
-	// MaxPayload bounds one message of the engine; a step of a queue takes several if it must.
+	// MaxPayload limits the size of one NATS message. Larger steps are split.
 	MaxPayload = 8 << 20
-	// CallTimeout is how long one request to the engine may take. A group without a leader drops
-	// requests without an answer.
+	// CallTimeout is the timeout of one request to the engine. A group without a leader silently
+	// drops requests.
 	CallTimeout = time.Second
-	// stopTimeout bounds the end of the engine.
-	stopTimeout = 10 * time.Second
+	// startTimeout is how long Start waits for the server to accept connections.
+	startTimeout = 10 * time.Second
 )
 
-// Engine is the embedded NATS server with the connections to it.
+// Engine is the embedded NATS server and its in-process client connections.
 type Engine struct {
 	Server *server.Server
 	JS     jetstream.JetStream
@@ -50,7 +51,7 @@ type Engine struct {
 	log    *engineLog
 }
 
-// Options says how the engine of a node runs; they are those of the node.
+// Options configures an engine. See cluster.Options for the fields.
 type Options struct {
 	Name     string
 	Node     string
@@ -63,10 +64,10 @@ type Options struct {
 	Log      *slog.Logger
 }
 
-// Why an engine keeps no logs any more. The node may be started again.
+// Errors that stop an engine from storing logs. The node can be restarted afterwards.
 var (
 	ErrDisk    = errors.New("the disk of this node is full or has failed")
-	ErrRemoved = errors.New("this node was removed from the cluster while the others did not reach it")
+	ErrRemoved = errors.New("this node was removed from the cluster while it was unreachable")
 )
 
 // Start starts an engine. It fails with ErrDisk if it cannot open its store.
@@ -79,7 +80,7 @@ func Start(o *Options) (*Engine, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cluster.listen: %w", err)
 	}
-	terms, err := routeTLS(o)
+	tlsConfig, err := routeTLS(o)
 	if err != nil {
 		return nil, err
 	}
@@ -87,13 +88,13 @@ func Start(o *Options) (*Engine, error) {
 	for _, seed := range o.Seeds {
 		routes = append(routes, &url.URL{Scheme: "nats", Host: seed})
 	}
-	password := rand.Text() // for this process alone
+	password := rand.Text() // never leaves this process
 	sys := server.NewAccount(system)
 	so := &server.Options{
 		ServerName: o.Node, Host: "127.0.0.1", Port: server.RANDOM_PORT, NoSigs: true,
 		MaxPayload: MaxPayload, JetStream: true, StoreDir: filepath.Join(o.DataDir, "cluster"),
 		JetStreamMaxStore: o.MaxStore, JetStreamMaxMemory: 64 << 20, DisableJetStreamBanner: true,
-		// A confirm says that a quorum has synced the message. There is no switch for it.
+		// A confirm promises that a quorum has synced the message, so this is not configurable.
 		SyncAlways:    true,
 		Accounts:      []*server.Account{sys},
 		SystemAccount: system,
@@ -102,7 +103,7 @@ func Start(o *Options) (*Engine, error) {
 			{Username: "sys", Password: password, Account: sys},
 		},
 		Cluster: server.ClusterOpts{
-			Name: o.Name, Host: host, Port: port, TLSConfig: terms, TLSTimeout: 5, ConnectRetries: 1 << 30,
+			Name: o.Name, Host: host, Port: port, TLSConfig: tlsConfig, TLSTimeout: 5, ConnectRetries: 1 << 30,
 			PoolSize: -1,
 		},
 		Routes: routes,
@@ -111,15 +112,16 @@ func Start(o *Options) (*Engine, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cluster: %w", err)
 	}
-	log := &engineLog{log: o.Log.With("part", "engine"), told: map[string]time.Time{}}
+	log := &engineLog{log: o.Log.With("part", "engine"), lastWarning: map[string]time.Time{}}
 	s.SetLoggerV2(log, false, false, false)
 	s.Start()
 	e := &Engine{Server: s, log: log}
 	if err := log.fault(); err != nil {
 		return nil, errors.Join(err, e.Close())
 	}
-	if !s.ReadyForConnections(stopTimeout) {
-		return nil, errors.Join(fmt.Errorf("cluster.listen: %s cannot be used; the log says why", o.Listen), e.Close())
+	if !s.ReadyForConnections(startTimeout) {
+		return nil, errors.Join(fmt.Errorf(
+			"cluster.listen: %s cannot be used; see the log for the reason", o.Listen), e.Close())
 	}
 	if e.app, err = connect(s, "app", password); err == nil {
 		e.sys, err = connect(s, "sys", password)
@@ -138,7 +140,7 @@ func connect(s *server.Server, user, password string) (*nats.Conn, error) {
 		nats.ReconnectBufSize(-1))
 }
 
-// Err returns ErrDisk after a write has failed, ErrRemoved, or nil while all is well.
+// Err returns ErrDisk after a failed write, ErrRemoved after the node's removal, and otherwise nil.
 func (e *Engine) Err() error {
 	if err := e.log.fault(); err != nil || e.Server.JetStreamEnabled() {
 		return err
@@ -146,28 +148,28 @@ func (e *Engine) Err() error {
 	return ErrDisk
 }
 
-// Behind returns how many of the copies on this server are not up to date with their leaders, or
-// cannot be.
+// Behind returns the number of replicas on this server that lag behind their leaders or cannot
+// catch up.
 func (e *Engine) Behind(ctx context.Context) (int, error) {
-	question, err := json.Marshal(server.HealthzOptions{Details: true})
+	payload, err := json.Marshal(server.HealthzOptions{Details: true})
 	if err != nil {
 		return 0, err
 	}
-	answer, err := e.sys.RequestWithContext(ctx, "$SYS.REQ.SERVER."+e.Server.ID()+".HEALTHZ", question)
+	reply, err := e.sys.RequestWithContext(ctx, "$SYS.REQ.SERVER."+e.Server.ID()+".HEALTHZ", payload)
 	if err != nil {
 		return 0, err
 	}
 	var health server.ServerAPIHealthzResponse
-	if err := json.Unmarshal(answer.Data, &health); err != nil {
+	if err := json.Unmarshal(reply.Data, &health); err != nil {
 		return 0, err
 	}
 	if health.Data == nil {
-		return 0, fmt.Errorf("the engine does not say how it is: %s", answer.Data)
+		return 0, fmt.Errorf("unexpected health response from the engine: %s", reply.Data)
 	}
 	return len(health.Data.Errors), nil
 }
 
-// Close ends the engine. What is stored stays.
+// Close stops the engine and keeps its data.
 func (e *Engine) Close() error {
 	if e.app != nil {
 		e.app.Close()
@@ -180,8 +182,8 @@ func (e *Engine) Close() error {
 	return nil
 }
 
-// routeTLS returns the terms on which nodes connect to each other: each proves one of the keys that
-// the configuration lists.
+// routeTLS returns the TLS configuration for connections between nodes. Each side must present a
+// key listed in o.Peers.
 func routeTLS(o *Options) (*tls.Config, error) {
 	id, err := o.Identity.Current()
 	if err != nil {
@@ -213,13 +215,13 @@ func fingerprint(c *x509.Certificate) weida.Fingerprint {
 	return sha256.Sum256(c.RawSubjectPublicKeyInfo)
 }
 
-// Read asks any replica of a stream for messages and calls f for each, until f returns false or an
-// error. It fails if the next message takes longer than timeout: a replica that is about to stop
-// gives no answer.
+// Read requests messages from any replica of a stream and calls f for each, until f returns false
+// or an error. It fails if the next message takes longer than timeout, since a stopping replica
+// does not reply.
 func (e *Engine) Read(stream string, timeout time.Duration, request map[string]any,
 	f func(*nats.Msg) (more bool, err error),
 ) error {
-	question, err := json.Marshal(request)
+	payload, err := json.Marshal(request)
 	if err != nil {
 		return err
 	}
@@ -228,7 +230,7 @@ func (e *Engine) Read(stream string, timeout time.Duration, request map[string]a
 		return err
 	}
 	defer func() { _ = sub.Unsubscribe() }() // it fails only if the connection is closed
-	if err := e.app.PublishRequest("$JS.API.DIRECT.GET."+stream, sub.Subject, question); err != nil {
+	if err := e.app.PublishRequest("$JS.API.DIRECT.GET."+stream, sub.Subject, payload); err != nil {
 		return err
 	}
 	for {
@@ -236,7 +238,7 @@ func (e *Engine) Read(stream string, timeout time.Duration, request map[string]a
 		if err != nil {
 			return fmt.Errorf("reading %s: %w", stream, err)
 		}
-		if m.Header.Get("Status") != "" { // the end, or there is nothing
+		if m.Header.Get("Status") != "" { // end of the batch, or no messages
 			return nil
 		}
 		if more, err := f(m); !more || err != nil {
@@ -245,49 +247,49 @@ func (e *Engine) Read(stream string, timeout time.Duration, request map[string]a
 	}
 }
 
-// IsFull reports whether a stream had no room for a message. The server has the same code for other
-// failures of its store, after which other nodes may have the message.
+// IsFull reports whether err means that the stream is full. The code alone is not enough: the
+// server also uses it for store failures after which other nodes may have the message.
 func IsFull(err *jetstream.APIError) bool {
 	return err.ErrorCode == jetstream.ErrorCode(server.JSStreamStoreFailedF) &&
 		err.Description == server.ErrMaxBytes.Error()
 }
 
-// Sequence returns the sequence of a message that Read has found.
+// Sequence returns the stream sequence of a message from Read, or 0 if it has none.
 func Sequence(m *nats.Msg) uint64 {
 	seq, err := strconv.ParseUint(m.Header.Get("Nats-Sequence"), 10, 64)
 	if err != nil {
-		return 0 // there is none
+		return 0
 	}
 	return seq
 }
 
 const (
-	// removeTimeout is how long RemoveServer tries: longer than the engine needs for a new leader.
-	removeTimeout = 30 * time.Second
-	removePause   = 50 * time.Millisecond // before it tries again
-	// codeNotMember: there is no such server in the engine's groups, or not any more.
+	// removeTimeout is how long RemoveServer retries. It allows for a leader election.
+	removeTimeout    = 30 * time.Second
+	removeRetryDelay = 50 * time.Millisecond
+	// codeNotMember means that the server is not, or no longer, a member of the cluster.
 	codeNotMember = 10044
-	// codeChanging: another server is being added or removed.
+	// codeChanging means that another server is being added or removed.
 	codeChanging = 10202
 )
 
-// Runs reports whether a node answers.
+// Runs reports whether the named node replies to a ping.
 func (e *Engine) Runs(ctx context.Context, name string) (bool, error) {
-	question, err := json.Marshal(server.EventFilterOptions{Name: name, ExactMatch: true})
+	payload, err := json.Marshal(server.EventFilterOptions{Name: name, ExactMatch: true})
 	if err != nil {
 		return false, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
-	_, err = e.sys.RequestWithContext(ctx, "$SYS.REQ.SERVER.PING", question)
+	_, err = e.sys.RequestWithContext(ctx, "$SYS.REQ.SERVER.PING", payload)
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, nats.ErrNoResponders) {
 		return false, nil
 	}
 	return err == nil, err
 }
 
-// RemoveServer takes a node that is gone for good out of the engine's groups. That node may have
-// been their leader, so a request without an answer is repeated.
+// RemoveServer removes a permanently lost node from the Raft groups. That node may have been the
+// leader, so unanswered requests are retried.
 func (e *Engine) RemoveServer(ctx context.Context, name string) error {
 	request, err := json.Marshal(server.JSApiMetaServerRemoveRequest{Server: name})
 	if err != nil {
@@ -297,11 +299,11 @@ func (e *Engine) RemoveServer(ctx context.Context, name string) error {
 	defer cancel()
 	for unanswered := false; ; {
 		call, done := context.WithTimeout(ctx, 5*CallTimeout)
-		answer, err := e.sys.RequestWithContext(call, server.JSApiRemoveServer, request)
+		reply, err := e.sys.RequestWithContext(call, server.JSApiRemoveServer, request)
 		done()
 		var result server.JSApiMetaServerRemoveResponse
 		if err == nil {
-			err = json.Unmarshal(answer.Data, &result)
+			err = json.Unmarshal(reply.Data, &result)
 		}
 		switch {
 		case err != nil:
@@ -314,24 +316,25 @@ func (e *Engine) RemoveServer(ctx context.Context, name string) error {
 			err = errors.New(result.Error.Description)
 		}
 		select {
-		case <-time.After(removePause):
+		case <-time.After(removeRetryDelay):
 		case <-ctx.Done():
 			return fmt.Errorf("removing node %s: %w (is there a quorum?)", name, err)
 		}
 	}
 }
 
-// engineLog passes on what the engine says. Its own logger would end the process on Fatalf.
+// engineLog adapts the NATS server's log to slog. The server's own logger would exit the process on
+// Fatalf.
 type engineLog struct {
 	log *slog.Logger
 
-	mu     sync.Mutex
-	told   map[string]time.Time // when an error was logged last, by its format
-	reason error                // ErrDisk or ErrRemoved, once the engine has said so
+	mu          sync.Mutex
+	lastWarning map[string]time.Time // time of the last warning, by format string
+	reason      error                // ErrDisk or ErrRemoved, once detected
 }
 
-// faults are parts of what the engine says when it keeps no logs any more, or not all of them. It says
-// so only here.
+// faults lists fragments of the lines that the server logs when it stops storing some or all
+// streams. It reports this in no other way.
 var faults = map[string]error{
 	"Can't start JetStream": ErrDisk, "ritical write error": ErrDisk, "our server was removed": ErrRemoved,
 }
@@ -342,8 +345,8 @@ func (l *engineLog) fault() error {
 	return l.reason
 }
 
-// noteFault looks for a fault in a message. The lock is held.
-func (l *engineLog) noteFault(format string) {
+// detectFaultLocked records the first fault that appears in the log.
+func (l *engineLog) detectFaultLocked(format string) {
 	for part, err := range faults {
 		if l.reason == nil && strings.Contains(format, part) {
 			l.reason = err
@@ -351,33 +354,32 @@ func (l *engineLog) noteFault(format string) {
 	}
 }
 
-// repeatInterval is how often the log says at most that the engine has the same kind of trouble,
-// such as a node that is away.
-const repeatInterval = 30 * time.Second
+// logInterval rate-limits warnings of the same kind, such as those about a node that is down.
+const logInterval = 30 * time.Second
 
-func (l *engineLog) say(level slog.Level, format string, v []any) {
+func (l *engineLog) logf(level slog.Level, format string, v []any) {
 	l.log.Log(context.Background(), level, strings.TrimSpace(fmt.Sprintf(format, v...)))
 }
 
 func (l *engineLog) Errorf(format string, v ...any) {
 	l.mu.Lock()
-	l.noteFault(format)
+	l.detectFaultLocked(format)
 	level := slog.LevelDebug
-	if time.Since(l.told[format]) >= repeatInterval {
-		l.told[format], level = time.Now(), slog.LevelWarn
+	if time.Since(l.lastWarning[format]) >= logInterval {
+		l.lastWarning[format], level = time.Now(), slog.LevelWarn
 	}
 	l.mu.Unlock()
-	l.say(level, format, v)
+	l.logf(level, format, v)
 }
 
 func (l *engineLog) Fatalf(format string, v ...any) {
 	l.mu.Lock()
-	l.noteFault(format)
+	l.detectFaultLocked(format)
 	l.mu.Unlock()
-	l.say(slog.LevelError, format, v)
+	l.logf(slog.LevelError, format, v)
 }
 
-func (l *engineLog) Warnf(format string, v ...any)   { l.say(slog.LevelDebug, format, v) }
-func (l *engineLog) Noticef(format string, v ...any) { l.say(slog.LevelDebug, format, v) }
-func (l *engineLog) Debugf(format string, v ...any)  { l.say(slog.LevelDebug, format, v) }
-func (l *engineLog) Tracef(format string, v ...any)  { l.say(slog.LevelDebug, format, v) }
+func (l *engineLog) Warnf(format string, v ...any)   { l.logf(slog.LevelDebug, format, v) }
+func (l *engineLog) Noticef(format string, v ...any) { l.logf(slog.LevelDebug, format, v) }
+func (l *engineLog) Debugf(format string, v ...any)  { l.logf(slog.LevelDebug, format, v) }
+func (l *engineLog) Tracef(format string, v ...any)  { l.logf(slog.LevelDebug, format, v) }

@@ -9,11 +9,11 @@ import (
 	"github.com/weir-agent/weir/weida/transport"
 )
 
-// base is what an end of a link has in memory and over sockets. S are its streams.
-type base[S stream] struct {
+// linkBase is the state common to in-process and socket links. S is the stream type.
+type linkBase[S stream] struct {
 	info  transport.Info
-	slots chan struct{} // a token for each live stream that this side opened
-	gone  chan struct{}
+	slots chan struct{} // semaphore for live streams opened by this side
+	done  chan struct{}
 
 	mu   sync.Mutex
 	err  *transport.CloseError
@@ -23,20 +23,20 @@ type base[S stream] struct {
 type stream interface {
 	comparable
 	isFinished() bool
-	// taken returns a channel that is closed when the peer has read what was written.
-	taken() <-chan struct{}
+	// consumed returns a channel that is closed when the peer has read the whole stream.
+	consumed() <-chan struct{}
 }
 
-func newBase[S stream](info transport.Info, streams int) base[S] {
-	return base[S]{
-		info: info, slots: make(chan struct{}, streams), gone: make(chan struct{}), live: map[S]struct{}{},
+func newLinkBase[S stream](info transport.Info, streams int) linkBase[S] {
+	return linkBase[S]{
+		info: info, slots: make(chan struct{}, streams), done: make(chan struct{}), live: map[S]struct{}{},
 	}
 }
 
-func (l *base[S]) Info() transport.Info  { return l.info }
-func (l *base[S]) Done() <-chan struct{} { return l.gone }
+func (l *linkBase[S]) Info() transport.Info  { return l.info }
+func (l *linkBase[S]) Done() <-chan struct{} { return l.done }
 
-func (l *base[S]) Err() error {
+func (l *linkBase[S]) Err() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.err == nil {
@@ -45,8 +45,8 @@ func (l *base[S]) Err() error {
 	return l.err
 }
 
-// Linger waits until the peer has read to its end whatever this side has finished.
-func (l *base[S]) Linger(ctx context.Context) {
+// Linger blocks until the peer has fully read every stream that this side has finished.
+func (l *linkBase[S]) Linger(ctx context.Context) {
 	l.mu.Lock()
 	live := slices.Collect(maps.Keys(l.live))
 	l.mu.Unlock()
@@ -55,56 +55,56 @@ func (l *base[S]) Linger(ctx context.Context) {
 			continue
 		}
 		select {
-		case <-s.taken():
+		case <-s.consumed():
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// forget drops a stream that is over from those that the end of the link ends.
-func (l *base[S]) forget(s S) {
+// forget removes a closed stream from the live set.
+func (l *linkBase[S]) forget(s S) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.live, s)
 }
 
-// take waits for a place for a stream that this side opens.
-func (l *base[S]) take(ctx context.Context) error {
+// acquireSlot blocks until this side may open another stream.
+func (l *linkBase[S]) acquireSlot(ctx context.Context) error {
 	select {
-	case <-l.gone:
+	case <-l.done:
 		return l.Err()
 	default:
 	}
 	select {
 	case l.slots <- struct{}{}:
 		return nil
-	case <-l.gone:
+	case <-l.done:
 		return l.Err()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-// sending is what a sending half has in memory and over sockets. Its fields are guarded by mu.
-type sending struct {
+// sendBase is the state common to in-process and socket sending halves. mu guards its fields.
+type sendBase struct {
 	mu       sync.Mutex
 	begun    bool
 	finished bool
-	ended    error // why no more is written: ErrAbandoned, *StopError, *CloseError
+	sendErr  error // ErrAbandoned, *StopError or *CloseError
 	receipt  *transport.Receipt
-	done     chan struct{} // closed when there is no more to write
+	done     chan struct{} // closed when the stream is no longer writable
 }
 
-func (s *sending) Done() <-chan struct{} { return s.done }
+func (s *sendBase) Done() <-chan struct{} { return s.done }
 
-func (s *sending) Err() error {
+func (s *sendBase) Err() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.ended
+	return s.sendErr
 }
 
-func (s *sending) Receipt() (*transport.Receipt, error) {
+func (s *sendBase) Receipt() (*transport.Receipt, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.receipt == nil && s.begun {
@@ -117,7 +117,7 @@ func (s *sending) Receipt() (*transport.Receipt, error) {
 }
 
 // isFinished reports whether the writer has finished.
-func (s *sending) isFinished() bool {
+func (s *sendBase) isFinished() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.finished

@@ -8,7 +8,7 @@ import (
 	"github.com/weir-agent/weir/weida/transport"
 )
 
-// Connections that never say what they are take a bounded number of places, and lose them in time.
+// Connections that never send their first byte are limited in number and time out.
 func TestSilentConnectionsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, l := listenMemory(t, Config{MaxParked: -1})
@@ -20,10 +20,10 @@ func TestSilentConnectionsAreBounded(t *testing.T) {
 			defer nc.Close()
 		}
 		synctest.Wait()
-		_, further := newMemoryConns(d.who)
+		_, extra := newMemoryConns(d.id)
 		select {
-		case d.arrived <- further:
-			t.Errorf("more than %d silent connections were taken", maxUnbound)
+		case d.arrived <- extra:
+			t.Errorf("more than %d silent connections were accepted", maxUnbound)
 		default:
 		}
 		begun := time.Now()
@@ -32,8 +32,8 @@ func TestSilentConnectionsAreBounded(t *testing.T) {
 			t.Fatalf("after the silent ones: %v", err)
 		}
 		defer link.Close(0, "")
-		if took := time.Since(begun); took != handshakeTimeout { // of the bubble's clock
-			t.Errorf("there was room after %v, want %v", took, handshakeTimeout)
+		if took := time.Since(begun); took != handshakeTimeout { // fake time
+			t.Errorf("the dial succeeded after %v, want %v", took, handshakeTimeout)
 		}
 		if _, err := l.Accept(t.Context()); err != nil {
 			t.Fatal(err)
@@ -41,12 +41,12 @@ func TestSilentConnectionsAreBounded(t *testing.T) {
 	})
 }
 
-// A peer that opens more streams than are allowed, or parks more connections, has them closed.
-func TestConnectionsOfALinkAreBounded(t *testing.T) {
+// Streams and parked connections beyond a link's limits are closed.
+func TestConnectionsPerLinkAreBounded(t *testing.T) {
 	for _, tt := range []struct {
-		name string
-		kind byte
-		most int
+		name  string
+		kind  byte
+		limit int
 	}{
 		{"streams", openTransfer, 2 * 4},
 		{"parked", openReverse, 3},
@@ -63,7 +63,7 @@ func TestConnectionsOfALinkAreBounded(t *testing.T) {
 					t.Fatal(err)
 				}
 				var all []conn
-				for range tt.most + 5 {
+				for range tt.limit + 5 {
 					nc, err := dialled.(*socketLink).dial(t.Context(), tt.kind)
 					if err != nil {
 						t.Fatal(err)
@@ -78,16 +78,16 @@ func TestConnectionsOfALinkAreBounded(t *testing.T) {
 						open++
 					}
 				}
-				if open != tt.most {
-					t.Errorf("%d of %d connections were kept, want %d", open, len(all), tt.most)
+				if open != tt.limit {
+					t.Errorf("%d of %d connections were kept, want %d", open, len(all), tt.limit)
 				}
 			})
 		})
 	}
 }
 
-// Who has no token of a live link, or somebody else's, is let in nowhere.
-func TestTokensOfOthersOpenNothing(t *testing.T) {
+// A connection is closed unless it presents the token of a live link of the same user.
+func TestForeignTokensAreRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, l := listenMemory(t, Config{})
 		link, err := dial(t.Context(), d.connect, Config{MaxParked: -1})
@@ -100,18 +100,18 @@ func TestTokensOfOthersOpenNothing(t *testing.T) {
 		}
 		token := link.(*socketLink).token
 		other := d
-		other.who = transport.Identity{Kind: transport.IdentityWindows, SID: "S-1-5-21-8", PID: 7}
+		other.id = transport.Identity{Kind: transport.IdentityWindows, SID: "S-1-5-21-8", PID: 7}
 		for name, tt := range map[string]struct {
-			door memoryDoor
+			ln   memoryListener
 			head []byte
 			open bool
 		}{
-			"its own":          {d, append([]byte{openTransfer}, token[:]...), true},
-			"another user's":   {other, append([]byte{openTransfer}, token[:]...), false},
-			"nobody's":         {d, make([]byte, 1+tokenBytes), false},
-			"an unknown start": {d, append([]byte{0x7f}, token[:]...), false},
+			"own token":    {d, append([]byte{openTransfer}, token[:]...), true},
+			"another user": {other, append([]byte{openTransfer}, token[:]...), false},
+			"zero bytes":   {d, make([]byte, 1+tokenBytes), false},
+			"unknown type": {d, append([]byte{0x7f}, token[:]...), false},
 		} {
-			nc, err := tt.door.connect(t.Context())
+			nc, err := tt.ln.connect(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -6,7 +6,7 @@ import (
 	"io"
 )
 
-// The kinds of chunks.
+// Chunk kinds.
 const (
 	chunkPayload = 0x00
 	chunkEnd     = 0x01
@@ -16,18 +16,18 @@ const (
 const (
 	payloadHeadBytes = 5
 	resetBytes       = 9
-	// maxChunkBytes is the longest payload chunk that is written. One that is read may be of any
-	// length: it is never held as a whole.
+	// maxChunkBytes limits outgoing payload chunks. Incoming chunks may have any length, because
+	// they are never buffered whole.
 	maxChunkBytes = 64 << 10
 )
 
-var errChunk = errors.New("localtransport: an unknown kind of chunk")
+var errChunk = errors.New("localtransport: unknown chunk kind")
 
 func resetChunk(code uint64) []byte {
 	return binary.LittleEndian.AppendUint64([]byte{chunkReset}, code)
 }
 
-// readChunk reads the head of a chunk: of a payload its length, of a reset its code.
+// readChunk reads a chunk header. n is the payload length or the reset code.
 func readChunk(r io.Reader) (kind byte, n uint64, err error) {
 	var buf [resetBytes]byte
 	if _, err := io.ReadFull(r, buf[:1]); err != nil {
@@ -47,8 +47,8 @@ func readChunk(r io.Reader) (kind byte, n uint64, err error) {
 	return buf[0], n, err
 }
 
-// writeChunk writes a payload chunk and returns how much of p went, and whether it ended within the
-// chunk.
+// writeChunk writes a payload chunk. It returns the number of bytes of p written, and whether the
+// write failed mid-chunk.
 func writeChunk(nc conn, p []byte) (n int, torn bool, err error) {
 	head := binary.LittleEndian.AppendUint32([]byte{chunkPayload}, uint32(len(p)))
 	sent, err := nc.writeBoth(head, p)

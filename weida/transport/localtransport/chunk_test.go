@@ -12,7 +12,7 @@ import (
 	"github.com/weir-agent/weir/weida/transport"
 )
 
-// decode is what the chunks in b say: the payload before the end, and how it ended.
+// decode is the reference decoder. It returns the payload in b and the error that follows it.
 func decode(b []byte) (payload []byte, end error) {
 	for len(b) > 0 {
 		switch kind := b[0]; {
@@ -30,10 +30,10 @@ func decode(b []byte) (payload []byte, end error) {
 			b = nil
 		}
 	}
-	return payload, &transport.ResetError{Code: transport.CodeCanceled} // it broke off
+	return payload, &transport.ResetError{Code: transport.CodeCanceled} // truncated
 }
 
-// FuzzChunks has a peer write anything on a connection for a stream, and close it.
+// FuzzChunks writes arbitrary bytes to a stream's connection and closes it.
 func FuzzChunks(f *testing.F) {
 	for _, seed := range []string{
 		"", "\x01", "\x00\x02\x00\x00\x00hi\x01", "\x00\x02\x00\x00\x00hi\x02\x07\x00\x00\x00\x00\x00\x00\x00",
@@ -45,7 +45,7 @@ func FuzzChunks(f *testing.F) {
 		written = written[:min(len(written), memoryBytes)]
 		control, other := newMemoryConns(transport.Identity{})
 		defer other.Close()
-		l := newSocketLink(control, transport.Info{}, Config{}.filled(), func() {})
+		l := newSocketLink(control, transport.Info{}, Config{}.withDefaults(), func() {})
 		defer l.WaitTasks()
 		defer l.Close(0, "")
 		nc, peer := newMemoryConns(transport.Identity{})
@@ -70,13 +70,13 @@ func FuzzChunks(f *testing.F) {
 		_, violation := errors.AsType[*transport.CloseError](err)
 		if errors.Is(end, errChunk) != violation || !violation && (err == nil) != (end == nil) ||
 			!violation && err != nil && err.Error() != end.Error() {
-			t.Errorf("it ended with %v, want %v", err, end)
+			t.Errorf("got error %v, want %v", err, end)
 		}
 	})
 }
 
-// A chunk that claims to be as long as can be takes no more memory than what is read at a time.
-func TestLongChunkTakesNoMemory(t *testing.T) {
+// The length in a chunk header does not determine how much memory the reader allocates.
+func TestLongChunkIsNotBuffered(t *testing.T) {
 	pair := memoryPair(t)
 	dialled, accepted := pair(t)
 	nc, err := dialled.(*socketLink).dial(context.Background(), openTransfer)
@@ -98,9 +98,9 @@ func TestLongChunkTakesNoMemory(t *testing.T) {
 		t.Fatal(err)
 	}
 	runtime.ReadMemStats(&after)
-	// What other tests have left behind may take some, too.
+	// Allow for allocations by goroutines left over from other tests.
 	if took := after.TotalAlloc - before.TotalAlloc; took > 8<<20 {
-		t.Errorf("it took %d bytes", took)
+		t.Errorf("allocated %d bytes, want at most 8 MiB", took)
 	}
 	r.Stop(0)
 }

@@ -7,34 +7,34 @@ import (
 	"github.com/weir-agent/weir/weida/transport"
 )
 
-// conn is a connection within the machine: a Unix socket, or a named pipe, whose two directions end
-// together.
+// conn is a local connection: a Unix socket or a named pipe. Named pipes cannot be half-closed.
 type conn interface {
 	net.Conn
-	// writeBoth writes two slices, one behind the other, and returns how many bytes went.
+	// writeBoth writes head followed by payload and returns the total number of bytes written.
 	writeBoth(head, payload []byte) (int64, error)
-	// writeNow writes b, or fails with errWouldWait where the peer has to read first.
-	writeNow(b []byte) (int, error)
-	// CloseWrite has the peer's read fail. A pipe is closed.
+	// tryWrite writes b without blocking. It returns errWouldBlock if the buffer is full.
+	tryWrite(b []byte) (int, error)
+	// CloseWrite shuts down the sending direction. On a pipe it closes both directions.
 	CloseWrite() error
-	// CloseRead has the peer's writes fail. On a pipe it does nothing.
+	// CloseRead makes the peer's writes fail. On a pipe it does nothing.
 	CloseRead() error
 	// closed reports whether the peer has closed the connection.
 	closed() bool
-	// waitClosed waits for that where the peer has only ended what it sends, and reports whether it
-	// left something unread. err is what the last read failed with, nil for the end.
+	// waitClosed blocks until a peer that may have only half-closed the connection closes it fully,
+	// and reports whether the peer left data unread. err is the last read error, or nil for EOF.
 	waitClosed(err error) (unread bool)
-	// peek returns the next byte to be read, if it has come.
-	peek() (next byte, some bool)
-	// peer asks the kernel who is at the other end. It is called when the peer has written something.
+	// peek returns the next byte, if one is available, without consuming it.
+	peek() (next byte, available bool)
+	// peer returns the peer's credentials from the kernel. The accepting side must read from the
+	// connection first.
 	peer() (transport.Identity, error)
 }
 
-// errWouldWait is returned for what cannot be written at once.
-var errWouldWait = errors.New("localtransport: the peer has to read first")
+// errWouldBlock is returned by tryWrite if the write cannot complete immediately.
+var errWouldBlock = errors.New("localtransport: write would block")
 
-// door is where connections begin.
-type door interface {
+// connListener accepts connections on a Unix socket or a named pipe.
+type connListener interface {
 	accept() (conn, error)
 	Addr() net.Addr
 	Close() error

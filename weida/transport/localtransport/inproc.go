@@ -1,21 +1,23 @@
-// Package localtransport carries weida between runtimes of one process, and over Unix sockets
-// between processes of one machine (docs/weida-protocol.md, "Local connections"). There is no TLS,
-// no idle timer and no window of a whole link. Within a process nobody has an identity and a stream
-// is memory that one side writes and the other reads. On a socket the kernel proves the peer, and
-// each stream is a connection of its own:
+// Package localtransport implements weida links within a process, and between processes on one
+// machine over Unix sockets or Windows named pipes (docs/weida-protocol.md, "Local connections").
+// There is no TLS, no idle timeout and no link-level flow control.
 //
-//	0x01            control connection: the server answers with 16 random bytes, the token
-//	0x02 <token>    transfer connection: one stream of the dialling side
-//	0x03 <token>    reverse connection: parked, for one stream of the accepting side
+// In-process peers have no identity, and each stream is a memory buffer. Over sockets and pipes,
+// the kernel authenticates the peer, and each stream is a separate connection. The first byte gives
+// the connection's type:
 //
-// What follows on a connection is chunks, in both directions:
+//	0x01            control connection: the server replies with a 16-byte random token
+//	0x02 <token>    transfer connection: one stream opened by the dialling side
+//	0x03 <token>    reverse connection: parked for one stream opened by the accepting side
+//
+// After that, both directions carry chunks:
 //
 //	0x00 <u32 length, little-endian> <bytes>    payload
-//	0x01                                        the end of the stream
-//	0x02 <u64 code, little-endian>              the stream was abandoned
+//	0x01                                        end of stream
+//	0x02 <u64 code, little-endian>              reset
 //
-// The control connection carries one stream in each direction, for the HELLOs; an abandonment
-// there, or its end, is the end of the link.
+// The control connection carries one stream in each direction, for the HELLO frames. Resetting that
+// stream or closing the control connection closes the link.
 package localtransport
 
 import (
@@ -25,68 +27,64 @@ import (
 	"net"
 	"sync"
 
+	"github.com/weir-agent/weir/internal/event"
 	"github.com/weir-agent/weir/weida/transport"
 )
 
 const (
-	// DefaultWindow is how many bytes a writer may be ahead of the reader of a stream.
+	// DefaultWindow is the default for Config.Window.
 	DefaultWindow = 1 << 20
-	// DefaultMaxStreams is how many live streams each side of a link may have opened; another one
-	// waits.
+	// DefaultMaxStreams is the default for Config.MaxStreams.
 	DefaultMaxStreams = 255
-	// DefaultMaxParked is how many connections are kept ready for streams of the side that cannot
-	// dial.
+	// DefaultMaxParked is the default for Config.MaxParked.
 	DefaultMaxParked = 8
-	// MaxBusBytes bounds the name of a bus.
+	// MaxBusBytes is the maximum length of a bus name.
 	MaxBusBytes = 256
 	// backlog is how many links may wait for Accept.
 	backlog = 16
 )
 
 var (
-	// ErrNoBus is returned by a dial to a bus that nobody listens on.
-	ErrNoBus = errors.New("localtransport: nobody listens on the bus")
-	// ErrBusTaken is returned by Listen on a bus that has a listener.
-	ErrBusTaken = errors.New("localtransport: the bus has a listener")
-	// ErrBusName is returned for a name that is empty, longer than MaxBusBytes or holds a control
-	// character.
-	ErrBusName = errors.New("localtransport: not a name of a bus")
+	// ErrNoBus is returned by Dial if the bus has no listener.
+	ErrNoBus = errors.New("localtransport: no listener on bus")
+	// ErrBusTaken is returned by Listen if the bus already has a listener.
+	ErrBusTaken = errors.New("localtransport: bus already has a listener")
+	// ErrBusName is returned for a name that is empty, is longer than MaxBusBytes or contains a
+	// control character.
+	ErrBusName = errors.New("localtransport: invalid bus name")
 )
 
-// Buses are the in-process addresses of those runtimes that share it. The zero value has none and
-// is ready for use; its methods may be called by several goroutines at once.
+// Buses is a namespace of in-process addresses. Runtimes that share it can dial each other. The
+// zero value is empty and ready to use. It is safe for concurrent use.
 type Buses struct {
-	mu     sync.Mutex
-	listed map[string]*Listener
-	taken  chan struct{} // closed when another bus is taken; nil while nobody waits
+	mu        sync.Mutex
+	listeners map[string]*Listener
+	added     event.Event // fires when a listener is added
 }
 
-// Await reports whether somebody listens on a bus, and returns a channel that is closed when the
-// next bus is taken, this or another.
-func (b *Buses) Await(name string) (listens bool, taken <-chan struct{}) {
+// Await reports whether the named bus has a listener. It also returns a channel that is closed by
+// the next successful Listen on any bus.
+func (b *Buses) Await(name string) (listens bool, added <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.taken == nil {
-		b.taken = make(chan struct{})
-	}
-	return b.listed[name] != nil, b.taken
+	return b.listeners[name] != nil, b.added.Next()
 }
 
-// Config bounds links.
+// Config sets per-link limits.
 type Config struct {
-	// Window is how many bytes a writer may be ahead of the reader of a stream within a process;
-	// default DefaultWindow. On a socket the kernel's buffer is the window.
+	// Window is the maximum number of unread bytes in an in-process stream. 0 means DefaultWindow.
+	// On a socket, the kernel's buffer is the window.
 	Window int
-	// MaxStreams is how many live streams each side of a link may have opened; default
+	// MaxStreams limits the live streams opened by each side; further opens block. 0 means
 	// DefaultMaxStreams.
 	MaxStreams int
-	// MaxParked is how many connections the dialling side of a socket keeps ready for streams of
-	// the other side; default DefaultMaxParked, and less than 0 is none. The other side accepts as
-	// many.
+	// MaxParked is the number of connections that the dialling side of a socket link keeps ready
+	// for streams opened by the accepting side. On the accepting side, it limits how many are kept.
+	// 0 means DefaultMaxParked, and a negative value means none.
 	MaxParked int
 }
 
-func (c Config) filled() Config {
+func (c Config) withDefaults() Config {
 	if c.Window == 0 {
 		c.Window = DefaultWindow
 	}
@@ -108,50 +106,47 @@ func (Addr) Network() string { return "inproc" }
 // String returns the name of the bus.
 func (a Addr) String() string { return string(a) }
 
-// CheckBus refuses what is no name of a bus.
+// CheckBus validates a bus name.
 func CheckBus(name string) error {
 	if name == "" || len(name) > MaxBusBytes {
-		return fmt.Errorf("%w: %d bytes, 1 to %d are possible", ErrBusName, len(name), MaxBusBytes)
+		return fmt.Errorf("%w: %d bytes long, must be 1 to %d", ErrBusName, len(name), MaxBusBytes)
 	}
 	for i := range len(name) {
 		if name[i] < 0x20 || name[i] == 0x7f {
-			return fmt.Errorf("%w: %q holds a control character", ErrBusName, name)
+			return fmt.Errorf("%w: %q contains a control character", ErrBusName, name)
 		}
 	}
 	return nil
 }
 
-// Listen takes a bus, until Close. It fails with ErrBusTaken or ErrBusName.
+// Listen binds the named bus until the listener is closed. It fails with ErrBusTaken or ErrBusName.
 func (b *Buses) Listen(name string, conf Config) (*Listener, error) {
 	if err := CheckBus(name); err != nil {
 		return nil, err
 	}
-	conf = conf.filled()
+	conf = conf.withDefaults()
 	l := &Listener{
 		buses: b, name: name, conf: conf, links: make(chan transport.Link, backlog),
 		closed: make(chan struct{}),
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.listed[name] != nil {
+	if b.listeners[name] != nil {
 		return nil, fmt.Errorf("%w: %q", ErrBusTaken, name)
 	}
-	if b.listed == nil {
-		b.listed = map[string]*Listener{}
+	if b.listeners == nil {
+		b.listeners = map[string]*Listener{}
 	}
-	b.listed[name] = l
-	if b.taken != nil {
-		close(b.taken)
-		b.taken = nil
-	}
+	b.listeners[name] = l
+	b.added.Broadcast()
 	return l, nil
 }
 
-// Dial connects to the listener on a bus. It waits for its acceptance where many wait, until
-// ctx ends, and fails with ErrNoBus where nobody listens.
+// Dial connects to the listener on a bus, or returns ErrNoBus if there is none. If the backlog is
+// full, it blocks until there is space or ctx is done.
 func (b *Buses) Dial(ctx context.Context, name string) (transport.Link, error) {
 	b.mu.Lock()
-	l := b.listed[name]
+	l := b.listeners[name]
 	b.mu.Unlock()
 	if l == nil {
 		return nil, fmt.Errorf("%w %q", ErrNoBus, name)
@@ -170,7 +165,7 @@ func (b *Buses) Dial(ctx context.Context, name string) (transport.Link, error) {
 	return nil, fmt.Errorf("%w %q", ErrNoBus, name)
 }
 
-// Listener accepts the links of one bus.
+// Listener accepts links on one bus.
 type Listener struct {
 	buses *Buses
 	name  string
@@ -199,11 +194,11 @@ func (l *Listener) Accept(ctx context.Context) (transport.Link, error) {
 // Addr returns the name of the bus.
 func (l *Listener) Addr() net.Addr { return Addr(l.name) }
 
-// Close frees the bus and refuses the links that were not accepted.
+// Close releases the bus and closes the links in the backlog.
 func (l *Listener) Close() error {
 	l.buses.mu.Lock()
-	if l.buses.listed[l.name] == l {
-		delete(l.buses.listed, l.name)
+	if l.buses.listeners[l.name] == l {
+		delete(l.buses.listeners, l.name)
 	}
 	l.buses.mu.Unlock()
 	l.mu.Lock()
@@ -223,5 +218,5 @@ func (l *Listener) Close() error {
 	}
 }
 
-// Wait waits until every link has ended; when ctx ends first, the rest is ended.
+// Wait blocks until all links are closed. If ctx is done first, it closes the remaining links.
 func (l *Listener) Wait(ctx context.Context) error { return l.live.wait(ctx) }

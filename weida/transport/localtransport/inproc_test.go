@@ -14,7 +14,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// It runs for as long as a process of Windows that has opened a pipe.
+	// On Windows, this goroutine starts with the first pipe and never exits.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/Microsoft/go-winio.ioCompletionProcessor"))
 }
 
@@ -49,8 +49,7 @@ func TestSuite(t *testing.T) {
 	})
 }
 
-// TestWriterWaitsForTheWindow: a reader that does not read holds the writer at the window, and
-// nobody else.
+// A write blocks when the window is full and resumes when the reader catches up.
 func TestWriterWaitsForTheWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b Buses
@@ -85,8 +84,7 @@ func TestWriterWaitsForTheWindow(t *testing.T) {
 	})
 }
 
-// TestOpenWaitsForTheBudget: one more stream than the budget waits until both ends are done with
-// another.
+// At the stream limit, an open blocks until both sides are done with another stream.
 func TestOpenWaitsForTheBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b Buses
@@ -109,12 +107,12 @@ func TestOpenWaitsForTheBudget(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := pr.Read(make([]byte, 1)); err == nil {
-			t.Error("a byte of an empty stream")
+			t.Error("read a byte from an empty stream")
 		}
 		synctest.Wait()
 		select {
 		case err := <-opened:
-			t.Fatalf("opened beside a stream whose reply is owed: %v", err)
+			t.Fatalf("OpenUni returned while the reply half was still open: %v", err)
 		default:
 		}
 		pw.Reset(7)
@@ -143,7 +141,7 @@ func TestNames(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := b.Dial(t.Context(), "bus"); !errors.Is(err, ErrNoBus) {
-		t.Errorf("Dial of one that closed: %v", err)
+		t.Errorf("Dial after Close: %v", err)
 	}
 	if _, err := l.Accept(t.Context()); !errors.Is(err, transport.ErrListenerClosed) {
 		t.Errorf("Accept: %v", err)
@@ -155,8 +153,8 @@ func TestNames(t *testing.T) {
 	_ = again.Close()
 }
 
-// TestWaitEndsWhatIsLeft: Wait returns when the links have ended, and ends them with its context.
-func TestWaitEndsWhatIsLeft(t *testing.T) {
+// Wait returns once all links are closed, and closes them itself if its context is canceled.
+func TestWaitClosesRemainingLinks(t *testing.T) {
 	var b Buses
 	l := listen(t, &b, Config{})
 	first, _ := pair(t, &b, l)
@@ -172,4 +170,19 @@ func TestWaitEndsWhatIsLeft(t *testing.T) {
 	}
 	<-dialled.Done()
 	<-accepted.Done()
+}
+
+// A reset stream frees its slot while it is still in the peer's accept queue, which can fill up.
+func TestCloseUnblocksAStreamThatThePeerDoesNotAccept(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var b Buses
+		dialled, _ := pair(t, &b, listen(t, &b, Config{MaxStreams: 2}))
+		go func() { // synctest fails if this never returns
+			for w, err := dialled.OpenUni(t.Context()); err == nil; w, err = dialled.OpenUni(t.Context()) {
+				w.Reset(transport.CodeCanceled)
+			}
+		}()
+		synctest.Wait()
+		dialled.Close(0, "")
+	})
 }

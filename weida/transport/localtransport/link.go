@@ -9,12 +9,12 @@ import (
 
 // link is one end of an in-process link.
 type link struct {
-	base[*pipe] // of both directions, written by this side
-	window      int
-	peer        *link
-	shared      *shared
-	uni         chan *pipe // opened by the peer
-	bi          chan exchange
+	linkBase[*pipe] // tracks the pipes this side writes, whichever side opened them
+	window          int
+	peer            *link
+	shared          *shared
+	uni             chan *pipe // opened by the peer
+	bi              chan exchange
 }
 
 var (
@@ -22,55 +22,54 @@ var (
 	_ transport.Lingering = (*link)(nil)
 )
 
-// shared is what the two ends of a link have together.
+// shared is the state shared by both ends of a link.
 type shared struct {
-	once sync.Once
-	over func() // called once, when the link has ended
+	once    sync.Once
+	onClose func() // called once, when the link closes
 }
 
-// exchange is an exchange as the side sees it that did not open it.
+// exchange is the accepting side's view of a bidirectional stream.
 type exchange struct{ reply, request *pipe }
 
-// slot is a stream's place in the budget of the side that opened it. It is free when all of the
-// stream's halves are over.
+// slot counts a stream against its opener's stream limit until all its halves are closed.
 type slot struct {
 	mu    sync.Mutex
-	left  int
+	refs  int
 	slots chan struct{}
-	over  chan struct{} // closed when left is 0; nil while nobody waits
+	done  chan struct{} // closed when refs reaches 0; created lazily
 }
 
-// retired returns a channel that is closed when all halves are over.
+// retired returns a channel that is closed when all halves are closed.
 func (s *slot) retired() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.over == nil {
-		s.over = make(chan struct{})
-		if s.left == 0 {
-			close(s.over)
+	if s.done == nil {
+		s.done = make(chan struct{})
+		if s.refs == 0 {
+			close(s.done)
 		}
 	}
-	return s.over
+	return s.done
 }
 
-func (s *slot) leave() {
+func (s *slot) release() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.left--; s.left > 0 {
+	if s.refs--; s.refs > 0 {
 		return
 	}
 	<-s.slots
-	if s.over != nil {
-		close(s.over)
+	if s.done != nil {
+		close(s.done)
 	}
 }
 
-// newLinks returns the two ends of a link. over is called once when it has ended.
-func newLinks(window, streams int, over func()) (dialled, accepted *link) {
-	sh := &shared{over: over}
+// newLinks returns both ends of a new link. onClose is called once, when the link closes.
+func newLinks(window, streams int, onClose func()) (dialled, accepted *link) {
+	sh := &shared{onClose: onClose}
 	end := func(dialled bool) *link {
 		return &link{
-			base: newBase[*pipe](transport.Info{Dialled: dialled}, streams), window: window, shared: sh,
+			linkBase: newLinkBase[*pipe](transport.Info{Dialled: dialled}, streams), window: window, shared: sh,
 			uni: make(chan *pipe, streams), bi: make(chan exchange, streams),
 		}
 	}
@@ -82,35 +81,35 @@ func newLinks(window, streams int, over func()) (dialled, accepted *link) {
 func (l *link) Close(code uint64, text string) {
 	l.shared.once.Do(func() {
 		text = transport.CloseText(text)
-		mine := &transport.CloseError{Cause: transport.CauseLocallyClosed, Code: code, Text: text}
-		theirs := &transport.CloseError{Cause: transport.CausePeerClosed, Code: code, Text: text, Remote: true}
-		mineWas, theirsWas := l.end(mine), l.peer.end(theirs)
-		for p := range mineWas {
-			p.lost(mine, theirs)
+		localErr := &transport.CloseError{Cause: transport.CauseLocallyClosed, Code: code, Text: text}
+		peerErr := &transport.CloseError{Cause: transport.CausePeerClosed, Code: code, Text: text, Remote: true}
+		localPipes, peerPipes := l.markClosed(localErr), l.peer.markClosed(peerErr)
+		for p := range localPipes {
+			p.abort(localErr, peerErr)
 		}
-		for p := range theirsWas {
-			p.lost(theirs, mine)
+		for p := range peerPipes {
+			p.abort(peerErr, localErr)
 		}
-		close(l.gone)
-		close(l.peer.gone)
-		l.shared.over()
+		close(l.done)
+		close(l.peer.done)
+		l.shared.onClose()
 	})
-	<-l.gone
+	<-l.done
 }
 
-// end notes why the link has ended, and returns the streams that this side writes.
-func (l *link) end(why *transport.CloseError) map[*pipe]struct{} {
+// markClosed records the close error and returns the pipes that this side writes.
+func (l *link) markClosed(cause *transport.CloseError) map[*pipe]struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.err = why
+	l.err = cause
 	pipes := l.live
 	l.live = nil
 	return pipes
 }
 
-// pipe makes a half that this side writes.
+// pipe creates a stream half that this side writes.
 func (l *link) pipe(s *slot, announce func(*pipe)) (*pipe, error) {
-	p := newPipe(l, s, nil)
+	p := newPipe(l, s)
 	if announce != nil {
 		p.announce = func() { announce(p) }
 	}
@@ -123,12 +122,20 @@ func (l *link) pipe(s *slot, announce func(*pipe)) (*pipe, error) {
 	return p, nil
 }
 
+// enqueue adds a stream to the peer's accept queue, unless the link closes first. The queue has
+// capacity for every slot, so it fills only with streams that were reset before being accepted.
+func enqueue[T any](queue chan<- T, stream T, closed <-chan struct{}) {
+	select {
+	case queue <- stream:
+	case <-closed:
+	}
+}
+
 func (l *link) OpenUni(ctx context.Context) (transport.SendStream, error) {
-	if err := l.take(ctx); err != nil {
+	if err := l.acquireSlot(ctx); err != nil {
 		return nil, err
 	}
-	// there is room: each holds a slot
-	p, err := l.pipe(&slot{left: 1, slots: l.slots}, func(p *pipe) { l.peer.uni <- p })
+	p, err := l.pipe(&slot{refs: 1, slots: l.slots}, func(p *pipe) { enqueue(l.peer.uni, p, l.done) })
 	if err != nil {
 		<-l.slots
 		return nil, err
@@ -137,23 +144,25 @@ func (l *link) OpenUni(ctx context.Context) (transport.SendStream, error) {
 }
 
 func (l *link) OpenBi(ctx context.Context) (transport.SendStream, transport.ReceiveStream, error) {
-	if err := l.take(ctx); err != nil {
+	if err := l.acquireSlot(ctx); err != nil {
 		return nil, nil, err
 	}
-	s := &slot{left: 2, slots: l.slots}
+	s := &slot{refs: 2, slots: l.slots}
 	reply, err := l.peer.pipe(s, nil)
 	if err == nil {
 		var request *pipe
-		if request, err = l.pipe(s, func(p *pipe) { l.peer.bi <- exchange{reply, p} }); err == nil {
+		announce := func(p *pipe) { enqueue(l.peer.bi, exchange{reply, p}, l.done) }
+		if request, err = l.pipe(s, announce); err == nil {
 			return sendStream{request}, receiveStream{reply}, nil
 		}
 	}
 	<-l.slots
-	return nil, nil, err
+	<-l.done // err may be the peer's view of the close
+	return nil, nil, l.Err()
 }
 
 func (l *link) AcceptUni(ctx context.Context) (transport.ReceiveStream, error) {
-	p, err := transport.Next(ctx, l.uni, l.gone, l.Err)
+	p, err := transport.Next(ctx, l.uni, l.done, l.Err)
 	if err != nil {
 		return nil, err
 	}
@@ -161,7 +170,7 @@ func (l *link) AcceptUni(ctx context.Context) (transport.ReceiveStream, error) {
 }
 
 func (l *link) AcceptBi(ctx context.Context) (transport.SendStream, transport.ReceiveStream, error) {
-	e, err := transport.Next(ctx, l.bi, l.gone, l.Err)
+	e, err := transport.Next(ctx, l.bi, l.done, l.Err)
 	if err != nil {
 		return nil, nil, err
 	}

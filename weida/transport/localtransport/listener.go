@@ -13,22 +13,22 @@ import (
 )
 
 const (
-	// handshakeTimeout bounds how long a connection may take to say what it is.
+	// handshakeTimeout limits the exchange of a new connection's type byte and token.
 	handshakeTimeout = 10 * time.Second
-	// maxUnbound is how many connections of a socket may not have said what they are; more wait in
-	// the kernel.
+	// maxUnbound limits accepted connections that are not yet bound to a link. Further connections
+	// wait in the kernel's backlog.
 	maxUnbound = 256
 )
 
-// socketListener accepts the links that begin at a door.
+// socketListener accepts links on a Unix socket or a named pipe.
 type socketListener struct {
-	door   door
+	ln     connListener
 	conf   Config
 	links  chan transport.Link
-	slots  chan struct{} // a token for each connection that has not said what it is
+	slots  chan struct{} // semaphore for unbound connections
 	closed chan struct{}
 	once   sync.Once
-	err    error // of Close
+	err    error // result of Close
 	live   liveLinks
 	tasks  sync.WaitGroup
 
@@ -38,9 +38,9 @@ type socketListener struct {
 
 var _ transport.Listener = (*socketListener)(nil)
 
-func newListener(d door, conf Config) *socketListener {
+func newListener(ln connListener, conf Config) *socketListener {
 	l := &socketListener{
-		door: d, conf: conf.filled(), links: make(chan transport.Link, backlog),
+		ln: ln, conf: conf.withDefaults(), links: make(chan transport.Link, backlog),
 		slots:  make(chan struct{}, maxUnbound),
 		closed: make(chan struct{}), tokens: map[[tokenBytes]byte]*socketLink{},
 	}
@@ -48,7 +48,7 @@ func newListener(d door, conf Config) *socketListener {
 	return l
 }
 
-// run takes connections until the socket is closed.
+// run accepts connections until the listener is closed.
 func (l *socketListener) run() {
 	for {
 		select {
@@ -56,7 +56,7 @@ func (l *socketListener) run() {
 		case <-l.closed:
 			return
 		}
-		nc, err := l.door.accept()
+		nc, err := l.ln.accept()
 		if err == nil {
 			l.tasks.Go(func() {
 				defer func() { <-l.slots }()
@@ -68,33 +68,33 @@ func (l *socketListener) run() {
 		select {
 		case <-l.closed:
 			return
-		case <-time.After(acceptPause): // no descriptors are free at the moment
+		case <-time.After(acceptRetryDelay): // probably out of file descriptors
 		}
 	}
 }
 
-// acceptPause is how long no connection is taken after one could not be.
-const acceptPause = 10 * time.Millisecond
+// acceptRetryDelay is the delay after a failed accept.
+const acceptRetryDelay = 10 * time.Millisecond
 
-// bind finds out what a connection is, and closes what is nothing.
+// bind attaches a connection to a new or existing link, or closes it if that fails.
 func (l *socketListener) bind(nc conn) {
 	unhook := make(chan struct{})
 	defer close(unhook)
 	l.tasks.Go(func() {
 		select {
 		case <-l.closed:
-			_ = nc.SetReadDeadline(time.Unix(1, 0)) // it fails only on what is closed
+			_ = nc.SetReadDeadline(time.Unix(1, 0)) // fails only if closed
 		case <-unhook:
 		}
 	})
-	if err := l.sort(nc); err != nil {
+	if err := l.dispatch(nc); err != nil {
 		_ = nc.Close()
 	}
 }
 
 var errUnbound = errors.New("localtransport: the connection belongs to no link")
 
-func (l *socketListener) sort(nc conn) error {
+func (l *socketListener) dispatch(nc conn) error {
 	if err := nc.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return err
 	}
@@ -107,7 +107,7 @@ func (l *socketListener) sort(nc conn) error {
 		return err
 	}
 	if head[0] == openControl {
-		return l.control(nc, peer)
+		return l.acceptControl(nc, peer)
 	}
 	if _, err := io.ReadFull(nc, head[1:]); err != nil {
 		return err
@@ -133,14 +133,14 @@ func (l *socketListener) sort(nc conn) error {
 	return nil
 }
 
-// samePeer reports whether the kernel says the same of a connection as of the link's.
+// samePeer reports whether a connection's credentials match its link's, ignoring the group.
 func samePeer(link, other transport.Identity) bool {
 	link.GID = other.GID
 	return link == other
 }
 
-// control makes a link of a connection.
-func (l *socketListener) control(nc conn, peer transport.Identity) error {
+// acceptControl creates a link from a control connection.
+func (l *socketListener) acceptControl(nc conn, peer transport.Identity) error {
 	info := transport.Info{Peer: peer, Local: l.Addr()}
 	var link *socketLink
 	link = newSocketLink(nc, info, l.conf, func() {
@@ -149,8 +149,8 @@ func (l *socketListener) control(nc conn, peer transport.Identity) error {
 		l.mu.Unlock()
 		l.live.remove(link)
 	})
-	_, _ = rand.Read(link.token[:]) // it never fails
-	// The peer may dial with the token as soon as it has it.
+	_, _ = rand.Read(link.token[:]) // never fails
+	// Register the token before sending it: the peer may use it immediately.
 	l.mu.Lock()
 	l.tokens[link.token] = link
 	l.mu.Unlock()
@@ -166,7 +166,7 @@ func (l *socketListener) control(nc conn, peer transport.Identity) error {
 	link.start()
 	select {
 	case l.links <- link:
-	case <-link.gone:
+	case <-link.done:
 	case <-l.closed:
 		link.Close(transport.CodeShutdown, "")
 	}
@@ -178,15 +178,15 @@ func (l *socketListener) Accept(ctx context.Context) (transport.Link, error) {
 	return transport.Next(ctx, l.links, l.closed, func() error { return transport.ErrListenerClosed })
 }
 
-// Addr returns the name of the door.
-func (l *socketListener) Addr() net.Addr { return l.door.Addr() }
+// Addr returns the socket path or pipe name.
+func (l *socketListener) Addr() net.Addr { return l.ln.Addr() }
 
-// Close removes the door and refuses the links that were not accepted. Links that were live on,
-// but can open no more streams from the dialling side.
+// Close removes the socket or pipe and closes the links in the backlog. Accepted links stay open,
+// but their dialling side can no longer open streams.
 func (l *socketListener) Close() error {
 	l.once.Do(func() {
 		close(l.closed)
-		l.err = l.door.Close()
+		l.err = l.ln.Close()
 		l.tasks.Wait()
 		for {
 			select {
@@ -201,16 +201,16 @@ func (l *socketListener) Close() error {
 	return l.err
 }
 
-// Wait waits until every link has ended; when ctx ends first, the rest is ended.
+// Wait blocks until all links are closed. If ctx is done first, it closes the remaining links.
 func (l *socketListener) Wait(ctx context.Context) error { return l.live.wait(ctx) }
 
-// dial makes a link, with connections that connect makes.
+// dial establishes a link that opens its connections with connect.
 func dial(ctx context.Context, connect func(context.Context) (conn, error), conf Config) (transport.Link, error) {
 	nc, err := connect(ctx)
 	if err != nil {
 		return nil, err
 	}
-	conf = conf.filled()
+	conf = conf.withDefaults()
 	l, err := handshake(ctx, nc, conf)
 	if err != nil {
 		_ = nc.Close()
@@ -227,9 +227,9 @@ func dial(ctx context.Context, connect func(context.Context) (conn, error), conf
 	return l, nil
 }
 
-// handshake asks for a token.
+// handshake makes nc a control connection and reads the link's token from it.
 func handshake(ctx context.Context, nc conn, conf Config) (*socketLink, error) {
-	unhook := context.AfterFunc(ctx, func() { _ = nc.SetDeadline(time.Unix(1, 0)) }) // it fails only on what is closed
+	unhook := context.AfterFunc(ctx, func() { _ = nc.SetDeadline(time.Unix(1, 0)) }) // fails only if closed
 	defer unhook()
 	peer, err := nc.peer()
 	if err != nil {

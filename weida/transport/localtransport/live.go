@@ -6,14 +6,15 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/weir-agent/weir/internal/event"
 	"github.com/weir-agent/weir/weida/transport"
 )
 
-// liveLinks are the links of a listener that have not ended.
+// liveLinks is the set of a listener's open links.
 type liveLinks struct {
 	mu    sync.Mutex
 	links map[transport.Link]struct{}
-	idle  chan struct{} // closed when the last of them ends; nil while nobody waits
+	idle  event.Event // fires when the set becomes empty
 }
 
 func (l *liveLinks) add(link transport.Link) {
@@ -29,21 +30,17 @@ func (l *liveLinks) remove(link transport.Link) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.links, link)
-	if len(l.links) == 0 && l.idle != nil {
-		close(l.idle)
-		l.idle = nil
+	if len(l.links) == 0 {
+		l.idle.Broadcast()
 	}
 }
 
-// wait waits until there is none; when ctx ends first, the rest is ended.
+// wait blocks until the set is empty. If ctx is done first, it closes the remaining links.
 func (l *liveLinks) wait(ctx context.Context) error {
 	l.mu.Lock()
-	var idle chan struct{}
+	var idle <-chan struct{}
 	if len(l.links) > 0 {
-		if l.idle == nil {
-			l.idle = make(chan struct{})
-		}
-		idle = l.idle
+		idle = l.idle.Next()
 	}
 	l.mu.Unlock()
 	if idle == nil {

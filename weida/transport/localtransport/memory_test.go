@@ -14,42 +14,42 @@ import (
 	"github.com/weir-agent/weir/weida/transport/transporttest"
 )
 
-// kinds gives streams a kind by a byte in front, as the suite wants it and a header does it in its
-// place.
-type kinds struct {
+// kindLink adds the stream kinds that the suite needs by prefixing each stream with a kind byte. In
+// production, the header serves this purpose.
+type kindLink struct {
 	transport.Link
 	uni chan transport.ReceiveStream
-	bi  chan exchangeOfKind
+	bi  chan kindExchange
 }
 
-type exchangeOfKind struct {
+type kindExchange struct {
 	w transport.SendStream
 	r transport.ReceiveStream
 }
 
-// marked writes the byte before anything else.
-type marked struct {
+// kindStream writes the kind byte before anything else.
+type kindStream struct {
 	transport.SendStream
 	once *sync.Once
 	kind byte
 }
 
-func (m marked) mark() {
-	m.once.Do(func() { _, _ = m.SendStream.Write([]byte{m.kind}) }) // what follows fails with it
+func (m kindStream) mark() {
+	m.once.Do(func() { _, _ = m.SendStream.Write([]byte{m.kind}) }) // the next call reports any error
 }
 
-func (m marked) Write(p []byte) (int, error) {
+func (m kindStream) Write(p []byte) (int, error) {
 	m.mark()
 	return m.SendStream.Write(p)
 }
 
-func (m marked) CloseWrite() error {
+func (m kindStream) CloseWrite() error {
 	m.mark()
 	return m.SendStream.CloseWrite()
 }
 
-func withKinds(l transport.Link) *kinds {
-	k := &kinds{l, make(chan transport.ReceiveStream, 600), make(chan exchangeOfKind, 600)}
+func withKinds(l transport.Link) *kindLink {
+	k := &kindLink{l, make(chan transport.ReceiveStream, 600), make(chan kindExchange, 600)}
 	go func() {
 		for {
 			w, r, err := l.AcceptBi(context.Background())
@@ -66,7 +66,7 @@ func withKinds(l transport.Link) *kinds {
 						k.uni <- r
 					}
 				default:
-					k.bi <- exchangeOfKind{w, r}
+					k.bi <- kindExchange{w, r}
 				}
 			}()
 		}
@@ -74,23 +74,23 @@ func withKinds(l transport.Link) *kinds {
 	return k
 }
 
-func (k *kinds) OpenUni(ctx context.Context) (transport.SendStream, error) {
+func (k *kindLink) OpenUni(ctx context.Context) (transport.SendStream, error) {
 	w, err := k.Link.OpenUni(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return marked{w, new(sync.Once), 'u'}, nil
+	return kindStream{w, new(sync.Once), 'u'}, nil
 }
 
-func (k *kinds) OpenBi(ctx context.Context) (transport.SendStream, transport.ReceiveStream, error) {
+func (k *kindLink) OpenBi(ctx context.Context) (transport.SendStream, transport.ReceiveStream, error) {
 	w, r, err := k.Link.OpenBi(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	return marked{w, new(sync.Once), 'b'}, r, nil
+	return kindStream{w, new(sync.Once), 'b'}, r, nil
 }
 
-func (k *kinds) AcceptUni(ctx context.Context) (transport.ReceiveStream, error) {
+func (k *kindLink) AcceptUni(ctx context.Context) (transport.ReceiveStream, error) {
 	select {
 	case r := <-k.uni:
 		return r, nil
@@ -101,7 +101,7 @@ func (k *kinds) AcceptUni(ctx context.Context) (transport.ReceiveStream, error) 
 	}
 }
 
-func (k *kinds) AcceptBi(ctx context.Context) (transport.SendStream, transport.ReceiveStream, error) {
+func (k *kindLink) AcceptBi(ctx context.Context) (transport.SendStream, transport.ReceiveStream, error) {
 	select {
 	case e := <-k.bi:
 		return e.w, e.r, nil
@@ -112,23 +112,23 @@ func (k *kinds) AcceptBi(ctx context.Context) (transport.SendStream, transport.R
 	}
 }
 
-// memoryBytes is what one direction of a memoryConn holds.
+// memoryBytes is the buffer size of each direction of a memoryConn.
 const memoryBytes = 64 << 10
 
-// memoryConn behaves as a named pipe of Windows, on any system: it ends as a whole, and what was
-// written before can still be read.
+// memoryConn emulates a Windows named pipe on any system: it cannot be half-closed, and buffered
+// data stays readable after a close.
 type memoryConn struct {
 	in, out *direction
-	who     transport.Identity // at the other end
+	id      transport.Identity // the peer
 }
 
-// direction is what one end of a memoryConn writes and the other reads.
+// direction is the buffer that one end of a memoryConn writes and the other reads.
 type direction struct {
 	mu      sync.Mutex
 	changed sync.Cond
 	buf     []byte
 	ended   bool
-	late    [2]bool // the deadlines of reads and of writes have passed
+	expired [2]bool // whether the read and write deadlines have passed
 	timers  [2]*time.Timer
 }
 
@@ -137,10 +137,10 @@ const (
 	writes
 )
 
-func newMemoryConns(who transport.Identity) (a, b *memoryConn) {
+func newMemoryConns(id transport.Identity) (a, b *memoryConn) {
 	to, fro := new(direction), new(direction)
 	to.changed.L, fro.changed.L = &to.mu, &fro.mu
-	return &memoryConn{fro, to, who}, &memoryConn{to, fro, who}
+	return &memoryConn{fro, to, id}, &memoryConn{to, fro, id}
 }
 
 func (d *direction) deadline(of int, t time.Time) {
@@ -150,7 +150,7 @@ func (d *direction) deadline(of int, t time.Time) {
 		d.timers[of].Stop()
 	}
 	wait := time.Until(t)
-	d.late[of] = !t.IsZero() && wait <= 0
+	d.expired[of] = !t.IsZero() && wait <= 0
 	if !t.IsZero() && wait > 0 {
 		d.timers[of] = time.AfterFunc(wait, func() { d.deadline(of, time.Unix(1, 0)) })
 	}
@@ -170,7 +170,7 @@ func (c *memoryConn) Read(p []byte) (int, error) {
 	defer d.mu.Unlock()
 	for {
 		switch {
-		case d.late[reads]:
+		case d.expired[reads]:
 			return 0, os.ErrDeadlineExceeded
 		case len(d.buf) > 0:
 			n := copy(p, d.buf)
@@ -189,19 +189,19 @@ func (c *memoryConn) write(p []byte, wait bool) (n int, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for n < len(p) {
-		room := memoryBytes - len(d.buf)
+		space := memoryBytes - len(d.buf)
 		switch {
 		case d.ended:
 			return n, io.ErrClosedPipe
-		case d.late[writes]:
+		case d.expired[writes]:
 			return n, os.ErrDeadlineExceeded
-		case room > 0:
-			m := min(room, len(p)-n)
+		case space > 0:
+			m := min(space, len(p)-n)
 			d.buf = append(d.buf, p[n:n+m]...)
 			n += m
 			d.changed.Broadcast()
 		case !wait:
-			return n, errWouldWait
+			return n, errWouldBlock
 		default:
 			d.changed.Wait()
 		}
@@ -210,7 +210,7 @@ func (c *memoryConn) write(p []byte, wait bool) (n int, err error) {
 }
 
 func (c *memoryConn) Write(p []byte) (int, error)    { return c.write(p, true) }
-func (c *memoryConn) writeNow(p []byte) (int, error) { return c.write(p, false) }
+func (c *memoryConn) tryWrite(p []byte) (int, error) { return c.write(p, false) }
 
 func (c *memoryConn) writeBoth(head, payload []byte) (int64, error) {
 	n, err := c.Write(append(head, payload...))
@@ -226,7 +226,7 @@ func (c *memoryConn) Close() error {
 func (c *memoryConn) CloseWrite() error                  { return c.Close() }
 func (c *memoryConn) CloseRead() error                   { return nil }
 func (c *memoryConn) waitClosed(error) bool              { return false }
-func (c *memoryConn) peer() (transport.Identity, error)  { return c.who, nil }
+func (c *memoryConn) peer() (transport.Identity, error)  { return c.id, nil }
 func (c *memoryConn) LocalAddr() net.Addr                { return PipeAddr("memory") }
 func (c *memoryConn) RemoteAddr() net.Addr               { return PipeAddr("memory") }
 func (c *memoryConn) SetReadDeadline(t time.Time) error  { c.in.deadline(reads, t); return nil }
@@ -242,7 +242,7 @@ func (c *memoryConn) closed() bool {
 	return c.in.ended
 }
 
-func (c *memoryConn) peek() (next byte, some bool) {
+func (c *memoryConn) peek() (next byte, available bool) {
 	c.in.mu.Lock()
 	defer c.in.mu.Unlock()
 	if len(c.in.buf) == 0 {
@@ -251,46 +251,46 @@ func (c *memoryConn) peek() (next byte, some bool) {
 	return c.in.buf[0], true
 }
 
-// memoryDoor yields the other ends of the connections that connect makes.
-type memoryDoor struct {
+// memoryListener accepts the connections that its connect method creates.
+type memoryListener struct {
 	arrived chan conn
-	over    chan struct{}
-	who     transport.Identity
+	done    chan struct{}
+	id      transport.Identity
 }
 
-func (d memoryDoor) accept() (conn, error) {
+func (d memoryListener) accept() (conn, error) {
 	select {
 	case nc := <-d.arrived:
 		return nc, nil
-	case <-d.over:
+	case <-d.done:
 		return nil, net.ErrClosed
 	}
 }
 
-func (d memoryDoor) Addr() net.Addr { return PipeAddr("memory") }
+func (d memoryListener) Addr() net.Addr { return PipeAddr("memory") }
 
-func (d memoryDoor) Close() error {
-	close(d.over)
+func (d memoryListener) Close() error {
+	close(d.done)
 	return nil
 }
 
-func (d memoryDoor) connect(ctx context.Context) (conn, error) {
-	a, b := newMemoryConns(d.who)
+func (d memoryListener) connect(ctx context.Context) (conn, error) {
+	a, b := newMemoryConns(d.id)
 	select {
 	case d.arrived <- b:
 		return a, nil
-	case <-d.over:
+	case <-d.done:
 		return nil, net.ErrClosed
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-// listenMemory makes a listener for memoryConns.
-func listenMemory(t *testing.T, conf Config) (memoryDoor, transport.Listener) {
+// listenMemory returns a listener for memoryConns.
+func listenMemory(t *testing.T, conf Config) (memoryListener, transport.Listener) {
 	t.Helper()
-	who := transport.Identity{Kind: transport.IdentityWindows, SID: "S-1-5-21-7", PID: 7}
-	d := memoryDoor{make(chan conn), make(chan struct{}), who}
+	id := transport.Identity{Kind: transport.IdentityWindows, SID: "S-1-5-21-7", PID: 7}
+	d := memoryListener{make(chan conn), make(chan struct{}), id}
 	l := newListener(d, conf)
 	t.Cleanup(func() {
 		if err := l.Close(); err != nil {
@@ -300,7 +300,7 @@ func listenMemory(t *testing.T, conf Config) (memoryDoor, transport.Listener) {
 	return d, l
 }
 
-// memoryPair makes links over memoryConns.
+// memoryPair returns a function that creates links over memoryConns.
 func memoryPair(t *testing.T) func(t *testing.T) (dialled, accepted transport.Link) {
 	d, l := listenMemory(t, Config{})
 	return func(t *testing.T) (dialled, accepted transport.Link) {
@@ -317,7 +317,7 @@ func memoryPair(t *testing.T) func(t *testing.T) (dialled, accepted transport.Li
 	}
 }
 
-// Links keep the contract over connections whose directions end together, as those of named pipes do.
+// The suite passes over connections that cannot be half-closed, like named pipes.
 func TestSuiteWithoutHalfClose(t *testing.T) {
 	pair := memoryPair(t)
 	transporttest.Run(t, transporttest.Harness{
@@ -325,11 +325,11 @@ func TestSuiteWithoutHalfClose(t *testing.T) {
 			d, a := pair(t)
 			return withKinds(d), withKinds(a)
 		},
-		Window: memoryBytes / 2, Local: true, Socket: true, Whole: true,
+		Window: memoryBytes / 2, Local: true, Socket: true, NoHalfClose: true,
 	})
 }
 
-// A request that is not wanted is cut off when the reply to it has ended, and the reply arrives.
+// A stopped request is cut off once its reply is finished, and the reply still arrives.
 func TestLongRequestIsRefusedWithoutHalfClose(t *testing.T) {
 	dialled, accepted := memoryPair(t)(t)
 	w, reply, err := dialled.OpenBi(t.Context())
@@ -354,7 +354,7 @@ func TestLongRequestIsRefusedWithoutHalfClose(t *testing.T) {
 		_, err = w.Write(make([]byte, memoryBytes))
 	}
 	if err == nil {
-		t.Error("64 MiB were taken that nobody wants")
+		t.Error("wrote 64 MiB to a stopped request without an error")
 	}
 	if got, err := io.ReadAll(reply); string(got) != "no" || err != nil {
 		t.Errorf("got the reply %q, %v, want no", got, err)
@@ -373,10 +373,11 @@ func TestRefusalBeforeHello(t *testing.T) {
 			_, err = control.Write([]byte("hello"))
 		}
 		if _, stopped := errors.AsType[*transport.StopError](err); !stopped {
-			t.Fatalf("got %v, want that the peer reads no more", err)
+			t.Fatalf("got %v, want a StopError", err)
 		}
 		<-dialled.Done()
-		if end, ok := errors.AsType[*transport.CloseError](dialled.Err()); !ok || end.Code != transport.CodeLimitExceeded {
+		if end, ok := errors.AsType[*transport.CloseError](dialled.Err()); !ok ||
+			end.Code != transport.CodeLimitExceeded {
 			t.Fatalf("the link ended with %v, want the code of the peer", dialled.Err())
 		}
 	}

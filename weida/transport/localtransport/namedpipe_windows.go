@@ -18,22 +18,22 @@ import (
 
 const (
 	pipePrefix = `\\.\pipe\`
-	// pipeBufferBytes is what the system keeps of each direction of a pipe that was not read yet.
+	// pipeBufferBytes is the kernel buffer size for each direction of a pipe.
 	pipeBufferBytes = 64 << 10
-	// busyPatience is how long a dial waits for the listener to make another instance of the pipe.
-	busyPatience = 5 * time.Second
-	// busyWait is how long it waits of that without looking at its context.
+	// busyTimeout is how long a dial waits for the listener to create another pipe instance.
+	busyTimeout = 5 * time.Second
+	// busyWait is the part of busyTimeout spent in WaitNamedPipe, which ignores the context.
 	busyWait = 50 * time.Millisecond
-	// nowPatience is how long a write may take that is to need no waiting: the system does not tell
-	// whether there is room.
-	nowPatience = time.Millisecond
-	// releasePatience is how long a listener waits for the clients of the one before it: the system
-	// keeps a pipe until they have closed it, too.
-	releasePatience = 2 * time.Second
+	// tryWriteTimeout emulates a non-blocking write, since Windows does not report whether the
+	// buffer has space.
+	tryWriteTimeout = time.Millisecond
+	// releaseTimeout is how long ListenPipe waits for the previous listener's clients to
+	// disconnect. Windows keeps the pipe until they do.
+	releaseTimeout = 2 * time.Second
 )
 
-// ListenPipe makes the named pipe, which nobody but this user can open, and nobody from another
-// machine, until Close. It fails with ErrPipeName and ErrPipeInUse.
+// ListenPipe creates a named pipe and listens on it until Close. Only the current user on this
+// machine can open it. Errors include ErrPipeName and ErrPipeInUse.
 func ListenPipe(name string, conf Config) (transport.Listener, error) {
 	if err := CheckPipe(name); err != nil {
 		return nil, err
@@ -47,17 +47,17 @@ func ListenPipe(name string, conf Config) (transport.Listener, error) {
 		InputBufferSize:    pipeBufferBytes, OutputBufferSize: pipeBufferBytes,
 	}
 	for begun := time.Now(); ; {
-		there := waitPipe(pipePrefix+name, releasePatience/20)
-		if there == nil {
+		waitErr := waitPipe(pipePrefix+name, releaseTimeout/20)
+		if waitErr == nil {
 			return nil, fmt.Errorf("%w: %s%s", ErrPipeInUse, pipePrefix, name)
 		}
 		l, err := winio.ListenPipe(pipePrefix+name, pipe)
 		switch {
 		case err == nil:
-			return newListener(pipeDoor{l, PipeAddr(name)}, conf), nil
-		case !errors.Is(there, windows.ERROR_SEM_TIMEOUT):
+			return newListener(pipeListener{l, PipeAddr(name)}, conf), nil
+		case !errors.Is(waitErr, windows.ERROR_SEM_TIMEOUT):
 			return nil, err
-		case time.Since(begun) > releasePatience:
+		case time.Since(begun) > releaseTimeout:
 			return nil, fmt.Errorf("%w: %w", ErrPipeInUse, err)
 		}
 	}
@@ -65,29 +65,29 @@ func ListenPipe(name string, conf Config) (transport.Listener, error) {
 
 var waitNamedPipe = windows.NewLazySystemDLL("kernel32.dll").NewProc("WaitNamedPipeW")
 
-// waitPipe waits until a pipe takes a connection. It fails with ERROR_SEM_TIMEOUT where the pipe does
-// not within patience, and at once where there is no pipe.
-func waitPipe(path string, patience time.Duration) error {
+// waitPipe blocks until an instance of the pipe is available. It returns ERROR_SEM_TIMEOUT after
+// timeout, and fails immediately if the pipe does not exist.
+func waitPipe(path string, timeout time.Duration) error {
 	p, err := windows.UTF16PtrFromString(path)
 	if err != nil {
 		return err
 	}
-	if ok, _, err := waitNamedPipe.Call(uintptr(unsafe.Pointer(p)), uintptr(patience.Milliseconds())); ok == 0 {
+	if ok, _, err := waitNamedPipe.Call(uintptr(unsafe.Pointer(p)), uintptr(timeout.Milliseconds())); ok == 0 {
 		return err
 	}
 	return nil
 }
 
-// DialPipe connects to the listener on a named pipe. It fails if the pipe may be somebody else's: any
-// user can make one under a name that is free.
+// DialPipe connects to the listener on a named pipe. It fails if the pipe's owner is untrusted,
+// because any user can create a pipe under an unused name.
 func DialPipe(ctx context.Context, name string, conf Config) (transport.Link, error) {
 	if err := CheckPipe(name); err != nil {
 		return nil, err
 	}
 	return dial(ctx, func(ctx context.Context) (conn, error) {
-		ctx, cancel := context.WithTimeout(ctx, busyPatience)
+		ctx, cancel := context.WithTimeout(ctx, busyTimeout)
 		defer cancel()
-		// go-winio tries a busy pipe again every 10 ms. This wakes as soon as it is not.
+		// go-winio polls a busy pipe every 10 ms. waitPipe returns as soon as it is available.
 		_ = waitPipe(pipePrefix+name, busyWait)
 		nc, err := winio.DialPipeAccessImpLevel(ctx, pipePrefix+name, windows.GENERIC_READ|windows.GENERIC_WRITE,
 			winio.PipeImpLevelIdentification)
@@ -103,14 +103,14 @@ func DialPipe(ctx context.Context, name string, conf Config) (transport.Link, er
 	}, conf)
 }
 
-type pipeDoor struct {
+type pipeListener struct {
 	net.Listener
 	addr PipeAddr
 }
 
-func (d pipeDoor) Addr() net.Addr { return d.addr }
+func (d pipeListener) Addr() net.Addr { return d.addr }
 
-func (d pipeDoor) accept() (conn, error) {
+func (d pipeListener) accept() (conn, error) {
 	nc, err := d.Accept()
 	if err != nil {
 		return nil, err
@@ -118,7 +118,7 @@ func (d pipeDoor) accept() (conn, error) {
 	return &pipeConn{pipeFile: nc.(pipeFile), addr: d.addr}, nil
 }
 
-// pipeFile is what go-winio returns.
+// pipeFile is implemented by go-winio's connections.
 type pipeFile interface {
 	net.Conn
 	Fd() uintptr
@@ -129,14 +129,14 @@ type pipeConn struct {
 	addr    PipeAddr
 	dialled bool
 
-	mu    sync.RWMutex // held while the handle is used beside go-winio
+	mu    sync.RWMutex // held while the raw handle is in use
 	ended bool
 }
 
 var errPipeClosed = fmt.Errorf("localtransport: named pipe: %w", net.ErrClosed)
 
-// use calls f with the handle, unless it is closed.
-func (c *pipeConn) use(f func(h windows.Handle) error) error {
+// withHandle calls f with the raw handle, unless the connection is closed.
+func (c *pipeConn) withHandle(f func(h windows.Handle) error) error {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	if c.ended {
@@ -157,8 +157,8 @@ func (c *pipeConn) RemoteAddr() net.Addr { return c.addr }
 func (c *pipeConn) CloseWrite() error    { return c.Close() }
 func (c *pipeConn) CloseRead() error     { return nil }
 
-// writeBoth counts a write that failed as begun: the system does not tell how much of it the peer
-// has read.
+// writeBoth reports every failed write as partial, because Windows does not report how much of it
+// the peer has read.
 func (c *pipeConn) writeBoth(head, payload []byte) (int64, error) {
 	n, err := c.Write(append(head, payload...))
 	if err != nil {
@@ -167,23 +167,24 @@ func (c *pipeConn) writeBoth(head, payload []byte) (int64, error) {
 	return int64(n), err
 }
 
-func (c *pipeConn) writeNow(b []byte) (int, error) {
-	if err := c.SetWriteDeadline(time.Now().Add(nowPatience)); err != nil {
+func (c *pipeConn) tryWrite(b []byte) (int, error) {
+	if err := c.SetWriteDeadline(time.Now().Add(tryWriteTimeout)); err != nil {
 		return 0, err
 	}
 	n, err := c.Write(b)
 	if n == 0 && errors.Is(err, winio.ErrTimeout) {
-		err = errWouldWait
+		err = errWouldBlock
 	}
 	return n, errors.Join(err, c.SetWriteDeadline(time.Time{}))
 }
 
 var peekNamedPipe = windows.NewLazySystemDLL("kernel32.dll").NewProc("PeekNamedPipe")
 
-func (c *pipeConn) peek() (next byte, some bool) {
+func (c *pipeConn) peek() (next byte, available bool) {
 	var n uint32
-	err := c.use(func(h windows.Handle) error {
-		ok, _, err := peekNamedPipe.Call(uintptr(h), uintptr(unsafe.Pointer(&next)), 1, uintptr(unsafe.Pointer(&n)), 0, 0)
+	err := c.withHandle(func(h windows.Handle) error {
+		ok, _, err := peekNamedPipe.Call(uintptr(h), uintptr(unsafe.Pointer(&next)), 1,
+			uintptr(unsafe.Pointer(&n)), 0, 0)
 		if ok != 0 {
 			return nil
 		}
@@ -204,22 +205,23 @@ const (
 	pipeConnected        = 3  // FILE_PIPE_CONNECTED_STATE
 )
 
-// closed looks at the state of the pipe: while something is left to be read, that alone tells it.
+// closed queries the pipe's state, the only way to detect a close while unread data remains.
 func (c *pipeConn) closed() bool {
 	var s pipeState
-	err := c.use(func(h windows.Handle) error {
+	err := c.withHandle(func(h windows.Handle) error {
 		return windows.NtQueryInformationFile(h, new(windows.IO_STATUS_BLOCK), (*byte)(unsafe.Pointer(&s)),
 			uint32(unsafe.Sizeof(s)), pipeLocalInformation)
 	})
 	return err != nil || s.state != pipeConnected
 }
 
-// waitClosed has nothing to wait for: a pipe ends as a whole. What was left unread nobody tells.
+// waitClosed returns immediately: a pipe cannot be half-closed, and Windows does not report whether
+// the peer left data unread.
 func (c *pipeConn) waitClosed(error) (unread bool) { return false }
 
 func (c *pipeConn) peer() (transport.Identity, error) {
-	who := transport.Identity{Kind: transport.IdentityWindows}
-	err := c.use(func(h windows.Handle) error {
+	id := transport.Identity{Kind: transport.IdentityWindows}
+	err := c.withHandle(func(h windows.Handle) error {
 		ask, user := windows.GetNamedPipeClientProcessId, client
 		if c.dialled {
 			ask, user = windows.GetNamedPipeServerProcessId, owner
@@ -228,22 +230,22 @@ func (c *pipeConn) peer() (transport.Identity, error) {
 		if err := ask(h, &pid); err != nil {
 			return err
 		}
-		who.PID = int32(pid)
+		id.PID = int32(pid)
 		sid, err := user(h)
 		if err == nil {
-			who.SID = sid.String()
+			id.SID = sid.String()
 		}
 		return err
 	})
 	if err != nil {
-		return who, fmt.Errorf("named pipe: peer credentials: %w", err)
+		return id, fmt.Errorf("named pipe: peer credentials: %w", err)
 	}
-	return who, nil
+	return id, nil
 }
 
-// checkOwner fails unless the pipe is this user's, the system's or the administrators'.
+// checkOwner fails unless the pipe is owned by the current user, SYSTEM or Administrators.
 func (c *pipeConn) checkOwner() error {
-	return c.use(func(h windows.Handle) error {
+	return c.withHandle(func(h windows.Handle) error {
 		sid, err := owner(h)
 		if err != nil {
 			return fmt.Errorf("named pipe: owner: %w", err)
@@ -256,19 +258,19 @@ func (c *pipeConn) checkOwner() error {
 			sid.IsWellKnown(windows.WinBuiltinAdministratorsSid) {
 			return nil
 		}
-		return fmt.Errorf("named pipe: %s%s belongs to %v, who may be anybody", pipePrefix, c.addr, sid)
+		return fmt.Errorf("named pipe: %s%s is owned by untrusted user %v", pipePrefix, c.addr, sid)
 	})
 }
 
 func currentUser() (*windows.SID, error) {
 	user, err := windows.GetCurrentProcessToken().GetTokenUser()
 	if err != nil {
-		return nil, fmt.Errorf("named pipe: the user of this process: %w", err)
+		return nil, fmt.Errorf("named pipe: get current user: %w", err)
 	}
 	return user.User.Sid, nil
 }
 
-// owner returns whose pipe it is that was opened.
+// owner returns the pipe's owner.
 func owner(h windows.Handle) (*windows.SID, error) {
 	sd, err := windows.GetSecurityInfo(h, windows.SE_KERNEL_OBJECT, windows.OWNER_SECURITY_INFORMATION)
 	if err != nil {
@@ -280,7 +282,7 @@ func owner(h windows.Handle) (*windows.SID, error) {
 
 var impersonateNamedPipeClient = windows.NewLazySystemDLL("advapi32.dll").NewProc("ImpersonateNamedPipeClient")
 
-// client returns the user who has opened an instance of a pipe, once something was read from it.
+// client returns the user who opened this pipe instance. It only works after the first read.
 func client(h windows.Handle) (*windows.SID, error) {
 	runtime.LockOSThread()
 	if ok, _, err := impersonateNamedPipeClient.Call(uintptr(h)); ok == 0 {
@@ -290,7 +292,7 @@ func client(h windows.Handle) (*windows.SID, error) {
 	var token windows.Token
 	err := windows.OpenThreadToken(windows.CurrentThread(), windows.TOKEN_QUERY, true, &token)
 	if rerr := windows.RevertToSelf(); rerr != nil {
-		return nil, errors.Join(err, rerr) // the thread stays locked, and ends with this goroutine
+		return nil, errors.Join(err, rerr) // the thread stays locked and exits with this goroutine
 	}
 	runtime.UnlockOSThread()
 	if err != nil {

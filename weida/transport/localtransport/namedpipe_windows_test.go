@@ -50,11 +50,11 @@ func TestSuiteOverPipes(t *testing.T) {
 			d, a := pairPipe(t, l, name)
 			return withKinds(d), withKinds(a)
 		},
-		Window: pipeBufferBytes / 2, Local: true, Socket: true, Whole: true,
+		Window: pipeBufferBytes / 2, Local: true, Socket: true, NoHalfClose: true,
 	})
 }
 
-func TestSystemSaysWhoItIs(t *testing.T) {
+func TestPeerCredentialsOverPipes(t *testing.T) {
 	l, name := listenPipe(t)
 	dialled, accepted := pairPipe(t, l, name)
 	user, err := currentUser()
@@ -74,28 +74,27 @@ func TestOneListenerForEachPipe(t *testing.T) {
 	if l, err := ListenPipe(name, Config{}); !errors.Is(err, ErrPipeInUse) {
 		t.Errorf("got %v, %v, want ErrPipeInUse", l, err)
 	}
-	pairPipe(t, first, name) // it is not disturbed
+	pairPipe(t, first, name) // the first listener still works
 	if err := first.Close(); err != nil {
 		t.Fatal(err)
 	}
-	first.Wait(ended(t))
+	first.Wait(canceledContext(t))
 	again, err := ListenPipe(name, Config{})
 	if err != nil {
-		t.Fatalf("the first one is closed: %v", err)
+		t.Fatalf("ListenPipe after Close: %v", err)
 	}
 	if err := again.Close(); err != nil {
 		t.Error(err)
 	}
 }
 
-// ended returns a context that has ended.
-func ended(t *testing.T) context.Context {
+func canceledContext(t *testing.T) context.Context {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	return ctx
 }
 
-// The access list of a pipe has one entry, for the user whose process listens.
+// A pipe's ACL has a single entry, for the listening user.
 func TestOnlyThisUserOpensPipes(t *testing.T) {
 	l, name := listenPipe(t)
 	dialled, _ := pairPipe(t, l, name)
@@ -105,7 +104,7 @@ func TestOnlyThisUserOpensPipes(t *testing.T) {
 	}
 	var list string
 	control := dialled.(*socketLink).control.(*pipeConn)
-	if err := control.use(func(h windows.Handle) error {
+	if err := control.withHandle(func(h windows.Handle) error {
 		sd, err := windows.GetSecurityInfo(h, windows.SE_KERNEL_OBJECT, windows.DACL_SECURITY_INFORMATION)
 		if err == nil {
 			list = sd.String()
@@ -114,13 +113,14 @@ func TestOnlyThisUserOpensPipes(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if strings.Count(list, "(") != 1 || !strings.Contains(list, "(A;;") || !strings.HasSuffix(list, ";;;"+user.String()+")") {
+	if strings.Count(list, "(") != 1 || !strings.Contains(list, "(A;;") ||
+		!strings.HasSuffix(list, ";;;"+user.String()+")") {
 		t.Errorf("got %s, want one entry that allows %v", list, user)
 	}
 }
 
-// A pipe is known to be closed although something is left to be read.
-func TestClosedPipeWithSomethingLeft(t *testing.T) {
+// closed detects a close even while unread data remains.
+func TestClosedPipeWithUnreadData(t *testing.T) {
 	l, name := listenPipe(t)
 	dialled, accepted := pairPipe(t, l, name)
 	near, far := dialled.(*socketLink).control, accepted.(*socketLink).control
@@ -130,7 +130,7 @@ func TestClosedPipeWithSomethingLeft(t *testing.T) {
 	}
 	defer nc.Close()
 	if near.closed() || far.closed() || nc.closed() {
-		t.Fatal("a live pipe is said to be closed")
+		t.Fatal("an open pipe is reported as closed")
 	}
 	if _, err := nc.Write(resetChunk(7)); err != nil {
 		t.Fatal(err)
@@ -147,6 +147,6 @@ func TestClosedPipeWithSomethingLeft(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !other.closed() {
-		t.Error("the peer has closed it, and it seems open")
+		t.Error("a pipe closed by the peer is reported as open")
 	}
 }

@@ -8,44 +8,44 @@ import (
 	"github.com/weir-agent/weir/internal/unixsocket"
 )
 
-// ErrUnavailable is returned for Unix sockets and named pipes where they are not built in.
-var ErrUnavailable = errors.New("localtransport: not on this system")
+// ErrUnavailable is returned on systems without support for Unix sockets or named pipes.
+var ErrUnavailable = errors.New("localtransport: not supported on this system")
 
-// ErrSocketPath is returned for what no socket can be named.
-var ErrSocketPath = errors.New("localtransport: not a path of a socket")
+// ErrSocketPath is returned for an invalid socket path.
+var ErrSocketPath = errors.New("localtransport: invalid socket path")
 
-// CheckSocket refuses what no socket can be named, and names outside of the file system.
+// CheckSocket validates a socket path. It rejects abstract socket names.
 func CheckSocket(path string) error {
 	if err := unixsocket.CheckPath(path); err != nil {
 		return fmt.Errorf("%w: %w", ErrSocketPath, err)
 	}
 	if path[0] == '@' {
-		return fmt.Errorf("%w: it begins with an at sign", ErrSocketPath)
+		return fmt.Errorf("%w: must not begin with @", ErrSocketPath)
 	}
 	for i := range len(path) {
 		if path[i] == 0 {
-			return fmt.Errorf("%w: it holds a zero byte", ErrSocketPath)
+			return fmt.Errorf("%w: contains a NUL byte", ErrSocketPath)
 		}
 	}
 	return nil
 }
 
-// maxPipeBytes is the longest name of a pipe.
+// maxPipeBytes is the maximum length of a pipe name.
 const maxPipeBytes = 256
 
-// ErrPipeName is returned for what no pipe can be named.
-var ErrPipeName = errors.New("localtransport: not a name of a pipe")
+// ErrPipeName is returned for an invalid pipe name.
+var ErrPipeName = errors.New("localtransport: invalid pipe name")
 
-// ErrPipeInUse is returned for a pipe that somebody listens on, maybe another user.
-var ErrPipeInUse = errors.New("localtransport: the name of the pipe is taken")
+// ErrPipeInUse is returned if the pipe already has a listener, possibly another user's.
+var ErrPipeInUse = errors.New("localtransport: pipe name already in use")
 
-// CheckPipe refuses what no pipe of this machine can be named.
+// CheckPipe validates the name of a local pipe.
 func CheckPipe(name string) error {
 	switch {
 	case name == "" || len(name) > maxPipeBytes:
-		return fmt.Errorf("%w: it is not of 1 to %d bytes", ErrPipeName, maxPipeBytes)
+		return fmt.Errorf("%w: must be 1 to %d bytes long", ErrPipeName, maxPipeBytes)
 	case strings.ContainsAny(name, "\\\x00"):
-		return fmt.Errorf("%w: it holds a backslash or a zero byte", ErrPipeName)
+		return fmt.Errorf("%w: contains a backslash or a NUL byte", ErrPipeName)
 	}
 	return nil
 }

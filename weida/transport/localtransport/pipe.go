@@ -7,42 +7,42 @@ import (
 	"github.com/weir-agent/weir/weida/transport"
 )
 
-// pipe is one half of a stream in memory: what one side writes and the other reads.
+// pipe is one half of an in-process stream: a buffer that one side writes and the other reads.
 type pipe struct {
-	from *link // whose side writes
-	slot *slot // of the stream; given back when both of its halves are over
-	left bool  // this half has given its part of the slot back
-	// announce puts the stream before the peer: with the first byte or the end of the stream, or
-	// never.
+	from     *link // the writing side
+	slot     *slot // shared by both halves of the stream
+	released bool  // this half has released its reference to slot
+	// announce, if not nil, queues the stream for the peer to accept. It is called on the first
+	// Write, CloseWrite or Reset.
 	announce func()
 
-	sending
+	sendBase
 
 	// Guarded by mu:
-	changed sync.Cond     // of everything here and of sending
-	buf     ring          // written and not read, at most the window
-	reset   error         // what the reader gets: *ResetError, *CloseError, ErrAbandoned after Stop
-	drained bool          // the reader has seen the end
+	changed sync.Cond     // signals changes to these fields and sendBase
+	buf     ring          // unread data, at most one window
+	recvErr error         // *ResetError, *CloseError, or ErrAbandoned after Stop
+	drained bool          // Read has returned io.EOF
 	read    chan struct{} // closed when there is no more to read
 }
 
-func newPipe(from *link, s *slot, announce func()) *pipe {
-	p := &pipe{from: from, slot: s, announce: announce, read: make(chan struct{})}
+func newPipe(from *link, s *slot) *pipe {
+	p := &pipe{from: from, slot: s, read: make(chan struct{})}
 	p.done = make(chan struct{})
 	p.changed.L = &p.mu
 	return p
 }
 
-// over closes done and gives the stream's place back, once for each of the two. p.mu is held.
-func (p *pipe) over() {
+// closeLocked closes done and, if the reader is also done, releases the slot. It is idempotent.
+func (p *pipe) closeLocked() {
 	select {
 	case <-p.done:
 	default:
 		close(p.done)
 	}
-	if (p.drained || p.reset != nil) && !p.left {
-		p.slot.leave()
-		p.left = true
+	if (p.drained || p.recvErr != nil) && !p.released {
+		p.slot.release()
+		p.released = true
 		close(p.read)
 		p.from.forget(p)
 	}
@@ -60,7 +60,7 @@ func (p *pipe) begin() {
 	}
 }
 
-func (p *pipe) taken() <-chan struct{} { return p.read }
+func (p *pipe) consumed() <-chan struct{} { return p.read }
 
 // sendStream is the writing side of a pipe.
 type sendStream struct{ *pipe }
@@ -78,14 +78,14 @@ func (s sendStream) Write(b []byte) (n int, err error) {
 	defer s.mu.Unlock()
 	for {
 		switch {
-		case s.ended != nil:
-			return n, s.ended
+		case s.sendErr != nil:
+			return n, s.sendErr
 		case s.finished:
 			return n, transport.ErrFinished
 		case n == len(b):
 			return n, nil
 		}
-		if m := s.buf.put(b[n:], s.from.window); m > 0 {
+		if m := s.buf.write(b[n:], s.from.window); m > 0 {
 			n += m
 			s.changed.Broadcast()
 			continue
@@ -101,14 +101,14 @@ func (s sendStream) CloseWrite() error {
 	switch {
 	case s.finished:
 		return nil
-	case s.ended != nil:
-		return s.ended
+	case s.sendErr != nil:
+		return s.sendErr
 	}
 	s.finished = true
 	if s.receipt != nil {
-		s.receipt.Settle(nil) // this memory is the peer's transport
+		s.receipt.Settle(nil) // the buffer counts as the peer's transport
 	}
-	s.over()
+	s.closeLocked()
 	return nil
 }
 
@@ -116,36 +116,35 @@ func (s sendStream) Reset(code uint64) {
 	s.begin()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.ended != nil || s.drained {
+	if s.sendErr != nil || s.drained {
 		return
 	}
-	s.end(transport.ErrAbandoned, &transport.ResetError{Code: code})
+	s.failLocked(transport.ErrAbandoned, &transport.ResetError{Code: code})
 }
 
-// end ends the stream for both sides before its end. s.mu is held.
-func (p *pipe) end(writer, reader error) {
-	if p.ended == nil {
-		p.ended = writer
+// failLocked discards unread data and sets the errors for the writer and the reader.
+func (p *pipe) failLocked(writer, reader error) {
+	if p.sendErr == nil {
+		p.sendErr = writer
 	}
-	if p.reset == nil && !p.drained {
-		p.reset = reader
+	if p.recvErr == nil && !p.drained {
+		p.recvErr = reader
 	}
 	p.buf = ring{}
 	if p.receipt != nil {
 		p.receipt.Settle(writer)
 	}
-	p.over()
+	p.closeLocked()
 }
 
-// lost ends the stream because the link has ended. err is what the writer gets, theirs what the
-// reader gets.
-func (p *pipe) lost(writer, reader error) {
+// abort fails the stream because the link closed. writer and reader are the errors for each side.
+func (p *pipe) abort(writer, reader error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.finished { // all of it was written: only the reader misses something
+	if p.finished { // fully written, so only the reader gets an error
 		writer = nil
 	}
-	p.end(writer, reader)
+	p.failLocked(writer, reader)
 }
 
 // receiveStream is the reading side of a pipe.
@@ -158,17 +157,17 @@ func (r receiveStream) Read(b []byte) (int, error) {
 	defer r.mu.Unlock()
 	for {
 		switch {
-		case r.reset != nil:
-			return 0, r.reset
-		case r.buf.held > 0 && len(b) > 0:
-			n := r.buf.take(b)
+		case r.recvErr != nil:
+			return 0, r.recvErr
+		case r.buf.length > 0 && len(b) > 0:
+			n := r.buf.read(b)
 			r.changed.Broadcast()
 			return n, nil
-		case r.buf.held > 0:
+		case r.buf.length > 0:
 			return 0, nil
 		case r.finished:
 			r.drained = true
-			r.over()
+			r.closeLocked()
 			return 0, io.EOF
 		case len(b) == 0:
 			return 0, nil
@@ -180,8 +179,8 @@ func (r receiveStream) Read(b []byte) (int, error) {
 func (r receiveStream) Stop(code uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.drained || r.reset != nil {
+	if r.drained || r.recvErr != nil {
 		return
 	}
-	r.end(&transport.StopError{Code: code}, transport.ErrAbandoned)
+	r.failLocked(&transport.StopError{Code: code}, transport.ErrAbandoned)
 }

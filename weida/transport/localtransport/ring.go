@@ -1,51 +1,51 @@
 package localtransport
 
-// ring is a queue of bytes that grows up to a bound and is then written round and round, so that a
-// long stream takes no more memory than its reader is behind.
+// ring is a byte ring buffer that grows on demand up to a limit, so a stream's memory use depends
+// on how far the reader lags and not on the stream's length.
 type ring struct {
-	buf   []byte
-	first int // of what is held
-	held  int
+	buf    []byte
+	head   int // index of the first unread byte
+	length int
 }
 
-// firstRing is the least that a ring takes, in bytes.
-const firstRing = 512
+// minRingBytes is the smallest allocation for a ring.
+const minRingBytes = 512
 
-// put takes in as much of p as the bound allows, and returns how much.
-func (r *ring) put(p []byte, bound int) int {
-	p = p[:min(len(p), max(0, bound-r.held))]
-	if r.held+len(p) > len(r.buf) {
-		r.grow(min(bound, max(2*len(r.buf), r.held+len(p), firstRing)))
+// write appends as much of p as fits within limit and returns the number of bytes written.
+func (r *ring) write(p []byte, limit int) int {
+	p = p[:min(len(p), max(0, limit-r.length))]
+	if r.length+len(p) > len(r.buf) {
+		r.grow(min(limit, max(2*len(r.buf), r.length+len(p), minRingBytes)))
 	}
-	next := r.first + r.held
+	next := r.head + r.length
 	if next >= len(r.buf) {
 		next -= len(r.buf)
 	}
 	n := copy(r.buf[next:], p)
 	copy(r.buf, p[n:])
-	r.held += len(p)
+	r.length += len(p)
 	return len(p)
 }
 
-// grow makes room for size bytes.
+// grow reallocates the buffer to size bytes.
 func (r *ring) grow(size int) {
 	buf := make([]byte, size)
-	held := r.held
-	r.take(buf[:held])
-	r.buf, r.first, r.held = buf, 0, held
+	length := r.length
+	r.read(buf[:length])
+	r.buf, r.head, r.length = buf, 0, length
 }
 
-// take moves what is held into p, as much as it takes, and returns how much.
-func (r *ring) take(p []byte) int {
-	p = p[:min(len(p), r.held)]
-	n := copy(p, r.buf[r.first:min(len(r.buf), r.first+len(p))])
+// read moves up to len(p) bytes into p and returns the number of bytes read.
+func (r *ring) read(p []byte) int {
+	p = p[:min(len(p), r.length)]
+	n := copy(p, r.buf[r.head:min(len(r.buf), r.head+len(p))])
 	copy(p[n:], r.buf)
-	r.held -= len(p)
-	if r.first += len(p); r.first >= len(r.buf) {
-		r.first -= len(r.buf)
+	r.length -= len(p)
+	if r.head += len(p); r.head >= len(r.buf) {
+		r.head -= len(r.buf)
 	}
-	if r.held == 0 {
-		r.first = 0
+	if r.length == 0 {
+		r.head = 0
 	}
 	return len(p)
 }

@@ -7,10 +7,10 @@ import (
 	"pgregory.net/rapid"
 )
 
-// A ring gives back what was put into it, in order, and never holds more than its bound.
+// A ring returns bytes in the order they were written and never exceeds its limit.
 func TestRing(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		bound := rapid.IntRange(1, 2000).Draw(t, "bound")
+		limit := rapid.IntRange(1, 2000).Draw(t, "bound")
 		var r ring
 		var want []byte
 		next := byte(0)
@@ -21,23 +21,23 @@ func TestRing(t *testing.T) {
 					p[i] = next
 					next++
 				}
-				n := r.put(p, bound)
-				if n != min(len(p), bound-len(want)) {
-					t.Fatalf("took %d of %d, holding %d of %d", n, len(p), len(want), bound)
+				n := r.write(p, limit)
+				if n != min(len(p), limit-len(want)) {
+					t.Fatalf("wrote %d of %d bytes with %d of %d in use", n, len(p), len(want), limit)
 				}
 				want = append(want, p[:n]...)
 				next -= byte(len(p) - n)
 				continue
 			}
 			p := make([]byte, rapid.IntRange(0, 1500).Draw(t, "room"))
-			n := r.take(p)
+			n := r.read(p)
 			if n != min(len(p), len(want)) || !bytes.Equal(p[:n], want[:n]) {
-				t.Fatalf("got %d other bytes, want %d", n, min(len(p), len(want)))
+				t.Fatalf("wrong data: got %d bytes, want %d", n, min(len(p), len(want)))
 			}
 			want = want[n:]
 		}
-		if r.held != len(want) || len(r.buf) > max(bound, 0) {
-			t.Fatalf("%d are held in %d, want %d in at most %d", r.held, len(r.buf), len(want), bound)
+		if r.length != len(want) || len(r.buf) > max(limit, 0) {
+			t.Fatalf("got length %d and capacity %d, want %d and at most %d", r.length, len(r.buf), len(want), limit)
 		}
 	})
 }

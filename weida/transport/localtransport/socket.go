@@ -9,42 +9,42 @@ import (
 	"github.com/weir-agent/weir/weida/transport"
 )
 
-// socket is a connection with the one stream that it carries. Its two halves are over
-// independently; when both are, it is closed.
+// socket is a connection that carries one stream. The stream's halves close independently, and the
+// connection is closed once both have.
 type socket struct {
 	link *socketLink
 	nc   conn
-	free func() // gives the stream's place back, once
+	free func() // releases the stream's slot; nil once called
 
-	writing sync.Mutex // held while a chunk is written
-	torn    bool       // a chunk was cut off; guarded by writing
-	reading sync.Mutex // held while the connection is read
+	writeMu sync.Mutex // held while a chunk is written
+	torn    bool       // a chunk was partially written; guarded by writeMu
+	readMu  sync.Mutex // held while the connection is read
 
-	sending
+	sendBase
 
 	// Guarded by mu:
-	request  bool // the peer has opened it, and may expect an answer
-	sendOver bool
-	recvOver bool
-	recvErr  error         // what a read returns from now on
-	retired  chan struct{} // closed when both halves are over; nil while nobody waits
+	request    bool // opened by the peer, which may expect a reply
+	sendClosed bool
+	recvClosed bool
+	recvErr    error         // returned by all further reads
+	retired    chan struct{} // closed when both halves are closed; created lazily
 
-	left uint64 // of the chunk that is being read; the reader's
+	remaining uint64 // unread bytes of the current chunk; owned by the reader
 }
 
 func newSocket(l *socketLink, nc conn, free func()) *socket {
-	return &socket{link: l, nc: nc, free: free, sending: sending{done: make(chan struct{})}}
+	return &socket{link: l, nc: nc, free: free, sendBase: sendBase{done: make(chan struct{})}}
 }
 
-// over notes halves that are over. s.mu is held.
-func (s *socket) over(send, recv bool) {
-	if send && !s.sendOver {
-		s.sendOver = true
+// closeHalvesLocked marks the given halves as closed, and releases the socket once both are.
+func (s *socket) closeHalvesLocked(send, recv bool) {
+	if send && !s.sendClosed {
+		s.sendClosed = true
 		close(s.done)
 	}
-	s.recvOver = s.recvOver || recv
-	if s.sendOver && s.recvOver && s.free != nil {
-		_ = s.nc.Close() // nothing is held back in it
+	s.recvClosed = s.recvClosed || recv
+	if s.sendClosed && s.recvClosed && s.free != nil {
+		_ = s.nc.Close() // nothing to flush
 		s.link.forget(s)
 		s.free()
 		s.free = nil
@@ -54,7 +54,7 @@ func (s *socket) over(send, recv bool) {
 	}
 }
 
-// Retired returns a channel that is closed when both halves are over.
+// Retired returns a channel that is closed when both halves are closed.
 func (s *socket) Retired() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -67,41 +67,41 @@ func (s *socket) Retired() <-chan struct{} {
 	return s.retired
 }
 
-// taken counts on a peer that closes the connection of a one-way stream when it has read the end.
-func (s *socket) taken() <-chan struct{} { return s.Retired() }
+// consumed relies on the peer closing a one-way stream's connection after reading all of it.
+func (s *socket) consumed() <-chan struct{} { return s.Retired() }
 
-// endSend ends the sending half. s.mu is held.
-func (s *socket) endSend(err error) {
-	if s.ended == nil {
-		s.ended = err
+// failSendLocked closes the sending half with err.
+func (s *socket) failSendLocked(err error) {
+	if s.sendErr == nil {
+		s.sendErr = err
 	}
 	if s.receipt != nil {
 		s.receipt.Settle(err)
 	}
-	s.over(true, false)
+	s.closeHalvesLocked(true, false)
 }
 
-// lost ends the stream with the link.
-func (s *socket) lost(err error) {
+// abort closes both halves with err, usually because the link closed.
+func (s *socket) abort(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.recvErr == nil {
 		s.recvErr = err
 	}
 	if !s.finished {
-		s.endSend(err)
+		s.failSendLocked(err)
 	}
-	s.over(true, true)
+	s.closeHalvesLocked(true, true)
 }
 
-// gone is what it means that the peer has ended a half without a word: that it wants no more of it,
-// unless the link has ended.
-func (s *socket) gone(otherwise error) error {
-	if s.link.ending() {
-		<-s.link.gone
+// linkErrOr returns the error for a half that the peer closed without a code: the link's error if
+// the link is closing, and fallback if the peer only abandoned this stream.
+func (s *socket) linkErrOr(fallback error) error {
+	if s.link.closing() {
+		<-s.link.done
 		return s.link.Err()
 	}
-	return otherwise
+	return fallback
 }
 
 func (s *socket) sendState() error {
@@ -109,8 +109,8 @@ func (s *socket) sendState() error {
 	defer s.mu.Unlock()
 	s.begun = true
 	switch {
-	case s.ended != nil:
-		return s.ended
+	case s.sendErr != nil:
+		return s.sendErr
 	case s.finished:
 		return transport.ErrFinished
 	}
@@ -125,17 +125,17 @@ var (
 	_ transport.Retiring   = socketSend{}
 )
 
-// OneWay says that the stream was found to be one-way, so that nothing will be written.
+// OneWay marks the stream as one-way: this side will not write to it.
 func (s socketSend) OneWay() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.finished, s.request = true, false
-	s.over(true, false)
+	s.closeHalvesLocked(true, false)
 }
 
 func (s socketSend) Write(p []byte) (n int, err error) {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	for {
 		if err := s.sendState(); err != nil || n == len(p) {
 			return n, err
@@ -146,18 +146,18 @@ func (s socketSend) Write(p []byte) (n int, err error) {
 		if err == nil {
 			continue
 		}
-		err = s.gone(&transport.StopError{Code: transport.CodeCanceled})
+		err = s.linkErrOr(&transport.StopError{Code: transport.CodeCanceled})
 		s.mu.Lock()
-		s.endSend(err) // after a Reset it changes nothing
-		err = s.ended
+		s.failSendLocked(err) // keeps the error of an earlier Reset
+		err = s.sendErr
 		s.mu.Unlock()
 		return n, err
 	}
 }
 
 func (s socketSend) CloseWrite() error {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	err := s.sendState()
 	if errors.Is(err, transport.ErrFinished) {
 		return nil
@@ -165,50 +165,50 @@ func (s socketSend) CloseWrite() error {
 	if err != nil {
 		return err
 	}
-	switch _, err := s.nc.writeNow([]byte{chunkEnd}); {
+	switch _, err := s.nc.tryWrite([]byte{chunkEnd}); {
 	case err == nil:
 		s.finish()
-	case errors.Is(err, errWouldWait):
+	case errors.Is(err, errWouldBlock):
 		s.mu.Lock()
 		s.finished = true
 		s.mu.Unlock()
 		if !s.link.spawn(s.finishLater) {
-			s.lostEnd()
+			s.abortFinish()
 		}
 	default:
-		err = s.gone(&transport.StopError{Code: transport.CodeCanceled})
+		err = s.linkErrOr(&transport.StopError{Code: transport.CodeCanceled})
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.endSend(err)
-		return s.ended
+		s.failSendLocked(err)
+		return s.sendErr
 	}
 	return nil
 }
 
-// lostEnd says of an end that will not be written that the link has ended first.
-func (s socketSend) lostEnd() {
-	<-s.link.gone
+// abortFinish fails the sending half when the link closes before the end chunk can be written.
+func (s socketSend) abortFinish() {
+	<-s.link.done
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.endSend(s.link.Err())
+	s.failSendLocked(s.link.Err())
 }
 
-// finishLater writes the end behind what the peer has not read yet.
+// finishLater writes the end chunk, blocking until the buffer has space.
 func (s socketSend) finishLater() {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	if _, err := s.nc.Write([]byte{chunkEnd}); err == nil {
 		s.finish()
 		return
 	}
-	err := s.gone(&transport.StopError{Code: transport.CodeCanceled})
+	err := s.linkErrOr(&transport.StopError{Code: transport.CodeCanceled})
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.endSend(err)
+	s.failSendLocked(err)
 }
 
-// finish notes that the end is in the kernel's buffer. That buffer counts as the peer's transport,
-// so the receipt settles.
+// finish records that the end chunk is in the kernel's buffer. That buffer counts as the peer's
+// transport, so the receipt settles.
 func (s socketSend) finish() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -216,37 +216,37 @@ func (s socketSend) finish() {
 	if s.receipt != nil {
 		s.receipt.Settle(nil)
 	}
-	s.over(true, false)
+	s.closeHalvesLocked(true, false)
 }
 
-// Reset says it with a chunk where that can be written at once, and otherwise by ending the
-// direction, which has no code.
+// Reset sends a reset chunk if it can do so without blocking. Otherwise it shuts down the sending
+// direction, and the code is lost.
 func (s socketSend) Reset(code uint64) {
 	s.mu.Lock()
-	if s.sendOver {
+	if s.sendClosed {
 		s.mu.Unlock()
 		return
 	}
 	s.begun = true
-	if s.ended == nil {
-		s.ended = transport.ErrAbandoned
+	if s.sendErr == nil {
+		s.sendErr = transport.ErrAbandoned
 	}
 	s.mu.Unlock()
-	_ = s.nc.SetWriteDeadline(time.Unix(1, 0)) // wakes a writer; it fails only on what is closed
-	s.writing.Lock()
+	_ = s.nc.SetWriteDeadline(time.Unix(1, 0)) // wakes a blocked writer; fails only if closed
+	s.writeMu.Lock()
 	_ = s.nc.SetWriteDeadline(time.Time{})
-	said := false
+	sent := false
 	if !s.torn {
-		n, err := s.nc.writeNow(resetChunk(code))
-		said = err == nil && n == resetBytes
+		n, err := s.nc.tryWrite(resetChunk(code))
+		sent = err == nil && n == resetBytes
 	}
-	if !said {
-		_ = s.nc.CloseWrite() // it fails only on what is closed
+	if !sent {
+		_ = s.nc.CloseWrite() // fails only if closed
 	}
-	s.writing.Unlock()
+	s.writeMu.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.endSend(transport.ErrAbandoned)
+	s.failSendLocked(transport.ErrAbandoned)
 }
 
 // socketReceive is the receiving half.
@@ -255,8 +255,8 @@ type socketReceive struct{ *socket }
 var _ transport.ReceiveStream = socketReceive{}
 
 func (r socketReceive) Read(p []byte) (int, error) {
-	r.reading.Lock()
-	defer r.reading.Unlock()
+	r.readMu.Lock()
+	defer r.readMu.Unlock()
 	for {
 		r.mu.Lock()
 		err := r.recvErr
@@ -264,9 +264,9 @@ func (r socketReceive) Read(p []byte) (int, error) {
 		if err != nil || len(p) == 0 {
 			return 0, err
 		}
-		if r.left > 0 {
-			n, _ := r.nc.Read(p[:min(uint64(len(p)), r.left)]) // without a byte it has failed
-			r.left -= uint64(n)
+		if r.remaining > 0 {
+			n, _ := r.nc.Read(p[:min(uint64(len(p)), r.remaining)]) // n == 0 implies an error
+			r.remaining -= uint64(n)
 			if n > 0 {
 				return n, nil
 			}
@@ -278,7 +278,7 @@ func (r socketReceive) Read(p []byte) (int, error) {
 	}
 }
 
-// next reads the head of the next chunk.
+// next reads the next chunk header.
 func (r socketReceive) next() error {
 	kind, n, err := readChunk(r.nc)
 	switch {
@@ -288,41 +288,42 @@ func (r socketReceive) next() error {
 	case err != nil:
 		return r.fail()
 	case kind == chunkEnd:
-		return r.end(io.EOF)
+		return r.closeRecv(io.EOF)
 	case kind == chunkReset:
-		return r.end(&transport.ResetError{Code: n})
+		return r.closeRecv(&transport.ResetError{Code: n})
 	}
-	r.left = n
+	r.remaining = n
 	return nil
 }
 
-// fail is what it means that the stream broke off.
+// fail handles a failed read on the connection and returns the stream's error.
 func (r socketReceive) fail() error {
 	r.mu.Lock()
 	err := r.recvErr
 	r.mu.Unlock()
 	if err != nil {
-		return err // this side has stopped it
+		return err // stopped by this side
 	}
-	return r.end(r.gone(&transport.ResetError{Code: transport.CodeCanceled}))
+	return r.closeRecv(r.linkErrOr(&transport.ResetError{Code: transport.CodeCanceled}))
 }
 
-// end ends the receiving half, and looks out for the end of the peer while this side still writes.
-func (r socketReceive) end(err error) error {
+// closeRecv closes the receiving half with err. After a clean EOF, if this side is still writing,
+// it starts watching for the peer to close the connection.
+func (r socketReceive) closeRecv(err error) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.recvErr == nil {
 		r.recvErr = err
-		if !r.sendOver && errors.Is(err, io.EOF) {
-			r.link.spawn(r.watch) // where the link has ended, so has the stream
+		if !r.sendClosed && errors.Is(err, io.EOF) {
+			r.link.spawn(r.watch) // if the link is closed, so is the stream
 		}
 	}
-	r.over(false, true)
+	r.closeHalvesLocked(false, true)
 	return r.recvErr
 }
 
-// drainBytes is how much of a request is read although nobody wants it. A peer that is still sending
-// a short one would otherwise see its write fail and might not look at the reply.
+// drainBytes is how much of a stopped request is read and discarded. Otherwise a peer still sending
+// a short request would see its write fail and might not read the reply.
 const drainBytes = 64 << 10
 
 func (r socketReceive) Stop(code uint64) {
@@ -335,62 +336,95 @@ func (r socketReceive) Stop(code uint64) {
 	if r.request && r.link.spawn(r.drain) {
 		return
 	}
-	r.over(false, true)
-	if !r.sendOver {
-		_ = r.nc.CloseRead() // it fails only on what is closed
+	r.closeHalvesLocked(false, true)
+	if !r.sendClosed {
+		_ = r.nc.CloseRead() // fails only if closed
 		r.link.spawn(r.discard)
 	}
 }
 
-// drain reads what is left of a request until the peer has closed the connection, and refuses it
-// where that is much.
+// drain discards the rest of a request until the peer closes the connection. After drainBytes it
+// shuts down the receiving direction.
 func (r socketReceive) drain() {
-	_ = r.nc.SetReadDeadline(time.Unix(1, 0)) // wakes a reader; it fails only on what is closed
-	r.reading.Lock()
+	_ = r.nc.SetReadDeadline(time.Unix(1, 0)) // wakes a blocked reader; fails only if closed
+	r.readMu.Lock()
 	_ = r.nc.SetReadDeadline(time.Time{})
 	_, _ = io.CopyN(io.Discard, r.nc, drainBytes)
-	r.reading.Unlock()
+	r.readMu.Unlock()
 	_ = r.nc.CloseRead()
-	// A pipe cannot refuse one direction alone. It is read until the reply has ended, and then closed.
+	// A pipe cannot be half-closed, so keep reading until the reply is finished, then close it.
 	r.link.spawn(func() {
 		select {
 		case <-r.done:
-		case <-r.link.gone:
+		case <-r.link.done:
 		}
 		_ = r.nc.SetReadDeadline(time.Unix(1, 0))
 	})
 	r.discard()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.over(false, true)
+	r.closeHalvesLocked(false, true)
 }
 
-// discard takes out what is in the buffer, so that a peer that waits for room in it sees that
-// nobody reads.
+// discard empties the receive buffer, so that a peer blocked in a write wakes up and sees the
+// shutdown.
 func (r socketReceive) discard() { _, _ = io.Copy(io.Discard, r.nc) }
 
-// watch discards what comes until the peer has closed the connection, which is the end of both
-// halves. A peer that shuts down its sending direction still reads.
-func (s *socket) watch() {
-	_, err := io.Copy(io.Discard, s.nc)
-	unread := s.nc.waitClosed(err)
-	stopped := s.gone(&transport.StopError{Code: transport.CodeCanceled})
-	// The peer may have read the end and closed before the one who writes it has noted that it
-	// went.
-	s.writing.Lock()
-	defer s.writing.Unlock()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.sendOver || unread && s.ended == nil {
-		s.endSend(stopped) // it was closed before all of it was read
+// watchOneWay monitors the connection of an outgoing one-way stream and discards any reply. A peer
+// with no endpoint at the path treats the stream as a request: it replies, then waits for this side
+// to close.
+func (s *socket) watchOneWay() {
+	var kind byte
+	var err error
+	for err == nil && kind == chunkPayload {
+		var n uint64
+		if kind, n, err = readChunk(s.nc); err == nil && kind == chunkPayload {
+			_, err = io.CopyN(io.Discard, s.nc, int64(n))
+		}
 	}
-	s.over(true, true)
+	if err != nil {
+		s.awaitPeerClose(err)
+		return
+	}
+	s.mu.Lock()
+	s.closeHalvesLocked(false, true)
+	writing := !s.sendClosed
+	s.mu.Unlock()
+	if writing {
+		s.watch()
+	}
 }
 
-// begin takes the head of the first chunk, which was read before anybody reads.
-func (s *socket) begin(kind byte, n uint64) {
+// watch discards input until the peer closes the connection.
+func (s *socket) watch() {
+	_, err := io.Copy(io.Discard, s.nc)
+	s.awaitPeerClose(err)
+}
+
+// awaitPeerClose waits for the peer to close the connection, then closes both halves. EOF is not
+// enough, since a peer that half-closes is still reading. err is the last read error.
+func (s *socket) awaitPeerClose(err error) {
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	unread := s.nc.waitClosed(err)
+	stopped := s.linkErrOr(&transport.StopError{Code: transport.CodeCanceled})
+	// Wait for a CloseWrite in progress: the peer may read the end chunk and close the connection
+	// before finish has run.
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.sendClosed || unread && s.sendErr == nil {
+		s.failSendLocked(stopped) // the peer closed before reading everything
+	}
+	s.closeHalvesLocked(true, true)
+}
+
+// setFirstChunk applies the first chunk header, which parkOne has already read.
+func (s *socket) setFirstChunk(kind byte, n uint64) {
 	if kind == chunkPayload {
-		s.left = n
+		s.remaining = n
 		return
 	}
 	s.mu.Lock()
@@ -401,5 +435,5 @@ func (s *socket) begin(kind byte, n uint64) {
 			s.recvErr = &transport.ResetError{Code: n}
 		}
 	}
-	s.over(false, true)
+	s.closeHalvesLocked(false, true)
 }

@@ -13,33 +13,33 @@ import (
 // tokenBytes is the length of the token that binds connections to a link.
 const tokenBytes = 16
 
-// The first byte of a connection.
+// Connection types, sent as the first byte.
 const (
 	openControl  = 0x01
 	openTransfer = 0x02
 	openReverse  = 0x03
 )
 
-// socketLink is one end of a link over sockets: the control connection, and those that its token
-// binds to it. Its streams have no kind: AcceptUni returns none of them.
+// socketLink is one end of a link over sockets: a control connection and the connections bound to
+// it by its token. It does not distinguish stream kinds, so AcceptUni never returns a stream.
 type socketLink struct {
-	base[*socket]
-	connect func(context.Context) (conn, error) // makes a connection for a stream; of the dialling side
-	token   [tokenBytes]byte
-	control conn
-	hello   *io.PipeReader  // what the peer has sent on it
-	said    *io.PipeWriter  // its other end
-	over    func()          // called once, when the link has ended
-	admits  chan struct{}   // a token for each stream of the peer
-	streams chan *socket    // of the peer
-	parked  chan conn       // of the accepting side
-	most    int             // that the dialling side keeps parked
-	ctx     context.Context // ends with the link
-	cancel  context.CancelFunc
+	linkBase[*socket]
+	connect     func(context.Context) (conn, error) // opens a connection; dialling side only
+	token       [tokenBytes]byte
+	control     conn
+	helloReader *io.PipeReader  // payload received on the control connection
+	helloWriter *io.PipeWriter  // feeds helloReader
+	onClose     func()          // called once, when the link closes
+	peerSlots   chan struct{}   // semaphore for streams opened by the peer
+	streams     chan *socket    // opened by the peer, waiting for AcceptBi
+	parked      chan conn       // accepting side only
+	maxParked   int             // from Config.MaxParked, never negative
+	ctx         context.Context // canceled when the link closes
+	cancel      context.CancelFunc
 
-	writing sync.Mutex // of the control connection
+	writeMu sync.Mutex // serializes writes to control
 
-	tasks sync.WaitGroup // its goroutines; none is added once err is set
+	tasks sync.WaitGroup // the link's goroutines; none start once err is set
 }
 
 var (
@@ -50,23 +50,24 @@ var (
 	_ transport.Busy       = (*socketLink)(nil)
 )
 
-func newSocketLink(control conn, info transport.Info, conf Config, over func()) *socketLink {
+func newSocketLink(control conn, info transport.Info, conf Config, onClose func()) *socketLink {
 	l := &socketLink{
-		base: newBase[*socket](info, conf.MaxStreams), control: control, over: over,
-		// The peer frees its place in its own budget a little before this side does where it has
-		// lost interest.
-		admits: make(chan struct{}, 2*conf.MaxStreams), streams: make(chan *socket, 2*conf.MaxStreams),
-		parked: make(chan conn, max(0, conf.MaxParked)), most: max(0, conf.MaxParked),
+		linkBase: newLinkBase[*socket](info, conf.MaxStreams), control: control, onClose: onClose,
+		// Allow twice the limit: a peer that abandons a stream releases its slot slightly before
+		// this side does.
+		peerSlots: make(chan struct{}, 2*conf.MaxStreams), streams: make(chan *socket, 2*conf.MaxStreams),
+		parked: make(chan conn, max(0, conf.MaxParked)), maxParked: max(0, conf.MaxParked),
 	}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
-	l.hello, l.said = io.Pipe()
+	l.helloReader, l.helloWriter = io.Pipe()
 	return l
 }
 
-// start begins to read the control connection.
+// start starts reading the control connection.
 func (l *socketLink) start() { l.spawn(l.readControl) }
 
-// spawn starts a goroutine that ends with the link, unless that has ended.
+// spawn runs f in a goroutine, or returns false if the link is closed. f must return when the link
+// closes.
 func (l *socketLink) spawn(f func()) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -77,17 +78,16 @@ func (l *socketLink) spawn(f func()) bool {
 	return true
 }
 
-// WaitTasks waits until the link has ended and its goroutines with it.
+// WaitTasks blocks until the link is closed and its goroutines have exited.
 func (l *socketLink) WaitTasks() {
-	<-l.gone
+	<-l.done
 	l.tasks.Wait()
 }
 
-// readControl passes on the peer's stream of the control connection and waits for the end of the
-// link. A peer that shuts down its sending direction has said all it has to say; the link lasts
-// until it closes the connection.
+// readControl copies the peer's control stream to helloWriter until the link closes. A half-close
+// by the peer only finishes that stream; the link stays open until the peer closes the connection.
 func (l *socketLink) readControl() {
-	w := l.said
+	w := l.helloWriter
 	for {
 		kind, n, err := readChunk(l.control)
 		switch {
@@ -95,20 +95,20 @@ func (l *socketLink) readControl() {
 			l.Close(transport.CodeProtocolViolation, errChunk.Error())
 		case err != nil:
 			if errors.Is(err, io.EOF) && !l.control.closed() {
-				_ = w.Close() // it always returns nil
+				_ = w.Close() // always returns nil
 				l.control.waitClosed(nil)
 			}
-			l.end(&transport.CloseError{Cause: transport.CausePeerClosed, Remote: true, Err: err})
+			l.shutdown(&transport.CloseError{Cause: transport.CausePeerClosed, Remote: true, Err: err})
 		case kind == chunkReset:
-			l.end(&transport.CloseError{Cause: transport.CausePeerClosed, Code: n, Remote: true})
+			l.shutdown(&transport.CloseError{Cause: transport.CausePeerClosed, Code: n, Remote: true})
 		case kind == chunkEnd:
-			_ = w.Close() // it always returns nil
+			_ = w.Close() // always returns nil
 			continue
 		default:
-			// What nobody wants is read all the same: only what follows tells the end of the link.
+			// Consume the payload even if helloReader is closed: a later chunk may close the link.
 			payload := io.LimitReader(l.control, int64(n))
 			_, _ = io.Copy(w, payload)
-			_, _ = io.Copy(io.Discard, payload) // where the connection fails, the next chunk does, too
+			_, _ = io.Copy(io.Discard, payload) // the next readChunk reports any error
 			continue
 		}
 		_ = w.CloseWithError(l.Err())
@@ -116,43 +116,43 @@ func (l *socketLink) readControl() {
 	}
 }
 
-// ending reports whether the peer has ended the link, even if this side has not read that yet. The
-// peer ends the control connection first.
-func (l *socketLink) ending() bool {
+// closing reports whether the link is closed, or the peer has closed it and readControl has yet to
+// notice. It relies on the peer closing the control connection first.
+func (l *socketLink) closing() bool {
 	if l.control.closed() || l.Err() != nil {
 		return true
 	}
-	next, some := l.control.peek()
-	return some && next == chunkReset
+	next, available := l.control.peek()
+	return available && next == chunkReset
 }
 
-// Close tells the peer the code; there is no place for the text.
+// Close sends code to the peer. The reset chunk has no field for text.
 func (l *socketLink) Close(code uint64, text string) {
-	l.end(&transport.CloseError{Cause: transport.CauseLocallyClosed, Code: code, Text: transport.CloseText(text)})
+	l.shutdown(&transport.CloseError{Cause: transport.CauseLocallyClosed, Code: code, Text: transport.CloseText(text)})
 }
 
-// end ends the link, the control connection first.
-func (l *socketLink) end(why *transport.CloseError) {
+// shutdown closes the control connection, then the link's other connections.
+func (l *socketLink) shutdown(cause *transport.CloseError) {
 	l.mu.Lock()
 	if l.err != nil {
 		l.mu.Unlock()
-		<-l.gone
+		<-l.done
 		return
 	}
-	l.err = why
+	l.err = cause
 	sockets := l.live
 	l.live = nil
 	l.mu.Unlock()
-	if !why.Remote && l.writing.TryLock() {
-		_, _ = l.control.writeNow(resetChunk(why.Code)) // if it does not go, the end of the connection says enough
-		l.writing.Unlock()
+	if !cause.Remote && l.writeMu.TryLock() {
+		_, _ = l.control.tryWrite(resetChunk(cause.Code)) // best effort; the peer sees the close anyway
+		l.writeMu.Unlock()
 	}
 	_ = l.control.Close()
 	l.cancel()
-	_ = l.said.CloseWithError(why) // it always returns nil; a HELLO that nobody takes holds nobody
-	close(l.gone)
+	_ = l.helloWriter.CloseWithError(cause) // unblocks readControl if the HELLO is unread; always returns nil
+	close(l.done)
 	for s := range sockets {
-		s.lost(why)
+		s.abort(cause)
 	}
 	for {
 		select {
@@ -163,11 +163,11 @@ func (l *socketLink) end(why *transport.CloseError) {
 		}
 		break
 	}
-	l.over()
+	l.onClose()
 }
 
-// adopt makes a stream of a connection, or closes it where the link has ended. free is called once,
-// when it is over.
+// adopt registers nc as a stream, or closes it if the link is closed. In either case free is called
+// once, when nc is closed.
 func (l *socketLink) adopt(nc conn, free func()) (*socket, error) {
 	s := newSocket(l, nc, free)
 	l.mu.Lock()
@@ -184,9 +184,9 @@ func (l *socketLink) adopt(nc conn, free func()) (*socket, error) {
 	return s, nil
 }
 
-// open opens a stream: on a connection of its own, or on one that the peer has parked.
+// open opens a stream. The dialling side uses a new connection, the accepting side a parked one.
 func (l *socketLink) open(ctx context.Context) (*socket, error) {
-	if err := l.take(ctx); err != nil {
+	if err := l.acquireSlot(ctx); err != nil {
 		return nil, err
 	}
 	free := func() { <-l.slots }
@@ -199,14 +199,14 @@ func (l *socketLink) open(ctx context.Context) (*socket, error) {
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		// Nobody listens there any more, or no more is possible: this link is of no use.
-		l.end(&transport.CloseError{Cause: transport.CauseTransport, Err: err})
+		// The listener is gone or no more connections can be opened, so the link is unusable.
+		l.shutdown(&transport.CloseError{Cause: transport.CauseTransport, Err: err})
 		return nil, l.Err()
 	}
 	select {
 	case nc := <-l.parked:
 		return l.adopt(nc, free)
-	case <-l.gone:
+	case <-l.done:
 		free()
 		return nil, l.Err()
 	case <-ctx.Done():
@@ -215,7 +215,7 @@ func (l *socketLink) open(ctx context.Context) (*socket, error) {
 	}
 }
 
-// dial makes a connection that the token binds to the link.
+// dial opens a connection and binds it to the link by sending the token.
 func (l *socketLink) dial(ctx context.Context, kind byte) (conn, error) {
 	nc, err := l.connect(ctx)
 	if err != nil {
@@ -233,16 +233,17 @@ func (l *socketLink) OpenUni(ctx context.Context) (transport.SendStream, error) 
 	if err != nil {
 		return nil, err
 	}
-	l.spawn(s.watch) // where the link has ended, so has the stream
+	l.spawn(s.watchOneWay) // if the link is closed, so is the stream
 	return socketSend{s}, nil
 }
 
-// MaxParked is of this side, which is the dialling one or takes no more than so many.
-func (l *socketLink) MaxParked() int { return l.most }
+// MaxParked returns the local setting: the number of connections to park on the dialling side, or
+// the most to keep on the accepting side.
+func (l *socketLink) MaxParked() int { return l.maxParked }
 
-// OpenParked opens a one-way stream on a connection that is parked or will be within patience.
-func (l *socketLink) OpenParked(ctx context.Context, patience time.Duration) (transport.SendStream, error) {
-	limit, cancel := context.WithTimeout(ctx, patience)
+// OpenParked opens a one-way stream, waiting up to timeout for a parked connection.
+func (l *socketLink) OpenParked(ctx context.Context, timeout time.Duration) (transport.SendStream, error) {
+	limit, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	w, err := l.OpenUni(limit)
 	if err != nil && limit.Err() != nil && ctx.Err() == nil && l.Err() == nil {
@@ -259,10 +260,10 @@ func (l *socketLink) OpenBi(ctx context.Context) (transport.SendStream, transpor
 	return socketSend{s}, socketReceive{s}, nil
 }
 
-// AcceptUni waits for the end of the link or of ctx: streams have no kind, and arrive at AcceptBi.
+// AcceptUni blocks until the link closes or ctx is done. All streams arrive at AcceptBi.
 func (l *socketLink) AcceptUni(ctx context.Context) (transport.ReceiveStream, error) {
 	select {
-	case <-l.gone:
+	case <-l.done:
 		return nil, l.Err()
 	case <-ctx.Done():
 		return nil, ctx.Err()
@@ -270,29 +271,30 @@ func (l *socketLink) AcceptUni(ctx context.Context) (transport.ReceiveStream, er
 }
 
 func (l *socketLink) AcceptBi(ctx context.Context) (transport.SendStream, transport.ReceiveStream, error) {
-	s, err := transport.Next(ctx, l.streams, l.gone, l.Err)
+	s, err := transport.Next(ctx, l.streams, l.done, l.Err)
 	if err != nil {
 		return nil, nil, err
 	}
 	return socketSend{s}, socketReceive{s}, nil
 }
 
-// admit takes a connection of the peer as a stream. One that is beyond the bound is closed.
+// admit queues an incoming transfer connection for AcceptBi, or closes it if the peer is over its
+// stream limit.
 func (l *socketLink) admit(nc conn) {
 	select {
-	case l.admits <- struct{}{}:
+	case l.peerSlots <- struct{}{}:
 	default:
 		_ = nc.Close()
 		return
 	}
-	if s, err := l.adopt(nc, func() { <-l.admits }); err == nil {
+	if s, err := l.adopt(nc, func() { <-l.peerSlots }); err == nil {
 		s.request = true
-		l.streams <- s // there is room: each holds a place
+		l.streams <- s // cannot block: the channel has capacity for every slot
 	}
 }
 
-// park keeps a reverse connection for a stream of this side. One that is beyond the bound is
-// closed.
+// park keeps a reverse connection for a later outgoing stream, or closes it if maxParked are
+// already parked.
 func (l *socketLink) park(nc conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -306,21 +308,21 @@ func (l *socketLink) park(nc conn) {
 	_ = nc.Close()
 }
 
-// The pauses before another connection is parked in place of one that died unused: the peer may
-// have no room for it.
+// Backoff before replacing a parked connection that was closed unused. The peer may be at its
+// limit.
 const (
-	firstParkPause = 10 * time.Millisecond
-	maxParkPause   = time.Second
+	minParkBackoff = 10 * time.Millisecond
+	maxParkBackoff = time.Second
 )
 
-// keepParked keeps one connection parked, and parks another when the peer begins a stream on it, or
-// when it died unused. It ends with the link, or when nobody listens at the path any more.
+// keepParked keeps one connection parked, replacing it whenever the peer uses or closes it. It
+// returns when the link closes or a dial fails.
 func (l *socketLink) keepParked() {
-	pause := firstParkPause
+	backoff := minParkBackoff
 	for {
 		used, more := l.parkOne()
 		if used {
-			pause = firstParkPause
+			backoff = minParkBackoff
 		}
 		switch {
 		case !more:
@@ -328,53 +330,53 @@ func (l *socketLink) keepParked() {
 		case used:
 			continue
 		}
-		timer := time.NewTimer(pause)
-		pause = min(2*pause, maxParkPause)
+		timer := time.NewTimer(backoff)
+		backoff = min(2*backoff, maxParkBackoff)
 		select {
 		case <-timer.C:
-		case <-l.gone:
+		case <-l.done:
 			timer.Stop()
 			return
 		}
 	}
 }
 
-// parkOne parks a connection until the peer uses it or it dies, and reports whether another is to
-// be parked.
+// parkOne parks a connection and waits for the peer to use or close it. more reports whether to
+// park another.
 func (l *socketLink) parkOne() (used, more bool) {
 	select {
-	case l.admits <- struct{}{}:
-	case <-l.gone:
+	case l.peerSlots <- struct{}{}:
+	case <-l.done:
 		return false, false
 	}
 	nc, err := l.dial(l.ctx, openReverse)
 	if err != nil {
-		<-l.admits
+		<-l.peerSlots
 		return false, false
 	}
-	s, err := l.adopt(nc, func() { <-l.admits })
+	s, err := l.adopt(nc, func() { <-l.peerSlots })
 	if err != nil {
 		return false, false
 	}
 	kind, n, err := readChunk(nc)
 	if err != nil {
-		s.lost(transport.ErrAbandoned)
+		s.abort(transport.ErrAbandoned)
 		return false, true
 	}
-	s.begin(kind, n)
-	l.streams <- s // there is room: each holds a place
+	s.setFirstChunk(kind, n)
+	l.streams <- s // cannot block: the channel has capacity for every slot
 	return true, true
 }
 
 // Control returns the two halves of the control connection's stream.
-func (l *socketLink) Control() (io.WriteCloser, io.ReadCloser) { return controlSend{l}, l.hello }
+func (l *socketLink) Control() (io.WriteCloser, io.ReadCloser) { return controlSend{l}, l.helloReader }
 
 // controlSend writes this side's stream of the control connection.
 type controlSend struct{ link *socketLink }
 
 func (c controlSend) Write(p []byte) (n int, err error) {
-	c.link.writing.Lock()
-	defer c.link.writing.Unlock()
+	c.link.writeMu.Lock()
+	defer c.link.writeMu.Unlock()
 	for n < len(p) {
 		m, _, err := writeChunk(c.link.control, p[n:min(len(p), n+maxChunkBytes)])
 		n += m
@@ -385,18 +387,19 @@ func (c controlSend) Write(p []byte) (n int, err error) {
 	return n, nil
 }
 
-// errControlStopped says that nothing more can be written on a control connection. That is no reason to end
-// the link: its end, and the peer's reason for it, are there to be read.
+// errControlStopped reports a failed write to the control connection. It does not close the link,
+// because readControl can still read the peer's close code.
 var errControlStopped = &transport.StopError{Code: transport.CodeCanceled}
 
-// Close ends the stream and not the connection. The dialling side leaves its direction open: for
-// some peers its end is the end of the link (docs/weida-protocol.md, "Local connections").
+// Close finishes the control stream but keeps the connection. The dialling side sends nothing,
+// because some peers treat the end of its stream as closing the link (docs/weida-protocol.md,
+// "Local connections").
 func (c controlSend) Close() error {
 	if c.link.info.Dialled {
 		return nil
 	}
-	c.link.writing.Lock()
-	defer c.link.writing.Unlock()
+	c.link.writeMu.Lock()
+	defer c.link.writeMu.Unlock()
 	if _, err := c.link.control.Write([]byte{chunkEnd}); err != nil {
 		return errControlStopped
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/weir-agent/weir/weida/transport"
 )
 
-// ListenUnix makes the socket, which nobody but this user can reach, until Close. It fails with
-// ErrSocketPath, and as unixsocket.Listen does.
+// ListenUnix creates a socket that only the current user can connect to, and listens on it until
+// Close. It fails with ErrSocketPath or an error from unixsocket.Listen.
 func ListenUnix(path string, conf Config) (transport.Listener, error) {
 	if err := CheckSocket(path); err != nil {
 		return nil, err
@@ -22,7 +22,7 @@ func ListenUnix(path string, conf Config) (transport.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newListener(unixDoor{socket}, conf), nil
+	return newListener(unixListener{socket}, conf), nil
 }
 
 // DialUnix connects to the listener on a socket.
@@ -33,7 +33,7 @@ func DialUnix(ctx context.Context, path string, conf Config) (transport.Link, er
 	return dial(ctx, connectUnix(path), conf)
 }
 
-// connectUnix makes connections to a socket.
+// connectUnix returns a function that connects to the socket at path.
 func connectUnix(path string) func(context.Context) (conn, error) {
 	return func(ctx context.Context) (conn, error) {
 		var d net.Dialer
@@ -45,9 +45,9 @@ func connectUnix(path string) func(context.Context) (conn, error) {
 	}
 }
 
-type unixDoor struct{ *unixsocket.Socket }
+type unixListener struct{ *unixsocket.Socket }
 
-func (d unixDoor) accept() (conn, error) {
+func (d unixListener) accept() (conn, error) {
 	nc, err := d.AcceptUnix()
 	if err != nil {
 		return nil, err
@@ -62,7 +62,7 @@ func (c unixConn) writeBoth(head, payload []byte) (int64, error) {
 	return bufs.WriteTo(c.UnixConn)
 }
 
-func (c unixConn) writeNow(b []byte) (int, error) {
+func (c unixConn) tryWrite(b []byte) (int, error) {
 	raw, err := c.SyscallConn()
 	if err != nil {
 		return 0, err
@@ -76,14 +76,14 @@ func (c unixConn) writeNow(b []byte) (int, error) {
 		return 0, err
 	}
 	if errors.Is(werr, syscall.EAGAIN) {
-		werr = errWouldWait
+		werr = errWouldBlock
 	}
 	return max(n, 0), werr
 }
 
 func (c unixConn) closed() bool { return unixsocket.Closed(c.UnixConn) }
 
-// waitClosed reads once more: that fails with ECONNRESET if the peer has not read everything.
+// waitClosed detects unread data with one more read, which then fails with ECONNRESET.
 func (c unixConn) waitClosed(err error) (unread bool) {
 	if err == nil {
 		unixsocket.WaitClosed(c.UnixConn)
@@ -92,7 +92,7 @@ func (c unixConn) waitClosed(err error) (unread bool) {
 	return errors.Is(err, syscall.ECONNRESET)
 }
 
-func (c unixConn) peek() (next byte, some bool) {
+func (c unixConn) peek() (next byte, available bool) {
 	raw, err := c.SyscallConn()
 	if err != nil {
 		return 0, false

@@ -58,7 +58,7 @@ func TestSuiteOverUnix(t *testing.T) {
 	})
 }
 
-func TestKernelSaysWhoItIs(t *testing.T) {
+func TestPeerCredentialsOverUnix(t *testing.T) {
 	l, path := listenUnix(t, Config{})
 	dialled, accepted := pairUnix(t, l, path, Config{})
 	want := transport.Identity{
@@ -76,7 +76,7 @@ func TestKernelSaysWhoItIs(t *testing.T) {
 	}
 }
 
-// A connection that no live link has let in is closed, and is dispatched nowhere.
+// A connection that does not belong to a live link is closed and never dispatched.
 func TestUnboundConnectionsAreClosed(t *testing.T) {
 	l, path := listenUnix(t, Config{})
 	past, _ := pairUnix(t, l, path, Config{})
@@ -87,7 +87,7 @@ func TestUnboundConnectionsAreClosed(t *testing.T) {
 	dialled, accepted := pairUnix(t, l, path, Config{})
 	_, foreign := pairUnix(t, l, path, Config{})
 	l.mu.Lock()
-	foreign.info.Peer.PID++ // as if another process had made the link
+	foreign.info.Peer.PID++ // as if another process had dialled the link
 	l.mu.Unlock()
 	stranger := append([]byte{openTransfer}, make([]byte, tokenBytes)...)
 	for name, head := range map[string][]byte{
@@ -109,12 +109,12 @@ func TestUnboundConnectionsAreClosed(t *testing.T) {
 		_ = nc.Close()
 	}
 	if len(accepted.streams) != 0 || len(foreign.streams) != 0 {
-		t.Error("one was dispatched")
+		t.Error("an unbound connection was dispatched")
 	}
 }
 
-// A writer that waits for a reader who does not read is woken by whoever ends the stream.
-func TestEndWakesTheWriterOverUnix(t *testing.T) {
+// Both Reset and Stop wake a blocked writer.
+func TestResetAndStopWakeWriterOverUnix(t *testing.T) {
 	const code = 0x52
 	for name, tt := range map[string]struct {
 		end  func(w transport.SendStream, r transport.ReceiveStream)
@@ -135,7 +135,7 @@ func TestEndWakesTheWriterOverUnix(t *testing.T) {
 			}
 			written := make(chan error, 1)
 			go func() {
-				_, err := w.Write(make([]byte, 16<<20)) // more than the kernel takes
+				_, err := w.Write(make([]byte, 16<<20)) // more than the socket buffer holds
 				written <- err
 			}()
 			_, r, err := accepted.AcceptBi(t.Context())
@@ -153,8 +153,8 @@ func TestEndWakesTheWriterOverUnix(t *testing.T) {
 	}
 }
 
-// A link whose listener is gone can open nothing more from the side that dials, and so has ended.
-func TestDialInVainEndsTheLink(t *testing.T) {
+// Once the listener is gone, the dialling side cannot open streams, and trying closes the link.
+func TestFailedDialClosesLink(t *testing.T) {
 	l, path := listenUnix(t, Config{MaxParked: -1})
 	dialled, _ := pairUnix(t, l, path, Config{MaxParked: -1})
 	if err := l.Close(); err != nil {
@@ -172,9 +172,8 @@ func TestDialInVainEndsTheLink(t *testing.T) {
 	}
 }
 
-// A peer that has read the end and closed, before the one who wrote the end has noted that, refuses
-// nothing.
-func TestQuickReaderIsNoRefusal(t *testing.T) {
+// If the peer reads the end chunk and closes before CloseWrite returns, the receipt still succeeds.
+func TestFastReaderIsNotARefusal(t *testing.T) {
 	l, path := listenUnix(t, Config{})
 	dialled, accepted := pairUnix(t, l, path, Config{})
 	w, err := dialled.OpenUni(t.Context())
@@ -185,10 +184,10 @@ func TestQuickReaderIsNoRefusal(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// This is CloseWrite, with all that the peer does in its middle.
+	// Run CloseWrite step by step, with the peer reading and closing in the middle.
 	s := w.(socketSend)
-	s.writing.Lock()
-	if _, err := s.nc.writeNow([]byte{chunkEnd}); err != nil {
+	s.writeMu.Lock()
+	if _, err := s.nc.tryWrite([]byte{chunkEnd}); err != nil {
 		t.Fatal(err)
 	}
 	pw, r, err := accepted.AcceptBi(t.Context())
@@ -200,16 +199,16 @@ func TestQuickReaderIsNoRefusal(t *testing.T) {
 		t.Errorf("got %q, %v", got, err)
 	}
 	for range 10000 {
-		runtime.Gosched() // the one who watches for the end of the connection sees it
+		runtime.Gosched() // let watchOneWay see the close
 	}
 	s.finish()
-	s.writing.Unlock()
+	s.writeMu.Unlock()
 	if err := receipt.Wait(t.Context()); err != nil {
 		t.Error(err)
 	}
 }
 
-// The token alone is not enough: the kernel must say the same of a connection as of its link.
+// The token is not enough: a connection's credentials must match its link's.
 func TestCredentialsMustMatch(t *testing.T) {
 	link := transport.Identity{Kind: transport.IdentityLocal, UID: 7, GID: 8, PID: 9}
 	for _, tt := range []struct {
@@ -227,7 +226,7 @@ func TestCredentialsMustMatch(t *testing.T) {
 	}
 }
 
-// Another connection is parked for each that is used, and without one an open waits.
+// Each used parked connection is replaced. An open blocks while none is parked.
 func TestParkedConnectionsAreReplaced(t *testing.T) {
 	conf := Config{MaxParked: 2}
 	l, path := listenUnix(t, conf)
@@ -260,13 +259,12 @@ func TestParkedConnectionsAreReplaced(t *testing.T) {
 	}
 }
 
-// A peer that breaks off within a stream, or that writes what is no chunk, never makes an end of
-// it.
+// A truncated stream or an invalid chunk never reads as a clean EOF.
 func TestBrokenChunks(t *testing.T) {
 	tests := []struct {
 		name, chunks string
-		want         string // of the read
-		ends         bool   // the link
+		want         string // substring of the read error
+		ends         bool   // whether the link closes
 	}{
 		{"whole", "\x00\x02\x00\x00\x00hi\x01", "", false},
 		{"without an end", "\x00\x02\x00\x00\x00hi", "CANCELED", false},
@@ -319,8 +317,7 @@ func TestSocketPaths(t *testing.T) {
 	}
 }
 
-// A parked connection that dies unused is replaced, and a side without one fails once patience is
-// over.
+// A parked connection that is closed unused is replaced. OpenParked times out if none is parked.
 func TestDeadParkedConnectionsAreReplaced(t *testing.T) {
 	conf := Config{MaxParked: 2}
 	l, path := listenUnix(t, conf)
@@ -350,8 +347,8 @@ func TestDeadParkedConnectionsAreReplaced(t *testing.T) {
 	}
 }
 
-// An open at the bound waits until both ends are done with a stream, and a peer that does not keep
-// to it has its connections closed.
+// At the stream limit, an open blocks until both sides are done with a stream. A peer that ignores
+// the limit has its excess connections closed.
 func TestOpenWaitsForTheBudgetOverUnix(t *testing.T) {
 	conf := Config{MaxStreams: 2, MaxParked: -1}
 	l, path := listenUnix(t, conf)
@@ -362,7 +359,7 @@ func TestOpenWaitsForTheBudgetOverUnix(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := w.CloseWrite(); err != nil { // which alone makes no room
+		if err := w.CloseWrite(); err != nil { // not enough to release the slot
 			t.Fatal(err)
 		}
 		open = append(open, w)
@@ -386,7 +383,7 @@ func TestOpenWaitsForTheBudgetOverUnix(t *testing.T) {
 		t.Fatal(err)
 	}
 	third.Reset(transport.CodeCanceled)
-	// One of the first two is retired now. The other and the third come in any order.
+	// One of the first two streams is now retired. The other and the third arrive in any order.
 	for range 2 {
 		w, r, err = accepted.AcceptBi(t.Context())
 		if err != nil {
@@ -401,7 +398,7 @@ func TestOpenWaitsForTheBudgetOverUnix(t *testing.T) {
 	<-retired
 	<-open[1].(transport.Retiring).Retired()
 
-	// Connections that nobody counts at the other side.
+	// Bypass the dialling side's limit.
 	closed := false
 	for range 2*conf.MaxStreams + 1 {
 		nc, err := dialled.dial(t.Context(), openTransfer)
@@ -416,12 +413,12 @@ func TestOpenWaitsForTheBudgetOverUnix(t *testing.T) {
 		closed = closed || errors.Is(err, io.EOF)
 	}
 	if !closed {
-		t.Error("all of them were taken")
+		t.Error("no connection beyond the limit was closed")
 	}
 }
 
-// TestHalfCloseEndsOneDirection speaks as a peer does that shuts down its sending direction behind
-// everything it has to say: its HELLO on the control connection, and each request.
+// TestHalfCloseEndsOneDirection plays a peer that half-closes each connection when it is done
+// sending: the control connection after its HELLO, and every other after its request.
 func TestHalfCloseEndsOneDirection(t *testing.T) {
 	l, path := listenUnix(t, Config{})
 	control, err := connectUnix(path)(t.Context())
@@ -444,7 +441,7 @@ func TestHalfCloseEndsOneDirection(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer link.Close(transport.CodeNoError, "")
-	// All requests are read before the first reply, so that there is time for a false alarm.
+	// Read all requests before replying, to give the link time to mistake a half-close for a close.
 	var requests []conn
 	var replies []transport.SendStream
 	for range 50 {

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-agent/weir/weida/transport"
 )
 
-// benchRig makes a link over loopback for a benchmark.
+// benchRig returns both ends of a link over loopback.
 func benchRig(b *testing.B, config Config) (dialled, accepted transport.Link) {
 	b.Helper()
 	l, err := Listen(loopback(b), serverTLS(b), ListenConfig{})
@@ -32,7 +32,7 @@ func benchRig(b *testing.B, config Config) (dialled, accepted transport.Link) {
 	b.Cleanup(func() {
 		dialled.Close(transport.CodeNoError, "")
 		<-accepted.Done()
-		// The context of the benchmark has ended.
+		// b.Context is already canceled.
 		ctx := context.Background()
 		if err := errors.Join(d.Close(), l.Close(), d.Wait(ctx), l.Wait(ctx)); err != nil {
 			b.Error(err)
@@ -41,8 +41,7 @@ func benchRig(b *testing.B, config Config) (dialled, accepted transport.Link) {
 	return dialled, accepted
 }
 
-// BenchmarkPush sends streams of 64 bytes, one after the other. Awaited receipts are awaited at the
-// end, all together.
+// BenchmarkPush sends 64-byte streams sequentially. It waits for any receipts at the end.
 func BenchmarkPush(b *testing.B) {
 	tests := []struct {
 		name   string

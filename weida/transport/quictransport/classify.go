@@ -9,11 +9,11 @@ import (
 	"github.com/weir-agent/weir/weida/transport"
 )
 
-// The TLS alerts are the transport error codes from here on, up to 255 more (RFC 9001, section
-// 4.8).
+// firstCryptoError is the first of the 256 transport error codes that carry TLS alerts (RFC 9001,
+// section 4.8).
 const firstCryptoError = 0x100
 
-// closeError turns why a connection ended, as quic-go says it, into a *transport.CloseError.
+// closeError converts a quic-go connection error to a *transport.CloseError.
 func closeError(err error) *transport.CloseError {
 	c := &transport.CloseError{Cause: transport.CauseTransport, Err: err}
 	if e, ok := errors.AsType[*quic.ApplicationError](err); ok {
@@ -45,7 +45,7 @@ func closeError(err error) *transport.CloseError {
 	return c
 }
 
-// writeError turns an error of quic-go's write side into one of package transport.
+// writeError converts a quic-go write error to its equivalent in package transport.
 func (l *link) writeError(err error) error {
 	if errors.Is(err, quic.ErrStreamClosed) {
 		return transport.ErrFinished
@@ -56,11 +56,11 @@ func (l *link) writeError(err error) error {
 		}
 		return transport.ErrAbandoned
 	}
-	return l.lost(err)
+	return l.awaitClose(err)
 }
 
-// readError turns an error of quic-go's read side into one of package transport. io.EOF stays
-// io.EOF.
+// readError converts a quic-go read error to its equivalent in package transport. io.EOF is
+// returned unchanged.
 func (l *link) readError(err error) error {
 	if err == io.EOF { //nolint:errorlint // io.EOF itself, as io.Reader has it
 		return err
@@ -71,5 +71,5 @@ func (l *link) readError(err error) error {
 		}
 		return transport.ErrAbandoned
 	}
-	return l.lost(err)
+	return l.awaitClose(err)
 }

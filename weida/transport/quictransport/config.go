@@ -1,20 +1,21 @@
-// Package quictransport makes links over QUIC. It is the only package of weida that knows quic-go.
+// Package quictransport implements links over QUIC. It is the only weida package that imports
+// quic-go.
 //
 // A link is one QUIC connection with TLS 1.3 and the ALPN token weida/0 (docs/weida-protocol.md,
-// "Connections"). Windows are fixed, so that what a peer can make this side hold is what the
-// configuration says: StreamReceiveWindow for a stream, ConnectionReceiveWindow for a link. There
-// is no 0-RTT and no session resumption, so that every link begins with a whole handshake, in which
-// the verifier is asked.
+// "Connections"). Flow control windows are fixed, so a peer can make this side buffer at most
+// StreamReceiveWindow per stream and ConnectionReceiveWindow per link. 0-RTT and session resumption
+// are disabled, so every link performs a full handshake and runs the verifier.
 //
 // # Receipts
 //
-// quic-go has no call that tells when the peer has acknowledged a stream. A receipt is derived from
-// the events that it reports in the process: which packets carried which bytes of the streams whose
-// receipts somebody holds, which packets the peer acknowledged, and which were given up as lost and
-// sent again. It settles when every byte and the end are acknowledged. quic-go reports every packet
-// of a link or none, so a link pays a little for each packet as soon as it can give receipts at
-// all; Config.NoReceipts makes links that cannot and pay nothing. The rest of the cost is paid for
-// streams whose receipt is held.
+// quic-go has no API that reports when the peer has acknowledged a stream, so receipts are derived
+// from its in-process qlog events. For each stream with a receipt, the link tracks which packets
+// carried which bytes, and whether those packets were acknowledged or declared lost. The receipt
+// settles when every byte and the FIN are acknowledged.
+//
+// quic-go traces either all of a connection's packets or none, so a link that supports receipts
+// pays a small cost per packet. Config.NoReceipts avoids it. The remaining cost applies only to
+// streams with a receipt.
 package quictransport
 
 import (
@@ -26,10 +27,10 @@ import (
 	"github.com/quic-go/quic-go/qlogwriter"
 )
 
-// ALPN is the only application protocol that a link may have.
+// ALPN is the only application protocol that links negotiate.
 const ALPN = "weida/0"
 
-// Defaults of Config and of listeners (docs/weida-protocol.md, "Limits").
+// Defaults for Config and ListenConfig (docs/weida-protocol.md, "Limits").
 const (
 	DefaultMaxUniStreams           = 2048
 	DefaultMaxBidiStreams          = 1024
@@ -44,32 +45,33 @@ const (
 	DefaultHandshakeTimeout        = 10 * time.Second
 )
 
-// Config is what both sides of a link set. The zero value gives the defaults.
+// Config holds the settings common to diallers and listeners. The zero value selects the defaults.
 type Config struct {
-	// MaxUniStreams and MaxBidiStreams are how many streams the peer may have open at once, of each
-	// kind. 0 means DefaultMaxUniStreams and DefaultMaxBidiStreams, less than 0 means none.
+	// MaxUniStreams and MaxBidiStreams limit the peer's concurrent streams of each kind. 0 means
+	// DefaultMaxUniStreams or DefaultMaxBidiStreams, and a negative value allows none.
 	MaxUniStreams, MaxBidiStreams int
-	// StreamReceiveWindow and ConnectionReceiveWindow are the bytes that the peer may send ahead of
-	// the reader, on a stream and on the whole link. 0 means the defaults. They do not grow.
+	// StreamReceiveWindow and ConnectionReceiveWindow are the flow control windows in bytes, per
+	// stream and per link. They do not grow. 0 means the default.
 	StreamReceiveWindow, ConnectionReceiveWindow uint64
-	// KeepAlive is how often the dialling side sends something on an idle link; 0 means
-	// DefaultKeepAlive, less than 0 means never. The accepting side never does.
+	// KeepAlive is the interval at which the dialling side pings an idle link. The accepting side
+	// never does. 0 means DefaultKeepAlive, and a negative value disables keep-alives.
 	KeepAlive time.Duration
-	// SilenceTimeout ends a link when the peer has answered nothing for this long, and for at least
-	// six round trips. 0 means DefaultSilenceTimeout, less than 0 means never.
+	// SilenceTimeout closes a link whose packets go unanswered for this long or for six round
+	// trips, whichever is longer. 0 means DefaultSilenceTimeout, and a negative value disables the
+	// check.
 	SilenceTimeout time.Duration
-	// IdleTimeout ends a link on which nothing was heard for so long. The smaller of the two sides'
-	// values counts. 0 means DefaultIdleTimeout, or DefaultDiallingIdleTimeout at a dialling side that
-	// keeps its links alive: so the other side soon knows that it has died.
+	// IdleTimeout closes a link that receives nothing for this long. The smaller of the two sides'
+	// values applies. 0 means DefaultIdleTimeout, or DefaultDiallingIdleTimeout for a dialler that
+	// sends keep-alives, so that the listener notices a dead dialler quickly.
 	IdleTimeout time.Duration
-	// HandshakeTimeout bounds a handshake as a whole, on both sides. 0 means
+	// HandshakeTimeout limits the total duration of a handshake, on either side. 0 means
 	// DefaultHandshakeTimeout.
 	HandshakeTimeout time.Duration
-	// NoReceipts makes links on which no receipt can be had.
+	// NoReceipts disables receipts.
 	NoReceipts bool
 }
 
-// withDefaults returns c with every zero replaced.
+// withDefaults returns c with zero fields set to their defaults.
 func (c Config) withDefaults() Config {
 	c.MaxUniStreams = orDefault(c.MaxUniStreams, DefaultMaxUniStreams)
 	c.MaxBidiStreams = orDefault(c.MaxBidiStreams, DefaultMaxBidiStreams)
@@ -90,11 +92,11 @@ func orDefault[T comparable](v, def T) T {
 	return v
 }
 
-// quicConfig returns the configuration of quic-go for one side. c has its defaults.
+// quicConfig returns the quic-go configuration for one side. c must have its defaults applied.
 func (c Config) quicConfig(dialling bool) *quic.Config {
 	q := &quic.Config{
 		Versions: []quic.Version{quic.Version1},
-		// quic-go gives a handshake twice this as a whole.
+		// quic-go limits the whole handshake to twice this value.
 		HandshakeIdleTimeout:           c.HandshakeTimeout / 2,
 		MaxIdleTimeout:                 c.IdleTimeout,
 		InitialStreamReceiveWindow:     c.StreamReceiveWindow,
@@ -108,13 +110,15 @@ func (c Config) quicConfig(dialling bool) *quic.Config {
 		q.KeepAlivePeriod = c.KeepAlive
 	}
 	if !c.NoReceipts {
-		q.Tracer = func(context.Context, bool, quic.ConnectionID) qlogwriter.Trace { return newTracker() }
+		q.Tracer = func(context.Context, bool, quic.ConnectionID) qlogwriter.Trace {
+			return newTracker(dialling)
+		}
 	}
 	return q
 }
 
-// linkTLS returns conf as links use it: TLS 1.3 with our ALPN token alone and without resumption.
-// conf itself is not changed.
+// linkTLS returns a copy of conf that requires TLS 1.3 and weida's ALPN token, and disables session
+// resumption.
 func linkTLS(conf *tls.Config) *tls.Config {
 	conf = conf.Clone()
 	conf.NextProtos = []string{ALPN}

@@ -9,25 +9,24 @@ import (
 )
 
 const (
-	maxDatagrams    = 1 << 16 // bytes that the kernel hands over at once
-	maxControlBytes = 128     // bytes of control data, as quic-go has room for
+	maxGROBytes     = 1 << 16 // most bytes the kernel returns from one read
+	maxControlBytes = 128     // size of quic-go's control message buffer
 )
 
-// groConn is a UDP socket that takes many datagrams of a sender from the kernel in one call (generic
-// receive offload). quic-go sends them that way and would read them one by one. Only quic-go's reading
-// goroutine calls ReadBatch.
+// groConn is a UDP socket that uses generic receive offload (GRO) to read many datagrams from one
+// sender in a single system call. quic-go sends coalesced datagrams but would receive them
+// individually. Only quic-go's read loop calls ReadBatch.
 type groConn struct {
 	*net.UDPConn
 	buffer  []byte
-	rest    []byte // what was read and not yet handed over
-	size    int    // bytes of each datagram in rest; the last may be shorter
+	rest    []byte // read from the socket but not yet returned
+	size    int    // length of each datagram in rest; the last may be shorter
 	from    net.Addr
-	control []byte // holds for each datagram
+	control []byte // control messages, shared by all datagrams in rest
 }
 
-// batched returns conn so that quic-go reads many datagrams at once, if it is a socket and the kernel can do
-// that.
-func batched(conn net.PacketConn) net.PacketConn {
+// withGRO wraps conn in a groConn if it is a UDP socket and the kernel supports GRO.
+func withGRO(conn net.PacketConn) net.PacketConn {
 	udp, ok := conn.(*net.UDPConn)
 	if !ok {
 		return conn
@@ -43,11 +42,11 @@ func batched(conn net.PacketConn) net.PacketConn {
 	if err != nil || refused != nil {
 		return conn
 	}
-	return &groConn{UDPConn: udp, buffer: make([]byte, maxDatagrams), control: make([]byte, maxControlBytes)}
+	return &groConn{UDPConn: udp, buffer: make([]byte, maxGROBytes), control: make([]byte, maxControlBytes)}
 }
 
-// ReadBatch reads up to len(ms) datagrams. Of one that is longer than its buffer the rest is lost, as with a
-// socket.
+// ReadBatch reads up to len(ms) datagrams. Like a socket, it truncates a datagram that does not fit
+// its buffer.
 func (c *groConn) ReadBatch(ms []ipv4.Message, _ int) (int, error) {
 	if len(c.rest) == 0 {
 		n, controls, _, from, err := c.ReadMsgUDP(c.buffer, c.control[:maxControlBytes])
@@ -57,7 +56,7 @@ func (c *groConn) ReadBatch(ms []ipv4.Message, _ int) (int, error) {
 		c.rest, c.from, c.control = c.buffer[:n], from, c.control[:controls]
 		c.size = datagramSize(c.control, n)
 	}
-	// An empty datagram is one, too.
+	// A zero-length read still yields one empty datagram.
 	for i := range ms {
 		datagram := c.rest[:min(c.size, len(c.rest))]
 		c.rest = c.rest[len(datagram):]
@@ -70,8 +69,8 @@ func (c *groConn) ReadBatch(ms []ipv4.Message, _ int) (int, error) {
 	return len(ms), nil
 }
 
-// datagramSize returns how long each datagram is of n bytes that were read, which the kernel says if there
-// may be several.
+// datagramSize returns the GRO segment size from the control messages of an n-byte read, or n if
+// the kernel did not coalesce.
 func datagramSize(control []byte, n int) int {
 	for len(control) > 0 {
 		header, data, rest, err := unix.ParseOneSocketControlMessage(control)

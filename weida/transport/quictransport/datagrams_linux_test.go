@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestDatagramsStayApart sends datagrams as quic-go does, many in one call, and reads them with fewer
-// buffers than there are datagrams.
-func TestDatagramsStayApart(t *testing.T) {
+// TestGROPreservesDatagramBoundaries sends many datagrams per call, as quic-go does, and reads them
+// with fewer buffers than datagrams.
+func TestGROPreservesDatagramBoundaries(t *testing.T) {
 	to, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		t.Fatal(err)
@@ -23,15 +23,15 @@ func TestDatagramsStayApart(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer from.Close()
-	conn, ok := batched(to).(*groConn)
+	conn, ok := withGRO(to).(*groConn)
 	if !ok {
-		t.Skip("this kernel hands over one datagram at a time")
+		t.Skip("this kernel does not support UDP GRO")
 	}
 	const size = 1200
 	setOption(t, to, unix.IPPROTO_IP, unix.IP_RECVTOS, 1)
 	setOption(t, from, unix.IPPROTO_UDP, unix.UDP_SEGMENT, size)
 	var want [][]byte
-	// the last one of a group may be shorter
+	// The last datagram of a group may be shorter.
 	for _, group := range []int{1, size, 10 * size, 20*size + 7, 0, 3*size - 1} {
 		data := make([]byte, group)
 		for i := range data {
@@ -56,16 +56,16 @@ func TestDatagramsStayApart(t *testing.T) {
 			t.Fatal(err)
 		}
 		if n == 0 || n > len(want) {
-			t.Fatalf("%d datagrams came, %d are missing", n, len(want))
+			t.Fatalf("got %d datagrams, want 1 to %d", n, len(want))
 		}
 		for _, m := range ms[:n] {
 			if got := m.Buffers[0][:m.N]; !bytes.Equal(got, want[0]) {
-				t.Fatalf("a datagram of %d bytes came, want the next of %d", len(got), len(want[0]))
+				t.Fatalf("wrong datagram: got %d bytes, want %d", len(got), len(want[0]))
 			}
 			if m.Addr.String() != from.LocalAddr().String() {
-				t.Errorf("it came from %v, want %v", m.Addr, from.LocalAddr())
+				t.Errorf("got source %v, want %v", m.Addr, from.LocalAddr())
 			}
-			if types := controls(t, m.OOB[:m.NN]); !slices.Contains(types, unix.IP_TOS) {
+			if types := controlTypes(t, m.OOB[:m.NN]); !slices.Contains(types, unix.IP_TOS) {
 				t.Errorf("control data of types %v, want the type of service", types)
 			}
 			want = want[1:]
@@ -73,8 +73,8 @@ func TestDatagramsStayApart(t *testing.T) {
 	}
 }
 
-// controls returns the types of what is in control data.
-func controls(t *testing.T, oob []byte) (types []int32) {
+// controlTypes returns the types of the control messages in oob.
+func controlTypes(t *testing.T, oob []byte) (types []int32) {
 	t.Helper()
 	for len(oob) > 0 {
 		header, _, rest, err := unix.ParseOneSocketControlMessage(oob)

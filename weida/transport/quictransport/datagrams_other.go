@@ -4,4 +4,4 @@ package quictransport
 
 import "net"
 
-func batched(conn net.PacketConn) net.PacketConn { return conn }
+func withGRO(conn net.PacketConn) net.PacketConn { return conn }

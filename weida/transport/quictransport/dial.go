@@ -14,15 +14,15 @@ import (
 // ErrDiallerClosed is returned by Dial after Close.
 var ErrDiallerClosed = errors.New("quictransport: dialler closed")
 
-// Dialler dials links from one socket. Its methods may be called by several goroutines at once.
+// Dialler dials links from one socket. It is safe for concurrent use.
 type Dialler struct {
 	endpoint *endpoint
 	config   Config
 	quic     *quic.Config
 }
 
-// NewDialler returns a dialler on conn, which is the dialler's from then on. If conn is nil, it
-// opens a UDP socket of its own, for IPv6 and IPv4 or for IPv4 alone where there is no IPv6.
+// NewDialler returns a dialler that takes ownership of conn. If conn is nil, it opens a dual-stack
+// UDP socket, or an IPv4 socket if IPv6 is unavailable.
 func NewDialler(conn net.PacketConn, config Config) (*Dialler, error) {
 	if conn == nil {
 		udp, err := listenUDP()
@@ -38,12 +38,12 @@ func NewDialler(conn net.PacketConn, config Config) (*Dialler, error) {
 	return &Dialler{endpoint: newEndpoint(conn, nil), config: config, quic: config.quicConfig(true)}, nil
 }
 
-// Dial makes a link to addr. conf says whom to accept and whom to be; its ServerName, ALPN token,
-// versions and session cache are replaced or ignored as a link needs it, except that ServerName is
-// kept if it is set. conf is not changed.
+// Dial establishes a link to addr. conf supplies the verifier, the client certificate and, if set,
+// the ServerName. Dial uses a copy of conf with the ALPN token, minimum version and session cache
+// overridden.
 //
-// A handshake that fails gives a *transport.CloseError, in which an error of conf's verifier can be
-// found by errors.As. If ctx ends first, Dial returns its error.
+// A failed handshake returns a *transport.CloseError, which wraps the verifier's error if there is
+// one. If ctx is done first, Dial returns ctx.Err().
 func (d *Dialler) Dial(ctx context.Context, addr net.Addr, conf *tls.Config) (transport.Link, error) {
 	if !d.endpoint.add() {
 		return nil, ErrDiallerClosed
@@ -59,15 +59,23 @@ func (d *Dialler) Dial(ctx context.Context, addr net.Addr, conf *tls.Config) (tr
 	return newLink(conn, true, d.config, d.endpoint.remove), nil
 }
 
-// Addr is the address of the socket.
+// WithoutReceipts returns a dialler that shares d's socket and has receipts disabled.
+func (d *Dialler) WithoutReceipts() *Dialler {
+	without := *d
+	without.config.NoReceipts = true
+	without.quic = without.config.quicConfig(true)
+	return &without
+}
+
+// Addr returns the socket's local address.
 func (d *Dialler) Addr() net.Addr { return d.endpoint.tr.Conn.LocalAddr() }
 
-// Close dials no more; links live on. It is idempotent.
+// Close prevents further dials. Existing links stay open. It is idempotent.
 func (d *Dialler) Close() error {
-	d.endpoint.shut()
+	d.endpoint.markClosed()
 	return nil
 }
 
-// Wait waits until every link has ended, and frees the socket. When ctx ends first, the rest is cut
-// off without a word to the peers, and Wait returns ctx's error. Close comes before it.
+// Wait blocks until all links are closed, then closes the socket. If ctx is done first, it drops
+// the remaining links without notifying their peers and returns ctx.Err(). Call Close first.
 func (d *Dialler) Wait(ctx context.Context) error { return d.endpoint.wait(ctx) }

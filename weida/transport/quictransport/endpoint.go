@@ -11,7 +11,7 @@ import (
 	quic "github.com/quic-go/quic-go"
 )
 
-// endpoint is a socket with the links on it, of a dialler or of a listener.
+// endpoint owns the socket of a dialler or listener and counts the links that use it.
 type endpoint struct {
 	tr *quic.Transport
 
@@ -24,18 +24,18 @@ type endpoint struct {
 	freeErr error
 }
 
-// newEndpoint takes over conn. resetKey may be nil, which makes a random one.
+// newEndpoint takes ownership of conn. If resetKey is nil, it uses a random key.
 func newEndpoint(conn net.PacketConn, resetKey *[32]byte) *endpoint {
 	key := new(quic.StatelessResetKey)
 	if resetKey != nil {
 		*key = *resetKey
 	} else {
-		_, _ = rand.Read(key[:]) // it never fails
+		_, _ = rand.Read(key[:]) // never fails
 	}
-	return &endpoint{tr: &quic.Transport{Conn: batched(conn), StatelessResetKey: key}, idle: make(chan struct{})}
+	return &endpoint{tr: &quic.Transport{Conn: withGRO(conn), StatelessResetKey: key}, idle: make(chan struct{})}
 }
 
-// add counts a link, unless the endpoint is closed.
+// add registers a link. It returns false if the endpoint is closed.
 func (e *endpoint) add() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -46,7 +46,7 @@ func (e *endpoint) add() bool {
 	return true
 }
 
-// remove uncounts a link that has ended.
+// remove unregisters a closed link.
 func (e *endpoint) remove() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -56,8 +56,8 @@ func (e *endpoint) remove() {
 	}
 }
 
-// shut lets no more links in and reports whether this call was the first.
-func (e *endpoint) shut() bool {
+// markClosed makes further calls to add fail. It returns false if the endpoint was already closed.
+func (e *endpoint) markClosed() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.closed {
@@ -70,7 +70,7 @@ func (e *endpoint) shut() bool {
 	return true
 }
 
-// wait waits for the last link of a closed endpoint, or for ctx, and frees the socket.
+// wait blocks until a closed endpoint has no links or ctx is done, then closes the socket.
 func (e *endpoint) wait(ctx context.Context) error {
 	var err error
 	select {
@@ -84,7 +84,7 @@ func (e *endpoint) wait(ctx context.Context) error {
 	return errors.Join(err, e.freeErr)
 }
 
-// listenUDP opens a UDP socket for any address family, or for IPv4 alone where there is no IPv6.
+// listenUDP opens a dual-stack UDP socket, or an IPv4 socket if IPv6 is unavailable.
 func listenUDP() (*net.UDPConn, error) {
 	conn, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv6zero})
 	if err == nil {

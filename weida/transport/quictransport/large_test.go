@@ -16,13 +16,13 @@ import (
 
 const (
 	largeEnv = "QUICTRANSPORT_LARGE_BYTES"
-	// largeRSS is what a process with both ends of a stream of 1 GiB may take at most, in KiB.
+	// largeRSS is the RSS limit, in KiB, for a process that runs both ends of a 1 GiB stream.
 	largeRSS = 64 << 10
 )
 
-// TestLargeStream echoes a stream that is far larger than the memory that both ends together may
-// take. It does so in a process of its own, whose peak is then its own, too. Under the race
-// detector memory is not comparable, and a smaller stream has to do.
+// TestLargeStream echoes a stream far larger than largeRSS. It uses a subprocess so that other
+// tests do not affect the peak RSS. Under the race detector it sends less and skips the memory
+// check.
 func TestLargeStream(t *testing.T) {
 	size := 1 << 30
 	race := raceEnabled()
@@ -37,9 +37,9 @@ func TestLargeStream(t *testing.T) {
 	}
 	m := regexp.MustCompile(`echoed (\d+) bytes, peak RSS (\d+) KiB`).FindSubmatch(out)
 	if m == nil {
-		t.Fatalf("it said nothing of its peak:\n%s", out)
+		t.Fatalf("the subprocess did not report its peak RSS:\n%s", out)
 	}
-	echoed, _ := strconv.Atoi(string(m[1])) // the expression wants digits
+	echoed, _ := strconv.Atoi(string(m[1])) // the regexp matches only digits
 	peak, _ := strconv.Atoi(string(m[2]))
 	if echoed != size {
 		t.Errorf("%d bytes of %d came back", echoed, size)
@@ -63,7 +63,7 @@ func raceEnabled() bool {
 	return false
 }
 
-// TestLargeStreamAlone is what TestLargeStream runs in a process of its own.
+// TestLargeStreamAlone is the subprocess of TestLargeStream.
 func TestLargeStreamAlone(t *testing.T) {
 	size, err := strconv.Atoi(os.Getenv(largeEnv))
 	if err != nil {
@@ -102,7 +102,7 @@ func TestLargeStreamAlone(t *testing.T) {
 				chunk[i]++
 			}
 			n := min(len(chunk), size-at)
-			_, _ = sent.Write(chunk[:n]) // it never fails
+			_, _ = sent.Write(chunk[:n]) // never fails
 			if _, err := w.Write(chunk[:n]); err != nil {
 				t.Error(err)
 				return
@@ -118,17 +118,17 @@ func TestLargeStreamAlone(t *testing.T) {
 	}
 	wg.Wait()
 	if sent.Sum32() != got.Sum32() {
-		t.Error("what came back is not what was sent")
+		t.Error("the echo differs from the data sent")
 	}
 	fmt.Printf("echoed %d bytes, peak RSS %d KiB\n", echoed, peakRSS(t))
 }
 
-// peakRSS returns the most memory that this process has had, in KiB.
+// peakRSS returns the peak resident set size of this process in KiB.
 func peakRSS(t *testing.T) int {
 	t.Helper()
 	status, err := os.ReadFile("/proc/self/status")
 	if errors.Is(err, os.ErrNotExist) {
-		return 0 // known on Linux alone
+		return 0 // only available on Linux
 	} else if err != nil {
 		t.Fatal(err)
 	}
@@ -136,6 +136,6 @@ func peakRSS(t *testing.T) int {
 	if m == nil {
 		t.Fatal("no VmHWM")
 	}
-	peak, _ := strconv.Atoi(string(m[1])) // the expression wants digits
+	peak, _ := strconv.Atoi(string(m[1])) // the regexp matches only digits
 	return peak
 }

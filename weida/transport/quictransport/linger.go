@@ -8,19 +8,24 @@ import (
 	"github.com/quic-go/quic-go/qlog"
 )
 
-// lingerTimeout is how long Linger waits at most.
-const lingerTimeout = time.Second
+const (
+	// lingerTimeout is the longest Linger waits.
+	lingerTimeout = time.Second
+	// untrackedLinger is how long Linger waits on a link without receipts, where it cannot see what
+	// the peer has read.
+	untrackedLinger = 100 * time.Millisecond
+)
 
-// streamCredit counts the one-way streams that the peer's application has read. QUIC has no frame for
-// that, but quic-go lets the peer open one more stream for each one that was read. Other
-// implementations may raise the limit later, in larger steps.
+// streamCredit counts the one-way streams that the peer's application has read. QUIC does not
+// report this directly, but quic-go raises MAX_STREAMS by one for each stream read. Other
+// implementations may raise the limit later and in larger steps.
 type streamCredit struct {
-	initial int64         // the limit of the handshake; only the connection's goroutine uses it
-	read    atomic.Int64  // by how much the peer has raised it
-	raised  chan struct{} // holds a token after a raise
+	initial int64         // limit from the handshake; used only by the connection's goroutine
+	read    atomic.Int64  // current limit minus initial
+	raised  chan struct{} // signaled when the limit is raised
 }
 
-// received looks for a new limit in the frames of a packet.
+// received processes the MAX_STREAMS frames in a packet.
 func (c *streamCredit) received(frames []qlog.Frame) {
 	const oneWay = 0 // quic-go's StreamTypeUni, which it does not export
 	for _, f := range frames {
@@ -36,22 +41,26 @@ func (c *streamCredit) received(frames []qlog.Frame) {
 	}
 }
 
-// Linger waits until the peer has read the one-way streams that this side has ended. A receipt only
-// says that they have arrived, and closing the link discards what the peer has not read. A peer that
-// does not say what it has read costs lingerTimeout.
+// Linger blocks until the peer has read the one-way streams that this side has finished or reset. A
+// receipt only shows that a stream arrived, and closing the link discards unread data. If the peer
+// does not raise its stream limit, Linger returns after lingerTimeout.
 //
-// Only the dialling side waits here; package session gives the peers of an accepting side time to
+// Only the dialling side waits here. On the accepting side, package session gives peers time to
 // leave.
 func (l *link) Linger(ctx context.Context) {
-	if !l.info.Dialled || l.tracker == nil {
+	if !l.info.Dialled || l.closedUni.Load() == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, lingerTimeout)
+	credit, limit := new(streamCredit), untrackedLinger
+	if l.tracker != nil {
+		credit, limit = &l.tracker.credit, lingerTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	for credit := &l.tracker.credit; credit.read.Load() < l.ended.Load(); {
+	for credit.read.Load() < l.closedUni.Load() {
 		select {
 		case <-credit.raised:
-		case <-l.gone:
+		case <-l.done:
 			return
 		case <-ctx.Done():
 			return

@@ -2,6 +2,7 @@ package quictransport
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"testing"
@@ -11,7 +12,7 @@ import (
 	"github.com/weir-agent/weir/weida/transport/simnet"
 )
 
-// send ends so many one-way streams and waits until they have arrived.
+// send sends the given number of one-way streams and waits for their receipts, if enabled.
 func send(t *testing.T, l transport.Link, streams int) {
 	t.Helper()
 	for range streams {
@@ -20,7 +21,7 @@ func send(t *testing.T, l transport.Link, streams int) {
 			t.Fatal(err)
 		}
 		receipt, err := w.Receipt()
-		if err != nil {
+		if err != nil && !errors.Is(err, transport.ErrNoReceipt) {
 			t.Fatal(err)
 		}
 		if _, err := w.Write([]byte("x")); err != nil {
@@ -29,13 +30,16 @@ func send(t *testing.T, l transport.Link, streams int) {
 		if err := w.CloseWrite(); err != nil {
 			t.Fatal(err)
 		}
+		if receipt == nil {
+			continue
+		}
 		if err := receipt.Wait(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
-// receive reads so many one-way streams to their ends.
+// receive reads the given number of one-way streams to EOF.
 func receive(ctx context.Context, l transport.Link, streams int) error {
 	for i := range streams {
 		r, err := l.AcceptUni(ctx)
@@ -58,7 +62,7 @@ func TestLingerLetsThePeerRead(t *testing.T) {
 			read := make(chan error)
 			go func() {
 				err := receive(t.Context(), accepted, 1)
-				time.Sleep(lingerTimeout / 2) // of the bubble's clock
+				time.Sleep(lingerTimeout / 2) // fake time
 				if err == nil {
 					err = receive(t.Context(), accepted, 9)
 				}
@@ -72,7 +76,23 @@ func TestLingerLetsThePeerRead(t *testing.T) {
 		})
 }
 
-// Linger waits only for streams that have ended, and not for ever.
+// Without receipts, a peer that reads promptly still gets everything.
+func TestLingerWithoutReceipts(t *testing.T) {
+	simulated(t, simnet.Conditions{Delay: 10 * time.Millisecond}, ListenConfig{}, Config{NoReceipts: true},
+		func(t *testing.T, _ *simnet.Network, r *rig) {
+			dialled, accepted := r.pair(t)
+			read := make(chan error)
+			go func() { read <- receive(t.Context(), accepted, 10) }()
+			send(t, dialled, 10)
+			dialled.(transport.Lingering).Linger(t.Context())
+			dialled.Close(transport.CodeNoError, "")
+			if err := <-read; err != nil {
+				t.Errorf("got %v, want all that was sent", err)
+			}
+		})
+}
+
+// Linger ignores open streams and waits at most lingerTimeout.
 func TestLingerIsBounded(t *testing.T) {
 	tests := map[string]struct {
 		prepare func(t *testing.T, dialled, accepted transport.Link)
@@ -110,7 +130,7 @@ func TestLingerIsBounded(t *testing.T) {
 				func(t *testing.T, _ *simnet.Network, r *rig) {
 					dialled, accepted := r.pair(t)
 					tt.prepare(t, dialled, accepted)
-					time.Sleep(10 * time.Millisecond) // of the bubble's clock: the peer's packets arrive
+					time.Sleep(10 * time.Millisecond) // fake time; lets the peer's packets arrive
 					begin := time.Now()
 					dialled.(transport.Lingering).Linger(t.Context())
 					if took := time.Since(begin); took != tt.want {

@@ -11,12 +11,12 @@ import (
 
 // link is a QUIC connection.
 type link struct {
-	conn    *quic.Conn
-	info    transport.Info
-	tracker *tracker // nil where no receipts are given
-	silence silence
-	ended   atomic.Int64 // one-way streams of this side that were finished or reset
-	gone    chan struct{}
+	conn      *quic.Conn
+	info      transport.Info
+	tracker   *tracker // nil if receipts are disabled
+	silence   silenceDetector
+	closedUni atomic.Int64 // outgoing one-way streams that were finished or reset
+	done      chan struct{}
 }
 
 var (
@@ -24,24 +24,24 @@ var (
 	_ transport.Lingering = (*link)(nil)
 )
 
-// newLink returns the link over a connection whose handshake is complete. ended is called once when
-// the connection has ended.
-func newLink(conn *quic.Conn, dialled bool, config Config, ended func()) *link {
+// newLink wraps a connection whose handshake is complete. onClose is called once, when the
+// connection closes.
+func newLink(conn *quic.Conn, dialled bool, config Config, onClose func()) *link {
 	l := &link{
 		conn: conn,
 		info: transport.Info{
-			Peer: provedIdentity(conn), Local: conn.LocalAddr(), Remote: conn.RemoteAddr(),
+			Peer: peerIdentity(conn), Local: conn.LocalAddr(), Remote: conn.RemoteAddr(),
 			Dialled: dialled,
 		},
-		gone: make(chan struct{}),
+		done: make(chan struct{}),
 	}
 	l.tracker, _ = conn.QlogTrace().(*tracker)
 	context.AfterFunc(conn.Context(), func() {
-		close(l.gone)
+		close(l.done)
 		if l.tracker != nil {
 			l.tracker.fail(l.closeErr())
 		}
-		ended()
+		onClose()
 	})
 	if config.SilenceTimeout > 0 {
 		l.silence.watch(l, config.SilenceTimeout)
@@ -49,16 +49,16 @@ func newLink(conn *quic.Conn, dialled bool, config Config, ended func()) *link {
 	return l
 }
 
-// lost returns why the link has ended, of which a call has learned by err. quic-go tells its
-// streams a moment before it ends the connection; nobody shall see a stream that failed on a link
-// that seems to live.
-func (l *link) lost(err error) error {
-	<-l.gone
+// awaitClose waits for the link to close and converts err, a connection error. quic-go fails
+// streams just before it cancels the connection's context, and callers must not see that error
+// while the link still appears open.
+func (l *link) awaitClose(err error) error {
+	<-l.done
 	return l.closeError(err)
 }
 
-// provedIdentity returns who the peer proved to be in the handshake.
-func provedIdentity(conn *quic.Conn) transport.Identity {
+// peerIdentity returns the identity that the peer authenticated with in the handshake.
+func peerIdentity(conn *quic.Conn) transport.Identity {
 	certs := conn.ConnectionState().TLS.PeerCertificates
 	if len(certs) == 0 {
 		return transport.Identity{}
@@ -70,10 +70,11 @@ func (l *link) closeErr() *transport.CloseError {
 	return l.closeError(context.Cause(l.conn.Context()))
 }
 
-// closeError is as the function of that name, and knows whether the peer was silent.
+// closeError is like the closeError function, but reports a close by the silence detector as an
+// idle timeout.
 func (l *link) closeError(err error) *transport.CloseError {
 	c := closeError(err)
-	if c.Cause == transport.CauseLocallyClosed && l.silence.found.Load() {
+	if c.Cause == transport.CauseLocallyClosed && l.silence.timedOut.Load() {
 		c.Cause = transport.CauseIdleTimeout
 	}
 	return c
@@ -89,11 +90,11 @@ func (l *link) Stats() transport.Stats {
 	}
 }
 
-func (l *link) Done() <-chan struct{} { return l.gone }
+func (l *link) Done() <-chan struct{} { return l.done }
 
 func (l *link) Err() error {
 	select {
-	case <-l.gone:
+	case <-l.done:
 		return l.closeErr()
 	default:
 		return nil
@@ -101,9 +102,9 @@ func (l *link) Err() error {
 }
 
 func (l *link) Close(code uint64, text string) {
-	// It waits for quic-go to have sent its last packet, not for the peer, and always returns nil.
+	// CloseWithError waits for the last packet to be sent, not for the peer. It always returns nil.
 	_ = l.conn.CloseWithError(quic.ApplicationErrorCode(code), transport.CloseText(text))
-	<-l.gone
+	<-l.done
 }
 
 func (l *link) OpenUni(ctx context.Context) (transport.SendStream, error) {
@@ -138,10 +139,10 @@ func (l *link) AcceptBi(ctx context.Context) (transport.SendStream, transport.Re
 	return &sendStream{link: l, half: s}, &receiveStream{link: l, half: s}, nil
 }
 
-// openError says why no stream was opened or accepted: ctx ended, or the link did.
+// openError returns the error for a failed open or accept: either ctx is done or the link closed.
 func (l *link) openError(ctx context.Context, err error) error {
 	if l.conn.Context().Err() == nil && ctx.Err() != nil {
 		return ctx.Err()
 	}
-	return l.lost(err)
+	return l.awaitClose(err)
 }

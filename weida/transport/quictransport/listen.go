@@ -15,29 +15,29 @@ import (
 )
 
 const (
-	// maxHandshakes is how many handshakes may be under way on a listener, beside the links it has.
-	// One more is refused.
+	// maxHandshakes limits a listener's concurrent handshakes, not counting established links.
+	// Further handshakes are refused.
 	maxHandshakes = 256
-	// checkedHandshakes is from how many handshakes under way a new peer must first prove its
-	// address, which costs it a round trip and costs this side nothing to remember.
-	checkedHandshakes = 32
+	// retryThreshold is the number of concurrent handshakes at which new peers must validate their
+	// address with a Retry. That costs the peer a round trip and needs no state on this side.
+	retryThreshold = 32
 )
 
-var errTooManyHandshakes = errors.New("too many handshakes under way")
+var errTooManyHandshakes = errors.New("too many handshakes in progress")
 
-// ListenConfig is what an accepting side sets beside Config. The zero value gives the defaults.
+// ListenConfig extends Config with listener settings. The zero value selects the defaults.
 type ListenConfig struct {
 	Config
-	// MaxConnections is how many links the listener may have at once. One more is closed with
+	// MaxConnections limits the listener's concurrent links. An excess link is closed with
 	// LIMIT_EXCEEDED after its handshake, so that the peer can tell overload from refusal. 0 means
 	// DefaultMaxConnections.
 	MaxConnections int
-	// MaxConnectionsPerPeer is the same for peers that proved one and the same key; peers that
-	// proved none are not counted together. 0 means DefaultMaxConnectionsPerPeer.
+	// MaxConnectionsPerPeer is like MaxConnections, but per client key. It does not apply to
+	// anonymous peers. 0 means DefaultMaxConnectionsPerPeer.
 	MaxConnectionsPerPeer int
-	// ResetKey, if not nil, is a secret by which peers of an earlier process with the same key
-	// learn that their links are gone as soon as they send more than a keep-alive. nil means a
-	// random one: they learn it from their idle timeout.
+	// ResetKey is the secret key for stateless resets. If it is the same after a restart, peers of
+	// the previous process learn that their links are gone as soon as they send more than a
+	// keep-alive. If it is nil, a random key is used and those peers time out instead.
 	ResetKey *[32]byte
 }
 
@@ -47,7 +47,7 @@ type Listener struct {
 	listener   *quic.Listener
 	config     ListenConfig
 	handshakes atomic.Int64
-	accepted   chan transport.Link // holds what was not yet taken; has room for MaxConnections
+	accepted   chan transport.Link // links waiting for Accept; capacity MaxConnections
 	closed     chan struct{}
 	loop       sync.WaitGroup
 
@@ -58,9 +58,9 @@ type Listener struct {
 
 var _ transport.Listener = (*Listener)(nil)
 
-// Listen accepts links on conn, which is the listener's from then on, also if Listen fails. conf
-// must have a certificate, and what it says of clients counts; its ALPN token, versions and session
-// tickets are replaced as a link needs it. conf is not changed.
+// Listen accepts links on conn. It takes ownership of conn even if it fails. conf must have a
+// certificate, and it controls client authentication. Listen uses a copy of conf with the ALPN
+// token, minimum version and session tickets overridden.
 func Listen(conn net.PacketConn, conf *tls.Config, config ListenConfig) (*Listener, error) {
 	config.Config = config.Config.withDefaults()
 	config.MaxConnections = orDefault(config.MaxConnections, DefaultMaxConnections)
@@ -72,8 +72,8 @@ func Listen(conn net.PacketConn, conf *tls.Config, config ListenConfig) (*Listen
 		closed:   make(chan struct{}),
 		perPeer:  make(map[transport.Fingerprint]int),
 	}
-	l.endpoint.tr.ConnContext = l.begin
-	l.endpoint.tr.VerifySourceAddress = func(net.Addr) bool { return l.handshakes.Load() >= checkedHandshakes }
+	l.endpoint.tr.ConnContext = l.beginHandshake
+	l.endpoint.tr.VerifySourceAddress = func(net.Addr) bool { return l.handshakes.Load() >= retryThreshold }
 	listener, err := l.endpoint.tr.Listen(linkTLS(conf), config.quicConfig(false))
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("quictransport: listen: %w", err), l.endpoint.tr.Close(), conn.Close())
@@ -83,8 +83,8 @@ func Listen(conn net.PacketConn, conf *tls.Config, config ListenConfig) (*Listen
 	return l, nil
 }
 
-// begin admits a handshake, or refuses it.
-func (l *Listener) begin(ctx context.Context, _ *quic.ClientInfo) (context.Context, error) {
+// beginHandshake counts a new handshake, or refuses it at the limit.
+func (l *Listener) beginHandshake(ctx context.Context, _ *quic.ClientInfo) (context.Context, error) {
 	if l.handshakes.Add(1) > maxHandshakes {
 		l.handshakes.Add(-1)
 		return nil, errTooManyHandshakes
@@ -95,13 +95,12 @@ func (l *Listener) begin(ctx context.Context, _ *quic.ClientInfo) (context.Conte
 	return context.WithValue(ctx, handshakeKey{}, h), nil
 }
 
-// handshake is one that is under way; end is called when it has succeeded or failed, whichever is
-// seen first.
+// handshake is a handshake in progress. end is called when it succeeds or fails, and is idempotent.
 type handshake struct{ end func() }
 
 type handshakeKey struct{}
 
-// run takes connections whose handshakes are complete until the listener is closed.
+// run accepts established connections until the listener is closed.
 func (l *Listener) run() {
 	for {
 		conn, err := l.listener.Accept(context.Background())
@@ -115,33 +114,34 @@ func (l *Listener) run() {
 	}
 }
 
-// admit makes a link of conn, or closes it at a limit.
+// admit queues conn for Accept, or closes it if a limit is reached.
 func (l *Listener) admit(conn *quic.Conn) {
 	if !l.endpoint.add() {
-		// it always returns nil
+		// CloseWithError always returns nil.
 		_ = conn.CloseWithError(quic.ApplicationErrorCode(transport.CodeShutdown), "shutting down")
 		return
 	}
-	peer := provedIdentity(conn)
-	if reason := l.count(peer); reason != "" {
+	peer := peerIdentity(conn)
+	if reason := l.reserve(peer); reason != "" {
 		_ = conn.CloseWithError(quic.ApplicationErrorCode(transport.CodeLimitExceeded), reason)
 		l.endpoint.remove()
 		return
 	}
 	link := newLink(conn, false, l.config.Config, func() {
-		l.uncount(peer)
+		l.release(peer)
 		l.endpoint.remove()
 	})
 	select {
 	case l.accepted <- link:
 	default:
-		// More links have ended untaken than there is room for.
+		// The backlog is full, because links that closed before Accept still occupy it.
 		link.Close(transport.CodeLimitExceeded, "too many connections")
 	}
 }
 
-// count takes a place for a link of peer, or says which limit has none left.
-func (l *Listener) count(peer transport.Identity) string {
+// reserve counts a link from peer against the limits. It returns a close reason if a limit is
+// reached, and "" otherwise.
+func (l *Listener) reserve(peer transport.Identity) string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.links >= l.config.MaxConnections {
@@ -149,7 +149,7 @@ func (l *Listener) count(peer transport.Identity) string {
 	}
 	if key, ok := peer.Fingerprint(); ok {
 		if l.perPeer[key] >= l.config.MaxConnectionsPerPeer {
-			return "too many connections of this peer"
+			return "too many connections from this peer"
 		}
 		l.perPeer[key]++
 	}
@@ -157,8 +157,8 @@ func (l *Listener) count(peer transport.Identity) string {
 	return ""
 }
 
-// uncount gives the place of a link back.
-func (l *Listener) uncount(peer transport.Identity) {
+// release undoes reserve.
+func (l *Listener) release(peer transport.Identity) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.links--
@@ -169,18 +169,18 @@ func (l *Listener) uncount(peer transport.Identity) {
 	}
 }
 
-// Accept returns the next link whose handshake has succeeded and that has a place.
+// Accept returns the next link that completed its handshake and is within the limits.
 func (l *Listener) Accept(ctx context.Context) (transport.Link, error) {
 	return transport.Next(ctx, l.accepted, l.closed, func() error { return transport.ErrListenerClosed })
 }
 
-// Addr is the address of the socket.
+// Addr returns the socket's local address.
 func (l *Listener) Addr() net.Addr { return l.endpoint.tr.Conn.LocalAddr() }
 
-// Close accepts no more, refuses handshakes that are under way, and closes links that nobody has
-// taken with SHUTDOWN. Links that were taken live on. It is idempotent.
+// Close stops accepting, refuses handshakes in progress, and closes the links in the backlog with
+// SHUTDOWN. Accepted links stay open. It is idempotent.
 func (l *Listener) Close() error {
-	if !l.endpoint.shut() {
+	if !l.endpoint.markClosed() {
 		return nil
 	}
 	close(l.closed)
@@ -196,5 +196,5 @@ func (l *Listener) Close() error {
 	}
 }
 
-// Wait waits until every accepted link has ended, and frees the socket.
+// Wait blocks until all accepted links are closed, then closes the socket.
 func (l *Listener) Wait(ctx context.Context) error { return l.endpoint.wait(ctx) }

@@ -17,7 +17,7 @@ import (
 	"github.com/weir-agent/weir/weida/transport/transporttest"
 )
 
-// dial makes a link as the dialling side sees it.
+// dial returns the dialling end of a new link without accepting it.
 func (r *rig) dial(t *testing.T, cert ...tls.Certificate) transport.Link {
 	t.Helper()
 	l, err := r.dialler.Dial(t.Context(), r.listener.Addr(), clientTLS(cert...))
@@ -49,7 +49,7 @@ func TestMaxConnections(t *testing.T) {
 	<-firstAccepted.Done()
 	third, _ := r.pair(t)
 	if third.Err() != nil {
-		t.Errorf("the place of a link that ended is not free: %v", third.Err())
+		t.Errorf("a closed link still counts against the limit: %v", third.Err())
 	}
 }
 
@@ -63,7 +63,7 @@ func TestMaxConnectionsPerPeer(t *testing.T) {
 	}
 	wantPeerClosed(t, r.dial(t, a), transport.CodeLimitExceeded)
 	r.pair(t, b)
-	for range 3 { // two that proved nothing are not one peer
+	for range 3 { // anonymous clients do not count as one peer
 		if _, accepted := r.pair(t); accepted.Info().Peer != (transport.Identity{}) {
 			t.Errorf("an anonymous client is known as %v", accepted.Info().Peer)
 		}
@@ -99,7 +99,7 @@ func TestStreamBudget(t *testing.T) {
 	defer wg.Wait()
 	wg.Go(func() {
 		if _, err := dialled.OpenUni(t.Context()); err != nil {
-			t.Errorf("once a place is free: %v", err)
+			t.Errorf("after a stream was released: %v", err)
 		}
 	})
 	s, err := accepted.AcceptUni(t.Context())
@@ -111,8 +111,8 @@ func TestStreamBudget(t *testing.T) {
 	}
 }
 
-// TestWindowsAreFixed has a reader that follows closely for long, which makes windows grow that
-// can, and then one that stops.
+// TestWindowsAreFixed reads fast for long enough to trigger window auto-tuning, then stops reading
+// and measures the window.
 func TestWindowsAreFixed(t *testing.T) {
 	simulated(t, simnet.Conditions{Delay: 10 * time.Millisecond}, ListenConfig{Config: testConfig}, testConfig,
 		func(t *testing.T, _ *simnet.Network, r *rig) {
@@ -136,12 +136,12 @@ func TestWindowsAreFixed(t *testing.T) {
 			}
 			wg.Wait()
 			wg.Go(func() {
-				ahead, _ := w.Write(make([]byte, 100*testWindow)) // it ends with the reset
+				ahead, _ := w.Write(make([]byte, 100*testWindow)) // returns after the Reset below
 				if ahead < testWindow/2 || ahead > testWindow {
 					t.Errorf("%d bytes went ahead of the reader, the window is %d", ahead, testWindow)
 				}
 			})
-			time.Sleep(time.Minute) // of the bubble's clock: all that can be sent is sent
+			time.Sleep(time.Minute) // fake time; lets the window fill
 			w.Reset(transport.CodeCanceled)
 			wg.Wait()
 		})
@@ -208,7 +208,7 @@ func TestNoReceipts(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := w.Receipt(); err != nil {
-		t.Errorf("the other side's own configuration counts there: %v", err)
+		t.Errorf("the dialler's NoReceipts affected the listener: %v", err)
 	}
 }
 
@@ -216,7 +216,7 @@ func TestListenerClose(t *testing.T) {
 	simulated(t, simnet.Conditions{}, ListenConfig{}, Config{}, func(t *testing.T, _ *simnet.Network, r *rig) {
 		taken, _ := r.pair(t)
 		untaken := r.dial(t)
-		synctest.Wait() // its handshake is complete at the listener, too
+		synctest.Wait() // let the listener complete the handshake too
 		if err := errors.Join(r.listener.Close(), r.listener.Close()); err != nil {
 			t.Fatal(err)
 		}
@@ -228,7 +228,7 @@ func TestListenerClose(t *testing.T) {
 			t.Error("a closed listener accepted a link")
 		}
 		if taken.Err() != nil {
-			t.Errorf("the link that was taken ended: %v", taken.Err())
+			t.Errorf("the accepted link was closed: %v", taken.Err())
 		}
 		ended, cancel := context.WithCancel(t.Context())
 		cancel()
@@ -259,17 +259,17 @@ func TestWaitForLinks(t *testing.T) {
 	}
 }
 
-// TestHandshakeFlood begins more handshakes than may be under way and ends none.
+// TestHandshakeFlood starts more than maxHandshakes handshakes and completes none.
 func TestHandshakeFlood(t *testing.T) {
 	n := simnet.New(1, simnet.Conditions{})
 	r := newRig(t, n.Listen(), n.Listen(), ListenConfig{}, Config{})
 	for i := range maxHandshakes {
-		ctx, err := r.listener.begin(t.Context(), nil)
+		ctx, err := r.listener.beginHandshake(t.Context(), nil)
 		if err != nil || ctx.Value(handshakeKey{}) == nil {
 			t.Fatalf("handshake %d was refused: %v", i, err)
 		}
-		if got, want := r.listener.endpoint.tr.VerifySourceAddress(nil), i+1 >= checkedHandshakes; got != want {
-			t.Fatalf("with %d under way: source address verified %v, want %v", i+1, got, want)
+		if got, want := r.listener.endpoint.tr.VerifySourceAddress(nil), i+1 >= retryThreshold; got != want {
+			t.Fatalf("with %d in progress: source address verified %v, want %v", i+1, got, want)
 		}
 	}
 	if _, err := r.dialler.Dial(t.Context(), r.listener.Addr(), clientTLS()); err == nil {
@@ -280,18 +280,18 @@ func TestHandshakeFlood(t *testing.T) {
 	}
 }
 
-// TestHandshakesAreCountedOnce has handshakes that succeed and that fail.
+// Successful and failed handshakes each decrement the count exactly once.
 func TestHandshakesAreCountedOnce(t *testing.T) {
 	n := simnet.New(1, simnet.Conditions{})
 	r := newRig(t, n.Listen(), n.Listen(), ListenConfig{}, Config{})
 	dialled, accepted := r.pair(t)
 	if got := r.listener.handshakes.Load(); got != 0 {
-		t.Errorf("%d handshakes under way beside a link", got)
+		t.Errorf("%d handshakes in progress after one succeeded, want 0", got)
 	}
 	dialled.Close(transport.CodeNoError, "")
 	<-accepted.Done()
 	ctx, cancel := context.WithCancel(t.Context())
-	failing, err := r.listener.begin(ctx, nil)
+	failing, err := r.listener.beginHandshake(ctx, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -305,6 +305,6 @@ func TestHandshakesAreCountedOnce(t *testing.T) {
 	}
 	h.end()
 	if got := r.listener.handshakes.Load(); got != 0 {
-		t.Errorf("%d handshakes under way when all have ended", got)
+		t.Errorf("%d handshakes in progress after one failed, want 0", got)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/weir-agent/weir/weida/transport/simnet"
 )
 
-// TestSilentPeerIsLost cuts the network: whoever has something to say finds out within two seconds.
+// After the network is cut, a side that sends data or keep-alives notices within two seconds.
 func TestSilentPeerIsLost(t *testing.T) {
 	for name, busy := range map[string]func(dialled, accepted transport.Link) transport.Link{
 		"an idle link, at the dialling side":       func(_, _ transport.Link) transport.Link { return nil },
@@ -19,7 +19,7 @@ func TestSilentPeerIsLost(t *testing.T) {
 			simulated(t, simnet.Conditions{Delay: time.Millisecond}, ListenConfig{}, Config{},
 				func(t *testing.T, n *simnet.Network, r *rig) {
 					dialled, accepted := r.pair(t)
-					time.Sleep(time.Minute) // of the bubble's clock
+					time.Sleep(time.Minute) // fake time
 					n.Set(simnet.Conditions{Cut: true})
 					cut := time.Now()
 					watched := dialled
@@ -43,7 +43,7 @@ func TestSilentPeerIsLost(t *testing.T) {
 	}
 }
 
-// TestSlowPeerIsNotSilent keeps links over networks that are slow or lose packets.
+// Links survive on slow and lossy networks.
 func TestSlowPeerIsNotSilent(t *testing.T) {
 	for name, c := range map[string]simnet.Conditions{
 		"far away":      {Delay: 700 * time.Millisecond},
@@ -53,7 +53,7 @@ func TestSlowPeerIsNotSilent(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			simulated(t, c, ListenConfig{}, Config{}, func(t *testing.T, _ *simnet.Network, r *rig) {
 				dialled, accepted := r.pair(t)
-				time.Sleep(10 * time.Minute) // of the bubble's clock
+				time.Sleep(10 * time.Minute) // fake time
 				if dialled.Err() != nil || accepted.Err() != nil {
 					t.Errorf("after ten minutes: got %v and %v, want a link", dialled.Err(), accepted.Err())
 				}

@@ -13,7 +13,8 @@ import (
 	"github.com/weir-agent/weir/weida/transport/simnet"
 )
 
-// simulated runs f in a bubble with a rig over a simulated network, and frees the rig inside of it.
+// simulated runs f in a synctest bubble with a rig on a simulated network. The rig is closed inside
+// the bubble.
 func simulated(t *testing.T, c simnet.Conditions, listen ListenConfig, dial Config,
 	f func(t *testing.T, n *simnet.Network, r *rig),
 ) {
@@ -24,8 +25,7 @@ func simulated(t *testing.T, c simnet.Conditions, listen ListenConfig, dial Conf
 	})
 }
 
-// TestReceiptsUnderLoss holds receipts against what the reader has: none may settle before all of
-// its stream has come.
+// No receipt settles before its whole stream has reached the peer.
 func TestReceiptsUnderLoss(t *testing.T) {
 	const streams, size = 150, 20_000
 	conditions := simnet.Conditions{
@@ -55,10 +55,9 @@ func TestReceiptsUnderLoss(t *testing.T) {
 		}
 		wg.Wait()
 		if n.Stats().Lost == 0 || n.Stats().Reordered == 0 || n.Stats().Duplicated == 0 {
-			t.Fatalf("the network was too kind: %+v", n.Stats())
+			t.Fatalf("got %+v, want some loss, reordering and duplication", n.Stats())
 		}
-		// From here on nothing arrives any more, so whatever the reader gets it had when its
-		// receipt settled.
+		// Cut the network, so the reader only gets data that had arrived when the receipts settled.
 		n.Set(simnet.Conditions{Cut: true})
 		for range streams {
 			s, err := accepted.AcceptUni(t.Context())
@@ -66,13 +65,13 @@ func TestReceiptsUnderLoss(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got, err := io.Copy(io.Discard, s); got != size || err != nil {
-				t.Fatalf("a receipt was given for a stream of which %d bytes came, %v", got, err)
+				t.Fatalf("a receipt settled, but only %d bytes arrived: %v", got, err)
 			}
 		}
 	})
 }
 
-// TestLinkDies cuts the network and looks at every outcome on both sides.
+// TestLinkDies cuts the network and checks every outcome on both sides.
 func TestLinkDies(t *testing.T) {
 	listen := ListenConfig{Config: Config{IdleTimeout: 5 * time.Second}}
 	simulated(t, simnet.Conditions{Delay: time.Millisecond}, listen, Config{},
@@ -111,8 +110,8 @@ func TestLinkDies(t *testing.T) {
 			if err := receipt.Wait(t.Context()); !errors.Is(err, transport.ErrIndeterminate) {
 				t.Errorf("finished and lost: got %v, want ErrIndeterminate", err)
 			}
-			// The smaller of the two idle timeouts counts on both sides, from the last packet that was
-			// sent or came.
+			// The smaller idle timeout applies on both sides, measured from the last packet sent or
+			// received.
 			if waited := time.Since(begin); waited > 10*time.Second {
 				t.Errorf("it took %v to notice", waited)
 			}
@@ -141,14 +140,14 @@ func TestKeepAlive(t *testing.T) {
 		alive        bool
 	}{
 		{"the dialling side keeps the link", Config{}, Config{}, true},
-		{"it was told not to", Config{KeepAlive: time.Second}, Config{KeepAlive: -1}, false},
+		{"disabled on the dialling side", Config{KeepAlive: time.Second}, Config{KeepAlive: -1}, false},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			simulated(t, simnet.Conditions{Delay: time.Millisecond}, ListenConfig{Config: tt.listen}, tt.dial,
 				func(t *testing.T, _ *simnet.Network, r *rig) {
 					dialled, accepted := r.pair(t)
-					time.Sleep(10 * time.Minute) // of the bubble's clock
+					time.Sleep(10 * time.Minute) // fake time
 					if alive := dialled.Err() == nil && accepted.Err() == nil; alive != tt.alive {
 						t.Errorf("after ten idle minutes: got %v and %v, want alive %v", dialled.Err(),
 							accepted.Err(), tt.alive)
@@ -158,12 +157,12 @@ func TestKeepAlive(t *testing.T) {
 	}
 }
 
-func TestDialNobody(t *testing.T) {
+func TestDialUnreachablePeer(t *testing.T) {
 	simulated(t, simnet.Conditions{Cut: true}, ListenConfig{}, Config{HandshakeTimeout: 4 * time.Second},
 		func(t *testing.T, _ *simnet.Network, r *rig) {
 			begin := time.Now()
 			_, err := r.dialler.Dial(t.Context(), r.listener.Addr(), clientTLS())
-			wantCause(t, "a dial into the void", err, transport.CauseIdleTimeout)
+			wantCause(t, "dialling an unreachable peer", err, transport.CauseIdleTimeout)
 			if took := time.Since(begin); took > 4*time.Second {
 				t.Errorf("it took %v, want at most the handshake timeout of 4s", took)
 			}
@@ -177,7 +176,7 @@ func TestDialNobody(t *testing.T) {
 		})
 }
 
-// TestServerIsKilled starts a second server at the address of one that died without a word.
+// TestServerIsKilled starts a second server at the address of one that crashed.
 func TestServerIsKilled(t *testing.T) {
 	key := &[32]byte{1}
 	tests := []struct {
@@ -196,7 +195,7 @@ func TestServerIsKilled(t *testing.T) {
 					dialled, _ := r.pair(t)
 					ended, cancel := context.WithCancel(t.Context())
 					cancel()
-					// The process is gone: its socket is closed and nothing more is said.
+					// Simulate a crash: close the socket without notifying peers.
 					if err := r.listener.endpoint.tr.Conn.Close(); err != nil {
 						t.Fatal(err)
 					}

@@ -11,8 +11,7 @@ import (
 	"github.com/weir-agent/weir/weida/transport"
 )
 
-// writeHalf is what quic-go's one-way stream and the writing half of its two-way stream have in
-// common.
+// writeHalf is the write API common to quic.SendStream and quic.Stream.
 type writeHalf interface {
 	io.WriteCloser
 	StreamID() quic.StreamID
@@ -30,12 +29,12 @@ type sendStream struct {
 	mu      sync.Mutex
 	begun   bool     // a Write or CloseWrite was called
 	ended   bool     // CloseWrite or Reset was called
-	tracked *tracked // nil unless a receipt was asked for
+	tracked *tracked // nil unless a receipt was requested
 }
 
 var _ transport.SendStream = (*sendStream)(nil)
 
-// begin notes that bytes may leave from here on, and returns the tracked stream if there is one.
+// begin records that sending has started and returns the receipt's tracking state, if any.
 func (s *sendStream) begin() *tracked {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -43,12 +42,12 @@ func (s *sendStream) begin() *tracked {
 	return s.tracked
 }
 
-// end counts the stream as ended, once.
+// end counts a one-way stream in link.closedUni, at most once.
 func (s *sendStream) end() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.oneWay && !s.ended {
-		s.link.ended.Add(1)
+		s.link.closedUni.Add(1)
 	}
 	s.ended = true
 }
@@ -65,7 +64,8 @@ func (s *sendStream) Write(p []byte) (int, error) {
 func (s *sendStream) CloseWrite() error {
 	t := s.begin()
 	s.end()
-	// quic-go's Close says nothing of a stream that has ended otherwise.
+	// quic-go's Close does not report why a stream has already failed, so probe with an empty
+	// write.
 	if err := s.half.TryWriteAll(nil); err != nil && !errors.Is(err, quic.ErrWouldBlock) {
 		if err = s.link.writeError(err); errors.Is(err, transport.ErrFinished) {
 			return nil
@@ -88,8 +88,8 @@ func (s *sendStream) Reset(code uint64) {
 	t := s.tracked
 	s.mu.Unlock()
 	if t != nil {
-		// After a refusal by the peer this is that refusal; a finished stream has no error of its
-		// own.
+		// Err returns a *StopError if the peer stopped the stream first, and nil if it was
+		// finished.
 		err := s.Err()
 		if err == nil {
 			err = transport.ErrAbandoned
@@ -103,8 +103,8 @@ func (s *sendStream) Done() <-chan struct{} { return s.half.Context().Done() }
 func (s *sendStream) Err() error {
 	err := s.half.TryWriteAll(nil)
 	if errors.Is(err, quic.ErrWouldBlock) {
-		// Another goroutine is in Write, so the stream is not finished, and its context tells what
-		// ended it.
+		// Another goroutine is in Write, so the stream is not finished and its context holds any
+		// error.
 		err = context.Cause(s.half.Context())
 	}
 	if err == nil {
@@ -129,8 +129,7 @@ func (s *sendStream) Receipt() (*transport.Receipt, error) {
 	return s.tracked.receipt, nil
 }
 
-// readHalf is what quic-go's one-way stream and the reading half of its two-way stream have in
-// common.
+// readHalf is the read API common to quic.ReceiveStream and quic.Stream.
 type readHalf interface {
 	io.Reader
 	CancelRead(code quic.StreamErrorCode)

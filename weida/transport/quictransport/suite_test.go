@@ -15,7 +15,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// quic-go would say for each run that a simulated network has no socket buffers.
+	// Suppress quic-go's warning that simulated connections have no socket buffers.
 	if err := os.Setenv("QUIC_GO_DISABLE_RECEIVE_BUFFER_WARNING", "true"); err != nil {
 		panic(err)
 	}
@@ -27,8 +27,7 @@ const testWindow = 64 << 10
 
 var testConfig = Config{StreamReceiveWindow: testWindow, ConnectionReceiveWindow: 4 * testWindow}
 
-// serverTLS and clientTLS take part in a handshake without looking at who the other side is:
-// verification is the caller's.
+// serverTLS and clientTLS accept any peer. Verification is not this package's job.
 func serverTLS(t testing.TB) *tls.Config {
 	return &tls.Config{
 		Certificates: []tls.Certificate{transporttest.Certificate(t)},
@@ -43,7 +42,7 @@ func clientTLS(cert ...tls.Certificate) *tls.Config {
 	}
 }
 
-// rig is a listener and a dialler, freed when the test ends.
+// rig is a listener and a dialler that are closed when the test ends.
 type rig struct {
 	listener *Listener
 	dialler  *Dialler
@@ -60,7 +59,7 @@ func newRig(t *testing.T, server, client net.PacketConn, listen ListenConfig, di
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		// Whatever a test left open is cut off.
+		// Drop any links the test left open.
 		ended, cancel := context.WithCancel(context.Background())
 		cancel()
 		for _, err := range []error{d.Close(), l.Close()} {
@@ -74,7 +73,7 @@ func newRig(t *testing.T, server, client net.PacketConn, listen ListenConfig, di
 	return &rig{l, d}
 }
 
-// pair makes a link between the two.
+// pair returns both ends of a new link.
 func (r *rig) pair(t *testing.T, cert ...tls.Certificate) (dialled, accepted transport.Link) {
 	t.Helper()
 	dialled, err := r.dialler.Dial(t.Context(), r.listener.Addr(), clientTLS(cert...))

@@ -13,46 +13,45 @@ import (
 	"github.com/weir-agent/weir/weida/transport"
 )
 
-// tracker derives the receipts of one link from the events that quic-go reports: packets sent,
-// acknowledged and lost.
+// tracker derives a link's receipts from quic-go's events for sent, acknowledged and lost packets.
 //
-// quic-go reports from the connection's own goroutine; streams are tracked and settled from any.
-// What it keeps is bounded by what may be under way: an entry for each tracked stream's part of
-// each packet that is neither acknowledged nor lost, and at most that many parts of a stream that
-// were acknowledged before what precedes them.
+// Events arrive on the connection's goroutine, while any goroutine may track or settle a stream.
+// Memory is bounded by the data in flight: one sentPart per tracked STREAM frame that is neither
+// acknowledged nor lost, and at most as many spans acknowledged out of order.
 type tracker struct {
-	live   atomic.Int64 // len(streams): their events are ignored while it is 0
-	credit streamCredit
+	live     atomic.Int64 // len(streams); packets are not tracked while it is 0
+	dialling bool
+	credit   streamCredit // for Linger; dialling side only
 
-	mu      sync.Mutex
-	ended   error // why the link ended, once it has
-	streams map[quic.StreamID]*tracked
-	sent    []sentPart // by packet number, ascending; the first is at head
-	head    int
+	mu       sync.Mutex
+	closeErr error // set when the link closes
+	streams  map[quic.StreamID]*tracked
+	sent     []sentPart // sent[head:] is in use, sorted by packet number
+	head     int
 }
 
-// tracked is a stream whose receipt is held. It is guarded by the tracker's lock.
+// tracked is the acknowledgement state of a stream with a receipt. It is guarded by tracker.mu.
 type tracked struct {
-	id       quic.StreamID
-	receipt  *transport.Receipt
-	finished bool // CloseWrite was called
-	acked    int64
-	beyond   []span // acknowledged parts behind acked, ascending and apart
-	size     int64  // the size of the whole stream once its end was sent, -1 before
-	endAcked bool
-	settled  bool
+	id         quic.StreamID
+	receipt    *transport.Receipt
+	finished   bool // CloseWrite was called
+	acked      int64
+	outOfOrder []span // acknowledged spans past offset acked, sorted and disjoint
+	size       int64  // final size, or -1 until the FIN is sent
+	finAcked   bool
+	settled    bool
 }
 
-// span is the bytes of a stream from begin up to end.
+// span is the byte range [begin, end) of a stream.
 type span struct{ begin, end int64 }
 
-// keptParts is how many parts an idle link keeps the room of.
-const keptParts = 256
+// maxIdleParts is the largest capacity of tracker.sent that an idle link retains.
+const maxIdleParts = 256
 
-// sentPart is what one packet carried of one tracked stream.
+// sentPart is the part of a tracked stream that one packet carried.
 type sentPart struct {
 	packet qlog.PacketNumber
-	stream *tracked // nil when the part counts no more
+	stream *tracked // nil if the packet was lost
 	span
 	fin bool
 }
@@ -62,76 +61,77 @@ var (
 	_ qlogwriter.Recorder = (*tracker)(nil)
 )
 
-func newTracker() *tracker {
+func newTracker(dialling bool) *tracker {
 	return &tracker{
-		streams: make(map[quic.StreamID]*tracked), credit: streamCredit{raised: make(chan struct{}, 1)},
+		dialling: dialling,
+		streams:  make(map[quic.StreamID]*tracked),
+		credit:   streamCredit{raised: make(chan struct{}, 1)},
 	}
 }
 
 // AddProducer makes the tracker the recorder of its connection's events.
 func (t *tracker) AddProducer() qlogwriter.Recorder { return t }
 
-// Close is called when the last event was recorded. The receipts are settled by fail, which knows
-// why.
+// Close is called after the last event. It leaves the receipts to fail, which has the close error.
 func (t *tracker) Close() error { return nil }
 
-// RecordEvent looks at packets that may carry or acknowledge parts of tracked streams, and at how
-// many streams the peer allows.
+// RecordEvent processes packets that may carry or acknowledge tracked streams, and changes to the
+// peer's stream limit.
 func (t *tracker) RecordEvent(ev qlogwriter.Event) {
+	live := t.live.Load() > 0
+	if !live && !t.dialling { // fast path, for example when receiving a large stream
+		return
+	}
 	switch e := ev.(type) {
 	case qlog.ParametersSet:
 		if e.Initiator == qlog.InitiatorRemote {
 			t.credit.initial = e.InitialMaxStreamsUni
 		}
-	case qlog.PacketReceived:
-		t.credit.received(e.Frames)
-	}
-	if t.live.Load() == 0 {
-		return
-	}
-	switch e := ev.(type) {
 	case qlog.PacketSent:
-		if e.Header.PacketType == qlog.PacketType1RTT {
+		if live && e.Header.PacketType == qlog.PacketType1RTT {
 			t.packetSent(e.Header.PacketNumber, e.Frames)
 		}
 	case qlog.PacketReceived:
-		if e.Header.PacketType == qlog.PacketType1RTT {
+		if t.dialling {
+			t.credit.received(e.Frames)
+		}
+		if live && e.Header.PacketType == qlog.PacketType1RTT {
 			t.packetReceived(e.Frames)
 		}
 	case qlog.PacketLost:
-		if e.Header.PacketType == qlog.PacketType1RTT {
+		if live && e.Header.PacketType == qlog.PacketType1RTT {
 			t.packetLost(e.Header.PacketNumber)
 		}
 	}
 }
 
-// track begins the receipt of a stream of which nothing was sent yet.
+// track creates a receipt for a stream. It must be called before any of the stream is sent.
 func (t *tracker) track(id quic.StreamID) *tracked {
 	s := &tracked{id: id, size: -1}
 	s.receipt = transport.NewReceipt(func() { t.settle(s, transport.ErrReceiptEvicted) })
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.ended != nil {
+	if t.closeErr != nil {
 		s.settled = true
-		s.receipt.Settle(t.ended)
+		s.receipt.Settle(t.closeErr)
 		return s
 	}
 	if len(t.streams) == 0 {
-		t.drop()
+		t.clearSent()
 	}
 	t.streams[id] = s
 	t.live.Add(1)
 	return s
 }
 
-// finish notes that this side has ended the stream.
+// finish records that CloseWrite was called.
 func (t *tracker) finish(s *tracked) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s.finished = true
 }
 
-// settle gives a stream's receipt its outcome, unless it has one.
+// settle settles a stream's receipt, unless it has already settled.
 func (t *tracker) settle(s *tracked, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -142,18 +142,18 @@ func (t *tracker) settleLocked(s *tracked, err error) {
 	if s.settled {
 		return
 	}
-	s.settled, s.beyond = true, nil
+	s.settled, s.outOfOrder = true, nil
 	delete(t.streams, s.id)
 	t.live.Add(-1)
 	s.receipt.Settle(err)
 }
 
-// fail settles every receipt when the link has ended: finished streams cannot be known, the others
-// were cut off.
+// fail settles all receipts when the link closes: with ErrIndeterminate for finished streams, and
+// with err for the rest.
 func (t *tracker) fail(err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.ended = err
+	t.closeErr = err
 	for _, s := range t.streams {
 		if s.finished {
 			t.settleLocked(s, transport.ErrIndeterminate)
@@ -183,7 +183,7 @@ func (t *tracker) packetSent(packet qlog.PacketNumber, frames []qlog.Frame) {
 	}
 }
 
-// push appends a part, using the room before head again where that is half of the slice.
+// push appends a part. It compacts a full slice instead of growing it if over half is unused.
 func (t *tracker) push(part sentPart) {
 	if len(t.sent) == cap(t.sent) && t.head > len(t.sent)/2 {
 		n := copy(t.sent, t.sent[t.head:])
@@ -196,7 +196,7 @@ func (t *tracker) push(part sentPart) {
 func (t *tracker) packetReceived(frames []qlog.Frame) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	// A refusal counts before an acknowledgement that came with it.
+	// STOP_SENDING takes priority over an ACK in the same packet.
 	for _, f := range frames {
 		if stop, ok := f.Frame.(*qlog.StopSendingFrame); ok {
 			if s := t.streams[stop.StreamID]; s != nil {
@@ -206,13 +206,12 @@ func (t *tracker) packetReceived(frames []qlog.Frame) {
 	}
 	for _, f := range frames {
 		if ack, ok := f.Frame.(*qlog.AckFrame); ok {
-			t.acknowledged(ack.AckRanges)
+			t.processAck(ack.AckRanges)
 		}
 	}
 }
 
-// packetLost drops the parts of a packet that quic-go gave up: it sends them again in another
-// packet.
+// packetLost drops the parts of a lost packet. quic-go retransmits their data in a new packet.
 func (t *tracker) packetLost(packet qlog.PacketNumber) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -221,7 +220,7 @@ func (t *tracker) packetLost(packet qlog.PacketNumber) {
 	}
 }
 
-// search returns the index of the first part of packet, or of the next one that has any.
+// search returns the index of the first part whose packet number is at least packet.
 func (t *tracker) search(packet qlog.PacketNumber) int {
 	i, _ := slices.BinarySearchFunc(t.sent[t.head:], packet, func(p sentPart, n qlog.PacketNumber) int {
 		return cmp.Compare(p.packet, n)
@@ -229,13 +228,12 @@ func (t *tracker) search(packet qlog.PacketNumber) int {
 	return t.head + i
 }
 
-// acknowledged notes the parts that the peer's transport holds. Ranges come in descending order, as
-// ACK frames have them.
+// processAck applies the ranges of an ACK frame, which are in descending order.
 //
-// Every part up to the largest acknowledged packet is looked at, and those that still count are
-// moved to the end of that region: these are few, as a packet that is much older than an
-// acknowledged one is lost.
-func (t *tracker) acknowledged(ranges []qlog.AckRange) {
+// It scans all parts up to the largest acknowledged packet and moves those still outstanding to the
+// end of that region. There are few of them, because a packet much older than an acknowledged one
+// is declared lost.
+func (t *tracker) processAck(ranges []qlog.AckRange) {
 	if len(ranges) == 0 {
 		return
 	}
@@ -250,10 +248,10 @@ func (t *tracker) acknowledged(ranges []qlog.AckRange) {
 			continue
 		}
 		if r < len(ranges) && part.packet <= ranges[r].Largest {
-			t.take(part)
+			t.ackPart(part)
 			continue
 		}
-		if !part.stream.holds(part) {
+		if !part.stream.isAcked(part) {
 			keep--
 			t.sent[keep] = part
 		}
@@ -261,64 +259,64 @@ func (t *tracker) acknowledged(ranges []qlog.AckRange) {
 	clear(t.sent[t.head:keep])
 	t.head = keep
 	if len(t.streams) == 0 {
-		t.drop()
+		t.clearSent()
 	}
 }
 
-// drop forgets every part, when no stream is tracked.
-func (t *tracker) drop() {
-	if cap(t.sent) > keptParts {
+// clearSent discards all parts. It is called when no streams are tracked.
+func (t *tracker) clearSent() {
+	if cap(t.sent) > maxIdleParts {
 		t.sent = nil
 	}
 	clear(t.sent)
 	t.sent, t.head = t.sent[:0], 0
 }
 
-// take adds an acknowledged part to its stream, and settles the receipt when nothing is missing.
-func (t *tracker) take(part sentPart) {
+// ackPart marks a part as acknowledged and settles the receipt if that completes the stream.
+func (t *tracker) ackPart(part sentPart) {
 	s := part.stream
-	s.endAcked = s.endAcked || part.fin
+	s.finAcked = s.finAcked || part.fin
 	s.add(part.span)
-	if s.endAcked && s.acked == s.size {
+	if s.finAcked && s.acked == s.size {
 		t.settleLocked(s, nil)
 	}
 }
 
-// holds reports whether the peer is known to have all of a part.
-func (s *tracked) holds(part sentPart) bool {
-	return part.end <= s.acked && (!part.fin || s.endAcked)
+// isAcked reports whether part lies within the acknowledged prefix of the stream.
+func (s *tracked) isAcked(part sentPart) bool {
+	return part.end <= s.acked && (!part.fin || s.finAcked)
 }
 
-// add puts sp among the acknowledged parts.
+// add marks sp as acknowledged.
 func (s *tracked) add(sp span) {
 	if sp.end <= s.acked {
 		return
 	}
 	if sp.begin > s.acked {
-		s.addBeyond(sp)
+		s.addOutOfOrder(sp)
 		return
 	}
 	s.acked = sp.end
 	n := 0
-	for n < len(s.beyond) && s.beyond[n].begin <= s.acked {
-		s.acked = max(s.acked, s.beyond[n].end)
+	for n < len(s.outOfOrder) && s.outOfOrder[n].begin <= s.acked {
+		s.acked = max(s.acked, s.outOfOrder[n].end)
 		n++
 	}
-	s.beyond = slices.Delete(s.beyond, 0, n)
+	s.outOfOrder = slices.Delete(s.outOfOrder, 0, n)
 }
 
-// addBeyond keeps sp for later, joined with what it touches.
-func (s *tracked) addBeyond(sp span) {
-	i, _ := slices.BinarySearchFunc(s.beyond, sp.begin, func(b span, begin int64) int {
+// addOutOfOrder inserts sp into outOfOrder, merging overlapping and adjacent spans.
+func (s *tracked) addOutOfOrder(sp span) {
+	i, _ := slices.BinarySearchFunc(s.outOfOrder, sp.begin, func(b span, begin int64) int {
 		if b.end < begin {
 			return -1
 		}
 		return 1
 	})
 	j := i
-	for j < len(s.beyond) && s.beyond[j].begin <= sp.end {
-		sp.begin, sp.end = min(sp.begin, s.beyond[j].begin), max(sp.end, s.beyond[j].end)
+	for j < len(s.outOfOrder) && s.outOfOrder[j].begin <= sp.end {
+		sp.begin, sp.end = min(sp.begin, s.outOfOrder[j].begin), max(sp.end, s.outOfOrder[j].end)
 		j++
 	}
-	s.beyond = slices.Replace(s.beyond, i, j, sp)
+	s.outOfOrder = slices.Replace(s.outOfOrder, i, j, sp)
 }

@@ -54,7 +54,7 @@ func TestTracker(t *testing.T) {
 	stop := &qlog.StopSendingFrame{StreamID: 2, ErrorCode: 7}
 	tests := []struct {
 		name   string
-		events []any // events of quic-go
+		events []any // qlog events
 		want   error
 	}{
 		{"one packet", []any{sentEvent(1, part(2, 0, 10, true)), ackEvent(1, 1)}, nil},
@@ -109,7 +109,7 @@ func TestTracker(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			tr := newTracker()
+			tr := newTracker(true)
 			s := tr.track(2)
 			for _, e := range tt.events {
 				switch e := e.(type) {
@@ -137,26 +137,26 @@ func TestTracker(t *testing.T) {
 	}
 }
 
-// modelled is a stream in the plainest form: which bytes the peer has.
-type modelled struct {
+// modelStream is the reference model of a stream: one flag for each byte the peer has.
+type modelStream struct {
 	id      quic.StreamID
 	tracked *tracked
 	size    int64
 	have    []bool
 	end     bool
-	queue   []*qlog.StreamFrame // what is still to be sent, or to be sent again
+	queue   []*qlog.StreamFrame // frames to send or retransmit
 }
 
-func (m *modelled) whole() bool { return m.end && !slices.Contains(m.have, false) }
+func (m *modelStream) whole() bool { return m.end && !slices.Contains(m.have, false) }
 
-// TestTrackerAgainstModel sends streams over a network that loses, reorders and repeats, and
-// compares each receipt with a model that marks single bytes.
+// TestTrackerAgainstModel sends streams with random loss, reordering and duplicate ACKs, and checks
+// each receipt against modelStream.
 func TestTrackerAgainstModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		tr := newTracker()
-		var streams []*modelled
+		tr := newTracker(true)
+		var streams []*modelStream
 		for i := range rapid.IntRange(1, 5).Draw(t, "streams") {
-			m := &modelled{id: quic.StreamID(4*i + 2), size: rapid.Int64Range(0, 40).Draw(t, "size")}
+			m := &modelStream{id: quic.StreamID(4*i + 2), size: rapid.Int64Range(0, 40).Draw(t, "size")}
 			m.have = make([]bool, m.size)
 			m.tracked = tr.track(m.id)
 			for at := int64(0); ; {
@@ -216,8 +216,7 @@ func TestTrackerAgainstModel(t *testing.T) {
 					first := max(0, n-qlog.PacketNumber(rapid.IntRange(0, 4).Draw(t, "length")))
 					ranges = append(ranges, first, n)
 					for i := first; i <= n; i++ {
-						// A packet that was given up counts for nothing here, as its bytes are sent
-						// again.
+						// Ignore ACKs for packets declared lost; their data is retransmitted.
 						if packets[i] != nil {
 							acknowledge(i)
 						}
@@ -241,16 +240,16 @@ func TestTrackerAgainstModel(t *testing.T) {
 					}
 				}
 				if len(tr.streams) != unsettled || len(tr.sent)-tr.head > 5*(int(last)+1) {
-					t.Fatalf("it keeps %d streams and %d parts", len(tr.streams), len(tr.sent)-tr.head)
+					t.Fatalf("the tracker retains %d streams and %d parts", len(tr.streams), len(tr.sent)-tr.head)
 				}
 			},
 		})
 	})
 }
 
-// TestTrackerForgetsWhatIsSettled sends for long while one early packet stays unacknowledged.
-func TestTrackerForgetsWhatIsSettled(t *testing.T) {
-	tr := newTracker()
+// The tracker's memory stays bounded while one early packet remains unacknowledged.
+func TestTrackerDropsSettledStreams(t *testing.T) {
+	tr := newTracker(true)
 	stuck := tr.track(2)
 	tr.RecordEvent(sentEvent(0, part(2, 0, 1, true)))
 	for i := range 10_000 {
@@ -262,7 +261,7 @@ func TestTrackerForgetsWhatIsSettled(t *testing.T) {
 		}
 	}
 	if kept := len(tr.sent) - tr.head; kept != 11 || cap(tr.sent) > 1000 {
-		t.Errorf("it keeps %d parts in room for %d", kept, cap(tr.sent))
+		t.Errorf("got %d parts and capacity %d, want 11 and at most 1000", kept, cap(tr.sent))
 	}
 	if settled, _ := stuck.receipt.Settled(); settled {
 		t.Error("the first receipt settled without an acknowledgement")

@@ -1,9 +1,8 @@
-// Package simnet is a network of packets inside one process, which loses, delays, reorders and
-// repeats them as it is told, from a seed.
+// Package simnet simulates a packet network within a process, with configurable loss, delay,
+// reordering and duplication driven by a random seed.
 //
-// Its ends are net.PacketConn, so that anything that speaks UDP runs over it. It uses channels and
-// timers alone, so it works inside a testing/synctest bubble, where its delays pass at once, and
-// outside of one.
+// Its endpoints implement net.PacketConn, so any UDP protocol can run over it. It uses only
+// channels and timers, so it works both in real time and in a testing/synctest bubble.
 package simnet
 
 import (
@@ -17,54 +16,52 @@ import (
 )
 
 const (
-	// inboxPackets is how many packets an end holds that were not read; as a socket does, it drops
-	// what comes beyond.
+	// inboxPackets is the number of unread packets an endpoint buffers. Like a socket, it drops the
+	// excess.
 	inboxPackets = 8192
-	// firstPort is the port of the first end; the others follow.
+	// firstPort is the first endpoint's port. Later ports are assigned sequentially.
 	firstPort = 10000
 )
 
-// Conditions is what the network does to packets. The zero value delivers each at once, once and in
-// order.
+// Conditions describes the network's impairments. The zero value delivers every packet immediately,
+// once and in order.
 type Conditions struct {
-	// Loss, Duplicate and Reorder are how likely a packet is lost, repeated, and held back behind
-	// later ones, from 0 to 1.
+	// Loss, Duplicate and Reorder are the probabilities, from 0 to 1, that a packet is dropped,
+	// duplicated or held back.
 	Loss, Duplicate, Reorder float64
-	// Delay is how long each packet takes.
+	// Delay is the one-way latency.
 	Delay time.Duration
-	// HoldBack is by how much longer a packet takes that is reordered, at most; it is drawn
-	// uniformly.
+	// HoldBack is the maximum extra delay of a reordered packet. The delay is uniformly
+	// distributed.
 	HoldBack time.Duration
-	// Cut loses every packet.
+	// Cut drops every packet.
 	Cut bool
 }
 
-// Stats counts what became of packets.
+// Stats counts packets by outcome.
 type Stats struct {
 	Sent, Delivered, Lost, Duplicated, Reordered, Overflowed uint64
 }
 
-// Network carries packets between its ends. Its methods may be called by several goroutines at
-// once.
+// Network carries packets between endpoints. It is safe for concurrent use.
 type Network struct {
 	mu         sync.Mutex
 	rng        *rand.Rand
 	conditions Conditions
-	ends       map[netip.AddrPort]*Conn
+	conns      map[netip.AddrPort]*Conn
 	nextPort   uint16
 	stats      Stats
 }
 
-// New returns a network without ends. The same seed and the same order of packets give the same
-// fate to each packet.
+// New returns an empty network. Its behaviour is deterministic for a given seed and packet order.
 func New(seed uint64, c Conditions) *Network {
 	return &Network{
 		rng: rand.New(rand.NewPCG(seed, 0)), conditions: c,
-		ends: make(map[netip.AddrPort]*Conn), nextPort: firstPort,
+		conns: make(map[netip.AddrPort]*Conn), nextPort: firstPort,
 	}
 }
 
-// Set changes what happens to packets that are sent from now on.
+// Set changes the conditions for subsequent packets.
 func (n *Network) Set(c Conditions) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -78,7 +75,7 @@ func (n *Network) Stats() Stats {
 	return n.stats
 }
 
-// Listen makes an end with an address of its own.
+// Listen creates an endpoint with a new address.
 func (n *Network) Listen() *Conn {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -87,7 +84,7 @@ func (n *Network) Listen() *Conn {
 	return n.bind(addr)
 }
 
-// ListenAt makes an end with the address of one that was closed, as a server that restarts does.
+// ListenAt creates an endpoint at the address of a closed one, like a restarted server.
 func (n *Network) ListenAt(addr net.Addr) (*Conn, error) {
 	udp, ok := addr.(*net.UDPAddr)
 	if !ok {
@@ -95,7 +92,7 @@ func (n *Network) ListenAt(addr net.Addr) (*Conn, error) {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.ends[udp.AddrPort()] != nil {
+	if n.conns[udp.AddrPort()] != nil {
 		return nil, fmt.Errorf("simnet: listen at %v: address in use", addr)
 	}
 	return n.bind(udp.AddrPort()), nil
@@ -106,17 +103,17 @@ func (n *Network) bind(addr netip.AddrPort) *Conn {
 		network: n, addr: addr, inbox: make(chan packet, inboxPackets), closed: make(chan struct{}),
 		deadline: deadline{passed: make(chan struct{})},
 	}
-	n.ends[addr] = c
+	n.conns[addr] = c
 	return c
 }
 
-// packet is what an end has received.
+// packet is a received datagram.
 type packet struct {
 	from net.Addr
 	data []byte
 }
 
-// send decides what becomes of one packet. data is the network's.
+// send applies the conditions to one packet. It takes ownership of data.
 func (n *Network) send(from *Conn, to netip.AddrPort, data []byte) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -139,20 +136,20 @@ func (n *Network) send(from *Conn, to netip.AddrPort, data []byte) {
 		}
 		p := packet{from: from.LocalAddr(), data: data}
 		if delay == 0 {
-			n.deliver(to, p)
+			n.deliverLocked(to, p)
 			continue
 		}
 		time.AfterFunc(delay, func() {
 			n.mu.Lock()
 			defer n.mu.Unlock()
-			n.deliver(to, p)
+			n.deliverLocked(to, p)
 		})
 	}
 }
 
-// deliver puts a packet into an end's inbox. n.mu is held.
-func (n *Network) deliver(to netip.AddrPort, p packet) {
-	end := n.ends[to]
+// deliverLocked puts a packet into an endpoint's inbox.
+func (n *Network) deliverLocked(to netip.AddrPort, p packet) {
+	end := n.conns[to]
 	if end == nil {
 		n.stats.Lost++
 		return
@@ -165,7 +162,7 @@ func (n *Network) deliver(to netip.AddrPort, p packet) {
 	}
 }
 
-// Conn is an end of the network.
+// Conn is a network endpoint.
 type Conn struct {
 	network  *Network
 	addr     netip.AddrPort
@@ -177,7 +174,7 @@ type Conn struct {
 
 var _ net.PacketConn = (*Conn)(nil)
 
-// ReadFrom returns the next packet; what does not fit into p is cut off.
+// ReadFrom returns the next packet, truncated to len(p).
 func (c *Conn) ReadFrom(p []byte) (int, net.Addr, error) {
 	passed := c.deadline.channel()
 	select {
@@ -197,8 +194,8 @@ func (c *Conn) ReadFrom(p []byte) (int, net.Addr, error) {
 	}
 }
 
-// WriteTo sends p to an end of the same network. It never waits, and it does not fail where the
-// packet is lost.
+// WriteTo sends p to an endpoint on the same network. It never blocks, and packet loss is not an
+// error.
 func (c *Conn) WriteTo(p []byte, to net.Addr) (int, error) {
 	select {
 	case <-c.closed:
@@ -215,34 +212,34 @@ func (c *Conn) WriteTo(p []byte, to net.Addr) (int, error) {
 	return len(p), nil
 }
 
-// Close takes the end off the network. Packets on their way to it are lost.
+// Close removes the endpoint from the network. Packets in flight to it are lost.
 func (c *Conn) Close() error {
 	c.once.Do(func() {
 		close(c.closed)
 		c.network.mu.Lock()
 		defer c.network.mu.Unlock()
-		delete(c.network.ends, c.addr)
+		delete(c.network.conns, c.addr)
 	})
 	return nil
 }
 
-// LocalAddr returns the address of the end, a *net.UDPAddr.
+// LocalAddr returns the endpoint's address, a *net.UDPAddr.
 func (c *Conn) LocalAddr() net.Addr { return net.UDPAddrFromAddrPort(c.addr) }
 
-// SetDeadline sets the deadline of reads; writes never wait.
+// SetDeadline sets the read deadline. Writes never block.
 func (c *Conn) SetDeadline(t time.Time) error { return c.SetReadDeadline(t) }
 
-// SetReadDeadline sets when reads that wait, and later ones, fail with os.ErrDeadlineExceeded; the
-// zero time means never.
+// SetReadDeadline sets the time after which pending and future reads fail with
+// os.ErrDeadlineExceeded. The zero time means no deadline.
 func (c *Conn) SetReadDeadline(t time.Time) error {
 	c.deadline.set(t)
 	return nil
 }
 
-// SetWriteDeadline does nothing, as writes never wait.
+// SetWriteDeadline does nothing, because writes never block.
 func (c *Conn) SetWriteDeadline(time.Time) error { return nil }
 
-// deadline is a moment that can be moved while somebody waits for it.
+// deadline is a deadline that can be changed while a read is blocked on it.
 type deadline struct {
 	mu     sync.Mutex
 	timer  *time.Timer
@@ -279,7 +276,7 @@ func (d *deadline) set(t time.Time) {
 	timer = time.AfterFunc(wait, func() {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		if d.timer == timer { // otherwise it was moved while this waited for the lock
+		if d.timer == timer { // otherwise the deadline changed while this waited for the lock
 			d.timer = nil
 			close(d.passed)
 		}

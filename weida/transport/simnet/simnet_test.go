@@ -23,7 +23,7 @@ func received(t *testing.T, seed uint64, c Conditions, count int) ([]byte, Stats
 			if _, err := a.WriteTo([]byte{byte(i)}, b.LocalAddr()); err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(time.Millisecond) // of the bubble's clock
+			time.Sleep(time.Millisecond) // fake time
 		}
 		if err := b.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 			t.Fatal(err)
@@ -101,7 +101,7 @@ func TestDeadlineCanBeMoved(t *testing.T) {
 	})
 }
 
-func TestClosedEnd(t *testing.T) {
+func TestClosedConn(t *testing.T) {
 	n := New(1, Conditions{})
 	a, b := n.Listen(), n.Listen()
 	if _, err := n.ListenAt(b.LocalAddr()); err == nil {

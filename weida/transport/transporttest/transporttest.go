@@ -1,6 +1,6 @@
-// Package transporttest is the suite that every transport passes: what package transport promises
-// of links, streams, receipts and closes. It makes a fresh link for each case and ends both of its
-// sides.
+// Package transporttest is the conformance suite for transports. It checks the contract that
+// package transport defines for links, streams, receipts and closes. Each case uses a new link and
+// closes both ends.
 package transporttest
 
 import (
@@ -21,49 +21,48 @@ import (
 	"github.com/weir-agent/weir/weida/transport"
 )
 
-// Harness is the transport under test.
+// Harness describes the transport under test.
 type Harness struct {
-	// Pair makes a link and returns its two ends. The suite closes both.
+	// Pair returns both ends of a new link. The suite closes them.
 	Pair func(t *testing.T) (dialled, accepted transport.Link)
-	// Window is at least how many bytes a writer may be ahead of the reader of a stream before it
-	// waits.
+	// Window is a number of bytes that can always be written to an unread stream without blocking.
 	Window int
-	// Local: a receipt settles as soon as the end of the stream is written, because the channel or
-	// the kernel's buffer counts as the peer's transport. Nothing changes it later.
+	// Local means a receipt settles as soon as the stream is finished, because the memory or kernel
+	// buffer counts as the peer's transport. Later failures do not change it.
 	Local bool
-	// Socket: each stream is a connection of its own. A stop has no code and may only reach the
-	// next write, an end that was written cannot be taken back, and a close has no text.
+	// Socket means each stream is a separate connection. A stop has no code and may go unnoticed
+	// until the next write, a finished stream cannot be reset, and a close has no text.
 	Socket bool
-	// Whole: the two directions of such a connection end together, so that a reader cannot refuse half
-	// of an exchange; the writer is read to its end.
-	Whole bool
+	// NoHalfClose means those connections cannot be half-closed. A reader cannot stop one half of
+	// an exchange, and discards the rest of it instead.
+	NoHalfClose bool
 }
 
-// text returns what the peer is told of the text of a close.
-func (h Harness) text(s string) string {
+// closeText returns the close reason as the peer sees it.
+func (h Harness) closeText(s string) string {
 	if h.Socket {
 		return ""
 	}
 	return s
 }
 
-// stopped returns the code that a stop arrives with.
-func (h Harness) stopped(code uint64) uint64 {
+// stopCode returns the stop code as the peer sees it.
+func (h Harness) stopCode(code uint64) uint64 {
 	if h.Socket {
 		return transport.CodeCanceled
 	}
 	return code
 }
 
-// late returns what a receipt settles with whose stream was finished before err came about.
-func (h Harness) late(err error) error {
+// lateErr returns a receipt's outcome if err occurs after the stream was finished.
+func (h Harness) lateErr(err error) error {
 	if h.Local {
 		return nil
 	}
 	return err
 }
 
-// Run holds the transport to the contract.
+// Run runs the suite against a transport.
 func Run(t *testing.T, h Harness) {
 	tests := []struct {
 		name string
@@ -75,19 +74,19 @@ func Run(t *testing.T, h Harness) {
 		{"the reply begins before the request ends", testEarlyReply},
 		{"a megabyte and back", testEcho},
 		{"many streams at once", testMany},
-		{"a reset is never an end", testReset},
+		{"a reset never reads as EOF", testReset},
 		{"a reset of a finished stream", testResetFinished},
 		{"a stop reaches a writer that waits", testStop},
 		{"a stop reaches a finished stream", testStopFinished},
-		{"what this side ended", testOwnEnds},
-		{"a receipt for what was not read", testReceipt},
+		{"use after a local close", testLocalClose},
+		{"a receipt for an unread stream", testReceipt},
 		{"a receipt must be asked for first", testReceiptTooLate},
 		{"receipts of streams that fail", testReceiptFailures},
 		{"receipts when the link ends", testReceiptLinkEnds},
 		{"close codes", testClose},
 		{"the first close counts", testCloseTwice},
-		{"a close wakes everybody who waits", testCloseWakes},
-		{"contexts end what waits", testContexts},
+		{"a close wakes all blocked calls", testCloseWakes},
+		{"a canceled context wakes blocked calls", testContexts},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -102,7 +101,7 @@ func Run(t *testing.T, h Harness) {
 	}
 }
 
-// Codes that mean nothing here, to tell one end of a stream from another.
+// Arbitrary, distinct error codes.
 const (
 	codeA = 3
 	codeB = 7
@@ -140,7 +139,7 @@ func testOneWay(t *testing.T, _ Harness, dialled, accepted transport.Link) {
 
 func testEmpty(t *testing.T, _ Harness, dialled, accepted transport.Link) {
 	w := openUni(t, dialled)
-	receipt := askReceipt(t, w)
+	receipt := requestReceipt(t, w)
 	finish(t, w)
 	r, err := accepted.AcceptUni(t.Context())
 	if err != nil {
@@ -193,7 +192,7 @@ func testEcho(t *testing.T, _ Harness, dialled, accepted transport.Link) {
 		}
 	})
 	body := make([]byte, 1<<20)
-	_, _ = rand.Read(body) // it never fails
+	_, _ = rand.Read(body) // never fails
 	w, r := openBi(t, dialled)
 	wg.Go(func() {
 		if _, err := w.Write(body); err != nil {
@@ -235,7 +234,7 @@ func testMany(t *testing.T, _ Harness, dialled, accepted transport.Link) {
 		}
 		got := readAll(t, r)
 		if len(got) != 1 || seen[got[0]] {
-			t.Fatalf("got %v, or it twice", got)
+			t.Fatalf("got %v, want one byte not seen before", got)
 		}
 		seen[got[0]] = true
 	}
@@ -258,10 +257,10 @@ func testReset(t *testing.T, _ Harness, dialled, accepted transport.Link) {
 
 func testResetFinished(t *testing.T, h Harness, dialled, accepted transport.Link) {
 	if h.Socket {
-		t.Skip("an end that was written cannot be taken back")
+		t.Skip("this transport cannot reset a finished stream")
 	}
 	w := openUni(t, dialled)
-	receipt := askReceipt(t, w)
+	receipt := requestReceipt(t, w)
 	overfill(t, h, w)
 	finish(t, w)
 	w.Reset(codeA)
@@ -271,7 +270,7 @@ func testResetFinished(t *testing.T, h Harness, dialled, accepted transport.Link
 	}
 	_, err = io.Copy(io.Discard, r)
 	wantReset(t, err, codeA)
-	if err, want := receipt.Wait(t.Context()), h.late(transport.ErrAbandoned); !errors.Is(err, want) {
+	if err, want := receipt.Wait(t.Context()), h.lateErr(transport.ErrAbandoned); !errors.Is(err, want) {
 		t.Errorf("receipt: got %v, want %v", err, want)
 	}
 }
@@ -284,7 +283,7 @@ func testStop(t *testing.T, h Harness, dialled, accepted transport.Link) {
 		chunk := make([]byte, 64<<10)
 		for {
 			if _, err := w.Write(chunk); err != nil {
-				wantStop(t, err, h.stopped(codeB))
+				wantStop(t, err, h.stopCode(codeB))
 				return
 			}
 		}
@@ -295,14 +294,14 @@ func testStop(t *testing.T, h Harness, dialled, accepted transport.Link) {
 	}
 	r.Stop(codeB)
 	<-w.Done()
-	wantStop(t, w.Err(), h.stopped(codeB))
+	wantStop(t, w.Err(), h.stopCode(codeB))
 	wg.Wait()
-	wantStop(t, w.CloseWrite(), h.stopped(codeB))
+	wantStop(t, w.CloseWrite(), h.stopCode(codeB))
 }
 
 func testStopFinished(t *testing.T, h Harness, dialled, accepted transport.Link) {
 	w := openUni(t, dialled)
-	receipt := askReceipt(t, w)
+	receipt := requestReceipt(t, w)
 	overfill(t, h, w)
 	finish(t, w)
 	if err := w.Err(); err != nil {
@@ -323,11 +322,11 @@ func testStopFinished(t *testing.T, h Harness, dialled, accepted transport.Link)
 	}
 }
 
-func testOwnEnds(t *testing.T, _ Harness, dialled, accepted transport.Link) {
+func testLocalClose(t *testing.T, _ Harness, dialled, accepted transport.Link) {
 	w := openUni(t, dialled)
 	write(t, w, []byte("x"))
 	finish(t, w)
-	finish(t, w) // finished stays finished
+	finish(t, w) // idempotent
 	if _, err := w.Write([]byte("y")); !errors.Is(err, transport.ErrFinished) {
 		t.Errorf("write after CloseWrite: got %v, want ErrFinished", err)
 	}
@@ -338,9 +337,9 @@ func testOwnEnds(t *testing.T, _ Harness, dialled, accepted transport.Link) {
 	if got := readAll(t, r); string(got) != "x" {
 		t.Errorf("got %q", got)
 	}
-	r.Stop(codeB)                                         // read to its end: nothing to stop
+	r.Stop(codeB)                                         // no effect after EOF
 	if _, err := r.Read(make([]byte, 1)); err != io.EOF { //nolint:errorlint // io.EOF itself
-		t.Errorf("read behind the end: got %v, want io.EOF", err)
+		t.Errorf("read after EOF: got %v, want io.EOF", err)
 	}
 
 	w = openUni(t, dialled)
@@ -373,9 +372,9 @@ func testOwnEnds(t *testing.T, _ Harness, dialled, accepted transport.Link) {
 func testReceipt(t *testing.T, _ Harness, dialled, accepted transport.Link) {
 	for _, side := range []struct{ from, to transport.Link }{{dialled, accepted}, {accepted, dialled}} {
 		w := openUni(t, side.from)
-		receipt := askReceipt(t, w)
-		if again := askReceipt(t, w); again != receipt {
-			t.Error("asked twice, two receipts")
+		receipt := requestReceipt(t, w)
+		if again := requestReceipt(t, w); again != receipt {
+			t.Error("two calls returned different receipts")
 		}
 		write(t, w, make([]byte, 10_000))
 		if settled, _ := receipt.Settled(); settled {
@@ -390,7 +389,7 @@ func testReceipt(t *testing.T, _ Harness, dialled, accepted transport.Link) {
 			t.Fatal(err)
 		}
 		if got := readAll(t, r); len(got) != 10_000 {
-			t.Errorf("the receipt was right, but only %d bytes came", len(got))
+			t.Errorf("the receipt settled, but only %d bytes arrived", len(got))
 		}
 	}
 }
@@ -410,26 +409,26 @@ func testReceiptTooLate(t *testing.T, _ Harness, dialled, _ transport.Link) {
 
 func testReceiptFailures(t *testing.T, h Harness, dialled, accepted transport.Link) {
 	w := openUni(t, dialled)
-	receipt := askReceipt(t, w)
+	receipt := requestReceipt(t, w)
 	write(t, w, []byte("x"))
 	w.Reset(codeA)
 	if err := receipt.Wait(t.Context()); !errors.Is(err, transport.ErrAbandoned) {
-		t.Errorf("of a stream that was reset: got %v, want ErrAbandoned", err)
+		t.Errorf("reset stream: got %v, want ErrAbandoned", err)
 	}
 
 	w, _ = openBi(t, dialled)
-	receipt = askReceipt(t, w)
+	receipt = requestReceipt(t, w)
 	overfill(t, h, w)
 	_, r, err := accepted.AcceptBi(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	r.Stop(codeB)
-	if h.Whole {
+	if h.NoHalfClose {
 		write(t, w, make([]byte, 4*h.Window))
 		finish(t, w)
 		if err := receipt.Wait(t.Context()); err != nil {
-			t.Errorf("of one that was refused: %v", err)
+			t.Errorf("stopped stream: %v", err)
 		}
 	} else {
 		for h.Socket {
@@ -437,35 +436,35 @@ func testReceiptFailures(t *testing.T, h Harness, dialled, accepted transport.Li
 				break
 			}
 		}
-		wantStop(t, receipt.Wait(t.Context()), h.stopped(codeB))
+		wantStop(t, receipt.Wait(t.Context()), h.stopCode(codeB))
 	}
 
 	w = openUni(t, dialled)
-	receipt = askReceipt(t, w)
+	receipt = requestReceipt(t, w)
 	overfill(t, h, w)
 	finish(t, w)
 	receipt.Forget()
-	if _, err := receipt.Settled(); !errors.Is(err, h.late(transport.ErrReceiptEvicted)) {
-		t.Errorf("of one that was forgotten: got %v, want %v", err, h.late(transport.ErrReceiptEvicted))
+	if _, err := receipt.Settled(); !errors.Is(err, h.lateErr(transport.ErrReceiptEvicted)) {
+		t.Errorf("forgotten receipt: got %v, want %v", err, h.lateErr(transport.ErrReceiptEvicted))
 	}
 }
 
 func testReceiptLinkEnds(t *testing.T, h Harness, dialled, accepted transport.Link) {
 	open, finished := openUni(t, dialled), openUni(t, dialled)
-	openReceipt, finishedReceipt := askReceipt(t, open), askReceipt(t, finished)
+	openReceipt, finishedReceipt := requestReceipt(t, open), requestReceipt(t, finished)
 	overfill(t, h, open)
 	overfill(t, h, finished)
 	finish(t, finished)
 	accepted.Close(codeB, "over")
-	wantClose(t, openReceipt.Wait(t.Context()), transport.CausePeerClosed, codeB, h.text("over"))
-	if err, want := finishedReceipt.Wait(t.Context()), h.late(transport.ErrIndeterminate); !errors.Is(err, want) {
-		t.Errorf("of a finished stream: got %v, want %v", err, want)
+	wantClose(t, openReceipt.Wait(t.Context()), transport.CausePeerClosed, codeB, h.closeText("over"))
+	if err, want := finishedReceipt.Wait(t.Context()), h.lateErr(transport.ErrIndeterminate); !errors.Is(err, want) {
+		t.Errorf("finished stream: got %v, want %v", err, want)
 	}
 	<-dialled.Done()
 	if err := open.CloseWrite(); err == nil {
 		t.Error("a stream was finished on a link that is gone")
 	}
-	wantClose(t, open.Err(), transport.CausePeerClosed, codeB, h.text("over"))
+	wantClose(t, open.Err(), transport.CausePeerClosed, codeB, h.closeText("over"))
 }
 
 func testClose(t *testing.T, h Harness, _, _ transport.Link) {
@@ -474,11 +473,11 @@ func testClose(t *testing.T, h Harness, _, _ transport.Link) {
 		code       uint64
 		byDialler  bool
 	}{
-		{"in order", "", 0, true},
+		{"orderly", "", 0, true},
 		{"by the accepting side", "", 0, false},
 		{"shutdown", "shutting down", 6, false},
 		{"violation", "magic byte", 2, true},
-		{"a code of nobody's", "", 1 << 40, true},
+		{"an unassigned code", "", 1 << 40, true},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -491,11 +490,11 @@ func testClose(t *testing.T, h Harness, _, _ transport.Link) {
 			<-near.Done()
 			<-far.Done()
 			wantClose(t, near.Err(), transport.CauseLocallyClosed, tt.code, tt.text)
-			wantClose(t, far.Err(), transport.CausePeerClosed, tt.code, h.text(tt.text))
+			wantClose(t, far.Err(), transport.CausePeerClosed, tt.code, h.closeText(tt.text))
 			_, err := far.OpenUni(t.Context())
-			wantClose(t, err, transport.CausePeerClosed, tt.code, h.text(tt.text))
+			wantClose(t, err, transport.CausePeerClosed, tt.code, h.closeText(tt.text))
 			_, _, err = far.AcceptBi(t.Context())
-			wantClose(t, err, transport.CausePeerClosed, tt.code, h.text(tt.text))
+			wantClose(t, err, transport.CausePeerClosed, tt.code, h.closeText(tt.text))
 		})
 	}
 }
@@ -506,7 +505,7 @@ func testCloseTwice(t *testing.T, h Harness, dialled, accepted transport.Link) {
 	<-accepted.Done()
 	accepted.Close(3, "third")
 	wantClose(t, dialled.Err(), transport.CauseLocallyClosed, 1, "first")
-	wantClose(t, accepted.Err(), transport.CausePeerClosed, 1, h.text("first"))
+	wantClose(t, accepted.Err(), transport.CausePeerClosed, 1, h.closeText("first"))
 }
 
 func testCloseWakes(t *testing.T, _ Harness, dialled, accepted transport.Link) {
@@ -531,7 +530,7 @@ func testCloseWakes(t *testing.T, _ Harness, dialled, accepted transport.Link) {
 		wg.Go(func() {
 			err := wait()
 			if dialled.Err() == nil {
-				t.Errorf("%s: it failed on a link that seems to live", name)
+				t.Errorf("%s failed while the link's Err was still nil", name)
 			}
 			if e, ok := errors.AsType[*transport.CloseError](err); !ok || e.Cause != transport.CausePeerClosed ||
 				e.Code != codeB {
@@ -539,7 +538,7 @@ func testCloseWakes(t *testing.T, _ Harness, dialled, accepted transport.Link) {
 			}
 		})
 	}
-	// The peer has something of both streams, so they are under way.
+	// Accept both streams to be sure they are in flight.
 	if _, err := accepted.AcceptUni(t.Context()); err != nil {
 		t.Error(err)
 	}
@@ -568,7 +567,7 @@ func testContexts(t *testing.T, _ Harness, dialled, _ transport.Link) {
 	cancel()
 	wg.Wait()
 	if dialled.Err() != nil {
-		t.Errorf("the link ended with a context: %v", dialled.Err())
+		t.Errorf("canceling a context closed the link: %v", dialled.Err())
 	}
 }
 
@@ -590,7 +589,7 @@ func openBi(t *testing.T, l transport.Link) (transport.SendStream, transport.Rec
 	return w, r
 }
 
-func askReceipt(t *testing.T, w transport.SendStream) *transport.Receipt {
+func requestReceipt(t *testing.T, w transport.SendStream) *transport.Receipt {
 	t.Helper()
 	r, err := w.Receipt()
 	if err != nil {
@@ -606,7 +605,7 @@ func write(t *testing.T, w io.Writer, p []byte) {
 	}
 }
 
-// overfill writes as much as goes into the window and a little more, which is written but cannot be
+// overfill writes slightly more than the window. The write returns, but the excess cannot be
 // delivered until the peer reads.
 func overfill(t *testing.T, h Harness, w io.Writer) {
 	t.Helper()
@@ -661,8 +660,8 @@ func wantClose(t *testing.T, err error, cause transport.Cause, code uint64, text
 	}
 }
 
-// Certificate returns a self-signed certificate of a fresh key, for any use and valid from 1990 to
-// 2100, so that it is valid inside a testing/synctest bubble, too.
+// Certificate returns a self-signed certificate with a new key, for client or server use. It is
+// valid from 1990 to 2100, which covers the fake clock of testing/synctest.
 func Certificate(t testing.TB) tls.Certificate {
 	t.Helper()
 	public, private, err := ed25519.GenerateKey(rand.Reader)

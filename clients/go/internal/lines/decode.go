@@ -13,11 +13,11 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// typeAt is where the type is in a header.
+// typeAt is the offset of the type in a header.
 const typeAt = 5
 
-// decodeFrame answers with what the client makes of a whole reply. A valid frame of
-// another type is not for a client, which is answered by skip.
+// decodeFrame returns the client's interpretation of a reply frame. Valid frames that a client
+// never receives are skipped.
 func (s *server) decodeFrame(args []string) (string, error) {
 	raw, err := bytesOf(args[0])
 	if err != nil {
@@ -28,7 +28,7 @@ func (s *server) decodeFrame(args []string) (string, error) {
 	if len(raw) > typeAt {
 		typ = frame.Type(raw[typeAt])
 	}
-	h, payload, _ := frame.Parse(raw, 0) // to know which request it may answer; the client reads it for itself
+	h, payload, _ := frame.Parse(raw, 0) // only to pick the request; the client parses raw itself
 	ctx := context.Background()
 	switch typ {
 	case frame.AckTracked:
@@ -41,9 +41,9 @@ func (s *server) decodeFrame(args []string) (string, error) {
 		bits, err := s.bits(int(payload[1])|int(payload[2])<<8, reply)
 		return fmt.Sprintf("%d %d %s", typ, record.Durable, hexOf(body(bits))), err
 	case frame.HealthCheckResponse:
-		_, err = s.ask(reply, func(c *weir.Client) error { return c.Health(ctx) })
+		_, err = s.roundTrip(reply, func(c *weir.Client) error { return c.Health(ctx) })
 	default:
-		_, err = s.ask(reply, func(c *weir.Client) error { return c.Push(ctx, record.Durable, sample) })
+		_, err = s.roundTrip(reply, func(c *weir.Client) error { return c.Push(ctx, record.Durable, sample) })
 	}
 	var nack *weir.NackError
 	if errors.As(err, &nack) {
@@ -57,10 +57,10 @@ func body(bits string) []byte {
 	return frame.AppendAckBatchBody(nil, len(bits), func(i int) bool { return bits[i] == '1' })
 }
 
-// bits lets the client push n records in a batch, and returns which are acked.
+// bits has the client push a batch of n records and returns which were acked.
 func (s *server) bits(n int, reply func([]byte) []byte) (string, error) {
 	var acked []bool
-	_, err := s.ask(reply, func(c *weir.Client) error {
+	_, err := s.roundTrip(reply, func(c *weir.Client) error {
 		var err error
 		acked, err = c.PushBatch(context.Background(), record.Durable, slices.Repeat([][]byte{sample}, n))
 		return err
@@ -91,14 +91,14 @@ func (s *server) decodeAckBatch(args []string) (string, error) {
 	return s.bits(sent, func([]byte) []byte { return frame.Append(nil, frame.AckBatch, record.Durable, raw) })
 }
 
-// samples are the payloads of the records that the vectors tell the coordinates of. The client
-// takes a coordinate for a record only with the record's own id.
+// samples returns the payloads behind the coordinate vectors. The client accepts a coordinate only
+// if its id matches the payload.
 func samples() [][]byte { return [][]byte{sample, []byte("x")} }
 
-// pushTracked lets the client push each sample, and returns the coordinate that it takes.
+// pushTracked pushes each sample and returns the first coordinate that the client accepts.
 func (s *server) pushTracked(reply func([]byte) []byte) (at record.Coordinate, err error) {
 	for _, payload := range samples() {
-		_, err = s.ask(reply, func(c *weir.Client) error {
+		_, err = s.roundTrip(reply, func(c *weir.Client) error {
 			var err error
 			at, err = c.PushTracked(context.Background(), record.Durable, payload)
 			return err
@@ -116,7 +116,7 @@ func (s *server) decodeCoordinate(args []string) (string, error) {
 		return "", err
 	}
 	if len(raw) > frame.MaxCoordinateBytes {
-		return "", errLine // the client refuses the frame for its length
+		return "", errLine // the client would reject the frame by its length
 	}
 	at, err := s.pushTracked(func([]byte) []byte { return frame.Append(nil, frame.AckTracked, record.Durable, raw) })
 	return fmt.Sprintf("%d %x %s", at.Index, at.ID[:], hexOf([]byte(at.Segment))), err
@@ -127,7 +127,7 @@ func (s *server) decodeNack(args []string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	_, err = s.ask(func([]byte) []byte { return frame.Append(nil, frame.Nack, record.Durable, raw) },
+	_, err = s.roundTrip(func([]byte) []byte { return frame.Append(nil, frame.Nack, record.Durable, raw) },
 		func(c *weir.Client) error { return c.Push(context.Background(), record.Durable, sample) })
 	var nack *weir.NackError
 	if errors.As(err, &nack) {
@@ -136,7 +136,7 @@ func (s *server) decodeNack(args []string) (string, error) {
 	return "", err
 }
 
-// recordID answers with the id if the client takes it for that of its record.
+// recordID returns the record's id if the client accepts it.
 func (s *server) recordID(args []string) (string, error) {
 	n, err := numbers(args, 1)
 	if err != nil || len(args) != 3 {
@@ -154,7 +154,7 @@ func (s *server) recordID(args []string) (string, error) {
 		Segment: string(segment), Index: n[0],
 		ID: record.ComputeID(string(segment), n[0], payload),
 	}
-	_, err = s.ask(func([]byte) []byte { return frame.AppendAckTracked(nil, at) }, func(c *weir.Client) error {
+	_, err = s.roundTrip(func([]byte) []byte { return frame.AppendAckTracked(nil, at) }, func(c *weir.Client) error {
 		at, err = c.PushTracked(context.Background(), record.Durable, payload)
 		return err
 	})

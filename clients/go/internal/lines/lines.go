@@ -18,14 +18,14 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// skip answers what a client never does: it sends no replies, and reads no requests.
+// skip is the reply for operations that a client lacks: encoding replies and decoding requests.
 const skip = "skip"
 
-// sample is the record that is pushed where a line tells of a reply alone.
+// sample is the record to push when a line specifies only a reply.
 var sample = []byte("hello")
 
-// server is a socket that answers the first frame of a connection with what reply
-// makes of it, and each later one as a health check.
+// server is a fake daemon. It responds to the first frame of each connection with the result of
+// reply, and treats later frames as health checks.
 type server struct {
 	dir      string
 	listener net.Listener
@@ -33,7 +33,7 @@ type server struct {
 
 	mu       sync.Mutex
 	reply    func(request []byte) []byte
-	requests [][]byte // the first frame of each connection since ask began
+	requests [][]byte // first frame of each connection in the current roundTrip
 }
 
 func newServer() (*server, error) {
@@ -66,8 +66,7 @@ func (s *server) run() {
 	}
 }
 
-// serve serves a connection until its client ends it, or ends it itself behind a reply
-// that is cut short.
+// serve handles a connection until the client closes it or a truncated reply has been sent.
 func (s *server) serve(nc net.Conn) {
 	request := readFrame(nc)
 	s.mu.Lock()
@@ -85,7 +84,7 @@ func (s *server) serve(nc net.Conn) {
 	}
 }
 
-// readFrame returns the next whole frame, and nil at the end.
+// readFrame returns the next frame, or nil on EOF or error.
 func readFrame(r io.Reader) []byte {
 	b := make([]byte, frame.HeaderLen)
 	if _, err := io.ReadFull(r, b); err != nil {
@@ -103,15 +102,15 @@ func readFrame(r io.Reader) []byte {
 }
 
 func (s *server) close() {
-	_ = s.listener.Close() // nothing hangs on it
+	_ = s.listener.Close() // best effort
 	<-s.done
 	_ = os.RemoveAll(s.dir)
 }
 
-// ask lets a new client make one call, which the server answers with reply, and
-// returns the frame that the client sent. A client that then leaves the connection for
-// a health check has found bytes behind the answer.
-func (s *server) ask(reply func(request []byte) []byte, call func(*weir.Client) error) (request []byte, err error) {
+// roundTrip runs call on a new client, responds with reply, and returns the frame that the client
+// sent. It follows up with a health check: if the client reconnects for that, it has detected
+// trailing bytes after the reply.
+func (s *server) roundTrip(reply func([]byte) []byte, call func(*weir.Client) error) (request []byte, err error) {
 	s.mu.Lock()
 	s.reply, s.requests = reply, nil
 	s.mu.Unlock()
@@ -134,7 +133,7 @@ func (s *server) ask(reply func(request []byte) []byte, call func(*weir.Client) 
 	return request, err
 }
 
-// answer returns the answer to one line of the runner.
+// answer returns the reply to one line from the runner.
 func (s *server) answer(line string) string {
 	words := strings.Split(line, " ")
 	op, args := words[0], words[1:]
@@ -185,7 +184,7 @@ func numbers(args []string, n int) ([]uint64, error) {
 	return out, nil
 }
 
-var errLine = errors.New("lines: not a line of the protocol, or none that a client answers")
+var errLine = errors.New("lines: malformed or unsupported line")
 
 func bytesOf(word string) ([]byte, error) {
 	if word == "-" {
@@ -207,7 +206,7 @@ func hexOf(b []byte) string {
 
 func ack([]byte) []byte { return frame.AppendAck(nil) }
 
-// encodeFrame answers with the frame that the client sends for a request.
+// encodeFrame returns the frame that the client sends for a request.
 func (s *server) encodeFrame(args []string) (string, error) {
 	n, err := numbers(args, 2)
 	if err != nil || len(args) != 3 {
@@ -222,9 +221,9 @@ func (s *server) encodeFrame(args []string) (string, error) {
 	var request []byte
 	switch frame.Type(n[0]) {
 	case frame.Push:
-		request, err = s.ask(ack, func(c *weir.Client) error { return c.Push(ctx, tier, payload) })
+		request, err = s.roundTrip(ack, func(c *weir.Client) error { return c.Push(ctx, tier, payload) })
 	case frame.PushTracked:
-		request, err = s.ask(func([]byte) []byte {
+		request, err = s.roundTrip(func([]byte) []byte {
 			return frame.AppendAckTracked(nil, record.Coordinate{
 				Segment: "s", Index: 1,
 				ID: record.ComputeID("s", 1, payload),
@@ -241,9 +240,9 @@ func (s *server) encodeFrame(args []string) (string, error) {
 		request, err = s.pushBatch(tier, records)
 	case frame.HealthCheck:
 		if len(payload) > 0 || tier != record.Durable {
-			return "", errLine // the client asks in one way only
+			return "", errLine // the client sends only one form of health check
 		}
-		request, err = s.ask(func([]byte) []byte { return frame.AppendHealthCheckResponse(nil) },
+		request, err = s.roundTrip(func([]byte) []byte { return frame.AppendHealthCheckResponse(nil) },
 			func(c *weir.Client) error { return c.Health(ctx) })
 	default:
 		return "", errLine
@@ -252,7 +251,7 @@ func (s *server) encodeFrame(args []string) (string, error) {
 }
 
 func (s *server) pushBatch(tier record.Durability, records [][]byte) ([]byte, error) {
-	return s.ask(func([]byte) []byte {
+	return s.roundTrip(func([]byte) []byte {
 		return frame.AppendAckBatch(nil, len(records), func(int) bool { return true })
 	}, func(c *weir.Client) error {
 		_, err := c.PushBatch(context.Background(), tier, records)
@@ -260,7 +259,7 @@ func (s *server) pushBatch(tier record.Durability, records [][]byte) ([]byte, er
 	})
 }
 
-// encodeBatch answers with the body of the frame that the client sends for a batch.
+// encodeBatch returns the frame body that the client sends for a batch.
 func (s *server) encodeBatch(args []string) (string, error) {
 	records := make([][]byte, len(args))
 	for i := range args {

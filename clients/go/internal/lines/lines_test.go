@@ -11,7 +11,7 @@ import (
 	"github.com/weir-agent/weir/conformance"
 )
 
-// roleVar makes this test binary play the command.
+// roleVar makes the test binary act as the command.
 const roleVar = "LINES_TEST_ROLE"
 
 func TestMain(m *testing.M) {
@@ -24,8 +24,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// TestConformance lets the runner drive the client, which answers nothing wrongly and
-// skips only what a client never does.
+// The client passes every vector that applies to a client.
 func TestConformance(t *testing.T) {
 	exe, err := os.Executable()
 	if err != nil {
@@ -37,6 +36,6 @@ func TestConformance(t *testing.T) {
 		t.Fatalf("exit %d\n%s%s", code, out.String(), errs.String())
 	}
 	if got := strings.TrimSpace(out.String()); !strings.HasPrefix(got, "121 passed, 0 failed, ") {
-		t.Errorf("got %s; of the vectors, 121 checks are for a client", got)
+		t.Errorf("got %s, want all 121 client checks to pass", got)
 	}
 }

@@ -1,6 +1,6 @@
-// Command lines lets the conformance runner drive the Go client itself: it answers
-// the runner's line protocol with what the client sends to a server of this
-// process, and with what the client makes of that server's bytes.
+// Command lines connects the Go client to the conformance runner. It runs the client against an
+// in-process server and reports, in the runner's line protocol, what the client sends and how it
+// interprets the replies.
 package main
 
 import (
@@ -10,7 +10,7 @@ import (
 	"os"
 )
 
-// maxLineBytes holds the longest line of the runner: the hex of a whole frame.
+// maxLineBytes fits the runner's longest line: a whole frame in hex.
 const maxLineBytes = 40 << 20
 
 func main() {
@@ -20,7 +20,7 @@ func main() {
 	}
 }
 
-// serve answers every line of in on out until in ends.
+// serve writes a reply to out for each line of in, until EOF.
 func serve(in io.Reader, out io.Writer) error {
 	s, err := newServer()
 	if err != nil {

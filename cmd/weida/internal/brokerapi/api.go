@@ -1,4 +1,4 @@
-// Package brokerapi is what a broker says of its queues over HTTP, and how it is asked.
+// Package brokerapi defines the types of the broker's HTTP admin API, and a client for it.
 package brokerapi
 
 import (
@@ -16,22 +16,22 @@ import (
 )
 
 const (
-	// MaxMessages is how many messages one answer holds at most.
+	// MaxMessages limits the messages in one response.
 	MaxMessages = 1000
-	// MaxPayloads bounds the payload bytes of one answer; what is beyond is cut.
+	// MaxPayloads limits the total payload bytes in one response. The excess is truncated.
 	MaxPayloads = 16 << 20
-	// MaxWait is how long an answer waits at most for a message to arrive.
+	// MaxWait limits how long a request waits for a message to arrive.
 	MaxWait = 30 * time.Second
-	// maxAnswer bounds what is read of an answer: payloads in base64 and labels.
-	maxAnswer = 64 << 20
+	// maxResponseBytes limits the response that a client reads. It allows for base64 and metadata.
+	maxResponseBytes = 64 << 20
 )
 
-// Queue is one queue. The counts from Admitted on are since the broker's start.
+// Queue is the state of one queue. Admitted and the counters after it reset when the broker starts.
 type Queue struct {
 	Path          string `json:"path"`
-	Messages      int    `json:"messages"`  // not settled
-	Unsettled     int    `json:"unsettled"` // of these, handed out
-	Dead          int    `json:"dead"`      // of these, waiting for the queue for dead letters
+	Messages      int    `json:"messages"`  // all messages in the queue
+	Unsettled     int    `json:"unsettled"` // those delivered but not settled
+	Dead          int    `json:"dead"`      // those waiting to move to the dead-letter queue
 	Bytes         int    `json:"bytes"`
 	Consumers     int    `json:"consumers"`
 	Admitted      uint64 `json:"admitted"`
@@ -43,18 +43,18 @@ type Queue struct {
 	Requeued      uint64 `json:"requeued"`
 	DeadLettered  uint64 `json:"dead_lettered"`
 	StoreError    string `json:"store_error,omitempty"`
-	// State says in a cluster how the queue is and who owns it.
+	// State is the queue's phase and owner. It is set only in a cluster.
 	State string `json:"state,omitempty"`
-	// Unknown: the owner of the queue did not answer, so the counts are 0.
+	// Unknown means that the queue's owner did not reply, so the counts are 0.
 	Unknown bool `json:"unknown,omitempty"`
 }
 
-// Queues is the answer of /api/v1/queues.
+// Queues is the response of /api/v1/queues.
 type Queues struct {
 	Queues []Queue `json:"queues"`
 }
 
-// Message is a message that is in a queue.
+// Message is a queued message.
 type Message struct {
 	Seq         uint64 `json:"seq"`
 	ID          string `json:"id,omitempty"`
@@ -63,40 +63,40 @@ type Message struct {
 	Topic       string `json:"topic,omitempty"`
 	ContentType string `json:"content_type,omitempty"`
 	Bytes       int    `json:"bytes"`
-	Payload     []byte `json:"payload"` // in base64; less than Bytes where it was cut
+	Payload     []byte `json:"payload"` // base64; shorter than Bytes if truncated
 }
 
-// Messages is the answer of /api/v1/messages.
+// Messages is the response of /api/v1/messages.
 type Messages struct {
 	Messages []Message `json:"messages"`
 }
 
-// Client asks a broker.
+// Client calls a broker's admin API.
 type Client struct {
 	http *http.Client
 	base string
-	at   string
+	addr string
 }
 
 // NewClient returns a client for a broker's admin address: the path of its socket, or host:port.
 func NewClient(address string) *Client {
 	if _, _, err := net.SplitHostPort(address); err == nil && !strings.ContainsRune(address, '/') {
-		return &Client{http: &http.Client{}, base: "http://" + address, at: address}
+		return &Client{http: &http.Client{}, base: "http://" + address, addr: address}
 	}
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", address)
 	}
 	return &Client{
 		http: &http.Client{Transport: &http.Transport{DialContext: dial}}, base: "http://broker",
-		at: address,
+		addr: address,
 	}
 }
 
-// pollInterval is how often WaitReady asks.
+// pollInterval is how often WaitReady polls.
 const pollInterval = 50 * time.Millisecond
 
-// WaitReady waits until the broker serves its queues. When ctx ends first it fails with what the
-// broker said last.
+// WaitReady waits until the broker is serving its queues. If ctx is canceled first, it returns the
+// last error.
 func (c *Client) WaitReady(ctx context.Context) error {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
@@ -107,7 +107,7 @@ func (c *Client) WaitReady(ctx context.Context) error {
 		if err == nil {
 			return nil
 		}
-		if last == nil || ctx.Err() == nil { // that it was cut short says less than what came before
+		if last == nil || ctx.Err() == nil { // an earlier error is more useful than a cancellation
 			last = err
 		}
 		select {
@@ -125,8 +125,8 @@ func (c *Client) Queues(ctx context.Context) ([]Queue, error) {
 	return all.Queues, err
 }
 
-// Peek returns at most limit messages of a queue behind the seq after, oldest first. It waits at
-// most wait for the first one.
+// Peek returns up to limit messages with a seq greater than after, oldest first. It blocks for up
+// to wait until there is one.
 func (c *Client) Peek(ctx context.Context, path string, after uint64, limit int, wait time.Duration) ([]Message,
 	error,
 ) {
@@ -136,7 +136,7 @@ func (c *Client) Peek(ctx context.Context, path string, after uint64, limit int,
 	})
 }
 
-// Newest returns the newest messages of a queue, at most limit, oldest first.
+// Newest returns the newest limit messages of a queue, oldest first.
 func (c *Client) Newest(ctx context.Context, path string, limit int) ([]Message, error) {
 	return c.messages(ctx, url.Values{"path": {path}, "newest": {strconv.Itoa(limit)}})
 }
@@ -151,22 +151,22 @@ func (c *Client) get(ctx context.Context, path string, into any) error {
 	return c.Do(ctx, http.MethodGet, path, nil, into)
 }
 
-// Do sends a request with a body, or nil, and decodes the answer into a value, unless that is nil, or
-// takes it as it is into a string.
+// Do sends a request with an optional body and decodes the JSON response. If into is a *string, it
+// receives the raw response; if it is nil, the response is discarded.
 func (c *Client) Do(ctx context.Context, method, path string, content io.Reader, into any) (err error) {
 	resp, err := c.Open(ctx, method, path, content)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, resp.Body.Close()) }()
-	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 	switch {
 	case err != nil:
 		return err
 	case resp.StatusCode == http.StatusNotFound && strings.HasPrefix(string(body), "404 page"):
-		return fmt.Errorf("%s does not tell of messages: give --admin the path of the broker's socket", c.at)
+		return fmt.Errorf("%s does not serve this request: set --admin to the broker's admin socket", c.addr)
 	case resp.StatusCode != http.StatusOK:
-		return fmt.Errorf("%s: %s", c.at, strings.TrimSpace(string(body)))
+		return fmt.Errorf("%s: %s", c.addr, strings.TrimSpace(string(body)))
 	}
 	if text, ok := into.(*string); ok {
 		*text = string(body)
@@ -178,7 +178,8 @@ func (c *Client) Do(ctx context.Context, method, path string, content io.Reader,
 	return json.Unmarshal(body, into)
 }
 
-// Open sends a request and returns the answer, whatever its status. The caller closes its body.
+// Open sends a request and returns the response regardless of its status. The caller must close the
+// body.
 func (c *Client) Open(ctx context.Context, method, path string, content io.Reader) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, method, c.base+path, content)
 	if err != nil {
@@ -186,14 +187,14 @@ func (c *Client) Open(ctx context.Context, method, path string, content io.Reade
 	}
 	resp, err := c.http.Do(req)
 	if err != nil {
-		return nil, fmt.Errorf("asking the broker at %s (is it running, and is this its --admin?): %w", c.at,
-			unwrapped(err))
+		return nil, fmt.Errorf("connect to the broker at %s (is it running, and is this its --admin?): %w", c.addr,
+			stripURL(err))
 	}
 	return resp, nil
 }
 
-// unwrapped takes the URL, which names nothing that the user knows, off an error.
-func unwrapped(err error) error {
+// stripURL removes the request URL, which means nothing to the user, from err.
+func stripURL(err error) error {
 	if uerr, ok := errors.AsType[*url.Error](err); ok {
 		return uerr.Err
 	}

@@ -9,17 +9,17 @@ import (
 	"time"
 )
 
-// A broker that takes the question and never answers does not keep anybody beyond the time for it.
-func TestWaitReadyEnds(t *testing.T) {
+// WaitReady honors its context even if the broker accepts the connection and never responds.
+func TestWaitReadyHonorsContext(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "s")
 	l, err := net.Listen("unix", socket)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = l.Close() }()
-	asked, cancel := context.WithCancel(t.Context())
-	answered := make(chan error, 1)
-	go func() { answered <- NewClient(socket).WaitReady(asked) }()
+	waitCtx, cancel := context.WithCancel(t.Context())
+	result := make(chan error, 1)
+	go func() { result <- NewClient(socket).WaitReady(waitCtx) }()
 	conn, err := l.Accept()
 	if err != nil {
 		t.Fatal(err)
@@ -29,11 +29,11 @@ func TestWaitReadyEnds(t *testing.T) {
 	limit, end := context.WithTimeout(t.Context(), 10*time.Second)
 	defer end()
 	select {
-	case err := <-answered:
+	case err := <-result:
 		if !errors.Is(err, context.Canceled) {
 			t.Errorf("got %v", err)
 		}
 	case <-limit.Done():
-		t.Error("it still waits")
+		t.Error("WaitReady did not return after cancellation")
 	}
 }

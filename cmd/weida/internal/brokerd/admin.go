@@ -15,7 +15,7 @@ import (
 	"github.com/weir-agent/weir/weida/broker"
 )
 
-// queues is a broker, or a node of a cluster with the queues that it owns.
+// queues is implemented by a broker, and by a cluster node for the queues that it owns.
 type queues interface {
 	Paths() []string
 	Stats(path string) (broker.QueueStats, bool)
@@ -24,7 +24,7 @@ type queues interface {
 	Arrived(ctx context.Context, path string, after broker.Seq) bool
 }
 
-// admin answers over HTTP how the broker is, and on its socket also with messages.
+// admin serves the broker's status over HTTP. Messages are exposed only on the Unix socket.
 type admin struct {
 	broker queues
 	ready  atomic.Bool
@@ -39,7 +39,7 @@ func (a *admin) routes(local bool) http.Handler {
 	mux := http.NewServeMux()
 	files, err := fs.Sub(page, "page")
 	if err != nil {
-		panic(err) // not with a folder that was embedded
+		panic(err) // cannot happen with an embedded directory
 	}
 	httpadmin.Page(mux, files)
 	mux.Handle("GET /metrics", metricsHandler(a.broker))
@@ -56,7 +56,7 @@ func (a *admin) routes(local bool) http.Handler {
 	return mux
 }
 
-// readyz says whether every queue takes messages: it is served, and its store took the last change.
+// readyz succeeds if the broker is serving and no queue's store is failing.
 func (a *admin) readyz(w http.ResponseWriter, _ *http.Request) {
 	if !a.ready.Load() {
 		httpadmin.Text(w, http.StatusServiceUnavailable, "starting or stopping\n")
@@ -74,8 +74,8 @@ func (a *admin) readyz(w http.ResponseWriter, _ *http.Request) {
 func (a *admin) queues() brokerapi.Queues {
 	var all brokerapi.Queues
 	for _, path := range a.broker.Paths() {
-		st, there := a.broker.Stats(path)
-		if !there { // another node owns it now
+		st, exists := a.broker.Stats(path)
+		if !exists { // another node owns it now
 			continue
 		}
 		q := brokerapi.Queue{
@@ -92,12 +92,12 @@ func (a *admin) queues() brokerapi.Queues {
 	return all
 }
 
-// messages returns messages of the queue ?path: the ?limit oldest ones behind ?after, or the
-// ?newest ones. With ?wait it waits so many seconds until there is one behind after.
+// messages lists messages of the queue ?path: the oldest ?limit after seq ?after, or the last
+// ?newest. With ?wait, it first waits up to that many seconds for a message after ?after.
 func (a *admin) messages(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	path := query.Get("path")
-	if _, there := a.broker.Stats(path); !there {
+	if _, exists := a.broker.Stats(path); !exists {
 		httpadmin.Text(w, http.StatusNotFound, fmt.Sprintf("there is no queue %q\n", path))
 		return
 	}
@@ -125,20 +125,21 @@ func (a *admin) messages(w http.ResponseWriter, r *http.Request) {
 	} else {
 		found, _ = a.broker.Peek(path, after, int(min(number["limit"], brokerapi.MaxMessages)))
 	}
-	httpadmin.JSON(w, listed(found))
+	httpadmin.JSON(w, toAPIMessages(found))
 }
 
-// listed returns messages as they are told. Payloads beyond a bound for all of them are cut.
-func listed(found []broker.Peeked) brokerapi.Messages {
+// toAPIMessages converts messages for a response, truncating payloads to a total of
+// brokerapi.MaxPayloads.
+func toAPIMessages(found []broker.Peeked) brokerapi.Messages {
 	all := brokerapi.Messages{Messages: []brokerapi.Message{}}
-	room := brokerapi.MaxPayloads
+	budget := brokerapi.MaxPayloads
 	for _, p := range found {
 		m := brokerapi.Message{
 			Seq: uint64(p.Seq), Attempts: p.Attempts, State: "ready", Topic: p.Message.Topic,
 			ContentType: p.Message.ContentType,
-			Bytes:       len(p.Message.Body), Payload: p.Message.Body[:min(len(p.Message.Body), room)],
+			Bytes:       len(p.Message.Body), Payload: p.Message.Body[:min(len(p.Message.Body), budget)],
 		}
-		room -= len(m.Payload)
+		budget -= len(m.Payload)
 		switch {
 		case p.Dead:
 			m.State = "dead"

@@ -22,14 +22,15 @@ import (
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
 	"github.com/weir-agent/weir/cmd/internal/service"
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
+	"github.com/weir-agent/weir/internal/durabledir"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/cluster"
 )
 
-// clusters reports whether this program can be a node of a cluster.
-const clusters = true
+// clusterSupport reports whether this binary was built with -tags cluster.
+const clusterSupport = true
 
-// node is a broker that is one of several.
+// node is a broker that runs as part of a cluster.
 type node struct {
 	config Config
 	log    *slog.Logger
@@ -37,14 +38,14 @@ type node struct {
 	admin  admin
 }
 
-// diskPause is how long a node that has left the cluster, for example as its disk is full, stays away.
-const diskPause = 5 * time.Second
+// rejoinDelay is how long a node waits to rejoin after leaving the cluster, for example because its
+// disk is full.
+const rejoinDelay = 5 * time.Second
 
-// runNode is Run for a node of a cluster. When it is ready it writes to out where clients reach it;
-// behind each address comes the path of a queue. While its disk is full, the others go on without
-// it.
+// runNode is Run for a cluster node. Once ready, it writes its base addresses to out; clients
+// append a queue's path to them. While its disk is full, the cluster continues without it.
 func runNode(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (err error) {
-	lock, err := lockFolder(c.Broker.DataDir)
+	lock, err := lockDir(c.Broker.DataDir)
 	if err != nil {
 		return err
 	}
@@ -54,9 +55,9 @@ func runNode(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (er
 		if !errors.Is(err, cluster.ErrDisk) && !errors.Is(err, cluster.ErrRemoved) || ctx.Err() != nil {
 			return err
 		}
-		log.Error("this node has left the cluster, and tries to join it again", "error", err)
+		log.Error("this node has left the cluster and will try to rejoin", "error", err)
 		select {
-		case <-time.After(diskPause):
+		case <-time.After(rejoinDelay):
 		case <-ctx.Done():
 			return nil
 		}
@@ -94,7 +95,7 @@ func serveNode(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (
 	var bases []string
 	err = n.node.Run(ctx, cluster.Door{Open: func() (remote []string, err error) {
 		bases, err = c.bind(front)
-		// The socket is for this machine alone.
+		// Do not advertise the socket, which is local.
 		return slices.DeleteFunc(slices.Clone(bases),
 			func(base string) bool { return strings.HasPrefix(base, "weida+unix:") }), err
 	}, Ready: func() error {
@@ -105,7 +106,7 @@ func serveNode(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (
 		return errors.Join(err, notify.Send("READY=1"))
 	}, Leave: func() {
 		if _, err := rt.Drain(drainTimeout); err != nil {
-			log.Warn("the clients of this node have not all left in order", "error", err)
+			log.Warn("not all clients disconnected cleanly", "error", err)
 		}
 	}})
 	n.admin.ready.Store(false)
@@ -114,7 +115,7 @@ func serveNode(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (
 	}
 	stop, done := context.WithTimeout(context.Background(), time.Second)
 	defer done()
-	if e := server.Shutdown(stop); !errors.Is(e, context.DeadlineExceeded) { // someone may be following a queue
+	if e := server.Shutdown(stop); !errors.Is(e, context.DeadlineExceeded) { // a long poll may still be open
 		err = errors.Join(err, e)
 	}
 	return err
@@ -122,31 +123,33 @@ func serveNode(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (
 
 func (n *node) options() (cluster.Options, error) {
 	c := &n.config
-	peers, _ := c.Cluster.peers() // they were checked
+	peers, _ := c.Cluster.peers() // already validated
 	identity, err := c.identity()
 	if err != nil {
 		return cluster.Options{}, err
 	}
 	return cluster.Options{
 		Name: c.Cluster.Name, Node: c.Cluster.Node, Listen: c.Cluster.Listen, Seeds: c.Cluster.Seeds, Peers: peers,
-		MaxStore: c.Cluster.MaxStore, DataDir: c.Broker.DataDir, Log: n.log, Answer: n.answer, Identity: identity,
-		Rights: func(publish, consume []string) (may, take func(weida.PeerIdentity) bool, err error) {
+		MaxStore: c.Cluster.MaxStore, DataDir: c.Broker.DataDir, Log: n.log, Answer: n.handleQuery, Identity: identity,
+		Rights: func(publish, consume []string) (mayPublish, mayConsume func(weida.PeerIdentity) bool, err error) {
 			return (&Queue{Publish: publish, Consume: consume}).rights()
 		},
 	}, nil
 }
 
-// routes are those of a broker; what concerns the queues of other nodes is asked there.
+// routes extends a broker's routes with cluster management, and queries other nodes about the
+// queues that they own.
 func (n *node) routes(local bool) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/", n.admin.routes(local))
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
 		switch behind, err := n.node.Behind(r.Context()); {
 		case err != nil:
-			httpadmin.Text(w, http.StatusServiceUnavailable, fmt.Sprintf("this node does not know its state: %v\n", err))
+			httpadmin.Text(w, http.StatusServiceUnavailable, fmt.Sprintf(
+				"cannot determine this node's state: %v\n", err))
 		case behind > 0:
 			httpadmin.Text(w, http.StatusServiceUnavailable,
-				fmt.Sprintf("this node has not caught up with the others yet: it is behind with %d logs\n", behind))
+				fmt.Sprintf("this node has not caught up yet: %d logs are behind\n", behind))
 		default:
 			n.admin.readyz(w, r)
 		}
@@ -160,7 +163,7 @@ func (n *node) routes(local bool) http.Handler {
 	mux.HandleFunc("POST /api/v1/queues", func(w http.ResponseWriter, r *http.Request) {
 		var spec cluster.Spec
 		if decode(w, r, &spec) {
-			done(w, n.node.Create(r.Context(), spec))
+			writeResult(w, n.node.Create(r.Context(), spec))
 		}
 	})
 	mux.HandleFunc("PATCH /api/v1/queues", func(w http.ResponseWriter, r *http.Request) {
@@ -168,44 +171,44 @@ func (n *node) routes(local bool) http.Handler {
 		if !decode(w, r, &changes) {
 			return
 		}
-		done(
+		writeResult(
 			w,
 			n.node.Set(r.Context(), r.FormValue("path"),
 				func(s *cluster.Spec) error { return json.Unmarshal(changes, s) }),
 		)
 	})
 	mux.HandleFunc("DELETE /api/v1/queues", func(w http.ResponseWriter, r *http.Request) {
-		done(w, n.node.Delete(r.Context(), r.FormValue("path")))
+		writeResult(w, n.node.Delete(r.Context(), r.FormValue("path")))
 	})
 	mux.HandleFunc("GET /api/v1/resources",
 		func(w http.ResponseWriter, _ *http.Request) { httpadmin.JSON(w, n.node.Resources()) })
 	mux.HandleFunc("GET /api/v1/nodes",
 		func(w http.ResponseWriter, _ *http.Request) { httpadmin.JSON(w, n.node.Members()) })
 	mux.HandleFunc("POST /api/v1/nodes/drain", func(w http.ResponseWriter, r *http.Request) {
-		done(w, n.node.Drain(r.Context(), r.FormValue("name")))
+		writeResult(w, n.node.Drain(r.Context(), r.FormValue("name")))
 	})
 	mux.HandleFunc("DELETE /api/v1/nodes", func(w http.ResponseWriter, r *http.Request) {
-		done(w, n.node.Remove(r.Context(), r.FormValue("name")))
+		writeResult(w, n.node.Remove(r.Context(), r.FormValue("name")))
 	})
 	mux.HandleFunc("GET /api/v1/connectors",
 		func(w http.ResponseWriter, _ *http.Request) { httpadmin.JSON(w, n.node.Connectors()) })
 	mux.HandleFunc("POST /api/v1/connectors", func(w http.ResponseWriter, r *http.Request) {
 		var spec cluster.ConnectorSpec
 		if decode(w, r, &spec) {
-			done(w, n.node.CreateConnector(r.Context(), spec))
+			writeResult(w, n.node.CreateConnector(r.Context(), spec))
 		}
 	})
 	mux.HandleFunc("DELETE /api/v1/connectors", func(w http.ResponseWriter, r *http.Request) {
-		done(w, n.node.DeleteConnector(r.Context(), r.FormValue("name")))
+		writeResult(w, n.node.DeleteConnector(r.Context(), r.FormValue("name")))
 	})
 	mux.HandleFunc("GET /api/v1/backup", func(w http.ResponseWriter, r *http.Request) {
 		if err := n.node.Backup(r.Context(), r.FormValue("path"), w); err != nil {
 			n.log.Error("a backup has failed", "queue", r.FormValue("path"), "error", err)
-			panic(http.ErrAbortHandler) // so that the other side does not take it for whole
+			panic(http.ErrAbortHandler) // so that the client can tell that the backup is incomplete
 		}
 	})
 	mux.HandleFunc("POST /api/v1/backup",
-		func(w http.ResponseWriter, r *http.Request) { done(w, n.node.Restore(r.Context(), r.Body)) })
+		func(w http.ResponseWriter, r *http.Request) { writeResult(w, n.node.Restore(r.Context(), r.Body)) })
 	return mux
 }
 
@@ -222,8 +225,8 @@ func decode(w http.ResponseWriter, r *http.Request, into any) bool {
 	return true
 }
 
-// done answers what has become of a change.
-func done(w http.ResponseWriter, err error) {
+// writeResult writes the response for the outcome of a change.
+func writeResult(w http.ResponseWriter, err error) {
 	status := http.StatusOK
 	switch {
 	case err == nil:
@@ -241,35 +244,35 @@ func done(w http.ResponseWriter, err error) {
 	httpadmin.Text(w, status, err.Error()+"\n")
 }
 
-// askTimeout bounds how long another node may take to answer. What it does not answer is left out.
+// askTimeout limits the wait for another node's stats. Its queues are then marked Unknown.
 const askTimeout = 2 * time.Second
 
-// queues returns all queues of the cluster, with what their owners tell of them.
+// queues returns all queues of the cluster, with stats from their owners.
 func (n *node) queues(ctx context.Context) brokerapi.Queues {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	members := n.node.Members()
-	answers := make(chan brokerapi.Queues, len(members))
+	replies := make(chan brokerapi.Queues, len(members))
 	for _, m := range members {
 		go func() {
 			var all brokerapi.Queues
 			if m.Name == n.config.Cluster.Node {
 				all = n.admin.queues()
-			} else if answer, err := n.node.Ask(ctx, m.Name, "/api/v1/queues"); err == nil {
-				_ = json.Unmarshal(answer, &all) // of another version, perhaps: it is left out then
+			} else if reply, err := n.node.Ask(ctx, m.Name, "/api/v1/queues"); err == nil {
+				_ = json.Unmarshal(reply, &all) // ignore an unreadable reply, perhaps from another version
 			}
-			answers <- all
+			replies <- all
 		}()
 	}
-	told := map[string]brokerapi.Queue{}
+	stats := map[string]brokerapi.Queue{}
 	for range members {
-		for _, q := range (<-answers).Queues {
-			told[q.Path] = q
+		for _, q := range (<-replies).Queues {
+			stats[q.Path] = q
 		}
 	}
 	all := brokerapi.Queues{Queues: []brokerapi.Queue{}}
 	for _, r := range n.node.Resources() {
-		q, known := told[r.Queue.Spec.Path]
+		q, known := stats[r.Queue.Spec.Path]
 		q.Path, q.State, q.Unknown = r.Queue.Spec.Path, r.State(), !known
 		all.Queues = append(all.Queues, q)
 	}
@@ -283,22 +286,22 @@ func (n *node) messages(w http.ResponseWriter, r *http.Request) {
 		n.admin.messages(w, r)
 		return
 	}
-	answer, err := n.node.Ask(r.Context(), owner, r.URL.RequestURI())
+	reply, err := n.node.Ask(r.Context(), owner, r.URL.RequestURI())
 	if err != nil {
 		httpadmin.Text(w, http.StatusServiceUnavailable, fmt.Sprintf("node %s: %v\n", owner, err))
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_, _ = w.Write(answer) // an error means that the peer is gone
+	_, _ = w.Write(reply) // an error means that the peer is gone
 }
 
-// answer answers what another node asks: the path of a page of this node about its own queues.
-func (n *node) answer(ctx context.Context, page string) ([]byte, error) {
+// handleQuery serves another node's query, which is the URI of a local admin endpoint.
+func (n *node) handleQuery(ctx context.Context, page string) ([]byte, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, page, nil)
 	if err != nil {
 		return nil, err
 	}
-	w := &written{header: http.Header{}, status: http.StatusOK}
+	w := &responseBuffer{header: http.Header{}, status: http.StatusOK}
 	n.admin.routes(true).ServeHTTP(w, r)
 	if w.status != http.StatusOK {
 		return nil, errors.New(strings.TrimSpace(w.body.String()))
@@ -306,20 +309,21 @@ func (n *node) answer(ctx context.Context, page string) ([]byte, error) {
 	return w.body.Bytes(), nil
 }
 
-// written is an answer that is kept.
-type written struct {
+// responseBuffer is an in-memory http.ResponseWriter.
+type responseBuffer struct {
 	header http.Header
 	status int
 	body   bytes.Buffer
 }
 
-func (w *written) Header() http.Header         { return w.header }
-func (w *written) WriteHeader(status int)      { w.status = status }
-func (w *written) Write(p []byte) (int, error) { return w.body.Write(p) }
+func (w *responseBuffer) Header() http.Header         { return w.header }
+func (w *responseBuffer) WriteHeader(status int)      { w.status = status }
+func (w *responseBuffer) Write(p []byte) (int, error) { return w.body.Write(p) }
 
-// lockFolder makes the data folder and keeps other brokers from it, until the file is closed.
-func lockFolder(dir string) (*os.File, error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+// lockDir creates the data directory and locks it against other brokers until the returned file is
+// closed.
+func lockDir(dir string) (*os.File, error) {
+	if err := durabledir.MkdirAll(dir); err != nil {
 		return nil, err
 	}
 	f, err := os.OpenFile(filepath.Join(dir, "cluster.lock"), os.O_CREATE|os.O_RDWR, 0o600)
@@ -328,7 +332,7 @@ func lockFolder(dir string) (*os.File, error) {
 	}
 	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		return nil, errors.Join(
-			fmt.Errorf("%s: another broker is running on it; stop it, or use another folder: %w", dir, err),
+			fmt.Errorf("%s: another broker is running on it; stop it, or use another directory: %w", dir, err),
 			f.Close(),
 		)
 	}

@@ -34,11 +34,11 @@ func newRun() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run",
 		Short: "Run the broker in the foreground",
-		Long: "Runs the broker until SIGTERM or an interrupt. When it is ready it prints the address of each queue, " +
-			"which producers and consumers dial, as does weir's [sink.weida].\n\n" +
-			"The first signal retires the queues: new messages are rejected, and consumers can finish the messages " +
-			"that they are processing within the shutdown timeout. A second signal ends the process at once; " +
-			"confirmed messages are on disk. SIGHUP reads the configuration again.",
+		Long: "Runs the broker until SIGTERM or an interrupt. Once ready, it prints the address of each queue, " +
+			"for use by producers, consumers and weir's [sink.weida].\n\n" +
+			"The first signal retires the queues: new messages are rejected, and consumers have until the " +
+			"shutdown timeout to finish the messages they are processing. A second signal exits immediately; " +
+			"confirmed messages are already on disk. SIGHUP reloads the configuration.",
 		Example: "  weida broker run --queue /logs --anybody\n  weida broker run --config broker.toml",
 	}
 	source := configuration().Source(cmd)
@@ -56,20 +56,20 @@ func newRun() *cobra.Command {
 		log := service.NewLogger(cmd.ErrOrStderr(), c.Log.Format, level)
 		ctx, stop := command.UntilSignal(cmd.Context())
 		defer stop()
-		inForce := c
+		active := c
 		reloads := service.OnHangup(ctx, func() {
 			next, err := load()
 			if err != nil {
-				log.Error("the configuration is at fault, nothing was changed", "error", err)
+				log.Error("the configuration is invalid; nothing was changed", "error", err)
 				return
 			}
-			changed, restart := setting.Update(inForce, next)
-			if !reflect.DeepEqual(inForce.Queues, next.Queues) {
-				restart, next.Queues = append(restart, "queue"), inForce.Queues
+			changed, restart := setting.Update(active, next)
+			if !reflect.DeepEqual(active.Queues, next.Queues) {
+				restart, next.Queues = append(restart, "queue"), active.Queues
 			}
-			inForce = next
+			active = next
 			service.SetLevel(level, next.Log.Level)
-			log.Info("configuration read again", "changed", changed, "need_restart", restart)
+			log.Info("configuration reloaded", "changed", changed, "need_restart", restart)
 		})
 		err = Run(ctx, *c, cmd.OutOrStdout(), log)
 		stop()
@@ -79,12 +79,12 @@ func newRun() *cobra.Command {
 	return cmd
 }
 
-// newConfig returns the command config. Without a verb it prints the template, or checks a file with
-// --check, as it did before it had verbs.
+// newConfig returns the config command. For backward compatibility, running it without a subcommand
+// prints the template, or checks a file with --check.
 func newConfig() *cobra.Command {
 	cmd := configuration().Command()
 	check := cmd.Flags().String("check", "", "file to check")
-	_ = cmd.Flags().MarkHidden("check") // it exists
+	_ = cmd.Flags().MarkHidden("check") // the flag exists
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *check == "" {
 			return setting.Template(cmd.OutOrStdout(), new(Config))
@@ -92,7 +92,7 @@ func newConfig() *cobra.Command {
 		if err := Load(new(Config), setting.Source{File: *check}); err != nil {
 			return command.Usage(err)
 		}
-		cmd.PrintErrln(*check + ": no faults")
+		cmd.PrintErrln(*check + ": no errors")
 		return nil
 	}
 	return cmd

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-agent/weir/weida"
 )
 
-// load loads a configuration from a text.
+// load loads a configuration from a string.
 func load(t *testing.T, text string) (*Config, error) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "b.toml")
@@ -23,7 +23,8 @@ func load(t *testing.T, text string) (*Config, error) {
 	return c, Load(c, setting.Source{File: file})
 }
 
-// The template runs as it is, with the defaults but for the queue and the trust that it must have.
+// The template is valid as is, and matches the defaults apart from the required queue and trust
+// settings.
 func TestTemplateIsTheDefault(t *testing.T) {
 	var b strings.Builder
 	if err := setting.Template(&b, new(Config)); err != nil {
@@ -46,7 +47,7 @@ func TestTemplateIsTheDefault(t *testing.T) {
 	}
 }
 
-// Queues and clients of the command line are added to those of the file.
+// Queues and clients from the command line are added to those in the file.
 func TestQueuesAndClientsAreAdded(t *testing.T) {
 	pin := "sha256:" + strings.Repeat("a", 64)
 	c := new(Config)
@@ -59,7 +60,7 @@ func TestQueuesAndClientsAreAdded(t *testing.T) {
 	}
 }
 
-func TestOfferIsThatOfTheWeakestQueue(t *testing.T) {
+func TestOfferMatchesWeakestQueue(t *testing.T) {
 	for want, queues := range map[weida.Guarantees][]string{
 		{Acknowledgement: weida.AckStored, Durability: weida.Flushed}: {Flushed, Flushed},
 		{Acknowledgement: weida.AckStored, Durability: weida.Written}: {Flushed, Written},
@@ -75,8 +76,8 @@ func TestOfferIsThatOfTheWeakestQueue(t *testing.T) {
 	}
 }
 
-// What a queue has confirmed is not handed to one that keeps it less safely.
-func TestDeadLettersAreAsSafe(t *testing.T) {
+// A dead-letter queue must be at least as durable as its source.
+func TestDeadLetterQueueDurability(t *testing.T) {
 	for name, c := range map[string]struct {
 		from, to string
 		fault    bool

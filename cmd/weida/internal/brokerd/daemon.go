@@ -17,6 +17,7 @@ import (
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
 	"github.com/weir-agent/weir/cmd/internal/service"
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
+	"github.com/weir-agent/weir/internal/durabledir"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segfile"
@@ -25,17 +26,17 @@ import (
 	"github.com/weir-agent/weir/weida/broker/wabstore"
 )
 
-// drainTimeout is how long a stop waits for what was written to peers to arrive.
+// drainTimeout is how long shutdown waits for written data to reach the peers.
 const drainTimeout = time.Second
 
-// How far the log of a queue may grow beyond twice what is alive: a share of what it may take on
-// disk, so that it is tidied in time.
+// A queue's log may exceed twice its live data by 1/slackShare of max_disk_bytes, up to maxSlack,
+// so that compaction starts well before the log is full.
 const (
 	slackShare = 4
 	maxSlack   = 64 << 20
 )
 
-// daemon is a broker that runs.
+// daemon is a running standalone broker.
 type daemon struct {
 	config  Config
 	log     *slog.Logger
@@ -45,12 +46,12 @@ type daemon struct {
 	broker  *broker.Broker
 	admin   admin
 	server  *httpadmin.Server
-	urls    []string // where producers and consumers dial, one for each queue and address
+	urls    []string // client URLs, one per queue and listen address
 }
 
-// Run runs a broker until ctx ends: what waits for the disk is answered, deliveries are retired
-// within the shutdown timeout, and the stores are closed. When it is ready it writes the address of
-// each queue to out, one a line.
+// Run runs a broker until ctx is canceled. Once ready, it writes the address of each queue to out,
+// one per line. On shutdown it confirms messages that are being stored, waits up to the shutdown
+// timeout for deliveries to settle, and closes the stores.
 func Run(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (err error) {
 	if c.Cluster.Name != "" {
 		return runNode(ctx, c, out, log)
@@ -60,60 +61,60 @@ func Run(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (err er
 	if err := d.open(); err != nil {
 		return err
 	}
-	serving, end := context.WithCancel(context.Background())
-	defer end()
-	served := make(chan error, 1)
-	go func() { served <- d.broker.Serve(serving) }()
-	asked := make(chan error, 1)
-	go func() { asked <- d.server.Serve() }()
-	// Nobody is answered before everything is there.
+	serving, stopServing := context.WithCancel(context.Background())
+	defer stopServing()
+	serveErr := make(chan error, 1)
+	go func() { serveErr <- d.broker.Serve(serving) }()
+	adminErr := make(chan error, 1)
+	go func() { adminErr <- d.server.Serve() }()
+	// Bind last, so that clients never reach a partly started broker.
 	if err := d.bind(); err != nil {
-		end()
-		return errors.Join(err, <-served)
+		stopServing()
+		return errors.Join(err, <-serveErr)
 	}
 	d.admin.ready.Store(true)
 	for _, url := range d.urls {
 		if _, err := fmt.Fprintln(out, url); err != nil {
-			end()
-			return errors.Join(err, <-served)
+			stopServing()
+			return errors.Join(err, <-serveErr)
 		}
 	}
 	notify := service.NewNotifier()
-	tell := func(state string) {
+	notifyState := func(state string) {
 		if err := notify.Send(state); err != nil {
-			log.Warn("the service manager was not told", "state", state, "error", err)
+			log.Warn("could not notify the service manager", "state", state, "error", err)
 		}
 	}
 	service.ReleaseStartPages()
-	tell("READY=1")
+	notifyState("READY=1")
 	go notify.Watchdog(serving, func() { d.admin.queues() },
-		func(err error) { log.Warn("no sign of life was sent to the service manager", "error", err) })
+		func(err error) { log.Warn("could not send a watchdog ping to the service manager", "error", err) })
 	log.Info("serving", "queues", len(c.Queues), "listen", strings.Join(d.addresses(), " "), "admin",
 		cmp.Or(d.server.Addr(), c.Admin.Socket))
 	select {
 	case <-ctx.Done():
-	case err := <-asked: // of a listener that broke
-		end()
-		return errors.Join(err, <-served)
-	case err := <-served:
-		return errors.Join(errors.New("no queue is left"), err)
+	case err := <-adminErr: // the admin listener failed
+		stopServing()
+		return errors.Join(err, <-serveErr)
+	case err := <-serveErr:
+		return errors.Join(errors.New("all queues have stopped"), err)
 	}
 	d.admin.ready.Store(false)
-	tell("STOPPING=1")
+	notifyState("STOPPING=1")
 	log.Info("stopping")
 	for path, r := range d.broker.Retire(c.Broker.ShutdownTimeout) {
 		log.Info("retired", "queue", path, "settled", r.Settled, "unsettled", r.Unsettled, "requeued", r.Requeued)
 	}
-	// The links end before the paths do, and what was answered arrives.
+	// Flush the replies and close the links before releasing the paths.
 	_, err = d.runtime.Drain(drainTimeout)
-	end()
-	return errors.Join(err, <-served)
+	stopServing()
+	return errors.Join(err, <-serveErr)
 }
 
-// open opens the folder, the identity and the queues, and listens for those who ask how it is.
+// open opens the data directory, the queues and the admin listeners.
 func (d *daemon) open() error {
 	c := &d.config
-	if err := os.MkdirAll(filepath.Join(c.Broker.DataDir, "queues"), 0o700); err != nil {
+	if err := durabledir.MkdirAll(filepath.Join(c.Broker.DataDir, "queues")); err != nil {
 		return err
 	}
 	var err error
@@ -145,7 +146,7 @@ func (d *daemon) open() error {
 			},
 		})
 	}
-	if err := d.noteUnserved(); err != nil {
+	if err := d.warnUnconfigured(); err != nil {
 		return err
 	}
 	if d.broker, err = broker.New(d.listen, options); err != nil {
@@ -156,7 +157,7 @@ func (d *daemon) open() error {
 	return err
 }
 
-// offer is what a client may require of every queue: that of the weakest.
+// offer returns the guarantees that hold for every queue, which are those of the weakest.
 func (c *Config) offer() weida.Guarantees {
 	weakest := weida.Guarantees{Acknowledgement: weida.AckStored, Durability: weida.Flushed}
 	for _, q := range c.Queues {
@@ -174,13 +175,10 @@ func (d *daemon) store(q *Queue) (broker.Store, error) {
 	if q.Durability == Memory {
 		return new(broker.Memory), nil
 	}
-	dir := filepath.Join(d.config.Broker.DataDir, "queues", q.folder())
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, err
-	}
+	dir := filepath.Join(d.config.Broker.DataDir, "queues", q.dirName())
 	free := d.config.Broker.MinFreeBytes
 	if free == 0 {
-		free = -1 // none
+		free = -1 // no minimum
 	}
 	o := wabstore.Options{
 		Window: q.KnownIDs, SlackBytes: min(maxSlack, q.MaxDiskBytes/slackShare),
@@ -192,35 +190,36 @@ func (d *daemon) store(q *Queue) (broker.Store, error) {
 	return wabstore.Open(dir, o)
 }
 
-// noteUnserved warns of the logs of queues that the configuration does not name, or keeps in memory
-// now: what they hold was confirmed, and nobody gets it.
-func (d *daemon) noteUnserved() error {
-	folders, err := os.ReadDir(filepath.Join(d.config.Broker.DataDir, "queues"))
+// warnUnconfigured warns about logs on disk whose queue is no longer configured or is now
+// memory-only. They may hold confirmed messages that will not be delivered.
+func (d *daemon) warnUnconfigured() error {
+	dirs, err := os.ReadDir(filepath.Join(d.config.Broker.DataDir, "queues"))
 	if err != nil {
 		return err
 	}
-	for _, f := range folders {
-		served := slices.ContainsFunc(d.config.Queues,
-			func(q Queue) bool { return q.Durability != Memory && q.folder() == f.Name() })
-		if !served {
-			d.log.Warn("a queue on the disk is not served: what it holds stays there until the configuration names "+
-				"it again", "folder", filepath.Join("queues", f.Name()))
+	for _, f := range dirs {
+		configured := slices.ContainsFunc(d.config.Queues,
+			func(q Queue) bool { return q.Durability != Memory && q.dirName() == f.Name() })
+		if !configured {
+			d.log.Warn(
+				"a queue on disk is not being served: its messages are kept until it is configured "+
+					"again", "folder", filepath.Join("queues", f.Name()))
 		}
 	}
 	return nil
 }
 
-// observer logs what the log of a queue meets.
+// observer logs failures, recoveries and damage in a queue's log.
 func (d *daemon) observer(path string) wab.Observer {
 	log := d.log.With("queue", path)
 	return wab.Observer{
 		Failed:    func(_ int, step string, err error) { log.Error("the log failed", "step", step, "error", err) },
-		Recovered: func(_ int, step string) { log.Info("the log works again", "step", step) },
+		Recovered: func(_ int, step string) { log.Info("the log has recovered", "step", step) },
 		Damaged:   func(_ int, damage segfile.Damage) { log.Error("damaged bytes in the log", "damage", damage) },
 	}
 }
 
-// bind opens the addresses to peers.
+// bind starts accepting peers.
 func (d *daemon) bind() error {
 	bases, err := d.config.bind(d.listen)
 	for _, base := range bases {
@@ -231,13 +230,13 @@ func (d *daemon) bind() error {
 	return err
 }
 
-// identity opens the key of the broker.
+// identity opens the broker's key.
 func (c *Config) identity() (*weida.IdentityDir, error) {
 	return weida.OpenIdentityDir(filepath.Join(c.Broker.DataDir, "identity"))
 }
 
-// bind makes a listener reachable at the addresses of the configuration. It returns the address of
-// each, to which the path of a queue is added.
+// bind binds l to the configured addresses. It returns a base URL for each, to which a queue's path
+// is appended.
 func (c *Config) bind(l *weida.Listener) (bases []string, err error) {
 	if len(c.Broker.Listen) > 0 {
 		identity, err := c.identity()
@@ -274,8 +273,7 @@ func (c *Config) bind(l *weida.Listener) (bases []string, err error) {
 	return bases, nil
 }
 
-// dialable is an address as another machine may dial it: one that means all of this machine's is
-// replaced by its name.
+// dialable formats addr for use from another machine, replacing a wildcard IP with the host name.
 func dialable(addr net.Addr) string {
 	udp, ok := addr.(*net.UDPAddr)
 	if !ok || !udp.IP.IsUnspecified() {
@@ -296,7 +294,7 @@ func (d *daemon) addresses() []string {
 	return all
 }
 
-// close closes what was opened, peers first, stores last.
+// close closes everything that is open, starting with the connections and ending with the stores.
 func (d *daemon) close() error {
 	var errs []error
 	if d.runtime != nil {
@@ -305,7 +303,7 @@ func (d *daemon) close() error {
 	if d.server != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
-		// Someone may be following a queue. The end of the process ends that.
+		// A long poll may still be open. It ends when the process exits.
 		if err := d.server.Shutdown(ctx); !errors.Is(err, context.DeadlineExceeded) {
 			errs = append(errs, err)
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-agent/weir/weida/broker"
 )
 
-// collector makes metrics of the state of the queues, as it is when somebody asks.
+// collector reads the queue metrics at scrape time.
 type collector struct {
 	broker  queues
 	metrics []metric
@@ -39,14 +39,14 @@ func queueMetrics() []metric {
 	return []metric{
 		gauge("messages", "Messages that are not settled.",
 			func(s *broker.QueueStats) float64 { return float64(s.Messages) }),
-		gauge("unsettled_messages", "Messages that are handed out and not settled.",
+		gauge("unsettled_messages", "Messages delivered but not yet settled.",
 			func(s *broker.QueueStats) float64 { return float64(s.Unsettled) }),
-		gauge("dead_messages", "Dead letters that the queue for them has not taken yet.",
+		gauge("dead_messages", "Messages waiting to move to the dead-letter queue.",
 			func(s *broker.QueueStats) float64 { return float64(s.Dead) }),
 		gauge("bytes", "Bytes that count against max_bytes.",
 			func(s *broker.QueueStats) float64 { return float64(s.Bytes) }),
 		gauge("consumers", "Subscriptions.", func(s *broker.QueueStats) float64 { return float64(s.Consumers) }),
-		gauge("store_failing", "1 while the store does not take changes.", func(s *broker.QueueStats) float64 {
+		gauge("store_failing", "1 while writes to the store are failing.", func(s *broker.QueueStats) float64 {
 			if s.StoreError != nil {
 				return 1
 			}
@@ -54,9 +54,9 @@ func queueMetrics() []metric {
 		}),
 		counter("admitted_messages", "Messages that were confirmed and stored.",
 			func(s *broker.QueueStats) float64 { return float64(s.Admitted) }),
-		counter("admitted_bytes", "Payload bytes of these.",
+		counter("admitted_bytes", "Payload bytes of admitted messages.",
 			func(s *broker.QueueStats) float64 { return float64(s.AdmittedBytes) }),
-		counter("repeated_messages", "Messages that were confirmed since they were there before.",
+		counter("repeated_messages", "Duplicates that were confirmed but not queued again.",
 			func(s *broker.QueueStats) float64 { return float64(s.Repeats) }),
 		counter("refused_messages", "Messages that were rejected.",
 			func(s *broker.QueueStats) float64 { return float64(s.Refused) }),
@@ -64,21 +64,21 @@ func queueMetrics() []metric {
 			func(s *broker.QueueStats) float64 { return float64(s.Delivered) }),
 		counter("settled_messages", "Messages that a consumer has processed.",
 			func(s *broker.QueueStats) float64 { return float64(s.Settled) }),
-		counter("requeued_messages", "Deliveries that came back.",
+		counter("requeued_messages", "Deliveries returned unprocessed.",
 			func(s *broker.QueueStats) float64 { return float64(s.Requeued) }),
-		counter("dead_lettered_messages", "Messages that went to the queue for dead letters.",
+		counter("dead_lettered_messages", "Messages moved to the dead-letter queue.",
 			func(s *broker.QueueStats) float64 { return float64(s.DeadLettered) }),
 	}
 }
 
-// Describe sends nothing: the metrics are those of the queues that there are.
+// Describe sends nothing, because the set of queues can change.
 func (c collector) Describe(chan<- *prometheus.Desc) {}
 
 // Collect sends the metrics of every queue.
 func (c collector) Collect(out chan<- prometheus.Metric) {
 	for _, path := range c.broker.Paths() {
-		st, there := c.broker.Stats(path)
-		if !there { // another node owns it now
+		st, exists := c.broker.Stats(path)
+		if !exists { // another node owns it now
 			continue
 		}
 		for _, m := range c.metrics {

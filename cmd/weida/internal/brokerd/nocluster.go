@@ -9,9 +9,9 @@ import (
 	"log/slog"
 )
 
-// clusters reports whether this program can be a node of a cluster.
-const clusters = false
+// clusterSupport reports whether this binary was built with -tags cluster.
+const clusterSupport = false
 
 func runNode(context.Context, Config, io.Writer, *slog.Logger) error {
-	return errors.New("this program was built without clusters")
+	return errors.New("this binary has no cluster support")
 }

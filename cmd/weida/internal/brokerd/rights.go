@@ -9,10 +9,10 @@ import (
 	"github.com/weir-agent/weir/weida"
 )
 
-// everybody is the entry of a list of peers that stands for all who can connect.
-const everybody = "*"
+// wildcard is the list entry that matches every peer that can connect.
+const wildcard = "*"
 
-// peers is a list of who may do something: key fingerprints, and local users.
+// peers is an access list of key fingerprints and local users.
 type peers struct {
 	all  bool
 	keys map[weida.Fingerprint]bool
@@ -23,7 +23,7 @@ type peers struct {
 func parsePeers(list []string) (peers, error) {
 	p := peers{keys: map[weida.Fingerprint]bool{}, uids: map[uint32]bool{}}
 	for _, text := range list {
-		if text == everybody {
+		if text == wildcard {
 			p.all = true
 			continue
 		}
@@ -48,17 +48,16 @@ func parsePeers(list []string) (peers, error) {
 	return p, nil
 }
 
-func (p peers) has(who weida.PeerIdentity) bool {
-	if key, ok := who.Fingerprint(); ok {
+func (p peers) has(peer weida.PeerIdentity) bool {
+	if key, ok := peer.Fingerprint(); ok {
 		return p.all || p.keys[key]
 	}
-	uid, local := who.LocalUser()
+	uid, local := peer.LocalUser()
 	return p.all || local && p.uids[uid]
 }
 
-// rights returns who may publish to a queue and who may consume from it. Without a list everybody
-// who can connect publishes, and whoever reaches the broker's Unix socket consumes: that is the
-// broker's own user.
+// rights returns the queue's authorization functions. By default, any peer that can connect may
+// publish, and only peers on the Unix socket, which run as the broker's user, may consume.
 func (q *Queue) rights() (publish, consume func(weida.PeerIdentity) bool, err error) {
 	if len(q.Publish) > 0 {
 		p, err := parsePeers(q.Publish)
@@ -68,7 +67,7 @@ func (q *Queue) rights() (publish, consume func(weida.PeerIdentity) bool, err er
 		publish = p.has
 	}
 	if len(q.Consume) == 0 {
-		return publish, func(who weida.PeerIdentity) bool { _, local := who.LocalUser(); return local }, nil
+		return publish, func(peer weida.PeerIdentity) bool { _, local := peer.LocalUser(); return local }, nil
 	}
 	p, err := parsePeers(q.Consume)
 	if err != nil {

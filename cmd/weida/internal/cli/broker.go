@@ -9,7 +9,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weida/internal/queuecmd"
 )
 
-// brokerCommands are the broker's: it keeps its queues in a log that these systems alone have.
+// brokerCommands returns the broker's commands. Its log is supported only on Linux and macOS.
 func brokerCommands() []*cobra.Command {
 	queue := queuecmd.Command()
 	return append([]*cobra.Command{brokerd.Command(), queue}, clusterCommands(queue)...)

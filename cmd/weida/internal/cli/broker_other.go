@@ -4,5 +4,5 @@ package cli
 
 import "github.com/spf13/cobra"
 
-// brokerCommands are none: the log of the queues is for other systems.
+// brokerCommands returns nil, because the broker's log is not supported on this system.
 func brokerCommands() []*cobra.Command { return nil }

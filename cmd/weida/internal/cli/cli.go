@@ -1,4 +1,4 @@
-// Package cli is weida's command line: results on stdout, the rest on stderr.
+// Package cli implements the weida command. Results go to stdout and everything else to stderr.
 package cli
 
 import (
@@ -16,7 +16,7 @@ import (
 
 // Main runs the command line and returns the exit status.
 func Main(args []string, in io.Reader, out, errOut io.Writer) int {
-	// A reader that has gone is an error of the write, so that what is under way is ended in order.
+	// Turn a closed pipe into a write error, so that the command can shut down cleanly.
 	signal.Ignore(syscall.SIGPIPE)
 	root := New()
 	root.SetIn(in)
@@ -25,14 +25,14 @@ func Main(args []string, in io.Reader, out, errOut io.Writer) int {
 	return exit.Status(command.Run(root, args, errOut))
 }
 
-// New returns the command line. Commands read and write what cobra was told to.
+// New returns the root command. All commands use cobra's input and output streams.
 func New() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "weida",
 		Short: "Send and receive messages over streams",
-		Long: "weida sends messages from the shell and receives them there, between machines over QUIC (weida://) " +
-			"and within one over a Unix socket (weida+unix://) or, on Windows, a named pipe (weida+pipe://).\n\n" +
-			"Whoever serves prints the address to paste into the other side's command.",
+		Long: "weida sends and receives messages from the shell, between machines over QUIC (weida://) and " +
+			"within one over a Unix socket (weida+unix://) or, on Windows, a named pipe (weida+pipe://).\n\n" +
+			"A server prints the address to pass to the client command.",
 	}
 	root.AddCommand(newServe(), newSend(), newRequest(), newSub(), newIdentity())
 	protocol := uint64(wire.Version)

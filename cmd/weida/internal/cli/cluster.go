@@ -8,7 +8,8 @@ import (
 	"github.com/weir-agent/weir/cmd/weida/internal/clustercmd"
 )
 
-// clusterCommands adds to `weida queue` what a cluster has, and returns its other commands.
+// clusterCommands adds the cluster subcommands to `weida queue` and returns the top-level cluster
+// commands.
 func clusterCommands(queue *cobra.Command) []*cobra.Command {
 	clustercmd.AddTo(queue)
 	return clustercmd.Commands()

@@ -12,30 +12,30 @@ import (
 	"github.com/weir-agent/weir/weida"
 )
 
-// dialling is the flags of a command that dials.
-type dialling struct {
+// dialFlags holds the flags shared by commands that dial.
+type dialFlags struct {
 	peerflags.Client
 	wait    time.Duration
 	timeout time.Duration
 	quiet   bool
 }
 
-func (d *dialling) register(cmd *cobra.Command, timeout string) {
+func (d *dialFlags) register(cmd *cobra.Command, timeout string) {
 	d.Client.Register(cmd.Flags())
-	cmd.Flags().DurationVar(&d.wait, "wait", 0, "how long to try while nobody answers at first")
+	cmd.Flags().DurationVar(&d.wait, "wait", 0, "how long to retry the initial connection")
 	cmd.Flags().DurationVar(&d.timeout, "timeout", 30*time.Second, timeout)
 	cmd.Flags().BoolVarP(&d.quiet, "quiet", "q", false,
-		"say nothing of links that are lost and found again, nor counts at the end")
+		"do not print connection notices or final counts")
 }
 
-// endpoint is what a command dials with.
+// endpoint is a Pusher, Requester or Subscriber.
 type endpoint interface {
 	Connect(ctx context.Context, url string) error
 	Events() *weida.Events
 }
 
-// runtime makes a runtime and says on what terms an address is dialled.
-func (d *dialling) runtime(address string, o weida.Options) (*weida.Runtime, weida.ClientTLS, error) {
+// runtime returns a new runtime and the TLS settings for dialing address.
+func (d *dialFlags) runtime(address string, o weida.Options) (*weida.Runtime, weida.ClientTLS, error) {
 	a, err := peerflags.ParseAddress(address)
 	if err != nil {
 		return nil, weida.ClientTLS{}, err
@@ -49,14 +49,14 @@ func (d *dialling) runtime(address string, o weida.Options) (*weida.Runtime, wei
 	return rt, tls, err
 }
 
-// The delays between attempts to reach somebody who is not there yet.
+// Backoff for the initial connection.
 const (
-	firstPause = 50 * time.Millisecond
-	maxPause   = time.Second
+	minBackoff = 50 * time.Millisecond
+	maxBackoff = time.Second
 )
 
-// connect dials, again and again as long as --wait allows and trying again can help.
-func (d *dialling) connect(ctx context.Context, e endpoint, address string) error {
+// connect dials address, retrying temporary failures for up to --wait.
+func (d *dialFlags) connect(ctx context.Context, e endpoint, address string) error {
 	limit, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if d.timeout > 0 {
@@ -64,12 +64,12 @@ func (d *dialling) connect(ctx context.Context, e endpoint, address string) erro
 		defer cancel()
 	}
 	begun := time.Now()
-	for pause := firstPause; ; pause = min(2*pause, maxPause) {
+	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
 		err := e.Connect(limit, address)
-		if err == nil || time.Since(begun) >= d.wait || !passing(err) {
+		if err == nil || time.Since(begun) >= d.wait || !isTemporary(err) {
 			return err
 		}
-		timer := time.NewTimer(pause)
+		timer := time.NewTimer(backoff)
 		select {
 		case <-timer.C:
 		case <-limit.Done():
@@ -79,19 +79,19 @@ func (d *dialling) connect(ctx context.Context, e endpoint, address string) erro
 	}
 }
 
-// passing reports whether a failure to connect may be over later: nobody is there, and not that
-// somebody refuses.
-func passing(err error) bool {
+// isTemporary reports whether a dial failed because the peer was unreachable, rather than because
+// it refused.
+func isTemporary(err error) bool {
 	return errors.Is(err, weida.ErrConnectionLost) || errors.Is(err, weida.ErrTransport)
 }
 
-// watch is what is known of an address that was connected to.
-type watch struct {
-	gone chan struct{} // closed when it was given up
-	err  error         // why; set before
+// linkStatus records whether the endpoint has given up reconnecting.
+type linkStatus struct {
+	gone chan struct{} // closed when it gives up
+	err  error         // set before gone is closed
 }
 
-func (w *watch) over() bool {
+func (w *linkStatus) gaveUp() bool {
 	select {
 	case <-w.gone:
 		return true
@@ -100,9 +100,9 @@ func (w *watch) over() bool {
 	}
 }
 
-// tell says what happens to the link until the endpoint is closed.
-func (d *dialling) tell(cmd *cobra.Command, e endpoint) *watch {
-	w := &watch{gone: make(chan struct{})}
+// watchLink logs disconnects and reconnects until the endpoint is closed.
+func (d *dialFlags) watchLink(cmd *cobra.Command, e endpoint) *linkStatus {
+	w := &linkStatus{gone: make(chan struct{})}
 	events := e.Events()
 	go func() {
 		for lost := false; ; {
@@ -113,10 +113,10 @@ func (d *dialling) tell(cmd *cobra.Command, e endpoint) *watch {
 			switch e := event.(type) {
 			case weida.Lost:
 				lost = true
-				d.say(cmd, "%s: %v; dialling again", e.URL, e.Err)
+				d.logf(cmd, "%s: %v; reconnecting", e.URL, e.Err)
 			case weida.Connected:
 				if lost {
-					d.say(cmd, "%s: connected again", e.URL)
+					d.logf(cmd, "%s: reconnected", e.URL)
 				}
 				lost = false
 			case weida.GaveUp:
@@ -129,16 +129,16 @@ func (d *dialling) tell(cmd *cobra.Command, e endpoint) *watch {
 	return w
 }
 
-// patience is a context for one message, as --timeout says.
-func (d *dialling) patience() (context.Context, context.CancelFunc) {
+// messageContext returns a context for one message that expires after --timeout.
+func (d *dialFlags) messageContext() (context.Context, context.CancelFunc) {
 	if d.timeout == 0 {
 		return context.WithCancel(context.Background())
 	}
 	return context.WithTimeoutCause(context.Background(), d.timeout,
-		fmt.Errorf("nothing has come of it within --timeout %v", d.timeout))
+		fmt.Errorf("not completed within --timeout %v", d.timeout))
 }
 
-func (d *dialling) say(cmd *cobra.Command, format string, args ...any) {
+func (d *dialFlags) logf(cmd *cobra.Command, format string, args ...any) {
 	if !d.quiet {
 		fmt.Fprintf(cmd.ErrOrStderr(), format+"\n", args...)
 	}

@@ -11,23 +11,22 @@ import (
 )
 
 func newIdentity() *cobra.Command {
-	var who peerflags.Identity
+	var flags peerflags.Identity
 	cmd := &cobra.Command{
 		Use:   "identity",
-		Short: "Print the fingerprint of this side's key, which is made on first use",
-		Long: "Prints the fingerprint by which others know this side: it stands in the addresses that they dial, " +
-			"and in --allow of what this side dials. The key is in a directory that " +
-			"its owner alone can read.",
+		Short: "Print the fingerprint of the local key, creating it on first use",
+		Long: "Prints the fingerprint that identifies you to peers. Clients put it in the address they dial, and " +
+			"servers pass it to --allow. The key is kept in a directory that only its owner can read.",
 		Example: "  weida identity\n  weida send \"weida://$(weida identity)@127.0.0.1:7443/logs\" < lines.txt",
 	}
-	who.Register(cmd.Flags())
+	flags.Register(cmd.Flags())
 	asJSON := cmd.Flags().Bool("json", false, "print JSON")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		dir, err := who.Dir()
+		dir, err := flags.Dir()
 		if err != nil {
 			return err
 		}
-		source, err := who.Open()
+		source, err := flags.Open()
 		if err != nil {
 			return err
 		}

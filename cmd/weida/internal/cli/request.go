@@ -12,9 +12,9 @@ import (
 	"github.com/weir-agent/weir/weida"
 )
 
-// requesting is the flags of request.
-type requesting struct {
-	dialling
+// requestCmd holds the flags of `weida request`.
+type requestCmd struct {
+	dialFlags
 	frames
 	topic, contentType string
 	data               string
@@ -22,25 +22,25 @@ type requesting struct {
 }
 
 func newRequest() *cobra.Command {
-	var o requesting
+	var o requestCmd
 	cmd := &cobra.Command{
 		Use:   "request ADDRESS",
-		Short: "Send each message of standard input as a request and print the reply",
+		Short: "Send each message from standard input as a request and print the reply",
 		Long: framing.Describe() +
-			"\n\nOne request is answered before the next is sent. With raw the request and its reply are streamed " +
-			"at the same time, and take as long as they take. The first request that fails ends the " +
-			"command; standard error says why, and whether it may have had an effect all the same.",
+			"\n\nRequests are sent one at a time. With raw framing, the request and its reply are streamed " +
+			"concurrently, with no time limit. The command stops at the first failed request, and reports on " +
+			"standard error why it failed and whether it may still have taken effect.",
 		Example: "  weida request weida://sha256:9f86…@host:7443/greet --data Ada\n  weida request \"$ADDRESS\" " +
 			"--framing raw < question > answer",
 		Args: cobra.ExactArgs(1),
 	}
-	o.dialling.register(cmd, "how long a request may take, in waiting for a link and for its reply; 0 is for ever")
+	o.dialFlags.register(cmd, "how long a request waits for a link and for its reply; 0 means no limit")
 	o.frames.register(cmd)
 	f := cmd.Flags()
-	f.StringVar(&o.data, "data", "", "send this as the one request and read no input")
+	f.StringVar(&o.data, "data", "", "send this as the only request instead of reading standard input")
 	f.StringVar(&o.topic, "topic", "", "topic of the requests")
-	f.StringVar(&o.contentType, "content-type", "", "label of the requests")
-	f.BoolVar(&o.asJSON, "json", false, "print each reply as JSON, its payload in base64")
+	f.StringVar(&o.contentType, "content-type", "", "content type of the requests")
+	f.BoolVar(&o.asJSON, "json", false, "print each reply as JSON, with the payload in base64")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := o.frames.check(); err != nil {
 			return err
@@ -50,45 +50,45 @@ func newRequest() *cobra.Command {
 	return cmd
 }
 
-func (o *requesting) run(cmd *cobra.Command, address string, given bool) error {
+func (o *requestCmd) run(cmd *cobra.Command, address string, hasData bool) error {
 	ctx, stop := command.UntilSignal(cmd.Context())
 	defer stop()
 	rt, tls, err := o.runtime(address, weida.Options{})
 	if err != nil {
 		return err
 	}
-	defer rt.Shutdown() // everything was waited for
+	defer rt.Shutdown() // nothing is in flight by then
 	r := rt.Requester(tls)
 	if err := o.connect(ctx, r, address); err != nil {
 		return err
 	}
-	o.tell(cmd, r)
+	o.watchLink(cmd, r)
 	out := newOutput(cmd, &o.frames, o.asJSON, false)
 	switch {
-	case given:
-		err = o.one(ctx, r, out, []byte(o.data))
+	case hasData:
+		err = o.roundTrip(ctx, r, out, []byte(o.data))
 	case o.framing == framing.Raw && !o.asJSON:
 		err = o.stream(ctx, cmd, r, out)
 	default:
-		in := reading(cmd.InOrStdin(), &o.frames)
+		in := startInput(cmd.InOrStdin(), &o.frames)
 		for {
 			message, ok := in.next(ctx.Done())
 			if !ok {
-				err = in.end()
+				err = in.finish()
 				break
 			}
-			if err = o.one(ctx, r, out, message); err != nil {
+			if err = o.roundTrip(ctx, r, out, message); err != nil {
 				break
 			}
 		}
 	}
-	out.torn(cmd.ErrOrStderr())
+	out.warnAmbiguous(cmd.ErrOrStderr())
 	return err
 }
 
-// one sends a request and prints the reply. A signal ends the wait for it.
-func (o *requesting) one(ctx context.Context, r *weida.Requester, out *output, message []byte) error {
-	limit, cancel := o.patience()
+// roundTrip sends a request and prints the reply. A signal cancels the wait.
+func (o *requestCmd) roundTrip(ctx context.Context, r *weida.Requester, out *output, message []byte) error {
+	limit, cancel := o.messageContext()
 	defer cancel()
 	defer context.AfterFunc(ctx, cancel)()
 	reply, err := r.Request(limit, weida.Meta{
@@ -105,22 +105,22 @@ func (o *requesting) one(ctx context.Context, r *weida.Requester, out *output, m
 	return errors.Join(out.write(reply.Meta(), body), out.flush())
 }
 
-// explain says of a failure whether the request may have had an effect.
+// explain adds errMaybeApplied to err if the request's outcome is unknown.
 func explain(err error) error {
 	if err == nil || weida.IsDefinite(err) {
 		return err
 	}
-	return errors.Join(err, errMaybe)
+	return errors.Join(err, errMaybeApplied)
 }
 
-var errMaybe = errors.New("the request may have had an effect all the same")
+var errMaybeApplied = errors.New("the request may still have taken effect")
 
-// stream sends the input as one request while its reply is written.
-func (o *requesting) stream(ctx context.Context, cmd *cobra.Command, r *weida.Requester, out *output) error {
-	life, cancel := context.WithCancelCause(context.Background())
+// stream sends the input as one request and concurrently prints the reply.
+func (o *requestCmd) stream(ctx context.Context, cmd *cobra.Command, r *weida.Requester, out *output) error {
+	requestCtx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
 	defer context.AfterFunc(ctx, func() { cancel(errInterrupted) })()
-	request, reply, err := r.Open(life, weida.Meta{Topic: o.topic, ContentType: o.contentType})
+	request, reply, err := r.Open(requestCtx, weida.Meta{Topic: o.topic, ContentType: o.contentType})
 	if err != nil {
 		return err
 	}
@@ -134,7 +134,7 @@ func (o *requesting) stream(ctx context.Context, cmd *cobra.Command, r *weida.Re
 				d.Discard()
 			}
 		} else {
-			request.Cancel() // a part must not pass for the whole
+			request.Cancel() // a partial request must not look complete
 		}
 		sent <- err
 	}()
@@ -145,8 +145,8 @@ func (o *requesting) stream(ctx context.Context, cmd *cobra.Command, r *weida.Re
 	if err != nil {
 		return explain(err)
 	}
-	// Whoever has answered need not have read all of the request, and then nobody waits for the
-	// rest of the input.
+	// The peer may reply without reading the whole request, so do not wait for the rest of the
+	// input.
 	select {
 	case err = <-sent:
 		if errors.Is(err, weida.ErrRejected) || errors.Is(err, weida.ErrCanceled) {

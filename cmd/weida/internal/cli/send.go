@@ -17,18 +17,18 @@ import (
 )
 
 const (
-	// maxUnconfirmed is how many messages may be under way whose receipt is not here. So many more
-	// than one that is lost for a while arrive before it at most, which is what the other side may
-	// hold back to put them in order.
+	// maxUnconfirmed limits the messages in flight without a receipt. It therefore also limits how
+	// many can overtake a delayed message, which the receiver must buffer to restore order.
 	maxUnconfirmed = 256
-	// maxUnreported is how many messages are watched for the other side's word that it has taken
-	// them.
+	// maxUnreported limits the messages waiting for an Accepted report.
 	maxUnreported = 1024
+	// blockedWarnAfter is how long a send blocks before a notice is printed.
+	blockedWarnAfter = 3 * time.Second
 )
 
-// sending is the flags of send.
-type sending struct {
-	dialling
+// sendCmd holds the flags of `weida send`.
+type sendCmd struct {
+	dialFlags
 	frames
 	topics
 	contentType     string
@@ -37,35 +37,35 @@ type sending struct {
 }
 
 func newSend() *cobra.Command {
-	var o sending
+	var o sendCmd
 	cmd := &cobra.Command{
 		Use:   "send ADDRESS",
-		Short: "Send each message of standard input",
+		Short: "Send each message from standard input",
 		Long: framing.Describe() +
-			"\n\nThe exit status is 0 only if the other side's transport has every message and, where the " +
-			"application there says what it has taken, as weida serve does, it has said " +
-			"so of every one. An application that says nothing may have refused what was small, and may lose what " +
-			"it has not read when this command ends, for which --linger waits. With --confirm each " +
-			"message is a request, and counts when the application has answered it. Where the link is lost, " +
-			"messages wait for it to come back, and one that had certainly not arrived is sent again; of which " +
-			"that is not known is told at the end. " +
-			"Between two of these tools messages stay in order.",
+			"\n\nThe exit status is 0 only if every message reached the receiver's transport. If the receiver " +
+			"reports accepted messages, as weida serve and broker queues do, it must also have accepted all " +
+			"of them. A receiver that sends no reports may have refused small messages unnoticed, and may " +
+			"lose unread ones when this command exits; --linger gives it time to read them. With --confirm, " +
+			"each message is a request and succeeds when the receiver replies.\n\n" +
+			"If the link is lost, messages wait for it to be restored. A message that definitely did not " +
+			"arrive is resent, and those with an unknown outcome are reported at the end. Messages between " +
+			"two weida commands stay in order.",
 		Example: "  printf 'hello\\nworld\\n' | weida send weida://sha256:9f86…@host:7443/logs\n" +
 			"  tail -f app.log | weida send --confirm --repeat \"$ADDRESS\"\n" +
 			"  weida send --framing raw \"$ADDRESS\" < backup.tar",
 		Args: cobra.ExactArgs(1),
 	}
-	o.dialling.register(cmd, "how long a message waits for a link, and with --confirm for its answer; 0 is for ever")
+	o.dialFlags.register(cmd, "how long a message waits for a link, and with --confirm for its reply; 0 means no limit")
 	o.frames.register(cmd)
 	f := cmd.Flags()
 	f.StringVar(&o.topic, "topic", "", "topic of all messages")
 	f.BoolVar(&o.topics.prefixed, "topics", false, "each message begins with its topic and a tab")
-	f.StringVar(&o.contentType, "content-type", "", "label of all messages")
-	f.BoolVar(&o.confirm, "confirm", false, "send each message as a request and wait for its answer before the next")
+	f.StringVar(&o.contentType, "content-type", "", "content type of all messages")
+	f.BoolVar(&o.confirm, "confirm", false, "send each message as a request and wait for its reply before the next")
 	f.BoolVar(&o.repeat, "repeat", false,
-		"with --confirm: send a message again of which it is not known whether it arrived")
+		"with --confirm: resend a message whose outcome is unknown")
 	f.DurationVar(&o.linger, "linger", 5*time.Second,
-		"how long to wait at the end for the next word that a message was taken")
+		"how long to wait at exit for the next report of an accepted message")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := o.check(); err != nil {
 			return err
@@ -75,32 +75,32 @@ func newSend() *cobra.Command {
 	return cmd
 }
 
-func (o *sending) check() error {
+func (o *sendCmd) check() error {
 	if o.repeat && !o.confirm {
-		return exit.Usage(errors.New("--repeat wants --confirm"))
+		return exit.Usage(errors.New("--repeat requires --confirm"))
 	}
 	return cmp.Or(o.topics.check(&o.frames), o.frames.check())
 }
 
-// meta takes the topic off a message and describes the rest.
-func (o *sending) meta(message []byte) (weida.Meta, []byte) {
+// meta splits an input message into its header and body.
+func (o *sendCmd) meta(message []byte) (weida.Meta, []byte) {
 	m := o.plainMeta()
-	m.Topic, message = o.topics.of(message)
+	m.Topic, message = o.topics.split(message)
 	m.ContentLen = uint64(len(message))
 	return m, message
 }
 
-// plainMeta describes a message, and asks to be told when it was taken. An answer tells that by
-// itself.
-func (o *sending) plainMeta() weida.Meta {
+// plainMeta returns the header common to all messages. It requests an Accepted report, except with
+// --confirm, where the reply serves that purpose.
+func (o *sendCmd) plainMeta() weida.Meta {
 	m := weida.Meta{Topic: o.topic, ContentType: o.contentType}
 	if !o.confirm {
-		m.Report = weida.ReportOrder{Levels: []weida.Level{weida.LevelProcessed}, FinalOnly: true}
+		m.Report = weida.ReportOrder{Levels: []weida.Level{weida.LevelAccepted}, FinalOnly: true}
 	}
 	return m
 }
 
-// link is what messages are sent through: one of the two fields is set.
+// link is the sending endpoint. Exactly one field is set.
 type link struct {
 	push    *weida.Pusher
 	request *weida.Requester
@@ -113,14 +113,14 @@ func (l link) endpoint() endpoint {
 	return l.push
 }
 
-func (o *sending) run(cmd *cobra.Command, address string) error {
+func (o *sendCmd) run(cmd *cobra.Command, address string) error {
 	ctx, stop := command.UntilSignal(cmd.Context())
 	defer stop()
 	rt, tls, err := o.runtime(address, weida.Options{Offered: weida.Guarantees{Ordering: weida.OrderReassemble}})
 	if err != nil {
 		return err
 	}
-	defer rt.Shutdown() // everything was waited for
+	defer rt.Shutdown() // nothing is in flight by then
 	var l link
 	if o.confirm {
 		l.request = rt.Requester(tls)
@@ -130,60 +130,68 @@ func (o *sending) run(cmd *cobra.Command, address string) error {
 	if err := o.connect(ctx, l.endpoint(), address); err != nil {
 		return err
 	}
-	gone := o.tell(cmd, l.endpoint())
-	t := tally{patience: o.linger}
+	gone := o.watchLink(cmd, l.endpoint())
+	t := tally{reportTimeout: o.linger}
 	switch {
 	case o.framing == framing.Raw:
 		err = o.stream(ctx, cmd.InOrStdin(), l, &t)
 	case o.confirm:
 		err = o.each(ctx, cmd, &t, func(m weida.Meta, body []byte) error {
-			err := o.ask(gone, l.request, m, body)
+			err := o.sendRequest(gone, l.request, m, body)
 			t.settle(err)
 			return err
 		})
 	default:
 		err = o.pipeline(ctx, cmd, l.push, &t)
 	}
-	o.say(cmd, "%s", &t)
+	o.logf(cmd, "%s", &t)
 	return err
 }
 
-// each hands over every message of the input, until one fails.
-func (o *sending) each(ctx context.Context, cmd *cobra.Command, t *tally, send func(weida.Meta, []byte) error) error {
-	in := reading(cmd.InOrStdin(), &o.frames)
+// each calls send for each input message and stops at the first error.
+func (o *sendCmd) each(ctx context.Context, cmd *cobra.Command, t *tally, send func(weida.Meta, []byte) error) error {
+	in := startInput(cmd.InOrStdin(), &o.frames)
 	for n := 1; ; n++ {
 		message, ok := in.next(ctx.Done())
 		if !ok {
-			return in.end()
+			return in.finish()
 		}
-		t.take()
+		t.start()
 		meta, body := o.meta(message)
-		if err := send(meta, body); err != nil {
+		blocked := time.AfterFunc(blockedWarnAfter, func() {
+			o.logf(cmd, "message %d is blocked: the receiver is not accepting messages", n)
+		})
+		err := send(meta, body)
+		if !blocked.Stop() && err == nil {
+			o.logf(cmd, "message %d is no longer blocked", n)
+		}
+		if err != nil {
 			return fmt.Errorf("message %d: %w", n, err)
 		}
 	}
 }
 
-// ask sends a message as a request and waits for the answer. It sends it again where it has
-// certainly not arrived, or --repeat allows it, until --timeout or until there is nobody any more.
-func (o *sending) ask(gone *watch, r *weida.Requester, meta weida.Meta, body []byte) error {
-	ctx, cancel := o.patience()
+// sendRequest sends a message as a request and waits for the reply. It retries if the message
+// definitely did not arrive or --repeat allows it, until --timeout expires or the endpoint gives up
+// reconnecting.
+func (o *sendCmd) sendRequest(gone *linkStatus, r *weida.Requester, meta weida.Meta, body []byte) error {
+	ctx, cancel := o.messageContext()
 	defer cancel()
 	for {
 		reply, err := r.Request(ctx, meta, body)
 		if err == nil {
 			_, err = io.Copy(io.Discard, reply)
 		}
-		again := errors.Is(err, weida.ErrConnectionLost) || o.repeat && errors.Is(err, weida.ErrIndeterminate)
-		if !again || ctx.Err() != nil || gone.over() {
+		retry := errors.Is(err, weida.ErrConnectionLost) || o.repeat && errors.Is(err, weida.ErrIndeterminate)
+		if !retry || ctx.Err() != nil || gone.gaveUp() {
 			return err
 		}
 	}
 }
 
-// pipeline sends messages one behind the other without waiting for their receipts, and waits for
-// all of those at the end.
-func (o *sending) pipeline(ctx context.Context, cmd *cobra.Command, push *weida.Pusher, t *tally) error {
+// pipeline sends messages without waiting for each receipt, and waits for the outstanding ones at
+// the end.
+func (o *sendCmd) pipeline(ctx context.Context, cmd *cobra.Command, push *weida.Pusher, t *tally) error {
 	sent := make(chan sentMessage, maxUnconfirmed)
 	settled := make(chan struct{})
 	go func() {
@@ -212,7 +220,7 @@ func (o *sending) pipeline(ctx context.Context, cmd *cobra.Command, push *weida.
 
 var errEarlier = errors.New("an earlier message did not arrive")
 
-// sendOne sends a message, again where the link was lost before its end was written.
+// sendOne sends a message, retrying if the link is lost before it is fully written.
 func sendOne(push *weida.Pusher, meta weida.Meta, body []byte) (sentMessage, error) {
 	for {
 		t, err := push.Open(context.Background(), meta)
@@ -236,12 +244,12 @@ func sendOne(push *weida.Pusher, meta weida.Meta, body []byte) (sentMessage, err
 	}
 }
 
-// stream sends the input as one message of any length, which is never whole unless the input has
-// ended.
-func (o *sending) stream(ctx context.Context, in io.Reader, l link, t *tally) error {
-	t.take()
+// stream sends the input as one message of any length. The message is finished only if the whole
+// input was read.
+func (o *sendCmd) stream(ctx context.Context, in io.Reader, l link, t *tally) error {
+	t.start()
 	if l.request != nil {
-		err := o.askStream(ctx, in, l.request)
+		err := o.streamRequest(ctx, in, l.request)
 		t.settle(err)
 		return err
 	}
@@ -262,8 +270,8 @@ func (o *sending) stream(ctx context.Context, in io.Reader, l link, t *tally) er
 	return errors.Join(t.failed(), t.reports())
 }
 
-// askStream sends the input as one request of any length.
-func (o *sending) askStream(ctx context.Context, in io.Reader, r *weida.Requester) error {
+// streamRequest sends the input as one request of any length.
+func (o *sendCmd) streamRequest(ctx context.Context, in io.Reader, r *weida.Requester) error {
 	out, reply, err := r.Open(context.Background(), o.plainMeta())
 	if err != nil {
 		return err
@@ -276,7 +284,7 @@ func (o *sending) askStream(ctx context.Context, in io.Reader, r *weida.Requeste
 			d.Discard()
 		}
 	}
-	// Whoever refuses says so in place of a reply, too.
+	// A refusal is also returned by Recv below.
 	if err != nil && !errors.Is(err, weida.ErrRejected) {
 		return err
 	}
@@ -288,8 +296,8 @@ func (o *sending) askStream(ctx context.Context, in io.Reader, r *weida.Requeste
 	return err
 }
 
-// copyUntil copies until the end of the input, or fails when ctx ends first; a read that is under
-// way then ends with the process.
+// copyUntil copies until EOF, or fails when ctx is canceled. A read in progress then lasts until
+// the process exits.
 func copyUntil(ctx context.Context, to io.Writer, from io.Reader) (uint64, error) {
 	type result struct {
 		n   int64

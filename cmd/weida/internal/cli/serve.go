@@ -17,8 +17,8 @@ import (
 	"github.com/weir-agent/weir/weida"
 )
 
-// serving is the flags of serve.
-type serving struct {
+// serveCmd holds the flags of `weida serve`.
+type serveCmd struct {
 	peerflags.Server
 	frames
 	topics
@@ -33,19 +33,19 @@ type serving struct {
 }
 
 func newServe() *cobra.Command {
-	var o serving
+	var o serveCmd
 	cmd := &cobra.Command{
 		Use:   "serve --echo|--sink|--pub ADDRESS",
-		Short: "Be the side that is dialled: answer, write or publish messages",
-		Long: "--echo answers each request with its body. --sink writes each message that is sent here to standard " +
-			"output; with --confirm messages are requests, which are answered when they " +
-			"were written. --pub publishes each message of standard input to all subscribers; a subscriber that is " +
-			"too slow loses messages, which are counted.\n\n" +
+		Short: "Listen on an address and echo, print or publish messages",
+		Long: "--echo replies to each request with its body. --sink writes each incoming message to standard " +
+			"output; with --confirm, messages are requests and get a reply once they are written. --pub " +
+			"publishes each message from standard input to all subscribers; messages dropped for a slow " +
+			"subscriber are counted.\n\n" +
 			"The address is weida://host:port/path (no host: every interface; port 0: a free one) or " +
 			"weida+unix://<percent-encoded path of a socket>/path or, on Windows, weida+pipe://name/path. The " +
 			"last two are for processes of the same user, and --allow and --allow-ca do not apply to them. The " +
-			"address to paste at the other side is printed on standard error. SIGTERM or an interrupt ends it " +
-			"in order: what was taken is written.\n\n" +
+			"address for clients is printed on standard error. On SIGTERM or an interrupt, accepted messages are " +
+			"written before the command exits.\n\n" +
 			framing.Describe(),
 		Example: "  weida serve --sink weida://:7443/logs > logs.txt\n" +
 			"  weida serve --sink --confirm --allow sha256:9f86… weida://:7443/logs >> logs.txt\n" +
@@ -57,20 +57,20 @@ func newServe() *cobra.Command {
 	o.Server.Register(cmd.Flags())
 	o.frames.register(cmd)
 	f := cmd.Flags()
-	f.BoolVar(&o.echo, "echo", false, "answer each request with its body")
+	f.BoolVar(&o.echo, "echo", false, "reply to each request with its body")
 	f.BoolVar(&o.sink, "sink", false, "write each message to standard output")
-	f.BoolVar(&o.pub, "pub", false, "publish each message of standard input")
-	f.BoolVar(&o.confirm, "confirm", false, "with --sink: take requests, and answer each when it was written")
-	f.IntVar(&o.count, "count", 0, "with --sink: end after so many messages; 0 is never")
+	f.BoolVar(&o.pub, "pub", false, "publish each message from standard input")
+	f.BoolVar(&o.confirm, "confirm", false, "with --sink: accept requests and reply to each once it is written")
+	f.IntVar(&o.count, "count", 0, "with --sink: exit after this many messages; 0 means no limit")
 	f.DurationVar(&o.timeout, "timeout", 30*time.Second,
-		"with --sink: how long a message that has begun may take; 0 is for ever")
-	f.BoolVar(&o.asJSON, "json", false, "with --sink: print each message as JSON, its payload in base64")
+		"with --sink: time limit for receiving one message; 0 means no limit")
+	f.BoolVar(&o.asJSON, "json", false, "with --sink: print each message as JSON, with the payload in base64")
 	f.StringVar(&o.topic, "topic", "", "with --pub: topic of all messages")
 	f.BoolVar(&o.topics.prefixed, "topics", false, "each message begins with its topic and a tab")
 	f.IntVar(&o.subscribers, "subscribers", 0,
-		"with --pub: how many subscribers must be there before the first message is read")
+		"with --pub: wait for this many subscribers before reading input")
 	f.DurationVar(&o.linger, "linger", time.Second,
-		"how long to stay at the end while somebody is connected, who may be reading")
+		"how long to wait at exit for connected peers to finish reading")
 	f.BoolVarP(&o.quiet, "quiet", "q", false, "print no counts at the end")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := o.check(cmd); err != nil {
@@ -81,15 +81,15 @@ func newServe() *cobra.Command {
 	return cmd
 }
 
-// belongs is which of echo, sink and pub a flag goes with.
-func (o *serving) belongs() map[string]bool {
+// applicableFlags reports for each mode-specific flag whether it applies to the chosen mode.
+func (o *serveCmd) applicableFlags() map[string]bool {
 	return map[string]bool{
 		"confirm": o.sink, "count": o.sink, "timeout": o.sink, "json": o.sink, "topic": o.pub, "subscribers": o.pub,
 		"topics": o.sink || o.pub, "framing": !o.echo,
 	}
 }
 
-func (o *serving) check(cmd *cobra.Command) error {
+func (o *serveCmd) check(cmd *cobra.Command) error {
 	kinds := 0
 	for _, is := range []bool{o.echo, o.sink, o.pub} {
 		if is {
@@ -97,11 +97,11 @@ func (o *serving) check(cmd *cobra.Command) error {
 		}
 	}
 	if kinds != 1 {
-		return exit.Usage(errors.New("one of --echo, --sink and --pub is needed"))
+		return exit.Usage(errors.New("exactly one of --echo, --sink and --pub is required"))
 	}
-	for name, fits := range o.belongs() {
+	for name, fits := range o.applicableFlags() {
 		if !fits && cmd.Flags().Changed(name) {
-			return exit.Usage(fmt.Errorf("--%s means nothing here (see %s --help)", name, cmd.CommandPath()))
+			return exit.Usage(fmt.Errorf("--%s does not apply in this mode (see %s --help)", name, cmd.CommandPath()))
 		}
 	}
 	if o.count < 0 || o.subscribers < 0 {
@@ -110,14 +110,14 @@ func (o *serving) check(cmd *cobra.Command) error {
 	return cmp.Or(o.topics.check(&o.frames), o.frames.check())
 }
 
-// maxHeld is how many messages a sink holds back on a link until the ones before them are there:
-// half of the streams that a sender may have open.
+// maxHeld is the size of a sink's reorder buffer per link, in messages: half of the streams that a
+// sender may have open.
 const maxHeld = 1024
 
-func (o *serving) run(cmd *cobra.Command, address string) error {
+func (o *serveCmd) run(cmd *cobra.Command, address string) error {
 	ctx, stop := command.UntilSignal(cmd.Context())
 	defer stop()
-	place, err := peerflags.ParsePlace(address)
+	addr, err := peerflags.ParseListenAddr(address)
 	if err != nil {
 		return err
 	}
@@ -133,89 +133,89 @@ func (o *serving) run(cmd *cobra.Command, address string) error {
 	if err != nil {
 		return err
 	}
-	err = o.serve(ctx, cmd, rt, place)
-	// What was answered or published last gets the time to arrive.
-	_, derr := rt.Drain(stopPatience)
+	err = o.serve(ctx, cmd, rt, addr)
+	// Give the last replies and published messages time to arrive.
+	_, derr := rt.Drain(shutdownGrace)
 	return errors.Join(err, derr)
 }
 
-// serve claims the path before anybody can ask for it.
-func (o *serving) serve(ctx context.Context, cmd *cobra.Command, rt *weida.Runtime, place peerflags.Place) error {
+// serve runs the chosen mode. It claims the path before binding, so that no peer finds it missing.
+func (o *serveCmd) serve(ctx context.Context, cmd *cobra.Command, rt *weida.Runtime, addr peerflags.ListenAddr) error {
 	l := rt.Listener()
 	var work func() error
 	switch {
 	case o.echo:
-		r, err := l.Replier(place.Path)
+		r, err := l.Replier(addr.Path)
 		if err != nil {
 			return err
 		}
 		work = func() error { return runEcho(ctx, rt, r) }
 	case o.pub:
-		p, err := l.Publisher(place.Path)
+		p, err := l.Publisher(addr.Path)
 		if err != nil {
 			return err
 		}
 		work = func() error { return o.publish(ctx, cmd, p) }
 	case o.confirm:
-		r, err := l.Replier(place.Path)
+		r, err := l.Replier(addr.Path)
 		if err != nil {
 			return err
 		}
 		work = func() error { return o.runConfirm(ctx, cmd, r) }
 	default:
-		p, err := l.Puller(place.Path)
+		p, err := l.Puller(addr.Path)
 		if err != nil {
 			return err
 		}
 		work = func() error { return o.runSink(ctx, cmd, p) }
 	}
-	b, err := o.Bind(l, place)
+	b, err := o.Bind(l, addr)
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(cmd.ErrOrStderr(), "serving %s%s\n", b.Authority, place.Path)
+	fmt.Fprintf(cmd.ErrOrStderr(), "serving %s%s\n", b.Authority, addr.Path)
 	if b.Open {
-		fmt.Fprintln(cmd.ErrOrStderr(), "anybody who reaches it may connect: --allow names who may")
+		fmt.Fprintln(cmd.ErrOrStderr(), "any client can connect: use --allow to restrict access")
 	}
 	err = work()
-	o.stay(b)
+	o.awaitDisconnect(b)
 	return err
 }
 
-// stay lets whoever is connected read what was answered, reported or published last: the end of a
-// link takes what its peer has not read.
-func (o *serving) stay(b *peerflags.Bound) {
+// awaitDisconnect waits up to --linger for peers to disconnect, because closing a link discards any
+// replies, reports and messages that the peer has not read.
+func (o *serveCmd) awaitDisconnect(b *peerflags.Bound) {
 	limit := time.NewTimer(o.linger)
 	defer limit.Stop()
-	look := time.NewTicker(lookAgain)
-	defer look.Stop()
+	ticker := time.NewTicker(pollInterval)
+	defer ticker.Stop()
 	for b.Connections() > 0 {
 		select {
-		case <-look.C:
+		case <-ticker.C:
 		case <-limit.C:
 			return
 		}
 	}
 }
 
-// runEcho answers requests until ctx ends, and then those that have begun.
+// runEcho replies to requests until ctx is canceled, and then finishes those in progress.
 func runEcho(ctx context.Context, rt *weida.Runtime, r *weida.Replier) error {
-	served := make(chan struct{})
+	stopped := make(chan struct{})
 	go func() {
-		defer close(served)
-		_ = r.Serve(context.Background(), echo) // it ends with the runtime
+		defer close(stopped)
+		_ = r.Serve(context.Background(), echo) // returns when the runtime shuts down
 	}()
 	<-ctx.Done()
-	_, err := rt.Drain(stopPatience)
-	<-served
+	_, err := rt.Drain(shutdownGrace)
+	<-stopped
 	return err
 }
 
-// echo sends a body back while it comes. What fails is told to the requester by the end of its reply.
+// echo streams the request body back. On failure, the requester sees the reply canceled.
 func echo(ctx context.Context, req *weida.IncomingRequest) error {
 	body := req.TakeBody()
 	defer body.Close()                                          // it always returns nil
-	defer context.AfterFunc(ctx, func() { _ = body.Close() })() // nobody wants the reply any more
+	defer context.AfterFunc(ctx, func() { _ = body.Close() })() // the requester has canceled
 	meta := body.Meta()
 	reply, err := req.Reply(ctx, weida.Meta{
 		ContentType: meta.ContentType, ContentLen: meta.ContentLen.Value,
@@ -235,24 +235,24 @@ func echo(ctx context.Context, req *weida.IncomingRequest) error {
 	return err
 }
 
-func (o *serving) newSink(cmd *cobra.Command) *sink {
+func (o *serveCmd) newSink(cmd *cobra.Command) *sink {
 	return &sink{
 		out: newOutput(cmd, &o.frames, o.asJSON, o.topics.prefixed), frames: &o.frames, count: o.count,
-		timeout: o.timeout, note: cmd.ErrOrStderr(),
+		timeout: o.timeout, stderr: cmd.ErrOrStderr(),
 	}
 }
 
-func (o *serving) runSink(ctx context.Context, cmd *cobra.Command, p *weida.Puller) error {
+func (o *serveCmd) runSink(ctx context.Context, cmd *cobra.Command, p *weida.Puller) error {
 	s := o.newSink(cmd)
 	err := s.run(ctx, p)
 	if !o.quiet {
-		s.sum()
+		s.printSummary()
 	}
 	return err
 }
 
-// runConfirm writes requests and answers each when it was written.
-func (o *serving) runConfirm(ctx context.Context, cmd *cobra.Command, r *weida.Replier) error {
+// runConfirm writes each request to the output and then replies to it.
+func (o *serveCmd) runConfirm(ctx context.Context, cmd *cobra.Command, r *weida.Replier) error {
 	s := o.newSink(cmd)
 	var failed error
 	for failed == nil && (s.count == 0 || s.written < s.count) {
@@ -263,52 +263,52 @@ func (o *serving) runConfirm(ctx context.Context, cmd *cobra.Command, r *weida.R
 		failed = s.confirm(ctx, req)
 	}
 	if !o.quiet {
-		s.sum()
+		s.printSummary()
 	}
 	return failed
 }
 
-// confirm writes a request and answers it. One that could not be written gets no answer.
+// confirm writes a request to the output, and replies only if that succeeds.
 func (s *sink) confirm(ctx context.Context, req *weida.IncomingRequest) error {
 	defer req.Close() // it always returns nil
 	before := s.written
-	err := s.take(ctx, req.Body())
+	err := s.writeMessage(ctx, req.Body())
 	if err == nil {
 		err = s.flush()
 	}
 	if err == nil && s.written > before {
-		// That the answer cannot be brought any more is the requester's to see.
+		// If the reply fails, the requester reports it.
 		_ = req.Respond(context.Background(), weida.Meta{}, nil)
 	}
 	return err
 }
 
-// lookAgain is how often it is looked whether enough subscribers are there.
-const lookAgain = 20 * time.Millisecond
+// pollInterval is how often the number of subscribers or connections is checked.
+const pollInterval = 20 * time.Millisecond
 
-// publish publishes the input, and waits until what was published has gone out.
-func (o *serving) publish(ctx context.Context, cmd *cobra.Command, p *weida.Publisher) error {
-	look := time.NewTicker(lookAgain)
-	defer look.Stop()
+// publish publishes the input and waits until it has been sent.
+func (o *serveCmd) publish(ctx context.Context, cmd *cobra.Command, p *weida.Publisher) error {
+	ticker := time.NewTicker(pollInterval)
+	defer ticker.Stop()
 	for p.Subscribers() < o.subscribers {
 		select {
-		case <-look.C:
+		case <-ticker.C:
 		case <-ctx.Done():
 			return nil
 		}
 	}
-	in := reading(cmd.InOrStdin(), &o.frames)
+	in := startInput(cmd.InOrStdin(), &o.frames)
 	n, copies := 0, 0
 	var err error
 	for {
 		message, ok := in.next(ctx.Done())
 		if !ok {
-			if err = in.end(); errors.Is(err, errInterrupted) {
-				err = nil // it is how a publisher ends
+			if err = in.finish(); errors.Is(err, errInterrupted) {
+				err = nil // a signal is the normal way to stop a publisher
 			}
 			break
 		}
-		topic, body := o.topics.of(message)
+		topic, body := o.topics.split(message)
 		var queued int
 		if queued, err = p.Publish(weida.Meta{Topic: topic, ContentLen: uint64(len(body))}, body); err != nil {
 			err = fmt.Errorf("message %d: %w", n+1, err)
@@ -316,15 +316,15 @@ func (o *serving) publish(ctx context.Context, cmd *cobra.Command, p *weida.Publ
 		}
 		n, copies = n+1, copies+queued
 	}
-	limit, cancel := context.WithTimeout(context.Background(), stopPatience)
+	limit, cancel := context.WithTimeout(context.Background(), shutdownGrace)
 	defer cancel()
 	left := p.Flush(limit)
 	if !o.quiet {
 		d := p.Dropped()
-		room := d.OverBytes + d.OverMessages
+		overflow := d.OverBytes + d.OverMessages
 		fmt.Fprintf(cmd.ErrOrStderr(),
-			"%d messages published, %d copies queued, %d dropped because there was no room, %d not delivered\n", n,
-			copies, room, d.Total()-room)
+			"%d messages published, %d copies queued, %d dropped on overflow, %d not delivered\n", n,
+			copies, overflow, d.Total()-overflow)
 	}
 	return errors.Join(err, left)
 }

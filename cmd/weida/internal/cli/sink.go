@@ -11,36 +11,36 @@ import (
 	"github.com/weir-agent/weir/weida"
 )
 
-// stopPatience is how long a message that was taken may take to its end once a signal has come.
-const stopPatience = 5 * time.Second
+// shutdownGrace is how long messages in progress get to finish after a signal.
+const shutdownGrace = 5 * time.Second
 
-// receiver is what messages are taken from.
+// receiver is a Puller or Subscriber.
 type receiver interface {
 	Recv(ctx context.Context) (*weida.IncomingTransfer, error)
 }
 
-// sink writes messages to standard output, one behind the other.
+// sink writes messages to standard output, one at a time.
 type sink struct {
 	out     *output
 	frames  *frames
-	count   int           // of messages to write, 0 for no end
-	timeout time.Duration // for the rest of a message that has begun; 0 for ever
-	queue   bool          // what is not taken is somebody else's, and so must not be left out
-	note    io.Writer
+	count   int           // messages to write; 0 means no limit
+	timeout time.Duration // for reading one message; 0 means no limit
+	queue   bool          // the source is a queue, so return oversized messages instead of skipping them
+	stderr  io.Writer
 
-	written, broken int
-	missed          uint64
-	unflushed       []*weida.Reporter // of messages that are written and may not be out
+	written, incomplete int
+	missed              uint64
+	unflushed           []*weida.Reporter // for messages that may still be buffered
 }
 
 const (
-	// maxUnflushed is how many messages may be written before they are out.
+	// maxUnflushed limits the reports waiting for a flush.
 	maxUnflushed = 256
-	// maxNotes is how many messages that broke off are told of one by one.
-	maxNotes = 3
+	// maxWarnings is how many incomplete messages are logged individually.
+	maxWarnings = 3
 )
 
-// flush puts out what was written, and tells the senders.
+// flush flushes the output and then finishes the reports to the senders.
 func (s *sink) flush() error {
 	if err := s.out.flush(); err != nil {
 		return err
@@ -52,7 +52,7 @@ func (s *sink) flush() error {
 	return nil
 }
 
-// wrote counts a message, of so many bytes.
+// wrote records that a message of n bytes was written.
 func (s *sink) wrote(in *weida.IncomingTransfer, n int64) error {
 	s.written++
 	if r := in.Reporter(); r != nil {
@@ -65,7 +65,7 @@ func (s *sink) wrote(in *weida.IncomingTransfer, n int64) error {
 	return nil
 }
 
-// run writes what comes until ctx ends, and then what is waiting already.
+// run writes incoming messages until ctx is canceled, and then those that have already arrived.
 func (s *sink) run(ctx context.Context, from receiver) error {
 	err := s.write(ctx, from)
 	return errors.Join(err, s.flush())
@@ -73,12 +73,12 @@ func (s *sink) run(ctx context.Context, from receiver) error {
 
 func (s *sink) write(ctx context.Context, from receiver) error {
 	now, cancel := context.WithCancel(context.Background())
-	cancel() // so that a Recv waits for nothing
+	cancel() // makes Recv non-blocking
 	var until time.Time
 	for s.count == 0 || s.written < s.count {
 		if ctx.Err() != nil {
-			orNow(&until)
-			if time.Now().After(until) { // others go on sending
+			initDeadline(&until)
+			if time.Now().After(until) { // peers are still sending
 				return nil
 			}
 		}
@@ -92,28 +92,28 @@ func (s *sink) write(ctx context.Context, from receiver) error {
 			}
 			if in, err = from.Recv(ctx); err != nil {
 				if ctx.Err() != nil {
-					continue // once more for what is waiting
+					continue // drain messages that have already arrived
 				}
 				return err
 			}
 		}
-		if err := s.take(ctx, in); err != nil {
+		if err := s.writeMessage(ctx, in); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// orNow sets when to stop taking what is waiting, if that is not set.
-func orNow(until *time.Time) {
+// initDeadline sets the deadline for draining, unless it is already set.
+func initDeadline(until *time.Time) {
 	if until.IsZero() {
-		*until = time.Now().Add(stopPatience)
+		*until = time.Now().Add(shutdownGrace)
 	}
 }
 
-// take writes one message. A message that broke off is left out and told, unless a part of it is in
-// the output and no other could mend that.
-func (s *sink) take(ctx context.Context, in *weida.IncomingTransfer) error {
+// writeMessage writes one message. An incomplete message is logged and skipped. With raw framing
+// part of it is already in the output, which is an error if --count is set.
+func (s *sink) writeMessage(ctx context.Context, in *weida.IncomingTransfer) error {
 	s.missed += in.Meta().Gap.Missed()
 	defer s.watch(ctx, in)()
 	if s.frames.framing == framing.Raw && !s.out.asJSON {
@@ -127,7 +127,7 @@ func (s *sink) take(ctx context.Context, in *weida.IncomingTransfer) error {
 		return fmt.Errorf("a message is longer than --max-bytes %d and stays in the queue", s.frames.maxBytes)
 	}
 	if err != nil {
-		s.broke("left out a message of %s: %v", in.Meta().Peer, err)
+		s.countIncomplete("skipped a message from %s: %v", in.Meta().Peer, err)
 		return nil
 	}
 	if err := s.out.write(in.Meta(), body); err != nil {
@@ -136,35 +136,35 @@ func (s *sink) take(ctx context.Context, in *weida.IncomingTransfer) error {
 	return s.wrote(in, int64(len(body)))
 }
 
-// broke counts a message that broke off.
-func (s *sink) broke(format string, args ...any) {
-	if s.broken++; s.broken <= maxNotes {
-		fmt.Fprintf(s.note, format+"\n", args...)
+// countIncomplete counts an incomplete message, and logs the first few.
+func (s *sink) countIncomplete(format string, args ...any) {
+	if s.incomplete++; s.incomplete <= maxWarnings {
+		fmt.Fprintf(s.stderr, format+"\n", args...)
 	}
 }
 
-// watch ends a message that takes too long.
+// watch closes a message that takes too long to read.
 func (s *sink) watch(ctx context.Context, in *weida.IncomingTransfer) (unwatch func()) {
-	end := func() { _ = in.Close() } // it always returns nil, and does nothing behind the end
+	end := func() { _ = in.Close() } // always nil; a no-op after EOF
 	limit := time.NewTimer(0)
 	limit.Stop()
 	if s.timeout > 0 && s.frames.framing != framing.Raw {
 		limit = time.AfterFunc(s.timeout, end)
 	}
-	stop := context.AfterFunc(ctx, func() { time.AfterFunc(stopPatience, end) })
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(shutdownGrace, end) })
 	return func() {
 		stop()
 		limit.Stop()
 	}
 }
 
-// stream writes one message as it comes.
+// stream writes one message as it arrives.
 func (s *sink) stream(in *weida.IncomingTransfer) error {
 	tracked := &readErr{r: in}
 	n, err := s.out.w.Copy(tracked)
 	switch {
 	case tracked.err != nil:
-		s.broke("a message of %s broke off, and what had come of it was written: %v", in.Meta().Peer, tracked.err)
+		s.countIncomplete("a message from %s is incomplete and was partly written: %v", in.Meta().Peer, tracked.err)
 		if s.count > 0 {
 			return tracked.err
 		}
@@ -176,7 +176,7 @@ func (s *sink) stream(in *weida.IncomingTransfer) error {
 	return s.wrote(in, n)
 }
 
-// readErr keeps the error of a read apart from that of a write.
+// readErr records read errors to distinguish them from write errors.
 type readErr struct {
 	r   io.Reader
 	err error
@@ -190,15 +190,15 @@ func (r *readErr) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// sum says what there was.
-func (s *sink) sum() {
-	s.out.torn(s.note)
-	fmt.Fprintf(s.note, "%d messages written", s.written)
-	if s.broken > 0 {
-		fmt.Fprintf(s.note, ", %d broke off", s.broken)
+// printSummary prints the final counts.
+func (s *sink) printSummary() {
+	s.out.warnAmbiguous(s.stderr)
+	fmt.Fprintf(s.stderr, "%d messages written", s.written)
+	if s.incomplete > 0 {
+		fmt.Fprintf(s.stderr, ", %d incomplete", s.incomplete)
 	}
 	if s.missed > 0 {
-		fmt.Fprintf(s.note, ", %d missed", s.missed)
+		fmt.Fprintf(s.stderr, ", %d missed", s.missed)
 	}
-	fmt.Fprintln(s.note)
+	fmt.Fprintln(s.stderr)
 }

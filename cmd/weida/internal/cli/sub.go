@@ -15,12 +15,12 @@ import (
 	"github.com/weir-agent/weir/weida"
 )
 
-// settlePatience is how long the end waits for the reports of what was written to arrive.
-const settlePatience = 5 * time.Second
+// settleTimeout is how long sub waits at exit for its reports to reach the peer.
+const settleTimeout = 5 * time.Second
 
-// subscribing is the flags of sub.
-type subscribing struct {
-	dialling
+// subCmd holds the flags of `weida sub`.
+type subCmd struct {
+	dialFlags
 	frames
 	filters []string
 	count   int
@@ -30,30 +30,30 @@ type subscribing struct {
 }
 
 func newSub() *cobra.Command {
-	var o subscribing
+	var o subCmd
 	cmd := &cobra.Command{
 		Use:   "sub ADDRESS",
-		Short: "Subscribe to a publisher, or a broker's queue, and print what comes",
+		Short: "Subscribe to a publisher or a broker's queue and print the messages",
 		Long: framing.Describe() +
-			"\n\nA filter is split at dots: * stands for one segment, # at the end for any number of them, and " +
-			"everything else for itself. What is published while " +
-			"the link is down is missed, and standard error says how much a publisher of this kind has dropped " +
-			"because there was no room.\n\n" +
-			"With --queue the address is a queue of a broker: messages wait there until somebody takes them, and " +
-			"each is settled, which removes it from the queue, once it is written to standard " +
-			"output. What is not settled goes to somebody else.",
+			"\n\nA filter consists of dot-separated segments: * matches one segment, a final # matches any " +
+			"number of them, and anything else matches literally. Messages published while the link is down " +
+			"are missed. The number of messages that weida serve --pub dropped on overflow is printed on " +
+			"standard error.\n\n" +
+			"With --queue, the address is a broker's queue, where messages wait until they are consumed. " +
+			"Each message is settled, which removes it from the queue, once it is written to standard " +
+			"output. Unsettled messages go to another consumer.",
 		Example: "  weida sub weida://sha256:9f86…@host:7443/prices\n  weida sub \"$ADDRESS\" --filter 'eur.*' " +
 			"--filter 'usd.#' --topics\n  weida sub \"$ADDRESS\" --count 10 --json\n  weida sub \"$ADDRESS\" " +
 			"--queue > taken",
 		Args: cobra.ExactArgs(1),
 	}
-	o.dialling.register(cmd, "how long a message that has begun may take; 0 is for ever")
+	o.dialFlags.register(cmd, "time limit for receiving one message; 0 means no limit")
 	o.frames.register(cmd)
 	f := cmd.Flags()
-	f.StringArrayVar(&o.filters, "filter", []string{""}, "which topics to get (repeatable; none gets all)")
-	f.IntVar(&o.count, "count", 0, "end after so many messages; 0 is never")
-	f.BoolVar(&o.asJSON, "json", false, "print each message as JSON, its payload in base64")
-	f.BoolVar(&o.queue, "queue", false, "take messages from a queue of a broker, and settle them")
+	f.StringArrayVar(&o.filters, "filter", []string{""}, "topic filter (repeatable; all topics if omitted)")
+	f.IntVar(&o.count, "count", 0, "exit after this many messages; 0 means no limit")
+	f.BoolVar(&o.asJSON, "json", false, "print each message as JSON, with the payload in base64")
+	f.BoolVar(&o.queue, "queue", false, "consume and settle messages from a broker's queue")
 	f.BoolVar(&o.topics, "topics", false, "print the topic and a tab before each message")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if o.count < 0 {
@@ -67,15 +67,15 @@ func newSub() *cobra.Command {
 	return cmd
 }
 
-func (o *subscribing) run(cmd *cobra.Command, address string) (err error) {
+func (o *subCmd) run(cmd *cobra.Command, address string) (err error) {
 	ctx, stop := command.UntilSignal(cmd.Context())
 	defer stop()
 	rt, tls, err := o.runtime(address, weida.Options{Offered: weida.Guarantees{Ordering: weida.OrderReassemble}})
 	if err != nil {
 		return err
 	}
-	defer func() { // whatever comes now is not wanted, and what was settled must be heard
-		_, drainErr := rt.Drain(settlePatience)
+	defer func() { // refuse further messages and flush the settlements
+		_, drainErr := rt.Drain(settleTimeout)
 		err = errors.Join(err, drainErr)
 	}()
 	sub := rt.Subscriber(tls)
@@ -87,7 +87,7 @@ func (o *subscribing) run(cmd *cobra.Command, address string) (err error) {
 	if err := o.connect(ctx, sub, address); err != nil {
 		return err
 	}
-	w := o.tell(cmd, sub)
+	w := o.watchLink(cmd, sub)
 	if o.queue {
 		go o.grant(sub)
 	}
@@ -102,28 +102,28 @@ func (o *subscribing) run(cmd *cobra.Command, address string) (err error) {
 	}()
 	s := sink{
 		out: newOutput(cmd, &o.frames, o.asJSON, o.topics), frames: &o.frames, count: o.count,
-		timeout: o.timeout, queue: o.queue, note: cmd.ErrOrStderr(),
+		timeout: o.timeout, queue: o.queue, stderr: cmd.ErrOrStderr(),
 	}
 	err = s.run(ctx, sub)
 	if !o.quiet {
-		s.sum()
+		s.printSummary()
 	}
-	if w.over() {
+	if w.gaveUp() {
 		err = errors.Join(err, w.err)
 	}
 	return err
 }
 
-// grant lets queues deliver as many messages as are wanted, again after each redial, until the
-// subscriber is closed: a new link begins without credit.
-func (o *subscribing) grant(sub *weida.Subscriber) {
+// grant grants credit for --count messages, or unlimited credit. A new link starts with none, so it
+// grants again after each reconnect until the subscriber is closed.
+func (o *subCmd) grant(sub *weida.Subscriber) {
 	limit := uint64(math.MaxInt64)
 	if o.count > 0 {
 		limit = uint64(o.count)
 	}
 	for events := sub.Events(); ; {
 		for _, f := range o.filters {
-			_ = sub.Grant(f, limit) // it fails while no link is up, and the next one gets it
+			_ = sub.Grant(f, limit) // fails while disconnected; retried on reconnect
 		}
 		for connected := false; !connected; {
 			event, err := events.Next(context.Background())

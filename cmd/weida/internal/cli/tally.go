@@ -10,44 +10,43 @@ import (
 	"github.com/weir-agent/weir/weida"
 )
 
-// sentMessage is a one-way message that was finished.
+// sentMessage is a one-way message that has been fully written.
 type sentMessage struct {
 	receipt *weida.Receipt
 	cursors *weida.Cursors
 	bytes   uint64
 }
 
-// taken reports whether the other side has said that it has taken the message.
-func (m sentMessage) taken() bool {
-	offset, ok := m.cursors.Offset(weida.LevelProcessed)
+// accepted reports whether the peer has reported the message as Accepted.
+func (m sentMessage) accepted() bool {
+	offset, ok := m.cursors.Offset(weida.LevelAccepted)
 	return ok && offset >= m.bytes
 }
 
-// tally counts what became of messages.
+// tally counts the outcomes of sent messages.
 type tally struct {
-	patience time.Duration // with the next report
+	reportTimeout time.Duration
 
 	mu             sync.Mutex
 	begun, arrived int
-	unknown        int   // of which it is not known whether they have arrived
-	first          error // why the first that has not arrived has not
+	unknown        int   // messages with an unknown outcome
+	first          error // the first definite failure
 
-	// What follows is of the one goroutine that waits for receipts, and of whoever has waited for
-	// that.
+	// These fields belong to the goroutine that waits for receipts, until it exits.
 	watched    []sentMessage // at most maxUnreported, oldest first
 	reported   int
-	unreported int  // and not watched any more
-	silent     bool // no report came within patience
+	unreported int  // no longer watched
+	silent     bool // a report has timed out
 }
 
-// take counts a message that was read.
-func (t *tally) take() {
+// start counts a message read from the input.
+func (t *tally) start() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.begun++
 }
 
-// settle counts what became of a message.
+// settle records the outcome of a message.
 func (t *tally) settle(err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -61,8 +60,8 @@ func (t *tally) settle(err error) {
 	}
 }
 
-// receipt waits for a message's receipt, which ends with the link at the latest, and watches for
-// the report of it from then on.
+// receipt waits for a message's receipt, or for its link to close, and then starts watching for its
+// report.
 func (t *tally) receipt(m sentMessage) {
 	err := m.receipt.Wait(context.Background())
 	t.settle(err)
@@ -71,22 +70,22 @@ func (t *tally) receipt(m sentMessage) {
 		return
 	}
 	t.watched = append(t.watched, m)
-	for len(t.watched) > 0 && (t.watched[0].taken() || len(t.watched) > maxUnreported) {
+	for len(t.watched) > 0 && (t.watched[0].accepted() || len(t.watched) > maxUnreported) {
 		t.report()
 	}
 }
 
-// report waits for the report of the oldest message that is watched, and counts it.
+// report waits for the report on the oldest watched message and counts it.
 func (t *tally) report() {
 	m := t.watched[0]
 	if !t.silent {
-		ctx, cancel := context.WithTimeout(context.Background(), t.patience)
-		err := m.cursors.Wait(ctx, weida.LevelProcessed, m.bytes)
+		ctx, cancel := context.WithTimeout(context.Background(), t.reportTimeout)
+		err := m.cursors.Wait(ctx, weida.LevelAccepted, m.bytes)
 		cancel()
 		t.silent = err != nil && !errors.Is(err, weida.ErrReportEnded)
 	}
 	t.watched = t.watched[1:]
-	if m.taken() {
+	if m.accepted() {
 		t.reported++
 	} else {
 		t.unreported++
@@ -94,19 +93,18 @@ func (t *tally) report() {
 	_ = m.cursors.Close() // it always returns nil
 }
 
-// reports waits for the reports that have not come, as long as one comes within patience. It fails
-// where it is not known of some messages whether they have arrived, and where the other side has
-// reported some and not others.
+// reports waits for the outstanding reports, until one times out. It fails if any outcome is
+// unknown, or if the peer reported some messages but not all.
 func (t *tally) reports() error {
 	for len(t.watched) > 0 {
 		t.report()
 	}
 	var unknown, unreported error
 	if t.unknown > 0 {
-		unknown = fmt.Errorf("%d messages may have arrived or not: the link was lost before it was known", t.unknown)
+		unknown = fmt.Errorf("%d messages may or may not have arrived: the link was lost", t.unknown)
 	}
 	if t.reported > 0 && t.unreported > 0 {
-		unreported = fmt.Errorf("the other side has not said of %d messages that it has taken them", t.unreported)
+		unreported = fmt.Errorf("the receiver did not report %d messages as accepted", t.unreported)
 	}
 	return errors.Join(unknown, unreported)
 }
@@ -117,13 +115,13 @@ func (t *tally) failed() error {
 	return t.first
 }
 
-// String is for the end of the command.
+// String returns the summary printed at exit.
 func (t *tally) String() string {
 	s := fmt.Sprintf("%d of %d messages arrived", t.arrived, t.begun)
 	if t.reported > 0 {
-		s += fmt.Sprintf(", %d were taken", t.reported)
+		s += fmt.Sprintf(", %d were accepted", t.reported)
 	} else if t.unreported > 0 {
-		s += "; whether they were taken the other side does not say"
+		s += "; the receiver did not report whether it accepted them"
 	}
 	return s
 }

@@ -21,7 +21,7 @@ import (
 func newConnector() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "connector",
-		Short: "Pass messages on between the queues of a cluster and MQTT, AMQP, NATS or Kafka",
+		Short: "Forward messages between a cluster's queues and MQTT, AMQP, NATS or Kafka",
 	}
 	cmd.AddCommand(newConnectorCreate(), newConnectors(), newConnectorDelete())
 	return cmd
@@ -32,17 +32,17 @@ func newConnectorCreate() *cobra.Command {
 		Use:   "create NAME",
 		Short: "Feed a queue from another messaging system, or drain it into one",
 		Long: "Creates a connector, and waits until it is connected. An address is mqtt://HOST/TOPIC, " +
-			"amqp://HOST/QUEUE, " +
-			"nats://HOST/SUBJECT or kafka://HOST/TOPIC, with USER@ before the host and +tls behind the scheme if it " +
-			"needs them. The files are read now, and what is in them is kept with the queues, on the disks of the nodes.",
+			"amqp://HOST/QUEUE, nats://HOST/SUBJECT or kafka://HOST/TOPIC, with USER@ before the host and +tls " +
+			"after the scheme if needed. The files are read once, and their contents are stored on the nodes' " +
+			"disks.",
 		Example: "  weida connector create sensors --queue /sensors --from mqtt://10.0.0.9/sensors/#\n" +
 			"  weida connector create archive --queue /orders --to kafka://10.0.0.8/orders",
 		Args: cobra.ExactArgs(1),
 	}
 	var spec cluster.ConnectorSpec
 	cmd.Flags().StringVar(&spec.Queue, "queue", "", "path of the queue")
-	cmd.Flags().StringVar(&spec.From, "from", "", "address that the queue gets messages from")
-	cmd.Flags().StringVar(&spec.To, "to", "", "address that the messages of the queue go to")
+	cmd.Flags().StringVar(&spec.From, "from", "", "address to receive messages from")
+	cmd.Flags().StringVar(&spec.To, "to", "", "address to send the queue's messages to")
 	login := &spec.Login
 	cmd.Flags().StringVar(&login.SASL, "sasl", "", "how to log in to Kafka: plain, scram-sha-256 or scram-sha-512 "+
 		"(default plain)")
@@ -53,8 +53,8 @@ func newConnectorCreate() *cobra.Command {
 	cmd.Flags().String("ca-file", "", "certificate authorities to trust instead of the system's, PEM")
 	cmd.Flags().String("cert-file", "", "client certificate, PEM")
 	cmd.Flags().String("key-file", "", "key of the client certificate, PEM")
-	wait := cmd.Flags().Duration("wait", 30*time.Second, "how long to wait until it is connected; 0: not at all")
-	onNode(cmd, func(client *brokerapi.Client, args []string) error {
+	wait := cmd.Flags().Duration("wait", 30*time.Second, "how long to wait until it is connected; 0: do not wait")
+	withClient(cmd, func(client *brokerapi.Client, args []string) error {
 		spec.Name = args[0]
 		for flag, content := range files {
 			if err := readFile(cmd, flag, content); err != nil {
@@ -75,13 +75,14 @@ func newConnectorCreate() *cobra.Command {
 			}
 			return false, err
 		}, func() error {
-			return fmt.Errorf("connector %s is not connected after %v, and goes on trying: %s", spec.Name, *wait, state)
+			return fmt.Errorf(
+				"connector %s is not connected after %v and is still retrying: %s", spec.Name, *wait, state)
 		})
 	})
 	return cmd
 }
 
-// readFile reads the file that a flag names, without the line feed at its end.
+// readFile reads the file named by a flag and strips trailing newlines.
 func readFile(cmd *cobra.Command, flag string, to *string) error {
 	name, err := cmd.Flags().GetString(flag)
 	if err != nil || name == "" {
@@ -114,9 +115,9 @@ func connectorState(c *cluster.ConnectorResource) string {
 }
 
 func newConnectors() *cobra.Command {
-	cmd := &cobra.Command{Use: "list", Short: "List the connectors and how they are", Args: cobra.NoArgs}
+	cmd := &cobra.Command{Use: "list", Short: "List the connectors and their states", Args: cobra.NoArgs}
 	asJSON := cmd.Flags().Bool("json", false, "print JSON")
-	onNode(cmd, func(client *brokerapi.Client, _ []string) error {
+	withClient(cmd, func(client *brokerapi.Client, _ []string) error {
 		all, err := connectors(cmd.Context(), client)
 		if err != nil {
 			return err
@@ -139,5 +140,6 @@ func newConnectors() *cobra.Command {
 }
 
 func newConnectorDelete() *cobra.Command {
-	return onNamed(&cobra.Command{Use: "delete NAME", Short: "End a connector"}, http.MethodDelete, "/api/v1/connectors")
+	return requestByName(&cobra.Command{Use: "delete NAME", Short: "Stop and delete a " +
+		"connector"}, http.MethodDelete, "/api/v1/connectors")
 }

@@ -1,4 +1,4 @@
-// Package clustercmd has the commands that change a cluster of brokers: `weida queue create`, `set`
-// and `delete`, `weida connector`, `weida node` and `weida cluster`. It is built with -tags cluster
-// alone.
+// Package clustercmd implements the commands that manage a broker cluster: `weida queue create`,
+// `set` and `delete`, `weida connector`, `weida node` and `weida cluster`. It requires -tags
+// cluster.
 package clustercmd

@@ -19,14 +19,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
+	"github.com/weir-agent/weir/internal/durabledir"
 	"github.com/weir-agent/weir/weida/cluster"
 )
 
 // Commands returns `weida node`, `weida cluster` and `weida connector`.
 func Commands() []*cobra.Command {
-	node := &cobra.Command{Use: "node", Short: "Look at the nodes of a cluster, and take some out"}
+	node := &cobra.Command{Use: "node", Short: "List, drain and remove cluster nodes"}
 	node.AddCommand(newNodes(), newDrain(), newRemove())
-	all := &cobra.Command{Use: "cluster", Short: "Back up the queues of a cluster, and restore them"}
+	all := &cobra.Command{Use: "cluster", Short: "Back up and restore a cluster's queues"}
 	all.AddCommand(newBackup(), newRestore())
 	return []*cobra.Command{node, all, newConnector()}
 }
@@ -38,7 +39,7 @@ func newNodes() *cobra.Command {
 		Args:  cobra.NoArgs,
 	}
 	asJSON := cmd.Flags().Bool("json", false, "print JSON")
-	onNode(cmd, func(client *brokerapi.Client, _ []string) error {
+	withClient(cmd, func(client *brokerapi.Client, _ []string) error {
 		var members []cluster.Member
 		var queues []cluster.Resource
 		err := errors.Join(client.Do(cmd.Context(), http.MethodGet, "/api/v1/nodes", nil, &members),
@@ -68,36 +69,35 @@ func newNodes() *cobra.Command {
 }
 
 func newDrain() *cobra.Command {
-	return onNamed(&cobra.Command{
+	return requestByName(&cobra.Command{
 		Use:   "drain NODE",
-		Short: "Have a node hand over the queues that it owns, until it is started again",
+		Short: "Move queue ownership off a node until it restarts",
 	}, http.MethodPost, "/api/v1/nodes/drain")
 }
 
 func newRemove() *cobra.Command {
-	return onNamed(&cobra.Command{
+	return requestByName(&cobra.Command{
 		Use:   "remove NODE",
-		Short: "Take a node that is gone for good out of the cluster",
-		Long: "Takes a node that is gone for good out of the cluster. Its replicas move to another node if there is " +
-			"one that has none of them. Never start it again with its old data.",
+		Short: "Remove a permanently lost node from the cluster",
+		Long: "Removes a permanently lost node from the cluster. Each of its replicas moves to a node that does " +
+			"not have that queue yet, if there is one. Never restart a removed node with its old data.",
 	}, http.MethodDelete, "/api/v1/nodes")
 }
 
-// backupSuffix ends the name of a queue's file, which begins with its escaped path.
+// backupSuffix follows the queue's escaped path in the name of a backup file.
 const backupSuffix = ".queue.gz"
 
 func newBackup() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup DIR",
-		Short: "Write all queues with their messages into a folder, a file for each",
-		Long: "Writes each queue with its settings, the messages that it has at that moment, and the ids that it " +
-			"knows into a " +
-			"file of its own. The queues are served meanwhile.",
+		Short: "Back up all queues to a directory, one file per queue",
+		Long: "Writes each queue's settings, current messages and known ids to a separate file. The queues stay " +
+			"available during the backup.",
 		Args: cobra.ExactArgs(1),
 	}
-	onNode(cmd, func(client *brokerapi.Client, args []string) error {
+	withClient(cmd, func(client *brokerapi.Client, args []string) error {
 		var queues []cluster.Resource
-		err := errors.Join(os.MkdirAll(args[0], 0o700),
+		err := errors.Join(durabledir.MkdirAll(args[0]),
 			client.Do(cmd.Context(), http.MethodGet, "/api/v1/resources", nil, &queues))
 		if err != nil {
 			return err
@@ -115,40 +115,42 @@ func newBackup() *cobra.Command {
 	return cmd
 }
 
-// backup writes a queue to a file, which has its name only once it is whole and on the disk.
+// backup writes a queue to a temporary file, syncs it and renames it to file.
 func backup(ctx context.Context, client *brokerapi.Client, path, file string) (err error) {
-	answer, err := client.Open(ctx, http.MethodGet, "/api/v1/backup?"+url.Values{"path": {path}}.Encode(), nil)
+	resp, err := client.Open(ctx, http.MethodGet, "/api/v1/backup?"+url.Values{"path": {path}}.Encode(), nil)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, answer.Body.Close()) }()
-	if answer.StatusCode != http.StatusOK {
-		return errors.New(answer.Status)
+	defer func() { err = errors.Join(err, resp.Body.Close()) }()
+	if resp.StatusCode != http.StatusOK {
+		return errors.New(resp.Status)
 	}
 	f, err := os.OpenFile(file+".part", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(f, answer.Body)
+	_, err = io.Copy(f, resp.Body)
 	if err == nil {
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
 		return errors.Join(err, os.Remove(file+".part"))
 	}
-	return os.Rename(file+".part", file)
+	if err := os.Rename(file+".part", file); err != nil {
+		return err
+	}
+	return durabledir.Sync(filepath.Dir(file))
 }
 
 func newRestore() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore DIR",
-		Short: "Make the queues of a backup again",
-		Long: "Makes the queues of a backup with their messages. It stops at a queue that exists. Queues that take " +
-			"dead letters " +
-			"are made first.",
+		Short: "Restore queues from a backup",
+		Long: "Recreates the queues in a backup with their messages, dead-letter queues first. It stops if a " +
+			"queue already exists.",
 		Args: cobra.ExactArgs(1),
 	}
-	onNode(cmd, func(client *brokerapi.Client, args []string) error {
+	withClient(cmd, func(client *brokerapi.Client, args []string) error {
 		files, err := filepath.Glob(filepath.Join(args[0], "*"+backupSuffix))
 		if err != nil {
 			return err
@@ -157,7 +159,7 @@ func newRestore() *cobra.Command {
 			return fmt.Errorf("%s has no files that end in %s", args[0], backupSuffix)
 		}
 		for len(files) > 0 {
-			var later []string // their queues for dead letters are not there yet
+			var later []string // their dead-letter queues do not exist yet
 			var last error
 			for _, file := range files {
 				err := restore(cmd.Context(), client, file)
@@ -179,8 +181,8 @@ func newRestore() *cobra.Command {
 	return cmd
 }
 
-// restoreLimit is how long restore waits until a queue is ready.
-const restoreLimit = 30 * time.Second
+// restoreTimeout is how long restore waits for a queue to become ready.
+const restoreTimeout = 30 * time.Second
 
 func restore(ctx context.Context, client *brokerapi.Client, file string) (err error) {
 	f, err := os.Open(file)
@@ -188,13 +190,13 @@ func restore(ctx context.Context, client *brokerapi.Client, file string) (err er
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	// The client must not close the file, as this function does.
+	// Keep the HTTP client from closing f a second time.
 	if err := client.Do(ctx, http.MethodPost, "/api/v1/backup", io.NopCloser(f), nil); err != nil {
 		return err
 	}
 	path, err := url.PathUnescape(strings.TrimSuffix(filepath.Base(file), backupSuffix))
-	if err != nil { // somebody has renamed it
+	if err != nil { // the file was renamed, so the queue's path is unknown
 		return nil
 	}
-	return waitReady(ctx, client, path, restoreLimit)
+	return waitReady(ctx, client, path, restoreTimeout)
 }

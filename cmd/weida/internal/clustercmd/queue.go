@@ -23,43 +23,43 @@ import (
 	"github.com/weir-agent/weir/weida/cluster"
 )
 
-// pollInterval is how often --wait asks.
+// pollInterval is how often --wait polls.
 const pollInterval = 50 * time.Millisecond
 
-// onNode makes run what cmd does, with the node that --admin names.
-func onNode(cmd *cobra.Command, run func(client *brokerapi.Client, args []string) error) {
+// withClient adds --admin to cmd and makes it call run with a client for that node.
+func withClient(cmd *cobra.Command, run func(client *brokerapi.Client, args []string) error) {
 	admin := cmd.Flags().String("admin", filepath.Join("weida-data", "admin.sock"), "the admin socket of a node")
 	cmd.RunE = func(_ *cobra.Command, args []string) error { return run(brokerapi.NewClient(*admin), args) }
 }
 
-// onNamed makes cmd send a request about the one that its argument names.
-func onNamed(cmd *cobra.Command, method, path string) *cobra.Command {
+// requestByName makes cmd send one request, with its argument as the name parameter.
+func requestByName(cmd *cobra.Command, method, path string) *cobra.Command {
 	cmd.Args = cobra.ExactArgs(1)
-	onNode(cmd, func(client *brokerapi.Client, args []string) error {
+	withClient(cmd, func(client *brokerapi.Client, args []string) error {
 		return send(cmd.Context(), client, method, path+"?"+url.Values{"name": args}.Encode(), nil)
 	})
 	return cmd
 }
 
-// specFlags are the flags that set the fields of a queue.
+// specFlags registers the flags for a queue's spec.
 func specFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.Int("replicas", 0, "machines that keep each message, 3 or 5 (default 3)")
-	f.String("max-bytes", "", "messages held in memory, like 64MB; further ones are rejected (default 64MiB)")
-	f.Int("max-unsettled", 0, "messages that one subscription processes at a time (default 256)")
+	f.String("max-bytes", "", "maximum size of the queue in memory, like 64MB (default 64MiB)")
+	f.Int("max-unsettled", 0, "maximum unsettled messages per subscription (default 256)")
 	f.Int("max-attempts", 0, "deliveries after which a message goes to --dead-letter; 0: no limit")
 	f.String("dead-letter", "", "path of another queue, for messages that failed --max-attempts times")
-	f.Int("known-ids", 0, "ids of messages that are remembered to recognise repeats; -1: none (default 65536)")
-	f.StringSlice("publish", nil, "fingerprints and users that can publish; none: everybody who can connect")
+	f.Int("known-ids", 0, "message ids remembered to detect duplicates; -1: none (default 65536)")
+	f.StringSlice("publish", nil, "fingerprints and users that can publish; none: any client that can connect")
 	f.StringSlice(
 		"consume",
 		nil,
-		`fingerprints and users that can take messages, "*" for everybody; none: only programs that use a node's Unix socket`,
+		`fingerprints and users that can consume, "*" for all; none: only clients on a node's Unix socket`,
 	)
 }
 
-// given returns the fields whose flags were given, as JSON has them.
-func given(cmd *cobra.Command) (fields map[string]any, err error) {
+// changedFields returns the spec fields set on the command line, by JSON key.
+func changedFields(cmd *cobra.Command) (fields map[string]any, err error) {
 	fields = map[string]any{}
 	keys := map[string]string{
 		"replicas": "replicas", "max-bytes": "max_bytes", "max-unsettled": "max_unsettled",
@@ -96,17 +96,16 @@ func AddTo(queue *cobra.Command) { queue.AddCommand(newCreate(), newSet(), newDe
 func newCreate() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create QUEUE",
-		Short: "Create a queue of a cluster",
-		Long: "Creates a queue, and waits until it is ready. Then it prints where producers and consumers reach it: " +
-			"each of " +
-			"the addresses will do, and a program that knows several goes on when a machine is lost.",
+		Short: "Create a queue in a cluster",
+		Long: "Creates a queue, waits until it is ready, and prints its addresses. Any of them works, and a " +
+			"client that uses several keeps working when a machine is lost.",
 		Example: "  weida queue create /orders\n  weida queue create /orders --max-attempts 5 --dead-letter /dead",
 		Args:    cobra.ExactArgs(1),
 	}
 	specFlags(cmd)
-	wait := cmd.Flags().Duration("wait", 30*time.Second, "how long to wait until the queue is ready; 0: not at all")
-	onNode(cmd, func(client *brokerapi.Client, args []string) error {
-		fields, err := given(cmd)
+	wait := cmd.Flags().Duration("wait", 30*time.Second, "how long to wait until the queue is ready; 0: do not wait")
+	withClient(cmd, func(client *brokerapi.Client, args []string) error {
+		fields, err := changedFields(cmd)
 		if err != nil {
 			return err
 		}
@@ -128,15 +127,15 @@ func newCreate() *cobra.Command {
 func newSet() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "set QUEUE",
-		Short:   "Change a queue of a cluster: what the flags name, and nothing else",
+		Short:   "Change the given settings of a queue in a cluster",
 		Example: "  weida queue set /orders --max-bytes 256MB",
 		Args:    cobra.ExactArgs(1),
 	}
 	specFlags(cmd)
 	wait := cmd.Flags().
-		Duration("wait", 30*time.Second, "how long to wait until the change is in force; 0: not at all")
-	onNode(cmd, func(client *brokerapi.Client, args []string) error {
-		fields, err := given(cmd)
+		Duration("wait", 30*time.Second, "how long to wait for the change to take effect; 0: do not wait")
+	withClient(cmd, func(client *brokerapi.Client, args []string) error {
+		fields, err := changedFields(cmd)
 		if err != nil {
 			return err
 		}
@@ -152,16 +151,15 @@ func newSet() *cobra.Command {
 func newDelete() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete QUEUE",
-		Short: "Delete a queue of a cluster",
-		Long: "Deletes a queue. One that has messages is left alone unless they are consumed within --drain, or " +
-			"--force " +
-			"says that they can go.",
+		Short: "Delete a queue in a cluster",
+		Long: "Deletes a queue. It refuses a queue that has messages, unless they are consumed within --drain or " +
+			"--force is set.",
 		Example: "  weida queue delete /orders --drain 1m",
 		Args:    cobra.ExactArgs(1),
 	}
 	drain := cmd.Flags().Duration("drain", 0, "how long to wait until the queue is empty")
-	force := cmd.Flags().Bool("force", false, "delete the messages that are in the queue, too")
-	onNode(cmd, func(client *brokerapi.Client, args []string) error {
+	force := cmd.Flags().Bool("force", false, "delete the queue even if it has messages")
+	withClient(cmd, func(client *brokerapi.Client, args []string) error {
 		if !*force {
 			if err := waitEmpty(cmd.Context(), client, args[0], *drain); err != nil {
 				return err
@@ -188,9 +186,9 @@ func send(ctx context.Context, client *brokerapi.Client, method, path string, bo
 	return client.Do(ctx, method, path, content, nil)
 }
 
-// waitReady waits until a queue is as its resource says.
+// waitReady waits until a queue is being served with its current spec.
 func waitReady(ctx context.Context, client *brokerapi.Client, path string, limit time.Duration) error {
-	state := "is not there yet"
+	state := "it does not exist yet"
 	return poll(ctx, limit, func() (bool, error) {
 		var all []cluster.Resource
 		if err := client.Do(ctx, http.MethodGet, "/api/v1/resources", nil, &all); err != nil {
@@ -206,16 +204,18 @@ func waitReady(ctx context.Context, client *brokerapi.Client, path string, limit
 	}, func() error { return fmt.Errorf("queue %s is not ready after %v: %s", path, limit, state) })
 }
 
-// goneLimit is how long delete waits until the log of a queue is deleted.
-const goneLimit = 30 * time.Second
+// deleteTimeout is how long delete waits for the queue's log to be deleted.
+const deleteTimeout = 30 * time.Second
 
 func waitGone(ctx context.Context, client *brokerapi.Client, path string) error {
-	return poll(ctx, goneLimit, func() (bool, error) {
+	return poll(ctx, deleteTimeout, func() (bool, error) {
 		var all []cluster.Resource
 		err := client.Do(ctx, http.MethodGet, "/api/v1/resources", nil, &all)
-		there := slices.ContainsFunc(all, func(r cluster.Resource) bool { return r.Queue.Spec.Path == path })
-		return err == nil && !there, err
-	}, func() error { return fmt.Errorf("queue %s is not deleted yet; the cluster goes on with it", path) })
+		exists := slices.ContainsFunc(all, func(r cluster.Resource) bool { return r.Queue.Spec.Path == path })
+		return err == nil && !exists, err
+	}, func() error {
+		return fmt.Errorf("queue %s is not deleted yet; deletion continues in the background", path)
+	})
 }
 
 func waitEmpty(ctx context.Context, client *brokerapi.Client, path string, limit time.Duration) error {
@@ -234,15 +234,15 @@ func waitEmpty(ctx context.Context, client *brokerapi.Client, path string, limit
 		return false, fmt.Errorf("there is no queue %s", path)
 	}, func() error {
 		return fmt.Errorf(
-			"queue %s is not known to be empty (%d messages): let consumers take them (--drain 1m), or give --force",
+			"queue %s is not known to be empty (%d messages): wait for consumers with --drain 1m, or use --force",
 			path,
 			left,
 		)
 	})
 }
 
-// poll calls done until it reports true, or fails, or the limit has passed.
-func poll(ctx context.Context, limit time.Duration, done func() (bool, error), late func() error) error {
+// poll calls done until it returns true or an error. After limit, it returns timeoutErr().
+func poll(ctx context.Context, limit time.Duration, done func() (bool, error), timeoutErr func() error) error {
 	end := time.After(limit)
 	for {
 		if ok, err := done(); ok || err != nil {
@@ -251,14 +251,14 @@ func poll(ctx context.Context, limit time.Duration, done func() (bool, error), l
 		select {
 		case <-time.After(pollInterval):
 		case <-end:
-			return late()
+			return timeoutErr()
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
 }
 
-// printAddresses prints where a queue is reached, on each node.
+// printAddresses prints the queue's addresses on every node.
 func printAddresses(cmd *cobra.Command, client *brokerapi.Client, path string) error {
 	var members []cluster.Member
 	if err := client.Do(cmd.Context(), http.MethodGet, "/api/v1/nodes", nil, &members); err != nil {

@@ -1,4 +1,4 @@
-// Package exit says with which status a command of weida ends.
+// Package exit maps errors to weida's exit statuses.
 package exit
 
 import (
@@ -6,11 +6,11 @@ import (
 	"github.com/weir-agent/weir/weida"
 )
 
-// Usage marks an error as one of usage or configuration; nil stays nil.
+// Usage marks err as a usage or configuration error. It returns nil for nil.
 func Usage(err error) error { return command.Usage(err) }
 
-// Status returns the status for the error of a command. Invalid input, such as an address or a filter,
-// counts as misuse wherever it is found.
+// Status returns the exit status for err. Invalid input, such as a bad address or filter, is always
+// a usage error.
 func Status(err error) int {
 	return command.Status(err, weida.ErrInvalidAddress, weida.ErrInvalidEndpointPath, weida.ErrInvalidFingerprint,
 		weida.ErrInvalidFilter, weida.ErrNoTrust)

@@ -1,9 +1,9 @@
-// Package framing tells messages apart on standard input and standard output.
+// Package framing delimits messages on standard input and standard output.
 //
 //	line      each message, then a newline
 //	nul       each message, then a NUL byte
-//	length    the length of each message, 4 bytes, most significant first, then the message
-//	raw       no framing: the input is one message, and messages are put out one behind the other
+//	length    a 4-byte big-endian length, then the message
+//	raw       no framing: the input is one message, and output messages are concatenated
 package framing
 
 import (
@@ -17,7 +17,7 @@ import (
 	"strings"
 )
 
-// Framing is a way of telling messages apart.
+// Framing is a way of delimiting messages.
 type Framing uint8
 
 // The framings.
@@ -30,20 +30,20 @@ const (
 
 var names = [...]string{Line: "line", Nul: "nul", Length: "length", Raw: "raw"}
 
-// Names is what Parse takes, for help texts.
+// Names lists the names that Parse accepts, for help texts.
 const Names = "line, nul, length or raw"
 
-// ErrTooLong says that a message is longer than what was allowed, or than what the framing can say.
+// ErrTooLong means that a message exceeds the reader's limit or the range of the length prefix.
 var ErrTooLong = errors.New("the message is too long")
 
-// Parse returns the framing of a name.
+// Parse returns the framing with the given name.
 func Parse(name string) (Framing, error) {
 	for f, n := range names {
 		if n == name {
 			return Framing(f), nil
 		}
 	}
-	return 0, fmt.Errorf("%q is no framing: use %s", name, Names)
+	return 0, fmt.Errorf("unknown framing %q: use %s", name, Names)
 }
 
 // String returns the name.
@@ -56,7 +56,7 @@ type Reader struct {
 	in       *bufio.Reader
 	framing  Framing
 	maxBytes int
-	over     bool // of a raw input
+	eof      bool // the raw input has been read
 }
 
 // NewReader returns a reader of messages of at most maxBytes bytes.
@@ -64,31 +64,33 @@ func NewReader(in io.Reader, f Framing, maxBytes int) *Reader {
 	return &Reader{in: bufio.NewReaderSize(in, 64<<10), framing: f, maxBytes: maxBytes}
 }
 
-// Next returns the next message, which is the caller's; it may be empty. It fails with io.EOF
-// behind the last one, with ErrTooLong, with io.ErrUnexpectedEOF where the input ends within a
-// message of a length, or as the input does. A last line that has no end is a message, too.
+// Next returns the next message, which may be empty. The caller owns the slice. A final line
+// without a delimiter counts as a message.
+//
+// Next returns io.EOF after the last message and io.ErrUnexpectedEOF for a truncated
+// length-prefixed message. It also fails with ErrTooLong or the underlying reader's error.
 func (r *Reader) Next() ([]byte, error) {
 	switch r.framing {
 	case Line:
-		return r.until('\n')
+		return r.readDelimited('\n')
 	case Nul:
-		return r.until(0)
+		return r.readDelimited(0)
 	case Length:
-		return r.counted()
+		return r.readPrefixed()
 	case Raw:
 	}
-	if r.over {
+	if r.eof {
 		return nil, io.EOF
 	}
-	r.over = true
-	return r.rest()
+	r.eof = true
+	return r.readAll()
 }
 
-// until returns what stands before the next end.
-func (r *Reader) until(end byte) ([]byte, error) {
+// readDelimited returns the bytes before the next delim.
+func (r *Reader) readDelimited(delim byte) ([]byte, error) {
 	var message []byte
 	for {
-		part, err := r.in.ReadSlice(end)
+		part, err := r.in.ReadSlice(delim)
 		last := err == nil
 		if last {
 			part = part[:len(part)-1]
@@ -109,8 +111,9 @@ func (r *Reader) until(end byte) ([]byte, error) {
 	}
 }
 
-// counted reads a length and as much. Memory is taken as the bytes come, not as the length says.
-func (r *Reader) counted() ([]byte, error) {
+// readPrefixed reads a length-prefixed message. It allocates as data arrives instead of trusting
+// the length.
+func (r *Reader) readPrefixed() ([]byte, error) {
 	var head [lengthBytes]byte
 	if _, err := io.ReadFull(r.in, head[:]); err != nil {
 		return nil, err
@@ -129,8 +132,8 @@ func (r *Reader) counted() ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// rest reads all there is.
-func (r *Reader) rest() ([]byte, error) {
+// readAll reads the rest of the input.
+func (r *Reader) readAll() ([]byte, error) {
 	b, err := io.ReadAll(io.LimitReader(r.in, int64(r.maxBytes)+1))
 	if err == nil && len(b) > r.maxBytes {
 		err = ErrTooLong
@@ -140,24 +143,24 @@ func (r *Reader) rest() ([]byte, error) {
 
 // Writer writes messages.
 type Writer struct {
-	out     *bufio.Writer
-	framing Framing
-	torn    int
+	out       *bufio.Writer
+	framing   Framing
+	ambiguous int
 }
 
-// NewWriter returns a writer of messages. Nothing is written for certain before Flush.
+// NewWriter returns a buffered writer of messages. The caller must call Flush.
 func NewWriter(out io.Writer, f Framing) *Writer {
 	return &Writer{out: bufio.NewWriterSize(out, 64<<10), framing: f}
 }
 
-// Write writes a message. Its errors are the output's, and ErrTooLong for one that is longer than a
-// length can say.
+// Write writes a message. It fails with the underlying writer's error, or with ErrTooLong if the
+// length does not fit the prefix.
 func (w *Writer) Write(message []byte) error {
 	switch w.framing {
 	case Line:
-		return w.ended(message, '\n')
+		return w.writeDelimited(message, '\n')
 	case Nul:
-		return w.ended(message, 0)
+		return w.writeDelimited(message, 0)
 	case Length:
 		if uint64(len(message)) > math.MaxUint32 {
 			return ErrTooLong
@@ -171,27 +174,27 @@ func (w *Writer) Write(message []byte) error {
 	return err
 }
 
-func (w *Writer) ended(message []byte, end byte) error {
-	if bytes.IndexByte(message, end) >= 0 {
-		w.torn++
+func (w *Writer) writeDelimited(message []byte, delim byte) error {
+	if bytes.IndexByte(message, delim) >= 0 {
+		w.ambiguous++
 	}
 	if _, err := w.out.Write(message); err != nil {
 		return err
 	}
-	return w.out.WriteByte(end)
+	return w.out.WriteByte(delim)
 }
 
-// Torn is how many messages held the byte that ends a message, so that a reader takes each for
-// several. It is 0 for length and raw.
-func (w *Writer) Torn() int { return w.torn }
+// Ambiguous returns the number of messages that contained the delimiter, which a reader will split.
+// It is 0 for Length and Raw.
+func (w *Writer) Ambiguous() int { return w.ambiguous }
 
-// Copy writes a message of any length as it comes, which only Raw can. It is on its way at once.
+// Copy streams a message of any length without buffering. It is valid only for Raw.
 func (w *Writer) Copy(r io.Reader) (int64, error) {
 	n, err := io.Copy(flusher{w.out}, r)
 	return n, err
 }
 
-// flusher writes through a buffer without keeping anything.
+// flusher flushes after every write.
 type flusher struct{ out *bufio.Writer }
 
 func (f flusher) Write(p []byte) (int, error) {
@@ -202,12 +205,13 @@ func (f flusher) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// Flush writes what was kept.
+// Flush writes any buffered data.
 func (w *Writer) Flush() error { return w.out.Flush() }
 
 // Describe explains the framings, for help texts.
 func Describe() string {
 	return strings.TrimSpace(`
-Messages are told apart by --framing: line (each ends with a newline), nul (with a NUL byte), length (each begins with its length, 4 bytes, most significant
-first; for any bytes), raw (the input is one message of any length; output has nothing between messages).`)
+--framing sets how messages are delimited: line (a newline after each), nul (a NUL byte after each),
+length (a 4-byte big-endian length before each; safe for binary data) or raw (the input is one
+message of any length, and output messages are concatenated).`)
 }

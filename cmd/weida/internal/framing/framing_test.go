@@ -38,8 +38,8 @@ func TestReader(t *testing.T) {
 	}{
 		{"nothing", "", Line, 9, nil, io.EOF},
 		{"lines", "a\n\nb\n", Line, 9, []string{"a", "", "b"}, io.EOF},
-		{"a last line without an end", "a\nb", Line, 9, []string{"a", "b"}, io.EOF},
-		{"only one end is cut off", "a\r\n", Line, 9, []string{"a\r"}, io.EOF},
+		{"a last line without a newline", "a\nb", Line, 9, []string{"a", "b"}, io.EOF},
+		{"only the newline is stripped", "a\r\n", Line, 9, []string{"a\r"}, io.EOF},
 		{"a long line", long + "\n", Line, len(long), []string{long}, io.EOF},
 		{"a line at the bound", "123456789\n", Line, 9, []string{"123456789"}, io.EOF},
 		{"a line over the bound", "1234567890\n", Line, 9, nil, ErrTooLong},
@@ -62,8 +62,8 @@ func TestReader(t *testing.T) {
 	}
 }
 
-// A length that announces what does not come takes no memory for it.
-func TestLengthIsNotBelieved(t *testing.T) {
+// A huge length prefix does not cause a huge allocation.
+func TestLengthPrefixIsNotTrusted(t *testing.T) {
 	r := NewReader(strings.NewReader("\x3f\xff\xff\xffx"), Length, 1<<30)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -72,7 +72,7 @@ func TestLengthIsNotBelieved(t *testing.T) {
 	}
 	runtime.ReadMemStats(&after)
 	if took := after.TotalAlloc - before.TotalAlloc; took > 1<<20 {
-		t.Errorf("it took %d bytes", took)
+		t.Errorf("allocated %d bytes, want at most 1 MiB", took)
 	}
 }
 
@@ -87,18 +87,18 @@ func TestParse(t *testing.T) {
 	}
 }
 
-// What was written is read back, for any bytes where the framing allows them; otherwise the writer
-// counts what reads as several.
-func TestWriterIsReadBack(t *testing.T) {
+// Messages survive a round trip unless they contain the delimiter, in which case the writer counts
+// them.
+func TestRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		f := Framing(rapid.IntRange(int(Line), int(Length)).Draw(t, "framing"))
 		want := rapid.SliceOf(rapid.SliceOf(rapid.Byte())).Draw(t, "messages")
 		var b bytes.Buffer
 		w := NewWriter(&b, f)
-		torn := 0
+		ambiguous := 0
 		for _, m := range want {
 			if f == Line && bytes.IndexByte(m, '\n') >= 0 || f == Nul && bytes.IndexByte(m, 0) >= 0 {
-				torn++
+				ambiguous++
 			}
 			if err := w.Write(m); err != nil {
 				t.Fatal(err)
@@ -107,10 +107,10 @@ func TestWriterIsReadBack(t *testing.T) {
 		if err := w.Flush(); err != nil {
 			t.Fatal(err)
 		}
-		if w.Torn() != torn {
-			t.Fatalf("got %d torn, want %d", w.Torn(), torn)
+		if w.Ambiguous() != ambiguous {
+			t.Fatalf("got %d ambiguous messages, want %d", w.Ambiguous(), ambiguous)
 		}
-		if torn > 0 {
+		if ambiguous > 0 {
 			return
 		}
 		r := NewReader(&b, f, 1<<20)
@@ -120,7 +120,7 @@ func TestWriterIsReadBack(t *testing.T) {
 			}
 		}
 		if m, err := r.Next(); !errors.Is(err, io.EOF) {
-			t.Fatalf("got %q, %v behind the last", m, err)
+			t.Fatalf("got %q, %v after the last message, want EOF", m, err)
 		}
 	})
 }
@@ -130,7 +130,7 @@ type failing struct{}
 
 func (failing) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
 
-func TestWriterTellsFailures(t *testing.T) {
+func TestWriterReturnsErrors(t *testing.T) {
 	w := NewWriter(failing{}, Raw)
 	if err := w.Write(make([]byte, 100<<10)); !errors.Is(err, io.ErrClosedPipe) {
 		t.Errorf("got %v", err)

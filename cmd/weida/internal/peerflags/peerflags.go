@@ -1,5 +1,5 @@
-// Package peerflags holds who a command of weida is and whom it trusts: the flags for it, and what they
-// come to.
+// Package peerflags defines the identity and trust flags of weida's commands, and turns them into
+// TLS settings and bindings.
 package peerflags
 
 import (
@@ -16,20 +16,20 @@ import (
 	"github.com/weir-agent/weir/weida"
 )
 
-// identityVariable names the directory of the identity where no flag does.
+// identityVariable is the environment variable used if --identity is not set.
 const identityVariable = "WEIDA_IDENTITY"
 
-// Identity is the flag for the directory of the identity.
+// Identity is the --identity flag.
 type Identity struct{ dir string }
 
 // Register adds the flag.
 func (i *Identity) Register(fs *pflag.FlagSet) {
 	fs.StringVar(&i.dir, "identity", "",
-		"directory of this side's key, made on first use (default from "+identityVariable+", else weida/ in your "+
-			"configuration folder)")
+		"directory of the local key, created on first use (default from "+identityVariable+", else weida/ in your "+
+			"configuration directory)")
 }
 
-// Dir is the directory.
+// Dir returns the identity directory.
 func (i *Identity) Dir() (string, error) {
 	if i.dir != "" {
 		return i.dir, nil
@@ -39,12 +39,12 @@ func (i *Identity) Dir() (string, error) {
 	}
 	config, err := os.UserConfigDir()
 	if err != nil {
-		return "", exit.Usage(fmt.Errorf("no place for an identity (%w): give --identity", err))
+		return "", exit.Usage(fmt.Errorf("no default identity directory (%w): use --identity", err))
 	}
 	return filepath.Join(config, "weida"), nil
 }
 
-// Open opens the identity, or makes it.
+// Open opens the identity, creating it if necessary.
 func (i *Identity) Open() (*weida.IdentityDir, error) {
 	dir, err := i.Dir()
 	if err != nil {
@@ -53,7 +53,7 @@ func (i *Identity) Open() (*weida.IdentityDir, error) {
 	return weida.OpenIdentityDir(dir)
 }
 
-// trust is whom flags name.
+// trust builds a Trust from fingerprints and an optional CA file.
 func trust(pins []string, anchors string) (weida.Trust, error) {
 	var t weida.Trust
 	for _, s := range pins {
@@ -70,7 +70,7 @@ func trust(pins []string, anchors string) (weida.Trust, error) {
 	return t, exit.Usage(err)
 }
 
-// Client is the flags of a command that dials.
+// Client holds the flags of a command that dials.
 type Client struct {
 	Identity
 	anonymous bool
@@ -81,12 +81,12 @@ type Client struct {
 // Register adds the flags.
 func (c *Client) Register(fs *pflag.FlagSet) {
 	c.Identity.Register(fs)
-	fs.BoolVar(&c.anonymous, "anonymous", false, "prove no identity")
-	fs.StringArrayVar(&c.pins, "trust", nil, "fingerprint that may answer where the address names none (repeatable)")
-	fs.StringVar(&c.anchors, "trust-ca", "", "file with certificates (PEM) that vouch for who may answer")
+	fs.BoolVar(&c.anonymous, "anonymous", false, "connect without a client key")
+	fs.StringArrayVar(&c.pins, "trust", nil, "server fingerprint to trust if the address has none (repeatable)")
+	fs.StringVar(&c.anchors, "trust-ca", "", "PEM file of the CAs that sign server certificates")
 }
 
-// TLS returns the terms on which an address is dialled. Within the machine there are none.
+// TLS returns the TLS settings for dialing a. They are empty for local transports.
 func (c *Client) TLS(a weida.Address) (weida.ClientTLS, error) {
 	if a.Carrier != weida.OverQUIC {
 		return weida.ClientTLS{}, nil
@@ -105,7 +105,7 @@ func (c *Client) TLS(a weida.Address) (weida.ClientTLS, error) {
 	return weida.ClientTLS{Trust: t, Identity: id}, nil
 }
 
-// Server is the flags of a command that is dialled.
+// Server holds the flags of a command that listens.
 type Server struct {
 	Identity
 	pins    []string
@@ -116,54 +116,53 @@ type Server struct {
 func (s *Server) Register(fs *pflag.FlagSet) {
 	s.Identity.Register(fs)
 	fs.StringArrayVar(&s.pins, "allow", nil,
-		"fingerprint that may connect (repeatable; without --allow and --allow-ca anybody may)")
-	fs.StringVar(&s.anchors, "allow-ca", "", "file with certificates (PEM) that vouch for who may connect")
+		"client fingerprint to allow (repeatable; without --allow or --allow-ca, any client can connect)")
+	fs.StringVar(&s.anchors, "allow-ca", "", "PEM file of the CAs that sign client certificates")
 }
 
-// TLS returns the terms of a binding.
+// TLS returns the TLS settings for listening.
 func (s *Server) TLS() (weida.ServerTLS, error) {
 	id, err := s.Open()
 	if err != nil {
 		return weida.ServerTLS{}, err
 	}
-	terms := weida.ServerTLS{Identity: id}
+	serverTLS := weida.ServerTLS{Identity: id}
 	if len(s.pins) > 0 || s.anchors != "" {
 		t, err := trust(s.pins, s.anchors)
 		if err != nil {
 			return weida.ServerTLS{}, err
 		}
-		terms.ClientTrust = &t
+		serverTLS.ClientTrust = &t
 	}
-	return terms, nil
+	return serverTLS, nil
 }
 
-// Place is where a command is to be bound.
-type Place struct {
-	// Path is the path that the address names.
+// ListenAddr is an address to listen on.
+type ListenAddr struct {
+	// Path is the endpoint path.
 	Path   string
 	quic   string // host:port; empty for a socket or a pipe
 	socket weida.Address
 }
 
-// Bound is where a command is bound.
+// Bound is an active binding.
 type Bound struct {
 	*weida.Binding
-	// Authority is what peers put before a path, with the fingerprint to expect:
-	// weida://sha256:…@host:port.
+	// Authority is the URL without its path, including the fingerprint: weida://sha256:…@host:port.
 	Authority string
-	// Open reports whether anybody who reaches it may connect.
+	// Open is true if any peer on the network may connect.
 	Open bool
 }
 
-// errUseless is for the in-process scheme, on which no other process can meet a command.
-var errUseless = errors.New(weida.SchemeInproc + " reaches nobody outside of this process: use " + weida.Scheme +
+// errInproc rejects the in-process scheme, which no other process can reach.
+var errInproc = errors.New(weida.SchemeInproc + " cannot reach other processes: use " + weida.Scheme +
 	", " + weida.SchemeUnix + " or " + weida.SchemePipe)
 
-// ParseAddress reads an address that is dialled.
+// ParseAddress parses an address to dial.
 func ParseAddress(s string) (weida.Address, error) {
 	a, err := weida.ParseAddress(s)
 	if err == nil && a.Carrier == weida.OverInproc {
-		err = errUseless
+		err = errInproc
 	}
 	if err != nil {
 		return weida.Address{}, exit.Usage(fmt.Errorf("%s: %w", s, err))
@@ -171,25 +170,24 @@ func ParseAddress(s string) (weida.Address, error) {
 	return a, nil
 }
 
-// ParsePlace reads an address to bind at: weida://host:port/path, where the host may be left out
-// for every interface and the port may be 0 for a free one, or weida+unix://<percent-encoded path
-// of the socket>/path, or weida+pipe://name/path.
-func ParsePlace(address string) (Place, error) {
+// ParseListenAddr parses weida://host:port/path, weida+unix://<percent-encoded socket path>/path or
+// weida+pipe://name/path. An empty host means all interfaces, and port 0 picks a free port.
+func ParseListenAddr(address string) (ListenAddr, error) {
 	remote, ok := strings.CutPrefix(address, weida.Scheme+"://")
 	if !ok {
 		a, err := ParseAddress(address)
-		return Place{Path: a.Path, socket: a}, err
+		return ListenAddr{Path: a.Path, socket: a}, err
 	}
 	i := strings.IndexByte(remote, '/')
 	if i < 0 || strings.Contains(remote[:i], "@") {
-		return Place{}, exit.Usage(fmt.Errorf("%s: %w: it wants %s://host:port/path, without a fingerprint",
+		return ListenAddr{}, exit.Usage(fmt.Errorf("%s: %w: expected %s://host:port/path, without a fingerprint",
 			address, weida.ErrInvalidAddress, weida.Scheme))
 	}
-	return Place{Path: remote[i:], quic: remote[:i]}, exit.Usage(weida.CheckPath(remote[i:]))
+	return ListenAddr{Path: remote[i:], quic: remote[:i]}, exit.Usage(weida.CheckPath(remote[i:]))
 }
 
-// Bind makes a listener reachable at a place.
-func (s *Server) Bind(l *weida.Listener, p Place) (*Bound, error) {
+// Bind binds l to p.
+func (s *Server) Bind(l *weida.Listener, p ListenAddr) (*Bound, error) {
 	if p.quic == "" {
 		bind := l.BindUnix
 		if p.socket.Carrier == weida.OverPipe {
@@ -201,26 +199,25 @@ func (s *Server) Bind(l *weida.Listener, p Place) (*Bound, error) {
 		}
 		return &Bound{Binding: b, Authority: p.socket.Carrier.Scheme() + "://" + p.socket.Authority()}, nil
 	}
-	terms, err := s.TLS()
+	serverTLS, err := s.TLS()
 	if err != nil {
 		return nil, err
 	}
-	b, err := l.BindQUIC(p.quic, terms)
+	b, err := l.BindQUIC(p.quic, serverTLS)
 	if err != nil {
 		return nil, err
 	}
-	id, err := terms.Identity.Current()
+	id, err := serverTLS.Identity.Current()
 	if err != nil {
 		return nil, errors.Join(err, b.Close())
 	}
 	return &Bound{
-		Binding: b, Open: terms.ClientTrust == nil,
+		Binding: b, Open: serverTLS.ClientTrust == nil,
 		Authority: fmt.Sprintf("%s://%s@%s", weida.Scheme, id.Fingerprint(), reachable(b.Addr())),
 	}, nil
 }
 
-// reachable is the address at which others may find a socket: its own, or the name of the host
-// where it listens on every interface.
+// reachable formats addr for use by peers, replacing a wildcard IP with the host name.
 func reachable(addr net.Addr) string {
 	host, port, err := net.SplitHostPort(addr.String())
 	if err != nil {

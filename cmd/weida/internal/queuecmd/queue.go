@@ -1,5 +1,5 @@
-// Package queuecmd is `weida queue`: looking at the queues of a broker without taking anything out
-// of them.
+// Package queuecmd implements `weida queue`, which inspects a broker's queues without consuming
+// messages.
 package queuecmd
 
 import (
@@ -22,13 +22,13 @@ import (
 	"github.com/weir-agent/weir/cmd/weida/internal/exit"
 )
 
-// look is the flags of a command that asks a broker.
-type look struct {
+// adminFlags holds the flags of a command that queries a broker.
+type adminFlags struct {
 	admin string
 	json  bool
 }
 
-func (l *look) register(cmd *cobra.Command) {
+func (l *adminFlags) register(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&l.admin, "admin", filepath.Join("weida-data", "admin.sock"),
 		"the broker's admin socket, or host:port for list")
 	cmd.Flags().BoolVar(&l.json, "json", false, "print JSON, payloads in base64")
@@ -38,18 +38,18 @@ func (l *look) register(cmd *cobra.Command) {
 func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "queue",
-		Short: "Look at the queues of a broker on this machine",
+		Short: "Inspect the queues of a broker on this machine",
 	}
 	cmd.AddCommand(newList(), newPeek(), newTail())
 	return cmd
 }
 
 func newList() *cobra.Command {
-	var l look
+	var l adminFlags
 	var wait time.Duration
 	cmd := &cobra.Command{
 		Use:     "list",
-		Short:   "List the queues and what is in them",
+		Short:   "List the queues and their message counts",
 		Example: "  weida queue list\n  weida queue list --wait 10s\n  weida queue list --json --admin 127.0.0.1:9186",
 	}
 	l.register(cmd)
@@ -87,20 +87,20 @@ func newList() *cobra.Command {
 }
 
 func newPeek() *cobra.Command {
-	var l look
+	var l adminFlags
 	var after uint64
 	var limit int
 	var raw bool
 	cmd := &cobra.Command{
 		Use:     "peek QUEUE",
-		Short:   "Show the oldest messages of a queue and leave them there",
+		Short:   "Show the oldest messages in a queue without consuming them",
 		Example: "  weida queue peek /logs\n  weida queue peek /logs --after 120 --limit 1 --raw > message",
 		Args:    cobra.ExactArgs(1),
 	}
 	l.register(cmd)
-	cmd.Flags().Uint64Var(&after, "after", 0, "show what comes behind the message of this number")
-	cmd.Flags().IntVarP(&limit, "limit", "n", 10, "how many messages")
-	cmd.Flags().BoolVar(&raw, "raw", false, "print the payloads alone, as they are")
+	cmd.Flags().Uint64Var(&after, "after", 0, "show messages after this sequence number")
+	cmd.Flags().IntVarP(&limit, "limit", "n", 10, "number of messages to show")
+	cmd.Flags().BoolVar(&raw, "raw", false, "print only the raw payloads")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := checkLimit(limit); err != nil {
 			return err
@@ -115,22 +115,21 @@ func newPeek() *cobra.Command {
 }
 
 func newTail() *cobra.Command {
-	var l look
+	var l adminFlags
 	var limit int
 	var follow, raw bool
 	cmd := &cobra.Command{
 		Use:   "tail QUEUE",
-		Short: "Show the newest messages of a queue, and those that arrive",
-		Long: "Shows the newest messages of a queue and leaves them there. With --follow it goes on with what " +
-			"arrives, until it is interrupted; a message that is settled " +
-			"sooner than it can be looked at is not shown.",
+		Short: "Show the newest messages in a queue, and optionally follow it",
+		Long: "Shows the newest messages in a queue without consuming them. With --follow, it keeps printing new " +
+			"messages until interrupted. A message that is settled before it can be fetched is not shown.",
 		Example: "  weida queue tail /logs -n 1\n  weida queue tail /logs --follow",
 		Args:    cobra.ExactArgs(1),
 	}
 	l.register(cmd)
-	cmd.Flags().IntVarP(&limit, "limit", "n", 10, "how many messages")
-	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "go on with what arrives")
-	cmd.Flags().BoolVar(&raw, "raw", false, "print the payloads alone, as they are")
+	cmd.Flags().IntVarP(&limit, "limit", "n", 10, "number of messages to show")
+	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing new messages")
+	cmd.Flags().BoolVar(&raw, "raw", false, "print only the raw payloads")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := checkLimit(limit); err != nil {
 			return err
@@ -160,16 +159,18 @@ func newTail() *cobra.Command {
 
 func checkLimit(n int) error {
 	if n < 1 || n > brokerapi.MaxMessages {
-		return exit.Usage(fmt.Errorf("--limit %d is not 1 to %d", n, brokerapi.MaxMessages))
+		return exit.Usage(fmt.Errorf("--limit %d is not between 1 and %d", n, brokerapi.MaxMessages))
 	}
 	return nil
 }
 
-// print writes messages, one a line unless raw is set.
-func (l *look) print(out io.Writer, found []brokerapi.Message, raw bool) error {
+// print writes messages, one per line unless raw is set.
+func (l *adminFlags) print(out io.Writer, found []brokerapi.Message, raw bool) error {
 	for _, m := range found {
 		if (raw || l.json) && len(m.Payload) < m.Bytes {
-			return fmt.Errorf("message %d has %d bytes, of which one answer holds %d: look at fewer messages, or take it with `weida sub`", m.Seq, m.Bytes, len(m.Payload))
+			return fmt.Errorf(
+				"message %d has %d bytes, but only %d fit in the response: request fewer messages, or consume it "+
+					"with `weida sub`", m.Seq, m.Bytes, len(m.Payload))
 		}
 		var err error
 		switch {
@@ -179,7 +180,7 @@ func (l *look) print(out io.Writer, found []brokerapi.Message, raw bool) error {
 			err = json.NewEncoder(out).Encode(m)
 		default:
 			_, err = fmt.Fprintf(out, "%d  %s  attempts %d  %d bytes  %s%s\n", m.Seq, m.State, m.Attempts, m.Bytes,
-				topic(m.Topic), shown(m))
+				topic(m.Topic), preview(m))
 		}
 		if err != nil {
 			return err
@@ -195,13 +196,13 @@ func topic(t string) string {
 	return strconv.Quote(t) + "  "
 }
 
-// shownBytes is how much of a payload a line shows.
-const shownBytes = 200
+// previewBytes is how much of a payload a line shows.
+const previewBytes = 200
 
-// shown is the beginning of a payload, such that no byte of it does anything to a terminal.
-func shown(m brokerapi.Message) string {
-	text := strconv.Quote(string(m.Payload[:min(len(m.Payload), shownBytes)]))
-	if m.Bytes > shownBytes {
+// preview returns the start of a payload, quoted so that it is safe to print to a terminal.
+func preview(m brokerapi.Message) string {
+	text := strconv.Quote(string(m.Payload[:min(len(m.Payload), previewBytes)]))
+	if m.Bytes > previewBytes {
 		text += "…"
 	}
 	return text

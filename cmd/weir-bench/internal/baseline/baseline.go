@@ -1,6 +1,5 @@
-// Package baseline measures what the machine can do without weir: one goroutine that gathers,
-// writes into a zero-filled file and calls fdatasync, the echo of a Unix socket, and the keys of
-// records.
+// Package baseline measures what the machine can do without weir: a bare group commit, a Unix
+// socket round trip, record id hashing, and a minimal ingest server.
 package baseline
 
 import (
@@ -26,8 +25,8 @@ const (
 	sector    = 512
 )
 
-// Fsync is the group commit of one goroutine: waiters hand it payloads of n bytes, it copies what
-// has gathered behind what is in the file, syncs, and wakes them.
+// Fsync measures a bare group commit. Waiters submit n-byte payloads; one goroutine writes each
+// group to a zero-filled file, calls fdatasync, and wakes them.
 func Fsync(ctx context.Context, dir string, waiters, n int, d time.Duration) (load.Result, error) {
 	f, err := zeroFile(filepath.Join(dir, "baseline"))
 	if err != nil {
@@ -35,10 +34,10 @@ func Fsync(ctx context.Context, dir string, waiters, n int, d time.Duration) (lo
 	}
 	defer os.Remove(f.Name())
 	defer f.Close()
-	g := &gatherer{file: f, wake: make(chan struct{}, 1), done: make(chan struct{})}
+	g := &committer{file: f, wake: make(chan struct{}, 1), done: make(chan struct{})}
 	failed := make(chan error, 1)
 	go func() { failed <- g.run() }()
-	out, _ := load.Together(waiters, func() (load.Result, error) {
+	out, _ := load.Parallel(waiters, func() (load.Result, error) {
 		payload := make([]byte, n)
 		return load.Repeat(ctx, d, func() error {
 			<-g.add(payload)
@@ -66,7 +65,7 @@ func zeroFile(path string) (*os.File, error) {
 	return f, nil
 }
 
-type gatherer struct {
+type committer struct {
 	file *os.File
 	wake chan struct{}
 
@@ -75,7 +74,7 @@ type gatherer struct {
 	done chan struct{}
 }
 
-func (g *gatherer) add(p []byte) <-chan struct{} {
+func (g *committer) add(p []byte) <-chan struct{} {
 	g.mu.Lock()
 	g.buf = append(g.buf, p...)
 	done := g.done
@@ -87,7 +86,7 @@ func (g *gatherer) add(p []byte) <-chan struct{} {
 	return done
 }
 
-func (g *gatherer) run() error {
+func (g *committer) run() error {
 	var spare []byte
 	off := int64(0)
 	for range g.wake {
@@ -115,24 +114,22 @@ func (g *gatherer) run() error {
 	return nil
 }
 
-// RTT is the echo of a Unix socket: n bytes there, 20 bytes back, one at a time on each of some
-// connections. It is the floor of what a server can do that reads and answers each record by
-// itself.
+// RTT measures Unix socket round trips with an n-byte request and a 20-byte reply, one at a time
+// per connection. No server that reads and acks records individually can be faster.
 func RTT(ctx context.Context, dir string, connections, n int, d time.Duration) (load.Result, error) {
 	path := filepath.Join(dir, "echo.sock")
 	l, err := net.Listen("unix", path)
 	if err != nil {
 		return load.Result{}, fmt.Errorf("baseline: %w", err)
 	}
-	var served sync.WaitGroup
-	defer served.Wait()
+	var handlers sync.WaitGroup
+	defer handlers.Wait()
 	defer l.Close()
-	served.Go(func() { echo(&served, l, n) })
-	return load.Together(connections, func() (load.Result, error) { return ask(ctx, path, n, d) })
+	handlers.Go(func() { echo(&handlers, l, n) })
+	return load.Parallel(connections, func() (load.Result, error) { return roundTrips(ctx, path, n, d) })
 }
 
-// ask sends and waits, one at a time.
-func ask(ctx context.Context, path string, n int, d time.Duration) (load.Result, error) {
+func roundTrips(ctx context.Context, path string, n int, d time.Duration) (load.Result, error) {
 	nc, err := net.Dial("unix", path)
 	if err != nil {
 		return load.Result{}, fmt.Errorf("baseline: %w", err)
@@ -151,8 +148,8 @@ func ask(ctx context.Context, path string, n int, d time.Duration) (load.Result,
 	})
 }
 
-// Keys computes record ids, which each record that is delivered needs, on one goroutine: the floor
-// of what the drain costs.
+// Keys measures record id hashing on one goroutine. Every delivered record needs an id, so this is
+// a lower bound on the drain's cost.
 func Keys(ctx context.Context, n int, d time.Duration) load.Result {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
@@ -165,26 +162,26 @@ func Keys(ctx context.Context, n int, d time.Duration) load.Result {
 		for i := range uint64(1000) {
 			hasher.ID(keySegment, i+1, payload)
 		}
-		_ = out.Latency.RecordValue(int64(time.Since(at)) / 1000) // in range: a minute at most
+		_ = out.Latency.RecordValue(int64(time.Since(at)) / 1000) // fails only above a minute
 		out.Records += 1000
 	}
 	out.Elapsed = time.Since(began)
 	return out
 }
 
-// keySegment is an address as the log gives them.
+// keySegment is a typical segment address.
 const keySegment = "shard_00/seg_00000001-0123456789abcdef.wab.sealed"
 
 const ackBytes = 20
 
-// echo answers each connection until it is closed.
-func echo(served *sync.WaitGroup, l net.Listener, n int) {
+// echo accepts connections and replies to each request until l is closed.
+func echo(handlers *sync.WaitGroup, l net.Listener, n int) {
 	for {
 		nc, err := l.Accept()
 		if err != nil {
 			return
 		}
-		served.Go(func() {
+		handlers.Go(func() {
 			defer nc.Close()
 			request, reply := make([]byte, n), make([]byte, ackBytes)
 			for {

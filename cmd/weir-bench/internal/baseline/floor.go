@@ -18,25 +18,24 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// lookMillis is how long the reader waits for its connections before it looks whether it is to end.
-const lookMillis = 100
+// pollMillis is the epoll timeout, after which the reader checks for cancellation.
+const pollMillis = 100
 
-// floorBuffer is how much of one connection is read at a time.
+// floorBuffer is the size of a connection's read buffer.
 const floorBuffer = 512 << 10
 
-// Floor is the least that a server can do which keeps the promise of a Durable ack on this machine:
-// one thread reads every connection as epoll finds it ready, checks the CRC of each payload and
-// copies it into a group; another one writes the group into a zero-filled file that it uses in a
-// ring, calls fdatasync, and writes the acks of the group, one write for each connection. What is
-// Buffered the first thread writes and acks itself. It has no recovery, no drain, no bounds and no
-// fairness: what a server with these does beyond it is their cost.
+// Floor runs a minimal server that honors Durable acks. It has no recovery, drain, limits or
+// fairness, so the gap between it and weir is the cost of those features.
 //
-// With keys a third thread computes the key of each Durable record, which no delivery can do
-// without, behind the acks and not far behind.
+// A reader thread polls all connections, verifies each payload's CRC and copies it into the current
+// group. A second thread writes the group to a zero-filled ring file, calls fdatasync, and sends
+// the acks with one write per connection. The reader writes and acks Buffered records itself. If
+// keys is set, a third thread computes each Durable record's id shortly after the ack, as any
+// delivery would have to.
 //
-// It speaks the wire as far as weir-bench does: Push and PushBatch, each of which fits into its
-// buffer, on connections of one tier each. It calls ready once it listens, and serves until ctx
-// ends.
+// Floor supports only what weir-bench sends: Push and PushBatch frames that fit in the read buffer,
+// with one durability per connection. It calls ready once it is listening and serves until ctx is
+// done.
 func Floor(ctx context.Context, dir string, keys bool, ready func()) error {
 	file, err := zeroFile(filepath.Join(dir, "floor"))
 	if err != nil {
@@ -77,34 +76,34 @@ func Floor(ctx context.Context, dir string, keys bool, ready func()) error {
 }
 
 type floor struct {
-	file     *os.File
-	epoll    int
-	listener int
-	conns    map[int]*floorConn // the reader's
-	wake     chan struct{}      // holds one token while a group gathers
-	plain    []byte             // Buffered records of one read; the reader's, as plainAt is
-	plainAt  int64
-	// hash takes the groups whose keys are due, hashed gives their memory back; nil without keys.
+	file        *os.File
+	epoll       int
+	listener    int
+	conns       map[int]*floorConn // owned by the reader
+	wake        chan struct{}      // holds a token while a group is pending
+	buffered    []byte             // Buffered records from one read; the reader owns it and bufferedOff
+	bufferedOff int64
+	// hash carries groups to be hashed, and hashed returns their buffers. Both are nil without
+	// keys.
 	hash, hashed chan []byte
 
 	mu    sync.Mutex
 	group []byte
-	acked []*floorConn // who has frames in the group
+	toAck []*floorConn // connections with frames in the group
 }
 
-// floorConn is one connection.
 type floorConn struct {
-	fd   int
-	buf  []byte
-	n    int    // bytes in buf
-	acks []byte // of its Durable frames in the group that gathers; guarded by the lock of floor
-	now  []byte // of its Buffered frames
+	fd           int
+	buf          []byte
+	n            int    // bytes in buf
+	acks         []byte // for Durable frames in the pending group; guarded by floor.mu
+	bufferedAcks []byte
 }
 
 const (
-	// groupsAhead is how many groups the keys may be behind.
+	// groupsAhead is how many groups the commits may run ahead of hashing.
 	groupsAhead = 16
-	// keysNice is how far their thread stands behind the others, as that of weir's drain does.
+	// keysNice is the nice value of the hashing thread, the same as for weir's drain.
 	keysNice = 5
 )
 
@@ -135,7 +134,7 @@ func (s *floor) read(ctx context.Context) error {
 	defer runtime.UnlockOSThread()
 	events := make([]unix.EpollEvent, 256)
 	for ctx.Err() == nil {
-		n, err := unix.EpollWait(s.epoll, events, lookMillis)
+		n, err := unix.EpollWait(s.epoll, events, pollMillis)
 		if err != nil && !errors.Is(err, unix.EINTR) {
 			return fmt.Errorf("baseline: epoll: %w", err)
 		}
@@ -143,7 +142,7 @@ func (s *floor) read(ctx context.Context) error {
 			if int(e.Fd) == s.listener {
 				err = s.accept()
 			} else {
-				err = s.take(s.conns[int(e.Fd)])
+				err = s.readConn(s.conns[int(e.Fd)])
 			}
 			if err != nil {
 				return err
@@ -165,8 +164,8 @@ func (s *floor) accept() error {
 	return s.watch(fd)
 }
 
-// take reads what a connection has sent, and puts its whole frames into the group.
-func (s *floor) take(c *floorConn) error {
+// readConn reads from c and handles all complete frames.
+func (s *floor) readConn(c *floorConn) error {
 	n, err := unix.Read(c.fd, c.buf[c.n:])
 	if errors.Is(err, unix.EAGAIN) {
 		return nil
@@ -178,17 +177,17 @@ func (s *floor) take(c *floorConn) error {
 	c.n += n
 	s.mu.Lock()
 	first := len(c.acks) == 0
-	used, err := s.frames(c)
+	used, err := s.parseFramesLocked(c)
 	if first && len(c.acks) > 0 {
-		s.acked = append(s.acked, c)
+		s.toAck = append(s.toAck, c)
 	}
 	s.mu.Unlock()
 	if err != nil {
 		return err
 	}
 	c.n = copy(c.buf, c.buf[used:c.n])
-	if len(s.plain) > 0 {
-		return s.writePlain(c)
+	if len(s.buffered) > 0 {
+		return s.writeBuffered(c)
 	}
 	if used > 0 {
 		select {
@@ -199,28 +198,27 @@ func (s *floor) take(c *floorConn) error {
 	return nil
 }
 
-// writePlain writes the Buffered records of one read and their acks.
-func (s *floor) writePlain(c *floorConn) error {
-	if s.plainAt+int64(len(s.plain)) > fileBytes {
-		s.plainAt = 0
+// writeBuffered writes the Buffered records from one read and acks them.
+func (s *floor) writeBuffered(c *floorConn) error {
+	if s.bufferedOff+int64(len(s.buffered)) > fileBytes {
+		s.bufferedOff = 0
 	}
-	if _, err := s.file.WriteAt(s.plain, s.plainAt); err != nil {
+	if _, err := s.file.WriteAt(s.buffered, s.bufferedOff); err != nil {
 		return fmt.Errorf("baseline: %w", err)
 	}
-	s.plainAt += int64(len(s.plain))
-	_, err := unix.Write(c.fd, c.now)
-	s.plain, c.now = s.plain[:0], c.now[:0]
+	s.bufferedOff += int64(len(s.buffered))
+	_, err := unix.Write(c.fd, c.bufferedAcks)
+	s.buffered, c.bufferedAcks = s.buffered[:0], c.bufferedAcks[:0]
 	if err != nil && !errors.Is(err, unix.EPIPE) {
 		return fmt.Errorf("baseline: %w", err)
 	}
 	return nil
 }
 
-// keys computes the keys of the records of each group, on a thread that the kernel puts behind the
-// others.
+// keys computes the record ids of each group on a low-priority thread.
 func (s *floor) keys() {
 	runtime.LockOSThread()
-	_ = unix.Setpriority(unix.PRIO_PROCESS, unix.Gettid(), keysNice) // it is slower where that is refused
+	_ = unix.Setpriority(unix.PRIO_PROCESS, unix.Gettid(), keysNice) // best effort
 	var hasher record.IDHasher
 	index := uint64(0)
 	for group := range s.hash {
@@ -234,9 +232,9 @@ func (s *floor) keys() {
 	}
 }
 
-// frames puts the frames at the start of the buffer into the group and returns how many bytes they
-// took. s.mu is held.
-func (s *floor) frames(c *floorConn) (used int, err error) {
+// parseFramesLocked queues the records and acks of all complete frames in c's buffer. It returns
+// the number of bytes consumed.
+func (s *floor) parseFramesLocked(c *floorConn) (used int, err error) {
 	for {
 		b := c.buf[used:c.n]
 		if len(b) < frame.HeaderLen {
@@ -251,15 +249,15 @@ func (s *floor) frames(c *floorConn) (used int, err error) {
 		}
 		payload := b[frame.HeaderLen : frame.HeaderLen+h.PayloadLen]
 		if crc32.ChecksumIEEE(payload) != binary.LittleEndian.Uint32(b[frame.HeaderLen+h.PayloadLen:]) {
-			return used, errors.New("baseline: a payload with another CRC")
+			return used, errors.New("baseline: payload CRC mismatch")
 		}
 		to, acks := &s.group, &c.acks
 		if h.Durability == record.Buffered {
-			to, acks = &s.plain, &c.now
+			to, acks = &s.buffered, &c.bufferedAcks
 		}
 		if h.Type == frame.PushBatch {
-			records := int(binary.LittleEndian.Uint16(payload[1:])) // behind the version
-			*to = append(*to, payload[frame.BatchPrefixBytes:]...)  // each with its length
+			records := int(binary.LittleEndian.Uint16(payload[1:])) // after the version byte
+			*to = append(*to, payload[frame.BatchPrefixBytes:]...)  // already length-prefixed
 			*acks = frame.AppendAckBatch(*acks, records, func(int) bool { return true })
 		} else {
 			*to = binary.LittleEndian.AppendUint32(*to, uint32(len(payload)))
@@ -270,21 +268,21 @@ func (s *floor) frames(c *floorConn) (used int, err error) {
 	}
 }
 
-// commit makes one group durable after the other and writes its acks.
+// commit writes, syncs and acks one group at a time.
 func (s *floor) commit() error {
 	runtime.LockOSThread()
 	var spare []byte
 	var acks [][]byte
-	var whom []*floorConn
+	var recipients []*floorConn
 	off := int64(0)
 	for range s.wake {
 		s.mu.Lock()
 		group := s.group
 		s.group = spare[:0]
-		whom = append(whom[:0], s.acked...)
-		s.acked = s.acked[:0]
-		acks = slices.Grow(acks[:0], len(whom))
-		for _, c := range whom {
+		recipients = append(recipients[:0], s.toAck...)
+		s.toAck = s.toAck[:0]
+		acks = slices.Grow(acks[:0], len(recipients))
+		for _, c := range recipients {
 			acks = append(acks, c.acks)
 			c.acks = nil
 		}
@@ -303,8 +301,8 @@ func (s *floor) commit() error {
 			return fmt.Errorf("baseline: %w", err)
 		}
 		off += (int64(len(group)) + sector - 1) / sector * sector
-		for i, c := range whom {
-			// A client that reads its acks leaves room for those of one window.
+		for i, c := range recipients {
+			// One window of acks fits in the socket buffer as long as the client keeps reading.
 			if _, err := unix.Write(c.fd, acks[i]); err != nil && !errors.Is(err, unix.EPIPE) &&
 				!errors.Is(err, unix.EBADF) {
 				return fmt.Errorf("baseline: %w", err)

@@ -11,9 +11,7 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// TestFloorAnswersEveryFrame: each shape of load gets an ack for each record, and the payloads are
-// in the file.
-func TestFloorAnswersEveryFrame(t *testing.T) {
+func TestFloorAcksEveryRecord(t *testing.T) {
 	for _, keys := range []bool{false, true} {
 		t.Run(fmt.Sprintf("keys=%v", keys), func(t *testing.T) { testFloor(t, keys) })
 	}

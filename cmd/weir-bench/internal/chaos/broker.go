@@ -13,8 +13,8 @@ import (
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
 )
 
-// toBroker is the part of weir's configuration that leads to the broker.
-const toBroker = `[sink]
+// brokerSinkConfig configures weir to deliver to the broker.
+const brokerSinkConfig = `[sink]
 type = "weida"
 [sink.weida]
 url = %q
@@ -22,8 +22,9 @@ connect_timeout = "1s"
 timeout = "3s"
 `
 
-// brokerEnd is a weida broker and the consumers of its queue, each with a network namespace of its own.
-type brokerEnd struct {
+// brokerDestination is a weida broker and the consumers of its queue. If possible, weir, the broker
+// and the consumers run in separate network namespaces.
+type brokerDestination struct {
 	Options
 	killWeir  func(context.Context, *rand.Rand) error
 	network   *network
@@ -31,20 +32,20 @@ type brokerEnd struct {
 	listen    string
 	broker    *brokerd
 	consumers []*proc.Process
-	lives     int    // of consumers, for the names of their files
-	dropped   uint64 // repeats that the broker dropped by their ids, as far as it could be asked
+	started   int    // consumers started so far; numbers their files
+	dropped   uint64 // duplicates that the broker dropped by id; a lower bound
 }
 
-func (e *brokerEnd) start(ctx context.Context) (err error) {
+func (e *brokerDestination) start(ctx context.Context) (err error) {
 	if e.disk, err = newDisk(filepath.Join(e.Dir, "broker"), e.DiskBytes); err != nil {
 		return err
 	}
-	var leftOut string
-	if e.network, leftOut, err = newNetwork(ctx); err != nil {
+	var skipped string
+	if e.network, skipped, err = newNetwork(ctx); err != nil {
 		return err
 	}
-	if leftOut != "" {
-		fmt.Fprintln(e.Out, "left out:", leftOut)
+	if skipped != "" {
+		fmt.Fprintln(e.Out, "skipped:", skipped)
 	}
 	e.listen = "0.0.0.0:" + port
 	if e.network.broker == "" {
@@ -69,12 +70,14 @@ func (e *brokerEnd) start(ctx context.Context) (err error) {
 	return nil
 }
 
-func (e *brokerEnd) configFile() string { return filepath.Join(e.Dir, "broker.toml") }
-func (e *brokerEnd) dataDir() string    { return filepath.Join(e.disk.dir, "data") }
-func (e *brokerEnd) sink() string       { return fmt.Sprintf(toBroker, e.broker.urlAt(e.at(toWeirAddr))) }
-func (e *brokerEnd) within() []string   { return within(e.network.weir) }
+func (e *brokerDestination) configFile() string { return filepath.Join(e.Dir, "broker.toml") }
+func (e *brokerDestination) dataDir() string    { return filepath.Join(e.disk.dir, "data") }
+func (e *brokerDestination) sink() string {
+	return fmt.Sprintf(brokerSinkConfig, e.broker.urlAt(e.at(toWeirAddr)))
+}
+func (e *brokerDestination) wrapper() []string { return wrapper(e.network.weir) }
 
-// freeAddress is one that nobody uses now, so that the broker can have the same one at each start.
+// freeAddress picks an unused address, so that the broker can keep it across restarts.
 func freeAddress() (string, error) {
 	c, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
@@ -83,27 +86,27 @@ func freeAddress() (string, error) {
 	return c.LocalAddr().String(), c.Close()
 }
 
-// at is the broker's address as it is seen from one of its links.
-func (e *brokerEnd) at(host string) string {
+// at returns the broker's address on the link where its IP is host.
+func (e *brokerDestination) at(host string) string {
 	if e.network.broker == "" {
 		return e.listen
 	}
 	return net.JoinHostPort(host, port)
 }
 
-func (e *brokerEnd) startBroker(ctx context.Context) (err error) {
-	e.broker, err = startBroker(ctx, within(e.network.broker), e.Weida, e.configFile(), e.dataDir(), e.Out)
+func (e *brokerDestination) startBroker(ctx context.Context) (err error) {
+	e.broker, err = startBroker(ctx, wrapper(e.network.broker), e.Weida, e.configFile(), e.dataDir(), e.Out)
 	return err
 }
 
-func (e *brokerEnd) newConsumer(ctx context.Context) (*proc.Process, error) {
-	e.lives++
-	return proc.StartSelf(ctx, within(e.network.consumers), e.Out, ConsumeCommand,
+func (e *brokerDestination) newConsumer(ctx context.Context) (*proc.Process, error) {
+	e.started++
+	return proc.StartSelf(ctx, wrapper(e.network.consumers), e.Out, ConsumeCommand,
 		"--url", e.broker.urlAt(e.at(toConsumers)),
-		"--log", filepath.Join(e.Dir, fmt.Sprintf("processed-%d", e.lives)))
+		"--log", filepath.Join(e.Dir, fmt.Sprintf("processed-%d", e.started)))
 }
 
-func (e *brokerEnd) faults() []fault {
+func (e *brokerDestination) faults() []fault {
 	all := []fault{
 		{"broker killed", e.killBroker},
 		{"broker stopped", e.stopBroker},
@@ -114,20 +117,20 @@ func (e *brokerEnd) faults() []fault {
 		all = append(all, fault{"cuts between weir and broker", e.cutWeir},
 			fault{"cuts between broker and consumers", e.cutConsumers})
 	}
-	if e.disk.own {
+	if e.disk.mounted {
 		all = append(all, fault{"broker's disk full", e.fill})
 	}
 	return all
 }
 
-// count adds what the broker has counted in this life, as far as it can tell.
-func (e *brokerEnd) count(ctx context.Context) {
+// countDuplicates saves the broker's duplicate count before a restart resets it. It is best effort.
+func (e *brokerDestination) countDuplicates(ctx context.Context) {
 	if st, err := e.broker.stats(ctx); err == nil {
 		e.dropped += st.Repeats
 	}
 }
 
-func (e *brokerEnd) killConsumer(ctx context.Context, rng *rand.Rand) (err error) {
+func (e *brokerDestination) killConsumer(ctx context.Context, rng *rand.Rand) (err error) {
 	i := rng.IntN(len(e.consumers))
 	if err := e.consumers[i].Kill(); err != nil {
 		return err
@@ -136,62 +139,62 @@ func (e *brokerEnd) killConsumer(ctx context.Context, rng *rand.Rand) (err error
 	return err
 }
 
-func (e *brokerEnd) killBroker(ctx context.Context, _ *rand.Rand) error {
-	e.count(ctx)
+func (e *brokerDestination) killBroker(ctx context.Context, _ *rand.Rand) error {
+	e.countDuplicates(ctx)
 	if err := e.broker.Kill(); err != nil {
 		return err
 	}
 	return e.startBroker(ctx)
 }
 
-func (e *brokerEnd) stopBroker(ctx context.Context, _ *rand.Rand) error {
-	e.count(ctx)
+func (e *brokerDestination) stopBroker(ctx context.Context, _ *rand.Rand) error {
+	e.countDuplicates(ctx)
 	if err := e.broker.Stop(); err != nil {
 		return err
 	}
 	return e.startBroker(ctx)
 }
 
-// stall stops a process for a while, without its knowing.
-func (e *brokerEnd) stall(ctx context.Context, rng *rand.Rand) error {
+// stall suspends the broker or a consumer for a random time.
+func (e *brokerDestination) stall(ctx context.Context, rng *rand.Rand) error {
 	c := e.broker.Process
 	if rng.IntN(2) == 0 {
 		c = e.consumers[rng.IntN(len(e.consumers))]
 	}
-	return while(ctx, rng, func() error { return c.Signal(syscall.SIGSTOP) },
+	return holdFault(ctx, rng, func() error { return c.Signal(syscall.SIGSTOP) },
 		func() error { return c.Signal(syscall.SIGCONT) })
 }
 
-func (e *brokerEnd) cutWeir(ctx context.Context, rng *rand.Rand) error {
+func (e *brokerDestination) cutWeir(ctx context.Context, rng *rand.Rand) error {
 	return e.cut(ctx, rng, e.network.links[0], e.killWeir)
 }
 
-func (e *brokerEnd) cutConsumers(ctx context.Context, rng *rand.Rand) error {
+func (e *brokerDestination) cutConsumers(ctx context.Context, rng *rand.Rand) error {
 	return e.cut(ctx, rng, e.network.links[1], e.killConsumer)
 }
 
-// cut pulls a link for a while.
-func (e *brokerEnd) cut(ctx context.Context, rng *rand.Rand, l link,
-	killFar func(context.Context, *rand.Rand) error,
+// cut takes a link down for a random time.
+func (e *brokerDestination) cut(ctx context.Context, rng *rand.Rand, l link,
+	killPeer func(context.Context, *rand.Rand) error,
 ) error {
-	return while(ctx, rng, func() error { return l.cut(ctx, true) }, func() error { return l.cut(ctx, false) },
-		killFar, e.killBroker)
+	return holdFault(ctx, rng, func() error { return l.cut(ctx, true) }, func() error { return l.cut(ctx, false) },
+		killPeer, e.killBroker)
 }
 
-func (e *brokerEnd) fill(ctx context.Context, rng *rand.Rand) error {
+func (e *brokerDestination) fill(ctx context.Context, rng *rand.Rand) error {
 	return e.disk.fullFor(ctx, rng, func() error {
-		e.count(ctx)
+		e.countDuplicates(ctx)
 		return e.broker.Kill()
 	}, e.startBroker)
 }
 
-func (e *brokerEnd) waiting(ctx context.Context) (int, error) {
+func (e *brokerDestination) waiting(ctx context.Context) (int, error) {
 	st, err := e.broker.stats(ctx)
 	return st.Messages, err
 }
 
-func (e *brokerEnd) stop(ctx context.Context, l *ledger) error {
-	e.count(ctx)
+func (e *brokerDestination) stop(ctx context.Context, l *ledger) error {
+	e.countDuplicates(ctx)
 	l.dropped, l.wasFull = int(e.dropped), e.disk.wasFull
 	for _, c := range e.consumers {
 		if err := c.Stop(); err != nil {
@@ -202,16 +205,16 @@ func (e *brokerEnd) stop(ctx context.Context, l *ledger) error {
 	e.consumers, e.broker = nil, nil
 	err := broker.Stop()
 	if err == nil {
-		err = e.stored(orders, l.queued)
+		err = e.readStore(orders, l.queued)
 	}
 	if err == nil {
-		err = e.stored(dead, l.dead)
+		err = e.readStore(dead, l.dead)
 	}
 	return err
 }
 
-// stored notes the numbers of the records in a queue's store.
-func (e *brokerEnd) stored(path string, numbers map[uint64]bool) error {
+// readStore adds the numbers of the records in a queue's store to numbers.
+func (e *brokerDestination) readStore(path string, numbers map[uint64]bool) error {
 	s, err := openStore(e.dataDir(), path)
 	if err != nil {
 		return err
@@ -227,9 +230,9 @@ func (e *brokerEnd) stored(path string, numbers map[uint64]bool) error {
 	return errors.Join(err, s.Close())
 }
 
-func (e *brokerEnd) close() error {
+func (e *brokerDestination) close() error {
 	for _, c := range e.consumers {
-		_ = c.Kill() // it may have ended by itself
+		_ = c.Kill() // it may already have exited
 	}
 	if e.broker != nil {
 		_ = e.broker.Kill()

@@ -23,8 +23,8 @@ const (
 	dead   = "/dead"
 )
 
-// brokerConfig is what the broker runs with: a queue small enough to be full at times, whose log is
-// tidied often, and short times.
+// brokerConfig uses short timeouts and small queues, so that they sometimes fill up and their logs
+// are compacted often.
 const brokerConfig = `[broker]
 data_dir = %[1]q
 listen = [%[2]q]
@@ -50,21 +50,21 @@ listen = ""
 level = "error"
 `
 
-// queueDisk bounds the log of a queue, well under what its file system has.
+// queueDisk limits a queue's log to well below the size of its file system.
 const queueDisk = 24 << 20
 
-// brokerd is a weida broker in a process of its own. One goroutine uses it.
+// brokerd is a weida broker process. It is not safe for concurrent use.
 type brokerd struct {
 	*proc.Process
 	pin   string // sha256:…
 	admin *http.Client
 }
 
-// startBroker runs the weida binary as a broker, by way of another program whose command line is within.
-func startBroker(ctx context.Context, within []string, weida, config, dataDir string, errOut io.Writer) (*brokerd,
+// startBroker runs the weida binary as a broker, under the wrapper command if there is one.
+func startBroker(ctx context.Context, wrapper []string, weida, config, dataDir string, errOut io.Writer) (*brokerd,
 	error,
 ) {
-	p, address, err := proc.StartBroker(ctx, within, errOut, weida, config)
+	p, address, err := proc.StartBroker(ctx, wrapper, errOut, weida, config)
 	if err != nil {
 		return nil, err
 	}
@@ -75,17 +75,17 @@ func startBroker(ctx context.Context, within []string, weida, config, dataDir st
 	return &brokerd{p, pin, &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}}, nil
 }
 
-// urlAt is the address of the queue of orders where the broker is reached at host:port.
+// urlAt returns the URL of the orders queue, given the broker's host:port.
 func (b *brokerd) urlAt(addr string) string { return "weida://" + b.pin + "@" + addr + orders }
 
-// queueStats is what a broker says of a queue.
+// queueStats is part of a queue's state in the admin API.
 type queueStats struct {
 	Path     string `json:"path"`
 	Messages int    `json:"messages"`
 	Repeats  uint64 `json:"repeats"`
 }
 
-// stats asks for the state of the queue of orders.
+// stats fetches the state of the orders queue.
 func (b *brokerd) stats(ctx context.Context) (st queueStats, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://broker/api/v1/queues", nil)
 	if err != nil {
@@ -93,24 +93,24 @@ func (b *brokerd) stats(ctx context.Context) (st queueStats, err error) {
 	}
 	resp, err := b.admin.Do(req)
 	if err != nil {
-		return st, fmt.Errorf("chaos: ask the broker: %w", err)
+		return st, fmt.Errorf("chaos: query the broker: %w", err)
 	}
 	defer resp.Body.Close()
 	var all struct {
 		Queues []queueStats `json:"queues"`
 	}
 	if err := json.NewDecoder(resp.Body).Decode(&all); err != nil {
-		return st, fmt.Errorf("chaos: ask the broker: %w", err)
+		return st, fmt.Errorf("chaos: query the broker: %w", err)
 	}
 	for _, q := range all.Queues {
 		if q.Path == orders {
 			return q, nil
 		}
 	}
-	return st, errors.New("chaos: the broker knows nothing of its queue")
+	return st, errors.New("chaos: the broker does not list the orders queue")
 }
 
-// openStore opens the store of a queue in the folder of a broker that has ended.
+// openStore opens a queue's store. The broker must have exited.
 func openStore(dataDir, path string) (*wabstore.Store, error) {
 	dir := filepath.Join(dataDir, "queues", url.PathEscape(path))
 	return wabstore.Open(dir, wabstore.Options{Log: wab.Options{MaxBytes: queueDisk, MinFreeBytes: -1}})

@@ -1,8 +1,10 @@
-// Package chaos runs the whole way of records under everything that goes wrong at once: producers, weir,
-// and what it delivers to, each a process of its own that is killed at random, on disks that are full now
-// and then. The destination is a weida broker with consumers, over links that are cut, or an HTTP endpoint
-// that fails in many ways. At the end the ledger is drawn over all hops: what weir acked was processed, or
-// is still there, or is a dead letter; and what was processed again was marked as a repeat.
+// Package chaos tests the whole pipeline under random faults. Producers and weir run as separate
+// processes that are killed at random, and disks occasionally fill up. The destination is either a
+// weida broker with consumers, which are also killed and cut off, or an HTTP endpoint that fails in
+// several ways.
+//
+// At the end, a ledger checks that every acked record was processed, is still queued, or is a dead
+// letter, and that every redelivery was marked as one.
 package chaos
 
 import (
@@ -22,34 +24,33 @@ import (
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
 )
 
-// Options is one run.
+// Options configures a run.
 type Options struct {
-	Weir      string // binary
-	Weida     string // binary, of the broker; "": weir delivers to an HTTP endpoint
-	Dir       string // an empty folder
+	Weir      string // path of the weir binary
+	Weida     string // path of the weida binary; if empty, weir delivers to an HTTP endpoint
+	Dir       string // an empty directory
 	For       time.Duration
 	Producers int
-	Consumers int // of the broker
-	Rate      int // records a second, of all producers
-	Bytes     int // of a payload
+	Consumers int // used only with a broker
+	Rate      int // records per second, across all producers
+	Bytes     int // payload size
 	Seed      uint64
-	DiskBytes int64 // of each file system that is filled up; 0: none is
+	DiskBytes int64 // size of each file system; 0 disables full-disk faults
 	Out       io.Writer
 }
 
 const (
-	minCalm, maxCalm   = 100 * time.Millisecond, 1500 * time.Millisecond
+	minGap, maxGap     = 100 * time.Millisecond, 1500 * time.Millisecond
 	minFault, maxFault = 200 * time.Millisecond, 4 * time.Second
 	settleLimit        = 5 * time.Minute
 	settlePoll         = 20 * time.Millisecond
-	say                = time.Minute
+	progressEvery      = time.Minute
 
-	// firstsApart is more than how many records one life of a producer pushes.
-	firstsApart = 1_000_000_000
+	// numbersPerProducer is the range of record numbers reserved for each producer process.
+	numbersPerProducer = 1_000_000_000
 )
 
-// weirConfig is what weir runs with: short times, so that much happens, and so that there is always
-// something under way.
+// weirConfig uses small sizes and short intervals, so that faults always hit work in progress.
 const weirConfig = `shutdown_timeout = "5s"
 [wab]
 segment_bytes = "1MiB"
@@ -61,45 +62,46 @@ backoff_max = "1s"
 hold_interval = "500ms"
 `
 
-// The commands of this binary that call Produce and Consume.
+// The subcommands that call Produce and Consume.
 const (
 	ProduceCommand = "chaos-produce"
 	ConsumeCommand = "chaos-consume"
 )
 
-// run is one run.
+// run holds the state of a run.
 type run struct {
 	Options
 	destination destination
 	disk        *disk // weir's
 	weir        *proc.Daemon
 	producers   []*proc.Process
-	lives       int   // of producers, for the names of their files
-	counts      []int // of faults, in their order
+	started     int   // producers started so far; numbers their files
+	counts      []int // injections per fault, indexed like faults()
 }
 
-// Run makes the chaos and prints the table. The error says what the ledger lacks.
+// Run injects faults for o.For and prints the results. It returns an error if the ledger check
+// fails.
 func Run(ctx context.Context, o Options) (err error) {
 	r := &run{Options: o}
 	defer func() { err = errors.Join(err, r.close()) }()
 	if r.disk, err = newDisk(filepath.Join(r.Dir, "weir"), r.DiskBytes); err != nil {
 		return err
 	}
-	if !r.disk.own {
-		fmt.Fprintln(r.Out, "left out: full disks (they need root and --disk)")
+	if !r.disk.mounted {
+		fmt.Fprintln(r.Out, "skipped: full disks (they need root and --disk)")
 	}
 	if r.Weida != "" {
-		r.destination = &brokerEnd{Options: o, killWeir: r.killWeir}
+		r.destination = &brokerDestination{Options: o, killWeir: r.killWeir}
 	} else {
 		r.destination = &endpoint{dir: o.Dir, killWeir: r.killWeir}
 	}
 	ran, cancel := context.WithTimeout(ctx, o.For)
 	defer cancel()
-	ctx = context.WithoutCancel(ctx) // an interrupt ends the faults early; the ledger is drawn all the same
+	ctx = context.WithoutCancel(ctx) // an interrupt stops the faults, but the ledger is still checked
 	if err := r.start(ctx); err != nil {
 		return err
 	}
-	if err := r.torment(ran, rand.New(rand.NewPCG(o.Seed, 1))); err != nil {
+	if err := r.injectFaults(ran, rand.New(rand.NewPCG(o.Seed, 1))); err != nil {
 		return err
 	}
 	for _, p := range r.producers {
@@ -111,7 +113,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	if err := r.settle(ctx); err != nil {
 		return err
 	}
-	return r.conclude(ctx)
+	return r.finish(ctx)
 }
 
 func (r *run) start(ctx context.Context) error {
@@ -138,23 +140,23 @@ func (r *run) configFile() string { return filepath.Join(r.Dir, "weir.toml") }
 func (r *run) dataDir() string    { return filepath.Join(r.disk.dir, "data") }
 
 func (r *run) startWeir(ctx context.Context) (err error) {
-	r.weir, err = proc.StartUnder(ctx, r.destination.within(), r.Weir, r.dataDir(), "--config", r.configFile(),
+	r.weir, err = proc.StartUnder(ctx, r.destination.wrapper(), r.Weir, r.dataDir(), "--config", r.configFile(),
 		"--log-level", "error")
 	return err
 }
 
 func (r *run) newProducer(ctx context.Context) (*proc.Process, error) {
-	r.lives++
+	r.started++
 	return proc.StartSelf(ctx, nil, r.Out, ProduceCommand, "--socket", filepath.Join(r.dataDir(), "weir.sock"),
-		"--acked", filepath.Join(r.Dir, fmt.Sprintf("acked-%d", r.lives)),
-		"--first", strconv.Itoa(r.lives*firstsApart), "--rate", strconv.Itoa(r.Rate/r.Producers),
+		"--acked", filepath.Join(r.Dir, fmt.Sprintf("acked-%d", r.started)),
+		"--first", strconv.Itoa(r.started*numbersPerProducer), "--rate", strconv.Itoa(r.Rate/r.Producers),
 		"--bytes", strconv.Itoa(r.Bytes))
 }
 
-// close kills what still runs, after a failure, and takes away disks and network.
+// close kills any processes left after a failure, and removes the disks and the network.
 func (r *run) close() error {
 	for _, c := range r.producers {
-		_ = c.Kill() // it may have ended by itself
+		_ = c.Kill() // it may already have exited
 	}
 	if r.weir != nil {
 		_ = r.weir.Kill()
@@ -169,7 +171,7 @@ func (r *run) close() error {
 	return errors.Join(errs...)
 }
 
-// settle waits, with everything well again, until nothing is under way.
+// settle waits for the pipeline to drain after the last fault.
 func (r *run) settle(ctx context.Context) error {
 	for until := time.Now().Add(settleLimit); ; time.Sleep(settlePoll) {
 		backlog, err := r.weir.Backlog(ctx)
@@ -184,14 +186,14 @@ func (r *run) settle(ctx context.Context) error {
 			return nil
 		}
 		if time.Now().After(until) {
-			return fmt.Errorf("chaos: after %v of quiet there are %d records in weir, and %d behind it",
+			return fmt.Errorf("chaos: %v after the last fault, %d records remain in weir and %d downstream",
 				settleLimit, backlog, waiting)
 		}
 	}
 }
 
-// conclude stops everything, draws the ledger and prints it.
-func (r *run) conclude(ctx context.Context) error {
+// finish stops all processes, checks the ledger and prints it.
+func (r *run) finish(ctx context.Context) error {
 	weir := r.weir
 	r.weir = nil
 	if err := weir.Stop(); err != nil {
@@ -206,11 +208,11 @@ func (r *run) conclude(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("chaos: export the dead letters: %w", err)
 	}
-	if err := errors.Join(l.readLetters(letters), l.read(r.Dir)); err != nil {
+	if err := errors.Join(l.readDeadLetters(letters), l.read(r.Dir)); err != nil {
 		return err
 	}
-	v := l.judge()
-	return errors.Join(r.print(v), v.fault(slices.Max(r.counts) > 0 || r.For < 2*maxCalm))
+	v := l.evaluate()
+	return errors.Join(r.print(v), v.check(slices.Max(r.counts) > 0 || r.For < 2*maxGap))
 }
 
 func (r *run) print(v verdict) error {
@@ -225,12 +227,12 @@ func (r *run) print(v verdict) error {
 	}{
 		{"acked by weir", v.acked},
 		{"processed", v.processed},
-		{"waiting behind weir", v.queued},
+		{"queued downstream", v.queued},
 		{"dead letters", v.dead},
-		{"sent again and dropped by id, at least", v.dropped},
-		{"processed again, marked", v.marked},
-		{"processed again, not marked, after a full disk", v.excused},
-		{"processed again, not marked", len(v.unmarked)},
+		{"duplicates dropped by id, at least", v.dropped},
+		{"redelivered, marked", v.marked},
+		{"redelivered, unmarked, after a full disk", v.excused},
+		{"redelivered, unmarked", len(v.unmarked)},
 		{"pushed twice by a producer", v.twice},
 		{"lost", len(v.lost)},
 	} {
@@ -239,8 +241,9 @@ func (r *run) print(v verdict) error {
 	return w.Flush()
 }
 
-// fault is what is wrong with a run. happened: there was enough to judge by.
-func (v verdict) fault(happened bool) error {
+// check returns an error for each violated guarantee. It also fails a run that proves nothing,
+// because no records got through or enoughFaults is false.
+func (v verdict) check(enoughFaults bool) error {
 	var errs []error
 	wrong := func(numbers []uint64, what string) {
 		if len(numbers) > 0 {
@@ -248,12 +251,12 @@ func (v verdict) fault(happened bool) error {
 				slices.Min(numbers)))
 		}
 	}
-	wrong(v.lost, "were acked by weir and are nowhere")
-	wrong(v.unmarked, "were processed again without a mark")
-	wrong(v.poisoned, "that cannot be processed were")
-	wrong(v.aside, "that can be processed were set aside by weir")
-	if v.acked == 0 || v.processed == 0 || !happened {
-		errs = append(errs, errors.New("chaos: nothing happened"))
+	wrong(v.lost, "were acked by weir but lost")
+	wrong(v.unmarked, "were redelivered as a first attempt")
+	wrong(v.poisoned, "were processed although they are poison")
+	wrong(v.wronglyDead, "were wrongly dead-lettered by weir")
+	if v.acked == 0 || v.processed == 0 || !enoughFaults {
+		errs = append(errs, errors.New("chaos: inconclusive run: no records got through, or no fault was injected"))
 	}
 	return errors.Join(errs...)
 }

@@ -13,31 +13,30 @@ import (
 )
 
 const (
-	// consumeCredit is more than is ever delivered to one consumer; how much it has at a time is
-	// for the queue to bound.
+	// consumeCredit is effectively unlimited. The queue limits the messages in flight.
 	consumeCredit = 1 << 40
 	redial        = 100 * time.Millisecond
 	reportTick    = 50 * time.Millisecond
 	maxBody       = 1 << 20
 )
 
-// consumer is one life of a consumer.
+// consumer holds the state of a consumer process.
 type consumer struct {
 	log *os.File
 
 	mu   sync.Mutex
-	done []done // noted, and not reported yet; guarded by mu
+	done []done // logged but not yet reported; guarded by mu
 }
 
-// done is a message that was processed.
+// done is a processed message.
 type done struct {
 	report *weida.Reporter
 	bytes  uint64
 }
 
-// Consume takes messages from a queue until ctx ends. It notes each one in a file, with its record
-// id and attempt, and a moment later reports it as processed, many together, so that whoever kills
-// it makes repeats. Poison it gives back.
+// Consume receives messages from a queue until ctx is done, and logs each with its record id and
+// attempt. It delays and batches its reports, so that killing it causes redeliveries. Poison
+// messages are returned to the queue.
 func Consume(ctx context.Context, url, log string) error {
 	file, err := os.OpenFile(log, os.O_CREATE|os.O_EXCL|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
@@ -54,14 +53,14 @@ func Consume(ctx context.Context, url, log string) error {
 	}
 	c := &consumer{log: file}
 	var wg sync.WaitGroup
-	wg.Go(func() { keep(ctx, s, events, url) })
+	wg.Go(func() { stayConnected(ctx, s, events, url) })
 	wg.Go(func() { c.report(ctx) })
 	for {
 		in, rerr := s.Recv(ctx)
 		if rerr != nil {
-			break // ctx has ended
+			break // ctx is done
 		}
-		if err = c.take(in); err != nil {
+		if err = c.handle(in); err != nil {
 			break
 		}
 	}
@@ -70,7 +69,7 @@ func Consume(ctx context.Context, url, log string) error {
 	return err
 }
 
-// report reports what was processed, now and then, until ctx ends.
+// report periodically reports the processed messages until ctx is done.
 func (c *consumer) report(ctx context.Context) {
 	tick := time.NewTicker(reportTick)
 	defer tick.Stop()
@@ -91,8 +90,8 @@ func (c *consumer) report(ctx context.Context) {
 	}
 }
 
-// keep connects, as often as it takes, and grants credit on every new link, until ctx ends.
-func keep(ctx context.Context, s *weida.Subscriber, events *weida.Events, url string) {
+// stayConnected reconnects as needed and grants credit on every new link, until ctx is done.
+func stayConnected(ctx context.Context, s *weida.Subscriber, events *weida.Events, url string) {
 	connect := func() {
 		for s.Connect(ctx, url) != nil && ctx.Err() == nil {
 			time.Sleep(redial)
@@ -106,21 +105,21 @@ func keep(ctx context.Context, s *weida.Subscriber, events *weida.Events, url st
 		}
 		switch e.(type) {
 		case weida.Connected, weida.Missed:
-			_ = s.Grant("", consumeCredit) // it fails where the link has ended again, and the next one gets its own
+			_ = s.Grant("", consumeCredit) // fails if the link has closed; the next link gets a new grant
 		case weida.GaveUp:
 			connect()
 		}
 	}
 }
 
-// take deals with one message. The error is of the file; a message that does not come whole is
-// none.
-func (c *consumer) take(in *weida.IncomingTransfer) error {
+// handle processes one message and ignores incomplete ones. It fails if the message has no number
+// or cannot be logged.
+func (c *consumer) handle(in *weida.IncomingTransfer) error {
 	report := in.Reporter()
 	body, err := in.Collect(maxBody)
 	if err != nil {
 		report.Finish()
-		return nil // the link has ended
+		return nil // the link has closed
 	}
 	n, err := numberOf(body)
 	if err != nil {

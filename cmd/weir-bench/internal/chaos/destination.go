@@ -5,34 +5,33 @@ import (
 	"math/rand/v2"
 )
 
-// destination is what weir delivers to, with all that is behind it. It notes what it processed in files
-// "processed-N" in the folder of the run, where the ledger reads them.
+// destination is everything downstream of weir. It logs the records it processes to "processed-*"
+// files in the run's directory, which the ledger reads.
 type destination interface {
-	// start makes what there must be before weir starts.
+	// start sets up the destination before weir starts.
 	start(ctx context.Context) error
-	// sink is the part of weir's configuration that leads here.
+	// sink returns the sink section of weir's configuration.
 	sink() string
-	// within is the command line by way of which weir has to run to reach it.
-	within() []string
-	// faults are what can go wrong with it.
+	// wrapper returns the command that weir must run under to reach the destination, or nil.
+	wrapper() []string
+	// faults lists the faults that can be injected into the destination.
 	faults() []fault
-	// waiting counts the records that it has and will still process.
+	// waiting counts the records received but not yet processed.
 	waiting(ctx context.Context) (int, error)
-	// stop ends it, and tells the ledger what it has left. weir has ended before.
+	// stop shuts down and adds the remaining records to the ledger. weir has already exited.
 	stop(ctx context.Context, l *ledger) error
-	// close takes away what is left, after a failure, too.
+	// close releases all resources, even after a failure.
 	close() error
 }
 
-// fault is something that goes wrong and is well again when do returns.
+// fault is an injectable failure. do injects it and repairs it before returning.
 type fault struct {
 	name string
 	do   func(ctx context.Context, rng *rand.Rand) error
 }
 
-// while lets a fault last for a random time. Sometimes one of the processes that notice it is killed
-// meanwhile.
-func while(ctx context.Context, rng *rand.Rand, begin, end func() error,
+// holdFault calls begin, waits a random time, sometimes calls one of kills, and then calls end.
+func holdFault(ctx context.Context, rng *rand.Rand, begin, end func() error,
 	kills ...func(context.Context, *rand.Rand) error,
 ) error {
 	if err := begin(); err != nil {

@@ -12,23 +12,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// window is the time in which a disk was full.
+// window is a period during which a disk was full.
 type window struct{ from, to time.Time }
 
-// disk is a small file system that can be filled up; without root it is a folder that cannot.
+// disk is a small tmpfs that can be filled up. Without root it is a plain directory and is never
+// filled.
 type disk struct {
-	dir  string
-	own  bool
-	full []window
+	dir     string
+	mounted bool
+	full    []window
 }
 
-// newDisk makes the folder and mounts a file system of that size on it, where that may be done.
+// newDisk creates dir. If it runs as root and bytes is positive, it mounts a tmpfs of that size
+// there.
 func newDisk(dir string, bytes int64) (*disk, error) {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("chaos: %w", err)
 	}
-	d := &disk{dir: dir, own: os.Geteuid() == 0 && bytes > 0}
-	if !d.own {
+	d := &disk{dir: dir, mounted: os.Geteuid() == 0 && bytes > 0}
+	if !d.mounted {
 		return d, nil
 	}
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, fmt.Sprintf("size=%d,mode=0700", bytes)); err != nil {
@@ -38,7 +40,7 @@ func newDisk(dir string, bytes int64) (*disk, error) {
 }
 
 func (d *disk) close() error {
-	if !d.own {
+	if !d.mounted {
 		return nil
 	}
 	if err := unix.Unmount(d.dir, unix.MNT_DETACH); err != nil {
@@ -49,7 +51,7 @@ func (d *disk) close() error {
 
 func (d *disk) ballast() string { return filepath.Join(d.dir, "ballast") }
 
-// fill takes all space that is free.
+// fill uses up all free space.
 func (d *disk) fill() error {
 	d.full = append(d.full, window{from: time.Now()})
 	f, err := os.Create(d.ballast())
@@ -66,15 +68,15 @@ func (d *disk) fill() error {
 	return f.Close()
 }
 
-// free gives it back.
+// free undoes fill.
 func (d *disk) free() error {
 	err := os.Remove(d.ballast())
 	d.full[len(d.full)-1].to = time.Now()
 	return err
 }
 
-// fullFor takes all space for a random time. Sometimes the process that writes there is killed when the
-// disk is full, and started when there is space.
+// fullFor fills the disk for a random time. Half of the time it also kills the writing process
+// while the disk is full, and restarts it once there is space.
 func (d *disk) fullFor(ctx context.Context, rng *rand.Rand, kill func() error,
 	start func(context.Context) error,
 ) error {
@@ -94,7 +96,7 @@ func (d *disk) fullFor(ctx context.Context, rng *rand.Rand, kill func() error,
 	return start(ctx)
 }
 
-// wasFull reports whether the disk was full at a time, or shortly before.
+// wasFull reports whether the disk was full at, or shortly before, the given time.
 func (d *disk) wasFull(at time.Time) bool {
 	for _, w := range d.full {
 		if !at.Before(w.from) && at.Before(w.to.Add(afterFull)) {
@@ -104,5 +106,5 @@ func (d *disk) wasFull(at time.Time) bool {
 	return false
 }
 
-// afterFull is how long what was done on a full disk may take to come to a consumer's log.
+// afterFull is how long a delivery made while the disk was full may take to reach a consumer's log.
 const afterFull = 2 * time.Second

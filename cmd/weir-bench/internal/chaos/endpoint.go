@@ -15,34 +15,34 @@ import (
 	"time"
 )
 
-// toEndpoint is the part of weir's configuration that leads to the HTTP endpoint.
-const toEndpoint = `[sink]
+// httpSinkConfig configures weir to deliver to the HTTP endpoint.
+const httpSinkConfig = `[sink]
 type = "http"
 [sink.http]
 url = %q
 timeout = "1s"
 `
 
-// The ways in which an endpoint fails.
+// The endpoint's failure modes.
 const (
-	unavailable   = "endpoint answers 503"
-	unauthorized  = "endpoint answers 401"
-	silent        = "endpoint does not answer"
+	unavailable   = "endpoint returns 503"
+	unauthorized  = "endpoint returns 401"
+	silent        = "endpoint does not respond"
 	reset         = "endpoint resets connections"
-	storesAnd500  = "endpoint stores and answers 500"
+	storesAnd500  = "endpoint stores and returns 500"
 	slow          = "endpoint takes 100 ms"
 	slowBy        = 100 * time.Millisecond
-	partRead      = 10 // bytes that it reads before it resets the connection
+	partRead      = 10 // bytes read before resetting the connection
 	processedHTTP = "processed-http"
 )
 
-// endpoint stores each record once, by its key, and rejects those that cannot be processed.
+// endpoint is an HTTP destination that deduplicates by idempotency key and rejects poison records.
 type endpoint struct {
 	dir      string // for its log
 	killWeir func(context.Context, *rand.Rand) error
 	url      string
 	server   *http.Server
-	fails    atomic.Value // a string: how; "" if it is well
+	failure  atomic.Value // string: the current failure mode, or "" if healthy
 
 	mu      sync.Mutex
 	log     *os.File            // guarded by mu
@@ -51,7 +51,7 @@ type endpoint struct {
 }
 
 func (e *endpoint) start(context.Context) (err error) {
-	e.fails.Store("")
+	e.failure.Store("")
 	e.keys = map[string]struct{}{}
 	if e.log, err = os.Create(filepath.Join(e.dir, processedHTTP)); err != nil {
 		return fmt.Errorf("chaos: %w", err)
@@ -62,28 +62,28 @@ func (e *endpoint) start(context.Context) (err error) {
 	}
 	e.url = "http://" + ln.Addr().String() + "/"
 	e.server = &http.Server{Handler: e}
-	go func() { _ = e.server.Serve(ln) }() // it ends by close
+	go func() { _ = e.server.Serve(ln) }() // returns on close
 	return nil
 }
 
-func (e *endpoint) sink() string     { return fmt.Sprintf(toEndpoint, e.url) }
-func (e *endpoint) within() []string { return nil }
+func (e *endpoint) sink() string      { return fmt.Sprintf(httpSinkConfig, e.url) }
+func (e *endpoint) wrapper() []string { return nil }
 
 func (e *endpoint) faults() (all []fault) {
-	for _, how := range []string{unavailable, unauthorized, silent, reset, storesAnd500, slow} {
-		all = append(all, fault{how, func(ctx context.Context, rng *rand.Rand) error {
-			set := func(how string) func() error {
-				return func() error { e.fails.Store(how); return nil }
+	for _, mode := range []string{unavailable, unauthorized, silent, reset, storesAnd500, slow} {
+		all = append(all, fault{mode, func(ctx context.Context, rng *rand.Rand) error {
+			set := func(mode string) func() error {
+				return func() error { e.failure.Store(mode); return nil }
 			}
-			return while(ctx, rng, set(how), set(""), e.killWeir)
+			return holdFault(ctx, rng, set(mode), set(""), e.killWeir)
 		}})
 	}
 	return all
 }
 
 func (e *endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	how := e.fails.Load()
-	switch how {
+	mode := e.failure.Load()
+	switch mode {
 	case unavailable:
 		w.WriteHeader(http.StatusServiceUnavailable)
 		return
@@ -91,7 +91,7 @@ func (e *endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusUnauthorized)
 		return
 	case silent:
-		_, _ = io.Copy(io.Discard, r.Body) // the end of a connection is noticed behind it
+		_, _ = io.Copy(io.Discard, r.Body) // net/http detects a disconnect only after the body is read
 		<-r.Context().Done()
 		return
 	case reset:
@@ -102,7 +102,7 @@ func (e *endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
-		return // weir sends it again
+		return // weir will retry
 	}
 	n, err := numberOf(body)
 	if err != nil || isPoison(n) {
@@ -113,7 +113,7 @@ func (e *endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
-	if how == storesAnd500 {
+	if mode == storesAnd500 {
 		w.WriteHeader(http.StatusInternalServerError)
 		return
 	}

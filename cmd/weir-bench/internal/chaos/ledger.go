@@ -17,33 +17,34 @@ type processed struct {
 	at      time.Time
 }
 
-// ledger is what there is to know of all records at the end.
+// ledger records where every record ended up.
 type ledger struct {
-	acked     []uint64
-	processed map[string][]processed // by record id
-	queued    map[uint64]bool        // in the broker
-	dead      map[uint64]bool        // dead letters
-	aside     []uint64               // what weir has set aside and could have been processed
-	dropped   int                    // repeats that were dropped by their ids
-	wasFull   func(time.Time) bool   // whether the broker's disk was full at a time; nil: never
+	acked       []uint64
+	processed   map[string][]processed // by record id
+	queued      map[uint64]bool        // in the broker
+	dead        map[uint64]bool        // dead letters
+	wronglyDead []uint64               // non-poison records that weir dead-lettered
+	dropped     int                    // duplicates dropped by id
+	wasFull     func(time.Time) bool   // reports whether the broker's disk was full; nil means never
 }
 
-// verdict is what the ledger comes to.
+// verdict is the result of evaluating a ledger.
 type verdict struct {
 	acked, processed, queued, dead, dropped int
-	lost, aside                             []uint64
-	marked                                  int // processed more than once, with an attempt above 1
-	// processed again and not marked, as the store could not note the attempt on a full disk
+	lost, wronglyDead                       []uint64
+	marked                                  int // redeliveries marked with an attempt above 1
+	// excused counts redeliveries that are unmarked because a full disk kept the broker from
+	// storing the attempt.
 	excused  int
-	unmarked []uint64 // processed again, not marked, and without excuse
-	twice    int      // numbers under several ids: the producer pushed again what had no answer
-	poisoned []uint64 // poison that was processed
+	unmarked []uint64 // all other unmarked redeliveries
+	twice    int      // extra ids per record number, as when a producer resends an unacked record
+	poisoned []uint64 // poison records that were processed
 }
 
-// judge draws the ledger.
-func (l *ledger) judge() verdict {
+// evaluate looks for lost, duplicated and misrouted records.
+func (l *ledger) evaluate() verdict {
 	v := verdict{
-		acked: len(l.acked), queued: len(l.queued), dead: len(l.dead), dropped: l.dropped, aside: l.aside,
+		acked: len(l.acked), queued: len(l.queued), dead: len(l.dead), dropped: l.dropped, wronglyDead: l.wronglyDead,
 	}
 	ids := map[uint64]int{}
 	for _, times := range l.processed {
@@ -53,8 +54,8 @@ func (l *ledger) judge() verdict {
 		if isPoison(n) {
 			v.poisoned = append(v.poisoned, n)
 		}
-		// A consumer that was stalled may come to an earlier attempt after another one has had a
-		// later one. So what matters is that one alone could take it for the first.
+		// A stalled consumer may log an earlier attempt after another consumer has logged a later
+		// one. So ignore the order, and check that at most one delivery claims to be the first.
 		firsts := slices.DeleteFunc(slices.Clone(times), func(p processed) bool { return p.attempt > 1 })
 		for i := 1; i < len(firsts); i++ {
 			if l.wasFull != nil && l.wasFull(firsts[i-1].at) {
@@ -77,7 +78,7 @@ func (l *ledger) judge() verdict {
 	return v
 }
 
-// read takes in the files of producers and consumers.
+// read loads the producers' and consumers' files.
 func (l *ledger) read(dir string) error {
 	l.processed = map[string][]processed{}
 	for _, kind := range []struct {
@@ -93,7 +94,7 @@ func (l *ledger) read(dir string) error {
 			if err != nil {
 				return fmt.Errorf("chaos: %w", err)
 			}
-			// Behind the last line feed may be a part of a line, of a process that was killed.
+			// A killed process may have left a partial last line.
 			for line := range bytes.Lines(text[:bytes.LastIndexByte(text, '\n')+1]) {
 				if err := kind.line(line); err != nil {
 					return fmt.Errorf("chaos: %s: %q: %w", file, line, err)
@@ -104,14 +105,14 @@ func (l *ledger) read(dir string) error {
 	return nil
 }
 
-// readLetters takes in weir's dead letters, as it exports them.
-func (l *ledger) readLetters(export []byte) error {
+// readDeadLetters parses the output of weir deadletter export.
+func (l *ledger) readDeadLetters(export []byte) error {
 	for line := range bytes.Lines(export) {
 		var letter struct {
 			Payload string `json:"payload"`
 		}
 		if err := json.Unmarshal(line, &letter); err != nil {
-			return fmt.Errorf("chaos: a dead letter: %w", err)
+			return fmt.Errorf("chaos: parse dead letter: %w", err)
 		}
 		n, err := numberOf([]byte(letter.Payload))
 		if err != nil {
@@ -119,7 +120,7 @@ func (l *ledger) readLetters(export []byte) error {
 		}
 		l.dead[n] = true
 		if !isPoison(n) {
-			l.aside = append(l.aside, n)
+			l.wronglyDead = append(l.wronglyDead, n)
 		}
 	}
 	return nil

@@ -9,8 +9,7 @@ import (
 	"time"
 )
 
-// TestJudge: what each state of the records comes to.
-func TestJudge(t *testing.T) {
+func TestEvaluate(t *testing.T) {
 	at := func(s int64) time.Time { return time.Unix(s, 0) }
 	full := func(when time.Time) bool { return when.Equal(at(50)) }
 	poison := uint64(poisonEvery - 1)
@@ -21,7 +20,7 @@ func TestJudge(t *testing.T) {
 	}{
 		{"nothing", ledger{}, verdict{}},
 		{
-			"each where it may be",
+			"all accounted for",
 			ledger{
 				acked: []uint64{1, 2, 3}, processed: map[string][]processed{"a": {{1, 1, at(1)}}},
 				queued: map[uint64]bool{2: true}, dead: map[uint64]bool{3: true},
@@ -39,12 +38,12 @@ func TestJudge(t *testing.T) {
 			verdict{processed: 1},
 		},
 		{
-			"a marked repeat",
+			"marked redelivery",
 			ledger{processed: map[string][]processed{"a": {{1, 2, at(2)}, {1, 1, at(1)}}}},
 			verdict{processed: 1, marked: 1},
 		},
 		{
-			"a repeat without a mark",
+			"unmarked redelivery",
 			ledger{processed: map[string][]processed{"a": {{1, 1, at(1)}, {1, 1, at(2)}}}},
 			verdict{processed: 1, unmarked: []uint64{1}},
 		},
@@ -72,14 +71,14 @@ func TestJudge(t *testing.T) {
 			ledger{processed: map[string][]processed{"a": {{1, 1, at(1)}, {1, 1, at(50)}}}},
 			verdict{processed: 1, unmarked: []uint64{1}},
 		},
-		{"two ids of one number", ledger{processed: map[string][]processed{
+		{"one number with two ids", ledger{processed: map[string][]processed{
 			"a": {{1, 1, at(1)}},
 			"b": {{1, 1, at(1)}},
 		}}, verdict{processed: 1, twice: 1}},
 		{
-			"set aside for nothing",
-			ledger{acked: []uint64{1}, dead: map[uint64]bool{1: true}, aside: []uint64{1}},
-			verdict{acked: 1, dead: 1, aside: []uint64{1}},
+			"wrongly dead-lettered",
+			ledger{acked: []uint64{1}, dead: map[uint64]bool{1: true}, wronglyDead: []uint64{1}},
+			verdict{acked: 1, dead: 1, wronglyDead: []uint64{1}},
 		},
 		{
 			"poison",
@@ -89,19 +88,20 @@ func TestJudge(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			tc.l.wasFull = full
-			got := tc.l.judge()
+			got := tc.l.evaluate()
 			if fmt.Sprint(got) != fmt.Sprint(tc.want) {
 				t.Errorf("got %+v, want %+v", got, tc.want)
 			}
-			bad := len(tc.want.lost)+len(tc.want.unmarked)+len(tc.want.poisoned)+len(tc.want.aside) > 0 || tc.want.acked == 0
-			if err := got.fault(true); (err != nil) != bad {
-				t.Errorf("fault %v", err)
+			bad := len(tc.want.lost)+len(tc.want.unmarked)+len(tc.want.poisoned)+len(tc.want.wronglyDead) > 0 ||
+				tc.want.acked == 0
+			if err := got.check(true); (err != nil) != bad {
+				t.Errorf("check returned %v", err)
 			}
 		})
 	}
 }
 
-// TestRead: the files of all lives are read, and parts of lines left out.
+// The files of all processes are read, and partial lines are ignored.
 func TestRead(t *testing.T) {
 	dir := t.TempDir()
 	for name, text := range map[string]string{
@@ -127,11 +127,11 @@ func TestRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := new(ledger).read(dir); err == nil {
-		t.Error("what is no number is read")
+		t.Error("read accepted a line that is not a number")
 	}
 }
 
-// TestWasFull: a disk counts as full until a while after.
+// A disk still counts as full for afterFull after it is freed.
 func TestWasFull(t *testing.T) {
 	begun := time.Unix(100, 0)
 	d := &disk{full: []window{{begun, begun.Add(time.Second)}}}
@@ -141,6 +141,16 @@ func TestWasFull(t *testing.T) {
 	} {
 		if got := d.wasFull(begun.Add(after)); got != want {
 			t.Errorf("%v after: %v, want %v", after, got, want)
+		}
+	}
+}
+
+func TestCorruptPayloadIsDetected(t *testing.T) {
+	for i := range 40 {
+		body := payload(1234, 40)
+		body[i] ^= 1
+		if n, err := numberOf(body); err == nil {
+			t.Errorf("byte %d changed: got record %d, want an error", i, n)
 		}
 	}
 }

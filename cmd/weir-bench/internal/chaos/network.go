@@ -9,8 +9,7 @@ import (
 	"strings"
 )
 
-// The port of the broker, and its addresses on its two links, where it has a network namespace of
-// its own.
+// The broker's port and the addresses on its two links, when network namespaces are used.
 const (
 	port         = "7443"
 	toWeirAddr   = "10.211.1.2"
@@ -19,27 +18,26 @@ const (
 	consumerAddr = "10.211.2.1"
 )
 
-// link is a cable between two network namespaces that can be pulled. One end of it is in the
-// broker's.
+// link is a veth pair between the broker's network namespace and another one.
 type link struct {
-	name string // of the device, at both ends
-	ns   string // where it is pulled
+	name string // device name at both ends
+	ns   string // namespace in which the link is taken down
 }
 
-// network is three namespaces: weir's and the consumers', and between them the broker's. Without
-// root it is none, and all is on the loopback device.
+// network is three namespaces, with the broker's between weir's and the consumers'. The zero value
+// means that everything runs on loopback.
 type network struct {
 	weir, broker, consumers string
 	links                   []link
 }
 
-// newNetwork makes the namespaces, or says why they are left out.
-func newNetwork(ctx context.Context) (n *network, leftOut string, err error) {
+// newNetwork creates the namespaces, or returns the reason for skipping them.
+func newNetwork(ctx context.Context) (n *network, skipped string, err error) {
 	if os.Geteuid() != 0 {
 		return &network{}, "cut links (they need root)", nil
 	}
 	if _, err := exec.LookPath("ip"); err != nil {
-		return &network{}, "cut links (they need the command ip)", nil
+		return &network{}, "cut links (they need the ip command)", nil
 	}
 	name := func(what string) string { return fmt.Sprintf("weir-chaos-%d-%s", os.Getpid(), what) }
 	n = &network{weir: name("weir"), broker: name("broker"), consumers: name("consumers")}
@@ -67,7 +65,7 @@ func newNetwork(ctx context.Context) (n *network, leftOut string, err error) {
 	return n, "", nil
 }
 
-// ip runs the command of that name.
+// ip runs ip(8).
 func ip(ctx context.Context, args string) error {
 	if out, err := exec.CommandContext(ctx, "ip", strings.Fields(args)...).CombinedOutput(); err != nil {
 		return fmt.Errorf("chaos: ip %s: %w: %s", args, err, out)
@@ -75,24 +73,24 @@ func ip(ctx context.Context, args string) error {
 	return nil
 }
 
-// within is the command line by which a program runs in a namespace.
-func within(ns string) []string {
+// wrapper returns the command prefix that runs a program in namespace ns.
+func wrapper(ns string) []string {
 	if ns == "" {
 		return nil
 	}
 	return []string{"ip", "netns", "exec", ns}
 }
 
-// cut pulls a link or puts it back.
-func (l link) cut(ctx context.Context, yes bool) error {
+// cut takes the link down or brings it back up.
+func (l link) cut(ctx context.Context, down bool) error {
 	state := "up"
-	if yes {
+	if down {
 		state = "down"
 	}
 	return ip(ctx, "-n "+l.ns+" link set "+l.name+" "+state)
 }
 
-// close removes what there is of the namespaces.
+// close removes any namespaces that were created.
 func (n *network) close() error {
 	var errs []error
 	for _, ns := range []string{n.weir, n.broker, n.consumers} {

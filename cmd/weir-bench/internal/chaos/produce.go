@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -14,28 +15,28 @@ import (
 	weir "github.com/weir-agent/weir/clients/go"
 )
 
-// ProduceOptions is one life of a producer.
+// ProduceOptions configures a producer process.
 type ProduceOptions struct {
 	Socket string
-	Acked  string // file that gets the number of each record that was acked
+	Acked  string // file to which the numbers of acked records are written
 	First  uint64 // number of the first record
-	Rate   int    // records a second
-	Bytes  int    // of a payload
+	Rate   int    // records per second
+	Bytes  int    // payload size
 }
 
-// poisonEvery: every so many-th record is one that no consumer can process.
+// One record in poisonEvery is poison: no consumer can process it.
 const poisonEvery = 500
 
 const (
-	burstsASecond = 100             // records are sent in so many at least
-	produceLast   = 5 * time.Second // for the acks that are under way at the end
-	producerWait  = 5 * time.Second // for one ack
+	burstsPerSecond = 100             // minimum; determines the burst size
+	closeTimeout    = 5 * time.Second // for the acks outstanding at exit
+	ackTimeout      = 5 * time.Second
 )
 
-// numberBytes is where the number of a record ends, at most.
+// numberBytes is the maximum length of a record number in decimal.
 const numberBytes = 20
 
-// payload is the number of a record, and padding.
+// payload returns the record number n, padded to size.
 func payload(n uint64, size int) []byte {
 	b := fmt.Appendf(make([]byte, 0, size), "%d ", n)
 	for len(b) < size {
@@ -44,47 +45,50 @@ func payload(n uint64, size int) []byte {
 	return b
 }
 
-// numberOf reads it from a payload.
-func numberOf(payload []byte) (n uint64, err error) {
-	if _, err := fmt.Sscan(string(payload[:min(len(payload), numberBytes)]), &n); err != nil {
-		return 0, fmt.Errorf("chaos: a record without a number: %w", err)
+// numberOf parses the record number from a payload, and checks the bytes that follow it.
+func numberOf(body []byte) (n uint64, err error) {
+	if _, err := fmt.Sscan(string(body[:min(len(body), numberBytes)]), &n); err != nil {
+		return 0, fmt.Errorf("chaos: parse record number: %w", err)
+	}
+	if !bytes.Equal(body, payload(n, len(body))) {
+		return 0, fmt.Errorf("chaos: record %d is corrupt: %q", n, body)
 	}
 	return n, nil
 }
 
 func isPoison(n uint64) bool { return n%poisonEvery == poisonEvery-1 }
 
-// Produce pushes until ctx ends. The number of a record is on its way to the disk before the next
-// record is pushed, so that whoever kills the process loses none that was noted. What has no ack is
-// not pushed again.
+// Produce pushes records until ctx is done, and logs the number of each acked one. The log is
+// unbuffered, so killing the process loses no entries. Produce leaves retries to the client
+// library.
 func Produce(ctx context.Context, o ProduceOptions) (err error) {
 	file, err := os.OpenFile(o.Acked, os.O_CREATE|os.O_EXCL|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return fmt.Errorf("chaos: %w", err)
 	}
 	var mu sync.Mutex
-	var noted error // guarded by mu
+	var writeErr error // guarded by mu
 	p := weir.NewProducer(weir.ProducerOptions{
 		Path: o.Socket, BatchRecords: 32, MaxBackoff: 200 * time.Millisecond,
-		Timeout: producerWait,
+		Timeout: ackTimeout,
 	})
-	pace := rate.NewLimiter(rate.Limit(o.Rate), max(1, o.Rate/burstsASecond))
+	pace := rate.NewLimiter(rate.Limit(o.Rate), max(1, o.Rate/burstsPerSecond))
 	for n := o.First; pace.Wait(ctx) == nil; n++ {
-		_ = p.Send(ctx, payload(n, o.Bytes), func(out weir.Outcome) { // it fails at the producer's bounds
+		_ = p.Send(ctx, payload(n, o.Bytes), func(out weir.Outcome) { // an unsent record is never acked
 			if out.State != weir.Acked {
 				return
 			}
-			// one write, so that there are no parts of lines
+			// A single write keeps lines whole.
 			_, err := file.Write(append(strconv.AppendUint(nil, n, 10), '\n'))
 			mu.Lock()
-			noted = errors.Join(noted, err)
+			writeErr = errors.Join(writeErr, err)
 			mu.Unlock()
 		})
 	}
-	limit, cancel := context.WithTimeout(context.WithoutCancel(ctx), produceLast)
+	limit, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
-	_ = p.Close(limit) // what has no answer is unknown
+	_ = p.Close(limit) // records without a reply have an unknown outcome
 	mu.Lock()
 	defer mu.Unlock()
-	return errors.Join(noted, file.Close())
+	return errors.Join(writeErr, file.Close())
 }

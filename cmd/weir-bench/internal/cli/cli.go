@@ -33,43 +33,43 @@ func Main(args []string, out, errOut io.Writer) int {
 	return 0
 }
 
-// common are the flags of every measurement.
+// common holds the flags shared by all benchmarks.
 type common struct {
 	weir     string
 	dir      string
 	bytes    int
-	payloads [][]byte // in place of those of so many bytes, for load
+	payloads [][]byte // if set, load sends these instead of generated payloads
 	duration time.Duration
 	passes   int
 	asJSON   bool
-	only     *regexp.Regexp // chooses cases by their names; nil: all
-	bars     string         // file for a picture of the cases; "": none
+	only     *regexp.Regexp // selects cases by name; nil selects all
+	bars     string         // output file for a bar chart, if any
 }
 
-// caseFlags are those of a measurement that runs its cases by runAll.
+// caseFlags registers the common flags, plus those for selecting and charting cases.
 func (c *common) caseFlags(cmd *cobra.Command) {
 	c.flags(cmd)
-	cmd.Flags().StringVar(&c.bars, "svg", "", "draw the rates of the cases to this file")
+	cmd.Flags().StringVar(&c.bars, "svg", "", "write a bar chart of the rates to this file")
 	cmd.Flags().Func("only", "regular expression: run only the cases whose names match", func(text string) (err error) {
 		c.only, err = regexp.Compile(text)
 		return err
 	})
 }
 
-// wants reports whether a case is to be run.
+// wants reports whether --only selects the named case.
 func (c *common) wants(name string) bool { return c.only == nil || c.only.MatchString(name) }
 
 func (c *common) flags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&c.weir, "weir", "bin/weir", "the binary to measure")
+	cmd.Flags().StringVar(&c.weir, "weir", "bin/weir", "binary to benchmark")
 	cmd.Flags().StringVar(&c.dir, "dir", "",
-		"folder to work in, on the disk to measure (default: a temporary one here)")
-	cmd.Flags().IntVar(&c.bytes, "bytes", 256, "bytes of a payload")
-	cmd.Flags().DurationVar(&c.duration, "duration", 3*time.Second, "length of one pass of one case")
-	cmd.Flags().IntVar(&c.passes, "passes", 3, "passes; the cases of a pass are interleaved")
+		"directory on the disk to benchmark (default: current directory)")
+	cmd.Flags().IntVar(&c.bytes, "bytes", 256, "payload size in bytes")
+	cmd.Flags().DurationVar(&c.duration, "duration", 3*time.Second, "duration of each case, per pass")
+	cmd.Flags().IntVar(&c.passes, "passes", 3, "number of passes; each runs every case once")
 	cmd.Flags().BoolVar(&c.asJSON, "json", false, "print JSON")
 }
 
-// workDir makes the folder to work in and returns how to remove it.
+// workDir creates a working directory and returns it with a cleanup function.
 func (c *common) workDir() (string, func(), error) {
 	parent := c.dir
 	if parent == "" {
@@ -81,13 +81,13 @@ func (c *common) workDir() (string, func(), error) {
 	}
 	dir, err := os.MkdirTemp(parent, "weir-bench-")
 	return dir, func() {
-		_ = os.RemoveAll(dir) // what stays behind is in the user's sight
-		syscall.Sync()        // or the disk would still work on it in the next case
+		_ = os.RemoveAll(dir) // best effort; leftovers are easy to spot
+		syscall.Sync()        // keep the removal's I/O out of the next case
 	}, err
 }
 
 func (c *common) print(w io.Writer, r report.Report) error {
-	err := writePicture(c.bars, func(w io.Writer) error { return r.Bars(w, "weir") })
+	err := writeChart(c.bars, func(w io.Writer) error { return r.Bars(w, "weir") })
 	if err != nil {
 		return err
 	}
@@ -97,8 +97,8 @@ func (c *common) print(w io.Writer, r report.Report) error {
 	return r.Table(w)
 }
 
-// writePicture draws to a file, if one is named.
-func writePicture(path string, draw func(io.Writer) error) error {
+// writeChart calls draw to write the file at path. It does nothing if path is empty.
+func writeChart(path string, draw func(io.Writer) error) error {
 	if path == "" {
 		return nil
 	}
@@ -111,7 +111,7 @@ func writePicture(path string, draw func(io.Writer) error) error {
 
 func newRoot(out io.Writer) *cobra.Command {
 	root := &cobra.Command{
-		Use: "weir-bench", Short: "Measure weir beside baselines of the same run",
+		Use: "weir-bench", Short: "Benchmark weir against baselines measured in the same run",
 		SilenceUsage: true, SilenceErrors: true,
 	}
 	root.AddCommand(newBaseline(), newIngest(), newPacking(), newFloorServe(out), newHTTPClient(out), newLoad(out),

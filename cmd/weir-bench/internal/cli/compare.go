@@ -16,7 +16,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/report"
 )
 
-// compareLoads are the shapes of the comparison: what each system is asked for.
+// compareLoads returns the workloads to run against each system.
 func (c *common) compareLoads() []compare.Load {
 	return []compare.Load{
 		{Connections: 1, InFlight: 1, Bytes: c.bytes, Duration: c.duration},
@@ -32,11 +32,11 @@ func newCompare(out io.Writer) *cobra.Command {
 	var c common
 	cmd := &cobra.Command{
 		Use:   "compare",
-		Short: "Run the same work against other systems, each with its durable setting; what is not installed is named",
+		Short: "Compare weir with other systems configured for durability, skipping any that are not installed",
 	}
 	var other string
 	c.caseFlags(cmd)
-	cmd.Flags().StringVar(&other, "other", "", "another binary of weir to measure, too")
+	cmd.Flags().StringVar(&other, "other", "", "second weir binary to compare")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		rep := report.New("compare: acks for durable records", time.Now())
 		rep.RecordBytes = c.bytes
@@ -44,7 +44,7 @@ func newCompare(out io.Writer) *cobra.Command {
 		for pass := range c.passes {
 			missing = nil
 			systems := compare.Systems(c.weir, other)
-			if pass%2 == 1 { // who comes first has up to a tenth fewer acks
+			if pass%2 == 1 { // the system that runs first is up to 10% slower
 				slices.Reverse(systems)
 			}
 			for _, l := range c.compareLoads() {
@@ -74,7 +74,7 @@ func newCompare(out io.Writer) *cobra.Command {
 			fmt.Fprintf(out, "%s: %s\n", s.Name, s.Setting)
 		}
 		if err := errors.Join(missing...); err != nil {
-			fmt.Fprintf(out, "left out:\n%v\n", err)
+			fmt.Fprintf(out, "skipped:\n%v\n", err)
 		}
 		return nil
 	}
@@ -98,16 +98,16 @@ func (c *common) compareOne(ctx context.Context, rep *report.Report, s compare.S
 		return err
 	}
 	defer remove()
-	syscall.Sync() // what the system before left unwritten is not this one's load
+	syscall.Sync() // do not charge this system for the previous one's dirty pages
 	srv, err := s.Start(ctx, dir)
 	if err != nil {
 		return err
 	}
-	sample, err := measured(srv.PID(), func() (load.Result, error) { return compare.Run(ctx, s, srv, l) })
+	sample, err := withUsage(srv.PID(), func() (load.Result, error) { return compare.Run(ctx, s, srv, l) })
 	if err == nil {
 		rep.Add(caseName(s.Name, l), sample)
 	}
-	_ = srv.Stop() // what a system says of a SIGTERM differs
+	_ = srv.Stop() // the exit status after SIGTERM varies by system
 	return err
 }
 

@@ -29,9 +29,9 @@ func newDelivery() *cobra.Command {
 		Short: "Measure the time from the ack of a record to its arrival at a healthy endpoint, at a low rate",
 	}
 	c.flags(cmd)
-	cmd.Flags().Float64Var(&rate, "rate", 10, "records a second")
+	cmd.Flags().Float64Var(&rate, "rate", 10, "records per second")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return c.runAndPrint(cmd, "delivery", []measure{{
+		return c.runAndPrint(cmd, "delivery", []benchCase{{
 			fmt.Sprintf("ack to delivery, %g a second", rate),
 			func(ctx context.Context, dir string) (report.Sample, error) {
 				return c.delivery(ctx, dir, rate)
@@ -41,11 +41,12 @@ func newDelivery() *cobra.Command {
 	return cmd
 }
 
-// arrivals remembers when each record, known by the number it begins with, was acked and came.
+// arrivals tracks when each record was acked and when it arrived, keyed by the number at the start
+// of its payload.
 type arrivals struct {
-	mu    sync.Mutex
-	acked map[uint64]time.Time
-	came  map[uint64]time.Time
+	mu      sync.Mutex
+	acked   map[uint64]time.Time
+	arrived map[uint64]time.Time
 }
 
 func (a *arrivals) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -55,51 +56,50 @@ func (a *arrivals) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if _, err := io.ReadFull(r.Body, text); err == nil {
 		if _, err := hex.Decode(number[:], text); err == nil {
 			a.mu.Lock()
-			a.came[binary.BigEndian.Uint64(number[:])] = now
+			a.arrived[binary.BigEndian.Uint64(number[:])] = now
 			a.mu.Unlock()
 		}
 	}
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// await waits until everything that was acked has come, for as long as a healthy endpoint could
-// need at most.
+// await waits up to 10 seconds for all acked records to arrive.
 func (a *arrivals) await(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	err := until(ctx, func() (bool, error) { return a.result().Failed == 0, nil })
 	if err != nil {
-		return fmt.Errorf("%d records were acked and have not come: %w", a.result().Failed, err)
+		return fmt.Errorf("%d records were acked but did not arrive: %w", a.result().Failed, err)
 	}
 	return nil
 }
 
-// result returns the times from ack to arrival of what has come; a record may come before its ack
-// is read.
+// result returns the latencies from ack to arrival. A record that arrived before its ack was read
+// counts as zero, and one that has not arrived as failed.
 func (a *arrivals) result() load.Result {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	out := load.Result{Latency: load.NewHistogram()}
 	for n, acked := range a.acked {
-		came, ok := a.came[n]
+		arrived, ok := a.arrived[n]
 		if !ok {
 			out.Failed++
 			continue
 		}
-		_ = out.Latency.RecordValue(max(0, int64(came.Sub(acked)))) // in range: below a minute
+		_ = out.Latency.RecordValue(max(0, int64(arrived.Sub(acked)))) // fails only above a minute
 		out.Records++
 	}
 	return out
 }
 
 func (c *common) delivery(ctx context.Context, dir string, rate float64) (report.Sample, error) {
-	a := &arrivals{acked: map[uint64]time.Time{}, came: map[uint64]time.Time{}}
+	a := &arrivals{acked: map[uint64]time.Time{}, arrived: map[uint64]time.Time{}}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return report.Sample{}, err
 	}
 	server := &http.Server{Handler: a}
-	go func() { _ = server.Serve(l) }() // it ends by Close
+	go func() { _ = server.Serve(l) }() // returns on Close
 	defer server.Close()
 	d, err := proc.Start(ctx, c.weir, filepath.Join(dir, "data"), "--sink", "http", "--sink-url",
 		"http://"+l.Addr().String()+"/", "--log-level", "error")

@@ -21,20 +21,19 @@ func newDrain() *cobra.Command {
 	var records int64
 	var config string
 	cmd := &cobra.Command{
-		Use: "drain",
-		Short: "Measure delivery: a backlog is made while the drain is paused, then timed to a loopback endpoint, " +
-			"or to the sink of a configuration",
+		Use:   "drain",
+		Short: "Measure how fast a backlog drains to a loopback endpoint or a configured sink",
 	}
 	c.caseFlags(cmd)
-	cmd.Flags().Int64Var(&records, "records", 1_000_000, "records of the backlog (raw: a tenth)")
+	cmd.Flags().Int64Var(&records, "records", 1_000_000, "records in the backlog (the raw cases use a tenth)")
 	cmd.Flags().StringVar(&config, "config", "",
-		"configuration of weir whose sink is measured instead of the loopback endpoint")
+		"weir configuration whose sink is measured instead of the loopback endpoint")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		var cases []measure
+		var cases []benchCase
 		formats := []string{"ndjson", "json", "raw", rawHTTP2}
 		if config != "" {
 			formats = nil
-			cases = append(cases, measure{
+			cases = append(cases, benchCase{
 				"drain, " + filepath.Base(config),
 				func(ctx context.Context, dir string) (report.Sample, error) {
 					return c.drain(ctx, dir, []string{"--config", config}, records,
@@ -49,7 +48,7 @@ func newDrain() *cobra.Command {
 			n := records
 			if strings.HasPrefix(format, "raw") {
 				n /= 10
-				cases = append(cases, measure{
+				cases = append(cases, benchCase{
 					"bare client, http " + format,
 					func(ctx context.Context, dir string) (report.Sample, error) {
 						return withEndpoint(dir, format, func(e *endpoint) (report.Sample, error) {
@@ -58,7 +57,7 @@ func newDrain() *cobra.Command {
 					},
 				})
 			}
-			cases = append(cases, measure{
+			cases = append(cases, benchCase{
 				"drain, http " + format,
 				func(ctx context.Context, dir string) (report.Sample, error) {
 					return withEndpoint(dir, format, func(e *endpoint) (report.Sample, error) {
@@ -72,7 +71,7 @@ func newDrain() *cobra.Command {
 	return cmd
 }
 
-// rawHTTP2 is the format raw over HTTP/2.
+// rawHTTP2 is the raw format over HTTP/2.
 const rawHTTP2 = "raw over HTTP/2"
 
 func withEndpoint(dir, format string, measure func(*endpoint) (report.Sample, error)) (report.Sample, error) {
@@ -93,7 +92,8 @@ func withEndpoint(dir, format string, measure func(*endpoint) (report.Sample, er
 func (c *common) drainHTTP(ctx context.Context, e *endpoint, dir, format string, records int64) (report.Sample, error) {
 	config := filepath.Join(dir, "weir.toml")
 	format, _, _ = strings.Cut(format, " ")
-	text := fmt.Sprintf("[sink]\ntype = \"http\"\n[sink.http]\nurl = %q\nformat = %q\nca_file = %q\n", e.url, format, e.ca)
+	text := fmt.Sprintf("[sink]\ntype = \"http\"\n[sink.http]\nurl = %q\nformat = %q\nca_file = %q\n",
+		e.url, format, e.ca)
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		return report.Sample{}, err
 	}
@@ -102,8 +102,8 @@ func (c *common) drainHTTP(ctx context.Context, e *endpoint, dir, format string,
 	})
 }
 
-// drain makes a backlog in a weir that runs with args, and times its delivery; delivered tells how many
-// records have arrived.
+// drain starts weir with args, builds a backlog and times its delivery. delivered returns the
+// number of records that have arrived.
 func (c *common) drain(ctx context.Context, dir string, args []string, records int64,
 	delivered func(context.Context, *proc.Daemon) (int64, error),
 ) (report.Sample, error) {
@@ -117,7 +117,7 @@ func (c *common) drain(ctx context.Context, dir string, args []string, records i
 	if err := c.backlog(ctx, d, records); err != nil {
 		return report.Sample{}, err
 	}
-	s, err := measured(d.PID(), func() (load.Result, error) {
+	s, err := withUsage(d.PID(), func() (load.Result, error) {
 		began := time.Now()
 		if err := d.Post(ctx, "/api/v1/drain/resume"); err != nil {
 			return load.Result{}, err
@@ -134,7 +134,7 @@ func (c *common) drain(ctx context.Context, dir string, args []string, records i
 	return s, d.Stop()
 }
 
-// until asks again and again until the answer is yes.
+// until polls done until it returns true or an error.
 func until(ctx context.Context, done func() (bool, error)) error {
 	for {
 		if ok, err := done(); ok || err != nil {
@@ -148,8 +148,7 @@ func until(ctx context.Context, done func() (bool, error)) error {
 	}
 }
 
-// backlog pushes records, by batches that hold a newline-free payload, until there are as many as
-// asked for.
+// backlog pushes the given number of records in batches. The payloads contain no newlines.
 func (c *common) backlog(ctx context.Context, d *proc.Daemon, records int64) error {
 	for left := records; left > 0; {
 		batch := min(left, 1000)
@@ -161,7 +160,7 @@ func (c *common) backlog(ctx context.Context, d *proc.Daemon, records int64) err
 			return err
 		}
 		if r.Failed > 0 {
-			return fmt.Errorf("%d records of the backlog were refused", r.Failed)
+			return fmt.Errorf("%d backlog records were refused", r.Failed)
 		}
 		left -= r.Records
 	}

@@ -14,16 +14,16 @@ import (
 	"sync/atomic"
 )
 
-// endpoint is a loopback HTTP/1.1 server that counts records. It is no more than that, since it
-// runs on the processors of the daemon that is measured: net/http takes more for a request than the
-// daemon does.
+// endpoint is a minimal loopback HTTP server that counts records. It parses HTTP/1.1 by hand
+// because it shares CPUs with the daemon under test, and net/http's server costs more per request
+// than the daemon does.
 type endpoint struct {
 	url      string
-	ca       string       // file of its certificate; empty: without TLS
-	server   *http.Server // of HTTP/2; nil: serve answers
+	ca       string       // certificate file; empty without TLS
+	server   *http.Server // set only for HTTP/2
 	records  atomic.Int64
 	listener net.Listener
-	mark     []byte // stands once in a body for each record; nil: a body is a record
+	mark     []byte // occurs once per record in a body; if nil, each body is one record
 	wg       sync.WaitGroup
 
 	mu    sync.Mutex
@@ -50,7 +50,7 @@ func (e *endpoint) close() {
 	if e.server != nil {
 		_ = e.server.Close()
 	}
-	_ = e.listener.Close() // nothing is lost by it
+	_ = e.listener.Close()
 	e.mu.Lock()
 	for _, nc := range e.conns {
 		_ = nc.Close()
@@ -70,12 +70,12 @@ func (e *endpoint) accept() {
 		e.mu.Unlock()
 		e.wg.Go(func() {
 			defer nc.Close()
-			_ = e.serve(nc) // the client tries again, and the count says what came
+			_ = e.serve(nc) // the client retries, and only complete requests are counted
 		})
 	}
 }
 
-// serve answers requests until the connection ends.
+// serve handles requests until the connection closes.
 func (e *endpoint) serve(nc net.Conn) error {
 	r := bufio.NewReaderSize(nc, 64<<10)
 	for {
@@ -94,9 +94,9 @@ func (e *endpoint) serve(nc net.Conn) error {
 	}
 }
 
-var errRequest = errors.New("endpoint: not a request with a Content-Length")
+var errRequest = errors.New("endpoint: request has no Content-Length")
 
-// readHeader reads a request up to its body and returns the length of that.
+// readHeader reads a request's header and returns its Content-Length.
 func readHeader(r *bufio.Reader) (length int, err error) {
 	length = -1
 	for {
@@ -130,7 +130,7 @@ func (e *endpoint) count(r *bufio.Reader, length int) (n int64, err error) {
 		n += int64(bytes.Count(b, e.mark)) * int64(min(1, len(e.mark)))
 		keep := 0
 		if len(b) < length {
-			keep = min(len(b)-1, max(0, len(e.mark)-1)) // a mark may lie over two looks
+			keep = min(len(b)-1, max(0, len(e.mark)-1)) // a mark may span two reads
 		}
 		if _, err := r.Discard(len(b) - keep); err != nil {
 			return 0, err

@@ -15,13 +15,13 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// floorServe is the name of the command that floor runs in a process of its own.
+// floorServe is the subcommand that floor runs as a child process.
 const floorServe = "floor-serve"
 
 func newFloorServe(out io.Writer) *cobra.Command {
 	keys := false
 	cmd := &cobra.Command{
-		Use: floorServe + " DIR", Short: "Serve the floor of ingest (ingest runs it)", Hidden: true,
+		Use: floorServe + " DIR", Short: "Run the minimal baseline server (used by ingest)", Hidden: true,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx, cancel := context.WithCancel(cmd.Context())
@@ -29,7 +29,7 @@ func newFloorServe(out io.Writer) *cobra.Command {
 			return baseline.Floor(ctx, args[0], keys, func() {
 				go func() {
 					defer cancel()
-					if err := proc.Answer(cmd.InOrStdin(), out, floorServe,
+					if err := proc.ServeParent(cmd.InOrStdin(), out, floorServe,
 						func(string) any { return nil }); err != nil {
 						fmt.Fprintln(cmd.ErrOrStderr(), err)
 					}
@@ -37,21 +37,21 @@ func newFloorServe(out io.Writer) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&keys, "keys", false, "compute the key of each record, too")
+	cmd.Flags().BoolVar(&keys, "keys", false, "also compute each record's id")
 	return cmd
 }
 
-// floors are the shapes of ingest against the least that a server can do, each in a process of its
-// own, as the daemon is.
-func (c *common) floors() []measure {
-	var cases []measure
-	for _, s := range shapes() {
-		cases = append(cases, measure{
+// floors returns cases that run the ingest workloads against baseline.Floor. Like the daemon, it
+// runs in a separate process.
+func (c *common) floors() []benchCase {
+	var cases []benchCase
+	for _, s := range workloads() {
+		cases = append(cases, benchCase{
 			"floor of " + s.name,
 			func(ctx context.Context, dir string) (report.Sample, error) { return c.floor(ctx, dir, s, false) },
 		})
 		if s.inFlight > 1 && s.tier == record.Durable {
-			cases = append(cases, measure{
+			cases = append(cases, benchCase{
 				"floor with keys of " + s.name,
 				func(ctx context.Context, dir string) (report.Sample, error) { return c.floor(ctx, dir, s, true) },
 			})
@@ -60,7 +60,7 @@ func (c *common) floors() []measure {
 	return cases
 }
 
-func (c *common) floor(ctx context.Context, dir string, s shape, keys bool) (sample report.Sample, err error) {
+func (c *common) floor(ctx context.Context, dir string, s workload, keys bool) (sample report.Sample, err error) {
 	var hello string
 	child, err := proc.StartChild(ctx, &hello, floorServe, dir, fmt.Sprintf("--keys=%v", keys))
 	if err != nil {

@@ -16,15 +16,15 @@ import (
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/report"
 )
 
-// queueBytes is room for all that is published in a measurement.
+// queueBytes is large enough for everything that a benchmark publishes.
 const queueBytes = 4 << 30
 
-// newForwardBroker is the other process of newForward.
+// newForwardBroker returns the command that forward runs as a child process.
 func newForwardBroker(out io.Writer) *cobra.Command {
 	var o forward.BrokerOptions
 	cmd := &cobra.Command{Use: forward.BrokerCommand, Hidden: true}
-	cmd.Flags().StringVar(&o.Dir, "dir", "", "folder")
-	cmd.Flags().IntVar(&o.QueueBytes, "queue-bytes", 0, "bound of each queue")
+	cmd.Flags().StringVar(&o.Dir, "dir", "", "data directory")
+	cmd.Flags().IntVar(&o.QueueBytes, "queue-bytes", 0, "capacity of each queue")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return forward.ServeProcess(cmd.Context(), o, cmd.InOrStdin(), out)
 	}
@@ -35,21 +35,20 @@ func newForward(out io.Writer) *cobra.Command {
 	var c common
 	var records int64
 	cmd := &cobra.Command{
-		Use: "forward",
-		Short: "Measure the way to a weida broker that stores on disk: weir's delivery, publishes, consumers, and " +
-			"memory",
+		Use:   "forward",
+		Short: "Measure a disk-backed weida broker: delivery from weir, publishing, consuming and memory",
 	}
 	c.caseFlags(cmd)
-	cmd.Flags().Int64Var(&records, "records", 200_000, "records of a backlog, and messages of a queue")
+	cmd.Flags().Int64Var(&records, "records", 200_000, "number of records in the backlog or queue")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		cases := []measure{{
+		cases := []benchCase{{
 			"weir to broker, drain of a backlog",
 			func(ctx context.Context, dir string) (report.Sample, error) {
 				return c.toBroker(ctx, dir, records)
 			},
 		}}
 		for _, n := range []int{1, 16, 256} {
-			cases = append(cases, measure{
+			cases = append(cases, benchCase{
 				fmt.Sprintf("publish, stored and flushed, %d in flight", n),
 				func(ctx context.Context, dir string) (report.Sample, error) {
 					return c.publish(ctx, dir, n)
@@ -57,7 +56,7 @@ func newForward(out io.Writer) *cobra.Command {
 			})
 		}
 		var memory int64
-		cases = append(cases, measure{
+		cases = append(cases, benchCase{
 			"consume and settle",
 			func(ctx context.Context, dir string) (s report.Sample, err error) {
 				s, memory, err = c.consume(ctx, dir, records)
@@ -73,14 +72,14 @@ func newForward(out io.Writer) *cobra.Command {
 			return err
 		}
 		if !c.asJSON {
-			fmt.Fprintf(out, "\nmemory of a queued message of %d B, over %d of them: %d B\n", c.bytes, records, memory)
+			fmt.Fprintf(out, "\nmemory per queued %d B message, averaged over %d: %d B\n", c.bytes, records, memory)
 		}
 		return nil
 	}
 	return cmd
 }
 
-// withBroker runs a broker in dir for a measurement.
+// withBroker calls measure with a broker running in dir.
 func withBroker(ctx context.Context, dir string, measure func(b *forward.Process) error) error {
 	at := filepath.Join(dir, "broker")
 	if err := os.Mkdir(at, 0o700); err != nil {
@@ -120,22 +119,23 @@ func (c *common) publish(ctx context.Context, dir string, inFlight int) (s repor
 	return s, err
 }
 
-// consume fills a queue, weighs it, and times how it is emptied. CPU and memory are the broker's.
+// consume fills a queue, measures its memory per message, and times consuming it. CPU and memory
+// are the broker's.
 func (c *common) consume(ctx context.Context, dir string, messages int64) (s report.Sample, memory int64, err error) {
 	const publishers, atMost = 256, 10 * time.Minute
 	err = withBroker(ctx, dir, func(b *forward.Process) error {
-		// A first message brings in what all of them share.
+		// Warm up, so that one-time allocations are not counted.
 		if _, err := forward.Publish(ctx, b.URL(forward.Dead), 1, c.bytes, 1, atMost); err != nil {
 			return err
 		}
-		empty, err := weigh(b)
+		empty, err := usageAfterGC(b)
 		if err != nil {
 			return err
 		}
 		if _, err := forward.Publish(ctx, b.URL(forward.Orders), publishers, c.bytes, messages, atMost); err != nil {
 			return err
 		}
-		full, err := weigh(b)
+		full, err := usageAfterGC(b)
 		if err != nil {
 			return err
 		}
@@ -156,8 +156,8 @@ func (c *common) consume(ctx context.Context, dir string, messages int64) (s rep
 	return s, memory, err
 }
 
-// weigh reads what a broker uses once it has given back what memory it can.
-func weigh(b *forward.Process) (proc.Usage, error) {
+// usageAfterGC returns the broker's resource usage after it has released unused memory.
+func usageAfterGC(b *forward.Process) (proc.Usage, error) {
 	if err := b.Free(); err != nil {
 		return proc.Usage{}, err
 	}

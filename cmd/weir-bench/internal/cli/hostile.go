@@ -21,9 +21,9 @@ const settle = time.Second
 func newHostile(out io.Writer) *cobra.Command {
 	var c common
 	var peers int
-	cmd := &cobra.Command{Use: "hostile", Short: "Measure an honest producer with and without peers that mean harm"}
+	cmd := &cobra.Command{Use: "hostile", Short: "Measure an honest producer with and without hostile peers"}
 	c.flags(cmd)
-	cmd.Flags().IntVar(&peers, "peers", 1000, "dribbling connections")
+	cmd.Flags().IntVar(&peers, "peers", 1000, "number of connections that trickle bytes")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		dir, remove, err := c.workDir()
 		if err != nil {
@@ -67,13 +67,13 @@ func (c *common) hostile(ctx context.Context, out io.Writer, dir string, peers i
 		return err
 	}
 	fmt.Fprintf(out,
-		"\nhostile: %d bytes dribbled, %d lying headers, %d connections of garbage, %d half frames, %d refused\n",
-		n.Dribbled.Load(), n.Lies.Load(), n.Garbage.Load(), n.Halves.Load(), n.Refused.Load())
+		"\nhostile: %d bytes trickled, %d false lengths, %d garbage connections, %d partial frames, %d refused\n",
+		n.Trickled.Load(), n.FalseLengths.Load(), n.Garbage.Load(), n.Partial.Load(), n.Refused.Load())
 	return d.Stop()
 }
 
 func honest(ctx context.Context, rep *report.Report, name string, d *proc.Daemon, o load.Options) error {
-	s, err := measured(d.PID(), func() (load.Result, error) { return load.Run(ctx, o) })
+	s, err := withUsage(d.PID(), func() (load.Result, error) { return load.Run(ctx, o) })
 	if err != nil {
 		return err
 	}

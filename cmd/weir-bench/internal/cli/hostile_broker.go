@@ -23,7 +23,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/report"
 )
 
-// hostileBrokerConfig leaves every bound at its default.
+// hostileBrokerConfig leaves the connection and stream limits at their defaults.
 const hostileBrokerConfig = `[broker]
 data_dir = %q
 listen = ["127.0.0.1:0"]
@@ -45,17 +45,17 @@ func newHostileBroker(out io.Writer) *cobra.Command {
 	var peers, streams int
 	cmd := &cobra.Command{
 		Use:   "hostile-broker -- COMMAND [ARG]...",
-		Short: "Measure an honest client of a broker with and without peers that mean harm",
-		Long: "Measure an honest client of a broker with and without peers that mean harm.\n\nThey are the work of " +
-			"COMMAND, which gets the arguments HOST PORT CONNECTED HALF_OPEN STREAMS, prints a line when all of them " +
-			"have begun, and ends with its standard input, as cmd/weida/testdata/hostile.py does.",
+		Short: "Measure an honest broker client with and without hostile peers",
+		Long: "Measure an honest broker client with and without hostile peers.\n\nCOMMAND runs the peers. " +
+			"It receives the arguments HOST PORT CONNECTED HALF_OPEN STREAMS, prints a line once all peers have " +
+			"started, and exits when its standard input closes. See cmd/weida/testdata/hostile.py.",
 		Args: cobra.MinimumNArgs(1),
 	}
 	c.flags(cmd)
-	cmd.Flags().StringVar(&weida, "weida", "bin/weida", "the binary to measure")
+	cmd.Flags().StringVar(&weida, "weida", "bin/weida", "binary to benchmark")
 	cmd.Flags().IntVar(&peers, "peers", 1000, "hostile peers; half of them never finish a handshake")
 	cmd.Flags().IntVar(&streams, "streams", 100,
-		"streams of each kind with the beginning of a long header, for each peer")
+		"streams of each kind per peer that stall in a long header")
 	cmd.RunE = func(cmd *cobra.Command, attack []string) error {
 		dir, remove, err := c.workDir()
 		if err != nil {
@@ -68,11 +68,11 @@ func newHostileBroker(out io.Writer) *cobra.Command {
 		}
 		attack = append(attack, address.Hostname(), address.Port(), strconv.Itoa(peers-peers/2), strconv.Itoa(peers/2),
 			strconv.Itoa(streams))
-		rep := report.New("an honest client of a broker; the peak of memory is the broker's", time.Now())
+		rep := report.New("an honest broker client; peak memory is the broker's", time.Now())
 		rep.RecordBytes = c.bytes
 		for range c.passes {
 			err = errors.Join(err, c.honestClient(cmd.Context(), &rep, "alone", address.String(), b.PID()))
-			err = errors.Join(err, beside(cmd.Context(), attack, func() error {
+			err = errors.Join(err, duringAttack(cmd.Context(), attack, func() error {
 				return c.honestClient(cmd.Context(), &rep, fmt.Sprintf("beside %d hostile peers", peers),
 					address.String(), b.PID())
 			}))
@@ -95,13 +95,13 @@ func startBroker(ctx context.Context, weida, dir string) (*proc.Process, *url.UR
 	}
 	address, err := url.Parse(strings.TrimSpace(line))
 	if err != nil || net.ParseIP(address.Hostname()) == nil {
-		return nil, nil, errors.Join(fmt.Errorf("the broker says %q instead of its address", line), b.Kill())
+		return nil, nil, errors.Join(fmt.Errorf("the broker printed %q instead of its address", line), b.Kill())
 	}
 	return b, address, nil
 }
 
-// beside measures while attack runs.
-func beside(ctx context.Context, attack []string, measure func() error) error {
+// duringAttack calls measure while the attack command runs.
+func duringAttack(ctx context.Context, attack []string, measure func() error) error {
 	a := exec.CommandContext(ctx, attack[0], attack[1:]...)
 	a.Stderr = os.Stderr
 	in, err := a.StdinPipe()
@@ -121,9 +121,9 @@ func beside(ctx context.Context, attack []string, measure func() error) error {
 	return errors.Join(err, in.Close(), a.Wait())
 }
 
-// honestClient publishes one message after the other, each by itself, and waits until it is stored.
+// honestClient publishes one message at a time and waits for each to be stored.
 func (c *common) honestClient(ctx context.Context, rep *report.Report, name, address string, pid int) error {
-	s, err := measured(pid, func() (load.Result, error) {
+	s, err := withUsage(pid, func() (load.Result, error) {
 		return forward.Publish(ctx, address, 1, c.bytes, 0, c.duration)
 	})
 	if err != nil {

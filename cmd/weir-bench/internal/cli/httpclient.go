@@ -24,19 +24,19 @@ import (
 	"github.com/weir-agent/weir/weida"
 )
 
-// clientRequests is how many requests the bare client has in flight, as weir has by default.
+// clientRequests is the bare client's concurrency, which matches weir's default.
 const clientRequests = 64
 
-// httpClient is the name of the command that drain runs in a process of its own.
+// httpClient is the subcommand that drain runs as a child process.
 const httpClient = "http-client"
 
-// newHTTPClient posts payloads with net/http and nothing else, one a request: what the format raw is
-// measured against.
+// newHTTPClient returns the baseline for the raw format: a bare net/http client that posts one
+// payload per request.
 func newHTTPClient(out io.Writer) *cobra.Command {
 	var size int
 	var ca string
 	cmd := &cobra.Command{
-		Use: httpClient + " URL", Short: "Post payloads to an endpoint (drain runs it)", Hidden: true,
+		Use: httpClient + " URL", Short: "Post payloads to an endpoint (used by drain)", Hidden: true,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			t := &http.Transport{MaxIdleConnsPerHost: clientRequests, DisableCompression: true, ForceAttemptHTTP2: true}
@@ -49,7 +49,7 @@ func newHTTPClient(out io.Writer) *cobra.Command {
 				pool.AppendCertsFromPEM(pem)
 				t.TLSClientConfig = &tls.Config{RootCAs: pool}
 			}
-			return proc.Answer(cmd.InOrStdin(), out, httpClient, func(line string) any {
+			return proc.ServeParent(cmd.InOrStdin(), out, httpClient, func(line string) any {
 				n, err := strconv.ParseInt(line, 10, 64)
 				if err == nil {
 					err = postAll(&http.Client{Transport: t}, args[0], bytes.Repeat([]byte{'a'}, size), n)
@@ -61,7 +61,7 @@ func newHTTPClient(out io.Writer) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().IntVar(&size, "bytes", 256, "bytes of a payload")
+	cmd.Flags().IntVar(&size, "bytes", 256, "payload size in bytes")
 	cmd.Flags().StringVar(&ca, "ca", "", "certificate to trust")
 	return cmd
 }
@@ -116,17 +116,17 @@ func (c *common) bareClient(ctx context.Context, e *endpoint, records int64) (s 
 		return s, err
 	}
 	defer func() { err = errors.Join(err, child.Close()) }()
-	return measured(child.PID(), func() (load.Result, error) {
+	return withUsage(child.PID(), func() (load.Result, error) {
 		began := time.Now()
-		if err := child.Ask(strconv.FormatInt(records, 10), &fault); err != nil || fault != "" {
+		if err := child.Call(strconv.FormatInt(records, 10), &fault); err != nil || fault != "" {
 			return load.Result{}, errors.Join(err, errors.New(fault))
 		}
 		return load.Result{Records: records, Elapsed: time.Since(began), Latency: load.NewHistogram()}, nil
 	})
 }
 
-// startHTTP2 starts an endpoint that takes one record a request over HTTP/2. ca is the file for its
-// certificate.
+// startHTTP2 starts an HTTP/2 endpoint that accepts one record per request, and writes its
+// certificate to the file ca.
 func startHTTP2(ca string) (*endpoint, error) {
 	id, err := weida.GenerateIdentity("127.0.0.1")
 	if err != nil {
@@ -155,7 +155,7 @@ func startHTTP2(ca string) (*endpoint, error) {
 			w.WriteHeader(http.StatusBadRequest)
 		}),
 	}
-	e.wg.Go(func() { _ = srv.ServeTLS(l, "", "") }) // until it is closed
+	e.wg.Go(func() { _ = srv.ServeTLS(l, "", "") }) // returns on close
 	e.server = srv
 	return e, nil
 }

@@ -18,22 +18,22 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// measure is one case of a run.
-type measure struct {
+// benchCase is a named benchmark case.
+type benchCase struct {
 	name string
 	run  func(ctx context.Context, dir string) (report.Sample, error)
 }
 
-// runAll makes the passes: each runs all cases in turn, so that the machine's moods fall on all of
+// runAll runs every selected case once per pass. Interleaving the cases spreads noise evenly across
 // them.
-func (c *common) runAll(ctx context.Context, title string, cases []measure) (report.Report, error) {
+func (c *common) runAll(ctx context.Context, title string, cases []benchCase) (report.Report, error) {
 	r := report.New(title, time.Now())
 	r.RecordBytes = c.bytes
 	cases, err := c.choose(cases)
 	if err != nil {
 		return r, err
 	}
-	for pass := range c.passes + 1 { // the first one warms up
+	for pass := range c.passes + 1 { // pass 0 is a warm-up, unless there is only one pass
 		for _, m := range cases {
 			dir, remove, err := c.workDir()
 			if err != nil {
@@ -55,8 +55,8 @@ func (c *common) runAll(ctx context.Context, title string, cases []measure) (rep
 	return r, ctx.Err()
 }
 
-// runAndPrint is runAll, and prints what it gave.
-func (c *common) runAndPrint(cmd *cobra.Command, title string, cases []measure) error {
+// runAndPrint calls runAll and prints the report.
+func (c *common) runAndPrint(cmd *cobra.Command, title string, cases []benchCase) error {
 	r, err := c.runAll(cmd.Context(), title, cases)
 	if err != nil {
 		return err
@@ -64,9 +64,9 @@ func (c *common) runAndPrint(cmd *cobra.Command, title string, cases []measure) 
 	return c.print(cmd.OutOrStdout(), r)
 }
 
-// choose returns the cases that are to be run, at least one.
-func (c *common) choose(cases []measure) ([]measure, error) {
-	var some []measure
+// choose returns the cases that --only selects, or an error if there are none.
+func (c *common) choose(cases []benchCase) ([]benchCase, error) {
+	var some []benchCase
 	var names []string
 	for _, m := range cases {
 		names = append(names, m.name)
@@ -75,15 +75,15 @@ func (c *common) choose(cases []measure) ([]measure, error) {
 		}
 	}
 	if len(some) == 0 {
-		return nil, fmt.Errorf("--only %v matches no case; there are:\n  %s", c.only, strings.Join(names, "\n  "))
+		return nil, fmt.Errorf("--only %v matches no case; available cases:\n  %s", c.only, strings.Join(names, "\n  "))
 	}
 	return some, nil
 }
 
-func (c *common) baselines() []measure {
-	var cases []measure
+func (c *common) baselines() []benchCase {
+	var cases []benchCase
 	for _, connections := range []int{1, 64} {
-		cases = append(cases, measure{
+		cases = append(cases, benchCase{
 			fmt.Sprintf("rtt, %d connections", connections),
 			func(ctx context.Context, dir string) (report.Sample, error) {
 				r, err := baseline.RTT(ctx, dir, connections, c.bytes+frame.Overhead, c.duration)
@@ -91,14 +91,14 @@ func (c *common) baselines() []measure {
 			},
 		})
 	}
-	cases = append(cases, measure{
+	cases = append(cases, benchCase{
 		"keys: one SHA-256 a record",
 		func(ctx context.Context, _ string) (report.Sample, error) {
 			return report.Sample{Result: baseline.Keys(ctx, c.bytes, c.duration)}, nil
 		},
 	})
 	for _, waiters := range []int{1, 16, 64, 256} {
-		cases = append(cases, measure{
+		cases = append(cases, benchCase{
 			fmt.Sprintf("fsync, %d waiting", waiters),
 			func(ctx context.Context, dir string) (report.Sample, error) {
 				r, err := baseline.Fsync(ctx, dir, waiters, c.bytes, c.duration)
@@ -122,8 +122,8 @@ func newBaseline() *cobra.Command {
 	return cmd
 }
 
-// shape is a closed-loop load.
-type shape struct {
+// workload describes a closed-loop load.
+type workload struct {
 	name        string
 	tier        record.Durability
 	connections int
@@ -131,8 +131,8 @@ type shape struct {
 	batch       int
 }
 
-func shapes() []shape {
-	return []shape{
+func workloads() []workload {
+	return []workload{
 		{"durable, 1 producer, one at a time", record.Durable, 1, 1, 1},
 		{"durable, 16 producers, one at a time", record.Durable, 16, 1, 1},
 		{"durable, 64 producers, one at a time", record.Durable, 64, 1, 1},
@@ -148,13 +148,13 @@ func newIngest() *cobra.Command {
 	var c common
 	cmd := &cobra.Command{
 		Use:   "ingest",
-		Short: "Measure acks: how many a second, and how long each takes, by shape of load",
+		Short: "Measure ack throughput and latency for several workloads",
 	}
 	c.caseFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		cases := append(c.baselines(), c.floors()...)
-		for _, s := range shapes() {
-			cases = append(cases, measure{s.name, func(ctx context.Context, dir string) (report.Sample, error) {
+		for _, s := range workloads() {
+			cases = append(cases, benchCase{s.name, func(ctx context.Context, dir string) (report.Sample, error) {
 				return c.ingest(ctx, dir, s)
 			}})
 		}
@@ -163,8 +163,8 @@ func newIngest() *cobra.Command {
 	return cmd
 }
 
-// ingest runs one shape against a fresh daemon that delivers to nowhere.
-func (c *common) ingest(ctx context.Context, dir string, s shape) (report.Sample, error) {
+// ingest runs a workload against a fresh daemon with the discard sink.
+func (c *common) ingest(ctx context.Context, dir string, s workload) (report.Sample, error) {
 	d, err := proc.Start(ctx, c.weir, filepath.Join(dir, "data"), "--sink", "discard", "--log-level", "warn")
 	if err != nil {
 		return report.Sample{}, err
@@ -172,8 +172,8 @@ func (c *common) ingest(ctx context.Context, dir string, s shape) (report.Sample
 	return c.measure(ctx, d, s)
 }
 
-// measure makes the load of a shape on a daemon and stops it.
-func (c *common) measure(ctx context.Context, d *proc.Daemon, s shape) (report.Sample, error) {
+// measure runs a workload against d and then stops d.
+func (c *common) measure(ctx context.Context, d *proc.Daemon, s workload) (report.Sample, error) {
 	sample, err := c.load(ctx, d.PID(), d.Socket, s)
 	if err != nil {
 		return sample, err
@@ -186,11 +186,12 @@ func (c *common) measure(ctx context.Context, d *proc.Daemon, s shape) (report.S
 	return sample, d.Stop()
 }
 
-// load makes the load of a shape from this process on the server with that pid.
-func (c *common) load(ctx context.Context, pid int, socket string, s shape) (report.Sample, error) {
+// load runs a workload against the server with the given pid, and measures the CPU time of both
+// sides.
+func (c *common) load(ctx context.Context, pid int, socket string, s workload) (report.Sample, error) {
 	var own report.Sample
-	sample, err := measured(pid, func() (r load.Result, err error) {
-		own, err = measured(os.Getpid(), func() (load.Result, error) {
+	sample, err := withUsage(pid, func() (r load.Result, err error) {
+		own, err = withUsage(os.Getpid(), func() (load.Result, error) {
 			return load.Run(ctx, load.Options{
 				Socket: socket, Connections: s.connections, InFlight: s.inFlight, Batch: s.batch, Tier: s.tier,
 				Bytes: c.bytes, Payloads: c.payloads, Duration: c.duration,
@@ -202,8 +203,8 @@ func (c *common) load(ctx context.Context, pid int, socket string, s shape) (rep
 	return sample, err
 }
 
-// measured runs something and adds what a process used meanwhile.
-func measured(pid int, run func() (load.Result, error)) (s report.Sample, err error) {
+// withUsage calls run and adds the CPU time that process pid used meanwhile, and its peak RSS.
+func withUsage(pid int, run func() (load.Result, error)) (s report.Sample, err error) {
 	before, err := proc.UsageOf(pid)
 	if err != nil {
 		return s, err

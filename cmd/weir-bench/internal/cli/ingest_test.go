@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// TestChoose: cases are chosen by their names, and a choice of none says what there is.
+// Cases are selected by name. If none matches, the error lists them all.
 func TestChoose(t *testing.T) {
-	cases := []measure{{name: "fsync, 1 waiting"}, {name: "fsync, 16 waiting"}, {name: "durable, 1 producer"}}
+	cases := []benchCase{{name: "fsync, 1 waiting"}, {name: "fsync, 16 waiting"}, {name: "durable, 1 producer"}}
 	for _, tc := range []struct {
 		only, want, fault string
 	}{

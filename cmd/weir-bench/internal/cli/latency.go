@@ -19,13 +19,12 @@ func newLatency(out io.Writer) *cobra.Command {
 	var rates []float64
 	var svg string
 	cmd := &cobra.Command{
-		Use: "latency",
-		Short: "Measure ack latency against load: records are due at a fixed rate, and latency counts from when " +
-			"each was due",
+		Use:   "latency",
+		Short: "Measure ack latency at fixed rates, counted from each record's scheduled time",
 	}
 	c.flags(cmd)
 	cmd.Flags().Float64SliceVar(&rates, "rates", []float64{1000, 3000, 10_000, 30_000, 100_000, 200_000, 300_000},
-		"records a second")
+		"records per second")
 	cmd.Flags().StringVar(&svg, "svg", "", "write a plot to this file")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		dir, remove, err := c.workDir()
@@ -58,7 +57,7 @@ func newLatency(out io.Writer) *cobra.Command {
 		if err := c.print(out, rep); err != nil {
 			return err
 		}
-		return writePicture(svg, rep.Plot)
+		return writeChart(svg, rep.Plot)
 	}
 	return cmd
 }

@@ -16,19 +16,19 @@ func newLoad(out io.Writer) *cobra.Command {
 	var o load.Options
 	var tier string
 	cmd := &cobra.Command{
-		Use: "load", Short: "Make one load on a daemon that runs already",
+		Use: "load", Short: "Generate load on a running daemon",
 		Example: "  weir-bench load --socket weir-data/weir.sock --connections 4 --in-flight 256",
 	}
 	f := cmd.Flags()
 	f.StringVar(&o.Socket, "socket", "weir-data/weir.sock", "the daemon's socket")
-	f.IntVar(&o.Connections, "connections", 1, "connections")
-	f.IntVar(&o.InFlight, "in-flight", 1, "frames that a connection has unanswered at most")
-	f.IntVar(&o.Batch, "batch", 1, "records of a frame")
-	f.IntVar(&o.Bytes, "bytes", 256, "bytes of a payload")
+	f.IntVar(&o.Connections, "connections", 1, "number of connections")
+	f.IntVar(&o.InFlight, "in-flight", 1, "maximum frames in flight per connection")
+	f.IntVar(&o.Batch, "batch", 1, "records per frame")
+	f.IntVar(&o.Bytes, "bytes", 256, "payload size in bytes")
 	f.StringVar(&tier, "durability", "durable", "durable or buffered")
 	f.Float64Var(&o.Rate, "rate", 0,
-		"records a second, latency counted from when each was due (0: as fast as it goes)")
-	f.DurationVar(&o.Duration, "duration", 5*time.Second, "length")
+		"records per second; latency counts from the scheduled time (0: unlimited)")
+	f.DurationVar(&o.Duration, "duration", 5*time.Second, "how long to run")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var err error
 		if o.Tier, err = record.ParseDurability(tier); err != nil {

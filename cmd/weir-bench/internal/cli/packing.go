@@ -16,7 +16,7 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// packings are the ways to write the log, as sections of a configuration.
+// packings returns the name and [wab] settings of each combination of compression and encryption.
 func packings(keyFile string) [][2]string {
 	const compressed = "compression = \"zstd\"\n"
 	encrypted := fmt.Sprintf("key_file = %q\n", keyFile)
@@ -48,16 +48,16 @@ func newPacking() *cobra.Command {
 			}
 		}
 		if len(lines) < 1000 {
-			return errors.New("--lines: the file needs 1,000 lines that are not empty")
+			return errors.New("--lines: the file needs at least 1,000 non-empty lines")
 		}
 		c.payloads, c.bytes = lines, len(text)/len(lines)
-		var cases []measure
-		for _, s := range []shape{
+		var cases []benchCase
+		for _, s := range []workload{
 			{"1 producer, one at a time", record.Durable, 1, 1, 1},
 			{"4 connections, batches of 1000", record.Durable, 4, 4, 1000},
 		} {
 			for i, p := range packings("key") {
-				cases = append(cases, measure{
+				cases = append(cases, benchCase{
 					p[0] + ", " + s.name,
 					func(ctx context.Context, dir string) (report.Sample, error) {
 						return c.packed(ctx, dir, i, s)
@@ -70,8 +70,8 @@ func newPacking() *cobra.Command {
 	return cmd
 }
 
-// packed runs one shape against a fresh daemon that keeps what it gets.
-func (c *common) packed(ctx context.Context, dir string, packing int, s shape) (report.Sample, error) {
+// packed runs a workload against a fresh daemon with delivery paused.
+func (c *common) packed(ctx context.Context, dir string, packing int, s workload) (report.Sample, error) {
 	key, config := filepath.Join(dir, "key"), filepath.Join(dir, "weir.toml")
 	err := errors.Join(os.WriteFile(key, []byte(strings.Repeat("0123456789abcdef", 4)), 0o600),
 		os.WriteFile(config, []byte("[wab]\n"+packings(key)[packing][1]), 0o600))
@@ -90,7 +90,7 @@ func (c *common) packed(ctx context.Context, dir string, packing int, s shape) (
 	if err != nil {
 		return sample, err
 	}
-	records, size, err := d.Waiting(ctx)
+	records, size, err := d.BacklogSize(ctx)
 	if err != nil {
 		return sample, err
 	}

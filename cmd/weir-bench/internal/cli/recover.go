@@ -20,11 +20,11 @@ func newRecover(out io.Writer) *cobra.Command {
 	var gib float64
 	var payload int
 	cmd := &cobra.Command{
-		Use: "recover", Short: "Measure the start with a backlog: weir is killed with it on disk and started again",
+		Use: "recover", Short: "Measure startup time and memory with a backlog on disk",
 	}
 	c.flags(cmd)
-	cmd.Flags().Float64Var(&gib, "gib", 10, "size of the backlog")
-	cmd.Flags().IntVar(&payload, "payload", 4096, "bytes of a payload of the backlog")
+	cmd.Flags().Float64Var(&gib, "gib", 10, "backlog size in GiB")
+	cmd.Flags().IntVar(&payload, "payload", 4096, "payload size of backlog records, in bytes")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		dir, remove, err := c.workDir()
 		if err != nil {
@@ -36,11 +36,11 @@ func newRecover(out io.Writer) *cobra.Command {
 	return cmd
 }
 
-// recover makes the backlog, kills the daemon and times its starts: the first one finds an unsealed
-// segment, the second one does not.
+// recover builds a backlog, kills the daemon and times two restarts. Only the first finds an
+// unsealed segment.
 func (c *common) recover(ctx context.Context, out io.Writer, dir string, gib float64, payload int) error {
 	data := filepath.Join(dir, "data")
-	// An address where nobody listens: nothing is delivered, all of the drain runs.
+	// Nothing listens on this port, so the drain runs but the backlog stays.
 	args := []string{"--sink", "http", "--sink-url", "http://127.0.0.1:1/", "--log-level", "error"}
 	d, err := proc.Start(ctx, c.weir, data, args...)
 	if err != nil {
@@ -59,7 +59,7 @@ func (c *common) recover(ctx context.Context, out io.Writer, dir string, gib flo
 		return err
 	}
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintf(w, "backlog\t%d records of %d bytes, made in %.1f s (%.0f MiB/s); RSS then %d MiB\n", records,
+	fmt.Fprintf(w, "backlog\t%d records of %d bytes, written in %.1f s (%.0f MiB/s); RSS then %d MiB\n", records,
 		payload, took.Seconds(),
 		float64(records)*float64(payload)/(1<<20)/took.Seconds(), use.RSS>>20)
 	if err := d.Kill(); err != nil {

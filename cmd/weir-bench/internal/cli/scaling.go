@@ -17,7 +17,7 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// simulated is how much time a prediction plays.
+// simulated is the simulated time per prediction.
 const simulated = 200 * time.Millisecond
 
 func newScaling(out io.Writer) *cobra.Command {
@@ -25,27 +25,26 @@ func newScaling(out io.Writer) *cobra.Command {
 	var cores int
 	var sync time.Duration
 	cmd := &cobra.Command{
-		Use: "scaling",
-		Short: "Measure acks by cores and shards, and predict from them what a larger machine would do " +
-			"(needs taskset)",
+		Use:   "scaling",
+		Short: "Measure the ack rate by cores and shards, and predict it for a larger machine (needs taskset)",
 	}
 	c.flags(cmd)
-	cmd.Flags().IntVar(&cores, "predict-cores", 32, "cores of the machine to predict for")
-	cmd.Flags().DurationVar(&sync, "predict-sync", 20*time.Microsecond, "what an fdatasync takes on it")
+	cmd.Flags().IntVar(&cores, "predict-cores", 32, "cores of the simulated machine")
+	cmd.Flags().DurationVar(&sync, "predict-sync", 20*time.Microsecond, "fdatasync time of the simulated machine")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		var cases []measure
-		add := func(name string, cores, shards int, s shape) {
-			cases = append(cases, measure{name, func(ctx context.Context, dir string) (report.Sample, error) {
+		var cases []benchCase
+		add := func(name string, cores, shards int, s workload) {
+			cases = append(cases, benchCase{name, func(ctx context.Context, dir string) (report.Sample, error) {
 				return c.scaled(ctx, dir, cores, shards, s)
 			}})
 		}
 		all := runtime.NumCPU()
-		add(loneCase, all, 1, shape{"", record.Durable, 1, 1, 1})
+		add(loneCase, all, 1, workload{"", record.Durable, 1, 1, 1})
 		for _, n := range []int{1, all} {
 			for _, shards := range []int{1, 2, 4} {
-				add(waitingCase(n, shards), n, shards, shape{"", record.Durable, 64, 1, 1})
+				add(waitingCase(n, shards), n, shards, workload{"", record.Durable, 64, 1, 1})
 				add(fmt.Sprintf("4 connections, 256 in flight; weir on %d cores, %d shards", n, shards), n, shards,
-					shape{"", record.Durable, 4, 256, 1})
+					workload{"", record.Durable, 4, 256, 1})
 			}
 		}
 		rep, err := c.runAll(cmd.Context(), "scaling", cases)
@@ -66,8 +65,9 @@ func waitingCase(cores, shards int) string {
 	return fmt.Sprintf("64 producers, one at a time; weir on %d cores, %d shards", cores, shards)
 }
 
-// scaled is ingest with so many shards, on so many cores; the load may use all.
-func (c *common) scaled(ctx context.Context, dir string, cores, shards int, s shape) (report.Sample, error) {
+// scaled is like ingest with the given number of cores and shards. The load generator may use all
+// cores.
+func (c *common) scaled(ctx context.Context, dir string, cores, shards int, s workload) (report.Sample, error) {
 	d, err := proc.StartUnder(ctx, []string{
 		"env", fmt.Sprintf("WEIR_WAB_SHARDS=%d", shards),
 		"taskset", "--cpu-list", fmt.Sprintf("0-%d", cores-1),
@@ -78,19 +78,20 @@ func (c *common) scaled(ctx context.Context, dir string, cores, shards int, s sh
 	return c.measure(ctx, d, s)
 }
 
-// predict prints what the simulation makes of the measured costs: for this machine, beside what was
-// measured, and for another one.
+// predict feeds the measured costs to the simulation. It prints predictions for this machine, next
+// to the measurements, and for the other machine.
 func predict(out io.Writer, rep *report.Report, other simulate.Machine) error {
 	here := runtime.NumCPU()
 	lone, many := rep.Case(loneCase), rep.Case(waitingCase(here, 1))
 	costs, sync := costsOf(lone, many)
-	fmt.Fprintf(out, "\nMeasured costs: a record %v to read and %v to answer, a group %v, the producer %v for each record; "+
-		"a sync %v.\n\n", costs.Read, costs.Answer, costs.Group, costs.Load, sync)
+	fmt.Fprintf(out, "\nMeasured costs: %v to read a record, %v to ack it, %v per group, %v per record in the "+
+		"producer, %v per sync.\n\n", costs.Read, costs.Ack, costs.Group, costs.Load, sync)
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "simulated: machine\tproducers that wait\tshards\tacks/s\tmeasured\trecords/sync\teach waits")
+	fmt.Fprintln(w, "simulated: machine\tsynchronous producers\tshards\tacks/s\tmeasured\trecords/sync\tlatency")
 	row := func(m simulate.Machine, l simulate.Load, measured string) {
 		r := simulate.Run(m, costs, l, simulated)
-		fmt.Fprintf(w, "%d cores, sync %v\t%d\t%d\t%.0f\t%s\t%.1f\t%v\n", m.Cores, m.Sync, l.Producers, l.Shards,
+		fmt.Fprintf(w, "%d cores, sync %v\t%d\t%d\t%.0f\t%s\t%.1f\t%v\n",
+			m.Cores, m.Sync, l.Producers, l.Shards,
 			r.PerSecond, measured, r.PerSync, r.Wait.Round(time.Microsecond))
 	}
 	row(simulate.Machine{Cores: here, Sync: sync}, simulate.Load{Producers: 1, Shards: 1},
@@ -107,14 +108,15 @@ func predict(out io.Writer, rep *report.Report, other simulate.Machine) error {
 	return w.Flush()
 }
 
-// costsOf tells what a record costs from what a group does, by a load where each record is a group and one
-// with large groups. A lone producer's wait that is nobody's CPU time is the disk's.
+// costsOf derives per-record and per-group costs from two cases: one with a single record per
+// group, and one with large groups. It also returns the sync time, estimated as a lone producer's
+// latency minus all CPU time.
 func costsOf(lone, many report.Case) (simulate.Costs, time.Duration) {
 	micros := func(v float64) time.Duration { return time.Duration(max(0, v)*1000) * time.Nanosecond }
 	group := (lone.CPUMillion - many.CPUMillion) / (1 - 1/max(2, many.PerSync))
 	each := many.CPUMillion - group/max(2, many.PerSync)
 	c := simulate.Costs{
-		Read: micros(each / 2), Answer: micros(each / 2), Group: micros(group), Load: micros(many.LoadMillion),
+		Read: micros(each / 2), Ack: micros(each / 2), Group: micros(group), Load: micros(many.LoadMillion),
 	}
-	return c, micros(lone.P50) - min(micros(lone.P50), c.Read+c.Answer+c.Group+c.Load)
+	return c, micros(lone.P50) - min(micros(lone.P50), c.Read+c.Ack+c.Group+c.Load)
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// countedCalls are the system calls on the way of a record, as strace names them.
+// countedCalls lists the system calls on a record's path, by their strace names.
 var countedCalls = []string{"read", "write", "pwrite64", "fdatasync", "pread64", "epoll_pwait", "futex"}
 
 const straceTimeout = 5 * time.Second
@@ -27,9 +27,8 @@ const straceTimeout = 5 * time.Second
 func newSyscalls(out io.Writer) *cobra.Command {
 	var c common
 	cmd := &cobra.Command{
-		Use: "syscalls",
-		Short: "Count the daemon's system calls for each record and each group, by strace -c (it slows everything " +
-			"down)",
+		Use:   "syscalls",
+		Short: "Count the daemon's system calls per record with strace -c (which slows it down)",
 	}
 	c.flags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -47,8 +46,7 @@ func newSyscalls(out io.Writer) *cobra.Command {
 			}
 		}
 		fmt.Fprintln(w,
-			"(calls for each record; pread64, futex and a part of read and epoll_pwait are the drain's and the "+
-				"runtime's)")
+			"(calls per record; pread64, futex and some read and epoll_pwait calls come from the drain and runtime)")
 		return w.Flush()
 	}
 	return cmd
@@ -78,7 +76,7 @@ func (c *common) syscalls(ctx context.Context, w io.Writer, dir string, producer
 	calls, err := straceCounts(counts)
 	for until := time.Now().Add(straceTimeout); err == nil && calls["fdatasync"] == 0 &&
 		time.Now().Before(until); time.Sleep(straceTimeout / 100) {
-		calls, err = straceCounts(counts) // strace writes it when it has seen the daemon's end
+		calls, err = straceCounts(counts) // strace writes the file after the daemon exits
 	}
 	if err != nil {
 		return err
@@ -91,13 +89,13 @@ func (c *common) syscalls(ctx context.Context, w io.Writer, dir string, producer
 	return err
 }
 
-// straceCounts reads the table of strace -c: the calls by name.
+// straceCounts parses the output of strace -c into counts by system call.
 func straceCounts(path string) (map[string]int64, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
-	defer f.Close() // only read
+	defer f.Close() // read-only
 	out := map[string]int64{}
 	lines := bufio.NewScanner(f)
 	for lines.Scan() {

@@ -20,7 +20,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/streams"
 )
 
-// The sizes that weida is measured with, in bytes.
+// Message sizes in bytes.
 const (
 	echoBytes = 1 << 10
 	pushBytes = 64
@@ -28,13 +28,13 @@ const (
 
 const pushCase = "push of 64 B"
 
-// rssInterval is how often memory is looked at while a large stream is sent.
+// rssInterval is how often watchRSS samples memory.
 const rssInterval = 10 * time.Millisecond
 
-// contender is one of what is compared.
+// contender is one of the protocols being compared.
 type contender struct {
 	name string
-	push bool // it has one-way messages
+	push bool // supports one-way messages
 	make func(a streams.Addresses) (streams.Dialler, error)
 }
 
@@ -60,19 +60,18 @@ func newWeida(out io.Writer) *cobra.Command {
 	var held int
 	var subscribers []int
 	cmd := &cobra.Command{
-		Use: "weida",
-		Short: "Measure weida beside a bare QUIC stream and TLS over TCP, in one process and in two, and its " +
-			"patterns over each carrier",
+		Use:   "weida",
+		Short: "Compare weida with bare QUIC and TLS over TCP, and measure its patterns over each carrier",
 	}
 	c.caseFlags(cmd)
-	cmd.Flags().Int64Var(&large, "large", 1<<30, "bytes of the large stream")
-	cmd.Flags().IntVar(&held, "held", 200, "connections that are held to measure their memory")
+	cmd.Flags().Int64Var(&large, "large", 1<<30, "size of the large stream in bytes")
+	cmd.Flags().IntVar(&held, "held", 200, "connections to hold open when measuring memory")
 	cmd.Flags().IntSliceVar(&subscribers, "subscribers", []int{8, 256}, "how many subscribers to publish to")
 	var parts []string
 	cmd.Flags().StringSliceVar(&parts, "parts", []string{"links", "patterns"},
-		"what to measure: links (beside QUIC and TLS), patterns (over each carrier)")
+		"what to measure: links (against QUIC and TLS), patterns (over each carrier)")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		rep := report.New("weida: operations a second, for large streams MiB a second; memory is of all processes",
+		rep := report.New("weida: operations per second (MiB/s for large streams); memory covers all processes",
 			time.Now())
 		for _, part := range parts {
 			if part != "links" && part != "patterns" {
@@ -81,7 +80,7 @@ func newWeida(out io.Writer) *cobra.Command {
 		}
 		links := slices.Contains(parts, "links")
 		if _, err := os.Stat("bin/grpc-bench"); links && err != nil {
-			fmt.Fprintln(cmd.ErrOrStderr(), "left out: gRPC (make bin/grpc-bench)")
+			fmt.Fprintln(cmd.ErrOrStderr(), "skipped: gRPC (make bin/grpc-bench)")
 		}
 		for range c.passes {
 			if links {
@@ -106,7 +105,7 @@ func newWeida(out io.Writer) *cobra.Command {
 	return cmd
 }
 
-// newWeidaServe is the other process of newWeida.
+// newWeidaServe returns the command that the weida benchmark runs as a child process.
 func newWeidaServe(out io.Writer) *cobra.Command {
 	return &cobra.Command{
 		Use: "weida-serve", Hidden: true,
@@ -129,11 +128,11 @@ func inOneProcess(ctx context.Context, c *common, rep *report.Report, large int6
 	return errors.Join(err, s.Close(), measureGRPC(ctx, c, rep, large))
 }
 
-// measureGRPC takes a sample of requests over gRPC, by a program of its own (make bin/grpc-bench).
+// measureGRPC samples the gRPC cases by running bin/grpc-bench.
 func measureGRPC(ctx context.Context, c *common, rep *report.Report, large int64) error {
 	path, err := exec.LookPath("bin/grpc-bench")
 	if err != nil {
-		return nil // newWeida has said so
+		return nil // newWeida has already printed a warning
 	}
 	for _, m := range []struct {
 		name string
@@ -210,7 +209,8 @@ func measureAll(ctx context.Context, c *common, rep *report.Report, where string
 	return nil
 }
 
-// watchRSS looks at the memory of processes until it is asked for the most that they had together.
+// watchRSS samples the combined RSS of pids. The returned function stops sampling and returns the
+// peak.
 func watchRSS(pids []int) func() (int64, error) {
 	stop, done := make(chan struct{}), make(chan struct{})
 	var peak int64
@@ -250,9 +250,9 @@ func rssOf(pids []int) (int64, error) {
 	return sum, nil
 }
 
-// holdConnections says what a connection costs while it is open, on each side.
+// holdConnections prints the memory per open connection, for client and server.
 func holdConnections(ctx context.Context, out io.Writer, count int) error {
-	fmt.Fprintf(out, "\nmemory of a connection that was used once, in KiB, over %d of them:\n\n%-34s %8s %8s\n",
+	fmt.Fprintf(out, "\nmemory per connection after one request, in KiB, averaged over %d:\n\n%-34s %8s %8s\n",
 		count, "", "dialling", "accepting")
 	for _, x := range contenders() {
 		if err := holdOne(ctx, out, x, count); err != nil {
@@ -262,8 +262,8 @@ func holdConnections(ctx context.Context, out io.Writer, count int) error {
 	return nil
 }
 
-// holdOne measures one contender against a process of its own, so that nothing lives in what
-// another has left.
+// holdOne measures one contender against a fresh server process, so that it cannot reuse memory
+// left by another.
 func holdOne(ctx context.Context, out io.Writer, x contender, count int) error {
 	p, err := streams.StartProcess(ctx, "weida-serve")
 	if err != nil {
@@ -283,7 +283,7 @@ func holdOne(ctx context.Context, out io.Writer, x contender, count int) error {
 		}
 		return near, far, err
 	}
-	// A first connection brings in what all of them share.
+	// Warm up, so that one-time allocations are not counted.
 	err = streams.Hold(ctx, d, 1, func() error { return nil })
 	near0, far0, rssErr := rss()
 	if err = errors.Join(err, rssErr); err == nil {

@@ -12,10 +12,10 @@ import (
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/streams"
 )
 
-// publishBytes is the payload of what is published.
+// publishBytes is the payload size of published messages.
 const publishBytes = 64
 
-// carrier is what weida goes over.
+// carrier is a transport and the server's address on it.
 type carrier struct{ name, address string }
 
 func carriers(a streams.Addresses) []carrier {
@@ -35,7 +35,7 @@ func patterns(ctx context.Context, c *common, rep *report.Report, subscribers []
 			bytes int
 		}{{"1 KiB", 1 << 10}, {"1 MiB", 1 << 20}} {
 			err := c.sample(rep, fmt.Sprintf("request of %s, %s", size.name, via.name), 0, func() (load.Result, error) {
-				return carried(s, via, func(d streams.Dialler) (load.Result, error) {
+				return withCarrier(s, via, func(d streams.Dialler) (load.Result, error) {
 					return streams.Request(ctx, d, size.bytes, c.duration)
 				})
 			})
@@ -43,7 +43,7 @@ func patterns(ctx context.Context, c *common, rep *report.Report, subscribers []
 				return err
 			}
 			err = c.sample(rep, fmt.Sprintf("push of %s, %s", size.name, via.name), 0, func() (load.Result, error) {
-				return carried(s, via, func(d streams.Dialler) (load.Result, error) {
+				return withCarrier(s, via, func(d streams.Dialler) (load.Result, error) {
 					return s.PushRead(ctx, d, size.bytes, c.duration)
 				})
 			})
@@ -62,9 +62,10 @@ func patterns(ctx context.Context, c *common, rep *report.Report, subscribers []
 		}
 	}
 	for _, n := range subscribers {
-		err := c.sample(rep, fmt.Sprintf("streams of 64 B to %d connections, bare quic", n), n, func() (load.Result, error) {
-			return s.FanOut(ctx, n, publishBytes, c.duration)
-		})
+		err := c.sample(rep, fmt.Sprintf("streams of 64 B to %d connections, bare quic", n), n,
+			func() (load.Result, error) {
+				return s.FanOut(ctx, n, publishBytes, c.duration)
+			})
 		if err != nil {
 			return err
 		}
@@ -72,9 +73,10 @@ func patterns(ctx context.Context, c *common, rep *report.Report, subscribers []
 	return c.matching(rep)
 }
 
-// carried measures with a dialler over a carrier.
-func carried(s *streams.Server, via carrier, run func(d streams.Dialler) (load.Result, error)) (load.Result, error) {
-	d, err := streams.NewCarried(s.Addresses, via.address)
+// withCarrier calls run with a dialler for the given carrier.
+func withCarrier(s *streams.Server, via carrier, run func(d streams.Dialler) (load.Result, error),
+) (load.Result, error) {
+	d, err := streams.NewLocalWeida(s.Addresses, via.address)
 	if err != nil {
 		return load.Result{}, err
 	}
@@ -82,14 +84,14 @@ func carried(s *streams.Server, via carrier, run func(d streams.Dialler) (load.R
 	return r, errors.Join(err, d.Close())
 }
 
-// sample runs one case with the CPU time of this process.
+// sample runs one case and records this process's CPU time and peak RSS.
 func (c *common) sample(rep *report.Report, name string, sharers int, run func() (load.Result, error)) error {
 	if !c.wants(name) {
 		return nil
 	}
 	debug.FreeOSMemory()
 	peak := watchRSS([]int{os.Getpid()})
-	s, err := measured(os.Getpid(), run)
+	s, err := withUsage(os.Getpid(), run)
 	rss, rssErr := peak()
 	if err = errors.Join(err, rssErr); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
@@ -99,7 +101,7 @@ func (c *common) sample(rep *report.Report, name string, sharers int, run func()
 	return nil
 }
 
-// matching measures how long a filter takes.
+// matching benchmarks topic filters.
 func (c *common) matching(rep *report.Report) error {
 	const topic = "px.eur.spot"
 	for _, filter := range []string{"px.eur.spot", "px.*.spot", "px.#", ""} {

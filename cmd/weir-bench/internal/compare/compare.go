@@ -1,6 +1,5 @@
-// Package compare runs the same work against what a user would pick instead of weir: each system is
-// started here, on loopback, with the setting under which its answer means that the record is on
-// stable storage.
+// Package compare runs the same workload against weir and its alternatives. Each system runs
+// locally and is configured to reply only once a record is on stable storage.
 package compare
 
 import (
@@ -16,37 +15,38 @@ import (
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
 )
 
-// System is something that takes records and answers for each of them.
+// System is a system that stores and acknowledges records.
 type System struct {
 	Name string
-	// Setting is what makes its answer durable, in words.
+	// Setting describes the configuration that makes its acks durable.
 	Setting string
-	// Start brings it up in an empty folder. The error wraps ErrMissing where it is not installed.
+	// Start starts the system in an empty directory. The error wraps ErrMissing if it is not
+	// installed.
 	Start func(ctx context.Context, dir string) (*Server, error)
-	// Producer makes the protocol of one producer.
+	// Producer returns the protocol state for a new connection.
 	Producer func() Producer
 }
 
-// ErrMissing: the system is not installed.
+// ErrMissing means that a system is not installed.
 var ErrMissing = errors.New("compare: not installed")
 
 // Producer speaks a system's protocol on one connection.
 type Producer interface {
-	// Hello makes the connection ready.
+	// Hello performs the handshake.
 	Hello(rw *bufio.ReadWriter) error
 	// Request appends the request that stores a record.
 	Request(b, payload []byte) []byte
-	// Reply reads the answer to one request; an error means that it was not stored.
+	// Reply reads the reply to one request. It returns an error if the record was not stored.
 	Reply(r *bufio.Reader) error
 }
 
-// Server is a started system.
+// Server is a running system.
 type Server struct {
 	*proc.Process
 	Network, Address string
 }
 
-// launch starts a program and waits until its address takes connections.
+// launch starts a program and waits until it accepts connections.
 func launch(ctx context.Context, dir, network, address, program string, args ...string) (*Server, error) {
 	path, err := exec.LookPath(program)
 	if err != nil {
@@ -56,25 +56,26 @@ func launch(ctx context.Context, dir, network, address, program string, args ...
 	return &Server{p, network, address}, err
 }
 
-// Load is the shape of the work.
+// Load describes a workload.
 type Load struct {
 	Connections, InFlight, Bytes int
 	Duration                     time.Duration
 }
 
-// Run makes a closed loop: each connection keeps InFlight requests unanswered.
+// Run generates a closed-loop load: each connection keeps l.InFlight requests in flight.
 func Run(ctx context.Context, s System, srv *Server, l Load) (load.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, l.Duration)
 	defer cancel()
 	if l.InFlight == 1 && l.Connections > 1 {
-		return runWaiting(ctx, s, srv, l)
+		return runSync(ctx, s, srv, l)
 	}
-	return load.Together(l.Connections, func() (load.Result, error) { return produce(ctx, s.Producer(), srv, l) })
+	return load.Parallel(l.Connections, func() (load.Result, error) { return produce(ctx, s.Producer(), srv, l) })
 }
 
 const bufferBytes = 256 << 10
 
-// produce keeps the window full: it writes what is missing in one write, then reads what has come.
+// produce alternates between refilling the window with a single write and reading the available
+// replies.
 func produce(ctx context.Context, p Producer, srv *Server, l Load) (load.Result, error) {
 	nc, err := net.Dial(srv.Network, srv.Address)
 	if err != nil {
@@ -101,11 +102,11 @@ func produce(ctx context.Context, p Producer, srv *Server, l Load) (load.Result,
 			}
 		}
 		n := 0
-		for n == 0 || n < len(began) && rw.Reader.Buffered() > 0 {
+		for n < len(began) && (n == 0 || rw.Reader.Buffered() > 0) {
 			if err := p.Reply(rw.Reader); err != nil {
 				return out, fmt.Errorf("compare: reply: %w", err)
 			}
-			_ = out.Latency.RecordValue(int64(time.Since(began[n]))) // in range: a minute at most
+			_ = out.Latency.RecordValue(int64(time.Since(began[n]))) // fails only above a minute
 			n++
 		}
 		out.Records += int64(n)

@@ -12,25 +12,25 @@ import (
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/load"
 )
 
-// sqliteScript is the queue on SQLite, for the interpreter that every machine has.
+// sqliteScript implements the SQLite queue in Python, which is widely installed.
 //
 //go:embed sqlite.py
 var sqliteScript []byte
 
-// Embedded returns the systems that are libraries: a program of ours does the work in its own
-// process, so that no socket is in between.
+// Embedded returns the systems that are libraries. A separate program calls each one directly,
+// without a socket.
 func Embedded() []System {
 	return []System{
 		{
 			Name: "SQLite",
-			Setting: "in process (Python), WAL, synchronous=FULL, an insert a transaction; in flight: that many " +
-				"inserts a transaction",
+			Setting: "in process (Python), WAL, synchronous=FULL, one insert per transaction; in flight: that many " +
+				"inserts per transaction",
 		},
-		{Name: "bbolt", Setting: "in process, DB.Batch; in flight: that many puts a transaction"},
+		{Name: "bbolt", Setting: "in process, DB.Batch; in flight: that many puts per transaction"},
 	}
 }
 
-// RunEmbedded runs one of them.
+// RunEmbedded runs a workload against the named embedded system.
 func RunEmbedded(ctx context.Context, name, dir string, l Load) (load.Result, error) {
 	program, args := "bin/bolt-bench", []string(nil)
 	if name == "SQLite" {

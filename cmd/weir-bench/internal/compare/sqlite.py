@@ -1,6 +1,7 @@
-"""A queue on SQLite, as weir-bench measures it: DIR THREADS INSERTS-A-TRANSACTION BYTES SECONDS.
+"""The SQLite queue that weir-bench compare measures.
 
-Prints a line for each transaction: nanoseconds and records.
+Arguments: DIR THREADS INSERTS_PER_TRANSACTION BYTES SECONDS.
+Prints one line per transaction: the duration in nanoseconds and the record count.
 """
 
 import os

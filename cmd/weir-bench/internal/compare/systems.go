@@ -19,8 +19,8 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// Systems returns all systems that answer a producer over a connection. weir is the path of its
-// binary, and other that of another one, or empty.
+// Systems returns the systems that run as servers. weir is the path of the weir binary, and other
+// is an optional second one to compare.
 func Systems(weir, other string) []System {
 	all := []System{
 		{"weir", "Durable pushes", startWeir(weir), func() Producer { return &weirProducer{} }},
@@ -44,12 +44,14 @@ func Systems(weir, other string) []System {
 	}
 	if other != "" {
 		all = slices.Insert(all, 1,
-			System{"weir, other binary", "Durable pushes", startWeir(other), func() Producer { return &weirProducer{} }})
+			System{
+				"weir, other binary", "Durable pushes", startWeir(other), func() Producer { return &weirProducer{} },
+			})
 	}
 	return all
 }
 
-// freePort returns a loopback port that nobody uses.
+// freePort returns an unused loopback port.
 func freePort() (string, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -138,7 +140,7 @@ func startNATS(ctx context.Context, dir string) (*Server, error) {
 	return launch(ctx, dir, "tcp", "127.0.0.1:"+port, "nats-server", "-c", config)
 }
 
-// nats publishes to a stream and takes the acks on an inbox.
+// nats publishes to a stream and receives acks on an inbox.
 type nats struct{ inbox string }
 
 func (p *nats) Hello(rw *bufio.ReadWriter) error {
@@ -149,7 +151,7 @@ func (p *nats) Hello(rw *bufio.ReadWriter) error {
 	if err := rw.Flush(); err != nil {
 		return err
 	}
-	_, err := p.message(rw.Reader) // an error in it means that another producer has made it
+	_, err := p.message(rw.Reader) // ignore the body: another producer may have created the stream
 	return err
 }
 
@@ -184,7 +186,7 @@ func (*nats) message(r *bufio.Reader) ([]byte, error) {
 
 func (p *nats) Reply(r *bufio.Reader) error {
 	body, err := p.message(r)
-	if err == nil && !bytes.Contains(body, []byte(`"seq"`)) {
+	if err == nil && (!bytes.Contains(body, []byte(`"seq"`)) || bytes.Contains(body, []byte(`"error"`))) {
 		err = fmt.Errorf("nats: %s", body)
 	}
 	return err
@@ -217,8 +219,8 @@ func (beanstalkd) Reply(r *bufio.Reader) error {
 	return err
 }
 
-// startRsyslog takes messages by RELP, the one input of rsyslog that answers, into a main queue on
-// disk. The action behind it is slow on purpose, so that the queue is what is measured.
+// startRsyslog starts rsyslog with a disk-backed main queue and RELP, its only input with acks. The
+// action writes to /dev/null, so that only the queue is measured.
 func startRsyslog(ctx context.Context, dir string) (*Server, error) {
 	port, err := freePort()
 	if err != nil {

@@ -1,6 +1,5 @@
-// Package forward measures the way of records from weir to a weida broker and on to consumers, and
-// runs the broker that it is measured with, in a process of its own: queues on disk, whose confirm
-// is Stored(Flushed).
+// Package forward benchmarks the path from weir through a weida broker to consumers. The broker
+// runs in a child process, keeps its queues on disk, and confirms with Stored(Flushed).
 package forward
 
 import (
@@ -26,22 +25,22 @@ const (
 	Dead   = "/dead"
 )
 
-// retireTime is how long an orderly end waits for what is out.
+// retireTime is how long a graceful shutdown waits for deliveries in flight.
 const retireTime = 2 * time.Second
 
-// BrokerOptions is a broker of two queues, Orders and Dead.
+// BrokerOptions configures a broker with two queues, Orders and Dead.
 type BrokerOptions struct {
-	Dir        string // of identity and queues; it must exist
-	QueueBytes int    // bound of each queue
+	Dir        string // holds the identity and the queues; must exist
+	QueueBytes int    // capacity of each queue
 }
 
-// hello is what the process of a broker says first.
+// hello is the first line that the broker process prints.
 type hello struct{ Fingerprint, Addr string }
 
-// url is the address of a queue.
+// url returns the address of a queue.
 func (h hello) url(path string) string { return "weida://" + h.Fingerprint + "@" + h.Addr + path }
 
-// Stats is what the process of a broker says of its queues when it is asked.
+// Stats is the state of the broker's queues.
 type Stats struct{ Orders, Dead broker.QueueStats }
 
 func openStore(o BrokerOptions, path string) (*wabstore.Store, error) {
@@ -52,20 +51,20 @@ func openStore(o BrokerOptions, path string) (*wabstore.Store, error) {
 	return wabstore.Open(dir, wabstore.Options{Log: wab.Options{MinFreeBytes: -1}})
 }
 
-// served is a broker that runs in this process.
-type served struct {
+// server is a broker running in this process.
+type server struct {
 	rt     *weida.Runtime
 	broker *broker.Broker
 	stores []*wabstore.Store
 	hello  hello
 }
 
-func newServed(o BrokerOptions) (*served, error) {
+func newServer(o BrokerOptions) (*server, error) {
 	id, err := weida.OpenIdentityDir(filepath.Join(o.Dir, "identity"))
 	if err != nil {
 		return nil, err
 	}
-	s := &served{}
+	s := &server{}
 	s.rt, err = weida.NewRuntime(weida.Options{
 		Offered: weida.Guarantees{Acknowledgement: weida.AckStored, Durability: weida.Flushed},
 	})
@@ -88,7 +87,7 @@ func newServed(o BrokerOptions) (*served, error) {
 	if s.broker, err = broker.New(l, broker.Options{Queues: queues}); err != nil {
 		return nil, errors.Join(err, s.close())
 	}
-	// The address is opened when the queues are there, so that nobody is told that they are not.
+	// Bind only once the queues exist, so that no client finds them missing.
 	binding, err := l.BindQUIC("127.0.0.1:0", weida.ServerTLS{Identity: id})
 	if err != nil {
 		return nil, errors.Join(err, s.close())
@@ -101,7 +100,7 @@ func newServed(o BrokerOptions) (*served, error) {
 	return s, nil
 }
 
-func (s *served) close() error {
+func (s *server) close() error {
 	errs := []error{s.rt.Shutdown()}
 	for _, store := range s.stores {
 		errs = append(errs, store.Close())
@@ -109,18 +108,18 @@ func (s *served) close() error {
 	return errors.Join(errs...)
 }
 
-func (s *served) stats() Stats {
-	orders, _ := s.broker.Stats(Orders) // both are there
+func (s *server) stats() Stats {
+	orders, _ := s.broker.Stats(Orders) // both queues exist
 	dead, _ := s.broker.Stats(Dead)
-	orders.StoreError, dead.StoreError = nil, nil // an error has no JSON
+	orders.StoreError, dead.StoreError = nil, nil // errors do not round-trip through JSON
 	return Stats{orders, dead}
 }
 
-// ServeProcess is what the process of a broker does: it says where it is, and its Stats for each
-// line that it reads, having given back what memory it can where that is asked for, and retires
-// when its input or ctx ends.
+// ServeProcess is the main function of the broker process. It prints its address, then replies to
+// each input line with Stats, first releasing unused memory if requested. It shuts down gracefully
+// at EOF or when ctx is done.
 func ServeProcess(ctx context.Context, o BrokerOptions, in io.Reader, out io.Writer) error {
-	s, err := newServed(o)
+	s, err := newServer(o)
 	if err != nil {
 		return err
 	}
@@ -129,10 +128,10 @@ func ServeProcess(ctx context.Context, o BrokerOptions, in io.Reader, out io.Wri
 	ended := make(chan error, 1)
 	go func() { ended <- s.broker.Serve(serving) }()
 	asked := make(chan error, 1)
-	go func() { asked <- proc.Answer(in, out, s.hello, s.answer) }()
+	go func() { asked <- proc.ServeParent(in, out, s.hello, s.handle) }()
 	select {
 	case err = <-asked:
-	case <-ctx.Done(): // the goroutine that reads ends with the process
+	case <-ctx.Done(): // the reading goroutine exits with the process
 	case err = <-ended:
 		ended <- nil
 	}
@@ -141,7 +140,7 @@ func ServeProcess(ctx context.Context, o BrokerOptions, in io.Reader, out io.Wri
 	return errors.Join(err, <-ended, s.close())
 }
 
-func (s *served) answer(line string) any {
+func (s *server) handle(line string) any {
 	if line == freeMemory {
 		debug.FreeOSMemory()
 	}

@@ -13,9 +13,9 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// TestThereAndBack: what is published is confirmed as stored, counted, kept over an end of the
-// broker, and settled once it was consumed.
-func TestThereAndBack(t *testing.T) {
+// Published messages are confirmed as stored, survive a restart, are deduplicated, and are settled
+// once consumed.
+func TestPublishRestartConsume(t *testing.T) {
 	o := BrokerOptions{Dir: t.TempDir(), QueueBytes: 1 << 20}
 	const messages = 100
 	b := startInProcess(t, o)
@@ -33,7 +33,7 @@ func TestThereAndBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	if st := b.ask(t); st.Orders.Repeats != messages || st.Orders.Messages != messages {
-		t.Errorf("after the same messages again: %+v", st)
+		t.Errorf("after publishing duplicates: %+v", st)
 	}
 	r, err = Consume(t.Context(), b.url(Orders), messages, func() error {
 		for b.ask(t).Orders.Messages > 0 {
@@ -46,7 +46,7 @@ func TestThereAndBack(t *testing.T) {
 	b.stop(t)
 }
 
-// inProcess is ServeProcess in a goroutine.
+// inProcess runs ServeProcess in a goroutine.
 type inProcess struct {
 	hello hello
 	in    io.WriteCloser

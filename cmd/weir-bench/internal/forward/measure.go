@@ -14,11 +14,11 @@ import (
 	"github.com/weir-agent/weir/weida/broker"
 )
 
-// credit is more than is ever delivered; how much is out at a time is for the queue to bound.
+// credit is effectively unlimited. The queue limits the messages in flight.
 const credit = 1 << 40
 
-// Publish sends messages with record ids to a queue for a time, or up to a count if that is not 0,
-// so many at a time, and counts those that are confirmed as stored.
+// Publish sends messages with record ids to a queue, inFlight at a time, and counts those confirmed
+// as stored. It stops after d, or after count messages if count is positive.
 func Publish(ctx context.Context, url string, inFlight, bytes int, count int64, d time.Duration) (load.Result, error) {
 	rt, err := weida.NewRuntime(weida.Options{Limits: weida.Limits{NoReceipts: true}})
 	if err != nil {
@@ -30,7 +30,7 @@ func Publish(ctx context.Context, url string, inFlight, bytes int, count int64, 
 	}
 	var taken atomic.Int64
 	began := time.Now()
-	total, err := load.Together(inFlight, func() (load.Result, error) {
+	total, err := load.Parallel(inFlight, func() (load.Result, error) {
 		out := load.Result{Latency: load.NewHistogram()}
 		body := make([]byte, bytes)
 		for ctx.Err() == nil && time.Since(began) < d {
@@ -70,8 +70,8 @@ func publishOne(ctx context.Context, r *weida.Requester, n int64, body []byte, i
 	return into.Latency.RecordValue(max(int64(time.Since(at)), 1))
 }
 
-// Consume takes so many messages from a queue and reports each as processed; then it waits until
-// settled returns, as a report may be under way yet. Its time is that of both.
+// Consume receives count messages from a queue and reports each as processed. It then calls settled
+// to wait for reports still in flight. The elapsed time includes that wait.
 func Consume(ctx context.Context, url string, count int64, settled func() error) (load.Result, error) {
 	rt, err := weida.NewRuntime(weida.Options{})
 	if err != nil {
@@ -96,7 +96,7 @@ func Consume(ctx context.Context, url string, count int64, settled func() error)
 	return r, errors.Join(err, rt.Shutdown())
 }
 
-// maxMessageBytes bounds what a consumer reads of a message.
+// maxMessageBytes is the largest message that a consumer reads.
 const maxMessageBytes = 16 << 20
 
 func consumeOne(ctx context.Context, s *weida.Subscriber) error {

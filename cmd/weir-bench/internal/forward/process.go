@@ -7,19 +7,19 @@ import (
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
 )
 
-// BrokerCommand is the command of this binary that calls ServeProcess.
+// BrokerCommand is the subcommand that calls ServeProcess.
 const BrokerCommand = "forward-broker"
 
-// freeMemory is the line that asks for memory to be given back.
+// freeMemory is the request to release unused memory.
 const freeMemory = "free"
 
-// Process is a broker in a process of its own. One goroutine uses it.
+// Process is a broker in a child process. It is not safe for concurrent use.
 type Process struct {
 	*proc.Child
 	hello hello
 }
 
-// StartBroker runs this binary as a broker and returns when it is there.
+// StartBroker runs this binary as a broker and waits until it is ready.
 func StartBroker(ctx context.Context, o BrokerOptions) (p *Process, err error) {
 	p = &Process{}
 	p.Child, err = proc.StartChild(ctx, &p.hello, BrokerCommand, "--dir", o.Dir, "--queue-bytes",
@@ -27,14 +27,14 @@ func StartBroker(ctx context.Context, o BrokerOptions) (p *Process, err error) {
 	return p, err
 }
 
-// URL is the address of a queue.
+// URL returns the address of a queue.
 func (p *Process) URL(path string) string { return p.hello.url(path) }
 
-// Stats asks for the state of the queues.
+// Stats fetches the state of the queues.
 func (p *Process) Stats() (st Stats, err error) {
-	err = p.Ask("", &st)
+	err = p.Call("", &st)
 	return st, err
 }
 
-// Free has the process give back what memory it can.
-func (p *Process) Free() error { return p.Ask(freeMemory, &Stats{}) }
+// Free makes the process release unused memory.
+func (p *Process) Free() error { return p.Call(freeMemory, &Stats{}) }

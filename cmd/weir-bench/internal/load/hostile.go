@@ -13,40 +13,39 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// HostileCounts is what hostile peers did.
+// HostileCounts counts the actions of hostile peers.
 type HostileCounts struct {
-	Dribbled atomic.Int64 // bytes, by peers that send one now and then
-	Lies     atomic.Int64 // headers that announce 16 MiB and send little
-	Garbage  atomic.Int64 // connections that send noise
-	Halves   atomic.Int64 // connections that end in the middle of a frame
-	Refused  atomic.Int64 // connections that did not come about
+	Trickled     atomic.Int64 // bytes sent one at a time
+	FalseLengths atomic.Int64 // headers that announce 16 MiB that never follow
+	Garbage      atomic.Int64 // connections that sent random bytes
+	Partial      atomic.Int64 // connections closed mid-frame
+	Refused      atomic.Int64 // failed connection attempts
 }
 
 const (
-	dribbleEvery = 250 * time.Millisecond
+	trickleEvery = 250 * time.Millisecond
 	churnEvery   = 2 * time.Millisecond
 )
 
-// Hostile runs peers that mean harm until ctx ends: dribblers hold their connections and send a
-// byte now and then, half of them behind a header that announces 16 MiB; others come and go with
-// garbage, half frames and resets.
-func Hostile(ctx context.Context, socket string, dribblers int, n *HostileCounts) {
+// Hostile runs hostile peers until ctx is done. Slow peers hold connections open and trickle bytes,
+// half of them after a header that announces 16 MiB. Other peers connect, send garbage or a partial
+// frame, and disconnect.
+func Hostile(ctx context.Context, socket string, slowPeers int, n *HostileCounts) {
 	var wg sync.WaitGroup
-	for i := range dribblers {
-		wg.Go(func() { dribble(ctx, socket, i, n) })
+	for i := range slowPeers {
+		wg.Go(func() { trickle(ctx, socket, i, n) })
 	}
 	wg.Go(func() { churn(ctx, socket, n) })
 	wg.Wait()
 }
 
-// dribble keeps one connection that never completes a frame, and makes a new one when it is cut
-// off.
-func dribble(ctx context.Context, socket string, i int, n *HostileCounts) {
+// trickle sends a frame one byte at a time, and reconnects when the daemon closes the connection.
+func trickle(ctx context.Context, socket string, i int, n *HostileCounts) {
 	push := frame.Append(nil, frame.Push, record.Durable, make([]byte, 1000))
 	if i%2 == 0 {
-		push = lie()
+		push = falseLengthFrame()
 	}
-	tick := time.NewTicker(dribbleEvery)
+	tick := time.NewTicker(trickleEvery)
 	defer tick.Stop()
 	for ctx.Err() == nil {
 		nc, err := net.Dial("unix", socket)
@@ -59,13 +58,13 @@ func dribble(ctx context.Context, socket string, i int, n *HostileCounts) {
 		}
 		at := 0
 		if i%2 == 0 {
-			n.Lies.Add(1)
+			n.FalseLengths.Add(1)
 			at = 16
 			_, err = nc.Write(push[:at])
 		}
 		for ; err == nil && at < len(push) && wait(ctx, tick); at++ {
 			_, err = nc.Write(push[at : at+1])
-			n.Dribbled.Add(1)
+			n.Trickled.Add(1)
 		}
 		nc.Close()
 	}
@@ -80,15 +79,15 @@ func wait(ctx context.Context, tick *time.Ticker) bool {
 	}
 }
 
-// lie is a valid header that announces 16 MiB, and a few bytes behind it.
-func lie() []byte {
+// falseLengthFrame returns a short frame with a valid header that announces 16 MiB.
+func falseLengthFrame() []byte {
 	b := frame.Append(nil, frame.Push, record.Durable, make([]byte, 1000))
 	binary.LittleEndian.PutUint32(b[8:], record.MaxBytes)
 	binary.LittleEndian.PutUint32(b[12:], frame.UpdateChecksum(0, b[:12]))
 	return b
 }
 
-// churn makes connections that misbehave and end.
+// churn opens short-lived connections that send garbage or partial frames.
 func churn(ctx context.Context, socket string, n *HostileCounts) {
 	tick := time.NewTicker(churnEvery)
 	defer tick.Stop()
@@ -109,7 +108,7 @@ func churn(ctx context.Context, socket string, n *HostileCounts) {
 			n.Garbage.Add(1)
 		} else {
 			_, _ = nc.Write(push[:rng.IntN(len(push))]) // likewise
-			n.Halves.Add(1)
+			n.Partial.Add(1)
 		}
 		nc.Close()
 	}

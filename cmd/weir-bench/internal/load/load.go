@@ -1,6 +1,6 @@
-// Package load makes load on a weir socket: closed loop (each connection keeps a number of frames
-// in flight) or open loop (frames are due at fixed times, and latency counts from when a frame was
-// due, so that a stall is not hidden).
+// Package load generates load on a weir socket. In a closed loop, each connection keeps a fixed
+// number of frames in flight. In an open loop, frames follow a fixed schedule and latency is
+// measured from the scheduled time, which avoids coordinated omission.
 package load
 
 import (
@@ -21,35 +21,36 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// Options is one load.
+// Options describes a workload.
 type Options struct {
 	Socket      string
 	Connections int
-	InFlight    int // frames that a connection has unanswered at most, 1 or more
-	Batch       int // records a frame; 1: Push, more: PushBatch
+	InFlight    int // maximum frames in flight per connection, at least 1
+	Batch       int // records per frame; 1 sends Push, more sends PushBatch
 	Tier        record.Durability
-	Bytes       int      // of one payload
-	Payloads    [][]byte // in place of equal ones of so many bytes; sent in turn
+	Bytes       int      // payload size
+	Payloads    [][]byte // if set, sent round-robin instead of generated payloads
 	Duration    time.Duration
-	// Frames ends each connection after so many frames; 0: only Duration does.
+	// Frames limits the frames sent per connection. 0 means no limit.
 	Frames int64
-	// Rate is records a second over all connections in an open loop; 0: closed loop.
+	// Rate is the open-loop rate in records per second, across all connections. 0 selects a closed
+	// loop.
 	Rate float64
 
-	dial func() (net.Conn, error) // in place of Socket
+	dial func() (net.Conn, error) // overrides Socket in tests
 }
 
-// Result is what a load did.
+// Result holds the measurements of a run.
 type Result struct {
 	Records int64 // acked
 	Failed  int64 // not acked
 	Elapsed time.Duration
-	// Latency of a frame in nanoseconds, from when it was written, or in an open loop from when it
-	// was due.
+	// Latency holds frame latencies in nanoseconds, measured from the write or, in an open loop,
+	// from the scheduled time.
 	Latency *hdrhistogram.Histogram
 }
 
-// PerSecond is acked records a second.
+// PerSecond returns the acked records per second.
 func (r Result) PerSecond() float64 { return float64(r.Records) / r.Elapsed.Seconds() }
 
 const (
@@ -60,20 +61,20 @@ const (
 // NewHistogram returns the histogram that all measurements use: 100 ns to 1 min, 3 digits.
 func NewHistogram() *hdrhistogram.Histogram { return hdrhistogram.New(100, maxLatency, significant) }
 
-// Run makes the load until its time is over or ctx ends.
+// Run generates load for o.Duration or until ctx is done.
 func Run(ctx context.Context, o Options) (Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, o.Duration)
 	defer cancel()
 	if o.Rate > 0 {
-		// A writer that sleeps in the kernel keeps its processor of Go's scheduler for a while,
-		// which a reader would wait for: each has one.
+		// A writer sleeping in a system call holds on to its P for a while, which would delay the
+		// readers. Add one P per writer.
 		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(runtime.NumCPU() + o.Connections))
 	}
-	return Together(o.Connections, func() (Result, error) { return connection(ctx, o) })
+	return Parallel(o.Connections, func() (Result, error) { return connection(ctx, o) })
 }
 
-// Together runs n parts of a load at once and adds up what they did.
-func Together(n int, part func() (Result, error)) (Result, error) {
+// Parallel calls part in n goroutines and merges the results.
+func Parallel(n int, part func() (Result, error)) (Result, error) {
 	results := make([]Result, n)
 	errs := make([]error, n)
 	var wg sync.WaitGroup
@@ -93,7 +94,7 @@ func Together(n int, part func() (Result, error)) (Result, error) {
 	return total, errors.Join(errs...)
 }
 
-// Repeat calls op again and again for duration, or until ctx ends. Each call is a record.
+// Repeat calls op in a loop for duration, or until ctx is done. Each call counts as one record.
 func Repeat(ctx context.Context, duration time.Duration, op func() error) (Result, error) {
 	r := Result{Latency: NewHistogram()}
 	began := time.Now()
@@ -103,7 +104,7 @@ func Repeat(ctx context.Context, duration time.Duration, op func() error) (Resul
 			break
 		}
 		now := time.Now()
-		_ = r.Latency.RecordValue(int64(now.Sub(last))) // what takes longer than a minute is not counted
+		_ = r.Latency.RecordValue(int64(now.Sub(last))) // fails only above a minute
 		r.Records++
 		last = now
 	}
@@ -111,7 +112,7 @@ func Repeat(ctx context.Context, duration time.Duration, op func() error) (Resul
 	return r, err
 }
 
-// connection runs one connection: this goroutine writes, another one reads replies.
+// connection generates the load of one connection.
 func connection(ctx context.Context, o Options) (Result, error) {
 	if o.dial == nil {
 		o.dial = func() (net.Conn, error) { return net.Dial("unix", o.Socket) }
@@ -130,7 +131,7 @@ func connection(ctx context.Context, o Options) (Result, error) {
 	return Result{Records: c.records, Failed: c.failed, Latency: c.hist}, err
 }
 
-// requests returns the frames that a connection sends in turn.
+// requests returns the frames that a connection cycles through.
 func requests(o Options) (frames [][]byte) {
 	if len(o.Payloads) == 0 {
 		return [][]byte{request(o)}
@@ -192,26 +193,27 @@ func (c *conn) pipelined(ctx context.Context) error {
 	read := make(chan error, 1)
 	go func() {
 		err := c.readAll()
-		c.window.giveUp(err)
+		c.window.fail(err)
 		read <- err
 	}()
 	err := c.writeAll(ctx)
 	if c.window.end() {
-		// wakes a reader that has nothing to wait for; it fails only on what is closed
+		// Wake the reader, which has no replies left to read. This fails only on a closed
+		// connection.
 		_ = c.nc.SetReadDeadline(time.Unix(1, 0))
 	}
 	return errors.Join(err, <-read)
 }
 
-// readAll reads the replies until the window has ended and is empty. The writer is woken when what
-// has come was read, so that its next write fills what has become free at once.
+// readAll reads replies until the window is drained. It wakes the writer only after consuming all
+// buffered replies, so that one write refills all free slots.
 func (c *conn) readAll() error {
 	r := bufio.NewReaderSize(c.nc, 64<<10)
-	for !c.window.over() {
+	for !c.window.drained() {
 		if r.Buffered() == 0 {
 			c.window.wake()
 			if _, err := r.Peek(1); err != nil {
-				if c.window.over() {
+				if c.window.drained() {
 					return nil
 				}
 				return fmt.Errorf("load: read: %w", err)
@@ -220,13 +222,12 @@ func (c *conn) readAll() error {
 		if err := c.reply(r, c.window.oldest()); err != nil {
 			return err
 		}
-		c.window.answer()
+		c.window.pop()
 	}
 	return nil
 }
 
-// writeAll writes frames while the window has room; as many as there is room for go out in one
-// write.
+// writeAll keeps the window full, coalescing frames into as few writes as possible.
 func (c *conn) writeAll(ctx context.Context) error {
 	const most = 256
 	buf := make([]byte, 0, len(c.requests[0])*min(most, c.o.InFlight))
@@ -240,7 +241,7 @@ func (c *conn) writeAll(ctx context.Context) error {
 		if interval > 0 {
 			sleepUntil(next)
 		}
-		free := c.window.room()
+		free := c.window.waitFree()
 		if free == 0 {
 			return nil // the reader has failed
 		}
@@ -264,8 +265,8 @@ func (c *conn) writeAll(ctx context.Context) error {
 	return nil
 }
 
-// sleepUntil sleeps in the kernel: the timers of Go's runtime wake up to a millisecond late, which
-// would count as latency of the daemon.
+// sleepUntil uses nanosleep because Go's timers fire up to a millisecond late, which would count as
+// daemon latency.
 func sleepUntil(at time.Time) {
 	for {
 		wait := time.Until(at)
@@ -279,10 +280,10 @@ func sleepUntil(at time.Time) {
 	}
 }
 
-// enough reports whether so many frames are all that were asked for.
+// enough reports whether sent has reached Options.Frames.
 func (c *conn) enough(sent int64) bool { return c.o.Frames > 0 && sent >= c.o.Frames }
 
-// reply reads the answer to one frame.
+// reply reads the reply to one frame.
 func (c *conn) reply(r *bufio.Reader, began time.Time) error {
 	var head [16]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
@@ -331,7 +332,7 @@ func (c *conn) count(t frame.Type, payload []byte) error {
 	case frame.Nack:
 		c.failed += int64(max(1, c.o.Batch))
 		if b, err := frame.ParseNack(payload); err != nil || !b.Reason.Transient() {
-			return fmt.Errorf("load: nack %v: %w", b.Reason, err)
+			return errors.Join(fmt.Errorf("load: nack %v", b.Reason), err)
 		}
 	default:
 		return fmt.Errorf("load: unexpected reply %v", t)

@@ -15,14 +15,13 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// known is a daemon whose figures are known: it answers the frames of a connection one after the
-// other, each with what answer returns.
-type known struct {
-	answer func(n int) []byte // of the n-th frame, from 0; it may take its time
-	seen   atomic.Int64
+// fakeDaemon replies to each connection's frames sequentially, with known timing.
+type fakeDaemon struct {
+	reply func(n int) []byte // returns the reply to frame n, counting from 0; may block
+	seen  atomic.Int64
 }
 
-func (k *known) serve(nc net.Conn) {
+func (k *fakeDaemon) serve(nc net.Conn) {
 	defer nc.Close()
 	arrived := make(chan struct{}, 1<<16)
 	go func() {
@@ -47,45 +46,44 @@ func (k *known) serve(nc net.Conn) {
 		if _, ok := <-arrived; !ok {
 			return
 		}
-		answer := k.answer(n)
+		reply := k.reply(n)
 		k.seen.Add(1)
-		if _, err := nc.Write(answer); err != nil {
+		if _, err := nc.Write(reply); err != nil {
 			return
 		}
 	}
 }
 
-// dial connects in memory, for a bubble.
-func (k *known) dial() (net.Conn, error) {
+// dial connects in memory, for use with synctest.
+func (k *fakeDaemon) dial() (net.Conn, error) {
 	client, server := net.Pipe()
 	go k.serve(server)
 	return client, nil
 }
 
-func after(d time.Duration, answer []byte) func(int) []byte {
+func after(d time.Duration, reply []byte) func(int) []byte {
 	return func(int) []byte {
 		time.Sleep(d)
-		return answer
+		return reply
 	}
 }
 
 var ack = frame.AppendAck(nil)
 
-// batchAnswer acks all of a batch of n but the first failed ones.
-func batchAnswer(n, failed int) []byte {
+// batchReply returns the reply to a batch of n records, with the given number failing at its start.
+func batchReply(n, failed int) []byte {
 	return frame.AppendAckBatch(nil, n, func(i int) bool { return i >= failed })
 }
 
-// near reports whether a figure is exact to the digits that the histogram keeps.
+// near reports whether got equals want within the histogram's precision.
 func near(got, want int64) bool { return got > want-want/500 && got < want+want/500 }
 
-// TestClosedLoopFiguresAreKnown: against a daemon that takes 3 ms for a frame the figures are what
-// arithmetic says.
-func TestClosedLoopFiguresAreKnown(t *testing.T) {
+// Against a daemon that takes 3 ms per frame, the measurements match the calculated values.
+func TestClosedLoopMeasurements(t *testing.T) {
 	const each = 3 * time.Millisecond
 	for name, c := range map[string]struct {
 		connections, inFlight, batch int
-		answer                       []byte
+		reply                        []byte
 		latency                      time.Duration
 		perSecond                    float64 // acked records
 		failed                       int64
@@ -93,13 +91,13 @@ func TestClosedLoopFiguresAreKnown(t *testing.T) {
 		"one by one":               {1, 1, 1, ack, each, 1000.0 / 3, 0},
 		"four connections":         {4, 1, 1, ack, each, 4000.0 / 3, 0},
 		"four in flight":           {1, 4, 1, ack, 4 * each, 1000.0 / 3, 0},
-		"batches of ten, two fail": {1, 1, 10, batchAnswer(10, 2), each, 8000.0 / 3, 2},
-		"nacks are no throughput":  {1, 1, 1, frame.AppendNack(nil, frame.InternalError), each, 0, 1},
-		"two by two, ten a batch":  {2, 2, 10, batchAnswer(10, 0), 2 * each, 2 * 10_000.0 / 3, 0},
+		"batches of ten, two fail": {1, 1, 10, batchReply(10, 2), each, 8000.0 / 3, 2},
+		"nacks do not count":       {1, 1, 1, frame.AppendNack(nil, frame.InternalError), each, 0, 1},
+		"pipelined batches":        {2, 2, 10, batchReply(10, 0), 2 * each, 2 * 10_000.0 / 3, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				k := &known{answer: after(each, c.answer)}
+				k := &fakeDaemon{reply: after(each, c.reply)}
 				r, err := Run(t.Context(), Options{
 					dial: k.dial, Connections: c.connections, InFlight: c.inFlight, Batch: c.batch,
 					Tier: record.Durable, Bytes: 10, Duration: 3 * time.Second,
@@ -121,8 +119,7 @@ func TestClosedLoopFiguresAreKnown(t *testing.T) {
 	}
 }
 
-// TestOpenLoopCountsTheStall: in an open loop a stall counts for every frame that was due in it,
-// not for the one that was under way.
+// In an open loop, a stall delays every frame scheduled during it, not just the one in flight.
 func TestOpenLoopCountsTheStall(t *testing.T) {
 	const stall = 300 * time.Millisecond
 	socket := filepath.Join(t.TempDir(), "s")
@@ -135,7 +132,7 @@ func TestOpenLoopCountsTheStall(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	k := &known{answer: func(n int) []byte {
+	k := &fakeDaemon{reply: func(n int) []byte {
 		if n == 20 {
 			<-time.After(stall)
 		}
@@ -165,8 +162,8 @@ func TestOpenLoopCountsTheStall(t *testing.T) {
 		}
 		return slow
 	}
-	// 1,000 a second: of the 300 that are due during the stall, 150 wait for at least half of it;
-	// on a loaded machine, more.
+	// At 1,000 per second, 300 frames are scheduled during the stall. 150 of them wait for at least
+	// half of it, or more on a busy machine.
 	if slow := measure(1000); slow < 145 {
 		t.Errorf("%d frames waited for half of the stall or longer, want 150 or more", slow)
 	}

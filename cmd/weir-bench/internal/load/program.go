@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// RunProgram runs a program that makes a load in its own process. It prints a line for each operation: how many
-// nanoseconds it took, and its records. The result's time is the sum of theirs.
+// RunProgram runs an external benchmark, which prints one line per operation: the duration in
+// nanoseconds and the record count. Result.Elapsed is the sum of the durations.
 func RunProgram(cmd *exec.Cmd) (Result, error) {
 	out := Result{Latency: NewHistogram()}
 	cmd.Stderr = os.Stderr
@@ -24,7 +24,7 @@ func RunProgram(cmd *exec.Cmd) (Result, error) {
 	for lines.Scan() {
 		var ns, records int64
 		if _, err := fmt.Sscan(lines.Text(), &ns, &records); err != nil {
-			return out, fmt.Errorf("load: %s says %q: %w", cmd.Path, lines.Text(), err)
+			return out, fmt.Errorf("load: %s printed %q: %w", cmd.Path, lines.Text(), err)
 		}
 		_ = out.Latency.RecordValue(min(ns, int64(time.Minute))) // in range
 		out.Elapsed += time.Duration(ns)

@@ -5,16 +5,15 @@ import (
 	"time"
 )
 
-// window is the frames of a connection that are not answered, in order, at most so many as it was
-// made for. One goroutine sends, another one takes the answers; neither costs the other more than
-// an atomic access for a frame.
+// window is a bounded FIFO of a connection's in-flight frames. It has one sender and one reader,
+// which synchronize through atomics unless the window is full.
 type window struct {
-	began    []time.Time // when each was written or due; a ring
+	began    []time.Time // ring of write times or scheduled times
 	sent     atomic.Int64
 	answered atomic.Int64
-	ended    atomic.Bool // no more will be sent
-	failed   atomic.Bool // no more answers will come
-	waiting  atomic.Bool // the sender waits for room
+	ended    atomic.Bool // no more frames will be sent
+	failed   atomic.Bool // no more replies will arrive
+	waiting  atomic.Bool // the sender is waiting for a free slot
 	freed    chan struct{}
 }
 
@@ -22,9 +21,8 @@ func newWindow(frames int) window {
 	return window{began: make([]time.Time, max(1, frames)), freed: make(chan struct{}, 1)}
 }
 
-// room waits until there is room and returns for how many frames; 0 means that the reader has given
-// up.
-func (w *window) room() int {
+// waitFree waits for free slots and returns their number, or 0 if the reader has failed.
+func (w *window) waitFree() int {
 	for {
 		if w.failed.Load() {
 			return 0
@@ -41,20 +39,20 @@ func (w *window) room() int {
 	}
 }
 
-// send notes a frame that is about to be written. There is room for it.
+// send records a frame that is about to be written. There must be a free slot.
 func (w *window) send(at time.Time) {
 	n := w.sent.Load()
 	w.began[n%int64(len(w.began))] = at
 	w.sent.Store(n + 1)
 }
 
-// oldest is when the frame that is answered next was written or due.
+// oldest returns the start time of the oldest frame in flight.
 func (w *window) oldest() time.Time { return w.began[w.answered.Load()%int64(len(w.began))] }
 
-// answer takes the oldest frame out.
-func (w *window) answer() { w.answered.Add(1) }
+// pop removes the oldest frame.
+func (w *window) pop() { w.answered.Add(1) }
 
-// wake lets the sender see what has become free.
+// wake unblocks a waiting sender if a slot is free or the reader has failed.
 func (w *window) wake() {
 	if w.waiting.Load() && (w.failed.Load() || w.sent.Load()-w.answered.Load() < int64(len(w.began))) &&
 		w.waiting.CompareAndSwap(true, false) {
@@ -62,19 +60,19 @@ func (w *window) wake() {
 	}
 }
 
-// giveUp says that no more answers will come.
-func (w *window) giveUp(err error) {
+// fail marks the reader as failed if err is not nil.
+func (w *window) fail(err error) {
 	if err != nil {
 		w.failed.Store(true)
 		w.wake()
 	}
 }
 
-// end says that no more will be sent, and reports whether nothing is unanswered.
+// end marks the end of sending and reports whether the window is empty.
 func (w *window) end() bool {
 	w.ended.Store(true)
-	return w.over()
+	return w.drained()
 }
 
-// over reports whether no more will be sent and all of it was answered.
-func (w *window) over() bool { return w.ended.Load() && w.sent.Load() == w.answered.Load() }
+// drained reports whether sending has ended and every frame has its reply.
+func (w *window) drained() bool { return w.ended.Load() && w.sent.Load() == w.answered.Load() }

@@ -22,32 +22,32 @@ import (
 
 const (
 	clusterProducers = 4
-	// requestTimeout is after which a producer sends its message again.
+	// requestTimeout is how long a producer waits for a confirm before it retries.
 	requestTimeout = 5 * time.Second
-	// retryPause is before it does.
+	// retryPause is the delay before a retry.
 	retryPause = 100 * time.Millisecond
-	// settleTime is between a node that is back and the next stop.
+	// settleTime is how long the cluster runs undisturbed after a failover or a restart.
 	settleTime = 2 * time.Second
 	// resumeTimeout bounds how long producers may wait for the next owner of the queue.
 	resumeTimeout = time.Minute
 )
 
-// Stop is what the end of one node cost the clients of a cluster.
+// Stop describes how stopping one node affected the cluster's clients.
 type Stop struct {
-	Node    int           // from 1 on
-	Owner   bool          // it owned the queue
-	Publish time.Duration // the longest time in which a producer had one message confirmed
-	Deliver time.Duration // the longest time between two deliveries
-	Failed  int           // requests that had to be repeated
-	Took    time.Duration // until the process had ended
-	// Late is how late a timer of this process was at most: the machine had other work then.
+	Node    int           // 1-based
+	Owner   bool          // the node owned the queue
+	Publish time.Duration // longest wait for a confirm
+	Deliver time.Duration // longest gap between deliveries
+	Failed  int           // retried requests
+	Took    time.Duration // time until the process exited
+	// Late is the longest timer delay in this process, a measure of how busy the machine was.
 	Late time.Duration
 }
 
-// Failover runs three nodes with one queue, and ends one after the other with a signal, while producers
-// send one message at a time and consumers read. SIGKILL always hits the owner of the queue. program is a
-// weida that was built with -tags cluster. told is called after each stop.
-func Failover(ctx context.Context, program string, signal syscall.Signal, stops int, told func(Stop)) error {
+// Failover runs three nodes with one queue and stops them in turn with signal, while producers send
+// one message at a time and consumers read. SIGKILL always targets the queue's owner. program is a
+// weida binary built with -tags cluster. onStop is called after each stop.
+func Failover(ctx context.Context, program string, signal syscall.Signal, stops int, onStop func(Stop)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	dir, err := os.MkdirTemp("", "weir-bench")
@@ -62,7 +62,7 @@ func Failover(ctx context.Context, program string, signal syscall.Signal, stops 
 	defer func() {
 		for _, n := range nodes {
 			if n.process != nil {
-				_ = n.process.Kill() // it may have ended
+				_ = n.process.Kill() // it may already have exited
 			}
 		}
 	}()
@@ -80,15 +80,15 @@ func Failover(ctx context.Context, program string, signal syscall.Signal, stops 
 	}
 	defer func() {
 		cancel()
-		_ = rt.Shutdown() // what was measured counts
+		_ = rt.Shutdown() // does not affect the results
 	}()
 	w := &waits{}
 	go w.watch(ctx)
-	if err := w.begin(ctx, rt, nodes); err != nil {
+	if err := w.startClients(ctx, rt, nodes); err != nil {
 		return err
 	}
 	for i := range stops {
-		if err := settled(ctx, program, nodes); err != nil {
+		if err := waitCaughtUp(ctx, program, nodes); err != nil {
 			return err
 		}
 		at := i % len(nodes)
@@ -100,12 +100,12 @@ func Failover(ctx context.Context, program string, signal syscall.Signal, stops 
 			return fmt.Errorf("node %s: %w", nodes[at].name, err)
 		}
 		stop.Node = at + 1
-		told(stop)
+		onStop(stop)
 	}
 	return nil
 }
 
-// stop ends a node, waits until the clients go on, and starts it again.
+// stop stops a node, waits for the producers to resume, and restarts it.
 func (w *waits) stop(ctx context.Context, program string, n *node, signal syscall.Signal) (Stop, error) {
 	owner := owns(ctx, program, n)
 	w.reset()
@@ -127,16 +127,16 @@ func (w *waits) stop(ctx context.Context, program string, n *node, signal syscal
 	return stop, n.start(ctx, program)
 }
 
-// waits is how long clients waited since the last reset.
+// waits tracks the clients' longest waits since the last reset.
 type waits struct {
-	mu        sync.Mutex
-	publish   time.Duration
-	deliver   time.Duration
-	delivered time.Time
-	failed    int
-	late      time.Duration
-	waiting   int // producers whose first message since the reset is not confirmed
-	round     int // counts resets
+	mu         sync.Mutex
+	publish    time.Duration
+	deliver    time.Duration
+	delivered  time.Time
+	failed     int
+	late       time.Duration
+	waiting    int // producers whose first message since the reset is not confirmed
+	generation int // counts resets
 }
 
 func (w *waits) reset() {
@@ -144,10 +144,10 @@ func (w *waits) reset() {
 	defer w.mu.Unlock()
 	w.publish, w.deliver, w.delivered, w.failed, w.late = 0, 0, time.Now(), 0, 0
 	w.waiting = clusterProducers + 1
-	w.round++
+	w.generation++
 }
 
-// resumed waits until each producer has had a message confirmed that it began after the last reset.
+// resumed waits until each producer has a confirm for a message first sent after the last reset.
 func (w *waits) resumed(ctx context.Context) error {
 	for end := time.Now().Add(resumeTimeout); ; time.Sleep(settleTime / 100) {
 		w.mu.Lock()
@@ -172,7 +172,7 @@ func (w *waits) read() Stop {
 	}
 }
 
-// watch notes how late a timer is until ctx ends.
+// watch measures timer delays until ctx is done.
 func (w *waits) watch(ctx context.Context) {
 	const interval = 10 * time.Millisecond
 	for ctx.Err() == nil {
@@ -184,8 +184,8 @@ func (w *waits) watch(ctx context.Context) {
 	}
 }
 
-// begin starts the clients, each of which knows all nodes.
-func (w *waits) begin(ctx context.Context, rt *weida.Runtime, nodes []*node) error {
+// startClients connects producers and consumers to all nodes.
+func (w *waits) startClients(ctx context.Context, rt *weida.Runtime, nodes []*node) error {
 	for range clusterProducers {
 		r := rt.Requester(weida.ClientTLS{})
 		for _, n := range nodes {
@@ -209,8 +209,8 @@ func (w *waits) begin(ctx context.Context, rt *weida.Runtime, nodes []*node) err
 	if err != nil {
 		return err
 	}
-	context.AfterFunc(ctx, func() { _ = sink.Close() }) // what was measured counts
-	// weir's sink is a producer, too.
+	context.AfterFunc(ctx, func() { _ = sink.Close() }) // does not affect the results
+	// Use weir's sink as one more producer.
 	go w.produce(ctx, func(ctx context.Context, id record.ID, body []byte) error {
 		r := record.Record{Payload: body}
 		r.ID = id
@@ -237,7 +237,7 @@ func (w *waits) begin(ctx context.Context, rt *weida.Runtime, nodes []*node) err
 					return
 				}
 				if _, up := event.(weida.Connected); up {
-					_ = s.Grant("", math.MaxInt64) // the next link gets it if this one is lost already
+					_ = s.Grant("", math.MaxInt64) // fails if the link has closed; the next link gets a new grant
 				}
 			}
 		}()
@@ -246,7 +246,7 @@ func (w *waits) begin(ctx context.Context, rt *weida.Runtime, nodes []*node) err
 	return nil
 }
 
-// produce sends one message after the other, each until it is confirmed.
+// produce sends one message at a time, retrying each until it is confirmed.
 func (w *waits) produce(ctx context.Context, send func(ctx context.Context, id record.ID, body []byte) error) {
 	body := make([]byte, 256)
 	for last := 0; ctx.Err() == nil; {
@@ -254,7 +254,7 @@ func (w *waits) produce(ctx context.Context, send func(ctx context.Context, id r
 		_, _ = rand.Read(id[:]) // it never fails
 		began := time.Now()
 		w.mu.Lock()
-		round := w.round
+		generation := w.generation
 		w.mu.Unlock()
 		for tries := 0; ; tries++ {
 			call, cancel := context.WithTimeout(ctx, requestTimeout)
@@ -264,8 +264,8 @@ func (w *waits) produce(ctx context.Context, send func(ctx context.Context, id r
 				w.mu.Lock()
 				w.publish = max(w.publish, time.Since(began))
 				w.failed += tries
-				if round > last {
-					last = round
+				if generation > last {
+					last = generation
 					w.waiting--
 				}
 				w.mu.Unlock()

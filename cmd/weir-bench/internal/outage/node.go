@@ -77,7 +77,7 @@ func newNodes(ctx context.Context, program, dir string) ([]*node, error) {
 	return nodes, nil
 }
 
-// freeAddress returns an address of this machine that is free for TCP and UDP now.
+// freeAddress returns a loopback address that is currently free for both TCP and UDP.
 func freeAddress() (string, error) {
 	for {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -85,7 +85,7 @@ func freeAddress() (string, error) {
 			return "", err
 		}
 		u, err := net.ListenPacket("udp", l.Addr().String())
-		_ = l.Close() // it held the port, and no more
+		_ = l.Close() // only reserved the port
 		if err == nil {
 			_ = u.Close() // likewise
 			return l.Addr().String(), nil
@@ -93,7 +93,7 @@ func freeAddress() (string, error) {
 	}
 }
 
-// start starts a node and waits until it serves.
+// start starts the node and waits until it is ready.
 func (n *node) start(ctx context.Context, program string) (err error) {
 	if n.process, _, err = proc.StartBroker(ctx, nil, os.Stderr, program, n.config); err != nil {
 		return fmt.Errorf("node %s: %w", n.name, err)
@@ -101,7 +101,7 @@ func (n *node) start(ctx context.Context, program string) (err error) {
 	return nil
 }
 
-// startAll starts all nodes, which wait for each other.
+// startAll starts the nodes concurrently, because they wait for each other.
 func startAll(ctx context.Context, program string, nodes []*node) error {
 	errs := make([]error, len(nodes))
 	var wg sync.WaitGroup
@@ -112,8 +112,8 @@ func startAll(ctx context.Context, program string, nodes []*node) error {
 	return errors.Join(errs...)
 }
 
-// settled waits until each node has all that it missed.
-func settled(ctx context.Context, program string, nodes []*node) error {
+// waitCaughtUp waits until every node has caught up.
+func waitCaughtUp(ctx context.Context, program string, nodes []*node) error {
 	for _, n := range nodes {
 		list := exec.CommandContext(ctx, program, "queue", "list", "--wait", "1m", "--admin", n.admin)
 		if out, err := list.CombinedOutput(); err != nil {

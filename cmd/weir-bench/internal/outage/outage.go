@@ -1,5 +1,5 @@
-// Package outage counts the requests that two weida servers answer while one of them is killed, or
-// stops in order, and comes back.
+// Package outage measures how clients are affected when a weida server or cluster node is killed or
+// stopped gracefully, and then restarted.
 package outage
 
 import (
@@ -19,19 +19,19 @@ import (
 	"github.com/weir-agent/weir/weida"
 )
 
-// The course of a run.
+// The timeline of a run.
 const (
-	Bucket  = 100 * time.Millisecond // of which each is counted
-	stopAt  = 3 * time.Second
-	startAt = 8 * time.Second
-	endAt   = 12 * time.Second
-	askers  = 16
+	Bucket     = 100 * time.Millisecond // interval over which replies are counted
+	stopAt     = 3 * time.Second
+	startAt    = 8 * time.Second
+	endAt      = 12 * time.Second
+	requesters = 16
 )
 
-// Run is what was counted.
+// Run holds the results of a run.
 type Run struct {
 	Name     string
-	Answered []int64 // in each Bucket
+	Answered []int64 // per Bucket
 	Failed   int64
 }
 
@@ -41,7 +41,7 @@ type server struct {
 	address string
 }
 
-// start starts a server at an address, with the identity in the folder dir.
+// start starts a server at address, with the identity stored in dir.
 func start(ctx context.Context, program, dir, address string) (*server, error) {
 	s := &server{cmd: exec.CommandContext(ctx, program, "serve", "--echo", "--identity", dir, address)}
 	stderr, err := s.cmd.StderrPipe()
@@ -55,14 +55,14 @@ func start(ctx context.Context, program, dir, address string) (*server, error) {
 	for lines.Scan() {
 		if address, found := strings.CutPrefix(lines.Text(), "serving "); found {
 			s.address = address
-			go func() { _, _ = io.Copy(io.Discard, stderr) }() // it ends with the process
+			go func() { _, _ = io.Copy(io.Discard, stderr) }() // returns when the process exits
 			return s, nil
 		}
 	}
-	return nil, errors.Join(fmt.Errorf("%s did not begin to serve", program), s.stop(syscall.SIGKILL))
+	return nil, errors.Join(fmt.Errorf("%s failed to start", program), s.stop(syscall.SIGKILL))
 }
 
-// stop ends the server with a signal.
+// stop signals the server and waits for it to exit.
 func (s *server) stop(signal syscall.Signal) error {
 	err := s.cmd.Process.Signal(signal)
 	if werr := s.cmd.Wait(); signal != syscall.SIGKILL {
@@ -71,7 +71,7 @@ func (s *server) stop(signal syscall.Signal) error {
 	return err
 }
 
-// Measure runs two servers under load, ends one with a signal and starts it again.
+// Measure runs two servers under load, stops one with signal, and restarts it.
 func Measure(ctx context.Context, program, name string, signal syscall.Signal) (Run, error) {
 	run := Run{Name: name, Answered: make([]int64, endAt/Bucket)}
 	ctx, cancel := context.WithCancel(ctx)
@@ -80,7 +80,7 @@ func Measure(ctx context.Context, program, name string, signal syscall.Signal) (
 	if err != nil {
 		return run, err
 	}
-	defer func() { _ = rt.Shutdown() }() // what was measured counts
+	defer func() { _ = rt.Shutdown() }() // does not affect the results
 	r := rt.Requester(weida.ClientTLS{})
 	var servers [2]*server
 	var dirs [2]string
@@ -99,8 +99,8 @@ func Measure(ctx context.Context, program, name string, signal syscall.Signal) (
 	var failed atomic.Int64
 	var load sync.WaitGroup
 	begin := time.Now()
-	for range askers {
-		load.Go(func() { ask(ctx, r, begin, run.Answered, &failed) })
+	for range requesters {
+		load.Go(func() { sendRequests(ctx, r, begin, run.Answered, &failed) })
 	}
 	time.Sleep(stopAt)
 	err = servers[0].stop(signal)
@@ -115,14 +115,14 @@ func Measure(ctx context.Context, program, name string, signal syscall.Signal) (
 	run.Failed = failed.Load()
 	for _, s := range servers {
 		if s != nil {
-			_ = s.cmd.Wait() // it was killed with ctx
+			_ = s.cmd.Wait() // canceling ctx killed it
 		}
 	}
 	return run, err
 }
 
-// ask sends one request after the other until ctx ends.
-func ask(ctx context.Context, r *weida.Requester, begin time.Time, answered []int64, failed *atomic.Int64) {
+// sendRequests sends one request at a time until ctx is done.
+func sendRequests(ctx context.Context, r *weida.Requester, begin time.Time, answered []int64, failed *atomic.Int64) {
 	for ctx.Err() == nil {
 		in, err := r.Request(ctx, weida.Meta{}, []byte("x"))
 		if err == nil {

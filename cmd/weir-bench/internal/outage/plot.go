@@ -14,7 +14,7 @@ const (
 	top, bottom  = 40.0, 35.0
 )
 
-// Plot draws the requests a second of each run over time as SVG.
+// Plot draws each run's request rate over time as SVG.
 func Plot(w io.Writer, runs []Run) error {
 	var b strings.Builder
 	fmt.Fprintf(&b,
@@ -37,7 +37,7 @@ func (r Run) draw(b *strings.Builder, y float64) {
 		r.Failed)
 	fmt.Fprintf(b, `<rect x="%.1f" y="%g" width="%.1f" height="%g" fill="#f4e3e3"/>`+"\n", x(stopAt.Seconds()), y+top,
 		x(startAt.Seconds())-x(stopAt.Seconds()), height)
-	fmt.Fprintf(b, `<text x="%.1f" y="%g" fill="#b2182b">one of two servers is away</text>`+"\n",
+	fmt.Fprintf(b, `<text x="%.1f" y="%g" fill="#b2182b">one of two servers is down</text>`+"\n",
 		x(stopAt.Seconds())+6, y+top+14)
 	for s := 0; s <= int(endAt.Seconds()); s++ {
 		fmt.Fprintf(b, `<text x="%.1f" y="%g" text-anchor="middle">%d s</text>`+"\n", x(float64(s)), foot+16, s)

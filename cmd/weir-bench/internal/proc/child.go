@@ -11,15 +11,16 @@ import (
 	"os/exec"
 )
 
-// Child is another process of this binary, which calls Answer. One goroutine uses it.
+// Child is a child process that runs this binary and calls ServeParent. It is not safe for
+// concurrent use.
 type Child struct {
 	cmd *exec.Cmd
 	in  io.WriteCloser
 	out *bufio.Reader
 }
 
-// StartChild runs this binary with the arguments that make it call Answer, and reads what it says
-// first. What it has to complain of goes to this process's standard error.
+// StartChild runs this binary with args, which must make it call ServeParent, and decodes its first
+// line into hello. The child inherits standard error.
 func StartChild(ctx context.Context, hello any, args ...string) (*Child, error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -39,7 +40,7 @@ func StartChild(ctx context.Context, hello any, args ...string) (*Child, error) 
 		return nil, fmt.Errorf("proc: %w", err)
 	}
 	if err := c.read(hello); err != nil {
-		return nil, errors.Join(fmt.Errorf("proc: %s does not come up: %w", args[0], err), c.Close())
+		return nil, errors.Join(fmt.Errorf("proc: %s failed to start: %w", args[0], err), c.Close())
 	}
 	return c, nil
 }
@@ -52,34 +53,34 @@ func (c *Child) read(v any) error {
 	return json.Unmarshal(line, v)
 }
 
-// Ask says a line and reads the answer.
-func (c *Child) Ask(line string, answer any) error {
+// Call sends a line to the child and decodes its reply.
+func (c *Child) Call(line string, reply any) error {
 	_, err := io.WriteString(c.in, line+"\n")
 	if err == nil {
-		err = c.read(answer)
+		err = c.read(reply)
 	}
 	if err != nil {
-		return fmt.Errorf("proc: ask %s: %w", c.cmd.Args[1], err)
+		return fmt.Errorf("proc: call %s: %w", c.cmd.Args[1], err)
 	}
 	return nil
 }
 
-// PID is the process's.
+// PID returns the process id.
 func (c *Child) PID() int { return c.cmd.Process.Pid }
 
-// Close ends the process by the end of its input and waits.
+// Close closes the child's input and waits for it to exit.
 func (c *Child) Close() error { return errors.Join(c.in.Close(), c.cmd.Wait()) }
 
-// Answer is a Child's part: it says hello in a line of JSON, and an answer for each line that it
-// reads, until its input ends.
-func Answer(in io.Reader, out io.Writer, hello any, answer func(line string) any) error {
+// ServeParent is the child's side of the protocol. It writes hello, then one reply per input line
+// until EOF, each as a line of JSON.
+func ServeParent(in io.Reader, out io.Writer, hello any, reply func(line string) any) error {
 	enc := json.NewEncoder(out)
 	if err := enc.Encode(hello); err != nil {
 		return fmt.Errorf("proc: %w", err)
 	}
 	lines := bufio.NewScanner(in)
 	for lines.Scan() {
-		if err := enc.Encode(answer(lines.Text())); err != nil {
+		if err := enc.Encode(reply(lines.Text())); err != nil {
 			return fmt.Errorf("proc: %w", err)
 		}
 	}

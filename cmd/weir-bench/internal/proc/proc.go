@@ -1,4 +1,4 @@
-// Package proc starts the daemon that is measured and reads what it uses from /proc.
+// Package proc runs the processes under test and reads their resource usage from /proc.
 package proc
 
 import (
@@ -24,15 +24,15 @@ type Daemon struct {
 	Dir    string
 }
 
-// Start runs the binary on a data folder and waits until its socket takes connections.
+// Start runs binary with the data directory dir and waits until its socket accepts connections.
 func Start(ctx context.Context, binary, dir string, args ...string) (*Daemon, error) {
 	return StartUnder(ctx, nil, binary, dir, args...)
 }
 
-// StartUnder is Start by way of another program, whose command line is within.
-func StartUnder(ctx context.Context, within []string, binary, dir string, args ...string) (*Daemon, error) {
+// StartUnder is like Start, but runs weir under a wrapper command such as strace.
+func StartUnder(ctx context.Context, wrapper []string, binary, dir string, args ...string) (*Daemon, error) {
 	d := &Daemon{Dir: dir, Socket: filepath.Join(dir, "weir.sock")}
-	line := slices.Concat(within, []string{binary, "run", "--data-dir", dir, "--admin", ""}, args)
+	line := slices.Concat(wrapper, []string{binary, "run", "--data-dir", dir, "--admin", ""}, args)
 	p, err := StartServer(ctx, filepath.Dir(dir), "unix", d.Socket, line...)
 	d.Process = p
 	return d, err
@@ -40,7 +40,7 @@ func StartUnder(ctx context.Context, within []string, binary, dir string, args .
 
 // Commits returns how many records were appended and how many fdatasyncs that took.
 func (d *Daemon) Commits(ctx context.Context) (records, syncs int64, err error) {
-	body, err := d.ask(ctx, http.MethodGet, "/api/v1/status")
+	body, err := d.request(ctx, http.MethodGet, "/api/v1/status")
 	if err != nil {
 		return 0, 0, err
 	}
@@ -60,15 +60,15 @@ func (d *Daemon) Commits(ctx context.Context) (records, syncs int64, err error) 
 	return records, syncs, nil
 }
 
-// Backlog returns how many records are not delivered.
+// Backlog returns the number of undelivered records.
 func (d *Daemon) Backlog(ctx context.Context) (int64, error) {
-	records, _, err := d.Waiting(ctx)
+	records, _, err := d.BacklogSize(ctx)
 	return records, err
 }
 
-// Waiting returns how many records are not delivered, and the bytes that they take on the disk.
-func (d *Daemon) Waiting(ctx context.Context) (records, size int64, err error) {
-	body, err := d.ask(ctx, http.MethodGet, "/api/v1/status")
+// BacklogSize returns the number of undelivered records and their size on disk.
+func (d *Daemon) BacklogSize(ctx context.Context) (records, size int64, err error) {
+	body, err := d.request(ctx, http.MethodGet, "/api/v1/status")
 	if err != nil {
 		return 0, 0, err
 	}
@@ -84,11 +84,11 @@ func (d *Daemon) Waiting(ctx context.Context) (records, size int64, err error) {
 
 // Post sends a request to the daemon's admin socket.
 func (d *Daemon) Post(ctx context.Context, path string) error {
-	_, err := d.ask(ctx, http.MethodPost, path)
+	_, err := d.request(ctx, http.MethodPost, path)
 	return err
 }
 
-func (d *Daemon) ask(ctx context.Context, method, path string) ([]byte, error) {
+func (d *Daemon) request(ctx context.Context, method, path string) ([]byte, error) {
 	client := http.Client{Timeout: startTimeout, Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -110,17 +110,17 @@ func (d *Daemon) ask(ctx context.Context, method, path string) ([]byte, error) {
 	return body, errors.Join(err, resp.Body.Close())
 }
 
-// Usage is what a process has used up to now.
+// Usage is a process's resource usage so far.
 type Usage struct {
 	CPU     time.Duration
-	RSS     int64 // bytes now
+	RSS     int64 // current, in bytes
 	PeakRSS int64
 }
 
-// clockTicks is USER_HZ, 100 on every Linux.
+// clockTicks is USER_HZ, which is 100 on Linux.
 const clockTicks = 100
 
-// UsageOf reads /proc of a process.
+// UsageOf reads a process's usage from /proc.
 func UsageOf(pid int) (Usage, error) {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
@@ -129,7 +129,7 @@ func UsageOf(pid int) (Usage, error) {
 	_, rest, ok := strings.Cut(string(stat), ") ")
 	fields := strings.Fields(rest)
 	if !ok || len(fields) < 13 {
-		return Usage{}, errors.New("proc: /proc/PID/stat has another form")
+		return Usage{}, errors.New("proc: unexpected format of /proc/PID/stat")
 	}
 	user, err1 := strconv.ParseInt(fields[11], 10, 64)
 	system, err2 := strconv.ParseInt(fields[12], 10, 64)

@@ -15,7 +15,8 @@ import (
 	"time"
 )
 
-// Process is another process. An interrupt from the terminal does not reach it: who started it ends it.
+// Process is a child process in its own process group. Ctrl-C does not reach it, so the caller must
+// stop it.
 type Process struct {
 	cmd    *exec.Cmd
 	exited chan error
@@ -24,11 +25,11 @@ type Process struct {
 const (
 	startTimeout = 30 * time.Second
 	startPoll    = 5 * time.Millisecond
-	// stopTimeout is how long a process may take to end.
+	// stopTimeout is how long a process has to exit after SIGTERM.
 	stopTimeout = time.Minute
 )
 
-// newProcess is a process that is not started.
+// newProcess prepares a process without starting it.
 func newProcess(ctx context.Context, errOut io.Writer, line ...string) *Process {
 	p := &Process{exec.CommandContext(ctx, line[0], line[1:]...), make(chan error, 1)}
 	p.cmd.Stderr = errOut
@@ -44,14 +45,14 @@ func (p *Process) start() error {
 	return nil
 }
 
-// StartServer runs a program and returns once it takes connections at an address. A file in the folder dir
-// takes its output.
+// StartServer runs a program and waits until it accepts connections at address. Its output goes to
+// a file in dir.
 func StartServer(ctx context.Context, dir, network, address string, line ...string) (*Process, error) {
 	log, err := os.Create(filepath.Join(dir, filepath.Base(line[0])+".log"))
 	if err != nil {
 		return nil, fmt.Errorf("proc: %w", err)
 	}
-	defer log.Close() // the other process has its own
+	defer log.Close() // the child has its own descriptor
 	p := newProcess(ctx, log, line...)
 	p.cmd.Stdout = log
 	if err := p.start(); err != nil {
@@ -63,30 +64,30 @@ func StartServer(ctx context.Context, dir, network, address string, line ...stri
 		}
 		select {
 		case err := <-p.exited:
-			text, _ := os.ReadFile(log.Name()) // the cause is err, this is its explanation
-			return nil, fmt.Errorf("proc: %s ended: %w\n%s", line[0], err, text)
+			text, _ := os.ReadFile(log.Name()) // best effort; only adds detail to err
+			return nil, fmt.Errorf("proc: %s exited: %w\n%s", line[0], err, text)
 		default:
 		}
 	}
-	return nil, errors.Join(fmt.Errorf("proc: %s does not take connections on %s", line[0], address), p.Stop())
+	return nil, errors.Join(fmt.Errorf("proc: %s is not accepting connections on %s", line[0], address), p.Stop())
 }
 
-// StartSelf runs this binary with other arguments, by way of another program whose command line is within.
-func StartSelf(ctx context.Context, within []string, errOut io.Writer, args ...string) (*Process, error) {
+// StartSelf runs this binary with args, under the wrapper command if there is one.
+func StartSelf(ctx context.Context, wrapper []string, errOut io.Writer, args ...string) (*Process, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, fmt.Errorf("proc: %w", err)
 	}
-	p := newProcess(ctx, errOut, slices.Concat(within, []string{self}, args)...)
+	p := newProcess(ctx, errOut, slices.Concat(wrapper, []string{self}, args)...)
 	return p, p.start()
 }
 
-// StartBroker runs the weida binary as a broker with a configuration, and returns the first line that it
-// prints, the address of a queue if it has any, once it serves.
-func StartBroker(ctx context.Context, within []string, errOut io.Writer, weida, config string) (
+// StartBroker runs the weida binary as a broker and waits until it is ready. It returns the first
+// line of output, which is a queue's address if the broker has any queues.
+func StartBroker(ctx context.Context, wrapper []string, errOut io.Writer, weida, config string) (
 	p *Process, line string, err error,
 ) {
-	p = newProcess(ctx, errOut, append(slices.Clone(within), weida, "broker", "run", "--config", config)...)
+	p = newProcess(ctx, errOut, append(slices.Clone(wrapper), weida, "broker", "run", "--config", config)...)
 	out, err := p.cmd.StdoutPipe()
 	if err != nil {
 		return nil, "", fmt.Errorf("proc: %w", err)
@@ -96,12 +97,12 @@ func StartBroker(ctx context.Context, within []string, errOut io.Writer, weida, 
 	}
 	line, err = bufio.NewReader(out).ReadString('\n')
 	if err != nil {
-		return nil, "", fmt.Errorf("proc: the broker does not come up: %w", errors.Join(err, p.Stop()))
+		return nil, "", fmt.Errorf("proc: the broker failed to start: %w", errors.Join(err, p.Stop()))
 	}
 	return p, line, nil
 }
 
-// PID is the process's.
+// PID returns the process id.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 
 // Signal sends the process a signal.
@@ -112,7 +113,7 @@ func (p *Process) Signal(s os.Signal) error {
 	return nil
 }
 
-// Kill ends the process with SIGKILL and waits. It fails if the process has ended by itself.
+// Kill sends SIGKILL and waits for the process to exit. It fails if the process had already exited.
 func (p *Process) Kill() error {
 	if err := p.Signal(syscall.SIGKILL); err != nil {
 		return err
@@ -123,10 +124,10 @@ func (p *Process) Kill() error {
 			return nil
 		}
 	}
-	return fmt.Errorf("proc: %s ended by itself: %w", p.cmd.Args, err)
+	return fmt.Errorf("proc: %s exited unexpectedly: %w", p.cmd.Args, err)
 }
 
-// Stop ends the process with SIGTERM and waits.
+// Stop sends SIGTERM and waits for the process to exit.
 func (p *Process) Stop() error {
 	if err := p.Signal(syscall.SIGTERM); err != nil {
 		return err
@@ -134,10 +135,10 @@ func (p *Process) Stop() error {
 	select {
 	case err := <-p.exited:
 		if err != nil {
-			return fmt.Errorf("proc: the end of %s: %w", p.cmd.Args, err)
+			return fmt.Errorf("proc: stop %s: %w", p.cmd.Args, err)
 		}
 		return nil
 	case <-time.After(stopTimeout):
-		return errors.Join(fmt.Errorf("proc: %s does not end", p.cmd.Args), p.Kill())
+		return errors.Join(fmt.Errorf("proc: %s did not exit after SIGTERM", p.cmd.Args), p.Kill())
 	}
 }

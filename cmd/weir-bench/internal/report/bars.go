@@ -9,18 +9,18 @@ import (
 	"strings"
 )
 
-// The bars' geometry, in SVG units. It is narrow, so that the text can be read on a phone.
+// The bar chart's geometry, in SVG units. The chart is narrow enough to read on a phone.
 const (
 	barsWidth  = 560.0
 	barHeight  = 16.0
 	barStep    = 22.0
-	barFrom    = 170.0 // behind the names
-	barTo      = 470.0 // before the figures
+	barFrom    = 170.0 // right of the names
+	barTo      = 470.0 // left of the values
 	groupSpace = 34.0
 )
 
-// Bars draws the rate of each case as SVG. Cases with the same text before a colon stand together and are to
-// scale; those whose name begins with ours have a colour.
+// Bars draws each case's rate as an SVG bar chart. Cases named "group: name" are grouped and scaled
+// per group. Names that start with ours are highlighted.
 func (r *Report) Bars(w io.Writer, ours string) error {
 	r.summarise()
 	if len(r.Cases) == 0 {
@@ -58,9 +58,11 @@ func (r *Report) Bars(w io.Writer, ours string) error {
 			length := max(1, c.Records/most*(barTo-barFrom))
 			fmt.Fprintf(&b, `<text x="%g" y="%g" text-anchor="end">%s</text>`, barFrom-8, y+barHeight-3,
 				html.EscapeString(c.Name))
-			fmt.Fprintf(&b, `<rect x="%g" y="%g" width="%.1f" height="%g" fill="%s"/>`, barFrom, y, length, barHeight,
+			fmt.Fprintf(&b, `<rect x="%g" y="%g" width="%.1f" height="%g" fill="%s"/>`,
+				barFrom, y, length, barHeight,
 				colour)
-			fmt.Fprintf(&b, `<text x="%.1f" y="%g">%s</text>`+"\n", barFrom+length+6, y+barHeight-3, thousands(c.Records))
+			fmt.Fprintf(&b, `<text x="%.1f" y="%g">%s</text>`+"\n",
+				barFrom+length+6, y+barHeight-3, thousands(c.Records))
 			y += barStep
 		}
 	}
@@ -69,7 +71,7 @@ func (r *Report) Bars(w io.Writer, ours string) error {
 	return err
 }
 
-// thousands writes a rate with a separator, such as 12,300, to three digits.
+// thousands formats v with three significant digits and separators, such as 12,300.
 func thousands(v float64) string {
 	unit := 1.0
 	for v/unit >= 1000 {

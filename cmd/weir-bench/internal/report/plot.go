@@ -17,8 +17,7 @@ const (
 	marginBottom          = 55.0
 )
 
-// Plot writes the latencies of the cases, which are in order of their rates, against the rates as
-// SVG, both axes logarithmic.
+// Plot draws latency against rate as a log-log SVG plot. The cases must be ordered by rate.
 func (r *Report) Plot(w io.Writer) error {
 	r.summarise()
 	points := r.Cases
@@ -72,7 +71,7 @@ func (r *Report) Plot(w io.Writer) error {
 	return err
 }
 
-// axis maps decades to a range of the picture.
+// axis maps a range of decades to SVG coordinates.
 type axis struct{ from, to, low, high float64 }
 
 func (a axis) at(v float64) float64 {
@@ -83,13 +82,15 @@ func grid(b *strings.Builder, x, y axis) {
 	for d := x.from; d <= x.to; d++ {
 		at := x.at(math.Pow(10, d))
 		fmt.Fprintf(b,
-			`<line x1="%.1f" y1="%g" x2="%.1f" y2="%g" stroke="#ddd"/><text x="%.1f" y="%g" text-anchor="middle">%s</text>`+"\n",
+			`<line x1="%.1f" y1="%g" x2="%.1f" y2="%g" stroke="#ddd"/>`+
+				`<text x="%.1f" y="%g" text-anchor="middle">%s</text>`+"\n",
 			at, marginTop, at, plotHeight-marginBottom, at, plotHeight-marginBottom+18, short(math.Pow(10, d)))
 	}
 	for d := y.from; d <= y.to; d++ {
 		at := y.at(math.Pow(10, d))
 		fmt.Fprintf(b,
-			`<line x1="%g" y1="%.1f" x2="%g" y2="%.1f" stroke="#ddd"/><text x="%g" y="%.1f" text-anchor="end">%s</text>`+"\n",
+			`<line x1="%g" y1="%.1f" x2="%g" y2="%.1f" stroke="#ddd"/>`+
+				`<text x="%g" y="%.1f" text-anchor="end">%s</text>`+"\n",
 			marginLeft, at, plotWidth-marginRight, at, marginLeft-6, at+4, micros(math.Pow(10, d)))
 	}
 }

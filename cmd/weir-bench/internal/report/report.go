@@ -1,5 +1,4 @@
-// Package report gathers the samples of a run and writes them as a table or as JSON, with the facts
-// of the machine.
+// Package report collects benchmark samples and formats them as a table, JSON or a chart.
 package report
 
 import (
@@ -20,19 +19,20 @@ import (
 type Sample struct {
 	load.Result
 	CPU     time.Duration // of the daemon
-	LoadCPU time.Duration // of what made the load; 0 where it was not told apart
+	LoadCPU time.Duration // of the load generator; 0 if not measured separately
 	PeakRSS int64         // bytes, of the daemon
-	PerSync float64       // records of one fdatasync
-	// DiskEach is how many bytes a record took on the disk; 0 where that was not measured.
+	PerSync float64       // records per fdatasync
+	// DiskEach is the bytes on disk per record, or 0 if not measured.
 	DiskEach float64
-	Sharers  int // that the CPU time is divided by, such as subscribers; 0 for none
+	Sharers  int // divisor for the CPU time, such as the subscriber count; 0 for none
 }
 
-// Case is what all passes of one case gave; of the passes the median, the least and the most.
+// Case summarizes the passes of one case. Least, Most and Failed cover all passes; the other values
+// come from the pass with the median rate.
 type Case struct {
 	Name       string  `json:"name"`
 	Records    float64 `json:"records_per_second"`
-	Bytes      float64 `json:"bytes_per_second,omitempty"` // of payload; of the median pass, as Records
+	Bytes      float64 `json:"bytes_per_second,omitempty"` // payload only
 	Least      float64 `json:"least"`
 	Most       float64 `json:"most"`
 	Failed     int64   `json:"failed"`
@@ -40,7 +40,7 @@ type Case struct {
 	P99        float64 `json:"p99_us"`
 	P999       float64 `json:"p999_us"`
 	CPUMillion float64 `json:"cpu_seconds_per_million,omitempty"`
-	// LoadMillion is the same of what made the load.
+	// LoadMillion is CPUMillion for the load generator.
 	LoadMillion float64 `json:"load_cpu_seconds_per_million,omitempty"`
 	PeakRSS     int64   `json:"peak_rss_bytes,omitempty"`
 	PerSync     float64 `json:"records_per_fdatasync,omitempty"`
@@ -48,12 +48,12 @@ type Case struct {
 	CPUEach     float64 `json:"cpu_percent_of_each_sharer,omitempty"`
 }
 
-// Report is a run.
+// Report holds the results of a run.
 type Report struct {
 	Title   string    `json:"title"`
 	Began   time.Time `json:"began"`
 	Machine Machine   `json:"machine"`
-	// RecordBytes is the payload of each record; 0 where the cases differ in it.
+	// RecordBytes is the payload size, or 0 if it varies by case.
 	RecordBytes int    `json:"record_bytes,omitempty"`
 	Cases       []Case `json:"cases"`
 
@@ -61,7 +61,7 @@ type Report struct {
 	samples map[string][]Sample
 }
 
-// Machine is what the figures were measured on.
+// Machine describes the benchmark host.
 type Machine struct {
 	CPU    string `json:"cpu"`
 	Cores  int    `json:"cores"`
@@ -69,14 +69,14 @@ type Machine struct {
 	Go     string `json:"go"`
 }
 
-// New begins a report.
+// New returns an empty report.
 func New(title string, now time.Time) Report {
 	return Report{Title: title, Began: now, Machine: machine(), samples: map[string][]Sample{}}
 }
 
 func machine() Machine {
 	m := Machine{Cores: runtime.NumCPU(), Go: runtime.Version()}
-	// What cannot be read is left empty: these are remarks beside the figures.
+	// These fields are informational, so leave them empty on error.
 	if text, err := os.ReadFile("/proc/cpuinfo"); err == nil {
 		for line := range strings.Lines(string(text)) {
 			if name, ok := strings.CutPrefix(line, "model name"); ok {
@@ -91,7 +91,7 @@ func machine() Machine {
 	return m
 }
 
-// Add takes a sample of a case.
+// Add adds a sample to the named case.
 func (r *Report) Add(name string, s Sample) {
 	if len(r.samples[name]) == 0 {
 		r.order = append(r.order, name)
@@ -131,7 +131,7 @@ func (r *Report) summarise() {
 	}
 }
 
-// Case returns what a case gave so far.
+// Case summarizes the named case's samples so far.
 func (r *Report) Case(name string) Case {
 	r.summarise()
 	for _, c := range r.Cases {
@@ -150,19 +150,19 @@ func (r *Report) JSON(w io.Writer) error {
 	return enc.Encode(r)
 }
 
-// Table writes the report for a person.
+// Table writes the report as a text table.
 func (r *Report) Table(w io.Writer) error {
 	r.summarise()
 	fmt.Fprintf(w, "%s, %s: %s, %d cores, Linux %s, %s\n\n", r.Title, r.Began.Format(time.DateOnly), r.Machine.CPU,
 		r.Machine.Cores, r.Machine.Kernel, r.Machine.Go)
 	rows := [][]string{{
-		"case", "records/s", "least..most", "MB/s", "p50 µs", "p99 µs", "p99.9 µs", "CPU s/M",
+		"case", "records/s", "min..max", "MB/s", "p50 µs", "p99 µs", "p99.9 µs", "CPU s/M",
 		"load CPU s/M", "peak MiB", "records/sync", "disk B/record", "CPU % each", "failed",
 	}}
 	for _, c := range r.Cases {
 		rows = append(rows, []string{
 			c.Name, fmt.Sprintf("%.0f", c.Records), fmt.Sprintf("%.0f..%.0f", c.Least, c.Most),
-			orDash(c.Bytes / 1e6), fine(c.P50), fine(c.P99), fine(c.P999),
+			orDash(c.Bytes / 1e6), formatMicros(c.P50), formatMicros(c.P99), formatMicros(c.P999),
 			orDash(c.CPUMillion), orDash(c.LoadMillion), orDash(float64(c.PeakRSS) / (1 << 20)), orDash(c.PerSync),
 			orDash(c.DiskEach),
 			orDash(c.CPUEach), fmt.Sprint(c.Failed),
@@ -175,7 +175,7 @@ func (r *Report) Table(w io.Writer) error {
 	return tw.Flush()
 }
 
-// withoutEmpty leaves out the columns that no case has a figure for.
+// withoutEmpty removes the columns that have no values.
 func withoutEmpty(rows [][]string) [][]string {
 	out := make([][]string, len(rows))
 	for col := range rows[0] {
@@ -189,8 +189,8 @@ func withoutEmpty(rows [][]string) [][]string {
 	return out
 }
 
-// fine gives what is less than a microsecond with its nanoseconds.
-func fine(v float64) string {
+// formatMicros formats microseconds, with three decimals for values below 1.
+func formatMicros(v float64) string {
 	if v < 1 {
 		return fmt.Sprintf("%.3f", v)
 	}

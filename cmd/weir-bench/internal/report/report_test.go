@@ -13,15 +13,14 @@ import (
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/load"
 )
 
-// sample is a pass of a second with these records, each acked after ms milliseconds.
+// sample returns a one-second pass with a latency of ms milliseconds.
 func sample(records int64, ms int64, cpu time.Duration) Sample {
 	s := Sample{Result: load.Result{Records: records, Elapsed: time.Second, Latency: load.NewHistogram()}, CPU: cpu}
-	_ = s.Latency.RecordValue(ms * int64(time.Millisecond)) // within its range
+	_ = s.Latency.RecordValue(ms * int64(time.Millisecond)) // in range
 	return s
 }
 
-// TestMedianAndSpread: a row is the pass with the median rate, whatever the order of the passes,
-// with the least and the most beside it.
+// A row shows the median pass and the minimum and maximum rates, regardless of pass order.
 func TestMedianAndSpread(t *testing.T) {
 	r := New("test", time.Unix(0, 0))
 	r.RecordBytes = 250
@@ -53,7 +52,7 @@ func TestMedianAndSpread(t *testing.T) {
 	}
 }
 
-// TestTable: columns without a figure are left out, and so is nothing else.
+// Only columns without values are omitted.
 func TestTable(t *testing.T) {
 	r := New("test", time.Unix(0, 0))
 	r.RecordBytes = 1000
@@ -76,7 +75,7 @@ func TestTable(t *testing.T) {
 	}
 }
 
-// TestPlot: each case is a point of each line, and a report without a case is an error.
+// Every line has one point per case, and an empty report is an error.
 func TestPlot(t *testing.T) {
 	r := New("latency", time.Unix(0, 0))
 	var b strings.Builder
@@ -101,7 +100,7 @@ func TestPlot(t *testing.T) {
 	}
 }
 
-// TestBars: the picture is well-formed, has a bar for each case, and one that is half as fast is half as long.
+// The chart is well-formed XML with one bar per case, proportional to its rate.
 func TestBars(t *testing.T) {
 	r := New("test", time.Unix(0, 0))
 	r.Add("1 producer: weir", sample(123_456, 1, 0))

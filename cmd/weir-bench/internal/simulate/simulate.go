@@ -1,5 +1,5 @@
-// Package simulate predicts how many acks a second weir gives on a machine that is not there, from what a
-// record and a sync cost on one that is.
+// Package simulate predicts weir's ack rate on a hypothetical machine from costs measured on a real
+// one.
 package simulate
 
 import (
@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Machine is what weir runs on. Its disk takes the syncs of all shards at once.
+// Machine is the simulated host. Its disk syncs all shards in parallel.
 type Machine struct {
 	Cores int
 	Sync  time.Duration // one fdatasync
@@ -15,27 +15,26 @@ type Machine struct {
 
 // Costs are CPU times.
 type Costs struct {
-	Read   time.Duration // of a record: read it and append it
-	Answer time.Duration // of a record: write its ack
-	Group  time.Duration // of a group: write and sync it
-	Load   time.Duration // of a record: its producer reads the ack and sends the next one
+	Read  time.Duration // per record: read and append it
+	Ack   time.Duration // per record: write its ack
+	Group time.Duration // per group: write and sync it
+	Load  time.Duration // per record: the producer reads the ack and sends the next record
 }
 
-// Load is producers that each wait for their ack before they send again, spread over the shards.
+// Load describes synchronous producers, spread evenly over the shards.
 type Load struct{ Producers, Shards int }
 
-// Result is what weir would do.
+// Result is the predicted performance.
 type Result struct {
 	PerSecond float64
-	PerSync   float64       // records of one fdatasync
-	Wait      time.Duration // a producer's, on average, with its own CPU time
+	PerSync   float64       // records per fdatasync
+	Wait      time.Duration // mean latency, including the producer's CPU time
 }
 
-// Run plays so much time of a load, after half as much to settle.
+// Run simulates a load for length, after a warm-up of half that time.
 //
-// Each shard reads all records that have come, syncs them, and writes their acks, one after the other. Then
-// it does the same with what has come meanwhile. All of this and the producers share the cores; a task that
-// has one keeps it to its end.
+// Each shard loops: it reads all pending records, syncs them, and acks them one by one. Shards and
+// producers share the cores without preemption.
 func Run(m Machine, c Costs, l Load, length time.Duration) Result {
 	s := &simulation{machine: m, costs: c, free: m.Cores}
 	shards := make([]shard, l.Shards)
@@ -46,9 +45,9 @@ func Run(m Machine, c Costs, l Load, length time.Duration) Result {
 		to := &shards[i%l.Shards]
 		s.compute(c.Load, func() { to.arrive() })
 	}
-	s.until(length / 2)
+	s.runUntil(length / 2)
 	acked, syncs := s.acked, s.syncs
-	s.until(length/2 + length)
+	s.runUntil(length/2 + length)
 	acked, syncs = s.acked-acked, s.syncs-syncs
 	r := Result{PerSecond: float64(acked) / length.Seconds(), PerSync: float64(acked) / float64(max(1, syncs))}
 	if acked > 0 {
@@ -58,24 +57,24 @@ func Run(m Machine, c Costs, l Load, length time.Duration) Result {
 }
 
 type simulation struct {
-	machine Machine
-	costs   Costs
-	now     time.Duration
-	events  events
-	free    int    // cores
-	ready   []task // wait for a core
-	made    int    // events
-	acked   int
-	syncs   int
+	machine   Machine
+	costs     Costs
+	now       time.Duration
+	events    events
+	free      int    // idle cores
+	ready     []task // waiting for a core
+	scheduled int    // events scheduled so far
+	acked     int
+	syncs     int
 }
 
 type task struct {
-	takes time.Duration
-	then  func()
+	cost time.Duration
+	then func()
 }
 
-// until plays what happens before a time.
-func (s *simulation) until(end time.Duration) {
+// runUntil processes all events up to end.
+func (s *simulation) runUntil(end time.Duration) {
 	for len(s.events) > 0 && s.events[0].at <= end {
 		e := heap.Pop(&s.events).(event)
 		s.now = e.at
@@ -83,15 +82,15 @@ func (s *simulation) until(end time.Duration) {
 	}
 }
 
-// after does something when so much time has passed.
+// after schedules do to run after d.
 func (s *simulation) after(d time.Duration, do func()) {
-	s.made++
-	heap.Push(&s.events, event{s.now + d, s.made, do})
+	s.scheduled++
+	heap.Push(&s.events, event{s.now + d, s.scheduled, do})
 }
 
-// compute does something after so much time on a core.
-func (s *simulation) compute(takes time.Duration, then func()) {
-	s.ready = append(s.ready, task{takes, then})
+// compute queues a task that occupies a core for cost, and calls then when it completes.
+func (s *simulation) compute(cost time.Duration, then func()) {
+	s.ready = append(s.ready, task{cost, then})
 	s.schedule()
 }
 
@@ -100,7 +99,7 @@ func (s *simulation) schedule() {
 		t := s.ready[0]
 		s.ready = s.ready[1:]
 		s.free--
-		s.after(t.takes, func() {
+		s.after(t.cost, func() {
 			s.free++
 			t.then()
 			s.schedule()
@@ -117,12 +116,12 @@ type shard struct {
 func (h *shard) arrive() {
 	h.arrived++
 	if !h.busy {
-		h.round()
+		h.commit()
 	}
 }
 
-// round reads what has come, syncs it and answers it.
-func (h *shard) round() {
+// commit reads, syncs and acks the pending records.
+func (h *shard) commit() {
 	n := h.arrived
 	h.arrived, h.busy = 0, n > 0
 	if n == 0 {
@@ -131,36 +130,36 @@ func (h *shard) round() {
 	h.s.compute(time.Duration(n)*h.s.costs.Read+h.s.costs.Group, func() {
 		h.s.after(h.s.machine.Sync, func() {
 			h.s.syncs++
-			h.answer(n)
+			h.ack(n)
 		})
 	})
 }
 
-func (h *shard) answer(n int) {
+func (h *shard) ack(n int) {
 	if n == 0 {
-		h.round()
+		h.commit()
 		return
 	}
-	h.s.compute(h.s.costs.Answer, func() {
+	h.s.compute(h.s.costs.Ack, func() {
 		h.s.acked++
 		h.s.compute(h.s.costs.Load, h.arrive)
-		h.answer(n - 1)
+		h.ack(n - 1)
 	})
 }
 
-// events are in order of time, and of their making where that is equal.
+// events is a heap ordered by time, with ties broken by creation order.
 type events []event
 
 type event struct {
-	at   time.Duration
-	turn int
-	do   func()
+	at  time.Duration
+	seq int
+	do  func()
 }
 
 func (e events) Len() int { return len(e) }
 
 func (e events) Less(i, j int) bool {
-	return e[i].at < e[j].at || e[i].at == e[j].at && e[i].turn < e[j].turn
+	return e[i].at < e[j].at || e[i].at == e[j].at && e[i].seq < e[j].seq
 }
 
 func (e events) Swap(i, j int) { e[i], e[j] = e[j], e[i] }

@@ -14,16 +14,16 @@ import (
 	"github.com/weir-agent/weir/weida/transport/quictransport"
 )
 
-// bareServer answers on QUIC streams without weida: the first byte of an exchange says its kind,
-// and one-way streams are read and dropped.
+// bareServer serves QUIC streams without weida. The first byte of an exchange selects its kind.
+// One-way streams are read and discarded.
 type bareServer struct {
 	listener *quictransport.Listener
 	serving  sync.WaitGroup
 	cancel   context.CancelFunc
-	fanOut   atomic.Pointer[chan transport.Link] // takes the connections that are made; nil: they are served
+	fanOut   atomic.Pointer[chan transport.Link] // if set, new connections go here instead of being served
 }
 
-// plainConn is a socket that package quictransport does not know as one, so that quic-go reads it itself.
+// plainConn hides the socket's type from quictransport, so that quic-go reads the socket itself.
 type plainConn struct{ *net.UDPConn }
 
 func listenPlain() (net.PacketConn, error) {
@@ -100,7 +100,7 @@ func (s *bareServer) messages(ctx context.Context, link transport.Link) {
 		if err != nil {
 			return
 		}
-		s.serving.Go(func() { _, _ = io.Copy(io.Discard, r) }) // a client that is gone is what fails it
+		s.serving.Go(func() { _, _ = io.Copy(io.Discard, r) }) // fails if the client disconnects
 	}
 }
 
@@ -109,7 +109,7 @@ func (s *bareServer) close() error {
 	s.cancel()
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
-	_ = s.listener.Wait(ended) // what is left is cut off, as it says
+	_ = s.listener.Wait(ended) // the canceled context closes the remaining connections
 	s.serving.Wait()
 	return err
 }
@@ -121,8 +121,8 @@ type Bare struct {
 	receipts bool
 }
 
-// NewBare returns a dialler for a bare server. With receipts, one is held for each message, and
-// Settle waits for them.
+// NewBare returns a dialler for a bare server. If receipts is set, clients track a receipt per
+// message, and Settle waits for them.
 func NewBare(addr string, receipts bool) (*Bare, error) {
 	to, err := net.ResolveUDPAddr("udp", addr)
 	if err != nil {
@@ -139,7 +139,7 @@ func NewBare(addr string, receipts bool) (*Bare, error) {
 	return &Bare{d, to, receipts}, nil
 }
 
-// Dial makes a connection.
+// Dial opens a connection.
 func (b *Bare) Dial(ctx context.Context) (Client, error) {
 	link, err := b.dialler.Dial(ctx, b.to, &tls.Config{InsecureSkipVerify: true})
 	if err != nil {
@@ -152,7 +152,7 @@ func (b *Bare) Dial(ctx context.Context) (Client, error) {
 	return c, nil
 }
 
-// Close frees the socket.
+// Close closes the socket.
 func (b *Bare) Close() error {
 	return errors.Join(b.dialler.Close(), b.dialler.Wait(context.Background()))
 }
@@ -160,10 +160,10 @@ func (b *Bare) Close() error {
 // bareClient is a QUIC connection without weida.
 type bareClient struct {
 	link    transport.Link
-	parking *transport.Parking // nil where no receipts are held
+	parking *transport.Parking // nil without receipts
 }
 
-func (c *bareClient) Ask(ctx context.Context, _ int64, sink bool) (Exchange, error) {
+func (c *bareClient) Open(ctx context.Context, _ int64, sink bool) (Exchange, error) {
 	w, r, err := c.link.OpenBi(ctx)
 	if err != nil {
 		return nil, err
@@ -196,7 +196,7 @@ func (c *bareClient) Push(ctx context.Context, body []byte) error {
 	return w.CloseWrite()
 }
 
-// Settle waits for the receipts that are held; without receipts there is nothing to wait for.
+// Settle waits for outstanding receipts. Without receipts it returns immediately.
 func (c *bareClient) Settle(ctx context.Context) (uint64, error) {
 	if c.parking == nil {
 		return 0, nil
@@ -218,13 +218,13 @@ type bareExchange struct {
 
 func (x *bareExchange) CloseRequest() error { return x.CloseWrite() }
 
-func (x *bareExchange) CloseReply() error { return atEnd(x.ReceiveStream) }
+func (x *bareExchange) CloseReply() error { return expectEOF(x.ReceiveStream) }
 
-// atEnd reads the end of a reply, which frees its stream.
-func atEnd(r io.Reader) error {
+// expectEOF reads a reply to EOF, which releases its stream. It fails if any data remains.
+func expectEOF(r io.Reader) error {
 	n, err := io.Copy(io.Discard, r)
 	if err == nil && n != 0 {
-		err = fmt.Errorf("streams: %d bytes behind the reply", n)
+		err = fmt.Errorf("streams: %d extra bytes after the reply", n)
 	}
 	return err
 }

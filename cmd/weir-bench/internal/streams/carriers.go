@@ -15,8 +15,8 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// Request sends requests of so many bytes and reads them back, one after the other, for duration. A
-// request is written while its reply is read, since no carrier holds all of a large one.
+// Request sends echo requests of the given size, one at a time, for duration. Large requests are
+// written while the reply is being read, because no carrier can buffer them whole.
 func Request(ctx context.Context, d Dialler, bytes int, duration time.Duration) (load.Result, error) {
 	c, err := d.Dial(ctx)
 	if err != nil {
@@ -24,7 +24,7 @@ func Request(ctx context.Context, d Dialler, bytes int, duration time.Duration) 
 	}
 	body, reply := make([]byte, bytes), make([]byte, bytes)
 	r, err := load.Repeat(ctx, duration, func() error {
-		x, err := c.Ask(ctx, int64(bytes), false)
+		x, err := c.Open(ctx, int64(bytes), false)
 		if err != nil {
 			return err
 		}
@@ -41,12 +41,12 @@ func Request(ctx context.Context, d Dialler, bytes int, duration time.Duration) 
 	return r, errors.Join(err, c.Close())
 }
 
-// settlePause is how often it is looked whether everything was read.
+// settlePause is the polling interval while waiting for receivers.
 const settlePause = 100 * time.Microsecond
 
-// PushRead sends messages of so many bytes for duration, to a server in this process, and waits
-// until that has read them all; the wait counts. Within a machine a receipt would say nothing of
-// that.
+// PushRead sends messages of the given size to s for duration, then waits until s has read them
+// all. The elapsed time includes the wait. It does not use receipts, because on local carriers they
+// do not show that a message was read.
 func (s *Server) PushRead(ctx context.Context, d Dialler, bytes int, duration time.Duration) (load.Result, error) {
 	c, err := d.Dial(ctx)
 	if err != nil {
@@ -74,21 +74,21 @@ func (s *Server) PushRead(ctx context.Context, d Dialler, bytes int, duration ti
 }
 
 const (
-	// ahead is how many messages the publisher may be ahead of its slowest subscriber, so that none
-	// loses a copy because there is no room.
-	ahead = 128
-	// lookEvery is after how many messages it looks whether it is.
-	lookEvery = 64
+	// maxLag is how many messages the slowest subscriber may fall behind. It keeps full queues from
+	// dropping copies.
+	maxLag = 128
+	// lagCheckEvery is the number of messages between lag checks.
+	lagCheckEvery = 64
 )
 
-// subscribers are those of one measurement. Each counts what it has received.
+// subscribers is a set of subscribers that count the messages they receive.
 type subscribers struct {
 	runtime  *weida.Runtime
 	received []atomic.Int64
 	reading  sync.WaitGroup
 }
 
-// subscribe connects so many.
+// subscribe connects n subscribers.
 func (s *Server) subscribe(ctx context.Context, address string, n, bytes int) (*subscribers, error) {
 	rt, err := weida.NewRuntime(weida.Options{Buses: s.weida.buses})
 	if err != nil {
@@ -127,7 +127,7 @@ func count(sub *weida.Subscriber, bytes int, received *atomic.Int64) {
 	}
 }
 
-// least and sum are of what was received.
+// least returns the minimum and the sum of the subscribers' counts.
 func (a *subscribers) least() (least, sum int64) {
 	least = a.received[0].Load()
 	for i := range a.received {
@@ -137,9 +137,9 @@ func (a *subscribers) least() (least, sum int64) {
 	return least, sum
 }
 
-// Publish publishes messages of so many bytes to so many subscribers for duration. The records of
-// the result are copies that were received, its latency that of a call of Publish and of the wait
-// for the slowest; failed are copies that were dropped.
+// Publish publishes messages of the given size to n subscribers for duration. In the result,
+// Records counts received copies and Failed counts dropped ones. Latency covers one publish,
+// including any wait for the slowest subscriber.
 func (s *Server) Publish(ctx context.Context, address string, n, bytes int, duration time.Duration) (load.Result,
 	error,
 ) {
@@ -153,13 +153,13 @@ func (s *Server) Publish(ctx context.Context, address string, n, bytes int, dura
 	body := make([]byte, bytes)
 	published := int64(0)
 	r, err := load.Repeat(ctx, duration, func() error {
-		for published%lookEvery == 0 {
+		for published%lagCheckEvery == 0 {
 			least, sum := all.least()
 			behind := published - least
-			if lost := dropped(); lost > 0 { // by whom is not told
+			if lost := dropped(); lost > 0 { // drops are not counted per subscriber, so use the mean lag
 				behind = (published*int64(n) - sum - lost) / int64(n)
 			}
-			if behind <= ahead || ctx.Err() != nil {
+			if behind <= maxLag || ctx.Err() != nil {
 				break
 			}
 			time.Sleep(settlePause)
@@ -178,18 +178,18 @@ func (s *Server) Publish(ctx context.Context, address string, n, bytes int, dura
 	r.Elapsed += time.Since(began)
 	r.Failed = dropped()
 	err = errors.Join(err, all.close())
-	for p.Subscribers() > 0 && err == nil { // so that the next measurement begins alone
+	for p.Subscribers() > 0 && err == nil { // leave no subscribers for the next benchmark
 		time.Sleep(settlePause)
 	}
 	return r, err
 }
 
-// matches is how many matches are timed at once.
+// matches is the number of matches per timing sample.
 const matches = 1024
 
 // Match matches a topic against a filter for duration.
 func Match(filter, topic string, duration time.Duration) load.Result {
-	// a match takes less than the others' histogram tells apart
+	// A match is too fast for the resolution of load.NewHistogram.
 	r := load.Result{Latency: hdrhistogram.New(1, int64(time.Millisecond), 3)}
 	began := time.Now()
 	selected := 0
@@ -200,7 +200,7 @@ func Match(filter, topic string, duration time.Duration) load.Result {
 			}
 		}
 		now := time.Now()
-		_ = r.Latency.RecordValue(int64(now.Sub(last)) / matches) // what takes longer than a millisecond is not counted
+		_ = r.Latency.RecordValue(int64(now.Sub(last)) / matches) // fails only above a millisecond
 		last = now
 	}
 	r.Elapsed, r.Records = time.Since(began), int64(selected)

@@ -12,8 +12,8 @@ import (
 	"github.com/weir-agent/weir/weida/transport"
 )
 
-// FanOut writes messages of so many bytes to n connections for duration, one after the other, each copy a
-// stream, without weida. The records of the result are copies that were read.
+// FanOut writes messages of the given size to n bare QUIC connections in turn for duration, with
+// one stream per copy. Result.Records counts the copies received.
 func (s *Server) FanOut(ctx context.Context, n, bytes int, duration time.Duration) (r load.Result, err error) {
 	d, err := NewBare(s.Addresses.Bare, false)
 	if err != nil {

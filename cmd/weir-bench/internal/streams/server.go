@@ -12,26 +12,25 @@ import (
 	"github.com/weir-agent/weir/weida"
 )
 
-// Addresses says where the servers listen.
+// Addresses holds the servers' listen addresses.
 type Addresses struct {
 	TLS   string `json:"tls"`
 	Bare  string `json:"bare"`
 	Weida string `json:"weida"` // with the fingerprint, without a path
 	Unix  string `json:"unix"`  // weida over a Unix socket, without a path
-	// NoReceipts is as Weida, of a server whose connections can give no receipts.
+	// NoReceipts is like Weida, for a server with receipts disabled.
 	NoReceipts string `json:"no_receipts"`
-	// Inproc is weida within the process, on the buses of Buses; both are empty in another process.
+	// Inproc is the in-process address on Buses. Both are unset for a server in another process.
 	Inproc string       `json:"-"`
 	Buses  *weida.Buses `json:"-"`
 }
 
 // Server serves over TCP with TLS, over bare QUIC streams and over weida.
 type Server struct {
-	Addresses Addresses
-	tls       *tlsServer
-	bare      *bareServer
-	weida     *weidaServer
-	// noReceipts serves without receipts.
+	Addresses  Addresses
+	tls        *tlsServer
+	bare       *bareServer
+	weida      *weidaServer
 	noReceipts *weidaServer
 }
 
@@ -64,26 +63,26 @@ func Serve(ctx context.Context) (*Server, error) {
 	return s, nil
 }
 
-// Close ends all servers.
+// Close stops all servers.
 func (s *Server) Close() error {
 	return errors.Join(s.tls.close(), s.bare.close(), s.weida.close(), s.noReceipts.close())
 }
 
-// ServeProcess is what the other process of a measurement does: it says its addresses, gives back
-// what memory it can for each line that it reads, and ends with its input.
+// ServeProcess is the main function of the server process. It prints its addresses, releases unused
+// memory for each input line, and returns at EOF.
 func ServeProcess(ctx context.Context, in io.Reader, out io.Writer) error {
 	s, err := Serve(ctx)
 	if err != nil {
 		return err
 	}
-	err = proc.Answer(in, out, s.Addresses, func(string) any {
+	err = proc.ServeParent(in, out, s.Addresses, func(string) any {
 		debug.FreeOSMemory()
 		return nil
 	})
 	return errors.Join(err, s.Close())
 }
 
-// Process is a server in a process of its own.
+// Process is a server in a child process.
 type Process struct {
 	*proc.Child
 	Addresses Addresses
@@ -96,5 +95,5 @@ func StartProcess(ctx context.Context, args ...string) (p *Process, err error) {
 	return p, err
 }
 
-// Free has the process give back what memory it can.
-func (p *Process) Free() error { return p.Ask("", new(any)) }
+// Free makes the process release unused memory.
+func (p *Process) Free() error { return p.Call("", new(any)) }

@@ -1,6 +1,6 @@
-// Package streams measures weida beside what it is built on and what it replaces: a bare QUIC
-// stream and a TCP connection with TLS. All three serve the same three things (an echo, a sink that
-// answers, a sink that does not), so one set of measurements fits them all.
+// Package streams benchmarks weida against bare QUIC streams, which it is built on, and TLS over
+// TCP. All three offer an echo and a sink that replies, and the first two also accept one-way
+// messages, so they share one set of benchmarks.
 package streams
 
 import (
@@ -14,33 +14,32 @@ import (
 
 // Client is one connection to a server of this package.
 type Client interface {
-	// Ask opens an exchange with a request of size bytes. The server echoes it or, for a sink,
-	// answers it with one byte when it has read it all.
-	Ask(ctx context.Context, size int64, sink bool) (Exchange, error)
-	// Push sends one message to nobody in particular. It fails with ErrNoPush where there is no
-	// such thing.
+	// Open starts an exchange with a request of size bytes. The server echoes the request or, if
+	// sink is set, reads it all and replies with one byte.
+	Open(ctx context.Context, size int64, sink bool) (Exchange, error)
+	// Push sends a one-way message. It returns ErrNoPush if the protocol has none.
 	Push(ctx context.Context, body []byte) error
-	// Settle waits until the other side's transport has all that was pushed, and returns for how
-	// many messages that is not known.
+	// Settle waits until the peer's transport has received all pushed messages, and returns the
+	// number whose outcome is unknown.
 	Settle(ctx context.Context) (unknown uint64, err error)
-	// Close ends the connection.
+	// Close closes the connection.
 	Close() error
 }
 
 // Exchange is a request and its reply.
 type Exchange interface {
 	io.Writer
-	// CloseRequest says that the request is whole.
+	// CloseRequest marks the end of the request.
 	CloseRequest() error
 	io.Reader
-	// CloseReply says that the reply was read, and fails if there is more of it.
+	// CloseReply releases the reply. It fails if unread data remains.
 	CloseReply() error
 }
 
-// Dialler makes connections to one server.
+// Dialler opens connections to one server.
 type Dialler interface {
 	Dial(ctx context.Context) (Client, error)
-	// Close frees what its connections shared. All of them are closed before it.
+	// Close releases shared resources. All connections must be closed first.
 	Close() error
 }
 
@@ -63,8 +62,8 @@ func readReply(x Exchange, reply []byte) error {
 	return x.CloseReply()
 }
 
-// Push sends messages of so many bytes for duration and then waits until the other side has them
-// all; the wait counts. Failed are those whose receipt gave way to later ones.
+// Push sends messages of the given size for duration and then calls Settle, which counts toward the
+// elapsed time. Result.Failed counts messages whose receipts were evicted by later ones.
 func Push(ctx context.Context, d Dialler, bytes int, duration time.Duration) (load.Result, error) {
 	c, err := d.Dial(ctx)
 	if err != nil {
@@ -82,11 +81,11 @@ func Push(ctx context.Context, d Dialler, bytes int, duration time.Duration) (lo
 	return r, errors.Join(err, c.Close())
 }
 
-// chunk is how much a large stream is written at once, in bytes.
+// chunk is the write size for large streams, in bytes.
 const chunk = 256 << 10
 
-// Large sends one request of so many bytes to a sink and waits for its answer. The records of the
-// result are MiB.
+// Large sends one request of the given size to the sink and waits for the reply. Result.Records is
+// in MiB.
 func Large(ctx context.Context, d Dialler, bytes int64) (load.Result, error) {
 	c, err := d.Dial(ctx)
 	if err != nil {
@@ -95,7 +94,7 @@ func Large(ctx context.Context, d Dialler, bytes int64) (load.Result, error) {
 	r := load.Result{Latency: load.NewHistogram()}
 	began := time.Now()
 	err = func() error {
-		x, err := c.Ask(ctx, bytes, true)
+		x, err := c.Open(ctx, bytes, true)
 		if err != nil {
 			return err
 		}
@@ -117,7 +116,8 @@ func Large(ctx context.Context, d Dialler, bytes int64) (load.Result, error) {
 	return r, err
 }
 
-// Handshakes makes connections one after the other for duration, each until it can be used.
+// Handshakes opens and closes connections, one at a time, for duration. Latency is the time until a
+// connection is usable.
 func Handshakes(ctx context.Context, d Dialler, duration time.Duration) (load.Result, error) {
 	r := load.Result{Latency: load.NewHistogram()}
 	began := time.Now()
@@ -137,7 +137,7 @@ func Handshakes(ctx context.Context, d Dialler, duration time.Duration) (load.Re
 	return r, nil
 }
 
-// Hold makes count connections, uses each once, calls measure while all are open, and closes them.
+// Hold opens count connections, uses each once, calls measure, and closes them.
 func Hold(ctx context.Context, d Dialler, count int, measure func() error) error {
 	clients := make([]Client, 0, count)
 	defer func() {
@@ -151,7 +151,7 @@ func Hold(ctx context.Context, d Dialler, count int, measure func() error) error
 			return err
 		}
 		clients = append(clients, c)
-		x, err := c.Ask(ctx, 1, true)
+		x, err := c.Open(ctx, 1, true)
 		if err != nil {
 			return err
 		}
@@ -162,7 +162,7 @@ func Hold(ctx context.Context, d Dialler, count int, measure func() error) error
 	return measure()
 }
 
-// serveSink reads all of a request and says that it did.
+// serveSink discards a request and replies with one byte.
 func serveSink(r io.Reader, w io.Writer) error {
 	if _, err := io.Copy(io.Discard, r); err != nil {
 		return err

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// TestEveryContender takes each measurement of each contender for a moment.
+// TestEveryContender briefly runs every benchmark with every protocol.
 func TestEveryContender(t *testing.T) {
 	s, err := Serve(t.Context())
 	if err != nil {
@@ -57,7 +57,7 @@ func TestEveryContender(t *testing.T) {
 			if err := Hold(t.Context(), d, 3, func() error { measured++; return nil }); err != nil || measured != 1 {
 				t.Errorf("held connections: measured %d times, %v", measured, err)
 			}
-			// Push comes last: a runtime that has drained its receipts is of no more use.
+			// Push must come last: a runtime is unusable after Drain.
 			r, err := Push(t.Context(), d, 64, moment)
 			if x.push && (err != nil || r.Records == 0) {
 				t.Errorf("push: %d records, %v", r.Records, err)
@@ -69,7 +69,7 @@ func TestEveryContender(t *testing.T) {
 	}
 }
 
-// TestEveryCarrier takes each measurement of the patterns over each carrier for a moment.
+// TestEveryCarrier briefly runs every pattern benchmark over every carrier.
 func TestEveryCarrier(t *testing.T) {
 	s, err := Serve(t.Context())
 	if err != nil {
@@ -86,7 +86,7 @@ func TestEveryCarrier(t *testing.T) {
 		"quic": s.Addresses.Weida,
 	} {
 		t.Run(name, func(t *testing.T) {
-			d, err := NewCarried(s.Addresses, address)
+			d, err := NewLocalWeida(s.Addresses, address)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -104,7 +104,7 @@ func TestEveryCarrier(t *testing.T) {
 					t.Errorf("pushes of %d bytes: %d, %v", bytes, r.Records, err)
 				}
 			}
-			for range 2 { // the second begins alone
+			for range 2 { // the first run must leave no subscribers behind
 				if r, err := s.Publish(t.Context(), address, 3, 64, moment); err != nil || r.Records == 0 ||
 					(r.Records+r.Failed)%3 != 0 {
 					t.Errorf("publish: %d copies, %d dropped, %v", r.Records, r.Failed, err)

@@ -1,7 +1,6 @@
 package streams
 
 import (
-	"bufio"
 	"context"
 	"crypto/tls"
 	"encoding/binary"
@@ -13,9 +12,9 @@ import (
 )
 
 // ErrNoPush is returned by connections that have no one-way messages.
-var ErrNoPush = errors.New("streams: no one-way messages here")
+var ErrNoPush = errors.New("streams: one-way messages are not supported")
 
-// A request over TLS is one octet for its kind, eight for its length, and its bytes.
+// A request over TLS is a 1-byte kind, an 8-byte length, and the payload.
 const (
 	tlsHeaderBytes = 9
 	tlsBufferBytes = 64 << 10
@@ -26,7 +25,7 @@ const (
 	kindSink = 's'
 )
 
-// tlsServer answers requests on TCP connections with TLS 1.3.
+// tlsServer serves requests over TCP with TLS 1.3.
 type tlsServer struct {
 	listener net.Listener
 	serving  sync.WaitGroup
@@ -49,8 +48,9 @@ func listenTLS(cert tls.Certificate) (*tlsServer, error) {
 			}
 			s.serving.Go(func() {
 				defer conn.Close()
-				// A client that is gone is what ends it.
-				for serveTLS(conn) == nil {
+				// Serve until the client disconnects.
+				var buf []byte
+				for serveTLS(conn, &buf) == nil {
 				}
 			})
 		}
@@ -58,8 +58,8 @@ func listenTLS(cert tls.Certificate) (*tlsServer, error) {
 	return s, nil
 }
 
-// serveTLS answers one request.
-func serveTLS(conn net.Conn) error {
+// serveTLS handles one request.
+func serveTLS(conn net.Conn, buf *[]byte) error {
 	var header [tlsHeaderBytes]byte
 	if _, err := io.ReadFull(conn, header[:]); err != nil {
 		return err
@@ -68,7 +68,10 @@ func serveTLS(conn net.Conn) error {
 	if header[0] == kindSink {
 		return serveSink(body, conn)
 	}
-	_, err := io.Copy(conn, bufio.NewReaderSize(body, tlsBufferBytes))
+	if *buf == nil { // allocated on first use, so that it does not count as memory of an idle connection
+		*buf = make([]byte, tlsBufferBytes)
+	}
+	_, err := io.CopyBuffer(conn, body, *buf)
 	return err
 }
 
@@ -81,11 +84,11 @@ func (s *tlsServer) close() error {
 // tlsClient is a TCP connection with TLS.
 type tlsClient struct{ conn *tls.Conn }
 
-// TLS dials a TLS server at this address. What the other side proves is not looked at, as nothing
-// is measured by it.
+// TLS is a Dialler for the TLS server at this address. It skips certificate verification, which is
+// not part of the benchmark.
 type TLS string
 
-// Dial makes a connection.
+// Dial opens a connection.
 func (addr TLS) Dial(ctx context.Context) (Client, error) {
 	d := tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true, MinVersion: tls.VersionTLS13}}
 	conn, err := d.DialContext(ctx, "tcp", string(addr))
@@ -98,7 +101,7 @@ func (addr TLS) Dial(ctx context.Context) (Client, error) {
 // Close does nothing.
 func (addr TLS) Close() error { return nil }
 
-func (c *tlsClient) Ask(_ context.Context, size int64, sink bool) (Exchange, error) {
+func (c *tlsClient) Open(_ context.Context, size int64, sink bool) (Exchange, error) {
 	kind := byte(kindEcho)
 	if sink {
 		kind = kindSink

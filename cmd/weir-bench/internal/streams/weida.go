@@ -26,23 +26,23 @@ const (
 // maxLinks is how many links one process may have to the server.
 const maxLinks = 1024
 
-// settleTimeout bounds how long the receipts of messages are waited for.
+// settleTimeout limits the final wait for messages in flight.
 const settleTimeout = 30 * time.Second
 
-// weidaServer serves three endpoints.
+// weidaServer serves the echo, sink, push and publish endpoints.
 type weidaServer struct {
 	runtime *weida.Runtime
 	address string
-	dir     string // of the socket
+	dir     string // contains the socket
 	socket  string
 	buses   *weida.Buses
 	publish *weida.Publisher
-	pulled  atomic.Int64 // messages that were read to their end
+	pulled  atomic.Int64 // messages read completely
 	serving sync.WaitGroup
 	cancel  context.CancelFunc
 }
 
-// addresses puts down where it is reached.
+// addresses stores the server's addresses in a.
 func (s *weidaServer) addresses(a *Addresses) {
 	a.Weida, a.Buses, a.Inproc = s.address, s.buses, weida.SchemeInproc+"://"+bus
 	a.Unix = weida.SchemeUnix + "://" + url.PathEscape(s.socket)
@@ -91,7 +91,7 @@ func listenWeida(ctx context.Context, id *weida.Identity, receipts bool) (*weida
 	return s, nil
 }
 
-// bindLocal makes the server reachable within the machine.
+// bindLocal binds the Unix socket and the in-process address.
 func (s *weidaServer) bindLocal(l *weida.Listener) error {
 	var err error
 	if s.dir, err = os.MkdirTemp("", "weida-bench-"); err != nil {
@@ -110,7 +110,7 @@ func serveEcho(r io.Reader, w io.Writer) error {
 	return err
 }
 
-// replies serves requests. What fails is a client that is gone.
+// replies serves requests. It ignores errors, which mean that the client disconnected.
 func (s *weidaServer) replies(ctx context.Context, r *weida.Replier, serve func(io.Reader, io.Writer) error) {
 	for {
 		req, err := r.Accept(ctx)
@@ -142,7 +142,7 @@ func (s *weidaServer) messages(ctx context.Context, p *weida.Puller) {
 		}
 		s.serving.Go(func() {
 			defer in.Close()
-			if _, err := io.Copy(io.Discard, in); err == nil { // a client that is gone is what fails it
+			if _, err := io.Copy(io.Discard, in); err == nil { // fails if the client disconnects
 				s.pulled.Add(1)
 			}
 		})
@@ -165,7 +165,7 @@ type Weida struct {
 	address string
 }
 
-// NewWeida returns a dialler for a weida server. Without receipts, connections cannot give any.
+// NewWeida returns a dialler for a weida server, with receipts enabled or disabled.
 func NewWeida(address string, receipts bool) (*Weida, error) {
 	rt, err := weida.NewRuntime(weida.Options{Limits: weida.Limits{NoReceipts: !receipts}})
 	if err != nil {
@@ -174,8 +174,8 @@ func NewWeida(address string, receipts bool) (*Weida, error) {
 	return &Weida{rt, address}, nil
 }
 
-// NewCarried returns a dialler for an address of a weida server in this process, over any carrier.
-func NewCarried(a Addresses, address string) (*Weida, error) {
+// NewLocalWeida returns a dialler for a weida server in this process. address may use any carrier.
+func NewLocalWeida(a Addresses, address string) (*Weida, error) {
 	rt, err := weida.NewRuntime(weida.Options{Buses: a.Buses})
 	if err != nil {
 		return nil, err
@@ -183,7 +183,7 @@ func NewCarried(a Addresses, address string) (*Weida, error) {
 	return &Weida{rt, address}, nil
 }
 
-// Dial makes a connection to the sink; those to the other paths are made when they are used.
+// Dial connects to the sink. The other paths are connected on first use.
 func (d *Weida) Dial(ctx context.Context) (Client, error) {
 	c := &weidaClient{dialler: d}
 	var err error
@@ -201,10 +201,10 @@ func (d *Weida) requester(ctx context.Context, path string) (*weida.Requester, e
 	return r, nil
 }
 
-// Close ends the runtime.
+// Close shuts down the runtime.
 func (d *Weida) Close() error { return d.runtime.Shutdown() }
 
-// weidaClient is one connection for each path that was used.
+// weidaClient holds one connection per path in use.
 type weidaClient struct {
 	dialler *Weida
 	sink    *weida.Requester
@@ -212,7 +212,7 @@ type weidaClient struct {
 	push    *weida.Pusher
 }
 
-func (c *weidaClient) Ask(ctx context.Context, _ int64, sink bool) (Exchange, error) {
+func (c *weidaClient) Open(ctx context.Context, _ int64, sink bool) (Exchange, error) {
 	r := c.sink
 	if !sink {
 		if c.echo == nil {
@@ -240,7 +240,7 @@ func (c *weidaClient) Push(ctx context.Context, body []byte) error {
 	return c.push.Send(ctx, weida.Meta{}, body)
 }
 
-// Settle drains the runtime, which is what waits for the receipts of messages that were sent.
+// Settle drains the runtime, which waits for the receipts of all sent messages.
 func (c *weidaClient) Settle(context.Context) (uint64, error) {
 	drained, err := c.dialler.runtime.Drain(settleTimeout)
 	return drained.Outstanding, err
@@ -283,4 +283,4 @@ func (x *weidaExchange) Read(p []byte) (int, error) {
 	return x.incoming.Read(p)
 }
 
-func (x *weidaExchange) CloseReply() error { return atEnd(x.incoming) }
+func (x *weidaExchange) CloseReply() error { return expectEOF(x.incoming) }

@@ -15,14 +15,14 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// LetterChange names dead letters: all, or those whose ids begin like this.
+// LetterChange selects dead letters: all of them, or those with the given id prefixes.
 type LetterChange struct {
-	Sink string   `json:"sink,omitempty"` // that refused them; empty for any
+	Sink string   `json:"sink,omitempty"` // the sink that rejected them; empty for any
 	All  bool     `json:"all,omitempty"`
 	IDs  []string `json:"ids,omitempty"`
 }
 
-// LetterResult is how many letters were changed, and what did not work.
+// LetterResult reports how many letters were changed, and any errors.
 type LetterResult struct {
 	Changed int    `json:"changed"`
 	Error   string `json:"error,omitempty"`
@@ -33,13 +33,13 @@ const (
 	changeChunk    = 1000
 )
 
-// ChangeLetters requeues or drops (verb) letters of the stores.
+// ChangeLetters requeues or drops the selected letters, depending on verb.
 func ChangeLetters(ctx context.Context, stores []LetterStore, verb string, change LetterChange) LetterResult {
 	if change.Sink != "" {
 		stores = slices.DeleteFunc(slices.Clone(stores), func(s LetterStore) bool { return s.Sink != change.Sink })
 	}
 	if len(stores) == 0 {
-		return LetterResult{Error: "there is no sink " + strconv.Quote(change.Sink) + ": weir status has their names"}
+		return LetterResult{Error: "there is no sink " + strconv.Quote(change.Sink) + ": weir status lists the sinks"}
 	}
 	var res LetterResult
 	var errs []error
@@ -53,7 +53,7 @@ func ChangeLetters(ctx context.Context, stores []LetterStore, verb string, chang
 		if change.All {
 			for letter, err := range s.List() {
 				if err != nil {
-					errs = append(errs, err) // what cannot be read is left as it is
+					errs = append(errs, err) // unreadable letters are left alone
 					continue
 				}
 				ids[i] = append(ids[i], letter.ID)
@@ -75,7 +75,7 @@ func ChangeLetters(ctx context.Context, stores []LetterStore, verb string, chang
 	return res
 }
 
-// findIn adds the id that begins with text to those of each store that has it.
+// findIn looks up the id prefix text in each store, and appends a match in stores[i] to ids[i].
 func findIn(stores []LetterStore, text string, ids [][]record.ID) error {
 	var missing error
 	found := false
@@ -97,7 +97,7 @@ func findIn(stores []LetterStore, text string, ids [][]record.ID) error {
 	return missing
 }
 
-// letterRoutes are the mutations of dead letters.
+// letterRoutes adds the owner-only routes that read, requeue and drop dead letters.
 func (o Options) letterRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("GET /api/v1/deadletter/{id}", func(w http.ResponseWriter, r *http.Request) {
 		for _, s := range o.Letters {
@@ -124,14 +124,14 @@ func (o Options) letterRoutes(mux *http.ServeMux) {
 	}
 }
 
-// OwnerOnly stands for what an endpoint said, where others may read it.
-const OwnerOnly = "shown by weir open, and weir deadletter list"
+// OwnerOnly replaces an endpoint's response in output that other users can read.
+const OwnerOnly = "shown by weir open and weir deadletter list"
 
-// letterCache answers with the oldest letters of each sink. They are read again at most once in
-// letterPause, and only where their number changed.
+// letterCache caches the oldest letters of each sink. It is refreshed at most once per
+// letterRefreshInterval, and only if the stores' counts have changed.
 type letterCache struct {
 	stores []LetterStore
-	owner  bool // may see what the endpoint said
+	owner  bool // include the endpoint's responses
 
 	mu   sync.Mutex
 	last Letters // guarded by mu
@@ -140,9 +140,9 @@ type letterCache struct {
 }
 
 const (
-	shownLetters = 100
-	shownBytes   = 64 << 20 // of payload that is read for them
-	letterPause  = 2 * time.Second
+	shownLetters          = 100
+	shownBytes            = 64 << 20 // limit on the payload bytes read per refresh
+	letterRefreshInterval = 2 * time.Second
 )
 
 func (c *letterCache) get() Letters {
@@ -155,7 +155,7 @@ func (c *letterCache) get() Letters {
 	same := slices.EqualFunc(now, c.seen, func(a, b deadletter.Stats) bool {
 		return a.Letters == b.Letters && a.Requeued == b.Requeued && a.Bytes == b.Bytes
 	})
-	if !c.read.IsZero() && (same || time.Since(c.read) < letterPause) {
+	if !c.read.IsZero() && (same || time.Since(c.read) < letterRefreshInterval) {
 		return c.last
 	}
 	c.last, c.seen, c.read = Letters{Letters: []Letter{}}, now, time.Now()
@@ -167,7 +167,7 @@ func (c *letterCache) get() Letters {
 }
 
 // add adds the oldest letters of a store.
-func (l *Letters) add(s LetterStore, most, bytes int, owner bool) {
+func (l *Letters) add(s LetterStore, limit, bytes int, owner bool) {
 	for letter, err := range s.List() {
 		if err != nil {
 			l.Error = err.Error()
@@ -181,8 +181,8 @@ func (l *Letters) add(s LetterStore, most, bytes int, owner bool) {
 			Status: letter.Status,
 			Reason: letter.Reason, Attempts: letter.Attempts, Died: letter.Died, Requeued: letter.Requeued,
 		})
-		most--
-		if bytes -= len(letter.Payload); most <= 0 || bytes < 0 {
+		limit--
+		if bytes -= len(letter.Payload); limit <= 0 || bytes < 0 {
 			return
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
 )
 
-// page is the live page. Its charts are drawn by uPlot, under the licence beside it.
+// page holds the live page. It bundles uPlot for the charts; see page/uplot.LICENSE.
 //
 //go:embed page
 var page embed.FS
@@ -16,7 +16,7 @@ var page embed.FS
 func (o Options) pageRoutes(mux *http.ServeMux) {
 	files, err := fs.Sub(page, "page")
 	if err != nil {
-		panic(err) // not with a folder that was embedded
+		panic(err) // cannot happen with an embedded directory
 	}
 	httpadmin.Page(mux, files)
 }

@@ -1,5 +1,5 @@
-// Package admin is what weir answers over HTTP: health, status, metrics and the live page, and on the
-// Unix socket also commands that change something.
+// Package admin is weir's HTTP admin API: health, status, metrics and the live page, plus commands
+// that change state, which are available only on the Unix socket.
 package admin
 
 import (
@@ -14,29 +14,29 @@ import (
 	"github.com/weir-agent/weir/drain/deadletter"
 )
 
-// Options says what to answer.
+// Options connects the API to the daemon.
 type Options struct {
-	// Status returns the status. What an endpoint says may quote a record, so it is in the owner's
-	// alone.
+	// Status returns the status. Endpoint responses may quote a record, so they are included only
+	// for the owner.
 	Status  func(owner bool) Status
 	History *history.History
 	Metrics http.Handler
-	// Pause pauses the delivery to a sink or resumes it; to all sinks if the name is empty. It reports
-	// whether there is such a sink.
+	// Pause pauses or resumes delivery to the named sink, or to all sinks if the name is empty. It
+	// reports whether the sink exists.
 	Pause   func(sink string, yes bool) bool
 	Seal    func() error
 	Reload  func(context.Context) (ReloadResult, error)
 	Letters []LetterStore
 }
 
-// LetterStore is the dead letters of a sink.
+// LetterStore holds one sink's dead letters.
 type LetterStore struct {
 	Sink string
 	*deadletter.Store
 }
 
-// Handler returns what can be asked. The local one also changes things, and shows what other users
-// may not see.
+// Handler returns the API. If local is set, it includes the commands and data that are reserved for
+// the owner.
 func (o Options) Handler(local bool) http.Handler {
 	mux := http.NewServeMux()
 	o.pageRoutes(mux)
@@ -72,10 +72,10 @@ func (o Options) Handler(local bool) http.Handler {
 	return mux
 }
 
-// changeRoutes are the mutations of the delivery, the log and the configuration.
+// changeRoutes adds the routes that pause, resume, seal and reload.
 func (o Options) changeRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("POST /api/v1/drain/pause", func(w http.ResponseWriter, r *http.Request) {
-		o.pause(w, r, true, "paused: nothing is delivered until weir drain resume; pushes are accepted\n")
+		o.pause(w, r, true, "paused: nothing is delivered until weir drain resume; pushes are still accepted\n")
 	})
 	mux.HandleFunc("POST /api/v1/drain/resume", func(w http.ResponseWriter, r *http.Request) {
 		o.pause(w, r, false, "resumed\n")
@@ -97,11 +97,11 @@ func (o Options) changeRoutes(mux *http.ServeMux) {
 	})
 }
 
-// pause does what the query's sink is asked for; without one it concerns all.
+// pause pauses or resumes the sink named in the query, or all sinks if none is named.
 func (o Options) pause(w http.ResponseWriter, r *http.Request, yes bool, done string) {
 	if sink := r.URL.Query().Get("sink"); !o.Pause(sink, yes) {
 		httpadmin.Text(w, http.StatusNotFound,
-			"there is no sink "+strconv.Quote(sink)+": weir status has their names\n")
+			"there is no sink "+strconv.Quote(sink)+": weir status lists the sinks\n")
 		return
 	}
 	httpadmin.Text(w, http.StatusOK, done)

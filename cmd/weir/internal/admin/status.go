@@ -2,24 +2,25 @@ package admin
 
 import "time"
 
-// Status is what /api/v1/status answers. Names of the JSON fields are stable.
+// Status is the response to /api/v1/status. The JSON field names are stable.
 type Status struct {
-	// Owner: the answer came by the socket, where commands are possible, too.
+	// Owner is set if the request came over the admin socket, which also accepts commands.
 	Owner   bool      `json:"owner,omitempty"`
 	Version string    `json:"version"`
 	Started time.Time `json:"started"`
-	// Answers say the same in three sentences.
+	// Answers summarizes the status in three sentences.
 	Answers Answers `json:"answers"`
-	// Ready: pushes are accepted and no shard has failed. NotReady says why not.
+	// Ready is set if pushes are accepted and no shard has failed. Otherwise NotReady lists the
+	// reasons.
 	Ready    bool     `json:"ready"`
 	NotReady []string `json:"not_ready,omitempty"`
-	// Warnings say what is wrong though pushes are accepted, and what to do.
+	// Warnings describes problems that do not affect readiness, and what to do about them.
 	Warnings []string `json:"warnings,omitempty"`
 	Socket   string   `json:"socket"`
 	DataDir  string   `json:"data_dir"`
-	// Sink is the only sink, or the first one of several.
+	// Sink is the first or only sink.
 	Sink Sink `json:"sink"`
-	// Sinks has every sink, in the order of the configuration.
+	// Sinks lists every sink in configuration order.
 	Sinks []SinkState `json:"sinks"`
 
 	BacklogRecords   int64   `json:"backlog_records"`
@@ -28,41 +29,41 @@ type Status struct {
 	UsedBytes        int64   `json:"used_bytes"`
 	MaxBytes         int64   `json:"max_bytes"`
 	LowSpace         bool    `json:"low_space"`
-	Full             bool    `json:"full"`       // the log takes all that it may, and refuses records
-	FreeBytes        int64   `json:"free_bytes"` // of the file system
-	DiskBytes        int64   `json:"disk_bytes"` // its size
+	Full             bool    `json:"full"`       // the log is at its size limit and refuses records
+	FreeBytes        int64   `json:"free_bytes"` // free space in the file system
+	DiskBytes        int64   `json:"disk_bytes"` // size of the file system
 	Paused           bool    `json:"paused"`
 	RefusedLately    uint64  `json:"refused_lately"` // records that were refused in the last ten seconds
 
 	Shards      []Shard     `json:"shards"`
-	Requeued    Drain       `json:"requeued"` // the delivery of letters that were requeued, to the first sink
+	Requeued    Drain       `json:"requeued"` // delivery of requeued dead letters to the first sink
 	Producers   Producers   `json:"producers"`
-	HTTPSource  *HTTPSource `json:"http_source,omitempty"` // absent if it is off
-	DeadLetters DeadLetters `json:"dead_letters"`          // of all sinks
+	HTTPSource  *HTTPSource `json:"http_source,omitempty"` // nil if disabled
+	DeadLetters DeadLetters `json:"dead_letters"`          // summed over all sinks
 	Quarantine  Quarantine  `json:"quarantine"`
 }
 
-// Answers are what an operator asks first.
+// Answers holds the answers to an operator's first three questions.
 type Answers struct {
 	Accepted  Answer `json:"accepted"`  // are records accepted?
 	Delivered Answer `json:"delivered"` // are they delivered? If not, since when, and why?
 	Space     Answer `json:"space"`     // how long until the disk is full?
 }
 
-// Answer is one sentence.
+// Answer is one line of the summary.
 type Answer struct {
-	Level string `json:"level"` // good; warn: somebody should know; bad: somebody is needed now
+	Level string `json:"level"` // good, warn (worth knowing) or bad (needs action now)
 	Text  string `json:"text"`
 	More  string `json:"more,omitempty"` // why, and what to do
 }
 
-// SinkState is one sink, and how far it is.
+// SinkState describes one sink and its progress.
 type SinkState struct {
-	Name string `json:"name"` // "default" for that of a file with one [sink]
+	Name string `json:"name"` // "default" if the file has a single [sink]
 	Sink
-	Sources []string `json:"sources,omitempty"` // whose records the sink takes; absent for all
+	Sources []string `json:"sources,omitempty"` // sources routed to this sink; empty means all
 	Paused  bool     `json:"paused"`
-	// HoldsSpace: of several sinks, this is the one that most of the log waits for.
+	// HoldsSpace is set if there are several sinks and this one has the largest backlog.
 	HoldsSpace       bool        `json:"holds_space"`
 	BacklogRecords   int64       `json:"backlog_records"`
 	BacklogBytes     int64       `json:"backlog_bytes"`
@@ -72,9 +73,9 @@ type SinkState struct {
 	DeadLetters      DeadLetters `json:"dead_letters"`
 }
 
-// SinkShard is a shard as one sink sees it. FoundRecords plus the appended records of the shard are
-// what this sink has delivered, dead-lettered, let expire or skipped, and its backlog. The backlog has
-// records of other sources too if the sink takes those of some only.
+// SinkShard is one sink's view of a shard. FoundRecords plus the shard's appended records equals
+// the sink's delivered, dead-lettered, expired and skipped records plus its backlog. If the sink
+// filters by source, the backlog still includes records that it will skip.
 type SinkShard struct {
 	Shard            int      `json:"shard"`
 	Confirmed        Position `json:"confirmed"`
@@ -85,12 +86,11 @@ type SinkShard struct {
 	Drain            Drain    `json:"drain"`
 }
 
-// Sink says where records go.
+// Sink describes where records are delivered.
 type Sink struct {
 	Type   string `json:"type"`
 	Target string `json:"target"` // without secrets
-	// Identity is the fingerprint of the key by which the other end knows this weir; absent where
-	// it proves none.
+	// Identity is the fingerprint of the key that this weir authenticates with, if any.
 	Identity string `json:"identity,omitempty"`
 }
 
@@ -103,20 +103,20 @@ type Position struct {
 // Shard is one shard of the log and its drain.
 type Shard struct {
 	Shard     int      `json:"shard"`
-	Writable  bool     `json:"writable"` // false: it was found on disk and is only delivered
+	Writable  bool     `json:"writable"` // false for a leftover shard that is only drained
 	Accepting bool     `json:"accepting"`
 	Appended  Position `json:"appended"`
 	Committed Position `json:"committed"`
 	Confirmed Position `json:"confirmed"`
 	Segments  int      `json:"segments"`
-	// Map has the newest segments, oldest first.
+	// Map lists the most recent segments, oldest first.
 	Map []Segment `json:"segment_map"`
 
 	BacklogRecords   int64   `json:"backlog_records"`
 	BacklogBytes     int64   `json:"backlog_bytes"`
 	OldestAgeSeconds float64 `json:"oldest_age_seconds"`
 
-	FoundRecords    uint64            `json:"found_records"` // not delivered yet when weir started
+	FoundRecords    uint64            `json:"found_records"` // backlog at startup
 	AppendedRecords uint64            `json:"appended_records"`
 	RefusedRecords  uint64            `json:"refused_records"`
 	Groups          uint64            `json:"group_commits"`
@@ -139,14 +139,14 @@ type Segment struct {
 	Confirmed uint64 `json:"confirmed_records"`
 }
 
-// Fault is a step of the log that does not work now.
+// Fault is a log operation that is currently failing.
 type Fault struct {
 	Step  string    `json:"step"`
 	Error string    `json:"error"`
 	Since time.Time `json:"since"`
 }
 
-// Drain is the delivery of one shard.
+// Drain is the delivery state of one shard.
 type Drain struct {
 	State         string     `json:"state"`
 	Words         string     `json:"state_in_words"`
@@ -158,7 +158,7 @@ type Drain struct {
 	Retried       uint64     `json:"retried_records"`
 	DeadLettered  uint64     `json:"dead_lettered_records"`
 	Expired       uint64     `json:"expired_records"`
-	// Skipped are the records of sources that the sink does not take.
+	// Skipped counts records from sources that are not routed to the sink.
 	Skipped     uint64 `json:"skipped_records"`
 	Batches     uint64 `json:"batches"`
 	Panics      uint64 `json:"sink_panics"`
@@ -167,17 +167,17 @@ type Drain struct {
 	Attempts    uint64 `json:"attempts"`
 	Failed      uint64 `json:"failures"`
 	Hung        int    `json:"hung_calls"`
-	// Times from append to delivery, of all that was delivered since the start.
+	// Latency from append to delivery, since startup.
 	DeliveryP50Seconds float64 `json:"delivery_p50_seconds"`
 	DeliveryP99Seconds float64 `json:"delivery_p99_seconds"`
 }
 
-// Producers is the socket's side.
+// Producers holds the statistics of the ingest socket.
 type Producers struct {
 	Connections   int64             `json:"connections"`
 	Accepted      uint64            `json:"accepted_connections"`
 	RefusedPeer   uint64            `json:"refused_peer"`
-	RefusedTLS    uint64            `json:"refused_tls"` // connections over TLS that were not let in
+	RefusedTLS    uint64            `json:"refused_tls"` // rejected TLS connections
 	RefusedLimit  uint64            `json:"refused_limit"`
 	FrameTimeouts uint64            `json:"frame_timeouts"`
 	WriteTimeouts uint64            `json:"write_timeouts"`
@@ -186,20 +186,20 @@ type Producers struct {
 	AckedRecords  uint64            `json:"acked_records"`
 	FailedRecords uint64            `json:"failed_records"`
 	MemoryBytes   int64             `json:"memory_bytes"`
-	// Times from a frame's arrival to its reply, by record, since the start.
+	// Latency from a frame's arrival to its reply, per record, since startup.
 	AckP50Seconds float64 `json:"ack_p50_seconds"`
 	AckP99Seconds float64 `json:"ack_p99_seconds"`
-	// AckBuckets has the counts behind them, not cumulative, so that a reader can tell the times of
-	// an interval.
+	// AckBuckets holds the underlying non-cumulative counts, so a client can compute the latency
+	// over an interval.
 	AckBuckets []Bucket `json:"ack_buckets"`
 }
 
-// HTTPSource is the side of the programs that send HTTP requests.
+// HTTPSource holds the statistics of the HTTP source.
 type HTTPSource struct {
 	Listen      string `json:"listen"`
 	Connections int64  `json:"connections"`
-	// Requests that were stored, that weir does not take, that the log did not take, and that were too
-	// many at once.
+	// Requests that were stored, refused as invalid, failed by the log, or turned away because of
+	// overload.
 	Stored      uint64 `json:"stored_requests"`
 	Refused     uint64 `json:"refused_requests"`
 	Failed      uint64 `json:"failed_requests"`
@@ -207,23 +207,23 @@ type HTTPSource struct {
 	MemoryBytes int64  `json:"memory_bytes"`
 }
 
-// Bucket counts what took at most Upto, and longer than the bucket before (0: longer than all
-// bounds).
+// Bucket counts the durations above the previous bucket's bound and at most Upto. Upto is 0 in the
+// overflow bucket.
 type Bucket struct {
 	Upto  float64 `json:"upto_seconds"`
 	Count uint64  `json:"count"`
 }
 
-// DeadLetters is the dead-letter store.
+// DeadLetters holds the statistics of a dead-letter store.
 type DeadLetters struct {
 	Records  int64 `json:"records"`
-	Requeued int64 `json:"requeued"` // of these, those that wait for delivery
+	Requeued int64 `json:"requeued"` // how many of Records await redelivery
 	Bytes    int64 `json:"bytes"`
 	MaxBytes int64 `json:"max_bytes"`
-	Damages  int   `json:"damages"` // places of the store that do not verify
+	Damages  int   `json:"damages"` // regions of the store that fail verification
 }
 
-// Quarantine counts what was found damaged: since the start, and the reports that are kept on disk.
+// Quarantine counts the damage found since startup, and the reports kept on disk.
 type Quarantine struct {
 	Damaged uint64 `json:"damaged"`
 	Lost    int64  `json:"lost_records"`
@@ -232,17 +232,17 @@ type Quarantine struct {
 	Kept    int64  `json:"kept_bytes"`
 }
 
-// ReloadResult says what a reload did.
+// ReloadResult lists the keys that a reload found changed.
 type ReloadResult struct {
 	Changed     []string `json:"changed"`
 	NeedRestart []string `json:"need_restart"`
 }
 
-// Letter is a dead letter as the page shows it: without its payload, which is for the daemon's own
-// user alone.
+// Letter is a dead letter as listed on the page. It omits the payload, which only the daemon's user
+// may read.
 type Letter struct {
 	ID       string    `json:"id"`
-	Sink     string    `json:"sink"` // that refused it
+	Sink     string    `json:"sink"` // the sink that rejected it
 	Shard    int       `json:"shard"`
 	Bytes    int       `json:"bytes"`
 	Status   int       `json:"status"`
@@ -252,9 +252,9 @@ type Letter struct {
 	Requeued bool      `json:"requeued"`
 }
 
-// Letters are the oldest dead letters.
+// Letters lists the oldest dead letters.
 type Letters struct {
-	Records int64    `json:"records"` // in the store
+	Records int64    `json:"records"` // total in all stores
 	Letters []Letter `json:"letters"`
 	Error   string   `json:"error,omitempty"`
 }

@@ -15,13 +15,13 @@ import (
 
 func newSegmentAttest(s streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "attest", Short: "Print the head of the evidence of each shard, to be kept elsewhere",
+		Use: "attest", Short: "Print the head of each shard's evidence chain, to store elsewhere",
 		Example: "  weir segment attest --data-dir /var/lib/weir",
-		Long: "Prints for each shard how many entries its evidence has, and the SHA-256 over all of them. " +
-			"weir segment verify --chain --head tells later whether anything before it was changed. It needs " +
-			"wab.attest.",
+		Long: "Prints the number of entries in each shard's evidence chain, and its head: a SHA-256 over all " +
+			"entries. Later, weir segment verify --chain --head detects any change up to that head. " +
+			"Requires wab.attest.",
 	}
-	onData(cmd, func(dir dataFolder, _ []string) error {
+	withDataDir(cmd, func(dir dataDir, _ []string) error {
 		return eachShard(dir, func(shard int) error {
 			c, err := chain.Read(dir, segfile.ShardDir(shard))
 			if err != nil {
@@ -35,7 +35,7 @@ func newSegmentAttest(s streams) *cobra.Command {
 	return cmd
 }
 
-// eachShard calls do for each shard that has evidence; there must be one.
+// eachShard calls do for each shard that has an evidence chain. It fails if none has.
 func eachShard(fsys vfs.FS, do func(shard int) error) error {
 	entries, err := fsys.ReadDir(".")
 	if err != nil {
@@ -60,13 +60,13 @@ func eachShard(fsys vfs.FS, do func(shard int) error) error {
 		}
 	}
 	if !found {
-		return errors.New("there is no evidence: it is kept with wab.attest = true, once a segment is sealed")
+		return errors.New("there is no evidence chain: set wab.attest = true and wait until a segment is sealed")
 	}
 	return nil
 }
 
-// verifyChains prints what is wrong with the evidence of all shards, and returns how much that is. heads were
-// kept elsewhere.
+// verifyChains verifies the evidence chains of all shards, prints the faults and returns their
+// number. heads are chain heads that the user saved earlier.
 func verifyChains(out io.Writer, fsys vfs.FS, heads []string) (faults int, err error) {
 	var kept []chain.Sum
 	for _, text := range heads {
@@ -98,7 +98,8 @@ func verifyChains(out io.Writer, fsys vfs.FS, heads []string) (faults int, err e
 	})
 	for _, head := range missing {
 		fmt.Fprintf(out,
-			"%s: no evidence has this head: it was written again since, or the entry is older than what is kept\n",
+			"%s: no evidence chain contains this head: the chain was rewritten, or the entry is too old to "+
+				"be retained\n",
 			head)
 	}
 	return faults + len(missing), err

@@ -1,4 +1,5 @@
-// Package cli is weir's command line: noun, then verb; results on stdout, the rest on stderr.
+// Package cli is weir's command line. Commands have the form "weir noun verb". Results go to stdout
+// and everything else to stderr.
 package cli
 
 import (
@@ -15,7 +16,7 @@ import (
 	"github.com/weir-agent/weir/cmd/internal/command"
 )
 
-// streams are where a command reads and writes.
+// streams are a command's standard streams.
 type streams struct {
 	in       io.Reader
 	out, err io.Writer
@@ -26,7 +27,7 @@ func Main(args []string, in io.Reader, out, errOut io.Writer) int {
 	return command.Status(command.Run(newRoot(streams{in: in, out: out, err: errOut}), args, errOut))
 }
 
-// Root returns the command line, for those who print its manual.
+// Root returns the root command, for generating documentation.
 func Root() *cobra.Command {
 	return newRoot(streams{in: os.Stdin, out: os.Stdout, err: os.Stderr})
 }
@@ -35,7 +36,8 @@ func newRoot(s streams) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "weir",
 		Short: "A durable local write-ahead buffer",
-		Long:  "weir keeps records safe on local disk until a sink has them.\n\nStart it with `weir run`, push with `weir push`.",
+		Long: "weir keeps records safe on local disk until a sink has them.\n\nStart it with `weir run` and push " +
+			"with `weir push`.",
 	}
 	root.SetIn(s.in)
 	root.SetOut(s.out)
@@ -47,40 +49,40 @@ func newRoot(s streams) *cobra.Command {
 	return root
 }
 
-// address is how a command finds the daemon's socket.
+// address holds the flags that locate the daemon's socket.
 type address struct {
 	socket string
 	wait   time.Duration
 }
 
-// flags adds --socket with its default, WEIR_SOCKET or the one of a weir run without configuration,
-// --data-dir, which names the folder of the socket instead, and --wait.
+// flags adds --socket, --data-dir and --wait. The socket defaults to WEIR_SOCKET, or else to that
+// of the packaged daemon or an unconfigured weir run.
 func (a *address) flags(cmd *cobra.Command) {
 	def := os.Getenv("WEIR_SOCKET")
 	if def == "" {
 		def = "weir-data/weir.sock"
-		if servesHere() {
+		if usePackaged() {
 			def = packagedSocket
 		}
 	}
 	f := cmd.Flags()
 	f.StringVar(&a.socket, "socket", def, "path of the daemon's socket (default from WEIR_SOCKET)")
-	f.Func("data-dir", "data folder of the daemon, if its socket is there", func(dir string) error {
+	f.Func("data-dir", "the daemon's data directory, if the socket is in it", func(dir string) error {
 		a.socket = filepath.Join(dir, "weir.sock")
 		return nil
 	})
 	cmd.MarkFlagsMutuallyExclusive("socket", "data-dir")
-	f.DurationVar(&a.wait, "wait", 0, "how long to wait for a daemon that is starting")
+	f.DurationVar(&a.wait, "wait", 0, "how long to wait for the daemon to start")
 }
 
-// lookAgain is how long a command that waits leaves the daemon alone.
-const lookAgain = 20 * time.Millisecond
+// pollInterval is how often a waiting command polls the daemon.
+const pollInterval = 20 * time.Millisecond
 
-// reach returns once the daemon answers.
-func (a *address) reach(ctx context.Context, c *weir.Client) error {
+// waitHealthy waits up to a.wait for the daemon to pass a health check.
+func (a *address) waitHealthy(ctx context.Context, c *weir.Client) error {
 	err := c.Health(ctx)
 	for begun := time.Now(); err != nil && time.Since(begun) < a.wait && ctx.Err() == nil; err = c.Health(ctx) {
-		time.Sleep(lookAgain)
+		time.Sleep(pollInterval)
 	}
 	if err != nil {
 		return fmt.Errorf("socket %s: %w: %w", a.socket, err, errNotRunning)

@@ -27,14 +27,14 @@ import (
 func newDeadletter(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "deadletter",
-		Short: "Look at records that the endpoint rejected, deliver them again or drop them",
+		Short: "Inspect, requeue or drop records that the endpoint rejected",
 	}
 	cmd.AddCommand(newDeadletterList(s), newDeadletterShow(s), newDeadletterExport(s),
 		newDeadletterChange(s, "requeue"), newDeadletterChange(s, "drop"))
 	return cmd
 }
 
-// letters are the open stores of the sinks, with their folders.
+// letters holds the sinks' open dead-letter stores and their directories.
 type letters struct {
 	stores []admin.LetterStore
 	dirs   []*vfs.Dir
@@ -51,8 +51,8 @@ func (l *letters) close() error {
 	return errors.Join(errs...)
 }
 
-// openLetters opens the dead letters of all sinks, or of the one with this name, which need not be in
-// the configuration any more.
+// openLetters opens the named sink's dead letters, or those of all sinks if the name is empty. A
+// named sink does not have to be configured any longer.
 func openLetters(cfg config.Config, sink string, readOnly bool) (*letters, error) {
 	names := []string{sink}
 	if sink == "" {
@@ -67,7 +67,7 @@ func openLetters(cfg config.Config, sink string, readOnly bool) (*letters, error
 	}
 	l := &letters{}
 	for _, name := range names {
-		dir, err := vfs.OpenDir(filepath.Join(cfg.WAB.Dir, config.LetterFolder(name)))
+		dir, err := vfs.OpenDir(filepath.Join(cfg.WAB.Dir, config.DeadLetterDir(name)))
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("dead letters: %w", err), l.close())
 		}
@@ -83,8 +83,9 @@ func openLetters(cfg config.Config, sink string, readOnly bool) (*letters, error
 	return l, nil
 }
 
-// onLetters makes run what cmd does, on the dead letters that its flags name, opened for reading.
-func onLetters(cmd *cobra.Command, run func(l *letters, args []string) error) {
+// withLetters makes cmd call run with the dead-letter stores that its flags select, opened
+// read-only.
+func withLetters(cmd *cobra.Command, run func(l *letters, args []string) error) {
 	sink := sinkNameFlag(cmd)
 	load := configFlags(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
@@ -100,7 +101,7 @@ func onLetters(cmd *cobra.Command, run func(l *letters, args []string) error) {
 	}
 }
 
-// column returns a text as the first column of a table, which it has if there are several sinks.
+// column returns text as a cell of the SINK column, which is omitted if there is only one sink.
 func (l *letters) column(text string) string {
 	if len(l.stores) == 1 {
 		return ""
@@ -108,10 +109,10 @@ func (l *letters) column(text string) string {
 	return text + "\t"
 }
 
-// shownReason is how much of a reason a terminal shows.
+// shownReason is the number of characters of a reason shown on a terminal.
 const shownReason = 60
 
-// shortID is the beginning of an id. It is enough for all commands.
+// shortID returns a prefix of id that all commands accept.
 func shortID(id record.ID) string { return strings.TrimPrefix(id.String(), "sha256:")[:12] }
 
 func newDeadletterList(s streams) *cobra.Command {
@@ -119,8 +120,8 @@ func newDeadletterList(s streams) *cobra.Command {
 		Use: "list", Short: "List the dead letters",
 		Example: "  weir deadletter list --json | jq -r .reason | sort | uniq -c",
 	}
-	asJSON := cmd.Flags().Bool("json", false, "print JSON, one object a line, with the payload")
-	onLetters(cmd, func(l *letters, _ []string) error {
+	asJSON := cmd.Flags().Bool("json", false, "print JSON, one object per line, with the payload")
+	withLetters(cmd, func(l *letters, _ []string) error {
 		enc := json.NewEncoder(s.out)
 		w := tabwriter.NewWriter(s.out, 0, 0, 2, ' ', 0)
 		if !*asJSON {
@@ -160,10 +161,10 @@ func newDeadletterShow(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "show ID", Short: "Print one dead letter as JSON",
 		Example: "  weir deadletter show 5feceb66ffc8",
-		Long:    "Prints one dead letter as JSON. The beginning of its id is enough.",
+		Long:    "Prints one dead letter as JSON. An id prefix is enough.",
 		Args:    cobra.ExactArgs(1),
 	}
-	onLetters(cmd, func(l *letters, args []string) error {
+	withLetters(cmd, func(l *letters, args []string) error {
 		var missing []error
 		for _, store := range l.stores {
 			id, err := store.Find(args[0])
@@ -185,7 +186,8 @@ func newDeadletterShow(s streams) *cobra.Command {
 	return cmd
 }
 
-// printLetter prints a letter as JSON, with the HTTP request that it holds, if it is one.
+// printLetter prints a letter as JSON. If the payload is a stored HTTP request, it is also shown
+// decoded.
 func printLetter(out io.Writer, letter deadletter.Letter) error {
 	text, err := json.Marshal(letter)
 	if err != nil {
@@ -211,8 +213,8 @@ func newDeadletterExport(s streams) *cobra.Command {
 		Use: "export", Short: "Write all dead letters as JSON lines to standard output",
 		Example: "  weir deadletter export > letters.jsonl",
 	}
-	onLetters(cmd, func(l *letters, _ []string) error {
-		out, done := counted(s)
+	withLetters(cmd, func(l *letters, _ []string) error {
+		out, done := outputWithProgress(s)
 		n := 0
 		var err error
 		for _, store := range l.stores {
@@ -226,12 +228,12 @@ func newDeadletterExport(s streams) *cobra.Command {
 	return cmd
 }
 
-// changeText is the help of the two commands that change letters.
+// changeText returns the help line and the past tense for requeue or drop.
 func changeText(verb string) (short, done string) {
 	if verb == "drop" {
-		return "Remove dead letters for good", "dropped"
+		return "Delete dead letters permanently", "dropped"
 	}
-	return "Deliver dead letters again, under the same ids", "requeued"
+	return "Redeliver dead letters with their original ids", "requeued"
 }
 
 func newDeadletterChange(s streams, verb string) *cobra.Command {
@@ -240,23 +242,23 @@ func newDeadletterChange(s streams, verb string) *cobra.Command {
 		Use: verb + " ID...", Short: short, Args: cobra.ArbitraryArgs,
 		Example: "  weir deadletter " + verb + " --all" + map[string]string{"drop": " --yes"}[verb],
 		Long: short +
-			". The beginning of an id is enough. A running daemon does it; without one the store is changed " +
-			"directly, and delivery begins at the next start.",
+			". An id prefix is enough. If the daemon is running, it makes the change. Otherwise the store is " +
+			"changed directly, and requeued letters are delivered after the next start.",
 	}
-	all := cmd.Flags().Bool("all", false, "all letters")
+	all := cmd.Flags().Bool("all", false, "select all dead letters")
 	yes := verb != "drop"
 	if !yes {
-		cmd.Flags().BoolVar(&yes, "yes", false, "do it: this cannot be undone")
+		cmd.Flags().BoolVar(&yes, "yes", false, "confirm the deletion, which cannot be undone")
 	}
 	sink := sinkNameFlag(cmd)
 	load := configFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		change := admin.LetterChange{Sink: *sink, All: *all, IDs: args}
 		if *all == (len(args) > 0) {
-			return command.Usage(errors.New("name the letters, or give --all"))
+			return command.Usage(errors.New("pass either dead letter ids or --all"))
 		}
 		if !yes {
-			return command.Usage(errors.New("drop removes records for good: give --yes if that is meant"))
+			return command.Usage(errors.New("drop deletes records permanently: pass --yes to confirm"))
 		}
 		cfg, err := load()
 		if err != nil {
@@ -269,7 +271,7 @@ func newDeadletterChange(s streams, verb string) *cobra.Command {
 	return cmd
 }
 
-// changeLetters asks the daemon, or changes the store itself where none is running.
+// changeLetters sends the change to the daemon, or applies it directly if no daemon is running.
 func changeLetters(ctx context.Context, cfg config.Config, verb string, change admin.LetterChange) (int, error) {
 	if conn, err := net.DialTimeout("unix", cfg.Admin.Socket, adminTimeout); err == nil {
 		if err := conn.Close(); err != nil {
@@ -279,14 +281,14 @@ func changeLetters(ctx context.Context, cfg config.Config, verb string, change a
 		if err != nil {
 			return 0, err
 		}
-		answer, err := newAdminClient(cfg.Admin.Socket).ask(ctx, http.MethodPost, "/api/v1/deadletter/"+verb,
+		respBody, err := newAdminClient(cfg.Admin.Socket).request(ctx, http.MethodPost, "/api/v1/deadletter/"+verb,
 			bytes.NewReader(body))
 		if err != nil {
 			return 0, err
 		}
 		var res admin.LetterResult
-		if err := json.Unmarshal(answer, &res); err != nil {
-			return 0, fmt.Errorf("the daemon's answer: %w", err)
+		if err := json.Unmarshal(respBody, &res); err != nil {
+			return 0, fmt.Errorf("decode the daemon's response: %w", err)
 		}
 		if res.Error != "" {
 			return res.Changed, errors.New(res.Error)

@@ -19,25 +19,24 @@ import (
 
 func newOpen(s streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "open", Short: "Show the status page, with the right to act",
-		Long: "Serves the status page on a port of this machine, to the browser that opens the address first. " +
-			"There you can read dead letters, deliver them again or remove them, and pause delivery. " +
-			"It ends with Ctrl-C.",
+		Use: "open", Short: "Open the status page with admin controls",
+		Long: "Serves the status page on a local port. Only the first browser to open the printed address gets " +
+			"access. The page lets you read, requeue and drop dead letters, and pause delivery. Press Ctrl-C to stop.",
 		Example: "  weir open\n  weir open --print --listen 127.0.0.1:9000   # and forward the port with ssh -L",
 	}
-	onlyPrint := cmd.Flags().Bool("print", false, "print the address, and start no browser")
+	onlyPrint := cmd.Flags().Bool("print", false, "print the address without opening a browser")
 	listen := cmd.Flags().String("listen", "127.0.0.1:0", "host:port to serve the page on")
-	onDaemon(cmd, func(ctx context.Context, c *adminClient) error {
-		if _, err := c.ask(ctx, http.MethodGet, "/healthz", nil); err != nil {
+	withDaemon(cmd, func(ctx context.Context, c *adminClient) error {
+		if _, err := c.request(ctx, http.MethodGet, "/healthz", nil); err != nil {
 			return err
 		}
-		return serveOwnPage(ctx, s, c, *listen, !*onlyPrint)
+		return serveOwnerPage(ctx, s, c, *listen, !*onlyPrint)
 	})
 	return cmd
 }
 
-// serveOwnPage passes requests on to the admin socket until ctx ends.
-func serveOwnPage(ctx context.Context, s streams, c *adminClient, listen string, browse bool) error {
+// serveOwnerPage proxies requests to the admin socket until ctx is done.
+func serveOwnerPage(ctx context.Context, s streams, c *adminClient, listen string, browse bool) error {
 	ctx, stop := command.UntilSignal(ctx)
 	defer stop()
 	l, err := net.Listen("tcp", listen)
@@ -49,7 +48,7 @@ func serveOwnPage(ctx context.Context, s streams, c *adminClient, listen string,
 	address := fmt.Sprintf("http://%s/?token=%s", l.Addr(), token)
 	fmt.Fprintln(s.out, address)
 	if browse {
-		// Without a browser the address is there to be copied.
+		// If there is no browser, the user can copy the printed address.
 		_ = exec.CommandContext(ctx, "xdg-open", address).Start()
 	}
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
@@ -75,8 +74,8 @@ func proxyTo(c *adminClient) http.Handler {
 
 const pageCookie = "weir-open"
 
-// guard lets a single browser through: the token of the address works once, for a cookie that only this
-// page can use.
+// guard admits a single browser. The token in the URL can be exchanged once for a cookie, which is
+// accepted only on same-origin requests.
 func guard(token string, next http.Handler) http.Handler {
 	cookie := rand.Text()
 	unused := make(chan struct{}, 1)
@@ -92,7 +91,7 @@ func guard(token string, next http.Handler) http.Handler {
 				})
 				http.Redirect(w, r, "/", http.StatusSeeOther)
 			default:
-				http.Error(w, "this address was opened before: run weir open again", http.StatusForbidden)
+				http.Error(w, "this address has already been used: run weir open again", http.StatusForbidden)
 			}
 			return
 		}

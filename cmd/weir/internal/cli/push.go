@@ -42,11 +42,10 @@ func newPush(s streams) *cobra.Command {
 	var o pushOptions
 	cmd := &cobra.Command{
 		Use:   "push",
-		Short: "Push records: each line of standard input is one",
+		Short: "Push each line of standard input as a record",
 		Long: "Pushes each line of standard input, or of a file, as one record, and waits for the acks. Empty lines " +
-			"are left out: a record has at least one byte.\n\n" +
-			"The exit status is 0 only if every record was acked. What was not acked is counted and may or may not " +
-			"be stored.",
+			"are skipped, because a record cannot be empty.\n\nExits with status 0 only if every record was acked. " +
+			"Records that were not acked are counted; they may or may not be stored.",
 		Example: "  printf 'hello\\nworld\\n' | weir push\n  weir push --wait 10s --file app.log --batch 1000\n  " +
 			"find . -print0 | weir push --null --tracked",
 	}
@@ -55,11 +54,11 @@ func newPush(s streams) *cobra.Command {
 	f.StringVar(&o.file, "file", "", "read this file instead of standard input")
 	f.StringVar(&o.durability, "durability", "durable", "durable or buffered")
 	f.BoolVar(&o.tracked, "tracked", false, "print where each record landed: segment, index, id")
-	f.IntVar(&o.batch, "batch", 512, "records in one frame, 1 to 2048 (1: plain pushes)")
+	f.IntVar(&o.batch, "batch", 512, "records per frame, 1 to 2048 (1: plain pushes)")
 	f.BoolVarP(&o.null, "null", "0", false, "records end with a NUL byte instead of a newline")
 	f.BoolVar(&o.hex, "hex", false, "print the frame of each record instead of sending it")
 	f.BoolVar(&o.asJSON, "json", false, "with --tracked: print JSON")
-	f.DurationVar(&o.timeout, "timeout", 30*time.Second, "how long to wait for an answer")
+	f.DurationVar(&o.timeout, "timeout", 30*time.Second, "how long to wait for a reply")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return push(cmd.Context(), s, o)
 	}
@@ -72,7 +71,7 @@ func push(ctx context.Context, s streams, o pushOptions) error {
 		return command.Usage(fmt.Errorf("--durability: %q: use durable or buffered", o.durability))
 	}
 	if o.batch < 1 || o.batch > frame.MaxBatchRecords {
-		return command.Usage(fmt.Errorf("--batch: %d: 1 to %d are possible", o.batch, frame.MaxBatchRecords))
+		return command.Usage(fmt.Errorf("--batch: %d: must be between 1 and %d", o.batch, frame.MaxBatchRecords))
 	}
 	in := s.in
 	size := int64(-1)
@@ -81,7 +80,7 @@ func push(ctx context.Context, s streams, o pushOptions) error {
 		if err != nil {
 			return fmt.Errorf("--file: %w", err)
 		}
-		defer f.Close() // only read
+		defer f.Close() // read-only
 		if info, err := f.Stat(); err == nil {
 			size = info.Size()
 		}
@@ -95,7 +94,7 @@ func push(ctx context.Context, s streams, o pushOptions) error {
 	}
 	client := weir.New(weir.Options{Path: o.socket, Timeout: o.timeout})
 	defer client.Close() // always nil
-	if err := o.reach(ctx, client); err != nil {
+	if err := o.waitHealthy(ctx, client); err != nil {
 		return err
 	}
 	var t tally
@@ -104,11 +103,11 @@ func push(ctx context.Context, s streams, o pushOptions) error {
 	} else {
 		err = pushBatched(ctx, s, o, lines, tier, size, &t)
 	}
-	return t.verdict(s.err, err)
+	return t.report(s.err, err)
 }
 
-// splitter cuts at newlines, or at NUL bytes. Only one end is cut off a record: what else is in it
-// stays.
+// splitter splits at newlines, or at NUL bytes if null is set. It strips only the delimiter, so a
+// carriage return stays in the record.
 func splitter(null bool) bufio.SplitFunc {
 	end := byte('\n')
 	if null {
@@ -137,12 +136,12 @@ func pushHex(s streams, lines *bufio.Scanner, tier record.Durability) error {
 	return lines.Err()
 }
 
-// tally counts what became of the records. The producer calls add from its own goroutines.
+// tally counts the records' outcomes. The producer calls add from its own goroutines.
 type tally struct {
 	mu    sync.Mutex
 	read  int
 	acked int
-	first error // why the first record that was not acked was not
+	first error // error of the first unacked record
 	at    int   // its number
 }
 
@@ -158,8 +157,8 @@ func (t *tally) add(n int, err error) {
 	}
 }
 
-// verdict says on w what was acked and returns the error of the whole.
-func (t *tally) verdict(w io.Writer, err error) error {
+// report prints the ack count to w and returns the command's overall error.
+func (t *tally) report(w io.Writer, err error) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	fmt.Fprintf(w, "%d of %d records acked\n", t.acked, t.read)
@@ -167,7 +166,7 @@ func (t *tally) verdict(w io.Writer, err error) error {
 		hint := ""
 		nack, refused := errors.AsType[*weir.NackError](t.first)
 		if refused && nack.Reason == frame.InternalError || errors.Is(t.first, weir.ErrNotDurable) {
-			hint = " (a cap is reached or the disk fails: weir status says which)"
+			hint = " (a storage limit was reached or the disk is failing: see weir status)"
 		}
 		err = errors.Join(err,
 			fmt.Errorf("%d records were not acked and may or may not be stored; the first is record %d: %w%s",
@@ -189,7 +188,7 @@ func pushTracked(ctx context.Context, s streams, o pushOptions, c *weir.Client, 
 		t.add(t.read, err)
 		switch {
 		case err != nil && weir.StateOf(err) == weir.Refused:
-			return nil // the tally says it
+			return nil // the tally reports it
 		case err != nil:
 			continue
 		case o.asJSON:
@@ -240,26 +239,27 @@ func pushBatched(ctx context.Context, s streams, o pushOptions, lines *bufio.Sca
 			t.add(n, err)
 			break
 		}
-		_ = bar.Add(len(payload) + 1) // only a picture
+		_ = bar.Add(len(payload) + 1) // cosmetic
 	}
 	closeCtx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
 	err = errors.Join(p.Close(closeCtx), readError(lines.Err()))
-	_ = bar.Finish() // only a picture
+	_ = bar.Finish() // cosmetic
 	return err
 }
 
-// counted is standard output with a count of what has gone into it on standard error, where that is
-// a terminal and the output is none. done ends it.
-func counted(s streams) (out io.Writer, done func()) {
+// outputWithProgress returns stdout. If stdout is redirected and stderr is a terminal, it shows the
+// number of bytes written until done is called.
+func outputWithProgress(s streams) (out io.Writer, done func()) {
 	if f, ok := s.out.(*os.File); !ok || term.IsTerminal(int(f.Fd())) {
 		return s.out, func() {}
 	}
 	bar := progress(s.err, -1)
-	return io.MultiWriter(s.out, bar), func() { _ = bar.Finish() } // only a picture
+	return io.MultiWriter(s.out, bar), func() { _ = bar.Finish() } // cosmetic
 }
 
-// progress is a bar on a terminal, and nothing elsewhere. A size of -1 is not known.
+// progress returns a progress bar, which is silent unless w is a terminal. A size of -1 means
+// unknown.
 func progress(w io.Writer, size int64) *progressbar.ProgressBar {
 	f, ok := w.(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) {
@@ -273,15 +273,15 @@ func progress(w io.Writer, size int64) *progressbar.ProgressBar {
 func newHealth(s streams) *cobra.Command {
 	var at address
 	cmd := &cobra.Command{
-		Use: "health", Short: "Ask the daemon whether it answers on its socket",
+		Use: "health", Short: "Check that the daemon responds on its socket",
 		Example: "  weir health\n  weir health --wait 10s --socket /run/weir/weir.sock",
 	}
 	at.flags(cmd)
-	timeout := cmd.Flags().Duration("timeout", 5*time.Second, "how long to wait for an answer")
+	timeout := cmd.Flags().Duration("timeout", 5*time.Second, "how long to wait for a reply")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		c := weir.New(weir.Options{Path: at.socket, Timeout: *timeout})
 		defer c.Close() // always nil
-		if err := at.reach(cmd.Context(), c); err != nil {
+		if err := at.waitHealthy(cmd.Context(), c); err != nil {
 			return err
 		}
 		_, err := fmt.Fprintln(s.out, "healthy")

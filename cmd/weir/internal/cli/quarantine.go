@@ -15,15 +15,15 @@ import (
 )
 
 func newQuarantine(s streams) *cobra.Command {
-	cmd := &cobra.Command{Use: "quarantine", Short: "Look at damaged bytes that were kept"}
+	cmd := &cobra.Command{Use: "quarantine", Short: "Inspect quarantined copies of damaged data"}
 	cmd.AddCommand(newQuarantineList(s), newQuarantineShow(s), newQuarantineSalvage(s))
 	return cmd
 }
 
 func newQuarantineList(s streams) *cobra.Command {
-	cmd := &cobra.Command{Use: "list", Short: "List the reports", Example: "  weir quarantine list"}
-	asJSON := cmd.Flags().Bool("json", false, "print JSON, one object a line")
-	onData(cmd, func(dir dataFolder, _ []string) error {
+	cmd := &cobra.Command{Use: "list", Short: "List the damage reports", Example: "  weir quarantine list"}
+	asJSON := cmd.Flags().Bool("json", false, "print JSON, one object per line")
+	withDataDir(cmd, func(dir dataDir, _ []string) error {
 		all, err := quarantine.List(dir)
 		if err != nil {
 			return err
@@ -48,7 +48,7 @@ func newQuarantineList(s streams) *cobra.Command {
 	return cmd
 }
 
-// findReport returns the report with a name.
+// findReport returns the named report.
 func findReport(dir *vfs.Dir, name string) (quarantine.Report, error) {
 	all, err := quarantine.List(dir)
 	if err != nil {
@@ -59,7 +59,7 @@ func findReport(dir *vfs.Dir, name string) (quarantine.Report, error) {
 			return q, nil
 		}
 	}
-	return quarantine.Report{}, fmt.Errorf("there is no report %s: weir quarantine list shows what there is", name)
+	return quarantine.Report{}, fmt.Errorf("there is no report %s: see weir quarantine list", name)
 }
 
 func newQuarantineShow(s streams) *cobra.Command {
@@ -68,7 +68,7 @@ func newQuarantineShow(s streams) *cobra.Command {
 		Example: "  weir quarantine show \"$(weir quarantine list --json | jq -r .name | head -1)\"",
 		Args:    cobra.ExactArgs(1),
 	}
-	onData(cmd, func(dir dataFolder, args []string) error {
+	withDataDir(cmd, func(dir dataDir, args []string) error {
 		q, err := findReport(dir.Dir, args[0])
 		if err != nil {
 			return err
@@ -82,13 +82,12 @@ func newQuarantineShow(s streams) *cobra.Command {
 
 func newQuarantineSalvage(s streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "salvage NAME", Short: "Print what in the damaged bytes has the form of records",
+		Use: "salvage NAME", Short: "Extract possible records from damaged data",
 		Example: "  weir quarantine salvage NAME > salvaged.jsonl", Args: cobra.ExactArgs(1),
-		Long: "Prints each stretch of the damaged bytes that has the form of a record, as JSON lines. No checksum " +
-			"vouches for them: look at each before you push it again. " +
-			"Nothing is changed or removed.",
+		Long: "Prints each part of the damaged data that looks like a record, as JSON lines. These records are not " +
+			"verified by a checksum, so inspect each one before you push it again. Nothing is changed or removed.",
 	}
-	onData(cmd, func(dir dataFolder, args []string) error {
+	withDataDir(cmd, func(dir dataDir, args []string) error {
 		q, err := findReport(dir.Dir, args[0])
 		if err != nil {
 			return err
@@ -102,9 +101,9 @@ func newQuarantineSalvage(s streams) *cobra.Command {
 				Base64     []byte `json:"payload_base64,omitempty"`
 			}{true, q.Segment, textOf(payload), binaryOf(payload)})
 		})
-		fmt.Fprintf(s.err, "%d stretches of %d kept bytes have the form of a record\n", n, q.Kept)
+		fmt.Fprintf(s.err, "found %d possible records in %d quarantined bytes\n", n, q.Kept)
 		if err == nil && n == 0 {
-			return errors.New("nothing in it has the form of a record")
+			return errors.New("no records could be salvaged")
 		}
 		return err
 	})

@@ -18,15 +18,14 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-const receiveStop = 5 * time.Second
+const receiveShutdownTimeout = 5 * time.Second
 
 func newReceive(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "receive",
-		Short: "Run an HTTP endpoint that stores what it gets and drops repeats, for trying things out",
-		Long: "Stores each record as a line of a file, with its key, before it answers. A record whose " +
-			"Idempotency-Key was seen is counted and dropped, " +
-			"also after a restart. GET /stats gives the counts.",
+		Short: "Run a test HTTP endpoint that stores records and drops duplicates",
+		Long: "Stores each record and its key as a line in a file before responding. A record with a known " +
+			"Idempotency-Key is counted and dropped, even after a restart. GET /stats returns the counts.",
 		Example: "  weir receive --listen 127.0.0.1:8080 --out received.jsonl",
 	}
 	listen := cmd.Flags().String("listen", "127.0.0.1:8080", "host:port to listen on")
@@ -44,7 +43,7 @@ func runReceive(ctx context.Context, s streams, listen, out string) error {
 	if err != nil {
 		return fmt.Errorf("--out: %w", err)
 	}
-	defer dir.Close() // nothing is written by it
+	defer dir.Close() // has nothing to flush
 	r, err := receive.Open(receive.Options{FS: dir, Name: filepath.Base(out)})
 	if err != nil {
 		return err
@@ -55,17 +54,17 @@ func runReceive(ctx context.Context, s streams, listen, out string) error {
 	}
 	fmt.Fprintf(s.err, "receiving on http://%s/, storing in %s\n", l.Addr(), out)
 	server := &http.Server{Handler: r, ReadHeaderTimeout: adminTimeout}
-	served := make(chan error, 1)
-	go func() { served <- server.Serve(l) }()
+	serveErr := make(chan error, 1)
+	go func() { serveErr <- server.Serve(l) }()
 	select {
-	case err = <-served:
+	case err = <-serveErr:
 	case <-ctx.Done():
-		limit, cancel := context.WithTimeout(context.Background(), receiveStop)
+		limit, cancel := context.WithTimeout(context.Background(), receiveShutdownTimeout)
 		defer cancel()
 		err = server.Shutdown(limit)
 	}
 	err = errors.Join(err, r.Close())
 	st := r.Stats()
-	fmt.Fprintf(s.out, "received %d, stored %d, repeats dropped %d\n", st.Received, st.Stored, st.Repeats)
+	fmt.Fprintf(s.out, "received %d, stored %d, duplicates dropped %d\n", st.Received, st.Stored, st.Repeats)
 	return err
 }

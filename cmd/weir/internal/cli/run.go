@@ -17,36 +17,38 @@ import (
 	"github.com/weir-agent/weir/internal/setting"
 )
 
-// packaged is the configuration of the packaged daemon, and packagedSocket its socket.
+// The packaged daemon's configuration file and socket.
 const (
-	packaged       = "/etc/weir/weir.toml"
+	packagedConfig = "/etc/weir/weir.toml"
 	packagedSocket = "/run/weir/weir.sock"
 )
 
 // configuration is how the commands find the configuration.
 var configuration = command.Config{
 	Program: "weir run", FileName: "weir.toml", New: func() setting.Config { return new(config.Config) },
-	File:     configFile,
-	FileHelp: "default from WEIR_CONFIG; for all but run also " + packaged + " where there is no ./weir-data",
+	File: configFile,
+	FileHelp: "default from WEIR_CONFIG; commands other than run " +
+		"fall back to " + packagedConfig + " if ./weir-data does not exist",
 }
 
 func configFile(cmd *cobra.Command) string {
-	if file := os.Getenv("WEIR_CONFIG"); file != "" || cmd.Name() == "run" || !servesHere() {
+	if file := os.Getenv("WEIR_CONFIG"); file != "" || cmd.Name() == "run" || !usePackaged() {
 		return file
 	}
-	return packaged
+	return packagedConfig
 }
 
-// servesHere reports whether commands in this folder are for the packaged daemon: it is installed, and
-// the folder has no data.
-func servesHere() bool {
+// usePackaged reports whether commands should default to the packaged daemon: it is installed,
+// WEIR_DATA_DIR is not set, and the default data directory does not exist here.
+func usePackaged() bool {
 	defaults, _ := config.Load(setting.Source{})
 	_, here := os.Stat(defaults.WAB.Dir)
-	_, there := os.Stat(packaged)
+	_, there := os.Stat(packagedConfig)
 	return os.Getenv("WEIR_DATA_DIR") == "" && errors.Is(here, fs.ErrNotExist) && there == nil
 }
 
-// configFlags adds --config and the flags of run, and returns how to load what they say.
+// configFlags adds --config and the settings' flags, and returns a function that loads the
+// configuration.
 func configFlags(cmd *cobra.Command) func() (config.Config, error) {
 	source := configuration.Source(cmd)
 	return func() (config.Config, error) {
@@ -59,8 +61,8 @@ func newRun(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run",
 		Short: "Run the daemon",
-		Long: "Runs the daemon until SIGTERM or SIGINT. If the configuration is faulty it does not start: it says where, " +
-			"as FILE:LINE, and ends with exit status 2.",
+		Long: "Runs the daemon until SIGTERM or SIGINT. If the configuration is invalid, it reports each error with " +
+			"its FILE:LINE and exits with status 2.",
 		Example: `  weir run
   weir run --sink http --sink-url https://logs.example.com/in
   weir run --sink weida --sink-url weida://sha256:FINGERPRINT@broker.example.com:7443/orders
@@ -77,7 +79,7 @@ func newRun(s streams) *cobra.Command {
 	return cmd
 }
 
-// run serves until SIGTERM or SIGINT. SIGHUP reads the configuration again.
+// run serves until SIGTERM or SIGINT. SIGHUP reloads the configuration.
 func run(ctx context.Context, s streams, cfg config.Config, load func() (config.Config, error)) error {
 	level := new(slog.LevelVar)
 	logger := service.NewLogger(s.err, cfg.Log.Format, level)
@@ -103,5 +105,6 @@ func run(ctx context.Context, s streams, cfg config.Config, load func() (config.
 	return nil
 }
 
-// errNotRunning is the hint behind a failed connection to the daemon.
-var errNotRunning = errors.New("is the daemon running, and is this its path? (weir run says it at its start)")
+// errNotRunning is the hint appended to connection errors.
+var errNotRunning = errors.New("is the daemon running, and is this the right path? (weir run logs its " +
+	"paths at startup)")

@@ -22,15 +22,14 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// dataFolder is an open data folder, and what unpacks the groups in it.
-type dataFolder struct {
+// dataDir is an open data directory and the codec for its groups.
+type dataDir struct {
 	*vfs.Dir
 	codec *segment.Codec
 }
 
-// onData makes run what cmd does, on the data folder that its flags or the configuration name,
-// opened for reading.
-func onData(cmd *cobra.Command, run func(dir dataFolder, args []string) error) {
+// withDataDir makes cmd call run with the configured data directory, opened for reading.
+func withDataDir(cmd *cobra.Command, run func(dir dataDir, args []string) error) {
 	load := configFlags(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		cfg, err := load()
@@ -39,26 +38,26 @@ func onData(cmd *cobra.Command, run func(dir dataFolder, args []string) error) {
 		}
 		dir, err := vfs.OpenDir(cfg.WAB.Dir)
 		if err != nil {
-			return fmt.Errorf("data folder: %w", err)
+			return fmt.Errorf("data directory: %w", err)
 		}
-		defer dir.Close() // only read
+		defer dir.Close() // read-only
 		codec, err := cfg.WAB.Codec()
 		if err != nil {
 			return err
 		}
-		return run(dataFolder{dir, codec}, args)
+		return run(dataDir{dir, codec}, args)
 	}
 }
 
 func newSegment(s streams) *cobra.Command {
-	cmd := &cobra.Command{Use: "segment", Short: "Look into the log, running or not"}
+	cmd := &cobra.Command{Use: "segment", Short: "Inspect the log, whether or not the daemon is running"}
 	cmd.AddCommand(newSegmentSeal(s), newSegmentList(s), newSegmentInspect(s), newSegmentDump(s), newSegmentVerify(s),
 		newSegmentAttest(s))
 	return cmd
 }
 
-// onSegments runs do on the segments of the data folder, or on those that are named.
-func onSegments(dir dataFolder, names []string, do func(segfile.Info) error) error {
+// forEachSegment calls do for the named segments, or for all segments if names is empty.
+func forEachSegment(dir dataDir, names []string, do func(segfile.Info) error) error {
 	all, err := segfile.List(dir)
 	if err != nil {
 		return err
@@ -79,7 +78,7 @@ func onSegments(dir dataFolder, names []string, do func(segfile.Info) error) err
 		}
 	}
 	for n := range wanted {
-		return fmt.Errorf("there is no segment %s: weir segment list shows what there is", n)
+		return fmt.Errorf("there is no segment %s: see weir segment list", n)
 	}
 	return nil
 }
@@ -112,14 +111,14 @@ func newSegmentList(s streams) *cobra.Command {
 		Use: "list", Short: "List the segments",
 		Example: "  weir segment list --data-dir /var/lib/weir",
 	}
-	asJSON := cmd.Flags().Bool("json", false, "print JSON, one object a line")
-	onData(cmd, func(dir dataFolder, _ []string) error {
+	asJSON := cmd.Flags().Bool("json", false, "print JSON, one object per line")
+	withDataDir(cmd, func(dir dataDir, _ []string) error {
 		enc := json.NewEncoder(s.out)
 		w := tabwriter.NewWriter(s.out, 0, 0, 2, ' ', 0)
 		if !*asJSON {
 			fmt.Fprintln(w, "SEGMENT\tSTATE\tSIZE\tRECORDS\tLAST APPEND\tPROBLEM")
 		}
-		err := onSegments(dir, nil, func(i segfile.Info) error {
+		err := forEachSegment(dir, nil, func(i segfile.Info) error {
 			if *asJSON {
 				return enc.Encode(rowOf(i))
 			}
@@ -141,20 +140,20 @@ func newSegmentList(s streams) *cobra.Command {
 
 func newSegmentInspect(s streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "inspect SEGMENT...", Short: "Print what header and footer of a segment say",
+		Use: "inspect SEGMENT...", Short: "Print a segment's header and footer information",
 		Example: "  weir segment inspect shard_00/seg_00000001-0123456789abcdef.wab.sealed",
 		Args:    cobra.MinimumNArgs(1),
 	}
-	onData(cmd, func(dir dataFolder, args []string) error {
+	withDataDir(cmd, func(dir dataDir, args []string) error {
 		enc := json.NewEncoder(s.out)
 		enc.SetIndent("", "  ")
-		return onSegments(dir, args, func(i segfile.Info) error { return enc.Encode(rowOf(i)) })
+		return forEachSegment(dir, args, func(i segfile.Info) error { return enc.Encode(rowOf(i)) })
 	})
 	return cmd
 }
 
-// dumped is a record as dump prints it.
-type dumped struct {
+// dumpedRecord is a record as printed by segment dump.
+type dumpedRecord struct {
 	record.Coordinate
 	Source   record.Source
 	Appended time.Time
@@ -162,7 +161,7 @@ type dumped struct {
 }
 
 // MarshalJSON implements json.Marshaler.
-func (d dumped) MarshalJSON() ([]byte, error) {
+func (d dumpedRecord) MarshalJSON() ([]byte, error) {
 	out := struct {
 		ID       record.ID      `json:"id"`
 		Segment  string         `json:"segment"`
@@ -173,7 +172,7 @@ func (d dumped) MarshalJSON() ([]byte, error) {
 		Payload  string         `json:"payload,omitempty"`
 		Base64   []byte         `json:"payload_base64,omitempty"`
 	}{ID: d.ID, Segment: d.Segment, Index: d.Index, Appended: d.Appended}
-	if d.Source != 0 { // of the socket, or of a log that does not tell
+	if d.Source != 0 { // 0 means the socket, or that the log does not record sources
 		out.Source = sources.Name(d.Source)
 	}
 	if out.Request = requestOf(d.Payload); out.Request == nil {
@@ -182,7 +181,7 @@ func (d dumped) MarshalJSON() ([]byte, error) {
 	return json.Marshal(out)
 }
 
-// dumpedRequest is an HTTP request that a record holds.
+// dumpedRequest is a stored HTTP request in printable form.
 type dumpedRequest struct {
 	Method string      `json:"method"`
 	Target string      `json:"target"`
@@ -191,7 +190,7 @@ type dumpedRequest struct {
 	Base64 []byte      `json:"body_base64,omitempty"`
 }
 
-// requestOf returns the request that a record holds; nil if it holds none.
+// requestOf decodes the HTTP request stored in payload. It returns nil for any other payload.
 func requestOf(payload []byte) *dumpedRequest {
 	r, err := storedhttp.Decode(payload)
 	if err != nil {
@@ -200,8 +199,8 @@ func requestOf(payload []byte) *dumpedRequest {
 	return &dumpedRequest{r.Method, r.Target, r.Header, textOf(r.Body), binaryOf(r.Body)}
 }
 
-// textOf and binaryOf are the two forms of a payload in JSON: text where it is UTF-8, base64
-// elsewhere.
+// textOf and binaryOf return the two JSON forms of a payload: text if it is valid UTF-8, and base64
+// otherwise.
 func textOf(payload []byte) string {
 	if !utf8.Valid(payload) {
 		return ""
@@ -222,18 +221,18 @@ func newSegmentDump(s streams) *cobra.Command {
 		Args:    cobra.ArbitraryArgs,
 		Example: "  weir segment dump --data-dir /var/lib/weir | jq -r .payload",
 	}
-	onData(cmd, func(dir dataFolder, args []string) error {
-		out, done := counted(s)
+	withDataDir(cmd, func(dir dataDir, args []string) error {
+		out, done := outputWithProgress(s)
 		defer done()
 		enc := json.NewEncoder(out)
 		damaged := false
-		err := onSegments(dir, args, func(i segfile.Info) error {
+		err := forEachSegment(dir, args, func(i segfile.Info) error {
 			_, err := segfile.Walk(dir, i, func(r *record.Record, d *segfile.Damage) error {
 				if d != nil {
 					damaged = true
-					return tellDamage(s.err, d)
+					return printDamage(s.err, d)
 				}
-				return enc.Encode(dumped{r.Coordinate, r.Source, r.Appended, r.Payload})
+				return enc.Encode(dumpedRecord{r.Coordinate, r.Source, r.Appended, r.Payload})
 			})
 			return err
 		})
@@ -245,7 +244,7 @@ func newSegmentDump(s streams) *cobra.Command {
 	return cmd
 }
 
-func tellDamage(w io.Writer, d *segfile.Damage) error {
+func printDamage(w io.Writer, d *segfile.Damage) error {
 	lost := "an unknown number of"
 	if d.Lost >= 0 {
 		lost = fmt.Sprint(d.Lost)
@@ -258,24 +257,24 @@ func tellDamage(w io.Writer, d *segfile.Damage) error {
 func newSegmentVerify(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "verify [SEGMENT...]",
-		Short:   "Read segments whole and check every record; the exit status is 1 if any is damaged",
+		Short:   "Verify every record; exit with status 1 if any is damaged",
 		Args:    cobra.ArbitraryArgs,
 		Example: "  weir segment verify --data-dir /var/lib/weir",
 	}
 	evidence := cmd.Flags().Bool("chain", false,
-		"compare the sealed segments with the evidence that wab.attest keeps, too")
+		"also check sealed segments against the evidence chain (see wab.attest)")
 	heads := cmd.Flags().StringArray("head", nil,
-		"with --chain: a head that weir segment attest printed; what was known then is not told again")
-	onData(cmd, func(dir dataFolder, args []string) error {
+		"with --chain: a head printed by weir segment attest; problems known by then are not reported again")
+	withDataDir(cmd, func(dir dataDir, args []string) error {
 		segments, records, damages := 0, 0, 0
 		total := int64(0)
-		if err := onSegments(dir, args, func(i segfile.Info) error { total += i.Bytes; return nil }); err != nil {
+		if err := forEachSegment(dir, args, func(i segfile.Info) error { total += i.Bytes; return nil }); err != nil {
 			return err
 		}
 		bar := progress(s.err, total)
-		err := onSegments(dir, args, func(i segfile.Info) error {
+		err := forEachSegment(dir, args, func(i segfile.Info) error {
 			segments++
-			defer bar.Add64(i.Bytes) // only a picture
+			defer bar.Add64(i.Bytes) // cosmetic
 			if i.Problem != "" {
 				damages++
 				fmt.Fprintf(s.out, "%s: %s\n", i.Name, i.Problem)
@@ -286,7 +285,7 @@ func newSegmentVerify(s streams) *cobra.Command {
 					return nil
 				}
 				damages++
-				return tellDamage(s.out, d)
+				return printDamage(s.out, d)
 			})
 			if corrupt := (*segfile.CorruptError)(nil); errors.As(err, &corrupt) {
 				fmt.Fprintln(s.out, corrupt)
@@ -294,7 +293,7 @@ func newSegmentVerify(s streams) *cobra.Command {
 			}
 			return err
 		})
-		_ = bar.Finish() // only a picture
+		_ = bar.Finish() // cosmetic
 		if err != nil {
 			return err
 		}
@@ -316,11 +315,11 @@ func newSegmentVerify(s streams) *cobra.Command {
 
 func newSegmentSeal(s streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "seal", Short: "Have the daemon end its active segments, though they are not full",
+		Use: "seal", Short: "Seal the active segments even if they are not full",
 		Example: "  weir segment seal",
-		Long: "Ends the active segment of every shard, so that it is sealed and, once its records are delivered, " +
-			"removed. Pushes go on into new segments.",
+		Long: "Seals the active segment of every shard, so that it can be removed once its records are delivered. " +
+			"Pushes continue in new segments.",
 	}
-	printAnswer(cmd, s, func() string { return "/api/v1/segment/seal" })
+	postAndPrint(cmd, s, func() string { return "/api/v1/segment/seal" })
 	return cmd
 }

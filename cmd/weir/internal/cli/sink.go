@@ -15,11 +15,11 @@ import (
 )
 
 func newSink(s streams) *cobra.Command {
-	cmd := &cobra.Command{Use: "sink", Short: "Try the place where records go"}
+	cmd := &cobra.Command{Use: "sink", Short: "Test the configured sink"}
 	try := &cobra.Command{
-		Use: "try [RECORD]", Short: "Send one record to the sink, and say what its answer means",
-		Long: "Sends one record, by default " + sampleText + ", with the configuration of weir run but without " +
-			"the daemon and its data. The exit status is 0 if the sink takes the record, else 1.",
+		Use: "try [RECORD]", Short: "Send one record to the sink and explain the outcome",
+		Long: "Sends one record, by default " + sampleText + ", using the same configuration as weir run. It does " +
+			"not need the daemon or its data. Exits with status 0 if the sink accepts the record, and 1 otherwise.",
 		Args: cobra.MaximumNArgs(1),
 		Example: `  weir sink try --sink-url https://logs.example.com/in
   weir sink try --config /etc/weir/weir.toml '{"level":"info","text":"it works"}'`,
@@ -42,7 +42,7 @@ func newSink(s streams) *cobra.Command {
 			}
 		}
 		if len(errs) == 0 {
-			return command.Usage(fmt.Errorf("--sink-name: no sink has the name %q", *only))
+			return command.Usage(fmt.Errorf("--sink-name: there is no sink named %q", *only))
 		}
 		return errors.Join(errs...)
 	}
@@ -52,13 +52,13 @@ func newSink(s streams) *cobra.Command {
 
 const sampleText = `{"message":"hello"}`
 
-// answers says what the daemon would do after each verdict.
-var answers = map[sinks.Verdict]string{
-	sinks.Delivered: "weir would go on with the next record",
-	sinks.Retry:     "weir would send the record again after a pause, until the sink takes it",
-	sinks.Hold:      "weir would hold delivery and try again from time to time: mend the configuration or the endpoint",
-	sinks.Split:     "the endpoint takes smaller requests only, and weir would divide a batch",
-	sinks.Reject:    "weir would set the record aside as a dead letter, if the sink takes others",
+// nextActions describes what the daemon would do after each verdict.
+var nextActions = map[sinks.Verdict]string{
+	sinks.Delivered: "weir would continue with the next record",
+	sinks.Retry:     "weir would retry with backoff until the sink accepts the record",
+	sinks.Hold:      "weir would hold delivery and retry periodically: fix the configuration or the endpoint",
+	sinks.Split:     "the request is too large for the endpoint; weir would split the batch",
+	sinks.Reject:    "weir would dead-letter the record, provided that the sink accepts others",
 }
 
 func trySink(ctx context.Context, s streams, to *config.Sink, timeout time.Duration, text string) error {
@@ -71,7 +71,7 @@ func trySink(ctx context.Context, s streams, to *config.Sink, timeout time.Durat
 		return err
 	}
 	r := record.Record{Payload: []byte(text), Appended: time.Now()}
-	// A place in no log, and another one each time, so that the endpoint doesn't take it for a repeat.
+	// Make up a unique position, so the endpoint does not drop the record as a duplicate.
 	r.Segment, r.Index = fmt.Sprintf("try-%x", time.Now().UnixNano()), 1
 	r.ID = record.ComputeID(r.Segment, r.Index, r.Payload)
 	batch := []record.Record{r}
@@ -84,11 +84,11 @@ func trySink(ctx context.Context, s streams, to *config.Sink, timeout time.Durat
 		fmt.Fprintf(s.out, "reason    %s\n", o.Reason)
 	}
 	if o.RetryAfter > 0 {
-		fmt.Fprintf(s.out, "wait      %v, as the endpoint asked for\n", o.RetryAfter)
+		fmt.Fprintf(s.out, "wait      %v, requested by the endpoint\n", o.RetryAfter)
 	}
-	fmt.Fprintf(s.out, "so        %s\n", answers[o.Verdict])
+	fmt.Fprintf(s.out, "next      %s\n", nextActions[o.Verdict])
 	if o.Verdict != sinks.Delivered {
-		err = errors.New("the sink did not take the record")
+		err = errors.New("the sink did not accept the record")
 	}
 	return errors.Join(err, sink.Close())
 }

@@ -41,10 +41,10 @@ func newAdminClient(path string) *adminClient {
 	}}
 }
 
-const maxAnswer = 16 << 20
+const maxResponseBytes = 16 << 20
 
-// ask sends a request, with a body or nil, and returns the answer.
-func (c *adminClient) ask(ctx context.Context, method, path string, body io.Reader) ([]byte, error) {
+// request sends a request and returns the response body. body may be nil.
+func (c *adminClient) request(ctx context.Context, method, path string, body io.Reader) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, method, "http://weir"+path, body)
 	if err != nil {
 		return nil, err
@@ -52,23 +52,24 @@ func (c *adminClient) ask(ctx context.Context, method, path string, body io.Read
 	resp, err := c.http.Do(req)
 	if err != nil {
 		if wrapped, ok := errors.AsType[*url.Error](err); ok {
-			err = wrapped.Err // without an address that the user never wrote
+			err = wrapped.Err // drop the made-up URL, which would confuse the user
 		}
 		return nil, fmt.Errorf("admin socket %s: %w: %w", c.path, err, errNotRunning)
 	}
 	defer resp.Body.Close()
-	answer, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+	respBody, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 	if err != nil {
 		return nil, fmt.Errorf("admin socket %s: %w", c.path, err)
 	}
 	if resp.StatusCode != http.StatusOK {
-		return nil, errors.New(strings.TrimSpace(string(answer)))
+		return nil, errors.New(strings.TrimSpace(string(respBody)))
 	}
-	return answer, nil
+	return respBody, nil
 }
 
-// onDaemon makes run what cmd does, with the daemon at --admin-socket, by default that of the configuration.
-func onDaemon(cmd *cobra.Command, run func(ctx context.Context, c *adminClient) error) {
+// withDaemon makes cmd call run with a client for --admin-socket, which defaults to the configured
+// socket.
+func withDaemon(cmd *cobra.Command, run func(ctx context.Context, c *adminClient) error) {
 	path := cmd.Flags().String("admin-socket", "", "path of the daemon's admin socket (default: as configured)")
 	load := configFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -83,10 +84,10 @@ func onDaemon(cmd *cobra.Command, run func(ctx context.Context, c *adminClient) 
 	}
 }
 
-// printAnswer makes cmd send a request and print the answer.
-func printAnswer(cmd *cobra.Command, s streams, path func() string) {
-	onDaemon(cmd, func(ctx context.Context, c *adminClient) error {
-		body, err := c.ask(ctx, http.MethodPost, path(), nil)
+// postAndPrint makes cmd send a POST request and print the response.
+func postAndPrint(cmd *cobra.Command, s streams, path func() string) {
+	withDaemon(cmd, func(ctx context.Context, c *adminClient) error {
+		body, err := c.request(ctx, http.MethodPost, path(), nil)
 		if err != nil {
 			return err
 		}
@@ -100,19 +101,19 @@ const defaultWatch = 2 * time.Second
 func newStatus(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "status", Short: "Show what the daemon is doing, on one screen",
-		Long: "Shows whether pushes are accepted, the backlog by shard, what the delivery does and its last " +
-			"error, dead letters, quarantine and disk. The exit status is 1 where no daemon answers.",
+		Long: "Shows whether pushes are accepted, each shard's backlog, delivery state and last error, dead " +
+			"letters, quarantine and disk usage. Exits with status 1 if the daemon does not respond.",
 		Example: "  weir status\n  weir status --watch\n  weir status --json | jq .backlog_records",
 	}
-	asJSON := cmd.Flags().Bool("json", false, "print JSON, as GET /api/v1/status answers it")
-	watch := cmd.Flags().Bool("watch", false, "show it again and again until interrupted")
-	every := cmd.Flags().Duration("interval", defaultWatch, "with --watch: how often")
-	onDaemon(cmd, func(ctx context.Context, c *adminClient) error {
+	asJSON := cmd.Flags().Bool("json", false, "print JSON, as returned by GET /api/v1/status")
+	watch := cmd.Flags().Bool("watch", false, "refresh until interrupted")
+	every := cmd.Flags().Duration("interval", defaultWatch, "refresh interval for --watch")
+	withDaemon(cmd, func(ctx context.Context, c *adminClient) error {
 		if !*watch {
 			return showStatus(ctx, s.out, c, *asJSON)
 		}
 		if *every <= 0 {
-			return command.Usage(fmt.Errorf("--interval: %v: must be above 0", *every))
+			return command.Usage(fmt.Errorf("--interval: %v: must be positive", *every))
 		}
 		ctx, stop := command.UntilSignal(ctx)
 		defer stop()
@@ -121,8 +122,8 @@ func newStatus(s streams) *cobra.Command {
 	return cmd
 }
 
-// watchStatus shows the status until ctx ends. That a daemon does not answer is shown, too: it may
-// come back.
+// watchStatus keeps showing the status until ctx is done. If the daemon is unreachable, it shows
+// the error and continues, since the daemon may come back.
 func watchStatus(ctx context.Context, w io.Writer, c *adminClient, asJSON bool, every time.Duration) error {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
@@ -135,7 +136,7 @@ func watchStatus(ctx context.Context, w io.Writer, c *adminClient, asJSON bool, 
 			return nil
 		}
 		if !asJSON && isTerminal(w) {
-			fmt.Fprint(w, "\x1b[H\x1b[2J") // to the top, and clear
+			fmt.Fprint(w, "\x1b[H\x1b[2J") // move the cursor home and clear the screen
 		}
 		if _, err := w.Write(screen.Bytes()); err != nil {
 			return err
@@ -154,7 +155,7 @@ func isTerminal(w io.Writer) bool {
 }
 
 func showStatus(ctx context.Context, w io.Writer, c *adminClient, asJSON bool) error {
-	body, err := c.ask(ctx, http.MethodGet, "/api/v1/status", nil)
+	body, err := c.request(ctx, http.MethodGet, "/api/v1/status", nil)
 	if err != nil {
 		return err
 	}
@@ -164,15 +165,16 @@ func showStatus(ctx context.Context, w io.Writer, c *adminClient, asJSON bool) e
 	}
 	var st admin.Status
 	if err := json.Unmarshal(body, &st); err != nil {
-		return fmt.Errorf("the daemon's answer: %w", err)
+		return fmt.Errorf("decode the daemon's response: %w", err)
 	}
 	return printStatus(w, st, time.Now())
 }
 
-// said is what the three answers have told already.
-var said = regexp.MustCompile(`shard \d+: |^delivery is paused|rejected by the endpoint`)
+// coveredBySummary matches the warnings that the summary already covers. page.js has the same
+// pattern.
+var coveredBySummary = regexp.MustCompile(`shard \d+: .*\. Last error: |^delivery is paused|rejected by the endpoint`)
 
-// printStatus writes one screen: what is wrong first.
+// printStatus writes one screen, with problems first.
 func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 	fmt.Fprintf(out, "weir %s, up %s\n\n", st.Version, units.RoundTime(now.Sub(st.Started)))
 	for _, a := range []admin.Answer{st.Answers.Accepted, st.Answers.Delivered, st.Answers.Space} {
@@ -182,39 +184,39 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 		}
 	}
 	for _, text := range st.Warnings {
-		if st.Answers.Delivered.Level == "good" || !said.MatchString(text) {
+		if st.Answers.Delivered.Level == "good" || !coveredBySummary.MatchString(text) {
 			fmt.Fprint(out, wrap(text, "  - "))
 		}
 	}
 	fmt.Fprintln(out)
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	backlog := fmt.Sprintf("%d records, %s", st.BacklogRecords, human(st.BacklogBytes))
+	backlog := fmt.Sprintf("%d records, %s", st.BacklogRecords, humanSize(st.BacklogBytes))
 	if st.BacklogRecords > 0 {
-		backlog += ", the oldest " + age(st.OldestAgeSeconds) + " old"
+		backlog += ", the oldest is " + age(st.OldestAgeSeconds) + " old"
 	}
 	fmt.Fprintf(w, "backlog\t%s\n", backlog)
 	for i := range st.Sinks {
 		s := &st.Sinks[i]
 		if len(st.Sinks) > 1 {
-			fmt.Fprintf(w, "sink %s\t%s %s%s\n", s.Name, s.Type, s.Target, ofSources(s))
+			fmt.Fprintf(w, "sink %s\t%s %s%s\n", s.Name, s.Type, s.Target, describeSources(s))
 		} else {
 			fmt.Fprintf(w, "sink\t%s %s\n", s.Type, s.Target)
 		}
 		if s.Identity != "" {
-			fmt.Fprintf(w, "own key\t%s\n", s.Identity)
+			fmt.Fprintf(w, "identity\t%s\n", s.Identity)
 		}
 	}
 	fmt.Fprintf(w, "acks\tp50 %s, p99 %s; %d records acked\n", seconds(st.Producers.AckP50Seconds),
 		seconds(st.Producers.AckP99Seconds), st.Producers.AckedRecords)
-	fmt.Fprintf(w, "disk\tlog %s of %s; file system %s free of %s\n", human(st.UsedBytes), human(st.MaxBytes),
-		human(st.FreeBytes), human(st.DiskBytes))
+	fmt.Fprintf(w, "disk\tlog %s of %s; file system %s free of %s\n", humanSize(st.UsedBytes), humanSize(st.MaxBytes),
+		humanSize(st.FreeBytes), humanSize(st.DiskBytes))
 	fmt.Fprintf(w, "dead letters\t%d, %s of %s; %d of them requeued\n", st.DeadLetters.Records,
-		human(st.DeadLetters.Bytes), human(st.DeadLetters.MaxBytes), st.DeadLetters.Requeued)
-	fmt.Fprintf(w, "quarantine\t%d copies, %s; since the start %d pieces of damage, %d records lost\n",
-		st.Quarantine.Reports, human(st.Quarantine.Kept), st.Quarantine.Damaged, st.Quarantine.Lost)
+		humanSize(st.DeadLetters.Bytes), humanSize(st.DeadLetters.MaxBytes), st.DeadLetters.Requeued)
+	fmt.Fprintf(w, "quarantine\t%d copies, %s; since startup: %d damaged regions, %d records lost\n",
+		st.Quarantine.Reports, humanSize(st.Quarantine.Kept), st.Quarantine.Damaged, st.Quarantine.Lost)
 	fmt.Fprintf(w, "socket\t%s, %d connections\n", st.Socket, st.Producers.Connections)
 	if h := st.HTTPSource; h != nil {
-		fmt.Fprintf(w, "http source\t%s, %d connections; %d requests stored, %d refused, %d told to come again\n",
+		fmt.Fprintf(w, "http source\t%s, %d connections; %d requests stored, %d refused, %d asked to retry\n",
 			h.Listen, h.Connections, h.Stored, h.Refused, h.Failed+h.Busy)
 	}
 	if err := w.Flush(); err != nil {
@@ -224,8 +226,8 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 	return printShards(out, st, now)
 }
 
-// ofSources says whose records a sink gets, if not those of all sources.
-func ofSources(s *admin.SinkState) string {
+// describeSources describes a sink's source filter, if it has one.
+func describeSources(s *admin.SinkState) string {
 	if len(s.Sources) == 0 {
 		return ""
 	}
@@ -233,7 +235,7 @@ func ofSources(s *admin.SinkState) string {
 	for i := range s.Shards {
 		skipped += s.Shards[i].Drain.Skipped
 	}
-	return fmt.Sprintf(", records of %s; %d others skipped", strings.Join(s.Sources, " and "), skipped)
+	return fmt.Sprintf(", records from %s; %d others skipped", strings.Join(s.Sources, " and "), skipped)
 }
 
 // printShards writes a line for each shard, or for each shard of each sink if there are several.
@@ -243,7 +245,7 @@ func printShards(out io.Writer, st admin.Status, now time.Time) error {
 	if several {
 		fmt.Fprint(w, "SINK\t")
 	}
-	fmt.Fprintln(w, "SHARD\tDELIVERY\tWAITING\tOLDEST\tDELIVERED\tSENT AGAIN\tFSYNC P50\tP99")
+	fmt.Fprintln(w, "SHARD\tDELIVERY\tWAITING\tOLDEST\tDELIVERED\tRETRIED\tFSYNC P50\tP99")
 	for i := range st.Sinks {
 		for n, sh := range st.Sinks[i].Shards {
 			oldest, log := "-", &st.Shards[n]
@@ -271,11 +273,12 @@ func printShards(out io.Writer, st admin.Status, now time.Time) error {
 
 const (
 	screenColumns = 80
-	// mostLines is how much of a text is shown; weir status --json has all of it.
-	mostLines = 4
+	// maxLines limits the lines shown per message. weir status --json has the full text.
+	maxLines = 4
 )
 
-// wrap breaks a text into lines of a screen, the first one behind head, and cuts it after some.
+// wrap wraps text to the screen width, prefixes the first line with head, and truncates the result
+// at maxLines.
 func wrap(text, head string) string {
 	var out strings.Builder
 	line, lines := head, 0
@@ -284,7 +287,7 @@ func wrap(text, head string) string {
 		if len(line)+1+len(word) > screenColumns && line != indent && line != head {
 			out.WriteString(line + "\n")
 			line = indent
-			if lines++; lines == mostLines {
+			if lines++; lines == maxLines {
 				return strings.TrimSuffix(out.String(), "\n") + " …\n"
 			}
 		}
@@ -296,7 +299,7 @@ func wrap(text, head string) string {
 	return out.String() + line + "\n"
 }
 
-func human(n int64) string { return units.RoundSize(n) }
+func humanSize(n int64) string { return units.RoundSize(n) }
 
 func age(s float64) string { return seconds(s).Round(time.Second).String() }
 
@@ -310,12 +313,12 @@ func sinkNameFlag(cmd *cobra.Command) *string {
 func newDrain(s streams) *cobra.Command {
 	cmd := &cobra.Command{Use: "drain", Short: "Pause delivery, resume it, or wait until it is done"}
 	for _, verb := range []struct{ use, short string }{
-		{"pause", "Stop delivering; pushes go on being accepted"},
-		{"resume", "Deliver again"},
+		{"pause", "Stop delivering; pushes are still accepted"},
+		{"resume", "Resume delivery"},
 	} {
 		sub := &cobra.Command{Use: verb.use, Short: verb.short, Example: "  weir drain " + verb.use}
 		sink := sinkNameFlag(sub)
-		printAnswer(sub, s, func() string { return "/api/v1/drain/" + verb.use + "?sink=" + url.QueryEscape(*sink) })
+		postAndPrint(sub, s, func() string { return "/api/v1/drain/" + verb.use + "?sink=" + url.QueryEscape(*sink) })
 		cmd.AddCommand(sub)
 	}
 	cmd.AddCommand(newDrainWait(s))
@@ -325,29 +328,29 @@ func newDrain(s streams) *cobra.Command {
 func newDrainWait(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "wait", Short: "Wait until everything that was pushed is delivered",
-		Long: "Waits until no record waits for delivery. The exit status is 1 if --timeout passes before, or if " +
-			"the daemon stops answering.",
+		Long: "Waits until the backlog is empty. Exits with status 1 if --timeout expires first or the daemon " +
+			"stops responding.",
 		Example: "  weir drain wait\n  weir drain wait --timeout 1h",
 	}
-	timeout := cmd.Flags().Duration("timeout", 0, "how long to wait at most; 0: for ever")
-	onDaemon(cmd, func(ctx context.Context, c *adminClient) error {
+	timeout := cmd.Flags().Duration("timeout", 0, "maximum time to wait; 0 waits forever")
+	withDaemon(cmd, func(ctx context.Context, c *adminClient) error {
 		ctx, stop := command.UntilSignal(ctx)
 		defer stop()
-		for begun := time.Now(); ; time.Sleep(lookAgain) {
-			body, err := c.ask(ctx, http.MethodGet, "/api/v1/status", nil)
+		for begun := time.Now(); ; time.Sleep(pollInterval) {
+			body, err := c.request(ctx, http.MethodGet, "/api/v1/status", nil)
 			if err != nil {
 				return err
 			}
 			var st admin.Status
 			if err := json.Unmarshal(body, &st); err != nil {
-				return fmt.Errorf("the daemon's answer: %w", err)
+				return fmt.Errorf("decode the daemon's response: %w", err)
 			}
 			if st.BacklogRecords == 0 {
 				_, err := fmt.Fprintln(s.out, "everything is delivered")
 				return err
 			}
 			if *timeout > 0 && time.Since(begun) > *timeout {
-				return fmt.Errorf("%d records still wait for delivery after %v: weir status says why",
+				return fmt.Errorf("%d records are still undelivered after %v: see weir status",
 					st.BacklogRecords, *timeout)
 			}
 		}
@@ -357,15 +360,15 @@ func newDrainWait(s streams) *cobra.Command {
 
 func newReload(s streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "reload", Short: "Have the daemon read its configuration again",
+		Use: "reload", Short: "Reload the daemon's configuration",
 		Example: "  weir reload\n  weir config check --config /etc/weir/weir.toml && weir reload",
-		Long: "Puts into force what can be changed while the daemon runs (log level, delivery, the HTTP and the " +
-			"weida sink, runtime) and names what needs a restart. " +
-			"A faulty configuration changes nothing. SIGHUP does the same, and the answer is in the log.",
+		Long: "Applies the settings that can change while the daemon runs (log level, delivery, sink options, " +
+			"runtime) and lists those that need a restart. An invalid configuration changes nothing. SIGHUP does " +
+			"the same and writes the result to the log.",
 	}
 	asJSON := cmd.Flags().Bool("json", false, "print JSON")
-	onDaemon(cmd, func(ctx context.Context, c *adminClient) error {
-		body, err := c.ask(ctx, http.MethodPost, "/api/v1/reload", nil)
+	withDaemon(cmd, func(ctx context.Context, c *adminClient) error {
+		body, err := c.request(ctx, http.MethodPost, "/api/v1/reload", nil)
 		if err != nil {
 			return err
 		}
@@ -375,7 +378,7 @@ func newReload(s streams) *cobra.Command {
 		}
 		var res admin.ReloadResult
 		if err := json.Unmarshal(body, &res); err != nil {
-			return fmt.Errorf("the daemon's answer: %w", err)
+			return fmt.Errorf("decode the daemon's response: %w", err)
 		}
 		if len(res.Changed) == 0 {
 			fmt.Fprintln(s.out, "nothing to change")

@@ -1,5 +1,5 @@
-// Package config is the configuration of weir. Each key is declared once: by the package that uses
-// it, or here.
+// Package config defines weir's configuration. Each key is declared once, either here or in the
+// package that uses it.
 package config
 
 import (
@@ -33,10 +33,10 @@ type Config struct {
 
 	Socket  ingest.Config
 	Source  Source
-	TLS     tlssource.Options // off if Listen is empty
+	TLS     tlssource.Options // disabled if Listen is empty
 	WAB     WAB
 	Drain   Drain
-	Sink    Sink   // in use if there are no Sinks
+	Sink    Sink   // used if Sinks is empty
 	Sinks   []Sink // one for each [[sink]]; AllSinks returns those in use
 	Admin   httpadmin.Settings
 	OTLP    string // URL to send metrics to; empty: none
@@ -44,14 +44,14 @@ type Config struct {
 	Runtime Runtime
 }
 
-// WAB is the section [wab]: the log.
+// WAB is the [wab] section, which configures the log.
 type WAB struct {
 	Dir          string
 	Shards       int
 	SegmentBytes int64
 	GroupRecords int
 	GroupBytes   int64
-	MaxBytes     int64 // 0: as much as the file system allows
+	MaxBytes     int64 // 0: derived from the free space, up to 10 GiB
 	MinFreeBytes int64 // 0: none
 
 	Compression string
@@ -60,19 +60,19 @@ type WAB struct {
 	Attest      bool
 }
 
-// Drain is the section [drain].
+// Drain is the [drain] section.
 type Drain struct {
 	drain.Options
 	DeadLetterBytes int64
 }
 
-// Runtime is the section [runtime]. Zero values leave the process as it was started.
+// Runtime is the [runtime] section. Zero values keep the settings that the process started with.
 type Runtime struct {
 	GOGC        int
 	MemoryLimit int64
 }
 
-// Load reads a configuration and checks it. All faults are in the error, each on a line of its own.
+// Load reads and validates a configuration. The error lists all faults, one per line.
 func Load(src setting.Source) (Config, error) {
 	var c Config
 	l := setting.Load(&c, src)
@@ -82,15 +82,15 @@ func Load(src setting.Source) (Config, error) {
 // Declare declares every setting.
 func (c *Config) Declare(s *setting.Set) {
 	s.Program, s.Prefix, s.Reload = "weir", "WEIR_", "`weir reload` or SIGHUP"
-	s.Section("", "The whole daemon.").Time("shutdown_timeout", &c.ShutdownTimeout, 10*time.Second,
-		"Time from SIGTERM to the exit. Deliveries "+
-			"in flight get half of it to finish.").AtLeast(time.Second).Reloads()
+	s.Section("", "General settings.").Time("shutdown_timeout", &c.ShutdownTimeout, 10*time.Second,
+		"Maximum time from SIGTERM to exit. In-flight deliveries get half of "+
+			"it to finish.").AtLeast(time.Second).Reloads()
 
 	socket := s.Section("socket", "The Unix socket that producers push to.")
 	c.Socket.Declare(socket)
 	socket.Key("path").Short("socket", "WEIR_SOCKET")
 
-	s.Options("listener.tls", "Takes the pushes of producers on other machines, over TCP with mutual TLS 1.3.", &c.TLS)
+	s.Options("listener.tls", "Accepts pushes from producers on other machines, over TCP with mutual TLS 1.3.", &c.TLS)
 
 	c.Source.declare(s)
 
@@ -98,59 +98,59 @@ func (c *Config) Declare(s *setting.Set) {
 
 	delivery := s.Section("drain", "Delivery: batches, retries and dead letters.")
 	c.Drain.Declare(delivery)
-	delivery.Size("deadletter_max_bytes", &c.Drain.DeadLetterBytes, 1<<30, "Space for dead letters. When "+
-		"it is full, a shard that meets a rejected record holds until dead letters are dropped or "+
-		"requeued.").AtLeast(1).Reload = false
+	delivery.Size("deadletter_max_bytes", &c.Drain.DeadLetterBytes, 1<<30, "Maximum size of the dead-letter store. "+
+		"When it is full, a shard stops delivering at the next rejected record until dead letters are dropped "+
+		"or requeued.").AtLeast(1).Reload = false
 
 	c.Sink.Declare(s)
 	setting.Repeated(s, "sink", &c.Sinks)
 
-	admin := s.Section("admin", "The status page, metrics, and the socket for commands that change something.")
-	c.Admin.Declare(admin, "127.0.0.1:9185", "the status page, metrics, health and status")
+	admin := s.Section("admin", "The status page, metrics, and the socket for admin commands.")
+	c.Admin.Declare(admin, "127.0.0.1:9185", "the status page, status API, metrics and health checks")
 	admin.Key("listen").Variable = "WEIR_ADMIN"
-	admin.Text("otlp_url", &c.OTLP, "", "URL of an OpenTelemetry endpoint that gets the metrics each minute, like "+
+	admin.Text("otlp_url", &c.OTLP, "", "URL of an OpenTelemetry endpoint to send metrics to every minute, like "+
 		"\"http://127.0.0.1:4318/v1/metrics\". Empty: none.")
 
 	c.Log.Declare(s.Section("log", "The daemon's own log, on standard error."))
 
-	runtime := s.Section("runtime", "The process.")
+	runtime := s.Section("runtime", "The Go runtime.")
 	runtime.Reloadable()
-	// It costs no more CPU than 400, and keeps the process under 64 MiB.
-	runtime.Int("gogc", &c.Runtime.GOGC, 200, "How much the heap can grow between garbage collections, in "+
-		"percent. 0: the value of the variable "+
-		"GOGC, or 100. -1: only memory_limit starts collections.").Between(-1, 1<<20)
-	runtime.Size("memory_limit", &c.Runtime.MemoryLimit, 256<<20, "Memory that the garbage collector "+
-		"tries to stay under. 0: the value of the variable GOMEMLIMIT, or no limit.")
+	// 200 costs no more CPU than 400, and keeps the process under 64 MiB.
+	runtime.Int("gogc", &c.Runtime.GOGC, 200, "How much the heap may grow between garbage collections, in percent. "+
+		"0: use GOGC, or 100 if it is not set. -1: collect only at memory_limit.").Between(-1, 1<<20)
+	runtime.Size("memory_limit", &c.Runtime.MemoryLimit, 256<<20,
+		"Soft memory limit for the garbage collector. 0: use GOMEMLIMIT, or no limit if it is not set.")
 }
 
 func (w *WAB) declare(s *setting.Section) {
 	def := wab.Defaults()
-	s.Text("dir", &w.Dir, "weir-data", "The data folder. It is made if its parent exists. Only one daemon "+
-		"can use it at a time.").Short("data-dir", "WEIR_DATA_DIR")
-	s.Int("shards", &w.Shards, def.Shards, "Independent logs. Each connection uses one. More shards use "+
-		"more cores and give up the order between connections.").Between(1, wab.MaxShards)
-	s.Size("segment_bytes", &w.SegmentBytes, def.SegmentBytes, "Size of a segment file, which is "+
-		"allocated in advance. Space is freed by whole segments.").Between(wab.MinSegmentBytes, 1<<34)
-	s.Int("group_records", &w.GroupRecords, def.GroupRecords, "Records that share one fdatasync.").Between(1, 1<<20)
-	s.Size("group_bytes", &w.GroupBytes, def.GroupBytes, "Bytes that "+
-		"share one fdatasync.").Between(1, wab.MaxGroupBytes)
-	s.Size("max_bytes", &w.MaxBytes, 0, "Hard limit on the disk space of the log. When it is reached, "+
-		"pushes are refused and delivery goes on. 0: 10 GiB, or 80 % of the space that is free or used by "+
-		"the log at the start, if that is less.")
-	s.Size("min_free_bytes", &w.MinFreeBytes, def.MinFreeBytes, "Pushes are refused while the file system "+
-		"has less free space. 0: no limit.")
-	s.Choice("compression", &w.Compression, "Compression of the log and the dead letters: none or zstd. An older "+
-		"release of weir cannot read what is compressed or encrypted.", "none", "zstd")
-	setup.DeclareSecret(s, "key", "the keys that encrypt the log and the dead letters, 64 hex digits on each line",
+	s.Text("dir", &w.Dir, "weir-data", "The data directory. It is created if needed, but its parent must exist. "+
+		"Only one daemon can use it at a time.").Short("data-dir", "WEIR_DATA_DIR")
+	s.Int("shards", &w.Shards, def.Shards, "Number of independent logs. Each connection writes to one. More shards "+
+		"use more cores, but records from different connections are no longer ordered.").Between(1, wab.MaxShards)
+	s.Size("segment_bytes", &w.SegmentBytes, def.SegmentBytes, "Size of a segment file. Segments are preallocated, "+
+		"and space is freed one whole segment at a time.").Between(wab.MinSegmentBytes, 1<<34)
+	s.Int("group_records", &w.GroupRecords, def.GroupRecords,
+		"Maximum number of records per fdatasync.").Between(1, 1<<20)
+	s.Size("group_bytes", &w.GroupBytes, def.GroupBytes,
+		"Maximum number of bytes per fdatasync.").Between(1, wab.MaxGroupBytes)
+	s.Size("max_bytes", &w.MaxBytes, 0, "Hard limit on the log's disk usage. At the limit, pushes are refused and "+
+		"delivery continues. 0: the smaller of 10 GiB and 80 % of the space available at startup (free, or already "+
+		"used by the log).")
+	s.Size("min_free_bytes", &w.MinFreeBytes, def.MinFreeBytes,
+		"Pushes are refused while the file system has less free space than this. 0: no limit.")
+	s.Choice("compression", &w.Compression, "Compression of the log and the dead letters: none or zstd. Older "+
+		"releases of weir cannot read compressed or encrypted data.", "none", "zstd")
+	setup.DeclareSecret(s, "key", "the keys that encrypt the log and the dead letters, 64 hex digits per line",
 		&w.Key.File, &w.Key.Env)
-	s.Texts("key_command", &w.KeyCommand, nil, "Program that prints the keys, with its arguments, like "+
-		"[\"vault\", \"kv\", \"get\", \"-field=key\", \"secret/weir\"]. weir runs it at its start.")
+	s.Texts("key_command", &w.KeyCommand, nil, "Program that prints the keys, with its arguments, like [\"vault\", "+
+		"\"kv\", \"get\", \"-field=key\", \"secret/weir\"]. weir runs it at startup.")
 	s.Bool("attest", &w.Attest,
-		"Keep evidence of what becomes of sealed segments: a chain of SHA-256 sums, whose head is in "+
-			"weir's log. It costs one more read of each segment.")
+		"Keep a tamper-evident history of sealed segments: a SHA-256 hash chain, whose head weir logs. This costs "+
+			"one extra read of each segment.")
 }
 
-// Codec returns what packs the groups of the log, with the keys as they are now.
+// Codec reads the current keys and returns the codec that compresses and encrypts the log.
 func (w *WAB) Codec() (*segment.Codec, error) {
 	text, err := w.keys()
 	if err != nil {
@@ -159,7 +159,7 @@ func (w *WAB) Codec() (*segment.Codec, error) {
 	var keys [][]byte
 	for i, line := range strings.Fields(text) {
 		key, err := hex.DecodeString(line)
-		if err != nil || len(key) != segment.KeyBytes { // the error would repeat a part of the key
+		if err != nil || len(key) != segment.KeyBytes { // not wrapped: err would leak part of the key
 			return nil, fmt.Errorf("wab.key_file, key_env, key_command: key %d is not %d hex digits", i+1,
 				2*segment.KeyBytes)
 		}
@@ -168,10 +168,10 @@ func (w *WAB) Codec() (*segment.Codec, error) {
 	return segment.NewCodec(w.Compression == "zstd", keys...)
 }
 
-// keyCommandTimeout is how long the program that prints the keys may take.
+// keyCommandTimeout limits how long wab.key_command may run.
 const keyCommandTimeout = 30 * time.Second
 
-// keys returns the text with the keys, empty for none.
+// keys returns the keys as text, or "" if none are configured.
 func (w *WAB) keys() (string, error) {
 	if len(w.KeyCommand) == 0 {
 		text, err := w.Key.Read()
@@ -195,7 +195,7 @@ func (w *WAB) keys() (string, error) {
 	return string(text), nil
 }
 
-// Check fills in paths that follow from the data folder, and checks what depends on several keys.
+// Check fills in the paths derived from the data directory, and validates combinations of keys.
 func (c *Config) Check(l *setting.Loader) {
 	if c.Socket.Path == "" {
 		c.Socket.Path = filepath.Join(c.WAB.Dir, "weir.sock")
@@ -203,23 +203,23 @@ func (c *Config) Check(l *setting.Loader) {
 	if c.Admin.Socket == "" {
 		c.Admin.Socket = filepath.Join(c.WAB.Dir, "admin.sock")
 	}
-	l.If(c.WAB.Dir == "", "wab.dir", "is empty: name a folder")
-	l.If(c.WAB.Key.File != "" && c.WAB.Key.Env != "", "wab.key_file", "is set, and key_env too: use one")
+	l.If(c.WAB.Dir == "", "wab.dir", "is empty: set it to a directory")
+	l.If(c.WAB.Key.File != "" && c.WAB.Key.Env != "", "wab.key_file", "conflicts with key_env: set only one")
 	l.If(len(c.WAB.KeyCommand) > 0 && c.WAB.Key.Set(), "wab.key_command",
-		"is set, and key_file or key_env too: use one")
+		"conflicts with key_file and key_env: set only one")
 	l.Join(c.Socket.Check())
 	l.Join(c.Drain.Check())
 	c.Admin.Check(l)
 	if u, err := url.Parse(c.OTLP); c.OTLP != "" {
 		l.If(err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https", "admin.otlp_url",
-			"is no URL like http://127.0.0.1:4318/v1/metrics")
+			"is not a URL like http://127.0.0.1:4318/v1/metrics")
 	}
 	l.If(c.Socket.Path == c.Admin.Socket, "admin.socket", "must differ from socket.path")
 	if c.TLS.Listen != "" {
 		l.Join(c.TLS.Check())
 	}
 	c.checkSinks(l)
-	c.Source.check(l, c.takers("http"), c.WAB.Dir)
+	c.Source.check(l, c.sinksFor("http"), c.WAB.Dir)
 }
 
 // PrintSample prints the request that each sink would send for a sample record.

@@ -16,8 +16,8 @@ import (
 	"github.com/weir-agent/weir/sinks/weidasink"
 )
 
-// TestBadFiles: each file of testdata/bad gives all the faults that stand beside it, each in a line
-// with the file and, where a key of the file is at fault by itself, its line.
+// Each file in testdata/bad yields exactly the errors in its .want file, with file name and line
+// number where the error has one.
 func TestBadFiles(t *testing.T) {
 	files, err := filepath.Glob("testdata/bad/*.toml")
 	if err != nil || len(files) < 10 {
@@ -80,19 +80,18 @@ func TestFlagsBeatEnvironmentBeatsFile(t *testing.T) {
 	}
 	if got.Socket.Path != filepath.Join("flag", "weir.sock") ||
 		got.Sink.Target() != filepath.Join("flag", "delivered.jsonl") {
-		t.Errorf("paths do not follow the data folder: %q, %q", got.Socket.Path, got.Sink.Target())
+		t.Errorf("paths do not follow the data directory: %q, %q", got.Socket.Path, got.Sink.Target())
 	}
 }
 
-// options returns the options of a type of sink.
+// options returns the options for a sink type.
 func options[O any](c *Config, name string) *O {
 	o, _ := any(c.Sink.byType[name].Options).(*O)
 	return o
 }
 
-// TestTheSinksAddress: the short flag and variable of an address are those of the sink in force,
-// wherever that was chosen.
-func TestTheSinksAddress(t *testing.T) {
+// --sink-url and WEIR_SINK_URL apply to the selected sink type, however it was selected.
+func TestSinkURLAppliesToSelectedType(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "weir.toml")
 	pin := "weida://sha256:" + strings.Repeat("a", 64)
 	text := "[sink]\ntype = \"weida\"\n[sink.weida]\nurl = \"" + pin + "@file:1/q\"\n"
@@ -155,12 +154,12 @@ func TestBadEnvironmentAndFlags(t *testing.T) {
 	})
 	if err == nil || !strings.Contains(err.Error(), "WEIR_DRAIN_LINGER: drain.linger: ") ||
 		!strings.Contains(err.Error(), "--data-dir: wab.dir: is empty") ||
-		!strings.Contains(err.Error(), "WEIR_DRAIN_LINGR: no key has this variable: did you mean WEIR_DRAIN_LINGER?") {
+		!strings.Contains(err.Error(), "WEIR_DRAIN_LINGR: unknown variable: did you mean WEIR_DRAIN_LINGER?") {
 		t.Errorf("got %v", err)
 	}
 }
 
-func TestDefaultsAreGood(t *testing.T) {
+func TestDefaultsAreValid(t *testing.T) {
 	got, err := Load(setting.Source{})
 	if err != nil {
 		t.Fatal(err)
@@ -171,22 +170,22 @@ func TestDefaultsAreGood(t *testing.T) {
 	}
 }
 
-// An address without a type chooses the sink by its scheme, or is refused: the records never go
-// elsewhere in silence.
+// An address without a type selects the sink by its scheme, or is rejected. Records never silently
+// go somewhere else.
 func TestAddressChoosesTheSink(t *testing.T) {
 	pin := "weida://sha256:" + strings.Repeat("a", 64) + "@h:7443/q"
 	for _, tc := range []struct {
 		flags map[string]string
 		env   []string
 		file  string
-		want  string // the type, or what is in the error
+		want  string // the type, or part of the error
 	}{
 		{flags: map[string]string{"sink-url": "https://h/in"}, want: "http"},
 		{env: []string{"WEIR_SINK_URL=http://h/in"}, want: "http"},
 		{flags: map[string]string{"sink-url": pin}, want: "weida"},
 		{flags: map[string]string{"sink-url": "postgres://u@h/db"}, want: "postgres"},
-		{flags: map[string]string{"sink-url": "broker:9092"}, want: "give --sink too"},
-		{flags: map[string]string{"sink-url": "ftp://h"}, want: "give --sink too"},
+		{flags: map[string]string{"sink-url": "broker:9092"}, want: "pass --sink too"},
+		{flags: map[string]string{"sink-url": "ftp://h"}, want: "pass --sink too"},
 		{flags: map[string]string{"sink-url": "http://h/in", "sink.type": "file"}, want: "has no address"},
 		{
 			flags: map[string]string{"sink-url": "http://h/in"}, file: "[sink]\ntype = \"discard\"\n",
@@ -210,7 +209,7 @@ func TestAddressChoosesTheSink(t *testing.T) {
 	}
 }
 
-// Each key has help in full sentences, in the template and in the reference.
+// Each key in the reference has help in full sentences.
 func TestEveryKeyHasHelp(t *testing.T) {
 	var b strings.Builder
 	if err := setting.Reference(&b, new(Config)); err != nil {
@@ -230,9 +229,9 @@ func TestEveryKeyHasHelp(t *testing.T) {
 	}
 }
 
-// TestInitIsTheDefaults: the file that init writes parses as it is, and with every key uncommented,
-// and is the default in both forms.
-func TestInitIsTheDefaults(t *testing.T) {
+// The file that config init writes yields the defaults, both as written and with every key
+// uncommented.
+func TestInitWritesTheDefaults(t *testing.T) {
 	var b strings.Builder
 	if err := setting.Template(&b, new(Config)); err != nil {
 		t.Fatal(err)
@@ -268,7 +267,7 @@ func values(src setting.Source) ([]setting.Value, error) {
 	return l.Values(), l.Err()
 }
 
-// A secret that was put where the name of its file or variable belongs is in no error and not shown.
+// A secret entered in place of a file or variable name appears in neither errors nor values.
 func TestMisplacedSecretsAreNotShown(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "weir.toml")
 	for _, key := range []string{
@@ -286,7 +285,7 @@ func TestMisplacedSecretsAreNotShown(t *testing.T) {
 	}
 }
 
-func TestSettingsTellOriginsAndNoSecrets(t *testing.T) {
+func TestValuesShowOriginsButNoSecrets(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "weir.toml")
 	text := "[sink]\ntype = \"http\"\n[sink.http]\nurl = \"https://u:p4ss@h/x?token=t0ken&a=b\"\n[sink.http.headers]\nX-Key = \"s3cret\"\n"
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
@@ -323,8 +322,7 @@ func TestSettingsTellOriginsAndNoSecrets(t *testing.T) {
 	}
 }
 
-// TestAddressesAreShownWithoutSecrets: also those of a configuration that is at fault because of
-// them.
+// Secrets in an address are hidden even when they make the configuration invalid.
 func TestAddressesAreShownWithoutSecrets(t *testing.T) {
 	all, err := values(setting.Source{Env: []string{
 		"WEIR_SINK=nats",
@@ -340,7 +338,7 @@ func TestAddressesAreShownWithoutSecrets(t *testing.T) {
 	}
 }
 
-// TestBrokersAreShownWithoutSecrets: a password that was put where none belongs is not shown.
+// A password mistakenly put in a broker address is hidden.
 func TestBrokersAreShownWithoutSecrets(t *testing.T) {
 	for brokers, want := range map[string]string{
 		"a:9092,u:p4ss@b:9092": "(hidden)",
@@ -361,9 +359,9 @@ func TestBrokersAreShownWithoutSecrets(t *testing.T) {
 	}
 }
 
-// TestKeysOfTheLog: the keys are the same from a file, a variable, a credential and a program. A program
-// that fails or prints none is an error, and what it printed is not.
-func TestKeysOfTheLog(t *testing.T) {
+// A file, a variable, a credential and a command all yield the same keys. A command that fails or
+// prints no key causes an error, which does not include its output.
+func TestEncryptionKeySources(t *testing.T) {
 	key := strings.Repeat("0123456789abcdef", 4)
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "key"), []byte(key+"\n"), 0o600); err != nil {

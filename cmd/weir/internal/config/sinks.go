@@ -23,76 +23,75 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// sinkTypes are the sinks that weir has. A new one is registered here, and nowhere else.
+// sinkTypes lists the supported sinks. This is the only place where a new one must be registered.
 var sinkTypes = []sinkType{
 	{
-		name: "file", options: of(filesink.New),
-		help: "The file sink writes one line for each record, and syncs it before the record counts as delivered.",
+		name: "file", options: optionsFor(filesink.New),
+		help: "The file sink writes one line per record, and syncs it before the record counts as delivered.",
 	},
 	{
-		name: "http", options: of(httpsink.New), address: "url", schemes: "http https",
+		name: "http", options: optionsFor(httpsink.New), address: "url", schemes: "http https",
 		help: "The HTTP sink.",
 	},
 	{
-		name: "weida", options: of(weidasink.New), address: "url", schemes: "weida weida+unix",
-		help: "The weida sink sends one message for each record to a broker's queue. The record counts as " +
-			"delivered when the broker confirms it.",
+		name: "weida", options: optionsFor(weidasink.New), address: "url", schemes: "weida weida+unix",
+		help: "The weida sink sends one message per record to a broker's queue. The record counts as delivered when " +
+			"the broker confirms it.",
 	},
 	{
-		name: "kafka", options: of(kafkasink.New), address: "brokers", leftOut: leftOut(kafkasink.Built, "nokafka"),
-		help: "The Kafka sink produces one Kafka record for each record, with an idempotent producer and " +
-			"the record's id in the header weir-record-id.",
+		name: "kafka", options: optionsFor(kafkasink.New), address: "brokers",
+		excludedBy: excludedBy(kafkasink.Built, "nokafka"),
+		help: "The Kafka sink produces one Kafka record per record, with an idempotent producer and the record's id " +
+			"in the header weir-record-id.",
 	},
 	{
-		name: "nats", options: of(natssink.New), address: "url", schemes: "nats " +
-			"tls", leftOut: leftOut(natssink.Built, "nonats"),
-		help: "The NATS sink publishes one message for each record to a stream of JetStream, with the " +
-			"record's id as Nats-Msg-Id.",
+		name: "nats", options: optionsFor(natssink.New), address: "url", schemes: "nats tls",
+		excludedBy: excludedBy(natssink.Built, "nonats"),
+		help: "The NATS sink publishes one message per record to a JetStream stream, with the record's id as " +
+			"Nats-Msg-Id.",
 	},
 	{
-		name: "postgres", options: of(pgsink.New), address: "url", schemes: "postgres postgresql",
-		leftOut: leftOut(pgsink.Built, "nopostgres"),
-		help: "The PostgreSQL sink makes one INSERT for each batch, with one row for each record and the " +
-			"record's id under a unique constraint.",
+		name: "postgres", options: optionsFor(pgsink.New), address: "url", schemes: "postgres postgresql",
+		excludedBy: excludedBy(pgsink.Built, "nopostgres"),
+		help: "The PostgreSQL sink runs one INSERT per batch, with one row per record and the record's id under a " +
+			"unique constraint.",
 	},
 	{
-		name: "mysql", options: of(mysqlsink.New), address: "url", schemes: "mysql mariadb",
-		leftOut: leftOut(mysqlsink.Built, "nomysql"),
-		help: "The MySQL sink, also for MariaDB, makes one INSERT for each batch, with one row for each record and " +
+		name: "mysql", options: optionsFor(mysqlsink.New), address: "url", schemes: "mysql mariadb",
+		excludedBy: excludedBy(mysqlsink.Built, "nomysql"),
+		help: "The MySQL sink, which also supports MariaDB, runs one INSERT per batch, with one row per record and " +
 			"the record's id under a unique key.",
 	},
 	{
-		name: "clickhouse", options: of(clickhousesink.New), address: "url", schemes: "clickhouse",
-		leftOut: leftOut(clickhousesink.Built, "noclickhouse"),
-		help: "The ClickHouse sink makes one INSERT for each batch over the native protocol, with one row for each " +
-			"record.",
+		name: "clickhouse", options: optionsFor(clickhousesink.New), address: "url", schemes: "clickhouse",
+		excludedBy: excludedBy(clickhousesink.Built, "noclickhouse"),
+		help:       "The ClickHouse sink runs one INSERT per batch over the native protocol, with one row per record.",
 	},
 	{
-		name: "s3", options: of(s3sink.New), address: "endpoint", leftOut: leftOut(s3sink.Built, "nos3"),
-		help: "The S3 sink writes one object for each batch, to AWS or a server that speaks its protocol, " +
-			"under a name that a repeat overwrites.",
+		name: "s3", options: optionsFor(s3sink.New), address: "endpoint", excludedBy: excludedBy(s3sink.Built, "nos3"),
+		help: "The S3 sink writes one object per batch to AWS or an S3-compatible server. A redelivered batch " +
+			"overwrites the same object.",
 	},
-	{name: "discard", options: of(func(noOptions) (sinks.Discard, error) { return sinks.Discard{}, nil })},
+	{name: "discard", options: optionsFor(func(noOptions) (sinks.Discard, error) { return sinks.Discard{}, nil })},
 }
 
-// sinkType is a type of sink.
 type sinkType struct {
 	name, help string
 	options    func() openable
 	address    string // the key that --sink-url sets; empty for none
-	schemes    string // of addresses that are for this sink only
-	leftOut    string // the build tag that left it out; empty if this build has it
+	schemes    string // space-separated URL schemes that select this type
+	excludedBy string // the build tag that excluded it; empty if it is built in
 }
 
-// Options are the options of a sink. They can have these methods, too:
+// Options are the options of a sink. They may also implement these methods:
 //
-//	SetDataFolder(dir string)      // completes paths that are in the data folder by default
+//	SetDataFolder(dir string)      // fills in paths that default to the data directory
 //	Sample() (string, error)       // the request that would deliver a sample record
-//	MaxRetryAfter() time.Duration  // the longest wait that the endpoint can ask for
-//	MaxConnections() int           // to the endpoint at once, if there can be more than a few
+//	MaxRetryAfter() time.Duration  // the longest delay that the endpoint may request
+//	MaxConnections() int           // concurrent connections, if there can be more than a few
 type Options interface {
 	setting.Options
-	// Check returns all faults, joined, without touching anything.
+	// Check returns all faults, joined. It has no side effects.
 	Check() error
 	// Target returns where records go, without secrets.
 	Target() string
@@ -103,8 +102,8 @@ type openable struct {
 	open func() (sinks.Sink, error)
 }
 
-// of returns how to make the options of the sink that open opens.
-func of[O any, S sinks.Sink, P interface {
+// optionsFor returns a function that creates empty options bound to the constructor open.
+func optionsFor[O any, S sinks.Sink, P interface {
 	*O
 	Options
 }](open func(O) (S, error),
@@ -121,56 +120,55 @@ func of[O any, S sinks.Sink, P interface {
 	}
 }
 
-func leftOut(built bool, tag string) string {
+func excludedBy(built bool, tag string) string {
 	if built {
 		return ""
 	}
 	return tag
 }
 
-// noOptions are those of the sink discard.
+// noOptions are the discard sink's options.
 type noOptions struct{}
 
 func (*noOptions) Declare(*setting.Section) {}
 func (*noOptions) Check() error             { return nil }
 func (*noOptions) Target() string           { return "" }
 
-// maxSinks bounds how many sinks a weir delivers to.
+// maxSinks limits the number of [[sink]] tables.
 const maxSinks = 16
 
-// DefaultName is the name of the sink of a file with one [sink].
+// DefaultName is the sink's name when the file has a single [sink].
 const DefaultName = "default"
 
-// Sink is the section [sink], or one of several tables [[sink]], with the options of all types.
+// Sink is the [sink] section or one [[sink]] table. It holds the options for every sink type.
 type Sink struct {
-	// Name tells it from others: in status, metrics and log, and in the names of its files.
+	// Name identifies the sink in the status, metrics, logs and file names.
 	Name   string
 	Type   string
-	Source []string // names of the sources whose records it gets; none: all
+	Source []string // sources routed to this sink; empty means all
 	byType map[string]openable
 }
 
-// LetterFolder returns the folder of the sink's dead letters in the data folder.
-func (s *Sink) LetterFolder() string { return LetterFolder(s.Name) }
+// DeadLetterDir returns the sink's dead-letter directory, relative to the data directory.
+func (s *Sink) DeadLetterDir() string { return DeadLetterDir(s.Name) }
 
-// letterFolder is the folder of the dead letters of the sink with the default name. Other sinks
-// have deadletter.NAME.
-const letterFolder = "deadletter"
+// deadLetterDir is the default sink's dead-letter directory. Other sinks use deadletter.NAME.
+const deadLetterDir = "deadletter"
 
-// LetterFolder returns the folder of the dead letters of the sink with this name.
-func LetterFolder(sink string) string {
+// DeadLetterDir returns the named sink's dead-letter directory.
+func DeadLetterDir(sink string) string {
 	if sink == DefaultName {
-		return letterFolder
+		return deadLetterDir
 	}
-	return letterFolder + "." + sink
+	return deadLetterDir + "." + sink
 }
 
-// LettersOf returns the sink whose dead letters are in a folder, if it is one of those.
-func LettersOf(folder string) (sink string, ok bool) {
-	if folder == letterFolder {
+// ParseDeadLetterDir is the inverse of DeadLetterDir.
+func ParseDeadLetterDir(dir string) (sink string, ok bool) {
+	if dir == deadLetterDir {
 		return DefaultName, true
 	}
-	return strings.CutPrefix(folder, letterFolder+".")
+	return strings.CutPrefix(dir, deadLetterDir+".")
 }
 
 // Open opens the sink.
@@ -179,7 +177,7 @@ func (s *Sink) Open() (sinks.Sink, error) { return s.byType[s.Type].open() }
 // Target returns where records go, without secrets.
 func (s *Sink) Target() string { return s.byType[s.Type].Target() }
 
-// Sample returns what would be sent for a sample record; empty if the sink cannot tell.
+// Sample returns the request for a sample record, or "" if the sink does not support samples.
 func (s *Sink) Sample() (string, error) {
 	if o, ok := s.byType[s.Type].Options.(interface{ Sample() (string, error) }); ok {
 		return o.Sample()
@@ -187,7 +185,8 @@ func (s *Sink) Sample() (string, error) {
 	return "", nil
 }
 
-// MaxRetryAfter returns the longest wait that the endpoint can ask for; 0 if the sink sets none.
+// MaxRetryAfter returns the longest delay that the endpoint may request, or 0 if the sink sets no
+// limit.
 func (s *Sink) MaxRetryAfter() time.Duration {
 	if o, ok := s.byType[s.Type].Options.(interface{ MaxRetryAfter() time.Duration }); ok {
 		return o.MaxRetryAfter()
@@ -195,7 +194,8 @@ func (s *Sink) MaxRetryAfter() time.Duration {
 	return 0
 }
 
-// Connections returns how many connections to the endpoint there can be; 0 for a few.
+// Connections returns the maximum number of connections to the endpoint, or 0 if the sink uses only
+// a few.
 func (s *Sink) Connections() int {
 	if o, ok := s.byType[s.Type].Options.(interface{ MaxConnections() int }); ok {
 		return o.MaxConnections()
@@ -215,19 +215,17 @@ func (s *Sink) Declare(set *setting.Set) {
 	for _, t := range sinkTypes {
 		types = append(types, t.name)
 	}
-	section := set.Section("sink", "Where records go. A file can have several sinks, each of which gets every "+
-		"record: begin each with [[sink]] in place of [sink], and write its other sections below it.")
+	section := set.Section("sink", "Where records are delivered. To deliver every record to several sinks, start "+
+		"each one with [[sink]] instead of [sink], followed by its subsections.")
 	section.Text("name", &s.Name, "",
-		"Name of one of several sinks: small letters, digits, - and _. It is in the names of "+
-			"the files that say how far the sink is, so that a sink with a new name gets records again. Empty: the "+
-			"type is the name.")
-	section.Choice("type", &s.Type, "Where "+
-		"records go: "+strings.Join(types, ", ")+". "+
-		"discard accepts all records and keeps none, for measurements. If the type is not set, the scheme "+
-		"of --sink-url selects it.", types...).Short("sink", "WEIR_SINK")
-	section.Texts("source", &s.Source, nil, "Of several sinks: the sources whose records it gets, like "+
-		"[\"http\", \"file\"]. They are "+strings.Join(sources.Names(), ", ")+". Empty: all. "+
-		"An older release of weir may not read a log that was written with it.")
+		"Name of a [[sink]]: lowercase letters, digits, - and _. Its cursor files are named after it, so a renamed "+
+			"sink may receive records again. Empty: the type is used as the name.")
+	section.Choice("type", &s.Type, "Type of sink: "+strings.Join(types, ", ")+
+		". discard accepts all records and keeps none, for benchmarks. If "+
+		"the type is not set, the scheme of --sink-url selects it.", types...).Short("sink", "WEIR_SINK")
+	section.Texts("source", &s.Source, nil, "For a [[sink]]: the sources whose records it receives, like [\"http\", "+
+		"\"file\"]. The sources are "+strings.Join(sources.Names(), ", ")+". Empty: all. Older releases of weir "+
+		"may be unable to read a log written with this setting.")
 	var addresses []*setting.Key
 	for _, t := range sinkTypes {
 		if t.help == "" {
@@ -244,8 +242,8 @@ func (s *Sink) Declare(set *setting.Set) {
 	}, addresses...)
 }
 
-// chooseAddress returns the key for the address of the sink. If nothing sets the type of the sink,
-// the scheme of the address does.
+// chooseAddress returns the key that --sink-url sets. If the sink type is not set, the address's
+// scheme selects it.
 func (s *Sink) chooseAddress(l *setting.Loader, origin, address string) string {
 	if l.Origin("sink.type") == "" {
 		scheme, _, _ := strings.Cut(strings.ToLower(address), "://")
@@ -253,7 +251,8 @@ func (s *Sink) chooseAddress(l *setting.Loader, origin, address string) string {
 			return slices.Contains(strings.Fields(t.schemes), scheme)
 		})
 		if i < 0 {
-			l.Fault(origin, "sink.type", errors.New("is not set, and the address does not tell it: give --sink too"))
+			l.Fault(origin, "sink.type", errors.New("is not set, and cannot be inferred from the address: "+
+				"pass --sink too"))
 			return ""
 		}
 		l.Set("sink.type", origin, sinkTypes[i].name)
@@ -267,10 +266,10 @@ func (s *Sink) chooseAddress(l *setting.Loader, origin, address string) string {
 			return "sink." + t.name + "." + t.address
 		}
 	}
-	return "" // the type is at fault
+	return "" // the type is invalid or has no address
 }
 
-// AllSinks returns the sinks that records go to, at least one.
+// AllSinks returns the configured sinks. There is always at least one.
 func (c *Config) AllSinks() []*Sink {
 	if len(c.Sinks) == 0 {
 		return []*Sink{&c.Sink}
@@ -285,10 +284,9 @@ func (c *Config) AllSinks() []*Sink {
 // checkSinks checks the sinks that are in use.
 func (c *Config) checkSinks(l *setting.Loader) {
 	if len(c.Sinks) == 0 {
-		l.If(len(c.Sink.Source) > 0, "sink.source", "is for a file with several sinks: the only sink gets every record")
+		l.If(len(c.Sink.Source) > 0, "sink.source", "requires [[sink]]: a single [sink] receives every record")
 		l.If(c.Sink.Name != "", "sink.name",
-			"is for a file with several sinks: write [[sink]] in place of [sink], or "+
-				"leave the name out")
+			"requires [[sink]]: replace [sink] with [[sink]], or remove the name")
 		c.Sink.Name = DefaultName
 		c.Sink.check(l, c.WAB.Dir)
 		return
@@ -297,56 +295,56 @@ func (c *Config) checkSinks(l *setting.Loader) {
 		for _, section := range []string{"sink", "sink." + t.name} {
 			if origin := l.SectionOrigin(section); origin != "" {
 				l.Fault(origin, section,
-					errors.New("has no effect on the sinks of a file with [[sink]]: set it there"))
+					errors.New("has no effect when the file uses [[sink]]: set it in the file"))
 				return
 			}
 		}
 	}
-	l.If(len(c.Sinks) > maxSinks, "sink", "%d sinks are too many: %d are possible", len(c.Sinks), maxSinks)
+	l.If(len(c.Sinks) > maxSinks, "sink", "%d sinks are configured; the limit is %d", len(c.Sinks), maxSinks)
 	taken := map[string]bool{}
 	for i, part := range l.Parts("sink") {
 		s := &c.Sinks[i]
 		s.Name = cmp.Or(s.Name, s.Type)
-		part.If(!goodName(s.Name), "sink.name", "%q is not made of small letters, digits, - and _, 32 at most", s.Name)
-		part.If(taken[s.Name], "sink.name", "%q is the name of another sink, too: give each a name", s.Name)
+		part.If(!validName(s.Name), "sink.name", "%q must be at most 32 lowercase letters, digits, - or _", s.Name)
+		part.If(taken[s.Name], "sink.name", "%q is already used by another sink: give each a unique name", s.Name)
 		taken[s.Name] = true
 		for _, name := range s.Source {
 			_, known := sources.Number(name)
-			part.If(!known, "sink.source", "%q is no source: there are %s", name, strings.Join(sources.Names(), ", "))
+			part.If(!known, "sink.source", "%q is not one of %s", name, strings.Join(sources.Names(), ", "))
 		}
 		s.check(part, c.WAB.Dir)
 	}
 	for _, name := range c.sourcesInUse() {
 		n, _ := sources.Number(name)
-		l.If(!c.taken().Has(n), "sink.source", "no sink gets the records of the source %q: add it to one, or leave "+
-			"source out of one", name)
+		l.If(!c.routedSources().Has(n), "sink.source",
+			"no sink receives records from source %q: add it to a sink's source list, or remove one sink's list", name)
 	}
 }
 
-// takers returns the sinks that get the records of a source.
-func (c *Config) takers(source string) []*Sink {
+// sinksFor returns the sinks that receive a source's records.
+func (c *Config) sinksFor(source string) []*Sink {
 	n, _ := sources.Number(source)
 	return slices.DeleteFunc(c.AllSinks(), func(s *Sink) bool { return !c.SourcesFor(s).Has(n) })
 }
 
-// TellsSources reports whether some sink gets only the records of some sources, so that the log has to
-// say where each came from.
-func (c *Config) TellsSources() bool {
+// RoutesBySource reports whether any sink filters by source. If so, the log must store each
+// record's source.
+func (c *Config) RoutesBySource() bool {
 	return slices.ContainsFunc(c.Sinks, func(s Sink) bool { return len(s.Source) > 0 })
 }
 
-// taken returns the sources that some sink asks for.
-func (c *Config) taken() (set record.Sources) {
+// routedSources returns the sources that at least one sink lists. Zero means all.
+func (c *Config) routedSources() (set record.Sources) {
 	for _, s := range c.AllSinks() {
 		if len(s.Source) == 0 {
 			return 0
 		}
-		set |= numbers(s.Source)
+		set |= sourceSet(s.Source)
 	}
 	return set
 }
 
-func numbers(names []string) (set record.Sources) {
+func sourceSet(names []string) (set record.Sources) {
 	for _, name := range names {
 		if n, ok := sources.Number(name); ok {
 			set |= record.SourcesOf(n)
@@ -355,42 +353,42 @@ func numbers(names []string) (set record.Sources) {
 	return set
 }
 
-// SourcesFor returns the sources whose records s gets: those that it asks for, and those that no sink
-// asks for. Such records are in the log when a source was taken out of the configuration, and must not
-// get lost.
+// SourcesFor returns the sources routed to s: those it lists, plus those that no sink lists. The
+// log can still hold records from a source that was removed from the configuration, and they must
+// not be lost.
 func (c *Config) SourcesFor(s *Sink) record.Sources {
 	if len(s.Source) == 0 {
 		return 0
 	}
-	set := numbers(s.Source)
-	if all := c.taken(); all != 0 {
+	set := sourceSet(s.Source)
+	if all := c.routedSources(); all != 0 {
 		set |= ^all
 	}
 	return set
 }
 
-func goodName(name string) bool {
+func validName(name string) bool {
 	const letters = "abcdefghijklmnopqrstuvwxyz0123456789-_"
 	return name != "" && len(name) <= 32 && strings.Trim(name, letters) == ""
 }
 
-// check checks the options of the type that is in use.
-func (s *Sink) check(l *setting.Loader, dataFolder string) {
+// check validates the options of the selected type.
+func (s *Sink) check(l *setting.Loader, dataDir string) {
 	for _, t := range sinkTypes {
 		o := s.byType[t.name]
 		if d, ok := o.Options.(interface{ SetDataFolder(dir string) }); ok {
-			d.SetDataFolder(dataFolder)
+			d.SetDataFolder(dataDir)
 		}
 		if t.name == s.Type {
-			l.If(t.leftOut != "", "sink.type", "%q was left out of this "+
-				"build of weir (build tag %s)", t.name, t.leftOut)
+			l.If(t.excludedBy != "", "sink.type", "%q was left out of this "+
+				"build of weir (build tag %s)", t.name, t.excludedBy)
 			l.Join(o.Check())
 			continue
 		}
 		// Without a type the records would silently go elsewhere.
 		if origin := l.SectionOrigin("sink." + t.name); origin != "" && l.Origin("sink.type") == "" {
-			l.Fault(origin, "sink.type", fmt.Errorf("is not set, and the records would go to a %s: set it "+
-				"to %q", s.Type, t.name))
+			l.Fault(origin, "sink.type", fmt.Errorf("is not set, so records would go to the %s sink: set it to %q",
+				s.Type, t.name))
 			return
 		}
 	}

@@ -7,19 +7,19 @@ import (
 	"github.com/weir-agent/weir/sources/httpsource"
 )
 
-// Source is the section [source]: where records come from besides the socket.
+// Source is the [source] section, which configures the inputs other than the socket.
 type Source struct {
-	HTTP httpsource.Options // off if Listen is empty
-	File filesource.Options // off if Paths is empty
+	HTTP httpsource.Options // disabled if Listen is empty
+	File filesource.Options // disabled if Paths is empty
 }
 
 func (s *Source) declare(set *setting.Set) {
-	set.Options("source.http", "Takes HTTP requests of programs that know nothing of weir. Each is stored "+
-		"before it is answered.", &s.HTTP)
-	set.Options("source.file", "Follows files and stores each line that is added to them.", &s.File)
+	set.Options("source.http",
+		"Accepts HTTP requests from unmodified clients. Each request is stored before weir responds.", &s.HTTP)
+	set.Options("source.file", "Follows files and stores each line appended to them.", &s.File)
 }
 
-// sourcesInUse returns the names of the sources that are on.
+// sourcesInUse returns the names of the enabled sources.
 func (c *Config) sourcesInUse() []string {
 	on := []string{"socket"}
 	if c.Source.HTTP.Listen != "" {
@@ -31,9 +31,9 @@ func (c *Config) sourcesInUse() []string {
 	return on
 }
 
-// check checks the sources that are on; sinks are those that get the requests.
-func (s *Source) check(l *setting.Loader, sinks []*Sink, dataFolder string) {
-	s.File.SetDataFolder(dataFolder)
+// check validates the enabled sources. sinks are the sinks that receive the HTTP source's records.
+func (s *Source) check(l *setting.Loader, sinks []*Sink, dataDir string) {
+	s.File.SetDataFolder(dataDir)
 	if len(s.File.Paths) > 0 {
 		l.Join(s.File.Check())
 	}
@@ -44,7 +44,7 @@ func (s *Source) check(l *setting.Loader, sinks []*Sink, dataFolder string) {
 	for _, sink := range sinks {
 		to, ok := sink.byType[sink.Type].Options.(*httpsink.Options)
 		l.If(s.HTTP.Format == httpsource.FormatRequest && !(ok && to.Format == httpsink.FormatRequest),
-			"source.http.format", "is request, which only an HTTP sink can send on: set sink.type to \"http\" and "+
+			"source.http.format", "is request, which only an HTTP sink can replay: set sink.type to \"http\" and "+
 				"sink.http.format to \"request\", or this key to \"record\" or \"lines\"")
 	}
 }

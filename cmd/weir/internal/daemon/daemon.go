@@ -1,5 +1,5 @@
-// Package daemon is weir as one running thing: it puts the log, the wire, the drain, the sink and
-// the admin server together, and takes them down in the order in which nothing is lost.
+// Package daemon wires together the log, the ingest server, the drains, the sinks and the admin
+// server, and shuts them down in an order that loses nothing.
 package daemon
 
 import (
@@ -14,7 +14,6 @@ import (
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
@@ -26,6 +25,7 @@ import (
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/fanout"
 	"github.com/weir-agent/weir/ingest"
+	"github.com/weir-agent/weir/internal/durabledir"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/quarantine"
 	"github.com/weir-agent/weir/wab/record"
@@ -33,30 +33,29 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// Options are what a daemon is made of.
+// Options configures a Daemon.
 type Options struct {
 	Config config.Config
 	Log    *slog.Logger
-	// Level is the level of Log, which a reload may set; nil where it is fixed.
+	// Level is Log's level, which a reload may change. It is nil if the level is fixed.
 	Level *slog.LevelVar
-	// Reread returns the configuration as it is now; nil: it cannot be reloaded.
+	// Reread loads the configuration for a reload. If it is nil, reloading is disabled.
 	Reread func() (config.Config, error)
 	// Version is shown in the status.
 	Version string
 }
 
-// Daemon is one weir. New takes everything it needs, Run serves, and when Run returns all is
-// released.
+// Daemon is a weir instance. New acquires its resources, and Run serves and then releases them.
 type Daemon struct {
 	log          *slog.Logger
-	unlimited    *slog.Logger // for what repeats on purpose
+	unlimited    *slog.Logger // not rate-limited, for lines that repeat on purpose
 	level        *slog.LevelVar
 	reread       func() (config.Config, error)
 	started      time.Time
 	version      string
 	notify       service.Notifier
-	maxProducers int // connections that producers can have
-	// What was in force at the start.
+	maxProducers int // limit on producer connections
+	// The runtime's settings at startup.
 	gogc        int
 	memoryLimit int64
 
@@ -65,26 +64,26 @@ type Daemon struct {
 
 	wab        *wab.Log
 	data       *vfs.Dir
-	dirs       []*vfs.Dir     // that the dead letters and the status use
-	codec      *segment.Codec // packs the groups of the log and the dead letters
-	consumers  *fanout.Group  // nil for one [sink]
-	deliveries []*delivery    // one for each sink, in the order of the configuration
-	lost       <-chan error   // of a delivery that ended by itself
+	dirs       []*vfs.Dir     // used by the dead-letter stores and the status
+	codec      *segment.Codec // encodes the log and the dead letters
+	consumers  *fanout.Group  // per-sink cursors, used with [[sink]]
+	deliveries []*delivery    // one per sink, in configuration order
+	lost       <-chan error   // receives the error of a drain that exits unexpectedly
 	trend      trend
-	// stopMetrics sends the last metrics to the OpenTelemetry endpoint; nil if there is none.
+	// stopMetrics flushes and stops the OTLP exporter. It is nil if there is none.
 	stopMetrics func(context.Context) error
 	ingest      *ingest.Server
 	sources     intake
 	admin       *httpadmin.Server
-	kept        keptReports
+	quarantined quarantineCache
 	refused     refusals
 
 	reloads  chan reloadRequest
-	stopping chan struct{} // closed when Run takes no more changes
+	stopping chan struct{} // closed when Run stops accepting reloads
 }
 
-// New checks that the places it is given are usable before it changes anything, then opens the log,
-// the sink and the sockets. The socket takes connections when New returns; Run answers them.
+// New checks the socket paths before changing anything, then opens the log, the sinks and the
+// sockets. Clients can connect once New returns, and are served once Run is called.
 func New(o Options) (*Daemon, error) {
 	for _, path := range []string{o.Config.Socket.Path, o.Config.Admin.Socket} {
 		if err := checkSocket(path); err != nil {
@@ -116,7 +115,7 @@ func (d *Daemon) config() config.Config {
 	return d.cfg
 }
 
-// checkSocket refuses a path that is taken, before anything is touched.
+// checkSocket returns an error if path is in use. It changes nothing.
 func checkSocket(path string) error {
 	info, err := os.Lstat(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -126,46 +125,26 @@ func checkSocket(path string) error {
 		return fmt.Errorf("socket: %w", err)
 	}
 	if info.Mode().Type() != fs.ModeSocket {
-		return fmt.Errorf("socket %s: there is something that is not a socket: move it away or choose another path",
+		return fmt.Errorf("socket %s: the path exists and is not a socket: move it or choose another path",
 			path)
 	}
 	conn, err := net.DialTimeout("unix", path, time.Second)
 	if err != nil {
-		return nil // stale: nobody listens any more
+		return nil // a stale socket
 	}
 	conn.Close()
-	return fmt.Errorf("socket %s: a daemon is listening there already", path)
+	return fmt.Errorf("socket %s: another daemon is already listening", path)
 }
 
 func makeDataDir(dir string) error {
-	err := os.Mkdir(dir, 0o700)
+	err := durabledir.Mkdir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("data folder: %w: make the folder above it, or choose another with --data-dir", err)
-	}
-	if err != nil && !errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("data folder: %w", err)
-	}
-	// An earlier start may have made it and died before this, so it is done each time.
-	if err := syncFolder(filepath.Dir(filepath.Clean(dir))); err != nil {
-		return fmt.Errorf("data folder: make its name durable: %w", err)
-	}
-	return nil
-}
-
-// syncFolder makes the names in a folder durable.
-func syncFolder(dir string) error {
-	f, err := os.Open(dir)
-	if errors.Is(err, fs.ErrPermission) { // somebody else's, who made the data folder and may not let us read it
-		return nil
+		return fmt.Errorf("data directory: %w: create its parent, or choose another with --data-dir", err)
 	}
 	if err != nil {
-		return err
+		return fmt.Errorf("data directory: %w", err)
 	}
-	err = f.Sync()
-	if errors.Is(err, syscall.EINVAL) { // a file system that cannot sync folders
-		err = nil
-	}
-	return errors.Join(err, f.Close())
+	return nil
 }
 
 func (d *Daemon) open(cfg config.Config) error {
@@ -180,7 +159,7 @@ func (d *Daemon) open(cfg config.Config) error {
 		return err
 	}
 	if d.trend.history, err = history.Open(d.data); err != nil {
-		d.log.Warn("the history of the charts begins anew", "error", err)
+		d.log.Warn("cannot load the chart history; starting with an empty one", "error", err)
 	}
 	if err := d.openDeliveries(cfg); err != nil {
 		return err
@@ -194,20 +173,20 @@ func (d *Daemon) open(cfg config.Config) error {
 			return fmt.Errorf("admin.otlp_url: %w", err)
 		}
 	}
-	answers := admin.Options{
+	api := admin.Options{
 		Status: d.Status, History: d.trend.history, Metrics: metrics.Handler(source),
 		Pause:   d.pause,
 		Seal:    d.seal,
 		Reload:  d.Reload,
 		Letters: d.letters(),
 	}
-	if d.admin, err = httpadmin.New(cfg.Admin, answers.Handler, 0, d.log); err != nil {
+	if d.admin, err = httpadmin.New(cfg.Admin, api.Handler, 0, d.log); err != nil {
 		return err
 	}
 	if err := d.sources.open(cfg.Source, d.wab.Writable()[0], d.log); err != nil {
 		return err
 	}
-	// The producers' socket comes last: who finds it finds all of weir.
+	// Open the ingest socket last, so that its existence implies that the rest is up.
 	var appenders []ingest.Appender
 	for _, s := range d.wab.Writable() {
 		appenders = append(appenders, s)
@@ -218,7 +197,7 @@ func (d *Daemon) open(cfg config.Config) error {
 	return d.sources.openTLS(cfg.TLS, d.ingest, d.log)
 }
 
-// seal ends the active segment of every shard.
+// seal seals the active segment of every shard.
 func (d *Daemon) seal() error {
 	var errs []error
 	for i, s := range d.wab.Writable() {
@@ -229,8 +208,8 @@ func (d *Daemon) seal() error {
 	return errors.Join(errs...)
 }
 
-// pause pauses the delivery to the sink with this name, or resumes it; to all if it is empty. It
-// reports whether there is such a sink.
+// pause pauses or resumes delivery to the named sink, or to all sinks if the name is empty. It
+// reports whether the sink exists.
 func (d *Daemon) pause(sink string, yes bool) bool {
 	found := false
 	for _, v := range d.deliveries {
@@ -250,7 +229,7 @@ func (d *Daemon) letters() (all []admin.LetterStore) {
 	return all
 }
 
-// openDir opens a folder of the daemon's own, which is closed with the daemon.
+// openDir opens a private directory that is closed with the daemon.
 func (d *Daemon) openDir(path string) (*vfs.Dir, error) {
 	dir, err := vfs.OpenPrivate(path)
 	if err == nil {
@@ -259,13 +238,13 @@ func (d *Daemon) openDir(path string) (*vfs.Dir, error) {
 	return dir, err
 }
 
-// Run serves until ctx ends, then stops in order: it stops accepting, answers every frame that was
-// read, syncs, gives the deliveries under way a moment, and stores the cursor. It takes at most the
-// shutdown timeout for that.
+// Run serves until ctx is done, then shuts down in order: it stops accepting, replies to every
+// frame it has read, syncs, lets in-flight deliveries finish and stores the cursor. Shutdown takes
+// at most shutdown_timeout.
 func (d *Daemon) Run(ctx context.Context) error {
 	d.logStart()
-	var asked atomic.Pointer[time.Time] // when the end was asked for
-	defer context.AfterFunc(ctx, func() { now := time.Now(); asked.Store(&now) })()
+	var canceledAt atomic.Pointer[time.Time] // when ctx was canceled
+	defer context.AfterFunc(ctx, func() { now := time.Now(); canceledAt.Store(&now) })()
 	watch, unwatch := context.WithCancel(context.WithoutCancel(ctx))
 	var watched sync.WaitGroup
 	for _, v := range d.deliveries {
@@ -277,32 +256,32 @@ func (d *Daemon) Run(ctx context.Context) error {
 		unwatch()
 		watched.Wait()
 	}()
-	served := make(chan error, 2+len(d.sources.all))
-	go func() { served <- d.ingest.Serve(ctx) }()
-	go func() { served <- d.admin.Serve() }()
-	d.sources.run(ctx, served)
+	serveErrs := make(chan error, 2+len(d.sources.all))
+	go func() { serveErrs <- d.ingest.Serve(ctx) }()
+	go func() { serveErrs <- d.admin.Serve() }()
+	d.sources.run(ctx, serveErrs)
 	service.ReleaseStartPages()
-	d.tell("READY=1")
-	feedCtx, stopFeed := context.WithCancel(context.WithoutCancel(ctx))
-	fed := make(chan struct{})
+	d.notifyState("READY=1")
+	watchdogCtx, stopWatchdog := context.WithCancel(context.WithoutCancel(ctx))
+	watchdogDone := make(chan struct{})
 	go func() {
-		defer close(fed)
-		d.notify.Watchdog(feedCtx, func() { d.Status(true) },
-			func(err error) { d.log.Warn("the watchdog could not be fed", "error", err) })
+		defer close(watchdogDone)
+		d.notify.Watchdog(watchdogCtx, func() { d.Status(true) },
+			func(err error) { d.log.Warn("cannot ping the watchdog", "error", err) })
 	}()
 	reclaimed := make(chan struct{})
 	go func() {
 		defer close(reclaimed)
 		d.reclaim(ctx)
 	}()
-	err := d.serve(ctx, served)
+	err := d.serve(ctx, serveErrs)
 	close(d.stopping)
-	d.tell("STOPPING=1")
+	d.notifyState("STOPPING=1")
 	timeout := d.config().ShutdownTimeout
 	d.log.Info("stopping", "timeout", timeout)
 	begun := time.Now()
-	if at := asked.Load(); at != nil {
-		begun = *at // a reload may have been under way
+	if at := canceledAt.Load(); at != nil {
+		begun = *at // a reload in progress may have delayed the shutdown
 	}
 	limit, cancel := context.WithDeadline(context.WithoutCancel(ctx), begun.Add(timeout))
 	defer cancel()
@@ -311,21 +290,21 @@ func (d *Daemon) Run(ctx context.Context) error {
 	case <-reclaimed:
 	case <-limit.Done():
 	}
-	stopFeed()
-	<-fed
+	stopWatchdog()
+	<-watchdogDone
 	return err
 }
 
-// sample adds to the history until ctx ends.
+// sample records the history until ctx is done.
 func (d *Daemon) sample(ctx context.Context) {
 	tick := time.NewTicker(history.Step)
 	defer tick.Stop()
 	failed := false
 	for now := time.Now(); ; {
 		st := d.Status(true)
-		err := d.trend.sample(&st, !d.troubleSince().IsZero(), now)
+		err := d.trend.sample(&st, !d.outageSince().IsZero(), now)
 		if err != nil && !failed {
-			d.log.Warn("the history of the charts cannot be written", "error", err)
+			d.log.Warn("cannot write the chart history", "error", err)
 		}
 		failed = err != nil
 		select {
@@ -336,8 +315,8 @@ func (d *Daemon) sample(ctx context.Context) {
 	}
 }
 
-// troubleSince returns when the outage that has lasted longest began; zero if all deliveries work.
-func (d *Daemon) troubleSince() (first time.Time) {
+// outageSince returns the start of the oldest ongoing outage, or zero if there is none.
+func (d *Daemon) outageSince() (first time.Time) {
 	for _, v := range d.deliveries {
 		if since := v.outages.since(); !since.IsZero() && (first.IsZero() || since.Before(first)) {
 			first = since
@@ -346,8 +325,8 @@ func (d *Daemon) troubleSince() (first time.Time) {
 	return first
 }
 
-// reclaim delivers what could not be read in an earlier run and can be now. It goes by way of the
-// dead-letter store, which keeps the ids that the records were acked with.
+// reclaim delivers records that were unreadable in an earlier run but are readable now. It requeues
+// them through the dead-letter store, which preserves the ids they were acked with.
 func (d *Daemon) reclaim(ctx context.Context) {
 	n, err := quarantine.Reclaim(d.data, d.codec, func(shard int, records []record.Record) error {
 		for _, v := range d.deliveries {
@@ -360,7 +339,7 @@ func (d *Daemon) reclaim(ctx context.Context) {
 				ids = append(ids, r.ID)
 				letters = append(letters, deadletter.Letter{
 					Record: r, Shard: shard,
-					Reason: "its segment could not be read for a while", Died: time.Now(),
+					Reason: "its segment was temporarily unreadable", Died: time.Now(),
 				})
 			}
 			if err := v.dead.Add(ctx, letters...); err != nil {
@@ -373,34 +352,34 @@ func (d *Daemon) reclaim(ctx context.Context) {
 		return nil
 	})
 	if n > 0 {
-		d.log.Info("records that could not be read before are delivered now", "records", n)
+		d.log.Info("requeued records that were previously unreadable", "records", n)
 	}
 	if err != nil {
-		d.log.Warn("some of the quarantined segments cannot be read; it is tried again at the next start", "error",
+		d.log.Warn("some quarantined segments are unreadable; will retry at the next start", "error",
 			err)
 	}
 }
 
-// tell tells the service manager; that it cannot be told is no reason to stop.
-func (d *Daemon) tell(state string) {
+// notifyState reports state to the service manager. A failure is only logged.
+func (d *Daemon) notifyState(state string) {
 	if err := d.notify.Send(state); err != nil {
-		d.log.Warn("the service manager was not told", "state", state, "error", err)
+		d.log.Warn("cannot notify the service manager", "state", state, "error", err)
 	}
 }
 
-// serve does what is asked of the running daemon, until ctx ends or a part fails.
-func (d *Daemon) serve(ctx context.Context, served <-chan error) error {
+// serve handles reload requests until ctx is done or a component fails.
+func (d *Daemon) serve(ctx context.Context, serveErrs <-chan error) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case err := <-served:
+		case err := <-serveErrs:
 			return err
 		case err := <-d.lost:
 			return err
 		case req := <-d.reloads:
 			res, err := d.reload()
-			req.answer <- reloadAnswer{res, err}
+			req.reply <- reloadReply{res, err}
 			if errors.Is(err, errDrainLost) {
 				return err
 			}
@@ -408,12 +387,12 @@ func (d *Daemon) serve(ctx context.Context, served <-chan error) error {
 	}
 }
 
-// stop takes the parts down. Intake ends first, so that the cursor and the log are final when they
-// are closed.
+// stop shuts down the components. Intake stops first, so the cursor and the log no longer change
+// when they are closed.
 func (d *Daemon) stop(limit context.Context) error {
 	err := errors.Join(d.ingest.Shutdown(limit), d.sources.stop(limit))
 	if err != nil {
-		d.log.Error("not every producer got its answer in time", "error", err)
+		d.log.Error("some producers did not get a reply before shutdown", "error", err)
 	}
 	for _, v := range d.deliveries {
 		v.cancel()
@@ -423,13 +402,13 @@ func (d *Daemon) stop(limit context.Context) error {
 		case e := <-v.ended:
 			err = errors.Join(err, e)
 		case <-limit.Done():
-			v.log.Warn("a delivery did not end in time; it is repeated at the next start")
+			v.log.Warn("a delivery did not finish in time; it will be retried at the next start")
 		}
 	}
 	err = errors.Join(err, d.admin.Shutdown(limit))
 	if d.stopMetrics != nil {
 		if err := d.stopMetrics(limit); err != nil {
-			d.log.Warn("the last metrics could not be sent", "error", err)
+			d.log.Warn("cannot send the final metrics", "error", err)
 		}
 	}
 	closed := make(chan error, 1)
@@ -438,7 +417,7 @@ func (d *Daemon) stop(limit context.Context) error {
 	case e := <-closed:
 		err = errors.Join(err, e)
 	case <-limit.Done():
-		err = errors.Join(err, errors.New("the log could not be closed in time; what was acked is on disk"))
+		err = errors.Join(err, errors.New("the log could not be closed in time; acked records are on disk"))
 	}
 	if err == nil {
 		d.log.Info("stopped")
@@ -446,7 +425,7 @@ func (d *Daemon) stop(limit context.Context) error {
 	return err
 }
 
-// release closes what is open; after Run it is all that is left to do.
+// release closes everything that is open. It also works on a partly opened daemon.
 func (d *Daemon) release() error {
 	var errs []error
 	if d.admin != nil {
@@ -495,7 +474,8 @@ func (d *Daemon) logStart() {
 		}
 		d.log.Info("delivering", attrs...)
 		if key := d.deliveries[i].identity(); key != "" {
-			d.log.Info("this weir's key, for a broker that admits only keys that it knows", "fingerprint", key)
+			d.log.Info("client identity; add it to the broker if the broker restricts access by key",
+				"fingerprint", key)
 		}
 	}
 	if addr := d.admin.Addr(); addr != "" {

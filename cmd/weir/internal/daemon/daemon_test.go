@@ -35,8 +35,8 @@ func testConfig(t *testing.T) config.Config {
 	return cfg
 }
 
-// TestReloadUnderLoad reloads again and again while producers push and the status is read: every
-// acked record is counted as delivered once, and nothing is left.
+// TestReloadUnderLoad reloads repeatedly while producers push and the status is read. Every acked
+// record must be counted as delivered, and the backlog must drain.
 func TestReloadUnderLoad(t *testing.T) {
 	cfg := testConfig(t)
 	n := 0
@@ -75,7 +75,12 @@ func TestReloadUnderLoad(t *testing.T) {
 		d.Status(true)
 	}
 	wg.Wait()
-	for d.Status(true).BacklogRecords > 0 && t.Context().Err() == nil {
+	deadline := time.Now().Add(2 * time.Minute)
+	for d.Status(true).BacklogRecords > 0 {
+		if time.Now().After(deadline) {
+			t.Errorf("backlog of %d records after 2 minutes, want 0", d.Status(true).BacklogRecords)
+			break
+		}
 	}
 	if got := d.Status(true).Shards[0].Drain.Delivered; got < producers*each {
 		t.Errorf("%d records delivered, want %d", got, producers*each)
@@ -89,7 +94,7 @@ func TestReloadUnderLoad(t *testing.T) {
 	}
 }
 
-func TestRepeatsAreLeftOut(t *testing.T) {
+func TestRepeatedLogLinesAreSuppressed(t *testing.T) {
 	var out bytes.Buffer
 	l := newLimiter(slog.NewTextHandler(&out, nil))
 	at := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -119,19 +124,19 @@ func TestRepeatsAreLeftOut(t *testing.T) {
 	}
 }
 
-// TestEachStateIsInWords: an operator is told what to do in every state of trouble.
-func TestEachStateIsInWords(t *testing.T) {
+// Every state has a description, which tells the operator what to do if there is a problem.
+func TestEveryStateIsDescribed(t *testing.T) {
 	for state, part := range map[drain.State]string{
-		drain.Idle: "up to date", drain.Delivering: "delivering", drain.Retrying: "tried again",
+		drain.Idle: "up to date", drain.Delivering: "delivering", drain.Retrying: "is retrying",
 		drain.Held:           "weir reload",
 		drain.DeadLetterFull: "weir deadletter list", drain.Paused: "weir drain resume",
-		drain.Failed: "log has the reason",
+		drain.Failed: "log for the reason",
 	} {
-		if got := inWords(drain.ShardStats{State: state}); !strings.Contains(got, part) {
+		if got := describeState(drain.ShardStats{State: state}); !strings.Contains(got, part) {
 			t.Errorf("%v: %q does not say %q", state, got, part)
 		}
 	}
-	if got := inWords(drain.ShardStats{
+	if got := describeState(drain.ShardStats{
 		State:       drain.Held,
 		NextAttempt: time.Now().Add(time.Minute),
 	}); !strings.Contains(got, "in 1m0s") {
@@ -139,7 +144,7 @@ func TestEachStateIsInWords(t *testing.T) {
 	}
 }
 
-// TestOldestAge: a quiet log whose segment is old does not make a record that just came old.
+// A new record in an old segment of a quiet log is not reported as old.
 func TestOldestAge(t *testing.T) {
 	now := time.Now()
 	hour := wab.Stats{BacklogRecords: 1, Oldest: now.Add(-time.Hour)}
@@ -167,7 +172,7 @@ func TestOldestAge(t *testing.T) {
 	}
 }
 
-func TestRefusedLately(t *testing.T) {
+func TestRecentRefusals(t *testing.T) {
 	var r refusals
 	at := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	for _, step := range []struct {
@@ -179,14 +184,14 @@ func TestRefusedLately(t *testing.T) {
 			1,
 		}, {time.Minute, 8, 0},
 	} {
-		if got := r.lately(step.total, at.Add(step.after)); got != step.want {
+		if got := r.recent(step.total, at.Add(step.after)); got != step.want {
 			t.Errorf("after %v: %d, want %d", step.after, got, step.want)
 		}
 	}
 	for i := range 10_000 {
-		r.lately(uint64(i+8), at.Add(2*time.Minute))
+		r.recent(uint64(i+8), at.Add(2*time.Minute))
 	}
-	if len(r.looks) > maxLooks+1 {
-		t.Errorf("%d looks are kept", len(r.looks))
+	if len(r.samples) > maxSamples+1 {
+		t.Errorf("%d samples are kept", len(r.samples))
 	}
 }

@@ -14,11 +14,11 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// delivery is the drain to one sink. Drain and sink can be replaced while producers go on pushing: the
-// drain stops in order, so that its cursor stands where it ended, and the next one goes on from there.
-// What was under way and did not end in time is sent again, as after a restart.
+// delivery runs the drain for one sink. The drain and the sink can be replaced while producers keep
+// pushing: the old drain stops cleanly and the new one resumes from its cursor. In-flight batches
+// that do not finish in time are resent, as after a restart.
 type delivery struct {
-	name    string // of the sink
+	name    string // the sink's name
 	sources record.Sources
 	shards  []drain.Shard
 	dead    *deadletter.Store
@@ -31,13 +31,13 @@ type delivery struct {
 	paused bool         // guarded by mu
 	before drain.Stats  // totals of the drains that were replaced; guarded by mu
 
-	// Of the goroutine that runs the daemon:
+	// Owned by the goroutine in Daemon.Run:
 	cancel context.CancelFunc
-	ended  chan error // of the drain that runs
-	lost   chan error // of any delivery whose drain ended by itself
+	ended  chan error // receives the current drain's result
+	lost   chan error // shared by all deliveries; reports an unexpected exit
 }
 
-// open makes the drain to sink, which is the delivery's from then on.
+// open creates the drain. It takes ownership of sink.
 func (v *delivery) open(sink sinks.Sink, opts drain.Options) error {
 	d, err := drain.New(v.shards, sink, v.dead, opts)
 	if err != nil {
@@ -60,15 +60,15 @@ func (v *delivery) start() {
 		if ctx.Err() == nil {
 			select {
 			case v.lost <- err:
-			default: // the daemon is ending already
+			default: // the daemon is already stopping
 			}
 		}
 	}()
 }
 
-// renew replaces the drain and, unless fresh is nil, the sink, which is closed. It is called by the
-// goroutine that runs the daemon.
-func (v *delivery) renew(fresh sinks.Sink, opts drain.Options) error {
+// restart replaces the drain. If fresh is not nil, it also replaces the sink and closes the old
+// one. Only the goroutine in Daemon.Run may call it.
+func (v *delivery) restart(fresh sinks.Sink, opts drain.Options) error {
 	if fresh == nil {
 		return v.replace(v.sink, opts)
 	}
@@ -77,17 +77,17 @@ func (v *delivery) renew(fresh sinks.Sink, opts drain.Options) error {
 		return errors.Join(err, fresh.Close())
 	}
 	if err := old.Close(); err != nil {
-		v.log.Warn("the former sink could not be closed", "error", err)
+		v.log.Warn("cannot close the previous sink", "error", err)
 	}
 	return nil
 }
 
-// replace stops the drain and starts one with other options that delivers to sink, which is the
-// delivery's from then on; the sink it had is the caller's to close. After an error nothing has
-// changed, but after errDrainLost no drain runs any more.
+// replace stops the drain and starts a new one with sink and opts. On success it takes ownership of
+// sink, and the caller must close the previous one. On error nothing has changed, except that after
+// errDrainLost no drain is running.
 func (v *delivery) replace(sink sinks.Sink, opts drain.Options) error {
 	if _, err := drain.New(v.shards, sink, v.dead, opts); err != nil {
-		return err // before anything stops
+		return err // invalid options; the old drain keeps running
 	}
 	v.cancel()
 	err := <-v.ended
@@ -96,7 +96,7 @@ func (v *delivery) replace(sink sinks.Sink, opts drain.Options) error {
 		next, err = drain.New(v.shards, sink, v.dead, opts)
 	}
 	if err != nil {
-		v.ended <- nil // for the end of the daemon
+		v.ended <- nil // so that Daemon.stop does not block
 		return errors.Join(errDrainLost, err)
 	}
 	v.mu.Lock()
@@ -110,8 +110,8 @@ func (v *delivery) replace(sink sinks.Sink, opts drain.Options) error {
 	return nil
 }
 
-// errDrainLost: there is no drain any more; the daemon has to end.
-var errDrainLost = errors.New("the delivery ended")
+// errDrainLost means that the drain could not be restarted, so the daemon must exit.
+var errDrainLost = errors.New("delivery stopped")
 
 func (v *delivery) pause(yes bool) {
 	v.mu.Lock()
@@ -124,15 +124,14 @@ func (v *delivery) pause(yes bool) {
 	}
 }
 
-// stats returns what the drain says, with the totals since the start of the daemon.
+// stats returns the drain's statistics, with totals since the daemon started.
 func (v *delivery) stats() drain.Stats {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return total(v.before, v.drain.Stats())
 }
 
-// identity is the fingerprint by which the other end knows the sink; empty for a sink that proves
-// none.
+// identity returns the fingerprint that the sink authenticates with, or "" if it has none.
 func (v *delivery) identity() string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -142,7 +141,7 @@ func (v *delivery) identity() string {
 	return ""
 }
 
-// lastError returns the last error of the delivery of a shard, or of the requeued dead letters.
+// lastError returns the last delivery error of a shard or, for -1, of the requeued dead letters.
 func (v *delivery) lastError(shard int) string {
 	st := v.stats()
 	for _, s := range append(st.Shards, st.Requeued) {
@@ -166,7 +165,7 @@ func (v *delivery) close() error {
 	return errors.Join(errs...)
 }
 
-// total adds the totals of drains that were replaced to what the present one says.
+// total adds the totals of replaced drains to the current drain's statistics.
 func total(before, now drain.Stats) drain.Stats {
 	for i := range before.Shards {
 		addTotals(&now.Shards[i], before.Shards[i])
@@ -197,28 +196,29 @@ func addTotals(s *drain.ShardStats, b drain.ShardStats) {
 func (d *Daemon) drainOptions(cfg config.Config, s *config.Sink, v *delivery) drain.Options {
 	o := cfg.Drain.Options
 	if o.Linger == 0 {
-		o.Linger = -1 // none; zero means the default there
+		o.Linger = -1 // no linger; to the drain, zero means the default
 	}
 	o.Sources = v.sources
 	o.Started, o.RetryAfterMax, o.StopTimeout = d.started, s.MaxRetryAfter(), cfg.ShutdownTimeout/2
 	o.Observer = drain.Observer{
 		Changed: func(shard int, to drain.State, why string) {
-			v.log.Debug("delivery", "shard", lineOf(shard), "state", to.String(), "why", why)
+			v.log.Debug("delivery", "shard", shardLabel(shard), "state", to.String(), "why", why)
 			v.outages.changed(shard, to, why, time.Now())
 		},
 		DeadLettered: func(shard, n int, reason string) {
-			v.log.Warn("records became dead letters", "shard", lineOf(shard), "records", n, "reason", reason)
+			v.log.Warn("records were dead-lettered", "shard", shardLabel(shard), "records", n, "reason", reason)
 		},
 		Panicked: func(shard int, inSink bool, value any, stack []byte) {
-			v.log.Error("panic in the delivery; it goes on", "shard", lineOf(shard), "in_sink", inSink, "value", value,
+			v.log.Error("recovered from a panic in delivery",
+				"shard", shardLabel(shard), "in_sink", inSink, "value", value,
 				"stack", string(stack))
 		},
 	}
 	return o
 }
 
-// lineOf names a shard, or what the drain gives the number -1, for the log.
-func lineOf(shard int) any {
+// shardLabel returns the log attribute for a shard. The drain uses -1 for requeued dead letters.
+func shardLabel(shard int) any {
 	if shard < 0 {
 		return "requeued dead letters"
 	}
@@ -226,22 +226,23 @@ func lineOf(shard int) any {
 }
 
 const (
-	// outageLasts is how long delivery is tried again before the log mentions it. Everything else
-	// is logged at once.
-	outageLasts = 5 * time.Second
-	// outageRepeat is how often the log tells of an outage that goes on.
-	outageRepeat = 5 * time.Minute
-	// outageNews is how soon the log tells of another state of the same outage.
-	outageNews = time.Minute
-	// outageOver is how long delivery has to work after it was tried again for the outage to be
-	// over: one that comes back at once is the same one.
-	outageOver = 10 * time.Second
-	// outageLook is how often the outages are looked at.
-	outageLook = time.Second
+	// outageLogDelay is how long retries continue before they are logged. Other failure states are
+	// logged immediately.
+	outageLogDelay = 5 * time.Second
+	// outageLogInterval is how often an ongoing outage is logged.
+	outageLogInterval = 5 * time.Minute
+	// outageChangeInterval is the minimum time between a log line and one about a state change in
+	// the same outage.
+	outageChangeInterval = time.Minute
+	// outageRecoveryTime is how long delivery must work after retries for the outage to be over. A
+	// failure within that time belongs to the same outage.
+	outageRecoveryTime = 10 * time.Second
+	// outagePollInterval is how often outages are checked.
+	outagePollInterval = time.Second
 )
 
-// outages tells the log about deliveries that do not work: when that began, every few minutes while
-// it lasts, and how long it was. It is safe for use by several goroutines.
+// outages logs delivery outages: when one begins, every few minutes while it lasts, and when it
+// ends. It is safe for concurrent use.
 type outages struct {
 	log *slog.Logger
 	// why returns the last error of a shard's delivery.
@@ -252,77 +253,78 @@ type outages struct {
 }
 
 type outage struct {
-	state drain.State // the last one that was trouble
-	since time.Time
-	until time.Time // when it worked again; zero: it does not
-	told  time.Time // zero: the log has not told of it
+	state    drain.State // the most recent failure state
+	since    time.Time
+	until    time.Time // when delivery recovered; zero while it is failing
+	loggedAt time.Time // when it was last logged; zero if it has not been
 }
 
 func newOutages(log *slog.Logger, why func(shard int) string) *outages {
 	return &outages{log: log, why: why, shards: map[int]*outage{}}
 }
 
-// troubled reports whether a state is one that somebody should know of.
-func troubled(s drain.State) bool {
+// isFailing reports whether s is a failure state.
+func isFailing(s drain.State) bool {
 	return s != drain.Idle && s != drain.Delivering && s != drain.Paused
 }
 
-// changed notes the state that the delivery of a shard went into, and why.
+// changed records a shard's new delivery state and the reason for it.
 func (o *outages) changed(shard int, to drain.State, why string, now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	s := o.shards[shard]
 	switch {
-	case s == nil && !troubled(to):
+	case s == nil && !isFailing(to):
 		return
 	case s == nil:
 		s = &outage{state: to, since: now}
 		o.shards[shard] = s
-	case !troubled(to):
+	case !isFailing(to):
 		if s.until.IsZero() {
 			s.until = now
 		}
 	default:
-		if s.state != to && now.Sub(s.told) >= outageNews {
-			s.told = time.Time{}
+		if s.state != to && now.Sub(s.loggedAt) >= outageChangeInterval {
+			s.loggedAt = time.Time{}
 		}
 		s.state, s.until = to, time.Time{}
 	}
-	o.tellLocked(shard, s, now, func() string { return why })
+	o.logLocked(shard, s, now, func() string { return why })
 }
 
-// look tells the log what has lasted.
-func (o *outages) look(now time.Time) {
+// poll writes the log lines that have become due.
+func (o *outages) poll(now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for shard, s := range o.shards {
-		o.tellLocked(shard, s, now, func() string { return o.why(shard) })
+		o.logLocked(shard, s, now, func() string { return o.why(shard) })
 	}
 }
 
-func (o *outages) tellLocked(shard int, s *outage, now time.Time, why func() string) {
+func (o *outages) logLocked(shard int, s *outage, now time.Time, why func() string) {
 	retrying := s.state == drain.Retrying
-	attrs := []any{"shard", lineOf(shard), "state", s.state.String(), "since", s.since.Format(time.RFC3339)}
+	attrs := []any{"shard", shardLabel(shard), "state", s.state.String(), "since", s.since.Format(time.RFC3339)}
 	switch {
 	case !s.until.IsZero():
-		if retrying && now.Sub(s.until) < outageOver {
+		if retrying && now.Sub(s.until) < outageRecoveryTime {
 			return
 		}
 		delete(o.shards, shard)
-		if !s.told.IsZero() {
-			o.log.Info("delivery works again", "shard", lineOf(shard), "since", s.until.Format(time.RFC3339),
+		if !s.loggedAt.IsZero() {
+			o.log.Info("delivery recovered", "shard", shardLabel(shard), "since", s.until.Format(time.RFC3339),
 				"failed_for", s.until.Sub(s.since).Round(time.Second))
 		}
-	case s.told.IsZero() && (!retrying || now.Sub(s.since) >= outageLasts):
-		s.told = now
-		o.log.Warn("delivery fails", append(attrs, "why", why())...)
-	case !s.told.IsZero() && now.Sub(s.told) >= outageRepeat:
-		s.told = now
-		o.log.Warn("delivery still fails", append(attrs, "for", now.Sub(s.since).Round(time.Second), "why", why())...)
+	case s.loggedAt.IsZero() && (!retrying || now.Sub(s.since) >= outageLogDelay):
+		s.loggedAt = now
+		o.log.Warn("delivery is failing", append(attrs, "why", why())...)
+	case !s.loggedAt.IsZero() && now.Sub(s.loggedAt) >= outageLogInterval:
+		s.loggedAt = now
+		o.log.Warn("delivery is still failing",
+			append(attrs, "for", now.Sub(s.since).Round(time.Second), "why", why())...)
 	}
 }
 
-// since returns when the outage that has lasted longest began; zero if deliveries work.
+// since returns the start of the oldest ongoing outage, or zero if there is none.
 func (o *outages) since() (first time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -334,14 +336,14 @@ func (o *outages) since() (first time.Time) {
 	return first
 }
 
-// run looks until ctx ends.
+// run polls until ctx is done.
 func (o *outages) run(ctx context.Context) {
-	t := time.NewTicker(outageLook)
+	t := time.NewTicker(outagePollInterval)
 	defer t.Stop()
 	for {
 		select {
 		case now := <-t.C:
-			o.look(now)
+			o.poll(now)
 		case <-ctx.Done():
 			return
 		}

@@ -7,17 +7,17 @@ import (
 	"time"
 )
 
-// A line that is like one before it is left out for repeatAfter; the next one that is written tells
-// how many were.
+// After a line is logged, similar lines are suppressed for repeatAfter. The next one that is
+// written reports how many were suppressed.
 const (
 	repeatAfter = 30 * time.Second
 	// maxRemembered bounds how many kinds of lines are remembered.
 	maxRemembered = 256
 )
 
-// likeness tells the attributes that, with level and message, make two lines alike. Others, like
-// the text of an error, may differ.
-func likeness(key string) bool {
+// isKeyAttr reports whether an attribute, together with the level and message, identifies a kind of
+// line. Other attributes, such as the error text, may differ between similar lines.
+func isKeyAttr(key string) bool {
 	switch key {
 	case "shard", "sink", "step", "state", "reason", "segment":
 		return true
@@ -25,11 +25,10 @@ func likeness(key string) bool {
 	return false
 }
 
-// limiter is a slog.Handler that keeps repeated lines from filling the log. Debug lines all go
-// through.
+// limiter is a slog.Handler that suppresses repeated lines. Debug lines are never suppressed.
 type limiter struct {
 	next slog.Handler
-	with string // the attributes of With that make lines alike
+	with string // key attributes added by WithAttrs
 	mem  *lineMemory
 }
 
@@ -39,7 +38,7 @@ type lineMemory struct {
 }
 
 type lineSeen struct {
-	until   time.Time // left out before that
+	until   time.Time // suppressed until then
 	skipped int
 }
 
@@ -55,7 +54,7 @@ func (l *limiter) Enabled(ctx context.Context, level slog.Level) bool {
 // Handle implements slog.Handler.
 func (l *limiter) Handle(ctx context.Context, r slog.Record) error {
 	if r.Level >= slog.LevelInfo {
-		write, skipped := l.mem.see(l.with+lineKey(r), r.Time)
+		write, skipped := l.mem.allow(l.with+lineKey(r), r.Time)
 		if !write {
 			return nil
 		}
@@ -71,7 +70,7 @@ func (l *limiter) Handle(ctx context.Context, r slog.Record) error {
 func (l *limiter) WithAttrs(attrs []slog.Attr) slog.Handler {
 	with := l.with
 	for _, a := range attrs {
-		with += alike(a)
+		with += attrKey(a)
 	}
 	return &limiter{next: l.next.WithAttrs(attrs), with: with, mem: l.mem}
 }
@@ -84,21 +83,21 @@ func (l *limiter) WithGroup(name string) slog.Handler {
 func lineKey(r slog.Record) string {
 	key := r.Level.String() + " " + r.Message
 	r.Attrs(func(a slog.Attr) bool {
-		key += alike(a)
+		key += attrKey(a)
 		return true
 	})
 	return key
 }
 
-func alike(a slog.Attr) string {
-	if !likeness(a.Key) {
+func attrKey(a slog.Attr) string {
+	if !isKeyAttr(a.Key) {
 		return ""
 	}
 	return " " + a.Key + "=" + a.Value.String()
 }
 
-// see reports whether the line is to be written, and how many like it were left out before.
-func (m *lineMemory) see(key string, now time.Time) (write bool, skipped int) {
+// allow reports whether to write the line, and how many similar lines were suppressed before it.
+func (m *lineMemory) allow(key string, now time.Time) (write bool, skipped int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := m.lines[key]
@@ -108,7 +107,7 @@ func (m *lineMemory) see(key string, now time.Time) (write bool, skipped int) {
 	}
 	if s == nil {
 		if len(m.lines) >= maxRemembered {
-			m.forget(now)
+			m.evictLocked(now)
 		}
 		s = &lineSeen{}
 		m.lines[key] = s
@@ -117,8 +116,8 @@ func (m *lineMemory) see(key string, now time.Time) (write bool, skipped int) {
 	return true, skipped
 }
 
-// forget makes room: it drops the kinds that are over, and if that is none, all.
-func (m *lineMemory) forget(now time.Time) {
+// evictLocked drops the expired entries, or all entries if none has expired.
+func (m *lineMemory) evictLocked(now time.Time) {
 	for key, s := range m.lines {
 		if !now.Before(s.until) {
 			delete(m.lines, key)

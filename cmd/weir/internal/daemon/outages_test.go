@@ -10,16 +10,16 @@ import (
 	"github.com/weir-agent/weir/drain"
 )
 
-// The log tells of every outage that lasts, also of one right after a blip: when it began, that it
-// goes on, and how long it was.
-func TestLogTellsOfOutagesThatLast(t *testing.T) {
+// Every lasting outage is logged, even right after a blip: when it begins, while it continues, and
+// with its duration when it ends.
+func TestLastingOutagesAreLogged(t *testing.T) {
 	var out bytes.Buffer
 	o := newOutages(slog.New(slog.NewTextHandler(&out, nil)), func(int) string { return "no route" })
 	now := time.Date(2026, 12, 1, 9, 0, 0, 0, time.UTC)
 	pass := func(d time.Duration) {
 		for range d / time.Second {
 			now = now.Add(time.Second)
-			o.look(now)
+			o.poll(now)
 		}
 	}
 	wants := func(step string, want ...string) {
@@ -47,23 +47,23 @@ func TestLogTellsOfOutagesThatLast(t *testing.T) {
 	wants("a blip")
 	o.changed(0, drain.Retrying, "no route", now)
 	pass(12 * time.Minute)
-	wants("an outage behind it",
-		`level=WARN|"delivery fails"|shard=0|state=retrying|why="no route"`,
-		`"delivery still fails"|for=5m`, `"delivery still fails"|for=10m`)
+	wants("an outage after the blip",
+		`level=WARN|"delivery is failing"|shard=0|state=retrying|why="no route"`,
+		`"delivery is still failing"|for=5m`, `"delivery is still failing"|for=10m`)
 	o.changed(0, drain.Idle, "", now)
 	pass(5 * time.Second)
 	wants("it ended a moment ago")
 	pass(time.Minute)
-	wants("it is over", `level=INFO|"delivery works again"|failed_for=12m5s`)
+	wants("it is over", `level=INFO|"delivery recovered"|failed_for=12m5s`)
 	o.changed(1, drain.Held, "no route", now)
 	pass(time.Second)
-	wants("held", `"delivery fails"|shard=1|state=held`)
+	wants("held", `"delivery is failing"|shard=1|state=held`)
 	pass(time.Minute)
 	o.changed(1, drain.DeadLetterFull, "no room", now)
 	o.changed(1, drain.Held, "no route", now)
 	o.changed(1, drain.DeadLetterFull, "no room", now)
 	pass(10 * time.Second)
-	wants("another state", `"delivery fails"|state=deadletter_full|why="no room"`)
+	wants("another state", `"delivery is failing"|state=deadletter_full|why="no room"`)
 	o.changed(1, drain.Delivering, "", now)
-	wants("its end", `"delivery works again"|shard=1`)
+	wants("its end", `"delivery recovered"|shard=1`)
 }

@@ -18,29 +18,29 @@ import (
 	"github.com/weir-agent/weir/sinks"
 )
 
-// reloadRequest is a reload that the goroutine of Run does.
+// reloadRequest asks the goroutine in Run to reload.
 type reloadRequest struct {
-	answer chan reloadAnswer // capacity 1
+	reply chan reloadReply // capacity 1
 }
 
-type reloadAnswer struct {
+type reloadReply struct {
 	result admin.ReloadResult
 	err    error
 }
 
-// errNoReload: the daemon was started without a way to read its configuration again.
-var errNoReload = errors.New("reload: this daemon has no configuration to read again")
+// errNoReload means that Options.Reread is nil.
+var errNoReload = errors.New("reload: this daemon has no configuration to reload")
 
-// errStopping: the daemon takes no changes any more.
+// errStopping means that the daemon no longer accepts reloads.
 var errStopping = errors.New("the daemon is stopping")
 
-// Reload reads the configuration again, puts into force what can be changed while the daemon runs,
-// and names what needs a restart. A faulty configuration changes nothing.
+// Reload rereads the configuration, applies the reloadable keys and reports those that need a
+// restart. An invalid configuration changes nothing.
 func (d *Daemon) Reload(ctx context.Context) (admin.ReloadResult, error) {
 	if d.reread == nil {
 		return admin.ReloadResult{}, errNoReload
 	}
-	req := reloadRequest{answer: make(chan reloadAnswer, 1)}
+	req := reloadRequest{reply: make(chan reloadReply, 1)}
 	select {
 	case d.reloads <- req:
 	case <-d.stopping:
@@ -49,45 +49,45 @@ func (d *Daemon) Reload(ctx context.Context) (admin.ReloadResult, error) {
 		return admin.ReloadResult{}, ctx.Err()
 	}
 	select {
-	case a := <-req.answer:
+	case a := <-req.reply:
 		return a.result, a.err
 	case <-ctx.Done():
 		return admin.ReloadResult{}, ctx.Err()
 	}
 }
 
-// reload does the reload. An error that is errDrainLost ends the daemon.
+// reload performs a reload. If it returns errDrainLost, the daemon exits.
 func (d *Daemon) reload() (admin.ReloadResult, error) {
 	next, err := d.reread()
 	if err != nil {
-		return admin.ReloadResult{}, fmt.Errorf("reload: the configuration is at fault, nothing was changed: %w", err)
+		return admin.ReloadResult{}, fmt.Errorf("reload: invalid configuration, nothing was changed: %w", err)
 	}
-	inForce := d.config()
-	res := admin.ReloadResult{Changed: []string{}, NeedRestart: []string{}} // lists in JSON, not null
-	if (len(next.Sinks) > 0) != (len(inForce.Sinks) > 0) {                  // from [sink] to [[sink]] or back
-		next.Sink = inForce.Sink
+	current := d.config()
+	res := admin.ReloadResult{Changed: []string{}, NeedRestart: []string{}} // encode as [], not null
+	if (len(next.Sinks) > 0) != (len(current.Sinks) > 0) {                  // from [sink] to [[sink]] or back
+		next.Sink = current.Sink
 	}
-	changed, restart := setting.Update(&inForce, &next)
+	changed, restart := setting.Update(&current, &next)
 	res.Changed, res.NeedRestart = append(res.Changed, changed...), append(res.NeedRestart, restart...)
-	if err := d.redeliver(next, changed); err != nil {
+	if err := d.restartDeliveries(next, changed); err != nil {
 		return admin.ReloadResult{}, fmt.Errorf("reload: %w", err)
 	}
 	d.mu.Lock()
 	d.cfg = next
 	d.mu.Unlock()
 	d.tune(next)
-	d.log.Info("configuration read again", "changed", strings.Join(res.Changed, " "), "need_restart",
+	d.log.Info("configuration reloaded", "changed", strings.Join(res.Changed, " "), "need_restart",
 		strings.Join(res.NeedRestart, " "))
 	return res, nil
 }
 
-// redeliver replaces the drains and sinks that changed keys concern.
-func (d *Daemon) redeliver(cfg config.Config, changed []string) error {
+// restartDeliveries replaces the drains and sinks that the changed keys affect.
+func (d *Daemon) restartDeliveries(cfg config.Config, changed []string) error {
 	begins := func(prefix string) bool {
 		return slices.ContainsFunc(changed, func(key string) bool { return strings.HasPrefix(key, prefix) })
 	}
 	all := begins("drain.") || begins("shutdown_timeout")
-	fresh := make([]sinks.Sink, len(d.deliveries)) // nil: the sink stays
+	fresh := make([]sinks.Sink, len(d.deliveries)) // nil keeps the current sink
 	for i, s := range cfg.AllSinks() {
 		section := "sink."
 		if len(cfg.Sinks) > 0 {
@@ -111,7 +111,7 @@ func (d *Daemon) redeliver(cfg config.Config, changed []string) error {
 			continue
 		}
 		v := d.deliveries[i]
-		if err := v.renew(fresh[i], d.drainOptions(cfg, s, v)); err != nil {
+		if err := v.restart(fresh[i], d.drainOptions(cfg, s, v)); err != nil {
 			for _, f := range fresh[i+1:] {
 				if f != nil {
 					err = errors.Join(err, f.Close())
@@ -123,15 +123,14 @@ func (d *Daemon) redeliver(cfg config.Config, changed []string) error {
 	return nil
 }
 
-// tune puts into force what concerns the process. Zero values stand for what was in force at the
-// start.
+// tune applies the process-wide settings. Zero values restore the settings from startup.
 func (d *Daemon) tune(cfg config.Config) {
 	if d.level != nil {
 		service.SetLevel(d.level, cfg.Log.Level)
 	}
 	if os.Getenv("GOMAXPROCS") == "" {
-		// One more than there are processors: the drain reads back on a thread that the kernel puts
-		// behind the others, which must not wait for Go's scheduler to take the processor from it.
+		// Use one more P than there are CPUs. The drain reads on a low-priority thread, and other
+		// goroutines must not have to wait for Go's scheduler to take the P away from it.
 		runtime.SetDefaultGOMAXPROCS()
 		runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + 1)
 	}

@@ -16,17 +16,17 @@ import (
 	"github.com/weir-agent/weir/wab"
 )
 
-// intake is the sources that the configuration turns on. All of them use the first shard, which keeps
-// the order in which their records come.
+// intake holds the enabled sources. The HTTP and file sources append to the first shard, which
+// preserves the order of their records.
 type intake struct {
 	all    []sources.Source
-	http   *httpsource.Source // nil if it is off
-	tls    *tlssource.Source  // nil if it is off
-	cancel context.CancelFunc // ends run; nil before
-	wg     sync.WaitGroup     // of run
+	http   *httpsource.Source // nil if disabled
+	tls    *tlssource.Source  // nil if disabled
+	cancel context.CancelFunc // stops the sources; nil before run
+	wg     sync.WaitGroup     // goroutines started by run
 }
 
-// open opens the sources. They take records once it returns, and answer when they run.
+// open opens the sources. Clients can connect once it returns, and are served once run is called.
 func (i *intake) open(cfg config.Source, to *wab.Shard, log *slog.Logger) error {
 	if cfg.HTTP.Listen != "" {
 		s, err := httpsource.New(cfg.HTTP, sources.Named(to, "http"))
@@ -34,14 +34,14 @@ func (i *intake) open(cfg config.Source, to *wab.Shard, log *slog.Logger) error 
 			return err
 		}
 		i.all, i.http = append(i.all, s), s
-		log.Info("taking HTTP requests", "listen", s.Addr().String())
+		log.Info("accepting HTTP requests", "listen", s.Addr().String())
 	}
 	if len(cfg.File.Paths) > 0 {
 		cfg.File.Observer = filesource.Observer{
-			Failed: func(err error) { log.Warn("following files failed; it is tried again", "error", err) },
+			Failed: func(err error) { log.Warn("cannot follow files; retrying", "error", err) },
 			Gone: func(path string, offset int64) {
-				log.Warn("a file was removed or compressed while weir was not running; "+
-					"what was added to it since is not read", "file", path, "read_until", offset)
+				log.Warn("a file was removed or compressed while weir was not running; any lines added since it was "+
+					"last read are skipped", "file", path, "read_until", offset)
 			},
 		}
 		s, err := filesource.New(cfg.File, sources.Named(to, "file"))
@@ -54,23 +54,23 @@ func (i *intake) open(cfg config.Source, to *wab.Shard, log *slog.Logger) error 
 	return nil
 }
 
-// openTLS lets producers of other machines push to the server of the socket.
+// openTLS opens the TLS listener, which hands remote producers to the ingest server.
 func (i *intake) openTLS(opts tlssource.Options, to tlssource.Server, log *slog.Logger) error {
 	if opts.Listen == "" {
 		return nil
 	}
 	s, err := tlssource.New(opts, to, func(peer string, err error) {
-		log.Warn("a producer on another machine was not let in", "peer", peer, "error", err)
+		log.Warn("rejected a remote producer", "peer", peer, "error", err)
 	})
 	if err != nil {
 		return err
 	}
 	i.all, i.tls = append(i.all, s), s
-	log.Info("taking pushes over TLS", "listen", s.Addr().String())
+	log.Info("accepting pushes over TLS", "listen", s.Addr().String())
 	return nil
 }
 
-// status returns what the HTTP source has counted; nil if it is off.
+// status returns the HTTP source's statistics, or nil if it is disabled.
 func (i *intake) status() *admin.HTTPSource {
 	if i.http == nil {
 		return nil
@@ -82,7 +82,8 @@ func (i *intake) status() *admin.HTTPSource {
 	}
 }
 
-// run runs the sources until ctx ends or stop is called. Each sends what Run returned.
+// run starts the sources, which run until ctx is done or stop is called. Each sends its result to
+// ended.
 func (i *intake) run(ctx context.Context, ended chan<- error) {
 	ctx, i.cancel = context.WithCancel(ctx)
 	for _, s := range i.all {
@@ -90,7 +91,8 @@ func (i *intake) run(ctx context.Context, ended chan<- error) {
 	}
 }
 
-// stop waits until the sources have stored and answered what they have read, or limit ends.
+// stop stops the sources and waits until they have stored and acknowledged what they have read, or
+// until limit is done.
 func (i *intake) stop(limit context.Context) error {
 	i.cancel()
 	done := make(chan struct{})
@@ -102,11 +104,11 @@ func (i *intake) stop(limit context.Context) error {
 	case <-done:
 		return nil
 	case <-limit.Done():
-		return errors.Join(fmt.Errorf("the sources: %w", limit.Err()), i.close())
+		return errors.Join(fmt.Errorf("stop the sources: %w", limit.Err()), i.close())
 	}
 }
 
-// close frees what the sources hold.
+// close closes the sources.
 func (i *intake) close() error {
 	var errs []error
 	for _, s := range i.all {

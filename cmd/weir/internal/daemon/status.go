@@ -13,10 +13,11 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// mapSegments bounds the map of segments of one shard.
+// mapSegments limits the length of a shard's segment map.
 const mapSegments = 400
 
-// Status puts together what the parts say at this moment. What endpoints said is in the owner's alone.
+// Status collects the current state of all components. Endpoint responses are included only for the
+// owner.
 func (d *Daemon) Status(owner bool) admin.Status {
 	cfg := d.config()
 	st := admin.Status{
@@ -24,7 +25,7 @@ func (d *Daemon) Status(owner bool) admin.Status {
 		UsedBytes: d.wab.UsedBytes(), MaxBytes: d.wab.MaxBytes(), LowSpace: d.wab.LowSpace(),
 		Producers: d.producers(), HTTPSource: d.sources.status(),
 	}
-	// Where the file system does not tell, both stay 0.
+	// Both stay 0 if the file system does not report them.
 	st.FreeBytes, st.DiskBytes, _ = d.data.Space()
 	for i, s := range cfg.AllSinks() {
 		state := d.deliveries[i].status(cfg.Drain.Linger, owner)
@@ -33,7 +34,7 @@ func (d *Daemon) Status(owner bool) admin.Status {
 		st.Sinks = append(st.Sinks, state)
 		addLetters(&st.DeadLetters, state.DeadLetters)
 	}
-	findHolder(st.Sinks)
+	markLargestBacklog(st.Sinks)
 	first := &st.Sinks[0]
 	st.Sink, st.Requeued = first.Sink, first.Requeued
 	st.Paused = !slices.ContainsFunc(st.Sinks, func(s admin.SinkState) bool { return !s.Paused })
@@ -41,7 +42,7 @@ func (d *Daemon) Status(owner bool) admin.Status {
 		w := s.Stats()
 		sh := shardStatus(w)
 		sh.Drain = first.Shards[i].Drain
-		if w.BacklogRecords > 0 { // the log's backlog is that of the sink which is furthest behind
+		if w.BacklogRecords > 0 { // the sink that is furthest behind determines the age
 			for j := range st.Sinks {
 				sh.OldestAgeSeconds = max(sh.OldestAgeSeconds, st.Sinks[j].Shards[i].OldestAgeSeconds)
 			}
@@ -57,35 +58,35 @@ func (d *Daemon) Status(owner bool) admin.Status {
 		st.Quarantine.Lost += w.Lost
 		st.Quarantine.Ignored += w.Ignored
 	}
-	st.Quarantine.Reports, st.Quarantine.Kept = d.kept.get(d.data, st.Quarantine.Damaged)
+	st.Quarantine.Reports, st.Quarantine.Kept = d.quarantined.get(d.data, st.Quarantine.Damaged)
 	refused := uint64(0)
 	for i := range st.Shards {
 		refused += st.Shards[i].RefusedRecords
 	}
-	st.RefusedLately = d.refused.lately(refused, time.Now())
-	judge(&st, int64(cfg.Socket.MaxPayloadBytes))
+	st.RefusedLately = d.refused.recent(refused, time.Now())
+	checkHealth(&st, int64(cfg.Socket.MaxPayloadBytes))
 	now := time.Now()
-	since, failed := d.trend.trouble(d.troubleSince(), now)
-	st.Answers = answer(&st, situation{
-		now: now, refusingSince: d.trend.look(st.Ready, now), troubleSince: since, failed: failed,
-		growth: d.trend.growth(st.UsedBytes, now),
+	since, lastOutage := d.trend.outage(d.outageSince(), now)
+	st.Answers = summarize(&st, situation{
+		now: now, refusingSince: d.trend.observeRefusing(refusing(&st), now), outageSince: since,
+		lastOutage: lastOutage, growth: d.trend.growth(st.UsedBytes, now), minFree: cfg.WAB.MinFreeBytes,
 	})
 	return st
 }
 
-// hide takes out what endpoints said: it may quote a record.
-func hide(st *drain.Stats) {
+// redactErrors removes endpoint responses, which may quote a record.
+func redactErrors(st *drain.Stats) {
 	for i := range st.Shards {
 		st.Shards[i].LastError = st.Shards[i].LastCause
 	}
 	st.Requeued.LastError = st.Requeued.LastCause
 }
 
-// status returns how far the delivery is. The sink itself is for the caller to describe.
+// status returns the delivery's progress. The caller fills in the description of the sink.
 func (v *delivery) status(linger time.Duration, owner bool) admin.SinkState {
 	drained, dead := v.stats(), v.dead.Stats()
 	if !owner {
-		hide(&drained)
+		redactErrors(&drained)
 	}
 	st := admin.SinkState{
 		Name: v.name, Paused: drained.Paused, Requeued: drainStatus(drained.Requeued),
@@ -111,8 +112,8 @@ func (v *delivery) status(linger time.Duration, owner bool) admin.SinkState {
 	return st
 }
 
-// findHolder marks the sink that most of the log waits for.
-func findHolder(all []admin.SinkState) {
+// markLargestBacklog sets HoldsSpace on the sink with the largest backlog.
+func markLargestBacklog(all []admin.SinkState) {
 	holder := &all[0]
 	for i := range all {
 		if all[i].BacklogBytes > holder.BacklogBytes {
@@ -130,27 +131,28 @@ func addLetters(sum *admin.DeadLetters, one admin.DeadLetters) {
 	sum.Damages += one.Damages
 }
 
-// keptReports counts the reports of the quarantine folder, which is read again when new damage was
-// found.
-type keptReports struct {
+// quarantineCache caches the number and size of the quarantine reports. It is refreshed when new
+// damage is found or an operator deletes files.
+type quarantineCache struct {
 	mu      sync.Mutex
-	read    bool
+	files   int
 	damaged uint64
 	reports int
 	bytes   int64
 }
 
-func (k *keptReports) get(data *vfs.Dir, damaged uint64) (reports int, bytes int64) {
+func (k *quarantineCache) get(data *vfs.Dir, damaged uint64) (reports int, bytes int64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.read && damaged == k.damaged {
+	files, _ := data.ReadDir(quarantine.Dir) // List reports the error
+	if len(files) == k.files && damaged == k.damaged {
 		return k.reports, k.bytes
 	}
 	all, err := quarantine.List(data)
 	if err != nil {
-		return k.reports, k.bytes // it is read again at the next time
+		return k.reports, k.bytes // the next call retries
 	}
-	k.read, k.damaged, k.reports, k.bytes = true, damaged, len(all), 0
+	k.files, k.damaged, k.reports, k.bytes = len(files), damaged, len(all), 0
 	for _, q := range all {
 		k.bytes += q.Kept
 	}
@@ -173,9 +175,9 @@ func segmentStatus(seg wab.SegmentState) admin.Segment {
 	return out
 }
 
-// oldestAge is the age of the oldest record that is not delivered. The drain knows it of what it
-// has taken up. What it has not taken up yet gathers for a batch, unless it cannot be read; then
-// the log has an estimate.
+// oldestAge returns the age of the oldest undelivered record. The drain knows it exactly for
+// records it has read. Otherwise the log provides an estimate, which is capped at linger if the
+// drain is merely waiting for a batch to fill.
 func oldestAge(w wab.Stats, dr drain.ShardStats, linger time.Duration) time.Duration {
 	if !dr.Oldest.IsZero() {
 		return time.Since(dr.Oldest)
@@ -213,7 +215,7 @@ func drainStatus(dr drain.ShardStats) admin.Drain {
 		Attempts: dr.Attempts, Failed: dr.Failures, Hung: dr.Hung,
 		DeliveryP50Seconds: dr.Latency.Quantile(0.5).Seconds(), DeliveryP99Seconds: dr.Latency.Quantile(0.99).Seconds(),
 	}
-	out.Words = inWords(dr)
+	out.Words = describeState(dr)
 	return out
 }
 

@@ -8,9 +8,9 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 )
 
-// TestOneProcessorMore: Go gets one processor more than it would take by itself, however often the
-// configuration is read again, unless the environment says how many.
-func TestOneProcessorMore(t *testing.T) {
+// GOMAXPROCS is one above Go's default, however many reloads there are, unless the environment sets
+// it.
+func TestGOMAXPROCSIsRaisedByOne(t *testing.T) {
 	before := runtime.GOMAXPROCS(0)
 	defer runtime.GOMAXPROCS(before)
 	runtime.SetDefaultGOMAXPROCS()
@@ -26,7 +26,7 @@ func TestOneProcessorMore(t *testing.T) {
 			for range 3 {
 				d.tune(config.Config{})
 				if got := runtime.GOMAXPROCS(0); got != c.want {
-					t.Errorf("%d processors, want %d", got, c.want)
+					t.Errorf("GOMAXPROCS = %d, want %d", got, c.want)
 				}
 			}
 		})

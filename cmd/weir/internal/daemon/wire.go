@@ -25,19 +25,19 @@ func (d *Daemon) wabOptions(cfg config.Config) wab.Options {
 	return wab.Options{
 		Shards: c.Shards, SegmentBytes: c.SegmentBytes, GroupRecords: c.GroupRecords, GroupBytes: c.GroupBytes,
 		MaxBytes: c.MaxBytes, MinFreeBytes: free, Codec: d.codec,
-		Sources: cfg.TellsSources(), Attest: c.Attest,
+		Sources: cfg.RoutesBySource(), Attest: c.Attest,
 		Observer: wab.Observer{
 			Failed: func(shard int, step string, err error) {
-				d.log.Error("a step of the log failed", "shard", shard, "step", step, "error", err)
+				d.log.Error("log operation failed", "shard", shard, "step", step, "error", err)
 			},
 			Attested: func(shard int, head chain.Sum, entries uint64) {
 				d.unlimited.Info("attested", "shard", shard, "entries", entries, "head", head.String())
 			},
 			Recovered: func(shard int, step string) {
-				d.log.Info("a step of the log works again", "shard", shard, "step", step)
+				d.log.Info("log operation recovered", "shard", shard, "step", step)
 			},
 			Damaged: func(shard int, dmg segfile.Damage) {
-				d.log.Error("damaged bytes were passed; a copy is in quarantine", "shard", shard, "segment",
+				d.log.Error("skipped damaged data; a copy is in quarantine", "shard", shard, "segment",
 					dmg.Segment,
 					"offset", dmg.Offset, "bytes", dmg.Length, "records_lost", dmg.Lost, "reason", dmg.Reason)
 			},
@@ -45,7 +45,7 @@ func (d *Daemon) wabOptions(cfg config.Config) wab.Options {
 	}
 }
 
-// openDeliveries opens the sinks. One [sink] uses the log's cursor; several have one each.
+// openDeliveries opens the sinks. A single [sink] uses the log's cursor; each [[sink]] has its own.
 func (d *Daemon) openDeliveries(cfg config.Config) error {
 	several := len(cfg.Sinks) > 0
 	d.openConsumers(cfg)
@@ -54,9 +54,9 @@ func (d *Daemon) openDeliveries(cfg config.Config) error {
 		v := &delivery{
 			name: s.Name, sources: cfg.SourcesFor(s), log: d.log, ended: make(chan error, 1), lost: lost,
 		}
-		told := d.unlimited
+		outageLog := d.unlimited
 		if several {
-			v.log, told = d.log.With("sink", s.Name), told.With("sink", s.Name)
+			v.log, outageLog = d.log.With("sink", s.Name), outageLog.With("sink", s.Name)
 			for _, c := range d.consumers.Consumers(s.Name) {
 				v.shards = append(v.shards, c)
 			}
@@ -65,7 +65,7 @@ func (d *Daemon) openDeliveries(cfg config.Config) error {
 				v.shards = append(v.shards, shard)
 			}
 		}
-		v.outages = newOutages(told, v.lastError)
+		v.outages = newOutages(outageLog, v.lastError)
 		d.deliveries = append(d.deliveries, v)
 		var err error
 		if v.dead, err = d.openDeadLetters(cfg, s); err != nil {
@@ -80,17 +80,17 @@ func (d *Daemon) openDeliveries(cfg config.Config) error {
 		}
 	}
 	d.lost = lost
-	return d.findFormerLetters(cfg)
+	return d.warnOrphanedLetters(cfg)
 }
 
-// findFormerLetters tells the log of dead letters whose sink is not in the configuration any more.
-func (d *Daemon) findFormerLetters(cfg config.Config) error {
+// warnOrphanedLetters warns about dead letters whose sink is no longer configured.
+func (d *Daemon) warnOrphanedLetters(cfg config.Config) error {
 	entries, err := d.data.ReadDir(".")
 	if err != nil {
 		return err
 	}
 	for _, e := range entries {
-		name, ok := config.LettersOf(e.Name)
+		name, ok := config.ParseDeadLetterDir(e.Name)
 		if !ok || slices.ContainsFunc(cfg.AllSinks(), func(s *config.Sink) bool { return s.Name == name }) {
 			continue
 		}
@@ -100,13 +100,12 @@ func (d *Daemon) findFormerLetters(cfg config.Config) error {
 		}
 		store, err := deadletter.Open(dir, deadletter.Options{Codec: d.codec, ReadOnly: true})
 		if err != nil {
-			d.log.Warn("the dead letters of a former sink cannot be read", "sink", name, "error",
+			d.log.Warn("cannot read the dead letters of a removed sink", "sink", name, "error",
 				errors.Join(err, dir.Close()))
 			continue
 		}
 		if n := store.Stats().Letters; n > 0 {
-			d.log.Warn("there are dead letters of a sink that is no longer in the configuration: a sink with its "+
-				"name gets them",
+			d.log.Warn("a removed sink still has dead letters; a sink configured with the same name will inherit them",
 				"sink", name, "letters", n, "command", "weir deadletter list --sink-name "+name)
 		}
 		if err := errors.Join(store.Close(), dir.Close()); err != nil {
@@ -116,8 +115,7 @@ func (d *Daemon) findFormerLetters(cfg config.Config) error {
 	return nil
 }
 
-// openConsumers gives each of several sinks its place in the log, and tells the log of sinks that are no
-// longer there.
+// openConsumers opens the cursors of each [[sink]], and warns about sinks that were removed.
 func (d *Daemon) openConsumers(cfg config.Config) {
 	var names []string
 	for i := range cfg.Sinks {
@@ -126,18 +124,18 @@ func (d *Daemon) openConsumers(cfg config.Config) {
 	d.consumers = fanout.Open(fanout.Options{
 		FS: d.data, Log: d.wab, Names: names,
 		Failed: func(name string, shard int, err error) {
-			d.log.Warn("the cursor of a sink cannot be read or stored; after a restart more records can be repeated",
+			d.log.Warn("cannot read or store a sink's cursor; more records may be redelivered after a restart",
 				"sink", name, "shard", shard, "error", err)
 		},
 	})
 	for _, r := range d.consumers.Removed() {
-		d.log.Warn("a sink is no longer in the configuration: what it did not get is only delivered to the others",
+		d.log.Warn("a sink was removed from the configuration; its backlog is delivered only to the remaining sinks",
 			"sink", r.Name, "records", r.Records)
 	}
 }
 
 func (d *Daemon) openDeadLetters(cfg config.Config, s *config.Sink) (*deadletter.Store, error) {
-	path := filepath.Join(cfg.WAB.Dir, s.LetterFolder())
+	path := filepath.Join(cfg.WAB.Dir, s.DeadLetterDir())
 	if err := makeDataDir(path); err != nil {
 		return nil, err
 	}
@@ -152,7 +150,7 @@ func (d *Daemon) ingestConfig(cfg config.Config) ingest.Config {
 	c := cfg.Socket
 	c.MaxConnections = d.maxProducers
 	c.Observer = ingest.Observer{AcceptFailed: func(err error) {
-		d.log.Warn("accepting failed; it is tried again", "error", err)
+		d.log.Warn("cannot accept a connection; retrying", "error", err)
 	}}
 	return c
 }

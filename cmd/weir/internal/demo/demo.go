@@ -28,7 +28,7 @@ const (
 	stopLimit = 15 * time.Second
 )
 
-// demo is one run: a folder, an endpoint, a daemon and what the producers know.
+// demo is one run: a directory, an endpoint, a daemon and the producers' acks.
 type demo struct {
 	binary   string
 	dir      string
@@ -59,7 +59,7 @@ func run(ctx context.Context, binary string, records int, out io.Writer) error {
 	return os.RemoveAll(dir)
 }
 
-// freeAddress returns a loopback address that nobody listens on.
+// freeAddress returns an unused loopback address.
 func freeAddress() (string, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -77,7 +77,7 @@ func (d *demo) start(ctx context.Context, log string, args ...string) (*exec.Cmd
 	if err != nil {
 		return nil, err
 	}
-	defer f.Close() // the child has its own
+	defer f.Close() // the child has its own descriptor
 	cmd := exec.CommandContext(ctx, d.binary, args...)
 	cmd.Stdout, cmd.Stderr = f, f
 	return cmd, cmd.Start()
@@ -95,8 +95,8 @@ func (d *demo) startDaemon(ctx context.Context) (err error) {
 	return err
 }
 
-// play is the story: producers push while weir is killed twice and the endpoint is away for a
-// while.
+// play runs the scenario: producers push while weir is killed twice and the endpoint goes down for
+// a while.
 func (d *demo) play(ctx context.Context, records int) error {
 	if err := errors.Join(d.startReceiver(ctx), d.startDaemon(ctx)); err != nil {
 		return err
@@ -110,7 +110,7 @@ func (d *demo) play(ctx context.Context, records int) error {
 		do func() error
 	}{
 		{records / 4, func() error { return d.killDaemon(ctx) }},
-		{records / 2, func() error { go func() { back <- d.cutReceiver(ctx) }(); return nil }},
+		{records / 2, func() error { go func() { back <- d.interruptReceiver(ctx) }(); return nil }},
 		{records * 3 / 4, func() error { return d.killDaemon(ctx) }},
 	}
 	for _, s := range steps {
@@ -124,7 +124,7 @@ func (d *demo) play(ctx context.Context, records int) error {
 	if err := errors.Join(<-pushed, <-back); err != nil {
 		return err
 	}
-	d.say("all is acked; waiting for the last deliveries")
+	d.say("all records are acked; waiting for the last deliveries")
 	if err := d.await(ctx, d.deliveredAll); err != nil {
 		return errors.Join(d.ledger(records), err)
 	}
@@ -149,12 +149,12 @@ func (d *demo) killDaemon(ctx context.Context) error {
 	if err := d.daemon.Process.Kill(); err != nil {
 		return err
 	}
-	_ = d.daemon.Wait() // it says that it was killed
+	_ = d.daemon.Wait() // only reports the kill
 	return d.startDaemon(ctx)
 }
 
-func (d *demo) cutReceiver(ctx context.Context) error {
-	d.say("the endpoint goes away for %v at %d acks", outage, d.ackedCount())
+func (d *demo) interruptReceiver(ctx context.Context) error {
+	d.say("stopping the endpoint for %v at %d acks", outage, d.ackedCount())
 	if err := d.receiver.Process.Signal(syscall.SIGTERM); err != nil {
 		return err
 	}
@@ -167,7 +167,7 @@ func (d *demo) cutReceiver(ctx context.Context) error {
 	return d.startReceiver(ctx)
 }
 
-// produce pushes all records; what has no definite answer is pushed again.
+// produce pushes all records, and resends those whose outcome is unknown.
 func (d *demo) produce(ctx context.Context, records int) error {
 	errs := make([]error, producers)
 	var wg sync.WaitGroup
@@ -178,22 +178,22 @@ func (d *demo) produce(ctx context.Context, records int) error {
 	return errors.Join(errs...)
 }
 
-type answer struct {
+type result struct {
 	seq int
 	out weir.Outcome
 }
 
 func (d *demo) producer(ctx context.Context, first, records int) error {
-	// Small batches: the kills shall hit many of them.
+	// Use small batches, so that the kills interrupt many of them.
 	p := weir.NewProducer(weir.ProducerOptions{Path: d.socket(), BatchRecords: 5, MaxBackoff: 200 * time.Millisecond})
-	defer p.Close(ctx) // all has its answer by then
-	answers := make(chan answer, records)
+	defer p.Close(ctx) // every record has an outcome by then
+	results := make(chan result, records)
 	open := 0
 	send := func(seq int) error {
 		open++
-		return p.Send(ctx, logLine(seq), func(o weir.Outcome) { answers <- answer{seq, o} })
+		return p.Send(ctx, logLine(seq), func(o weir.Outcome) { results <- result{seq, o} })
 	}
-	take := func(a answer) error {
+	handle := func(a result) error {
 		open--
 		switch a.out.State {
 		case weir.Acked:
@@ -213,15 +213,15 @@ func (d *demo) producer(ctx context.Context, first, records int) error {
 			return err
 		}
 		for open >= window {
-			if err := take(<-answers); err != nil {
+			if err := handle(<-results); err != nil {
 				return err
 			}
 		}
 	}
 	for open > 0 {
 		select {
-		case a := <-answers:
-			if err := take(a); err != nil {
+		case a := <-results:
+			if err := handle(a); err != nil {
 				return err
 			}
 		case <-ctx.Done():
@@ -231,7 +231,7 @@ func (d *demo) producer(ctx context.Context, first, records int) error {
 	return nil
 }
 
-// logLine is a record as a web server's log has it.
+// logLine returns a record that looks like a web server's log line.
 func logLine(seq int) []byte {
 	paths := []string{"/", "/cart", "/login", "/search?q=weir", "/orders/1742"}
 	status := []int{200, 200, 200, 304, 404, 500}
@@ -246,13 +246,13 @@ func (d *demo) ackedCount() int {
 	return len(d.acked)
 }
 
-// stored reads the sequence numbers from the endpoint's file, and how many lines it has.
+// stored returns how often each sequence number appears in the endpoint's file.
 func (d *demo) stored() (map[int]int, error) {
 	f, err := os.Open(filepath.Join(d.dir, "received.jsonl"))
 	if err != nil {
 		return nil, err
 	}
-	defer f.Close() // only read
+	defer f.Close() // read-only
 	seen := map[int]int{}
 	lines := bufio.NewScanner(f)
 	lines.Buffer(nil, 1<<20)
@@ -267,7 +267,7 @@ func (d *demo) stored() (map[int]int, error) {
 			return nil, fmt.Errorf("the endpoint's file: %w", err)
 		}
 		if err := json.Unmarshal([]byte(line.Payload), &rec); err != nil || rec.Seq == nil {
-			return nil, fmt.Errorf("the endpoint's file holds what was never pushed: %.80s", line.Payload)
+			return nil, fmt.Errorf("the endpoint's file contains a record that was never pushed: %.80s", line.Payload)
 		}
 		seen[*rec.Seq]++
 	}
@@ -289,8 +289,7 @@ func (d *demo) stats() (st receiverStats, err error) {
 	return st, json.NewDecoder(resp.Body).Decode(&st)
 }
 
-// deliveredAll reports whether the endpoint has as many records as were acked; the ledger looks at
-// each.
+// deliveredAll reports whether the endpoint has every acked record.
 func (d *demo) deliveredAll() bool {
 	st, err := d.stats()
 	if err != nil || st.Stored < int64(d.ackedCount()) {
@@ -311,7 +310,7 @@ func (d *demo) lost(seen map[int]int) (n int) {
 	return n
 }
 
-// ledger prints the table and fails if a record that was acked is not at the endpoint.
+// ledger prints the totals, and fails if an acked record did not reach the endpoint.
 func (d *demo) ledger(records int) error {
 	seen, err := d.stored()
 	if err != nil {
@@ -328,11 +327,11 @@ func (d *demo) ledger(records int) error {
 		n    int64
 	}{
 		{"pushed", int64(records)},
-		{"pushed again without an answer", d.resent.Load()},
+		{"resent (no reply)", d.resent.Load()},
 		{"acked", int64(d.ackedCount())},
 		{"delivered", int64(len(seen))},
-		{"repeats dropped", st.Repeats},
-		{"stored twice (a push repeated)", st.Stored - int64(len(seen))},
+		{"duplicates dropped", st.Repeats},
+		{"stored twice (resent push)", st.Stored - int64(len(seen))},
 		{"lost", int64(lost)},
 	} {
 		fmt.Fprintf(w, "%s\t%d\t\n", row.name, row.n)
@@ -341,18 +340,18 @@ func (d *demo) ledger(records int) error {
 		return err
 	}
 	if lost > 0 || d.ackedCount() != records {
-		return fmt.Errorf("the ledger does not hold: %d acked of %d, %d lost", d.ackedCount(), records, lost)
+		return fmt.Errorf("the ledger does not balance: %d acked of %d, %d lost", d.ackedCount(), records, lost)
 	}
 	return nil
 }
 
-// killAll ends what this run started.
+// killAll stops the processes that this run started.
 func (d *demo) killAll() {
 	for _, cmd := range []*exec.Cmd{d.daemon, d.receiver} {
 		if cmd == nil || cmd.Process == nil {
 			continue
 		}
-		_ = cmd.Process.Signal(syscall.SIGTERM) // it may have ended already
+		_ = cmd.Process.Signal(syscall.SIGTERM) // it may have exited already
 		ended := make(chan struct{})
 		go func() { _ = cmd.Wait(); close(ended) }()
 		select {

@@ -1,4 +1,4 @@
-// Command demo shows what weir promises: it pushes real records through kills and an outage and
+// Command demo demonstrates weir's guarantee: it pushes records through kills and an outage, and
 // counts what arrives.
 package main
 

@@ -1,5 +1,4 @@
-// Command docgen writes what of the documentation follows from the code: the manual pages, and the
-// references of the commands, the configuration and the metrics.
+// Command docgen generates the man pages and the command, configuration and metrics references.
 package main
 
 import (
@@ -9,8 +8,8 @@ import (
 )
 
 func main() {
-	man := flag.String("man", "", "folder for the manual pages")
-	docs := flag.String("docs", "", "folder for configuration.md, commands.md and metrics.md")
+	man := flag.String("man", "", "directory for the manual pages")
+	docs := flag.String("docs", "", "directory for configuration.md, commands.md and metrics.md")
 	flag.Parse()
 	if err := write(*man, *docs); err != nil {
 		fmt.Fprintln(os.Stderr, err)

@@ -1,12 +1,14 @@
-// Package history keeps what a daemon did in the last 24 hours: one sample every 10 seconds, in memory
-// and in a file of fixed size.
+// Package history records a daemon's activity over the last 24 hours: one sample every 10 seconds,
+// in memory and in a fixed-size file.
 //
-// The file is a ring: a sample stands at the place that follows from its time, so one that was not
-// written, or belongs to an earlier day, is told by its time alone. It is never synced, because losing
-// the last samples in a power cut does no harm.
+// The file is a ring. A sample's time determines its slot, so the stored time is enough to detect a
+// slot that is unwritten or left over from an earlier day. The file is never synced, because losing
+// the last samples in a power cut is harmless.
 //
-//	0  4  checksum of the rest    8 .. one float32 for each value, in the order of Values
-//	4  4  time / Step
+//	offset  size  field
+//	0       4     checksum of the rest
+//	4       4     time / Step
+//	8       4n    one float32 per value, in the order of Values
 package history
 
 import (
@@ -35,45 +37,45 @@ const (
 
 // The values of a sample.
 const (
-	Accepted = iota // records a second
+	Accepted = iota // records per second
 	Delivered
 	Backlog // records
 	Age     // of the oldest record, in seconds
 	AckTime // 99th percentile, in seconds
-	Errors  // failed attempts to deliver
-	Used    // bytes of the log
+	Errors  // failed delivery attempts
+	Used    // log size in bytes
 	State   // see the flags
 	values
 )
 
-// Flags of the value State.
+// Flags in the State value.
 const (
-	Started  = 1 // the first sample of a daemon
-	Refusing = 2 // it did not accept records
-	Troubled = 4 // deliveries failed
+	Started  = 1 // the first sample after startup
+	Refusing = 2 // records were refused
+	Failing  = 4 // deliveries failed
 )
 
-// Values are the names of the values of a sample, for a program that reads them.
+// Values holds the names of a sample's values, as used in the API.
 var Values = [values]string{"accepted", "delivered", "backlog", "age", "ack_time", "errors", "used", "state"}
 
-// Sample is what a daemon did in one step.
+// Sample is the activity during one step.
 type Sample [values]float32
 
-// History is the samples. Its methods are safe for use by several goroutines.
+// History holds the samples. It is safe for concurrent use.
 type History struct {
 	mu   sync.Mutex
 	ring []Sample
-	at   []uint32 // time / Step of each; 0: none
+	at   []uint32 // time / Step for each slot; 0 if empty
 	file vfs.File // nil if it could not be opened
 }
 
-// Open reads the file in the folder, or makes it. Without a usable file the samples are only in memory,
-// and the error says why.
-func Open(folder vfs.FS) (*History, error) {
+// Open loads or creates the history file in dir. Even on error it returns a usable History, which
+// keeps its samples in memory.
+func Open(dir vfs.FS) (*History, error) {
 	h := &History{ring: make([]Sample, slots), at: make([]uint32, slots)}
-	file, err := folder.Open(fileName)
+	file, err := dir.Open(fileName)
 	if errors.Is(err, fs.ErrNotExist) {
-		file, err = folder.Create(fileName)
+		file, err = dir.Create(fileName)
 	}
 	if err != nil {
 		return h, err
@@ -100,7 +102,7 @@ func Open(folder vfs.FS) (*History, error) {
 	return h, nil
 }
 
-// Add keeps the sample of the step that ended at now.
+// Add stores the sample for the step that ended at now.
 func (h *History) Add(now time.Time, s Sample) error {
 	at := uint32(now.Unix() / int64(Step/time.Second))
 	i := int64(at) % slots
@@ -119,7 +121,7 @@ func (h *History) Add(now time.Time, s Sample) error {
 	return err
 }
 
-// Point is a sample and when its step ended.
+// Point is a sample and the end time of its step.
 type Point struct {
 	At time.Time
 	Sample
@@ -139,19 +141,19 @@ func (h *History) Since(from, now time.Time) []Point {
 	return out
 }
 
-// Trouble returns when deliveries failed last, without a break of more than a few samples. It goes back
-// before a restart. Both are zero if none failed in the span.
-func (h *History) Trouble(now time.Time) (from, to time.Time) {
-	const most = 30 // samples that may be missing
+// LastOutage returns the most recent period of failing deliveries. The period can span a restart
+// and short gaps in the samples. Both times are zero if nothing failed within Span.
+func (h *History) LastOutage(now time.Time) (from, to time.Time) {
+	const maxGap = 30 // samples that may be missing
 	points := h.Since(now.Add(-Span), now)
 	last := now
 	for i := len(points) - 1; i >= 0; i-- {
 		p := points[i]
 		switch {
-		case int(p.Sample[State])&Troubled != 0:
+		case int(p.Sample[State])&Failing != 0:
 			if to.IsZero() {
 				to = p.At
-			} else if last.Sub(p.At) > most*Step {
+			} else if last.Sub(p.At) > maxGap*Step {
 				return from, to
 			}
 			from = p.At.Add(-Step)

@@ -17,7 +17,7 @@ func TestHistoryGoesBackADayAndSurvivesARestart(t *testing.T) {
 	now := begun
 	for i := range 3 * 8640 / 2 { // a day and a half
 		now = now.Add(Step)
-		if i == 9000 { // the daemon was away for an hour
+		if i == 9000 { // the daemon was down for an hour
 			now = now.Add(time.Hour)
 		}
 		if err := h.Add(now, Sample{Accepted: float32(i)}); err != nil {
@@ -49,12 +49,12 @@ func TestHistoryGoesBackADayAndSurvivesARestart(t *testing.T) {
 	if size, err := disk.Bytes(fileName); err != nil || len(size) > 400<<10 {
 		t.Errorf("the file has %d bytes, %v, want 400 KiB at most", len(size), err)
 	}
-	if from, to := h.Trouble(now); !from.IsZero() || !to.IsZero() {
-		t.Errorf("trouble from %v to %v, want none", from, to)
+	if from, to := h.LastOutage(now); !from.IsZero() || !to.IsZero() {
+		t.Errorf("outage from %v to %v, want none", from, to)
 	}
 	troubled := now
 	for i := range 60 {
-		s := Sample{State: Troubled}
+		s := Sample{State: Failing}
 		if i == 30 {
 			s[State], now = Started, now.Add(time.Minute) // a restart, which has not tried to deliver yet
 		}
@@ -65,15 +65,15 @@ func TestHistoryGoesBackADayAndSurvivesARestart(t *testing.T) {
 	}
 	ended := now
 	for range 10 {
-		if from, to := h.Trouble(now); !from.Equal(troubled) || !to.Equal(ended) {
-			t.Errorf("trouble from %v to %v, want %v, before the restart, to %v", from, to, troubled, ended)
+		if from, to := h.LastOutage(now); !from.Equal(troubled) || !to.Equal(ended) {
+			t.Errorf("outage from %v to %v, want %v, before the restart, to %v", from, to, troubled, ended)
 		}
 		now = now.Add(Step)
 		if err := h.Add(now, Sample{}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	// What does not verify is left out.
+	// Slots that fail verification are skipped.
 	if err := disk.Overwrite(fileName, 0, make([]byte, 20*slotBytes)); err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +82,7 @@ func TestHistoryGoesBackADayAndSurvivesARestart(t *testing.T) {
 	}
 }
 
-// TestWrongClocks: a machine without a clock begins in 1970, and may be set to any time.
+// A machine without a hardware clock boots in 1970, and may then be set to any time.
 func TestWrongClocks(t *testing.T) {
 	h, err := Open(vfstest.NewDisk())
 	if err != nil {
@@ -92,11 +92,11 @@ func TestWrongClocks(t *testing.T) {
 		time.Unix(60, 0), time.Unix(-1e6, 0), time.Now(), time.Unix(70, 0),
 		time.Unix(1<<40, 0),
 	} {
-		if err := h.Add(now, Sample{State: Troubled}); err != nil {
+		if err := h.Add(now, Sample{State: Failing}); err != nil {
 			t.Fatal(err)
 		}
 		h.Since(now.Add(-Span), now)
 		h.Since(time.Time{}, now)
-		h.Trouble(now)
+		h.LastOutage(now)
 	}
 }

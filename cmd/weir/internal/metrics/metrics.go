@@ -1,6 +1,5 @@
-// Package metrics shows a status as Prometheus series. Nothing is counted here: counters and gauges
-// are read from the parts of the daemon at each scrape, so that they cannot disagree with the
-// status.
+// Package metrics exports the status as Prometheus series. It keeps no counters of its own: values
+// are read from the daemon on each scrape, so they cannot disagree with the status.
 package metrics
 
 import (
@@ -16,16 +15,16 @@ import (
 	"github.com/weir-agent/weir/internal/histogram"
 )
 
-// Source is what the series are read from.
+// Source provides the values of the series.
 type Source struct {
 	Status func() admin.Status
-	// SyncTimes has one histogram for each shard.
+	// SyncTimes returns one histogram per shard.
 	SyncTimes   func() []histogram.Times
 	AnswerTimes func() histogram.Times
-	// DeliveryTimes has the same for each sink.
+	// DeliveryTimes returns one histogram per sink and shard.
 	DeliveryTimes func() [][]histogram.Times
-	// Sinks says that the configuration has tables [[sink]]. Then the series of the delivery have the
-	// label sink.
+	// Sinks is set if the configuration uses [[sink]] tables. The delivery series then have a sink
+	// label.
 	Sinks bool
 }
 
@@ -46,128 +45,137 @@ type collector struct {
 	descs map[string]*prometheus.Desc
 }
 
-type oneSeries struct {
+type seriesDef struct {
 	name, help string
 	labels     []string
 }
 
-// series are the names and help texts; the labels follow.
-var series = []oneSeries{
+// series lists the series for the log and its producers.
+var series = []seriesDef{
 	{"weir_ready", "1 if pushes are accepted and no shard has failed.", nil},
-	{"weir_build_info", "1; the version is the label.", []string{"version"}},
-	{"weir_start_time_seconds", "Unix time of the start.", nil},
-	{"weir_used_bytes", "Bytes of all segments that are not removed yet.", nil},
-	{"weir_max_bytes", "The byte cap in force.", nil},
+	{"weir_build_info", "Always 1; the label holds the version.", []string{"version"}},
+	{"weir_start_time_seconds", "Start time, in Unix seconds.", nil},
+	{"weir_used_bytes", "Total size of the segments on disk.", nil},
+	{"weir_max_bytes", "Effective size limit of the log.", nil},
 	{"weir_low_space", "1 if appends are refused because the file system has too little free space.", nil},
 	{"weir_backlog_records", "Records that are not confirmed yet.", []string{"shard"}},
 	{"weir_backlog_bytes", "Bytes on disk of records that are not confirmed yet.", []string{"shard"}},
-	{"weir_backlog_oldest_age_seconds", "Age of about the oldest record that is not confirmed.", []string{"shard"}},
-	{"weir_segments", "Segments of the shard.", []string{"shard"}},
+	{
+		"weir_backlog_oldest_age_seconds",
+		"Approximate age of the oldest record that is not confirmed.",
+		[]string{"shard"},
+	},
+	{"weir_segments", "Number of segments in the shard.", []string{"shard"}},
 	{
 		"weir_found_records_total",
-		"Records that waited for delivery when weir started. Those of a segment that could not be read count once " +
-			"it is read.",
+		"Undelivered records found at startup. Records in an unreadable segment are counted once it is read.",
 		[]string{"shard"},
 	},
 	{"weir_appended_records_total", "Records that were written to the log.", []string{"shard"}},
 	{
 		"weir_refused_records_total",
-		"Pushed records that weir refused because a cap was reached or no segment could be made. Not dead letters.",
+		"Pushed records refused because a storage limit was reached or no segment could be created. These are not " +
+			"dead letters.",
 		[]string{"shard"},
 	},
-	{"weir_group_commits_total", "Groups of records that were written in one write.", []string{"shard"}},
-	{"weir_failures_total", "Failed steps of the log.", []string{"shard", "step"}},
-	{"weir_fsync_seconds", "Time of one fdatasync of a group commit.", []string{"shard"}},
-	{"weir_connections", "Open connections of producers.", nil},
-	{"weir_connections_total", "Connections that were let in.", nil},
+	{"weir_group_commits_total", "Group commits; each writes its records in a single write.", []string{"shard"}},
+	{"weir_failures_total", "Failed log operations.", []string{"shard", "step"}},
+	{"weir_fsync_seconds", "Duration of a group commit's fdatasync.", []string{"shard"}},
+	{"weir_connections", "Open producer connections.", nil},
+	{"weir_connections_total", "Connections that were accepted.", nil},
 	{"weir_connections_refused_total", "Connections that were refused.", []string{"reason"}},
-	{"weir_connections_cut_total", "Connections that were cut off by a deadline.", []string{"reason"}},
-	{"weir_frames_total", "Whole requests by type.", []string{"type"}},
+	{"weir_connections_cut_total", "Connections closed by a timeout.", []string{"reason"}},
+	{"weir_frames_total", "Complete request frames by type.", []string{"type"}},
 	{"weir_nacks_total", "Nacks by reason.", []string{"reason"}},
 	{"weir_acked_records_total", "Records that were acked to their producers.", nil},
-	{"weir_failed_records_total", "Records of accepted frames that were not acked.", nil},
-	{"weir_ingest_memory_bytes", "Memory that producers' frames take.", nil},
-	{"weir_http_connections", "Open connections of the HTTP source.", nil},
+	{"weir_failed_records_total", "Records in accepted frames that were not acked.", nil},
+	{"weir_ingest_memory_bytes", "Memory used by producers' frames.", nil},
+	{"weir_http_connections", "Open connections to the HTTP source.", nil},
 	{
-		"weir_http_requests_total", "Requests to the HTTP source: stored, refused as invalid, or answered 503 because " +
-			"the log failed or there were too many.", []string{"result"},
+		"weir_http_requests_total", "Requests to the HTTP source: stored, refused as invalid, or answered 503 " +
+			"because the log failed or the source was overloaded.", []string{"result"},
 	},
-	{"weir_http_memory_bytes", "Memory that the requests to the HTTP source take.", nil},
-	{"weir_quarantine_reports", "Copies of damaged bytes that are kept.", nil},
-	{"weir_quarantine_bytes", "Bytes that these copies take.", nil},
-	{"weir_file_system_free_bytes", "Free space of the file system of the data folder.", nil},
-	{"weir_ack_seconds", "Time from the arrival of a frame to its reply, counted by record.", nil},
-	{"weir_syncs_total", "Syncs of group commits, failed ones too.", []string{"shard"}},
-	{"weir_fault", "1 for a step of the log that fails now, else 0.", []string{"shard", "step"}},
-	{"weir_ignored_files", "Files of the data folder that are not understood and left alone.", nil},
-	{"weir_damaged_total", "Pieces of damage that were found and quarantined since the start.", nil},
-	{"weir_quarantined_records_total", "Records that this damage cost, as far as known.", nil},
+	{"weir_http_memory_bytes", "Memory used by requests to the HTTP source.", nil},
+	{"weir_quarantine_reports", "Copies of damaged data in quarantine.", nil},
+	{"weir_quarantine_bytes", "Size of the copies in quarantine.", nil},
+	{"weir_file_system_free_bytes", "Free space in the data directory's file system.", nil},
+	{"weir_ack_seconds", "Time from the arrival of a frame to its reply, counted per record.", nil},
+	{"weir_syncs_total", "Group commit syncs, including failed ones.", []string{"shard"}},
+	{"weir_fault", "1 if the log operation is currently failing, otherwise 0.", []string{"shard", "step"}},
+	{"weir_ignored_files", "Unrecognized files in the data directory, which are left alone.", nil},
+	{"weir_damaged_total", "Damaged regions found and quarantined since startup.", nil},
+	{"weir_quarantined_records_total", "Records known to be lost to damage.", nil},
 }
 
-// ofSink are the series of the delivery to a sink. If there are several sinks, the last label is the name
-// of the sink.
-var ofSink = []oneSeries{
+// sinkSeries lists the delivery series. With several sinks, the sink's name is added as the last
+// label.
+var sinkSeries = []seriesDef{
 	{"weir_delivered_records_total", "Records that the sink confirmed.", []string{"shard"}},
-	{"weir_retried_records_total", "Records that were sent again, once for each time.", []string{"shard"}},
-	{"weir_dead_lettered_records_total", "Records that the endpoint rejected, or kept failing on; they are kept as dead letters.", []string{"shard"}},
+	{"weir_retried_records_total", "Records that were resent, counted once per retry.", []string{"shard"}},
+	{
+		"weir_dead_lettered_records_total",
+		"Records dead-lettered after a rejection or repeated failures.",
+		[]string{"shard"},
+	},
 	{
 		"weir_expired_records_total", "Records that were dropped because they were older than max_age.",
 		[]string{"shard"},
 	},
 	{
-		"weir_skipped_records_total", "Records that were left to other sinks, because the sink takes those of some " +
-			"sources only.", []string{"shard"},
+		"weir_skipped_records_total",
+		"Records skipped because their source is not routed to this sink.",
+		[]string{"shard"},
 	},
 	{"weir_batches_total", "Batches that were confirmed.", []string{"shard"}},
 	{"weir_batches_in_flight", "Batches that are being delivered.", []string{"shard"}},
-	{"weir_sink_panics_total", "Panics in the sink that were survived.", []string{"shard"}},
-	{"weir_sink_bad_outcomes_total", "Answers of the sink that did not account for every record.", []string{"shard"}},
-	{"weir_sink_timeouts_total", "Deliveries that were cut off by their deadline.", []string{"shard"}},
+	{"weir_sink_panics_total", "Recovered panics in the sink or the delivery loop.", []string{"shard"}},
+	{"weir_sink_bad_outcomes_total", "Sink results that did not account for every record.", []string{"shard"}},
+	{"weir_sink_timeouts_total", "Deliveries that timed out.", []string{"shard"}},
 	{
-		"weir_drain_state", "1 for the state that the shard's delivery is in, 0 for all others.",
+		"weir_drain_state", "1 for the shard's current delivery state, 0 for all others.",
 		[]string{"shard", "state"},
 	},
-	{"weir_dead_letters", "Dead letters that are kept.", nil},
-	{"weir_dead_letter_bytes", "Bytes that the dead letters take.", nil},
-	{"weir_dead_letters_requeued", "Dead letters that wait for being delivered again.", nil},
-	{"weir_dead_letter_max_bytes", "Most that the dead letters may take.", nil},
+	{"weir_dead_letters", "Dead letters in the store.", nil},
+	{"weir_dead_letter_bytes", "Size of the dead-letter store.", nil},
+	{"weir_dead_letters_requeued", "Dead letters awaiting redelivery.", nil},
+	{"weir_dead_letter_max_bytes", "Size limit of the dead-letter store.", nil},
 	{
-		"weir_requeued_delivered_records_total", "Dead letters that were requeued and that the sink confirmed then.",
+		"weir_requeued_delivered_records_total", "Requeued dead letters that the sink confirmed.",
 		nil,
 	},
-	{"weir_delivery_seconds", "Time from the append of a record to the sink's confirm.", []string{"shard"}},
+	{"weir_delivery_seconds", "Time from appending a record until the sink confirms it.", []string{"shard"}},
 	{"weir_sink_attempts_total", "Attempts to deliver a batch or a part of it.", []string{"shard"}},
-	{"weir_sink_hung_calls", "Calls of the sink that have not returned by their deadline.", []string{"shard"}},
-	{"weir_paused", "1 if an operator paused the delivery.", nil},
+	{"weir_sink_hung_calls", "Sink calls that have not returned by their deadline.", []string{"shard"}},
+	{"weir_paused", "1 if an operator paused delivery.", nil},
 }
 
-// severalSinks are the series that only several sinks have.
-var severalSinks = []oneSeries{
+// multiSinkSeries lists the series that exist only with several sinks.
+var multiSinkSeries = []seriesDef{
 	{"weir_sink_backlog_records", "Records that the sink has not confirmed yet.", []string{"shard", "sink"}},
 	{
 		"weir_sink_backlog_bytes", "Bytes on disk of records that the sink has not confirmed yet.",
 		[]string{"shard", "sink"},
 	},
 	{
-		"weir_sink_oldest_age_seconds", "Age of about the oldest record that the sink has not confirmed.",
+		"weir_sink_oldest_age_seconds", "Approximate age of the oldest record that the sink has not confirmed.",
 		[]string{"shard", "sink"},
 	},
-	{"weir_sink_holds_space", "1 for the sink that most of the log waits for.", []string{"sink"}},
+	{"weir_sink_holds_space", "1 for the sink with the largest backlog.", []string{"sink"}},
 }
 
 func describe(several bool) map[string]*prometheus.Desc {
 	out := map[string]*prometheus.Desc{}
-	add := func(all []oneSeries, more ...string) {
+	add := func(all []seriesDef, more ...string) {
 		for _, s := range all {
 			out[s.name] = prometheus.NewDesc(s.name, s.help, slices.Concat(s.labels, more), nil)
 		}
 	}
 	add(series)
 	if several {
-		add(ofSink, "sink")
-		add(severalSinks)
+		add(sinkSeries, "sink")
+		add(multiSinkSeries)
 	} else {
-		add(ofSink)
+		add(sinkSeries)
 	}
 	return out
 }
@@ -220,7 +228,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		var name []string // the last label
 		if c.src.Sinks {
 			name = []string{st.Sinks[i].Name}
-			collectPlace(&st.Sinks[i], gauge)
+			collectSinkBacklog(&st.Sinks[i], gauge)
 		}
 		collectSink(&st.Sinks[i], name, gauge, count)
 		for n, h := range times[i] {
@@ -248,7 +256,7 @@ func collectShard(s *admin.Shard, gauge func(string, float64, ...string), count 
 	}
 }
 
-// collectSink collects the series ofSink.
+// collectSink collects sinkSeries.
 func collectSink(s *admin.SinkState, name []string, gauge func(string, float64, ...string),
 	count func(string, uint64, ...string),
 ) {
@@ -279,8 +287,8 @@ func collectSink(s *admin.SinkState, name []string, gauge func(string, float64, 
 	}
 }
 
-// collectPlace collects the series severalSinks.
-func collectPlace(s *admin.SinkState, gauge func(string, float64, ...string)) {
+// collectSinkBacklog collects multiSinkSeries.
+func collectSinkBacklog(s *admin.SinkState, gauge func(string, float64, ...string)) {
 	gauge("weir_sink_holds_space", flag(s.HoldsSpace), s.Name)
 	for i := range s.Shards {
 		sh, n := &s.Shards[i], strconv.Itoa(s.Shards[i].Shard)
@@ -311,8 +319,10 @@ func collectProducers(p *admin.Producers, gauge func(string, float64, ...string)
 	gauge("weir_ingest_memory_bytes", float64(p.MemoryBytes))
 }
 
-// logSteps are the steps of the log that can fail.
-var logSteps = []string{"write", "sync", "prepare", "seal", "cursor", "remove", "quarantine", "read", "attest"}
+// logSteps are the log operations that can fail.
+var logSteps = []string{
+	"write", "sync", "prepare", "seal", "cursor", "remove", "restore", "lock", "quarantine", "read", "attest",
+}
 
 // drainStates are the states of a shard's delivery.
 var drainStates = []string{"idle", "delivering", "retrying", "held", "deadletter_full", "paused", "failed"}

@@ -11,9 +11,10 @@ import (
 	"go.opentelemetry.io/otel/sdk/resource"
 )
 
-// Push sends the same metrics to an OpenTelemetry endpoint every minute, and once more when stop is called.
+// Push sends the metrics to an OpenTelemetry endpoint every minute, and once more when stop is
+// called.
 func Push(ctx context.Context, url string, src Source, log *slog.Logger) (stop func(context.Context) error, err error) {
-	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { log.Warn("metrics could not be sent", "error", err) }))
+	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { log.Warn("cannot send metrics", "error", err) }))
 	exporter, err := otlpmetrichttp.New(ctx, otlpmetrichttp.WithEndpointURL(url))
 	if err != nil {
 		return nil, err

@@ -12,15 +12,15 @@ import (
 )
 
 const (
-	// maxPrefixBytes holds the key, line and of members of any line.
+	// maxPrefixBytes is large enough for the "key", "line" and "of" members of any line.
 	maxPrefixBytes = 160
 	readBytes      = 64 << 10
 )
 
-// readBack fills the set of keys from the file and cuts off what a crash left unfinished at its
-// end: a line without line feed, a batch without its last line, and lines that hold zeros, which a
-// power cut leaves where a part of a write is missing. Where whole lines follow such a one it is no
-// end, and an error. It keeps no more than a prefix of each line in memory.
+// readBack loads the keys from the file and truncates any torn tail: a line without a newline, a
+// batch without its last line, or lines with zero bytes, which a power cut leaves in a partial
+// write. A valid line after one with zeros means damage and is an error. Only a prefix of each line
+// is kept in memory.
 func (s *store) readBack() error {
 	size, err := s.file.Size()
 	if err != nil {
@@ -28,12 +28,12 @@ func (s *store) readBack() error {
 	}
 	in := bufio.NewReaderSize(io.NewSectionReader(s.file, 0, size), readBytes)
 	var b batchState
-	var end, whole int64 // behind the last line; behind the last one that completes its batch
-	torn := int64(0)     // the number of the first line with zeros
+	var end, whole int64 // offsets after the last line and the last complete batch
+	torn := int64(0)     // number of the most recent line with zeros
 	for n := int64(1); ; n++ {
 		line, err := readLine(in)
 		if errors.Is(err, io.EOF) {
-			break // a torn line, or none
+			break // a torn line, or the end of the file
 		}
 		if err != nil {
 			return err
@@ -44,10 +44,10 @@ func (s *store) readBack() error {
 		}
 		head, ok := parsePrefix(line.prefix)
 		if torn > 0 && ok {
-			return fmt.Errorf("line %d is damaged, and more follow", torn)
+			return fmt.Errorf("line %d is damaged and is followed by valid lines", torn)
 		}
 		if torn > 0 {
-			continue // the rest of a torn line that held a line feed by chance
+			continue // the rest of a torn line that happened to contain a newline
 		}
 		if !ok || !b.follows(head) {
 			return fmt.Errorf("line %d was not written by this program", n)
@@ -69,14 +69,14 @@ func (s *store) readBack() error {
 	return s.file.Truncate(whole)
 }
 
-// rawLine is a line of which only the first bytes are kept, until the next one is read.
+// rawLine describes a line. prefix is valid until the next read.
 type rawLine struct {
 	prefix []byte
-	length int64 // with the line feed
-	zeros  bool  // a zero byte is in it, which no line of ours holds
+	length int64 // including the newline
+	zeros  bool  // contains a zero byte, which a valid line never does
 }
 
-// readLine reads up to and with the next line feed. Without one it returns io.EOF.
+// readLine reads through the next newline. It returns io.EOF if there is none.
 func readLine(in *bufio.Reader) (rawLine, error) {
 	var line rawLine
 	for {
@@ -97,11 +97,11 @@ func readLine(in *bufio.Reader) (rawLine, error) {
 	}
 }
 
-// lineHead is what a line says before its payload.
+// lineHead holds the members that precede a line's payload.
 type lineHead struct {
 	key      record.ID
 	keyed    bool
-	line, of int // 0 where the line is no part of a batch
+	line, of int // 0 if the line is not part of a batch
 }
 
 func parsePrefix(p []byte) (lineHead, bool) {
@@ -145,10 +145,10 @@ func parseNumber(p []byte) (int, []byte, bool) {
 	return n, p[digits:], err == nil && n > 0
 }
 
-// batchState follows the lines of one batch.
+// batchState tracks the lines of the current batch.
 type batchState struct{ last lineHead }
 
-// follows tells whether h may come after the last line.
+// follows reports whether h may come after the last line.
 func (b *batchState) follows(h lineHead) bool {
 	if b.complete() {
 		return h.line <= 1
@@ -156,5 +156,5 @@ func (b *batchState) follows(h lineHead) bool {
 	return h.key == b.last.key && h.of == b.last.of && h.line == b.last.line+1
 }
 
-// complete tells whether the last line ends its batch; before the first line nothing is open.
+// complete reports whether no batch is partly read.
 func (b *batchState) complete() bool { return b.last.line == b.last.of }

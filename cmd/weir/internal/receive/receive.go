@@ -1,10 +1,9 @@
-// Package receive is the endpoint of `weir receive`: it takes what the HTTP sink sends
-// (docs/delivery.md), stores each record as a line of a file and drops repeats by their key. It is
-// for trying things out and for tests.
+// Package receive is the endpoint behind `weir receive`. It accepts the HTTP sink's requests
+// (docs/delivery.md), stores each record as a line in a file, and drops duplicates by key. It is
+// meant for experiments and tests.
 //
-// A request is answered with 204 once its records are on stable storage, be it by
-// this request or by an earlier one of the same key. Requests that run at
-// the same time share a sync.
+// A request gets 204 once its records are on stable storage, whether it or an earlier request with
+// the same key stored them. Concurrent requests share a sync.
 package receive
 
 import (
@@ -27,9 +26,9 @@ import (
 )
 
 const (
-	// defaultMaxBodyBytes holds a record of 16 MiB in base64, and the usual batch several times.
+	// defaultMaxBodyBytes fits a 16 MiB record in base64, or several typical batches.
 	defaultMaxBodyBytes = 32 << 20
-	// defaultMaxInFlightBytes bounds the bodies of all requests at once.
+	// defaultMaxInFlightBytes limits the total body size of concurrent requests.
 	defaultMaxInFlightBytes = 256 << 20
 	// maxPooledBytes is the largest body buffer that is kept for the next request.
 	maxPooledBytes = 1 << 20
@@ -37,26 +36,26 @@ const (
 	maxWindowBytes = 8 << 20
 )
 
-// Options says where to store. FS and Name are required.
+// Options configures a Receiver. FS and Name are required.
 type Options struct {
-	// FS is the folder of the file; it is not closed.
+	// FS is the directory that holds the file. The Receiver does not close it.
 	FS vfs.FS
-	// Name is the file's name in FS. Beside it lies a lock file (.lock).
+	// Name is the file's name in FS. The lock file is Name + ".lock".
 	Name string
-	// MaxBodyBytes bounds the body of one request, compressed and not; default 32 MiB.
+	// MaxBodyBytes limits a request body, before and after decompression. The default is 32 MiB.
 	MaxBodyBytes int64
-	// MaxInFlightBytes bounds the bodies that are held at one time; requests over it
-	// get 503. Default 256 MiB.
+	// MaxInFlightBytes limits the total size of the bodies in memory. Requests over the limit get a
+	// 503. The default is 256 MiB.
 	MaxInFlightBytes int64
 }
 
 // Stats counts records.
 type Stats struct {
-	// Received is how many came in well-formed requests since the start.
+	// Received counts the records in well-formed requests since startup.
 	Received int64 `json:"received"`
-	// Stored is how many are in the file, those of earlier runs included.
+	// Stored counts the records in the file, including those from earlier runs.
 	Stored int64 `json:"stored"`
-	// Repeats is how many of Received had a key that was known.
+	// Repeats counts the received records that were duplicates.
 	Repeats int64 `json:"repeats"`
 }
 
@@ -64,7 +63,7 @@ type Stats struct {
 type Receiver struct {
 	opts     Options
 	store    *store
-	inFlight atomic.Int64 // bytes of bodies
+	inFlight atomic.Int64 // body bytes in memory
 	bodies   sync.Pool    // *bytes.Buffer
 	gzip     sync.Pool    // *gzip.Reader
 	zstd     sync.Pool    // *zstd.Decoder
@@ -72,12 +71,11 @@ type Receiver struct {
 
 var _ http.Handler = (*Receiver)(nil)
 
-// Open locks and opens the file, reads the keys back from it and returns the endpoint. A line that
-// a crash tore, or the lines of a batch that it cut short, are removed: they
-// were never answered for.
+// Open locks the file, loads its keys and returns the endpoint. It removes a line or batch left
+// incomplete by a crash, which was never acknowledged.
 func Open(o Options) (*Receiver, error) {
 	if o.FS == nil || o.Name == "" {
-		return nil, errors.New("receive: a folder and a file name are required")
+		return nil, errors.New("receive: a directory and a file name are required")
 	}
 	if o.MaxBodyBytes == 0 {
 		o.MaxBodyBytes = defaultMaxBodyBytes
@@ -86,7 +84,8 @@ func Open(o Options) (*Receiver, error) {
 		o.MaxInFlightBytes = defaultMaxInFlightBytes
 	}
 	if o.MaxBodyBytes < 1 || o.MaxInFlightBytes < o.MaxBodyBytes {
-		return nil, fmt.Errorf("receive: a body of %d bytes and %d bytes in flight do not go together",
+		return nil, fmt.Errorf("receive: the body limit (%d bytes) must be between 1 and the in-flight "+
+			"limit (%d bytes)",
 			o.MaxBodyBytes, o.MaxInFlightBytes)
 	}
 	s, err := openStore(o.FS, o.Name)
@@ -96,28 +95,28 @@ func Open(o Options) (*Receiver, error) {
 	return &Receiver{opts: o, store: s}, nil
 }
 
-// Close stores what was taken, then closes the file. No request may come after it.
+// Close stores the pending records and closes the file. No requests may be served afterwards.
 func (r *Receiver) Close() error { return r.store.close() }
 
-// Stats returns the counts of now.
+// Stats returns the current counts.
 func (r *Receiver) Stats() Stats { return r.store.stats() }
 
-// ServeHTTP answers GET /stats with Stats as JSON, and takes POST and PUT on any path.
+// ServeHTTP serves Stats as JSON at GET /stats, and accepts POST and PUT on any path.
 func (r *Receiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	switch {
 	case req.Method == http.MethodGet && req.URL.Path == "/stats":
 		w.Header().Set("Content-Type", "application/json")
-		// A client that went away is no fault of ours.
+		// An error means that the client is gone.
 		_ = json.NewEncoder(w).Encode(r.Stats())
 	case req.Method == http.MethodPost || req.Method == http.MethodPut:
-		r.take(w, req)
+		r.handlePush(w, req)
 	default:
 		w.Header().Set("Allow", "POST, PUT")
 		http.Error(w, "send records with POST or PUT", http.StatusMethodNotAllowed)
 	}
 }
 
-// refusal is an answer other than 2xx.
+// refusal is an error with an HTTP status.
 type refusal struct {
 	status int
 	text   string
@@ -129,7 +128,7 @@ func refuse(status int, format string, args ...any) error {
 	return &refusal{status, fmt.Sprintf(format, args...)}
 }
 
-func (r *Receiver) take(w http.ResponseWriter, req *http.Request) {
+func (r *Receiver) handlePush(w http.ResponseWriter, req *http.Request) {
 	body, ok := r.bodies.Get().(*bytes.Buffer)
 	if !ok {
 		body = new(bytes.Buffer)
@@ -154,8 +153,8 @@ func (r *Receiver) take(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	status := http.StatusServiceUnavailable
-	if no, ok := errors.AsType[*refusal](err); ok {
-		status = no.status
+	if refused, ok := errors.AsType[*refusal](err); ok {
+		status = refused.status
 	}
 	if status == http.StatusServiceUnavailable {
 		w.Header().Set("Retry-After", "1")
@@ -163,14 +162,14 @@ func (r *Receiver) take(w http.ResponseWriter, req *http.Request) {
 	http.Error(w, err.Error(), status)
 }
 
-// readBody reads the body, unfolded, into dst, and returns how many bytes it charged
-// to inFlight, which grow with what arrives.
+// readBody reads the decompressed body into dst. It charges bytes to inFlight as they arrive, and
+// returns the amount charged.
 func (r *Receiver) readBody(dst *bytes.Buffer, w http.ResponseWriter, req *http.Request) (int64, error) {
 	if req.ContentLength > r.opts.MaxBodyBytes {
-		return 0, refuse(http.StatusRequestEntityTooLarge, "the body has more than %d bytes", r.opts.MaxBodyBytes)
+		return 0, refuse(http.StatusRequestEntityTooLarge, "the body exceeds %d bytes", r.opts.MaxBodyBytes)
 	}
 	raw := io.Reader(http.MaxBytesReader(w, req.Body, r.opts.MaxBodyBytes))
-	plain, done, err := r.unfold(req.Header, raw)
+	plain, done, err := r.decompress(req.Header, raw)
 	if err != nil {
 		return 0, err
 	}
@@ -180,7 +179,7 @@ func (r *Receiver) readBody(dst *bytes.Buffer, w http.ResponseWriter, req *http.
 	_, tooLong := errors.AsType[*http.MaxBytesError](err)
 	switch {
 	case tooLong || int64(dst.Len()) > r.opts.MaxBodyBytes:
-		return m.held, refuse(http.StatusRequestEntityTooLarge, "the body has more than %d bytes", r.opts.MaxBodyBytes)
+		return m.held, refuse(http.StatusRequestEntityTooLarge, "the body exceeds %d bytes", r.opts.MaxBodyBytes)
 	case errors.Is(err, errBusy):
 		return m.held, err
 	case err != nil:
@@ -189,9 +188,9 @@ func (r *Receiver) readBody(dst *bytes.Buffer, w http.ResponseWriter, req *http.
 	return m.held, nil
 }
 
-var errBusy = errors.New("too many bytes are under way")
+var errBusy = errors.New("too many bytes are in flight")
 
-// meter charges what is read to a common total.
+// meter charges the bytes it reads to a shared total.
 type meter struct {
 	r     io.Reader
 	total *atomic.Int64
@@ -202,16 +201,15 @@ type meter struct {
 func (m *meter) Read(p []byte) (int, error) {
 	n, err := m.r.Read(p)
 	if m.total.Add(int64(n)) > m.limit && n > 0 {
-		m.total.Add(int64(-n)) // others are not to suffer for what is refused
+		m.total.Add(int64(-n)) // refused bytes must not count against other requests
 		return 0, errBusy
 	}
 	m.held += int64(n)
 	return n, err
 }
 
-// unfold returns a reader of the body as it was before its Content-Encoding,
-// and what has to be called after use.
-func (r *Receiver) unfold(h http.Header, raw io.Reader) (io.Reader, func(), error) {
+// decompress returns a reader that undoes the Content-Encoding, and a function that releases it.
+func (r *Receiver) decompress(h http.Header, raw io.Reader) (io.Reader, func(), error) {
 	switch h.Get("Content-Encoding") {
 	case "", "identity":
 		return raw, func() {}, nil
@@ -239,26 +237,26 @@ func (r *Receiver) unfold(h http.Header, raw io.Reader) (io.Reader, func(), erro
 		}
 		return z, func() { r.zstd.Put(z) }, nil
 	}
-	return nil, nil, refuse(http.StatusUnsupportedMediaType, "Content-Encoding %q is none of gzip, zstd",
+	return nil, nil, refuse(http.StatusUnsupportedMediaType, "Content-Encoding %q is not one of gzip, zstd",
 		h.Get("Content-Encoding"))
 }
 
-// push is what one request brings.
+// push holds the records of one request.
 type push struct {
 	items []item
-	// whole: the items share the key of the first and are stored all or none.
+	// whole is set if the items share one key and are stored all or nothing.
 	whole bool
 }
 
-// item is one record. Its payload is valid as long as the request.
+// item is one record. Its payload is valid only during the request.
 type item struct {
 	key     record.ID
 	keyed   bool
 	payload []byte
 }
 
-// parse reads a body: ndjson by its Content-Type, json where it is JSON and
-// Weir-Record-Count says that it is a batch, else one record.
+// parse splits a body into records. The body is NDJSON if its Content-Type says so, a JSON batch if
+// it is JSON and has a Weir-Record-Count, and otherwise a single record.
 func parse(h http.Header, body []byte) (push, error) {
 	var first item
 	if text := h.Get("Idempotency-Key"); text != "" {
@@ -268,7 +266,7 @@ func parse(h http.Header, body []byte) (push, error) {
 		}
 		first.key, first.keyed = id, true
 	}
-	// What cannot be parsed is no type that is asked for here.
+	// An invalid Content-Type is treated like an unknown one.
 	kind, _, _ := mime.ParseMediaType(h.Get("Content-Type"))
 	count := h.Get("Weir-Record-Count")
 	p := push{}
@@ -291,7 +289,7 @@ func parse(h http.Header, body []byte) (push, error) {
 	}
 	for i := range p.items {
 		if n := len(p.items[i].payload); n == 0 || n > record.MaxBytes {
-			return push{}, refuse(http.StatusBadRequest, "record %d has %d bytes: a record has 1 byte to 16 MiB",
+			return push{}, refuse(http.StatusBadRequest, "record %d has %d bytes: a record must be 1 byte to 16 MiB",
 				i+1, n)
 		}
 	}

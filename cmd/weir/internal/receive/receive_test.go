@@ -61,7 +61,7 @@ func mustOpen(t *testing.T, o Options) *Receiver {
 
 func key(s string) string { return record.ComputeID(s, 1, nil).String() }
 
-// send makes one request; header holds names and values by turns.
+// send makes one request. header holds alternating names and values.
 func send(r *Receiver, body string, header ...string) *httptest.ResponseRecorder {
 	req := httptest.NewRequest(http.MethodPost, "/any", strings.NewReader(body))
 	for i := 0; i < len(header); i += 2 {
@@ -124,7 +124,7 @@ const (
 	plain = "application/octet-stream"
 )
 
-func TestStoresAndDropsRepeats(t *testing.T) {
+func TestStoresAndDropsDuplicates(t *testing.T) {
 	dir := t.TempDir()
 	r := mustOpen(t, Options{FS: openDir(t, dir)})
 	for range 2 {
@@ -156,7 +156,7 @@ func TestStoresAndDropsRepeats(t *testing.T) {
 		"raw \n\x00\xff", "raw two", "a", "b", "a", "x", "y", "z", `{"no":"batch"}`, `{"no":"batch"}`)
 }
 
-func TestRepeatsAreDroppedAcrossRestarts(t *testing.T) {
+func TestDuplicatesAreDroppedAcrossRestarts(t *testing.T) {
 	dir := t.TempDir()
 	push := func(r *Receiver) {
 		mustSend(t, r, "raw", "Idempotency-Key", key("1"))
@@ -178,8 +178,8 @@ func TestRepeatsAreDroppedAcrossRestarts(t *testing.T) {
 	wantFile(t, filepath.Join(dir, fileName), "raw", strings.Repeat("long", 1<<16), "a", "b", "c", "no key", "new")
 }
 
-// Whatever part of the file a crash leaves, what is whole is kept and known, and what is not
-// is gone and taken again.
+// Wherever a crash truncates the file, complete batches are kept and deduplicated, and incomplete
+// ones are removed and accepted again.
 func TestFileCutAtEachByte(t *testing.T) {
 	dir := t.TempDir()
 	push := func(r *Receiver) {
@@ -204,7 +204,7 @@ func TestFileCutAtEachByte(t *testing.T) {
 			}
 			r, err := Open(Options{FS: openDir(t, dir), Name: fileName})
 			if err != nil {
-				// Zeros behind a line feed are a torn line as well.
+				// Zeros after a newline also count as a torn line.
 				t.Fatalf("cut at %d with %q: %v", n, tail, err)
 			}
 			stored := r.Stats().Stored
@@ -220,7 +220,7 @@ func TestFileCutAtEachByte(t *testing.T) {
 	}
 }
 
-func TestOpenRefusesAFileOfSomeoneElse(t *testing.T) {
+func TestOpenRejectsForeignFile(t *testing.T) {
 	k := key("1")
 	for name, data := range map[string]string{
 		"other text":        "hello\n",
@@ -283,7 +283,7 @@ func FuzzReadBack(f *testing.F) {
 		}
 		defer r.Close()
 		if !bytes.HasPrefix(data, got) || r.Stats().Stored != int64(bytes.Count(got, []byte("\n"))) {
-			t.Errorf("of %q remains %q, %d stored", data, got, r.Stats().Stored)
+			t.Errorf("%q was truncated to %q, %d stored", data, got, r.Stats().Stored)
 		}
 	})
 }
@@ -312,8 +312,8 @@ func TestRefusals(t *testing.T) {
 	}{
 		"empty":             {400, "", nil},
 		"too long":          {413, strings.Repeat("x", 1<<16+1), nil},
-		"gzip unfolds":      {413, zipped.String(), []string{"Content-Encoding", "gzip"}},
-		"zstd unfolds":      {413, small, []string{"Content-Encoding", "zstd"}},
+		"gzip bomb":         {413, zipped.String(), []string{"Content-Encoding", "gzip"}},
+		"zstd bomb":         {413, small, []string{"Content-Encoding", "zstd"}},
 		"not gzip":          {400, "plain", []string{"Content-Encoding", "gzip"}},
 		"gzip cut":          {400, zipped.String()[:20], []string{"Content-Encoding", "gzip"}},
 		"not zstd":          {400, "plain", []string{"Content-Encoding", "zstd"}},
@@ -343,7 +343,7 @@ func TestRefusals(t *testing.T) {
 	wantFile(t, filepath.Join(dir, fileName))
 	mustSend(t, r, strings.Repeat("x", 1<<16))
 	if n := r.inFlight.Load(); n != 0 {
-		t.Errorf("%d bytes are charged with no request under way", n)
+		t.Errorf("%d bytes are charged with no request in flight", n)
 	}
 }
 
@@ -357,7 +357,7 @@ func TestBytesInFlightAreBounded(t *testing.T) {
 		r.ServeHTTP(w, req)
 		first <- w.Code
 	}()
-	for _, n := range []int{900, 1} { // the second is taken once the first is charged
+	for _, n := range []int{900, 1} { // the second write returns only after the first is charged
 		if _, err := out.Write(make([]byte, n)); err != nil {
 			t.Fatal(err)
 		}
@@ -385,7 +385,7 @@ func TestStatsEndpoint(t *testing.T) {
 	}
 }
 
-func TestARepeatWaitsForTheSyncOfTheFirst(t *testing.T) {
+func TestDuplicateWaitsForOriginalSync(t *testing.T) {
 	in := vfstest.NewInjector(vfstest.NewDisk())
 	r := mustOpen(t, Options{FS: in})
 	gate := vfstest.NewGate()
@@ -393,7 +393,7 @@ func TestARepeatWaitsForTheSyncOfTheFirst(t *testing.T) {
 	codes := make(chan int, 2)
 	go func() { codes <- send(r, "a", "Idempotency-Key", key("1")).Code }()
 	<-gate.Reached()
-	if known, g := r.store.known(mustKey(t, "1")); !known || g == nil {
+	if known, g := r.store.knownLocked(mustKey(t, "1")); !known || g == nil {
 		t.Fatal("the key is not pending while its sync runs")
 	}
 	go func() { codes <- send(r, "a", "Idempotency-Key", key("1")).Code }()
@@ -403,7 +403,7 @@ func TestARepeatWaitsForTheSyncOfTheFirst(t *testing.T) {
 			t.Errorf("status = %d for a record whose sync failed, want 503", code)
 		}
 	}
-	// The file is not believed again.
+	// The file is never trusted again.
 	if code := send(r, "b", "Idempotency-Key", key("2")).Code; code != http.StatusServiceUnavailable {
 		t.Errorf("status = %d after a failed sync, want 503", code)
 	}
@@ -421,7 +421,7 @@ func mustKey(t *testing.T, s string) record.ID {
 	return id
 }
 
-// A power cut at each operation: what was answered with 204 is in the file.
+// After a power cut at any operation, every record that got a 204 is in the file.
 func TestPowerCutAtEachOperation(t *testing.T) {
 	for k := 1; ; k++ {
 		disk := vfstest.NewDisk()
@@ -435,7 +435,7 @@ func TestPowerCutAtEachOperation(t *testing.T) {
 					want = append(want, p)
 				}
 			}
-			_ = r.Close() // the world may have ended
+			_ = r.Close() // fails after the simulated crash
 		}
 		for seed := range uint64(40) {
 			image := disk.Image(vfstest.Choice{Keep: vfstest.Keep(seed % 3), Seed: seed})
@@ -453,7 +453,7 @@ func TestPowerCutAtEachOperation(t *testing.T) {
 			}
 			for _, p := range want {
 				if !slices.Contains(got, p) {
-					t.Errorf("operation %d, image %d: %.10q was answered for and is lost", k, seed, p)
+					t.Errorf("operation %d, image %d: %.10q got a 204 but is lost", k, seed, p)
 				}
 			}
 			if err := r.Close(); err != nil {
@@ -466,7 +466,7 @@ func TestPowerCutAtEachOperation(t *testing.T) {
 	}
 }
 
-func TestTakesWhatTheHTTPSinkSends(t *testing.T) {
+func TestAcceptsHTTPSinkRequests(t *testing.T) {
 	for _, format := range []string{httpsink.FormatRaw, httpsink.FormatNDJSON, httpsink.FormatJSON} {
 		for _, compression := range []string{
 			httpsink.CompressionNone, httpsink.CompressionGzip,
@@ -481,7 +481,7 @@ func TestTakesWhatTheHTTPSinkSends(t *testing.T) {
 			}
 			var wg sync.WaitGroup
 			const batches, size = 4, 50
-			for i := range batches * 2 { // each batch twice, at the same time
+			for i := range batches * 2 { // each batch twice, concurrently
 				wg.Go(func() {
 					for _, o := range s.Deliver(t.Context(), sinktest.Batch(fmt.Sprint(i%batches), size)) {
 						if o.Verdict != sinks.Delivered {

@@ -19,20 +19,20 @@ type store struct {
 	name string
 	lock io.Closer
 	file vfs.File
-	size int64         // of the file; the writer's own
-	wake chan struct{} // has room for one
+	size int64         // file size; owned by the writer
+	wake chan struct{} // capacity 1
 	done chan struct{} // closed when the writer is done
 
 	mu      sync.Mutex
 	stored  map[record.ID]struct{} // keys on stable storage
 	pending map[record.ID]*group   // keys that a group will store
-	next    *group                 // the group that gathers
+	next    *group                 // the group being filled
 	counts  Stats
-	failed  error // sticky: what a file that failed once holds is not known
+	failed  error // sticky: after a failure the file's contents are unknown
 	closing bool
 }
 
-// group is what shares one write and one sync.
+// group is a set of records that share one write and one sync.
 type group struct {
 	lines   []byte
 	keys    []record.ID
@@ -79,7 +79,7 @@ func (s *store) open(dir vfs.FS) error {
 	return nil
 }
 
-// add stores what is new of p and returns when all of p is on stable storage.
+// add stores the new records in p, and returns when all of p is on stable storage.
 func (s *store) add(ctx context.Context, p push) error {
 	groups, err := s.enqueue(p)
 	if err != nil {
@@ -98,8 +98,8 @@ func (s *store) add(ctx context.Context, p push) error {
 	return nil
 }
 
-// enqueue puts what is new of p into the next group and returns the groups that
-// have to be on stable storage for p to be.
+// enqueue adds the new records in p to the next group. It returns the groups that must be synced
+// before all of p is durable.
 func (s *store) enqueue(p push) ([]*group, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -116,7 +116,7 @@ func (s *store) enqueue(p push) ([]*group, error) {
 	for i := range p.items {
 		it := &p.items[i]
 		if it.keyed && (i == 0 || !p.whole) {
-			if known, earlier := s.known(it.key); known {
+			if known, earlier := s.knownLocked(it.key); known {
 				wait = appendNew(wait, earlier)
 				if p.whole {
 					s.counts.Repeats += int64(len(p.items))
@@ -140,14 +140,15 @@ func (s *store) enqueue(p push) ([]*group, error) {
 		wait = appendNew(wait, g)
 		select {
 		case s.wake <- struct{}{}:
-		default: // the writer is told already
+		default: // a wakeup is already pending
 		}
 	}
 	return wait, nil
 }
 
-// known tells whether key is stored, or will be by the group that it returns.
-func (s *store) known(key record.ID) (bool, *group) {
+// knownLocked reports whether key is stored or pending. If it is pending, its group is returned
+// too.
+func (s *store) knownLocked(key record.ID) (bool, *group) {
 	if g, ok := s.pending[key]; ok {
 		return true, g
 	}
@@ -155,7 +156,7 @@ func (s *store) known(key record.ID) (bool, *group) {
 	return ok, nil
 }
 
-// appendNew appends g where it is a group and not the last one already.
+// appendNew appends g unless it is nil or already the last element.
 func appendNew(list []*group, g *group) []*group {
 	if g == nil || len(list) > 0 && list[len(list)-1] == g {
 		return list
@@ -163,15 +164,16 @@ func appendNew(list []*group, g *group) []*group {
 	return append(list, g)
 }
 
-// The fixed parts of a line. A reader of the file relies on key, line and of being
-// first, in this order: they fit maxPrefixBytes.
+// The fixed parts of a line. readBack relies on "key", "line" and "of" coming first, in this order,
+// and fitting in maxPrefixBytes.
 const (
 	keyMember  = `{"key":"`
 	lineMember = `,"line":`
 	ofMember   = `,"of":`
 )
 
-// appendLine appends one record; of is how many share its key, 0 where none does.
+// appendLine appends one record. of is the number of records that share its key, or 0 if the key is
+// not shared.
 func appendLine(dst []byte, it *item, line, of int) []byte {
 	if !it.keyed {
 		dst = append(dst, '{')
@@ -188,7 +190,7 @@ func appendLine(dst []byte, it *item, line, of int) []byte {
 	return append(dst, "}\n"...)
 }
 
-// write is the writer: the one goroutine that touches the file.
+// write runs the writer, the only goroutine that touches the file.
 func (s *store) write() {
 	defer close(s.done)
 	spare := newGroup()
@@ -234,7 +236,7 @@ func (s *store) writeGroup(g *group) error {
 	return nil
 }
 
-// settle makes the group's keys stored ones, or none where it failed.
+// settle marks the group's keys as stored or, if the group failed, forgets them.
 func (s *store) settle(g *group) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -249,7 +251,7 @@ func (s *store) settle(g *group) {
 	} else if s.failed == nil {
 		s.failed = g.err
 	}
-	if s.closing { // one more turn, to see whether it is the last
+	if s.closing { // wake the writer again so that it can exit
 		select {
 		case s.wake <- struct{}{}:
 		default:

@@ -1,6 +1,6 @@
-// Command otlp-collector is an OpenTelemetry Collector with the parts that the tests need: the
-// receiver for OTLP, and exporters to a file and by HTTP. It is a module of its own, so that the Collector is
-// no dependency of weir.
+// Command otlp-collector is an OpenTelemetry Collector with only the components that the tests
+// need: the OTLP receiver and the file and HTTP exporters. It is a separate module so that weir does
+// not depend on the Collector.
 package main
 
 import (

@@ -10,11 +10,11 @@ use weida::*;
 use crate::{payload, Digest, Outcome};
 
 const MIB: usize = 1 << 20;
-/// More than any receiver takes without reading.
+/// Exceeds every receiver's window.
 const LARGE: usize = 8 * MIB;
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Where the server is, and who asks.
+/// The server's addresses and the client's identity.
 struct Rig {
     at: HashMap<String, String>,
 }
@@ -208,7 +208,7 @@ async fn canceled_push(rig: &Rig, rt: &Runtime) -> Outcome {
 async fn refused_push(rig: &Rig, rt: &Runtime) -> Outcome {
     for (path, quic) in [("/refusing", "Rejected"), ("/nowhere", "UnknownEndpoint"), ("/echo", "Unsupported")] {
         if path == "/echo" && rig.unix() {
-            continue; // a stream has no kind there
+            continue; // sockets have no stream kinds
         }
         let p = rig.pusher(rt, path).await?;
         let mut t = p.open(TransferMeta::default()).await?;
@@ -239,8 +239,8 @@ async fn published(s: &Subscriber, topic: &str, body: &[u8]) -> Outcome {
     Ok(())
 }
 
-/// Publishes until there is a subscriber for it, which takes as long as its SUBSCRIBE.
-async fn publish_until_heard(publish: &Requester, order: &str) -> Outcome {
+/// Publishes repeatedly until the SUBSCRIBE has reached the server.
+async fn publish_until_subscribed(publish: &Requester, order: &str) -> Outcome {
     while ask(publish, order).await? == "0" {}
     Ok(())
 }
@@ -250,13 +250,13 @@ async fn publish(rig: &Rig, rt: &Runtime) -> Outcome {
     s.subscribe("px.*").await?;
     s.connect(&rig.url("/topics")).await?;
     let publish = rig.requester(rt, "/publish").await?;
-    publish_until_heard(&publish, "px.eur 1 0").await?;
+    publish_until_subscribed(&publish, "px.eur 1 0").await?;
     published(&s, "px.eur", b"0 ").await?;
     for topic in ["px", "px.eur.spot", "pxx.eur"] {
         ensure!(topic, ask(&publish, &format!("{topic} 1 0")).await?, "0");
     }
     s.subscribe("all.#").await?;
-    publish_until_heard(&publish, "all 1 0").await?;
+    publish_until_subscribed(&publish, "all 1 0").await?;
     published(&s, "all", b"0 ").await?;
     ensure!("copies", ask(&publish, "all.of.it 5 100000").await?, "5");
     let mut want = BTreeSet::new();
@@ -290,7 +290,7 @@ async fn survey(rig: &Rig, rt: &Runtime) -> Outcome {
     let s = rt.surveyor(Trust::by_address());
     s.connect(&rig.url("/survey/a")).await?;
     s.connect(&rig.url("/survey/b")).await?;
-    let mut run = s.survey(b"who?", PATIENCE / 2).await?;
+    let mut run = s.survey(b"who?", TIMEOUT / 2).await?;
     let mut got = BTreeSet::new();
     while let Some(answer) = run.next(MIB).await {
         got.insert(String::from_utf8(answer?)?);
@@ -385,18 +385,18 @@ async fn published_order(rig: &Rig, _: &Runtime) -> Outcome {
     let rt = rig.runtime(true)?;
     let publish = rt.requester(Trust::by_address());
     publish.connect(&rig.ordered("/publish")).await?;
-    // Somebody else has had the first messages of the topic.
+    // Start the topic before subscribing.
     ask(&publish, "late 10 0").await?;
     let s = rt.subscriber(Trust::by_address());
     s.subscribe("#").await?;
     s.connect(&rig.ordered("/topics")).await?;
-    publish_until_heard(&publish, "late 1 0").await?;
+    publish_until_subscribed(&publish, "late 1 0").await?;
     ensure!("first", s.recv().await?.collect(MIB).await?, b"0 ");
     let n = if rig.unix() { 5 } else { 200 }; // over a socket each needs a parked connection
     ensure!("copies", ask(&publish, &format!("late {n} 0")).await?, n.to_string());
     let (mut got, mut want) = (BTreeSet::new(), BTreeSet::new());
     for i in 0..n {
-        // The crate does not hold published messages back until their predecessors have come.
+        // The crate does not hold published messages back until their predecessors arrive.
         got.insert(String::from_utf8(s.recv().await?.collect(MIB).await?)?);
         want.insert(format!("{i} "));
     }
@@ -419,16 +419,16 @@ async fn queue(rig: &Rig, rt: &Runtime) -> Outcome {
     let mut t = s.recv().await?;
     let mut reporter = t.reporter().ok_or("no report ordered")?;
     ensure!("first", t.read_capped(MIB).await?, b"one");
-    // A part is no settlement: the message comes again.
+    // A partial report does not settle the message, so it is redelivered.
     reporter.report(processed, 1).await?;
     reporter.finish().await?;
     s.grant("job", 3).await?;
-    let mut rest = BTreeSet::new(); // the first comes back at some time
+    let mut rest = BTreeSet::new(); // the redelivery may arrive in any position
     for _ in 0..2 {
         rest.insert(settle(&s).await?);
     }
     ensure!("rest", rest, BTreeSet::from(["one".to_owned(), "two".to_owned()]));
-    // What was settled does not come again: the next is new.
+    // Settled messages are not redelivered, so the next one is new.
     producer.request_with(TransferMeta::default().with_topic("job"), b"three").await?;
     s.grant("job", 100).await?;
     ensure!("last", settle(&s).await?, "three");
@@ -447,7 +447,7 @@ async fn settle(s: &Subscriber) -> Outcome<String> {
 
 async fn pushed_queue(rig: &Rig, rt: &Runtime) -> Outcome {
     if rig.unix() {
-        return Ok(()); // a stream has no kind there, and a queue takes both
+        return Ok(()); // sockets have no stream kinds, and a queue accepts both
     }
     let p = rig.pusher(rt, "/more").await?;
     p.send_with(TransferMeta::default().with_topic("a"), &payload(100_000)).await?;
@@ -458,7 +458,7 @@ async fn pushed_queue(rig: &Rig, rt: &Runtime) -> Outcome {
     published(&s, "a", &payload(100_000)).await
 }
 
-/// Runs the checks that the arguments name behind the addresses.
+/// Runs the checks named in the arguments after the addresses.
 pub async fn run(args: &[String]) -> Outcome {
     let mut at = HashMap::new();
     let mut names = Vec::new();
@@ -474,13 +474,13 @@ pub async fn run(args: &[String]) -> Outcome {
             for name in names {
                 let rt = rig.runtime(false)?;
                 let result = match name {
-                    $(stringify!($check) => tokio::time::timeout(PATIENCE, $check(&rig, &rt)).await,)*
+                    $(stringify!($check) => tokio::time::timeout(TIMEOUT, $check(&rig, &rt)).await,)*
                     _ => Ok(Err("there is no such check".into())),
                 };
                 match result {
                     Ok(Ok(())) => println!("ok {name}"),
                     Ok(Err(e)) => println!("failed {name}: {e}"),
-                    Err(_) => println!("failed {name}: still not done after {PATIENCE:?}"),
+                    Err(_) => println!("failed {name}: still not done after {TIMEOUT:?}"),
                 }
                 rt.shutdown().await;
             }

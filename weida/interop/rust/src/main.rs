@@ -1,7 +1,7 @@
-//! One side of weida's interoperation tests, on the public interface of the crates `weida` and
-//! `weida-broker`. ../README.md says what the server offers and what each check does.
+//! One side of weida's interoperation tests, built on the public API of the crates `weida` and
+//! `weida-broker`. ../README.md describes the server's endpoints.
 //!
-//!     interop serve DIR CLIENT_FINGERPRINT    until its input ends; prints NAME=ADDRESS, then "ready"
+//!     interop serve DIR CLIENT_FINGERPRINT    runs until EOF on stdin; prints NAME=ADDRESS, then "ready"
 //!     interop check NAME=ADDRESS... CHECK...  prints "ok CHECK" or "failed CHECK: why"
 
 mod checks;
@@ -21,12 +21,12 @@ async fn main() -> Outcome {
     }
 }
 
-/// The payload of a length that both sides know.
+/// Returns `len` bytes of a pattern that both sides can generate.
 pub fn payload(len: usize) -> Vec<u8> {
     (0..len).map(|i| (i ^ (i >> 8) ^ (i >> 16)) as u8).collect()
 }
 
-/// FNV-1a of 64 bits, which is how a server says what it has read.
+/// 64-bit FNV-1a. A server uses it to report the data it has read.
 #[derive(Clone, Copy)]
 pub struct Digest(u64, usize);
 

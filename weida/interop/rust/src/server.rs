@@ -14,7 +14,7 @@ use crate::{payload, Digest, Outcome};
 
 const MIB: usize = 1 << 20;
 
-/// What the server has seen, by the path where it happened, to be asked for at /events.
+/// The server's observations by path. Clients fetch them from /events.
 #[derive(Clone, Default)]
 struct Events(Arc<Mutex<HashMap<String, Queue>>>);
 
@@ -51,7 +51,7 @@ fn spawn(task: impl Future<Output = Outcome> + Send + 'static) {
     });
 }
 
-/// Answers each request of a path in a task of its own. What a peer breaks off fails nothing here.
+/// Handles each request to a path in a new task. Errors are ignored, since peers may abort.
 fn answer<F>(l: &Listener, path: &str, handler: impl Fn(IncomingRequest) -> F + Send + 'static) -> Outcome
 where
     F: Future<Output = Outcome> + Send + 'static,
@@ -73,7 +73,7 @@ async fn respond(request: IncomingRequest, meta: TransferMeta, body: &[u8]) -> O
     Ok(())
 }
 
-/// Reads a transfer to its end and says what it was, or that it was broken off.
+/// Returns a transfer's length and hash, or "broken off" if reading fails.
 async fn digest(t: &mut IncomingTransfer) -> String {
     let mut sum = Digest::new();
     let mut buf = vec![0; 64 << 10];
@@ -159,7 +159,7 @@ fn requests(l: &Listener, events: &Events) -> Outcome {
     })
 }
 
-/// Reports half of a transfer as one of the application's levels, and all of it as processed.
+/// Reports the first 1000 bytes at an application level, and the whole transfer as processed.
 async fn report(mut t: IncomingTransfer) -> Outcome {
     let mut reporter = t.reporter().ok_or("no report ordered")?;
     let mut body = vec![0; 1000];
@@ -177,7 +177,7 @@ fn transfers(l: &Listener, events: &Events) -> Outcome {
         loop {
             let mut t = puller.recv().await?;
             let seen = seen.clone();
-            // In a task of its own, so that a stalled transfer stops no other.
+            // Use a new task so that a stalled transfer does not block others.
             tokio::spawn(async move { seen.add("/pull", digest(&mut t).await) });
         }
     });
@@ -195,7 +195,7 @@ fn transfers(l: &Listener, events: &Events) -> Outcome {
             drop(refusing.recv().await?);
         }
     });
-    // In the order of arrival, each with the gap before it.
+    // Record transfers in arrival order, each with the preceding gap.
     let (ordered, seen) = (l.puller("/ordered")?, events.clone());
     spawn(async move {
         loop {
@@ -226,8 +226,8 @@ fn transfers(l: &Listener, events: &Events) -> Outcome {
 }
 
 fn patterns(rt: &Runtime, l: &Listener, events: &Events) -> Outcome {
-    // "TOPIC COUNT LENGTH" publishes so many messages; "TOPIC stream LENGTH" one that is streamed.
-    // The answer is how many copies went out.
+    // "TOPIC COUNT LENGTH" publishes COUNT messages; "TOPIC stream LENGTH" streams one.
+    // The reply is the number of copies queued.
     let publisher = Arc::new(l.publisher("/topics")?);
     answer(l, "/publish", move |mut r| {
         let publisher = publisher.clone();
@@ -270,7 +270,7 @@ fn patterns(rt: &Runtime, l: &Listener, events: &Events) -> Outcome {
             }
         });
     }
-    // The bus echoes to all members what it hears.
+    // The bus echoes every message to all members.
     let bus = Arc::new(l.bus("/bus", Trust::by_address())?);
     let joining = bus.clone();
     answer(l, "/join", move |mut r| {

@@ -9,36 +9,36 @@ const size = n => {
 };
 const make = (tag, text, props) => Object.assign(document.createElement(tag), { textContent: text }, props);
 
-function answer(id, level, text, more) {
+function setStatus(id, level, text, more) {
 	const li = $(id);
-	if (li.dataset.shown === level + text + more) return; // so that a screen reader is told only of news
+	if (li.dataset.shown === level + text + more) return; // screen readers should announce only changes
 	li.dataset.shown = level + text + more;
 	li.className = level;
 	li.replaceChildren(make("b", text), make("span", more || "", { className: "sub" }));
 }
 
-const past = []; // answers of the last 10 s, for the rates
+const samples = []; // responses from the last 10 s, for the rates
 
-// rate returns how much a count has grown a second.
+// rate returns the growth of a counter per second.
 function rate(path, name) {
-	const first = past[0], last = past.at(-1), q = first.queues.find(q => q.path === path);
+	const first = samples[0], last = samples.at(-1), q = first.queues.find(q => q.path === path);
 	return last.at > first.at && q ? Math.max(0, (last.queues.find(q => q.path === path)[name] - q[name]) / (last.at - first.at) * 1000) : 0;
 }
 
-async function look() {
+async function refresh() {
 	const options = () => ({ cache: "no-store", signal: AbortSignal.timeout(10000) });
-	const [ready, answered] = await Promise.all([fetch("readyz", options()), fetch("api/v1/queues", options())]);
-	const why = await ready.text(), queues = (await answered.json()).queues || [];
-	past.push({ at: Date.now(), queues });
-	while (past[0].at < Date.now() - 10000) past.shift();
+	const [ready, response] = await Promise.all([fetch("readyz", options()), fetch("api/v1/queues", options())]);
+	const why = await ready.text(), queues = (await response.json()).queues || [];
+	samples.push({ at: Date.now(), queues });
+	while (samples[0].at < Date.now() - 10000) samples.shift();
 
-	if (ready.ok) answer("taken", "good", "Messages are taken.", "");
-	else answer("taken", "bad", "Messages are refused.", why);
+	if (ready.ok) setStatus("taken", "good", "Accepting messages.", "");
+	else setStatus("taken", "bad", "Refusing messages.", why);
 	const waits = q => q.messages - q.unsettled - q.dead;
-	const alone = queues.filter(q => waits(q) > 0 && q.consumers === 0), dead = queues.filter(q => q.dead > 0);
-	if (alone.length) answer("processed", "warn", `Nobody takes messages from ${alone.map(q => q.path).join(", ")}.`, `${count(alone.reduce((n, q) => n + waits(q), 0))} wait. Are the consumers running, and may they consume?`);
-	else if (dead.length) answer("processed", "warn", `Messages of ${dead.map(q => q.path).join(", ")} failed, and wait for room in the queue for dead letters.`, "");
-	else answer("processed", "good", queues.some(q => q.messages > 0) ? "Messages are processed." : "Everything is processed.", "");
+	const unconsumed = queues.filter(q => waits(q) > 0 && q.consumers === 0), dead = queues.filter(q => q.dead > 0);
+	if (unconsumed.length) setStatus("processed", "warn", `No consumers for ${unconsumed.map(q => q.path).join(", ")}.`, `${count(unconsumed.reduce((n, q) => n + waits(q), 0))} waiting. Are the consumers running and authorized?`);
+	else if (dead.length) setStatus("processed", "warn", `Failed messages in ${dead.map(q => q.path).join(", ")} are waiting for space in the dead-letter queue.`, "");
+	else setStatus("processed", "good", queues.some(q => q.messages > 0) ? "Processing messages." : "Everything is processed.", "");
 	document.title = (ready.ok ? "" : "! ") + "weida broker";
 
 	const row = (tag, cells) => {
@@ -47,7 +47,7 @@ async function look() {
 		return tr;
 	};
 	$("queues").replaceChildren(
-		row("th", [["Queue"], ["Waiting", 1], ["With consumers", 1], ["Consumers", 1], ["In a second", 1], ["Processed a second", 1], ["Given back", 1], ["Dead letters", 1], ["Refused", 1], ["Size", 1]]),
+		row("th", [["Queue"], ["Waiting", 1], ["Unsettled", 1], ["Consumers", 1], ["Received/s", 1], ["Processed/s", 1], ["Requeued", 1], ["Dead letters", 1], ["Refused", 1], ["Size", 1]]),
 		...queues.map(q => row("td", [[q.path + (q.state ? `, ${q.state}` : "") + (q.store_error ? `: ${q.store_error}` : "")], [count(waits(q)), 1], [count(q.unsettled), 1], [count(q.consumers), 1],
 			[count(rate(q.path, "admitted")), 1], [count(rate(q.path, "settled")), 1], [count(q.requeued), 1], [count(q.dead_lettered), 1], [count(q.refused), 1], [size(q.bytes), 1]])));
 	$("hint").textContent = "To see messages: weida queue peek QUEUE";
@@ -56,9 +56,9 @@ async function look() {
 (async () => {
 	for (;;) {
 		try {
-			await look();
+			await refresh();
 		} catch (err) {
-			answer("taken", "bad", "The broker does not answer.", `What is shown is old. Is it running? (${err.message})`);
+			setStatus("taken", "bad", "The broker is not responding.", `This data is stale. Is the broker running? (${err.message})`);
 			document.title = "! weida broker";
 		}
 		await new Promise(done => setTimeout(done, 1000));

@@ -11,7 +11,7 @@ const make = (tag, props, ...inner) => {
 	e.append(...inner.filter(x => x !== null && x !== undefined));
 	return e;
 };
-// put changes text only if it differs, so that a screen reader is not told of what has not changed.
+// put sets text only if it differs, so that screen readers do not announce unchanged text.
 const put = (id, text) => { const e = $(id); if (e.textContent !== text) e.textContent = text; };
 
 const count = n => n >= 1e9 ? (n / 1e9).toPrecision(3) + " G" : n >= 1e7 ? (n / 1e6).toPrecision(3) + " M" : n >= 100 || Number.isInteger(n) ? Math.round(n).toLocaleString("en") : n.toPrecision(2);
@@ -32,7 +32,7 @@ const time = s => {
 };
 const sum = (st, f) => st.shards.reduce((a, s) => a + f(s), 0);
 
-async function ask(path, options) {
+async function request(path, options) {
 	const r = await fetch(path, { cache: "no-store", signal: AbortSignal.timeout(10000), ...options });
 	if (!r.ok) throw new Error(`${path.split("?")[0]}: ${r.status} ${await r.text()}`);
 	return (r.headers.get("content-type") || "").includes("json") ? r.json() : r.text();
@@ -40,23 +40,23 @@ async function ask(path, options) {
 
 // The charts.
 
-const started = 1, refusing = 2, troubled = 4, step = 10;
+const started = 1, refusing = 2, failing = 4, step = 10;
 const times = [1e-4, 1e-3, 2e-3, 5e-3, .01, .02, .05, .1, .2, .5, 1, 2, 5, 10, 30, 60, 120, 300, 600, 1800, 3600, 7200, 21600, 43200, 86400, 7 * 86400];
 const sizes = Array.from({ length: 44 }, (_, i) => 2 ** i);
 const ackTime = s => s ? time(s) : "–";
 const charts = {
-	rates: { words: "records a second", format: count, series: [["accepted", "Accepted", "--a"], ["delivered", "Delivered", "--b"]] },
-	backlog: { words: "records that wait", format: count, series: [["backlog", "Waiting", "--a"]] },
+	rates: { words: "records per second", format: count, series: [["accepted", "Accepted", "--a"], ["delivered", "Delivered", "--b"]] },
+	backlog: { words: "backlog in records", format: count, series: [["backlog", "Waiting", "--a"]] },
 	age: { words: "age of the oldest record", format: time, steps: times, series: [["age", "Age", "--a"]] },
-	errors: { words: "failed attempts in ten seconds", format: count, series: [["errors", "Failed", "--bad"]] },
-	ack_time: { words: "time to ack", format: ackTime, steps: times, series: [["ack_time", "p99", "--c"]] },
-	used: { words: "size of the log", format: size, steps: sizes, series: [["used", "Log", "--a"]] },
+	errors: { words: "failed attempts per ten seconds", format: count, series: [["errors", "Failed", "--bad"]] },
+	ack_time: { words: "ack latency", format: ackTime, steps: times, series: [["ack_time", "p99", "--c"]] },
+	used: { words: "log size", format: size, steps: sizes, series: [["used", "Log", "--a"]] },
 };
 let past = { at: [] }, hours = 1;
 
 const color = name => getComputedStyle(document.documentElement).getPropertyValue(name).trim();
 
-// bands paints the times of trouble behind a chart, and a line where weir started.
+// bands shades outages and refusals behind a chart, and draws a line at each start of weir.
 function bands(u) {
 	const { ctx, bbox } = u, state = past.state || [];
 	ctx.save();
@@ -64,7 +64,7 @@ function bands(u) {
 		const x = u.valToPos(past.at[i] - step, "x", true), w = Math.max(1, u.valToPos(past.at[i], "x", true) - x + .5);
 		if (x + w < bbox.left || x > bbox.left + bbox.width) continue;
 		const from = Math.max(x, bbox.left), to = Math.min(x + w, bbox.left + bbox.width);
-		const paint = state[i] & refusing ? "--refusing" : state[i] & troubled ? "--trouble" : "";
+		const paint = state[i] & refusing ? "--refusing" : state[i] & failing ? "--trouble" : "";
 		if (paint) {
 			ctx.fillStyle = color(paint);
 			ctx.fillRect(from, bbox.top, to - from, bbox.height);
@@ -114,7 +114,7 @@ function draw() {
 	}
 }
 
-// values writes those at the cursor beside the name of a chart, or the last ones.
+// values shows the values at the cursor, or else the latest ones, next to the chart title.
 function values(id, at) {
 	const c = charts[id], pointed = at !== null && at !== undefined;
 	const texts = c.series.map(([name, label, paint]) => {
@@ -139,7 +139,7 @@ function gaps(u, series, from, to) {
 }
 
 async function history() {
-	const more = await ask("api/v1/history?since=" + (past.at.at(-1) || 0));
+	const more = await request("api/v1/history?since=" + (past.at.at(-1) || 0));
 	for (const name of Object.keys(more)) past[name] = (past[name] || []).concat(more[name]).slice(-8640);
 	draw();
 }
@@ -168,21 +168,21 @@ function details(st) {
 		const total = name => d.reduce((a, x) => a + x[name], 0);
 		return [
 			st.sinks.length > 1 ? ["Sink", k.name] : null,
-			["Type", k.type], ["Target", k.target || "–"], k.identity ? ["Own key", k.identity] : null,
+			["Type", k.type], ["Target", k.target || "–"], k.identity ? ["Identity", k.identity] : null,
 			["State", [...new Set(d.map(x => x.state.replace("_", " ")))].join(", ")],
 			st.sinks.length > 1 ? ["Waiting", `${count(k.backlog_records)} records, ${size(k.backlog_bytes)}`] : null,
 			worst.last_error ? ["Last error", `${worst.last_error} (${time((Date.now() - Date.parse(worst.last_error_time)) / 1000)} ago)`] : null,
-			["Append to delivery", total("delivered_records") ? `p50 ≤ ${time(worst.delivery_p50_seconds)}, p99 ≤ ${time(worst.delivery_p99_seconds)}` : "–"],
-			["Sent again", count(total("retried_records")) + " records"],
+			["Delivery latency", total("delivered_records") ? `p50 ≤ ${time(worst.delivery_p50_seconds)}, p99 ≤ ${time(worst.delivery_p99_seconds)}` : "–"],
+			["Retried", count(total("retried_records")) + " records"],
 		];
 	}));
 	pairs("disk", [
 		["Log", `${size(st.used_bytes)} of ${size(st.max_bytes)}`],
-		["File system", st.disk_bytes ? `${size(st.free_bytes)} free of ${size(st.disk_bytes)}` : "not known"],
+		["File system", st.disk_bytes ? `${size(st.free_bytes)} free of ${size(st.disk_bytes)}` : "unknown"],
 		["Dead letters", `${count(st.dead_letters.records)}, ${size(st.dead_letters.bytes)} of ${size(st.dead_letters.max_bytes)}`],
-		["Quarantine", `${count(st.quarantine.reports)} copies, ${size(st.quarantine.kept_bytes)}; ${count(st.quarantine.lost_records)} records lost since the start`],
+		["Quarantine", `${count(st.quarantine.reports)} copies, ${size(st.quarantine.kept_bytes)}; ${count(st.quarantine.lost_records)} records lost since startup`],
 		["Connections", count(st.producers.connections)],
-		["New records refused", count(sum(st, s => s.refused_records)) + " since the start"],
+		["New records refused", count(sum(st, s => s.refused_records)) + " since startup"],
 		["Socket", st.socket],
 	]);
 	const cell = (tag, text, props) => make(tag, props || {}, text);
@@ -201,7 +201,7 @@ function details(st) {
 	]).filter(Boolean));
 }
 
-// short is the beginning of an id that weir's commands accept.
+// short returns an id prefix that the weir commands accept.
 const short = id => id.replace("sha256:", "").slice(0, 12);
 
 let letters = null, letterCount = "";
@@ -210,21 +210,21 @@ async function deadLetters(st) {
 	const now = st.dead_letters.records + "/" + st.dead_letters.requeued;
 	$("letters").hidden = st.dead_letters.records === 0;
 	if (now === letterCount) return;
-	letters = await ask("api/v1/deadletters");
+	letters = await request("api/v1/deadletters");
 	letterCount = letters.records + "/" + letters.letters.filter(l => l.requeued).length === now ? now : "";
 	const all = letters.letters;
-	put("dead-more", `${count(letters.records)} records were rejected, and are kept.` + (all.length < letters.records ? ` The oldest ${all.length} are here.` : "") +
-		(st.owner ? "" : " weir open shows them, and lets you deliver them again."));
+	put("dead-more", `${count(letters.records)} records were rejected and are kept.` + (all.length < letters.records ? ` The oldest ${all.length} are shown.` : "") +
+		(st.owner ? "" : " Run weir open to inspect and requeue them."));
 	const act = (verb, l) => async () => {
-		if (verb === "drop" && !confirm("Remove this record for good?")) return;
-		const done = await ask("api/v1/deadletter/" + verb, { method: "POST", body: JSON.stringify({ ids: [l.id] }) });
+		if (verb === "drop" && !confirm("Delete this record permanently?")) return;
+		const done = await request("api/v1/deadletter/" + verb, { method: "POST", body: JSON.stringify({ ids: [l.id] }) });
 		if (done.error) alert(done.error);
 		letterCount = "";
-		await look();
+		await refresh();
 	};
 	const show = l => async () => {
 		put("letter-head", "Dead letter " + short(l.id));
-		put("letter-text", `${l.reason}\n\n${await ask("api/v1/deadletter/" + encodeURIComponent(l.id))}`);
+		put("letter-text", `${l.reason}\n\n${await request("api/v1/deadletter/" + encodeURIComponent(l.id))}`);
 		$("letter").showModal();
 	};
 	const copy = l => async e => {
@@ -232,21 +232,22 @@ async function deadLetters(st) {
 		e.target.textContent = "copied";
 		setTimeout(() => { e.target.textContent = short(l.id); }, 1000);
 	};
-	$("dead").replaceChildren(make("tr", {}, ...(st.owner ? ["Reason", "Since", "Id"] : ["Since", "Id"]).map(t => make("th", { scope: "col" }, t)), ...["Status", "Attempts", "Size"].map(t => make("th", { scope: "col", class: "n" }, t)), st.owner ? make("th", { scope: "col" }, make("span", { class: "hide" }, "Actions")) : null),
+	$("dead").replaceChildren(make("tr", {}, ...(st.owner ? ["Reason", "Rejected at", "Id"] : ["Rejected at", "Id"]).map(t => make("th", { scope: "col" }, t)), ...["Status", "Attempts", "Size"].map(t => make("th", { scope: "col", class: "n" }, t)), st.owner ? make("th", { scope: "col" }, make("span", { class: "hide" }, "Actions")) : null),
 		...all.map(l => make("tr", {},
-			st.owner ? make("td", { class: "wide" }, (l.requeued ? "(waits for delivery) " : "") + (st.sinks.length > 1 ? l.sink + ": " : "") + l.reason) : null,
+			st.owner ? make("td", { class: "wide" }, (l.requeued ? "(awaiting delivery) " : "") + (st.sinks.length > 1 ? l.sink + ": " : "") + l.reason) : null,
 			make("td", {}, new Date(l.died).toLocaleString([], { dateStyle: "medium", timeStyle: "short", hour12: false })),
 			make("td", {}, make("button", { type: "button", title: "copy " + l.id, click: copy(l) }, short(l.id))),
 			...[l.status || "–", l.attempts, size(l.bytes)].map(t => make("td", { class: "n" }, String(t))),
-			st.owner ? make("td", {}, make("button", { type: "button", click: show(l) }, "Show"), make("button", { type: "button", click: act("requeue", l) }, "Deliver again"), make("button", { type: "button", click: act("drop", l) }, "Remove")) : null)));
+			st.owner ? make("td", {}, make("button", { type: "button", click: show(l) }, "Show"), make("button", { type: "button", click: act("requeue", l) }, "Requeue"), make("button", { type: "button", click: act("drop", l) }, "Drop")) : null)));
 }
 
-async function look() {
-	const st = await ask("api/v1/status");
+async function refresh() {
+	const st = await request("api/v1/status");
 	answers(st);
 	put("about", `${st.version}, up ${time((Date.now() - Date.parse(st.started)) / 1000)}, ${st.data_dir}`);
-	// What the answers say already is not said again.
-	const notes = (st.warnings || []).filter(t => st.answers.delivered.level === "good" || !/shard \d+: |^delivery is paused|rejected by the endpoint/.test(t));
+	// Skip warnings that the summary already covers. cli/status.go has the same pattern.
+	const covered = /shard \d+: .*\. Last error: |^delivery is paused|rejected by the endpoint/;
+	const notes = (st.warnings || []).filter(t => st.answers.delivered.level === "good" || !covered.test(t));
 	$("more").hidden = notes.length === 0;
 	const shown = JSON.stringify(notes);
 	if ($("notes").dataset.shown !== shown) {
@@ -258,20 +259,20 @@ async function look() {
 	$("pause").dataset.verb = st.paused ? "resume" : "pause";
 	details(st);
 	await deadLetters(st);
-	document.body.dataset.looks = String(Number(document.body.dataset.looks || 0) + 1);
+	document.body.dataset.refreshes = String(Number(document.body.dataset.refreshes || 0) + 1);
 }
 
 async function run() {
 	for (let n = 0; ; n++) {
 		try {
-			await look();
+			await refresh();
 			if (n % 5 === 0) await history();
 			else draw();
 		} catch (err) {
-			n = -1; // look at the history first when it is back
+			n = -1; // reload the history as soon as weir is back
 			$("accepted").className = "bad";
 			$("accepted").dataset.shown = "";
-			$("accepted").replaceChildren(make("b", {}, "weir does not answer."), make("span", { class: "sub" }, `What is shown is old. Is the daemon running? Look: journalctl -u weir (${err.message})`));
+			$("accepted").replaceChildren(make("b", {}, "weir is not responding."), make("span", { class: "sub" }, `The data below is out of date. Is the daemon running? Check: journalctl -u weir (${err.message})`));
 			document.title = "! weir";
 		}
 		await new Promise(done => setTimeout(done, 2000));
@@ -286,8 +287,8 @@ for (const b of document.querySelectorAll("#range button")) {
 	});
 }
 $("pause").addEventListener("click", async () => {
-	await ask("api/v1/drain/" + $("pause").dataset.verb, { method: "POST" });
-	await look();
+	await request("api/v1/drain/" + $("pause").dataset.verb, { method: "POST" });
+	await refresh();
 });
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => {
 	for (const c of Object.values(charts)) c.width = 0;

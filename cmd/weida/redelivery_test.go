@@ -1,0 +1,62 @@
+//go:build unix
+
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+// A stalled consumer may print messages that have since been redelivered to another. At most one
+// delivery of each message is marked as the first.
+func TestRedeliveriesAreMarked(t *testing.T) {
+	_, file := brokerDir(t, "[[queue]]\npath = \"/q\"\n")
+	p, urls := broker(t, file, 1)
+	const messages = 200
+	request := func(n int) {
+		t.Helper()
+		var in strings.Builder
+		for i := range n {
+			fmt.Fprintln(&in, n, i)
+		}
+		run(t, strings.NewReader(in.String()), "request", urls[1]).want(t, 0, strings.Repeat("\n", n), "")
+	}
+	paused := start(t, nil, nil, "sub", urls[0], "--queue", "--json", "--quiet")
+	request(1)
+	paused.out.wait(t, contains("\n"))
+	if err := paused.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
+		t.Fatal(err)
+	}
+	request(messages)
+	other := start(t, nil, nil, "sub", urls[0], "--queue", "--json", "--quiet")
+	taken := other.out.wait(t, func(s string) bool { return strings.Count(s, "\n") >= messages })
+	if err := paused.cmd.Process.Signal(syscall.SIGCONT); err != nil {
+		t.Fatal(err)
+	}
+	taken += paused.stop().out
+	first, redeliveries := map[string]int{}, 0
+	for line := range strings.Lines(taken) {
+		var m struct {
+			Payload string
+			Attempt int
+		}
+		if err := json.Unmarshal([]byte(line), &m); err != nil || m.Attempt < 1 {
+			t.Fatalf("%v: %s", err, line)
+		}
+		if m.Attempt > 1 {
+			redeliveries++
+			continue
+		}
+		if first[m.Payload]++; first[m.Payload] > 1 {
+			t.Errorf("two deliveries of %s are marked as the first", m.Payload)
+		}
+	}
+	if redeliveries == 0 {
+		t.Error("no delivery is marked as a redelivery")
+	}
+	other.mustStop()
+	p.mustStop()
+}

@@ -1,0 +1,294 @@
+package daemon
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/history"
+	"github.com/weir-agent/weir/internal/units"
+)
+
+const (
+	// outageBad is how long delivery may fail before the level becomes "bad".
+	outageBad = time.Minute
+	// The level is "bad" if the log will be full within fullBad, and "warn" if within fullWarn.
+	fullBad, fullWarn = time.Hour, 24 * time.Hour
+	// maxRestartGap is the longest downtime of weir across which an outage counts as the same one.
+	maxRestartGap = 5 * time.Minute
+	// trendSpan is the window for measuring the log's growth.
+	trendSpan = 10 * time.Minute
+)
+
+// situation holds the inputs to the summary that are not in the status.
+type situation struct {
+	now           time.Time
+	refusingSince time.Time // zero if records are accepted
+	outageSince   time.Time // start of the oldest ongoing outage; zero if there is none
+	lastOutage    string    // describes the last outage, if it is over
+	growth        float64   // log growth in bytes per second
+	minFree       int64     // wab.min_free_bytes
+}
+
+// summarize describes whether records are accepted, whether they are delivered, and how long the
+// disk space will last.
+func summarize(st *admin.Status, s situation) admin.Answers {
+	return admin.Answers{Accepted: accepted(st, s), Delivered: delivered(st, s), Space: space(st, s)}
+}
+
+func good(format string, args ...any) admin.Answer {
+	return admin.Answer{Level: "good", Text: fmt.Sprintf(format, args...)}
+}
+
+// since formats a time and how long ago it was, as in "since 02:13 (25 min ago)".
+func since(t, now time.Time) string {
+	layout := "15:04"
+	if now.Sub(t) > 20*time.Hour {
+		layout = "Jan 2, 15:04"
+	}
+	return fmt.Sprintf("since %s (%s ago)", t.Format(layout), units.RoundTime(now.Sub(t)))
+}
+
+// refusing reports whether pushes are refused. A failed delivery also clears Ready, but does not
+// affect pushes.
+func refusing(st *admin.Status) bool {
+	return st.Full || st.LowSpace ||
+		slices.ContainsFunc(st.Shards, func(s admin.Shard) bool { return s.Writable && !s.Accepting })
+}
+
+func accepted(st *admin.Status, s situation) admin.Answer {
+	if !refusing(st) {
+		return good("Records are being accepted.")
+	}
+	a := admin.Answer{Level: "bad", Text: "weir is refusing new records.", More: strings.Join(st.NotReady, ". ")}
+	if !s.refusingSince.IsZero() {
+		a.Text = "weir has been refusing new records " + since(s.refusingSince, s.now) + "."
+	}
+	return a
+}
+
+func delivered(st *admin.Status, s situation) admin.Answer {
+	bad, all, worst := 0, 0, admin.Drain{}
+	var failing []string // sink names
+	for i := range st.Sinks {
+		for _, sh := range st.Sinks[i].Shards {
+			all++
+			switch sh.Drain.State {
+			case "idle", "delivering", "paused":
+			default:
+				bad++
+				worst = sh.Drain
+				if name := st.Sinks[i].Name; !slices.Contains(failing, name) {
+					failing = append(failing, name)
+				}
+			}
+		}
+	}
+	switch {
+	case st.Paused:
+		return admin.Answer{
+			Level: "warn", Text: fmt.Sprintf("Delivery is paused; %d records are waiting.", st.BacklogRecords),
+			More: "To resume, run: weir drain resume",
+		}
+	case bad > 0:
+		a := admin.Answer{
+			Level: "warn", Text: "Nothing has been delivered",
+			More: strings.ToUpper(worst.Words[:1]) + worst.Words[1:],
+		}
+		if len(st.Sinks) > 1 {
+			a.Text += " to " + strings.Join(failing, " and ")
+		}
+		if bad < all && bad != len(failing)*len(st.Shards) {
+			a.Text = fmt.Sprintf("Delivery has been failing on %d of %d shards", bad, all)
+		}
+		if worst.LastError != "" {
+			a.More = "Last error: " + worst.LastError + ". " + a.More
+		}
+		if !s.outageSince.IsZero() {
+			a.Text += " " + since(s.outageSince, s.now)
+			if s.now.Sub(s.outageSince) >= outageBad {
+				a.Level = "bad"
+			}
+		}
+		a.Text += "."
+		return a
+	case st.DeadLetters.Records > st.DeadLetters.Requeued:
+		return admin.Answer{
+			Level: "warn", Text: fmt.Sprintf("The endpoint rejected %d records.",
+				st.DeadLetters.Records-st.DeadLetters.Requeued),
+			More: "They are kept as dead letters; other records are still delivered. To inspect, requeue or drop " +
+				"them, start with weir open or weir deadletter list",
+		}
+	case st.BacklogRecords == 0:
+		return admin.Answer{Level: "good", Text: "Everything has been delivered.", More: s.lastOutage}
+	case st.OldestAgeSeconds > trendSpan.Seconds():
+		return admin.Answer{
+			Level: "warn", Text: fmt.Sprintf("Delivery is %s behind.",
+				units.RoundTime(seconds(st.OldestAgeSeconds))),
+			More: "Records arrive faster than the endpoint accepts them, or weir is catching up after an outage",
+		}
+	}
+	return admin.Answer{Level: "good", Text: "Records are being delivered.", More: s.lastOutage}
+}
+
+func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
+
+func space(st *admin.Status, s situation) admin.Answer {
+	left, limit := st.MaxBytes-st.UsedBytes, "log"
+	if free := st.FreeBytes - max(s.minFree, 0); st.DiskBytes > 0 && free < left {
+		left, limit = free, "file system"
+	}
+	used := fmt.Sprintf("%s of %s used", units.RoundSize(st.UsedBytes), units.RoundSize(st.MaxBytes))
+	switch {
+	case st.LowSpace:
+		return admin.Answer{
+			Level: "bad", Text: "The file system is full.",
+			More: "Free some disk space; weir recovers automatically",
+		}
+	case st.Full:
+		return admin.Answer{
+			Level: "bad", Text: "The log is full.",
+			More: used + ". Space is freed as records are delivered",
+		}
+	case s.growth <= 0:
+		return admin.Answer{Level: "good", Text: "The log has space and is not growing.", More: used}
+	}
+	full := fullWarn * 365
+	if soon := float64(left) / s.growth; soon < full.Seconds() {
+		full = seconds(soon)
+	}
+	a := admin.Answer{Level: "good", Text: "The log has space for more than a day at this rate.", More: used}
+	if full < fullWarn {
+		a.Level, a.Text = "warn", fmt.Sprintf("The %s will be full in about %s at this rate.", limit,
+			units.RoundTime(max(full.Round(time.Minute), time.Minute)))
+	}
+	if full < fullBad {
+		a.Level = "bad"
+	}
+	return a
+}
+
+// trend samples the status into the history, and tracks when weir started refusing records.
+type trend struct {
+	history *history.History
+
+	mu            sync.Mutex
+	refusingSince time.Time // guarded by mu, as are the fields below
+	last          sampleTotals
+	started       bool
+}
+
+// sampleTotals holds the counters at the time of a sample.
+type sampleTotals struct {
+	at                          time.Time
+	accepted, delivered, errors uint64
+	acks                        []admin.Bucket
+}
+
+// observeRefusing records whether pushes are refused. It returns when that began, or zero.
+func (t *trend) observeRefusing(refusing bool, now time.Time) time.Time {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch {
+	case !refusing:
+		t.refusingSince = time.Time{}
+	case t.refusingSince.IsZero():
+		t.refusingSince = now
+	}
+	return t.refusingSince
+}
+
+// outage returns when the ongoing outage began, which may be before a restart. noticed is when this
+// process first saw it. If noticed is zero, outage describes the last past outage instead.
+func (t *trend) outage(noticed, now time.Time) (since time.Time, lastOutage string) {
+	from, to := t.history.LastOutage(now)
+	switch {
+	case noticed.IsZero() && from.IsZero():
+		return noticed, ""
+	case noticed.IsZero():
+		return noticed, fmt.Sprintf("Deliveries last failed from %s to %s", from.Format("15:04"), to.Format("15:04"))
+	case !from.IsZero() && from.Before(noticed) && noticed.Sub(to) < maxRestartGap:
+		return from, ""
+	}
+	return noticed, ""
+}
+
+// growth returns the log's recent growth in bytes per second.
+func (t *trend) growth(used int64, now time.Time) float64 {
+	past := t.history.Since(now.Add(-trendSpan), now)
+	if len(past) == 0 || now.Sub(past[0].At) < history.Step {
+		return 0
+	}
+	return (float64(used) - float64(past[0].Sample[history.Used])) / now.Sub(past[0].At).Seconds()
+}
+
+// sample adds the activity since the previous sample to the history.
+func (t *trend) sample(st *admin.Status, failing bool, now time.Time) error {
+	c := sampleTotals{at: now, acks: st.Producers.AckBuckets}
+	for _, sh := range st.Shards {
+		c.accepted += sh.AppendedRecords
+	}
+	for i := range st.Sinks {
+		for _, sh := range st.Sinks[i].Shards {
+			c.delivered += sh.Drain.Delivered
+			c.errors += sh.Drain.Failed
+		}
+	}
+	c.delivered /= uint64(len(st.Sinks)) // average over the sinks, for comparison with accepted
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := history.Sample{
+		history.Backlog: float32(st.BacklogRecords), history.Age: float32(st.OldestAgeSeconds),
+		history.Used: float32(st.UsedBytes),
+	}
+	state := 0
+	switch took := now.Sub(t.last.at).Seconds(); {
+	case t.last.at.IsZero():
+		t.last = c // a rate needs two samples
+		return nil
+	case took > 0:
+		s[history.Accepted] = float32(float64(c.accepted-t.last.accepted) / took)
+		s[history.Delivered] = float32(float64(c.delivered-t.last.delivered) / took)
+		s[history.Errors] = float32(c.errors - t.last.errors)
+		s[history.AckTime] = float32(quantile(c.acks, t.last.acks, 0.99))
+	}
+	if refusing(st) {
+		state |= history.Refusing
+	}
+	if failing {
+		state |= history.Failing
+	}
+	if !t.started {
+		state |= history.Started
+	}
+	s[history.State] = float32(state)
+	t.last, t.started = c, true
+	return t.history.Add(now, s)
+}
+
+// quantile returns the q-quantile of the observations between two snapshots, as a bucket bound in
+// seconds. It returns 0 if there were none.
+func quantile(now, before []admin.Bucket, q float64) float64 {
+	total := uint64(0)
+	counts := make([]uint64, len(now))
+	for i, b := range now {
+		counts[i] = b.Count
+		if i < len(before) {
+			counts[i] -= before[i].Count
+		}
+		total += counts[i]
+	}
+	seen := uint64(0)
+	for i, n := range counts {
+		if seen += n; total > 0 && float64(seen) >= q*float64(total) {
+			if now[i].Upto == 0 && i > 0 {
+				return now[i-1].Upto
+			}
+			return now[i].Upto
+		}
+	}
+	return 0
+}

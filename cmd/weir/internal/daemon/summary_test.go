@@ -1,0 +1,153 @@
+package daemon
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/wab/quarantine"
+	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/wab/vfs"
+)
+
+// The summary reports what is wrong, since when, and how urgent it is.
+func TestSummary(t *testing.T) {
+	now := time.Date(2026, 1, 2, 3, 0, 0, 0, time.UTC)
+	healthy := func() admin.Status {
+		return admin.Status{
+			Ready: true, MaxBytes: 100 << 20, UsedBytes: 10 << 20, Shards: make([]admin.Shard, 2),
+			Sinks: []admin.SinkState{{Name: "default", Shards: []admin.SinkShard{
+				{Drain: admin.Drain{State: "idle"}}, {Drain: admin.Drain{State: "delivering"}},
+			}}},
+		}
+	}
+	refused := admin.Answer{Level: "bad", Text: "weir is refusing new records."}
+	fail := func(s *admin.SinkState, shards ...int) {
+		for _, i := range shards {
+			s.Shards[i].Drain = admin.Drain{
+				State: "retrying", Words: "weir is retrying",
+				LastError: "connection refused",
+			}
+		}
+	}
+	for _, c := range []struct {
+		name   string
+		change func(*admin.Status, *situation)
+		want   admin.Answers // More is not compared
+	}{
+		{"healthy", func(*admin.Status, *situation) {}, admin.Answers{}},
+		{"refusing", func(st *admin.Status, s *situation) {
+			st.Shards[0].Writable, s.refusingSince = true, now.Add(-47*time.Minute)
+		}, admin.Answers{Accepted: admin.Answer{Level: "bad", Text: "weir has been refusing new records since 02:13 " +
+			"(47 min ago)."}}},
+		{"a failed delivery refuses nothing", func(st *admin.Status, _ *situation) {
+			fail(&st.Sinks[0], 0, 1)
+			st.Ready, st.Sinks[0].Shards[0].Drain.State = false, "failed"
+		}, admin.Answers{Delivered: admin.Answer{Level: "warn", Text: "Nothing has been delivered."}}},
+		{"the disk fills before the log", func(st *admin.Status, s *situation) {
+			st.DiskBytes, st.FreeBytes, s.minFree, s.growth = 1<<30, 1_600_000, 1_000_000, 1000
+		}, admin.Answers{Space: admin.Answer{
+			Level: "bad", Text: "The file system will be full in about 10 min at this rate.",
+		}}},
+		{"an outage that has begun", func(st *admin.Status, s *situation) {
+			fail(&st.Sinks[0], 0, 1)
+			s.outageSince = now.Add(-20 * time.Second)
+		}, admin.Answers{Delivered: admin.Answer{Level: "warn", Text: "Nothing has been delivered since " +
+			"02:59 (20 s ago)."}}},
+		{"a long outage", func(st *admin.Status, s *situation) {
+			fail(&st.Sinks[0], 0, 1)
+			s.outageSince = now.Add(-47 * time.Minute)
+		}, admin.Answers{Delivered: admin.Answer{
+			Level: "bad",
+			Text:  "Nothing has been delivered since 02:13 (47 min ago).",
+		}}},
+		{"one shard of two", func(st *admin.Status, s *situation) {
+			fail(&st.Sinks[0], 1)
+			s.outageSince = now.Add(-47 * time.Minute)
+		}, admin.Answers{Delivered: admin.Answer{
+			Level: "bad",
+			Text:  "Delivery has been failing on 1 of 2 shards since 02:13 (47 min ago).",
+		}}},
+		{"one sink of two", func(st *admin.Status, s *situation) {
+			other := healthy().Sinks[0]
+			other.Name = "archive"
+			fail(&other, 0, 1)
+			st.Sinks = append(st.Sinks, other)
+			s.outageSince = now.Add(-47 * time.Minute)
+		}, admin.Answers{Delivered: admin.Answer{
+			Level: "bad",
+			Text:  "Nothing has been delivered to archive since 02:13 (47 min ago).",
+		}}},
+		{
+			"paused", func(st *admin.Status, _ *situation) { st.Paused, st.BacklogRecords = true, 7 },
+			admin.Answers{Delivered: admin.Answer{Level: "warn", Text: "Delivery is paused; 7 records are waiting."}},
+		},
+		{
+			"rejected", func(st *admin.Status, _ *situation) { st.DeadLetters.Records = 7 },
+			admin.Answers{Delivered: admin.Answer{Level: "warn", Text: "The endpoint rejected 7 records."}},
+		},
+		{
+			"late", func(st *admin.Status, _ *situation) { st.BacklogRecords, st.OldestAgeSeconds = 7, 7200 },
+			admin.Answers{Delivered: admin.Answer{Level: "warn", Text: "Delivery is 2 h behind."}},
+		},
+		{
+			"full in a day", func(_ *admin.Status, s *situation) { s.growth = 90 << 20 / (10 * 3600) },
+			admin.Answers{Space: admin.Answer{Level: "warn", Text: "The log will be full in about 10 h at this rate."}},
+		},
+		{
+			"full soon", func(_ *admin.Status, s *situation) { s.growth = 90 << 20 / 1200 },
+			admin.Answers{Space: admin.Answer{Level: "bad", Text: "The log will be full in about 20 min " +
+				"at this rate."}},
+		},
+		{
+			"full", func(st *admin.Status, _ *situation) { st.Full = true },
+			admin.Answers{Accepted: refused, Space: admin.Answer{Level: "bad", Text: "The log is full."}},
+		},
+		{
+			"no space", func(st *admin.Status, _ *situation) { st.LowSpace = true },
+			admin.Answers{Accepted: refused, Space: admin.Answer{Level: "bad", Text: "The file system is full."}},
+		},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			st, s := healthy(), situation{now: now}
+			c.change(&st, &s)
+			got := summarize(&st, s)
+			for _, a := range []struct{ got, want admin.Answer }{
+				{got.Accepted, c.want.Accepted}, {got.Delivered, c.want.Delivered}, {got.Space, c.want.Space},
+			} {
+				if a.want.Level == "" { // an omitted answer must be good
+					a.want = admin.Answer{Level: "good", Text: a.got.Text}
+				}
+				if a.got.Level != a.want.Level || a.got.Text != a.want.Text {
+					t.Errorf("%s: %q, want %s: %q", a.got.Level, a.got.Text, a.want.Level, a.want.Text)
+				}
+			}
+		})
+	}
+}
+
+func TestQuarantineWarningEndsWhenReportsAreDeleted(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "data")
+	if err := os.MkdirAll(filepath.Join(dir, quarantine.Dir), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	data, err := vfs.OpenPrivate(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer data.Close()
+	if _, err := quarantine.Keep(data, nil, &segfile.Damage{Segment: "shard_00/seg"}); err != nil {
+		t.Fatal(err)
+	}
+	var cache quarantineCache
+	for _, want := range []int{1, 0} {
+		if got, _ := cache.get(data, 1); got != want {
+			t.Errorf("got %d reports, want %d", got, want)
+		}
+		if err := os.RemoveAll(filepath.Join(dir, quarantine.Dir)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

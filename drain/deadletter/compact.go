@@ -1,0 +1,123 @@
+package deadletter
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+)
+
+// maxCopiedFiles is the most files that compaction copies after one change to the store.
+const maxCopiedFiles = 4
+
+// compactLocked reclaims space from the oldest files. The caller holds writeLock.
+func (s *Store) compactLocked() error {
+	moved := 0
+	for {
+		f := s.nextToCompact()
+		if f == nil || f.live > 0 && moved == maxCopiedFiles {
+			return nil
+		}
+		if f.live > 0 {
+			moved++
+			if err := s.copyLiveLocked(f); err != nil {
+				return err
+			}
+		}
+		if err := s.removeFileLocked(f); err != nil {
+			return err
+		}
+	}
+}
+
+// removeEmptyLocked removes the oldest files up to the first with a live letter. The caller holds
+// writeLock.
+func (s *Store) removeEmptyLocked() error {
+	for f := s.nextToCompact(); f != nil && f.live == 0; f = s.nextToCompact() {
+		if err := s.removeFileLocked(f); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// nextToCompact returns the oldest file if it has no live letters or the store holds too much
+// garbage. Otherwise it returns nil.
+func (s *Store) nextToCompact() *file {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.iterators > 0 || s.compactErr != nil || len(s.files) == 0 || s.files[0].readFailed || s.out != nil &&
+		s.files[0] == s.out.file {
+		return nil
+	}
+	var size, bytes int64
+	for _, f := range s.files {
+		size += f.size
+		bytes += f.bytes
+	}
+	f := s.files[0]
+	if f.live == 0 || size-bytes > bytes/slackShare+slackFiles*s.fileBytes {
+		return f
+	}
+	return nil
+}
+
+// copyLiveLocked copies the live letters of f to the end of the log. The caller holds writeLock.
+func (s *Store) copyLiveLocked(f *file) error {
+	var letters []*Letter
+	var bytes int64
+	var failed error
+	flush := func() bool {
+		failed = s.addAllLocked(letters, false)
+		letters, bytes = letters[:0], 0
+		return failed == nil
+	}
+	s.eachIn(f, f.size, func(entry) bool { return true }, func(l Letter, err error) bool {
+		if err != nil {
+			s.mu.Lock()
+			if !f.damaged {
+				f.damaged = true
+				s.damages++
+			}
+			s.mu.Unlock()
+			return true
+		}
+		letters = append(letters, &l)
+		bytes += letterBytes(&l)
+		return bytes < s.fileBytes || flush()
+	})
+	if failed == nil {
+		flush()
+	}
+	if failed != nil {
+		return fmt.Errorf("deadletter: clean %s: %w", f.name, failed)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if f.live > 0 { // the remaining letters are damaged or currently unreadable
+		return fmt.Errorf("deadletter: clean %s: %d letters cannot be read, so the file is kept", f.name, f.live)
+	}
+	return nil
+}
+
+// removeFileLocked removes a file that has no live letters. A damaged file is renamed instead. The
+// caller holds writeLock.
+func (s *Store) removeFileLocked(f *file) error {
+	var err error
+	if f.damaged {
+		err = s.fs.Rename(f.name, f.name+damagedSuffix)
+	} else {
+		err = s.fs.Remove(f.name)
+	}
+	if err == nil || errors.Is(err, fs.ErrNotExist) {
+		// Make the removal durable before a later file is removed. Otherwise a crash could restore
+		// this file's letters without the marks that deleted them.
+		err = s.fs.SyncDir(".")
+	}
+	if err != nil {
+		return fmt.Errorf("deadletter: clean %s: %w", f.name, err)
+	}
+	s.mu.Lock()
+	s.files = s.files[1:]
+	s.mu.Unlock()
+	return nil
+}

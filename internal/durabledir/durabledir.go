@@ -1,0 +1,50 @@
+// Package durabledir creates and syncs directories so that their entries survive a power cut.
+package durabledir
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"runtime"
+	"syscall"
+)
+
+// Mkdir creates dir with mode 0700 unless it exists. It syncs the parent in either case, because an
+// earlier process may have died between the two steps.
+func Mkdir(dir string) error {
+	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	return Sync(filepath.Dir(filepath.Clean(dir)))
+}
+
+// MkdirAll is like Mkdir, but also creates missing parents.
+func MkdirAll(dir string) error {
+	err := Mkdir(dir)
+	if parent := filepath.Dir(filepath.Clean(dir)); errors.Is(err, fs.ErrNotExist) && parent != dir {
+		if err = MkdirAll(parent); err == nil {
+			err = Mkdir(dir)
+		}
+	}
+	return err
+}
+
+// Sync makes the entries of dir durable. It does nothing if the system cannot sync directories, or
+// if dir is not readable, as when an administrator created our data directory in a private one.
+func Sync(dir string) error {
+	if runtime.GOOS == "windows" {
+		return nil
+	}
+	f, err := os.Open(dir)
+	if errors.Is(err, fs.ErrPermission) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if err = f.Sync(); errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.EROFS) {
+		err = nil
+	}
+	return errors.Join(err, f.Close())
+}

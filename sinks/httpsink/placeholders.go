@@ -1,0 +1,49 @@
+package httpsink
+
+import (
+	"net/http"
+	"net/url"
+	"os"
+	"strconv"
+	"strings"
+
+	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// checkPlaceholders validates the URL placeholders {id}, {segment}, {index} and {host}. With PUT
+// the URL must be unique per request, or each request would overwrite the previous one.
+func (s *settings) checkPlaceholders(f *setting.Faults) {
+	known := strings.NewReplacer("{id}", "", "{segment}", "", "{index}", "", "{host}", "")
+	s.hasPlaceholders = known.Replace(s.URL) != s.URL
+	if rest := known.Replace(s.URL); strings.Contains(rest, "{") {
+		f.Add("url", "has an unknown placeholder: use {id}, {segment}, {index} or {host}")
+	}
+	if s.url != nil && strings.Contains(s.url.Host, "{") {
+		f.Add("url", "has a placeholder in its host name")
+	}
+	has := func(placeholder string) bool { return strings.Contains(s.URL, placeholder) }
+	if s.Method == http.MethodPut && !has("{id}") && !(has("{segment}") && has("{index}")) {
+		f.Add("url", "needs {id}, or {segment} and {index}, in its path with method PUT: "+
+			"otherwise each request overwrites the previous one")
+	}
+	if name, err := os.Hostname(); err == nil {
+		s.hostname = name
+	}
+}
+
+// target returns the URL for a request with the given key and first record.
+func (s *settings) target(key string, r *record.Record) *url.URL {
+	if !s.hasPlaceholders {
+		return s.url
+	}
+	esc := url.PathEscape
+	fill := strings.NewReplacer("{id}", esc(key), "{host}", esc(s.hostname),
+		"{segment}", esc(r.Segment), "{index}", strconv.FormatUint(r.Index, 10))
+	u, err := url.Parse(fill.Replace(s.URL))
+	if err != nil { // unreachable: the URL was validated
+		return s.url
+	}
+	u.User = nil
+	return u
+}

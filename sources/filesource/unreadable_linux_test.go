@@ -1,0 +1,78 @@
+package filesource
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// dropCapabilities makes file permissions apply to the calling goroutine, even as root.
+func dropCapabilities(t *testing.T) {
+	runtime.LockOSThread() // never unlocked, so the thread exits with the goroutine
+	var none [2]unix.CapUserData
+	if err := unix.Capset(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &none[0]); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// An unreadable directory is reported. Once it is readable again, no line is skipped or duplicated,
+// even in files that were rotated in the meantime.
+func TestUnreadableDirectory(t *testing.T) {
+	for name, tc := range map[string]struct {
+		pattern, dir string
+		mode         fs.FileMode
+	}{
+		"not listable":              {"a/b/*.log", "a/b", 0o100},
+		"not listable, no wildcard": {"a/b/app.log", "a/b", 0o100},
+		"not searchable":            {"a/b/*.log", "a/b", 0o400},
+		"parent not listable":       {"a/*/app.log", "a", 0o100},
+		"parent not searchable":     {"a/b/app.log", "a", 0o400},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dropCapabilities(t)
+			var failed error
+			r := newRig(t, Options{
+				Paths: []string{tc.pattern, "missing/*.log"}, maxOpen: -1,
+				Observer: Observer{Failed: func(err error) { failed = err }},
+			})
+			r.must(os.MkdirAll(filepath.Join(r.dir, "a/b"), 0o700))
+			r.write("a/not-a-directory", "")
+			s, err := New(r.set, r.recorder)
+			r.must(err)
+			now := time.Now()
+			poll := func(mode fs.FileMode, after time.Duration, want error) {
+				t.Helper()
+				r.must(os.Chmod(filepath.Join(r.dir, tc.dir), mode))
+				failed, now = nil, now.Add(after)
+				s.scan(now)
+				for _, f := range s.files {
+					for busy := true; busy; {
+						busy = s.follow(f, now)
+					}
+				}
+				s.forget(now)
+				r.must(os.Chmod(filepath.Join(r.dir, tc.dir), 0o700))
+				if !errors.Is(failed, want) {
+					t.Errorf("with mode %v: reported %v, want %v", mode, failed, want)
+				}
+			}
+			r.write("a/b/app.log", "1\n")
+			poll(tc.mode, 0, fs.ErrPermission)
+			poll(0o700, 0, nil)
+			r.write("a/b/app.log.1", "2\n")
+			poll(tc.mode, time.Hour, fs.ErrPermission)
+			poll(tc.mode, time.Hour, fs.ErrPermission)
+			poll(0o700, 0, nil)
+			if got, want := r.recorder.order, []string{"1", "2"}; !slices.Equal(got, want) {
+				t.Errorf("stored %q, want %q", got, want)
+			}
+		})
+	}
+}

@@ -1,0 +1,510 @@
+package wab
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"syscall"
+	"time"
+
+	"github.com/weir-agent/weir/wab/chain"
+	"github.com/weir-agent/weir/wab/quarantine"
+	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/wab/segment"
+	"github.com/weir-agent/weir/wab/vfs"
+)
+
+// spareFiles is the number of confirmed segment files kept for reuse.
+const spareFiles = 2
+
+// housekeeper does the work that no producer waits for: it syncs Buffered records, seals segments,
+// saves the cursor and removes confirmed segments. Every step can be repeated after an error or a
+// crash. Its own fields need no lock: only its goroutine uses them, and shutdown after that exits.
+type housekeeper struct {
+	*shardState
+	commit   *committer
+	preparer *preparer
+	cursor   *cursorStore
+	damage   damageHandler
+	loader   loader
+	evidence *chain.Recorder // nil without Options.Attest
+
+	lastSave, lastFailure time.Time
+}
+
+// run repeats runOnce until the shard stops.
+func (h *housekeeper) run() {
+	// Start with a signal: an already expired timer crashes the race detector under synctest.
+	signal(h.wakeHousekeeper)
+	timer := time.NewTimer(h.log.opts.RetryInterval)
+	defer timer.Stop()
+	h.lastFailure = time.Now().Add(-h.log.opts.RetryInterval)
+	for {
+		select {
+		case <-h.stop:
+			return
+		case <-h.wakeHousekeeper:
+		case <-timer.C:
+		}
+		if wait := h.runOnce(); wait > 0 {
+			timer.Reset(wait)
+		}
+	}
+}
+
+// runOnce does the steps that are due, and returns the longest time to wait before the next call.
+// After a failure, every step except the sync pauses for RetryInterval.
+func (h *housekeeper) runOnce() time.Duration {
+	h.log.checkFolder()
+	h.faults.Notify()
+	wait := earlier(h.commit.syncBuffered(), maxCheckPause)
+	if pause := h.log.opts.RetryInterval - time.Since(h.lastFailure); pause > 0 {
+		return earlier(wait, pause)
+	}
+	failed := h.loader.retryUnread()
+	failed = h.restoreRemoved() || failed
+	if h.evidence != nil && (h.attestStart() || h.attested(h.evidence.Write())) {
+		failed = true
+	}
+	failed = h.sealClosed() || failed
+	if due := h.log.opts.CursorInterval - time.Since(h.lastSave); due > 0 && h.cursor.needsSave() {
+		wait = earlier(wait, due)
+	} else {
+		err := h.cursor.save()
+		if isNoSpace(err) {
+			err = h.freeSpace(err)
+		}
+		if err != nil && !errors.Is(err, ErrClosed) {
+			failed = true
+		}
+		h.lastSave = time.Now()
+	}
+	failed = h.removeConfirmed() || failed
+	if failed {
+		h.lastFailure = time.Now()
+	}
+	if failed || len(h.faults.Active()) > 0 || h.log.LowSpace() {
+		wait = earlier(wait, h.log.opts.RetryInterval)
+	}
+	h.faults.Notify()
+	return wait
+}
+
+// shutdown does a last round of housekeeping, after all other work on the shard has stopped.
+func (h *housekeeper) shutdown() error {
+	h.mu.Lock()
+	if h.active != nil {
+		h.active.closed = true
+	}
+	next := h.preparer.next
+	h.preparer.next = nil
+	h.mu.Unlock()
+
+	h.cursor.fileLock <- struct{}{} // never released: this is the last save
+	before, _ := h.faults.Last()
+	if next != nil { // it never held a record
+		h.faults.Record("remove", errors.Join(next.file.Close(), vfs.RemoveAny(h.log.fs, next.name)))
+	}
+	h.dropEmpty()
+	if h.evidence != nil {
+		h.attestStart()
+	}
+	h.restoreRemoved()
+	h.sealClosed()
+	h.restoreRemoved() // in case a file was deleted during sealing
+	err := h.cursor.write()
+	h.removeConfirmed()
+	if h.evidence != nil {
+		h.attested(h.evidence.Write())
+		h.faults.Record("attest", h.evidence.Close())
+	}
+	h.faults.Record("cursor", h.cursor.file.Close())
+	h.closeFiles()
+	h.faults.Notify()
+	if n, last := h.faults.Last(); err == nil && n != before {
+		err = fmt.Errorf("wab: %s: cleanup is incomplete; nothing is lost: %w", h.dir, last)
+	}
+	return err
+}
+
+// dropEmpty removes the active segment if it never held a record.
+func (h *housekeeper) dropEmpty() {
+	h.mu.Lock()
+	f := h.active
+	h.active = nil
+	if f == nil || f.index > 0 || f.failed != nil {
+		h.mu.Unlock()
+		return
+	}
+	h.segs = h.segs.without(f)
+	h.mu.Unlock()
+	h.faults.Record("remove", errors.Join(f.file.Close(), vfs.RemoveAny(h.log.fs, f.name)))
+}
+
+// closeFiles closes the retired files, which are the only ones still open.
+func (h *housekeeper) closeFiles() {
+	for _, f := range h.segs {
+		if f.file != nil {
+			h.faults.Record("remove", f.file.Close())
+			f.file = nil
+		}
+	}
+}
+
+// sealClosed seals every segment that is closed and synced.
+func (h *housekeeper) sealClosed() (failed bool) {
+	for {
+		h.mu.Lock()
+		f := h.segs.first((*segmentFile).sealable)
+		h.mu.Unlock()
+		if f == nil {
+			return failed
+		}
+		if err := h.seal(f); err != nil {
+			h.faults.Record("seal", err)
+			return true
+		}
+		h.faults.Clear("seal")
+	}
+}
+
+// seal writes the footer, then truncates, syncs and renames the file. The rename is the commit
+// point. No other goroutine writes or syncs a segment that is closed and synced.
+func (h *housekeeper) seal(f *segmentFile) error {
+	file := f.file
+	if file == nil {
+		var err error
+		if file, err = h.log.fs.Open(f.name); err != nil {
+			return fmt.Errorf("wab: seal %s: %w", f.name, err)
+		}
+	}
+	at := segment.SectorUp(f.off)
+	foot := segment.Footer{Records: f.index, End: f.off, First: f.first, Last: f.last}
+	h.mu.Lock()
+	foot.Back, foot.BackRecords = h.segs.predecessor(f)
+	h.mu.Unlock()
+	_, err := file.WriteAt(segment.AppendFooter(nil, foot, f.header.Nonce, at), at)
+	if err == nil {
+		err = file.Truncate(at + segment.FooterBytes)
+	}
+	if err == nil {
+		err = file.SyncData()
+	}
+	if err == nil && h.evidence != nil {
+		err = h.attestSealed(f, file, at+segment.FooterBytes)
+	}
+	if err != nil {
+		err = fmt.Errorf("wab: seal %s: %w", f.name, errors.Join(err, file.Close()))
+		h.mu.Lock()
+		f.failed, f.file = err, nil // still readable; sealed after the next start
+		h.mu.Unlock()
+		return err
+	}
+	sealed := h.path(f.stemName() + segfile.SealedSuffix)
+	if err := segfile.Rename(h.log.fs, f.name, sealed, f.header); err != nil {
+		h.mu.Lock()
+		f.file = file
+		h.mu.Unlock()
+		return fmt.Errorf("wab: seal %s: %w", f.name, err)
+	}
+	h.mu.Lock()
+	f.name, f.size, f.sealed, f.file = sealed, at+segment.FooterBytes, true, nil
+	h.mu.Unlock()
+	if err := errors.Join(file.Close(), h.log.fs.SyncDir(h.dir)); err != nil {
+		return fmt.Errorf("wab: seal %s: %w", f.name, err) // if a crash undoes the rename, it is sealed again
+	}
+	return nil
+}
+
+// removeConfirmed recycles or removes the segments before the stored cursor.
+func (h *housekeeper) removeConfirmed() (failed bool) {
+	failed = h.removeLeftovers()
+	h.mu.Lock()
+	stored := h.cursor.stored.Next
+	h.mu.Unlock()
+	skip := map[*segmentFile]bool{} // segments that could not be removed
+	for {
+		f, spare := h.nextToRemove(stored, skip)
+		if f == nil {
+			if !failed {
+				h.faults.Clear("remove")
+			}
+			return failed
+		}
+		err := h.discard(f, spare)
+		if errors.Is(err, fs.ErrNotExist) { // already deleted from outside
+			err, spare = nil, false
+		}
+		if err != nil {
+			h.faults.Record("remove", err)
+			skip[f], failed = true, true
+			continue
+		}
+		h.unlist(f, spare)
+	}
+}
+
+// unlist drops a segment from the list after its file was removed or became a spare.
+func (h *housekeeper) unlist(f *segmentFile, spare bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.segs = h.segs.without(f)
+	h.log.used.Add(-f.bytes())
+	if spare {
+		h.preparer.spare = append(h.preparer.spare, f)
+	}
+	signal(h.wakePreparer) // it may be waiting for space
+}
+
+// freeSpace truncates confirmed segments until the cursor can be saved: a copy-on-write file system
+// needs free space even to overwrite a file. Until then their .spare suffix marks them as
+// confirmed.
+func (h *housekeeper) freeSpace(err error) error {
+	h.mu.Lock()
+	confirmed := h.cursor.Next
+	h.mu.Unlock()
+	skip := map[*segmentFile]bool{}
+	for isNoSpace(err) {
+		f, _ := h.nextToRemove(confirmed, skip)
+		if f == nil {
+			return err
+		}
+		if e := h.empty(f); e != nil {
+			h.faults.Record("remove", e)
+			skip[f] = true
+			continue
+		}
+		h.unlist(f, false)
+		f.emptied = true
+		h.leftovers = append(h.leftovers, f)
+		err = h.cursor.save()
+	}
+	return err
+}
+
+// empty renames a confirmed segment to .spare and truncates it.
+func (h *housekeeper) empty(f *segmentFile) error {
+	if err := h.discard(f, true); err != nil {
+		return err
+	}
+	file, err := h.log.fs.Open(f.name)
+	if err == nil {
+		err = errors.Join(file.Truncate(0), file.Close())
+	}
+	if err != nil {
+		return fmt.Errorf("wab: truncate %s: %w", f.name, err)
+	}
+	return nil
+}
+
+// nextToRemove returns the first segment entirely before confirmed, and whether to reuse its file.
+func (h *housekeeper) nextToRemove(confirmed Position, skip map[*segmentFile]bool) (f *segmentFile, spare bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, f := range h.segs {
+		done := f.number < confirmed.Segment || f.number == confirmed.Segment && confirmed.Index > f.index
+		if f.unread && f.number < confirmed.Segment {
+			continue
+		}
+		if !done || f.unread || !f.final() || !f.sealed && f.failed == nil && !f.unusable && !f.partial {
+			return nil, false
+		}
+		if skip[f] || f.untouched {
+			continue
+		}
+		fits := f.size > h.log.opts.SegmentBytes/2 && f.size <= h.log.opts.SegmentBytes
+		return f, h.writable && f.sealed && fits && !f.suspect && !f.partial && len(h.preparer.spare) < spareFiles
+	}
+	return nil, false
+}
+
+// discard removes a segment's file or turns it into a spare. A suspect segment is verified first.
+func (h *housekeeper) discard(f *segmentFile, spare bool) error {
+	h.mu.Lock()
+	suspect, partial := f.suspect, f.partial
+	h.mu.Unlock()
+	partial = partial || h.log.skipped[f.addr]
+	if suspect && !partial {
+		err := h.damage.verify(f)
+		if segfile.IsReadError(err) {
+			partial = h.damage.readFails(f, err)
+		}
+		if err != nil && !partial {
+			return err
+		}
+	}
+	if h.evidence != nil {
+		h.attest(chain.Entry{Kind: chain.Removed, Number: f.number, Run: f.run})
+	}
+	if partial {
+		if err := h.damage.keepWhole(f); err != nil {
+			return err
+		}
+		h.damage.readWorks(f)
+		return nil
+	}
+	h.mu.Lock()
+	file := f.file
+	f.file = nil
+	h.mu.Unlock()
+	if file != nil {
+		h.faults.Record("remove", file.Close()) // a retired file
+	}
+	if !spare {
+		if err := vfs.RemoveAny(h.log.fs, f.name); err != nil {
+			return fmt.Errorf("wab: remove %s: %w", f.name, err)
+		}
+		return nil // no directory sync: if a crash restores the file, it is removed again
+	}
+	// An earlier attempt may have failed after the rename.
+	if name := h.path(f.stemName() + segfile.SpareSuffix); f.name != name {
+		if err := segfile.Rename(h.log.fs, f.name, name, f.header); err != nil {
+			return fmt.Errorf("wab: recycle %s: %w", f.name, err)
+		}
+		f.name = name
+	}
+	// The rename must be durable before the file is overwritten.
+	if err := h.log.fs.SyncDir(h.dir); err != nil {
+		return fmt.Errorf("wab: recycle %s: %w", f.name, err)
+	}
+	return nil
+}
+
+// removeLeftovers removes empty segment files once the saved cursor covers them. Until then their
+// names are the only proof that a number was used, or that freeSpace truncated a confirmed segment.
+func (h *housekeeper) removeLeftovers() (failed bool) {
+	h.mu.Lock()
+	stored, next := h.cursor.stored.Highest, h.cursor.stored.Next
+	h.mu.Unlock()
+	var rest []*segmentFile
+	for _, f := range h.leftovers {
+		if f.number > stored || f.emptied && next.Before(Position{Segment: f.number, Index: f.index + 1}) {
+			rest = append(rest, f)
+			continue
+		}
+		if err := vfs.RemoveAny(h.log.fs, f.name); err != nil {
+			h.faults.Record("remove", fmt.Errorf("wab: remove %s: %w", f.name, err))
+			rest, failed = append(rest, f), true
+		}
+	}
+	h.leftovers = rest
+	return failed
+}
+
+// restoreRemoved rescues acked records from segments that were deleted while open, and would vanish
+// when the process exits. It copies each from its descriptor to a new file with the same name.
+func (h *housekeeper) restoreRemoved() (failed bool) {
+	h.findRemoved()
+	for {
+		h.mu.Lock()
+		f := h.segs.first((*segmentFile).lostName)
+		h.mu.Unlock()
+		if f == nil {
+			return false
+		}
+		if err := h.restoreFile(f); err != nil {
+			h.faults.Record("restore", err)
+			return true
+		}
+		h.mu.Lock()
+		f.restored = true
+		h.mu.Unlock()
+		h.faults.Clear("restore")
+	}
+}
+
+// findRemoved retires idle segments that were deleted. The committer checks the ones it writes to.
+func (h *housekeeper) findRemoved() {
+	open := map[*segmentFile]vfs.File{}
+	h.mu.Lock()
+	for _, f := range h.segs {
+		if f.file != nil && f.index > 0 && f.failed == nil {
+			open[f] = f.file
+		}
+	}
+	h.mu.Unlock()
+	for f, file := range open {
+		if err := segfile.HasName(file); errors.Is(err, ErrRemoved) {
+			h.mu.Lock()
+			h.commit.retireLocked(f, "restore", fmt.Errorf("wab: %s: %w", f.name, err))
+			h.mu.Unlock()
+		}
+	}
+}
+
+func (h *housekeeper) restoreFile(f *segmentFile) error {
+	err := vfs.WriteFile(h.log.fs, f.name, func(dst vfs.File) error {
+		return quarantine.CopyRange(dst, f.file, 0, f.off)
+	})
+	if err != nil {
+		return fmt.Errorf("wab: restore %s: %w", f.name, err)
+	}
+	return nil
+}
+
+// newEvidence returns the writer of the shard's hash chain (wab/README.md, "Evidence").
+func (h *housekeeper) newEvidence() *chain.Recorder {
+	return &chain.Recorder{
+		FS: h.log.fs, Dir: h.dir, Shard: h.number, Now: h.now,
+		Wrote: func(head chain.Sum, entries uint64) {
+			if f := h.log.opts.Observer.Attested; f != nil {
+				f(h.number, head, entries)
+			}
+			h.faults.Clear("attest")
+		},
+	}
+}
+
+// attestStart compares the segments on disk with the hash chain, once per run.
+func (h *housekeeper) attestStart() (failed bool) {
+	if h.evidence.Reconciled() {
+		return false
+	}
+	h.mu.Lock()
+	segs, confirmed := append(segmentList(nil), h.segs...), h.cursor.Next
+	h.mu.Unlock()
+	var onDisk []chain.Segment
+	for _, f := range append(segs, h.leftovers...) {
+		seg := chain.Segment{Number: f.number, Run: f.run, Size: f.size}
+		if f.sealed && f.recovered && !f.emptied {
+			seg.Open = func() (vfs.File, error) { return h.openRead(f) }
+		}
+		onDisk = append(onDisk, seg)
+	}
+	return h.attested(h.evidence.Reconcile(onDisk, confirmed.Segment))
+}
+
+// attestSealed records a segment in the chain before it is renamed. Only read errors are returned.
+func (h *housekeeper) attestSealed(f *segmentFile, file vfs.File, size int64) error {
+	if h.evidence.Disabled {
+		return nil
+	}
+	sum, err := chain.SumOf(file, size)
+	if err != nil {
+		return err
+	}
+	h.attest(chain.Entry{Kind: chain.Sealed, Number: f.number, Run: f.run, Size: size, Sum: sum})
+	return nil
+}
+
+// attest appends an entry to the chain. If the write fails, the entry is kept and retried.
+func (h *housekeeper) attest(e chain.Entry) {
+	h.evidence.Add(e)
+	h.attested(h.evidence.Write())
+}
+
+func (h *housekeeper) attested(err error) (failed bool) {
+	h.faults.Record("attest", err)
+	return err != nil
+}
+
+func earlier(a, b time.Duration) time.Duration {
+	if a == 0 || b < a {
+		return b
+	}
+	return a
+}
+
+func isNoSpace(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+}

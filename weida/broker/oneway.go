@@ -1,0 +1,142 @@
+package broker
+
+import (
+	"errors"
+	"time"
+
+	"github.com/weir-agent/weir/weida"
+)
+
+const (
+	// fullQueueWarnAfter is how long a one-way message blocks on a full queue before a warning is
+	// logged.
+	fullQueueWarnAfter = 10 * time.Second
+	// slowBodyTimeout is how long a one-way message with an incomplete body blocks later messages.
+	slowBodyTimeout = time.Second
+)
+
+// handleOneWay admits a message that gets no reply. It is called sequentially for each link and
+// returns once the message is queued, which preserves order. If the body takes longer than
+// slowBodyTimeout, later messages overtake it.
+//
+// A full queue blocks the message, those after it, and eventually the producer, because the
+// producer might not notice a refusal.
+func (s *queueServer) handleOneWay(in *weida.IncomingTransfer) {
+	if !s.allowed(in) {
+		closeTransfer(in)
+		return
+	}
+	m, err := s.parseHeader(in)
+	reserved := 0
+	if err == nil {
+		reserved, err = s.waitForSpace(in, m.charge()+contentLen(in))
+	}
+	if err != nil {
+		s.drop(in, err)
+		return
+	}
+	queued := make(chan struct{})
+	s.work.Go(func() {
+		defer close(queued)
+		reserved, err := s.read(s.serveCtx, in, m, reserved)
+		if err != nil {
+			s.drop(in, err)
+			return
+		}
+		s.admit(&admission{reporter: in.Reporter(), bytes: uint64(len(m.Body))}, m, in, reserved)
+	})
+	timer := time.NewTimer(slowBodyTimeout)
+	defer timer.Stop()
+	select {
+	case <-queued:
+		return
+	case <-timer.C:
+	}
+	select {
+	case <-queued:
+	case s.admitting <- struct{}{}: // slow bodies share the limit on requests
+		s.work.Go(func() {
+			<-queued
+			<-s.admitting
+		})
+	}
+}
+
+// waitForSpace waits until n bytes are free in the queue and reserves them.
+func (s *queueServer) waitForSpace(in *weida.IncomingTransfer, n int) (int, error) {
+	var timer *time.Timer
+	for {
+		s.mu.Lock()
+		changed, capacity := s.spaceFreed.Next(), s.q.config.Bytes
+		s.mu.Unlock()
+		if reserved := s.reserve(n, n); reserved > 0 {
+			return reserved, nil
+		}
+		if err := s.reserveError(); n > capacity || errors.Is(err, ErrRetired) {
+			return 0, err
+		}
+		if timer == nil {
+			timer = time.NewTimer(fullQueueWarnAfter)
+			defer timer.Stop()
+		}
+		select {
+		case <-changed:
+		case <-timer.C:
+			if s.fromConsumer(in) {
+				return 0, ErrFull
+			}
+			s.warnOneWay(in, "the queue is full: one-way producers are blocked", nil)
+			timer.Reset(fullQueueWarnAfter)
+		case <-s.serveCtx.Done():
+			return 0, ErrRetired
+		case <-in.Gone():
+			return 0, peerError{weida.ErrConnectionLost}
+		}
+	}
+}
+
+// fromConsumer reports whether the message arrived on a consumer's link. Such a message must not
+// block forever: its streams could hold up the reports that would free space.
+func (s *queueServer) fromConsumer(in *weida.IncomingTransfer) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for link := range s.consumers {
+		if link.Done() == in.Gone() {
+			return true
+		}
+	}
+	return false
+}
+
+// drop discards a message that was not queued. It logs the refusal, since the producer may not
+// notice it.
+func (s *queueServer) drop(in *weida.IncomingTransfer, err error) {
+	closeTransfer(in)
+	if !isPeerError(err) {
+		s.countRefusal()
+		s.warnOneWay(in, "refusing one-way messages; their producer might not notice", err)
+	}
+}
+
+// warnOneWay logs a warning about one-way messages, at most once per logInterval.
+func (s *queueServer) warnOneWay(in *weida.IncomingTransfer, what string, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if time.Since(s.lastOneWayLog) < logInterval {
+		return
+	}
+	s.lastOneWayLog = time.Now()
+	log := s.log.With("peer", in.Peer().String())
+	if err != nil {
+		log = log.With("error", err)
+	}
+	log.Warn(what)
+}
+
+// closeTransfer refuses the unread part of a message and ends its report.
+func closeTransfer(in *weida.IncomingTransfer) {
+	_ = in.Close() // it always returns nil
+	if r := in.Reporter(); r != nil {
+		r.Finish()
+	}
+}

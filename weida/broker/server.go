@@ -1,0 +1,298 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/weir-agent/weir/internal/event"
+	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/wire"
+)
+
+// queueServer serves one queue at its path. Any goroutine may apply events to the queue under mu.
+// storeLoop stores each step without holding mu, so the next group accumulates during a sync, and
+// then applies the step's effects.
+type queueServer struct {
+	path      string
+	acceptor  *weida.Acceptor
+	store     Store
+	level     wire.Level
+	forwarded bool // see QueueOptions.Forwarded
+	log       *slog.Logger
+	// takeDeadLetter passes a message to the queue at deadLetterPath; nil if there is none.
+	takeDeadLetter func(context.Context, *Message) error
+	deadLetterPath string
+	publish        func(weida.PeerIdentity) bool
+	consume        func(weida.PeerIdentity) bool
+	admitting      chan struct{} // semaphore for requests in progress and slow one-way bodies
+	wake           chan struct{} // capacity 1; wakes storeLoop
+	work           sync.WaitGroup
+	serveCtx       context.Context // canceled when serve stops
+	cancelServe    context.CancelFunc
+
+	mu             sync.Mutex
+	q              *Queue
+	reading        int // bytes reserved for messages that are still being read
+	pendingReplies int // requests that are fully read but not yet replied to
+	waiting        map[Seq][]*admission
+	relays         map[Seq]*weida.Reporter // producers waiting for a Processed report
+	consumers      map[*weida.Consumer]*consumer
+	byID           map[ConsumerID]*consumer
+	lastID         ConsumerID
+	dead           []Delivery    // for the dead-letter queue
+	deadWake       chan struct{} // capacity 1; wakes sendDeadLetters
+	arrived        event.Event   // messages were stored
+	spaceFreed     event.Event   // free capacity may have grown
+	free           int           // free capacity at the last check
+	idle           chan struct{} // created by retire; closed when nothing is outstanding
+	totals         Totals
+	storeErr       error
+	// Rate limits for the log. failureLogged means that a store failure has been logged and its
+	// recovery has not.
+	lastStoreLog  time.Time
+	lastDeniedLog time.Time
+	lastOneWayLog time.Time
+	failureLogged bool
+}
+
+func newQueueServer(qo QueueOptions, o Options) (*queueServer, error) {
+	if err := weida.CheckPath(qo.Path); err != nil {
+		return nil, err
+	}
+	if qo.Store == nil {
+		qo.Store = new(Memory)
+	}
+	state, err := qo.Store.Load()
+	if err != nil {
+		return nil, err
+	}
+	q, err := NewQueue(qo.Config, state)
+	if err != nil {
+		return nil, err
+	}
+	serveCtx, cancelServe := context.WithCancel(context.Background())
+	return &queueServer{
+		serveCtx: serveCtx, cancelServe: cancelServe, path: qo.Path, store: qo.Store, level: qo.Store.Level(),
+		log:       o.Log.With("queue", qo.Path),
+		forwarded: qo.Forwarded,
+		publish:   orAllowAll(qo.Publish), consume: orAllowAll(qo.Consume),
+		admitting: make(chan struct{}, o.MaxAdmitting), wake: make(chan struct{}, 1),
+		deadWake: make(chan struct{}, 1),
+		q:        q, waiting: map[Seq][]*admission{}, relays: map[Seq]*weida.Reporter{},
+		consumers: map[*weida.Consumer]*consumer{}, byID: map[ConsumerID]*consumer{},
+	}, nil
+}
+
+func orAllowAll(allowed func(weida.PeerIdentity) bool) func(weida.PeerIdentity) bool {
+	if allowed == nil {
+		return func(weida.PeerIdentity) bool { return true }
+	}
+	return allowed
+}
+
+// logDenied logs an unauthorized action, at most once per logInterval.
+func (s *queueServer) logDenied(peer weida.PeerIdentity, what string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if time.Since(s.lastDeniedLog) >= logInterval {
+		s.lastDeniedLog = time.Now()
+		s.log.Warn("a peer may not "+what, "peer", peer.String())
+	}
+}
+
+// replyGrace is how long replies may still be sent after serve is canceled.
+const replyGrace = time.Second
+
+// serve serves the queue until ctx is canceled or the acceptor is closed. Messages fully read by
+// then are still stored and confirmed.
+func (s *queueServer) serve(ctx context.Context) error {
+	replyCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
+	defer stop()
+	ctx, cancel := context.WithCancel(ctx)
+	defer s.work.Wait()
+	defer cancel()
+	context.AfterFunc(ctx, func() { time.AfterFunc(replyGrace, stop) })
+	s.work.Go(func() { s.storeLoop(ctx) })
+	if s.takeDeadLetter != nil {
+		s.work.Go(func() { s.sendDeadLetters(ctx) })
+	}
+	for {
+		in, err := s.acceptor.Accept(ctx)
+		switch {
+		case err != nil:
+			s.cancelServe()
+			return errors.Join(err, s.acceptor.Close())
+		case in.Subscription != nil:
+			s.handleSubscription(ctx, in.Subscription)
+		default:
+			s.handleRequest(ctx, replyCtx, in.Request)
+		}
+	}
+}
+
+// signalSpaceLocked wakes blocked producers if space was freed or the queue is retired.
+func (s *queueServer) signalSpaceLocked() {
+	free := s.q.Free() - s.reading
+	if free > s.free || s.q.closing {
+		s.spaceFreed.Broadcast()
+	}
+	s.free = free
+}
+
+// update calls f with the lock held and wakes the goroutines that the change affects.
+func (s *queueServer) update(f func(q *Queue)) {
+	s.mu.Lock()
+	f(s.q)
+	s.signalSpaceLocked()
+	work := s.q.Work()
+	s.checkIdleLocked()
+	s.mu.Unlock()
+	if work {
+		notify(s.wake)
+	}
+}
+
+// notify signals a channel of capacity 1 without blocking.
+func notify(wake chan struct{}) {
+	select {
+	case wake <- struct{}{}:
+	default:
+	}
+}
+
+// storeLoop stores steps and applies their effects until ctx is canceled. It then stops delivery
+// and stores the remaining changes.
+func (s *queueServer) storeLoop(ctx context.Context) {
+	for {
+		for s.step() {
+		}
+		select {
+		case <-s.wake:
+		case <-ctx.Done():
+			s.update(func(q *Queue) { q.EndRetire() })
+			for s.step() {
+			}
+			s.mu.Lock()
+			for seq := range s.relays {
+				s.relayLocked(seq, false, 0)
+			}
+			s.mu.Unlock()
+			return
+		}
+	}
+}
+
+// step stores one step of the queue and reports whether there was one.
+func (s *queueServer) step() bool {
+	s.mu.Lock()
+	if !s.q.Work() {
+		s.mu.Unlock()
+		return false
+	}
+	ops := s.q.Step()
+	s.mu.Unlock()
+	var errs []error
+	if len(ops) > 0 {
+		errs = s.store.Append(ops)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(ops) > 0 {
+		s.recordStoreErrorLocked(errs)
+	}
+	s.applyLocked(s.q.Done(errs))
+	s.signalSpaceLocked()
+	s.checkIdleLocked()
+	return true
+}
+
+// logInterval rate-limits recurring log lines. A nearly full store, for example, alternates between
+// failing and succeeding.
+const logInterval = 10 * time.Second
+
+// recordStoreErrorLocked saves the first error of a step, and logs when the store fails and when it
+// recovers.
+func (s *queueServer) recordStoreErrorLocked(errs []error) {
+	var err error
+	if i := slices.IndexFunc(errs, func(err error) bool { return err != nil }); i >= 0 {
+		err = errs[i]
+	}
+	if errors.Is(err, ErrUnknown) {
+		return // this broker no longer owns the queue
+	}
+	switch {
+	case err != nil && s.storeErr == nil && time.Since(s.lastStoreLog) >= logInterval:
+		s.log.Error("the store is failing; messages are rejected until it recovers", "error", err)
+		s.lastStoreLog, s.failureLogged = time.Now(), true
+	case err == nil && s.storeErr != nil && s.failureLogged:
+		s.log.Info("the store has recovered")
+		s.failureLogged = false
+	}
+	s.storeErr = err
+}
+
+// applyLocked carries out the effects of a step. It does not block.
+func (s *queueServer) applyLocked(e Effects) {
+	for _, seq := range e.Confirmed {
+		s.completeWaitersLocked(seq, nil)
+	}
+	for _, r := range e.Refused {
+		err := errStore
+		if errors.Is(r.Err, ErrUnknown) {
+			err = ErrUnknown
+		}
+		s.completeWaitersLocked(r.Seq, err)
+	}
+	for _, d := range e.Deliver {
+		s.enqueueLocked(d)
+	}
+	if len(e.Dead) > 0 {
+		s.dead = append(s.dead, e.Dead...)
+		notify(s.deadWake)
+	}
+	if len(e.Confirmed) > 0 {
+		s.arrived.Broadcast()
+	}
+}
+
+// completeWaitersLocked completes all admissions waiting for seq.
+func (s *queueServer) completeWaitersLocked(seq Seq, err error) {
+	for _, a := range s.waiting[seq] {
+		s.completeLocked(a, seq, err)
+	}
+	delete(s.waiting, seq)
+}
+
+// retire is Broker.Retire for one queue; ctx is its deadline.
+func (s *queueServer) retire(ctx context.Context) Retirement {
+	s.update(func(q *Queue) {
+		if s.idle == nil {
+			s.idle = make(chan struct{})
+		}
+		q.Retire()
+	})
+	select {
+	case <-s.idle: // set only once, so safe to read without the lock
+	case <-ctx.Done():
+	}
+	var r Retirement
+	s.update(func(q *Queue) { r = q.EndRetire() })
+	return r
+}
+
+// checkIdleLocked wakes retire once there are no unsettled deliveries, pending steps or pending
+// replies.
+func (s *queueServer) checkIdleLocked() {
+	if s.idle == nil || s.q.Work() || s.q.Stats().Unsettled > 0 || s.pendingReplies > 0 {
+		return
+	}
+	select {
+	case <-s.idle:
+	default:
+		close(s.idle)
+	}
+}

@@ -1,0 +1,294 @@
+//go:build cluster
+
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"regexp"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/broker"
+	"github.com/weir-agent/weir/weida/connector"
+)
+
+const (
+	// maxConnectors bounds the connectors of a cluster.
+	maxConnectors = 1000
+	// reconnectDelay is how long a failed connector waits before reconnecting.
+	reconnectDelay = time.Second
+)
+
+var connectorName = regexp.MustCompile(`^[a-zA-Z0-9_-]{1,64}$`)
+
+// ConnectorSpec is the desired configuration of a connector. Exactly one of From (the source of the
+// queue's messages) and To (their destination) is set. See package connector for the address
+// format.
+type ConnectorSpec struct {
+	Name  string `json:"name"`
+	Queue string `json:"queue"`
+	From  string `json:"from,omitempty"`
+	To    string `json:"to,omitempty"`
+	// Login is stored with the cluster's resources, because any node may own the queue.
+	Login connector.Login `json:"login,omitzero"`
+}
+
+// Address returns From or To, whichever is set.
+func (s *ConnectorSpec) Address() string { return cmp.Or(s.From, s.To) }
+
+// Connector is the resource of a connector. The owner of its queue runs it.
+type Connector struct {
+	// Generation increases each time a connector is created under the same name.
+	Generation uint64        `json:"generation"`
+	Spec       ConnectorSpec `json:"spec"`
+}
+
+// ConnectorResource is a connector with its status.
+type ConnectorResource struct {
+	Connector Connector `json:"connector"`
+	Status    Status    `json:"status"`
+}
+
+// Ready reports whether the connector is connected.
+func (r *ConnectorResource) Ready() bool {
+	return r.Status.Phase == Ready && r.Status.ObservedGeneration == r.Connector.Generation
+}
+
+// CreateConnector declares a connector. It fails with ErrSpec, ErrExists, or ErrNotFound if the
+// queue is missing.
+func (n *Node) CreateConnector(ctx context.Context, spec ConnectorSpec) error {
+	invalid := func(text string) error { return fmt.Errorf("connector %s: %w: %s", spec.Name, ErrSpec, text) }
+	if !connectorName.MatchString(spec.Name) {
+		return invalid("the name must be 1 to 64 letters, digits, - or _")
+	}
+	if (spec.From == "") == (spec.To == "") {
+		return invalid("exactly one of from and to is required")
+	}
+	if _, err := connector.ParseAddress(spec.Address(), &spec.Login); err != nil {
+		return invalid(err.Error())
+	}
+	return n.commit(ctx, connectorPrefix+spec.Name, func() (any, error) {
+		generation, all := n.seen()+1, n.connectors()
+		for _, c := range all {
+			if c.Spec == spec { // an earlier attempt succeeded but its reply was lost
+				return c, nil
+			}
+			if c.Spec.Name == spec.Name {
+				return nil, fmt.Errorf("connector %s: %w", spec.Name, ErrExists)
+			}
+		}
+		if len(all) >= maxConnectors {
+			return nil, invalid("too many connectors")
+		}
+		if q := n.queue(spec.Queue); q == nil || q.Deleting {
+			return nil, fmt.Errorf("queue %s: %w", spec.Queue, ErrNotFound)
+		}
+		return Connector{Generation: generation, Spec: spec}, nil
+	})
+}
+
+// DeleteConnector deletes a connector, which stops it.
+func (n *Node) DeleteConnector(ctx context.Context, name string) error {
+	exists := func() bool {
+		return slices.ContainsFunc(n.connectors(), func(c Connector) bool { return c.Spec.Name == name })
+	}
+	if !exists() {
+		return fmt.Errorf("connector %s: %w", name, ErrNotFound)
+	}
+	if err := errors.Join(n.kv.Purge(ctx, connectorPrefix+name), n.kv.Purge(ctx,
+		statusPrefix+connectorPrefix+name)); err != nil {
+		return unavailable(err)
+	}
+	for exists() {
+		if err := n.awaitSeq(ctx, n.seen()+1); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// connectors returns the connector resources, sorted by name.
+func (n *Node) connectors() []Connector {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.SortedFunc(maps.Values(n.cache.connectors),
+		func(a, b Connector) int { return cmp.Compare(a.Spec.Name, b.Spec.Name) })
+}
+
+// Connectors returns the connectors and their statuses, sorted by name. Logins are omitted.
+func (n *Node) Connectors() []ConnectorResource {
+	all := []ConnectorResource{}
+	for _, c := range n.connectors() {
+		n.mu.Lock()
+		s := n.cache.status[connectorPrefix+c.Spec.Name]
+		n.mu.Unlock()
+		s.Phase = cmp.Or(s.Phase, Pending)
+		c.Spec.Login = connector.Login{}
+		all = append(all, ConnectorResource{c, s})
+	}
+	return all
+}
+
+// runningConnector is a connector running on this node.
+type runningConnector struct {
+	generation uint64
+	owned      *ownership
+	cancel     context.CancelFunc
+}
+
+// updateConnectors starts the connectors of the queues that this node owns, and stops all others.
+func (n *Node) updateConnectors() {
+	wanted := map[string]bool{}
+	for _, c := range n.connectors() {
+		q := n.queue(c.Spec.Queue)
+		if q == nil {
+			continue
+		}
+		n.mu.Lock()
+		o := n.owned[q.Stream]
+		if o != nil && (o.broker == nil || o.ctx.Err() != nil) {
+			o = nil
+		}
+		n.mu.Unlock()
+		name := c.Spec.Name
+		r := n.running[name]
+		if o == nil || r != nil && (r.generation != c.Generation || r.owned != o) {
+			continue // an outdated one is stopped below and restarted on the next poll
+		}
+		wanted[name] = true
+		if r == nil {
+			ctx, cancel := context.WithCancel(o.ctx)
+			n.running[name] = &runningConnector{c.Generation, o, cancel}
+			n.work.Go(func() { n.runConnector(ctx, c, o.term) })
+		}
+	}
+	for name, r := range n.running {
+		if !wanted[name] {
+			r.cancel()
+			delete(n.running, name)
+		}
+	}
+}
+
+// runConnector keeps a connector connected, and its status current, until ctx is canceled.
+func (n *Node) runConnector(ctx context.Context, c Connector, term uint64) {
+	id, reported := connectorPrefix+c.Spec.Name, ""
+	setStatus := func(phase, reason string) {
+		if state := phase + reason; state != reported {
+			reported = state
+			n.report(ctx, id, Status{ObservedGeneration: c.Generation, Phase: phase, Term: term, Reason: reason})
+		}
+	}
+	for ctx.Err() == nil {
+		err := n.connectorSession(ctx, c, func() { setStatus(Ready, "") })
+		if ctx.Err() != nil {
+			return
+		}
+		n.opts.Log.Warn("connector failed; reconnecting", "connector", c.Spec.Name, "error", err)
+		setStatus(Degraded, fmt.Sprint(err))
+		select {
+		case <-time.After(reconnectDelay):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// connectorSession connects and forwards messages until an error occurs. It calls ready when
+// messages can flow.
+func (n *Node) connectorSession(ctx context.Context, c Connector, ready func()) error {
+	address, err := connector.ParseAddress(c.Spec.Address(), &c.Spec.Login)
+	if err != nil {
+		return err
+	}
+	remote, err := connector.Open(ctx, address, n.opts.Name+"-"+c.Spec.Name)
+	if err != nil {
+		return err
+	}
+	defer remote.Close()
+	queue := "weida+inproc://" + localBus + c.Spec.Queue
+	if c.Spec.To != "" {
+		return n.drainTo(ctx, queue, remote, ready)
+	}
+	requester := n.runtime.Requester(n.clientTLS())
+	defer func() { _ = requester.Close() }() // it always returns nil
+	if err := requester.Connect(ctx, queue); err != nil {
+		return err
+	}
+	return remote.Receive(ctx, ready, func(ctx context.Context, in *connector.Message) error {
+		m := &broker.Message{ID: in.ID, Topic: in.Topic, ContentType: in.ContentType, Body: in.Body}
+		if m.ID != (broker.ID{}) { // scope the id to the connector, so that producers cannot suppress the message
+			m.Known = sha256.Sum256(append([]byte(connectorPrefix+c.Spec.Name+"\x00"), m.ID[:]...))
+		}
+		return sendToOwner(ctx, requester, broker.ForwardMessage(m), m.Body)
+	})
+}
+
+// sendToOwner sends a message to a queue's owner and returns nil once a majority has stored it.
+func sendToOwner(ctx context.Context, to *weida.Requester, meta weida.Meta, body []byte) error {
+	reply, err := to.Request(ctx, meta, body)
+	if err != nil {
+		return err
+	}
+	if _, err := reply.Collect(0); err != nil {
+		return err
+	}
+	if level := reply.Meta().Achieved; level.Value < weida.LevelReplicated {
+		return fmt.Errorf("the queue confirmed only %v", level.Value)
+	}
+	return nil
+}
+
+// drainTo sends a queue's messages to remote, and settles each when remote confirms it.
+func (n *Node) drainTo(ctx context.Context, queue string, remote connector.Remote, ready func()) error {
+	s := n.runtime.Subscriber(n.clientTLS())
+	defer func() { _ = s.Close() }() // it always returns nil
+	err := s.Subscribe("")
+	if err == nil {
+		err = s.Connect(ctx, queue)
+	}
+	if err == nil {
+		err = s.Grant("", math.MaxInt64)
+	}
+	if err != nil {
+		return err
+	}
+	ready()
+	work, ctx := errgroup.WithContext(ctx)
+	work.Go(func() error {
+		for {
+			in, err := s.Recv(ctx)
+			if err != nil {
+				return err
+			}
+			work.Go(func() error { return send(ctx, in, remote) })
+		}
+	})
+	return work.Wait()
+}
+
+func send(ctx context.Context, in *weida.IncomingTransfer, remote connector.Remote) error {
+	reporter := in.Reporter()
+	defer reporter.Finish()
+	body, err := in.Collect(math.MaxInt) // the queue's max_bytes bounds it
+	if err != nil {
+		return err
+	}
+	meta := in.Meta()
+	m := &connector.Message{Topic: meta.Topic.Value, ContentType: meta.ContentType, Body: body}
+	id, _ := meta.Extension(broker.RecordIDExtension)
+	copy(m.ID[:], id)
+	if err := remote.Send(ctx, m); err != nil {
+		return err
+	}
+	reporter.Report(weida.LevelProcessed, uint64(len(body)))
+	return nil
+}

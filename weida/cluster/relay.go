@@ -1,0 +1,280 @@
+//go:build cluster
+
+package cluster
+
+import (
+	"context"
+	"errors"
+	"io"
+	"sync"
+	"time"
+
+	"github.com/weir-agent/weir/internal/event"
+	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/broker"
+	"github.com/weir-agent/weir/weida/wire"
+)
+
+const (
+	// maxSubscriptions limits the subscriptions per queue and node.
+	maxSubscriptions = 4096
+	// reportLinger is how long the link to an owner stays open after a consumer has gone, so that
+	// its last reports arrive. If a report is lost, the message is delivered again.
+	reportLinger = time.Second
+)
+
+// subscriber identifies a subscription of a consumer connected to this node.
+type subscriber struct {
+	consumer *weida.Consumer
+	filter   string
+}
+
+// consumers holds a proxy's subscriptions. Only the proxy.serve goroutine uses it.
+type consumers map[subscriber]*relay
+
+// relay forwards the deliveries of one subscription, following the queue from owner to owner.
+type relay struct {
+	proxy *proxy
+	subscriber
+	cancel context.CancelFunc // nil until subscribed; a grant may arrive first
+
+	mu        sync.Mutex
+	limit     uint64 // credit: total deliveries allowed
+	delivered uint64 // credit used
+	received  uint64 // deliveries from the current owner, including failed ones
+	changed   event.Signal
+}
+
+// handleSubscription starts, updates or stops relays according to a subscription event.
+func (e *proxy) handleSubscription(ctx context.Context, ev *weida.SubscriptionEvent) {
+	key := subscriber{ev.Consumer, ev.Filter}
+	switch ev.Kind {
+	case weida.Subscribed, weida.Granted:
+		r := e.consumers[key]
+		if r == nil {
+			if len(e.consumers) >= maxSubscriptions {
+				e.node.opts.Log.Warn("subscription ignored: too many subscriptions", "queue", e.path)
+				return
+			}
+			r = &relay{proxy: e, subscriber: key}
+			e.consumers[key] = r
+		}
+		if ev.Kind == weida.Granted {
+			r.grant(ev.Limit)
+			return
+		}
+		if r.cancel == nil {
+			ctx, r.cancel = context.WithCancel(ctx)
+			e.node.work.Go(func() { r.run(ctx) })
+		}
+	case weida.Unsubscribed:
+		e.drop(func(s subscriber) bool { return s == key })
+	case weida.ConsumerGone:
+		e.drop(func(s subscriber) bool { return s.consumer == ev.Consumer })
+	}
+}
+
+func (e *proxy) drop(match func(subscriber) bool) {
+	for key, r := range e.consumers {
+		if match(key) {
+			if r.cancel != nil {
+				r.cancel()
+			}
+			delete(e.consumers, key)
+		}
+	}
+}
+
+func (r *relay) grant(limit uint64) {
+	r.mu.Lock()
+	r.limit = max(r.limit, limit)
+	r.mu.Unlock()
+	r.changed.Broadcast()
+}
+
+// awaitAuthorized waits until the consumer is authorized, since permissions can change. It returns
+// false if ctx is canceled first.
+func (r *relay) awaitAuthorized(ctx context.Context) bool {
+	for reported := false; ; reported = true {
+		if _, consume := r.proxy.rights(); consume(r.consumer.Peer()) {
+			return ctx.Err() == nil
+		}
+		if !reported {
+			r.proxy.node.opts.Log.Warn("a peer may not consume", "queue", r.proxy.path, "peer",
+				r.consumer.Peer().String())
+		}
+		select {
+		case <-time.After(controlInterval):
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
+// run subscribes to each successive owner until ctx is canceled. Any change to the queue ends the
+// session, so permissions are checked again.
+func (r *relay) run(ctx context.Context) {
+	for r.awaitAuthorized(ctx) {
+		route, err := r.proxy.owner(ctx)
+		if err == nil {
+			err = r.session(ctx, route)
+		}
+		if ctx.Err() == nil {
+			r.proxy.node.opts.Log.Debug("resubscribing", "queue", r.proxy.path, "error", err)
+		}
+		select {
+		case <-time.After(retryDelay):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// session forwards the deliveries from one owner. Those still unsettled when it ends are requeued.
+func (r *relay) session(consuming context.Context, to *route) error {
+	// The link outlives the consumer, so that the consumer's last reports reach the owner.
+	link, unlink := context.WithCancel(context.WithoutCancel(consuming))
+	defer unlink()
+	defer context.AfterFunc(to.ctx, unlink)()
+	ctx, cancel := context.WithCancel(consuming)
+	defer cancel()
+	defer context.AfterFunc(link, cancel)()
+	n := r.proxy.node
+	s := n.runtime.Subscriber(n.clientTLS())
+	defer func() { _ = s.Close() }() // it always returns nil
+	if err := s.Subscribe(r.filter); err != nil {
+		return err
+	}
+	events := s.Events()
+	dial, stop := context.WithTimeout(ctx, dialTimeout)
+	err := s.Connect(dial, to.url)
+	stop()
+	if err != nil {
+		return err
+	}
+	var watching sync.WaitGroup
+	defer func() {
+		select {
+		case <-r.consumer.Done(): // the watchers return on their own
+			watching.Wait()
+			select {
+			case <-time.After(reportLinger):
+			case <-link.Done():
+			}
+		default:
+			unlink()
+			watching.Wait()
+		}
+	}()
+	r.mu.Lock()
+	r.received = 0
+	r.mu.Unlock()
+	n.work.Go(func() {
+		defer unlink()
+		untilLost(link, events)
+	})
+	n.work.Go(func() {
+		if r.forwardCredit(ctx, s) != nil {
+			cancel()
+		}
+	})
+	for {
+		t, err := s.Recv(ctx)
+		if err != nil {
+			return err
+		}
+		r.mu.Lock()
+		r.received++
+		r.delivered++
+		r.mu.Unlock()
+		if err := r.deliver(ctx, link, &watching, t); err != nil && !errors.Is(err, weida.ErrRejected) {
+			// As on the owner, a refused delivery counts against the credit, but a failed one does not.
+			r.mu.Lock()
+			r.delivered--
+			r.mu.Unlock()
+			r.changed.Broadcast()
+		}
+	}
+}
+
+// untilLost blocks until a link is lost or ctx is canceled.
+func untilLost(ctx context.Context, events *weida.Events) {
+	for {
+		event, err := events.Next(ctx)
+		if err != nil {
+			return
+		}
+		if _, lost := event.(weida.Lost); lost {
+			return
+		}
+	}
+}
+
+// forwardCredit forwards the consumer's credit to an owner until ctx is canceled.
+func (r *relay) forwardCredit(ctx context.Context, s *weida.Subscriber) error {
+	for {
+		changed := r.changed.Next()
+		r.mu.Lock()
+		limit := min(r.received+r.limit-min(r.limit, r.delivered), wire.MaxVarint)
+		r.mu.Unlock()
+		if limit > 0 {
+			if err := s.Grant(r.filter, limit); err != nil {
+				return err
+			}
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// deliver forwards a message, and starts a goroutine that relays the consumer's report to the owner
+// unless link is canceled first.
+func (r *relay) deliver(ctx, link context.Context, watching *sync.WaitGroup, in *weida.IncomingTransfer) (err error) {
+	reporter := in.Reporter()
+	defer func() {
+		if err != nil {
+			_ = in.Close() // it always returns nil
+			if reporter != nil {
+				reporter.Finish()
+			}
+		}
+	}()
+	meta := in.Meta()
+	header := weida.Meta{
+		ContentType: meta.ContentType, ContentLen: meta.ContentLen.Value, Topic: meta.Topic.Value, Trace: meta.Trace,
+		Report: weida.ReportOrder{
+			Levels: []weida.Level{weida.LevelProcessed},
+		}, DeliveryAttempt: meta.DeliveryAttempt,
+	}
+	if id, exists := meta.Extension(broker.RecordIDExtension); exists {
+		header.Extensions = []weida.Extension{{Key: broker.RecordIDExtension, Value: id}}
+	}
+	out, err := r.consumer.Open(ctx, header)
+	if err != nil {
+		return err
+	}
+	defer out.Cancel()
+	size, err := io.Copy(onlyWriter{out}, in)
+	if err != nil {
+		return errors.Join(err, out.Cursors().Close())
+	}
+	receipt, err := out.Finish()
+	if err != nil {
+		return errors.Join(err, out.Cursors().Close())
+	}
+	receipt.Discard()
+	watching.Go(func() {
+		cursors := out.Cursors()
+		defer func() { _ = cursors.Close() }() // it always returns nil
+		if reporter == nil {
+			return
+		}
+		defer reporter.Finish()
+		if cursors.Wait(link, weida.LevelProcessed, uint64(size)) == nil {
+			reporter.Report(weida.LevelProcessed, uint64(size))
+		}
+	})
+	return nil
+}

@@ -1,0 +1,54 @@
+package redial
+
+import (
+	"errors"
+	"math/rand/v2"
+	"time"
+
+	"github.com/weir-agent/weir/weida/identity"
+	"github.com/weir-agent/weir/weida/message"
+	"github.com/weir-agent/weir/weida/session"
+)
+
+// attemptTimeout returns the timeout for a redial attempt, counted from 1. QUIC backs off when
+// retransmitting its first packet, so short attempts find a restarted peer sooner than one long
+// attempt. An occasional long attempt lets a slow peer connect too.
+func attemptTimeout(attempt int) time.Duration {
+	if attempt%16 == 0 {
+		return 10 * time.Second
+	}
+	return 2 * time.Second
+}
+
+// delay returns the backoff before an attempt, counted from 1.
+func delay(p *session.ReconnectPolicy, attempt int) time.Duration {
+	d := p.Initial
+	for i := 1; i < attempt && d < p.Max; i++ {
+		d *= 2
+	}
+	d = min(d, p.Max)
+	if !p.NoJitter {
+		d = d/2 + rand.N(d/2+1)
+	}
+	return d
+}
+
+// permanentFailure reports whether err would recur on every redial.
+func permanentFailure(err error, pinned bool) (GaveUp, bool) {
+	if untrusted, ok := errors.AsType[*identity.UntrustedError](err); ok {
+		return GaveUp{Reason: GaveUpPeerChanged, Presented: &untrusted.Fingerprint, Err: err}, true
+	}
+	if errors.Is(err, message.ErrTLS) && pinned {
+		return GaveUp{Reason: GaveUpPeerChanged, Err: err}, true
+	}
+	for _, final := range []error{
+		message.ErrTLS, message.ErrNegotiation, message.ErrAlreadyRegistered, message.ErrUnsupported,
+		identity.ErrInvalidAddress,
+		message.ErrClosed,
+	} {
+		if errors.Is(err, final) {
+			return GaveUp{Reason: GaveUpFailed, Err: err}, true
+		}
+	}
+	return GaveUp{}, false
+}
