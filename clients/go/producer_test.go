@@ -15,6 +15,9 @@ import (
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
+// untilFull is a Linger that never expires, so that batch boundaries do not depend on timing.
+const untilFull = time.Hour
+
 // tally collects outcomes by record.
 type tally struct {
 	mu  sync.Mutex
@@ -184,7 +187,7 @@ func TestProducerReportsBits(t *testing.T) {
 	path := script(t, func(_ int, nc net.Conn) {
 		answer(nc, size, frame.AppendAckBatch(nil, 9, func(i int) bool { return i == 0 || i == 8 }))
 	})
-	p := NewProducer(ProducerOptions{Path: path, BatchRecords: 9})
+	p := NewProducer(ProducerOptions{Path: path, BatchRecords: 9, Linger: untilFull})
 	var y tally
 	send(t, p, &y, "r", 9)
 	closeAll(t, p)
@@ -205,7 +208,7 @@ func TestProducerChecksTheEchoedCount(t *testing.T) {
 	path := script(t, func(_ int, nc net.Conn) {
 		answer(nc, size, frame.AppendAckBatch(nil, 3, func(int) bool { return true }))
 	})
-	p := NewProducer(ProducerOptions{Path: path, BatchRecords: 2})
+	p := NewProducer(ProducerOptions{Path: path, BatchRecords: 2, Linger: untilFull})
 	var y tally
 	send(t, p, &y, "r", 2)
 	closeAll(t, p)
@@ -220,7 +223,7 @@ func TestProducerSplitsRefusedBatches(t *testing.T) {
 	d := startDaemon(t, ingest.Config{MaxBatchRecords: 5, MaxPayloadBytes: 200})
 	p := NewProducer(ProducerOptions{
 		Path: d.path, BatchRecords: 64, InFlight: 1, MinBackoff: time.Millisecond,
-		MaxBackoff: time.Millisecond,
+		MaxBackoff: time.Millisecond, Linger: untilFull,
 	})
 	var y tally
 	send(t, p, &y, "small", 40)
@@ -258,7 +261,7 @@ func TestProducerFallsBackToPushes(t *testing.T) {
 			}
 		}
 	})
-	p := NewProducer(ProducerOptions{Path: path, BatchRecords: 2, MinBackoff: time.Millisecond})
+	p := NewProducer(ProducerOptions{Path: path, BatchRecords: 2, Linger: untilFull, MinBackoff: time.Millisecond})
 	var y tally
 	send(t, p, &y, "r", 2)
 	closeAll(t, p)
@@ -270,7 +273,7 @@ func TestProducerFallsBackToPushes(t *testing.T) {
 // A failed sync is reported as Unknown, and the connection stays open.
 func TestProducerReportsFailedSyncs(t *testing.T) {
 	d := startDaemon(t, ingest.Config{})
-	p := NewProducer(ProducerOptions{Path: d.path, BatchRecords: 4})
+	p := NewProducer(ProducerOptions{Path: d.path, BatchRecords: 4, Linger: untilFull})
 	var y tally
 	send(t, p, &y, "good", 4)
 	if err := p.Flush(t.Context()); err != nil {
@@ -308,7 +311,7 @@ func TestProducerCloseHonoursItsContext(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			p := NewProducer(ProducerOptions{Path: tt.path(t), BatchRecords: 5})
+			p := NewProducer(ProducerOptions{Path: tt.path(t), BatchRecords: 5, Linger: untilFull})
 			var y tally
 			send(t, p, &y, "r", 33)
 			ctx, cancel := context.WithCancel(t.Context())

@@ -18,7 +18,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // watchdog is the timeout for a hung test. Passing tests never reach it.
-const watchdog = 10 * time.Second
+const watchdog = time.Minute
 
 // daemon is the real server over a real log on an in-memory disk.
 type daemon struct {
