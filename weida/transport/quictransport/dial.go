@@ -56,7 +56,7 @@ func (d *Dialler) Dial(ctx context.Context, addr net.Addr, conf *tls.Config) (tr
 		}
 		return nil, closeError(err)
 	}
-	return newLink(conn, true, d.config, d.endpoint.remove), nil
+	return newLink(d.endpoint, conn, true, d.config, func() {}), nil
 }
 
 // WithoutReceipts returns a dialler that shares d's socket and has receipts disabled.

@@ -24,9 +24,10 @@ var (
 	_ transport.Lingering = (*link)(nil)
 )
 
-// newLink wraps a connection whose handshake is complete. onClose is called once, when the
-// connection closes.
-func newLink(conn *quic.Conn, dialled bool, config Config, onClose func()) *link {
+// newLink wraps a connection whose handshake is complete. When the connection closes, the link
+// calls release, closes Done and leaves e, in that order. So a link that is done no longer counts
+// against any limit, and all links are done when e's wait returns.
+func newLink(e *endpoint, conn *quic.Conn, dialled bool, config Config, release func()) *link {
 	l := &link{
 		conn: conn,
 		info: transport.Info{
@@ -37,11 +38,12 @@ func newLink(conn *quic.Conn, dialled bool, config Config, onClose func()) *link
 	}
 	l.tracker, _ = conn.QlogTrace().(*tracker)
 	context.AfterFunc(conn.Context(), func() {
+		release()
 		close(l.done)
 		if l.tracker != nil {
 			l.tracker.fail(l.closeErr())
 		}
-		onClose()
+		e.remove()
 	})
 	if config.SilenceTimeout > 0 {
 		l.silence.watch(l, config.SilenceTimeout)

@@ -127,10 +127,7 @@ func (l *Listener) admit(conn *quic.Conn) {
 		l.endpoint.remove()
 		return
 	}
-	link := newLink(conn, false, l.config.Config, func() {
-		l.release(peer)
-		l.endpoint.remove()
-	})
+	link := newLink(l.endpoint, conn, false, l.config.Config, func() { l.release(peer) })
 	select {
 	case l.accepted <- link:
 	default:

@@ -53,6 +53,21 @@ func TestMaxConnections(t *testing.T) {
 	}
 }
 
+func TestLinkIsReleasedBeforeItIsDone(t *testing.T) {
+	simulated(t, simnet.Conditions{}, ListenConfig{}, Config{}, func(t *testing.T, _ *simnet.Network, r *rig) {
+		dialled, _ := r.pair(t)
+		released := make(chan struct{})
+		defer close(released)
+		r.dialler.endpoint.add()
+		l := newLink(r.dialler.endpoint, dialled.(*link).conn, true, Config{}, func() { <-released })
+		dialled.Close(transport.CodeNoError, "")
+		synctest.Wait()
+		if err := l.Err(); err != nil {
+			t.Errorf("got %v, want the link to appear open until it is released", err)
+		}
+	})
+}
+
 func TestMaxConnectionsPerPeer(t *testing.T) {
 	n := simnet.New(1, simnet.Conditions{})
 	r := newRig(t, n.Listen(), n.Listen(), ListenConfig{MaxConnectionsPerPeer: 1}, Config{})

@@ -80,9 +80,9 @@ func (r *rig) pair(t *testing.T, cert ...tls.Certificate) (dialled, accepted tra
 	if err != nil {
 		t.Fatal(err)
 	}
-	accepted, err = r.listener.Accept(t.Context())
+	accepted, err = r.listener.Accept(dialled.(*link).conn.Context())
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Accept: %v, want a link; the dialling end has %v", err, dialled.Err())
 	}
 	return dialled, accepted
 }
