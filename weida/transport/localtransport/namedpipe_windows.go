@@ -24,9 +24,6 @@ const (
 	busyTimeout = 5 * time.Second
 	// busyWait is the part of busyTimeout spent in WaitNamedPipe, which ignores the context.
 	busyWait = 50 * time.Millisecond
-	// tryWriteTimeout emulates a non-blocking write, since Windows does not report whether the
-	// buffer has space.
-	tryWriteTimeout = time.Millisecond
 	// releaseTimeout is how long ListenPipe waits for the previous listener's clients to
 	// disconnect. Windows keeps the pipe until they do.
 	releaseTimeout = 2 * time.Second
@@ -167,15 +164,32 @@ func (c *pipeConn) writeBoth(head, payload []byte) (int64, error) {
 	return int64(n), err
 }
 
+// tryWrite starts an overlapped write and cancels it unless it completes immediately. A short
+// deadline would not do: on a busy machine it can expire before the write starts.
 func (c *pipeConn) tryWrite(b []byte) (int, error) {
-	if err := c.SetWriteDeadline(time.Now().Add(tryWriteTimeout)); err != nil {
+	event, err := windows.CreateEvent(nil, 1, 0, nil)
+	if err != nil {
 		return 0, err
 	}
-	n, err := c.Write(b)
-	if n == 0 && errors.Is(err, winio.ErrTimeout) {
+	defer windows.CloseHandle(event)
+	// The low bit keeps the result out of go-winio's completion port.
+	op := &windows.Overlapped{HEvent: event | 1}
+	var pinner runtime.Pinner
+	defer pinner.Unpin()
+	pinner.Pin(op)
+	pinner.Pin(unsafe.SliceData(b))
+	var n uint32
+	err = c.withHandle(func(h windows.Handle) error {
+		if err := windows.WriteFile(h, b, &n, op); !errors.Is(err, windows.ERROR_IO_PENDING) {
+			return err
+		}
+		_ = windows.CancelIoEx(h, op) // fails if the write has completed
+		return windows.GetOverlappedResult(h, op, &n, true)
+	})
+	if n == 0 && errors.Is(err, windows.ERROR_OPERATION_ABORTED) {
 		err = errWouldBlock
 	}
-	return n, errors.Join(err, c.SetWriteDeadline(time.Time{}))
+	return int(n), err
 }
 
 var peekNamedPipe = windows.NewLazySystemDLL("kernel32.dll").NewProc("PeekNamedPipe")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"strings"
 	"testing"
@@ -148,5 +149,31 @@ func TestClosedPipeWithUnreadData(t *testing.T) {
 	}
 	if !other.closed() {
 		t.Error("a pipe closed by the peer is reported as open")
+	}
+}
+
+// tryWrite succeeds while the buffer has space, and a write that would block leaves nothing behind.
+func TestTryWriteFailsOnlyOnFullPipe(t *testing.T) {
+	l, name := listenPipe(t)
+	dialled, accepted := pairPipe(t, l, name)
+	nc, err := dialled.(*socketLink).dial(t.Context(), openTransfer)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer nc.Close()
+	_, r, err := accepted.AcceptBi(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	written := 0
+	for n := 0; err == nil && written <= 4*pipeBufferBytes; written += n {
+		n, err = nc.tryWrite(make([]byte, 16))
+	}
+	if !errors.Is(err, errWouldBlock) || written < pipeBufferBytes {
+		t.Fatalf("got %v after %d bytes, want errWouldBlock after at least %d", err, written, pipeBufferBytes)
+	}
+	nc.Close()
+	if got, err := io.ReadAll(r.(socketReceive).nc); len(got) != written {
+		t.Errorf("the peer read %d bytes (%v), want %d", len(got), err, written)
 	}
 }

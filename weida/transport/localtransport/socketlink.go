@@ -143,9 +143,8 @@ func (l *socketLink) shutdown(cause *transport.CloseError) {
 	sockets := l.live
 	l.live = nil
 	l.mu.Unlock()
-	if !cause.Remote && l.writeMu.TryLock() {
-		_, _ = l.control.tryWrite(resetChunk(cause.Code)) // best effort; the peer sees the close anyway
-		l.writeMu.Unlock()
+	if !cause.Remote {
+		l.sendCloseCode(cause.Code)
 	}
 	_ = l.control.Close()
 	l.cancel()
@@ -164,6 +163,20 @@ func (l *socketLink) shutdown(cause *transport.CloseError) {
 		break
 	}
 	l.onClose()
+}
+
+// controlWriteGrace is how long closing a link waits for a write to the control connection. A HELLO
+// fits in the kernel's buffer, so the write normally returns at once.
+const controlWriteGrace = time.Second
+
+// sendCloseCode sends code after any write in progress. It ignores errors, because the peer sees
+// the connection close anyway.
+func (l *socketLink) sendCloseCode(code uint64) {
+	_ = l.control.SetWriteDeadline(time.Now().Add(controlWriteGrace))
+	l.writeMu.Lock()
+	defer l.writeMu.Unlock()
+	_ = l.control.SetWriteDeadline(time.Time{})
+	_, _ = l.control.tryWrite(resetChunk(code))
 }
 
 // adopt registers nc as a stream, or closes it if the link is closed. In either case free is called

@@ -478,3 +478,19 @@ func TestHalfCloseEndsOneDirection(t *testing.T) {
 		}
 	}
 }
+
+// A link can be closed while its HELLO is being written, for example if the peer's HELLO is invalid.
+func TestCloseCodeFollowsWriteInProgress(t *testing.T) {
+	l, path := listenUnix(t, Config{})
+	dialled, accepted := pairUnix(t, l, path, Config{})
+	accepted.writeMu.Lock()
+	go accepted.Close(transport.CodeProtocolViolation, "")
+	for accepted.Err() == nil {
+		runtime.Gosched()
+	}
+	accepted.writeMu.Unlock()
+	<-dialled.Done()
+	if e, ok := errors.AsType[*transport.CloseError](dialled.Err()); !ok || e.Code != transport.CodeProtocolViolation {
+		t.Errorf("got %v, want closed by the peer with PROTOCOL_VIOLATION", dialled.Err())
+	}
+}
