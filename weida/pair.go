@@ -156,6 +156,11 @@ func (p *BoundPair) current() (*session.Conn, <-chan struct{}) {
 // transfer. It fails with ErrClosed or ctx's error.
 func (p *BoundPair) Open(ctx context.Context, meta Meta) (*OutgoingTransfer, error) {
 	for {
+		select {
+		case <-p.e.Closed:
+			return nil, message.Failed("open", p.e.Path, ErrClosed)
+		default:
+		}
 		c, changed := p.current()
 		switch {
 		case p.l.host.Draining.Load():
@@ -164,7 +169,6 @@ func (p *BoundPair) Open(ctx context.Context, meta Meta) (*OutgoingTransfer, err
 			select {
 			case <-changed:
 			case <-p.e.Closed:
-				return nil, message.Failed("open", p.e.Path, ErrClosed)
 			case <-ctx.Done():
 				return nil, message.Failed("open", p.e.Path, context.Cause(ctx))
 			}

@@ -58,6 +58,17 @@ func testPairBothWays(t *testing.T, rig *rig) {
 	wantErr(t, err, ErrClosed)
 }
 
+// A closed bound half does not adopt a peer that has redialled.
+func TestClosedPairRefusesToSend(t *testing.T) {
+	rig := newRig(t)
+	s := rig.server(Options{})
+	bound := must1(s.Pair("/pair"))(t)
+	check(t, bound.Close())
+	connect(t, rig.runtime(Options{}).Pair(ClientTLS{}), s.url("/pair"))
+	s.subscribers(t, "/pair", 1, 1)
+	wantErr(t, bound.Send(t.Context(), Meta{}, nil), ErrClosed)
+}
+
 // A second peer is refused while the first is connected, and replaces it afterwards.
 func TestPairKeepsItsFirstPeer(t *testing.T) { overEach(t, testPairKeepsItsFirstPeer) }
 
