@@ -488,6 +488,32 @@ func TestLinkEndsWhileSendWaits(t *testing.T) {
 	})
 }
 
+// gatedLink opens no one-way stream until gate is closed.
+type gatedLink struct {
+	transport.Link
+	gate chan struct{}
+}
+
+func (l gatedLink) OpenUni(ctx context.Context) (transport.SendStream, error) {
+	<-l.gate
+	return l.Link.OpenUni(ctx)
+}
+
+// Transfers must not take the streams that the HELLO needs.
+func TestConnectionIsNotUsedBeforeItsHelloIsSent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		rig := newRig(t)
+		link := gatedLink{rig.raw(rig.server(Options{})), make(chan struct{})}
+		rt := rig.runtime(Options{})
+		c := must1(rt.host.StartConn(link, rt.Listener().ns, nil))(t)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		wantErr(t, c.Negotiated(ctx), context.DeadlineExceeded)
+		close(link.gate)
+		check(t, c.Negotiated(t.Context()))
+	})
+}
+
 // A full endpoint blocks the sender until the receiver starts accepting.
 func TestFullEndpointBlocksSender(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

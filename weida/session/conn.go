@@ -41,8 +41,9 @@ type Conn struct {
 	leaveOnce sync.Once
 	Leaving   chan struct{} // closed when the peer announces its shutdown
 	hello     *time.Timer   // closes the link if the peer's HELLO times out
+	helloSent chan struct{} // closed when sendHello returns
 
-	// ready is closed once Agreed is set. Agreed is immutable afterwards.
+	// ready is closed once the local HELLO is sent and Agreed is set. Agreed is immutable afterwards.
 	ready  chan struct{}
 	Agreed wire.Agreed
 
@@ -74,8 +75,8 @@ type Conn struct {
 // If onClose is not nil, it is called when the link closes.
 func (h *Host) StartConn(link transport.Link, ns *Namespace, onClose func()) (*Conn, error) {
 	c := &Conn{
-		Host: h, Link: link, since: time.Now(), ns: ns, ready: make(chan struct{}), control: make(chan struct{},
-			1), Leaving: make(chan struct{}),
+		Host: h, Link: link, since: time.Now(), ns: ns, ready: make(chan struct{}), helloSent: make(chan struct{}),
+		control: make(chan struct{}, 1), Leaving: make(chan struct{}),
 	}
 	c.Queue = c.NewSendQueue()
 	c.Parking = transport.NewParking(max(0, h.Options.Limits.MaxConcurrentUniStreams) +
@@ -93,13 +94,16 @@ func (h *Host) StartConn(link transport.Link, ns *Namespace, onClose func()) (*C
 		c.fail(transport.CodeNegotiationFailed, fmt.Errorf("%w: timed out waiting for the peer's HELLO",
 			message.ErrNegotiation))
 	})
-	if control, ok := link.(transport.Controlled); ok {
-		w, r := control.Control()
-		h.Tasks.Go(func() { c.sendHello(w) })
+	var control io.WriteCloser
+	if l, ok := link.(transport.Controlled); ok {
+		var r io.ReadCloser
+		control, r = l.Control()
 		h.Tasks.Go(func() { c.handleError(c.readHello(r)) })
-	} else {
-		h.Tasks.Go(func() { c.sendHello(nil) })
 	}
+	h.Tasks.Go(func() {
+		c.sendHello(control)
+		close(c.helloSent)
+	})
 	h.Tasks.Go(c.acceptBi)
 	h.Tasks.Go(func() {
 		c.acceptUni()
@@ -303,6 +307,9 @@ func (c *Conn) handleHello(header []byte) error {
 		c.fail(transport.CodeNegotiationFailed, fmt.Errorf("%w: %w", message.ErrNegotiation, err))
 		return nil
 	}
+	// The peer reads no transfer until it has our HELLO. Transfers that went first could use up its
+	// streams or its window, and block the HELLO forever.
+	<-c.helloSent
 	// If the timer has already fired, the link is closed and marking it ready is harmless.
 	c.hello.Stop()
 	c.Agreed = agreed
