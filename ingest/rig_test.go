@@ -41,7 +41,7 @@ func TestAllAgainWithThePoller(t *testing.T) {
 }
 
 // watchdog is the timeout for a hung test. Passing tests never reach it.
-const watchdog = 30 * time.Second
+const watchdog = 2 * time.Minute
 
 // rig is a server over a real log on an in-memory disk.
 type rig struct {

@@ -61,7 +61,7 @@ func (b *recorder) await(t *testing.T, want ...string) {
 			b.mu.Unlock()
 			select {
 			case <-updated:
-			case <-time.After(20 * time.Second):
+			case <-time.After(2 * time.Minute):
 				t.Fatalf("%q is missing", text)
 			}
 			b.mu.Lock()

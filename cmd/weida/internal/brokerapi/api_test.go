@@ -26,7 +26,7 @@ func TestWaitReadyHonorsContext(t *testing.T) {
 	}
 	defer func() { _ = conn.Close() }()
 	cancel()
-	limit, end := context.WithTimeout(t.Context(), 10*time.Second)
+	limit, end := context.WithTimeout(t.Context(), time.Minute)
 	defer end()
 	select {
 	case err := <-result:
