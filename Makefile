@@ -19,7 +19,7 @@ VERSITYGW := github.com/versity/versitygw/cmd/versitygw@v1.8.0
 # Tests and benchmarks look for servers in bin/ first.
 export PATH := $(CURDIR)/$(BIN):$(PATH):/usr/sbin
 
-.PHONY: vulnerabilities run build test test-all test-cluster test-wine test-weida test-vectors faults faults-tools sinks-servers sinks-test docs release deb package-check clients lint demo crash recover-bench fuzz compare chaos cluster-chaos bench-smoke clean help receivers-servers receivers sources-programs sources
+.PHONY: vulnerabilities run build test test-all test-cluster test-wine test-weida test-vectors faults faults-tools sinks-servers sinks-test docs release deb package-check clients lint demo crash recover-bench flakes fuzz compare chaos cluster-chaos bench-smoke clean help receivers-servers receivers sources-programs sources
 
 run: build ## build weir and run it with the default configuration (ARGS="--sink http …" adds flags)
 	$(BIN)/weir run $(ARGS)
@@ -150,6 +150,9 @@ faults-tools: # install mkfs for the file systems that the tests mount (Debian, 
 
 recover-bench: ## measure the time and memory to open 10 GiB and 100,000 segments (needs 12 GiB of temporary space)
 	$(GO) test -count=1 -timeout 0 -run '^$$' -bench Recover -benchtime 1x ./wab
+
+flakes: ## repeat tests while pausing them at random, to expose races and timing assumptions (ARGS="./weida -run Pair")
+	GOMAXPROCS=4 $(GO) test -vet=off -race -shuffle=on -count=10 -timeout 1h -exec $(CURDIR)/.ci/stall $(or $(ARGS),./clients/go ./weida)
 
 fuzz: ## run each fuzz target for FUZZTIME (default 10s)
 	@for pkg in $$($(GO) list ./...); do \
