@@ -60,7 +60,9 @@ func (l *socketListener) run() {
 		if err == nil {
 			l.tasks.Go(func() {
 				defer func() { <-l.slots }()
-				l.bind(nc)
+				if err := l.bind(nc); err != nil {
+					_ = nc.Close()
+				}
 			})
 			continue
 		}
@@ -76,44 +78,47 @@ func (l *socketListener) run() {
 // acceptRetryDelay is the delay after a failed accept.
 const acceptRetryDelay = 10 * time.Millisecond
 
-// bind attaches a connection to a new or existing link, or closes it if that fails.
-func (l *socketListener) bind(nc conn) {
-	unhook := make(chan struct{})
-	defer close(unhook)
-	l.tasks.Go(func() {
+var errUnbound = errors.New("localtransport: the connection belongs to no link")
+
+// readHead reads a new connection's type and, unless it is a control connection, its token. Closing
+// the listener interrupts it.
+func (l *socketListener) readHead(nc conn) (kind byte, token [tokenBytes]byte, err error) {
+	read := make(chan struct{})
+	var interrupt sync.WaitGroup
+	interrupt.Go(func() {
 		select {
 		case <-l.closed:
 			_ = nc.SetReadDeadline(time.Unix(1, 0)) // fails only if closed
-		case <-unhook:
+		case <-read:
 		}
 	})
-	if err := l.dispatch(nc); err != nil {
-		_ = nc.Close()
+	var head [1]byte
+	if _, err = io.ReadFull(nc, head[:]); err == nil && head[0] != openControl {
+		_, err = io.ReadFull(nc, token[:])
 	}
+	close(read)
+	interrupt.Wait() // a deadline set any later would break the bound connection
+	return head[0], token, err
 }
 
-var errUnbound = errors.New("localtransport: the connection belongs to no link")
-
-func (l *socketListener) dispatch(nc conn) error {
+// bind attaches a connection to a new or existing link.
+func (l *socketListener) bind(nc conn) error {
 	if err := nc.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return err
 	}
-	var head [1 + tokenBytes]byte
-	if _, err := io.ReadFull(nc, head[:1]); err != nil {
+	kind, token, err := l.readHead(nc)
+	if err != nil {
 		return err
 	}
 	peer, err := nc.peer()
 	if err != nil {
 		return err
 	}
-	if head[0] == openControl {
+	if kind == openControl {
 		return l.acceptControl(nc, peer)
 	}
-	if _, err := io.ReadFull(nc, head[1:]); err != nil {
-		return err
-	}
 	l.mu.Lock()
-	link := l.tokens[[tokenBytes]byte(head[1:])]
+	link := l.tokens[token]
 	bound := link != nil && samePeer(link.info.Peer, peer)
 	l.mu.Unlock()
 	if !bound {
@@ -122,7 +127,7 @@ func (l *socketListener) dispatch(nc conn) error {
 	if err := nc.SetDeadline(time.Time{}); err != nil {
 		return err
 	}
-	switch head[0] {
+	switch kind {
 	case openTransfer:
 		link.admit(nc)
 	case openReverse:

@@ -494,3 +494,19 @@ func TestCloseCodeFollowsWriteInProgress(t *testing.T) {
 		t.Errorf("got %v, want closed by the peer with PROTOCOL_VIOLATION", dialled.Err())
 	}
 }
+
+// Closing the listener interrupts handshakes, but not one that has just completed.
+func TestListenerCloseKeepsNewLinksOpen(t *testing.T) {
+	for range 200 {
+		l, path := listenUnix(t, Config{MaxParked: -1})
+		dialled, accepted := pairUnix(t, l, path, Config{MaxParked: -1})
+		if err := l.Close(); err != nil {
+			t.Fatal(err)
+		}
+		dialled.Close(transport.CodeShutdown, "")
+		<-accepted.Done()
+		if e, ok := errors.AsType[*transport.CloseError](accepted.Err()); !ok || e.Code != transport.CodeShutdown {
+			t.Fatalf("got %v, want the link to stay open until the peer's SHUTDOWN", accepted.Err())
+		}
+	}
+}
