@@ -257,7 +257,11 @@ func (s *queueServer) read(ctx context.Context, t *weida.IncomingTransfer, m *Me
 		if n, err = t.Read(next[:]); n == 0 {
 			continue
 		}
-		more := s.reserve(1, max(firstReadBytes, len(body)))
+		growth := max(firstReadBytes, len(body))
+		if remaining := contentLen(t) - len(body); remaining > 0 {
+			growth = min(growth, remaining)
+		}
+		more := s.reserve(1, growth)
 		if more == 0 {
 			err = s.reserveError()
 			break
@@ -288,6 +292,7 @@ func (s *queueServer) reserve(minimum, n int) int {
 		return 0
 	}
 	s.reading += n
+	s.free -= n
 	return n
 }
 

@@ -854,3 +854,48 @@ func TestDeduplicationIsPerSender(t *testing.T) {
 		}
 	}
 }
+
+// A body being read reserves no more than its declared length, so it cannot crowd out one that fits.
+func TestReservationStopsAtDeclaredLength(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 600
+		w := newFixture(t, broker.Options{Queues: []broker.QueueOptions{
+			{Path: "/q", Config: broker.Config{Bytes: 2 * (broker.MessageCharge + size)}},
+		}})
+		p := w.producer("/q")
+		out, reply, err := p.OpenBi(t.Context(), weida.Meta{ContentLen: size})
+		must(t, err)
+		defer reply.Close()
+		defer out.Cancel()
+		_, err = out.Write(make([]byte, size-1))
+		must(t, err)
+		time.Sleep(time.Second) // fake time
+		w.confirmed(p, strings.Repeat("x", size))
+	})
+}
+
+// The space of a canceled body goes to a blocked one-way message immediately.
+func TestCanceledBodyUnblocksOneWayMessage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newFixture(t, broker.Options{Queues: []broker.QueueOptions{
+			{Path: "/q", Config: broker.Config{Bytes: 2*broker.MessageCharge + 10}},
+		}})
+		p := w.producer("/q")
+		w.confirmed(p, "first")
+		out, reply, err := p.OpenBi(t.Context(), weida.Meta{})
+		must(t, err)
+		defer reply.Close()
+		_, err = out.Write([]byte("x"))
+		must(t, err)
+		time.Sleep(time.Second) // fake time
+		push := w.runtime(weida.Options{}).Pusher(weida.ClientTLS{})
+		must(t, push.Connect(t.Context(), w.url+"/q"))
+		must(t, push.Send(t.Context(), weida.Meta{}, []byte("y")))
+		time.Sleep(time.Second)
+		out.Cancel()
+		time.Sleep(time.Second)
+		if st, _ := w.b.Stats("/q"); st.Messages != 2 {
+			t.Errorf("got %d messages, want 2", st.Messages)
+		}
+	})
+}
