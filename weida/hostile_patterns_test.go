@@ -458,6 +458,29 @@ func TestQueueFilledByItsConsumer(t *testing.T) {
 	})
 }
 
+// A control frame that arrives after later transfers takes effect even if their endpoint is full.
+func TestFullEndpointDoesNotBlockLateControlFrame(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newPatternHost(t)
+		release := make(chan struct{})
+		defer close(release)
+		if _, err := h.paths.QueueAcceptor("/full", func(*weida.IncomingTransfer) { <-release }); err != nil {
+			t.Fatal(err)
+		}
+		r := &raw{t, h.rawDial(t)}
+		r.uni(hello0, true)
+		frame := subscription(t, wire.KindSubscribe, pubPath, "")
+		late := r.uni(frame[:1], false)
+		r.uni(data(t, "/full"), true)
+		time.Sleep(time.Second) // fake time
+		r.send(late, frame[1:], true)
+		time.Sleep(time.Second)
+		if got := h.pub.Subscribers(); got != 1 {
+			t.Errorf("got %d subscribers, want 1", got)
+		}
+	})
+}
+
 // Respondents that never reply, or never finish replying, neither extend a survey past its deadline
 // nor delay other answers.
 func TestSilentRespondents(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/weir-agent/weir/weida/message"
@@ -171,7 +172,9 @@ func testDroppedCopyLeavesAGap(t *testing.T, rig *rig) {
 	}
 }
 
-func TestReassemble(t *testing.T) {
+func TestReassemble(t *testing.T) { synctest.Test(t, testReassemble) }
+
+func testReassemble(t *testing.T) {
 	g := Guarantees{Ordering: wire.OrderReassemble}
 	rig := newRig(t)
 	s := rig.server(Options{Offered: g, Limits: Limits{MaxReorderHold: 3}})
@@ -195,12 +198,9 @@ func TestReassemble(t *testing.T) {
 	}
 	held := func(want int) {
 		t.Helper()
-		for ctx := deadline(t); ; yield() {
-			if got := s.heldBack(); got == want {
-				return
-			} else if ctx.Err() != nil {
-				t.Fatalf("%d are held back, want %d", got, want)
-			}
+		time.Sleep(10 * time.Millisecond) // fake time, well below the hold timeout
+		if got := s.heldBack(); got != want {
+			t.Fatalf("%d are held back, want %d", got, want)
 		}
 	}
 	send(0)

@@ -45,11 +45,13 @@ func (c *Conn) NewNumbered(ctx context.Context, w transport.SendStream, path str
 }
 
 // resolveSlot resolves a slot in c.arrivals and delivers the transfers that this unblocks.
+// Delivery blocks while an endpoint is full, so it uses the calling goroutine only if transfer is
+// set. Other callers still have a frame to handle, such as the report that would free space.
 func (c *Conn) resolveSlot(at uint64, transfer *order.Arrival) {
 	due := c.arrivals.Resolve(at, transfer)
 	for i, q := range due {
-		if i < len(due)-1 {
-			c.handlers.Go(func() { c.drainPath(q) })
+		if transfer == nil || i < len(due)-1 {
+			c.Host.Tasks.Go(func() { c.drainPath(q) })
 		} else {
 			c.drainPath(q)
 		}
