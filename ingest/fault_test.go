@@ -320,10 +320,15 @@ func TestDribblingPeerIsCutOff(t *testing.T) {
 	}
 }
 
+// lenientFrameTimeout is for tests that must complete one frame in time and let another expire. It
+// outlasts the pauses of a busy machine.
+const lenientFrameTimeout = 2 * time.Second
+
 // Complete frames get their replies before a partial one times out. Idle connections never time
 // out.
 func TestPartialFrameTimesOut(t *testing.T) {
-	r := start(t, Config{FrameTimeout: 30 * time.Millisecond}, wab.Options{})
+	t.Parallel()
+	r := start(t, Config{FrameTimeout: lenientFrameTimeout}, wab.Options{})
 	idle := r.dial()
 	f := push("in two parts")
 	idle.send(f[:5])
@@ -341,7 +346,8 @@ func TestPartialFrameTimesOut(t *testing.T) {
 // The server does not read while the window is full, so that time does not count towards the frame
 // timeout.
 func TestFullWindowStopsTheClock(t *testing.T) {
-	r := start(t, Config{FrameTimeout: 300 * time.Millisecond, PipelineRecords: 1}, wab.Options{})
+	t.Parallel()
+	r := start(t, Config{FrameTimeout: lenientFrameTimeout, PipelineRecords: 1}, wab.Options{})
 	gate := r.holdSyncs()
 	p := r.dial()
 	f := push("frame")

@@ -180,6 +180,7 @@ func (s *Server) Attach(nc *net.UnixConn) {
 		s.conns[c] = struct{}{}
 		c.app, c.poller = s.appenders[s.next], s.pollers[s.next]
 		s.next = (s.next + 1) % len(s.appenders)
+		s.count.accepted.Add(1)
 		s.wg.Go(c.run)
 	}
 	s.mu.Unlock()
@@ -189,8 +190,6 @@ func (s *Server) Attach(nc *net.UnixConn) {
 	case full:
 		s.count.refusedLimit.Add(1)
 		s.refuse(nc)
-	default:
-		s.count.accepted.Add(1)
 	}
 }
 
