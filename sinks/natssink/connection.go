@@ -94,7 +94,8 @@ func (s *Sink) open() (*connection, error) {
 	opts := append(authOptions,
 		nats.Name("weir"), nats.NoReconnect(), nats.Timeout(s.opts.ConnectTimeout), nats.SetCustomDialer(c.dialer),
 		nats.SkipHostLookup(),
-		nats.PingInterval(pingInterval), nats.MaxPingsOutstanding(2), nats.FlusherTimeout(s.opts.AckTimeout),
+		nats.PingInterval(pingInterval), nats.MaxPingsOutstanding(2),
+		nats.FlusherTimeout(2*s.opts.AckTimeout), // the batch times out first, with a clearer error
 		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { c.onAsyncError(err) }),
 		nats.ClosedHandler(func(*nats.Conn) {
 			close(c.closed)
