@@ -8,9 +8,9 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"os"
 	"runtime"
 	"slices"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -21,8 +21,7 @@ import (
 // syncProducer is a producer with one request in flight.
 type syncProducer struct {
 	Producer
-	file    *os.File // the connection
-	fd      int
+	fd      int // the connection
 	payload []byte
 	request []byte
 	began   time.Time
@@ -51,7 +50,7 @@ func runSync(ctx context.Context, s System, srv *Server, l Load) (load.Result, e
 		if all[i], err = dialSync(s, srv, l); err != nil {
 			return out, err
 		}
-		defer all[i].file.Close()
+		defer unix.Close(all[i].fd)
 		event := unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(i)}
 		if err := unix.EpollCtl(poll, unix.EPOLL_CTL_ADD, all[i].fd, &event); err != nil {
 			return out, fmt.Errorf("compare: epoll: %w", err)
@@ -105,12 +104,26 @@ func dialSync(s System, srv *Server, l Load) (*syncProducer, error) {
 	if err := w.Hello(bufio.NewReadWriter(bufio.NewReader(nc), bufio.NewWriter(nc))); err != nil {
 		return nil, fmt.Errorf("compare: hello: %w", err)
 	}
-	if w.file, err = nc.(interface{ File() (*os.File, error) }).File(); err != nil {
+	if w.fd, err = dupBlocking(nc.(syscall.Conn)); err != nil {
 		return nil, fmt.Errorf("compare: %w", err)
 	}
-	w.fd = int(w.file.Fd())
 	w.payload = payload(l.Bytes)
 	return w, nil
+}
+
+// dupBlocking returns a blocking duplicate of a socket. An os.File would stay registered with the
+// runtime's netpoller, and every reply would wake a second thread.
+func dupBlocking(conn syscall.Conn) (fd int, err error) {
+	raw, err := conn.SyscallConn()
+	if err != nil {
+		return -1, err
+	}
+	controlErr := raw.Control(func(own uintptr) {
+		if err = unix.SetNonblock(int(own), false); err == nil {
+			fd, err = unix.FcntlInt(own, unix.F_DUPFD_CLOEXEC, 0)
+		}
+	})
+	return fd, errors.Join(controlErr, err)
 }
 
 func (w *syncProducer) send(now time.Time) error {
