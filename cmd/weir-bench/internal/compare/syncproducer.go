@@ -12,6 +12,7 @@ import (
 	"slices"
 	"syscall"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 
@@ -66,12 +67,12 @@ func runSync(ctx context.Context, s System, srv *Server, l Load) (load.Result, e
 	}
 	events := make([]unix.EpollEvent, len(all))
 	for unanswered := len(all); unanswered > 0; {
-		n, err := unix.EpollWait(poll, events, waitMillis)
-		if err != nil && !errors.Is(err, unix.EINTR) {
+		n, err := rawCall(unix.SYS_EPOLL_PWAIT, poll, events, waitMillis)
+		if err != nil {
 			return out, fmt.Errorf("compare: epoll: %w", err)
 		}
 		running := ctx.Err() == nil
-		for _, e := range events[:max(0, n)] {
+		for _, e := range events[:n] {
 			w := all[e.Fd]
 			answered, err := w.receive()
 			if err != nil {
@@ -129,7 +130,7 @@ func dupBlocking(conn syscall.Conn) (fd int, err error) {
 func (w *syncProducer) send(now time.Time) error {
 	w.began = now
 	w.request = w.Request(w.request[:0], w.payload)
-	if _, err := unix.Write(w.fd, w.request); err != nil {
+	if _, err := rawCall(unix.SYS_SENDTO, w.fd, w.request, unix.MSG_NOSIGNAL); err != nil {
 		return fmt.Errorf("compare: write: %w", err)
 	}
 	return nil
@@ -138,7 +139,7 @@ func (w *syncProducer) send(now time.Time) error {
 // receive reads the available bytes and reports whether the reply is complete.
 func (w *syncProducer) receive() (bool, error) {
 	w.reply = slices.Grow(w.reply, replyBytes)
-	n, err := unix.Read(w.fd, w.reply[len(w.reply):cap(w.reply)])
+	n, err := rawCall(unix.SYS_RECVFROM, w.fd, w.reply[len(w.reply):cap(w.reply)], 0)
 	if err == nil && n <= 0 {
 		err = io.ErrUnexpectedEOF
 	}
@@ -157,4 +158,18 @@ func (w *syncProducer) receive() (bool, error) {
 		return false, fmt.Errorf("compare: reply: %w", err)
 	}
 	return true, nil
+}
+
+// rawCall makes a system call of the form call(fd, buf, len(buf), arg) without telling the Go
+// scheduler. Its monitor thread would otherwise interrupt the load generator every 80 µs.
+func rawCall[T any](call uintptr, fd int, buf []T, arg uintptr) (int, error) {
+	for {
+		n, _, errno := unix.RawSyscall6(call, uintptr(fd), uintptr(unsafe.Pointer(&buf[0])), uintptr(len(buf)), arg, 0, 0)
+		if errno == 0 {
+			return int(n), nil
+		}
+		if errno != unix.EINTR {
+			return 0, errno
+		}
+	}
 }
