@@ -37,10 +37,11 @@ const (
 	pollAfter = 8
 	// pollFrom is the number of synchronous producers at which a shard starts using the poller.
 	pollFrom = 8
-	// maxBatchConns bounds the connections, and so the read buffers, that wait for one sync.
+	// maxBatchConns bounds the connections that wait for one sync.
 	maxBatchConns = 1024
-	// maxEvents is the number of events requested per epoll_wait.
-	maxEvents = 256
+	// maxEvents is the number of sockets that are read together. It is small, so that their read
+	// buffers stay in the CPU's cache.
+	maxEvents = 32
 )
 
 func newPoller(s *Server) *poller { return &poller{srv: s, conns: map[int]*conn{}} }
@@ -228,6 +229,9 @@ func (p *poller) read(events []unix.EpollEvent, batch *[]*conn) bool {
 		if found == oneFrame {
 			c.runs[0].begun = begun
 			c.submit(&c.runs[0], false)
+			if c.runs[0].payloads == nil { // the log has its own copy, and the ack needs none
+				c.in.release()
+			}
 			waiting = append(waiting, c)
 			continue
 		}
@@ -271,14 +275,16 @@ func (p *poller) respond(batch []*conn, s *replyWriter) {
 	for _, c := range batch {
 		s.c = c
 		from := len(s.out)
-		run := &c.runs[0]
-		s.respond(run)
-		if !run.notStored {
-			p.srv.count.observeLatency(p.srv.clock()-run.begun, run.records)
+		s.respond(&c.runs[0])
+		p.sockets.write(c.fd, s.out[from:])
+	}
+	now := p.srv.clock()
+	for _, c := range batch {
+		if run := &c.runs[0]; !run.notStored {
+			p.srv.count.observeLatency(now-run.begun, run.records)
 		}
 		c.resetRuns()
 		c.in.release()
-		p.sockets.write(c.fd, s.out[from:])
 	}
 	for i, sent := range p.sockets.do() {
 		batch[i].wrote(sent)

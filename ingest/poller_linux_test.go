@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-agent/weir/ingest/frame"
 	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
 )
 
 // dialPolled connects n producers, and sends one frame at a time until the poller has adopted them
@@ -166,4 +167,28 @@ func TestShutdownDeadlineClosesPolledConnections(t *testing.T) {
 	}
 	gate.Release()
 	r.shutdown()
+}
+
+// The poller reuses read buffers before it replies, but a tracked ack's id depends on the payload.
+func TestPollerAcksEachPayloadWithItsOwnID(t *testing.T) {
+	r := start(t, Config{}, wab.Options{})
+	all := r.dialPolled(3 * maxEvents)
+	gate := r.holdSyncs()
+	all[0].send(push("holds the sync"))
+	<-gate.Reached()
+	for i, p := range all[1:] {
+		p.send(tracked(fmt.Sprint("producer ", i)))
+	}
+	gate.Release()
+	all[0].want("Ack")
+	for i, p := range all[1:] {
+		_, reply := p.read()
+		got, err := frame.ParseCoordinate(reply)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if want := record.ComputeID(got.Segment, got.Index, fmt.Append(nil, "producer ", i)); got.ID != want {
+			t.Fatalf("producer %d got id %v, want %v", i, got.ID, want)
+		}
+	}
 }
