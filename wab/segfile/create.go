@@ -22,8 +22,13 @@ type Plan struct {
 	MinSize int64
 }
 
-// zeroChunk is the number of zero bytes written between calls to Awaited.
-const zeroChunk = 1 << 20
+const (
+	// zeroChunk is the number of zero bytes written between syncs, and between calls to Awaited.
+	zeroChunk = 1 << 20
+	// zeroWrite is the size of one write of zeros. Linux caches a file in folios as large as the
+	// write that created them, and each later write and sync visits every block of its folio.
+	zeroWrite = 64 << 10
+)
 
 // Create creates an empty segment whose header and directory entry are durable. On error it removes
 // the file, even a spare, to free the space.
@@ -64,7 +69,6 @@ func (p Plan) fill(file vfs.File) (int64, error) {
 			return 0, err
 		}
 	}
-	var zeros []byte
 	for filled < size {
 		if filled >= p.MinSize && p.Awaited() {
 			if err := file.Truncate(filled); err != nil {
@@ -73,11 +77,8 @@ func (p Plan) fill(file vfs.File) (int64, error) {
 			size = filled
 			break
 		}
-		if zeros == nil {
-			zeros = make([]byte, min(zeroChunk, size-filled))
-		}
-		n := min(int64(len(zeros)), size-filled)
-		if _, err := file.WriteAt(zeros[:n], filled); err != nil {
+		n := min(zeroChunk, size-filled)
+		if err := writeZeros(file, filled, n); err != nil {
 			return 0, err
 		}
 		if filled += n; filled < size {
@@ -91,4 +92,16 @@ func (p Plan) fill(file vfs.File) (int64, error) {
 		return 0, err
 	}
 	return size, file.SyncData()
+}
+
+// zeros is never modified.
+var zeros [zeroWrite]byte
+
+func writeZeros(file vfs.File, off, n int64) error {
+	for end := off + n; off < end; off += zeroWrite {
+		if _, err := file.WriteAt(zeros[:min(zeroWrite, end-off)], off); err != nil {
+			return err
+		}
+	}
+	return nil
 }
