@@ -24,10 +24,14 @@ type cursorStore struct {
 	file     cursorfile.File
 }
 
-func (c *cursorStore) needsSave() bool {
+// saveCanWait reports whether there are changes to save, and none is urgent. A move past a
+// segment is urgent: its file cannot be reused until the cursor is saved.
+func (c *cursorStore) saveCanWait() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.Dirty || c.syncedPositionLocked() != c.stored.Synced
+	changed := c.Dirty || c.syncedPositionLocked() != c.stored.Synced
+	passed := c.segs.search(c.Next) > c.segs.search(c.stored.Next)
+	return changed && !passed
 }
 
 // syncedPositionLocked returns the last record of the newest segment known to be fully synced.

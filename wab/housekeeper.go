@@ -67,7 +67,7 @@ func (h *housekeeper) runOnce() time.Duration {
 		failed = true
 	}
 	failed = h.sealClosed() || failed
-	if due := h.log.opts.CursorInterval - time.Since(h.lastSave); due > 0 && h.cursor.needsSave() {
+	if due := h.log.opts.CursorInterval - time.Since(h.lastSave); due > 0 && h.cursor.saveCanWait() {
 		wait = earlier(wait, due)
 	} else {
 		err := h.cursor.save()

@@ -19,7 +19,7 @@ type Options struct {
 	FS vfs.FS
 	// Shards is the number of writable shards, 1 to 64; default 1. Others on disk are still read.
 	Shards int
-	// SegmentBytes is the size of a segment file, at least 64 KiB; default 64 MiB. It is capped at
+	// SegmentBytes is the size of a segment file, at least 64 KiB; default 16 MiB. It is capped at
 	// an eighth of a shard's share of MaxBytes. An oversized record gets a larger segment.
 	SegmentBytes int64
 	// GroupRecords and GroupBytes bound one group commit; defaults 16,384 records and 4 MiB.
@@ -37,7 +37,8 @@ type Options struct {
 	MinFreeBytes int64
 	// SyncInterval is how long Buffered records wait for a background fdatasync; default 200 ms.
 	SyncInterval time.Duration
-	// CursorInterval is how soon a confirm reaches the disk; default 500 ms.
+	// CursorInterval is how soon a confirm reaches the disk; default 500 ms. A confirm that moves
+	// past a segment is saved at once.
 	CursorInterval time.Duration
 	// RetryInterval is the delay before a failed background step is retried; default 1 s.
 	RetryInterval time.Duration
@@ -90,7 +91,7 @@ const (
 // Defaults returns the defaults that depend neither on the machine nor on other options.
 func Defaults() Options {
 	return Options{
-		Shards: 1, SegmentBytes: 64 << 20, GroupRecords: 16 << 10, GroupBytes: 4 << 20, MinFreeBytes: 64 << 20,
+		Shards: 1, SegmentBytes: 16 << 20, GroupRecords: 16 << 10, GroupBytes: 4 << 20, MinFreeBytes: 64 << 20,
 		SyncInterval: 200 * time.Millisecond, CursorInterval: 500 * time.Millisecond, RetryInterval: time.Second,
 		ReadTimeout: 10 * time.Minute,
 	}

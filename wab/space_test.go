@@ -88,3 +88,21 @@ func TestMaxBytesBoundsAllSegmentFiles(t *testing.T) {
 		closeLog(t, log)
 	})
 }
+
+// A reader that keeps up must not leave the log zero-filling new files until the cursor is next
+// due.
+func TestSteadyLoadReusesItsFiles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk, _, log, l, s := rig(t)
+		for i := range 40 { // no time passes, and each record fills a segment
+			mustPush(t, l, s, record.Durable, 40<<10)
+			drain(t, l, s)
+			synctest.Wait()
+			if held := append(segments(t, disk), files(t, disk, "shard_00", ".spare")...); len(held) > 3 {
+				t.Fatalf("after push %d the log has %d files, want at most 3: %v", i, len(held), held)
+			}
+		}
+		reopen(t, disk.Image(vfstest.Choice{Keep: vfstest.KeepNone}), l)
+		closeLog(t, log)
+	})
+}

@@ -11,6 +11,7 @@
 package wabstore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -31,9 +32,8 @@ const (
 	moveBytes    = 1 << 20  // compaction budget per Append, or four times the appended bytes if larger
 	defaultSlack = 64 << 20 // bytes
 
-	// These mirror wab's limits on the segment size.
-	defaultSegment = 64 << 20
-	minSegments    = 8
+	// minSegments mirrors wab's limit on the segment size.
+	minSegments = 8
 )
 
 // ErrFormat means that a record is intact but not in a format that this version knows.
@@ -114,10 +114,7 @@ func Open(dir string, opts Options) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	segment := int64(defaultSegment)
-	if opts.Log.SegmentBytes > 0 {
-		segment = opts.Log.SegmentBytes
-	}
+	segment := cmp.Or(opts.Log.SegmentBytes, wab.Defaults().SegmentBytes)
 	return &Store{
 		opts: opts, log: log, segment: min(segment, log.MaxBytes()/minSegments),
 		shard: log.Writable()[0], bySeq: map[broker.Seq]*entry{}, next: 1,

@@ -313,7 +313,7 @@ func TestValuesShowOriginsButNoSecrets(t *testing.T) {
 		{"log.level", `"debug"`, "WEIR_LOG_LEVEL"},
 		{"wab.dir", `"d"`, "--data-dir"},
 		{"socket.path", `"d/weir.sock"`, "default"},
-		{"wab.segment_bytes", `"64MiB"`, "default"},
+		{"wab.segment_bytes", `"16MiB"`, "default"},
 		{"drain.backoff_max", `"5s"`, "default"},
 	} {
 		if got[want.Key] != setting.Value(want) {
