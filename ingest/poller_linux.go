@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -29,7 +30,9 @@ type poller struct {
 	conns  map[int]*conn // by descriptor
 	closed bool
 
-	sockets sockets // used only by the worker
+	// Used only by the worker:
+	sockets    sockets
+	lastCommit time.Duration // how long the previous batch waited for the log
 }
 
 const (
@@ -152,8 +155,9 @@ func (p *poller) work() {
 	var batch []*conn
 	var s replyWriter
 	for p.gather(events, &batch) {
+		p.lastCommit = 0
 		for part := range slices.Chunk(batch, ringEntries) {
-			p.respond(part, &s)
+			p.lastCommit += p.respond(part, &s)
 		}
 		p.mu.Lock()
 		for _, c := range batch {
@@ -170,8 +174,8 @@ func (p *poller) work() {
 	unix.Close(p.wakeFD)
 }
 
-// gather blocks until a socket is readable, then appends pushes until none is. It returns false
-// when the worker should exit.
+// gather blocks until a socket is readable, then appends pushes until none is, or until the batch
+// is large enough. It returns false when the worker should exit.
 func (p *poller) gather(events []unix.EpollEvent, batch *[]*conn) bool {
 	wait := -1
 	for {
@@ -187,13 +191,24 @@ func (p *poller) gather(events []unix.EpollEvent, batch *[]*conn) bool {
 		if !p.read(events[:n], batch) {
 			return false
 		}
-		if len(*batch) == before && before > 0 || len(*batch) >= maxBatchConns {
+		if len(*batch) == 0 {
+			continue
+		}
+		gathering := p.srv.clock() - (*batch)[0].runs[0].begun
+		if len(*batch) == before || p.enough(len(*batch), gathering) {
 			return true
 		}
-		if len(*batch) > 0 {
-			wait = 0
-		}
+		wait = 0
 	}
+}
+
+// enough reports whether to commit a batch of n connections although more pushes are arriving.
+//
+// If every producer were in the batch, all of them would be idle during its sync. So the last third
+// is left to send meanwhile. That applies only if gathering takes longer than a commit: on a slow
+// disk, a second sync costs more than the overlap saves.
+func (p *poller) enough(n int, gathering time.Duration) bool {
+	return n >= maxBatchConns || 3*int64(n) >= 2*p.waiting.Load() && gathering > p.lastCommit
 }
 
 // read appends one push from each ready connection, and adds those connections to batch.
@@ -270,8 +285,10 @@ func (c *conn) parsePolled(got call) int {
 	return other
 }
 
-// respond waits for the batch's records to be committed and writes the replies.
-func (p *poller) respond(batch []*conn, s *replyWriter) {
+// respond waits for the batch's records to be committed and writes the replies. It returns how
+// long it waited.
+func (p *poller) respond(batch []*conn, s *replyWriter) time.Duration {
+	began := p.srv.clock()
 	for _, c := range batch {
 		s.c = c
 		from := len(s.out)
@@ -292,6 +309,7 @@ func (p *poller) respond(batch []*conn, s *replyWriter) {
 	if s.out = s.out[:0]; cap(s.out) > 2*writeBytes {
 		s.out = nil
 	}
+	return now - began
 }
 
 // wrote handles the result of a write. After a short write, resume sends the rest.

@@ -192,3 +192,24 @@ func TestPollerAcksEachPayloadWithItsOwnID(t *testing.T) {
 		}
 	}
 }
+
+func TestPollerSplitsProducersOnlyOnAFastDisk(t *testing.T) {
+	const fast, slow = 200 * time.Microsecond, 5 * time.Millisecond
+	for _, tc := range []struct {
+		name           string
+		producers, got int
+		commit         time.Duration
+		want           bool
+	}{
+		{"fast disk, two thirds have sent", 300, 200, fast, true},
+		{"fast disk, fewer have sent", 300, 199, fast, false},
+		{"slow disk, nearly all have sent", 300, 299, slow, false},
+		{"slow disk, the batch is full", 4 * maxBatchConns, maxBatchConns, slow, true},
+	} {
+		p := &poller{lastCommit: tc.commit}
+		p.waiting.Store(int64(tc.producers))
+		if got := p.enough(tc.got, time.Millisecond); got != tc.want {
+			t.Errorf("%s: enough = %v after gathering for 1 ms, want %v", tc.name, got, tc.want)
+		}
+	}
+}
