@@ -178,15 +178,17 @@ chaos: build ## inject kills, faults and full disks while delivering to HTTP, th
 $(BIN)/%-bench: cmd/weir-bench/%/main.go
 	cd cmd/weir-bench/$* && $(GO) build -o $(CURDIR)/$@ .
 
-compare: build $(BIN)/bolt-bench ## benchmark weir against Redis, NATS, beanstalkd, rsyslog, SQLite and bbolt (installs them: Debian, as root)
+compare: build $(BIN)/bolt-bench ## benchmark weir against Redis, NATS, beanstalkd, rsyslog, SQLite and bbolt (installs them: Debian, as root; ARGS="--other OLD_WEIR" adds flags)
 	@if command -v apt-get >/dev/null && [ "$$(id -u)" = 0 ] && ! command -v beanstalkd >/dev/null; then \
 		apt-get update -q && apt-get install -qy --no-install-recommends redis-server beanstalkd rsyslog rsyslog-relp; fi
 	command -v nats-server >/dev/null || GOBIN=$(CURDIR)/$(BIN) GOFLAGS= $(GO) install $(NATS_SERVER)
-	$(BIN)/weir-bench compare
+	$(BIN)/weir-bench compare $(ARGS)
 
 bench-smoke: build $(BIN)/grpc-bench ## run each benchmark briefly, to check that it still works
 	$(BIN)/weir-bench ingest --duration 100ms --passes 1
 	$(BIN)/weir-bench latency --duration 100ms --passes 1 --rates 1000,10000 --svg $(BIN)/latency.svg && grep -q polyline $(BIN)/latency.svg
+	$(BIN)/weir-bench compare --duration 100ms --passes 1 --only 'weir|floor'
+	$(BIN)/weir-bench memory --duration 100ms --passes 1 --rates 0,10000 --svg $(BIN)/memory.svg
 	$(BIN)/weir-bench drain --passes 1 --records 10000
 	$(BIN)/weir-bench recover --gib 0.05
 	$(BIN)/weir-bench hostile --duration 200ms --passes 1 --peers 50

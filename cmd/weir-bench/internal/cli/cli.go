@@ -49,11 +49,15 @@ type common struct {
 // caseFlags registers the common flags, plus those for selecting and charting cases.
 func (c *common) caseFlags(cmd *cobra.Command) {
 	c.flags(cmd)
-	cmd.Flags().StringVar(&c.bars, "svg", "", "write a bar chart of the rates to this file")
+	c.barsFlag(cmd)
 	cmd.Flags().Func("only", "regular expression: run only the cases whose names match", func(text string) (err error) {
 		c.only, err = regexp.Compile(text)
 		return err
 	})
+}
+
+func (c *common) barsFlag(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&c.bars, "svg", "", "write a bar chart of the rates to this file")
 }
 
 // wants reports whether --only selects the named case.
@@ -118,6 +122,7 @@ func newRoot(out io.Writer) *cobra.Command {
 		newDrain(),
 		newDelivery(), newRecover(out), newHostile(out), newHostileBroker(out), newLatency(out), newCompare(out),
 		newSyscalls(out), newWeida(out), newWeidaServe(out), newForward(out), newForwardBroker(out),
-		newChaos(out), newChaosProduce(), newChaosConsume(), newOutage(out), newFailover(out), newScaling(out))
+		newChaos(out), newChaosProduce(), newChaosConsume(), newOutage(out), newFailover(out), newScaling(out),
+		newMemory(out))
 	return root
 }

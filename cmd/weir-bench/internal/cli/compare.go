@@ -43,7 +43,7 @@ func newCompare(out io.Writer) *cobra.Command {
 		var missing []error
 		for pass := range c.passes {
 			missing = nil
-			systems := compare.Systems(c.weir, other)
+			systems := c.servers(other)
 			if pass%2 == 1 { // the system that runs first is up to 10% slower
 				slices.Reverse(systems)
 			}
@@ -70,7 +70,7 @@ func newCompare(out io.Writer) *cobra.Command {
 			return err
 		}
 		fmt.Fprintln(out)
-		for _, s := range append(compare.Systems(c.weir, other), compare.Embedded()...) {
+		for _, s := range append(c.servers(other), compare.Embedded()...) {
 			fmt.Fprintf(out, "%s: %s\n", s.Name, s.Setting)
 		}
 		if err := errors.Join(missing...); err != nil {
@@ -79,6 +79,14 @@ func newCompare(out io.Writer) *cobra.Command {
 		return nil
 	}
 	return cmd
+}
+
+// servers returns the systems that run as servers. other is an optional second weir binary.
+func (c *common) servers(other string) []compare.System {
+	floor := compare.Floor(func(ctx context.Context, dir string) (*compare.Server, error) {
+		return startFloor(ctx, dir, false)
+	})
+	return append(compare.Systems(c.weir, other), floor)
 }
 
 func caseName(system string, l compare.Load) string {
@@ -103,7 +111,7 @@ func (c *common) compareOne(ctx context.Context, rep *report.Report, s compare.S
 	if err != nil {
 		return err
 	}
-	sample, err := withUsage(srv.PID(), func() (load.Result, error) { return compare.Run(ctx, s, srv, l) })
+	sample, err := withUsage(srv.PID, func() (load.Result, error) { return compare.Run(ctx, s, srv, l) })
 	if err == nil {
 		rep.Add(caseName(s.Name, l), sample)
 	}

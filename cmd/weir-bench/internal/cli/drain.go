@@ -49,7 +49,7 @@ func newDrain() *cobra.Command {
 			if strings.HasPrefix(format, "raw") {
 				n /= 10
 				cases = append(cases, benchCase{
-					"bare client, http " + format,
+					format + ": bare client",
 					func(ctx context.Context, dir string) (report.Sample, error) {
 						return withEndpoint(dir, format, func(e *endpoint) (report.Sample, error) {
 							return c.bareClient(ctx, e, n)
@@ -58,7 +58,7 @@ func newDrain() *cobra.Command {
 				})
 			}
 			cases = append(cases, benchCase{
-				"drain, http " + format,
+				format + ": weir",
 				func(ctx context.Context, dir string) (report.Sample, error) {
 					return withEndpoint(dir, format, func(e *endpoint) (report.Sample, error) {
 						return c.drainHTTP(ctx, e, dir, format, n)

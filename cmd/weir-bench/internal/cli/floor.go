@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/baseline"
+	"github.com/weir-agent/weir/cmd/weir-bench/internal/compare"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/report"
 	"github.com/weir-agent/weir/wab/record"
@@ -21,7 +22,7 @@ const floorServe = "floor-serve"
 func newFloorServe(out io.Writer) *cobra.Command {
 	keys := false
 	cmd := &cobra.Command{
-		Use: floorServe + " DIR", Short: "Run the minimal baseline server (used by ingest)", Hidden: true,
+		Use: floorServe + " DIR", Short: "Run the minimal baseline server (used by ingest and compare)", Hidden: true,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx, cancel := context.WithCancel(cmd.Context())
@@ -61,11 +62,22 @@ func (c *common) floors() []benchCase {
 }
 
 func (c *common) floor(ctx context.Context, dir string, s workload, keys bool) (sample report.Sample, err error) {
-	var hello string
-	child, err := proc.StartChild(ctx, &hello, floorServe, dir, fmt.Sprintf("--keys=%v", keys))
+	srv, err := startFloor(ctx, dir, keys)
 	if err != nil {
 		return sample, err
 	}
-	defer func() { err = errors.Join(err, child.Close()) }()
-	return c.load(ctx, child.PID(), filepath.Join(dir, "floor.sock"), s)
+	defer func() { err = errors.Join(err, srv.Stop()) }()
+	return c.load(ctx, srv.PID, srv.Address, s)
+}
+
+// startFloor runs baseline.Floor in a child process.
+func startFloor(ctx context.Context, dir string, keys bool) (*compare.Server, error) {
+	var hello string
+	child, err := proc.StartChild(ctx, &hello, floorServe, dir, fmt.Sprintf("--keys=%v", keys))
+	if err != nil {
+		return nil, err
+	}
+	return &compare.Server{
+		PID: child.PID(), Stop: child.Close, Network: "unix", Address: filepath.Join(dir, "floor.sock"),
+	}, nil
 }

@@ -8,10 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/weir-agent/weir/cmd/weir-bench/internal/load"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/report"
-	"github.com/weir-agent/weir/wab/record"
 )
 
 func newLatency(out io.Writer) *cobra.Command {
@@ -41,10 +39,7 @@ func newLatency(out io.Writer) *cobra.Command {
 		rep.RecordBytes = c.bytes
 		for range c.passes {
 			for _, rate := range rates {
-				r, err := load.Run(cmd.Context(), load.Options{
-					Socket: d.Socket, Connections: 4, InFlight: 1024, Batch: 1, Tier: record.Durable,
-					Bytes: c.bytes, Duration: c.duration, Rate: rate,
-				})
+				r, err := c.atRate(cmd.Context(), d.Socket, rate)
 				if err != nil {
 					return err
 				}

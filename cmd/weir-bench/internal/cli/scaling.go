@@ -29,6 +29,7 @@ func newScaling(out io.Writer) *cobra.Command {
 		Short: "Measure the ack rate by cores and shards, and predict it for a larger machine (needs taskset)",
 	}
 	c.flags(cmd)
+	c.barsFlag(cmd)
 	cmd.Flags().IntVar(&cores, "predict-cores", 32, "cores of the simulated machine")
 	cmd.Flags().DurationVar(&sync, "predict-sync", 20*time.Microsecond, "fdatasync time of the simulated machine")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -39,11 +40,11 @@ func newScaling(out io.Writer) *cobra.Command {
 			}})
 		}
 		all := runtime.NumCPU()
-		add(loneCase, all, 1, workload{"", record.Durable, 1, 1, 1})
+		add(loneCase(all), all, 1, workload{"", record.Durable, 1, 1, 1})
 		for _, n := range []int{1, all} {
 			for _, shards := range []int{1, 2, 4} {
 				add(waitingCase(n, shards), n, shards, workload{"", record.Durable, 64, 1, 1})
-				add(fmt.Sprintf("4 connections, 256 in flight; weir on %d cores, %d shards", n, shards), n, shards,
+				add("4 producers, 256 in flight each: "+layout(n, shards), n, shards,
 					workload{"", record.Durable, 4, 256, 1})
 			}
 		}
@@ -59,11 +60,13 @@ func newScaling(out io.Writer) *cobra.Command {
 	return cmd
 }
 
-const loneCase = "1 producer, one at a time"
+func loneCase(cores int) string { return "1 synchronous producer: " + layout(cores, 1) }
 
 func waitingCase(cores, shards int) string {
-	return fmt.Sprintf("64 producers, one at a time; weir on %d cores, %d shards", cores, shards)
+	return "64 synchronous producers: " + layout(cores, shards)
 }
+
+func layout(cores, shards int) string { return fmt.Sprintf("cores %d, shards %d", cores, shards) }
 
 // scaled is like ingest with the given number of cores and shards. The load generator may use all
 // cores.
@@ -82,7 +85,7 @@ func (c *common) scaled(ctx context.Context, dir string, cores, shards int, s wo
 // to the measurements, and for the other machine.
 func predict(out io.Writer, rep *report.Report, other simulate.Machine) error {
 	here := runtime.NumCPU()
-	lone, many := rep.Case(loneCase), rep.Case(waitingCase(here, 1))
+	lone, many := rep.Case(loneCase(here)), rep.Case(waitingCase(here, 1))
 	costs, sync := costsOf(lone, many)
 	fmt.Fprintf(out, "\nMeasured costs: %v to read a record, %v to ack it, %v per group, %v per record in the "+
 		"producer, %v per sync.\n\n", costs.Read, costs.Ack, costs.Group, costs.Load, sync)

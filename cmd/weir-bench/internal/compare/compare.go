@@ -42,7 +42,8 @@ type Producer interface {
 
 // Server is a running system.
 type Server struct {
-	*proc.Process
+	PID              int
+	Stop             func() error
 	Network, Address string
 }
 
@@ -53,7 +54,10 @@ func launch(ctx context.Context, dir, network, address, program string, args ...
 		return nil, fmt.Errorf("%w: %s", ErrMissing, program)
 	}
 	p, err := proc.StartServer(ctx, dir, network, address, append([]string{path}, args...)...)
-	return &Server{p, network, address}, err
+	if err != nil {
+		return nil, err
+	}
+	return &Server{p.PID(), p.Stop, network, address}, nil
 }
 
 // Load describes a workload.

@@ -164,7 +164,8 @@ func (w *syncProducer) receive() (bool, error) {
 // scheduler. Its monitor thread would otherwise interrupt the load generator every 80 µs.
 func rawCall[T any](call uintptr, fd int, buf []T, arg uintptr) (int, error) {
 	for {
-		n, _, errno := unix.RawSyscall6(call, uintptr(fd), uintptr(unsafe.Pointer(&buf[0])), uintptr(len(buf)), arg, 0, 0)
+		n, _, errno := unix.RawSyscall6(call, uintptr(fd), uintptr(unsafe.Pointer(&buf[0])), uintptr(len(buf)),
+			arg, 0, 0)
 		if errno == 0 {
 			return int(n), nil
 		}

@@ -51,6 +51,14 @@ func Systems(weir, other string) []System {
 	return all
 }
 
+// Floor returns a system that speaks weir's protocol and is started by start.
+func Floor(start func(ctx context.Context, dir string) (*Server, error)) System {
+	return System{
+		"floor", "a minimal server that only writes, syncs and acks: no recovery, delivery or limits", start,
+		func() Producer { return &weirProducer{} },
+	}
+}
+
 // freePort returns an unused loopback port.
 func freePort() (string, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")

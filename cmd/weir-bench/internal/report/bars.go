@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"html"
@@ -22,6 +23,15 @@ const (
 // Bars draws each case's rate as an SVG bar chart. Cases named "group: name" are grouped and scaled
 // per group. Names that start with ours are highlighted.
 func (r *Report) Bars(w io.Writer, ours string) error {
+	return r.bars(w, ours, func(c Case) float64 { return c.Records })
+}
+
+// MemoryBars is like Bars, for each case's peak resident memory in MiB.
+func (r *Report) MemoryBars(w io.Writer) error {
+	return r.bars(w, "", func(c Case) float64 { return float64(c.PeakRSS) / (1 << 20) })
+}
+
+func (r *Report) bars(w io.Writer, ours string, value func(Case) float64) error {
 	r.summarise()
 	if len(r.Cases) == 0 {
 		return errors.New("report: there is nothing to draw")
@@ -49,20 +59,20 @@ func (r *Report) Bars(w io.Writer, ours string) error {
 		y += groupSpace
 		fmt.Fprintf(&b, `<text x="8" y="%g" font-weight="bold">%s</text>`+"\n", y-8, html.EscapeString(group))
 		cases := of[group]
-		most := slices.MaxFunc(cases, func(a, b Case) int { return int(a.Records - b.Records) }).Records
+		most := value(slices.MaxFunc(cases, func(a, b Case) int { return cmp.Compare(value(a), value(b)) }))
 		for _, c := range cases {
 			colour := "#9aa5b1"
 			if strings.HasPrefix(c.Name, ours) {
 				colour = "#2166ac"
 			}
-			length := max(1, c.Records/most*(barTo-barFrom))
+			length := max(1, value(c)/most*(barTo-barFrom))
 			fmt.Fprintf(&b, `<text x="%g" y="%g" text-anchor="end">%s</text>`, barFrom-8, y+barHeight-3,
 				html.EscapeString(c.Name))
 			fmt.Fprintf(&b, `<rect x="%g" y="%g" width="%.1f" height="%g" fill="%s"/>`,
 				barFrom, y, length, barHeight,
 				colour)
 			fmt.Fprintf(&b, `<text x="%.1f" y="%g">%s</text>`+"\n",
-				barFrom+length+6, y+barHeight-3, thousands(c.Records))
+				barFrom+length+6, y+barHeight-3, thousands(value(c)))
 			y += barStep
 		}
 	}
