@@ -172,5 +172,6 @@ func rawCall[T any](call uintptr, fd int, buf []T, arg uintptr) (int, error) {
 		if errno != unix.EINTR {
 			return 0, errno
 		}
+		runtime.Gosched() // the signal may be a request to yield, such as for garbage collection
 	}
 }
