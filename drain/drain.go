@@ -61,7 +61,7 @@ func New[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts Opti
 		st := s.Stats()
 		o := &shardOrigin{shard: s, number: st.Shard, dead: dead, opts: &d.opts}
 		w := &worker{origin: o, number: st.Shard, expires: true}
-		w.meter.stats.Confirmed = st.Confirmed
+		w.meter.stats.Confirmed, w.meter.stats.Read = st.Confirmed, st.Confirmed
 		d.add(w)
 	}
 	d.add(&worker{origin: newLetterOrigin(dead, &d.opts), number: requeueWorker})

@@ -193,6 +193,10 @@ func (s *session) canAdmit() bool {
 
 // admit adds a batch to the window. Its end becomes a cursor mark before it is first sent.
 func (s *session) admit(b batch) {
+	s.worker.meter.update(func(st *ShardStats) {
+		st.Read = b.end
+		st.InFlightRecords += len(b.records)
+	})
 	if n := len(s.slots); n > 0 && len(b.records) == 0 {
 		// Merge an empty batch into the previous one, so it does not use up a mark.
 		s.slots[n-1].end = b.end
@@ -209,7 +213,6 @@ func (s *session) admit(b batch) {
 		slot.pieces, slot.oldest = []*piece{p}, b.records[0].Appended
 	}
 	s.slots = append(s.slots, slot)
-	s.worker.meter.update(func(st *ShardStats) { st.InFlightRecords += len(b.records) })
 	s.advanceCursor()
 }
 

@@ -27,6 +27,8 @@ type ShardStats struct {
 	State State
 	// Confirmed is the cursor.
 	Confirmed wab.Position
+	// Read is the end of the last batch that was admitted.
+	Read wab.Position
 	// InFlight counts the batches admitted but not yet confirmed. InFlightRecords counts their
 	// unfinished records.
 	InFlight        int
@@ -59,6 +61,10 @@ type ShardStats struct {
 	Hung int
 	// Latency counts delivered records by the time from append to delivery.
 	Latency histogram.Times
+	// LatencySum is the sum of those times.
+	//
+	// Deprecated: Use Latency.Sum.
+	LatencySum time.Duration
 }
 
 // newLatency returns an empty histogram for append-to-delivery latency.
@@ -154,5 +160,6 @@ func (m *meter) snapshot() ShardStats {
 	defer m.mu.Unlock()
 	s := m.stats
 	s.Latency = m.latency.Times()
+	s.LatencySum = s.Latency.Sum
 	return s
 }
