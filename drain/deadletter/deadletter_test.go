@@ -321,7 +321,10 @@ func TestExport(t *testing.T) {
 	s := openStore(t, vfstest.NewDisk(), Options{})
 	all := lettersOf(0, 3, 20)
 	all[0].Payload, all[1].Payload, all[2].Payload = []byte("<ü\n>"), []byte("<\x00\xff\n>"), []byte(" ")
-	texts := []string{`"payload":"<ü\n>"`, `"payload_base64":"PAD/Cj4="`, `"payload":" "`}
+	texts := []string{
+		`"payload":"<ü\n>","payload_base64":"PMO8Cj4="`, `Z","payload_base64":"PAD/Cj4="`,
+		`"payload":" ","payload_base64":"IA=="`,
+	}
 	add(t, s, all...)
 	var out bytes.Buffer
 	if n, err := s.Export(&out); n != 3 || err != nil {

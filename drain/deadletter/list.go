@@ -1,6 +1,7 @@
 package deadletter
 
 import (
+	"encoding/base64"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -178,8 +179,8 @@ type exported struct {
 	Appended time.Time `json:"appended"`
 	Died     time.Time `json:"died"`
 	Requeued bool      `json:"requeued,omitempty"`
-	Payload  *string   `json:"payload,omitempty"`        // if valid UTF-8
-	Base64   []byte    `json:"payload_base64,omitempty"` // otherwise
+	Payload  *string   `json:"payload,omitempty"` // if valid UTF-8
+	Base64   string    `json:"payload_base64"`
 }
 
 // MarshalJSON encodes the letter in the format of Export.
@@ -190,12 +191,11 @@ func (l Letter) exported() exported {
 		ID: l.ID, Shard: l.Shard, Segment: l.Segment, Index: l.Index, Reason: l.Reason, Status: l.Status,
 		Attempts: l.Attempts,
 		Appended: l.Appended.UTC(), Died: l.Died.UTC(), Requeued: l.Requeued,
+		Base64: base64.StdEncoding.EncodeToString(l.Payload),
 	}
 	if utf8.Valid(l.Payload) {
 		text := string(l.Payload)
 		out.Payload = &text
-	} else {
-		out.Base64 = l.Payload
 	}
 	return out
 }

@@ -115,14 +115,42 @@ const shownReason = 60
 // shortID returns a prefix of id that all commands accept.
 func shortID(id record.ID) string { return strings.TrimPrefix(id.String(), "sha256:")[:12] }
 
+// base64Flag adds --base64 to a command that prints letters as JSON.
+func base64Flag(cmd *cobra.Command) *bool {
+	return cmd.Flags().Bool("base64", false, `in JSON, put base64 in "payload" too, instead of the text`)
+}
+
+// letterJSON returns a letter as a JSON object. With inBase64, "payload" repeats "payload_base64".
+func letterJSON(letter deadletter.Letter, inBase64 bool) ([]byte, error) {
+	text, err := json.Marshal(letter)
+	if err != nil || !inBase64 {
+		return text, err
+	}
+	var fields map[string]json.RawMessage
+	if err := json.Unmarshal(text, &fields); err != nil {
+		return nil, err
+	}
+	fields["payload"] = fields["payload_base64"]
+	return json.Marshal(fields)
+}
+
+// printLetterLine prints a letter as one line of JSON.
+func printLetterLine(out io.Writer, letter deadletter.Letter, inBase64 bool) error {
+	text, err := letterJSON(letter, inBase64)
+	if err == nil {
+		_, err = out.Write(append(text, '\n'))
+	}
+	return err
+}
+
 func newDeadletterList(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list", Short: "List the dead letters",
 		Example: "  weir deadletter list --json | jq -r .reason | sort | uniq -c",
 	}
 	asJSON := cmd.Flags().Bool("json", false, "print JSON, one object per line, with the payload")
+	inBase64 := base64Flag(cmd)
 	withLetters(cmd, func(l *letters, _ []string) error {
-		enc := json.NewEncoder(s.out)
 		w := tabwriter.NewWriter(s.out, 0, 0, 2, ' ', 0)
 		if !*asJSON {
 			fmt.Fprintln(w, l.column("SINK")+"ID\tDIED\tSTATUS\tATTEMPTS\tBYTES\tSTATE\tREASON")
@@ -134,7 +162,7 @@ func newDeadletterList(s streams) *cobra.Command {
 				case err != nil:
 					faults = errors.Join(faults, err)
 				case *asJSON:
-					if err := enc.Encode(letter); err != nil {
+					if err := printLetterLine(s.out, letter, *inBase64); err != nil {
 						return err
 					}
 				default:
@@ -164,6 +192,7 @@ func newDeadletterShow(s streams) *cobra.Command {
 		Long:    "Prints one dead letter as JSON. An id prefix is enough.",
 		Args:    cobra.ExactArgs(1),
 	}
+	inBase64 := base64Flag(cmd)
 	withLetters(cmd, func(l *letters, args []string) error {
 		var missing []error
 		for _, store := range l.stores {
@@ -174,7 +203,7 @@ func newDeadletterShow(s streams) *cobra.Command {
 			}
 			if err != nil {
 				missing = append(missing, err)
-			} else if err := printLetter(s.out, letter); err != nil {
+			} else if err := printLetter(s.out, letter, *inBase64); err != nil {
 				return err
 			}
 		}
@@ -188,8 +217,8 @@ func newDeadletterShow(s streams) *cobra.Command {
 
 // printLetter prints a letter as JSON. If the payload is a stored HTTP request, it is also shown
 // decoded.
-func printLetter(out io.Writer, letter deadletter.Letter) error {
-	text, err := json.Marshal(letter)
+func printLetter(out io.Writer, letter deadletter.Letter, inBase64 bool) error {
+	text, err := letterJSON(letter, inBase64)
 	if err != nil {
 		return err
 	}
@@ -213,12 +242,17 @@ func newDeadletterExport(s streams) *cobra.Command {
 		Use: "export", Short: "Write all dead letters as JSON lines to standard output",
 		Example: "  weir deadletter export > letters.jsonl",
 	}
+	inBase64 := base64Flag(cmd)
 	withLetters(cmd, func(l *letters, _ []string) error {
+		export := (*deadletter.Store).Export
+		if *inBase64 {
+			export = exportBase64
+		}
 		out, done := outputWithProgress(s)
 		n := 0
 		var err error
 		for _, store := range l.stores {
-			some, failed := store.Export(out)
+			some, failed := export(store.Store, out)
 			n, err = n+some, errors.Join(err, failed)
 		}
 		done()
@@ -226,6 +260,21 @@ func newDeadletterExport(s streams) *cobra.Command {
 		return err
 	})
 	return cmd
+}
+
+// exportBase64 is Store.Export with base64 in "payload".
+func exportBase64(store *deadletter.Store, out io.Writer) (n int, unreadable error) {
+	for letter, err := range store.List() {
+		if err != nil {
+			unreadable = errors.Join(unreadable, err)
+			continue
+		}
+		if err := printLetterLine(out, letter, true); err != nil {
+			return n, err
+		}
+		n++
+	}
+	return n, unreadable
 }
 
 // changeText returns the help line and the past tense for requeue or drop.
@@ -249,6 +298,8 @@ func newDeadletterChange(s streams, verb string) *cobra.Command {
 	yes := verb != "drop"
 	if !yes {
 		cmd.Flags().BoolVar(&yes, "yes", false, "confirm the deletion, which cannot be undone")
+	} else { // scripts pass it to both verbs
+		cmd.Flags().Bool("yes", false, "has no effect: requeue needs no confirmation")
 	}
 	sink := sinkNameFlag(cmd)
 	load := configFlags(cmd)
