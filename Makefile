@@ -1,25 +1,17 @@
 # Start with `make run` and `make test`. `make help` lists the other targets.
 
-GO ?= go
+export GO ?= go
 BIN := bin
 DATA ?= weir-data
-# Tests look here for dependencies other than executables, such as jars and virtualenvs.
-CACHE := $(if $(XDG_CACHE_HOME),$(XDG_CACHE_HOME),$(HOME)/.cache)/weir
-KAFKA := $(CACHE)/kafka
-OPENSEARCH := $(CACHE)/opensearch
 RECEIVERS := sinks/httpsink/receivertest
-SENDERS := elasticsearch==7.17.12 opentelemetry-exporter-otlp-proto-http==1.45.2 aioquic==1.9.3
 GOFUMPT := mvdan.cc/gofumpt@v0.12.0
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 VULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.11.0
-NATS_SERVER := github.com/nats-io/nats-server/v2@v2.15.3
-NATS := github.com/nats-io/natscli/nats@v0.5.1
-VERSITYGW := github.com/versity/versitygw/cmd/versitygw@v1.8.0
 
 # Tests and benchmarks look for servers in bin/ first.
 export PATH := $(CURDIR)/$(BIN):$(PATH):/usr/sbin
 
-.PHONY: vulnerabilities run build test test-all test-cluster test-wine test-weida test-vectors faults faults-tools sinks-servers sinks-test docs release deb package-check clients lint demo crash recover-bench flakes fuzz compare chaos cluster-chaos bench-smoke clean help receivers-servers receivers sources-programs sources
+.PHONY: vulnerabilities run build test test-all test-cluster test-wine test-weida test-vectors faults faults-tools sinks-servers sinks-test docs release deb package-check clients lint lint-test demo crash recover-bench flakes fuzz compare chaos cluster-chaos bench-smoke clean help receivers-servers receivers sources-programs sources
 
 run: build ## build weir and run it with the default configuration (ARGS="--sink http …" adds flags)
 	$(BIN)/weir run $(ARGS)
@@ -54,18 +46,7 @@ test-vectors:
 		else echo "skipped: checking the conformance vectors against their generator needs python3"; fi
 
 sinks-servers: ## install missing servers for the sink tests (PostgreSQL, MariaDB, ClickHouse, Mosquitto, RabbitMQ: Debian, as root; Kafka: mvn)
-	command -v nats-server >/dev/null || GOBIN=$(CURDIR)/$(BIN) GOFLAGS= $(GO) install $(NATS_SERVER)
-	@ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || command -v initdb >/dev/null || { apt-get update -q && apt-get install -qy --no-install-recommends postgresql; }
-	@command -v mariadbd >/dev/null || { apt-get update -q && apt-get install -qy --no-install-recommends mariadb-server; }
-	@command -v clickhouse-client >/dev/null && command -v clickhouse-server >/dev/null || \
-		{ apt-get update -q && apt-get install -qy --no-install-recommends clickhouse-client clickhouse-server; }
-	@command -v mosquitto >/dev/null && command -v rabbitmq-server >/dev/null || \
-		{ apt-get update -q && apt-get install -qy --no-install-recommends mosquitto rabbitmq-server; }
-	@cmp -s $(KAFKA)/pom.xml sinks/kafkasink/kafkatest/pom.xml || { rm -rf $(KAFKA) && \
-		mvn -q -B -f sinks/kafkasink/kafkatest/pom.xml dependency:copy-dependencies -DoutputDirectory=$(KAFKA) && \
-		cp sinks/kafkasink/kafkatest/pom.xml $(KAFKA); }
-	command -v versitygw >/dev/null || GOBIN=$(CURDIR)/$(BIN) GOFLAGS= $(GO) install $(VERSITYGW)
-	command -v nats >/dev/null || GOBIN=$(CURDIR)/$(BIN) GOFLAGS= $(GO) install $(NATS)
+	.ci/install sinks
 
 sinks-test: sinks-servers ## test the sinks against real servers that get killed, and check the ledgers
 	CI=true $(GO) test -race -shuffle=on -count=1 ./sinks/clickhousesink/... ./sinks/kafkasink/... ./sinks/mysqlsink/... ./sinks/natssink/... ./sinks/pgsink/... ./sinks/s3sink/...
@@ -73,20 +54,10 @@ sinks-test: sinks-servers ## test the sinks against real servers that get killed
 	CI=true $(GO) test -race -count=1 -tags cluster -run TestClusterConnectors ./cmd/weida
 
 receivers-servers: ## install missing servers for the HTTP sink tests (Debian, as root; mvn)
-	@command -v nginx >/dev/null && command -v clickhouse-server >/dev/null && command -v influxd >/dev/null || \
-		{ apt-get update -q && apt-get install -qy --no-install-recommends nginx clickhouse-server influxdb; }
-	@cmp -s $(OPENSEARCH)/pom.xml $(RECEIVERS)/pom.xml || { rm -rf $(OPENSEARCH) && \
-		mvn -q -B -f $(RECEIVERS)/pom.xml dependency:copy-dependencies -DoutputDirectory=$(OPENSEARCH) && \
-		cp $(RECEIVERS)/pom.xml $(OPENSEARCH); }
-	@test -x $(CACHE)/flask/bin/flask || { python3 -m venv $(CACHE)/flask && $(CACHE)/flask/bin/pip install -q flask==3.1.2; }
-	command -v victoria-logs >/dev/null || GOBIN=$(CURDIR)/$(BIN) GOFLAGS= $(GO) install github.com/VictoriaMetrics/VictoriaLogs/app/victoria-logs@v1.52.2
-	command -v otlp-collector >/dev/null || { cd $(RECEIVERS)/collector && GOFLAGS= $(GO) build -o $(CURDIR)/$(BIN)/otlp-collector .; }
+	.ci/install receivers
 
 sources-programs: receivers-servers ## install missing senders for the source tests (Debian, as root)
-	@command -v logrotate >/dev/null && ls /usr/lib/*/rsyslog/omelasticsearch.so >/dev/null 2>&1 || \
-		{ apt-get update -q && apt-get install -qy --no-install-recommends rsyslog-elasticsearch logrotate; }
-	@test -x $(CACHE)/senders/bin/python && $(CACHE)/senders/bin/pip install -q --no-index $(SENDERS) 2>/dev/null || \
-		{ python3 -m venv $(CACHE)/senders && $(CACHE)/senders/bin/pip install -q $(SENDERS); }
+	.ci/install senders
 
 sources: sources-programs ## send 100,000 events from each real sender while weir is killed and the servers are down for a minute
 	CI=true $(GO) test -count=1 -timeout 0 -parallel 4 -v -run NothingIsLost ./sources/httpsource/sendertest -args -long
@@ -116,7 +87,7 @@ package-check: ## check that the release is reproducible, and that the package i
 clients: build ## build and test the clients whose toolchains are installed
 	clients/check.sh
 
-lint: ## check formatting and imports, and run vet and staticcheck
+lint: ## check formatting and imports, run vet and staticcheck, and lint new files in the other languages
 	@bad=$$(git ls-files -co --exclude-standard '*.go' | xargs $(GO) run $(GOFUMPT) -l); \
 		if [ -n "$$bad" ]; then echo "not formatted (run: go run $(GOFUMPT) -w .):"; echo "$$bad"; exit 1; fi
 	$(GO) vet ./...
@@ -128,6 +99,10 @@ lint: ## check formatting and imports, and run vet and staticcheck
 	$(GO) run $(STATICCHECK) ./...
 	$(GO) run $(STATICCHECK) -tags cluster ./weida/cluster/... ./weida/connector ./cmd/weida/...
 	$(GO) test -count=1 -run TestImports ./cmd/weir
+	.ci/lint/run
+
+lint-test: ## check that each linter of the other languages rejects a planted bad file
+	.ci/lint/test
 
 demo: build ## push 20,000 records through two SIGKILLs and an outage, and check that none is lost
 	$(GO) run ./cmd/weir/internal/demo -weir $(BIN)/weir
@@ -145,8 +120,7 @@ faults: faults-tools ## run weir on disks that fail, fill up, lose power, or are
 		>$$log 2>&1; status=$$?; grep -v '^=== \|^ *--- PASS' $$log; rm -f $$log; exit $$status
 
 faults-tools: # install mkfs for the file systems that the tests mount (Debian, as root)
-	@command -v mkfs.btrfs >/dev/null && command -v mkfs.xfs >/dev/null || \
-		{ apt-get update -q && apt-get install -qy --no-install-recommends btrfs-progs xfsprogs; }
+	.ci/install faults
 
 recover-bench: ## measure the time and memory to open 10 GiB and 100,000 segments (needs 12 GiB of temporary space)
 	$(GO) test -count=1 -timeout 0 -run '^$$' -bench Recover -benchtime 1x ./wab
@@ -179,9 +153,7 @@ $(BIN)/%-bench: cmd/weir-bench/%/main.go
 	cd cmd/weir-bench/$* && $(GO) build -o $(CURDIR)/$@ .
 
 compare: build $(BIN)/bolt-bench ## benchmark weir against Redis, NATS, beanstalkd, rsyslog, SQLite and bbolt (installs them: Debian, as root; ARGS="--other OLD_WEIR" adds flags)
-	@if command -v apt-get >/dev/null && [ "$$(id -u)" = 0 ] && ! command -v beanstalkd >/dev/null; then \
-		apt-get update -q && apt-get install -qy --no-install-recommends redis-server beanstalkd rsyslog rsyslog-relp; fi
-	command -v nats-server >/dev/null || GOBIN=$(CURDIR)/$(BIN) GOFLAGS= $(GO) install $(NATS_SERVER)
+	.ci/install peers
 	$(BIN)/weir-bench compare $(ARGS)
 
 bench-smoke: build $(BIN)/grpc-bench ## run each benchmark briefly, to check that it still works
