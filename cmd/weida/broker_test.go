@@ -33,17 +33,8 @@ func brokerDir(t *testing.T, more string) (dir, file string) {
 func broker(t *testing.T, file string, queues int) (*process, []string) {
 	t.Helper()
 	p := start(t, nil, nil, "broker", "run", "--config", file)
-	out := p.out.wait(t, func(s string) bool { return strings.Count(s, "\n") == 2*queues })
+	out := p.AwaitText(p.Out, func(s string) bool { return strings.Count(s, "\n") == 2*queues })
 	return p, strings.Fields(out)
-}
-
-// kill kills the process and waits for it to exit.
-func (p *process) kill() {
-	p.t.Helper()
-	if err := p.cmd.Process.Kill(); err != nil {
-		p.t.Fatal(err)
-	}
-	<-p.done
 }
 
 // mustStop sends SIGTERM and expects exit status 0.
@@ -63,7 +54,7 @@ func TestBrokerKeepsMessages(t *testing.T) {
 		run(t, strings.NewReader(body), "request", urls[0], "--framing", "raw").want(t, 0, "", "")
 	}
 	run(t, strings.NewReader("gone"), "request", urls[1], "--framing", "raw").want(t, 0, "", "")
-	p.kill()
+	p.Kill()
 	p, urls = broker(t, file, 2)
 	// Use the socket, where the settlement is sure to arrive before the link closes.
 	run(t, nil, "sub", urls[2], "--queue", "--count", "1").want(t, 0, "one\n", "")
@@ -91,9 +82,9 @@ func TestBrokerKeepsMessages(t *testing.T) {
 		t.Errorf("got %+v, %v", listed, err)
 	}
 	follow := start(t, nil, nil, "queue", "tail", "/q", "-f", "--raw", "--admin", admin)
-	follow.out.wait(t, contains("twothree"))
+	follow.AwaitText(follow.Out, contains("twothree"))
 	run(t, strings.NewReader("four"), "request", urls[0], "--framing", "raw").want(t, 0, "", "")
-	follow.out.wait(t, contains("twothreefour"))
+	follow.AwaitText(follow.Out, contains("twothreefour"))
 	follow.mustStop()
 	p.mustStop()
 }
@@ -130,8 +121,8 @@ func TestSubSettlesWhatItPrints(t *testing.T) {
 					t.Fatalf("got %+v, want %d lines", counted, n+1)
 				}
 				stopped := start(t, nil, nil, "sub", url, "--queue", "--count", "20")
-				stopped.out.wait(t, contains("\n"))
-				_ = stopped.cmd.Process.Signal(syscall.SIGTERM) // it may have exited already
+				stopped.AwaitText(stopped.Out, contains("\n"))
+				_ = stopped.Process.Process.Signal(syscall.SIGTERM) // it may have exited already
 				printed += counted.out + stopped.wait().out
 			}
 			left := messages - strings.Count(printed, "\n")
@@ -188,7 +179,7 @@ func TestSendToAFullQueueWaits(t *testing.T) {
 		fmt.Fprintln(&in, i)
 	}
 	send := start(t, strings.NewReader(in.String()), nil, "send", urls[0])
-	send.stderr.wait(t, contains("is not accepting messages"))
+	send.AwaitText(send.Log, contains("is not accepting messages"))
 	got, sent := run(t, nil, "sub", urls[1], "--queue", "--count", fmt.Sprint(messages)), send.wait()
 	for i, line := range strings.Fields(got.out) {
 		if line != fmt.Sprint(i) {
@@ -217,7 +208,7 @@ func TestBrokerWarnsAboutUnconfiguredQueues(t *testing.T) {
 	}
 	p, _ = broker(t, file, 3)
 	p.mustStop()
-	stderr := p.stderr.wait(t, contains("serving"))
+	stderr := p.AwaitText(p.Log, contains("serving"))
 	for name, want := range map[string]bool{"%2Fa": true, "%2Fb": true, "%2Fc": false, "%2Fother": false} {
 		if got := strings.Contains(stderr, "folder=queues/"+name+"\n"); got != want {
 			t.Errorf("%s: warned %t, want %t", name, got, want)
@@ -247,10 +238,8 @@ func TestBrokerReloadsConfig(t *testing.T) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := p.cmd.Process.Signal(syscall.SIGHUP); err != nil {
-			t.Fatal(err)
-		}
-		p.stderr.wait(t, contains(want))
+		p.Signal(syscall.SIGHUP)
+		p.AwaitText(p.Log, contains(want))
 	}
 	reload(strings.Replace(string(text), `"info"`, `"loud"`, 1), `log.level: \"loud\" is not one of`)
 	changed := strings.NewReplacer(`"info"`, `"debug"`, `"/q"`, `"/r"`, "[trust]", "max_connections = 9\n[trust]")
@@ -305,7 +294,7 @@ func TestBrokerAcceptsOnlyTrustedClients(t *testing.T) {
 		"--allow", fingerprint, "--admin", "127.0.0.1:0")
 	run(t, nil, "queue", "list", "--wait", "1m", "--admin", filepath.Join(data, "admin.sock"), "--json").want(t, 0,
 		`{"queues":[{"path":"/q","messages":0,"unsettled":0,"dead":0,"bytes":0,"consumers":0,"admitted":0,"admitted_bytes":0,"repeats":0,"refused":0,"delivered":0,"settled":0,"requeued":0,"dead_lettered":0}]}`+"\n", "")
-	urls := strings.Fields(p.out.wait(t, func(s string) bool { return strings.Count(s, "\n") == 2 }))
+	urls := strings.Fields(p.AwaitText(p.Out, func(s string) bool { return strings.Count(s, "\n") == 2 }))
 	url := urls[0]
 	// Programs running as the same user need no key.
 	run(t, strings.NewReader("x"), "request", urls[1], "--framing", "raw").want(t, 0, "", "")
@@ -314,9 +303,9 @@ func TestBrokerAcceptsOnlyTrustedClients(t *testing.T) {
 	run(t, strings.NewReader("x"), "request", url, "--framing", "raw", "--identity", trusted).want(t, 0, "", "")
 	// A trusted client can publish over the network, but must be listed in consume to consume.
 	consumer := start(t, nil, nil, "sub", url, "--queue", "--count", "1", "--identity", trusted)
-	p.stderr.wait(t, contains(`msg="a peer may not consume"`))
-	consumer.kill()
-	stderr := p.stderr.wait(t, contains("admin="))
+	p.AwaitText(p.Log, contains(`msg="a peer may not consume"`))
+	consumer.Kill()
+	stderr := p.AwaitText(p.Log, contains("admin="))
 	_, admin, _ := strings.Cut(stderr, "admin=")
 	for path, want := range map[string]string{
 		"/healthz": "alive", "/readyz": "ready", "/metrics": `weida_queue_admitted_messages_total{queue="/q"} 2`,

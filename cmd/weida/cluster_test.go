@@ -13,9 +13,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
+	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/internal/testaddr"
 	"github.com/weir-agent/weir/weida"
 )
@@ -82,12 +82,12 @@ func configure(t *testing.T, nodes []*clusterNode) {
 // launch starts the node. Call ready to wait until it is serving.
 func (n *clusterNode) launch(t *testing.T) {
 	t.Helper()
-	args := append(slices.Clone(n.inside), cmp.Or(n.program, binary), "broker", "run", "--config",
+	args := append(slices.Clone(n.inside), cmp.Or(n.program, binary(t)), "broker", "run", "--config",
 		filepath.Join(n.dir, "broker.toml"))
 	p := startCommand(t, nil, nil, exec.Command(args[0], args[1:]...))
 	n.p = p
 	t.Cleanup(func() {
-		if stderr := p.stderr.String(); t.Failed() {
+		if stderr := p.Log.String(); t.Failed() {
 			t.Logf("the end of the log of %s:\n%s", n.name, stderr[max(0, len(stderr)-4000):])
 		}
 	})
@@ -95,7 +95,7 @@ func (n *clusterNode) launch(t *testing.T) {
 
 func (n *clusterNode) ready(t *testing.T) {
 	t.Helper()
-	n.p.out.wait(t, func(s string) bool { return strings.Count(s, "\n") == 2 })
+	n.p.AwaitText(n.p.Out, func(s string) bool { return strings.Count(s, "\n") == 2 })
 }
 
 // threeNodes returns three local nodes that are not yet started.
@@ -122,26 +122,11 @@ func launchAll(t *testing.T, nodes []*clusterNode) {
 	}
 }
 
-// until polls ok until it returns true, for state in other processes that cannot signal a change.
-func until(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	limit, ticker := time.NewTimer(testTimeout), time.NewTicker(20*time.Millisecond)
-	defer limit.Stop()
-	defer ticker.Stop()
-	for !ok() {
-		select {
-		case <-ticker.C:
-		case <-limit.C:
-			t.Fatalf("timed out waiting for %s", what)
-		}
-	}
-}
-
 // owner waits until a queue has an owner and returns it.
 func owner(t *testing.T, nodes []*clusterNode, queue string) *clusterNode {
 	t.Helper()
 	var found *clusterNode
-	until(t, "an owner of "+queue, func() bool {
+	launchtest.Until(t, "an owner of "+queue, func() bool {
 		for _, q := range listQueues(t, nodes[0]) {
 			i := slices.IndexFunc(nodes,
 				func(n *clusterNode) bool { return q.Path == queue && q.State == "ready on "+n.name })
@@ -170,7 +155,7 @@ func consumeOne(t *testing.T, n *clusterNode, address, want string, left int) {
 	t.Helper()
 	for settled := false; !settled; {
 		run(t, nil, "sub", address, "--queue", "--count", "1").want(t, 0, want+"\n", "")
-		until(t, "the end of a delivery", func() bool {
+		launchtest.Until(t, "the end of a delivery", func() bool {
 			q := listQueues(t, n)[0]
 			settled = !q.Unknown && q.Messages == left
 			return settled || !q.Unknown && q.Unsettled == 0
@@ -222,12 +207,12 @@ func TestCluster(t *testing.T) {
 	cluster("cluster", "backup", dir).want(t, 0, "", "")
 
 	oldOwner := owner(t, nodes, "/q")
-	oldOwner.p.kill()
+	oldOwner.p.Kill()
 	others := slices.DeleteFunc(slices.Clone(nodes), func(n *clusterNode) bool { return n == oldOwner })
 	admin = []string{"--admin", others[0].admin()}
 	// The first request may still go to the dead owner. Its outcome is unknown, so the retry may
 	// add a duplicate.
-	until(t, "another owner", func() bool { return request(others[0], "/q", "after").code == 0 })
+	launchtest.Until(t, "another owner", func() bool { return request(others[0], "/q", "after").code == 0 })
 	rest := start(t, nil, nil, "sub", others[1].url("/q"), "--queue")
 	cluster("queue", "delete", "/q", "--drain", "1m").want(t, 0, "", "")
 	if r := rest.stop(); !strings.Contains(r.out, "body 2\n") || !strings.Contains(r.out, "after\n") {
@@ -235,7 +220,7 @@ func TestCluster(t *testing.T) {
 	}
 	oldOwner.launch(t)
 	oldOwner.ready(t)
-	until(t, "the queue to be deleted", func() bool { return len(listQueues(t, others[0])) == 0 })
+	launchtest.Until(t, "the queue to be deleted", func() bool { return len(listQueues(t, others[0])) == 0 })
 	cluster("cluster", "restore", dir).want(t, 0, "", "")
 	cluster("queue", "set", "/q", "--max-unsettled", "7").want(t, 0, "", "")
 	consumeOne(t, oldOwner, oldOwner.url("/q"), "body 2", 0)
@@ -268,23 +253,25 @@ func TestCluster(t *testing.T) {
 	// The first message does not fit into /dead, and must not block the second. Its consumer refuses
 	// it midway, which uses up the credit, so the second must go to the next consumer.
 	for _, body := range []string{strings.Repeat("x", 120<<10), "too long"} {
-		until(t, "the queue to accept a message", func() bool { return request(others[0], "/q", body).code == 0 })
+		launchtest.Until(t, "the queue to accept a message", func() bool {
+			return request(others[0], "/q", body).code == 0
+		})
 		run(t, nil, "sub", others[0].url("/q"), "--queue", "--count", "1", "--max-bytes",
 			"3").want(t, 1, "", "--max-bytes 3")
 	}
-	until(t, "the dead letter", func() bool {
+	launchtest.Until(t, "the dead letter", func() bool {
 		return strings.Contains(run(t, nil, "queue", "peek", "/dead", "--raw", "--admin", others[1].admin()).out,
 			"too long")
 	})
 
 	cluster("queue", "set", "/dead", "--max-bytes", "1MiB").want(t, 0, "", "")
-	until(t, "the large dead letter", func() bool {
+	launchtest.Until(t, "the large dead letter", func() bool {
 		return strings.Contains(run(t, nil, "queue", "peek", "/dead", "--raw", "--admin", others[1].admin()).out, "xxx")
 	})
 
 	last := owner(t, nodes, "/q")
 	cluster("node", "drain", last.name).want(t, 0, "", "")
-	until(t, "another owner", func() bool {
+	launchtest.Until(t, "another owner", func() bool {
 		q := listQueues(t, others[0])[0]
 		return strings.HasPrefix(q.State, "ready on ") && q.State != "ready on "+last.name
 	})

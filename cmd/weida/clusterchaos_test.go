@@ -224,17 +224,12 @@ func partitions(n *network, machines int) []fault {
 
 // processFaults returns faults that kill, pause or stop the nodes serving /q.
 func processFaults(t *testing.T, nodes []*clusterNode) []fault {
-	signal := func(node *clusterNode, s syscall.Signal) {
-		if err := node.p.cmd.Process.Signal(s); err != nil {
-			t.Fatal(err)
-		}
-	}
 	kill := func(which ...*clusterNode) {
 		for _, node := range which {
-			signal(node, syscall.SIGKILL)
+			node.p.Signal(syscall.SIGKILL)
 		}
 		for _, node := range which {
-			<-node.p.done
+			<-node.p.Exited()
 		}
 	}
 	begin := func(which ...*clusterNode) { launchAll(t, which) }
@@ -248,8 +243,8 @@ func processFaults(t *testing.T, nodes []*clusterNode) []fault {
 		{"kill all", func() { kill(nodes...) }, func() { begin(nodes...) }},
 		{
 			"pause the owner",
-			func() { victim = owner(t, nodes, "/q"); signal(victim, syscall.SIGSTOP) },
-			func() { signal(victim, syscall.SIGCONT) },
+			func() { victim = owner(t, nodes, "/q"); victim.p.Signal(syscall.SIGSTOP) },
+			func() { victim.p.Signal(syscall.SIGCONT) },
 		},
 		{"stop the owner", func() { victim = owner(t, nodes, "/q"); victim.p.mustStop() }, func() { begin(victim) }},
 	}

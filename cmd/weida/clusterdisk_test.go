@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/internal/testaddr"
 	"github.com/weir-agent/weir/wab/wabtest/disktest"
 )
@@ -121,15 +122,15 @@ func TestClusterSurvivesPowerCut(t *testing.T) {
 	for range 3 {
 		c.ledger.awaitProgress(t)
 		for _, n := range nodes { // freeze all nodes first
-			if err := n.p.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
-				t.Fatal(err)
-			}
+			n.p.Signal(syscall.SIGSTOP)
 		}
 		for _, n := range nodes {
 			disks[n].cutPower()
-			n.p.kill()
+			n.p.Kill()
 			// A process being forked by another goroutine may briefly hold a file open.
-			until(t, "the disk to unmount", func() bool { return exec.Command("umount", disks[n].at).Run() == nil })
+			launchtest.Until(t, "the disk to unmount", func() bool {
+				return exec.Command("umount", disks[n].at).Run() == nil
+			})
 			disks[n].run("mount", "-o", "loop", disks[n].image, disks[n].at)
 		}
 		t.Log("at a power cut:", c.ledger)
@@ -184,14 +185,14 @@ func testDiskFault(t *testing.T, nodes []*clusterNode, breakDisk func(*clusterNo
 	broken := owner(t, nodes, "/q")
 	repair := breakDisk(broken)
 	// Wait until the node has left the cluster and failed once to rejoin.
-	broken.p.stderr.wait(t, func(s string) bool { return strings.Count(s, "will try to rejoin") >= 2 })
+	broken.p.AwaitText(broken.p.Log, func(s string) bool { return strings.Count(s, "will try to rejoin") >= 2 })
 	c.ledger.awaitProgress(t)
 	repair()
-	until(t, "the node with the bad disk", func() bool {
+	launchtest.Until(t, "the node with the bad disk", func() bool {
 		return run(t, nil, "queue", "list", "--wait", "10s", "--admin", broken.admin()).code == 0
 	})
 	other := nodeExcept(nodes, broken) // without it, the quorum depends on the repaired node
-	other.p.kill()
+	other.p.Kill()
 	c.ledger.awaitProgress(t)
 	other.launch(t)
 	c.finish(t)
@@ -207,7 +208,7 @@ func TestClusterRebuildsLostDisk(t *testing.T) {
 	c := newQueueClients(t, nodes)
 	for _, n := range nodes {
 		c.ledger.awaitProgress(t)
-		n.p.kill()
+		n.p.Kill()
 		if err := os.RemoveAll(filepath.Join(n.dir, "cluster")); err != nil {
 			t.Fatal(err)
 		}
@@ -237,7 +238,7 @@ func TestClusterReplacesNode(t *testing.T) {
 	c := newQueueClients(t, nodes)
 	c.ledger.awaitProgress(t)
 	run(t, nil, "node", "remove", "n3", "--admin", nodes[0].admin()).want(t, 1, "", "n3 is running")
-	nodes[2].p.kill()
+	nodes[2].p.Kill()
 	spare.launch(t)
 	spare.ready(t)
 	if r := run(t, nil, "node", "remove", "n3", "--admin", nodes[0].admin()); r.code != 0 {
@@ -248,7 +249,7 @@ func TestClusterReplacesNode(t *testing.T) {
 	if r.code != 0 {
 		t.Fatalf("the new node has not caught up: %s", r.err)
 	}
-	nodes[1].p.kill()
+	nodes[1].p.Kill()
 	c.ledger.awaitProgress(t)
 	nodes[1].launch(t)
 	c.finish(t)
@@ -272,8 +273,8 @@ func TestClusterOfFiveSurvivesLosingTwo(t *testing.T) {
 	c.ledger.awaitProgress(t)
 	first := owner(t, nodes, "/q")
 	second := nodeExcept(nodes, first)
-	first.p.kill()
-	second.p.kill()
+	first.p.Kill()
+	second.p.Kill()
 	c.ledger.awaitProgress(t)
 	c.finish(t)
 }

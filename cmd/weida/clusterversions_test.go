@@ -4,11 +4,10 @@ package main
 
 import (
 	"os"
-	"os/exec"
-	"path/filepath"
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/internal/testclock"
 )
 
@@ -23,26 +22,11 @@ func skipUnlessChaos(t *testing.T) {
 	}
 }
 
-// buildPrevious builds the previous release from the history of the checkout.
-func buildPrevious(t *testing.T) string {
-	t.Helper()
-	dir := t.TempDir()
-	known := exec.Command("git", "rev-parse", "--verify", previousRelease+"^{commit}").Run() == nil
-	need(t, known, "the history does not reach back to "+previousRelease)
-	script := `cd "$(git rev-parse --show-toplevel)" && git archive ` + previousRelease + ` | tar -x -C "$1" &&
-		cd "$1" && go build -tags cluster -o "$1/previous" ./cmd/weida`
-	build := exec.CommandContext(t.Context(), "bash", "-o", "pipefail", "-c", script, "bash", dir)
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	return filepath.Join(dir, "previous")
-}
-
 // TestClusterUpgrade does a rolling upgrade and a rolling downgrade under load.
 func TestClusterUpgrade(t *testing.T) {
 	skipUnlessChaos(t)
 	t.Parallel()
-	previous := buildPrevious(t)
+	previous := launchtest.BuildRelease(t, previousRelease, "cmd/weida", "-tags=cluster")
 	nodes := threeNodes(t)
 	configure(t, nodes)
 	for _, n := range nodes {
@@ -50,7 +34,7 @@ func TestClusterUpgrade(t *testing.T) {
 	}
 	launchAll(t, nodes)
 	c := newQueueClients(t, nodes)
-	for _, program := range []string{binary, previous} {
+	for _, program := range []string{binary(t), previous} {
 		for _, n := range nodes {
 			c.ledger.awaitProgress(t)
 			n.p.mustStop()
@@ -72,7 +56,7 @@ func TestClusterUpgrade(t *testing.T) {
 func TestClusterClocks(t *testing.T) {
 	skipUnlessChaos(t)
 	t.Parallel()
-	clocked := testclock.Build(t, "cluster")
+	clocked := testclock.Build(t, "cmd/weida", "-tags=cluster")
 	const day = 24 * time.Hour
 	nodes := threeNodes(t)
 	configure(t, nodes)
@@ -89,7 +73,7 @@ func TestClusterClocks(t *testing.T) {
 		first := owner(t, nodes, "/q")
 		clocks[first].Set(offset)
 		c.ledger.awaitProgress(t)
-		first.p.kill()
+		first.p.Kill()
 		c.ledger.awaitProgress(t)
 		first.launch(t)
 		first.ready(t)

@@ -18,6 +18,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/internal/testaddr"
 	"github.com/weir-agent/weir/sinks/kafkasink/kafkatest"
 	"github.com/weir-agent/weir/sinks/natssink/natstest"
@@ -184,7 +185,7 @@ func checkRefusals(t *testing.T, must func(args ...string) string, creds *creden
 				"--from",
 			},
 				flags...)...)
-			until(t, name+" to report "+remote.reason, func() bool {
+			launchtest.Until(t, name+" to report "+remote.reason, func() bool {
 				return strings.Contains(must("connector", "list"), remote.reason)
 			})
 			must("connector", "delete", "wrong")
@@ -237,7 +238,7 @@ func TestClusterConnectors(t *testing.T) {
 	for _, o := range remotes {
 		o.server.Stop()
 	}
-	until(t, "a degraded connector", func() bool {
+	launchtest.Until(t, "a degraded connector", func() bool {
 		return strings.Contains(must("connector", "list"),
 			"degraded")
 	})
@@ -249,7 +250,7 @@ func TestClusterConnectors(t *testing.T) {
 	}
 	all("after the other systems")
 	victim := owner(t, nodes, "/kafka/out")
-	victim.p.kill()
+	victim.p.Kill()
 	victim.launch(t)
 	victim.ready(t)
 	all("after the owner")

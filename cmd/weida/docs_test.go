@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/internal/testaddr"
 )
 
@@ -60,7 +61,7 @@ func TestDocumentWorks(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(dir, "bin"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Symlink(binary, filepath.Join(dir, "bin", "weida")); err != nil {
+	if err := os.Symlink(binary(t), filepath.Join(dir, "bin", "weida")); err != nil {
 		t.Fatal(err)
 	}
 	commands, n := script(section(t, "../../docs/weida.md", "From the shell"))
@@ -108,18 +109,8 @@ func TestDocumentPrograms(t *testing.T) {
 			t.Fatalf("the document does not say what program %d prints", programs)
 		}
 		t.Run(fmt.Sprint(programs), func(t *testing.T) {
-			dir := t.TempDir()
-			file := filepath.Join(dir, "main.go")
-			if err := os.WriteFile(file, []byte(program), 0o600); err != nil {
-				t.Fatal(err)
-			}
-			build := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-w", "-o",
-				filepath.Join(dir, "program"), file)
-			if out, err := build.CombinedOutput(); err != nil {
-				t.Fatalf("%v\n%s", err, out)
-			}
-			run := exec.CommandContext(t.Context(), filepath.Join(dir, "program"))
-			run.Dir = dir
+			run := exec.CommandContext(t.Context(), launchtest.BuildSource(t, program))
+			run.Dir = t.TempDir()
 			got, err := run.CombinedOutput()
 			if err != nil || strings.TrimSpace(string(got)) != want {
 				t.Errorf("got %q, %v, want %q", got, err, want)

@@ -17,8 +17,8 @@ func TestBrokerSyncsTheDirectoriesItCreates(t *testing.T) {
 	dir, file := brokerDir(t, "[[queue]]\npath = \"/q\"\n")
 	trace := filepath.Join(dir, "trace")
 	p := startCommand(t, nil, nil, exec.Command("strace", "-D", "-f", "-y", "-z", "-e", "trace=mkdirat,fsync",
-		"-o", trace, binary, "broker", "run", "--config", file))
-	p.out.wait(t, contains("\n"))
+		"-o", trace, binary(t), "broker", "run", "--config", file))
+	p.AwaitText(p.Out, contains("\n"))
 	calls, err := os.ReadFile(trace)
 	if err != nil {
 		t.Fatal(err)

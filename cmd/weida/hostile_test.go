@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/weir-agent/weir/internal/launch/launchtest"
 )
 
 // Hostile aioquic clients hold open as many handshakes, connections and streams with partial
@@ -38,20 +40,16 @@ func TestHostileQUICClients(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	out := newLockedBuffer()
-	hostile.Stdout, hostile.Stderr = out, out
-	if err := hostile.Start(); err != nil {
-		t.Fatal(err)
-	}
+	clients := launchtest.Start(t, hostile)
 	defer func() {
 		_ = in.Close() // makes the script exit
-		_ = hostile.Wait()
+		clients.AwaitExit()
 	}()
-	out.wait(t, func(s string) bool { return strings.Contains(s, "all have tried") })
+	clients.AwaitText(clients.Out, contains("all have tried"))
 	for i := range 10 {
 		run(t, strings.NewReader("x"), "request", urls[0], "--framing", "raw").want(t, 0, "", "")
 		run(t, nil, "sub", urls[1], "--queue", "--count", "1").want(t, 0, "x\n", "")
-		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
+		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.PID()))
 		if err != nil {
 			t.Skip("/proc is missing: cannot measure the broker's memory")
 		}

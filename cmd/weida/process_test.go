@@ -12,28 +12,26 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
-	"time"
 
+	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/internal/testaddr"
 	"github.com/weir-agent/weir/weida/transport/transporttest"
 )
 
-// binary is the weida under test: $WEIDA_BINARY, or one built by TestMain.
-var binary = os.Getenv("WEIDA_BINARY")
+// binary returns the weida under test: $WEIDA_BINARY, or one built with the tags of the test.
+func binary(t *testing.T) string {
+	t.Helper()
+	if path := os.Getenv("WEIDA_BINARY"); path != "" {
+		return path
+	}
+	return launchtest.Build(t, "cmd/weida", "-tags="+buildTags)
+}
 
 func TestMain(m *testing.M) {
 	dir, err := os.MkdirTemp("", "weida-test-")
-	if err == nil && binary == "" {
-		binary = filepath.Join(dir, "weida")
-		var out []byte
-		build := exec.Command("go", "build", "-ldflags=-w", "-tags", buildTags, "-o", binary, ".")
-		if out, err = build.CombinedOutput(); err != nil {
-			err = fmt.Errorf("%w\n%s", err, out)
-		}
-	}
 	if err == nil {
 		// All commands share one identity unless a test overrides it.
 		err = os.Setenv("WEIDA_IDENTITY", filepath.Join(dir, "identity"))
@@ -48,7 +46,7 @@ func TestMain(m *testing.M) {
 }
 
 // testTimeout is far longer than any step should take.
-const testTimeout = 2 * time.Minute
+const testTimeout = launch.Timeout
 
 // result is the output and exit status of a command.
 type result struct {
@@ -61,7 +59,7 @@ func run(t *testing.T, in io.Reader, args ...string) result {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, binary, args...)
+	cmd := exec.CommandContext(ctx, binary(t), args...)
 	var out, errOut bytes.Buffer
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = in, &out, &errOut
 	return result{code: code(t, cmd.Run()), out: out.String(), err: errOut.String()}
@@ -91,54 +89,8 @@ func (r result) want(t *testing.T, code int, out, errPart string) {
 
 // process is a running command.
 type process struct {
-	t      *testing.T
-	cmd    *exec.Cmd
-	out    *lockedBuffer
-	stderr *lockedBuffer
-	done   chan error
-}
-
-// lockedBuffer is a buffer that is safe for concurrent use.
-type lockedBuffer struct {
-	mu      sync.Mutex
-	b       bytes.Buffer
-	changed chan struct{} // closed and replaced with each write
-}
-
-func newLockedBuffer() *lockedBuffer { return &lockedBuffer{changed: make(chan struct{})} }
-
-func (l *lockedBuffer) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	close(l.changed)
-	l.changed = make(chan struct{})
-	return l.b.Write(p)
-}
-
-func (l *lockedBuffer) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.String()
-}
-
-// wait waits until the contents satisfy ok.
-func (l *lockedBuffer) wait(t *testing.T, ok func(string) bool) string {
-	t.Helper()
-	limit := time.NewTimer(testTimeout)
-	defer limit.Stop()
-	for {
-		l.mu.Lock()
-		s, changed := l.b.String(), l.changed
-		l.mu.Unlock()
-		if ok(s) {
-			return s
-		}
-		select {
-		case <-changed:
-		case <-limit.C:
-			t.Fatalf("timed out waiting for output; got: %.500q", s)
-		}
-	}
+	*launchtest.Process
+	t *testing.T
 }
 
 func contains(part string) func(string) bool {
@@ -148,31 +100,13 @@ func contains(part string) func(string) bool {
 // start starts a command, which is killed at the end of the test.
 func start(t *testing.T, in io.Reader, out io.Writer, args ...string) *process {
 	t.Helper()
-	return startCommand(t, in, out, exec.Command(binary, args...))
+	return startCommand(t, in, out, exec.Command(binary(t), args...))
 }
 
 func startCommand(t *testing.T, in io.Reader, out io.Writer, cmd *exec.Cmd) *process {
 	t.Helper()
-	p := &process{
-		t: t, cmd: cmd, out: newLockedBuffer(), stderr: newLockedBuffer(),
-		done: make(chan error, 1),
-	}
-	if out == nil {
-		out = p.out
-	}
-	p.cmd.Stdin, p.cmd.Stdout, p.cmd.Stderr = in, out, p.stderr
-	if err := p.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	go func() {
-		p.done <- p.cmd.Wait()
-		close(p.done)
-	}()
-	t.Cleanup(func() {
-		_ = p.cmd.Process.Kill() // it may have exited
-		<-p.done                 // it may write to the test's directories until it exits
-	})
-	return p
+	cmd.Stdin, cmd.Stdout = in, out
+	return &process{launchtest.Start(t, cmd), t}
 }
 
 // inputPipe returns a pipe for a command's standard input.
@@ -193,11 +127,7 @@ func inputPipe(t *testing.T) (r, w *os.File) {
 func serve(t *testing.T, in io.Reader, args ...string) (*process, string) {
 	t.Helper()
 	p := start(t, in, nil, append([]string{"serve"}, args...)...)
-	stderr := p.stderr.wait(t, func(s string) bool {
-		return strings.Contains(s, "serving ") &&
-			strings.HasSuffix(s, "\n")
-	})
-	line, _, _ := strings.Cut(stderr[strings.Index(stderr, "serving ")+len("serving "):], "\n")
+	line := p.AwaitLine(p.Log, "serving ")
 	if pipe, ok := strings.CutPrefix(line, "weida+pipe://"); ok {
 		name, _, _ := strings.Cut(pipe, "/")
 		transporttest.TouchPipe(name)
@@ -208,21 +138,14 @@ func serve(t *testing.T, in io.Reader, args ...string) (*process, string) {
 // wait waits for the process to exit.
 func (p *process) wait() result {
 	p.t.Helper()
-	select {
-	case err := <-p.done:
-		return result{code: code(p.t, err), out: p.out.String(), err: p.stderr.String()}
-	case <-time.After(testTimeout):
-		p.t.Fatalf("the process did not exit: %s %s", p.stderr, p.out)
-		panic("not reached")
-	}
+	p.AwaitExit()
+	return result{code: code(p.t, p.Wait()), out: p.Out.String(), err: p.Log.String()}
 }
 
 // stop sends SIGTERM and waits for the process to exit.
 func (p *process) stop() result {
 	p.t.Helper()
-	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		p.t.Fatal(err)
-	}
+	p.Signal(syscall.SIGTERM)
 	return p.wait()
 }
 
@@ -455,16 +378,16 @@ func TestSendReconnects(t *testing.T) {
 			sink, address := serve(t, nil, "--sink", "--confirm", listenAddr)
 			send := start(t, r, nil, "send", "--confirm", "--repeat", "--timeout", "2m", address)
 			fmt.Fprintln(w, "before")
-			sink.out.wait(t, contains("before\n"))
+			sink.AwaitText(sink.Out, contains("before\n"))
 			sink.stop().want(t, 0, "before\n", "")
 			fmt.Fprintln(w, "meanwhile")
 			again, _ := serve(t, nil, "--sink", "--confirm", listenAddr)
-			again.out.wait(t, contains("meanwhile\n"))
+			again.AwaitText(again.Out, contains("meanwhile\n"))
 			fmt.Fprintln(w, "after")
 			w.Close()
 			send.wait().want(t, 0, "", "3 of 3 messages arrived")
 			again.stop().want(t, 0, "meanwhile\nafter\n", "")
-			if stderr := send.stderr.String(); !strings.Contains(stderr, "reconnecting") ||
+			if stderr := send.Log.String(); !strings.Contains(stderr, "reconnecting") ||
 				!strings.Contains(stderr, "reconnected") {
 				t.Errorf("the reconnect was not logged: %s", stderr)
 			}
@@ -483,16 +406,13 @@ func TestSendSurvivesKilledSink(t *testing.T) {
 			sink, address := serve(t, nil, "--sink", listenAddr)
 			send := start(t, r, nil, "send", address)
 			fmt.Fprintln(w, "before")
-			sink.out.wait(t, contains("before\n"))
-			if err := sink.cmd.Process.Kill(); err != nil {
-				t.Fatal(err)
-			}
-			<-sink.done
+			sink.AwaitText(sink.Out, contains("before\n"))
+			sink.Kill()
 			fmt.Fprintln(w, "meanwhile") // either lost with the link or sent on the next one
 			again, _ := serve(t, nil, "--sink", listenAddr)
-			send.stderr.wait(t, contains("reconnected"))
+			send.AwaitText(send.Log, contains("reconnected"))
 			fmt.Fprintln(w, "after")
-			again.out.wait(t, contains("after\n"))
+			again.AwaitText(again.Out, contains("after\n"))
 			w.Close()
 			got := send.wait()
 			if all := strings.Contains(got.err, "3 of 3 messages arrived, 3 were accepted"); all != (got.code == 0) {
@@ -512,7 +432,7 @@ func TestReconnectRejectsChangedKey(t *testing.T) {
 	pub, address := serve(t, r, "--pub", "--subscribers", "1", listenAddr)
 	sub := start(t, nil, nil, "sub", address)
 	fmt.Fprintln(w, "x")
-	sub.out.wait(t, contains("x\n"))
+	sub.AwaitText(sub.Out, contains("x\n"))
 	pub.stop().want(t, 0, "", "1 messages published")
 	serve(t, nil, "--echo", "--identity", t.TempDir(), listenAddr)
 	sub.wait().want(t, 1, "x\n", "gave up")
@@ -527,7 +447,7 @@ func TestSignals(t *testing.T) {
 	send := start(t, r, nil, "send", address)
 	fmt.Fprintln(w, "taken")
 	fmt.Fprint(w, "not whole")
-	sink.out.wait(t, contains("taken\n"))
+	sink.AwaitText(sink.Out, contains("taken\n"))
 	send.stop().want(t, 1, "", "interrupted before the end of the input")
 	sink.stop().want(t, 0, "taken\n", "1 messages written")
 	if _, err := os.Lstat(socket); !errors.Is(err, os.ErrNotExist) {
@@ -539,7 +459,7 @@ func TestSignals(t *testing.T) {
 	r, w = inputPipe(t)
 	send = start(t, r, nil, "send", "--framing", "raw", address)
 	fmt.Fprint(w, "a part")
-	sink.out.wait(t, contains("a part"))
+	sink.AwaitText(sink.Out, contains("a part"))
 	send.stop().want(t, 1, "", "interrupted")
 	sink.wait().want(t, 1, "a part", "incomplete")
 
@@ -547,7 +467,7 @@ func TestSignals(t *testing.T) {
 	r, w = inputPipe(t)
 	request := start(t, r, nil, "request", address)
 	fmt.Fprintln(w, "one")
-	request.out.wait(t, contains("one\n"))
+	request.AwaitText(request.Out, contains("one\n"))
 	request.stop().want(t, 1, "one\n", "interrupted")
 	echo.stop().want(t, 0, "", "")
 
@@ -555,7 +475,7 @@ func TestSignals(t *testing.T) {
 	pub, _ := serve(t, r, "--pub", "--subscribers", "1", listenAddr)
 	sub := start(t, nil, nil, "sub", address)
 	fmt.Fprintln(w, "news")
-	sub.out.wait(t, contains("news\n"))
+	sub.AwaitText(sub.Out, contains("news\n"))
 	sub.stop().want(t, 0, "news\n", "1 messages written")
 	pub.stop().want(t, 0, "", "1 messages published, 1 copies queued")
 }
@@ -569,7 +489,7 @@ func TestClosedStdout(t *testing.T) {
 	listenAddr := unixAddr(t)
 	sink := start(t, nil, write, "serve", "--sink", "--confirm", listenAddr)
 	write.Close()
-	sink.stderr.wait(t, contains("serving "))
+	sink.AwaitText(sink.Log, contains("serving "))
 	r, w := inputPipe(t)
 	send := start(t, r, nil, "send", "--confirm", listenAddr)
 	fmt.Fprintln(w, "one")

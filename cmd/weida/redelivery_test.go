@@ -26,16 +26,12 @@ func TestRedeliveriesAreMarked(t *testing.T) {
 	}
 	paused := start(t, nil, nil, "sub", urls[0], "--queue", "--json", "--quiet")
 	request(1)
-	paused.out.wait(t, contains("\n"))
-	if err := paused.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
+	paused.AwaitText(paused.Out, contains("\n"))
+	paused.Signal(syscall.SIGSTOP)
 	request(messages)
 	other := start(t, nil, nil, "sub", urls[0], "--queue", "--json", "--quiet")
-	taken := other.out.wait(t, func(s string) bool { return strings.Count(s, "\n") >= messages })
-	if err := paused.cmd.Process.Signal(syscall.SIGCONT); err != nil {
-		t.Fatal(err)
-	}
+	taken := other.AwaitText(other.Out, func(s string) bool { return strings.Count(s, "\n") >= messages })
+	paused.Signal(syscall.SIGCONT)
 	taken += paused.stop().out
 	first, redeliveries := map[string]int{}, 0
 	for line := range strings.Lines(taken) {

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/launch"
 	"github.com/weir-agent/weir/internal/testclock"
 )
 
@@ -15,7 +16,7 @@ import (
 // no age is negative, and all records are delivered.
 func TestNoYoungRecordExpiresWhenTheClockIsSet(t *testing.T) {
 	skipUnlessFaults(t)
-	clocked := testclock.Build(t, smallestBuild())
+	clocked := testclock.Build(t, "cmd/weir", "-tags="+smallestBuild())
 	const day = 24 * time.Hour
 	since1970 := time.Duration(time.Now().Unix()) * time.Second
 	for _, set := range []struct {
@@ -33,19 +34,19 @@ func TestNoYoungRecordExpiresWhenTheClockIsSet(t *testing.T) {
 					clock := testclock.New(t)
 					r := newRig(t, filepath.Join(t.TempDir(), "data"),
 						"WEIR_DRAIN_MAX_AGE="+maxAge, clock.Env())
-					r.binary = clocked
+					r.Program = clocked
 					clock.Set(set.from)
-					r.mustStart()
+					r.Start()
 					r.mustPush(500)
 					if restart {
 						r.stop()
 					}
 					clock.Set(set.to)
 					if restart {
-						r.mustStart()
+						r.Start()
 					}
 					r.mustPush(500)
-					st := r.await("a status", func(rigStatus) bool { return true })
+					st := r.AwaitStatus("a status", func(launch.Status) bool { return true })
 					if st.OldestS < 0 || !restart && st.OldestS > waitTimeout.Seconds() {
 						t.Errorf("the oldest record has an age of %v s", st.OldestS)
 					}

@@ -14,7 +14,7 @@ import (
 // pushEqual pushes the same n payloads on every call, and returns their ids.
 func (r *rig) pushEqual(n int) (ids []string) {
 	r.t.Helper()
-	c := weir.New(weir.Options{Path: r.socket()})
+	c := weir.New(weir.Options{Path: r.Socket})
 	defer c.Close()
 	for i := range n {
 		payload := fmt.Sprintf("the same on every machine %d", i)
@@ -46,10 +46,10 @@ func TestRecordsOfDifferentOriginNeverShareAnID(t *testing.T) {
 			t.Parallel()
 			base := t.TempDir()
 			first := newRig(t, filepath.Join(base, "first"))
-			first.mustStart()
+			first.Start()
 			first.pushEqual(tc.before)
 			if tc.killed {
-				first.p.end(syscall.SIGKILL)
+				first.End(syscall.SIGKILL)
 			} else {
 				first.stop()
 			}
@@ -61,7 +61,7 @@ func TestRecordsOfDifferentOriginNeverShareAnID(t *testing.T) {
 			}
 			origin := map[string]string{}
 			for _, r := range copies {
-				r.mustStart()
+				r.Start()
 				for _, id := range r.pushEqual(pushed) {
 					if other := origin[id]; other != "" {
 						t.Fatalf("%s is the id of two records, in %s and %s", id, other, r.dir)
@@ -87,7 +87,7 @@ func TestRecordsOfDifferentOriginNeverShareAnID(t *testing.T) {
 func TestRolledBackDirGetsNewIDs(t *testing.T) {
 	base := t.TempDir()
 	r := newRig(t, filepath.Join(base, "data"))
-	r.mustStart()
+	r.Start()
 	used := map[string]bool{}
 	for _, id := range r.pushEqual(20) {
 		used[id] = true
@@ -103,7 +103,7 @@ func TestRolledBackDirGetsNewIDs(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "data")
 		copyPrivate(t, backup, dir)
 		restored := newRig(t, dir)
-		restored.mustStart()
+		restored.Start()
 		for _, id := range restored.pushEqual(50) {
 			if used[id] {
 				t.Fatalf("%s is the id of two records", id)

@@ -19,8 +19,8 @@ func TestDamageIsFoundShownAndSalvaged(t *testing.T) {
 	for _, text := range []string{"before the damage", "HIT by the damage", "after the damage"} {
 		pushText(t, dir, text)
 	}
-	if code := p.stop(t); code != 0 {
-		t.Fatalf("exit status %d\n%s", code, p.log)
+	if code := p.Stop(); code != 0 {
+		t.Fatalf("exit status %d\n%s", code, p.Log)
 	}
 	if out, err := weirOn(t, dir, "segment", "verify"); err != nil ||
 		!strings.Contains(out, "3 records verified, 0 faults") {

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/internal/testaddr"
 )
 
@@ -109,7 +110,7 @@ func TestAlertsOfRealDaemons(t *testing.T) {
 	t.Setenv("WEIR_WAB_MAX_BYTES", "1MiB")
 	t.Setenv("WEIR_WAB_SEGMENT_BYTES", "128KiB")
 	_, failing := startWithPage(t, failingDir, "--sink", "http", "--sink-url", refusing.URL)
-	fill := exec.CommandContext(t.Context(), binary, "push", "--socket", filepath.Join(failingDir, "weir.sock"))
+	fill := exec.CommandContext(t.Context(), binary(t), "push", "--socket", filepath.Join(failingDir, "weir.sock"))
 	fill.Stdin = strings.NewReader(strings.Repeat(strings.Repeat("x", 1000)+"\n", 2000))
 	if err := fill.Run(); err == nil {
 		t.Fatal("everything fits into the log")
@@ -128,17 +129,10 @@ scrape_configs:
   - job_name: weir
     static_configs: [{targets: [%q, %q, %q]}]
 `, healthy, failing, gone))
-	address, log := testaddr.Reserve(t), &lockedBuffer{}
+	address := testaddr.Reserve(t)
 	server := exec.Command(prometheus, "--config.file", filepath.Join(dir, "prometheus.yml"), "--storage.tsdb.path",
 		filepath.Join(dir, "tsdb"), "--web.listen-address", address)
-	server.Stdout, server.Stderr = log, log
-	if err := server.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = server.Process.Kill() // it never exits on its own
-		_ = server.Wait()
-	})
+	log := launchtest.Start(t, server).Log
 	var answer struct {
 		Data struct {
 			Alerts []struct {
@@ -274,7 +268,7 @@ func TestCountersAddUp(t *testing.T) {
 		}
 	}
 	sum(got, got["weir_appended_records_total"], 0)
-	p.kill(t)
+	p.Kill()
 	end.down.Store(true)
 	_, addr = startWithPage(t, dir, "--sink", "http", "--sink-url", end.URL)
 	pushText(t, dir, "six")
@@ -328,7 +322,7 @@ func TestMetricsOverOTLP(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	p := startWeir(t, dir)
 	pushText(t, dir, "counted")
-	p.stop(t)
+	p.Stop()
 	last := <-got
 	for _, part := range []string{"/v1/metrics application/x-protobuf", "weir_appended_records", "weir_ack_seconds"} {
 		if !strings.Contains(last, part) {

@@ -42,9 +42,13 @@ var edges = map[string][]string{
 	"internal/ownership":  {},
 	"internal/storedhttp": {"github.com/fxamacker/cbor/v2"},
 	"internal/testaddr":   {}, // for tests only, like testclock
-	"internal/testclock":  {},
+	"internal/testclock":  {"internal/launch/launchtest"},
 	"internal/units":      {},
 	"internal/setting":    {"internal/units", "github.com/BurntSushi/toml"},
+
+	// The harness of tests and benchmarks.
+	"internal/launch":            {},
+	"internal/launch/launchtest": {"internal/launch", "golang.org/x/sys/windows"},
 
 	"ingest/frame": {"wab/record", "github.com/klauspost/crc32"},
 	"ingest": {
@@ -75,7 +79,7 @@ var edges = map[string][]string{
 		"internal/testaddr", "sinks/sinktest", // not the sink itself: its test runs the weir program
 	},
 	"sinks/weidasink": {"internal/setting", "sinks", "wab/record", "weida"},
-	"sinks/sinktest":  {"sinks", "wab/record", "go.uber.org/goleak"},
+	"sinks/sinktest":  {"internal/launch", "sinks", "wab/record", "go.uber.org/goleak"},
 	"sinks/setup":     {"internal/setting"},
 	"sinks/natssink": {
 		"internal/setting", "sinks", "sinks/setup", "wab/record", "github.com/nats-io/nats.go/...",
@@ -228,7 +232,7 @@ var edges = map[string][]string{
 		"ingest/frame", "wab", "wab/quarantine", "wab/record", "wab/segfile", "wab/vfs", "drain/deadletter",
 		"github.com/spf13/cobra", "github.com/schollz/progressbar/v3", "golang.org/x/term",
 	},
-	"cmd/weir/internal/demo": {"clients/go"},
+	"cmd/weir/internal/demo": {"internal/launch", "clients/go"},
 	"cmd/weir/internal/docgen": {
 		"cmd/weir/internal/cli", "cmd/weir/internal/config", "cmd/weir/internal/metrics", "internal/setting",
 		"github.com/spf13/cobra", "github.com/spf13/cobra/doc",
@@ -277,7 +281,7 @@ var edges = map[string][]string{
 		"cmd/weir-bench/internal/load", "cmd/weir-bench/internal/proc", "ingest/frame", "wab/record",
 		"golang.org/x/sys/unix",
 	},
-	"cmd/weir-bench/internal/proc": {},
+	"cmd/weir-bench/internal/proc": {"internal/launch"},
 	"cmd/weir-bench/internal/streams": {
 		"cmd/weir-bench/internal/load", "cmd/weir-bench/internal/proc", "weida", "weida/transport",
 		"weida/transport/quictransport", "weida/wire", "github.com/HdrHistogram/hdrhistogram-go",
@@ -289,14 +293,16 @@ var edges = map[string][]string{
 		"weida/broker", "weida/broker/wabstore", "wab",
 	},
 	"cmd/weir-bench/internal/chaos": {
-		"clients/go", "cmd/weir-bench/internal/proc", "wab", "weida", "weida/broker", "weida/broker/wabstore",
+		"internal/launch", "clients/go", "cmd/weir-bench/internal/proc", "wab", "weida", "weida/broker",
+		"weida/broker/wabstore",
 		"golang.org/x/sys/unix", "golang.org/x/time/rate",
 	},
 	"cmd/weir-bench/internal/outage": {
-		"cmd/weir-bench/internal/proc", "sinks", "sinks/weidasink", "wab/record", "weida",
+		"internal/launch", "cmd/weir-bench/internal/proc", "sinks", "sinks/weidasink", "wab/record", "weida",
 	},
 	"cmd/weir-bench/internal/simulate": {},
 	"cmd/weir-bench/internal/cli": {
+		"internal/launch",
 		"cmd/weir-bench/internal/baseline", "cmd/weir-bench/internal/chaos", "cmd/weir-bench/internal/compare",
 		"cmd/weir-bench/internal/forward", "cmd/weir-bench/internal/load", "cmd/weir-bench/internal/proc",
 		"cmd/weir-bench/internal/outage", "cmd/weir-bench/internal/report",
@@ -359,7 +365,7 @@ func TestImports(t *testing.T) {
 			if !allowed(table, imp) {
 				t.Errorf("package %s imports %s, which the table does not allow", name, imp)
 			}
-			if strings.HasSuffix(imp, "test") && !strings.HasSuffix(name, "test") {
+			if strings.HasSuffix(imp, "test") && !strings.HasSuffix(name, "test") && name != "internal/testclock" {
 				t.Errorf("package %s imports the test package %s", name, imp)
 			}
 		}

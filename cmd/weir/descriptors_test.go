@@ -17,10 +17,10 @@ import (
 )
 
 // withFileLimit returns sh arguments that run weir with the given open file limit.
-func withFileLimit(dir string, files int) []string {
+func withFileLimit(t *testing.T, dir string, files int) []string {
 	return []string{
 		"-c", fmt.Sprintf(`ulimit -n %d && exec "$0" "$@"`, files),
-		binary, "run", "--data-dir", dir, "--admin", "127.0.0.1:0",
+		binary(t), "run", "--data-dir", dir, "--admin", "127.0.0.1:0",
 	}
 }
 
@@ -29,8 +29,8 @@ func withFileLimit(dir string, files int) []string {
 func TestHeldConnectionsDoNotBlockOthers(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	const files, each = 500, 260 // more connections in total than weir has descriptors
-	p := startCommand(t, dir, "sh", withFileLimit(dir, files)...)
-	addr := p.page(t)
+	p := startCommand(t, dir, "sh", withFileLimit(t, dir, files)...)
+	addr := pageOf(p)
 	ctx, stop := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer stop()
 	var wg, first sync.WaitGroup
@@ -62,11 +62,11 @@ func TestHeldConnectionsDoNotBlockOthers(t *testing.T) {
 		err := c.Push(ctx, weir.Durable, fmt.Appendf(nil, "record %d", i))
 		c.Close()
 		if err != nil {
-			t.Fatalf("push %d: %v\n%s", i, err, p.log)
+			t.Fatalf("push %d: %v\n%s", i, err, p.Log)
 		}
 	}
-	if strings.Contains(p.log.String(), "cannot accept a connection") {
-		t.Errorf("producers had to wait for descriptors:\n%.1000s", p.log)
+	if strings.Contains(p.Log.String(), "cannot accept a connection") {
+		t.Errorf("producers had to wait for descriptors:\n%.1000s", p.Log)
 	}
 	stop()
 	wg.Wait()
@@ -84,12 +84,12 @@ func TestHeldConnectionsDoNotBlockOthers(t *testing.T) {
 // remain, weir does not start.
 func TestLowFileLimitIsReported(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
-	p := startCommand(t, dir, "sh", withFileLimit(dir, 500)...)
-	if want := "limit=500 needed=1408 max_connections=116"; !strings.Contains(p.log.String(), want) {
-		t.Errorf("no %q in the log:\n%s", want, p.log)
+	p := startCommand(t, dir, "sh", withFileLimit(t, dir, 500)...)
+	if want := "limit=500 needed=1408 max_connections=116"; !strings.Contains(p.Log.String(), want) {
+		t.Errorf("no %q in the log:\n%s", want, p.Log)
 	}
-	p.stop(t)
-	out, err := exec.CommandContext(t.Context(), "sh", withFileLimit(dir, 200)...).CombinedOutput()
+	p.Stop()
+	out, err := exec.CommandContext(t.Context(), "sh", withFileLimit(t, dir, 200)...).CombinedOutput()
 	if err == nil ||
 		!strings.Contains(string(out), "the open file limit is 200, but weir needs 384 plus one per producer") {
 		t.Errorf("with 200 files: %v\n%s", err, out)

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/internal/testaddr"
 	"github.com/weir-agent/weir/sinks/clickhousesink/clickhousetest"
 	"github.com/weir-agent/weir/sinks/kafkasink/kafkatest"
@@ -24,7 +25,7 @@ import (
 func TestGeneratedDocsAreCurrent(t *testing.T) {
 	out := t.TempDir()
 	man := filepath.Join(out, "man")
-	cmd := exec.CommandContext(t.Context(), "go", "run", "./internal/docgen", "-docs", out, "-man", man)
+	cmd := exec.CommandContext(t.Context(), launchtest.Build(t, "cmd/weir/internal/docgen"), "-docs", out, "-man", man)
 	if text, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, text)
 	}
@@ -147,10 +148,7 @@ func needs(t *testing.T, file, bin string) (env []string) {
 		for program := range strings.FieldsSeq(programs) {
 			if program == "weida" || program == "weida-cluster" { // the latter is built with -tags cluster
 				tags := strings.TrimPrefix(strings.TrimPrefix(program, "weida"), "-")
-				if out, err := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-w", "-tags", tags,
-					"-o", bin+"/weida", "../weida").CombinedOutput(); err != nil {
-					t.Fatalf("%v\n%s", err, out)
-				}
+				install(t, launchtest.Build(t, "cmd/weida", "-tags="+tags), bin+"/weida")
 				continue
 			}
 			if strings.HasPrefix(program, "kafka-") {
@@ -216,14 +214,12 @@ func script(t *testing.T, file string, blocks []block) string {
 	return b.String()
 }
 
-// buildProgram compiles a Go program from a document, so a later check can run it.
-func buildProgram(t *testing.T, text, to string) {
+// install makes a program available under another path.
+func install(t *testing.T, program, path string) {
 	t.Helper()
-	source := filepath.Join(t.TempDir(), "main.go")
-	writeFile(t, source, text)
-	build := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-w", "-o", to, source)
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+	_ = os.Remove(path) // a document may replace its program
+	if err := os.Symlink(program, path); err != nil {
+		t.Fatal(err)
 	}
 }
 
@@ -237,20 +233,19 @@ func TestDocumentsWork(t *testing.T) {
 			if err := os.Mkdir(filepath.Join(dir, "bin"), 0o700); err != nil {
 				t.Fatal(err)
 			}
-			if err := os.Symlink(binary, filepath.Join(dir, "bin", "weir")); err != nil {
-				t.Fatal(err)
-			}
+			install(t, binary(t), filepath.Join(dir, "bin", "weir"))
 			blocks := blocksOf(t, file)
 			for _, one := range blocks {
 				if one.language == "go" && strings.HasPrefix(one.text, "package main\n") {
-					buildProgram(t, one.text, filepath.Join(dir, "bin", "program"))
+					install(t, launchtest.BuildSource(t, one.text), filepath.Join(dir, "bin", "program"))
 				}
 				if one.language != "toml" {
 					continue
 				}
 				path := filepath.Join(t.TempDir(), "block.toml")
 				writeFile(t, path, one.text)
-				if out, err := exec.Command(binary, "config", "check", "--config", path).CombinedOutput(); err != nil {
+				check := exec.Command(binary(t), "config", "check", "--config", path)
+				if out, err := check.CombinedOutput(); err != nil {
 					t.Errorf("%s:%d: %v\n%s", file, one.line, err, out)
 				}
 			}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	weir "github.com/weir-agent/weir/clients/go"
+	"github.com/weir-agent/weir/internal/launch"
 	"github.com/weir-agent/weir/wab/wabtest/disktest"
 )
 
@@ -50,7 +51,7 @@ var phases = []struct {
 
 func faultAtStart(r *rig, begin func() *disktest.Armed) {
 	fault := begin()
-	if err := r.start(); err == nil {
+	if err := r.TryStart(); err == nil {
 		r.load(5)
 	}
 	fault.End()
@@ -58,7 +59,7 @@ func faultAtStart(r *rig, begin func() *disktest.Armed) {
 
 func faultUnderLoad(r *rig, begin func() *disktest.Armed) {
 	r.end.up.Store(true)
-	r.mustStart()
+	r.Start()
 	r.load(5)
 	fault := begin()
 	r.load(25)
@@ -67,11 +68,11 @@ func faultUnderLoad(r *rig, begin func() *disktest.Armed) {
 }
 
 func faultWhileDraining(r *rig, begin func() *disktest.Armed) {
-	r.mustStart()
+	r.Start()
 	fault := begin()
 	r.end.up.Store(true)
 	polls := 0
-	r.await("progress", func(st rigStatus) bool {
+	r.AwaitStatus("progress", func(st launch.Status) bool {
 		polls++
 		return st.Backlog == 0 || fault.Hits() > 3 || polls > 20
 	})
@@ -79,7 +80,7 @@ func faultWhileDraining(r *rig, begin func() *disktest.Armed) {
 }
 
 func faultWhileStopping(r *rig, begin func() *disktest.Armed) {
-	r.mustStart()
+	r.Start()
 	r.load(5)
 	fault := begin()
 	var producers sync.WaitGroup
@@ -99,13 +100,13 @@ func newTemplate(t *testing.T) template {
 	r := newRig(t, filepath.Join(t.TempDir(), "data"), matrixEnv...)
 	r.pad = matrixPad
 	r.end.up.Store(true)
-	r.mustStart()
+	r.Start()
 	r.mustPush(300)
 	r.drain()
 	r.end.up.Store(false)
 	clear(r.acked)
 	r.mustPush(1000)
-	r.p.end(syscall.SIGKILL)
+	r.End(syscall.SIGKILL)
 	return template{r.dir, r.acked}
 }
 
@@ -119,11 +120,11 @@ const matrixPad = 40
 func (r *rig) checkRecovers() {
 	r.t.Helper()
 	select {
-	case <-r.p.ended:
-		r.mustStart()
+	case <-r.Exited():
+		r.Start()
 	default:
 	}
-	c := weir.New(weir.Options{Path: r.socket()})
+	c := weir.New(weir.Options{Path: r.Socket})
 	defer c.Close()
 	limit := time.Now().Add(waitTimeout)
 	for {
@@ -132,7 +133,7 @@ func (r *rig) checkRecovers() {
 			break
 		}
 		if time.Now().After(limit) {
-			r.t.Fatalf("hang: pushes are refused %v after the fault: %v\n%s", waitTimeout, err, r.p.log)
+			r.t.Fatalf("hang: pushes are refused %v after the fault: %v\n%s", waitTimeout, err, r.Log)
 		}
 	}
 	r.drain()
@@ -208,7 +209,7 @@ func (c combination) run(t *testing.T, disk *disktest.Disk, at, real string, fro
 	}
 	r.verify(experiment)
 	if code := r.stop(); code != 0 {
-		t.Errorf("exit status %d after the fault had ended\n%s", code, r.p.log)
+		t.Errorf("exit status %d after the fault had ended\n%s", code, r.Log)
 	}
 	if err := os.RemoveAll(filepath.Join(real, name)); err != nil {
 		t.Error(err)

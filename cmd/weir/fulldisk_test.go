@@ -14,6 +14,7 @@ import (
 	"time"
 
 	weir "github.com/weir-agent/weir/clients/go"
+	"github.com/weir-agent/weir/internal/launch/launchtest"
 )
 
 // fileSystem is a type of file system that can be created in an image file.
@@ -34,7 +35,7 @@ var fileSystems = []fileSystem{
 func (f fileSystem) mount(t testing.TB, size int64) string {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		missing(t, errors.New("only root can mount an image"))
+		launchtest.Missing(t, errors.New("only root can mount an image"))
 	}
 	image, at := filepath.Join(t.TempDir(), "image"), t.TempDir()
 	if err := errors.Join(os.WriteFile(image, nil, 0o600), os.Truncate(image, size)); err != nil {
@@ -42,7 +43,7 @@ func (f fileSystem) mount(t testing.TB, size int64) string {
 	}
 	for _, args := range [][]string{append(f.mkfs, image), {"mount", "-o", f.options, image, at}} {
 		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
-			missing(t, fmt.Errorf("%v: %w\n%s", args, err, out))
+			launchtest.Missing(t, fmt.Errorf("%v: %w\n%s", args, err, out))
 		}
 	}
 	t.Cleanup(func() {
@@ -103,29 +104,29 @@ func TestFullDiskRecoversOnceTheEndpointIsBack(t *testing.T) {
 		t.Run(fsys.name, func(t *testing.T) {
 			at := fsys.mount(t, 320<<20)
 			r := newRig(t, filepath.Join(at, "data"), "WEIR_WAB_SEGMENT_BYTES=4MiB", "WEIR_WAB_MAX_BYTES=1GiB")
-			r.mustStart()
-			c := weir.New(weir.Options{Path: r.socket()})
+			r.Start()
+			c := weir.New(weir.Options{Path: r.Socket})
 			defer c.Close()
 			r.pushLarge(c, 200)
 			fill(t, filepath.Join(at, "other"))
 			r.faulty.Store(true)
 			r.pushLarge(c, 1<<30)
-			r.p.end(syscall.SIGKILL)
-			r.mustStart() // startup needs no free space
+			r.End(syscall.SIGKILL)
+			r.Start() // startup needs no free space
 			r.drain()
 			limit := time.Now().Add(waitTimeout)
 			for r.pushLarge(c, 1) == 0 {
 				if time.Now().After(limit) {
-					st, _ := r.status()
+					st, _ := r.Admin.Status(t.Context())
 					t.Fatalf("hang: pushes are refused %v after all was delivered: %q\n%s",
-						waitTimeout, st.NotReady, r.p.log)
+						waitTimeout, st.NotReady, r.Log)
 				}
 			}
 			r.pushLarge(c, 100)
 			r.drain()
 			r.verify("full " + fsys.name + ", then the endpoint is back")
 			if code := r.stop(); code != 0 {
-				t.Errorf("exit status %d\n%s", code, r.p.log)
+				t.Errorf("exit status %d\n%s", code, r.Log)
 			}
 		})
 	}

@@ -81,8 +81,8 @@ func TestGoldenFolders(t *testing.T) {
 			if got := deliveredIDs(t, dir); len(got) != len(want)+1 {
 				t.Errorf("%d records in the end, want %d", len(got), len(want)+1)
 			}
-			if code := p.stop(t); code != 0 {
-				t.Errorf("exit status %d\n%s", code, p.log)
+			if code := p.Stop(); code != 0 {
+				t.Errorf("exit status %d\n%s", code, p.Log)
 			}
 		})
 	}
@@ -183,7 +183,7 @@ func makeGolden(t *testing.T, folder string) {
 	if err != nil {
 		t.Fatalf("%v\n%s", err, dump)
 	}
-	p.kill(t)
+	p.Kill()
 	if err := os.RemoveAll(folder); err != nil {
 		t.Fatal(err)
 	}

@@ -23,17 +23,17 @@ func TestHungDisk(t *testing.T) {
 			name := op.String()
 			r := newRig(t, filepath.Join(at, name), append(matrixEnv, "WEIR_SHUTDOWN_TIMEOUT=1s")...)
 			r.pad = matrixPad
-			r.mustStart()
+			r.Start()
 			r.load(10)
 			r.stop()
-			r.mustStart() // now it must read the backlog from disk
+			r.Start() // now it must read the backlog from disk
 			fault := disk.Add(disktest.Fault{Ops: op, Name: name + "/shard_00", Delay: time.Hour})
 			r.faulty.Store(true)
 			r.end.up.Store(true)
 			var producers sync.WaitGroup
 			producers.Go(func() { r.load(20) })
 			r.awaitFault(fault)
-			_ = r.p.cmd.Process.Signal(syscall.SIGTERM) // it is running, since it hit the fault
+			r.Signal(syscall.SIGTERM)
 			producers.Wait()
 			fault.End()
 			r.stop()

@@ -12,10 +12,10 @@ import (
 // Startup memory is released before the daemon reports that it is ready.
 func TestIdleMemory(t *testing.T) {
 	r := newRig(t, t.TempDir())
-	if err := r.start(); err != nil {
+	if err := r.TryStart(); err != nil {
 		t.Fatal(err)
 	}
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", r.p.cmd.Process.Pid))
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", r.PID()))
 	if err != nil {
 		t.Fatal(err)
 	}

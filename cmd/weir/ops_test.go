@@ -21,12 +21,14 @@ import (
 
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/launch/launchtest"
 )
 
 // weirOn runs a weir command against the data directory dir, and returns its output.
 func weirOn(t *testing.T, dir string, args ...string) (string, error) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), binary, args...)
+	cmd := exec.CommandContext(t.Context(), binary(t), args...)
 	cmd.Env = append(os.Environ(), "WEIR_DATA_DIR="+dir)
 	out, err := cmd.CombinedOutput()
 	return string(out), err
@@ -34,12 +36,7 @@ func weirOn(t *testing.T, dir string, args ...string) (string, error) {
 
 // adminClient returns a client for the admin socket in dir.
 func adminClient(dir string) *http.Client {
-	return &http.Client{Transport: &http.Transport{
-		DisableKeepAlives: true,
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return (&net.Dialer{}).DialContext(ctx, "unix", filepath.Join(dir, "admin.sock"))
-		},
-	}}
+	return launch.Admin(filepath.Join(dir, "admin.sock")).Client()
 }
 
 type shownStatus struct {
@@ -80,7 +77,7 @@ func statusOf(t *testing.T, dir string) (st shownStatus) {
 // await polls the status until wanted returns true.
 func await(t *testing.T, dir string, wanted func(shownStatus) bool) (st shownStatus) {
 	t.Helper()
-	until(t, "the wanted status", func() bool {
+	launchtest.Until(t, "the wanted status", func() bool {
 		st = statusOf(t, dir)
 		return wanted(st)
 	})
@@ -161,18 +158,16 @@ func TestReload(t *testing.T) {
 	if next.got.Load() != 2 || old.got.Load() != 0 {
 		t.Errorf("the new endpoint got %d records, the old one %d, want 2 and 0", next.got.Load(), old.got.Load())
 	}
-	if !strings.Contains(p.log.String(), `msg="delivery recovered" shard=0`) {
-		t.Errorf("the log does not report the recovery:\n%s", p.log)
+	if !strings.Contains(p.Log.String(), `msg="delivery recovered" shard=0`) {
+		t.Errorf("the log does not report the recovery:\n%s", p.Log)
 	}
-	if !strings.Contains(p.log.String(), "level=DEBUG") {
-		t.Errorf("the log level did not change:\n%s", p.log)
+	if !strings.Contains(p.Log.String(), "level=DEBUG") {
+		t.Errorf("the log level did not change:\n%s", p.Log)
 	}
 
 	third := newCountingEndpoint(t)
 	writeFile(t, file, text(third.URL, "info", ""))
-	if err := p.cmd.Process.Signal(syscall.SIGHUP); err != nil {
-		t.Fatal(err)
-	}
+	p.Signal(syscall.SIGHUP)
 	for n := 2; third.got.Load() == 0; n++ { // until the signal is handled, records go to the second endpoint
 		pushText(t, dir, "three")
 		await(t, dir, func(s shownStatus) bool { return s.Backlog == 0 })
@@ -181,8 +176,8 @@ func TestReload(t *testing.T) {
 		t.Errorf("%d records counted as delivered, the endpoints got %d and %d", st.Shards[0].Drain.Delivered,
 			next.got.Load(), third.got.Load())
 	}
-	if code := p.stop(t); code != 0 {
-		t.Errorf("exit status %d\n%s", code, p.log)
+	if code := p.Stop(); code != 0 {
+		t.Errorf("exit status %d\n%s", code, p.Log)
 	}
 }
 
@@ -210,20 +205,15 @@ func TestReloadKeepsThePause(t *testing.T) {
 }
 
 // startWithPage is like startWeir, but also serves the status over TCP and returns that address.
-func startWithPage(t *testing.T, dir string, args ...string) (*process, string) {
+func startWithPage(t *testing.T, dir string, args ...string) (*launchtest.Process, string) {
 	t.Helper()
 	p := startWeir(t, dir, append([]string{"--admin", "127.0.0.1:0"}, args...)...)
-	return p, p.page(t)
+	return p, pageOf(p)
 }
 
-// page returns the status page's address, as found in the log.
-func (p *process) page(t *testing.T) (addr string) {
-	t.Helper()
-	until(t, "the address in the log", func() (ok bool) {
-		_, rest, _ := strings.Cut(p.log.String(), "page=http://")
-		addr, _, ok = strings.Cut(rest, "/")
-		return ok
-	})
+// pageOf returns the status page's address, as found in the log.
+func pageOf(p *launchtest.Process) string {
+	addr, _, _ := strings.Cut(p.AwaitLine(p.Log, "page=http://"), "/")
 	return addr
 }
 
@@ -344,7 +334,7 @@ func TestStatusScreen(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	watch := exec.CommandContext(ctx, binary, "status", "--watch", "--interval", "1ms", "--admin-socket",
+	watch := exec.CommandContext(ctx, binary(t), "status", "--watch", "--interval", "1ms", "--admin-socket",
 		filepath.Join(dir, "admin.sock"))
 	watch.Cancel = func() error { return watch.Process.Signal(os.Interrupt) }
 	pipe, err := watch.StdoutPipe()
@@ -400,11 +390,9 @@ func TestServiceManagerIsNotified(t *testing.T) {
 	}
 	receive("READY=1")
 	receive("WATCHDOG=1")
-	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
+	p.Signal(syscall.SIGTERM)
 	receive("STOPPING=1")
-	<-p.ended
+	<-p.Exited()
 	if want := []string{"READY=1", "WATCHDOG=1", "STOPPING=1"}; !slices.Equal(received, want) {
 		t.Errorf("received %q, want %q", received, want)
 	}
@@ -457,7 +445,7 @@ func TestFullLogIsReported(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	_, addr := startWithPage(t, dir, "--sink", "http", "--sink-url", end.URL)
 	push := func() (string, error) {
-		cmd := exec.CommandContext(t.Context(), binary, "push", "--socket", filepath.Join(dir, "weir.sock"))
+		cmd := exec.CommandContext(t.Context(), binary(t), "push", "--socket", filepath.Join(dir, "weir.sock"))
 		cmd.Stdin = strings.NewReader(strings.Repeat(strings.Repeat("x", 1000)+"\n", 2000))
 		out, err := cmd.CombinedOutput()
 		return string(out), err

@@ -22,6 +22,7 @@ import (
 
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/cmd/weir/internal/history"
+	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
@@ -107,7 +108,7 @@ func load(t *testing.T, dir string) (stop func()) {
 type view struct {
 	t   *testing.T
 	ctx context.Context
-	log *lockedBuffer // the daemon's
+	log fmt.Stringer // the daemon's
 	// images is the screenshot directory.
 	images string
 }
@@ -306,7 +307,7 @@ func TestPage(t *testing.T) {
 			if c.begin != nil {
 				c.begin(t, dir, end)
 			}
-			v := view{t, chromium, p.log, images}
+			v := view{t, chromium, p.Log, images}
 			v.do(chromedp.EmulateViewport(1200, 900), chromedp.Navigate("http://"+addr+"/"))
 			v.scheme("light")
 			v.until(`["accepted", "delivered", "space"].map(id => document.getElementById(id).className).join(" ") === "` + c.levels + `"`)
@@ -353,7 +354,7 @@ func TestOwnersPage(t *testing.T) {
 	for i := range 2 {
 		pushText(t, dir, fmt.Sprintf("bad order %d", i))
 	}
-	open := exec.CommandContext(t.Context(), binary, "open", "--print", "--data-dir", dir)
+	open := exec.CommandContext(t.Context(), binary(t), "open", "--print", "--data-dir", dir)
 	out, err := open.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -369,7 +370,7 @@ func TestOwnersPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	v := view{t: t, ctx: chromium, log: p.log}
+	v := view{t: t, ctx: chromium, log: p.Log}
 	v.do(chromedp.EmulateViewport(1200, 900), chromedp.Navigate(strings.TrimSpace(address)))
 	v.until(`document.querySelectorAll("#dead tr").length === 3`)
 	if dead := v.text("dead"); !strings.Contains(dead, `field "amount" is no number`) ||
@@ -403,7 +404,7 @@ func TestOwnersPage(t *testing.T) {
 	press("#pause")
 	v.until(`document.getElementById("delivered").textContent.includes("rejected 1 records")`)
 
-	p.kill(t)
+	p.Kill()
 	v.until(`document.getElementById("accepted").textContent.includes("is not responding")`)
 	if title := eval[string](v, "document.title"); title != "! weir" {
 		t.Errorf("title %q", title)
@@ -439,7 +440,7 @@ func TestAnotherPageReadsNothing(t *testing.T) {
 </script>`, addr)
 	}))
 	defer evil.Close()
-	v := view{t: t, ctx: chromium, log: p.log}
+	v := view{t: t, ctx: chromium, log: p.Log}
 	for _, host := range []string{"127.0.0.1", "localhost"} {
 		v.do(chromedp.Navigate(strings.Replace(evil.URL, "127.0.0.1", host, 1)))
 		v.until(`document.title !== "waits"`)
@@ -459,32 +460,11 @@ func TestBrokerPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	chromium, dir := browser(t), t.TempDir()
-	weida := filepath.Join(dir, "weida")
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-w", "-o", weida,
-		"../weida").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	weida := launchtest.Build(t, "cmd/weida")
 	t.Chdir(dir)
-	log := &lockedBuffer{}
-	run := exec.CommandContext(t.Context(), weida, "broker", "run", "--queue", "/orders", "--anybody", "--listen",
-		"127.0.0.1:0", "--admin", "127.0.0.1:0")
-	run.Stderr = log
-	out, err := run.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := run.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = run.Process.Kill() // it never exits on its own
-		_ = run.Wait()
-	})
-	address, err := bufio.NewReader(out).ReadString('\n')
-	if err != nil {
-		t.Fatalf("%v\n%s", err, log)
-	}
-	address = strings.TrimSpace(address)
+	p := launchtest.Start(t, exec.Command(weida, "broker", "run", "--queue", "/orders", "--anybody", "--listen",
+		"127.0.0.1:0", "--admin", "127.0.0.1:0"))
+	address := p.AwaitLine(p.Out, "")
 	command := func(args ...string) {
 		t.Helper()
 		if out, err := exec.CommandContext(t.Context(), weida, args...).CombinedOutput(); err != nil {
@@ -492,15 +472,9 @@ func TestBrokerPage(t *testing.T) {
 		}
 	}
 	page := regexp.MustCompile(`admin="?(127\.0\.0\.1:\d+)`)
-	deadline := time.Now().Add(waitTimeout)
-	for page.FindStringSubmatch(log.String()) == nil {
-		if time.Now().After(deadline) {
-			t.Fatalf("no address in the log after %v:\n%s", waitTimeout, log)
-		}
-	}
-	v := view{t, chromium, log, images}
-	v.do(chromedp.EmulateViewport(1200, 500),
-		chromedp.Navigate("http://"+page.FindStringSubmatch(log.String())[1]+"/"))
+	log := p.AwaitText(p.Log, page.MatchString)
+	v := view{t, chromium, p.Log, images}
+	v.do(chromedp.EmulateViewport(1200, 500), chromedp.Navigate("http://"+page.FindStringSubmatch(log)[1]+"/"))
 	v.scheme("light")
 	v.until(`document.getElementById("processed").textContent.includes("Everything is processed")`)
 	command("request", address, "--data", "an order")

@@ -26,12 +26,12 @@ func TestPowerCutInTheMiddleOfASync(t *testing.T) {
 	r := newRig(t, filepath.Join(at, "data"), matrixEnv...)
 	r.pad = matrixPad
 	r.end.up.Store(true)
-	r.mustStart()
+	r.Start()
 	ctx, stop := context.WithCancel(t.Context())
 	var producers sync.WaitGroup
 	for range 3 {
 		producers.Go(func() {
-			c := weir.New(weir.Options{Path: r.socket()})
+			c := weir.New(weir.Options{Path: r.Socket})
 			defer c.Close()
 			for i := 0; ctx.Err() == nil; i++ {
 				_, _ = r.push(ctx, c, weir.Durable, 1+i%20) // without an ack nothing is promised
@@ -57,10 +57,10 @@ func TestPowerCutInTheMiddleOfASync(t *testing.T) {
 				}
 				after := newRig(t, filepath.Join(dir, "data"), matrixEnv...)
 				after.acked = promised
-				after.mustStart()
+				after.Start()
 				st := after.drain()
 				if st.Quarantine.Lost > 0 {
-					t.Errorf("a false alarm: %d records are reported as lost\n%s", st.Quarantine.Lost, after.p.log)
+					t.Errorf("a false alarm: %d records are reported as lost\n%s", st.Quarantine.Lost, after.Log)
 				}
 				after.verify("power cut in the middle of an fdatasync")
 			})
@@ -85,7 +85,7 @@ func TestPowerCutAfterAFailedSync(t *testing.T) {
 	for i := range max(5, 40/oneIn(t)) {
 		r := newRig(t, filepath.Join(at, fmt.Sprint(i)), matrixEnv...)
 		r.pad = matrixPad
-		r.mustStart()
+		r.Start()
 		fault := disk.Add(disktest.Fault{
 			Ops: disktest.Sync, Name: fmt.Sprint(i) + "/shard_00/seg_*", After: 3 * i, Count: 1, Err: syscall.EIO,
 		})
@@ -93,14 +93,14 @@ func TestPowerCutAfterAFailedSync(t *testing.T) {
 		r.awaitFault(fault)
 		disk.Remove(fault)
 		image := disk.Image(vfstest.Choice{Keep: vfstest.KeepNone})
-		r.p.end(syscall.SIGKILL)
+		r.End(syscall.SIGKILL)
 		dir := t.TempDir()
 		if err := disktest.Save(image, dir); err != nil {
 			t.Fatal(err)
 		}
 		after := newRig(t, filepath.Join(dir, fmt.Sprint(i)), matrixEnv...)
 		after.acked = r.acked
-		after.mustStart()
+		after.Start()
 		after.drain()
 		after.verify("power cut after a failed fdatasync")
 	}

@@ -15,137 +15,49 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/conformance"
+	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/launch/launchtest"
 )
 
-// binary is the weir under test, built once by TestMain.
-var binary string
+// binary returns the weir under test.
+func binary(t testing.TB) string {
+	t.Helper()
+	return launchtest.Build(t, "cmd/weir")
+}
 
 func TestMain(m *testing.M) {
-	dir, err := os.MkdirTemp("", "weir-test-")
-	if err == nil {
-		binary = filepath.Join(dir, "weir")
-		var out []byte
-		if out, err = exec.Command("go", "build", "-ldflags=-w", "-o", binary, ".").CombinedOutput(); err != nil {
-			err = fmt.Errorf("%w\n%s", err, out)
-		}
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
-	code := m.Run()
+	m.Run()
 	if os.Getenv("FAULTS") != "" {
 		fmt.Print("\n", &experiments)
 	}
-	os.RemoveAll(dir)
-	os.Exit(code)
 }
 
 // waitTimeout limits every wait for another process. Exceeding it counts as a hang and fails the
 // test.
-const waitTimeout = 2 * time.Minute
-
-// until polls until ok returns true. It pauses between polls to leave CPU time for the process
-// being waited for.
-func until(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	limit, poll := time.NewTimer(waitTimeout), time.NewTicker(5*time.Millisecond)
-	defer limit.Stop()
-	defer poll.Stop()
-	for !ok() {
-		select {
-		case <-poll.C:
-		case <-limit.C:
-			t.Fatalf("hang: still waiting for %s after %v", what, waitTimeout)
-		}
-	}
-}
-
-// process is a daemon started by a test.
-type process struct {
-	cmd   *exec.Cmd
-	log   *lockedBuffer
-	ended chan struct{} // closed when the process has exited
-}
-
-type lockedBuffer struct {
-	mu sync.Mutex
-	b  strings.Builder
-}
-
-func (l *lockedBuffer) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.Write(p)
-}
-
-func (l *lockedBuffer) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.String()
-}
+const waitTimeout = launch.Timeout
 
 // startWeir starts the daemon and waits until its socket responds.
-func startWeir(t *testing.T, dir string, args ...string) *process {
+func startWeir(t *testing.T, dir string, args ...string) *launchtest.Process {
 	t.Helper()
-	return startCommand(t, dir, binary, append([]string{"run", "--data-dir", dir, "--admin", ""}, args...)...)
+	return startCommand(t, dir, binary(t), append([]string{"run", "--data-dir", dir, "--admin", ""}, args...)...)
 }
 
 // startCommand starts a command that runs the daemon on dir, and waits until its socket responds.
-func startCommand(t *testing.T, dir, command string, args ...string) *process {
+func startCommand(t *testing.T, dir, command string, args ...string) *launchtest.Process {
 	t.Helper()
-	p := &process{log: &lockedBuffer{}, ended: make(chan struct{})}
-	p.cmd = exec.Command(command, args...)
+	cmd := exec.Command(command, args...)
 	// New segments are filled with zeros, which is slow at the default size.
-	p.cmd.Env = append([]string{"WEIR_WAB_SEGMENT_BYTES=1MiB"}, os.Environ()...)
-	p.cmd.Stderr = p.log
-	if err := p.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	go func() {
-		_ = p.cmd.Wait() // the result is in ProcessState
-		close(p.ended)
-	}()
-	t.Cleanup(func() {
-		_ = p.cmd.Process.Kill() // it may have exited already
-		<-p.ended
-	})
+	cmd.Env = append([]string{"WEIR_WAB_SEGMENT_BYTES=1MiB"}, os.Environ()...)
+	p := launchtest.Start(t, cmd)
 	c := weir.New(weir.Options{Path: filepath.Join(dir, "weir.sock")})
 	defer c.Close()
-	until(t, "a reply on the socket", func() bool {
-		err := c.Health(t.Context())
-		select {
-		case <-p.ended:
-			t.Fatalf("the daemon exited: %v\n%s", err, p.log)
-		default:
-		}
-		return err == nil
-	})
+	p.Await("a reply on the socket", func() bool { return c.Health(t.Context()) == nil })
 	return p
-}
-
-func (p *process) kill(t *testing.T) {
-	t.Helper()
-	if err := p.cmd.Process.Kill(); err != nil {
-		t.Fatal(err)
-	}
-	<-p.ended
-}
-
-// stop stops the daemon with SIGTERM and returns its exit status.
-func (p *process) stop(t *testing.T) int {
-	t.Helper()
-	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	<-p.ended
-	return p.cmd.ProcessState.ExitCode()
 }
 
 // delivered returns how often each payload appears in the file sink's output.
@@ -288,14 +200,14 @@ func TestKilledAtRandomMoments(t *testing.T) {
 		}
 		moment := time.NewTimer(time.Duration(rng.IntN(40_000)) * time.Microsecond)
 		<-moment.C
-		p.kill(t)
+		p.Kill()
 		cancel()
 		wg.Wait()
 	}
 	p := startWeir(t, dir)
 	awaitEmpty(t, dir)
-	if code := p.stop(t); code != 0 {
-		t.Errorf("exit status %d\n%s", code, p.log)
+	if code := p.Stop(); code != 0 {
+		t.Errorf("exit status %d\n%s", code, p.Log)
 	}
 	seen := delivered(t, dir)
 	lost, twice := 0, 0
@@ -328,7 +240,7 @@ func awaitEmpty(t *testing.T, dir string) {
 func TestDeliveredWhileRunning(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	p := startWeir(t, dir)
-	cmd := exec.Command(binary, "push", "--socket", filepath.Join(dir, "weir.sock"))
+	cmd := exec.Command(binary(t), "push", "--socket", filepath.Join(dir, "weir.sock"))
 	cmd.Stdin = strings.NewReader("hello\nworld\n")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("push: %v\n%s", err, out)
@@ -343,12 +255,12 @@ func TestDeliveredWhileRunning(t *testing.T) {
 		t.Errorf("socket: %v, %v", info.Mode(), err)
 	}
 	for _, part := range []string{"socket=" + dir, "dir=" + dir, "weir push --socket"} {
-		if !strings.Contains(p.log.String(), part) {
-			t.Errorf("the log at the start does not say %q:\n%s", part, p.log)
+		if !strings.Contains(p.Log.String(), part) {
+			t.Errorf("the log at the start does not say %q:\n%s", part, p.Log)
 		}
 	}
-	if code := p.stop(t); code != 0 {
-		t.Errorf("exit status %d\n%s", code, p.log)
+	if code := p.Stop(); code != 0 {
+		t.Errorf("exit status %d\n%s", code, p.Log)
 	}
 }
 
@@ -373,8 +285,8 @@ func TestStopsWhileTheSinkHangs(t *testing.T) {
 		}
 	}
 	<-asked
-	if code := p.stop(t); code != 0 {
-		t.Errorf("exit status %d\n%s", code, p.log)
+	if code := p.Stop(); code != 0 {
+		t.Errorf("exit status %d\n%s", code, p.Log)
 	}
 	if _, err := os.Lstat(filepath.Join(dir, "weir.sock")); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the socket is still there: %v", err)
@@ -420,7 +332,7 @@ func TestRefusesToStart(t *testing.T) {
 		{"bad configuration", []string{"--config", badFile}, 2, badFile + ":2: drain.lingr"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			cmd := exec.Command(binary, append([]string{"run", "--admin", ""}, tc.args...)...)
+			cmd := exec.Command(binary(t), append([]string{"run", "--admin", ""}, tc.args...)...)
 			cmd.Dir = base
 			out, err := cmd.CombinedOutput()
 			if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) || exit.ExitCode() != tc.code {
@@ -454,7 +366,7 @@ func TestDaemonConformance(t *testing.T) {
 
 // The frame in docs/wire.md is what weir sends, byte for byte.
 func TestDocumentedFrame(t *testing.T) {
-	cmd := exec.Command(binary, "push", "--hex")
+	cmd := exec.Command(binary(t), "push", "--hex")
 	cmd.Stdin = strings.NewReader("hello")
 	out, err := cmd.Output()
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 // runPush runs weir push and returns its output and exit status.
 func runPush(t *testing.T, socket, stdin string, args ...string) (stdout, stderr string, code int) {
 	t.Helper()
-	cmd := exec.Command(binary, append([]string{"push", "--socket", socket}, args...)...)
+	cmd := exec.Command(binary(t), append([]string{"push", "--socket", socket}, args...)...)
 	cmd.Stdin = strings.NewReader(stdin)
 	var out, errOut bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errOut
@@ -31,7 +31,7 @@ func runPush(t *testing.T, socket, stdin string, args ...string) (stdout, stderr
 // TestPushWaitsForTheDaemon pushes while the daemon is still starting.
 func TestPushWaitsForTheDaemon(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
-	cmd := exec.Command(binary, "push", "--data-dir", dir, "--wait", "1m")
+	cmd := exec.Command(binary(t), "push", "--data-dir", dir, "--wait", "1m")
 	cmd.Stdin = strings.NewReader("early\n")
 	var said bytes.Buffer
 	cmd.Stderr = &said
@@ -123,7 +123,7 @@ func TestPushTrackedThenKilled(t *testing.T) {
 	if code != 0 {
 		t.Fatalf("exit status %d: %s", code, stderr)
 	}
-	p.kill(t)
+	p.Kill()
 	startWeir(t, dir)
 	awaitEmpty(t, dir)
 	text, err := os.ReadFile(filepath.Join(dir, "delivered.jsonl"))
@@ -166,7 +166,7 @@ func TestPushReportsUnackedRecords(t *testing.T) {
 	if !strings.Contains(stderr, strconv.Itoa(records-acked)+" records were not acked and may or may not be stored") {
 		t.Errorf("stderr: %s", stderr)
 	}
-	out, err := exec.Command(binary, "segment", "verify", "--data-dir", dir).CombinedOutput()
+	out, err := exec.Command(binary(t), "segment", "verify", "--data-dir", dir).CombinedOutput()
 	if err != nil || !strings.Contains(string(out), strconv.Itoa(acked)+" records verified") {
 		t.Errorf("%d acked; %v: %s", acked, err, out)
 	}

@@ -38,7 +38,7 @@ func TestOneDiskFaultAfterTheOther(t *testing.T) {
 					t.Cleanup(func() { disk.Remove(armed) })
 					return armed
 				})
-				r.p.end([]syscall.Signal{syscall.SIGKILL, syscall.SIGTERM}[rng.IntN(2)])
+				r.End([]syscall.Signal{syscall.SIGKILL, syscall.SIGTERM}[rng.IntN(2)])
 			}
 			r.checkRecovers()
 			r.verify("eight faults, one after the other")

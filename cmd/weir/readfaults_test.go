@@ -11,15 +11,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/launch"
 	"github.com/weir-agent/weir/wab/wabtest/disktest"
 )
 
 // backlog starts the daemon, pushes n records and kills it, leaving them undelivered on disk.
 func (r *rig) backlog(n int) {
 	r.t.Helper()
-	r.mustStart()
+	r.Start()
 	r.mustPush(n)
-	r.p.end(syscall.SIGKILL)
+	r.End(syscall.SIGKILL)
 }
 
 // readFaults lists the ways in which a disk can be temporarily unreadable.
@@ -44,8 +45,8 @@ func TestReadsFailBrieflyAtStartup(t *testing.T) {
 			fault.Name, fault.For = name+"/shard_00/seg_*", 100*time.Millisecond
 			armed := disk.Add(fault)
 			r.end.up.Store(true)
-			for err := r.start(); err != nil; err = r.start() { // as a service manager does
-				if !errors.Is(err, errExited) {
+			for err := r.TryStart(); err != nil; err = r.TryStart() { // as a service manager does
+				if !errors.Is(err, launch.ErrExited) {
 					t.Fatal(err)
 				}
 			}
@@ -53,7 +54,7 @@ func TestReadsFailBrieflyAtStartup(t *testing.T) {
 			r.drain()
 			r.verify("reads fail for 0.1 s at the start")
 			if code := r.stop(); code != 0 {
-				t.Errorf("exit status %d\n%s", code, r.p.log)
+				t.Errorf("exit status %d\n%s", code, r.Log)
 			}
 		})
 	}
@@ -71,17 +72,17 @@ func TestReadsFailWhilePushesContinue(t *testing.T) {
 			fault.Name = name + "/shard_00/seg_00000001-*"
 			armed := disk.Add(fault)
 			r.end.up.Store(true)
-			if err := r.start(); err != nil {
+			if err := r.TryStart(); err != nil {
 				t.Errorf("it does not start while old segments cannot be read: %v", err)
 				armed.End()
-				r.mustStart()
+				r.Start()
 			}
 			r.faulty.Store(true)
 			r.mustPush(500)
 			r.faulty.Store(false)
 			if armed.Hits() > 0 {
 				reported := false
-				r.await("a warning about the failing reads", func(st rigStatus) bool {
+				r.AwaitStatus("a warning about the failing reads", func(st launch.Status) bool {
 					reported = strings.Contains(fmt.Sprint(st.Warnings, st.NotReady), "read")
 					return reported || st.Backlog == 0
 				})

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"bytes"
 	"encoding/json"
 	"fmt"
@@ -14,6 +13,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/internal/testaddr"
 )
 
@@ -68,11 +68,7 @@ func TestReceiversDropDuplicates(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			program, args := tool(t, tc.tool, tc.pkg), tc.args
 			if tc.name == "go" {
-				program = filepath.Join(t.TempDir(), "receiver")
-				if out, err := exec.Command("go", "build", "-ldflags=-w", "-o", program,
-					"../../docs/receivers/go").CombinedOutput(); err != nil {
-					t.Fatalf("%v\n%s", err, out)
-				}
+				program = launchtest.Build(t, "docs/receivers/go")
 			}
 			checkReceiverFaults(t, program, args)
 			address, file := testaddr.Reserve(t), filepath.Join(t.TempDir(), "received.jsonl")
@@ -116,24 +112,9 @@ func TestReceiversDropDuplicates(t *testing.T) {
 // startReceiver starts a receiver and waits until it reports that it is listening.
 func startReceiver(t *testing.T, program string, args ...string) (stop func()) {
 	t.Helper()
-	cmd := exec.Command(program, args...)
-	cmd.Stderr = os.Stderr
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	stop = sync.OnceFunc(func() {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait() // killed
-	})
-	t.Cleanup(stop)
-	if line, err := bufio.NewReader(out).ReadString('\n'); err != nil {
-		t.Fatalf("the receiver did not start: %q, %v", line, err)
-	}
-	return stop
+	p := launchtest.Start(t, exec.Command(program, args...))
+	p.AwaitLine(p.Out, "")
+	return func() { p.End(os.Kill) }
 }
 
 func readReceived(t *testing.T, file string) map[string]int {

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	weir "github.com/weir-agent/weir/clients/go"
+	"github.com/weir-agent/weir/internal/launch"
 )
 
 // removals lists what a temp file cleaner or a careless operator might delete while the daemon
@@ -60,17 +61,17 @@ func TestNoAckIntoAFileWithoutAName(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			r := newRig(t, filepath.Join(t.TempDir(), "data"))
-			r.mustStart()
+			r.Start()
 			r.mustPush(3000)
 			remove(t, r.dir, tc.what, tc.name == "all files")
 			clear(r.acked) // records in the deleted files are not weir's loss
 			r.faulty.Store(true)
-			c := weir.New(weir.Options{Path: r.socket()})
+			c := weir.New(weir.Options{Path: r.Socket})
 			defer c.Close()
 			for range 50 {
 				_, _ = r.push(t.Context(), c, weir.Durable, 10) // it may refuse
 			}
-			st, err := r.status()
+			st, err := r.Admin.Status(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -80,8 +81,8 @@ func TestNoAckIntoAFileWithoutAName(t *testing.T) {
 			if n, err := r.push(t.Context(), c, weir.Durable, 1); st.Ready && n == 0 {
 				t.Errorf("weir says that it is ready, and refuses: %v", err)
 			}
-			r.p.end(syscall.SIGKILL)
-			r.mustStart()
+			r.End(syscall.SIGKILL)
+			r.Start()
 			r.drain()
 			r.verify("files are removed under the running daemon")
 		})
@@ -98,27 +99,27 @@ func TestSecondDaemonCannotUseLiveDataDir(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			first := newRig(t, filepath.Join(t.TempDir(), "data"))
-			first.mustStart()
+			first.Start()
 			first.mustPush(1000)
 			remove(t, first.dir, tc.what, tc.name == "all files")
 			clear(first.acked)
-			c := weir.New(weir.Options{Path: first.socket()})
+			c := weir.New(weir.Options{Path: first.Socket})
 			defer c.Close()
 			if err := c.Health(t.Context()); err != nil { // connect before the socket is removed
 				t.Fatal(err)
 			}
 			for _, env := range [][]string{
 				nil, // its own sockets
-				{"WEIR_SOCKET=" + first.socket(), "WEIR_ADMIN_SOCKET=" + first.adminSocket()},
+				{"WEIR_SOCKET=" + first.Socket, "WEIR_ADMIN_SOCKET=" + string(first.Admin)},
 			} {
 				if env != nil {
-					remove(t, first.socketDir, []string{"*.sock"}, true)
+					remove(t, first.SocketDir, []string{"*.sock"}, true)
 				}
 				second := newRig(t, first.dir)
-				second.env = append(second.env, env...)
-				if err := second.start(); err == nil {
+				second.Env = append(second.Env, env...)
+				if err := second.TryStart(); err == nil {
 					t.Errorf("a second daemon runs on the directory, with sockets %q", env)
-					second.p.end(syscall.SIGKILL)
+					second.End(syscall.SIGKILL)
 				}
 			}
 			// Fill the first daemon's next segments, to show that the second one did not delete
@@ -127,8 +128,8 @@ func TestSecondDaemonCannotUseLiveDataDir(t *testing.T) {
 			for range 24 {
 				_, _ = first.push(t.Context(), c, weir.Durable, 500) // it may refuse
 			}
-			first.p.end(syscall.SIGKILL)
-			first.mustStart()
+			first.End(syscall.SIGKILL)
+			first.Start()
 			first.drain()
 			first.verify("a second daemon on the directory of a running one")
 		})
@@ -144,9 +145,9 @@ func TestRemovedRecordsAreCounted(t *testing.T) {
 			t.Run(fmt.Sprintf("segments %v, restart %v", removed, restart), func(t *testing.T) {
 				t.Parallel()
 				r := newRig(t, filepath.Join(t.TempDir(), "data"))
-				r.mustStart()
+				r.Start()
 				r.mustPush(20_000)
-				r.await("sealed segments", func(rigStatus) bool {
+				r.AwaitStatus("sealed segments", func(launch.Status) bool {
 					sealed, err := filepath.Glob(filepath.Join(r.dir, "shard_00", "seg_*.sealed"))
 					return err == nil && len(sealed) > 2
 				})
@@ -155,18 +156,18 @@ func TestRemovedRecordsAreCounted(t *testing.T) {
 				}
 				if restart {
 					r.stop()
-					r.mustStart()
+					r.Start()
 				}
 				st := r.drain()
 				missing := int64(r.count().lost)
 				if known := len(removed) == 1 || !restart; known && st.Quarantine.Lost != missing {
 					t.Errorf("%d records are missing, %d are reported as lost\n%s", missing, st.Quarantine.Lost,
-						r.p.log)
+						r.Log)
 				}
 				// A running weir may still have a deleted file open, and then delivers its records.
 				if restart && st.Quarantine.Damaged != int64(len(removed)) {
 					t.Errorf("%d segments are missing, %d are reported\n%s", len(removed), st.Quarantine.Damaged,
-						r.p.log)
+						r.Log)
 				}
 				if err := r.checkCounters(); err != nil {
 					t.Error(err)

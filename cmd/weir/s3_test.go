@@ -67,15 +67,15 @@ func TestHeldByS3UntilReload(t *testing.T) {
 		t.Errorf("reload: %v, %q", err, out)
 	}
 	await(t, dir, func(s shownStatus) bool { return s.Backlog == 0 && s.Shards[0].Drain.Delivered == 1 })
-	if code := p.stop(t); code != 0 {
+	if code := p.Stop(); code != 0 {
 		t.Errorf("exit status %d", code)
 	}
-	if strings.Contains(p.log.String(), s3test.SecretKey) {
-		t.Errorf("the log leaks the secret:\n%s", p.log)
+	if strings.Contains(p.Log.String(), s3test.SecretKey) {
+		t.Errorf("the log leaks the secret:\n%s", p.Log)
 	}
-	if want := "sink=s3 to=\"" + server.URL() + " s3://wrong-name/of/{shard}/\""; !strings.Contains(p.log.String(),
+	if want := "sink=s3 to=\"" + server.URL() + " s3://wrong-name/of/{shard}/\""; !strings.Contains(p.Log.String(),
 		want) {
-		t.Errorf("the log does not show where records go, %s:\n%s", want, p.log)
+		t.Errorf("the log does not show where records go, %s:\n%s", want, p.Log)
 	}
 	if got := server.Objects("records"); len(got) != 1 ||
 		!strings.HasPrefix(got[0].Name, "of/0/shard_00-seg_00000001-") {

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/launch/launchtest"
 )
 
 // sinkTable returns the [[sink]] table for an HTTP sink.
@@ -54,7 +55,7 @@ func read(t *testing.T, url string) string {
 // awaitSink polls the named sink's status until wanted returns true.
 func awaitSink(t *testing.T, dir, name string, wanted func(admin.SinkState) bool) {
 	t.Helper()
-	until(t, "the wanted state of "+name, func() bool { return wanted(sinkStates(t, dir)[name]) })
+	launchtest.Until(t, "the wanted state of "+name, func() bool { return wanted(sinkStates(t, dir)[name]) })
 }
 
 // lostFor returns the number of acked records that e has not received.
@@ -84,7 +85,7 @@ func TestSinkOutageDoesNotDelayOthers(t *testing.T) {
 			s.Shards[0].Drain.Delivered == 1
 	})
 
-	push := exec.CommandContext(t.Context(), binary, "push", "--socket", filepath.Join(dir, "weir.sock"))
+	push := exec.CommandContext(t.Context(), binary(t), "push", "--socket", filepath.Join(dir, "weir.sock"))
 	push.Stdin = strings.NewReader(strings.Repeat(strings.Repeat("x", 1000)+"\n", 2000))
 	if out, err := push.CombinedOutput(); err == nil {
 		t.Errorf("the full log accepted all records:\n%s", out)
@@ -109,8 +110,8 @@ func TestSinkOutageDoesNotDelayOthers(t *testing.T) {
 
 	away.up.Store(true)
 	awaitEmpty(t, dir)
-	if code := p.stop(t); code != 0 {
-		t.Errorf("exit status %d\n%s", code, p.log)
+	if code := p.Stop(); code != 0 {
+		t.Errorf("exit status %d\n%s", code, p.Log)
 	}
 	if len(here.records) < 500 || len(here.records) != len(away.records) {
 		t.Errorf("here has %d records and away %d", len(here.records), len(away.records))
@@ -146,9 +147,9 @@ func TestLedgerOfSeveralSinks(t *testing.T) {
 		}
 		<-time.NewTimer(time.Duration(rng.IntN(80_000)) * time.Microsecond).C
 		if rng.IntN(3) == 0 {
-			p.stop(t)
+			p.Stop()
 		} else {
-			p.kill(t)
+			p.Kill()
 		}
 		cancel()
 		wg.Wait()
@@ -164,8 +165,8 @@ func TestLedgerOfSeveralSinks(t *testing.T) {
 			t.Errorf("%s found %d records, and delivered %d", name, sh.FoundRecords, d.Delivered)
 		}
 	}
-	if code := p.stop(t); code != 0 {
-		t.Errorf("exit status %d\n%s", code, p.log)
+	if code := p.Stop(); code != 0 {
+		t.Errorf("exit status %d\n%s", code, p.Log)
 	}
 	for i, e := range ends {
 		lost := a.lostFor(e)
@@ -186,7 +187,7 @@ func TestSinksComeAndGo(t *testing.T) {
 	here.up.Store(true)
 	late.up.Store(true)
 	dir, file := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "weir.toml")
-	run := func(sinks string) *process {
+	run := func(sinks string) *launchtest.Process {
 		writeFile(t, file, sinkDrain+sinks)
 		return startWeir(t, dir, "--config", file)
 	}
@@ -194,18 +195,18 @@ func TestSinksComeAndGo(t *testing.T) {
 	p := run(one)
 	pushText(t, dir, "to one sink")
 	awaitEmpty(t, dir)
-	p.stop(t)
+	p.Stop()
 
 	p = run(sinkTable("here", here.URL) + sinkTable("away", away.URL))
 	pushText(t, dir, "to two sinks")
 	awaitSink(t, dir, "here", func(s admin.SinkState) bool { return s.BacklogRecords == 0 })
-	p.stop(t)
+	p.Stop()
 
 	p = run(sinkTable("here", here.URL) + sinkTable("late", late.URL))
 	awaitEmpty(t, dir)
-	p.stop(t)
-	if want := "sink=away records=1"; !strings.Contains(p.log.String(), want) {
-		t.Errorf("the log doesn't mention the removed sink:\n%s", p.log)
+	p.Stop()
+	if want := "sink=away records=1"; !strings.Contains(p.Log.String(), want) {
+		t.Errorf("the log doesn't mention the removed sink:\n%s", p.Log)
 	}
 	if late.has("to one sink") != 0 || late.has("to two sinks") != 1 || here.has("to two sinks") != 1 {
 		t.Errorf("late has %v, here has %v", late.records, here.records)
@@ -215,14 +216,14 @@ func TestSinksComeAndGo(t *testing.T) {
 	p = run(sinkTable("here", here.URL) + sinkTable("late", late.URL))
 	pushText(t, dir, "never to late")
 	awaitSink(t, dir, "here", func(s admin.SinkState) bool { return s.BacklogRecords == 0 })
-	p.stop(t)
+	p.Stop()
 
 	p = run(one)
 	pushText(t, dir, "to one sink again")
 	awaitEmpty(t, dir)
-	p.stop(t)
-	if want := "sink=late records=1"; !strings.Contains(p.log.String(), want) {
-		t.Errorf("the log doesn't mention the removed sink:\n%s", p.log)
+	p.Stop()
+	if want := "sink=late records=1"; !strings.Contains(p.Log.String(), want) {
+		t.Errorf("the log doesn't mention the removed sink:\n%s", p.Log)
 	}
 	if here.has("to one sink again") != 1 || late.has("to one sink again") != 0 {
 		t.Errorf("late has %v, here has %v", late.records, here.records)
@@ -256,7 +257,7 @@ func TestEachSinkHasItsOwnDeadLetters(t *testing.T) {
 		1,
 		0,
 	} {
-		t.Fatalf("%v dead letters, want 1 of picky and 0 of easy\n%s", got, p.log)
+		t.Fatalf("%v dead letters, want 1 of picky and 0 of easy\n%s", got, p.Log)
 	}
 	if out, err := weirOn(t, dir, "deadletter", "list", "--config", file); err != nil ||
 		!strings.Contains(out, "\npicky  ") || strings.Contains(out, "\neasy") {
@@ -297,19 +298,19 @@ func TestEachSinkHasItsOwnDeadLetters(t *testing.T) {
 		t.Errorf("resume: %v\n%s", err, out)
 	}
 	awaitEmpty(t, dir)
-	if code := p.stop(t); code != 0 {
-		t.Errorf("exit status %d\n%s", code, p.log)
+	if code := p.Stop(); code != 0 {
+		t.Errorf("exit status %d\n%s", code, p.Log)
 	}
 	strict.Store(true)
 	writeFile(t, file, sinkDrain+sinkTable("picky", picky.URL))
 	p = startWeir(t, dir, "--config", file)
 	pushText(t, dir, "worse")
 	awaitEmpty(t, dir)
-	p.stop(t)
+	p.Stop()
 	writeFile(t, file, sinkDrain+sinkTable("easy", easy.URL))
 	p = startWeir(t, dir, "--config", file)
-	until(t, "a log line about picky's dead letters", func() bool {
-		return strings.Contains(p.log.String(), "sink=picky letters=1")
+	launchtest.Until(t, "a log line about picky's dead letters", func() bool {
+		return strings.Contains(p.Log.String(), "sink=picky letters=1")
 	})
 	if taken.has("bad") != 1 || taken.has("good") != 1 || easy.has("bad") != 1 || moved.has("good") != 1 {
 		t.Errorf("picky has %v, easy %v and then %v", taken.records, easy.records, moved.records)
@@ -355,7 +356,7 @@ func TestSinksGetTheirSources(t *testing.T) {
 			}
 			posted.acked[line] = true
 		}
-		p.kill(t)
+		p.Kill()
 		client.CloseIdleConnections()
 		cancel()
 		wg.Wait()
@@ -375,8 +376,8 @@ func TestSinksGetTheirSources(t *testing.T) {
 	if out, err := weirOn(t, dir, "status"); err != nil || !strings.Contains(out, "records from http; ") {
 		t.Errorf("the status doesn't show the sink's sources: %v\n%s", err, out)
 	}
-	if code := p.stop(t); code != 0 {
-		t.Errorf("exit status %d\n%s", code, p.log)
+	if code := p.Stop(); code != 0 {
+		t.Errorf("exit status %d\n%s", code, p.Log)
 	}
 	for name, lost := range map[string]int{
 		"pushed for all": pushed.lostFor(all), "posted for all": posted.lostFor(all),

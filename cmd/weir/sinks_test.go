@@ -15,6 +15,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/sinks/clickhousesink/clickhousetest"
 	"github.com/weir-agent/weir/sinks/kafkasink/kafkatest"
 	"github.com/weir-agent/weir/sinks/mysqlsink/mysqltest"
@@ -55,14 +56,10 @@ func smallestBuild() string {
 func TestSinksCanBeLeftOut(t *testing.T) {
 	t.Parallel()
 	tags := smallestBuild()
+	small := launchtest.Build(t, "cmd/weir", "-tags="+tags)
 	out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", "-tags", tags, ".").Output()
 	if err != nil {
 		t.Fatal(err)
-	}
-	small := filepath.Join(t.TempDir(), "weir")
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-w", "-tags", tags, "-o", small,
-		".").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
 	}
 	for _, o := range optional {
 		if strings.Contains("\n"+string(out), "\n"+o.client) {
@@ -70,7 +67,7 @@ func TestSinksCanBeLeftOut(t *testing.T) {
 		}
 		file := filepath.Join(t.TempDir(), "weir.toml")
 		writeFile(t, file, "[sink]\ntype = \""+o.sink+"\"\n"+o.example)
-		if out, err := exec.CommandContext(t.Context(), binary, "config", "check", "--config",
+		if out, err := exec.CommandContext(t.Context(), binary(t), "config", "check", "--config",
 			file).CombinedOutput(); err != nil {
 			t.Errorf("%s: %v\n%s", o.sink, err, out)
 		}
@@ -92,7 +89,7 @@ func TestExamplesAreValid(t *testing.T) {
 	seen := map[string]bool{}
 	for _, file := range files {
 		seen[strings.TrimSuffix(filepath.Base(file), ".toml")] = true
-		if out, err := exec.CommandContext(t.Context(), binary, "config", "check", "--config",
+		if out, err := exec.CommandContext(t.Context(), binary(t), "config", "check", "--config",
 			file).CombinedOutput(); err != nil {
 			t.Errorf("%s: %v\n%s", file, err, out)
 		}
@@ -152,14 +149,14 @@ func sinkLedger(t *testing.T, e engine) {
 			e.start()
 			moment()
 		}
-		p.kill(t)
+		p.Kill()
 		cancel()
 		wg.Wait()
 	}
 	p := startWeir(t, dir, "--config", file)
 	awaitEmpty(t, dir)
-	if code := p.stop(t); code != 0 {
-		t.Errorf("exit status %d\n%s", code, p.log)
+	if code := p.Stop(); code != 0 {
+		t.Errorf("exit status %d\n%s", code, p.Log)
 	}
 	payloads, ids, rows := map[string]bool{}, map[string]bool{}, e.all()
 	for _, r := range rows {
@@ -300,9 +297,9 @@ func wantHeldUntilFixed(t *testing.T, sink, url, passwordFile string, fix func()
 	if got.Dead.Records != 0 {
 		t.Fatalf("got %d dead letters in state %s, want none and held", got.Dead.Records, got.Shards[0].Drain.State)
 	}
-	p.stop(t) // ClickHouse 18.16 can hang if a view is dropped during an insert
+	p.Stop() // ClickHouse 18.16 can hang if a view is dropped during an insert
 	fix()
-	defer startWeir(t, dir, "--config", file).stop(t)
+	defer startWeir(t, dir, "--config", file).Stop()
 	await(t, dir, func(s shownStatus) bool {
 		return s.Shards[0].Drain.Delivered == records-1 && s.Dead.Records == 1
 	})
@@ -332,13 +329,13 @@ func TestHeldUntilReload(t *testing.T) {
 		t.Errorf("reload: %v, %q, want %q", err, out, want)
 	}
 	await(t, dir, func(s shownStatus) bool { return s.Backlog == 0 && s.Shards[0].Drain.Delivered == 1 })
-	if code := p.stop(t); code != 0 {
+	if code := p.Stop(); code != 0 {
 		t.Errorf("exit status %d", code)
 	}
-	if strings.Contains(p.log.String(), pgtest.Password) {
-		t.Errorf("the log leaks the password:\n%s", p.log)
+	if strings.Contains(p.Log.String(), pgtest.Password) {
+		t.Errorf("the log leaks the password:\n%s", p.Log)
 	}
-	if !strings.Contains(p.log.String(), "sink=postgres to=\"postgres://"+server.Address+"/weir wrong_name\"") {
-		t.Errorf("the log does not show where records go:\n%s", p.log)
+	if !strings.Contains(p.Log.String(), "sink=postgres to=\"postgres://"+server.Address+"/weir wrong_name\"") {
+		t.Errorf("the log does not show where records go:\n%s", p.Log)
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/weir-agent/weir/internal/launch"
 	"github.com/weir-agent/weir/internal/testaddr"
 )
 
@@ -25,8 +26,8 @@ import (
 // succeeded must be delivered.
 func TestRequestsSurviveKills(t *testing.T) {
 	r := newRig(t, filepath.Join(t.TempDir(), "data"), "WEIR_SOURCE_HTTP_FORMAT=lines")
-	address := filepath.Join(r.socketDir, "http.sock")
-	r.env = append(r.env, "WEIR_SOURCE_HTTP_LISTEN="+address)
+	address := filepath.Join(r.SocketDir, "http.sock")
+	r.Env = append(r.Env, "WEIR_SOURCE_HTTP_LISTEN="+address)
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", address)
 	}}
@@ -42,7 +43,7 @@ func TestRequestsSurviveKills(t *testing.T) {
 		return err == nil && resp.StatusCode == http.StatusOK
 	}
 	for round := range 5 {
-		r.mustStart()
+		r.Start()
 		killed := make(chan struct{})
 		acked := make(chan struct{}, 1000)
 		var senders sync.WaitGroup
@@ -74,15 +75,15 @@ func TestRequestsSurviveKills(t *testing.T) {
 		for range 100 + rand.IntN(100) {
 			<-acked
 		}
-		r.p.end(syscall.SIGKILL)
+		r.End(syscall.SIGKILL)
 		close(killed)
 		senders.Wait()
 	}
-	r.mustStart()
+	r.Start()
 	r.drain()
 	r.verify("")
 	if code := r.stop(); code != 0 {
-		t.Errorf("exit status %d\n%s", code, r.p.log)
+		t.Errorf("exit status %d\n%s", code, r.Log)
 	}
 }
 
@@ -131,7 +132,7 @@ func TestLinesOfFilesSurviveKills(t *testing.T) {
 	}
 	for range 6 {
 		write(50 + rand.IntN(500))
-		r.mustStart()
+		r.Start()
 		for range rand.IntN(4) {
 			write(1 + rand.IntN(500))
 			if rand.IntN(2) == 0 {
@@ -139,17 +140,17 @@ func TestLinesOfFilesSurviveKills(t *testing.T) {
 				write(1)
 			}
 		}
-		r.await("the first lines", func(st rigStatus) bool { return st.Shards[0].Appended > 0 })
-		r.p.end(syscall.SIGKILL)
+		r.AwaitStatus("the first lines", func(st launch.Status) bool { return st.Shards[0].Appended > 0 })
+		r.End(syscall.SIGKILL)
 		write(10)
 		rotate()
 	}
 	write(1)
-	r.mustStart()
+	r.Start()
 	r.end.up.Store(true)
 	for line := range r.acked {
 		for r.end.has(line) == 0 {
-			r.await("the delivery of "+line, func(rigStatus) bool { return r.end.has(line) > 0 })
+			r.AwaitStatus("the delivery of "+line, func(launch.Status) bool { return r.end.has(line) > 0 })
 		}
 	}
 	r.verify("")

@@ -129,8 +129,8 @@ func TestWeidaSink(t *testing.T) {
 			t.Errorf("the status lacks %q: %v\n%s", words, err, out)
 		}
 	}
-	if !strings.Contains(p.log.String(), own.Fingerprint().String()) {
-		t.Errorf("the log lacks this weir's key:\n%s", p.log)
+	if !strings.Contains(p.Log.String(), own.Fingerprint().String()) {
+		t.Errorf("the log lacks this weir's key:\n%s", p.Log)
 	}
 }
 
@@ -189,8 +189,8 @@ func TestWeidaSinkHeld(t *testing.T) {
 			}
 			writeFile(t, file, text(url))
 			if tc.restart {
-				if code := p.stop(t); code != 0 {
-					t.Fatalf("exit status %d\n%s", code, p.log)
+				if code := p.Stop(); code != 0 {
+					t.Fatalf("exit status %d\n%s", code, p.Log)
 				}
 				startWeir(t, dir, "--config", file)
 			} else if out, err := weirOn(t, dir, "reload"); err != nil ||
@@ -245,8 +245,8 @@ func TestWeidaSinkStops(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer held.Close()
-	if code := p.stop(t); code != 0 {
-		t.Fatalf("exit status %d\n%s", code, p.log)
+	if code := p.Stop(); code != 0 {
+		t.Fatalf("exit status %d\n%s", code, p.Log)
 	}
 	startWeir(t, dir, "--config", file)
 	again, err := replier.Accept(t.Context())

@@ -5,13 +5,14 @@ package testclock
 
 import (
 	endian "encoding/binary"
-	"encoding/json"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/weir-agent/weir/internal/launch/launchtest"
 )
 
 // clockSource is added to the program's time package. It shifts the wall clock by the number of
@@ -50,11 +51,9 @@ func wallOffset() int64 {
 }
 `
 
-// Build builds the program in the working directory so that a Clock controls its wall clock. It
-// returns the path of the binary.
-func Build(t testing.TB, tags string) string {
+// Build is like launchtest.Build, for a program whose wall clock a Clock controls.
+func Build(t testing.TB, pkg string, flags ...string) string {
 	t.Helper()
-	dir := t.TempDir()
 	root, err := exec.Command("go", "env", "GOROOT").Output()
 	if err != nil {
 		t.Fatal(err)
@@ -68,27 +67,10 @@ func Build(t testing.TB, tags string) string {
 	if n := strings.Count(string(text), read); n != 1 {
 		t.Fatalf("%s reads the clock in %d places, want 1: change this package", source, n)
 	}
-	write := func(name, content string) string {
-		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return path
-	}
-	overlay, err := json.Marshal(map[string]map[string]string{"Replace": {
-		source: write("time.go", strings.Replace(string(text), read, read+"\tsec += wallOffset()\n", 1)),
-		filepath.Join(filepath.Dir(source), "wall.go"): write("wall.go", clockSource),
-	}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	out := filepath.Join(dir, "program")
-	cmd := exec.CommandContext(t.Context(), "go", "build", "-overlay", write("overlay.json", string(overlay)),
-		"-tags", tags, "-o", out, ".")
-	if text, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, text)
-	}
-	return out
+	return launchtest.BuildPatched(t, pkg, map[string]string{
+		source: strings.Replace(string(text), read, read+"\tsec += wallOffset()\n", 1),
+		filepath.Join(filepath.Dir(source), "wall.go"): clockSource,
+	}, flags...)
 }
 
 // Clock is the wall clock of programs that have Env in their environment.

@@ -1,8 +1,7 @@
 package sinktest
 
 import (
-	"io"
-	"net"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -10,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/weir-agent/weir/internal/launch"
 )
 
 // WaitTimeout is how long a test waits for a server before it fails. It is generous, because
@@ -30,10 +31,8 @@ type Process struct {
 	// StopSignal is the signal sent by Stop and at the end of the test; default SIGKILL.
 	StopSignal syscall.Signal
 
-	t        testing.TB
-	cmd      *exec.Cmd
-	logStart int64         // where the current run begins in Log
-	exited   chan struct{} // closed when cmd.Wait returns
+	t   testing.TB
+	run *launch.Process // the latest
 }
 
 // Start starts the server and waits until it is ready. It is stopped when the test ends.
@@ -44,7 +43,7 @@ func (p *Process) Start(t testing.TB) {
 		p.StopSignal = syscall.SIGKILL
 	}
 	t.Cleanup(func() {
-		if p.cmd != nil {
+		if p.run != nil {
 			p.Stop()
 		}
 	})
@@ -54,41 +53,24 @@ func (p *Process) Start(t testing.TB) {
 // Run starts the server without waiting for it to be ready.
 func (p *Process) Run() {
 	p.t.Helper()
-	log, err := os.OpenFile(p.Log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	run, err := launch.StartLogged(p.Command(), p.Log)
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	defer log.Close()
-	if p.logStart, err = log.Seek(0, io.SeekEnd); err != nil {
-		p.t.Fatal(err)
-	}
-	cmd, exited := p.Command(), make(chan struct{})
-	cmd.Stdout, cmd.Stderr = log, log
-	if err := cmd.Start(); err != nil {
-		p.t.Fatal(err)
-	}
-	go func() {
-		_ = cmd.Wait() // being killed by a signal is expected
-		close(exited)
-	}()
-	p.cmd, p.exited = cmd, exited
+	p.run = run
 }
 
 // Kill sends SIGKILL and waits for the process to exit.
 func (p *Process) Kill() {
 	p.t.Helper()
-	if err := p.cmd.Process.Kill(); err != nil {
+	if err := p.run.Kill(); err != nil {
 		p.t.Fatal(err)
 	}
-	<-p.exited
 }
 
 // Stop sends StopSignal, as a service manager would, and waits for the process to exit. It is
 // safe to call if the process has already exited.
-func (p *Process) Stop() {
-	_ = p.cmd.Process.Signal(p.StopSignal)
-	<-p.exited
-}
+func (p *Process) Stop() { p.run.End(p.StopSignal) }
 
 // Restart starts a stopped server and waits until it is ready.
 func (p *Process) Restart() {
@@ -100,39 +82,21 @@ func (p *Process) Restart() {
 // AwaitReady waits until Ready returns true. It fails the test after WaitTimeout.
 func (p *Process) AwaitReady() {
 	p.t.Helper()
-	poll := time.NewTicker(25 * time.Millisecond) // faster polling would take CPU from the starting server
-	defer poll.Stop()
-	deadline := time.Now().Add(WaitTimeout)
-	for ; p.t.Context().Err() == nil; <-poll.C {
-		if p.Ready() {
+	const poll = 25 * time.Millisecond // faster polling would take CPU from the starting server
+	for deadline := time.Now().Add(WaitTimeout); ; p.Run() {
+		err := p.run.Await("the server to be ready", poll, time.Until(deadline), p.Ready)
+		if err == nil {
 			return
 		}
-		if time.Now().After(deadline) {
-			log, _ := os.ReadFile(p.Log) // best effort
-			p.t.Fatalf("%s is not ready after %v:\n%s", filepath.Base(p.cmd.Path), WaitTimeout, log)
-		}
-		select {
-		case <-p.exited:
-			log, _ := os.ReadFile(p.Log) // best effort
-			if p.RestartOn == "" || !strings.Contains(string(log[min(p.logStart, int64(len(log))):]), p.RestartOn) {
-				p.t.Fatalf("%s exited:\n%s", filepath.Base(p.cmd.Path), log)
-			}
-			p.Run()
-		default:
+		temporary := p.RestartOn != "" && strings.Contains(p.run.Log.String(), p.RestartOn)
+		if !temporary || !errors.Is(err, launch.ErrExited) {
+			p.t.Fatal(err)
 		}
 	}
-	p.t.Fatal(p.t.Context().Err())
 }
 
 // Listens reports whether a TCP address accepts connections.
-func Listens(address string) bool {
-	conn, err := net.Dial("tcp", address)
-	if err != nil {
-		return false
-	}
-	conn.Close()
-	return true
-}
+func Listens(address string) bool { return launch.Listens("tcp", address) }
 
 // Program looks up a program in PATH and calls SkipMissing if it is missing.
 func Program(t testing.TB, name, install string) string {

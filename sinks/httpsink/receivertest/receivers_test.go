@@ -2,11 +2,12 @@ package receivertest
 
 import (
 	"flag"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/launch/launchtest"
 )
 
 var receivers = []struct {
@@ -64,17 +65,10 @@ var (
 // maxRecords is more than a scenario sends.
 const maxRecords = 1_000_000
 
-// stallTimeout is how long a scenario may make no progress before the test fails.
-const stallTimeout = 3 * time.Minute
-
 // TestNothingIsLostAtReceivers runs each scenario against each receiver. The receiver must end up
 // with every acked record except the bad ones, which must be the only dead letters.
 func TestNothingIsLostAtReceivers(t *testing.T) {
-	program := filepath.Join(t.TempDir(), "weir")
-	build := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-w", "-o", program, "../../../cmd/weir")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	launchtest.Build(t, "cmd/weir") // before any server runs and competes for the CPU
 	load, results := small, newReport()
 	if *long != "" {
 		load = large
@@ -95,7 +89,7 @@ func TestNothingIsLostAtReceivers(t *testing.T) {
 						}
 						load = s.load
 					}
-					d := startWeir(t, program, config, r.Address+r.Path)
+					d := startWeir(t, config, r.Address+r.Path)
 					d.first = i * maxRecords
 					started, ended := s.run(d, r, load)
 					results.add(receiver.name, s.name, d.reconcile(t, r), d.curve(started, ended))
@@ -130,7 +124,9 @@ func (s scenario) run(d *daemon, r *Receiver, load loadProfile) (started, ended 
 		d.t.Error(err)
 	}
 	// Also wait for provisional dead letters, which weir requeues automatically.
-	d.await("delivery of all records", func(st status) bool { return st.Backlog == 0 && st.Dead.Records <= s.bad })
+	d.await("delivery of all records", func(st launch.Status) bool {
+		return st.Backlog == 0 && st.Dead.Records <= int64(s.bad)
+	})
 	return started, ended
 }
 

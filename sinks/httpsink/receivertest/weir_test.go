@@ -1,13 +1,8 @@
 package receivertest
 
 import (
-	"context"
-	"encoding/json"
 	"fmt"
-	"net"
-	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -16,18 +11,17 @@ import (
 	"time"
 
 	weir "github.com/weir-agent/weir/clients/go"
+	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
 // daemon is a weir process that delivers to a receiver, plus the records sent to it and acked.
 type daemon struct {
-	sinktest.Process
+	*launchtest.Weir
 
-	t       *testing.T
-	program string
-	dir     string // data directory
-	admin   *http.Client
-	first   int // offset added to this scenario's record numbers
+	t     *testing.T
+	first int // offset added to this scenario's record numbers
 
 	mu    sync.Mutex
 	sent  map[string]int // the number of each payload; guarded by mu
@@ -40,20 +34,7 @@ type daemon struct {
 // sample is the delivered count at a point in time.
 type sample struct {
 	at        time.Time
-	delivered int
-}
-
-// status is the subset of the daemon's status that the test uses.
-type status struct {
-	Backlog int                   `json:"backlog_records"`
-	Dead    struct{ Records int } `json:"dead_letters"`
-	Shards  []struct {
-		Drain struct {
-			State     string `json:"state"`
-			Delivered int    `json:"delivered_records"`
-			LastError string `json:"last_error"`
-		} `json:"drain"`
-	} `json:"shards"`
+	delivered int64
 }
 
 // documented returns the first configuration on a page of docs/receivers.
@@ -75,50 +56,25 @@ func documented(t *testing.T, page string) string {
 var anyAddress = regexp.MustCompile(`127\.0\.0\.1:\d+`)
 
 // startWeir starts weir with config, pointed at the receiver at address.
-func startWeir(t *testing.T, program, config, address string) *daemon {
+func startWeir(t *testing.T, config, address string) *daemon {
 	t.Helper()
-	base := t.TempDir()
+	var env []string
+	if *long == "" { // the defaults are for outages of minutes and hours
+		env = []string{"WEIR_DRAIN_BACKOFF_MAX=1s", "WEIR_DRAIN_HOLD_INTERVAL=1s"}
+	}
 	d := &daemon{
-		t: t, program: program, dir: filepath.Join(base, "data"), sent: map[string]int{},
+		Weir: launchtest.NewWeir(t, filepath.Join(t.TempDir(), "data"), env...), t: t, sent: map[string]int{},
 		acked: map[int]bool{},
 	}
-	file := filepath.Join(base, "weir.toml")
-	sinktest.WriteFile(t, file, anyAddress.ReplaceAllString(config, address))
-	d.Log = filepath.Join(base, "log")
-	d.Command = func() *exec.Cmd {
-		cmd := exec.Command(program, "run", "--config", file, "--data-dir", d.dir, "--admin", "")
-		if *long == "" { // the defaults are for outages of minutes and hours
-			cmd.Env = append(os.Environ(), "WEIR_DRAIN_BACKOFF_MAX=1s", "WEIR_DRAIN_HOLD_INTERVAL=1s")
-		}
-		return cmd
-	}
-	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return (&net.Dialer{}).DialContext(ctx, "unix", filepath.Join(d.dir, "admin.sock"))
-	}
-	d.admin = &http.Client{Transport: &http.Transport{DialContext: dial}}
-	t.Cleanup(d.admin.CloseIdleConnections)
-	d.Ready = func() bool {
-		_, err := d.status()
-		return err == nil
-	}
-	d.Start(t)
+	d.Args = []string{"--config", sinktest.File(t, anyAddress.ReplaceAllString(config, address))}
+	d.Start()
 	return d
-}
-
-func (d *daemon) status() (st status, err error) {
-	resp, err := d.admin.Get("http://weir/api/v1/status")
-	if err != nil {
-		return st, err
-	}
-	defer resp.Body.Close()
-	return st, json.NewDecoder(resp.Body).Decode(&st)
 }
 
 // deadLetters returns the record numbers of the dead letters.
 func (d *daemon) deadLetters() (all []int) {
 	d.t.Helper()
-	list := exec.CommandContext(d.t.Context(), d.program, "deadletter", "list", "--json")
-	list.Env = append(os.Environ(), "WEIR_DATA_DIR="+d.dir)
+	list := d.Command("deadletter", "list", "--json")
 	out, err := list.Output()
 	if err != nil {
 		d.t.Fatalf("%v: %v", list, err)
@@ -141,7 +97,7 @@ func (d *daemon) deadLetters() (all []int) {
 // load pushes rate records per second, numbered from 0, until end is called. end waits until every
 // record has an outcome.
 func (d *daemon) load(rate int, record func(n int) (payload string, bad bool)) (end func() error) {
-	p := weir.NewProducer(weir.ProducerOptions{Path: filepath.Join(d.dir, "weir.sock")})
+	p := weir.NewProducer(weir.ProducerOptions{Path: d.Socket})
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -195,33 +151,14 @@ func (d *daemon) awaitAcks(n int) {
 		return len(d.acked)
 	}
 	want := count() + n
-	d.await(fmt.Sprint(n, " more acks"), func(status) bool { return count() >= want })
+	d.await(fmt.Sprint(n, " more acks"), func(launch.Status) bool { return count() >= want })
 }
 
 // await polls the daemon's status, recording samples, until done returns true.
-func (d *daemon) await(what string, done func(status) bool) {
+func (d *daemon) await(what string, done func(launch.Status) bool) {
 	d.t.Helper()
-	poll := time.NewTicker(100 * time.Millisecond)
-	defer poll.Stop()
-	last, err := d.status()
-	if err != nil {
-		d.t.Fatal(err)
-	}
-	for changed := time.Now(); ; <-poll.C {
-		st, err := d.status()
-		if err != nil {
-			d.t.Fatal(err)
-		}
+	d.AwaitProgress(what, 100*time.Millisecond, func(st launch.Status) bool {
 		d.samples = append(d.samples, sample{time.Now(), st.Shards[0].Drain.Delivered})
-		if done(st) {
-			return
-		}
-		if st.Backlog != last.Backlog || st.Shards[0].Drain.Delivered != last.Shards[0].Drain.Delivered {
-			last, changed = st, time.Now()
-		}
-		if time.Since(changed) > stallTimeout {
-			log, _ := os.ReadFile(d.Log) // best effort
-			d.t.Fatalf("no %s, and nothing has changed for %v; status: %+v\n%s", what, stallTimeout, st, log)
-		}
-	}
+		return done(st)
+	})
 }

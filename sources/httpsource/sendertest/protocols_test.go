@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/weir-agent/weir/internal/launch"
 )
 
 // protocol describes how a program sends events, according to its documentation.
@@ -107,14 +109,14 @@ func requests(s protocol) func(*testing.T, string, int) error {
 		}
 		for first := 0; first < count; first += batch {
 			body := s.body(first, min(first+batch, count))
-			deadline := time.Now().Add(stallTimeout)
+			deadline := time.Now().Add(launch.Timeout)
 			for t.Context().Err() == nil {
 				err := s.do(client, http.MethodPost, url+s.path, body)
 				if err == nil {
 					break
 				}
 				if time.Now().After(deadline) {
-					return fmt.Errorf("event %d was not accepted within %v: %w", first, stallTimeout, err)
+					return fmt.Errorf("event %d was not accepted within %v: %w", first, launch.Timeout, err)
 				}
 				if errors.Is(err, errBadResponse) {
 					return err

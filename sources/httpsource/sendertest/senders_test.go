@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/internal/testaddr"
 	"github.com/weir-agent/weir/sinks/httpsink/receivertest"
 	"github.com/weir-agent/weir/sinks/sinktest"
@@ -23,7 +25,7 @@ import (
 type size struct {
 	events int
 	kills  int           // times weir is killed: half during ingest, half during delivery
-	gap    int           // requests between two kills
+	gap    int64         // requests between two kills
 	outage time.Duration // how long the server is down
 }
 
@@ -66,11 +68,8 @@ var senders = []sender{
 
 // Every acked event reaches the server, despite a server outage and repeated kills of weir.
 func TestNothingIsLost(t *testing.T) {
-	program := filepath.Join(t.TempDir(), "weir")
-	build := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-w", "-o", program, "../../../cmd/weir")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	launchtest.Build(t, "cmd/weir") // before any server runs and competes for the CPU
+	const poll = 10 * time.Millisecond
 	load := small
 	if *long {
 		load = large
@@ -79,7 +78,7 @@ func TestNothingIsLost(t *testing.T) {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
 			to := s.server(t)
-			d, at := s.startWeir(t, program, "http://"+to.Address+s.path)
+			d, at := s.startWeir(t, "http://"+to.Address+s.path)
 			to.Stop()
 			back := time.After(load.outage)
 			var failed error
@@ -89,21 +88,21 @@ func TestNothingIsLost(t *testing.T) {
 				failed = s.send(t, at, load.events)
 			}()
 			for range load.kills / 2 {
-				d.await("request", func(st status) bool {
+				d.AwaitProgress("request", poll, func(st launch.Status) bool {
 					return !s.async && isClosed(sent) ||
 						st.Shards[0].Appended >= load.gap
 				})
 				d.Kill()
-				d.Restart()
+				d.Start()
 			}
 			<-back
 			to.Restart()
 			for range load.kills - load.kills/2 {
-				d.await("delivery", func(st status) bool {
+				d.AwaitProgress("delivery", poll, func(st launch.Status) bool {
 					return isClosed(sent) && st.Backlog == 0 || st.Shards[0].Drain.Delivered >= load.gap
 				})
 				d.Kill()
-				d.Restart()
+				d.Start()
 			}
 			<-sent
 			if failed != nil {
@@ -112,7 +111,7 @@ func TestNothingIsLost(t *testing.T) {
 			if s.async {
 				to.awaitEvents(t, load.events)
 			}
-			d.await("end of the backlog", func(st status) bool { return st.Backlog == 0 })
+			d.AwaitProgress("end of the backlog", poll, func(st launch.Status) bool { return st.Backlog == 0 })
 			times := map[int]int{}
 			stored := to.events()
 			for _, n := range stored {
@@ -126,8 +125,7 @@ func TestNothingIsLost(t *testing.T) {
 			}
 			t.Logf("%d sent, %d stored, %d duplicates, %d lost", load.events, len(times), len(stored)-len(times), lost)
 			if lost > 0 || len(times) > load.events {
-				log, _ := os.ReadFile(d.Log) // best effort
-				t.Errorf("%d events are lost\n%s", lost, log[:min(len(log), 20_000)])
+				t.Errorf("%d events are lost\n%.20000s", lost, d.Log)
 			}
 		})
 	}
@@ -135,16 +133,16 @@ func TestNothingIsLost(t *testing.T) {
 
 // startWeir runs weir between the sender and the server at to. It returns the URL or directory that
 // the sender should use.
-func (s *sender) startWeir(t *testing.T, program, to string) (*daemon, string) {
+func (s *sender) startWeir(t *testing.T, to string) (*launchtest.Weir, string) {
 	if s.files {
 		logs := t.TempDir()
-		return startWeir(t, program, "files.toml", map[string]string{
+		return startWeir(t, "files.toml", map[string]string{
 			"/var/log/app": logs, `"https://logs.example.com/in"`: `"` + to + `"`,
 			`format = "ndjson"`: "format = \"ndjson\"\npartial = \"bulk\"\nbulk_action = \"create\"",
 		}), logs
 	}
 	listen := testaddr.Reserve(t)
-	return startWeir(t, program, "http.toml", map[string]string{
+	return startWeir(t, "http.toml", map[string]string{
 		"127.0.0.1:4318": listen, "https://collector.example.com:4318": to,
 	}), "http://" + listen
 }
@@ -169,7 +167,7 @@ func (s *server) awaitEvents(t *testing.T, count int) {
 	poll := time.NewTicker(time.Second)
 	defer poll.Stop()
 	last, changed := 0, time.Now()
-	for time.Since(changed) < stallTimeout && t.Context().Err() == nil {
+	for time.Since(changed) < launch.Timeout && t.Context().Err() == nil {
 		different := map[int]bool{}
 		for _, n := range s.events() {
 			different[n] = true

@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
+	"github.com/weir-agent/weir/internal/launch"
 )
 
 // brokerSinkConfig configures weir to deliver to the broker.
@@ -31,7 +32,7 @@ type brokerDestination struct {
 	disk      *disk
 	listen    string
 	broker    *brokerd
-	consumers []*proc.Process
+	consumers []*launch.Process
 	started   int    // consumers started so far; numbers their files
 	dropped   uint64 // duplicates that the broker dropped by id; a lower bound
 }
@@ -49,7 +50,7 @@ func (e *brokerDestination) start(ctx context.Context) (err error) {
 	}
 	e.listen = "0.0.0.0:" + port
 	if e.network.broker == "" {
-		if e.listen, err = freeAddress(); err != nil {
+		if e.listen, err = launch.FreeAddress(); err != nil { // the broker keeps it across restarts
 			return err
 		}
 	}
@@ -77,15 +78,6 @@ func (e *brokerDestination) sink() string {
 }
 func (e *brokerDestination) wrapper() []string { return wrapper(e.network.weir) }
 
-// freeAddress picks an unused address, so that the broker can keep it across restarts.
-func freeAddress() (string, error) {
-	c, err := net.ListenPacket("udp", "127.0.0.1:0")
-	if err != nil {
-		return "", fmt.Errorf("chaos: %w", err)
-	}
-	return c.LocalAddr().String(), c.Close()
-}
-
 // at returns the broker's address on the link where its IP is host.
 func (e *brokerDestination) at(host string) string {
 	if e.network.broker == "" {
@@ -99,7 +91,7 @@ func (e *brokerDestination) startBroker(ctx context.Context) (err error) {
 	return err
 }
 
-func (e *brokerDestination) newConsumer(ctx context.Context) (*proc.Process, error) {
+func (e *brokerDestination) newConsumer(ctx context.Context) (*launch.Process, error) {
 	e.started++
 	return proc.StartSelf(ctx, wrapper(e.network.consumers), e.Out, ConsumeCommand,
 		"--url", e.broker.urlAt(e.at(toConsumers)),

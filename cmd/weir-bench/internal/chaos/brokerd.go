@@ -2,17 +2,16 @@ package chaos
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"path/filepath"
 	"strings"
 
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
+	"github.com/weir-agent/weir/internal/launch"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/weida/broker/wabstore"
 )
@@ -55,9 +54,9 @@ const queueDisk = 24 << 20
 
 // brokerd is a weida broker process. It is not safe for concurrent use.
 type brokerd struct {
-	*proc.Process
+	*launch.Process
 	pin   string // sha256:…
-	admin *http.Client
+	admin launch.Admin
 }
 
 // startBroker runs the weida binary as a broker, under the wrapper command if there is one.
@@ -69,10 +68,7 @@ func startBroker(ctx context.Context, wrapper []string, weida, config, dataDir s
 		return nil, err
 	}
 	pin, _, _ := strings.Cut(strings.TrimPrefix(address, "weida://"), "@")
-	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(dataDir, "admin.sock"))
-	}
-	return &brokerd{p, pin, &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}}, nil
+	return &brokerd{p, pin, launch.Admin(filepath.Join(dataDir, "admin.sock"))}, nil
 }
 
 // urlAt returns the URL of the orders queue, given the broker's host:port.
@@ -87,19 +83,10 @@ type queueStats struct {
 
 // stats fetches the state of the orders queue.
 func (b *brokerd) stats(ctx context.Context) (st queueStats, err error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://broker/api/v1/queues", nil)
-	if err != nil {
-		return st, err
-	}
-	resp, err := b.admin.Do(req)
-	if err != nil {
-		return st, fmt.Errorf("chaos: query the broker: %w", err)
-	}
-	defer resp.Body.Close()
 	var all struct {
 		Queues []queueStats `json:"queues"`
 	}
-	if err := json.NewDecoder(resp.Body).Decode(&all); err != nil {
+	if err := b.admin.Call(ctx, http.MethodGet, "/api/v1/queues", &all); err != nil {
 		return st, fmt.Errorf("chaos: query the broker: %w", err)
 	}
 	for _, q := range all.Queues {

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
+	"github.com/weir-agent/weir/internal/launch"
 )
 
 // Options configures a run.
@@ -74,7 +75,7 @@ type run struct {
 	destination destination
 	disk        *disk // weir's
 	weir        *proc.Daemon
-	producers   []*proc.Process
+	producers   []*launch.Process
 	started     int   // producers started so far; numbers their files
 	counts      []int // injections per fault, indexed like faults()
 }
@@ -145,7 +146,7 @@ func (r *run) startWeir(ctx context.Context) (err error) {
 	return err
 }
 
-func (r *run) newProducer(ctx context.Context) (*proc.Process, error) {
+func (r *run) newProducer(ctx context.Context) (*launch.Process, error) {
 	r.started++
 	return proc.StartSelf(ctx, nil, r.Out, ProduceCommand, "--socket", filepath.Join(r.dataDir(), "weir.sock"),
 		"--acked", filepath.Join(r.Dir, fmt.Sprintf("acked-%d", r.started)),
@@ -158,7 +159,7 @@ func (r *run) close() error {
 	for _, c := range r.producers {
 		_ = c.Kill() // it may already have exited
 	}
-	if r.weir != nil {
+	if r.weir != nil && r.weir.Process != nil {
 		_ = r.weir.Kill()
 	}
 	var errs []error

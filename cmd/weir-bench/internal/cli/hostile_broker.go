@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +20,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/load"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/report"
+	"github.com/weir-agent/weir/internal/launch"
 )
 
 // hostileBrokerConfig leaves the connection and stream limits at their defaults.
@@ -83,7 +83,7 @@ func newHostileBroker(out io.Writer) *cobra.Command {
 }
 
 // startBroker runs the weida binary as a broker in dir, and returns the address of its queue.
-func startBroker(ctx context.Context, weida, dir string) (*proc.Process, *url.URL, error) {
+func startBroker(ctx context.Context, weida, dir string) (*launch.Process, *url.URL, error) {
 	config := filepath.Join(dir, "broker.toml")
 	text := fmt.Sprintf(hostileBrokerConfig, filepath.Join(dir, "data"))
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
@@ -108,17 +108,14 @@ func duringAttack(ctx context.Context, attack []string, measure func() error) er
 	if err != nil {
 		return err
 	}
-	out, err := a.StdoutPipe()
+	p, err := launch.Start(a)
 	if err != nil {
 		return err
 	}
-	if err := a.Start(); err != nil {
-		return err
-	}
-	if _, err = bufio.NewReader(out).ReadString('\n'); err == nil {
+	if _, err = p.AwaitLine(p.Out, ""); err == nil {
 		err = measure()
 	}
-	return errors.Join(err, in.Close(), a.Wait())
+	return errors.Join(err, in.Close(), p.Wait())
 }
 
 // honestClient publishes one message at a time and waits for each to be stored.

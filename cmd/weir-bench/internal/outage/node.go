@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,12 +13,13 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
+	"github.com/weir-agent/weir/internal/launch"
 )
 
 // node is a `weida broker run` with a [cluster] section.
 type node struct {
 	name, config, admin, url string
-	process                  *proc.Process
+	process                  *launch.Process
 }
 
 const nodeConfig = `[broker]
@@ -52,11 +52,11 @@ func newNodes(ctx context.Context, program, dir string) ([]*node, error) {
 		if err != nil {
 			return nil, fmt.Errorf("identity: %w", err)
 		}
-		peer, err := freeAddress()
+		peer, err := launch.FreeAddress()
 		if err != nil {
 			return nil, err
 		}
-		client, err := freeAddress()
+		client, err := launch.FreeAddress()
 		if err != nil {
 			return nil, err
 		}
@@ -75,22 +75,6 @@ func newNodes(ctx context.Context, program, dir string) ([]*node, error) {
 		}
 	}
 	return nodes, nil
-}
-
-// freeAddress returns a loopback address that is currently free for both TCP and UDP.
-func freeAddress() (string, error) {
-	for {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return "", err
-		}
-		u, err := net.ListenPacket("udp", l.Addr().String())
-		_ = l.Close() // only reserved the port
-		if err == nil {
-			_ = u.Close() // likewise
-			return l.Addr().String(), nil
-		}
-	}
 }
 
 // start starts the node and waits until it is ready.

@@ -3,11 +3,7 @@
 package outage
 
 import (
-	"bufio"
 	"context"
-	"errors"
-	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"strings"
@@ -16,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weir-agent/weir/internal/launch"
 	"github.com/weir-agent/weir/weida"
 )
 
@@ -37,38 +34,18 @@ type Run struct {
 
 // server is a `weida serve --echo`.
 type server struct {
-	cmd     *exec.Cmd
+	*launch.Process
 	address string
 }
 
 // start starts a server at address, with the identity stored in dir.
 func start(ctx context.Context, program, dir, address string) (*server, error) {
-	s := &server{cmd: exec.CommandContext(ctx, program, "serve", "--echo", "--identity", dir, address)}
-	stderr, err := s.cmd.StderrPipe()
-	if err == nil {
-		err = s.cmd.Start()
-	}
+	p, err := launch.Start(exec.CommandContext(ctx, program, "serve", "--echo", "--identity", dir, address))
 	if err != nil {
-		return nil, fmt.Errorf("start %s: %w", program, err)
+		return nil, err
 	}
-	lines := bufio.NewScanner(stderr)
-	for lines.Scan() {
-		if address, found := strings.CutPrefix(lines.Text(), "serving "); found {
-			s.address = address
-			go func() { _, _ = io.Copy(io.Discard, stderr) }() // returns when the process exits
-			return s, nil
-		}
-	}
-	return nil, errors.Join(fmt.Errorf("%s failed to start", program), s.stop(syscall.SIGKILL))
-}
-
-// stop signals the server and waits for it to exit.
-func (s *server) stop(signal syscall.Signal) error {
-	err := s.cmd.Process.Signal(signal)
-	if werr := s.cmd.Wait(); signal != syscall.SIGKILL {
-		err = errors.Join(err, werr)
-	}
-	return err
+	address, err = p.AwaitLine(p.Log, "serving ")
+	return &server{p, address}, err
 }
 
 // Measure runs two servers under load, stops one with signal, and restarts it.
@@ -103,7 +80,11 @@ func Measure(ctx context.Context, program, name string, signal syscall.Signal) (
 		load.Go(func() { sendRequests(ctx, r, begin, run.Answered, &failed) })
 	}
 	time.Sleep(stopAt)
-	err = servers[0].stop(signal)
+	stop := servers[0].Stop
+	if signal == syscall.SIGKILL {
+		stop = servers[0].Kill
+	}
+	err = stop()
 	time.Sleep(time.Until(begin.Add(startAt)))
 	_, place, _ := strings.Cut(servers[0].address, "@")
 	if err == nil {
@@ -115,7 +96,7 @@ func Measure(ctx context.Context, program, name string, signal syscall.Signal) (
 	run.Failed = failed.Load()
 	for _, s := range servers {
 		if s != nil {
-			_ = s.cmd.Wait() // canceling ctx killed it
+			_ = s.Wait() // canceling ctx killed it
 		}
 	}
 	return run, err

@@ -9,14 +9,17 @@ import (
 	"io"
 	"os"
 	"os/exec"
+
+	"github.com/weir-agent/weir/internal/launch"
 )
 
 // Child is a child process that runs this binary and calls ServeParent. It is not safe for
 // concurrent use.
 type Child struct {
-	cmd *exec.Cmd
-	in  io.WriteCloser
-	out *bufio.Reader
+	*launch.Process
+	name string
+	in   io.WriteCloser
+	out  *bufio.Reader
 }
 
 // StartChild runs this binary with args, which must make it call ServeParent, and decodes its first
@@ -26,18 +29,16 @@ func StartChild(ctx context.Context, hello any, args ...string) (*Child, error) 
 	if err != nil {
 		return nil, fmt.Errorf("proc: %w", err)
 	}
-	c := &Child{cmd: exec.CommandContext(ctx, self, args...)}
-	c.cmd.Stderr = os.Stderr
-	if c.in, err = c.cmd.StdinPipe(); err != nil {
+	cmd := exec.CommandContext(ctx, self, args...)
+	cmd.Stderr = os.Stderr
+	in, inErr := cmd.StdinPipe()
+	out, outErr := cmd.StdoutPipe()
+	if err := errors.Join(inErr, outErr); err != nil {
 		return nil, fmt.Errorf("proc: %w", err)
 	}
-	out, err := c.cmd.StdoutPipe()
-	if err != nil {
-		return nil, fmt.Errorf("proc: %w", err)
-	}
-	c.out = bufio.NewReader(out)
-	if err := c.cmd.Start(); err != nil {
-		return nil, fmt.Errorf("proc: %w", err)
+	c := &Child{name: args[0], in: in, out: bufio.NewReader(out)}
+	if c.Process, err = launch.Start(cmd); err != nil {
+		return nil, err
 	}
 	if err := c.read(hello); err != nil {
 		return nil, errors.Join(fmt.Errorf("proc: %s failed to start: %w", args[0], err), c.Close())
@@ -60,16 +61,13 @@ func (c *Child) Call(line string, reply any) error {
 		err = c.read(reply)
 	}
 	if err != nil {
-		return fmt.Errorf("proc: call %s: %w", c.cmd.Args[1], err)
+		return fmt.Errorf("proc: call %s: %w", c.name, err)
 	}
 	return nil
 }
 
-// PID returns the process id.
-func (c *Child) PID() int { return c.cmd.Process.Pid }
-
 // Close closes the child's input and waits for it to exit.
-func (c *Child) Close() error { return errors.Join(c.in.Close(), c.cmd.Wait()) }
+func (c *Child) Close() error { return errors.Join(c.in.Close(), c.Wait()) }
 
 // ServeParent is the child's side of the protocol. It writes hello, then one reply per input line
 // until EOF, each as a line of JSON.

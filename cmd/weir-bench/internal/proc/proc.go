@@ -3,11 +3,9 @@ package proc
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -15,13 +13,15 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/weir-agent/weir/internal/launch"
 )
 
 // Daemon is a running weir.
 type Daemon struct {
-	*Process
+	*launch.Process
 	Socket string
-	Dir    string
+	admin  launch.Admin
 }
 
 // Start runs binary with the data directory dir and waits until its socket accepts connections.
@@ -31,7 +31,7 @@ func Start(ctx context.Context, binary, dir string, args ...string) (*Daemon, er
 
 // StartUnder is like Start, but runs weir under a wrapper command such as strace.
 func StartUnder(ctx context.Context, wrapper []string, binary, dir string, args ...string) (*Daemon, error) {
-	d := &Daemon{Dir: dir, Socket: filepath.Join(dir, "weir.sock")}
+	d := &Daemon{Socket: filepath.Join(dir, "weir.sock"), admin: launch.Admin(filepath.Join(dir, "admin.sock"))}
 	line := slices.Concat(wrapper, []string{binary, "run", "--data-dir", dir, "--admin", ""}, args)
 	p, err := StartServer(ctx, filepath.Dir(dir), "unix", d.Socket, line...)
 	d.Process = p
@@ -40,24 +40,12 @@ func StartUnder(ctx context.Context, wrapper []string, binary, dir string, args 
 
 // Commits returns how many records were appended and how many fdatasyncs that took.
 func (d *Daemon) Commits(ctx context.Context) (records, syncs int64, err error) {
-	body, err := d.request(ctx, http.MethodGet, "/api/v1/status")
-	if err != nil {
-		return 0, 0, err
-	}
-	var st struct {
-		Shards []struct {
-			Records int64 `json:"appended_records"`
-			Syncs   int64 `json:"syncs"`
-		} `json:"shards"`
-	}
-	if err := json.Unmarshal(body, &st); err != nil {
-		return 0, 0, fmt.Errorf("proc: status: %w", err)
-	}
+	st, err := d.admin.Status(ctx)
 	for _, s := range st.Shards {
-		records += s.Records
+		records += s.Appended
 		syncs += s.Syncs
 	}
-	return records, syncs, nil
+	return records, syncs, err
 }
 
 // Backlog returns the number of undelivered records.
@@ -68,46 +56,13 @@ func (d *Daemon) Backlog(ctx context.Context) (int64, error) {
 
 // BacklogSize returns the number of undelivered records and their size on disk.
 func (d *Daemon) BacklogSize(ctx context.Context) (records, size int64, err error) {
-	body, err := d.request(ctx, http.MethodGet, "/api/v1/status")
-	if err != nil {
-		return 0, 0, err
-	}
-	var st struct {
-		Records int64 `json:"backlog_records"`
-		Bytes   int64 `json:"backlog_bytes"`
-	}
-	if err := json.Unmarshal(body, &st); err != nil {
-		return 0, 0, fmt.Errorf("proc: status: %w", err)
-	}
-	return st.Records, st.Bytes, nil
+	st, err := d.admin.Status(ctx)
+	return st.Backlog, st.BacklogBytes, err
 }
 
 // Post sends a request to the daemon's admin socket.
 func (d *Daemon) Post(ctx context.Context, path string) error {
-	_, err := d.request(ctx, http.MethodPost, path)
-	return err
-}
-
-func (d *Daemon) request(ctx context.Context, method, path string) ([]byte, error) {
-	client := http.Client{Timeout: startTimeout, Transport: &http.Transport{
-		DisableKeepAlives: true,
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return (&net.Dialer{}).DialContext(ctx, "unix", filepath.Join(d.Dir, "admin.sock"))
-		},
-	}}
-	req, err := http.NewRequestWithContext(ctx, method, "http://weir"+path, nil)
-	if err != nil {
-		return nil, fmt.Errorf("proc: %w", err)
-	}
-	resp, err := client.Do(req)
-	if err != nil {
-		return nil, fmt.Errorf("proc: %w", err)
-	}
-	body, err := io.ReadAll(resp.Body)
-	if resp.StatusCode != http.StatusOK {
-		err = errors.Join(err, fmt.Errorf("proc: %s: %s", path, resp.Status))
-	}
-	return body, errors.Join(err, resp.Body.Close())
+	return d.admin.Call(ctx, http.MethodPost, path, nil)
 }
 
 // Usage is a process's resource usage so far.

@@ -7,25 +7,23 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"text/tabwriter"
 	"time"
 
 	weir "github.com/weir-agent/weir/clients/go"
+	"github.com/weir-agent/weir/internal/launch"
 )
 
 const (
 	producers = 4
 	outage    = 3 * time.Second
 	poll      = 20 * time.Millisecond
-	stopLimit = 15 * time.Second
 )
 
 // demo is one run: a directory, an endpoint, a daemon and the producers' acks.
@@ -34,8 +32,8 @@ type demo struct {
 	dir      string
 	endpoint string
 	out      io.Writer
-	receiver *exec.Cmd
-	daemon   *exec.Cmd
+	receiver *launch.Process
+	daemon   *launch.Process
 
 	mu     sync.Mutex
 	acked  map[int]bool
@@ -47,7 +45,7 @@ func run(ctx context.Context, binary string, records int, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	endpoint, err := freeAddress()
+	endpoint, err := launch.FreeAddress()
 	if err != nil {
 		return err
 	}
@@ -59,28 +57,12 @@ func run(ctx context.Context, binary string, records int, out io.Writer) error {
 	return os.RemoveAll(dir)
 }
 
-// freeAddress returns an unused loopback address.
-func freeAddress() (string, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return "", err
-	}
-	return l.Addr().String(), l.Close()
-}
-
 func (d *demo) socket() string { return filepath.Join(d.dir, "data", "weir.sock") }
 
 func (d *demo) say(format string, args ...any) { fmt.Fprintf(d.out, format+"\n", args...) }
 
-func (d *demo) start(ctx context.Context, log string, args ...string) (*exec.Cmd, error) {
-	f, err := os.OpenFile(filepath.Join(d.dir, log), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close() // the child has its own descriptor
-	cmd := exec.CommandContext(ctx, d.binary, args...)
-	cmd.Stdout, cmd.Stderr = f, f
-	return cmd, cmd.Start()
+func (d *demo) start(ctx context.Context, log string, args ...string) (*launch.Process, error) {
+	return launch.StartLogged(exec.CommandContext(ctx, d.binary, args...), filepath.Join(d.dir, log))
 }
 
 func (d *demo) startReceiver(ctx context.Context) (err error) {
@@ -146,19 +128,17 @@ func (d *demo) await(ctx context.Context, done func() bool) error {
 
 func (d *demo) killDaemon(ctx context.Context) error {
 	d.say("SIGKILL to weir at %d acks", d.ackedCount())
-	if err := d.daemon.Process.Kill(); err != nil {
+	if err := d.daemon.Kill(); err != nil {
 		return err
 	}
-	_ = d.daemon.Wait() // only reports the kill
 	return d.startDaemon(ctx)
 }
 
 func (d *demo) interruptReceiver(ctx context.Context) error {
 	d.say("stopping the endpoint for %v at %d acks", outage, d.ackedCount())
-	if err := d.receiver.Process.Signal(syscall.SIGTERM); err != nil {
+	if err := d.receiver.Stop(); err != nil {
 		return err
 	}
-	_ = d.receiver.Wait() // its status does not matter here
 	select {
 	case <-time.After(outage):
 	case <-ctx.Done():
@@ -347,18 +327,9 @@ func (d *demo) ledger(records int) error {
 
 // killAll stops the processes that this run started.
 func (d *demo) killAll() {
-	for _, cmd := range []*exec.Cmd{d.daemon, d.receiver} {
-		if cmd == nil || cmd.Process == nil {
-			continue
-		}
-		_ = cmd.Process.Signal(syscall.SIGTERM) // it may have exited already
-		ended := make(chan struct{})
-		go func() { _ = cmd.Wait(); close(ended) }()
-		select {
-		case <-ended:
-		case <-time.After(stopLimit):
-			_ = cmd.Process.Kill()
-			<-ended
+	for _, p := range []*launch.Process{d.daemon, d.receiver} {
+		if p != nil {
+			_ = p.Stop() // it may have exited already
 		}
 	}
 }
