@@ -35,7 +35,7 @@ test-weida: test-cluster test-wine
 	nice -n 19 $(GO) test -vet=off -race -shuffle=on -parallel 4 -timeout 30m ./cmd/weida
 
 test-cluster:
-	$(GO) test -vet=off -race -shuffle=on -parallel 8 -tags cluster -run 'TestCluster|TestStore' ./weida/cluster ./cmd/weida
+	$(GO) test -vet=off -race -shuffle=on -parallel 8 -tags cluster,faults,servers -run 'TestCluster|TestStore' ./weida/cluster ./cmd/weida
 
 test-wine:
 	@weida/wine/check.sh
@@ -50,8 +50,8 @@ sinks-servers: ## install missing servers for the sink tests (PostgreSQL, MariaD
 
 sinks-test: sinks-servers ## test the sinks against real servers that get killed, and check the ledgers
 	CI=true $(GO) test -race -shuffle=on -count=1 ./sinks/clickhousesink/... ./sinks/kafkasink/... ./sinks/mysqlsink/... ./sinks/natssink/... ./sinks/pgsink/... ./sinks/s3sink/...
-	CI=true $(GO) test -count=1 -v -run 'Ledger|Held|LeftOut|Examples|DocumentsWork/(clickhouse|kafka|mysql|nats|postgres|s3)' ./cmd/weir
-	CI=true $(GO) test -race -count=1 -tags cluster -run TestClusterConnectors ./cmd/weida
+	CI=true $(GO) test -count=1 -v -tags servers -run 'Ledger|Held|LeftOut|Examples|DocumentsWork/(clickhouse|kafka|mysql|nats|postgres|s3)' ./cmd/weir
+	CI=true $(GO) test -race -count=1 -tags cluster,servers -run TestClusterConnectors ./cmd/weida
 
 receivers-servers: ## install missing servers for the HTTP sink tests (Debian, as root; mvn)
 	.ci/install receivers
@@ -116,7 +116,7 @@ crash: ## test every crash and fault point of the log (plain, with sources, comp
 
 faults: faults-tools ## run weir on disks that fail, fill up, lose power, or are copied or deleted, and count lost records (FAULTS=10 runs a tenth)
 	@log=$$(mktemp); CI=true FAULTS=$${FAULTS:-1} $(GO) test -count=1 -timeout 0 -parallel 8 -v \
-		-run 'DiskFaults|ReadsFail|PowerCut|WithoutAName|SecondDaemon|NeverShareAnID|RolledBack|ClockIsSet|FullDisk|UpgradeAndRollBack|HungDisk|OneDiskFault|RemovedRecords' ./cmd/weir \
+		-tags faults ./cmd/weir \
 		>$$log 2>&1; status=$$?; grep -v '^=== \|^ *--- PASS' $$log; rm -f $$log; exit $$status
 
 faults-tools: # install mkfs for the file systems that the tests mount (Debian, as root)
@@ -142,7 +142,7 @@ help: ## list the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/'
 
 cluster-chaos: ## kill, pause, stop, partition and upgrade clusters of three and five brokers for CLUSTER_CHAOS (default 1h), and check the ledger
-	CI=true CLUSTER_CHAOS=$(or $(CLUSTER_CHAOS),1h) $(GO) test -tags cluster -count=1 -timeout 0 -v -parallel 3 -run 'TestCluster(LosesNothing|Upgrade|Clocks)' ./cmd/weida
+	CI=true CLUSTER_CHAOS=$(or $(CLUSTER_CHAOS),1h) $(GO) test -tags cluster,faults,long -count=1 -timeout 0 -v -parallel 3 -run 'TestCluster(LosesNothing|Upgrade|Clocks)' ./cmd/weida
 
 chaos: build ## inject kills, faults and full disks while delivering to HTTP, then to a weida broker, for CHAOS each (default 1h), and check the ledger
 	$(BIN)/weir-bench chaos --sink http --for $${CHAOS:-1h}

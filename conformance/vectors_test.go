@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/ingest/frame"
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -196,6 +197,7 @@ func checkVerdicts(t *testing.T, c codes) {
 }
 
 func TestVectorsMatchGenerator(t *testing.T) {
+	testtier.Full(t)
 	python, err := exec.LookPath("python3")
 	if err != nil && os.Getenv("CI") == "true" {
 		t.Fatal("missing: python3")

@@ -1,4 +1,4 @@
-//go:build cluster && linux
+//go:build cluster && faults && linux
 
 package main
 
@@ -299,13 +299,14 @@ func clusterChaos(t *testing.T, machines int, duration time.Duration) {
 		}
 	}
 	c.ledger.awaitProgress(t)
+	rng := rand.New(rand.NewPCG(uint64(machines), uint64(duration)))
 	for i, end := 0, time.Now().Add(duration); time.Now().Before(end); i++ {
 		kind := kinds[i%len(kinds)]
 		f := kind[i/len(kinds)%len(kind)]
 		c.ledger.gap()
 		began := time.Now()
 		f.begin()
-		<-time.After(time.Duration(2+rand.IntN(10)) * time.Second) // how long the fault lasts
+		<-time.After(time.Duration(2+rng.IntN(10)) * time.Second) // how long the fault lasts
 		f.end()
 		owner(t, nodes, "/q")
 		lasted := time.Since(began).Round(time.Second)

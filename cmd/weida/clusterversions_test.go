@@ -1,9 +1,8 @@
-//go:build cluster && linux
+//go:build cluster && faults && long && linux
 
 package main
 
 import (
-	"os"
 	"testing"
 	"time"
 
@@ -14,17 +13,8 @@ import (
 // previousRelease is the newest commit deployed in real clusters. Update it with each release.
 const previousRelease = "aee7511"
 
-// skipUnlessChaos skips a slow test unless CLUSTER_CHAOS is set.
-func skipUnlessChaos(t *testing.T) {
-	t.Helper()
-	if os.Getenv("CLUSTER_CHAOS") == "" {
-		t.Skip("slow test: make cluster-chaos runs it")
-	}
-}
-
 // TestClusterUpgrade does a rolling upgrade and a rolling downgrade under load.
 func TestClusterUpgrade(t *testing.T) {
-	skipUnlessChaos(t)
 	t.Parallel()
 	previous := launchtest.BuildRelease(t, previousRelease, "cmd/weida", "-tags=cluster")
 	nodes := threeNodes(t)
@@ -54,7 +44,6 @@ func TestClusterUpgrade(t *testing.T) {
 // TestClusterClocks runs nodes whose clocks are days apart. Under load, it repeatedly steps the
 // owner's clock and then forces a failover.
 func TestClusterClocks(t *testing.T) {
-	skipUnlessChaos(t)
 	t.Parallel()
 	clocked := testclock.Build(t, "cmd/weida", "-tags=cluster")
 	const day = 24 * time.Hour

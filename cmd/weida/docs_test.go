@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/internal/testaddr"
+	"github.com/weir-agent/weir/internal/testtier"
 )
 
 // section returns the text between a heading and the next.
@@ -50,6 +51,7 @@ func script(text string) (commands string, n int) {
 
 // TestDocumentWorks runs the shell examples in docs/weida.md.
 func TestDocumentWorks(t *testing.T) {
+	testtier.Full(t)
 	bash, err := exec.LookPath("bash")
 	if err != nil && os.Getenv("CI") == "true" {
 		t.Fatal("missing: bash")

@@ -6,11 +6,14 @@ import (
 	"path/filepath"
 	"regexp"
 	"testing"
+
+	"github.com/weir-agent/weir/internal/testtier"
 )
 
 // A power cut can drop a new directory, with every confirmed message in it, unless its parent was
 // synced. The broker's system calls show whether that happened before it started serving.
 func TestBrokerSyncsTheDirectoriesItCreates(t *testing.T) {
+	testtier.Full(t)
 	if _, err := exec.LookPath("strace"); err != nil && os.Getenv("CI") != "true" {
 		t.Skip("left out, because strace is missing")
 	}

@@ -12,11 +12,13 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/internal/launch/launchtest"
+	"github.com/weir-agent/weir/internal/testtier"
 )
 
 // Hostile aioquic clients hold open as many handshakes, connections and streams with partial
 // headers as they can. The broker's memory stays bounded, and it keeps serving other clients.
 func TestHostileQUICClients(t *testing.T) {
+	testtier.Full(t)
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		t.Fatal(err)

@@ -1,4 +1,4 @@
-//go:build linux
+//go:build faults && linux
 
 package main
 
@@ -15,7 +15,6 @@ import (
 // The wall clock jumps while there is a backlog, with weir running or stopped. No record expires,
 // no age is negative, and all records are delivered.
 func TestNoYoungRecordExpiresWhenTheClockIsSet(t *testing.T) {
-	skipUnlessFaults(t)
 	clocked := testclock.Build(t, "cmd/weir", "-tags="+smallestBuild())
 	const day = 24 * time.Hour
 	since1970 := time.Duration(time.Now().Unix()) * time.Second

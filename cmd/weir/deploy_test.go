@@ -19,12 +19,14 @@ import (
 
 	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/internal/testaddr"
+	"github.com/weir-agent/weir/internal/testtier"
 )
 
 // tool returns the path of a program that the test needs. If it is missing, the test is skipped, or
 // fails in CI.
 func tool(t *testing.T, name, pkg string) string {
 	t.Helper()
+	testtier.Full(t)
 	path, err := exec.LookPath(name)
 	if err == nil {
 		return path

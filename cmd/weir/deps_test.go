@@ -43,6 +43,7 @@ var edges = map[string][]string{
 	"internal/storedhttp": {"github.com/fxamacker/cbor/v2"},
 	"internal/testaddr":   {}, // for tests only, like testclock
 	"internal/testclock":  {"internal/launch/launchtest"},
+	"internal/testtier":   {},
 	"internal/units":      {},
 	"internal/setting":    {"internal/units", "github.com/BurntSushi/toml"},
 
@@ -79,7 +80,7 @@ var edges = map[string][]string{
 		"internal/testaddr", "sinks/sinktest", // not the sink itself: its test runs the weir program
 	},
 	"sinks/weidasink": {"internal/setting", "sinks", "wab/record", "weida"},
-	"sinks/sinktest":  {"internal/launch", "sinks", "wab/record", "go.uber.org/goleak"},
+	"sinks/sinktest":  {"internal/launch", "internal/testtier", "sinks", "wab/record", "go.uber.org/goleak"},
 	"sinks/setup":     {"internal/setting"},
 	"sinks/natssink": {
 		"internal/setting", "sinks", "sinks/setup", "wab/record", "github.com/nats-io/nats.go/...",
@@ -92,7 +93,7 @@ var edges = map[string][]string{
 		"github.com/twmb/franz-go/pkg/kmsg", "github.com/twmb/franz-go/pkg/sasl/...",
 	},
 	"sinks/kafkasink/kafkatest": {
-		"internal/testaddr", "sinks/sinktest", "github.com/twmb/franz-go/pkg/kerr",
+		"internal/testaddr", "internal/testtier", "sinks/sinktest", "github.com/twmb/franz-go/pkg/kerr",
 		"github.com/twmb/franz-go/pkg/kgo", "github.com/twmb/franz-go/pkg/kmsg",
 	},
 	"sinks/pgsink": {
@@ -111,7 +112,7 @@ var edges = map[string][]string{
 		"github.com/go-sql-driver/mysql",
 	},
 	"sinks/mysqlsink/mysqltest": {"internal/testaddr", "sinks/sinktest", "github.com/go-sql-driver/mysql"},
-	"sinks/pgsink/pgtest":       {"internal/testaddr", "sinks/sinktest", "github.com/jackc/pgx/v5"},
+	"sinks/pgsink/pgtest":       {"internal/testaddr", "internal/testtier", "sinks/sinktest", "github.com/jackc/pgx/v5"},
 	"sinks/s3sink": {
 		"internal/setting", "sinks", "sinks/filesink", "sinks/setup", "github.com/aws/aws-sdk-go-v2/...",
 		"github.com/aws/smithy-go/...",

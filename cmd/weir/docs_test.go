@@ -223,10 +223,30 @@ func install(t *testing.T, program, path string) {
 	}
 }
 
-// TestDocumentsWork runs every command and validates every configuration in the documents.
-func TestDocumentsWork(t *testing.T) {
+// needsServer reports whether a document needs a program that is neither ours nor a common tool.
+func needsServer(t *testing.T, file string) bool {
+	t.Helper()
+	content, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, rest, _ := strings.Cut(string(content), "<!-- needs: ")
+	programs, _, _ := strings.Cut(rest, " -->")
+	return slices.ContainsFunc(strings.Fields(programs), func(program string) bool {
+		return !slices.Contains([]string{"weida", "curl", "gzip", "openssl"}, program)
+	})
+}
+
+// TestDocumentsWork runs every command and validates every configuration in the documents that need
+// no server.
+func TestDocumentsWork(t *testing.T) { runDocuments(t, false) }
+
+func runDocuments(t *testing.T, withServers bool) {
 	bash := tool(t, "bash", "bash")
 	for _, file := range testedDocs(t) {
+		if needsServer(t, file) != withServers {
+			continue
+		}
 		t.Run(filepath.Base(file), func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()

@@ -1,4 +1,4 @@
-//go:build linux
+//go:build faults && linux
 
 package main
 
@@ -223,7 +223,6 @@ func TestDiskFaults(t *testing.T) { matrix(t, t.TempDir(), "", 0) }
 // TestDiskFaultsOnFileSystems runs TestDiskFaults on other file systems, which handle full disks,
 // preallocation and syncs differently. Each runs a tenth of the combinations.
 func TestDiskFaultsOnFileSystems(t *testing.T) {
-	skipUnlessFaults(t)
 	for i, fsys := range fileSystems {
 		t.Run(fsys.name, func(t *testing.T) { matrix(t, fsys.mount(t, 4<<30), fsys.name, i+1) })
 	}
@@ -260,12 +259,4 @@ func oneIn(t testing.TB) int {
 		t.Fatalf("FAULTS=%s: want a positive number", text)
 	}
 	return n
-}
-
-// skipUnlessFaults skips a slow test unless FAULTS is set.
-func skipUnlessFaults(t *testing.T) {
-	t.Helper()
-	if os.Getenv("FAULTS") == "" {
-		t.Skip("skipped: make faults runs it")
-	}
 }

@@ -1,4 +1,4 @@
-//go:build linux
+//go:build faults && linux
 
 package main
 
@@ -99,7 +99,6 @@ func (r *rig) pushLarge(c *weir.Client, most int) (acked int) {
 // restarted, and the endpoint comes back. Nothing is lost, and weir resumes accepting records even
 // though the other program's file remains.
 func TestFullDiskRecoversOnceTheEndpointIsBack(t *testing.T) {
-	skipUnlessFaults(t)
 	for _, fsys := range fileSystems {
 		t.Run(fsys.name, func(t *testing.T) {
 			at := fsys.mount(t, 320<<20)

@@ -23,6 +23,7 @@ import (
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/cmd/weir/internal/history"
 	"github.com/weir-agent/weir/internal/launch/launchtest"
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
@@ -31,6 +32,7 @@ var shoot = flag.Bool("shoot", false, "write the screenshots of the live page in
 // browser starts a headless Chromium. If there is none, the test is skipped, or fails in CI.
 func browser(t *testing.T) context.Context {
 	t.Helper()
+	testtier.Full(t)
 	path := ""
 	for _, name := range []string{"chromium", "chromium-browser", "google-chrome"} {
 		if found, err := exec.LookPath(name); err == nil {

@@ -41,6 +41,9 @@ func TestMain(m *testing.M) {
 // test.
 const waitTimeout = launch.Timeout
 
+// sinkDrain configures fast retries.
+const sinkDrain = "[drain]\nbackoff_max = \"200ms\"\nhold_interval = \"200ms\"\nbatch_records = 100\nlinger = \"5ms\"\n"
+
 // startWeir starts the daemon and waits until its socket responds.
 func startWeir(t *testing.T, dir string, args ...string) *launchtest.Process {
 	t.Helper()

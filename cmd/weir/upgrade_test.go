@@ -1,4 +1,4 @@
-//go:build linux
+//go:build faults && linux
 
 package main
 
@@ -19,7 +19,6 @@ const previousRelease = "d0e41e2"
 // directory, and each run accepts records. All records are eventually delivered, under distinct
 // ids.
 func TestUpgradeAndRollBackWithABacklog(t *testing.T) {
-	skipUnlessFaults(t)
 	previous := launchtest.BuildRelease(t, previousRelease, "cmd/weir", "-tags="+smallestBuild())
 	for _, how := range []struct {
 		name string

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/testtier"
 )
 
 // WaitTimeout is how long a test waits for a server before it fails. It is generous, because
@@ -98,9 +99,11 @@ func (p *Process) AwaitReady() {
 // Listens reports whether a TCP address accepts connections.
 func Listens(address string) bool { return launch.Listens("tcp", address) }
 
-// Program looks up a program in PATH and calls SkipMissing if it is missing.
+// Program looks up a program in PATH and calls SkipMissing if it is missing. It skips the test under
+// -short.
 func Program(t testing.TB, name, install string) string {
 	t.Helper()
+	testtier.Full(t)
 	path, err := exec.LookPath(name)
 	if err != nil {
 		SkipMissing(t, name, install)

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/weida"
 )
 
@@ -35,6 +36,7 @@ func check(t testing.TB, err error) {
 // buildPeer builds the Rust program and returns its path. Build output is kept in the user's cache
 // directory.
 func buildPeer(t *testing.T) string {
+	testtier.Full(t)
 	cargo, err := exec.LookPath("cargo")
 	if err != nil {
 		if os.Getenv("CI") == "true" {

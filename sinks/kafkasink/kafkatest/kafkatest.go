@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/weir-agent/weir/internal/testaddr"
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
@@ -57,9 +58,11 @@ type Config struct {
 	More string
 }
 
-// Jars returns the directory of the Kafka jars, or calls sinktest.SkipMissing.
+// Jars returns the directory of the Kafka jars, or calls sinktest.SkipMissing. It skips the test
+// under -short.
 func Jars(t testing.TB) string {
 	t.Helper()
+	testtier.Full(t)
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		t.Fatal(err)

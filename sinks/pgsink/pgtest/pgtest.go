@@ -21,6 +21,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-agent/weir/internal/testaddr"
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
@@ -44,6 +45,7 @@ type Server struct {
 // binaries returns the directory of the server's programs, or calls sinktest.SkipMissing.
 func binaries(t testing.TB) string {
 	t.Helper()
+	testtier.Full(t)
 	found, err := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
 	if err != nil {
 		t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/wab/vfs"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 	"github.com/weir-agent/weir/wab/wabtest/disktest"
@@ -18,6 +19,7 @@ import (
 // mount returns a new mount and a vfs.Dir on it.
 func mount(t *testing.T, opts disktest.Options) (*disktest.Disk, *vfs.Dir) {
 	t.Helper()
+	testtier.Full(t)
 	if err := disktest.Available(); err != nil {
 		if os.Getenv("CI") == "true" {
 			t.Fatal(err)
