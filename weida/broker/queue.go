@@ -187,7 +187,7 @@ func (q *Queue) Admit(m *Message) (seq Seq, duplicate bool, err error) {
 	if q.closing {
 		return 0, false, ErrRetired
 	}
-	if first, known := q.ids.find(m.KnownID()); known {
+	if first, known := q.findOriginal(m); known {
 		return q.seqIfPending(first), true, nil
 	}
 	return q.admit(m)
@@ -200,12 +200,22 @@ func (q *Queue) AdmitDead(m *Message) (seq Seq, duplicate bool, err error) {
 	if q.closing {
 		return 0, false, ErrRetired
 	}
-	if first, known := q.ids.find(m.KnownID()); known {
+	if first, known := q.findOriginal(m); known {
 		if e := q.bySeq[first]; e != nil && e.state != dead {
 			return q.seqIfPending(first), true, nil
 		}
 	}
 	return q.admit(m)
+}
+
+// findOriginal looks for m in the deduplication window. A message that was stored without
+// Message.Known is there under its plain id, and matches whoever sends that id. A sender cannot add
+// such an entry, because its messages always get Known.
+func (q *Queue) findOriginal(m *Message) (Seq, bool) {
+	if seq, known := q.ids.find(m.KnownID()); known {
+		return seq, true
+	}
+	return q.ids.find(m.ID)
 }
 
 // seqIfPending returns seq if its message is not yet stored, and otherwise 0.
