@@ -19,7 +19,8 @@ import (
 // messages published while a link is down are missed.
 type Subscriber struct {
 	links
-	queue chan Incoming
+	queue   chan Incoming
+	refused chan error // capacity 1; why the last link was refused
 
 	mu         sync.Mutex
 	filters    []string // in subscription order
@@ -30,7 +31,7 @@ type Subscriber struct {
 func (rt *Runtime) Subscriber(tlsConf ClientTLS) *Subscriber {
 	s := &Subscriber{
 		links: links{rt.dialler.NewPeers(tlsConf)}, queue: make(chan Incoming, rt.host.Options.EndpointQueue),
-		announcers: make(map[*announcer]struct{}),
+		refused: make(chan error, 1), announcers: make(map[*announcer]struct{}),
 	}
 	s.set.Attach = s.attach
 	return s
@@ -42,8 +43,11 @@ func (s *Subscriber) Connect(ctx context.Context, url string) error { return s.s
 
 // Recv returns the next transfer from any peer as soon as its header arrives; reading the payload
 // may block. It returns ErrClosed after Close, or ctx's error.
+//
+// It returns ErrRejected if a peer refuses the subscription and no other peer is connected. The
+// subscriber keeps redialling, so a later call succeeds once the peer allows it.
 func (s *Subscriber) Recv(ctx context.Context) (*IncomingTransfer, error) {
-	in, err := session.TakeFrom(ctx, s.queue, s.set.Namespace.Done, "subscriber")
+	in, err := session.TakeUnlessRefused(ctx, s.queue, s.set.Namespace.Done, s.refused, "subscriber")
 	return in.Transfer, err
 }
 
@@ -143,6 +147,10 @@ func (s *Subscriber) attach(ctx context.Context, c *session.Conn, path string) e
 	}
 	s.mu.Lock()
 	s.announcers[a] = struct{}{}
+	select {
+	case <-s.refused: // it was about an earlier link
+	default:
+	}
 	s.mu.Unlock()
 	err := a.catchUp(ctx)
 	if err == nil && !s.set.Host.Spawn(a.run) {
@@ -166,10 +174,17 @@ func (s *Subscriber) route(path string) error {
 	return err
 }
 
+// unregister removes the announcer. If its link was the last and was refused, it tells Recv.
 func (a *announcer) unregister() {
 	a.s.mu.Lock()
 	defer a.s.mu.Unlock()
 	delete(a.s.announcers, a)
+	if err := a.c.Refusal(); err != nil && len(a.s.announcers) == 0 {
+		select {
+		case a.s.refused <- message.Failed("subscribe", a.path, err):
+		default:
+		}
+	}
 }
 
 // run sends changes until the link closes.

@@ -302,9 +302,8 @@ func TestBrokerAcceptsOnlyTrustedClients(t *testing.T) {
 	run(t, strings.NewReader("x"), "request", url, "--framing", "raw").want(t, 1, "", "")
 	run(t, strings.NewReader("x"), "request", url, "--framing", "raw", "--identity", trusted).want(t, 0, "", "")
 	// A trusted client can publish over the network, but must be listed in consume to consume.
-	consumer := start(t, nil, nil, "sub", url, "--queue", "--count", "1", "--identity", trusted)
+	run(t, nil, "sub", url, "--queue", "--count", "1", "--identity", trusted).want(t, 1, "", "consume setting")
 	p.AwaitText(p.Log, contains(`msg="a peer may not consume"`))
-	consumer.Kill()
 	stderr := p.AwaitText(p.Log, contains("admin="))
 	_, admin, _ := strings.Cut(stderr, "admin=")
 	for path, want := range map[string]string{

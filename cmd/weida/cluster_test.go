@@ -200,6 +200,7 @@ func TestCluster(t *testing.T) {
 	// By default, consumers must use the socket. Messages arrive in admission order.
 	consumeOne(t, nodes[0], nodes[2].socket("/q"), "body 0", 2)
 	key := strings.TrimSpace(run(t, nil, "identity").out)
+	run(t, nil, "sub", nodes[1].url("/q"), "--queue", "--count", "1").want(t, 1, "", "queue set --consume")
 	cluster("queue", "set", "/q", "--consume", key).want(t, 0, "", "")
 	consumeOne(t, nodes[0], nodes[1].url("/q"), "body 1", 1)
 

@@ -22,7 +22,8 @@ var errStore = errors.New("the queue could not store the message")
 // errBusy means that the queue has reached Options.MaxAdmitting.
 var errBusy = errors.New("too many concurrent messages")
 
-var errNotAllowed = errors.New("this key or user may not publish to the queue")
+var errNotAllowed = errors.New("this key or user may not publish to the queue: add it to the queue's " +
+	"publish setting")
 
 // handleRequest admits a message and confirms it. It starts a goroutine, because the body may
 // arrive slowly. replyCtx bounds the reply and outlives ctx.

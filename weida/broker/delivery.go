@@ -8,6 +8,9 @@ import (
 	"github.com/weir-agent/weir/weida"
 )
 
+var errMayNotConsume = errors.New("this key or user may not consume from the queue: add it to the queue's " +
+	"consume setting")
+
 // consumer is a link with subscriptions to a queue. Each has its own writer goroutine, so a slow
 // consumer does not delay the others. Its backlog is limited to Config.MaxUnsettled per
 // subscription.
@@ -24,10 +27,17 @@ type consumer struct {
 
 // handleSubscription applies a subscription event to the queue.
 func (s *queueServer) handleSubscription(ctx context.Context, e *weida.SubscriptionEvent) {
-	forbidden := false
+	if e.Kind == weida.Subscribed && !s.consume(e.Consumer.Peer()) {
+		s.logDenied(e.Consumer.Peer(), "consume")
+		e.Consumer.Refuse(errMayNotConsume.Error())
+		return
+	}
+	var refused error
 	defer func() {
-		if forbidden {
-			s.logDenied(e.Consumer.Peer(), "consume")
+		if refused != nil {
+			s.log.Warn("subscription refused", "peer", e.Consumer.Peer().String(), "filter", e.Filter,
+				"error", refused)
+			e.Consumer.Refuse(refused.Error())
 		}
 	}()
 	s.update(func(q *Queue) {
@@ -35,14 +45,7 @@ func (s *queueServer) handleSubscription(ctx context.Context, e *weida.Subscript
 		key := Key{Consumer: c.id, Filter: e.Filter}
 		switch e.Kind {
 		case weida.Subscribed:
-			if !s.consume(e.Consumer.Peer()) {
-				forbidden = true
-				return
-			}
-			if err := q.Subscribe(key); err != nil {
-				s.log.Warn("subscription ignored", "peer", e.Consumer.Peer().String(), "filter", e.Filter,
-					"error", err)
-			}
+			refused = q.Subscribe(key)
 		case weida.Granted:
 			q.Grant(key, e.Limit)
 		case weida.Unsubscribed:

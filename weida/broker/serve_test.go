@@ -800,7 +800,7 @@ func TestServeErrorNamesFailedQueues(t *testing.T) {
 	}
 }
 
-// An unauthorized producer is refused with a reason, and an unauthorized consumer gets nothing.
+// An unauthorized producer or consumer is refused with a reason.
 func TestQueueAuthorization(t *testing.T) {
 	authorized, err := weida.GenerateIdentity()
 	must(t, err)
@@ -821,7 +821,14 @@ func TestQueueAuthorization(t *testing.T) {
 	w.confirmed(known, "x")
 
 	w.confirmed(w.producer("/out"), "secret")
-	denied := w.consumer(weida.Options{}, "/out", "", 10)
+	denied := w.runtime(weida.Options{}).Subscriber(weida.ClientTLS{})
+	must(t, denied.Connect(deadline(t), w.url+"/out"))
+	must(t, denied.Subscribe(""))
+	_ = denied.Grant("", 10) // fails if the refusal came first
+	if _, err := denied.Recv(deadline(t)); !errors.Is(err, weida.ErrRejected) ||
+		!strings.Contains(err.Error(), "consume setting") {
+		t.Errorf("a stranger subscribed: %v, want a refusal that names the setting", err)
+	}
 	reader := w.runtime(weida.Options{}).Subscriber(weida.ClientTLS{Identity: authorized})
 	must(t, reader.Subscribe(""))
 	must(t, reader.Connect(deadline(t), w.url+"/out"))

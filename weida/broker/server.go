@@ -100,7 +100,7 @@ func (s *queueServer) logDenied(peer weida.PeerIdentity, what string) {
 	defer s.mu.Unlock()
 	if time.Since(s.lastDeniedLog) >= logInterval {
 		s.lastDeniedLog = time.Now()
-		s.log.Warn("a peer may not "+what, "peer", peer.String())
+		s.log.Warn("a peer may not "+what, "peer", peer.String(), "setting", "queue."+what)
 	}
 }
 

@@ -53,7 +53,8 @@ func (e *proxy) handleSubscription(ctx context.Context, ev *weida.SubscriptionEv
 		r := e.consumers[key]
 		if r == nil {
 			if len(e.consumers) >= maxSubscriptions {
-				e.node.opts.Log.Warn("subscription ignored: too many subscriptions", "queue", e.path)
+				e.node.opts.Log.Warn("subscription refused: too many subscriptions", "queue", e.path)
+				ev.Consumer.Refuse("the queue has too many subscriptions")
 				return
 			}
 			r = &relay{proxy: e, subscriber: key}
@@ -92,16 +93,22 @@ func (r *relay) grant(limit uint64) {
 	r.changed.Broadcast()
 }
 
-// awaitAuthorized waits until the consumer is authorized, since permissions can change. It returns
-// false if ctx is canceled first.
+// rightsRounds is how many control intervals a consumer waits for permission before it is refused.
+// Permission that was just granted may not have reached this node yet.
+const rightsRounds = 3
+
+// awaitAuthorized reports whether the consumer may consume, and refuses it if not. It also returns
+// false if ctx is canceled.
 func (r *relay) awaitAuthorized(ctx context.Context) bool {
-	for reported := false; ; reported = true {
+	for round := 0; ; round++ {
 		if _, consume := r.proxy.rights(); consume(r.consumer.Peer()) {
 			return ctx.Err() == nil
 		}
-		if !reported {
+		if round == rightsRounds {
 			r.proxy.node.opts.Log.Warn("a peer may not consume", "queue", r.proxy.path, "peer",
 				r.consumer.Peer().String())
+			r.consumer.Refuse("this key or user may not consume from the queue: add it with weida queue set --consume")
+			return false
 		}
 		select {
 		case <-time.After(controlInterval):

@@ -144,7 +144,7 @@ func (s *Peers) notifyLocked() {
 // maintain is a slot's goroutine. It redials whenever the link is lost.
 func (s *Peers) maintain(sl *slot) {
 	defer sl.cancel()
-	for {
+	for refusals := 0; ; { // links in a row that the peer refused
 		c := sl.conn // only this goroutine writes sl.conn
 		select {
 		case <-c.Link.Done():
@@ -169,7 +169,10 @@ func (s *Peers) maintain(sl *slot) {
 			return
 		}
 		s.events.add(Lost{sl.url, lost})
-		next, gaveUp := s.redial(sl, lost)
+		if refusals++; c.Refusal() == nil {
+			refusals = 0
+		}
+		next, gaveUp := s.redial(sl, lost, refusals)
 		if next == nil {
 			s.giveUp(sl, gaveUp)
 			select { // canceling the slot now would abort in-flight work on a draining peer's link
@@ -199,8 +202,9 @@ func (s *Peers) giveUp(sl *slot, why GaveUp) {
 	}
 }
 
-// redial retries until it has a link, or returns the reason it gave up.
-func (s *Peers) redial(sl *slot, lost *message.ConnectionLostError) (*session.Conn, GaveUp) {
+// redial retries until it has a link, or returns the reason it gave up. Each refusal lengthens the
+// backoff, as a failed dial does.
+func (s *Peers) redial(sl *slot, lost *message.ConnectionLostError, refusals int) (*session.Conn, GaveUp) {
 	p := &s.Host.Options.Reconnect
 	if p.Never || lost.Cause == message.CauseLocallyClosed ||
 		p.StopOnPeerClosed && lost.Cause == message.CausePeerClosed {
@@ -208,7 +212,7 @@ func (s *Peers) redial(sl *slot, lost *message.ConnectionLostError) (*session.Co
 	}
 	var err error = lost
 	for attempt := 1; p.MaxAttempts == 0 || attempt <= p.MaxAttempts; attempt++ {
-		pause := delay(p, attempt)
+		pause := delay(p, attempt+refusals)
 		bound, back := s.watchBus(sl, err)
 		if back {
 			pause = 0

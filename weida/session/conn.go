@@ -5,6 +5,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -121,6 +122,16 @@ func (h *Host) StartConn(link transport.Link, ns *Namespace, onClose func()) (*C
 		}
 	})
 	return c, nil
+}
+
+// Refusal returns an ErrRejected if the peer closed the link with REJECTED, and otherwise nil.
+func (c *Conn) Refusal() error {
+	e, ok := errors.AsType[*transport.CloseError](c.Link.Err())
+	if !ok || e.Cause != transport.CausePeerClosed || e.Code != transport.CodeRejected {
+		return nil
+	}
+	return fmt.Errorf("%w: %s", message.ErrRejected,
+		cmp.Or(e.Text, "the peer's log says why; for a queue, see its consume setting"))
 }
 
 // fail closes the link because of an error by the peer.

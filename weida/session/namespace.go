@@ -140,6 +140,13 @@ func (e *Endpoint) Take(ctx context.Context) (Incoming, error) {
 // TakeFrom receives from queue, which several endpoints may share. It fails if closed is closed or
 // ctx is done first.
 func TakeFrom(ctx context.Context, queue <-chan Incoming, closed <-chan struct{}, name string) (Incoming, error) {
+	return TakeUnlessRefused(ctx, queue, closed, nil, name)
+}
+
+// TakeUnlessRefused is like TakeFrom, but also fails with an error from refused.
+func TakeUnlessRefused(
+	ctx context.Context, queue <-chan Incoming, closed <-chan struct{}, refused <-chan error, name string,
+) (Incoming, error) {
 	select {
 	case in := <-queue:
 		in.markAccepted()
@@ -150,6 +157,8 @@ func TakeFrom(ctx context.Context, queue <-chan Incoming, closed <-chan struct{}
 	case in := <-queue:
 		in.markAccepted()
 		return in, nil
+	case err := <-refused:
+		return Incoming{}, err
 	case <-closed:
 		return Incoming{}, message.Failed("accept", name, message.ErrClosed)
 	case <-ctx.Done():

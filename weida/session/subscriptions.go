@@ -101,6 +101,10 @@ func (c *Consumer) Guarantees() message.Guarantees { return c.conn.Agreed.Guaran
 // Done is closed when the link has ended.
 func (c *Consumer) Done() <-chan struct{} { return c.conn.Link.Done() }
 
+// Refuse tells the consumer that it gets no messages. It closes the link with REJECTED, which ends
+// all of the link's subscriptions. A Unix socket or a pipe does not carry the reason.
+func (c *Consumer) Refuse(reason string) { c.conn.Link.Close(transport.CodeRejected, reason) }
+
 // Open opens a one-way transfer to the consumer, blocking while its stream limit is reached.
 // Canceling ctx cancels the transfer. The transfer has a sequence number only if the link does not
 // preserve stream order.
