@@ -107,6 +107,11 @@ func (l *Loader) bind(section *Section) {
 	}
 }
 
+// Ignore forgets the faults of the keys that match.
+func (l *Loader) Ignore(match func(key string) bool) {
+	l.all = slices.DeleteFunc(l.all, func(f *Fault) bool { return match(f.Key) })
+}
+
 // Origin returns where key was set, or "" if it has its default.
 func (l *Loader) Origin(key string) string { return l.origins[key] }
 

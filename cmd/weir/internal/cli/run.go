@@ -48,11 +48,18 @@ func usePackaged() bool {
 }
 
 // configFlags adds --config and the settings' flags, and returns a function that loads the
-// configuration.
+// configuration for a command that delivers nothing.
 func configFlags(cmd *cobra.Command) func() (config.Config, error) {
+	return loader(cmd, config.LoadWithoutDelivery)
+}
+
+// deliveryFlags is configFlags for a command that uses the sinks.
+func deliveryFlags(cmd *cobra.Command) func() (config.Config, error) { return loader(cmd, config.Load) }
+
+func loader(cmd *cobra.Command, load func(setting.Source) (config.Config, error)) func() (config.Config, error) {
 	source := configuration.Source(cmd)
 	return func() (config.Config, error) {
-		cfg, err := config.Load(source())
+		cfg, err := load(source())
 		return cfg, command.Usage(err)
 	}
 }
@@ -68,7 +75,7 @@ func newRun(s streams) *cobra.Command {
   weir run --sink weida --sink-url weida://sha256:FINGERPRINT@broker.example.com:7443/orders
   weir run --config /etc/weir/weir.toml`,
 	}
-	load := configFlags(cmd)
+	load := deliveryFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		cfg, err := load()
 		if err != nil {

@@ -25,7 +25,7 @@ func newSink(s streams) *cobra.Command {
   weir sink try --config /etc/weir/weir.toml '{"level":"info","text":"it works"}'`,
 	}
 	only := sinkNameFlag(try)
-	load := configFlags(try)
+	load := deliveryFlags(try)
 	try.RunE = func(cmd *cobra.Command, args []string) error {
 		cfg, err := load()
 		if err != nil {

@@ -79,6 +79,18 @@ func Load(src setting.Source) (Config, error) {
 	return c, l.Err()
 }
 
+// LoadWithoutDelivery is Load for commands that deliver nothing. It ignores faults in the sinks'
+// settings, which the daemon's flags may complete. The sinks' names are still checked, because they
+// select directories.
+func LoadWithoutDelivery(src setting.Source) (Config, error) {
+	var c Config
+	l := setting.Load(&c, src)
+	l.Ignore(func(key string) bool {
+		return strings.HasPrefix(key+".", "sink.") && key != "sink.name" || key == "source.http.format"
+	})
+	return c, l.Err()
+}
+
 // Declare declares every setting.
 func (c *Config) Declare(s *setting.Set) {
 	s.Program, s.Prefix, s.Reload = "weir", "WEIR_", "`weir reload` or SIGHUP"
