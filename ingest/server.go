@@ -78,7 +78,7 @@ func New(cfg Config, appenders []Appender) (*Server, error) {
 	cfg.PeerUIDs = slices.Clone(cfg.PeerUIDs)
 	sock, err := unixsocket.Listen(cfg.Path)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("socket.path: %w", err)
 	}
 	if err := sock.Share(cfg.Mode, cfg.Group); err != nil {
 		return nil, errors.Join(err, sock.Close())

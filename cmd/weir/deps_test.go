@@ -192,7 +192,7 @@ var edges = map[string][]string{
 	"cmd/weir": {"cmd/weir/internal/cli"},
 	// Shared by both daemons.
 	"cmd/internal/command":   {"internal/setting", "github.com/spf13/cobra", "github.com/spf13/pflag"},
-	"cmd/internal/service":   {"internal/setting", "wab/vfs"},
+	"cmd/internal/service":   {"internal/ownership", "internal/setting", "wab/vfs"},
 	"cmd/internal/httpadmin": {"internal/setting", "internal/unixsocket"},
 	"cmd/weir/internal/config": {
 		"wab/segment", "sinks/setup",

@@ -50,6 +50,33 @@ func check(path string, info fs.FileInfo, or string) error {
 	return nil
 }
 
+// Tighten takes write permission from group and others on a file or directory that the current user
+// owns, and returns the permissions that it had. It leaves a symlink alone, and also a sticky
+// directory such as /tmp, which is shared on purpose.
+func Tighten(path string) (was fs.FileMode, changed bool, err error) {
+	seen, err := os.Lstat(path)
+	if err != nil {
+		return 0, false, err
+	}
+	mode := seen.Mode()
+	if !mode.IsDir() && !mode.IsRegular() || mode&fs.ModeSticky != 0 || mode&othersWrite == 0 ||
+		ownerOf(seen) != uint32(os.Geteuid()) {
+		return mode.Perm(), false, nil
+	}
+	// Change the file that was examined, even if its name has since been given to another.
+	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return mode.Perm(), false, err
+	}
+	defer f.Close() // read-only
+	info, err := f.Stat()
+	if err != nil || !os.SameFile(seen, info) {
+		return mode.Perm(), false, err
+	}
+	err = f.Chmod(mode &^ othersWrite)
+	return mode.Perm(), err == nil, err
+}
+
 func ownerOf(info fs.FileInfo) uint32 {
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {
 		return st.Uid

@@ -15,6 +15,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -30,6 +31,8 @@ type Settings struct {
 	Socket               string
 	MaxConnections       int
 	MaxSocketConnections int
+	// AnyHost lists the paths that are served under every host name. The program sets it.
+	AnyHost []string
 }
 
 // Declare declares the settings. listen is the default address, and pages describes what is served
@@ -81,7 +84,7 @@ func New(o Settings, handler func(local bool) http.Handler, maxWait time.Duratio
 		}
 	}
 	s := &Server{
-		public: server(sameOriginOnly(handler(false), allowedHosts(o.Hosts)), o.MaxConnections),
+		public: server(sameOriginOnly(handler(false), allowedHosts(o.Hosts), o.AnyHost), o.MaxConnections),
 		local:  server(handler(true), o.MaxSocketConnections),
 	}
 	var err error
@@ -162,11 +165,12 @@ func allowedHosts(more []string) map[string]bool {
 }
 
 // sameOriginOnly rejects requests that another website could make a browser send: cross-origin
-// requests, and requests for a host name that is not in names (DNS rebinding).
-func sameOriginOnly(next http.Handler, names map[string]bool) http.Handler {
+// requests, and requests for a host name that is not in names (DNS rebinding), unless their path is
+// in anyHost.
+func sameOriginOnly(next http.Handler, names map[string]bool, anyHost []string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host := (&url.URL{Host: r.Host}).Hostname()
-		if net.ParseIP(host) == nil && !names[strings.ToLower(host)] {
+		if net.ParseIP(host) == nil && !names[strings.ToLower(host)] && !slices.Contains(anyHost, r.URL.Path) {
 			Text(w, http.StatusMisdirectedRequest,
 				"unknown host name: use an IP address, localhost, or a name in admin.hosts\n")
 			return

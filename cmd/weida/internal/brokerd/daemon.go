@@ -53,6 +53,8 @@ type daemon struct {
 // one per line. On shutdown it confirms messages that are being stored, waits up to the shutdown
 // timeout for deliveries to settle, and closes the stores.
 func Run(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (err error) {
+	c.tightenDataDir(log)
+	c.Admin.AnyHost = []string{"/metrics", "/healthz", "/readyz"} // monitors use whatever name they know
 	if c.Cluster.Name != "" {
 		return runNode(ctx, c, out, log)
 	}
@@ -109,6 +111,16 @@ func Run(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (err er
 	_, err = d.runtime.Drain(drainTimeout)
 	stopServing()
 	return errors.Join(err, <-serveErr)
+}
+
+// tightenDataDir makes private the data directory and the directories of the key and the queues.
+func (c *Config) tightenDataDir(log *slog.Logger) {
+	dir := c.Broker.DataDir
+	inside := []string{filepath.Join(dir, "identity"), filepath.Join(dir, "queues")}
+	for i := range c.Queues {
+		inside = append(inside, filepath.Join(dir, "queues", c.Queues[i].dirName()))
+	}
+	service.Tighten(log, "broker.data_dir", dir, inside...)
 }
 
 // open opens the data directory, the queues and the admin listeners.
@@ -187,7 +199,8 @@ func (d *daemon) store(q *Queue) (broker.Store, error) {
 	if q.Durability == Written {
 		o.Durability = record.Buffered
 	}
-	return wabstore.Open(dir, o)
+	store, err := wabstore.Open(dir, o)
+	return store, service.Foreign("broker.data_dir", err)
 }
 
 // warnUnconfigured warns about logs on disk whose queue is no longer configured or is now
@@ -232,7 +245,8 @@ func (d *daemon) bind() error {
 
 // identity opens the broker's key.
 func (c *Config) identity() (*weida.IdentityDir, error) {
-	return weida.OpenIdentityDir(filepath.Join(c.Broker.DataDir, "identity"))
+	dir, err := weida.OpenIdentityDir(filepath.Join(c.Broker.DataDir, "identity"))
+	return dir, service.Foreign("broker.data_dir", err)
 }
 
 // bind binds l to the configured addresses. It returns a base URL for each, to which a queue's path

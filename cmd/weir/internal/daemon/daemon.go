@@ -93,6 +93,7 @@ func New(o Options) (*Daemon, error) {
 	if err := makeDataDir(o.Config.WAB.Dir); err != nil {
 		return nil, err
 	}
+	tightenDataDir(&o.Config, o.Log)
 	d := &Daemon{
 		cfg: o.Config, log: slog.New(newLimiter(o.Log.Handler())), unlimited: o.Log, level: o.Level, reread: o.Reread,
 		started: time.Now(), version: o.Version, notify: service.NewNotifier(),
@@ -147,13 +148,26 @@ func makeDataDir(dir string) error {
 	return nil
 }
 
+// tightenDataDir makes private the data directory and those paths in it that weir refuses to use if
+// other users can write to them.
+func tightenDataDir(cfg *config.Config, log *slog.Logger) {
+	var inside []string
+	for _, s := range cfg.AllSinks() {
+		inside = append(inside, filepath.Join(cfg.WAB.Dir, s.DeadLetterDir()))
+		if s.Type == "file" && filepath.Dir(s.Target()) == filepath.Clean(cfg.WAB.Dir) {
+			inside = append(inside, s.Target())
+		}
+	}
+	service.Tighten(log, "wab.dir", cfg.WAB.Dir, inside...)
+}
+
 func (d *Daemon) open(cfg config.Config) error {
 	var err error
 	if d.codec, err = cfg.WAB.Codec(); err != nil {
 		return err
 	}
 	if d.wab, err = wab.Open(cfg.WAB.Dir, d.wabOptions(cfg)); err != nil {
-		return service.InUse(err, "weir", cfg.WAB.Dir)
+		return service.Foreign("wab.dir", service.InUse(err, "weir", cfg.WAB.Dir))
 	}
 	if d.data, err = d.openDir(cfg.WAB.Dir); err != nil {
 		return err
@@ -235,7 +249,7 @@ func (d *Daemon) openDir(path string) (*vfs.Dir, error) {
 	if err == nil {
 		d.dirs = append(d.dirs, dir)
 	}
-	return dir, err
+	return dir, service.Foreign("wab.dir", err)
 }
 
 // Run serves until ctx is done, then shuts down in order: it stops accepting, replies to every
