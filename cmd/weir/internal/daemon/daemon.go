@@ -151,7 +151,7 @@ func makeDataDir(dir string) error {
 // tightenDataDir makes private the data directory and those paths in it that weir refuses to use if
 // other users can write to them.
 func tightenDataDir(cfg *config.Config, log *slog.Logger) {
-	var inside []string
+	inside := []string{filepath.Join(cfg.WAB.Dir, "identity")} // the weida sink's key
 	for _, s := range cfg.AllSinks() {
 		inside = append(inside, filepath.Join(cfg.WAB.Dir, s.DeadLetterDir()))
 		if s.Type == "file" && filepath.Dir(s.Target()) == filepath.Clean(cfg.WAB.Dir) {
