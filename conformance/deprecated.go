@@ -1,7 +1,9 @@
 package conformance
 
-// codes mirrors codes.json, the constants of weir's protocol.
-type codes struct {
+// Codes mirrors codes.json, the constants of weir's protocol.
+//
+// Deprecated: Read the file in conformance/vectors.
+type Codes struct {
 	WireVersion int `json:"wire_version"`
 	Types       []struct {
 		Number                int
@@ -25,33 +27,41 @@ type codes struct {
 	Caps map[string]int `json:"caps"`
 }
 
-// weidaCodes mirrors weida_codes.json, the constants of weida's protocol.
-type weidaCodes struct {
+// WeidaCodes mirrors weida_codes.json, the constants of weida's protocol.
+//
+// Deprecated: Read the file in conformance/vectors.
+type WeidaCodes struct {
 	WireVersion           int            `json:"wire_version"`
-	Kinds                 []namedNumber  `json:"kinds"`
-	Codes                 []namedNumber  `json:"codes"`
-	Errors                []namedNumber  `json:"errors"`
-	Levels                []namedNumber  `json:"levels"`
+	Kinds                 []NamedNumber  `json:"kinds"`
+	Codes                 []NamedNumber  `json:"codes"`
+	Errors                []NamedNumber  `json:"errors"`
+	Levels                []NamedNumber  `json:"levels"`
 	FirstApplicationLevel int            `json:"first_application_level"`
 	Caps                  map[string]int `json:"caps"`
 }
 
-// namedNumber is a protocol constant.
-type namedNumber struct {
+// NamedNumber is a protocol constant.
+//
+// Deprecated: Read the file in conformance/vectors.
+type NamedNumber struct {
 	Number int
 	Name   string
 }
 
-// loadWeidaCodes returns weida_codes.json.
-func loadWeidaCodes() (weidaCodes, error) {
-	var c weidaCodes
+// LoadWeidaCodes returns weida_codes.json.
+//
+// Deprecated: Read the file in conformance/vectors.
+func LoadWeidaCodes() (WeidaCodes, error) {
+	var c WeidaCodes
 	err := load("weida_codes", &c)
 	return c, err
 }
 
-// loadCodes returns codes.json.
-func loadCodes() (codes, error) {
-	var c codes
+// LoadCodes returns codes.json.
+//
+// Deprecated: Read the file in conformance/vectors.
+func LoadCodes() (Codes, error) {
+	var c Codes
 	err := load("codes", &c)
 	return c, err
 }

@@ -120,7 +120,7 @@ func TestFrameVectorsStayWithinTheFirstTypes(t *testing.T) {
 }
 
 func TestCodes(t *testing.T) {
-	c, err := loadCodes()
+	c, err := LoadCodes()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -163,7 +163,7 @@ func TestCodes(t *testing.T) {
 	}
 }
 
-func checkDurabilities(t *testing.T, c codes) {
+func checkDurabilities(t *testing.T, c Codes) {
 	t.Helper()
 	known := map[int]string{}
 	for _, x := range c.Durabilities {
@@ -181,7 +181,7 @@ func checkDurabilities(t *testing.T, c codes) {
 	}
 }
 
-func checkVerdicts(t *testing.T, c codes) {
+func checkVerdicts(t *testing.T, c Codes) {
 	t.Helper()
 	want := map[string]*int{}
 	for _, x := range c.Verdicts {

@@ -26,13 +26,13 @@ func TestWeidaVectorsCoverEveryVerdictAndReason(t *testing.T) {
 }
 
 func TestWeidaCodes(t *testing.T) {
-	c, err := loadWeidaCodes()
+	c, err := LoadWeidaCodes()
 	if err != nil {
 		t.Fatal(err)
 	}
 	tables := []struct {
 		name string
-		want []namedNumber
+		want []NamedNumber
 		got  func(n int) string
 	}{
 		{"kind", c.Kinds, func(n int) string { return wire.Kind(n).String() }},

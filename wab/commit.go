@@ -359,6 +359,7 @@ func (c *committer) settleLocked() {
 	for _, g := range c.unsynced {
 		switch {
 		case g.end <= g.file.synced:
+			c.stats.synced += uint64(g.count)
 			g.setSynced()
 		case g.err != nil:
 		default:

@@ -209,6 +209,7 @@ func (h *housekeeper) seal(f *segmentFile) error {
 	}
 	h.mu.Lock()
 	f.name, f.size, f.sealed, f.file = sealed, at+segment.FooterBytes, true, nil
+	h.stats.sealed++
 	h.mu.Unlock()
 	if err := errors.Join(file.Close(), h.log.fs.SyncDir(h.dir)); err != nil {
 		return fmt.Errorf("wab: seal %s: %w", f.name, err) // if a crash undoes the rename, it is sealed again

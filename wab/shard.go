@@ -123,11 +123,12 @@ func (s *Shard) Stats() Stats {
 		Shard: s.number, Writable: s.writable, Accepting: s.preparer.acceptingLocked(),
 		Confirmed: s.cursor.Next, Segments: len(s.segs),
 		FoundRecords: s.stats.found, AppendedRecords: s.stats.appended,
-		RefusedRecords: s.stats.refused,
-		Groups:         s.stats.groups, Syncs: s.stats.syncs,
+		SyncedRecords: s.stats.synced, RefusedRecords: s.stats.refused, Sealed: s.stats.sealed,
+		Groups: s.stats.groups, Syncs: s.stats.syncs,
 		Damaged: s.stats.damaged, Lost: s.stats.lost, Ignored: s.stats.ignored,
 		Failures: s.faults.Totals(), Faults: s.faults.Active(), SyncTimes: s.stats.syncTimes.Times(),
 	}
+	st.SyncTotal = st.SyncTimes.Sum
 	for _, f := range s.segs {
 		if f.index > 0 {
 			st.Appended = Position{Segment: f.number, Index: f.index + 1}

@@ -22,6 +22,7 @@ func newSyncTimes() *histogram.Histogram {
 type statistics struct {
 	found             uint64
 	appended, refused uint64
+	synced, sealed    uint64
 	groups, syncs     uint64
 	damaged, ignored  uint64
 	lost              int64
@@ -52,14 +53,18 @@ type Stats struct {
 	// Totals since the log was opened.
 	FoundRecords    uint64 // left unconfirmed by earlier runs, counted once they can be read
 	AppendedRecords uint64 // written
+	SyncedRecords   uint64 // Durable records that were synced, and those in the same groups
 	RefusedRecords  uint64
 	Groups          uint64
 	Syncs           uint64
+	Sealed          uint64 // segments
 	Damaged         uint64 // newly found damaged ranges
 	Lost            int64  // records in those ranges, where known
 	Ignored         uint64 // unrecognized files
 	Failures        map[string]uint64
 	SyncTimes       histogram.Times
+	// Deprecated: Use SyncTimes.Sum.
+	SyncTotal time.Duration
 
 	Faults []Fault // steps that are currently failing
 }

@@ -31,6 +31,8 @@ var edges = map[string][]string{
 		"wab/chain", "wab/recovery",
 		"internal/event", "internal/faults", "internal/histogram",
 	},
+	"wab/wabtest":   {"wab", "wab/record", "wab/vfs"},
+	"sinks/discard": {"sinks"},
 	// A failing disk, for tests of the binary. No production package may import it.
 	"wab/wabtest/disktest": {"wab/vfs", "wab/vfs/vfstest", "github.com/hanwen/go-fuse/v2/...", "golang.org/x/sys/unix"},
 
@@ -45,6 +47,7 @@ var edges = map[string][]string{
 	"internal/testclock":  {"internal/launch/launchtest"},
 	"internal/testtier":   {},
 	"internal/units":      {},
+	"internal/released":   {}, // only tests
 	"internal/setting":    {"internal/units", "github.com/BurntSushi/toml"},
 
 	// The harness of tests and benchmarks.
@@ -80,8 +83,10 @@ var edges = map[string][]string{
 		"internal/testaddr", "sinks/sinktest", // not the sink itself: its test runs the weir program
 	},
 	"sinks/weidasink": {"internal/setting", "sinks", "wab/record", "weida"},
-	"sinks/sinktest":  {"internal/launch", "internal/testtier", "sinks", "wab/record", "go.uber.org/goleak"},
-	"sinks/setup":     {"internal/setting"},
+	"sinks/sinktest": {
+		"internal/launch", "internal/testaddr", "internal/testtier", "sinks", "wab/record", "go.uber.org/goleak",
+	},
+	"sinks/setup": {"internal/setting"},
 	"sinks/natssink": {
 		"internal/setting", "sinks", "sinks/setup", "wab/record", "github.com/nats-io/nats.go/...",
 		"github.com/nats-io/nkeys",

@@ -23,6 +23,7 @@ type Info struct {
 	Bytes   int64
 	// Records is the index of the last record. If there is no footer, only Walk sets it.
 	Records uint64
+	Created time.Time // zero without a header
 	First   time.Time // append times; zero without a footer
 	Last    time.Time
 	// Problem describes what is wrong with the header or footer, if anything.
@@ -107,7 +108,7 @@ func (i *Info) read(f vfs.File) error {
 	case damaged:
 		i.Problem = "one copy of the header is corrupt"
 	}
-	i.header = h
+	i.header, i.Created = h, time.Unix(0, h.Created)
 	foot, ok := segment.ParseFooter(end, h.Nonce, i.Bytes-int64(len(end)))
 	switch {
 	case ok:
