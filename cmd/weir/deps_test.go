@@ -51,6 +51,8 @@ var edges = map[string][]string{
 	"internal/setting":    {"internal/units", "github.com/BurntSushi/toml"},
 
 	// The harness of tests and benchmarks.
+	"internal/chart":             {},
+	"internal/ledger":            {},
 	"internal/launch":            {},
 	"internal/launch/launchtest": {"internal/launch", "golang.org/x/sys/windows"},
 
@@ -238,7 +240,7 @@ var edges = map[string][]string{
 		"ingest/frame", "wab", "wab/quarantine", "wab/record", "wab/segfile", "wab/vfs", "drain/deadletter",
 		"github.com/spf13/cobra", "github.com/schollz/progressbar/v3", "golang.org/x/term",
 	},
-	"cmd/weir/internal/demo": {"internal/launch", "clients/go"},
+	"cmd/weir/internal/demo": {"internal/ledger", "internal/launch", "clients/go"},
 	"cmd/weir/internal/docgen": {
 		"cmd/weir/internal/cli", "cmd/weir/internal/config", "cmd/weir/internal/metrics", "internal/setting",
 		"github.com/spf13/cobra", "github.com/spf13/cobra/doc",
@@ -292,7 +294,7 @@ var edges = map[string][]string{
 		"cmd/weir-bench/internal/load", "cmd/weir-bench/internal/proc", "weida", "weida/transport",
 		"weida/transport/quictransport", "weida/wire", "github.com/HdrHistogram/hdrhistogram-go",
 	},
-	"cmd/weir-bench/internal/report": {"cmd/weir-bench/internal/load"},
+	"cmd/weir-bench/internal/report": {"internal/chart", "cmd/weir-bench/internal/load"},
 	// Imports wab for the store's options.
 	"cmd/weir-bench/internal/forward": {
 		"cmd/weir-bench/internal/load", "cmd/weir-bench/internal/proc", "weida",
@@ -301,9 +303,10 @@ var edges = map[string][]string{
 	"cmd/weir-bench/internal/chaos": {
 		"internal/launch", "clients/go", "cmd/weir-bench/internal/proc", "wab", "weida", "weida/broker",
 		"weida/broker/wabstore",
-		"golang.org/x/sys/unix", "golang.org/x/time/rate",
+		"internal/ledger", "golang.org/x/sys/unix", "golang.org/x/time/rate",
 	},
 	"cmd/weir-bench/internal/outage": {
+		"internal/chart",
 		"internal/launch", "cmd/weir-bench/internal/proc", "sinks", "sinks/weidasink", "wab/record", "weida",
 	},
 	"cmd/weir-bench/internal/simulate": {},
