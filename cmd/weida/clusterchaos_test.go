@@ -283,7 +283,7 @@ func clusterChaos(t *testing.T, machines int, duration time.Duration) {
 	if created.code != 0 {
 		t.Fatal(created.err)
 	}
-	c := newClients(t, newLedger(), nodes, "/q", 32, n.socket())
+	c := newClients(t, nodes, "/q", 32, n.socket())
 	c.large.Store(true)
 	wanted, err := regexp.Compile(os.Getenv("CLUSTER_FAULTS"))
 	if err != nil {

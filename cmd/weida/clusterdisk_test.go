@@ -110,7 +110,7 @@ func newQueueClients(t *testing.T, nodes []*clusterNode) *clients {
 		nodes[0].admin()); r.code != 0 {
 		t.Fatal(r.err)
 	}
-	return newClients(t, newLedger(), nodes, "/q", 32, nil)
+	return newClients(t, nodes, "/q", 32, nil)
 }
 
 // Confirmed messages survive when all machines lose power, and their unsynced data, at the same

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -11,81 +12,42 @@ import (
 	mathrand "math/rand/v2"
 	"net"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/weir-agent/weir/internal/event"
+	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/launch/launchtest"
+	"github.com/weir-agent/weir/internal/ledger"
 	"github.com/weir-agent/weir/weida"
 	queues "github.com/weir-agent/weir/weida/broker"
 )
 
-// ledger tracks each message, by record id, from producer to consumer.
-type ledger struct {
-	mu         sync.Mutex
-	confirmed  map[string]bool
-	deliveries map[string][]delivery
-	missing    int // confirmed but not yet delivered
-	duplicates int
-	late       int           // first attempts that arrived after a marked redelivery
-	unmarked   []string      // delivery history of each unmarked duplicate
-	longest    time.Duration // between two confirms, since the last call of gap
-	last       time.Time
-	changed    event.Event
+// traffic is a ledger of the messages from the producers to the consumers. A message's body begins
+// with its name.
+type traffic struct {
+	sent    ledger.Sent
+	arrived ledger.Arrived
+
+	mu      sync.Mutex
+	longest time.Duration // between two confirms, since the last call of gap
+	last    time.Time
 }
 
-// delivery is one delivery of a message.
-type delivery struct {
-	attempt uint64
-	from    string // URL of the node
-	at      time.Time
-}
-
-func newLedger() *ledger {
-	return &ledger{confirmed: map[string]bool{}, deliveries: map[string][]delivery{}}
-}
-
-func (l *ledger) confirm(id string) {
+func (l *traffic) confirm(name, id string) {
+	l.sent.Ack(name, id)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.changed.Broadcast()
-	if !l.confirmed[id] && l.deliveries[id] == nil {
-		l.missing++
-	}
-	l.confirmed[id] = true
-	if now := time.Now(); !l.last.IsZero() {
+	now := time.Now()
+	if !l.last.IsZero() {
 		l.longest = max(l.longest, now.Sub(l.last))
-		l.last = now
-	} else {
-		l.last = now
 	}
-}
-
-func (l *ledger) deliver(id string, attempt uint64, from string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.changed.Broadcast()
-	before := l.deliveries[id]
-	if before == nil && l.confirmed[id] {
-		l.missing--
-	}
-	l.deliveries[id] = append(before, delivery{attempt, from, time.Now()})
-	if before != nil {
-		l.duplicates++
-		switch {
-		case attempt >= 2:
-		case slices.ContainsFunc(before, func(t delivery) bool { return t.attempt < 2 }):
-			l.unmarked = append(l.unmarked, fmt.Sprintf("\n%x:%v", id[:4], l.deliveries[id]))
-		default: // the first consumer stalled, as in TestRedeliveriesAreMarked
-			l.late++
-		}
-	}
+	l.last = now
 }
 
 // gap returns the longest time between two confirms since the last call.
-func (l *ledger) gap() time.Duration {
+func (l *traffic) gap() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	longest := max(l.longest, time.Since(l.last))
@@ -94,46 +56,17 @@ func (l *ledger) gap() time.Duration {
 }
 
 // awaitProgress waits until more messages are confirmed.
-func (l *ledger) awaitProgress(t *testing.T) {
+func (l *traffic) awaitProgress(t *testing.T) {
 	t.Helper()
-	l.mu.Lock()
-	before := len(l.confirmed)
-	l.mu.Unlock()
-	if !l.await(func() bool { return len(l.confirmed) > before+100 }) {
-		t.Fatal("timed out waiting for more confirms")
-	}
+	before := l.sent.AckedCount()
+	launchtest.Until(t, "more confirms", func() bool { return l.sent.AckedCount() > before+100 })
 }
 
-// await waits until ok, which runs under l.mu, returns true. It returns false after testTimeout.
-func (l *ledger) await(ok func() bool) bool {
-	limit := time.NewTimer(testTimeout)
-	defer limit.Stop()
-	for {
-		l.mu.Lock()
-		done, changed := ok(), l.changed.Next()
-		l.mu.Unlock()
-		if done {
-			return true
-		}
-		select {
-		case <-changed:
-		case <-limit.C:
-			return false
-		}
-	}
-}
-
-func (l *ledger) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return fmt.Sprintf("confirmed %d, of these not consumed %d, repeated %d, of these late first attempts %d, "+
-		"unmarked %d%s", len(l.confirmed), l.missing, l.duplicates, l.late, len(l.unmarked),
-		strings.Join(l.unmarked, ""))
-}
+func (l *traffic) String() string { return fmt.Sprint(l.sent.AckedCount(), " confirmed") }
 
 // clients is a set of producers and consumers connected to all nodes.
 type clients struct {
-	ledger    *ledger
+	ledger    *traffic
 	rt        *weida.Runtime
 	id        *weida.Identity
 	urls      []string
@@ -144,27 +77,21 @@ type clients struct {
 	end       context.CancelFunc
 }
 
-func (t delivery) String() string {
-	return fmt.Sprintf(" attempt %d at %s by %s", t.attempt, t.at.Format("15:04:05.000"), t.from)
-}
-
 // newClients starts the producers and one consumer per node. They dial from socket.
 func newClients(
 	t *testing.T,
-	l *ledger,
 	nodes []*clusterNode,
 	queue string,
 	producers int,
 	socket net.PacketConn,
 ) *clients {
 	t.Helper()
-	return newPipelineClients(t, l, nodes, queue, queue, producers, socket)
+	return newPipelineClients(t, nodes, queue, queue, producers, socket)
 }
 
 // newPipelineClients is like newClients but produces to one queue and consumes from another.
 func newPipelineClients(
 	t *testing.T,
-	l *ledger,
 	nodes []*clusterNode,
 	into, outOf string,
 	producers int,
@@ -180,7 +107,7 @@ func newPipelineClients(
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &clients{ledger: l, rt: rt, id: id}
+	c := &clients{ledger: new(traffic), rt: rt, id: id}
 	for _, n := range nodes {
 		c.urls = append(c.urls, n.url(into))
 	}
@@ -217,6 +144,7 @@ func connectWithRetry(ctx context.Context, connect func(context.Context, string)
 }
 
 const (
+	nameBytes = 26
 	// largeBytes is the size of a message that spans several log records.
 	largeBytes = 3 << 20
 	// One in largeEvery messages is large.
@@ -232,6 +160,9 @@ func (c *clients) produce(ctx context.Context, r *weida.Requester) {
 		}
 		id := make([]byte, 32)
 		_, _ = rand.Read(id) // it never fails
+		name := rand.Text()[:nameBytes]
+		copy(body, name)
+		c.ledger.sent.Send(name) // once, since each retry has the same id
 		for ctx.Err() == nil && !c.request(ctx, r, string(id), body) {
 		}
 	}
@@ -248,7 +179,7 @@ func (c *clients) request(ctx context.Context, r *weida.Requester, id string, bo
 	if err != nil || reply.Meta().Achieved.Value < weida.LevelReplicated {
 		return false
 	}
-	c.ledger.confirm(id)
+	c.ledger.confirm(string(body[:nameBytes]), id)
 	return true
 }
 
@@ -286,7 +217,9 @@ func (c *clients) consume(ctx context.Context, url string) {
 			continue
 		}
 		id, _ := in.Meta().Extension(queues.RecordIDExtension)
-		c.ledger.deliver(id, in.Meta().DeliveryAttempt, url)
+		c.ledger.arrived.Deliver(string(body[:min(len(body), nameBytes)]), ledger.Delivery{
+			ID: cmp.Or(id, "none"), Attempt: max(1, in.Meta().DeliveryAttempt), At: time.Now(), From: url,
+		})
 		settle := func() {
 			in.Reporter().Report(weida.LevelProcessed, uint64(len(body)))
 			in.Reporter().Finish()
@@ -306,15 +239,22 @@ func (c *clients) finish(t *testing.T) {
 	late := time.AfterFunc(testTimeout, c.end)
 	c.producing.Wait() // each waits for its last confirm
 	late.Stop()
-	consumed := c.ledger.await(func() bool { return c.ledger.missing == 0 })
+	deadline, poll := time.Now().Add(testTimeout), time.NewTicker(launch.Poll)
+	defer poll.Stop()
+	for _, name := range c.ledger.sent.Acked() {
+		for c.ledger.arrived.Copies(name) == 0 && time.Now().Before(deadline) {
+			<-poll.C
+		}
+	}
 	c.end()
 	if err := c.rt.Shutdown(); err != nil && !errors.Is(err, context.Canceled) {
 		t.Error(err)
 	}
 	c.work.Wait()
-	t.Log("at the end:", c.ledger)
-	if !consumed || len(c.ledger.unmarked) > 0 || len(c.ledger.confirmed) == 0 {
-		t.Errorf("%v: want some confirmed, all consumed and each redelivery marked", c.ledger)
+	got := ledger.Balance(&c.ledger.sent, &c.ledger.arrived)
+	t.Log("at the end:", got)
+	if err := got.Err(); err != nil || got.Acked == 0 {
+		t.Errorf("%v; want some acked, and a ledger that balances: %v", got, err)
 	}
 }
 

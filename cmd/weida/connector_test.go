@@ -223,7 +223,7 @@ func TestClusterConnectors(t *testing.T) {
 		create := []string{"connector", "create", "--wait", "90s"}
 		must(slices.Concat(create, []string{name + "-in", "--queue", to, "--from"}, o.login)...)
 		must(slices.Concat(create, []string{name + "-out", "--queue", from, "--to"}, o.certificate)...)
-		ledgers[name] = newPipelineClients(t, newLedger(), nodes, from, to, 1, nil)
+		ledgers[name] = newPipelineClients(t, nodes, from, to, 1, nil)
 	}
 	checkRefusals(t, must, creds, remotes)
 	run(t, nil, "queue", "delete", "/nats/in", "--force", "--admin", nodes[0].admin()).want(t, 1, "",

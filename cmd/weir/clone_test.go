@@ -18,11 +18,13 @@ func (r *rig) pushEqual(n int) (ids []string) {
 	defer c.Close()
 	for i := range n {
 		payload := fmt.Sprintf("the same on every machine %d", i)
+		r.sent.Send(payload)
 		at, err := c.PushTracked(r.t.Context(), weir.Durable, []byte(payload))
 		if err != nil {
 			r.t.Fatal(err)
 		}
-		ids, r.acked[payload] = append(ids, at.ID.String()), false
+		r.sent.Ack(payload, at.ID.String())
+		ids = append(ids, at.ID.String())
 	}
 	return ids
 }
@@ -57,7 +59,9 @@ func TestRecordsOfDifferentOriginNeverShareAnID(t *testing.T) {
 			for i := range 2 {
 				dir := filepath.Join(base, fmt.Sprint("copy", i))
 				copyPrivate(t, first.dir, dir)
-				copies = append(copies, newRig(t, dir))
+				r := newRig(t, dir)
+				r.sent = first.sent.Fork(first.sent.Acked())
+				copies = append(copies, r)
 			}
 			origin := map[string]string{}
 			for _, r := range copies {
@@ -72,11 +76,9 @@ func TestRecordsOfDifferentOriginNeverShareAnID(t *testing.T) {
 			for _, r := range copies {
 				r.drain()
 				r.verify("copied data directorys get equal records")
-				r.end.mu.Lock()
-				if got, want := len(r.end.records), tc.before+pushed; got != want {
+				if got, want := len(r.end.Records()), tc.before+pushed; got != want {
 					t.Errorf("%s delivered %d records, want %d", filepath.Base(r.dir), got, want)
 				}
-				r.end.mu.Unlock()
 			}
 		})
 	}
@@ -103,6 +105,7 @@ func TestRolledBackDirGetsNewIDs(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "data")
 		copyPrivate(t, backup, dir)
 		restored := newRig(t, dir)
+		restored.sent = r.sent.Fork(nil)
 		restored.Start()
 		for _, id := range restored.pushEqual(50) {
 			if used[id] {

@@ -5,7 +5,6 @@ package main
 import (
 	"fmt"
 	"hash/fnv"
-	"maps"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -17,6 +16,7 @@ import (
 
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/ledger"
 	"github.com/weir-agent/weir/wab/wabtest/disktest"
 )
 
@@ -92,8 +92,8 @@ func faultWhileStopping(r *rig, begin func() *disktest.Armed) {
 
 // template is the data directory of a killed daemon, with its acked but undelivered records.
 type template struct {
-	dir   string
-	acked map[string]bool
+	dir  string
+	sent *ledger.Sent
 }
 
 func newTemplate(t *testing.T) template {
@@ -104,10 +104,10 @@ func newTemplate(t *testing.T) template {
 	r.mustPush(300)
 	r.drain()
 	r.end.up.Store(false)
-	clear(r.acked)
+	r.sent = r.sent.Fork(nil)
 	r.mustPush(1000)
 	r.End(syscall.SIGKILL)
-	return template{r.dir, r.acked}
+	return template{r.dir, r.sent}
 }
 
 // Small segments and long records make every log operation frequent.
@@ -184,7 +184,7 @@ func (c combination) run(t *testing.T, disk *disktest.Disk, at, real string, fro
 	r.pad = matrixPad
 	if phases[c.phase].name != "first_start" {
 		copyPrivate(t, from.dir, filepath.Join(real, name))
-		r.acked = maps.Clone(from.acked)
+		r.sent = from.sent.Fork(from.sent.Acked())
 	}
 	fault := faultKinds[c.kind].fault
 	fault.Ops, fault.Name = c.op, name

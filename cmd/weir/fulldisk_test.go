@@ -85,12 +85,11 @@ func fill(t *testing.T, name string) {
 func (r *rig) pushLarge(c *weir.Client, most int) (acked int) {
 	for ; acked < most; acked++ {
 		payload := append(fmt.Appendf(nil, "large %d ", payloads.Add(1)), noise(256<<10)...)
+		r.sent.Send(string(payload))
 		if err := c.Push(r.t.Context(), weir.Durable, payload); err != nil {
 			return acked
 		}
-		r.mu.Lock()
-		r.acked[string(payload)] = r.faulty.Load()
-		r.mu.Unlock()
+		r.ack(string(payload), r.faulty.Load())
 	}
 	return acked
 }

@@ -5,8 +5,8 @@ package main
 import (
 	"context"
 	"fmt"
-	"maps"
 	"path/filepath"
+	"slices"
 	"sync"
 	"syscall"
 	"testing"
@@ -44,9 +44,9 @@ func TestPowerCutInTheMiddleOfASync(t *testing.T) {
 				Ops: disktest.Sync, Name: "data/shard_00/seg_*", Delay: time.Hour, Count: 1,
 			})
 			r.awaitFault(fault)
-			promised := r.promised()
+			promised := r.sent.Acked()
 			image := disk.Image(vfstest.Choice{Seed: uint64(seed), Garbage: seed%2 == 0})
-			maps.DeleteFunc(promised, func(payload string, _ bool) bool { return r.end.has(payload) > 0 })
+			promised = slices.DeleteFunc(promised, func(payload string) bool { return r.end.Copies(payload) > 0 })
 			disk.Remove(fault)
 			r.end.up.Store(seed/4%2 == 0)
 			t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -56,7 +56,7 @@ func TestPowerCutInTheMiddleOfASync(t *testing.T) {
 					t.Fatal(err)
 				}
 				after := newRig(t, filepath.Join(dir, "data"), matrixEnv...)
-				after.acked = promised
+				after.sent = r.sent.Fork(promised)
 				after.Start()
 				st := after.drain()
 				if st.Quarantine.Lost > 0 {
@@ -68,14 +68,6 @@ func TestPowerCutInTheMiddleOfASync(t *testing.T) {
 		stop()
 		producers.Wait()
 	})
-}
-
-// promised removes the delivered records from r.acked and returns a copy of the rest.
-func (r *rig) promised() map[string]bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	maps.DeleteFunc(r.acked, func(payload string, _ bool) bool { return r.end.has(payload) > 0 })
-	return maps.Clone(r.acked)
 }
 
 // An fdatasync fails under load and the disk drops those bytes, although later syncs succeed. Then
@@ -99,7 +91,7 @@ func TestPowerCutAfterAFailedSync(t *testing.T) {
 			t.Fatal(err)
 		}
 		after := newRig(t, filepath.Join(dir, fmt.Sprint(i)), matrixEnv...)
-		after.acked = r.acked
+		after.sent = r.sent
 		after.Start()
 		after.drain()
 		after.verify("power cut after a failed fdatasync")

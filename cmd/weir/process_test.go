@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -22,6 +23,7 @@ import (
 	"github.com/weir-agent/weir/conformance"
 	"github.com/weir-agent/weir/internal/launch"
 	"github.com/weir-agent/weir/internal/launch/launchtest"
+	"github.com/weir-agent/weir/internal/ledger"
 )
 
 // binary returns the weir under test.
@@ -91,61 +93,58 @@ func delivered(t *testing.T, dir string) map[string]int {
 	return seen
 }
 
-// acks is the producers' side of the ledger.
-type acks struct {
-	mu     sync.Mutex
-	acked  map[string]bool
-	next   int
-	wanted int           // acks that await waits for
-	there  chan struct{} // closed when wanted is reached
+// feeder pushes numbered records, and notes them and their acks in a ledger.
+type feeder struct {
+	ledger.Sent
+	next atomic.Int64
 }
 
 // await waits for the given number of additional acks.
-func (a *acks) await(ctx context.Context, more int) {
-	there := make(chan struct{})
-	a.mu.Lock()
-	a.wanted, a.there = len(a.acked)+more, there
-	a.mu.Unlock()
-	select {
-	case <-there:
-	case <-ctx.Done():
-	}
+func (a *feeder) await(t *testing.T, more int) {
+	t.Helper()
+	wanted := a.AckedCount() + more
+	launchtest.Until(t, "more acks", func() bool { return a.AckedCount() >= wanted })
 }
 
-func (a *acks) payload() string {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.next++
-	return fmt.Sprintf("record %d", a.next)
+// payload returns a record that is about to be sent.
+func (a *feeder) payload() string {
+	payload := fmt.Sprint("record ", a.next.Add(1))
+	a.Send(payload)
+	return payload
 }
 
-func (a *acks) recordAck(payload string, out weir.Outcome) {
-	if out.State == weir.Acked {
-		a.mu.Lock()
-		a.acked[payload] = true
-		if a.there != nil && len(a.acked) >= a.wanted {
-			close(a.there)
-			a.there = nil
-		}
-		a.mu.Unlock()
+// verify fails the test unless the ledger balances and at least minAcked records were acked. The
+// flags tell weir deadletter export where the dead letters are.
+func verify(t *testing.T, sent *ledger.Sent, arrived *ledger.Arrived, minAcked int, flags ...string) ledger.Result {
+	t.Helper()
+	export, err := exec.Command(binary(t), append([]string{"deadletter", "export"}, flags...)...).Output()
+	err = errors.Join(err, arrived.ReadDeadLetters(export, nil))
+	got := ledger.Balance(sent, arrived)
+	t.Log(got)
+	if err = errors.Join(err, got.Err()); err != nil {
+		t.Error(err)
 	}
+	if got.Acked < minAcked {
+		t.Errorf("only %d records were acked: the test did too little", got.Acked)
+	}
+	return got
 }
 
 // produceOneByOne pushes durable records until ctx is done, waiting for each ack.
-func (a *acks) produceOneByOne(ctx context.Context, socket string) {
+func (a *feeder) produceOneByOne(ctx context.Context, socket string) {
 	c := weir.New(weir.Options{Path: socket})
 	defer c.Close()
 	for ctx.Err() == nil {
 		payload := a.payload()
 		if c.Push(ctx, weir.Durable, []byte(payload)) == nil {
-			a.recordAck(payload, weir.Outcome{State: weir.Acked})
+			a.Ack(payload, "")
 		}
 	}
 }
 
 // produce pushes batches, and single records in both tiers, until ctx is done. It slows down after
 // 1000 records to leave CPU time for servers that are slow to start.
-func (a *acks) produce(ctx context.Context, socket string) {
+func (a *feeder) produce(ctx context.Context, socket string) {
 	p := weir.NewProducer(weir.ProducerOptions{Path: socket, BatchRecords: 50, Linger: time.Millisecond})
 	c := weir.New(weir.Options{Path: socket})
 	defer c.Close()
@@ -159,14 +158,22 @@ func (a *acks) produce(ctx context.Context, socket string) {
 		switch i % 10 {
 		case 0:
 			if c.Push(ctx, weir.Durable, []byte(payload)) == nil {
-				a.recordAck(payload, weir.Outcome{State: weir.Acked})
+				a.Ack(payload, "")
 			}
 		case 1:
 			if c.Push(ctx, weir.Buffered, []byte(payload)) == nil {
-				a.recordAck(payload, weir.Outcome{State: weir.Acked})
+				a.Ack(payload, "")
+			}
+		case 2:
+			if at, err := c.PushTracked(ctx, weir.Durable, []byte(payload)); err == nil {
+				a.Ack(payload, at.ID.String())
 			}
 		default:
-			_ = p.Send(ctx, []byte(payload), func(o weir.Outcome) { a.recordAck(payload, o) }) // an error means no ack
+			_ = p.Send(ctx, []byte(payload), func(o weir.Outcome) { // an error means no ack
+				if o.State == weir.Acked {
+					a.Ack(payload, "")
+				}
+			})
 		}
 	}
 	_ = p.Close(ctx) // records without a reply count as unacked
@@ -182,7 +189,7 @@ func TestKilledAtRandomMoments(t *testing.T) {
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	dir := filepath.Join(t.TempDir(), "data")
-	a := &acks{acked: map[string]bool{}}
+	a := new(feeder)
 	for i := range kills {
 		p := startWeir(t, dir)
 		ctx, cancel := context.WithCancel(t.Context())
@@ -196,10 +203,10 @@ func TestKilledAtRandomMoments(t *testing.T) {
 			}
 		}
 		if i%2 == 0 { // in the other iterations the kill may precede the first ack
-			a.await(ctx, 20+rng.IntN(80))
+			a.await(t, 20+rng.IntN(80))
 		}
 		if i%4 == 0 {
-			a.await(ctx, 300)
+			a.await(t, 300)
 		}
 		moment := time.NewTimer(time.Duration(rng.IntN(40_000)) * time.Microsecond)
 		<-moment.C
@@ -212,26 +219,12 @@ func TestKilledAtRandomMoments(t *testing.T) {
 	if code := p.Stop(); code != 0 {
 		t.Errorf("exit status %d\n%s", code, p.Log)
 	}
-	seen := delivered(t, dir)
-	lost, twice := 0, 0
-	for payload := range a.acked {
-		if seen[payload] == 0 {
-			lost++
-		}
+	var arrived ledger.Arrived
+	text, err := os.ReadFile(filepath.Join(dir, "delivered.jsonl"))
+	if err := errors.Join(err, arrived.ReadLines(text)); err != nil {
+		t.Fatal(err)
 	}
-	for _, n := range seen {
-		if n > 1 {
-			twice++
-		}
-	}
-	t.Logf("%d kills, %d pushed, %d acked, %d delivered, %d of them more than once, %d lost", kills, a.next,
-		len(a.acked), len(seen), twice, lost)
-	if lost > 0 {
-		t.Errorf("%d acked records are lost", lost)
-	}
-	if len(a.acked) < 10*kills {
-		t.Errorf("only %d records were acked: the test did too little", len(a.acked))
-	}
+	verify(t, &a.Sent, &arrived, 10*kills, "--data-dir", dir)
 }
 
 // awaitEmpty waits until the daemon on dir has no backlog.

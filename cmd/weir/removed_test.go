@@ -64,7 +64,7 @@ func TestNoAckIntoAFileWithoutAName(t *testing.T) {
 			r.Start()
 			r.mustPush(3000)
 			remove(t, r.dir, tc.what, tc.name == "all files")
-			clear(r.acked) // records in the deleted files are not weir's loss
+			r.sent = r.sent.Fork(nil) // records in the deleted files are not weir's loss
 			r.faulty.Store(true)
 			c := weir.New(weir.Options{Path: r.Socket})
 			defer c.Close()
@@ -102,7 +102,7 @@ func TestSecondDaemonCannotUseLiveDataDir(t *testing.T) {
 			first.Start()
 			first.mustPush(1000)
 			remove(t, first.dir, tc.what, tc.name == "all files")
-			clear(first.acked)
+			first.sent = first.sent.Fork(nil)
 			c := weir.New(weir.Options{Path: first.Socket})
 			defer c.Close()
 			if err := c.Health(t.Context()); err != nil { // connect before the socket is removed
@@ -159,7 +159,7 @@ func TestRemovedRecordsAreCounted(t *testing.T) {
 					r.Start()
 				}
 				st := r.drain()
-				missing := int64(r.count().lost)
+				missing := int64(len(r.balance().Lost))
 				if known := len(removed) == 1 || !restart; known && st.Quarantine.Lost != missing {
 					t.Errorf("%d records are missing, %d are reported as lost\n%s", missing, st.Quarantine.Lost,
 						r.Log)

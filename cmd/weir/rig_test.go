@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -20,6 +21,7 @@ import (
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/internal/launch"
 	"github.com/weir-agent/weir/internal/launch/launchtest"
+	"github.com/weir-agent/weir/internal/ledger"
 	"github.com/weir-agent/weir/wab/wabtest/disktest"
 )
 
@@ -33,23 +35,19 @@ type rig struct {
 
 	faulty atomic.Bool // a fault is active
 
-	mu    sync.Mutex
-	acked map[string]bool // by payload; true if acked during a fault
+	sent   *ledger.Sent
+	during sync.Map // the records that were acked during a fault
 }
 
-// endpoint stores records by id while it is up, and responds with 503 while it is down.
+// endpoint notes records in a ledger while it is up, and responds with 503 while it is down.
 type endpoint struct {
 	*httptest.Server
 	up atomic.Bool
-
-	mu             sync.Mutex
-	records        map[string]string   // payload by id
-	copies         map[string][]string // ids by payload
-	conflictingIDs []string            // ids that arrived with two different payloads
+	ledger.Arrived
 }
 
 func newEndpoint(t testing.TB) *endpoint {
-	e := &endpoint{records: map[string]string{}, copies: map[string][]string{}}
+	e := new(endpoint)
 	e.Server = httptest.NewServer(e)
 	t.Cleanup(e.Close)
 	return e
@@ -68,24 +66,9 @@ func (e *endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusServiceUnavailable)
 		return
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
 	for _, rec := range batch.Records {
-		payload := string(rec.Payload)
-		if old, ok := e.records[rec.ID]; !ok {
-			e.records[rec.ID] = payload
-			e.copies[payload] = append(e.copies[payload], rec.ID)
-		} else if old != payload {
-			e.conflictingIDs = append(e.conflictingIDs, rec.ID)
-		}
+		e.Deliver(string(rec.Payload), ledger.Delivery{ID: rec.ID})
 	}
-}
-
-// has returns the number of distinct ids delivered with this payload.
-func (e *endpoint) has(payload string) int {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return len(e.copies[payload])
 }
 
 // rigEnv configures small files and fast retries.
@@ -100,7 +83,7 @@ var rigEnv = []string{
 func newRig(t testing.TB, dir string, env ...string) *rig {
 	end := newEndpoint(t)
 	w := launchtest.NewWeir(t, dir, slices.Concat(rigEnv, env, []string{"WEIR_SINK_URL=" + end.URL})...)
-	return &rig{Weir: w, t: t, dir: dir, end: end, pad: 2, acked: map[string]bool{}}
+	return &rig{Weir: w, t: t, dir: dir, end: end, pad: 2, sent: new(ledger.Sent)}
 }
 
 // stop stops the daemon with SIGTERM, unless a fault has ended it, and returns its exit status.
@@ -118,20 +101,27 @@ func (r *rig) push(ctx context.Context, c *weir.Client, tier weir.Durability, n 
 	batch := make([][]byte, n)
 	for i := range batch {
 		batch[i] = fmt.Appendf(nil, "record %d %s", payloads.Add(1), strings.Repeat("x", i%20*r.pad))
+		r.sent.Send(string(batch[i]))
 	}
 	during := r.faulty.Load()
 	answers, err := c.PushBatch(ctx, tier, batch)
 	during = during || r.faulty.Load()
 	count := 0
-	r.mu.Lock()
-	defer r.mu.Unlock()
 	for i, ok := range answers {
 		if ok {
-			r.acked[string(batch[i])] = during
+			r.ack(string(batch[i]), during)
 			count++
 		}
 	}
 	return count, err
+}
+
+// ack notes an ack in the ledger, and whether a fault was active.
+func (r *rig) ack(payload string, duringFault bool) {
+	r.sent.Ack(payload, "")
+	if duringFault {
+		r.during.Store(payload, true)
+	}
 }
 
 // mustPush pushes n durable records, which must all be acked.
@@ -191,60 +181,34 @@ func (r *rig) drain() launch.Status {
 	return r.AwaitStatus("an empty backlog", func(st launch.Status) bool { return st.Backlog == 0 })
 }
 
-// count compares the acks with the delivered, dead-lettered and salvageable records.
-func (r *rig) count() tally {
+// balance compares the acks with the delivered, dead-lettered and salvageable records. It may be
+// called once.
+func (r *rig) balance() ledger.Result {
 	r.t.Helper()
-	out := tally{runs: 1}
-	var missing []string
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for payload, during := range r.acked {
-		out.acked++
-		if r.end.has(payload) > 0 {
-			continue
-		}
-		missing = append(missing, payload)
-		if during {
-			out.falseAcks++
-		} else {
-			out.lost++
-		}
-	}
-	if len(missing) == 0 {
-		return out
-	}
-	kept := r.kept()
-	for _, payload := range missing {
-		if !strings.Contains(kept, payload) {
-			if out.example == "" {
-				out.example = fmt.Sprintf("%q", payload)
-			}
-			continue
-		}
-		if r.acked[payload] {
-			out.falseAcks--
-		} else {
-			out.lost--
-		}
-	}
-	return out
-}
-
-// kept returns the exported dead letters and everything salvageable from the quarantine.
-func (r *rig) kept() string {
-	var all bytes.Buffer
 	run := func(args ...string) []byte {
 		out, _ := r.Command(args...).Output() // unreadable records count as lost
 		return out
 	}
-	all.Write(run("deadletter", "export"))
+	if err := r.end.ReadDeadLetters(run("deadletter", "export"), nil); err != nil {
+		r.t.Fatal(err)
+	}
+	got := ledger.Balance(r.sent, &r.end.Arrived)
+	if len(got.Lost) == 0 {
+		return got
+	}
 	for line := range bytes.Lines(run("quarantine", "list", "--json")) {
 		var report struct{ Name string }
-		if json.Unmarshal(line, &report) == nil {
-			all.Write(run("quarantine", "salvage", report.Name))
+		if json.Unmarshal(line, &report) != nil {
+			continue
+		}
+		salvage := string(run("quarantine", "salvage", report.Name))
+		for _, payload := range got.Lost {
+			if strings.Contains(salvage, payload) {
+				r.end.Keep(payload, "")
+			}
 		}
 	}
-	return all.String()
+	return ledger.Balance(r.sent, &r.end.Arrived)
 }
 
 // checkCounters checks that found + appended = delivered + pending + dead-lettered + expired +
@@ -270,26 +234,24 @@ func (r *rig) checkCounters() error {
 	return wrong
 }
 
-// verify fails the test if a record is missing, two records share an id, or the counters do not add
-// up. Unless experiment is empty, it adds the run to the results table.
+// verify fails the test if the ledger does not balance or the counters do not add up. Unless
+// experiment is empty, it adds the run to the results table.
 func (r *rig) verify(experiment string) {
 	r.t.Helper()
-	got := r.count()
-	if got.lost > 0 || got.falseAcks > 0 {
-		r.t.Errorf("of %d acked records %d are lost and %d were falsely acked during the fault, for example %s\n%s",
-			got.acked, got.lost, got.falseAcks, got.example, r.Log)
+	got := r.balance()
+	if err := errors.Join(got.Err(), r.checkCounters()); err != nil {
+		r.t.Errorf("%v\n%v\n%s", got, err, r.Log)
 	}
-	if err := r.checkCounters(); err != nil {
-		r.t.Errorf("%v\n%s", err, r.Log)
+	run := tally{runs: 1, acked: got.Acked}
+	for _, payload := range got.Lost {
+		if _, during := r.during.Load(payload); during {
+			run.falseAcks++
+		} else {
+			run.lost++
+		}
 	}
 	if experiment != "" {
-		experiments.add(experiment, got)
-	}
-	r.end.mu.Lock()
-	defer r.end.mu.Unlock()
-	if len(r.end.conflictingIDs) > 0 {
-		r.t.Errorf("%d ids are shared by two records, for example %s",
-			len(r.end.conflictingIDs), r.end.conflictingIDs[0])
+		experiments.add(experiment, run)
 	}
 }
 

@@ -24,15 +24,12 @@ func TestLedgerOfS3(t *testing.T) {
 				config: fmt.Sprintf("[sink]\ntype = \"s3\"\n[sink.s3]\nbucket = \"records\"\nendpoint = %q\nregion "+
 					"= %q\npath_style = true\naccess_key = %q\nsecret_key_file = %q\nformat = %q\ncompression = %q\n",
 					server.URL(), s3test.Region, s3test.AccessKey, s3test.SecretFile(t), tc.format, tc.compression),
-				keepsDuplicates: true,
-				kill:            server.Kill, start: server.Run,
+				keepsDuplicates: true, dropsIDs: tc.format == "length",
+				kill: server.Kill, start: server.Run,
 				all: func() (rows []sinktest.Stored) {
 					objects := server.Objects("records")
 					for _, o := range objects {
 						for _, r := range s3test.Records(t, o) {
-							if tc.format == "length" {
-								r.ID = r.Payload // payloads are unique in this test
-							}
 							rows = append(rows, sinktest.Stored{ID: r.ID, Payload: r.Payload})
 						}
 					}

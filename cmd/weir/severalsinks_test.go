@@ -20,6 +20,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/internal/launch/launchtest"
+	"github.com/weir-agent/weir/internal/ledger"
 )
 
 // sinkTable returns the [[sink]] table for an HTTP sink.
@@ -56,16 +57,6 @@ func read(t *testing.T, url string) string {
 func awaitSink(t *testing.T, dir, name string, wanted func(admin.SinkState) bool) {
 	t.Helper()
 	launchtest.Until(t, "the wanted state of "+name, func() bool { return wanted(sinkStates(t, dir)[name]) })
-}
-
-// lostFor returns the number of acked records that e has not received.
-func (a *acks) lostFor(e *endpoint) (lost int) {
-	for payload := range a.acked {
-		if e.has(payload) == 0 {
-			lost++
-		}
-	}
-	return lost
 }
 
 // While one sink is down, the other receives all records until the log is full. Then pushes are
@@ -113,8 +104,8 @@ func TestSinkOutageDoesNotDelayOthers(t *testing.T) {
 	if code := p.Stop(); code != 0 {
 		t.Errorf("exit status %d\n%s", code, p.Log)
 	}
-	if len(here.records) < 500 || len(here.records) != len(away.records) {
-		t.Errorf("here has %d records and away %d", len(here.records), len(away.records))
+	if len(here.Records()) < 500 || len(here.Records()) != len(away.Records()) {
+		t.Errorf("here has %d records and away %d", len(here.Records()), len(away.Records()))
 	}
 }
 
@@ -132,7 +123,7 @@ func TestLedgerOfSeveralSinks(t *testing.T) {
 	dir, file := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "weir.toml")
 	writeFile(t, file, config)
 	t.Setenv("WEIR_WAB_SEGMENT_BYTES", "64KiB")
-	a := &acks{acked: map[string]bool{}}
+	a := new(feeder)
 	const rounds = 40
 	for i := range rounds {
 		for _, e := range ends {
@@ -143,7 +134,7 @@ func TestLedgerOfSeveralSinks(t *testing.T) {
 		var wg sync.WaitGroup
 		wg.Go(func() { a.produce(ctx, filepath.Join(dir, "weir.sock")) })
 		if i%2 == 0 { // in the other iterations the kill may precede the first ack
-			a.await(ctx, 20+rng.IntN(80))
+			a.await(t, 20+rng.IntN(80))
 		}
 		<-time.NewTimer(time.Duration(rng.IntN(80_000)) * time.Microsecond).C
 		if rng.IntN(3) == 0 {
@@ -169,14 +160,8 @@ func TestLedgerOfSeveralSinks(t *testing.T) {
 		t.Errorf("exit status %d\n%s", code, p.Log)
 	}
 	for i, e := range ends {
-		lost := a.lostFor(e)
-		t.Logf("sink %d: %d acked, %d stored, %d lost", i, len(a.acked), len(e.records), lost)
-		if lost > 0 || len(e.conflictingIDs) > 0 {
-			t.Errorf("sink %d lost %d acked records, and has %d ids with two payloads", i, lost, len(e.conflictingIDs))
-		}
-	}
-	if len(a.acked) < 10*rounds {
-		t.Errorf("only %d records were acked: the test did too little", len(a.acked))
+		verify(t, &a.Sent, &e.Arrived, 10*rounds, "--data-dir", dir, "--config", file,
+			"--sink-name", fmt.Sprint("sink-", i))
 	}
 }
 
@@ -208,8 +193,8 @@ func TestSinksComeAndGo(t *testing.T) {
 	if want := "sink=away records=1"; !strings.Contains(p.Log.String(), want) {
 		t.Errorf("the log doesn't mention the removed sink:\n%s", p.Log)
 	}
-	if late.has("to one sink") != 0 || late.has("to two sinks") != 1 || here.has("to two sinks") != 1 {
-		t.Errorf("late has %v, here has %v", late.records, here.records)
+	if late.Copies("to one sink") != 0 || late.Copies("to two sinks") != 1 || here.Copies("to two sinks") != 1 {
+		t.Errorf("late has %v, here has %v", late.Records(), here.Records())
 	}
 
 	late.up.Store(false)
@@ -225,8 +210,8 @@ func TestSinksComeAndGo(t *testing.T) {
 	if want := "sink=late records=1"; !strings.Contains(p.Log.String(), want) {
 		t.Errorf("the log doesn't mention the removed sink:\n%s", p.Log)
 	}
-	if here.has("to one sink again") != 1 || late.has("to one sink again") != 0 {
-		t.Errorf("late has %v, here has %v", late.records, here.records)
+	if here.Copies("to one sink again") != 1 || late.Copies("to one sink again") != 0 {
+		t.Errorf("late has %v, here has %v", late.Records(), here.Records())
 	}
 }
 
@@ -312,8 +297,8 @@ func TestEachSinkHasItsOwnDeadLetters(t *testing.T) {
 	launchtest.Until(t, "a log line about picky's dead letters", func() bool {
 		return strings.Contains(p.Log.String(), "sink=picky letters=1")
 	})
-	if taken.has("bad") != 1 || taken.has("good") != 1 || easy.has("bad") != 1 || moved.has("good") != 1 {
-		t.Errorf("picky has %v, easy %v and then %v", taken.records, easy.records, moved.records)
+	if taken.Copies("bad") != 1 || taken.Copies("good") != 1 || easy.Copies("bad") != 1 || moved.Copies("good") != 1 {
+		t.Errorf("picky has %v, easy %v and then %v", taken.Records(), easy.Records(), moved.Records())
 	}
 }
 
@@ -335,8 +320,8 @@ func TestSinksGetTheirSources(t *testing.T) {
 		return new(net.Dialer).DialContext(ctx, "unix", listen)
 	}}}
 	t.Setenv("WEIR_WAB_SEGMENT_BYTES", "64KiB")
-	pushed := &acks{acked: map[string]bool{}}
-	posted := &acks{acked: map[string]bool{}}
+	pushed := new(feeder)
+	posted := new(ledger.Sent)
 	for round := range 8 {
 		for i, e := range []*endpoint{all, web, programs} {
 			e.up.Store((round+i)%3 != 0)
@@ -354,7 +339,8 @@ func TestSinksGetTheirSources(t *testing.T) {
 			if resp.Body.Close(); resp.StatusCode != http.StatusOK {
 				t.Fatalf("status %d", resp.StatusCode)
 			}
-			posted.acked[line] = true
+			posted.Send(line)
+			posted.Ack(line, "")
 		}
 		p.Kill()
 		client.CloseIdleConnections()
@@ -379,25 +365,13 @@ func TestSinksGetTheirSources(t *testing.T) {
 	if code := p.Stop(); code != 0 {
 		t.Errorf("exit status %d\n%s", code, p.Log)
 	}
-	for name, lost := range map[string]int{
-		"pushed for all": pushed.lostFor(all), "posted for all": posted.lostFor(all),
-		"pushed for programs": pushed.lostFor(programs), "posted for web": posted.lostFor(web),
-	} {
-		if lost > 0 {
-			t.Errorf("%s: %d records were lost", name, lost)
-		}
+	both := pushed.Fork(pushed.Acked())
+	for _, line := range posted.Acked() {
+		both.Send(line)
+		both.Ack(line, "")
 	}
-	for line := range posted.acked {
-		if programs.has(line) > 0 {
-			t.Fatalf("%q went to the sink for programs", line)
-		}
-	}
-	for line := range pushed.acked {
-		if web.has(line) > 0 {
-			t.Fatalf("%q went to the sink for requests", line)
-		}
-	}
-	if len(pushed.acked) == 0 {
-		t.Error("nothing was pushed")
-	}
+	// A record at the wrong sink counts as invented.
+	verify(t, both, &all.Arrived, 1, "--data-dir", dir, "--config", file, "--sink-name", "all")
+	verify(t, posted, &web.Arrived, 1, "--data-dir", dir, "--config", file, "--sink-name", "web")
+	verify(t, &pushed.Sent, &programs.Arrived, 1, "--data-dir", dir, "--config", file, "--sink-name", "programs")
 }

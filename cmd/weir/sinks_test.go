@@ -15,6 +15,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/weir-agent/weir/internal/ledger"
 	"github.com/weir-agent/weir/sinks/clickhousesink/clickhousetest"
 	"github.com/weir-agent/weir/sinks/kafkasink/kafkatest"
 	"github.com/weir-agent/weir/sinks/mysqlsink/mysqltest"
@@ -29,6 +30,7 @@ type engine struct {
 	// keepsDuplicates is set if the server stores redelivered records, so readers must deduplicate
 	// by id.
 	keepsDuplicates bool
+	dropsIDs        bool // the stored form has no ids
 	// rounds is the number of times weir is killed; the server is killed half as often. Zero means
 	// sinkRounds.
 	rounds int
@@ -52,14 +54,14 @@ func sinkLedger(t *testing.T, e engine) {
 	dir := filepath.Join(t.TempDir(), "data")
 	file := filepath.Join(t.TempDir(), "weir.toml")
 	writeFile(t, file, sinkDrain+e.config)
-	a := &acks{acked: map[string]bool{}}
+	a := new(feeder)
 	rounds := cmp.Or(e.rounds, sinkRounds)
 	for round := range rounds {
 		p := startWeir(t, dir, "--config", file)
 		ctx, cancel := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
 		wg.Go(func() { a.produce(ctx, filepath.Join(dir, "weir.sock")) })
-		a.await(ctx, 10+rng.IntN(40))
+		a.await(t, 10+rng.IntN(40))
 		moment()
 		if round%2 == 0 {
 			e.kill()
@@ -76,29 +78,15 @@ func sinkLedger(t *testing.T, e engine) {
 	if code := p.Stop(); code != 0 {
 		t.Errorf("exit status %d\n%s", code, p.Log)
 	}
-	payloads, ids, rows := map[string]bool{}, map[string]bool{}, e.all()
-	for _, r := range rows {
-		payloads[r.Payload], ids[r.ID] = true, true
-	}
-	lost := 0
-	for payload := range a.acked {
-		if !payloads[payload] {
-			lost++
+	var arrived ledger.Arrived
+	for _, r := range e.all() {
+		if r.ID == "" && !e.dropsIDs {
+			t.Fatalf("%q is stored without an id", r.Payload)
 		}
+		arrived.Deliver(r.Payload, ledger.Delivery{ID: r.ID})
 	}
-	t.Logf("%d kills of weir, %d of the engine, %d pushed, %d acked, %d stored, %d of them duplicates, %d lost",
-		rounds, rounds/2, a.next, len(a.acked), len(rows), len(rows)-len(ids), lost)
-	if lost > 0 {
-		t.Errorf("%d acked records are lost", lost)
-	}
-	if len(rows) != len(ids) && !e.keepsDuplicates {
-		t.Errorf("%d records are stored more than once", len(rows)-len(ids))
-	}
-	if len(ids) != len(payloads) {
-		t.Errorf("%d ids for %d records: duplicates cannot be detected by id", len(ids), len(payloads))
-	}
-	if len(a.acked) < 10*rounds {
-		t.Errorf("only %d records were acked: the test did too little", len(a.acked))
+	if got := verify(t, &a.Sent, &arrived, 10*rounds, "--data-dir", dir); got.Duplicates > 0 && !e.keepsDuplicates {
+		t.Errorf("%d records are stored more than once", got.Duplicates)
 	}
 }
 

@@ -54,6 +54,8 @@ func TestRequestsSurviveKills(t *testing.T) {
 						fmt.Sprint("request ", round, sender, n, " a"),
 						fmt.Sprint("request ", round, sender, n, " b"),
 					}
+					r.sent.Send(lines[0])
+					r.sent.Send(lines[1])
 					if !send(lines) {
 						select {
 						case <-killed:
@@ -62,9 +64,8 @@ func TestRequestsSurviveKills(t *testing.T) {
 							continue
 						}
 					}
-					r.mu.Lock()
-					r.acked[lines[0]], r.acked[lines[1]] = false, false
-					r.mu.Unlock()
+					r.ack(lines[0], false)
+					r.ack(lines[1], false)
 					select {
 					case acked <- struct{}{}:
 					default:
@@ -122,7 +123,8 @@ func TestLinesOfFilesSurviveKills(t *testing.T) {
 			if _, err := fmt.Fprintln(out, line); err != nil {
 				t.Fatal(err)
 			}
-			r.acked[line] = false
+			r.sent.SendUncounted(line)
+			r.ack(line, false)
 		}
 	}
 	last := 0
@@ -148,9 +150,9 @@ func TestLinesOfFilesSurviveKills(t *testing.T) {
 	write(1)
 	r.Start()
 	r.end.up.Store(true)
-	for line := range r.acked {
-		for r.end.has(line) == 0 {
-			r.AwaitStatus("the delivery of "+line, func(launch.Status) bool { return r.end.has(line) > 0 })
+	for _, line := range r.sent.Acked() {
+		for r.end.Copies(line) == 0 {
+			r.AwaitStatus("the delivery of "+line, func(launch.Status) bool { return r.end.Copies(line) > 0 })
 		}
 	}
 	r.verify("")

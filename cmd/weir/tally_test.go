@@ -13,9 +13,8 @@ import (
 type tally struct {
 	runs      int
 	acked     int
-	lost      int    // acked before the fault, and missing
-	falseAcks int    // acked during the fault, and missing
-	example   string // one missing payload
+	lost      int // acked before the fault, and missing
+	falseAcks int // acked during the fault, and missing
 }
 
 // tallies holds the outcomes by experiment. It is safe for concurrent use.
@@ -37,7 +36,7 @@ func (t *tallies) add(experiment string, b tally) {
 }
 
 func (a tally) plus(b tally) tally {
-	return tally{a.runs + b.runs, a.acked + b.acked, a.lost + b.lost, a.falseAcks + b.falseAcks, a.example}
+	return tally{a.runs + b.runs, a.acked + b.acked, a.lost + b.lost, a.falseAcks + b.falseAcks}
 }
 
 // String returns a table with a row for each experiment and their sum.

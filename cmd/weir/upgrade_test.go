@@ -46,9 +46,7 @@ func TestUpgradeAndRollBackWithABacklog(t *testing.T) {
 			}
 			r.drain()
 			r.verify("upgrade and roll back with a backlog")
-			r.end.mu.Lock()
-			defer r.end.mu.Unlock()
-			if got, want := len(r.end.records), 4*6000; got != want {
+			if got, want := len(r.end.Records()), 4*6000; got != want {
 				t.Errorf("%d records were delivered, want %d", got, want)
 			}
 		})

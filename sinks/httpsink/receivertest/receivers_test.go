@@ -2,12 +2,13 @@ package receivertest
 
 import (
 	"flag"
-	"slices"
+	"strconv"
 	"testing"
 	"time"
 
 	"github.com/weir-agent/weir/internal/launch"
 	"github.com/weir-agent/weir/internal/launch/launchtest"
+	"github.com/weir-agent/weir/internal/ledger"
 )
 
 var receivers = []struct {
@@ -92,7 +93,7 @@ func TestNothingIsLostAtReceivers(t *testing.T) {
 					d := startWeir(t, config, r.Address+r.Path)
 					d.first = i * maxRecords
 					started, ended := s.run(d, r, load)
-					results.add(receiver.name, s.name, d.reconcile(t, r), d.curve(started, ended))
+					results.add(receiver.name, s.name, d.reconcile(t, r, s.bad), d.curve(started, ended))
 				})
 			}
 		})
@@ -130,43 +131,24 @@ func (s scenario) run(d *daemon, r *Receiver, load loadProfile) (started, ended 
 	return started, ended
 }
 
-// ledger counts the outcomes of a scenario's records. A record is lost if it was acked but neither
-// stored nor dead-lettered.
-type ledger struct{ acked, stored, duplicates, dead, lost int }
-
-// reconcile compares the acked records with those that the receiver stored.
-func (d *daemon) reconcile(t *testing.T, r *Receiver) (l ledger) {
+// reconcile compares the acked records with those that the receiver stored, and with the dead
+// letters, of which there must be bad.
+func (d *daemon) reconcile(t *testing.T, r *Receiver, bad int) ledger.Result {
 	t.Helper()
-	times := map[int]int{}
+	var arrived ledger.Arrived
 	for _, n := range r.Stored() {
-		if n -= d.first; n >= 0 && n < maxRecords { // ignore records of other scenarios
-			times[n]++
-			l.duplicates++
+		if n >= d.first && n < d.first+maxRecords { // ignore records of other scenarios
+			arrived.Deliver(strconv.Itoa(n), ledger.Delivery{})
 		}
 	}
-	l.stored = len(times)
-	l.duplicates -= l.stored
-	dead := d.deadLetters()
-	slices.Sort(dead)
-	l.dead = len(dead)
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	l.acked = len(d.acked)
-	for n := range d.acked {
-		if times[n] == 0 && !slices.Contains(dead, n) {
-			l.lost++
-		}
+	d.readDeadLetters(&arrived)
+	got := ledger.Balance(&d.sent, &arrived)
+	t.Log(got)
+	if err := got.Err(); err != nil {
+		t.Error(err)
 	}
-	t.Logf("%d acked, %d stored, %d duplicated, %d dead-lettered, %d lost",
-		l.acked, l.stored, l.duplicates, l.dead, l.lost)
-	if l.lost > 0 {
-		t.Errorf("%d acked records are lost", l.lost)
+	if got.Acked != d.pushed || got.Dead != bad {
+		t.Errorf("%v; want %d acked and %d dead letters", got, d.pushed, bad)
 	}
-	if !slices.Equal(dead, d.bad) {
-		t.Errorf("dead-lettered records %v, want %v", dead, d.bad)
-	}
-	if l.acked != len(d.sent) {
-		t.Errorf("%d of %d records were acked", l.acked, len(d.sent))
-	}
-	return l
+	return got
 }

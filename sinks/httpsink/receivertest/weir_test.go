@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/internal/launch"
 	"github.com/weir-agent/weir/internal/launch/launchtest"
+	"github.com/weir-agent/weir/internal/ledger"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
@@ -23,10 +25,9 @@ type daemon struct {
 	t     *testing.T
 	first int // offset added to this scenario's record numbers
 
-	mu    sync.Mutex
-	sent  map[string]int // the number of each payload; guarded by mu
-	acked map[int]bool   // guarded by mu
-	bad   []int          // guarded by mu
+	sent    ledger.Sent // a record's name is its number
+	numbers sync.Map    // the name of each payload
+	pushed  int         // belongs to the goroutine of load until that ends
 
 	samples []sample
 }
@@ -62,36 +63,25 @@ func startWeir(t *testing.T, config, address string) *daemon {
 	if *long == "" { // the defaults are for outages of minutes and hours
 		env = []string{"WEIR_DRAIN_BACKOFF_MAX=1s", "WEIR_DRAIN_HOLD_INTERVAL=1s"}
 	}
-	d := &daemon{
-		Weir: launchtest.NewWeir(t, filepath.Join(t.TempDir(), "data"), env...), t: t, sent: map[string]int{},
-		acked: map[int]bool{},
-	}
+	d := &daemon{Weir: launchtest.NewWeir(t, filepath.Join(t.TempDir(), "data"), env...), t: t}
 	d.Args = []string{"--config", sinktest.File(t, anyAddress.ReplaceAllString(config, address))}
 	d.Start()
 	return d
 }
 
-// deadLetters returns the record numbers of the dead letters.
-func (d *daemon) deadLetters() (all []int) {
+// readDeadLetters adds the daemon's dead letters to a ledger.
+func (d *daemon) readDeadLetters(to *ledger.Arrived) {
 	d.t.Helper()
-	list := d.Command("deadletter", "list", "--json")
-	out, err := list.Output()
+	export, err := d.Command("deadletter", "export").Output()
+	if err == nil {
+		err = to.ReadDeadLetters(export, func(payload []byte) string {
+			name, _ := d.numbers.LoadOrStore(string(payload), string(payload))
+			return name.(string)
+		})
+	}
 	if err != nil {
-		d.t.Fatalf("%v: %v", list, err)
+		d.t.Fatalf("export the dead letters: %v", err)
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for _, letter := range values[struct {
-		Payload string
-		Base64  []byte `json:"payload_base64"`
-	}](d.t, out) {
-		n, ok := d.sent[letter.Payload+string(letter.Base64)]
-		if !ok {
-			d.t.Errorf("the dead letter %.80q was never sent", letter.Payload)
-		}
-		all = append(all, n)
-	}
-	return all
 }
 
 // load pushes rate records per second, numbered from 0, until end is called. end waits until every
@@ -124,20 +114,20 @@ func (d *daemon) load(rate int, record func(n int) (payload string, bad bool)) (
 	return end
 }
 
-// push sends one record and adds it to d.acked when it is acked.
+// push sends one record, and notes it and its ack in the ledger.
 func (d *daemon) push(p *weir.Producer, n int, payload string, bad bool) {
-	d.mu.Lock()
-	d.sent[payload] = n
+	name := strconv.Itoa(d.first + n)
+	d.numbers.Store(payload, name)
+	d.pushed++
 	if bad {
-		d.bad = append(d.bad, n)
+		d.sent.SendBad(name)
+	} else {
+		d.sent.Send(name)
 	}
-	d.mu.Unlock()
 	// If Send fails, the record is never acked, which reconcile reports.
 	_ = p.Send(d.t.Context(), []byte(payload), func(o weir.Outcome) {
 		if o.State == weir.Acked {
-			d.mu.Lock()
-			d.acked[n] = true
-			d.mu.Unlock()
+			d.sent.Ack(name, "")
 		}
 	})
 }
@@ -145,13 +135,8 @@ func (d *daemon) push(p *weir.Producer, n int, payload string, bad bool) {
 // awaitAcks returns when n more records are acked.
 func (d *daemon) awaitAcks(n int) {
 	d.t.Helper()
-	count := func() int {
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		return len(d.acked)
-	}
-	want := count() + n
-	d.await(fmt.Sprint(n, " more acks"), func(launch.Status) bool { return count() >= want })
+	want := d.sent.AckedCount() + n
+	d.await(fmt.Sprint(n, " more acks"), func(launch.Status) bool { return d.sent.AckedCount() >= want })
 }
 
 // await polls the daemon's status, recording samples, until done returns true.

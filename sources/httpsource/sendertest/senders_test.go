@@ -2,6 +2,7 @@ package sendertest
 
 import (
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/launch"
 	"github.com/weir-agent/weir/internal/launch/launchtest"
+	"github.com/weir-agent/weir/internal/ledger"
 	"github.com/weir-agent/weir/internal/testaddr"
 	"github.com/weir-agent/weir/sinks/httpsink/receivertest"
 	"github.com/weir-agent/weir/sinks/sinktest"
@@ -112,20 +114,21 @@ func TestNothingIsLost(t *testing.T) {
 				to.awaitEvents(t, load.events)
 			}
 			d.AwaitProgress("end of the backlog", poll, func(st launch.Status) bool { return st.Backlog == 0 })
-			times := map[int]int{}
-			stored := to.events()
-			for _, n := range stored {
-				times[n]++
-			}
-			lost := 0
+			var events ledger.Sent
+			var arrived ledger.Arrived
 			for n := range load.events {
-				if times[n] == 0 {
-					lost++
-				}
+				events.SendUncounted(strconv.Itoa(n))
+				events.Ack(strconv.Itoa(n), "")
 			}
-			t.Logf("%d sent, %d stored, %d duplicates, %d lost", load.events, len(times), len(stored)-len(times), lost)
-			if lost > 0 || len(times) > load.events {
-				t.Errorf("%d events are lost\n%.20000s", lost, d.Log)
+			for _, n := range to.events() {
+				arrived.Deliver(strconv.Itoa(n), ledger.Delivery{})
+			}
+			export, err := d.Command("deadletter", "export").Output()
+			err = errors.Join(err, arrived.ReadDeadLetters(export, nil))
+			got := ledger.Balance(&events, &arrived)
+			t.Log(got)
+			if err = errors.Join(err, got.Err()); err != nil {
+				t.Errorf("%v\n%.20000s", err, d.Log)
 			}
 		})
 	}

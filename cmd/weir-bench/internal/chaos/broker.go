@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
 	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/ledger"
 )
 
 // brokerSinkConfig configures weir to deliver to the broker.
@@ -27,6 +28,7 @@ timeout = "3s"
 // and the consumers run in separate network namespaces.
 type brokerDestination struct {
 	Options
+	arrived   *ledger.Arrived
 	killWeir  func(context.Context, *rand.Rand) error
 	network   *network
 	disk      *disk
@@ -185,39 +187,31 @@ func (e *brokerDestination) waiting(ctx context.Context) (int, error) {
 	return st.Messages, err
 }
 
-func (e *brokerDestination) stop(ctx context.Context, l *ledger) error {
+func (e *brokerDestination) stop(ctx context.Context) (int, error) {
 	e.countDuplicates(ctx)
-	l.dropped, l.wasFull = int(e.dropped), e.disk.wasFull
+	e.arrived.Excuse = e.disk.wasFull
 	for _, c := range e.consumers {
 		if err := c.Stop(); err != nil {
-			return err
+			return 0, err
 		}
 	}
-	broker := e.broker
+	running := e.broker
 	e.consumers, e.broker = nil, nil
-	err := broker.Stop()
-	if err == nil {
-		err = e.readStore(orders, l.queued)
+	if err := running.Stop(); err != nil {
+		return 0, err
 	}
-	if err == nil {
-		err = e.readStore(dead, l.dead)
-	}
-	return err
+	return int(e.dropped), errors.Join(e.readStore(orders, e.arrived.Keep), e.readStore(dead, e.arrived.DeadLetter))
 }
 
-// readStore adds the numbers of the records in a queue's store to numbers.
-func (e *brokerDestination) readStore(path string, numbers map[uint64]bool) error {
+// readStore calls note for each record in a queue's store.
+func (e *brokerDestination) readStore(path string, note func(record, id string)) error {
 	s, err := openStore(e.dataDir(), path)
 	if err != nil {
 		return err
 	}
 	st, err := s.Load()
 	for _, m := range st.Messages {
-		n, bad := numberOf(m.Message.Body)
-		if bad != nil {
-			return errors.Join(bad, s.Close())
-		}
-		numbers[n] = true
+		note(nameOf(m.Message.Body), fmt.Sprintf(idFormat, m.Message.ID[:]))
 	}
 	return errors.Join(err, s.Close())
 }

@@ -3,8 +3,8 @@
 // weida broker with consumers, which are also killed and cut off, or an HTTP endpoint that fails in
 // several ways.
 //
-// At the end, a ledger checks that every acked record was processed, is still queued, or is a dead
-// letter, and that every redelivery was marked as one.
+// At the end, a ledger checks that every acked record was processed or is still queued, under one
+// id; that the poison records, and only they, are dead letters; and that every redelivery was marked.
 package chaos
 
 import (
@@ -23,6 +23,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
 	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/ledger"
 )
 
 // Options configures a run.
@@ -73,6 +74,7 @@ const (
 type run struct {
 	Options
 	destination destination
+	arrived     ledger.Arrived
 	disk        *disk // weir's
 	weir        *proc.Daemon
 	producers   []*launch.Process
@@ -92,9 +94,9 @@ func Run(ctx context.Context, o Options) (err error) {
 		fmt.Fprintln(r.Out, "skipped: full disks (they need root and --disk)")
 	}
 	if r.Weida != "" {
-		r.destination = &brokerDestination{Options: o, killWeir: r.killWeir}
+		r.destination = &brokerDestination{Options: o, arrived: &r.arrived, killWeir: r.killWeir}
 	} else {
-		r.destination = &endpoint{dir: o.Dir, killWeir: r.killWeir}
+		r.destination = &endpoint{arrived: &r.arrived, killWeir: r.killWeir}
 	}
 	ran, cancel := context.WithTimeout(ctx, o.For)
 	defer cancel()
@@ -200,8 +202,8 @@ func (r *run) finish(ctx context.Context) error {
 	if err := weir.Stop(); err != nil {
 		return err
 	}
-	l := ledger{queued: map[uint64]bool{}, dead: map[uint64]bool{}}
-	if err := r.destination.stop(ctx, &l); err != nil {
+	dropped, err := r.destination.stop(ctx)
+	if err != nil {
 		return err
 	}
 	letters, err := exec.CommandContext(ctx, r.Weir, "deadletter", "export", "--config", r.configFile(), "--data-dir",
@@ -209,14 +211,15 @@ func (r *run) finish(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("chaos: export the dead letters: %w", err)
 	}
-	if err := errors.Join(l.readDeadLetters(letters), l.read(r.Dir)); err != nil {
+	var sent ledger.Sent
+	if err := errors.Join(r.arrived.ReadDeadLetters(letters, nameOf), readLogs(r.Dir, &sent, &r.arrived)); err != nil {
 		return err
 	}
-	v := l.evaluate()
-	return errors.Join(r.print(v), v.check(slices.Max(r.counts) > 0 || r.For < 2*maxGap))
+	v := ledger.Balance(&sent, &r.arrived)
+	return errors.Join(r.print(v, dropped), check(v, slices.Max(r.counts) > 0 || r.For < 2*maxGap))
 }
 
-func (r *run) print(v verdict) error {
+func (r *run) print(v ledger.Result, dropped int) error {
 	w := tabwriter.NewWriter(r.Out, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintf(w, "seed\t%d\t\n", r.Seed)
 	for i, f := range r.faults() {
@@ -226,16 +229,16 @@ func (r *run) print(v verdict) error {
 		name string
 		n    int
 	}{
-		{"acked by weir", v.acked},
-		{"processed", v.processed},
-		{"queued downstream", v.queued},
-		{"dead letters", v.dead},
-		{"duplicates dropped by id, at least", v.dropped},
-		{"redelivered, marked", v.marked},
-		{"redelivered, unmarked, after a full disk", v.excused},
-		{"redelivered, unmarked", len(v.unmarked)},
-		{"pushed twice by a producer", v.twice},
-		{"lost", len(v.lost)},
+		{"acked by weir", v.Acked},
+		{"processed", v.Delivered},
+		{"queued downstream", v.Kept},
+		{"dead letters", v.Dead},
+		{"duplicates dropped by id, at least", dropped},
+		{"redelivered, marked", v.Marked},
+		{"redelivered, unmarked, after a full disk", v.Excused},
+		{"redelivered, unmarked", len(v.Unmarked)},
+		{"processed under a second id", v.Copies},
+		{"lost", len(v.Lost)},
 	} {
 		fmt.Fprintf(w, "%s\t%d\t\n", row.name, row.n)
 	}
@@ -244,20 +247,10 @@ func (r *run) print(v verdict) error {
 
 // check returns an error for each violated guarantee. It also fails a run that proves nothing,
 // because no records got through or enoughFaults is false.
-func (v verdict) check(enoughFaults bool) error {
-	var errs []error
-	wrong := func(numbers []uint64, what string) {
-		if len(numbers) > 0 {
-			errs = append(errs, fmt.Errorf("chaos: %d records %s; the first is number %d", len(numbers), what,
-				slices.Min(numbers)))
-		}
+func check(v ledger.Result, enoughFaults bool) error {
+	if v.Acked == 0 || v.Delivered == 0 || !enoughFaults {
+		return errors.Join(v.Err(),
+			errors.New("chaos: inconclusive run: no records got through, or no fault was injected"))
 	}
-	wrong(v.lost, "were acked by weir but lost")
-	wrong(v.unmarked, "were redelivered as a first attempt")
-	wrong(v.poisoned, "were processed although they are poison")
-	wrong(v.wronglyDead, "were wrongly dead-lettered by weir")
-	if v.acked == 0 || v.processed == 0 || !enoughFaults {
-		errs = append(errs, errors.New("chaos: inconclusive run: no records got through, or no fault was injected"))
-	}
-	return errors.Join(errs...)
+	return v.Err()
 }

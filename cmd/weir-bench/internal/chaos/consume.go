@@ -20,6 +20,9 @@ const (
 	maxBody       = 1 << 20
 )
 
+// idFormat prints the bytes of a record id as weir does.
+const idFormat = "sha256:%x"
+
 // consumer holds the state of a consumer process.
 type consumer struct {
 	log *os.File
@@ -130,7 +133,7 @@ func (c *consumer) handle(in *weida.IncomingTransfer) error {
 		return nil
 	}
 	id, _ := in.Meta().Extension(broker.RecordIDExtension)
-	if _, err := fmt.Fprintf(c.log, "%d %d %d %x\n", n, in.Meta().DeliveryAttempt, time.Now().UnixNano(),
+	if _, err := fmt.Fprintf(c.log, "%d %d %d "+idFormat+"\n", n, in.Meta().DeliveryAttempt, time.Now().UnixNano(),
 		id); err != nil {
 		return err
 	}

@@ -5,8 +5,8 @@ import (
 	"math/rand/v2"
 )
 
-// destination is everything downstream of weir. It logs the records it processes to "processed-*"
-// files in the run's directory, which the ledger reads.
+// destination is everything downstream of weir. It notes what arrives in the run's ledger, or in
+// "processed-*" files in the run's directory.
 type destination interface {
 	// start sets up the destination before weir starts.
 	start(ctx context.Context) error
@@ -18,8 +18,9 @@ type destination interface {
 	faults() []fault
 	// waiting counts the records received but not yet processed.
 	waiting(ctx context.Context) (int, error)
-	// stop shuts down and adds the remaining records to the ledger. weir has already exited.
-	stop(ctx context.Context, l *ledger) error
+	// stop shuts down and adds the remaining records to the ledger. weir has already exited. It
+	// returns a lower bound of the duplicates that were dropped by id.
+	stop(ctx context.Context) (dropped int, err error)
 	// close releases all resources, even after a failure.
 	close() error
 }

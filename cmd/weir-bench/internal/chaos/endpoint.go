@@ -2,17 +2,15 @@ package chaos
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
 	"net"
 	"net/http"
-	"os"
-	"path/filepath"
-	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/weir-agent/weir/internal/ledger"
 )
 
 // httpSinkConfig configures weir to deliver to the HTTP endpoint.
@@ -25,37 +23,29 @@ timeout = "1s"
 
 // The endpoint's failure modes.
 const (
-	unavailable   = "endpoint returns 503"
-	unauthorized  = "endpoint returns 401"
-	silent        = "endpoint does not respond"
-	reset         = "endpoint resets connections"
-	storesAnd500  = "endpoint stores and returns 500"
-	slow          = "endpoint takes 100 ms"
-	slowBy        = 100 * time.Millisecond
-	partRead      = 10 // bytes read before resetting the connection
-	processedHTTP = "processed-http"
+	unavailable  = "endpoint returns 503"
+	unauthorized = "endpoint returns 401"
+	silent       = "endpoint does not respond"
+	reset        = "endpoint resets connections"
+	storesAnd500 = "endpoint stores and returns 500"
+	slow         = "endpoint takes 100 ms"
+	slowBy       = 100 * time.Millisecond
+	partRead     = 10 // bytes read before resetting the connection
 )
 
-// endpoint is an HTTP destination that deduplicates by idempotency key and rejects poison records.
+// endpoint is an HTTP destination that notes each record with its idempotency key, and
+// rejects poison records.
 type endpoint struct {
-	dir      string // for its log
+	arrived  *ledger.Arrived
 	killWeir func(context.Context, *rand.Rand) error
 	url      string
 	server   *http.Server
 	failure  atomic.Value // string: the current failure mode, or "" if healthy
-
-	mu      sync.Mutex
-	log     *os.File            // guarded by mu
-	keys    map[string]struct{} // guarded by mu
-	dropped int                 // guarded by mu
+	dropped  atomic.Int64 // deliveries of a record that it already had
 }
 
-func (e *endpoint) start(context.Context) (err error) {
+func (e *endpoint) start(context.Context) error {
 	e.failure.Store("")
-	e.keys = map[string]struct{}{}
-	if e.log, err = os.Create(filepath.Join(e.dir, processedHTTP)); err != nil {
-		return fmt.Errorf("chaos: %w", err)
-	}
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return fmt.Errorf("chaos: %w", err)
@@ -109,10 +99,15 @@ func (e *endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "this record cannot be processed", http.StatusUnprocessableEntity)
 		return
 	}
-	if err := e.store(r.Header.Get("Idempotency-Key"), n); err != nil {
-		http.Error(w, err.Error(), http.StatusInternalServerError)
+	key, name := r.Header.Get("Idempotency-Key"), nameOf(body)
+	if key == "" {
+		http.Error(w, "no key", http.StatusInternalServerError)
 		return
 	}
+	if e.arrived.Copies(name) > 0 {
+		e.dropped.Add(1)
+	}
+	e.arrived.Deliver(name, ledger.Delivery{ID: key})
 	if mode == storesAnd500 {
 		w.WriteHeader(http.StatusInternalServerError)
 		return
@@ -120,36 +115,16 @@ func (e *endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-func (e *endpoint) store(key string, n uint64) error {
-	if key == "" {
-		return errors.New("no key")
-	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if _, ok := e.keys[key]; ok {
-		e.dropped++
-		return nil
-	}
-	if _, err := fmt.Fprintf(e.log, "%d 1 %d %s\n", n, time.Now().UnixNano(), key); err != nil {
-		return err
-	}
-	e.keys[key] = struct{}{}
-	return nil
-}
-
 func (e *endpoint) waiting(context.Context) (int, error) { return 0, nil }
 
-func (e *endpoint) stop(ctx context.Context, l *ledger) error {
+func (e *endpoint) stop(ctx context.Context) (int, error) {
 	err := e.server.Shutdown(ctx)
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	l.dropped = e.dropped
-	return err
+	return int(e.dropped.Load()), err
 }
 
 func (e *endpoint) close() error {
 	if e.server == nil {
 		return nil
 	}
-	return errors.Join(e.server.Close(), e.log.Close())
+	return e.server.Close()
 }

@@ -2,143 +2,69 @@ package chaos
 
 import (
 	"bytes"
-	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
+	"strconv"
 	"time"
+
+	"github.com/weir-agent/weir/internal/ledger"
 )
 
-// processed is a line of a consumer's log.
-type processed struct {
-	n       uint64
-	attempt uint64
-	at      time.Time
-}
-
-// ledger records where every record ended up.
-type ledger struct {
-	acked       []uint64
-	processed   map[string][]processed // by record id
-	queued      map[uint64]bool        // in the broker
-	dead        map[uint64]bool        // dead letters
-	wronglyDead []uint64               // non-poison records that weir dead-lettered
-	dropped     int                    // duplicates dropped by id
-	wasFull     func(time.Time) bool   // reports whether the broker's disk was full; nil means never
-}
-
-// verdict is the result of evaluating a ledger.
-type verdict struct {
-	acked, processed, queued, dead, dropped int
-	lost, wronglyDead                       []uint64
-	marked                                  int // redeliveries marked with an attempt above 1
-	// excused counts redeliveries that are unmarked because a full disk kept the broker from
-	// storing the attempt.
-	excused  int
-	unmarked []uint64 // all other unmarked redeliveries
-	twice    int      // extra ids per record number, as when a producer resends an unacked record
-	poisoned []uint64 // poison records that were processed
-}
-
-// evaluate looks for lost, duplicated and misrouted records.
-func (l *ledger) evaluate() verdict {
-	v := verdict{
-		acked: len(l.acked), queued: len(l.queued), dead: len(l.dead), dropped: l.dropped, wronglyDead: l.wronglyDead,
+// nameOf returns the name that a payload has in the ledger: its number. A corrupt payload gets a
+// name that no producer has sent.
+func nameOf(body []byte) string {
+	n, err := numberOf(body)
+	if err != nil {
+		return err.Error()
 	}
-	ids := map[uint64]int{}
-	for _, times := range l.processed {
-		slices.SortFunc(times, func(a, b processed) int { return a.at.Compare(b.at) })
-		n := times[0].n
-		ids[n]++
-		if isPoison(n) {
-			v.poisoned = append(v.poisoned, n)
+	return strconv.FormatUint(n, 10)
+}
+
+// readLogs adds the files of the producers and consumers in dir to the ledger.
+func readLogs(dir string, sent *ledger.Sent, arrived *ledger.Arrived) error {
+	return errors.Join(eachLine(filepath.Join(dir, "acked-*"), func(line string) error {
+		var event string
+		var n uint64
+		_, err := fmt.Sscanln(line, &event, &n)
+		switch name := strconv.FormatUint(n, 10); {
+		case event == ackedEvent:
+			sent.Ack(name, "")
+		case isPoison(n):
+			sent.SendBad(name)
+		default:
+			sent.Send(name)
 		}
-		// A stalled consumer may log an earlier attempt after another consumer has logged a later
-		// one. So ignore the order, and check that at most one delivery claims to be the first.
-		firsts := slices.DeleteFunc(slices.Clone(times), func(p processed) bool { return p.attempt > 1 })
-		for i := 1; i < len(firsts); i++ {
-			if l.wasFull != nil && l.wasFull(firsts[i-1].at) {
-				v.excused++
-			} else {
-				v.unmarked = append(v.unmarked, n)
-			}
-		}
-		v.marked += len(times) - max(1, len(firsts))
-	}
-	v.processed = len(ids)
-	for _, count := range ids {
-		v.twice += count - 1
-	}
-	for _, n := range l.acked {
-		if ids[n] == 0 && !l.queued[n] && !l.dead[n] {
-			v.lost = append(v.lost, n)
-		}
-	}
-	return v
+		return err
+	}), eachLine(filepath.Join(dir, "processed-*"), func(line string) error {
+		var name string
+		var d ledger.Delivery
+		var nano int64
+		_, err := fmt.Sscanln(line, &name, &d.Attempt, &nano, &d.ID)
+		d.Attempt, d.At = max(1, d.Attempt), time.Unix(0, nano) // without a mark, it claims to be the first
+		arrived.Deliver(name, d)
+		return err
+	}))
 }
 
-// read loads the producers' and consumers' files.
-func (l *ledger) read(dir string) error {
-	l.processed = map[string][]processed{}
-	for _, kind := range []struct {
-		pattern string
-		line    func(text []byte) error
-	}{{"acked-*", l.readAcked}, {"processed-*", l.readProcessed}} {
-		files, err := filepath.Glob(filepath.Join(dir, kind.pattern))
+// eachLine calls read for each line of the files that match pattern.
+func eachLine(pattern string, read func(line string) error) error {
+	files, err := filepath.Glob(pattern)
+	if err != nil {
+		return fmt.Errorf("chaos: %w", err)
+	}
+	for _, file := range files {
+		text, err := os.ReadFile(file)
 		if err != nil {
 			return fmt.Errorf("chaos: %w", err)
 		}
-		for _, file := range files {
-			text, err := os.ReadFile(file)
-			if err != nil {
-				return fmt.Errorf("chaos: %w", err)
-			}
-			// A killed process may have left a partial last line.
-			for line := range bytes.Lines(text[:bytes.LastIndexByte(text, '\n')+1]) {
-				if err := kind.line(line); err != nil {
-					return fmt.Errorf("chaos: %s: %q: %w", file, line, err)
-				}
+		// A killed process may have left a partial last line.
+		for line := range bytes.Lines(text[:bytes.LastIndexByte(text, '\n')+1]) {
+			if err := read(string(line)); err != nil {
+				return fmt.Errorf("chaos: %s: %q: %w", file, line, err)
 			}
 		}
 	}
 	return nil
-}
-
-// readDeadLetters parses the output of weir deadletter export.
-func (l *ledger) readDeadLetters(export []byte) error {
-	for line := range bytes.Lines(export) {
-		var letter struct {
-			Payload string `json:"payload"`
-		}
-		if err := json.Unmarshal(line, &letter); err != nil {
-			return fmt.Errorf("chaos: parse dead letter: %w", err)
-		}
-		n, err := numberOf([]byte(letter.Payload))
-		if err != nil {
-			return err
-		}
-		l.dead[n] = true
-		if !isPoison(n) {
-			l.wronglyDead = append(l.wronglyDead, n)
-		}
-	}
-	return nil
-}
-
-func (l *ledger) readAcked(line []byte) error {
-	var n uint64
-	_, err := fmt.Sscanf(string(line), "%d\n", &n)
-	l.acked = append(l.acked, n)
-	return err
-}
-
-func (l *ledger) readProcessed(line []byte) error {
-	var p processed
-	var nano int64
-	var id string
-	_, err := fmt.Sscanf(string(line), "%d %d %d %s\n", &p.n, &p.attempt, &nano, &id)
-	p.at = time.Unix(0, nano)
-	l.processed[id] = append(l.processed[id], p)
-	return err
 }

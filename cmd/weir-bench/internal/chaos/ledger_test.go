@@ -1,133 +1,57 @@
 package chaos
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
+	"reflect"
 	"testing"
 	"time"
+
+	"github.com/weir-agent/weir/internal/ledger"
 )
 
-func TestEvaluate(t *testing.T) {
-	at := func(s int64) time.Time { return time.Unix(s, 0) }
-	full := func(when time.Time) bool { return when.Equal(at(50)) }
-	poison := uint64(poisonEvery - 1)
-	for _, tc := range []struct {
-		name string
-		l    ledger
-		want verdict
-	}{
-		{"nothing", ledger{}, verdict{}},
-		{
-			"all accounted for",
-			ledger{
-				acked: []uint64{1, 2, 3}, processed: map[string][]processed{"a": {{1, 1, at(1)}}},
-				queued: map[uint64]bool{2: true}, dead: map[uint64]bool{3: true},
-			},
-			verdict{acked: 3, processed: 1, queued: 1, dead: 1},
-		},
-		{
-			"lost",
-			ledger{acked: []uint64{1, 2}, processed: map[string][]processed{"a": {{1, 1, at(1)}}}},
-			verdict{acked: 2, processed: 1, lost: []uint64{2}},
-		},
-		{
-			"processed without an ack",
-			ledger{processed: map[string][]processed{"a": {{1, 1, at(1)}}}},
-			verdict{processed: 1},
-		},
-		{
-			"marked redelivery",
-			ledger{processed: map[string][]processed{"a": {{1, 2, at(2)}, {1, 1, at(1)}}}},
-			verdict{processed: 1, marked: 1},
-		},
-		{
-			"unmarked redelivery",
-			ledger{processed: map[string][]processed{"a": {{1, 1, at(1)}, {1, 1, at(2)}}}},
-			verdict{processed: 1, unmarked: []uint64{1}},
-		},
-		{"the first attempt comes last", ledger{processed: map[string][]processed{"a": {
-			{1, 2, at(1)},
-			{1, 1, at(2)},
-		}}}, verdict{processed: 1, marked: 1}},
-		{
-			"two later attempts",
-			ledger{processed: map[string][]processed{"a": {{1, 2, at(1)}, {1, 3, at(2)}}}},
-			verdict{processed: 1, marked: 1},
-		},
-		{
-			"a first attempt again after a later one",
-			ledger{processed: map[string][]processed{"a": {{1, 1, at(1)}, {1, 2, at(2)}, {1, 1, at(3)}}}},
-			verdict{processed: 1, marked: 1, unmarked: []uint64{1}},
-		},
-		{
-			"the disk was full then",
-			ledger{processed: map[string][]processed{"a": {{1, 1, at(50)}, {1, 1, at(60)}}}},
-			verdict{processed: 1, excused: 1},
-		},
-		{
-			"the disk was full later",
-			ledger{processed: map[string][]processed{"a": {{1, 1, at(1)}, {1, 1, at(50)}}}},
-			verdict{processed: 1, unmarked: []uint64{1}},
-		},
-		{"one number with two ids", ledger{processed: map[string][]processed{
-			"a": {{1, 1, at(1)}},
-			"b": {{1, 1, at(1)}},
-		}}, verdict{processed: 1, twice: 1}},
-		{
-			"wrongly dead-lettered",
-			ledger{acked: []uint64{1}, dead: map[uint64]bool{1: true}, wronglyDead: []uint64{1}},
-			verdict{acked: 1, dead: 1, wronglyDead: []uint64{1}},
-		},
-		{
-			"poison",
-			ledger{processed: map[string][]processed{"a": {{poison, 1, at(1)}}}},
-			verdict{processed: 1, poisoned: []uint64{poison}},
-		},
-	} {
-		t.Run(tc.name, func(t *testing.T) {
-			tc.l.wasFull = full
-			got := tc.l.evaluate()
-			if fmt.Sprint(got) != fmt.Sprint(tc.want) {
-				t.Errorf("got %+v, want %+v", got, tc.want)
-			}
-			bad := len(tc.want.lost)+len(tc.want.unmarked)+len(tc.want.poisoned)+len(tc.want.wronglyDead) > 0 ||
-				tc.want.acked == 0
-			if err := got.check(true); (err != nil) != bad {
-				t.Errorf("check returned %v", err)
-			}
-		})
-	}
-}
-
 // The files of all processes are read, and partial lines are ignored.
-func TestRead(t *testing.T) {
+func TestLogsFeedTheLedger(t *testing.T) {
 	dir := t.TempDir()
-	for name, text := range map[string]string{
-		"acked-1": "1\n2\n", "acked-2": "1000\n10", "acked-3": "",
-		"processed-4": "1 1 1000 aa\n2 2 2000 bb\n", "processed-5": "1 2 3000 aa\n2 3 30",
-	} {
+	write := func(name, text string) {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	var l ledger
-	if err := l.read(dir); err != nil {
+	write("acked-1", "sent 1\nsent 2\nsent 499\nacked 1\nacked 2\n")
+	write("acked-2", "sent 1000\nacked 1000\nacked 10")
+	write("acked-3", "")
+	write("processed-4", "1 1 1000 aa\n2 2 2000 bb\n499 1 2500 cc\n7 1 2600 dd\n")
+	write("processed-5", "1 2 3000 aa\n1 1 3500 aa\n2 3 4000 ee\n2 3 30")
+	sent, arrived := new(ledger.Sent), &ledger.Arrived{Excuse: time.Unix(0, 1000).Equal}
+	if err := readLogs(dir, sent, arrived); err != nil {
 		t.Fatal(err)
 	}
-	slices.Sort(l.acked)
-	if !slices.Equal(l.acked, []uint64{1, 2, 1000}) || len(l.processed["aa"]) != 2 || len(l.processed["bb"]) != 1 {
-		t.Errorf("got %+v", l)
+	got, want := ledger.Balance(sent, arrived), ledger.Result{
+		Acked: 3, Delivered: 4, Copies: 1, Duplicates: 2, Marked: 1, Excused: 1,
+		Lost: []string{"1000"}, Invented: []string{"7"}, ChangedID: []string{"2"}, BadDelivered: []string{"499"},
 	}
-	if got := l.processed["bb"][0]; got.n != 2 || got.attempt != 2 || !got.at.Equal(time.Unix(0, 2000)) {
-		t.Errorf("got %+v", got)
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("got %#v\nwant %#v", got, want)
 	}
-	if err := os.WriteFile(filepath.Join(dir, "acked-6"), []byte("word\n"), 0o600); err != nil {
-		t.Fatal(err)
+	write("acked-6", "word\n")
+	if err := readLogs(dir, sent, arrived); err == nil {
+		t.Error("a line without a number was accepted")
 	}
-	if err := new(ledger).read(dir); err == nil {
-		t.Error("read accepted a line that is not a number")
+}
+
+func TestARunThatProvesNothingFails(t *testing.T) {
+	good := ledger.Result{Acked: 1, Delivered: 1}
+	if err := check(good, true); err != nil {
+		t.Error(err)
+	}
+	for _, r := range []ledger.Result{{Acked: 1}, {Delivered: 1}, {Acked: 2, Delivered: 1, Lost: []string{"2"}}} {
+		if check(r, true) == nil {
+			t.Errorf("%v passes", r)
+		}
+	}
+	if check(good, false) == nil {
+		t.Error("a run without faults passes")
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strconv"
 	"sync"
 	"time"
 
@@ -18,7 +17,7 @@ import (
 // ProduceOptions configures a producer process.
 type ProduceOptions struct {
 	Socket string
-	Acked  string // file to which the numbers of acked records are written
+	Acked  string // file to which the numbers of sent and of acked records are written
 	First  uint64 // number of the first record
 	Rate   int    // records per second
 	Bytes  int    // payload size
@@ -31,6 +30,12 @@ const (
 	burstsPerSecond = 100             // minimum; determines the burst size
 	closeTimeout    = 5 * time.Second // for the acks outstanding at exit
 	ackTimeout      = 5 * time.Second
+)
+
+// The events in a producer's log.
+const (
+	sentEvent  = "sent"
+	ackedEvent = "acked"
 )
 
 // numberBytes is the maximum length of a record number in decimal.
@@ -58,9 +63,8 @@ func numberOf(body []byte) (n uint64, err error) {
 
 func isPoison(n uint64) bool { return n%poisonEvery == poisonEvery-1 }
 
-// Produce pushes records until ctx is done, and logs the number of each acked one. The log is
-// unbuffered, so killing the process loses no entries. Produce leaves retries to the client
-// library.
+// Produce pushes records until ctx is done, and logs each before it is sent and when it is acked.
+// The log is unbuffered, so killing the process loses no entries. No record is sent twice.
 func Produce(ctx context.Context, o ProduceOptions) (err error) {
 	file, err := os.OpenFile(o.Acked, os.O_CREATE|os.O_EXCL|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
@@ -68,21 +72,23 @@ func Produce(ctx context.Context, o ProduceOptions) (err error) {
 	}
 	var mu sync.Mutex
 	var writeErr error // guarded by mu
+	log := func(event string, n uint64) {
+		_, err := fmt.Fprintln(file, event, n) // a single write keeps lines whole
+		mu.Lock()
+		defer mu.Unlock()
+		writeErr = errors.Join(writeErr, err)
+	}
 	p := weir.NewProducer(weir.ProducerOptions{
 		Path: o.Socket, BatchRecords: 32, MaxBackoff: 200 * time.Millisecond,
 		Timeout: ackTimeout,
 	})
 	pace := rate.NewLimiter(rate.Limit(o.Rate), max(1, o.Rate/burstsPerSecond))
 	for n := o.First; pace.Wait(ctx) == nil; n++ {
+		log(sentEvent, n)
 		_ = p.Send(ctx, payload(n, o.Bytes), func(out weir.Outcome) { // an unsent record is never acked
-			if out.State != weir.Acked {
-				return
+			if out.State == weir.Acked {
+				log(ackedEvent, n)
 			}
-			// A single write keeps lines whole.
-			_, err := file.Write(append(strconv.AppendUint(nil, n, 10), '\n'))
-			mu.Lock()
-			writeErr = errors.Join(writeErr, err)
-			mu.Unlock()
 		})
 	}
 	limit, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)

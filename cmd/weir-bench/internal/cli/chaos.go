@@ -65,7 +65,7 @@ func newChaosProduce() *cobra.Command {
 	var o chaos.ProduceOptions
 	cmd := &cobra.Command{Use: chaos.ProduceCommand, Hidden: true}
 	cmd.Flags().StringVar(&o.Socket, "socket", "", "weir's socket")
-	cmd.Flags().StringVar(&o.Acked, "acked", "", "output file for the numbers of acked records")
+	cmd.Flags().StringVar(&o.Acked, "acked", "", "output file for the numbers of sent and of acked records")
 	cmd.Flags().Uint64Var(&o.First, "first", 0, "number of the first record")
 	cmd.Flags().IntVar(&o.Rate, "rate", 0, "records per second")
 	cmd.Flags().IntVar(&o.Bytes, "bytes", 0, "payload size in bytes")

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
@@ -18,6 +17,7 @@ import (
 
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/ledger"
 )
 
 const (
@@ -35,8 +35,7 @@ type demo struct {
 	receiver *launch.Process
 	daemon   *launch.Process
 
-	mu     sync.Mutex
-	acked  map[int]bool
+	sent   ledger.Sent
 	resent atomic.Int64
 }
 
@@ -49,7 +48,7 @@ func run(ctx context.Context, binary string, records int, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	d := &demo{binary: binary, dir: dir, endpoint: endpoint, out: out, acked: map[int]bool{}}
+	d := &demo{binary: binary, dir: dir, endpoint: endpoint, out: out}
 	defer d.killAll()
 	if err := d.play(ctx, records); err != nil {
 		return fmt.Errorf("%w (its files are in %s)", err, dir)
@@ -96,7 +95,7 @@ func (d *demo) play(ctx context.Context, records int) error {
 		{records * 3 / 4, func() error { return d.killDaemon(ctx) }},
 	}
 	for _, s := range steps {
-		if err := d.await(ctx, func() bool { return d.ackedCount() >= s.at }); err != nil {
+		if err := d.await(ctx, func() bool { return d.sent.AckedCount() >= s.at }); err != nil {
 			return fmt.Errorf("waiting for ack %d: %w", s.at, err)
 		}
 		if err := s.do(); err != nil {
@@ -108,9 +107,9 @@ func (d *demo) play(ctx context.Context, records int) error {
 	}
 	d.say("all records are acked; waiting for the last deliveries")
 	if err := d.await(ctx, d.deliveredAll); err != nil {
-		return errors.Join(d.ledger(records), err)
+		return errors.Join(d.report(records), err)
 	}
-	return d.ledger(records)
+	return d.report(records)
 }
 
 func (d *demo) await(ctx context.Context, done func() bool) error {
@@ -127,7 +126,7 @@ func (d *demo) await(ctx context.Context, done func() bool) error {
 }
 
 func (d *demo) killDaemon(ctx context.Context) error {
-	d.say("SIGKILL to weir at %d acks", d.ackedCount())
+	d.say("SIGKILL to weir at %d acks", d.sent.AckedCount())
 	if err := d.daemon.Kill(); err != nil {
 		return err
 	}
@@ -135,7 +134,7 @@ func (d *demo) killDaemon(ctx context.Context) error {
 }
 
 func (d *demo) interruptReceiver(ctx context.Context) error {
-	d.say("stopping the endpoint for %v at %d acks", outage, d.ackedCount())
+	d.say("stopping the endpoint for %v at %d acks", outage, d.sent.AckedCount())
 	if err := d.receiver.Stop(); err != nil {
 		return err
 	}
@@ -159,8 +158,8 @@ func (d *demo) produce(ctx context.Context, records int) error {
 }
 
 type result struct {
-	seq int
-	out weir.Outcome
+	record string
+	out    weir.Outcome
 }
 
 func (d *demo) producer(ctx context.Context, first, records int) error {
@@ -169,27 +168,26 @@ func (d *demo) producer(ctx context.Context, first, records int) error {
 	defer p.Close(ctx) // every record has an outcome by then
 	results := make(chan result, records)
 	open := 0
-	send := func(seq int) error {
+	send := func(record string) error {
 		open++
-		return p.Send(ctx, logLine(seq), func(o weir.Outcome) { results <- result{seq, o} })
+		d.sent.Send(record)
+		return p.Send(ctx, []byte(record), func(o weir.Outcome) { results <- result{record, o} })
 	}
 	handle := func(a result) error {
 		open--
 		switch a.out.State {
 		case weir.Acked:
-			d.mu.Lock()
-			d.acked[a.seq] = true
-			d.mu.Unlock()
+			d.sent.Ack(a.record, "")
 			return nil
 		case weir.Refused:
-			return fmt.Errorf("record %d was refused: %w", a.seq, a.out.Err)
+			return fmt.Errorf("%s was refused: %w", a.record, a.out.Err)
 		}
 		d.resent.Add(1)
-		return send(a.seq)
+		return send(a.record)
 	}
 	const window = 40
 	for seq := first; seq < records; seq += producers {
-		if err := send(seq); err != nil {
+		if err := send(logLine(seq)); err != nil {
 			return err
 		}
 		for open >= window {
@@ -212,46 +210,24 @@ func (d *demo) producer(ctx context.Context, first, records int) error {
 }
 
 // logLine returns a record that looks like a web server's log line.
-func logLine(seq int) []byte {
+func logLine(seq int) string {
 	paths := []string{"/", "/cart", "/login", "/search?q=weir", "/orders/1742"}
 	status := []int{200, 200, 200, 304, 404, 500}
-	return fmt.Appendf(nil, `{"seq":%d,"time":%q,"method":"GET","path":%q,"status":%d,"ms":%d}`, seq,
+	return fmt.Sprintf(`{"seq":%d,"time":%q,"method":"GET","path":%q,"status":%d,"ms":%d}`, seq,
 		time.Now().UTC().Format(time.RFC3339Nano),
 		paths[seq%len(paths)], status[seq%len(status)], seq%97)
 }
 
-func (d *demo) ackedCount() int {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return len(d.acked)
-}
-
-// stored returns how often each sequence number appears in the endpoint's file.
-func (d *demo) stored() (map[int]int, error) {
-	f, err := os.Open(filepath.Join(d.dir, "received.jsonl"))
+// balance compares the acks with the endpoint's file and weir's dead letters.
+func (d *demo) balance() (ledger.Result, error) {
+	var arrived ledger.Arrived
+	text, err := os.ReadFile(filepath.Join(d.dir, "received.jsonl"))
 	if err != nil {
-		return nil, err
+		return ledger.Result{}, err
 	}
-	defer f.Close() // read-only
-	seen := map[int]int{}
-	lines := bufio.NewScanner(f)
-	lines.Buffer(nil, 1<<20)
-	for lines.Scan() {
-		var line struct {
-			Payload string `json:"payload"`
-		}
-		var rec struct {
-			Seq *int `json:"seq"`
-		}
-		if err := json.Unmarshal(lines.Bytes(), &line); err != nil {
-			return nil, fmt.Errorf("the endpoint's file: %w", err)
-		}
-		if err := json.Unmarshal([]byte(line.Payload), &rec); err != nil || rec.Seq == nil {
-			return nil, fmt.Errorf("the endpoint's file contains a record that was never pushed: %.80s", line.Payload)
-		}
-		seen[*rec.Seq]++
-	}
-	return seen, lines.Err()
+	export, err := exec.Command(d.binary, "deadletter", "export", "--data-dir", filepath.Join(d.dir, "data")).Output()
+	err = errors.Join(err, arrived.ReadLines(text), arrived.ReadDeadLetters(export, nil))
+	return ledger.Balance(&d.sent, &arrived), err
 }
 
 type receiverStats struct {
@@ -272,27 +248,16 @@ func (d *demo) stats() (st receiverStats, err error) {
 // deliveredAll reports whether the endpoint has every acked record.
 func (d *demo) deliveredAll() bool {
 	st, err := d.stats()
-	if err != nil || st.Stored < int64(d.ackedCount()) {
+	if err != nil || st.Stored < int64(d.sent.AckedCount()) {
 		return false
 	}
-	seen, err := d.stored()
-	return err == nil && d.lost(seen) == 0
+	got, err := d.balance()
+	return err == nil && len(got.Lost) == 0
 }
 
-func (d *demo) lost(seen map[int]int) (n int) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for seq := range d.acked {
-		if seen[seq] == 0 {
-			n++
-		}
-	}
-	return n
-}
-
-// ledger prints the totals, and fails if an acked record did not reach the endpoint.
-func (d *demo) ledger(records int) error {
-	seen, err := d.stored()
+// report prints the totals, and fails if the ledger does not balance.
+func (d *demo) report(records int) error {
+	got, err := d.balance()
 	if err != nil {
 		return err
 	}
@@ -300,7 +265,6 @@ func (d *demo) ledger(records int) error {
 	if err != nil {
 		return err
 	}
-	lost := d.lost(seen)
 	w := tabwriter.NewWriter(d.out, 0, 0, 2, ' ', tabwriter.AlignRight)
 	for _, row := range []struct {
 		name string
@@ -308,21 +272,21 @@ func (d *demo) ledger(records int) error {
 	}{
 		{"pushed", int64(records)},
 		{"resent (no reply)", d.resent.Load()},
-		{"acked", int64(d.ackedCount())},
-		{"delivered", int64(len(seen))},
+		{"acked", int64(d.sent.AckedCount())},
+		{"delivered", int64(got.Delivered)},
 		{"duplicates dropped", st.Repeats},
-		{"stored twice (resent push)", st.Stored - int64(len(seen))},
-		{"lost", int64(lost)},
+		{"stored twice (resent push)", st.Stored - int64(got.Delivered)},
+		{"lost", int64(len(got.Lost))},
 	} {
 		fmt.Fprintf(w, "%s\t%d\t\n", row.name, row.n)
 	}
 	if err := w.Flush(); err != nil {
 		return err
 	}
-	if lost > 0 || d.ackedCount() != records {
-		return fmt.Errorf("the ledger does not balance: %d acked of %d, %d lost", d.ackedCount(), records, lost)
+	if got.Acked != records {
+		return fmt.Errorf("only %d of %d records were acked", got.Acked, records)
 	}
-	return nil
+	return got.Err()
 }
 
 // killAll stops the processes that this run started.
