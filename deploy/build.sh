@@ -7,11 +7,13 @@
 #   deb-ARCH  a Debian package
 #   notices   the licences of all linked modules
 #   sbom      an SBOM for each binary
+#   version   prints the version of the Debian package
 set -eu
 cd "$(dirname "$0")/.."
 commit=${WEIR_COMMIT:-$(git rev-parse HEAD)}
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
-version=${WEIR_VERSION:-$(git describe --tags --match 'v[0-9]*' 2>/dev/null || echo "v0.0.0+$(echo "$commit" | cut -c1-12)")}
+number=$(sed -n 's/^const number = "\(.*\)"$/\1/p' cmd/internal/command/version.go)
+version=${WEIR_VERSION:-v$number}
 export SOURCE_DATE_EPOCH CGO_ENABLED=0
 notes=github.com/weir-agent/weir/cmd/internal/command
 
@@ -52,6 +54,15 @@ installed_size() { # DIR: prints its size in KiB
 		awk '{ kib += int(($1 + 1023) / 1024) } END { print kib }'
 }
 
+# The revision makes a later commit sort later: its time, and then its position in the history.
+package_version() {
+	if [ -n "${WEIR_VERSION:-}" ]; then
+		echo "${WEIR_VERSION#v}"
+	else
+		echo "$number-$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y%m%d%H%M%S).$(git rev-list --count "$commit" 2>/dev/null || echo 0)"
+	fi
+}
+
 package() { # ARCH: packages the linux/ARCH binaries
 	root=$(mktemp -d)
 	trap 'rm -rf "$root"' EXIT
@@ -84,7 +95,7 @@ package() { # ARCH: packages the linux/ARCH binaries
 	done
 	cat >"$root/DEBIAN/control" <<CONTROL
 Package: weir
-Version: $(echo "$version" | sed 's/^v//')
+Version: $(package_version)
 Architecture: $1
 Maintainer: The weir authors <weir@localhost>
 Section: net
@@ -107,6 +118,7 @@ mkdir -p dist
 for target in "$@"; do
 	case $target in
 	notices | sbom) "$target" ;;
+	version) package_version ;;
 	deb-*) binary linux "${target#deb-}" && package "${target#deb-}" ;;
 	*) binary "${target%/*}" "${target#*/}" ;;
 	esac

@@ -27,6 +27,9 @@ echo "builds in two directories produced identical binaries"
 case $(uname -m) in x86_64) arch=amd64 ;; aarch64) arch=arm64 ;; *) arch= ;; esac
 for b in weir weida; do
 	"dist/$b-linux-$arch" version | grep -q "$WEIR_COMMIT" || fail "$b version does not print the commit"
+	[ -n "${WEIR_VERSION:-}" ] ||
+		[ "$("dist/$b-linux-$arch" --version | cut -d , -f 1)" = "$(go run "./cmd/$b" --version | cut -d , -f 1)" ] ||
+		fail "$b has another version in a release than from go build"
 done
 
 if [ "$(id -u)" != 0 ] || ! command -v dpkg-deb >/dev/null || dpkg -s weir >/dev/null 2>&1; then
@@ -42,6 +45,7 @@ unshare -m sh -ec "mount -t tmpfs none $work/tmpfs; TMPDIR=$work/tmpfs deploy/bu
 cmp "dist/weir_$arch.deb" "$work/first.deb" || fail "the package differs between two builds"
 before=$(find /etc /usr/bin /usr/lib/systemd /usr/share/man /var/lib -maxdepth 4 \( -name '*weir*' -o -name '*weida*' \) | sort)
 dpkg -i "dist/weir_$arch.deb"
+[ "$(dpkg-query -W -f '${Version}' weir)" = "$(deploy/build.sh version)" ] || fail "the package has a wrong version"
 zcat /usr/share/doc/weir/NOTICES.gz | grep -q github.com/hashicorp/go-retryablehttp || fail "the package lacks licence notices"
 [ "$(stat -c '%U %a' /etc/weir/weir.toml)" = "root 640" ] || fail "the configuration is not owned by root with mode 640"
 install -d -o weir -g weir -m 0755 /run/weir # as RuntimeDirectory does

@@ -109,7 +109,7 @@ rust() {
 # Lays out a directory as a Go module proxy.
 go_module() {
 	local module=github.com/weir-agent/weir versions version
-	version=v0.0.0-$(TZ=UTC git -C "$root" log -1 --date=format-local:%Y%m%d%H%M%S --format=%cd)-$(git -C "$root" rev-parse --short=12 HEAD)
+	version=$("$work/weir" version --json | sed 's/.*"version":"\([^"]*\)".*/\1/')
 	versions=$dist/go_module/$module/@v
 	mkdir -p "$versions"
 	echo "$version" >"$versions/list"

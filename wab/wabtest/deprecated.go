@@ -94,7 +94,8 @@ func (l *Ledger) Push(s *wab.Shard, d record.Durability, payloads ...[]byte) err
 		r.acked = true
 		at := place{r.segment, r.index}
 		if other, ok := l.places[at]; ok {
-			l.faults = append(l.faults, fmt.Sprintf("%s/%d was acked for %.20q and again for %.20q", r.segment, r.index, other, p))
+			l.faults = append(l.faults,
+				fmt.Sprintf("%s/%d was acked for %.20q and again for %.20q", r.segment, r.index, other, p))
 		}
 		l.places[at] = string(p)
 	}

@@ -1,13 +1,19 @@
 package command
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"runtime"
 	"runtime/debug"
 
 	"github.com/spf13/cobra"
 )
+
+// number is the version of the daemons, the Debian package and all clients. deploy/build.sh reads
+// it from here, and TestEverythingHasOneVersion lists the files that repeat it.
+const number = "1.1.0"
 
 // BuildInfo describes the running binary.
 type BuildInfo struct {
@@ -19,44 +25,46 @@ type BuildInfo struct {
 	Arch    string  `json:"arch"`
 }
 
-// The linker sets these in release builds (deploy/build.sh). Other builds fall back on the
-// toolchain's build information.
+// The linker sets these (deploy/build.sh). release replaces number if a packager asks for that.
 var release, commit string
 
 // Build returns information about the running binary.
 func Build() BuildInfo {
 	b := BuildInfo{
-		Version: "unknown", Commit: "unknown", Go: runtime.Version(), OS: runtime.GOOS,
+		Version: cmp.Or(release, "v"+number), Commit: commit, Go: runtime.Version(), OS: runtime.GOOS,
 		Arch: runtime.GOARCH,
 	}
-	if release != "" {
-		b.Version, b.Commit = release, commit
-		return b
+	if info, ok := debug.ReadBuildInfo(); ok && b.Commit == "" {
+		b.Commit = commitOf(info)
 	}
-	info, ok := debug.ReadBuildInfo()
-	if !ok {
-		return b
-	}
-	b.Version = info.Main.Version
-	for _, s := range info.Settings {
-		switch s.Key {
-		case "vcs.revision":
-			b.Commit = s.Value
-		case "vcs.modified":
-			if s.Value == "true" {
-				b.Commit += "+changes"
-			}
-		}
-	}
+	b.Commit = cmp.Or(b.Commit, "unknown")
 	return b
 }
 
-// Version returns the version command. protocol describes the program's protocol version in the
-// text output. If wire is not nil, the JSON output includes it as weida's protocol version.
-func Version(program, protocol string, wire *uint64) *cobra.Command {
-	cmd := &cobra.Command{
-		Use: "version", Short: "Print version, commit and protocol", Example: "  " + program + " version",
+// commitOf returns the commit that the toolchain recorded, or "". A binary that was installed from
+// a module proxy has only the 12 digits at the end of its pseudo-version.
+func commitOf(info *debug.BuildInfo) string {
+	revision, dirty := "", ""
+	if m := regexp.MustCompile(`\d{14}-([0-9a-f]{12})$`).FindStringSubmatch(info.Main.Version); m != nil {
+		revision = m[1]
 	}
+	for _, s := range info.Settings {
+		switch {
+		case s.Key == "vcs.revision":
+			revision = s.Value
+		case s.Key == "vcs.modified" && s.Value == "true":
+			dirty = "+changes"
+		}
+	}
+	return revision + dirty
+}
+
+// AddVersion gives root the version command and the flag --version. protocol describes the
+// program's protocol version in the text output. If wire is not nil, the JSON output includes it as
+// weida's protocol version.
+func AddVersion(root *cobra.Command, protocol string, wire *uint64) {
+	const help = "version, commit and protocol"
+	cmd := &cobra.Command{Use: "version", Short: "Print " + help, Example: "  " + root.Name() + " version"}
 	asJSON := cmd.Flags().Bool("json", false, "print JSON")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		b := Build()
@@ -64,9 +72,16 @@ func Version(program, protocol string, wire *uint64) *cobra.Command {
 		if *asJSON {
 			return json.NewEncoder(cmd.OutOrStdout()).Encode(b)
 		}
-		_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s %s, commit %s, %s, %s %s/%s\n", program, b.Version, b.Commit,
+		_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s %s, commit %s, %s, %s %s/%s\n", root.Name(), b.Version, b.Commit,
 			protocol, b.Go, b.OS, b.Arch)
 		return err
 	}
-	return cmd
+	root.AddCommand(cmd)
+	asked := root.Flags().Bool("version", false, "print "+help)
+	root.RunE = func(root *cobra.Command, _ []string) error {
+		if *asked {
+			return cmd.RunE(root, nil)
+		}
+		return root.Help()
+	}
 }

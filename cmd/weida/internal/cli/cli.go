@@ -36,7 +36,7 @@ func New() *cobra.Command {
 	}
 	root.AddCommand(newServe(), newSend(), newRequest(), newSub(), newIdentity())
 	protocol := uint64(wire.Version)
-	root.AddCommand(command.Version("weida", fmt.Sprintf("protocol version %d", protocol), &protocol))
+	command.AddVersion(root, fmt.Sprintf("protocol version %d", protocol), &protocol)
 	root.AddCommand(brokerCommands()...)
 	return root
 }

@@ -43,9 +43,9 @@ func newRoot(s streams) *cobra.Command {
 	root.SetOut(s.out)
 	root.SetErr(s.err)
 	root.AddCommand(newRun(s), newPush(s), newHealth(s), newStatus(s), newOpen(s), newReceive(s),
-		command.Version("weir", "wire version 1", nil),
 		configuration.Command(),
 		newDrain(s), newSink(s), newReload(s), newSegment(s), newDeadletter(s), newQuarantine(s))
+	command.AddVersion(root, "wire version 1", nil)
 	return root
 }
 

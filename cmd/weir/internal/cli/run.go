@@ -92,8 +92,9 @@ func run(ctx context.Context, s streams, cfg config.Config, load func() (config.
 	logger := service.NewLogger(s.err, cfg.Log.Format, level)
 	ctx, stop := command.UntilSignal(ctx)
 	defer stop()
+	build := command.Build()
 	d, err := daemon.New(daemon.Options{
-		Config: cfg, Log: logger, Level: level, Reread: load, Version: command.Build().Version,
+		Config: cfg, Log: logger, Level: level, Reread: load, Version: build.Version, Commit: build.Commit,
 	})
 	if err != nil {
 		return err

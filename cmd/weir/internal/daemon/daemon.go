@@ -41,8 +41,8 @@ type Options struct {
 	Level *slog.LevelVar
 	// Reread loads the configuration for a reload. If it is nil, reloading is disabled.
 	Reread func() (config.Config, error)
-	// Version is shown in the status.
-	Version string
+	// Version is shown in the status, and with Commit in the metrics.
+	Version, Commit string
 }
 
 // Daemon is a weir instance. New acquires its resources, and Run serves and then releases them.
@@ -53,6 +53,7 @@ type Daemon struct {
 	reread       func() (config.Config, error)
 	started      time.Time
 	version      string
+	commit       string
 	notify       service.Notifier
 	maxProducers int // limit on producer connections
 	// The runtime's settings at startup.
@@ -96,7 +97,7 @@ func New(o Options) (*Daemon, error) {
 	tightenDataDir(&o.Config, o.Log)
 	d := &Daemon{
 		cfg: o.Config, log: slog.New(newLimiter(o.Log.Handler())), unlimited: o.Log, level: o.Level, reread: o.Reread,
-		started: time.Now(), version: o.Version, notify: service.NewNotifier(),
+		started: time.Now(), version: o.Version, commit: o.Commit, notify: service.NewNotifier(),
 		reloads: make(chan reloadRequest), stopping: make(chan struct{}),
 		gogc: debug.SetGCPercent(-1), memoryLimit: debug.SetMemoryLimit(-1),
 	}
@@ -179,7 +180,7 @@ func (d *Daemon) open(cfg config.Config) error {
 		return err
 	}
 	source := metrics.Source{
-		Status: func() admin.Status { return d.Status(false) }, Sinks: len(cfg.Sinks) > 0,
+		Status: func() admin.Status { return d.Status(false) }, Sinks: len(cfg.Sinks) > 0, Commit: d.commit,
 		SyncTimes: d.syncTimes, AnswerTimes: d.answerTimes, DeliveryTimes: d.deliveryTimes,
 	}
 	if cfg.OTLP != "" {

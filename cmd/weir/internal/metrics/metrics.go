@@ -26,6 +26,8 @@ type Source struct {
 	// Sinks is set if the configuration uses [[sink]] tables. The delivery series then have a sink
 	// label.
 	Sinks bool
+	// Commit tells apart builds of the same version.
+	Commit string
 }
 
 // Handler returns the handler of /metrics.
@@ -53,7 +55,7 @@ type seriesDef struct {
 // series lists the series for the log and its producers.
 var series = []seriesDef{
 	{"weir_ready", "1 if pushes are accepted and no shard has failed.", nil},
-	{"weir_build_info", "Always 1; the label holds the version.", []string{"version"}},
+	{"weir_build_info", "Always 1; the labels hold the version and the commit.", []string{"version", "commit"}},
 	{"weir_start_time_seconds", "Start time, in Unix seconds.", nil},
 	{"weir_used_bytes", "Total size of the segments on disk.", nil},
 	{"weir_max_bytes", "Effective size limit of the log.", nil},
@@ -197,7 +199,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(c.descs[name], prometheus.CounterValue, float64(v), labels...)
 	}
 	gauge("weir_ready", flag(st.Ready))
-	gauge("weir_build_info", 1, st.Version)
+	gauge("weir_build_info", 1, st.Version, c.src.Commit)
 	gauge("weir_start_time_seconds", float64(st.Started.UnixNano())/1e9)
 	gauge("weir_used_bytes", float64(st.UsedBytes))
 	gauge("weir_max_bytes", float64(st.MaxBytes))
