@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -57,12 +58,15 @@ func (a *Arrived) ReadLines(text []byte) error {
 	for line := range bytes.Lines(text) {
 		var record struct {
 			ID      string `json:"id"`
+			Key     string `json:"key"` // the id, in weir receive
 			Payload string `json:"payload"`
 		}
-		if err := json.Unmarshal(line, &record); err != nil || !strings.HasPrefix(record.ID, "sha256:") {
+		err := json.Unmarshal(line, &record)
+		id := cmp.Or(record.ID, record.Key)
+		if err != nil || !strings.HasPrefix(id, "sha256:") {
 			return errors.Join(fmt.Errorf("the line %.200q is not a record with an id", line), err)
 		}
-		a.Deliver(record.Payload, Delivery{ID: record.ID})
+		a.Deliver(record.Payload, Delivery{ID: id})
 	}
 	return nil
 }

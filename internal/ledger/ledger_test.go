@@ -124,3 +124,14 @@ func TestAForkOwesOnlyWhatItPromises(t *testing.T) {
 		t.Errorf("lost %v and invented %v, want queued and x", r.Lost, r.Invented)
 	}
 }
+
+func TestLinesOfTheFileSinkAndOfWeirReceiveCarryIDs(t *testing.T) {
+	var a Arrived
+	err := a.ReadLines([]byte(`{"id":"sha256:1","payload":"x"}` + "\n" + `{"key":"sha256:2","payload":"x"}` + "\n"))
+	if err != nil || a.Copies("x") != 2 {
+		t.Errorf("got %d ids, %v, want 2", a.Copies("x"), err)
+	}
+	if a.ReadLines([]byte(`{"payload":"x"}`)) == nil {
+		t.Error("a line without an id was accepted")
+	}
+}
