@@ -25,7 +25,8 @@ const (
 	// Overhead is an upper bound on the size of a record minus its body.
 	Overhead = 64 << 10
 
-	form = "weir-http-1"
+	family = "weir-http-"
+	form   = family + "1"
 )
 
 // tag is the self-described CBOR tag (55799). Every stored request starts with prefix: the tag, the
@@ -59,8 +60,23 @@ type Request struct {
 	Body   []byte
 }
 
-// Is reports whether a record claims to be a stored request.
-func Is(record []byte) bool { return bytes.HasPrefix(record, []byte(prefix)) }
+// Is reports whether a record claims to be a stored request, of any version.
+func Is(record []byte) bool { return formOf(record) != "" }
+
+// formOf returns the format that a stored request names, or "" if record is not one. In every
+// version, the name is a short text at the start of a short array.
+func formOf(record []byte) string {
+	const array, text, short = 0x80, 0x60, 24 // CBOR heads, which include a length below short
+	b, ok := bytes.CutPrefix(record, []byte(tag))
+	if !ok || len(b) < 2 || b[0]-array >= short || b[1]-text >= short {
+		return ""
+	}
+	name := b[2:min(len(b), 2+int(b[1]-text))]
+	if !bytes.HasPrefix(name, []byte(family)) {
+		return ""
+	}
+	return string(name)
+}
 
 // Encode encodes r as a record. It rejects anything that Decode would reject.
 func Encode(r *Request) ([]byte, error) {
@@ -78,7 +94,10 @@ func Encode(r *Request) ([]byte, error) {
 
 // Decode decodes a record produced by Encode. The result shares no memory with the record.
 func Decode(record []byte) (*Request, error) {
-	if !Is(record) {
+	if name := formOf(record); name != "" && name != form {
+		return nil, fmt.Errorf("stored request: it has the format %q, and this weir reads %s: upgrade weir", name, form)
+	}
+	if !bytes.HasPrefix(record, []byte(prefix)) {
 		return nil, errors.New("stored request: the record lacks the format prefix")
 	}
 	r := new(Request)

@@ -10,8 +10,12 @@ import (
 	"time"
 )
 
+// stateVersion is the format version of the state file. A file without one has version 1.
+const stateVersion = 1
+
 // state is the JSON content of the state file.
 type state struct {
+	Version int `json:"version"`
 	// LastScan is the time of the last complete scan.
 	LastScan time.Time  `json:"looked"`
 	Files    []position `json:"files"`
@@ -29,7 +33,12 @@ func (s *Source) load() error {
 		return err
 	}
 	var saved state
-	if err := json.Unmarshal(text, &saved); err != nil {
+	err = json.Unmarshal(text, &saved) // sets Version even if another field has the wrong type
+	if saved.Version > stateVersion {
+		return fmt.Errorf("%s has format version %d, and this weir reads up to %d: upgrade weir, or remove it to "+
+			"read all files from the beginning", s.set.State, saved.Version, stateVersion)
+	}
+	if err != nil {
 		return fmt.Errorf("%s: %w: remove it to read all files from the beginning", s.set.State, err)
 	}
 	s.lastScan = saved.LastScan
@@ -56,7 +65,7 @@ func (s *Source) save(now time.Time) {
 }
 
 func (s *Source) write() error {
-	saved := state{LastScan: s.lastScan}
+	saved := state{Version: stateVersion, LastScan: s.lastScan}
 	for _, f := range s.files {
 		saved.Files = append(saved.Files, f.position)
 	}

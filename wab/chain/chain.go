@@ -211,6 +211,10 @@ func (c *Chain) add(name string, b []byte) error {
 	if len(b) < headerBytes+entryBytes { // a power cut interrupted its creation
 		return nil
 	}
+	if v := binary.LittleEndian.Uint32(b[8:]); string(b[:8]) == magic && v > version {
+		return &BrokenError{name, fmt.Sprintf("it has format version %d, and this weir reads up to %d: upgrade weir",
+			v, version)}
+	}
 	if string(b[:8]) != magic || binary.LittleEndian.Uint32(b[8:]) != version {
 		if len(b) < headerBytes+2*entryBytes { // a torn first write can leave garbage
 			return nil

@@ -27,7 +27,16 @@ const (
 
 	copyChunk      = 1 << 20
 	maxReportBytes = 64 << 10
+
+	// reportVersion is the format version of a report. A report without one has version 1.
+	reportVersion = 1
 )
+
+// storedReport is the JSON content of a report file.
+type storedReport struct {
+	Version int `json:"version"`
+	*segfile.Damage
+}
 
 // Move moves the segment file name from the shard directory dir to quarantine. stem is its base
 // name without the suffix. Move returns the file's current path, even on error.
@@ -56,7 +65,7 @@ func Keep(fsys vfs.FS, src vfs.File, d *segfile.Damage) (fresh bool, err error) 
 			return false, fmt.Errorf("wab: quarantine: %w", err)
 		}
 	}
-	text, err := json.MarshalIndent(d, "", "  ")
+	text, err := json.MarshalIndent(storedReport{reportVersion, d}, "", "  ")
 	if err != nil {
 		return false, fmt.Errorf("wab: quarantine: %w", err)
 	}
@@ -155,7 +164,13 @@ func readReport(fsys vfs.FS, name string, d *segfile.Damage) error {
 	if err != nil {
 		return err
 	}
-	return json.Unmarshal(b, d)
+	stored := storedReport{Damage: d}
+	err = json.Unmarshal(b, &stored) // sets Version even if another field has the wrong type
+	if stored.Version > reportVersion {
+		return fmt.Errorf("it has format version %d, and this weir reads up to %d: upgrade weir", stored.Version,
+			reportVersion)
+	}
+	return err
 }
 
 // readFile returns at most n bytes of a file.

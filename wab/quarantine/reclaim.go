@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/weir-agent/weir/wab/record"
@@ -51,6 +52,13 @@ func Reclaim(fsys vfs.FS, codec *segment.Codec, found func(shard int, records []
 		c.info = segfile.Info{
 			Name: path.Join(Dir, e.Name), Address: path.Join(dir, stem+segfile.SealedSuffix),
 			Shard: shard, Bytes: e.Size, Codec: codec,
+		}
+		// List gives an unreadable report no Segment. Without it, nothing says which records are owed.
+		if i := slices.IndexFunc(reports, func(r Report) bool {
+			return r.Segment == "" && strings.HasPrefix(r.Name, flat+"-")
+		}); i >= 0 {
+			errs = append(errs, fmt.Errorf("wab: reclaim %s: %s: %s", c.info.Name, reports[i].Name, reports[i].Reason))
+			continue
 		}
 		for _, r := range reports {
 			if r.Segment == c.info.Address && r.Unreadable {

@@ -18,8 +18,16 @@ import (
 
 // A backup is a gzip stream, which provides the checksum. It contains:
 //
-//	the spec as one line of JSON
+//	a backupHeader as one line of JSON
 //	(length, journal record)…   length: unsigned varint
+
+// backupVersion is the format version of a backup. A backup without one has version 1.
+const backupVersion = 1
+
+type backupHeader struct {
+	Version int `json:"version"`
+	Spec
+}
 
 // restoreWait is how long a restore waits for enough nodes with free space.
 const restoreWait = 20 * time.Second
@@ -46,7 +54,7 @@ func (n *Node) Backup(ctx context.Context, path string, to io.Writer) error {
 	}
 	state := log.fold.Messages()
 	z := gzip.NewWriter(to)
-	if _, err := z.Write(append(encode(q.Spec), '\n')); err != nil {
+	if _, err := z.Write(append(encode(backupHeader{backupVersion, q.Spec}), '\n')); err != nil {
 		return err
 	}
 	write := func(records [][]byte) error {
@@ -92,13 +100,18 @@ func (n *Node) Restore(ctx context.Context, from io.Reader) error {
 	}
 	r := bufio.NewReaderSize(z, maxBackupLine)
 	line, err := r.ReadSlice('\n')
-	var spec Spec
+	var header backupHeader
 	if err == nil {
-		err = json.Unmarshal(line, &spec)
+		err = json.Unmarshal(line, &header) // sets Version even if another field has the wrong type
+	}
+	if header.Version > backupVersion {
+		return fmt.Errorf("%w: the backup has format version %d, and this node reads up to %d: upgrade weida", ErrSpec,
+			header.Version, backupVersion)
 	}
 	if err != nil {
 		return fmt.Errorf("%w: not a backup file: %w", ErrSpec, err)
 	}
+	spec := header.Spec
 	if err := n.check(&spec); err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package journal
 
 import (
 	"cmp"
+	"encoding/binary"
 	"fmt"
 	"maps"
 	"slices"
@@ -67,8 +68,12 @@ func (f *Fold) Record(b []byte) error {
 		}
 	case kindNext:
 		f.next = max(f.next, broker.Seq(c.uvarint()))
+		if v, _ := binary.Uvarint(c.b); v > version {
+			return fmt.Errorf("%w: the journal has format version %d, and this weida reads up to %d: upgrade weida",
+				ErrFormat, v, version)
+		}
 	default:
-		c.bad = true
+		return fmt.Errorf("%w: kind %d: if a later release of weida wrote it, upgrade", ErrFormat, kind)
 	}
 	if c.bad {
 		return fmt.Errorf("%w: kind %d", ErrFormat, kind)

@@ -7,10 +7,11 @@
 //	 3    seq, attempt
 //	 4    seq                                 the message is settled
 //	 5    (seq, id)…                          ids of settled messages
-//	 6    seq                                 lower bound for the next message's seq
+//	 6    seq, format version                 lower bound for the next message's seq
 //	 7    like 1, with broker.Message.Known after the id
 //
-// Numbers are unsigned varints, ids are 32 bytes, and labels are length-prefixed strings.
+// Numbers are unsigned varints, ids are 32 bytes, and labels are length-prefixed strings. If the format
+// version is missing, it is 1.
 package journal
 
 import (
@@ -28,9 +29,13 @@ const (
 	kindAttempt   = 3 // seq, attempt
 	kindSettle    = 4 // seq
 	kindIDs       = 5 // (seq, id) of settled messages
-	kindNext      = 6 // the next seq
+	kindNext      = 6 // the next seq, and the format version
 	kindMessageV2 = 7 // like kindMessageV1, with broker.Message.Known after the id
 )
+
+// version is the format version. It shares a record with the next seq, because readers that predate
+// it ignore the rest of that record but refuse an unknown kind.
+const version = 1
 
 const (
 	// PartBytes is the maximum number of body bytes in one record.
@@ -63,8 +68,8 @@ func AppendOp(dst [][]byte, op broker.Op) [][]byte {
 	return dst
 }
 
-// Next returns a record that stores the seq of the next message.
-func Next(seq broker.Seq) []byte { return newRecord(kindNext, uint64(seq)) }
+// Next returns a record that stores the seq of the next message and the format version.
+func Next(seq broker.Seq) []byte { return newRecord(kindNext, uint64(seq), version) }
 
 // KnownID is the id of a settled message, kept for deduplication.
 type KnownID struct {

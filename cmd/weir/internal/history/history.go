@@ -9,11 +9,16 @@
 //	0       4     checksum of the rest
 //	4       4     time / Step
 //	8       4n    one float32 per value, in the order of Values
+//
+// The ring's 8,640 slots are followed by "weir-history" and the format version in 4 bytes. Every
+// version keeps them at that offset. A file without them has version 1.
 package history
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"hash/crc32"
 	"io"
 	"io/fs"
@@ -33,6 +38,10 @@ const (
 	slots     = int64(Span / Step)
 	fileName  = "history"
 	slotBytes = 8 + 4*int(values)
+	ringBytes = int(slots) * slotBytes
+
+	magic   = "weir-history"
+	version = 1
 )
 
 // The values of a sample.
@@ -67,6 +76,8 @@ type History struct {
 	ring []Sample
 	at   []uint32 // time / Step for each slot; 0 if empty
 	file vfs.File // nil if it could not be opened
+	// versioned is set once the file has its version.
+	versioned bool
 }
 
 // Open loads or creates the history file in dir. Even on error it returns a usable History, which
@@ -81,10 +92,17 @@ func Open(dir vfs.FS) (*History, error) {
 		return h, err
 	}
 	h.file = file
-	b := make([]byte, int(slots)*slotBytes)
+	b := make([]byte, ringBytes+len(magic)+4)
 	n, err := file.ReadAt(b, 0)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return h, err
+	}
+	if trailer, ok := bytes.CutPrefix(b[ringBytes:], []byte(magic)); ok {
+		if v := binary.LittleEndian.Uint32(trailer); v > version {
+			return h, errors.Join(fmt.Errorf("the file %s has format version %d, and this weir reads up to %d: "+
+				"upgrade weir, or remove the file", fileName, v, version), h.Close())
+		}
+		h.versioned = true
 	}
 	for i := range slots {
 		slot := b[int(i)*slotBytes : min(n, int(i+1)*slotBytes)]
@@ -116,6 +134,12 @@ func (h *History) Add(now time.Time, s Sample) error {
 	h.ring[i], h.at[i] = s, at
 	if h.file == nil {
 		return nil
+	}
+	if !h.versioned {
+		if _, err := h.file.WriteAt(binary.LittleEndian.AppendUint32([]byte(magic), version), int64(ringBytes)); err != nil {
+			return err
+		}
+		h.versioned = true
 	}
 	_, err := h.file.WriteAt(slot, i*int64(slotBytes))
 	return err

@@ -1,0 +1,39 @@
+package history
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-agent/weir/wab/vfs/vfstest"
+)
+
+func TestLaterVersionIsLeftAlone(t *testing.T) {
+	disk, now := vfstest.NewDisk(), time.Now()
+	add := func() (file []byte, opened error) {
+		h, opened := Open(disk)
+		defer h.Close()
+		now = now.Add(Step)
+		if err := h.Add(now, Sample{1}); err != nil || len(h.Since(now.Add(-Step), now)) != 1 {
+			t.Fatalf("the sample was not kept: %v", err)
+		}
+		file, err := disk.Bytes(fileName)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return file, opened
+	}
+	file, err := add()
+	if err != nil || !bytes.HasSuffix(file, []byte("weir-history\x01\x00\x00\x00")) {
+		t.Fatalf("the file does not end with its version: %v", err)
+	}
+	file[len(file)-4] = 2
+	if err := disk.Overwrite(fileName, 0, file); err != nil {
+		t.Fatal(err)
+	}
+	after, err := add()
+	if err == nil || !strings.Contains(err.Error(), "version 2") || !bytes.Equal(after, file) {
+		t.Errorf("got %v, want an error that names version 2, and an unchanged file", err)
+	}
+}
