@@ -1,3 +1,4 @@
-// Package released has only tests. They use the deprecated Go API as a program written against an
-// earlier release does, and check that it still behaves as it did.
+// Package released has only tests, which hold this module to what its releases offered. They use the
+// deprecated Go API as a program written against a release does. The directory testdata has data that
+// releases stored; its README.md says which tests open it.
 package released

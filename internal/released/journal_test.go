@@ -1,0 +1,75 @@
+package released
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/weida/broker"
+	"github.com/weir-agent/weir/weida/broker/wabstore"
+)
+
+// goldenQueue is a want.json: what the release itself read from the queue.
+type goldenQueue struct {
+	Sender   record.ID   // the producer's fingerprint
+	IDs      []record.ID // of all its messages, settled or not
+	Messages []struct {
+		Seq         broker.Seq
+		ID          record.ID
+		Attempts    uint64
+		Topic       string
+		ContentType string `json:"content_type"`
+		Payload     []byte
+	}
+}
+
+func TestGoldenJournalsOpenWhole(t *testing.T) {
+	for _, name := range []string{"d0e41e2-broker", "5388857-broker"} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			must(t, os.CopyFS(dir, os.DirFS(filepath.Join("testdata", name))))
+			must(t, os.Chmod(filepath.Join(dir, "queue"), 0o700))
+			text, err := os.ReadFile(filepath.Join(dir, "want.json"))
+			must(t, err)
+			var want goldenQueue
+			must(t, json.Unmarshal(text, &want))
+			for range 2 { // the first Load rewrites the journal
+				store, err := wabstore.Open(filepath.Join(dir, "queue"),
+					wabstore.Options{Log: wab.Options{SegmentBytes: wab.MinSegmentBytes}})
+				must(t, err)
+				state, err := store.Load()
+				must(t, err)
+				must(t, store.Close())
+				want.check(t, state)
+			}
+		})
+	}
+}
+
+func (want *goldenQueue) check(t *testing.T, state broker.State) {
+	t.Helper()
+	if len(state.Messages) != len(want.Messages) || len(state.IDs) == 0 {
+		t.Fatalf("%d messages and %d settled ids, want %d and some", len(state.Messages), len(state.IDs),
+			len(want.Messages))
+	}
+	for i, w := range want.Messages {
+		got, m := state.Messages[i], state.Messages[i].Message
+		if got.Seq != w.Seq || got.Attempts != w.Attempts || m.ID != broker.ID(w.ID) || m.Topic != w.Topic ||
+			m.ContentType != w.ContentType || !bytes.Equal(m.Body, w.Payload) {
+			t.Errorf("got %+v with %+v, want %+v", got, m, w)
+		}
+	}
+	q, err := broker.NewQueue(broker.Config{}, state)
+	must(t, err)
+	for _, id := range want.IDs {
+		again := broker.Message{ID: broker.ID(id), Known: sha256.Sum256(append(want.Sender[:], id[:]...))}
+		if _, duplicate, err := q.Admit(&again); !duplicate || err != nil {
+			t.Errorf("%v was not recognized as a duplicate: %v", id, err)
+		}
+	}
+}

@@ -1,0 +1,340 @@
+#!/usr/bin/env python3
+"""Usage: generate.py COMMIT BIN KIND...
+
+Writes the golden directory COMMIT-KIND for each KIND, with the weir and weida in BIN, which must be
+built from COMMIT. README.md describes the kinds. Never regenerate a directory that is committed.
+"""
+
+import base64
+import http.server
+import json
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+import urllib.request
+from pathlib import Path
+
+KEY = "00112233445566778899aabbccddeeff" * 2  # of the encrypted directory; no secret
+BAD = [b"bad text", b"bad \xff\xfe binary"]
+NOT_KEPT = ["*.sock*", "LOCK", "history"]  # the history is large, and has its own kind
+started = []
+
+
+def until(ready):
+    deadline = time.monotonic() + 60
+    while not (result := ready()):
+        if time.monotonic() > deadline:
+            raise TimeoutError("a step took over a minute")
+        time.sleep(0.05)
+    return result
+
+
+def free_port():
+    with socket.socket() as s:
+        s.bind(("127.0.0.1", 0))
+        return s.getsockname()[1]
+
+
+def lines(text):
+    return [json.loads(line) for line in text.splitlines()]
+
+
+def encode(body):
+    return base64.b64encode(body).decode()
+
+
+class Endpoint(http.server.ThreadingHTTPServer):
+    """Answers with status(path, body), and keeps the requests that it accepts."""
+
+    def __init__(self):
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.status, self.accepted = picky, []
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def handle_error(self, request, client_address):
+        pass  # weir was killed
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        body = self.rfile.read(int(self.headers["Content-Length"]))
+        status = self.server.status(self.path, body)
+        if status == 200:
+            self.server.accepted.append({
+                "request": f"{self.command} {self.path}", "key": self.headers["Idempotency-Key"],
+                "tag": self.headers.get("X-Tag", ""), "body": encode(body),
+            })
+        self.send_response(status)
+        self.send_header("Content-Length", "0")
+        self.end_headers()
+
+    do_PUT = do_POST
+
+    def log_message(self, *args):
+        pass
+
+
+def picky(_path, body):
+    return 400 if body.startswith(b"bad") else 200
+
+
+def down(_path, _body):
+    return 503
+
+
+class Work:
+    """A scratch directory in which a release runs, and the golden directory that it fills."""
+
+    def __init__(self, binaries, scratch, golden):
+        self.binaries, self.dir, self.golden = binaries, scratch, golden
+        self.env = {"HOME": str(scratch), "WEIR_CONFIG": "weir.toml", "WEIR_SOCKET": "data/weir.sock", "KEY": KEY}
+        self.endpoint, self.port, self.want = Endpoint(), free_port(), {}
+
+    def run(self, line, *more, stdin=b"", check=True):
+        program, *args = line.split()
+        return subprocess.run([self.binaries / program, *args, *more], cwd=self.dir, env=self.env, input=stdin,
+                              stdout=subprocess.PIPE, stderr=None if check else subprocess.DEVNULL, check=check,
+                              timeout=60).stdout
+
+    def start(self, line, ready=""):
+        program, *args = line.split()
+        p = subprocess.Popen([self.binaries / program, *args], cwd=self.dir, env=self.env, stdout=subprocess.PIPE,
+                             stderr=subprocess.DEVNULL)
+        started.append(p)
+        until(lambda: not ready or self.run(ready, check=False))
+        return p
+
+    def configure(self, text):
+        (self.golden / "weir.toml").write_text(text)
+        for name, value in {"@ENDPOINT@": self.endpoint.server_port, "@PORT@": self.port, "@DIR@": self.dir}.items():
+            text = text.replace(name, str(value))
+        (self.dir / "weir.toml").write_text(text)
+
+    def weir(self):
+        return self.start("weir run", "weir status --json")
+
+    def push(self, records):
+        self.run("weir push -0", stdin=b"".join(r + b"\0" for r in records))
+        return records
+
+    def letters(self):
+        return lines(self.run("weir deadletter export", check=False))
+
+    def settle(self, letters):
+        """Waits until everything is delivered, or is one of so many dead letters."""
+        def settled():
+            self.push([b"good"])  # shows that the endpoint works
+            found = self.letters()
+            return len(found) == letters and not any(one.get("requeued") for one in found)
+        until(settled)
+        self.run("weir drain wait")
+
+    def keep(self, name):
+        shutil.copytree(self.dir / name, self.golden / name, ignore=shutil.ignore_patterns(*NOT_KEPT))
+
+    def finish(self, owed):
+        """Keeps the data directory, and then lets the release deliver it, to learn the ids."""
+        self.keep("data")
+        fields = ("id", "shard", "segment", "index", "status", "reason", "attempts", "appended", "died")
+        self.want["letters"] = [{k: one[k] for k in fields} for one in self.letters()]
+        self.endpoint.status, self.endpoint.accepted = lambda *_: 200, []
+        self.run("weir deadletter requeue --all")
+        p = self.weir()
+        until(lambda: len(self.endpoint.accepted) >= len(owed))
+        self.run("weir drain wait")
+        stop(p)
+        got = sorted(self.endpoint.accepted, key=lambda r: (r["request"], r["body"]))
+        if sorted(r["body"] for r in got) != sorted(map(encode, owed)):
+            raise AssertionError("the release delivered other records than it owed")
+        self.want["deliveries"] = got
+
+
+def stop(p, how=signal.SIGTERM):
+    p.send_signal(how)
+    p.wait(60)
+
+
+def config(wab="", rest='[sink]\ntype = "http"\n[sink.http]\nurl = "http://127.0.0.1:@ENDPOINT@/in"\n'):
+    return f'[admin]\nlisten = ""\n[wab]\ndir = "data"\nsegment_bytes = "64KiB"\n{wab}{rest}'
+
+
+def leave_backlog(w, p, size):
+    """Leaves dead letters, a cursor inside a segment, and a backlog in a sealed and an active one."""
+    for bad in BAD:
+        w.push([b"before", bad, b"after"])
+    w.settle(len(BAD))
+    w.endpoint.status = down
+    owed = w.push([b"sealed %d \xff\n" % i + b"x" * size for i in range(6)])
+    stop(p)  # seals the segments and stores the cursors
+    p = w.weir()
+    for i in range(2):
+        owed += w.push([b"active %d" % i])
+    return p, owed + BAD
+
+
+def plain(w):
+    w.configure(config("shards = 2\n"))
+    w.endpoint.status = down
+    p = w.weir()
+    w.push([b"victim %d " % i + b"v" * 100 for i in range(3)])
+    w.run("weir segment seal")
+    sealed = until(lambda: list(w.dir.glob("data/shard_*/*.sealed")))[0]
+    stop(p)
+    sealed.write_bytes(sealed.read_bytes().replace(b"victim 1", b"damaged!"))
+    w.endpoint.status = picky
+    p = w.weir()
+    until(lambda: w.run("weir quarantine list --json").strip())
+    p, owed = leave_backlog(w, p, 10)
+    stop(p, signal.SIGKILL)
+    w.want["quarantine"] = [
+        {"report": r, "salvage": encode(w.run("weir quarantine salvage", r["name"], check=False))}
+        for r in lines(w.run("weir quarantine list --json"))
+    ]
+    w.finish(owed)
+
+
+def encrypted(w):
+    w.configure(config('compression = "zstd"\nkey_env = "KEY"\nattest = true\n'))
+    p, owed = leave_backlog(w, w.weir(), 1000)  # large enough to be compressed
+    stop(p)
+    w.want["head"] = w.run("weir segment attest").split()[-1].decode()
+    if any(b"active 0" in f.read_bytes() for f in w.dir.glob("data/shard_*/seg_*")):
+        raise AssertionError("the log is not encrypted")
+    w.finish(owed)
+
+
+def routed(w):
+    sink = '[[sink]]\nname = "{0}"\ntype = "http"\nsource = {1}\n[sink.http]\nurl = "http://127.0.0.1:@ENDPOINT@{2}\n'
+    w.configure(config("", '[source.http]\nlisten = "127.0.0.1:@PORT@"\n[source.file]\npaths = ["@DIR@/app.log"]\n'
+                       + sink.format("ahead", '["socket", "file"]', '/ahead"')
+                       + sink.format("behind", '["socket"]', '/behind"')
+                       + sink.format("replay", '["http"]', '"\nformat = "request"')))
+
+    def write(line):
+        with open(w.dir / "app.log", "ab") as f:
+            f.write(line + b"\n")
+        return [line]
+    write(b"bad line")
+    p = w.weir()
+    w.push([BAD[0]])
+    w.settle(3)
+    w.endpoint.status = lambda path, body: picky(path, body) if path == "/ahead" else 503
+    owed = [b"bad line", BAD[0], BAD[0], *w.push([b"for one sink"])]
+    until(lambda: any(r["body"] == encode(b"for one sink") for r in w.endpoint.accepted))
+    w.endpoint.status = down
+    owed += 2 * w.push([b"for two sinks"]) + write(b"stored line")
+    for method in ("POST", "PUT"):
+        owed.append(b"\0\xff body of " + method.encode())
+        url = f"http://127.0.0.1:{w.port}/v1/{method}?a=b"
+        request = urllib.request.Request(url, owed[-1], {"X-Tag": "tag"}, method=method)
+        urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=60).close()
+    until(lambda: b"stored line" in w.run("weir segment dump"))
+    stop(p)
+    owed += write(b"unread line")
+    shutil.copy(w.dir / "app.log", w.golden)
+    w.finish(owed)
+    for r in w.want["deliveries"]:
+        if r["body"] == encode(b"unread line"):
+            r["key"] = ""  # it gets an id when it is read
+    (state,) = [f for f in (w.golden / "data").glob("*") if f.is_file() and str(w.dir).encode() in f.read_bytes()]
+    at = (w.dir / "app.log").stat()
+    state.write_text(state.read_text().replace(str(w.dir), "@DIR@")
+                     .replace(f'"device":{at.st_dev},"inode":{at.st_ino}', '"device":@DEVICE@,"inode":@INODE@'))
+
+
+def history(w):
+    w.configure(config(rest="").replace('listen = ""', 'listen = "127.0.0.1:@PORT@"'))
+    p = w.weir()
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+    def samples():
+        w.push([b"a record"])
+        with opener.open(f"http://127.0.0.1:{w.port}/api/v1/history", timeout=60) as reply:
+            columns = json.load(reply)
+        return len(columns["at"]) == 2 and columns
+    w.want = until(samples)
+    stop(p)
+    (w.golden / "weir.toml").unlink()
+    shutil.copy(w.dir / "data/history", w.golden)
+
+
+def fill_queue(w, address, admin=""):
+    """Leaves two settled messages with ids, and waiting ones, of which the first was delivered once."""
+    w.configure(config(rest=f'[sink]\ntype = "weida"\n[sink.weida]\nurl = "{address}"\nmax_in_flight = 1\n'))
+    (w.golden / "weir.toml").unlink()
+    p = w.weir()
+    acks = lines(w.run("weir push --tracked --json", stdin=b"".join(b"record %d \xff\n" % i for i in range(5))))
+    w.run("weir drain wait")
+    stop(p)
+    w.run("weida send --confirm --topic a.b --content-type text/plain", address, stdin=b"without an id\n")
+
+    def queue():
+        return json.loads(w.run(f"weida queue list --json {admin}"))["queues"][0]
+    w.run("weida sub --queue --count 2", address)
+    until(lambda: queue()["messages"] == 4 and not queue()["consumers"])
+    w.run("weida sub --queue --count 1 --max-bytes 1", address, check=False)  # takes one and returns it
+    until(lambda: not queue()["unsettled"] and not queue()["consumers"])
+    w.want["sender"] = w.run("weida identity --identity data/identity").decode().strip()
+    w.want["ids"] = [ack["id"] for ack in acks]
+
+
+def broker(w):
+    (w.dir / "broker.toml").write_text(
+        f'[broker]\nlisten = ["127.0.0.1:{w.port}"]\n[trust]\nanybody = true\n[admin]\nlisten = ""\n'
+        '[[queue]]\npath = "/q"\nmax_bytes = "16KiB"\nmax_disk_bytes = "512KiB"\n')
+    p = w.start("weida broker run --config broker.toml")
+    fill_queue(w, p.stdout.readline().decode().strip())
+    stop(p)
+    p = w.start("weida broker run --config broker.toml", "weida queue list")  # rewrites the journal
+    w.want["messages"] = lines(w.run("weida queue peek /q --json"))
+    stop(p)
+    (queue,) = (w.dir / "weida-data/queues").iterdir()
+    queue.rename(w.dir / "queue")
+    w.keep("queue")
+
+
+def backup(w):
+    nodes = {f"n{i}": f"127.0.0.1:{free_port()}" for i in (1, 2, 3)}
+    keys = [w.run(f"weida identity --identity {n}/identity").decode().strip() for n in nodes]
+    for n, address in nodes.items():
+        (w.dir / f"{n}.toml").write_text(
+            f'[broker]\ndata_dir = "{n}"\nlisten = ["127.0.0.1:{free_port()}"]\n[trust]\nanybody = true\n'
+            f'[admin]\nlisten = ""\n[cluster]\nname = "golden"\nnode = "{n}"\nlisten = "{address}"\n'
+            f'seeds = {json.dumps(list(nodes.values()))}\npeers = {json.dumps(keys)}\nmax_store = "8GB"\n')
+    for p in [w.start(f"weida broker run --config {n}.toml") for n in nodes]:
+        p.stdout.readline()
+    admin = "--admin n1/admin.sock"
+    address = w.run(f"weida queue create /q --consume * {admin}").decode().split()[0]
+    fill_queue(w, address, admin)
+    w.run("weida request --framing raw", address, stdin=b"a message in two parts " * 50_000)
+    w.want["messages"] = lines(w.run(f"weida queue peek /q --json {admin}"))
+    del w.want["messages"][-1]["payload"]
+    w.run(f"weida cluster backup saved {admin}")
+    w.keep("saved")
+
+
+def main():
+    commit, binaries, *kinds = sys.argv[1:]
+    known = {f.__name__: f for f in (plain, encrypted, routed, history, broker, backup)}
+    for kind in kinds:
+        golden = Path(__file__).resolve().parent / f"{commit}-{kind}"
+        golden.mkdir()
+        with tempfile.TemporaryDirectory() as scratch:
+            w = Work(Path(binaries).resolve(), Path(scratch), golden)
+            try:
+                known[kind](w)
+            except BaseException:
+                shutil.rmtree(golden)
+                raise
+            finally:
+                while started:
+                    stop(started.pop(), signal.SIGKILL)
+        (golden / "want.json").write_text(json.dumps(w.want, indent=1) + "\n")
+
+
+main()
