@@ -4,6 +4,7 @@ export GO ?= go
 BIN := bin
 DATA ?= weir-data
 RECEIVERS := sinks/httpsink/receivertest
+GUARDED := ./internal/compattest $(dir $(wildcard ./cmd/*/internal/*/compat_test.go))
 GOFUMPT := mvdan.cc/gofumpt@v0.12.0
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 VULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.11.0
@@ -11,7 +12,7 @@ VULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.11.0
 # Tests and benchmarks look for servers in bin/ first.
 export PATH := $(CURDIR)/$(BIN):$(PATH):/usr/sbin
 
-.PHONY: vulnerabilities run build test test-all test-cluster test-wine test-weida test-vectors faults faults-tools sinks-servers sinks-test docs release deb package-check clients lint lint-test demo crash recover-bench flakes fuzz compare chaos cluster-chaos bench-smoke clean help receivers-servers receivers sources-programs sources
+.PHONY: snapshots vulnerabilities run build test test-all test-cluster test-wine test-weida test-vectors faults faults-tools sinks-servers sinks-test docs release deb package-check clients lint lint-test demo crash recover-bench flakes fuzz compare chaos cluster-chaos bench-smoke clean help receivers-servers receivers sources-programs sources
 
 run: build ## build weir and run it with the default configuration (ARGS="--sink http …" adds flags)
 	$(BIN)/weir run $(ARGS)
@@ -64,6 +65,10 @@ sources: sources-programs ## send 100,000 events from each real sender while wei
 
 receivers: receivers-servers ## deliver to real servers through a one-minute outage, and print the records' outcomes
 	CI=true $(GO) test -count=1 -timeout 0 -parallel 8 -v -run NothingIsLost ./$(RECEIVERS) -args -long $(CURDIR)/docs/img/receivers.svg
+
+snapshots: ## record additions to the API, commands, settings, routes, JSON and metrics (docs/compatibility.md)
+	SNAPSHOTS=record $(GO) test -vet=off -count=1 -run '^TestCompatible' $(GUARDED)
+	SNAPSHOTS=record $(GO) test -vet=off -count=1 -run '^TestCompatible' -tags cluster $(filter ./cmd/weida/%,$(GUARDED))
 
 docs: ## regenerate the reference pages from the code
 	$(GO) run ./cmd/weir/internal/docgen -docs docs

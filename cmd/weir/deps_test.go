@@ -51,7 +51,10 @@ var edges = map[string][]string{
 	"internal/setting":    {"internal/units", "github.com/BurntSushi/toml"},
 
 	// The harness of tests and benchmarks.
-	"internal/chart":             {},
+	"internal/chart": {},
+	"internal/compattest": {
+		"internal/launch/launchtest", "internal/setting", "github.com/spf13/cobra", "github.com/spf13/pflag",
+	},
 	"internal/ledger":            {},
 	"internal/launch":            {},
 	"internal/launch/launchtest": {"internal/launch", "golang.org/x/sys/windows"},

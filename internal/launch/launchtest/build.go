@@ -3,7 +3,9 @@ package launchtest
 import (
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"maps"
 	"os"
@@ -128,23 +130,50 @@ func shared(t testing.TB, variant, pkg string, build func(out string) error) str
 	// The underscore hides the directory from ./... patterns.
 	out := filepath.Join(Root(), "bin", "_test", strings.ReplaceAll(variant, "/", "_"), path.Base(pkg))
 	once, _ := builds.LoadOrStore(out, sync.OnceValue(func() error {
-		if err := os.MkdirAll(filepath.Dir(out), 0o755); err != nil {
-			return err
-		}
-		lock, err := os.OpenFile(out+".lock", os.O_CREATE|os.O_RDONLY, 0o644)
+		lock, err := lockNextTo(out)
 		if err != nil {
 			return err
 		}
-		defer lock.Close() // unlocks
-		if err := lockFile(lock); err != nil {
-			return fmt.Errorf("lock %s: %w", lock.Name(), err)
-		}
+		defer lock.Close()
 		return build(out)
 	}))
 	if err := once.(func() error)(); err != nil {
 		t.Fatal(err)
 	}
 	return out
+}
+
+// Workspace returns a directory in the user's cache, where another toolchain keeps its downloads and
+// builds between runs. The test has it to itself until it ends.
+func Workspace(t testing.TB, name string) string {
+	t.Helper()
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := filepath.Join(cache, "weir", "tests", name)
+	lock, err := lockNextTo(filepath.Join(dir, "workspace"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { lock.Close() })
+	return dir
+}
+
+// lockNextTo creates the directory of path, and waits until no other process has locked path. Closing
+// the result unlocks it.
+func lockNextTo(path string) (io.Closer, error) {
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return nil, err
+	}
+	lock, err := os.OpenFile(path+".lock", os.O_CREATE|os.O_RDONLY, 0o644)
+	if err != nil {
+		return nil, err
+	}
+	if err := lockFile(lock); err != nil {
+		return nil, errors.Join(fmt.Errorf("lock %s: %w", lock.Name(), err), lock.Close())
+	}
+	return lock, nil
 }
 
 // goBuild leaves out debugging data, which takes long to link, and the commit, so that a commit

@@ -1,0 +1,25 @@
+package cli
+
+import (
+	"net/http"
+	"testing"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/internal/compattest"
+)
+
+func TestCompatibleCommands(t *testing.T) {
+	// The default of --socket depends on these, and else on whether the package is installed.
+	t.Setenv("WEIR_SOCKET", "")
+	t.Setenv("WEIR_DATA_DIR", "weir-data")
+	compattest.Check(t, compattest.Commands(Root()), "weir-commands")
+}
+
+func TestCompatibleSettings(t *testing.T) {
+	compattest.Check(t, compattest.Settings(new(config.Config)), "weir-settings")
+}
+
+func TestCompatibleRoutes(t *testing.T) {
+	compattest.Check(t, compattest.Routes(admin.Options{Metrics: http.NotFoundHandler()}.Handler), "weir-routes")
+}
