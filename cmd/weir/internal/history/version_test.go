@@ -2,6 +2,7 @@ package history
 
 import (
 	"bytes"
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -12,14 +13,13 @@ import (
 func TestLaterVersionIsLeftAlone(t *testing.T) {
 	disk, now := vfstest.NewDisk(), time.Now()
 	add := func() (file []byte, opened error) {
-		h, opened := Open(disk)
-		defer h.Close()
+		h, opened := Open(disk) // h is usable even after an error
 		now = now.Add(Step)
 		if err := h.Add(now, Sample{1}); err != nil || len(h.Since(now.Add(-Step), now)) != 1 {
 			t.Fatalf("the sample was not kept: %v", err)
 		}
 		file, err := disk.Bytes(fileName)
-		if err != nil {
+		if err := errors.Join(err, h.Close()); err != nil {
 			t.Fatal(err)
 		}
 		return file, opened
