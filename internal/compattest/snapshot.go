@@ -72,9 +72,9 @@ func (f Facts) broken(recorded []string) (messages []string) {
 		case len(now) == 0:
 			messages = append(messages, fmt.Sprintf("%s was removed (%s)", name, was))
 		case fresh == "":
-			messages = append(messages, fmt.Sprintf("%s has changed: %q no longer holds", name, was))
+			messages = append(messages, fmt.Sprintf("%s has changed: '%s' no longer holds", name, was))
 		default:
-			messages = append(messages, fmt.Sprintf("%s has changed from %q to %q", name, was, fresh))
+			messages = append(messages, fmt.Sprintf("%s has changed from '%s' to '%s'", name, was, fresh))
 		}
 	}
 	return messages

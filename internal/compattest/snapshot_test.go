@@ -20,12 +20,12 @@ func TestABreakIsNamedAndAnAdditionPasses(t *testing.T) {
 	recorded := []string{"a: accepts from 2", "a: accepts up to 10", "a: int", "a: reloads"}
 	for _, tc := range []struct{ old, replacement, want string }{
 		{"a: int", "a: int\nb: int", "[]"},
-		{"a: int", "a: text", `[a has changed from "int" to "text"]`},
-		{"a: reloads", "b: reloads", `[a has changed: "reloads" no longer holds]`},
+		{"a: int", "a: text", "[a has changed from 'int' to 'text']"},
+		{"a: reloads", "b: reloads", "[a has changed: 'reloads' no longer holds]"},
 		{"from 2", "from 1", "[]"},
-		{"from 2", "from 3", `[a has changed from "accepts from 2" to "accepts from 3"]`},
+		{"from 2", "from 3", "[a has changed from 'accepts from 2' to 'accepts from 3']"},
 		{"to 10", "to 11", "[]"},
-		{"to 10", "to 9", `[a has changed from "accepts up to 10" to "accepts up to 9"]`},
+		{"to 10", "to 9", "[a has changed from 'accepts up to 10' to 'accepts up to 9']"},
 	} {
 		now := strings.Split(strings.Replace(strings.Join(recorded, "\n"), tc.old, tc.replacement, 1), "\n")
 		if got := fmt.Sprint(factsOf(now...).broken(recorded)); got != tc.want {
