@@ -3,6 +3,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -17,6 +18,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/weir-agent/weir/internal/launch/launchtest"
 )
 
 // network is a bridge with one network namespace per machine. It can drop packets between them.
@@ -30,12 +33,8 @@ const subnet = "10.203.0."
 // need skips the test if a prerequisite is missing, or fails it if CI=true.
 func need(t *testing.T, ok bool, what string) {
 	t.Helper()
-	switch {
-	case ok:
-	case os.Getenv("CI") == "true":
-		t.Fatal(what)
-	default:
-		t.Skip(what)
+	if !ok {
+		launchtest.Missing(t, errors.New(what))
 	}
 }
 

@@ -25,10 +25,7 @@ func TestHostileQUICClients(t *testing.T) {
 	}
 	python := filepath.Join(cache, "weir", "senders", "bin", "python")
 	if err := exec.Command(python, "-c", "import aioquic").Run(); err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatalf("missing: aioquic in %s (make sources-programs): %v", python, err)
-		}
-		t.Skip("aioquic is missing: run make sources-programs")
+		launchtest.Missing(t, fmt.Errorf("aioquic in %s (make sources-programs): %w", python, err))
 	}
 	_, file := brokerDir(t, "[[queue]]\npath = \"/q\"\n")
 	p, urls := broker(t, file, 1)

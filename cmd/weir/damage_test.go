@@ -39,7 +39,8 @@ func TestDamageIsFoundShownAndSalvaged(t *testing.T) {
 
 	startWeir(t, dir)
 	await(t, dir, func(s shownStatus) bool { return s.Backlog == 0 })
-	if seen := delivered(t, dir); seen["before the damage"] != 1 || seen["after the damage"] != 1 || len(seen) != 2 {
+	seen := delivered(t, dir).Counts()
+	if seen["before the damage"] != 1 || seen["after the damage"] != 1 || len(seen) != 2 {
 		t.Errorf("delivered %v", seen)
 	}
 	if st := statusOf(t, dir); len(st.Warnings) != 1 || !strings.Contains(st.Warnings[0], "weir quarantine list") {

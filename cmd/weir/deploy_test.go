@@ -20,6 +20,7 @@ import (
 	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/internal/testaddr"
 	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
 // tool returns the path of a program that the test needs. If it is missing, the test is skipped, or
@@ -27,15 +28,7 @@ import (
 func tool(t *testing.T, name, pkg string) string {
 	t.Helper()
 	testtier.Full(t)
-	path, err := exec.LookPath(name)
-	if err == nil {
-		return path
-	}
-	if os.Getenv("CI") == "true" {
-		t.Fatalf("missing: %s", name)
-	}
-	t.Skipf("skipped: %s is not installed (Debian: apt-get install %s)", name, pkg)
-	return ""
+	return sinktest.Program(t, name, "Debian: apt-get install "+pkg)
 }
 
 // The daemon exports every series that a dashboard panel or alert rule uses, from startup.

@@ -1,8 +1,6 @@
 package main
 
 import (
-	"bytes"
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -63,12 +61,8 @@ type shownStatus struct {
 
 func statusOf(t *testing.T, dir string) (st shownStatus) {
 	t.Helper()
-	resp, err := adminClient(dir).Get("http://weir/api/v1/status")
+	err := launch.Admin(filepath.Join(dir, "admin.sock")).Call(t.Context(), http.MethodGet, "/api/v1/status", &st)
 	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	if err := json.NewDecoder(resp.Body).Decode(&st); err != nil {
 		t.Fatal(err)
 	}
 	return st
@@ -332,30 +326,11 @@ func TestStatusScreen(t *testing.T) {
 		st.Dead.Records != 1 {
 		t.Errorf("status --json: %v\n%s", err, out)
 	}
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	watch := exec.CommandContext(ctx, binary(t), "status", "--watch", "--interval", "1ms", "--admin-socket",
-		filepath.Join(dir, "admin.sock"))
-	watch.Cancel = func() error { return watch.Process.Signal(os.Interrupt) }
-	pipe, err := watch.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := watch.Start(); err != nil {
-		t.Fatal(err)
-	}
-	var seen bytes.Buffer
-	for buf := make([]byte, 4096); strings.Count(seen.String(), "Records are being accepted") < 3; {
-		n, err := pipe.Read(buf)
-		if err != nil {
-			t.Fatalf("--watch ended: %v\n%s", err, &seen)
-		}
-		seen.Write(buf[:n])
-	}
-	cancel()
-	_, _ = io.Copy(io.Discard, pipe)
-	_ = watch.Wait() // the context's error
-	if code := watch.ProcessState.ExitCode(); code != 0 {
+	watch := launchtest.Start(t, exec.Command(binary(t), "status", "--watch", "--interval", "1ms", "--admin-socket",
+		filepath.Join(dir, "admin.sock")))
+	watch.AwaitText(watch.Out, func(s string) bool { return strings.Count(s, "Records are being accepted") >= 3 })
+	watch.Signal(os.Interrupt)
+	if code := watch.AwaitExit(); code != 0 {
 		t.Errorf("--watch ended with status %d", code)
 	}
 }

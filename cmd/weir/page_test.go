@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"flag"
 	"fmt"
@@ -356,24 +355,10 @@ func TestOwnersPage(t *testing.T) {
 	for i := range 2 {
 		pushText(t, dir, fmt.Sprintf("bad order %d", i))
 	}
-	open := exec.CommandContext(t.Context(), binary(t), "open", "--print", "--data-dir", dir)
-	out, err := open.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := open.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = open.Process.Kill() // it never exits on its own
-		_ = open.Wait()
-	})
-	address, err := bufio.NewReader(out).ReadString('\n')
-	if err != nil {
-		t.Fatal(err)
-	}
+	open := launchtest.Start(t, exec.Command(binary(t), "open", "--print", "--data-dir", dir))
+	address := open.AwaitLine(open.Out, "")
 	v := view{t: t, ctx: chromium, log: p.Log}
-	v.do(chromedp.EmulateViewport(1200, 900), chromedp.Navigate(strings.TrimSpace(address)))
+	v.do(chromedp.EmulateViewport(1200, 900), chromedp.Navigate(address))
 	v.until(`document.querySelectorAll("#dead tr").length === 3`)
 	if dead := v.text("dead"); !strings.Contains(dead, `field "amount" is no number`) ||
 		!strings.Contains(dead, "422") {

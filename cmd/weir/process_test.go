@@ -1,9 +1,7 @@
 package main
 
 import (
-	"bufio"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -65,32 +63,15 @@ func startCommand(t *testing.T, dir, command string, args ...string) *launchtest
 	return p
 }
 
-// delivered returns how often each payload appears in the file sink's output.
-func delivered(t *testing.T, dir string) map[string]int {
+// delivered returns the file sink's output.
+func delivered(t *testing.T, dir string) *ledger.Arrived {
 	t.Helper()
-	f, err := os.Open(filepath.Join(dir, "delivered.jsonl"))
-	if err != nil {
+	arrived := new(ledger.Arrived)
+	text, err := os.ReadFile(filepath.Join(dir, "delivered.jsonl"))
+	if err := errors.Join(err, arrived.ReadLines(text)); err != nil {
 		t.Fatal(err)
 	}
-	defer f.Close()
-	times := map[string]int{} // a redelivery produces an identical line
-	lines := bufio.NewScanner(f)
-	lines.Buffer(nil, 1<<20)
-	for lines.Scan() {
-		times[lines.Text()]++
-	}
-	seen := map[string]int{}
-	for text, n := range times {
-		var line struct {
-			ID      string `json:"id"`
-			Payload string `json:"payload"`
-		}
-		if err := json.Unmarshal([]byte(text), &line); err != nil || !strings.HasPrefix(line.ID, "sha256:") {
-			t.Fatalf("line %q: %v", text, err)
-		}
-		seen[line.Payload] += n
-	}
-	return seen
+	return arrived
 }
 
 // feeder pushes numbered records, and notes them and their acks in a ledger.
@@ -219,12 +200,7 @@ func TestKilledAtRandomMoments(t *testing.T) {
 	if code := p.Stop(); code != 0 {
 		t.Errorf("exit status %d\n%s", code, p.Log)
 	}
-	var arrived ledger.Arrived
-	text, err := os.ReadFile(filepath.Join(dir, "delivered.jsonl"))
-	if err := errors.Join(err, arrived.ReadLines(text)); err != nil {
-		t.Fatal(err)
-	}
-	verify(t, &a.Sent, &arrived, 10*kills, "--data-dir", dir)
+	verify(t, &a.Sent, delivered(t, dir), 10*kills, "--data-dir", dir)
 }
 
 // awaitEmpty waits until the daemon on dir has no backlog.
@@ -242,7 +218,7 @@ func TestDeliveredWhileRunning(t *testing.T) {
 		t.Fatalf("push: %v\n%s", err, out)
 	}
 	awaitEmpty(t, dir)
-	seen := delivered(t, dir)
+	seen := delivered(t, dir).Counts()
 	if seen["hello"] != 1 || seen["world"] != 1 || len(seen) != 2 {
 		t.Errorf("delivered %v, want hello and world", seen)
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -33,17 +34,13 @@ func TestPushWaitsForTheDaemon(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	cmd := exec.Command(binary(t), "push", "--data-dir", dir, "--wait", "1m")
 	cmd.Stdin = strings.NewReader("early\n")
-	var said bytes.Buffer
-	cmd.Stderr = &said
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	push := launchtest.Start(t, cmd)
 	startWeir(t, dir)
-	if err := cmd.Wait(); err != nil {
-		t.Fatalf("%v\n%s", err, &said)
+	if code := push.AwaitExit(); code != 0 {
+		t.Fatalf("exit status %d\n%s", code, push.Log)
 	}
 	awaitEmpty(t, dir)
-	if n := delivered(t, dir)["early"]; n != 1 {
+	if n := delivered(t, dir).Counts()["early"]; n != 1 {
 		t.Errorf("the record was delivered %d times", n)
 	}
 }
@@ -73,7 +70,7 @@ func TestPush(t *testing.T) {
 				t.Fatalf("exit status %d: %s", code, stderr)
 			}
 			awaitEmpty(t, dir)
-			seen := delivered(t, dir)
+			seen := delivered(t, dir).Counts()
 			for _, w := range tc.want {
 				if seen[w] != 1 {
 					t.Errorf("%q was delivered %d times", w, seen[w])

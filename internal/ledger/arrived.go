@@ -98,6 +98,17 @@ func (a *Arrived) Copies(record string) int {
 	return len(distinctIDs(a.delivered[record]))
 }
 
+// Counts returns how often each record was delivered.
+func (a *Arrived) Counts() map[string]int {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	counts := map[string]int{}
+	for record, deliveries := range a.delivered {
+		counts[record] = len(deliveries)
+	}
+	return counts
+}
+
 // Records returns each delivered record as often as it has copies, sorted.
 func (a *Arrived) Records() (all []string) {
 	a.mu.Lock()

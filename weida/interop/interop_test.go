@@ -2,10 +2,8 @@
 package interop
 
 import (
-	"bufio"
 	"context"
 	"fmt"
-	"io"
 	"maps"
 	"os"
 	"os/exec"
@@ -14,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/weida"
 )
@@ -38,12 +37,7 @@ func check(t testing.TB, err error) {
 func buildPeer(t *testing.T) string {
 	testtier.Full(t)
 	cargo, err := exec.LookPath("cargo")
-	if err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal("cargo is not installed")
-		}
-		t.Skip("needs cargo")
-	}
+	launchtest.Missing(t, err)
 	target := filepath.Join(must(os.UserCacheDir())(t), "weir", "interop")
 	if set := os.Getenv("CARGO_TARGET_DIR"); set != "" {
 		target = set
@@ -64,20 +58,18 @@ func startRust(t *testing.T, program string, client weida.Fingerprint) map[strin
 	cmd := exec.Command(program, "serve", socketDir(t), client.String())
 	cmd.Stderr = os.Stderr
 	stdin := must(cmd.StdinPipe())(t)
-	stdout := must(cmd.StdoutPipe())(t)
-	check(t, cmd.Start())
+	p := launchtest.Start(t, cmd)
 	t.Cleanup(func() {
 		check(t, stdin.Close())
-		check(t, cmd.Wait())
+		check(t, p.Wait())
 	})
 	at := map[string]string{}
-	lines := bufio.NewScanner(stdout)
-	for lines.Scan() && lines.Text() != "ready" {
-		name, address, _ := strings.Cut(lines.Text(), "=")
-		at[name] = address
+	out := p.AwaitText(p.Out, func(s string) bool { return strings.Contains(s, "\nready\n") })
+	for line := range strings.Lines(out) {
+		if name, address, ok := strings.Cut(strings.TrimSpace(line), "="); ok {
+			at[name] = address
+		}
 	}
-	check(t, lines.Err())
-	go func() { _, _ = io.Copy(io.Discard, stdout) }() // returns when the program exits
 	return at
 }
 

@@ -80,8 +80,7 @@ func BuildRelease(t testing.TB, commit, pkg string, flags ...string) string {
 		if err != nil {
 			return err
 		}
-		// With -trimpath the build cache serves the same source in another directory.
-		if err := goBuild(source, out+".new", "./"+pkg, append([]string{"-trimpath"}, flags...)); err != nil {
+		if err := goBuild(source, out+".new", "./"+pkg, flags); err != nil {
 			return err
 		}
 		return os.Rename(out+".new", out)
