@@ -28,15 +28,20 @@ if [ ! -e "$stub" ] || [ "$stub" -ot weida/wine/bcryptprimitives.c ]; then
 	x86_64-w64-mingw32-gcc -shared -O2 -o "$stub" weida/wine/bcryptprimitives.c -ladvapi32
 fi
 
-dir=$(mktemp -d)
-trap 'rm -rf "$dir"' EXIT
-export GOOS=windows GOARCH=amd64 CGO_ENABLED=0
-go build -ldflags=-w -o "$dir/weida.exe" ./cmd/weida
-# Select the library tests that use the inter-process carrier.
-tests=$(awk '/^func Test/ { name = $2; sub(/\(.*/, "", name) } /overEach\(t|= overSystem$/ { print name }' weida/*_test.go |
-	sort -u | paste -sd '|')
-go test -exec wine -count=1 -timeout 5m ./weida/transport/localtransport
-go test -exec wine -count=1 -timeout 5m -run OnWindows ./weida/identity
-go test -exec wine -count=1 -timeout 5m -run "^($tests)\$/^weida.pipe\$" ./weida
-WEIDA_BINARY=$dir/weida.exe go test -exec wine -count=1 -timeout 5m \
-	-run '^(TestOrderAndCount|TestPublishing|TestUnknownPath)$/^pipe$' ./cmd/weida
+# Prints an expression for the tests whose code matches PATTERN, so that their names do not matter.
+tests_with() { # PATTERN FILE...
+	awk -v pattern="$1" '/^func / { name = $2; sub(/\(.*/, "", name) } name ~ /^Test/ && $0 ~ pattern { print name }' \
+		"${@:2}" | sort -u | paste -sd '|' | grep . || { echo "no test in ${*:2} matches $1" >&2; return 1; }
+}
+
+export GOOS=windows GOARCH=amd64 CGO_ENABLED=0 WEIDA_BINARY=$PWD/bin/weida.exe
+go build -ldflags=-w -o "$WEIDA_BINARY" ./cmd/weida
+test=(go test -vet=off -exec wine -count=1 -timeout 5m)
+"${test[@]}" ./weida/transport/localtransport
+tests=$(tests_with . weida/identity/*_windows_test.go)
+"${test[@]}" -run "^($tests)\$" ./weida/identity
+# These tests use the inter-process carrier.
+tests=$(tests_with 'overEach[(]t|= overSystem$' weida/*_test.go)
+"${test[@]}" -run "^($tests)\$/^weida.pipe\$" ./weida
+tests=$(tests_with 'listenAddrs[(]t[)]' cmd/weida/*_test.go)
+"${test[@]}" -run "^($tests)\$/^pipe\$" ./cmd/weida
