@@ -3,7 +3,6 @@
 export GO ?= go
 BIN := bin
 DATA ?= weir-data
-RECEIVERS := sinks/httpsink/receivertest
 GUARDED := ./internal/compattest $(dir $(wildcard ./cmd/*/internal/*/compat_test.go))
 GOFUMPT := mvdan.cc/gofumpt@v0.12.0
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
@@ -12,7 +11,27 @@ VULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.11.0
 # Tests and benchmarks look for servers in bin/ first.
 export PATH := $(CURDIR)/$(BIN):$(PATH):/usr/sbin
 
-.PHONY: snapshots vulnerabilities run build test test-all test-cluster test-wine test-weida test-vectors faults faults-tools sinks-servers sinks-test docs release deb package-check clients lint lint-test demo crash recover-bench flakes fuzz compare chaos cluster-chaos bench-smoke clean help receivers-servers receivers sources-programs sources
+# docs/testing.md describes the tiers. A suite is a list of packages or a build tag.
+TEST_TAGS := cluster,faults,servers,long
+NO_SINKS := noclickhouse,nokafka,nonats,nomysql,nopostgres,nos3
+SERVER_SINKS := $(foreach sink,clickhouse kafka mysql nats pg s3,./sinks/$(sink)sink/...)
+RECEIVERS := ./sinks/httpsink/receivertest
+SENDERS := ./sources/httpsource/sendertest
+# The race detector is ten times slower, so it runs where goroutines share state.
+RACY := ./wab ./ingest ./drain/... ./sources/... ./sinks/filesink ./sinks/httpsink ./sinks/weidasink ./weida/... \
+	./clients/go ./internal/... ./cmd/internal/... ./cmd/weir/internal/... ./cmd/weida/internal/...
+# Tests skip vet because make lint runs it. GORACE disables the race detector's 1 s sleep at exit.
+TEST := $(GO) test -vet=off -shuffle=on -timeout 30m
+export GORACE ?= atexit_sleep_ms=0
+# A broker that is starved of CPU for seconds is presumed dead, so tests beside it yield to it.
+BEHIND := nice -n 19
+# $(call except,PACKAGES) lists all other packages.
+except = $(filter-out $(shell $(GO) list $(1)),$(shell $(GO) list ./...))
+
+.PHONY: vulnerabilities run build test test-short test-all test-race test-cluster test-wine test-weida test-vectors \
+	faults faults-tools sinks-servers sinks-test docs release deb package-check clients lint lint-test demo crash \
+	recover-bench flakes fuzz compare chaos cluster-chaos test-system bench-smoke clean help receivers-servers \
+	receivers sources-programs sources snapshots test-brokers test-servers
 
 run: build ## build weir and run it with the default configuration (ARGS="--sink http …" adds flags)
 	$(BIN)/weir run $(ARGS)
@@ -20,23 +39,34 @@ run: build ## build weir and run it with the default configuration (ARGS="--sink
 build: ## build the binaries into bin/
 	$(GO) build -o $(BIN)/ ./cmd/weir ./cmd/weida ./cmd/weir-bench
 
-# Tests skip vet because make lint runs it. GORACE disables the race detector's 1 s sleep at exit.
-test: export GORACE := atexit_sleep_ms=0
-test: ## run all tests that the installed toolchains allow
-	@$(MAKE) --no-print-directory -j test-all test-cluster test-wine test-weida test-vectors
+test-short: ## run the quick tests, which need only Go
+	$(GO) test -short ./...
 
-# The cluster tests mostly wait for elections, so the other tests run concurrently. They run at the
-# lowest priority, because a broker that is starved of CPU for seconds is presumed dead.
+test: build ## run the tests that need no server, and those of the clients whose toolchains are installed
+	@$(MAKE) --no-print-directory -j2 -k -o build test-all clients test-weida test-cluster test-race test-wine
+
 test-all:
-	nice -n 19 $(GO) test -vet=off -race -shuffle=on -p 3 -parallel 4 -timeout 30m \
-		$$($(GO) list ./... | grep -v '/cmd/weida$$')
+	$(BEHIND) $(TEST) -p 3 -parallel 4 $(call except,./cmd/weida $(SERVER_SINKS) $(RECEIVERS) $(SENDERS))
+	$(BEHIND) $(TEST) -short $(SERVER_SINKS) $(RECEIVERS) $(SENDERS)
 
-# The processes in these tests time each other out too, so they wait for the high-priority tests.
-test-weida: test-cluster test-wine
-	nice -n 19 $(GO) test -vet=off -race -shuffle=on -parallel 4 -timeout 30m ./cmd/weida
+test-race:
+	$(BEHIND) $(TEST) -race -short $(RACY)
+
+test-weida:
+	$(TEST) ./cmd/weida
 
 test-cluster:
-	$(GO) test -vet=off -race -shuffle=on -parallel 8 -tags cluster,faults,servers -run 'TestCluster|TestStore' ./weida/cluster ./cmd/weida
+	$(TEST) -race -tags cluster ./weida/cluster/... ./weida/connector ./cmd/weida/internal/...
+
+test-system: sinks-servers sources-programs faults-tools ## run each suite that needs real servers or root, briefly
+	@CI=true $(MAKE) --no-print-directory -j2 -k test-brokers test-servers
+	CI=true FAULTS=$${FAULTS:-10} $(TEST) -count=1 -parallel 4 -tags faults,servers ./cmd/weir
+
+test-brokers:
+	$(TEST) -count=1 -race -parallel 8 -tags cluster,faults,servers ./cmd/weida
+
+test-servers:
+	$(BEHIND) $(TEST) -count=1 -race -parallel 4 $(RECEIVERS) $(SENDERS) $(SERVER_SINKS)
 
 test-wine:
 	@weida/wine/check.sh
@@ -50,9 +80,9 @@ sinks-servers: ## install missing servers for the sink tests (PostgreSQL, MariaD
 	.ci/install sinks
 
 sinks-test: sinks-servers ## test the sinks against real servers that get killed, and check the ledgers
-	CI=true $(GO) test -race -shuffle=on -count=1 ./sinks/clickhousesink/... ./sinks/kafkasink/... ./sinks/mysqlsink/... ./sinks/natssink/... ./sinks/pgsink/... ./sinks/s3sink/...
-	CI=true $(GO) test -count=1 -v -tags servers -run 'Ledger|Held|LeftOut|Examples|DocumentsWork/(clickhouse|kafka|mysql|nats|postgres|s3)' ./cmd/weir
-	CI=true $(GO) test -race -count=1 -tags cluster,servers -run TestClusterConnectors ./cmd/weida
+	CI=true $(TEST) -count=1 -race $(SERVER_SINKS)
+	CI=true $(TEST) -count=1 -tags servers ./cmd/weir
+	CI=true $(TEST) -count=1 -tags cluster,servers ./cmd/weida
 
 receivers-servers: ## install missing servers for the HTTP sink tests (Debian, as root; mvn)
 	.ci/install receivers
@@ -61,14 +91,14 @@ sources-programs: receivers-servers ## install missing senders for the source te
 	.ci/install senders
 
 sources: sources-programs ## send 100,000 events from each real sender while weir is killed and the servers are down for a minute
-	CI=true $(GO) test -count=1 -timeout 0 -parallel 4 -v -run NothingIsLost ./sources/httpsource/sendertest -args -long
+	CI=true $(GO) test -count=1 -timeout 0 -parallel 4 -v $(SENDERS) -args -long
 
 receivers: receivers-servers ## deliver to real servers through a one-minute outage, and print the records' outcomes
-	CI=true $(GO) test -count=1 -timeout 0 -parallel 8 -v -run NothingIsLost ./$(RECEIVERS) -args -long $(CURDIR)/docs/img/receivers.svg
+	CI=true $(GO) test -count=1 -timeout 0 -parallel 8 -v $(RECEIVERS) -args -long $(CURDIR)/docs/img/receivers.svg
 
 snapshots: ## record additions to the API, commands, settings, routes, JSON and metrics (docs/compatibility.md)
-	SNAPSHOTS=record $(GO) test -vet=off -count=1 -run '^TestCompatible' $(GUARDED)
-	SNAPSHOTS=record $(GO) test -vet=off -count=1 -run '^TestCompatible' -tags cluster $(filter ./cmd/weida/%,$(GUARDED))
+	SNAPSHOTS=record $(GO) test -vet=off -count=1 $(GUARDED)
+	SNAPSHOTS=record $(GO) test -vet=off -count=1 -tags cluster $(filter ./cmd/weida/%,$(GUARDED))
 
 docs: ## regenerate the reference pages from the code
 	$(GO) run ./cmd/weir/internal/docgen -docs docs
@@ -90,20 +120,25 @@ package-check: ## check that the release is reproducible, and that the package i
 	deploy/check.sh
 
 clients: build ## build and test the clients whose toolchains are installed
-	clients/check.sh
+	$(BEHIND) clients/check.sh
 
+# With -trimpath, the macOS checks share their compiled packages with the release.
+lint: DARWIN := GOOS=darwin GOARCH=arm64 CGO_ENABLED=0
 lint: ## check formatting and imports, run vet and staticcheck, and lint new files in the other languages
 	@bad=$$(git ls-files -co --exclude-standard '*.go' | xargs $(GO) run $(GOFUMPT) -l); \
 		if [ -n "$$bad" ]; then echo "not formatted (run: go run $(GOFUMPT) -w .):"; echo "$$bad"; exit 1; fi
+	@for tag in $$(git grep -h --untracked '^//go:build ' '*.go' | cut -d' ' -f2- | tr -cs a-z0-9 '\n' | sort -u); do \
+		case ,$(TEST_TAGS),$(NO_SINKS),linux,darwin,windows,unix, in *,$$tag,*) ;; \
+		*) echo "no target lints or tests the build tag $$tag: add it to the Makefile"; exit 1;; esac; done
 	$(GO) vet ./...
-	$(GO) vet -tags noclickhouse,nokafka,nonats,nomysql,nopostgres,nos3 ./sinks/... ./cmd/weir/...
-	$(GO) vet -tags cluster ./weida/cluster/... ./weida/connector ./cmd/weida/...
-	GOOS=darwin GOARCH=arm64 $(GO) build ./cmd/weir/... ./cmd/weida/... ./wab/... ./clients/go/...
+	$(GO) vet -tags $(TEST_TAGS) ./...
+	$(GO) vet -tags $(NO_SINKS) ./sinks/... ./cmd/weir/...
+	$(DARWIN) $(GO) build -trimpath ./cmd/weir/... ./cmd/weida/... ./wab/... ./clients/go/...
+	$(DARWIN) $(GO) vet -trimpath ./weida/... ./cmd/weida/...
 	GOOS=windows $(GO) vet ./weida ./weida/wire ./weida/transport/... ./cmd/weida
-	GOOS=darwin $(GO) vet ./weida/... ./cmd/weida/...
-	$(GO) run $(STATICCHECK) ./...
-	$(GO) run $(STATICCHECK) -tags cluster ./weida/cluster/... ./weida/connector ./cmd/weida/...
-	$(GO) test -count=1 -run TestImports ./cmd/weir
+	$(GO) run $(STATICCHECK) -tags $(TEST_TAGS) ./...
+	$(GO) run $(STATICCHECK) -tags $(NO_SINKS) -tests=false ./sinks/... ./cmd/...
+	$(TEST) -short ./cmd/weir
 	.ci/lint/run
 
 lint-test: ## check that each linter of the other languages rejects a planted bad file
@@ -115,7 +150,7 @@ demo: build ## push 20,000 records through two SIGKILLs and an outage, and check
 crash: ## test every crash and fault point of the log (plain, with sources, compressed, encrypted), then CRASH_POINTS (default 100000) in random workloads
 	@for packing in $${PACKING:-plain sources compressed encrypted both}; do echo "== $$packing"; \
 		log=$$(mktemp); points=$${CRASH_POINTS:-100000}; [ $$packing = plain ] || points=$$((points / 10)); \
-		CRASH_POINTS=$$points $(GO) test -count=1 -timeout 0 -run 'Crash|Fail|Damage|Random|Kill|Heals|Seeds|Space|Producers' -v ./wab \
+		CRASH_POINTS=$$points $(GO) test -count=1 -timeout 0 -v $(ARGS) ./wab \
 			-args -packing $$packing >$$log 2>&1; status=$$?; grep -v '^=== \|^ *--- PASS' $$log; rm -f $$log; \
 		[ $$status = 0 ] || exit $$status; done
 
@@ -147,7 +182,7 @@ help: ## list the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/'
 
 cluster-chaos: ## kill, pause, stop, partition and upgrade clusters of three and five brokers for CLUSTER_CHAOS (default 1h), and check the ledger
-	CI=true CLUSTER_CHAOS=$(or $(CLUSTER_CHAOS),1h) $(GO) test -tags cluster,faults,long -count=1 -timeout 0 -v -parallel 3 -run 'TestCluster(LosesNothing|Upgrade|Clocks)' ./cmd/weida
+	CI=true CLUSTER_CHAOS=$(or $(CLUSTER_CHAOS),1h) $(GO) test -tags cluster,faults,long -count=1 -timeout 0 -v -parallel 4 ./cmd/weida
 
 chaos: build ## inject kills, faults and full disks while delivering to HTTP, then to a weida broker, for CHAOS each (default 1h), and check the ledger
 	$(BIN)/weir-bench chaos --sink http --for $${CHAOS:-1h}

@@ -27,7 +27,9 @@ for check in */check.sh; do
 		continue
 	fi
 	echo "== $lang"
+	began=$SECONDS
 	"$check"
+	echo "== $lang passed in $((SECONDS - began)) s"
 done
 ./tls.sh sh -c '"$WEIR_CONFORMANCE" daemon -socket "$WEIR_SOCKET"'
 for what in ${skipped[@]+"${skipped[@]}"}; do

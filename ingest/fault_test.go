@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-agent/weir/ingest/frame"
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
@@ -327,6 +328,7 @@ const lenientFrameTimeout = 2 * time.Second
 // Complete frames get their replies before a partial one times out. Idle connections never time
 // out.
 func TestPartialFrameTimesOut(t *testing.T) {
+	testtier.Full(t)
 	t.Parallel()
 	r := start(t, Config{FrameTimeout: lenientFrameTimeout}, wab.Options{})
 	idle := r.dial()
@@ -346,6 +348,7 @@ func TestPartialFrameTimesOut(t *testing.T) {
 // The server does not read while the window is full, so that time does not count towards the frame
 // timeout.
 func TestFullWindowStopsTheClock(t *testing.T) {
+	testtier.Full(t)
 	t.Parallel()
 	r := start(t, Config{FrameTimeout: lenientFrameTimeout, PipelineRecords: 1}, wab.Options{})
 	gate := r.holdSyncs()

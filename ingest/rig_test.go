@@ -33,7 +33,7 @@ func TestAllAgainWithThePoller(t *testing.T) {
 	if os.Getenv(testPolled) != "" {
 		return
 	}
-	again := exec.CommandContext(t.Context(), os.Args[0], "-test.run=.")
+	again := exec.CommandContext(t.Context(), os.Args[0], "-test.run=.", fmt.Sprint("-test.short=", testing.Short()))
 	again.Env = append(os.Environ(), testPolled+"=1")
 	if out, err := again.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)

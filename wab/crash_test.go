@@ -126,7 +126,7 @@ func verify(t *testing.T, disk *vfstest.Disk, l *Ledger, powerCut bool, what str
 
 func TestCrashAtEveryOperation(t *testing.T) {
 	var points, acked atomic.Int64
-	for k := 1; ; k += stride {
+	for k := 1; ; k += stride() {
 		fired := false
 		synctest.Test(t, func(t *testing.T) {
 			disk := vfstest.NewDisk()
@@ -148,7 +148,7 @@ func TestCrashAtEveryOperation(t *testing.T) {
 		}
 	}
 	t.Logf("%d crash points, %d records acked", points.Load(), acked.Load())
-	if points.Load() < 300/stride || acked.Load() < 1000/stride {
+	if int(points.Load()) < 300/stride() || int(acked.Load()) < 1000/stride() {
 		t.Errorf("insufficient coverage: %d crash points, %d records acked", points.Load(), acked.Load())
 	}
 }
@@ -162,7 +162,7 @@ func TestFailEveryOperation(t *testing.T) {
 	} {
 		for _, kind := range kinds {
 			t.Run(fmt.Sprintf("%v/%s", cause, kind), func(t *testing.T) {
-				for k := 1; ; k += stride {
+				for k := 1; ; k += stride() {
 					fired := false
 					synctest.Test(t, func(t *testing.T) {
 						disk := vfstest.NewDisk()

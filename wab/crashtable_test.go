@@ -153,7 +153,7 @@ func TestGoldenTraces(t *testing.T) {
 // TestKillThenPowerCut kills the log at each operation and reopens it. Records that the second
 // process acks must survive a power cut.
 func TestKillThenPowerCut(t *testing.T) {
-	for k := 1; ; k += stride {
+	for k := 1; ; k += stride() {
 		fired := false
 		synctest.Test(t, func(t *testing.T) {
 			disk := vfstest.NewDisk()
@@ -226,7 +226,7 @@ func TestCrashDuringRecovery(t *testing.T) {
 	var points atomic.Int64
 	for name, build := range dirtyDisks() {
 		t.Run(name, func(t *testing.T) {
-			for j := 1; ; j += stride {
+			for j := 1; ; j += stride() {
 				fired := false
 				synctest.Test(t, func(t *testing.T) {
 					image, l := build(t)
@@ -449,7 +449,7 @@ func newerSlot(t *testing.T, disk *vfstest.Disk) int64 {
 
 // Wherever the log crashes, damaged bytes are copied to quarantine before their segment is removed.
 func TestQuarantineSurvivesCrashes(t *testing.T) {
-	for j := 1; ; j += stride {
+	for j := 1; ; j += stride() {
 		fired := false
 		synctest.Test(t, func(t *testing.T) {
 			disk, l := sealedLog(t, 2)

@@ -589,7 +589,7 @@ func TestDamageStatistics(t *testing.T) {
 	}
 	image := disk.Image(vfstest.Choice{Keep: vfstest.KeepNone})
 	closeLog(t, log)
-	flips, maxMissing := 1000/stride, 1
+	flips, maxMissing := 1000/stride(), 1
 	if *packing != "plain" && *packing != "sources" {
 		maxMissing = 40 // a group
 	}

@@ -15,6 +15,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs"
@@ -36,6 +37,9 @@ func TestMain(m *testing.M) {
 	}
 	goleak.VerifyTestMain(m)
 }
+
+// stride is the distance between the operations that a fault loop tests.
+func stride() int { return testtier.Size(11, 1) }
 
 // open opens a log with small segments.
 func open(t *testing.T, fsys vfs.FS) *wab.Log {

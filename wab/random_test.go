@@ -486,7 +486,7 @@ func TestRandomPrograms(t *testing.T) {
 			) {
 				panic(violation(fmt.Sprintf(format, args...)))
 			}, &ta, 3)
-			for range rapid.IntRange(1, 60/stride+10).Draw(rt, "steps") {
+			for range rapid.IntRange(1, 60/stride()+10).Draw(rt, "steps") {
 				w.step()
 			}
 			w.end()
@@ -543,7 +543,7 @@ func TestSeeds(t *testing.T) {
 // TestRandomCrashes runs random programs until CRASH_POINTS disk images have been recovered and
 // checked against the ledger. CRASH_SEED sets the first seed.
 func TestRandomCrashes(t *testing.T) {
-	want, seed := int64(2000/stride), uint64(1)
+	want, seed := int64(2000/stride()), uint64(1)
 	if v := os.Getenv("CRASH_POINTS"); v != "" {
 		n, err := strconv.ParseInt(v, 10, 64)
 		if err != nil {

@@ -164,7 +164,7 @@ func TestHealsAfterEveryFault(t *testing.T) {
 		{"read-only for a while", vfstest.Fault{Kinds: vfstest.Mutating, Err: syscall.EROFS, Sticky: true}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			for k := 1; ; k += stride {
+			for k := 1; ; k += stride() {
 				fired := false
 				synctest.Test(t, func(t *testing.T) {
 					disk := vfstest.NewDisk()

@@ -88,7 +88,7 @@ func mustRead(t *testing.T, s *wab.Shard) []record.Record {
 
 // TestNoSpaceAtEveryByte fills the disk at many different offsets, and then frees space again.
 func TestNoSpaceAtEveryByte(t *testing.T) {
-	for free := int64(0); free < 220_000; free += 2741 * stride {
+	for free := int64(0); free < 220_000; free += 2741 * int64(stride()) {
 		synctest.Test(t, func(t *testing.T) {
 			disk, _, log, l, s := rig(t)
 			mustPush(t, l, s, record.Durable, 100)

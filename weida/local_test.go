@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/weida/message"
 	"github.com/weir-agent/weir/weida/session"
 	"github.com/weir-agent/weir/weida/transport/localtransport"
@@ -151,6 +152,7 @@ func TestInprocRedials(t *testing.T) {
 // Copies for a subscriber with no parked connection count as NoParkedConnection. Other subscribers
 // are not delayed, and the subscription survives.
 func TestNoParkedConnection(t *testing.T) {
+	testtier.Full(t)
 	rig := newRig(t)
 	rig.over = overSystem
 	s := rig.server(Options{})

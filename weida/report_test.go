@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/weida/transport"
 	"github.com/weir-agent/weir/weida/wire"
 )
@@ -71,7 +72,7 @@ func TestDrainWaitsForReports(t *testing.T) {
 		"nothing to be reported": func(*Reporter) {},
 	} {
 		overEach(t, func(t *testing.T, rig *rig) {
-			for range 20 {
+			for range testtier.Size(2, 20) {
 				p := newPairOn(t, rig, Options{})
 				out := must1(p.push.Open(t.Context(), Meta{Report: ReportOrder{Levels: []Level{LevelProcessed}}}))(t)
 				must1(io.WriteString(out, "body"))(t)

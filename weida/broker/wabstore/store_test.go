@@ -14,6 +14,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs"
@@ -228,7 +229,7 @@ func everyOperation(t *testing.T, stride int, fault func(k int) vfstest.Fault) {
 }
 
 func TestCrashAtEveryOperation(t *testing.T) {
-	everyOperation(t, stride, func(k int) vfstest.Fault {
+	everyOperation(t, testtier.Size(7, 1), func(k int) vfstest.Fault {
 		return vfstest.Fault{
 			Kinds: vfstest.Mutating, At: k,
 			Crash: true,
@@ -244,7 +245,7 @@ func TestFailEveryOperation(t *testing.T) {
 		"dropped": {Kinds: vfstest.SyncData, Err: syscall.EIO, Drop: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			everyOperation(t, stride, func(k int) vfstest.Fault {
+			everyOperation(t, testtier.Size(7, 1), func(k int) vfstest.Fault {
 				fault.At = k
 				return fault
 			})
@@ -444,7 +445,7 @@ func TestLogIsNeverStuckAtItsCap(t *testing.T) {
 		if !errors.Is(w.refused[0], wabstore.ErrFull) || first < 100 {
 			t.Fatalf("%d admitted, then %v", first, w.refused[0])
 		}
-		for round := range 20 {
+		for round := range testtier.Size(3, 20) {
 			w.q.Grant(w.key, uint64(1000*(round+1)))
 			w.run()
 			for range 200 { // redeliver the first message repeatedly

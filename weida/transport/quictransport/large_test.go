@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+
+	"github.com/weir-agent/weir/internal/testtier"
 )
 
 const (
@@ -29,6 +31,7 @@ func TestLargeStream(t *testing.T) {
 	if race {
 		size = 64 << 20
 	}
+	size = testtier.Size(8<<20, size)
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestLargeStreamAlone$", "-test.count=1")
 	cmd.Env = append(os.Environ(), largeEnv+"="+strconv.Itoa(size))
 	out, err := cmd.CombinedOutput()

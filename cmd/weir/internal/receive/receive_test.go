@@ -20,6 +20,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"go.uber.org/goleak"
 
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/httpsink"
 	"github.com/weir-agent/weir/sinks/sinktest"
@@ -181,6 +182,7 @@ func TestDuplicatesAreDroppedAcrossRestarts(t *testing.T) {
 // Wherever a crash truncates the file, complete batches are kept and deduplicated, and incomplete
 // ones are removed and accepted again.
 func TestFileCutAtEachByte(t *testing.T) {
+	testtier.Full(t)
 	dir := t.TempDir()
 	push := func(r *Receiver) {
 		mustSend(t, r, "raw", "Idempotency-Key", key("1"))
