@@ -4,7 +4,7 @@
 // the acked records with the stored ones.
 //
 // To add a server, write a function like Nginx in a new file, add it to the receivers table in
-// receivers_test.go, and install the server in the Makefile's receivers-servers target.
+// receivers_test.go, and install the server in the group receivers of .ci/install.
 package receivertest
 
 import (

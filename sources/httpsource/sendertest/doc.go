@@ -2,5 +2,5 @@
 // weir and stopping the server. It checks that every acked event reaches the server.
 //
 // To add a program, add it to senders in senders_test.go, put its configuration in deploy/examples,
-// and install it in the Makefile's sources-programs target.
+// and install it in the group senders of .ci/install.
 package sendertest
