@@ -43,14 +43,14 @@ test-short: ## run the quick tests, which need only Go
 	$(GO) test -short ./...
 
 test: build ## run the tests that need no server, and those of the clients whose toolchains are installed
-	@$(MAKE) --no-print-directory -j2 -k -o build test-all clients test-weida test-cluster test-race test-wine
+	@$(MAKE) --no-print-directory -j2 -k -o build test-all clients test-weida test-cluster test-wine
 
 test-all:
 	$(BEHIND) $(TEST) -p 3 -parallel 4 $(call except,./cmd/weida $(SERVER_SINKS) $(RECEIVERS) $(SENDERS))
 	$(BEHIND) $(TEST) -short $(SERVER_SINKS) $(RECEIVERS) $(SENDERS)
 
-test-race:
-	$(BEHIND) $(TEST) -race -short $(RACY)
+test-race: ## run the quick tests of the concurrent packages under the race detector
+	$(TEST) -race -short $(RACY)
 
 test-weida:
 	$(TEST) ./cmd/weida
@@ -209,4 +209,5 @@ bench-smoke: build $(BIN)/grpc-bench ## run each benchmark briefly, to check tha
 	$(BIN)/weir-bench forward --duration 50ms --passes 1 --records 2000
 	$(BIN)/weir-bench chaos --sink http --for 15s
 	$(BIN)/weir-bench chaos --sink weida --for 20s
-	$(GO) test -run '^$$' -bench . -benchtime 1x ./...
+	$(TEST) -run '^$$' -bench . -benchtime 1x $(call except,./wab)
+	$(TEST) -run '^$$' -bench . -benchtime 1x -short ./wab

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/segment"
 )
@@ -47,7 +48,8 @@ func peakMiB() (float64, error) {
 }
 
 // BenchmarkRecover opens directories with a large backlog, each in a child process. Run it with
-// make recover-bench. It needs about 12 GiB in the temporary directory.
+// make recover-bench. It needs about 12 GiB in the temporary directory. -short only checks that it
+// works, with an eightieth of the segments.
 func BenchmarkRecover(b *testing.B) {
 	for _, test := range []struct {
 		name     string
@@ -59,7 +61,7 @@ func BenchmarkRecover(b *testing.B) {
 	} {
 		b.Run(test.name, func(b *testing.B) {
 			dir := b.TempDir()
-			records, err := cloneSegments(dir, test.segments, test.groups)
+			records, err := cloneSegments(dir, testtier.Size(test.segments/80, test.segments), test.groups)
 			if err != nil {
 				b.Fatal(err)
 			}
