@@ -53,6 +53,7 @@ type Conn struct {
 	// control is a semaphore that serializes SUBSCRIBE, UNSUBSCRIBE and CREDIT handling, so that
 	// acceptors receive events in order.
 	control chan struct{}
+	changes recentChanges // guarded by control
 	// members holds the peer's subscriptions by path, and filters is their total filter count. Both
 	// are guarded by ns.subs.mu.
 	members map[string]*Member
@@ -422,7 +423,7 @@ func (c *Conn) handleUni(s transport.ReceiveStream, at uint64) error {
 	}
 	if p.Kind != wire.KindData {
 		c.resolveSlot(at, nil)
-		return c.dispatchUni(s, p, nil, header)
+		return c.dispatchUni(s, p, nil, header, at)
 	}
 	d, err := parseInitiating(header)
 	if err != nil {
@@ -438,7 +439,7 @@ func (c *Conn) handleUni(s transport.ReceiveStream, at uint64) error {
 }
 
 // dispatchUni dispatches a one-way stream by frame kind.
-func (c *Conn) dispatchUni(s transport.ReceiveStream, p wire.Preamble, batch, header []byte) (err error) {
+func (c *Conn) dispatchUni(s transport.ReceiveStream, p wire.Preamble, batch, header []byte, at uint64) (err error) {
 	switch p.Kind {
 	case wire.KindHello:
 		if err := c.handleHello(header); err != nil {
@@ -456,7 +457,7 @@ func (c *Conn) dispatchUni(s transport.ReceiveStream, p wire.Preamble, batch, he
 	case wire.KindCursor:
 		return c.orders.Read(s, header)
 	case wire.KindSubscribe, wire.KindUnsubscribe, wire.KindCredit:
-		err = c.handleControl(p.Kind, header)
+		err = c.handleControl(p.Kind, header, at)
 	}
 	s.Stop(transport.CodeNoError) // ignore any trailing bytes
 	return err
@@ -536,7 +537,7 @@ func (c *Conn) handleKindless(k transport.Kindless, x exchange) error {
 		return nil
 	case oneWay:
 		k.OneWay()
-		return c.dispatchUni(x.r, p, batch, header)
+		return c.dispatchUni(x.r, p, batch, header, unplaced)
 	}
 	return c.dispatchExchange(x.w, x.r, header)
 }

@@ -124,8 +124,39 @@ func (c *Consumer) Open(ctx context.Context, meta message.Meta) (*OutgoingTransf
 	return t, message.Opened(err)
 }
 
-// handleControl handles a SUBSCRIBE, UNSUBSCRIBE or CREDIT frame. It returns framing errors.
-func (c *Conn) handleControl(kind wire.Kind, header []byte) error {
+// recentChanges lists a link's latest SUBSCRIBE and UNSUBSCRIBE frames. Each stream has its own
+// goroutine, so a frame can be handled after a later one for the same filter.
+type recentChanges []change
+
+type change struct {
+	of wire.Subscription
+	at uint64
+}
+
+// unplaced stands for the place of a stream on a socket, which has none.
+const unplaced = ^uint64(0)
+
+// maxRecentChanges bounds recentChanges.
+const maxRecentChanges = 128
+
+// outdated reports whether a later frame for the subscription was handled. If not, it adds this one.
+func (r *recentChanges) outdated(of wire.Subscription, at uint64) bool {
+	i := slices.IndexFunc(*r, func(c change) bool { return c.of == of })
+	switch {
+	case i >= 0 && (*r)[i].at > at:
+		return true
+	case i >= 0:
+		*r = slices.Delete(*r, i, i+1)
+	case len(*r) == maxRecentChanges:
+		*r = slices.Delete(*r, 0, 1)
+	}
+	*r = append(*r, change{of, at})
+	return false
+}
+
+// handleControl handles a SUBSCRIBE, UNSUBSCRIBE or CREDIT frame. at is its place among the link's
+// streams. It returns framing errors.
+func (c *Conn) handleControl(kind wire.Kind, header []byte, at uint64) error {
 	var credit wire.Credit
 	var err error
 	if kind == wire.KindCredit {
@@ -142,6 +173,9 @@ func (c *Conn) handleControl(kind wire.Kind, header []byte) error {
 		return nil
 	}
 	defer func() { <-c.control }()
+	if kind != wire.KindCredit && at != unplaced && c.changes.outdated(credit.Subscription, at) {
+		return nil
+	}
 	switch kind {
 	case wire.KindSubscribe:
 		c.subscribe(credit.Endpoint, credit.Filter)
