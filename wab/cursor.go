@@ -65,7 +65,7 @@ func (c *cursorStore) write() error {
 	c.saveRequested = false
 	st := cursorfile.State{
 		Next: c.Next, Highest: c.lastNumber, Synced: c.syncedPositionLocked(),
-		Marks: append([]Position(nil), c.Marks...),
+		Marks: append([]Position(nil), c.Marks...), Finished: c.Finished,
 	}
 	if !c.Dirty && st.Synced == c.stored.Synced {
 		c.mu.Unlock()
@@ -119,6 +119,9 @@ func (c *cursorStore) restore(state cursorfile.State) {
 		next = first
 	}
 	c.Restore(next, marks)
+	if state.Next.Segment <= c.lastNumber+1 { // the segments after lastNumber will hold new records
+		c.Finished = cursorfile.Clip(state.Finished, next, Position{Segment: c.lastNumber + 1})
+	}
 	for _, f := range c.leftovers {
 		c.Dirty = c.Dirty || f.number > c.stored.Highest
 	}

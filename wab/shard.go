@@ -2,8 +2,10 @@ package wab
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 
+	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/segment"
@@ -77,14 +79,27 @@ func (s *Shard) Cursor() (Position, []Position) {
 // CursorInterval and on Close. Fully confirmed segments are then recycled or removed.
 //
 // The cursor never moves back, or past the last record: pos is clamped to that range.
-func (s *Shard) Confirm(pos Position, marks []Position) {
+func (s *Shard) Confirm(pos Position, marks []Position) { s.ConfirmRanges(pos, marks, nil) }
+
+// ConfirmRanges is like Confirm, and also stores ascending ranges after pos that are processed, as
+// many as the cursor file holds. They replace the ranges of any earlier call.
+func (s *Shard) ConfirmRanges(pos Position, marks []Position, finished []Range) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if end := s.segs.end(); end.Before(pos) {
+	end := s.segs.end()
+	if end.Before(pos) {
 		pos = end
 	}
 	s.cursor.Move(pos, marks)
+	s.cursor.Finished = cursorfile.Clip(finished, s.cursor.Next, end)
 	signal(s.wakeHousekeeper)
+}
+
+// Finished returns the ranges that were stored with the cursor.
+func (s *Shard) Finished() []Range {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.cursor.Finished)
 }
 
 // StoreCursor returns once the cursor is on stable storage, without waiting for CursorInterval.

@@ -38,5 +38,8 @@ var (
 // Position is a place between records.
 type Position = segfile.Position
 
+// Range is the records between two positions.
+type Range = cursorfile.Range
+
 // MaxMarks is how many marks Confirm keeps.
 const MaxMarks = cursorfile.MaxMarks

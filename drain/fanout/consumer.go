@@ -1,6 +1,7 @@
 package fanout
 
 import (
+	"math"
 	"slices"
 
 	"github.com/weir-agent/weir/wab"
@@ -31,7 +32,8 @@ func (c *Consumer) load() {
 	}
 	c.headStart = uint64(max(0, all-c.shard.log.BacklogFrom(next).Records))
 	c.at.Restore(next, st.Marks)
-	c.at.Dirty = next != st.Next
+	c.at.Finished = cursorfile.Clip(st.Finished, next, c.shard.log.Stats().Committed)
+	c.at.Dirty = next != st.Next || !slices.Equal(c.at.Finished, st.Finished)
 }
 
 // Cursor is like wab.Shard.Cursor, for this consumer.
@@ -43,16 +45,32 @@ func (c *Consumer) Cursor() (wab.Position, []wab.Position) {
 
 // Confirm is like wab.Shard.Confirm, but marks the records before pos as finished only for this
 // consumer.
-func (c *Consumer) Confirm(pos wab.Position, marks []wab.Position) {
+func (c *Consumer) Confirm(pos wab.Position, marks []wab.Position) { c.ConfirmRanges(pos, marks, nil) }
+
+// ConfirmRanges is like wab.Shard.ConfirmRanges, for this consumer.
+func (c *Consumer) ConfirmRanges(pos wab.Position, marks []wab.Position, finished []wab.Range) {
 	s := c.shard
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	was := s.lowestLocked()
 	c.at.Move(pos, marks)
+	c.at.Finished = cursorfile.Clip(finished, c.at.Next, wab.Position{Segment: math.MaxUint64})
 	c.group.signal()
 	if low := s.lowestLocked(); was.Before(low) {
 		s.log.Confirm(low, nil)
 	}
+}
+
+// Finished is like wab.Shard.Finished, for this consumer.
+func (c *Consumer) Finished() []wab.Range {
+	c.shard.mu.Lock()
+	defer c.shard.mu.Unlock()
+	return slices.Clone(c.at.Finished)
+}
+
+// SegmentStates calls wab.Shard.SegmentStates.
+func (c *Consumer) SegmentStates(limit int) []wab.SegmentState {
+	return c.shard.log.SegmentStates(limit)
 }
 
 // StoreCursor is like wab.Shard.StoreCursor, for this consumer.
@@ -73,7 +91,9 @@ func (c *Consumer) store() error {
 	}
 	defer func() { <-c.fileLock }()
 	c.shard.mu.Lock()
-	st := cursorfile.State{Next: c.at.Next, Highest: c.at.Next.Segment, Marks: slices.Clone(c.at.Marks)}
+	st := cursorfile.State{
+		Next: c.at.Next, Highest: c.at.Next.Segment, Marks: slices.Clone(c.at.Marks), Finished: c.at.Finished,
+	}
 	dirty := c.at.Dirty
 	c.at.Dirty = false
 	c.shard.mu.Unlock()

@@ -32,6 +32,8 @@ const (
 //	16  8  instance             56  8  synced up to: segment    80  .. marks: segment u64, index u64
 //	24  8  shard                64  8  synced up to: index       .. 4  CRC-32C of all before it
 //	32  8  next record: segment
+//
+// That is version 1 of a slot. finished.go describes version 2.
 const (
 	magic      = "weir-cur"
 	slotBytes  = 4096
@@ -45,6 +47,8 @@ type State struct {
 	Highest uint64           // the highest segment number used
 	Synced  segfile.Position // the last record known to be on stable storage
 	Marks   []segfile.Position
+	// Finished lists, in ascending order, the ranges after Next that are already processed.
+	Finished []Range
 }
 
 // Cursor is an in-memory cursor.
@@ -52,6 +56,8 @@ type Cursor struct {
 	Next  segfile.Position // the first unconfirmed record
 	Marks []segfile.Position
 	Dirty bool // changed since the last save
+	// Finished is as in State. It is replaced, never modified.
+	Finished []Range
 }
 
 // Move advances the cursor to pos, never backwards, and copies up to MaxMarks marks.
@@ -113,7 +119,7 @@ func (c *File) appendSlot(b []byte, st State) []byte {
 		b = binary.LittleEndian.AppendUint64(b, m.Segment)
 		b = binary.LittleEndian.AppendUint64(b, m.Index)
 	}
-	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)))
+	return appendRanges(binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli))), st)
 }
 
 // parseSlot returns a slot's state and generation, and whether it is valid for this shard.
@@ -141,6 +147,7 @@ func (c *File) parseSlot(b []byte) (State, uint64, bool) {
 	for i := range int(n) {
 		st.Marks = append(st.Marks, segfile.Position{Segment: word(10 + 2*i), Index: word(11 + 2*i)})
 	}
+	st.Finished = parseRanges(b, end+4, st.Next)
 	return st, word(1), true
 }
 
