@@ -4,16 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/flow"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
 )
 
 // Shard is the drain's view of a log shard: a *wab.Shard, or a *fanout.Consumer if several drains
-// deliver the same records. See wab.Shard for the methods.
+// deliver the same records. See wab.Shard for the methods. A Shard should also have its Finished,
+// ConfirmRanges and SegmentStates. Without them a restart resends what was delivered behind a failing
+// record, and the drain looks for good records only in the newest segment.
 type Shard interface {
 	Cursor() (wab.Position, []wab.Position)
 	Confirm(pos wab.Position, marks []wab.Position)
@@ -25,21 +29,23 @@ type Shard interface {
 // Drain delivers the records of a set of shards, and requeued dead letters, to one sink. It is safe
 // for concurrent use.
 type Drain struct {
-	opts        Options
-	sink        sinks.Sink
-	workers     []*worker // one per shard, then one for requeued letters
-	limiter     rateLimiter
-	provisional *provisionalLetters
-	paused      atomic.Bool
-	ran         atomic.Bool
-	oneByOne    bool // the sink sends one request per record
+	opts     Options
+	sink     sinks.Sink
+	workers  []*worker // one per shard, then one for requeued letters
+	limiter  rateLimiter
+	dead     *deadletter.Store
+	news     *news
+	paused   atomic.Bool
+	ran      atomic.Bool
+	oneByOne bool // the sink sends one request per record
+	single   bool // the sink gets one record per call, to keep the order
 }
 
-// orderedRecords is the maximum batch size for a sinks.InOrder sink. It is small because the whole
-// batch is redelivered after a crash.
+// orderedRecords is the maximum batch size for a sinks.InOrder sink. It is small because a sink
+// that does not report each record has the whole batch redelivered after a crash.
 const orderedRecords = 32
 
-// requeueWorker is the shard number of the worker that delivers requeued letters.
+// requeueWorker is the shard number of the worker that delivers requeued and parked letters.
 const requeueWorker = -1
 
 // New validates opts and returns a drain that is idle until Run is called. The caller still owns
@@ -49,7 +55,7 @@ func New[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts Opti
 	if err != nil {
 		return nil, err
 	}
-	d := &Drain{opts: opts, sink: sink, provisional: newProvisionalLetters(dead, opts.HoldInterval)}
+	d := &Drain{opts: opts, sink: sink, dead: dead, news: newNews()}
 	d.limiter.rate = float64(opts.RateLimit)
 	if s, ok := sink.(sinks.OneByOne); ok {
 		d.oneByOne = s.OneByOne()
@@ -57,21 +63,32 @@ func New[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts Opti
 	if s, ok := sink.(sinks.InOrder); ok && s.InOrder() {
 		d.opts.MaxInFlight, d.opts.BatchRecords = 1, min(d.opts.BatchRecords, orderedRecords)
 	}
+	if opts.NeverOvertake {
+		s, ok := sink.(flow.OrderKeeper)
+		d.opts.MaxInFlight, d.single = 1, !ok || !s.KeepsOrder()
+	}
 	for _, s := range shards {
 		st := s.Stats()
-		o := &shardOrigin{shard: s, number: st.Shard, dead: dead, opts: &d.opts}
-		w := &worker{origin: o, number: st.Shard, expires: true}
+		o := &shardOrigin{shard: s, number: st.Shard, dead: dead, opts: &d.opts, news: d.news}
+		w := &worker{origin: o, number: st.Shard}
 		w.meter.stats.Confirmed, w.meter.stats.Read = st.Confirmed, st.Confirmed
 		d.add(w)
 	}
-	d.add(&worker{origin: newLetterOrigin(dead, &d.opts), number: requeueWorker})
+	letters := &worker{origin: &letterOrigin{dead: dead, opts: &d.opts, news: d.news}, number: requeueWorker}
+	d.add(letters)
+	d.news.letters = letters
 	return d, nil
 }
 
 func (d *Drain) add(w *worker) {
-	w.drain, w.wake = d, make(chan struct{}, 1)
+	w.drain, w.wake, w.asides = d, make(chan struct{}, 1), make(chan *asideRequest)
 	w.meter.stats.Shard, w.meter.latency = w.number, newLatency()
 	d.workers = append(d.workers, w)
+}
+
+// workerOf returns the worker of a shard, or the first one if the log has no such shard.
+func (d *Drain) workerOf(shard int) *worker {
+	return d.workers[max(slices.IndexFunc(d.workers, func(w *worker) bool { return w.number == shard }), 0)]
 }
 
 var errRanBefore = errors.New("drain: Run was already called")
@@ -92,16 +109,7 @@ func (d *Drain) Run(ctx context.Context) error {
 			}
 		})
 	}
-	retryCtx, stopRetries := context.WithCancel(ctx)
-	retries := make(chan struct{})
-	go func() {
-		defer close(retries)
-		d.provisional.run(retryCtx)
-	}()
 	wg.Wait()
-	stopRetries()
-	<-retries
-	d.provisional.stop(d.opts.HangGrace)
 	return errors.Join(errs...)
 }
 
@@ -114,10 +122,7 @@ func (d *Drain) Resume() { d.setPaused(false) }
 func (d *Drain) setPaused(to bool) {
 	d.paused.Store(to)
 	for _, w := range d.workers {
-		select {
-		case w.wake <- struct{}{}:
-		default:
-		}
+		w.signal()
 	}
 }
 

@@ -40,7 +40,7 @@ func poison(o sinks.Outcome, bad ...string) func(context.Context, sinks.Batch) [
 	}
 }
 
-// After a partial delivery, only the undelivered records are resent, and the cursor waits for them.
+// After a partial delivery, only the undelivered records are resent, and they are kept until then.
 func TestPartialDeliveryRetriesOnlyTheRest(t *testing.T) {
 	bubble(t, func(t *testing.T, b *fixture) {
 		b.push(0, "a", "b", "c", "d")
@@ -56,8 +56,8 @@ func TestPartialDeliveryRetriesOnlyTheRest(t *testing.T) {
 		})
 		b.run(s, Options{})
 		advance(30 * time.Second)
-		if got := b.log.Shards()[0].Stats().BacklogRecords; got != 4 {
-			t.Errorf("%d records are unconfirmed while the first is not delivered, want 4", got)
+		if st := b.dead.Stats(); st.Letters != 2 || st.Parked != 2 {
+			t.Errorf("%+v while two records are not delivered, want them parked", st)
 		}
 		release.Store(true)
 		advance(2 * time.Minute)
@@ -68,7 +68,8 @@ func TestPartialDeliveryRetriesOnlyTheRest(t *testing.T) {
 				t.Errorf("attempt %d sent %s, want [a b c d] first, then a and c", i, got)
 			}
 		}
-		if st := b.shard(0); st.Delivered != 4 || b.log.Shards()[0].Stats().BacklogRecords != 0 {
+		if st := b.shard(0); st.Delivered+b.drain.Stats().Requeued.Delivered != 4 || len(b.letters()) != 0 ||
+			b.log.Shards()[0].Stats().BacklogRecords != 0 {
 			t.Errorf("in the end: %+v", st)
 		}
 		b.close()
@@ -249,8 +250,8 @@ func TestOneBadRecordIsIsolated(t *testing.T) {
 					s := scripted(poison(o, all[at]))
 					b.run(s, Options{MaxInFlight: 1})
 					advance(time.Second)
-					if n := len(s.calls()); n > 23 {
-						t.Errorf("%d requests, want 23 at most", n)
+					if n := len(s.calls()); n > 24 {
+						t.Errorf("%d requests, want 24 at most", n)
 					}
 					b.push(0, "behind")
 					advance(time.Second)

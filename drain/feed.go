@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -12,15 +11,18 @@ import (
 // batch is a run of records from a feed and the position after them. An empty batch only advances
 // the position to end.
 type batch struct {
-	records []record.Record
-	end     wab.Position
-	shard   int
+	items
+	end wab.Position
 	// storeEnd is set if the batch's end depends on timing and must be stored before the batch is
 	// sent. Otherwise the batch could get a different end and key after a restart, and the endpoint
 	// would not recognize the duplicate.
 	storeEnd bool
 	// skipped counts the records before end that Options.Sources filtered out.
 	skipped uint64
+	// earlier counts the records before end that an earlier run has finished.
+	earlier int
+	// parked is set if it holds parked letters.
+	parked bool
 }
 
 // feed produces batches. It is not safe for concurrent use.
@@ -32,73 +34,19 @@ type feed interface {
 	close() error
 }
 
-// origin supplies a worker's records and stores their outcomes.
-type origin interface {
-	// open returns a feed that starts at the first unfinished record.
-	open() feed
-	// confirm reports that all batches up to end are finished. marks are the ends of the batches in
-	// flight.
-	confirm(end wab.Position, marks []wab.Position)
-	// storeCursor makes the last confirm durable.
-	storeCursor() error
-	// deadLetter durably stores dead letters.
-	deadLetter(ctx context.Context, letters []deadletter.Letter) error
-	// settle marks records as delivered, for origins where confirm does not.
-	settle(ctx context.Context, records []record.Record) error
-	// needsSettle reports whether settle must be called.
-	needsSettle() bool
-}
-
-// shardOrigin is the origin backed by a log shard.
-type shardOrigin struct {
-	shard  Shard
-	number int
-	dead   *deadletter.Store
-	opts   *Options
-	// oldMarks are the ends of a previous run's batches. They remain cursor marks until those
-	// batches are admitted again.
-	oldMarks []wab.Position
-}
-
-func (o *shardOrigin) open() feed {
-	at, marks := o.shard.Cursor()
-	o.oldMarks = marks
-	reader := o.shard.NewReader(at)
-	reader.Only(o.opts.Sources)
-	return &shardFeed{number: o.number, opts: o.opts, reader: reader, marks: marks, end: at}
-}
-
-func (o *shardOrigin) confirm(end wab.Position, marks []wab.Position) {
-	last := end
-	if len(marks) > 0 {
-		last = marks[len(marks)-1]
-	}
-	for len(o.oldMarks) > 0 && !last.Before(o.oldMarks[0]) {
-		o.oldMarks = o.oldMarks[1:]
-	}
-	o.shard.Confirm(end, append(marks, o.oldMarks...))
-}
-
-func (o *shardOrigin) storeCursor() error { return o.shard.StoreCursor() }
-
-func (o *shardOrigin) deadLetter(ctx context.Context, letters []deadletter.Letter) error {
-	return o.dead.Add(ctx, letters...)
-}
-
-func (o *shardOrigin) settle(context.Context, []record.Record) error { return nil }
-func (o *shardOrigin) needsSettle() bool                             { return false }
-
 // shardFeed reads a shard, starting at the cursor. Up to the last mark, it reproduces the batches
 // of the previous run.
 type shardFeed struct {
-	number  int
-	opts    *Options
-	reader  *wab.Reader
-	marks   []wab.Position
-	part    []record.Record // read so far of the batch that ends at marks[0]
-	end     wab.Position    // end of the previous batch
-	lastLen int             // number of records in the previous batch
-	skipped uint64          // reader.Others() at the end of the previous batch
+	number   int
+	opts     *Options
+	reader   *wab.Reader
+	marks    []wab.Position
+	finished ranges          // finished by an earlier run
+	dropped  int             // how many of those reread has dropped since the previous batch
+	part     []record.Record // read so far of the batch that ends at marks[0]
+	end      wab.Position    // end of the previous batch
+	lastLen  int             // number of records in the previous batch
+	skipped  uint64          // reader.Others() at the end of the previous batch
 
 	carry *record.Record // already read, but did not fit in the previous batch
 }
@@ -110,6 +58,8 @@ func (f *shardFeed) next(ctx context.Context) (batch, error) {
 	if err == nil {
 		b.skipped = f.reader.Others() - f.skipped
 		f.skipped += b.skipped
+		b.spans = spansOf(b.records, b.end)
+		b.earlier, f.dropped = f.dropped+b.len()-b.without(f.finished).len(), 0
 	}
 	return b, err
 }
@@ -135,10 +85,9 @@ func (f *shardFeed) await(ctx context.Context) (batch, error) {
 
 // cut returns the next batch, which is empty if no records are available.
 func (f *shardFeed) cut(ctx context.Context) (batch, error) {
-	b := batch{shard: f.number, end: f.reader.Position()}
+	b := batch{items: items{shard: f.number}, end: f.reader.Position()}
 	if len(f.marks) > 0 {
-		var err error
-		if f.part, err = f.reader.Next(f.part, maxBatchRecords, maxBatchBytes, f.marks[0]); err != nil {
+		if err := f.reread(); err != nil {
 			return b, err // f.part is kept, so the next call completes the same batch
 		}
 		b.records, b.end = f.part, f.reader.Position()
@@ -164,6 +113,20 @@ func (f *shardFeed) cut(ctx context.Context) (batch, error) {
 		return f.done(b), nil
 	}
 	return f.linger(ctx, b, size)
+}
+
+// reread reads up to the next mark into f.part. It drops finished records as it goes, because there
+// may be any number of them.
+func (f *shardFeed) reread() error {
+	for {
+		more, err := f.reader.Next(nil, f.opts.BatchRecords, f.opts.BatchBytes, f.marks[0])
+		read := items{records: more, spans: spansOf(more, f.reader.Position())}
+		kept := read.without(f.finished)
+		f.part, f.dropped = append(f.part, kept.records...), f.dropped+read.len()-kept.len()
+		if err != nil || len(more) == 0 {
+			return err
+		}
+	}
 }
 
 // done records b as the previous batch and returns it.

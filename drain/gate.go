@@ -11,8 +11,8 @@ type gate struct {
 	pace      rateController
 	failures  int       // consecutive failures
 	failedAt  time.Time // last counted failure; attempts started earlier are not counted
-	retryAt   time.Time // end of the backoff
-	notBefore time.Time // end of a Retry-After delay or a hold
+	retryAt   time.Time // end of the backoff or hold
+	notBefore time.Time // end of a Retry-After delay
 	held      bool
 }
 
@@ -38,31 +38,37 @@ func (g *gate) opensAt() time.Time {
 	if g.retryAt.After(at) {
 		at = g.retryAt
 	}
-	if g.pace.rate > 0 && g.pace.next.After(at) {
+	if g.pace.rate > 0 && g.pace.next.After(at) && g.failures < outageFailures {
 		at = g.pace.next
 	}
 	return at
 }
 
-// success records an attempt that delivered at least one record, and reports whether the endpoint
-// had been failing.
-func (g *gate) success(now, started time.Time, requests int) (recovered bool) {
-	recovered = g.failures > 0
-	if g.failures >= outageFailures {
+// success records an attempt that delivered at least one record. If it is from the front and ends an
+// outage, the rate starts low.
+func (g *gate) success(now, started time.Time, requests int, front bool) {
+	if g.failures >= outageFailures && front {
 		g.pace.startRamp(now, g.opts)
 	}
-	if g.held {
-		g.held, g.notBefore = false, time.Time{}
-	}
-	g.failures, g.retryAt = 0, time.Time{}
 	g.pace.refineCapacity(started, requests, 0)
-	g.pace.grow(now)
-	return recovered
+	g.answered(now)
 }
+
+// answered records an attempt that the endpoint coped with, whatever it did with the records.
+func (g *gate) answered(now time.Time) {
+	g.reopen()
+	g.pace.grow(now)
+}
+
+// unthrottle lifts the limit on the rate.
+func (g *gate) unthrottle() { g.pace = rateController{oneByOne: g.pace.oneByOne} }
+
+// reopen ends a backoff or hold.
+func (g *gate) reopen() { g.failures, g.retryAt, g.held = 0, time.Time{}, false }
 
 // failure records an attempt that delivered nothing. Concurrent attempts count as one failure.
 func (g *gate) failure(now, started time.Time) {
-	if started.Before(g.failedAt) {
+	if started.Before(g.failedAt) && g.failures > 0 {
 		return
 	}
 	g.failedAt, g.held = now, false
@@ -85,11 +91,10 @@ func (g *gate) overload(now, started time.Time, accepted, refused int) {
 	}
 }
 
-// hold marks the shard as held and blocks new attempts for the given time.
-func (g *gate) hold(now time.Time, wait time.Duration) {
+// hold marks the shard as held and blocks new attempts for the hold interval.
+func (g *gate) hold(now time.Time) {
 	g.failures++
-	g.failedAt, g.held = now, true
-	g.wait(now, wait)
+	g.failedAt, g.retryAt, g.held = now, now.Add(g.opts.holdWait()), true
 }
 
 // wait blocks new attempts for d.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/sinks/httpsink"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -57,6 +58,7 @@ const always = 1 << 40
 // TestStatusSweep has the endpoint return each status from 200 to 599, both once and persistently.
 // It checks that no record is lost and logs how each status was handled.
 func TestStatusSweep(t *testing.T) {
+	testtier.Full(t)
 	t.Parallel()
 	type row struct{ outcome, sweep string }
 	table := map[row][]int{}

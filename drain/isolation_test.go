@@ -11,6 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/drain/internal/policy"
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
@@ -118,6 +120,7 @@ var kinds = map[string]bool{"a request for each record": true, "a request for ea
 // A record that the endpoint never accepts is found and dead-lettered, whatever its position and
 // error. The other records are delivered once.
 func TestFailingRecordDoesNotBlockOthers(t *testing.T) {
+	testtier.Full(t)
 	t.Parallel()
 	for name, single := range kinds {
 		for _, inFlight := range []int{1, 4} {
@@ -223,6 +226,7 @@ func TestOutageCausesNoDeadLetters(t *testing.T) {
 
 // Random failures cause no dead letters at any failure rate.
 func TestRandomFailuresCauseNoDeadLetters(t *testing.T) {
+	testtier.Full(t)
 	t.Parallel()
 	for name, single := range kinds {
 		for _, chance := range []float64{0.1, 0.3, 0.5, 0.7} {
@@ -254,6 +258,7 @@ func TestRandomFailuresCauseNoDeadLetters(t *testing.T) {
 // Neither a flapping endpoint nor a proxy that routes every other request to a broken server causes
 // dead letters.
 func TestFlappingEndpointCausesNoDeadLetters(t *testing.T) {
+	testtier.Full(t)
 	t.Parallel()
 	for name, single := range kinds {
 		for _, period := range []time.Duration{0, 10 * time.Millisecond, 10 * time.Second, 2 * time.Minute} {
@@ -307,7 +312,7 @@ func TestShardThatIsNeverAcceptedWaits(t *testing.T) {
 					b.push(1, fmt.Sprint("fine ", i))
 					advance(time.Second)
 				}
-				if n := b.shard(0).DeadLettered; n > maxRejections {
+				if n := b.shard(0).DeadLettered; n > policy.Credit {
 					t.Errorf("%d records were dead-lettered", n)
 				}
 				if n := b.shard(1).Delivered; n < 999 {
@@ -326,7 +331,7 @@ func TestShardThatIsNeverAcceptedWaits(t *testing.T) {
 	}
 }
 
-// An endpoint that rejects everything causes a hold, not dead letters. Delivery resumes when it
+// An endpoint that rejects everything causes a hold, not final dead letters. Delivery resumes when it
 // recovers.
 func TestEndpointThatRejectsEverythingIsHeld(t *testing.T) {
 	t.Parallel()
@@ -346,8 +351,11 @@ func TestEndpointThatRejectsEverythingIsHeld(t *testing.T) {
 						b.run(e, Options{MaxInFlight: inFlight, BatchRecords: 200})
 						advance(time.Hour)
 						st := b.shard(0)
-						if count > maxRejections && (st.State != Held || len(b.letters()) != 0) {
-							t.Errorf("state %v and %d letters, want held and none", st.State, len(b.letters()))
+						if count > policy.Credit && st.State != Held {
+							t.Errorf("state %v, want held", st.State)
+						}
+						if dead := b.dead.Stats(); dead.Parked != dead.Letters || dead.Parked > policy.Credit {
+							t.Errorf("%+v, want no final letter, and at most %d parked", dead, policy.Credit)
 						}
 						t.Logf("%d attempts, %d letters, %v", st.Attempts, len(b.letters()), st.State)
 						e.mu.Lock()
@@ -376,7 +384,7 @@ func TestManyBadRecordsInARow(t *testing.T) {
 				bubble(t, func(t *testing.T, b *fixture) {
 					e := newReceiver(single, failsOn("bad", o))
 					all := numbered(0, 600)
-					for i := 60; i < 120; i++ { // more than maxRejections
+					for i := 60; i < 120; i++ { // more than policy.Credit
 						all[i] = fmt.Sprint("bad ", i)
 					}
 					b.push(0, all...)

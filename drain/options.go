@@ -13,16 +13,17 @@ import (
 // Options configures a Drain. Zero fields get their defaults.
 type Options struct {
 	// See Declare for these fields.
-	BatchRecords int
-	BatchBytes   int
-	Linger       time.Duration // negative disables lingering
-	MaxInFlight  int
-	MaxAge       time.Duration
-	RateLimit    int
-	SinkTimeout  time.Duration
-	BackoffMin   time.Duration
-	BackoffMax   time.Duration
-	HoldInterval time.Duration
+	BatchRecords  int
+	BatchBytes    int
+	Linger        time.Duration // negative disables lingering
+	MaxInFlight   int
+	MaxAge        time.Duration
+	RateLimit     int
+	SinkTimeout   time.Duration
+	BackoffMin    time.Duration
+	BackoffMax    time.Duration
+	HoldInterval  time.Duration
+	NeverOvertake bool
 
 	// Sources selects the sources whose records are delivered; default all. Other records are
 	// skipped.
@@ -53,6 +54,8 @@ type Observer struct {
 	// DeadLettered is called after n records of a shard were dead-lettered, with the first one's
 	// reason.
 	DeadLettered func(shard, n int, reason string)
+	// Parked, if set, is called instead of DeadLettered for records that the drain will retry.
+	Parked func(shard, n int, reason string)
 	// Panicked is called after a panic in the sink or, if inSink is false, in the shard's loop.
 	Panicked func(shard int, inSink bool, value any, stack []byte)
 }
@@ -72,12 +75,15 @@ func (o *Options) Declare(s *setting.Section) {
 		"from its first record. 0: send immediately.")
 	s.Int("max_in_flight", &o.MaxInFlight, 4, "Maximum batches in flight per shard. 1: strict order, "+
 		"except for a record that keeps failing.").Between(1, wab.MaxMarks)
+	s.Bool("never_overtake", &o.NeverOvertake, "No record of a shard is sent before all earlier ones are "+
+		"delivered. A record that the endpoint does not accept stops its shard until `weir drain set-aside`. "+
+		"Implies max_in_flight = 1.")
 	s.Time("max_age", &o.MaxAge, 0, "Records that wait longer than this are dropped and counted as "+
 		"expired. Time before weir last started does not count, because the clock may have changed. 0: records "+
 		"never expire.")
 	s.Int("rate_limit", &o.RateLimit, 0, "Maximum records sent per second, across all shards. 0: no limit.").AtLeast(0)
-	s.Time("sink_timeout", &o.SinkTimeout, time.Minute, "Timeout for one attempt to deliver a batch. An attempt "+
-		"that times out is canceled and retried.").AtLeast(time.Microsecond)
+	s.Time("sink_timeout", &o.SinkTimeout, time.Minute, "An attempt to deliver a batch is canceled "+
+		"and retried if it makes no progress for this long.").AtLeast(time.Microsecond)
 	s.Time("backoff_min", &o.BackoffMin, 100*time.Millisecond, "Upper limit of the wait after the "+
 		"first failure. It doubles with each further failure, up to backoff_max. The actual wait is random, "+
 		"between 0 and the limit.").AtLeast(time.Microsecond)

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/sinks"
 )
 
@@ -85,6 +86,7 @@ func (e *limited) counts() (taken, requests, refused int) {
 // requests are throttled in the first 20 seconds. The rate controller counts requests, so a batch
 // of 2 records here models a batch of 1,000 at 500 times the capacity.
 func TestDeliveryCatchesUpAfterAnOutage(t *testing.T) {
+	testtier.Full(t)
 	t.Parallel()
 	const single, batches = true, false
 	for _, tc := range []struct {

@@ -1,144 +1,151 @@
 package drain
 
 import (
-	"context"
-	"slices"
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/drain/internal/policy"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// slot is a batch in flight. It is finished when it has no pieces left.
-type slot struct {
-	end     wab.Position
-	shard   int
-	oldest  time.Time // when its first record was appended
-	pieces  []*piece
-	skipped uint64 // records filtered out by Options.Sources
-}
-
-// piece is a part of a batch that is sent in one call. A batch starts as a single piece. A piece
-// with a job is waiting for disk I/O and is not sent.
-type piece struct {
-	slot        *slot
-	records     []record.Record
-	key         record.ID // batch key of records; set by the first attempt
-	tries       int       // attempts at exactly these records
-	parentTries int       // attempts at the larger pieces it was split from
-	sent        int       // number of leading records that were sent before
-	tried       time.Time // start of the last attempt; zero if none
-	due         time.Time // earliest time of the next attempt
-	failed      time.Time // last failure of this piece or its parent, excluding rejections
-	busy        bool
-	evidence
-
-	job       jobKind
-	letters   []deadletter.Letter // for deadLetterJob
-	storeFull bool                // deadLetterJob found the store full
-	// provisional is set if there were no other records to compare the letters with.
-	provisional bool
-}
-
-type jobKind uint8
+// stage is where a piece is on its way to being finished.
+//
+//	from       to         when
+//	marking    ready      the end of its batch is stored
+//	ready      sending    the gate opens
+//	sending    ready      the policy retries or halves it
+//	sending    storing    the policy parks it, or the sink isolated it
+//	sending    settling   it is a dead letter and was delivered
+//	sending    finished   it is from the log and was delivered
+//	storing    overflow   the dead-letter store is full
+//	overflow   ready      its turn has come to be tried again
+//	storing, overflow, settling: finished once the store has the change
+type stage uint8
 
 const (
-	noJob          jobKind = iota
-	deadLetterJob          // store letters in the dead-letter store
-	settleJob              // mark the records as delivered
-	storeCursorJob         // store the end of the batch, then send the records
+	ready stage = iota
+	sending
+	marking
+	storing
+	overflow
+	settling
+	stages
 )
 
-// size returns how many records p holds.
-func (p *piece) size() int {
-	if p.job == deadLetterJob {
-		return len(p.letters)
-	}
-	return len(p.records)
+// items is a list of records and where they are.
+type items struct {
+	shard   int
+	records []record.Record
+	// spans has an element for each record: from its position to that of the next record, or to the
+	// end of its batch. Finishing a record so also finishes what the reader skipped after it.
+	spans []wab.Range
 }
 
-// child returns a piece that holds a subset of p's records and inherits its failure history.
-func (p *piece) child(records []record.Record) *piece {
-	return &piece{
-		slot: p.slot, records: records, parentTries: p.parentTries + p.tries, failed: p.failed, evidence: p.inherit(),
-	}
-}
+func (it items) len() int { return len(it.records) }
 
-// split divides records into child pieces of n records each; the last may be smaller.
-func (p *piece) split(records []record.Record, n int) (parts []*piece) {
-	sent := p.sent
-	for part := range slices.Chunk(records, n) {
-		q := p.child(part)
-		q.sent = min(max(sent, 0), len(part))
-		sent -= n
-		parts = append(parts, q)
-	}
-	return parts
-}
+// slice returns the records from i up to j.
+func (it items) slice(i, j int) items { return items{it.shard, it.records[i:j:j], it.spans[i:j:j]} }
 
-// letter returns the dead letter for r, one of p's records.
-func (p *piece) letter(r record.Record, o sinks.Outcome, now time.Time) deadletter.Letter {
-	return deadletter.Letter{
-		Record: r, Shard: p.slot.shard, Reason: o.Reason, Status: o.Status,
-		Attempts: p.parentTries + p.tries, Died: now,
-	}
-}
-
-// swap replaces p with others.
-func (s *slot) swap(p *piece, others ...*piece) {
-	pieces := make([]*piece, 0, len(s.pieces)+len(others)-1)
-	for _, q := range s.pieces {
-		if q == p {
-			pieces = append(pieces, others...)
-		} else {
-			pieces = append(pieces, q)
-		}
-	}
-	s.pieces = pieces
-}
-
-// expire removes the records appended before limit from p and returns their number.
-func (p *piece) expire(limit time.Time) int {
-	had := p.size()
-	if p.job == deadLetterJob {
-		kept := p.letters[:0]
-		for _, l := range p.letters {
-			if !l.Appended.Before(limit) {
-				kept = append(kept, l)
-			}
-		}
-		p.letters = kept
-		return had - len(kept)
-	}
+// filter returns the records for which keep is true. Unless that is all of them, it copies, so a
+// few records that wait do not pin their batch.
+func (it items) filter(keep func(i int) bool) items {
 	n := 0
-	for i := range p.records {
-		if p.records[i].Appended.Before(limit) {
+	for i := range it.records {
+		if keep(i) {
 			n++
 		}
 	}
-	if n == 0 {
-		return 0
+	if n == it.len() {
+		return it
 	}
-	kept := make([]record.Record, 0, had-n)
-	for i := range p.records {
-		if !p.records[i].Appended.Before(limit) {
-			kept = append(kept, p.records[i])
+	kept := items{it.shard, make([]record.Record, 0, n), make([]wab.Range, 0, n)}
+	for i := 0; kept.len() < n; i++ {
+		if keep(i) {
+			kept.records, kept.spans = append(kept.records, it.records[i]), append(kept.spans, it.spans[i])
 		}
 	}
-	p.parentTries, p.tries = p.parentTries+p.tries, 0
-	p.records, p.key, p.sent = kept, record.ID{}, min(p.sent, len(kept))
-	return n
+	return kept
 }
 
-// runJob performs p's job.
-func (p *piece) runJob(ctx context.Context, o origin) error {
-	switch p.job {
-	case deadLetterJob:
-		return o.deadLetter(ctx, p.letters)
-	case storeCursorJob:
-		return o.storeCursor()
+// without returns the records that are not in set.
+func (it items) without(set ranges) items {
+	if it.len() == 0 || !set.overlaps(it.extent()) {
+		return it
 	}
-	return o.settle(ctx, p.records)
+	return it.filter(func(i int) bool { return !set.has(it.spans[i].From) })
+}
+
+// extent returns the range from the first record to the last. There must be one.
+func (it items) extent() wab.Range {
+	return wab.Range{From: it.spans[0].From, To: it.spans[it.len()-1].To}
+}
+
+func (it items) size() policy.Size {
+	size := policy.Size{Records: it.len()}
+	for i := range it.records {
+		size.Bytes += len(it.records[i].Payload)
+	}
+	return size
+}
+
+// fitting returns how many leading records fit into limit, at least one.
+func (it items) fitting(limit policy.Size) int {
+	for i := range it.records {
+		if limit.Bytes -= len(it.records[i].Payload); i > 0 && (limit.Bytes < 0 || i == limit.Records) {
+			return i
+		}
+	}
+	return it.len()
+}
+
+// slot is a batch that the cursor has not passed.
+type slot struct {
+	end     wab.Position
+	oldest  time.Time // when its first record was appended
+	skipped uint64    // records filtered out by Options.Sources
+}
+
+// piece is the part of a batch that is sent in one call. A batch starts as a single piece.
+type piece struct {
+	items
+	slot    *slot
+	stage   stage
+	history policy.History
+	key     record.ID // batch key of the records; set by the first attempt
+	tries   int       // attempts at exactly these records
+	before  int       // attempts at the pieces that it was cut from
+	resent  bool      // its records have reached the endpoint before
+	halves  *halves   // shared with the other half, if it is one
+	excess  bool      // it was parked before, but did not fit into the store
+	outcome sinks.Outcome
+	failed  time.Time // when it got outcome
+
+	letters []deadletter.Letter // what to store; a piece of dead letters leaves out those that stay the same
+}
+
+// halves follows the two halves of a request.
+type halves struct {
+	larger    policy.Size
+	accepted  int  // at the first try
+	throttled bool // the whole was throttled
+}
+
+// part returns a ready piece with some of p's records. If that is all of them it keeps the key.
+func (p *piece) part(it items) *piece {
+	q := *p
+	q.items, q.stage, q.letters = it, ready, nil
+	if it.len() != p.len() {
+		q.key, q.tries, q.before, q.halves = record.ID{}, 0, p.before+p.tries, nil
+	}
+	return &q
+}
+
+// letter returns the dead letter for record i, which got o.
+func (p *piece) letter(i int, o sinks.Outcome, now time.Time) deadletter.Letter {
+	return deadletter.Letter{
+		Record: p.records[i], Shard: p.shard, Reason: o.Reason, Status: o.Status, Attempts: p.before + p.tries,
+		Died: now,
+	}
 }

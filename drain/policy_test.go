@@ -11,7 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/drain/internal/policy"
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
@@ -107,33 +109,41 @@ func TestGroupOutcomes(t *testing.T) {
 			rejected: "2", letters: "1", worst: sinks.Reject,
 		},
 	} {
-		p := &piece{slot: &slot{}}
+		var p items
 		for i := range 3 {
-			p.records = append(p.records, record.Record{Payload: fmt.Append(nil, i)})
+			p.records, p.spans = append(p.records, record.Record{Payload: fmt.Append(nil, i)}), append(p.spans, wab.Range{})
 		}
-		v, ok := groupOutcomes(p, tc.out, time.Now())
-		if ok == tc.bad {
+		if ok := validOutcomes(tc.out, 3); ok == tc.bad {
 			t.Errorf("%s: ok = %v", tc.name, ok)
+		}
+		if tc.bad {
 			continue
 		}
+		v := groupOutcomes(p, tc.out, true)
 		text := func(records []record.Record) (s string) {
 			for _, r := range records {
 				s += string(r.Payload)
 			}
 			return s
 		}
-		letters := ""
-		for _, l := range v.letters {
-			letters += string(l.Payload)
+		letters, retry, rejected, held, overload := "", "", "", false, false
+		for _, i := range v.isolated {
+			letters += string(p.records[i].Payload)
+		}
+		for _, f := range v.failures {
+			if c := f.answer.Class; c == policy.Rejected || c == policy.TooLarge {
+				rejected += text(f.records)
+			} else {
+				retry, held, overload = retry+text(f.records), held || c == policy.Denied, overload || c == policy.Throttled
+			}
 		}
 		if all := text(p.records); all != "012" {
 			t.Errorf("%s: the batch has %q afterwards", tc.name, all)
 		}
-		if text(v.delivered) != tc.delivered || text(v.retry) != tc.retry || text(v.rejected) != tc.rejected ||
-			letters != tc.letters ||
-			v.held != tc.held || v.overload != tc.overload || v.worst.Verdict != tc.worst {
-			t.Errorf("%s: delivered %q, retry %q, rejected %q, letters %q, %+v", tc.name, text(v.delivered),
-				text(v.retry), text(v.rejected), letters, v)
+		if text(v.delivered.records) != tc.delivered || retry != tc.retry || rejected != tc.rejected ||
+			letters != tc.letters || held != tc.held || overload != tc.overload || v.worst.Verdict != tc.worst {
+			t.Errorf("%s: delivered %q, retry %q, rejected %q, letters %q, %+v", tc.name, text(v.delivered.records),
+				retry, rejected, letters, v)
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -334,6 +335,7 @@ func (b *fixture) pending() map[record.ID]bool {
 
 // No acked record is lost across repeated power cuts with ongoing pushes and a misbehaving sink.
 func TestLedgerOverCrashes(t *testing.T) {
+	testtier.Full(t)
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { crashes(t, seed) })

@@ -1,97 +1,101 @@
 package drain
 
 import (
+	"fmt"
 	"net/http"
 	"slices"
 	"time"
 
-	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/drain/internal/policy"
 	"github.com/weir-agent/weir/sinks"
-	"github.com/weir-agent/weir/wab/record"
 )
 
-// result groups the records of an attempt by what must happen to them next.
+// result groups the records of an attempt by their outcomes.
 type result struct {
-	delivered []record.Record
-	retry     []record.Record     // Retry, Hold
-	unsent    int                 // how many of retry were never sent
-	rejected  []record.Record     // Split, or Reject without Isolated
-	letters   []deadletter.Letter // Reject with Isolated
-	worst     sinks.Outcome       // the outcome to report
-	first     sinks.Outcome       // the first record's outcome
-	retried   bool
-	held      bool
-	overload  bool
+	delivered items
+	isolated  []int     // indexes of the records that the sink knows to be at fault
+	failures  []failure // the others that failed, by answer
+	untried   items     // left unsent while others were sent
+	worst     sinks.Outcome
 	wait      time.Duration // the longest Retry-After
 }
 
-// groupOutcomes builds the result of an attempt at p. If there is not exactly one valid outcome per
-// record, it trusts none of them and returns false.
-func groupOutcomes(p *piece, out []sinks.Outcome, now time.Time) (result, bool) {
-	var v result
-	if len(out) == 0 || len(out) != len(p.records) {
-		return v, false
+// failure is the records of an attempt that got the same answer.
+type failure struct {
+	items
+	answer    policy.Answer
+	outcomes  []sinks.Outcome // one for each record
+	overtaken bool            // a later record of the attempt was delivered
+}
+
+// answerOf classifies an outcome other than Delivered.
+func answerOf(o *sinks.Outcome) policy.Answer {
+	a := policy.Answer{Class: policy.Failed, Status: o.Status}
+	switch {
+	case o.Verdict == sinks.Hold:
+		a.Class = policy.Denied
+	case o.Verdict == sinks.Split:
+		a.Class = policy.TooLarge
+	case o.Verdict == sinks.Reject:
+		a.Class = policy.Rejected
+	case o.Status == http.StatusTooManyRequests || o.Status == http.StatusServiceUnavailable || o.RetryAfter > 0:
+		a.Class = policy.Throttled
 	}
-	v.first = out[0]
-	same := 0
-	for ; same < len(out) && out[same].Verdict == sinks.Delivered; same++ {
+	return a
+}
+
+// validOutcomes reports whether out has exactly one valid outcome for each of n records.
+func validOutcomes(out []sinks.Outcome, n int) bool {
+	return len(out) == n && !slices.ContainsFunc(out, func(o sinks.Outcome) bool {
+		return o.Verdict == sinks.Invalid || o.Verdict > sinks.Reject
+	})
+}
+
+// groupOutcomes builds the result of an attempt from valid outcomes. Unless isolate is set, an
+// isolated record is a failure like any other.
+func groupOutcomes(it items, out []sinks.Outcome, isolate bool) (v result) {
+	v.delivered = it.filter(func(i int) bool { return out[i].Verdict == sinks.Delivered })
+	if v.delivered.len() == it.len() {
+		return v
 	}
-	if same == len(out) {
-		v.delivered = p.records
-		return v, true
-	}
-	for i := range out {
-		o := &out[i]
-		switch o.Verdict {
-		case sinks.Delivered:
-			v.delivered = collect(v.delivered, p.records, i)
+	unsent := func(o sinks.Outcome) bool { return o.Unsent && (o.Verdict == sinks.Retry || o.Verdict == sinks.Hold) }
+	isolated := func(o sinks.Outcome) bool { return isolate && o.Verdict == sinks.Reject && o.Isolated }
+	reached := slices.ContainsFunc(out, func(o sinks.Outcome) bool { return !unsent(o) && !isolated(o) })
+	v.untried = it.filter(func(i int) bool { return reached && unsent(out[i]) })
+	for i, o := range out {
+		if o.Verdict == sinks.Delivered || reached && unsent(o) {
 			continue
-		case sinks.Retry, sinks.Hold:
-			v.retry = collect(v.retry, p.records, i)
-			v.addRetry(o)
-		case sinks.Split, sinks.Reject:
-			if o.Verdict == sinks.Reject && o.Isolated {
-				v.letters = append(v.letters, p.letter(p.records[i], *o, now))
-			} else {
-				v.rejected = collect(v.rejected, p.records, i)
-			}
-		default:
-			return result{}, false
 		}
-		if v.worst.Verdict == sinks.Invalid || o.Verdict == sinks.Hold {
-			v.worst = *o
+		if v.wait = max(v.wait, o.RetryAfter); v.worst.Verdict == sinks.Invalid || o.Verdict == sinks.Hold {
+			v.worst = o
 		}
+		if isolated(o) {
+			v.isolated = append(v.isolated, i)
+			continue
+		}
+		answer := answerOf(&o)
+		overtaken := v.delivered.len() > 0 && it.spans[i].From.Before(v.delivered.spans[v.delivered.len()-1].From)
+		k := slices.IndexFunc(v.failures, func(f failure) bool { return f.answer == answer && f.overtaken == overtaken })
+		if k < 0 {
+			k, v.failures = len(v.failures), append(v.failures, failure{
+				items: items{shard: it.shard}, answer: answer, overtaken: overtaken,
+			})
+		}
+		f := &v.failures[k]
+		o.Unsent = unsent(o)
+		f.records, f.spans = append(f.records, it.records[i]), append(f.spans, it.spans[i])
+		f.outcomes = append(f.outcomes, o)
 	}
-	// A retry may wait a long time. Copy small remainders so they do not pin the whole batch's
-	// payloads.
-	for _, left := range []*[]record.Record{&v.retry, &v.rejected} {
-		if len(*left) <= len(p.records)/2 {
-			*left = slices.Clone(*left)
-		}
-	}
-	return v, true
+	return v
 }
 
-// collect appends all[i] to some, which is a subset of all[:i]. While the records are contiguous it
-// reslices all instead of copying. That is the common case in an outage, when all records fail, or
-// all but the first few.
-func collect(some, all []record.Record, i int) []record.Record {
-	from := i - len(some)
-	if len(some) == 0 || &some[0] == &all[from] {
-		return all[from : i+1 : i+1]
+// cause describes a failure without the endpoint's response text, which may quote a record.
+func cause(o sinks.Outcome) string {
+	switch {
+	case o.Unsent:
+		return o.Reason
+	case o.Status > 0:
+		return fmt.Sprintf("the endpoint returned %d", o.Status)
 	}
-	return append(some, all[i])
-}
-
-func (v *result) addRetry(o *sinks.Outcome) {
-	v.wait = max(v.wait, o.RetryAfter)
-	if o.Unsent {
-		v.unsent++
-	}
-	if o.Verdict == sinks.Hold {
-		v.held = true
-		return
-	}
-	v.retried = true
-	v.overload = v.overload || o.Status == http.StatusTooManyRequests || o.Status == http.StatusServiceUnavailable
+	return "the endpoint did not accept it (" + o.Verdict.String() + ")"
 }

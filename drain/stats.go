@@ -14,8 +14,9 @@ type Stats struct {
 	Paused bool
 	// Shards are in the order given to New.
 	Shards []ShardStats
-	// Requeued describes the delivery of requeued letters; its Shard is -1. The records it delivers
-	// were already counted as dead-lettered.
+	// Requeued describes the delivery of requeued and parked letters; its Shard is -1. The records it
+	// delivers were already counted as dead-lettered, and its DeadLettered counts those that it made
+	// final.
 	Requeued ShardStats
 }
 
@@ -25,6 +26,13 @@ type Stats struct {
 type ShardStats struct {
 	Shard int
 	State State
+	// Trouble says what the shard makes of its latest failure.
+	Trouble Trouble
+	// Blocking is, under Options.NeverOvertake, the record that fails while all others wait.
+	Blocking record.Coordinate
+	// RequestRecords is the size of a request that the endpoint accepted after it refused a larger
+	// one, or 0.
+	RequestRecords int
 	// Confirmed is the cursor.
 	Confirmed wab.Position
 	// Read is the end of the last batch that was admitted.
@@ -44,10 +52,15 @@ type ShardStats struct {
 	// NextAttempt is the time of the next scheduled attempt, or zero if there is none.
 	NextAttempt time.Time
 
+	// FinishedEarlier counts the records that were read, and found to have been finished before New.
+	FinishedEarlier uint64
+
 	// Totals since New.
 	Delivered    uint64 // records
 	Retried      uint64 // records, counted once per resend
 	DeadLettered uint64 // records
+	Parked       uint64 // those of them that were parked
+	Final        uint64 // records of this shard that became final dead letters, at once or after they were parked
 	Expired      uint64 // records
 	Skipped      uint64 // records filtered out by Options.Sources
 	Batches      uint64 // finished batches
@@ -83,10 +96,10 @@ const (
 	Idle State = iota
 	// Delivering means batches are in flight.
 	Delivering
-	// Retrying means the last attempt failed, or part of a batch is waiting for a retry.
+	// Retrying means the shard is backing off after a failure.
 	Retrying
 	// Held means the endpoint is at fault: the credentials or address are wrong, it redirects, or
-	// it rejects every record. It is retried every HoldInterval.
+	// it rejects every record.
 	Held
 	// DeadLetterFull means a rejected record does not fit in the dead-letter store.
 	DeadLetterFull
@@ -144,7 +157,6 @@ func (m *meter) delivered(records []record.Record, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.stats.Delivered += uint64(len(records))
-	m.stats.InFlightRecords -= len(records)
 	for len(records) > 0 { // records of one group share an append time
 		at, n := records[0].Appended, 1
 		for n < len(records) && records[n].Appended == at {

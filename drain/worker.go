@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"runtime/debug"
 	"time"
+
+	"github.com/weir-agent/weir/drain/internal/policy"
 )
 
 // worker drains one origin. It holds the state that survives a panic in its loop; the rest is in
@@ -14,10 +16,9 @@ type worker struct {
 	drain  *Drain
 	origin origin
 	number int
-	// expires is set if MaxAge applies to its records.
-	expires bool
-	meter   meter
-	wake    chan struct{} // capacity 1; wakes the loop after Pause or Resume
+	meter  meter
+	wake   chan struct{} // capacity 1; wakes the loop after Pause, Resume or news
+	asides chan *asideRequest
 }
 
 // errPanicked is returned by a session that panicked.
@@ -53,8 +54,8 @@ func (w *worker) runSession(ctx context.Context) (err error) {
 	feedCtx, stopFeed := context.WithCancel(ctx)
 	s := &session{
 		worker: w, opts: &w.drain.opts, sinkCtx: sinkCtx, cancelSink: cancelSink,
-		delivery: delivery{gate: newGate(&w.drain.opts, w.drain.oneByOne)},
-		events:   make(chan func()), batches: make(chan batch), exited: make(chan struct{}),
+		gate: newGate(&w.drain.opts, w.drain.oneByOne), state: w.firstState(),
+		events: make(chan func()), batches: make(chan batch), exited: make(chan struct{}),
 	}
 	defer func() {
 		if v := recover(); v != nil {
@@ -68,10 +69,39 @@ func (w *worker) runSession(ctx context.Context) (err error) {
 			s.InFlight, s.InFlightRecords, s.Hung, s.NextAttempt, s.Oldest = 0, 0, 0, time.Time{}, time.Time{}
 		})
 	}()
-	f := w.origin.open()
+	var f feed
+	f, s.at, s.finished = w.origin.open()
+	s.read, s.scout.order = s.at, s.state.Order
 	s.wg.Go(func() { s.runFeed(feedCtx, f) })
 	s.loop(ctx)
 	return s.err
+}
+
+// firstState returns what the policy knows at the start. Its credit leaves out the records that are
+// parked already, so that restarts during an outage do not park more and more.
+func (w *worker) firstState() policy.State {
+	d := w.drain
+	s := policy.State{OneByOne: d.oneByOne, Credit: max(policy.Credit-int(d.dead.Stats().Parked), 0)}
+	switch {
+	case w.number == requeueWorker:
+		s.Credit = policy.Credit
+		return s.ForLetters()
+	case d.opts.NeverOvertake:
+		s.Order = policy.Always
+	case d.opts.MaxInFlight == 1:
+		s.Order = policy.Mostly
+	}
+	return s
+}
+
+// signal wakes the loop.
+func (w *worker) signal() { signal(w.wake) }
+
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
 }
 
 // panicked counts and reports a panic, and returns it as an error.

@@ -79,7 +79,7 @@ func (v Verdict) String() string {
 type Outcome struct {
 	Verdict Verdict
 	// Isolated, with Reject, means this record is known to be at fault: the format cannot encode
-	// it, or the endpoint rejected it while accepting others in the same call. If it is false, the
+	// it, or the endpoint named it while accepting others in the same request. If it is false, the
 	// drain searches for the bad record and compares it with others.
 	Isolated bool
 	// Unsent, with Retry or Hold, means no part of the record was sent, so the failure does not

@@ -39,6 +39,7 @@ var edges = map[string][]string{
 	"internal/durabledir": {},
 	"internal/event":      {},
 	"internal/faults":     {},
+	"internal/flow":       {},
 	"internal/histogram":  {},
 	"internal/unixsocket": {"internal/ownership", "golang.org/x/sys/unix"},
 	"internal/ownership":  {},
@@ -80,18 +81,18 @@ var edges = map[string][]string{
 	"sinks":          {"wab/record"},
 	"sinks/filesink": {"sinks", "internal/ownership", "internal/setting", "wab/record", "wab/vfs"},
 	"sinks/httpsink": {
-		"internal/setting", "internal/storedhttp", "sinks", "sinks/setup", "wab/record",
+		"internal/flow", "internal/setting", "internal/storedhttp", "sinks", "sinks/setup", "wab/record",
 		"github.com/hashicorp/go-retryablehttp", "google.golang.org/protobuf/encoding/protowire",
 		"github.com/klauspost/compress/gzip", "github.com/klauspost/compress/zstd",
 	},
 	"sinks/httpsink/receivertest": {
 		"internal/testaddr", "sinks/sinktest", // not the sink itself: its test runs the weir program
 	},
-	"sinks/weidasink": {"internal/setting", "sinks", "wab/record", "weida"},
+	"sinks/weidasink": {"internal/flow", "internal/setting", "sinks", "wab/record", "weida"},
 	"sinks/sinktest": {
 		"internal/launch", "internal/testaddr", "internal/testtier", "sinks", "wab/record", "go.uber.org/goleak",
 	},
-	"sinks/setup": {"internal/setting"},
+	"sinks/setup": {"internal/setting", "golang.org/x/sys/unix"},
 	"sinks/natssink": {
 		"internal/setting", "sinks", "sinks/setup", "wab/record", "github.com/nats-io/nats.go/...",
 		"github.com/nats-io/nkeys",
@@ -174,10 +175,11 @@ var edges = map[string][]string{
 
 	"drain": {
 		"internal/histogram", "internal/setting", "internal/units", "wab", "sinks", "wab/record",
-		"drain/deadletter", "golang.org/x/sys/unix",
+		"drain/deadletter", "drain/internal/policy", "internal/flow", "wab/segfile", "golang.org/x/sys/unix",
 	},
-	"drain/fanout":     {"wab", "wab/cursorfile", "wab/segfile", "wab/vfs"},
-	"drain/deadletter": {"wab/record", "wab/segfile", "wab/segment", "wab/vfs", "internal/event"},
+	"drain/internal/policy": {},
+	"drain/fanout":          {"wab", "wab/cursorfile", "wab/segfile", "wab/vfs"},
+	"drain/deadletter":      {"wab/record", "wab/segfile", "wab/segment", "wab/vfs", "internal/event"},
 
 	// Clustered queues, built only with -tags cluster.
 	"weida/connector": {

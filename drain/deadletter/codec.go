@@ -30,6 +30,10 @@ import (
 //
 // A longer payload continues in part entries in the same group. A letter with a missing part is
 // invalid.
+//
+// Bit 0 of the flags means that the letter awaits redelivery. In version 2 of a letter, bits 1 to 4
+// are Strikes plus one if it is parked; in version 1 they are zero. A parked letter has bit 0 too, so
+// a reader that knows only version 1 redelivers it.
 const (
 	kindLetter byte = 1
 	kindPart   byte = 2
@@ -52,6 +56,12 @@ const (
 	maxReasonBytes = 1024
 )
 
+// parkedShift and parkedMask locate the strikes of a parked letter in the flags byte.
+const (
+	parkedShift = 1
+	parkedMask  = 0xf
+)
+
 // sourceShift is the bit offset of the record's source in the flags byte.
 const sourceShift = 5
 
@@ -60,8 +70,8 @@ var errEntry = errors.New("invalid dead-letter entry")
 // appendLetter appends the first entry of l.
 func appendLetter(b []byte, l *Letter) []byte {
 	flags := byte(l.Source) << sourceShift
-	if l.Requeued {
-		flags |= flagRequeued
+	if w := waitOf(l); w != final {
+		flags |= flagRequeued | byte(w-requeued)<<parkedShift
 	}
 	b = append(b, kindLetter, flags)
 	b = append(b, l.ID[:]...)
@@ -86,7 +96,9 @@ func parseLetter(b []byte) (l Letter, total int, err error) {
 	if len(b) < letterFixed || b[0] != kindLetter {
 		return Letter{}, 0, errEntry
 	}
-	l.Requeued = b[1]&flagRequeued != 0
+	if b[1]&flagRequeued != 0 {
+		(requeued + wait(b[1]>>parkedShift&parkedMask)).describe(&l)
+	}
 	l.Source = record.Source(b[1] >> sourceShift)
 	l.ID = record.ID(b[2:34])
 	l.Shard = int(int32(binary.LittleEndian.Uint32(b[34:])))

@@ -1,4 +1,4 @@
-// Package deadletter stores records that a sink permanently rejected, until they are redelivered or
+// Package deadletter stores records that a sink did not accept, until they are redelivered or
 // dropped. The store is an append-only log in its own directory, in the format of package segment.
 //
 // Each change is written as a group that holds either letters or marks. A mark flags a letter as
@@ -15,8 +15,8 @@
 //
 // While one process has the store open, others may open it with Options.ReadOnly.
 //
-// The in-memory index uses about 50 bytes per letter. Each letter is charged at least
-// minLetterBytes, so the index needs at most 50 MiB per GiB of Options.MaxBytes. Payloads are read
+// The in-memory index uses about 60 bytes per letter. Each letter is charged at least
+// minLetterBytes, so the index needs at most 60 MiB per GiB of Options.MaxBytes. Payloads are read
 // one at a time.
 package deadletter
 
@@ -65,8 +65,14 @@ type Letter struct {
 	Status   int    // the endpoint's status code, or 0
 	Attempts int    // delivery attempts in the run that dead-lettered it
 	Died     time.Time
-	// Requeued is set while the letter awaits redelivery.
+	// Requeued is set from a call of Requeue until the next attempt at the letter has ended.
 	Requeued bool
+	// Parked is set if the drain retries the letter by itself. A letter that is neither requeued nor
+	// parked is final.
+	Parked bool
+	// Strikes is how often a parked letter has failed while other records were accepted, at most
+	// MaxStrikes.
+	Strikes int
 }
 
 // Options configures a store. The zero value is usable.
@@ -117,6 +123,7 @@ type Store struct {
 	files      []*file     // sorted by number; excludes *.damaged files
 	used       int64       // bytes that count against MaxBytes
 	requeued   int         // number of requeued letters
+	parked     int         // number of parked letters
 	version    uint64      // incremented by each requeue
 	changed    event.Event // fires on requeue and on Close
 	damages    int
@@ -131,10 +138,12 @@ func keyOf(id record.ID) key { return key(id[:16]) }
 
 // entry locates the live letter for an id.
 type entry struct {
-	file     uint64 // file number
-	at       uint32 // index of its first record in the file
-	bytes    uint32 // size in the file
-	requeued bool
+	file  uint64 // file number
+	died  int64  // Unix nanoseconds
+	at    uint32 // index of its first record in the file
+	bytes uint32 // size in the file
+	shard int32
+	wait  wait
 }
 
 // charge returns how many bytes the letter counts against MaxBytes.
@@ -220,7 +229,8 @@ func (s *Store) release() error {
 // Stats is a snapshot of a store.
 type Stats struct {
 	Letters  int64
-	Requeued int64 // letters awaiting redelivery
+	Requeued int64 // letters that are requeued
+	Parked   int64 // letters that are parked
 	Bytes    int64 // bytes counted against MaxBytes
 	MaxBytes int64
 	Files    int
@@ -237,7 +247,7 @@ func (s *Store) Stats() Stats {
 	defer s.mu.Unlock()
 	st := Stats{
 		Letters: int64(len(s.index)), Requeued: int64(s.requeued), Bytes: s.used, MaxBytes: s.opts.MaxBytes,
-		Files: len(s.files), Damages: s.damages,
+		Parked: int64(s.parked), Files: len(s.files), Damages: s.damages,
 		CleanError: s.compactErr,
 	}
 	for _, f := range s.files {

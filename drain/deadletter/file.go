@@ -30,7 +30,6 @@ type file struct {
 	size       int64 // readable length
 	live       int   // number of live letters
 	bytes      int64 // their total size
-	requeued   int   // how many of them are requeued
 	damaged    bool
 	readFailed bool // reads failed, so a later Open may find more letters
 }

@@ -23,9 +23,10 @@ func (s *Store) List() iter.Seq2[Letter, error] {
 	return s.each(func(f *file) bool { return f.live > 0 || f.damaged }, func(entry) bool { return true })
 }
 
-// Requeued is like List, but yields only letters awaiting redelivery.
+// Requeued is like List, but yields only requeued letters.
 func (s *Store) Requeued() iter.Seq2[Letter, error] {
-	return s.each(func(f *file) bool { return f.requeued > 0 }, func(e entry) bool { return e.requeued })
+	return s.each(func(f *file) bool { return s.requeued > 0 && f.live > 0 },
+		func(e entry) bool { return e.wait == requeued })
 }
 
 // each yields the live letters that match the filters. Compaction is suspended while it runs.
@@ -78,7 +79,7 @@ func (s *Store) eachIn(f *file, size int64, want func(entry) bool, yield func(Le
 			}
 		case it.letter != nil:
 			e, ok := s.liveEntry(f, it)
-			it.letter.Requeued = e.requeued
+			e.wait.describe(it.letter)
 			if ok && want(e) && !yield(*it.letter, nil) {
 				return false
 			}
@@ -173,6 +174,7 @@ type exported struct {
 	Shard    int       `json:"shard"`
 	Segment  string    `json:"segment"`
 	Index    uint64    `json:"index"`
+	State    string    `json:"state"`
 	Reason   string    `json:"reason"`
 	Status   int       `json:"status,omitempty"`
 	Attempts int       `json:"attempts"`
@@ -190,7 +192,7 @@ func (l Letter) exported() exported {
 	out := exported{
 		ID: l.ID, Shard: l.Shard, Segment: l.Segment, Index: l.Index, Reason: l.Reason, Status: l.Status,
 		Attempts: l.Attempts,
-		Appended: l.Appended.UTC(), Died: l.Died.UTC(), Requeued: l.Requeued,
+		Appended: l.Appended.UTC(), Died: l.Died.UTC(), Requeued: l.Requeued, State: l.State(),
 		Base64: base64.StdEncoding.EncodeToString(l.Payload),
 	}
 	if utf8.Valid(l.Payload) {

@@ -28,7 +28,7 @@ func (s *Store) load() error {
 }
 
 func (s *Store) loadOnce() error {
-	s.index, s.files, s.used, s.requeued, s.damages = map[key]entry{}, nil, 0, 0, 0
+	s.index, s.files, s.used, s.requeued, s.parked, s.damages = map[key]entry{}, nil, 0, 0, 0, 0
 	entries, err := s.fs.ReadDir(".")
 	if err != nil {
 		return fmt.Errorf("deadletter: list the store: %w", err)
@@ -141,14 +141,15 @@ func (s *Store) fileLocked(number uint64) *file {
 // holds mu.
 func (s *Store) putLocked(f *file, at uint32, l *Letter) {
 	s.dropLocked(l.ID)
-	e := entry{file: f.number, at: at, bytes: uint32(letterBytes(l))}
+	e := entry{
+		file: f.number, at: at, bytes: uint32(letterBytes(l)),
+		died: l.Died.UnixNano(), shard: int32(l.Shard), wait: waitOf(l),
+	}
 	s.index[keyOf(l.ID)] = e
 	f.live++
 	f.bytes += int64(e.bytes)
 	s.used += e.charge()
-	if l.Requeued {
-		s.requeueLocked(l.ID)
-	}
+	s.countLocked(e.wait, 1)
 }
 
 // dropLocked removes id from the index, if present. The caller holds mu.
@@ -162,22 +163,19 @@ func (s *Store) dropLocked(id [32]byte) {
 	f := s.fileLocked(e.file)
 	f.live--
 	f.bytes -= int64(e.bytes)
-	if e.requeued {
-		s.requeued--
-		f.requeued--
-	}
+	s.countLocked(e.wait, -1)
 }
 
 // requeueLocked flags id as requeued in the index, if present. The caller holds mu.
 func (s *Store) requeueLocked(id [32]byte) {
 	e, ok := s.index[keyOf(id)]
-	if !ok || e.requeued {
+	if !ok {
 		return
 	}
-	e.requeued = true
+	s.countLocked(e.wait, -1)
+	e.wait = requeued
 	s.index[keyOf(id)] = e
-	s.requeued++
-	s.fileLocked(e.file).requeued++
+	s.countLocked(e.wait, 1)
 }
 
 // handleOf returns a read handle for f and a function that releases it.

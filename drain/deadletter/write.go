@@ -71,8 +71,8 @@ func (s *Store) Add(ctx context.Context, letters ...Letter) error {
 	return s.addAllLocked(fresh, true)
 }
 
-// Refused replaces requeued letters that were rejected again, so they have the new reason and no
-// longer await redelivery. Letters that have left the store are ignored.
+// Refused replaces letters that failed again, so they have the new reason and state. Letters that
+// have left the store are ignored.
 func (s *Store) Refused(ctx context.Context, letters ...Letter) error {
 	if err := s.beginWrite(ctx); err != nil {
 		return err

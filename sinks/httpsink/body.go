@@ -26,6 +26,9 @@ var errReleased = errors.New("httpsink: request body read after its attempt fini
 // so only for an in-memory reader such as bytes.Reader.
 const maxSingleWrite = writeBufferBytes / 2
 
+// maxRead is the most that the transport takes from a body at once, so that the reads show progress.
+const maxRead = 64 << 10
+
 // body is a request body that can be read several times. After release, its readers fail instead of
 // accessing the bytes, so the buffer can be reused even if the transport still holds the request.
 type body struct {
@@ -35,6 +38,7 @@ type body struct {
 	mu       sync.Mutex
 	data     []byte // nil after release; guarded by mu
 	consumed bool   // the latest reader reached the end; guarded by mu
+	offset   int    // of the latest reader; guarded by mu
 }
 
 // newBody returns a body that borrows data until release.
@@ -61,6 +65,13 @@ func (b *body) sent() bool {
 	return b.consumed || b.size == 0
 }
 
+// position returns how many bytes the transport has taken, and whether that is all.
+func (b *body) position() (int, bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.offset, b.consumed || b.size == 0
+}
+
 func (b *body) release() {
 	b.mu.Lock()
 	b.data = nil
@@ -81,8 +92,9 @@ func (r *bodyReader) Read(p []byte) (int, error) {
 	if r.off == len(r.body.data) {
 		return 0, io.EOF
 	}
-	n := copy(p, r.body.data[r.off:])
+	n := copy(p[:min(len(p), maxRead)], r.body.data[r.off:])
 	r.off += n
+	r.body.offset = r.off
 	if r.off == len(r.body.data) {
 		r.body.consumed = true
 	}

@@ -12,9 +12,10 @@ const (
 	// maxResponseHeaderBytes limits the size of a response header.
 	maxResponseHeaderBytes = 64 << 10
 	// An HTTP/2 connection is pinged after pingAfter of silence, and closed if there is no reply
-	// within pingTimeout.
+	// within pingTimeout. That is long, because on a slow link the ping waits behind the upload. A
+	// request that times out closes a silent connection sooner.
 	pingAfter   = 15 * time.Second
-	pingTimeout = 15 * time.Second
+	pingTimeout = 10 * time.Minute
 	// writeBufferBytes is the size of each connection's write buffer.
 	writeBufferBytes = 32 << 10
 )

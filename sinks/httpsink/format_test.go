@@ -90,7 +90,7 @@ func TestRawLimitsConcurrency(t *testing.T) {
 	}
 }
 
-func TestRawStopsOnHoldOrThrottling(t *testing.T) {
+func TestRawStopsAtAnyFailure(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		status   int
@@ -101,9 +101,9 @@ func TestRawStopsOnHoldOrThrottling(t *testing.T) {
 		{503, "delivered, retry 503, retry 503, retry 503", 2},
 		{401, "delivered, hold 401, hold 401, hold 401", 2},
 		{302, "delivered, hold 302, hold 302, hold 302", 2},
-		{500, "delivered, retry 500, delivered, delivered", 4},
-		{400, "delivered, reject 400 isolated, delivered, delivered", 4},
-		{413, "delivered, split 413, delivered, delivered", 4},
+		{500, "delivered, retry 500, retry 500, retry 500", 2},
+		{400, "delivered, reject 400, retry 400, retry 400", 2},
+		{413, "delivered, split 413, retry 413, retry 413", 2},
 	} {
 		e := newEndpoint(t, func(n int, w http.ResponseWriter, _ *request) {
 			if n == 1 {
@@ -277,9 +277,9 @@ func TestReleasedBodyIsNotRead(t *testing.T) {
 	}
 }
 
-// After maxRejections consecutive rejections the rest is not sent. No record is marked Isolated,
-// because the endpoint may be rejecting everything.
-func TestRawStopsAfterConsecutiveRejections(t *testing.T) {
+// After a failure the rest is not sent. No record is marked Isolated, because the endpoint may be
+// rejecting everything.
+func TestRawStopsAfterAFailure(t *testing.T) {
 	t.Parallel()
 	e := newEndpoint(t, func(n int, w http.ResponseWriter, _ *request) {
 		if n >= 2 { // accept the first two
@@ -288,15 +288,15 @@ func TestRawStopsAfterConsecutiveRejections(t *testing.T) {
 	})
 	s := sinktest.Open(t, New, Options{URL: e.URL, Concurrency: 1})
 	out := s.Deliver(t.Context(), sinktest.Batch("refused", 100))
-	if got := len(e.all()); got != 2+maxRejections {
-		t.Errorf("%d requests, want %d", got, 2+maxRejections)
+	if got := len(e.all()); got != 3 {
+		t.Errorf("%d requests, want 3", got)
 	}
 	for i, o := range out {
 		want := sinks.Outcome{Verdict: sinks.Retry, Status: 422, Unsent: true, Reason: "not sent: HTTP 422:"}
 		switch {
 		case i < 2:
 			want = sinks.Outcome{Verdict: sinks.Delivered, Status: 200}
-		case i < 2+maxRejections:
+		case i == 2:
 			want = sinks.Outcome{Verdict: sinks.Reject, Status: 422, Reason: "HTTP 422:"}
 		}
 		if o != want {

@@ -140,7 +140,8 @@ func (o *Options) Declare(s *setting.Section) {
 func (o *Options) declareTimeouts(s *setting.Section) {
 	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second, "Timeout for name resolution and connecting.")
 	s.Time("tls_timeout", &o.TLSTimeout, 10*time.Second, "Timeout for the TLS handshake.")
-	s.Time("timeout", &o.Timeout, 30*time.Second, "Timeout from the start of a request to its response header.")
+	s.Time("timeout", &o.Timeout, 30*time.Second, "A request fails if nothing of it is sent and no response header "+
+		"arrives for this long.")
 	s.Time("answer_timeout", &o.AnswerTimeout, 10*time.Second, "Timeout for reading a response body.")
 	s.Time("idle_timeout", &o.IdleTimeout, time.Minute, "Unused connections are closed after this time.")
 	s.Time("max_connection_age", &o.MaxConnectionAge, 5*time.Minute,

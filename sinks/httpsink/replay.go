@@ -30,6 +30,9 @@ func (s *settings) checkReplay(f *setting.Faults) {
 	}
 }
 
+// maxPathInReason is how much of a request's path its failure names.
+const maxPathInReason = 96
+
 // replay sends a request that the HTTP source has stored.
 func (w *worker) replay(r *record.Record) sinks.Outcome {
 	stored, err := storedhttp.Decode(r.Payload)
@@ -54,6 +57,10 @@ func (w *worker) replay(r *record.Record) sinks.Outcome {
 		return sinks.Outcome{Verdict: sinks.Delivered, Status: o.Status} // created by an earlier attempt
 	}
 	// The response may echo the original client's credentials.
+	if o.Verdict != sinks.Delivered && !o.Unsent { // the query may hold a secret
+		path, _, _ := strings.Cut(stored.Target, "?")
+		o.Reason = stored.Method + " " + path[:min(len(path), maxPathInReason)] + ": " + o.Reason
+	}
 	o.Reason = sinks.CleanReason(o.Reason, stored.Header["Authorization"]...)
 	return o
 }

@@ -84,7 +84,7 @@ func TestHeadersOfStoredRequests(t *testing.T) {
 	}
 }
 
-// After a retryable failure, later requests are not sent.
+// After a failure, later requests are not sent. The reason names the path, but not the query.
 func TestStoredRequestsKeepTheirOrder(t *testing.T) {
 	t.Parallel()
 	status := map[string]int{"b": 500, "c": 400}
@@ -100,13 +100,16 @@ func TestStoredRequestsKeepTheirOrder(t *testing.T) {
 	wantOutcomes(t, s.Deliver(t.Context(), stored(t, "/", nil, "a", "b", "c", "d")),
 		"delivered, retry 500, retry 500, retry 500")
 	delete(status, "b")
-	wantOutcomes(t, s.Deliver(t.Context(), stored(t, "/", nil, "b", "c", "d")),
-		"delivered, reject 400 isolated, delivered")
+	out := s.Deliver(t.Context(), stored(t, "/logs?key=secret", nil, "b", "c", "d"))
+	wantOutcomes(t, out, "delivered, reject 400, retry 400")
+	if want := "PUT /logs: HTTP 400:"; out[1].Reason != want {
+		t.Errorf("the reason is %q, want %q", out[1].Reason, want)
+	}
 	var got []string
 	for _, r := range e.all() {
 		got = append(got, string(r.body))
 	}
-	if strings.Join(got, "") != "abbcd" {
+	if strings.Join(got, "") != "abbc" {
 		t.Errorf("the endpoint got %q", got)
 	}
 }

@@ -11,11 +11,11 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-retryablehttp"
 
+	"github.com/weir-agent/weir/internal/flow"
 	"github.com/weir-agent/weir/sinks"
 )
 
@@ -54,7 +54,7 @@ type exchange struct {
 	sink    *Sink
 	started time.Time
 	retries int
-	gotConn atomic.Bool // a connection was obtained
+	upload
 }
 
 // worker sends requests sequentially. It reuses one context and timer until a request fails,
@@ -64,7 +64,7 @@ type worker struct {
 	parent  context.Context
 	ctx     context.Context // nil before the first request and after a failed one
 	cancel  context.CancelCauseFunc
-	timer   *time.Timer // cancels ctx
+	timer   *flow.Watch // cancels ctx
 	x       *exchange
 	retry   *retryablehttp.Client
 	hasSlot bool // holds one of Sink.slots
@@ -80,13 +80,21 @@ func (w *worker) acquireSlot() error {
 		}
 		w.releaseSlot()
 	}
-	select {
-	case w.sink.slots <- struct{}{}:
-		w.hasSlot = true
-		w.slotsHeld.Add(1)
-		return nil
-	case <-w.parent.Done():
-		return w.parent.Err()
+	var busy <-chan time.Time
+	if len(w.sink.slots) == cap(w.sink.slots) {
+		busy = time.Tick(time.Second)
+	}
+	for {
+		select {
+		case w.sink.slots <- struct{}{}:
+			w.hasSlot = true
+			w.slotsHeld.Add(1)
+			return nil
+		case <-busy: // the requests that hold the slots have their own timeouts
+			w.call.Progress()
+		case <-w.parent.Done():
+			return w.parent.Err()
+		}
 	}
 }
 
@@ -100,18 +108,22 @@ func (w *worker) releaseSlot() {
 }
 
 // begin starts a request's timeout, creating the shared context if needed.
-func (w *worker) begin() {
-	if w.ctx != nil {
-		w.x.started, w.x.retries = time.Now(), 0
-		w.x.gotConn.Store(false)
-		w.timer.Reset(w.sink.cfg.Timeout)
-		return
+func (w *worker) begin(b *body) {
+	if w.ctx == nil {
+		w.prepare()
 	}
-	x := &exchange{sink: w.sink, started: time.Now()}
+	w.x.started, w.x.retries = time.Now(), 0
+	w.x.begin(b)
+	w.timer.Start(w.x.started)
+}
+
+// prepare creates the shared context, timer and client.
+func (w *worker) prepare() {
+	x := &exchange{sink: w.sink}
 	ctx, cancel := context.WithCancelCause(w.parent)
-	w.timer = time.AfterFunc(w.sink.cfg.Timeout, func() { cancel(errTimeout) })
+	w.timer = flow.NewWatch(w.call, w.sink.cfg.Timeout, x.poll, func() { cancel(errTimeout) })
 	w.ctx, w.cancel, w.x = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		GotConn: func(httptrace.GotConnInfo) { x.gotConn.Store(true) },
+		GotConn: func(info httptrace.GotConnInfo) { x.gotConn(info.Conn) },
 	}), cancel, x
 	w.retry = &retryablehttp.Client{
 		HTTPClient: w.client, RetryMax: maxRetries, CheckRetry: x.shouldRetry, Backoff: backoff,
@@ -132,7 +144,7 @@ func (w *worker) end() {
 // succeeded and c.needBody asks for it.
 func (w *worker) send(c call) (o sinks.Outcome, respBody []byte) {
 	cfg := &w.sink.cfg
-	w.begin()
+	w.begin(c.body)
 	defer func() {
 		if !w.timer.Stop() || o.Verdict != sinks.Delivered {
 			w.end()
@@ -157,12 +169,14 @@ func (w *worker) send(c call) (o sinks.Outcome, respBody []byte) {
 	if err != nil {
 		if context.Cause(w.ctx) == errTimeout {
 			err = errTimeout
+			w.x.closeIfSilent()
 		}
 		o := w.failed(err)
-		o.Unsent = !w.x.gotConn.Load()
+		o.Unsent = !w.x.connected()
 		return o, nil
 	}
-	w.timer.Reset(cfg.AnswerTimeout)
+	w.call.Progress()
+	w.timer.Within(cfg.AnswerTimeout)
 	o, respBody = w.readResponse(resp, c.needBody)
 	if o.Verdict == sinks.Delivered && !c.body.sent() {
 		o = w.failed(errTooEarly)

@@ -16,14 +16,15 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"math"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-agent/weir/internal/flow"
 	"github.com/weir-agent/weir/internal/storedhttp"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/setup"
@@ -100,6 +101,10 @@ func (s *Sink) OneByOne() bool { return s.cfg.oneByOne() }
 // which may depend on each other.
 func (s *Sink) InOrder() bool { return s.cfg.Format == FormatRequest && s.cfg.Concurrency == 1 }
 
+// KeepsOrder reports whether a request with several records is accepted or refused as a whole, so
+// that batches may be used where no record may overtake another.
+func (s *Sink) KeepsOrder() bool { return !s.cfg.oneByOne() && s.cfg.Partial == PartialNone }
+
 // Deliver makes one attempt for each record of b. See sinks.Sink.
 func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	if len(b.Records) == 0 {
@@ -108,6 +113,7 @@ func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	pool, creds, err := s.acquirePool(time.Now())
 	defer s.releasePool(pool)
 	a := &attempt{sink: s, client: pool.client, creds: creds, reloadErr: err}
+	ctx, a.call = flow.Take(ctx, s)
 	if s.cfg.oneByOne() {
 		return a.sendEach(ctx, b.Records)
 	}
@@ -117,24 +123,23 @@ func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 // attempt is the state of one Deliver call.
 type attempt struct {
 	sink      *Sink
+	call      *flow.Call
 	client    *http.Client
 	creds     *credentials
 	reloadErr error        // why creds could not be reloaded, or nil
 	slotsHeld atomic.Int64 // slots held by its workers
 }
 
-// span is a request's start and end on a logical clock that ticks whenever a request of the attempt
-// starts or ends.
-type span struct{ start, end int64 }
+// notSent is the outcome of a record that is left for a later call.
+func notSent(why string) sinks.Outcome {
+	return sinks.Outcome{Verdict: sinks.Retry, Unsent: true, Reason: "not sent: " + why}
+}
 
-// maxRejections is how many consecutive rejections make sendEach stop.
-const maxRejections = 16
-
-// sendEach sends one request per record, concurrently. It leaves the remaining records unsent after
-// an outcome that affects the whole batch, or after maxRejections consecutive rejections.
+// sendEach sends one request per record, concurrently. After a request has failed it starts no more,
+// and leaves it to the caller to say what that failure means for the other records.
 func (a *attempt) sendEach(ctx context.Context, records []record.Record) []sinks.Outcome {
-	out, spans := make([]sinks.Outcome, len(records)), make([]span, len(records))
-	var next, clock, rejections atomic.Int64
+	out := make([]sinks.Outcome, len(records))
+	var next atomic.Int64
 	var stop atomic.Pointer[sinks.Outcome]
 	a.sink.attempts.Add(1)
 	defer a.sink.attempts.Add(-1)
@@ -144,35 +149,24 @@ func (a *attempt) sendEach(ctx context.Context, records []record.Record) []sinks
 		defer w.releaseSlot()
 		for {
 			i := int(next.Add(1)) - 1
-			if i >= len(records) {
+			switch first := stop.Load(); {
+			case i >= len(records):
 				return
-			}
-			if first := stop.Load(); first != nil {
+			case first != nil:
 				out[i] = *first
 				continue
 			}
-			spans[i].start = clock.Add(1)
-			out[i] = w.sendRecord(&records[i])
-			spans[i].end = clock.Add(1)
-			switch out[i].Verdict {
-			case sinks.Delivered:
-				rejections.Store(0)
-				continue
-			case sinks.Reject:
-				if rejections.Add(1) < maxRejections {
-					continue
+			switch out[i] = w.sendRecord(&records[i]); {
+			case out[i].Verdict == sinks.Delivered:
+				a.call.Delivered(i)
+			case !out[i].Isolated:
+				first := out[i]
+				first.Unsent, first.Reason = true, sinks.CleanReason("not sent: "+first.Reason)
+				if first.Verdict != sinks.Hold {
+					first.Verdict = sinks.Retry
 				}
-			default:
-				if !stopsBatch(out[i]) && !(out[i].Verdict == sinks.Retry && a.sink.InOrder()) {
-					continue
-				}
+				stop.CompareAndSwap(nil, &first)
 			}
-			first := out[i]
-			first.Unsent, first.Reason = true, sinks.CleanReason("not sent: "+first.Reason)
-			if first.Verdict == sinks.Reject {
-				first.Verdict = sinks.Retry
-			}
-			stop.CompareAndSwap(nil, &first)
 		}
 	}
 	var wg sync.WaitGroup
@@ -181,25 +175,7 @@ func (a *attempt) sendEach(ctx context.Context, records []record.Record) []sinks
 	}
 	work()
 	wg.Wait()
-	isolate(out, spans)
 	return out
-}
-
-// isolate sets Isolated on a rejected record if the endpoint accepted others both before and after
-// it. Requiring both avoids blaming records when the endpoint starts or stops rejecting everything
-// in mid-batch.
-func isolate(out []sinks.Outcome, spans []span) {
-	first, last := int64(math.MaxInt64), int64(0) // earliest end and latest start of an accepted request
-	for i := range out {
-		if out[i].Verdict == sinks.Delivered {
-			first, last = min(first, spans[i].end), max(last, spans[i].start)
-		}
-	}
-	for i := range out {
-		if out[i].Verdict == sinks.Reject && first < spans[i].start && spans[i].end < last {
-			out[i].Isolated = true
-		}
-	}
 }
 
 // sendRecord waits for a slot and sends r in its own request.
@@ -208,6 +184,9 @@ func (w *worker) sendRecord(r *record.Record) sinks.Outcome {
 		o := w.failed(err)
 		o.Unsent = true
 		return o
+	}
+	if w.call.Stopping() {
+		return notSent("delivery is stopping")
 	}
 	if w.sink.cfg.Format == FormatRequest && storedhttp.Is(r.Payload) {
 		return w.replay(r)
@@ -261,6 +240,9 @@ func (a *attempt) sendBatch(ctx context.Context, b sinks.Batch) []sinks.Outcome 
 	if sent == 0 {
 		return out
 	}
+	if sent < len(b.Records) && a.call.KeepOrder() {
+		return a.sendUpToRejected(ctx, b, out)
+	}
 	if sent < len(b.Records) {
 		key = keyOfSent(b.Records, out)
 	}
@@ -288,6 +270,18 @@ func (a *attempt) sendBatch(ctx context.Context, b sinks.Batch) []sinks.Outcome 
 		}
 	}
 	return out
+}
+
+// sendUpToRejected sends only the records before the first one that has an outcome in out.
+func (a *attempt) sendUpToRejected(ctx context.Context, b sinks.Batch, out []sinks.Outcome) []sinks.Outcome {
+	n := slices.IndexFunc(out, func(o sinks.Outcome) bool { return o.Verdict != sinks.Invalid })
+	rest := sinks.Same(len(out)-n, notSent("an earlier record is in the way"))
+	if n == 0 {
+		rest[0] = out[0]
+		return rest
+	}
+	b.Records, b.Key = b.Records[:n], record.BatchKey(b.Records[:n])
+	return append(a.sendBatch(ctx, b), rest...)
 }
 
 // keyOfSent returns the batch key of the records that have no outcome yet. They would have the same

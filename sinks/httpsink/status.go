@@ -35,18 +35,6 @@ func (t statusTable) verdict(status int) sinks.Verdict {
 	return sinks.Retry // 5xx and nonstandard codes
 }
 
-// stopsBatch reports whether one record's outcome means that the rest of its batch should not be
-// sent now, because the endpoint is at fault or is throttling.
-func stopsBatch(o sinks.Outcome) bool {
-	switch o.Verdict {
-	case sinks.Hold:
-		return true
-	case sinks.Retry:
-		return o.Status == 0 || o.Status == http.StatusTooManyRequests || o.Status == http.StatusServiceUnavailable
-	}
-	return false
-}
-
 // retryAfter parses the first Retry-After header in h (RFC 9110, section 10.2.3). The result is at
 // most limit, and 0 if the header is missing or invalid.
 func retryAfter(h http.Header, now time.Time, limit time.Duration) time.Duration {

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"net"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"time"
 )
 
@@ -75,7 +77,39 @@ func (c *Conns) Open() int {
 
 type conn struct {
 	net.Conn
-	owner *Conns
+	owner         *Conns
+	written, read atomic.Int64
+}
+
+// writeChunk is the most that is written at once, so that Counts follows a long write. A full socket
+// wakes its writer only after much of it has drained, so the chunk adds little to that.
+const writeChunk = 256 << 10
+
+func (c *conn) Write(b []byte) (total int, err error) {
+	for {
+		n, err := c.Conn.Write(b[total:min(len(b), total+writeChunk)])
+		c.written.Add(int64(n))
+		if total += n; err != nil || total == len(b) {
+			return total, err
+		}
+	}
+}
+
+func (c *conn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.read.Add(int64(n))
+	return n, err
+}
+
+// Counts implements flow.Link.
+func (c *conn) Counts() (written, queued, read int64) {
+	written = c.written.Load()
+	if s, ok := c.Conn.(syscall.Conn); ok {
+		if raw, err := s.SyscallConn(); err == nil {
+			_ = raw.Control(func(fd uintptr) { queued = int64(sendQueue(fd)) }) // fails once it is closed
+		}
+	}
+	return written, queued, c.read.Load()
 }
 
 func (c *conn) Close() error {

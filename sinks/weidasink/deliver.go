@@ -7,23 +7,31 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-agent/weir/internal/flow"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/weida"
 )
 
-// chunkBytes is the size of each payload write, so that a large record on a slow link keeps
-// resetting the progress timer.
-const chunkBytes = 256 << 10
+// A payload is written in chunks, so that a large record on a slow link shows progress. A chunk is
+// twice the last one if that took less than quickChunk, and minChunk otherwise.
+const (
+	minChunk   = 8 << 10
+	maxChunk   = 256 << 10
+	quickChunk = 20 * time.Millisecond
+)
 
 // attempt is the state of one Deliver call. A background goroutine opens an exchange for each
 // record in order, and the calling goroutine reads the confirms in the same order.
 type attempt struct {
-	sink    *Sink
-	ctx     context.Context
-	timer   *time.Timer                   // cancels ctx if there is no progress
-	stop    atomic.Pointer[sinks.Outcome] // the failure that stopped sending
-	started chan exchange
+	sink           *Sink
+	ctx            context.Context
+	call           *flow.Call
+	timer          *flow.Watch                   // cancels ctx if there is no progress
+	wrote, writing atomic.Bool                   // a chunk was written since the last poll; one is being written
+	chunk          atomic.Int64                  // size of the next chunk
+	stop           atomic.Pointer[sinks.Outcome] // the failure that stopped sending
+	started        chan exchange
 }
 
 // exchange is a record in flight.
@@ -39,13 +47,17 @@ func (s *Sink) Deliver(parent context.Context, b sinks.Batch) []sinks.Outcome {
 	if len(b.Records) == 0 {
 		return nil
 	}
+	parent, call := flow.Take(parent, s)
 	if err := s.connect(parent); err != nil {
-		return sinks.Same(len(b.Records), s.errorOutcome(err))
+		o := s.errorOutcome(err)
+		o.Unsent = true
+		return sinks.Same(len(b.Records), o)
 	}
 	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
-	a := &attempt{sink: s, ctx: ctx, started: make(chan exchange, min(len(b.Records), s.set.MaxInFlight))}
-	a.timer = time.AfterFunc(s.set.Timeout, func() { cancel(errNoProgress) })
+	a := &attempt{sink: s, call: call, ctx: ctx, started: make(chan exchange, min(len(b.Records), s.set.MaxInFlight))}
+	a.timer = flow.NewWatch(call, s.set.Timeout, a.poll, func() { cancel(errNoProgress) })
+	a.timer.Start(time.Now())
 	defer a.timer.Stop()
 	out := make([]sinks.Outcome, len(b.Records))
 	var wg sync.WaitGroup
@@ -105,10 +117,18 @@ func (a *attempt) request(r *record.Record) exchange {
 	}
 	defer t.Cancel()
 	for rest := r.Payload; len(rest) > 0 && err == nil; {
-		chunk := rest[:min(len(rest), chunkBytes)]
+		size, began := max(int(a.chunk.Load()), minChunk), time.Now()
+		chunk := rest[:min(len(rest), size)]
 		rest = rest[len(chunk):]
+		a.writing.Store(true)
 		_, err = t.Write(chunk)
-		a.progress()
+		a.writing.Store(false)
+		a.wrote.Store(true)
+		if time.Since(began) >= quickChunk {
+			a.chunk.Store(minChunk)
+		} else if len(chunk) == size {
+			a.chunk.Store(int64(min(2*size, maxChunk)))
+		}
 	}
 	if err == nil {
 		_, err = t.Finish() // receipts are disabled
@@ -116,8 +136,8 @@ func (a *attempt) request(r *record.Record) exchange {
 	return exchange{record: r, reply: reply, err: err}
 }
 
-// progress resets the timeout.
-func (a *attempt) progress() { a.timer.Reset(a.sink.set.Timeout) }
+// poll is the function of the flow.Watch.
+func (a *attempt) poll() (moved, sent bool) { return a.wrote.Swap(false), !a.writing.Load() }
 
 // receive waits for a record's outcome.
 func (a *attempt) receive(e exchange) sinks.Outcome {
@@ -126,7 +146,8 @@ func (a *attempt) receive(e exchange) sinks.Outcome {
 		o = a.sink.errorOutcome(e.err)
 	} else {
 		o = a.confirm(e)
-		a.progress()
+		a.call.Progress()
+		a.timer.Start(time.Now())
 	}
 	if stopsBatch(o) {
 		a.stop.CompareAndSwap(nil, &o)
@@ -165,6 +186,7 @@ func (a *attempt) fillUnsent(records []record.Record, out []sinks.Outcome) {
 	var unsent sinks.Outcome
 	if first := a.stop.Load(); first != nil {
 		unsent = *first
+		unsent.Unsent = true
 		unsent.Reason = sinks.CleanReason("not sent: " + first.Reason)
 	}
 	for i := range out {

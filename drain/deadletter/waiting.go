@@ -1,0 +1,115 @@
+package deadletter
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// MaxStrikes is the highest Letter.Strikes that the store keeps.
+const MaxStrikes = 14
+
+// wait says whether a letter awaits redelivery. A parked letter with n strikes has parked+n.
+type wait uint8
+
+const (
+	final wait = iota
+	requeued
+	parked
+)
+
+func waitOf(l *Letter) wait {
+	switch {
+	case l.Requeued:
+		return requeued
+	case l.Parked:
+		return parked + wait(min(max(l.Strikes, 0), MaxStrikes))
+	}
+	return final
+}
+
+// describe is the inverse of waitOf.
+func (w wait) describe(l *Letter) {
+	l.Requeued, l.Parked, l.Strikes = w == requeued, w >= parked, int(max(w, parked)-parked)
+}
+
+// State returns "final", "parked" or "requeued".
+func (l Letter) State() string {
+	return [...]string{final: "final", requeued: "requeued", parked: "parked"}[min(waitOf(&l), parked)]
+}
+
+// countLocked adds n to the number of letters in state w. The caller holds mu.
+func (s *Store) countLocked(w wait, n int) {
+	switch {
+	case w == requeued:
+		s.requeued += n
+	case w >= parked:
+		s.parked += n
+	}
+}
+
+// Ref refers to a letter. Refs are comparable.
+type Ref struct{ key key }
+
+// RefOf returns the Ref of the letter with the given id.
+func RefOf(id record.ID) Ref { return Ref{keyOf(id)} }
+
+// Waiting returns the requeued and parked letters for which want is true, in the order of List. It
+// does no I/O, so want sees only Shard, Died and the state. want must not call the store.
+func (s *Store) Waiting(want func(Ref, *Letter) bool) []Ref {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.requeued+s.parked == 0 {
+		return nil
+	}
+	var refs []Ref
+	var l Letter
+	for k, e := range s.index {
+		if e.wait == final {
+			continue
+		}
+		l.Shard, l.Died = int(e.shard), time.Unix(0, e.died)
+		if e.wait.describe(&l); want(Ref{k}, &l) {
+			refs = append(refs, Ref{k})
+		}
+	}
+	slices.SortFunc(refs, func(a, b Ref) int {
+		x, y := s.index[a.key], s.index[b.key]
+		return cmp.Or(cmp.Compare(x.file, y.file), cmp.Compare(x.at, y.at))
+	})
+	return refs
+}
+
+// ReadWaiting reads a prefix of refs: at least one, and then as many as belong to the same shard
+// and fit into maxBytes. It returns one element for each. The element is nil if the letter has left
+// the store, is final or cannot be read; in the last case the error says why.
+func (s *Store) ReadWaiting(refs []Ref, maxBytes int) ([]*Letter, error) {
+	var letters []*Letter
+	wanted, files := map[key]int{}, map[uint64]bool{}
+	var shard int32
+	s.mu.Lock()
+	for i, r := range refs {
+		if e, ok := s.index[r.key]; ok && e.wait != final {
+			if maxBytes -= int(e.bytes); len(wanted) > 0 && (maxBytes < 0 || e.shard != shard) {
+				break
+			}
+			wanted[r.key], files[e.file], shard = i, true, e.shard
+		}
+		letters = append(letters, nil)
+	}
+	s.mu.Unlock()
+	var failed error
+	for l, err := range s.each(func(f *file) bool { return files[f.number] }, func(e entry) bool { return e.wait != final }) {
+		if err != nil {
+			failed = cmp.Or(failed, err)
+		} else if i, ok := wanted[keyOf(l.ID)]; ok {
+			letters[i] = &l
+			if delete(wanted, keyOf(l.ID)); len(wanted) == 0 {
+				return letters, nil
+			}
+		}
+	}
+	return letters, failed
+}

@@ -1,0 +1,461 @@
+package drain_test
+
+import (
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/vfs/vfstest"
+)
+
+var (
+	histories    = flag.Int("histories", 0, "number of histories to simulate; default 200, or 50 with -short")
+	showRequests = flag.Int("requests", 0, "number of last requests to print for a history that fails")
+	firstSeed    = flag.Uint64("seed", 1, "seed of the first history")
+)
+
+// TestSimulation checks the eight properties of docs/delivery.md on generated histories. A seed fixes
+// the history, but not the order of goroutines that wake at the same instant.
+func TestSimulation(t *testing.T) {
+	t.Parallel()
+	n := *histories
+	if n == 0 {
+		n = 200
+		if testing.Short() {
+			n = 50
+		}
+	}
+	var mu sync.Mutex
+	counts, failed := map[string]int{}, 0
+	for seed := *firstSeed; seed < *firstSeed+uint64(n) && failed < 20; seed++ {
+		if !t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := newHistory(t, seed)
+				h.run()
+				mu.Lock()
+				defer mu.Unlock()
+				for what, n := range h.counts {
+					counts[what] += n
+				}
+			})
+		}) {
+			failed++
+		}
+	}
+	for _, what := range slices.Sorted(maps.Keys(counts)) {
+		t.Logf("%9d %s", counts[what], what)
+	}
+}
+
+// history generates what happens to a sim, and checks it.
+type history struct {
+	*sim
+	random *rand.Rand
+	counts map[string]int
+
+	bad      []*simAnswer // the answers that bad records get; none if all are good
+	outages  []*simAnswer
+	flakes   bool
+	restarts bool
+	// inOrder is set while the settings and the failures so far promise order.
+	inOrder bool
+	// settled is when the endpoint was last repaired.
+	settled time.Time
+}
+
+func pick[T any](r *rand.Rand, from ...T) T { return from[r.IntN(len(from))] }
+
+// some returns up to two of from. It returns none half of the time, so that each kind of trouble is
+// also tried alone.
+func some[T any](r *rand.Rand, from ...T) (part []T) {
+	for range pick(r, 0, 0, 1, 2) {
+		part = append(part, pick(r, from...))
+	}
+	return part
+}
+
+func newHistory(t *testing.T, seed uint64) *history {
+	r := rand.New(rand.NewPCG(seed, 0))
+	c := simConfig{
+		concurrency: pick(r, 0, 0, 1, 8), shards: pick(r, 1, 1, 1, 2), routed: r.IntN(4) == 0,
+		opts: drain.Options{
+			BatchRecords: pick(r, 3, 20, 1000), MaxInFlight: pick(r, 1, 4, 4), NeverOvertake: r.IntN(8) == 0,
+		},
+	}
+	e := &simEndpoint{latency: pick(r, 2*time.Millisecond, 30*time.Millisecond, 100*time.Millisecond)}
+	switch r.IntN(12) {
+	case 0, 1:
+		e.limit, e.overLimit = pick(r, 1, 2, 7), pick(r, sim413, sim429, sim500)
+	case 2:
+		e.rate = pick(r, 5.0, 50)
+	case 3:
+		e.slowness = 3 * time.Minute
+	case 4:
+		c.storeBytes = 4 << 10
+	}
+	h := &history{
+		random: r, counts: map[string]int{"histories": 1}, flakes: r.IntN(4) == 0, restarts: r.IntN(2) == 0,
+		bad:     some(r, &sim400, &sim400, &sim413, &sim404, &sim429, &sim500, &sim500, &sim503, &simReset, &simHang, &simLater, &simNamed),
+		outages: some(r, &sim400, &sim404, &sim429, &sim500, &sim503, &simReset, &simHang, &simLater, &simRefused),
+	}
+	if c.opts.NeverOvertake { // an endpoint that names one record has stored the others
+		h.bad = slices.DeleteFunc(h.bad, func(a *simAnswer) bool { return a.Isolated })
+	}
+	h.sim = newSim(t, seed, c, e)
+	h.inOrder = c.opts.NeverOvertake || h.ordered() && c.concurrency < 2 && len(h.bad) == 0 && !h.flakes && e.rate == 0
+	h.note("latency %v, limit %d (%s), rate %v, slowness %v", e.latency, e.limit, e.overLimit.name, e.rate, e.slowness)
+	return h
+}
+
+func (h *history) ordered() bool {
+	return h.opts.MaxInFlight == 1 || h.concurrency == 1 || h.opts.NeverOvertake
+}
+
+// plain reports whether the endpoint answers at once and as it did before, and can be asked at will.
+func (h *history) plain() bool {
+	return h.e.rate == 0 && h.e.slowness == 0 && h.storeBytes == 0 && !h.opts.NeverOvertake &&
+		!slices.Contains(h.bad, &simHang) && !slices.Contains(h.bad, &simLater)
+}
+
+func (h *history) run() {
+	if h.random.IntN(2) == 0 {
+		h.pushSome()
+	}
+	h.start()
+	for range 2 + h.random.IntN(8) {
+		switch h.random.IntN(5) {
+		case 0:
+			h.outage()
+		case 1:
+			h.flake()
+		default:
+			h.step()
+		}
+		h.checkSafe()
+		h.checkIdle()
+	}
+	h.finish()
+	h.halt()
+	h.close()
+}
+
+// step pushes, waits or restarts.
+func (h *history) step() {
+	switch h.random.IntN(8) {
+	case 0, 1, 2, 3:
+		h.pushSome()
+	case 4:
+		h.requeue()
+	default:
+		if h.restarts {
+			h.restart()
+		}
+	}
+	h.wait(time.Duration(h.random.Int64N(int64(pick(h.random, 50*time.Millisecond, time.Second, 20*time.Second)))))
+}
+
+func (h *history) pushSome() {
+	r := h.random
+	all, suffix := make([]*simAnswer, pick(r, 1, 1, 2, 10, 60)), "small"
+	shape := "good"
+	if len(h.bad) > 0 {
+		shape = pick(r, "good", "one bad", "all bad", "run", "every other", "island")
+	}
+	a, b := r.IntN(len(all)), r.IntN(len(all)+1)
+	for i := range all {
+		within := min(a, b) <= i && i < max(a, b)
+		if shape == "one bad" && i == a || shape == "all bad" || shape == "run" && within ||
+			shape == "every other" && i%2 == 0 || shape == "island" && !within {
+			all[i] = pick(r, h.bad...)
+		}
+	}
+	if len(all) == 1 {
+		suffix = "big"
+	}
+	names := make([]string, len(h.bad))
+	for i, a := range h.bad {
+		names[i] = a.name
+	}
+	shard := r.IntN(h.shards)
+	h.note("push %d from %d to shard %d: %s, %d, %d, %v", len(all), len(h.positions), shard, shape, a, b, names)
+	h.push(shard, suffix, all...)
+}
+
+func (h *history) requeue() {
+	ids := slices.Collect(maps.Keys(h.letters()))
+	h.note("requeue %d", len(ids))
+	if _, err := h.dead.Requeue(h.t.Context(), ids...); err != nil {
+		h.t.Fatal(err)
+	}
+	h.counts["requeued letters"] += len(ids)
+}
+
+func (h *history) restart() {
+	how := pick(h.random, "kills", "power cuts", "restarts", "reloads")
+	h.note("%s", how)
+	h.counts[how]++
+	switch how {
+	case "kills":
+		h.kill(nil)
+	case "power cuts":
+		h.kill(&vfstest.Choice{Keep: vfstest.Keep(h.random.IntN(3)), Seed: h.random.Uint64()})
+	case "restarts":
+		h.halt()
+		h.close()
+		h.open()
+		h.start()
+	case "reloads":
+		h.halt()
+		h.opts.BatchRecords = pick(h.random, 3, 20, 1000)
+		h.start()
+	}
+}
+
+func (h *history) flake() {
+	if !h.flakes {
+		return
+	}
+	chance := pick(h.random, 0.1, 0.5, 0.8)
+	h.note("%v of the requests fail", chance)
+	h.counts["flaky periods"]++
+	h.locked(func() { h.e.flaky = chance })
+	for range 3 {
+		h.step()
+	}
+	h.locked(func() { h.e.flaky = 0 })
+	h.note("no longer flaky")
+	h.settled = time.Now()
+}
+
+// outage makes every request fail for a while, and checks that weir is quiet and honest about it.
+func (h *history) outage() {
+	if len(h.outages) == 0 {
+		return
+	}
+	a := pick(h.random, h.outages...)
+	if a == &sim400 { // one that begins just as a parked record is retried looks like a verdict on that record
+		h.until(2*time.Hour, func() bool {
+			return !slices.ContainsFunc(slices.Collect(maps.Keys(h.letters())), h.good)
+		})
+	}
+	h.note("outage: %s", a.name)
+	h.counts["outages"]++
+	h.inOrder = h.opts.NeverOvertake || h.inOrder && a == &simRefused
+	h.locked(func() { h.e.outage = a })
+	h.wait(h.e.latency) // for the answers that are on their way
+	if slices.Contains(h.bad, &simHang) || slices.Contains(h.outages, &simHang) {
+		h.wait(30 * time.Second)
+	}
+	parked, requests, began, starts := h.everParked(), len(h.requests()), time.Now(), 1
+	for range h.random.IntN(4) {
+		was := h.drain
+		if h.step(); h.drain != was {
+			starts++
+		}
+	}
+	length := pick(h.random, time.Second, 20*time.Second, 20*time.Second, 5*time.Minute)
+	h.wait(length)
+	if length > time.Minute && h.e.slowness == 0 {
+		h.checkHonest(a)
+	}
+
+	most := 32 * h.shards
+	if a == &simRefused || a != &sim400 && h.counts["outages"] == 1 && len(h.bad) == 0 && !h.flakes && h.e.rate == 0 && h.e.limit == 0 {
+		most = 0
+	}
+	if n := h.everParked() - parked; n > most && (len(h.bad) == 0 || most == 0) {
+		h.fail("quiet", "an outage set %d records aside, want at most %d", n, most)
+	}
+	// Each worker may spend its credit and its opening probes at once, and then makes up to three
+	// requests for each backoff, which is 2.5 s on average.
+	lanes := h.shards + 1
+	most = lanes * max(h.concurrency, 1) * (starts*150 + int(2*time.Since(began).Seconds()))
+	if n := len(h.requests()) - requests; n > most {
+		h.fail("quiet", "%d requests in an outage of %v, want at most %d", n, time.Since(began), most)
+	}
+	h.counts["checks: quiet"]++
+
+	pending := h.inLog()
+	h.locked(func() { h.e.outage, requests = nil, len(h.e.requests) })
+	h.note("the outage ends")
+	h.settled = time.Now()
+	if len(h.bad) == 0 && h.shards == 1 && h.e.limit == 0 && h.plain() && len(pending) > 0 && h.random.IntN(2) == 0 {
+		h.checkOldestFirst(pending, requests)
+	}
+}
+
+// checkOldestFirst checks that after an outage the front goes first, but for a probe.
+func (h *history) checkOldestFirst(pending []int, requests int) {
+	h.wait(90 * time.Second)
+	before := 0
+	for _, q := range h.requests()[requests:] {
+		switch {
+		case slices.Contains(q.records, pending[0]):
+			h.counts["checks: oldest first"]++
+			return
+		case q.accepted && slices.Contains(pending, q.records[0]):
+			if before++; before > 1+h.opts.MaxInFlight*max(h.concurrency, 1) {
+				h.fail("quiet", "after an outage, %d requests went before the oldest record, %d", before, pending[0])
+			}
+		}
+	}
+	h.fail("live", "90 s after an outage, the oldest record, %d, was not sent", pending[0])
+}
+
+// checkHonest checks that each shard with records names the outage that it is in.
+func (h *history) checkHonest(a *simAnswer) {
+	want := map[*simAnswer]drain.Trouble{
+		&sim400: drain.RejectsAll, &sim404: drain.Denied, &sim429: drain.Throttled, &sim503: drain.Throttled,
+		&simLater: drain.Throttled, &sim500: drain.Outage, &simReset: drain.Outage, &simRefused: drain.Unreachable,
+	}[a]
+	if want == "" || h.storeBytes > 0 {
+		return
+	}
+	for _, n := range h.inLog() {
+		st := h.drain.Stats().Shards[h.e.records[n].shard]
+		if st.State != drain.Retrying && st.State != drain.Held || st.Trouble != want {
+			h.fail("honest", "in an outage with %s, a shard is %v (%s), want %s", a.name, st.State, st.Trouble, want)
+		}
+		h.counts["checks: honest"]++
+		return
+	}
+}
+
+// checkIdle checks that no shard is idle while a record waits for longer than the linger.
+func (h *history) checkIdle() {
+	h.wait(0)
+	for _, n := range h.inLog() {
+		r := h.e.records[n]
+		if h.drain.Stats().Shards[r.shard].State == drain.Idle && time.Since(r.pushed) > 250*time.Millisecond {
+			h.fail("honest", "a shard is idle while record %d waits", n)
+		}
+	}
+}
+
+func (h *history) good(id record.ID) bool {
+	return slices.ContainsFunc(h.e.records, func(r *simRecord) bool { return r.id == id && r.bad == nil })
+}
+
+// operate does what the status asks of an operator who wants everything delivered.
+func (h *history) operate() {
+	for _, st := range h.drain.Stats().Shards {
+		n := slices.IndexFunc(h.e.records, func(r *simRecord) bool { return r.id == st.Blocking.ID })
+		if n >= 0 && h.e.records[n].bad != nil && h.storeBytes == 0 {
+			h.must(h.drain.SetAside(h.t.Context(), st.Blocking.ID))
+			h.counts["records set aside by the operator"]++
+		}
+	}
+}
+
+// finish repairs the endpoint, and checks that every good record arrives, once and in order.
+func (h *history) finish() {
+	if h.plain() && h.random.IntN(2) == 0 {
+		h.checkPrompt()
+	}
+	stuck := h.storeBytes > 0 && len(h.bad) > 0 && (h.opts.NeverOvertake || len(h.positions) > min(h.opts.BatchRecords, 32))
+	if stuck { // more bad records than the store and the window hold
+		h.halt()
+		h.close()
+		h.storeBytes = 0
+		h.open()
+		h.start()
+	}
+	if !h.until(12*time.Hour, func() bool { h.operate(); return len(h.missing()) == 0 }) {
+		h.fail("live", "good records did not arrive: %v", h.missing())
+	}
+	h.wait(time.Second)
+	h.checkSafe()
+	if !h.until(time.Hour, func() bool { return len(h.inLog()) > 0 || h.backlog() == 0 }) {
+		h.fail("live", "every record is finished, but the cursor does not move")
+	}
+	letters := h.letters()
+	for id, l := range letters {
+		if h.good(id) && l.State() == "final" {
+			h.fail("no good record stays dead", "%s is a final dead letter", l.Payload)
+		}
+		h.counts["dead letters: "+l.State()]++
+	}
+	h.locked(func() {
+		newest, seen := map[int]int{}, map[int]bool{}
+		for _, q := range h.e.requests {
+			for _, n := range q.records {
+				if shard := h.e.records[n].shard; q.accepted && !seen[n] && h.inOrder && n < newest[shard] {
+					h.fail("order", "record %d arrived after %d", n, newest[shard])
+				} else if q.accepted {
+					newest[shard], seen[n] = max(n, newest[shard]), true
+				}
+			}
+		}
+		for n, r := range h.e.records {
+			if r.accepted > 1+r.excused {
+				h.fail("no needless duplicates", "record %d arrived %d times, want %d", n, r.accepted, 1+r.excused)
+			}
+			h.counts["duplicates after kills"] += max(r.accepted-1, 0)
+			if h.counts["records"]++; r.bad != nil {
+				h.counts["bad records"]++
+			}
+		}
+		if h.e.impatient > 0 {
+			h.fail("patient", "%d requests were canceled while their bytes flowed", h.e.impatient)
+		}
+		h.counts["requests"] += len(h.e.requests)
+	})
+	if h.inOrder {
+		h.counts["checks: order"]++
+	}
+	if len(h.bad) == 0 && h.e.limit == 0 && h.concurrency == 0 && h.plain() && h.flakes {
+		h.checkFullBatches()
+	}
+}
+
+// checkPrompt pushes a good record, and checks that some good record of its shard arrives within 20 s.
+func (h *history) checkPrompt() {
+	if len(h.outages) > 0 || h.flakes { // let a backoff, hold or timeout from before run out
+		h.wait(time.Until(h.settled.Add(time.Minute)))
+	}
+	h.note("push a good record")
+	h.push(0, "newest", nil)
+	began := time.Now()
+	if !h.until(20*time.Second, func() (arrived bool) {
+		h.locked(func() {
+			arrived = slices.ContainsFunc(h.e.records, func(r *simRecord) bool { return r.shard == 0 && r.arrived.After(began) })
+		})
+		return arrived
+	}) {
+		h.fail("live", "no good record arrived within 20 s")
+	}
+	h.counts["checks: first good record within 20 s"]++
+}
+
+// checkFullBatches checks that an endpoint that fails at random gets mostly full batches.
+func (h *history) checkFullBatches() {
+	const batches, size = 100, 4
+	h.halt()
+	h.opts.BatchRecords = size
+	h.push(0, "small", records(batches*size, nil)...)
+	from := len(h.requests())
+	h.locked(func() { h.e.flaky = pick(h.random, 0.2, 0.5, 0.8) })
+	h.note("a backlog, while %v of the requests fail", h.e.flaky)
+	h.start()
+	if !h.until(2*time.Hour, func() bool { return len(h.missing()) == 0 }) {
+		h.fail("live", "good records did not arrive: %v", h.missing())
+	}
+	full := 0
+	for _, q := range h.requests()[from:] {
+		if q.accepted && len(q.records) == size {
+			full++
+		}
+	}
+	if full < batches*2/3 {
+		h.fail("fast when flaky", "%d of %d batches arrived whole", full, batches)
+	}
+	h.counts["checks: full batches"]++
+}

@@ -1,0 +1,91 @@
+package drain_test
+
+import (
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/internal/testtier"
+)
+
+// Each row is a backlog and an endpoint 30 ms away, with default settings.
+func TestGoodRecordsArriveInTime(t *testing.T) {
+	t.Parallel()
+	const batches, inOrder, raw = 0, 1, 64
+	type row struct {
+		name        string
+		concurrency int
+		inFlight    int
+		backlog     []*simAnswer
+		flaky       float64
+		limit       int
+		overLimit   simAnswer
+		within      time.Duration // for the last good record
+		requests    int           // at most, until then
+		cleared     time.Duration // for the log to be empty, if it can be
+	}
+	run := func(n int, a *simAnswer, good int) []*simAnswer {
+		return slices.Concat(records(n, a), records(good, nil))
+	}
+	second := time.Second
+	for _, tc := range []row{
+		{"2 bad requests, 149 good", inOrder, 0, run(2, &sim500, 149), 0, 0, simAnswer{}, 20 * second, 200, 20 * second},
+		{"500 bad requests, 200 good", inOrder, 0, run(500, &sim500, 200), 0, 0, simAnswer{}, 45 * second, 1400, 45 * second},
+		{"9,000 too old, 1,000 fresh", batches, 0, run(9000, &sim400, 1000), 0, 0, simAnswer{}, 10 * second, 1500, 90 * second},
+		{"9,000 that get 500, 1,000 good", batches, 0, run(9000, &sim500, 1000), 0, 0, simAnswer{}, 10 * second, 1500, 90 * second},
+		{"9,000 too old, 1,000 fresh, in order", batches, 1, run(9000, &sim400, 1000), 0, 0, simAnswer{}, 300 * second, 11000, 300 * second},
+		{"500 rejected, 200 good, raw", raw, 0, run(500, &sim400, 200), 0, 0, simAnswer{}, 5 * second, 1500, 5 * second},
+		{"every other path is missing", inOrder, 0, slices.Repeat(run(1, &sim404, 1), 30), 0, 0, simAnswer{}, 5 * second, 130, 5 * second},
+		{"every other request gets 500", inOrder, 0, slices.Repeat(run(1, &sim500, 1), 30), 0, 0, simAnswer{}, 20 * second, 200, 20 * second},
+		{"100 good between 1,000 bad on each side", batches, 0, slices.Concat(run(1000, &sim400, 100), records(1000, &sim400)), 0, 0, simAnswer{}, 120 * second, 1500, 0},
+		{"one in 500 bad", batches, 0, slices.Repeat(run(1, &sim400, 499), 40), 0, 0, simAnswer{}, 10 * second, 900, 10 * second},
+		{"half of all requests fail", batches, 0, records(50_000, nil), 0.5, 0, simAnswer{}, 15 * second, 200, 15 * second},
+		{"four in five requests fail", batches, 0, records(50_000, nil), 0.8, 0, simAnswer{}, 120 * second, 600, 120 * second},
+		{"413 above 100 records", batches, 0, records(20_000, nil), 0, 100, sim413, 10 * second, 450, 10 * second},
+		{"429 above 100 records", batches, 0, records(20_000, nil), 0, 100, sim429, 60 * second, 450, 60 * second},
+		{"500 above 100 records", batches, 0, records(20_000, nil), 0, 100, sim500, 10 * second, 450, 10 * second},
+		{"500 above 100 records, in order", batches, 1, records(20_000, nil), 0, 100, sim500, 30 * second, 450, 30 * second},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			seeds := uint64(3)
+			if len(tc.backlog) >= 10_000 {
+				testtier.Full(t)
+				seeds = 1
+			}
+			var worst time.Duration
+			most := 0
+			for seed := range seeds {
+				synctest.Test(t, func(t *testing.T) {
+					s := newSim(t, seed, simConfig{concurrency: tc.concurrency, shards: 1, opts: drain.Options{MaxInFlight: tc.inFlight}},
+						&simEndpoint{latency: 30 * time.Millisecond, flaky: tc.flaky, limit: tc.limit, overLimit: tc.overLimit})
+					s.push(0, "small", tc.backlog...)
+					began := time.Now()
+					s.start()
+					defer s.close()
+					defer s.halt()
+					if !s.until(tc.within, func() bool { return len(s.missing()) == 0 }) {
+						s.fail("live", "%d good records are missing after %v", len(s.missing()), tc.within)
+						return
+					}
+					var last time.Time
+					s.locked(func() {
+						last = slices.MaxFunc(s.e.records, func(a, b *simRecord) int { return a.arrived.Compare(b.arrived) }).arrived
+					})
+					n := len(slices.DeleteFunc(slices.Clone(s.requests()), func(q simRequest) bool { return q.at.After(last) }))
+					if n > tc.requests {
+						s.fail("live", "%d requests, want at most %d", n, tc.requests)
+					}
+					worst, most = max(worst, last.Sub(began)), max(most, n)
+					if tc.cleared > 0 && !s.until(time.Until(began.Add(tc.cleared)), func() bool {
+						return s.backlog() == 0
+					}) {
+						s.fail("live", "the log is not empty after %v", tc.cleared)
+					}
+				})
+			}
+			t.Logf("last good record after %v and %d requests", worst, most)
+		})
+	}
+}

@@ -1,0 +1,105 @@
+package flow
+
+import (
+	"sync"
+	"time"
+)
+
+const (
+	// pollInterval is how often a Watch looks for progress, if its limit is four times that or more.
+	pollInterval = time.Second
+	// maxAllowance caps the extra time that a slow upload earns for its answer.
+	maxAllowance = 10 * time.Minute
+)
+
+// Watch is a timeout that counts only the time without progress. It is safe for concurrent use.
+//
+// Once everything is sent, the answer gets as long again as the upload took. Buffers and proxies on
+// the way may still hold much of it, and nothing shows how fast they empty.
+type Watch struct {
+	call    *Call
+	limit   time.Duration
+	poll    func() (moved, sent bool)
+	expired func()
+
+	mu       sync.Mutex
+	timer    *time.Timer
+	started  time.Time
+	moved    time.Time // the last poll that saw progress
+	deadline time.Time // if not zero, it replaces the limit
+	running  bool
+}
+
+// NewWatch returns a stopped Watch that calls expired after limit without progress, and passes
+// progress on to call. poll reports whether bytes have moved since it was last called, and whether
+// all are sent.
+func NewWatch(call *Call, limit time.Duration, poll func() (moved, sent bool), expired func()) *Watch {
+	w := &Watch{call: call, limit: limit, poll: poll, expired: expired}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.timer = time.AfterFunc(time.Hour, w.tick)
+	w.timer.Stop()
+	return w
+}
+
+// Start starts the timeout, or starts it anew after an answer.
+func (w *Watch) Start(now time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.started, w.moved, w.deadline, w.running = now, now, time.Time{}, true
+	w.timer.Reset(min(pollInterval, w.limit/4))
+}
+
+// Within makes the timeout expire after d, whatever the progress.
+func (w *Watch) Within(d time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.deadline = time.Now().Add(d)
+	w.timer.Reset(d)
+}
+
+// Stop stops the timeout, and reports whether it had not expired.
+func (w *Watch) Stop() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.timer.Stop()
+	running := w.running
+	w.running = false
+	return running
+}
+
+func (w *Watch) tick() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.running {
+		return
+	}
+	now, deadline := time.Now(), w.deadline
+	if deadline.IsZero() {
+		moved, sent := w.poll()
+		if moved {
+			w.moved = now
+		}
+		from := w.moved
+		if sent {
+			from = from.Add(min(w.moved.Sub(w.started), maxAllowance))
+		}
+		if !from.Before(now) {
+			w.call.Progress()
+		}
+		deadline = from.Add(w.limit)
+	}
+	if left := deadline.Sub(now); left > 0 {
+		w.timer.Reset(min(pollInterval, w.limit/4, left))
+		return
+	}
+	w.running = false
+	w.expired()
+}
+
+// Link is a connection that counts its bytes.
+type Link interface {
+	// Counts returns the bytes written, how many of those the peer has not acknowledged, and the bytes
+	// read.
+	Counts() (written, queued, read int64)
+}
