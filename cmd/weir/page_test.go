@@ -271,6 +271,11 @@ func TestPage(t *testing.T) {
 				for i := range 3 {
 					pushText(t, dir, fmt.Sprintf("bad order %d", i))
 				}
+				launchtest.Until(t, "three final dead letters", func() bool {
+					pushText(t, dir, "good order")
+					out, _ := weirOn(t, dir, "status")
+					return strings.Contains(out, "rejected 3 records")
+				})
 			},
 			accepted: "Records are being accepted", delivered: "The endpoint rejected 3 records.",
 			space:  "The log has space",
@@ -361,7 +366,7 @@ func TestOwnersPage(t *testing.T) {
 	v.do(chromedp.EmulateViewport(1200, 900), chromedp.Navigate(address))
 	v.until(`document.querySelectorAll("#dead tr").length === 3`)
 	if dead := v.text("dead"); !strings.Contains(dead, `field "amount" is no number`) ||
-		!strings.Contains(dead, "422") {
+		!strings.Contains(dead, "422") || !strings.Contains(dead, "will be retried") {
 		t.Errorf("dead letters %q", dead)
 	}
 	for range 2 {
@@ -389,7 +394,7 @@ func TestOwnersPage(t *testing.T) {
 	press("#pause")
 	v.until(`document.getElementById("delivered").textContent.includes("paused")`)
 	press("#pause")
-	v.until(`document.getElementById("delivered").textContent.includes("rejected 1 records")`)
+	v.until(`document.getElementById("delivered").textContent.includes("1 records are waiting for another try")`)
 
 	p.Kill()
 	v.until(`document.getElementById("accepted").textContent.includes("is not responding")`)

@@ -9,7 +9,7 @@ tests:
         values: "1x5 0x20"
       - series: 'weir_drain_state{instance="a", job="weir", shard="0", state="held"}'
         values: "0x5 1x20"
-      - series: 'weir_dead_lettered_records_total{instance="a", job="weir", shard="0"}'
+      - series: 'weir_final_dead_letters_total{instance="a", job="weir", shard="0"}'
         values: "0x10 3x20"
       - series: 'weir_used_bytes{instance="a", job="weir"}'
         values: "10x40"

@@ -67,7 +67,7 @@ groups:
           summary: "delivery on {{ $labels.instance }} is paused"
           description: "Delivery was paused with weir drain pause. Run weir drain resume to continue."
       - alert: WeirNewDeadLetters
-        expr: sum by (instance, job) (increase(weir_dead_lettered_records_total[15m])) > 0
+        expr: sum by (instance, job) (increase(weir_final_dead_letters_total[15m])) > 0
         for: 0m
         labels:
           severity: warning
@@ -81,7 +81,7 @@ groups:
           severity: warning
         annotations:
           summary: "the dead-letter store on {{ $labels.instance }} is nearly full"
-          description: "Once it is full, the next rejected record stops its shard. Drop or requeue dead letters."
+          description: "Once it is full, rejected records stay in the log, and soon stop their shard. Drop or requeue dead letters."
       - alert: WeirExpired
         expr: sum by (instance, job) (increase(weir_expired_records_total[15m])) > 0
         for: 0m

@@ -153,7 +153,7 @@ func (c *letterCache) get() Letters {
 		now = append(now, s.Stats())
 	}
 	same := slices.EqualFunc(now, c.seen, func(a, b deadletter.Stats) bool {
-		return a.Letters == b.Letters && a.Requeued == b.Requeued && a.Bytes == b.Bytes
+		return a.Letters == b.Letters && a.Requeued == b.Requeued && a.Parked == b.Parked && a.Bytes == b.Bytes
 	})
 	if !c.read.IsZero() && (same || time.Since(c.read) < letterRefreshInterval) {
 		return c.last
@@ -180,6 +180,7 @@ func (l *Letters) add(s LetterStore, limit, bytes int, owner bool) {
 			ID: letter.ID.String(), Sink: s.Sink, Shard: letter.Shard, Bytes: len(letter.Payload),
 			Status: letter.Status,
 			Reason: letter.Reason, Attempts: letter.Attempts, Died: letter.Died, Requeued: letter.Requeued,
+			State: letter.State(),
 		})
 		limit--
 		if bytes -= len(letter.Payload); limit <= 0 || bytes < 0 {

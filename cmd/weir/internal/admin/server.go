@@ -23,10 +23,13 @@ type Options struct {
 	Metrics http.Handler
 	// Pause pauses or resumes delivery to the named sink, or to all sinks if the name is empty. It
 	// reports whether the sink exists.
-	Pause   func(sink string, yes bool) bool
-	Seal    func() error
-	Reload  func(context.Context) (ReloadResult, error)
-	Letters []LetterStore
+	Pause func(sink string, yes bool) bool
+	// SetAside makes a dead letter of each record that is in the way of the named sink, or of any sink,
+	// and whose id begins with prefix. It returns their ids.
+	SetAside func(ctx context.Context, sink, prefix string) ([]string, error)
+	Seal     func() error
+	Reload   func(context.Context) (ReloadResult, error)
+	Letters  []LetterStore
 }
 
 // LetterStore holds one sink's dead letters.
@@ -72,13 +75,25 @@ func (o Options) Handler(local bool) http.Handler {
 	return mux
 }
 
-// changeRoutes adds the routes that pause, resume, seal and reload.
+// changeRoutes adds the routes that pause, resume, set a record aside, seal and reload.
 func (o Options) changeRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("POST /api/v1/drain/pause", func(w http.ResponseWriter, r *http.Request) {
 		o.pause(w, r, true, "paused: nothing is delivered until weir drain resume; pushes are still accepted\n")
 	})
 	mux.HandleFunc("POST /api/v1/drain/resume", func(w http.ResponseWriter, r *http.Request) {
 		o.pause(w, r, false, "resumed\n")
+	})
+	mux.HandleFunc("POST /api/v1/drain/set-aside", func(w http.ResponseWriter, r *http.Request) {
+		ids, err := o.SetAside(r.Context(), r.URL.Query().Get("sink"), r.URL.Query().Get("id"))
+		text := ""
+		for _, id := range ids {
+			text += id + " is a dead letter; later records are being delivered\n"
+		}
+		if err != nil {
+			httpadmin.Text(w, http.StatusConflict, text+err.Error()+"\n")
+			return
+		}
+		httpadmin.Text(w, http.StatusOK, text)
 	})
 	mux.HandleFunc("POST /api/v1/segment/seal", func(w http.ResponseWriter, _ *http.Request) {
 		if err := o.Seal(); err != nil {

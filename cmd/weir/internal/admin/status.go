@@ -74,8 +74,9 @@ type SinkState struct {
 }
 
 // SinkShard is one sink's view of a shard. FoundRecords plus the shard's appended records equals
-// the sink's delivered, dead-lettered, expired and skipped records plus its backlog. If the sink
-// filters by source, the backlog still includes records that it will skip.
+// the sink's delivered, dead-lettered, expired and skipped records plus its backlog, once the cursor has
+// caught up. The backlog includes records that are finished behind one that is not, and those that a
+// sink that filters by source will skip.
 type SinkShard struct {
 	Shard            int      `json:"shard"`
 	Confirmed        Position `json:"confirmed"`
@@ -148,16 +149,26 @@ type Fault struct {
 
 // Drain is the delivery state of one shard.
 type Drain struct {
-	State         string     `json:"state"`
-	Words         string     `json:"state_in_words"`
-	InFlight      int        `json:"batches_in_flight"`
-	LastError     string     `json:"last_error,omitempty"`
-	LastErrorTime *time.Time `json:"last_error_time,omitempty"`
-	NextAttempt   *time.Time `json:"next_attempt,omitempty"`
-	Delivered     uint64     `json:"delivered_records"`
-	Retried       uint64     `json:"retried_records"`
-	DeadLettered  uint64     `json:"dead_lettered_records"`
-	Expired       uint64     `json:"expired_records"`
+	State string `json:"state"`
+	Words string `json:"state_in_words"`
+	// Trouble says why requests fail: unreachable, outage, throttled, denied, rejects_all, bad_records or
+	// flaky.
+	Trouble string `json:"trouble,omitempty"`
+	// InTheWay is the id of the record that all others wait for, under drain.never_overtake.
+	InTheWay string `json:"in_the_way,omitempty"`
+	// RequestRecords is the size of a request that the endpoint accepted after it refused a larger one.
+	RequestRecords int        `json:"request_records,omitempty"`
+	InFlight       int        `json:"batches_in_flight"`
+	LastError      string     `json:"last_error,omitempty"`
+	LastErrorTime  *time.Time `json:"last_error_time,omitempty"`
+	NextAttempt    *time.Time `json:"next_attempt,omitempty"`
+	Delivered      uint64     `json:"delivered_records"`
+	Retried        uint64     `json:"retried_records"`
+	DeadLettered   uint64     `json:"dead_lettered_records"`
+	// Parked counts those of DeadLettered that were parked, and Final all that became final dead letters.
+	Parked  uint64 `json:"parked_records"`
+	Final   uint64 `json:"final_records"`
+	Expired uint64 `json:"expired_records"`
 	// Skipped counts records from sources that are not routed to the sink.
 	Skipped     uint64 `json:"skipped_records"`
 	Batches     uint64 `json:"batches"`
@@ -217,7 +228,9 @@ type Bucket struct {
 // DeadLetters holds the statistics of a dead-letter store.
 type DeadLetters struct {
 	Records  int64 `json:"records"`
-	Requeued int64 `json:"requeued"` // how many of Records await redelivery
+	Requeued int64 `json:"requeued"` // how many of Records an operator has requeued
+	Parked   int64 `json:"parked"`   // how many weir retries by itself
+	Final    int64 `json:"final"`    // the others
 	Bytes    int64 `json:"bytes"`
 	MaxBytes int64 `json:"max_bytes"`
 	Damages  int   `json:"damages"` // regions of the store that fail verification
@@ -250,6 +263,7 @@ type Letter struct {
 	Attempts int       `json:"attempts"`
 	Died     time.Time `json:"died"`
 	Requeued bool      `json:"requeued"`
+	State    string    `json:"state"` // final, parked or requeued
 }
 
 // Letters lists the oldest dead letters.

@@ -146,6 +146,8 @@ func printLetterLine(out io.Writer, letter deadletter.Letter, inBase64 bool) err
 func newDeadletterList(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list", Short: "List the dead letters",
+		Long: "Lists the dead letters. weir retries those that are parked or requeued. Those that are dead (in JSON: " +
+			"final) stay until you requeue or drop them.",
 		Example: "  weir deadletter list --json | jq -r .reason | sort | uniq -c",
 	}
 	asJSON := cmd.Flags().Bool("json", false, "print JSON, one object per line, with the payload")
@@ -166,10 +168,7 @@ func newDeadletterList(s streams) *cobra.Command {
 						return err
 					}
 				default:
-					state := "dead"
-					if letter.Requeued {
-						state = "requeued"
-					}
+					state := strings.Replace(letter.State(), "final", "dead", 1)
 					reason := letter.Reason
 					if r := []rune(reason); len(r) > shownReason && isTerminal(s.out) {
 						reason = string(r[:shownReason]) + "…"

@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -210,8 +211,9 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 		seconds(st.Producers.AckP99Seconds), st.Producers.AckedRecords)
 	fmt.Fprintf(w, "disk\tlog %s of %s; file system %s free of %s\n", humanSize(st.UsedBytes), humanSize(st.MaxBytes),
 		humanSize(st.FreeBytes), humanSize(st.DiskBytes))
-	fmt.Fprintf(w, "dead letters\t%d, %s of %s; %d of them requeued\n", st.DeadLetters.Records,
-		humanSize(st.DeadLetters.Bytes), humanSize(st.DeadLetters.MaxBytes), st.DeadLetters.Requeued)
+	fmt.Fprintf(w, "dead letters\t%d, %s of %s; %d of them requeued, %d parked\n", st.DeadLetters.Records,
+		humanSize(st.DeadLetters.Bytes), humanSize(st.DeadLetters.MaxBytes), st.DeadLetters.Requeued,
+		st.DeadLetters.Parked)
 	fmt.Fprintf(w, "quarantine\t%d copies, %s; since startup: %d damaged regions, %d records lost\n",
 		st.Quarantine.Reports, humanSize(st.Quarantine.Kept), st.Quarantine.Damaged, st.Quarantine.Lost)
 	fmt.Fprintf(w, "socket\t%s, %d connections\n", st.Socket, st.Producers.Connections)
@@ -321,21 +323,37 @@ func newDrain(s streams) *cobra.Command {
 		postAndPrint(sub, s, func() string { return "/api/v1/drain/" + verb.use + "?sink=" + url.QueryEscape(*sink) })
 		cmd.AddCommand(sub)
 	}
-	cmd.AddCommand(newDrainWait(s))
+	cmd.AddCommand(newDrainWait(s), newDrainSetAside(s))
+	return cmd
+}
+
+func newDrainSetAside(s streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "set-aside ID", Short: "Make a dead letter of the record that later ones wait for",
+		Long: "With drain.never_overtake, a record that fails stops its shard, and weir status names it. This " +
+			"command moves it to the dead letters, so that delivery goes on. An id prefix is enough.",
+		Example: "  weir drain set-aside 5feceb66ffc8",
+		Args:    cobra.ExactArgs(1),
+	}
+	sink := sinkNameFlag(cmd)
+	postAndPrint(cmd, s, func() string {
+		return "/api/v1/drain/set-aside?" + url.Values{"sink": {*sink}, "id": {cmd.Flags().Arg(0)}}.Encode()
+	})
 	return cmd
 }
 
 func newDrainWait(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "wait", Short: "Wait until everything that was pushed is delivered",
-		Long: "Waits until the backlog is empty. Exits with status 1 if --timeout expires first or the daemon " +
-			"stops responding.",
+		Long: "Waits until the backlog is empty and no dead letter is being retried, and says how many remain. Exits " +
+			"with status 1 if --timeout expires first or the daemon stops responding.",
 		Example: "  weir drain wait\n  weir drain wait --timeout 1h",
 	}
 	timeout := cmd.Flags().Duration("timeout", 0, "maximum time to wait; 0 waits forever")
 	withDaemon(cmd, func(ctx context.Context, c *adminClient) error {
 		ctx, stop := command.UntilSignal(ctx)
 		defer stop()
+		calm := false // at the last poll; a parked record is retried a moment after the last one is accepted
 		for begun := time.Now(); ; time.Sleep(pollInterval) {
 			body, err := c.request(ctx, http.MethodGet, "/api/v1/status", nil)
 			if err != nil {
@@ -345,13 +363,20 @@ func newDrainWait(s streams) *cobra.Command {
 			if err := json.Unmarshal(body, &st); err != nil {
 				return fmt.Errorf("decode the daemon's response: %w", err)
 			}
-			if st.BacklogRecords == 0 {
+			was, dead := calm, st.DeadLetters
+			calm = st.BacklogRecords == 0 &&
+				!slices.ContainsFunc(st.Sinks, func(k admin.SinkState) bool { return k.Requeued.State == "delivering" })
+			switch {
+			case calm && dead.Records == 0:
 				_, err := fmt.Fprintln(s.out, "everything is delivered")
 				return err
-			}
-			if *timeout > 0 && time.Since(begun) > *timeout {
+			case calm && (was || dead.Parked+dead.Requeued == 0):
+				_, err := fmt.Fprintf(s.out, "everything is delivered, except %d dead letters; weir retries %d of them\n",
+					dead.Records, dead.Parked+dead.Requeued)
+				return err
+			case !calm && *timeout > 0 && time.Since(begun) > *timeout:
 				return fmt.Errorf("%d records are still undelivered after %v: see weir status",
-					st.BacklogRecords, *timeout)
+					st.BacklogRecords+dead.Parked+dead.Requeued, *timeout)
 			}
 		}
 	})

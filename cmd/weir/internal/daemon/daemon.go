@@ -190,10 +190,11 @@ func (d *Daemon) open(cfg config.Config) error {
 	}
 	api := admin.Options{
 		Status: d.Status, History: d.trend.history, Metrics: metrics.Handler(source),
-		Pause:   d.pause,
-		Seal:    d.seal,
-		Reload:  d.Reload,
-		Letters: d.letters(),
+		Pause:    d.pause,
+		SetAside: d.setAside,
+		Seal:     d.seal,
+		Reload:   d.Reload,
+		Letters:  d.letters(),
 	}
 	if d.admin, err = httpadmin.New(cfg.Admin, api.Handler, 0, d.log); err != nil {
 		return err

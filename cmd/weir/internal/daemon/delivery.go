@@ -3,7 +3,9 @@ package daemon
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
+	"strings"
 	"sync"
 	"time"
 
@@ -124,6 +126,37 @@ func (v *delivery) pause(yes bool) {
 	}
 }
 
+// setAside implements admin.Options.SetAside.
+func (d *Daemon) setAside(ctx context.Context, sink, prefix string) (ids []string, err error) {
+	prefix = strings.ToLower(strings.TrimPrefix(prefix, "sha256:"))
+	if len(prefix) < minIDDigits {
+		return nil, fmt.Errorf("give at least %d digits of the id that weir status names", minIDDigits)
+	}
+	for _, v := range d.deliveries {
+		v.mu.Lock()
+		current := v.drain
+		v.mu.Unlock()
+		for _, s := range current.Stats().Shards {
+			id := s.Blocking.ID
+			if sink != "" && sink != v.name || id == (record.ID{}) || !strings.HasPrefix(id.String(), "sha256:"+prefix) {
+				continue
+			}
+			if err := current.SetAside(ctx, id); err != nil {
+				return ids, err
+			}
+			v.log.Warn("an operator set a record aside", "shard", s.Shard, "id", id.String())
+			ids = append(ids, id.String())
+		}
+	}
+	if len(ids) == 0 {
+		return nil, fmt.Errorf("no record %q is in the way: weir status names those that are", prefix)
+	}
+	return ids, nil
+}
+
+// minIDDigits is the length of the shortest id prefix that setAside accepts.
+const minIDDigits = 4
+
 // stats returns the drain's statistics, with totals since the daemon started.
 func (v *delivery) stats() drain.Stats {
 	v.mu.Lock()
@@ -169,6 +202,7 @@ func (v *delivery) close() error {
 func total(before, now drain.Stats) drain.Stats {
 	for i := range before.Shards {
 		addTotals(&now.Shards[i], before.Shards[i])
+		now.Shards[i].FinishedEarlier = before.Shards[i].FinishedEarlier
 	}
 	addTotals(&now.Requeued, before.Requeued)
 	return now
@@ -178,6 +212,8 @@ func addTotals(s *drain.ShardStats, b drain.ShardStats) {
 	s.Delivered += b.Delivered
 	s.Retried += b.Retried
 	s.DeadLettered += b.DeadLettered
+	s.Parked += b.Parked
+	s.Final += b.Final
 	s.Expired += b.Expired
 	s.Skipped += b.Skipped
 	s.Batches += b.Batches
@@ -207,6 +243,10 @@ func (d *Daemon) drainOptions(cfg config.Config, s *config.Sink, v *delivery) dr
 		},
 		DeadLettered: func(shard, n int, reason string) {
 			v.log.Warn("records were dead-lettered", "shard", shardLabel(shard), "records", n, "reason", reason)
+		},
+		Parked: func(shard, n int, reason string) {
+			v.log.Warn("records were parked and will be retried", "shard", shardLabel(shard), "records", n,
+				"reason", reason)
 		},
 		Panicked: func(shard int, inSink bool, value any, stack []byte) {
 			v.log.Error("recovered from a panic in delivery",

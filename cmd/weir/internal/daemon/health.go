@@ -1,7 +1,9 @@
 package daemon
 
 import (
+	"cmp"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -58,17 +60,31 @@ func describeState(s drain.ShardStats) string {
 	if wait := time.Until(s.NextAttempt).Round(time.Second); !s.NextAttempt.IsZero() && wait > 0 {
 		next = fmt.Sprintf(" (next attempt in %v)", wait)
 	}
+	if s.Blocking.Segment != "" && s.State != drain.Paused {
+		id := strings.TrimPrefix(s.Blocking.ID.String(), "sha256:")[:12]
+		return "record " + id + " fails, and later ones wait for it (drain.never_overtake). If it is at fault, " +
+			"run: weir drain set-aside " + id
+	}
 	switch s.State {
 	case drain.Idle:
 		return "up to date; new records wait at most drain.linger to be batched"
 	case drain.Delivering:
-		return "delivering"
+		return cmp.Or(map[drain.Trouble]string{
+			drain.BadRecords: "delivering, and parking the records that the endpoint does not accept",
+			drain.Flaky:      "delivering; requests fail at random and are repeated",
+		}[s.Trouble], "delivering")
 	case drain.Retrying:
-		return "delivery failed and weir is retrying" + next +
+		return cmp.Or(map[drain.Trouble]string{
+			drain.Unreachable: "the endpoint cannot be reached",
+			drain.Throttled:   "the endpoint asks for fewer requests",
+		}[s.Trouble], "delivery failed") + " and weir is retrying" + next +
 			". Nothing is lost; check the endpoint if this persists"
 	case drain.Held:
-		return "the endpoint rejects every request (credentials, address or method) or every record; " +
-			"retrying slowly" + next +
+		if s.Trouble == drain.RejectsAll {
+			return "the endpoint rejects every record that is left; weir keeps them and tries new ones" + next +
+				". If the records are good, fix the endpoint, or the sink settings and run: weir reload"
+		}
+		return "the endpoint rejects every request (credentials, address or method); retrying slowly" + next +
 			". Fix the sink settings, then run: weir reload"
 	case drain.DeadLetterFull:
 		return "the endpoint rejected a record and the dead-letter store is full. Run weir deadletter list, then " +
@@ -135,7 +151,7 @@ func checkHealth(st *admin.Status, frameBytes int64) {
 		warn("the log uses %s of %s (wab.max_bytes); pushes will be refused when it is full%s",
 			units.RoundSize(st.UsedBytes), units.RoundSize(st.MaxBytes), holder)
 	}
-	if n := st.DeadLetters.Records - st.DeadLetters.Requeued; n > 0 {
+	if n := st.DeadLetters.Final; n > 0 {
 		warn("%d records were rejected by the endpoint and are kept as dead letters. Run: weir deadletter list", n)
 	}
 	if st.DeadLetters.Damages > 0 {

@@ -42,6 +42,9 @@ func (d *Daemon) Status(owner bool) admin.Status {
 		w := s.Stats()
 		sh := shardStatus(w)
 		sh.Drain = first.Shards[i].Drain
+		if len(st.Sinks) == 1 {
+			sh.FoundRecords = first.Shards[i].FoundRecords
+		}
 		if w.BacklogRecords > 0 { // the sink that is furthest behind determines the age
 			for j := range st.Sinks {
 				sh.OldestAgeSeconds = max(sh.OldestAgeSeconds, st.Sinks[j].Shards[i].OldestAgeSeconds)
@@ -92,13 +95,14 @@ func (v *delivery) status(linger time.Duration, owner bool) admin.SinkState {
 		Name: v.name, Paused: drained.Paused, Requeued: drainStatus(drained.Requeued),
 		DeadLetters: admin.DeadLetters{
 			Records: dead.Letters, Requeued: dead.Requeued, Bytes: dead.Bytes, MaxBytes: dead.MaxBytes,
-			Damages: dead.Damages,
+			Damages: dead.Damages, Parked: dead.Parked, Final: dead.Letters - dead.Requeued - dead.Parked,
 		},
 	}
 	for i, s := range v.shards {
 		w, dr := s.Stats(), drained.Shards[i]
 		sh := admin.SinkShard{
-			Shard: w.Shard, Confirmed: admin.Position(w.Confirmed), FoundRecords: w.FoundRecords,
+			Shard: w.Shard, Confirmed: admin.Position(w.Confirmed),
+			FoundRecords:   w.FoundRecords - min(w.FoundRecords, dr.FinishedEarlier),
 			BacklogRecords: w.BacklogRecords, BacklogBytes: w.BacklogBytes, Drain: drainStatus(dr),
 		}
 		if w.BacklogRecords > 0 {
@@ -126,6 +130,8 @@ func markLargestBacklog(all []admin.SinkState) {
 func addLetters(sum *admin.DeadLetters, one admin.DeadLetters) {
 	sum.Records += one.Records
 	sum.Requeued += one.Requeued
+	sum.Parked += one.Parked
+	sum.Final += one.Final
 	sum.Bytes += one.Bytes
 	sum.MaxBytes += one.MaxBytes
 	sum.Damages += one.Damages
@@ -209,11 +215,15 @@ func drainStatus(dr drain.ShardStats) admin.Drain {
 		State: dr.State.String(), InFlight: dr.InFlight, LastError: dr.LastError,
 		LastErrorTime: timeOrNil(dr.LastErrorAt), NextAttempt: timeOrNil(dr.NextAttempt),
 		Delivered: dr.Delivered, Retried: dr.Retried, DeadLettered: dr.DeadLettered, Expired: dr.Expired,
-		Skipped: dr.Skipped,
+		Skipped: dr.Skipped, Parked: dr.Parked, Final: dr.Final,
+		Trouble: string(dr.Trouble), RequestRecords: dr.RequestRecords,
 		Batches: dr.Batches,
 		Panics:  dr.SinkPanics + dr.LoopPanics, BadOutcomes: dr.BadOutcomes, Timeouts: dr.Timeouts,
 		Attempts: dr.Attempts, Failed: dr.Failures, Hung: dr.Hung,
 		DeliveryP50Seconds: dr.Latency.Quantile(0.5).Seconds(), DeliveryP99Seconds: dr.Latency.Quantile(0.99).Seconds(),
+	}
+	if dr.Blocking.Segment != "" {
+		out.InTheWay = dr.Blocking.ID.String()
 	}
 	out.Words = describeState(dr)
 	return out

@@ -104,7 +104,9 @@ func delivered(st *admin.Status, s situation) admin.Answer {
 		if bad < all && bad != len(failing)*len(st.Shards) {
 			a.Text = fmt.Sprintf("Delivery has been failing on %d of %d shards", bad, all)
 		}
-		if worst.LastError != "" {
+		if worst.InTheWay != "" { // the command first, because a long text is cut
+			a.More += ". Last error: " + worst.LastError
+		} else if worst.LastError != "" {
 			a.More = "Last error: " + worst.LastError + ". " + a.More
 		}
 		if !s.outageSince.IsZero() {
@@ -115,13 +117,21 @@ func delivered(st *admin.Status, s situation) admin.Answer {
 		}
 		a.Text += "."
 		return a
-	case st.DeadLetters.Records > st.DeadLetters.Requeued:
+	case st.DeadLetters.Final > 0:
 		return admin.Answer{
-			Level: "warn", Text: fmt.Sprintf("The endpoint rejected %d records.",
-				st.DeadLetters.Records-st.DeadLetters.Requeued),
+			Level: "warn", Text: fmt.Sprintf("The endpoint rejected %d records.", st.DeadLetters.Final),
 			More: "They are kept as dead letters; other records are still delivered. To inspect, requeue or drop " +
 				"them, start with weir open or weir deadletter list",
 		}
+	case st.DeadLetters.Parked+st.DeadLetters.Requeued > 0:
+		a := admin.Answer{
+			Level: "warn", Text: fmt.Sprintf("%d records are waiting for another try.", st.DeadLetters.Records),
+			More: "weir retries them by itself; other records are still delivered. See weir deadletter list",
+		}
+		if why := lastError(st); why != "" {
+			a.More = "Last error: " + strings.TrimSuffix(why, ":") + ". " + a.More
+		}
+		return a
 	case st.BacklogRecords == 0:
 		return admin.Answer{Level: "good", Text: "Everything has been delivered.", More: s.lastOutage}
 	case st.OldestAgeSeconds > trendSpan.Seconds():
@@ -132,6 +142,23 @@ func delivered(st *admin.Status, s situation) admin.Answer {
 		}
 	}
 	return admin.Answer{Level: "good", Text: "Records are being delivered.", More: s.lastOutage}
+}
+
+// lastError returns the most recent delivery error of any sink, or "".
+func lastError(st *admin.Status) (text string) {
+	var latest time.Time
+	for i := range st.Sinks {
+		all := []admin.Drain{st.Sinks[i].Requeued}
+		for _, sh := range st.Sinks[i].Shards {
+			all = append(all, sh.Drain)
+		}
+		for _, d := range all {
+			if d.LastErrorTime != nil && d.LastErrorTime.After(latest) {
+				text, latest = d.LastError, *d.LastErrorTime
+			}
+		}
+	}
+	return text
 }
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }

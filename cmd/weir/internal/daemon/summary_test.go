@@ -85,8 +85,16 @@ func TestSummary(t *testing.T) {
 			admin.Answers{Delivered: admin.Answer{Level: "warn", Text: "Delivery is paused; 7 records are waiting."}},
 		},
 		{
-			"rejected", func(st *admin.Status, _ *situation) { st.DeadLetters.Records = 7 },
+			"rejected", func(st *admin.Status, _ *situation) {
+				st.DeadLetters = admin.DeadLetters{Records: 9, Final: 7, Parked: 2}
+			},
 			admin.Answers{Delivered: admin.Answer{Level: "warn", Text: "The endpoint rejected 7 records."}},
+		},
+		{
+			"parked", func(st *admin.Status, _ *situation) {
+				st.DeadLetters = admin.DeadLetters{Records: 3, Parked: 2, Requeued: 1}
+			},
+			admin.Answers{Delivered: admin.Answer{Level: "warn", Text: "3 records are waiting for another try."}},
 		},
 		{
 			"late", func(st *admin.Status, _ *situation) { st.BacklogRecords, st.OldestAgeSeconds = 7, 7200 },

@@ -116,9 +116,14 @@ var sinkSeries = []seriesDef{
 	{"weir_retried_records_total", "Records that were resent, counted once per retry.", []string{"shard"}},
 	{
 		"weir_dead_lettered_records_total",
-		"Records dead-lettered after a rejection or repeated failures.",
+		"Records moved from the log to the dead-letter store, parked or final.",
 		[]string{"shard"},
 	},
+	{
+		"weir_final_dead_letters_total", "Records that became final dead letters, at once or after they were parked.",
+		[]string{"shard"},
+	},
+	{"weir_parked_records", "Dead letters that weir retries by itself.", nil},
 	{
 		"weir_expired_records_total", "Records that were dropped because they were older than max_age.",
 		[]string{"shard"},
@@ -137,12 +142,12 @@ var sinkSeries = []seriesDef{
 		"weir_drain_state", "1 for the shard's current delivery state, 0 for all others.",
 		[]string{"shard", "state"},
 	},
-	{"weir_dead_letters", "Dead letters in the store.", nil},
+	{"weir_dead_letters", "Dead letters in the store, parked ones included.", nil},
 	{"weir_dead_letter_bytes", "Size of the dead-letter store.", nil},
-	{"weir_dead_letters_requeued", "Dead letters awaiting redelivery.", nil},
+	{"weir_dead_letters_requeued", "Dead letters that an operator has requeued.", nil},
 	{"weir_dead_letter_max_bytes", "Size limit of the dead-letter store.", nil},
 	{
-		"weir_requeued_delivered_records_total", "Requeued dead letters that the sink confirmed.",
+		"weir_requeued_delivered_records_total", "Requeued and parked records that the sink confirmed.",
 		nil,
 	},
 	{"weir_delivery_seconds", "Time from appending a record until the sink confirms it.", []string{"shard"}},
@@ -263,6 +268,7 @@ func collectSink(s *admin.SinkState, name []string, gauge func(string, float64, 
 	count func(string, uint64, ...string),
 ) {
 	gauge("weir_dead_letters", float64(s.DeadLetters.Records), name...)
+	gauge("weir_parked_records", float64(s.DeadLetters.Parked), name...)
 	gauge("weir_dead_letter_bytes", float64(s.DeadLetters.Bytes), name...)
 	gauge("weir_dead_letters_requeued", float64(s.DeadLetters.Requeued), name...)
 	gauge("weir_dead_letter_max_bytes", float64(s.DeadLetters.MaxBytes), name...)
@@ -274,6 +280,7 @@ func collectSink(s *admin.SinkState, name []string, gauge func(string, float64, 
 		count("weir_delivered_records_total", d.Delivered, labels...)
 		count("weir_retried_records_total", d.Retried, labels...)
 		count("weir_dead_lettered_records_total", d.DeadLettered, labels...)
+		count("weir_final_dead_letters_total", d.Final, labels...)
 		count("weir_expired_records_total", d.Expired, labels...)
 		count("weir_skipped_records_total", d.Skipped, labels...)
 		count("weir_batches_total", d.Batches, labels...)

@@ -207,13 +207,14 @@ const short = id => id.replace("sha256:", "").slice(0, 12);
 let letters = null, letterCount = "";
 
 async function deadLetters(st) {
-	const now = st.dead_letters.records + "/" + st.dead_letters.requeued;
+	const now = st.dead_letters.records + "/" + st.dead_letters.final;
 	$("letters").hidden = st.dead_letters.records === 0;
 	if (now === letterCount) return;
 	letters = await request("api/v1/deadletters");
-	letterCount = letters.records + "/" + letters.letters.filter(l => l.requeued).length === now ? now : "";
+	letterCount = letters.records + "/" + letters.letters.filter(l => l.state === "final").length === now ? now : "";
 	const all = letters.letters;
-	put("dead-more", `${count(letters.records)} records were rejected and are kept.` + (all.length < letters.records ? ` The oldest ${all.length} are shown.` : "") +
+	put("dead-more", (st.dead_letters.final ? `${count(st.dead_letters.final)} records were rejected and are kept. ` : "") +
+		(letters.records > st.dead_letters.final ? `weir retries ${count(letters.records - st.dead_letters.final)} records by itself.` : "") + (all.length < letters.records ? ` The oldest ${all.length} are shown.` : "") +
 		(st.owner ? "" : " Run weir open to inspect and requeue them."));
 	const act = (verb, l) => async () => {
 		if (verb === "drop" && !confirm("Delete this record permanently?")) return;
@@ -232,9 +233,10 @@ async function deadLetters(st) {
 		e.target.textContent = "copied";
 		setTimeout(() => { e.target.textContent = short(l.id); }, 1000);
 	};
-	$("dead").replaceChildren(make("tr", {}, ...(st.owner ? ["Reason", "Rejected at", "Id"] : ["Rejected at", "Id"]).map(t => make("th", { scope: "col" }, t)), ...["Status", "Attempts", "Size"].map(t => make("th", { scope: "col", class: "n" }, t)), st.owner ? make("th", { scope: "col" }, make("span", { class: "hide" }, "Actions")) : null),
+	$("dead").replaceChildren(make("tr", {}, ...(st.owner ? ["Reason", "State", "Failed at", "Id"] : ["State", "Failed at", "Id"]).map(t => make("th", { scope: "col" }, t)), ...["Status", "Attempts", "Size"].map(t => make("th", { scope: "col", class: "n" }, t)), st.owner ? make("th", { scope: "col" }, make("span", { class: "hide" }, "Actions")) : null),
 		...all.map(l => make("tr", {},
-			st.owner ? make("td", { class: "wide" }, (l.requeued ? "(awaiting delivery) " : "") + (st.sinks.length > 1 ? l.sink + ": " : "") + l.reason) : null,
+			st.owner ? make("td", { class: "wide" }, (st.sinks.length > 1 ? l.sink + ": " : "") + l.reason) : null,
+			make("td", {}, { final: "final", parked: "will be retried", requeued: "awaiting delivery" }[l.state]),
 			make("td", {}, new Date(l.died).toLocaleString([], { dateStyle: "medium", timeStyle: "short", hour12: false })),
 			make("td", {}, make("button", { type: "button", title: "copy " + l.id, click: copy(l) }, short(l.id))),
 			...[l.status || "–", l.attempts, size(l.bytes)].map(t => make("td", { class: "n" }, String(t))),
