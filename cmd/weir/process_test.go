@@ -206,7 +206,7 @@ func TestKilledAtRandomMoments(t *testing.T) {
 // awaitEmpty waits until the daemon on dir has no backlog.
 func awaitEmpty(t *testing.T, dir string) {
 	t.Helper()
-	await(t, dir, func(st shownStatus) bool { return st.Backlog == 0 })
+	await(t, dir, func(st shownStatus) bool { return st.Backlog == 0 && st.Sinks[0].DeadLetters.Parked == 0 })
 }
 
 func TestDeliveredWhileRunning(t *testing.T) {

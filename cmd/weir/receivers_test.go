@@ -83,7 +83,7 @@ func TestReceiversDropDuplicates(t *testing.T) {
 					want[text] = 1
 					pushText(t, dir, text)
 				}
-				await(t, dir, func(s shownStatus) bool { return s.Backlog == 0 })
+				awaitEmpty(t, dir)
 				stop()
 				if round == 0 { // simulate a torn write
 					f, err := os.OpenFile(file, os.O_WRONLY|os.O_APPEND, 0o600)

@@ -178,7 +178,7 @@ func (r *rig) awaitFault(fault *disktest.Armed) {
 func (r *rig) drain() launch.Status {
 	r.t.Helper()
 	r.end.up.Store(true)
-	return r.AwaitStatus("an empty backlog", func(st launch.Status) bool { return st.Backlog == 0 })
+	return r.AwaitStatus("an empty backlog", launch.Status.Settled)
 }
 
 // balance compares the acks with the delivered, dead-lettered and salvageable records. It may be

@@ -188,7 +188,7 @@ func TestHeldWhileTableRejectsEverything(t *testing.T) {
 // only the payload "bad" after that.
 func wantHeldUntilFixed(t *testing.T, sink, url, passwordFile string, fix func()) {
 	t.Helper()
-	const records = 32 // the drain holds after 20
+	const records = 64 // more than the drain parks
 	dir, file := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "weir.toml")
 	writeFile(t, file, fmt.Sprintf("[drain]\nbatch_records = %d\nlinger = '1h'\nhold_interval = '50ms'\n"+
 		"[sink]\ntype = %q\n[sink.%[2]s]\nurl = %q\npassword_file = %q\n", records, sink, url, passwordFile))
@@ -200,14 +200,14 @@ func wantHeldUntilFixed(t *testing.T, sink, url, passwordFile string, fix func()
 	got := await(t, dir, func(s shownStatus) bool {
 		return s.Shards[0].Drain.State == "held" || s.Dead.Records >= records
 	})
-	if got.Dead.Records != 0 {
-		t.Fatalf("got %d dead letters in state %s, want none and held", got.Dead.Records, got.Shards[0].Drain.State)
+	if dead := got.Sinks[0].DeadLetters; dead.Final != 0 || dead.Parked > 32 {
+		t.Fatalf("got %+v in state %s, want no final dead letter and held", dead, got.Shards[0].Drain.State)
 	}
 	p.Stop() // ClickHouse 18.16 can hang if a view is dropped during an insert
 	fix()
 	defer startWeir(t, dir, "--config", file).Stop()
 	await(t, dir, func(s shownStatus) bool {
-		return s.Shards[0].Drain.Delivered == records-1 && s.Dead.Records == 1
+		return s.Shards[0].Drain.Delivered+s.Sinks[0].Requeued.Delivered == records-1 && s.Dead.Records == 1
 	})
 }
 

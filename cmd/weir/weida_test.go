@@ -197,7 +197,7 @@ func TestWeidaSinkHeld(t *testing.T) {
 				!strings.Contains(out, "changed: sink.weida.url\n") {
 				t.Fatalf("reload: %v\n%s", err, out)
 			}
-			await(t, dir, func(s shownStatus) bool { return s.Backlog == 0 })
+			awaitEmpty(t, dir)
 			if got, _ := good.payloads(); !slices.Contains(got, tc.name) {
 				t.Errorf("got %q, want %q among it", got, tc.name)
 			}
@@ -260,5 +260,5 @@ func TestWeidaSinkStops(t *testing.T) {
 	if err := again.Respond(t.Context(), weida.Meta{Achieved: weida.Some(weida.LevelStored)}, nil); err != nil {
 		t.Fatal(err)
 	}
-	await(t, dir, func(s shownStatus) bool { return s.Backlog == 0 })
+	awaitEmpty(t, dir)
 }

@@ -95,9 +95,13 @@ type Status struct {
 	} `json:"shards"`
 	Dead struct {
 		Records int64 `json:"records"`
+		Parked  int64 `json:"parked"`
 	} `json:"dead_letters"`
 	Quarantine struct {
 		Lost    int64 `json:"lost_records"`
 		Damaged int64 `json:"damaged"`
 	} `json:"quarantine"`
 }
+
+// Settled reports whether weir has nothing left to try: no record is in the log or parked.
+func (st Status) Settled() bool { return st.Backlog == 0 && st.Dead.Parked == 0 }

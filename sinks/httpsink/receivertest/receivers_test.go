@@ -124,7 +124,7 @@ func (s scenario) run(d *daemon, r *Receiver, load loadProfile) (started, ended 
 	if err := end(); err != nil {
 		d.t.Error(err)
 	}
-	// Also wait for provisional dead letters, which weir requeues automatically.
+	// Also wait for the good records that weir has parked.
 	d.await("delivery of all records", func(st launch.Status) bool {
 		return st.Backlog == 0 && st.Dead.Records <= int64(s.bad)
 	})

@@ -113,7 +113,7 @@ func TestNothingIsLost(t *testing.T) {
 			if s.async {
 				to.awaitEvents(t, load.events)
 			}
-			d.AwaitProgress("end of the backlog", poll, func(st launch.Status) bool { return st.Backlog == 0 })
+			d.AwaitProgress("end of the backlog", poll, launch.Status.Settled)
 			var events ledger.Sent
 			var arrived ledger.Arrived
 			for n := range load.events {

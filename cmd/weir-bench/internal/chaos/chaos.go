@@ -8,7 +8,9 @@
 package chaos
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -186,13 +188,42 @@ func (r *run) settle(ctx context.Context) error {
 			return err
 		}
 		if backlog == 0 && waiting == 0 {
-			return nil
+			if backlog, err = r.parked(ctx); err != nil || backlog == 0 {
+				return err
+			}
 		}
 		if time.Now().After(until) {
 			return fmt.Errorf("chaos: %v after the last fault, %d records remain in weir and %d downstream",
 				settleLimit, backlog, waiting)
 		}
 	}
+}
+
+func (r *run) exportLetters(ctx context.Context) ([]byte, error) {
+	letters, err := exec.CommandContext(ctx, r.Weir, "deadletter", "export", "--config", r.configFile(), "--data-dir",
+		r.dataDir()).Output()
+	if err != nil {
+		return nil, fmt.Errorf("chaos: export the dead letters: %w", err)
+	}
+	return letters, nil
+}
+
+// parked returns how many good records weir has parked and will retry.
+func (r *run) parked(ctx context.Context) (n int64, err error) {
+	letters, err := r.exportLetters(ctx)
+	for line := range bytes.Lines(letters) {
+		var letter struct {
+			State   string `json:"state"`
+			Payload []byte `json:"payload_base64"`
+		}
+		if err := json.Unmarshal(line, &letter); err != nil {
+			return 0, fmt.Errorf("chaos: read a dead letter: %w", err)
+		}
+		if number, err := numberOf(letter.Payload); letter.State == "parked" && err == nil && !isPoison(number) {
+			n++
+		}
+	}
+	return n, err
 }
 
 // finish stops all processes, checks the ledger and prints it.
@@ -206,10 +237,9 @@ func (r *run) finish(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	letters, err := exec.CommandContext(ctx, r.Weir, "deadletter", "export", "--config", r.configFile(), "--data-dir",
-		r.dataDir()).Output()
+	letters, err := r.exportLetters(ctx)
 	if err != nil {
-		return fmt.Errorf("chaos: export the dead letters: %w", err)
+		return err
 	}
 	var sent ledger.Sent
 	if err := errors.Join(r.arrived.ReadDeadLetters(letters, nameOf), readLogs(r.Dir, &sent, &r.arrived)); err != nil {
