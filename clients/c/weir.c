@@ -494,9 +494,7 @@ static weir_status connect_tls(weir_client *c) {
 #endif
 }
 
-static weir_status connect_to(weir_client *c) {
-	if (c->fd >= 0)
-		return WEIR_OK;
+static weir_status open_connection(weir_client *c) {
 	if (strncmp(c->path, "weir+tls://", 11) == 0)
 		return connect_tls(c);
 	struct sockaddr_un a = {.sun_family = AF_UNIX};
@@ -509,6 +507,19 @@ static weir_status connect_to(weir_client *c) {
 	if (connect(c->fd, (struct sockaddr *)&a, sizeof a) != 0) /* never blocks on a Unix socket */
 		return fail_connection(c, c->path, errno);
 	return check_listener(c);
+}
+
+/* connect_to ensures a connection that this process opened: processes that share one take each
+ * other's replies. weir_client has no room for a process id, so it is kept as the socket's owner,
+ * which raises no SIGIO without O_ASYNC. */
+static weir_status connect_to(weir_client *c) {
+	if (c->fd >= 0 && fcntl(c->fd, F_GETOWN) == getpid())
+		return WEIR_OK;
+	drop(c); /* sends nothing, so another process's connection stays usable */
+	weir_status s = open_connection(c);
+	if (s == WEIR_OK && fcntl(c->fd, F_SETOWN, getpid()) == -1)
+		return fail_connection(c, "socket owner", errno);
+	return s;
 }
 
 static weir_status write_all(weir_client *c, struct iovec *v, int n, int64_t deadline) {
@@ -775,6 +786,15 @@ weir_status weir_health(weir_client *c) {
 
 /* ---- The producer ---- */
 
+/* claim records that this process uses the producer. The process id is the upper half of random,
+ * where checking it for each record is cheaper than asking the socket. The lower half is the state
+ * of the jitter. */
+static void claim(weir_producer *p) {
+	uint64_t pid = (uint32_t)getpid();
+	uint64_t seed = ((uint64_t)now_ms() ^ (uint64_t)(uintptr_t)p ^ pid << 16) * 0x9e3779b97f4a7c15u;
+	p->random = pid << 32 | seed >> 32 | 1;
+}
+
 weir_status weir_producer_init(weir_producer *p, const weir_producer_options *o) {
 	memset(p, 0, sizeof *p);
 	weir_status s = weir_init(&p->client, o->path, o->timeout_ms);
@@ -791,7 +811,7 @@ weir_status weir_producer_init(weir_producer *p, const weir_producer_options *o)
 	p->out = o->buffer;
 	p->out_cap = o->buffer_len;
 	p->max_backoff_ms = o->max_backoff_ms > 0 ? o->max_backoff_ms : DEFAULT_MAX_BACKOFF_MS;
-	p->random = (uint64_t)now_ms() * 0x9e3779b97f4a7c15u ^ (uint64_t)(uintptr_t)p;
+	claim(p);
 	return WEIR_OK;
 }
 
@@ -813,16 +833,34 @@ static weir_status fail_in_flight(weir_producer *p) {
 	return WEIR_UNKNOWN;
 }
 
+/* check_process gives up the connection and the records that a forked child inherited. It returns
+ * WEIR_UNKNOWN if there were such records. */
+static weir_status check_process(weir_producer *p) {
+	if (p->random >> 32 == (uint32_t)getpid())
+		return WEIR_OK;
+	claim(p);
+	p->backoff_ms = 0;
+	if (p->inflight == 0) {
+		drop(&p->client);
+		p->in_len = 0;
+		return WEIR_OK;
+	}
+	fail(&p->client, WEIR_UNKNOWN, 0, "the record was sent before a fork; its reply goes to the parent");
+	return fail_in_flight(p);
+}
+
 /* pause_before_connect sleeps for an exponential backoff with jitter. */
 static void pause_before_connect(weir_producer *p) {
 	if (p->backoff_ms == 0) {
 		p->backoff_ms = FIRST_BACKOFF_MS;
 		return; /* the first attempt is immediate */
 	}
-	p->random ^= p->random << 13;
-	p->random ^= p->random >> 7;
-	p->random ^= p->random << 17;
-	int64_t ms = p->backoff_ms / 2 + (int64_t)(p->random % (uint64_t)(p->backoff_ms / 2 + 1));
+	uint32_t r = (uint32_t)p->random;
+	r ^= r << 13;
+	r ^= r >> 17;
+	r ^= r << 5;
+	p->random = p->random >> 32 << 32 | r;
+	int64_t ms = p->backoff_ms / 2 + (int64_t)(r % (uint32_t)(p->backoff_ms / 2 + 1));
 	struct timespec t = {.tv_sec = ms / 1000, .tv_nsec = ms % 1000 * 1000000};
 	nanosleep(&t, NULL);
 	p->backoff_ms = p->backoff_ms * 2 > p->max_backoff_ms ? p->max_backoff_ms : p->backoff_ms * 2;
@@ -870,6 +908,8 @@ static weir_status advance(weir_producer *p, size_t inflight) {
 	int64_t deadline = now_ms() + p->client.timeout_ms;
 	size_t wrote = 0;
 	while (wrote < p->out_len || p->inflight > inflight) {
+		if (check_process(p) != WEIR_OK) /* on each turn, because a callback may fork */
+			return WEIR_UNKNOWN;
 		int64_t left = deadline - now_ms();
 		struct pollfd f = {.fd = p->client.fd, .events = (short)(POLLIN | (wrote < p->out_len ? POLLOUT : 0))};
 		int more = buffered(&p->client);
@@ -916,6 +956,7 @@ weir_status weir_producer_send(weir_producer *p, const void *payload, size_t len
 	if (len > p->out_cap - WEIR_FRAME_OVERHEAD)
 		return fail(
 			&p->client, WEIR_INVALID, 0, "a record of %zu bytes does not fit the buffer of %zu", len, p->out_cap);
+	(void)check_process(p);
 	if (p->inflight == p->window || p->out_cap - p->out_len < len + WEIR_FRAME_OVERHEAD)
 		(void)advance(p, p->window / 2); /* failures are reported through the callback */
 	p->tags[(p->first + p->inflight) % p->window] = tag;

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/un.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 static int failures, checks;
@@ -370,6 +371,83 @@ static void test_producer_loses_its_window(void) {
 	weir_producer_close(&p);
 }
 
+/* fork_test forks. The child counts only its own failures and ends with end_child. */
+static pid_t fork_test(void) {
+	fflush(stdout);
+	pid_t pid = fork();
+	if (pid == 0)
+		failures = 0;
+	return pid;
+}
+
+static void end_child(void) {
+	fflush(stdout);
+	_exit(failures != 0);
+}
+
+static int child_passed(pid_t pid) {
+	int status;
+	return pid > 0 && waitpid(pid, &status, 0) == pid && status == 0;
+}
+
+/* The socket file is removed before the fork, so the child can only get an ack from the parent's
+ * connection. */
+static void test_fork(void) {
+	answer ack = frame_answer(WEIR_T_ACK, NULL, 0), answers[] = {ack, ack};
+	server s;
+	start(&s, answers, 2);
+	weir_client c;
+	weir_init(&c, s.path, 5000);
+	CHECK(weir_push(&c, WEIR_DURABLE, "x", 1) == WEIR_OK, "%s", c.error.text);
+	unlink(s.path);
+	pid_t pid = fork_test();
+	if (pid == 0) {
+		CHECK(weir_push(&c, WEIR_DURABLE, "child", 5) == WEIR_UNKNOWN, "the child used the parent's connection");
+		weir_close(&c);
+		end_child();
+	}
+	CHECK(child_passed(pid), "the child failed");
+	CHECK(weir_push(&c, WEIR_DURABLE, "y", 1) == WEIR_OK, "the parent's connection: %s", c.error.text);
+	weir_close(&c);
+	stop(&s);
+}
+
+/* The parent has a record in flight at the fork. The child closes the producer, with or without
+ * first sending a record of its own to a second server at the same address. */
+static void test_producer_fork(int child_sends) {
+	answer ack = frame_answer(WEIR_T_ACK, NULL, 0), nack = nack_answer(WEIR_REASON_INTERNAL_ERROR);
+	server first, second;
+	start(&first, &ack, 1);
+	start(&second, &nack, 1);
+	void *tags[4];
+	uint8_t buffer[256];
+	outcomes o = {0};
+	weir_producer p;
+	weir_producer_options options = {.path = first.path,
+		.timeout_ms = 5000, .outcome = on_outcome, .context = &o, .tags = tags,
+		.window = 4, .buffer = buffer,
+		.buffer_len = sizeof buffer};
+	weir_producer_init(&p, &options);
+	weir_producer_send(&p, "parent", 6, NULL);
+	CHECK(rename(second.path, first.path) == 0, "rename");
+	pid_t pid = fork_test();
+	if (pid == 0) {
+		if (child_sends)
+			weir_producer_send(&p, "child", 5, NULL);
+		weir_producer_close(&p);
+		CHECK(o.n == 1 + child_sends, "%d outcomes", o.n);
+		CHECK(o.statuses[0] == WEIR_UNKNOWN, "the parent's record: status %d", (int)o.statuses[0]);
+		if (child_sends)
+			CHECK(o.statuses[1] == WEIR_TRANSIENT, "the child's record: status %d", (int)o.statuses[1]);
+		end_child();
+	}
+	CHECK(child_passed(pid), "the child failed");
+	weir_producer_close(&p);
+	CHECK(o.n == 1 && o.statuses[0] == WEIR_OK, "%d outcomes, the first %d", o.n, (int)o.statuses[0]);
+	stop(&first);
+	stop(&second);
+}
+
 int main(void) {
 	test_arguments();
 	test_nacks();
@@ -379,6 +457,9 @@ int main(void) {
 	test_tracked();
 	test_producer();
 	test_producer_loses_its_window();
+	test_fork();
+	test_producer_fork(0);
+	test_producer_fork(1);
 	printf("%d passed, %d failed\n", checks - failures, failures);
 	return failures != 0;
 }
