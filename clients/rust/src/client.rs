@@ -26,6 +26,7 @@ pub struct Client {
     path: PathBuf,
     timeout: Duration,
     stream: Option<UnixStream>,
+    pid: u32, // the process that opened stream
     buf: Vec<u8>,
 }
 
@@ -73,7 +74,7 @@ pub(crate) fn connect(path: &PathBuf) -> Result<UnixStream, Error> {
 impl Client {
     /// Creates a client for the daemon at `path`. It connects on first use.
     pub fn new(path: impl Into<PathBuf>) -> Client {
-        Client { path: path.into(), timeout: DEFAULT_TIMEOUT, stream: None, buf: Vec::new() }
+        Client { path: path.into(), timeout: DEFAULT_TIMEOUT, stream: None, pid: 0, buf: Vec::new() }
     }
 
     /// Bounds each call; 30 seconds by default.
@@ -147,6 +148,12 @@ impl Client {
         self.buf[..HEADER_LEN].copy_from_slice(&codec::header(kind, d, payload_len));
         let crc = crc32fast::hash(&self.buf[HEADER_LEN..]);
         self.buf.extend_from_slice(&crc.to_le_bytes());
+        let pid = std::process::id();
+        if std::mem::replace(&mut self.pid, pid) != pid {
+            // Processes that share a connection take each other's replies. This closes only the
+            // child's descriptor.
+            self.stream = None;
+        }
         let mut stream = match self.stream.take() {
             Some(s) => s,
             None => connect(&self.path)?,

@@ -6,7 +6,7 @@ use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 use std::panic::{catch_unwind, AssertUnwindSafe};
 use std::path::PathBuf;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, TryLockError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -64,6 +64,7 @@ pub struct Producer<T: Send + 'static> {
     out: Vec<u8>,
     backoff: Duration,
     random: u64,
+    pid: u32, // the process that link and shared belong to
 }
 
 struct Link {
@@ -75,7 +76,7 @@ struct Shared<T> {
     state: Mutex<State<T>>,
     changed: Condvar,
     settling: Mutex<()>, // held from removing a record from in_flight until it is reported
-    report: Box<dyn Fn(Outcome<T>) + Send + Sync>,
+    report: Arc<dyn Fn(Outcome<T>) + Send + Sync>,
 }
 
 struct State<T> {
@@ -91,16 +92,12 @@ impl<T: Send + 'static> Producer<T> {
         let seed = RandomState::new().build_hasher().finish() | 1;
         Producer {
             options,
-            shared: Arc::new(Shared {
-                state: Mutex::new(State { in_flight: VecDeque::new(), broken: false, answered: false }),
-                changed: Condvar::new(),
-                settling: Mutex::new(()),
-                report: Box::new(report),
-            }),
+            shared: Shared::new(Arc::new(report)),
             link: None,
             out: Vec::with_capacity(OUT_BYTES),
             backoff: Duration::ZERO,
             random: seed,
+            pid: std::process::id(),
         }
     }
 
@@ -110,6 +107,7 @@ impl<T: Send + 'static> Producer<T> {
     /// The only error is [`Error::Invalid`]; such a record is not accepted and gets no outcome.
     pub fn send(&mut self, payload: &[u8], tag: T) -> Result<(), Error> {
         check_record(payload)?;
+        self.check_process();
         if self.shared.lock().in_flight.len() >= self.options.window.max(1) {
             self.write();
             self.wait(self.options.window.max(1) / 2);
@@ -123,6 +121,33 @@ impl<T: Send + 'static> Producer<T> {
         }
         self.enqueue(payload, tag);
         Ok(())
+    }
+
+    /// Starts afresh in a forked child, which inherits the parent's connection and locks but not its
+    /// reader thread.
+    fn check_process(&mut self) {
+        let pid = std::process::id();
+        if std::mem::replace(&mut self.pid, pid) == pid {
+            return;
+        }
+        if let Some(link) = self.link.take() {
+            // The stream is only closed: a shutdown would end the parent's connection too.
+            std::mem::forget(link.reader); // no such thread to join or detach
+        }
+        self.out.clear();
+        self.backoff = Duration::ZERO;
+        self.random ^= u64::from(pid) << 1;
+        let fresh = Shared::new(Arc::clone(&self.shared.report));
+        let inherited = std::mem::replace(&mut self.shared, fresh);
+        let records = match inherited.state.try_lock() {
+            Ok(mut state) => std::mem::take(&mut state.in_flight),
+            Err(TryLockError::Poisoned(e)) => std::mem::take(&mut e.into_inner().in_flight),
+            Err(TryLockError::WouldBlock) => return, // forked mid-update: only the parent can report them
+        };
+        for (tag, _) in records {
+            let error = Error::protocol("the record was sent before a fork; its reply goes to the parent");
+            self.shared.run_callback(Outcome { tag, result: Err(error) });
+        }
     }
 
     /// Buffers a record for the current connection.
@@ -146,6 +171,7 @@ impl<T: Send + 'static> Producer<T> {
 
     /// Writes the buffered records and waits until every record has an outcome.
     pub fn flush(&mut self) {
+        self.check_process();
         self.write();
         self.wait(0);
         drop(self.shared.settling.lock()); // the last callback may still be running
@@ -244,6 +270,15 @@ impl<T: Send + 'static> Drop for Producer<T> {
 }
 
 impl<T> Shared<T> {
+    fn new(report: Arc<dyn Fn(Outcome<T>) + Send + Sync>) -> Arc<Self> {
+        Arc::new(Shared {
+            state: Mutex::new(State { in_flight: VecDeque::new(), broken: false, answered: false }),
+            changed: Condvar::new(),
+            settling: Mutex::new(()),
+            report,
+        })
+    }
+
     fn lock(&self) -> MutexGuard<'_, State<T>> {
         self.state.lock().unwrap_or_else(|e| e.into_inner())
     }

@@ -337,3 +337,68 @@ fn a_panicking_callback_affects_no_other_record() {
     }
     sender.join().unwrap();
 }
+
+/// Runs `child` on a forked process's copy of `value`, and returns the parent's copy. Fails if the
+/// child panics or hangs.
+fn forked<T>(value: T, child: impl FnOnce(T)) -> T {
+    extern "C" {
+        fn fork() -> i32;
+        fn alarm(seconds: u32) -> u32;
+        fn waitpid(pid: i32, status: *mut i32, options: i32) -> i32;
+        fn _exit(status: i32) -> !;
+    }
+    // SAFETY: the child never returns to the test harness, and `status` outlives `waitpid`.
+    unsafe {
+        let pid = fork();
+        assert!(pid >= 0);
+        if pid == 0 {
+            alarm(10);
+            _exit(std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| child(value))).is_err().into());
+        }
+        let mut status = 0;
+        assert_eq!((waitpid(pid, &mut status, 0), status), (pid, 0), "the child failed");
+    }
+    value
+}
+
+#[test]
+fn a_forked_client_leaves_the_parents_connection_alone() {
+    let mut server = Server::start(vec![ack(), ack()]);
+    let mut client = Client::new(&server.path);
+    client.push(Durability::Durable, b"before").unwrap();
+    // From here on, only the parent's connection can give an ack.
+    std::fs::remove_file(&server.path).unwrap();
+    let mut client = forked(client, |mut c| assert_eq!(word(&c.push(Durability::Durable, b"child")), "unknown"));
+    client.push(Durability::Durable, b"after").unwrap();
+    assert_eq!(server.stop(), 1);
+}
+
+#[test]
+fn a_forked_producer_leaves_the_parents_connection_alone() {
+    for child_sends in [false, true] {
+        // The child's server is bound to the same address after the parent has connected.
+        let mut first = Server::start(vec![ack(), ack()]);
+        let second = Server::start(vec![ack(), nack(codec::INTERNAL_ERROR)]);
+        let (report, outcomes) = mpsc::channel();
+        let mut p =
+            Producer::new(ProducerOptions::new(&first.path), move |o| report.send((o.tag, word(&o.result))).unwrap());
+        // One exchange with each server, so that no thread is starting, and holding std's locks, at the fork.
+        Client::new(&second.path).push(Durability::Durable, b"payload").unwrap();
+        p.send(b"payload", "flushed").unwrap();
+        p.flush();
+        assert_eq!(outcomes.try_recv(), Ok(("flushed", "acked")));
+        p.send(b"payload", "parent").unwrap();
+        std::fs::rename(&second.path, &first.path).unwrap();
+        drop(forked(p, |mut p| {
+            let mut want = vec![("parent", "unknown")];
+            if child_sends {
+                p.send(b"payload", "child").unwrap();
+                want.push(("child", "transient"));
+            }
+            drop(p);
+            assert_eq!(outcomes.try_iter().collect::<Vec<_>>(), want);
+        }));
+        assert_eq!(outcomes.try_iter().collect::<Vec<_>>(), [("parent", "acked")]);
+        assert_eq!(first.stop(), 1);
+    }
+}
