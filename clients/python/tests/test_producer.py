@@ -1,9 +1,12 @@
 """Producer tests: outcomes are correct and in order, whatever the server does."""
 
 import asyncio
+import collections
+import itertools
 import logging
 import os
 import socket
+import sys
 import threading
 from typing import Any, Callable, Iterator, List, Tuple
 
@@ -524,3 +527,115 @@ def test_timeouts_apply_while_another_thread_is_blocked_in_send() -> None:
     thread.join()
     assert errors == [ClosedError]
     assert tally.states() == [UNKNOWN]
+
+
+def interrupted(call: Callable[[], None], at: int, files: Tuple[str, ...]) -> bool:
+    """Raise KeyboardInterrupt before instruction number at of files. Return whether call got there.
+
+    Only the first two executions of each instruction count.
+    """
+    count = itertools.count()
+    runs: Any = collections.Counter()
+
+    def trace(frame: Any, event: str, arg: Any) -> Any:
+        if os.path.basename(frame.f_code.co_filename) not in files:
+            return None
+        frame.f_trace_opcodes = True
+        if event == "opcode":
+            where = (id(frame.f_code), frame.f_lasti)
+            runs[where] += 1
+            if runs[where] <= 2 and next(count) == at:
+                raise KeyboardInterrupt
+        return trace
+
+    previous = sys.gettrace()
+    sys._getframe().f_trace_opcodes = True  # Python 3.12 needs this before settrace
+    sys.settrace(trace)
+    try:
+        call()
+    except KeyboardInterrupt:
+        return True
+    finally:
+        sys.settrace(previous)
+    return False
+
+
+class Instant:
+    """A socket whose peer answers within send, so that every run takes the same path.
+
+    It acks the even records and nacks the odd ones. Records are one digit long.
+    """
+
+    def __init__(self, path: str) -> None:
+        self._ours, self._peer = socket.socketpair()
+        self._ours.setblocking(False)
+        self.fileno, self.recv = self._ours.fileno, self._ours.recv
+
+    def send(self, data: memoryview, flags: int) -> int:
+        for digit in data[HEADER_BYTES :: len(push_frame(b"0", DURABLE))]:
+            self._peer.sendall(nack(Reason.INTERNAL_ERROR) if digit % 2 else ACK)
+        return len(data)
+
+    def close(self) -> None:
+        self._ours.close()
+        self._peer.close()
+
+    __del__ = close
+
+
+def test_an_interrupt_at_any_instruction_shifts_no_reply(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("weir.session.connect", Instant)
+    for at in itertools.count():
+        producer, tally = Producer("unused", in_flight=3, linger=3600, min_backoff=0), Tally()
+        accepted: List[int] = []
+
+        def send(*records: int) -> None:
+            for i in records:
+                producer.send(b"%d" % i, tally.report(i), timeout=1)
+                accepted.append(i)
+            producer.flush(1)
+
+        def finish() -> None:
+            send(4, 5, 6, 7)
+            producer.close(0)
+
+        hit = interrupted(lambda: send(0, 1, 2, 3), at, ("producer.py", "session.py", "pipeline.py"))
+        # On another thread, which a leaked lock would stop.
+        thread = threading.Thread(target=finish, daemon=True)
+        thread.start()
+        thread.join(WATCHDOG_SECONDS)
+        assert not thread.is_alive(), at
+        reported = [i for i, _ in tally.got]
+        acked = [i for i, outcome in tally.got if outcome.state is ACKED]
+        assert all(i % 2 == 0 for i in acked) and acked[-2:] == [4, 6], at
+        assert reported == sorted(set(reported)), at
+        assert len(set(accepted) - set(reported)) <= 1, at  # the callback that was being called
+        if not hit:
+            assert at > 100 and acked == [0, 2, 4, 6]
+            break
+
+
+def test_an_interrupted_callback_drops_the_async_connection(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("weir.session.connect", Instant)
+    loop, tally = asyncio.new_event_loop(), Tally()
+    producer = AsyncProducer("unused", min_backoff=0)
+
+    def interrupt(outcome: Outcome) -> None:
+        raise KeyboardInterrupt
+
+    async def start() -> None:
+        await producer.send(b"0", interrupt)
+        await producer.send(b"2", tally.report(0))
+
+    async def finish() -> None:
+        await producer.send(b"4", tally.report(1))
+        await producer.close(WATCHDOG_SECONDS)
+
+    try:
+        with pytest.raises(KeyboardInterrupt):
+            loop.create_task(start())
+            loop.run_forever()
+        loop.run_until_complete(finish())
+    finally:
+        loop.close()
+    assert tally.states() == [UNKNOWN, ACKED]

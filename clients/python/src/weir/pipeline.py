@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import logging
 from collections import deque
-from typing import Callable, Deque, List, NamedTuple, Tuple
+from typing import Any, Callable, Deque, List, NamedTuple, Tuple
 
 from .codec import MessageType
 from .errors import (
@@ -39,6 +39,9 @@ class Pipeline:
 
     A record is queued until next_chunk returns its frame, and in flight after that. The pipeline
     holds up to max_records frames totaling max_bytes, or a single larger frame.
+
+    A record joins one queue before it leaves the other, so that an exception cannot lose it. After
+    an exception in next_chunk, received or lost, call lost.
     """
 
     def __init__(self, max_records: int, max_bytes: int) -> None:
@@ -71,6 +74,8 @@ class Pipeline:
 
     def add(self, frame: bytes, report: Report) -> None:
         """Add a record."""
+        if not self._in_flight and not self._waiting:
+            self._bytes = 0  # an exception may have left it inexact
         self._waiting.append(_Record(frame, report))
         self._bytes += len(frame)
 
@@ -79,10 +84,11 @@ class Pipeline:
         frames: List[bytes] = []
         size = 0
         while self._waiting and (not size or size + len(self._waiting[0].frame) <= CHUNK_BYTES):
-            record = self._waiting.popleft()
+            record = self._waiting[0]
             frames.append(record.frame)
             size += len(record.frame)
             self._in_flight.append((self._dequeued + size, record))
+            del self._waiting[0]
         self._dequeued += size
         return b"".join(frames)
 
@@ -117,8 +123,11 @@ class Pipeline:
 
         Returns whether any record was acked or refused on the connection.
         """
+        if self._in_flight and self._waiting and self._in_flight[-1][1] is self._waiting[0]:
+            self._in_flight.pop()  # interrupted between the queues, so not written
         while self._in_flight and self._in_flight[-1][0] - len(self._in_flight[-1][1].frame) >= wrote:
-            self._waiting.appendleft(self._in_flight.pop()[1])
+            self._waiting.appendleft(self._in_flight[-1][1])
+            self._in_flight.pop()
         while self._in_flight:
             self._settle(Outcome(State.UNKNOWN, error))
         self._dequeued = 0
@@ -129,22 +138,19 @@ class Pipeline:
     def abandon(self, error: WeirError) -> None:
         """Fail all queued records with error."""
         while self._waiting:
-            record = self._waiting.popleft()
-            self._bytes -= len(record.frame)
-            _run_callback(record.report, Outcome(State.UNKNOWN, error))
+            self._report(self._waiting, self._waiting[0], Outcome(State.UNKNOWN, error))
 
     def _settle(self, outcome: Outcome) -> None:
-        record = self._in_flight.popleft()[1]
+        self._report(self._in_flight, self._in_flight[0][1], outcome)
+
+    def _report(self, queue: Deque[Any], record: _Record, outcome: Outcome) -> None:
         self._bytes -= len(record.frame)
-        _run_callback(record.report, outcome)
-
-
-def _run_callback(report: Report, outcome: Outcome) -> None:
-    # A failing callback must not affect other records.
-    try:
-        report(outcome)
-    except Exception:
-        _log.exception("weir: a callback raised an exception")
+        del queue[0]  # as late as possible: an exception from here on costs the record its callback
+        # A failing callback must not affect other records.
+        try:
+            record.report(outcome)
+        except Exception:
+            _log.exception("weir: a callback raised an exception")
 
 
 class Backoff:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import os
+import queue
 import random
 import select
 import threading
 import time
 from types import TracebackType
-from typing import Callable, Optional, Type
+from typing import Any, Callable, Optional, Type
 
 from . import exchange
 from .codec import Durability
@@ -34,6 +35,9 @@ class Producer:
     next connection. Callbacks run on whichever thread does the I/O: a caller of send or flush, or
     the producer's background thread. The producer is thread-safe and must be closed.
 
+    If an exception such as KeyboardInterrupt interrupts the I/O, the connection is dropped and the
+    producer stays usable. A callback that is interrupted as it is called is not called again.
+
     path is as for Client. timeout is the reply timeout for the oldest record in flight. send blocks
     once in_flight records or in_flight_bytes bytes are unsettled. linger is how long a record waits
     for others before it is written. Times are in seconds. jitter returns a number in [0, 1).
@@ -57,19 +61,22 @@ class Producer:
         self._backoff = Backoff(min_backoff, max_backoff, jitter)
         self._pid = os.getpid()
         # Guarded by _lock.
-        self._lock = threading.RLock()
+        self._lock: Any = threading.RLock()  # the stubs omit _is_owned
         self._pipeline = Pipeline(in_flight, in_flight_bytes)
         self._eager = min(_EAGER_RECORDS, max(1, in_flight))
         self._unwritten = 0  # records that were added since the last write
         self._busy = False  # a callback may be running
+        self._awake = False  # the background thread runs until the pipeline is empty
         self._closed = False
         self._session: Optional[Session] = None
         self._poller = select.poll()
         self._retry_at = 0.0  # time of the next connection attempt
         # Read and set without the lock.
         self._closing = False
-        self._pending = threading.Event()  # wakes the background thread
-        self._ended = threading.Event()
+        self._ended = False
+        # Signals to the background thread. An interrupted Event.set could leave its lock held.
+        self._wake: queue.SimpleQueue[None] = queue.SimpleQueue()
+        self._stop: queue.SimpleQueue[None] = queue.SimpleQueue()
         self._thread = threading.Thread(target=self._run, name="weir-producer", daemon=True)
         self._thread.start()
 
@@ -86,39 +93,34 @@ class Producer:
         full for timeout seconds, send raises TimeoutError and report is never called.
         """
         frame = exchange.push_frame(payload, durability)
-        until = _until(timeout)
-        self._check_process()
-        self._acquire(until)
-        try:
-            self._check()
-            while not self._pipeline.has_capacity(len(frame)):
-                self._step(until)
-                if self._closing:
-                    raise ClosedError("the producer is closed")
-                if time.monotonic() >= until and not self._pipeline.has_capacity(len(frame)):
-                    raise TimeoutError("weir: the producer is full; the record was not accepted")
-            self._pipeline.add(frame, report)
-            self._unwritten += 1
-            if self._unwritten >= self._eager:
-                self._step(0.0)
-            if not self._pending.is_set():
-                self._pending.set()
-        finally:
-            self._lock.release()
+        self._locked(self._send, _until(timeout), frame, report)
+
+    def _send(self, until: float, frame: bytes, report: Report) -> None:
+        self._check()
+        while not self._pipeline.has_capacity(len(frame)):
+            self._step(until)
+            if self._closing:
+                raise ClosedError("the producer is closed")
+            if time.monotonic() >= until and not self._pipeline.has_capacity(len(frame)):
+                raise TimeoutError("weir: the producer is full; the record was not accepted")
+        if not self._awake:
+            self._wake.put(None)
+            self._awake = True
+        self._pipeline.add(frame, report)
+        self._unwritten += 1
+        if self._unwritten >= self._eager:
+            self._step(0.0)
 
     def flush(self, timeout: Optional[float] = None) -> None:
         """Send the queued records and wait for all outcomes, or raise TimeoutError."""
-        until = _until(timeout)
-        self._check_process()
-        self._acquire(until)
-        try:
-            self._check()
-            while self._pipeline and not self._closing:
-                self._step(until)
-                if time.monotonic() >= until and self._pipeline:
-                    raise TimeoutError("weir: %d records have no outcome yet" % len(self._pipeline))
-        finally:
-            self._lock.release()
+        self._locked(self._flush, _until(timeout))
+
+    def _flush(self, until: float) -> None:
+        self._check()
+        while self._pipeline and not self._closing:
+            self._step(until)
+            if time.monotonic() >= until and self._pipeline:
+                raise TimeoutError("weir: %d records have no outcome yet" % len(self._pipeline))
 
     def close(self, timeout: Optional[float] = DEFAULT_TIMEOUT_SECONDS) -> None:
         """Flush for at most timeout seconds, then close the connection.
@@ -126,22 +128,25 @@ class Producer:
         All callbacks have run when this returns. Records still unsettled at the timeout are
         UNKNOWN; ClosedError marks those that were never written. Further calls have no effect.
         """
-        if self._pid != os.getpid() or self._ended.is_set():
+        if self._pid != os.getpid() or self._ended:
             return
         try:
             self.flush(timeout)
         except (TimeoutError, ClosedError):
             pass  # the callbacks report the failure
         self._closing = True
-        with self._lock:
-            self._closed = True
-            self._busy = True
-            self._close_session(UnknownOutcomeError("the producer was closed before the reply arrived"))
-            self._pipeline.abandon(ClosedError("the producer was closed before the record was written"))
-            self._busy = False
-        self._ended.set()
-        self._pending.set()
+        self._locked(self._close, _until(None))
+        self._stop.put(None)
+        self._wake.put(None)
+        self._ended = True
         self._thread.join()
+
+    def _close(self, until: float) -> None:
+        self._closed = True
+        self._busy = True
+        self._close_session(UnknownOutcomeError("the producer was closed before the reply arrived"))
+        self._pipeline.abandon(ClosedError("the producer was closed before the record was written"))
+        self._busy = False
 
     def __enter__(self) -> Producer:
         return self
@@ -153,6 +158,24 @@ class Producer:
         trace: Optional[TracebackType],
     ) -> None:
         self.close(0 if kind else DEFAULT_TIMEOUT_SECONDS)
+
+    def _locked(self, call: Callable[..., None], until: float, *args: Any) -> None:
+        """Run call(until, *args) with the lock, and release it wherever an exception is raised."""
+        self._check_process()
+        if self._lock._is_owned():  # called from a callback or a signal handler
+            return call(until, *args)
+        try:
+            try:
+                self._acquire(until)
+                self._busy = False  # an exception may have left it set
+                call(until, *args)
+            finally:
+                if self._lock._is_owned():
+                    self._lock.release()
+        except BaseException:
+            if self._lock._is_owned():  # the release itself was interrupted
+                self._lock.release()
+            raise
 
     def _acquire(self, until: float) -> None:
         """Acquire the lock or raise TimeoutError. A blocked send or flush holds it indefinitely."""
@@ -173,14 +196,18 @@ class Producer:
 
     def _run(self) -> None:
         """Drive I/O in the background, so that records progress without further calls."""
-        while not self._ended.is_set():
-            self._pending.wait()
-            if self._ended.wait(self._linger):
-                return
-            with self._lock:
-                self._step(0.0)
-                if not self._pipeline:
-                    self._pending.clear()
+        while True:
+            self._wake.get()
+            idle = False
+            while not idle:
+                try:
+                    return self._stop.get(timeout=max(0.0, self._linger))
+                except queue.Empty:
+                    pass
+                with self._lock:
+                    self._step(0.0)
+                    idle = not self._pipeline
+                    self._awake = not idle
 
     def _step(self, until: float) -> None:
         """Write and read once. Block no later than until, and for at most _SLICE_SECONDS."""
@@ -194,7 +221,7 @@ class Producer:
         try:
             error = session.write()
             if error is None and self._pipeline.in_flight:
-                self._poller.modify(session.sock, select.POLLIN | (select.POLLOUT if session.blocked else 0))
+                self._poller.register(session.sock, select.POLLIN | (select.POLLOUT if session.blocked else 0))
                 for _, event in self._poller.poll(pause * 1000):
                     if event & ~select.POLLOUT:
                         error = session.read()
@@ -217,12 +244,11 @@ class Producer:
             # Connect errors are not reported: queued records wait for the next attempt.
             self._retry_at = time.monotonic() + self._backoff.after(progressed=False)
             return False
-        self._poller.register(self._session.sock, select.POLLIN)
         return True
 
     def _close_session(self, error: WeirError) -> None:
         if self._session is not None:
-            self._poller.unregister(self._session.sock)
+            self._poller = select.poll()  # unlike unregister, safe to repeat after an exception
             progressed = self._session.end(error)
             self._session = None
             self._retry_at = time.monotonic() + self._backoff.after(progressed)

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import select
+import sys
 import time
-from typing import Optional
+from typing import Callable, Optional
 
 from .errors import TimedOutError, UnknownOutcomeError, WeirError
 from .exchange import connect
@@ -13,7 +14,11 @@ from .pipeline import Pipeline
 
 
 class Session:
-    """One connection. When a method returns an error, pass it to end and discard the session."""
+    """One connection. When a method returns an error, pass it to end and discard the session.
+
+    An exception, which a signal handler can raise anywhere, may separate I/O from its bookkeeping.
+    After one escapes from write or read, both only return an error.
+    """
 
     def __init__(self, path: str, pipeline: Pipeline, timeout: float) -> None:
         self.sock = connect(path)
@@ -22,6 +27,8 @@ class Session:
         self._rest = memoryview(b"")  # dequeued but not yet written
         self._wrote = 0
         self._writing = True  # false after a write error
+        self._interrupted = UnknownOutcomeError("the producer was interrupted by an exception")
+        self._error: Optional[WeirError] = None
         self.deadline = 0.0
         """The reply deadline (time.monotonic) of the oldest record in flight, if there is one."""
 
@@ -32,6 +39,16 @@ class Session:
 
     def write(self) -> Optional[WeirError]:
         """Write without blocking. Return a fatal error, or None."""
+        return self._guarded(self._write)
+
+    def _guarded(self, step: Callable[[], Optional[WeirError]]) -> Optional[WeirError]:
+        if self._error is None:
+            # Set in advance, because an except clause could itself be interrupted.
+            self._error = self._interrupted
+            self._error = step()
+        return self._error
+
+    def _write(self) -> Optional[WeirError]:
         while self._writing:
             if not self._rest:
                 if not self._pipeline.waiting:
@@ -60,10 +77,13 @@ class Session:
         # Detect EOF, or unsolicited data that would be mistaken for the next reply.
         poller = select.poll()
         poller.register(self.sock, select.POLLIN)
-        return self.read() if poller.poll(0) else None
+        return self._read() if poller.poll(0) else None
 
     def read(self) -> Optional[WeirError]:
         """Read once without blocking and process the replies. Return a fatal error, or None."""
+        return self._guarded(self._read)
+
+    def _read(self) -> Optional[WeirError]:
         try:
             chunk = self.sock.recv(READ_BYTES)
         except BlockingIOError:
@@ -89,5 +109,7 @@ class Session:
 
     def end(self, error: WeirError) -> bool:
         """Close and settle the records in flight. Return whether the session made progress."""
+        self._error = self._error or error
         self.sock.close()
-        return self._pipeline.lost(error, self._wrote)
+        # After an interruption, any record in flight may have been written.
+        return self._pipeline.lost(error, sys.maxsize if self._error is self._interrupted else self._wrote)
