@@ -223,9 +223,11 @@ func TestClusterConnectors(t *testing.T) {
 		create := []string{"connector", "create", "--wait", "90s"}
 		must(slices.Concat(create, []string{name + "-in", "--queue", to, "--from"}, o.login)...)
 		must(slices.Concat(create, []string{name + "-out", "--queue", from, "--to"}, o.certificate)...)
-		ledgers[name] = newPipelineClients(t, nodes, from, to, 1, nil)
 	}
 	checkRefusals(t, must, creds, remotes)
+	for name := range remotes { // last, or they would build a backlog while the servers start
+		ledgers[name] = newPipelineClients(t, nodes, "/"+name+"/out", "/"+name+"/in", 1, nil)
+	}
 	run(t, nil, "queue", "delete", "/nats/in", "--force", "--admin", nodes[0].admin()).want(t, 1, "",
 		"connector nats-in uses it")
 	all := func(what string) {
