@@ -59,14 +59,14 @@ test-cluster:
 	$(TEST) -race -tags cluster ./weida/cluster/... ./weida/connector ./cmd/weida/internal/...
 
 test-system: sinks-servers sources-programs faults-tools ## run each suite that needs real servers or root, briefly
-	@CI=true $(MAKE) --no-print-directory -j2 -k test-brokers test-servers
+	@CI=true $(MAKE) --no-print-directory -k test-brokers test-servers
 	CI=true FAULTS=$${FAULTS:-10} $(TEST) -count=1 -parallel 4 -tags faults,servers ./cmd/weir
 
 test-brokers:
 	$(TEST) -count=1 -race -parallel 8 -tags cluster,faults,servers ./cmd/weida
 
 test-servers:
-	$(BEHIND) $(TEST) -count=1 -race -parallel 4 $(RECEIVERS) $(SENDERS) $(SERVER_SINKS)
+	$(TEST) -count=1 -race -parallel 4 $(RECEIVERS) $(SENDERS) $(SERVER_SINKS)
 
 test-wine:
 	@weida/wine/check.sh

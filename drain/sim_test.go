@@ -324,9 +324,8 @@ func (h *history) checkHonest(a *simAnswer) {
 		if st.State != drain.Retrying && st.State != drain.Held || st.Trouble != want {
 			h.fail("honest", "in an outage with %s, a shard is %v (%s), want %s", a.name, st.State, st.Trouble, want)
 		}
-		h.counts["checks: honest"]++
-		return
 	}
+	h.counts["checks: honest"]++
 }
 
 // checkIdle checks that no shard is idle while a record waits for longer than the linger.

@@ -89,10 +89,11 @@ func TestNothingIsLost(t *testing.T) {
 				defer close(sent)
 				failed = s.send(t, at, load.events)
 			}()
-			for range load.kills / 2 {
+			for kill := range int64(load.kills / 2) {
+				// Count from the first start: a quick sender may have sent everything before an earlier kill.
 				d.AwaitProgress("request", poll, func(st launch.Status) bool {
 					return !s.async && isClosed(sent) ||
-						st.Shards[0].Appended >= load.gap
+						st.Shards[0].Found+st.Shards[0].Appended >= (kill+1)*load.gap
 				})
 				d.Kill()
 				d.Start()
