@@ -114,9 +114,11 @@ func TestRequeuedLettersStayUntilDelivered(t *testing.T) {
 			t.Fatalf("Requeue: %d, %v", n, err)
 		}
 		advance(time.Second)
+		b.push(0, "shows that the endpoint works")
+		advance(time.Second)
 		for _, l := range b.letters() {
-			if l.Requeued {
-				t.Errorf("%q was rejected again but is still requeued", l.Payload)
+			if l.State() != "final" {
+				t.Errorf("%q was rejected again but is still %s", l.Payload, l.State())
 			}
 		}
 		b.halt()

@@ -175,11 +175,13 @@ func (b *fixture) trickle(name string, d time.Duration) int {
 	return n
 }
 
-// wantNoLetter fails the test if a record was ever dead-lettered or is missing.
-func (b *fixture) wantNoLetter(e *receiver, pushed int) {
+// wantNoLetter fails the test if a record is missing or was ever a final dead letter, or if more than
+// parked were parked on the way.
+func (b *fixture) wantNoLetter(e *receiver, pushed, parked int) {
 	b.t.Helper()
-	if st := b.shard(0); st.DeadLettered != 0 || len(b.letters()) != 0 {
-		b.t.Errorf("%d records were dead-lettered, want none", st.DeadLettered)
+	if st := b.shard(0); st.Final != 0 || int(st.Parked) > parked || len(b.letters()) != 0 {
+		b.t.Errorf("%d final dead letters, %d left, %d parked; want none, and at most %d parked", st.Final,
+			len(b.letters()), st.Parked, parked)
 	}
 	if len(e.accepted) != pushed {
 		b.t.Errorf("the endpoint has %d records, want %d", len(e.accepted), pushed)
@@ -216,7 +218,7 @@ func TestOutageCausesNoDeadLetters(t *testing.T) {
 					down = false
 					e.mu.Unlock()
 					advance(2 * time.Minute)
-					b.wantNoLetter(e, n)
+					b.wantNoLetter(e, n, 0)
 					b.close()
 				})
 			})
@@ -245,7 +247,7 @@ func TestRandomFailuresCauseNoDeadLetters(t *testing.T) {
 							b.run(e, Options{MaxInFlight: inFlight, BatchRecords: 100})
 							n := 2000 + b.trickle("later", 3*time.Minute)
 							advance(time.Hour)
-							b.wantNoLetter(e, n)
+							b.wantNoLetter(e, n, n/20)
 							b.close()
 						})
 					}
@@ -283,7 +285,7 @@ func TestFlappingEndpointCausesNoDeadLetters(t *testing.T) {
 						}})
 						n := 1000 + b.trickle("later", 10*time.Minute)
 						advance(time.Hour)
-						b.wantNoLetter(e, n)
+						b.wantNoLetter(e, n, n/20)
 						b.close()
 					})
 				})

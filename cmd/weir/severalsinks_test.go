@@ -236,7 +236,7 @@ func TestEachSinkHasItsOwnDeadLetters(t *testing.T) {
 	writeFile(t, file, sinkDrain+sinkTable("picky", picky.URL)+sinkTable("easy", easy.URL))
 	p := startWeir(t, dir, "--config", file)
 	pushText(t, dir, "bad")
-	awaitEmpty(t, dir)
+	await(t, dir, func(s shownStatus) bool { return s.Backlog == 0 })
 	states := sinkStates(t, dir)
 	if got := [2]int64{states["picky"].DeadLetters.Records, states["easy"].DeadLetters.Records}; got != [2]int64{
 		1,
