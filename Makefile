@@ -43,7 +43,8 @@ test-short: ## run the quick tests, which need only Go
 	$(GO) test -short ./...
 
 test: build ## run the tests that need no server, and those of the clients whose toolchains are installed
-	@$(MAKE) --no-print-directory -j2 -k -o build test-all clients test-weida test-cluster test-wine
+	@$(MAKE) --no-print-directory -j2 -k -o build test-all test-weida test-cluster test-wine
+	@$(MAKE) --no-print-directory -o build clients
 
 test-all:
 	$(BEHIND) $(TEST) -p 3 -parallel 4 $(call except,./cmd/weida $(SERVER_SINKS) $(RECEIVERS) $(SENDERS))
@@ -120,7 +121,7 @@ package-check: ## check that the release is reproducible, and that the package i
 	deploy/check.sh
 
 clients: build ## build and test the clients whose toolchains are installed
-	$(BEHIND) clients/check.sh
+	clients/check.sh
 
 # With -trimpath, the macOS checks share their compiled packages with the release.
 lint: DARWIN := GOOS=darwin GOARCH=arm64 CGO_ENABLED=0
