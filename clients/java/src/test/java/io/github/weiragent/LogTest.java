@@ -102,8 +102,12 @@ class LogTest {
 			daemon.start();
 			assertEquals(0, queue.close(Duration.ofSeconds(60)));
 			List<String> lines = delivered(daemon);
-			assertEquals(15, lines.size());
-			assertTrue(lines.stream().anyMatch(line -> line.contains("\\\"dropped\\\":86")));
+			// The sender may wake while lines are being dropped, and then reports them in several records.
+			String field = "\\\"dropped\\\":";
+			assertEquals(14, lines.stream().filter(line -> !line.contains(field)).count());
+			assertEquals(86, lines.stream().filter(line -> line.contains(field))
+					.map(line -> line.substring(line.indexOf(field) + field.length()).split("\\D")[0])
+					.mapToInt(Integer::parseInt).sum());
 		}
 	}
 }
