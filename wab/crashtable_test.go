@@ -85,6 +85,9 @@ func byFile(ops []vfstest.Op) string {
 
 // TestGoldenTraces pins the order of file operations for each row of the crash table.
 func TestGoldenTraces(t *testing.T) {
+	if *packing != "plain" {
+		t.Skip("the traces are those of the plain encoding")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfstest.NewDisk()
 		inj := vfstest.NewInjector(disk)
