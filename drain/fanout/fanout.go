@@ -87,6 +87,11 @@ func Open(o Options) *Group {
 				g.remove(s, name)
 			}
 		}
+		// After a kill, or without a removed consumer, the log's cursor may be behind them all. No
+		// consumer may ever move again to say so, least of all if the log is full.
+		if at, _ := log.Cursor(); len(s.consumers) > 0 && at.Before(s.lowestLocked()) {
+			log.Confirm(s.lowestLocked(), nil)
+		}
 	}
 	g.wg.Go(g.run)
 	return g
