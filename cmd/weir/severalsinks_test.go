@@ -290,7 +290,7 @@ func TestEachSinkHasItsOwnDeadLetters(t *testing.T) {
 	writeFile(t, file, sinkDrain+sinkTable("picky", picky.URL))
 	p = startWeir(t, dir, "--config", file)
 	pushText(t, dir, "worse")
-	awaitEmpty(t, dir)
+	await(t, dir, func(s shownStatus) bool { return s.Backlog == 0 })
 	p.Stop()
 	writeFile(t, file, sinkDrain+sinkTable("easy", easy.URL))
 	p = startWeir(t, dir, "--config", file)
