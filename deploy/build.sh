@@ -70,7 +70,7 @@ package() { # ARCH: packages the linux/ARCH binaries
 		"$root/usr/share/bash-completion/completions" "$root/usr/share/zsh/vendor-completions" "$root/usr/share/fish/vendor_completions.d"
 	install -m 0755 "dist/weir-linux-$1" "$root/usr/bin/weir"
 	install -m 0755 "dist/weida-linux-$1" "$root/usr/bin/weida"
-	install -m 0644 deploy/systemd/*.service "$root/usr/lib/systemd/system/"
+	install -m 0644 deploy/systemd/*.service deploy/systemd/*.socket "$root/usr/lib/systemd/system/"
 	install -m 0644 LICENSE "$root/usr/share/doc/weir/copyright"
 	notices >/dev/null
 	gzip -n9c dist/NOTICES >"$root/usr/share/doc/weir/NOTICES.gz"

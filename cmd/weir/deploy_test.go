@@ -224,7 +224,7 @@ func TestUnit(t *testing.T) {
 		// Ignore the exit status, which also reflects other units.
 		out, _ = exec.Command(analyze, "verify", "--man=no", path).CombinedOutput()
 		for line := range strings.Lines(string(out)) {
-			if strings.Contains(line, unit) &&
+			if (strings.Contains(line, unit) || strings.Contains(line, "weir.socket")) &&
 				!regexp.MustCompile(`/usr/bin/weir is not executable|/usr/bin/weida is not executable`).MatchString(line) {
 				t.Errorf("%s: %s", unit, line)
 			}

@@ -20,10 +20,14 @@ const (
 
 // Share lets users other than the owner connect. group is a name or a number; if it is empty, the
 // socket keeps the process's group. The users also need access to the socket's directory.
+// A socket that the service manager created for another user keeps its mode and group.
 func (s *Socket) Share(mode, group string) error {
 	bits := map[string]uint32{ModeOwner: 0o600, ModeGroup: 0o660, ModeEverybody: 0o666}[mode]
 	if bits == 0 {
 		return fmt.Errorf("unix socket: mode %q: use %s, %s or %s", mode, ModeOwner, ModeGroup, ModeEverybody)
+	}
+	if s.foreign {
+		return nil
 	}
 	var st unix.Stat_t
 	if err := unix.Lstat(s.path, &st); err != nil || idOf(&st) != s.id {

@@ -41,10 +41,12 @@ const (
 type Socket struct {
 	*net.UnixListener
 	path string
-	lock *os.File
+	lock *os.File // nil if the service manager passed the socket, and so owns the path
 	id   fileID
-	once sync.Once
-	err  error // result of Close
+	// foreign is set for such a socket if its file belongs to another user.
+	foreign bool
+	once    sync.Once
+	err     error // result of Close
 }
 
 // fileID identifies a file.
@@ -52,7 +54,8 @@ type fileID struct{ dev, ino uint64 }
 
 // Listen locks path, removes a stale socket and listens. The directory must exist. Listen returns
 // ErrInUse if another process owns the path. If something other than a socket is there, Listen
-// leaves it alone and fails.
+// leaves it alone and fails. If the service manager passed a socket for path, Listen returns that,
+// and Close leaves it in place.
 func Listen(path string) (*Socket, error) {
 	if err := CheckPath(path); err != nil {
 		return nil, err
@@ -60,6 +63,9 @@ func Listen(path string) (*Socket, error) {
 	// Anyone who can write to the directory can replace the socket.
 	if err := ownership.CheckFolder(filepath.Dir(path), true); err != nil {
 		return nil, fmt.Errorf("unix socket: %w", err)
+	}
+	if s, err := activatedAt(path); s != nil || err != nil {
+		return s, err
 	}
 	lock, err := lockBeside(path)
 	if err != nil {
@@ -200,7 +206,11 @@ func (s *Socket) unlink() error {
 // Close stops listening, removes the socket file and releases the lock, in that order, so the next
 // owner starts clean. Further calls do nothing.
 func (s *Socket) Close() error {
-	s.once.Do(func() { s.err = errors.Join(s.UnixListener.Close(), s.unlink(), s.lock.Close()) })
+	s.once.Do(func() {
+		if s.err = s.UnixListener.Close(); s.lock != nil {
+			s.err = errors.Join(s.err, s.unlink(), s.lock.Close())
+		}
+	})
 	return s.err
 }
 

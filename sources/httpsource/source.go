@@ -77,7 +77,7 @@ func New(o Options, to sources.Log) (*Source, error) {
 
 func listen(o *Options) (net.Listener, error) {
 	if !filepath.IsAbs(o.Listen) {
-		return net.Listen("tcp", o.Listen)
+		return unixsocket.ListenTCP(o.Listen)
 	}
 	socket, err := unixsocket.Listen(o.Listen)
 	if err != nil {

@@ -26,6 +26,7 @@ import (
 	"github.com/weir-agent/weir/drain/fanout"
 	"github.com/weir-agent/weir/ingest"
 	"github.com/weir-agent/weir/internal/durabledir"
+	"github.com/weir-agent/weir/internal/unixsocket"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/quarantine"
 	"github.com/weir-agent/weir/wab/record"
@@ -120,7 +121,7 @@ func (d *Daemon) config() config.Config {
 // checkSocket returns an error if path is in use. It changes nothing.
 func checkSocket(path string) error {
 	info, err := os.Lstat(path)
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) || unixsocket.Activated(path) {
 		return nil
 	}
 	if err != nil {
