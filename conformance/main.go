@@ -11,6 +11,7 @@ import (
 const usage = `usage:
   conformance run [-strict] [-weida] -- CMD [ARG...]   test a weir or weida codec over its stdin and stdout
   conformance daemon -socket PATH                      test a daemon over its socket
+  conformance client [-run REGEXP] -- CMD [ARG...]     test a client's behaviour against a scripted daemon
   conformance codec                                    serve the Go codecs on stdin and stdout
 `
 
@@ -34,6 +35,7 @@ func Main(ctx context.Context, args []string, in io.Reader, out, errs io.Writer)
 	strict := flags.Bool("strict", false, "skipped checks are failures")
 	weida := flags.Bool("weida", false, "use the weida vectors instead of weir's")
 	socket := flags.String("socket", "", "path of the daemon's socket")
+	only := flags.String("run", "", "run only the scenarios whose names match")
 	if err := flags.Parse(args[1:]); err != nil {
 		return exitUsage
 	}
@@ -49,6 +51,8 @@ func Main(ctx context.Context, args []string, in io.Reader, out, errs io.Writer)
 		report, err = RunCodec(ctx, names, rest[0], rest[1:]...)
 	case args[0] == "daemon" && *socket != "" && len(rest) == 0:
 		report, err = RunDaemon(ctx, *socket)
+	case args[0] == "client" && len(rest) > 0:
+		report, err = runClient(ctx, *only, rest, out)
 	case args[0] == "codec" && len(rest) == 0:
 		if err := ServeCodec(in, out); err != nil {
 			fmt.Fprintln(errs, err)

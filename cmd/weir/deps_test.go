@@ -195,7 +195,9 @@ var edges = map[string][]string{
 		"github.com/nats-io/nats.go", "github.com/nats-io/nats.go/jetstream",
 	},
 
-	"conformance":                 {"ingest/frame", "internal/tlsdial", "wab/record", "weida/wire"},
+	"conformance/internal/behaviour": {"ingest/frame"},
+
+	"conformance":                 {"conformance/internal/behaviour", "ingest/frame", "internal/tlsdial", "wab/record", "weida/wire"},
 	"conformance/cmd/conformance": {"conformance", "ingest/frame", "wab/record"},
 	"clients/go":                  {"ingest/frame", "internal/tlsdial", "internal/unixsocket", "wab/record"},
 	"clients/go/internal/lines":   {"clients/go", "ingest/frame", "wab/record"},
@@ -228,6 +230,7 @@ var edges = map[string][]string{
 		"github.com/klauspost/compress/zstd",
 	},
 	"cmd/weir/internal/daemon": {
+		"internal/unixsocket",
 		"internal/durabledir", "wab/segment",
 		"internal/histogram", "internal/setting", "internal/units", "cmd/internal/httpadmin", "cmd/internal/service",
 		"cmd/weir/internal/admin", "cmd/weir/internal/config", "cmd/weir/internal/history",

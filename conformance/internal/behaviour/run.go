@@ -1,0 +1,222 @@
+package behaviour
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	parallel     = 4
+	scenarioTime = 2 * time.Minute
+	outageTime   = 200 * time.Millisecond
+)
+
+// ErrSkipped is the result of a scenario with a command that the driver lacks.
+var ErrSkipped = errors.New("skipped")
+
+// Result is the outcome of one scenario. Err is nil if it holds.
+type Result struct {
+	Name string
+	Err  error
+}
+
+// Run runs the scenarios whose names match only, each with its own daemon and driver process.
+func Run(ctx context.Context, only *regexp.Regexp, command []string) []Result {
+	all := slices.DeleteFunc(scenarios(), func(s scenario) bool { return !only.MatchString(s.name) })
+	results := make([]Result, len(all))
+	turns := make(chan struct{}, parallel)
+	var wg sync.WaitGroup
+	for i, s := range all {
+		turns <- struct{}{}
+		wg.Go(func() {
+			results[i] = Result{s.name, play(ctx, s.script, command)}
+			<-turns
+		})
+	}
+	wg.Wait()
+	return results
+}
+
+// run is one scenario in progress.
+type run struct {
+	daemon  *daemon
+	driver  *exec.Cmd
+	wait    func() error // for the driver's end, after which stderr is complete
+	in      io.Writer
+	out     *bufio.Reader
+	stderr  bytes.Buffer
+	command []string // the latest one
+}
+
+func play(ctx context.Context, script string, command []string) error {
+	ctx, cancel := context.WithTimeout(ctx, scenarioTime)
+	defer cancel()
+	dir, err := os.MkdirTemp("", "weir-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	r := &run{daemon: newDaemon(filepath.Join(dir, "s"))}
+	if err := r.daemon.start(); err != nil {
+		return err
+	}
+	defer r.daemon.stop()
+	if err := r.launch(ctx, command); err != nil {
+		return err
+	}
+	for step := range strings.SplitSeq(script, "; ") {
+		if err = r.step(ctx, step); err != nil {
+			err = fmt.Errorf("at %q: %w", step, errors.Join(err, ctx.Err()))
+			break
+		}
+	}
+	cancel()
+	_ = r.wait() // the driver was just killed
+	if err != nil && r.stderr.Len() > 0 {
+		return fmt.Errorf("%w; standard error: %.1000q", err, r.stderr.String())
+	}
+	return err
+}
+
+func (r *run) launch(ctx context.Context, command []string) error {
+	r.driver = exec.CommandContext(ctx, command[0], command[1:]...)
+	r.driver.Env = append(os.Environ(), "WEIR_SOCKET="+r.daemon.path)
+	r.driver.Stderr = &r.stderr
+	r.driver.WaitDelay = time.Minute // for a child that outlives the driver
+	r.wait = sync.OnceValue(r.driver.Wait)
+	in, err := r.driver.StdinPipe()
+	if err != nil {
+		return err
+	}
+	out, err := r.driver.StdoutPipe()
+	if err != nil {
+		return err
+	}
+	r.in, r.out = in, bufio.NewReader(out)
+	return r.driver.Start()
+}
+
+func (r *run) step(ctx context.Context, step string) error {
+	word, argument, _ := strings.Cut(step, " ")
+	d := r.daemon
+	switch word {
+	case "stop":
+		d.stop()
+	case "outage":
+		time.Sleep(outageTime)
+		return d.start()
+	case "start":
+		return d.start()
+	case "release":
+		d.release()
+	case "slow", "full":
+		d.mu.Lock()
+		d.slow, d.full = word == "slow", word == "full"
+		d.mu.Unlock()
+	case "await":
+		for has, changed := d.has(argument); !has; has, changed = d.has(argument) {
+			select {
+			case <-changed:
+			case <-ctx.Done():
+				return errors.New("the record was not sent")
+			}
+		}
+	case "kill":
+		err := r.driver.Process.Kill()
+		_ = r.wait() // it was killed
+		return err
+	case "stored", "accounted":
+		return r.count(argument, word == "accounted")
+	default:
+		return r.drive(ctx, step)
+	}
+	return nil
+}
+
+// drive sends a step's command, if it has one, and checks the answer.
+func (r *run) drive(ctx context.Context, step string) error {
+	command, want, expects := strings.Cut(step, "->")
+	command, later := strings.CutSuffix(strings.TrimSpace(command), " &")
+	if command != "" {
+		r.command = strings.Fields(command)
+		if _, err := fmt.Fprintln(r.in, command); err != nil || later {
+			return err
+		}
+	}
+	line, err := r.out.ReadString('\n')
+	got := strings.Fields(line)
+	switch {
+	case slices.Equal(got, []string{"skip"}):
+		return ErrSkipped
+	case r.command[0] == "end" && line == "":
+		_ = r.wait() // any exit status will do
+		return ctx.Err()
+	case err != nil:
+		return fmt.Errorf("the driver did not answer: %w", err)
+	case !expects:
+		want = "ok"
+	}
+	for _, word := range got {
+		text, acked := strings.CutSuffix(word, "=acked")
+		if word == "acked" {
+			text, acked = r.command[len(r.command)-1], true
+		}
+		if has, _ := r.daemon.has(text); acked && !has {
+			return fmt.Errorf("false ack: %q is not stored", text)
+		}
+	}
+	allowed := func(word, choices string) bool { return slices.Contains(strings.Split(choices, "|"), word) }
+	if !slices.EqualFunc(got, strings.Fields(want), allowed) {
+		return fmt.Errorf("the driver answered %q", got)
+	}
+	return nil
+}
+
+var (
+	event = regexp.MustCompile(`event (\d+)`)
+	loss  = regexp.MustCompile(`(?m)^weir: (\d+) log `)
+	// risk is a warning without a number, which covers all lines.
+	risk = regexp.MustCompile(`(?m)^weir: \D.*lost if the process ends`)
+)
+
+// count checks the events 1 to total, once the driver has ended.
+func (r *run) count(total string, mayLose bool) error {
+	n, err := strconv.Atoi(total)
+	if err != nil {
+		return err
+	}
+	r.daemon.drain()
+	stored := map[string]bool{}
+	for record := range r.daemon.stored {
+		if m := event.FindStringSubmatch(record); m != nil {
+			stored[m[1]] = true
+		}
+	}
+	missing, reported := 0, 0
+	for i := range n {
+		if !stored[strconv.Itoa(i+1)] {
+			missing++
+		}
+	}
+	for _, m := range loss.FindAllStringSubmatch(r.stderr.String(), -1) {
+		lines, _ := strconv.Atoi(m[1]) // digits
+		reported += lines
+	}
+	if mayLose && reported < missing && !risk.Match(r.stderr.Bytes()) || !mayLose && missing+reported > 0 {
+		return fmt.Errorf("%d of %d events are not stored, and %d are reported as lost", missing, n, reported)
+	}
+	return nil
+}

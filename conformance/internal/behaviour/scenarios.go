@@ -1,0 +1,75 @@
+// Package behaviour tests what a client library does when the daemon delays, nacks, closes and
+// restarts. It runs a driver, a small program around the library, against a scripted daemon. The
+// driver's commands are in conformance/README.md, "Behaviour".
+package behaviour
+
+// A scenario is a script whose steps are separated by semicolons:
+//
+//	COMMAND            a command for the driver, which must answer "ok"
+//	COMMAND -> A B     it must answer these words; "a|b" allows either
+//	COMMAND &          the answer is read by a later "-> A B"
+//	stop, start        close the daemon's socket and connections, and listen again
+//	outage             start after a pause, in which the client finds no daemon
+//	slow, full         from now on, delay every reply, or nack every record
+//	release            send the reply to "late"
+//	await TEXT         wait until the daemon has stored TEXT
+//	stored N           events 1 to N are stored
+//	accounted N        the events of 1 to N that are not stored are counted on standard error
+//	kill               kill the driver
+//
+// In every scenario, a record that is reported as acked must be stored. What the daemon does with a
+// record depends on its text: see daemon.answerLocked.
+type scenario struct{ name, script string }
+
+// Timeouts that a scenario does not test are a minute, so that a starved machine changes nothing.
+const (
+	client   = "client 60000; "
+	producer = "producer 60000; "
+	logger   = "logger 8388608 60000; "
+	// down is a logger without a daemon, which gives up quickly.
+	down = "stop; logger 2000 200; "
+)
+
+func scenarios() []scenario {
+	return []scenario{
+		{"client/replies", client + "push a -> acked; push nack -> unknown; push refuse -> refused; push b -> acked"},
+		{"client/hang-up", client + "push hangup -> unknown; push a -> acked"},
+		{"client/garbage", client + "push garbage -> unknown; push a -> acked"},
+		{"client/late-reply", "client 500; push late -> unknown; release; push nack -> unknown"},
+		{"client/stray-reply", client + "push stray -> acked|unknown; push nack -> unknown; push a -> acked"},
+		{"client/fork", client + "push a -> acked; fork stray -> acked|unknown; push nack -> unknown; push b -> acked"},
+		{"client/idle-restart", client + "push a -> acked; stop; start; push b -> acked"},
+		{"client/restart", client + "push a -> acked; stop; push b &; outage; -> acked"},
+		{"client/late-daemon", "stop; " + client + "push a &; outage; -> acked"},
+		{"client/no-daemon", "stop; client 200; push a -> unknown"},
+
+		// A producer may resend an unknown record, and the daemon misbehaves only once for each.
+		{"producer/order", producer + "send a; send b; send c; flush -> a=acked b=acked c=acked"},
+		{"producer/nack", producer + "send nack; flush -> nack=unknown|nack=acked; send a; flush -> a=acked"},
+		{"producer/refusal", producer + "send refuse; flush -> refuse=refused; send a; flush -> a=acked"},
+		{"producer/hang-up", producer + "send hangup; flush -> hangup=unknown|hangup=acked; send a; flush -> a=acked"},
+		{"producer/late-reply", "producer 500; send late; flush -> late=unknown|late=acked; release; " +
+			"send nack; flush -> nack=unknown|nack=acked"},
+		{"producer/stray-reply", producer + "send stray; flush -> stray=acked|stray=unknown; " +
+			"send nack; flush -> nack=unknown|nack=acked"},
+		{"producer/flushes-itself", producer + "send a; await a; send b; send c; await c"},
+		{"producer/idle-restart", producer + "send a; flush -> a=acked; stop; start; send b; flush -> b=acked"},
+		{"producer/unread-reply", producer + "send a; await a; stop; start; send b; " +
+			"flush -> a=acked|a=unknown b=acked"},
+		{"producer/restart", producer + "send a; flush -> a=acked; stop; send b &; outage; -> ok; flush -> b=acked"},
+
+		{"log/return", logger + "slow; end return 100; stored 100"},
+		{"log/exit", logger + "slow; end exit 100; stored 100"},
+		{"log/throw", logger + "slow; end throw 100; stored 100"},
+		{"log/fatal", logger + "slow; end fatal 100; stored 101"},
+		{"log/ack-level", logger + "slow; log 10; error; kill; stored 11"},
+		{"log/exit-hook", logger + "slow; log 10; hook 3; end return 0; stored 13"},
+		{"log/reconfigure", logger + "slow; log 10; reconfigure; end return 10; stored 20"},
+		{"log/child", logger + "slow; error; child 5; end return 10; stored 16"},
+		{"log/burst", "logger 20000 60000; error; slow; end return 1000; stored 1001"},
+		{"log/restart", logger + "error; stop; log 100; outage; end return 0; stored 101"},
+		{"log/no-daemon", down + "end return 100; accounted 100"},
+		{"log/no-daemon-fatal", down + "end fatal 100; accounted 101"},
+		{"log/full-disk", "full; logger 2000 200; end exit 100; accounted 100"},
+	}
+}
