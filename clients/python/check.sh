@@ -19,5 +19,7 @@ fi
 echo "conformance vectors, Python:"
 "${conformance[@]}" run -strict -- "$PWD/.venv/bin/python" "$PWD/tests/codec_lines.py"
 .venv/bin/python -m pytest
+"${conformance[@]}" client -strict -- .venv/bin/python tests/driver.py
+"${conformance[@]}" client -run '^(client|producer)/' -- .venv/bin/python tests/driver.py asyncio
 ../foreign.sh .venv/bin/python -c 'import weir; weir.Client().health()'
 ../tls.sh .venv/bin/python tests/health.py

@@ -312,7 +312,7 @@ def test_an_ack_for_an_unwritten_frame_is_rejected(make: Make) -> None:
 
 def test_validates_before_sending(make: Make) -> None:
     big = bytes(codec.MAX_PAYLOAD_BYTES + 1)
-    client = make("/nowhere")
+    client = make("/nowhere", timeout=0.1)
     calls: List[Tuple[Callable[[], Any], Reason]] = [
         (lambda: client.push(b""), Reason.EMPTY_PAYLOAD),
         (lambda: client.push(big), Reason.PAYLOAD_TOO_LARGE),
@@ -337,7 +337,7 @@ def test_validates_before_sending(make: Make) -> None:
 def test_connect_fails_without_a_daemon(make: Make, tmp_path: pathlib.Path) -> None:
     for path in (str(tmp_path / "none.sock"), str(tmp_path / ("long" * 50))):
         with pytest.raises(ConnectError) as caught:
-            make(path).health()
+            make(path, timeout=0.1).health()
         assert isinstance(caught.value, TransientError)
 
 

@@ -3,13 +3,15 @@
 import json
 import logging
 import os
+import subprocess
 import sys
+import threading
 from typing import Iterator
 
 import pytest
 from test_live import Daemon, until
 
-from weir.log import Handler
+from weir.log import Handler, JSONFormatter
 
 
 @pytest.fixture
@@ -83,3 +85,33 @@ def test_a_forked_process_logs_too(daemon: Daemon) -> None:
     assert os.waitpid(child, 0)[1] == 0
     handler.close()
     until(lambda: len(daemon.ids()) == 2)
+
+
+def test_every_line_is_json() -> None:
+    record = logging.makeLogRecord({"msg": "NaN", "ratio": [float("nan"), float("-inf")], "stack_info": "here"})
+    fields = json.loads(JSONFormatter().format(record), parse_constant=pytest.fail)
+    assert (fields["message"], fields["ratio"], fields["stack"]) == ("NaN", ["NaN", "-Infinity"], "here")
+
+
+POOL = """
+import logging, multiprocessing, sys
+from weir.log import Handler
+logging.getLogger().addHandler(Handler(sys.argv[1], close_timeout=60))
+with multiprocessing.get_context("fork").Pool(2) as pool:
+    pool.map(logging.warning, range(20))
+"""
+
+
+def test_a_terminated_pool_loses_nothing(daemon: Daemon) -> None:
+    subprocess.run([sys.executable, "-c", POOL, daemon.socket], check=True)
+    until(lambda: len(daemon.ids()) == 20)
+
+
+def test_a_handler_works_without_a_thread(daemon: Daemon, monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(_: object) -> None:
+        raise RuntimeError("can't create new thread at interpreter shutdown")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(threading.Thread, "start", refuse)
+        logger(Handler(daemon.socket, close_timeout=60)).info("last words")
+    until(lambda: len(daemon.ids()) == 1)

@@ -1,4 +1,4 @@
-"""The asyncio client and producer. Each instance belongs to one event loop."""
+"""The asyncio client and producer. Each instance serves one event loop at a time."""
 
 from __future__ import annotations
 
@@ -6,15 +6,17 @@ import asyncio
 import os
 import random
 import select
+import socket
 import time
 from types import TracebackType
 from typing import Callable, List, Optional, Sequence, Type
 
-from . import exchange
+from . import codec, exchange, tls
 from .codec import Coordinate, Durability
 from .errors import (
     ClosedError,
     ConnectError,
+    Outcome,
     RefusedError,
     TimedOutError,
     TransientError,
@@ -29,11 +31,28 @@ from .producer import DEFAULT_IN_FLIGHT, DEFAULT_IN_FLIGHT_BYTES, MAX_BACKOFF_SE
 from .session import Session
 
 
+async def _connect(path: str) -> socket.socket:
+    """Connect once. A TLS handshake blocks, so it runs in the loop's executor."""
+    if not path.startswith(tls.SCHEME):
+        return connect(path)
+    pending = asyncio.get_running_loop().run_in_executor(None, connect, path)
+    try:
+        return await asyncio.shield(pending)
+    except asyncio.CancelledError:
+        pending.add_done_callback(_discard)
+        raise
+
+
+def _discard(pending: asyncio.Future[socket.socket]) -> None:
+    if not pending.cancelled() and pending.exception() is None:
+        pending.result().close()
+
+
 class _Link:
     """A connection with one frame in flight. Close it after any error except TransientError."""
 
-    def __init__(self, path: str) -> None:
-        self._sock = connect(path)
+    def __init__(self, sock: socket.socket) -> None:
+        self._sock = sock
         self._loop = asyncio.get_running_loop()
         self._replies = ReplyBuffer()
         self._pid = os.getpid()
@@ -42,7 +61,7 @@ class _Link:
 
     def close(self) -> None:
         """Close this process's descriptor. Forked processes keep theirs."""
-        if self._pid == os.getpid():
+        if self._pid == os.getpid() and not self._loop.is_closed():
             self._loop.remove_reader(self._sock)
             self._loop.remove_writer(self._sock)
         self._sock.close()
@@ -91,6 +110,7 @@ class AsyncClient:
         self._path = exchange.socket_path(path)
         self._timeout = timeout
         self._lock: Optional[asyncio.Lock] = None  # created lazily, in the running loop
+        self._owner: object = None  # the process and the loop of _lock and _link
         self._link: Optional[_Link] = None
         self._closed = False
 
@@ -115,9 +135,7 @@ class AsyncClient:
     async def close(self) -> None:
         """Wait for any call in progress, then close. Later calls raise ClosedError."""
         self._closed = True
-        if self._lock is None:
-            return
-        async with self._lock:
+        async with self._own_lock():
             self._drop()
 
     async def __aenter__(self) -> AsyncClient:
@@ -131,35 +149,47 @@ class AsyncClient:
     ) -> None:
         await self.close()
 
+    def _own_lock(self) -> asyncio.Lock:
+        owner = (os.getpid(), asyncio.get_running_loop())
+        if self._lock is None or self._owner != owner:
+            self._drop()
+            self._lock, self._owner = asyncio.Lock(), owner
+        return self._lock
+
     async def _call(self, request: Request[T]) -> T:
-        if self._lock is None:
-            self._lock = asyncio.Lock()
-        began = False
+        deadline = time.monotonic() + self._timeout
+        expired: WeirError = TransientError("timed out waiting for other calls; nothing was sent")
 
         async def run(lock: asyncio.Lock) -> T:
-            nonlocal began
+            nonlocal expired
             async with lock:
-                if self._closed:
-                    raise ClosedError("the client is closed")
-                if self._link is not None and not self._link.reusable():
+                if self._link is not None and (self._closed or not self._link.reusable()):
                     self._drop()
-                if self._link is None:
-                    self._link = _Link(self._path)
-                began = True
+                while self._link is None:
+                    if self._closed:
+                        raise ClosedError("the client is closed")
+                    try:
+                        self._link = _Link(await _connect(self._path))
+                    except ConnectError as error:
+                        expired = error
+                        await asyncio.sleep(exchange._retry_pause(error, deadline))
+                expired = TimedOutError("timed out waiting for a reply")
+                link, self._link = self._link, None  # it returns only after its reply
                 try:
-                    return await self._link.exchange(request)
+                    result = await link.exchange(request)
+                    self._link = link
+                    return result
                 except TransientError:
+                    self._link = link
                     raise
-                except BaseException:
-                    self._drop()
-                    raise
+                finally:
+                    if self._link is None:
+                        link.close()
 
         try:
-            return await asyncio.wait_for(run(self._lock), self._timeout)
+            return await asyncio.wait_for(run(self._own_lock()), self._timeout)
         except asyncio.TimeoutError:
-            if began:
-                raise TimedOutError("timed out waiting for a reply") from None
-            raise TransientError("timed out waiting for other calls; nothing was sent") from None
+            raise expired from None
 
     def _drop(self) -> None:
         if self._link is not None:
@@ -197,6 +227,7 @@ class AsyncProducer:
         self._changed: Optional[asyncio.Future[None]] = None  # done when there are new outcomes
         self._pumping: Optional[asyncio.Handle] = None  # the scheduled _pump call
         self._watching: Optional[asyncio.TimerHandle] = None  # the scheduled _watch call
+        self._dialing: Optional[asyncio.Task[None]] = None  # the TLS connect in progress
 
     async def send(
         self, payload: Payload, report: Report, durability: Durability = Durability.DURABLE
@@ -205,19 +236,26 @@ class AsyncProducer:
 
         report is called once with the outcome, unless send raises or is canceled.
         """
-        frame = exchange.push_frame(payload, durability)
+        record = exchange.record_of(payload)  # framed only once it fits, so that waiting costs no copy
+        size = codec.HEADER_BYTES + len(record) + codec.TRAILER_BYTES
         self._check()
         if self._lock is None:
             self._lock = asyncio.Lock()
-        if self._lock.locked() or not self._pipeline.has_capacity(len(frame)):
+        if self._lock.locked() or not self._pipeline.has_capacity(size):
             async with self._lock:
                 self._check()  # close may have run while this call waited for the lock
-                while not self._pipeline.has_capacity(len(frame)):
+                while not self._pipeline.has_capacity(size):
                     await self._change()
                     self._check()
-        self._pipeline.add(frame, report)
+        self._pipeline.add(codec.encode_frame(codec.MessageType.PUSH, exchange._tier(durability), record), report)
         if self._pumping is None:
             self._pumping = asyncio.get_running_loop().call_soon(self._pump)
+
+    async def submit(self, payload: Payload, durability: Durability = Durability.DURABLE) -> asyncio.Future[Outcome]:
+        """Like send, but return a future for the outcome. Canceling it does not withdraw the record."""
+        outcome: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
+        await self.send(payload, lambda result: None if outcome.done() else outcome.set_result(result), durability)
+        return outcome
 
     async def flush(self) -> None:
         """Wait until every accepted record has an outcome."""
@@ -238,7 +276,7 @@ class AsyncProducer:
             self._closed = True
             self._close_session(UnknownOutcomeError("the producer was closed before the reply arrived"))
             self._pipeline.abandon(ClosedError("the producer was closed before the record was written"))
-            for handle in (self._pumping, self._watching):
+            for handle in (self._pumping, self._watching, self._dialing):
                 if handle is not None:
                     handle.cancel()
             self._notify()
@@ -271,16 +309,31 @@ class AsyncProducer:
     def _pump(self) -> None:
         """Connect if necessary and write the queued records."""
         self._pumping = None
-        if not self._pipeline.waiting:
+        if not self._pipeline.waiting or self._dialing is not None:
             return
-        if self._session is None:
-            try:
-                self._session = Session(self._path, self._pipeline, self._timeout)
-            except ConnectError:
-                # Connect errors are not reported: queued records wait for the next attempt.
-                self._schedule_retry(self._backoff.after(progressed=False))
-                return
-            asyncio.get_running_loop().add_reader(self._session.sock, self._read)
+        if self._session is not None:
+            self._write()
+        elif self._path.startswith(tls.SCHEME):
+            self._dialing = asyncio.get_running_loop().create_task(self._dial())
+        else:
+            self._open_session(None)
+
+    async def _dial(self) -> None:
+        try:
+            self._open_session(await _connect(self._path))
+        except ConnectError:
+            self._schedule_retry(self._backoff.after(progressed=False))
+        finally:
+            self._dialing = None
+
+    def _open_session(self, sock: Optional[socket.socket]) -> None:
+        try:
+            self._session = Session(self._path, self._pipeline, self._timeout, sock)
+        except ConnectError:
+            # Connect errors are not reported: queued records wait for the next attempt.
+            self._schedule_retry(self._backoff.after(progressed=False))
+            return
+        asyncio.get_running_loop().add_reader(self._session.sock, self._read)
         self._write()
 
     def _schedule_retry(self, pause: float) -> None:

@@ -2,20 +2,39 @@
 
 from __future__ import annotations
 
+import os
 import threading
 import time
 from types import TracebackType
-from typing import List, Optional, Sequence, Type
+from typing import Any, List, Optional, Sequence, Type
 
 from . import exchange
 from .codec import Coordinate, Durability
-from .errors import ClosedError, TransientError
+from .errors import ClosedError, ConnectError, TransientError
 from .exchange import DEFAULT_TIMEOUT_SECONDS, Payload, Request, T
 from .link import Link
 
 
+class _Slot:
+    """A connection and its lock, for one process and one kind of thread.
+
+    A forked child inherits the lock in any state, and a lock from before gevent's patches blocks
+    every greenlet. Both get a new slot.
+    """
+
+    def __init__(self) -> None:
+        self.owner = (os.getpid(), threading.Lock)
+        self.lock: Any = threading.RLock()  # the stubs omit _is_owned
+        self.link: Optional[Link] = None  # only while it has no request in flight
+
+    def drop(self) -> None:
+        link, self.link = self.link, None
+        if link is not None:
+            link.close()
+
+
 class Client:
-    """Sends one frame at a time. Connects on demand and reconnects after an error.
+    """Sends one frame at a time. Connects on demand, and keeps trying while the daemon restarts.
 
     path is the daemon's socket; it defaults to WEIR_SOCKET, or else weir-data/weir.sock. timeout
     bounds each call, in seconds. The client is thread-safe; calls are serialized.
@@ -24,8 +43,8 @@ class Client:
     def __init__(self, path: Optional[str] = None, *, timeout: float = DEFAULT_TIMEOUT_SECONDS) -> None:
         self._path = exchange.socket_path(path)
         self._timeout = timeout
-        self._lock = threading.Lock()
-        self._link: Optional[Link] = None
+        self._slot = _Slot()
+        self._patient = True  # retry connecting
         self._closed = False
 
     def push(self, payload: Payload, durability: Durability = Durability.DURABLE) -> None:
@@ -58,8 +77,9 @@ class Client:
     def close(self) -> None:
         """Wait for any call in progress, then close. Later calls raise ClosedError."""
         self._closed = True
-        with self._lock:
-            self._drop()
+        slot = self._own_slot()
+        with slot.lock:
+            slot.drop()
 
     def __enter__(self) -> Client:
         return self
@@ -72,28 +92,63 @@ class Client:
     ) -> None:
         self.close()
 
+    def _own_slot(self) -> _Slot:
+        slot = self._slot
+        if slot.owner != (os.getpid(), threading.Lock):
+            slot.drop()
+            slot = self._slot = _Slot()
+        return slot
+
     def _call(self, request: Request[T]) -> T:
         deadline = time.monotonic() + self._timeout
-        if not self._lock.acquire(timeout=max(0.0, self._timeout)):
-            raise TransientError("timed out waiting for other calls; nothing was sent")
+        slot = self._own_slot()
+        if slot.lock._is_owned():  # called from a signal handler
+            return self._exchange(slot, request, deadline)
         try:
-            if self._closed:
-                raise ClosedError("the client is closed")
-            if self._link is not None and not self._link.reusable():
-                self._drop()
-            if self._link is None:
-                self._link = Link(self._path)
             try:
-                return self._link.exchange(request, deadline)
-            except TransientError:
-                raise
-            except BaseException:
-                self._drop()
-                raise
-        finally:
-            self._lock.release()
+                if not slot.lock.acquire(timeout=max(0.0, self._timeout)):
+                    raise TransientError("timed out waiting for other calls; nothing was sent")
+                return self._exchange(slot, request, deadline)
+            finally:
+                if slot.lock._is_owned():
+                    slot.lock.release()
+        except BaseException:
+            if slot.lock._is_owned():  # the release itself was interrupted
+                slot.lock.release()
+            raise
 
-    def _drop(self) -> None:
-        if self._link is not None:
-            self._link.close()
-            self._link = None
+    def _exchange(self, slot: _Slot, request: Request[T], deadline: float) -> T:
+        # The link returns to the slot only after its reply, so no exception can leave it there with
+        # a reply outstanding.
+        link, slot.link = slot.link, None
+        try:
+            if link is not None and (self._closed or not link.reusable()):
+                link.close()
+                link = None
+            link = link or self._connect(deadline)
+            try:
+                result = link.exchange(request, deadline)
+            except TransientError:
+                link, slot.link = slot.link, link
+                raise
+            link, slot.link = slot.link, link
+            return result
+        finally:
+            if link is not None:
+                link.close()
+
+    def _connect(self, deadline: float) -> Link:
+        while not self._closed:
+            try:
+                return Link(self._path)
+            except ConnectError as error:
+                time.sleep(exchange._retry_pause(error, deadline if self._patient else 0))
+        raise ClosedError("the client is closed")
+
+    def _reachable(self) -> bool:
+        """Connect once, before any call, and report whether that worked."""
+        try:
+            self._own_slot().link = Link(self._path)
+        except ConnectError:
+            return False
+        return True

@@ -7,6 +7,7 @@ import os
 import socket
 import stat
 import struct
+import time
 from typing import Callable, Generic, List, Optional, Sequence, TypeVar, Union
 
 from . import codec, tls
@@ -27,6 +28,8 @@ Payload = Union[bytes, bytearray, memoryview]
 DEFAULT_SOCKET = "weir-data/weir.sock"
 DEFAULT_TIMEOUT_SECONDS = 30.0
 
+_RETRY_SECONDS = 0.02
+_RESTARTING = (errno.ENOENT, errno.ECONNREFUSED, errno.EAGAIN)
 _ACK = codec.encode_frame(MessageType.ACK, Durability.DURABLE, b"")
 
 
@@ -53,6 +56,14 @@ def connect(path: str) -> socket.socket:
         sock.close()
         raise
     return sock
+
+
+def _retry_pause(error: ConnectError, deadline: float) -> float:
+    """Return how long to wait before connecting again. Raise error if that is pointless or too late."""
+    left = deadline - time.monotonic()
+    if left <= _RETRY_SECONDS or getattr(error.__cause__, "errno", None) not in _RESTARTING:
+        raise error
+    return _RETRY_SECONDS
 
 
 def _listener(sock: socket.socket) -> int:

@@ -2,23 +2,20 @@
 
 from __future__ import annotations
 
-import collections
 import json
 import logging
 import os
 import sys
-import threading
 import time
-from typing import Deque, List, Optional
+from typing import Optional
 
-from .client import Client
-from .errors import State, WeirError
+from . import _queue
 
-BATCH_RECORDS = 512
-BATCH_BYTES = 1 << 20
-MAX_LINE_BYTES = 8 << 20
-FIRST_PAUSE_SECONDS = 0.05
-MAX_PAUSE_SECONDS = 2.0
+BATCH_RECORDS = _queue.BATCH_RECORDS
+BATCH_BYTES = _queue.BATCH_BYTES
+MAX_LINE_BYTES = _queue.MAX_LINE_BYTES
+FIRST_PAUSE_SECONDS = _queue.FIRST_PAUSE_SECONDS
+MAX_PAUSE_SECONDS = 2.0  # an upper bound
 
 _STANDARD = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
 
@@ -37,7 +34,12 @@ class JSONFormatter(logging.Formatter):
         fields.update((k, v) for k, v in vars(record).items() if k not in _STANDARD)
         if record.exc_info:
             fields["exception"] = self.formatException(record.exc_info)
-        return json.dumps(fields, default=str)
+        if record.stack_info:
+            fields["stack"] = self.formatStack(record.stack_info)
+        line = json.dumps(fields, default=str)
+        if "NaN" in line or "Infinity" in line:  # JSON has no such numbers, so they become strings
+            return json.dumps(json.loads(line, parse_constant=str))
+        return line
 
 
 class Handler(logging.Handler):
@@ -46,10 +48,12 @@ class Handler(logging.Handler):
     A background thread resends records until they are acked, so a daemon restart may duplicate
     records but loses none. path is as for Client.
 
-    Once queue_bytes are queued, a log call blocks for at most wait seconds. After one call times
-    out, later ones drop their records immediately until space is freed. A WARNING record reports
-    the number of drops. close, which logging calls at exit, flushes for at most close_timeout
-    seconds.
+    Once queue_bytes are queued, a log call blocks for at most wait seconds. If weir is down, it then
+    drops its record, and later calls drop theirs immediately. Drops are reported on standard error
+    and in a WARNING record.
+
+    A call at ack_level or above waits for its ack, and the end of the process waits for all acks,
+    each for at most close_timeout seconds. A closed handler reopens when it gets a record.
     """
 
     def __init__(
@@ -60,140 +64,67 @@ class Handler(logging.Handler):
         queue_bytes: int = 8 << 20,
         wait: float = 0.1,
         close_timeout: float = 5.0,
+        ack_level: int | str = logging.CRITICAL,
     ) -> None:
         super().__init__(level)
         self.formatter = JSONFormatter()
         self.dropped = 0
         """The number of records dropped so far."""
         self._path = path
-        self._queue_bytes = queue_bytes
-        self._wait = wait
-        self._close_timeout = close_timeout
-        self._reset()
-
-    def _reset(self) -> None:
-        """Reset to an empty queue. Called on construction and after a fork."""
-        self._pid = os.getpid()
-        self._changed = threading.Condition()
-        # Guarded by _changed.
-        self._queue: Deque[bytes] = collections.deque()
-        self._lines = 0  # lines queued or in flight
-        self._bytes = 0  # their total size
-        self._full = False
-        self._unreported = 0  # drops not yet reported in a record
-        self._closed = False
-        self._client: Optional[Client] = None  # created with the thread, on the first record
-        self._thread: Optional[threading.Thread] = None
+        self._limits = (queue_bytes, wait, close_timeout)
+        number = logging.getLevelName(ack_level) if isinstance(ack_level, str) else ack_level
+        if not isinstance(number, int):
+            raise ValueError("weir: ack_level is %r; use a level such as logging.ERROR" % ack_level)
+        self._ack_level = number
+        self._queue: Optional[_queue.Queue] = None  # created by the first record, so after gevent patches
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Queue a record, or drop it if the queue stays full."""
+        """Queue a record, or drop it if weir is down and the queue stays full."""
         try:
             line = self.format(record).encode("utf-8", "replace")
-            if self._pid != os.getpid():
-                self._reset()
-            if line and not self._add(line):
-                with self._changed:
-                    self._drop(1)
+            acked = record.levelno >= self._ack_level or _killed_at_exit()
+            while line and not self._open().add(line, acked):
+                pass  # another thread closed the queue
         except Exception:  # the logging.Handler convention
             self.handleError(record)
 
-    def _drop(self, records: int) -> None:
+    def _own(self) -> Optional[_queue.Queue]:
+        """Return the queue, unless it belongs to the parent process, which sends its records."""
+        queue = self._queue
+        return queue if queue is not None and queue.pid == os.getpid() else None
+
+    def _open(self) -> _queue.Queue:
+        old = self._own()
+        if old is not None and not old.closed:
+            return old
+        queue = self._queue = _queue.Queue(self._path, *self._limits, _notice, self._count)
+        queue.stalled = old is not None and old.stalled
+        return queue
+
+    def _count(self, records: int) -> None:
         self.dropped += records
-        self._unreported += records
-
-    def _add(self, line: bytes) -> bool:
-        until = time.monotonic() + self._wait
-        with self._changed:
-            while self._bytes and self._bytes + len(line) > self._queue_bytes and not self._closed:
-                left = until - time.monotonic()
-                if self._full or left <= 0:
-                    self._full = True
-                    return False
-                self._changed.wait(left)
-            if self._closed or len(line) > MAX_LINE_BYTES:
-                return False
-            if self._client is None:
-                self._client = Client(self._path)
-                self._thread = threading.Thread(target=self._send, args=(self._client,), name="weir-log", daemon=True)
-                self._thread.start()
-            self._queue.append(line)
-            self._lines += 1
-            self._bytes += len(line)
-            self._changed.notify_all()
-            return True
-
-    def _send(self, client: Client) -> None:
-        """Send queued records until the handler is closed. Runs in the background thread."""
-        while True:
-            with self._changed:
-                while not self._queue and not self._unreported and not self._closed:
-                    self._changed.wait()
-                if self._closed:
-                    break
-                unreported = self._unreported
-                batch: List[bytes] = []
-                size = 0
-                while (
-                    self._queue
-                    and len(batch) < BATCH_RECORDS
-                    and (not batch or size + len(self._queue[0]) <= BATCH_BYTES)
-                ):
-                    size += len(self._queue[0])
-                    batch.append(self._queue.popleft())
-            if unreported:
-                warning = "%d log records were dropped: weir was not accepting them" % unreported
-                notice = logging.makeLogRecord({"name": "weir", "levelno": logging.WARNING, "levelname": "WARNING",
-                                                "msg": warning})
-                self._push(client, [JSONFormatter().format(notice).encode()])
-            refused = self._push(client, batch) if batch else 0
-            with self._changed:
-                self._unreported -= unreported
-                self._drop(refused)
-                self._lines -= len(batch)
-                self._bytes -= size
-                self._full = False
-                self._changed.notify_all()
-        client.close()
-
-    def _push(self, client: Client, batch: List[bytes]) -> int:
-        """Retry until each record is acked or permanently refused. Return the number refused."""
-        pause = FIRST_PAUSE_SECONDS
-        while batch and not self._closed:
-            try:
-                acked = client.push_batch(batch)
-                batch = [line for line, ok in zip(batch, acked) if not ok]
-                if not batch:
-                    break
-            except WeirError as error:
-                if error.state is State.REFUSED:
-                    half = len(batch) // 2
-                    return self._push(client, batch[:half]) + self._push(client, batch[half:]) if half else 1
-            time.sleep(pause)
-            pause = min(2 * pause, MAX_PAUSE_SECONDS)
-        return 0
 
     def flush(self) -> None:
         """Wait at most close_timeout seconds for all records to be stored."""
-        if self._pid != os.getpid():
-            return
-        until = time.monotonic() + self._close_timeout
-        with self._changed:
-            while self._lines or self._unreported:
-                left = until - time.monotonic()
-                if left <= 0:
-                    return
-                self._changed.wait(left)
+        queue = self._own()
+        if queue is not None:
+            queue.flush()
 
     def close(self) -> None:
-        """Flush and stop accepting records. Print the number of unreported drops to stderr."""
-        if self._pid == os.getpid() and not self._closed:
-            self.flush()
-            with self._changed:
-                self._closed = True
-                lost = self._lines + self._unreported
-                self._changed.notify_all()
-            if self._thread is not None and not lost:
-                self._thread.join()
-            if lost:
-                print("weir: %d log records were dropped" % lost, file=sys.stderr)
+        """Flush, then drop the records that are not stored and print their number to stderr."""
+        queue = self._own()
+        if queue is not None:
+            queue.close()
         super().close()
+
+
+def _notice(drops: int) -> bytes:
+    text = "%d log records were dropped: weir was not accepting them" % drops
+    record = logging.makeLogRecord({"name": "weir", "levelno": logging.WARNING, "levelname": "WARNING", "msg": text})
+    return JSONFormatter().format(record).encode()
+
+
+def _killed_at_exit() -> bool:
+    """Report whether this is a pool's worker, which its parent ends with a signal and no hook."""
+    current = getattr(sys.modules.get("multiprocessing"), "current_process", None)
+    return current is not None and bool(current().daemon)

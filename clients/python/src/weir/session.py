@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import select
+import socket
 import sys
 import time
 from typing import Callable, Optional
@@ -20,8 +21,8 @@ class Session:
     After one escapes from write or read, both only return an error.
     """
 
-    def __init__(self, path: str, pipeline: Pipeline, timeout: float) -> None:
-        self.sock = connect(path)
+    def __init__(self, path: str, pipeline: Pipeline, timeout: float, sock: Optional[socket.socket] = None) -> None:
+        self.sock = sock or connect(path)
         self._pipeline = pipeline
         self._timeout = timeout
         self._rest = memoryview(b"")  # dequeued but not yet written

@@ -34,7 +34,9 @@ def connect(address: str) -> socket.socket:
     except (OSError, ValueError) as err:
         if outer is not None:
             outer.close()
-        raise ConnectError("connect to %s: %s" % (address, err)) from err
+        # A missing certificate file must not pass for a missing socket, which is retried.
+        cause = None if isinstance(err, FileNotFoundError) else err
+        raise ConnectError("connect to %s: %s" % (address, err)) from cause
     ours, inner = socket.socketpair()
     ours.setblocking(False)
     threading.Thread(target=_run, args=(link, inner), name="weir-tls", daemon=True).start()

@@ -1,0 +1,252 @@
+"""The queue behind the logging handler. See docs/clients.md, "Log handlers"."""
+
+from __future__ import annotations
+
+import atexit
+import collections
+import contextlib
+import io
+import os
+import sys
+import threading
+import time
+from typing import Callable, NoReturn
+
+from .client import Client
+from .errors import State, WeirError
+
+BATCH_RECORDS = 512
+BATCH_BYTES = 1 << 20
+MAX_LINE_BYTES = 8 << 20
+FIRST_PAUSE_SECONDS = 0.05
+MAX_PAUSE_SECONDS = 0.5
+REPORT_SECONDS = 1.0  # between two reports of drops on standard error
+
+
+class Queue:
+    """One process's unacked lines, which a background thread resends until they are acked.
+
+    notice returns the line that tells the log's readers about a number of drops. dropped is told of
+    each drop.
+    """
+
+    def __init__(
+        self,
+        path: str | None,
+        limit: int,
+        wait: float,
+        timeout: float,
+        notice: Callable[[int], bytes],
+        dropped: Callable[[int], None],
+    ) -> None:
+        self.pid = os.getpid()
+        self._client = Client(path)
+        self._client._patient = False  # a failed connect must show at once, in _up
+        self._limit, self._wait, self._timeout = limit, wait, timeout
+        self._notice, self._dropped = notice, dropped
+        self._changed = threading.Condition()
+        # Guarded by _changed.
+        self.closed = False
+        self.stalled = False  # a wait for acks timed out, and none has arrived since
+        self._lines: collections.deque[bytes] = collections.deque()
+        self._bytes = 0  # queued or in flight
+        self._added = self._settled = self._warned = 0  # positions in the sequence of lines
+        self._up = False  # connected, and the latest push did not fail
+        self._dropping = False  # a call has waited in vain, so the next ones do not wait
+        self._unnoticed = self._unprinted = 0  # drops not yet reported in a record, and on standard error
+        self._printed_at = self._gave_up_at = -REPORT_SECONDS
+        self._thread: threading.Thread | None = threading.Thread(target=self._run, name="weir-log", daemon=True)
+        _open.add(self)
+        _hook_exit()
+        try:
+            self._thread.start()
+        except RuntimeError:  # Python 3.12 starts no thread at exit
+            self._thread = None
+
+    def add(self, line: bytes, acked: bool) -> bool:
+        """Queue or drop a line, and wait for its ack if acked is set. Return False if closed."""
+        with self._changed:
+            fits = len(line) <= MAX_LINE_BYTES and self._await_room(len(line))
+            if self.closed:
+                return False
+            if fits:
+                self._lines.append(line)
+                self._added += 1
+                self._bytes += len(line)
+                if len(self._lines) == 1:
+                    self._changed.notify_all()
+            else:
+                self._drop(1)
+            if _exiting or self._thread is None:
+                self.close(0 if self.stalled else self._timeout)
+            elif acked:
+                self._await_acks(0 if self.stalled else self._timeout)
+                self._warn()
+            return True
+
+    def _await_room(self, size: int) -> bool:
+        if not self._bytes or self._bytes + size <= self._limit:
+            return True
+        if not self._dropping and self._changed.wait_for(
+            lambda: self.closed or not self._bytes or self._bytes + size <= self._limit, self._wait
+        ):
+            return True
+        # A daemon that is only slow costs each call its wait, but not its line.
+        self._dropping = not self._up or self._bytes + size > 2 * self._limit + BATCH_BYTES
+        return not self._dropping
+
+    def _await_acks(self, timeout: float) -> None:
+        goal = self._added
+        if self._thread is None:
+            self._send(time.monotonic() + timeout)
+        elif self._thread is not threading.current_thread():  # a finalizer may log on any thread
+            self._changed.wait_for(lambda: self.closed or (self._settled >= goal and not self._unnoticed), timeout)
+        if self._settled < goal:
+            self.stalled = True
+            self._gave_up_at = time.monotonic()
+
+    def _warn(self) -> None:
+        """Report what the process would lose if it ended now."""
+        self._print_drops(0)
+        pending = self._added - max(self._settled, self._warned)
+        if self.stalled and pending:
+            self._warned = self._added
+            _print(f"{pending} log records are not stored yet, and are lost if the process ends")
+
+    def flush(self) -> None:
+        """Wait for the acks of the queued lines, and report those that are missing."""
+        with self._changed:
+            self._await_acks(self._timeout)
+            self._warn()
+
+    def close(self, timeout: float | None = None) -> None:
+        """Wait for the acks of the queued lines, then drop the others."""
+        with self._changed:
+            if timeout is None:  # logging.shutdown calls flush and then close: one wait is enough
+                waited = self.stalled and time.monotonic() - self._gave_up_at < REPORT_SECONDS
+                timeout = 0 if waited else self._timeout
+            self._await_acks(timeout)
+            if self.closed:
+                return
+            self.closed = True
+            self._drop(self._added - self._settled)
+            self._print_drops(0)
+            self._settled = self._added
+            self._lines.clear()
+            self._changed.notify_all()
+        _open.discard(self)
+        if self._thread is None:
+            self._client.close()
+
+    def _drop(self, lines: int) -> None:
+        self._dropped(lines)
+        self._unnoticed += lines
+        self._unprinted += lines
+        self._print_drops(REPORT_SECONDS)
+        if lines and not self._lines:
+            self._changed.notify_all()
+
+    def _print_drops(self, interval: float) -> None:
+        if self._unprinted and time.monotonic() - self._printed_at >= interval:
+            lines, self._unprinted, self._printed_at = self._unprinted, 0, time.monotonic()
+            _print(f"{lines} log records were dropped")
+
+    def _run(self) -> None:
+        self._up = self._client._reachable()
+        while not self.closed:
+            with self._changed:
+                while not (self._lines or self._unnoticed or self.closed):
+                    self._changed.wait(REPORT_SECONDS if self._unprinted else None)
+                    self._print_drops(REPORT_SECONDS)
+            self._send(float("inf"))
+        self._client.close()
+
+    def _send(self, until: float) -> None:
+        """Send one batch. Give up once the queue is closed or the time is past until."""
+        batch: list[bytes] = []
+        size = 0
+        with self._changed:
+            drops = self._unnoticed
+            while self._lines and len(batch) < BATCH_RECORDS:
+                if batch and size + len(self._lines[0]) > BATCH_BYTES:
+                    break
+                batch.append(self._lines.popleft())
+                size += len(batch[-1])
+        try:
+            if drops:
+                self._push([self._notice(drops)], until)
+            refused = self._push(batch, until)
+        except TimeoutError:
+            return
+        with self._changed:
+            if not self.closed:
+                self._unnoticed -= drops
+                self._drop(refused)
+                self._settled += len(batch)
+                self._bytes -= size
+                self._up, self._dropping, self.stalled = True, False, False
+                self._changed.notify_all()
+
+    def _push(self, batch: list[bytes], until: float) -> int:
+        """Retry until each line is acked or permanently refused. Return the number refused."""
+        pause = FIRST_PAUSE_SECONDS
+        while batch:
+            if self.closed or time.monotonic() > until:
+                raise TimeoutError
+            try:
+                acked = self._client.push_batch(batch)
+                batch = [line for line, ok in zip(batch, acked) if not ok]
+            except WeirError as error:
+                if error.state is State.REFUSED:
+                    half = len(batch) // 2
+                    return self._push(batch[:half], until) + self._push(batch[half:], until) if half else 1
+            if batch:
+                with self._changed:
+                    self._up = False
+                    self._print_drops(REPORT_SECONDS)
+                if pause < MAX_PAUSE_SECONDS <= 2 * pause:  # once for each outage
+                    _print("log records are waiting in memory, and are lost if the process ends first")
+                time.sleep(pause)
+                pause = min(2 * pause, MAX_PAUSE_SECONDS)
+        return 0
+
+
+def _print(text: str) -> None:
+    # Celery and others replace sys.stderr with an object that logs, which could deadlock here.
+    with contextlib.suppress(OSError, ValueError, AttributeError, RuntimeError):
+        stream = sys.stderr if isinstance(sys.stderr, (io.TextIOWrapper, io.StringIO)) else sys.__stderr__
+        if stream is not None:
+            stream.write(f"weir: {text}\n")
+            stream.flush()
+
+
+_open: set[Queue] = set()
+_exiting: list[bool] = []  # not empty once no later hook will flush
+_hooked: list[bool] = []
+
+
+def _close_all() -> None:
+    _exiting.append(True)
+    for queue in list(_open):
+        if queue.pid == os.getpid():
+            queue.close()
+
+
+def _hook_exit() -> None:
+    """Flush in os._exit too: forked children end with it, and it runs no other hook."""
+    if _hooked:
+        return
+    _hooked.append(True)
+    real = os._exit
+
+    def _exit(status: int) -> NoReturn:
+        try:
+            _close_all()
+        finally:
+            real(status)
+
+    os._exit = _exit
+
+
+atexit.register(_close_all)
+os.register_at_fork(after_in_child=_exiting.clear)

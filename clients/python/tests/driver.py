@@ -1,0 +1,102 @@
+"""The driver for `conformance client`. With the argument "asyncio", it uses that API."""
+
+import asyncio
+import atexit
+import logging
+import logging.config
+import multiprocessing
+import os
+import signal
+import sys
+import threading
+
+import weir
+
+AIO = sys.argv[1:] == ["asyncio"]
+loop = asyncio.new_event_loop()
+threading.Thread(target=loop.run_forever, daemon=True).start()
+
+
+def result(value):
+    return asyncio.run_coroutine_threadsafe(value, loop).result() if AIO else value
+
+
+class Driver:
+    def __init__(self):
+        self.outcomes, self.events, self.last_words = [], 0, 0
+        atexit.register(lambda: self.log(self.last_words))  # first, so it runs after the handler's hook
+
+    def client(self, ms):
+        self.the_client = (weir.AsyncClient if AIO else weir.Client)(timeout=int(ms) / 1000)
+
+    def push(self, text):
+        try:
+            result(self.the_client.push(text.encode()))
+        except weir.WeirError as error:
+            return error.state.value
+        return "acked"
+
+    def fork(self, text):
+        if AIO:
+            return "skip"
+        states = ["acked", "refused", "unknown"]
+        child = os.fork()
+        if child == 0:
+            os._exit(states.index(self.push(text)))
+        return states[os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])]
+
+    def producer(self, ms):
+        self.the_producer = (weir.AsyncProducer if AIO else weir.Producer)(timeout=int(ms) / 1000)
+
+    def send(self, text):
+        result(self.the_producer.send(text.encode(), lambda o: self.outcomes.append(f"{text}={o.state.value}")))
+
+    def flush(self):
+        result(self.the_producer.flush())
+        outcomes, self.outcomes = self.outcomes, []
+        return " ".join(outcomes)
+
+    def logger(self, queue_bytes, ms):
+        from weir.log import Handler
+
+        handler = Handler(queue_bytes=int(queue_bytes), close_timeout=int(ms) / 1000, ack_level="ERROR")
+        logging.basicConfig(level=logging.INFO, handlers=[handler])
+
+    def log(self, count, level=logging.INFO):
+        for _ in range(int(count)):
+            self.events += 1
+            logging.log(level, "event %d", self.events)
+
+    def error(self):
+        self.log(1, logging.ERROR)
+
+    def reconfigure(self):
+        logging.config.dictConfig({"version": 1, "disable_existing_loggers": False})
+
+    def child(self, count):
+        child = multiprocessing.get_context("fork").Process(target=self.log, args=(count,))
+        child.start()
+        child.join()
+        self.events += int(count)
+
+    def hook(self, count):
+        self.last_words = count
+
+    def end(self, how, count):
+        self.log(count)
+        if how == "exit":
+            sys.exit(3)
+        if how == "throw":
+            raise RuntimeError("uncaught")
+        if how == "fatal":
+            self.log(1, logging.CRITICAL)
+            os.kill(os.getpid(), signal.SIGKILL)
+
+
+driver = Driver()
+for line in sys.stdin:
+    command, *arguments = line.split()
+    answer = getattr(driver, command)(*arguments)
+    if command == "end":
+        break
+    print(answer or "ok", flush=True)
