@@ -7,7 +7,7 @@ export WEIR_BIN="${WEIR_BIN:-$PWD/../../bin/weir}"
 
 npm ci --silent --ignore-scripts
 rm -rf dist build
-npx --no-install tsc -p tsconfig.json
+npm run --silent build
 npx --no-install tsc -p tsconfig.test.json
 if [ -n "${WEIR_CONFORMANCE:-}" ]; then
 	conformance=("$WEIR_CONFORMANCE")
@@ -18,6 +18,8 @@ echo "conformance vectors, TypeScript:"
 "${conformance[@]}" run -strict -- node "$PWD/build/test/codec-lines.js"
 # This fails if the pattern matches no file.
 node --test build/test/*.test.js
+"${conformance[@]}" client -- node build/test/driver.js
+"${conformance[@]}" client -run ^log/ -- node build/test/driver.js transport
 # Check that the package includes the built files.
 npm pack --dry-run --json --ignore-scripts | grep -q '"dist/index.d.ts"'
 ../foreign.sh node --input-type=module \

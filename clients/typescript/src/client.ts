@@ -1,9 +1,23 @@
+import { setTimeout as sleep } from "node:timers/promises";
 import { Durability, type Coordinate } from "./codec.js";
 import { Connection, DEFAULT_TIMEOUT_MS, polled, socketPath, type Receiver } from "./connection.js";
 import { ClosedError, ProtocolError, TimedOutError, TransientError, type WeirError } from "./errors.js";
 import * as exchange from "./exchange.js";
-import { ReplyBuffer, type Request } from "./exchange.js";
+import { bytesOf, ReplyBuffer, type Payload, type Request } from "./exchange.js";
 import { Mutex } from "./mutex.js";
+
+const RETRY_MS = 20;
+/** The errors of a connect while the daemon restarts. */
+const RESTARTING = new Set(["ENOENT", "ECONNREFUSED", "EAGAIN"]);
+
+/** Options for one call. */
+export interface CallOptions {
+  /** Ends the call, which rejects with the signal's reason. A record that was sent may be stored. */
+  signal?: AbortSignal | undefined;
+}
+
+/** Connects a new client, and makes its calls fail at once while the daemon is down. Internal. */
+export let connectOnce: (client: Client) => Promise<boolean>;
 
 /** Options for a Client. */
 export interface ClientOptions {
@@ -14,8 +28,9 @@ export interface ClientOptions {
 }
 
 /**
- * Sends one frame at a time over a single connection. It connects on demand and reconnects after an
- * error. Concurrent calls are serialized. It keeps the process alive until it is closed.
+ * Sends one frame at a time over a single connection. It connects on demand, and keeps trying while
+ * the daemon restarts. Concurrent calls are serialized. It keeps the process alive until it is closed.
+ * A string is sent as UTF-8.
  *
  * A failed call rejects with a RefusedError, TransientError, UnknownOutcomeError or ClosedError.
  */
@@ -25,6 +40,17 @@ export class Client {
   readonly #mutex = new Mutex();
   #link: Link | undefined;
   #closed = false;
+  #patient = true; // retry connecting
+
+  static {
+    connectOnce = async (client) => {
+      client.#patient = false;
+      await client.#mutex.acquire();
+      client.#link = await client.#connect(performance.now() + client.#timeoutMs).catch(() => undefined);
+      client.#mutex.release();
+      return client.#link !== undefined;
+    };
+  }
 
   constructor(options: ClientOptions = {}) {
     this.#path = socketPath(options.path);
@@ -32,16 +58,24 @@ export class Client {
   }
 
   /** Sends a copy of a record of 1 byte to 16 MiB. Resolves once it has the given durability. */
-  async push(payload: Uint8Array, durability: Durability = Durability.Durable): Promise<void> {
-    await this.#call(exchange.push(payload, durability));
+  push(payload: Uint8Array, durability?: Durability, options?: CallOptions): Promise<void>;
+  push(payload: Payload, durability?: Durability, options?: CallOptions): Promise<void>;
+  async push(payload: Payload, durability: Durability = Durability.Durable, options?: CallOptions): Promise<void> {
+    await this.#call(exchange.push(bytesOf(payload), durability), options?.signal);
   }
 
   /**
    * Pushes a record and resolves with its coordinate. Rejects with a RefusedError
    * (Reason.UnknownMessage) if the daemon does not support tracked pushes.
    */
-  async pushTracked(payload: Uint8Array, durability: Durability = Durability.Durable): Promise<Coordinate> {
-    return this.#call(exchange.pushTracked(payload, durability));
+  pushTracked(payload: Uint8Array, durability?: Durability, options?: CallOptions): Promise<Coordinate>;
+  pushTracked(payload: Payload, durability?: Durability, options?: CallOptions): Promise<Coordinate>;
+  async pushTracked(
+    payload: Payload,
+    durability: Durability = Durability.Durable,
+    options?: CallOptions,
+  ): Promise<Coordinate> {
+    return this.#call(exchange.pushTracked(bytesOf(payload), durability), options?.signal);
   }
 
   /**
@@ -49,16 +83,19 @@ export class Client {
    * (1024 by default). Element i of the result is true if record i was acked. If it is false, the
    * outcome is unknown and the record should be resent. An error applies to all records.
    */
+  pushBatch(payloads: readonly Uint8Array[], durability?: Durability, options?: CallOptions): Promise<boolean[]>;
+  pushBatch(payloads: readonly Payload[], durability?: Durability, options?: CallOptions): Promise<boolean[]>;
   async pushBatch(
-    payloads: readonly Uint8Array[],
+    payloads: readonly Payload[],
     durability: Durability = Durability.Durable,
+    options?: CallOptions,
   ): Promise<boolean[]> {
-    return this.#call(exchange.pushBatch(payloads, durability));
+    return this.#call(exchange.pushBatch(payloads.map(bytesOf), durability), options?.signal);
   }
 
   /** Checks that the daemon responds. */
-  async health(): Promise<void> {
-    await this.#call(exchange.health());
+  async health(options?: CallOptions): Promise<void> {
+    await this.#call(exchange.health(), options?.signal);
   }
 
   /** Waits for any call in progress, then closes. Later calls reject with a ClosedError. */
@@ -69,23 +106,41 @@ export class Client {
     this.#mutex.release();
   }
 
-  async #call<T>(request: Request<T>): Promise<T> {
+  async #call<T>(request: Request<T>, signal: AbortSignal | undefined): Promise<T> {
+    signal?.throwIfAborted();
     const deadline = performance.now() + this.#timeoutMs;
-    if (!(await this.#mutex.acquire(this.#timeoutMs))) {
+    if (!(await this.#mutex.acquire(this.#timeoutMs, signal))) {
+      signal?.throwIfAborted();
       throw new TransientError("timed out waiting for other calls; nothing was sent");
     }
     try {
       if (this.#closed) throw new ClosedError("the client is closed");
       if (this.#link !== undefined) await polled();
-      if (this.#link === undefined || this.#link.dead) {
-        this.#link = new Link(await Connection.open(this.#path, deadline - performance.now()));
-      }
-      return await this.#link.exchange(request, deadline - performance.now());
+      if (this.#link === undefined || this.#link.dead) this.#link = await this.#connect(deadline, signal);
+      signal?.throwIfAborted();
+      return await this.#link.exchange(request, deadline - performance.now(), signal);
     } catch (error) {
       if (!(error instanceof TransientError)) this.#drop();
+      signal?.throwIfAborted();
       throw error;
     } finally {
       this.#mutex.release();
+    }
+  }
+
+  async #connect(deadline: number, signal?: AbortSignal): Promise<Link> {
+    for (;;) {
+      try {
+        return new Link(await Connection.open(this.#path, deadline - performance.now(), signal));
+      } catch (error) {
+        const cause = (error as Error).cause as NodeJS.ErrnoException | undefined;
+        // A certificate file that is missing gives ENOENT too.
+        const restarting = cause?.syscall !== "open" && RESTARTING.has(cause?.code ?? "");
+        if (!restarting || !this.#patient || deadline - performance.now() <= RETRY_MS) throw error;
+      }
+      await sleep(RETRY_MS);
+      signal?.throwIfAborted();
+      if (this.#closed) throw new ClosedError("the client is closed");
     }
   }
 
@@ -110,12 +165,15 @@ class Link implements Receiver {
   }
 
   /** Sends the request and resolves with the parsed reply. */
-  async exchange<T>(request: Request<T>, timeoutMs: number): Promise<T> {
+  async exchange<T>(request: Request<T>, timeoutMs: number, signal?: AbortSignal): Promise<T> {
     const answer = await new Promise<Uint8Array | WeirError>((resolve) => {
-      const timer = setTimeout(() => this.#settle?.(new TimedOutError()), timeoutMs);
+      const giveUp = () => this.#settle?.(new TimedOutError());
+      const timer = setTimeout(giveUp, timeoutMs);
+      signal?.addEventListener("abort", giveUp);
       this.#request = request;
       this.#settle = (result) => {
         clearTimeout(timer);
+        signal?.removeEventListener("abort", giveUp);
         this.#request = this.#settle = undefined;
         resolve(result);
       };

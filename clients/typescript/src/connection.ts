@@ -40,7 +40,9 @@ function foreignOwner(path: string): number | undefined {
   if (trusted(owner) && trusted(above.uid) && !replaceable) {
     return undefined;
   }
-  for (let expected = owner; above.uid === expected && (above.mode & OTHERS_WRITE) === 0; expected = 0) {
+  // Until the service first starts, systemd's socket belongs to its user, but the directory to root.
+  let expected = above.uid === 0 ? 0 : owner;
+  for (; above.uid === expected && (above.mode & OTHERS_WRITE) === 0; expected = 0) {
     if (dir === dirname(dir)) {
       return undefined;
     }
@@ -70,13 +72,13 @@ export class Connection {
   }
 
   /** Connects within timeoutMs, or rejects with a ConnectError. */
-  static open(path: string, timeoutMs: number): Promise<Connection> {
+  static open(path: string, timeoutMs: number, signal?: AbortSignal): Promise<Connection> {
     return new Promise((resolve, reject) => {
       const fail = (text: string, cause?: unknown) => {
         reject(new ConnectError(`connect to ${path}: ${text}`, { cause }));
       };
       if (path.startsWith(TLS_SCHEME)) {
-        connectTLS(path, timeoutMs)
+        connectTLS(path, timeoutMs, signal)
           .then((socket) => resolve(new Connection(socket)), (error: Error) => fail(error.message, error));
         return;
       }

@@ -19,9 +19,16 @@ export interface Request<T> {
   readonly parse: (payload: Uint8Array) => T;
 }
 
+/** A record. A string is sent as UTF-8. */
+export type Payload = Uint8Array | string;
+
+export function bytesOf(payload: Payload): Uint8Array {
+  return typeof payload === "string" ? Buffer.from(payload) : payload;
+}
+
 /** Checks a record. */
 function check(payload: Uint8Array): void {
-  if (!(payload instanceof Uint8Array)) throw new TypeError("weir: a record must be a Uint8Array or Buffer");
+  if (!(payload instanceof Uint8Array)) throw new TypeError("weir: a record must be a string, Uint8Array or Buffer");
   if (payload.length === 0) throw new RefusedError(Reason.EmptyPayload, "the record is empty");
   if (payload.length > codec.MAX_PAYLOAD_BYTES) {
     throw tooLarge(`record has ${payload.length} bytes, limit is ${codec.MAX_PAYLOAD_BYTES}`);

@@ -13,7 +13,7 @@
 
 import { Durability } from "./codec.js";
 
-export { Client, type ClientOptions } from "./client.js";
+export { Client, type CallOptions, type ClientOptions } from "./client.js";
 export { Durability, Reason, keyOf, type Coordinate } from "./codec.js";
 export {
   ClosedError,
@@ -29,6 +29,7 @@ export {
   type Outcome,
   type State,
 } from "./errors.js";
+export type { Payload } from "./exchange.js";
 export type { Report } from "./pipeline.js";
 export { Producer, type ProducerOptions } from "./producer.js";
 

@@ -1,33 +1,32 @@
 /** A FIFO mutex for async calls. */
 export class Mutex {
   #locked = false;
-  readonly #waiting: (() => void)[] = [];
+  readonly #waiting = new Set<() => void>(); // in order of insertion
 
-  /** Acquires the mutex. Resolves with false if that takes longer than ms. */
-  async acquire(ms?: number): Promise<boolean> {
+  /** Acquires the mutex. Resolves with false if that takes longer than ms, or signal aborts. */
+  async acquire(ms?: number, signal?: AbortSignal): Promise<boolean> {
     if (!this.#locked) {
       this.#locked = true;
       return true;
     }
     return new Promise((resolve) => {
-      const grant = () => {
+      const end = (granted: boolean) => {
         clearTimeout(timer);
-        resolve(true);
+        signal?.removeEventListener("abort", giveUp);
+        this.#waiting.delete(grant);
+        resolve(granted);
       };
-      const timer =
-        ms === undefined
-          ? undefined
-          : setTimeout(() => {
-              this.#waiting.splice(this.#waiting.indexOf(grant), 1);
-              resolve(false);
-            }, ms);
-      this.#waiting.push(grant);
+      const grant = () => end(true);
+      const giveUp = () => end(false);
+      const timer = ms === undefined ? undefined : setTimeout(giveUp, ms);
+      signal?.addEventListener("abort", giveUp);
+      this.#waiting.add(grant);
     });
   }
 
   /** Releases the mutex to the next waiter. */
   release(): void {
-    const next = this.#waiting.shift();
+    const [next] = this.#waiting;
     if (next === undefined) this.#locked = false;
     else next();
   }

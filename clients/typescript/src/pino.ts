@@ -1,12 +1,10 @@
 import { Writable } from "node:stream";
-import { Client } from "./client.js";
-import { WeirError } from "./errors.js";
+import { complain, DEFAULT_CLOSE_MS, DEFAULT_QUEUE_BYTES, FATAL, Losses, MAX_LINE_BYTES,
+  Sender } from "./log-sender.js";
 
-const BATCH_RECORDS = 512;
-const BATCH_BYTES = 1024 * 1024;
-const MAX_LINE_BYTES = 8 * 1024 * 1024;
-const FIRST_PAUSE_MS = 50;
-const MAX_PAUSE_MS = 2_000;
+export { Destination, type DestinationOptions } from "./destination.js";
+
+const FATAL_LINE = Buffer.from(`{"level":${FATAL},`);
 
 /** Options for the transport. */
 export interface TransportOptions {
@@ -14,7 +12,7 @@ export interface TransportOptions {
   path?: string;
   /** The maximum total size of unacked lines; default 8 MiB. */
   queueBytes?: number;
-  /** How long to keep retrying queued lines at exit; default 5,000. */
+  /** How long to wait for acks, at exit and after a fatal line; default 5,000. */
   closeTimeoutMs?: number;
 }
 
@@ -22,122 +20,115 @@ export interface TransportOptions {
  * A pino transport that stores each log line as a record:
  * `pino({ transport: { target: "weir-client/pino" } })`.
  *
- * It never blocks the application. Lines are resent until acked, so a daemon restart may duplicate
- * lines but loses none. Lines that do not fit in the queue are dropped, and a warn record reports
- * how many.
+ * Lines are resent until acked, so a daemon restart may duplicate lines but loses none. While weir
+ * is up, lines that do not fit in the queue wait in pino's own buffer. While it is down they are
+ * dropped, which is reported on standard error and in a warn record.
  */
 export default function transport(options: TransportOptions = {}): Writable {
   return new Transport(options);
 }
 
 class Transport extends Writable {
-  readonly #client: Client;
+  readonly #sender: Sender;
+  readonly #losses = new Losses();
   readonly #queueBytes: number;
   readonly #closeTimeoutMs: number;
-  #queue: Buffer[] = [];
-  #bytes = 0; // queued or in flight
+  readonly #waiting = new Set<() => void>();
+  #lines = 0; // queued or in flight
+  #bytes = 0;
   #rest = Buffer.alloc(0); // the current, unterminated line
-  #unreported = 0; // drops not yet reported in a record
-  #sending: Promise<void> | undefined;
-  #aborted = false;
-  #wake = (): void => {};
+  #up = true; // until a connect or a push fails
+  #stalled = false; // a wait timed out, and no ack has arrived since
 
   constructor(options: TransportOptions) {
-    super({ decodeStrings: true });
-    this.#client = new Client({ path: options.path });
-    this.#queueBytes = options.queueBytes ?? 8 * 1024 * 1024;
-    this.#closeTimeoutMs = options.closeTimeoutMs ?? 5_000;
+    // pino's flushSync returns once write has returned true or the stream has drained.
+    super({ decodeStrings: true, highWaterMark: 1 });
+    this.#queueBytes = options.queueBytes ?? DEFAULT_QUEUE_BYTES;
+    this.#closeTimeoutMs = options.closeTimeoutMs ?? DEFAULT_CLOSE_MS;
+    this.#sender = new Sender(options.path, {
+      settled: (lines, bytes, refused) => {
+        this.#lines -= lines;
+        this.#bytes -= bytes;
+        this.#stalled = false;
+        this.#losses.add(refused);
+        for (const check of this.#waiting) check();
+      },
+      up: (up) => {
+        this.#up = up;
+        for (const check of this.#waiting) check();
+      },
+    });
   }
 
-  override _write(chunk: Buffer, _encoding: BufferEncoding, done: () => void): void {
-    const text = this.#rest.length > 0 ? Buffer.concat([this.#rest, chunk]) : chunk;
+  override _write(chunk: Buffer, _encoding: BufferEncoding, done: (error?: Error) => void): void {
+    this.#addLines(this.#rest.length > 0 ? Buffer.concat([this.#rest, chunk]) : chunk).then(() => done(), done);
+  }
+
+  async #addLines(text: Buffer): Promise<void> {
     let from = 0;
     for (let end = text.indexOf(10); end >= 0; end = text.indexOf(10, from)) {
+      const size = end - from;
+      if (!this.#fits(size) && this.#up && !this.#stalled) await this.#await(() => this.#fits(size) || !this.#up);
       this.#add(text.subarray(from, end));
       from = end + 1;
     }
     this.#rest = Buffer.from(text.subarray(from));
-    done();
+    if (text.includes(FATAL_LINE)) await this.#flush();
   }
 
-  override _final(done: () => void): void {
+  /** Waits for the acks of the queued lines, for pino's logger.flush. */
+  flush(done: () => void): void {
+    this.write("", () => void this.#flush().then(done)); // after the earlier writes
+  }
+
+  async #flush(): Promise<void> {
+    if (!this.#stalled) await this.#await(() => this.#lines === 0);
+    this.#losses.print();
+    if (this.#lines > 0) complain(`${this.#lines} log lines are not stored yet, and are lost if the process ends`);
+  }
+
+  override _final(done: (error?: Error) => void): void {
     this.#add(this.#rest);
-    const timer = setTimeout(() => {
-      this.#aborted = true;
-      this.#wake();
-    }, this.#closeTimeoutMs);
-    void (async () => {
-      await this.#sending;
-      clearTimeout(timer);
-      await this.#client.close();
-      const lost = this.#unreported + this.#queue.length;
-      if (lost > 0) process.stderr.write(`weir: ${lost} log lines were dropped\n`);
-      done();
-    })();
+    this.#await(() => this.#sender.idle).then(() => done(), done);
+  }
+
+  override _destroy(error: Error | null, done: (error: Error | null) => void): void {
+    this.#losses.add(this.#lines);
+    this.#losses.print();
+    this.#sender.close().then(() => done(error), done);
+  }
+
+  #fits(size: number): boolean {
+    return this.#bytes === 0 || this.#bytes + size <= this.#queueBytes;
   }
 
   #add(line: Buffer): void {
     if (line.length === 0) return;
-    if (line.length > MAX_LINE_BYTES || (this.#bytes > 0 && this.#bytes + line.length > this.#queueBytes)) {
-      this.#unreported++;
+    if (line.length > MAX_LINE_BYTES || !this.#fits(line.length)) {
+      this.#losses.add(1);
+      this.#sender.notice(1);
       return;
     }
-    this.#queue.push(Buffer.from(line)); // copy, to avoid retaining the whole chunk
+    this.#lines++;
     this.#bytes += line.length;
-    this.#sending ??= this.#send().finally(() => (this.#sending = undefined));
+    this.#sender.add(Buffer.from(line)); // copy, to avoid retaining the whole chunk
   }
 
-  /** Drains the queue. */
-  async #send(): Promise<void> {
-    await Promise.resolve(); // batch the lines logged in the same tick
-    while (!this.#aborted && (this.#queue.length > 0 || this.#unreported > 0)) {
-      const unreported = this.#unreported;
-      if (unreported > 0) {
-        const notice = { level: 40, time: Date.now(), msg: "log lines were dropped: weir was not accepting them",
-          dropped: unreported };
-        await this.#push([Buffer.from(JSON.stringify(notice))]);
-        if (this.#aborted) return;
-        this.#unreported -= unreported;
-      }
-      let count = 0;
-      let size = 0;
-      for (const line of this.#queue) {
-        if (count === BATCH_RECORDS || (count > 0 && size + line.length > BATCH_BYTES)) break;
-        count++;
-        size += line.length;
-      }
-      if (count === 0) continue;
-      const refused = await this.#push(this.#queue.slice(0, count));
-      if (this.#aborted) return;
-      this.#queue.splice(0, count);
-      this.#bytes -= size;
-      this.#unreported += refused;
-    }
-  }
-
-  /** Retries until each line is acked or permanently refused. Returns the number refused. */
-  async #push(batch: Buffer[]): Promise<number> {
-    for (let pause = FIRST_PAUSE_MS; !this.#aborted; pause = Math.min(2 * pause, MAX_PAUSE_MS)) {
-      try {
-        const acked = await this.#client.pushBatch(batch);
-        batch = batch.filter((_, i) => !acked[i]);
-        if (batch.length === 0) return 0;
-      } catch (error) {
-        if (!(error instanceof WeirError)) throw error;
-        if (error.state === "refused") {
-          if (batch.length === 1) return 1;
-          const half = batch.length >> 1;
-          return (await this.#push(batch.slice(0, half))) + (await this.#push(batch.slice(half)));
-        }
-      }
-      await new Promise<void>((resolve) => {
-        const timer = setTimeout(resolve, pause);
-        this.#wake = () => {
-          clearTimeout(timer);
-          resolve();
-        };
-      });
-    }
-    return 0;
+  /** Resolves once done returns true, or after closeTimeoutMs. */
+  #await(done: () => boolean): Promise<void> {
+    return new Promise((resolve) => {
+      const end = () => {
+        clearTimeout(timer);
+        this.#waiting.delete(check);
+        resolve();
+      };
+      const check = () => void (done() && end());
+      const timer = setTimeout(() => {
+        this.#stalled = true;
+        end();
+      }, this.#closeTimeoutMs);
+      this.#waiting.add(check);
+      check();
+    });
   }
 }

@@ -150,7 +150,7 @@ export class Pipeline {
 }
 
 /** A queue whose shift takes constant time. */
-class Fifo<T> {
+export class Fifo<T> {
   #items: (T | undefined)[] = [];
   #head = 0;
 

@@ -1,8 +1,20 @@
+import type { CallOptions } from "./client.js";
 import { Durability } from "./codec.js";
 import { Connection, DEFAULT_TIMEOUT_MS, polled, socketPath, type Receiver } from "./connection.js";
-import { ClosedError, TimedOutError, UnknownOutcomeError, type WeirError } from "./errors.js";
-import { pushFrame } from "./exchange.js";
-import { Backoff, Pipeline, type Report } from "./pipeline.js";
+import { ClosedError, TimedOutError, TransientError, UnknownOutcomeError, type WeirError } from "./errors.js";
+import { bytesOf, pushFrame, type Payload } from "./exchange.js";
+import { Backoff, Fifo, Pipeline, type Report } from "./pipeline.js";
+
+/** Roughly the memory of a waiting send call, without its frame. */
+const SENDER_BYTES = 400;
+
+/** A send call that waits for capacity. It has no frame once it is aborted. */
+interface Sender {
+  frame: Buffer | undefined;
+  report: Report;
+  taken: () => void;
+  refused: (error: unknown) => void;
+}
 
 /** Options for a Producer. */
 export interface ProducerOptions {
@@ -12,6 +24,8 @@ export interface ProducerOptions {
   inFlight?: number;
   /** The same limit in frame bytes; default 8 MiB. A larger record is sent alone. */
   inFlightBytes?: number;
+  /** The memory of all waiting send calls, beyond which send rejects with a TransientError; default 64 MiB. */
+  waitingBytes?: number;
   /** The reply timeout for the oldest record in flight, in milliseconds; default 30,000. */
   timeoutMs?: number;
   /** The reconnect delay doubles from minBackoffMs (default 50) to maxBackoffMs (5,000). */
@@ -34,8 +48,9 @@ export class Producer {
   readonly #timeoutMs: number;
   readonly #pipeline: Pipeline;
   readonly #backoff: Backoff;
-  readonly #senders: { frame: Buffer; report: Report; taken: () => void; refused: (error: WeirError) => void }[] = [];
-  #idle: (() => void)[] = []; // pending flush calls
+  readonly #senders = new Fifo<Sender>();
+  #waitingRoom: number; // what is left of waitingBytes
+  readonly #idle = new Set<() => void>(); // pending flush calls
   #session: Session | undefined;
   #pumping = false; // #pump is scheduled, or a connection attempt is in progress
   #retry: NodeJS.Timeout | undefined; // the backoff timer
@@ -44,6 +59,7 @@ export class Producer {
   constructor(options: ProducerOptions = {}) {
     this.#path = socketPath(options.path);
     this.#timeoutMs = options.timeoutMs ?? DEFAULT_TIMEOUT_MS;
+    this.#waitingRoom = options.waitingBytes ?? 64 * 1024 * 1024;
     this.#pipeline = new Pipeline(options.inFlight ?? 256, options.inFlightBytes ?? 8 * 1024 * 1024);
     this.#backoff = new Backoff(
       options.minBackoffMs ?? 50,
@@ -54,21 +70,61 @@ export class Producer {
 
   /**
    * Queues a copy of a record of 1 byte to 16 MiB, and resolves once the producer has capacity for
-   * it. report is called once with the outcome, unless send rejects.
+   * it. report is called once with the outcome, unless send rejects. A signal only ends that wait.
    */
-  async send(payload: Uint8Array, report: Report, durability: Durability = Durability.Durable): Promise<void> {
-    const frame = pushFrame(payload, durability);
+  send(payload: Uint8Array, report: Report, durability?: Durability, options?: CallOptions): Promise<void>;
+  send(payload: Payload, report: Report, durability?: Durability, options?: CallOptions): Promise<void>;
+  async send(
+    payload: Payload,
+    report: Report,
+    durability: Durability = Durability.Durable,
+    options?: CallOptions,
+  ): Promise<void> {
+    options?.signal?.throwIfAborted();
+    const frame = pushFrame(bytesOf(payload), durability);
     if (this.#closed) throw new ClosedError("the producer is closed");
     if (this.#senders.length > 0 || !this.#pipeline.hasCapacity(frame.length)) {
-      return new Promise((taken, refused) => this.#senders.push({ frame, report, taken, refused }));
+      return this.#wait(frame, report, options?.signal);
     }
     this.#pipeline.add(frame, report);
     this.#pumpSoon();
   }
 
-  /** Resolves when every record that was sent has its outcome. */
-  async flush(): Promise<void> {
-    if (this.#pipeline.length > 0) await new Promise<void>((resolve) => this.#idle.push(resolve));
+  #wait(frame: Buffer, report: Report, signal: AbortSignal | undefined): Promise<void> {
+    if (this.#senders.length > 0 && this.#waitingRoom < frame.length + SENDER_BYTES) {
+      throw new TransientError("too many send calls are waiting, so the record was not accepted: await each send");
+    }
+    this.#waitingRoom -= frame.length + SENDER_BYTES;
+    let sender: Sender;
+    const taken = new Promise<void>((taken, refused) => {
+      this.#senders.push((sender = { frame, report, taken, refused }));
+    });
+    if (signal === undefined) return taken;
+    const abort = () => {
+      this.#waitingRoom += sender.frame?.length ?? 0;
+      sender.frame = undefined;
+      sender.refused(signal.reason);
+      this.#settled();
+    };
+    signal.addEventListener("abort", abort);
+    return taken.finally(() => signal.removeEventListener("abort", abort));
+  }
+
+  /** Resolves when every record that was sent has its outcome. A signal only ends the wait. */
+  async flush(options?: CallOptions): Promise<void> {
+    const signal = options?.signal;
+    signal?.throwIfAborted();
+    if (this.#pipeline.length === 0) return;
+    await new Promise<void>((resolve) => {
+      const end = () => {
+        this.#idle.delete(end);
+        signal?.removeEventListener("abort", end);
+        resolve();
+      };
+      this.#idle.add(end);
+      signal?.addEventListener("abort", end);
+    });
+    signal?.throwIfAborted();
   }
 
   /**
@@ -85,7 +141,7 @@ export class Producer {
     clearTimeout(this.#retry);
     this.#session?.end(new UnknownOutcomeError("the producer was closed before the reply arrived"));
     this.#pipeline.abandon(new ClosedError("the producer was closed before the record was written"));
-    for (const sender of this.#senders.splice(0)) sender.refused(new ClosedError("the producer is closed"));
+    while (this.#senders.length > 0) this.#senders.shift()!.refused(new ClosedError("the producer is closed"));
     this.#settled();
   }
 
@@ -139,13 +195,18 @@ export class Producer {
 
   /** Admits blocked senders, and resolves pending flushes once the pipeline is empty. */
   #settled(): void {
-    for (let next = this.#senders[0]; next && this.#pipeline.hasCapacity(next.frame.length); next = this.#senders[0]) {
+    for (let next = this.#senders.first; next !== undefined; next = this.#senders.first) {
+      const frame = next.frame;
+      if (frame !== undefined && !this.#pipeline.hasCapacity(frame.length)) break;
       this.#senders.shift();
-      this.#pipeline.add(next.frame, next.report);
+      this.#waitingRoom += (frame?.length ?? 0) + SENDER_BYTES;
+      if (frame === undefined) continue;
+      next.frame = undefined;
+      this.#pipeline.add(frame, next.report);
       next.taken();
       this.#pumpSoon();
     }
-    if (this.#pipeline.length === 0) for (const resolve of this.#idle.splice(0)) resolve();
+    if (this.#pipeline.length === 0) for (const resolve of this.#idle) resolve();
   }
 }
 

@@ -11,7 +11,7 @@ function file(variable: string): Buffer | undefined {
 }
 
 /** Connects and authenticates. Rejects if the daemon does not accept the certificate. */
-export function connectTLS(address: string, timeoutMs: number): Promise<tls.TLSSocket> {
+export function connectTLS(address: string, timeoutMs: number, signal?: AbortSignal): Promise<tls.TLSSocket> {
   return new Promise((resolve, reject) => {
     const url = new URL(address.replace(TLS_SCHEME, "https://"));
     const host = url.hostname.replace(/^\[|\]$/g, "");
@@ -26,11 +26,13 @@ export function connectTLS(address: string, timeoutMs: number): Promise<tls.TLSS
     });
     const fail = (error: Error) => {
       clearTimeout(timer);
+      signal?.removeEventListener("abort", closed);
       socket.destroy();
       reject(error);
     };
     const timer = setTimeout(() => fail(new Error("connection timed out")), timeoutMs);
     const closed = () => fail(new Error("the daemon closed the connection"));
+    signal?.addEventListener("abort", closed);
     socket.on("error", fail);
     socket.on("close", closed);
     socket.setNoDelay(true);
@@ -43,6 +45,7 @@ export function connectTLS(address: string, timeoutMs: number): Promise<tls.TLSS
         return;
       }
       clearTimeout(timer);
+      signal?.removeEventListener("abort", closed);
       socket.off("error", fail);
       socket.off("close", closed);
       socket.off("readable", answered);

@@ -302,7 +302,7 @@ run(
 );
 
 void test("validates before sending", async () => {
-  const client = new Client({ path: "/nowhere" });
+  const client = new Client({ path: "/nowhere", timeoutMs: 100 });
   const big = Buffer.alloc(codec.MAX_PAYLOAD_BYTES + 1);
   const half = big.subarray(0, 8 << 20);
   const calls: [Promise<unknown>, number][] = [
@@ -315,13 +315,13 @@ void test("validates before sending", async () => {
     [client.pushBatch([half, half]), Reason.PayloadTooLarge],
   ];
   for (const [call, reason] of calls) assert.equal((await failure(call, weir.RefusedError)).reason, reason);
-  await failure(client.push("text" as never), TypeError);
+  await failure(client.push(7 as never), TypeError);
   await failure(client.push(x, 2 as never), TypeError);
   await failure(client.push(x), weir.ConnectError);
 });
 
 void test("connect fails without a daemon", async () => {
-  await failure(new Client({ path: "/nowhere/weir.sock" }).health(), weir.ConnectError);
+  await failure(new Client({ path: "/nowhere/weir.sock", timeoutMs: 100 }).health(), weir.ConnectError);
   const error = await failure(new Client({ path: "/" + "long".repeat(50) }).health(), weir.ConnectError);
   assert.match(error.message, /the path has more than/); // some versions of Node would connect to another path
 });

@@ -393,7 +393,7 @@ void test("validates before accepting", async () => {
   const tally = new Tally();
   await assert.rejects(producer.send(Buffer.alloc(0), tally.report(0)), weir.RefusedError);
   await assert.rejects(producer.send(Buffer.alloc((16 << 20) + 1), tally.report(0)), weir.RefusedError);
-  await assert.rejects(producer.send("text" as never, tally.report(0)), TypeError);
+  await assert.rejects(producer.send(7 as never, tally.report(0)), TypeError);
   await producer.close();
   assert.equal(tally.got.length, 0);
 });

@@ -1,0 +1,54 @@
+/** The driver for `conformance client`. With the argument "transport", it logs through the transport. */
+
+import { createInterface } from "node:readline";
+import { fileURLToPath } from "node:url";
+import { pino, type Logger } from "pino";
+import { Client, Producer, type WeirError } from "../src/index.js";
+import { Destination } from "../src/pino.js";
+
+const transport = process.argv[2] === "transport";
+let client: Client | undefined;
+let producer: Producer | undefined;
+let logger: Logger;
+let events = 0;
+const outcomes: string[] = [];
+
+function log(count: string): void {
+  for (let i = 0; i < Number(count); i++) logger.info(`event ${++events}`);
+}
+
+const commands: Record<string, (a: string, b: string) => unknown> = {
+  client: (ms) => void (client = new Client({ timeoutMs: Number(ms) })),
+  push: (text) => client!.push(text).then(() => "acked", (error: WeirError) => error.state),
+  producer: (ms) => void (producer = new Producer({ timeoutMs: Number(ms) })),
+  send: (text) => producer!.send(text, ({ state }) => void outcomes.push(`${text}=${state}`)),
+  flush: () => producer!.flush().then(() => outcomes.splice(0).join(" ")),
+  logger(bytes, ms) {
+    const options = { queueBytes: Number(bytes), closeTimeoutMs: Number(ms) };
+    const target = fileURLToPath(new URL("../src/pino.js", import.meta.url));
+    logger = transport
+      ? pino({ transport: { target, options } })
+      : pino({}, new Destination({ ...options, ackLevel: 50 }));
+  },
+  log,
+  error: () => logger[transport ? "fatal" : "error"](`event ${++events}`),
+  hook: (count) => (transport ? "skip" : void process.on("exit", () => log(count))),
+  end(how, count) {
+    log(count);
+    if (how === "exit") process.exit(3);
+    if (how === "throw") throw new Error("uncaught");
+    if (how === "fatal") {
+      logger.fatal(`event ${++events}`);
+      process.kill(process.pid, "SIGKILL");
+    }
+    process.stdin.destroy();
+  },
+};
+
+for await (const line of createInterface({ input: process.stdin })) {
+  const [command = "", a = "", b = ""] = line.split(" ");
+  const answer = command in commands ? await commands[command]!(a, b) : "skip";
+  if (command === "end") break;
+  console.log(answer ?? "ok");
+}
+await Promise.all([client?.close(), producer?.close(0)]);
