@@ -5,7 +5,8 @@ set -euo pipefail
 cd "$(dirname "$0")"
 export WEIR_BIN="${WEIR_BIN:-$PWD/../../bin/weir}"
 
-mvn -q -B test-compile
+mvn -q -B test-compile org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath \
+	-Dmdep.outputFile=target/classpath
 if [ -n "${WEIR_CONFORMANCE:-}" ]; then
 	conformance=("$WEIR_CONFORMANCE")
 else
@@ -14,5 +15,8 @@ fi
 echo "conformance vectors, Java:"
 "${conformance[@]}" run -strict -- java -cp target/classes:target/test-classes io.github.weiragent.CodecLines
 mvn -B -ntp package | sed -n '/^\[INFO\] Tests run\|^\[ERROR\]\|^\[WARNING\]\|^ledger\|^one at\|^\[INFO\] BUILD/p'
+driver=(java -XX:TieredStopAtLevel=1 -cp "target/classes:target/test-classes:$(cat target/classpath)" io.github.weiragent.Driver)
+"${conformance[@]}" client -- "${driver[@]}" logback
+"${conformance[@]}" client -run '^log/(exit|fatal|reconfigure|no-daemon)$' -- "${driver[@]}" log4j
 ../foreign.sh java -cp target/classes:target/test-classes io.github.weiragent.Health
 ../tls.sh java -cp target/classes:target/test-classes io.github.weiragent.Health

@@ -10,19 +10,22 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.ReentrantLock;
 
 /**
- * Sends one frame at a time over a single connection, which it opens on demand. It is thread-safe;
- * calls are serialized. A successful push means that weir has stored the record with the requested
- * durability, not that it was delivered.
+ * Sends one frame at a time over a single connection, which it opens on demand, and keeps trying to
+ * open while the daemon restarts. It is thread-safe; calls are serialized. A successful push means
+ * that weir has stored the record with the requested durability, not that it was delivered.
  *
  * <p>Any error except {@link WeirException.Transient} drops the connection, because a late reply
  * could be matched to the wrong request. Interrupting the thread fails its call.
  */
 public final class Client implements AutoCloseable {
+	private static final long RETRY_MILLIS = 20;
+
 	private final Path path;
 	private final ReentrantLock lock = new ReentrantLock();
 	private Selector selector; // guarded by lock
 	private volatile Connection connection; // guarded by lock, except that close may abort it
 	private volatile boolean closed;
+	private volatile boolean patient = true; // retry connecting
 	volatile long timeoutNanos;
 
 	/** Creates a client for WEIR_SOCKET, or else weir-data/weir.sock, with a timeout of 30 s. */
@@ -135,7 +138,7 @@ public final class Client implements AutoCloseable {
 		long deadline = System.nanoTime() + timeoutNanos;
 		acquireLock();
 		try {
-			Connection c = connected();
+			Connection c = connected(deadline);
 			boolean reusable = false;
 			try {
 				T result = exchange(c, sent, frame, parser, deadline);
@@ -166,18 +169,48 @@ public final class Client implements AutoCloseable {
 	}
 
 	/** Returns a connection with no unsolicited input, which would be mistaken for a reply. */
-	private Connection connected() throws WeirException {
+	private Connection connected(long deadline) throws WeirException {
 		if (connection != null && !isIdle(connection)) {
 			drop();
 		}
-		if (connection == null && !closed) {
-			connection = new Connection(path, selector());
+		while (connection == null && !closed) {
+			try {
+				connection = new Connection(path, selector());
+			} catch (WeirException.ConnectFailed e) {
+				pauseOrThrow(e, deadline);
+			}
 		}
 		if (closed) {
 			drop();
 			throw new WeirException.Closed("the client is closed");
 		}
 		return connection;
+	}
+
+	private void pauseOrThrow(WeirException.ConnectFailed e, long deadline) throws WeirException {
+		if (!patient || !Connection.restarting(path, e) || deadline - System.nanoTime() <= RETRY_MILLIS * 1_000_000) {
+			throw e;
+		}
+		try {
+			Thread.sleep(RETRY_MILLIS);
+		} catch (InterruptedException interrupted) {
+			Thread.currentThread().interrupt();
+			throw e;
+		}
+	}
+
+	/** Reports whether the daemon is reachable, and makes calls fail at once while it is not. */
+	boolean connectOnce() {
+		patient = false;
+		lock.lock();
+		try {
+			connected(0);
+			return true;
+		} catch (WeirException e) {
+			return false;
+		} finally {
+			lock.unlock();
+		}
 	}
 
 	private Selector selector() throws WeirException {

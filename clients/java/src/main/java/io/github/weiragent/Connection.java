@@ -1,6 +1,9 @@
 package io.github.weiragent;
 
 import java.io.IOException;
+import java.net.BindException;
+import java.net.ConnectException;
+import java.net.SocketException;
 import java.net.StandardProtocolFamily;
 import java.net.UnixDomainSocketAddress;
 import java.nio.ByteBuffer;
@@ -21,6 +24,7 @@ final class Connection {
 	static final int OUT_BYTES = 64 << 10;
 
 	private static final int IN_BYTES = 16 << 10; // fits many replies, and always at least one
+	private static final int MAX_PATH_BYTES = 107;
 	private static final Path DEFAULT_SOCKET = Path.of("weir-data", "weir.sock");
 
 	private final Selector selector;
@@ -57,6 +61,17 @@ final class Connection {
 			discard(made);
 			throw new WeirException.ConnectFailed("connect to " + path + ": " + describe(e), e);
 		}
+	}
+
+	/** Reports whether connecting to path failed as it does while the daemon restarts. */
+	static boolean restarting(Path path, WeirException.ConnectFailed e) {
+		Throwable cause = e.getCause();
+		if (path.toString().startsWith(Tls.SCHEME)) {
+			return cause instanceof ConnectException;
+		}
+		// Java has no class for a missing socket, and throws BindException for a lack of permission.
+		return cause instanceof SocketException && !(cause instanceof BindException)
+				&& path.toString().length() <= MAX_PATH_BYTES;
 	}
 
 	/** Returns the given path, or else WEIR_SOCKET, or else the daemon's default socket. */

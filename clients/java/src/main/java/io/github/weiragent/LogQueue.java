@@ -1,5 +1,8 @@
 package io.github.weiragent;
 
+import java.io.FileDescriptor;
+import java.io.FileOutputStream;
+import java.io.PrintStream;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -9,47 +12,66 @@ import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Deque;
 import java.util.List;
+import java.util.function.BooleanSupplier;
 
 /**
  * Queues log lines for weir. A background thread resends them until they are acked, so a daemon
- * restart may duplicate lines but loses none. Lines that do not fit are dropped, and a WARN record
- * reports how many.
+ * restart may duplicate lines but loses none. See docs/clients.md, "Log handlers".
  */
 final class LogQueue {
 	private static final int BATCH_RECORDS = 512;
 	private static final int BATCH_BYTES = 1 << 20;
 	private static final int MAX_LINE_BYTES = 8 << 20;
 	private static final long FIRST_PAUSE_MILLIS = 50;
-	private static final long MAX_PAUSE_MILLIS = 2000;
+	private static final long MAX_PAUSE_MILLIS = 500;
+	private static final long REPORT_MILLIS = 1000; // between two reports of drops on standard error
+	// System.err may be redirected to the logger.
+	private static final PrintStream STDERR =
+			new PrintStream(new FileOutputStream(FileDescriptor.err), true, StandardCharsets.UTF_8);
 
 	private final Client client;
 	private final long queueBytes;
 	private final long waitNanos;
+	private final long ackNanos;
 	private final Thread thread = new Thread(this::run, "weir-log");
+	private final Thread hook = new Thread(this::exit, "weir-log-exit");
 
 	// Guarded by this.
 	private final Deque<byte[]> lines = new ArrayDeque<>();
-	private int waiting; // lines queued or in flight
-	private long bytes; // their total size
-	private boolean full;
-	private long unreported; // drops not yet reported in a record
+	private long bytes; // queued or in flight
+	private long added; // positions in the sequence of lines
+	private long settled;
+	private long warned; // lines up to here were reported on standard error
 	private long dropped;
+	private long unnoticed; // drops not yet reported in a record
+	private long unprinted; // drops not yet reported on standard error
+	private long printAt = System.nanoTime();
+	private boolean up; // connected, and the latest push did not fail
+	private boolean dropping; // a call has waited for room in vain, so the next ones do not wait
+	private boolean stalled; // the same for a wait for acks
+	private boolean exiting; // the JVM may halt as soon as a call returns
 	private boolean closed;
 
-	/** Creates a queue. A null or empty path selects the default of {@link Client#Client()}. */
-	LogQueue(String path, long queueBytes, Duration wait) {
+	/**
+	 * Creates a queue. A null or empty path selects the default of {@link Client#Client()}. wait
+	 * bounds a wait for room, and ackWait a wait for acks.
+	 */
+	LogQueue(String path, long queueBytes, Duration wait, Duration ackWait) {
 		client = path == null || path.isEmpty() ? new Client() : new Client(Path.of(path));
 		this.queueBytes = queueBytes;
-		waitNanos = wait.toNanos();
+		waitNanos = Times.nanos(wait);
+		ackNanos = Times.nanos(ackWait);
+		try {
+			Runtime.getRuntime().addShutdownHook(hook);
+		} catch (IllegalStateException e) {
+			exiting = true;
+		}
 		thread.setDaemon(true);
 		thread.start();
 	}
 
-	/**
-	 * Queues a line without its terminator, waiting if the queue is full. After one call times out,
-	 * later ones drop their lines immediately until space is freed.
-	 */
-	synchronized void add(byte[] text) {
+	/** Queues a line without its terminator, or drops it. If acked is set, waits for its ack. */
+	synchronized void add(byte[] text, boolean acked) {
 		int length = text.length;
 		while (length > 0 && (text[length - 1] == '\n' || text[length - 1] == '\r')) {
 			length--;
@@ -57,38 +79,87 @@ final class LogQueue {
 		if (length == 0) {
 			return;
 		}
-		if (length > MAX_LINE_BYTES || !awaitCapacity(length)) {
-			dropped++;
-			unreported++;
-			return;
+		if (length <= MAX_LINE_BYTES && awaitRoom(length) && !closed) {
+			lines.add(length == text.length ? text : Arrays.copyOf(text, length));
+			added++;
+			bytes += length;
+		} else {
+			drop(1);
 		}
-		lines.add(length == text.length ? text : Arrays.copyOf(text, length));
-		waiting++;
-		bytes += length;
 		notifyAll();
+		if (acked || exiting || closed) {
+			flush(stalled || closed ? 0 : ackNanos);
+		}
 	}
 
-	private boolean awaitCapacity(int length) {
-		long until = System.nanoTime() + waitNanos;
-		while (!closed && bytes > 0 && bytes + length > queueBytes) {
-			long left = until - System.nanoTime();
-			if (full || left <= 0 || !pause(left)) {
-				full = true;
-				return false;
+	private boolean awaitRoom(int length) {
+		if (fits(length) || (!dropping && await(() -> fits(length), waitNanos))) {
+			return true;
+		}
+		// A daemon that is only slow costs each call its wait, but not its line.
+		dropping = !up || bytes + length - queueBytes - BATCH_BYTES > queueBytes;
+		return !dropping;
+	}
+
+	private boolean fits(int length) {
+		return bytes == 0 || bytes + length <= queueBytes;
+	}
+
+	/**
+	 * Waits until done, the timeout or close. An interrupt does not end the wait, since a canceled
+	 * task's last lines matter too, but stays set.
+	 */
+	private boolean await(BooleanSupplier done, long nanos) {
+		long until = System.nanoTime() + nanos;
+		boolean interrupted = false;
+		for (long left = nanos; left > 0 && !closed && !done.getAsBoolean(); left = until - System.nanoTime()) {
+			try {
+				wait(left / 1_000_000 + 1);
+			} catch (InterruptedException e) {
+				interrupted = true;
 			}
 		}
-		return !closed;
+		if (interrupted) {
+			Thread.currentThread().interrupt();
+		}
+		return done.getAsBoolean();
 	}
 
-	/** Waits for a notification. If interrupted, returns false and keeps the interrupt flag. */
-	private boolean pause(long nanos) {
-		try {
-			wait(nanos / 1_000_000 + 1);
-			return true;
-		} catch (InterruptedException e) {
-			Thread.currentThread().interrupt();
-			return false;
+	/** Waits for the acks of the queued lines, and reports what the process would lose if it ended. */
+	private void flush(long nanos) {
+		long goal = added;
+		stalled |= !await(() -> settled >= goal && unnoticed == 0, nanos);
+		printDrops(true);
+		long pending = goal - Math.max(settled, warned);
+		if (pending > 0) {
+			warned = goal;
+			print(pending, exiting || closed ? "were dropped" : "are not stored yet, and are lost if the process ends");
 		}
+	}
+
+	private synchronized void exit() {
+		exiting = true;
+		flush(ackNanos);
+	}
+
+	private void drop(long count) {
+		dropped += count;
+		unnoticed += count;
+		unprinted += count;
+		printDrops(false);
+	}
+
+	private void printDrops(boolean now) {
+		if (unprinted > 0 && (now || System.nanoTime() - printAt >= 0)) {
+			long count = unprinted;
+			unprinted = 0;
+			printAt = System.nanoTime() + REPORT_MILLIS * 1_000_000;
+			print(count, "were dropped");
+		}
+	}
+
+	private static void print(long count, String fate) {
+		STDERR.println("weir: " + count + " log events " + fate);
 	}
 
 	synchronized long dropped() {
@@ -100,52 +171,64 @@ final class LogQueue {
 	 * no record reports.
 	 */
 	long close(Duration limit) {
-		long until = System.nanoTime() + limit.toNanos();
 		long lost;
 		synchronized (this) {
-			while (waiting + unreported > 0) {
-				long left = until - System.nanoTime();
-				if (left <= 0 || !pause(left)) {
-					break;
-				}
-			}
+			await(() -> settled == added && unnoticed == 0, Times.nanos(limit));
+			lost = added - settled + unnoticed;
+			dropped += closed ? 0 : added - settled;
 			closed = true;
-			lost = waiting + unreported;
+			flush(0);
 			notifyAll();
 		}
 		thread.interrupt();
+		try {
+			Runtime.getRuntime().removeShutdownHook(hook);
+		} catch (IllegalStateException e) {
+			// The JVM is shutting down, and the hook finds nothing left to do.
+			return lost;
+		}
 		return lost;
 	}
 
 	private void run() {
 		List<byte[]> batch = new ArrayList<>();
 		try {
+			setUp(client.connectOnce());
 			while (true) {
 				long drops = take(batch);
 				if (drops > 0) {
 					push(List.of(warning(drops)));
 				}
-				int refused = push(batch);
-				synchronized (this) {
-					unreported += refused - drops;
-					dropped += refused;
-					waiting -= batch.size();
-					for (byte[] line : batch) {
-						bytes -= line.length;
-					}
-					full = false;
-					notifyAll();
-				}
+				settle(batch, drops, push(batch));
 			}
 		} catch (InterruptedException e) {
 			client.close();
 		}
 	}
 
-	/** Waits for lines and moves them to batch. Returns the number of unreported drops. */
+	private synchronized void setUp(boolean reached) {
+		up = reached;
+		printDrops(false);
+	}
+
+	private synchronized void settle(List<byte[]> batch, long noticed, int refused) {
+		unnoticed -= noticed;
+		drop(refused);
+		settled += batch.size();
+		for (byte[] line : batch) {
+			bytes -= line.length;
+		}
+		up = true;
+		dropping = false;
+		stalled = false;
+		notifyAll();
+	}
+
+	/** Waits for lines and moves them to batch. Returns the number of drops that no record reports. */
 	private synchronized long take(List<byte[]> batch) throws InterruptedException {
-		while (lines.isEmpty() && unreported == 0) {
-			wait();
+		while (lines.isEmpty() && unnoticed == 0) {
+			wait(unprinted > 0 ? REPORT_MILLIS : 0);
+			printDrops(false);
 		}
 		batch.clear();
 		for (long size = 0; !lines.isEmpty() && batch.size() < BATCH_RECORDS; ) {
@@ -155,7 +238,7 @@ final class LogQueue {
 			}
 			batch.add(lines.remove());
 		}
-		return unreported;
+		return unnoticed;
 	}
 
 	/** Retries until each line is acked or permanently refused. Returns the number refused. */
@@ -172,6 +255,10 @@ final class LogQueue {
 					int half = rest.size() / 2;
 					return half == 0 ? 1 : push(rest.subList(0, half)) + push(rest.subList(half, rest.size()));
 				}
+			}
+			setUp(false);
+			if (pause < MAX_PAUSE_MILLIS && 2 * pause >= MAX_PAUSE_MILLIS) { // once for each outage
+				STDERR.println("weir: log events are waiting in memory, and are lost if the process ends first");
 			}
 			Thread.sleep(pause);
 		}

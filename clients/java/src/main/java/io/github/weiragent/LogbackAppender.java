@@ -1,5 +1,6 @@
 package io.github.weiragent;
 
+import ch.qos.logback.classic.Level;
 import ch.qos.logback.classic.encoder.JsonEncoder;
 import ch.qos.logback.classic.spi.ILoggingEvent;
 import ch.qos.logback.core.UnsynchronizedAppenderBase;
@@ -16,14 +17,16 @@ import java.time.Duration;
  * }</pre>
  *
  * <p>Each event becomes a record, formatted as JSON unless an encoder is set. Once queueBytes are
- * queued, a log call blocks for at most waitMillis and then drops its event. A later record reports
- * the number of drops.
+ * queued, a log call blocks for at most waitMillis. If weir is down, it then drops its event, which
+ * is reported on standard error and in a later record. A call at ackLevel or above waits for its ack,
+ * and the end of the JVM waits for all acks, each for at most closeMillis.
  */
 public final class LogbackAppender extends UnsynchronizedAppenderBase<ILoggingEvent> {
 	private String path;
 	private long queueBytes = 8 << 20;
 	private long waitMillis = 100;
 	private long closeMillis = 5000;
+	private Level ackLevel = Level.OFF;
 	private Encoder<ILoggingEvent> encoder;
 	private LogQueue queue;
 
@@ -42,9 +45,18 @@ public final class LogbackAppender extends UnsynchronizedAppenderBase<ILoggingEv
 		waitMillis = millis;
 	}
 
-	/** Sets how long stop waits for queued events to be stored; default 5000. */
+	/** Sets how long to wait for acks: at stop, at exit and at ackLevel; default 5000. */
 	public void setCloseMillis(long millis) {
 		closeMillis = millis;
+	}
+
+	/** Sets the level, such as ERROR, from which a log call waits for its ack; default OFF. */
+	public void setAckLevel(String name) {
+		Level level = Level.toLevel(name, null);
+		if (level == null) {
+			throw new IllegalArgumentException("weir: ackLevel is " + name + "; use a level such as ERROR");
+		}
+		ackLevel = level;
 	}
 
 	/** Sets the event encoder; default JSON. */
@@ -69,13 +81,13 @@ public final class LogbackAppender extends UnsynchronizedAppenderBase<ILoggingEv
 			json.start();
 			encoder = json;
 		}
-		queue = new LogQueue(path, queueBytes, Duration.ofMillis(waitMillis));
+		queue = new LogQueue(path, queueBytes, Duration.ofMillis(waitMillis), Duration.ofMillis(closeMillis));
 		super.start();
 	}
 
 	@Override
 	protected void append(ILoggingEvent event) {
-		queue.add(encoder.encode(event));
+		queue.add(encoder.encode(event), event.getLevel().isGreaterOrEqual(ackLevel));
 	}
 
 	@Override

@@ -79,7 +79,7 @@ final class Pipeline {
 
 	private boolean hasCapacity(int frameBytes) {
 		long count = added - settled;
-		return count == 0 || count < maxRecords && bytes + frameBytes <= maxBytes;
+		return count == 0 || (count < maxRecords && bytes + frameBytes <= maxBytes);
 	}
 
 	/** Removes and returns the next record, or null if the queue is empty. */

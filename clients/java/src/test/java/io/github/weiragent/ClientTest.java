@@ -359,7 +359,7 @@ class ClientTest {
 	@Test
 	void connectFailsWithoutADaemon(@TempDir Path dir) {
 		for (Path path : List.of(dir.resolve("none"), dir.resolve("x".repeat(200)))) {
-			try (Client client = new Client(path)) {
+			try (Client client = new Client(path, Duration.ofMillis(100))) {
 				WeirException.ConnectFailed e = assertThrows(WeirException.ConnectFailed.class,
 						() -> client.push(HELLO));
 				assertTrue(e.getMessage().contains(path.toString()), e.getMessage());

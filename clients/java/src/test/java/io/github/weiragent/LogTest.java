@@ -14,9 +14,14 @@ import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.time.Duration;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.TimeUnit;
+import org.apache.logging.log4j.Level;
 import org.apache.logging.log4j.core.config.ConfigurationSource;
 import org.apache.logging.log4j.core.config.xml.XmlConfiguration;
+import org.apache.logging.log4j.core.impl.Log4jLogEvent;
+import org.apache.logging.log4j.message.SimpleMessage;
+import org.apache.logging.log4j.util.SortedArrayStringMap;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
@@ -91,12 +96,22 @@ class LogTest {
 	}
 
 	@Test
+	void log4jWritesTheMdc() {
+		var mdc = new SortedArrayStringMap(Map.of("user", "\"ü\"\n", "order", "7"));
+		var event = Log4jLogEvent.newBuilder().setLevel(Level.INFO).setMessage(new SimpleMessage("paid"));
+		String without = new Log4jJson().toSerializable(event.build());
+		String with = new String(new Log4jJson().toByteArray(event.setContextData(mdc).build()), StandardCharsets.UTF_8);
+		assertTrue(without.endsWith("\"exception\":\"\"}"), without);
+		assertTrue(with.endsWith(",\"mdc\":{\"order\":\"7\",\"user\":\"\\\"ü\\\"\\n\"}}"), with);
+	}
+
+	@Test
 	void aFullQueueDropsAndReportsLines() throws Exception {
 		try (Daemon daemon = new Daemon("file")) {
 			daemon.kill();
-			LogQueue queue = new LogQueue(daemon.socket.toString(), 100, Duration.ofMillis(1));
+			LogQueue queue = new LogQueue(daemon.socket.toString(), 100, Duration.ofMillis(1), Duration.ZERO);
 			for (int i = 0; i < 100; i++) {
-				queue.add(String.format("line %02d%n", i).getBytes(StandardCharsets.UTF_8));
+				queue.add(String.format("line %02d%n", i).getBytes(StandardCharsets.UTF_8), false);
 			}
 			assertEquals(100 - 14, queue.dropped());
 			daemon.start();

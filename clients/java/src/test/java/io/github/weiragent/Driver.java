@@ -1,0 +1,142 @@
+package io.github.weiragent;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.io.BufferedReader;
+import java.io.IOException;
+import java.io.InputStreamReader;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Locale;
+import org.apache.logging.log4j.LogManager;
+import org.apache.logging.log4j.core.config.Configurator;
+import org.slf4j.LoggerFactory;
+
+/** The driver for `conformance client`. Its argument is logback or log4j. */
+final class Driver {
+	private static final String LOGBACK = """
+			<configuration><appender name="WEIR" class="io.github.weiragent.LogbackAppender">
+			<queueBytes>BYTES</queueBytes><closeMillis>MILLIS</closeMillis><ackLevel>ERROR</ackLevel></appender>
+			<root level="info"><appender-ref ref="WEIR"/></root></configuration>""";
+	private static final String LOG4J = """
+			<Configuration><Appenders><Weir name="WEIR" queueBytes="BYTES" closeMillis="MILLIS" ackLevel="ERROR"/>
+			</Appenders><Loggers><Root level="info"><AppenderRef ref="WEIR"/></Root></Loggers></Configuration>""";
+
+	private final boolean log4j;
+	private final List<String> outcomes = new ArrayList<>();
+	private Client client;
+	private Producer producer;
+	private int events;
+
+	private Driver(boolean log4j) {
+		this.log4j = log4j;
+	}
+
+	public static void main(String[] args) throws Exception {
+		Driver driver = new Driver(args[0].equals("log4j"));
+		BufferedReader in = new BufferedReader(new InputStreamReader(System.in, UTF_8));
+		for (String line = in.readLine(); line != null; line = in.readLine()) {
+			String[] words = line.split(" ", -1);
+			if (words[0].equals("end")) {
+				driver.end(words[1], words[2]);
+				return;
+			}
+			System.out.println(driver.run(words));
+		}
+	}
+
+	private String run(String[] words) throws Exception {
+		switch (words[0]) {
+			case "client" -> client = new Client(null, Duration.ofMillis(Long.parseLong(words[1])));
+			case "push" -> {
+				return push(words[1]);
+			}
+			case "producer" ->
+				producer = new Producer(new Producer.Options().timeout(Duration.ofMillis(Long.parseLong(words[1]))));
+			case "send" -> producer.send(words[1].getBytes(UTF_8), o -> outcomes.add(words[1] + "=" + name(o.state())));
+			case "flush" -> {
+				producer.flush(Duration.ofHours(1));
+				String all = String.join(" ", outcomes);
+				outcomes.clear();
+				return all;
+			}
+			case "logger" -> configure(words[1], words[2]);
+			case "log" -> log(words[1]);
+			case "error" -> error();
+			case "reconfigure" -> reconfigure();
+			case "hook" -> {
+				if (log4j) {
+					return "skip"; // Log4j's own hook stops all appenders
+				}
+				Runtime.getRuntime().addShutdownHook(new Thread(() -> log(words[1])));
+			}
+			default -> {
+				return "skip";
+			}
+		}
+		return "ok";
+	}
+
+	private static String name(State state) {
+		return state.name().toLowerCase(Locale.ROOT);
+	}
+
+	private String push(String text) {
+		try {
+			client.push(text.getBytes(UTF_8));
+			return "acked";
+		} catch (WeirException e) {
+			return name(e.state());
+		}
+	}
+
+	private void configure(String bytes, String millis) throws IOException {
+		Path file = Path.of(System.getenv("WEIR_SOCKET")).resolveSibling("log.xml");
+		Files.writeString(file, (log4j ? LOG4J : LOGBACK).replace("BYTES", bytes).replace("MILLIS", millis));
+		System.setProperty(log4j ? "log4j2.configurationFile" : "logback.configurationFile", file.toString());
+	}
+
+	private void reconfigure() throws Exception {
+		if (log4j) {
+			Configurator.reconfigure();
+			return;
+		}
+		var context = (ch.qos.logback.classic.LoggerContext) LoggerFactory.getILoggerFactory();
+		context.reset();
+		new ch.qos.logback.classic.util.ContextInitializer(context).autoConfig();
+	}
+
+	private void log(String count) {
+		for (int i = Integer.parseInt(count); i > 0; i--) {
+			if (log4j) {
+				LogManager.getLogger("app").info("event {}", ++events);
+			} else {
+				LoggerFactory.getLogger("app").info("event {}", ++events);
+			}
+		}
+	}
+
+	private void error() {
+		if (log4j) {
+			LogManager.getLogger("app").error("event {}", ++events);
+		} else {
+			LoggerFactory.getLogger("app").error("event {}", ++events);
+		}
+	}
+
+	private void end(String how, String count) {
+		log(count);
+		switch (how) {
+			case "exit" -> System.exit(3);
+			case "throw" -> throw new IllegalStateException("uncaught");
+			case "fatal" -> {
+				error();
+				Runtime.getRuntime().halt(3);
+			}
+			default -> {}
+		}
+	}
+}
