@@ -14,5 +14,7 @@ cargo build --quiet --release --examples --all-features
 cargo test --quiet --release --all-features -- --test-threads=1 --nocapture
 echo "conformance vectors, Rust:"
 "${conformance[@]}" run -strict -- target/release/examples/codec_lines
+"${conformance[@]}" client -- target/release/examples/driver
+"${conformance[@]}" client -run ^client/ -- target/release/examples/driver tokio
 ../foreign.sh target/release/examples/health
 ../tls.sh target/release/examples/health

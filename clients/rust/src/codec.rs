@@ -1,6 +1,6 @@
 //! Encodes and decodes frames, batch bodies, coordinates and reasons, without I/O.
 
-use crate::sha256::Sha256;
+use sha2::{Digest, Sha256};
 
 /// The wire version.
 pub const VERSION: u8 = 1;
@@ -333,10 +333,10 @@ pub fn parse_nack(b: &[u8]) -> Result<(u8, Option<u8>), Verdict> {
 /// Computes a record's id: the SHA-256 of its location and payload.
 pub fn record_id(segment: &str, index: u64, payload: &[u8]) -> [u8; 32] {
     let mut h = Sha256::new();
-    h.update(&(segment.len() as u64).to_le_bytes());
+    h.update((segment.len() as u64).to_le_bytes());
     h.update(segment.as_bytes());
-    h.update(&index.to_le_bytes());
-    h.update(&(payload.len() as u64).to_le_bytes());
+    h.update(index.to_le_bytes());
+    h.update((payload.len() as u64).to_le_bytes());
     h.update(payload);
-    h.finish()
+    h.finalize().into()
 }

@@ -19,19 +19,27 @@
 //!     Err(e) => println!("refused: {e}"),
 //! }
 //! ```
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 #![warn(missing_docs)]
 
+#[cfg(feature = "tokio")]
+mod async_client;
 mod client;
 pub mod codec;
+mod dial;
 mod error;
 mod listener;
 mod log;
+mod log_queue;
+mod per_process;
 mod producer;
-mod sha256;
+mod request;
 #[cfg(feature = "tls")]
 mod tls;
+mod window;
 
+#[cfg(feature = "tokio")]
+pub use async_client::AsyncClient;
 pub use client::{default_path, Client};
 pub use codec::{Coordinate, Durability};
 pub use error::Error;

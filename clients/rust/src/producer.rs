@@ -1,21 +1,26 @@
 use std::collections::hash_map::RandomState;
-use std::collections::VecDeque;
 use std::hash::{BuildHasher, Hasher};
-use std::io::{self, BufReader, Read, Write};
-use std::net::Shutdown;
-use std::os::unix::net::UnixStream;
 use std::panic::{catch_unwind, AssertUnwindSafe};
 use std::path::PathBuf;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, TryLockError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::client::{check_record, check_reply, connect, nack_error};
-use crate::codec::{self, Durability, Type, HEADER_LEN};
+use rustix::event::{poll, PollFd, PollFlags, Timespec};
+
+use crate::codec::{Durability, OVERHEAD};
+use crate::dial;
 use crate::error::Error;
+use crate::request::check_record;
+use crate::window::Window;
 
 const FIRST_BACKOFF: Duration = Duration::from_millis(50);
+/// How long a record waits for others before it is written.
+const LINGER: Duration = Duration::from_millis(2);
+/// Records are written without lingering once this many bytes are queued.
 const OUT_BYTES: usize = 64 << 10;
+/// The limit for the frames without an outcome. A larger frame is sent alone.
+const WINDOW_BYTES: usize = 8 << 20;
 
 /// Options for a [`Producer`].
 #[derive(Clone, Debug)]
@@ -24,9 +29,9 @@ pub struct ProducerOptions {
     pub path: PathBuf,
     /// The durability of all records.
     pub durability: Durability,
-    /// The maximum number of frames in flight.
+    /// The maximum number of records without an outcome.
     pub window: usize,
-    /// The reply timeout for the oldest frame, measured from its `send`.
+    /// How long the oldest record waits for a connection, and then from its write for the reply.
     pub timeout: Duration,
     /// The maximum reconnect delay. The delay doubles from 50 ms, with jitter.
     pub max_backoff: Duration,
@@ -56,208 +61,94 @@ pub struct Outcome<T> {
 
 /// Keeps many frames in flight on one connection. Every record accepted by `send` gets exactly one
 /// [`Outcome`], in send order. After a connection error, the records in flight are unknown and the
-/// caller must resend them. The next send reconnects, with exponential backoff.
+/// caller must resend them. Unwritten records wait for the next connection, which is tried with
+/// exponential backoff.
 pub struct Producer<T: Send + 'static> {
-    options: ProducerOptions,
     shared: Arc<Shared<T>>,
-    link: Option<Link>,
-    out: Vec<u8>,
-    backoff: Duration,
-    random: u64,
-    pid: u32, // the process that link and shared belong to
-}
-
-struct Link {
-    stream: UnixStream,
-    reader: thread::JoinHandle<()>,
+    thread: Option<thread::JoinHandle<()>>, // started by the first record
+    pid: u32,                               // the process that shared and thread belong to
 }
 
 struct Shared<T> {
-    state: Mutex<State<T>>,
-    changed: Condvar,
-    settling: Mutex<()>, // held from removing a record from in_flight until it is reported
+    options: ProducerOptions,
     report: Arc<dyn Fn(Outcome<T>) + Send + Sync>,
+    state: Mutex<State<T>>,
+    work: Condvar,     // wakes the thread
+    reported: Condvar, // wakes the caller
 }
 
 struct State<T> {
-    in_flight: VecDeque<(T, Instant)>,
-    broken: bool,
-    answered: bool, // a reply arrived on this connection
+    window: Window<T>,
+    unreported: usize, // records whose callback has not returned
+    parked: bool,      // the thread waits for work
+    closed: bool,
 }
 
 impl<T: Send + 'static> Producer<T> {
     /// Creates a producer that passes each outcome to `report`, from a background thread or from
     /// `send`. `report` must not use the producer.
     pub fn new(options: ProducerOptions, report: impl Fn(Outcome<T>) + Send + Sync + 'static) -> Self {
-        let seed = RandomState::new().build_hasher().finish() | 1;
-        Producer {
-            options,
-            shared: Shared::new(Arc::new(report)),
-            link: None,
-            out: Vec::with_capacity(OUT_BYTES),
-            backoff: Duration::ZERO,
-            random: seed,
-            pid: std::process::id(),
-        }
+        Producer { shared: Shared::new(options, Arc::new(report)), thread: None, pid: std::process::id() }
     }
 
-    /// Buffers a record of 1 byte to 16 MiB, blocking while the window is full. Records are written
-    /// only when 64 KiB are buffered, the window is full, or the producer is flushed.
+    /// Queues a record of 1 byte to 16 MiB, blocking while the window is full or holds 8 MiB. The
+    /// record is written within a few milliseconds, without further calls.
     ///
     /// The only error is [`Error::Invalid`]; such a record is not accepted and gets no outcome.
     pub fn send(&mut self, payload: &[u8], tag: T) -> Result<(), Error> {
         check_record(payload)?;
         self.check_process();
-        if self.shared.lock().in_flight.len() >= self.options.window.max(1) {
-            self.write();
-            self.wait(self.options.window.max(1) / 2);
-        }
-        self.drop_broken();
-        if self.link.is_none() {
-            if let Err(e) = self.connect() {
-                (self.shared.report)(Outcome { tag, result: Err(e) });
-                return Ok(());
+        if self.thread.is_none() {
+            let shared = Arc::clone(&self.shared);
+            match thread::Builder::new().name("weir-producer".into()).spawn(move || shared.run()) {
+                Ok(thread) => self.thread = Some(thread),
+                Err(e) => {
+                    self.shared.run_callback(Outcome { tag, result: Err(Error::io("start a thread", e)) });
+                    return Ok(());
+                }
             }
         }
-        self.enqueue(payload, tag);
+        let (shared, window) = (&self.shared, self.shared.options.window.max(1));
+        let too_large = |s: &State<T>| s.unreported > 0 && s.window.bytes() + OVERHEAD + payload.len() > WINDOW_BYTES;
+        let mut state = shared.lock();
+        if state.unreported >= window || too_large(&state) {
+            state = shared.write_and_wait(state, |s| s.unreported > window / 2 || too_large(s));
+        }
+        state.window.add(shared.options.durability, payload, tag);
+        state.unreported += 1;
+        if state.window.queued_bytes() >= OUT_BYTES && !state.window.blocked {
+            state.window.write();
+        }
+        if std::mem::take(&mut state.parked) {
+            drop(state);
+            shared.work.notify_one();
+        }
         Ok(())
     }
 
     /// Starts afresh in a forked child, which inherits the parent's connection and locks but not its
-    /// reader thread.
+    /// thread.
     fn check_process(&mut self) {
         let pid = std::process::id();
         if std::mem::replace(&mut self.pid, pid) == pid {
             return;
         }
-        if let Some(link) = self.link.take() {
-            // The stream is only closed: a shutdown would end the parent's connection too.
-            std::mem::forget(link.reader); // no such thread to join or detach
-        }
-        self.out.clear();
-        self.backoff = Duration::ZERO;
-        self.random ^= u64::from(pid) << 1;
-        let fresh = Shared::new(Arc::clone(&self.shared.report));
+        std::mem::forget(self.thread.take()); // no such thread to join or detach
+        let fresh = Shared::new(self.shared.options.clone(), Arc::clone(&self.shared.report));
         let inherited = std::mem::replace(&mut self.shared, fresh);
-        let records = match inherited.state.try_lock() {
-            Ok(mut state) => std::mem::take(&mut state.in_flight),
-            Err(TryLockError::Poisoned(e)) => std::mem::take(&mut e.into_inner().in_flight),
+        let mut state = match inherited.state.try_lock() {
+            Ok(state) => state,
+            Err(TryLockError::Poisoned(e)) => e.into_inner(),
             Err(TryLockError::WouldBlock) => return, // forked mid-update: only the parent can report them
         };
-        for (tag, _) in records {
-            let error = Error::protocol("the record was sent before a fork; its reply goes to the parent");
-            self.shared.run_callback(Outcome { tag, result: Err(error) });
-        }
+        state.window.fail(&Error::protocol("the record was sent before a fork; its reply goes to the parent"));
+        state.window.outcomes.drain(..).for_each(|outcome| self.shared.run_callback(outcome));
     }
 
-    /// Buffers a record for the current connection.
-    fn enqueue(&mut self, payload: &[u8], tag: T) {
-        let mut state = self.shared.lock();
-        if state.broken {
-            // The reader may have exited. Left in in_flight, the record would take the next
-            // connection's first ack.
-            drop(state);
-            self.hang_up(); // earlier outcomes come first
-            let error = Error::protocol("the connection closed before the record was sent");
-            return (self.shared.report)(Outcome { tag, result: Err(error) });
-        }
-        state.in_flight.push_back((tag, Instant::now()));
-        drop(state);
-        codec::append_frame(&mut self.out, Type::Push, self.options.durability, payload);
-        if self.out.len() >= OUT_BYTES {
-            self.write();
-        }
-    }
-
-    /// Writes the buffered records and waits until every record has an outcome.
+    /// Writes the queued records and waits until every record has an outcome.
     pub fn flush(&mut self) {
         self.check_process();
-        self.write();
-        self.wait(0);
-        drop(self.shared.settling.lock()); // the last callback may still be running
-        self.drop_broken();
-    }
-
-    /// Writes the buffered frames. A failed write ends the connection.
-    fn write(&mut self) {
-        if self.out.is_empty() {
-            return;
-        }
-        if let Some(link) = &mut self.link {
-            let wrote = link
-                .stream
-                .set_write_timeout(Some(self.options.timeout))
-                .and_then(|()| link.stream.write_all(&self.out));
-            if let Err(e) = wrote {
-                // After a hang-up, let the reader drain the remaining replies.
-                if !matches!(e.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset) {
-                    let _ = link.stream.shutdown(Shutdown::Both); // wakes the reader
-                }
-            }
-        }
-        self.out.clear();
-        if self.out.capacity() > 4 * OUT_BYTES {
-            self.out = Vec::with_capacity(OUT_BYTES);
-        }
-    }
-
-    /// Waits until at most `limit` records are in flight. Closes the connection if the oldest one
-    /// times out.
-    fn wait(&mut self, limit: usize) {
-        let mut state = self.shared.lock();
-        while state.in_flight.len() > limit {
-            let due = match state.in_flight.front() {
-                Some((_, sent)) => *sent + self.options.timeout,
-                None => return,
-            };
-            let now = Instant::now();
-            if now >= due {
-                if let Some(link) = &self.link {
-                    let _ = link.stream.shutdown(Shutdown::Both); // the reader settles the records
-                }
-                state = self.shared.changed.wait(state).unwrap_or_else(|e| e.into_inner());
-                continue;
-            }
-            state = self.shared.changed.wait_timeout(state, due - now).unwrap_or_else(|e| e.into_inner()).0;
-        }
-    }
-
-    fn drop_broken(&mut self) {
-        if self.shared.lock().broken {
-            self.hang_up();
-        }
-    }
-
-    fn hang_up(&mut self) {
-        if let Some(link) = self.link.take() {
-            let _ = link.stream.shutdown(Shutdown::Both); // may already be closed
-            let _ = link.reader.join(); // the reader settles all records before it exits
-        }
-        self.out.clear();
-    }
-
-    fn connect(&mut self) -> Result<(), Error> {
-        {
-            let mut state = self.shared.lock();
-            if state.answered {
-                self.backoff = Duration::ZERO;
-            }
-            state.broken = false;
-            state.answered = false;
-        }
-        if !self.backoff.is_zero() {
-            self.random ^= self.random << 13;
-            self.random ^= self.random >> 7;
-            self.random ^= self.random << 17;
-            thread::sleep(self.backoff / 2 + self.backoff.mul_f64((self.random >> 11) as f64 / (1u64 << 54) as f64));
-        }
-        self.backoff = (self.backoff * 2).clamp(FIRST_BACKOFF, self.options.max_backoff.max(FIRST_BACKOFF));
-        let stream = connect(&self.options.path)?;
-        let read = stream.try_clone().map_err(|e| Error::io("connect", e))?;
-        let shared = Arc::clone(&self.shared);
-        let reader = thread::spawn(move || shared.read(read));
-        self.link = Some(Link { stream, reader });
-        Ok(())
+        drop(self.shared.write_and_wait(self.shared.lock(), |s| s.unreported > 0));
     }
 }
 
@@ -265,123 +156,109 @@ impl<T: Send + 'static> Drop for Producer<T> {
     /// Flushes, then closes.
     fn drop(&mut self) {
         self.flush();
-        self.hang_up();
+        self.shared.lock().closed = true;
+        self.shared.work.notify_one();
+        if let Some(thread) = self.thread.take() {
+            let _ = thread.join(); // it has nothing left to report
+        }
     }
 }
 
 impl<T> Shared<T> {
-    fn new(report: Arc<dyn Fn(Outcome<T>) + Send + Sync>) -> Arc<Self> {
-        Arc::new(Shared {
-            state: Mutex::new(State { in_flight: VecDeque::new(), broken: false, answered: false }),
-            changed: Condvar::new(),
-            settling: Mutex::new(()),
-            report,
-        })
+    fn new(options: ProducerOptions, report: Arc<dyn Fn(Outcome<T>) + Send + Sync>) -> Arc<Self> {
+        let state = State { window: Window::new(options.timeout), unreported: 0, parked: false, closed: false };
+        Arc::new(Shared { options, report, state: Mutex::new(state), work: Condvar::new(), reported: Condvar::new() })
     }
 
     fn lock(&self) -> MutexGuard<'_, State<T>> {
-        self.state.lock().unwrap_or_else(|e| e.into_inner())
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reads replies until the connection closes, then settles the records still in flight.
-    fn read(&self, stream: UnixStream) {
-        let mut input = BufReader::with_capacity(OUT_BYTES, stream);
-        let error = loop {
-            match self.reply(&mut input) {
-                Ok(result) => {
-                    let refused = matches!(result, Err(Error::Refused { .. }));
-                    if !self.settle(result) {
-                        break Error::protocol("unsolicited reply");
-                    }
-                    if refused {
-                        break Error::protocol("the daemon closed the connection after a refusal");
-                    }
+    /// Writes without lingering, and waits while `busy` holds. The thread enforces the timeouts.
+    fn write_and_wait<'a>(
+        &self,
+        mut state: MutexGuard<'a, State<T>>,
+        busy: impl Fn(&State<T>) -> bool,
+    ) -> MutexGuard<'a, State<T>> {
+        state.window.write();
+        self.reported.wait_while(state, |s| busy(s)).unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Connects, writes, reads and reports until the producer is dropped.
+    fn run(&self) {
+        let mut backoff = Duration::ZERO;
+        while let Some(mut state) = self.await_work() {
+            if let Some(stream) = state.window.stream.clone() {
+                let flags = if state.window.blocked { PollFlags::IN | PollFlags::OUT } else { PollFlags::IN };
+                drop(state);
+                let linger = Timespec { tv_sec: 0, tv_nsec: LINGER.subsec_nanos() as _ };
+                let _ = poll(&mut [PollFd::new(&*stream, flags)], Some(&linger)); // read finds any fault
+                state = self.lock();
+                state.window.read();
+                state.window.write();
+            } else {
+                if std::mem::take(&mut state.window.answered) {
+                    backoff = Duration::ZERO;
                 }
-                Err(e) => break e,
+                let deadline = state.window.deadline;
+                drop(state);
+                state = self.connect(backoff, deadline);
+                backoff = (backoff * 2).clamp(FIRST_BACKOFF, self.options.max_backoff.max(FIRST_BACKOFF));
             }
-        };
-        let rest = {
-            let mut state = self.lock();
-            state.broken = true;
-            std::mem::take(&mut state.in_flight)
-        };
-        for (tag, _) in rest {
-            self.run_callback(Outcome { tag, result: Err(error.duplicate()) });
+            let outcomes = std::mem::take(&mut state.window.outcomes);
+            drop(state);
+            self.report(outcomes);
         }
-        self.changed.notify_all();
     }
 
-    /// Reports the oldest record's outcome. A refusal marks the connection as broken, so that no
-    /// further record is sent on it.
-    fn settle(&self, result: Result<(), Error>) -> bool {
-        let _settling = self.settling.lock();
-        let oldest = {
-            let mut state = self.lock();
-            state.answered = true;
-            state.broken |= matches!(result, Err(Error::Refused { .. }));
-            state.in_flight.pop_front()
-        };
-        let Some((tag, _)) = oldest else { return false };
-        self.run_callback(Outcome { tag, result });
-        self.changed.notify_all();
-        true
+    /// Waits for a record without an outcome. Returns `None` once the producer is dropped.
+    fn await_work(&self) -> Option<MutexGuard<'_, State<T>>> {
+        let mut state = self.lock();
+        while state.window.len() == 0 {
+            if state.closed {
+                return None;
+            }
+            state.parked = true;
+            state = self.work.wait(state).unwrap_or_else(PoisonError::into_inner);
+        }
+        Some(state)
     }
 
-    /// Reports an outcome from the reader, which must survive a panic to settle the other records.
+    /// Pauses, and tries to connect. Fails the records if there is no point in another attempt.
+    fn connect(&self, backoff: Duration, deadline: Instant) -> MutexGuard<'_, State<T>> {
+        let jitter = (RandomState::new().build_hasher().finish() >> 11) as f64 / (1u64 << 54) as f64;
+        let left = deadline.saturating_duration_since(Instant::now());
+        thread::sleep(backoff.mul_f64(1.0 - jitter).min(left));
+        let connected = dial::connect(&self.options.path)
+            .and_then(|s| s.set_nonblocking(true).map(|()| s).map_err(|e| Error::io("connect", e)));
+        let mut state = self.lock();
+        match connected {
+            // The daemon keeps closing connections before anything is written.
+            Ok(stream) if left.is_zero() && !dial::is_idle(&stream) => {
+                state.window.fail(&Error::protocol("the daemon closed the connection"));
+            }
+            Ok(stream) => state.window.stream = Some(Arc::new(stream)),
+            Err(e) if dial::worth_retrying(&e, deadline) => {}
+            Err(e) => state.window.fail(&e),
+        }
+        if left.is_zero() {
+            state.window.write(); // lingering would give the daemon time to close this one too
+        }
+        state
+    }
+
+    fn report(&self, outcomes: Vec<Outcome<T>>) {
+        let count = outcomes.len();
+        if count > 0 {
+            outcomes.into_iter().for_each(|outcome| self.run_callback(outcome));
+            self.lock().unreported -= count;
+            self.reported.notify_one();
+        }
+    }
+
+    /// Reports an outcome. The thread must survive a panic to settle the other records.
     fn run_callback(&self, outcome: Outcome<T>) {
         // The panic hook has already printed the message.
         let _ = catch_unwind(AssertUnwindSafe(|| (self.report)(outcome)));
-    }
-
-    fn reply(&self, input: &mut impl Read) -> Result<Result<(), Error>, Error> {
-        let mut head = [0; HEADER_LEN];
-        input.read_exact(&mut head).map_err(|e| Error::io("read", e))?;
-        let h = check_reply(&head, Type::Push)?;
-        let mut body = [0; 2 + 4];
-        let body = &mut body[..h.payload_len + 4];
-        input.read_exact(body).map_err(|e| Error::io("read", e))?;
-        let (payload, crc) = body.split_at(h.payload_len);
-        codec::check_crc(payload, crc).map_err(|v| Error::verdict("the reply", v))?;
-        if h.kind != Type::Nack {
-            return Ok(Ok(()));
-        }
-        match nack_error(payload) {
-            e @ Error::Unknown { .. } => Err(e),
-            e => Ok(Err(e)),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::os::unix::net::UnixListener;
-    use std::sync::mpsc;
-
-    /// The connection fails in the middle of `send`, after it was checked. That record must not get
-    /// the ack of the first record on the next connection.
-    #[test]
-    fn a_record_that_misses_its_connection_is_not_acked() {
-        let path = std::env::temp_dir().join(format!("weir-rust-{}-race.sock", std::process::id()));
-        let listener = UnixListener::bind(&path).unwrap();
-        let (report, outcomes) = mpsc::channel();
-        let mut p =
-            Producer::new(ProducerOptions::new(&path), move |o| report.send((o.tag, o.result.is_ok())).unwrap());
-        p.connect().unwrap();
-        drop(listener.accept().unwrap());
-        drop(p.shared.changed.wait_while(p.shared.lock(), |state| !state.broken));
-        p.enqueue(b"a", "never sent");
-
-        p.send(b"b", "sent").unwrap();
-        p.write();
-        let (mut peer, _) = listener.accept().unwrap();
-        std::fs::remove_file(&path).unwrap();
-        peer.read_exact(&mut [0; codec::OVERHEAD + 1]).unwrap();
-        let mut ack = Vec::new();
-        codec::append_frame(&mut ack, Type::Ack, Durability::Durable, &[]);
-        peer.write_all(&ack).unwrap();
-        drop(peer);
-        drop(p);
-        assert_eq!(outcomes.iter().collect::<Vec<_>>(), [("never sent", false), ("sent", true)]);
     }
 }

@@ -169,7 +169,7 @@ fn invalid_replies_leave_the_record_unknown() {
 
 #[test]
 fn arguments_are_checked_before_anything_is_sent() {
-    let mut client = Client::new("/nowhere/weir.sock");
+    let mut client = Client::new("/nowhere/weir.sock").with_timeout(Duration::from_millis(50));
     let large = vec![0; codec::MAX_PAYLOAD + 1];
     for e in [
         client.push(Durability::Durable, b"").unwrap_err(),
@@ -313,9 +313,9 @@ fn flush_waits_for_the_last_callback() {
         let _ = wait.lock().unwrap().recv_timeout(Duration::from_millis(200));
         report.send("returned").unwrap();
     });
-    p.send(&[0; 64 << 10], ()).unwrap(); // large enough to be written immediately
-    std::fs::remove_file(&server.path).unwrap();
+    p.send(b"payload", ()).unwrap();
     assert_eq!(events.recv(), Ok("entered"));
+    std::fs::remove_file(&server.path).unwrap();
     p.flush();
     assert_eq!(events.try_recv(), Ok("returned"));
     drop(flushed);
@@ -325,7 +325,8 @@ fn flush_waits_for_the_last_callback() {
 fn a_panicking_callback_affects_no_other_record() {
     let mut server = Server::start(vec![ack(), ack()]);
     let (report, outcomes) = mpsc::channel();
-    let mut p = Producer::new(ProducerOptions::new(&server.path), move |o| {
+    let options = ProducerOptions { timeout: Duration::from_secs(5), ..ProducerOptions::new(&server.path) };
+    let mut p = Producer::new(options, move |o| {
         report.send(o.tag).unwrap();
         std::panic::resume_unwind(Box::new(())); // a panic without a message on stderr
     });
@@ -368,7 +369,10 @@ fn a_forked_client_leaves_the_parents_connection_alone() {
     client.push(Durability::Durable, b"before").unwrap();
     // From here on, only the parent's connection can give an ack.
     std::fs::remove_file(&server.path).unwrap();
-    let mut client = forked(client, |mut c| assert_eq!(word(&c.push(Durability::Durable, b"child")), "unknown"));
+    let mut client = forked(client, |c| {
+        let mut c = c.with_timeout(Duration::from_millis(100));
+        assert_eq!(word(&c.push(Durability::Durable, b"child")), "unknown");
+    });
     client.push(Durability::Durable, b"after").unwrap();
     assert_eq!(server.stop(), 1);
 }
@@ -377,7 +381,9 @@ fn a_forked_client_leaves_the_parents_connection_alone() {
 fn a_forked_producer_leaves_the_parents_connection_alone() {
     for child_sends in [false, true] {
         // The child's server is bound to the same address after the parent has connected.
-        let mut first = Server::start(vec![ack(), ack()]);
+        // The first server holds its second ack until the parent sends a third record.
+        let mut first =
+            Server::start(vec![ack(), Answer::Late([frame(Type::Ack, b""), frame(Type::Ack, b"")].concat())]);
         let second = Server::start(vec![ack(), nack(codec::INTERNAL_ERROR)]);
         let (report, outcomes) = mpsc::channel();
         let mut p =
@@ -389,16 +395,19 @@ fn a_forked_producer_leaves_the_parents_connection_alone() {
         assert_eq!(outcomes.try_recv(), Ok(("flushed", "acked")));
         p.send(b"payload", "parent").unwrap();
         std::fs::rename(&second.path, &first.path).unwrap();
-        drop(forked(p, |mut p| {
-            let mut want = vec![("parent", "unknown")];
+        let mut p = forked(p, |mut p| {
+            let mut want = vec![];
             if child_sends {
                 p.send(b"payload", "child").unwrap();
                 want.push(("child", "transient"));
             }
             drop(p);
-            assert_eq!(outcomes.try_iter().collect::<Vec<_>>(), want);
-        }));
-        assert_eq!(outcomes.try_iter().collect::<Vec<_>>(), [("parent", "acked")]);
+            // The parent's record has no outcome here if its thread held the lock at the fork.
+            assert_eq!(outcomes.try_iter().filter(|o| *o != ("parent", "unknown")).collect::<Vec<_>>(), want);
+        });
+        p.send(b"payload", "third").unwrap();
+        drop(p);
+        assert_eq!(outcomes.try_iter().collect::<Vec<_>>(), [("parent", "acked"), ("third", "acked")]);
         assert_eq!(first.stop(), 1);
     }
 }

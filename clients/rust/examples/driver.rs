@@ -1,0 +1,108 @@
+//! The driver for `conformance client`. With the argument "tokio", it pushes with `AsyncClient`.
+
+use std::sync::mpsc;
+use std::time::Duration;
+
+use tracing_subscriber::fmt::writer::MakeWriterExt;
+use weir::{default_path, Client, Durability, Error, LogOptions, LogWriter, Producer, ProducerOptions};
+
+type Push = Box<dyn FnMut(&str) -> Result<(), Error>>;
+
+const STATES: [&str; 3] = ["acked", "refused", "unknown"];
+
+fn state(result: &Result<(), Error>) -> usize {
+    result.as_ref().map_or_else(|e| 1 + usize::from(e.may_retry()), |()| 0)
+}
+
+fn client(timeout: Duration) -> Push {
+    #[cfg(feature = "tokio")]
+    if std::env::args().any(|a| a == "tokio") {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let mut client = weir::AsyncClient::new(default_path()).with_timeout(timeout);
+        return Box::new(move |text| runtime.block_on(client.push(Durability::Durable, text.as_bytes())));
+    }
+    let mut client = Client::new(default_path()).with_timeout(timeout);
+    Box::new(move |text| client.push(Durability::Durable, text.as_bytes()))
+}
+
+/// Runs `child` in a forked process that ends with `_exit`, and returns its result.
+fn forked(child: impl FnOnce() -> usize) -> usize {
+    extern "C" {
+        fn fork() -> i32;
+        fn waitpid(pid: i32, status: *mut i32, options: i32) -> i32;
+        fn _exit(status: i32) -> !;
+    }
+    let mut status = 0;
+    // SAFETY: the child never returns, and `status` outlives `waitpid`.
+    unsafe {
+        match fork() {
+            0 => _exit(child() as i32),
+            pid => waitpid(pid, &mut status, 0),
+        };
+    }
+    (status >> 8) as usize
+}
+
+fn logger(queue_bytes: usize, ack_wait: Duration) {
+    let log = LogWriter::new(LogOptions { queue_bytes, ..LogOptions::new(default_path()) }).with_ack_wait(ack_wait);
+    let acked = log.acked();
+    let writer = (move || acked.clone()).with_max_level(tracing::Level::ERROR).or_else(move || log.clone());
+    tracing_subscriber::fmt().json().with_writer(writer).init();
+}
+
+fn log(events: std::ops::Range<u64>) -> u64 {
+    events.clone().for_each(|n| tracing::info!("event {n}"));
+    events.end
+}
+
+fn main() {
+    let (report, outcomes) = mpsc::channel();
+    let (mut push, mut producer, mut next) = (client(Duration::ZERO), None, 1);
+    for line in std::io::stdin().lines().map(Result::unwrap) {
+        let words: Vec<&str> = line.split(' ').collect();
+        let number = |i: usize| words[i].parse::<u64>().unwrap();
+        let mut answer = "ok".to_owned();
+        match words[0] {
+            "client" => push = client(Duration::from_millis(number(1))),
+            "push" => answer = STATES[state(&push(words[1]))].into(),
+            "fork" if std::env::args().len() == 1 => answer = STATES[forked(|| state(&push(words[1])))].into(),
+            "producer" => {
+                let (timeout, report) = (Duration::from_millis(number(1)), report.clone());
+                let options = ProducerOptions { timeout, ..ProducerOptions::new(default_path()) };
+                producer = Some(Producer::<String>::new(options, move |o| {
+                    report.send(format!("{}={}", o.tag, STATES[state(&o.result)])).unwrap();
+                }));
+            }
+            "send" => producer.as_mut().unwrap().send(words[1].as_bytes(), words[1].to_owned()).unwrap(),
+            "flush" => {
+                producer.as_mut().unwrap().flush();
+                answer = outcomes.try_iter().collect::<Vec<_>>().join(" ");
+            }
+            "logger" => logger(number(1) as usize, Duration::from_millis(number(2))),
+            "log" => next = log(next..next + number(1)),
+            "error" => {
+                tracing::error!("event {next}");
+                next += 1;
+            }
+            "child" => {
+                forked(|| log(next..next + number(1)) as usize);
+                next += number(1);
+            }
+            "end" => return end(words[1], log(next..next + number(2))),
+            _ => answer = "skip".into(),
+        }
+        println!("{answer}");
+    }
+}
+
+fn end(how: &str, next: u64) {
+    match how {
+        "exit" => std::process::exit(3),
+        "throw" => panic!("uncaught"),
+        "fatal" => {
+            tracing::error!("event {next}");
+            rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::KILL).unwrap();
+        }
+        _ => {}
+    }
+}
