@@ -15,14 +15,19 @@ trap 'rm -rf "$build"' EXIT
 cmake -S . -B "$build/sanitized" -DWEIR_SANITIZE=ON -DWEIR_USE_ZLIB=OFF >/dev/null
 cmake --build "$build/sanitized" -- -s
 ctest --test-dir "$build/sanitized" --output-on-failure
-cmake -S . -B "$build/release" >/dev/null
+cmake -S . -B "$build/release" -DBUILD_SHARED_LIBS=ON >/dev/null
 cmake --build "$build/release" -- -s
 ctest --test-dir "$build/release" --output-on-failure
+# A program finds the installed package.
+cmake --install "$build/release" --prefix "$build/prefix" >/dev/null
+cmake -S tests/package -B "$build/user" -DCMAKE_PREFIX_PATH="$build/prefix" >/dev/null
+cmake --build "$build/user" -- -s
 echo "conformance vectors, C:"
 "${conformance[@]}" run -strict -- "$build/sanitized/codec_lines"
 "${conformance[@]}" run -strict -- "$build/release/codec_lines"
 python3 tests/live.py "$build/release/live"
-../foreign.sh "$build/release/health"
+"${conformance[@]}" client -- "$build/sanitized/driver"
+../foreign.sh "$build/user/health"
 # The second run keeps many frames in flight.
 ../tls.sh "$build/sanitized/health"
 ../tls.sh sh -c '"$0/health" && [ "$("$0/live" "$WEIR_SOCKET" ledger 20000 | wc -l)" -ge 20000 ]' "$build/sanitized"

@@ -27,6 +27,7 @@
 #endif
 
 #define DEFAULT_TIMEOUT_MS 30000
+#define RETRY_MS 20
 #define FIRST_BACKOFF_MS 50
 #define DEFAULT_MAX_BACKOFF_MS 5000
 #define COORDINATE_FIXED 43u
@@ -484,19 +485,21 @@ static weir_status check_listener(weir_client *c) {
 		text);
 }
 
-static weir_status connect_tls(weir_client *c) {
+static weir_status connect_tls(weir_client *c, int timeout_ms) {
 #ifdef WEIR_USE_OPENSSL
 	char why[100];
-	c->tls = weir_tls_dial(c->path, c->timeout_ms, &c->fd, why, sizeof why);
-	return c->tls != NULL ? WEIR_OK : fail(c, WEIR_UNKNOWN, 0, "%.50s: %s", c->path, why);
+	c->tls = weir_tls_dial(c->path, timeout_ms, &c->fd, why, sizeof why);
+	int sys = errno == ECONNREFUSED ? errno : 0;
+	return c->tls != NULL ? WEIR_OK : fail(c, WEIR_UNKNOWN, sys, "%.50s: %s", c->path, why);
 #else
+	(void)timeout_ms;
 	return fail(c, WEIR_INVALID, 0, "%s: this client was built without TLS (WEIR_USE_OPENSSL)", c->path);
 #endif
 }
 
-static weir_status open_connection(weir_client *c) {
+static weir_status open_connection(weir_client *c, int timeout_ms) {
 	if (strncmp(c->path, "weir+tls://", 11) == 0)
-		return connect_tls(c);
+		return connect_tls(c, timeout_ms);
 	struct sockaddr_un a = {.sun_family = AF_UNIX};
 	memcpy(a.sun_path, c->path, strlen(c->path) + 1);
 	c->fd = socket(AF_UNIX, SOCK_STREAM, 0);
@@ -509,17 +512,35 @@ static weir_status open_connection(weir_client *c) {
 	return check_listener(c);
 }
 
-/* connect_to ensures a connection that this process opened: processes that share one take each
- * other's replies. weir_client has no room for a process id, so it is kept as the socket's owner,
- * which raises no SIGIO without O_ASYNC. */
-static weir_status connect_to(weir_client *c) {
-	if (c->fd >= 0 && fcntl(c->fd, F_GETOWN) == getpid())
+static void sleep_ms(int64_t ms) {
+	struct timespec t = {.tv_sec = ms / 1000, .tv_nsec = ms % 1000 * 1000000};
+	nanosleep(&t, NULL);
+}
+
+/* is_idle reports whether the connection is open and has no input, which would be mistaken for a
+ * reply. */
+static int is_idle(weir_client *c) {
+	uint8_t b;
+	return net_recv(c, &b, 1) < 0 && (errno == EAGAIN || errno == EWOULDBLOCK);
+}
+
+/* connect_to ensures an idle connection that this process opened: processes that share one take
+ * each other's replies. weir_client has no room for a process id, so it is kept as the socket's
+ * owner, which raises no SIGIO without O_ASYNC. While the daemon restarts, connect_to keeps trying
+ * until the deadline. */
+static weir_status connect_to(weir_client *c, int64_t deadline) {
+	if (c->fd >= 0 && fcntl(c->fd, F_GETOWN) == getpid() && is_idle(c))
 		return WEIR_OK;
 	drop(c); /* sends nothing, so another process's connection stays usable */
-	weir_status s = open_connection(c);
-	if (s == WEIR_OK && fcntl(c->fd, F_SETOWN, getpid()) == -1)
-		return fail_connection(c, "socket owner", errno);
-	return s;
+	for (;; sleep_ms(RETRY_MS)) {
+		int64_t left = deadline - now_ms();
+		weir_status s = open_connection(c, left > RETRY_MS ? (int)left : RETRY_MS);
+		if (s == WEIR_OK)
+			return fcntl(c->fd, F_SETOWN, getpid()) == -1 ? fail_connection(c, "socket owner", errno) : WEIR_OK;
+		int sys = c->error.sys_errno;
+		if ((sys != ENOENT && sys != ECONNREFUSED && sys != EAGAIN) || deadline - now_ms() <= RETRY_MS)
+			return s;
+	}
 }
 
 static weir_status write_all(weir_client *c, struct iovec *v, int n, int64_t deadline) {
@@ -627,17 +648,12 @@ static weir_status handle_nack(weir_client *c, const uint8_t *payload, size_t le
 	return s;
 }
 
-/* round_trip sends the frame in parts and reads the reply's payload into body. */
-static weir_status round_trip(
-	weir_client *c, weir_type type, struct iovec *parts, int n, uint8_t body[WEIR_MAX_REPLY + 4], size_t *len) {
-	int64_t deadline = now_ms() + c->timeout_ms;
+/* read_reply reads the payload of the reply to a frame of the given type into body. */
+static weir_status read_reply(
+	weir_client *c, weir_type type, uint8_t body[WEIR_MAX_REPLY + 4], size_t *len, int64_t deadline) {
 	uint8_t head[WEIR_HEADER_LEN];
 	weir_header h;
-	weir_status s = connect_to(c);
-	if (s != WEIR_OK)
-		return s;
-	if ((s = write_all(c, parts, n, deadline)) != WEIR_OK)
-		return s;
+	weir_status s;
 	if ((s = read_all(c, head, sizeof head, deadline)) != WEIR_OK)
 		return s;
 	if ((s = check_reply(c, head, type, &h)) != WEIR_OK)
@@ -648,6 +664,16 @@ static weir_status round_trip(
 		return fail_connection(c, "reply checksum mismatch", 0);
 	*len = h.payload_len;
 	return h.type == WEIR_T_NACK ? handle_nack(c, body, h.payload_len) : WEIR_OK;
+}
+
+/* round_trip sends the frame in parts and reads the reply's payload into body. */
+static weir_status round_trip(
+	weir_client *c, weir_type type, struct iovec *parts, int n, uint8_t body[WEIR_MAX_REPLY + 4], size_t *len) {
+	int64_t deadline = now_ms() + c->timeout_ms;
+	weir_status s = connect_to(c, deadline);
+	if (s == WEIR_OK)
+		s = write_all(c, parts, n, deadline);
+	return s == WEIR_OK ? read_reply(c, type, body, len, deadline) : s;
 }
 
 /* ---- The client ---- */
@@ -756,13 +782,14 @@ weir_status weir_push_batch(weir_client *c, weir_durability d, const weir_slice 
 		if (size > WEIR_MAX_PAYLOAD)
 			return fail(c, WEIR_INVALID, 0, "the batch is larger than %u bytes", WEIR_MAX_PAYLOAD);
 	}
-	weir_status s = connect_to(c);
+	int64_t deadline = now_ms() + c->timeout_ms;
+	weir_status s = connect_to(c, deadline);
 	if (s == WEIR_OK)
-		s = send_batch(c, d, records, n, size, now_ms() + c->timeout_ms);
+		s = send_batch(c, d, records, n, size, deadline);
 	uint8_t body[WEIR_MAX_REPLY + 4];
 	size_t len;
 	if (s == WEIR_OK)
-		s = round_trip(c, WEIR_T_PUSH_BATCH, NULL, 0, body, &len);
+		s = read_reply(c, WEIR_T_PUSH_BATCH, body, &len, deadline);
 	if (s != WEIR_OK)
 		return s;
 	const uint8_t *bits;
@@ -784,7 +811,10 @@ weir_status weir_health(weir_client *c) {
 	return round_trip(c, WEIR_T_HEALTH, parts, 1, body, &n);
 }
 
-/* ---- The producer ---- */
+/* ---- The producer ----
+ *
+ * out holds the frames of the records in flight, oldest first, until their outcome. Between two
+ * calls all of them are written. */
 
 /* claim records that this process uses the producer. The process id is the upper half of random,
  * where checking it for each record is cheaper than asking the socket. The lower half is the state
@@ -861,15 +891,14 @@ static void pause_before_connect(weir_producer *p) {
 	r ^= r << 5;
 	p->random = p->random >> 32 << 32 | r;
 	int64_t ms = p->backoff_ms / 2 + (int64_t)(r % (uint32_t)(p->backoff_ms / 2 + 1));
-	struct timespec t = {.tv_sec = ms / 1000, .tv_nsec = ms % 1000 * 1000000};
-	nanosleep(&t, NULL);
+	sleep_ms(ms);
 	p->backoff_ms = p->backoff_ms * 2 > p->max_backoff_ms ? p->max_backoff_ms : p->backoff_ms * 2;
 }
 
-/* handle_replies processes the complete replies in the buffer. It returns WEIR_UNKNOWN if the
- * connection is lost. */
-static weir_status handle_replies(weir_producer *p) {
-	size_t at = 0;
+/* handle_replies processes the complete replies in the buffer. The last unwritten bytes of out have
+ * not been sent. It returns WEIR_UNKNOWN if the connection is lost. */
+static weir_status handle_replies(weir_producer *p, size_t unwritten) {
+	size_t at = 0, settled = 0;
 	while (p->in_len - at >= WEIR_HEADER_LEN) {
 		weir_header h;
 		if (p->inflight == 0) {
@@ -891,6 +920,11 @@ static weir_status handle_replies(weir_producer *p) {
 		weir_status s = h.type == WEIR_T_NACK ? handle_nack(&p->client, body, h.payload_len) : WEIR_OK;
 		if (s == WEIR_UNKNOWN)
 			return fail_in_flight(p);
+		settled += WEIR_FRAME_OVERHEAD + get32(p->out + settled + 8);
+		if (s != WEIR_REFUSED && settled > p->out_len - unwritten) {
+			fail(&p->client, WEIR_UNKNOWN, 0, "a reply to a frame that was not fully written");
+			return fail_in_flight(p);
+		}
 		settle(p, s);
 		if (s == WEIR_REFUSED) { /* the daemon has closed the connection */
 			fail(&p->client, WEIR_UNKNOWN, 0, "the daemon closed the connection after a refusal");
@@ -899,19 +933,38 @@ static weir_status handle_replies(weir_producer *p) {
 	}
 	memmove(p->in, p->in + at, p->in_len - at);
 	p->in_len -= at;
+	if (p->inflight == 0 && p->in_len > 0) {
+		fail(&p->client, WEIR_UNKNOWN, 0, "unsolicited reply");
+		return fail_in_flight(p);
+	}
+	p->out_len -= settled;
+	memmove(p->out, p->out + settled, p->out_len);
 	return WEIR_OK;
 }
 
-/* advance writes and reads until the output buffer is empty and at most inflight records are in
- * flight. */
-static weir_status advance(weir_producer *p, size_t inflight) {
+/* receive reads once without blocking and processes the replies. */
+static weir_status receive(weir_producer *p, size_t unwritten) {
+	ssize_t k = net_recv(&p->client, p->in + p->in_len, sizeof p->in - p->in_len);
+	if (k < 0 && (errno == EINTR || errno == EAGAIN || errno == EWOULDBLOCK))
+		return WEIR_OK;
+	if (k <= 0) {
+		int sys = k < 0 ? errno : ECONNRESET;
+		fail(&p->client, WEIR_UNKNOWN, sys, "the daemon closed the connection: %s", strerror(sys));
+		return fail_in_flight(p);
+	}
+	p->in_len += (size_t)k;
+	return handle_replies(p, unwritten);
+}
+
+/* advance writes and reads until the last unwritten bytes of out are sent and at most inflight
+ * records are in flight. */
+static weir_status advance(weir_producer *p, size_t unwritten, size_t inflight) {
 	int64_t deadline = now_ms() + p->client.timeout_ms;
-	size_t wrote = 0;
-	while (wrote < p->out_len || p->inflight > inflight) {
+	while (unwritten > 0 || p->inflight > inflight) {
 		if (check_process(p) != WEIR_OK) /* on each turn, because a callback may fork */
 			return WEIR_UNKNOWN;
 		int64_t left = deadline - now_ms();
-		struct pollfd f = {.fd = p->client.fd, .events = (short)(POLLIN | (wrote < p->out_len ? POLLOUT : 0))};
+		struct pollfd f = {.fd = p->client.fd, .events = (short)(POLLIN | (unwritten > 0 ? POLLOUT : 0))};
 		int more = buffered(&p->client);
 		int n = left > 0 ? poll(&f, 1, more ? 0 : (int)left) : 0;
 		if (more && n >= 0 && left > 0) {
@@ -926,55 +979,99 @@ static weir_status advance(weir_producer *p, size_t inflight) {
 			return fail_in_flight(p);
 		}
 		if (f.revents & POLLOUT) {
-			ssize_t k = net_send(&p->client, p->out + wrote, p->out_len - wrote);
+			ssize_t k = net_send(&p->client, p->out + p->out_len - unwritten, unwritten);
 			if (k > 0)
-				wrote += (size_t)k;
+				unwritten -= (size_t)k;
 		}
 		if (f.revents & (POLLIN | POLLHUP | POLLERR)) {
-			ssize_t k = net_recv(&p->client, p->in + p->in_len, sizeof p->in - p->in_len);
-			if (k < 0 && (errno == EINTR || errno == EAGAIN || errno == EWOULDBLOCK))
-				continue;
-			if (k <= 0) {
-				int sys = k < 0 ? errno : ECONNRESET;
-				fail(&p->client, WEIR_UNKNOWN, sys, "the daemon closed the connection: %s", strerror(sys));
-				return fail_in_flight(p);
-			}
-			p->in_len += (size_t)k;
-			deadline = now_ms() + p->client.timeout_ms;
-			if (handle_replies(p) != WEIR_OK)
+			size_t before = p->inflight;
+			if (receive(p, unwritten) != WEIR_OK)
 				return WEIR_UNKNOWN;
+			if (p->inflight < before)
+				deadline = now_ms() + p->client.timeout_ms;
 		}
 	}
-	p->out_len = 0;
 	return WEIR_OK;
+}
+
+weir_status weir_producer_poll(weir_producer *p) {
+	for (size_t before = 0; p->inflight > 0 && p->inflight != before;) {
+		before = p->inflight;
+		if (check_process(p) != WEIR_OK || receive(p, 0) != WEIR_OK)
+			return WEIR_UNKNOWN;
+	}
+	return WEIR_OK;
+}
+
+static int has_room(const weir_producer *p, size_t records, size_t bytes) {
+	return p->inflight + records <= p->window && p->out_cap - p->out_len >= bytes;
+}
+
+/* stage encodes as many records as fit after the frames in flight, and returns their number. */
+static size_t stage(weir_producer *p, const weir_slice *records, size_t n, size_t *bytes) {
+	size_t i = 0;
+	for (*bytes = 0; i < n && has_room(p, i + 1, *bytes + WEIR_FRAME_OVERHEAD + records[i].len); i++) {
+		uint8_t *at = p->out + p->out_len + *bytes;
+		size_t len = records[i].len;
+		weir_encode_header(at, WEIR_T_PUSH, p->durability, (uint32_t)len);
+		memcpy(at + WEIR_HEADER_LEN, records[i].data, len);
+		put32(at + WEIR_HEADER_LEN + len, weir_crc32(0, records[i].data, len));
+		*bytes += WEIR_FRAME_OVERHEAD + len;
+	}
+	return i;
+}
+
+/* send_some writes as many records as fit, and returns their number. That is 0 if the connection
+ * turned out to be closed before any was written. */
+static size_t send_some(weir_producer *p, const weir_slice *records, void *const *tags, size_t n) {
+	if (p->client.tls != NULL) /* unlike a Unix socket, TCP takes a write after the peer has closed */
+		(void)weir_producer_poll(p);
+	while (!has_room(p, 1, WEIR_FRAME_OVERHEAD + records[0].len))
+		(void)advance(p, 0, p->inflight / 2); /* failures are reported through the callback */
+	(void)check_process(p); /* after the callbacks, which may fork */
+	int reused = p->inflight > 0;
+	if (!reused && p->client.fd < 0)
+		pause_before_connect(p);
+	if (!reused && connect_to(&p->client, now_ms() + p->client.timeout_ms) != WEIR_OK) {
+		p->client.error.status = WEIR_UNKNOWN;
+		for (size_t i = 0; i < n; i++)
+			p->outcome(p->context, tags[i], WEIR_UNKNOWN, &p->client.error);
+		return n;
+	}
+	size_t bytes, count = stage(p, records, n, &bytes);
+	ssize_t k = net_send(&p->client, p->out + p->out_len, bytes);
+	if (reused && k < 0 && (errno == EPIPE || errno == ECONNRESET)) {
+		(void)advance(p, 0, 0); /* replies may still be readable */
+		drop(&p->client);
+		return 0;
+	}
+	for (size_t i = 0; i < count; i++)
+		p->tags[(p->first + p->inflight++) % p->window] = tags[i];
+	p->out_len += bytes;
+	if (k != (ssize_t)bytes)
+		(void)advance(p, k > 0 ? bytes - (size_t)k : bytes, p->window);
+	return count;
+}
+
+weir_status weir_producer_send_all(weir_producer *p, const weir_slice *records, void *const *tags, size_t n) {
+	for (size_t i = 0; i < n; i++) {
+		weir_status s = check_record(&p->client, records[i].data, records[i].len);
+		if (s != WEIR_OK)
+			return s;
+		if (records[i].len > p->out_cap - WEIR_FRAME_OVERHEAD)
+			return fail(&p->client, WEIR_INVALID, 0, "a record of %zu bytes does not fit the buffer of %zu",
+				records[i].len, p->out_cap);
+	}
+	for (size_t i = 0; i < n;)
+		i += send_some(p, records + i, tags + i, n - i);
+	return n == 0 || p->client.fd >= 0 ? WEIR_OK : WEIR_UNKNOWN;
 }
 
 weir_status weir_producer_send(weir_producer *p, const void *payload, size_t len, void *tag) {
-	weir_status s = check_record(&p->client, payload, len);
-	if (s != WEIR_OK)
-		return s;
-	if (len > p->out_cap - WEIR_FRAME_OVERHEAD)
-		return fail(
-			&p->client, WEIR_INVALID, 0, "a record of %zu bytes does not fit the buffer of %zu", len, p->out_cap);
-	(void)check_process(p);
-	if (p->inflight == p->window || p->out_cap - p->out_len < len + WEIR_FRAME_OVERHEAD)
-		(void)advance(p, p->window / 2); /* failures are reported through the callback */
-	p->tags[(p->first + p->inflight) % p->window] = tag;
-	p->inflight++;
-	if (p->client.fd < 0) {
-		pause_before_connect(p);
-		if (connect_to(&p->client) != WEIR_OK)
-			return fail_in_flight(p);
-	}
-	uint8_t *at = p->out + p->out_len;
-	weir_encode_header(at, WEIR_T_PUSH, p->durability, (uint32_t)len);
-	memcpy(at + WEIR_HEADER_LEN, payload, len);
-	put32(at + WEIR_HEADER_LEN + len, weir_crc32(0, payload, len));
-	p->out_len += len + WEIR_FRAME_OVERHEAD;
-	return WEIR_OK;
+	return weir_producer_send_all(p, &(weir_slice){payload, len}, &tag, 1);
 }
 
-weir_status weir_producer_flush(weir_producer *p) { return p->inflight == 0 ? WEIR_OK : advance(p, 0); }
+weir_status weir_producer_flush(weir_producer *p) { return p->inflight == 0 ? WEIR_OK : advance(p, 0, 0); }
 
 weir_status weir_producer_close(weir_producer *p) {
 	weir_status s = weir_producer_flush(p);

@@ -4,6 +4,8 @@
  * It needs C11, POSIX and libc only (and zlib for crc32, with WEIR_USE_ZLIB). The caller owns every
  * handle and buffer; only TLS connections allocate. A handle is not thread-safe.
  *
+ * The layout of the structs and the numbers of the enums are part of the ABI of libweir.so.1.
+ *
  * An ack means stored, not delivered: WEIR_OK means the record has the requested durability. After
  * WEIR_TRANSIENT or WEIR_UNKNOWN the record may or may not be stored: resend it and expect a
  * possible duplicate. After WEIR_REFUSED it is not stored, and resending will not help. */
@@ -86,8 +88,9 @@ typedef struct {
 
 /* weir_init initializes a handle, which connects on first use. A NULL path selects the environment
  * variable WEIR_SOCKET, or else weir-data/weir.sock. weir+tls://HOST:PORT selects a remote daemon
- * and requires a build with OpenSSL. timeout_ms bounds each call; 0 means 30 seconds. It returns
- * WEIR_INVALID if path is too long for a socket address. */
+ * and requires a build with OpenSSL. timeout_ms bounds each call, which keeps trying to connect
+ * while the daemon restarts; 0 means 30 seconds. It returns WEIR_INVALID
+ * if path is too long for a socket address. */
 weir_status weir_init(weir_client *c, const char *path, int timeout_ms);
 
 /* weir_close closes the connection. The handle may be used again. */
@@ -124,7 +127,7 @@ typedef struct {
 	void *context;
 	void **tags; /* ring buffer: tags of the records in flight */
 	size_t window, first, inflight;
-	uint8_t *out; /* frames not yet written */
+	uint8_t *out; /* frames of the records in flight */
 	size_t out_cap, out_len;
 	uint8_t in[WEIR_FRAME_OVERHEAD * 256];
 	size_t in_len;
@@ -134,14 +137,14 @@ typedef struct {
 
 typedef struct {
 	const char *path;   /* as for weir_init */
-	int timeout_ms;     /* reply timeout; 0: 30 seconds */
+	int timeout_ms;     /* bounds connecting, and waiting for a reply; 0: 30 seconds */
 	int max_backoff_ms; /* 0: 5 seconds */
 	weir_durability durability;
 	weir_outcome_fn outcome;
 	void *context;
 	void **tags; /* array of window elements */
 	size_t window;
-	void *buffer; /* write buffer; must fit the largest record plus WEIR_FRAME_OVERHEAD */
+	void *buffer; /* holds the records in flight, each with WEIR_FRAME_OVERHEAD; must fit the largest */
 	size_t buffer_len;
 } weir_producer_options;
 
@@ -149,14 +152,21 @@ typedef struct {
  * it. */
 weir_status weir_producer_init(weir_producer *p, const weir_producer_options *o);
 
-/* weir_producer_send copies a record into the write buffer. The buffer is written only when it or
- * the window is full, or on a flush. The call blocks while the window is full. If it returns
- * WEIR_INVALID, the record gets no outcome. Otherwise the callback receives the outcome, possibly
- * before the call returns. */
+/* weir_producer_send writes a record to the daemon without waiting for its reply. It blocks while
+ * the window or the buffer is full. If it returns WEIR_INVALID, the record gets no outcome.
+ * Otherwise the callback receives the outcome, during this call or a later one. */
 weir_status weir_producer_send(weir_producer *p, const void *payload, size_t len, void *tag);
 
-/* weir_producer_flush writes the buffered frames and waits until every record has an outcome. The
- * result describes the connection, not the records. */
+/* weir_producer_send_all is like n calls of weir_producer_send, with fewer system calls. If it
+ * returns WEIR_INVALID, none of the records is sent. */
+weir_status weir_producer_send_all(weir_producer *p, const weir_slice *records, void *const *tags, size_t n);
+
+/* weir_producer_poll reports the outcomes that have arrived, without blocking. The result describes
+ * the connection. */
+weir_status weir_producer_poll(weir_producer *p);
+
+/* weir_producer_flush waits until every record has an outcome. The result describes the connection,
+ * not the records. */
 weir_status weir_producer_flush(weir_producer *p);
 
 /* weir_producer_close flushes and closes. */

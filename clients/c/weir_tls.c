@@ -158,8 +158,12 @@ void *weir_tls_dial(const char *address, int timeout_ms, int *fd, char *why, siz
 	host[n] = 0;
 	ERR_clear_error();
 	*fd = dial(host, colon + 1, timeout_ms);
-	if (*fd < 0)
-		return format_error(why, why_len, "connect");
+	if (*fd < 0) {
+		int sys = errno;
+		format_error(why, why_len, "connect");
+		errno = sys;
+		return NULL;
+	}
 	errno = 0;
 	SSL *tls = prepare(host, *fd);
 	if (tls == NULL)

@@ -8,9 +8,12 @@
 
 #define WEIR_TLS_SCHEME "weir+tls://"
 
+#pragma GCC visibility push(hidden)
+
 /* weir_tls_dial connects and authenticates to an address that starts with WEIR_TLS_SCHEME
  * (docs/wire.md, "Over the network"). It returns the connection and stores its non-blocking socket
- * in *fd. On failure it returns NULL and writes the reason to why. */
+ * in *fd. On failure it returns NULL and writes the reason to why; errno is ECONNREFUSED if
+ * nothing listens. */
 void *weir_tls_dial(const char *address, int timeout_ms, int *fd, char *why, size_t why_len);
 
 /* weir_tls_send and weir_tls_recv behave like send and recv on a non-blocking socket. */
@@ -22,5 +25,7 @@ int weir_tls_buffered(void *tls);
 
 /* weir_tls_free frees the connection, but not its socket. */
 void weir_tls_free(void *tls);
+
+#pragma GCC visibility pop
 
 #endif

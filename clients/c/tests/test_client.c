@@ -359,8 +359,13 @@ static void test_producer_loses_its_window(void) {
 		.window = 32, .buffer = buffer,
 		.buffer_len = sizeof buffer};
 	weir_producer_init(&p, &options);
-	for (intptr_t i = 0; i < 20; i++)
-		weir_producer_send(&p, "payload", 7, (void *)i);
+	weir_slice records[20];
+	void *numbers[20];
+	for (intptr_t i = 0; i < 20; i++) {
+		records[i] = (weir_slice){"payload", 7};
+		numbers[i] = (void *)i;
+	}
+	weir_producer_send_all(&p, records, numbers, 20);
 	CHECK(weir_producer_flush(&p) == WEIR_UNKNOWN, "the connection is lost");
 	CHECK(o.n == 20 && o.statuses[0] == WEIR_OK, "%d outcomes, the first %d", o.n, (int)o.statuses[0]);
 	for (int i = 1; i < o.n; i++)
@@ -402,6 +407,7 @@ static void test_fork(void) {
 	unlink(s.path);
 	pid_t pid = fork_test();
 	if (pid == 0) {
+		c.timeout_ms = 100;
 		CHECK(weir_push(&c, WEIR_DURABLE, "child", 5) == WEIR_UNKNOWN, "the child used the parent's connection");
 		weir_close(&c);
 		end_child();
@@ -447,6 +453,12 @@ static void test_producer_fork(int child_sends) {
 	stop(&first);
 	stop(&second);
 }
+
+#if defined(__LP64__)
+_Static_assert(sizeof(weir_client) == 296 && sizeof(weir_producer) == 5520 && sizeof(weir_producer_options) == 72 &&
+		sizeof(weir_coordinate) == 304,
+	"a struct of libweir.so.1 changed its size");
+#endif
 
 int main(void) {
 	test_arguments();

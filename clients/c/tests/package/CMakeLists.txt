@@ -1,0 +1,5 @@
+cmake_minimum_required(VERSION 3.16)
+project(user LANGUAGES C)
+find_package(weir 1 REQUIRED)
+add_executable(health ../health.c)
+target_link_libraries(health weir::weir)
