@@ -31,7 +31,7 @@ except = $(filter-out $(shell $(GO) list $(1)),$(shell $(GO) list ./...))
 .PHONY: vulnerabilities run build test test-short test-all test-race test-cluster test-wine test-weida test-vectors \
 	faults faults-tools sinks-servers sinks-test docs release deb package-check clients lint lint-test demo simulate crash \
 	recover-bench flakes fuzz compare chaos cluster-chaos test-system bench-smoke clean help receivers-servers \
-	receivers sources-programs sources snapshots test-brokers test-servers
+	receivers sources-programs sources snapshots test-brokers test-servers frameworks
 
 run: build ## build weir and run it with the default configuration (ARGS="--sink http …" adds flags)
 	$(BIN)/weir run $(ARGS)
@@ -122,6 +122,9 @@ package-check: ## check that the release is reproducible, and that the package i
 
 clients: build ## build and test the clients whose toolchains are installed
 	clients/check.sh
+
+frameworks: build ## log from real frameworks through a kill and a restart of weir, and count the lines (ARGS="celery" selects)
+	clients/frameworks/run.sh $(ARGS)
 
 # With -trimpath, the macOS checks share their compiled packages with the release.
 lint: DARWIN := GOOS=darwin GOARCH=arm64 CGO_ENABLED=0
