@@ -81,7 +81,8 @@ sinks-servers: ## install missing servers for the sink tests (PostgreSQL, MariaD
 	.ci/install sinks
 
 sinks-test: sinks-servers ## test the sinks against real servers that get killed, and check the ledgers
-	CI=true $(TEST) -count=1 -race $(SERVER_SINKS)
+	.ci/install versions
+	CI=true SINKS=all $(TEST) -count=1 -race $(SERVER_SINKS)
 	CI=true $(TEST) -count=1 -tags servers ./cmd/weir
 	CI=true $(TEST) -count=1 -tags cluster,servers ./cmd/weida
 

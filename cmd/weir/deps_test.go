@@ -81,6 +81,7 @@ var edges = map[string][]string{
 	"sinks":          {"wab/record"},
 	"sinks/filesink": {"sinks", "internal/ownership", "internal/setting", "wab/record", "wab/vfs"},
 	"sinks/httpsink": {
+		"sinks/internal/auth", "sinks/internal/jsonscan",
 		"internal/flow", "internal/setting", "internal/storedhttp", "sinks", "sinks/setup", "wab/record",
 		"github.com/hashicorp/go-retryablehttp", "google.golang.org/protobuf/encoding/protowire",
 		"github.com/klauspost/compress/gzip", "github.com/klauspost/compress/zstd",
@@ -93,12 +94,21 @@ var edges = map[string][]string{
 		"internal/launch", "internal/testaddr", "internal/testtier", "sinks", "wab/record", "go.uber.org/goleak",
 	},
 	"sinks/setup": {"internal/setting", "golang.org/x/sys/unix"},
+	"sinks/internal/auth": {
+		"internal/setting", "sinks", "sinks/setup", "golang.org/x/oauth2/...", "github.com/aws/aws-sdk-go-v2/...",
+		"github.com/aws/smithy-go/...",
+	},
+	"sinks/internal/jsonscan": {},
+	"sinks/internal/patience": {"internal/flow", "sinks"},
+	"sinks/internal/sqlsink":  {"internal/setting", "sinks", "sinks/internal/jsonscan", "sinks/setup", "wab/record"},
 	"sinks/natssink": {
+		"sinks/internal/patience",
 		"internal/setting", "sinks", "sinks/setup", "wab/record", "github.com/nats-io/nats.go/...",
 		"github.com/nats-io/nkeys",
 	},
 	"sinks/natssink/natstest": {"internal/testaddr", "sinks/sinktest", "github.com/nats-io/nats.go/..."},
 	"sinks/kafkasink": {
+		"sinks/internal/auth", "sinks/internal/patience",
 		"internal/setting", "sinks", "sinks/setup", "wab/record", "github.com/twmb/franz-go/pkg/kerr",
 		"github.com/twmb/franz-go/pkg/kgo",
 		"github.com/twmb/franz-go/pkg/kmsg", "github.com/twmb/franz-go/pkg/sasl/...",
@@ -108,10 +118,12 @@ var edges = map[string][]string{
 		"github.com/twmb/franz-go/pkg/kgo", "github.com/twmb/franz-go/pkg/kmsg",
 	},
 	"sinks/pgsink": {
+		"sinks/internal/patience", "sinks/internal/sqlsink",
 		"internal/setting", "sinks", "sinks/setup", "wab/record", "github.com/jackc/pgx/v5",
 		"github.com/jackc/pgx/v5/pgconn",
 	},
 	"sinks/clickhousesink": {
+		"sinks/internal/patience", "sinks/internal/sqlsink",
 		"internal/setting", "sinks", "sinks/setup", "wab/record", "github.com/ClickHouse/clickhouse-go/v2/...",
 	},
 	"sinks/clickhousesink/clickhousetest": {
@@ -119,12 +131,14 @@ var edges = map[string][]string{
 		"github.com/ClickHouse/clickhouse-go/v2/...",
 	},
 	"sinks/mysqlsink": {
+		"sinks/internal/patience", "sinks/internal/sqlsink",
 		"internal/setting", "sinks", "sinks/setup", "wab/record",
 		"github.com/go-sql-driver/mysql",
 	},
 	"sinks/mysqlsink/mysqltest": {"internal/testaddr", "sinks/sinktest", "github.com/go-sql-driver/mysql"},
 	"sinks/pgsink/pgtest":       {"internal/testaddr", "internal/testtier", "sinks/sinktest", "github.com/jackc/pgx/v5"},
 	"sinks/s3sink": {
+		"sinks/internal/patience",
 		"internal/setting", "sinks", "sinks/filesink", "sinks/setup", "github.com/aws/aws-sdk-go-v2/...",
 		"github.com/aws/smithy-go/...",
 		"github.com/klauspost/compress/gzip", "github.com/klauspost/compress/zstd",

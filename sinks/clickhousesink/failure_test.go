@@ -225,7 +225,7 @@ func TestTLS(t *testing.T) {
 
 func TestColumnNamesMayContainDots(t *testing.T) {
 	server := clickhousetest.Start(t, "")
-	server.Exec("CREATE TABLE t (`record.id` String, `record.payload` String) ENGINE = Memory")
+	server.Exec("CREATE TABLE t (`record.id` String, `record.payload` String) ENGINE = TinyLog")
 	s := sinktest.Open(t, New, Options{
 		URL: server.URL("weir"), PasswordFile: clickhousetest.PasswordFile(t),
 		Table: "default.t", IDColumn: "record.id", PayloadColumn: "record.payload",

@@ -9,6 +9,8 @@
 //	server down, connection lost, timeout, TLS or DNS error       retry
 //	too many parts (252), out of memory (241), any unlisted code  retry
 //	bad login, database, table, column, type, grant or setting    hold
+//	an engine that drops rows, an id column that cuts ids         hold, not sent
+//	a record that the payload column would pad or cut             reject, isolated, not sent
 //	bad value or constraint, including in a materialized view     reject: drain finds the row
 //
 // The noclickhouse build tag excludes the ClickHouse client; New then returns an error.
@@ -21,6 +23,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/sinks/internal/sqlsink"
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
@@ -51,6 +54,7 @@ type Options struct {
 	SegmentColumn  string
 	IndexColumn    string
 	AppendedColumn string
+	AcceptLoss     bool
 
 	Connections    int
 	ConnectTimeout time.Duration
@@ -79,9 +83,12 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("index_column", &o.IndexColumn, "", "UInt64 column for the record's index in its segment. Empty: none.")
 	s.Text("appended_column", &o.AppendedColumn, "",
 		"DateTime or DateTime64 column for the time weir stored the record. Empty: none.")
+	s.Bool("accept_loss", &o.AcceptLoss, "Deliver to a table that keeps rows only in memory, or that merges "+
+		"different records because its ORDER BY lacks the id.")
 	s.Int("connections", &o.Connections, 4, "Maximum open connections.").Between(1, 64)
 	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second, "Timeout for connecting.")
-	s.Time("timeout", &o.Timeout, 30*time.Second, "Timeout for one batch, including connecting.")
+	s.Time("timeout", &o.Timeout, 30*time.Second,
+		"A batch fails if nothing of it is sent and no response arrives for this long.")
 }
 
 // Target describes the destination, without secrets.
@@ -117,13 +124,17 @@ func (o *Options) address(u *url.URL) string {
 // resolve applies defaults to o and validates it.
 func resolve(o Options) (Options, error) {
 	f := setting.Complete(section, &o)
-	o.checkURL(f)
-	o.password().Check(f, "password")
-	o.tlsFiles().Check(f)
-	setup.Columns{
-		ID: o.IDColumn, Payload: o.PayloadColumn, Segment: o.SegmentColumn, Index: o.IndexColumn,
-		Appended: o.AppendedColumn,
-	}.Check(f, o.Table, "database", maxNameBytes)
+	sqlsink.Dialect{
+		Section: section, Schemes: []string{"clickhouse"}, Qualifier: "database", MaxNameBytes: maxNameBytes,
+		CheckURL: checkURL,
+	}.Check(f, sqlsink.Options{
+		URL: o.URL, Password: o.password(), Table: o.Table,
+		TLS: o.tlsFiles(),
+		Columns: setup.Columns{
+			ID: o.IDColumn, Payload: o.PayloadColumn, Segment: o.SegmentColumn, Index: o.IndexColumn,
+			Appended: o.AppendedColumn,
+		},
+	})
 	for key, name := range map[string]string{
 		"table": o.Table, "id_column": o.IDColumn, "payload_column": o.PayloadColumn, "segment_column": o.SegmentColumn,
 		"index_column": o.IndexColumn, "appended_column": o.AppendedColumn,
@@ -137,19 +148,7 @@ func resolve(o Options) (Options, error) {
 }
 
 // checkURL never quotes the URL in an error, because it may contain a password.
-func (o *Options) checkURL(f *setting.Faults) {
-	if o.URL == "" {
-		f.Add("url", "is required")
-		return
-	}
-	u, err := url.Parse(o.URL)
-	if err != nil {
-		f.Add("url", "is not a URL")
-		return
-	}
-	f.If(u.Scheme != "clickhouse", "url", "must start with clickhouse://")
+func checkURL(f *setting.Faults, u *url.URL) {
 	f.If(u.Host == "", "url", "has no host")
-	_, secret := u.User.Password()
-	f.If(secret, "url", "contains a password: use sink.clickhouse.password_file")
 	f.If(u.RawQuery != "", "url", "must not have query parameters: use configuration keys instead")
 }

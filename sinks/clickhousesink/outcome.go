@@ -13,6 +13,8 @@ import (
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
+const codeAccessDenied = 497
+
 // outcomeOf maps a statement's result to the outcome of all its rows.
 func outcomeOf(err error) sinks.Outcome {
 	if err == nil {

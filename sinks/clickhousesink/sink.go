@@ -17,6 +17,8 @@ import (
 	"github.com/ClickHouse/clickhouse-go/v2/lib/driver"
 
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/internal/patience"
+	"github.com/weir-agent/weir/sinks/internal/sqlsink"
 	"github.com/weir-agent/weir/sinks/setup"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -45,6 +47,10 @@ type Sink struct {
 type session struct {
 	conns  *setup.Conns
 	client driver.Conn
+
+	checked     time.Time
+	rule        sqlsink.Rule // of the payload column
+	distributed bool         // the table forwards its rows
 }
 
 func (s *session) close() {
@@ -107,7 +113,7 @@ func (s *Sink) open() (*session, error) {
 			Password: password,
 		},
 		MaxOpenConns: 1, MaxIdleConns: 1,
-		DialTimeout: 2 * o.Timeout, ReadTimeout: 2 * o.Timeout, // insert's timeout fires first
+		DialTimeout: 2 * o.Timeout, ReadTimeout: o.Timeout + time.Hour, // insert's timeout fires first
 		DialContext: func(ctx context.Context, address string) (net.Conn, error) {
 			conn, err := conns.Dial(ctx, "tcp", address)
 			if err != nil || secure == nil {
@@ -123,7 +129,7 @@ func (s *Sink) open() (*session, error) {
 	if err != nil {
 		return nil, configErr("url: %w", err)
 	}
-	return &session{conns, client}, nil
+	return &session{conns: conns, client: client}, nil
 }
 
 // Close closes every connection, so a Deliver in progress returns Retry. It may be called more than
@@ -147,11 +153,16 @@ func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	if len(b.Records) == 0 {
 		return nil
 	}
-	return sinks.Same(len(b.Records), outcomeOf(s.insert(ctx, b.Records)))
+	ctx, a := patience.Begin(ctx, s, s.opts.Timeout, errTimeout)
+	defer a.End()
+	out := make([]sinks.Outcome, len(b.Records))
+	err := s.insert(ctx, a, b.Records, out)
+	return sqlsink.Fill(out, a.Mark(outcomeOf(a.Cause(err))))
 }
 
-// insert returns nil once the server has stored the records.
-func (s *Sink) insert(parent context.Context, records []record.Record) error {
+// insert returns nil once the server has stored the records. It stores a Reject in out for those that
+// the table would alter.
+func (s *Sink) insert(ctx context.Context, a *patience.Attempt, records []record.Record, out []sinks.Outcome) error {
 	s.mu.Lock()
 	closed := s.closed
 	if !closed {
@@ -162,13 +173,9 @@ func (s *Sink) insert(parent context.Context, records []record.Record) error {
 		return setup.ErrClosed
 	}
 	defer s.wg.Done()
-	ctx, cancel := context.WithTimeoutCause(parent, s.opts.Timeout, errTimeout)
-	defer cancel()
-	defer context.AfterFunc(s.ctx, cancel)()
-	select {
-	case s.slots <- struct{}{}:
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	defer context.AfterFunc(s.ctx, a.Cancel)()
+	if err := a.Acquire(s.slots); err != nil {
+		return err
 	}
 	defer func() { <-s.slots }()
 	sess, err := s.acquire()
@@ -176,29 +183,35 @@ func (s *Sink) insert(parent context.Context, records []record.Record) error {
 		return err
 	}
 	stop := context.AfterFunc(ctx, sess.conns.Close)
-	err = s.insertOn(ctx, sess.client, records)
+	a.FollowAll(sess.conns.All)
+	if err = sess.check(ctx, &s.opts); err == nil {
+		if records = sqlsink.Keep(records, out, sess.rule); len(records) > 0 {
+			err = s.insertOn(ctx, a, sess, records)
+		}
+	}
 	reusable := stop()
 	s.release(sess, reusable && (err == nil || outcomeOf(err).Verdict == sinks.Reject))
-	if err != nil && ctx.Err() != nil {
-		return context.Cause(ctx) // the client's own error text varies
-	}
 	return err
 }
 
-func (s *Sink) insertOn(ctx context.Context, client driver.Conn, records []record.Record) error {
+func (s *Sink) insertOn(ctx context.Context, a *patience.Attempt, sess *session, records []record.Record) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	server, err := client.ServerVersion() // cached from the handshake
+	server, err := sess.client.ServerVersion() // cached from the handshake
 	if err != nil {
 		return err
 	}
+	settings := clickhouse.Settings{}
 	// Since 21.11, a user's profile can make the server confirm rows that it has only buffered.
 	// Older servers reject this setting. async_insert=0 is not enough: a table can override it.
 	if v := server.Version; v.Major > 21 || v.Major == 21 && v.Minor >= 11 {
-		ctx = clickhouse.Context(ctx, clickhouse.WithSettings(clickhouse.Settings{"wait_for_async_insert": 1}))
+		settings["wait_for_async_insert"] = 1
 	}
-	batch, err := client.PrepareBatch(ctx, s.sql)
+	if sess.distributed { // by default it confirms rows that it has only queued
+		settings["insert_distributed_sync"] = 1
+	}
+	batch, err := sess.client.PrepareBatch(clickhouse.Context(ctx, clickhouse.WithSettings(settings)), s.sql)
 	if err != nil {
 		return err
 	}
@@ -209,6 +222,7 @@ func (s *Sink) insertOn(ctx context.Context, client driver.Conn, records []recor
 			return errors.Join(err, batch.Abort())
 		}
 	}
+	a.Sending()
 	return batch.Send()
 }
 

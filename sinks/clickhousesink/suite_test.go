@@ -24,6 +24,7 @@ func TestSuite(t *testing.T) {
 		proxy := sinktest.NewProxy(t, "tcp", server.Address)
 		s := sinktest.Open(t, New, Options{
 			URL: "clickhouse://weir@" + proxy.Address, PasswordFile: clickhousetest.PasswordFile(t), Table: table,
+			AcceptLoss: true,
 		})
 		return sinktest.Fixture{Sink: s, Stall: proxy.Stall, Got: func() (all [][]byte) {
 			for _, r := range server.Rows("SELECT record_id, payload FROM " + table) {

@@ -72,6 +72,13 @@ func (b *body) position() (int, bool) {
 	return b.offset, b.consumed || b.size == 0
 }
 
+// bytes returns the data, which is valid until release.
+func (b *body) bytes() []byte {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.data
+}
+
 func (b *body) release() {
 	b.mu.Lock()
 	b.data = nil
@@ -189,17 +196,21 @@ func linesBytes(records []record.Record, action string) int {
 }
 
 // appendLines appends a line for each record that has no outcome yet, and returns how many it
-// appended. Records that contain a line break get a Reject in out instead.
-func appendLines(dst []byte, records []record.Record, action string, out []sinks.Outcome) ([]byte, int) {
-	sent := 0
+// appended. Records that contain a line break get a Reject in out instead, unless they are JSON.
+func (s *settings) appendLines(dst []byte, records []record.Record, out []sinks.Outcome) ([]byte, int) {
+	sent, action := 0, s.BulkAction
 	for i := range records {
 		if out[i].Verdict != sinks.Invalid {
 			continue
 		}
 		p := records[i].Payload
 		if bytes.IndexByte(p, '\n') >= 0 || bytes.IndexByte(p, '\r') >= 0 {
-			out[i] = rejected(reasonNotALine)
-			continue
+			var compact bytes.Buffer
+			if s.Payload != PayloadJSON || json.Compact(&compact, p) != nil {
+				out[i] = rejected(reasonNotALine)
+				continue
+			}
+			p = compact.Bytes()
 		}
 		if action != BulkActionNone {
 			dst = append(append(append(dst, `{"`...), action...), `":{"_id":"`...)

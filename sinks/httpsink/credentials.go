@@ -3,7 +3,6 @@ package httpsink
 import (
 	"bytes"
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -94,7 +93,7 @@ func (s *settings) credentials(f credentialFiles) (*credentials, error) {
 	}
 	switch {
 	case token != "":
-		c.header["Authorization"] = []string{"Bearer " + token}
+		c.header[s.tokenHeader] = []string{s.tokenPrefix + token}
 	case s.Username != "":
 		pair := base64.StdEncoding.EncodeToString([]byte(s.Username + ":" + password))
 		c.header["Authorization"] = []string{"Basic " + pair}
@@ -119,9 +118,9 @@ func (s *settings) credentials(f credentialFiles) (*credentials, error) {
 	}
 	c.addProxySecrets()
 	if s.url != nil && s.url.Scheme == "https" {
-		config, err := s.tlsConfig(f)
+		config, err := s.tlsFiles(f).Config()
 		if err != nil {
-			all = append(all, err)
+			all = append(all, &setup.ConfigError{Section: section, Err: err})
 		}
 		c.tls = config
 	}
@@ -165,21 +164,13 @@ func (c *credentials) addProxySecrets() {
 	}
 }
 
-func (s *settings) tlsConfig(f credentialFiles) (*tls.Config, error) {
-	config := &tls.Config{MinVersion: tls.VersionTLS12}
-	var all []error
+// tlsFiles returns the TLS files that could be read. readFiles reports the others.
+func (s *settings) tlsFiles(f credentialFiles) (t setup.TLS) {
 	if len(f.cert) > 0 && len(f.key) > 0 {
-		pair, err := tls.X509KeyPair(f.cert, f.key)
-		if err != nil {
-			all = append(all, fmt.Errorf("sink.http.cert_file, sink.http.key_file: %w", err))
-		}
-		config.Certificates = []tls.Certificate{pair}
+		t.CertFile, t.KeyFile = s.CertFile, s.KeyFile
 	}
 	if len(f.ca) > 0 {
-		config.RootCAs = x509.NewCertPool()
-		if !config.RootCAs.AppendCertsFromPEM(f.ca) {
-			all = append(all, errors.New("sink.http.ca_file: contains no certificate in PEM form"))
-		}
+		t.CAFile = s.CAFile
 	}
-	return config, errors.Join(all...)
+	return t
 }

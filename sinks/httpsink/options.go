@@ -14,6 +14,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/internal/auth"
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
@@ -43,6 +44,9 @@ const (
 	BulkActionIndex  = "index"
 )
 
+// section is the sink's section in the configuration file.
+const section = "sink.http"
+
 const (
 	defaultConcurrency = 64
 	maxConcurrency     = 1024
@@ -52,6 +56,7 @@ const (
 // describes each field.
 type Options struct {
 	URL         string
+	Preset      string
 	Method      string
 	Format      string
 	ContentType string
@@ -84,6 +89,15 @@ type Options struct {
 	ExpectBody   string
 	Partial      string
 	BulkAction   string
+
+	Labels            map[string]string
+	IndexerAck        bool
+	IndexerAckTimeout time.Duration
+	MaxRecordBytes    int
+
+	OAuth                 auth.OAuth
+	AWSService, AWSRegion string
+	AWS                   auth.AWS
 }
 
 // Declare declares the settings of the [sink.http] section.
@@ -92,6 +106,7 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("url", &o.URL, "", "Destination URL, http or https. Its path may contain placeholders: {id} for the "+
 		"Idempotency-Key, {segment} and {index} for the record's position in the log, {host} for the local host "+
 		"name. Required.").Address()
+	o.declarePreset(s)
 	s.Choice("method", &o.Method, "POST or PUT. PUT requires {id}, or {segment} and {index}, in the URL.",
 		http.MethodPost, http.MethodPut)
 	s.Choice("format", &o.Format, "raw sends one record per request; ndjson and json send one batch. template sends "+
@@ -99,8 +114,8 @@ func (o *Options) Declare(s *setting.Section) {
 		"source.http unchanged, appending their path to the URL, and sends other records like raw.", FormatRaw,
 		FormatNDJSON, FormatJSON, FormatTemplate, FormatRequest)
 	s.Text("record", &o.Record, "", "For format template: the Go template for each record. It can use {{.Payload}}, "+
-		"{{.JSON.NAME}}, {{.ID}}, {{.Segment}}, {{.Index}}, {{.Appended}} and {{.Host}}, and the functions json, "+
-		"base64 and unix. A record that lacks a referenced field becomes a dead letter.")
+		"{{.JSON.NAME}}, {{.ID}}, {{.Segment}}, {{.Index}}, {{.Appended}}, {{.Time}} and {{.Host}}, and the "+
+		"functions json, base64 and unix. A record that lacks a referenced field becomes a dead letter.")
 	s.Text("prefix", &o.Prefix, "", "For format template: text before the first record of a request.")
 	s.Text("separator", &o.Separator, "", "For format template: text between records.")
 	s.Text("suffix", &o.Suffix, "", "For format template: text after the last record.")
@@ -116,6 +131,7 @@ func (o *Options) Declare(s *setting.Section) {
 	setup.DeclareSecret(s, "token", "a bearer token", &o.TokenFile, &o.TokenEnv)
 	s.Text("username", &o.Username, "", "User name for basic authentication.")
 	setup.DeclareSecret(s, "password", "the password", &o.PasswordFile, &o.PasswordEnv)
+	o.declareHosted(s)
 	s.Text("cert_file", &o.CertFile, "", "Client certificate, PEM. Reloaded when it changes.")
 	s.Text("key_file", &o.KeyFile, "", "Key of the client certificate, PEM. Reloaded when it changes.")
 	s.Text("ca_file", &o.CAFile, "", "Certificate authorities to trust instead of the system's, PEM. "+
@@ -171,6 +187,7 @@ func (o *Options) MaxRetryAfter() time.Duration { return o.RetryAfterMax }
 // settings are validated Options with defaults applied.
 type settings struct {
 	Options
+	preset
 	url     *url.URL
 	host    string      // Host header; empty to use the URL's host
 	fixed   http.Header // headers for every request, excluding credentials
@@ -188,7 +205,7 @@ type settings struct {
 // resolve applies the defaults to o and validates it, without reading any file.
 func resolve(o Options) (settings, *setting.Faults) {
 	s := settings{Options: o}
-	f := setting.Complete("sink.http", &s.Options)
+	f := setting.Complete(section, &s.Options)
 	if s.Concurrency == 0 {
 		s.Concurrency = defaultConcurrency
 		if s.Format == FormatRequest {
@@ -197,7 +214,9 @@ func resolve(o Options) (settings, *setting.Faults) {
 	}
 	s.checkURL(f)
 	s.checkPlaceholders(f)
+	s.applyPreset(f)
 	s.checkCredentials(f)
+	s.checkHosted(f)
 	s.checkHeaders(f)
 	s.checkPartial(f)
 	s.checkReplay(f)
@@ -345,7 +364,7 @@ func (s *settings) checkHeader(f *setting.Faults, key, name string) bool {
 		f.Add(key, "%q is not a header name", name)
 	case reservedHeader(canonical):
 		f.Add(key, "%s is set by the sink itself", name)
-	case canonical == "Authorization" && (s.Username != "" || s.TokenFile != "" || s.TokenEnv != ""):
+	case canonical == "Authorization" && s.authorizes():
 		f.Add(key, "%s cannot be combined with a token or user name", name)
 	case canonical == "Host" && key != "headers":
 		f.Add(key, "Host is not a secret: set it in headers")

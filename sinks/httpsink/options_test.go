@@ -85,7 +85,7 @@ func TestInvalidOptions(t *testing.T) {
 		"cert alone":       {Options{URL: url, CertFile: text}, "sink.http.cert_file: must be set together"},
 		"bad pair": {
 			Options{URL: url, CertFile: text, KeyFile: text},
-			"sink.http.cert_file, sink.http.key_file: ",
+			"sink.http.cert_file, key_file: ",
 		},
 		"bad ca":         {Options{URL: url, CAFile: text}, "sink.http.ca_file: "},
 		"ca with http":   {Options{URL: "http://x/", CAFile: text}, "sink.http.url: is http"},

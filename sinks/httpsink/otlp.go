@@ -2,13 +2,43 @@ package httpsink
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"strings"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/weir-agent/weir/sinks"
 )
+
+func (s *settings) useOTLP() {
+	s.defaultPath("/v1/logs")
+	s.ContentType = cmp.Or(s.ContentType, "application/json")
+	s.warning = "an OpenTelemetry Collector answers before it exports, unless its exporters have a persistent " +
+		"queue or wait for the result"
+	if !strings.Contains(s.ContentType, "json") {
+		return
+	}
+	want := "resource"
+	for path, field := range map[string]string{"/logs": "logs", "/traces": "spans", "/metrics": "metrics"} {
+		if s.pathEndsIn("/v1" + path) {
+			want += field
+		}
+	}
+	s.Payload = PayloadJSON
+	s.vet = func(payload []byte) error { // receivers ignore unknown fields, and accept an empty request
+		var fields map[string]json.RawMessage
+		_ = json.Unmarshal(payload, &fields) // another value has no fields
+		for name := range fields {
+			if strings.HasPrefix(strings.ToLower(strings.ReplaceAll(name, "_", "")), want) {
+				return nil
+			}
+		}
+		return errors.New("the record is not an OTLP export request for this URL's signal")
+	}
+}
 
 // otlpOutcome checks a successful OTLP export response for partial success. If the receiver
 // discarded any items, the request is rejected so that it is kept as a dead letter. If the body

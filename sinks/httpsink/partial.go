@@ -15,7 +15,12 @@ type itemResult struct {
 	action string // bulk responses only
 	status int
 	text   string
+	// diverted is set if Elasticsearch has put the document in a failure store instead of the index.
+	diverted bool
 }
+
+// bulkFields are the fields of a bulk response that parseBulk needs.
+const bulkFields = "errors,items.*.status,items.*.error,items.*.failure_store"
 
 // applyItemResults fills the unset entries of out from a response that may have per-record results.
 // sent is the number of such entries. If Options.Partial requires per-record results and they
@@ -64,6 +69,9 @@ func (a *attempt) itemOutcome(item itemResult) sinks.Outcome {
 	if item.status == http.StatusConflict && cfg.BulkAction == BulkActionCreate && !overridden {
 		o.Verdict = sinks.Delivered // an earlier attempt already created the document
 	}
+	if item.diverted && o.Verdict == sinks.Delivered {
+		o.Verdict, item.text = sinks.Reject, "the document was not indexed: it is in the failure store, with the reason"
+	}
 	switch o.Verdict {
 	case sinks.Delivered:
 		return o
@@ -85,6 +93,8 @@ func parseBulk(body []byte, n int) ([]itemResult, error) {
 		Items  []map[string]struct {
 			Status int             `json:"status"`
 			Error  json.RawMessage `json:"error"`
+
+			FailureStore string `json:"failure_store"`
 		} `json:"items"`
 	}
 	if err := json.Unmarshal(body, &doc); err != nil {
@@ -108,7 +118,8 @@ func parseBulk(body []byte, n int) ([]itemResult, error) {
 			if result.Status < 200 || result.Status > 599 {
 				return nil, fmt.Errorf("an item of the bulk response has status %d", result.Status)
 			}
-			items = append(items, itemResult{action, result.Status, string(result.Error)})
+			diverted := result.FailureStore == "used"
+			items = append(items, itemResult{action, result.Status, string(result.Error), diverted})
 		}
 	}
 	return items, nil

@@ -69,7 +69,7 @@ func (w *worker) replay(r *record.Record) sinks.Outcome {
 // response, and sets up c to read that body. It returns nil if the status is enough.
 func (a *attempt) bodyClassifier(c *call) func(sinks.Outcome, []byte) sinks.Outcome {
 	bulk := storedhttp.IsBulk(c.url.Path)
-	if !bulk && !storedhttp.IsOTLP(c.url.Path) {
+	if !bulk && !storedhttp.IsOTLP(c.url.Path) && a.sink.cfg.Preset != PresetOTLP {
 		return nil
 	}
 	c.needBody = func(int) bool { return true }
@@ -77,15 +77,16 @@ func (a *attempt) bodyClassifier(c *call) func(sinks.Outcome, []byte) sinks.Outc
 		return a.otlpOutcome
 	}
 	q := c.url.Query()
-	q.Set("filter_path", "errors,items.*.status,items.*.error") // only the fields that parseBulk needs
-	c.url.RawQuery = q.Encode()
+	q.Set("filter_path", bulkFields)
+	to := *c.url // it may be the configured one
+	to.RawQuery, c.url = q.Encode(), &to
 	return a.bulkOutcome
 }
 
 // overridesHeader reports whether the configuration sets a header, which then takes precedence over
 // the stored one.
 func (s *settings) overridesHeader(field string) bool {
-	if field == "Authorization" && (s.Username != "" || s.TokenFile != "" || s.TokenEnv != "") {
+	if field == "Authorization" && s.authorizes() {
 		return true
 	}
 	for _, headers := range []map[string]string{s.Headers, s.HeaderFiles, s.HeaderEnv} {

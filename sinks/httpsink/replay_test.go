@@ -148,7 +148,8 @@ func TestBulkResponsesToStoredRequests(t *testing.T) {
 		if formatOutcomes(out) != tc.want {
 			t.Errorf("%s: %+v, want %s", tc.response, out, tc.want)
 		}
-		if got := e.all()[0].path; got != "/logs/_bulk?filter_path=errors%2Citems.%2A.status%2Citems.%2A.error" {
+		if got := e.all()[0].path; got != "/logs/_bulk?filter_path=errors%2Citems.%2A.status%2Citems.%2A.error"+
+			"%2Citems.%2A.failure_store" {
 			t.Errorf("asked for %s", got)
 		}
 	}

@@ -68,6 +68,9 @@ type worker struct {
 	x       *exchange
 	retry   *retryablehttp.Client
 	hasSlot bool // holds one of Sink.slots
+
+	secrets    []string    // of the current request, beside those of the attempt
+	respHeader http.Header // of the last response
 }
 
 // acquireSlot waits for a concurrency slot. The worker keeps its slot between records, because
@@ -140,9 +143,8 @@ func (w *worker) end() {
 	}
 }
 
-// send sends one request and returns its outcome. It also returns the response body if the request
-// succeeded and c.needBody asks for it.
-func (w *worker) send(c call) (o sinks.Outcome, respBody []byte) {
+// roundTrip is send for a request that is authorized.
+func (w *worker) roundTrip(c call) (o sinks.Outcome, respBody []byte) {
 	cfg := &w.sink.cfg
 	w.begin(c.body)
 	defer func() {
@@ -176,6 +178,7 @@ func (w *worker) send(c call) (o sinks.Outcome, respBody []byte) {
 		return o, nil
 	}
 	w.call.Progress()
+	w.respHeader = resp.Header
 	w.timer.Within(cfg.AnswerTimeout)
 	o, respBody = w.readResponse(resp, c.needBody)
 	if o.Verdict == sinks.Delivered && !c.body.sent() {
@@ -219,7 +222,8 @@ func backoff(_, _ time.Duration, n int, _ *http.Response) time.Duration {
 
 // readResponse converts a response to an outcome. It drains up to maxDrainBytes of the body so that
 // the connection can be reused.
-func (a *attempt) readResponse(resp *http.Response, needBody needBodyFunc) (sinks.Outcome, []byte) {
+func (w *worker) readResponse(resp *http.Response, needBody needBodyFunc) (sinks.Outcome, []byte) {
+	a := w.attempt
 	defer resp.Body.Close()
 	cfg := &a.sink.cfg
 	o := sinks.Outcome{Verdict: cfg.status.verdict(resp.StatusCode), Status: resp.StatusCode}
@@ -248,8 +252,14 @@ func (a *attempt) readResponse(resp *http.Response, needBody needBodyFunc) (sink
 	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxTextBytes)) // a partial read is enough for a reason
 	_, _ = io.CopyN(io.Discard, resp.Body, maxDrainBytes-maxTextBytes)
 	o.RetryAfter = retryAfter(resp.Header, time.Now(), cfg.RetryAfterMax)
-	o.Reason = a.reason("HTTP " + strconv.Itoa(resp.StatusCode) + ": " + string(text))
-	return o, nil
+	reason := "HTTP " + strconv.Itoa(resp.StatusCode) + ": " + string(text)
+	for _, secret := range w.secrets {
+		if secret != "" {
+			reason = strings.ReplaceAll(reason, secret, "[redacted]")
+		}
+	}
+	o.Reason = a.reason(reason)
+	return o, text
 }
 
 // checkExpected returns o, or a Hold if the response does not match ExpectHeader and ExpectBody.

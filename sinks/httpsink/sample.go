@@ -23,8 +23,12 @@ func (o Options) Sample() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	defer s.Close() // nothing was sent
-	r := sampleRecord
+	defer s.Close()     // nothing was sent
+	if s.cfg.hosted() { // ask no server for credentials
+		s.tokens, s.keys = nil, nil
+		s.creds.header["Authorization"] = []string{"(secret)"}
+	}
+	r := s.cfg.sample()
 	r.ID = record.ComputeID(r.Segment, r.Index, r.Payload)
 	sent := new(captureTransport)
 	a := &attempt{sink: s, client: &http.Client{Transport: sent}, creds: s.creds}
@@ -41,6 +45,21 @@ func (o Options) Sample() (string, error) {
 		return "", fmt.Errorf("the sample record %s cannot be sent: %s", r.Payload, out[0].Reason)
 	}
 	return sent.text(s.creds.secrets), nil
+}
+
+// sample returns a record of the kind that the endpoint takes.
+func (s *settings) sample() record.Record {
+	r := sampleRecord
+	switch {
+	case s.Preset == PresetInfluxDB:
+		r.Payload = []byte(`greetings message="hello" 1767323045`)
+		if !s.url.Query().Has("precision") {
+			r.Payload = []byte(`greetings message="hello"`)
+		}
+	case s.Preset == PresetOTLP:
+		r.Payload = []byte(`{"resourceLogs":[],"resourceSpans":[],"resourceMetrics":[]}`)
+	}
+	return r
 }
 
 // captureTransport records the request and responds with 200.

@@ -27,6 +27,7 @@ import (
 	"github.com/weir-agent/weir/internal/flow"
 	"github.com/weir-agent/weir/internal/storedhttp"
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/internal/auth"
 	"github.com/weir-agent/weir/sinks/setup"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -52,6 +53,12 @@ type Sink struct {
 	// last503 is the time of the last 503 response, in Unix nanoseconds.
 	last503 atomic.Int64
 
+	tokens *auth.Tokens // nil without OAuth
+	keys   *auth.Keys   // nil without AWS signatures
+
+	channels        chan string // Splunk's, while no request uses them
+	unknownSettings sync.Map    // the names that ClickHouse has refused
+
 	mu    sync.Mutex
 	creds *credentials // guarded by mu
 	pool  *connPool    // guarded by mu
@@ -72,13 +79,19 @@ func New(o Options) (*Sink, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Sink{
+	s := &Sink{
 		cfg:     cfg,
 		conns:   setup.NewConns(cfg.ConnectTimeout),
 		buffers: b,
 		slots:   make(chan struct{}, cfg.Concurrency),
 		creds:   creds,
-	}, nil
+
+		channels: make(chan string, maxIdleChannels),
+	}
+	if err := s.openHosted(); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return s, nil
 }
 
 // Close closes every connection, so running Deliver calls return Retry. It may be called more than
@@ -103,7 +116,9 @@ func (s *Sink) InOrder() bool { return s.cfg.Format == FormatRequest && s.cfg.Co
 
 // KeepsOrder reports whether a request with several records is accepted or refused as a whole, so
 // that batches may be used where no record may overtake another.
-func (s *Sink) KeepsOrder() bool { return !s.cfg.oneByOne() && s.cfg.Partial == PartialNone }
+func (s *Sink) KeepsOrder() bool {
+	return !s.cfg.oneByOne() && s.cfg.Partial == PartialNone && !s.cfg.keepsPart
+}
 
 // Deliver makes one attempt for each record of b. See sinks.Sink.
 func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
@@ -117,6 +132,9 @@ func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	if s.cfg.oneByOne() {
 		return a.sendEach(ctx, b.Records)
 	}
+	if s.cfg.Preset == PresetSplunk {
+		return a.sendAroundInvalid(ctx, b)
+	}
 	return a.sendBatch(ctx, b)
 }
 
@@ -128,6 +146,7 @@ type attempt struct {
 	creds     *credentials
 	reloadErr error        // why creds could not be reloaded, or nil
 	slotsHeld atomic.Int64 // slots held by its workers
+	invalid   int          // the record of the last batch that Splunk named, or -1
 }
 
 // notSent is the outcome of a record that is left for a later call.
@@ -191,17 +210,24 @@ func (w *worker) sendRecord(r *record.Record) sinks.Outcome {
 	if w.sink.cfg.Format == FormatRequest && storedhttp.Is(r.Payload) {
 		return w.replay(r)
 	}
-	if w.sink.cfg.Payload == PayloadJSON {
-		if err := jsonError(r.Payload); err != nil {
-			return rejected(err.Error())
-		}
+	if err := w.sink.cfg.unfit(r.Payload); err != nil {
+		return rejected(err.Error())
 	}
 	data, done := w.sink.buffers.encode(r.Payload)
 	content := newOwnedBody(bytes.Clone(data)) // net/http may read it after the request has failed
 	done()
 	header := maps.Clone(w.creds.header)
 	key := setRecordHeaders(header, r)
-	o, _ := w.send(call{w.sink.cfg.Method, w.sink.cfg.target(key, r), header, content, nil})
+	return w.sendAndRead(call{w.sink.cfg.Method, w.sink.cfg.target(key, r), header, content, nil})
+}
+
+// sendAndRead sends c. If its path shows that a success may report failures, it reads them.
+func (w *worker) sendAndRead(c call) sinks.Outcome {
+	classify := w.bodyClassifier(&c)
+	o, respBody := w.send(c)
+	if classify != nil && o.Verdict == sinks.Delivered {
+		return classify(o, respBody)
+	}
 	return o
 }
 
@@ -222,7 +248,11 @@ func appendedAt(r *record.Record) string { return r.Appended.UTC().Format(time.R
 func (a *attempt) sendBatch(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	out := make([]sinks.Outcome, len(b.Records))
 	cfg, pool := &a.sink.cfg, a.sink.buffers
-	cfg.rejectNonJSON(b.Records, out)
+	for i := range b.Records {
+		if err := cfg.unfit(b.Records[i].Payload); err != nil {
+			out[i] = rejected(err.Error())
+		}
+	}
 	key, sent := b.Key, 0
 	var plain *[]byte
 	switch cfg.Format {
@@ -234,7 +264,7 @@ func (a *attempt) sendBatch(ctx context.Context, b sinks.Batch) []sinks.Outcome 
 		*plain, sent = cfg.appendTemplate(*plain, b.Records, out)
 	default:
 		plain = pool.get(linesBytes(b.Records, cfg.BulkAction))
-		*plain, sent = appendLines(*plain, b.Records, cfg.BulkAction, out)
+		*plain, sent = cfg.appendLines(*plain, b.Records, out)
 	}
 	defer pool.put(plain)
 	if sent == 0 {
@@ -242,6 +272,9 @@ func (a *attempt) sendBatch(ctx context.Context, b sinks.Batch) []sinks.Outcome 
 	}
 	if sent < len(b.Records) && a.call.KeepOrder() {
 		return a.sendUpToRejected(ctx, b, out)
+	}
+	if cfg.maxRecords > 0 && sent > cfg.maxRecords || cfg.maxBytes > 0 && len(*plain) > cfg.maxBytes && sent > 1 {
+		return fill(out, sinks.Outcome{Verdict: sinks.Split, Reason: "the batch is too large for " + cfg.Preset})
 	}
 	if sent < len(b.Records) {
 		key = keyOfSent(b.Records, out)
@@ -257,13 +290,33 @@ func (a *attempt) sendBatch(ctx context.Context, b sinks.Batch) []sinks.Outcome 
 	to := cfg.target(key.String(), &b.Records[0])
 	w := worker{attempt: a, parent: ctx}
 	defer w.end()
-	o, respBody := w.send(call{cfg.Method, to, header, content, func(status int) bool {
-		return cfg.Partial == PartialBulk || status == http.StatusMultiStatus
-	}})
+	return w.sendRecords(call{cfg.Method, to, header, content, nil}, key, out, sent)
+}
+
+// sendRecords sends c, which holds the sent records that have no outcome in out, and gives them one.
+func (w *worker) sendRecords(c call, key record.ID, out []sinks.Outcome, sent int) []sinks.Outcome {
+	cfg := &w.sink.cfg
+	switch {
+	case cfg.Preset == PresetSplunk:
+		return fill(out, w.sendToSplunk(c, out))
+	case cfg.Preset == PresetClickHouse:
+		return fill(out, w.sendToClickHouse(c, key.String()))
+	case cfg.Partial == PartialNone && (storedhttp.IsBulk(c.url.Path) || storedhttp.IsOTLP(c.url.Path)):
+		o := w.sendAndRead(c)
+		o.Isolated = o.Isolated && sent == 1 // the failed items cannot be matched with records
+		return fill(out, o)
+	}
+	c.needBody = func(status int) bool { return cfg.Partial == PartialBulk || status == http.StatusMultiStatus }
+	o, respBody := w.send(c)
 	if o.Verdict == sinks.Delivered && respBody != nil {
-		a.applyItemResults(out, sent, o.Status, respBody)
+		w.applyItemResults(out, sent, o.Status, respBody)
 		return out
 	}
+	return fill(out, o)
+}
+
+// fill gives o to the records that have no outcome, and returns out.
+func fill(out []sinks.Outcome, o sinks.Outcome) []sinks.Outcome {
 	for i := range out {
 		if out[i].Verdict == sinks.Invalid {
 			out[i] = o

@@ -26,6 +26,9 @@ func (t statusTable) verdict(status int) sinks.Verdict {
 	}
 	switch status / 100 {
 	case 2:
+		if http.StatusText(status) == "" { // such as Loki's 260 for a tenant whose records it drops
+			return sinks.Hold
+		}
 		return sinks.Delivered
 	case 3:
 		return sinks.Hold

@@ -22,6 +22,9 @@ func wantVerdict(status int) sinks.Verdict {
 	case 413:
 		return sinks.Split
 	}
+	if status > 208 && status < 300 && status != 226 { // not registered
+		return sinks.Hold
+	}
 	return []sinks.Verdict{sinks.Delivered, sinks.Hold, sinks.Reject, sinks.Retry}[status/100-2]
 }
 

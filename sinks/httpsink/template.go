@@ -14,6 +14,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/internal/jsonscan"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -26,7 +27,8 @@ type templateRecord struct {
 	Segment  string
 	Index    uint64
 	Appended time.Time
-	Host     string // the name of this machine
+	Time     time.Time // see distinctTime
+	Host     string    // the name of this machine
 }
 
 // templateFuncs are the extra functions available in sink.http.record.
@@ -59,6 +61,9 @@ var sampleRecord = record.Record{
 
 // checkTemplate parses the template and executes it on a sample record.
 func (s *settings) checkTemplate(f *setting.Faults) {
+	if s.encode != nil {
+		return
+	}
 	if s.Format != FormatTemplate {
 		f.If(s.Record != "", "record", "needs format = %q", FormatTemplate)
 		f.If(s.Prefix+s.Separator+s.Suffix != "", "prefix", "prefix, separator and suffix need format = %q",
@@ -74,11 +79,13 @@ func (s *settings) checkTemplate(f *setting.Faults) {
 		f.Add("record", "%s", templateReason(err))
 		return
 	}
-	s.template = t
+	s.template = t.Funcs(escapeFuncs)
+	s.escapeActions(t)
 	// Report only unknown fields of templateRecord. Real records may have .JSON keys that the
 	// sample lacks.
 	if err := s.execute(io.Discard, &sampleRecord); err != nil && strings.Contains(err.Error(), "templateRecord") {
-		f.Add("record", "%s: the fields are Payload, JSON, ID, Segment, Index, Appended and Host", templateReason(err))
+		f.Add("record", "%s: the fields are Payload, JSON, ID, Segment, Index, Appended, Time and Host",
+			templateReason(err))
 	}
 }
 
@@ -94,13 +101,19 @@ func templateReason(err error) string {
 func (s *settings) execute(w io.Writer, r *record.Record) error {
 	values := templateRecord{
 		Payload: string(r.Payload), ID: r.ID.String(), Segment: r.Segment, Index: r.Index, Appended: r.Appended.UTC(),
-		Host: s.hostname,
+		Time: distinctTime(r), Host: s.hostname,
 	}
 	if strings.Contains(s.Record, "JSON") {
+		if err := jsonError(r.Payload); err != nil {
+			return err
+		}
+		if loss := jsonscan.Loss(r.Payload, false); loss != "" && strings.Contains(s.Record, ".JSON") {
+			return errors.New("parsing would alter the record, because " + loss)
+		}
 		dec := json.NewDecoder(bytes.NewReader(r.Payload))
 		dec.UseNumber() // preserve large numbers exactly
 		if err := dec.Decode(&values.JSON); err != nil {
-			return jsonError(r.Payload)
+			return err
 		}
 	}
 	return s.template.Execute(w, values)
@@ -120,15 +133,28 @@ func (s *settings) appendTemplate(dst []byte, records []record.Record, out []sin
 		if sent > 0 {
 			b.WriteString(s.Separator)
 		}
-		if err := s.execute(b, &records[i]); err != nil {
+		if err := s.render(b, &records[i]); err != nil {
 			b.Truncate(before)
-			out[i] = rejected("sink.http.record: " + templateReason(err))
+			out[i] = rejected(err.Error())
 			continue
 		}
 		sent++
 	}
 	b.WriteString(s.Suffix)
 	return b.Bytes(), sent
+}
+
+// render appends r as the preset or the template has it.
+func (s *settings) render(b *bytes.Buffer, r *record.Record) error {
+	if s.encode != nil {
+		text, err := s.encode(b.AvailableBuffer(), r)
+		b.Write(text)
+		return err
+	}
+	if err := s.execute(b, r); err != nil {
+		return errors.New("sink.http.record: " + templateReason(err))
+	}
+	return nil
 }
 
 // rejected returns the outcome for a record that cannot be encoded.
@@ -139,6 +165,9 @@ func rejected(reason string) sinks.Outcome {
 // jsonError returns nil if payload is valid JSON, or else an error with the offending offset.
 func jsonError(payload []byte) error {
 	if json.Valid(payload) {
+		if !utf8.Valid(payload) {
+			return errors.New("the record is not JSON: it is not UTF-8")
+		}
 		return nil
 	}
 	var v json.RawMessage
@@ -149,14 +178,25 @@ func jsonError(payload []byte) error {
 	return fmt.Errorf("the record is not JSON: %w", err)
 }
 
-// rejectNonJSON rejects records that are not valid JSON, if Options.Payload is PayloadJSON.
-func (s *settings) rejectNonJSON(records []record.Record, out []sinks.Outcome) {
+// wantObject returns an error unless the JSON document payload is an object.
+func wantObject(payload []byte) error {
+	if bytes.TrimSpace(payload)[0] != '{' {
+		return errors.New("the record is not a JSON object")
+	}
+	return nil
+}
+
+// unfit returns why the endpoint must not get payload, or nil.
+func (s *settings) unfit(payload []byte) error {
+	if s.MaxRecordBytes > 0 && len(payload) > s.MaxRecordBytes {
+		return fmt.Errorf("the record has %d bytes, more than the %d of sink.http.max_record_bytes",
+			len(payload), s.MaxRecordBytes)
+	}
 	if s.Payload != PayloadJSON {
-		return
+		return nil
 	}
-	for i := range records {
-		if err := jsonError(records[i].Payload); err != nil {
-			out[i] = rejected(err.Error())
-		}
+	if err := jsonError(payload); err != nil || s.vet == nil {
+		return err
 	}
+	return s.vet(payload)
 }

@@ -39,6 +39,7 @@ func TestBroker(t *testing.T) {
 		"cancel interrupts a write": testCancelInterruptsWrite,
 		"max pending":               testMaxPending, "close interrupts a dial": testCloseInterruptsDial,
 		"a large record among others": testLargeAmongOthers, "suite": testSuite,
+		"hostile payloads": testHostilePayloads, "slow link": testSlowLink, "OAuth": testOAuth,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, b) })
 	}

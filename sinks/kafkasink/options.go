@@ -30,6 +30,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/sinks/internal/auth"
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
@@ -46,6 +47,8 @@ const (
 	SASLPlain    = "plain"
 	SASLScram256 = "scram-sha-256"
 	SASLScram512 = "scram-sha-512"
+	SASLOAuth    = "oauthbearer"
+	SASLMSKIAM   = "aws-msk-iam"
 )
 
 const (
@@ -70,6 +73,9 @@ type Options struct {
 	SASL                      string
 	Username                  string
 	PasswordFile, PasswordEnv string
+	TokenFile, TokenEnv       string
+	OAuth                     auth.OAuth
+	AWS                       auth.AWS
 	TLS                       bool
 	CertFile, KeyFile, CAFile string
 
@@ -92,11 +98,14 @@ func (o *Options) Declare(s *setting.Section) {
 		"Key of each Kafka record. {id} expands to the record's id; {shard} and {host} as in the topic. Empty: none.")
 	s.Choice("compression", &o.Compression, "snappy, lz4, zstd, "+
 		"gzip or none.", "snappy", "lz4", "zstd", "gzip", "none")
-	s.Choice("sasl", &o.SASL, "SASL mechanism: none, plain, scram-sha-256 or scram-sha-512.",
-		SASLNone, SASLPlain, SASLScram256, SASLScram512)
+	s.Choice("sasl", &o.SASL, "SASL mechanism: none, plain, scram-sha-256, scram-sha-512, oauthbearer or "+
+		"aws-msk-iam.", SASLNone, SASLPlain, SASLScram256, SASLScram512, SASLOAuth, SASLMSKIAM)
 	s.Text("username", &o.Username, "", "User name.")
 	setup.DeclareSecret(s, "password", "the password", &o.PasswordFile, &o.PasswordEnv)
-	s.Bool("tls", &o.TLS, "Use TLS. Implied by cert_file, key_file and ca_file.")
+	setup.DeclareSecret(s, "token", "a token for oauthbearer", &o.TokenFile, &o.TokenEnv)
+	o.OAuth.Declare(s)
+	o.AWS.Declare(s)
+	s.Bool("tls", &o.TLS, "Use TLS. Implied by cert_file, key_file, ca_file and aws-msk-iam.")
 	s.Text("cert_file", &o.CertFile, "", "Client certificate, PEM.")
 	s.Text("key_file", &o.KeyFile, "", "Key of the client certificate, PEM.")
 	s.Text("ca_file", &o.CAFile, "", "Certificate authorities to trust instead of the system's, PEM.")
@@ -107,8 +116,8 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Int("max_pending", &o.MaxPending, 10_000, "Maximum unacked records across all batches.").Between(1, 1_000_000)
 	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second,
 		"Timeout for name resolution, connecting and the TLS handshake, per broker.")
-	s.Time("ack_timeout", &o.AckTimeout, 30*time.Second, "Timeout from the start of a batch to its last ack. When it "+
-		"expires, weir reconnects and resends the unacked records.")
+	s.Time("ack_timeout", &o.AckTimeout, 30*time.Second, "If nothing of a batch is sent and no ack arrives for this "+
+		"long, weir reconnects and resends the unacked records.")
 }
 
 // Target describes the destination.
@@ -123,6 +132,8 @@ func (o Options) Check() error {
 func (o *Options) password() setup.Secret {
 	return setup.Secret{File: o.PasswordFile, Env: o.PasswordEnv}
 }
+
+func (o *Options) token() setup.Secret { return setup.Secret{File: o.TokenFile, Env: o.TokenEnv} }
 
 func (o *Options) tlsFiles() setup.TLS {
 	return setup.TLS{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile}
@@ -141,6 +152,7 @@ func resolve(o Options) (Options, error) {
 		f.Add("key", "%q has a placeholder other than {id}, {shard} or {host}", o.Key)
 	}
 	o.checkLogin(f)
+	o.TLS = o.TLS || o.SASL == SASLMSKIAM
 	o.tlsFiles().Check(f)
 	return o, f.Err()
 }
@@ -171,7 +183,18 @@ func (o *Options) seeds() []string {
 
 func (o *Options) checkLogin(f *setting.Faults) {
 	o.password().Check(f, "password")
+	o.token().Check(f, "token")
+	o.OAuth.Check(f)
+	f.If(o.SASL != SASLOAuth && (o.OAuth.Set() || o.token().Set()), "sasl", "must be oauthbearer with a token or OAuth")
+	f.If(o.SASL != SASLMSKIAM && o.AWS.Set(), "sasl", "must be aws-msk-iam with AWS keys")
+	f.If(o.SASL == SASLOAuth && o.OAuth.Set() == o.token().Set(), "sasl",
+		"is oauthbearer, which needs either oauth_token_url or a token")
+	if o.SASL == SASLMSKIAM {
+		o.AWS.Check(f, "sasl")
+	}
 	switch {
+	case o.SASL == SASLOAuth || o.SASL == SASLMSKIAM:
+		f.If(o.Username != "" || o.password().Set(), "username", "and password cannot be combined with %s", o.SASL)
 	case o.SASL == SASLNone && (o.Username != "" || o.password().Set()):
 		f.Add("sasl", "is required with a username or password: use plain, scram-sha-256 or scram-sha-512")
 	case o.SASL != SASLNone && o.Username == "":

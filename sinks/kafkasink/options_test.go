@@ -66,7 +66,7 @@ func TestOptionsCheck(t *testing.T) {
 		},
 		"sasl": {
 			func(o *Options) { o.SASL = "x" },
-			`sink.kafka.sasl: "x" is not one of none, plain, scram-sha-256, scram-sha-512`,
+			`sink.kafka.sasl: "x" is not one of none, plain, scram-sha-256, scram-sha-512, oauthbearer, aws-msk-iam`,
 		},
 		"login without sasl": {
 			func(o *Options) { o.SASL = "" },

@@ -14,10 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"github.com/twmb/franz-go/pkg/sasl"
-	"github.com/twmb/franz-go/pkg/sasl/plain"
-	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"github.com/weir-agent/weir/sinks/internal/patience"
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
@@ -81,10 +79,13 @@ func (s *Sink) open() (*producer, error) {
 			return func(r *kgo.Record, n int) int { return int(r.Partition) % n }
 		})))
 	}
-	if s.opts.SASL != SASLNone {
-		opts = append(opts, kgo.SASL(s.opts.mechanism()))
+	mechanism, err := s.opts.mechanism(p.conns)
+	if err != nil {
+		return nil, err
 	}
-	var err error
+	if mechanism != nil {
+		opts = append(opts, kgo.SASL(mechanism))
+	}
 	if p.client, err = kgo.NewClient(opts...); err != nil {
 		return nil, fmt.Errorf("kafkasink: %w", err)
 	}
@@ -109,49 +110,16 @@ func codec(name string) kgo.CompressionCodec {
 	return kgo.SnappyCompression()
 }
 
-// mechanism returns the SASL mechanism. It rereads the password for each connection.
-func (o *Options) mechanism() sasl.Mechanism {
-	password := func() (string, error) {
-		p, err := o.password().Read()
-		if err != nil {
-			return "", &setup.ConfigError{Section: section, Err: fmt.Errorf("password_file: %w", err)}
-		}
-		return p, nil
-	}
-	if o.SASL == SASLPlain {
-		return plain.Plain(func(context.Context) (plain.Auth, error) {
-			p, err := password()
-			return plain.Auth{User: o.Username, Pass: p}, err
-		})
-	}
-	auth := func(context.Context) (scram.Auth, error) {
-		p, err := password()
-		return scram.Auth{User: o.Username, Pass: p}, err
-	}
-	if o.SASL == SASLScram256 {
-		return scram.Sha256(auth)
-	}
-	return scram.Sha512(auth)
-}
-
-// checkFiles checks that the password and TLS files can be loaded.
-func (o *Options) checkFiles() error {
-	if _, err := o.password().Read(); err != nil {
-		return &setup.ConfigError{Section: section, Err: fmt.Errorf("password_file: %w", err)}
-	}
-	if _, err := o.tlsFiles().Config(); err != nil {
-		return &setup.ConfigError{Section: section, Err: err}
-	}
-	return nil
-}
-
 // dial connects to a broker, with TLS if configured.
 func (p *producer) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.opts.ConnectTimeout)
 	defer cancel()
 	conn, err := p.conns.Dial(ctx, network, address)
-	if err != nil || !p.opts.TLS && !p.opts.tlsFiles().Set() {
-		return conn, err
+	if err != nil {
+		return nil, err
+	}
+	if conn = patience.Conn(conn); !p.opts.TLS && !p.opts.tlsFiles().Set() {
+		return conn, nil
 	}
 	config, err := p.opts.tlsFiles().Config()
 	if err != nil {

@@ -10,10 +10,12 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/internal/patience"
 	"github.com/weir-agent/weir/sinks/setup"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -38,6 +40,8 @@ type Sink struct {
 	host string
 	ctx  context.Context // canceled by Close
 	stop context.CancelFunc
+	// pending counts the bytes of the batches in flight.
+	pending atomic.Int64
 
 	mu      sync.Mutex
 	current *producer // the most recent one; guarded by mu
@@ -91,22 +95,23 @@ func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	if len(b.Records) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, s.opts.AckTimeout, errAckTimeout)
-	defer cancel()
+	ctx, wait := patience.Begin(ctx, s, s.opts.AckTimeout, errAckTimeout)
+	defer wait.End()
 	p, err := s.connect(ctx)
 	if err != nil {
-		return sinks.Same(len(b.Records), outcomeOf(err, s.opts.Key != ""))
+		return sinks.Same(len(b.Records), wait.Mark(outcomeOf(err, s.opts.Key != "")))
 	}
-	out := s.attempt(ctx, p, b)
+	wait.Share(p.conns.All, &s.pending, b)
+	out := s.attempt(ctx, wait, p, b)
 	if v := out[0].Verdict; len(out) == 1 && !out[0].Isolated && (v == sinks.Split || v == sinks.Reject) {
-		return s.deliverAlone(ctx, b)
+		return s.deliverAlone(ctx, wait, b)
 	}
 	return out
 }
 
 // deliverAlone retries a single record on a dedicated client. On the shared client, the broker may
 // have rejected the request because of another batch's record.
-func (s *Sink) deliverAlone(ctx context.Context, b sinks.Batch) []sinks.Outcome {
+func (s *Sink) deliverAlone(ctx context.Context, wait *patience.Attempt, b sinks.Batch) []sinks.Outcome {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
@@ -115,7 +120,8 @@ func (s *Sink) deliverAlone(ctx context.Context, b sinks.Batch) []sinks.Outcome 
 		return sinks.Same(1, outcomeOf(err, s.opts.Key != ""))
 	}
 	defer p.abort()
-	out := s.attempt(ctx, p, b)
+	wait.FollowAll(p.conns.All)
+	out := s.attempt(ctx, wait, p, b)
 	if out[0].Verdict == sinks.Split {
 		out[0].Verdict, out[0].Isolated = sinks.Reject, true // too large even alone
 	}
@@ -144,7 +150,7 @@ func (s *Sink) connect(ctx context.Context) (*producer, error) {
 
 // attempt produces the records of b on p. If ctx is canceled, it aborts p: the state of the records
 // in flight is unknown, and the client itself may be stuck.
-func (s *Sink) attempt(ctx context.Context, p *producer, b sinks.Batch) []sinks.Outcome {
+func (s *Sink) attempt(ctx context.Context, wait *patience.Attempt, p *producer, b sinks.Batch) []sinks.Outcome {
 	stopAbort := context.AfterFunc(ctx, p.abort)
 	defer func() {
 		if !stopAbort() {
@@ -153,8 +159,9 @@ func (s *Sink) attempt(ctx context.Context, p *producer, b sinks.Batch) []sinks.
 	}()
 	topic, keyed := expand(s.opts.Topic, b.Shard, s.host, ""), s.opts.Key != ""
 	if err := p.checkTopic(ctx, topic); err != nil {
-		return sinks.Same(len(b.Records), outcomeOf(p.rootCause(ctx, err), keyed))
+		return sinks.Same(len(b.Records), wait.Mark(outcomeOf(p.rootCause(ctx, err), keyed)))
 	}
+	wait.Sending()
 	a := newResults(ctx, len(b.Records))
 	hash := s.shardHash(b.Shard)
 	for i := range b.Records {
@@ -167,7 +174,10 @@ func (s *Sink) attempt(ctx context.Context, p *producer, b sinks.Batch) []sinks.
 			a.set(i, errTooLarge)
 			continue
 		}
-		p.client.Produce(ctx, r, func(_ *kgo.Record, err error) { a.set(i, err) })
+		p.client.Produce(ctx, r, func(_ *kgo.Record, err error) {
+			wait.Answered()
+			a.set(i, err)
+		})
 	}
 	select {
 	case <-a.all:

@@ -11,6 +11,8 @@
 //	1364 a column that the sink does not write has no default    hold
 //	1526 no partition for the row                                hold
 //	id nullable or not a unique key, non-transactional engine    hold, not sent
+//	commits not flushed, payload column of the wrong type        hold, not sent
+//	a record that the payload column would alter                 reject, isolated, not sent
 //	SQLSTATE 22 data, 23 constraint, 45 trigger, row too large   reject: drain finds the row
 //	invalid UTF-8 or JSON for payload type text or json          reject, isolated, not sent
 //	exceeds max_allowed_packet, too many placeholders            split
@@ -23,6 +25,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/sinks/internal/sqlsink"
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
@@ -63,6 +66,7 @@ type Options struct {
 	SegmentColumn  string
 	IndexColumn    string
 	AppendedColumn string
+	AcceptLoss     bool
 
 	Connections    int
 	ConnectTimeout time.Duration
@@ -92,9 +96,12 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("index_column", &o.IndexColumn, "", "Bigint column for the record's index in its segment. Empty: none.")
 	s.Text("appended_column", &o.AppendedColumn, "",
 		"Column of type datetime(6) or timestamp(6) for the UTC time weir stored the record. Empty: none.")
+	s.Bool("accept_loss", &o.AcceptLoss,
+		"Deliver to a server with innodb_flush_log_at_trx_commit = 0, which loses commits when it crashes.")
 	s.Int("connections", &o.Connections, 4, "Maximum open connections.").Between(1, 64)
 	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second, "Timeout for connecting.")
-	s.Time("timeout", &o.Timeout, 30*time.Second, "Timeout for one batch, including connecting.")
+	s.Time("timeout", &o.Timeout, 30*time.Second,
+		"A batch fails if nothing of it is sent and no response arrives for this long.")
 }
 
 // Target describes the destination, without secrets.
@@ -117,31 +124,23 @@ func (o *Options) tlsFiles() setup.TLS {
 // resolve applies defaults to o and validates it.
 func resolve(o Options) (Options, error) {
 	f := setting.Complete(section, &o)
-	o.checkURL(f)
-	o.password().Check(f, "password")
-	o.tlsFiles().Check(f)
+	sqlsink.Dialect{
+		Section: section, Schemes: []string{"mysql", "mariadb"}, Qualifier: "database", MaxNameBytes: maxNameBytes,
+		CheckURL: checkURL,
+	}.Check(f, sqlsink.Options{
+		URL: o.URL, Password: o.password(), Table: o.Table,
+		TLS: o.tlsFiles(),
+		Columns: setup.Columns{
+			ID: o.IDColumn, Payload: o.PayloadColumn, Segment: o.SegmentColumn, Index: o.IndexColumn,
+			Appended: o.AppendedColumn,
+		},
+	})
 	f.If(o.TLS == TLSOff && o.tlsFiles().Set(), "tls", "is off, but TLS files are set")
-	setup.Columns{
-		ID: o.IDColumn, Payload: o.PayloadColumn, Segment: o.SegmentColumn, Index: o.IndexColumn,
-		Appended: o.AppendedColumn,
-	}.Check(f, o.Table, "database", maxNameBytes)
 	return o, f.Err()
 }
 
 // checkURL never quotes the URL in an error, because it may contain a password.
-func (o *Options) checkURL(f *setting.Faults) {
-	if o.URL == "" {
-		f.Add("url", "is required")
-		return
-	}
-	u, err := url.Parse(o.URL)
-	if err != nil {
-		f.Add("url", "is not a URL")
-		return
-	}
-	f.If(u.Scheme != "mysql" && u.Scheme != "mariadb", "url", "must start with mysql:// or mariadb://")
-	_, secret := u.User.Password()
-	f.If(secret, "url", "contains a password: use sink.mysql.password_file")
+func checkURL(f *setting.Faults, u *url.URL) {
 	f.If(len(u.Path) < 2, "url", "has no database: use mysql://user@host:port/database")
 	query := u.Query()
 	f.If(u.Host == "" && query.Get("socket") == "", "url", "has neither a host nor ?socket=PATH")

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/setup"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -60,22 +59,16 @@ func statement(o *Options, n int) string {
 	return b.String()
 }
 
-// rows returns the statement arguments for the n records that are valid for the payload type. It
-// stores a Reject in out for each other record.
-func (s *Sink) rows(records []record.Record, out []sinks.Outcome) (args []any, n int) {
-	columns := s.opts.columns()
-	args = make([]any, 0, len(records)*len(columns))
+// arguments returns the arguments of the statement.
+func (o *Options) arguments(records []record.Record) []any {
+	columns := o.columns()
+	args := make([]any, 0, len(records)*len(columns))
 	for i := range records {
-		if reason := s.opts.checkPayload(records[i].Payload); reason != "" {
-			out[i] = sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Reason: reason}
-			continue
-		}
-		n++
 		for _, c := range columns {
 			args = append(args, c.value(&records[i]))
 		}
 	}
-	return args, n
+	return args
 }
 
 // checkPayload returns why payload is invalid for the payload type, or "" if it is valid.

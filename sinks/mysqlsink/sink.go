@@ -8,15 +8,19 @@ import (
 	"database/sql/driver"
 	"errors"
 	"fmt"
+	"net"
 	"net/url"
 	"strings"
 	"sync"
-	"sync/atomic"
+	"time"
 
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/internal/patience"
+	"github.com/weir-agent/weir/sinks/internal/sqlsink"
 	"github.com/weir-agent/weir/sinks/setup"
+	"github.com/weir-agent/weir/wab/record"
 )
 
 // Built reports whether this build includes the sink.
@@ -29,8 +33,7 @@ type Sink struct {
 	opts  Options
 	conns *setup.Conns
 	db    *sql.DB
-	// tableChecked is set if checkTable has succeeded since the last failure.
-	tableChecked atomic.Bool
+	slots chan struct{} // semaphore for connections in use
 
 	mu     sync.Mutex
 	closed bool           // guarded by mu
@@ -46,8 +49,8 @@ func New(o Options) (*Sink, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Sink{opts: o, conns: setup.NewConns(o.ConnectTimeout)}
-	if _, err := s.newConnector(); err != nil {
+	s := &Sink{opts: o, conns: setup.NewConns(o.ConnectTimeout), slots: make(chan struct{}, o.Connections)}
+	if _, err := s.newConnector(&session{}); err != nil {
 		return nil, err
 	}
 	s.db = sql.OpenDB(connector{s})
@@ -61,18 +64,24 @@ type connector struct{ s *Sink }
 
 // Connect implements driver.Connector.
 func (c connector) Connect(ctx context.Context) (driver.Conn, error) {
-	inner, err := c.s.newConnector()
+	sess := &session{}
+	inner, err := c.s.newConnector(sess)
 	if err != nil {
 		return nil, err
 	}
-	return inner.Connect(ctx)
+	conn, err := inner.Connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	sess.driverConn = conn.(driverConn)
+	return sess, nil
 }
 
 // Driver implements driver.Connector.
 func (c connector) Driver() driver.Driver { return mysql.MySQLDriver{} }
 
-// newConnector reads the password and TLS files and returns a connector that uses them.
-func (s *Sink) newConnector() (driver.Connector, error) {
+// newConnector reads the password and TLS files and returns a connector that dials for sess.
+func (s *Sink) newConnector(sess *session) (driver.Connector, error) {
 	o := &s.opts
 	configErr := func(format string, args ...any) error {
 		return &setup.ConfigError{Section: section, Err: fmt.Errorf(format, args...)}
@@ -91,7 +100,15 @@ func (s *Sink) newConnector() (driver.Connector, error) {
 	if path := u.Query().Get("socket"); path != "" {
 		c.Net, c.Addr = "unix", path
 	}
-	c.DialFunc, c.Logger = s.conns.Dial, &mysql.NopLogger{}
+	c.Logger = &mysql.NopLogger{}
+	c.DialFunc = func(ctx context.Context, network, address string) (_ net.Conn, err error) {
+		sess.socket, err = s.conns.Dial(ctx, network, address)
+		return sess.socket, err
+	}
+	// This sends SET NAMES. The server may ignore or override what the handshake asks for.
+	if err := c.Apply(mysql.Charset(charset, "")); err != nil {
+		return nil, err
+	}
 	// Interpolation needs only one round trip per batch. MaxAllowedPacket 0 makes the client fetch
 	// the server's limit and enforce it.
 	c.InterpolateParams, c.MaxAllowedPacket = true, 0
@@ -131,27 +148,22 @@ func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 		return nil
 	}
 	out := make([]sinks.Outcome, len(b.Records))
-	args, n := s.rows(b.Records, out)
-	o := outcomeOf(s.insert(ctx, args, n))
+	n := len(sqlsink.Keep(b.Records, out, s.opts.checkPayload))
+	if n == 0 {
+		return out
+	}
+	ctx, a := patience.Begin(ctx, s, s.opts.Timeout, errTimeout)
+	defer a.End()
+	o := a.Mark(outcomeOf(a.Cause(s.insert(ctx, a, b.Records, out))))
 	if o.Verdict == sinks.Split && n == 1 {
 		o.Verdict, o.Isolated = sinks.Reject, true // the record alone exceeds max_allowed_packet
 	}
-	if o.Verdict != sinks.Delivered && o.Verdict != sinks.Reject {
-		s.tableChecked.Store(false) // the next attempt may reach a different server
-	}
-	for i := range out {
-		if out[i].Verdict == sinks.Invalid {
-			out[i] = o
-		}
-	}
-	return out
+	return sqlsink.Fill(out, o)
 }
 
-// insert runs the statement for n rows and returns nil once it is committed.
-func (s *Sink) insert(parent context.Context, args []any, n int) error {
-	if n == 0 {
-		return nil
-	}
+// insert inserts the records that have no outcome in out, and returns nil once they are committed. It
+// stores a Reject in out for those that the table would alter.
+func (s *Sink) insert(ctx context.Context, a *patience.Attempt, records []record.Record, out []sinks.Outcome) error {
 	s.mu.Lock()
 	closed := s.closed
 	if !closed {
@@ -162,69 +174,35 @@ func (s *Sink) insert(parent context.Context, args []any, n int) error {
 		return setup.ErrClosed
 	}
 	defer s.wg.Done()
-	ctx, cancel := context.WithTimeoutCause(parent, s.opts.Timeout, errTimeout)
-	defer cancel()
-	err := s.checkTable(ctx)
-	if err == nil {
-		_, err = s.db.ExecContext(ctx, statement(&s.opts, n), args...)
+	if err := a.Acquire(s.slots); err != nil {
+		return err
 	}
-	if err != nil && ctx.Err() != nil {
-		return context.Cause(ctx) // the client's own error text varies
+	defer func() { <-s.slots }()
+	c, err := s.db.Conn(ctx)
+	if err != nil {
+		return err
 	}
-	return err
-}
-
-// checkTable detects problems that an INSERT would not report. A non-transactional engine or a
-// nullable id can lose rows, and a missing unique key on the id lets duplicates in.
-func (s *Sink) checkTable(ctx context.Context) error {
-	if s.tableChecked.Load() {
+	defer c.Close() // returns it to the pool
+	var sess *session
+	if err := c.Raw(func(raw any) error { sess = raw.(*session); return nil }); err != nil {
+		return err
+	}
+	a.Follow(sess.socket)
+	if time.Since(sess.checked) >= sqlsink.RecheckAfter {
+		if sess.rule, err = inspect(ctx, c, &s.opts); err == nil {
+			sess.checked = time.Now()
+		} else if !errors.Is(err, sql.ErrNoRows) { // otherwise the INSERT fails with a better message
+			return err
+		}
+	}
+	if records = sqlsink.Keep(records, out, sess.rule); len(records) == 0 {
 		return nil
 	}
-	where, args := "TABLE_SCHEMA=DATABASE() AND TABLE_NAME=?", []any{s.opts.Table}
-	if database, table, ok := strings.Cut(s.opts.Table, "."); ok {
-		where, args = "TABLE_SCHEMA=? AND TABLE_NAME=?", []any{database, table}
+	a.Sending()
+	if _, err = c.ExecContext(ctx, statement(&s.opts, len(records)), s.opts.arguments(records)...); err != nil {
+		if outcomeOf(err).Verdict == sinks.Hold {
+			sess.checked = time.Time{} // the table is about to be changed
+		}
 	}
-	var engine string
-	err := s.db.QueryRowContext(ctx, "SELECT COALESCE(ENGINE,'view') FROM information_schema.TABLES WHERE "+where,
-		args...).Scan(&engine)
-	if errors.Is(err, sql.ErrNoRows) {
-		return nil // the INSERT will fail with a better message
-	}
-	if err != nil {
-		return err
-	}
-	var transactions string
-	err = s.db.QueryRowContext(ctx, "SELECT COALESCE(TRANSACTIONS,'') FROM information_schema.ENGINES WHERE ENGINE=?",
-		engine).Scan(&transactions)
-	if err != nil && !errors.Is(err, sql.ErrNoRows) {
-		return err
-	}
-	if transactions != "YES" {
-		return s.tableError("its engine %s has no transactions, so rows could be lost: use InnoDB", engine)
-	}
-	var keys, nullable int
-	err = s.db.QueryRowContext(ctx,
-		"SELECT COUNT(*), COALESCE(SUM(n),0) FROM "+
-			"(SELECT MAX(NULLABLE='YES') AS n FROM information_schema.STATISTICS WHERE "+
-			where+" AND NON_UNIQUE=0 GROUP BY INDEX_NAME HAVING COUNT(*)=1 AND MAX(COLUMN_NAME)=? AND MAX(SUB_PART) "+
-			"IS NULL) AS k",
-		append(args, s.opts.IDColumn)...).Scan(&keys, &nullable)
-	if err != nil {
-		return err
-	}
-	if keys == 0 {
-		return s.tableError("the column %s has no unique key of its own, so duplicates would be stored",
-			s.opts.IDColumn)
-	}
-	if nullable > 0 { // see statement
-		return s.tableError("the column %s must be NOT NULL, or a conflict on another key could lose rows",
-			s.opts.IDColumn)
-	}
-	s.tableChecked.Store(true)
-	return nil
-}
-
-func (s *Sink) tableError(format string, args ...any) error {
-	return &setup.ConfigError{Section: section, Err: fmt.Errorf("table: %s: "+format,
-		append([]any{s.opts.Table}, args...)...)}
+	return err
 }

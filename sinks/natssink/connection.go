@@ -18,8 +18,13 @@ import (
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
-// pingInterval is the keepalive interval. Two missed pings close the connection.
-const pingInterval = 15 * time.Second
+const (
+	// pingInterval is the keepalive interval.
+	pingInterval = 15 * time.Second
+	// maxPings missed pings close the connection. They are many, because on a slow link a ping waits
+	// behind the upload. A batch that times out closes the connection sooner.
+	maxPings = 40
+)
 
 // dial is one connection attempt, shared by all callers that wait for it.
 type dial struct {
@@ -73,6 +78,10 @@ type connection struct {
 	js     jetstream.JetStream
 	dialer *dialer
 	closed chan struct{} // closed when conn closes
+	// mayLook is canceled when the server denies a lookup.
+	mayLook context.Context
+	denied  context.CancelFunc
+	checked sync.Map // when each subject's stream was checked
 
 	mu        sync.Mutex
 	serverErr error // the server error that caused an abort; guarded by mu
@@ -89,13 +98,14 @@ func (s *Sink) open() (*connection, error) {
 		dialer: &dialer{ctx: s.ctx, conns: setup.NewConns(s.opts.ConnectTimeout)},
 		closed: make(chan struct{}),
 	}
+	c.mayLook, c.denied = context.WithCancel(context.Background())
 	// The dialer's context covers only the dial. Close must also interrupt the login.
 	defer context.AfterFunc(s.ctx, c.abort)()
 	opts := append(authOptions,
 		nats.Name("weir"), nats.NoReconnect(), nats.Timeout(s.opts.ConnectTimeout), nats.SetCustomDialer(c.dialer),
 		nats.SkipHostLookup(),
-		nats.PingInterval(pingInterval), nats.MaxPingsOutstanding(2),
-		nats.FlusherTimeout(2*s.opts.AckTimeout), // the batch times out first, with a clearer error
+		nats.PingInterval(pingInterval), nats.MaxPingsOutstanding(maxPings),
+		nats.FlusherTimeout(0), // a batch that times out interrupts the write
 		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { c.onAsyncError(err) }),
 		nats.ClosedHandler(func(*nats.Conn) {
 			close(c.closed)
@@ -126,7 +136,8 @@ func (s *Sink) open() (*connection, error) {
 func (c *connection) onAsyncError(err error) {
 	text := err.Error()
 	if errors.Is(err, nats.ErrPermissionViolation) && strings.Contains(text, `"$JS.API.`) {
-		return // caused by the lookup in diagnose, which tolerates getting no reply
+		c.denied()
+		return // caused by a lookup, which tolerates getting no reply
 	}
 	if !errors.Is(err, nats.ErrPermissionViolation) && !isAuthError(err) {
 		return
@@ -175,21 +186,30 @@ func (c *connection) rootCause(ctx context.Context, err error) error {
 func (c *connection) await(ctx context.Context, f jetstream.PubAckFuture) error {
 	acked, failed := f.Ok(), f.Err()
 	select {
-	case <-acked:
-		return nil
+	case ack := <-acked:
+		return stored(ack)
 	case err := <-failed:
 		return err
 	case <-c.closed:
 	case <-ctx.Done():
 	}
 	select {
-	case <-acked:
-		return nil
+	case ack := <-acked:
+		return stored(ack)
 	case err := <-failed:
 		return err
 	default:
 		return c.rootCause(ctx, errLost)
 	}
+}
+
+// stored returns nil if ack proves that the stream has the message. A cluster of version 2.10 notes a
+// message's id before it stores or refuses the message, and acks a resend as a duplicate of sequence 0.
+func stored(ack *jetstream.PubAck) error {
+	if ack.Sequence == 0 {
+		return errNotStored
+	}
+	return nil
 }
 
 // diagnose finds out why a publish to subject had no responders. If a stream matches the subject,

@@ -5,7 +5,9 @@
 //
 // All batches share one connection. If it is lost, the next Deliver reconnects. The outcomes are:
 //
-//	acked by a stream, even as a duplicate                       delivered
+//	acked with a sequence number, even as a duplicate            delivered
+//	acked with sequence 0                                        retry
+//	a stream that does not keep what it acks                     hold, not sent
 //	server down, connection lost, ack timeout, TLS or DNS error  retry
 //	the stream exists but does not respond (no leader)           retry
 //	stream or account full; JetStream 408, 409, 429, 5xx         retry
@@ -54,6 +56,7 @@ type Options struct {
 	MaxPending     int
 	ConnectTimeout time.Duration
 	AckTimeout     time.Duration
+	AcceptLoss     bool
 }
 
 // Declare declares the settings of the section [sink.nats].
@@ -81,8 +84,10 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Int("max_pending", &o.MaxPending, 4096, "Maximum unacked records across all batches.").Between(1, 65536)
 	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second,
 		"Timeout for name resolution, connecting, the TLS handshake and login, per server.")
-	s.Time("ack_timeout", &o.AckTimeout, 30*time.Second, "Timeout from the start of a batch to its last ack. When it "+
-		"expires, weir reconnects and resends the unacked records.")
+	s.Time("ack_timeout", &o.AckTimeout, 30*time.Second, "If nothing of a batch is sent and no ack arrives for this "+
+		"long, weir reconnects and resends the unacked records.")
+	s.Bool("accept_loss", &o.AcceptLoss, "Deliver to a stream that is only in one server's memory, acks before it "+
+		"writes, or has interest retention and no consumer.")
 }
 
 // Target describes the destination, without secrets.

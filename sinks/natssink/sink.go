@@ -16,6 +16,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/internal/patience"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -32,6 +33,8 @@ const (
 var (
 	errAckTimeout = errors.New("natssink: timed out waiting for acks")
 	errLost       = errors.New("natssink: the connection was lost")
+	errNotStored  = errors.New("the stream knows the record's id, but has not stored it (sequence 0): " +
+		"it may have been full, and takes the record once its duplicate window has passed")
 )
 
 // Sink is the NATS sink. It is safe for concurrent use.
@@ -46,6 +49,8 @@ type Sink struct {
 	wg          sync.WaitGroup // running dials; incremented under mu, and only before ctx is canceled
 	// acked is set once any record has been acked.
 	acked atomic.Bool
+	// pending counts the bytes of the batches in flight.
+	pending atomic.Int64
 
 	mu      sync.Mutex
 	current *dial // the most recent one; guarded by mu
@@ -97,21 +102,28 @@ func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	if len(b.Records) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, s.opts.AckTimeout, errAckTimeout)
-	defer cancel()
+	ctx, a := patience.Begin(ctx, s, s.opts.AckTimeout, errAckTimeout)
+	defer a.End()
 	c, err := s.connect(ctx)
 	if err != nil {
-		return sinks.Same(len(b.Records), outcomeOf(err))
+		return sinks.Same(len(b.Records), a.Mark(outcomeOf(err)))
 	}
 	// Once ctx is canceled, the state of the messages in flight is unknown, and the connection
 	// itself may be stuck. Aborting it interrupts blocked writes and releases all pending acks.
 	defer context.AfterFunc(ctx, c.abort)()
 	subject := s.opts.subject(b.Shard, s.host)
+	a.Share(c.dialer.conns.All, &s.pending, b)
+	if err := c.checkStream(ctx, subject, &s.opts); err != nil {
+		return sinks.Same(len(b.Records), a.Mark(outcomeOf(err)))
+	}
+	a.Sending()
 	futures := make([]jetstream.PubAckFuture, len(b.Records))
 	out := make([]sinks.Outcome, len(b.Records))
 	for i := range b.Records {
 		if futures[i], err = s.publish(ctx, c, subject, &b.Records[i]); err != nil {
 			out[i] = outcomeOf(c.rootCause(ctx, err))
+		} else {
+			a.Answered() // beyond MaxPending, each publish has waited for an ack
 		}
 	}
 	noResponders := false
@@ -120,6 +132,7 @@ func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 			continue
 		}
 		err := c.await(ctx, f)
+		a.Answered()
 		noResponders = noResponders || errors.Is(err, jetstream.ErrNoStreamResponse)
 		if err == nil && !s.acked.Load() {
 			s.acked.Store(true)

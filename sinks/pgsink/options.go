@@ -4,7 +4,10 @@
 //
 // Each statement is atomic. The outcomes, by SQLSTATE, are:
 //
-//	committed, even if some rows already existed                     delivered
+//	committed; if rows existed, the standby confirmed a later write  delivered
+//	committed, but the wait for the standby was canceled             retry
+//	unlogged table, payload column of the wrong type                 hold, not sent
+//	a record that the payload column would alter                     reject, isolated, not sent
 //	server down, connection lost, timeout, TLS or DNS error          retry
 //	08, 25, 40, 53, 55, 57, 58, XX and any unlisted class            retry
 //	28 login, 3D database, 3F schema, 0A unsupported                 hold
@@ -24,6 +27,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/sinks/internal/sqlsink"
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
@@ -55,6 +59,7 @@ type Options struct {
 	SegmentColumn  string
 	IndexColumn    string
 	AppendedColumn string
+	AcceptLoss     bool
 
 	Connections    int
 	ConnectTimeout time.Duration
@@ -83,9 +88,11 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("index_column", &o.IndexColumn, "", "Bigint column for the record's index in its segment. Empty: none.")
 	s.Text("appended_column", &o.AppendedColumn, "",
 		"Column of type timestamptz for the time weir stored the record. Empty: none.")
+	s.Bool("accept_loss", &o.AcceptLoss, "Deliver to an unlogged table, which a crash or failover empties.")
 	s.Int("connections", &o.Connections, 4, "Maximum open connections.").Between(1, 64)
 	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second, "Timeout for connecting and logging in, per host.")
-	s.Time("timeout", &o.Timeout, 30*time.Second, "Timeout for one batch, including connecting.")
+	s.Time("timeout", &o.Timeout, 30*time.Second,
+		"A batch fails if nothing of it is sent and no response arrives for this long.")
 }
 
 // Target describes the destination, without secrets.
@@ -104,37 +111,23 @@ func (o *Options) password() setup.Secret {
 // resolve applies defaults to o and validates it.
 func resolve(o Options) (Options, error) {
 	f := setting.Complete(section, &o)
-	o.checkURL(f)
-	o.password().Check(f, "password")
-	setup.TLS{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile}.Check(f)
-	setup.Columns{
-		ID: o.IDColumn, Payload: o.PayloadColumn, Segment: o.SegmentColumn, Index: o.IndexColumn,
-		Appended: o.AppendedColumn,
-	}.Check(f, o.Table, "schema", maxNameBytes)
+	sqlsink.Dialect{
+		Section: section, Schemes: []string{"postgres", "postgresql"}, Qualifier: "schema", MaxNameBytes: maxNameBytes,
+		ParseURL: parseURL, CheckURL: checkURL,
+	}.Check(f, sqlsink.Options{
+		URL: o.URL, Password: o.password(), Table: o.Table,
+		TLS: setup.TLS{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile},
+		Columns: setup.Columns{
+			ID: o.IDColumn, Payload: o.PayloadColumn, Segment: o.SegmentColumn, Index: o.IndexColumn,
+			Appended: o.AppendedColumn,
+		},
+	})
 	return o, f.Err()
 }
 
 // checkURL never quotes the URL in an error, because it may contain a password.
-func (o *Options) checkURL(f *setting.Faults) {
-	if o.URL == "" {
-		f.Add("url", "is required")
-		return
-	}
-	u, err := parseURL(o.URL)
-	if err != nil {
-		f.Add("url", "is not a URL")
-		return
-	}
-	if u.Scheme != "postgres" && u.Scheme != "postgresql" {
-		f.Add("url", "must start with postgres:// or postgresql://")
-	}
-	if u.Fragment != "" {
-		f.Add("url", "has a fragment (#)")
-	}
-	_, inUser := u.User.Password()
-	if inUser || u.Query().Has("password") || u.Query().Has("sslpassword") {
-		f.Add("url", "contains a password: use sink.postgres.password_file")
-	}
+func checkURL(f *setting.Faults, u *url.URL) {
+	f.If(u.Fragment != "", "url", "has a fragment (#)")
 	for key, own := range map[string]string{
 		"sslrootcert": "ca_file", "sslcert": "cert_file", "sslkey": "key_file",
 		"connect_timeout": "connect_timeout",

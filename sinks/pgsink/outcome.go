@@ -19,6 +19,8 @@ import (
 const (
 	notNullViolation = "23502"
 	checkViolation   = "23514"
+
+	insufficientPrivilege = "42501"
 )
 
 // connConfig reads the password and TLS files and returns the configuration for one connection.
@@ -61,6 +63,7 @@ func (s *Sink) connConfig() (*pgx.ConnConfig, error) {
 	config.DialFunc = s.conns.Dial
 	// This mode leaves no prepared statement on the server, so it works through connection poolers.
 	config.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe
+	config.RuntimeParams["client_encoding"] = "UTF8" // the default is the database's
 	if config.RuntimeParams["application_name"] == "" {
 		config.RuntimeParams["application_name"] = "weir"
 	}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -91,37 +90,12 @@ func statement(o *Options) string {
 			", "), strings.Join(from, ", "), strings.Join(as, ", "), names[0])
 }
 
-// rows are the arguments of one statement.
-type rows struct {
-	n     int
-	bytes int // total payload size
-	args  []any
-}
-
-// rows returns the statement arguments for the records that are valid for the payload type. It
-// stores a Reject in out for each other record.
-func (s *Sink) rows(records []record.Record, out []sinks.Outcome) rows {
-	var r rows
-	valid := records
-	for i := range records {
-		reason := s.opts.checkPayload(records[i].Payload)
-		if reason == "" {
-			r.bytes += len(records[i].Payload)
-			if len(valid) < len(records) {
-				valid = append(valid, records[i])
-			}
-			continue
-		}
-		out[i] = sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Reason: reason}
-		if len(valid) == len(records) {
-			valid = append(make([]record.Record, 0, len(records)-1), records[:i]...)
-		}
+// arguments returns the arguments of the statement.
+func (o *Options) arguments(records []record.Record) (args []any) {
+	for _, c := range o.columns() {
+		args = append(args, c.args(records))
 	}
-	r.n = len(valid)
-	for _, c := range s.opts.columns() {
-		r.args = append(r.args, c.args(valid))
-	}
-	return r
+	return args
 }
 
 // checkPayload returns why payload is invalid for the payload type, or "" if it is valid. The

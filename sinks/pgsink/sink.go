@@ -8,10 +8,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/internal/patience"
+	"github.com/weir-agent/weir/sinks/internal/sqlsink"
 	"github.com/weir-agent/weir/sinks/setup"
+	"github.com/weir-agent/weir/wab/record"
 )
 
 // Built reports whether this build includes the sink.
@@ -38,8 +39,8 @@ type Sink struct {
 	wg sync.WaitGroup
 
 	mu     sync.Mutex
-	idle   []*pgx.Conn // guarded by mu
-	closed bool        // guarded by mu
+	idle   []*session // guarded by mu
+	closed bool       // guarded by mu
 }
 
 var _ sinks.Sink = (*Sink)(nil)
@@ -83,37 +84,22 @@ func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 		return nil
 	}
 	out := make([]sinks.Outcome, len(b.Records))
-	rows := s.rows(b.Records, out)
-	o := sinks.Outcome{Verdict: sinks.Split, Reason: "the batch is larger than 256 MiB"}
-	if rows.bytes <= maxStatementBytes || rows.n == 1 {
-		o = outcomeOf(s.insert(ctx, rows))
+	valid, size := sqlsink.Keep(b.Records, out, s.opts.checkPayload), 0
+	for i := range valid {
+		size += len(valid[i].Payload)
 	}
-	for i := range out {
-		if out[i].Verdict == sinks.Invalid {
-			out[i] = o
-		}
+	if len(valid) == 0 || len(valid) > 1 && size > maxStatementBytes {
+		return sqlsink.Fill(out, sinks.Outcome{Verdict: sinks.Split, Reason: "the batch is larger than 256 MiB"})
 	}
-	return out
+	ctx, a := patience.Begin(ctx, s, s.opts.Timeout, errTimeout)
+	defer a.End()
+	err := s.insert(ctx, a, b.Records, out)
+	return sqlsink.Fill(out, a.Mark(outcomeOf(a.Cause(err))))
 }
 
-// insert runs the statement for rows and returns nil once it is committed.
-func (s *Sink) insert(parent context.Context, rows rows) error {
-	if rows.n == 0 {
-		return nil
-	}
-	ctx, cancel := context.WithTimeoutCause(parent, s.opts.Timeout, errTimeout)
-	defer cancel()
-	err := s.insertOn(ctx, rows)
-	if err != nil && ctx.Err() != nil {
-		return context.Cause(ctx) // the client's own error text varies
-	}
-	return err
-}
-
-func (s *Sink) insertOn(ctx context.Context, rows rows) error {
-	if err := ctx.Err(); err != nil {
-		return err
-	}
+// insert inserts the records that have no outcome in out, and returns nil once they are durable. It
+// stores a Reject in out for those that the table would alter.
+func (s *Sink) insert(ctx context.Context, a *patience.Attempt, records []record.Record, out []sinks.Outcome) error {
 	s.mu.Lock()
 	closed := s.closed
 	if !closed {
@@ -124,23 +110,27 @@ func (s *Sink) insertOn(ctx context.Context, rows rows) error {
 		return setup.ErrClosed
 	}
 	defer s.wg.Done()
-	select {
-	case s.slots <- struct{}{}:
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := a.Acquire(s.slots); err != nil {
+		return err
 	}
 	defer func() { <-s.slots }()
 	c, err := s.acquire(ctx)
 	if err != nil {
 		return err
 	}
-	_, err = c.Exec(ctx, s.sql, rows.args...)
+	a.Follow(c.PgConn().Conn())
+	if err = c.check(ctx, &s.opts); err == nil {
+		if records = sqlsink.Keep(records, out, c.rule); len(records) > 0 {
+			a.Sending()
+			err = c.insert(ctx, s.sql, len(records), s.opts.arguments(records))
+		}
+	}
 	s.release(ctx, c, err)
 	return err
 }
 
 // acquire returns an idle connection or opens a new one.
-func (s *Sink) acquire(ctx context.Context) (*pgx.Conn, error) {
+func (s *Sink) acquire(ctx context.Context) (*session, error) {
 	s.mu.Lock()
 	if n := len(s.idle); n > 0 {
 		c := s.idle[n-1]
@@ -153,14 +143,14 @@ func (s *Sink) acquire(ctx context.Context) (*pgx.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return pgx.ConnectConfig(ctx, config)
+	return connect(ctx, config)
 }
 
 // release returns c to the pool if its statement succeeded or only a row was rejected. After any
 // other failure it closes c and all idle connections, because their server has probably gone down
 // or become read-only.
-func (s *Sink) release(ctx context.Context, c *pgx.Conn, err error) {
-	var discard []*pgx.Conn
+func (s *Sink) release(ctx context.Context, c *session, err error) {
+	var discard []*session
 	s.mu.Lock()
 	if s.closed || c.IsClosed() || err != nil && outcomeOf(err).Verdict != sinks.Reject {
 		discard = append(s.idle, c)
@@ -175,7 +165,7 @@ func (s *Sink) release(ctx context.Context, c *pgx.Conn, err error) {
 }
 
 // closeConn closes c in the background. Close waits for it to finish.
-func (s *Sink) closeConn(ctx context.Context, c *pgx.Conn) {
+func (s *Sink) closeConn(ctx context.Context, c *session) {
 	s.wg.Go(func() { // the caller is a running statement or Close, so this cannot race with Wait
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 		defer cancel()

@@ -18,6 +18,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/smithy-go/logging"
+	"github.com/aws/smithy-go/middleware"
 
 	"github.com/weir-agent/weir/sinks/setup"
 )
@@ -147,6 +148,7 @@ func (s *Sink) newClient(ctx context.Context, f files) (*client, error) {
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		}
 		so.Retryer = aws.NopRetryer{} // only the drain retries
+		so.APIOptions = append(so.APIOptions, omitAcceptEncoding)
 		so.UsePathStyle = o.PathStyle
 		if o.Endpoint != "" {
 			so.BaseEndpoint = &o.Endpoint
@@ -157,6 +159,13 @@ func (s *Sink) newClient(ctx context.Context, f files) (*client, error) {
 		so.ResponseChecksumValidation = aws.ResponseChecksumValidationWhenRequired
 	})
 	return c, nil
+}
+
+// omitAcceptEncoding keeps the SDK from setting and signing Accept-Encoding. Google Cloud Storage
+// changes that header before it verifies the signature.
+func omitAcceptEncoding(stack *middleware.Stack) error {
+	_, _ = stack.Finalize.Remove("DisableAcceptEncodingGzip") // fails only if it is absent
+	return nil
 }
 
 // bufferingTransport reads up to maxResponseBytes of the body before it returns a response. The SDK

@@ -123,7 +123,8 @@ func (o *Options) Declare(s *setting.Section) {
 	o.declareCredentials(s)
 	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second,
 		"Timeout for name resolution and connecting, and separately for the TLS handshake.")
-	s.Time("timeout", &o.Timeout, time.Minute, "Timeout for one batch, including all of its requests.")
+	s.Time("timeout", &o.Timeout, time.Minute,
+		"A batch fails if nothing of it is sent and no response arrives for this long.")
 }
 
 func (o *Options) declareCredentials(s *setting.Section) {

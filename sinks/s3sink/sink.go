@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"net/http/httptrace"
 	"os"
 	"strings"
 	"sync"
@@ -21,6 +22,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/internal/patience"
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
@@ -116,14 +118,17 @@ func (s *Sink) deliver(parent context.Context, b *sinks.Batch) sinks.Outcome {
 		return outcomeOf(setup.ErrClosed, nil)
 	}
 	defer s.wg.Done()
-	ctx, cancel := context.WithTimeoutCause(parent, s.opts.Timeout, errTimeout)
-	defer cancel()
-	c, err := s.attempt(ctx, b)
+	ctx, a := patience.Begin(parent, s, s.opts.Timeout, errTimeout)
+	defer a.End()
+	c, err := s.attempt(ctx, a, b)
 	if ctx.Err() != nil {
 		// Ignore a response that raced with cancellation, and report a stable error text.
 		err = context.Cause(ctx)
 	}
 	o := outcomeOf(err, c)
+	if o.Status == 0 {
+		o = a.Mark(o)
+	}
 	if o.Verdict == sinks.Hold {
 		s.replace(nil) // reload the credential chain and the profile's region
 	}
@@ -131,7 +136,7 @@ func (s *Sink) deliver(parent context.Context, b *sinks.Batch) sinks.Outcome {
 }
 
 // attempt writes b's object and returns a nil error once the server has stored it.
-func (s *Sink) attempt(ctx context.Context, b *sinks.Batch) (*client, error) {
+func (s *Sink) attempt(ctx context.Context, a *patience.Attempt, b *sinks.Batch) (*client, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -142,6 +147,11 @@ func (s *Sink) attempt(ctx context.Context, b *sinks.Batch) (*client, error) {
 	if _, err := c.creds.Retrieve(ctx); err != nil {
 		return c, &setup.ConfigError{Section: section, Err: fmt.Errorf("access_key: no credentials: %w", err)}
 	}
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
+		a.Sending()
+		a.Answered() // the previous part, if any, is stored
+		a.Follow(info.Conn)
+	}})
 	name, data := s.opts.name(b, s.host), s.enc.object(b)
 	if int64(len(data)) > s.opts.MultipartBytes {
 		return c, s.putParts(ctx, c, name, data)

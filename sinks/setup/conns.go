@@ -75,6 +75,17 @@ func (c *Conns) Open() int {
 	return len(c.open)
 }
 
+// All returns the open connections.
+func (c *Conns) All() []net.Conn {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	all := make([]net.Conn, 0, len(c.open))
+	for one := range c.open {
+		all = append(all, one)
+	}
+	return all
+}
+
 type conn struct {
 	net.Conn
 	owner         *Conns

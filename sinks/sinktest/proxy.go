@@ -4,7 +4,9 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 )
 
 // bufferBytes is the proxy's socket receive buffer. While the proxy is stalled, a sink can write
@@ -21,6 +23,8 @@ type Proxy struct {
 	network, target string
 	listener        net.Listener
 	wg              sync.WaitGroup
+	loseIn          atomic.Int64 // if positive, that many reads from the server later the connection is cut
+	rate            atomic.Int64 // if positive, the bytes per second that reach the server
 
 	mu   sync.Mutex
 	open map[net.Conn]struct{} // guarded by mu
@@ -87,9 +91,22 @@ func (p *Proxy) accept() {
 		})
 		p.wg.Go(func() {
 			defer end()
-			_, _ = io.Copy(client, server)
+			_, _ = io.Copy(answers{client, p}, server)
 		})
 	}
+}
+
+// answers writes to the client, unless the answer is to be lost.
+type answers struct {
+	client io.Writer
+	p      *Proxy
+}
+
+func (a answers) Write(b []byte) (int, error) {
+	if a.p.loseIn.Add(-1) == 0 {
+		return 0, net.ErrClosed
+	}
+	return a.client.Write(b)
 }
 
 // gatedConn blocks writes while the proxy is stalled.
@@ -100,6 +117,9 @@ type gatedConn struct {
 
 func (h gatedConn) Write(b []byte) (int, error) {
 	h.p.Pass()
+	if rate := h.p.rate.Load(); rate > 0 {
+		time.Sleep(time.Duration(len(b)) * time.Second / time.Duration(rate))
+	}
 	return h.Conn.Write(b)
 }
 

@@ -80,11 +80,19 @@ func Jars(t testing.TB) string {
 // Start runs a broker in a new data directory and waits until it is ready.
 func Start(t testing.TB, c Config) *Server {
 	t.Helper()
+	s := prepare(t, testaddr.Reserve(t), c)
+	s.Start(t)
+	return s
+}
+
+// prepare returns a broker that is ready to start. controller is the address of that listener.
+func prepare(t testing.TB, controller string, c Config) *Server {
+	t.Helper()
 	s := &Server{
 		t: t, jars: Jars(t), Dir: t.TempDir(), Address: testaddr.Reserve(t),
 		Login: testaddr.Reserve(t),
 	}
-	s.configure(c)
+	s.configure(controller, c)
 	format := s.java("kafka.tools.StorageTool", "format", "--cluster-id", "d2VpcndlaXJ3ZWlyd2Vpcg", "--config",
 		s.config(),
 		"--add-scram", "SCRAM-SHA-256=[name="+Writer+",password="+Password+"]", "--add-scram",
@@ -106,7 +114,6 @@ func Start(t testing.TB, c Config) *Server {
 			return client.Ping(ctx) == nil
 		},
 	}
-	s.Start(t)
 	return s
 }
 
@@ -132,7 +139,7 @@ func At(t testing.TB, address string) *Server { return &Server{t: t, Address: ad
 
 func (s *Server) config() string { return filepath.Join(s.Dir, "server.properties") }
 
-func (s *Server) configure(c Config) {
+func (s *Server) configure(controller string, c Config) {
 	s.t.Helper()
 	var listeners, advertised, protocols []string
 	add := func(name, protocol, address, shown string) {
@@ -142,7 +149,6 @@ func (s *Server) configure(c Config) {
 			advertised = append(advertised, name+"://"+shown)
 		}
 	}
-	controller := testaddr.Reserve(s.t)
 	add("DIRECT", "PLAINTEXT", s.Address, s.Address)
 	add("LOGIN", "SASL_PLAINTEXT", s.Login, s.Login)
 	add("CONTROLLER", "PLAINTEXT", controller, "")
@@ -170,13 +176,16 @@ func (s *Server) configure(c Config) {
 		"log.dirs=" + filepath.Join(s.Dir, "data"), "auto.create.topics.enable=false",
 		"offsets.topic.replication.factor=1", "transaction.state.log.replication.factor=1",
 		"transaction.state.log.min.isr=1",
-		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
+		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 		"super.users=User:ANONYMOUS;User:" + Writer + ";User:CN=server;User:CN=" + Writer, c.More,
 	}
 	for _, name := range []string{"login", "securelogin"} {
 		const scram = "org.apache.kafka.common.security.scram.ScramLoginModule required;"
-		for mechanism, module := range map[string]string{"plain": plain, "scram-sha-256": scram, "scram-sha-512": scram} {
+		for mechanism, module := range map[string]string{
+			"plain": plain, "scram-sha-256": scram, "scram-sha-512": scram,
+			"oauthbearer": "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;",
+		} {
 			text = append(text, "listener.name."+name+"."+mechanism+".sasl.jaas.config="+module)
 		}
 	}

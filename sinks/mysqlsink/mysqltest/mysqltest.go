@@ -1,5 +1,5 @@
-// Package mysqltest runs real MariaDB servers for tests. Each has its own data directory and can be
-// killed and restarted.
+// Package mysqltest runs real MariaDB and MySQL servers for tests. Each has its own data directory
+// and can be killed and restarted.
 package mysqltest
 
 import (
@@ -20,7 +20,7 @@ import (
 // Password is the password of every test user.
 const Password = "s3cret-passw0rd"
 
-// Server is a MariaDB server with the database weir and the user weir, who has all privileges on
+// Server is a server with the database weir and the user weir, who has all privileges on
 // it.
 type Server struct {
 	sinktest.Process
@@ -33,12 +33,26 @@ type Server struct {
 	db *sql.DB // connected as root
 }
 
-// Start runs a server in a new data directory, with the given extra arguments.
+// Start runs MariaDB in a new data directory, with the given extra arguments.
 func Start(t testing.TB, args ...string) *Server {
 	t.Helper()
 	const install = "Debian: apt-get install mariadb-server"
 	program := sinktest.Program(t, "mariadbd", install)
 	prepare := sinktest.Program(t, "mariadb-install-db", install)
+	return start(t, program, prepare, []string{"--auth-root-authentication-method=normal", "--skip-test-db"}, args)
+}
+
+// StartMySQL is like Start for MySQL, which only make sinks-test installs.
+func StartMySQL(t testing.TB, args ...string) *Server {
+	t.Helper()
+	program := sinktest.Installed(t, "mysql/bin/mysqld")
+	return start(t, program, program, append([]string{"--initialize-insecure"}, args...),
+		append([]string{"--mysqlx=OFF", "--performance-schema=OFF"}, args...))
+}
+
+// start runs prepare to create the data directory, and then program.
+func start(t testing.TB, program, prepare string, prepareArgs, args []string) *Server {
+	t.Helper()
 	s := &Server{t: t, Address: testaddr.Reserve(t)}
 	var err error
 	if s.Dir, err = os.MkdirTemp("", "weir-mysql-"); err != nil { // socket paths must be short
@@ -56,8 +70,9 @@ func Start(t testing.TB, args ...string) *Server {
 	if os.Getuid() != 0 {
 		user = "--skip-name-resolve"
 	}
-	out, err := exec.Command(prepare, "--no-defaults", data, scratch, user, "--auth-root-authentication-method=normal",
-		"--skip-test-db", "--innodb-flush-log-at-trx-commit=0").CombinedOutput()
+	out, err := exec.Command(prepare, append([]string{
+		"--no-defaults", data, scratch, user, "--innodb-flush-log-at-trx-commit=0",
+	}, prepareArgs...)...).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s: %v\n%s", prepare, err, out)
 	}

@@ -66,6 +66,18 @@ func binaries(t testing.TB) string {
 // Start runs a server in a new data directory. more is added to its configuration.
 func Start(t testing.TB, more string) *Server {
 	t.Helper()
+	s := newServer(t)
+	s.Write("password", Password)
+	s.do("initdb", "-D", s.data(), "-U", "weir", "--auth-local=trust", "--auth-host=scram-sha-256",
+		"--pwfile="+filepath.Join(s.Dir, "password"), "--encoding=UTF8", "--no-locale", "--no-sync")
+	s.start(more)
+	s.Exec("CREATE DATABASE weir")
+	return s
+}
+
+// newServer returns a server with an empty directory.
+func newServer(t testing.TB) *Server {
+	t.Helper()
 	s := &Server{t: t, bin: binaries(t), Address: testaddr.Reserve(t)}
 	var err error
 	// The server refuses to run as root, and another user could not enter t.TempDir.
@@ -78,9 +90,13 @@ func Start(t testing.TB, more string) *Server {
 		}
 	})
 	s.chooseOwner()
-	s.Write("password", Password)
-	s.do("initdb", "-D", s.data(), "-U", "weir", "--auth-local=trust", "--auth-host=scram-sha-256",
-		"--pwfile="+filepath.Join(s.Dir, "password"), "--encoding=UTF8", "--no-locale", "--no-sync")
+	return s
+}
+
+// start configures the data directory and runs the server.
+func (s *Server) start(more string) {
+	t := s.t
+	t.Helper()
 	host, port, err := net.SplitHostPort(s.Address)
 	if err != nil {
 		t.Fatal(err)
@@ -96,8 +112,6 @@ func Start(t testing.TB, more string) *Server {
 		StopSignal: syscall.SIGQUIT, // immediate shutdown, including child processes
 	}
 	s.Start(t)
-	s.Exec("CREATE DATABASE weir")
-	return s
 }
 
 func (s *Server) data() string { return filepath.Join(s.Dir, "data") }
@@ -178,7 +192,8 @@ func (s *Server) ready() bool {
 // admin returns the superuser's URL over the Unix socket.
 func (s *Server) admin(database string) string {
 	_, port, _ := net.SplitHostPort(s.Address)
-	return fmt.Sprintf("postgres://weir@/%s?host=%s&port=%s", database, url.QueryEscape(s.Dir), port)
+	return fmt.Sprintf("postgres://weir@/%s?host=%s&port=%s&client_encoding=UTF8",
+		database, url.QueryEscape(s.Dir), port)
 }
 
 // URL returns user's URL for the database weir, without a password.

@@ -87,6 +87,7 @@ type sinkType struct {
 //
 //	SetDataFolder(dir string)      // fills in paths that default to the data directory
 //	Sample() (string, error)       // the request that would deliver a sample record
+//	Warnings() []string            // what the endpoint's success does not prove
 //	MaxRetryAfter() time.Duration  // the longest delay that the endpoint may request
 //	MaxConnections() int           // concurrent connections, if there can be more than a few
 type Options interface {

@@ -1,0 +1,100 @@
+//go:build !noclickhouse
+
+package clickhousesink
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/ClickHouse/clickhouse-go/v2"
+
+	"github.com/weir-agent/weir/sinks/internal/sqlsink"
+)
+
+var (
+	fixedString = regexp.MustCompile(`^(?:\w+\()*FixedString\((\d+)\)`)
+	// merging matches the engines that keep one row for each value of the sorting key.
+	merging = regexp.MustCompile(`(Replacing|Summing|Aggregating|Coalescing)MergeTree$`)
+)
+
+// minIDBytes is the shortest FixedString that keeps ids apart.
+const minIDBytes = 32
+
+// check finds what an INSERT would not report: an engine that drops rows, and a column that alters its
+// values. If the server does not describe the table, the INSERT decides.
+func (s *session) check(ctx context.Context, o *Options) error {
+	if time.Since(s.checked) < sqlsink.RecheckAfter {
+		return nil
+	}
+	database, args := "currentDatabase()", []any{o.Table}
+	if name, table, ok := strings.Cut(o.Table, "."); ok {
+		database, args = "?", []any{name, table}
+	}
+	err := s.checkEngine(ctx, o, database, args)
+	if err == nil {
+		err = s.checkColumns(ctx, o, database, args)
+	}
+	if errors.Is(err, sql.ErrNoRows) {
+		return nil
+	}
+	if e, ok := errors.AsType[*clickhouse.Exception](err); ok && e.Code == codeAccessDenied {
+		err = nil
+	}
+	if err == nil {
+		s.checked = time.Now()
+	}
+	return err
+}
+
+func (s *session) checkEngine(ctx context.Context, o *Options, database string, args []any) error {
+	var engine, key string
+	var views uint64
+	err := s.client.QueryRow(ctx, "SELECT engine, sorting_key, length(dependencies_table) FROM system.tables "+
+		"WHERE database = "+database+" AND name = ?", args...).Scan(&engine, &key, &views)
+	s.distributed = engine == "Distributed"
+	if err != nil || o.AcceptLoss || views > 0 && engine != "Buffer" { // views get every row
+		return err
+	}
+	names := strings.FieldsFunc(key, func(r rune) bool { return strings.ContainsRune(" ,()`", r) })
+	has := func(column string) bool { return slices.Contains(names, column) }
+	switch {
+	case engine == "Null" || engine == "Memory" || engine == "Buffer":
+		return sqlsink.TableError(section, o.Table, "the engine %s confirms rows that are not on disk: "+
+			"insert into a MergeTree table, or set accept_loss", engine)
+	case merging.MatchString(engine) && !has(o.IDColumn) && !(has(o.SegmentColumn) && has(o.IndexColumn)):
+		return sqlsink.TableError(section, o.Table, "the engine %s merges different records: "+
+			"add %s to ORDER BY, or set accept_loss", engine, o.IDColumn)
+	}
+	return nil
+}
+
+func (s *session) checkColumns(ctx context.Context, o *Options, database string, args []any) error {
+	var id, payload string
+	err := s.client.QueryRow(ctx, "SELECT anyIf(type, name = ?), anyIf(type, name = ?) FROM system.columns "+
+		"WHERE database = "+database+" AND table = ?", append([]any{o.IDColumn, o.PayloadColumn}, args...)...).
+		Scan(&id, &payload)
+	if n := fixedWidth(id); n > 0 && n < minIDBytes {
+		return sqlsink.TableError(section, o.Table, "the type %s of the column %s cuts ids: use String", id, o.IDColumn)
+	}
+	s.rule = nil
+	if n := fixedWidth(payload); n > 0 {
+		s.rule = sqlsink.Fixed(n, sqlsink.Bytes)
+	}
+	return err
+}
+
+// fixedWidth returns the width of a FixedString type, or 0 for another type.
+func fixedWidth(kind string) int {
+	m := fixedString.FindStringSubmatch(kind)
+	if m == nil {
+		return 0
+	}
+	n, _ := strconv.Atoi(m[1]) // the server limits it
+	return n
+}

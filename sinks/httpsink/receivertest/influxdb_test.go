@@ -1,0 +1,52 @@
+package receivertest
+
+import (
+	"strings"
+	"testing"
+	"unicode/utf8"
+
+	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/httpsink"
+	"github.com/weir-agent/weir/sinks/sinktest"
+)
+
+// The points have no timestamps, and lines that could swallow their neighbors stand between them.
+func TestInfluxDBKeepsEveryPoint(t *testing.T) {
+	t.Parallel()
+	r := InfluxDB(t)
+	s := sinktest.Open(t, httpsink.New, httpsink.Options{
+		Preset: httpsink.PresetInfluxDB, URL: "http://" + r.Address + "?db=records",
+	})
+	var lines, texts []string
+	for i, text := range append(sinktest.Hostile(), strings.Fields(strings.Repeat("same ", 1000))...) {
+		if utf8.ValidString(text) && !strings.ContainsAny(text, "\r\n") && len(text) < 1000 {
+			lines = append(lines, `m text="`+strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(text)+`"`,
+				[]string{`m text="open`, `m n=1\`, `# m n=1`}[i%3])
+			texts = append(texts, text)
+		}
+	}
+	b := sinktest.BatchOf(lines...)
+	for range 2 { // a resend adds nothing
+		for i, o := range s.Deliver(t.Context(), b) {
+			if (o.Verdict == sinks.Delivered) != (i%2 == 0) || o.Isolated != (i%2 == 1) {
+				t.Fatalf("%q: %+v", lines[i], o)
+			}
+		}
+	}
+	r.Kill()
+	r.Restart()
+	points := values[struct {
+		Results []struct {
+			Series []struct{ Values [][2]string }
+		}
+	}](t, []byte(r.request("POST", "/query?db=records&q=SELECT+text+FROM+m", "")))[0].Results[0].Series[0].Values
+	t.Logf("delivered %d, stored %d", len(texts), len(points))
+	if len(points) != len(texts) {
+		t.FailNow()
+	}
+	for i, p := range points {
+		if p[1] != texts[i] {
+			t.Errorf("stored %q, want %q", p[1], texts[i])
+		}
+	}
+}

@@ -1,0 +1,170 @@
+// Package auth gets the credentials of hosted services: OAuth 2 tokens and AWS keys. Its errors are a
+// *setup.ConfigError if an operator must act.
+package auth
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/oauth2"
+	"golang.org/x/oauth2/clientcredentials"
+
+	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/setup"
+)
+
+// fetchTimeout bounds one request for credentials. It is below the sinks' default timeouts.
+const fetchTimeout = 20 * time.Second
+
+// OAuth configures the client credentials grant of RFC 6749, section 4.4.
+type OAuth struct {
+	TokenURL, ClientID    string
+	SecretFile, SecretEnv string
+	Scope, Audience       string
+}
+
+// Declare declares the settings oauth_*.
+func (o *OAuth) Declare(s *setting.Section) {
+	s.Text("oauth_token_url", &o.TokenURL, "", "OAuth 2 token endpoint, for the client credentials grant.").Address()
+	s.Text("oauth_client_id", &o.ClientID, "", "OAuth 2 client id.")
+	setup.DeclareSecret(s, "oauth_client_secret", "the OAuth 2 client secret", &o.SecretFile, &o.SecretEnv)
+	s.Text("oauth_scope", &o.Scope, "", "OAuth 2 scopes, separated by spaces.")
+	s.Text("oauth_audience", &o.Audience, "", "The parameter audience, which some token endpoints need.")
+}
+
+// Set reports whether any setting is made.
+func (o OAuth) Set() bool { return o != OAuth{} }
+
+func (o OAuth) secret() setup.Secret { return setup.Secret{File: o.SecretFile, Env: o.SecretEnv} }
+
+// Check validates the settings and adds any errors to f.
+func (o OAuth) Check(f *setting.Faults) {
+	if !o.Set() {
+		return
+	}
+	u, err := url.Parse(o.TokenURL)
+	f.If(err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http", "oauth_token_url",
+		"must be a URL like https://login.example.com/oauth2/token")
+	f.If(o.ClientID == "", "oauth_client_id", "is required with oauth_token_url")
+	f.If(!o.secret().Set(), "oauth_client_secret_file", "or oauth_client_secret_env is required with oauth_token_url")
+	o.secret().Check(f, "oauth_client_secret")
+}
+
+// Tokens fetches and caches tokens. It is safe for concurrent use.
+type Tokens struct {
+	opts            OAuth
+	section, caFile string
+	conns           *setup.Conns
+	fetching        chan struct{} // a lock that a context can interrupt
+	current         atomic.Pointer[oauth2.Token]
+}
+
+// Tokens returns a source of tokens that connects through conns, and trusts the authorities in caFile
+// beside the system's. It checks that the secret can be read.
+func (o OAuth) Tokens(section, caFile string, conns *setup.Conns) (*Tokens, error) {
+	t := &Tokens{opts: o, section: section, caFile: caFile, conns: conns, fetching: make(chan struct{}, 1)}
+	_, err := t.secret()
+	return t, err
+}
+
+func (t *Tokens) secret() (string, error) {
+	secret, err := t.opts.secret().Read()
+	if err != nil {
+		return "", &setup.ConfigError{Section: t.section, Err: fmt.Errorf("oauth_client_secret_file: %w", err)}
+	}
+	return secret, nil
+}
+
+// Get returns a token that has not expired, and whether it was fetched for this call.
+func (t *Tokens) Get(ctx context.Context) (token string, fresh bool, err error) {
+	if c := t.current.Load(); c.Valid() {
+		return c.AccessToken, false, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	defer cancel()
+	select {
+	case t.fetching <- struct{}{}:
+	case <-ctx.Done():
+		return "", false, fmt.Errorf("get an OAuth token: %w", ctx.Err())
+	}
+	defer func() { <-t.fetching }()
+	c := t.current.Load()
+	if !c.Valid() {
+		if c, err = t.fetch(ctx); err != nil {
+			return "", false, err
+		}
+		t.current.Store(c)
+	}
+	return c.AccessToken, true, nil
+}
+
+// Forget drops a token that a server has refused.
+func (t *Tokens) Forget(token string) {
+	if c := t.current.Load(); c != nil && c.AccessToken == token {
+		t.current.CompareAndSwap(c, nil)
+	}
+}
+
+func (t *Tokens) fetch(ctx context.Context) (*oauth2.Token, error) {
+	secret, err := t.secret()
+	if err != nil {
+		return nil, err
+	}
+	client, err := t.client()
+	if err != nil {
+		return nil, &setup.ConfigError{Section: t.section, Err: err}
+	}
+	config := clientcredentials.Config{
+		ClientID: t.opts.ClientID, ClientSecret: secret, TokenURL: t.opts.TokenURL,
+		Scopes: strings.Fields(t.opts.Scope),
+	}
+	if t.opts.Audience != "" {
+		config.EndpointParams = url.Values{"audience": {t.opts.Audience}}
+	}
+	token, err := config.Token(context.WithValue(ctx, oauth2.HTTPClient, client))
+	if err == nil {
+		return token, nil
+	}
+	if e, ok := errors.AsType[*url.Error](err); ok {
+		err = e.Err // omit the URL
+	}
+	e, answered := errors.AsType[*oauth2.RetrieveError](err)
+	if !answered {
+		return nil, errors.New("get an OAuth token: " + sinks.CleanReason(err.Error(), secret))
+	}
+	status := e.Response.StatusCode
+	err = fmt.Errorf("oauth_token_url: %s", sinks.CleanReason(
+		fmt.Sprintf("HTTP %d %s %s", status, e.ErrorCode, e.ErrorDescription), secret))
+	if status >= 500 || status == http.StatusRequestTimeout || status == http.StatusTooManyRequests {
+		return nil, err
+	}
+	return nil, &setup.ConfigError{Section: t.section, Err: err}
+}
+
+// client returns a client that follows no redirect, which would pass the secret on.
+func (t *Tokens) client() (*http.Client, error) {
+	config, err := setup.TLS{CAFile: t.caFile}.Config()
+	if err != nil {
+		return nil, err
+	}
+	if system, err := x509.SystemCertPool(); err == nil && t.caFile != "" {
+		if ca, err := setup.ReadFile(t.caFile); err == nil && system.AppendCertsFromPEM(ca) {
+			config.RootCAs = system
+		}
+	}
+	return &http.Client{
+		Transport: &http.Transport{
+			Proxy: http.ProxyFromEnvironment, DialContext: t.conns.Dial, TLSClientConfig: config,
+			DisableKeepAlives: true,
+		},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}, nil
+}

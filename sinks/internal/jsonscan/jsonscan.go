@@ -1,0 +1,103 @@
+// Package jsonscan finds what a JSON document loses when it is parsed and stored as values.
+package jsonscan
+
+import (
+	"bytes"
+	"encoding/json"
+	"math"
+	"strconv"
+	"strings"
+	"unicode/utf16"
+)
+
+// Loss says what the valid JSON document doc would lose, or returns "" if that is only white space,
+// notation and the order of keys. With doubles, numbers other than 64-bit integers are stored as
+// float64.
+func Loss(doc []byte, doubles bool) string {
+	type key struct {
+		object int // its offset
+		name   string
+	}
+	var open []int
+	seen := map[key]bool{}
+	for i := 0; i < len(doc); i++ {
+		switch c := doc[i]; {
+		case c == '{':
+			open = append(open, i)
+		case c == '}':
+			open = open[:len(open)-1]
+		case c == '"':
+			end, whole := stringEnd(doc, i)
+			if !whole {
+				return "a string has half of a surrogate pair"
+			}
+			if rest := bytes.TrimLeft(doc[end+1:], " \t\r\n"); len(rest) > 0 && rest[0] == ':' {
+				k := key{open[len(open)-1], unquote(doc[i : end+1])}
+				if seen[k] {
+					return "an object has the same key twice"
+				}
+				seen[k] = true
+			}
+			i = end
+		case doubles && (c == '-' || '0' <= c && c <= '9'):
+			end := len(doc) - len(bytes.TrimLeft(doc[i:], "+-.0123456789eE"))
+			if !fitsDouble(string(doc[i:end])) {
+				return "a number would be rounded"
+			}
+			i = end - 1
+		}
+	}
+	return ""
+}
+
+// stringEnd returns the offset of the quote that closes the string at start, and whether its
+// surrogates are paired.
+func stringEnd(doc []byte, start int) (end int, whole bool) {
+	code := func(at int) rune {
+		n, _ := strconv.ParseUint(string(doc[at+2:at+6]), 16, 16) // the document is valid
+		return rune(n)
+	}
+	for end = start + 1; doc[end] != '"'; end++ {
+		switch {
+		case doc[end] != '\\':
+		case doc[end+1] != 'u' || !utf16.IsSurrogate(code(end)):
+			end++
+		case bytes.HasPrefix(doc[end+6:], []byte(`\u`)) && utf16.DecodeRune(code(end), code(end+6)) > 0xffff:
+			end += 11
+		default:
+			return end, false
+		}
+	}
+	return end, true
+}
+
+func unquote(quoted []byte) string {
+	if bytes.IndexByte(quoted, '\\') < 0 {
+		return string(quoted[1 : len(quoted)-1])
+	}
+	var s string
+	_ = json.Unmarshal(quoted, &s) // the document is valid
+	return s
+}
+
+// fitsDouble reports whether number is a 64-bit integer, or a float64 as programs print one.
+func fitsDouble(number string) bool {
+	if _, err := strconv.ParseInt(number, 10, 64); err == nil {
+		return true
+	}
+	if _, err := strconv.ParseUint(number, 10, 64); err == nil {
+		return true
+	}
+	f, err := strconv.ParseFloat(number, 64)
+	want := digits(number)
+	const maxDigits = 17
+	return err == nil && len(want) <= maxDigits &&
+		(digits(strconv.FormatFloat(math.Abs(f), 'e', -1, 64)) == want ||
+			digits(strconv.FormatFloat(math.Abs(f), 'e', max(0, len(want)-1), 64)) == want)
+}
+
+// digits returns the significant digits of a number.
+func digits(number string) string {
+	mantissa, _, _ := strings.Cut(strings.ToLower(number), "e")
+	return strings.Trim(strings.Replace(mantissa, ".", "", 1), "-0")
+}

@@ -1,0 +1,75 @@
+// Package sqlsink holds what the PostgreSQL, MySQL and ClickHouse sinks share: the checks of their
+// options, and of the records that a column would alter.
+package sqlsink
+
+import (
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/sinks/setup"
+)
+
+// RecheckAfter is how long a connection relies on its check of the table.
+const RecheckAfter = time.Minute
+
+// Dialect describes a kind of server.
+type Dialect struct {
+	// Section is the sink's section in the configuration file.
+	Section string
+	Schemes []string
+	// Qualifier is the term for the part of a table name before the dot.
+	Qualifier    string
+	MaxNameBytes int
+	// ParseURL replaces url.Parse if it is not nil.
+	ParseURL func(string) (*url.URL, error)
+	// CheckURL adds the faults that only this server's URLs can have.
+	CheckURL func(*setting.Faults, *url.URL)
+}
+
+// Options are the options that every SQL sink has.
+type Options struct {
+	URL      string
+	Password setup.Secret
+	TLS      setup.TLS
+	Table    string
+	Columns  setup.Columns
+}
+
+// Check validates o and adds any errors to f.
+func (d Dialect) Check(f *setting.Faults, o Options) {
+	d.checkURL(f, o.URL)
+	o.Password.Check(f, "password")
+	o.TLS.Check(f)
+	o.Columns.Check(f, o.Table, d.Qualifier, d.MaxNameBytes)
+}
+
+// checkURL never quotes the URL in an error, because it may contain a password.
+func (d Dialect) checkURL(f *setting.Faults, text string) {
+	if text == "" {
+		f.Add("url", "is required")
+		return
+	}
+	parse := d.ParseURL
+	if parse == nil {
+		parse = url.Parse
+	}
+	u, err := parse(text)
+	if err != nil {
+		f.Add("url", "is not a URL")
+		return
+	}
+	f.If(!slices.Contains(d.Schemes, u.Scheme), "url", "must start with %s://", strings.Join(d.Schemes, ":// or "))
+	_, secret := u.User.Password()
+	f.If(secret || u.Query().Has("password") || u.Query().Has("sslpassword"), "url",
+		"contains a password: use %s.password_file", d.Section)
+	d.CheckURL(f, u)
+}
+
+// TableError returns the error for a table that cannot keep records. It holds delivery.
+func TableError(section, table, format string, args ...any) error {
+	return &setup.ConfigError{Section: section, Err: fmt.Errorf("table: %s: %s", table, fmt.Sprintf(format, args...))}
+}
