@@ -96,6 +96,8 @@ func outcomeOf(err error) sinks.Outcome {
 		errors.Is(err, nats.ErrSecureConnWanted), errors.Is(err, nats.ErrHeadersNotSupported), errors.Is(err,
 			jetstream.ErrInvalidJSAck):
 		o.Verdict = sinks.Hold
+	case errors.Is(err, errNotStored):
+		o.Status = http.StatusServiceUnavailable // as a full stream answers: the record is not at fault
 	case errors.Is(err, nats.ErrMaxPayload):
 		o.Verdict = sinks.Reject
 		o.Reason = "the record is larger than the server allows (max_payload)"
