@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-agent/weir/wab/internal/progress"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/segment"
@@ -33,6 +34,7 @@ type committer struct {
 	dirty      []*segmentFile // files with unsynced bytes
 	dirtySince time.Time      // no unsynced byte was written before this time
 	buffers    []*segment.Group
+	unsettled
 
 	// The last group with Durable records, for gatherMoreLocked.
 	lastAppends, lastRecords int
@@ -89,6 +91,12 @@ func (c *committer) fillGroupLocked(g *group, from record.Source, d record.Durab
 		n++
 		g.count++
 	}
+	c.chargeLocked(g, before, d)
+	return n
+}
+
+// chargeLocked counts one append with durability d, before which g had that many bytes.
+func (c *committer) chargeLocked(g *group, before int64, d record.Durability) {
 	grown := g.enc.Bytes() - before
 	g.charged += grown
 	c.log.used.Add(grown)
@@ -98,7 +106,6 @@ func (c *committer) fillGroupLocked(g *group, from record.Source, d record.Durab
 	} else {
 		g.buffered = true
 	}
-	return n
 }
 
 // fitsLocked reports whether another record of n bytes fits into the gathering group.
@@ -355,6 +362,7 @@ func (c *committer) syncDoneLocked(t syncTarget) {
 
 // settleLocked completes the groups that are now synced, in order, and drops the failed ones.
 func (c *committer) settleLocked() {
+	c.settleProgressLocked()
 	rest := c.unsynced[:0]
 	for _, g := range c.unsynced {
 		switch {
@@ -393,15 +401,20 @@ func (c *committer) syncAll() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for c.syncing || len(c.dirty) > 0 {
-		if !c.syncing {
-			c.syncLocked()
-			continue
-		}
-		turnEnded := c.arrived.Next()
-		c.mu.Unlock()
-		<-turnEnded
-		c.mu.Lock()
+		c.syncOrWaitLocked()
 	}
+}
+
+// syncOrWaitLocked syncs, or waits for the sync that is running. It releases mu.
+func (c *committer) syncOrWaitLocked() {
+	if !c.syncing {
+		c.syncLocked()
+		return
+	}
+	turnEnded := c.arrived.Next()
+	c.mu.Unlock()
+	<-turnEnded
+	c.mu.Lock()
 }
 
 // retireLocked takes a file out of use after a failed write or sync. Its unsynced records are
@@ -430,19 +443,20 @@ func (c *committer) retireLocked(f *segmentFile, step string, err error) {
 	signal(c.wakeHousekeeper)
 }
 
-// replaceActiveLocked switches to the prepared segment. Without one, the gathering group fails.
+// replaceActiveLocked switches to the prepared segment. Without one, the gathering group fails. So
+// does a group with progress, which may follow records that were just nacked.
 func (c *committer) replaceActiveLocked(nack error) {
 	c.active = nil
 	g := c.gather
 	if c.preparer.next != nil && (g == nil || c.preparer.next.holds(g.enc.Bytes()+8)) {
 		c.preparer.activateLocked()
-		if g != nil {
-			g.file, g.first = c.active, 1
-			g.enc.Rebind(c.active.header.Nonce, 1)
-		}
-		return
 	}
-	if g != nil {
+	switch {
+	case g == nil:
+	case c.active != nil && len(g.progress) == 0:
+		g.file, g.first = c.active, 1
+		g.enc.Rebind(c.active.header.Nonce, 1)
+	default:
 		c.gather = nil
 		c.log.used.Add(-g.charged)
 		c.releaseLocked(g)
@@ -541,6 +555,7 @@ type group struct {
 	prevIndex  uint64
 	charged    int64 // bytes counted against the cap
 	time       int64
+	progress   []progress.Entry // one for each numbered append
 
 	durable  bool // holds a Durable record
 	buffered bool // holds a record that is acked once it is written

@@ -67,6 +67,7 @@ func (h *housekeeper) runOnce() time.Duration {
 		failed = true
 	}
 	failed = h.sealClosed() || failed
+	failed = h.saveProgress() || failed
 	if due := h.log.opts.CursorInterval - time.Since(h.lastSave); due > 0 && h.cursor.saveCanWait() {
 		wait = earlier(wait, due)
 	} else {
@@ -112,6 +113,7 @@ func (h *housekeeper) shutdown() error {
 	h.restoreRemoved()
 	h.sealClosed()
 	h.restoreRemoved() // in case a file was deleted during sealing
+	h.saveProgress()
 	err := h.cursor.write()
 	h.removeConfirmed()
 	if h.evidence != nil {
@@ -160,12 +162,26 @@ func (h *housekeeper) sealClosed() (failed bool) {
 		if f == nil {
 			return failed
 		}
+		if f.index == 0 && !f.recovered { // replaced by a larger segment, or one of another version
+			h.abandon(f)
+			continue
+		}
 		if err := h.seal(f); err != nil {
 			h.faults.Record("seal", err)
 			return true
 		}
 		h.faults.Clear("seal")
 	}
+}
+
+// abandon turns a segment that never held a record into a leftover.
+func (h *housekeeper) abandon(f *segmentFile) {
+	h.mu.Lock()
+	file := f.file
+	h.segs, f.file, h.cursor.Dirty = h.segs.without(f), nil, true
+	h.mu.Unlock()
+	h.faults.Record("remove", file.Close())
+	h.leftovers = append(h.leftovers, f)
 }
 
 // seal writes the footer, then truncates, syncs and renames the file. The rename is the commit

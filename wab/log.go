@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/faults"
 	"github.com/weir-agent/weir/wab/folder"
+	"github.com/weir-agent/weir/wab/internal/progress"
 	"github.com/weir-agent/weir/wab/quarantine"
 	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/vfs"
@@ -24,7 +25,10 @@ type Log struct {
 	// skipped holds the addresses of segments that an earlier run could read only in part.
 	skipped map[string]bool
 	shards  []*Shard
-	ownFS   io.Closer // set if Open created fs
+	// writers has the progress that is on stable storage, and progress saves it apart from the segments.
+	writers  *progress.Table
+	progress *progress.Store
+	ownFS    io.Closer // set if Open created fs
 
 	used atomic.Int64 // record bytes in all listed segments
 }
@@ -98,6 +102,11 @@ func (l *Log) open() error {
 			return err
 		}
 		l.shards = append(l.shards, s)
+	}
+	l.writers = progress.NewTable(l.opts.MaxWriters, l.opts.WriterIdleTime)
+	l.progress = progress.NewStore(l.fs, l.writers)
+	if err := l.loadProgress(entries); err != nil {
+		return err
 	}
 	if err := l.folder.SyncDirs(".", quarantine.Dir); err != nil {
 		return err

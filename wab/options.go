@@ -45,6 +45,10 @@ type Options struct {
 	// ReadTimeout is how long reads of a segment may fail before readers skip the unreadable parts;
 	// default 10 min. The whole file then moves to quarantine.
 	ReadTimeout time.Duration
+	// MaxWriters limits the writers whose progress is kept, default 100,000, and WriterIdleTime is how
+	// long it is kept after their last record, default 7 days. Writers with a value are exempt.
+	MaxWriters     int
+	WriterIdleTime time.Duration
 	// Now supplies the stored append times; default time.Now.
 	Now func() time.Time
 	// Rand supplies the directory id, the run id and nonces; default crypto/rand.
@@ -93,7 +97,7 @@ func Defaults() Options {
 	return Options{
 		Shards: 1, SegmentBytes: 16 << 20, GroupRecords: 16 << 10, GroupBytes: 4 << 20, MinFreeBytes: 64 << 20,
 		SyncInterval: 200 * time.Millisecond, CursorInterval: 500 * time.Millisecond, RetryInterval: time.Second,
-		ReadTimeout: 10 * time.Minute,
+		ReadTimeout: 10 * time.Minute, MaxWriters: 100_000, WriterIdleTime: 7 * 24 * time.Hour,
 	}
 }
 
@@ -114,6 +118,10 @@ func (o Options) fill() (Options, error) {
 	setDefault(&o.CursorInterval, d.CursorInterval)
 	setDefault(&o.RetryInterval, d.RetryInterval)
 	setDefault(&o.ReadTimeout, d.ReadTimeout)
+	setDefault(&o.MaxWriters, d.MaxWriters)
+	setDefault(&o.WriterIdleTime, d.WriterIdleTime)
+	fault(o.MaxWriters < 1 || o.WriterIdleTime < 0, "%d writers, idle for %v: both limits must be positive",
+		o.MaxWriters, o.WriterIdleTime)
 	fault(o.Shards < 1 || o.Shards > MaxShards, "shard count %d: must be 1 to %d", o.Shards, MaxShards)
 	fault(o.SegmentBytes < MinSegmentBytes, "segment size %d: must be at least %d", o.SegmentBytes, MinSegmentBytes)
 	fault(o.GroupRecords < 1, "group record limit %d: must be at least 1", o.GroupRecords)

@@ -53,7 +53,7 @@ func (p *preparer) prepareNext() error {
 		return nil
 	}
 	want := p.wantBytes
-	if p.next != nil && (want == 0 || p.next.holds(want)) {
+	if p.readyLocked(want) {
 		p.doneLocked(nil)
 		p.mu.Unlock()
 		return nil
@@ -69,7 +69,7 @@ func (p *preparer) prepareNext() error {
 	}
 	p.mu.Unlock()
 
-	if small != nil { // never used, and too small for a large record
+	if small != nil { // never used, and too small or of the wrong version
 		p.faults.Record("prepare", errors.Join(small.file.Close(), vfs.RemoveAny(p.log.fs, small.name)))
 	}
 	f, err := p.makeSegment(number, spare, want)
@@ -134,10 +134,12 @@ func (p *preparer) plan(plan *segfile.Plan, f *segmentFile, want int64) error {
 	if err != nil {
 		return err
 	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	plan.Header = segment.Header{
 		Run: f.run, Shard: uint32(p.number), Number: f.number,
 		Nonce: segment.MakeNonce(random, f.run, f.number), Created: p.now().UnixNano(),
-		Extended: p.log.opts.Sources || p.log.opts.Codec.Packs(),
+		Extended: p.log.opts.Sources || p.log.opts.Codec.Packs() || p.wantProgress, Progress: p.wantProgress,
 	}
 	return nil
 }
@@ -148,10 +150,15 @@ func (p *preparer) segmentAwaited() bool {
 	return p.closed || p.awaited || p.active == nil
 }
 
+// readyLocked reports whether a segment is prepared that holds n bytes and has the wanted version.
+func (p *preparer) readyLocked(n int64) bool {
+	return p.next != nil && p.next.holds(n) && (p.next.header.Progress || !p.wantProgress)
+}
+
 // rotateLocked activates the prepared segment if it holds n bytes. Otherwise it releases mu and
 // waits for one, and the caller must try again. No group may be gathering.
 func (p *preparer) rotateLocked(n int64) error {
-	if p.next == nil || !p.next.holds(n) {
+	if !p.readyLocked(n) {
 		p.wantBytes = max(p.wantBytes, n)
 		return p.awaitSegmentLocked()
 	}

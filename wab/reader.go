@@ -90,12 +90,13 @@ func (r readableSegment) ReadFailed(err error) (partial bool) { return r.s.damag
 func (r readableSegment) ReadRecovered() { r.s.damage.readWorks(r.f) }
 
 // Report quarantines damage. If that fails, the segment is verified again before its removal. Fully
-// confirmed segments are ignored, because their file may already have been recycled.
+// confirmed and empty segments are ignored, because their file may already be gone.
 func (r readableSegment) Report(file vfs.File, d segfile.Damage) {
 	r.s.mu.Lock()
 	confirmed := !r.s.cursor.Next.Before(Position{Segment: r.f.number, Index: r.f.index + 1})
+	abandoned := r.f.index == 0 && !r.f.recovered
 	r.s.mu.Unlock()
-	if confirmed || r.s.damage.report(r.f, file, d) == nil {
+	if confirmed || abandoned || r.s.damage.report(r.f, file, d) == nil {
 		return
 	}
 	r.s.mu.Lock()

@@ -1,7 +1,6 @@
 package wab
 
 import (
-	"fmt"
 	"slices"
 	"sync"
 
@@ -52,12 +51,9 @@ func (s *Shard) AppendFrom(from record.Source, d record.Durability, payloads ...
 	if !s.log.opts.Sources {
 		from = 0
 	}
-	var bytes int64
-	for _, p := range payloads {
-		if len(p) == 0 || len(p) > record.MaxBytes {
-			return Ticket{}, fmt.Errorf("%w: got %d", ErrRecordSize, len(p))
-		}
-		bytes += segment.RecordBytes(len(p))
+	bytes, err := encodedBytes(payloads)
+	if err != nil {
+		return Ticket{}, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -139,6 +135,7 @@ func (s *Shard) Stats() Stats {
 		Confirmed: s.cursor.Next, Segments: len(s.segs),
 		FoundRecords: s.stats.found, AppendedRecords: s.stats.appended,
 		SyncedRecords: s.stats.synced, RefusedRecords: s.stats.refused, Sealed: s.stats.sealed,
+		RepeatedRecords: s.stats.repeated, UncertainRecords: s.stats.uncertain,
 		Groups: s.stats.groups, Syncs: s.stats.syncs,
 		Damaged: s.stats.damaged, Lost: s.stats.lost, Ignored: s.stats.ignored,
 		Failures: s.faults.Totals(), Faults: s.faults.Active(), SyncTimes: s.stats.syncTimes.Times(),

@@ -21,6 +21,8 @@ type shardState struct {
 	writable  bool
 	faults    faults.List    // has its own lock
 	leftovers []*segmentFile // empty files awaiting removal; only the housekeeper uses it after Open
+	// savedThrough is the last segment that the progress files cover; also only for the housekeeper.
+	savedThrough uint64
 
 	wakePreparer, wakeHousekeeper, stop chan struct{}
 
@@ -30,8 +32,12 @@ type shardState struct {
 	segs       segmentList
 	active     *segmentFile // the last of segs, or nil while no segment can be created
 	lastNumber uint64       // the highest segment number ever used
-	stats      statistics
-	arrived    event.Event // more records are readable
+	// wantProgress means that new segments must be able to hold progress. lastNumbered is the last
+	// segment with progress that is settled.
+	wantProgress bool
+	lastNumbered uint64
+	stats        statistics
+	arrived      event.Event // more records are readable
 }
 
 func (s *shardState) path(name string) string { return path.Join(s.dir, name) }

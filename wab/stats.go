@@ -22,6 +22,8 @@ func newSyncTimes() *histogram.Histogram {
 type statistics struct {
 	found             uint64
 	appended, refused uint64
+	repeated          uint64
+	uncertain         uint64
 	synced, sealed    uint64
 	groups, syncs     uint64
 	damaged, ignored  uint64
@@ -65,6 +67,9 @@ type Stats struct {
 	SyncTimes       histogram.Times
 	// Deprecated: Use SyncTimes.Sum.
 	SyncTotal time.Duration
+	// Of the records in numbered appends: those that the log had already, and those that it appended
+	// although it may have had them.
+	RepeatedRecords, UncertainRecords uint64
 
 	Faults []Fault // steps that are currently failing
 }

@@ -16,19 +16,20 @@ const module = "github.com/weir-agent/weir"
 // "/..." includes all subpackages. A package that is not listed fails the test, which keeps the
 // table complete.
 var edges = map[string][]string{
-	"wab/record":      {},
-	"wab/vfs":         {"internal/ownership", "golang.org/x/sys/unix"},
-	"wab/vfs/vfstest": {"wab/vfs"},
-	"wab/segment":     {"wab/record", "github.com/klauspost/compress/zstd"},
-	"wab/segfile":     {"wab/record", "wab/segment", "wab/vfs"},
-	"wab/quarantine":  {"wab/record", "wab/segfile", "wab/segment", "wab/vfs"},
-	"wab/cursorfile":  {"wab/segfile", "wab/vfs"},
-	"wab/folder":      {"wab/segfile", "wab/vfs"},
-	"wab/chain":       {"wab/segfile", "wab/vfs"},
-	"wab/recovery":    {"wab/chain", "wab/cursorfile", "wab/segment", "wab/segfile", "wab/vfs"},
+	"wab/record":            {},
+	"wab/vfs":               {"internal/ownership", "golang.org/x/sys/unix"},
+	"wab/vfs/vfstest":       {"wab/vfs"},
+	"wab/segment":           {"wab/record", "github.com/klauspost/compress/zstd"},
+	"wab/segfile":           {"wab/record", "wab/segment", "wab/vfs"},
+	"wab/quarantine":        {"wab/record", "wab/segfile", "wab/segment", "wab/vfs"},
+	"wab/cursorfile":        {"wab/segfile", "wab/vfs"},
+	"wab/folder":            {"wab/segfile", "wab/vfs"},
+	"wab/chain":             {"wab/segfile", "wab/vfs"},
+	"wab/internal/progress": {"wab/segfile", "wab/vfs"},
+	"wab/recovery":          {"wab/chain", "wab/cursorfile", "wab/segment", "wab/segfile", "wab/vfs"},
 	"wab": {
 		"wab/record", "wab/vfs", "wab/segment", "wab/segfile", "wab/quarantine", "wab/cursorfile", "wab/folder",
-		"wab/chain", "wab/recovery",
+		"wab/chain", "wab/recovery", "wab/internal/progress",
 		"internal/event", "internal/faults", "internal/histogram",
 	},
 	"wab/wabtest":   {"wab", "wab/record", "wab/vfs"},
@@ -70,6 +71,7 @@ var edges = map[string][]string{
 	"sources/sourcetest": {"sources", "wab", "wab/record", "wab/vfs", "wab/vfs/vfstest", "go.uber.org/goleak"},
 	"sources/httpsource": {
 		"sources", "sinks/setup", "internal/setting", "internal/storedhttp", "internal/unixsocket", "wab/record",
+		"wab",
 		"github.com/klauspost/compress/gzip", "github.com/klauspost/compress/zlib",
 		"github.com/klauspost/compress/zstd",
 	},
@@ -215,6 +217,7 @@ var edges = map[string][]string{
 	"conformance/cmd/conformance": {"conformance", "ingest/frame", "wab/record"},
 	"clients/go":                  {"ingest/frame", "internal/tlsdial", "internal/unixsocket", "wab/record"},
 	"clients/go/internal/lines":   {"clients/go", "ingest/frame", "wab/record"},
+	"clients/go/internal/outbox":  {"clients/go", "github.com/jackc/pgx/v5"},
 	"docs/receivers/go":           {},
 
 	"cmd/weir": {"cmd/weir/internal/cli"},

@@ -41,6 +41,12 @@ func (s *Scanner) examineEnd(f *Segment, file vfs.File, x segfile.Extent) (hasDa
 	if s.Cursor.Synced.Segment == f.Number {
 		proven = s.Cursor.Synced.Index
 	}
+	// A group larger than GroupBytes holds only one append.
+	tailBytes := s.GroupBytes
+	if !f.Sealed() && !f.Partial && s.Cursor.Synced.Segment <= f.Number { // syncs happen in order
+		tailBytes += x.CutAtTear(proven, f.Size)
+		f.End, f.Records = x.End, x.Records
+	}
 	if err := s.reportTorn(f, file, x.Torn, proven); err != nil {
 		return false, err
 	}
@@ -53,8 +59,8 @@ func (s *Scanner) examineEnd(f *Segment, file vfs.File, x segfile.Extent) (hasDa
 		err = s.reportTail(f, file, x.Tail, x.Tail.Len, "acknowledged bytes are corrupt")
 	case footerMissing:
 		err = s.reportTail(f, file, x.Tail, x.Tail.Len, "the end of a sealed segment is missing: records may be lost")
-	case x.Tail.Begun: // a group larger than GroupBytes has only one record
-		err = s.reportTail(f, file, x.Tail, s.GroupBytes, "the tail is invalid: "+tornOrDamaged)
+	case x.Tail.Begun:
+		err = s.reportTail(f, file, x.Tail, tailBytes, "the tail is invalid: "+tornOrDamaged)
 	case f.Records == 0:
 		return f.Partial, nil
 	}

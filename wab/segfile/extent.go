@@ -25,6 +25,32 @@ type Extent struct {
 	Last    int64
 	Tail    segment.Item
 	Torn    []segment.Item // invalid ranges not known to have been synced
+
+	tornGroups []groupStart // the group of each range in Torn
+}
+
+// groupStart is the place before a group, and the index of its first record.
+type groupStart struct {
+	off   int64
+	index uint64
+}
+
+// CutAtTear makes a segment with progress end before the first group that may be torn, so that no
+// progress survives without its records and no record without its progress. The records up to index
+// proven are known to have been synced. It returns the number of bytes that it moved to the Tail.
+func (x *Extent) CutAtTear(proven uint64, size int64) int64 {
+	if !x.Header.Progress || x.Complete {
+		return 0
+	}
+	for i, g := range x.tornGroups {
+		if g.index > proven {
+			dropped := x.End - g.off
+			x.End, x.Records, x.Torn, x.tornGroups = g.off, g.index-1, x.Torn[:i], x.tornGroups[:i]
+			x.Tail = segment.Item{Kind: segment.Tail, Off: g.off, Len: size - g.off, Index: g.index, Begun: true}
+			return dropped
+		}
+	}
+	return 0
 }
 
 // Measure returns the extent of a segment file of the given size. If the header does not match name
@@ -85,6 +111,7 @@ func (x *Extent) walk(file vfs.File, size int64, partial bool, codec *segment.Co
 		Partial: partial,
 	}
 	w.Scanner.Codec = codec
+	w.Scanner.Progress = func([]byte) { x.End = w.Scanner.Offset() }
 	seen := false
 	for {
 		it, err := w.Next()
@@ -92,6 +119,7 @@ func (x *Extent) walk(file vfs.File, size int64, partial bool, codec *segment.Co
 			return err
 		}
 		x.Torn = slices.DeleteFunc(x.Torn, func(t segment.Item) bool { return t.Off < w.Scanner.Durable() })
+		x.tornGroups = x.tornGroups[len(x.tornGroups)-len(x.Torn):] // the proven ranges come first
 		switch it.Kind {
 		case segment.Record:
 			if !seen && it.Time != 0 {
@@ -102,7 +130,8 @@ func (x *Extent) walk(file vfs.File, size int64, partial bool, codec *segment.Co
 			}
 			x.End, x.Records = w.Scanner.Offset(), it.Index
 		case segment.Damage:
-			x.Torn = append(x.Torn, it)
+			off, index := w.Scanner.Boundary()
+			x.Torn, x.tornGroups = append(x.Torn, it), append(x.tornGroups, groupStart{off, index})
 			x.End, x.Records = w.Scanner.Offset(), max(x.Records, it.Index+it.Lost-1)
 		case segment.Complete:
 			x.complete(it.Footer)

@@ -33,6 +33,7 @@ type Info struct {
 	Codec *segment.Codec
 
 	header segment.Header
+	end    int64 // of the last group, if there is a footer
 }
 
 // List returns the segment files of all shards in order. It is safe while another process has the
@@ -112,6 +113,7 @@ func (i *Info) read(f vfs.File) error {
 	foot, ok := segment.ParseFooter(end, h.Nonce, i.Bytes-int64(len(end)))
 	switch {
 	case ok:
+		i.end = foot.End
 		i.Records, i.First, i.Last = foot.Records, time.Unix(0, foot.First), time.Unix(0, foot.Last)
 	case i.Sealed:
 		i.Problem = "the footer is missing"
@@ -146,6 +148,9 @@ func Walk(fsys vfs.FS, info Info, found func(r *record.Record, d *Damage) error)
 		it, err := w.Next()
 		if err != nil {
 			return info, fmt.Errorf("wab: read %s: %w", info.Name, err)
+		}
+		if info.header.Progress && info.end > 0 && it.Off >= info.end {
+			return info, nil // the start of a torn group may remain before the footer
 		}
 		switch it.Kind {
 		case segment.Record:

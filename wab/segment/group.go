@@ -10,6 +10,8 @@ import (
 const (
 	// GroupHeaderBytes is the size of the header in front of a group's records.
 	GroupHeaderBytes = 56
+	// GroupOverheadBytes is the most that a group adds to its records and its progress.
+	GroupOverheadBytes = GroupHeaderBytes + packedOverhead + align
 	// FooterBytes is the size of a footer.
 	FooterBytes = 64
 	// MaxGroupBytes limits the size of a group, including its header, for writers and readers.
@@ -24,11 +26,12 @@ type Group struct {
 	// Codec, if not nil, packs the group when it is sealed. Set it before adding records.
 	Codec *Codec
 
-	buf   []byte
-	nonce uint64
-	seed  uint32
-	first uint64
-	count int
+	buf      []byte
+	progress []byte
+	nonce    uint64
+	seed     uint32
+	first    uint64
+	count    int
 }
 
 // Reset empties g and binds it to the segment with the given nonce, starting at index first. It
@@ -37,7 +40,7 @@ func (g *Group) Reset(nonce, first uint64) {
 	if cap(g.buf) < GroupHeaderBytes {
 		g.buf = make([]byte, GroupHeaderBytes, 4096)
 	}
-	g.buf = g.buf[:GroupHeaderBytes]
+	g.buf, g.progress = g.buf[:GroupHeaderBytes], g.progress[:0]
 	g.nonce, g.seed, g.first, g.count = nonce, seedOf(nonce), first, 0
 }
 
@@ -79,6 +82,9 @@ func (g *Group) First() uint64 { return g.first }
 // Bytes returns the length of Seal's result. With a codec it is an upper bound.
 func (g *Group) Bytes() int64 {
 	n := int64(len(g.buf))
+	if len(g.progress) > 0 {
+		n += RecordBytes(len(g.progress))
+	}
 	if g.Codec.Packs() {
 		n += packedOverhead
 	}
@@ -92,12 +98,13 @@ func (g *Group) BufferBytes() int { return cap(g.buf) }
 // to which the file is synced, and now is Unix time in nanoseconds. The result is valid until the
 // next Reset.
 func (g *Group) Seal(off, durable, now int64) []byte {
-	body := len(g.buf) - GroupHeaderBytes
-	out := g.buf
+	records := len(g.buf)
+	out := g.appendProgress(g.buf)
+	body := len(out) - GroupHeaderBytes
 	for len(out)%align != 0 {
 		out = append(out, 0)
 	}
-	g.buf = out[:GroupHeaderBytes+body]
+	g.buf = out[:records]
 	binary.LittleEndian.PutUint32(out[0:], groupMagic)
 	binary.LittleEndian.PutUint64(out[8:], g.nonce)
 	binary.LittleEndian.PutUint64(out[16:], uint64(off))

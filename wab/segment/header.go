@@ -3,7 +3,7 @@
 //
 //	segment  = header, { gap, group }, [ gap, footer ], rest
 //	header   = 2 identical copies of 512 bytes, so that it survives one bad sector
-//	group    = group header (56), records, padding to 8 bytes
+//	group    = group header (56), records, [ progress ], padding to 8 bytes
 //	record   = length and source u32, checksum u32, payload
 //	footer   = 64 bytes; marks the segment as complete
 //	gap      = empty, or the rest of a 512-byte sector
@@ -19,9 +19,10 @@ import (
 )
 
 const (
-	// Version is the newest format version that this package reads. Segments have version 1,
-	// which older releases read, unless Header.Extended is set.
+	// Version is the format version of a segment with Header.Extended. Others have version 1.
 	Version = 2
+	// ProgressVersion is that of a segment with Header.Progress, and the newest that this package reads.
+	ProgressVersion = 3
 	// SectorBytes is the granularity of torn writes; see the disk assumptions in wab/README.md.
 	SectorBytes = 512
 	// HeaderBytes is the size of both header copies, and the offset of the first group.
@@ -51,6 +52,7 @@ type Header struct {
 	Nonce    uint64 // non-zero; seeds every checksum after the header; see MakeNonce
 	Created  int64  // Unix time in nanoseconds
 	Extended bool   // the segment may contain packed groups and non-zero sources
+	Progress bool   // its groups may end with progress; implies Extended
 }
 
 // AppendHeader appends both copies of h, HeaderBytes in total.
@@ -58,8 +60,10 @@ func AppendHeader(dst []byte, h Header) []byte {
 	var b [SectorBytes]byte
 	copy(b[:], headerMagic)
 	binary.LittleEndian.PutUint16(b[8:], 1)
-	if h.Extended {
-		binary.LittleEndian.PutUint16(b[8:], 2)
+	if h.Progress {
+		binary.LittleEndian.PutUint16(b[8:], ProgressVersion)
+	} else if h.Extended {
+		binary.LittleEndian.PutUint16(b[8:], Version)
 	}
 	binary.LittleEndian.PutUint32(b[12:], h.Shard)
 	binary.LittleEndian.PutUint64(b[16:], h.Number)
@@ -102,9 +106,9 @@ func parseHeaderCopy(b []byte) (Header, error) {
 		return Header{}, ErrHeader
 	}
 	v := binary.LittleEndian.Uint16(b[8:])
-	if v < 1 || v > Version {
+	if v < 1 || v > ProgressVersion {
 		return Header{}, fmt.Errorf("%w: %d, this weir reads up to %d: run the newer weir to drain it", ErrVersion,
-			v, Version)
+			v, ProgressVersion)
 	}
 	h := Header{
 		Shard:    binary.LittleEndian.Uint32(b[12:]),
@@ -112,7 +116,8 @@ func parseHeaderCopy(b []byte) (Header, error) {
 		Run:      binary.LittleEndian.Uint64(b[24:]),
 		Nonce:    binary.LittleEndian.Uint64(b[32:]),
 		Created:  int64(binary.LittleEndian.Uint64(b[40:])),
-		Extended: v == 2,
+		Extended: v >= Version,
+		Progress: v >= ProgressVersion,
 	}
 	if h.Nonce == 0 || h.Number == 0 || h.Shard >= maxShards {
 		return Header{}, ErrHeader

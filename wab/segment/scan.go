@@ -68,6 +68,8 @@ const (
 type Scanner struct {
 	// Codec unpacks groups. It may be nil.
 	Codec *Codec
+	// Progress, if not nil, is called with the progress at the end of a group. b is valid during the call.
+	Progress func(b []byte)
 
 	nonce uint64
 	seed  uint32
@@ -80,6 +82,9 @@ type Scanner struct {
 	end  int64 // inGroup: end of the body
 	last uint64
 	time int64
+
+	boundary     int64 // where the last search for a group began
+	boundaryNext uint64
 
 	from  int64 // resync: where the search began
 	begun bool
@@ -113,6 +118,9 @@ func (s *Scanner) Limit() int64 { return s.limit }
 
 // Durable returns the offset up to which the groups scanned so far prove that the file was synced.
 func (s *Scanner) Durable() int64 { return s.durable }
+
+// Boundary returns the end of the group before the current one, and the index that follows it.
+func (s *Scanner) Boundary() (off int64, next uint64) { return s.boundary, s.boundaryNext }
 
 // SetLimit raises the limit. In a file that is being written, limit must be a group boundary.
 func (s *Scanner) SetLimit(limit int64) { s.limit = max(s.limit, limit) }
@@ -211,6 +219,7 @@ func NextPayload(run []byte) (payload, rest []byte) {
 // only advanced.
 
 func (s *Scanner) between(b []byte) (Item, int64, bool) {
+	s.boundary, s.boundaryNext = s.off, s.next
 	remaining := s.limit - s.off
 	if remaining <= 0 {
 		return Item{Kind: End, Off: s.off}, 0, true
@@ -313,6 +322,10 @@ func (s *Scanner) enter(h groupHeader, b []byte, c int64) (Item, bool) {
 func (s *Scanner) leavePacked() {
 	if s.next > s.last {
 		s.off, s.state = min(alignUp(s.end, align), s.limit), between
+		rest := s.plain[s.at:]
+		if ok, _ := s.isProgress(rest, int64(len(rest))); ok {
+			s.foundProgress(rest)
+		}
 	}
 }
 
@@ -394,6 +407,17 @@ func (s *Scanner) take(b []byte, n int64) (Item, int64, bool) {
 
 func (s *Scanner) inGroup(b []byte) (Item, int64, bool) {
 	remaining := s.end - s.off
+	if s.next > s.last {
+		ok, need := s.isProgress(b, remaining)
+		if need > 0 {
+			return Item{}, need, false
+		}
+		if ok {
+			s.off, s.state = min(alignUp(s.end, align), s.limit), between
+			s.foundProgress(b[:remaining])
+			return Item{}, 0, false
+		}
+	}
 	if s.next > s.last || remaining <= recordOverhead {
 		return s.leave(remaining)
 	}
@@ -457,11 +481,17 @@ func (s *Scanner) skipDamage(n int64, lost uint64, reason string) (Item, int64, 
 	return it, 0, true
 }
 
-// follows reports whether b[at:] starts with the valid record index, or is the end of a group whose
-// last record is index-1.
+// follows reports whether b[at:] starts with the valid record index, or is the end or the progress of a
+// group whose last record is index-1.
 func (s *Scanner) follows(b []byte, at int64, index uint64, remaining int64) (ok bool, need int64) {
 	if at == remaining {
 		return index == s.last+1, 0
+	}
+	if index == s.last+1 {
+		if ok, need = s.isProgress(b[min(at, int64(len(b))):], remaining-at); need > 0 {
+			need += at
+		}
+		return ok, need
 	}
 	if index > s.last || remaining-at <= recordOverhead {
 		return false, 0

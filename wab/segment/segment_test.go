@@ -62,9 +62,9 @@ func TestHeader(t *testing.T) {
 		{"cut in the second copy", func(b []byte) []byte { return b[:560] }, true, nil},
 		{"cut in the first copy", func(b []byte) []byte { return b[:63] }, true, segment.ErrHeader},
 		{"empty", func([]byte) []byte { return nil }, true, segment.ErrHeader},
-		{"newer version", func(b []byte) []byte { b[8] = 3; reseal(b); return b }, false, segment.ErrVersion},
+		{"newer version", func(b []byte) []byte { b[8] = 4; reseal(b); return b }, false, segment.ErrVersion},
 		{
-			"newer version in the second copy", func(b []byte) []byte { b[520] = 3; reseal(b[512:]); return b }, false,
+			"newer version in the second copy", func(b []byte) []byte { b[520] = 4; reseal(b[512:]); return b }, false,
 			segment.ErrVersion,
 		},
 		{"no nonce", func(b []byte) []byte { clear(b[32:40]); reseal(b); return b }, true, nil},
