@@ -16,6 +16,7 @@ import sys
 import zlib
 
 sys.dont_write_bytecode = True
+import numbered_vectors
 import weida_vectors  # noqa: E402
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -414,6 +415,7 @@ def files():
         assert len(names) == len(set(names)), "a name is used twice in " + name
         yield name + ".json", {"wire_version": VERSION, "vectors": vectors}
     yield "codes.json", codes()
+    yield "numbered.json", numbered_vectors.content()
     for name, vectors in weida_vectors.sets().items():
         names = [v["name"] for v in vectors]
         assert len(names) == len(set(names)), "a name is used twice in " + name

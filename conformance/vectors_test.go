@@ -124,7 +124,8 @@ func TestCodes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	types, reasons := map[int]bool{}, map[int]bool{}
+	// numbered.json has the optional types.
+	types, reasons := map[int]bool{int(frame.PushNumbered): true, int(frame.Progress): true}, map[int]bool{}
 	for _, x := range c.Types {
 		typ := frame.Type(x.Number)
 		types[x.Number] = true

@@ -31,13 +31,16 @@ type conn struct {
 	nc  *net.UnixConn   // nil while polled; other goroutines must hold srv.mu to use it
 	raw syscall.RawConn // nc's raw connection
 	app Appender
-	in  readBuffer
-	win window
+	// owner is the peer's user or certificate, to which the names of its producers belong.
+	owner string
+	in    readBuffer
+	win   window
 	// broken is set when a write fails or times out. No more replies are written.
 	broken atomic.Bool
 	polled
 
 	// Used only by the reader:
+	producer producer
 	runs     []frameRun
 	payloads [][]byte // the runs' payloads; they alias the read buffer
 	// inline writes the replies that the reader sends itself.
@@ -84,9 +87,6 @@ func (c *conn) resume() {
 	}
 	if c.srv.stopping.Load() {
 		c.wake()
-	}
-	if c.broken.Load() {
-		c.nc.Close()
 	}
 	c.write(c.unsent)
 	c.unsent = nil
@@ -189,8 +189,7 @@ func (c *conn) isSingleDurablePush() bool {
 		return false
 	}
 	run := &c.runs[0]
-	return run.frames == 1 && run.tier == record.Durable && !run.notStored &&
-		(run.kind == frame.Push || run.kind == frame.PushTracked || run.kind == frame.PushBatch)
+	return run.frames == 1 && run.tier == record.Durable && !run.notStored && run.records > 0
 }
 
 // reserve charges the gathered runs to the memory budget and returns the amount. If the budget is
@@ -217,6 +216,10 @@ func (c *conn) submit(run *frameRun, retain bool) {
 		return
 	}
 	payloads := c.payloads[run.from:run.to]
+	if run.numbered != nil {
+		run.notStored = run.numbered.submit(run.tier, payloads)
+		return
+	}
 	var err error
 	run.ticket, err = c.app.Append(run.tier, payloads...)
 	run.notStored = err != nil
@@ -267,7 +270,10 @@ func (c *conn) write(b []byte) {
 		c.srv.count.writeTimeouts.Add(1)
 	}
 	c.broken.Store(true)
-	c.nc.Close() // also stops the reader
+	// The frames of a producer that has exited are still stored: they may be its last log lines.
+	if !errors.Is(err, syscall.EPIPE) {
+		c.nc.Close() // also stops the reader
+	}
 }
 
 // tryWrite writes as much as it can without blocking.
@@ -352,6 +358,7 @@ type frameRun struct {
 	begun    time.Duration // when the frames were read; see Server.clock
 	payloads [][]byte      // set for tracked pushes
 	ticket   wab.Ticket
+	numbered *numberedRun // set for a numbered push, which does not use ticket
 }
 
 // runRecordBytes is the overhead charged for each record in flight.

@@ -42,10 +42,7 @@ func (c *conn) gather() (closing bool) {
 		if err != nil {
 			return c.closeWithNack(err)
 		}
-		weight := 1
-		if h.Type == frame.PushBatch && len(payload) >= frame.BatchPrefixBytes {
-			weight = min(int(binary.LittleEndian.Uint16(payload[1:])), frame.MaxBatchRecords)
-		}
+		weight := weightOf(h.Type, payload)
 		if len(c.runs) > 0 && (weight > records || len(payload) > bytes) {
 			c.in.again = true
 			return false
@@ -60,11 +57,27 @@ func (c *conn) gather() (closing bool) {
 	return c.skip()
 }
 
+// weightOf returns the number of records that a frame declares, and 1 if it has no batch.
+func weightOf(t frame.Type, payload []byte) int {
+	if t == frame.PushNumbered {
+		_, payload, _ = frame.ParseNumbering(payload) // admit reports any error
+	} else if t != frame.PushBatch {
+		return 1
+	}
+	if len(payload) < frame.BatchPrefixBytes {
+		return 1
+	}
+	return min(int(binary.LittleEndian.Uint16(payload[1:])), frame.MaxBatchRecords)
+}
+
 // admit adds a frame to the runs.
 func (c *conn) admit(h frame.Header, payload []byte) error {
 	from := len(c.payloads)
+	var numbered *numberedRun
 	var err error
 	switch h.Type {
+	case frame.PushNumbered:
+		numbered, err = c.admitNumbered(payload)
 	case frame.Push, frame.PushTracked:
 		c.payloads = append(c.payloads, payload)
 	case frame.PushBatch:
@@ -74,6 +87,7 @@ func (c *conn) admit(h frame.Header, payload []byte) error {
 		return err
 	}
 	run := c.runOf(h.Type, h.Durability, from)
+	run.numbered = numbered
 	run.frames++
 	run.to = len(c.payloads)
 	run.records = run.to - run.from
@@ -83,7 +97,7 @@ func (c *conn) admit(h frame.Header, payload []byte) error {
 
 // runOf returns the run that a frame of this type and tier belongs to.
 func (c *conn) runOf(t frame.Type, d record.Durability, from int) *frameRun {
-	if n := len(c.runs); n > 0 && t != frame.PushBatch {
+	if n := len(c.runs); n > 0 && t != frame.PushBatch && t != frame.PushNumbered {
 		if run := &c.runs[n-1]; run.kind == t && run.tier == d && !run.notStored {
 			return run
 		}

@@ -83,6 +83,9 @@ func (s *replyWriter) respond(run *frameRun) {
 			s.nack(frame.InternalError)
 		}
 		return
+	case run.numbered != nil:
+		s.respondNumbered(run)
+		return
 	}
 	err := run.ticket.Wait()
 	failed := 0

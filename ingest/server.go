@@ -42,7 +42,7 @@ type Server struct {
 }
 
 const (
-	typeSlots   = int(frame.AckBatch) + 1
+	typeSlots   = int(frame.PushNumbered) + 1
 	reasonSlots = int(frame.BadBatchFraming) + 1
 )
 
@@ -166,6 +166,18 @@ func (s *Server) admit(nc *net.UnixConn) {
 
 // Attach serves an already authorized connection and takes ownership of it.
 func (s *Server) Attach(nc *net.UnixConn) {
+	cred, err := unixsocket.Peer(nc)
+	if err != nil {
+		s.count.refusedPeer.Add(1)
+		nc.Close()
+		return
+	}
+	s.AttachAs(nc, fmt.Sprint("user ", cred.UID))
+}
+
+// AttachAs is like Attach, for a connection that relays another peer. Producers of different owners
+// are distinct even if they have the same name.
+func (s *Server) AttachAs(nc *net.UnixConn, owner string) {
 	raw, err := nc.SyscallConn()
 	if err != nil {
 		s.count.acceptErrors.Add(1)
@@ -173,6 +185,7 @@ func (s *Server) Attach(nc *net.UnixConn) {
 		return
 	}
 	c := newConn(s, nc, raw)
+	c.owner = owner
 	s.mu.Lock()
 	full := len(s.conns) >= s.cfg.MaxConnections
 	stopped := s.stopping.Load() // under mu: beginStop looks at conns after it was set

@@ -54,7 +54,7 @@ const (
 // Type is the message type of a frame: byte 5 of the header.
 type Type uint8
 
-// The message types of weir wire v1. 0x0A to 0xFF are unassigned.
+// The message types of weir wire v1, apart from PushNumbered and Progress. The others are unassigned.
 const (
 	Push                Type = 0x01
 	Ack                 Type = 0x02
@@ -88,16 +88,20 @@ func (t Type) String() string {
 		return "PushBatch"
 	case AckBatch:
 		return "AckBatch"
+	case PushNumbered:
+		return "PushNumbered"
+	case Progress:
+		return "Progress"
 	}
 	return fmt.Sprintf("Type(%#02x)", uint8(t))
 }
 
 // Known reports whether the type is assigned.
-func (t Type) Known() bool { return t >= Push && t <= AckBatch }
+func (t Type) Known() bool { return t >= Push && t <= AckBatch || t == PushNumbered || t == Progress }
 
 // Request reports whether a client may send the type.
 func (t Type) Request() bool {
-	return t == Push || t == HealthCheck || t == PushTracked || t == PushBatch
+	return t == Push || t == HealthCheck || t == PushTracked || t == PushBatch || t == PushNumbered
 }
 
 // Reply returns the type of a successful reply to t, or zero if t is not a request.
@@ -111,6 +115,8 @@ func (t Type) Reply() Type {
 		return AckTracked
 	case PushBatch:
 		return AckBatch
+	case PushNumbered:
+		return Progress
 	}
 	return 0
 }
@@ -136,7 +142,8 @@ type Header struct {
 	Version    uint8
 	Type       Type
 	Durability record.Durability
-	// PayloadLen is in bytes and at most the cap that the parser was given.
+	// PayloadLen is in bytes and at most the cap that the parser was given, plus
+	// MaxNumberingBytes for a PushNumbered.
 	PayloadLen int
 }
 
@@ -171,8 +178,11 @@ func ParseHeader(b []byte, maxPayload int) (Header, error) {
 	if b[flagsAt] != 0 {
 		return h, ErrReservedFlagsSet
 	}
-	n := binary.LittleEndian.Uint32(b[lengthAt:])
-	if n > uint32(payloadCap(maxPayload)) {
+	n, limit := binary.LittleEndian.Uint32(b[lengthAt:]), payloadCap(maxPayload)
+	if h.Type == PushNumbered {
+		limit += MaxNumberingBytes
+	}
+	if n > uint32(limit) {
 		return h, ErrPayloadTooLarge
 	}
 	h.PayloadLen = int(n)
@@ -222,6 +232,8 @@ func MaxReplyBytes(t Type) int {
 		return MaxCoordinateBytes
 	case AckBatch:
 		return MaxAckBatchBytes
+	case Progress:
+		return ProgressBytes
 	}
 	return 0
 }

@@ -93,12 +93,18 @@ func (s *Source) config() (*tls.Config, error) {
 	return conf, nil
 }
 
+// pin returns the fingerprint of leaf's key, and whether Clients lists it.
+func (o *Options) pin(leaf *x509.Certificate) (pin string, listed bool) {
+	key := sha256.Sum256(leaf.RawSubjectPublicKeyInfo)
+	pin = pinPrefix + hex.EncodeToString(key[:])
+	return pin, slices.ContainsFunc(o.Clients, func(c string) bool { return isPin(c) && strings.EqualFold(c, pin) })
+}
+
 // authorize returns an error if the owner of chain[0] may not push.
 func (o *Options) authorize(chain []*x509.Certificate, roots *x509.CertPool) error {
 	leaf := chain[0]
-	key := sha256.Sum256(leaf.RawSubjectPublicKeyInfo)
-	pin := pinPrefix + hex.EncodeToString(key[:])
-	if slices.ContainsFunc(o.Clients, func(c string) bool { return isPin(c) && strings.EqualFold(c, pin) }) {
+	pin, pinned := o.pin(leaf)
+	if pinned {
 		return nil
 	}
 	who := fmt.Sprintf("%q with the key %s", leaf.Subject.CommonName, pin)
@@ -177,7 +183,7 @@ func (s *Source) serve(nc net.Conn) {
 	if err == nil {
 		var inner, theirs *net.UnixConn
 		if inner, theirs, err = socketPair(); err == nil {
-			s.server.Attach(theirs)
+			s.attach(theirs, outer.ConnectionState().PeerCertificates[0])
 			relay(outer, inner, s.opts.Timeout)
 			return
 		}
@@ -185,6 +191,21 @@ func (s *Source) serve(nc net.Conn) {
 	s.Refused.Add(1)
 	s.refused(nc.RemoteAddr().String(), err)
 	linger(nc)
+}
+
+// attach hands nc to the server. The names of its producers belong to the certificate: to its names
+// if an authority vouches for them, so that they survive a new key, and otherwise to its key.
+func (s *Source) attach(nc *net.UnixConn, leaf *x509.Certificate) {
+	server, ok := s.server.(interface{ AttachAs(*net.UnixConn, string) })
+	if !ok {
+		s.server.Attach(nc)
+		return
+	}
+	owner, pinned := s.opts.pin(leaf)
+	if !pinned && (leaf.Subject.CommonName != "" || len(leaf.DNSNames) > 0) {
+		owner = fmt.Sprintf("certificate %q %q", leaf.Subject.CommonName, leaf.DNSNames)
+	}
+	server.AttachAs(nc, owner)
 }
 
 // linger gives a refused peer time to read the TLS alert. With TLS 1.3 the peer may already be

@@ -1,0 +1,101 @@
+package ingest
+
+import (
+	"encoding/binary"
+	"errors"
+
+	"github.com/weir-agent/weir/ingest/frame"
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// NumberedAppender is an Appender that also takes numbered pushes; *wab.Shard implements it. With
+// any other Appender, the server answers them as a daemon that lacks them does.
+type NumberedAppender interface {
+	Appender
+	AppendNumbered(n wab.Numbering, from record.Source, d record.Durability, payloads ...[]byte) (wab.Receipt, error)
+	LastNumber(w wab.Writer, claim uint64) (uint64, error)
+}
+
+var _ NumberedAppender = (*wab.Shard)(nil)
+
+// producer is the sender of a connection's latest numbered push.
+type producer struct {
+	token  [16]byte
+	name   string
+	writer wab.Writer
+	app    NumberedAppender // that of the writer's shard; nil before the first numbered push
+}
+
+// numberedRun is what a numbered push adds to its frameRun.
+type numberedRun struct {
+	wab.Numbering
+	app     NumberedAppender
+	claim   bool
+	receipt wab.Receipt
+	last    uint64 // the number for the reply
+	err     error
+}
+
+// admitNumbered parses a numbered push, and adds its records to c.payloads.
+func (c *conn) admitNumbered(payload []byte) (*numberedRun, error) {
+	n, batch, err := frame.ParseNumbering(payload)
+	if err != nil {
+		return nil, err
+	}
+	p := &c.producer
+	if p.app == nil || p.token != n.Token || p.name != n.Name {
+		// Producers without a name are many and short-lived. As a separate owner, they displace each
+		// other before they displace named ones.
+		*p = producer{token: n.Token, name: n.Name, writer: wab.NewWriter(c.owner, n.Name)}
+		if n.Name == "" {
+			p.writer = wab.NewWriter("unnamed of "+c.owner, string(n.Token[:]))
+		}
+		var ok bool
+		if p.app, ok = c.srv.appenders[p.writer.Shard(len(c.srv.appenders))].(NumberedAppender); !ok {
+			return nil, frame.ErrUnknownMessageType
+		}
+	}
+	if n.First > 0 {
+		c.payloads, err = frame.ParseBatch(c.payloads, batch, c.srv.cfg.MaxBatchRecords, c.srv.cfg.MaxPayloadBytes)
+	}
+	token := max(1, binary.LittleEndian.Uint64(n.Token[:])^binary.LittleEndian.Uint64(n.Token[8:]))
+	return &numberedRun{
+		Numbering: wab.Numbering{Writer: p.writer, First: n.First, Token: token, Oldest: n.Oldest, Resent: n.Resent},
+		app:       p.app, claim: n.Claim,
+	}, err
+}
+
+// submit appends the records, or answers the question. It reports whether the reply is a Nack.
+func (r *numberedRun) submit(d record.Durability, payloads [][]byte) (nacked bool) {
+	switch {
+	case r.First > 0:
+		r.last = r.First + uint64(len(payloads)) - 1
+		r.receipt, r.err = r.app.AppendNumbered(r.Numbering, 0, d, payloads...)
+	case r.claim:
+		r.last, r.err = r.app.LastNumber(r.Writer, r.Token)
+	default:
+		r.last, r.err = r.app.LastNumber(r.Writer, 0)
+	}
+	return r.err != nil && !errors.Is(r.err, wab.ErrFenced)
+}
+
+// respondNumbered waits for a numbered push and appends its reply to s.out.
+func (s *replyWriter) respondNumbered(run *frameRun) {
+	count, r := &s.c.srv.count, run.numbered
+	status := frame.Stored
+	switch {
+	case r.err != nil:
+		count.failed.Add(uint64(run.records))
+		s.out = frame.AppendProgress(s.out, frame.Fenced, r.last)
+		return
+	case r.receipt.Wait() != nil:
+		count.failed.Add(uint64(run.records))
+		s.nack(frame.InternalError)
+		return
+	case r.receipt.Uncertain:
+		status = frame.MaybeTwice
+	}
+	count.acked.Add(uint64(run.records))
+	s.out = frame.AppendProgress(s.out, status, r.last)
+}
