@@ -29,7 +29,15 @@ type Log interface {
 	Append(d record.Durability, payloads ...[]byte) (wab.Ticket, error)
 }
 
-var _ Log = (*wab.Shard)(nil)
+// NumberedLog is a Log that stores a writer's progress with its records; see wab.Shard.
+type NumberedLog interface {
+	Log
+	AppendNumbered(n wab.Numbering, from record.Source, d record.Durability, payloads ...[]byte) (wab.Receipt, error)
+	Progress(owner string) []wab.Progress
+	SetProgress(changes ...wab.Progress) error
+}
+
+var _ NumberedLog = (*wab.Shard)(nil)
 
 // names is indexed by the source number stored in the log. Numbers must never be reassigned.
 var names = []string{"socket", "http", "file"}
@@ -51,19 +59,26 @@ func Name(n record.Source) string {
 	return fmt.Sprintf("source %d", n)
 }
 
-// Named returns a Log that tags each record with the named source.
+// Named returns a Log that tags each record with the named source. It is a NumberedLog.
 func Named(shard *wab.Shard, name string) Log {
 	n, _ := Number(name)
 	return named{shard, n}
 }
 
 type named struct {
-	shard *wab.Shard
-	from  record.Source
+	*wab.Shard
+	from record.Source
+}
+
+// AppendNumbered ignores its source.
+func (l named) AppendNumbered(
+	n wab.Numbering, _ record.Source, d record.Durability, payloads ...[]byte,
+) (wab.Receipt, error) {
+	return l.Shard.AppendNumbered(n, l.from, d, payloads...)
 }
 
 func (l named) Append(d record.Durability, payloads ...[]byte) (wab.Ticket, error) {
-	return l.shard.AppendFrom(l.from, d, payloads...)
+	return l.AppendFrom(l.from, d, payloads...)
 }
 
 // appendRecords is the maximum number of records per Append call in Store.
@@ -85,6 +100,29 @@ func Store(log Log, payloads ...[]byte) error {
 	}
 	for i := range tickets {
 		if err := tickets[i].Wait(); failed == nil {
+			failed = err
+		}
+	}
+	return failed
+}
+
+// StoreOnce is like Store for all the records that w will ever have, at most record.MaxBytes in
+// total. It skips those that an earlier call has stored, if log is a NumberedLog.
+func StoreOnce(log Log, w wab.Writer, payloads ...[]byte) error {
+	numbered, ok := log.(NumberedLog)
+	if !ok {
+		return Store(log, payloads...)
+	}
+	var receipts []wab.Receipt
+	var failed error
+	for at := 0; at < len(payloads) && failed == nil; at += appendRecords {
+		n := wab.Numbering{Writer: w, First: uint64(at) + 1}
+		var r wab.Receipt
+		r, failed = numbered.AppendNumbered(n, 0, record.Durable, payloads[at:min(len(payloads), at+appendRecords)]...)
+		receipts = append(receipts, r)
+	}
+	for i := range receipts {
+		if err := receipts[i].Wait(); failed == nil {
 			failed = err
 		}
 	}

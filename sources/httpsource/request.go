@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/storedhttp"
-	"github.com/weir-agent/weir/sources"
 )
 
 // refusal is the error response to a request that is not stored.
@@ -125,7 +124,7 @@ func (s *Source) store(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if err := sources.Store(s.log, records...); err != nil {
+	if err := s.storeOnce(r, body, records); err != nil {
 		return err
 	}
 	s.count.stored.Add(1)
