@@ -28,13 +28,17 @@ type output struct {
 	// failed means the file at name must be renamed and never reopened. If empty is also set, it is
 	// removed instead.
 	failed, empty bool
+	journal       *journal // nil if repeated records are written again
 }
 
 // open opens or creates the file and repairs a torn last line.
 func (o *output) open() error {
 	f, err := o.fs.Open(o.name)
 	if errors.Is(err, fs.ErrNotExist) {
-		f, err = o.fs.Create(o.name)
+		// An earlier run may have been killed before it synced the rename that freed the name.
+		if err = o.fs.SyncDir("."); err == nil {
+			f, err = o.fs.Create(o.name)
+		}
 		if err == nil {
 			if err = o.fs.SyncDir("."); err != nil {
 				_ = f.Close() // nothing was written
@@ -62,8 +66,14 @@ func (o *output) repair(f vfs.File) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	whole, err := lastLineEnd(f, size)
-	if err != nil {
+	whole := size
+	var spans []span
+	if o.journal != nil {
+		if whole, spans, err = o.journal.intact(f, size); err != nil {
+			return 0, err
+		}
+	}
+	if whole, err = lastLineEnd(f, whole); err != nil {
 		return 0, err
 	}
 	if whole < size {
@@ -78,7 +88,13 @@ func (o *output) repair(f vfs.File) (int64, error) {
 	if err := f.SyncData(); err != nil {
 		return 0, err
 	}
-	return whole, o.fs.SyncDir(".")
+	if err := o.fs.SyncDir("."); err != nil {
+		return 0, err
+	}
+	if o.journal != nil {
+		o.journal.opened(whole, spans)
+	}
+	return whole, nil
 }
 
 // lastLineEnd returns the offset after the last line feed in the first size bytes of f.
@@ -151,24 +167,42 @@ func (o *output) nextName(prefix string) (string, error) {
 	return prefix + strconv.FormatUint(last+1, 10), nil
 }
 
-// append appends complete lines and syncs them. After an error the file is closed and never written
-// again.
-func (o *output) append(parts ...[]byte) error {
+// ready opens the file if necessary.
+func (o *output) ready() error {
 	if o.failed {
 		if err := o.clearFailed(); err != nil {
 			return err
 		}
 	}
 	if o.file == nil {
-		if err := o.open(); err != nil {
-			return err
-		}
+		return o.open()
 	}
-	err := o.tryAppend(parts)
-	if err != nil {
-		err = errors.Join(fmt.Errorf("write %s: %w", o.name, err), o.retire(err))
+	return nil
+}
+
+// append appends complete lines, those of the records in spans, and syncs them. After an error the
+// file is closed and never written again.
+func (o *output) append(spans []span, parts ...[]byte) error {
+	if err := o.ready(); err != nil {
+		return err
 	}
-	return err
+	if o.journal != nil {
+		o.journal.announce(o.size, spans, parts)
+	}
+	if err := o.tryAppend(parts); err != nil {
+		return errors.Join(fmt.Errorf("write %s: %w", o.name, err), o.retire(err))
+	}
+	if o.journal != nil {
+		o.journal.record(entry{Size: o.size, Done: true}, false)
+	}
+	return nil
+}
+
+// leave tells the journal that the next file starts empty.
+func (o *output) leave() {
+	if o.journal != nil {
+		o.journal.record(entry{}, true)
+	}
 }
 
 func (o *output) tryAppend(parts [][]byte) error {
@@ -217,6 +251,7 @@ func (o *output) checkName(size int64) error {
 
 // rotate closes the file and renames it to the next number. The next append creates a new one.
 func (o *output) rotate() error {
+	o.leave()
 	err := o.close()
 	return errors.Join(err, o.renameToNext())
 }
@@ -224,6 +259,7 @@ func (o *output) rotate() error {
 // retire abandons the file after a failure. It tries to truncate the unsynced lines so that they do
 // not appear in both this file and the next.
 func (o *output) retire(cause error) error {
+	o.leave()
 	o.empty = false
 	if !errors.Is(cause, errChanged) { // do not truncate another process's data
 		err := o.file.Truncate(o.size) // best effort

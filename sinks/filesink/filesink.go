@@ -1,7 +1,8 @@
 // Package filesink delivers records as lines of a file.
 //
-// A record is delivered once its line is on stable storage under the file's name. As with every
-// sink, records may appear twice, because a batch is resent after a failed write or a crash.
+// A record is delivered once its line is on stable storage under the file's name. A batch is
+// resent after a crash. In the daemon the sink skips the records that it has written already; see
+// Options.SetDataFolder.
 //
 // When the file reaches its size or age limit, it is renamed with the suffix .1, .2 and so on;
 // higher numbers are newer. The sink never removes these files. A file whose write or sync failed
@@ -13,6 +14,7 @@ package filesink
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -54,6 +56,9 @@ type Options struct {
 	Base64      bool
 	RotateBytes int64 // a single group of batches may exceed it
 	RotateAge   time.Duration
+
+	dataFolder string
+	journalFS  vfs.FS // replaces dataFolder in tests
 }
 
 // Declare declares the settings of the [sink.file] section. Changing them requires a restart,
@@ -75,8 +80,10 @@ func (o Options) Check() error { return resolve(&o).Err() }
 // Target returns the path of the file.
 func (o *Options) Target() string { return o.Path }
 
-// SetDataFolder defaults Path to delivered.jsonl in the data directory dir.
+// SetDataFolder defaults Path to delivered.jsonl in the data directory dir. The sink takes its records to
+// come from the log there, and keeps a journal in dir so that it writes each of them once.
 func (o *Options) SetDataFolder(dir string) {
+	o.dataFolder = dir
 	if o.Path == "" {
 		o.Path = filepath.Join(dir, "delivered.jsonl")
 	}
@@ -109,6 +116,7 @@ var _ sinks.Sink = (*Sink)(nil)
 // job passes a batch's lines to the writer, which takes ownership of them.
 type job struct {
 	lines *[]byte
+	spans []span       // the records of the lines, in order
 	done  chan<- error // capacity 1
 }
 
@@ -135,16 +143,47 @@ func New(o Options) (*Sink, error) {
 		return nil, errors.Join(fmt.Errorf("sink.file.path: %w", err), dirCloser.Close())
 	}
 	out := &output{fs: o.FS, name: name}
+	closeJournal, err := out.useJournal(o)
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("sink.file: %w", err), lock.Close(), dirCloser.Close())
+	}
 	if err := out.open(); errors.Is(err, vfs.ErrNotRegular) || errors.Is(err, fs.ErrPermission) ||
 		errors.Is(err, fs.ErrNotExist) || errors.Is(err, ownership.ErrForeign) {
-		return nil, errors.Join(fmt.Errorf("sink.file.path: %w", err), lock.Close(), dirCloser.Close())
+		return nil, errors.Join(fmt.Errorf("sink.file.path: %w", err), closeJournal(), lock.Close(), dirCloser.Close())
 	}
 	s := &Sink{opts: o, lock: lock, jobs: make(chan job), stop: make(chan struct{}), stopped: make(chan struct{})}
 	go func() {
 		defer close(s.stopped)
-		s.err = errors.Join(s.writeLoop(out), dirCloser.Close())
+		s.err = errors.Join(s.writeLoop(out), closeJournal(), s.lock.Close(), dirCloser.Close())
 	}()
 	return s, nil
+}
+
+// useJournal opens the journal for the file of opts, if that has a data directory.
+func (o *output) useJournal(opts Options) (release func() error, err error) {
+	var dir io.Closer = io.NopCloser(nil)
+	if opts.journalFS == nil {
+		if opts.dataFolder == "" {
+			return dir.Close, nil
+		}
+		opened, err := vfs.OpenShared(opts.dataFolder)
+		if err != nil {
+			return nil, err
+		}
+		opts.journalFS, dir = opened, opened
+	}
+	path := opts.Path // relative to the data directory if it is inside, so that both can move together
+	if inside, err := filepath.Rel(opts.dataFolder, path); err == nil && filepath.IsLocal(inside) {
+		path = inside
+	}
+	sum := sha256.Sum256([]byte(path))
+	if o.journal, err = openJournal(opts.journalFS, fmt.Sprintf("sink-file-%x", sum[:8])); err != nil {
+		return nil, errors.Join(err, dir.Close())
+	}
+	return func() error {
+		o.journal.close()
+		return dir.Close()
+	}, nil
 }
 
 // Deliver writes the records of b and returns when they are on stable storage. See sinks.Sink.
@@ -156,7 +195,13 @@ func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	}
 	*lines = s.encode((*lines)[:0], b, out)
 	o := sinks.Outcome{Verdict: sinks.Delivered}
-	if err := s.submit(ctx, lines); err != nil {
+	var spans []span
+	for i := range b.Records {
+		if out[i].Verdict == sinks.Invalid {
+			spans = appendRecord(spans, b.Records[i].Segment, b.Records[i].Index)
+		}
+	}
+	if err := s.submit(ctx, lines, spans); err != nil {
 		o = sinks.Outcome{Verdict: sinks.Retry, Reason: sinks.CleanReason(err.Error())}
 	}
 	for i := range out {
@@ -188,14 +233,14 @@ func (s *Sink) encode(dst []byte, b sinks.Batch, out []sinks.Outcome) []byte {
 }
 
 // submit passes lines to the writer and waits until they are synced or ctx is done.
-func (s *Sink) submit(ctx context.Context, lines *[]byte) error {
+func (s *Sink) submit(ctx context.Context, lines *[]byte, spans []span) error {
 	if err := ctx.Err(); err != nil || len(*lines) == 0 {
 		s.putBuffer(lines)
 		return err
 	}
 	done := make(chan error, 1)
 	select {
-	case s.jobs <- job{lines, done}:
+	case s.jobs <- job{lines, spans, done}:
 	case <-ctx.Done():
 		s.putBuffer(lines)
 		return ctx.Err()
@@ -246,7 +291,7 @@ func (s *Sink) writeLoop(out *output) error {
 		}
 		select {
 		case <-s.stop:
-			return errors.Join(out.close(), s.lock.Close())
+			return out.close()
 		case <-age.C:
 			// If rotation fails, the file stays in use and the next append reports any persistent
 			// error.
@@ -279,16 +324,28 @@ func (s *Sink) gather(group []job) []job {
 }
 
 func (s *Sink) writeGroup(out *output, group []job) error {
+	if err := out.ready(); err != nil {
+		return err
+	}
 	parts := make([][]byte, len(group))
+	var spans []span
+	var inGroup written
 	size := out.size
 	for i, j := range group {
-		parts[i] = *j.lines
-		size += int64(len(*j.lines))
+		if parts[i] = *j.lines; out.journal != nil {
+			parts[i], j.spans = out.journal.fresh(parts[i], j.spans, &inGroup)
+			inGroup.add(j.spans...)
+			spans = append(spans, j.spans...)
+		}
+		size += int64(len(parts[i]))
 	}
-	if limit := s.opts.RotateBytes; limit > 0 && out.file != nil && out.size > 0 && size > limit {
+	if size == out.size {
+		return nil
+	}
+	if limit := s.opts.RotateBytes; limit > 0 && out.size > 0 && size > limit {
 		if err := out.rotate(); err != nil {
 			return err
 		}
 	}
-	return out.append(parts...)
+	return out.append(spans, parts...)
 }

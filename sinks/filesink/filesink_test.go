@@ -150,7 +150,7 @@ func TestFirstDeliverySyncsFileAndDirectory(t *testing.T) {
 	s := mustNew(t, Options{FS: d, Format: FormatLines})
 	mustDeliver(t, s, "a")
 	want := []string{
-		"open out", "create out", "syncdir .", "sync out", "syncdir .",
+		"open out", "syncdir .", "create out", "syncdir .", "sync out", "syncdir .",
 		"write out", "sync out", "openread out",
 	}
 	if got := d.takeLog(); !slices.Equal(got, want) {
