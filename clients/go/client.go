@@ -14,16 +14,17 @@ const defaultTimeout = 30 * time.Second
 
 // Options configures a Client.
 type Options struct {
-	// Path is the daemon's socket. The client rejects a listener run by an untrusted user; see
-	// docs/wire.md, "Who listens".
+	// Path is the daemon's socket; default $WEIR_SOCKET. The client rejects a listener run by an
+	// untrusted user; see docs/wire.md, "Who listens".
 	Path string
 	// Timeout bounds each call, in addition to the call's context; default 30 s.
 	Timeout time.Duration
 }
 
 // Client sends one frame at a time over a single connection. It connects on demand, and drops the
-// connection after an error, when the daemon closes it, or when unsolicited data arrives. It is
-// safe for concurrent use; calls are serialized.
+// connection after an error, when the daemon closes it, or when unsolicited data arrives. A push
+// waits within its timeout for a daemon that is down. It is safe for concurrent use; calls are
+// serialized.
 type Client struct {
 	opts Options
 	sem  chan struct{} // serializes calls; guards out and conn
@@ -108,7 +109,7 @@ func (c *Client) PushBatch(ctx context.Context, d Durability, payloads [][]byte)
 	return acked, nil
 }
 
-// Health returns nil if the daemon responds.
+// Health returns nil if the daemon responds. It does not wait for one that is down.
 func (c *Client) Health(ctx context.Context) error {
 	_, err := c.call(ctx, frame.HealthCheck, frame.AppendHealthCheck, nil)
 	return err
@@ -177,7 +178,13 @@ func (c *Client) call(ctx context.Context, sent frame.Type, build func([]byte) [
 		c.drop()
 	}
 	if c.conn == nil {
-		l, err := dial(ctx, c.opts.Path)
+		connect := dialPatiently
+		if sent == frame.HealthCheck {
+			connect = dial
+		}
+		unhook := context.AfterFunc(c.lifetime, cancel)
+		l, err := connect(ctx, c.opts.Path)
+		unhook()
 		if err != nil {
 			return nil, err
 		}

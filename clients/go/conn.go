@@ -2,12 +2,14 @@ package weir
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"syscall"
 	"time"
 
@@ -29,6 +31,9 @@ type conn struct {
 }
 
 func dial(ctx context.Context, path string) (*conn, error) {
+	if path = cmp.Or(path, os.Getenv("WEIR_SOCKET")); path == "" {
+		return nil, errors.New("weir: connect: no socket is named: set Path or WEIR_SOCKET")
+	}
 	if tlsdial.Is(path) {
 		nc, err := tlsdial.Dial(ctx, path)
 		if err != nil {
@@ -47,6 +52,21 @@ func dial(ctx context.Context, path string) (*conn, error) {
 		}
 	}
 	return newConn(nc), nil
+}
+
+// dialPatiently is like dial, but keeps trying while the daemon is down or busy, until ctx is done.
+func dialPatiently(ctx context.Context, path string) (*conn, error) {
+	for pause := 5 * time.Millisecond; ; pause = min(2*pause, 200*time.Millisecond) {
+		l, err := dial(ctx, path)
+		down := errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.EAGAIN) ||
+			errors.Is(err, syscall.ENOENT) && errors.As(err, new(*net.OpError)) // not a missing certificate
+		if !down {
+			return l, err
+		}
+		if !sleep(ctx, pause) {
+			return nil, fmt.Errorf("%w (%w)", err, ctx.Err())
+		}
+	}
 }
 
 func newConn(nc net.Conn) *conn {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log"
 	"log/slog"
+	"time"
 
 	weir "github.com/weir-agent/weir/clients/go"
 )
@@ -70,7 +71,11 @@ func ExampleProducer() {
 
 func ExampleNewLogHandler() {
 	h := weir.NewLogHandler(weir.LogOptions{Path: "/run/weir/weir.sock"}, nil)
-	defer h.Close(context.Background())
+	defer func() {
+		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+		defer cancel()
+		h.Close(ctx) // reports any loss on standard error
+	}()
 	slog.SetDefault(slog.New(h))
 	slog.Info("paid", "order", 7)
 }

@@ -4,225 +4,185 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"log/slog"
-	"slices"
+	"math"
+	"os"
 	"sync"
 	"time"
 
 	"github.com/weir-agent/weir/ingest/frame"
 )
 
-// LogOptions configures a LogWriter. Only Path is required.
+// LogOptions configures a LogWriter. The zero value works.
 type LogOptions struct {
-	// Path is the daemon's socket.
+	// Path is the daemon's socket; default $WEIR_SOCKET.
 	Path string
 	// QueueBytes limits the total size of unacked lines; default 8 MiB.
 	QueueBytes int
-	// Wait is how long Write may block on a full queue; default 100 ms. After one Write times out,
-	// later ones drop their lines immediately until space is freed. If negative, Write never
-	// blocks.
+	// Wait is how long Write may block; default 100 ms. After one Write times out, later ones do not
+	// block until the daemon has caught up. If negative, Write never blocks.
 	Wait time.Duration
+	// AckLevel, if not nil, is the level from which a LogHandler waits for the ack of a record, for
+	// at most AckTimeout; default 5 s.
+	AckLevel   slog.Leveler
+	AckTimeout time.Duration
 }
 
-const (
-	logBatchRecords = 512
-	logBatchBytes   = 1 << 20
-	logPause        = 50 * time.Millisecond // initial retry delay; doubles
-	maxLogPause     = 2 * time.Second
-)
-
-// LogWriter is an io.Writer for loggers that stores each Write as one record. Write never fails and
-// blocks for at most LogOptions.Wait. Lines are resent until acked, so a daemon restart may
-// duplicate lines but loses none. Lines that do not fit in the queue are dropped, and a WARN record
-// reports how many.
+// LogWriter is an io.Writer for loggers that stores each Write as one record, once. Write never
+// fails and blocks for at most LogOptions.Wait.
+//
+// Go runs no code when a process exits, so Write hands its line to the daemon's socket before it
+// returns. If it cannot, it queues the line and warns on standard error. Lines that do not fit in
+// the queue are dropped, and a WARN record reports how many.
 type LogWriter struct {
-	opts   LogOptions
-	client *Client
-	done   chan struct{} // closed when the sender exits
-	wake   chan struct{} // capacity 1; signals a new line or Close
+	opts     LogOptions
+	producer *Producer
+	stderr   io.Writer
 
-	mu         sync.Mutex
-	spaceFreed chan struct{} // closed and replaced when lines have left the queue
-	queue      [][]byte
-	lines      int // lines queued or in flight
-	bytes      int // their total size
-	full       bool
-	closed     bool
-	dropped    int // drops not yet reported in a record
-	total      int
+	mu      sync.Mutex
+	settled chan struct{} // if not nil, closed when the next line gets its outcome
+	sent    int           // lines given to the producer
+	done    int           // those with an outcome
+	bytes   int           // size of the others
+	behind  bool          // a line could not be handed over in time, and the queue has not emptied since
+	full    bool          // a Write has timed out, and no space was freed since
+	closed  bool
+	dropped int // drops not yet reported in a record
+	total   int
 }
 
 // NewLogWriter returns a writer, which connects on demand. The caller must close it.
 func NewLogWriter(opts LogOptions) *LogWriter {
 	setDefault(&opts.QueueBytes, 8<<20)
 	setDefault(&opts.Wait, 100*time.Millisecond)
-	w := &LogWriter{
-		opts: opts, client: New(Options{Path: opts.Path}), done: make(chan struct{}),
-		wake: make(chan struct{}, 1), spaceFreed: make(chan struct{}),
-	}
-	go func() {
-		defer close(w.done)
-		w.send()
-	}()
-	return w
+	setDefault(&opts.AckTimeout, 5*time.Second)
+	return &LogWriter{opts: opts, stderr: os.Stderr, producer: NewProducer(ProducerOptions{
+		Path: opts.Path, Resend: -1, MaxBackoff: 2 * time.Second, InFlight: 4096, Queue: math.MaxInt32,
+	})}
 }
 
-// Write queues a copy of line without its trailing newline. It always succeeds.
+// Write sends a copy of line without its trailing newline. It always succeeds.
 func (w *LogWriter) Write(line []byte) (int, error) {
 	n := len(line)
-	line = bytes.TrimSuffix(line, []byte("\n"))
-	if len(line) > 0 && !w.add(line) {
-		w.mu.Lock()
-		w.dropped++
-		w.total++
-		w.mu.Unlock()
+	if line = bytes.TrimSuffix(line, []byte("\n")); len(line) == 0 {
+		return n, nil
+	}
+	limit := time.NewTimer(w.opts.Wait)
+	defer limit.Stop()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for !w.closed && !w.full && !w.fitsLocked(len(line)) {
+		w.full = w.opts.Wait < 0 || !w.awaitLocked(w.nextOutcomeLocked(), limit.C)
+	}
+	if w.closed || !w.fitsLocked(len(line)) || len(line) > frame.MaxPayloadBytes/2 {
+		w.dropLocked("the queue is full, the line is over 8 MiB, or the writer is closed")
+		return n, nil
+	}
+	w.sendLocked(line, 0)
+	written := w.producer.hurry()
+	if w.behind || w.opts.Wait < 0 && w.producer.troubled() == nil {
+		return n, nil
+	}
+	late := written != nil && !w.awaitLocked(written, limit.C)
+	if err := w.producer.troubled(); (late || err != nil) && !w.behind && w.done < w.sent {
+		w.behind = true
+		if err == nil {
+			err = fmt.Errorf("the daemon took more than %v", w.opts.Wait)
+		}
+		fmt.Fprintf(w.stderr, "weir: log lines wait in memory, and are lost if the process ends first: %v\n", err)
 	}
 	return n, nil
 }
 
-// add queues a line, waiting for space if necessary. It returns false if the line is dropped.
-func (w *LogWriter) add(line []byte) bool {
-	if len(line) > frame.MaxPayloadBytes/2 {
-		return false
+func (w *LogWriter) fitsLocked(n int) bool { return w.bytes == 0 || w.bytes+n <= w.opts.QueueBytes }
+
+func (w *LogWriter) nextOutcomeLocked() <-chan struct{} {
+	if w.settled == nil {
+		w.settled = make(chan struct{})
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	var limit <-chan time.Time
-	for !w.closed && w.bytes > 0 && w.bytes+len(line) > w.opts.QueueBytes {
-		if w.full || w.opts.Wait < 0 {
-			return false
-		}
-		if limit == nil {
-			timer := time.NewTimer(w.opts.Wait)
-			defer timer.Stop()
-			limit = timer.C
-		}
-		spaceFreed := w.spaceFreed
-		w.mu.Unlock()
-		select {
-		case <-spaceFreed:
-			w.mu.Lock()
-		case <-limit:
-			w.mu.Lock()
-			w.full = true
-		}
-	}
-	if w.closed {
-		return false
-	}
-	w.queue = append(w.queue, bytes.Clone(line))
-	w.lines++
-	w.bytes += len(line)
-	w.signal()
-	return true
+	return w.settled
 }
 
-func (w *LogWriter) signal() {
+// awaitLocked releases mu until event or limit, and reports whether the event came.
+func (w *LogWriter) awaitLocked(event <-chan struct{}, limit <-chan time.Time) bool {
+	w.mu.Unlock()
+	defer w.mu.Lock()
 	select {
-	case w.wake <- struct{}{}:
-	default:
+	case <-event:
+		return true
+	case <-limit:
+		return false
 	}
 }
 
-// send drains the queue until the writer is closed and the queue is empty, or Close aborts it.
-func (w *LogWriter) send() {
-	for range w.wake {
-		for {
-			batch, dropped := w.next()
-			if dropped > 0 {
-				refused, ok := w.push([][]byte{dropNotice(dropped)})
-				if !ok {
-					return
-				}
-				w.release(nil, refused*dropped-dropped)
-			}
-			if len(batch) == 0 {
-				break
-			}
-			refused, ok := w.push(batch)
-			if !ok {
-				return
-			}
-			w.release(batch, refused)
+// dropLocked counts a line as dropped. It warns at the first drop that no record reports.
+func (w *LogWriter) dropLocked(why any) {
+	if w.dropped == 0 {
+		fmt.Fprintf(w.stderr, "weir: dropping log lines: %v\n", why)
+	}
+	w.dropped++
+	w.total++
+}
+
+// sendLocked sends a line, or the notice of a number of drops.
+func (w *LogWriter) sendLocked(line []byte, drops int) {
+	size := len(line)
+	outcome := func(o Outcome) {
+		switch w.done, w.bytes, w.full = w.done+1, w.bytes-size, false; {
+		case o.State == Acked:
+			w.noticeLocked()
+		case drops > 0:
+			w.dropped += drops
+		case o.State == Refused:
+			w.dropLocked(o.Err)
+		default: // Close has given up, and reports it
+			w.dropped++
 		}
+		w.behind = w.behind && w.done < w.sent
+		if w.settled != nil {
+			close(w.settled)
+			w.settled = nil
+		}
+	}
+	w.sent, w.bytes = w.sent+1, w.bytes+size
+	err := w.producer.Send(context.Background(), line, func(o Outcome) { // its queue has no limit
 		w.mu.Lock()
-		drained := w.closed && len(w.queue) == 0 // a line queued meanwhile has signaled wake
+		defer w.mu.Unlock()
+		outcome(o)
+	})
+	if err != nil {
+		outcome(Outcome{Unknown, err})
+	}
+}
+
+// noticeLocked sends a record with the number of drops that none reports yet.
+func (w *LogWriter) noticeLocked() {
+	if n := w.dropped; n > 0 {
+		w.dropped = 0
+		w.sendLocked(fmt.Appendf(nil,
+			`{"time":%q,"level":"WARN","msg":"log lines were dropped: weir was not accepting them","dropped":%d}`,
+			time.Now().Format(time.RFC3339Nano), n), n)
+	}
+}
+
+// Flush waits until the lines written so far are stored or dropped, or until ctx is done.
+func (w *LogWriter) Flush(ctx context.Context) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.producer.hurry()
+	for sent := w.sent; w.done < sent; {
+		next := w.nextOutcomeLocked()
 		w.mu.Unlock()
-		if drained {
-			return
-		}
-	}
-}
-
-// next dequeues a batch. It also returns the number of unreported drops.
-func (w *LogWriter) next() (batch [][]byte, dropped int) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	n, size := 0, 0
-	for n < min(len(w.queue), logBatchRecords) && (n == 0 || size+len(w.queue[n]) <= logBatchBytes) {
-		size += len(w.queue[n])
-		n++
-	}
-	batch, w.queue = w.queue[:n:n], w.queue[n:]
-	return batch, w.dropped
-}
-
-func dropNotice(n int) []byte {
-	return fmt.Appendf(nil,
-		`{"time":%q,"level":"WARN","msg":"log lines were dropped: weir was not accepting them","dropped":%d}`,
-		time.Now().Format(time.RFC3339Nano), n)
-}
-
-// push resends a batch until every line is acked or permanently refused, and returns the number
-// refused. ok is false if Close aborted it.
-func (w *LogWriter) push(batch [][]byte) (refused int, ok bool) {
-	for pause := logPause; ; pause = min(2*pause, maxLogPause) {
-		acked, err := w.client.PushBatch(w.client.lifetime, Durable, batch)
-		if err != nil && StateOf(err) == Refused {
-			if len(batch) == 1 {
-				return 1, true
-			}
-			first, ok := w.push(batch[:len(batch)/2])
-			if !ok {
-				return first, false
-			}
-			second, ok := w.push(batch[len(batch)/2:])
-			return first + second, ok
-		}
-		if err == nil {
-			batch = slices.DeleteFunc(slices.Clone(batch), func([]byte) bool {
-				done := acked[0]
-				acked = acked[1:]
-				return done
-			})
-		}
-		if len(batch) == 0 {
-			return 0, true
-		}
-		timer := time.NewTimer(pause)
 		select {
-		case <-timer.C:
-		case <-w.client.lifetime.Done():
-			timer.Stop()
-			return 0, false
+		case <-next:
+		case <-ctx.Done():
+		}
+		if w.mu.Lock(); ctx.Err() != nil && w.done < sent {
+			return fmt.Errorf("weir: flush the log: %w", ctx.Err())
 		}
 	}
-}
-
-// release frees the queue space of a sent batch and adds dropped, which may be negative, to the
-// number of unreported drops.
-func (w *LogWriter) release(batch [][]byte, dropped int) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.dropped += dropped
-	w.total += max(dropped, 0)
-	w.lines -= len(batch)
-	for _, line := range batch {
-		w.bytes -= len(line)
-	}
-	w.full = false
-	close(w.spaceFreed)
-	w.spaceFreed = make(chan struct{})
+	return nil
 }
 
 // Dropped returns the number of lines dropped so far.
@@ -233,23 +193,21 @@ func (w *LogWriter) Dropped() int {
 }
 
 // Close stops accepting lines and sends the queued ones until ctx is done. If lines were lost and
-// no record reports them, it returns an error with their number.
+// no record reports them, it returns an error with their number, and writes it to standard error.
 func (w *LogWriter) Close(ctx context.Context) error {
 	w.mu.Lock()
 	w.closed = true
+	w.noticeLocked()
 	w.mu.Unlock()
-	w.signal()
-	select {
-	case <-w.done:
-	case <-ctx.Done():
-	}
-	err := w.client.Close() // aborts the push in flight
-	<-w.done
+	_ = w.producer.Flush(ctx) // while the producer still takes notices
+	_ = w.producer.Close(ctx) // whatever it gives up is counted
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if lost := w.dropped + w.lines; lost > 0 {
-		return fmt.Errorf("weir: %d log lines were dropped", lost)
+	if w.dropped == 0 {
+		return nil
 	}
+	err := fmt.Errorf("weir: %d log lines were dropped", w.dropped)
+	fmt.Fprintln(w.stderr, err)
 	return err
 }
 
@@ -262,5 +220,31 @@ type LogHandler struct {
 // NewLogHandler returns a handler, which the caller must close. format may be nil.
 func NewLogHandler(opts LogOptions, format *slog.HandlerOptions) *LogHandler {
 	w := NewLogWriter(opts)
+	if opts.AckLevel != nil {
+		return &LogHandler{ackHandler{slog.NewJSONHandler(w, format), w}, w}
+	}
 	return &LogHandler{slog.NewJSONHandler(w, format), w}
+}
+
+// ackHandler waits for the acks of records from LogOptions.AckLevel on.
+type ackHandler struct {
+	slog.Handler
+	w *LogWriter
+}
+
+func (h ackHandler) Handle(ctx context.Context, r slog.Record) error {
+	if err := h.Handler.Handle(ctx, r); err != nil || r.Level < h.w.opts.AckLevel.Level() {
+		return err
+	}
+	limit, cancel := context.WithTimeout(context.Background(), h.w.opts.AckTimeout) // ctx may be canceled
+	defer cancel()
+	return h.w.Flush(limit)
+}
+
+func (h ackHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return ackHandler{h.Handler.WithAttrs(attrs), h.w}
+}
+
+func (h ackHandler) WithGroup(name string) slog.Handler {
+	return ackHandler{h.Handler.WithGroup(name), h.w}
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -91,33 +92,47 @@ func TestClosingALogWriterIsBounded(t *testing.T) {
 	}
 }
 
-// A line written just before Close is sent even if the sender has already found the queue empty.
-func TestLogWriterCloseSendsTheLastLine(t *testing.T) {
-	received, ack := make(chan struct{}, 3), make(chan struct{})
+// An older daemon's bitmap may ack any subset. The rest is sent again, and the acked lines are not.
+func TestLogWriterResendsWhatAnOldDaemonDidNotAck(t *testing.T) {
+	var mu sync.Mutex
+	var got []string
+	started := make(chan struct{})
 	path := script(t, func(_ int, nc net.Conn) {
+		<-started
 		head := make([]byte, frame.HeaderLen)
 		for {
 			if _, err := io.ReadFull(nc, head); err != nil {
 				return
 			}
 			h, _ := frame.ParseHeader(head, 0)
-			received <- struct{}{}
-			<-ack
-			answer(nc, h.FrameLen()-len(head), frame.AppendAckBatch(nil, 1, func(int) bool { return true }))
+			body := make([]byte, h.FrameLen()-len(head))
+			if _, err := io.ReadFull(nc, body); err != nil || h.Type != frame.PushBatch {
+				nc.Write(frame.AppendNack(nil, frame.UnknownMessage))
+				return
+			}
+			lines, _ := frame.ParseBatch(nil, body[:h.PayloadLen], 0, 0)
+			mu.Lock()
+			for i := 0; i < len(lines); i += 2 {
+				got = append(got, string(lines[i]))
+			}
+			mu.Unlock()
+			nc.Write(frame.AppendAckBatch(nil, len(lines), func(i int) bool { return i%2 == 0 }))
+			if len(lines) > 1 {
+				return
+			}
 		}
 	})
-	w := NewLogWriter(LogOptions{Path: path})
-	fmt.Fprint(w, "first")
-	<-received
-	w.Write(make([]byte, frame.MaxPayloadBytes)) // dropped
-	ack <- struct{}{}
-	<-received // the drop notice: the sender saw an empty queue
-	fmt.Fprint(w, "last")
-	w.mu.Lock()
-	w.closed = true // the first step of Close
-	w.mu.Unlock()
-	close(ack)
+	w := NewLogWriter(LogOptions{Path: path, Wait: -1})
+	for i := range 6 {
+		fmt.Fprint(w, i)
+	}
+	close(started)
 	if err := w.Close(t.Context()); err != nil {
-		t.Errorf("Close = %v, want the last line to be sent", err)
+		t.Errorf("Close = %v", err)
+	}
+	mu.Lock()
+	defer mu.Unlock()
+	if slices.Sort(got); strings.Join(got, "") != "012345" {
+		t.Errorf("stored %q", got)
 	}
 }

@@ -5,9 +5,9 @@
 // goroutines, keeps several batches in flight, reconnects automatically, and reports each record's
 // outcome.
 //
-// Delivery is at least once. A record in state Unknown may or may not be stored: resend it and
-// expect a possible duplicate. A connection is never reused after an error or a timeout, because a
-// late reply could be matched to the wrong request.
+// A Producer's records are stored once, even if it has to resend them. A record in state Unknown may
+// or may not be stored: resend it and expect a possible duplicate. A connection is never reused
+// after an error or a timeout, because a late reply could be matched to the wrong request.
 package weir
 
 import (
@@ -74,6 +74,8 @@ var (
 	ErrClosed = errors.New("weir: closed")
 	// ErrNotDurable means the daemon did not ack this record of a batch. A retry may succeed.
 	ErrNotDurable = errors.New("weir: the daemon is temporarily unable to store the record")
+	// ErrFenced means that another producer has resumed this producer's name.
+	ErrFenced = errors.New("weir: another producer has taken over this name")
 	// errReply means the daemon's reply does not match the request.
 	errReply = errors.New("weir: the reply does not match the request")
 )

@@ -1,24 +1,27 @@
 package weir
 
 import (
+	"cmp"
 	"context"
+	crand "crypto/rand"
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/weir-agent/weir/ingest/frame"
 )
 
-// ProducerOptions configures a Producer. Only Path is required.
+// ProducerOptions configures a Producer. The zero value works.
 type ProducerOptions struct {
-	// Path is the daemon's socket.
+	// Path is the daemon's socket; default $WEIR_SOCKET.
 	Path string
 	// Durability applies to all records; default Durable.
 	Durability Durability
 	// BatchRecords and BatchBytes limit a batch; defaults 512 records (maximum 2048) and 256 KiB. A
-	// record larger than BatchBytes is sent alone. If BatchRecords is 1, records are sent as plain
-	// pushes.
+	// record larger than BatchBytes is sent alone.
 	BatchRecords int
 	BatchBytes   int
 	// Linger is how long the first record of a batch waits for others; default 5 ms.
@@ -30,6 +33,9 @@ type ProducerOptions struct {
 	Queue int
 	// Timeout bounds connecting, writing a batch, and waiting for its reply; default 30 s.
 	Timeout time.Duration
+	// Resend is how long records are sent again to a daemon that is up but does not ack them; default
+	// Timeout. If it is negative, they are sent until Close.
+	Resend time.Duration
 	// MinBackoff and MaxBackoff bound the reconnect delay, which doubles after each failure;
 	// defaults 50 ms and 5 s. Jitter shortens each delay by up to half.
 	MinBackoff time.Duration
@@ -46,6 +52,7 @@ func (o ProducerOptions) withDefaults() ProducerOptions {
 	setDefault(&o.InFlight, 4)
 	setDefault(&o.Queue, 16)
 	setDefault(&o.Timeout, defaultTimeout)
+	setDefault(&o.Resend, o.Timeout)
 	setDefault(&o.MinBackoff, 50*time.Millisecond)
 	setDefault(&o.MaxBackoff, 5*time.Second)
 	o.BatchRecords = min(max(o.BatchRecords, 1), frame.MaxBatchRecords)
@@ -66,14 +73,16 @@ func setDefault[T comparable](v *T, def T) {
 }
 
 // Producer sends records in batches, keeps several batches in flight, and reconnects with
-// exponential backoff. It is safe for concurrent use. Records are sent in the order of the Send
-// calls, except that a batch that has to be split is resent later.
+// exponential backoff. It is safe for concurrent use. Records are stored in the order of the Send
+// calls.
 //
-// Every record accepted by Send gets exactly one Outcome. After a connection error, the records in
-// flight are Unknown and the caller must resend them. Unsent records stay queued for the next
-// connection.
+// It numbers its records, and resends those whose ack it has not seen. The daemon stores each of
+// them once, also across a restart or a crash. Every record accepted by Send gets exactly one
+// Outcome. That is Unknown only after ProducerOptions.Resend, at Close, or if the daemon is too old
+// for numbered records and its connection breaks.
 type Producer struct {
 	opts     ProducerOptions
+	token    [16]byte
 	slots    chan struct{} // one token per batch, from its first record until its outcome
 	wake     chan struct{} // wakes the sender
 	lifetime context.Context
@@ -81,49 +90,16 @@ type Producer struct {
 	done     chan struct{}      // closed when the sender exits
 
 	mu         sync.Mutex
-	current    *batch   // the batch being filled
-	queue      []*batch // sealed batches
-	single     bool     // the daemon does not support batches
-	batchLimit int      // records per batch; lowered when the daemon refuses a batch
-	closed     bool
+	name       string
+	last       uint64        // the number of the latest record
+	current    *batch        // the batch being filled
+	queue      []*batch      // sealed batches without an outcome, in order
+	written    int           // how many of them are in flight
+	batchLimit int           // records per batch; lowered when the daemon refuses a batch
+	closed     error         // why Send fails, or nil
+	trouble    error         // why the last attempt failed; nil after an ack
 	open       int           // batches holding a slot
 	idle       chan struct{} // set by Flush; closed when open reaches zero
-}
-
-// batch is a sequence of records that are sent together.
-type batch struct {
-	flat   []byte // concatenated payloads
-	ends   []int  // end offset of each payload in flat
-	report []func(Outcome)
-	// parts counts the unsettled parts of the original batch. It is shared by all parts and guarded
-	// by Producer.mu. The last part to settle releases the slot.
-	parts *int
-}
-
-func (b *batch) len() int { return len(b.ends) }
-
-// payload returns record i.
-func (b *batch) payload(i int) []byte {
-	from := 0
-	if i > 0 {
-		from = b.ends[i-1]
-	}
-	return b.flat[from:b.ends[i]]
-}
-
-// part returns records [from, to) as a separate batch.
-func (b *batch) part(from, to int) *batch {
-	p := &batch{parts: b.parts}
-	for i := from; i < to; i++ {
-		p.add(b.payload(i), b.report[i])
-	}
-	return p
-}
-
-func (b *batch) add(payload []byte, report func(Outcome)) {
-	b.flat = append(b.flat, payload...)
-	b.ends = append(b.ends, len(b.flat))
-	b.report = append(b.report, report)
 }
 
 // NewProducer returns a producer, which connects on demand. The caller must close it.
@@ -136,12 +112,51 @@ func NewProducer(opts ProducerOptions) *Producer {
 		done:       make(chan struct{}),
 		batchLimit: opts.BatchRecords,
 	}
+	crand.Read(p.token[:])
 	p.lifetime, p.abort = context.WithCancel(context.Background())
 	go func() {
 		defer close(p.done)
-		p.run()
+		(&sender{p: p}).run()
 	}()
 	return p
+}
+
+// Resume gives the producer a name of 1 to 255 bytes, and returns the number of the last record that
+// the daemon has under that name, or atLeast if that is higher. The next Send gets the following
+// number. Call it before the first Send.
+//
+// An application that can produce the same records in the same order thus continues after its own
+// crash. An earlier producer with this name gets ErrFenced. A named producer ignores
+// ProducerOptions.Resend, because a record that it gave up would count as stored.
+func (p *Producer) Resume(ctx context.Context, name string, atLeast uint64) (last uint64, err error) {
+	if name == "" || len(name) > frame.MaxNameBytes {
+		return 0, fmt.Errorf("weir: resume: the name has %d bytes; it must have 1 to %d", len(name), frame.MaxNameBytes)
+	}
+	c := New(Options{Path: p.opts.Path, Timeout: p.opts.Timeout})
+	defer c.Close() // always nil
+	_, last, err = readProgress(c.call(ctx, frame.PushNumbered, func(out []byte) []byte {
+		return frame.AppendPushNumbered(out, Durable, frame.Numbering{Token: p.token, Name: name, Claim: true})
+	}, nil))
+	if nack, ok := errors.AsType[*NackError](err); ok && nack.Reason == frame.UnknownMessage {
+		err = fmt.Errorf("%w: it is too old for named producers", err)
+	}
+	if err != nil {
+		return 0, err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.last > 0 || p.name != "" {
+		return 0, errors.New("weir: resume: the producer is in use; call Resume once, before Send")
+	}
+	p.name, p.last = name, max(last, atLeast)
+	return p.last, nil
+}
+
+// persistent reports whether records are resent without a time limit.
+func (p *Producer) persistent() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.opts.Resend < 0 || p.name != ""
 }
 
 // Send queues a copy of payload, a record of 1 byte to 16 MiB minus 7 bytes. If the queue is full,
@@ -169,7 +184,8 @@ func (p *Producer) Send(ctx context.Context, payload []byte, report func(Outcome
 		case <-ctx.Done():
 			return fmt.Errorf("weir: wait for queue space: %w", ctx.Err())
 		case <-p.lifetime.Done():
-			return ErrClosed
+			_, err := p.tryAdd(payload, report, &slot) // it fails, with the reason
+			return err
 		}
 	}
 }
@@ -179,8 +195,8 @@ func (p *Producer) Send(ctx context.Context, payload []byte, report func(Outcome
 func (p *Producer) tryAdd(payload []byte, report func(Outcome), slot *bool) (bool, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.closed {
-		return false, ErrClosed
+	if p.closed != nil {
+		return false, p.closed
 	}
 	if b := p.current; b != nil && len(b.flat)+len(payload) > p.opts.BatchBytes {
 		p.sealLocked()
@@ -190,25 +206,91 @@ func (p *Producer) tryAdd(payload []byte, report func(Outcome), slot *bool) (boo
 			return false, nil
 		}
 		*slot = false
-		b := &batch{parts: new(1)}
+		b := &batch{first: p.last + 1, parts: new(1)}
 		p.current = b
 		p.open++
 		time.AfterFunc(p.opts.Linger, func() { p.lingerExpired(b) })
 	}
 	p.current.add(payload, report)
+	p.last++
 	if p.current.len() >= p.batchLimit || len(p.current.flat) >= p.opts.BatchBytes {
 		p.sealLocked()
 	}
 	return true, nil
 }
 
-// lingerExpired seals b if it is still being filled.
+// lingerExpired lets the sender take b. Until then, b keeps growing.
 func (p *Producer) lingerExpired(b *batch) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.current == b {
-		p.sealLocked()
+		b.due = true
+		p.signal()
 	}
+}
+
+// hurry ends the linger of the latest record. It returns a channel that is closed when that record
+// has left the process or an attempt has failed, or nil if there is nothing to wait for.
+func (p *Producer) hurry() <-chan struct{} {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	b := p.current
+	if b == nil && p.written < len(p.queue) {
+		b = p.queue[len(p.queue)-1]
+	}
+	if b == nil {
+		return nil
+	}
+	b.due = true
+	p.signal()
+	if b.written == nil && p.trouble == nil {
+		b.written = make(chan struct{})
+	}
+	return b.written
+}
+
+func (p *Producer) wrote(b *batch) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	b.release()
+}
+
+// setTrouble records why an attempt failed.
+func (p *Producer) setTrouble(err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.trouble == nil { // afterwards nobody waits
+		for _, b := range p.queue {
+			b.release()
+		}
+		if p.current != nil {
+			p.current.release()
+		}
+	}
+	p.trouble = err
+}
+
+func (p *Producer) troubled() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.trouble
+}
+
+// awaitWork waits until there is a batch to send. It returns false once the producer shuts down.
+func (p *Producer) awaitWork() bool {
+	for p.lifetime.Err() == nil {
+		p.mu.Lock()
+		work := len(p.queue) > 0 || p.current != nil && p.current.due
+		p.mu.Unlock()
+		if work {
+			return true
+		}
+		select {
+		case <-p.wake:
+		case <-p.lifetime.Done():
+		}
+	}
+	return false
 }
 
 // sealLocked moves the current batch to the queue.
@@ -255,7 +337,7 @@ func (p *Producer) Flush(ctx context.Context) error {
 // have run when it returns. It may be called more than once.
 func (p *Producer) Close(ctx context.Context) error {
 	p.mu.Lock()
-	p.closed = true
+	p.closed = cmp.Or(p.closed, ErrClosed)
 	p.mu.Unlock()
 	err := p.Flush(ctx)
 	p.abort()
@@ -263,9 +345,66 @@ func (p *Producer) Close(ctx context.Context) error {
 	return err
 }
 
-// settled is called after b's outcomes are reported. It releases the slot if b was the last part.
-func (p *Producer) settled(b *batch) {
+// stop shuts the producer down for a reason.
+func (p *Producer) stop(reason error) {
 	p.mu.Lock()
+	p.closed = reason
+	p.mu.Unlock()
+	p.abort()
+}
+
+// abandon reports all remaining records as Unknown.
+func (p *Producer) abandon() {
+	p.mu.Lock()
+	p.sealLocked()
+	rest, why := p.queue, p.closed
+	if p.trouble != nil {
+		why = fmt.Errorf("%w (%v)", why, p.trouble)
+	}
+	p.queue = nil
+	p.mu.Unlock()
+	for _, b := range rest {
+		p.report(b, func(int) Outcome { return Outcome{Unknown, why} })
+	}
+}
+
+// settle removes b, the first batch, from the queue while no session runs, and reports its outcomes.
+func (p *Producer) settle(b *batch, outcome func(i int) Outcome) {
+	p.mu.Lock()
+	p.queue[0] = nil
+	p.queue = p.queue[1:]
+	p.mu.Unlock()
+	p.report(b, outcome)
+}
+
+// keepUnknown reports the final outcomes in b, the first batch, and replaces it with the other
+// records. Only a daemon that ignores numbers gives a batch mixed outcomes.
+func (p *Producer) keepUnknown(b *batch, outcomes []Outcome) {
+	var runs []*batch
+	for i, o := range outcomes {
+		switch {
+		case o.State != Unknown:
+			b.report[i](o)
+		case i > 0 && outcomes[i-1].State == Unknown:
+			runs[len(runs)-1].add(b.payload(i), b.report[i])
+		default:
+			runs = append(runs, b.part(i, i+1))
+		}
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	*b.parts += len(runs) - 1
+	p.queue = slices.Replace(p.queue, 0, 1, runs...)
+}
+
+// report calls the callbacks of b, which has left the queue. It releases the slot if b was the last
+// part.
+func (p *Producer) report(b *batch, outcome func(i int) Outcome) {
+	for i, report := range b.report {
+		report(outcome(i))
+	}
+	p.mu.Lock()
+	b.release()
 	*b.parts--
 	last := *b.parts == 0
 	if last {
@@ -279,21 +418,4 @@ func (p *Producer) settled(b *batch) {
 	if last {
 		<-p.slots // never blocks: b holds a token
 	}
-}
-
-// requeue puts a batch, or the parts it was split into, at the front of the queue.
-func (p *Producer) requeue(parts ...*batch) {
-	p.mu.Lock()
-	*parts[0].parts += len(parts) - 1
-	p.queue = append(parts, p.queue...)
-	p.mu.Unlock()
-	p.signal()
-}
-
-// reportAll reports the same outcome for every record of b.
-func (p *Producer) reportAll(b *batch, o Outcome) {
-	for _, report := range b.report {
-		report(o)
-	}
-	p.settled(b)
 }

@@ -142,8 +142,7 @@ func TestProducerLingers(t *testing.T) {
 	closeAll(t, p)
 }
 
-// The daemon starts late and then restarts. No queued record is lost, and records in flight get an
-// outcome.
+// The daemon starts late and then restarts. Every record is stored once.
 func TestProducerReconnects(t *testing.T) {
 	d := startDaemon(t, ingest.Config{})
 	d.stop()
@@ -164,15 +163,13 @@ func TestProducerReconnects(t *testing.T) {
 	d.serve(t, ingest.Config{Path: d.path})
 	send(t, p, &y, "after", 100)
 	closeAll(t, p)
-	// The producer may have written one batch to the closing connection.
-	got := y.states(t, 200)
-	if got[Refused] != 0 || got[Acked] < 190 {
+	if got := y.states(t, 200); got[Acked] != 200 {
 		t.Errorf("states %v", got)
 	}
 	in := d.records(t)
 	for s, os := range y.got {
-		if os[0].State == Acked && in[s] == 0 {
-			t.Errorf("%q was acked and is not in the log", s)
+		if os[0].State == Acked && in[s] != 1 {
+			t.Errorf("%q was acked and is in the log %d times", s, in[s])
 		}
 	}
 }
@@ -184,7 +181,7 @@ func TestProducerReportsBits(t *testing.T) {
 		payloads = append(payloads, fmt.Appendf(nil, "r %d", i))
 	}
 	size := len(frame.AppendPushBatch(nil, record.Durable, payloads...))
-	path := script(t, func(_ int, nc net.Conn) {
+	path := oldScript(t, func(_ int, nc net.Conn) {
 		answer(nc, size, frame.AppendAckBatch(nil, 9, func(i int) bool { return i == 0 || i == 8 }))
 	})
 	p := NewProducer(ProducerOptions{Path: path, BatchRecords: 9, Linger: untilFull})
@@ -205,7 +202,7 @@ func TestProducerReportsBits(t *testing.T) {
 // A reply with the wrong record count acks nothing.
 func TestProducerChecksTheEchoedCount(t *testing.T) {
 	size := len(frame.AppendPushBatch(nil, record.Durable, []byte("r 0"), []byte("r 1")))
-	path := script(t, func(_ int, nc net.Conn) {
+	path := oldScript(t, func(_ int, nc net.Conn) {
 		answer(nc, size, frame.AppendAckBatch(nil, 3, func(int) bool { return true }))
 	})
 	p := NewProducer(ProducerOptions{Path: path, BatchRecords: 2, Linger: untilFull})
@@ -250,7 +247,7 @@ func TestProducerSplitsRefusedBatches(t *testing.T) {
 func TestProducerFallsBackToPushes(t *testing.T) {
 	batch := len(frame.AppendPushBatch(nil, record.Durable, []byte("r 0"), []byte("r 1")))
 	single := len(frame.Append(nil, frame.Push, record.Durable, []byte("r 0")))
-	path := script(t, func(n int, nc net.Conn) {
+	path := oldScript(t, func(n int, nc net.Conn) {
 		if n == 0 {
 			answer(nc, batch, frame.AppendNack(nil, frame.UnknownMessage))
 			return
@@ -270,8 +267,7 @@ func TestProducerFallsBackToPushes(t *testing.T) {
 	}
 }
 
-// A failed sync is reported as Unknown, and the connection stays open.
-func TestProducerReportsFailedSyncs(t *testing.T) {
+func TestProducerResendsAfterAFailedSync(t *testing.T) {
 	d := startDaemon(t, ingest.Config{})
 	p := NewProducer(ProducerOptions{Path: d.path, BatchRecords: 4, Linger: untilFull})
 	var y tally
@@ -280,8 +276,9 @@ func TestProducerReportsFailedSyncs(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.disk.Add(vfstest.Fault{
-		Kinds: vfstest.SyncData, Name: "shard_00/seg_00000001-*", Sticky: true,
-		Err: errors.New("no"), Drop: true,
+		Kinds: vfstest.SyncData, Name: fmt.Sprintf("shard_00/seg_%08d-*", d.log.Shards()[0].Stats().Appended.Segment),
+		Sticky: true,
+		Err:    errors.New("no"), Drop: true,
 	})
 	send(t, p, &y, "bad", 4)
 	if err := p.Flush(t.Context()); err != nil {
@@ -289,7 +286,7 @@ func TestProducerReportsFailedSyncs(t *testing.T) {
 	}
 	send(t, p, &y, "good again", 4)
 	closeAll(t, p)
-	if got := y.states(t, 12); got[Acked] != 8 || got[Unknown] != 4 {
+	if got := y.states(t, 12); got[Acked] != 12 || d.log.Shards()[0].Stats().UncertainRecords != 4 {
 		t.Errorf("states %v", got)
 	}
 }

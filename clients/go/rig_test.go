@@ -11,6 +11,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/weir-agent/weir/ingest"
+	"github.com/weir-agent/weir/ingest/frame"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
@@ -74,6 +75,15 @@ func (d *daemon) serve(t testing.TB, cfg ingest.Config) {
 func (d *daemon) records(t testing.TB) map[string]int {
 	t.Helper()
 	out := map[string]int{}
+	for _, payload := range d.read(t) {
+		out[payload]++
+	}
+	return out
+}
+
+// read returns the payloads in the log, in order.
+func (d *daemon) read(t testing.TB) (out []string) {
+	t.Helper()
 	s := d.log.Shards()[0]
 	from, _ := s.Cursor()
 	r := s.NewReader(from)
@@ -87,7 +97,7 @@ func (d *daemon) records(t testing.TB) map[string]int {
 			return out
 		}
 		for _, rec := range got {
-			out[string(rec.Payload)]++
+			out = append(out, string(rec.Payload))
 		}
 	}
 }
@@ -117,6 +127,30 @@ func script(t testing.TB, serve func(n int, nc net.Conn)) (path string) {
 		<-done
 	})
 	return path
+}
+
+// readFrame reads a frame and returns its type, or 0 after an error.
+func readFrame(nc net.Conn) frame.Type {
+	head := make([]byte, frame.HeaderLen)
+	if _, err := io.ReadFull(nc, head); err != nil {
+		return 0
+	}
+	h, _ := frame.ParseHeader(head, 0)
+	if _, err := io.ReadFull(nc, make([]byte, h.FrameLen()-len(head))); err != nil {
+		return 0
+	}
+	return h.Type
+}
+
+// oldScript is like script for a daemon without numbered pushes, which the producer tries first.
+func oldScript(t testing.TB, serve func(n int, nc net.Conn)) (path string) {
+	return script(t, func(n int, nc net.Conn) {
+		if n > 0 {
+			serve(n-1, nc)
+		} else if readFrame(nc) == frame.PushNumbered {
+			nc.Write(frame.AppendNack(nil, frame.UnknownMessage))
+		}
+	})
 }
 
 // answer reads one frame of n bytes and writes b.

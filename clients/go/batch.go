@@ -1,0 +1,51 @@
+package weir
+
+// batch is a sequence of records that are sent together.
+type batch struct {
+	first  uint64 // the number of the first record
+	flat   []byte // concatenated payloads
+	ends   []int  // end offset of each payload in flat
+	report []func(Outcome)
+	due    bool // it has lingered long enough
+	resent bool // a session ended without telling whether it is stored
+	// parts counts the unsettled parts of the original batch. It is shared by all parts and guarded
+	// by Producer.mu. The last part to settle releases the slot.
+	parts *int
+	// written, if not nil, is closed once the batch has left the process, or cannot for now. It is
+	// guarded by Producer.mu.
+	written chan struct{}
+}
+
+func (b *batch) len() int { return len(b.ends) }
+
+// payload returns record i.
+func (b *batch) payload(i int) []byte {
+	from := 0
+	if i > 0 {
+		from = b.ends[i-1]
+	}
+	return b.flat[from:b.ends[i]]
+}
+
+// part returns records [from, to) as a separate batch.
+func (b *batch) part(from, to int) *batch {
+	p := &batch{first: b.first + uint64(from), resent: b.resent, parts: b.parts}
+	for i := from; i < to; i++ {
+		p.add(b.payload(i), b.report[i])
+	}
+	return p
+}
+
+func (b *batch) add(payload []byte, report func(Outcome)) {
+	b.flat = append(b.flat, payload...)
+	b.ends = append(b.ends, len(b.flat))
+	b.report = append(b.report, report)
+}
+
+// release wakes those who wait for b to be written.
+func (b *batch) release() {
+	if b.written != nil {
+		close(b.written)
+		b.written = nil
+	}
+}

@@ -1,0 +1,197 @@
+package weir
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/weir-agent/weir/ingest"
+	"github.com/weir-agent/weir/ingest/frame"
+	"github.com/weir-agent/weir/wab/vfs/vfstest"
+)
+
+// lossy relays to d, and cuts each connection after a random number of bytes in either direction.
+func lossy(t *testing.T, d *daemon, seed uint64) string {
+	rng := rand.New(rand.NewPCG(seed, 0))
+	return script(t, func(_ int, nc net.Conn) {
+		to, err := net.Dial("unix", d.path)
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		var wg sync.WaitGroup
+		for _, c := range []struct {
+			dst, src net.Conn
+			n        int64
+		}{{to, nc, rng.Int64N(6000)}, {nc, to, rng.Int64N(400)}} {
+			wg.Go(func() {
+				io.CopyN(c.dst, c.src, c.n)
+				nc.Close()
+				to.Close()
+			})
+		}
+		wg.Wait()
+	})
+}
+
+func TestRecordsAreStoredOnceInOrderOverBreakingConnections(t *testing.T) {
+	for seed := range uint64(5) {
+		d := startDaemon(t, ingest.Config{MaxBatchRecords: 3 + int(seed)*4})
+		p := NewProducer(ProducerOptions{
+			Path: lossy(t, d, seed), BatchRecords: 10, MinBackoff: time.Microsecond, MaxBackoff: time.Millisecond,
+		})
+		var y tally
+		const n = 1000
+		send(t, p, &y, "r", n)
+		closeAll(t, p)
+		if got := y.states(t, n); got[Acked] != n {
+			t.Errorf("seed %d: states %v", seed, got)
+		}
+		read := d.read(t)
+		for i, payload := range read {
+			if payload != fmt.Sprint("r ", i) {
+				t.Fatalf("seed %d: record %d is %q", seed, i, payload)
+			}
+		}
+		if repeated := d.log.Shards()[0].Stats().RepeatedRecords; len(read) != n || repeated == 0 {
+			t.Errorf("seed %d: %d records, %d repeats", seed, len(read), repeated)
+		}
+	}
+}
+
+func TestNamedProducerResumesAndFencesItsPredecessor(t *testing.T) {
+	d := startDaemon(t, ingest.Config{})
+	resume := func(atLeast, want uint64) *Producer {
+		p := NewProducer(ProducerOptions{Path: d.path})
+		if last, err := p.Resume(t.Context(), "orders", atLeast); last != want || err != nil {
+			t.Fatalf("Resume = %d, %v; want %d", last, err, want)
+		}
+		return p
+	}
+	var y, late tally
+	first := resume(100, 100)
+	send(t, first, &y, "first", 5)
+	if err := first.Flush(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	second := resume(0, 105)
+	send(t, second, &y, "second", 5)
+	closeAll(t, second)
+	send(t, first, &late, "late", 1)
+	if err := first.Flush(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if o := late.got["late 0"][0]; o.State != Unknown || !errors.Is(o.Err, ErrFenced) {
+		t.Errorf("the fenced producer's record: %+v", o)
+	}
+	if err := first.Send(t.Context(), []byte("x"), nil); !errors.Is(err, ErrFenced) {
+		t.Errorf("Send = %v", err)
+	}
+	closeAll(t, first)
+	closeAll(t, resume(0, 110))
+	if got := d.read(t); len(got) != 10 {
+		t.Errorf("the log has %q", got)
+	}
+}
+
+func TestProducerGivesUpAfterItsResendTime(t *testing.T) {
+	path := script(t, func(_ int, nc net.Conn) {
+		for readFrame(nc) != 0 {
+			nc.Write(frame.AppendNack(nil, frame.InternalError))
+		}
+	})
+	p := NewProducer(ProducerOptions{Path: path, BatchRecords: 2, Resend: 1, MinBackoff: time.Microsecond})
+	var y tally
+	send(t, p, &y, "r", 20)
+	closeAll(t, p)
+	if got := y.states(t, 20); got[Unknown] != 20 || !isTransient(y.got["r 19"][0].Err) {
+		t.Errorf("states %v, %v", got, y.got["r 19"])
+	}
+}
+
+func TestPushWaitsForADaemonThatIsDown(t *testing.T) {
+	d := startDaemon(t, ingest.Config{})
+	d.stop()
+	t.Setenv("WEIR_SOCKET", d.path)
+	c := New(Options{})
+	defer c.Close()
+	if c.Health(t.Context()) == nil {
+		t.Error("a stopped daemon is healthy")
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+	defer cancel()
+	if err := c.Push(ctx, Durable, []byte("r")); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("Push = %v, want it to try until its deadline", err)
+	}
+	pushed := make(chan error)
+	go func() { pushed <- c.Push(t.Context(), Durable, []byte("r")) }()
+	d.serve(t, ingest.Config{Path: d.path})
+	if err := <-pushed; err != nil {
+		t.Error(err)
+	}
+}
+
+// Nothing runs when a Go process exits, so each line must have left it when Write returns.
+func TestLogLinesLeaveTheProcessBeforeWriteReturns(t *testing.T) {
+	exited, frames := make(chan struct{}), make(chan int, 1)
+	path := script(t, func(_ int, nc net.Conn) {
+		<-exited
+		n := 0
+		for readFrame(nc) != 0 {
+			n++
+		}
+		frames <- n
+	})
+	w := NewLogWriter(LogOptions{Path: path, Wait: watchdog})
+	w.stderr = io.Discard
+	for range 20 {
+		fmt.Fprintln(w, "line")
+	}
+	w.producer.stop(ErrClosed)
+	<-w.producer.done
+	close(exited)
+	if n := <-frames; n != 20 {
+		t.Errorf("%d of 20 lines were written", n)
+	}
+}
+
+func TestLogWriterWarnsOnceWhenLinesMustWait(t *testing.T) {
+	var stderr strings.Builder
+	w := NewLogWriter(LogOptions{Path: t.TempDir() + "/none", Wait: watchdog})
+	w.stderr = &stderr
+	for range 3 {
+		fmt.Fprintln(w, "line")
+	}
+	if got := stderr.String(); strings.Count(got, "lost if the process ends") != 1 || !strings.Contains(got, "/none") {
+		t.Errorf("before Close: %q", got)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if w.Close(ctx); !strings.HasSuffix(stderr.String(), "weir: 3 log lines were dropped\n") {
+		t.Errorf("after Close: %q", stderr.String())
+	}
+}
+
+func TestLogHandlerWaitsForTheAckFromItsLevel(t *testing.T) {
+	d := startDaemon(t, ingest.Config{})
+	h := NewLogHandler(LogOptions{Path: d.path, AckLevel: slog.LevelError, AckTimeout: watchdog}, nil)
+	defer h.Close(t.Context())
+	log := slog.New(h).With("a", 1).WithGroup("g")
+	log.Error("first")
+	gate := vfstest.NewGate()
+	d.disk.Add(vfstest.Fault{Kinds: vfstest.SyncData, Sticky: true, Gate: gate})
+	log.Info("does not wait for the disk")
+	gate.Release()
+	log.Error("waits")
+	if got := d.read(t); len(got) != 3 {
+		t.Errorf("the log has %q", got)
+	}
+}
