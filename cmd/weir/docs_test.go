@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"go/parser"
 	"go/token"
@@ -11,7 +12,9 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/internal/testaddr"
@@ -284,7 +287,11 @@ func runDocuments(t *testing.T, withServers bool) {
 			} else {
 				text = strings.ReplaceAll(text, "weida broker run", "weida broker run --listen "+testaddr.Reserve(t))
 			}
-			cmd := exec.CommandContext(t.Context(), bash, "-c", text)
+			ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute) // a page may wait for ever
+			defer cancel()
+			cmd := exec.CommandContext(ctx, bash, "-c", text)
+			cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // its trap stops the daemons
+			cmd.WaitDelay = 10 * time.Second
 			cmd.Dir = dir
 			cmd.Env = append(os.Environ(), "PATH="+filepath.Join(dir, "bin")+":"+os.Getenv("PATH"),
 				"WEIR_ADMIN=127.0.0.1:0")

@@ -4,16 +4,21 @@ import (
 	"bufio"
 	"bytes"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"io/fs"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	weir "github.com/weir-agent/weir/clients/go"
+	"github.com/weir-agent/weir/wab"
 )
 
 // regolden regenerates testdata/golden/<version>. Never regenerate a released version.
@@ -88,6 +93,26 @@ func TestGoldenFolders(t *testing.T) {
 	}
 }
 
+// One producer's progress is only in a file, and the other's only in the active segment.
+func TestGoldenProgress(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "data")
+	copyPrivate(t, filepath.Join(goldenDir, "v3", "data"), dir)
+	sealed, _ := filepath.Glob(filepath.Join(dir, "shard_00", "*.sealed"))
+	for _, name := range sealed {
+		os.Remove(name)
+	}
+	log, err := wab.Open(dir, wab.Options{WriterIdleTime: 100 * 365 * 24 * time.Hour})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	for _, name := range []string{"round 0", "round 1"} {
+		if last, err := log.Shards()[0].LastNumber(wab.NewWriter("user 0", name), 0); last != 10 {
+			t.Errorf("%s: %d, %v", name, last, err)
+		}
+	}
+}
+
 func readGolden(t *testing.T, folder string) (want []goldenRecord) {
 	t.Helper()
 	content, err := os.ReadFile(filepath.Join(folder, "records.jsonl"))
@@ -145,32 +170,43 @@ func copyPrivate(t *testing.T, from, to string) {
 }
 
 // makeGolden creates the data directory of a killed daemon, with one delivered record, one dead
-// letter, and a backlog in a sealed and an active segment. Groups are compressed, which is what
-// distinguishes version 2 from version 1.
+// letter, and a backlog in a sealed and an active segment. Groups are compressed, as from version
+// 2, and numbered, as from version 3.
 func makeGolden(t *testing.T, folder string) {
-	end := newCountingEndpoint(t)
+	end := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if body, _ := io.ReadAll(r.Body); bytes.Contains(body, []byte("refused")) {
+			w.WriteHeader(http.StatusBadRequest)
+		}
+	}))
+	defer end.Close()
 	dir := filepath.Join(t.TempDir(), "data")
 	t.Setenv("WEIR_WAB_SEGMENT_BYTES", "64KiB")
 	t.Setenv("WEIR_WAB_COMPRESSION", "zstd")
 	p := startWeir(t, dir, "--sink", "http", "--sink-url", end.URL)
-	c := weir.New(weir.Options{Path: filepath.Join(dir, "weir.sock")})
-	defer c.Close()
 	pushText(t, dir, "delivered before")
 	await(t, dir, func(s shownStatus) bool { return s.Backlog == 0 })
-	end.status.Store(http.StatusBadRequest)
 	pushText(t, dir, "refused")
-	await(t, dir, func(s shownStatus) bool { return s.Dead.Records == 1 && s.Backlog == 0 })
+	await(t, dir, func(s shownStatus) bool { // it is final once others were accepted
+		pushText(t, dir, "delivered before")
+		return s.Dead.Records == 1 && s.Dead.Parked == 0
+	})
+	if out, err := weirOn(t, dir, "segment", "seal"); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	await(t, dir, func(s shownStatus) bool { return s.Backlog == 0 && len(s.Shards[0].Segments) == 1 })
 	if out, err := weirOn(t, dir, "drain", "pause"); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	for round := range 2 {
-		var records [][]byte
-		for i := range 10 {
-			records = append(records, fmt.Appendf(nil, "round %d, record %d %s", round, i, strings.Repeat("x", i*137)))
-		}
 		// A batch is one group.
-		if stored, err := c.PushBatch(t.Context(), weir.Durable, records); err != nil {
-			t.Fatalf("%v: %v", err, stored)
+		producer := weir.NewProducer(weir.ProducerOptions{Path: filepath.Join(dir, "weir.sock"), Linger: time.Hour})
+		_, err := producer.Resume(t.Context(), fmt.Sprint("round ", round), 0)
+		for i := range 10 {
+			record := fmt.Appendf(nil, "round %d, record %d %s", round, i, strings.Repeat("x", i*137))
+			err = errors.Join(err, producer.Send(t.Context(), record, func(weir.Outcome) {}))
+		}
+		if err := errors.Join(err, producer.Close(t.Context())); err != nil {
+			t.Fatal(err)
 		}
 		if round == 0 {
 			if out, err := weirOn(t, dir, "segment", "seal"); err != nil {
@@ -182,6 +218,10 @@ func makeGolden(t *testing.T, folder string) {
 	dump, err := weirOn(t, dir, "segment", "dump")
 	if err != nil {
 		t.Fatalf("%v\n%s", err, dump)
+	}
+	letters, err := weirOn(t, dir, "deadletter", "export")
+	if err != nil {
+		t.Fatalf("%v\n%s", err, letters)
 	}
 	p.Kill()
 	if err := os.RemoveAll(folder); err != nil {
@@ -199,15 +239,15 @@ func makeGolden(t *testing.T, folder string) {
 	copyPrivate(t, dir, filepath.Join(folder, "data"))
 	var lines bytes.Buffer
 	enc := json.NewEncoder(&lines)
-	for line := range strings.Lines(dump) {
+	for line := range strings.Lines(letters + dump) {
 		var r goldenRecord
+		if !strings.HasPrefix(line, "{") { // the export's summary
+			continue
+		}
 		if err := json.Unmarshal([]byte(line), &r); err != nil {
 			t.Fatalf("%v\n%s", err, line)
 		}
 		r.Dead = r.Payload == "refused"
-		if r.Payload == "delivered before" {
-			continue
-		}
 		if err := enc.Encode(r); err != nil {
 			t.Fatal(err)
 		}

@@ -56,6 +56,7 @@ type shownStatus struct {
 	} `json:"shards"`
 	Dead struct {
 		Records int64 `json:"records"`
+		Parked  int64 `json:"parked"`
 	} `json:"dead_letters"`
 }
 

@@ -35,6 +35,8 @@ type Status struct {
 	Paused           bool    `json:"paused"`
 	RefusedLately    uint64  `json:"refused_lately"` // records that were refused in the last ten seconds
 
+	Writers Writers `json:"writers"`
+
 	Shards      []Shard     `json:"shards"`
 	Requeued    Drain       `json:"requeued"` // delivery of requeued dead letters to the first sink
 	Producers   Producers   `json:"producers"`
@@ -271,4 +273,13 @@ type Letters struct {
 	Records int64    `json:"records"` // total in all stores
 	Letters []Letter `json:"letters"`
 	Error   string   `json:"error,omitempty"`
+}
+
+// Writers describes the producers, files and idempotency keys whose records are stored once.
+type Writers struct {
+	Known     int    `json:"known"`
+	Displaced uint64 `json:"displaced"` // forgotten early because of wab.max_writers
+	// Records that were acked without being stored again, and those stored although the log may have had them.
+	Repeated       uint64 `json:"repeated_records"`
+	MaybeDuplicate uint64 `json:"maybe_duplicate_records"`
 }

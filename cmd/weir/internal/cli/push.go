@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -23,12 +24,18 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-const maxLine = record.MaxBytes
+const (
+	maxLine     = record.MaxBytes
+	maxPushName = 200
+	// pushResend is how long push insists on a daemon that refuses its records.
+	pushResend = 2 * time.Second
+)
 
 // pushOptions are the flags of push.
 type pushOptions struct {
 	address
 	file       string
+	name       string
 	durability string
 	tracked    bool
 	batch      int
@@ -47,14 +54,17 @@ func newPush(s streams) *cobra.Command {
 			"are skipped, because a record cannot be empty.\n\nExits with status 0 only if every record was acked. " +
 			"Records that were not acked are counted; they may or may not be stored.",
 		Example: "  printf 'hello\\nworld\\n' | weir push\n  weir push --wait 10s --file app.log --batch 1000\n  " +
+			"weir push --name export-2026-12 --file export.jsonl\n  " +
 			"find . -print0 | weir push --null --tracked",
 	}
 	o.flags(cmd)
 	f := cmd.Flags()
 	f.StringVar(&o.file, "file", "", "read this file instead of standard input")
+	f.StringVar(&o.name, "name", "", "store this input once: run again with the same name, push skips the records "+
+		"that weir has")
 	f.StringVar(&o.durability, "durability", "durable", "durable or buffered")
 	f.BoolVar(&o.tracked, "tracked", false, "print where each record landed: segment, index, id")
-	f.IntVar(&o.batch, "batch", 512, "records per frame, 1 to 2048 (1: plain pushes)")
+	f.IntVar(&o.batch, "batch", 512, "records per frame, 1 to 2048")
 	f.BoolVarP(&o.null, "null", "0", false, "records end with a NUL byte instead of a newline")
 	f.BoolVar(&o.hex, "hex", false, "print the frame of each record instead of sending it")
 	f.BoolVar(&o.asJSON, "json", false, "with --tracked: print JSON")
@@ -72,6 +82,10 @@ func push(ctx context.Context, s streams, o pushOptions) error {
 	}
 	if o.batch < 1 || o.batch > frame.MaxBatchRecords {
 		return command.Usage(fmt.Errorf("--batch: %d: must be between 1 and %d", o.batch, frame.MaxBatchRecords))
+	}
+	if o.name != "" && (o.tracked || o.hex || len(o.name) > maxPushName) {
+		return command.Usage(fmt.Errorf("--name: must have at most %d bytes, and excludes --tracked and --hex",
+			maxPushName))
 	}
 	in := s.in
 	size := int64(-1)
@@ -138,11 +152,12 @@ func pushHex(s streams, lines *bufio.Scanner, tier record.Durability) error {
 
 // tally counts the records' outcomes. The producer calls add from its own goroutines.
 type tally struct {
-	mu    sync.Mutex
-	read  int
-	acked int
-	first error // error of the first unacked record
-	at    int   // its number
+	mu      sync.Mutex
+	read    int
+	acked   int
+	skipped uint64 // stored by an earlier run, and not counted in read
+	first   error  // error of the first unacked record
+	at      int    // its number
 }
 
 func (t *tally) add(n int, err error) {
@@ -161,6 +176,9 @@ func (t *tally) add(n int, err error) {
 func (t *tally) report(w io.Writer, err error) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if t.skipped > 0 {
+		fmt.Fprintf(w, "%d records skipped: weir has them already\n", t.skipped)
+	}
 	fmt.Fprintf(w, "%d of %d records acked\n", t.acked, t.read)
 	if t.first != nil {
 		hint := ""
@@ -219,13 +237,26 @@ func pushBatched(ctx context.Context, s streams, o pushOptions, lines *bufio.Sca
 ) error {
 	p := weir.NewProducer(weir.ProducerOptions{
 		Path: o.socket, Durability: tier, BatchRecords: o.batch,
-		Timeout: o.timeout,
+		Timeout: o.timeout, Resend: min(o.timeout, pushResend),
 	})
 	bar := progress(s.err, size)
-	var err error
-	for lines.Scan() {
+	var err, resumeErr error
+	stored := uint64(0) // records that an earlier run pushed
+	for first := true; lines.Scan(); {
 		payload := lines.Bytes()
 		if len(payload) == 0 {
+			continue
+		}
+		if first && o.name != "" {
+			// With the first record in the name, another input under the same name is not skipped.
+			sum := sha256.Sum256(payload)
+			if stored, resumeErr = p.Resume(ctx, fmt.Sprintf("%s %x", o.name, sum[:16]), 0); resumeErr != nil {
+				break
+			}
+		}
+		if first = false; t.skipped < stored {
+			t.skipped++
+			_ = bar.Add(len(payload) + 1) // cosmetic
 			continue
 		}
 		t.mu.Lock()
@@ -243,7 +274,11 @@ func pushBatched(ctx context.Context, s streams, o pushOptions, lines *bufio.Sca
 	}
 	closeCtx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
-	err = errors.Join(p.Close(closeCtx), readError(lines.Err()))
+	if t.skipped < stored {
+		resumeErr = fmt.Errorf("--name: weir has %d records under %q, but the input has only %d: use another name "+
+			"for another input", stored, o.name, t.skipped)
+	}
+	err = errors.Join(resumeErr, p.Close(closeCtx), readError(lines.Err()))
 	_ = bar.Finish() // cosmetic
 	return err
 }

@@ -54,6 +54,9 @@ type WAB struct {
 	MaxBytes     int64 // 0: derived from the free space, up to 10 GiB
 	MinFreeBytes int64 // 0: none
 
+	MaxWriters     int
+	WriterIdleTime time.Duration
+
 	Compression string
 	Key         setup.Secret
 	KeyCommand  []string // prints the keys
@@ -151,6 +154,10 @@ func (w *WAB) declare(s *setting.Section) {
 		"used by the log).")
 	s.Size("min_free_bytes", &w.MinFreeBytes, def.MinFreeBytes,
 		"Pushes are refused while the file system has less free space than this. 0: no limit.")
+	s.Int("max_writers", &w.MaxWriters, def.MaxWriters, "How many producers and idempotency keys weir remembers, to "+
+		"store their records once. Each takes about 230 bytes of memory.").Between(1, 10_000_000)
+	s.Time("writer_idle_time", &w.WriterIdleTime, def.WriterIdleTime,
+		"How long weir remembers a producer or an idempotency key after its last record.").AtLeast(time.Second)
 	s.Choice("compression", &w.Compression, "Compression of the log and the dead letters: none or zstd. Older "+
 		"releases of weir cannot read compressed or encrypted data.", "none", "zstd")
 	setup.DeclareSecret(s, "key", "the keys that encrypt the log and the dead letters, 64 hex digits per line",

@@ -60,7 +60,10 @@ func (d *Daemon) Status(owner bool) admin.Status {
 		st.Quarantine.Damaged += w.Damaged
 		st.Quarantine.Lost += w.Lost
 		st.Quarantine.Ignored += w.Ignored
+		st.Writers.Repeated += w.RepeatedRecords
+		st.Writers.MaybeDuplicate += w.UncertainRecords
 	}
+	st.Writers.Known, st.Writers.Displaced = d.wab.Writers()
 	st.Quarantine.Reports, st.Quarantine.Kept = d.quarantined.get(d.data, st.Quarantine.Damaged)
 	refused := uint64(0)
 	for i := range st.Shards {

@@ -26,6 +26,7 @@ func (d *Daemon) wabOptions(cfg config.Config) wab.Options {
 		Shards: c.Shards, SegmentBytes: c.SegmentBytes, GroupRecords: c.GroupRecords, GroupBytes: c.GroupBytes,
 		MaxBytes: c.MaxBytes, MinFreeBytes: free, Codec: d.codec,
 		Sources: cfg.RoutesBySource(), Attest: c.Attest,
+		MaxWriters: c.MaxWriters, WriterIdleTime: c.WriterIdleTime,
 		Observer: wab.Observer{
 			Failed: func(shard int, step string, err error) {
 				d.log.Error("log operation failed", "shard", shard, "step", step, "error", err)

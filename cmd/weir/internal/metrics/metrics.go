@@ -60,6 +60,10 @@ var series = []seriesDef{
 	{"weir_used_bytes", "Total size of the segments on disk.", nil},
 	{"weir_max_bytes", "Effective size limit of the log.", nil},
 	{"weir_low_space", "1 if appends are refused because the file system has too little free space.", nil},
+	{"weir_writers", "Producers, files and idempotency keys whose progress the log has.", nil},
+	{"weir_displaced_writers_total", "Writers that were forgotten early because of wab.max_writers.", nil},
+	{"weir_repeated_records_total", "Resent records that were acked without being stored again.", nil},
+	{"weir_maybe_duplicate_records_total", "Resent records that were stored although the log may have had them.", nil},
 	{"weir_backlog_records", "Records that are not confirmed yet.", []string{"shard"}},
 	{"weir_backlog_bytes", "Bytes on disk of records that are not confirmed yet.", []string{"shard"}},
 	{
@@ -207,6 +211,10 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	gauge("weir_build_info", 1, st.Version, c.src.Commit)
 	gauge("weir_start_time_seconds", float64(st.Started.UnixNano())/1e9)
 	gauge("weir_used_bytes", float64(st.UsedBytes))
+	gauge("weir_writers", float64(st.Writers.Known))
+	count("weir_displaced_writers_total", st.Writers.Displaced)
+	count("weir_repeated_records_total", st.Writers.Repeated)
+	count("weir_maybe_duplicate_records_total", st.Writers.MaybeDuplicate)
 	gauge("weir_max_bytes", float64(st.MaxBytes))
 	gauge("weir_low_space", flag(st.LowSpace))
 	for i := range st.Shards {
@@ -331,6 +339,7 @@ func collectProducers(p *admin.Producers, gauge func(string, float64, ...string)
 // logSteps are the log operations that can fail.
 var logSteps = []string{
 	"write", "sync", "prepare", "seal", "cursor", "remove", "restore", "lock", "quarantine", "read", "attest",
+	"progress",
 }
 
 // drainStates are the states of a shard's delivery.
