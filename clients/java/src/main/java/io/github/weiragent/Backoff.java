@@ -21,7 +21,7 @@ final class Backoff {
 			failures = 0;
 			return 0;
 		}
-		double pause = Math.min(maxNanos, minNanos * Math.pow(2, failures));
+		double pause = Math.min((double) maxNanos, minNanos * Math.pow(2, failures));
 		failures = Math.min(failures + 1, 62);
 		return (long) (pause * (1 - jitter.getAsDouble() / 2));
 	}

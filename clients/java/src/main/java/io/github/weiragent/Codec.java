@@ -18,6 +18,7 @@ import java.util.zip.CRC32;
  * docs/wire.md, and validate each length against its limit and the available bytes before
  * allocating.
  */
+@SuppressWarnings("ByteBufferBackingArray") // every buffer comes from allocate
 final class Codec {
 	static final int WIRE_VERSION = 1;
 	static final int HEADER_BYTES = 16;
@@ -49,6 +50,7 @@ final class Codec {
 	}
 
 	/** A validated frame. */
+	@SuppressWarnings("ArrayRecordComponent") // frames are never compared
 	record Frame(MessageType type, Durability durability, byte[] payload) {}
 
 	/** A Nack payload. version is the daemon's version for VersionMismatch, and 0 otherwise. */

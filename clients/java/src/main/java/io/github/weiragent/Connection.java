@@ -92,7 +92,7 @@ final class Connection {
 
 	/** Reports whether there is unwritten output. */
 	boolean pending() {
-		return out.position() > 0 || tls != null && tls.pending();
+		return out.position() > 0 || (tls != null && tls.pending());
 	}
 
 	/** Writes buffered output without blocking and returns the number of bytes written. */

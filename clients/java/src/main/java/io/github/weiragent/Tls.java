@@ -244,7 +244,7 @@ final class Tls {
 			try {
 				return KeyFactory.getInstance(kind).generatePrivate(spec);
 			} catch (InvalidKeySpecException e) {
-				continue; // try the next algorithm
+				// The key is for another algorithm, so try the next.
 			}
 		}
 		throw new InvalidKeySpecException("the key is not in PKCS #8 form (BEGIN PRIVATE KEY)");

@@ -58,7 +58,7 @@ public enum Verdict {
 	/** Turns BAD_MAGIC into BadMagic. */
 	static String wireName(String constant) {
 		StringBuilder out = new StringBuilder();
-		for (String word : constant.split("_")) {
+		for (String word : constant.split("_", -1)) {
 			out.append(word.charAt(0)).append(word.substring(1).toLowerCase(Locale.ROOT));
 		}
 		return out.toString();
