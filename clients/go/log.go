@@ -20,8 +20,8 @@ type LogOptions struct {
 	Path string
 	// QueueBytes limits the total size of unacked lines; default 8 MiB.
 	QueueBytes int
-	// Wait is how long Write may block; default 100 ms. After one Write times out, later ones do not
-	// block until the daemon has caught up. If negative, Write never blocks.
+	// Wait is how long Write may block; default 100 ms. After one Write times out while the daemon is
+	// down, later ones do not block until it has caught up. If negative, Write never blocks.
 	Wait time.Duration
 	// AckLevel, if not nil, is the level from which a LogHandler waits for the ack of a record, for
 	// at most AckTimeout; default 5 s.
@@ -75,9 +75,18 @@ func (w *LogWriter) Write(line []byte) (int, error) {
 	for !w.closed && !w.full && !w.fitsLocked(len(line)) {
 		w.full = w.opts.Wait < 0 || !w.awaitLocked(w.nextOutcomeLocked(), limit.C)
 	}
-	if w.closed || !w.fitsLocked(len(line)) || len(line) > frame.MaxPayloadBytes/2 {
-		w.dropLocked("the queue is full, the line is over 8 MiB, or the writer is closed")
+	if w.closed || len(line) > frame.MaxPayloadBytes/2 {
+		w.dropLocked("the line is over 8 MiB, or the writer is closed")
 		return n, nil
+	}
+	if !w.fitsLocked(len(line)) {
+		// A daemon that is only slow costs each Write its wait, but not its line.
+		if w.opts.Wait < 0 || w.producer.troubled() != nil || w.bytes+len(line) > 2*w.opts.QueueBytes+1<<20 {
+			w.dropLocked("the queue is full, and its lines are lost if the process ends first")
+			return n, nil
+		}
+		w.full = false
+		limit.Reset(0) // it has expired, and must end the next wait too
 	}
 	w.sendLocked(line, 0)
 	written := w.producer.hurry()

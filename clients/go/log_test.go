@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -55,6 +56,9 @@ func TestFullLogQueueDropsAndReportsLines(t *testing.T) {
 	for i := range 100 {
 		if n, err := fmt.Fprintf(w, "line %02d\n", i); n != 8 || err != nil {
 			t.Fatalf("Write: %d, %v", n, err)
+		}
+		for w.producer.troubled() == nil { // until then, the daemon may only be slow
+			runtime.Gosched()
 		}
 	}
 	kept := 100 - w.Dropped()
