@@ -10,10 +10,13 @@ go test ./...
 go build -o "$tmp/lines" ./internal/lines
 echo "conformance vectors, Go client (decoding requests and encoding replies are skipped):"
 if [ -n "${WEIR_CONFORMANCE:-}" ]; then
-	"$WEIR_CONFORMANCE" run -- "$tmp/lines"
+	conformance=("$WEIR_CONFORMANCE")
 else
-	go run ../../conformance/cmd/conformance run -- "$tmp/lines"
+	conformance=(go run ../../conformance/cmd/conformance)
 fi
+"${conformance[@]}" run -- "$tmp/lines"
+go build -o "$tmp/driver" ../../conformance/internal/godriver
+"${conformance[@]}" client -- "$tmp/driver"
 # weir push is built on this client.
 ../foreign.sh sh -c 'echo hello | "$WEIR_BIN" push'
 ../tls.sh sh -c 'seq 20000 | "$WEIR_BIN" push'

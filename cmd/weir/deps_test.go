@@ -212,6 +212,7 @@ var edges = map[string][]string{
 	},
 
 	"conformance/internal/behaviour": {"ingest/frame"},
+	"conformance/internal/godriver":  {"clients/go"},
 
 	"conformance":                 {"conformance/internal/behaviour", "ingest/frame", "internal/tlsdial", "wab/record", "weida/wire"},
 	"conformance/cmd/conformance": {"conformance", "ingest/frame", "wab/record"},

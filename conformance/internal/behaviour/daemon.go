@@ -14,7 +14,7 @@ import (
 // slowDelay is longer than the 100 ms that a log call waits for room by default.
 const slowDelay = 120 * time.Millisecond
 
-// daemon is the scripted daemon. It knows Push, PushBatch and HealthCheck.
+// daemon is the scripted daemon. It knows every request but PushTracked, and stores each text once.
 type daemon struct {
 	path     string
 	released chan struct{} // closed to send the reply to "late"
@@ -88,7 +88,7 @@ func (d *daemon) serve(conn net.Conn) {
 	in := bufio.NewReaderSize(conn, 1<<20)
 	for heard := true; ; {
 		waited := in.Buffered() == 0 // frames that arrive together share a delay, as they share a sync
-		t, records, err := readRequest(in)
+		r, err := readRequest(in)
 		if err != nil {
 			if v, ok := err.(frame.Verdict); ok {
 				reason, _ := v.Reason()
@@ -97,7 +97,7 @@ func (d *daemon) serve(conn net.Conn) {
 			return
 		}
 		d.mu.Lock()
-		slow, late := d.slow && t != frame.HealthCheck, slices.Contains(records, "late") && !d.seen["late"]
+		slow, late := d.slow && len(r.records) > 0, slices.Contains(r.records, "late") && !d.seen["late"]
 		d.seen["late"] = d.seen["late"] || late
 		d.mu.Unlock()
 		if late {
@@ -106,7 +106,7 @@ func (d *daemon) serve(conn net.Conn) {
 		if slow && waited && heard {
 			time.Sleep(slowDelay)
 		}
-		reply, open := d.store(t, records)
+		reply, open := d.store(r)
 		_, err = conn.Write(reply)
 		heard = err == nil // like weir, keep storing what a dead client has written
 		if !open {
@@ -115,43 +115,56 @@ func (d *daemon) serve(conn net.Conn) {
 	}
 }
 
-func readRequest(in io.Reader) (frame.Type, []string, error) {
+type request struct {
+	kind    frame.Type
+	records []string
+	last    uint64 // the number of the last record of a PushNumbered
+}
+
+func readRequest(in io.Reader) (request, error) {
 	b := make([]byte, frame.HeaderLen)
 	if _, err := io.ReadFull(in, b); err != nil {
-		return 0, nil, err
+		return request{}, err
 	}
 	h, err := frame.ParseRequestHeader(b, frame.MaxPayloadBytes)
 	if err != nil {
-		return 0, nil, err
+		return request{}, err
 	}
 	b = append(b, make([]byte, h.FrameLen()-len(b))...)
 	if _, err := io.ReadFull(in, b[frame.HeaderLen:]); err != nil {
-		return 0, nil, err
+		return request{}, err
 	}
+	r := request{kind: h.Type}
+	var n frame.Numbering
 	_, payload, err := frame.Parse(b, frame.MaxPayloadBytes)
 	switch {
 	case err != nil, h.Type == frame.HealthCheck:
-		return h.Type, nil, err
+		return r, err
 	case h.Type == frame.Push:
-		return h.Type, []string{string(payload)}, nil
+		r.records = []string{string(payload)}
+		return r, nil
+	case h.Type == frame.PushNumbered:
+		if n, payload, err = frame.ParseNumbering(payload); err != nil || n.First == 0 {
+			return r, err
+		}
 	case h.Type != frame.PushBatch:
-		return 0, nil, frame.ErrUnknownMessageType
+		return r, frame.ErrUnknownMessageType
 	}
 	batch, err := frame.ParseBatch(nil, payload, frame.MaxBatchRecords, frame.MaxPayloadBytes)
-	records := make([]string, len(batch))
-	for i, r := range batch {
-		records[i] = string(r)
+	for _, record := range batch {
+		r.records = append(r.records, string(record))
 	}
-	return h.Type, records, err
+	r.last = n.First + uint64(len(batch)) - 1
+	return r, err
 }
 
 // store handles a request. It returns the reply, and whether the connection stays open.
-func (d *daemon) store(t frame.Type, records []string) ([]byte, bool) {
+func (d *daemon) store(r request) ([]byte, bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	reply, stored, open := d.answerLocked(t, records)
-	for _, r := range stored {
-		d.stored[r] = true
+	reply, stored, open := d.answerLocked(r)
+	for _, text := range stored {
+		d.stored[text] = true
 	}
 	close(d.changed)
 	d.changed = make(chan struct{})
@@ -175,7 +188,8 @@ func (d *daemon) drain() {
 // answerLocked decides by the records' texts. It always refuses "refuse". The first time that it
 // sees them, it nacks "nack", closes the connection at "hangup", sends a malformed reply to
 // "garbage" and acks "stray" twice. It acks all others.
-func (d *daemon) answerLocked(t frame.Type, records []string) (reply []byte, stored []string, open bool) {
+func (d *daemon) answerLocked(r request) (reply []byte, stored []string, open bool) {
+	t, records := r.kind, r.records
 	first := func(text string) bool {
 		found := !d.seen[text] && slices.Contains(records, text)
 		d.seen[text] = d.seen[text] || found
@@ -194,6 +208,8 @@ func (d *daemon) answerLocked(t frame.Type, records []string) (reply []byte, sto
 		return []byte("HTTP/1.1 400 Bad Request\r\n\r\n"), nil, true
 	case t == frame.Push:
 		reply = frame.AppendAck(nil)
+	case t == frame.PushNumbered:
+		reply = frame.AppendProgress(nil, frame.Stored, r.last)
 	default:
 		reply = frame.AppendAckBatch(nil, len(records), func(int) bool { return true })
 	}

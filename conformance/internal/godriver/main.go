@@ -1,0 +1,118 @@
+// Command godriver is the Go client's driver for `conformance client`.
+package main
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"log"
+	"log/slog"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	weir "github.com/weir-agent/weir/clients/go"
+)
+
+type driver struct {
+	client    *weir.Client
+	producer  *weir.Producer
+	handler   *weir.LogHandler
+	closeWait time.Duration
+	events    int
+
+	mu       sync.Mutex
+	outcomes []string
+}
+
+func main() {
+	var d driver
+	for in := bufio.NewScanner(os.Stdin); in.Scan(); {
+		words := append(strings.Fields(in.Text()), "", "")
+		if words[0] == "end" {
+			d.end(words[1], words[2])
+			return
+		}
+		answer, err := d.run(context.Background(), words[0], words[1], words[2])
+		if err != nil {
+			answer = err.Error()
+		}
+		fmt.Println(answer)
+	}
+}
+
+func number(text string) int {
+	n, _ := strconv.Atoi(text) // the runner sends only numbers
+	return n
+}
+
+func millis(text string) time.Duration { return time.Duration(number(text)) * time.Millisecond }
+
+func name(s weir.State) string { return strings.ToLower(s.String()) }
+
+func (d *driver) run(ctx context.Context, command, a, b string) (string, error) {
+	switch command {
+	case "client":
+		d.client = weir.New(weir.Options{Timeout: millis(a)})
+	case "push":
+		return name(weir.StateOf(d.client.Push(ctx, weir.Durable, []byte(a)))), nil
+	case "producer":
+		d.producer = weir.NewProducer(weir.ProducerOptions{Timeout: millis(a)})
+	case "send":
+		return "ok", d.producer.Send(ctx, []byte(a), func(o weir.Outcome) {
+			d.mu.Lock()
+			defer d.mu.Unlock()
+			d.outcomes = append(d.outcomes, a+"="+name(o.State))
+		})
+	case "flush":
+		err := d.producer.Flush(ctx)
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		all := strings.Join(d.outcomes, " ")
+		d.outcomes = nil
+		return all, err
+	case "logger":
+		opts := weir.LogOptions{QueueBytes: number(a), AckLevel: slog.LevelError, AckTimeout: millis(b)}
+		if opts.QueueBytes > 1<<20 {
+			opts.Wait = millis(b) // on a starved machine, even a write to the socket can outlast the default
+		}
+		d.handler, d.closeWait = weir.NewLogHandler(opts, nil), millis(b)
+		slog.SetDefault(slog.New(d.handler))
+	case "log":
+		d.log(a)
+	case "error":
+		slog.Error(d.event())
+	default:
+		return "skip", nil
+	}
+	return "ok", nil
+}
+
+func (d *driver) event() string {
+	d.events++
+	return fmt.Sprint("event ", d.events)
+}
+
+func (d *driver) log(count string) {
+	for range number(count) {
+		slog.Info(d.event())
+	}
+}
+
+func (d *driver) end(how, count string) {
+	d.log(count)
+	switch how {
+	case "exit":
+		os.Exit(3)
+	case "throw":
+		panic("uncaught")
+	case "fatal":
+		log.Fatal(d.event())
+	default:
+		ctx, cancel := context.WithTimeout(context.Background(), d.closeWait)
+		defer cancel()
+		_ = d.handler.Close(ctx) // it reports losses on standard error
+	}
+}
