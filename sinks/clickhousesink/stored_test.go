@@ -43,6 +43,16 @@ func TestDeliveredIsStored(t *testing.T) {
 			}
 		}
 	})
+	t.Run("full", func(t *testing.T) {
+		server.Exec("CREATE DATABASE small")
+		dir := server.Rows("SELECT name, data_path FROM system.databases WHERE name = 'small'")[0].Payload
+		sinktest.SmallDisk(t, dir)
+		server.Exec("CREATE TABLE small.t " + columns + engine)
+		s := open(t, columns+engine, Options{Table: "small.t"})
+		sinktest.WantStoredWhenFull(t, s, 64<<10, func() []sinktest.Stored {
+			return server.Rows("SELECT record_id, payload FROM small.t")
+		})
+	})
 	t.Run("slow link", func(t *testing.T) {
 		sinktest.WantPatience(t, proxy, func(d time.Duration) sinks.Sink {
 			return open(t, columns+engine, Options{Timeout: d})

@@ -48,12 +48,8 @@ func (w *worker) replay(r *record.Record) sinks.Outcome {
 		}
 	}
 	c := call{stored.Method, w.sink.cfg.replayURL(stored.Target), header, newOwnedBody(stored.Body), nil}
-	classify := w.bodyClassifier(&c)
-	o, respBody := w.send(c)
-	switch {
-	case classify != nil && o.Verdict == sinks.Delivered:
-		o = classify(o, respBody)
-	case o.Status == http.StatusConflict && strings.Contains(c.url.Path, "/_create/"):
+	o := w.sendAndRead(c)
+	if o.Status == http.StatusConflict && strings.Contains(c.url.Path, "/_create/") {
 		return sinks.Outcome{Verdict: sinks.Delivered, Status: o.Status} // created by an earlier attempt
 	}
 	// The response may echo the original client's credentials.
@@ -62,6 +58,16 @@ func (w *worker) replay(r *record.Record) sinks.Outcome {
 		o.Reason = stored.Method + " " + path[:min(len(path), maxPathInReason)] + ": " + o.Reason
 	}
 	o.Reason = sinks.CleanReason(o.Reason, stored.Header["Authorization"]...)
+	return o
+}
+
+// sendAndRead sends c. If its path shows that a success may report failures, it reads them.
+func (w *worker) sendAndRead(c call) sinks.Outcome {
+	classify := w.bodyClassifier(&c)
+	o, respBody := w.send(c)
+	if classify != nil && o.Verdict == sinks.Delivered {
+		return classify(o, respBody)
+	}
 	return o
 }
 

@@ -221,16 +221,6 @@ func (w *worker) sendRecord(r *record.Record) sinks.Outcome {
 	return w.sendAndRead(call{w.sink.cfg.Method, w.sink.cfg.target(key, r), header, content, nil})
 }
 
-// sendAndRead sends c. If its path shows that a success may report failures, it reads them.
-func (w *worker) sendAndRead(c call) sinks.Outcome {
-	classify := w.bodyClassifier(&c)
-	o, respBody := w.send(c)
-	if classify != nil && o.Verdict == sinks.Delivered {
-		return classify(o, respBody)
-	}
-	return o
-}
-
 // setRecordHeaders sets the headers that identify r and returns its idempotency key.
 func setRecordHeaders(header http.Header, r *record.Record) (key string) {
 	values := []string{r.ID.String(), r.Segment, strconv.FormatUint(r.Index, 10), appendedAt(r)}

@@ -23,7 +23,11 @@ func (c *connection) checkStream(ctx context.Context, subject string, o *Options
 	if o.AcceptLoss || c.mayLook.Err() != nil || known && time.Since(at.(time.Time)) < recheckAfter {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, min(lookupTimeout, o.AckTimeout/4))
+	limit := o.AckTimeout / 4 // a cluster without a leader does not answer, although its streams may work
+	if known {
+		limit = min(limit, lookupTimeout)
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	defer context.AfterFunc(c.mayLook, cancel)()
 	var stream jetstream.Stream

@@ -4,7 +4,10 @@ package pgsink
 
 import (
 	"context"
+	"os"
+	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 	"unicode/utf8"
@@ -31,8 +34,10 @@ func TestDeliveredRowsSurviveAFailover(t *testing.T) {
 	primary := pgtest.Start(t, "")
 	primary.Exec(plainTable, "CREATE ROLE writer LOGIN PASSWORD '"+pgtest.Password+"'",
 		"GRANT INSERT, SELECT (record_id) ON weir_records TO writer")
+	primary.Exec("ALTER SYSTEM SET synchronous_standby_names = '*'")
+	primary.Stop() // nothing shows when a reload has taken effect
+	primary.Restart()
 	standby := primary.Standby()
-	primary.Exec("ALTER SYSTEM SET synchronous_standby_names = '*'", "SELECT pg_reload_conf()")
 	await(t, primary, "SELECT count(*) = 1 FROM pg_stat_replication WHERE sync_state = 'sync'")
 	s := sinktest.Open(t, New, Options{URL: primary.URL("writer"), PasswordFile: pgtest.PasswordFile(t)})
 	before, after := sinktest.Batch("before", 100), sinktest.Batch("after", 100)
@@ -89,6 +94,21 @@ func TestDeliveredIsStored(t *testing.T) {
 	t.Run("lost answers and a crash", func(t *testing.T) {
 		crash := func() { server.Stop(); server.Restart() }
 		sinktest.WantStoredAfterLostAnswers(t, open(t, "bytea", Options{}), proxy, crash, server.Stored)
+	})
+	t.Run("full", func(t *testing.T) {
+		dir := filepath.Join(server.Dir, "small")
+		owner, err := os.Stat(server.Dir)
+		if err != nil || os.Mkdir(dir, 0o700) != nil {
+			t.Fatal("make the directory of the tablespace: ", err)
+		}
+		sinktest.SmallDisk(t, dir)
+		if err := os.Chown(dir, int(owner.Sys().(*syscall.Stat_t).Uid), -1); err != nil {
+			t.Fatal(err)
+		}
+		s := open(t, "bytea", Options{})
+		server.Exec("CREATE TABLESPACE small LOCATION '"+dir+"'", "ALTER TABLE weir_records SET TABLESPACE small")
+		defer server.Exec("DROP TABLE weir_records", "DROP TABLESPACE small")
+		sinktest.WantStoredWhenFull(t, s, 64<<10, server.Stored)
 	})
 	t.Run("refused on connecting", func(t *testing.T) {
 		for _, tc := range []struct {

@@ -4,6 +4,7 @@ package s3sink
 
 import (
 	"net/http"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -32,6 +33,11 @@ func TestDeliveredIsStored(t *testing.T) {
 	}
 	t.Run("hostile payloads", func(t *testing.T) {
 		sinktest.WantIntact(t, open(t, "hostile", Options{}), in("hostile"), nil)
+	})
+	t.Run("full", func(t *testing.T) {
+		s := open(t, "full", Options{})
+		sinktest.SmallDisk(t, filepath.Join(server.Dir, "full"))
+		sinktest.WantStoredWhenFull(t, s, 64<<10, in("full"))
 	})
 	t.Run("slow link", func(t *testing.T) {
 		sinktest.WantPatience(t, proxy, func(d time.Duration) sinks.Sink {

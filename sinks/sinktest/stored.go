@@ -3,6 +3,7 @@ package sinktest
 import (
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -116,14 +117,19 @@ func WantPatience(t *testing.T, p *Proxy, open func(timeout time.Duration) sinks
 	t.Helper()
 	Long(t)
 	const size, seconds = 16 << 20, 24
-	payload := make([]byte, size)
-	_, _ = rand.NewChaCha8([32]byte{}).Read(payload) // it must not compress; Read cannot fail
 	p.rate.Store(size / seconds)
 	defer p.rate.Store(0)
-	b := BatchOf(string(payload))
+	b := BatchOf(noise(size, 0))
 	wantAll(t, open(4*time.Second).Deliver(t.Context(), b), b, sinks.Delivered)
 	p.rate.Store(0)
 	wantDeliveredIsStored(t, stored(), b)
+}
+
+// noise returns bytes that do not compress.
+func noise(size, seed int) string {
+	b := make([]byte, size)
+	_, _ = rand.NewChaCha8([32]byte{byte(seed), byte(seed >> 8)}).Read(b) // it cannot fail
+	return string(b)
 }
 
 func wantDeliveredIsStored(t *testing.T, got []Stored, delivered sinks.Batch) {
@@ -147,9 +153,8 @@ func WantStoredWhenFull(t *testing.T, s sinks.Sink, size int, stored func() []St
 	t.Helper()
 	const maxBatches, resends = 200, 3
 	var delivered sinks.Batch
-	payload := strings.Repeat("x", size)
 	for n := range maxBatches {
-		b := BatchAt(1+4*n, payload, payload, payload, payload)
+		b := BatchAt(1+4*n, noise(size, 4*n), noise(size, 4*n+1), noise(size, 4*n+2), noise(size, 4*n+3))
 		for range resends {
 			var left []record.Record
 			for i, o := range s.Deliver(t.Context(), b) {
@@ -182,4 +187,20 @@ func Installed(t testing.TB, path string) string {
 		t.Fatal(err)
 	}
 	return Program(t, filepath.Join(cache, "weir", path), "make sinks-test")
+}
+
+// SmallDisk mounts a file system of 8 MiB on the empty directory dir until the test ends. It calls
+// Long, and skips the test unless it runs as root.
+func SmallDisk(t *testing.T, dir string) {
+	t.Helper()
+	if Long(t); os.Getuid() != 0 {
+		t.Skip("needs root to mount a file system")
+	}
+	run := func(args ...string) {
+		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %v\n%s", args, err, out)
+		}
+	}
+	run("mount", "-t", "tmpfs", "-o", "size=8m", "tmpfs", dir)
+	t.Cleanup(func() { run("umount", "--lazy", dir) })
 }
