@@ -29,7 +29,7 @@ BEHIND := nice -n 19
 except = $(filter-out $(shell $(GO) list $(1)),$(shell $(GO) list ./...))
 
 .PHONY: vulnerabilities run build test test-short test-all test-race test-cluster test-wine test-weida test-vectors \
-	faults faults-tools sinks-servers sinks-test docs release deb package-check clients lint lint-test demo simulate crash \
+	faults faults-tools sinks-servers sinks-test docs release deb package-check clients lint lint-test demo simulate operator crash \
 	recover-bench flakes fuzz compare chaos cluster-chaos test-system bench-smoke clean help receivers-servers \
 	receivers sources-programs sources snapshots test-brokers test-servers frameworks
 
@@ -151,6 +151,10 @@ lint-test: ## check that each linter of the other languages rejects a planted ba
 
 demo: build ## push 20,000 records through two SIGKILLs and an outage, and check that none is lost
 	$(GO) run ./cmd/weir/internal/demo -weir $(BIN)/weir
+
+operator: ## change the configuration under a backlog in HISTORIES generated histories (default 1000), from SEED
+	$(GO) test -count=1 -timeout 0 -v ./cmd/weir -run '^TestOperatorHistories$$' \
+		-args -histories $(or $(HISTORIES),1000) -seed $(or $(SEED),1)
 
 simulate: ## check the delivery policy on HISTORIES generated histories (default 1000000, about four hours), from SEED
 	@log=$$(mktemp); $(GO) test -count=1 -timeout 0 -v ./drain -run '^TestSimulation$$' \

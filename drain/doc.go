@@ -5,7 +5,8 @@
 // # Guarantees
 //
 // At least once: the cursor moves past a record only after the sink reported Delivered, its dead
-// letter is on stable storage, or it expired under Options.MaxAge and was counted.
+// letter is on stable storage, or it was counted as expired (Options.MaxAge) or discarded
+// (Drain.Discard).
 //
 // Order: a shard's batches are first sent in order, up to Options.MaxInFlight at a time. With
 // MaxInFlight 1 ("strict order"), a record is sent only after all earlier batches are finished, except

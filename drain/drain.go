@@ -35,6 +35,7 @@ type Drain struct {
 	limiter  rateLimiter
 	dead     *deadletter.Store
 	news     *news
+	flush    context.CancelFunc
 	paused   atomic.Bool
 	ran      atomic.Bool
 	oneByOne bool // the sink sends one request per record
@@ -67,9 +68,11 @@ func New[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts Opti
 		s, ok := sink.(flow.OrderKeeper)
 		d.opts.MaxInFlight, d.single = 1, !ok || !s.KeepsOrder()
 	}
+	var flushed context.Context
+	flushed, d.flush = context.WithCancel(context.Background())
 	for _, s := range shards {
 		st := s.Stats()
-		o := &shardOrigin{shard: s, number: st.Shard, dead: dead, opts: &d.opts, news: d.news}
+		o := &shardOrigin{shard: s, number: st.Shard, dead: dead, opts: &d.opts, news: d.news, flush: flushed}
 		w := &worker{origin: o, number: st.Shard}
 		w.meter.stats.Confirmed, w.meter.stats.Read = st.Confirmed, st.Confirmed
 		d.add(w)
@@ -82,6 +85,7 @@ func New[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts Opti
 
 func (d *Drain) add(w *worker) {
 	w.drain, w.wake, w.asides = d, make(chan struct{}, 1), make(chan *asideRequest)
+	w.discards = make(chan *discardRequest)
 	w.meter.stats.Shard, w.meter.latency = w.number, newLatency()
 	d.workers = append(d.workers, w)
 }
@@ -112,6 +116,9 @@ func (d *Drain) Run(ctx context.Context) error {
 	wg.Wait()
 	return errors.Join(errs...)
 }
+
+// Flush ends Options.Linger for good: partial batches are sent at once.
+func (d *Drain) Flush() { d.flush() }
 
 // Pause prevents new attempts. Attempts in flight run to completion.
 func (d *Drain) Pause() { d.setPaused(true) }

@@ -39,7 +39,8 @@ type feed interface {
 type shardFeed struct {
 	number   int
 	opts     *Options
-	reader   *wab.Reader
+	flush    context.Context // once it is done, no batch lingers
+	reader   *shardReader
 	marks    []wab.Position
 	finished ranges          // finished by an earlier run
 	dropped  int             // how many of those reread has dropped since the previous batch
@@ -175,6 +176,7 @@ func (f *shardFeed) linger(ctx context.Context, b batch, size int) (batch, error
 	age := min(max(time.Since(b.records[0].Appended), 0), f.opts.Linger)
 	due, cancel := context.WithTimeout(ctx, f.opts.Linger-age)
 	defer cancel()
+	defer context.AfterFunc(f.flush, cancel)()
 	for due.Err() == nil && f.hasSpace(&b, size) {
 		if err := f.reader.Wait(due); err != nil {
 			break

@@ -52,6 +52,7 @@ type shardOrigin struct {
 	dead   *deadletter.Store
 	opts   *Options
 	news   *news
+	flush  context.Context // done once Flush has been called
 	// oldMarks are the ends of a previous run's batches. They remain cursor marks until those
 	// batches are admitted again.
 	oldMarks []wab.Position
@@ -60,7 +61,7 @@ type shardOrigin struct {
 func (o *shardOrigin) open() (feed, wab.Position, ranges) {
 	at, marks := o.shard.Cursor()
 	o.oldMarks = marks
-	f := &shardFeed{number: o.number, opts: o.opts, reader: o.reader(at), marks: marks, end: at}
+	f := &shardFeed{number: o.number, opts: o.opts, flush: o.flush, reader: o.reader(at), marks: marks, end: at}
 	var finished ranges
 	if s, ok := o.shard.(aheadShard); ok {
 		f.finished = s.Finished()
@@ -69,9 +70,12 @@ func (o *shardOrigin) open() (feed, wab.Position, ranges) {
 	return f, at, finished
 }
 
-func (o *shardOrigin) reader(from wab.Position) *wab.Reader {
-	r := o.shard.NewReader(from)
+func (o *shardOrigin) reader(from wab.Position) *shardReader {
+	r := &shardReader{Reader: o.shard.NewReader(from)}
 	r.Only(o.opts.Sources)
+	if s, ok := o.shard.(reroutedShard); ok && s.Rewound(from) {
+		r.shard = s
+	}
 	return r
 }
 

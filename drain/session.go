@@ -110,7 +110,7 @@ const readRetryDelay = time.Second
 func (s *session) loop(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	done := ctx.Done()
+	done, discards := ctx.Done(), s.worker.discards
 	for {
 		now := time.Now()
 		s.watchCalls(now)
@@ -143,8 +143,12 @@ func (s *session) loop(ctx context.Context) {
 		case r := <-s.worker.asides:
 			s.asides = append(s.asides, r)
 		case <-s.worker.wake:
+		case s.worker.discarding = <-discards:
+			done, discards = nil, nil
+			s.stop.Store(true)
+			s.cancelAt, s.exitAt = time.Now(), time.Now().Add(s.opts.StopTimeout)
 		case <-done:
-			done = nil
+			done, discards = nil, nil
 			s.stop.Store(true)
 			s.cancelAt = time.Now().Add(s.opts.StopTimeout / 10 * 9)
 			s.exitAt = time.Now().Add(s.opts.StopTimeout)

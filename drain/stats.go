@@ -62,7 +62,8 @@ type ShardStats struct {
 	Parked       uint64 // those of them that were parked
 	Final        uint64 // records of this shard that became final dead letters, at once or after they were parked
 	Expired      uint64 // records
-	Skipped      uint64 // records filtered out by Options.Sources
+	Discarded    uint64 // records given up by Drain.Discard, read or not
+	Skipped      uint64 // records filtered out by Options.Sources, or received before the sources changed
 	Batches      uint64 // finished batches
 	Attempts     uint64 // calls to Deliver
 	Failures     uint64 // failures reported in LastError

@@ -19,6 +19,9 @@ type worker struct {
 	meter  meter
 	wake   chan struct{} // capacity 1; wakes the loop after Pause, Resume or news
 	asides chan *asideRequest
+
+	discards   chan *discardRequest
+	discarding *discardRequest // the request that ended the last session; owned by run
 }
 
 // errPanicked is returned by a session that panicked.
@@ -28,6 +31,13 @@ var errPanicked = errors.New("drain: the loop panicked")
 func (w *worker) run(ctx context.Context) error {
 	for {
 		err := w.runSession(ctx)
+		if r := w.discarding; r != nil {
+			w.discarding = nil
+			w.discard(r)
+			if err == nil && ctx.Err() == nil {
+				continue
+			}
+		}
 		if ctx.Err() != nil || err == nil {
 			return nil
 		}
@@ -65,6 +75,9 @@ func (w *worker) runSession(ctx context.Context) (err error) {
 		cancelSink()
 		close(s.exited)
 		s.waitGoroutines()
+		for _, r := range s.asides {
+			r.result <- ErrNotInTheWay
+		}
 		w.meter.update(func(s *ShardStats) {
 			s.InFlight, s.InFlightRecords, s.Hung, s.NextAttempt, s.Oldest = 0, 0, 0, time.Time{}, time.Time{}
 		})

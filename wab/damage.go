@@ -84,6 +84,12 @@ func (h damageHandler) verify(f *segmentFile) error {
 // keepWhole moves f's file to quarantine.
 func (h damageHandler) keepWhole(f *segmentFile) error {
 	err := quarantine.CheckCapacity(h.log.fs, f.size, h.log.opts.QuarantineBytes)
+	h.mu.Lock()
+	skipped := h.stats.damaged > 0 || h.log.skipped[f.addr] || h.faults.Totals()["quarantine"] > 0
+	h.mu.Unlock()
+	if err == nil && !skipped {
+		_ = quarantine.Settle(h.log.fs, h.dir, f.stemName()) // otherwise its records may be delivered again
+	}
 	if err == nil {
 		f.name, err = quarantine.Move(h.log.fs, h.dir, f.stemName(), f.name, f.header)
 	}
@@ -101,7 +107,13 @@ func (h damageHandler) readFails(f *segmentFile, err error) (partial bool) {
 	if f.failingSince.IsZero() {
 		f.failingSince = time.Now()
 	}
-	if !f.partial && time.Since(f.failingSince) >= h.log.opts.ReadTimeout {
+	since := f.failingSince
+	if locked, ok := errors.AsType[*segment.MissingKeyError](err); ok { // all segments share the wait for a key
+		if first, known := h.log.opts.Codec.Missing()[locked.ID]; known && first.Before(since) {
+			since = first
+		}
+	}
+	if !f.partial && time.Since(since) >= h.log.opts.ReadTimeout {
 		f.partial = true
 	}
 	return f.partial

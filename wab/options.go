@@ -57,6 +57,9 @@ type Options struct {
 	Codec *segment.Codec
 	// Sources stores each record's source. Older releases cannot read such segments.
 	Sources bool
+	// Admit, if not nil, is asked before each append of that many bytes, without locks held. If it
+	// returns false, the append fails with ErrFull.
+	Admit func(bytes int64) bool
 	// Attest records sealed and removed segments in a hash chain, in each shard's chain.* files.
 	Attest bool
 	// Observer is notified of events.

@@ -55,8 +55,13 @@ func (s *Shard) AppendFrom(from record.Source, d record.Durability, payloads ...
 	if err != nil {
 		return Ticket{}, err
 	}
+	refused := s.log.opts.Admit != nil && !s.log.opts.Admit(bytes)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if refused {
+		s.stats.refused += uint64(len(payloads))
+		return Ticket{}, ErrFull
+	}
 	return s.commit.appendLocked(from, d, payloads, bytes)
 }
 

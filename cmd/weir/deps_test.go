@@ -22,7 +22,7 @@ var edges = map[string][]string{
 	"wab/segment":           {"wab/record", "github.com/klauspost/compress/zstd"},
 	"wab/segfile":           {"wab/record", "wab/segment", "wab/vfs"},
 	"wab/quarantine":        {"wab/record", "wab/segfile", "wab/segment", "wab/vfs"},
-	"wab/cursorfile":        {"wab/segfile", "wab/vfs"},
+	"wab/cursorfile":        {"wab/record", "wab/segfile", "wab/vfs"},
 	"wab/folder":            {"wab/segfile", "wab/vfs"},
 	"wab/chain":             {"wab/segfile", "wab/vfs"},
 	"wab/internal/progress": {"wab/segfile", "wab/vfs"},
@@ -194,7 +194,7 @@ var edges = map[string][]string{
 		"drain/deadletter", "drain/internal/policy", "internal/flow", "wab/segfile", "golang.org/x/sys/unix",
 	},
 	"drain/internal/policy": {},
-	"drain/fanout":          {"wab", "wab/cursorfile", "wab/segfile", "wab/vfs"},
+	"drain/fanout":          {"wab", "wab/cursorfile", "wab/record", "wab/segfile", "wab/vfs"},
 	"drain/deadletter":      {"wab/record", "wab/segfile", "wab/segment", "wab/vfs", "internal/event"},
 
 	// Clustered queues, built only with -tags cluster.
@@ -242,6 +242,10 @@ var edges = map[string][]string{
 		"cmd/internal/httpadmin", "cmd/weir/internal/history", "drain/deadletter",
 		"wab/record",
 	},
+	"cmd/weir/internal/inventory": {
+		"cmd/weir/internal/config", "wab/cursorfile", "wab/quarantine", "wab/record", "wab/segfile", "wab/segment",
+		"wab/vfs",
+	},
 	"cmd/weir/internal/history": {"wab/vfs"},
 	"cmd/weir/internal/receive": {
 		"sinks/filesink", "wab/record", "wab/vfs", "github.com/klauspost/compress/gzip",
@@ -249,7 +253,7 @@ var edges = map[string][]string{
 	},
 	"cmd/weir/internal/daemon": {
 		"internal/unixsocket",
-		"internal/durabledir", "wab/segment",
+		"internal/durabledir", "wab/segment", "cmd/weir/internal/inventory", "sinks/setup",
 		"internal/histogram", "internal/setting", "internal/units", "cmd/internal/httpadmin", "cmd/internal/service",
 		"cmd/weir/internal/admin", "cmd/weir/internal/config", "cmd/weir/internal/history",
 		"cmd/weir/internal/metrics", "drain",
@@ -258,7 +262,7 @@ var edges = map[string][]string{
 		"wab", "wab/chain", "wab/quarantine", "wab/record", "wab/segfile", "wab/vfs",
 	},
 	"cmd/weir/internal/cli": {
-		"wab/chain", "wab/segment",
+		"wab/chain", "wab/segment", "cmd/weir/internal/inventory",
 		"sinks", "sources",
 		"cmd/internal/command", "cmd/internal/service", "internal/setting", "internal/storedhttp", "internal/units",
 		"cmd/weir/internal/admin", "cmd/weir/internal/config", "cmd/weir/internal/daemon",

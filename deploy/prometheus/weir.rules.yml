@@ -90,6 +90,22 @@ groups:
         annotations:
           summary: "{{ $value | humanize }} records on {{ $labels.instance }} expired"
           description: "They were older than drain.max_age and were dropped."
+      - alert: WeirDiscarded
+        expr: increase(weir_discarded_records_total[15m]) > 0
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "a sink on {{ $labels.instance }} lost {{ $value | humanize }} records"
+          description: "Its backlog reached max_backlog_bytes, or an operator ran weir drain discard. Restore the endpoint."
+      - alert: WeirKeyMissing
+        expr: weir_missing_keys > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "records on {{ $labels.instance }} need a key that is not configured"
+          description: "weir key list names it. Put it back and run weir reload."
       - alert: WeirDamage
         expr: increase(weir_damaged_total[1h]) > 0
         for: 0m

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 )
 
 // maxCopiedFiles is the most files that compaction copies after one change to the store.
@@ -41,21 +42,25 @@ func (s *Store) removeEmptyLocked() error {
 }
 
 // nextToCompact returns the oldest file if it has no live letters or the store holds too much
-// garbage. Otherwise it returns nil.
+// garbage, or if Rewrite asked for it. Otherwise it returns nil.
 func (s *Store) nextToCompact() *file {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.iterators > 0 || s.compactErr != nil || len(s.files) == 0 || s.files[0].readFailed || s.out != nil &&
-		s.files[0] == s.out.file {
+	// Marks for the letters in a file that is passed by get lost, so those letters may come back.
+	i := slices.IndexFunc(s.files, func(f *file) bool { return !f.opaque })
+	if s.iterators > 0 || s.compactErr != nil || i < 0 || s.files[i].readFailed ||
+		s.out != nil && s.files[i] == s.out.file {
 		return nil
 	}
 	var size, bytes int64
 	for _, f := range s.files {
-		size += f.size
-		bytes += f.bytes
+		if !f.opaque {
+			size += f.size
+			bytes += f.bytes
+		}
 	}
-	f := s.files[0]
-	if f.live == 0 || size-bytes > bytes/slackShare+slackFiles*s.fileBytes {
+	f := s.files[i]
+	if f.live == 0 || f.number <= s.rewriteTo || size-bytes > bytes/slackShare+slackFiles*s.fileBytes {
 		return f
 	}
 	return nil
@@ -117,7 +122,7 @@ func (s *Store) removeFileLocked(f *file) error {
 		return fmt.Errorf("deadletter: clean %s: %w", f.name, err)
 	}
 	s.mu.Lock()
-	s.files = s.files[1:]
+	s.files = slices.DeleteFunc(s.files, func(o *file) bool { return o == f })
 	s.mu.Unlock()
 	return nil
 }

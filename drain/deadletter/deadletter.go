@@ -127,8 +127,9 @@ type Store struct {
 	version    uint64      // incremented by each requeue
 	changed    event.Event // fires on requeue and on Close
 	damages    int
-	iterators  int   // iterations in progress
-	compactErr error // the error that disabled compaction
+	iterators  int    // iterations in progress
+	rewriteTo  uint64 // files up to this number are compacted whatever their garbage
+	compactErr error  // the error that disabled compaction
 }
 
 // key is the id prefix that indexes letters. 16 bytes of SHA-256 do not collide by chance.

@@ -32,6 +32,8 @@ type file struct {
 	bytes      int64 // their total size
 	damaged    bool
 	readFailed bool // reads failed, so a later Open may find more letters
+	locked     bool // a key was missing for some of its groups
+	opaque     bool // for all of them, so compaction passes it by
 }
 
 func fileName(number uint64) string { return fmt.Sprintf("%s%08d%s", filePrefix, number, fileSuffix) }
@@ -58,6 +60,7 @@ type item struct {
 	markType byte   // for marks
 	ids      []byte // for marks; 32 bytes each
 	damage   *CorruptError
+	locked   bool // it is no damage: a key is missing
 	tail     bool // the damage is at the end of the file
 }
 
@@ -66,6 +69,7 @@ type walker struct {
 	name    string
 	window  segfile.Window
 	readErr error // the last read error; unreadable bytes are treated as zeros
+	keyErr  error // why the last item could not be decrypted, or nil
 
 	peeked *segment.Item // read ahead; belongs to the next item
 }
@@ -127,7 +131,11 @@ func (w *walker) scan() segment.Item {
 		return *it
 	}
 	it, _ := w.window.Next() // a partial window never fails
-	if err := w.window.Unreadable(it); err != nil {
+	err := w.window.Unreadable(it)
+	w.keyErr = nil
+	if _, locked := errors.AsType[*segment.MissingKeyError](err); locked {
+		w.keyErr = err
+	} else if err != nil {
 		w.readErr = err
 	}
 	return it
@@ -152,6 +160,9 @@ func (w *walker) next() (item, bool) {
 }
 
 func (w *walker) bad(it segment.Item, reason string) item {
+	if w.keyErr != nil {
+		return item{locked: true, damage: &CorruptError{File: w.name, Offset: it.Off, Reason: w.keyErr.Error()}}
+	}
 	if w.readErr != nil {
 		reason += ": " + w.readErr.Error()
 	}

@@ -20,7 +20,7 @@ import (
 // to the end. On damage it yields a *CorruptError and continues. It reads one letter at a time,
 // which the caller may retain.
 func (s *Store) List() iter.Seq2[Letter, error] {
-	return s.each(func(f *file) bool { return f.live > 0 || f.damaged }, func(entry) bool { return true })
+	return s.each(func(f *file) bool { return f.live > 0 || f.damaged || f.locked }, func(entry) bool { return true })
 }
 
 // Requeued is like List, but yields only requeued letters.

@@ -78,10 +78,12 @@ func (s *Store) loadFile(f *file, last bool) error {
 	if err != nil {
 		return err
 	}
+	readable := false
 	for it, ok := w.next(); ok; it, ok = w.next() {
 		s.apply(f, it, s.opts.ReadOnly && last)
+		readable = readable || it.damage == nil
 	}
-	f.readFailed = w.readErr != nil
+	f.readFailed, f.opaque = w.readErr != nil || f.locked, f.locked && !readable
 	return nil
 }
 
@@ -89,6 +91,8 @@ func (s *Store) loadFile(f *file, last bool) error {
 // so a bad tail is not damage.
 func (s *Store) apply(f *file, it item, growing bool) {
 	switch {
+	case it.locked:
+		f.locked = true
 	case it.damage != nil:
 		if !it.tail || !growing {
 			f.damaged = true

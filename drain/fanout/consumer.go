@@ -6,6 +6,7 @@ import (
 
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/cursorfile"
+	"github.com/weir-agent/weir/wab/record"
 )
 
 // Consumer is one consumer's view of a log shard. It implements drain.Shard.
@@ -15,25 +16,44 @@ type Consumer struct {
 	name      string
 	headStart uint64 // records in the log's backlog at Open that this consumer had already finished
 
+	routes []cursorfile.Route // as of Open
+
 	at cursorfile.Cursor // guarded by shard.mu
 
 	fileLock chan struct{} // capacity 1; send to lock, receive to unlock
 	file     cursorfile.File
 }
 
-// load restores the consumer's starting position.
-func (c *Consumer) load() {
-	st, err := c.file.Load()
+// load restores the consumer's starting position. If inherits is set, another consumer has left a
+// backlog.
+func (c *Consumer) load(inherits bool) {
+	stored, err := c.file.Load()
 	c.group.failed(c.name, c.shard.number, err)
-	next, _ := c.shard.log.Cursor()
-	all := c.shard.log.BacklogFrom(next).Records
-	if next.Before(st.Next) {
-		next = st.Next
+	if inherits && len(stored.Routes) == 0 {
+		stored = cursorfile.State{}
 	}
-	c.headStart = uint64(max(0, all-c.shard.log.BacklogFrom(next).Records))
-	c.at.Restore(next, st.Marks)
-	c.at.Finished = cursorfile.Clip(st.Finished, next, c.shard.log.Stats().Committed)
-	c.at.Dirty = next != st.Next || !slices.Equal(c.at.Finished, st.Finished)
+	log := c.shard.log
+	oldest, _ := log.Cursor()
+	st := stored.Reroute(c.group.opts.Sources[c.name], oldest)
+	c.headStart = uint64(max(0, log.BacklogFrom(oldest).Records-log.BacklogFrom(st.Next).Records))
+	c.routes = st.Routes
+	c.at.Restore(st.Next, st.Marks)
+	c.at.Finished = cursorfile.Clip(st.Finished, st.Next, log.Stats().Committed)
+	c.at.Dirty = st.Next != stored.Next || !slices.Equal(c.at.Finished, stored.Finished) ||
+		!slices.Equal(st.Routes, stored.Routes)
+}
+
+// Received reports whether the consumer got the record at pos before its cursor went back for the
+// records of another source.
+func (c *Consumer) Received(source record.Source, pos wab.Position) bool {
+	return slices.ContainsFunc(c.routes, func(r cursorfile.Route) bool {
+		return r.Source == uint64(source) && pos.Before(r.From)
+	})
+}
+
+// Rewound reports whether Received can be true at or after pos.
+func (c *Consumer) Rewound(pos wab.Position) bool {
+	return slices.ContainsFunc(c.routes, func(r cursorfile.Route) bool { return pos.Before(r.From) })
 }
 
 // Cursor is like wab.Shard.Cursor, for this consumer.
@@ -93,6 +113,7 @@ func (c *Consumer) store() error {
 	c.shard.mu.Lock()
 	st := cursorfile.State{
 		Next: c.at.Next, Highest: c.at.Next.Segment, Marks: slices.Clone(c.at.Marks), Finished: c.at.Finished,
+		Routes: c.routes,
 	}
 	dirty := c.at.Dirty
 	c.at.Dirty = false

@@ -1,5 +1,5 @@
 // Package fanout lets several consumers deliver the records of a log, each at its own pace. Every
-// consumer gets every record.
+// consumer gets every record of the sources that it takes.
 //
 // Each consumer has its own cursor in each shard, stored in cursor.NAME next to the log's cursor
 // file. The log's cursor follows the slowest consumer, so a segment is removed once all consumers
@@ -8,13 +8,17 @@
 //
 //	consumer's file                   starting position
 //	intact                            the stored position or the log's cursor, whichever is later
+//	intact, but without a source      the log's cursor for that source, and as above for the others
 //	missing, damaged or unreadable    the log's cursor: records may repeat, but none is skipped
 //	name not in Options.Names         none: the file is removed and reported
 //
 // A new or renamed consumer therefore gets every record that is still pending for any other
 // consumer. The log's cursor is never ahead of a consumer's in-memory cursor, and segment numbers
 // are never reused while the shard's directory exists, so a stored position cannot be past a record
-// that its consumer has not received.
+// that its consumer takes and has not received.
+//
+// Releases up to 5388857 stored no sources. Such a file is taken to have the consumer's present
+// ones, unless a consumer with a backlog is removed at the same time: then it counts as missing.
 package fanout
 
 import (
@@ -26,6 +30,7 @@ import (
 
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/cursorfile"
+	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/vfs"
 )
@@ -43,6 +48,9 @@ type Options struct {
 	Log *wab.Log
 	// Names lists the consumers. Each name becomes part of a file name.
 	Names []string
+	// Sources holds the sources that each consumer takes, by name; default all. It must agree with the
+	// consumer's drain.Options.Sources.
+	Sources map[string]record.Sources
 	// Failed, if not nil, is called when a cursor cannot be read, stored or removed. No records are
 	// lost, and failed stores are retried.
 	Failed func(name string, shard int, err error)
@@ -69,32 +77,41 @@ type Removed struct {
 func Open(o Options) *Group {
 	g := &Group{opts: o, changed: make(chan struct{}, 1), stop: make(chan struct{}), closed: make(chan struct{})}
 	for _, log := range o.Log.Shards() {
-		s := &shard{log: log, number: log.Stats().Shard}
-		g.shards = append(g.shards, s)
-		for _, name := range o.Names {
-			c := &Consumer{
-				group: g, shard: s, name: name, fileLock: make(chan struct{}, 1), file: g.file(s.number, name),
-			}
-			c.load()
-			s.consumers = append(s.consumers, c)
-		}
-		entries, err := o.FS.ReadDir(segfile.ShardDir(s.number))
-		if err != nil {
-			g.failed("", s.number, err)
-		}
-		for _, e := range entries {
-			if name, ok := strings.CutPrefix(e.Name, filePrefix); ok && !slices.Contains(o.Names, name) {
-				g.remove(s, name)
-			}
-		}
-		// After a kill, or without a removed consumer, the log's cursor may be behind them all. No
-		// consumer may ever move again to say so, least of all if the log is full.
-		if at, _ := log.Cursor(); len(s.consumers) > 0 && at.Before(s.lowestLocked()) {
-			log.Confirm(s.lowestLocked(), nil)
-		}
+		g.shards = append(g.shards, g.openShard(log))
 	}
+	g.signal() // store the sources
 	g.wg.Go(g.run)
 	return g
+}
+
+func (g *Group) openShard(log *wab.Shard) *shard {
+	s := &shard{log: log, number: log.Stats().Shard}
+	entries, err := g.opts.FS.ReadDir(segfile.ShardDir(s.number))
+	g.failed("", s.number, err)
+	var removed []string
+	abandoned := int64(0)
+	for _, e := range entries {
+		if name, ok := strings.CutPrefix(e.Name, filePrefix); ok && !slices.Contains(g.opts.Names, name) {
+			removed, abandoned = append(removed, name), abandoned+g.noteRemoved(s, name)
+		}
+	}
+	for _, name := range g.opts.Names {
+		c := &Consumer{group: g, shard: s, name: name, fileLock: make(chan struct{}, 1), file: g.file(s.number, name)}
+		c.load(abandoned > 0)
+		s.consumers = append(s.consumers, c)
+		if abandoned > 0 && c.store() != nil {
+			removed = nil // their files are the reason for c's position, so they stay until it is stored
+		}
+	}
+	for _, name := range removed {
+		g.failed(name, s.number, vfs.RemoveAny(g.opts.FS, g.file(s.number, name).Name))
+	}
+	// After a kill, or without a removed consumer, the log's cursor may be behind them all. No
+	// consumer may ever move again to say so, least of all if the log is full.
+	if at, _ := log.Cursor(); len(s.consumers) > 0 && at.Before(s.lowestLocked()) {
+		log.Confirm(s.lowestLocked(), nil)
+	}
+	return s
 }
 
 // file returns the cursor file of a consumer.
@@ -108,8 +125,8 @@ func (g *Group) failed(name string, shard int, err error) {
 	}
 }
 
-// remove deletes the cursor file of a consumer that is no longer configured.
-func (g *Group) remove(s *shard, name string) {
+// noteRemoved adds a consumer that is no longer configured to Removed, and returns its backlog.
+func (g *Group) noteRemoved(s *shard, name string) int64 {
 	file := g.file(s.number, name)
 	st, err := file.Load() // on failure, the whole backlog is counted
 	next, _ := s.log.Cursor()
@@ -117,13 +134,14 @@ func (g *Group) remove(s *shard, name string) {
 		next = st.Next
 	}
 	records := s.log.BacklogFrom(next).Records
-	g.failed(name, s.number, errors.Join(err, file.Close(), vfs.RemoveAny(g.opts.FS, file.Name)))
+	g.failed(name, s.number, errors.Join(err, file.Close()))
 	i := slices.IndexFunc(g.removed, func(r Removed) bool { return r.Name == name })
 	if i < 0 {
 		i = len(g.removed)
 		g.removed = append(g.removed, Removed{Name: name})
 	}
 	g.removed[i].Records += records
+	return records
 }
 
 // Removed returns the consumers whose cursors Open removed.

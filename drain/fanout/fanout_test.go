@@ -1,10 +1,13 @@
 package fanout
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -278,4 +281,52 @@ func TestConsumersSurviveRandomRestarts(t *testing.T) {
 	r := mustOpen(t, disk, led, names...)
 	r.drainAndCheck(names...)
 	r.close()
+}
+
+// No new record fits into a full log, so no consumer moves: the space must be freed without that.
+func TestRemovingADeadConsumerFreesAFullLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk, led := vfstest.NewDisk(), newLedger()
+		start := func(names ...string) *run {
+			log, err := wab.Open("", wab.Options{FS: disk, MaxBytes: 8 * wab.MinSegmentBytes, MinFreeBytes: -1})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return &run{t, log, Open(Options{FS: disk, Log: log, Names: names}), led}
+		}
+		r := start("live", "dead")
+		r.push(200)
+		full := len(led.acked)
+		r.deliver("live", 200)
+		r.close()
+
+		r = start("live")
+		defer r.close()
+		time.Sleep(time.Minute)
+		if r.push(50); full == 200 || len(led.acked) != full+50 {
+			t.Errorf("%d of 200 records filled the log, and %d of 50 were acked afterwards", full, len(led.acked)-full)
+		}
+	})
+}
+
+// A cursor of a release that stored no sources may have passed over what a removed consumer was to get.
+func TestCursorWithoutSourcesInheritsABacklog(t *testing.T) {
+	for want, names := range map[int64][]string{0: {"fast", "slow"}, 20: {"fast"}} {
+		disk, led := vfstest.NewDisk(), newLedger()
+		r := mustOpen(t, disk, led, "fast", "slow")
+		r.push(20)
+		r.deliver("fast", 20)
+		file := r.group.file(0, "fast")
+		r.close()
+		st, err := file.Load()
+		st.Routes = nil
+		if err := errors.Join(err, file.Save(st), file.Save(st), file.Close()); err != nil {
+			t.Fatal(err)
+		}
+		r = mustOpen(t, disk, led, names...)
+		if got := r.group.Consumers("fast")[0].Stats().BacklogRecords; got != want {
+			t.Errorf("with %q: a backlog of %d records, want %d", names, got, want)
+		}
+		r.close()
+	}
 }

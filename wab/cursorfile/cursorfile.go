@@ -33,7 +33,7 @@ const (
 //	24  8  shard                64  8  synced up to: index       .. 4  CRC-32C of all before it
 //	32  8  next record: segment
 //
-// That is version 1 of a slot. finished.go describes version 2.
+// That is version 1 of a slot. finished.go describes version 2, and sources.go version 3.
 const (
 	magic      = "weir-cur"
 	slotBytes  = 4096
@@ -49,6 +49,8 @@ type State struct {
 	Marks   []segfile.Position
 	// Finished lists, in ascending order, the ranges after Next that are already processed.
 	Finished []Range
+	// Routes lists the sources that a consumer takes. It is empty for the log's own cursor.
+	Routes []Route
 }
 
 // Cursor is an in-memory cursor.
@@ -119,7 +121,9 @@ func (c *File) appendSlot(b []byte, st State) []byte {
 		b = binary.LittleEndian.AppendUint64(b, m.Segment)
 		b = binary.LittleEndian.AppendUint64(b, m.Index)
 	}
-	return appendRanges(binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli))), st)
+	routes := encodeRoutes(b, st.Routes)
+	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)))
+	return append(appendRanges(b, st, slotBytes-len(routes)), routes...)
 }
 
 // parseSlot returns a slot's state and generation, and whether it is valid for this shard.
@@ -147,7 +151,7 @@ func (c *File) parseSlot(b []byte) (State, uint64, bool) {
 	for i := range int(n) {
 		st.Marks = append(st.Marks, segfile.Position{Segment: word(10 + 2*i), Index: word(11 + 2*i)})
 	}
-	st.Finished = parseRanges(b, end+4, st.Next)
+	st.Finished, st.Routes = parseRanges(b, end+4, st.Next), parseRoutes(b[:end], b[end+4:])
 	return st, word(1), true
 }
 
@@ -175,7 +179,9 @@ func (c *File) Load() (State, error) {
 			continue
 		}
 		c.slots[slot] = slotState{true, st.Highest}
-		if gen >= c.generation {
+		// A slot without routes next to one with them may be torn, so it counts only if it is alone.
+		if routed := len(st.Routes) > 0; routed == (len(newest.Routes) > 0) && gen >= c.generation ||
+			routed && len(newest.Routes) == 0 {
 			newest, c.generation = st, gen
 		}
 	}

@@ -38,8 +38,9 @@ func rangesChecksum(slot []byte, start int) uint32 {
 	return crc32.Update(crc32.Checksum(slot[:start-4], table), table, slot[start:])
 }
 
-// appendRanges appends the ranges of st to slot, which ends with its checksum.
-func appendRanges(slot []byte, st State) []byte {
+// appendRanges appends the ranges of st to slot, which ends with its checksum, up to a length of
+// limit.
+func appendRanges(slot []byte, st State, limit int) []byte {
 	start := len(slot)
 	slot = append(slot, rangesVersion, 0, 0)
 	last := st.Next
@@ -48,7 +49,7 @@ func appendRanges(slot []byte, st State) []byte {
 			continue
 		}
 		longer := appendPosition(appendPosition(slot, last, r.From), r.From, r.To)
-		if len(longer)+4 > slotBytes {
+		if len(longer)+4 > limit {
 			break
 		}
 		slot, last = longer, r.To

@@ -1,6 +1,6 @@
 // Package quarantine preserves a log's damaged data: a report and a copy of each damaged range, and
 // whole segments that could not be read. Its directory is next to the shards, and an operator may
-// remove its files at any time.
+// remove its files at any time. Only removing a whole segment gives up records.
 package quarantine
 
 import (
@@ -41,6 +41,7 @@ type storedReport struct {
 // Move moves the segment file name from the shard directory dir to quarantine. stem is its base
 // name without the suffix. Move returns the file's current path, even on error.
 func Move(fsys vfs.FS, dir, stem, name string, header segment.Header) (string, error) {
+	_ = noteOwed(fsys, dir+"-"+stem) // a second copy, which must not keep a full disk from being freed
 	to := path.Join(Dir, dir+"-"+stem+wholeSuffix)
 	if err := segfile.Rename(fsys, name, to, header); err != nil {
 		return name, err

@@ -1,6 +1,7 @@
 package quarantine
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -20,10 +21,12 @@ const (
 	reclaimBytes   = 4 << 20
 )
 
-// Reclaim rereads the quarantined segments, passes the records that have become readable to found,
-// and returns their count. found must store them durably before returning nil, and must tolerate
-// duplicates. Fully recovered segments and their reports are removed; the rest are kept for the
-// next call. codec may be nil.
+// Reclaim rereads the segments in which records were skipped as unreadable, whether or not they have
+// moved to quarantine yet. It passes the records that have become readable to found, and returns their
+// count. found must store them durably before returning nil, and must tolerate duplicates. Fully
+// recovered segments and their reports are removed from quarantine; the rest are kept for the next
+// call. If nothing says any more which records of a segment were skipped, found gets them all. codec
+// may be nil.
 func Reclaim(fsys vfs.FS, codec *segment.Codec, found func(shard int, records []record.Record) error) (int, error) {
 	entries, err := fsys.ReadDir(Dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -36,38 +39,26 @@ func Reclaim(fsys vfs.FS, codec *segment.Codec, found func(shard int, records []
 	if err != nil {
 		return 0, err
 	}
+	var all []string
+	for _, e := range entries {
+		if suffix := path.Ext(e.Name); suffix == wholeSuffix || suffix == owedSuffix {
+			all = append(all, strings.TrimSuffix(e.Name, suffix))
+		}
+	}
+	for _, r := range reports {
+		if r.Unreadable {
+			all = append(all, strings.TrimSuffix(strings.ReplaceAll(r.Segment, "/", "-"), segfile.SealedSuffix))
+		}
+	}
+	slices.Sort(all)
 	total := 0
 	var errs []error
-	for _, e := range entries {
-		flat, ok := strings.CutSuffix(e.Name, wholeSuffix)
-		if !ok {
-			continue
+	for _, flat := range slices.Compact(all) {
+		c := reclaim{fs: fsys, flat: flat, found: found, info: segfile.Info{Codec: codec}}
+		if err := c.run(reports); err != nil {
+			errs = append(errs, fmt.Errorf("wab: reclaim %s: %w", cmp.Or(c.info.Name, flat), err))
 		}
-		dir, stem, _ := strings.Cut(flat, "-")
-		shard, ok := segfile.ParseShardDir(dir)
-		if !ok {
-			continue
-		}
-		c := reclaim{fs: fsys, shard: shard, found: found}
-		c.info = segfile.Info{
-			Name: path.Join(Dir, e.Name), Address: path.Join(dir, stem+segfile.SealedSuffix),
-			Shard: shard, Bytes: e.Size, Codec: codec,
-		}
-		// List gives an unreadable report no Segment. Without it, nothing says which records are owed.
-		if i := slices.IndexFunc(reports, func(r Report) bool {
-			return r.Segment == "" && strings.HasPrefix(r.Name, flat+"-")
-		}); i >= 0 {
-			errs = append(errs, fmt.Errorf("wab: reclaim %s: %s: %s", c.info.Name, reports[i].Name, reports[i].Reason))
-			continue
-		}
-		for _, r := range reports {
-			if r.Segment == c.info.Address && r.Unreadable {
-				c.missing = append(c.missing, r)
-			}
-		}
-		n, err := c.run()
-		total += n
-		errs = append(errs, err)
+		total += c.count
 	}
 	return total, errors.Join(errs...)
 }
@@ -75,36 +66,77 @@ func Reclaim(fsys vfs.FS, codec *segment.Codec, found func(shard int, records []
 // reclaim is the state of rereading one segment.
 type reclaim struct {
 	fs      vfs.FS
+	flat    string // its name in the quarantine, without a suffix
 	info    segfile.Info
-	shard   int
 	found   func(shard int, records []record.Record) error
-	missing []Report         // previously unreadable ranges
+	missing []segfile.Damage // previously unreadable ranges
 	bad     []segfile.Damage // ranges that are still bad
 	records []record.Record
 	bytes   int
 	count   int
 }
 
-func (c *reclaim) run() (int, error) {
-	err := c.read()
-	if err != nil {
-		return c.count, fmt.Errorf("wab: reclaim %s: %w", c.info.Name, err)
+// locate finds the segment's file, and reports whether it is in quarantine. It tries the names in the
+// order in which a file has them, so it cannot miss one that moves.
+func (c *reclaim) locate() (moved bool, err error) {
+	dir, stem, _ := strings.Cut(c.flat, "-")
+	shard, ok := segfile.ParseShardDir(dir)
+	if !ok {
+		return false, fs.ErrNotExist
 	}
-	for _, r := range c.missing {
-		if c.stillBad(r.Damage) {
+	c.info.Shard, c.info.Address = shard, path.Join(dir, stem+segfile.SealedSuffix)
+	whole := path.Join(Dir, c.flat+wholeSuffix)
+	for _, c.info.Name = range []string{path.Join(dir, stem+segfile.ActiveSuffix), c.info.Address, whole} {
+		var f vfs.File
+		if f, err = c.fs.OpenRead(c.info.Name); err == nil {
+			c.info.Bytes, err = f.Size()
+			return c.info.Name == whole, errors.Join(err, f.Close())
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
+	}
+	return false, err
+}
+
+func (c *reclaim) run(reports []Report) error {
+	list := path.Join(Dir, c.flat+owedSuffix)
+	moved, err := c.locate()
+	if errors.Is(err, fs.ErrNotExist) {
+		return vfs.RemoveAny(c.fs, list)
+	} else if err != nil {
+		return err
+	}
+	skipped, err := skippedIn(reports, c.flat)
+	if err != nil || !moved && len(skipped) == 0 {
+		return err
+	}
+	if c.missing, err = owedOf(c.fs, c.flat, skipped); err != nil {
+		return err
+	}
+	if err := c.read(); err != nil {
+		return err
+	}
+	done := moved && len(c.bad) == 0
+	if left := slices.DeleteFunc(slices.Clone(c.missing), c.recovered); !done && len(left) < len(c.missing) {
+		if err := writeOwed(c.fs, c.flat, left); err != nil {
+			return err
+		}
+	}
+	for _, r := range skipped {
+		if !c.recovered(r.Damage) {
 			continue
 		}
 		if err := vfs.RemoveAny(c.fs, path.Join(Dir, r.Name+reportSuffix)); err != nil {
-			return c.count, fmt.Errorf("wab: remove a report: %w", err)
+			return err
 		}
 	}
-	if len(c.bad) > 0 {
-		return c.count, nil
+	if !done {
+		return nil
 	}
 	if err := errors.Join(vfs.RemoveAny(c.fs, c.info.Name), c.fs.SyncDir(Dir)); err != nil {
-		return c.count, fmt.Errorf("wab: remove %s: %w", c.info.Name, err)
+		return err
 	}
-	return c.count, nil
+	return vfs.RemoveAny(c.fs, list)
 }
 
 func (c *reclaim) read() error {
@@ -140,7 +172,7 @@ func (c *reclaim) flush() error {
 	if len(c.records) == 0 {
 		return nil
 	}
-	if err := c.found(c.shard, c.records); err != nil {
+	if err := c.found(c.info.Shard, c.records); err != nil {
 		return err
 	}
 	c.count += len(c.records)
@@ -157,12 +189,9 @@ func (c *reclaim) wasMissing(index uint64) bool {
 	return false
 }
 
-// stillBad reports whether any record in d is still unreadable.
-func (c *reclaim) stillBad(d segfile.Damage) bool {
-	for _, b := range c.bad {
-		if b.Covers(d.FirstIndex) || d.Covers(b.FirstIndex) {
-			return true
-		}
-	}
-	return false
+// recovered reports whether every record in d has been read.
+func (c *reclaim) recovered(d segfile.Damage) bool {
+	return !slices.ContainsFunc(c.bad, func(b segfile.Damage) bool {
+		return b.Covers(d.FirstIndex) || d.Covers(b.FirstIndex)
+	})
 }

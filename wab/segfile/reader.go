@@ -86,6 +86,7 @@ type Reader struct {
 	pending  segment.Item // record read but not yet returned; Kind is End if there is none
 	failing  bool         // the last read failed
 	reported Segment      // the last segment reported as completely unreadable
+	locked   *Damage      // skipped groups that lack a key and are not reported yet; nil outside peek
 	hasher   record.IDHasher
 	only     record.Sources
 	others   uint64 // number of records filtered out by only
@@ -213,6 +214,7 @@ const SlabBytes = 64 << 10
 
 // peek returns the next record without consuming it, or an End item if there is none.
 func (r *Reader) peek(end Position) (segment.Item, error) {
+	defer r.reportLocked()
 	for {
 		if end != (Position{}) && !r.pos.Before(end) {
 			return segment.Item{}, nil
@@ -227,7 +229,10 @@ func (r *Reader) peek(end Position) (segment.Item, error) {
 		}
 		more, err := r.step()
 		if err != nil {
-			return segment.Item{}, r.failed(err)
+			if err = r.failed(err); r.w.Partial && lacksKey(err) {
+				continue // the wait for that key is over
+			}
+			return segment.Item{}, err
 		}
 		if !more {
 			return segment.Item{}, nil
@@ -276,14 +281,36 @@ func (r *Reader) skipDamage(it segment.Item, next uint64) {
 	if next < r.pos.Index || next == r.pos.Index && it.Lost > 0 {
 		return // before this reader's start, so an earlier reader reported it
 	}
-	d := Describe(r.state.Address, it, int64(next-it.Index), r.w.Unreadable(it))
+	unreadable := r.w.Unreadable(it)
+	d := Describe(r.state.Address, it, int64(next-it.Index), unreadable)
 	d.Durable = d.Durable || it.Off < r.state.Synced
-	r.seg.Report(r.w.File, *d)
+	switch run := r.locked; {
+	case !lacksKey(unreadable):
+		r.seg.Report(r.w.File, *d)
+	case run != nil && run.Reason == d.Reason && run.FirstIndex+uint64(run.Lost) == d.FirstIndex:
+		run.Length, run.Lost = d.Offset+d.Length-run.Offset, run.Lost+d.Lost // one report for them all
+	default:
+		r.reportLocked()
+		r.locked = d
+	}
 	r.pos.Index = max(r.pos.Index, next)
+}
+
+func (r *Reader) reportLocked() {
+	if d := r.locked; d != nil {
+		r.locked = nil
+		r.seg.Report(r.w.File, *d)
+	}
+}
+
+func lacksKey(err error) bool {
+	_, ok := errors.AsType[*segment.MissingKeyError](err)
+	return ok
 }
 
 // nextSegment moves on from a fully read segment. It returns false if there is no next one yet.
 func (r *Reader) nextSegment() (bool, error) {
+	r.reportLocked()
 	if index := r.state.Index; r.pos.Index <= index {
 		r.seg.Report(r.w.File, Damage{
 			Segment: r.state.Address, Offset: r.w.Scanner.Offset(), FirstIndex: r.pos.Index,

@@ -43,7 +43,7 @@ func (w *Window) Next() (segment.Item, error) {
 		it, need := w.Scanner.Next(w.buf[int64(len(w.buf))-have:])
 		if it.Kind == segment.Locked {
 			// The bytes may be intact, so this is a read error, not damage.
-			err := ReadFailed(errors.New(it.Reason))
+			err := ReadFailed(&segment.MissingKeyError{ID: it.Key})
 			if !w.Partial {
 				return segment.Item{}, err
 			}

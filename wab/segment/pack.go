@@ -9,6 +9,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/klauspost/compress/zstd"
 )
@@ -39,9 +44,13 @@ const (
 // Codec packs and unpacks groups. With a nil Codec, groups are written plain and only unencrypted
 // groups can be read. It is safe for concurrent use.
 type Codec struct {
-	keys    []groupKey    // the first one encrypts
-	encoder *zstd.Encoder // nil: groups are not compressed
-	decoder *zstd.Decoder
+	keys     atomic.Pointer[[]groupKey] // replaced, never modified
+	encrypts bool                       // with the first key
+	encoder  *zstd.Encoder              // nil: groups are not compressed
+	decoder  *zstd.Decoder
+
+	mu      sync.Mutex
+	missing map[uint32]time.Time // when each key was first needed in vain; guarded by mu
 }
 
 type groupKey struct {
@@ -52,7 +61,7 @@ type groupKey struct {
 // NewCodec returns a codec that optionally compresses. If keys are given, it encrypts with the
 // first and decrypts with any of them. Each key must be KeyBytes random bytes.
 func NewCodec(compress bool, keys ...[]byte) (*Codec, error) {
-	c := new(Codec)
+	c := &Codec{encrypts: len(keys) > 0, missing: map[uint32]time.Time{}}
 	var err error
 	c.decoder, err = zstd.NewReader(nil, zstd.WithDecoderMaxMemory(MaxGroupBytes), zstd.WithDecoderConcurrency(1))
 	if err == nil && compress {
@@ -63,23 +72,62 @@ func NewCodec(compress bool, keys ...[]byte) (*Codec, error) {
 	if err != nil {
 		return nil, fmt.Errorf("segment: zstd: %w", err)
 	}
-	for i, k := range keys {
-		if len(k) != KeyBytes {
-			return nil, fmt.Errorf("segment: key %d has %d bytes: it must have %d", i+1, len(k), KeyBytes)
-		}
-		c.keys = append(c.keys, groupKey{keyID(k), k})
+	if err := c.AddKeys(keys...); err != nil {
+		return nil, err
 	}
 	return c, nil
 }
 
-// keyID identifies a key without revealing it.
-func keyID(secret []byte) uint32 {
+// AddKeys puts keys ahead of those that c has, which still decrypt. If c was made with keys, the
+// first one encrypts from here on. A codec that was made without keys never encrypts.
+func (c *Codec) AddKeys(keys ...[]byte) error {
+	var ring []groupKey
+	for i, k := range keys {
+		if len(k) != KeyBytes {
+			return fmt.Errorf("segment: key %d has %d bytes: it must have %d", i+1, len(k), KeyBytes)
+		}
+		ring = append(ring, groupKey{KeyID(k), k})
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, k := range ring {
+		delete(c.missing, k.id)
+	}
+	for _, old := range c.ring() {
+		if !slices.ContainsFunc(ring, func(k groupKey) bool { return k.id == old.id }) {
+			ring = append(ring, old)
+		}
+	}
+	c.keys.Store(&ring)
+	return nil
+}
+
+func (c *Codec) ring() []groupKey {
+	if ring := c.keys.Load(); ring != nil {
+		return *ring
+	}
+	return nil
+}
+
+// Missing returns the ids of the keys that a group needed and c does not have, each with the time
+// when it was first needed.
+func (c *Codec) Missing() map[uint32]time.Time {
+	if c == nil {
+		return nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return maps.Clone(c.missing)
+}
+
+// KeyID identifies a key without revealing it. It is never 0.
+func KeyID(secret []byte) uint32 {
 	sum := sha256.Sum256(append([]byte("weir key id\x00"), secret...))
 	return binary.LittleEndian.Uint32(sum[:]) | 1
 }
 
 // Packs reports whether c compresses or encrypts.
-func (c *Codec) Packs() bool { return c != nil && (c.encoder != nil || len(c.keys) > 0) }
+func (c *Codec) Packs() bool { return c != nil && (c.encoder != nil || c.encrypts) }
 
 // aead returns the cipher for the groups of one segment: no two segments share a key.
 func (k groupKey) aead(nonce uint64) cipher.AEAD {
@@ -123,7 +171,7 @@ func (c *Codec) pack(plain []byte, nonce uint64, seed uint32, off int64) []byte 
 		}
 	}
 	if flags == 0 {
-		if len(c.keys) == 0 {
+		if !c.encrypts {
 			return plain
 		}
 		out = append(out, records...)
@@ -132,9 +180,11 @@ func (c *Codec) pack(plain []byte, nonce uint64, seed uint32, off int64) []byte 
 	ext := out[GroupHeaderBytes:]
 	binary.LittleEndian.PutUint32(ext[12:], uint32(size))
 	body := len(ext)
-	if len(c.keys) > 0 {
+	var key groupKey
+	if c.encrypts {
+		key = c.ring()[0]
 		flags |= flagAES
-		binary.LittleEndian.PutUint32(ext[8:], c.keys[0].id)
+		binary.LittleEndian.PutUint32(ext[8:], key.id)
 		rand.Read(ext[16:20])
 		body += tagBytes
 	}
@@ -143,7 +193,7 @@ func (c *Codec) pack(plain []byte, nonce uint64, seed uint32, off int64) []byte 
 	if flags&flagAES != 0 {
 		data := out[GroupHeaderBytes+packedHeader:]
 		out = append(out, make([]byte, tagBytes)...)
-		c.keys[0].aead(nonce).Seal(data[:0], aeadNonce(ext[16:20], off), data, additionalData(out))
+		key.aead(nonce).Seal(data[:0], aeadNonce(ext[16:20], off), data, additionalData(out))
 	}
 	ext = out[GroupHeaderBytes:]
 	binary.LittleEndian.PutUint32(ext, checksum(seed, ext[4:]))
@@ -202,11 +252,20 @@ func (c *Codec) unpack(dst, b []byte, nonce uint64, seed uint32, off int64) ([]b
 	return dst, nil
 }
 
+// maxMissing limits the ids that Missing reports.
+const maxMissing = 64
+
+// key returns the key with that id, or notes that it is missing.
 func (c *Codec) key(id uint32) (groupKey, bool) {
-	for _, k := range c.keys {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, k := range c.ring() {
 		if k.id == id {
 			return k, true
 		}
+	}
+	if _, known := c.missing[id]; !known && c.missing != nil && len(c.missing) < maxMissing {
+		c.missing[id] = time.Now()
 	}
 	return groupKey{}, false
 }

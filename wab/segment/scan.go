@@ -42,6 +42,7 @@ type Item struct {
 	Time    int64  // Record: append time of its group, Unix nanoseconds; 0 if the header is damaged
 	Source  record.Source
 	Footer  Footer // Complete
+	Key     uint32 // Locked: the id of the key
 }
 
 const (
@@ -300,7 +301,7 @@ func (s *Scanner) enter(h groupHeader, b []byte, c int64) (Item, bool) {
 		if errors.As(err, &locked) && !s.skipLocked {
 			return Item{
 				Kind: Locked, Off: s.off + c, Len: GroupHeaderBytes + h.body, Index: s.next,
-				Reason: err.Error(),
+				Reason: err.Error(), Key: locked.ID,
 			}, true
 		}
 		s.plain, s.at, s.unpacked, s.skipLocked = plain, 0, err == nil, false

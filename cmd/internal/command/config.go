@@ -25,6 +25,8 @@ type Config struct {
 	// that default in the flag's help.
 	File     func(cmd *cobra.Command) string
 	FileHelp string
+	// Preview, if not nil, prints what a valid configuration would do to the stored data.
+	Preview func(cfg setting.Config, w io.Writer)
 }
 
 // Sampler is a configuration that can print an example of its effect.
@@ -113,10 +115,13 @@ func (c Config) initCommand() *cobra.Command {
 
 func (c Config) checkCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "check", Short: "Check the configuration without touching any data",
+		Use: "check", Short: "Check the configuration without changing any data",
 		Long: "Reports every error, with the line, variable or flag that caused it. Exits with status 2 if there " +
-			"are any. Does not touch data or sockets.",
+			"are any. Changes no data and opens no socket.",
 		Example: "  " + c.name() + " config check --config " + c.FileName,
+	}
+	if c.Preview != nil {
+		cmd.Long += " Also says what the configuration would do to the records in the data directory."
 	}
 	source := c.Source(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -125,6 +130,9 @@ func (c Config) checkCommand() *cobra.Command {
 			return Usage(err)
 		}
 		fmt.Fprintln(cmd.OutOrStdout(), "the configuration is valid")
+		if c.Preview != nil {
+			c.Preview(cfg, cmd.OutOrStdout())
+		}
 		if e, ok := cfg.(Sampler); ok {
 			return e.PrintSample(cmd.OutOrStdout())
 		}

@@ -37,6 +37,8 @@ const (
 func ChangeLetters(ctx context.Context, stores []LetterStore, verb string, change LetterChange) LetterResult {
 	if change.Sink != "" {
 		stores = slices.DeleteFunc(slices.Clone(stores), func(s LetterStore) bool { return s.Sink != change.Sink })
+	} else {
+		stores = configured(stores)
 	}
 	if len(stores) == 0 {
 		return LetterResult{Error: "there is no sink " + strconv.Quote(change.Sink) + ": weir status lists the sinks"}

@@ -4,8 +4,10 @@ package admin
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"net/http/pprof"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -27,15 +29,24 @@ type Options struct {
 	// SetAside makes a dead letter of each record that is in the way of the named sink, or of any sink,
 	// and whose id begins with prefix. It returns their ids.
 	SetAside func(ctx context.Context, sink, prefix string) ([]string, error)
-	Seal     func() error
-	Reload   func(context.Context) (ReloadResult, error)
-	Letters  []LetterStore
+	// Discard gives up the backlog of the named sink, and returns the number of records.
+	Discard func(ctx context.Context, sink string) (uint64, error)
+	Seal    func() error
+	Reload  func(context.Context) (ReloadResult, error)
+	Letters []LetterStore
 }
 
 // LetterStore holds one sink's dead letters.
 type LetterStore struct {
 	Sink string
 	*deadletter.Store
+	// Removed is set if the sink is no longer configured. Its letters are selected only by its name.
+	Removed bool
+}
+
+// configured returns the stores of the sinks that are configured.
+func configured(all []LetterStore) []LetterStore {
+	return slices.DeleteFunc(slices.Clone(all), func(s LetterStore) bool { return s.Removed })
 }
 
 // Handler returns the API. If local is set, it includes the commands and data that are reserved for
@@ -60,7 +71,7 @@ func (o Options) Handler(local bool) http.Handler {
 		httpadmin.JSON(w, st)
 	})
 	mux.HandleFunc("GET /api/v1/history", o.history)
-	cache := letterCache{stores: o.Letters, owner: local}
+	cache := letterCache{stores: configured(o.Letters), owner: local}
 	mux.HandleFunc("GET /api/v1/deadletters", func(w http.ResponseWriter, _ *http.Request) {
 		httpadmin.JSON(w, cache.get())
 	})
@@ -75,7 +86,7 @@ func (o Options) Handler(local bool) http.Handler {
 	return mux
 }
 
-// changeRoutes adds the routes that pause, resume, set a record aside, seal and reload.
+// changeRoutes adds the routes that pause, resume, set a record aside, discard, seal and reload.
 func (o Options) changeRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("POST /api/v1/drain/pause", func(w http.ResponseWriter, r *http.Request) {
 		o.pause(w, r, true, "paused: nothing is delivered until weir drain resume; pushes are still accepted\n")
@@ -94,6 +105,14 @@ func (o Options) changeRoutes(mux *http.ServeMux) {
 			return
 		}
 		httpadmin.Text(w, http.StatusOK, text)
+	})
+	mux.HandleFunc("POST /api/v1/drain/discard", func(w http.ResponseWriter, r *http.Request) {
+		n, err := o.Discard(r.Context(), r.URL.Query().Get("sink"))
+		if err != nil {
+			httpadmin.Text(w, http.StatusConflict, fmt.Sprintf("%d records discarded: %v\n", n, err))
+			return
+		}
+		httpadmin.Text(w, http.StatusOK, fmt.Sprintf("%d records discarded\n", n))
 	})
 	mux.HandleFunc("POST /api/v1/segment/seal", func(w http.ResponseWriter, _ *http.Request) {
 		if err := o.Seal(); err != nil {

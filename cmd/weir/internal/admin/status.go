@@ -43,6 +43,16 @@ type Status struct {
 	HTTPSource  *HTTPSource `json:"http_source,omitempty"` // nil if disabled
 	DeadLetters DeadLetters `json:"dead_letters"`          // summed over all sinks
 	Quarantine  Quarantine  `json:"quarantine"`
+	// MissingKeys holds the ids of the keys that stored records need and that are not configured.
+	MissingKeys []string `json:"missing_keys,omitempty"`
+	// RemovedSinks lists the sinks that are no longer configured and still have dead letters.
+	RemovedSinks []RemovedSink `json:"removed_sinks,omitempty"`
+}
+
+// RemovedSink counts the dead letters of a sink that is no longer configured.
+type RemovedSink struct {
+	Name string `json:"name"`
+	DeadLetters
 }
 
 // Answers holds the answers to an operator's first three questions.
@@ -73,11 +83,17 @@ type SinkState struct {
 	Shards           []SinkShard `json:"shards"`
 	Requeued         Drain       `json:"requeued"`
 	DeadLetters      DeadLetters `json:"dead_letters"`
+	// MaxBacklogBytes is the limit on the backlog, or 0. Refusing is set while pushes are refused for it.
+	MaxBacklogBytes int64 `json:"max_backlog_bytes,omitempty"`
+	Refusing        bool  `json:"refusing,omitempty"`
+	// LastSkip is when the sink last lost its oldest records to the limit.
+	LastSkip *time.Time `json:"last_skip,omitempty"`
 }
 
 // SinkShard is one sink's view of a shard. FoundRecords plus the shard's appended records equals
-// the sink's delivered, dead-lettered, expired and skipped records plus its backlog, once the cursor has
-// caught up. The backlog includes records that are finished behind one that is not, and those that a
+// the sink's delivered, dead-lettered, expired, discarded and skipped records plus its backlog, once the
+// cursor has caught up.
+// The backlog includes records that are finished behind one that is not, and those that a
 // sink that filters by source will skip.
 type SinkShard struct {
 	Shard            int      `json:"shard"`
@@ -171,7 +187,10 @@ type Drain struct {
 	Parked  uint64 `json:"parked_records"`
 	Final   uint64 `json:"final_records"`
 	Expired uint64 `json:"expired_records"`
-	// Skipped counts records from sources that are not routed to the sink.
+	// Discarded counts the records that an operator or the limit on the backlog gave up.
+	Discarded uint64 `json:"discarded_records"`
+	// Skipped counts records from sources that are not routed to the sink, and those that it had
+	// received before its sources changed.
 	Skipped     uint64 `json:"skipped_records"`
 	Batches     uint64 `json:"batches"`
 	Panics      uint64 `json:"sink_panics"`
@@ -245,6 +264,8 @@ type Quarantine struct {
 	Ignored uint64 `json:"ignored_files"`
 	Reports int    `json:"reports"`
 	Kept    int64  `json:"kept_bytes"`
+	// Unreadable counts the segments with records that weir delivers once it can read them.
+	Unreadable int `json:"unreadable_segments"`
 }
 
 // ReloadResult lists the keys that a reload found changed.

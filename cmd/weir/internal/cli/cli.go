@@ -44,7 +44,7 @@ func newRoot(s streams) *cobra.Command {
 	root.SetErr(s.err)
 	root.AddCommand(newRun(s), newPush(s), newHealth(s), newStatus(s), newOpen(s), newReceive(s),
 		configuration.Command(),
-		newDrain(s), newSink(s), newReload(s), newSegment(s), newDeadletter(s), newQuarantine(s))
+		newDrain(s), newSink(s), newReload(s), newSegment(s), newDeadletter(s), newQuarantine(s), newKey(s))
 	command.AddVersion(root, "wire version 1", nil)
 	return root
 }

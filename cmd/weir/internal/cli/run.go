@@ -26,7 +26,7 @@ const (
 // configuration is how the commands find the configuration.
 var configuration = command.Config{
 	Program: "weir run", FileName: "weir.toml", New: func() setting.Config { return new(config.Config) },
-	File: configFile,
+	File: configFile, Preview: preview,
 	FileHelp: "default from WEIR_CONFIG; commands other than run " +
 		"fall back to " + packagedConfig + " if ./weir-data does not exist",
 }

@@ -256,8 +256,10 @@ func printDamage(w io.Writer, d *segfile.Damage) error {
 
 func newSegmentVerify(s streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "verify [SEGMENT...]",
-		Short:   "Verify every record; exit with status 1 if any is damaged",
+		Use:   "verify [SEGMENT...]",
+		Short: "Verify every record; exit with status 1 if any is damaged",
+		Long: "Verifies every record of the log. Without arguments, it also checks that the keys of the dead letters " +
+			"and of quarantined segments are configured. Exits with status 1 if it finds a fault.",
 		Args:    cobra.ArbitraryArgs,
 		Example: "  weir segment verify --data-dir /var/lib/weir",
 	}
@@ -296,6 +298,13 @@ func newSegmentVerify(s streams) *cobra.Command {
 		_ = bar.Finish() // cosmetic
 		if err != nil {
 			return err
+		}
+		if len(args) == 0 {
+			faults, err := verifyKeys(s.out, dir)
+			if err != nil {
+				return err
+			}
+			damages += faults
 		}
 		if *evidence {
 			faults, err := verifyChains(s.out, dir, *heads)

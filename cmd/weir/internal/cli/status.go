@@ -323,7 +323,7 @@ func newDrain(s streams) *cobra.Command {
 		postAndPrint(sub, s, func() string { return "/api/v1/drain/" + verb.use + "?sink=" + url.QueryEscape(*sink) })
 		cmd.AddCommand(sub)
 	}
-	cmd.AddCommand(newDrainWait(s), newDrainSetAside(s))
+	cmd.AddCommand(newDrainWait(s), newDrainSetAside(s), newDrainDiscard(s))
 	return cmd
 }
 
@@ -364,9 +364,15 @@ func newDrainWait(s streams) *cobra.Command {
 				return fmt.Errorf("decode the daemon's response: %w", err)
 			}
 			was, dead := calm, st.DeadLetters
-			calm = st.BacklogRecords == 0 &&
+			for _, r := range st.RemovedSinks {
+				dead.Records, dead.Requeued = dead.Records+r.Records, dead.Requeued+r.Requeued+r.Parked
+			}
+			calm = st.BacklogRecords == 0 && len(st.MissingKeys) == 0 &&
 				!slices.ContainsFunc(st.Sinks, func(k admin.SinkState) bool { return k.Requeued.State == "delivering" })
 			switch {
+			case calm && st.Quarantine.Unreadable > 0:
+				_, err := fmt.Fprintln(s.out, "the backlog is delivered, but unreadable records remain: see weir status")
+				return err
 			case calm && dead.Records == 0:
 				_, err := fmt.Fprintln(s.out, "everything is delivered")
 				return err
@@ -374,6 +380,8 @@ func newDrainWait(s streams) *cobra.Command {
 				_, err := fmt.Fprintf(s.out, "everything is delivered, except %d dead letters; weir retries %d of them\n",
 					dead.Records, dead.Parked+dead.Requeued)
 				return err
+			case len(st.MissingKeys) > 0 && *timeout > 0 && time.Since(begun) > *timeout:
+				return fmt.Errorf("a key is still missing after %v: see weir key list", *timeout)
 			case !calm && *timeout > 0 && time.Since(begun) > *timeout:
 				return fmt.Errorf("%d records are still undelivered after %v: see weir status",
 					st.BacklogRecords+dead.Parked+dead.Requeued, *timeout)
@@ -388,7 +396,7 @@ func newReload(s streams) *cobra.Command {
 		Use: "reload", Short: "Reload the daemon's configuration",
 		Example: "  weir reload\n  weir config check --config /etc/weir/weir.toml && weir reload",
 		Long: "Applies the settings that can change while the daemon runs (log level, delivery, sink options, " +
-			"runtime) and lists those that need a restart. An invalid configuration changes nothing. SIGHUP does " +
+			"keys, runtime) and lists those that need a restart. An invalid configuration changes nothing. SIGHUP does " +
 			"the same and writes the result to the log.",
 	}
 	asJSON := cmd.Flags().Bool("json", false, "print JSON")

@@ -29,7 +29,8 @@ import (
 
 // Config is the whole configuration.
 type Config struct {
-	ShutdownTimeout time.Duration
+	ShutdownTimeout   time.Duration
+	DeliverBeforeExit time.Duration // 0: off
 
 	Socket  ingest.Config
 	Source  Source
@@ -53,6 +54,7 @@ type WAB struct {
 	GroupBytes   int64
 	MaxBytes     int64 // 0: derived from the free space, up to 10 GiB
 	MinFreeBytes int64 // 0: none
+	ReadTimeout  time.Duration
 
 	MaxWriters     int
 	WriterIdleTime time.Duration
@@ -97,9 +99,13 @@ func LoadWithoutDelivery(src setting.Source) (Config, error) {
 // Declare declares every setting.
 func (c *Config) Declare(s *setting.Set) {
 	s.Program, s.Prefix, s.Reload = "weir", "WEIR_", "`weir reload` or SIGHUP"
-	s.Section("", "General settings.").Time("shutdown_timeout", &c.ShutdownTimeout, 10*time.Second,
+	general := s.Section("", "General settings.")
+	general.Time("shutdown_timeout", &c.ShutdownTimeout, 10*time.Second,
 		"Maximum time from SIGTERM to exit. In-flight deliveries get half of "+
 			"it to finish.").AtLeast(time.Second).Reloads()
+	general.Time("deliver_before_exit", &c.DeliverBeforeExit, 0, "On SIGTERM, stop accepting and keep delivering "+
+		"until nothing is left, for at most this long. It adds to shutdown_timeout. 0: leave the backlog for the next "+
+		"start.").Reloads()
 
 	socket := s.Section("socket", "The Unix socket that producers push to.")
 	c.Socket.Declare(socket)
@@ -144,7 +150,7 @@ func (w *WAB) declare(s *setting.Section) {
 	s.Int("shards", &w.Shards, def.Shards, "Number of independent logs. Each connection writes to one. More shards "+
 		"use more cores, but records from different connections are no longer ordered.").Between(1, wab.MaxShards)
 	s.Size("segment_bytes", &w.SegmentBytes, def.SegmentBytes, "Size of a segment file. Segments are preallocated, "+
-		"and space is freed one whole segment at a time.").Between(wab.MinSegmentBytes, 1<<34)
+		"and space is freed one whole segment at a time. At most an eighth of a shard's share of max_bytes is used.").Between(wab.MinSegmentBytes, 1<<34)
 	s.Int("group_records", &w.GroupRecords, def.GroupRecords,
 		"Maximum number of records per fdatasync.").Between(1, 1<<20)
 	s.Size("group_bytes", &w.GroupBytes, def.GroupBytes,
@@ -158,12 +164,18 @@ func (w *WAB) declare(s *setting.Section) {
 		"store their records once. Each takes about 230 bytes of memory.").Between(1, 10_000_000)
 	s.Time("writer_idle_time", &w.WriterIdleTime, def.WriterIdleTime,
 		"How long weir remembers a producer or an idempotency key after its last record.").AtLeast(time.Second)
+	s.Time("read_timeout", &w.ReadTimeout, def.ReadTimeout, "How long delivery waits for a segment that cannot be "+
+		"read, or for a missing key, before it goes on with later records. The others are delivered once they can be "+
+		"read.").AtLeast(time.Millisecond)
 	s.Choice("compression", &w.Compression, "Compression of the log and the dead letters: none or zstd. Older "+
 		"releases of weir cannot read compressed or encrypted data.", "none", "zstd")
 	setup.DeclareSecret(s, "key", "the keys that encrypt the log and the dead letters, 64 hex digits per line",
 		&w.Key.File, &w.Key.Env)
+	s.Key("key_file").Help = "File containing the keys that encrypt the log and the dead letters, 64 hex digits per " +
+		"line, or credential:NAME for a systemd credential. The first key encrypts. A reload reads the keys again, " +
+		"but turning encryption on or off needs a restart."
 	s.Texts("key_command", &w.KeyCommand, nil, "Program that prints the keys, with its arguments, like [\"vault\", "+
-		"\"kv\", \"get\", \"-field=key\", \"secret/weir\"]. weir runs it at startup.")
+		"\"kv\", \"get\", \"-field=key\", \"secret/weir\"]. weir runs it at startup and on reload.")
 	s.Bool("attest", &w.Attest,
 		"Keep a tamper-evident history of sealed segments: a SHA-256 hash chain, whose head weir logs. This costs "+
 			"one extra read of each segment.")
@@ -171,7 +183,21 @@ func (w *WAB) declare(s *setting.Section) {
 
 // Codec reads the current keys and returns the codec that compresses and encrypts the log.
 func (w *WAB) Codec() (*segment.Codec, error) {
-	text, err := w.keys()
+	keys, err := w.Keys()
+	if err != nil {
+		return nil, err
+	}
+	return w.CodecWith(keys)
+}
+
+// CodecWith is like Codec for keys that are already read.
+func (w *WAB) CodecWith(keys [][]byte) (*segment.Codec, error) {
+	return segment.NewCodec(w.Compression == "zstd", keys...)
+}
+
+// Keys reads the current keys.
+func (w *WAB) Keys() ([][]byte, error) {
+	text, err := w.keyText()
 	if err != nil {
 		return nil, err
 	}
@@ -184,14 +210,14 @@ func (w *WAB) Codec() (*segment.Codec, error) {
 		}
 		keys = append(keys, key)
 	}
-	return segment.NewCodec(w.Compression == "zstd", keys...)
+	return keys, nil
 }
 
 // keyCommandTimeout limits how long wab.key_command may run.
 const keyCommandTimeout = 30 * time.Second
 
-// keys returns the keys as text, or "" if none are configured.
-func (w *WAB) keys() (string, error) {
+// keyText returns the keys as text, or "" if none are configured.
+func (w *WAB) keyText() (string, error) {
 	if len(w.KeyCommand) == 0 {
 		text, err := w.Key.Read()
 		if err != nil {

@@ -393,7 +393,7 @@ func TestEncryptionKeySources(t *testing.T) {
 			if err != nil || !codec.Packs() {
 				t.Fatalf("nothing is encrypted: %v", err)
 			}
-			if text, err := tc.wab.keys(); err != nil || strings.TrimSpace(text) != key {
+			if text, err := tc.wab.keyText(); err != nil || strings.TrimSpace(text) != key {
 				t.Errorf("another key, %v", err)
 			}
 		})

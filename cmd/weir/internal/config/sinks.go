@@ -147,7 +147,37 @@ type Sink struct {
 	Name   string
 	Type   string
 	Source []string // sources routed to this sink; empty means all
-	byType map[string]openable
+	// MaxBacklogBytes is 0 if it is not set; see BacklogLimit.
+	MaxBacklogBytes int64
+	WhenFull        string
+	byType          map[string]openable
+}
+
+// The values of Sink.WhenFull.
+const (
+	Refuse     = "refuse"
+	SkipOldest = "skip_oldest"
+)
+
+// BacklogLimit returns the limit on the sink's backlog in a log of at most logBytes, or 0 if there is
+// none. Skipping needs a part of the log to spare, because space is freed by whole segments.
+func (s *Sink) BacklogLimit(logBytes int64) int64 {
+	if s.WhenFull != SkipOldest {
+		return s.MaxBacklogBytes
+	}
+	return min(cmp.Or(s.MaxBacklogBytes, logBytes/2), logBytes/4*3)
+}
+
+// checkLimit refuses a limit that the log would not let the backlog reach.
+func (s *Sink) checkLimit(l *setting.Loader, logBytes int64) {
+	l.If(logBytes > 0 && s.MaxBacklogBytes > min(logBytes, s.BacklogLimit(logBytes)), "sink.max_backlog_bytes",
+		"would have no effect: it must not exceed wab.max_bytes, or three quarters of that with when_full = %q",
+		SkipOldest)
+}
+
+// HasSink reports whether a sink has that name.
+func (c *Config) HasSink(name string) bool {
+	return slices.ContainsFunc(c.AllSinks(), func(s *Sink) bool { return s.Name == name })
 }
 
 // DeadLetterDir returns the sink's dead-letter directory, relative to the data directory.
@@ -227,6 +257,10 @@ func (s *Sink) Declare(set *setting.Set) {
 	section.Texts("source", &s.Source, nil, "For a [[sink]]: the sources whose records it receives, like [\"http\", "+
 		"\"file\"]. The sources are "+strings.Join(sources.Names(), ", ")+". Empty: all. Older releases of weir "+
 		"may be unable to read a log written with this setting.")
+	section.Size("max_backlog_bytes", &s.MaxBacklogBytes, 0, "Limit on the part of the log that waits for this sink. "+
+		"0: wab.max_bytes, or half of that with skip_oldest.").Reloads()
+	section.Choice("when_full", &s.WhenFull, "What happens at max_backlog_bytes. refuse: weir refuses pushes. "+
+		"skip_oldest: the sink loses its oldest records, and the other sinks go on.", Refuse, SkipOldest).Reloads()
 	var addresses []*setting.Key
 	for _, t := range sinkTypes {
 		if t.help == "" {
@@ -290,6 +324,7 @@ func (c *Config) checkSinks(l *setting.Loader) {
 			"requires [[sink]]: replace [sink] with [[sink]], or remove the name")
 		c.Sink.Name = DefaultName
 		c.Sink.check(l, c.WAB.Dir)
+		c.Sink.checkLimit(l, c.WAB.MaxBytes)
 		return
 	}
 	for _, t := range sinkTypes {
@@ -314,6 +349,7 @@ func (c *Config) checkSinks(l *setting.Loader) {
 			part.If(!known, "sink.source", "%q is not one of %s", name, strings.Join(sources.Names(), ", "))
 		}
 		s.check(part, c.WAB.Dir)
+		s.checkLimit(part, c.WAB.MaxBytes)
 	}
 	for _, name := range c.sourcesInUse() {
 		n, _ := sources.Number(name)
@@ -328,10 +364,10 @@ func (c *Config) sinksFor(source string) []*Sink {
 	return slices.DeleteFunc(c.AllSinks(), func(s *Sink) bool { return !c.SourcesFor(s).Has(n) })
 }
 
-// RoutesBySource reports whether any sink filters by source. If so, the log must store each
-// record's source.
-func (c *Config) RoutesBySource() bool {
-	return slices.ContainsFunc(c.Sinks, func(s Sink) bool { return len(s.Source) > 0 })
+// StoresSources reports whether the log must store each record's source: a sink filters by source, or
+// may do so after a restart while records of several sources are still waiting.
+func (c *Config) StoresSources() bool {
+	return len(c.sourcesInUse()) > 1 || slices.ContainsFunc(c.Sinks, func(s Sink) bool { return len(s.Source) > 0 })
 }
 
 // routedSources returns the sources that at least one sink lists. Zero means all.

@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,14 +23,11 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/history"
 	"github.com/weir-agent/weir/cmd/weir/internal/metrics"
-	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/fanout"
 	"github.com/weir-agent/weir/ingest"
 	"github.com/weir-agent/weir/internal/durabledir"
 	"github.com/weir-agent/weir/internal/unixsocket"
 	"github.com/weir-agent/weir/wab"
-	"github.com/weir-agent/weir/wab/quarantine"
-	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"
 )
@@ -61,16 +59,20 @@ type Daemon struct {
 	gogc        int
 	memoryLimit int64
 
-	mu  sync.Mutex
-	cfg config.Config // guarded by mu
+	mu   sync.Mutex
+	cfg  config.Config // guarded by mu
+	keys keyring       // guarded by mu
+	// unlocking holds the keys that were missing, until the dead letters are read again; guarded by mu.
+	unlocking map[uint32]time.Time
 
 	wab        *wab.Log
 	data       *vfs.Dir
-	dirs       []*vfs.Dir     // used by the dead-letter stores and the status
-	codec      *segment.Codec // encodes the log and the dead letters
-	consumers  *fanout.Group  // per-sink cursors, used with [[sink]]
-	deliveries []*delivery    // one per sink, in configuration order
-	lost       <-chan error   // receives the error of a drain that exits unexpectedly
+	dirs       []*vfs.Dir          // used by the dead-letter stores and the status
+	codec      *segment.Codec      // encodes the log and the dead letters
+	consumers  *fanout.Group       // per-sink cursors, used with [[sink]]
+	deliveries []*delivery         // one per sink, in configuration order
+	removed    []admin.LetterStore // of the sinks that are no longer configured
+	lost       <-chan error        // receives the error of a drain that exits unexpectedly
 	trend      trend
 	// stopMetrics flushes and stops the OTLP exporter. It is nil if there is none.
 	stopMetrics func(context.Context) error
@@ -79,8 +81,10 @@ type Daemon struct {
 	admin       *httpadmin.Server
 	quarantined quarantineCache
 	refused     refusals
+	limits      limits
 
 	reloads  chan reloadRequest
+	reloaded chan struct{} // capacity 1; wakes tend
 	stopping chan struct{} // closed when Run stops accepting reloads
 }
 
@@ -99,7 +103,7 @@ func New(o Options) (*Daemon, error) {
 	d := &Daemon{
 		cfg: o.Config, log: slog.New(newLimiter(o.Log.Handler())), unlimited: o.Log, level: o.Level, reread: o.Reread,
 		started: time.Now(), version: o.Version, commit: o.Commit, notify: service.NewNotifier(),
-		reloads: make(chan reloadRequest), stopping: make(chan struct{}),
+		reloads: make(chan reloadRequest), reloaded: make(chan struct{}, 1), stopping: make(chan struct{}),
 		gogc: debug.SetGCPercent(-1), memoryLimit: debug.SetMemoryLimit(-1),
 	}
 	if err := d.reserveDescriptors(o.Config); err != nil {
@@ -164,8 +168,12 @@ func tightenDataDir(cfg *config.Config, log *slog.Logger) {
 }
 
 func (d *Daemon) open(cfg config.Config) error {
-	var err error
-	if d.codec, err = cfg.WAB.Codec(); err != nil {
+	keys, err := cfg.WAB.Keys()
+	if err != nil {
+		return err
+	}
+	d.keys = keyring{keys, len(keys) > 0}
+	if d.codec, err = cfg.WAB.CodecWith(keys); err != nil {
 		return err
 	}
 	if d.wab, err = wab.Open(cfg.WAB.Dir, d.wabOptions(cfg)); err != nil {
@@ -193,6 +201,7 @@ func (d *Daemon) open(cfg config.Config) error {
 		Status: d.Status, History: d.trend.history, Metrics: metrics.Handler(source),
 		Pause:    d.pause,
 		SetAside: d.setAside,
+		Discard:  d.discard,
 		Seal:     d.seal,
 		Reload:   d.Reload,
 		Letters:  d.letters(),
@@ -238,8 +247,9 @@ func (d *Daemon) pause(sink string, yes bool) bool {
 	return found
 }
 
-// letters returns the dead letters of each sink.
-func (d *Daemon) letters() (all []admin.LetterStore) {
+// letters returns the dead letters of each sink, with those of removed sinks first.
+func (d *Daemon) letters() []admin.LetterStore {
+	all := slices.Clone(d.removed)
 	for _, v := range d.deliveries {
 		all = append(all, admin.LetterStore{Sink: v.name, Store: v.dead})
 	}
@@ -257,9 +267,11 @@ func (d *Daemon) openDir(path string) (*vfs.Dir, error) {
 
 // Run serves until ctx is done, then shuts down in order: it stops accepting, replies to every
 // frame it has read, syncs, lets in-flight deliveries finish and stores the cursor. Shutdown takes
-// at most shutdown_timeout.
+// at most shutdown_timeout plus deliver_before_exit.
 func (d *Daemon) Run(ctx context.Context) error {
 	d.logStart()
+	var left remains
+	defer func() { d.logStopped(left) }()
 	var canceledAt atomic.Pointer[time.Time] // when ctx was canceled
 	defer context.AfterFunc(ctx, func() { now := time.Now(); canceledAt.Store(&now) })()
 	watch, unwatch := context.WithCancel(context.WithoutCancel(ctx))
@@ -286,11 +298,7 @@ func (d *Daemon) Run(ctx context.Context) error {
 		d.notify.Watchdog(watchdogCtx, func() { d.Status(true) },
 			func(err error) { d.log.Warn("cannot ping the watchdog", "error", err) })
 	}()
-	reclaimed := make(chan struct{})
-	go func() {
-		defer close(reclaimed)
-		d.reclaim(ctx)
-	}()
+	stopChores, choresDone := d.startChores(ctx)
 	err := d.serve(ctx, serveErrs)
 	close(d.stopping)
 	d.notifyState("STOPPING=1")
@@ -300,11 +308,19 @@ func (d *Daemon) Run(ctx context.Context) error {
 	if at := canceledAt.Load(); at != nil {
 		begun = *at // a reload in progress may have delayed the shutdown
 	}
-	limit, cancel := context.WithDeadline(context.WithoutCancel(ctx), begun.Add(timeout))
+	exit := begun.Add(timeout)
+	err = errors.Join(err, d.stopIntake(exit))
+	if wait, from := d.config().DeliverBeforeExit, time.Now(); wait > 0 && !errors.Is(err, errDrainLost) {
+		d.deliverRest(from.Add(wait), exit.Add(wait))
+		exit = exit.Add(time.Since(from))
+	}
+	stopChores()
+	limit, cancel := context.WithDeadline(context.WithoutCancel(ctx), exit)
 	defer cancel()
-	err = errors.Join(err, d.stop(limit))
+	left, failed := d.stop(limit)
+	err = errors.Join(err, failed)
 	select { // a read may hang
-	case <-reclaimed:
+	case <-choresDone:
 	case <-limit.Done():
 	}
 	stopWatchdog()
@@ -342,39 +358,23 @@ func (d *Daemon) outageSince() (first time.Time) {
 	return first
 }
 
-// reclaim delivers records that were unreadable in an earlier run but are readable now. It requeues
-// them through the dead-letter store, which preserves the ids they were acked with.
-func (d *Daemon) reclaim(ctx context.Context) {
-	n, err := quarantine.Reclaim(d.data, d.codec, func(shard int, records []record.Record) error {
-		for _, v := range d.deliveries {
-			var letters []deadletter.Letter
-			var ids []record.ID
-			for _, r := range records {
-				if !v.sources.Has(r.Source) {
-					continue
-				}
-				ids = append(ids, r.ID)
-				letters = append(letters, deadletter.Letter{
-					Record: r, Shard: shard,
-					Reason: "its segment was temporarily unreadable", Died: time.Now(),
-				})
-			}
-			if err := v.dead.Add(ctx, letters...); err != nil {
-				return err
-			}
-			if _, err := v.dead.Requeue(ctx, ids...); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	if n > 0 {
-		d.log.Info("requeued records that were previously unreadable", "records", n)
+// startChores starts the background work that goes on as long as the drains do.
+func (d *Daemon) startChores(ctx context.Context) (stop func(), done <-chan struct{}) {
+	ctx, stop = context.WithCancel(context.WithoutCancel(ctx))
+	var wg sync.WaitGroup
+	wg.Go(func() { d.tend(ctx) })
+	for _, store := range d.removed {
+		wg.Go(func() { d.forward(ctx, store) })
 	}
-	if err != nil {
-		d.log.Warn("some quarantined segments are unreadable; will retry at the next start", "error",
-			err)
+	for i := range d.deliveries {
+		wg.Go(func() { d.skipOldest(ctx, i) })
 	}
+	ended := make(chan struct{})
+	go func() {
+		wg.Wait()
+		close(ended)
+	}()
+	return stop, ended
 }
 
 // notifyState reports state to the service manager. A failure is only logged.
@@ -386,6 +386,8 @@ func (d *Daemon) notifyState(state string) {
 
 // serve handles reload requests until ctx is done or a component fails.
 func (d *Daemon) serve(ctx context.Context, serveErrs <-chan error) error {
+	tick := time.NewTicker(retryInterval)
+	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
@@ -394,6 +396,10 @@ func (d *Daemon) serve(ctx context.Context, serveErrs <-chan error) error {
 			return err
 		case err := <-d.lost:
 			return err
+		case <-tick.C:
+			if err := d.lookForKeys(); err != nil {
+				return err
+			}
 		case req := <-d.reloads:
 			res, err := d.reload()
 			req.reply <- reloadReply{res, err}
@@ -404,13 +410,20 @@ func (d *Daemon) serve(ctx context.Context, serveErrs <-chan error) error {
 	}
 }
 
-// stop shuts down the components. Intake stops first, so the cursor and the log no longer change
-// when they are closed.
-func (d *Daemon) stop(limit context.Context) error {
+// stopIntake stops accepting records, and replies to those that were read.
+func (d *Daemon) stopIntake(deadline time.Time) error {
+	limit, cancel := context.WithDeadline(context.Background(), deadline)
+	defer cancel()
 	err := errors.Join(d.ingest.Shutdown(limit), d.sources.stop(limit))
 	if err != nil {
 		d.log.Error("some producers did not get a reply before shutdown", "error", err)
 	}
+	return err
+}
+
+// stop shuts down the other components, and counts what is not delivered. Intake has stopped, so the
+// cursor and the log no longer change when they are closed.
+func (d *Daemon) stop(limit context.Context) (left remains, err error) {
 	for _, v := range d.deliveries {
 		v.cancel()
 	}
@@ -422,6 +435,7 @@ func (d *Daemon) stop(limit context.Context) error {
 			v.log.Warn("a delivery did not finish in time; it will be retried at the next start")
 		}
 	}
+	left = d.remaining()
 	err = errors.Join(err, d.admin.Shutdown(limit))
 	if d.stopMetrics != nil {
 		if err := d.stopMetrics(limit); err != nil {
@@ -436,10 +450,7 @@ func (d *Daemon) stop(limit context.Context) error {
 	case <-limit.Done():
 		err = errors.Join(err, errors.New("the log could not be closed in time; acked records are on disk"))
 	}
-	if err == nil {
-		d.log.Info("stopped")
-	}
-	return err
+	return left, err
 }
 
 // release closes everything that is open. It also works on a partly opened daemon.
@@ -464,6 +475,9 @@ func (d *Daemon) release() error {
 	}
 	for _, v := range d.deliveries {
 		errs = append(errs, v.close())
+	}
+	for _, store := range d.removed {
+		errs = append(errs, store.Close())
 	}
 	if d.trend.history != nil {
 		errs = append(errs, d.trend.history.Close())

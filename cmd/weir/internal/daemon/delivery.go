@@ -20,18 +20,21 @@ import (
 // pushing: the old drain stops cleanly and the new one resumes from its cursor. In-flight batches
 // that do not finish in time are resent, as after a restart.
 type delivery struct {
-	name    string // the sink's name
-	sources record.Sources
-	shards  []drain.Shard
-	dead    *deadletter.Store
-	log     *slog.Logger // names the sink if there are several
-	outages *outages
+	name      string // the sink's name
+	sources   record.Sources
+	shards    []drain.Shard
+	dead      *deadletter.Store
+	log       *slog.Logger // names the sink if there are several
+	outages   *outages
+	overLimit chan struct{} // capacity 1; signaled when the backlog is over its limit
 
-	mu     sync.Mutex
-	drain  *drain.Drain // guarded by mu
-	sink   sinks.Sink   // guarded by mu
-	paused bool         // guarded by mu
-	before drain.Stats  // totals of the drains that were replaced; guarded by mu
+	mu        sync.Mutex
+	drain     *drain.Drain    // guarded by mu
+	sink      sinks.Sink      // guarded by mu
+	paused    bool            // guarded by mu
+	running   context.Context // done once drain is told to stop; guarded by mu
+	skippedAt time.Time       // when records were last skipped at the limit; guarded by mu
+	before    drain.Stats     // totals of the drains that were replaced; guarded by mu
 
 	// Owned by the goroutine in Daemon.Run:
 	cancel context.CancelFunc
@@ -51,10 +54,11 @@ func (v *delivery) open(sink sinks.Sink, opts drain.Options) error {
 
 // start runs the drain until cancel is called.
 func (v *delivery) start() {
+	ctx, cancel := context.WithCancel(context.Background())
 	v.mu.Lock()
 	d := v.drain
+	v.running = ctx
 	v.mu.Unlock()
-	ctx, cancel := context.WithCancel(context.Background())
 	v.cancel = cancel
 	go func() {
 		err := d.Run(ctx)
@@ -216,6 +220,7 @@ func addTotals(s *drain.ShardStats, b drain.ShardStats) {
 	s.Final += b.Final
 	s.Expired += b.Expired
 	s.Skipped += b.Skipped
+	s.Discarded += b.Discarded
 	s.Batches += b.Batches
 	s.Attempts += b.Attempts
 	s.Failures += b.Failures

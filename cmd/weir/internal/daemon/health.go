@@ -126,6 +126,11 @@ func checkHealth(st *admin.Status, frameBytes int64) {
 			warn("delivery to sink %[1]s is paused by an operator. To resume, run: weir drain resume --sink-name %[1]s",
 				s.Name)
 		}
+		if s.Refusing {
+			notReady("the backlog of sink %s has reached its limit of %s (max_backlog_bytes): pushes are refused until "+
+				"it delivers. To give up its backlog, run: weir drain discard --sink-name %[1]s", s.Name,
+				units.RoundSize(s.MaxBacklogBytes))
+		}
 		if s.HoldsSpace {
 			holder = fmt.Sprintf(". Sink %s has the largest backlog: %d records", s.Name, s.BacklogRecords)
 		}
@@ -153,6 +158,15 @@ func checkHealth(st *admin.Status, frameBytes int64) {
 	}
 	if n := st.DeadLetters.Final; n > 0 {
 		warn("%d records were rejected by the endpoint and are kept as dead letters. Run: weir deadletter list", n)
+	}
+	for _, r := range st.RemovedSinks {
+		if r.Final > 0 {
+			warn("the removed sink %s has %d dead letters. To give them to the sinks that take their source, run: weir "+
+				"deadletter requeue --all --sink-name %[1]s", r.Name, r.Final)
+		}
+	}
+	if len(st.MissingKeys) > 0 {
+		warn("stored records need a key that is not configured: %s. Run: weir key list", strings.Join(st.MissingKeys, ", "))
 	}
 	if st.DeadLetters.Damages > 0 {
 		warn("the dead-letter store has %d damaged regions; dead letters may be missing", st.DeadLetters.Damages)

@@ -67,26 +67,38 @@ func (d *Daemon) reload() (admin.ReloadResult, error) {
 	if (len(next.Sinks) > 0) != (len(current.Sinks) > 0) {                  // from [sink] to [[sink]] or back
 		next.Sink = current.Sink
 	}
+	keys, err := d.nextKeys(&current.WAB, &next.WAB)
+	if err != nil {
+		return admin.ReloadResult{}, fmt.Errorf("reload: nothing was changed: %w", err)
+	}
 	changed, restart := setting.Update(&current, &next)
 	res.Changed, res.NeedRestart = append(res.Changed, changed...), append(res.NeedRestart, restart...)
-	if err := d.restartDeliveries(next, changed); err != nil {
+	if err := d.restartDeliveries(next, changed, false); err != nil {
 		return admin.ReloadResult{}, fmt.Errorf("reload: %w", err)
 	}
 	d.mu.Lock()
 	d.cfg = next
 	d.mu.Unlock()
 	d.tune(next)
+	d.limits.remeasure()
+	defer signal(d.reloaded)
+	if keys != nil {
+		res.Changed = append(res.Changed, "wab.keys")
+		if err := d.useKeys(keys); err != nil {
+			return admin.ReloadResult{}, fmt.Errorf("reload: %w", err)
+		}
+	}
 	d.log.Info("configuration reloaded", "changed", strings.Join(res.Changed, " "), "need_restart",
 		strings.Join(res.NeedRestart, " "))
 	return res, nil
 }
 
-// restartDeliveries replaces the drains and sinks that the changed keys affect.
-func (d *Daemon) restartDeliveries(cfg config.Config, changed []string) error {
+// restartDeliveries replaces the drains and sinks that the changed keys affect, or all drains.
+func (d *Daemon) restartDeliveries(cfg config.Config, changed []string, all bool) error {
 	begins := func(prefix string) bool {
 		return slices.ContainsFunc(changed, func(key string) bool { return strings.HasPrefix(key, prefix) })
 	}
-	all := begins("drain.") || begins("shutdown_timeout")
+	all = all || begins("drain.") || begins("shutdown_timeout")
 	fresh := make([]sinks.Sink, len(d.deliveries)) // nil keeps the current sink
 	for i, s := range cfg.AllSinks() {
 		section := "sink."

@@ -2,14 +2,18 @@ package daemon
 
 import (
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/histogram"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/quarantine"
+	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
@@ -27,10 +31,22 @@ func (d *Daemon) Status(owner bool) admin.Status {
 	}
 	// Both stay 0 if the file system does not report them.
 	st.FreeBytes, st.DiskBytes, _ = d.data.Space()
+	// Records move from the log to quarantine and to dead letters. Looking in that order misses none.
+	var logs []wab.Stats
+	for _, s := range d.wab.Shards() {
+		logs = append(logs, s.Stats())
+	}
+	st.Quarantine, st.MissingKeys = d.quarantined.get(d.data), d.missingKeys()
+	for _, store := range d.removed {
+		if letters := lettersStatus(store.Stats()); letters.Records > 0 {
+			st.RemovedSinks = append(st.RemovedSinks, admin.RemovedSink{Name: store.Sink, DeadLetters: letters})
+		}
+	}
 	for i, s := range cfg.AllSinks() {
 		state := d.deliveries[i].status(cfg.Drain.Linger, owner)
 		state.Sink = admin.Sink{Type: s.Type, Target: s.Target(), Identity: d.deliveries[i].identity()}
-		state.Sources = s.Source
+		state.Sources, state.MaxBacklogBytes = s.Source, s.BacklogLimit(st.MaxBytes)
+		state.Refusing = s.WhenFull == config.Refuse && s.MaxBacklogBytes > 0 && state.BacklogBytes >= s.MaxBacklogBytes
 		st.Sinks = append(st.Sinks, state)
 		addLetters(&st.DeadLetters, state.DeadLetters)
 	}
@@ -39,7 +55,7 @@ func (d *Daemon) Status(owner bool) admin.Status {
 	st.Sink, st.Requeued = first.Sink, first.Requeued
 	st.Paused = !slices.ContainsFunc(st.Sinks, func(s admin.SinkState) bool { return !s.Paused })
 	for i, s := range d.wab.Shards() {
-		w := s.Stats()
+		w := logs[i]
 		sh := shardStatus(w)
 		sh.Drain = first.Shards[i].Drain
 		if len(st.Sinks) == 1 {
@@ -64,7 +80,6 @@ func (d *Daemon) Status(owner bool) admin.Status {
 		st.Writers.MaybeDuplicate += w.UncertainRecords
 	}
 	st.Writers.Known, st.Writers.Displaced = d.wab.Writers()
-	st.Quarantine.Reports, st.Quarantine.Kept = d.quarantined.get(d.data, st.Quarantine.Damaged)
 	refused := uint64(0)
 	for i := range st.Shards {
 		refused += st.Shards[i].RefusedRecords
@@ -90,19 +105,23 @@ func redactErrors(st *drain.Stats) {
 
 // status returns the delivery's progress. The caller fills in the description of the sink.
 func (v *delivery) status(linger time.Duration, owner bool) admin.SinkState {
-	drained, dead := v.stats(), v.dead.Stats()
+	var logs []wab.Stats
+	for _, s := range v.shards {
+		logs = append(logs, s.Stats())
+	}
+	drained := v.stats()
 	if !owner {
 		redactErrors(&drained)
 	}
 	st := admin.SinkState{
 		Name: v.name, Paused: drained.Paused, Requeued: drainStatus(drained.Requeued),
-		DeadLetters: admin.DeadLetters{
-			Records: dead.Letters, Requeued: dead.Requeued, Bytes: dead.Bytes, MaxBytes: dead.MaxBytes,
-			Damages: dead.Damages, Parked: dead.Parked, Final: dead.Letters - dead.Requeued - dead.Parked,
-		},
+		DeadLetters: lettersStatus(v.dead.Stats()),
 	}
-	for i, s := range v.shards {
-		w, dr := s.Stats(), drained.Shards[i]
+	v.mu.Lock()
+	st.LastSkip = timeOrNil(v.skippedAt)
+	v.mu.Unlock()
+	for i, w := range logs {
+		dr := drained.Shards[i]
 		sh := admin.SinkShard{
 			Shard: w.Shard, Confirmed: admin.Position(w.Confirmed),
 			FoundRecords:   w.FoundRecords - min(w.FoundRecords, dr.FinishedEarlier),
@@ -117,6 +136,13 @@ func (v *delivery) status(linger time.Duration, owner bool) admin.SinkState {
 		st.OldestAgeSeconds = max(st.OldestAgeSeconds, sh.OldestAgeSeconds)
 	}
 	return st
+}
+
+func lettersStatus(dead deadletter.Stats) admin.DeadLetters {
+	return admin.DeadLetters{
+		Records: dead.Letters, Requeued: dead.Requeued, Bytes: dead.Bytes, MaxBytes: dead.MaxBytes,
+		Damages: dead.Damages, Parked: dead.Parked, Final: dead.Letters - dead.Requeued - dead.Parked,
+	}
 }
 
 // markLargestBacklog sets HoldsSpace on the sink with the largest backlog.
@@ -140,32 +166,38 @@ func addLetters(sum *admin.DeadLetters, one admin.DeadLetters) {
 	sum.Damages += one.Damages
 }
 
-// quarantineCache caches the number and size of the quarantine reports. It is refreshed when new
-// damage is found or an operator deletes files.
+// quarantineCache caches what the quarantine holds, until the names of its files change.
 type quarantineCache struct {
-	mu      sync.Mutex
-	files   int
-	damaged uint64
-	reports int
-	bytes   int64
+	mu    sync.Mutex
+	files uint64 // their fingerprint
+	held  admin.Quarantine
 }
 
-func (k *quarantineCache) get(data *vfs.Dir, damaged uint64) (reports int, bytes int64) {
+func (k *quarantineCache) get(data *vfs.Dir) admin.Quarantine {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	files, _ := data.ReadDir(quarantine.Dir) // List reports the error
-	if len(files) == k.files && damaged == k.damaged {
-		return k.reports, k.bytes
+	if fingerprint(files) == k.files {
+		return k.held
 	}
 	all, err := quarantine.List(data)
 	if err != nil {
-		return k.reports, k.bytes // the next call retries
+		return k.held // the next call retries
 	}
-	k.files, k.damaged, k.reports, k.bytes = len(files), damaged, len(all), 0
+	unreadable := map[string]bool{} // by address, without the suffix
+	k.files, k.held = fingerprint(files), admin.Quarantine{Reports: len(all)}
 	for _, q := range all {
-		k.bytes += q.Kept
+		if k.held.Kept += q.Kept; q.Unreadable {
+			unreadable[strings.TrimSuffix(q.Segment, segfile.SealedSuffix)] = true
+		}
 	}
-	return k.reports, k.bytes
+	for _, f := range files {
+		if flat, ok := strings.CutSuffix(f.Name, ".segment"); ok {
+			unreadable[strings.Replace(flat, "-", "/", 1)] = true
+		}
+	}
+	k.held.Unreadable = len(unreadable)
+	return k.held
 }
 
 func segmentStatus(seg wab.SegmentState) admin.Segment {
@@ -218,7 +250,7 @@ func drainStatus(dr drain.ShardStats) admin.Drain {
 		State: dr.State.String(), InFlight: dr.InFlight, LastError: dr.LastError,
 		LastErrorTime: timeOrNil(dr.LastErrorAt), NextAttempt: timeOrNil(dr.NextAttempt),
 		Delivered: dr.Delivered, Retried: dr.Retried, DeadLettered: dr.DeadLettered, Expired: dr.Expired,
-		Skipped: dr.Skipped, Parked: dr.Parked, Final: dr.Final,
+		Skipped: dr.Skipped, Discarded: dr.Discarded, Parked: dr.Parked, Final: dr.Final,
 		Trouble: string(dr.Trouble), RequestRecords: dr.RequestRecords,
 		Batches: dr.Batches,
 		Panics:  dr.SinkPanics + dr.LoopPanics, BadOutcomes: dr.BadOutcomes, Timeouts: dr.Timeouts,

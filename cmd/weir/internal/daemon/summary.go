@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,6 +18,8 @@ const (
 	outageBad = time.Minute
 	// The level is "bad" if the log will be full within fullBad, and "warn" if within fullWarn.
 	fullBad, fullWarn = time.Hour, 24 * time.Hour
+	// skipBad is how long the level stays "bad" after a sink skipped records at its limit.
+	skipBad = time.Hour
 	// maxRestartGap is the longest downtime of weir across which an outage counts as the same one.
 	maxRestartGap = 5 * time.Minute
 	// trendSpan is the window for measuring the log's growth.
@@ -55,7 +58,7 @@ func since(t, now time.Time) string {
 // refusing reports whether pushes are refused. A failed delivery also clears Ready, but does not
 // affect pushes.
 func refusing(st *admin.Status) bool {
-	return st.Full || st.LowSpace ||
+	return st.Full || st.LowSpace || slices.ContainsFunc(st.Sinks, func(s admin.SinkState) bool { return s.Refusing }) ||
 		slices.ContainsFunc(st.Shards, func(s admin.Shard) bool { return s.Writable && !s.Accepting })
 }
 
@@ -70,7 +73,49 @@ func accepted(st *admin.Status, s situation) admin.Answer {
 	return a
 }
 
+// delivered adds to the progress of the drains what they do not see: records that need a key, were
+// given up, or belong to no sink.
 func delivered(st *admin.Status, s situation) admin.Answer {
+	a := progress(st, s)
+	if len(st.MissingKeys) > 0 {
+		return admin.Answer{
+			Level: "bad", Text: "Records are waiting for the missing key " + strings.Join(st.MissingKeys, " and ") + ".",
+			More: "Put it back among the keys and run: weir reload. To see what needs it, run: weir key list",
+		}
+	}
+	var discarded, orphans int64
+	for i := range st.Sinks {
+		sink, n := &st.Sinks[i], int64(0)
+		for _, sh := range sink.Shards {
+			n += int64(sh.Drain.Discarded)
+		}
+		if discarded += n; sink.LastSkip != nil && s.now.Sub(*sink.LastSkip) < skipBad {
+			return admin.Answer{
+				Level: "bad", Text: fmt.Sprintf("Sink %s has lost %d records to the limit on its backlog.", sink.Name, n),
+				More: fmt.Sprintf("It last skipped its oldest records at %s. %s", sink.LastSkip.Format("15:04"),
+					cmp.Or(a.More, "It is delivering the others")),
+			}
+		}
+	}
+	for _, r := range st.RemovedSinks {
+		orphans += r.Records
+	}
+	switch {
+	case a.Level != "good":
+	case st.Quarantine.Unreadable > 0:
+		return admin.Answer{
+			Level: "warn", Text: fmt.Sprintf("Records in %d segments could not be read.", st.Quarantine.Unreadable),
+			More: "weir delivers them once it can, and tries again on weir reload. See weir quarantine list",
+		}
+	case orphans > 0:
+		return admin.Answer{Level: "warn", Text: fmt.Sprintf("Removed sinks have left %d dead letters.", orphans)}
+	case discarded > 0 && st.BacklogRecords == 0:
+		a.Text = fmt.Sprintf("%d records were discarded; the others have been delivered.", discarded)
+	}
+	return a
+}
+
+func progress(st *admin.Status, s situation) admin.Answer {
 	bad, all, worst := 0, 0, admin.Drain{}
 	var failing []string // sink names
 	for i := range st.Sinks {

@@ -151,7 +151,7 @@ func TestQuarantineWarningEndsWhenReportsAreDeleted(t *testing.T) {
 	}
 	var cache quarantineCache
 	for _, want := range []int{1, 0} {
-		if got, _ := cache.get(data, 1); got != want {
+		if got := cache.get(data).Reports; got != want {
 			t.Errorf("got %d reports, want %d", got, want)
 		}
 		if err := os.RemoveAll(filepath.Join(dir, quarantine.Dir)); err != nil {

@@ -1,10 +1,8 @@
 package daemon
 
 import (
-	"errors"
 	"fmt"
 	"path/filepath"
-	"slices"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/drain/deadletter"
@@ -12,8 +10,8 @@ import (
 	"github.com/weir-agent/weir/ingest"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/chain"
+	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segfile"
-	"github.com/weir-agent/weir/wab/vfs"
 )
 
 func (d *Daemon) wabOptions(cfg config.Config) wab.Options {
@@ -25,7 +23,7 @@ func (d *Daemon) wabOptions(cfg config.Config) wab.Options {
 	return wab.Options{
 		Shards: c.Shards, SegmentBytes: c.SegmentBytes, GroupRecords: c.GroupRecords, GroupBytes: c.GroupBytes,
 		MaxBytes: c.MaxBytes, MinFreeBytes: free, Codec: d.codec,
-		Sources: cfg.RoutesBySource(), Attest: c.Attest,
+		Sources: cfg.StoresSources(), Attest: c.Attest, ReadTimeout: c.ReadTimeout, Admit: d.admit,
 		MaxWriters: c.MaxWriters, WriterIdleTime: c.WriterIdleTime,
 		Observer: wab.Observer{
 			Failed: func(shard int, step string, err error) {
@@ -38,6 +36,11 @@ func (d *Daemon) wabOptions(cfg config.Config) wab.Options {
 				d.log.Info("log operation recovered", "shard", shard, "step", step)
 			},
 			Damaged: func(shard int, dmg segfile.Damage) {
+				if dmg.Unreadable {
+					d.log.Error("skipped unreadable records; they are delivered once they can be read", "shard", shard,
+						"segment", dmg.Segment, "records", dmg.Lost, "reason", dmg.Reason)
+					return
+				}
 				d.log.Error("skipped damaged data; a copy is in quarantine", "shard", shard, "segment",
 					dmg.Segment,
 					"offset", dmg.Offset, "bytes", dmg.Length, "records_lost", dmg.Lost, "reason", dmg.Reason)
@@ -54,6 +57,7 @@ func (d *Daemon) openDeliveries(cfg config.Config) error {
 	for _, s := range cfg.AllSinks() {
 		v := &delivery{
 			name: s.Name, sources: cfg.SourcesFor(s), log: d.log, ended: make(chan error, 1), lost: lost,
+			overLimit: make(chan struct{}, 1),
 		}
 		outageLog := d.unlimited
 		if several {
@@ -69,7 +73,7 @@ func (d *Daemon) openDeliveries(cfg config.Config) error {
 		v.outages = newOutages(outageLog, v.lastError)
 		d.deliveries = append(d.deliveries, v)
 		var err error
-		if v.dead, err = d.openDeadLetters(cfg, s); err != nil {
+		if v.dead, err = d.openDeadLetters(cfg, filepath.Join(cfg.WAB.Dir, s.DeadLetterDir())); err != nil {
 			return err
 		}
 		sink, err := s.Open()
@@ -81,62 +85,32 @@ func (d *Daemon) openDeliveries(cfg config.Config) error {
 		}
 	}
 	d.lost = lost
-	return d.warnOrphanedLetters(cfg)
-}
-
-// warnOrphanedLetters warns about dead letters whose sink is no longer configured.
-func (d *Daemon) warnOrphanedLetters(cfg config.Config) error {
-	entries, err := d.data.ReadDir(".")
-	if err != nil {
-		return err
-	}
-	for _, e := range entries {
-		name, ok := config.ParseDeadLetterDir(e.Name)
-		if !ok || slices.ContainsFunc(cfg.AllSinks(), func(s *config.Sink) bool { return s.Name == name }) {
-			continue
-		}
-		dir, err := vfs.OpenDir(filepath.Join(cfg.WAB.Dir, e.Name))
-		if err != nil {
-			return fmt.Errorf("dead letters: %w", err)
-		}
-		store, err := deadletter.Open(dir, deadletter.Options{Codec: d.codec, ReadOnly: true})
-		if err != nil {
-			d.log.Warn("cannot read the dead letters of a removed sink", "sink", name, "error",
-				errors.Join(err, dir.Close()))
-			continue
-		}
-		if n := store.Stats().Letters; n > 0 {
-			d.log.Warn("a removed sink still has dead letters; a sink configured with the same name will inherit them",
-				"sink", name, "letters", n, "command", "weir deadletter list --sink-name "+name)
-		}
-		if err := errors.Join(store.Close(), dir.Close()); err != nil {
-			return fmt.Errorf("dead letters: %w", err)
-		}
-	}
-	return nil
+	d.rerouteLetters()
+	return d.openRemoved(cfg)
 }
 
 // openConsumers opens the cursors of each [[sink]], and warns about sinks that were removed.
 func (d *Daemon) openConsumers(cfg config.Config) {
 	var names []string
+	sources := map[string]record.Sources{}
 	for i := range cfg.Sinks {
 		names = append(names, cfg.Sinks[i].Name)
+		sources[cfg.Sinks[i].Name] = cfg.SourcesFor(&cfg.Sinks[i])
 	}
 	d.consumers = fanout.Open(fanout.Options{
-		FS: d.data, Log: d.wab, Names: names,
+		FS: d.data, Log: d.wab, Names: names, Sources: sources,
 		Failed: func(name string, shard int, err error) {
 			d.log.Warn("cannot read or store a sink's cursor; more records may be redelivered after a restart",
 				"sink", name, "shard", shard, "error", err)
 		},
 	})
 	for _, r := range d.consumers.Removed() {
-		d.log.Warn("a sink was removed from the configuration; its backlog is delivered only to the remaining sinks",
-			"sink", r.Name, "records", r.Records)
+		d.unlimited.Warn("a sink was removed from the configuration; its backlog goes to the sinks that take its "+
+			"sources", "sink", r.Name, "records", r.Records)
 	}
 }
 
-func (d *Daemon) openDeadLetters(cfg config.Config, s *config.Sink) (*deadletter.Store, error) {
-	path := filepath.Join(cfg.WAB.Dir, s.DeadLetterDir())
+func (d *Daemon) openDeadLetters(cfg config.Config, path string) (*deadletter.Store, error) {
 	if err := makeDataDir(path); err != nil {
 		return nil, err
 	}

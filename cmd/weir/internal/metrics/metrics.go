@@ -103,6 +103,7 @@ var series = []seriesDef{
 	},
 	{"weir_http_memory_bytes", "Memory used by requests to the HTTP source.", nil},
 	{"weir_quarantine_reports", "Copies of damaged data in quarantine.", nil},
+	{"weir_missing_keys", "Keys that stored records need and that are not configured.", nil},
 	{"weir_quarantine_bytes", "Size of the copies in quarantine.", nil},
 	{"weir_file_system_free_bytes", "Free space in the data directory's file system.", nil},
 	{"weir_ack_seconds", "Time from the arrival of a frame to its reply, counted per record.", nil},
@@ -135,6 +136,10 @@ var sinkSeries = []seriesDef{
 	{
 		"weir_skipped_records_total",
 		"Records skipped because their source is not routed to this sink.",
+		[]string{"shard"},
+	},
+	{
+		"weir_discarded_records_total", "Records given up at the limit on the sink's backlog, or by weir drain discard.",
 		[]string{"shard"},
 	},
 	{"weir_batches_total", "Batches that were confirmed.", []string{"shard"}},
@@ -233,6 +238,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	count("weir_quarantined_records_total", uint64(st.Quarantine.Lost))
 	gauge("weir_ignored_files", float64(st.Quarantine.Ignored))
 	gauge("weir_quarantine_reports", float64(st.Quarantine.Reports))
+	gauge("weir_missing_keys", float64(len(st.MissingKeys)))
 	gauge("weir_quarantine_bytes", float64(st.Quarantine.Kept))
 	gauge("weir_file_system_free_bytes", float64(st.FreeBytes))
 	for i, h := range c.src.SyncTimes() {
@@ -291,6 +297,7 @@ func collectSink(s *admin.SinkState, name []string, gauge func(string, float64, 
 		count("weir_final_dead_letters_total", d.Final, labels...)
 		count("weir_expired_records_total", d.Expired, labels...)
 		count("weir_skipped_records_total", d.Skipped, labels...)
+		count("weir_discarded_records_total", d.Discarded, labels...)
 		count("weir_batches_total", d.Batches, labels...)
 		gauge("weir_batches_in_flight", float64(d.InFlight), labels...)
 		count("weir_sink_panics_total", d.Panics, labels...)

@@ -1,0 +1,53 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-agent/weir/cmd/internal/command"
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+)
+
+func newDrainDiscard(s streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "discard", Short: "Give up a sink's backlog permanently",
+		Long: "The sink never gets the records that are waiting for it, and continues with new ones. Other sinks and " +
+			"dead letters are not affected. Without --yes, the command only says how many records that is.",
+		Example: "  weir drain discard --sink-name search --yes",
+	}
+	sink := cmd.Flags().String("sink-name", "", "name of the sink; required if there are several")
+	yes := cmd.Flags().Bool("yes", false, "confirm the loss of the records, which cannot be undone")
+	withDaemon(cmd, func(ctx context.Context, c *adminClient) error {
+		body, err := c.request(ctx, http.MethodGet, "/api/v1/status", nil)
+		if err != nil {
+			return err
+		}
+		var st admin.Status
+		if err := json.Unmarshal(body, &st); err != nil {
+			return fmt.Errorf("decode the daemon's response: %w", err)
+		}
+		i := slices.IndexFunc(st.Sinks, func(k admin.SinkState) bool {
+			return k.Name == *sink || *sink == "" && len(st.Sinks) == 1
+		})
+		if i < 0 {
+			return command.Usage(fmt.Errorf("--sink-name: %q is not one of the sinks that weir status lists", *sink))
+		}
+		if !*yes {
+			return command.Usage(fmt.Errorf("sink %s would never get its backlog of %d records: pass --yes to confirm",
+				st.Sinks[i].Name, st.Sinks[i].BacklogRecords))
+		}
+		c.http.Timeout = 0 // for a sink with sources, the daemon reads the backlog to count its records
+		body, err = c.request(ctx, http.MethodPost, "/api/v1/drain/discard?sink="+url.QueryEscape(st.Sinks[i].Name), nil)
+		if err == nil {
+			_, err = s.out.Write(body)
+		}
+		return err
+	})
+	return cmd
+}

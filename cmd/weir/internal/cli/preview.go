@@ -1,0 +1,110 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"path/filepath"
+	"slices"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/wab/segment"
+	"github.com/weir-agent/weir/wab/vfs"
+)
+
+// preview says what starting with a configuration does to the records in its data directory. It
+// prints nothing if they go where they would have gone.
+func preview(c setting.Config, out io.Writer) {
+	cfg := c.(*config.Config)
+	lines, err := previewLines(cfg)
+	if len(lines) > 0 {
+		fmt.Fprintf(out, "\nFor the records in %s, this configuration means:\n", cfg.WAB.Dir)
+	}
+	for _, line := range lines {
+		fmt.Fprintf(out, "  - %s\n", line)
+	}
+	if err != nil {
+		fmt.Fprintf(out, "\nThe effect on the records in %s is not known: %v\n", cfg.WAB.Dir, err)
+	}
+}
+
+func previewLines(cfg *config.Config) (lines []string, err error) {
+	dir, err := vfs.OpenDir(cfg.WAB.Dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	defer dir.Close() // read-only
+	say := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
+	codec, missing, err := missingKeys(dir, cfg)
+	if err != nil {
+		return nil, err
+	}
+	for _, id := range missing.IDs() {
+		say("the key %s is missing, and is needed by %v. They wait until it is back; see weir key list",
+			inventory.KeyName(id), missing[id])
+	}
+	changes, err := inventory.Changes(dir, cfg, codec)
+	for _, name := range slices.Sorted(maps.Keys(changes)) {
+		if n := changes[name].Loses; n > 0 {
+			say("sink %s will not get %d records that wait for it. They go to the sinks that take their source, "+
+				"unless those have them", name, n)
+		}
+		if n := changes[name].Gains; n > 0 {
+			say("sink %s will also get %d records that are in the log", name, n)
+		}
+	}
+	entries, failed := dir.ReadDir(".")
+	for _, e := range entries {
+		name, ok := config.ParseDeadLetterDir(e.Name)
+		if !ok || !e.Mode.IsDir() || cfg.HasSink(name) {
+			continue
+		}
+		st, unread := letterStats(filepath.Join(cfg.WAB.Dir, e.Name), codec)
+		failed = errors.Join(failed, unread)
+		if n := st.Parked + st.Requeued; n > 0 {
+			say("%d parked or requeued records of sink %s go to the sinks that take their source", n, name)
+		}
+		if n := st.Letters - st.Parked - st.Requeued; n > 0 {
+			say("%d dead letters of sink %s stay until you run weir deadletter requeue or drop with --sink-name %[2]s",
+				n, name)
+		}
+	}
+	return lines, errors.Join(err, failed)
+}
+
+// missingKeys returns the codec for a data directory and the keys that it lacks. It asks for the keys
+// only if something is encrypted, since that may run a program.
+func missingKeys(dir *vfs.Dir, cfg *config.Config) (*segment.Codec, inventory.Uses, error) {
+	uses, err := inventory.Keys(dir, nil, inventory.FirstGroup)
+	if err != nil || len(uses) == 0 {
+		return nil, nil, err
+	}
+	codec, err := cfg.WAB.Codec()
+	if err != nil {
+		return nil, nil, err
+	}
+	if uses, err = inventory.Keys(dir, codec, inventory.FirstGroup); len(uses) > 0 {
+		uses, err = inventory.Keys(dir, codec, inventory.Whole)
+	}
+	return codec, uses, err
+}
+
+func letterStats(path string, codec *segment.Codec) (deadletter.Stats, error) {
+	dir, err := vfs.OpenDir(path)
+	if err != nil {
+		return deadletter.Stats{}, err
+	}
+	defer dir.Close() // read-only
+	store, err := deadletter.Open(dir, deadletter.Options{Codec: codec, ReadOnly: true})
+	if err != nil {
+		return deadletter.Stats{}, err
+	}
+	return store.Stats(), store.Close()
+}

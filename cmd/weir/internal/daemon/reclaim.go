@@ -1,0 +1,72 @@
+package daemon
+
+import (
+	"context"
+	"hash/fnv"
+	"io"
+	"time"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/wab/quarantine"
+	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/vfs"
+)
+
+// reclaimShare keeps rereading the quarantine from taking more than 1/reclaimShare of the time.
+const reclaimShare = 10
+
+// tend delivers skipped records that have become readable, and moves dead letters to the newest key,
+// until ctx is done. It does so at the start and after a reload, and rereads the quarantine whenever
+// that has changed.
+func (d *Daemon) tend(ctx context.Context) {
+	// This makes the codec notice a missing key before delivery gets there. Readers report errors.
+	_, _ = inventory.Keys(d.data, d.codec, inventory.FirstGroup)
+	seen, asked := uint64(0), true
+	for ctx.Err() == nil {
+		begun := time.Now()
+		if asked {
+			d.reencryptLetters(ctx)
+		}
+		files, _ := d.data.ReadDir(quarantine.Dir) // Reclaim reports the error
+		if now := fingerprint(files); asked || now != seen {
+			seen = now
+			d.reclaim(ctx)
+		}
+		select {
+		case <-d.reloaded:
+			asked = true
+		case <-time.After(min(max(retryInterval, reclaimShare*time.Since(begun)), time.Minute)):
+			asked = false
+		case <-ctx.Done():
+		}
+	}
+}
+
+// fingerprint returns a hash of the files' names.
+func fingerprint(files []vfs.Entry) uint64 {
+	h := fnv.New64a()
+	for _, f := range files {
+		io.WriteString(h, f.Name+"/")
+	}
+	return h.Sum64()
+}
+
+// reclaim delivers the records that were skipped as unreadable and can be read now.
+func (d *Daemon) reclaim(ctx context.Context) {
+	n, err := quarantine.Reclaim(d.data, d.codec, func(shard int, records []record.Record) error {
+		letters := make([]deadletter.Letter, len(records))
+		for i, r := range records {
+			letters[i] = deadletter.Letter{
+				Record: r, Shard: shard, Reason: "its segment was temporarily unreadable", Died: time.Now(),
+			}
+		}
+		return d.requeue(ctx, letters, true)
+	})
+	if n > 0 {
+		d.log.Info("requeued records that were previously unreadable", "records", n)
+	}
+	if err != nil && ctx.Err() == nil {
+		d.log.Warn("some quarantined segments are unreadable; will retry at the next reload or start", "error", err)
+	}
+}

@@ -1,0 +1,206 @@
+//go:build linux
+
+package main
+
+import (
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+)
+
+var (
+	histories = flag.Int("histories", 6, "how many histories of an operator to try")
+	firstSeed = flag.Uint64("seed", 1, "the seed of the first history")
+)
+
+// operator changes a site at random, but by the manual.
+type operator struct {
+	*site
+	random  *rand.Rand
+	mislaid []string // keys that were removed although they may be needed
+}
+
+func pick[T any](r *rand.Rand, all ...T) T { return all[r.IntN(len(all))] }
+
+func (o *operator) anySink() string { return pick(o.random, slices.Sorted(maps.Keys(o.sinks))...) }
+
+func (o *operator) anyRoute() []string {
+	return pick(o.random, nil, []string{"socket"}, []string{"socket"}, []string{"http"}, []string{"http"},
+		[]string{"file"}, []string{"http", "file"}, []string{"socket", "file"})
+}
+
+// apply stops or kills the daemon and starts it with the changed setup, in which every source has a sink.
+func (o *operator) apply() {
+	for i, on := range []bool{true, o.http, o.file} {
+		if !on || slices.ContainsFunc(slices.Collect(maps.Values(o.sinks)), func(list []string) bool {
+			return len(list) == 0 || slices.Contains(list, sourceNames[i])
+		}) {
+			continue
+		}
+		sink := o.anySink()
+		o.sinks[sink] = append(slices.Clone(o.sinks[sink]), sourceNames[i])
+	}
+	if o.random.IntN(3) == 0 {
+		o.Kill()
+	} else {
+		o.stop()
+	}
+	o.start()
+}
+
+// applyKeys reloads or restarts.
+func (o *operator) applyKeys() {
+	if *olderProgram == "" && o.random.IntN(2) == 0 {
+		o.reload()
+	} else {
+		o.apply()
+	}
+}
+
+func (o *operator) removeSink(name string) {
+	if delete(o.sinks, name); len(o.sinks) == 0 {
+		o.sinks[pick(o.random, "default", "a", "b")] = nil
+	}
+	o.apply()
+}
+
+func (o *operator) returnKeys() {
+	if len(o.mislaid) > 0 {
+		o.keys, o.mislaid = append(o.keys, o.mislaid...), nil
+		o.applyKeys()
+	}
+}
+
+// actions lists what an operator does, and what happens to a site. Some are there twice, as they are
+// more common.
+var actions = []struct {
+	name string
+	do   func(o *operator)
+}{
+	{"outage", func(o *operator) { o.answer(o.anySink(), http.StatusInternalServerError) }},
+	{"outage", func(o *operator) { o.answer(o.anySink(), pick(o.random, 500, 401, 400)) }},
+	{"recovery", func(o *operator) { o.answer(o.anySink(), 0) }},
+	{"full log", func(o *operator) { o.answer(o.anySink(), http.StatusInternalServerError); o.fill() }},
+	{"restart", (*operator).apply},
+	{"reload", func(o *operator) { o.drain = fmt.Sprintf(`linger = "%dms"`, o.random.IntN(9)); o.reload() }},
+	{"requeue", func(o *operator) { o.try("deadletter requeue --all") }},
+	{"add a sink", func(o *operator) { o.sinks[pick(o.random, "a", "b", "c")] = o.anyRoute(); o.apply() }},
+	{"remove a sink", func(o *operator) { o.removeSink(o.anySink()) }},
+	{"rename a sink", func(o *operator) {
+		old := o.anySink()
+		route := o.sinks[old]
+		delete(o.sinks, old)
+		o.sinks[pick(o.random, "a", "b", "c", "d")] = route
+		o.apply()
+	}},
+	{"reroute", func(o *operator) { o.sinks[o.anySink()] = o.anyRoute(); o.apply() }},
+	{"swap routes", func(o *operator) {
+		a, b := o.anySink(), o.anySink()
+		o.sinks[a], o.sinks[b] = o.sinks[b], o.sinks[a]
+		o.apply()
+	}},
+	{"single sink", func(o *operator) { o.sinks = map[string][]string{"default": nil}; o.apply() }},
+	{"sources", func(o *operator) { o.http, o.file = o.random.IntN(3) > 0, o.random.IntN(3) > 0; o.apply() }},
+	{"shards", func(o *operator) { o.shards = 1 + o.random.IntN(3); o.apply() }},
+	{"compression", func(o *operator) { o.compress = !o.compress; o.apply() }},
+	{"new key", func(o *operator) {
+		o.keys = append([]string{fmt.Sprintf("%064x", o.random.Uint64())}, o.keys...)
+		o.applyKeys()
+	}},
+	{"retire a key", func(o *operator) {
+		all := o.keys
+		if len(all) < 2 {
+			return
+		}
+		o.keys = all[:len(all)-1]
+		o.write()
+		if _, unused := o.try("segment verify"); unused {
+			o.apply()
+		} else {
+			o.keys = all
+			o.write()
+		}
+	}},
+	{"mislay a key", func(o *operator) {
+		if len(o.keys) > 0 {
+			i := o.random.IntN(len(o.keys))
+			o.mislaid, o.keys = append(o.mislaid, o.keys[i]), slices.Delete(o.keys, i, i+1)
+			o.apply()
+		}
+	}},
+	{"return the keys", (*operator).returnKeys},
+	{"discard", func(o *operator) {
+		if sink := o.anySink(); *olderProgram == "" && o.random.IntN(2) == 0 {
+			o.giveUp(sink)
+			o.run("drain discard --yes --sink-name "+sink, "records discarded")
+		}
+	}},
+}
+
+// produce pushes a few records through each source that is on. Now and then one is bad.
+func (o *operator) produce() {
+	for i, on := range []bool{true, o.http, o.file} {
+		if on && o.random.IntN(8) == 0 {
+			o.push(sourceNames[i], "bad", 1, 0)
+		}
+		if on {
+			o.push(sourceNames[i], "good", 1+o.random.IntN(20), o.random.IntN(300))
+		}
+	}
+}
+
+// Whatever an operator does by the manual, every acked record reaches the sinks that kept its source,
+// and at least one that took it. The status never calls it delivered before.
+func TestOperatorHistories(t *testing.T) {
+	var mu sync.Mutex
+	counts := map[string]int{}
+	t.Cleanup(func() { t.Log(counts) })
+	for seed := *firstSeed; seed < *firstSeed+uint64(*histories); seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			o := &operator{
+				site:   newSite(t, map[string][]string{"a": {"socket", "file"}, "b": {"http"}}),
+				random: rand.New(rand.NewPCG(seed, 39)),
+			}
+			if o.random.IntN(3) > 0 {
+				o.keys = []string{strings.Repeat("5a", 32)}
+			}
+			var steps []string
+			defer func() {
+				if t.Failed() {
+					t.Logf("the history: %q", steps)
+				}
+			}()
+			o.answer(o.anySink(), http.StatusInternalServerError)
+			o.start()
+			for range 20 {
+				o.produce()
+				o.look()
+				action := pick(o.random, actions...)
+				steps = append(steps, action.name)
+				action.do(o)
+				o.look()
+			}
+			o.returnKeys()
+			if !o.file { // its last lines may be unread
+				o.file = true
+				o.apply()
+			}
+			got := o.repair()
+			mu.Lock()
+			defer mu.Unlock()
+			for _, name := range steps {
+				counts[name]++
+			}
+			counts["histories"]++
+			counts["acked records"] += got.Acked
+			counts["discarded records"] += got.Kept
+		})
+	}
+}

@@ -1,0 +1,66 @@
+package deadletter
+
+import (
+	"context"
+	"slices"
+)
+
+// Reread reads the files again if a key was missing for one of them, and so finds the letters that
+// the codec has since got the key for.
+func (s *Store) Reread(ctx context.Context) error {
+	if err := s.beginWrite(ctx); err != nil {
+		return err
+	}
+	defer s.endWrite()
+	fresh := &Store{fs: s.fs, opts: s.opts, index: map[key]entry{}}
+	s.mu.Lock()
+	locked := slices.ContainsFunc(s.files, func(f *file) bool { return f.locked })
+	for _, f := range s.files { // with the known sizes: what follows a failed sync is not durable
+		fresh.files = append(fresh.files, &file{number: f.number, name: f.name, size: f.size})
+	}
+	s.mu.Unlock()
+	if !locked {
+		return nil
+	}
+	if err := s.closeOutputLocked(); err != nil {
+		return err
+	}
+	for _, f := range slices.Clone(fresh.files) {
+		if err := fresh.loadFile(f, false); err != nil {
+			return err
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.index, s.files, s.used, s.damages = fresh.index, fresh.files, fresh.used, fresh.damages
+	s.requeued, s.parked = fresh.requeued, fresh.parked
+	s.version++
+	s.changed.Broadcast()
+	return nil
+}
+
+// Rewrite copies the letters to new files and removes the old ones, so that the store needs only the
+// codec's first key. Files that cannot be read stay. So do all of them while a List is in progress;
+// a later change of the store completes the work.
+func (s *Store) Rewrite(ctx context.Context) error {
+	if err := s.beginWrite(ctx); err != nil {
+		return err
+	}
+	err := s.closeOutputLocked()
+	s.mu.Lock()
+	last := s.highest
+	s.rewriteTo = last
+	s.mu.Unlock()
+	s.endWrite()
+	for err == nil { // each round copies a few files, so that other writers get their turn
+		if err = s.beginWrite(ctx); err != nil {
+			break
+		}
+		f := s.nextToCompact()
+		s.endWrite()
+		if f == nil || f.number > last {
+			return s.Stats().CleanError
+		}
+	}
+	return err
+}

@@ -1,0 +1,110 @@
+package cursorfile
+
+import (
+	"encoding/binary"
+	"hash/crc32"
+	"slices"
+
+	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/segfile"
+)
+
+// Route says that a consumer takes the records of a source.
+type Route struct {
+	Source uint64
+	// From is the first position at which the consumer still needs them. The cursor may be later.
+	From segfile.Position
+}
+
+// Version 3 of a slot continues, after the ranges if there are any, with the routes of a consumer. Its
+// cursor has passed the records of all other sources without delivering them. A reader that knows
+// only an earlier version ignores the routes.
+//
+//	0  1  version: 3
+//	1  2  length of the routes in bytes
+//	3  .. for each route three uvarints: the source, and the segment and index of From
+//	.  4  CRC-32C of version 1 of the slot without its checksum, and of the three fields above
+const routesVersion = 3
+
+// encodeRoutes returns the routes of the slot that begins with fields, or nil if there are none.
+func encodeRoutes(fields []byte, routes []Route) []byte {
+	if len(routes) == 0 {
+		return nil
+	}
+	b := []byte{routesVersion, 0, 0}
+	for _, r := range routes {
+		b = binary.AppendUvarint(binary.AppendUvarint(binary.AppendUvarint(b, r.Source), r.From.Segment), r.From.Index)
+	}
+	binary.LittleEndian.PutUint16(b[1:], uint16(len(b)-rangesHeader))
+	return binary.LittleEndian.AppendUint32(b, routesChecksum(fields, b))
+}
+
+func routesChecksum(fields, routes []byte) uint32 {
+	table := crc32.MakeTable(crc32.Castagnoli)
+	return crc32.Update(crc32.Checksum(fields, table), table, routes)
+}
+
+// parseRoutes returns the routes in rest, which follows fields and their checksum. It returns none if
+// they are missing or damaged.
+func parseRoutes(fields, rest []byte) (routes []Route) {
+	end := func() int { return rangesHeader + int(binary.LittleEndian.Uint16(rest[1:])) }
+	if len(rest) >= rangesHeader && rest[0] == rangesVersion {
+		rest = rest[min(end()+4, len(rest)):]
+	}
+	if len(rest) < rangesHeader || rest[0] != routesVersion || len(rest) < end()+4 ||
+		binary.LittleEndian.Uint32(rest[end():]) != routesChecksum(fields, rest[:end()]) {
+		return nil
+	}
+	for b := rest[rangesHeader:end()]; len(b) > 0; {
+		var r Route
+		for _, field := range []*uint64{&r.Source, &r.From.Segment, &r.From.Index} {
+			v, n := binary.Uvarint(b)
+			if n <= 0 {
+				return nil
+			}
+			*field, b = v, b[n:]
+		}
+		routes = append(routes, r)
+	}
+	return routes
+}
+
+// Reroute returns the state of a consumer that takes these sources from here on. oldest is the log's
+// cursor. The consumer needs the records of a source that it did not take before from oldest, and
+// those of the others from where it stopped. A state without routes is taken to have had these sources.
+func (st State) Reroute(sources record.Sources, oldest segfile.Position) State {
+	next := st
+	next.Routes = nil
+	for source := range record.MaxSource + 1 {
+		if !sources.Has(source) {
+			continue
+		}
+		r := Route{Source: uint64(source), From: oldest}
+		if from, taken := st.from(source); !taken {
+			next.Marks, next.Finished = nil, nil // they cover records that were passed over
+		} else if oldest.Before(from) {
+			r.From = from
+		}
+		if len(next.Routes) == 0 || r.From.Before(next.Next) {
+			next.Next = r.From
+		}
+		next.Routes = append(next.Routes, r)
+	}
+	return next
+}
+
+// from returns the first position at which the records of source are needed, and whether they are.
+func (st State) from(source record.Source) (segfile.Position, bool) {
+	i := slices.IndexFunc(st.Routes, func(r Route) bool { return r.Source == uint64(source) })
+	if i >= 0 && st.Next.Before(st.Routes[i].From) {
+		return st.Routes[i].From, true
+	}
+	return st.Next, i >= 0 || len(st.Routes) == 0
+}
+
+// Needs reports whether a consumer in this state has yet to get the record at pos.
+func (st State) Needs(source record.Source, pos segfile.Position) bool {
+	from, taken := st.from(source)
+	return taken && !pos.Before(from) &&
+		!slices.ContainsFunc(st.Finished, func(r Range) bool { return !pos.Before(r.From) && pos.Before(r.To) })
+}

@@ -1,0 +1,97 @@
+package wab_test
+
+import (
+	"bytes"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/quarantine"
+	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/segment"
+	"github.com/weir-agent/weir/wab/vfs/vfstest"
+)
+
+// A missing key costs one wait and one report for each segment. Once it is back, every skipped record
+// is reclaimed once, wherever its segment is and whatever an operator has deleted.
+func TestMissingKeyCostsOneWait(t *testing.T) {
+	const count, groups = 6, 5
+	for name, tc := range map[string]struct {
+		confirm bool     // so the segments move to quarantine
+		deleted []string // suffixes of the files that are deleted there
+	}{
+		"still in the log": {}, "in quarantine": {confirm: true}, "without reports": {true, []string{".json"}},
+		"without lists": {true, []string{".owed"}}, "with neither": {true, []string{".json", ".owed"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				must := func(err error) {
+					t.Helper()
+					if err != nil {
+						t.Fatal(err)
+					}
+				}
+				disk, l, key := vfstest.NewDisk(), NewLedger(), bytes.Repeat([]byte{7}, segment.KeyBytes)
+				start := func(keys ...[]byte) (*wab.Log, *segment.Codec) {
+					codec, err := segment.NewCodec(false, keys...)
+					must(err)
+					log, err := wab.Open("", wab.Options{
+						FS: disk, Codec: codec, Sources: true, SegmentBytes: wab.MinSegmentBytes, MinFreeBytes: -1,
+					})
+					must(err)
+					return log, codec
+				}
+				for range count {
+					log, _ := start(key)
+					for range groups {
+						mustPush(t, l, log.Shards()[0], record.Durable, 100)
+					}
+					closeLog(t, log)
+				}
+				log, codec := start()
+				defer closeLog(t, log)
+				s := log.Shards()[0]
+				mustPush(t, l, s, record.Durable, 100)
+				r := s.NewReader(wab.Position{})
+				defer r.Close()
+				if read, err := r.Next(nil, 100, 1<<20, wab.Position{}); err == nil || len(codec.Missing()) != 1 {
+					t.Fatalf("got %d records, and the missing keys %v", len(read), codec.Missing())
+				}
+				advance(wab.Defaults().ReadTimeout)
+				read, err := r.Next(nil, 100, 1<<20, wab.Position{})
+				if err != nil || len(read) != 1 || reports(t, disk) != count {
+					t.Fatalf("after one wait: %d records, %d reports, %v", len(read), reports(t, disk), err)
+				}
+				if tc.confirm {
+					s.Confirm(r.Position(), nil)
+					advance(time.Minute)
+				}
+				for _, suffix := range tc.deleted {
+					for _, name := range files(t, disk, "quarantine", suffix) {
+						must(disk.Remove(name))
+					}
+				}
+				reclaim := func() {
+					_, err := quarantine.Reclaim(disk, codec, func(_ int, records []record.Record) error {
+						read = append(read, records...)
+						return nil
+					})
+					must(err)
+				}
+				reclaim()
+				must(codec.AddKeys(key))
+				reclaim()
+				s.Confirm(r.Position(), nil)
+				advance(time.Minute)
+				reclaim()
+				if loss, err := l.Check(read, false); err != nil || loss.Missing > 0 || len(read) != count*groups+1 {
+					t.Errorf("got %d records; %d missing, %v", len(read), loss.Missing, err)
+				}
+				if left := files(t, disk, "quarantine", ""); len(left)+len(codec.Missing()) > 0 {
+					t.Errorf("%v is left in quarantine; missing keys: %v", left, codec.Missing())
+				}
+			})
+		})
+	}
+}
