@@ -49,10 +49,13 @@ var edges = map[string][]string{
 	"internal/testclock":  {"internal/launch/launchtest"},
 	"internal/testtier":   {},
 	"internal/units":      {},
+	"internal/secretfile": {},
 	"internal/released":   {}, // only tests
 	"internal/setting":    {"internal/units", "github.com/BurntSushi/toml"},
 
 	// The harness of tests and benchmarks.
+	"internal/setting/settingtest": {"internal/setting"},
+
 	"internal/chart": {},
 	"internal/compattest": {
 		"internal/launch/launchtest", "internal/setting", "github.com/spf13/cobra", "github.com/spf13/pflag",
@@ -78,7 +81,7 @@ var edges = map[string][]string{
 	"sources/httpsource/sendertest": {}, // its test runs the weir program
 	"sources/filesource":            {"sources", "internal/setting"},
 	"sources/tlssource":             {"sinks/setup", "internal/setting", "golang.org/x/sys/unix"},
-	"internal/tlsdial":              {"ingest/frame"},
+	"internal/tlsdial":              {"internal/secretfile", "ingest/frame"},
 
 	"sinks":          {"wab/record"},
 	"sinks/filesink": {"sinks", "internal/ownership", "internal/setting", "wab/record", "wab/vfs"},
@@ -95,7 +98,7 @@ var edges = map[string][]string{
 	"sinks/sinktest": {
 		"internal/launch", "internal/testaddr", "internal/testtier", "sinks", "wab/record", "go.uber.org/goleak",
 	},
-	"sinks/setup": {"internal/setting", "golang.org/x/sys/unix"},
+	"sinks/setup": {"internal/secretfile", "internal/setting", "golang.org/x/sys/unix"},
 	"sinks/internal/auth": {
 		"internal/setting", "sinks", "sinks/setup", "golang.org/x/oauth2/...", "github.com/aws/aws-sdk-go-v2/...",
 		"github.com/aws/smithy-go/...",
@@ -120,6 +123,7 @@ var edges = map[string][]string{
 		"github.com/twmb/franz-go/pkg/kgo", "github.com/twmb/franz-go/pkg/kmsg",
 	},
 	"sinks/pgsink": {
+		"internal/secretfile",
 		"sinks/internal/patience", "sinks/internal/sqlsink",
 		"internal/setting", "sinks", "sinks/setup", "wab/record", "github.com/jackc/pgx/v5",
 		"github.com/jackc/pgx/v5/pgconn",
@@ -169,6 +173,7 @@ var edges = map[string][]string{
 	"weida/sendqueue": {"internal/event", "weida/wire", "weida/transport"},
 	"weida/message":   {"weida/identity", "weida/wire", "weida/transport"},
 	"weida/identity": {
+		"internal/secretfile",
 		"internal/durabledir", "internal/ownership", "weida/transport", "weida/transport/localtransport",
 	},
 
@@ -227,6 +232,7 @@ var edges = map[string][]string{
 	"cmd/internal/service":   {"internal/ownership", "internal/setting", "wab/vfs"},
 	"cmd/internal/httpadmin": {"internal/setting", "internal/unixsocket"},
 	"cmd/weir/internal/config": {
+		"internal/secretfile",
 		"wab/segment", "sinks/setup",
 		"internal/setting", "cmd/internal/httpadmin", "cmd/internal/service", "drain", "ingest", "wab", "sinks",
 		"sinks/clickhousesink", "sinks/filesink",
@@ -294,6 +300,7 @@ var edges = map[string][]string{
 		"weida/broker/wabstore", "weida/cluster", "github.com/prometheus/client_golang/...", "github.com/spf13/cobra",
 	},
 	"cmd/weida/internal/clustercmd": {
+		"internal/secretfile",
 		"internal/durabledir",
 		"cmd/weida/internal/brokerapi", "cmd/weida/internal/exit", "internal/units", "weida/cluster",
 		"github.com/spf13/cobra", "github.com/spf13/pflag",

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +17,7 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/launch"
 )
 
 var oldKey, newKey = strings.Repeat("a1", 32), strings.Repeat("b2", 32)
@@ -397,4 +399,34 @@ func TestReclaimedRecordsWaitForSpace(t *testing.T) {
 	s.keys = []string{newKey, oldKey}
 	s.write()
 	s.repair()
+}
+
+// The secrets of the log, a source and a sink work as Notepad saves them.
+func TestSecretFilesWithAMarkAndCRLF(t *testing.T) {
+	s := newSite(t, map[string][]string{"default": nil})
+	writeFile(t, s.path("token"), "\ufeffs3cret \r\n")
+	writeFile(t, s.path("key"), "\ufeff"+oldKey+"\r\n")
+	source := filepath.Join(s.SocketDir, "http")
+	s.Env = append(s.Env, "WEIR_WAB_KEY_FILE="+s.path("key"), "WEIR_SOURCE_HTTP_TOKEN_FILE="+s.path("token"),
+		"WEIR_SINK_HTTP_TOKEN_FILE="+s.path("token"))
+	got := make(chan string, 1)
+	end := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		select {
+		case got <- r.Header.Get("Authorization"):
+		default:
+		}
+	}))
+	defer end.Close()
+	s.Env = append(s.Env, "WEIR_SINK_HTTP_URL="+end.URL)
+	s.start()
+	req := httptest.NewRequest(http.MethodPost, "http://localhost/", strings.NewReader("a line"))
+	req.RequestURI, req.Header["Authorization"] = "", []string{"Bearer s3cret"}
+	resp, err := launch.Admin(source).Client().Do(req)
+	s.must(err)
+	if resp.Body.Close(); resp.StatusCode != http.StatusOK {
+		t.Fatalf("the source answered %d", resp.StatusCode)
+	}
+	if header := <-got; header != "Bearer s3cret" {
+		t.Errorf("the sink sent %q", header)
+	}
 }

@@ -3,6 +3,7 @@ package setting
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -14,7 +15,6 @@ import (
 type node struct {
 	name     string // quoted if it is not a bare key
 	line     int
-	start    int // offset of the value, or of the table's header
 	value    any
 	children []*node // a table's keys, in line order
 	elements []*node // set for an array of tables
@@ -22,38 +22,104 @@ type node struct {
 
 // parse parses a TOML document.
 func parse(text string) (*node, error) {
-	var top map[string]toml.Primitive
-	md, err := toml.Decode(text, &top)
+	text = strings.TrimPrefix(text, "\ufeff")
+	headers, err := survey(text)
 	if err != nil {
 		return nil, err
 	}
-	root := &node{line: 1, children: children(&md, text, top)}
+	whole, top, err := decode(text, 1)
+	if err != nil {
+		return nil, err
+	}
+	root := &node{line: 1, children: whole.children(top, false)}
 	for _, n := range root.children {
-		if err := n.locateElements(text); err != nil {
+		if _, isArray := n.value.([]map[string]any); !isArray {
+			continue
+		}
+		own := slices.DeleteFunc(slices.Clone(headers), func(h header) bool { return h.name != n.name })
+		if n.elements, err = elements(text, n, own); err != nil {
 			return nil, err
+		} else if n.elements == nil { // all tables get the lines of the last
+			n.elements = whole.tables(top[n.name], n)
+		}
+		if whole.err() != nil {
+			break
 		}
 	}
-	return root, nil
+	return root, whole.err()
 }
 
-// children returns the nodes of a table.
-func children(md *toml.MetaData, text string, table map[string]toml.Primitive) []*node {
+// part is a parsed part of a file.
+type part struct {
+	md    toml.MetaData
+	text  string
+	first int // the number of its first line
+	keys  int // how many nodes were asked for
+}
+
+func decode(text string, first int) (p *part, top map[string]toml.Primitive, err error) {
+	p = &part{text: text, first: first}
+	p.md, err = toml.Decode(text, &top)
+	return p, top, err
+}
+
+func (p *part) err() error {
+	if p.keys > maxPartKeys {
+		return &limitError{p.first, fmt.Sprintf("more than %d keys follow, not counting other [[tables]]", maxPartKeys)}
+	}
+	return nil
+}
+
+// elements returns the tables of the array n, or nil if they cannot be told apart by headers. The
+// library keeps only the last position of each key, so each table is parsed by itself.
+func elements(text string, n *node, headers []header) (all []*node, err error) {
+	if len(headers) != len(n.value.([]map[string]any)) {
+		return nil, nil
+	}
+	for i, h := range headers {
+		end := len(text)
+		if i+1 < len(headers) {
+			end = headers[i+1].offset
+		}
+		p, top, err := decode(text[h.offset:end], h.line)
+		if err != nil {
+			return nil, nil // it contains a table that is valid only in its context
+		}
+		if all = append(all, p.tables(top[n.name], &node{line: h.line})...); p.err() != nil {
+			return nil, p.err()
+		}
+	}
+	return all, nil
+}
+
+// tables returns the nodes of an array of tables, with the line of n.
+func (p *part) tables(array toml.Primitive, n *node) (all []*node) {
+	var subs []map[string]toml.Primitive
+	_ = p.md.PrimitiveDecode(array, &subs)
+	for _, sub := range subs {
+		all = append(all, &node{line: n.line, children: p.children(sub, true)})
+	}
+	return all
+}
+
+// children returns the nodes of a table, and if arrays is set, those in its arrays of tables.
+func (p *part) children(table map[string]toml.Primitive, arrays bool) []*node {
 	var all []*node
-	for name, p := range table {
-		n := &node{name: toml.Key{name}.String()}
+	for name, value := range table {
+		if p.keys++; p.keys > maxPartKeys {
+			break
+		}
+		n := &node{name: toml.Key{name}.String(), line: p.position(value)}
 		// Decoding an already parsed value into its own type cannot fail.
-		_ = md.PrimitiveDecode(p, &n.value)
-		n.line, n.start = position(md, text, p)
+		_ = p.md.PrimitiveDecode(value, &n.value)
 		switch n.value.(type) {
 		case map[string]any:
 			var sub map[string]toml.Primitive
-			_ = md.PrimitiveDecode(p, &sub)
-			n.children = children(md, text, sub)
+			_ = p.md.PrimitiveDecode(value, &sub)
+			n.children = p.children(sub, true)
 		case []map[string]any:
-			var subs []map[string]toml.Primitive
-			_ = md.PrimitiveDecode(p, &subs)
-			for _, sub := range subs {
-				n.elements = append(n.elements, &node{line: n.line, start: n.start, children: children(md, text, sub)})
+			if arrays {
+				n.elements = p.tables(value, n)
 			}
 		}
 		if n.line == 0 && len(n.children) > 0 { // a table without a header of its own
@@ -73,31 +139,14 @@ type positioner struct{}
 
 func (*positioner) UnmarshalTOML(any) error { return errPosition }
 
-// position returns a value's line and offset, or zeros if the library does not know them.
-func position(md *toml.MetaData, text string, p toml.Primitive) (line, start int) {
-	perr, ok := errors.AsType[toml.ParseError](md.PrimitiveDecode(p, new(positioner)))
+// position returns a value's line, or 0 if the library does not know it.
+func (p *part) position(value toml.Primitive) int {
+	perr, ok := errors.AsType[toml.ParseError](p.md.PrimitiveDecode(value, new(positioner)))
 	if !ok || perr.Position.Line == 0 {
-		return 0, 0
+		return 0
 	}
 	// For a multi-line string the library reports the last line, so count from the offset.
-	start = min(perr.Position.Start, len(text))
-	return 1 + strings.Count(text[:start], "\n"), start
-}
-
-// locateElements fixes the line numbers in an array of tables. The library keeps only the last
-// position of each key, so this repeatedly cuts off the last table and parses again.
-func (n *node) locateElements(text string) error {
-	for i := len(n.elements) - 1; i > 0; i-- {
-		text = text[:1+strings.LastIndex(text[:n.elements[i].start], "\n")]
-		var top map[string]toml.Primitive
-		md, err := toml.Decode(text, &top)
-		if err != nil {
-			return err
-		}
-		before := children(&md, text, map[string]toml.Primitive{n.name: top[n.name]})[0]
-		n.elements[i-1] = before.elements[i-1]
-	}
-	return nil
+	return p.first + strings.Count(p.text[:min(perr.Position.Start, len(p.text))], "\n")
 }
 
 // names returns the names of a table's keys, sorted.

@@ -3,6 +3,7 @@ package setting
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
@@ -117,8 +118,8 @@ func (l *Loader) Origin(key string) string { return l.origins[key] }
 
 // SectionOrigin returns where one of the section's keys was set, or "" if none was.
 func (l *Loader) SectionOrigin(section string) string {
-	for _, key := range names(l.keys) {
-		if l.keys[key].Section() == section && l.origins[key] != "" {
+	for _, key := range names(l.origins) {
+		if k := l.keys[key]; k != nil && k.Section() == section && l.origins[key] != "" {
 			return l.origins[key]
 		}
 	}
@@ -166,11 +167,22 @@ func (l *Loader) locate() {
 }
 
 func readFile(path string) (*node, *Fault) {
-	text, err := os.ReadFile(path)
+	var text []byte
+	f, err := os.Open(path)
+	if err == nil {
+		defer f.Close() // read-only
+		text, err = io.ReadAll(io.LimitReader(f, maxFileBytes+1))
+	}
 	if err != nil {
 		return nil, &Fault{Err: fmt.Errorf("configuration: %w", err)}
 	}
+	if len(text) > maxFileBytes {
+		return nil, &Fault{Origin: path, Err: errors.New("the file is larger than 1 MiB, the limit for a configuration")}
+	}
 	root, err := parse(string(text))
+	if limit, ok := errors.AsType[*limitError](err); ok {
+		return nil, &Fault{Origin: fmt.Sprintf("%s:%d", path, limit.line), Err: limit}
+	}
 	if perr, ok := errors.AsType[toml.ParseError](err); ok {
 		return nil, &Fault{Origin: fmt.Sprintf("%s:%d", path, perr.Position.Line), Err: errors.New(perr.Message)}
 	}
@@ -194,6 +206,8 @@ func (l *Loader) readTable(path, prefix string, table *node) {
 			l.readTables(path, tables, n)
 		case tables != nil:
 			l.Fault(origin, key, fmt.Errorf("is a list of tables: write [[%s]] and its keys below", key))
+		case section && n.elements != nil:
+			l.Fault(origin, key, l.notAList(key))
 		case section && n.children != nil:
 			l.origins[key] = origin
 			l.readTable(path, key+".", n)
@@ -201,12 +215,22 @@ func (l *Loader) readTable(path, prefix string, table *node) {
 			l.Fault(origin, key, fmt.Errorf("is a section: write [%s] and its keys below", key))
 		case section: // an empty table
 			l.origins[key] = origin
-		case isTable(n.value):
-			l.Fault(origin, key, l.unknown(key, true))
+		case len(key) > maxNameBytes:
+			l.Fault(origin, strings.ToValidUTF8(key[:maxNameBytes], "")+"…", errors.New("unknown key"))
 		default:
-			l.Fault(origin, key, l.unknown(key, false))
+			l.Fault(origin, key, l.unknown(key, isTable(n.value)))
 		}
 	}
+}
+
+// notAList returns the error for a section that is written as [[name]].
+func (l *Loader) notAList(name string) error {
+	if i := slices.IndexFunc(l.set.sections, func(s *Section) bool {
+		return s.Name == name || strings.HasPrefix(s.Name, name+".")
+	}); l.set.sections[i].Name != name {
+		return fmt.Errorf("is not a list of tables: write a section like [%s]", l.set.sections[i].Name)
+	}
+	return fmt.Errorf("can appear only once: write [%s], with single brackets", name)
 }
 
 func (l *Loader) readTables(path string, t *tables, n *node) {
@@ -251,6 +275,13 @@ func (l *Loader) repeatedOf(name string) *repeated {
 	return nil
 }
 
+const (
+	// maxNameBytes is the length at which an unknown name is cut.
+	maxNameBytes = 100
+	// maxSuggestions is the number of faults after which unknown keys get no suggestion, which is slow.
+	maxSuggestions = 50
+)
+
 // unknown returns the error for an unknown key or section, and suggests the closest match.
 func (l *Loader) unknown(name string, section bool) error {
 	if section {
@@ -262,6 +293,9 @@ func (l *Loader) unknown(name string, section bool) error {
 			return fmt.Errorf("unknown section: did you mean [%s]?", best)
 		}
 		return errors.New("unknown section")
+	}
+	if len(l.parseFaults) > maxSuggestions {
+		return errors.New("unknown key")
 	}
 	last := name[strings.LastIndex(name, ".")+1:]
 	best := Nearest(name, names(l.keys))
@@ -353,6 +387,9 @@ func Nearest(name string, all []string) string {
 	last := name[strings.LastIndexAny(name, "._")+1:]
 	best, at := "", min(4, 2+len(last)/3) // allow typos in about a third of the name
 	for _, one := range all {
+		if max(len(name)-len(one), len(one)-len(name)) >= at {
+			continue
+		}
 		if d := distance(name, one); d < at {
 			best, at = one, d
 		}

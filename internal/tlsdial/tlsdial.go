@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/ingest/frame"
+	"github.com/weir-agent/weir/internal/secretfile"
 )
 
 // Scheme is the prefix that distinguishes a remote address from a socket path.
@@ -30,13 +31,13 @@ func Dial(ctx context.Context, address string) (net.Conn, error) {
 	if _, _, err := net.SplitHostPort(host); err != nil {
 		return nil, fmt.Errorf("%s is not %sHOST:PORT: %w", address, Scheme, err)
 	}
-	cert, err := tls.LoadX509KeyPair(os.Getenv("WEIR_TLS_CERT"), os.Getenv("WEIR_TLS_KEY"))
+	cert, err := loadPair(os.Getenv("WEIR_TLS_CERT"), os.Getenv("WEIR_TLS_KEY"))
 	if err != nil {
 		return nil, fmt.Errorf("WEIR_TLS_CERT, WEIR_TLS_KEY: %w", err)
 	}
 	conf := &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{cert}}
 	if name := os.Getenv("WEIR_TLS_CA"); name != "" {
-		ca, err := os.ReadFile(name)
+		ca, err := secretfile.Read(name)
 		if err != nil {
 			return nil, fmt.Errorf("WEIR_TLS_CA: %w", err)
 		}
@@ -54,6 +55,18 @@ func Dial(ctx context.Context, address string) (net.Conn, error) {
 		return nil, fmt.Errorf("%s did not accept the connection: %w", host, errors.Join(err, nc.Close()))
 	}
 	return nc, nil
+}
+
+func loadPair(certFile, keyFile string) (tls.Certificate, error) {
+	cert, err := secretfile.Read(certFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := secretfile.Read(keyFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(cert, key)
 }
 
 // checkHealth performs a health check. The daemon verifies the client certificate after the client

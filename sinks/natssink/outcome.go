@@ -21,6 +21,20 @@ const (
 	codeAccountResource jetstream.ErrorCode = 10002
 )
 
+// nkeyOption returns the option that logs in with the seed in a file.
+func nkeyOption(file string) (nats.Option, error) {
+	text, err := setup.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	pair, err := nkeys.ParseDecoratedUserNKey(text)
+	if err != nil {
+		return nil, err
+	}
+	public, err := pair.PublicKey()
+	return nats.Nkey(public, pair.Sign), err
+}
+
 // authOptions reads the credential and TLS files and returns the corresponding client options.
 func (o *Options) authOptions() ([]nats.Option, error) {
 	var opts []nats.Option
@@ -41,11 +55,7 @@ func (o *Options) authOptions() ([]nats.Option, error) {
 		}
 		opts = append(opts, nats.UserCredentialBytes(text))
 	case o.NkeyFile != "":
-		path, err := setup.Path(o.NkeyFile)
-		if err != nil {
-			return fail("nkey_file", err)
-		}
-		opt, err := nats.NkeyOptionFromSeed(path)
+		opt, err := nkeyOption(o.NkeyFile)
 		if err != nil {
 			return fail("nkey_file", err)
 		}

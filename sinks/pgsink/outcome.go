@@ -30,14 +30,19 @@ func (s *Sink) connConfig() (*pgx.ConnConfig, error) {
 	if err != nil {
 		return nil, &setup.ConfigError{Section: section, Err: fmt.Errorf("password_file: %w", err)}
 	}
+	files, err := newTLSFiles(o)
+	defer files.remove()
+	if err != nil {
+		return nil, &setup.ConfigError{Section: section, Err: err}
+	}
 	address, sep := o.URL, "?"
 	if strings.Contains(address, "?") {
 		sep = "&"
 	}
 	for _, p := range []struct{ setting, key, value string }{
-		{"ca_file", "sslrootcert", o.CAFile},
-		{"cert_file", "sslcert", o.CertFile},
-		{"key_file", "sslkey", o.KeyFile},
+		{"ca_file", "sslrootcert", files.CAFile},
+		{"cert_file", "sslcert", files.CertFile},
+		{"key_file", "sslkey", files.KeyFile},
 		{"url", "sslmode", o.sslMode()},
 	} {
 		value, err := setup.Path(p.value)
@@ -59,6 +64,7 @@ func (s *Sink) connConfig() (*pgx.ConnConfig, error) {
 	if o.password().Set() {
 		config.Password = password
 	}
+	files.addPair(config)
 	config.ConnectTimeout = o.ConnectTimeout
 	config.DialFunc = s.conns.Dial
 	// This mode leaves no prepared statement on the server, so it works through connection poolers.

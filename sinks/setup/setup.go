@@ -9,17 +9,14 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
 
+	"github.com/weir-agent/weir/internal/secretfile"
 	"github.com/weir-agent/weir/internal/setting"
 )
-
-// maxFileBytes bounds each file that holds a secret or a certificate.
-const maxFileBytes = 1 << 20
 
 // ConfigError is a configuration error found while connecting, in a section's options or in a resource
 // that they refer to. An operator must fix it.
@@ -49,11 +46,15 @@ func DeclareSecret(s *setting.Section, name, what string, file, env *string) {
 // Set reports whether the secret is configured.
 func (s Secret) Set() bool { return s.File != "" || s.Env != "" }
 
-// Check validates the keys NAME_file and NAME_env and adds any errors to f. It does not read the
-// file.
+// Check validates the keys NAME_file and NAME_env and adds any errors to f. The file need not
+// exist yet.
 func (s Secret) Check(f *setting.Faults, name string) {
 	if s.File != "" && s.Env != "" {
 		f.Add(name+"_file", "cannot be combined with %s_env", name)
+	}
+	if path, err := Path(s.File); err == nil {
+		err = secretfile.CheckEncoding(path)
+		f.If(err != nil, name+"_file", "%w", err)
 	}
 	if s.Env != "" && os.Getenv(s.Env) == "" {
 		f.Add(name+"_env", "the variable %s is empty or not set", setting.SafeName(s.Env))
@@ -83,8 +84,9 @@ func Path(name string) (string, error) {
 	return filepath.Join(dir, credential), nil
 }
 
-// ReadFile reads a non-empty file of at most 1 MiB. Its errors never include the contents, and omit
-// the name too if it may be a misplaced secret.
+// ReadFile reads a non-empty text file of at most 1 MiB. It drops a byte order mark, turns CRLF into
+// LF and refuses UTF-16. Its errors never include the contents, and omit the name too if it may be a
+// misplaced secret.
 func ReadFile(name string) ([]byte, error) {
 	path, err := Path(name)
 	if err != nil {
@@ -98,12 +100,9 @@ func ReadFile(name string) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
-	data, err := io.ReadAll(io.LimitReader(f, maxFileBytes+1))
+	data, err := secretfile.ReadOpen(f)
 	if err != nil {
 		return nil, err
-	}
-	if len(data) > maxFileBytes {
-		return nil, fmt.Errorf("%s is larger than 1 MiB", path)
 	}
 	if len(bytes.TrimSpace(data)) == 0 {
 		return nil, fmt.Errorf("%s is empty", path)

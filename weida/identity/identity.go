@@ -15,7 +15,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"math/big"
 	"net"
@@ -23,6 +22,7 @@ import (
 	"runtime"
 	"time"
 
+	"github.com/weir-agent/weir/internal/secretfile"
 	"github.com/weir-agent/weir/weida/transport"
 )
 
@@ -33,9 +33,6 @@ type Fingerprint = transport.Fingerprint
 
 // ParseFingerprint parses the text form of a fingerprint. Its error wraps ErrInvalidFingerprint.
 func ParseFingerprint(s string) (Fingerprint, error) { return transport.ParseFingerprint(s) }
-
-// maxPEMBytes is the maximum size of a certificate or key file.
-const maxPEMBytes = 1 << 20
 
 // IdentitySource supplies an endpoint's identity for each handshake. An *Identity is a fixed
 // source, and an *IdentityDir reloads its file when it changes.
@@ -126,7 +123,7 @@ func newIdentity(cert tls.Certificate) (*Identity, error) {
 
 var errExposedKey = errors.New("a private key must be in a regular file that only its owner can read (mode 0600)")
 
-// readPEMFile reads a file of at most maxPEMBytes. If secret is set, it must be a regular file
+// readPEMFile reads a file of at most 1 MiB. If secret is set, it must be a regular file
 // accessible only to its owner.
 func readPEMFile(path string, secret bool) ([]byte, error) {
 	f, err := os.Open(path)
@@ -143,14 +140,7 @@ func readPEMFile(path string, secret bool) ([]byte, error) {
 	if secret && (!info.Mode().IsRegular() || exposed) {
 		return nil, fmt.Errorf("%s: %w", path, errExposedKey)
 	}
-	data, err := io.ReadAll(io.LimitReader(f, maxPEMBytes+1))
-	if err != nil {
-		return nil, err
-	}
-	if len(data) > maxPEMBytes {
-		return nil, fmt.Errorf("%s: more than %d bytes", path, maxPEMBytes)
-	}
-	return data, nil
+	return secretfile.ReadOpen(f)
 }
 
 // Current returns the identity itself.

@@ -95,7 +95,7 @@ func TestIdentityFromFiles(t *testing.T) {
 	writeFile(t, cert, id.CertificatePEM(), 0o644)
 	writeFile(t, key, id.PEM(), 0o600)
 	writeFile(t, exposed, id.PEM(), 0o640)
-	writeFile(t, huge, append(id.PEM(), make([]byte, maxPEMBytes)...), 0o600)
+	writeFile(t, huge, append(id.PEM(), make([]byte, 1<<20)...), 0o600)
 	tests := []struct {
 		name, cert, key string
 		ok              bool

@@ -151,8 +151,7 @@ func (b *Broker) declare(s *setting.Section) {
 
 func (c *Cluster) declare(s *setting.Section) {
 	s.Text("name", &c.Name, "",
-		"Name of the cluster, like \"orders\". Empty: the broker is standalone, and the rest of the section has "+
-			"no effect.")
+		"Name of the cluster, like \"orders\". Empty: the broker is standalone.")
 	s.Text("node", &c.Node, "", "Name of this node, like \"n1\". Never reuse it for another machine.")
 	s.Text("listen", &c.Listen, "", "host:port at which the other nodes reach this one, over TCP and UDP, like "+
 		"\"10.0.0.1:7444\".")
@@ -168,6 +167,8 @@ func (c *Config) checkCluster(l *setting.Loader) {
 	o := &c.Cluster
 	l.If(!clusterSupport, "cluster.name", "is set, but this binary has no cluster support: build it with -tags cluster")
 	l.If(len(c.Queues) > 0, "queue", "cannot be used in a cluster: create queues with `weida queue create`")
+	l.UnusedKey("broker.min_free_bytes", "cluster.name", "in a cluster: use cluster.max_store")
+	l.UnusedKey("broker.shutdown_timeout", "cluster.name", "in a cluster: remove it")
 	l.If(o.Node == "" || strings.ContainsAny(o.Node, " .*>/\\"), "cluster.node",
 		"%q is not a valid name: use one like \"n1\"",
 		o.Node)
@@ -249,6 +250,9 @@ func (c *Config) Check(l *setting.Loader) {
 		c.checkCluster(l)
 		return
 	}
+	if l.Origin("cluster.name") == "" { // an empty name turns it off on purpose
+		l.Unused("cluster", "cluster.name", "without cluster.name: set that too, or remove the section")
+	}
 	l.If(len(c.Queues) == 0, "queue",
 		"none configured: add a [[queue]] table with path = \"/NAME\", or pass --queue /NAME")
 	for i := range c.Queues {
@@ -293,6 +297,8 @@ func (t *Trust) trust() (*weida.Trust, error) {
 func (c *Config) checkQueue(i int) error {
 	q := &c.Queues[i]
 	f := setting.Complete(fmt.Sprintf("queue[%d]", i), q)
+	f.If(q.MaxDiskBytes != 0 && q.Durability == Memory, "max_disk_bytes",
+		"has no effect on a queue in memory: remove it")
 	if q.MaxDiskBytes == 0 {
 		q.MaxDiskBytes = 6*q.MaxBytes + 128<<20
 	}

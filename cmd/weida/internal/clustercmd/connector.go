@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"os"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
+	"github.com/weir-agent/weir/internal/secretfile"
 	"github.com/weir-agent/weir/weida/cluster"
 )
 
@@ -88,7 +88,7 @@ func readFile(cmd *cobra.Command, flag string, to *string) error {
 	if err != nil || name == "" {
 		return err
 	}
-	content, err := os.ReadFile(name)
+	content, err := secretfile.Read(name)
 	if err != nil {
 		return fmt.Errorf("--%s: %w", flag, err)
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/weir-agent/weir/cmd/internal/service"
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/ingest"
+	"github.com/weir-agent/weir/internal/secretfile"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/sinks/setup"
 	"github.com/weir-agent/weir/sources/tlssource"
@@ -90,6 +91,7 @@ func Load(src setting.Source) (Config, error) {
 func LoadWithoutDelivery(src setting.Source) (Config, error) {
 	var c Config
 	l := setting.Load(&c, src)
+	l.IgnoreUnused()
 	l.Ignore(func(key string) bool {
 		return strings.HasPrefix(key+".", "sink.") && key != "sink.name" || key == "source.http.format"
 	})
@@ -231,6 +233,9 @@ func (w *WAB) keyText() (string, error) {
 	cmd.Stderr = os.Stderr
 	cmd.WaitDelay = time.Second
 	text, err := cmd.Output()
+	if err == nil {
+		text, err = secretfile.Clean(text)
+	}
 	if err == nil && len(bytes.TrimSpace(text)) == 0 {
 		err = errors.New("it printed no key") // the log would not be encrypted
 	}
@@ -252,6 +257,20 @@ func (c *Config) Check(l *setting.Loader) {
 	l.If(c.WAB.Key.File != "" && c.WAB.Key.Env != "", "wab.key_file", "conflicts with key_env: set only one")
 	l.If(len(c.WAB.KeyCommand) > 0 && c.WAB.Key.Set(), "wab.key_command",
 		"conflicts with key_file and key_env: set only one")
+	if path, err := setup.Path(c.WAB.Key.File); err == nil {
+		err = secretfile.CheckEncoding(path)
+		l.If(err != nil, "wab.key_file", "%w", err)
+	}
+	if c.Drain.NeverOvertake && c.Drain.MaxInFlight != 1 {
+		l.UnusedKey("drain.max_in_flight", "drain.never_overtake", "with never_overtake, which allows one batch: remove it")
+	}
+	for _, on := range []struct{ section, key string }{
+		{"listener.tls", "listen"}, {"source.http", "listen"}, {"source.file", "paths"},
+	} {
+		if key := on.section + "." + on.key; l.Origin(key) == "" { // an empty value turns it off on purpose
+			l.Unused(on.section, key, "without "+key+": set that too, or remove the section")
+		}
+	}
 	l.Join(c.Socket.Check())
 	l.Join(c.Drain.Check())
 	c.Admin.Check(l)

@@ -336,7 +336,10 @@ func (c *Config) checkSinks(l *setting.Loader) {
 			}
 		}
 	}
-	l.If(len(c.Sinks) > maxSinks, "sink", "%d sinks are configured; the limit is %d", len(c.Sinks), maxSinks)
+	if len(c.Sinks) > maxSinks {
+		l.Add("sink", "%d sinks are configured; the limit is %d", len(c.Sinks), maxSinks)
+		return
+	}
 	taken := map[string]bool{}
 	for i, part := range l.Parts("sink") {
 		s := &c.Sinks[i]
@@ -413,6 +416,10 @@ func validName(name string) bool {
 func (s *Sink) check(l *setting.Loader, dataDir string) {
 	for _, t := range sinkTypes {
 		o := s.byType[t.name]
+		if _, known := s.byType[s.Type]; known && t.name != s.Type && l.Origin("sink.type") != "" {
+			l.Unused("sink."+t.name, "sink.type", fmt.Sprintf("because sink.type is %q: remove the section, or "+
+				"give each destination its own [[sink]]", s.Type))
+		}
 		if d, ok := o.Options.(interface{ SetDataFolder(dir string) }); ok {
 			d.SetDataFolder(dataDir)
 		}

@@ -1,0 +1,57 @@
+package config
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/setting/settingtest"
+	"github.com/weir-agent/weir/internal/testtier"
+)
+
+func TestEverySettingTakesEffectOrIsRefused(t *testing.T) {
+	testtier.Full(t)
+	settingtest.TakesEffectOrIsRefused(t, func() *Config { return new(Config) }, "", nil, func(c *Config, key string) bool {
+		switch section := key[:max(0, strings.LastIndexByte(key, '.'))]; section {
+		case "source.http":
+			return c.Source.HTTP.Listen != ""
+		case "source.file":
+			return len(c.Source.File.Paths) > 0
+		case "listener.tls":
+			return c.TLS.Listen != ""
+		default:
+			return !strings.HasPrefix(section, "sink.") || section == "sink."+c.AllSinks()[0].Type
+		}
+	})
+}
+
+func TestSettingsWithoutEffectAreRefused(t *testing.T) {
+	dir := t.TempDir()
+	file, utf16 := filepath.Join(dir, "weir.toml"), filepath.Join(dir, "secret")
+	if err := os.WriteFile(utf16, []byte("\xff\xfea\x00"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	const other = "type = \"file\"\n[sink.http]\nurl = \"http://127.0.0.1:1/\""
+	for _, tc := range []struct{ text, variable, want string }{
+		{"[[source.file]]\npaths = [\"/a\"]", "", ":1: source.file: can appear only once: write [source.file]"},
+		{"[sink]\n" + other, "", `:4: sink.http.url: has no effect because sink.type is "file"`},
+		{"[[sink]]\n" + other, "", ":4: sink.http.url: has no effect"},
+		{"[sink]\n" + other, "WEIR_SINK=discard", ""},
+		{"[source.http]\nformat = \"lines\"", "", ":2: source.http.format: has no effect without source.http.listen"},
+		{"[source.http]\nformat = \"lines\"\nlisten = \"\"", "", ""},
+		{"[drain]\nnever_overtake = true\nmax_in_flight = 8", "", ":3: drain.max_in_flight: has no effect"},
+		{"[wab]\nmax_bytes = \"4MiB\"\n[sink]\nmax_backlog_bytes = \"5MiB\"", "", ":4: sink.max_backlog_bytes: would have"},
+		{"[wab]\nkey_file = \"" + utf16 + "\"", "", ":2: wab.key_file: " + utf16 + " is saved as UTF-16"},
+		{"[source.http]\nlisten = \"/s\"\nformat = \"lines\"\ntoken_file = \"" + utf16 + "\"", "", "saved as UTF-16"},
+	} {
+		if err := os.WriteFile(file, []byte(tc.text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		_, err := Load(setting.Source{File: file, Env: []string{tc.variable}})
+		if (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
+			t.Errorf("%q: got %v, want %q", tc.text, err, tc.want)
+		}
+	}
+}
