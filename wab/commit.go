@@ -34,6 +34,7 @@ type committer struct {
 	dirty      []*segmentFile // files with unsynced bytes
 	dirtySince time.Time      // no unsynced byte was written before this time
 	buffers    []*segment.Group
+	vetoed     bool // Options.Admit refused the latest append
 	unsettled
 
 	// The last group with Durable records, for gatherMoreLocked.
@@ -74,7 +75,7 @@ func (c *committer) admitLocked(bytes int64) error {
 		return ErrClosed
 	case c.log.folder.Moved():
 		return ErrMoved
-	case c.log.used.Load()+bytes > c.log.opts.MaxBytes:
+	case c.vetoed || c.log.used.Load()+bytes > c.log.opts.MaxBytes:
 		return ErrFull
 	case c.log.folder.LowSpace():
 		return fmt.Errorf("%w: free space is below min_free_bytes", ErrNoSpace)

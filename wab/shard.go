@@ -55,14 +55,16 @@ func (s *Shard) AppendFrom(from record.Source, d record.Durability, payloads ...
 	if err != nil {
 		return Ticket{}, err
 	}
-	refused := s.log.opts.Admit != nil && !s.log.opts.Admit(bytes)
-	s.mu.Lock()
+	s.lockToAppend(bytes)
 	defer s.mu.Unlock()
-	if refused {
-		s.stats.refused += uint64(len(payloads))
-		return Ticket{}, ErrFull
-	}
 	return s.commit.appendLocked(from, d, payloads, bytes)
+}
+
+// lockToAppend asks Options.Admit, and takes mu.
+func (s *Shard) lockToAppend(bytes int64) {
+	vetoed := s.log.opts.Admit != nil && !s.log.opts.Admit(bytes)
+	s.mu.Lock()
+	s.commit.vetoed = vetoed
 }
 
 // NewReader returns a reader whose first record is the first one at or after from.

@@ -117,7 +117,7 @@ func (s *Shard) AppendNumbered(
 	if !s.log.opts.Sources {
 		from = 0
 	}
-	s.mu.Lock()
+	s.lockToAppend(bytes)
 	defer s.mu.Unlock()
 	return s.commit.appendNumberedLocked(n, from, d, payloads)
 }
