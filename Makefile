@@ -31,7 +31,7 @@ except = $(filter-out $(shell $(GO) list $(1)),$(shell $(GO) list ./...))
 .PHONY: vulnerabilities run build test test-short test-all test-race test-cluster test-wine test-weida test-vectors \
 	faults faults-tools sinks-servers sinks-test docs release deb package-check clients lint lint-test demo simulate operator crash \
 	recover-bench flakes fuzz compare chaos cluster-chaos test-system bench-smoke clean help receivers-servers \
-	receivers sources-programs sources snapshots test-brokers test-servers frameworks
+	receivers sources-programs sources snapshots test-brokers test-servers frameworks once
 
 run: build ## build weir and run it with the default configuration (ARGS="--sink http …" adds flags)
 	$(BIN)/weir run $(ARGS)
@@ -172,6 +172,10 @@ faults: faults-tools ## run weir on disks that fail, fill up, lose power, or are
 	@log=$$(mktemp); CI=true FAULTS=$${FAULTS:-1} $(GO) test -count=1 -timeout 0 -parallel 8 -v \
 		-tags faults ./cmd/weir \
 		>$$log 2>&1; status=$$?; grep -v '^=== \|^ *--- PASS' $$log; rm -f $$log; exit $$status
+
+once: sinks-servers faults-tools ## send EVENTS (default 1000000) through KILLS (default 1000) kills and power cuts, and count each at four destinations
+	CI=true $(GO) test -count=1 -timeout 0 -v -tags faults,servers ./cmd/weir -run '^TestStoredOnce$$' \
+		-args -once.events $(or $(EVENTS),1000000) -once.kills $(or $(KILLS),1000)
 
 faults-tools: # install mkfs for the file systems that the tests mount (Debian, as root)
 	.ci/install faults

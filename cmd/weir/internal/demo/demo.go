@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,7 +12,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"text/tabwriter"
 	"time"
 
@@ -35,8 +35,7 @@ type demo struct {
 	receiver *launch.Process
 	daemon   *launch.Process
 
-	sent   ledger.Sent
-	resent atomic.Int64
+	sent ledger.Sent
 }
 
 func run(ctx context.Context, binary string, records int, out io.Writer) error {
@@ -146,7 +145,7 @@ func (d *demo) interruptReceiver(ctx context.Context) error {
 	return d.startReceiver(ctx)
 }
 
-// produce pushes all records, and resends those whose outcome is unknown.
+// produce pushes all records. It has no retry code: the producers resend by themselves.
 func (d *demo) produce(ctx context.Context, records int) error {
 	errs := make([]error, producers)
 	var wg sync.WaitGroup
@@ -157,56 +156,23 @@ func (d *demo) produce(ctx context.Context, records int) error {
 	return errors.Join(errs...)
 }
 
-type result struct {
-	record string
-	out    weir.Outcome
-}
-
 func (d *demo) producer(ctx context.Context, first, records int) error {
 	// Use small batches, so that the kills interrupt many of them.
-	p := weir.NewProducer(weir.ProducerOptions{Path: d.socket(), BatchRecords: 5, MaxBackoff: 200 * time.Millisecond})
-	defer p.Close(ctx) // every record has an outcome by then
-	results := make(chan result, records)
-	open := 0
-	send := func(record string) error {
-		open++
+	p := weir.NewProducer(weir.ProducerOptions{
+		Path: d.socket(), BatchRecords: 5, Queue: 8, MaxBackoff: 200 * time.Millisecond,
+	})
+	var err, failed error // the callbacks set failed, and have all run when Close returns
+	for seq := first; seq < records && err == nil; seq += producers {
+		record := logLine(seq)
 		d.sent.Send(record)
-		return p.Send(ctx, []byte(record), func(o weir.Outcome) { results <- result{record, o} })
-	}
-	handle := func(a result) error {
-		open--
-		switch a.out.State {
-		case weir.Acked:
-			d.sent.Ack(a.record, "")
-			return nil
-		case weir.Refused:
-			return fmt.Errorf("%s was refused: %w", a.record, a.out.Err)
-		}
-		d.resent.Add(1)
-		return send(a.record)
-	}
-	const window = 40
-	for seq := first; seq < records; seq += producers {
-		if err := send(logLine(seq)); err != nil {
-			return err
-		}
-		for open >= window {
-			if err := handle(<-results); err != nil {
-				return err
+		err = p.Send(ctx, []byte(record), func(o weir.Outcome) {
+			if failed = cmp.Or(failed, o.Err); o.State == weir.Acked {
+				d.sent.Ack(record, "")
 			}
-		}
+		})
 	}
-	for open > 0 {
-		select {
-		case a := <-results:
-			if err := handle(a); err != nil {
-				return err
-			}
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-	return nil
+	err = errors.Join(err, p.Close(ctx))
+	return errors.Join(err, failed)
 }
 
 // logLine returns a record that looks like a web server's log line.
@@ -271,11 +237,10 @@ func (d *demo) report(records int) error {
 		n    int64
 	}{
 		{"pushed", int64(records)},
-		{"resent (no reply)", d.resent.Load()},
 		{"acked", int64(d.sent.AckedCount())},
 		{"delivered", int64(got.Delivered)},
 		{"duplicates dropped", st.Repeats},
-		{"stored twice (resent push)", st.Stored - int64(got.Delivered)},
+		{"stored twice", st.Stored - int64(got.Delivered)},
 		{"lost", int64(len(got.Lost))},
 	} {
 		fmt.Fprintf(w, "%s\t%d\t\n", row.name, row.n)
