@@ -121,7 +121,8 @@ var procedures = map[string]func(s *site){
 		s.reload()
 		s.push("socket", "bad", 1, 0)
 		behind := s.push("socket", "good", 1, 0)
-		st := s.until("a record in the way", func(st admin.Status) bool { return st.Sinks[0].Shards[0].Drain.InTheWay != "" })
+		st := s.until("a record in the way",
+			func(st admin.Status) bool { return st.Sinks[0].Shards[0].Drain.InTheWay != "" })
 		s.run("drain set-aside " + st.Sinks[0].Shards[0].Drain.InTheWay)
 		s.until("the next record", func(admin.Status) bool { return s.has("a", behind[0]) })
 	},
@@ -184,7 +185,8 @@ var procedures = map[string]func(s *site){
 		s.restart()
 		s.answer("b", 0)
 		later := s.push("http", "good", 1, 0)
-		st := s.until("later records", func(st admin.Status) bool { return s.has("b", later[0]) && st.BacklogRecords == 0 })
+		st := s.until("later records",
+			func(st admin.Status) bool { return s.has("b", later[0]) && st.BacklogRecords == 0 })
 		if len(st.MissingKeys) != 1 || st.Answers.Delivered.Level != "bad" || st.DeadLetters.Damages > 0 {
 			s.t.Errorf("missing keys %q, %d damaged regions, %+v", st.MissingKeys, st.DeadLetters.Damages, st.Answers)
 		}
@@ -193,7 +195,8 @@ var procedures = map[string]func(s *site){
 			return strings.Contains(out, ".segment") && !strings.Contains(out, ".sealed")
 		})
 		s.expect(false, "key list", st.MissingKeys[0]+" - missing 0 1 ")
-		s.expect(false, "segment verify", "deadletter.b/letters_", ".segment: it is encrypted with the key "+st.MissingKeys[0])
+		s.expect(false, "segment verify", "deadletter.b/letters_",
+			".segment: it is encrypted with the key "+st.MissingKeys[0])
 		s.expect(false, "drain wait --timeout 1ms", "a key is still missing")
 		s.keys = []string{newKey, oldKey}
 		s.reload()
@@ -236,7 +239,8 @@ var procedures = map[string]func(s *site){
 		s.AwaitText(s.Log, func(text string) bool { return strings.Contains(text, "delivering before exit") })
 		s.answer("b", 0)
 		s.wantLastLine(s.AwaitExit(), "records_remaining=0 dead_letters=2")
-		if owed := slices.DeleteFunc(s.owed(), func(o string) bool { return strings.HasPrefix(o, "bad") }); len(owed) > 0 {
+		if owed := slices.DeleteFunc(s.owed(),
+			func(o string) bool { return strings.HasPrefix(o, "bad") }); len(owed) > 0 {
 			s.t.Errorf("weir left %q", owed)
 		}
 		s.top, s.drain = `deliver_before_exit = "50ms"`, ""
@@ -331,7 +335,8 @@ func TestDeadSinkSkipsItsOldestRecords(t *testing.T) {
 			return len(newest) > 0
 		})
 	}
-	st := s.until("the limit", func(st admin.Status) bool { return st.Sinks[1].BacklogBytes < st.Sinks[1].MaxBacklogBytes })
+	st := s.until("the limit",
+		func(st admin.Status) bool { return st.Sinks[1].BacklogBytes < st.Sinks[1].MaxBacklogBytes })
 	if a := st.Answers.Delivered; a.Level != "bad" || !strings.Contains(a.Text, "Sink b has lost") {
 		t.Errorf("the status says %+v", a)
 	}
@@ -363,7 +368,8 @@ func TestParkedRecordsFollowTheirSource(t *testing.T) {
 			s.answer("b", http.StatusBadRequest)
 			s.start()
 			parked := s.push("http", "good", 1, 0)[0]
-			s.until("a parked record", func(st admin.Status) bool { return st.DeadLetters.Parked == 1 && st.BacklogRecords == 0 })
+			s.until("a parked record",
+				func(st admin.Status) bool { return st.DeadLetters.Parked == 1 && st.BacklogRecords == 0 })
 			s.sinks = sinks
 			s.restart()
 			s.until("its delivery", func(admin.Status) bool { return s.arrived.Copies(parked) > 0 })

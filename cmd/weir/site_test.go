@@ -353,7 +353,8 @@ func (s *site) until(what string, wanted func(admin.Status) bool) admin.Status {
 		if wanted(st) {
 			return st
 		} else if time.Since(begun) > *patience {
-			s.t.Fatalf("still waiting for %s; owed: %.300q\n%+v %q\n%s", what, fmt.Sprint(s.owed()), st.Answers, st.Warnings,
+			s.t.Fatalf("still waiting for %s; owed: %.300q\n%+v %q\n%s", what,
+				fmt.Sprint(s.owed()), st.Answers, st.Warnings,
 				s.Log)
 		}
 	}

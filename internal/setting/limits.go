@@ -9,6 +9,7 @@ import (
 // depth, and reads the whole text for the line of each key.
 const (
 	maxFileBytes = 1 << 20
+	maxLines     = 30_000
 	maxDepth     = 16     // parts of a dotted key, and brackets within each other
 	maxEntries   = 10_000 // keys and tables
 	maxPartKeys  = 1000   // in one [[table]], or outside all of them
@@ -60,6 +61,9 @@ func survey(text string) (headers []header, err error) {
 		}
 		if max(depth, parts) > maxDepth {
 			return nil, &limitError{line, fmt.Sprintf("keys, tables or lists are nested more than %d deep", maxDepth)}
+		}
+		if line > maxLines+1 {
+			return nil, &limitError{maxLines + 1, fmt.Sprintf("the file has more than %d lines", maxLines)}
 		}
 		if entries > maxEntries {
 			return nil, &limitError{line, fmt.Sprintf("the file has more than %d keys and tables", maxEntries)}

@@ -22,6 +22,7 @@ func TestFilesBeyondALimitAreRefused(t *testing.T) {
 		"a = " + strings.Repeat("[\n", 20_000):         "more than 16 deep",
 		"a = '''x'''' \n" + strings.Repeat("a.", 5000): "more than 16 deep",
 		numbered("k%d = 1\n", 50_000):                  "more than 10000 keys",
+		strings.Repeat("\n", 100_000):                  "more than 30000 lines",
 		numbered("k%d = 1\n", 1001):                    "more than 1000 keys",
 		"[[q]]\n" + numbered("k%d = 1\n", 1001):        "more than 1000 keys",
 	} {

@@ -114,12 +114,14 @@ func Reference(w io.Writer, c Config) error {
 	b.WriteString("\n")
 	wrap(&b, "", "", fmt.Sprintf("The file is TOML. Flags override environment variables, which override the file, "+
 		"which overrides the defaults. Every key has a variable, such as %s. Write sizes like `64MiB` or `1.5GB`, "+
-		"and durations like `200ms`, `1h30m` or `7d`. An unknown key is an error, and so is one that the rest of the file leaves without "+
+		"and durations like `200ms`, `1h30m` or `7d`. An unknown key is an error, and so is one "+
+		"that the rest of the file leaves without "+
 		"effect. %s applies changes to the keys "+
 		"marked *reload*; all others need a restart.", s.example("`"), s.Reload))
 	b.WriteString("\n")
-	wrap(&b, "", "", fmt.Sprintf("A file may have up to 1 MiB and %d keys and tables, nested up to %d deep. Up to %d of "+
-		"them may be in one `[[table]]`, or outside all of those.", maxEntries, maxDepth, maxPartKeys))
+	wrap(&b, "", "", fmt.Sprintf("A file may have up to 1 MiB, %d lines, and %d keys and tables, nested up to %d "+
+		"deep. Up to %d keys may be in one `[[table]]`, or outside all of those.",
+		maxLines, maxEntries, maxDepth, maxPartKeys))
 	for _, section := range s.all() {
 		if section.Name == "" {
 			b.WriteString("\n## Before the first section\n\n")

@@ -62,7 +62,10 @@ func New(o Options, to sources.Log) (*Source, error) {
 	if err != nil {
 		return nil, fmt.Errorf("source.http.token_file: %w", err)
 	}
-	s := &Source{set: o, log: to, token: sha256.Sum256([]byte(strings.TrimSpace(token))), local: filepath.IsAbs(o.Listen)}
+	s := &Source{
+		set: o, log: to, token: sha256.Sum256([]byte(strings.TrimSpace(token))),
+		local: filepath.IsAbs(o.Listen),
+	}
 	if s.listener, err = listen(&o); err != nil {
 		return nil, fmt.Errorf("source.http.listen: %w", err)
 	}

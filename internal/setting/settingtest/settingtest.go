@@ -61,7 +61,8 @@ func TakesEffectOrIsRefused[C setting.Config](t *testing.T, empty func() C, exam
 		key, list := strings.ReplaceAll(def.Key, "[0]", ""), strings.Contains(def.Key, "[0]")
 		changed := func(l *setting.Loader) bool {
 			return slices.ContainsFunc(l.Values(), func(v setting.Value) bool {
-				return strings.ReplaceAll(v.Key, "[0]", "") == key && v.Value != def.Value && strings.HasPrefix(v.Origin, file)
+				return strings.ReplaceAll(v.Key, "[0]", "") == key && v.Value != def.Value &&
+					strings.HasPrefix(v.Origin, file)
 			})
 		}
 		if strings.HasPrefix(def.Origin, "--") {

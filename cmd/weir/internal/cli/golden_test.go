@@ -43,7 +43,9 @@ type golden struct {
 type delivery struct{ Request, Key, Tag, Body string }
 
 func TestGoldenDirectoriesOpenWhole(t *testing.T) {
-	for _, name := range []string{"d0e41e2-plain", "5388857-plain", "5388857-encrypted", "5388857-routed"} {
+	for _, name := range []string{
+		"d0e41e2-plain", "5388857-plain", "5388857-encrypted", "5388857-routed", "b6950c2-routed",
+	} {
 		t.Run(name, func(t *testing.T) {
 			end := newGoldenEndpoint(t)
 			want := enterGolden(t, name, end.Listener.Addr().(*net.TCPAddr).Port)

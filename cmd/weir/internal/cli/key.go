@@ -19,7 +19,8 @@ func newKey(s streams) *cobra.Command {
 	list := &cobra.Command{
 		Use: "list", Short: "List which keys are still needed, and by what",
 		Long: "Lists each key that is configured or needed, with its place among the configured keys and the number " +
-			"of files that need it. A key that is unused can be removed. Exits with status 1 if a needed key is missing.",
+			"of files that need it. A key that is unused can be removed. Exits with status 1 if a " +
+			"needed key is missing.",
 		Example: "  weir key list --config /etc/weir/weir.toml",
 	}
 	files := list.Flags().Bool("files", false, "also name the files")
@@ -62,7 +63,8 @@ func printKeys(out io.Writer, keys [][]byte, uses inventory.Uses, files bool) (m
 		switch {
 		case i >= len(keys):
 			place, state = "-", "missing"
-			missing = errors.Join(missing, fmt.Errorf("the key %s is missing: it is needed by %v", inventory.KeyName(id), use))
+			missing = errors.Join(missing,
+				fmt.Errorf("the key %s is missing: it is needed by %v", inventory.KeyName(id), use))
 		case i == 0:
 			state = "encrypts"
 		case needed:

@@ -152,7 +152,8 @@ func (w *WAB) declare(s *setting.Section) {
 	s.Int("shards", &w.Shards, def.Shards, "Number of independent logs. Each connection writes to one. More shards "+
 		"use more cores, but records from different connections are no longer ordered.").Between(1, wab.MaxShards)
 	s.Size("segment_bytes", &w.SegmentBytes, def.SegmentBytes, "Size of a segment file. Segments are preallocated, "+
-		"and space is freed one whole segment at a time. At most an eighth of a shard's share of max_bytes is used.").Between(wab.MinSegmentBytes, 1<<34)
+		"and space is freed one whole segment at a time. At most an eighth of a shard's share of "+
+		"max_bytes is used.").Between(wab.MinSegmentBytes, 1<<34)
 	s.Int("group_records", &w.GroupRecords, def.GroupRecords,
 		"Maximum number of records per fdatasync.").Between(1, 1<<20)
 	s.Size("group_bytes", &w.GroupBytes, def.GroupBytes,
@@ -262,7 +263,8 @@ func (c *Config) Check(l *setting.Loader) {
 		l.If(err != nil, "wab.key_file", "%w", err)
 	}
 	if c.Drain.NeverOvertake && c.Drain.MaxInFlight != 1 {
-		l.UnusedKey("drain.max_in_flight", "drain.never_overtake", "with never_overtake, which allows one batch: remove it")
+		l.UnusedKey("drain.max_in_flight", "drain.never_overtake",
+			"with never_overtake, which allows one batch: remove it")
 	}
 	for _, on := range []struct{ section, key string }{
 		{"listener.tls", "listen"}, {"source.http", "listen"}, {"source.file", "paths"},

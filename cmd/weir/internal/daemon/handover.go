@@ -41,7 +41,8 @@ func pause(ctx context.Context, d time.Duration) bool {
 // space in their stores.
 func (d *Daemon) requeue(ctx context.Context, letters []deadletter.Letter, wait bool) error {
 	for _, v := range d.deliveries {
-		own := slices.DeleteFunc(slices.Clone(letters), func(l deadletter.Letter) bool { return !v.sources.Has(l.Source) })
+		own := slices.DeleteFunc(slices.Clone(letters),
+			func(l deadletter.Letter) bool { return !v.sources.Has(l.Source) })
 		for len(own) > 0 {
 			n, err := v.requeueSome(ctx, own)
 			if errors.Is(err, deadletter.ErrFull) && wait {
@@ -110,7 +111,8 @@ func (d *Daemon) rerouteLetters() {
 		if v.sources == 0 {
 			continue
 		}
-		n, err := d.handOver(context.Background(), v.dead, func(s record.Source) bool { return !v.sources.Has(s) }, false)
+		n, err := d.handOver(context.Background(), v.dead,
+			func(s record.Source) bool { return !v.sources.Has(s) }, false)
 		if n > 0 {
 			v.log.Info("gave parked and requeued records to the sinks that take their source", "letters", n)
 		}

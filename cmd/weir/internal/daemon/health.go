@@ -166,7 +166,8 @@ func checkHealth(st *admin.Status, frameBytes int64) {
 		}
 	}
 	if len(st.MissingKeys) > 0 {
-		warn("stored records need a key that is not configured: %s. Run: weir key list", strings.Join(st.MissingKeys, ", "))
+		warn("stored records need a key that is not configured: %s. Run: weir key list",
+			strings.Join(st.MissingKeys, ", "))
 	}
 	if st.DeadLetters.Damages > 0 {
 		warn("the dead-letter store has %d damaged regions; dead letters may be missing", st.DeadLetters.Damages)

@@ -91,7 +91,8 @@ func delivered(st *admin.Status, s situation) admin.Answer {
 		}
 		if discarded += n; sink.LastSkip != nil && s.now.Sub(*sink.LastSkip) < skipBad {
 			return admin.Answer{
-				Level: "bad", Text: fmt.Sprintf("Sink %s has lost %d records to the limit on its backlog.", sink.Name, n),
+				Level: "bad",
+				Text:  fmt.Sprintf("Sink %s has lost %d records to the limit on its backlog.", sink.Name, n),
 				More: fmt.Sprintf("It last skipped its oldest records at %s. %s", sink.LastSkip.Format("15:04"),
 					cmp.Or(a.More, "It is delivering the others")),
 			}
