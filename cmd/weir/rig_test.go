@@ -143,6 +143,17 @@ func (r *rig) load(n int) { r.loadIn(n, weir.Buffered) }
 
 // loadIn is like load, but uses the given tier for every fifth batch.
 func (r *rig) loadIn(n int, fifth weir.Durability) {
+	ctx, cancel := context.WithCancel(r.t.Context())
+	defer cancel()
+	go func() { // a push waits for a daemon that is down, and nothing starts this one
+		for down := 0; ctx.Err() == nil; <-time.After(250 * time.Millisecond) {
+			if down++; launch.Listens("unix", r.Socket) {
+				down = 0
+			} else if down == 12 { // by then it has replied to what it read, or never will
+				cancel()
+			}
+		}
+	}()
 	var producers sync.WaitGroup
 	for range 3 {
 		producers.Go(func() {
@@ -153,7 +164,9 @@ func (r *rig) loadIn(n int, fifth weir.Durability) {
 				if i%5 == 4 {
 					tier = fifth
 				}
-				_, _ = r.push(r.t.Context(), c, tier, 1+i%20) // without an ack nothing is promised
+				if _, err := r.push(ctx, c, tier, 1+i%20); err != nil && !launch.Listens("unix", r.Socket) {
+					return // without an ack nothing is promised
+				}
 			}
 		})
 	}
