@@ -74,7 +74,7 @@ var edges = map[string][]string{
 	"sources/sourcetest": {"sources", "wab", "wab/record", "wab/vfs", "wab/vfs/vfstest", "go.uber.org/goleak"},
 	"sources/httpsource": {
 		"sources", "sinks/setup", "internal/setting", "internal/storedhttp", "internal/unixsocket", "wab/record",
-		"wab",
+		"wab", "google.golang.org/protobuf/encoding/protowire",
 		"github.com/klauspost/compress/gzip", "github.com/klauspost/compress/zlib",
 		"github.com/klauspost/compress/zstd",
 	},

@@ -14,8 +14,10 @@ import (
 const (
 	// maxActionBytes bounds the length of an action line.
 	maxActionBytes = 32 << 10
-	// maxBulkBytes bounds the decompressed size of a bulk body.
-	maxBulkBytes = 256 << 20
+	// maxBulkBytes bounds the decompressed size of a bulk body. It is Elasticsearch's default limit.
+	maxBulkBytes = 100 << 20
+	// maxBulkActions bounds the actions of a bulk body, and with them the work and the response.
+	maxBulkActions = 500_000
 )
 
 // bulkItem is one action of an Elasticsearch _bulk request.
@@ -25,15 +27,13 @@ type bulkItem struct {
 	ID     string `json:"_id,omitempty"`
 }
 
-// documents filters the lines of a bulk request in place, keeping only the documents. eachItem must
-// have validated the request.
+// documents filters the lines of a bulk request in place, keeping only the documents. bulkReply must
+// have validated the request, so each action has one.
 func documents(lines [][]byte) [][]byte {
 	out := lines[:0]
-	for i := 0; i < len(lines); i++ {
-		if item, err := parseAction(lines[i]); err != nil || item.action == "delete" {
-			continue
-		}
-		if i++; i < len(lines) {
+	for i := 0; i < len(lines)-1; i++ {
+		if len(bytes.TrimSpace(lines[i])) > 0 { // an action
+			i++
 			out = append(out, lines[i])
 		}
 	}
@@ -42,27 +42,39 @@ func documents(lines [][]byte) [][]byte {
 
 // eachItem calls do for each action of a bulk body. It buffers at most one line.
 func eachItem(in io.Reader, do func(bulkItem) error) error {
-	limit := &io.LimitedReader{R: in, N: maxBulkBytes}
-	lines := bufio.NewReaderSize(limit, maxActionBytes)
-	for n := 1; ; n++ {
+	limit := &io.LimitedReader{R: in, N: maxBulkBytes + 1}
+	err := readItems(bufio.NewReaderSize(limit, maxActionBytes), do)
+	if limit.N == 0 {
+		return refuse(http.StatusRequestEntityTooLarge, "the decompressed bulk request is larger than %d MiB",
+			maxBulkBytes>>20)
+	}
+	return err
+}
+
+func readItems(lines *bufio.Reader, do func(bulkItem) error) error {
+	var item bulkItem
+	var parsed []byte // the line of item; most requests repeat it
+	for n, blank := 1, 0; ; {
 		line, err := lines.ReadSlice('\n')
-		if err == io.EOF && len(bytes.TrimSpace(line)) == 0 {
-			if limit.N == 0 {
-				return refuse(http.StatusRequestEntityTooLarge,
-					"the decompressed body is larger than 256 MiB")
-			}
+		line = bytes.TrimSpace(line)
+		switch {
+		case err == io.EOF && len(line) == 0:
 			return nil
-		}
-		if err != nil && err != io.EOF {
+		case err == bufio.ErrBufferFull:
+			return fmt.Errorf("action %d: the line is longer than %d KiB", n, maxActionBytes>>10)
+		case err != nil && err != io.EOF:
 			return fmt.Errorf("action %d: %w", n, err)
-		}
-		if len(bytes.TrimSpace(line)) == 0 {
-			n--
+		case n+blank > maxBulkActions:
+			return refuse(http.StatusRequestEntityTooLarge, "the bulk request has more than %d actions and empty lines",
+				maxBulkActions)
+		case len(line) == 0:
+			blank++
 			continue
-		}
-		item, err := parseAction(line)
-		if err != nil {
-			return fmt.Errorf("action %d: %w", n, err)
+		case !bytes.Equal(line, parsed):
+			if item, err = parseAction(line); err != nil {
+				return fmt.Errorf("action %d: %w", n, err)
+			}
+			parsed = append(parsed[:0], line...)
 		}
 		if item.action != "delete" {
 			if err := skipLine(lines); err != nil {
@@ -72,12 +84,13 @@ func eachItem(in io.Reader, do func(bulkItem) error) error {
 		if err := do(item); err != nil {
 			return err
 		}
+		n++
 	}
 }
 
 func parseAction(line []byte) (item bulkItem, err error) {
 	var actions map[string]bulkItem
-	if err := json.Unmarshal(line, &actions); err != nil || len(actions) != 1 {
+	if err := json.Unmarshal(bytes.TrimPrefix(line, []byte("\ufeff")), &actions); err != nil || len(actions) != 1 {
 		return item, errors.New("the line is not an object with one action")
 	}
 	for action, item := range actions {
@@ -109,12 +122,19 @@ func skipLine(in *bufio.Reader) error {
 
 // bulkReply validates a bulk request and returns its response, which has one item per action, in
 // order. The response is streamed from a second pass over the body, so its memory use is constant.
-func bulkReply(path string, body []byte, encoding string) (reply, error) {
+// If only the documents are stored, it refuses an action that has none.
+func bulkReply(path string, body []byte, encoding string, onlyDocuments bool) (reply, error) {
 	in, err := decompress(body, encoding)
 	if err != nil {
 		return nil, err
 	}
-	if err := eachItem(in, func(bulkItem) error { return nil }); err != nil {
+	err = eachItem(in, func(item bulkItem) error {
+		if onlyDocuments && item.action == "delete" {
+			return refuse(http.StatusBadRequest, "a delete action has no document, so source.http.format lines would drop it")
+		}
+		return nil
+	})
+	if err != nil {
 		if known, ok := errors.AsType[*refusal](err); ok {
 			return nil, known
 		}
@@ -130,12 +150,15 @@ func bulkReply(path string, body []byte, encoding string) (reply, error) {
 		if err != nil {
 			return // cannot happen: the first pass succeeded
 		}
-		comma := ""
+		comma, result, last := "", "", bulkItem{}
 		_ = eachItem(in, func(item bulkItem) error { // only writes can fail, and the client will retry
 			if item.Index == "" {
 				item.Index = index
 			}
-			_, err := out.WriteString(comma + item.result())
+			if item != last {
+				result, last = item.result(), item
+			}
+			_, err := out.WriteString(comma + result)
 			comma = ","
 			return err
 		})
@@ -164,10 +187,10 @@ func (i bulkItem) result() string {
 	return string(line)
 }
 
-// isDocument reports whether path is /INDEX/_doc or /INDEX/_create, with an optional id.
+// isDocument reports whether path is /INDEX/_doc, /INDEX/_create or /INDEX/_update, with an optional id.
 func isDocument(path string) bool {
 	parts := strings.Split(path, "/")
-	return len(parts) >= 3 && len(parts) <= 4 && (parts[2] == "_doc" || parts[2] == "_create")
+	return len(parts) >= 3 && len(parts) <= 4 && (parts[2] == "_doc" || parts[2] == "_create" || parts[2] == "_update")
 }
 
 // documentReply returns the response to a single-document request.
@@ -176,13 +199,12 @@ func documentReply(method, path string) reply {
 	item := bulkItem{action: "index", Index: parts[1], ID: parts[3]}
 	if method == http.MethodDelete {
 		item.action = "delete"
+	} else if parts[2] == "_update" {
+		item.action = "update"
 	}
 	response := item.outcome()
 	status := response.Status
 	response.Status = 0               // only bulk items include it
 	body, _ := json.Marshal(response) // cannot fail
-	return func(w http.ResponseWriter) {
-		setElasticHeader(w)
-		text(status, typeJSON, string(body))(w)
-	}
+	return elastic(text(status, typeJSON, string(body)))
 }

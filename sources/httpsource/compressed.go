@@ -2,6 +2,7 @@ package httpsource
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"net/http"
 	"strings"
@@ -34,7 +35,7 @@ func decompress(body []byte, encoding string) (io.Reader, error) {
 		if err != nil {
 			return nil, refuse(http.StatusBadRequest, "the body is not valid deflate: %v", err)
 		}
-		return r, nil
+		return wholeStream{r, in}, nil
 	case strings.EqualFold(encoding, "zstd"):
 		r, err := zstd.NewReader(in, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindowBytes),
 			zstd.WithDecoderLowmem(true))
@@ -45,4 +46,18 @@ func decompress(body []byte, encoding string) (io.Reader, error) {
 	}
 	return nil, refuse(http.StatusUnsupportedMediaType,
 		"Content-Encoding %.40q: use gzip, deflate, zstd or none", encoding)
+}
+
+// wholeStream fails if bytes follow a deflate stream, which its reader would ignore.
+type wholeStream struct {
+	stream io.Reader
+	body   *bytes.Reader
+}
+
+func (w wholeStream) Read(p []byte) (int, error) {
+	n, err := w.stream.Read(p)
+	if err == io.EOF && w.body.Len() > 0 {
+		err = errors.New("more data follows the deflate stream")
+	}
+	return n, err
 }

@@ -41,21 +41,47 @@ type Options struct {
 	MaxBodyBytes        int
 	MemoryBytes         int
 	Timeout             time.Duration
+
+	CertFile, KeyFile, CAFile string
+	Hosts                     []string
+	AllowUnauthenticated      bool
+	ForwardAuthorization      bool
+
+	// Refused, if not nil, is called for each request or connection that the source turns away. It is
+	// not called when the log fails.
+	Refused func(Refusal)
 }
 
 // Declare declares the settings of the section [source.http].
 func (o *Options) Declare(s *setting.Section) {
-	s.Text("listen", &o.Listen, "", "Where to listen: a loopback address with a port, like 127.0.0.1:4318, or the "+
+	s.Text("listen", &o.Listen, "", "Where to listen: an address with a port, like 127.0.0.1:4318, or the "+
 		"absolute path of a Unix socket. Empty: the HTTP source is disabled.")
-	s.Choice("mode", &o.Mode, "Who can connect to a Unix socket, as for socket.mode: 0600, 0660 or 0666.",
-		unixsocket.ModeOwner, unixsocket.ModeGroup, unixsocket.ModeEverybody)
-	s.Text("group", &o.Group, "", "The group of a Unix socket, as for socket.group.")
 	s.Choice("format", &o.Format, "What becomes a record: request (the whole request, for a sink.http with "+
 		"the same format), record (the body) or lines (each line of the body).",
 		FormatRequest, FormatRecord, FormatLines)
-	s.Texts("headers", &o.Headers, nil, "For format request: the headers to store in addition to Content-Type and "+
+	o.declareServer(s)
+}
+
+// declareServer declares the settings that do not depend on the protocol.
+func (o *Options) declareServer(s *setting.Section) {
+	s.Choice("mode", &o.Mode, "Who can connect to a Unix socket, as for socket.mode: 0600, 0660 or 0666.",
+		unixsocket.ModeOwner, unixsocket.ModeGroup, unixsocket.ModeEverybody)
+	s.Text("group", &o.Group, "", "The group of a Unix socket, as for socket.group.")
+	s.Texts("headers", &o.Headers, nil, "The headers to store with a whole request, in addition to Content-Type and "+
 		"Content-Encoding. Empty: all except Authorization. Cookies are never stored.")
+	s.Bool("forward_authorization", &o.ForwardAuthorization, "Store Authorization too, and pass it on. The sender's "+
+		"credential is then in the log and in dead letters.")
 	setup.DeclareSecret(s, "token", "a token that each request must have in Authorization", &o.TokenFile, &o.TokenEnv)
+	s.Text("cert_file", &o.CertFile, "", "weir's certificate, PEM, with its chain. It turns on TLS. The TLS files are "+
+		"read again for each connection.")
+	s.Text("key_file", &o.KeyFile, "",
+		"The key of the certificate, PEM, or credential:NAME for a systemd credential.").NamesSecret()
+	s.Text("ca_file", &o.CAFile, "",
+		"Certificate authorities, PEM. If it is set, each sender needs a client certificate that one of them signed.")
+	s.Texts("hosts", &o.Hosts, nil, "Host names that senders may use besides localhost and IP addresses, or \"*\" for "+
+		"any. Empty: none, or any if listen is not a loopback address and senders are authenticated.")
+	s.Bool("allow_unauthenticated", &o.AllowUnauthenticated, "Listen on an address other than loopback without a token "+
+		"or client certificates. Anybody who can reach it can then fill the log and write to the sinks.")
 	s.Int("max_connections", &o.MaxConnections, 256,
 		"Maximum open connections. Further connections get 503.").Between(1, 65536)
 	s.Bytes("max_body_bytes", &o.MaxBodyBytes, MaxBodyBytes, "Maximum size of a request body.").Between(1, MaxBodyBytes)
@@ -74,36 +100,61 @@ func (o *Options) Check() error {
 // complete applies defaults and validates the options.
 func (o *Options) complete() *setting.Faults {
 	f := setting.Complete("source.http", o)
-	o.token().Check(f, "token")
-	if o.Listen == "" {
-		f.Add("listen", "is required")
-	} else if !filepath.IsAbs(o.Listen) {
-		o.checkAddress(f)
-		f.If(o.Mode != unixsocket.ModeOwner || o.Group != "", "mode",
-			"and group apply only to a Unix socket")
+	f.If(o.Listen == "", "listen", "is required")
+	if o.Listen != "" {
+		o.checkServer(f, o.Listen)
 	}
+	f.If(o.ForwardAuthorization && o.Format != FormatRequest, "forward_authorization", "needs format request")
+	return f
+}
+
+// checkServer validates the settings of declareServer, for a source that listens on addresses.
+func (o *Options) checkServer(f *setting.Faults, addresses ...string) {
+	o.token().Check(f, "token")
+	o.files().Check(f)
+	f.If(o.CAFile != "" && o.CertFile == "", "ca_file", "needs cert_file and key_file")
+	for _, address := range addresses {
+		o.checkAddress(f, address)
+	}
+	f.If(!slices.ContainsFunc(addresses, filepath.IsAbs) && (o.Mode != unixsocket.ModeOwner || o.Group != ""), "mode",
+		"and group apply only to a Unix socket")
+	for _, host := range o.Hosts {
+		f.If(host != "*" && (host == "" || strings.ContainsAny(host, ":/* ")), "hosts",
+			"%q is neither a name without a port, like weir.example.com, nor \"*\"", host)
+	}
+	const ownToken = "Authorization carries weir's own token and cannot be forwarded"
+	f.If(o.ForwardAuthorization && o.token().Set(), "forward_authorization", ownToken)
 	o.Headers = slices.Clone(o.Headers)
 	for i, name := range o.Headers {
 		canonical := textproto.CanonicalMIMEHeaderKey(strings.TrimSpace(name))
 		o.Headers[i] = canonical
 		f.If(!storedhttp.Carried(canonical), "headers", "%s is never stored", canonical)
-		f.If(canonical == "Authorization" && o.token().Set(), "headers",
-			"Authorization carries weir's own token and cannot be forwarded")
+		f.If(canonical == "Authorization" && o.token().Set(), "headers", ownToken)
 	}
-	return f
 }
 
 func (o *Options) token() setup.Secret { return setup.Secret{File: o.TokenFile, Env: o.TokenEnv} }
 
-// checkAddress allows only loopback addresses. weir takes responsibility for every request it
-// accepts, and this source cannot identify remote clients.
-func (o *Options) checkAddress(f *setting.Faults) {
-	host, port, err := net.SplitHostPort(o.Listen)
-	if err != nil || port == "" {
-		f.Add("listen", "%q is neither host:port, like 127.0.0.1:4318, nor the absolute path of a socket", o.Listen)
-		return
+func (o *Options) files() setup.TLS {
+	return setup.TLS{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile}
+}
+
+// authenticates reports whether a sender has to prove who it is.
+func (o *Options) authenticates() bool { return o.token().Set() || o.CAFile != "" }
+
+// checkAddress keeps an address from being open to the network by mistake: weir takes responsibility
+// for every request it accepts.
+func (o *Options) checkAddress(f *setting.Faults, address string) {
+	if _, port, err := net.SplitHostPort(address); !filepath.IsAbs(address) && (err != nil || port == "") {
+		f.Add("listen", "%q is neither host:port, like 127.0.0.1:4318, nor the absolute path of a socket", address)
+	} else if isOpen(address) && !o.authenticates() && !o.AllowUnauthenticated {
+		f.Add("listen", "%q is not a loopback address: set token_file or ca_file, or else allow_unauthenticated = true",
+			address)
 	}
-	if ip := net.ParseIP(host); host != "localhost" && (ip == nil || !ip.IsLoopback()) {
-		f.Add("listen", "%q is not a loopback address: use 127.0.0.1, [::1] or localhost", o.Listen)
-	}
+}
+
+// isOpen reports whether other machines may be able to reach a valid address.
+func isOpen(address string) bool {
+	host, _, _ := net.SplitHostPort(address)
+	return !filepath.IsAbs(address) && host != "localhost" && !net.ParseIP(host).IsLoopback()
 }

@@ -3,13 +3,8 @@ package httpsource
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
-	"crypto/subtle"
-	"encoding/base64"
 	"errors"
-	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"slices"
@@ -18,18 +13,6 @@ import (
 
 	"github.com/weir-agent/weir/internal/storedhttp"
 )
-
-// refusal is the error response to a request that is not stored.
-type refusal struct {
-	status int
-	text   string
-}
-
-func (r *refusal) Error() string { return r.text }
-
-func refuse(status int, format string, args ...any) error {
-	return &refusal{status, fmt.Sprintf(format, args...)}
-}
 
 // serve authorizes, reads and stores one request, then responds.
 func (s *Source) serve(w http.ResponseWriter, r *http.Request) {
@@ -40,70 +23,18 @@ func (s *Source) serve(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = s.store(w, r)
 	}
-	if err == nil {
-		return
-	}
-	status := http.StatusServiceUnavailable
-	if known, ok := errors.AsType[*refusal](err); ok {
-		status = known.status
-	} else {
-		s.count.failed.Add(1)
-	}
-	if status == http.StatusServiceUnavailable {
-		w.Header().Set("Retry-After", "1")
-	} else {
-		s.count.refused.Add(1)
-	}
-	http.Error(w, "weir: "+err.Error(), status)
-}
-
-// admit refuses requests that may come from a web page or that lack the token.
-func (s *Source) admit(r *http.Request) error {
-	site := r.Header.Get("Sec-Fetch-Site")
-	if r.Header.Get("Origin") != "" || site != "" && site != "none" {
-		return refuse(http.StatusForbidden, "requests from web pages are not accepted")
-	}
-	if !s.local && !isDirectHost(r.Host) {
-		return refuse(http.StatusMisdirectedRequest, "send to the IP address, or to localhost, not to %.100q", r.Host)
-	}
-	if s.set.token().Set() {
-		sum := sha256.Sum256([]byte(tokenOf(r.Header.Get("Authorization"))))
-		if subtle.ConstantTimeCompare(sum[:], s.token[:]) != 1 {
-			return refuse(http.StatusUnauthorized, "the Authorization header does not contain the source.http token")
-		}
-	}
-	return nil
-}
-
-// isDirectHost reports whether a Host header is localhost or an IP address. Any other name could be
-// a DNS rebinding attack.
-func isDirectHost(host string) bool {
-	if h, _, err := net.SplitHostPort(host); err == nil {
-		host = h
-	}
-	return host == "localhost" || net.ParseIP(strings.Trim(host, "[]")) != nil
-}
-
-// tokenOf returns the token in an Authorization header: the text after the scheme (Bearer, Splunk,
-// ApiKey), or the basic authentication password.
-func tokenOf(authorization string) string {
-	scheme, token, _ := strings.Cut(authorization, " ")
-	if !strings.EqualFold(scheme, "Basic") {
-		return token
-	}
-	pair, err := base64.StdEncoding.DecodeString(token)
 	if err != nil {
-		return ""
+		s.turnAway(w, r, err)
 	}
-	_, password, _ := strings.Cut(string(pair), ":")
-	return password
 }
 
 // store reads and stores a request, then writes the success response.
 func (s *Source) store(w http.ResponseWriter, r *http.Request) error {
-	if !storedhttp.Storable(r.Method) {
-		w.Header().Set("Allow", "POST, PUT, PATCH, DELETE")
-		return refuse(http.StatusMethodNotAllowed, "%s is not allowed: weir only stores write requests", r.Method)
+	if isGRPC(r) {
+		return refuse(http.StatusUnsupportedMediaType, "source.http does not take gRPC: send OTLP as http/protobuf")
+	}
+	if isQuery(r) {
+		return errQuery
 	}
 	memory := charge{budget: &s.memory}
 	defer memory.release()
@@ -111,7 +42,14 @@ func (s *Source) store(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	reply, err := s.replyTo(r, body)
+	content, encoding := body, r.Header.Get("Content-Encoding")
+	if s.set.Format != FormatRequest { // first, so that max_body_bytes bounds all further work
+		if content, err = s.decompressed(body, encoding, &memory); err != nil {
+			return err
+		}
+		encoding = ""
+	}
+	reply, err := s.replyTo(r, content, encoding)
 	if err != nil {
 		return err
 	}
@@ -119,7 +57,7 @@ func (s *Source) store(w http.ResponseWriter, r *http.Request) error {
 	if s.set.Format == FormatRequest {
 		records, err = s.requestRecord(r, body, &memory)
 	} else {
-		records, err = s.bodyRecords(r, body, &memory)
+		records, err = s.bodyRecords(r, content, &memory)
 	}
 	if err != nil {
 		return err
@@ -133,18 +71,16 @@ func (s *Source) store(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-var errBusy = refuse(http.StatusServiceUnavailable, "concurrent requests exceed source.http.memory_bytes")
-
 // reserve charges n more bytes to a request. A request that could never fit in the budget gets 413
 // rather than 503, because retrying would not help.
 func (s *Source) reserve(memory *charge, n int) error {
 	if memory.bytes+n > s.set.MemoryBytes {
-		return refuse(http.StatusRequestEntityTooLarge, "the request needs more than source.http.memory_bytes, %d",
-			s.set.MemoryBytes)
+		return refuse(http.StatusRequestEntityTooLarge, "the request needs more than %s.memory_bytes, %d",
+			s.section, s.set.MemoryBytes)
 	}
 	if !memory.take(n) {
 		s.count.busy.Add(1)
-		return errBusy
+		return refuse(http.StatusServiceUnavailable, "concurrent requests exceed %s.memory_bytes", s.section)
 	}
 	return nil
 }
@@ -154,15 +90,21 @@ const firstBodyBytes = 16 << 10
 
 // read returns the body of a request. Its buffer grows as the bytes arrive.
 func (s *Source) read(w http.ResponseWriter, r *http.Request, memory *charge) ([]byte, error) {
-	tooLarge := refuse(http.StatusRequestEntityTooLarge, "the body is larger than source.http.max_body_bytes, %d",
-		s.set.MaxBodyBytes)
+	tooLarge := refuse(http.StatusRequestEntityTooLarge, "the body is larger than %s.max_body_bytes, %d",
+		s.section, s.set.MaxBodyBytes)
 	if r.ContentLength > int64(s.set.MaxBodyBytes) {
 		return nil, tooLarge
 	}
-	control := http.NewResponseController(w)
-	defer context.AfterFunc(s.stopping, func() {
-		_ = control.SetReadDeadline(time.Unix(1, 0)) // fails only if the connection is closed
-	})()
+	interrupted := make(chan struct{})
+	keep := context.AfterFunc(s.stopping, func() {
+		defer close(interrupted)
+		_ = http.NewResponseController(w).SetReadDeadline(time.Unix(1, 0)) // fails only if the connection is closed
+	})
+	defer func() {
+		if !keep() {
+			<-interrupted // w must not be used after the handler has returned
+		}
+	}()
 	var buf []byte
 	for {
 		if len(buf) == cap(buf) {
@@ -185,8 +127,8 @@ func (s *Source) read(w http.ResponseWriter, r *http.Request, memory *charge) ([
 		case s.stopping.Err() != nil:
 			return nil, refuse(http.StatusServiceUnavailable, "weir is stopping")
 		case errors.Is(err, os.ErrDeadlineExceeded):
-			return nil, refuse(http.StatusRequestTimeout, "the request took longer than source.http.timeout, %v",
-				s.set.Timeout)
+			return nil, refuse(http.StatusRequestTimeout, "the request took longer than %s.timeout, %v",
+				s.section, s.set.Timeout)
 		case err != nil:
 			return nil, refuse(http.StatusBadRequest, "read the body: %v", err)
 		}
@@ -215,6 +157,7 @@ func (s *Source) storedHeaders(h http.Header) http.Header {
 		if len(s.set.Headers) > 0 {
 			chosen = slices.Contains(s.set.Headers, name) || name == "Content-Type" || name == "Content-Encoding"
 		}
+		chosen = chosen || name == "Authorization" && s.set.ForwardAuthorization
 		if chosen && storedhttp.Carried(name) && !isHopByHop(h, name) {
 			out[name] = values
 		}
@@ -234,18 +177,9 @@ func isHopByHop(h http.Header, name string) bool {
 	return false
 }
 
-// bodyRecords returns the decompressed body as one record, or as one record per line. It skips an
+// bodyRecords returns a decompressed body as one record, or as one record per line. It skips an
 // empty body, empty lines, and the action lines of a bulk request.
 func (s *Source) bodyRecords(r *http.Request, body []byte, memory *charge) ([][]byte, error) {
-	if encoding := r.Header.Get("Content-Encoding"); !isPlain(encoding) {
-		in, err := decompress(body, encoding)
-		if err != nil {
-			return nil, err
-		}
-		if body, err = s.readDecompressed(in, memory); err != nil {
-			return nil, err
-		}
-	}
 	if len(body) == 0 {
 		return nil, nil
 	}
@@ -268,8 +202,15 @@ func (s *Source) bodyRecords(r *http.Request, body []byte, memory *charge) ([][]
 	return lines, nil
 }
 
-// readDecompressed reads a decompressed body, within MaxBodyBytes and the memory budget.
-func (s *Source) readDecompressed(in io.Reader, memory *charge) ([]byte, error) {
+// decompressed decompresses a body, within MaxBodyBytes and the memory budget.
+func (s *Source) decompressed(body []byte, encoding string, memory *charge) ([]byte, error) {
+	if isPlain(encoding) {
+		return body, nil
+	}
+	in, err := decompress(body, encoding)
+	if err != nil {
+		return nil, err
+	}
 	var out bytes.Buffer
 	for {
 		// A growing bytes.Buffer uses up to three times its length.
@@ -280,7 +221,7 @@ func (s *Source) readDecompressed(in io.Reader, memory *charge) ([]byte, error) 
 		switch {
 		case out.Len() > s.set.MaxBodyBytes:
 			return nil, refuse(http.StatusRequestEntityTooLarge,
-				"the decompressed body is larger than source.http.max_body_bytes, %d", s.set.MaxBodyBytes)
+				"the decompressed body is larger than %s.max_body_bytes, %d", s.section, s.set.MaxBodyBytes)
 		case err == io.EOF:
 			return out.Bytes(), nil
 		case err != nil:

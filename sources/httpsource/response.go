@@ -21,16 +21,16 @@ const (
 
 // replyTo returns the response that the client expects once its request is stored. It returns an
 // error if the request is malformed for its protocol.
-func (s *Source) replyTo(r *http.Request, body []byte) (reply, error) {
+func (s *Source) replyTo(r *http.Request, body []byte, encoding string) (reply, error) {
 	path := strings.TrimSuffix(r.URL.Path, "/")
 	switch {
 	case storedhttp.IsOTLP(path):
-		if strings.HasPrefix(r.Header.Get("Content-Type"), typeJSON) {
+		if isJSON(r) {
 			return text(http.StatusOK, typeJSON, "{}"), nil
 		}
 		return text(http.StatusOK, typeProtobuf, ""), nil // an empty message has no bytes
 	case storedhttp.IsBulk(path):
-		return bulkReply(path, body, r.Header.Get("Content-Encoding"))
+		return bulkReply(path, body, encoding, s.set.Format == FormatLines)
 	case isDocument(path):
 		return documentReply(r.Method, path), nil
 	case strings.HasPrefix(path, splunkPath):
@@ -39,8 +39,10 @@ func (s *Source) replyTo(r *http.Request, body []byte) (reply, error) {
 		}
 		ack := strconv.FormatInt(s.acks.Add(1), 10)
 		return text(http.StatusOK, typeJSON, `{"text":"Success","code":0,"ackId":`+ack+`}`), nil
-	case strings.HasSuffix(path, "/loki/api/v1/push"):
+	case strings.HasSuffix(path, "/loki/api/v1/push"), isInfluxWrite(r):
 		return text(http.StatusNoContent, "", ""), nil
+	case isElastic(r):
+		return elastic(text(http.StatusOK, typeJSON, `{"acknowledged":true}`)), nil
 	}
 	return text(http.StatusOK, "", ""), nil
 }
@@ -59,6 +61,14 @@ const splunkPath = "/services/collector"
 
 // setElasticHeader sets the product header that Elasticsearch clients require.
 func setElasticHeader(w http.ResponseWriter) { w.Header().Set("X-Elastic-Product", "Elasticsearch") }
+
+// elastic adds the product header to a reply.
+func elastic(inner reply) reply {
+	return func(w http.ResponseWriter) {
+		setElasticHeader(w)
+		inner(w)
+	}
+}
 
 // serveProbe responds to health checks, version probes and Splunk ack queries, none of which are
 // stored. It reports whether r was such a request.
@@ -81,6 +91,11 @@ func serveProbe(w http.ResponseWriter, r *http.Request) bool {
 		text(http.StatusOK, typeJSON, `{"cluster_name":"weir","status":"green","timed_out":false}`)(w)
 	case strings.HasPrefix(path, splunkPath+"/health"):
 		text(http.StatusOK, typeJSON, `{"text":"HEC is healthy","code":17}`)(w)
+	case path == "/ping":
+		w.Header().Set("X-Influxdb-Version", "weir")
+		w.WriteHeader(http.StatusNoContent)
+	case path == "/health":
+		text(http.StatusOK, typeJSON, `{"name":"weir","status":"pass"}`)(w)
 	case path == "/ready":
 		text(http.StatusOK, "text/plain", "ready\n")(w)
 	default:

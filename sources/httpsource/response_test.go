@@ -163,6 +163,13 @@ func TestProtocolResponses(t *testing.T) {
 		{"/loki/api/v1/push", protobuf, 204, "", ""},
 		{"/logs/_doc", jsonType, 201, jsonType, `{"_index":"logs","result":"created"}`},
 		{"/logs/_create/7", jsonType, 201, jsonType, `{"_index":"logs","_id":"7","result":"created"}`},
+		{"/logs/_update/_count", jsonType, 200, jsonType, `{"_index":"logs","_id":"_count","result":"updated"}`},
+		{"/write?db=a", "", 204, "", ""},
+		{"/api/v2/write?bucket=a", "", 204, "", ""},
+		{"/api/v3/write_lp?db=a", "", 204, "", ""},
+		{"/api/v1/series", jsonType, 200, "", ""},
+		{"/?query=INSERT+INTO+t+FORMAT+CSV", "", 200, "", ""},
+		{"/hooks/query", jsonType, 200, "", ""},
 		{"/hooks/payment?id=7", jsonType, 200, "", ""},
 	} {
 		got := e.do("POST", tc.target, "x", "Content-Type", tc.sentType)
@@ -252,7 +259,7 @@ func TestPlainBodiesBecomeRecords(t *testing.T) {
 		{FormatLines, "/", text, []string{"one", "two", "three"}},
 		{FormatLines, "/", "\n\n", nil},
 		{
-			FormatLines, "/_bulk", "{\"index\":{}}\n{\"n\":1}\n{\"delete\":{}}\n{\"create\":{}}\n{\"n\":2}\n",
+			FormatLines, "/_bulk", "{\"index\":{}}\n{\"n\":1}\n \n{\"create\":{}}\n{\"n\":2}\n",
 			[]string{`{"n":1}`, `{"n":2}`},
 		},
 	} {

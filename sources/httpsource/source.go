@@ -4,7 +4,8 @@
 //
 // # Memory limits
 //
-// Each of up to Options.MaxConnections connections uses about 100 KiB for headers and buffers.
+// Each of up to Options.MaxConnections connections uses about 100 KiB for headers and buffers; with
+// HTTP/2, it has up to 32 requests and buffers up to 256 KiB of their bodies.
 // Bodies and the records built from them share Options.MemoryBytes. A body is charged as its bytes
 // arrive, not by its Content-Length.
 package httpsource
@@ -12,6 +13,7 @@ package httpsource
 import (
 	"context"
 	"crypto/sha256"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -19,6 +21,7 @@ import (
 	"net"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -32,15 +35,23 @@ import (
 // idleTimeout is how long a connection may be idle between requests.
 const idleTimeout = 2 * time.Minute
 
+const (
+	// maxStreams limits the concurrent requests of an HTTP/2 connection.
+	maxStreams = 32
+	// receiveWindowBytes limits what an HTTP/2 connection buffers before a request reads it.
+	receiveWindowBytes = 256 << 10
+)
+
 // Source is the HTTP source.
 type Source struct {
-	set   Options
-	log   sources.Log
-	token [sha256.Size]byte // hash of the token, if one is configured
-	local bool              // listening on a Unix socket, which web pages cannot reach
+	set     Options
+	section string // of the configuration, for errors
+	log     sources.Log
+	token   [sha256.Size]byte // hash of the token, if one is configured
+	anyHost bool              // every host name is accepted
 
-	listener net.Listener
-	server   *http.Server
+	listeners []net.Listener
+	server    *http.Server
 	// stopping is canceled when the source stops reading from clients.
 	stopping context.Context
 	stop     context.CancelFunc
@@ -58,32 +69,56 @@ func New(o Options, to sources.Log) (*Source, error) {
 	if err := o.complete().Err(); err != nil {
 		return nil, err
 	}
+	return open(&Source{set: o, section: "source.http", log: to}, o.Listen)
+}
+
+// open completes s and listens on the addresses.
+func open(s *Source, addresses ...string) (*Source, error) {
+	o := &s.set
 	token, err := o.token().Read()
 	if err != nil {
-		return nil, fmt.Errorf("source.http.token_file: %w", err)
+		return nil, fmt.Errorf("%s.token_file: %w", s.section, err)
 	}
-	s := &Source{
-		set: o, log: to, token: sha256.Sum256([]byte(strings.TrimSpace(token))),
-		local: filepath.IsAbs(o.Listen),
-	}
-	if s.listener, err = listen(&o); err != nil {
-		return nil, fmt.Errorf("source.http.listen: %w", err)
+	s.token = sha256.Sum256([]byte(strings.TrimSpace(token)))
+	s.anyHost = slices.Contains(o.Hosts, "*") ||
+		len(o.Hosts) == 0 && o.authenticates() && slices.ContainsFunc(addresses, isOpen)
+	if o.CertFile != "" {
+		if _, err := s.tlsConfig(nil); err != nil {
+			return nil, err
+		}
 	}
 	s.memory.limit = int64(o.MemoryBytes)
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.server = &http.Server{
 		Handler: http.HandlerFunc(s.serve), ReadTimeout: o.Timeout, WriteTimeout: 2 * o.Timeout,
 		IdleTimeout: idleTimeout, MaxHeaderBytes: 2 * storedhttp.MaxHeadBytes,
-		ConnState: s.fresh.connState, ErrorLog: log.New(io.Discard, "", 0), // suppress client errors
+		ConnState: s.fresh.connState, ErrorLog: log.New(handshakeErrors{s}, "", 0), Protocols: new(http.Protocols),
+		HTTP2: &http.HTTP2Config{
+			MaxConcurrentStreams: maxStreams, MaxReceiveBufferPerConnection: receiveWindowBytes,
+			MaxReadFrameSize: firstBodyBytes,
+		},
+	}
+	s.server.Protocols.SetHTTP1(true)
+	s.server.Protocols.SetHTTP2(true)
+	s.server.Protocols.SetUnencryptedHTTP2(true)
+	for _, address := range addresses {
+		l, err := listen(o, address)
+		if err != nil {
+			return nil, errors.Join(fmt.Errorf("%s.listen: %w", s.section, err), s.Close())
+		}
+		if l = (&limitListener{l, s}); o.CertFile != "" {
+			l = tls.NewListener(l, &tls.Config{GetConfigForClient: s.tlsConfig})
+		}
+		s.listeners = append(s.listeners, l)
 	}
 	return s, nil
 }
 
-func listen(o *Options) (net.Listener, error) {
-	if !filepath.IsAbs(o.Listen) {
-		return unixsocket.ListenTCP(o.Listen)
+func listen(o *Options, address string) (net.Listener, error) {
+	if !filepath.IsAbs(address) {
+		return unixsocket.ListenTCP(address)
 	}
-	socket, err := unixsocket.Listen(o.Listen)
+	socket, err := unixsocket.Listen(address)
 	if err != nil {
 		return nil, err
 	}
@@ -94,7 +129,7 @@ func listen(o *Options) (net.Listener, error) {
 }
 
 // Addr returns the listen address.
-func (s *Source) Addr() net.Addr { return s.listener.Addr() }
+func (s *Source) Addr() net.Addr { return s.listeners[0].Addr() }
 
 // Run implements sources.Source.
 func (s *Source) Run(ctx context.Context) error {
@@ -105,9 +140,14 @@ func (s *Source) Run(ctx context.Context) error {
 		s.fresh.close()
 		_ = s.server.Shutdown(context.Background()) // fails only if the listener is already closed
 	})()
-	err := s.server.Serve(&limitListener{Listener: s.listener, max: int64(s.set.MaxConnections), count: &s.count})
-	if !errors.Is(err, http.ErrServerClosed) {
-		return fmt.Errorf("source.http: %w", err)
+	served := make(chan error, len(s.listeners))
+	for _, l := range s.listeners {
+		go func() { served <- s.server.Serve(l) }()
+	}
+	for range s.listeners {
+		if err := <-served; !errors.Is(err, http.ErrServerClosed) {
+			return fmt.Errorf("%s: %w", s.section, err)
+		}
 	}
 	if ctx.Err() != nil {
 		<-ended
@@ -118,11 +158,11 @@ func (s *Source) Run(ctx context.Context) error {
 // Close implements sources.Source.
 func (s *Source) Close() error {
 	s.stop()
-	err := errors.Join(s.server.Close(), s.listener.Close())
-	if errors.Is(err, net.ErrClosed) {
-		return nil
+	errs := []error{s.server.Close()}
+	for _, l := range s.listeners {
+		errs = append(errs, l.Close())
 	}
-	return err
+	return errors.Join(slices.DeleteFunc(errs, func(err error) bool { return errors.Is(err, net.ErrClosed) })...)
 }
 
 // newConns tracks accepted connections that have sent nothing yet. They must be closed on shutdown,
@@ -162,24 +202,28 @@ func (c *newConns) close() {
 // limitListener responds with 503 to connections over the limit.
 type limitListener struct {
 	net.Listener
-	max   int64
-	count *counters
+	source *Source
 }
 
 const busyResponse = "HTTP/1.1 503 Service Unavailable\r\nRetry-After: 1\r\nConnection: close\r\nContent-Length: " +
 	"0\r\n\r\n"
 
 func (l *limitListener) Accept() (net.Conn, error) {
+	s := l.source
 	for {
 		conn, err := l.Listener.Accept()
 		if err != nil {
 			return nil, err
 		}
-		if l.count.open.Add(1) <= l.max {
-			return &countedConn{Conn: conn, open: &l.count.open}, nil
+		if s.count.open.Add(1) <= int64(s.set.MaxConnections) {
+			return &countedConn{Conn: conn, open: &s.count.open}, nil
 		}
-		l.count.open.Add(-1)
-		l.count.busy.Add(1)
+		s.count.open.Add(-1)
+		s.count.busy.Add(1)
+		s.report(Refusal{
+			Status: http.StatusServiceUnavailable, Peer: conn.RemoteAddr().String(),
+			Reason: fmt.Sprintf("all %d connections of %s.max_connections are open", s.set.MaxConnections, s.section),
+		})
 		// The socket buffer of a new connection is empty, so this does not block.
 		if conn.SetWriteDeadline(time.Now().Add(100*time.Millisecond)) == nil {
 			_, _ = io.WriteString(conn, busyResponse) // best effort
@@ -212,7 +256,7 @@ type Stats struct {
 	Open int64
 	// Stored counts stored requests, and Records the records in them.
 	Stored, Records uint64
-	// Refused counts requests that got a 4xx response.
+	// Refused counts requests that got a 4xx response, and failed TLS handshakes.
 	Refused uint64
 	// Failed counts requests that the log did not accept. Busy counts requests and connections that
 	// exceeded a limit. Both get 503.

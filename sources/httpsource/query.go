@@ -1,0 +1,74 @@
+package httpsource
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/weir-agent/weir/internal/storedhttp"
+)
+
+var errQuery = refuse(http.StatusMethodNotAllowed, "only writes are taken here: send queries to the endpoint itself")
+
+// isQuery reports whether the client expects data in the response, which weir does not have. Many
+// clients query with POST. docs/sources.md, "Queries", lists those that weir knows.
+func isQuery(r *http.Request) bool {
+	path := strings.TrimSuffix(r.URL.Path, "/")
+	_, api, _ := strings.Cut(path, "/api/v1/")
+	switch api { // Prometheus, Loki, and the servers that imitate them
+	case "query", "query_range", "query_exemplars", "format_query", "parse_query", "read", "export", "index/stats",
+		"index/volume", "index/volume_range", "patterns", "detected_fields":
+		return true
+	case "series", "labels": // Datadog's clients write to series, but not as a form
+		if isForm(r) || r.URL.Query().Has("match[]") {
+			return true
+		}
+	}
+	verb, _, _ := strings.Cut(strings.ToUpper(strings.Join(strings.Fields(r.URL.Query().Get("query")), " ")), " ")
+	return !storedhttp.Storable(r.Method) || isElasticQuery(path) || isInfluxQuery(r) ||
+		strings.HasPrefix(path, "/select/logsql/") || strings.HasPrefix(path, "/services/search/") ||
+		path == "" && slices.Contains([]string{"SELECT", "WITH", "SHOW", "DESCRIBE", "DESC", "EXISTS", "EXPLAIN"}, verb)
+}
+
+func isElasticQuery(path string) bool {
+	for part := range strings.SplitSeq(path, "/") {
+		switch part {
+		case "_doc", "_create", "_update": // an id follows
+			return false
+		case "_search", "_msearch", "_async_search", "_knn_search", "_search_shards", "_count", "_mget", "_explain",
+			"_termvectors", "_mtermvectors", "_field_caps", "_terms_enum", "_validate", "_analyze", "_rank_eval",
+			"_render", "_pit", "_sql", "_eql", "_ppl", "_query", "_graph", "_mvt", "_simulate", "_simulate_index",
+			"_has_privileges":
+			return true
+		}
+	}
+	return false
+}
+
+// isElastic reports whether r comes from a client of Elasticsearch or OpenSearch.
+func isElastic(r *http.Request) bool {
+	path, agent := strings.TrimSuffix(r.URL.Path, "/"), strings.ToLower(r.UserAgent())
+	return storedhttp.IsBulk(path) || isDocument(path) || isElasticQuery(path) ||
+		r.Header.Get("X-Elastic-Client-Meta") != "" || strings.HasPrefix(agent, "elasticsearch") ||
+		strings.HasPrefix(agent, "opensearch")
+}
+
+func isInfluxQuery(r *http.Request) bool {
+	path := strings.TrimSuffix(r.URL.Path, "/")
+	return strings.Contains(path+"/", "/api/v2/query/") || strings.Contains(path, "/api/v3/query_") ||
+		strings.HasSuffix(path, "/query") && (isForm(r) || r.URL.Query().Has("q") || r.URL.Query().Has("db"))
+}
+
+// isInfluxWrite reports whether InfluxDB answers r with 204.
+func isInfluxWrite(r *http.Request) bool {
+	path := strings.TrimSuffix(r.URL.Path, "/")
+	return path == "/write" || strings.HasSuffix(path, "/write") && r.URL.Query().Has("db") ||
+		strings.HasSuffix(path, "/api/v2/write") || strings.HasSuffix(path, "/api/v2/delete") ||
+		strings.HasSuffix(path, "/api/v3/write_lp")
+}
+
+func isForm(r *http.Request) bool {
+	return strings.HasPrefix(r.Header.Get("Content-Type"), "application/x-www-form-urlencoded")
+}
+
+func isJSON(r *http.Request) bool { return strings.HasPrefix(r.Header.Get("Content-Type"), typeJSON) }
