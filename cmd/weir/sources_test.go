@@ -183,6 +183,22 @@ func TestTheHTTPSourceIsCounted(t *testing.T) {
 	if want := "2 requests stored, 1 refused, 0 asked to retry"; err != nil || !strings.Contains(out, want) {
 		t.Errorf("%v\n%s\nwant %q", err, out, want)
 	}
+	if !strings.Contains(out, "ok  Records are being accepted") || !strings.Contains(out, "; 2 records acked") ||
+		strings.Contains(out, "acks          p50 0s") {
+		t.Errorf("after two writes and a query:\n%s", out)
+	}
+	r := httptest.NewRequest(http.MethodPost, "http://"+listen+"/hook", nil)
+	r.Host, r.RequestURI = "hooks.example.com", ""
+	resp, err := http.DefaultClient.Do(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	resp.Body.Close()
+	out, _ = weirOn(t, dir, "status")
+	if !strings.Contains(out, "!!! Source http is refusing senders") || !strings.Contains(out, "source.http.hosts") ||
+		seriesOf(t, addr)["weir_source_refusing"] != 1 {
+		t.Errorf("after a refused write:\n%s", out)
+	}
 }
 
 // Requests arrive unchanged and in order. A rejected request can be read in the dead letters and in

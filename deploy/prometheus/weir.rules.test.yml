@@ -15,7 +15,18 @@ tests:
         values: "10x40"
       - series: 'weir_max_bytes{instance="a", job="weir"}'
         values: "100x40"
+      - series: 'weir_source_refusing{instance="a", job="weir", source="http"}'
+        values: "0 1 0 0 1 0 0 1 0 0 1 0 0 1 0"
+      - series: 'weir_source_refusing{instance="a", job="weir", source="tls"}'
+        values: "0 1 0x20"
     alert_rule_test:
+      - eval_time: 13m
+        alertname: WeirSourceRefuses
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a, job: weir, source: http}
+            exp_annotations:
+              summary: source http on a keeps refusing senders
+              description: Their records are not stored. Run weir status for the reason and the setting.
       - eval_time: 4m
         alertname: WeirRefusesPushes
         exp_alerts: []

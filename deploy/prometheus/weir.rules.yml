@@ -18,6 +18,14 @@ groups:
         annotations:
           summary: "weir on {{ $labels.instance }} is refusing pushes"
           description: "A size limit was reached, the disk is full, or a shard cannot write. Run weir status for the cause."
+      - alert: WeirSourceRefuses
+        expr: max_over_time(weir_source_refusing[5m]) == 1
+        for: 10m
+        labels:
+          severity: critical
+        annotations:
+          summary: "source {{ $labels.source }} on {{ $labels.instance }} keeps refusing senders"
+          description: "Their records are not stored. Run weir status for the reason and the setting."
       - alert: WeirFillsUp
         expr: weir_used_bytes / weir_max_bytes > 0.8
         for: 5m

@@ -50,6 +50,8 @@ type Options struct {
 	// Refused, if not nil, is called for each request or connection that the source turns away. It is
 	// not called when the log fails.
 	Refused func(Refusal)
+	// Stored, if not nil, is called for each stored request, with the time since its body arrived.
+	Stored func(records int, took time.Duration)
 }
 
 // Declare declares the settings of the section [source.http].

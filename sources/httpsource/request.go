@@ -42,6 +42,7 @@ func (s *Source) store(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	arrived := time.Now()
 	content, encoding := body, r.Header.Get("Content-Encoding")
 	if s.set.Format != FormatRequest { // first, so that max_body_bytes bounds all further work
 		if content, err = s.decompressed(body, encoding, &memory); err != nil {
@@ -65,10 +66,17 @@ func (s *Source) store(w http.ResponseWriter, r *http.Request) error {
 	if err := s.storeOnce(r, body, records); err != nil {
 		return err
 	}
-	s.count.stored.Add(1)
-	s.count.records.Add(uint64(len(records)))
+	s.countStored(len(records), arrived)
 	reply(w)
 	return nil
+}
+
+func (s *Source) countStored(records int, arrived time.Time) {
+	s.count.stored.Add(1)
+	s.count.records.Add(uint64(records))
+	if s.set.Stored != nil {
+		s.set.Stored(records, time.Since(arrived))
+	}
 }
 
 // reserve charges n more bytes to a request. A request that could never fit in the budget gets 413

@@ -43,6 +43,8 @@ type Status struct {
 	HTTPSource  *HTTPSource `json:"http_source,omitempty"` // nil if disabled
 	DeadLetters DeadLetters `json:"dead_letters"`          // summed over all sinks
 	Quarantine  Quarantine  `json:"quarantine"`
+	// Sources lists the socket and everything else that senders connect to.
+	Sources []SourceState `json:"sources"`
 	// MissingKeys holds the ids of the keys that stored records need and that are not configured.
 	MissingKeys []string `json:"missing_keys,omitempty"`
 	// RemovedSinks lists the sinks that are no longer configured and still have dead letters.
@@ -218,7 +220,7 @@ type Producers struct {
 	AckedRecords  uint64            `json:"acked_records"`
 	FailedRecords uint64            `json:"failed_records"`
 	MemoryBytes   int64             `json:"memory_bytes"`
-	// Latency from a frame's arrival to its reply, per record, since startup.
+	// Latency from the arrival of a frame or a request to its reply, per record, since startup.
 	AckP50Seconds float64 `json:"ack_p50_seconds"`
 	AckP99Seconds float64 `json:"ack_p99_seconds"`
 	// AckBuckets holds the underlying non-cumulative counts, so a client can compute the latency
@@ -237,6 +239,30 @@ type HTTPSource struct {
 	Failed      uint64 `json:"failed_requests"`
 	Busy        uint64 `json:"busy_requests"`
 	MemoryBytes int64  `json:"memory_bytes"`
+}
+
+// SourceState describes one way in.
+type SourceState struct {
+	Name string `json:"name"`
+	Type string `json:"type"` // socket, tls, or the type of a source
+	// Only Listen is set for socket and tls, whose numbers are in Producers.
+	HTTPSource
+	Records uint64 `json:"stored_records"`
+	// Refusing is set for a minute after the source refused a sender for good.
+	Refusing bool `json:"refusing"`
+	// LastRefusal is the last sender that was turned away. Queries do not count.
+	LastRefusal *Refusal `json:"last_refusal,omitempty"`
+}
+
+// TakesRequests reports whether the source's counts of requests are in use.
+func (s *SourceState) TakesRequests() bool { return s.Type != "socket" && s.Type != "tls" }
+
+// Refusal says why a source turned a sender away.
+type Refusal struct {
+	Time   time.Time `json:"time"`
+	Reason string    `json:"reason"`
+	// Temporary is set if the sender was asked to try again.
+	Temporary bool `json:"temporary"`
 }
 
 // Bucket counts the durations above the previous bucket's bound and at most Upto. Upto is 0 in the

@@ -4,8 +4,10 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
@@ -14,6 +16,8 @@ import (
 
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/cmd/internal/command"
+	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/internal/setting"
 )
 
 // streams are a command's standard streams.
@@ -55,8 +59,8 @@ type address struct {
 	wait   time.Duration
 }
 
-// flags adds --socket, --data-dir and --wait. The socket defaults to WEIR_SOCKET, or else to that
-// of the packaged daemon or an unconfigured weir run.
+// flags adds --socket, --data-dir, --config and --wait. The socket defaults to WEIR_SOCKET, or else to
+// that of the packaged daemon or an unconfigured weir run.
 func (a *address) flags(cmd *cobra.Command) {
 	def := os.Getenv("WEIR_SOCKET")
 	if def == "" {
@@ -71,8 +75,23 @@ func (a *address) flags(cmd *cobra.Command) {
 		a.socket = filepath.Join(dir, "weir.sock")
 		return nil
 	})
-	cmd.MarkFlagsMutuallyExclusive("socket", "data-dir")
+	f.Func("config", "the daemon's configuration file, which says where the socket is", func(file string) error {
+		cfg, err := config.LoadWithoutDelivery(setting.Source{File: file, Env: os.Environ()})
+		a.socket = cfg.Socket.Path
+		return err
+	})
+	cmd.MarkFlagsMutuallyExclusive("socket", "data-dir", "config")
 	f.DurationVar(&a.wait, "wait", 0, "how long to wait for the daemon to start")
+}
+
+const socketAccess = "this user may not connect: join the socket's group, or see socket.group and socket.mode"
+
+// dialHint returns what to do about a failure to connect. denied is the advice if it was not permitted.
+func dialHint(err error, denied string) error {
+	if errors.Is(err, fs.ErrPermission) {
+		return errors.New(denied)
+	}
+	return errNotRunning
 }
 
 // pollInterval is how often a waiting command polls the daemon.
@@ -85,7 +104,7 @@ func (a *address) waitHealthy(ctx context.Context, c *weir.Client) error {
 		time.Sleep(pollInterval)
 	}
 	if err != nil {
-		return fmt.Errorf("socket %s: %w: %w", a.socket, err, errNotRunning)
+		return fmt.Errorf("socket %s: %w: %w", a.socket, err, dialHint(err, socketAccess))
 	}
 	return nil
 }

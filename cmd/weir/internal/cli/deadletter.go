@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"path/filepath"
 	"strings"
 	"text/tabwriter"
@@ -64,6 +65,9 @@ func openLetters(cfg config.Config, sink string, readOnly bool) (*letters, error
 	codec, err := cfg.WAB.Codec()
 	if err != nil {
 		return nil, err
+	}
+	if _, err := os.Stat(cfg.WAB.Dir); errors.Is(err, os.ErrNotExist) {
+		return nil, fmt.Errorf("there is no data directory %s: pass the daemon's --config or --data-dir", cfg.WAB.Dir)
 	}
 	l := &letters{}
 	for _, name := range names {
@@ -138,7 +142,7 @@ func letterJSON(letter deadletter.Letter, inBase64 bool) ([]byte, error) {
 func printLetterLine(out io.Writer, letter deadletter.Letter, inBase64 bool) error {
 	text, err := letterJSON(letter, inBase64)
 	if err == nil {
-		_, err = out.Write(append(text, '\n'))
+		_, err = (&safeJSON{out: out}).Write(append(text, '\n'))
 	}
 	return err
 }
@@ -232,7 +236,7 @@ func printLetter(out io.Writer, letter deadletter.Letter, inBase64 bool) error {
 	if err := json.Indent(&b, text, "", "  "); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintln(out, &b)
+	_, err = fmt.Fprintln(&safeJSON{out: out}, &b)
 	return err
 }
 
@@ -251,7 +255,7 @@ func newDeadletterExport(s streams) *cobra.Command {
 		n := 0
 		var err error
 		for _, store := range l.stores {
-			some, failed := export(store.Store, out)
+			some, failed := export(store.Store, &safeJSON{out: out})
 			n, err = n+some, errors.Join(err, failed)
 		}
 		done()

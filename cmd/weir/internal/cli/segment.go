@@ -224,7 +224,7 @@ func newSegmentDump(s streams) *cobra.Command {
 	withDataDir(cmd, func(dir dataDir, args []string) error {
 		out, done := outputWithProgress(s)
 		defer done()
-		enc := json.NewEncoder(out)
+		enc := json.NewEncoder(&safeJSON{out: out})
 		damaged := false
 		err := forEachSegment(dir, args, func(i segfile.Info) error {
 			_, err := segfile.Walk(dir, i, func(r *record.Record, d *segfile.Damage) error {

@@ -55,7 +55,8 @@ func (c *adminClient) request(ctx context.Context, method, path string, body io.
 		if wrapped, ok := errors.AsType[*url.Error](err); ok {
 			err = wrapped.Err // drop the made-up URL, which would confuse the user
 		}
-		return nil, fmt.Errorf("admin socket %s: %w: %w", c.path, err, errNotRunning)
+		return nil, fmt.Errorf("admin socket %s: %w: %w", c.path, err,
+			dialHint(err, "only weir's own user and root may use it"))
 	}
 	defer resp.Body.Close()
 	respBody, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
@@ -207,8 +208,12 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 			fmt.Fprintf(w, "identity\t%s\n", s.Identity)
 		}
 	}
+	acked := st.Producers.AckedRecords
+	for _, s := range st.Sources {
+		acked += s.Records
+	}
 	fmt.Fprintf(w, "acks\tp50 %s, p99 %s; %d records acked\n", seconds(st.Producers.AckP50Seconds),
-		seconds(st.Producers.AckP99Seconds), st.Producers.AckedRecords)
+		seconds(st.Producers.AckP99Seconds), acked)
 	fmt.Fprintf(w, "disk\tlog %s of %s; file system %s free of %s\n", humanSize(st.UsedBytes), humanSize(st.MaxBytes),
 		humanSize(st.FreeBytes), humanSize(st.DiskBytes))
 	fmt.Fprintf(w, "dead letters\t%d, %s of %s; %d of them requeued, %d parked\n", st.DeadLetters.Records,
@@ -217,9 +222,14 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 	fmt.Fprintf(w, "quarantine\t%d copies, %s; since startup: %d damaged regions, %d records lost\n",
 		st.Quarantine.Reports, humanSize(st.Quarantine.Kept), st.Quarantine.Damaged, st.Quarantine.Lost)
 	fmt.Fprintf(w, "socket\t%s, %d connections\n", st.Socket, st.Producers.Connections)
-	if h := st.HTTPSource; h != nil {
-		fmt.Fprintf(w, "http source\t%s, %d connections; %d requests stored, %d refused, %d asked to retry\n",
-			h.Listen, h.Connections, h.Stored, h.Refused, h.Failed+h.Busy)
+	for _, s := range st.Sources {
+		if s.TakesRequests() {
+			fmt.Fprintf(w, "%s source\t%s, %d connections; %d requests stored, %d refused, %d asked to retry\n",
+				s.Name, s.Listen, s.Connections, s.Stored, s.Refused, s.Failed+s.Busy)
+		}
+		if last := s.LastRefusal; last != nil && !s.Refusing {
+			fmt.Fprintf(w, "last refusal\t%s, %s ago: %s\n", s.Name, units.RoundTime(now.Sub(last.Time)), last.Reason)
+		}
 	}
 	if err := w.Flush(); err != nil {
 		return err

@@ -209,7 +209,7 @@ func (d *Daemon) open(cfg config.Config) error {
 	if d.admin, err = httpadmin.New(cfg.Admin, api.Handler, 0, d.log); err != nil {
 		return err
 	}
-	if err := d.sources.open(cfg.Source, d.wab.Writable()[0], d.log); err != nil {
+	if err := d.sources.open(cfg, d.wab.Writable()[0], d.log); err != nil {
 		return err
 	}
 	// Open the ingest socket last, so that its existence implies that the rest is up.
@@ -220,6 +220,7 @@ func (d *Daemon) open(cfg config.Config) error {
 	if d.ingest, err = ingest.New(d.ingestConfig(cfg), appenders); err != nil {
 		return err
 	}
+	d.sources.timeLike(d.answerTimes())
 	return d.sources.openTLS(cfg.TLS, d.ingest, d.log)
 }
 

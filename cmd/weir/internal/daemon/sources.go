@@ -4,11 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"sync"
+	"syscall"
+	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/internal/histogram"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/sources/filesource"
 	"github.com/weir-agent/weir/sources/httpsource"
@@ -19,21 +23,27 @@ import (
 // intake holds the enabled sources. The HTTP and file sources append to the first shard, which
 // preserves the order of their records.
 type intake struct {
-	all    []sources.Source
-	http   *httpsource.Source // nil if disabled
-	tls    *tlssource.Source  // nil if disabled
-	cancel context.CancelFunc // stops the sources; nil before run
-	wg     sync.WaitGroup     // goroutines started by run
+	all []sources.Source
+	// entrances starts with the socket's.
+	entrances  []*entrance
+	storeTimes *histogram.Histogram // of requests, per record
+	tls        *tlssource.Source    // nil if disabled
+	cancel     context.CancelFunc   // stops the sources; nil before run
+	wg         sync.WaitGroup       // goroutines started by run
 }
 
 // open opens the sources. Clients can connect once it returns, and are served once run is called.
-func (i *intake) open(cfg config.Source, to *wab.Shard, log *slog.Logger) error {
+func (i *intake) open(all config.Config, to *wab.Shard, log *slog.Logger) error {
+	cfg := all.Source
+	i.addEntrance("socket", "socket", log).listen = all.Socket.Path
 	if cfg.HTTP.Listen != "" {
+		e := i.addEntrance("http", "http", log)
+		cfg.HTTP.Refused, cfg.HTTP.Stored = e.refusedRequest, i.stored
 		s, err := httpsource.New(cfg.HTTP, sources.Named(to, "http"))
 		if err != nil {
 			return err
 		}
-		i.all, i.http = append(i.all, s), s
+		i.all, e.requests, e.listen = append(i.all, s), s, s.Addr().String()
 		log.Info("accepting HTTP requests", "listen", s.Addr().String())
 	}
 	if len(cfg.File.Paths) > 0 {
@@ -54,31 +64,53 @@ func (i *intake) open(cfg config.Source, to *wab.Shard, log *slog.Logger) error 
 	return nil
 }
 
+func (i *intake) addEntrance(name, kind string, log *slog.Logger) *entrance {
+	e := &entrance{name: name, kind: kind, log: log, counted: map[string]uint64{}}
+	i.entrances = append(i.entrances, e)
+	return e
+}
+
+// timeLike starts measuring the time to store requests, with the buckets of the producers' times.
+func (i *intake) timeLike(producers histogram.Times) {
+	var bounds []time.Duration
+	for _, b := range producers.Buckets[:len(producers.Buckets)-1] {
+		bounds = append(bounds, b.UpTo)
+	}
+	i.storeTimes = histogram.New(bounds...)
+}
+
+func (i *intake) stored(records int, took time.Duration) { i.storeTimes.Add(took, uint64(records)) }
+
 // openTLS opens the TLS listener, which hands remote producers to the ingest server.
 func (i *intake) openTLS(opts tlssource.Options, to tlssource.Server, log *slog.Logger) error {
 	if opts.Listen == "" {
 		return nil
 	}
+	e := i.addEntrance("tls", "tls", log)
 	s, err := tlssource.New(opts, to, func(peer string, err error) {
 		log.Warn("rejected a remote producer", "peer", peer, "error", err)
+		if !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) { // a health check only connects
+			e.note("listener.tls: "+err.Error(), false, time.Now())
+		}
 	})
 	if err != nil {
 		return err
 	}
-	i.all, i.tls = append(i.all, s), s
+	i.all, i.tls, e.listen = append(i.all, s), s, s.Addr().String()
 	log.Info("accepting pushes over TLS", "listen", s.Addr().String())
 	return nil
 }
 
-// status returns the HTTP source's statistics, or nil if it is disabled.
-func (i *intake) status() *admin.HTTPSource {
-	if i.http == nil {
-		return nil
-	}
-	s := i.http.Stats()
-	return &admin.HTTPSource{
-		Listen: i.http.Addr().String(), Connections: s.Open, Stored: s.Stored, Refused: s.Refused, Failed: s.Failed,
-		Busy: s.Busy, MemoryBytes: s.MemoryBytes,
+// describe adds the sources to st, which has the producers' numbers.
+func (i *intake) describe(st *admin.Status) {
+	socket := i.entrances[0]
+	socket.observe(st.Producers.RefusedPeer, "a producer runs as a user that socket.peer_uids does not allow", false)
+	socket.observe(st.Producers.RefusedLimit, "there are more producers than socket.max_connections allows", true)
+	for _, e := range i.entrances {
+		s := e.status(time.Now())
+		if st.Sources = append(st.Sources, s); s.Type == "http" && st.HTTPSource == nil {
+			st.HTTPSource = &s.HTTPSource
+		}
 	}
 }
 

@@ -27,8 +27,9 @@ func (d *Daemon) Status(owner bool) admin.Status {
 	st := admin.Status{
 		Version: d.version, Started: d.started, Socket: cfg.Socket.Path, DataDir: cfg.WAB.Dir,
 		UsedBytes: d.wab.UsedBytes(), MaxBytes: d.wab.MaxBytes(), LowSpace: d.wab.LowSpace(),
-		Producers: d.producers(), HTTPSource: d.sources.status(),
+		Producers: d.producers(),
 	}
+	d.sources.describe(&st)
 	// Both stay 0 if the file system does not report them.
 	st.FreeBytes, st.DiskBytes, _ = d.data.Space()
 	// Records move from the log to quarantine and to dead letters. Looking in that order misses none.
@@ -91,6 +92,7 @@ func (d *Daemon) Status(owner bool) admin.Status {
 	st.Answers = summarize(&st, situation{
 		now: now, refusingSince: d.trend.observeRefusing(refusing(&st), now), outageSince: since,
 		lastOutage: lastOutage, growth: d.trend.growth(st.UsedBytes, now), minFree: cfg.WAB.MinFreeBytes,
+		someDelivered: d.trend.deliveredSince(since, now),
 	})
 	return st
 }
@@ -288,8 +290,9 @@ func (d *Daemon) producers() admin.Producers {
 	if d.sources.tls != nil {
 		p.RefusedTLS = d.sources.tls.Refused.Load()
 	}
-	p.AckP50Seconds, p.AckP99Seconds = in.AnswerTimes.Quantile(0.5).Seconds(), in.AnswerTimes.Quantile(0.99).Seconds()
-	for _, b := range in.AnswerTimes.Buckets {
+	times := in.AnswerTimes.Plus(d.sources.storeTimes.Times())
+	p.AckP50Seconds, p.AckP99Seconds = times.Quantile(0.5).Seconds(), times.Quantile(0.99).Seconds()
+	for _, b := range times.Buckets {
 		p.AckBuckets = append(p.AckBuckets, admin.Bucket{Upto: b.UpTo.Seconds(), Count: b.Count})
 	}
 	return p

@@ -31,6 +31,7 @@ type situation struct {
 	now           time.Time
 	refusingSince time.Time // zero if records are accepted
 	outageSince   time.Time // start of the oldest ongoing outage; zero if there is none
+	someDelivered bool      // records were delivered during the outage
 	lastOutage    string    // describes the last outage, if it is over
 	growth        float64   // log growth in bytes per second
 	minFree       int64     // wab.min_free_bytes
@@ -64,7 +65,7 @@ func refusing(st *admin.Status) bool {
 
 func accepted(st *admin.Status, s situation) admin.Answer {
 	if !refusing(st) {
-		return good("Records are being accepted.")
+		return admitted(st.Sources, s.now)
 	}
 	a := admin.Answer{Level: "bad", Text: "weir is refusing new records.", More: strings.Join(st.NotReady, ". ")}
 	if !s.refusingSince.IsZero() {
@@ -147,6 +148,9 @@ func progress(st *admin.Status, s situation) admin.Answer {
 		if len(st.Sinks) > 1 {
 			a.Text += " to " + strings.Join(failing, " and ")
 		}
+		if s.someDelivered {
+			a.Text = strings.Replace(a.Text, "Nothing has been delivered", "Delivery", 1) + " has been failing"
+		}
 		if bad < all && bad != len(failing)*len(st.Shards) {
 			a.Text = fmt.Sprintf("Delivery has been failing on %d of %d shards", bad, all)
 		}
@@ -167,7 +171,7 @@ func progress(st *admin.Status, s situation) admin.Answer {
 		return admin.Answer{
 			Level: "warn", Text: fmt.Sprintf("The endpoint rejected %d records.", st.DeadLetters.Final),
 			More: "They are kept as dead letters; other records are still delivered. To inspect, requeue or drop " +
-				"them, start with weir open or weir deadletter list",
+				"them, use the page that weir open shows, or weir deadletter list",
 		}
 	case st.DeadLetters.Parked+st.DeadLetters.Requeued > 0:
 		a := admin.Answer{
@@ -224,7 +228,8 @@ func space(st *admin.Status, s situation) admin.Answer {
 	case st.Full:
 		return admin.Answer{
 			Level: "bad", Text: "The log is full.",
-			More: used + ". Space is freed as records are delivered",
+			More: used + ". Space is freed as records are delivered: repair the sink, raise wab.max_bytes and " +
+				"restart, or give up a sink's backlog with weir drain discard",
 		}
 	case s.growth <= 0:
 		return admin.Answer{Level: "good", Text: "The log has space and is not growing.", More: used}
@@ -287,6 +292,19 @@ func (t *trend) outage(noticed, now time.Time) (since time.Time, lastOutage stri
 		return from, ""
 	}
 	return noticed, ""
+}
+
+// deliveredSince reports whether the history has deliveries that are clearly later than from.
+func (t *trend) deliveredSince(from, now time.Time) bool {
+	if from.IsZero() {
+		return false
+	}
+	for _, p := range t.history.Since(from.Add(2*history.Step), now) {
+		if p.Sample[history.Delivered] > 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // growth returns the log's recent growth in bytes per second.

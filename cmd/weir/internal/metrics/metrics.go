@@ -96,6 +96,11 @@ var series = []seriesDef{
 	{"weir_acked_records_total", "Records that were acked to their producers.", nil},
 	{"weir_failed_records_total", "Records in accepted frames that were not acked.", nil},
 	{"weir_ingest_memory_bytes", "Memory used by producers' frames.", nil},
+	{"weir_source_refusing", "1 for a minute after a source refused a sender for good.", []string{"source"}},
+	{
+		"weir_source_requests_total", "Requests to each source that takes any, counted as in weir_http_requests_total.",
+		[]string{"source", "result"},
+	},
 	{"weir_http_connections", "Open connections to the HTTP source.", nil},
 	{
 		"weir_http_requests_total", "Requests to the HTTP source: stored, refused as invalid, or answered 503 " +
@@ -226,6 +231,18 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		collectShard(&st.Shards[i], gauge, count)
 	}
 	collectProducers(&st.Producers, gauge, count)
+	for _, s := range st.Sources {
+		refusing := 0.0
+		if s.Refusing {
+			refusing = 1
+		}
+		if gauge("weir_source_refusing", refusing, s.Name); s.TakesRequests() {
+			count("weir_source_requests_total", s.Stored, s.Name, "stored")
+			count("weir_source_requests_total", s.Refused, s.Name, "refused")
+			count("weir_source_requests_total", s.Failed, s.Name, "failed")
+			count("weir_source_requests_total", s.Busy, s.Name, "busy")
+		}
+	}
 	if h := st.HTTPSource; h != nil {
 		gauge("weir_http_connections", float64(h.Connections))
 		count("weir_http_requests_total", h.Stored, "stored")

@@ -30,6 +30,9 @@ const time = s => {
 	const d = Math.floor(s / 86400), h = Math.floor(s % 86400 / 3600), m = Math.floor(s % 3600 / 60);
 	return d ? d + " d " + h + " h" : h ? h + " h " + m + " min" : m + " min" + (s % 60 ? " " + s % 60 + " s" : "");
 };
+// visible spells out the characters of a record that would hide, or change the direction of, the text around them.
+const visible = text => text.replace(/(?![\n\t])[\p{Cc}\p{Bidi_Control}]/gu, c => "\\u" + c.charCodeAt(0).toString(16).padStart(4, "0"));
+const records = n => count(n) + (n === 1 ? " record" : " records");
 const sum = (st, f) => st.shards.reduce((a, s) => a + f(s), 0);
 
 async function request(path, options) {
@@ -170,10 +173,10 @@ function details(st) {
 			st.sinks.length > 1 ? ["Sink", k.name] : null,
 			["Type", k.type], ["Target", k.target || "–"], k.identity ? ["Identity", k.identity] : null,
 			["State", [...new Set(d.map(x => x.state.replace("_", " ")))].join(", ")],
-			st.sinks.length > 1 ? ["Waiting", `${count(k.backlog_records)} records, ${size(k.backlog_bytes)}`] : null,
+			st.sinks.length > 1 ? ["Waiting", `${records(k.backlog_records)}, ${size(k.backlog_bytes)}`] : null,
 			worst.last_error ? ["Last error", `${worst.last_error} (${time((Date.now() - Date.parse(worst.last_error_time)) / 1000)} ago)`] : null,
 			["Delivery latency", total("delivered_records") ? `p50 ≤ ${time(worst.delivery_p50_seconds)}, p99 ≤ ${time(worst.delivery_p99_seconds)}` : "–"],
-			["Retried", count(total("retried_records")) + " records"],
+			["Retried", records(total("retried_records"))],
 		];
 	}));
 	pairs("disk", [
@@ -182,9 +185,12 @@ function details(st) {
 		["Dead letters", `${count(st.dead_letters.records)}, ${size(st.dead_letters.bytes)} of ${size(st.dead_letters.max_bytes)}`],
 		["Quarantine", `${count(st.quarantine.reports)} copies, ${size(st.quarantine.kept_bytes)}; ${count(st.quarantine.lost_records)} records lost since startup`],
 		["Connections", count(st.producers.connections)],
-		["New records refused", count(sum(st, s => s.refused_records)) + " since startup"],
-		["Socket", st.socket],
+		["Refused by the log", records(sum(st, s => s.refused_records)) + " since startup"],
 	]);
+	pairs("sources", st.sources.flatMap(s => [
+		[s.name, s.listen + (["socket", "tls"].includes(s.type) ? "" : `; requests: ${count(s.stored_requests)} stored, ${count(s.refused_requests)} refused, ${count(s.failed_requests + s.busy_requests)} asked to retry`)],
+		s.last_refusal ? ["Last refusal", `${s.last_refusal.reason} (${time((Date.now() - Date.parse(s.last_refusal.time)) / 1000)} ago)`] : null,
+	]));
 	const cell = (tag, text, props) => make(tag, props || {}, text);
 	$("shards").replaceChildren(make("tr", {}, ...["Shard", "Delivery"].map(t => cell("th", t, { scope: "col" })), ...["Waiting", "Oldest", "Segments", "Delivered", "fsync p50", "fsync p99"].map(t => cell("th", t, { scope: "col", class: "n" }))),
 		...st.shards.map(s => make("tr", {}, cell("th", String(s.shard), { scope: "row" }), cell("td", s.drain.state.replace("_", " ")),
@@ -213,8 +219,8 @@ async function deadLetters(st) {
 	letters = await request("api/v1/deadletters");
 	letterCount = letters.records + "/" + letters.letters.filter(l => l.state === "final").length === now ? now : "";
 	const all = letters.letters;
-	put("dead-more", (st.dead_letters.final ? `${count(st.dead_letters.final)} records were rejected and are kept. ` : "") +
-		(letters.records > st.dead_letters.final ? `weir retries ${count(letters.records - st.dead_letters.final)} records by itself.` : "") + (all.length < letters.records ? ` The oldest ${all.length} are shown.` : "") +
+	put("dead-more", (st.dead_letters.final ? `${records(st.dead_letters.final)} ${st.dead_letters.final === 1 ? "was rejected and is" : "were rejected and are"} kept. ` : "") +
+		(letters.records > st.dead_letters.final ? `weir retries ${records(letters.records - st.dead_letters.final)} by itself.` : "") + (all.length < letters.records ? ` The oldest ${all.length} are shown.` : "") +
 		(st.owner ? "" : " Run weir open to inspect and requeue them."));
 	const act = (verb, l) => async () => {
 		if (verb === "drop" && !confirm("Delete this record permanently?")) return;
@@ -225,7 +231,7 @@ async function deadLetters(st) {
 	};
 	const show = l => async () => {
 		put("letter-head", "Dead letter " + short(l.id));
-		put("letter-text", `${l.reason}\n\n${await request("api/v1/deadletter/" + encodeURIComponent(l.id))}`);
+		put("letter-text", visible(`${l.reason}\n\n${await request("api/v1/deadletter/" + encodeURIComponent(l.id))}`));
 		$("letter").showModal();
 	};
 	const copy = l => async e => {
@@ -240,7 +246,7 @@ async function deadLetters(st) {
 			make("td", {}, new Date(l.died).toLocaleString([], { dateStyle: "medium", timeStyle: "short", hour12: false })),
 			make("td", {}, make("button", { type: "button", title: "copy " + l.id, click: copy(l) }, short(l.id))),
 			...[l.status || "–", l.attempts, size(l.bytes)].map(t => make("td", { class: "n" }, String(t))),
-			st.owner ? make("td", {}, make("button", { type: "button", click: show(l) }, "Show"), make("button", { type: "button", click: act("requeue", l) }, "Requeue"), make("button", { type: "button", click: act("drop", l) }, "Drop")) : null)));
+			st.owner ? make("td", { class: "acts" }, make("button", { type: "button", click: show(l) }, "Show"), make("button", { type: "button", click: act("requeue", l) }, "Requeue"), make("button", { type: "button", click: act("drop", l) }, "Drop")) : null)));
 }
 
 async function refresh() {
