@@ -106,8 +106,8 @@ func Store(log Log, payloads ...[]byte) error {
 	return failed
 }
 
-// StoreOnce is like Store for all the records that w will ever have, at most record.MaxBytes in
-// total. It skips those that an earlier call has stored, if log is a NumberedLog.
+// StoreOnce is like Store for all the records that w will ever have. It skips
+// those that an earlier call has stored, if log is a NumberedLog.
 func StoreOnce(log Log, w wab.Writer, payloads ...[]byte) error {
 	numbered, ok := log.(NumberedLog)
 	if !ok {

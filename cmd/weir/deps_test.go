@@ -73,15 +73,21 @@ var edges = map[string][]string{
 	"sources":            {"wab", "wab/record"},
 	"sources/sourcetest": {"sources", "wab", "wab/record", "wab/vfs", "wab/vfs/vfstest", "go.uber.org/goleak"},
 	"sources/httpsource": {
+		"internal/lines",
 		"sources", "sinks/setup", "internal/setting", "internal/storedhttp", "internal/unixsocket", "wab/record",
 		"wab", "google.golang.org/protobuf/encoding/protowire",
 		"github.com/klauspost/compress/gzip", "github.com/klauspost/compress/zlib",
 		"github.com/klauspost/compress/zstd",
 	},
 	"sources/httpsource/sendertest": {}, // its test runs the weir program
-	"sources/filesource":            {"sources", "internal/setting"},
-	"sources/tlssource":             {"sinks/setup", "internal/setting", "golang.org/x/sys/unix"},
-	"internal/tlsdial":              {"internal/secretfile", "ingest/frame"},
+	"sources/filesource": {
+		"sources", "internal/lines", "internal/setting", "wab", "wab/record", "github.com/bmatcuk/doublestar/v4",
+		"github.com/fsnotify/fsnotify", "github.com/fxamacker/cbor/v2", "github.com/klauspost/compress/...",
+		"golang.org/x/sys/unix",
+	},
+	"internal/lines":    {"golang.org/x/text/encoding/..."},
+	"sources/tlssource": {"sinks/setup", "internal/setting", "golang.org/x/sys/unix"},
+	"internal/tlsdial":  {"internal/secretfile", "ingest/frame"},
 
 	"sinks":          {"wab/record"},
 	"sinks/filesink": {"sinks", "internal/ownership", "internal/setting", "wab/record", "wab/vfs"},
@@ -268,6 +274,7 @@ var edges = map[string][]string{
 		"wab", "wab/chain", "wab/quarantine", "wab/record", "wab/segfile", "wab/vfs",
 	},
 	"cmd/weir/internal/cli": {
+		"internal/lines",
 		"wab/chain", "wab/segment", "cmd/weir/internal/inventory",
 		"sinks", "sources",
 		"cmd/internal/command", "cmd/internal/service", "internal/setting", "internal/storedhttp", "internal/units",

@@ -58,7 +58,9 @@ func TestPush(t *testing.T) {
 		args        []string
 		want        []string
 	}{
-		{"lines", "a\n\nb\r\n", nil, []string{"a", "b\r"}},
+		{"lines", "\xef\xbb\xbfa\n\r\nb\r\n", nil, []string{"a", "b"}},
+		{"raw", "r\n\ns\r\n", []string{"--raw"}, []string{"r", "s\r"}},
+		{"encoding", "Zo\xeb\n", []string{"--encoding", "latin1"}, []string{"Zoë"}},
 		{"one at a time", "c\nd\n", []string{"--batch", "1", "--durability", "buffered"}, []string{"c", "d"}},
 		{"nul", "e\nf\x00g\x00", []string{"--null"}, []string{"e\nf", "g"}},
 		{"file", "", []string{"--file", file}, []string{"from a file", "last line without an end"}},

@@ -123,7 +123,7 @@ func TestLinesOfFilesSurviveKills(t *testing.T) {
 			if _, err := fmt.Fprintln(out, line); err != nil {
 				t.Fatal(err)
 			}
-			r.sent.SendUncounted(line)
+			r.sent.Send(line)
 			r.ack(line, false)
 		}
 	}

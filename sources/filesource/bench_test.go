@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// BenchmarkScan measures one scan of 1,000 idle files. The source scans twice a second.
+// BenchmarkScan measures one scan of 1,000 idle files.
 func BenchmarkScan(b *testing.B) {
 	r := newRig(b, Options{Paths: []string{"*.log"}})
 	for i := range 1000 {
@@ -17,11 +17,8 @@ func BenchmarkScan(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	s.scan(time.Now())
-	for _, f := range s.files {
-		s.follow(f, time.Now())
-		s.close(f)
-	}
+	defer s.stop()
+	poll(s, time.Now())
 	for b.Loop() {
 		s.scan(time.Now())
 	}

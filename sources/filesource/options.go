@@ -5,8 +5,13 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
+	"syscall"
 	"time"
 
+	"github.com/bmatcuk/doublestar/v4"
+
+	"github.com/weir-agent/weir/internal/lines"
 	"github.com/weir-agent/weir/internal/setting"
 )
 
@@ -16,27 +21,55 @@ const (
 	FormatJSON = "json"
 )
 
+// The values of Options.StartAt.
+const (
+	StartAtBeginning = "beginning"
+	StartAtEnd       = "end"
+)
+
 // Options configures the source. Paths and State are required. Zero fields get their defaults;
 // Declare describes each field.
 type Options struct {
 	Paths       []string
 	Format      string
 	RecordStart string
+	Exclude     []string
+	StartAt     string
+	IgnoreOlder time.Duration
+	Encoding    string
+	Container   bool
 
-	// State is the file that stores the positions. Its directory must exist.
+	// State is the file that makes the positions valid. Its directory must exist. Sources that share a
+	// log need files with different names.
 	State string
+	// Own lists the files and directories that the program itself writes. They are never followed.
+	Own []string
 	// Observer receives events of interest to an operator.
 	Observer Observer
 
-	// Overridden in tests; see the default constants.
-	interval, closeAfter, flushAfter time.Duration
-	maxOpen                          int
+	// Overridden in tests:
+	interval   time.Duration // the least time between polls
+	flushAfter time.Duration // how long a record waits for more lines, with RecordStart
+	linePause  time.Duration // how long a line waits for its end
+	lostAfter  time.Duration // how long scans look for a file before it is reported as lost
+	closeAfter time.Duration // how long a rotated or removed file may be quiet before it is closed
+	maxOpen    int           // how many files stay open, so that they can be read after their removal
 }
 
 // Declare declares the settings of the section [source.file].
 func (o *Options) Declare(s *setting.Section) {
 	s.Texts("paths", &o.Paths, nil, "Absolute paths of files to follow, or patterns like /var/log/app/*.log. "+
-		"Empty: no files are followed.")
+		"** matches any directories, and {a,b} either word. Empty: no files are followed.")
+	s.Texts("exclude", &o.Exclude, nil, "Patterns of paths or file names that are not followed, like *.gz or "+
+		"/var/log/app/debug/**.")
+	s.Choice("start_at", &o.StartAt, "Where to start in the files that exist when a path is first followed: "+
+		"beginning or end. Later files are read from their beginning.", StartAtBeginning, StartAtEnd)
+	s.Time("ignore_older", &o.IgnoreOlder, 0, "When a path is first followed, start at the end of the files that "+
+		"were last written longer ago than this. 0: no limit.")
+	s.Text("encoding", &o.Encoding, "", "Encoding of files without a byte order mark, like windows-1252, shift_jis "+
+		"or utf-16le. Records are UTF-8. Empty: the bytes are stored as they are.")
+	s.Bool("container", &o.Container, "Read the log formats of CRI runtimes and Docker: take each line's message, "+
+		"and join partial lines. The format json adds time, stream, namespace, pod and container.")
 	s.Choice("format", &o.Format, "Record format: line (the text alone), or json, an object with the text as "+
 		"\"line\" and the path of its file as \"file\".", FormatLine, FormatJSON)
 	s.Text("record_start", &o.RecordStart, "", "Regular expression for the first line of a record. Lines that do "+
@@ -50,12 +83,19 @@ type Observer struct {
 	// Failed is called when appending records, reading a file or directory, or saving the positions
 	// fails. The operation is retried.
 	Failed func(error)
-	// Gone is called when a file was removed or compressed before the data after offset was read.
+	// Lost is called when a file was removed or truncated where the source could not read it to its end.
+	Lost func(Loss)
+	// Gone is like Lost, with only the path and the offset.
 	Gone func(path string, offset int64)
+	// Problem is called for each new entry of Stats.Problems.
+	Problem func(text string)
 }
 
-// SetDataFolder defaults State to a file in the data directory dir.
+// SetDataFolder defaults State to a file in the data directory dir, and adds dir to Own.
 func (o *Options) SetDataFolder(dir string) {
+	if !slices.Contains(o.Own, dir) {
+		o.Own = append(slices.Clip(o.Own), dir)
+	}
 	if o.State == "" {
 		o.State = filepath.Join(dir, "source-file.json")
 	}
@@ -75,15 +115,26 @@ func (o *Options) complete() error {
 	for i, p := range o.Paths {
 		o.Paths[i] = filepath.Clean(p)
 		f.If(!filepath.IsAbs(p), "paths", "%q is not an absolute path", p)
-		_, err := filepath.Match(p, "")
-		f.If(err != nil, "paths", "%q is not a valid pattern: check for an unclosed [", p)
+		f.If(!doublestar.ValidatePattern(p), "paths", "%q is not a valid pattern: check for an unclosed [ or {", p)
+	}
+	for _, p := range o.Exclude {
+		f.If(!doublestar.ValidatePattern(p), "exclude", "%q is not a valid pattern: check for an unclosed [ or {", p)
+		f.If(strings.Contains(p, "/") && !filepath.IsAbs(p) && !strings.HasPrefix(p, "**/"), "exclude",
+			"%q can match no path: begin it with / or **/", p)
+	}
+	if _, err := lines.Lookup(o.Encoding); err != nil {
+		f.Add("encoding", "%w", err)
 	}
 	if _, err := regexp.Compile(o.RecordStart); err != nil {
 		f.Add("record_start", "%w", err)
 	}
-	o.interval = cmp.Or(o.interval, defaultInterval)
-	o.closeAfter = cmp.Or(o.closeAfter, defaultCloseAfter)
-	o.flushAfter = cmp.Or(o.flushAfter, defaultFlushAfter)
-	o.maxOpen = cmp.Or(o.maxOpen, defaultMaxOpen)
+	o.interval = cmp.Or(o.interval, 500*time.Millisecond)
+	o.flushAfter = cmp.Or(o.flushAfter, 2*time.Second)
+	o.linePause = cmp.Or(o.linePause, 5*time.Second)
+	o.lostAfter = cmp.Or(o.lostAfter, time.Second)
+	o.closeAfter = cmp.Or(o.closeAfter, time.Minute)
+	var descriptors syscall.Rlimit
+	_ = syscall.Getrlimit(syscall.RLIMIT_NOFILE, &descriptors) // without it, no file stays open
+	o.maxOpen = cmp.Or(o.maxOpen, int(min(descriptors.Cur/4, 1<<14)))
 	return f.Err()
 }

@@ -3,61 +3,163 @@ package filesource
 import (
 	"bytes"
 	"encoding/json"
+	"slices"
+	"time"
+	"unicode/utf8"
+
+	"github.com/weir-agent/weir/internal/lines"
 )
 
-// split returns the complete records in data and the number of bytes they use, including line
-// endings. If flush is set, the last record does not wait for continuation lines. If final is set,
-// the last line does not need a newline.
-func (s *Source) split(data []byte, flush, final bool) (records [][]byte, used int) {
-	begin := 0 // start of the current record
-	for at := 0; at < len(data) && len(records) < maxRecords; {
-		end := bytes.IndexByte(data[at:], '\n') + 1
-		if end == 0 && !final {
-			break
-		}
-		if end == 0 {
-			end = len(data) - at
-		}
-		if s.start == nil {
-			records, begin = add(records, data[at:at+end]), at+end
-		} else if at > begin && s.start.Match(data[at:at+end]) {
-			records, begin = add(records, data[begin:at]), at
-		}
-		at += end
-		used = at
-	}
-	if s.start != nil {
-		if flush && used > begin && len(records) < maxRecords {
-			records, begin = add(records, data[begin:used]), used
-		}
-		used = begin
-	}
-	if used == 0 && len(data) >= maxRecordBytes {
-		return add(nil, data[:maxRecordBytes]), maxRecordBytes
-	}
-	return records, used
+// maxRecords is the number of records after which a read stops.
+const maxRecords = 4096
+
+// entry is a record before it is formatted, or a part of one.
+type entry struct {
+	text    []byte
+	partial bool // the next entry of its output continues it
+	// From a container's log:
+	time, output string
 }
 
-// add appends text as a record, without its line ending, unless it is empty. It strips leading
-// NULs, which appear when a writer keeps its old offset after the file is truncated.
-func add(records [][]byte, text []byte) [][]byte {
-	text = bytes.TrimLeft(bytes.TrimRight(text, "\r\n"), "\x00")
-	if len(text) == 0 {
-		return records
+// assemble returns the complete records at the start of text, and how many bytes they use. quiet is
+// how long the file has ended with text, or negative. full means that text is all that one read can
+// hold, and more that it has further records.
+func (s *Source) assemble(
+	text []byte, e lines.Encoding, quiet time.Duration, full bool,
+) (entries []entry, used int, more bool) {
+	a := assembly{source: s}
+	final := quiet >= s.set.linePause
+	if final && quiet < s.set.closeAfter { // the rest of a character may still come
+		whole := e.AfterLast(text, '\n')
+		text = text[:whole+e.Whole(text[whole:])]
 	}
-	return append(records, text)
+	for line, end := range e.Split(text, final) {
+		if a.add(line, end); a.complete >= maxRecords {
+			return a.entries[:a.complete], a.used, true
+		}
+	}
+	switch {
+	case final || quiet >= s.set.flushAfter && len(a.parts) == 0:
+		a.flush(false)
+	case full && a.used == 0: // a record is too long
+		cut := a.end == 0 && e.AfterLast(text, '\r') == 0
+		if cut {
+			text = text[:e.Whole(text)]
+		} else {
+			text = text[:max(a.end, e.AfterLast(text, '\r'))]
+		}
+		if a.end == 0 {
+			for line, end := range e.Split(text, true) {
+				if a.add(line, end); a.complete >= maxRecords {
+					break
+				}
+			}
+		}
+		if a.used == 0 || cut {
+			a.flush(true)
+		}
+	}
+	return a.entries[:a.complete], a.used, false
 }
 
-// format converts records to the configured format, in place.
-func (s *Source) format(f *file, records [][]byte) [][]byte {
-	if s.set.Format != FormatJSON {
-		return records
+// assembly joins lines into records. Only the first complete entries may be stored: they account for
+// exactly the first used bytes, so that reading can resume there without any memory.
+type assembly struct {
+	source         *Source
+	entries        []entry
+	complete, used int
+
+	end     int     // after the last line
+	parts   []entry // a container's unfinished lines, one for each output
+	between int     // the last offset at which there were no parts, or -1 once a line has ended since
+	joining bool    // the last entry is a record that more lines may continue
+}
+
+// add takes the line that ends at end.
+func (a *assembly) add(line []byte, end int) {
+	if len(a.parts) == 0 {
+		a.between = a.end
 	}
-	for i, text := range records {
-		records[i], _ = json.Marshal(struct { // cannot fail
-			File string `json:"file"`
-			Line string `json:"line"`
-		}{f.Path, string(text)})
+	a.end = end
+	e := entry{text: line}
+	if len(line) > 0 && line[0] == 0 { // a writer kept its offset after a truncation
+		e.text = bytes.TrimLeft(line, "\x00")
+	}
+	if a.source.set.Container {
+		e = parseContainerLine(e.text)
+		if i := slices.IndexFunc(a.parts, func(p entry) bool { return p.output == e.output }); i >= 0 {
+			e.text, e.time = append(a.parts[i].text, e.text...), a.parts[i].time
+			a.parts = slices.Delete(a.parts, i, i+1)
+		} else {
+			e.text = slices.Clip(e.text)
+		}
+		if e.partial {
+			a.parts = append(a.parts, e)
+			return
+		}
+	}
+	switch start := a.source.start; {
+	case start == nil:
+		if a.entries = append(a.entries, e); len(a.parts) == 0 {
+			a.complete, a.used = len(a.entries), end
+		}
+	case a.joining && !start.Match(e.text):
+		last := &a.entries[len(a.entries)-1]
+		last.text = append(append(last.text, '\n'), e.text...)
+	default:
+		if a.between >= 0 {
+			a.complete, a.used = len(a.entries), a.between
+		}
+		e.text = slices.Clip(e.text)
+		a.entries, a.joining = append(a.entries, e), true
+	}
+	a.between = -1
+}
+
+// flush completes everything. cut means that the last record continues.
+func (a *assembly) flush(cut bool) {
+	if cut && len(a.parts) == 0 && len(a.entries) > 0 {
+		a.entries[len(a.entries)-1].partial = true
+	}
+	a.entries = append(a.entries, a.parts...)
+	a.complete, a.used = len(a.entries), a.end
+}
+
+// jsonRecord is a record in the format json.
+type jsonRecord struct {
+	File string `json:"file"`
+	Line string `json:"line"`
+	// Exact is set if Line cannot hold the text, which is not UTF-8.
+	Exact   []byte `json:"line_base64,omitempty"`
+	Partial bool   `json:"partial,omitempty"`
+	Time    string `json:"time,omitempty"`
+	Stream  string `json:"stream,omitempty"`
+	container
+}
+
+// format returns the records for entries, without the empty ones.
+func (s *Source) format(st *stream, entries []entry) [][]byte {
+	records := make([][]byte, 0, len(entries))
+	r := jsonRecord{File: st.Path}
+	if s.set.Container && s.set.Format == FormatJSON && len(entries) > 0 {
+		r.container = containerOf(st.Path, st.Real)
+	}
+	for _, e := range entries {
+		text := e.text
+		if s.start != nil {
+			text = bytes.TrimRight(text, "\n")
+		}
+		if len(text) == 0 {
+			continue
+		}
+		if s.set.Format == FormatJSON {
+			r.Line, r.Exact, r.Partial, r.Time, r.Stream = string(text), nil, e.partial, e.time, e.output
+			if !utf8.Valid(text) {
+				r.Exact = text
+			}
+			text, _ = json.Marshal(r) // cannot fail
+		}
+		records = append(records, text)
 	}
 	return records
 }

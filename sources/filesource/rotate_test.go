@@ -62,7 +62,7 @@ func (b *recorder) await(t *testing.T, want ...string) {
 			b.mu.Unlock()
 			select {
 			case <-updated:
-			case <-time.After(2 * time.Minute):
+			case <-time.After(time.Minute):
 				t.Fatalf("%q is missing", text)
 			}
 			b.mu.Lock()
@@ -83,7 +83,7 @@ type rig struct {
 func newRig(t testing.TB, o Options) *rig {
 	r := &rig{t: t, dir: t.TempDir(), recorder: newRecorder(t), set: o, stop: func() {}}
 	r.set.State = filepath.Join(t.TempDir(), "state")
-	r.set.interval = time.Millisecond
+	r.set.interval, r.set.lostAfter = time.Millisecond, 100*time.Millisecond
 	for i, p := range r.set.Paths {
 		r.set.Paths[i] = filepath.Join(r.dir, p)
 	}
@@ -232,7 +232,7 @@ func TestNothingIsMissedWhileFilesAreRenamed(t *testing.T) {
 		r := newRig(t, Options{Paths: []string{"app.log"}})
 		r.write("app.log", "")
 		earlier := time.Now().Add(-time.Minute)
-		state, err := json.Marshal(state{LastScan: earlier})
+		state, err := json.Marshal(stateFile{Looked: earlier})
 		r.must(err)
 		r.must(os.WriteFile(r.set.State, state, 0o600))
 		var want []string
@@ -267,7 +267,7 @@ func TestNothingIsMissedWhileFilesAreRenamed(t *testing.T) {
 func rotatedEarlier(t *testing.T) (*rig, *Source, time.Time) {
 	r := newRig(t, Options{Paths: []string{"app.log"}})
 	now := time.Now()
-	state, err := json.Marshal(state{LastScan: now.Add(-time.Minute)})
+	state, err := json.Marshal(stateFile{Looked: now.Add(-time.Minute)})
 	r.must(err)
 	r.must(os.WriteFile(r.set.State, state, 0o600))
 	r.write("app.log", "old\n")
@@ -284,9 +284,7 @@ func TestARotatedFileIsReadWithoutASuccessor(t *testing.T) {
 	s.scan(now.Add(time.Minute))
 	r.write("app.log", "")
 	s.scan(now.Add(2 * time.Minute))
-	for _, f := range s.files {
-		s.follow(f, now)
-	}
+	s.readActive(t.Context(), now)
 	r.recorder.await(t, "old")
 }
 
@@ -298,17 +296,10 @@ func TestAFileIsNotForgottenWhileFilesAreRenamed(t *testing.T) {
 	s.scan(now) // a scan without concurrent renames
 	away := filepath.Join(t.TempDir(), "away")
 	r.must(os.Rename(filepath.Join(r.dir, "app.log.1"), away))
-	changed, err := os.Stat(r.dir)
-	r.must(err)
-	for _, f := range s.files {
-		s.follow(f, now)
-	}
-	s.scan(changed.ModTime())
-	s.forget(now)
+	s.readActive(t.Context(), now)
+	s.scan(now)
 	r.must(os.Rename(away, filepath.Join(r.dir, "app.log.2")))
 	s.scan(now)
-	for _, f := range s.files {
-		s.follow(f, now)
-	}
+	s.readActive(t.Context(), now)
 	r.recorder.await(t, "old")
 }

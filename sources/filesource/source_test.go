@@ -1,6 +1,7 @@
 package filesource
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 	"slices"
@@ -120,8 +121,10 @@ func TestRemovedFilesAreReported(t *testing.T) {
 	r.write("a.log", "never read\n")
 	r.must(os.Remove(filepath.Join(r.dir, "a.log")))
 	r.start()
-	if name := <-gone; name != "a.log" {
-		t.Errorf("%s is reported", name)
+	for name := ""; name != "a.log"; name = <-gone { // b.log was closed, so it may be reported too
+		if name == "c.log" {
+			t.Errorf("%s is reported", name)
+		}
 	}
 }
 
@@ -155,22 +158,16 @@ func TestOptionsAreChecked(t *testing.T) {
 func (r *rig) open() *Source {
 	s, err := New(r.set, r.recorder)
 	r.must(err)
-	r.t.Cleanup(func() {
-		for _, f := range s.files {
-			s.close(f)
-		}
-	})
+	r.t.Cleanup(s.stop)
 	return s
 }
 
-// poll stores everything that is ready at the given time.
+// poll scans, and stores everything that is ready at the given time.
 func poll(s *Source, now time.Time) {
-	s.scan(now)
-	for _, f := range s.files {
-		for s.follow(f, now) {
-		}
+	s.lastScan = time.Time{}
+	for busy := true; busy; {
+		busy, _ = s.round(context.Background(), now)
 	}
-	s.forget(now)
 }
 
 // A file that is closed because of maxOpen may end with data that is only stored after a timeout.
@@ -182,10 +179,11 @@ func TestTailOfClosedFileIsStored(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			r := newRig(t, Options{Paths: []string{"app.log"}, RecordStart: tc.start, maxOpen: -1})
 			s := r.open()
+			poll(s, time.Now())
 			r.write(tc.file, tc.text)
 			now := time.Now()
 			poll(s, now)
-			poll(s, now.Add(defaultCloseAfter))
+			poll(s, now.Add(time.Minute))
 			if got, want := r.recorder.order, []string{"1", "2"}; !slices.Equal(got, want) {
 				t.Errorf("stored %q, want %q", got, want)
 			}
@@ -208,11 +206,13 @@ func TestBacklogOfIdleFileIsNotCutMidRecord(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			r := newRig(t, Options{Paths: []string{"app.log"}, RecordStart: tc.start})
 			s := r.open()
+			poll(s, time.Now())
 			r.write(tc.file, strings.Repeat(tc.record+"\n", tc.count))
 			now := time.Now()
 			s.scan(now)
-			s.follow(s.files[0], now)
-			poll(s, now.Add(defaultCloseAfter))
+			s.streams[0].end, s.streams[0].grew = maxRecordBytes, now // as after a read that could not be stored
+			poll(s, now.Add(time.Minute))
+			poll(s, now.Add(2*time.Minute))
 			if got := r.recorder.times[tc.record]; got != tc.count {
 				t.Errorf("%d records were stored intact, want %d", got, tc.count)
 			}

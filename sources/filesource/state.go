@@ -13,64 +13,94 @@ import (
 // stateVersion is the format version of the state file. A file without one has version 1.
 const stateVersion = 1
 
-// state is the JSON content of the state file.
-type state struct {
+// stateFile is the JSON content of the state file. Earlier releases keep their positions in it.
+type stateFile struct {
 	Version int `json:"version"`
-	// LastScan is the time of the last complete scan.
-	LastScan time.Time  `json:"looked"`
-	Files    []position `json:"files"`
+	// Looked is when the file was created, or when an earlier release last scanned. It is the epoch of
+	// the positions: if the file is removed, or an earlier release writes it, those in the log are void.
+	Looked time.Time     `json:"looked"`
+	Files  []oldPosition `json:"files"`
+	// Streams has the positions by ID if the log cannot store them. Earlier releases do not write it.
+	Streams map[string][]byte `json:"streams"`
+
+	old, dirty bool
 }
 
-// load reads the saved positions. On the first start it creates the state file with the current
-// time, so that files rotated earlier are skipped.
-func (s *Source) load() error {
-	text, err := os.ReadFile(s.set.State)
+// oldPosition is a position of an earlier release. Known is the text at KnownAt: the last bytes before
+// Offset, or the file's first bytes if Offset is 0.
+type oldPosition struct {
+	Path    string   `json:"path"`
+	ID      identity `json:"id"`
+	Offset  int64    `json:"offset"`
+	Known   []byte   `json:"known"`
+	KnownAt int64    `json:"known_at"`
+}
+
+// readState reads the state file, and creates it on the first start.
+func readState(path string) (*stateFile, error) {
+	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		s.lastScan = time.Now()
-		return s.write()
+		f := &stateFile{Version: stateVersion, Looked: time.Now(), Streams: map[string][]byte{}}
+		return f, f.write(path)
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
-	var saved state
-	err = json.Unmarshal(text, &saved) // sets Version even if another field has the wrong type
-	if saved.Version > stateVersion {
-		return fmt.Errorf("%s has format version %d, and this weir reads up to %d: upgrade weir, or remove it to "+
-			"read all files from the beginning", s.set.State, saved.Version, stateVersion)
+	f := new(stateFile)
+	err = json.Unmarshal(text, f) // sets Version even if another field has the wrong type
+	if f.Version > stateVersion {
+		return nil, fmt.Errorf("%s has format version %d, and this weir reads up to %d: upgrade weir, or remove it "+
+			"to read all files from the beginning", path, f.Version, stateVersion)
 	}
 	if err != nil {
-		return fmt.Errorf("%s: %w: remove it to read all files from the beginning", s.set.State, err)
+		return nil, fmt.Errorf("%s: %w: remove it to read all files from the beginning", path, err)
 	}
-	s.lastScan = saved.LastScan
-	for _, p := range saved.Files {
+	for _, p := range f.Files {
 		if p.Offset < p.KnownAt || p.KnownAt < 0 || p.Offset > 0 && p.Offset != p.KnownAt+int64(len(p.Known)) ||
-			len(p.Known) > maxKnownBytes {
-			return fmt.Errorf("%s: the position of %s is invalid: remove the file to read all files from the beginning",
-				s.set.State, p.Path)
+			len(p.Known) > tailBytes {
+			return nil, fmt.Errorf("%s: the position of %s is invalid: remove the file to read all files from the "+
+				"beginning", path, p.Path)
 		}
-		s.files = append(s.files, &file{position: p, size: -1, found: time.Now()})
 	}
-	return nil
+	if f.old = f.Streams == nil; f.old {
+		f.Streams = map[string][]byte{}
+	}
+	return f, nil
 }
 
-// save writes the positions. A failure is retried later, and only means more duplicates after a
-// crash.
-func (s *Source) save(now time.Time) {
-	s.saved = now
-	if err := s.write(); err != nil {
-		s.failed(fmt.Errorf("save the positions: %w", err))
-		return
+// began returns the time from which rotated files are unread, unless a position says otherwise.
+func (f *stateFile) began() time.Time {
+	if f.old { // the margin that the earlier release would have used
+		return f.Looked.Add(-2 * time.Second)
 	}
-	s.dirty = false
+	return f.Looked.Add(-20 * time.Millisecond) // modification times lag the clock
 }
 
-func (s *Source) write() error {
-	saved := state{Version: stateVersion, LastScan: s.lastScan}
-	for _, f := range s.files {
-		saved.Files = append(saved.Files, f.position)
+func (f *stateFile) oldPositions() (all []position) {
+	for i, old := range f.Files {
+		p := position{
+			ID: fmt.Sprint("old ", f.Looked.UnixNano(), i), Path: old.Path, Real: old.Path, File: old.ID,
+			Offset: old.Offset, Size: old.Offset, Tail: fingerprintOf(old.Known),
+		}
+		if old.Offset == 0 {
+			p.Head, p.Tail = headOf(old.Known), fingerprint{}
+		}
+		if real, err := filepath.EvalSymlinks(old.Path); err == nil {
+			p.Real = real
+		} else if dir, err := filepath.EvalSymlinks(filepath.Dir(old.Path)); err == nil {
+			p.Real = filepath.Join(dir, filepath.Base(old.Path))
+		}
+		p.Name = p.Real
+		all = append(all, p)
 	}
-	text, _ := json.Marshal(saved) // cannot fail
-	return replace(s.set.State, text)
+	return all
+}
+
+func (f *stateFile) write(path string) error {
+	text, _ := json.Marshal(f) // cannot fail
+	err := replace(path, text)
+	f.dirty = err != nil
+	return err
 }
 
 // replace atomically and durably replaces a file's contents.

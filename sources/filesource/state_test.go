@@ -4,6 +4,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/weir-agent/weir/wab"
 )
 
 func TestStateHasAVersionAndRefusesALaterOne(t *testing.T) {
@@ -18,4 +20,34 @@ func TestStateHasAVersionAndRefusesALaterOne(t *testing.T) {
 			t.Errorf("%s: got %v, want an error that names the version", later, err)
 		}
 	}
+}
+
+// testdata/v1 is a data directory whose log has one scanned pattern and one position.
+func TestGoldenPositions(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, os.DirFS("testdata/v1")); err != nil {
+		t.Fatal(err)
+	}
+	log, err := wab.Open(dir, wab.Options{SegmentBytes: wab.MinSegmentBytes})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	o := Options{Paths: []string{"/var/log/app/*.log"}}
+	o.SetDataFolder(dir)
+	s, err := New(o, log.Shards()[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := goldenPosition
+	if want.Epoch = s.store.epoch(); len(s.streams) != 1 || s.streams[0].position != want || len(s.scanned) != 1 {
+		t.Errorf("got %+v after %q", s.streams, s.scanned)
+	}
+}
+
+var goldenPosition = position{
+	ID: "A", State: draining, Path: "/var/log/app/a.log", Real: "/var/log/pods/0.log", Name: "/var/log/pods/0.log.1",
+	File: identity{1, 2}, Size: 9, Modified: 3, Offset: 8, Head: headOf([]byte("one\ntwo\n")),
+	Tail: tailOf([]byte("one\ntwo\n")), Encoding: "utf-8", Born: 4, Glimpse: tailOf([]byte("x")), GlimpseEnd: 9,
+	Created: 5, Packed: tailOf([]byte("y")), Arrived: 6, number: 2,
 }

@@ -47,29 +47,24 @@ func TestUnreadableDirectory(t *testing.T) {
 			s, err := New(r.set, r.recorder)
 			r.must(err)
 			now := time.Now()
-			poll := func(mode fs.FileMode, after time.Duration, want error) {
+			pollWith := func(mode fs.FileMode, after time.Duration, want error) {
 				t.Helper()
 				r.must(os.Chmod(filepath.Join(r.dir, tc.dir), mode))
 				failed, now = nil, now.Add(after)
-				s.scan(now)
-				for _, f := range s.files {
-					for busy := true; busy; {
-						busy = s.follow(f, now)
-					}
-				}
-				s.forget(now)
+				poll(s, now)
 				r.must(os.Chmod(filepath.Join(r.dir, tc.dir), 0o700))
 				if !errors.Is(failed, want) {
 					t.Errorf("with mode %v: reported %v, want %v", mode, failed, want)
 				}
 			}
 			r.write("a/b/app.log", "1\n")
-			poll(tc.mode, 0, fs.ErrPermission)
-			poll(0o700, 0, nil)
-			r.write("a/b/app.log.1", "2\n")
-			poll(tc.mode, time.Hour, fs.ErrPermission)
-			poll(tc.mode, time.Hour, fs.ErrPermission)
-			poll(0o700, 0, nil)
+			pollWith(tc.mode, 0, fs.ErrPermission)
+			pollWith(0o700, 0, nil)
+			r.write("a/b/app.log", "2\n")
+			r.rotate("a/b/app.log", false)
+			pollWith(tc.mode, time.Hour, fs.ErrPermission)
+			pollWith(tc.mode, time.Hour, fs.ErrPermission)
+			pollWith(0o700, 0, nil)
 			if got, want := r.recorder.order, []string{"1", "2"}; !slices.Equal(got, want) {
 				t.Errorf("stored %q, want %q", got, want)
 			}

@@ -52,6 +52,9 @@ func eachItem(in io.Reader, do func(bulkItem) error) error {
 }
 
 func readItems(lines *bufio.Reader, do func(bulkItem) error) error {
+	if mark, _ := lines.Peek(3); string(mark) == "\xef\xbb\xbf" {
+		_, _ = lines.Discard(len(mark)) // it is buffered
+	}
 	var item bulkItem
 	var parsed []byte // the line of item; most requests repeat it
 	for n, blank := 1, 0; ; {

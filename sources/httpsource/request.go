@@ -11,7 +11,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-agent/weir/internal/lines"
 	"github.com/weir-agent/weir/internal/storedhttp"
+	"github.com/weir-agent/weir/wab/record"
 )
 
 // serve authorizes, reads and stores one request, then responds.
@@ -195,19 +197,29 @@ func (s *Source) bodyRecords(r *http.Request, body []byte, memory *charge) ([][]
 		return [][]byte{body}, nil
 	}
 	const perLine = 24 // size of a slice header
-	if err := s.reserve(memory, perLine*(bytes.Count(body, []byte{'\n'})+1)); err != nil {
+	encoding, mark := lines.Encoding{}.Detect(body)
+	count := bytes.Count(body, []byte{'\n'}) + bytes.Count(body[bytes.LastIndexByte(body, '\n')+1:], []byte{'\r'}) + 1
+	if err := s.reserve(memory, perLine*count+2*len(body)*(encoding.Unit()-1)); err != nil { // UTF-16 is copied
 		return nil, err
 	}
-	lines := make([][]byte, 0, bytes.Count(body, []byte{'\n'})+1)
-	for line := range bytes.SplitSeq(body, []byte{'\n'}) {
-		if line = bytes.TrimSuffix(line, []byte{'\r'}); len(line) > 0 {
-			lines = append(lines, line)
+	// The items of a bulk request were counted by their line feeds.
+	bulk := storedhttp.IsBulk(r.URL.Path)
+	if bulk && encoding.Unit() == 1 && !bytes.HasSuffix(body, []byte{'\n'}) {
+		body = append(body, '\n')
+	}
+	records := make([][]byte, 0, count)
+	for line := range encoding.Split(body[mark:], true) {
+		if len(line) > record.MaxBytes {
+			return nil, refuse(http.StatusRequestEntityTooLarge, "a line is larger than 16 MiB in UTF-8")
+		}
+		if len(line) > 0 {
+			records = append(records, line)
 		}
 	}
-	if storedhttp.IsBulk(r.URL.Path) {
-		return documents(lines), nil
+	if bulk {
+		return documents(records), nil
 	}
-	return lines, nil
+	return records, nil
 }
 
 // decompressed decompresses a body, within MaxBodyBytes and the memory budget.

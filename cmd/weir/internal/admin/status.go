@@ -41,6 +41,7 @@ type Status struct {
 	Requeued    Drain       `json:"requeued"` // delivery of requeued dead letters to the first sink
 	Producers   Producers   `json:"producers"`
 	HTTPSource  *HTTPSource `json:"http_source,omitempty"` // nil if disabled
+	FileSource  *FileSource `json:"file_source,omitempty"` // nil if disabled
 	DeadLetters DeadLetters `json:"dead_letters"`          // summed over all sinks
 	Quarantine  Quarantine  `json:"quarantine"`
 	// Sources lists the socket and everything else that senders connect to.
@@ -239,6 +240,19 @@ type HTTPSource struct {
 	Failed      uint64 `json:"failed_requests"`
 	Busy        uint64 `json:"busy_requests"`
 	MemoryBytes int64  `json:"memory_bytes"`
+}
+
+// FileSource holds the statistics of the followed files.
+type FileSource struct {
+	Files       int   `json:"files"`
+	UnreadBytes int64 `json:"unread_bytes"`
+	// Losses counts the files that were removed or truncated where weir could not read them to their
+	// end, and LostBytes what they are known to have held.
+	Losses    int64  `json:"losses"`
+	LostBytes int64  `json:"lost_bytes"`
+	LastLoss  string `json:"last_loss,omitempty"`
+	// Problems names paths that match nothing or cannot be read.
+	Problems []string `json:"problems,omitempty"`
 }
 
 // SourceState describes one way in.

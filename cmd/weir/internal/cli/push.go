@@ -21,6 +21,7 @@ import (
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/ingest/frame"
+	textlines "github.com/weir-agent/weir/internal/lines"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -39,7 +40,8 @@ type pushOptions struct {
 	durability string
 	tracked    bool
 	batch      int
-	null       bool
+	null, raw  bool
+	encoding   string
 	hex        bool
 	asJSON     bool
 	timeout    time.Duration
@@ -66,6 +68,8 @@ func newPush(s streams) *cobra.Command {
 	f.BoolVar(&o.tracked, "tracked", false, "print where each record landed: segment, index, id")
 	f.IntVar(&o.batch, "batch", 512, "records per frame, 1 to 2048")
 	f.BoolVarP(&o.null, "null", "0", false, "records end with a NUL byte instead of a newline")
+	f.BoolVar(&o.raw, "raw", false, "keep every byte but the newlines, even carriage returns and a byte order mark")
+	f.StringVar(&o.encoding, "encoding", "", "convert text without a byte order mark from this encoding to UTF-8")
 	f.BoolVar(&o.hex, "hex", false, "print the frame of each record instead of sending it")
 	f.BoolVar(&o.asJSON, "json", false, "with --tracked: print JSON")
 	f.DurationVar(&o.timeout, "timeout", 30*time.Second, "how long to wait for a reply")
@@ -87,6 +91,10 @@ func push(ctx context.Context, s streams, o pushOptions) error {
 		return command.Usage(fmt.Errorf("--name: must have at most %d bytes, and excludes --tracked and --hex",
 			maxPushName))
 	}
+	split, err := o.split()
+	if err != nil {
+		return command.Usage(err)
+	}
 	in := s.in
 	size := int64(-1)
 	if o.file != "" {
@@ -102,7 +110,7 @@ func push(ctx context.Context, s streams, o pushOptions) error {
 	}
 	lines := bufio.NewScanner(in)
 	lines.Buffer(make([]byte, 0, 64<<10), maxLine+1)
-	lines.Split(splitter(o.null))
+	lines.Split(split)
 	if o.hex {
 		return pushHex(s, lines, tier)
 	}
@@ -118,6 +126,21 @@ func push(ctx context.Context, s streams, o pushOptions) error {
 		err = pushBatched(ctx, s, o, lines, tier, size, &t)
 	}
 	return t.report(s.err, err)
+}
+
+// split returns the function that finds the records in the input.
+func (o pushOptions) split() (bufio.SplitFunc, error) {
+	if o.null || o.raw {
+		if o.encoding != "" {
+			return nil, errors.New("--encoding: excludes --raw and --null, which keep the bytes")
+		}
+		return splitter(o.null), nil
+	}
+	encoding, err := textlines.Lookup(o.encoding)
+	if err != nil {
+		return nil, fmt.Errorf("--encoding: %w", err)
+	}
+	return encoding.Scan(maxLine + 1), nil
 }
 
 // splitter splits at newlines, or at NUL bytes if null is set. It strips only the delimiter, so a
@@ -227,7 +250,7 @@ func pushTracked(ctx context.Context, s streams, o pushOptions, c *weir.Client, 
 
 func readError(err error) error {
 	if errors.Is(err, bufio.ErrTooLong) {
-		return fmt.Errorf("a record is longer than %d bytes", maxLine)
+		return fmt.Errorf("the next record is longer than %d bytes, so it and the rest were not sent", maxLine)
 	}
 	return err
 }

@@ -222,6 +222,10 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 	fmt.Fprintf(w, "quarantine\t%d copies, %s; since startup: %d damaged regions, %d records lost\n",
 		st.Quarantine.Reports, humanSize(st.Quarantine.Kept), st.Quarantine.Damaged, st.Quarantine.Lost)
 	fmt.Fprintf(w, "socket\t%s, %d connections\n", st.Socket, st.Producers.Connections)
+	if f := st.FileSource; f != nil {
+		fmt.Fprintf(w, "followed files\t%d, %s not read yet; %d losses reported, of at least %s\n", f.Files,
+			units.RoundSize(f.UnreadBytes), f.Losses, units.RoundSize(f.LostBytes))
+	}
 	for _, s := range st.Sources {
 		if s.TakesRequests() {
 			fmt.Fprintf(w, "%s source\t%s, %d connections; %d requests stored, %d refused, %d asked to retry\n",

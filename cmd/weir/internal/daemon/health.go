@@ -102,6 +102,7 @@ func describeState(s drain.ShardStats) string {
 func checkHealth(st *admin.Status, frameBytes int64) {
 	notReady := func(format string, args ...any) { st.NotReady = append(st.NotReady, fmt.Sprintf(format, args...)) }
 	warn := func(format string, args ...any) { st.Warnings = append(st.Warnings, fmt.Sprintf(format, args...)) }
+	st.Warnings = append(st.Warnings, fileWarnings(st.FileSource)...)
 	for _, sh := range st.Shards {
 		if sh.Writable && !sh.Accepting {
 			notReady("shard %d cannot append and is refusing pushes (retrying every second; details: weir "+

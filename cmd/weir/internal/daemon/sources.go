@@ -23,7 +23,8 @@ import (
 // intake holds the enabled sources. The HTTP and file sources append to the first shard, which
 // preserves the order of their records.
 type intake struct {
-	all []sources.Source
+	all   []sources.Source
+	files []*filesource.Source
 	// entrances starts with the socket's.
 	entrances  []*entrance
 	storeTimes *histogram.Histogram // of requests, per record
@@ -47,19 +48,7 @@ func (i *intake) open(all config.Config, to *wab.Shard, log *slog.Logger) error 
 		log.Info("accepting HTTP requests", "listen", s.Addr().String())
 	}
 	if len(cfg.File.Paths) > 0 {
-		cfg.File.Observer = filesource.Observer{
-			Failed: func(err error) { log.Warn("cannot follow files; retrying", "error", err) },
-			Gone: func(path string, offset int64) {
-				log.Warn("a file was removed or compressed while weir was not running; any lines added since it was "+
-					"last read are skipped", "file", path, "read_until", offset)
-			},
-		}
-		s, err := filesource.New(cfg.File, sources.Named(to, "file"))
-		if err != nil {
-			return err
-		}
-		i.all = append(i.all, s)
-		log.Info("following files", "paths", fmt.Sprint(cfg.File.Paths))
+		return i.followFiles(all, cfg.File, sources.Named(to, "file"), log)
 	}
 	return nil
 }
@@ -103,6 +92,7 @@ func (i *intake) openTLS(opts tlssource.Options, to tlssource.Server, log *slog.
 
 // describe adds the sources to st, which has the producers' numbers.
 func (i *intake) describe(st *admin.Status) {
+	st.FileSource = i.fileStatus()
 	socket := i.entrances[0]
 	socket.observe(st.Producers.RefusedPeer, "a producer runs as a user that socket.peer_uids does not allow", false)
 	socket.observe(st.Producers.RefusedLimit, "there are more producers than socket.max_connections allows", true)

@@ -65,7 +65,13 @@ func refusing(st *admin.Status) bool {
 
 func accepted(st *admin.Status, s situation) admin.Answer {
 	if !refusing(st) {
-		return admitted(st.Sources, s.now)
+		a := admitted(st.Sources, s.now)
+		if warnings := fileWarnings(st.FileSource); a.Level == "good" && len(warnings) > 0 {
+			return admin.Answer{
+				Level: "warn", Text: "Records are being accepted, but followed files need attention.", More: warnings[0],
+			}
+		}
+		return a
 	}
 	a := admin.Answer{Level: "bad", Text: "weir is refusing new records.", More: strings.Join(st.NotReady, ". ")}
 	if !s.refusingSince.IsZero() {

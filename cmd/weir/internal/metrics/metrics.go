@@ -96,6 +96,11 @@ var series = []seriesDef{
 	{"weir_acked_records_total", "Records that were acked to their producers.", nil},
 	{"weir_failed_records_total", "Records in accepted frames that were not acked.", nil},
 	{"weir_ingest_memory_bytes", "Memory used by producers' frames.", nil},
+	{"weir_followed_files", "Files that are followed, or still being read after their rotation.", nil},
+	{"weir_followed_unread_bytes", "Bytes in followed files that are not stored yet.", nil},
+	{"weir_followed_problems", "Followed paths that match nothing or cannot be read, up to ten.", nil},
+	{"weir_followed_losses_total", "Followed files that were removed or truncated before weir was done.", nil},
+	{"weir_followed_lost_bytes_total", "Unread bytes that those files are known to have held.", nil},
 	{"weir_source_refusing", "1 for a minute after a source refused a sender for good.", []string{"source"}},
 	{
 		"weir_source_requests_total", "Requests to each source that takes any, counted as in weir_http_requests_total.",
@@ -242,6 +247,13 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 			count("weir_source_requests_total", s.Failed, s.Name, "failed")
 			count("weir_source_requests_total", s.Busy, s.Name, "busy")
 		}
+	}
+	if f := st.FileSource; f != nil {
+		gauge("weir_followed_files", float64(f.Files))
+		gauge("weir_followed_unread_bytes", float64(f.UnreadBytes))
+		gauge("weir_followed_problems", float64(len(f.Problems)))
+		count("weir_followed_losses_total", uint64(f.Losses))
+		count("weir_followed_lost_bytes_total", uint64(f.LostBytes))
 	}
 	if h := st.HTTPSource; h != nil {
 		gauge("weir_http_connections", float64(h.Connections))

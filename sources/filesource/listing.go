@@ -1,0 +1,294 @@
+package filesource
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/bmatcuk/doublestar/v4"
+)
+
+// candidate is a file that may hold a stream. It lasts while the file does not change.
+type candidate struct {
+	id       identity
+	size     int64
+	modified int64
+	since    time.Time // when a scan first saw it in this state
+	name     string    // without symbolic links
+	path     string    // the path that matched, or ""
+	// origin is the followed name that the file's name looks like a rotation of, if there is one.
+	origin origin
+	stream *stream // the one that it holds, or nil
+	copyOf *stream // one whose file began with all of this file, or nil
+
+	// Read on demand:
+	start  []byte // at most headBytes
+	length int64  // of the text; valid if tail is not zero
+	tail   fingerprint
+}
+
+// family returns the followed name that c has, or is a rotation of.
+func (c *candidate) family() string { return cmp.Or(c.origin.name, c.name) }
+
+// isStartOf reports whether text begins with all of c, whose end is sampled.
+func (c *candidate) isStartOf(text *content) (bool, error) { return text.has(c.length, c.tail) }
+
+// listing is what one scan sees. It is the file system for doublestar, so that each directory is
+// read once and no error goes unnoticed.
+type listing struct {
+	source     *Source
+	now        time.Time
+	files      map[identity]*candidate
+	named      map[string]bool          // the names of those files
+	followed   map[string]string        // maps each followed name without symbolic links to its path
+	entries    map[string][]fs.DirEntry // by directory
+	real       map[string]string        // maps each directory that was visited to its name without links
+	failed     map[string]error         // what could not be read
+	problems   []string
+	incomplete map[string]bool // the patterns that met such an error
+	// unsure has the files that could not be inspected, and strangers the results of others.
+	unsure    map[*candidate]bool
+	strangers map[string][]*candidate
+}
+
+// list finds the files that match, and those that may continue them.
+func (s *Source) list(now time.Time) *listing {
+	l := &listing{
+		source: s, now: now, files: make(map[identity]*candidate, len(s.files)), named: map[string]bool{},
+		followed: map[string]string{}, entries: map[string][]fs.DirEntry{}, real: map[string]string{},
+		incomplete: map[string]bool{},
+		failed:     map[string]error{}, unsure: map[*candidate]bool{}, strangers: map[string][]*candidate{},
+	}
+	for _, st := range s.streams {
+		l.followed[st.Real] = st.Path
+	}
+	for _, pattern := range s.set.Paths {
+		failures := len(l.failed)
+		l.match(pattern)
+		l.incomplete[pattern] = len(l.failed) > failures
+	}
+	dirs := map[string]string{}
+	for name := range l.followed {
+		dirs[filepath.Dir(name)] = filepath.Dir(name)
+	}
+	for dir, real := range l.real {
+		dirs[real] = dir
+	}
+	for real, dir := range dirs {
+		l.addRotated(real, dir)
+	}
+	for _, st := range s.streams {
+		l.add(st.Name, "") // it may have any name, as long as it continues the stream
+	}
+	for _, c := range l.files {
+		c.origin = l.originOf(c.name, dirs[filepath.Dir(c.name)])
+		if c.path != "" && c.origin.doubtful && !l.named[c.origin.name] { // one of many, like worker-2.log
+			c.origin = origin{}
+		}
+	}
+	return l
+}
+
+func (l *listing) match(pattern string) {
+	var options []doublestar.GlobOption
+	if strings.Contains(pattern, "**") { // links could lead in circles
+		options = append(options, doublestar.WithNoFollow())
+	}
+	files, others := 0, 0
+	_ = doublestar.GlobWalk(l, pattern[1:], func(path string, e fs.DirEntry) error { // the pattern was validated
+		if path = "/" + path; l.source.excludes(path) {
+			return nil
+		}
+		name := filepath.Join(l.resolve(filepath.Dir(path)), filepath.Base(path))
+		if !e.Type().IsRegular() || !strings.ContainsAny(filepath.Base(pattern), "*?[") { // it may be a link
+			var err error
+			if name, err = filepath.EvalSymlinks(path); err != nil {
+				l.fail(path, err)
+				return nil
+			}
+		}
+		if c := l.add(name, path); c != nil {
+			files, l.followed[c.name] = files+1, c.path
+		} else {
+			others++
+		}
+		return nil
+	}, options...)
+	switch {
+	case files > 0:
+	case others > 0:
+		l.problems = append(l.problems, fmt.Sprintf("%q matches only what weir does not follow: directories, special "+
+			"files, archives or its own files", pattern))
+	default:
+		l.problems = append(l.problems, fmt.Sprintf("%q matches no file", pattern))
+	}
+}
+
+// addRotated adds the files in a directory whose names look like rotations of a followed one. Patterns
+// know the directory real as dir.
+func (l *listing) addRotated(real, dir string) {
+	for _, e := range l.readDir(real) {
+		if name := filepath.Join(real, e.Name()); !l.named[name] && e.Type().IsRegular() &&
+			l.originOf(name, dir).name != "" {
+			l.add(name, "")
+		}
+	}
+}
+
+// originOf returns the followed name that name is a rotation of, which need not exist.
+func (l *listing) originOf(name, dir string) origin {
+	all := origins(name)
+	slices.Reverse(all) // the shortest first: app.log.1.gz comes from app.log, even if app.log.1 matches
+	for _, o := range all {
+		if l.followed[o.name] != "" {
+			return o
+		}
+	}
+	for _, o := range all {
+		if path := filepath.Join(dir, filepath.Base(o.name)); matches(l.source.set.Paths, path) &&
+			!l.source.excludes(path) {
+			l.followed[o.name] = path
+			return o
+		}
+	}
+	return origin{}
+}
+
+// excludes reports whether a pattern in Exclude matches path, or its last element.
+func (s *Source) excludes(path string) bool {
+	return matches(s.set.Exclude, path) || matches(s.set.Exclude, filepath.Base(path))
+}
+
+func matches(patterns []string, path string) bool {
+	return slices.ContainsFunc(patterns, func(p string) bool { return doublestar.MatchUnvalidated(p, path) })
+}
+
+// add returns the candidate for a file, or nil if it is none. path is the one that matched, if any.
+func (l *listing) add(name, path string) *candidate {
+	if path == "" && l.named[name] || isArchive(name) || l.source.own.has(name) {
+		return nil
+	}
+	info, err := os.Stat(name)
+	if err != nil || !info.Mode().IsRegular() || l.source.own.output[identityOf(info)] {
+		l.fail(name, err)
+		return nil
+	}
+	id := identityOf(info)
+	if c := l.files[id]; c != nil { // a second name
+		return c
+	}
+	c := l.source.files[id]
+	if c == nil || c.size != info.Size() || c.modified != info.ModTime().UnixNano() {
+		c = &candidate{id: id, size: info.Size(), modified: info.ModTime().UnixNano(), since: l.now}
+	}
+	c.name, c.path, c.stream = name, path, nil
+	l.files[id], l.named[name] = c, true
+	return c
+}
+
+// resolve returns dir without symbolic links, and remembers it as visited.
+func (l *listing) resolve(dir string) string {
+	real, ok := l.real[dir]
+	if !ok {
+		var err error
+		if real, err = filepath.EvalSymlinks(dir); err != nil {
+			l.fail(dir, err)
+			return dir
+		}
+		l.real[dir] = real
+	}
+	return real
+}
+
+func (l *listing) readDir(real string) []fs.DirEntry {
+	entries, ok := l.entries[real]
+	if !ok {
+		var err error
+		entries, err = os.ReadDir(real)
+		l.fail(real, err)
+		l.entries[real] = entries
+	}
+	return entries
+}
+
+// fail records that path could not be read, unless err is nil or path does not exist.
+func (l *listing) fail(path string, err error) {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) {
+		l.failed[path] = err
+	}
+}
+
+// hides reports whether an error may have kept the scan from finding a file in dir.
+func (l *listing) hides(dir string) bool {
+	for path := range l.failed {
+		if filepath.Dir(path) == dir || within(dir, path) {
+			return true
+		}
+	}
+	return false
+}
+
+func within(name, dir string) bool {
+	rest, ok := strings.CutPrefix(name, dir)
+	return ok && (rest == "" || rest[0] == '/')
+}
+
+// Open implements fs.FS, for which doublestar has no use.
+func (l *listing) Open(string) (fs.File, error) { return nil, errors.ErrUnsupported }
+
+// ReadDir implements fs.ReadDirFS.
+func (l *listing) ReadDir(dir string) ([]fs.DirEntry, error) {
+	return l.readDir(l.resolve(filepath.Join("/", dir))), nil
+}
+
+// Stat implements fs.StatFS.
+func (l *listing) Stat(name string) (fs.FileInfo, error) {
+	name = filepath.Join("/", name)
+	info, err := os.Stat(name)
+	if l.fail(name, err); errors.Is(err, fs.ErrNotExist) { // its rotations may exist, and it may appear
+		l.resolve(filepath.Dir(name))
+	}
+	return info, err
+}
+
+// ownFiles is what weir itself writes. Following any of it would feed weir its own output for ever.
+type ownFiles struct {
+	names  []string // files and directories, without symbolic links
+	output map[identity]bool
+}
+
+func findOwnFiles(paths []string) ownFiles {
+	own := ownFiles{output: map[identity]bool{}}
+	for _, f := range []*os.File{os.Stdout, os.Stderr} {
+		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
+			own.output[identityOf(info)] = true
+		}
+	}
+	for _, path := range paths {
+		path, _ = filepath.Abs(path) // fails only without a working directory
+		if real, err := filepath.EvalSymlinks(path); err == nil {
+			path = real
+		} else if dir, err := filepath.EvalSymlinks(filepath.Dir(path)); err == nil {
+			path = filepath.Join(dir, filepath.Base(path))
+		}
+		own.names = append(own.names, path)
+	}
+	return own
+}
+
+// has reports whether name is one of the files, is in one of the directories, or is such a file with
+// a suffix that the file sink adds.
+func (o ownFiles) has(name string) bool {
+	return slices.ContainsFunc(o.names, func(own string) bool {
+		rest, ok := strings.CutPrefix(name, own+".")
+		return within(name, own) ||
+			ok && rest != "" && (isDigit(rest[0]) || rest == "lock" || strings.HasPrefix(rest, "torn."))
+	})
+}

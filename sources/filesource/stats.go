@@ -1,0 +1,101 @@
+package filesource
+
+import (
+	"fmt"
+	"slices"
+)
+
+// maxProblems limits Stats.Problems.
+const maxProblems = 10
+
+// Stats describes the source at one moment.
+type Stats struct {
+	// Files is the number of files that are followed, or still being read after their rotation.
+	Files int
+	// UnreadBytes is how much they are known to hold that is not stored yet.
+	UnreadBytes int64
+	// Losses counts the calls to Observer.Lost since New, and LostBytes adds up their Bytes.
+	Losses, LostBytes int64
+	LastLoss          Loss
+	// Problems names some of the patterns that match nothing, and the paths that cannot be read.
+	Problems []string
+}
+
+// Loss describes a file that was removed or truncated where the source could not read it to its end.
+type Loss struct {
+	Path   string // the followed path that it was written to
+	Offset int64  // how much of it is stored
+	// Bytes is how much more it is known to have held. Anything written later is lost too.
+	Bytes int64
+}
+
+// String describes the loss for an operator.
+func (l Loss) String() string {
+	if l.Bytes == 0 {
+		return fmt.Sprintf("%q was removed or truncated: anything written after its first %d bytes is lost", l.Path,
+			l.Offset)
+	}
+	return fmt.Sprintf("%q was removed or truncated: at least %d bytes after its first %d are lost", l.Path, l.Bytes,
+		l.Offset)
+}
+
+// Stats returns the state of the source. It may be called at any time.
+func (s *Source) Stats() Stats {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.stats
+}
+
+// count updates the figures after a round of reads. After a scan it also counts the files.
+func (s *Source) count(scanned bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stats.UnreadBytes = 0
+	for st := range s.active {
+		s.stats.UnreadBytes += st.unread()
+	}
+	if scanned {
+		s.stats.Files = 0
+		for _, st := range s.streams {
+			if st.State <= draining && (st.holder != nil || st.open != nil) {
+				s.stats.Files++
+			}
+		}
+	}
+}
+
+// lose reports the unread text of st as lost. If unsure is set, it may have had more than was seen.
+func (s *Source) lose(st *stream, unsure bool) {
+	loss := Loss{Path: st.Path, Offset: st.Offset, Bytes: st.unread()}
+	if st.State > draining || loss.Bytes == 0 && !unsure {
+		return
+	}
+	s.mu.Lock()
+	s.stats.Losses, s.stats.LostBytes, s.stats.LastLoss = s.stats.Losses+1, s.stats.LostBytes+loss.Bytes, loss
+	s.mu.Unlock()
+	if lost := s.set.Observer.Lost; lost != nil {
+		lost(loss)
+	}
+	if gone := s.set.Observer.Gone; gone != nil {
+		gone(loss.Path, loss.Offset)
+	}
+}
+
+func (s *Source) setProblems(problems []string) {
+	for _, err := range s.unopened {
+		problems = append(problems, err.Error())
+	}
+	clear(s.unopened)
+	slices.Sort(problems)
+	problems = slices.Compact(problems)
+	problems = problems[:min(len(problems), maxProblems)]
+	s.mu.Lock()
+	before := s.stats.Problems
+	s.stats.Problems = problems
+	s.mu.Unlock()
+	for _, text := range problems {
+		if warn := s.set.Observer.Problem; warn != nil && !slices.Contains(before, text) {
+			warn(text)
+		}
+	}
+}

@@ -1,0 +1,113 @@
+package filesource
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"runtime"
+	"time"
+
+	"github.com/fsnotify/fsnotify"
+)
+
+// Scans are spaced by these times for each file that the last one saw, so that their share of the CPU
+// does not depend on the number of files.
+const (
+	// afterChange applies if a name has changed, or a scan has left something undecided.
+	afterChange = 50 * time.Microsecond
+	// unwatched applies if events may be missing, and watched otherwise.
+	unwatched = 200 * time.Microsecond
+	watched   = time.Millisecond
+	// gather is how long events are collected, so that lines share a sync.
+	gather = 10 * time.Millisecond
+)
+
+// watcher reports changes in directories. It only makes the source quicker: scans find everything.
+type watcher struct {
+	*fsnotify.Watcher      // nil if there are no events
+	complete          bool // every directory is watched
+}
+
+func newWatcher() *watcher {
+	w := new(watcher)
+	if runtime.GOOS == "linux" { // elsewhere, fsnotify opens every file of a directory
+		w.Watcher, _ = fsnotify.NewBufferedWatcher(1024) // nil at the user's limit
+	}
+	return w
+}
+
+func (w *watcher) close() {
+	if w.Watcher != nil {
+		_ = w.Close() // nothing depends on it
+	}
+}
+
+// watch watches the directories that a scan has read.
+func (s *Source) watch(l *listing) {
+	w := s.watcher
+	if w.Watcher == nil {
+		return
+	}
+	for _, dir := range w.WatchList() {
+		if _, ok := l.entries[dir]; !ok {
+			_ = w.Remove(dir) // it may be gone
+		} else {
+			delete(l.entries, dir)
+		}
+	}
+	w.complete = true
+	for dir := range l.entries {
+		if err := w.Add(dir); err == nil {
+			s.changed = true // something may have happened since the scan
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			w.complete = false
+		}
+	}
+}
+
+// scanDue returns when to scan next.
+func (s *Source) scanDue() time.Time {
+	least, each := s.set.interval, unwatched
+	switch {
+	case s.changed:
+		least, each = min(least, gather), afterChange
+	case s.undecided:
+		each = afterChange
+	case s.watcher.complete:
+		each = watched
+	}
+	return s.lastScan.Add(max(least, each*time.Duration(len(s.files))))
+}
+
+// await takes events until limit, or until shortly after one that gives the source work if eager is set.
+func (s *Source) await(ctx context.Context, limit time.Duration, eager bool) {
+	var events <-chan fsnotify.Event
+	var failures <-chan error
+	if w := s.watcher.Watcher; w != nil {
+		events, failures = w.Events, w.Errors
+	}
+	timer := time.NewTimer(limit)
+	defer timer.Stop()
+	for {
+		select {
+		case e := <-events:
+			if st := s.byName[e.Name]; e.Op != fsnotify.Write {
+				s.changed = s.changed || !s.own.has(e.Name)
+			} else if st != nil && st.State <= finished && st.holder != nil {
+				st.State, s.active[st] = min(st.State, draining), true
+			} else {
+				continue
+			}
+		case <-failures: // events were lost
+			s.changed = true
+		case <-timer.C:
+			return
+		case <-ctx.Done():
+			return
+		}
+		if eager && limit > gather {
+			timer.Reset(gather)
+		}
+		eager = false
+	}
+}
