@@ -1,6 +1,7 @@
 package wab
 
 import (
+	"errors"
 	"fmt"
 	"runtime"
 	"slices"
@@ -294,7 +295,7 @@ func (c *committer) writeLocked(g *group) {
 	} else {
 		c.arrived.Broadcast()
 	}
-	signalIf(c.wakeHousekeeper, fresh && !g.durable || f.closed)
+	signalIf(c.wakeHousekeeper, fresh && !g.durable || f.phase != accepting)
 	c.handoverLocked()
 }
 
@@ -390,7 +391,7 @@ func (c *committer) syncBuffered() time.Duration {
 	if c.syncing {
 		return c.log.opts.SyncInterval
 	}
-	if due := c.log.opts.SyncInterval - time.Since(c.dirtySince); due > 0 && !c.dirty[0].closed {
+	if due := c.log.opts.SyncInterval - time.Since(c.dirtySince); due > 0 && c.dirty[0].phase == accepting {
 		return due
 	}
 	c.syncLocked()
@@ -425,8 +426,9 @@ func (c *committer) retireLocked(f *segmentFile, step string, err error) {
 	if f.failed != nil {
 		return
 	}
-	f.failed = err
-	f.closed = true
+	if f.retire(retired, err); errors.Is(err, ErrRemoved) {
+		f.phase = unlinked
+	}
 	f.tail = f.off
 	c.dropDirtyLocked(f)
 	nack := fmt.Errorf("%w: %w", ErrRetired, err)

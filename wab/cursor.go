@@ -38,10 +38,10 @@ func (c *cursorStore) saveCanWait() bool {
 func (c *cursorStore) syncedPositionLocked() Position {
 	for i := len(c.segs) - 1; i >= 0; i-- {
 		f := c.segs[i]
-		if f.unread && f.number == c.atStart.Synced.Segment {
+		if f.isUnread() && f.number == c.atStart.Synced.Segment {
 			return c.atStart.Synced
 		}
-		if f.failed == nil && f.synced == f.off && f.index > 0 && (f.sealed || !f.recovered) {
+		if f.failed == nil && f.synced == f.off && f.index > 0 && (f.phase == sealed || !f.recovered) {
 			return Position{Segment: f.number, Index: f.index}
 		}
 	}
@@ -127,7 +127,7 @@ func (c *cursorStore) restore(state cursorfile.State) {
 	}
 	for _, f := range c.segs {
 		if f.number < next.Segment {
-			f.suspect = true // no reader will check it for damage
+			f.harm = max(f.harm, suspect) // no reader will check it for damage
 		}
 	}
 }

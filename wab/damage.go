@@ -65,7 +65,7 @@ func (h damageHandler) verify(f *segmentFile) error {
 	}
 	defer file.Close() // read only
 	found := func(d segfile.Damage) error { return h.report(f, file, d) }
-	if f.unusable {
+	if f.harm == unusable {
 		return found(segfile.Damage{
 			Segment: f.addr, Length: f.size, FirstIndex: 1, Lost: -1, Reason: "the header and all groups are corrupt",
 		})
@@ -113,10 +113,10 @@ func (h damageHandler) readFails(f *segmentFile, err error) (partial bool) {
 			since = first
 		}
 	}
-	if !f.partial && time.Since(since) >= h.log.opts.ReadTimeout {
-		f.partial = true
+	if time.Since(since) >= h.log.opts.ReadTimeout {
+		f.giveUpReading()
 	}
-	return f.partial
+	return f.isPartial()
 }
 
 // readWorks clears f's read failure, after a successful read or when f is no longer needed.
@@ -136,5 +136,5 @@ func (h damageHandler) readWorksLocked(f *segmentFile) {
 func (h damageHandler) isPartial(f *segmentFile) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return f.partial
+	return f.isPartial()
 }

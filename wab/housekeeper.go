@@ -95,7 +95,7 @@ func (h *housekeeper) runOnce() time.Duration {
 func (h *housekeeper) shutdown() error {
 	h.mu.Lock()
 	if h.active != nil {
-		h.active.closed = true
+		h.active.stopWriting()
 	}
 	next := h.preparer.next
 	h.preparer.next = nil
@@ -157,14 +157,10 @@ func (h *housekeeper) closeFiles() {
 func (h *housekeeper) sealClosed() (failed bool) {
 	for {
 		h.mu.Lock()
-		f := h.segs.first((*segmentFile).sealable)
+		f := h.segs.first(func(f *segmentFile) bool { return f.sealable() && f != h.commit.upgrading })
 		h.mu.Unlock()
 		if f == nil {
 			return failed
-		}
-		if f.index == 0 && !f.recovered { // replaced by a larger segment, or one of another version
-			h.abandon(f)
-			continue
 		}
 		if err := h.seal(f); err != nil {
 			h.faults.Record("seal", err)
@@ -172,16 +168,6 @@ func (h *housekeeper) sealClosed() (failed bool) {
 		}
 		h.faults.Clear("seal")
 	}
-}
-
-// abandon turns a segment that never held a record into a leftover.
-func (h *housekeeper) abandon(f *segmentFile) {
-	h.mu.Lock()
-	file := f.file
-	h.segs, f.file, h.cursor.Dirty = h.segs.without(f), nil, true
-	h.mu.Unlock()
-	h.faults.Record("remove", file.Close())
-	h.leftovers = append(h.leftovers, f)
 }
 
 // seal writes the footer, then truncates, syncs and renames the file. The rename is the commit
@@ -212,19 +198,20 @@ func (h *housekeeper) seal(f *segmentFile) error {
 	if err != nil {
 		err = fmt.Errorf("wab: seal %s: %w", f.name, errors.Join(err, file.Close()))
 		h.mu.Lock()
-		f.failed, f.file = err, nil // still readable; sealed after the next start
+		f.retire(retired, err) // still readable; sealed after the next start
+		f.file = nil
 		h.mu.Unlock()
 		return err
 	}
-	sealed := h.path(f.stemName() + segfile.SealedSuffix)
-	if err := segfile.Rename(h.log.fs, f.name, sealed, f.header); err != nil {
+	name := h.path(f.stemName() + segfile.SealedSuffix)
+	if err := segfile.Rename(h.log.fs, f.name, name, f.header); err != nil {
 		h.mu.Lock()
 		f.file = file
 		h.mu.Unlock()
 		return fmt.Errorf("wab: seal %s: %w", f.name, err)
 	}
 	h.mu.Lock()
-	f.name, f.size, f.sealed, f.file = sealed, at+segment.FooterBytes, true, nil
+	f.name, f.size, f.phase, f.file = name, at+segment.FooterBytes, sealed, nil
 	h.stats.sealed++
 	h.mu.Unlock()
 	if err := errors.Join(file.Close(), h.log.fs.SyncDir(h.dir)); err != nil {
@@ -292,7 +279,7 @@ func (h *housekeeper) freeSpace(err error) error {
 			continue
 		}
 		h.unlist(f, false)
-		f.emptied = true
+		f.phase = emptied
 		h.leftovers = append(h.leftovers, f)
 		err = h.cursor.save()
 	}
@@ -319,18 +306,13 @@ func (h *housekeeper) nextToRemove(confirmed Position, skip map[*segmentFile]boo
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, f := range h.segs {
-		done := f.number < confirmed.Segment || f.number == confirmed.Segment && confirmed.Index > f.index
-		if f.unread && f.number < confirmed.Segment {
-			continue
-		}
-		if !done || f.unread || !f.final() || !f.sealed && f.failed == nil && !f.unusable && !f.partial {
+		switch fate := f.fate(confirmed); {
+		case fate == waits:
 			return nil, false
+		case fate != stays && !skip[f]:
+			fits := f.size > h.log.opts.SegmentBytes/2 && f.size <= h.log.opts.SegmentBytes
+			return f, fate == reusable && h.writable && fits && len(h.preparer.spare) < spareFiles
 		}
-		if skip[f] || f.untouched {
-			continue
-		}
-		fits := f.size > h.log.opts.SegmentBytes/2 && f.size <= h.log.opts.SegmentBytes
-		return f, h.writable && f.sealed && fits && !f.suspect && !f.partial && len(h.preparer.spare) < spareFiles
 	}
 	return nil, false
 }
@@ -338,10 +320,10 @@ func (h *housekeeper) nextToRemove(confirmed Position, skip map[*segmentFile]boo
 // discard removes a segment's file or turns it into a spare. A suspect segment is verified first.
 func (h *housekeeper) discard(f *segmentFile, spare bool) error {
 	h.mu.Lock()
-	suspect, partial := f.suspect, f.partial
+	unsure, partial := f.harm >= suspect, f.isPartial()
 	h.mu.Unlock()
 	partial = partial || h.log.skipped[f.addr]
-	if suspect && !partial {
+	if unsure && !partial {
 		err := h.damage.verify(f)
 		if segfile.IsReadError(err) {
 			partial = h.damage.readFails(f, err)
@@ -395,7 +377,7 @@ func (h *housekeeper) removeLeftovers() (failed bool) {
 	h.mu.Unlock()
 	var rest []*segmentFile
 	for _, f := range h.leftovers {
-		if f.number > stored || f.emptied && next.Before(Position{Segment: f.number, Index: f.index + 1}) {
+		if f.number > stored || f.phase == emptied && next.Before(Position{Segment: f.number, Index: f.index + 1}) {
 			rest = append(rest, f)
 			continue
 		}
@@ -424,7 +406,7 @@ func (h *housekeeper) restoreRemoved() (failed bool) {
 			return true
 		}
 		h.mu.Lock()
-		f.restored = true
+		f.phase = retired
 		h.mu.Unlock()
 		h.faults.Clear("restore")
 	}
@@ -432,15 +414,15 @@ func (h *housekeeper) restoreRemoved() (failed bool) {
 
 // findRemoved retires idle segments that were deleted. The committer checks the ones it writes to.
 func (h *housekeeper) findRemoved() {
-	open := map[*segmentFile]vfs.File{}
+	files := map[*segmentFile]vfs.File{}
 	h.mu.Lock()
 	for _, f := range h.segs {
 		if f.file != nil && f.index > 0 && f.failed == nil {
-			open[f] = f.file
+			files[f] = f.file
 		}
 	}
 	h.mu.Unlock()
-	for f, file := range open {
+	for f, file := range files {
 		if err := segfile.HasName(file); errors.Is(err, ErrRemoved) {
 			h.mu.Lock()
 			h.commit.retireLocked(f, "restore", fmt.Errorf("wab: %s: %w", f.name, err))
@@ -483,7 +465,7 @@ func (h *housekeeper) attestStart() (failed bool) {
 	var onDisk []chain.Segment
 	for _, f := range append(segs, h.leftovers...) {
 		seg := chain.Segment{Number: f.number, Run: f.run, Size: f.size}
-		if f.sealed && f.recovered && !f.emptied {
+		if f.phase == sealed && f.recovered {
 			seg.Open = func() (vfs.File, error) { return h.openRead(f) }
 		}
 		onDisk = append(onDisk, seg)

@@ -17,6 +17,8 @@ type unsettled struct {
 	pending  map[progress.Key]pendingEntry // each writer's latest entry in those groups
 	// doubted holds the writers whose nacked records may be in a retired file.
 	doubted map[progress.Key]bool
+	// upgrading is the segment whose header is being rewritten, or nil.
+	upgrading *segmentFile
 }
 
 type pendingEntry struct {
@@ -101,17 +103,53 @@ func (c *committer) numberedGroupLocked(value string, payloads [][]byte) (*group
 	switch {
 	case len(c.numbered) > 0 && c.numbered[0].file != c.active:
 		_ = c.awaitSyncLocked(c.numbered[len(c.numbered)-1]) // a failure shows in the writers' progress
-	case g != nil && g.file.header.Progress && g.count+len(payloads) <= c.log.opts.GroupRecords &&
+	case c.active != nil && !c.active.header.Progress:
+		return nil, c.upgradeLocked(c.active)
+	case g != nil && g.count+len(payloads) <= c.log.opts.GroupRecords &&
 		c.fitsLocked(g, bytes) && g.enc.ProgressBytes() < segment.MaxProgressBytes/2:
 		return g, nil
 	case g != nil:
 		c.flushLocked(g)
-	case c.active != nil && c.active.header.Progress && c.active.holds(whole):
+	case c.active != nil && c.active.holds(whole):
 		return c.newGroupLocked(), nil
 	default:
 		return nil, c.preparer.rotateLocked(whole)
 	}
 	return nil, nil
+}
+
+// upgradeLocked gives f the version for progress, or waits for the sync turn that this needs. It
+// releases mu. The two copies of the header are synced one by one, so a crash leaves one intact.
+func (c *committer) upgradeLocked(f *segmentFile) (err error) {
+	if c.syncing {
+		c.syncOrWaitLocked()
+		return nil
+	}
+	c.syncing, c.upgrading = true, f
+	header, file := f.header, f.file
+	header.Extended, header.Progress = true, true
+	c.mu.Unlock()
+	sector := segment.AppendHeader(nil, header)[:segment.SectorBytes]
+	for _, at := range []int64{segment.SectorBytes, 0} {
+		if _, err = file.WriteAt(sector, at); err == nil {
+			err = file.SyncData()
+		}
+		if err != nil {
+			break
+		}
+	}
+	c.mu.Lock()
+	c.syncing, c.upgrading = false, nil
+	if err == nil {
+		f.header.Extended, f.header.Progress = true, true
+	} else {
+		c.retireLocked(f, "write", fmt.Errorf("wab: write the header of %s: %w", f.name, err))
+		err = fmt.Errorf("%w: %w", ErrRetired, err)
+	}
+	c.arrived.Broadcast()
+	signal(c.wakeHousekeeper)
+	c.handoverLocked()
+	return err
 }
 
 // addNumberedLocked adds the payloads that follow the progress e, as many as fit, and returns the count.

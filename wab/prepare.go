@@ -53,7 +53,7 @@ func (p *preparer) prepareNext() error {
 		return nil
 	}
 	want := p.wantBytes
-	if p.readyLocked(want) {
+	if p.next != nil && (want == 0 || p.next.holds(want)) {
 		p.doneLocked(nil)
 		p.mu.Unlock()
 		return nil
@@ -69,7 +69,7 @@ func (p *preparer) prepareNext() error {
 	}
 	p.mu.Unlock()
 
-	if small != nil { // never used, and too small or of the wrong version
+	if small != nil { // never used, and too small for a large record
 		p.faults.Record("prepare", errors.Join(small.file.Close(), vfs.RemoveAny(p.log.fs, small.name)))
 	}
 	f, err := p.makeSegment(number, spare, want)
@@ -150,15 +150,10 @@ func (p *preparer) segmentAwaited() bool {
 	return p.closed || p.awaited || p.active == nil
 }
 
-// readyLocked reports whether a segment is prepared that holds n bytes and has the wanted version.
-func (p *preparer) readyLocked(n int64) bool {
-	return p.next != nil && p.next.holds(n) && (p.next.header.Progress || !p.wantProgress)
-}
-
 // rotateLocked activates the prepared segment if it holds n bytes. Otherwise it releases mu and
 // waits for one, and the caller must try again. No group may be gathering.
 func (p *preparer) rotateLocked(n int64) error {
-	if !p.readyLocked(n) {
+	if p.next == nil || !p.next.holds(n) {
 		p.wantBytes = max(p.wantBytes, n)
 		return p.awaitSegmentLocked()
 	}
@@ -169,7 +164,7 @@ func (p *preparer) rotateLocked(n int64) error {
 // activateLocked closes the active segment and replaces it with the prepared one.
 func (p *preparer) activateLocked() {
 	if p.active != nil {
-		p.active.closed = true
+		p.active.stopWriting()
 	}
 	p.active, p.next = p.next, nil
 	now := p.now()

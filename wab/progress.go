@@ -31,7 +31,7 @@ func (l *Log) loadProgress(root []vfs.Entry) error {
 	for _, s := range l.shards {
 		s.savedThrough, s.lastNumber = covered[s.number], max(s.lastNumber, covered[s.number])
 		for _, f := range s.segs {
-			if f.header.Progress && f.number > s.savedThrough && !f.unread {
+			if f.header.Progress && f.number > s.savedThrough && !f.isUnread() {
 				s.faults.Record("progress", s.replay(f))
 				s.lastNumbered = f.number
 			}
@@ -54,9 +54,9 @@ func (s *shardState) replay(f *segmentFile) error {
 	}
 	defer file.Close() // nothing is written
 	// Repeats of these records will be acked, but the run that wrote them may not have synced them.
-	if !f.sealed && f.failed == nil {
+	if f.phase == closed {
 		if err := file.SyncData(); err != nil {
-			f.failed = fmt.Errorf("wab: sync %s: %w", f.name, err)
+			f.retire(retired, fmt.Errorf("wab: sync %s: %w", f.name, err))
 		}
 	}
 	if f.failed != nil {

@@ -44,7 +44,7 @@ func (r readable) Await(ctx context.Context, pos Position) error {
 // canReadLocked reports whether a reader at pos can make progress. An unread segment blocks it.
 func (r readable) canReadLocked(pos Position) bool {
 	for _, f := range r.s.segs[r.s.segs.search(pos):] {
-		if f.unread {
+		if f.isUnread() {
 			return false
 		}
 		_, index, final := r.s.commit.limitLocked(f)
@@ -75,7 +75,7 @@ func (r readableSegment) State() segfile.State {
 	st := segfile.State{
 		Number: f.number, Address: f.addr, Size: f.size, Synced: f.provenEnd(), Clocks: f.clocks, Last: f.last,
 		Nonce: f.header.Nonce, Codec: r.s.log.opts.Codec,
-		Unread: f.unread, Unusable: f.unusable, Partial: f.partial, Failing: !f.failingSince.IsZero(),
+		Unread: f.isUnread(), Unusable: f.harm == unusable, Partial: f.isPartial(), Failing: !f.failingSince.IsZero(),
 	}
 	st.End, st.Index, st.Final = r.s.commit.limitLocked(f)
 	return st
@@ -90,16 +90,15 @@ func (r readableSegment) ReadFailed(err error) (partial bool) { return r.s.damag
 func (r readableSegment) ReadRecovered() { r.s.damage.readWorks(r.f) }
 
 // Report quarantines damage. If that fails, the segment is verified again before its removal. Fully
-// confirmed and empty segments are ignored, because their file may already be gone.
+// confirmed segments are ignored, because their file may already have been recycled.
 func (r readableSegment) Report(file vfs.File, d segfile.Damage) {
 	r.s.mu.Lock()
 	confirmed := !r.s.cursor.Next.Before(Position{Segment: r.f.number, Index: r.f.index + 1})
-	abandoned := r.f.index == 0 && !r.f.recovered
 	r.s.mu.Unlock()
-	if confirmed || abandoned || r.s.damage.report(r.f, file, d) == nil {
+	if confirmed || r.s.damage.report(r.f, file, d) == nil {
 		return
 	}
 	r.s.mu.Lock()
-	r.f.suspect = true
+	r.f.harm = max(r.f.harm, suspect)
 	r.s.mu.Unlock()
 }

@@ -58,7 +58,7 @@ func (l loader) load(fresh bool) error {
 		f := l.adopt(r)
 		l.log.used.Add(f.bytes())
 		l.segs = append(l.segs, f)
-		if f.unread {
+		if f.isUnread() {
 			l.damage.readFails(f, r.Unread)
 		}
 	}
@@ -73,7 +73,7 @@ func (l loader) load(fresh bool) error {
 	}
 	l.cursor.restore(state)
 	for _, f := range l.segs {
-		if !f.unread {
+		if !f.isUnread() {
 			l.stats.countFound(f, l.cursor.Next)
 		}
 	}
@@ -101,16 +101,33 @@ func (l loader) scanner() *recovery.Scanner {
 // adopt converts a recovered segment to a segmentFile.
 func (l loader) adopt(r *recovery.Segment) *segmentFile {
 	f := l.describe(r.Number, r.Run)
-	f.name, f.size, f.sealed, f.closed, f.recovered = r.Path, r.Size, r.Sealed(), true, true
+	f.name, f.size, f.phase, f.recovered = r.Path, r.Size, closed, true
 	f.header, f.first, f.last, f.torn, f.before = r.Header, r.First, r.Last, r.Torn, r.Before
-	f.suspect, f.emptied, f.partial, f.unusable = r.Suspect, r.Emptied, r.Partial, r.Unusable
 	f.last = cmp.Or(f.last, l.now().UnixNano()) // 0 if the last group header is damaged
 	f.first = cmp.Or(f.first, f.last)
-	f.failed, f.untouched = r.Untouched, r.Untouched != nil
-	if f.unread = r.Unread != nil; f.unread {
-		f.off, f.tail = r.End, r.End
+	switch f.failed = r.Untouched; {
+	case r.Emptied:
+		f.phase = emptied
+	case r.Sealed():
+		f.phase = sealed
+	case r.Untouched != nil:
+		f.phase = retired
+	}
+	switch {
+	case r.Untouched != nil:
+		f.harm = untouched
+	case r.Unusable:
+		f.harm = unusable
+	case r.Suspect:
+		f.harm = suspect
+	}
+	if r.Unread != nil {
+		f.reads, f.off, f.tail = unread, r.End, r.End
 	} else {
 		f.setEnd(r.End, r.Records)
+	}
+	if r.Partial {
+		f.giveUpReading()
 	}
 	return f
 }
@@ -141,7 +158,7 @@ func (l loader) retryUnread() (failed bool) {
 	next := func(after uint64) *segmentFile {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		return l.segs.first(func(f *segmentFile) bool { return f.unread && f.number > after })
+		return l.segs.first(func(f *segmentFile) bool { return f.isUnread() && f.number > after })
 	}
 	for old := next(0); old != nil; old = next(old.number) {
 		scanner := l.scanner()
@@ -168,7 +185,9 @@ func (l loader) replaceUnread(old, f *segmentFile, held bool) {
 	i := l.segs.search(Position{Segment: old.number})
 	l.log.used.Add(f.bytes() - old.bytes())
 	if held {
-		f.suspect = f.suspect || f.number < l.cursor.Next.Segment
+		if f.number < l.cursor.Next.Segment {
+			f.harm = max(f.harm, suspect)
+		}
 		l.segs[i] = f
 		l.stats.countFound(f, l.cursor.Next)
 	} else {

@@ -2,7 +2,6 @@ package wab
 
 import (
 	"cmp"
-	"errors"
 	"math"
 	"slices"
 	"time"
@@ -81,7 +80,7 @@ func (l segmentList) bytes() (sum int64) {
 
 func (l segmentList) backlog(from Position) (b Backlog) {
 	for _, f := range l {
-		if f.unread && f.number >= from.Segment {
+		if f.isUnread() && f.number >= from.Segment {
 			b.Records++
 			b.Bytes += f.bytes()
 			continue
@@ -120,36 +119,24 @@ type segmentFile struct {
 	clocks      segfile.Clocks
 	first       int64 // append times, Unix nanoseconds
 	last        int64
-	failed      error // retired: never written or synced again
-	closed      bool  // accepts no more groups
-	sealed      bool
-	// recovered: written by an earlier run, so it may never have been synced.
+
+	phase  phase
+	reads  reads
+	harm   harm
+	failed error // why it was retired, or is untouched
+	// recovered: written by an earlier run, so it may never have been synced. It never changes.
 	recovered bool
-	// unread: recovery could not read it. It is not delivered, sealed or removed; see retryUnread.
-	unread bool
 	// failingSince is when reads began to fail, or zero.
 	failingSince time.Time
 	// torn counts invalid records that were never proved synced. They are not counted as lost.
 	torn uint64
-	// emptied: confirmed, renamed to .spare and truncated; see freeSpace.
-	emptied bool
-	// restored: deleted while open, and since replaced by a copy.
-	restored bool
-	// partial: reads failed for ReadTimeout. It is delivered as far as possible, then quarantined.
-	partial bool
-	// unusable: neither the header nor any group verifies.
-	unusable bool
 	// before is the end of the previous segment according to the footer, or zero.
 	before Position
-	// suspect: it may hold damage that is not yet quarantined, so it is verified before removal.
-	suspect bool
-	// untouched: its torn tail could not be quarantined, so this run neither seals nor removes it.
-	untouched bool
 }
 
 // provenEnd returns the offset up to which the file is known to have been synced.
 func (f *segmentFile) provenEnd() int64 {
-	if f.sealed {
+	if f.phase == sealed {
 		return f.size
 	}
 	return f.synced
@@ -172,9 +159,6 @@ func (f *segmentFile) holds(n int64) bool {
 	return segment.SectorUp(f.tail)+n <= f.size-footerRoom
 }
 
-// final reports whether off and index will not change any more.
-func (f *segmentFile) final() bool { return f.closed && f.tail == f.off }
-
 // bytes returns the amount that the segment counts against MaxBytes.
 func (f *segmentFile) bytes() int64 { return f.off - segment.HeaderBytes }
 
@@ -185,21 +169,10 @@ func (f *segmentFile) setEnd(off int64, index uint64) {
 func (f *segmentFile) stemName() string { return segfile.Name{Number: f.number, Run: f.run}.Stem() }
 
 func (f *segmentFile) suffix() string {
-	if f.sealed {
+	if f.phase == sealed {
 		return segfile.SealedSuffix
 	}
 	return segfile.ActiveSuffix
-}
-
-// sealable reports whether f is complete and can get its footer.
-func (f *segmentFile) sealable() bool {
-	return f.closed && !f.sealed && f.failed == nil && f.final() && f.off == f.synced && !f.unusable && !f.unread &&
-		!f.partial
-}
-
-// lostName reports whether f was deleted while open and has not been restored.
-func (f *segmentFile) lostName() bool {
-	return f.file != nil && f.index > 0 && errors.Is(f.failed, ErrRemoved) && !f.restored
 }
 
 // recordsFrom returns how many records of f are at or after a position.

@@ -176,8 +176,8 @@ func (s *Shard) SegmentStates(limit int) []SegmentState {
 	out := make([]SegmentState, 0, len(segs))
 	for _, f := range segs {
 		out = append(out, SegmentState{
-			Number: f.number, Bytes: f.off, Size: f.size, Records: f.index, Sealed: f.sealed, Active: f == s.active,
-			Failed: f.failed != nil, Confirmed: f.index - f.recordsFrom(s.cursor.Next),
+			Number: f.number, Bytes: f.off, Size: f.size, Records: f.index, Sealed: f.phase == sealed,
+			Active: f == s.active, Failed: f.failed != nil, Confirmed: f.index - f.recordsFrom(s.cursor.Next),
 		})
 	}
 	return out
