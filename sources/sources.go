@@ -62,8 +62,11 @@ func Name(n record.Source) string {
 // Named returns a Log that tags each record with the named source. It is a NumberedLog.
 func Named(shard *wab.Shard, name string) Log {
 	n, _ := Number(name)
-	return named{shard, n}
+	return Tagged(shard, n)
 }
+
+// Tagged is like Named for a caller that numbers its sources itself.
+func Tagged(shard *wab.Shard, from record.Source) Log { return named{shard, from} }
 
 type named struct {
 	*wab.Shard

@@ -44,7 +44,8 @@ var edges = map[string][]string{
 	"internal/histogram":  {},
 	"internal/unixsocket": {"internal/ownership", "golang.org/x/sys/unix"},
 	"internal/ownership":  {},
-	"internal/storedhttp": {"github.com/fxamacker/cbor/v2"},
+	"internal/storedhttp": {"github.com/fxamacker/cbor/v2", "github.com/klauspost/compress/..."},
+	"internal/otlp":       {"go.opentelemetry.io/proto/slim/otlp/...", "google.golang.org/protobuf/..."},
 	"internal/testaddr":   {}, // for tests only, like testclock
 	"internal/testclock":  {"internal/launch/launchtest"},
 	"internal/testtier":   {},
@@ -75,9 +76,7 @@ var edges = map[string][]string{
 	"sources/httpsource": {
 		"internal/lines",
 		"sources", "sinks/setup", "internal/setting", "internal/storedhttp", "internal/unixsocket", "wab/record",
-		"wab", "google.golang.org/protobuf/encoding/protowire",
-		"github.com/klauspost/compress/gzip", "github.com/klauspost/compress/zlib",
-		"github.com/klauspost/compress/zstd",
+		"wab", "internal/otlp", "google.golang.org/protobuf/...", "google.golang.org/genproto/googleapis/rpc/...",
 	},
 	"sources/httpsource/sendertest": {}, // its test runs the weir program
 	"sources/filesource": {
@@ -99,6 +98,11 @@ var edges = map[string][]string{
 	},
 	"sinks/httpsink/receivertest": {
 		"internal/testaddr", "sinks/sinktest", // not the sink itself: its test runs the weir program
+	},
+	"sinks/otlpsink": {
+		"internal/otlp", "internal/setting", "internal/storedhttp", "sinks", "sinks/internal/patience", "sinks/setup",
+		"wab/record", "github.com/klauspost/compress/gzip", "golang.org/x/sync/errgroup", "google.golang.org/grpc/...",
+		"google.golang.org/genproto/googleapis/rpc/...", "google.golang.org/protobuf/proto",
 	},
 	"sinks/weidasink": {"internal/flow", "internal/setting", "sinks", "wab/record", "weida"},
 	"sinks/sinktest": {
@@ -243,8 +247,8 @@ var edges = map[string][]string{
 		"internal/setting", "cmd/internal/httpadmin", "cmd/internal/service", "drain", "ingest", "wab", "sinks",
 		"sinks/clickhousesink", "sinks/filesink",
 		"sinks/httpsink", "sinks/kafkasink", "sinks/mysqlsink", "sinks/natssink", "sinks/pgsink", "sinks/s3sink",
-		"sinks/weidasink",
-		"sources", "sources/filesource", "sources/httpsource", "sources/tlssource", "wab/record",
+		"sinks/weidasink", "sinks/otlpsink", "internal/otlp",
+		"sources/filesource", "sources/httpsource", "sources/tlssource", "wab/record",
 	},
 	"cmd/weir/internal/metrics": {
 		"internal/histogram", "cmd/weir/internal/admin", "github.com/prometheus/client_golang/...",
@@ -256,7 +260,7 @@ var edges = map[string][]string{
 	},
 	"cmd/weir/internal/inventory": {
 		"cmd/weir/internal/config", "wab/cursorfile", "wab/quarantine", "wab/record", "wab/segfile", "wab/segment",
-		"wab/vfs",
+		"wab/vfs", "drain/deadletter",
 	},
 	"cmd/weir/internal/history": {"wab/vfs"},
 	"cmd/weir/internal/receive": {

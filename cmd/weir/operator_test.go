@@ -35,16 +35,41 @@ func (o *operator) anyRoute() []string {
 		[]string{"file"}, []string{"http", "file"}, []string{"socket", "file"})
 }
 
+func (o *operator) sourcesOn() (names []string) {
+	for i, on := range []bool{true, o.http, o.file} {
+		if on {
+			names = append(names, sourceNames[i])
+		}
+	}
+	return append(names, o.named...)
+}
+
+// nameSources replaces the named sources with a few others, in any order.
+func (o *operator) nameSources() {
+	if *olderProgram == "" {
+		o.named = nil
+		for _, i := range o.random.Perm(len(namedSources))[:o.random.IntN(3)] {
+			o.named = append(o.named, namedSources[i])
+		}
+		o.apply()
+	}
+}
+
 // apply stops or kills the daemon and starts it with the changed setup, in which every source has a sink.
 func (o *operator) apply() {
-	for i, on := range []bool{true, o.http, o.file} {
-		if !on || slices.ContainsFunc(slices.Collect(maps.Values(o.sinks)), func(list []string) bool {
-			return len(list) == 0 || slices.Contains(list, sourceNames[i])
+	for sink, list := range o.sinks { // a sink cannot list a named source that is off
+		o.sinks[sink] = slices.DeleteFunc(slices.Clone(list), func(name string) bool {
+			return slices.Contains(namedSources, name) && !slices.Contains(o.named, name)
+		})
+	}
+	for _, source := range o.sourcesOn() {
+		if slices.ContainsFunc(slices.Collect(maps.Values(o.sinks)), func(list []string) bool {
+			return len(list) == 0 || slices.Contains(list, source)
 		}) {
 			continue
 		}
 		sink := o.anySink()
-		o.sinks[sink] = append(slices.Clone(o.sinks[sink]), sourceNames[i])
+		o.sinks[sink] = append(slices.Clone(o.sinks[sink]), source)
 	}
 	if o.random.IntN(3) == 0 {
 		o.Kill()
@@ -107,6 +132,8 @@ var actions = []struct {
 	}},
 	{"single sink", func(o *operator) { o.sinks = map[string][]string{"default": nil}; o.apply() }},
 	{"sources", func(o *operator) { o.http, o.file = o.random.IntN(3) > 0, o.random.IntN(3) > 0; o.apply() }},
+	{"named sources", (*operator).nameSources},
+	{"named sources", (*operator).nameSources},
 	{"shards", func(o *operator) { o.shards = 1 + o.random.IntN(3); o.apply() }},
 	{"compression", func(o *operator) { o.compress = !o.compress; o.apply() }},
 	{"new key", func(o *operator) {
@@ -145,13 +172,11 @@ var actions = []struct {
 
 // produce pushes a few records through each source that is on. Now and then one is bad.
 func (o *operator) produce() {
-	for i, on := range []bool{true, o.http, o.file} {
-		if on && o.random.IntN(8) == 0 {
-			o.push(sourceNames[i], "bad", 1, 0)
+	for _, source := range o.sourcesOn() {
+		if o.random.IntN(8) == 0 {
+			o.push(source, "bad", 1, 0)
 		}
-		if on {
-			o.push(sourceNames[i], "good", 1+o.random.IntN(20), o.random.IntN(300))
-		}
+		o.push(source, "good", 1+o.random.IntN(20), o.random.IntN(300))
 	}
 }
 

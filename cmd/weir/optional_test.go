@@ -25,6 +25,7 @@ var optional = []struct {
 		"clickhouse", "noclickhouse", "github.com/ClickHouse/",
 		"[sink.clickhouse]\nurl = \"clickhouse://weir@127.0.0.1/weir\"\n",
 	},
+	{"otlp", "nootlp", "google.golang.org/grpc", "[sink.otlp]\nurl = \"http://127.0.0.1:4317\"\n"},
 	{"s3", "nos3", "github.com/aws/", "[sink.s3]\nbucket = \"records\"\n"},
 }
 

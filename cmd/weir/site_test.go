@@ -34,10 +34,14 @@ var (
 
 var sourceNames = []string{"socket", "http", "file"}
 
+// namedSources are further HTTP sources. With them there are as many routes as the log can have.
+var namedSources = []string{"n1", "n2", "n3", "n4", "n5"}
+
 // setup is the part of a configuration that an operator changes.
 type setup struct {
 	sinks      map[string][]string // the sources that each lists; "default" alone is a single [sink]
 	http, file bool
+	named      []string // those of namedSources that are on, in the order of their tables
 	shards     int
 	compress   bool
 	keys       []string
@@ -165,10 +169,22 @@ func (s *site) write() {
 	}
 	text += "[drain]\nbackoff_min = \"2ms\"\nbackoff_max = \"50ms\"\nhold_interval = \"50ms\"\n" +
 		cmp.Or(s.drain, `linger = "1ms"`) + "\n"
+	table := func(name, kind string) string {
+		if len(s.named) == 0 {
+			return ""
+		}
+		return fmt.Sprintf("[[source]]\nname = %q\ntype = %q\n", name, kind)
+	}
+	for _, name := range s.named {
+		text += table(name, "http") +
+			fmt.Sprintf("[source.http]\nlisten = %q\nformat = \"lines\"\n", filepath.Join(s.SocketDir, name))
+	}
 	if s.http {
+		text += table("http", "http")
 		text += fmt.Sprintf("[source.http]\nlisten = %q\nformat = \"lines\"\n", filepath.Join(s.SocketDir, "http"))
 	}
 	if s.file {
+		text += table("file", "file")
 		text += fmt.Sprintf("[source.file]\npaths = [%q]\n", s.path("app.log"))
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.sinks)) {
@@ -282,10 +298,10 @@ func (s *site) push(source, kind string, n, size int) (acked []string) {
 				acked = append(acked, names[i])
 			}
 		}
-	case "http":
+	default:
 		client := http.Client{Transport: &http.Transport{
 			DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-				return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(s.SocketDir, "http"))
+				return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(s.SocketDir, source))
 			},
 		}}
 		resp, err := client.Post("http://localhost/", "text/plain", strings.NewReader(text))

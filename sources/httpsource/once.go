@@ -15,11 +15,14 @@ import (
 // storeOnce stores a request's records. If it has an Idempotency-Key, it skips those that the same
 // request has stored before. A request that differs in anything but the headers of one attempt is
 // another request.
-func (s *Source) storeOnce(r *http.Request, body []byte, records [][]byte) error {
+func (s *Source) storeOnce(log sources.Log, r *http.Request, body []byte, records [][]byte) error {
 	if r.Header.Get("Idempotency-Key") == "" {
-		return sources.Store(s.log, records...)
+		return sources.Store(log, records...)
 	}
 	sum := sha256.New()
+	if name := s.set.Name; name != "" && "source."+name != s.section { // a source's default name adds nothing
+		fmt.Fprintf(sum, "%q ", name)
+	}
 	fmt.Fprintf(sum, "%s %s %q\n", s.set.Format, r.Method, r.URL.RequestURI())
 	for _, name := range slices.Sorted(maps.Keys(r.Header)) {
 		if !describesAttempt(name) {
@@ -28,7 +31,7 @@ func (s *Source) storeOnce(r *http.Request, body []byte, records [][]byte) error
 	}
 	sum.Write([]byte{'\n'})
 	sum.Write(body)
-	return sources.StoreOnce(s.log, wab.NewWriter("source.http", string(sum.Sum(nil))), records...)
+	return sources.StoreOnce(log, wab.NewWriter(s.section, string(sum.Sum(nil))), records...)
 }
 
 // describesAttempt reports whether a header may change when a client or a proxy repeats a request.

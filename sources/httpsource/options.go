@@ -12,6 +12,7 @@ import (
 	"github.com/weir-agent/weir/internal/storedhttp"
 	"github.com/weir-agent/weir/internal/unixsocket"
 	"github.com/weir-agent/weir/sinks/setup"
+	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -47,6 +48,10 @@ type Options struct {
 	AllowUnauthenticated      bool
 	ForwardAuthorization      bool
 
+	// Name tells the source's idempotency keys from those of other sources in the same log.
+	Name string
+	// Route, if not nil, returns the log for the requests with a path, or nil to refuse them.
+	Route func(path string) sources.Log
 	// Refused, if not nil, is called for each request or connection that the source turns away. It is
 	// not called when the log fails.
 	Refused func(Refusal)
@@ -82,8 +87,8 @@ func (o *Options) declareServer(s *setting.Section) {
 		"Certificate authorities, PEM. If it is set, each sender needs a client certificate that one of them signed.")
 	s.Texts("hosts", &o.Hosts, nil, "Host names that senders may use besides localhost and IP addresses, or \"*\" for "+
 		"any. Empty: none, or any if listen is not a loopback address and senders are authenticated.")
-	s.Bool("allow_unauthenticated", &o.AllowUnauthenticated, "Listen on an address other than loopback without a token "+
-		"or client certificates. Anybody who can reach it can then fill the log and write to the sinks.")
+	s.Bool("allow_unauthenticated", &o.AllowUnauthenticated, "Listen on an address other than loopback without a "+
+		"token or client certificates. Anybody who can reach it can then fill the log and write to the sinks.")
 	s.Int("max_connections", &o.MaxConnections, 256,
 		"Maximum open connections. Further connections get 503.").Between(1, 65536)
 	s.Bytes("max_body_bytes", &o.MaxBodyBytes, MaxBodyBytes, "Maximum size of a request body.").Between(1, MaxBodyBytes)

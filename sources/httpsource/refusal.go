@@ -1,6 +1,7 @@
 package httpsource
 
 import (
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -8,8 +9,13 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"time"
 
-	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	rpc "google.golang.org/genproto/googleapis/rpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/anypb"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/weir-agent/weir/internal/storedhttp"
 )
@@ -47,7 +53,7 @@ func (s *Source) turnAway(w http.ResponseWriter, r *http.Request, err error) {
 	status := http.StatusServiceUnavailable
 	if known, ok := errors.AsType[*refusal](err); ok {
 		status = known.status
-		seen := Refusal{status, r.RemoteAddr, fmt.Sprintf("%.10s %.60s: %s", r.Method, r.URL.EscapedPath(), known.text)}
+		seen := Refusal{status, r.RemoteAddr, fmt.Sprintf("%.10s %.70s: %s", r.Method, r.URL.EscapedPath(), known.text)}
 		if isQuery(r) { // whatever else is wrong with it
 			seen.Status = http.StatusMethodNotAllowed
 		}
@@ -124,10 +130,15 @@ func grpcCode(status int) int {
 	return 12 // UNIMPLEMENTED
 }
 
-// rpcStatus returns a google.rpc.Status.
+// rpcStatus returns a google.rpc.Status. That of a 503 says when to retry.
 func rpcStatus(status int, message string) []byte {
-	b := protowire.AppendVarint(protowire.AppendTag(nil, 1, protowire.VarintType), uint64(grpcCode(status)))
-	return protowire.AppendString(protowire.AppendTag(b, 2, protowire.BytesType), message)
+	st := &rpc.Status{Code: int32(grpcCode(status)), Message: message}
+	if status == http.StatusServiceUnavailable {
+		delay, _ := anypb.New(&errdetails.RetryInfo{RetryDelay: durationpb.New(time.Second)}) // cannot fail
+		st.Details = append(st.Details, delay)
+	}
+	b, _ := proto.Marshal(st) // cannot fail: message is valid UTF-8
+	return b
 }
 
 // grpcError returns a gRPC response that consists of its trailers.
@@ -135,6 +146,7 @@ func grpcError(status int, message string) reply {
 	return func(w http.ResponseWriter) {
 		w.Header().Set("Grpc-Status", strconv.Itoa(grpcCode(status)))
 		w.Header().Set("Grpc-Message", url.PathEscape(message))
+		w.Header().Set("Grpc-Status-Details-Bin", base64.RawStdEncoding.EncodeToString(rpcStatus(status, message)))
 		text(http.StatusOK, typeGRPC, "")(w)
 	}
 }

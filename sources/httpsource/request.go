@@ -13,16 +13,18 @@ import (
 
 	"github.com/weir-agent/weir/internal/lines"
 	"github.com/weir-agent/weir/internal/storedhttp"
+	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/wab/record"
 )
 
 // serve authorizes, reads and stores one request, then responds.
 func (s *Source) serve(w http.ResponseWriter, r *http.Request) {
 	err := s.admit(r)
-	if err == nil && serveProbe(w, r) {
-		return
-	}
-	if err == nil {
+	switch {
+	case err != nil:
+	case s.section == otlpSection:
+		err = s.export(w, r)
+	case !serveProbe(w, r):
 		err = s.store(w, r)
 	}
 	if err != nil {
@@ -33,10 +35,14 @@ func (s *Source) serve(w http.ResponseWriter, r *http.Request) {
 // store reads and stores a request, then writes the success response.
 func (s *Source) store(w http.ResponseWriter, r *http.Request) error {
 	if isGRPC(r) {
-		return refuse(http.StatusUnsupportedMediaType, "source.http does not take gRPC: send OTLP as http/protobuf")
+		return refuse(http.StatusUnsupportedMediaType, "source.http does not take gRPC: use source.otlp")
 	}
 	if isQuery(r) {
 		return errQuery
+	}
+	log, err := s.logFor(r.URL.Path)
+	if err != nil {
+		return err
 	}
 	memory := charge{budget: &s.memory}
 	defer memory.release()
@@ -65,12 +71,23 @@ func (s *Source) store(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if err := s.storeOnce(r, body, records); err != nil {
+	if err := s.storeOnce(log, r, body, records); err != nil {
 		return err
 	}
 	s.countStored(len(records), arrived)
 	reply(w)
 	return nil
+}
+
+// logFor returns the log for the requests with a path.
+func (s *Source) logFor(path string) (sources.Log, error) {
+	if s.set.Route == nil {
+		return s.log, nil
+	}
+	if log := s.set.Route(path); log != nil {
+		return log, nil
+	}
+	return nil, refuse(http.StatusNotFound, "no sink takes this path: see sink.paths")
 }
 
 func (s *Source) countStored(records int, arrived time.Time) {
@@ -224,7 +241,7 @@ func (s *Source) bodyRecords(r *http.Request, body []byte, memory *charge) ([][]
 
 // decompressed decompresses a body, within MaxBodyBytes and the memory budget.
 func (s *Source) decompressed(body []byte, encoding string, memory *charge) ([]byte, error) {
-	if isPlain(encoding) {
+	if storedhttp.IsPlain(encoding) {
 		return body, nil
 	}
 	in, err := decompress(body, encoding)

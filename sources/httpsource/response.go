@@ -25,10 +25,7 @@ func (s *Source) replyTo(r *http.Request, body []byte, encoding string) (reply, 
 	path := strings.TrimSuffix(r.URL.Path, "/")
 	switch {
 	case storedhttp.IsOTLP(path):
-		if isJSON(r) {
-			return text(http.StatusOK, typeJSON, "{}"), nil
-		}
-		return text(http.StatusOK, typeProtobuf, ""), nil // an empty message has no bytes
+		return exportReply(r), nil
 	case storedhttp.IsBulk(path):
 		return bulkReply(path, body, encoding, s.set.Format == FormatLines)
 	case isDocument(path):

@@ -56,16 +56,21 @@ type rig struct {
 
 func start(t *testing.T, o Options) *rig {
 	t.Helper()
+	if o.Listen == "" {
+		o.Listen = "127.0.0.1:0"
+	}
+	return startWith(t, func(log sources.Log) (*Source, error) { return New(o, log) })
+}
+
+func startWith(t *testing.T, open func(sources.Log) (*Source, error)) *rig {
+	t.Helper()
 	log, err := wab.Open("", wab.Options{FS: vfstest.NewDisk(), SegmentBytes: 1 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { log.Close() }) // the disk is in memory
-	if o.Listen == "" {
-		o.Listen = "127.0.0.1:0"
-	}
 	e := &rig{t: t, log: &shard{Log: log.Writable()[0]}}
-	if e.src, err = New(o, e.log); err != nil {
+	if e.src, err = open(e.log); err != nil {
 		t.Fatal(err)
 	}
 	ended := make(chan error, 1)

@@ -1,6 +1,6 @@
 // Package httpsource accepts records over HTTP from programs that are unaware of weir. It responds
 // only after the request is on stable storage. docs/sources.md lists the responses for each
-// protocol.
+// protocol, and docs/otlp.md describes the source of NewOTLP.
 //
 // # Memory limits
 //
@@ -128,7 +128,7 @@ func listen(o *Options, address string) (net.Listener, error) {
 	return socket, nil
 }
 
-// Addr returns the listen address.
+// Addr returns the listen address, or the first of several.
 func (s *Source) Addr() net.Addr { return s.listeners[0].Addr() }
 
 // Run implements sources.Source.

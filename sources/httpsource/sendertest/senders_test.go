@@ -49,12 +49,18 @@ type sender struct {
 	async bool
 	// files is set if send writes log files instead. url is then their directory.
 	files bool
+	// otlp is the protocol of the OTLP sink, if weir runs with that and the OTLP source.
+	otlp string
 }
 
 // senders lists real programs, and simulations of others based on their documentation.
 var senders = []sender{
 	{name: "OpenTelemetry Collector", server: victoriaLogs, path: "/insert/opentelemetry", send: collector},
 	{name: "OpenTelemetry SDK", server: otlpCollector, send: script("otel_sdk.py")},
+	{
+		name: "OpenTelemetry SDK, gRPC to HTTP", server: otlpCollector, send: script("otel_sdk.py", "grpc"),
+		otlp: "http/protobuf",
+	},
 	{name: "Elasticsearch client", server: openSearch, send: script("es_client.py")},
 	{name: "rsyslog", server: victoriaLogs, path: "/insert/elasticsearch", send: rsyslog, async: true},
 	{name: "curl", server: victoriaLogs, send: script("curl.sh")},
@@ -146,6 +152,12 @@ func (s *sender) startWeir(t *testing.T, to string) (*launchtest.Weir, string) {
 		}), logs
 	}
 	listen := testaddr.Reserve(t)
+	if s.otlp != "" {
+		return startWeir(t, "otlp.toml", map[string]string{
+			`"127.0.0.1:4317", "127.0.0.1:4318"`: `"` + listen + `"`, "https://collector.example.com:4317": to,
+			`"grpc"`: `"` + s.otlp + `"`,
+		}), "http://" + listen
+	}
 	return startWeir(t, "http.toml", map[string]string{
 		"127.0.0.1:4318": listen, "https://collector.example.com:4318": to,
 	}), "http://" + listen
@@ -228,15 +240,16 @@ func victoriaLogs(t testing.TB) *server {
 	}}
 }
 
-// script returns a sender that runs a script in this directory as SCRIPT URL COUNT.
-func script(name string) func(*testing.T, string, int) error {
+// script returns a sender that runs a script in this directory as SCRIPT URL COUNT MORE.
+func script(name string, more ...string) func(*testing.T, string, int) error {
 	return func(t *testing.T, url string, count int) error {
 		program := "sh"
 		sinktest.Program(t, "curl", "apt-get install curl")
 		if strings.HasSuffix(name, ".py") {
 			program = receivertest.Cached(t, "senders/bin/python")
 		}
-		out, err := exec.CommandContext(t.Context(), program, name, url, fmt.Sprint(count)).CombinedOutput()
+		args := append([]string{name, url, fmt.Sprint(count)}, more...)
+		out, err := exec.CommandContext(t.Context(), program, args...).CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("%s: %w\n%s", name, err, out)
 		}

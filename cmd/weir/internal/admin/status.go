@@ -77,6 +77,7 @@ type SinkState struct {
 	Name string `json:"name"` // "default" if the file has a single [sink]
 	Sink
 	Sources []string `json:"sources,omitempty"` // sources routed to this sink; empty means all
+	Paths   []string `json:"paths,omitempty"`   // of the requests routed to it; empty means all
 	Paused  bool     `json:"paused"`
 	// HoldsSpace is set if there are several sinks and this one has the largest backlog.
 	HoldsSpace       bool        `json:"holds_space"`

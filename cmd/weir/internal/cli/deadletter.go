@@ -72,7 +72,9 @@ func openLetters(cfg config.Config, sink string, readOnly bool) (*letters, error
 	l := &letters{}
 	for _, name := range names {
 		dir, err := vfs.OpenDir(filepath.Join(cfg.WAB.Dir, config.DeadLetterDir(name)))
-		if err != nil {
+		if len(names) > 1 && errors.Is(err, os.ErrNotExist) {
+			continue // a sink that has not run yet
+		} else if err != nil {
 			return nil, errors.Join(fmt.Errorf("dead letters: %w", err), l.close())
 		}
 		l.dirs = append(l.dirs, dir)

@@ -13,9 +13,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/internal/command"
+	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/internal/storedhttp"
 	"github.com/weir-agent/weir/internal/units"
-	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/segment"
@@ -26,6 +27,7 @@ import (
 type dataDir struct {
 	*vfs.Dir
 	codec *segment.Codec
+	path  string
 }
 
 // withDataDir makes cmd call run with the configured data directory, opened for reading.
@@ -45,7 +47,7 @@ func withDataDir(cmd *cobra.Command, run func(dir dataDir, args []string) error)
 		if err != nil {
 			return err
 		}
-		return run(dataDir{dir, codec}, args)
+		return run(dataDir{dir, codec, cfg.WAB.Dir}, args)
 	}
 }
 
@@ -155,7 +157,7 @@ func newSegmentInspect(s streams) *cobra.Command {
 // dumpedRecord is a record as printed by segment dump.
 type dumpedRecord struct {
 	record.Coordinate
-	Source   record.Source
+	Source   string
 	Appended time.Time
 	Payload  []byte
 }
@@ -172,8 +174,8 @@ func (d dumpedRecord) MarshalJSON() ([]byte, error) {
 		Payload  string         `json:"payload,omitempty"`
 		Base64   []byte         `json:"payload_base64,omitempty"`
 	}{ID: d.ID, Segment: d.Segment, Index: d.Index, Appended: d.Appended}
-	if d.Source != 0 { // 0 means the socket, or that the log does not record sources
-		out.Source = sources.Name(d.Source)
+	if d.Source != config.Socket { // which may also mean that the log does not record sources
+		out.Source = d.Source
 	}
 	if out.Request = requestOf(d.Payload); out.Request == nil {
 		out.Payload, out.Base64 = textOf(d.Payload), binaryOf(d.Payload)
@@ -226,13 +228,17 @@ func newSegmentDump(s streams) *cobra.Command {
 		defer done()
 		enc := json.NewEncoder(&safeJSON{out: out})
 		damaged := false
-		err := forEachSegment(dir, args, func(i segfile.Info) error {
+		routes, err := inventory.ReadNumbers(dir.path)
+		if err != nil {
+			fmt.Fprintf(s.err, "the records are shown without their sources: %v\n", err)
+		}
+		err = forEachSegment(dir, args, func(i segfile.Info) error {
 			_, err := segfile.Walk(dir, i, func(r *record.Record, d *segfile.Damage) error {
 				if d != nil {
 					damaged = true
 					return printDamage(s.err, d)
 				}
-				return enc.Encode(dumpedRecord{r.Coordinate, r.Source, r.Appended, r.Payload})
+				return enc.Encode(dumpedRecord{r.Coordinate, routes[r.Source].Source, r.Appended, r.Payload})
 			})
 			return err
 		})

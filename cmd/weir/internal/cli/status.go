@@ -244,14 +244,21 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 
 // describeSources describes a sink's source filter, if it has one.
 func describeSources(s *admin.SinkState) string {
-	if len(s.Sources) == 0 {
+	if len(s.Sources)+len(s.Paths) == 0 {
 		return ""
 	}
 	skipped := uint64(0)
 	for i := range s.Shards {
 		skipped += s.Shards[i].Drain.Skipped
 	}
-	return fmt.Sprintf(", records from %s; %d others skipped", strings.Join(s.Sources, " and "), skipped)
+	text := ", records"
+	if len(s.Sources) > 0 {
+		text += " from " + strings.Join(s.Sources, " and ")
+	}
+	if len(s.Paths) > 0 {
+		text += " for " + strings.Join(s.Paths, " and ")
+	}
+	return fmt.Sprintf("%s; %d others skipped", text, skipped)
 }
 
 // printShards writes a line for each shard, or for each shard of each sink if there are several.

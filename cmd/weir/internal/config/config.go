@@ -34,7 +34,8 @@ type Config struct {
 	DeliverBeforeExit time.Duration // 0: off
 
 	Socket  ingest.Config
-	Source  Source
+	Source  Source            // used if Sources is empty
+	Sources []Source          // one for each [[source]]; AllSources returns those in use
 	TLS     tlssource.Options // disabled if Listen is empty
 	WAB     WAB
 	Drain   Drain
@@ -93,7 +94,8 @@ func LoadWithoutDelivery(src setting.Source) (Config, error) {
 	l := setting.Load(&c, src)
 	l.IgnoreUnused()
 	l.Ignore(func(key string) bool {
-		return strings.HasPrefix(key+".", "sink.") && key != "sink.name" || key == "source.http.format"
+		return strings.HasPrefix(key+".", "sink.") && key != "sink.name" || key == "source.http.format" ||
+			key == replayKey
 	})
 	return c, l.Err()
 }
@@ -115,7 +117,8 @@ func (c *Config) Declare(s *setting.Set) {
 
 	s.Options("listener.tls", "Accepts pushes from producers on other machines, over TCP with mutual TLS 1.3.", &c.TLS)
 
-	c.Source.declare(s)
+	c.Source.Declare(s)
+	setting.Repeated(s, "source", &c.Sources)
 
 	c.WAB.declare(s.Section("wab", "The log on disk (write-ahead buffer)."))
 
@@ -266,12 +269,9 @@ func (c *Config) Check(l *setting.Loader) {
 		l.UnusedKey("drain.max_in_flight", "drain.never_overtake",
 			"with never_overtake, which allows one batch: remove it")
 	}
-	for _, on := range []struct{ section, key string }{
-		{"listener.tls", "listen"}, {"source.http", "listen"}, {"source.file", "paths"},
-	} {
-		if key := on.section + "." + on.key; l.Origin(key) == "" { // an empty value turns it off on purpose
-			l.Unused(on.section, key, "without "+key+": set that too, or remove the section")
-		}
+	if l.Origin("listener.tls.listen") == "" { // an empty value turns it off on purpose
+		l.Unused("listener.tls", "listener.tls.listen",
+			"without listener.tls.listen: set that too, or remove the section")
 	}
 	l.Join(c.Socket.Check())
 	l.Join(c.Drain.Check())
@@ -284,8 +284,9 @@ func (c *Config) Check(l *setting.Loader) {
 	if c.TLS.Listen != "" {
 		l.Join(c.TLS.Check())
 	}
+	sources := c.checkSources(l)
 	c.checkSinks(l)
-	c.Source.check(l, c.sinksFor("http"), c.WAB.Dir)
+	c.checkRoutes(l, sources)
 }
 
 // PrintSample prints the request that each sink would send for a sample record.

@@ -17,6 +17,8 @@ func TestEverySettingTakesEffectOrIsRefused(t *testing.T) {
 		switch section := key[:max(0, strings.LastIndexByte(key, '.'))]; section {
 		case "source.http":
 			return c.Source.HTTP.Listen != ""
+		case "source.otlp":
+			return len(c.Source.OTLP.Listen) > 0
 		case "source.file":
 			return len(c.Source.File.Paths) > 0
 		case "listener.tls":

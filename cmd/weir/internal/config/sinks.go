@@ -16,11 +16,10 @@ import (
 	"github.com/weir-agent/weir/sinks/kafkasink"
 	"github.com/weir-agent/weir/sinks/mysqlsink"
 	"github.com/weir-agent/weir/sinks/natssink"
+	"github.com/weir-agent/weir/sinks/otlpsink"
 	"github.com/weir-agent/weir/sinks/pgsink"
 	"github.com/weir-agent/weir/sinks/s3sink"
 	"github.com/weir-agent/weir/sinks/weidasink"
-	"github.com/weir-agent/weir/sources"
-	"github.com/weir-agent/weir/wab/record"
 )
 
 // sinkTypes lists the supported sinks. This is the only place where a new one must be registered.
@@ -71,6 +70,11 @@ var sinkTypes = []sinkType{
 		name: "s3", options: optionsFor(s3sink.New), address: "endpoint", excludedBy: excludedBy(s3sink.Built, "nos3"),
 		help: "The S3 sink writes one object per batch to AWS or an S3-compatible server. A redelivered batch " +
 			"overwrites the same object.",
+	},
+	{
+		name: "otlp", options: optionsFor(otlpsink.New), address: "url",
+		excludedBy: excludedBy(otlpsink.Built, "nootlp"),
+		help:       "The OTLP sink sends OpenTelemetry logs, metrics and traces over gRPC or HTTP. It merges small requests.",
 	},
 	{name: "discard", options: optionsFor(func(noOptions) (sinks.Discard, error) { return sinks.Discard{}, nil })},
 }
@@ -147,6 +151,7 @@ type Sink struct {
 	Name   string
 	Type   string
 	Source []string // sources routed to this sink; empty means all
+	Paths  []string // of the requests routed to this sink; empty means all
 	// MaxBacklogBytes is 0 if it is not set; see BacklogLimit.
 	MaxBacklogBytes int64
 	WhenFull        string
@@ -255,8 +260,10 @@ func (s *Sink) Declare(set *setting.Set) {
 		". discard accepts all records and keeps none, for benchmarks. If "+
 		"the type is not set, the scheme of --sink-url selects it.", types...).Short("sink", "WEIR_SINK")
 	section.Texts("source", &s.Source, nil, "For a [[sink]]: the sources whose records it receives, like [\"http\", "+
-		"\"file\"]. The sources are "+strings.Join(sources.Names(), ", ")+". Empty: all. Older releases of weir "+
-		"may be unable to read a log written with this setting.")
+		"\"file\"]. The sources are socket, and http, otlp and file or the names of the [[source]] tables. "+
+		"Empty: all. Older releases of weir may be unable to read a log written with this setting.")
+	section.Texts("paths", &s.Paths, nil, "The requests that the sink receives: those at or under these paths, like "+
+		"[\"/v1/logs\"]. A request that no sink selects is refused. Empty: all.")
 	section.Size("max_backlog_bytes", &s.MaxBacklogBytes, 0, "Limit on the part of the log that waits for this sink. "+
 		"0: wab.max_bytes, or half of that with skip_oldest.").Reloads()
 	section.Choice("when_full", &s.WhenFull, "What happens at max_backlog_bytes. refuse: weir refuses pushes. "+
@@ -347,64 +354,10 @@ func (c *Config) checkSinks(l *setting.Loader) {
 		part.If(!validName(s.Name), "sink.name", "%q must be at most 32 lowercase letters, digits, - or _", s.Name)
 		part.If(taken[s.Name], "sink.name", "%q is already used by another sink: give each a unique name", s.Name)
 		taken[s.Name] = true
-		for _, name := range s.Source {
-			_, known := sources.Number(name)
-			part.If(!known, "sink.source", "%q is not one of %s", name, strings.Join(sources.Names(), ", "))
-		}
+		c.checkSourceList(part, s)
 		s.check(part, c.WAB.Dir)
 		s.checkLimit(part, c.WAB.MaxBytes)
 	}
-	for _, name := range c.sourcesInUse() {
-		n, _ := sources.Number(name)
-		l.If(!c.routedSources().Has(n), "sink.source",
-			"no sink receives records from source %q: add it to a sink's source list, or remove one sink's list", name)
-	}
-}
-
-// sinksFor returns the sinks that receive a source's records.
-func (c *Config) sinksFor(source string) []*Sink {
-	n, _ := sources.Number(source)
-	return slices.DeleteFunc(c.AllSinks(), func(s *Sink) bool { return !c.SourcesFor(s).Has(n) })
-}
-
-// StoresSources reports whether the log must store each record's source: a sink filters by source, or
-// may do so after a restart while records of several sources are still waiting.
-func (c *Config) StoresSources() bool {
-	return len(c.sourcesInUse()) > 1 || slices.ContainsFunc(c.Sinks, func(s Sink) bool { return len(s.Source) > 0 })
-}
-
-// routedSources returns the sources that at least one sink lists. Zero means all.
-func (c *Config) routedSources() (set record.Sources) {
-	for _, s := range c.AllSinks() {
-		if len(s.Source) == 0 {
-			return 0
-		}
-		set |= sourceSet(s.Source)
-	}
-	return set
-}
-
-func sourceSet(names []string) (set record.Sources) {
-	for _, name := range names {
-		if n, ok := sources.Number(name); ok {
-			set |= record.SourcesOf(n)
-		}
-	}
-	return set
-}
-
-// SourcesFor returns the sources routed to s: those it lists, plus those that no sink lists. The
-// log can still hold records from a source that was removed from the configuration, and they must
-// not be lost.
-func (c *Config) SourcesFor(s *Sink) record.Sources {
-	if len(s.Source) == 0 {
-		return 0
-	}
-	set := sourceSet(s.Source)
-	if all := c.routedSources(); all != 0 {
-		set |= ^all
-	}
-	return set
 }
 
 func validName(name string) bool {

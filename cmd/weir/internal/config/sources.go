@@ -1,50 +1,159 @@
 package config
 
 import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/sinks/httpsink"
 	"github.com/weir-agent/weir/sources/filesource"
 	"github.com/weir-agent/weir/sources/httpsource"
 )
 
-// Source is the [source] section, which configures the inputs other than the socket.
+// The values of Source.Type.
+const (
+	HTTPSource = "http"
+	FileSource = "file"
+	OTLPSource = "otlp"
+)
+
+// Socket is the name of the source that producers push to.
+const Socket = "socket"
+
+// sourceTypes lists the types of source, each with the key that turns it on.
+var sourceTypes = []struct{ name, key string }{{HTTPSource, "listen"}, {FileSource, "paths"}, {OTLPSource, "listen"}}
+
+// Source is one [[source]] table, or the [source] section, in which every type may be on. It holds the
+// options for every type.
 type Source struct {
-	HTTP httpsource.Options // disabled if Listen is empty
-	File filesource.Options // disabled if Paths is empty
+	Name, Type string
+
+	HTTP httpsource.Options     // disabled if Listen is empty
+	File filesource.Options     // disabled if Paths is empty
+	OTLP httpsource.OTLPOptions // disabled if Listen is empty
 }
 
-func (s *Source) declare(set *setting.Set) {
+// Declare declares the sections of a source.
+func (s *Source) Declare(set *setting.Set) {
+	section := set.Section("source", "Where records come from, besides the socket. To have several sources of one "+
+		"type, start each source with [[source]], followed by the subsection for its type.")
+	section.Text("name", &s.Name, "", "Name of a [[source]], by which sinks select it: lowercase letters, digits, - "+
+		"and _. Empty: the type is used as the name.")
+	section.Text("type", &s.Type, "", "Type of a [[source]]: http, otlp or file.")
 	set.Options("source.http",
 		"Accepts HTTP requests from unmodified clients. Each request is stored before weir responds.", &s.HTTP)
+	set.Options("source.otlp", "Accepts OpenTelemetry logs, metrics and traces over gRPC and HTTP.", &s.OTLP)
 	set.Options("source.file", "Follows files and stores each line appended to them.", &s.File)
 }
 
-// sourcesInUse returns the names of the enabled sources.
-func (c *Config) sourcesInUse() []string {
-	on := []string{"socket"}
-	if c.Source.HTTP.Listen != "" {
-		on = append(on, "http")
-	}
-	if len(c.Source.File.Paths) > 0 {
-		on = append(on, "file")
-	}
-	return on
+func (s *Source) isOn(kind string) bool {
+	return kind == HTTPSource && s.HTTP.Listen != "" || kind == FileSource && len(s.File.Paths) > 0 ||
+		kind == OTLPSource && len(s.OTLP.Listen) > 0
 }
 
-// check validates the enabled sources. sinks are the sinks that receive the HTTP source's records.
-func (s *Source) check(l *setting.Loader, sinks []*Sink, dataDir string) {
-	s.File.SetDataFolder(dataDir)
-	if len(s.File.Paths) > 0 {
-		l.Join(s.File.Check())
+// Server returns the options of a source that takes requests, or nil.
+func (s *Source) Server() *httpsource.Options {
+	return map[string]*httpsource.Options{HTTPSource: &s.HTTP, OTLPSource: &s.OTLP.Server}[s.Type]
+}
+
+// AllSources returns copies of the sources that are on, without the socket. Each has a name and a type.
+func (c *Config) AllSources() []Source {
+	all := slices.Clone(c.Sources)
+	for _, t := range sourceTypes {
+		if s := c.Source; s.isOn(t.name) {
+			s.Name, s.Type = t.name, t.name
+			all = append(all, s)
+		}
 	}
-	if s.HTTP.Listen == "" {
+	return all
+}
+
+// checkSources validates the sources, and returns the loader of each by its name.
+func (c *Config) checkSources(l *setting.Loader) map[string]*setting.Loader {
+	loaders := map[string]*setting.Loader{}
+	c.Source.File.SetDataFolder(c.WAB.Dir)
+	l.If(c.Source.Name != "", "source.name", "requires [[source]]: replace [source] with [[source]]")
+	l.If(c.Source.Type != "", "source.type", "requires [[source]]: replace [source] with [[source]]")
+	for _, t := range sourceTypes {
+		section := "source." + t.name
+		if origin := l.SectionOrigin(section); origin != "" && len(c.Sources) > 0 {
+			l.Fault(origin, section, errors.New("has no effect when the file uses [[source]]: set it in the file"))
+		} else if key := section + "." + t.key; l.Origin(key) == "" { // an empty value turns it off on purpose
+			l.Unused(section, key, "without "+key+": set that too, or remove the section")
+		} else if loaders[t.name] = l; c.Source.isOn(t.name) {
+			l.Join(c.Source.check(t.name))
+		}
+	}
+	files := 0
+	for i, part := range l.Parts("source") {
+		s := &c.Sources[i]
+		s.File.SetDataFolder(c.WAB.Dir)
+		if s.Name = cmp.Or(s.Name, s.Type); s.Server() == nil && s.Type != FileSource {
+			part.Add("source.type", "%q is not one of http, otlp and file", s.Type)
+			continue
+		}
+		part.If(!validName(s.Name), "source.name", "%q must be at most 32 lowercase letters, digits, - or _", s.Name)
+		part.If(loaders[s.Name] != nil || s.Name == Socket || s.Name == "tls", "source.name",
+			"%q is already used: give each source a unique name", s.Name)
+		loaders[s.Name] = part
+		for _, t := range sourceTypes {
+			if t.name != s.Type {
+				part.Unused("source."+t.name, "source.type", fmt.Sprintf("because source.type is %q: remove the "+
+					"section, or give it its own [[source]]", s.Type))
+			}
+		}
+		if s.Type == FileSource {
+			files++
+			part.If(files > 1, "source.type", "only one source can follow files: put all paths in its list")
+		}
+		part.Join(s.check(s.Type))
+	}
+	return loaders
+}
+
+func (s *Source) check(kind string) error {
+	switch kind {
+	case HTTPSource:
+		return s.HTTP.Check()
+	case OTLPSource:
+		return s.OTLP.Check()
+	}
+	return s.File.Check()
+}
+
+// checkReplay refuses to give whole requests to a sink that would take them for plain records.
+func (s *Source) checkReplay(l *setting.Loader, sink *Sink) {
+	to, isHTTP := sink.byType[sink.Type].Options.(*httpsink.Options)
+	if sink.Type == "otlp" || isHTTP && to.Format == httpsink.FormatRequest {
 		return
 	}
-	l.Join(s.HTTP.Check())
-	for _, sink := range sinks {
-		to, ok := sink.byType[sink.Type].Options.(*httpsink.Options)
-		l.If(s.HTTP.Format == httpsource.FormatRequest && !(ok && to.Format == httpsink.FormatRequest),
-			"source.http.format", "is request, which only an HTTP sink can replay: set sink.type to \"http\" and "+
-				"sink.http.format to \"request\", or this key to \"record\" or \"lines\"")
+	l.If(s.Type == HTTPSource && s.HTTP.Format == httpsource.FormatRequest,
+		"source.http.format", "is request, which only an HTTP sink can replay: set sink.type to \"http\" and "+
+			"sink.http.format to \"request\", or this key to \"record\" or \"lines\"")
+	l.If(s.Type == OTLPSource, replayKey, "sink %s cannot deliver OTLP: set its type to \"otlp\", or give it a "+
+		"source list without %q", sink.Name, s.Name)
+}
+
+// replayKey is the key of the fault that a sink cannot deliver OTLP.
+const replayKey = "source.otlp"
+
+// sourceNames returns the names that a sink may list.
+func (c *Config) sourceNames() []string {
+	names := []string{Socket, HTTPSource, FileSource}
+	for _, s := range c.AllSources() {
+		if !slices.Contains(names, s.Name) {
+			names = append(names, s.Name)
+		}
+	}
+	return names
+}
+
+func (c *Config) checkSourceList(l *setting.Loader, s *Sink) {
+	for _, name := range s.Source {
+		l.If(!slices.Contains(c.sourceNames(), name), "sink.source", "%q is not one of %s", name,
+			strings.Join(c.sourceNames(), ", "))
 	}
 }

@@ -69,6 +69,7 @@ type Daemon struct {
 	data       *vfs.Dir
 	dirs       []*vfs.Dir          // used by the dead-letter stores and the status
 	codec      *segment.Codec      // encodes the log and the dead letters
+	routes     config.Numbers      // what the source of a record stands for
 	consumers  *fanout.Group       // per-sink cursors, used with [[sink]]
 	deliveries []*delivery         // one per sink, in configuration order
 	removed    []admin.LetterStore // of the sinks that are no longer configured
@@ -185,6 +186,9 @@ func (d *Daemon) open(cfg config.Config) error {
 	if d.trend.history, err = history.Open(d.data); err != nil {
 		d.log.Warn("cannot load the chart history; starting with an empty one", "error", err)
 	}
+	if err := d.openRoutes(cfg); err != nil {
+		return err
+	}
 	if err := d.openDeliveries(cfg); err != nil {
 		return err
 	}
@@ -209,7 +213,7 @@ func (d *Daemon) open(cfg config.Config) error {
 	if d.admin, err = httpadmin.New(cfg.Admin, api.Handler, 0, d.log); err != nil {
 		return err
 	}
-	if err := d.sources.open(cfg, d.wab.Writable()[0], d.log); err != nil {
+	if err := d.sources.open(cfg, d.routes, d.wab.Writable()[0], d.log); err != nil {
 		return err
 	}
 	// Open the ingest socket last, so that its existence implies that the rest is up.

@@ -24,8 +24,10 @@ func (d *Daemon) reserveDescriptors(cfg config.Config) error {
 	for _, s := range cfg.AllSinks() {
 		others += s.Connections()
 	}
-	if cfg.Source.HTTP.Listen != "" {
-		others += cfg.Source.HTTP.MaxConnections
+	for _, s := range cfg.AllSources() {
+		if server := s.Server(); server != nil {
+			others += server.MaxConnections
+		}
 	}
 	if cfg.TLS.Listen != "" {
 		others += 2 * cfg.TLS.MaxConnections // in addition to the one counted as a producer connection

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -18,9 +20,10 @@ import (
 	"github.com/weir-agent/weir/sources/httpsource"
 	"github.com/weir-agent/weir/sources/tlssource"
 	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
 )
 
-// intake holds the enabled sources. The HTTP and file sources append to the first shard, which
+// intake holds the enabled sources. They append to the first shard, which
 // preserves the order of their records.
 type intake struct {
 	all   []sources.Source
@@ -34,22 +37,48 @@ type intake struct {
 }
 
 // open opens the sources. Clients can connect once it returns, and are served once run is called.
-func (i *intake) open(all config.Config, to *wab.Shard, log *slog.Logger) error {
-	cfg := all.Source
-	i.addEntrance("socket", "socket", log).listen = all.Socket.Path
-	if cfg.HTTP.Listen != "" {
-		e := i.addEntrance("http", "http", log)
-		cfg.HTTP.Refused, cfg.HTTP.Stored = e.refusedRequest, i.stored
-		s, err := httpsource.New(cfg.HTTP, sources.Named(to, "http"))
+func (i *intake) open(cfg config.Config, numbers config.Numbers, to *wab.Shard, log *slog.Logger) error {
+	i.addEntrance(config.Socket, config.Socket, log).listen = cfg.Socket.Path
+	for _, in := range cfg.AllSources() {
+		routes := cfg.RoutesOf(&in)
+		route := func(path string) sources.Log {
+			for _, r := range routes {
+				if r.Has(path) {
+					return sources.Tagged(to, record.Source(slices.Index(numbers[:], r)))
+				}
+			}
+			return nil
+		}
+		var err error
+		if in.Type == config.FileSource {
+			err = i.followFiles(cfg, in.File, route(""), log)
+		} else {
+			err = i.openServer(in, route, log)
+		}
 		if err != nil {
 			return err
 		}
-		i.all, e.requests, e.listen = append(i.all, s), s, s.Addr().String()
-		log.Info("accepting HTTP requests", "listen", s.Addr().String())
 	}
-	if len(cfg.File.Paths) > 0 {
-		return i.followFiles(all, cfg.File, sources.Named(to, "file"), log)
+	return nil
+}
+
+// openServer opens a source that takes requests.
+func (i *intake) openServer(in config.Source, route func(path string) sources.Log, log *slog.Logger) (err error) {
+	e, o := i.addEntrance(in.Name, in.Type, log), in.Server()
+	o.Name, o.Route, o.Refused, o.Stored = in.Name, route, e.refusedRequest, i.stored
+	if in.Type == config.OTLPSource {
+		e.requests, err = httpsource.NewOTLP(in.OTLP, nil)
+	} else {
+		e.requests, err = httpsource.New(in.HTTP, nil)
 	}
+	if err != nil {
+		return err
+	}
+	i.all, e.listen = append(i.all, e.requests), e.requests.Addr().String()
+	if len(in.OTLP.Listen) > 1 && in.Type == config.OTLPSource {
+		e.listen += " " + strings.Join(in.OTLP.Listen[1:], " ")
+	}
+	log.Info("accepting "+strings.ToUpper(in.Type)+" requests", "listen", e.listen, "source", in.Name)
 	return nil
 }
 

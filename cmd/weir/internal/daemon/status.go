@@ -47,6 +47,7 @@ func (d *Daemon) Status(owner bool) admin.Status {
 		state := d.deliveries[i].status(cfg.Drain.Linger, owner)
 		state.Sink = admin.Sink{Type: s.Type, Target: s.Target(), Identity: d.deliveries[i].identity()}
 		state.Sources, state.MaxBacklogBytes = s.Source, s.BacklogLimit(st.MaxBytes)
+		state.Paths = s.Paths
 		state.Refusing = s.WhenFull == config.Refuse && s.MaxBacklogBytes > 0 && state.BacklogBytes >= s.MaxBacklogBytes
 		st.Sinks = append(st.Sinks, state)
 		addLetters(&st.DeadLetters, state.DeadLetters)

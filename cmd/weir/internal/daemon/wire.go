@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/fanout"
 	"github.com/weir-agent/weir/ingest"
@@ -49,6 +50,18 @@ func (d *Daemon) wabOptions(cfg config.Config) wab.Options {
 	}
 }
 
+// openRoutes gives each route a number, and stores the numbers before any record has a new one.
+func (d *Daemon) openRoutes(cfg config.Config) error {
+	stored, err := inventory.ReadNumbers(cfg.WAB.Dir)
+	if err != nil {
+		return err
+	}
+	if d.routes, err = inventory.Renumber(d.data, &cfg, d.codec, stored); err != nil || d.routes == stored {
+		return err
+	}
+	return inventory.WriteNumbers(d.data, cfg.WAB.Dir, d.routes)
+}
+
 // openDeliveries opens the sinks. A single [sink] uses the log's cursor; each [[sink]] has its own.
 func (d *Daemon) openDeliveries(cfg config.Config) error {
 	several := len(cfg.Sinks) > 0
@@ -56,7 +69,7 @@ func (d *Daemon) openDeliveries(cfg config.Config) error {
 	lost := make(chan error, 1)
 	for _, s := range cfg.AllSinks() {
 		v := &delivery{
-			name: s.Name, sources: cfg.SourcesFor(s), log: d.log, ended: make(chan error, 1), lost: lost,
+			name: s.Name, sources: cfg.SourcesFor(s, d.routes), log: d.log, ended: make(chan error, 1), lost: lost,
 			overLimit: make(chan struct{}, 1),
 		}
 		outageLog := d.unlimited
@@ -95,7 +108,7 @@ func (d *Daemon) openConsumers(cfg config.Config) {
 	sources := map[string]record.Sources{}
 	for i := range cfg.Sinks {
 		names = append(names, cfg.Sinks[i].Name)
-		sources[cfg.Sinks[i].Name] = cfg.SourcesFor(&cfg.Sinks[i])
+		sources[cfg.Sinks[i].Name] = cfg.SourcesFor(&cfg.Sinks[i], d.routes)
 	}
 	d.consumers = fanout.Open(fanout.Options{
 		FS: d.data, Log: d.wab, Names: names, Sources: sources,

@@ -31,11 +31,18 @@ func Changes(fsys vfs.FS, cfg *config.Config, codec *segment.Codec) (map[string]
 	if err != nil || len(segments) == 0 {
 		return nil, err
 	}
+	numbers, err := ReadNumbers(cfg.WAB.Dir)
+	if err == nil {
+		numbers, err = Renumber(fsys, cfg, codec, numbers)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("weir would not start: %w", err)
+	}
 	changes, plans := map[string]Change{}, map[int]*plan{}
 	for _, info := range segments {
 		p := plans[info.Shard]
 		if p == nil {
-			if p, err = planShard(fsys, cfg, info.Shard); err != nil {
+			if p, err = planShard(fsys, cfg, numbers, info.Shard); err != nil {
 				return nil, err
 			}
 			plans[info.Shard] = p
@@ -66,7 +73,7 @@ type plan struct {
 }
 
 // planShard follows the rules of fanout.Open.
-func planShard(fsys vfs.FS, cfg *config.Config, shard int) (*plan, error) {
+func planShard(fsys vfs.FS, cfg *config.Config, numbers config.Numbers, shard int) (*plan, error) {
 	log, stored, err := cursors(fsys, shard)
 	if err != nil {
 		return nil, err
@@ -84,7 +91,7 @@ func planShard(fsys vfs.FS, cfg *config.Config, shard int) (*plan, error) {
 		if inherits && len(st.Routes) == 0 {
 			st = cursorfile.State{}
 		}
-		p.after[cfg.Sinks[i].Name] = st.Reroute(cfg.SourcesFor(&cfg.Sinks[i]), log.Next)
+		p.after[cfg.Sinks[i].Name] = st.Reroute(cfg.SourcesFor(&cfg.Sinks[i], numbers), log.Next)
 	}
 	if len(stored) == 0 {
 		p.before = map[string]cursorfile.State{config.DefaultName: log}

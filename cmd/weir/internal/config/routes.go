@@ -1,0 +1,164 @@
+package config
+
+import (
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/weir-agent/weir/internal/otlp"
+	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// Route is a set of records that all go to the same sinks: those of one source, or its requests under
+// one path. The log stores a number for it with each record. Because a route says which records it
+// has and not where they go, its backlog can be routed again when the sinks change.
+type Route struct {
+	Source string `json:"source"`
+	// Path is the path that the requests are at or under; empty for all.
+	Path string `json:"path,omitempty"`
+	// Except has the paths under Path that have their own routes, sorted and separated by spaces.
+	Except string `json:"except,omitempty"`
+}
+
+// Numbers holds the route of each number in the log. An unused number has the zero Route.
+type Numbers [record.MaxSource + 1]Route
+
+// FirstNumbers returns the numbers of a data directory that has stored none.
+func FirstNumbers() Numbers {
+	return Numbers{{Source: Socket}, {Source: HTTPSource}, {Source: FileSource}}
+}
+
+// isUnder reports whether p is prefix or lies under it.
+func isUnder(p, prefix string) bool {
+	return prefix == "" || p == prefix || strings.HasPrefix(p, prefix+"/")
+}
+
+// Has reports whether a request of the route's source belongs to the route.
+func (r Route) Has(path string) bool {
+	return isUnder(path, r.Path) &&
+		!slices.ContainsFunc(strings.Fields(r.Except), func(e string) bool { return isUnder(path, e) })
+}
+
+// prefixes returns the sink's paths in the form of Route.Path.
+func (s *Sink) prefixes() []string {
+	if len(s.Paths) == 0 {
+		return []string{""}
+	}
+	all := make([]string, len(s.Paths))
+	for i, p := range s.Paths {
+		all[i] = strings.TrimSuffix(p, "/")
+	}
+	return all
+}
+
+func (s *Sink) selects(source string) bool {
+	return len(s.Source) == 0 || slices.Contains(s.Source, source)
+}
+
+// wants reports whether some records of r are for s. If r is a route of c, then all of them are.
+func (c *Config) wants(s *Sink, r Route) bool {
+	requests := r.Path != "" || r.Except != "" ||
+		slices.ContainsFunc(c.AllSources(), func(in Source) bool { return in.Name == r.Source && in.Server() != nil })
+	return s.selects(r.Source) &&
+		(!requests || slices.ContainsFunc(s.prefixes(), func(p string) bool { return isUnder(r.Path, p) || r.Has(p) }))
+}
+
+// SourcesFor returns the numbers of the routes that s gets. The log can still hold records that no sink
+// wants, from an earlier configuration. They go to the sinks that select their source, or else to all.
+func (c *Config) SourcesFor(s *Sink, numbers Numbers) (set record.Sources) {
+	for n, r := range numbers {
+		wanted := slices.ContainsFunc(c.AllSinks(), func(other *Sink) bool { return c.wants(other, r) })
+		selected := slices.ContainsFunc(c.AllSinks(), func(other *Sink) bool { return other.selects(r.Source) })
+		if c.wants(s, r) || !wanted && s.selects(r.Source) || !selected {
+			set |= record.SourcesOf(record.Source(n))
+		}
+	}
+	if ^set == 0 {
+		return 0 // also all, and needs no filter
+	}
+	return set
+}
+
+// RoutesOf returns the routes of a source: one for each path that a sink selects.
+func (c *Config) RoutesOf(in *Source) (routes []Route) {
+	var prefixes []string
+	for _, s := range c.AllSinks() {
+		if s.selects(in.Name) && in.Server() == nil {
+			return []Route{{Source: in.Name}}
+		} else if s.selects(in.Name) {
+			prefixes = append(prefixes, s.prefixes()...)
+		}
+	}
+	slices.Sort(prefixes)
+	prefixes = slices.Compact(prefixes)
+	for _, p := range prefixes {
+		under := slices.DeleteFunc(slices.Clone(prefixes), func(q string) bool { return q == p || !isUnder(q, p) })
+		r := Route{in.Name, p, strings.Join(under, " ")}
+		if in.Type != OTLPSource ||
+			slices.ContainsFunc(otlp.Signals(), func(s otlp.Signal) bool { return r.Has(s.Path) }) {
+			routes = append(routes, r)
+		}
+	}
+	return routes
+}
+
+// Routes returns the routes that need a number, starting with the socket's. A source that is off has
+// one if a sink lists it, so that no sink's set of numbers is empty, which would mean all.
+func (c *Config) Routes() []Route {
+	routes := []Route{{Source: Socket}}
+	for _, in := range c.AllSources() {
+		routes = append(routes, c.RoutesOf(&in)...)
+	}
+	for _, s := range c.AllSinks() {
+		for _, name := range s.Source {
+			if !slices.ContainsFunc(routes, func(r Route) bool { return r.Source == name }) {
+				routes = append(routes, Route{Source: name})
+			}
+		}
+	}
+	return routes
+}
+
+// StoresSources reports whether the log must store each record's route: a sink filters by source, or
+// may do so after a restart while records of several sources are still waiting.
+func (c *Config) StoresSources() bool {
+	return len(c.AllSources()) > 0 || slices.ContainsFunc(c.Sinks, func(s Sink) bool { return len(s.Source) > 0 })
+}
+
+// checkRoutes checks that every source has a sink that can deliver its records. sources has their loaders.
+func (c *Config) checkRoutes(l *setting.Loader, sources map[string]*setting.Loader) {
+	const noSink = "no sink receives records from source %q: add it to a sink's source list, or remove one sink's list"
+	l.If(!slices.ContainsFunc(c.AllSinks(), func(s *Sink) bool { return s.selects(Socket) }), "sink.source",
+		noSink, Socket)
+	for _, in := range c.AllSources() {
+		routes := c.RoutesOf(&in)
+		l.If(len(routes) == 0, "sink.source", noSink, in.Name)
+		for _, s := range c.AllSinks() {
+			gets := slices.ContainsFunc(routes, func(r Route) bool { return c.wants(s, r) })
+			if own := sources[in.Name]; own != nil && gets {
+				in.checkReplay(own, s)
+			}
+		}
+	}
+	routes, most := c.Routes(), len(Numbers{})
+	l.If(len(routes) > most, "sink.source", "the sources and the paths that sinks select make %d routes, and the log "+
+		"can tell %d apart: join sources, or select fewer and shorter paths", len(routes), most)
+	loaders := l.Parts("sink")
+	if len(loaders) == 0 {
+		loaders = []*setting.Loader{l}
+	}
+	for i, s := range c.AllSinks() {
+		for j, p := range s.Paths {
+			prefix := s.prefixes()[j]
+			if !strings.HasPrefix(p, "/") || strings.ContainsAny(p, "?*#% \t\r\n") ||
+				prefix != "" && path.Clean(p) != prefix {
+				loaders[i].Add("sink.paths", "%q is not a plain path like /v1/logs, which selects all under it", p)
+			} else if !slices.ContainsFunc(routes, func(r Route) bool {
+				return s.selects(r.Source) && isUnder(r.Path, prefix)
+			}) {
+				loaders[i].Add("sink.paths", "%q has no effect: none of the sink's sources takes such requests", p)
+			}
+		}
+	}
+}

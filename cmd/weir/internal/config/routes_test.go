@@ -1,0 +1,94 @@
+package config
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// A request has a route exactly if a sink selects it, and goes to exactly those sinks. After any change
+// of paths it goes to at least the sinks that select it, and always to one.
+func TestRequestsFollowTheirPaths(t *testing.T) {
+	prefixes := rapid.SliceOfN(rapid.SampledFrom([]string{"/", "/a", "/a/", "/a/b", "/a/b/c", "/ab", "/z"}), 0, 2)
+	draw := func(t *rapid.T) *Config {
+		c := &Config{Sources: []Source{{Name: "in", Type: HTTPSource}}}
+		for _, paths := range rapid.SliceOfN(prefixes, 1, 3).Draw(t, "sinks") {
+			c.Sinks = append(c.Sinks, Sink{Paths: paths})
+		}
+		return c
+	}
+	rapid.Check(t, func(t *rapid.T) {
+		before, after := draw(t), draw(t)
+		for _, path := range []string{"/", "/a", "/a/x", "/a/b", "/a/bc", "/a/b/c/d", "/ab", "/y"} {
+			selects := func(s *Sink) bool {
+				return len(s.Paths) == 0 || slices.ContainsFunc(s.Paths, func(p string) bool {
+					return strings.HasPrefix(path+"/", strings.TrimSuffix(p, "/")+"/")
+				})
+			}
+			routes := slices.DeleteFunc(before.RoutesOf(&before.Sources[0]), func(r Route) bool { return !r.Has(path) })
+			if len(routes) > 1 || len(routes) == 1 != slices.ContainsFunc(before.AllSinks(), selects) {
+				t.Fatalf("%s has the routes %q", path, routes)
+			} else if len(routes) == 0 {
+				continue
+			}
+			gets := func(c *Config) func(*Sink) bool {
+				return func(s *Sink) bool {
+					return c.SourcesFor(s, Numbers{0: {Source: Socket}, 5: routes[0]}).Has(record.Source(5))
+				}
+			}
+			if slices.ContainsFunc(before.AllSinks(), func(s *Sink) bool { return gets(before)(s) != selects(s) }) ||
+				slices.ContainsFunc(after.AllSinks(), func(s *Sink) bool { return selects(s) && !gets(after)(s) }) ||
+				!slices.ContainsFunc(after.AllSinks(), gets(after)) {
+				t.Fatalf("%s of the route %q goes to the wrong sinks", path, routes[0])
+			}
+		}
+	})
+}
+
+func TestSourcesAndPathsAreChecked(t *testing.T) {
+	const otlp = "[source.otlp]\nlisten = [\"/s\"]\n"
+	const sink = "[[sink]]\ntype = \"otlp\"\n%s\n[sink.otlp]\nurl = \"http://127.0.0.1:1\"\n"
+	lines := func(name string) string {
+		return "[[source]]\nname = \"" + name + "\"\ntype = \"http\"\n[source.http]\nlisten = \"/s\"\nformat = \"lines\"\n"
+	}
+	many := ""
+	for i := range 8 {
+		many += lines(fmt.Sprint("s", i))
+	}
+	const files = "[[source]]\ntype = \"file\"\n[source.file]\npaths = [\"/a\"]\n"
+	for text, want := range map[string]string{
+		otlp + fmt.Sprintf(sink, `paths = ["/v1/logs"]`):           "",
+		otlp + fmt.Sprintf(sink, `paths = ["/v1", "/v1/log"]`):     `:5: sink.paths: "/v1/log" has no effect`,
+		otlp + fmt.Sprintf(sink, `paths = ["/v1/*"]`):              "is not a plain path",
+		otlp + fmt.Sprintf(sink, `source = ["socket"]`):            `no sink receives records from source "otlp"`,
+		lines("a") + fmt.Sprintf(sink, `source = ["socket", "b"]`): `"b" is not one of socket, http, file, a`,
+		otlp:                          "sink default cannot deliver OTLP",
+		"[sink]\npaths = [\"/a\"]":    "has no effect",
+		lines("a") + lines("b"):       "",
+		lines("a") + lines("a"):       `:8: source.name: "a" is already used`,
+		lines("socket"):               "is already used",
+		lines("a") + otlp:             `:8: source.otlp.listen: has no effect because source.type is "http"`,
+		"[[source]]\ntype = \"http\"": "source.http.listen: is required",
+		"[[source]]\nname = \"a\"":    "source.type",
+		"[source]\ntype = \"http\"":   "requires [[source]]",
+		files + files:                 "only one source can follow files",
+		many:                          "9 routes",
+	} {
+		file := filepath.Join(t.TempDir(), "weir.toml")
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := Load(setting.Source{File: file}); (err == nil) != (want == "") ||
+			err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%s\ngot %v, want %q", text, err, want)
+		}
+	}
+}

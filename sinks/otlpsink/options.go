@@ -1,0 +1,127 @@
+// Package otlpsink delivers OpenTelemetry logs, metrics and traces over gRPC or HTTP. Its records are
+// the requests that the OTLP source, or the HTTP source with format request, has stored.
+// docs/otlp.md, "Delivery", has the table of outcomes.
+//
+// The nootlp build tag excludes the gRPC client; New then returns an error.
+package otlpsink
+
+import (
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/sinks/setup"
+)
+
+const section = "sink.otlp"
+
+// The values of Options.Protocol, as in OTEL_EXPORTER_OTLP_PROTOCOL.
+const (
+	ProtocolGRPC = "grpc"
+	ProtocolHTTP = "http/protobuf"
+)
+
+// Options configures the sink. Only URL is required. Zero fields get their defaults; Declare describes
+// each field.
+type Options struct {
+	URL, Protocol string
+	Compression   string
+
+	Headers, HeaderFiles      map[string]string
+	TokenFile, TokenEnv       string
+	CertFile, KeyFile, CAFile string
+
+	MergeBytes  int
+	Concurrency int
+	Timeout     time.Duration
+}
+
+// Declare declares the settings of the section [sink.otlp].
+func (o *Options) Declare(s *setting.Section) {
+	s.Reloadable()
+	s.Text("url", &o.URL, "", "The receiver, like https://collector.example.com:4317. Over HTTP, weir appends "+
+		"/v1/logs, /v1/metrics or /v1/traces.").Address()
+	s.Text("protocol", &o.Protocol, "",
+		"grpc or http/protobuf. Empty: grpc if the port is 4317, or else http/protobuf.")
+	s.Choice("compression", &o.Compression, "Compression of requests: gzip or none.", "gzip", "none")
+	s.Map("headers", &o.Headers, "Headers for every request, as a table. They replace the sender's.").Secret()
+	s.Map("header_files", &o.HeaderFiles,
+		"Headers read from files, as a table of header names and paths.").NamesSecret()
+	setup.DeclareSecret(s, "token", "a bearer token", &o.TokenFile, &o.TokenEnv)
+	s.Text("cert_file", &o.CertFile, "", "Client certificate, PEM. It is read again for each connection.")
+	s.Text("key_file", &o.KeyFile, "", "The key of the client certificate, PEM.").NamesSecret()
+	s.Text("ca_file", &o.CAFile, "",
+		"Certificate authorities for the receiver's certificate, PEM. Empty: the system's.")
+	s.Bytes("merge_bytes", &o.MergeBytes, 1<<20, "Stored requests are merged up to this size, before compression. "+
+		"A larger one is sent alone. 1: never merge.").Between(1, 64<<20)
+	s.Int("concurrency", &o.Concurrency, 4, "Maximum requests in flight for each batch.").Between(1, 16)
+	s.Time("timeout", &o.Timeout, 30*time.Second,
+		"An attempt fails if nothing is sent or answered for this long.").AtLeast(time.Millisecond)
+}
+
+// Check validates the options and returns all errors, joined. Each starts with its configuration key.
+func (o *Options) Check() error {
+	set := *o
+	_, err := set.complete()
+	return err
+}
+
+// Target returns where records go, without secrets.
+func (o *Options) Target() string { return setting.SafeAddress(o.URL) }
+
+// complete applies defaults, validates the options and returns the URL.
+func (o *Options) complete() (*url.URL, error) {
+	f := setting.Complete(section, o)
+	u, err := url.Parse(o.URL)
+	switch {
+	case o.URL == "":
+		f.Add("url", "is required")
+	case err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https":
+		f.Add("url", "is not a URL like http://127.0.0.1:4317")
+	default:
+		if o.Protocol == "" && u.Port() == "4317" {
+			o.Protocol = ProtocolGRPC
+		}
+		u.Path, u.RawPath = strings.TrimSuffix(u.Path, "/"), strings.TrimSuffix(u.RawPath, "/")
+		f.If(u.User != nil || u.RawQuery != "", "url", "must have no user or query: use token_file or header_files")
+		f.If(o.Protocol == ProtocolGRPC && u.Path != "", "url", "must have no path with gRPC")
+		for _, signal := range []string{"/v1/logs", "/v1/metrics", "/v1/traces"} {
+			f.If(strings.HasSuffix(u.Path, signal), "url", "must not end in %s, which weir appends; to select a "+
+				"signal, set sink.paths", signal)
+		}
+		f.If(o.files().Set() && u.Scheme != "https", "url", "must start with https if TLS files are set")
+	}
+	f.Choose("protocol", &o.Protocol, ProtocolHTTP, ProtocolGRPC)
+	o.token().Check(f, "token")
+	o.files().Check(f)
+	for key, headers := range map[string]map[string]string{"headers": o.Headers, "header_files": o.HeaderFiles} {
+		for name, value := range headers {
+			plain := name != "" && strings.Trim(strings.ToLower(name), "abcdefghijklmnopqrstuvwxyz0123456789-_.") == ""
+			f.If(!plain || isOwnHeader(http.CanonicalHeaderKey(name)), key, "%.40q cannot be set", name)
+			f.If(key == "headers" && !isPrintable(value), key, "the value of %.40q is not printable ASCII", name)
+		}
+	}
+	return u, f.Err()
+}
+
+func (o *Options) token() setup.Secret { return setup.Secret{File: o.TokenFile, Env: o.TokenEnv} }
+
+func (o *Options) files() setup.TLS {
+	return setup.TLS{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile}
+}
+
+// isOwnHeader reports whether the protocol sets the header with this canonical name.
+func isOwnHeader(name string) bool {
+	switch name {
+	case "Content-Type", "Content-Encoding", "Content-Length", "Transfer-Encoding", "Connection", "Host", "Te",
+		"Accept", "Accept-Encoding", "User-Agent":
+		return true
+	}
+	return strings.HasPrefix(name, "Grpc-")
+}
+
+func isPrintable(value string) bool {
+	return !strings.ContainsFunc(value, func(c rune) bool { return c < ' ' || c > '~' })
+}

@@ -1,0 +1,105 @@
+package httpsource
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+
+	logs "go.opentelemetry.io/proto/slim/otlp/collector/logs/v1"
+	logdata "go.opentelemetry.io/proto/slim/otlp/logs/v1"
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/encoding/gzip"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weir-agent/weir/internal/otlp"
+	"github.com/weir-agent/weir/internal/storedhttp"
+	"github.com/weir-agent/weir/sources"
+)
+
+// startOTLP starts a source for which no sink takes metrics.
+func startOTLP(t *testing.T, o Options) *rig {
+	return startWith(t, func(log sources.Log) (*Source, error) {
+		o.Route = func(path string) sources.Log { return map[string]sources.Log{"/v1/logs": log, "/v1/traces": log}[path] }
+		return NewOTLP(OTLPOptions{Listen: []string{"127.0.0.1:0"}, Server: o}, nil)
+	})
+}
+
+func TestOTLPOverHTTP(t *testing.T) {
+	e := startOTLP(t, Options{})
+	const one = `{"resourceLogs":[{}]}`
+	for _, tc := range []struct {
+		path, kind, body string
+		status, stored   int
+		reply            string
+	}{
+		{"/v1/logs", typeJSON + "; charset=utf-8", one, 200, 1, "{}"},
+		{"/v1/logs", typeProtobuf, "\n\x00", 200, 1, ""},
+		{"/v1/logs", typeProtobuf, "", 200, 0, ""},
+		{"/v1/logs", typeJSON, `{ "resourceLogs": [] }`, 200, 0, "{}"},
+		{"/v1/traces", typeJSON, one, 400, 0, `"code":3`},
+		{"/v1/logs", typeJSON, one + one, 400, 0, `"code":3`},
+		{"/v1/logs", typeProtobuf, "\n\x05a", 400, 0, "\b\x03"},
+		{"/v1/logs", typeJSON, `{"resourceLogs":[` + strings.Repeat("{},", 1<<20) + "{}]}", 413, 0, "otlp.memory_bytes"},
+		{"/v1/logs", "text/plain", one, 415, 0, "Content-Type"},
+		{"/v1/metrics", typeJSON, "{}", 404, 0, "sink.paths"},
+		{"/other", typeJSON, one, 404, 0, "/v1/logs"},
+	} {
+		got := e.do(http.MethodPost, tc.path, tc.body, "Content-Type", tc.kind)
+		if n := len(e.log.take()); got.status != tc.status || n != tc.stored || !strings.Contains(got.body, tc.reply) {
+			t.Errorf("%s %.40q: %d %q, %d stored", tc.path, tc.body, got.status, got.body, n)
+		}
+	}
+}
+
+func TestOTLPOverGRPC(t *testing.T) {
+	t.Setenv("TOKEN", "secret")
+	e := startOTLP(t, Options{TokenEnv: "TOKEN", MaxBodyBytes: 1 << 20})
+	call := func(to *rig, signal int, token string, size int, options ...grpc.CallOption) (proto.Message, *status.Status) {
+		conn, err := grpc.NewClient("passthrough:///"+to.src.Addr().String(),
+			grpc.WithTransportCredentials(insecure.NewCredentials()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		ctx := metadata.AppendToOutgoingContext(t.Context(), "authorization", "Bearer "+token, "x-tenant", "a")
+		sent := &logs.ExportLogsServiceRequest{ResourceLogs: []*logdata.ResourceLogs{{SchemaUrl: strings.Repeat("x", size)}}}
+		err = conn.Invoke(ctx, otlp.Signals()[signal].Method, sent, new(logs.ExportLogsServiceResponse), options...)
+		return sent, status.Convert(err)
+	}
+	want := func(code codes.Code, text string) func(proto.Message, *status.Status) *status.Status {
+		return func(_ proto.Message, st *status.Status) *status.Status {
+			t.Helper()
+			if st.Code() != code || !strings.Contains(st.Message(), text) || len(e.log.take()) > 0 {
+				t.Errorf("got %v, want %v with %q and nothing stored", st, code, text)
+			}
+			return st
+		}
+	}
+	for _, options := range [][]grpc.CallOption{nil, {grpc.UseCompressor(gzip.Name)}} {
+		sent, st := call(e, 0, "secret", 500_000, options...)
+		if st.Code() != codes.OK {
+			t.Fatal(st)
+		}
+		r, _ := storedhttp.Decode([]byte(e.log.take()[0]))
+		body, err := e.src.decompressed(r.Body, r.Header.Get("Content-Encoding"), &charge{budget: &budget{limit: 1 << 30}})
+		got := new(logs.ExportLogsServiceRequest)
+		if err != nil || proto.Unmarshal(body, got) != nil || !proto.Equal(got, sent) || r.Target != "/v1/logs" ||
+			r.Header.Get("X-Tenant") != "a" || r.Header.Get("Content-Type") != typeProtobuf {
+			t.Errorf("stored %s %v: %v", r.Target, r.Header, err)
+		}
+		want(codes.ResourceExhausted, "source.otlp.max_body_bytes")(call(e, 0, "secret", 1<<20, options...))
+	}
+	want(codes.Unauthenticated, "source.otlp.token_file")(call(e, 0, "wrong", 1))
+	want(codes.Unimplemented, "sink.paths")(call(e, 1, "secret", 1))
+	want(codes.Unimplemented, "use source.otlp")(call(start(t, Options{}), 0, "", 1))
+	e.src.memory.take(e.src.set.MemoryBytes)
+	details := want(codes.Unavailable, "memory_bytes")(call(e, 0, "secret", 1)).Details()
+	if len(details) != 1 || details[0].(*errdetails.RetryInfo).RetryDelay.Seconds != 1 {
+		t.Errorf("the retry hint is %v", details)
+	}
+}
