@@ -173,9 +173,10 @@ faults: faults-tools ## run weir on disks that fail, fill up, lose power, or are
 		-tags faults ./cmd/weir \
 		>$$log 2>&1; status=$$?; grep -v '^=== \|^ *--- PASS' $$log; rm -f $$log; exit $$status
 
-once: sinks-servers faults-tools ## send EVENTS (default 1000000) through KILLS (default 1000) kills and power cuts, and count each at four destinations
-	CI=true $(GO) test -count=1 -timeout 0 -v -tags faults,servers ./cmd/weir -run '^TestStoredOnce$$' \
-		-args -once.events $(or $(EVENTS),1000000) -once.kills $(or $(KILLS),1000)
+once: sinks-servers faults-tools ## send EVENTS (default 1000000) from all six clients through KILLS (default 1000) kills and power cuts, and count each at four destinations
+	programs=$$(clients/once.sh) && \
+		CI=true $(GO) test -count=1 -timeout 0 -v -tags faults,servers ./cmd/weir -run '^TestStoredOnce$$' \
+		-args -once.programs "$$programs" -once.events $(or $(EVENTS),1000000) -once.kills $(or $(KILLS),1000)
 
 faults-tools: # install mkfs for the file systems that the tests mount (Debian, as root)
 	.ci/install faults

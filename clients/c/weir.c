@@ -1,4 +1,4 @@
-/* weir.c implements weir.h. Sections: checksums, codec, connection, client, producer. */
+/* weir.c implements weir.h. Sections: checksums, codec, connection, client, numbered pushes, producer. */
 #if !defined(_GNU_SOURCE)
 #define _GNU_SOURCE
 #endif
@@ -32,6 +32,10 @@
 #define DEFAULT_MAX_BACKOFF_MS 5000
 #define COORDINATE_FIXED 43u
 #define BATCH_PREFIX 3u
+#define PROGRESS_LEN 10u
+/* weir_type lacks these two, because programs switch over it. */
+#define T_PUSH_NUMBERED ((weir_type)0xf0)
+#define T_PROGRESS ((weir_type)0xf1)
 #define DEFAULT_SOCKET "weir-data/weir.sock"
 
 static uint32_t get32(const uint8_t *p) {
@@ -353,10 +357,6 @@ __attribute__((format(printf, 4, 5))) static weir_status fail(
 /* Socket I/O, through TLS if the connection uses it. buffered reports whether there is decrypted
  * input, which poll cannot see. */
 #ifdef WEIR_USE_OPENSSL
-static ssize_t net_send(weir_client *c, const void *b, size_t n) {
-	return c->tls != NULL ? weir_tls_send(c->tls, b, n) : send(c->fd, b, n, MSG_NOSIGNAL);
-}
-
 static ssize_t net_recv(weir_client *c, void *b, size_t n) {
 	return c->tls != NULL ? weir_tls_recv(c->tls, b, n) : recv(c->fd, b, n, 0);
 }
@@ -381,8 +381,6 @@ static ssize_t net_sendv(weir_client *c, struct iovec *v, int n) {
 
 static int buffered(weir_client *c) { return c->tls != NULL && weir_tls_buffered(c->tls); }
 #else
-static ssize_t net_send(weir_client *c, const void *b, size_t n) { return send(c->fd, b, n, MSG_NOSIGNAL); }
-
 static ssize_t net_recv(weir_client *c, void *b, size_t n) { return recv(c->fd, b, n, 0); }
 
 static ssize_t net_sendv(weir_client *c, struct iovec *v, int n) {
@@ -602,8 +600,18 @@ static int reply_cap(weir_type asked, weir_type got) {
 									 : 0;
 }
 
-/* check_reply validates a reply header before the payload is read. */
+/* check_reply validates a reply header before the payload is read. It returns a Progress as an Ack
+ * with a payload. */
 static weir_status check_reply(weir_client *c, const uint8_t *head, weir_type asked, weir_header *h) {
+	if (asked == T_PUSH_NUMBERED) {
+		uint8_t progress[WEIR_HEADER_LEN];
+		*h = (weir_header){.type = WEIR_T_ACK, .durability = WEIR_DURABLE, .payload_len = PROGRESS_LEN};
+		weir_encode_header(
+			progress, T_PROGRESS, head[6] == WEIR_BUFFERED ? WEIR_BUFFERED : WEIR_DURABLE, PROGRESS_LEN);
+		if (memcmp(head, progress, sizeof progress) == 0)
+			return WEIR_OK;
+		asked = WEIR_T_PUSH;
+	}
 	weir_verdict v = weir_decode_header(head, h);
 	if (v == WEIR_V_VERSION_MISMATCH) {
 		drop(c);
@@ -811,18 +819,114 @@ weir_status weir_health(weir_client *c) {
 	return round_trip(c, WEIR_T_HEALTH, parts, 1, body, &n);
 }
 
+/* ---- Numbered pushes: see docs/wire.md ---- */
+
+enum { OLDEST = 1, RESENT = 2, CLAIM = 4 };
+enum { MAYBE_TWICE = 1, FENCED = 2 };
+enum { TOKEN_LEN = 16, MAX_NAME = 255, NUMBERING_FIXED = 27 };
+enum { MAX_PREFIX = WEIR_HEADER_LEN + NUMBERING_FIXED + MAX_NAME + BATCH_PREFIX };
+
+typedef struct {
+	uint8_t token[TOKEN_LEN], name_len, name[MAX_NAME];
+} identity;
+
+/* encode_prefix writes a PushNumbered up to its first record, and returns that length. bytes is the
+ * size of the count records with their lengths. Without records, the frame is a question. */
+static size_t encode_prefix(uint8_t out[MAX_PREFIX], weir_durability d, const identity *id, int flags, uint64_t first,
+	size_t count, size_t bytes) {
+	uint8_t *at = out + WEIR_HEADER_LEN;
+	size_t n = NUMBERING_FIXED + (size_t)id->name_len;
+	at[0] = 1;
+	at[1] = (uint8_t)flags;
+	memcpy(at + 2, id->token, TOKEN_LEN);
+	put64(at + 18, first);
+	at[26] = id->name_len;
+	memcpy(at + NUMBERING_FIXED, id->name, id->name_len);
+	if (count > 0) {
+		at[n++] = 1;
+		at[n++] = (uint8_t)count;
+		at[n++] = (uint8_t)(count >> 8);
+	}
+	weir_encode_header(out, T_PUSH_NUMBERED, d, (uint32_t)(n + bytes));
+	return WEIR_HEADER_LEN + n;
+}
+
+/* decode_progress returns the status in the payload of a Progress, or -1 if it is malformed. */
+static int decode_progress(const uint8_t *in, size_t len, uint64_t *number) {
+	if (len != PROGRESS_LEN || in[0] != 1 || in[1] > FENCED)
+		return -1;
+	*number = get64(in + 2);
+	return in[1];
+}
+
+/* new_token makes a token that no other producer has, even if /dev/urandom cannot be read. */
+static void new_token(uint8_t token[TOKEN_LEN]) {
+	uint8_t seed[48] = {0}, hash[32];
+	struct timespec t;
+	clock_gettime(CLOCK_REALTIME, &t);
+	put64(seed, (uint64_t)t.tv_sec);
+	put64(seed + 8, (uint64_t)t.tv_nsec);
+	put64(seed + 16, (uint64_t)getpid());
+	put64(seed + 24, (uint64_t)(uintptr_t)token);
+	int fd = open("/dev/urandom", O_RDONLY | O_CLOEXEC);
+	ssize_t got = fd < 0 ? 0 : read(fd, seed + 32, 16);
+	if (fd >= 0)
+		close(fd);
+	weir_record_id("", 0, (uint64_t)got, seed, sizeof seed, hash);
+	memcpy(token, hash, TOKEN_LEN);
+}
+
 /* ---- The producer ----
  *
- * out holds the frames of the records in flight, oldest first, until their outcome. Between two
- * calls all of them are written. */
+ * See docs/wire.md, "What a producer does". out holds the records without an outcome, oldest first.
+ * Each takes WEIR_FRAME_OVERHEAD bytes more than its payload:
+ *
+ *   COUNT_AT  if it is the first of a frame in flight: the frame's number of records
+ *   LEN_AT    its length, and then the payload, as in a batch */
 
-/* claim records that this process uses the producer. The process id is the upper half of random,
+enum { COUNT_AT = 0, LEN_AT = WEIR_FRAME_OVERHEAD - 4 };
+enum { BATCH_RECORDS = 128, BATCH_BYTES = 64 << 10 };
+enum { INPUT_BYTES = 4096 }; /* of weir_producer.in; the sender has the rest */
+
+/* Why a connection ends. */
+typedef enum { FAILURE, REFUSAL, FALLBACK } ending;
+
+/* A producer's further state. It lies in weir_producer.in, because that struct cannot grow. */
+typedef struct __attribute__((packed, may_alias)) {
+	identity id;
+	uint64_t settled;      /* the number of the latest record with an outcome */
+	uint64_t unanswered;   /* records up to this number were sent without a reply */
+	uint64_t oversized;    /* the number of a record that may fit only a plain Push */
+	size_t batch_records;  /* lowered when the daemon refuses a batch */
+	int64_t failing_since; /* of a daemon that is up and does not ack, or 0 */
+	int64_t down_since;    /* of failed connects, or 0 */
+	int64_t retry_at;
+	uint8_t persistent; /* no record is given up */
+	uint8_t stopped;    /* it was fenced, or has a name and gave records up */
+	uint8_t understood; /* a daemon has sent a Progress */
+	uint8_t told_old, told_twice;
+	/* The state of the connection. */
+	uint8_t old;                /* the daemon lacks numbered pushes */
+	size_t sent, sent_bytes;    /* the records that are written, and their size in out */
+	size_t part, part_written;  /* the records of the next frame, and how many of its bytes are written */
+	size_t prefix_len;
+	uint8_t prefix[MAX_PREFIX], crc[4]; /* of that frame */
+} sender;
+
+_Static_assert(INPUT_BYTES + sizeof(sender) <= sizeof((weir_producer *)0)->in, "the sender does not fit");
+
+static sender *sender_of(weir_producer *p) { return (sender *)(p->in + INPUT_BYTES); }
+
+/* claim starts the producer afresh for this process. The process id is the upper half of random,
  * where checking it for each record is cheaper than asking the socket. The lower half is the state
  * of the jitter. */
 static void claim(weir_producer *p) {
-	uint64_t pid = (uint32_t)getpid();
-	uint64_t seed = ((uint64_t)now_ms() ^ (uint64_t)(uintptr_t)p ^ pid << 16) * 0x9e3779b97f4a7c15u;
-	p->random = pid << 32 | seed >> 32 | 1;
+	sender *s = sender_of(p);
+	memset(s, 0, sizeof *s);
+	s->batch_records = BATCH_RECORDS;
+	new_token(s->id.token);
+	p->random = (uint64_t)(uint32_t)getpid() << 32 | get32(s->id.token) | 1;
+	p->backoff_ms = 0;
 }
 
 weir_status weir_producer_init(weir_producer *p, const weir_producer_options *o) {
@@ -845,212 +949,419 @@ weir_status weir_producer_init(weir_producer *p, const weir_producer_options *o)
 	return WEIR_OK;
 }
 
-/* settle reports the outcome of the oldest record in flight. */
-static void settle(weir_producer *p, weir_status s) {
-	void *tag = p->tags[p->first];
-	p->first = (p->first + 1) % p->window;
-	p->inflight--;
-	p->outcome(p->context, tag, s, s == WEIR_OK ? NULL : &p->client.error);
+static size_t record_size(const uint8_t *record) { return WEIR_FRAME_OVERHEAD + (size_t)get32(record + LEN_AT); }
+
+/* settle reports the outcome of the oldest n records. at is the offset in out of the first of
+ * them, and the result that after the last. The caller discards the bytes before it. */
+static size_t settle(weir_producer *p, size_t at, size_t n, weir_status status) {
+	sender_of(p)->settled += n;
+	for (; n > 0; n--) {
+		void *tag = p->tags[p->first];
+		p->first = (p->first + 1) % p->window;
+		p->inflight--;
+		at += record_size(p->out + at);
+		p->outcome(p->context, tag, status, status == WEIR_OK ? NULL : &p->client.error);
+	}
+	return at;
 }
 
-/* fail_in_flight drops the connection and reports every record in flight as unknown. */
-static weir_status fail_in_flight(weir_producer *p) {
+static void discard(weir_producer *p, size_t bytes) {
+	p->out_len -= bytes;
+	memmove(p->out, p->out + bytes, p->out_len);
+}
+
+/* give_up reports the oldest n records as unknown, while there is no connection. */
+static void give_up(weir_producer *p, size_t n) {
+	sender *s = sender_of(p);
+	weir_error *e = &p->client.error;
+	if (s->id.name_len > 0) { /* later records would make these count as stored */
+		s->stopped = 1;
+		n = p->inflight;
+	}
+	e->status = e->status == WEIR_TRANSIENT ? WEIR_TRANSIENT : WEIR_UNKNOWN;
+	discard(p, settle(p, 0, n, e->status));
+}
+
+static void disconnect(weir_producer *p) {
+	sender *s = sender_of(p);
 	drop(&p->client);
-	p->out_len = p->in_len = 0;
-	p->client.error.status = WEIR_UNKNOWN;
-	while (p->inflight > 0)
-		settle(p, WEIR_UNKNOWN);
-	return WEIR_UNKNOWN;
+	p->in_len = s->sent = s->sent_bytes = s->part = s->part_written = 0;
 }
 
-/* check_process gives up the connection and the records that a forked child inherited. It returns
- * WEIR_UNKNOWN if there were such records. */
-static weir_status check_process(weir_producer *p) {
+/* check_process gives up the connection, the records and the token that a forked child inherited.
+ * With that token, the daemon would take the child's records for repeats of the parent's. */
+static void check_process(weir_producer *p) {
 	if (p->random >> 32 == (uint32_t)getpid())
-		return WEIR_OK;
-	claim(p);
-	p->backoff_ms = 0;
-	if (p->inflight == 0) {
-		drop(&p->client);
-		p->in_len = 0;
-		return WEIR_OK;
+		return;
+	disconnect(p);
+	if (p->inflight > 0) {
+		fail(&p->client, WEIR_UNKNOWN, 0, "the record was sent before a fork; its reply goes to the parent");
+		give_up(p, p->inflight);
 	}
-	fail(&p->client, WEIR_UNKNOWN, 0, "the record was sent before a fork; its reply goes to the parent");
-	return fail_in_flight(p);
+	claim(p);
 }
 
-/* pause_before_connect sleeps for an exponential backoff with jitter. */
-static void pause_before_connect(weir_producer *p) {
-	if (p->backoff_ms == 0) {
-		p->backoff_ms = FIRST_BACKOFF_MS;
-		return; /* the first attempt is immediate */
-	}
+/* back_off sets the time of the next connection: at once after progress, and otherwise after an
+ * exponential pause with jitter. */
+static void back_off(weir_producer *p) {
 	uint32_t r = (uint32_t)p->random;
 	r ^= r << 13;
 	r ^= r >> 17;
 	r ^= r << 5;
 	p->random = p->random >> 32 << 32 | r;
-	int64_t ms = p->backoff_ms / 2 + (int64_t)(r % (uint32_t)(p->backoff_ms / 2 + 1));
-	sleep_ms(ms);
-	p->backoff_ms = p->backoff_ms * 2 > p->max_backoff_ms ? p->max_backoff_ms : p->backoff_ms * 2;
+	sender_of(p)->retry_at = now_ms() + p->backoff_ms / 2 + (int64_t)(r % (uint32_t)(p->backoff_ms / 2 + 1));
+	int64_t next = p->backoff_ms == 0 ? FIRST_BACKOFF_MS : (int64_t)p->backoff_ms * 2;
+	p->backoff_ms = next > p->max_backoff_ms ? p->max_backoff_ms : (int)next;
 }
 
-/* handle_replies processes the complete replies in the buffer. The last unwritten bytes of out have
- * not been sent. It returns WEIR_UNKNOWN if the connection is lost. */
-static weir_status handle_replies(weir_producer *p, size_t unwritten) {
-	size_t at = 0, settled = 0;
-	while (p->in_len - at >= WEIR_HEADER_LEN) {
-		weir_header h;
-		if (p->inflight == 0) {
-			fail(&p->client, WEIR_UNKNOWN, 0, "unsolicited reply");
-			return fail_in_flight(p);
+/* is_numbered reports whether the record that follows ahead others goes into a numbered push. */
+static int is_numbered(const sender *s, size_t ahead) { return !s->old && s->settled + ahead + 1 != s->oversized; }
+
+/* hang_up ends the connection. The records in flight wait for the next, or get the client's error. */
+static void hang_up(weir_producer *p, ending why) {
+	sender *s = sender_of(p);
+	size_t written = s->sent + (s->part_written > 0 ? s->part : 0), lost = 0;
+	if (s->stopped) {
+		lost = p->inflight;
+	} else if (written > 0 && !is_numbered(s, 0) && s->id.name_len == 0) {
+		lost = why == REFUSAL && !s->old ? 0 : s->old ? written : 1; /* a second copy would be stored too */
+	} else if (written > 0 && why == FAILURE) {
+		if (p->client.error.status != WEIR_TRANSIENT && s->unanswered < s->settled + written)
+			s->unanswered = s->settled + written;
+		if (s->failing_since == 0)
+			s->failing_since = now_ms();
+		else if (!s->persistent && now_ms() - s->failing_since >= p->client.timeout_ms)
+			lost = written;
+	}
+	disconnect(p);
+	s->old = why == FALLBACK;
+	if (why != FAILURE || lost > 0)
+		p->backoff_ms = 0;
+	back_off(p);
+	if (lost > 0)
+		give_up(p, lost);
+}
+
+/* reconnect tries to connect once. Without block, it does so only if the pause is over. */
+static void reconnect(weir_producer *p, int block) {
+	sender *s = sender_of(p);
+	weir_client *c = &p->client;
+	int64_t pause = s->retry_at - now_ms();
+	if (pause > 0 && !block)
+		return;
+	if (pause > 0)
+		sleep_ms(pause);
+	if (open_connection(c, c->timeout_ms) == WEIR_OK) {
+		s->down_since = 0;
+		return;
+	}
+	int sys = c->error.sys_errno, restarting = sys == ENOENT || sys == ECONNREFUSED || sys == EAGAIN;
+	s->old = 0;
+	s->failing_since = 0;
+	if (s->down_since == 0)
+		s->down_since = now_ms();
+	s->retry_at = now_ms() + RETRY_MS;
+	if (!restarting)
+		back_off(p);
+	if (!s->persistent && (!restarting || now_ms() - s->down_since >= c->timeout_ms))
+		give_up(p, p->inflight);
+}
+
+/* begin_frame chooses the records of the next frame, and encodes what surrounds them. */
+static void begin_frame(weir_producer *p) {
+	sender *s = sender_of(p);
+	uint8_t *first = p->out + s->sent_bytes;
+	uint32_t crc;
+	s->part = 1;
+	if (is_numbered(s, s->sent)) {
+		size_t size = record_size(first);
+		for (; s->sent + s->part < p->inflight && s->part < s->batch_records; s->part++) {
+			if (size + record_size(first + size) > BATCH_BYTES)
+				break;
+			size += record_size(first + size);
 		}
-		if (check_reply(&p->client, p->in + at, WEIR_T_PUSH, &h) != WEIR_OK)
-			return fail_in_flight(p);
-		size_t n = WEIR_FRAME_OVERHEAD + (size_t)h.payload_len;
-		if (p->in_len - at < n)
+		uint64_t number = s->settled + s->sent + 1;
+		int flags = (s->sent == 0 ? OLDEST : 0) | (number <= s->unanswered ? RESENT : 0);
+		s->prefix_len =
+			encode_prefix(s->prefix, p->durability, &s->id, flags, number, s->part, size - s->part * LEN_AT);
+		crc = weir_crc32(0, s->prefix + WEIR_HEADER_LEN, s->prefix_len - WEIR_HEADER_LEN);
+		for (const uint8_t *r = first; r < first + size; r += record_size(r))
+			crc = weir_crc32(crc, r + LEN_AT, record_size(r) - LEN_AT);
+	} else {
+		weir_encode_header(s->prefix, WEIR_T_PUSH, p->durability, get32(first + LEN_AT));
+		s->prefix_len = WEIR_HEADER_LEN;
+		crc = weir_crc32(0, first + WEIR_FRAME_OVERHEAD, get32(first + LEN_AT));
+	}
+	put32(s->crc, crc);
+	put32(first + COUNT_AT, (uint32_t)s->part);
+}
+
+/* transmit writes as many records as the socket takes. receive notices a failure. */
+static void transmit(weir_producer *p) {
+	sender *s = sender_of(p);
+	while (s->sent < p->inflight) {
+		struct iovec parts[BATCH_RECORDS + 2], *v = parts;
+		if (s->part == 0)
+			begin_frame(p);
+		size_t from = is_numbered(s, s->sent) ? LEN_AT : WEIR_FRAME_OVERHEAD, end = s->sent_bytes;
+		parts[0] = (struct iovec){s->prefix, s->prefix_len};
+		for (size_t i = 1; i <= s->part; i++, end += record_size(p->out + end))
+			parts[i] = (struct iovec){p->out + end + from, record_size(p->out + end) - from};
+		parts[s->part + 1] = (struct iovec){s->crc, sizeof s->crc};
+		size_t skip = s->part_written, size = s->prefix_len + end - s->sent_bytes - s->part * from + sizeof s->crc;
+		for (; skip >= v->iov_len; v++)
+			skip -= v->iov_len;
+		*v = (struct iovec){(uint8_t *)v->iov_base + skip, v->iov_len - skip};
+		ssize_t k = net_sendv(&p->client, v, (int)(parts + s->part + 2 - v));
+		if (k <= 0)
+			return;
+		s->part_written += (size_t)k;
+		if (s->part_written == size) {
+			s->sent += s->part;
+			s->sent_bytes = end;
+			s->part = s->part_written = 0;
+		}
+	}
+}
+
+static void tell(uint8_t *told, const char *notice) {
+	if (!*told)
+		fprintf(stderr, "weir: %s\n", notice);
+	*told = 1;
+}
+
+/* check_progress returns WEIR_OK if a Progress acks the oldest count records. */
+static weir_status check_progress(weir_producer *p, const uint8_t *body, size_t len, size_t count) {
+	sender *s = sender_of(p);
+	uint64_t number;
+	int status = decode_progress(body, len, &number);
+	if (status < 0 || number != s->settled + count)
+		return fail(&p->client, WEIR_UNKNOWN, 0, "the reply does not match the records' numbers");
+	if (status == FENCED) {
+		s->stopped = 1;
+		return fail(&p->client, WEIR_UNKNOWN, ESTALE, "another producer has resumed under this name");
+	}
+	s->understood = 1;
+	if (status == MAYBE_TWICE)
+		tell(&s->told_twice,
+			"the daemon could not tell whether it had some records already, so they may be stored twice");
+	return WEIR_OK;
+}
+
+/* land reports the outcome of the oldest frame, which begins at *settled in out. */
+static void land(weir_producer *p, size_t *settled, size_t count, weir_status status) {
+	sender *s = sender_of(p);
+	if (s->sent == 0) /* it was refused before it was fully written */
+		s->part = s->part_written = 0;
+	else
+		s->sent -= count;
+	*settled = settle(p, *settled, count, status);
+}
+
+/* handle_reply processes the reply to the oldest frame. It returns 0 if the connection must end. */
+static int handle_reply(weir_producer *p, const weir_header *h, const uint8_t *body, size_t *settled, ending *why) {
+	sender *s = sender_of(p);
+	weir_client *c = &p->client;
+	size_t count = get32(p->out + *settled + COUNT_AT);
+	int numbered = is_numbered(s, 0), named = s->id.name_len > 0;
+	weir_status status = h->type == WEIR_T_NACK ? handle_nack(c, body, h->payload_len) : WEIR_OK;
+	int reason = status == WEIR_REFUSED ? c->error.reason : 0;
+	int plain_ack = status == WEIR_OK && h->payload_len == 0;
+	if (numbered && (reason == WEIR_REASON_UNKNOWN_MESSAGE || (plain_ack && !s->understood))) {
+		tell(&s->told_old,
+			"the daemon does not support numbered pushes, so records that are sent again may be stored twice; "
+			"upgrade weir");
+		*why = FALLBACK;
+		return 0;
+	}
+	if (status == WEIR_REFUSED) {
+		int too_large = numbered && reason == WEIR_REASON_PAYLOAD_TOO_LARGE;
+		s->batch_records = too_large && count > 1 ? count / 2 : BATCH_RECORDS;
+		if (!too_large || (count == 1 && named))
+			land(p, settled, count, status);
+		else if (count == 1)
+			s->oversized = s->settled + 1;
+		fail(c, WEIR_UNKNOWN, 0, "the daemon closed the connection after a refusal");
+		*why = REFUSAL;
+		return 0;
+	}
+	if (s->sent == 0)
+		status = fail(c, WEIR_UNKNOWN, 0, "a reply to a frame that was not fully written");
+	if (status == WEIR_OK && numbered)
+		status = check_progress(p, body, h->payload_len, count);
+	if (status != WEIR_OK && (status != WEIR_TRANSIENT || numbered || named))
+		return 0;
+	p->backoff_ms = 0;
+	s->failing_since = 0;
+	land(p, settled, count, status);
+	return 1;
+}
+
+/* handle_replies processes the complete replies in the buffer. */
+static void handle_replies(weir_producer *p) {
+	sender *s = sender_of(p);
+	size_t at = 0, settled = 0;
+	ending why = FAILURE;
+	int ok = 1;
+	while (ok && at < p->in_len) {
+		weir_header h;
+		if (s->sent == 0 && s->part_written == 0) {
+			ok = fail(&p->client, WEIR_UNKNOWN, 0, "unsolicited reply") == WEIR_OK;
+			break;
+		}
+		if (p->in_len - at < WEIR_HEADER_LEN)
+			break;
+		ok = check_reply(&p->client, p->in + at, is_numbered(s, 0) ? T_PUSH_NUMBERED : WEIR_T_PUSH, &h) == WEIR_OK;
+		if (!ok || p->in_len - at < WEIR_FRAME_OVERHEAD + h.payload_len)
 			break;
 		const uint8_t *body = p->in + at + WEIR_HEADER_LEN;
-		if (get32(body + h.payload_len) != weir_crc32(0, body, h.payload_len)) {
-			fail(&p->client, WEIR_UNKNOWN, 0, "reply checksum mismatch");
-			return fail_in_flight(p);
-		}
-		at += n;
-		p->backoff_ms = 0;
-		weir_status s = h.type == WEIR_T_NACK ? handle_nack(&p->client, body, h.payload_len) : WEIR_OK;
-		if (s == WEIR_UNKNOWN)
-			return fail_in_flight(p);
-		settled += WEIR_FRAME_OVERHEAD + get32(p->out + settled + 8);
-		if (s != WEIR_REFUSED && settled > p->out_len - unwritten) {
-			fail(&p->client, WEIR_UNKNOWN, 0, "a reply to a frame that was not fully written");
-			return fail_in_flight(p);
-		}
-		settle(p, s);
-		if (s == WEIR_REFUSED) { /* the daemon has closed the connection */
-			fail(&p->client, WEIR_UNKNOWN, 0, "the daemon closed the connection after a refusal");
-			return fail_in_flight(p);
-		}
+		at += WEIR_FRAME_OVERHEAD + h.payload_len;
+		if (get32(body + h.payload_len) != weir_crc32(0, body, h.payload_len))
+			ok = fail(&p->client, WEIR_UNKNOWN, 0, "reply checksum mismatch") == WEIR_OK;
+		else
+			ok = handle_reply(p, &h, body, &settled, &why);
 	}
-	memmove(p->in, p->in + at, p->in_len - at);
+	discard(p, settled);
+	if (!ok) {
+		hang_up(p, why);
+		return;
+	}
+	s->sent_bytes -= settled;
 	p->in_len -= at;
-	if (p->inflight == 0 && p->in_len > 0) {
-		fail(&p->client, WEIR_UNKNOWN, 0, "unsolicited reply");
-		return fail_in_flight(p);
-	}
-	p->out_len -= settled;
-	memmove(p->out, p->out + settled, p->out_len);
-	return WEIR_OK;
+	memmove(p->in, p->in + at, p->in_len);
 }
 
 /* receive reads once without blocking and processes the replies. */
-static weir_status receive(weir_producer *p, size_t unwritten) {
-	ssize_t k = net_recv(&p->client, p->in + p->in_len, sizeof p->in - p->in_len);
-	if (k < 0 && (errno == EINTR || errno == EAGAIN || errno == EWOULDBLOCK))
-		return WEIR_OK;
-	if (k <= 0) {
+static void receive(weir_producer *p) {
+	ssize_t k = net_recv(&p->client, p->in + p->in_len, INPUT_BYTES - p->in_len);
+	if (k > 0) {
+		p->in_len += (size_t)k;
+		handle_replies(p);
+	} else if (k == 0 || (errno != EINTR && errno != EAGAIN && errno != EWOULDBLOCK)) {
 		int sys = k < 0 ? errno : ECONNRESET;
 		fail(&p->client, WEIR_UNKNOWN, sys, "the daemon closed the connection: %s", strerror(sys));
-		return fail_in_flight(p);
+		hang_up(p, FAILURE);
 	}
-	p->in_len += (size_t)k;
-	return handle_replies(p, unwritten);
 }
 
-/* advance writes and reads until the last unwritten bytes of out are sent and at most inflight
- * records are in flight. */
-static weir_status advance(weir_producer *p, size_t unwritten, size_t inflight) {
-	int64_t deadline = now_ms() + p->client.timeout_ms;
-	while (unwritten > 0 || p->inflight > inflight) {
-		if (check_process(p) != WEIR_OK) /* on each turn, because a callback may fork */
-			return WEIR_UNKNOWN;
-		int64_t left = deadline - now_ms();
-		struct pollfd f = {.fd = p->client.fd, .events = (short)(POLLIN | (unwritten > 0 ? POLLOUT : 0))};
-		int more = buffered(&p->client);
-		int n = left > 0 ? poll(&f, 1, more ? 0 : (int)left) : 0;
-		if (more && n >= 0 && left > 0) {
-			f.revents = n > 0 ? (short)(f.revents | POLLIN) : POLLIN;
-			n = 1;
-		}
-		if (n < 0 && errno == EINTR)
-			continue;
-		if (n <= 0) {
-			fail(&p->client, WEIR_UNKNOWN, n < 0 ? errno : ETIMEDOUT, n < 0 ? "poll: %s" : "timeout: %s",
-				strerror(n < 0 ? errno : ETIMEDOUT));
-			return fail_in_flight(p);
-		}
-		if (f.revents & POLLOUT) {
-			ssize_t k = net_send(&p->client, p->out + p->out_len - unwritten, unwritten);
-			if (k > 0)
-				unwritten -= (size_t)k;
-		}
-		if (f.revents & (POLLIN | POLLHUP | POLLERR)) {
-			size_t before = p->inflight;
-			if (receive(p, unwritten) != WEIR_OK)
-				return WEIR_UNKNOWN;
-			if (p->inflight < before)
-				deadline = now_ms() + p->client.timeout_ms;
-		}
+/* await_reply waits until the socket is ready or the deadline has passed, and processes the replies. */
+static void await_reply(weir_producer *p, int64_t deadline) {
+	int64_t left = deadline - now_ms();
+	struct pollfd f = {.fd = p->client.fd, .events = sender_of(p)->sent < p->inflight ? POLLIN | POLLOUT : POLLIN};
+	int more = buffered(&p->client);
+	int n = left > 0 ? poll(&f, 1, more ? 0 : (int)left) : 0;
+	if (left <= 0 || (n < 0 && errno != EINTR)) {
+		int sys = n < 0 ? errno : ETIMEDOUT;
+		fail(&p->client, WEIR_UNKNOWN, sys, "%s: %s", n < 0 ? "poll" : "timeout", strerror(sys));
+		hang_up(p, FAILURE);
+	} else if (more || (n > 0 && (f.revents & ~POLLOUT) != 0)) {
+		receive(p);
 	}
-	return WEIR_OK;
+}
+
+/* advance connects, writes and reads until all records are written and at most inflight of them
+ * have no outcome. Call check_process first. */
+static void advance(weir_producer *p, size_t inflight) {
+	sender *s = sender_of(p);
+	int64_t deadline = 0;
+	while (s->sent < p->inflight || p->inflight > inflight) {
+		size_t before = p->inflight;
+		if (p->client.fd < 0) {
+			reconnect(p, 1);
+			deadline = 0;
+		} else {
+			transmit(p);
+			if (s->sent == p->inflight && p->inflight <= inflight)
+				return;
+			deadline = deadline == 0 ? now_ms() + p->client.timeout_ms : deadline;
+			await_reply(p, deadline);
+		}
+		deadline = p->inflight < before ? 0 : deadline;
+		check_process(p); /* a callback may fork */
+	}
+}
+
+/* connection_status is the result of a call that had records to work on. */
+static weir_status connection_status(const weir_producer *p) {
+	return p->client.fd >= 0 || p->inflight > 0 ? WEIR_OK : WEIR_UNKNOWN;
 }
 
 weir_status weir_producer_poll(weir_producer *p) {
-	for (size_t before = 0; p->inflight > 0 && p->inflight != before;) {
-		before = p->inflight;
-		if (check_process(p) != WEIR_OK || receive(p, 0) != WEIR_OK)
-			return WEIR_UNKNOWN;
+	if (p->inflight == 0)
+		return WEIR_OK;
+	for (size_t before = 0; p->inflight != before;) {
+		check_process(p);
+		if ((before = p->inflight) == 0)
+			break;
+		if (p->client.fd < 0)
+			reconnect(p, 0);
+		if (p->client.fd >= 0) {
+			transmit(p);
+			receive(p);
+		}
 	}
+	return connection_status(p);
+}
+
+weir_status weir_producer_resume(weir_producer *p, const char *name, uint64_t at_least, uint64_t *last) {
+	sender *s = sender_of(p);
+	weir_client *c = &p->client;
+	size_t n = name == NULL ? 0 : strlen(name);
+	check_process(p);
+	if (n == 0 || n > MAX_NAME || at_least >> 62 != 0)
+		return fail(c, WEIR_INVALID, 0, "resume needs a name of 1 to 255 bytes, and at_least below 2^62");
+	if (s->id.name_len > 0 || s->settled > 0 || p->inflight > 0)
+		return fail(c, WEIR_INVALID, 0, "the producer is in use; call resume once, before send");
+	identity id = s->id;
+	id.name_len = (uint8_t)n;
+	memcpy(id.name, name, n);
+	uint8_t frame[MAX_PREFIX + 4], body[WEIR_MAX_REPLY + 4];
+	n = encode_prefix(frame, WEIR_DURABLE, &id, CLAIM, 0, 0, 0);
+	put32(frame + n, weir_crc32(0, frame + WEIR_HEADER_LEN, n - WEIR_HEADER_LEN));
+	weir_status status = round_trip(c, T_PUSH_NUMBERED, &(struct iovec){frame, n + 4}, 1, body, &n);
+	if (status != WEIR_OK)
+		return status;
+	if (decode_progress(body, n, last) < 0)
+		return fail_connection(c, "the reply is no valid Progress", 0);
+	s->settled = *last = *last > at_least ? *last : at_least;
+	s->id = id;
+	s->persistent = 1;
 	return WEIR_OK;
 }
 
-static int has_room(const weir_producer *p, size_t records, size_t bytes) {
-	return p->inflight + records <= p->window && p->out_cap - p->out_len >= bytes;
+static int has_room(const weir_producer *p, size_t len) {
+	return p->inflight < p->window && p->out_cap - p->out_len >= WEIR_FRAME_OVERHEAD + len;
 }
 
-/* stage encodes as many records as fit after the frames in flight, and returns their number. */
-static size_t stage(weir_producer *p, const weir_slice *records, size_t n, size_t *bytes) {
+/* send_some writes as many records as fit, and returns their number. If the producer has stopped,
+ * or gave up connecting during this call, it reports them all as unknown. */
+static size_t send_some(weir_producer *p, const weir_slice *records, void *const *tags, size_t n, uint64_t settled) {
+	sender *s = sender_of(p);
 	size_t i = 0;
-	for (*bytes = 0; i < n && has_room(p, i + 1, *bytes + WEIR_FRAME_OVERHEAD + records[i].len); i++) {
-		uint8_t *at = p->out + p->out_len + *bytes;
-		size_t len = records[i].len;
-		weir_encode_header(at, WEIR_T_PUSH, p->durability, (uint32_t)len);
-		memcpy(at + WEIR_HEADER_LEN, records[i].data, len);
-		put32(at + WEIR_HEADER_LEN + len, weir_crc32(0, records[i].data, len));
-		*bytes += WEIR_FRAME_OVERHEAD + len;
-	}
-	return i;
-}
-
-/* send_some writes as many records as fit, and returns their number. That is 0 if the connection
- * turned out to be closed before any was written. */
-static size_t send_some(weir_producer *p, const weir_slice *records, void *const *tags, size_t n) {
-	if (p->client.tls != NULL) /* unlike a Unix socket, TCP takes a write after the peer has closed */
+	if (p->client.tls != NULL) { /* unlike a Unix socket, TCP takes a write after the peer has closed */
 		(void)weir_producer_poll(p);
-	while (!has_room(p, 1, WEIR_FRAME_OVERHEAD + records[0].len))
-		(void)advance(p, 0, p->inflight / 2); /* failures are reported through the callback */
-	(void)check_process(p); /* after the callbacks, which may fork */
-	int reused = p->inflight > 0;
-	if (!reused && p->client.fd < 0)
-		pause_before_connect(p);
-	if (!reused && connect_to(&p->client, now_ms() + p->client.timeout_ms) != WEIR_OK) {
-		p->client.error.status = WEIR_UNKNOWN;
-		for (size_t i = 0; i < n; i++)
+		check_process(p);
+	}
+	while (!has_room(p, records[0].len))
+		advance(p, p->inflight / 2);
+	if (s->stopped || (p->inflight == 0 && s->down_since != 0 && s->settled != settled)) {
+		for (; i < n; i++)
 			p->outcome(p->context, tags[i], WEIR_UNKNOWN, &p->client.error);
 		return n;
 	}
-	size_t bytes, count = stage(p, records, n, &bytes);
-	ssize_t k = net_send(&p->client, p->out + p->out_len, bytes);
-	if (reused && k < 0 && (errno == EPIPE || errno == ECONNRESET)) {
-		(void)advance(p, 0, 0); /* replies may still be readable */
-		drop(&p->client);
-		return 0;
+	if (p->inflight == 0) {
+		s->failing_since = s->down_since = 0;
+		if (p->client.fd >= 0 && !is_idle(&p->client))
+			hang_up(p, FAILURE);
 	}
-	for (size_t i = 0; i < count; i++)
+	for (; i < n && has_room(p, records[i].len); i++) {
+		put32(p->out + p->out_len + LEN_AT, (uint32_t)records[i].len);
+		memcpy(p->out + p->out_len + WEIR_FRAME_OVERHEAD, records[i].data, records[i].len);
+		p->out_len += WEIR_FRAME_OVERHEAD + records[i].len;
 		p->tags[(p->first + p->inflight++) % p->window] = tags[i];
-	p->out_len += bytes;
-	if (k != (ssize_t)bytes)
-		(void)advance(p, k > 0 ? bytes - (size_t)k : bytes, p->window);
-	return count;
+	}
+	advance(p, p->window);
+	return i;
 }
 
 weir_status weir_producer_send_all(weir_producer *p, const weir_slice *records, void *const *tags, size_t n) {
@@ -1062,19 +1373,33 @@ weir_status weir_producer_send_all(weir_producer *p, const weir_slice *records, 
 			return fail(&p->client, WEIR_INVALID, 0, "a record of %zu bytes does not fit the buffer of %zu",
 				records[i].len, p->out_cap);
 	}
+	check_process(p);
+	if (sender_of(p)->stopped)
+		return fail(&p->client, WEIR_INVALID, ESTALE, "the named producer has stopped: it was fenced or closed");
+	uint64_t settled = sender_of(p)->settled;
 	for (size_t i = 0; i < n;)
-		i += send_some(p, records + i, tags + i, n - i);
-	return n == 0 || p->client.fd >= 0 ? WEIR_OK : WEIR_UNKNOWN;
+		i += send_some(p, records + i, tags + i, n - i, settled);
+	return n == 0 ? WEIR_OK : connection_status(p);
 }
 
 weir_status weir_producer_send(weir_producer *p, const void *payload, size_t len, void *tag) {
 	return weir_producer_send_all(p, &(weir_slice){payload, len}, &tag, 1);
 }
 
-weir_status weir_producer_flush(weir_producer *p) { return p->inflight == 0 ? WEIR_OK : advance(p, 0, 0); }
+weir_status weir_producer_flush(weir_producer *p) {
+	if (p->inflight == 0)
+		return WEIR_OK;
+	check_process(p);
+	advance(p, 0);
+	return connection_status(p);
+}
 
 weir_status weir_producer_close(weir_producer *p) {
-	weir_status s = weir_producer_flush(p);
-	weir_close(&p->client);
-	return s;
+	sender *s = sender_of(p);
+	s->persistent = 0;
+	weir_status status = weir_producer_flush(p);
+	disconnect(p);
+	s->old = 0;
+	s->persistent = s->id.name_len > 0;
+	return status;
 }

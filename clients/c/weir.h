@@ -7,8 +7,8 @@
  * The layout of the structs and the numbers of the enums are part of the ABI of libweir.so.1.
  *
  * An ack means stored, not delivered: WEIR_OK means the record has the requested durability. After
- * WEIR_TRANSIENT or WEIR_UNKNOWN the record may or may not be stored: resend it and expect a
- * possible duplicate. After WEIR_REFUSED it is not stored, and resending will not help. */
+ * WEIR_TRANSIENT or WEIR_UNKNOWN the record may or may not be stored, and sending it again can store
+ * it twice. After WEIR_REFUSED it is not stored, and resending will not help. */
 #ifndef WEIR_H
 #define WEIR_H
 
@@ -117,9 +117,10 @@ weir_status weir_health(weir_client *c);
  * callback must not use the producer. */
 typedef void (*weir_outcome_fn)(void *context, void *tag, weir_status status, const weir_error *error);
 
-/* A producer keeps up to window frames in flight. After a connection error they are all reported as
- * WEIR_UNKNOWN, and the caller must resend them. The next send reconnects, with a backoff that
- * doubles up to max_backoff_ms. */
+/* A producer keeps up to window records in flight. It numbers them and resends those without a
+ * reply, and weir stores each once. It reconnects with a backoff that doubles up to max_backoff_ms.
+ * A record's outcome is unknown only after timeout_ms, or if the daemon is too old for numbered
+ * records. The fields other than client and inflight are private. */
 typedef struct {
 	weir_client client;
 	weir_durability durability;
@@ -127,7 +128,7 @@ typedef struct {
 	void *context;
 	void **tags; /* ring buffer: tags of the records in flight */
 	size_t window, first, inflight;
-	uint8_t *out; /* frames of the records in flight */
+	uint8_t *out; /* the records in flight */
 	size_t out_cap, out_len;
 	uint8_t in[WEIR_FRAME_OVERHEAD * 256];
 	size_t in_len;
@@ -137,7 +138,7 @@ typedef struct {
 
 typedef struct {
 	const char *path;   /* as for weir_init */
-	int timeout_ms;     /* bounds connecting, and waiting for a reply; 0: 30 seconds */
+	int timeout_ms;     /* bounds connecting, waiting for a reply, and resending; 0: 30 seconds */
 	int max_backoff_ms; /* 0: 5 seconds */
 	weir_durability durability;
 	weir_outcome_fn outcome;
@@ -152,6 +153,15 @@ typedef struct {
  * it. */
 weir_status weir_producer_init(weir_producer *p, const weir_producer_options *o);
 
+/* weir_producer_resume names the producer. It stores in *last the number of the last record that weir
+ * has under that name, or at_least if that is higher. The next record gets the following number, so
+ * call it before the first send. name has 1 to 255 bytes.
+ *
+ * A named producer ignores timeout_ms for resending until it is closed. An earlier producer of that
+ * name is fenced: its records are WEIR_UNKNOWN and its sends WEIR_INVALID, both with sys_errno
+ * ESTALE. In a forked child, the producer has no name. */
+weir_status weir_producer_resume(weir_producer *p, const char *name, uint64_t at_least, uint64_t *last);
+
 /* weir_producer_send writes a record to the daemon without waiting for its reply. It blocks while
  * the window or the buffer is full. If it returns WEIR_INVALID, the record gets no outcome.
  * Otherwise the callback receives the outcome, during this call or a later one. */
@@ -161,8 +171,8 @@ weir_status weir_producer_send(weir_producer *p, const void *payload, size_t len
  * returns WEIR_INVALID, none of the records is sent. */
 weir_status weir_producer_send_all(weir_producer *p, const weir_slice *records, void *const *tags, size_t n);
 
-/* weir_producer_poll reports the outcomes that have arrived, without blocking. The result describes
- * the connection. */
+/* weir_producer_poll reports the outcomes that have arrived and resends records, without blocking
+ * except for a TLS handshake. The result describes the connection. */
 weir_status weir_producer_poll(weir_producer *p);
 
 /* weir_producer_flush waits until every record has an outcome. The result describes the connection,

@@ -178,8 +178,8 @@ def log_events(name: str, folder: Path, port: int, phase: int) -> None:
     until("the tasks", lambda: all((folder / f"done-{n}").exists() for n in events))
 
 
-def run(name: str, folder: Path) -> tuple[int, int, int]:
-    """Return the numbers of events that were logged, stored and reported as lost."""
+def run(name: str, folder: Path) -> tuple[int, int, int, int]:
+    """Return the numbers of events that were logged, stored, stored twice and reported as lost."""
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
         port = free.getsockname()[1]
@@ -204,20 +204,21 @@ def run(name: str, folder: Path) -> tuple[int, int, int]:
             app.close()
             subprocess.run([WEIR, "drain", "wait"], cwd=folder, check=True, capture_output=True)
     lines = (folder / "weir-data/delivered.jsonl").read_text().splitlines()
-    stored = {n for line in lines for n in re.findall(r"event (\d+)", json.dumps(json.loads(line)["payload"]))}
+    records = {record["id"]: json.dumps(record["payload"]) for record in map(json.loads, lines)}
+    stored = [n for payload in records.values() for n in set(re.findall(r"event (\d+)", payload))]
     reported = re.findall(r"weir: (\d+) log \w+ were dropped", (folder / "app.log").read_text())
-    return 4 * EVENTS_PER_PHASE, len(stored), sum(map(int, reported))
+    return 4 * EVENTS_PER_PHASE, len(set(stored)), len(stored) - len(set(stored)), sum(map(int, reported))
 
 
 def main() -> int:
     failed = False
-    print(f"{'framework':20} logged stored reported as lost")
+    print(f"{'framework':20} logged stored twice reported as lost")
     for name in sys.argv[2:] or frameworks(0):
         with tempfile.TemporaryDirectory(prefix="weir-") as folder:
             try:
-                logged, stored, reported = run(name, Path(folder))
-                print(f"{name:20} {logged:6} {stored:6} {reported:16}", flush=True)
-                problem = "lines are missing" if stored != logged else ""
+                logged, stored, twice, reported = run(name, Path(folder))
+                print(f"{name:20} {logged:6} {stored:6} {twice:5} {reported:16}", flush=True)
+                problem = "lines are missing" if stored != logged else "lines are stored twice" if twice else ""
             except (OSError, subprocess.SubprocessError) as error:
                 problem = str(error)
             if problem:

@@ -1,4 +1,6 @@
-/* The driver for `conformance client`. */
+/* The driver for `conformance client`. With "once NAME COUNT", it is the program for `make once`. */
+#include <errno.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -25,12 +27,57 @@ static weir_status push_in_child(weir_client *c, const char *text) {
 	return waitpid(pid, &status, 0) == pid ? (weir_status)WEXITSTATUS(status) : WEIR_UNKNOWN;
 }
 
-int main(void) {
+static weir_status last_outcome;
+
+static void keep_outcome(void *context, void *tag, weir_status s, const weir_error *error) {
+	(void)context, (void)tag, (void)error;
+	last_outcome = s == WEIR_OK ? last_outcome : s;
+}
+
+static weir_status send_in_child(weir_producer *p, const char *text) {
+	int status = 0;
+	pid_t pid = fork();
+	if (pid == 0) {
+		p->outcome = keep_outcome;
+		weir_producer_send(p, text, strlen(text), NULL);
+		weir_producer_flush(p);
+		_exit((int)last_outcome);
+	}
+	return waitpid(pid, &status, 0) == pid ? (weir_status)WEXITSTATUS(status) : WEIR_UNKNOWN;
+}
+
+/* resume asks until the daemon answers or refuses. */
+static weir_status resume(weir_producer *p, const char *name, uint64_t at_least, uint64_t *last) {
+	weir_status s = WEIR_UNKNOWN;
+	while (s == WEIR_UNKNOWN || s == WEIR_TRANSIENT)
+		s = weir_producer_resume(p, name, at_least, last);
+	return s;
+}
+
+static int once(weir_producer *p, const char *name, uint64_t count) {
+	uint64_t n = 0;
+	char text[300];
+	if (resume(p, name, 0, &n) != WEIR_OK)
+		return 1;
+	while (++n <= count) {
+		int len = snprintf(text, sizeof text, "%s %" PRIu64, name, n);
+		if (weir_producer_send(p, text, (size_t)len, NULL) == WEIR_INVALID)
+			return 1;
+	}
+	weir_producer_flush(p);
+	return last_outcome != WEIR_OK;
+}
+
+int main(int argc, char **argv) {
 	static void *tags[WINDOW];
 	static uint8_t buffer[64 << 10];
 	static char line[256], reported[64 << 10];
 	static weir_client c;
 	static weir_producer p;
+	weir_producer_options o = {
+		.outcome = keep_outcome, .tags = tags, .window = WINDOW, .buffer = buffer, .buffer_len = sizeof buffer};
+	if (argc == 4)
+		return weir_producer_init(&p, &o) != WEIR_OK || once(&p, argv[2], strtoull(argv[3], NULL, 10));
 	FILE *outcomes = fmemopen(reported, sizeof reported, "w");
 	while (fgets(line, sizeof line, stdin) != NULL) {
 		const char *command = strtok(line, " \n"), *argument = strtok(NULL, " \n"), *answer = "ok";
@@ -44,11 +91,23 @@ int main(void) {
 		} else if (strcmp(command, "fork") == 0) {
 			answer = state(push_in_child(&c, argument));
 		} else if (strcmp(command, "producer") == 0) {
-			weir_producer_options o = {.timeout_ms = ms, .outcome = on_outcome, .context = outcomes, .tags = tags,
-				.window = WINDOW, .buffer = buffer, .buffer_len = sizeof buffer};
+			o.timeout_ms = ms;
+			o.outcome = on_outcome;
+			o.context = outcomes;
 			weir_producer_init(&p, &o);
+		} else if (strcmp(command, "resume") == 0) {
+			uint64_t last = 0;
+			weir_status s = resume(&p, argument, strtoull(argument + strlen(argument) + 1, NULL, 10), &last);
+			(void)snprintf(line, sizeof line, "%" PRIu64, last);
+			answer = s == WEIR_OK ? line : "refused";
 		} else if (strcmp(command, "send") == 0) {
-			weir_producer_send(&p, argument, strlen(argument), strdup(argument));
+			char *tag = strdup(argument);
+			if (weir_producer_send(&p, argument, strlen(argument), tag) == WEIR_INVALID) {
+				answer = p.client.error.sys_errno == ESTALE ? "fenced" : "invalid";
+				free(tag);
+			}
+		} else if (strcmp(command, "fork-send") == 0) {
+			answer = state(send_in_child(&p, argument));
 		} else if (strcmp(command, "flush") == 0) {
 			weir_producer_poll(&p);
 			weir_producer_flush(&p);

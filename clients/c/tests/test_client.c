@@ -64,11 +64,18 @@ static answer nack_answer(uint8_t reason) {
 	return a;
 }
 
-/* read_request reads one frame. It returns 0 at EOF. */
-static int read_request(int fd) {
+/* read_request reads one frame. It returns 0 at EOF. It refuses numbered pushes as an old daemon does,
+ * and does not count their connection. The scenarios of `conformance client` test those. */
+static int read_request(server *s, int fd) {
 	uint8_t head[WEIR_HEADER_LEN], rest[4096];
 	if (recv(fd, head, sizeof head, MSG_WAITALL) != sizeof head)
 		return 0;
+	if (head[5] == 0xf0) {
+		answer a = nack_answer(WEIR_REASON_UNKNOWN_MESSAGE);
+		send(fd, a.bytes, a.len, MSG_NOSIGNAL);
+		s->connections--;
+		return 0;
+	}
 	weir_header h;
 	if (weir_decode_header(head, &h) != WEIR_V_OK)
 		return 0;
@@ -89,9 +96,9 @@ static void *serve(void *arg) {
 		if (fd < 0)
 			break;
 		s->connections++;
-		while (next < s->n && read_request(fd)) {
+		while (next < s->n && read_request(s, fd)) {
 			const answer *a = &s->answers[next++];
-			if (a->hold && !read_request(fd)) /* the client disconnected */
+			if (a->hold && !read_request(s, fd)) /* the client disconnected */
 				break;
 			if (a->len > 0 && send(fd, a->bytes, a->len, MSG_NOSIGNAL) < 0)
 				break;
@@ -423,7 +430,8 @@ static void test_fork(void) {
 static void test_producer_fork(int child_sends) {
 	answer ack = frame_answer(WEIR_T_ACK, NULL, 0), nack = nack_answer(WEIR_REASON_INTERNAL_ERROR);
 	server first, second;
-	start(&first, &ack, 1);
+	answer acks[] = {ack, ack};
+	start(&first, acks, 2);
 	start(&second, &nack, 1);
 	void *tags[4];
 	uint8_t buffer[256];
@@ -434,6 +442,9 @@ static void test_producer_fork(int child_sends) {
 		.window = 4, .buffer = buffer,
 		.buffer_len = sizeof buffer};
 	weir_producer_init(&p, &options);
+	weir_producer_send(&p, "flushed", 7, NULL);
+	weir_producer_flush(&p);
+	o.n = 0;
 	weir_producer_send(&p, "parent", 6, NULL);
 	CHECK(rename(second.path, first.path) == 0, "rename");
 	pid_t pid = fork_test();

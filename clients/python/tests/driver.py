@@ -1,4 +1,7 @@
-"""The driver for `conformance client`. With the argument "asyncio", it uses that API."""
+"""The driver for `conformance client`. With the argument "asyncio", it uses that API.
+
+With "once NAME COUNT", it is the program for `make once`.
+"""
 
 import asyncio
 import atexit
@@ -49,7 +52,38 @@ class Driver:
         self.the_producer = (weir.AsyncProducer if AIO else weir.Producer)(timeout=int(ms) / 1000)
 
     def send(self, text):
-        result(self.the_producer.send(text.encode(), lambda o: self.outcomes.append(f"{text}={o.state.value}")))
+        try:
+            result(self.the_producer.send(text.encode(), lambda o: self.outcomes.append(f"{text}={o.state.value}")))
+        except weir.FencedError:
+            return "fenced"
+        return "ok"
+
+    def resume(self, name, at_least):
+        while True:
+            try:
+                return str(result(self.the_producer.resume(name, int(at_least))))
+            except weir.WeirError as error:
+                if error.state is weir.State.REFUSED:
+                    return "refused"
+
+    def fork_send(self, text):
+        if AIO:
+            return "skip"
+        child = os.fork()
+        if child == 0:
+            try:
+                self.send(text)
+            except weir.ClosedError:  # a child needs its own producer
+                self.producer(60000)
+                self.send(text)
+            os._exit(self.flush() != f"{text}=acked")
+        return "unknown" if os.waitpid(child, 0)[1] else "acked"
+
+    def once(self, name, count):
+        self.producer(30000)
+        for n in range(int(self.resume(name, 0)) + 1, int(count) + 1):
+            self.the_producer.send(f"{name} {n}".encode(), lambda outcome: outcome.error and os._exit(1))
+        self.flush()
 
     def flush(self):
         result(self.the_producer.flush())
@@ -94,9 +128,11 @@ class Driver:
 
 
 driver = Driver()
+if sys.argv[1:2] == ["once"]:
+    sys.exit(driver.once(*sys.argv[2:]))
 for line in sys.stdin:
     command, *arguments = line.split()
-    answer = getattr(driver, command)(*arguments)
+    answer = getattr(driver, command.replace("-", "_"))(*arguments)
     if command == "end":
         break
     print(answer or "ok", flush=True)

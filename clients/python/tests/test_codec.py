@@ -18,7 +18,8 @@ def camel(name: str) -> str:
 
 
 def test_types() -> None:
-    assert {t.value: camel(t.name) for t in MessageType} == {t["number"]: t["name"] for t in CODES["types"]}
+    types = {t["number"]: t["name"] for t in CODES["types"]} | {0xF0: "PushNumbered", 0xF1: "Progress"}
+    assert {t.value: camel(t.name) for t in MessageType} == types
 
 
 def test_reasons() -> None:

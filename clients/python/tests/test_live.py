@@ -175,6 +175,7 @@ def test_every_acked_record_arrives(daemon: Daemon) -> None:
     until(lambda: ledger.acked <= daemon.ids().keys())
     ids = daemon.ids()
     assert ledger.states[State.REFUSED] == 0
+    assert [payload for payload in ids if "producer" in payload and len(ids[payload]) > 1] == []
     assert {kind for kind in ("producer", "async", "call") if any(p.startswith(kind) for p in ledger.acked)} == {
         "producer",
         "async",

@@ -1,4 +1,7 @@
-"""Producer tests: outcomes are correct and in order, whatever the server does."""
+"""Producer tests with plain pushes, as for an old daemon: outcomes are correct and in order.
+
+test_numbered.py and the scenarios of `conformance client` test numbered pushes.
+"""
 
 import asyncio
 import collections
@@ -44,6 +47,11 @@ from weir.session import Session
 
 Make = Callable[..., Any]
 ACKED, REFUSED, UNKNOWN = State.ACKED, State.REFUSED, State.UNKNOWN
+
+
+@pytest.fixture(autouse=True)
+def plain(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("weir._writer.Writer.numbers", lambda _: False)
 
 
 @pytest.fixture(params=PRODUCERS, ids=["blocking", "asyncio"])
@@ -477,7 +485,7 @@ def test_errors_are_weir_errors() -> None:
     import weir
 
     kinds = [getattr(weir, name) for name in weir.__all__ if name.endswith("Error")]
-    assert len(kinds) == 10 and all(issubclass(kind, WeirError) for kind in kinds)
+    assert len(kinds) == 11 and all(issubclass(kind, WeirError) for kind in kinds)
 
 
 def test_close_rejects_every_blocked_async_sender() -> None:

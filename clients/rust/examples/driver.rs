@@ -1,4 +1,5 @@
 //! The driver for `conformance client`. With the argument "tokio", it pushes with `AsyncClient`.
+//! With "once NAME COUNT", it is the program for `make once`.
 
 use std::sync::mpsc;
 use std::time::Duration;
@@ -11,7 +12,7 @@ type Push = Box<dyn FnMut(&str) -> Result<(), Error>>;
 const STATES: [&str; 3] = ["acked", "refused", "unknown"];
 
 fn state(result: &Result<(), Error>) -> usize {
-    result.as_ref().map_or_else(|e| 1 + usize::from(e.may_retry()), |()| 0)
+    result.as_ref().map_or_else(|e| 1 + usize::from(e.may_retry() || matches!(e, Error::Fenced)), |()| 0)
 }
 
 fn client(timeout: Duration) -> Push {
@@ -55,7 +56,32 @@ fn log(events: std::ops::Range<u64>) -> u64 {
     events.end
 }
 
+/// Asks until the daemon answers or refuses.
+fn resume<T: Send>(producer: &mut Producer<T>, name: &str, at_least: u64) -> Option<u64> {
+    loop {
+        match producer.resume(name, at_least) {
+            Err(e) if e.may_retry() => {}
+            result => return result.ok(),
+        }
+    }
+}
+
+fn once(name: &str, count: u64) {
+    let mut producer = Producer::new(ProducerOptions::new(default_path()), |o| {
+        if o.result.is_err() {
+            std::process::exit(1);
+        }
+    });
+    for n in resume(&mut producer, name, 0).unwrap() + 1..=count {
+        producer.send(format!("{name} {n}").as_bytes(), ()).unwrap();
+    }
+    producer.flush();
+}
+
 fn main() {
+    if let [_, _, name, count] = &std::env::args().collect::<Vec<_>>()[..] {
+        return once(name, count.parse().unwrap());
+    }
     let (report, outcomes) = mpsc::channel();
     let (mut push, mut producer, mut next) = (client(Duration::ZERO), None, 1);
     for line in std::io::stdin().lines().map(Result::unwrap) {
@@ -73,7 +99,23 @@ fn main() {
                     report.send(format!("{}={}", o.tag, STATES[state(&o.result)])).unwrap();
                 }));
             }
-            "send" => producer.as_mut().unwrap().send(words[1].as_bytes(), words[1].to_owned()).unwrap(),
+            "resume" => {
+                let last = resume(producer.as_mut().unwrap(), words[1], number(2));
+                answer = last.map_or("refused".into(), |last| last.to_string());
+            }
+            "send" => match producer.as_mut().unwrap().send(words[1].as_bytes(), words[1].to_owned()) {
+                Err(Error::Fenced) => answer = "fenced".into(),
+                result => result.unwrap(),
+            },
+            "fork-send" => {
+                let producer = producer.as_mut().unwrap();
+                let child = || {
+                    producer.send(words[1].as_bytes(), words[1].to_owned()).unwrap();
+                    producer.flush();
+                    outcomes.try_recv().map_or(2, |o| STATES.iter().position(|s| o.ends_with(s)).unwrap())
+                };
+                answer = STATES[forked(child)].into();
+            }
             "flush" => {
                 producer.as_mut().unwrap().flush();
                 answer = outcomes.try_iter().collect::<Vec<_>>().join(" ");

@@ -3,10 +3,11 @@ use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use crate::codec::{self, Coordinate, Durability, Type, HEADER_LEN};
+use crate::codec::{self, Coordinate, Durability, Header, Type, HEADER_LEN};
 use crate::dial;
 use crate::error::Error;
 use crate::request::{self, check_record, check_reply};
+use crate::writer::{self, Writer};
 
 pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -27,12 +28,15 @@ pub struct Client {
     pid: u32,      // the process that opened stream
     patient: bool, // retry connecting
     buf: Vec<u8>,
+    /// How many connections it has opened.
+    pub(crate) connections: u64,
 }
 
 impl Client {
     /// Creates a client for the daemon at `path`. It connects on first use.
     pub fn new(path: impl Into<PathBuf>) -> Client {
-        Client { path: path.into(), timeout: DEFAULT_TIMEOUT, stream: None, pid: 0, patient: true, buf: Vec::new() }
+        let (path, timeout) = (path.into(), DEFAULT_TIMEOUT);
+        Client { path, timeout, stream: None, pid: 0, patient: true, buf: Vec::new(), connections: 0 }
     }
 
     /// Bounds each call; 30 seconds by default.
@@ -90,7 +94,7 @@ impl Client {
         loop {
             match dial::connect(&self.path) {
                 Err(e) if self.patient && dial::worth_retrying(&e, deadline) => std::thread::sleep(dial::RETRY),
-                result => return result,
+                result => return result.inspect(|_| self.connections += 1),
             }
         }
     }
@@ -105,10 +109,33 @@ impl Client {
     /// Sends a frame and returns the reply's payload. Any error except a transient Nack drops the
     /// connection.
     fn round_trip(&mut self, kind: Type, d: Durability, body: impl FnOnce(&mut Vec<u8>)) -> Result<Vec<u8>, Error> {
-        let deadline = dial::deadline(self.timeout);
         request::encode(&mut self.buf, kind, d, body);
+        self.send(|head: &[u8; HEADER_LEN]| check_reply(head, kind))
+    }
+
+    /// Sends the PushNumbered that `frame` appends, and passes the reply to `parse`. Unless that was a
+    /// Progress which `parse` accepts, or a transient Nack, the connection is dropped.
+    pub(crate) fn push_numbered<T>(
+        &mut self,
+        writer: &mut Writer,
+        frame: impl FnOnce(&Writer, &mut Vec<u8>),
+        parse: impl FnOnce(&mut Writer, Result<&[u8], Error>) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        self.buf.clear();
+        frame(writer, &mut self.buf);
+        match self.send(writer::check_reply) {
+            Ok(reply) => {
+                self.stream.take_if(|_| reply.is_empty());
+                self.keep_if_ok(parse(writer, Ok(&reply)))
+            }
+            Err(e) => parse(writer, Err(e)),
+        }
+    }
+
+    fn send(&mut self, check: impl Check) -> Result<Vec<u8>, Error> {
+        let deadline = dial::deadline(self.timeout);
         let mut stream = self.take_stream(deadline)?;
-        let answer = exchange(&mut stream, &self.buf, kind, deadline);
+        let answer = exchange(&mut stream, &self.buf, check, deadline);
         if matches!(answer, Ok(_) | Err(Error::Transient)) {
             self.stream = Some(stream);
         }
@@ -119,11 +146,15 @@ impl Client {
     }
 }
 
-fn exchange(stream: &mut UnixStream, request: &[u8], kind: Type, deadline: Instant) -> Result<Vec<u8>, Error> {
+/// Validates the header of a reply.
+trait Check: FnOnce(&[u8; HEADER_LEN]) -> Result<Header, Error> {}
+impl<F: FnOnce(&[u8; HEADER_LEN]) -> Result<Header, Error>> Check for F {}
+
+fn exchange(stream: &mut UnixStream, request: &[u8], check: impl Check, deadline: Instant) -> Result<Vec<u8>, Error> {
     write_all(stream, request, deadline)?;
     let mut head = [0; HEADER_LEN];
     read_all(stream, &mut head, deadline)?;
-    let h = check_reply(&head, kind)?;
+    let h = check(&head)?;
     let mut body = vec![0; h.payload_len + 4];
     read_all(stream, &mut body, deadline)?;
     request::payload(&h, &body)?;

@@ -25,6 +25,9 @@ pub enum Error {
         /// The underlying I/O error, if any.
         source: Option<io::Error>,
     },
+    /// Another producer has resumed under this one's name, so this one has stopped. The outcome is
+    /// unknown, and the record is the other producer's to send.
+    Fenced,
 }
 
 impl Error {
@@ -60,6 +63,7 @@ impl Error {
                 Error::Refused { reason: *reason, daemon_version: *daemon_version }
             }
             Error::Transient => Error::Transient,
+            Error::Fenced => Error::Fenced,
             Error::Unknown { why, .. } => Error::protocol(why.clone()),
         }
     }
@@ -76,6 +80,7 @@ impl fmt::Display for Error {
             ),
             Error::Refused { reason, .. } => write!(f, "weir: refused: {} (0x{reason:02x})", reason_name(*reason)),
             Error::Transient => write!(f, "weir: the daemon is temporarily unable to store the record"),
+            Error::Fenced => write!(f, "weir: another producer has resumed under this name"),
             Error::Unknown { why, .. } => write!(f, "weir: {why}"),
         }
     }

@@ -5,9 +5,9 @@
 //! flight, reconnects automatically, and reports each record's outcome in order. [`codec`]
 //! implements weir wire v1 on byte slices, without I/O.
 //!
-//! An ack means *stored*, not delivered. After [`Error::Transient`] or [`Error::Unknown`] the
-//! record may or may not be stored: resend it and expect a possible duplicate. After
-//! [`Error::Refused`] it is not stored, and resending will not help.
+//! An ack means *stored*, not delivered. A producer resends by itself, and weir stores each of its
+//! records once. After [`Error::Transient`] or [`Error::Unknown`] the record may or may not be
+//! stored. After [`Error::Refused`] it is not stored, and resending will not help.
 //!
 //! ```no_run
 //! use weir::{Client, Durability};
@@ -37,6 +37,7 @@ mod request;
 #[cfg(feature = "tls")]
 mod tls;
 mod window;
+mod writer;
 
 #[cfg(feature = "tokio")]
 pub use async_client::AsyncClient;

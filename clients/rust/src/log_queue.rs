@@ -1,7 +1,6 @@
 //! The queue behind [`LogWriter`](crate::LogWriter). See docs/clients.md, "Log handlers".
 
 use std::collections::VecDeque;
-use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, Once, PoisonError};
 use std::thread;
@@ -9,8 +8,10 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::client::Client;
 use crate::codec::{Durability, MAX_PAYLOAD};
+use crate::error::Error;
 use crate::log::LogOptions;
 use crate::per_process::PerProcess;
+use crate::writer::{complain, Writer};
 
 const BATCH_RECORDS: usize = 512;
 const BATCH_BYTES: usize = 1 << 20;
@@ -71,10 +72,38 @@ fn print(lines: usize, fate: &str) {
     complain(&format!("{lines} log lines {fate}"));
 }
 
-/// Writes to standard error without std's lock, which a thread that logs may hold.
-fn complain(text: &str) {
-    let _ = rustix::io::write(io::stderr(), format!("weir: {text}\n").as_bytes());
-    // there is nowhere else to say it
+/// Pushes lines with numbers, or without them to an old daemon.
+struct Sender {
+    client: Client,
+    writer: Writer,
+    old_until: Option<u64>, // up to this connection of the client's, the daemon lacks numbered pushes
+}
+
+impl Sender {
+    /// Pushes the lines once, and removes those that are acked.
+    fn attempt(&mut self, lines: &mut Vec<&[u8]>) -> Result<(), Error> {
+        if self.old_until < Some(self.client.connections) {
+            let result = self.client.push_numbered(
+                &mut self.writer,
+                |writer, out| writer.frame(out, Durability::Durable, 0, lines),
+                |writer, reply| writer.check(reply, lines.len()),
+            );
+            let last = self.writer.settled + lines.len() as u64;
+            if matches!(result, Err(Error::Unknown { .. })) {
+                self.writer.unanswered = last;
+            }
+            if result? {
+                self.writer.settled = last;
+                lines.clear();
+                return Ok(());
+            }
+            self.old_until = Some(self.client.connections + 1);
+            self.writer.settled += BATCH_RECORDS as u64; // some of these numbers may be stored
+        }
+        let mut acked = self.client.push_batch(Durability::Durable, lines)?.into_iter();
+        lines.retain(|_| acked.next() != Some(true));
+        Ok(())
+    }
 }
 
 impl Queue {
@@ -157,12 +186,13 @@ impl Queue {
     fn send(&self, mut client: Client) {
         let up = client.connect_once();
         self.lock().up = up;
+        let mut sender = Sender { client, writer: Writer::new(), old_until: None };
         loop {
             let (batch, drops) = self.next();
             if drops > 0 {
-                self.push(&mut client, vec![&drop_notice(drops)]);
+                self.push(&mut sender, vec![&drop_notice(drops)]);
             }
-            let refused = self.push(&mut client, batch.iter().map(Vec::as_slice).collect());
+            let refused = self.push(&mut sender, batch.iter().map(Vec::as_slice).collect());
             let mut state = self.lock();
             state.unnoticed -= drops;
             state.drop_lines(refused);
@@ -195,19 +225,19 @@ impl Queue {
     }
 
     /// Retries until each line is acked or permanently refused. Returns the number refused.
-    fn push(&self, client: &mut Client, mut rest: Vec<&[u8]>) -> usize {
+    fn push(&self, sender: &mut Sender, mut rest: Vec<&[u8]>) -> usize {
         let mut pause = FIRST_PAUSE;
         while !rest.is_empty() {
-            match client.push_batch(Durability::Durable, &rest) {
-                Ok(acked) => {
-                    let mut acked = acked.into_iter();
-                    rest.retain(|_| acked.next() != Some(true));
-                }
+            match sender.attempt(&mut rest) {
+                Ok(()) => {}
                 Err(e) if e.may_retry() => {}
-                Err(_) if rest.len() == 1 => return 1,
+                Err(_) if rest.len() == 1 => {
+                    sender.writer.settled += 1;
+                    return 1;
+                }
                 Err(_) => {
                     let second = rest.split_off(rest.len() / 2);
-                    return self.push(client, rest) + self.push(client, second);
+                    return self.push(sender, rest) + self.push(sender, second);
                 }
             }
             if !rest.is_empty() {

@@ -8,17 +8,17 @@ use std::time::{Duration, Instant};
 
 use rustix::event::{poll, PollFd, PollFlags, Timespec};
 
+use crate::client::Client;
 use crate::codec::{Durability, OVERHEAD};
 use crate::dial;
 use crate::error::Error;
 use crate::request::check_record;
 use crate::window::Window;
+use crate::writer;
 
 const FIRST_BACKOFF: Duration = Duration::from_millis(50);
 /// How long a record waits for others before it is written.
 const LINGER: Duration = Duration::from_millis(2);
-/// Records are written without lingering once this many bytes are queued.
-const OUT_BYTES: usize = 64 << 10;
 /// The limit for the frames without an outcome. A larger frame is sent alone.
 const WINDOW_BYTES: usize = 8 << 20;
 
@@ -31,7 +31,8 @@ pub struct ProducerOptions {
     pub durability: Durability,
     /// The maximum number of records without an outcome.
     pub window: usize,
-    /// How long the oldest record waits for a connection, and then from its write for the reply.
+    /// How long the oldest record waits for a connection, and then from its write for the reply,
+    /// and how long it is resent to a daemon that is up.
     pub timeout: Duration,
     /// The maximum reconnect delay. The delay doubles from 50 ms, with jitter.
     pub max_backoff: Duration,
@@ -60,9 +61,10 @@ pub struct Outcome<T> {
 }
 
 /// Keeps many frames in flight on one connection. Every record accepted by `send` gets exactly one
-/// [`Outcome`], in send order. After a connection error, the records in flight are unknown and the
-/// caller must resend them. Unwritten records wait for the next connection, which is tried with
-/// exponential backoff.
+/// [`Outcome`], in send order. It reconnects with exponential backoff.
+///
+/// The producer numbers its records and resends those without a reply, and weir stores each once. A
+/// record's outcome is unknown only after the timeout, or if the daemon is too old for numbered records.
 pub struct Producer<T: Send + 'static> {
     shared: Arc<Shared<T>>,
     thread: Option<thread::JoinHandle<()>>, // started by the first record
@@ -91,10 +93,34 @@ impl<T: Send + 'static> Producer<T> {
         Producer { shared: Shared::new(options, Arc::new(report)), thread: None, pid: std::process::id() }
     }
 
+    /// Names the producer, and returns the number of the last record that weir has under that name, or
+    /// `at_least` if that is higher. The next `send` gets the following number, so call this before the
+    /// first. `name` has 1 to 255 bytes. An earlier producer of that name gets [`Error::Fenced`].
+    ///
+    /// A named producer resends without a time limit until it is dropped. A forked child's has no name.
+    pub fn resume(&mut self, name: &str, at_least: u64) -> Result<u64, Error> {
+        if name.is_empty() || name.len() > 255 || at_least >= 1 << 62 {
+            return Err(Error::Invalid("resume needs a name of 1 to 255 bytes, and at_least below 2^62".into()));
+        }
+        self.check_process();
+        let mut state = self.shared.lock();
+        if self.thread.is_some() || state.window.persistent {
+            return Err(Error::Invalid("the producer is in use; call resume once, before send".into()));
+        }
+        let mut named = state.window.writer.clone();
+        named.name = name.into();
+        let mut client = Client::new(&self.shared.options.path).with_timeout(self.shared.options.timeout);
+        let (_, last) =
+            client.push_numbered(&mut named, writer::Writer::question, |_, reply| writer::parse_progress(reply?))?;
+        named.settled = last.max(at_least);
+        (state.window.writer, state.window.persistent) = (named, true);
+        Ok(last.max(at_least))
+    }
+
     /// Queues a record of 1 byte to 16 MiB, blocking while the window is full or holds 8 MiB. The
     /// record is written within a few milliseconds, without further calls.
     ///
-    /// The only error is [`Error::Invalid`]; such a record is not accepted and gets no outcome.
+    /// After [`Error::Invalid`] or [`Error::Fenced`], the only errors, the record gets no outcome.
     pub fn send(&mut self, payload: &[u8], tag: T) -> Result<(), Error> {
         check_record(payload)?;
         self.check_process();
@@ -102,6 +128,9 @@ impl<T: Send + 'static> Producer<T> {
             let shared = Arc::clone(&self.shared);
             match thread::Builder::new().name("weir-producer".into()).spawn(move || shared.run()) {
                 Ok(thread) => self.thread = Some(thread),
+                Err(e) if self.shared.lock().window.persistent => {
+                    return Err(Error::Invalid(format!("start a thread: {e}")));
+                }
                 Err(e) => {
                     self.shared.run_callback(Outcome { tag, result: Err(Error::io("start a thread", e)) });
                     return Ok(());
@@ -114,9 +143,12 @@ impl<T: Send + 'static> Producer<T> {
         if state.unreported >= window || too_large(&state) {
             state = shared.write_and_wait(state, |s| s.unreported > window / 2 || too_large(s));
         }
-        state.window.add(shared.options.durability, payload, tag);
+        if state.window.fenced {
+            return Err(Error::Fenced);
+        }
+        state.window.add(payload, tag);
         state.unreported += 1;
-        if state.window.queued_bytes() >= OUT_BYTES && !state.window.blocked {
+        if state.window.batch_ready() && !state.window.blocked {
             state.window.write();
         }
         if std::mem::take(&mut state.parked) {
@@ -153,8 +185,10 @@ impl<T: Send + 'static> Producer<T> {
 }
 
 impl<T: Send + 'static> Drop for Producer<T> {
-    /// Flushes, then closes.
+    /// Flushes within the timeouts, then closes.
     fn drop(&mut self) {
+        self.check_process();
+        self.shared.lock().window.persistent = false;
         self.flush();
         self.shared.lock().closed = true;
         self.shared.work.notify_one();
@@ -166,7 +200,8 @@ impl<T: Send + 'static> Drop for Producer<T> {
 
 impl<T> Shared<T> {
     fn new(options: ProducerOptions, report: Arc<dyn Fn(Outcome<T>) + Send + Sync>) -> Arc<Self> {
-        let state = State { window: Window::new(options.timeout), unreported: 0, parked: false, closed: false };
+        let window = Window::new(options.durability, options.timeout);
+        let state = State { window, unreported: 0, parked: false, closed: false };
         Arc::new(Shared { options, report, state: Mutex::new(state), work: Condvar::new(), reported: Condvar::new() })
     }
 
@@ -235,11 +270,10 @@ impl<T> Shared<T> {
         match connected {
             // The daemon keeps closing connections before anything is written.
             Ok(stream) if left.is_zero() && !dial::is_idle(&stream) => {
-                state.window.fail(&Error::protocol("the daemon closed the connection"));
+                state.window.unreachable(&Error::protocol("the daemon closed the connection"), true);
             }
             Ok(stream) => state.window.stream = Some(Arc::new(stream)),
-            Err(e) if dial::worth_retrying(&e, deadline) => {}
-            Err(e) => state.window.fail(&e),
+            Err(e) => state.window.unreachable(&e, !dial::worth_retrying(&e, deadline)),
         }
         if left.is_zero() {
             state.window.write(); // lingering would give the daemon time to close this one too

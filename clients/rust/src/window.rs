@@ -10,21 +10,59 @@ use std::time::{Duration, Instant};
 use crate::codec::{self, Durability, Type, HEADER_LEN, OVERHEAD};
 use crate::error::Error;
 use crate::producer::Outcome;
+use crate::writer::{self, Writer};
 use crate::{dial, request};
 
 const READ_BYTES: usize = 16 << 10;
-const KEPT_BYTES: usize = 1 << 20; // of an empty window's buffer
+const KEPT_BYTES: usize = 1 << 20; // of an empty window's buffers
+const BATCH_RECORDS: usize = 128;
+const BATCH_BYTES: usize = 64 << 10; // a larger record is sent alone
+const PAYLOAD_TOO_LARGE: u8 = 0x04;
 
-/// The frames lie in `frames` in send order, and stay there until their outcome:
+/// A frame that awaits its reply.
+#[derive(Clone, Copy)]
+struct Flight {
+    records: usize,
+    numbered: bool,
+    start: u64, // offsets in the connection's output
+    end: u64,
+}
+
+/// Why a connection ends.
+#[derive(Clone, Copy, PartialEq)]
+enum Ending {
+    Failure,
+    Refusal,
+    Fallback,
+}
+
+/// See docs/wire.md, "What a producer does". The payloads lie in `payloads` in send order, and stay
+/// there until their outcome:
 ///
 /// ```text
-/// 0 .. settled .. head .. in flight .. written .. queued .. frames.len()
+/// 0 .. settled .. head .. in flight .. framed .. queued .. payloads.len()
 /// ```
 pub(crate) struct Window<T> {
-    records: VecDeque<(T, usize)>, // with the length of each frame
-    frames: Vec<u8>,
+    records: VecDeque<(T, usize)>, // with the length of each payload
+    payloads: Vec<u8>,
     head: usize,
-    written: usize,
+    framed: usize,
+    durability: Durability,
+    batch_records: usize,           // lowered when the daemon refuses a batch
+    oversized: u64,                 // the number of a record that may fit only a plain Push
+    failing_since: Option<Instant>, // None after an ack, and while the daemon is down
+    pub(crate) writer: Writer,
+    /// No record is given up.
+    pub(crate) persistent: bool,
+    pub(crate) fenced: bool,
+    // The state of the connection.
+    old: bool, // the daemon lacks numbered pushes
+    ending: Ending,
+    flights: VecDeque<Flight>,
+    flying: usize,   // their records
+    output: Vec<u8>, // frames, of which the first sent bytes are written
+    sent: usize,
+    written: u64,
     input: Vec<u8>, // the start of a reply
     timeout: Duration,
     /// Non-blocking.
@@ -33,18 +71,32 @@ pub(crate) struct Window<T> {
     pub(crate) deadline: Instant,
     /// The socket's buffer is full.
     pub(crate) blocked: bool,
-    /// A reply arrived on this connection.
+    /// The next connection needs no pause.
     pub(crate) answered: bool,
     /// Outcomes that are not reported yet.
     pub(crate) outcomes: Vec<Outcome<T>>,
 }
 
 impl<T> Window<T> {
-    pub(crate) fn new(timeout: Duration) -> Self {
+    pub(crate) fn new(durability: Durability, timeout: Duration) -> Self {
         Window {
             records: VecDeque::new(),
-            frames: Vec::new(),
+            payloads: Vec::new(),
             head: 0,
+            framed: 0,
+            durability,
+            batch_records: BATCH_RECORDS,
+            oversized: 0,
+            failing_since: None,
+            writer: Writer::new(),
+            persistent: false,
+            fenced: false,
+            old: false,
+            ending: Ending::Failure,
+            flights: VecDeque::new(),
+            flying: 0,
+            output: Vec::new(),
+            sent: 0,
             written: 0,
             input: Vec::new(),
             timeout,
@@ -61,40 +113,73 @@ impl<T> Window<T> {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.frames.len() - self.head
+        self.payloads.len() - self.head + self.len() * OVERHEAD
     }
 
-    pub(crate) fn queued_bytes(&self) -> usize {
-        self.frames.len() - self.written
+    /// Reports whether the queued records fill a frame.
+    pub(crate) fn batch_ready(&self) -> bool {
+        self.len() - self.flying >= BATCH_RECORDS || self.payloads.len() - self.framed >= BATCH_BYTES
     }
 
     fn in_flight(&self) -> bool {
-        self.written > self.head
+        self.flights.front().is_some_and(|f| f.start < self.written)
     }
 
-    pub(crate) fn add(&mut self, d: Durability, payload: &[u8], tag: T) {
+    pub(crate) fn add(&mut self, payload: &[u8], tag: T) {
         if self.records.is_empty() {
-            self.deadline = dial::deadline(self.timeout);
+            (self.deadline, self.failing_since) = (dial::deadline(self.timeout), None);
         }
-        if self.head > self.bytes() {
-            self.frames.drain(..self.head);
-            self.written -= self.head;
+        if self.head > self.payloads.len() / 2 {
+            self.payloads.drain(..self.head);
+            self.framed -= self.head;
             self.head = 0;
         }
-        codec::append_frame(&mut self.frames, Type::Push, d, payload);
-        self.records.push_back((tag, OVERHEAD + payload.len()));
+        self.payloads.extend_from_slice(payload);
+        self.records.push_back((tag, payload.len()));
     }
 
-    /// Writes as many queued frames as the socket takes. [`Window::read`] notices a failure.
+    /// Appends a frame of the next queued records to the output.
+    fn frame(&mut self) {
+        let numbered = !self.old && self.writer.settled + self.flying as u64 + 1 != self.oversized;
+        let (mut batch, from) = (Vec::new(), self.framed);
+        for (_, len) in self.records.range(self.flying..).take(if numbered { self.batch_records } else { 1 }) {
+            if !batch.is_empty() && self.framed + len - from > BATCH_BYTES {
+                break;
+            }
+            batch.push(&self.payloads[self.framed..][..*len]);
+            self.framed += len;
+        }
+        let start = self.written + (self.output.len() - self.sent) as u64;
+        if numbered {
+            self.writer.frame(&mut self.output, self.durability, self.flying, &batch);
+        } else {
+            codec::append_frame(&mut self.output, Type::Push, self.durability, batch[0]);
+        }
+        let end = self.written + (self.output.len() - self.sent) as u64;
+        self.flights.push_back(Flight { records: batch.len(), numbered, start, end });
+        self.flying += batch.len();
+    }
+
+    /// Writes as many queued records as the socket takes. [`Window::read`] notices a failure.
     pub(crate) fn write(&mut self) {
-        let Some(mut stream) = self.stream.as_deref() else { return };
+        let Some(stream) = self.stream.clone() else { return };
         let idle = !self.in_flight();
-        if self.queued_bytes() == 0 || idle && !dial::is_idle(stream) {
+        if self.flying == self.len() && self.sent == self.output.len() || idle && !dial::is_idle(&*stream) {
             return;
         }
-        let wrote = stream.write(&self.frames[self.written..]);
-        self.blocked = wrote.as_ref().map_or_else(|e| e.kind() == ErrorKind::WouldBlock, |n| *n < self.queued_bytes());
-        self.written += wrote.unwrap_or(0);
+        if self.sent == self.output.len() {
+            self.output.clear();
+            self.sent = 0;
+            while self.flying < self.len() {
+                self.frame();
+            }
+        }
+        let wrote = (&*stream).write(&self.output[self.sent..]);
+        let failed = wrote.as_ref().is_err_and(|e| e.kind() != ErrorKind::WouldBlock);
+        let wrote = wrote.unwrap_or(0);
+        self.sent += wrote;
+        self.written += wrote as u64;
+        self.blocked = !failed && (self.sent < self.output.len() || self.flying < self.len());
         if idle && self.in_flight() {
             self.deadline = dial::deadline(self.timeout);
         }
@@ -126,10 +211,14 @@ impl<T> Window<T> {
                 return Err(Error::protocol("unsolicited reply"));
             }
             let Some(head) = rest.first_chunk::<HEADER_LEN>() else { break };
-            let h = request::check_reply(head, Type::Push)?;
+            let h = if self.flights[0].numbered {
+                writer::check_reply(head)?
+            } else {
+                request::check_reply(head, Type::Push)?
+            };
             let Some((frame, after)) = rest.split_at_checked(OVERHEAD + h.payload_len) else { break };
             rest = after;
-            self.reply(request::payload(&h, &frame[HEADER_LEN..]).map(drop))?;
+            self.reply(request::payload(&h, &frame[HEADER_LEN..]))?;
         }
         self.input.clear();
         self.input.extend_from_slice(rest);
@@ -137,49 +226,115 @@ impl<T> Window<T> {
         Ok(())
     }
 
-    fn reply(&mut self, result: Result<(), Error>) -> Result<(), Error> {
-        let whole = self.records.front().is_some_and(|(_, len)| self.head + len <= self.written);
-        let refused = matches!(result, Err(Error::Refused { .. }));
-        match result {
-            Err(e @ Error::Unknown { .. }) => return Err(e),
-            _ if !whole && !refused => return Err(Error::protocol("a reply to a frame that was not fully written")),
-            result => self.settle(result),
+    /// Handles the reply to the oldest frame. An error ends the connection.
+    fn reply(&mut self, reply: Result<&[u8], Error>) -> Result<(), Error> {
+        let Flight { records, numbered, end, .. } = self.flights[0];
+        if end > self.written && !matches!(reply, Err(Error::Refused { .. })) {
+            return Err(Error::protocol("a reply to a frame that was not fully written"));
         }
-        self.answered = true;
-        if refused {
-            return Err(Error::protocol("the daemon closed the connection after a refusal"));
+        match if numbered { self.writer.check(reply, records) } else { reply.map(|_| true) } {
+            Ok(true) => {
+                (self.answered, self.failing_since) = (true, None);
+                self.land(None);
+            }
+            Ok(false) => {
+                (self.answered, self.ending) = (true, Ending::Fallback);
+                return Err(Error::protocol("the daemon does not support numbered pushes"));
+            }
+            Err(e @ Error::Refused { reason, .. }) => {
+                (self.answered, self.ending) = (true, Ending::Refusal);
+                let too_large = numbered && reason == PAYLOAD_TOO_LARGE;
+                self.batch_records = if too_large && records > 1 { records / 2 } else { BATCH_RECORDS };
+                if !too_large || records == 1 && self.named() {
+                    self.land(Some(&e));
+                } else if records == 1 {
+                    self.oversized = self.writer.settled + 1;
+                }
+                return Err(Error::protocol("the daemon closed the connection after a refusal"));
+            }
+            Err(Error::Transient) if !numbered && !self.named() => {
+                self.answered = true;
+                self.land(Some(&Error::Transient));
+            }
+            Err(e) => return Err(e),
         }
         Ok(())
     }
 
-    fn settle(&mut self, result: Result<(), Error>) {
-        let Some((tag, len)) = self.records.pop_front() else { return };
-        self.outcomes.push(Outcome { tag, result });
-        self.head += len;
-        self.written = self.written.max(self.head);
-        if self.records.is_empty() && self.frames.capacity() > KEPT_BYTES {
-            (self.frames, self.head, self.written) = (Vec::new(), 0, 0);
+    fn named(&self) -> bool {
+        !self.writer.name.is_empty()
+    }
+
+    /// Settles the oldest frame.
+    fn land(&mut self, error: Option<&Error>) {
+        let records = self.flights.pop_front().map_or(0, |f| f.records);
+        self.flying -= records;
+        self.settle(records, error);
+    }
+
+    fn settle(&mut self, records: usize, error: Option<&Error>) {
+        for (tag, len) in self.records.drain(..records) {
+            self.outcomes.push(Outcome { tag, result: error.map_or(Ok(()), |e| Err(e.duplicate())) });
+            self.head += len;
+        }
+        self.writer.settled += records as u64;
+        self.framed = self.framed.max(self.head);
+        if self.records.is_empty() && self.payloads.capacity() > KEPT_BYTES {
+            (self.payloads, self.head, self.framed) = (Vec::new(), 0, 0);
+            (self.output, self.sent) = (Vec::new(), 0);
         }
     }
 
-    /// Closes the connection and fails the records in flight. Queued ones wait for the next.
+    /// Closes the connection. The records in flight are queued again, or fail with `error`.
     fn hang_up(&mut self, error: &Error) {
-        self.stream = None;
-        self.blocked = false;
-        self.input.clear();
+        self.fenced |= matches!(error, Error::Fenced);
+        if self.fenced {
+            return self.fail(error);
+        }
         if self.in_flight() {
             self.deadline = dial::deadline(self.timeout);
         }
-        while self.in_flight() {
-            self.settle(Err(error.duplicate()));
+        // A second copy of a plain Push would be stored too.
+        while self.in_flight() && !self.flights[0].numbered && !self.named() {
+            self.land(Some(error));
+        }
+        if self.in_flight() && self.ending == Ending::Failure {
+            let written = self.flights.iter().filter(|f| f.start < self.written).map(|f| f.records).sum::<usize>();
+            if !matches!(error, Error::Transient) {
+                self.writer.unanswered = self.writer.unanswered.max(self.writer.settled + written as u64);
+            }
+            if self.failing_since.is_some_and(|at| at.elapsed() >= self.timeout) && !self.persistent {
+                // A named producer's later records would make these count as stored.
+                self.settle(if self.named() { self.len() } else { written }, Some(error));
+                self.answered = true;
+            }
+            self.failing_since.get_or_insert_with(Instant::now);
+        }
+        self.disconnect();
+    }
+
+    fn disconnect(&mut self) {
+        self.old = std::mem::replace(&mut self.ending, Ending::Failure) == Ending::Fallback;
+        (self.stream, self.blocked) = (None, false);
+        (self.framed, self.flying, self.sent, self.written) = (self.head, 0, 0, 0);
+        self.flights.clear();
+        self.output.clear();
+        self.input.clear();
+    }
+
+    /// Notes that connecting failed. If that is `hopeless`, all records fail unless they must not.
+    pub(crate) fn unreachable(&mut self, error: &Error, hopeless: bool) {
+        (self.old, self.failing_since) = (false, None);
+        if self.persistent {
+            self.deadline = dial::deadline(self.timeout);
+        } else if hopeless {
+            self.fail(error);
         }
     }
 
     /// Closes the connection and fails all records.
     pub(crate) fn fail(&mut self, error: &Error) {
-        self.hang_up(error);
-        while !self.records.is_empty() {
-            self.settle(Err(error.duplicate()));
-        }
+        self.settle(self.len(), Some(error));
+        self.disconnect();
     }
 }

@@ -153,6 +153,18 @@ fn acked_records_survive_daemon_kills() {
 }
 
 #[test]
+fn the_largest_record_is_stored() {
+    let daemon = Daemon::start("largest", "discard");
+    let (report, outcomes) = std::sync::mpsc::channel();
+    let mut p = Producer::new(ProducerOptions::new(daemon.socket()), move |o| report.send(o.result.is_ok()).unwrap());
+    p.send(&vec![b'x'; weir::codec::MAX_PAYLOAD], ()).unwrap();
+    p.send(b"x", ()).unwrap();
+    assert!(matches!(p.resume("late", 0), Err(weir::Error::Invalid(_))));
+    drop(p);
+    assert_eq!(outcomes.try_iter().collect::<Vec<_>>(), [true, true]);
+}
+
+#[test]
 fn speed() {
     const TIME: Duration = Duration::from_millis(600);
     let daemon = Daemon::start("speed", "discard");

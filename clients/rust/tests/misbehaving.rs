@@ -48,9 +48,18 @@ struct Server {
     thread: Option<JoinHandle<()>>,
 }
 
-fn read_request(s: &mut UnixStream) -> bool {
+const PUSH_NUMBERED: u8 = 0xf0;
+
+/// Refuses numbered pushes as an old daemon does, and does not count their connection. The scenarios of
+/// `conformance client` test those.
+fn read_request(s: &mut UnixStream, count: &AtomicUsize) -> bool {
     let mut head = [0; codec::HEADER_LEN];
     if s.read_exact(&mut head).is_err() {
+        return false;
+    }
+    if head[5] == PUSH_NUMBERED {
+        drop(s.write_all(&frame(Type::Nack, &[0x08])));
+        count.fetch_sub(1, Ordering::Relaxed);
         return false;
     }
     let Ok(h) = codec::parse_header(&head) else { return false };
@@ -74,7 +83,7 @@ impl Server {
             while answers.peek().is_some() {
                 let (mut s, _) = listener.accept().unwrap();
                 count.fetch_add(1, Ordering::Relaxed);
-                while answers.peek().is_some() && read_request(&mut s) {
+                while answers.peek().is_some() && read_request(&mut s, &count) {
                     match answers.next().unwrap() {
                         Answer::Bytes(b) => drop(s.write_all(&b)),
                         Answer::Last(b) => {
@@ -82,7 +91,7 @@ impl Server {
                             break;
                         }
                         Answer::Late(b) => {
-                            if !read_request(&mut s) {
+                            if !read_request(&mut s, &count) {
                                 break;
                             }
                             drop(s.write_all(&b));

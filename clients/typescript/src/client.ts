@@ -19,6 +19,12 @@ export interface CallOptions {
 /** Connects a new client, and makes its calls fail at once while the daemon is down. Internal. */
 export let connectOnce: (client: Client) => Promise<boolean>;
 
+/** Sends any request. Internal. */
+export let call: <T>(client: Client, request: Request<T>, signal: AbortSignal | undefined) => Promise<T>;
+
+/** Returns how many connections a client has opened. Internal. */
+export let connections: (client: Client) => number;
+
 /** Options for a Client. */
 export interface ClientOptions {
   /** The daemon's socket; default WEIR_SOCKET, else weir-data/weir.sock. */
@@ -41,8 +47,11 @@ export class Client {
   #link: Link | undefined;
   #closed = false;
   #patient = true; // retry connecting
+  #connections = 0;
 
   static {
+    call = (client, request, signal) => client.#call(request, signal);
+    connections = (client) => client.#connections;
     connectOnce = async (client) => {
       client.#patient = false;
       await client.#mutex.acquire();
@@ -131,7 +140,9 @@ export class Client {
   async #connect(deadline: number, signal?: AbortSignal): Promise<Link> {
     for (;;) {
       try {
-        return new Link(await Connection.open(this.#path, deadline - performance.now(), signal));
+        const link = new Link(await Connection.open(this.#path, deadline - performance.now(), signal));
+        this.#connections++;
+        return link;
       } catch (error) {
         const cause = (error as Error).cause as NodeJS.ErrnoException | undefined;
         // A certificate file that is missing gives ENOENT too.

@@ -57,13 +57,16 @@ export const MessageType = {
   AckTracked: 7,
   PushBatch: 8,
   AckBatch: 9,
+  PushNumbered: 0xf0,
+  Progress: 0xf1,
 } as const;
 export type MessageType = (typeof MessageType)[keyof typeof MessageType];
 export type RequestType =
   | typeof MessageType.Push
   | typeof MessageType.HealthCheck
   | typeof MessageType.PushTracked
-  | typeof MessageType.PushBatch;
+  | typeof MessageType.PushBatch
+  | typeof MessageType.PushNumbered;
 
 /** Why a daemon refused a frame. 0x0A is never assigned. */
 export const Reason = {
@@ -79,6 +82,7 @@ export const Reason = {
   BadBatchFraming: 0x0b,
 } as const;
 
+const types = new Set<number>(Object.values(MessageType));
 const reasonNames = new Map<number, string>(Object.entries(Reason).map(([name, reason]) => [reason, name]));
 
 /** Whether the protocol assigns a meaning to the byte. */
@@ -102,6 +106,7 @@ export const REPLY_TO: Record<RequestType, MessageType> = {
   [MessageType.HealthCheck]: MessageType.HealthCheckResponse,
   [MessageType.PushTracked]: MessageType.AckTracked,
   [MessageType.PushBatch]: MessageType.AckBatch,
+  [MessageType.PushNumbered]: MessageType.Progress,
 };
 
 /** Returns the maximum payload size for a reply of this type. */
@@ -113,6 +118,8 @@ export function maxReplyBytes(type: MessageType): number {
       return COORDINATE_FIXED_BYTES + MAX_SEGMENT_BYTES;
     case MessageType.AckBatch:
       return BATCH_PREFIX_BYTES + MAX_BATCH_RECORDS / 8;
+    case MessageType.Progress:
+      return 10;
   }
   return 0;
 }
@@ -193,7 +200,7 @@ export function decodeHeader(bytes: Uint8Array): Header {
   if (version !== WIRE_VERSION) throw new DecodeError("VersionMismatch", version);
   if (crc32(head.subarray(0, 12)) !== head.readUInt32LE(12)) throw new DecodeError("HeaderCrcMismatch");
   const type = head[5]!;
-  if (type < MessageType.Push || type > MessageType.AckBatch) throw new DecodeError("UnknownMessageType");
+  if (!types.has(type)) throw new DecodeError("UnknownMessageType");
   const durability = head[6] === RETIRED_DURABILITY ? Durability.Durable : head[6]!;
   if (!isDurability(durability)) throw new DecodeError("UnknownDurability");
   if (head[7] !== 0) throw new DecodeError("ReservedFlagsSet");
@@ -256,6 +263,26 @@ export function batchBytes(records: readonly Uint8Array[]): number {
 export function encodePushBatch(durability: number, records: readonly Uint8Array[]): Buffer {
   const frame = startFrame(MessageType.PushBatch, durability, batchBytes(records));
   writeBatch(frame, HEADER_BYTES, records);
+  return endFrame(frame);
+}
+
+/** What precedes the batch in a PushNumbered. */
+export interface Numbering {
+  /** 16 bytes. */
+  token: Uint8Array;
+  name: Uint8Array;
+  flags: number;
+  first: bigint;
+}
+
+/** Encodes a PushNumbered frame. Without records, it is a question. */
+export function encodePushNumbered(durability: number, n: Numbering, records: readonly Uint8Array[]): Buffer {
+  const prefix = 27 + n.name.length;
+  const frame = startFrame(MessageType.PushNumbered, durability, prefix + (records.length && batchBytes(records)));
+  frame.set([BODY_VERSION, n.flags], HEADER_BYTES);
+  frame.set(n.token, HEADER_BYTES + 2);
+  frame.set(n.name, frame.writeUInt8(n.name.length, frame.writeBigUInt64LE(n.first, HEADER_BYTES + 18)));
+  if (records.length > 0) writeBatch(frame, HEADER_BYTES + prefix, records);
   return endFrame(frame);
 }
 

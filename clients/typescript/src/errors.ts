@@ -5,7 +5,7 @@ import { Reason, WIRE_VERSION, hexByte, reasonName } from "./codec.js";
  *
  * - "acked": it is stored with the requested durability.
  * - "refused": it is not stored, and resending will not help.
- * - "unknown": it may or may not be stored. Resend it and expect a possible duplicate.
+ * - "unknown": it may or may not be stored. Sending it again can store it twice.
  */
 export type State = "acked" | "refused" | "unknown";
 
@@ -106,6 +106,9 @@ export class UnknownReasonError extends UnknownOutcomeError {
     this.reasonName = hexByte(reason);
   }
 }
+
+/** Another producer has resumed under this one's name, so this one has stopped. */
+export class FencedError extends UnknownOutcomeError {}
 
 /** The client or producer is closed; the record was not sent. */
 export class ClosedError extends WeirError {}

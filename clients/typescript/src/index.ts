@@ -4,9 +4,9 @@
  * Client sends one frame at a time and resolves with the reply. Producer keeps many records in
  * flight on one connection, reconnects automatically, and reports each record's outcome.
  *
- * Delivery is at least once. A record in state "unknown" may or may not be stored: resend it and
- * expect a possible duplicate. A connection is never reused after an error or a timeout, because a
- * late reply could be matched to the wrong request.
+ * A producer resends by itself, and weir stores each of its records once. A record in state
+ * "unknown" may or may not be stored. A connection is never reused after an error or a timeout,
+ * because a late reply could be matched to the wrong request.
  *
  * @packageDocumentation
  */
@@ -18,6 +18,7 @@ export { Durability, Reason, keyOf, type Coordinate } from "./codec.js";
 export {
   ClosedError,
   ConnectError,
+  FencedError,
   ProtocolError,
   RefusedError,
   TimedOutError,

@@ -1,10 +1,10 @@
 /** The parts that the pino transport and destination share. See docs/clients.md, "Log handlers". */
 
-import { writeSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Client, connectOnce } from "./client.js";
-import { Durability } from "./codec.js";
-import { WeirError } from "./errors.js";
+import { Client, call, connectOnce, connections } from "./client.js";
+import { Durability, MessageType } from "./codec.js";
+import { UnknownOutcomeError, WeirError } from "./errors.js";
+import { Writer, complain } from "./writer.js";
 
 const BATCH_RECORDS = 512;
 const FIRST_PAUSE_MS = 50;
@@ -17,14 +17,7 @@ export const DEFAULT_CLOSE_MS = 5_000;
 /** pino's number for the level fatal. */
 export const FATAL = 60;
 
-/** Writes to standard error at once. In a worker, process.stderr needs the main thread's event loop. */
-export function complain(text: string): void {
-  try {
-    writeSync(2, `weir: ${text}\n`);
-  } catch {
-    // There is nowhere else to say it.
-  }
-}
+export { complain };
 
 /** Reports dropped lines on standard error, at most once a second unless print is called. */
 export class Losses {
@@ -62,6 +55,8 @@ export class Sender {
   readonly #client: Client;
   readonly #progress: Progress;
   readonly #stop = new AbortController();
+  readonly #writer = new Writer();
+  #oldConnection = -1; // up to this one of the client's, the daemon lacks numbered pushes
   #queue: Buffer[] = [];
   #unnoticed = 0; // drops not yet reported in a record
   #connected = false; // the first connect was tried
@@ -139,13 +134,15 @@ export class Sender {
     const signal = this.#stop.signal;
     for (let pause = FIRST_PAUSE_MS; batch.length > 0; pause = Math.min(2 * pause, MAX_PAUSE_MS)) {
       try {
-        const acked = await this.#client.pushBatch(batch, Durability.Durable, { signal });
-        batch = batch.filter((_, i) => !acked[i]);
+        batch = await this.#attempt(batch, signal);
         if (batch.length === 0) break;
       } catch (error) {
         if (!(error instanceof WeirError)) throw error;
         if (error.state === "refused") {
-          if (batch.length === 1) return 1;
+          if (batch.length === 1) {
+            this.#writer.settled++;
+            return 1;
+          }
           const half = batch.length >> 1;
           return (await this.#push(batch.slice(0, half))) + (await this.#push(batch.slice(half)));
         }
@@ -157,5 +154,26 @@ export class Sender {
       await sleep(pause, undefined, { signal });
     }
     return 0;
+  }
+
+  /** Pushes the lines once, and returns those that are not acked. */
+  async #attempt(batch: Buffer[], signal: AbortSignal): Promise<Buffer[]> {
+    const writer = this.#writer;
+    if (connections(this.#client) > this.#oldConnection) {
+      const frame = writer.frame(Durability.Durable, 0, batch);
+      const parse = (reply: Uint8Array) => writer.check(reply, batch.length);
+      try {
+        await call(this.#client, { frame, sent: MessageType.PushNumbered, parse }, signal);
+        writer.settled += batch.length;
+        return [];
+      } catch (error) {
+        if (error instanceof UnknownOutcomeError) writer.unanswered = writer.settled + batch.length;
+        if (!(error instanceof WeirError) || !writer.fallsBack(error)) throw error;
+      }
+      this.#oldConnection = connections(this.#client) + 1;
+      writer.settled += BATCH_RECORDS; // some of these numbers may be stored, so other lines must not get them
+    }
+    const acked = await this.#client.pushBatch(batch, Durability.Durable, { signal });
+    return batch.filter((_, i) => !acked[i]);
   }
 }

@@ -1,57 +1,87 @@
 /** Tracks a producer's queued and in-flight records, without I/O. */
 
-import { MessageType } from "./codec.js";
-import { ProtocolError, RefusedError, TransientError, UnknownReasonError, type Outcome,
-  type WeirError } from "./errors.js";
+import { HEADER_BYTES, MessageType, Reason, TRAILER_BYTES } from "./codec.js";
+import { DEFAULT_TIMEOUT_MS } from "./connection.js";
+import { FencedError, ProtocolError, RefusedError, TransientError, UnknownOutcomeError, UnknownReasonError,
+  type Outcome, type WeirError } from "./errors.js";
 import { ReplyBuffer } from "./exchange.js";
+import { Writer } from "./writer.js";
 
 /** Receives a record's outcome. Anything it throws becomes an uncaught exception. */
 export type Report = (outcome: Outcome) => void;
 
 /** The maximum size of a coalesced write. A larger frame is sent alone. */
 const CHUNK_BYTES = 64 * 1024;
+const BATCH_RECORDS = 128;
+const DURABILITY_AT = 6; // in a frame
 const ACKED: Outcome = Object.freeze({ state: "acked" });
 
 interface Entry {
+  /** A Push. */
   readonly frame: Buffer;
   readonly report: Report;
-  /** Once in flight: the stream offset that completed writes must reach before an ack is valid. */
-  minWritten: number;
+}
+
+/** A frame that awaits its reply. */
+interface Flight {
+  readonly records: number;
+  readonly numbered: boolean;
+  /** The stream offset that completed writes must reach before an ack is valid. */
+  readonly minWritten: number;
 }
 
 /**
  * A FIFO of records, whose outcomes are reported in the same order. A record is queued until
- * nextChunk returns its frame, and in flight after that.
+ * nextChunk returns it, and in flight after that. See docs/wire.md, "What a producer does".
  */
 export class Pipeline {
+  readonly writer = new Writer();
+  /** Set once the producer has stopped for good. */
+  fenced: FencedError | undefined;
   readonly #maxRecords: number;
   readonly #maxBytes: number;
-  readonly #waiting = new Fifo<Entry>();
-  readonly #inFlight = new Fifo<Entry>();
-  #dequeued = 0; // frame bytes dequeued on this connection
+  readonly #resendMs: number;
+  readonly #records = new Fifo<Entry>();
   #bytes = 0; // total size of the unsettled frames
+  #batchRecords = BATCH_RECORDS; // lowered when the daemon refuses a batch
+  #attempted = 0; // records up to this number were written, and may be stored
+  #oversized = 0; // the number of a record that may fit only a plain Push
+  #failingSince: number | undefined; // unset after an ack, and while the daemon is down
+  // The state of the connection.
+  #flights = new Fifo<Flight>();
+  #inFlight = 0;
+  #dequeued = 0; // bytes
   #replies = new ReplyBuffer();
-  #progressed = false; // a record was acked or refused on this connection
+  #progressed = false; // a record was acked or refused
+  #ending: "refusal" | "fallback" | undefined;
 
-  /** Holds up to maxRecords frames totaling maxBytes, or a single larger frame. */
-  constructor(maxRecords: number, maxBytes: number) {
+  /**
+   * Holds up to maxRecords frames totaling maxBytes, or a single larger frame. It resends records to
+   * a daemon that is up for resendMs.
+   */
+  constructor(maxRecords: number, maxBytes: number, resendMs = DEFAULT_TIMEOUT_MS) {
     this.#maxRecords = Math.max(1, maxRecords);
     this.#maxBytes = maxBytes;
+    this.#resendMs = resendMs;
   }
 
   /** The number of records without an outcome. */
   get length(): number {
-    return this.#waiting.length + this.#inFlight.length;
+    return this.#records.length;
   }
 
-  /** The number of queued records. */
+  /**
+   * The number of queued records that may be written. After a failure, or if a refusal is likely, one
+   * frame is in flight: Node discards a Nack that it has not read when a further write fails.
+   */
   get waiting(): number {
-    return this.#waiting.length;
+    const probing = this.#failingSince !== undefined || this.#oversized === this.writer.settled + 1;
+    return probing && this.#inFlight > 0 ? 0 : this.#records.length - this.#inFlight;
   }
 
   /** The number of records in flight. */
   get inFlight(): number {
-    return this.#inFlight.length;
+    return this.#inFlight;
   }
 
   /** Whether a frame of that length may be added. */
@@ -62,7 +92,8 @@ export class Pipeline {
   }
 
   add(frame: Buffer, report: Report): void {
-    this.#waiting.push({ frame, report, minWritten: 0 });
+    if (this.length === 0) this.#failingSince = undefined;
+    this.#records.push({ frame, report });
     this.#bytes += frame.length;
   }
 
@@ -71,80 +102,147 @@ export class Pipeline {
    * queued. Pass the result to a single write call: completion is tracked per chunk.
    */
   nextChunk(): Buffer {
-    const frames: Buffer[] = [];
-    let size = 0;
-    let last: Entry | undefined;
-    for (let next = this.#waiting.first; next !== undefined; next = this.#waiting.first) {
-      if (size > 0 && size + next.frame.length > CHUNK_BYTES) break;
-      this.#waiting.shift();
-      frames.push(next.frame);
-      size += next.frame.length;
-      next.minWritten = this.#dequeued; // may be acked before the rest of the chunk is written
-      this.#inFlight.push(next);
-      last = next;
+    const ahead = this.#inFlight;
+    const oversized = this.writer.settled + ahead + 1 === this.#oversized;
+    const frames = [this.#records.at(ahead)!.frame];
+    const durability = frames[0]![DURABILITY_AT]!;
+    for (let size = frames[0]!.length; !oversized && frames.length < this.#batchRecords; ) {
+      const next = this.#records.at(ahead + frames.length)?.frame;
+      if (next === undefined || next[DURABILITY_AT] !== durability || (size += next.length) > CHUNK_BYTES) break;
+      frames.push(next);
     }
-    this.#dequeued += size;
-    if (last !== undefined) last.minWritten = this.#dequeued;
-    return frames.length === 1 ? frames[0]! : Buffer.concat(frames, size);
+    const numbered = this.writer.numbers() && !oversized;
+    const chunk = numbered
+      ? this.writer.frame(durability, ahead, frames.map((frame) => frame.subarray(HEADER_BYTES, -TRAILER_BYTES)))
+      : Buffer.concat(frames);
+    // A plain Push may be acked before the rest of the chunk is written.
+    const early = numbered ? 0 : frames.length - 1;
+    for (let i = 0; i < early; i++) this.#flights.push({ records: 1, numbered, minWritten: this.#dequeued });
+    this.#dequeued += chunk.length;
+    this.#flights.push({ records: frames.length - early, numbered, minWritten: this.#dequeued });
+    this.#inFlight += frames.length;
+    return chunk;
   }
 
   /**
-   * Settles a record for each reply in chunk. unwritten is the size of the writes that have not
-   * completed. Returns an error if the connection must be closed; lost then settles the records
+   * Settles the records of each reply in chunk. unwritten is the size of the writes that have not
+   * completed. Returns an error if the connection must be closed; lost then deals with the records
    * still in flight.
    */
   received(chunk: Buffer, unwritten: number): WeirError | undefined {
     const wrote = this.#dequeued - unwritten;
     this.#replies.feed(chunk);
-    for (let entry = this.#inFlight.first; entry !== undefined; entry = this.#inFlight.first) {
+    for (let flight = this.#flights.first; flight !== undefined; flight = this.#flights.first) {
       try {
-        if (this.#replies.next(MessageType.Push) === undefined) return undefined;
-      } catch (caught) {
-        const error = caught as WeirError;
-        const refused = error instanceof RefusedError || error instanceof UnknownReasonError;
-        if (refused || error instanceof TransientError) this.#settle({ state: error.state, error });
-        if (error instanceof TransientError) continue;
-        this.#progressed ||= refused;
-        return error;
+        const reply = this.#replies.next(flight.numbered ? MessageType.PushNumbered : MessageType.Push);
+        if (reply === undefined) return undefined;
+        if (flight.minWritten > wrote) return new ProtocolError("UnexpectedReply", "the frame was not fully written");
+        if (flight.numbered) this.writer.check(reply, flight.records);
+      } catch (error) {
+        if (this.#failed(flight, error as WeirError)) return error as WeirError;
+        continue;
       }
-      if (entry.minWritten > wrote) return new ProtocolError("UnexpectedReply", "the frame was not fully written");
       this.#progressed = true;
-      this.#settle(ACKED);
+      this.#failingSince = undefined;
+      this.#land(ACKED);
     }
     return this.#replies.length > 0 ? new ProtocolError("UnexpectedReply", "no request is in flight") : undefined;
   }
 
+  /** Handles a reply that is no ack. Returns whether it ends the connection. */
+  #failed({ numbered, records }: Flight, error: WeirError): boolean {
+    if (error instanceof FencedError) {
+      this.fenced = error;
+    } else if (numbered && this.writer.fallsBack(error)) {
+      this.#ending = "fallback";
+    } else if (error instanceof RefusedError) {
+      this.#ending = "refusal";
+      const tooLarge = numbered && error.reason === Reason.PayloadTooLarge;
+      this.#batchRecords = tooLarge && records > 1 ? records >> 1 : BATCH_RECORDS;
+      if (!tooLarge || (records === 1 && this.writer.named)) this.#land({ state: error.state, error });
+      else if (records === 1) this.#oversized = this.writer.settled + 1;
+    } else if (!numbered && !this.writer.named) {
+      if (error instanceof TransientError || error instanceof UnknownReasonError) {
+        this.#progressed ||= error instanceof UnknownReasonError;
+        this.#land({ state: error.state, error });
+      }
+      return !(error instanceof TransientError);
+    }
+    return true;
+  }
+
   /**
-   * Handles a closed connection: records in flight become unknown, and queued records stay queued.
-   * Returns whether any record was acked or refused on the connection.
+   * Handles a closed connection: records in flight are queued again, or become unknown. Returns
+   * whether to reconnect at once.
    */
   lost(error: WeirError): boolean {
-    const progressed = this.#progressed;
-    this.#dequeued = 0;
+    if (this.#ending === undefined) {
+      const last = this.writer.settled + this.#inFlight;
+      this.#attempted = Math.max(this.#attempted, last);
+      if (!(error instanceof TransientError)) this.writer.unanswered = Math.max(this.writer.unanswered, last);
+    }
+    const givenUp = this.#givenUp();
+    const progressed = this.#progressed || this.#ending !== undefined;
+    this.writer.old = this.#ending === "fallback";
+    if (this.writer.old) this.#failingSince = undefined;
+    this.#flights = new Fifo();
+    this.#inFlight = this.#dequeued = 0;
     this.#replies = new ReplyBuffer();
     this.#progressed = false;
-    while (this.#inFlight.length > 0) this.#settle({ state: "unknown", error });
+    this.#ending = undefined;
+    this.#settle(givenUp, { state: "unknown", error });
     return progressed;
   }
 
-  /** Fails all queued records with error. */
+  /** Returns how many of the oldest records are not to be sent again. */
+  #givenUp(): number {
+    const oldest = this.#flights.first;
+    if (this.fenced !== undefined) return this.length;
+    if (oldest === undefined || this.#ending === "fallback") return 0;
+    // A second copy of a plain Push would be stored too.
+    if (!oldest.numbered && !this.writer.named) return this.writer.numbers() ? 1 : this.#inFlight;
+    if (this.#ending === "refusal") return 0; // the daemon has not read the later frames
+    const first = this.#failingSince === undefined;
+    this.#failingSince ??= performance.now();
+    if (first || this.writer.named || performance.now() - this.#failingSince < this.#resendMs) return 0;
+    this.#progressed = true;
+    return this.#inFlight;
+  }
+
+  /** Notes that connecting failed. */
+  unreachable(): void {
+    this.#failingSince = undefined;
+    this.writer.old = false;
+  }
+
+  /** Fails all records with error, except that those which may be stored say so. */
   abandon(error: WeirError): void {
-    while (this.#waiting.length > 0) this.#runCallback(this.#waiting.shift()!, { state: "unknown", error });
+    const unanswered = new UnknownOutcomeError("the producer was closed before the reply arrived");
+    this.#settle(this.#attempted - this.writer.settled, { state: "unknown", error: unanswered });
+    this.#settle(this.length, { state: "unknown", error });
   }
 
-  #settle(outcome: Outcome): void {
-    this.#runCallback(this.#inFlight.shift()!, outcome);
+  /** Settles the oldest frame in flight. */
+  #land(outcome: Outcome): void {
+    const { records } = this.#flights.shift()!;
+    this.#inFlight -= records;
+    this.#settle(records, outcome);
   }
 
-  #runCallback(entry: Entry, outcome: Outcome): void {
-    this.#bytes -= entry.frame.length;
-    try {
-      entry.report(outcome);
-    } catch (error) {
-      // Surface the callback's error without affecting other records.
-      queueMicrotask(() => {
-        throw error;
-      });
+  #settle(records: number, outcome: Outcome): void {
+    // A callback may send, which needs the counts to agree.
+    const entries = Array.from({ length: Math.max(0, records) }, () => this.#records.shift()!);
+    this.writer.settled += entries.length;
+    for (const entry of entries) {
+      this.#bytes -= entry.frame.length;
+      try {
+        entry.report(outcome);
+      } catch (error) {
+        // Surface the callback's error without affecting other records.
+        queueMicrotask(() => {
+          throw error;
+        });
+      }
     }
   }
 }
@@ -160,6 +258,10 @@ export class Fifo<T> {
 
   get first(): T | undefined {
     return this.#items[this.#head];
+  }
+
+  at(index: number): T | undefined {
+    return this.#items[this.#head + index];
   }
 
   push(item: T): void {

@@ -1,4 +1,4 @@
-import type { CallOptions } from "./client.js";
+import { Client, call, type CallOptions } from "./client.js";
 import { Durability } from "./codec.js";
 import { Connection, DEFAULT_TIMEOUT_MS, polled, socketPath, type Receiver } from "./connection.js";
 import { ClosedError, TimedOutError, TransientError, UnknownOutcomeError, type WeirError } from "./errors.js";
@@ -38,10 +38,11 @@ export interface ProducerOptions {
 /**
  * Pipelines records, reports their outcomes in order, and reconnects with exponential backoff.
  *
- * The callback of every accepted record runs exactly once. When a connection closes, the records in
- * flight are unknown and the caller must resend them. Unwritten records stay queued for the next
- * connection. Records sent in the same event loop iteration are written together. A producer must
- * be closed.
+ * The callback of every accepted record runs exactly once. The producer numbers its records and
+ * resends those without a reply, and weir stores each once. A record is unknown only at close, after
+ * a daemon that is up has not acked it for timeoutMs, or if the daemon is too old for numbered
+ * records. Records sent in the same event loop iteration are written together. A producer must be
+ * closed.
  */
 export class Producer {
   readonly #path: string;
@@ -60,12 +61,34 @@ export class Producer {
     this.#path = socketPath(options.path);
     this.#timeoutMs = options.timeoutMs ?? DEFAULT_TIMEOUT_MS;
     this.#waitingRoom = options.waitingBytes ?? 64 * 1024 * 1024;
-    this.#pipeline = new Pipeline(options.inFlight ?? 256, options.inFlightBytes ?? 8 * 1024 * 1024);
+    this.#pipeline = new Pipeline(options.inFlight ?? 256, options.inFlightBytes ?? 8 * 1024 * 1024, this.#timeoutMs);
     this.#backoff = new Backoff(
       options.minBackoffMs ?? 50,
       options.maxBackoffMs ?? 5_000,
       options.jitter ?? Math.random,
     );
+  }
+
+  /**
+   * Names the producer, and resolves with the number of the last record that weir has under that
+   * name, or atLeast if that is higher. The next send gets the following number, so await this before
+   * the first. name has 1 to 255 bytes. An earlier producer of that name gets a FencedError. A named
+   * producer resends until it is closed. Rejects as Client.push does.
+   */
+  async resume(name: string, atLeast = 0, options?: CallOptions): Promise<number> {
+    const writer = this.#pipeline.writer;
+    const checkUnused = () => {
+      if (writer.named || writer.settled + this.#pipeline.length > 0) {
+        throw new TypeError("weir: the producer is in use; call resume once, before send");
+      }
+    };
+    checkUnused();
+    const question = writer.question(name, atLeast);
+    const client = new Client({ path: this.#path, timeoutMs: this.#timeoutMs });
+    const last = await call(client, question, options?.signal).finally(() => client.close());
+    checkUnused();
+    writer.resume(name, last);
+    return last;
   }
 
   /**
@@ -82,6 +105,7 @@ export class Producer {
   ): Promise<void> {
     options?.signal?.throwIfAborted();
     const frame = pushFrame(bytesOf(payload), durability);
+    if (this.#pipeline.fenced !== undefined) throw this.#pipeline.fenced;
     if (this.#closed) throw new ClosedError("the producer is closed");
     if (this.#senders.length > 0 || !this.#pipeline.hasCapacity(frame.length)) {
       return this.#wait(frame, report, options?.signal);
@@ -173,6 +197,7 @@ export class Producer {
       if (this.#closed) this.#session.end(new ClosedError("the producer is closed"));
     } catch {
       // Connect errors are not reported: queued records wait for the next attempt.
+      this.#pipeline.unreachable();
       pause = this.#backoff.after(false);
     } finally {
       this.#pumping = false;
@@ -195,6 +220,8 @@ export class Producer {
 
   /** Admits blocked senders, and resolves pending flushes once the pipeline is empty. */
   #settled(): void {
+    const fenced = this.#pipeline.fenced;
+    while (fenced !== undefined && this.#senders.length > 0) this.#senders.shift()!.refused(fenced);
     for (let next = this.#senders.first; next !== undefined; next = this.#senders.first) {
       const frame = next.frame;
       if (frame !== undefined && !this.#pipeline.hasCapacity(frame.length)) break;
@@ -268,8 +295,10 @@ class Session implements Receiver {
     this.#deadline = performance.now() + this.timeoutMs;
     const error = this.pipeline.received(chunk, this.connection.unwritten);
     this.#idle = this.pipeline.inFlight === 0;
-    if (error === undefined) this.owner.settled();
-    else if (error instanceof UnknownOutcomeError) this.end(error);
+    if (error === undefined) {
+      if (this.pipeline.waiting > 0) this.write();
+      this.owner.settled();
+    } else if (error.state === "unknown") this.end(error);
     else this.end(new UnknownOutcomeError(`the daemon closed after an earlier record: ${error.message}`,
       { cause: error }));
   }

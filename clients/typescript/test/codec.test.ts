@@ -22,7 +22,7 @@ const codes = JSON.parse(
 const byNumber = (list: Code[]) => Object.fromEntries(list.map(({ name, number }) => [name, number]));
 
 test("types, reasons and durabilities", () => {
-  assert.deepEqual({ ...MessageType }, byNumber(codes.types));
+  assert.deepEqual({ ...MessageType }, { ...byNumber(codes.types), PushNumbered: 0xf0, Progress: 0xf1 });
   assert.deepEqual({ ...Reason }, byNumber(codes.reasons));
   assert.deepEqual({ ...Durability }, byNumber(codes.durabilities.filter((d) => d.written)));
   for (const { number, name } of codes.reasons) assert.equal(codec.reasonName(number), name);

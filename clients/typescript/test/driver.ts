@@ -1,9 +1,12 @@
-/** The driver for `conformance client`. With the argument "transport", it logs through the transport. */
+/**
+ * The driver for `conformance client`. With the argument "transport", it logs through the transport.
+ * With "once NAME COUNT", it is the program for `make once`.
+ */
 
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { pino, type Logger } from "pino";
-import { Client, Producer, type WeirError } from "../src/index.js";
+import { Client, FencedError, Producer, type WeirError } from "../src/index.js";
 import { Destination } from "../src/pino.js";
 
 const transport = process.argv[2] === "transport";
@@ -17,11 +20,30 @@ function log(count: string): void {
   for (let i = 0; i < Number(count); i++) logger.info(`event ${++events}`);
 }
 
+/** Asks until the daemon answers or refuses. */
+function resume(name: string, atLeast: string): Promise<string> {
+  return producer!.resume(name, Number(atLeast))
+    .then(String, (error: WeirError) => (error.state === "unknown" ? resume(name, atLeast) : "refused"));
+}
+
+if (process.argv[2] === "once") {
+  const [name = "", count] = process.argv.slice(3);
+  producer = new Producer();
+  const last = Number(await resume(name, "0"));
+  for (let n = last + 1; n <= Number(count); n++) {
+    await producer.send(`${name} ${n}`, ({ error }) => error && process.exit(1));
+  }
+  await producer.flush();
+  process.exit(Number.isNaN(last) ? 1 : 0);
+}
+
 const commands: Record<string, (a: string, b: string) => unknown> = {
   client: (ms) => void (client = new Client({ timeoutMs: Number(ms) })),
   push: (text) => client!.push(text).then(() => "acked", (error: WeirError) => error.state),
   producer: (ms) => void (producer = new Producer({ timeoutMs: Number(ms) })),
-  send: (text) => producer!.send(text, ({ state }) => void outcomes.push(`${text}=${state}`)),
+  resume,
+  send: (text) => producer!.send(text, ({ state }) => void outcomes.push(`${text}=${state}`))
+    .catch((error: WeirError) => (error instanceof FencedError ? "fenced" : error.message)),
   flush: () => producer!.flush().then(() => outcomes.splice(0).join(" ")),
   logger(bytes, ms) {
     const options = { queueBytes: Number(bytes), closeTimeoutMs: Number(ms) };

@@ -79,6 +79,7 @@ test("every acked record arrives", () =>
     });
     const ids = daemon.ids();
     assert.equal(ledger.refused, 0);
+    assert.deepEqual([...ids].filter(([payload, all]) => payload.startsWith("producer") && new Set(all).size > 1), []);
     for (const kind of ["producer", "call"]) assert.ok([...ledger.acked].some((payload) => payload.startsWith(kind)));
     // The key of a tracked push is the id that is delivered.
     for (const [payload, key] of ledger.keys) assert.ok(ids.get(payload)?.includes(key), payload);

@@ -1,4 +1,7 @@
-/** Producer tests: outcomes are correct and in order, whatever the server does. */
+/**
+ * Producer tests with plain pushes, as for an old daemon: outcomes are correct and in order. The
+ * scenarios of `conformance client` test numbered pushes.
+ */
 
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -10,7 +13,10 @@ import * as weir from "../src/index.js";
 import { BUFFERED, Producer, Reason, type Outcome, type ProducerOptions, type State } from "../src/index.js";
 import { pushFrame } from "../src/exchange.js";
 import { Backoff, Pipeline } from "../src/pipeline.js";
+import { Writer } from "../src/writer.js";
 import { ACK, Latch, Server, WATCHDOG_MS, acking, nack, replying, type Frame, type Handler } from "./fake.js";
+
+Writer.prototype.numbers = () => false;
 
 /** Collects outcomes in the order they are reported. */
 class Tally {

@@ -2,6 +2,8 @@ package behaviour
 
 import (
 	"bufio"
+	"context"
+	"errors"
 	"io"
 	"net"
 	"slices"
@@ -14,7 +16,7 @@ import (
 // slowDelay is longer than the 100 ms that a log call waits for room by default.
 const slowDelay = 120 * time.Millisecond
 
-// daemon is the scripted daemon. It knows every request but PushTracked, and stores each text once.
+// daemon is the scripted daemon. It knows every request but PushTracked.
 type daemon struct {
 	path     string
 	released chan struct{} // closed to send the reply to "late"
@@ -25,15 +27,19 @@ type daemon struct {
 	listener   net.Listener // nil while stopped
 	conns      []net.Conn
 	slow, full bool
+	old        bool // it lacks numbered pushes
+	lose       bool // it closes the connection instead of sending the next ack
+	nacks      int  // sent because of full or "nack"
+	writers    writers
 	seen       map[string]bool
-	stored     map[string]bool
+	stored     []string
 	changed    chan struct{} // closed and replaced after each request
 }
 
 func newDaemon(path string) *daemon {
 	d := &daemon{
 		path: path, released: make(chan struct{}), changed: make(chan struct{}),
-		seen: map[string]bool{}, stored: map[string]bool{},
+		seen: map[string]bool{}, writers: writers{},
 	}
 	d.release = sync.OnceFunc(func() { close(d.released) })
 	return d
@@ -97,9 +103,14 @@ func (d *daemon) serve(conn net.Conn) {
 			return
 		}
 		d.mu.Lock()
-		slow, late := d.slow && len(r.records) > 0, slices.Contains(r.records, "late") && !d.seen["late"]
-		d.seen["late"] = d.seen["late"] || late
+		slow, late, ahead := d.slow && len(r.records) > 0, d.firstLocked(r, "late"), d.firstLocked(r, "ahead")
+		d.signalLocked()
 		d.mu.Unlock()
+		if ahead {
+			_, _ = in.Peek(1) // the next read fails too
+			_, _ = conn.Write(frame.AppendNack(nil, frame.InternalError))
+			continue
+		}
 		if late {
 			<-d.released
 		}
@@ -118,7 +129,7 @@ func (d *daemon) serve(conn net.Conn) {
 type request struct {
 	kind    frame.Type
 	records []string
-	last    uint64 // the number of the last record of a PushNumbered
+	frame.Numbering
 }
 
 func readRequest(in io.Reader) (request, error) {
@@ -135,7 +146,6 @@ func readRequest(in io.Reader) (request, error) {
 		return request{}, err
 	}
 	r := request{kind: h.Type}
-	var n frame.Numbering
 	_, payload, err := frame.Parse(b, frame.MaxPayloadBytes)
 	switch {
 	case err != nil, h.Type == frame.HealthCheck:
@@ -144,7 +154,7 @@ func readRequest(in io.Reader) (request, error) {
 		r.records = []string{string(payload)}
 		return r, nil
 	case h.Type == frame.PushNumbered:
-		if n, payload, err = frame.ParseNumbering(payload); err != nil || n.First == 0 {
+		if r.Numbering, payload, err = frame.ParseNumbering(payload); err != nil || r.First == 0 {
 			return r, err
 		}
 	case h.Type != frame.PushBatch:
@@ -154,7 +164,6 @@ func readRequest(in io.Reader) (request, error) {
 	for _, record := range batch {
 		r.records = append(r.records, string(record))
 	}
-	r.last = n.First + uint64(len(batch)) - 1
 	return r, err
 }
 
@@ -163,12 +172,25 @@ func (d *daemon) store(r request) ([]byte, bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	reply, stored, open := d.answerLocked(r)
-	for _, text := range stored {
-		d.stored[text] = true
+	d.stored = append(d.stored, stored...)
+	d.signalLocked()
+	if d.lose && len(stored) > 0 {
+		d.lose = false
+		return nil, false
 	}
+	return reply, open
+}
+
+func (d *daemon) signalLocked() {
 	close(d.changed)
 	d.changed = make(chan struct{})
-	return reply, open
+}
+
+// firstLocked reports whether r is the first request with a record of this text.
+func (d *daemon) firstLocked(r request, text string) bool {
+	found := !d.seen[text] && slices.Contains(r.records, text)
+	d.seen[text] = d.seen[text] || found
+	return found
 }
 
 // drain stops the daemon once it has read all that an ended client wrote.
@@ -185,31 +207,33 @@ func (d *daemon) drain() {
 	d.stop()
 }
 
-// answerLocked decides by the records' texts. It always refuses "refuse". The first time that it
-// sees them, it nacks "nack", closes the connection at "hangup", sends a malformed reply to
-// "garbage" and acks "stray" twice. It acks all others.
+// answerLocked decides by the records' texts. It always refuses "refuse", and "largest" in a batch.
+// The first time that it sees them, it nacks "nack", closes the connection at "hangup", sends a
+// malformed reply to "garbage", acks another number for "misnumbered" and acks "stray" twice. It acks
+// all others, but serve delays "late", and nacks "ahead" once the next frame has arrived.
 func (d *daemon) answerLocked(r request) (reply []byte, stored []string, open bool) {
 	t, records := r.kind, r.records
-	first := func(text string) bool {
-		found := !d.seen[text] && slices.Contains(records, text)
-		d.seen[text] = d.seen[text] || found
-		return found
-	}
+	first := func(text string) bool { return d.firstLocked(r, text) }
 	switch {
 	case t == frame.HealthCheck:
 		return frame.AppendHealthCheckResponse(nil), nil, true
-	case slices.Contains(records, "refuse"):
+	case t == frame.PushNumbered && d.old:
+		return frame.AppendNack(nil, frame.UnknownMessage), nil, false
+	case slices.Contains(records, "refuse"), t != frame.Push && slices.Contains(records, "largest"):
 		return frame.AppendNack(nil, frame.PayloadTooLarge), nil, false
 	case d.full || first("nack"):
+		d.nacks++
 		return frame.AppendNack(nil, frame.InternalError), nil, true
 	case first("hangup"):
 		return nil, nil, false
 	case first("garbage"):
 		return []byte("HTTP/1.1 400 Bad Request\r\n\r\n"), nil, true
+	case first("misnumbered"):
+		return frame.AppendProgress(nil, frame.Stored, r.First+uint64(len(records))), nil, true
 	case t == frame.Push:
 		reply = frame.AppendAck(nil)
 	case t == frame.PushNumbered:
-		reply = frame.AppendProgress(nil, frame.Stored, r.last)
+		reply, records = d.writers.push(r.Numbering, records)
 	default:
 		reply = frame.AppendAckBatch(nil, len(records), func(int) bool { return true })
 	}
@@ -219,9 +243,42 @@ func (d *daemon) answerLocked(r request) (reply []byte, stored []string, open bo
 	return reply, records, true
 }
 
-// has reports whether a record is stored. The channel is closed when that may have changed.
-func (d *daemon) has(text string) (bool, <-chan struct{}) {
+// change applies a step of a scenario.
+func (d *daemon) change(step, name string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.stored[text], d.changed
+	switch step {
+	case "lose":
+		d.lose = true
+	case "forget":
+		clear(d.writers)
+	case "claim":
+		d.writers.push(frame.Numbering{Token: [16]byte{1}, Name: name, Claim: true}, nil)
+	default:
+		d.slow, d.full, d.old = step == "slow", step == "full", step == "old"
+	}
+}
+
+// records returns what is stored, in order.
+func (d *daemon) records() []string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.Clone(d.stored)
+}
+
+// await waits until done, which runs with the lock held, returns true.
+func (d *daemon) await(ctx context.Context, done func() bool) error {
+	for {
+		d.mu.Lock()
+		ok, changed := done(), d.changed
+		d.mu.Unlock()
+		if ok {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return errors.New("the record was not sent")
+		}
+	}
 }

@@ -122,17 +122,22 @@ func (r *run) step(ctx context.Context, step string) error {
 		return d.start()
 	case "release":
 		d.release()
-	case "slow", "full":
-		d.mu.Lock()
-		d.slow, d.full = word == "slow", word == "full"
-		d.mu.Unlock()
+	case "slow", "full", "well", "old", "lose", "forget", "claim":
+		d.change(word, argument)
 	case "await":
-		for has, changed := d.has(argument); !has; has, changed = d.has(argument) {
-			select {
-			case <-changed:
-			case <-ctx.Done():
-				return errors.New("the record was not sent")
-			}
+		return d.await(ctx, func() bool { return slices.Contains(d.stored, argument) })
+	case "arrived":
+		return d.await(ctx, func() bool { return d.seen[argument] })
+	case "nacked":
+		n, _ := strconv.Atoi(argument) // digits
+		return d.await(ctx, func() bool { return d.nacks >= n })
+	case "holds":
+		if got := strings.Join(d.records(), " "); got != argument {
+			return fmt.Errorf("the daemon holds %q", got)
+		}
+	case "said":
+		if n := strings.Count(r.stderr.String(), argument); n != 1 {
+			return fmt.Errorf("the driver said so %d times", n)
 		}
 	case "kill":
 		err := r.driver.Process.Kill()
@@ -174,7 +179,7 @@ func (r *run) drive(ctx context.Context, step string) error {
 		if word == "acked" {
 			text, acked = r.command[len(r.command)-1], true
 		}
-		if has, _ := r.daemon.has(text); acked && !has {
+		if acked && !slices.Contains(r.daemon.records(), text) {
 			return fmt.Errorf("false ack: %q is not stored", text)
 		}
 	}
@@ -200,8 +205,11 @@ func (r *run) count(total string, mayLose bool) error {
 	}
 	r.daemon.drain()
 	stored := map[string]bool{}
-	for record := range r.daemon.stored {
+	for _, record := range r.daemon.records() {
 		if m := event.FindStringSubmatch(record); m != nil {
+			if stored[m[1]] {
+				return fmt.Errorf("event %s is stored twice", m[1])
+			}
 			stored[m[1]] = true
 		}
 	}

@@ -11,9 +11,17 @@ package behaviour
 //	stop, start        close the daemon's socket and connections, and listen again
 //	outage             start after a pause, in which the client finds no daemon
 //	slow, full         from now on, delay every reply, or nack every record
+//	old, well          from now on, lack numbered pushes, or behave
+//	lose               store the next records, and close the connection instead of acking them
+//	forget             lose the progress of all producers
+//	claim NAME         fence the producer of that name
 //	release            send the reply to "late"
 //	await TEXT         wait until the daemon has stored TEXT
-//	stored N           events 1 to N are stored
+//	arrived TEXT       wait until it has read "late" or "ahead"
+//	nacked N           wait until it has sent N nacks
+//	holds A B          it has stored exactly these records, in this order
+//	said TEXT          the driver, which has ended, wrote TEXT to standard error once
+//	stored N           events 1 to N are stored, each once
 //	accounted N        the events of 1 to N that are not stored are counted on standard error
 //	kill               kill the driver
 //
@@ -27,7 +35,8 @@ const (
 	producer = "producer 60000; "
 	logger   = "logger 8388608 60000; "
 	// down is a logger without a daemon, which gives up quickly.
-	down = "stop; logger 2000 200; "
+	down   = "stop; logger 2000 200; "
+	tooOld = "does not support numbered pushes"
 )
 
 func scenarios() []scenario {
@@ -43,19 +52,41 @@ func scenarios() []scenario {
 		{"client/late-daemon", "stop; " + client + "push a &; outage; -> acked"},
 		{"client/no-daemon", "stop; client 200; push a -> unknown"},
 
-		// A producer may resend an unknown record, and the daemon misbehaves only once for each.
-		{"producer/order", producer + "send a; send b; send c; flush -> a=acked b=acked c=acked"},
-		{"producer/nack", producer + "send nack; flush -> nack=unknown|nack=acked; send a; flush -> a=acked"},
-		{"producer/refusal", producer + "send refuse; flush -> refuse=refused; send a; flush -> a=acked"},
-		{"producer/hang-up", producer + "send hangup; flush -> hangup=unknown|hangup=acked; send a; flush -> a=acked"},
+		{"producer/order", producer + "send a; send b; send c; flush -> a=acked b=acked c=acked; holds a b c"},
+		{"producer/nack", producer + "send nack; flush -> nack=acked; send a; flush -> a=acked; holds nack a"},
+		{"producer/order-after-nack", producer + "send a; flush -> a=acked; send ahead; arrived ahead; send b; " +
+			"flush -> ahead=acked b=acked; holds a ahead b"},
+		{"producer/refusal", producer + "send a; send refuse; send b; " +
+			"flush -> a=acked refuse=refused b=acked; holds a b"},
+		{"producer/largest", producer + "send largest; send a; flush -> largest=acked|largest=refused a=acked"},
+		{"producer/hang-up", producer + "send hangup; flush -> hangup=acked; send a; flush -> a=acked"},
+		{"producer/bad-replies", producer + "send garbage; flush -> garbage=acked; " +
+			"send misnumbered; flush -> misnumbered=acked; holds garbage misnumbered"},
+		{"producer/lost-ack", producer + "lose; send a; send b; flush -> a=acked b=acked; " +
+			"lose; send c; await c; send d; flush -> c=acked d=acked; holds a b c d"},
+		{"producer/lost-progress", producer + "send a; flush -> a=acked; forget; send hangup; flush -> hangup=acked; " +
+			"kill; said may be stored twice"},
+		{"producer/gives-up", "full; producer 200; send a; flush -> a=unknown; " +
+			"well; send b; flush -> b=acked|b=unknown"},
+		{"producer/old-daemon", "old; " + producer + "send a; send b; flush -> a=acked b=acked; " +
+			"lose; send c; flush -> c=unknown; send d; flush -> d=acked; " +
+			"stop; well; start; lose; send e; flush -> e=acked; holds a b c d e; kill; said " + tooOld},
+		{"producer/fork", producer + "send a; flush -> a=acked; fork-send b -> acked; fork-send c -> acked; " +
+			"send d; flush -> d=acked; holds a b c d"},
+		{"producer/resume", producer + "resume n 0 -> 0; send a; send b; flush -> a=acked b=acked; " +
+			producer + "resume n 1 -> 2; send c; flush -> c=acked; " +
+			producer + "resume n 7 -> 7; send d; flush -> d=acked; " + producer + "resume n 0 -> 8; holds a b c d"},
+		{"producer/resume-old-daemon", "old; " + producer + "resume n 0 -> refused"},
+		{"producer/named-persists", "producer 200; resume n 0 -> 0; full; send a; flush &; nacked 5; well; -> a=acked"},
+		{"producer/fenced", producer + "resume n 0 -> 0; send a; flush -> a=acked; claim n; " +
+			"send b; flush -> b=unknown; send c -> fenced; holds a"},
 		{"producer/late-reply", "producer 500; send late; flush -> late=unknown|late=acked; release; " +
 			"send nack; flush -> nack=unknown|nack=acked"},
-		{"producer/stray-reply", producer + "send stray; flush -> stray=acked|stray=unknown; " +
-			"send nack; flush -> nack=unknown|nack=acked"},
+		{"producer/stray-reply", producer + "send stray; flush -> stray=acked; send nack; flush -> nack=acked"},
 		{"producer/flushes-itself", producer + "send a; await a; send b; send c; await c"},
 		{"producer/idle-restart", producer + "send a; flush -> a=acked; stop; start; send b; flush -> b=acked"},
 		{"producer/unread-reply", producer + "send a; await a; stop; start; send b; " +
-			"flush -> a=acked|a=unknown b=acked"},
+			"flush -> a=acked b=acked; holds a b"},
 		{"producer/restart", producer + "send a; flush -> a=acked; stop; send b &; outage; -> ok; flush -> b=acked"},
 
 		{"log/return", logger + "slow; end return 100; stored 100"},
@@ -68,6 +99,9 @@ func scenarios() []scenario {
 		{"log/child", logger + "slow; error; child 5; end return 10; stored 16"},
 		{"log/burst", "logger 20000 60000; error; slow; end return 1000; stored 1001"},
 		{"log/restart", logger + "error; stop; log 100; outage; end return 0; stored 101"},
+		{"log/lost-ack", logger + "error; lose; log 10; error; lose; end return 10; stored 22"},
+		{"log/old-daemon", "old; " + logger + "log 10; error; stop; start; error; " +
+			"stop; well; start; error; lose; end return 10; stored 23; said " + tooOld},
 		{"log/no-daemon", down + "end return 100; accounted 100"},
 		{"log/no-daemon-fatal", down + "end fatal 100; accounted 101"},
 		{"log/full-disk", "full; logger 2000 200; end exit 100; accounted 100"},

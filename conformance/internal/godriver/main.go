@@ -1,9 +1,11 @@
-// Command godriver is the Go client's driver for `conformance client`.
+// Command godriver is the Go client's driver for `conformance client`. With the
+// arguments "once NAME COUNT", it is the program for `make once`.
 package main
 
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"log/slog"
@@ -29,6 +31,12 @@ type driver struct {
 
 func main() {
 	var d driver
+	if len(os.Args) == 4 {
+		if err := d.once(context.Background(), os.Args[2], number(os.Args[3])); err != nil {
+			log.Fatal(err)
+		}
+		return
+	}
 	for in := bufio.NewScanner(os.Stdin); in.Scan(); {
 		words := append(strings.Fields(in.Text()), "", "")
 		if words[0] == "end" {
@@ -61,11 +69,21 @@ func (d *driver) run(ctx context.Context, command, a, b string) (string, error) 
 	case "producer":
 		d.producer = weir.NewProducer(weir.ProducerOptions{Timeout: millis(a)})
 	case "send":
-		return "ok", d.producer.Send(ctx, []byte(a), func(o weir.Outcome) {
+		err := d.producer.Send(ctx, []byte(a), func(o weir.Outcome) {
 			d.mu.Lock()
 			defer d.mu.Unlock()
 			d.outcomes = append(d.outcomes, a+"="+name(o.State))
 		})
+		if errors.Is(err, weir.ErrFenced) {
+			return "fenced", nil
+		}
+		return "ok", err
+	case "resume":
+		last, err := d.resume(ctx, a, number(b))
+		if err != nil {
+			return "refused", nil
+		}
+		return fmt.Sprint(last), nil
 	case "flush":
 		err := d.producer.Flush(ctx)
 		d.mu.Lock()
@@ -88,6 +106,28 @@ func (d *driver) run(ctx context.Context, command, a, b string) (string, error) 
 		return "skip", nil
 	}
 	return "ok", nil
+}
+
+// resume asks until the daemon answers or refuses.
+func (d *driver) resume(ctx context.Context, name string, atLeast int) (uint64, error) {
+	for {
+		if last, err := d.producer.Resume(ctx, name, uint64(atLeast)); weir.StateOf(err) != weir.Unknown {
+			return last, err
+		}
+	}
+}
+
+func (d *driver) once(ctx context.Context, name string, count int) error {
+	d.producer = weir.NewProducer(weir.ProducerOptions{})
+	last, err := d.resume(ctx, name, 0)
+	for n := int(last) + 1; n <= count && err == nil; n++ {
+		err = d.producer.Send(ctx, fmt.Append(nil, name, " ", n), func(o weir.Outcome) {
+			if o.State != weir.Acked {
+				log.Fatal(o.Err)
+			}
+		})
+	}
+	return errors.Join(err, d.producer.Close(ctx))
 }
 
 func (d *driver) event() string {

@@ -4,8 +4,8 @@ Client sends one frame at a time and waits for the reply. Producer keeps many re
 one connection, reconnects automatically, and reports each record's outcome. AsyncClient and
 AsyncProducer are their asyncio equivalents.
 
-Delivery is at least once. A record in state UNKNOWN may or may not be stored: resend it and expect
-a possible duplicate. A connection is never reused after an error or a timeout, because a late reply
+A producer resends by itself, and weir stores each of its records once. A record in state UNKNOWN may
+or may not be stored. A connection is never reused after an error or a timeout, because a late reply
 could be matched to the wrong request.
 """
 
@@ -15,6 +15,7 @@ from .codec import Coordinate, Durability, Reason
 from .errors import (
     ClosedError,
     ConnectError,
+    FencedError,
     Outcome,
     ProtocolError,
     RefusedError,
@@ -41,6 +42,7 @@ __all__ = [
     "ConnectError",
     "Coordinate",
     "Durability",
+    "FencedError",
     "Outcome",
     "Producer",
     "ProtocolError",

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import atexit
 import collections
-import contextlib
-import io
 import os
-import sys
 import threading
 import time
 from typing import Callable, NoReturn
 
+from ._writer import OLDEST, RESENT, Writer, complain, encode
 from .client import Client
-from .errors import State, WeirError
+from .codec import Durability, MessageType
+from .errors import State, TransientError, UnknownOutcomeError, WeirError
+from .exchange import Request
 
 BATCH_RECORDS = 512
 BATCH_BYTES = 1 << 20
@@ -42,6 +42,8 @@ class Queue:
         self.pid = os.getpid()
         self._client = Client(path)
         self._client._patient = False  # a failed connect must show at once, in _up
+        self._writer = Writer()  # its last is the latest line with an outcome
+        self._resent = False  # an attempt at the next line ended without a reply
         self._limit, self._wait, self._timeout = limit, wait, timeout
         self._notice, self._dropped = notice, dropped
         self._changed = threading.Condition()
@@ -111,7 +113,7 @@ class Queue:
         pending = self._added - max(self._settled, self._warned)
         if self.stalled and pending:
             self._warned = self._added
-            _print(f"{pending} log records are not stored yet, and are lost if the process ends")
+            complain(f"{pending} log records are not stored yet, and are lost if the process ends")
 
     def flush(self) -> None:
         """Wait for the acks of the queued lines, and report those that are missing."""
@@ -149,7 +151,7 @@ class Queue:
     def _print_drops(self, interval: float) -> None:
         if self._unprinted and time.monotonic() - self._printed_at >= interval:
             lines, self._unprinted, self._printed_at = self._unprinted, 0, time.monotonic()
-            _print(f"{lines} log records were dropped")
+            complain(f"{lines} log records were dropped")
 
     def _run(self) -> None:
         self._up = self._client._reachable()
@@ -192,32 +194,51 @@ class Queue:
         pause = FIRST_PAUSE_SECONDS
         while batch:
             if self.closed or time.monotonic() > until:
+                self._writer.last += len(batch)
                 raise TimeoutError
             try:
-                acked = self._client.push_batch(batch)
-                batch = [line for line, ok in zip(batch, acked) if not ok]
+                batch = self._attempt(batch)
             except WeirError as error:
                 if error.state is State.REFUSED:
                     half = len(batch) // 2
+                    self._writer.last += half == 0
                     return self._push(batch[:half], until) + self._push(batch[half:], until) if half else 1
             if batch:
                 with self._changed:
                     self._up = False
                     self._print_drops(REPORT_SECONDS)
                 if pause < MAX_PAUSE_SECONDS <= 2 * pause:  # once for each outage
-                    _print("log records are waiting in memory, and are lost if the process ends first")
+                    complain("log records are waiting in memory, and are lost if the process ends first")
                 time.sleep(pause)
                 pause = min(2 * pause, MAX_PAUSE_SECONDS)
         return 0
 
-
-def _print(text: str) -> None:
-    # Celery and others replace sys.stderr with an object that logs, which could deadlock here.
-    with contextlib.suppress(OSError, ValueError, AttributeError, RuntimeError):
-        stream = sys.stderr if isinstance(sys.stderr, (io.TextIOWrapper, io.StringIO)) else sys.__stderr__
-        if stream is not None:
-            stream.write(f"weir: {text}\n")
-            stream.flush()
+    def _attempt(self, batch: list[bytes]) -> list[bytes]:
+        """Push the lines once, and return those that are not acked."""
+        writer = self._writer
+        if not writer.old:
+            last, flags = writer.last + len(batch), OLDEST | (RESENT if self._resent else 0)
+            frame = encode(Durability.DURABLE, writer.token, b"", flags, writer.last + 1, batch)
+            try:
+                self._client._call(Request(frame, MessageType.PUSH_NUMBERED, lambda reply: writer.check(reply, last)))
+                writer.last, self._resent = last, False
+                return []
+            except WeirError as error:
+                self._resent |= isinstance(error, UnknownOutcomeError)
+                if not writer.falls_back(error):
+                    raise
+            # Some of these numbers may be stored, so other lines must not get them.
+            writer.old, writer.token, writer.last = True, os.urandom(16), 0
+        link = self._client._own_slot().link
+        if link is not None and not link.reusable():  # the daemon may have been upgraded
+            self._client._own_slot().drop()
+            writer.old = False
+            return self._attempt(batch)
+        try:
+            return [line for line, ok in zip(batch, self._client.push_batch(batch)) if not ok]
+        except WeirError as error:
+            writer.old = type(error) is TransientError  # it keeps the connection
+            raise
 
 
 _open: set[Queue] = set()

@@ -218,7 +218,7 @@ class AsyncProducer:
         self._path = exchange.socket_path(path)
         self._timeout = timeout
         self._backoff = Backoff(min_backoff, max_backoff, jitter)
-        self._pipeline = Pipeline(in_flight, in_flight_bytes)
+        self._pipeline = Pipeline(in_flight, in_flight_bytes, timeout)
         self._pid = os.getpid()
         self._closed = False
         self._session: Optional[Session] = None
@@ -228,6 +228,15 @@ class AsyncProducer:
         self._pumping: Optional[asyncio.Handle] = None  # the scheduled _pump call
         self._watching: Optional[asyncio.TimerHandle] = None  # the scheduled _watch call
         self._dialing: Optional[asyncio.Task[None]] = None  # the TLS connect in progress
+
+    async def resume(self, name: str, at_least: int = 0) -> int:
+        """See Producer.resume."""
+        self._check()
+        writer = self._pipeline._writer
+        async with AsyncClient(self._path, timeout=self._timeout) as client:
+            last = await client._call(writer.question(name, at_least))
+        writer.resume(name, last)
+        return last
 
     async def send(
         self, payload: Payload, report: Report, durability: Durability = Durability.DURABLE
@@ -322,6 +331,7 @@ class AsyncProducer:
         try:
             self._open_session(await _connect(self._path))
         except ConnectError:
+            self._pipeline._unreachable()
             self._schedule_retry(self._backoff.after(progressed=False))
         finally:
             self._dialing = None
@@ -331,6 +341,7 @@ class AsyncProducer:
             self._session = Session(self._path, self._pipeline, self._timeout, sock)
         except ConnectError:
             # Connect errors are not reported: queued records wait for the next attempt.
+            self._pipeline._unreachable()
             self._schedule_retry(self._backoff.after(progressed=False))
             return
         asyncio.get_running_loop().add_reader(self._session.sock, self._read)

@@ -69,6 +69,8 @@ class MessageType(enum.IntEnum):
     ACK_TRACKED = 7
     PUSH_BATCH = 8
     ACK_BATCH = 9
+    PUSH_NUMBERED = 0xF0
+    PROGRESS = 0xF1
 
 
 class Reason(enum.IntEnum):
@@ -100,6 +102,7 @@ REPLY_TO = {
     MessageType.HEALTH_CHECK: MessageType.HEALTH_CHECK_RESPONSE,
     MessageType.PUSH_TRACKED: MessageType.ACK_TRACKED,
     MessageType.PUSH_BATCH: MessageType.ACK_BATCH,
+    MessageType.PUSH_NUMBERED: MessageType.PROGRESS,
 }
 MAX_REPLY_BYTES = {
     MessageType.ACK: 0,
@@ -107,6 +110,7 @@ MAX_REPLY_BYTES = {
     MessageType.HEALTH_CHECK_RESPONSE: 0,
     MessageType.ACK_TRACKED: COORDINATE_FIXED_BYTES + MAX_SEGMENT_BYTES,
     MessageType.ACK_BATCH: BATCH_PREFIX_BYTES + MAX_BATCH_RECORDS // 8,
+    MessageType.PROGRESS: 10,
 }
 
 

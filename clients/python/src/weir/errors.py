@@ -16,7 +16,7 @@ class State(enum.Enum):
     REFUSED = "refused"
     """The record is not stored, and resending will not help."""
     UNKNOWN = "unknown"
-    """The record may or may not be stored: resend it and expect a possible duplicate."""
+    """The record may or may not be stored. Sending it again can store it twice."""
 
 
 class WeirError(Exception):
@@ -100,6 +100,10 @@ class UnknownReasonError(UnknownOutcomeError):
         self.name = codec.reason_name(reason)
         """The byte in hex, like 0x0A."""
         super().__init__("refused for an unknown reason, " + self.name)
+
+
+class FencedError(UnknownOutcomeError):
+    """Another producer has resumed under this one's name, so this one has stopped."""
 
 
 class ClosedError(WeirError):

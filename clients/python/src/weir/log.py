@@ -45,8 +45,8 @@ class JSONFormatter(logging.Formatter):
 class Handler(logging.Handler):
     """Stores each log record in weir, as JSON unless a formatter is set.
 
-    A background thread resends records until they are acked, so a daemon restart may duplicate
-    records but loses none. path is as for Client.
+    A background thread resends records until they are acked, and weir stores each once. path is as
+    for Client.
 
     Once queue_bytes are queued, a log call blocks for at most wait seconds. If weir is down, it then
     drops its record, and later calls drop theirs immediately. Drops are reported on standard error

@@ -5,152 +5,257 @@ Both producers move bytes between a Pipeline and a socket.
 
 from __future__ import annotations
 
+import itertools
 import logging
+import time
 from collections import deque
-from typing import Any, Callable, Deque, List, NamedTuple, Tuple
+from typing import Callable, Deque, List, NamedTuple, Optional
 
-from .codec import MessageType
+from ._writer import OLDEST, RESENT, Writer, encode
+from .codec import HEADER_BYTES, TRAILER_BYTES, MessageType, Reason
 from .errors import (
+    FencedError,
     Outcome,
     ProtocolError,
     RefusedError,
     State,
     TransientError,
+    UnknownOutcomeError,
     UnknownReasonError,
     WeirError,
 )
-from .exchange import ReplyBuffer
+from .exchange import DEFAULT_TIMEOUT_SECONDS, ReplyBuffer
 
 Report = Callable[[Outcome], None]
 
 CHUNK_BYTES = 64 << 10  # maximum size of a coalesced write; a larger frame is sent alone
+_BATCH_RECORDS = 128
+_DURABILITY_AT = 6  # in a frame
 _ACKED = Outcome(State.ACKED)
 
 _log = logging.getLogger("weir")
 
 
 class _Record(NamedTuple):
-    frame: bytes
+    frame: bytes  # a Push
     report: Report
+    number: int
+
+
+class _Flight(NamedTuple):
+    """A frame that awaits its reply."""
+
+    start: int  # offsets in the connection's output
+    end: int
+    records: int
+    last: int  # the number of its last record
+    numbered: bool
 
 
 class Pipeline:
     """A FIFO of records, whose outcomes are reported in the same order.
 
-    A record is queued until next_chunk returns its frame, and in flight after that. The pipeline
-    holds up to max_records frames totaling max_bytes, or a single larger frame.
+    A record is queued until next_chunk returns it, and in flight after that. The pipeline holds up
+    to max_records frames totaling max_bytes, or a single larger frame. It resends records to a
+    daemon that is up for resend seconds. See docs/wire.md, "What a producer does".
 
-    A record joins one queue before it leaves the other, so that an exception cannot lose it. After
-    an exception in next_chunk, received or lost, call lost.
+    A record leaves the FIFO only for its callback, so that an exception cannot lose it. After an
+    exception in next_chunk, received or lost, call lost.
     """
 
-    def __init__(self, max_records: int, max_bytes: int) -> None:
+    def __init__(self, max_records: int, max_bytes: int, resend: float = DEFAULT_TIMEOUT_SECONDS) -> None:
         self._max_records = max(1, max_records)
         self._max_bytes = max_bytes
-        self._waiting: Deque[_Record] = deque()
-        self._in_flight: Deque[Tuple[int, _Record]] = deque()  # with each frame's end offset
-        self._dequeued = 0  # frame bytes dequeued on this connection
+        self._resend = resend
+        self._writer = Writer()
+        self._records: Deque[_Record] = deque()
         self._bytes = 0
+        self._batch_records = _BATCH_RECORDS  # lowered when the daemon refuses a batch
+        self._oversized = 0  # the number of a record that may fit only a plain Push
+        self._attempted = 0  # records up to this number were written
+        self._unanswered = 0  # the same, on a connection that ended without a reply
+        self._failing_since: Optional[float] = None  # None after an ack, and while the daemon is down
+        self._fenced: Optional[FencedError] = None
+        # The state of the connection.
+        self._flights: Deque[_Flight] = deque()
+        self._in_flight = 0
+        self._dequeued = 0  # bytes
         self._replies = ReplyBuffer()
-        self._progressed = False  # a record was acked or refused on this connection
+        self._progressed = False  # a record was acked or refused
+        self._nack: Optional[WeirError] = None  # the reply that ended it
+        self._falling_back = False
 
     def __len__(self) -> int:
-        return len(self._waiting) + len(self._in_flight)
+        return len(self._records)
 
     @property
     def waiting(self) -> bool:
         """Whether any record is queued."""
-        return bool(self._waiting)
+        return bool(self._records) and (not self._flights or self._records[-1].number > self._flights[-1].last)
 
     @property
     def in_flight(self) -> int:
         """The number of records in flight."""
-        return len(self._in_flight)
+        return self._in_flight
 
     def has_capacity(self, frame_bytes: int) -> bool:
         """Whether a frame of that length may be added."""
-        count = len(self._waiting) + len(self._in_flight)
+        count = len(self._records)
         return not count or (count < self._max_records and self._bytes + frame_bytes <= self._max_bytes)
 
     def add(self, frame: bytes, report: Report) -> None:
-        """Add a record."""
-        if not self._in_flight and not self._waiting:
+        """Add a record, or raise FencedError."""
+        if self._fenced is not None:
+            raise self._fenced.with_traceback(None)
+        if not self._records:
             self._bytes = 0  # an exception may have left it inexact
-        self._waiting.append(_Record(frame, report))
+            self._failing_since = None
+        self._writer.last += 1  # first, so that an exception skips a number and cannot repeat one
+        self._records.append(_Record(frame, report, self._writer.last))
         self._bytes += len(frame)
 
     def next_chunk(self) -> bytes:
         """Return the next frames to write, if any, and mark their records as in flight."""
-        frames: List[bytes] = []
+        run: List[_Record] = []
         size = 0
-        while self._waiting and (not size or size + len(self._waiting[0].frame) <= CHUNK_BYTES):
-            record = self._waiting[0]
-            frames.append(record.frame)
+        for record in itertools.islice(self._records, self._in_flight, self._in_flight + self._batch_records):
             size += len(record.frame)
-            self._in_flight.append((self._dequeued + size, record))
-            del self._waiting[0]
-        self._dequeued += size
-        return b"".join(frames)
+            if run and (size > CHUNK_BYTES or not self._joins(run[-1], record)):
+                break
+            run.append(record)
+        if not run:
+            return b""
+        writer, first = self._writer, run[0].number
+        if not writer.numbers() or first == self._oversized:
+            return b"".join([self._depart(record.frame, 1, record.number, False) for record in run])
+        flags = (0 if self._flights else OLDEST) | (RESENT if first <= self._unanswered else 0)
+        payloads = [record.frame[HEADER_BYTES:-TRAILER_BYTES] for record in run]
+        frame = encode(run[0].frame[_DURABILITY_AT], writer.token, writer.name, flags, first, payloads)
+        return self._depart(frame, len(run), run[-1].number, True)
+
+    def _joins(self, a: _Record, b: _Record) -> bool:
+        return self._oversized != a.number == b.number - 1 and a.frame[_DURABILITY_AT] == b.frame[_DURABILITY_AT]
+
+    def _depart(self, frame: bytes, records: int, last: int, numbered: bool) -> bytes:
+        self._flights.append(_Flight(self._dequeued, self._dequeued + len(frame), records, last, numbered))
+        self._dequeued += len(frame)
+        self._in_flight += records
+        return frame
 
     def received(self, chunk: bytes, wrote: int) -> None:
-        """Settle a record for each reply in chunk. wrote is the number of bytes written so far.
+        """Settle the records of each reply in chunk. wrote is the number of bytes written so far.
 
-        Raises if the connection must be closed. lost then settles the records still in flight.
+        Raises if the connection must be closed. lost then deals with the records still in flight.
         """
-        replies, in_flight = self._replies, self._in_flight
-        replies.feed(chunk)
-        while in_flight:
-            end, record = in_flight[0]
+        self._replies.feed(chunk)
+        while self._flights:
+            flight = self._flights[0]
             try:
-                if replies.next(MessageType.PUSH) is None:
+                reply = self._replies.next(MessageType.PUSH_NUMBERED if flight.numbered else MessageType.PUSH)
+                if reply is None:
                     return
-            except TransientError as err:
-                self._settle(Outcome(err.state, err))
-            except (RefusedError, UnknownReasonError) as err:
-                self._progressed = True
-                self._settle(Outcome(err.state, err))
-                raise
-            else:
-                if end > wrote:
+                if flight.end > wrote:
                     raise ProtocolError("UnexpectedReply", "the frame was not fully written")
-                self._progressed = True
-                self._settle(_ACKED)
-        if len(replies):
+                if flight.numbered:
+                    self._writer.check(reply, flight.last)
+            except WeirError as error:
+                if self._failed(flight, error):
+                    raise
+            else:
+                self._progressed, self._failing_since = True, None
+                self._land(_ACKED)
+        if len(self._replies):
             raise ProtocolError("UnexpectedReply", "no request is in flight")
 
-    def lost(self, error: WeirError, wrote: int) -> bool:
-        """Handle a closed connection: requeue unwritten records and report the rest as UNKNOWN.
+    def _failed(self, flight: _Flight, error: WeirError) -> bool:
+        """Handle a reply that is no ack. Return whether it ends the connection."""
+        writer = self._writer
+        if isinstance(error, FencedError):
+            self._fenced = error
+        elif flight.numbered and writer.falls_back(error):
+            self._falling_back = self._progressed = True
+        elif isinstance(error, RefusedError):
+            self._nack, self._progressed = error, True
+            too_large = flight.numbered and error.reason == Reason.PAYLOAD_TOO_LARGE
+            self._batch_records = flight.records // 2 if too_large and flight.records > 1 else _BATCH_RECORDS
+            if not too_large or (flight.records == 1 and writer.name):
+                self._land(Outcome(error.state, error))
+            elif flight.records == 1:
+                self._oversized = flight.last
+        elif isinstance(error, (TransientError, UnknownReasonError)):
+            if not flight.numbered and not writer.name:
+                self._land(Outcome(error.state, error))
+                self._progressed |= isinstance(error, UnknownReasonError)
+                return isinstance(error, UnknownReasonError)
+            self._nack = error
+        return True
 
-        Returns whether any record was acked or refused on the connection.
+    def lost(self, error: WeirError, wrote: int) -> bool:
+        """Handle a closed connection: requeue the records in flight, or report them as UNKNOWN.
+
+        Returns whether to reconnect at once.
         """
-        if self._in_flight and self._waiting and self._in_flight[-1][1] is self._waiting[0]:
-            self._in_flight.pop()  # interrupted between the queues, so not written
-        while self._in_flight and self._in_flight[-1][0] - len(self._in_flight[-1][1].frame) >= wrote:
-            self._waiting.appendleft(self._in_flight[-1][1])
-            self._in_flight.pop()
-        while self._in_flight:
-            self._settle(Outcome(State.UNKNOWN, error))
-        self._dequeued = 0
-        self._replies = ReplyBuffer()
+        written = [flight for flight in self._flights if flight.start < wrote]
+        if self._fenced is not None:
+            self.abandon(self._fenced)
+        elif written and not self._falling_back:
+            self._attempted = max(self._attempted, written[-1].last)
+            if self._nack is None:
+                self._unanswered = max(self._unanswered, written[-1].last)
+            cause = self._nack if isinstance(self._nack, (TransientError, UnknownReasonError)) else error
+            self._settle(self._given_up(written), Outcome(State.UNKNOWN, cause))
+        self._flights.clear()
+        self._in_flight = self._dequeued = 0
+        self._replies, self._nack = ReplyBuffer(), None
+        self._writer.old, self._falling_back = self._falling_back, False
         progressed, self._progressed = self._progressed, False
         return progressed
 
+    def _given_up(self, written: List[_Flight]) -> int:
+        """Return the number of the last record that is not to be sent again, or 0."""
+        if self._writer.name:
+            return 0
+        if not written[0].numbered:  # a second copy would be stored too
+            return max(flight.last for flight in written if not flight.numbered)
+        if isinstance(self._nack, RefusedError):  # the daemon has not read the later frames
+            return 0
+        if self._failing_since is None:
+            self._failing_since = time.monotonic()
+        elif time.monotonic() - self._failing_since >= self._resend:
+            self._progressed = True
+            return written[-1].last
+        return 0
+
+    def _unreachable(self) -> None:
+        """Note that connecting failed."""
+        self._failing_since, self._writer.old = None, False
+
     def abandon(self, error: WeirError) -> None:
-        """Fail all queued records with error."""
-        while self._waiting:
-            self._report(self._waiting, self._waiting[0], Outcome(State.UNKNOWN, error))
+        """Fail all records with error, except that those which may be stored say so."""
+        if self._fenced is None:
+            unanswered = UnknownOutcomeError("the producer was closed before the reply arrived")
+            self._settle(self._attempted, Outcome(State.UNKNOWN, unanswered))
+        self._settle(self._writer.last, Outcome(State.UNKNOWN, error))
 
-    def _settle(self, outcome: Outcome) -> None:
-        self._report(self._in_flight, self._in_flight[0][1], outcome)
+    def _land(self, outcome: Outcome) -> None:
+        """Settle the oldest frame in flight."""
+        flight = self._flights[0]
+        self._settle(flight.last, outcome)
+        self._in_flight -= flight.records
+        del self._flights[0]
 
-    def _report(self, queue: Deque[Any], record: _Record, outcome: Outcome) -> None:
-        self._bytes -= len(record.frame)
-        del queue[0]  # as late as possible: an exception from here on costs the record its callback
-        # A failing callback must not affect other records.
-        try:
-            record.report(outcome)
-        except Exception:
-            _log.exception("weir: a callback raised an exception")
+    def _settle(self, last: int, outcome: Outcome) -> None:
+        """Report the outcome of the records up to number last."""
+        records = self._records
+        while records and records[0].number <= last:
+            frame, report, _ = records[0]
+            self._bytes -= len(frame)
+            del records[0]  # as late as possible: an exception from here on costs the record its callback
+            # A failing callback must not affect other records.
+            try:
+                report(outcome)
+            except Exception:
+                _log.exception("weir: a callback raised an exception")
 
 
 class Backoff:

@@ -12,6 +12,7 @@ from types import TracebackType
 from typing import Any, Callable, Optional, Type
 
 from . import exchange
+from .client import Client
 from .codec import Durability
 from .errors import ClosedError, ConnectError, UnknownOutcomeError, WeirError
 from .exchange import DEFAULT_TIMEOUT_SECONDS, Payload
@@ -30,10 +31,13 @@ _EAGER_RECORDS = 64  # write without lingering once this many records are queued
 class Producer:
     """Pipelines records, reports their outcomes in order, and reconnects with backoff.
 
-    The callback of every accepted record runs exactly once. When a connection closes, the records
-    in flight are UNKNOWN and the caller must resend them. Unwritten records stay queued for the
-    next connection. Callbacks run on whichever thread does the I/O: a caller of send or flush, or
-    the producer's background thread. The producer is thread-safe and must be closed.
+    The callback of every accepted record runs exactly once. The producer numbers its records and
+    resends those without a reply, and weir stores each once. A record is UNKNOWN only at close,
+    after a daemon that is up has not acked it for timeout seconds, or if the daemon is too old for
+    numbered records.
+
+    Callbacks run on whichever thread does the I/O: a caller of send or flush, or the producer's
+    background thread. The producer is thread-safe and must be closed.
 
     If an exception such as KeyboardInterrupt interrupts the I/O, the connection is dropped and the
     producer stays usable. A callback that is interrupted as it is called is not called again.
@@ -62,7 +66,7 @@ class Producer:
         self._pid = os.getpid()
         # Guarded by _lock.
         self._lock: Any = threading.RLock()  # the stubs omit _is_owned
-        self._pipeline = Pipeline(in_flight, in_flight_bytes)
+        self._pipeline = Pipeline(in_flight, in_flight_bytes, timeout)
         self._eager = min(_EAGER_RECORDS, max(1, in_flight))
         self._unwritten = 0  # records that were added since the last write
         self._busy = False  # a callback may be running
@@ -79,6 +83,20 @@ class Producer:
         self._stop: queue.SimpleQueue[None] = queue.SimpleQueue()
         self._thread = threading.Thread(target=self._run, name="weir-producer", daemon=True)
         self._thread.start()
+
+    def resume(self, name: str, at_least: int = 0) -> int:
+        """Name the producer, and return the number of the last record that weir has under that name.
+
+        If at_least is higher, that is returned. The next send gets the following number, so call
+        this before the first. name has 1 to 255 bytes. An earlier producer of that name gets
+        FencedError. A named producer resends until it is closed. Raises as Client.push does.
+        """
+        writer = self._pipeline._writer
+        with Client(self._path, timeout=self._timeout) as client:
+            self._check_process()
+            last = client._call(writer.question(name, at_least))
+        self._locked(lambda _: writer.resume(name, last), _until(None))
+        return last
 
     def send(
         self,
@@ -242,6 +260,7 @@ class Producer:
             self._session = Session(self._path, self._pipeline, self._timeout)
         except ConnectError:
             # Connect errors are not reported: queued records wait for the next attempt.
+            self._pipeline._unreachable()
             self._retry_at = time.monotonic() + self._backoff.after(progressed=False)
             return False
         return True

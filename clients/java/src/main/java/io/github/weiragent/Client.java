@@ -27,6 +27,7 @@ public final class Client implements AutoCloseable {
 	private volatile boolean closed;
 	private volatile boolean patient = true; // retry connecting
 	volatile long timeoutNanos;
+	private long connections; // guarded by lock
 
 	/** Creates a client for WEIR_SOCKET, or else weir-data/weir.sock, with a timeout of 30 s. */
 	public Client() {
@@ -129,12 +130,12 @@ public final class Client implements AutoCloseable {
 		}
 	}
 
-	private interface Parser<T> {
+	interface Parser<T> {
 		T parse(byte[] payload) throws WeirException, DecodeException;
 	}
 
 	/** Sends a frame and returns the parsed reply. */
-	private <T> T call(MessageType sent, byte[] frame, Parser<T> parser) throws WeirException {
+	<T> T call(MessageType sent, byte[] frame, Parser<T> parser) throws WeirException {
 		long deadline = System.nanoTime() + timeoutNanos;
 		acquireLock();
 		try {
@@ -176,6 +177,7 @@ public final class Client implements AutoCloseable {
 		while (connection == null && !closed) {
 			try {
 				connection = new Connection(path, selector());
+				connections++;
 			} catch (WeirException.ConnectFailed e) {
 				pauseOrThrow(e, deadline);
 			}
@@ -208,6 +210,16 @@ public final class Client implements AutoCloseable {
 			return true;
 		} catch (WeirException e) {
 			return false;
+		} finally {
+			lock.unlock();
+		}
+	}
+
+	/** Returns how many connections the client has opened. */
+	long connections() {
+		lock.lock();
+		try {
+			return connections;
 		} finally {
 			lock.unlock();
 		}

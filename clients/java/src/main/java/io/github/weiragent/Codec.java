@@ -31,6 +31,7 @@ final class Codec {
 	static final int COORDINATE_FIXED_BYTES = 43;
 	static final int MAX_SEGMENT_BYTES = 255;
 	static final int MAX_NACK_BYTES = 2;
+	static final int PROGRESS_BYTES = 10;
 	static final int MAX_COORDINATE_BYTES = COORDINATE_FIXED_BYTES + MAX_SEGMENT_BYTES;
 	static final int MAX_ACK_BATCH_BYTES = BATCH_PREFIX_BYTES + MAX_BATCH_RECORDS / 8;
 
@@ -39,6 +40,7 @@ final class Codec {
 	private static final int LAYOUT_VERSION = 1; // for PushBatch, AckBatch and coordinate payloads
 	private static final int RETIRED_DURABILITY = 0x02; // read as Durable, never written
 	private static final int ID_BYTES = 32;
+	private static final int NUMBERING_FIXED_BYTES = 27;
 
 	private Codec() {}
 
@@ -55,6 +57,12 @@ final class Codec {
 
 	/** A Nack payload. version is the daemon's version for VersionMismatch, and 0 otherwise. */
 	record Nack(int reason, int version) {}
+
+	/** A Progress payload. */
+	record Progress(int status, long number) {
+		static final int MAYBE_TWICE = 1;
+		static final int FENCED = 2;
+	}
 
 	static byte[] encodeFrame(MessageType type, Durability durability, byte[] payload) {
 		ByteBuffer out = beginFrame(type, durability, payload.length);
@@ -74,6 +82,34 @@ final class Codec {
 			out.putInt(r.length).put(r);
 		}
 		return endFrame(out);
+	}
+
+	/** Returns a PushNumbered frame, and consumes the records. Without records, it is a question. */
+	static byte[] encodeNumberedFrame(Durability durability, byte[] token, byte[] name, int flags, long first,
+			List<ByteBuffer> records) {
+		int n = NUMBERING_FIXED_BYTES + name.length + (records.isEmpty() ? 0 : BATCH_PREFIX_BYTES);
+		for (ByteBuffer r : records) {
+			n += BATCH_RECORD_OVERHEAD_BYTES + r.remaining();
+		}
+		ByteBuffer out = beginFrame(MessageType.PUSH_NUMBERED, durability, n);
+		out.put((byte) LAYOUT_VERSION).put((byte) flags).put(token).putLong(first).put((byte) name.length).put(name);
+		if (!records.isEmpty()) {
+			out.put((byte) LAYOUT_VERSION).putShort((short) records.size());
+		}
+		for (ByteBuffer r : records) {
+			out.putInt(r.remaining()).put(r);
+		}
+		return endFrame(out);
+	}
+
+	static Progress decodeProgress(byte[] payload) throws DecodeException {
+		if (payload.length != PROGRESS_BYTES) {
+			throw new DecodeException(Verdict.LENGTH_MISMATCH);
+		}
+		if (payload[0] != LAYOUT_VERSION || (payload[1] & 0xFF) > Progress.FENCED) {
+			throw new DecodeException(Verdict.UNSUPPORTED_VERSION);
+		}
+		return new Progress(payload[1], littleEndian(payload).getLong(2));
 	}
 
 	private static ByteBuffer beginFrame(MessageType type, Durability durability, int payloadBytes) {

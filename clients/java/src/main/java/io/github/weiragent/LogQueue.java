@@ -1,8 +1,6 @@
 package io.github.weiragent;
 
-import java.io.FileDescriptor;
-import java.io.FileOutputStream;
-import java.io.PrintStream;
+import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -15,8 +13,8 @@ import java.util.List;
 import java.util.function.BooleanSupplier;
 
 /**
- * Queues log lines for weir. A background thread resends them until they are acked, so a daemon
- * restart may duplicate lines but loses none. See docs/clients.md, "Log handlers".
+ * Queues log lines for weir. A background thread resends them until they are acked, and weir
+ * stores each once. See docs/clients.md, "Log handlers".
  */
 final class LogQueue {
 	private static final int BATCH_RECORDS = 512;
@@ -25,9 +23,6 @@ final class LogQueue {
 	private static final long FIRST_PAUSE_MILLIS = 50;
 	private static final long MAX_PAUSE_MILLIS = 500;
 	private static final long REPORT_MILLIS = 1000; // between two reports of drops on standard error
-	// System.err may be redirected to the logger.
-	private static final PrintStream STDERR =
-			new PrintStream(new FileOutputStream(FileDescriptor.err), true, StandardCharsets.UTF_8);
 
 	private final Client client;
 	private final long queueBytes;
@@ -35,6 +30,10 @@ final class LogQueue {
 	private final long ackNanos;
 	private final Thread thread = new Thread(this::run, "weir-log");
 	private final Thread hook = new Thread(this::exit, "weir-log-exit");
+
+	// Owned by the thread.
+	private final Writer writer = new Writer();
+	private long oldConnection = -1; // up to this one of the client's, the daemon lacks numbered pushes
 
 	// Guarded by this.
 	private final Deque<byte[]> lines = new ArrayDeque<>();
@@ -159,7 +158,7 @@ final class LogQueue {
 	}
 
 	private static void print(long count, String fate) {
-		STDERR.println("weir: " + count + " log events " + fate);
+		Writer.STDERR.println("weir: " + count + " log events " + fate);
 	}
 
 	synchronized long dropped() {
@@ -246,23 +245,48 @@ final class LogQueue {
 		List<byte[]> rest = batch;
 		for (long pause = FIRST_PAUSE_MILLIS; !rest.isEmpty(); pause = Math.min(2 * pause, MAX_PAUSE_MILLIS)) {
 			try {
-				rest = unacked(rest, client.pushBatch(rest));
+				rest = attempt(rest);
 				if (rest.isEmpty()) {
 					break;
 				}
 			} catch (WeirException e) {
 				if (e.state() == State.REFUSED) {
 					int half = rest.size() / 2;
+					writer.settled += half == 0 ? 1 : 0;
 					return half == 0 ? 1 : push(rest.subList(0, half)) + push(rest.subList(half, rest.size()));
 				}
 			}
 			setUp(false);
 			if (pause < MAX_PAUSE_MILLIS && 2 * pause >= MAX_PAUSE_MILLIS) { // once for each outage
-				STDERR.println("weir: log events are waiting in memory, and are lost if the process ends first");
+				Writer.STDERR.println("weir: log events are waiting in memory, and are lost if the process ends first");
 			}
 			Thread.sleep(pause);
 		}
 		return 0;
+	}
+
+	/** Pushes the lines once, and returns those that are not acked. */
+	private List<byte[]> attempt(List<byte[]> batch) throws WeirException {
+		if (client.connections() > oldConnection) {
+			byte[] frame = writer.frame(Durability.DURABLE, 0, batch.stream().map(ByteBuffer::wrap).toList());
+			try {
+				return client.call(MessageType.PUSH_NUMBERED, frame, reply -> {
+					writer.check(reply, batch.size());
+					writer.settled += batch.size();
+					return List.of();
+				});
+			} catch (WeirException e) {
+				if (e instanceof WeirException.UnknownOutcome) {
+					writer.unanswered = writer.settled + batch.size();
+				}
+				if (!writer.fallsBack(e)) {
+					throw e;
+				}
+			}
+			oldConnection = client.connections() + 1;
+			writer.settled += BATCH_RECORDS; // some of these numbers may be stored, so other lines must not get them
+		}
+		return unacked(batch, client.pushBatch(batch));
 	}
 
 	private static List<byte[]> unacked(List<byte[]> batch, boolean[] acked) {

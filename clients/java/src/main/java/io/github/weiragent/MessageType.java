@@ -10,7 +10,9 @@ enum MessageType {
 	PUSH_TRACKED(0x06),
 	ACK_TRACKED(0x07),
 	PUSH_BATCH(0x08),
-	ACK_BATCH(0x09);
+	ACK_BATCH(0x09),
+	PUSH_NUMBERED(0xF0),
+	PROGRESS(0xF1);
 
 	private static final MessageType[] ALL = values();
 
@@ -27,7 +29,12 @@ enum MessageType {
 
 	/** Returns the type for a wire value, or null if it is unassigned. */
 	static MessageType of(int number) {
-		return number >= 1 && number <= ALL.length ? ALL[number - 1] : null;
+		for (MessageType type : ALL) {
+			if (type.number == number) {
+				return type;
+			}
+		}
+		return null;
 	}
 
 	/** Returns the type of a successful reply, or null if this is not a request. */
@@ -37,6 +44,7 @@ enum MessageType {
 			case HEALTH_CHECK -> HEALTH_CHECK_RESPONSE;
 			case PUSH_TRACKED -> ACK_TRACKED;
 			case PUSH_BATCH -> ACK_BATCH;
+			case PUSH_NUMBERED -> PROGRESS;
 			default -> null;
 		};
 	}
@@ -47,6 +55,7 @@ enum MessageType {
 			case NACK -> Codec.MAX_NACK_BYTES;
 			case ACK_TRACKED -> Codec.MAX_COORDINATE_BYTES;
 			case ACK_BATCH -> Codec.MAX_ACK_BATCH_BYTES;
+			case PROGRESS -> Codec.PROGRESS_BYTES;
 			default -> 0;
 		};
 	}

@@ -1,6 +1,9 @@
 package io.github.weiragent;
 
+import java.nio.ByteBuffer;
 import java.util.ArrayDeque;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Consumer;
@@ -12,17 +15,20 @@ import java.util.function.Consumer;
 final class Pipeline {
 	/** A record without an outcome. */
 	static final class Entry {
-		final byte[] frame;
+		final byte[] frame; // a Push
 		final Consumer<Outcome> report;
-		long start; // stream offset of the frame; owned by the I/O thread
 
 		Entry(byte[] frame, Consumer<Outcome> report) {
 			this.frame = frame;
 			this.report = report;
 		}
 
-		long end() {
-			return start + frame.length;
+		Durability durability() {
+			return frame[6] == Durability.BUFFERED.number() ? Durability.BUFFERED : Durability.DURABLE;
+		}
+
+		ByteBuffer payload() {
+			return ByteBuffer.wrap(frame, Codec.HEADER_BYTES, frame.length - Codec.OVERHEAD_BYTES);
 		}
 	}
 
@@ -39,6 +45,7 @@ final class Pipeline {
 	private long bytes; // total size of the unsettled frames
 	private boolean parked; // the I/O thread sleeps until a record is added
 	private boolean shut; // no more records are accepted
+	private boolean fenced; // the reason for shut
 	private boolean ended; // unsettled records are to be abandoned
 
 	/** Holds up to maxRecords frames totaling maxBytes, or a single larger frame. */
@@ -49,7 +56,7 @@ final class Pipeline {
 	}
 
 	/** Adds a record. Returns false if it times out waiting for capacity. */
-	boolean add(Entry e, long nanos) throws WeirException.Closed, InterruptedException {
+	boolean add(Entry e, long nanos) throws WeirException, InterruptedException {
 		boolean wake;
 		lock.lockInterruptibly();
 		try {
@@ -61,7 +68,7 @@ final class Pipeline {
 				left = changed.awaitNanos(left);
 			}
 			if (shut) {
-				throw new WeirException.Closed("the producer is closed");
+				throw fenced ? new WeirException.Fenced() : new WeirException.Closed("the producer is closed");
 			}
 			waiting.add(e);
 			added++;
@@ -87,6 +94,49 @@ final class Pipeline {
 		lock.lock();
 		try {
 			return waiting.poll();
+		} finally {
+			lock.unlock();
+		}
+	}
+
+	/** Removes and returns up to max next records of one durability that fit one write, or a larger one. */
+	List<Entry> take(int max) {
+		List<Entry> run = new ArrayList<>();
+		lock.lock();
+		try {
+			long size = 0;
+			for (Entry e = waiting.peek(); e != null && run.size() < max; e = waiting.peek()) {
+				size += e.frame.length;
+				if (!run.isEmpty() && (size > Connection.OUT_BYTES || e.durability() != run.get(0).durability())) {
+					break;
+				}
+				run.add(waiting.remove());
+			}
+			return run;
+		} finally {
+			lock.unlock();
+		}
+	}
+
+	/** Runs action, whose effects the I/O thread sees with the first record. Throws if there was one. */
+	void beforeFirst(Runnable action) {
+		lock.lock();
+		try {
+			if (added > 0) {
+				throw new IllegalStateException("weir: the producer is in use; call resume once, before send");
+			}
+			action.run();
+		} finally {
+			lock.unlock();
+		}
+	}
+
+	/** Stops accepting records, because another producer has taken the name. */
+	void fence() {
+		lock.lock();
+		try {
+			fenced = true;
+			shut();
 		} finally {
 			lock.unlock();
 		}

@@ -3,6 +3,7 @@ package io.github.weiragent;
 import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.nio.channels.Selector;
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.concurrent.ThreadLocalRandom;
@@ -13,10 +14,12 @@ import java.util.function.DoubleSupplier;
  * Pipelines records over one connection, reports their outcomes in order, and reconnects with
  * exponential backoff. It is thread-safe and must be closed.
  *
- * <p>The callback of every accepted record runs exactly once, on the producer's thread. When a
- * connection closes, the records in flight are {@link State#UNKNOWN} and the caller must resend
- * them. Unsent records stay queued for the next connection. A callback should be quick and must not
- * call the producer; a CompletableFuture's {@code future::complete} works well.
+ * <p>The callback of every accepted record runs exactly once, on the producer's thread. It should
+ * be quick and must not call the producer; a CompletableFuture's {@code future::complete} works well.
+ *
+ * <p>The producer numbers its records and resends those without a reply, and weir stores each once.
+ * A record is {@link State#UNKNOWN} only at close, after a daemon that is up has not acked it for the
+ * timeout, or if the daemon is too old for numbered records.
  */
 public final class Producer implements AutoCloseable {
 	/** Options for a Producer. */
@@ -28,6 +31,7 @@ public final class Producer implements AutoCloseable {
 		private Duration minBackoff = Duration.ofMillis(50);
 		private Duration maxBackoff = Duration.ofSeconds(5);
 		private DoubleSupplier jitter = () -> ThreadLocalRandom.current().nextDouble();
+		boolean numbered = true; // false in tests of plain pushes
 
 		/** Sets the daemon's socket; default as for {@link Client#Client()}. */
 		public Options path(Path path) {
@@ -81,6 +85,7 @@ public final class Producer implements AutoCloseable {
 	private final Thread thread;
 	// Owned by the I/O thread.
 	private final Backoff backoff;
+	private final Resender resender;
 	private Session session;
 	private long retryAt = System.nanoTime();
 
@@ -94,6 +99,7 @@ public final class Producer implements AutoCloseable {
 		path = Connection.path(options.path, System.getenv());
 		timeout = options.timeout;
 		timeoutNanos = Times.positiveNanos(options.timeout, "timeout");
+		resender = new Resender(options.numbered, timeoutNanos);
 		backoff = new Backoff(Times.positiveNanos(options.minBackoff, "backoff"),
 				Times.positiveNanos(options.maxBackoff, "backoff"), options.jitter);
 		try {
@@ -105,6 +111,38 @@ public final class Producer implements AutoCloseable {
 		thread = new Thread(this::run, "weir-producer");
 		thread.setDaemon(true);
 		thread.start();
+	}
+
+	/**
+	 * Names the producer, and returns the number of the last record that weir has under that name, or
+	 * atLeast if that is higher. The next send gets the following number, so call this before the
+	 * first. An earlier producer of that name gets {@link WeirException.Fenced}. A named producer
+	 * resends until it is closed. Throws as {@link Client#push(byte[])} does.
+	 *
+	 * @param name 1 to 255 bytes in UTF-8
+	 */
+	public long resume(String name, long atLeast) throws WeirException {
+		byte[] claimed = name.getBytes(StandardCharsets.UTF_8);
+		if (claimed.length == 0 || claimed.length > 255 || atLeast < 0 || atLeast >= 1L << 62) {
+			throw new IllegalArgumentException(
+					"weir: resume needs a name of 1 to 255 bytes, and atLeast from 0 to 2^62 - 1");
+		}
+		Writer writer = resender.writer;
+		Runnable checkUnnamed = () -> {
+			if (writer.named()) {
+				throw new IllegalStateException("weir: the producer has a name; call resume once");
+			}
+		};
+		pipeline.beforeFirst(checkUnnamed);
+		try (Client client = new Client(path, timeout)) {
+			long last = client.call(MessageType.PUSH_NUMBERED, writer.question(claimed),
+					reply -> Math.max(Codec.decodeProgress(reply).number(), atLeast));
+			pipeline.beforeFirst(() -> {
+				checkUnnamed.run();
+				writer.resume(claimed, last);
+			});
+			return last;
+		}
 	}
 
 	/** Like {@link #send(byte[], Durability, Consumer, Duration)}, with DURABLE and no timeout. */
@@ -229,9 +267,11 @@ public final class Producer implements AutoCloseable {
 			return;
 		}
 		try {
-			session = new Session(new Connection(path, selector), pipeline, timeoutNanos);
+			session = new Session(new Connection(path, selector), pipeline, resender, timeoutNanos);
 		} catch (WeirException e) {
 			// Connect errors are not reported: queued records wait for the next attempt.
+			resender.old = false;
+			resender.restart();
 			retryAt = System.nanoTime() + backoff.nanosAfter(false);
 		}
 	}
@@ -244,12 +284,14 @@ public final class Producer implements AutoCloseable {
 
 	private void abandon() {
 		pipeline.shut();
+		var unanswered = new WeirException.UnknownOutcome("the producer was closed before the reply arrived", null);
 		if (session != null) {
-			closeSession(new WeirException.UnknownOutcome("the producer was closed before the reply arrived", null));
+			closeSession(unanswered);
 		}
 		for (Pipeline.Entry e = pipeline.take(); e != null; e = pipeline.take()) {
-			Session.runCallback(e.report,
-					Outcome.of(new WeirException.Closed("the producer was closed before the record was sent")));
+			boolean sent = ++resender.writer.settled <= resender.attempted;
+			Session.runCallback(e.report, Outcome.of(
+					sent ? unanswered : new WeirException.Closed("the producer was closed before the record was sent")));
 			pipeline.settled(1, e.frame.length);
 		}
 		try {

@@ -1,8 +1,11 @@
 package io.github.weiragent;
 
 import java.io.IOException;
+import java.nio.ByteBuffer;
 import java.nio.channels.SelectionKey;
 import java.util.ArrayDeque;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.function.Consumer;
 
 /**
@@ -13,24 +16,35 @@ import java.util.function.Consumer;
 final class Session {
 	private static final System.Logger LOG = System.getLogger("io.github.weiragent");
 
+	/** A frame that awaits its reply. start and end are offsets in the connection's output. */
+	private record Flight(List<Pipeline.Entry> entries, boolean numbered, long start, long end) {}
+
+	private enum Ending { FAILURE, REFUSAL, FALLBACK, FENCED }
+
 	private final Connection connection;
 	private final Pipeline pipeline;
+	private final Resender resender;
+	private final Writer writer;
 	private final long timeoutNanos;
 
-	private final ArrayDeque<Pipeline.Entry> inFlight = new ArrayDeque<>(); // dequeued, not settled
-	private Pipeline.Entry current; // partly buffered; the last entry of inFlight
+	private final ArrayDeque<Flight> inFlight = new ArrayDeque<>(); // dequeued, not settled
+	private int recordsInFlight;
+	private byte[] current; // the partly buffered frame of the last flight
 	private int currentAt;
 	private long dequeued; // frame bytes dequeued on this connection
 	private long wrote; // bytes written to the socket
 	private boolean writing = true; // false after a write error
 	private boolean progressed; // a record was acked or refused
+	private Ending ending = Ending.FAILURE;
 	private long deadline; // reply deadline of the oldest record in flight
 	private int settledRecords; // reported, but not yet released in the pipeline
 	private long settledBytes;
 
-	Session(Connection connection, Pipeline pipeline, long timeoutNanos) {
+	Session(Connection connection, Pipeline pipeline, Resender resender, long timeoutNanos) {
 		this.connection = connection;
 		this.pipeline = pipeline;
+		this.resender = resender;
+		this.writer = resender.writer;
 		this.timeoutNanos = timeoutNanos;
 	}
 
@@ -64,19 +78,54 @@ final class Session {
 	}
 
 	/**
-	 * Closes the connection, settles the records in flight, and requeues those that are entirely
-	 * unwritten. Returns whether any record was acked or refused.
+	 * Closes the connection, and requeues the records in flight or reports them as unknown. Returns
+	 * whether to reconnect at once.
 	 */
 	boolean end(WeirException error) {
 		connection.close();
-		while (!inFlight.isEmpty() && inFlight.peekLast().start >= wrote) {
-			pipeline.putBack(inFlight.pollLast());
+		while (!inFlight.isEmpty() && inFlight.peekLast().start() >= wrote) {
+			requeueLast();
 		}
-		while (!inFlight.isEmpty()) {
+		if (ending == Ending.FAILURE && !inFlight.isEmpty()) {
+			long last = writer.settled + recordsInFlight;
+			resender.attempted = Math.max(resender.attempted, last);
+			if (!(error instanceof WeirException.Transient)) {
+				writer.unanswered = Math.max(writer.unanswered, last);
+			}
+		}
+		// A second copy of a plain Push would be stored too.
+		while (!inFlight.isEmpty() && !inFlight.peek().numbered() && !writer.named()) {
 			settle(Outcome.of(error));
 		}
+		if (ending == Ending.FAILURE && !inFlight.isEmpty() && resender.expired()) {
+			progressed = true;
+			while (!inFlight.isEmpty()) {
+				settle(Outcome.of(error));
+			}
+			if (!pipeline.hasWaiting()) {
+				resender.restart();
+			}
+		}
+		while (!inFlight.isEmpty()) {
+			requeueLast();
+		}
+		if (ending == Ending.FENCED) {
+			pipeline.fence();
+			while (pipeline.hasWaiting()) {
+				report(pipeline.take(Integer.MAX_VALUE), Outcome.of(error));
+			}
+		}
+		resender.old = ending == Ending.FALLBACK;
 		releaseCapacity();
-		return progressed;
+		return progressed || ending != Ending.FAILURE;
+	}
+
+	private void requeueLast() {
+		List<Pipeline.Entry> entries = inFlight.removeLast().entries();
+		recordsInFlight -= entries.size();
+		for (int i = entries.size() - 1; i >= 0; i--) {
+			pipeline.putBack(entries.get(i));
+		}
 	}
 
 	private WeirException write() {
@@ -105,26 +154,36 @@ final class Session {
 
 	/** Fills the connection's write buffer with frames. */
 	private void fill() {
-		for (;;) {
-			if (current == null) {
-				current = pipeline.take();
-				if (current == null) {
-					return;
-				}
-				if (inFlight.isEmpty()) {
-					deadline = System.nanoTime() + timeoutNanos;
-				}
-				currentAt = 0;
-				current.start = dequeued;
-				dequeued = current.end();
-				inFlight.add(current);
-			}
-			currentAt += connection.put(current.frame, currentAt);
-			if (currentAt < current.frame.length) {
+		while (current != null || depart()) {
+			currentAt += connection.put(current, currentAt);
+			if (currentAt < current.length) {
 				return;
 			}
 			current = null;
 		}
+	}
+
+	/** Makes a frame of the next records the current one. Returns false if there are none. */
+	private boolean depart() {
+		if (!pipeline.hasWaiting()) { // this also orders the reads below after Producer.resume
+			return false;
+		}
+		boolean numbered = resender.numbers() && writer.settled + recordsInFlight + 1 != resender.oversized;
+		List<Pipeline.Entry> entries = pipeline.take(numbered ? resender.batchRecords : 1);
+		current = entries.get(0).frame;
+		if (numbered) {
+			List<ByteBuffer> payloads = new ArrayList<>(entries.size());
+			entries.forEach(e -> payloads.add(e.payload()));
+			current = writer.frame(entries.get(0).durability(), recordsInFlight, payloads);
+		}
+		if (inFlight.isEmpty()) {
+			deadline = System.nanoTime() + timeoutNanos;
+		}
+		inFlight.add(new Flight(entries, numbered, dequeued, dequeued + current.length));
+		recordsInFlight += entries.size();
+		dequeued += current.length;
+		currentAt = 0;
+		return true;
 	}
 
 	private WeirException read() {
@@ -143,38 +202,56 @@ final class Session {
 		return error;
 	}
 
-	/** Settles a record for each complete reply. */
+	/** Settles the records of each complete reply. */
 	private WeirException handleReplies() {
 		while (!inFlight.isEmpty()) {
-			Pipeline.Entry first = inFlight.peek();
+			Flight first = inFlight.peek();
 			try {
-				if (connection.reply(MessageType.PUSH) == null) {
+				byte[] reply = connection.reply(first.numbered() ? MessageType.PUSH_NUMBERED : MessageType.PUSH);
+				if (reply == null) {
 					return null;
 				}
 				if (first.end() > wrote) {
 					return unwritten();
 				}
+				if (first.numbered()) {
+					writer.check(reply, first.entries().size());
+				}
 				progressed = true;
+				resender.restart();
 				settle(Outcome.ACKED);
-			} catch (WeirException.Transient e) {
-				if (first.end() > wrote) {
-					return unwritten();
-				}
-				settle(Outcome.of(e));
-			} catch (WeirException.Refused | WeirException.UnknownReason e) {
-				if (first.start >= wrote) {
-					return unwritten();
-				}
-				progressed |= e.state() == State.REFUSED;
-				settle(Outcome.of(e));
-				return new WeirException.UnknownOutcome("the daemon closed after an earlier record: " + e.getMessage(),
-						e);
 			} catch (WeirException e) {
-				return e;
+				WeirException fatal = failed(first, e);
+				if (fatal != null) {
+					return fatal;
+				}
 			}
 		}
 		return connection.hasInput()
 				? new WeirException.BadReply(Verdict.UNEXPECTED_REPLY, "no request is in flight") : null;
+	}
+
+	/** Handles a reply that is no ack. Returns the error that ends the connection, or null. */
+	private WeirException failed(Flight flight, WeirException e) {
+		boolean isTransient = e instanceof WeirException.Transient;
+		if (flight.start() >= wrote || (isTransient && flight.end() > wrote)) {
+			return unwritten();
+		}
+		if (e instanceof WeirException.Fenced) {
+			ending = Ending.FENCED;
+		} else if (flight.numbered() && writer.fallsBack(e)) {
+			ending = Ending.FALLBACK;
+		} else if (e instanceof WeirException.Refused refusal) {
+			ending = Ending.REFUSAL;
+			if (resender.isFinal(refusal, flight.numbered(), flight.entries().size())) {
+				settle(Outcome.of(e));
+			}
+			return new WeirException.UnknownOutcome("the daemon closed after an earlier record: " + e.getMessage(), e);
+		} else if (isTransient && !flight.numbered() && !writer.named()) {
+			settle(Outcome.of(e));
+			return null;
+		}
+		return e;
 	}
 
 	private static WeirException unwritten() {
@@ -182,10 +259,18 @@ final class Session {
 	}
 
 	private void settle(Outcome outcome) {
-		Pipeline.Entry e = inFlight.poll();
-		runCallback(e.report, outcome);
-		settledRecords++;
-		settledBytes += e.frame.length;
+		List<Pipeline.Entry> entries = inFlight.remove().entries();
+		recordsInFlight -= entries.size();
+		report(entries, outcome);
+	}
+
+	private void report(List<Pipeline.Entry> entries, Outcome outcome) {
+		for (Pipeline.Entry e : entries) {
+			runCallback(e.report, outcome);
+			settledBytes += e.frame.length;
+		}
+		settledRecords += entries.size();
+		writer.settled += entries.size();
 	}
 
 	private void releaseCapacity() {

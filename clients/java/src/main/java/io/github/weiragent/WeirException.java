@@ -149,6 +149,15 @@ public abstract sealed class WeirException extends IOException {
 		}
 	}
 
+	/** Another producer has resumed under this one's name, so this one has stopped. */
+	public static final class Fenced extends UnknownOutcome {
+		private static final long serialVersionUID = 1;
+
+		Fenced() {
+			super("another producer has resumed under this name", null);
+		}
+	}
+
 	/** The client or producer is closed. The record was not sent. */
 	public static final class Closed extends WeirException {
 		private static final long serialVersionUID = 1;

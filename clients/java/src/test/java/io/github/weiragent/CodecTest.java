@@ -51,7 +51,9 @@ class CodecTest {
 
 	@Test
 	void codesMatchTheTable() throws IOException {
-		assertEquals(table("types"), table(MessageType.values(), MessageType::number, t -> Verdict.wireName(t.name())));
+		Map<Integer, String> types = table("types");
+		types.putAll(Map.of(0xF0, "PushNumbered", 0xF1, "Progress"));
+		assertEquals(types, table(MessageType.values(), MessageType::number, t -> Verdict.wireName(t.name())));
 		assertEquals(table("reasons"), table(Reason.values(), Reason::number, Reason::toString));
 		Map<Integer, String> tiers = table("durabilities");
 		assertEquals("Durable", tiers.remove(2)); // read, never written

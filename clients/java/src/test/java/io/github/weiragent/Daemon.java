@@ -5,6 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.File;
 import java.io.IOException;
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.Comparator;
@@ -82,7 +83,7 @@ final class Daemon implements AutoCloseable {
 	private long backlog() throws IOException {
 		Process status = new ProcessBuilder(binary, "status", "--json", "--admin-socket",
 				dir.resolve("admin.sock").toString()).start();
-		Matcher m = BACKLOG.matcher(new String(status.getInputStream().readAllBytes()));
+		Matcher m = BACKLOG.matcher(new String(status.getInputStream().readAllBytes(), StandardCharsets.UTF_8));
 		assertTrue(m.find(), "no backlog in the status");
 		return Long.parseLong(m.group(1));
 	}

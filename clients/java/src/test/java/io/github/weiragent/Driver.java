@@ -15,7 +15,7 @@ import org.apache.logging.log4j.LogManager;
 import org.apache.logging.log4j.core.config.Configurator;
 import org.slf4j.LoggerFactory;
 
-/** The driver for `conformance client`. Its argument is logback or log4j. */
+/** The driver for `conformance client`. Its argument is logback or log4j, or "once NAME COUNT". */
 final class Driver {
 	private static final String LOGBACK = """
 			<configuration><appender name="WEIR" class="io.github.weiragent.LogbackAppender">
@@ -37,6 +37,10 @@ final class Driver {
 
 	public static void main(String[] args) throws Exception {
 		Driver driver = new Driver(args[0].equals("log4j"));
+		if (args[0].equals("once")) {
+			driver.once(args[1], Long.parseLong(args[2]));
+			return;
+		}
 		BufferedReader in = new BufferedReader(new InputStreamReader(System.in, UTF_8));
 		for (String line = in.readLine(); line != null; line = in.readLine()) {
 			String[] words = line.split(" ", -1);
@@ -56,7 +60,16 @@ final class Driver {
 			}
 			case "producer" ->
 				producer = new Producer(new Producer.Options().timeout(Duration.ofMillis(Long.parseLong(words[1]))));
-			case "send" -> producer.send(words[1].getBytes(UTF_8), o -> outcomes.add(words[1] + "=" + name(o.state())));
+			case "resume" -> {
+				return resume(words[1], Long.parseLong(words[2]));
+			}
+			case "send" -> {
+				try {
+					producer.send(words[1].getBytes(UTF_8), o -> outcomes.add(words[1] + "=" + name(o.state())));
+				} catch (WeirException.Fenced e) {
+					return "fenced";
+				}
+			}
 			case "flush" -> {
 				producer.flush(Duration.ofHours(1));
 				String all = String.join(" ", outcomes);
@@ -78,6 +91,31 @@ final class Driver {
 			}
 		}
 		return "ok";
+	}
+
+	/** Asks until the daemon answers or refuses. */
+	private String resume(String name, long atLeast) {
+		while (true) {
+			try {
+				return Long.toString(producer.resume(name, atLeast));
+			} catch (WeirException e) {
+				if (e.state() == State.REFUSED) {
+					return "refused";
+				}
+			}
+		}
+	}
+
+	private void once(String name, long count) throws Exception {
+		producer = new Producer();
+		for (long n = Long.parseLong(resume(name, 0)) + 1; n <= count; n++) {
+			producer.send((name + " " + n).getBytes(UTF_8), o -> {
+				if (o.state() != State.ACKED) {
+					Runtime.getRuntime().halt(1);
+				}
+			});
+		}
+		System.exit(producer.close(Duration.ofHours(1)) ? 0 : 1);
 	}
 
 	private static String name(State state) {

@@ -124,6 +124,8 @@ class LiveTest {
 					ledger.acked.size(),
 					ledger.unknown.get(), delivered.size(), lost.size());
 			assertEquals(List.of(), lost);
+			delivered.forEach((p, ids) ->
+					assertTrue(!p.startsWith("producer") || ids.size() == 1, p + " is stored twice"));
 			assertEquals(0, ledger.refused.get());
 			assertTrue(ledger.acked.stream().anyMatch(p -> p.startsWith("producer")) && !ledger.keys.isEmpty(),
 					"the client or producer got no ack");

@@ -41,6 +41,7 @@ import org.junit.jupiter.params.provider.Arguments;
 import org.junit.jupiter.params.provider.MethodSource;
 import org.junit.jupiter.params.provider.ValueSource;
 
+/** Tests plain pushes, as for an old daemon. The scenarios of `conformance client` test numbered ones. */
 @Timeout(60)
 class ProducerTest {
 	private static final Duration WATCHDOG = Duration.ofSeconds(FakeServer.WATCHDOG_SECONDS);
@@ -82,7 +83,9 @@ class ProducerTest {
 	}
 
 	private static Producer.Options options(FakeServer server) {
-		return new Producer.Options().path(server.path).backoff(Duration.ofMillis(1), Duration.ofMillis(1));
+		Producer.Options plain = new Producer.Options();
+		plain.numbered = false;
+		return plain.path(server.path).backoff(Duration.ofMillis(1), Duration.ofMillis(1));
 	}
 
 	private static void flush(Producer p) throws InterruptedException {
@@ -302,7 +305,8 @@ class ProducerTest {
 		Tally tally = new Tally();
 		Pipeline pipeline = new Pipeline(10, 1000, () -> {});
 		try (FakeServer server = new FakeServer(handler); Selector selector = Selector.open()) {
-			Session session = new Session(new Connection(server.path, selector), pipeline, WATCHDOG.toNanos());
+			Session session = new Session(new Connection(server.path, selector), pipeline, new Resender(false, 0),
+					WATCHDOG.toNanos());
 			FakeServer.await(sent);
 			pipeline.add(new Pipeline.Entry(Requests.push(MessageType.PUSH, payload(0), Durability.DURABLE),
 					tally.report()), 0);
@@ -396,6 +400,7 @@ class ProducerTest {
 			tries.countDown();
 			return 0;
 		});
+		o.numbered = false;
 		try (Producer p = new Producer(o)) {
 			tally.send(p, 3);
 			FakeServer.await(tries);

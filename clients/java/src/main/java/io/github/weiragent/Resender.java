@@ -1,0 +1,61 @@
+package io.github.weiragent;
+
+/**
+ * What a producer remembers from one connection to the next, to decide which records it sends again
+ * and how. It belongs to the I/O thread. See docs/wire.md, "What a producer does".
+ */
+final class Resender {
+	private static final int BATCH_RECORDS = 128;
+
+	final Writer writer = new Writer();
+	/** The daemon lacks numbered pushes. It holds for one connection. */
+	boolean old;
+	/** The most records in a frame. It is lowered when the daemon refuses a batch. */
+	int batchRecords = BATCH_RECORDS;
+	/** The number of a record that may fit only a plain Push. */
+	long oversized;
+	/** Records up to this number were written, and may be stored. */
+	long attempted;
+
+	private final boolean numbered;
+	private final long resendNanos;
+	private boolean failing; // false after an ack, and while the daemon is down
+	private long failingSince;
+
+	/** Resends to a daemon that is up for resendNanos. Without numbered, every daemon counts as old. */
+	Resender(boolean numbered, long resendNanos) {
+		this.numbered = numbered;
+		this.resendNanos = resendNanos;
+	}
+
+	/** Reports whether this connection takes numbered pushes. */
+	boolean numbers() {
+		return numbered && !old;
+	}
+
+	/** Reports whether a refusal of the oldest frame is final. Otherwise its records are framed anew. */
+	boolean isFinal(WeirException.Refused refusal, boolean wasNumbered, int records) {
+		boolean tooLarge = wasNumbered && refusal.reason() == Reason.PAYLOAD_TOO_LARGE.number();
+		batchRecords = tooLarge && records > 1 ? records / 2 : BATCH_RECORDS;
+		if (!tooLarge || (records == 1 && writer.named())) {
+			return true;
+		}
+		oversized = records == 1 ? writer.settled + 1 : 0;
+		return false;
+	}
+
+	/** Notes a failed attempt, and reports whether to give up its records. */
+	boolean expired() {
+		if (failing) {
+			return !writer.named() && System.nanoTime() - failingSince >= resendNanos;
+		}
+		failing = true;
+		failingSince = System.nanoTime();
+		return false;
+	}
+
+	/** Gives later attempts the whole time. */
+	void restart() {
+		failing = false;
+	}
+}

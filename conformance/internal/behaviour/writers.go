@@ -1,0 +1,45 @@
+package behaviour
+
+import "github.com/weir-agent/weir/ingest/frame"
+
+// writers follows the daemon's table in docs/wire.md, "Numbered pushes". Its keys are names, or tokens.
+type writers map[string]*writer
+
+type writer struct {
+	last   uint64
+	author [16]byte  // the token that wrote last
+	owner  *[16]byte // the token that has claimed the name, or nil
+}
+
+// push returns the reply to a numbered push, and the records to store.
+func (all writers) push(n frame.Numbering, records []string) (reply []byte, fresh []string) {
+	key := "name " + n.Name
+	if n.Name == "" {
+		key = string(n.Token[:])
+	}
+	w := all[key]
+	if w == nil {
+		w = &writer{}
+		all[key] = w
+	}
+	last, gap, stranger := n.First+uint64(len(records))-1, n.First > w.last+1, n.Token != w.author
+	status := frame.Stored
+	switch {
+	case n.First == 0:
+		if n.Claim {
+			w.owner = &n.Token
+		}
+		return frame.AppendProgress(nil, frame.Stored, w.last), nil
+	case w.owner != nil && *w.owner != n.Token, stranger && n.First <= w.last:
+		return frame.AppendProgress(nil, frame.Fenced, last), nil
+	case (gap || stranger) && !n.Oldest:
+		return frame.AppendNack(nil, frame.InternalError), nil
+	case gap && n.Resent:
+		status = frame.MaybeTwice
+	}
+	if last > w.last {
+		fresh = records[max(w.last+1, n.First)-n.First:]
+		w.last, w.author = last, n.Token
+	}
+	return frame.AppendProgress(nil, status, last), fresh
+}
