@@ -217,6 +217,7 @@ compare: build $(BIN)/bolt-bench ## benchmark weir against Redis, NATS, beanstal
 
 bench-smoke: build $(BIN)/grpc-bench ## run each benchmark briefly, to check that it still works
 	$(BIN)/weir-bench ingest --duration 100ms --passes 1
+	$(BIN)/weir-bench numbered --duration 50ms --passes 1
 	$(BIN)/weir-bench latency --duration 100ms --passes 1 --rates 1000,10000 --svg $(BIN)/latency.svg && grep -q polyline $(BIN)/latency.svg
 	$(BIN)/weir-bench compare --duration 100ms --passes 1 --only 'weir|floor'
 	$(BIN)/weir-bench memory --duration 100ms --passes 1 --rates 0,10000 --svg $(BIN)/memory.svg

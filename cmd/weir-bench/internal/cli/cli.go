@@ -35,6 +35,7 @@ func Main(args []string, out, errOut io.Writer) int {
 
 // common holds the flags shared by all benchmarks.
 type common struct {
+	numbered bool // the load numbers its records
 	weir     string
 	dir      string
 	bytes    int
@@ -118,11 +119,33 @@ func newRoot(out io.Writer) *cobra.Command {
 		Use: "weir-bench", Short: "Benchmark weir against baselines measured in the same run",
 		SilenceUsage: true, SilenceErrors: true,
 	}
-	root.AddCommand(newBaseline(), newIngest(), newPacking(), newFloorServe(out), newHTTPClient(out), newLoad(out),
+	root.AddCommand(
+		newBaseline(),
+		newIngest(),
+		newNumbered(),
+		newPacking(),
+		newFloorServe(out),
+		newHTTPClient(out),
+		newLoad(out),
 		newDrain(),
-		newDelivery(), newRecover(out), newHostile(out), newHostileBroker(out), newLatency(out), newCompare(out),
-		newSyscalls(out), newWeida(out), newWeidaServe(out), newForward(out), newForwardBroker(out),
-		newChaos(out), newChaosProduce(), newChaosConsume(), newOutage(out), newFailover(out), newScaling(out),
-		newMemory(out))
+		newDelivery(),
+		newRecover(out),
+		newHostile(out),
+		newHostileBroker(out),
+		newLatency(out),
+		newCompare(out),
+		newSyscalls(out),
+		newWeida(out),
+		newWeidaServe(out),
+		newForward(out),
+		newForwardBroker(out),
+		newChaos(out),
+		newChaosProduce(),
+		newChaosConsume(),
+		newOutage(out),
+		newFailover(out),
+		newScaling(out),
+		newMemory(out),
+	)
 	return root
 }

@@ -6,11 +6,13 @@ package load
 import (
 	"bufio"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 
@@ -25,8 +27,9 @@ import (
 type Options struct {
 	Socket      string
 	Connections int
-	InFlight    int // maximum frames in flight per connection, at least 1
-	Batch       int // records per frame; 1 sends Push, more sends PushBatch
+	InFlight    int  // maximum frames in flight per connection, at least 1
+	Batch       int  // records per frame; 1 sends Push, more sends PushBatch
+	Numbered    bool // send PushNumbered instead
 	Tier        record.Durability
 	Bytes       int      // payload size
 	Payloads    [][]byte // if set, sent round-robin instead of generated payloads
@@ -123,6 +126,10 @@ func connection(ctx context.Context, o Options) (Result, error) {
 	}
 	defer nc.Close()
 	c := &conn{o: o, nc: nc, window: newWindow(o.InFlight), requests: requests(o), hist: NewHistogram()}
+	if o.Numbered {
+		rand.Read(c.token[:])
+		c.batch = slices.Repeat([][]byte{generated(o.Bytes)}, max(1, o.Batch))
+	}
 	if o.InFlight == 1 && o.Rate == 0 {
 		err = c.oneByOne(ctx)
 	} else {
@@ -148,11 +155,16 @@ func requests(o Options) (frames [][]byte) {
 	return frames
 }
 
-func request(o Options) []byte {
-	payload := make([]byte, o.Bytes)
+func generated(bytes int) []byte {
+	payload := make([]byte, bytes)
 	for i := range payload {
 		payload[i] = byte('a' + i%26)
 	}
+	return payload
+}
+
+func request(o Options) []byte {
+	payload := generated(o.Bytes)
 	if o.Batch <= 1 {
 		return frame.Append(nil, frame.Push, o.Tier, payload)
 	}
@@ -172,13 +184,27 @@ type conn struct {
 	records  int64
 	failed   int64
 	body     []byte
+	// For numbered pushes:
+	token [16]byte
+	batch [][]byte
+}
+
+// appendRequest appends the frame that follows sent others.
+func (c *conn) appendRequest(dst []byte, sent int64) []byte {
+	if !c.o.Numbered {
+		return append(dst, c.requests[sent%int64(len(c.requests))]...)
+	}
+	n := frame.Numbering{Token: c.token, First: uint64(sent)*uint64(len(c.batch)) + 1, Oldest: true} // it never resends
+	return frame.AppendPushNumbered(dst, c.o.Tier, n, c.batch...)
 }
 
 func (c *conn) oneByOne(ctx context.Context) error {
 	r := bufio.NewReaderSize(c.nc, 4096)
+	var out []byte
 	for sent := int64(0); ctx.Err() == nil && !c.enough(sent); sent++ {
 		began := time.Now()
-		if _, err := c.nc.Write(c.requests[sent%int64(len(c.requests))]); err != nil {
+		out = c.appendRequest(out[:0], sent)
+		if _, err := c.nc.Write(out); err != nil {
 			return fmt.Errorf("load: write: %w", err)
 		}
 		if err := c.reply(r, began); err != nil {
@@ -255,7 +281,7 @@ func (c *conn) writeAll(ctx context.Context) error {
 				next = next.Add(interval)
 			}
 			c.window.send(at)
-			buf = append(buf, c.requests[sent%int64(len(c.requests))]...)
+			buf = c.appendRequest(buf, sent)
 			sent++
 		}
 		if _, err := c.nc.Write(buf); err != nil {
@@ -307,6 +333,9 @@ func (c *conn) reply(r *bufio.Reader, began time.Time) error {
 }
 
 func sent(o Options) frame.Type {
+	if o.Numbered {
+		return frame.PushNumbered
+	}
 	if o.Batch > 1 {
 		return frame.PushBatch
 	}
@@ -317,6 +346,8 @@ func (c *conn) count(t frame.Type, payload []byte) error {
 	switch t {
 	case frame.Ack:
 		c.records++
+	case frame.Progress:
+		c.records += int64(len(c.batch))
 	case frame.AckBatch:
 		m, err := frame.ParseAckBatch(payload, c.o.Batch)
 		if err != nil {
