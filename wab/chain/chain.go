@@ -1,4 +1,6 @@
-// Package chain maintains a tamper-evident hash chain of a shard's sealed and removed segments.
+// Package chain is a part of package wab, which programs use instead.
+//
+// It maintains a tamper-evident hash chain of a shard's sealed and removed segments.
 // Each entry has a link, a SHA-256 of the entry and the previous link. The last link is the head. A
 // head saved elsewhere can later prove that no earlier entry was changed. The byte diagram is in
 // wab/README.md, "Evidence".

@@ -1,4 +1,6 @@
-// Package cursorfile stores how far the records of a shard are confirmed.
+// Package cursorfile is a part of package wab, which programs use instead.
+//
+// It stores how far the records of a shard are confirmed.
 package cursorfile
 
 import (

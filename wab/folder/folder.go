@@ -1,4 +1,6 @@
-// Package folder manages a log's data directory: its lock, its id and its free space.
+// Package folder is a part of package wab, which programs use instead.
+//
+// It manages a log's data directory: its lock, its id and its free space.
 package folder
 
 import (

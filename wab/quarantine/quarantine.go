@@ -1,4 +1,6 @@
-// Package quarantine preserves a log's damaged data: a report and a copy of each damaged range, and
+// Package quarantine is a part of package wab, which programs use instead.
+//
+// It preserves a log's damaged data: a report and a copy of each damaged range, and
 // whole segments that could not be read. Its directory is next to the shards, and an operator may
 // remove its files at any time. Only removing a whole segment gives up records.
 package quarantine

@@ -1,4 +1,6 @@
-// Package recovery scans a shard's directory when a log is opened. It finds the segments, where
+// Package recovery is a part of package wab, which programs use instead.
+//
+// It scans a shard's directory when a log is opened. It finds the segments, where
 // their records end, and what is missing. It changes nothing, except to remove temporary files and
 // the leftover names of interrupted renames.
 package recovery

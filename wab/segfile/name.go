@@ -1,4 +1,6 @@
-// Package segfile names, creates and reads segment files. Its read functions take no file lock and
+// Package segfile is a part of package wab, which programs use instead.
+//
+// It names, creates and reads segment files. Its read functions take no file lock and
 // change nothing, so they can be used while another process has the log open. Package segment
 // defines the format.
 package segfile
