@@ -236,3 +236,24 @@ func TestDrainWaitsForReaders(t *testing.T) {
 		}
 	})
 }
+
+// TestStallKeepsTransfer stalls the network in the middle of a transfer to the only server.
+func TestStallKeepsTransfer(t *testing.T) {
+	for _, stall := range []time.Duration{2 * time.Second, 5 * time.Second, 12 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			path := simnet.Conditions{Delay: 20 * time.Millisecond}
+			n := simnet.New(7, path)
+			s := startServer(t, n, identity(t))
+			defer func() { s.shutdown() }()
+			p := clientOn(t, n, weida.Options{}).Pusher(weida.ClientTLS{})
+			if err := p.Connect(t.Context(), s.host.url(pullPath)); err != nil {
+				t.Fatal(err)
+			}
+			n.Set(simnet.Conditions{Cut: true})
+			time.AfterFunc(stall, func() { n.Set(path) })
+			if err := p.Send(t.Context(), weida.Meta{}, make([]byte, beyondWindow)); err != nil {
+				t.Errorf("after a stall of %v: %v", stall, err)
+			}
+		})
+	}
+}

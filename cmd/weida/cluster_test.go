@@ -211,6 +211,10 @@ func TestCluster(t *testing.T) {
 	oldOwner.p.Kill()
 	others := slices.DeleteFunc(slices.Clone(nodes), func(n *clusterNode) bool { return n == oldOwner })
 	admin = []string{"--admin", others[0].admin()}
+	if r := cluster("queue", "list"); strings.Contains(r.out, "ready on "+oldOwner.name) ||
+		strings.Contains(r.out, "unknown") && !strings.Contains(r.out, "?") {
+		t.Errorf("with its owner dead, the queue is listed as %q", r.out)
+	}
 	// The first request may still go to the dead owner. Its outcome is unknown, so the retry may
 	// add a duplicate.
 	launchtest.Until(t, "another owner", func() bool { return request(others[0], "/q", "after").code == 0 })
@@ -279,6 +283,41 @@ func TestCluster(t *testing.T) {
 	for _, n := range nodes {
 		n.p.mustStop()
 	}
+}
+
+// Of the messages that a consumer leaves unsettled, only the oldest loses an attempt.
+func TestClusterExcusesPrefetchedMessages(t *testing.T) {
+	t.Parallel()
+	nodes := threeNodes(t)
+	configure(t, nodes)
+	launchAll(t, nodes)
+	for _, args := range [][]string{{"/dead"}, {"/q", "--max-attempts", "1", "--dead-letter", "/dead"}} {
+		if r := run(t, nil, append([]string{"queue", "create", "--admin", nodes[0].admin()}, args...)...); r.code != 0 {
+			t.Fatal(r.err)
+		}
+	}
+	run(t, strings.NewReader("poison\na\nb\n"), "send", nodes[0].url("/q")).want(t, 0, "", "3 were accepted")
+	rt, err := weida.NewRuntime(weida.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = rt.Shutdown() }()
+	s := rt.Subscriber(weida.ClientTLS{})
+	if err := errors.Join(s.Subscribe(""), s.Connect(t.Context(), nodes[1].socket("/q")), s.Grant("", 3)); err != nil {
+		t.Fatal(err)
+	}
+	for range 3 {
+		in, err := s.Recv(t.Context())
+		if err == nil {
+			_, err = in.Collect(10)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	_ = s.Close()
+	run(t, nil, "sub", nodes[2].socket("/q"), "--queue", "--count", "2").want(t, 0, "a\nb\n", "")
+	run(t, nil, "sub", nodes[2].socket("/dead"), "--queue", "--count", "1").want(t, 0, "poison\n", "")
 }
 
 // A node that cannot read its key exits with an error that names the path.

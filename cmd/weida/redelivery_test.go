@@ -14,6 +14,7 @@ import (
 // delivery of each message is marked as the first.
 func TestRedeliveriesAreMarked(t *testing.T) {
 	_, file := brokerDir(t, "[[queue]]\npath = \"/q\"\n")
+	t.Setenv("WEIDA_BROKER_IDLE_TIMEOUT", "5s") // how long the stalled consumer keeps its messages
 	p, urls := broker(t, file, 1)
 	const messages = 200
 	request := func(n int) {

@@ -44,6 +44,9 @@ type Options struct {
 
 	ConnectTimeout time.Duration
 	Timeout        time.Duration
+	KeepAlive      time.Duration
+	SilenceTimeout time.Duration
+	IdleTimeout    time.Duration
 }
 
 // Declare declares the settings of the section [sink.weida].
@@ -70,6 +73,11 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second,
 		"Timeout for connecting, and how long a batch waits for a lost connection to be restored.")
 	s.Time("timeout", &o.Timeout, 30*time.Second, "A batch fails if nothing is sent or confirmed for this long.")
+	s.Time("keep_alive", &o.KeepAlive, 300*time.Millisecond, "How often an idle connection is checked.")
+	s.Time("silence_timeout", &o.SilenceTimeout, 1250*time.Millisecond, "A broker gets no new records while it has "+
+		"not responded for this long and for six round trips.")
+	s.Time("idle_timeout", &o.IdleTimeout, 30*time.Second, "A connection is closed if the broker is silent for "+
+		"this long, or for the broker's own idle_timeout if that is shorter.")
 }
 
 // Target describes the destination.

@@ -13,7 +13,7 @@ import (
 
 var (
 	// errConnectTimeout means a dial exceeded Options.ConnectTimeout.
-	errConnectTimeout = errors.New("the broker is not responding")
+	errConnectTimeout = errors.New("the broker is not responding: check that it runs and no firewall blocks UDP")
 	// errNoProgress means an attempt stalled for Options.Timeout.
 	errNoProgress = errors.New("timed out waiting for the broker to read or confirm records")
 )

@@ -77,7 +77,12 @@ func New(o Options) (*Sink, error) {
 		clientTLS.Identity, s.key = dir, id.Fingerprint().String()
 	}
 	s.rt, err = weida.NewRuntime(weida.Options{
-		Limits:      weida.Limits{NoReceipts: true}, // confirms make receipts redundant
+		Limits: weida.Limits{
+			NoReceipts: true, // confirms make receipts redundant
+			KeepAlive:  set.KeepAlive, SilenceTimeout: set.SilenceTimeout, IdleTimeout: set.IdleTimeout,
+			// ConnectTimeout ends a dial before these do.
+			HandshakeTimeout: 4 * set.ConnectTimeout, HelloTimeout: 2 * set.ConnectTimeout,
+		},
 		Offered:     set.guarantees,
 		Required:    set.guarantees,
 		Reconnect:   weida.ReconnectPolicy{Max: redialMax},

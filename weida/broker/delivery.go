@@ -22,7 +22,13 @@ type consumer struct {
 
 	// Guarded by queueServer.mu.
 	queue   []Delivery
-	watched map[*weida.Cursors]Delivery // deliveries awaiting a report
+	watched map[*weida.Cursors]*sent // deliveries awaiting a report
+}
+
+// sent is a delivery that has been opened.
+type sent struct {
+	Delivery
+	receipt *weida.Receipt // nil until the body is written; guarded by queueServer.mu
 }
 
 // handleSubscription applies a subscription event to the queue.
@@ -49,13 +55,11 @@ func (s *queueServer) handleSubscription(ctx context.Context, e *weida.Subscript
 		case weida.Granted:
 			q.Grant(key, e.Limit)
 		case weida.Unsubscribed:
-			s.settleReportedLocked(c, func(k Key) bool { return k == key })
-			s.returnUnsentLocked(c, func(k Key) bool { return k == key })
+			s.releaseLocked(c, func(k Key) bool { return k == key })
 			q.Unsubscribe(key)
 			c.unwatchLocked(e.Filter)
 		case weida.ConsumerGone:
-			s.settleReportedLocked(c, func(Key) bool { return true })
-			s.returnUnsentLocked(c, func(Key) bool { return true })
+			s.releaseLocked(c, func(k Key) bool { return k.Consumer == c.id })
 			q.Close(c.id)
 			c.cancel()
 			delete(s.consumers, e.Consumer)
@@ -71,11 +75,64 @@ func (s *queueServer) consumerLocked(ctx context.Context, link *weida.Consumer) 
 		return c
 	}
 	s.lastID++
-	c = &consumer{id: s.lastID, link: link, wake: make(chan struct{}, 1), watched: map[*weida.Cursors]Delivery{}}
+	c = &consumer{id: s.lastID, link: link, wake: make(chan struct{}, 1), watched: map[*weida.Cursors]*sent{}}
 	ctx, c.cancel = context.WithCancel(ctx)
 	s.consumers[link], s.byID[c.id] = c, c
 	s.work.Go(func() { s.writeLoop(ctx, c) })
+	s.work.Go(func() { s.watchSilence(ctx, c) })
 	return c
+}
+
+// watchSilence keeps new messages from c while it is silent, until ctx is canceled.
+func (s *queueServer) watchSilence(ctx context.Context, c *consumer) {
+	for was := false; ; {
+		silent, changed := c.link.Silent()
+		if silent != was {
+			s.update(func(q *Queue) { q.setSilent(c.id, silent) })
+			was = silent
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// gone reports whether the consumer's link has closed.
+func (c *consumer) gone() bool {
+	select {
+	case <-c.link.Done():
+		return true
+	default:
+		return false
+	}
+}
+
+// releaseLocked decides the outcome of each delivery to subscriptions of c that are about to end.
+func (s *queueServer) releaseLocked(c *consumer, match func(Key) bool) {
+	s.settleReportedLocked(c, match)
+	s.returnUnsentLocked(c, match)
+	s.totals.Requeued += s.q.excuse(match, s.begunLocked(c, match))
+}
+
+// begunLocked returns the message that c is taken to have begun on, or 0 if there is none
+// (docs/weida-protocol.md, "Attempts").
+func (s *queueServer) begunLocked(c *consumer, match func(Key) bool) Seq {
+	if s.forwarded { // the link is a node's, which returns the message that its consumer had begun on
+		return 0
+	}
+	var oldest *weida.Cursors
+	for cursors, d := range c.watched {
+		if match(d.Key) && s.q.outstanding(d.Delivery) && (oldest == nil || cursors.ID() < oldest.ID()) {
+			oldest = cursors
+		}
+	}
+	d := c.watched[oldest]
+	if d == nil || c.gone() && (d.receipt == nil || d.Attempt == 1 && !d.receipt.Arrived()) {
+		return 0
+	}
+	return d.Seq
 }
 
 // unwatchLocked stops waiting for reports on the deliveries of an ended subscription. The messages
@@ -94,7 +151,7 @@ func (c *consumer) unwatchLocked(filter string) {
 func (s *queueServer) settleReportedLocked(c *consumer, match func(Key) bool) {
 	for cursors, d := range c.watched {
 		if n, ok := cursors.Offset(weida.LevelProcessed); ok && n >= uint64(len(d.Message.Body)) && match(d.Key) {
-			s.settleLocked(d)
+			s.settleLocked(d.Delivery)
 		}
 	}
 }
@@ -161,11 +218,13 @@ func (s *queueServer) writeLoop(ctx context.Context, c *consumer) {
 // deliver writes one delivery and starts watching for its report.
 func (s *queueServer) deliver(ctx context.Context, c *consumer, d Delivery) {
 	t, err := openTransfer(ctx, c.link, d)
+	var receipt *weida.Receipt
+	watched := &sent{Delivery: d}
 	if err == nil {
 		s.mu.Lock()
-		c.watched[t.Cursors()] = d // register before the consumer can report
+		c.watched[t.Cursors()] = watched // register before the consumer can report
 		s.mu.Unlock()
-		err = writeBody(t, d)
+		receipt, err = writeBody(t, d)
 	}
 	if err != nil {
 		s.log.Debug("a delivery could not be written", "peer", c.link.Peer().String(), "error", err)
@@ -179,16 +238,12 @@ func (s *queueServer) deliver(ctx context.Context, c *consumer, d Delivery) {
 	}
 	s.mu.Lock()
 	s.totals.Delivered++
+	watched.receipt = receipt
 	if _, subscribed := s.q.Delivered(d.Key); !subscribed && s.byID[c.id] != nil {
 		c.unwatchLocked(d.Key.Filter) // the subscription ended during the write
 	}
 	s.mu.Unlock()
-	s.work.Go(func() {
-		s.watch(ctx, d, t.Cursors())
-		s.mu.Lock()
-		delete(c.watched, t.Cursors())
-		s.mu.Unlock()
-	})
+	s.work.Go(func() { s.watch(ctx, c, d, t.Cursors()) })
 }
 
 // writeFailedLocked requeues a delivery that could not be sent. If the consumer
@@ -221,26 +276,30 @@ func openTransfer(ctx context.Context, link *weida.Consumer, d Delivery) (*weida
 }
 
 // writeBody writes the message body and finishes the transfer.
-func writeBody(t *weida.OutgoingTransfer, d Delivery) error {
+func writeBody(t *weida.OutgoingTransfer, d Delivery) (*weida.Receipt, error) {
 	defer t.Cancel()
 	_, err := t.Write(d.Message.Body)
 	if err == nil {
 		var receipt *weida.Receipt
 		if receipt, err = t.Finish(); err == nil {
 			receipt.Discard()
-			return nil
+			return receipt, nil
 		}
 	}
 	_ = t.Cursors().Close() // it always returns nil
-	return err
+	return nil, err
 }
 
-// watch settles a delivery when the consumer reports the whole body as Processed. If the report or
-// the link ends first, the message is requeued, even if it was partly processed.
-func (s *queueServer) watch(ctx context.Context, d Delivery, cursors *weida.Cursors) {
+// watch settles a delivery when the consumer reports the whole body as Processed. If the consumer
+// ends the report first, the message is requeued, even if it was partly processed.
+func (s *queueServer) watch(ctx context.Context, c *consumer, d Delivery, cursors *weida.Cursors) {
 	defer func() { _ = cursors.Close() }() // it always returns nil
 	err := cursors.Wait(ctx, weida.LevelProcessed, uint64(len(d.Message.Body)))
+	if err != nil && (ctx.Err() != nil || c.gone()) {
+		return // releaseLocked or EndRetire requeues it
+	}
 	s.update(func(q *Queue) {
+		delete(c.watched, cursors)
 		if err == nil {
 			s.settleLocked(d)
 		} else if q.Requeue(d.Seq, d.Attempt) {

@@ -82,11 +82,15 @@ const (
 type entry struct {
 	seq      Seq
 	message  *Message
-	attempts uint64
+	attempts uint64        // deliveries so far
+	excused  uint64        // those that do not count towards MaxAttempts
 	state    state         // changed only by setState
 	sub      *subscription // set while assigned or out; nil if the subscription has ended
 	slot     int           // index in sub.unsettled
 }
+
+// counted returns the attempts that count towards MaxAttempts. The store keeps this number.
+func (e *entry) counted() uint64 { return e.attempts - e.excused }
 
 // Queue is the state machine of one queue. It is not safe for concurrent use.
 type Queue struct {
@@ -113,7 +117,10 @@ type Queue struct {
 
 // NewQueue returns a queue with the state loaded from a store. Messages that have already reached
 // MaxAttempts become dead letters immediately.
-func NewQueue(c Config, st State) (*Queue, error) {
+func NewQueue(c Config, st State) (*Queue, error) { return loadQueue(c, st, 0) }
+
+// loadQueue is like NewQueue, but excuses up to excused attempts of each message.
+func loadQueue(c Config, st State, excused uint64) (*Queue, error) {
 	c, err := c.withDefaults()
 	if err != nil {
 		return nil, err
@@ -128,7 +135,7 @@ func NewQueue(c Config, st State) (*Queue, error) {
 			return nil, fmt.Errorf("%w: message %d after %d, next %d", ErrConfig, m.Seq, last, q.next)
 		}
 		last = m.Seq
-		e := &entry{seq: m.Seq, message: m.Message, attempts: m.Attempts}
+		e := &entry{seq: m.Seq, message: m.Message, attempts: m.Attempts, excused: min(excused, m.Attempts)}
 		q.insert(e)
 		q.putBack(e)
 	}
@@ -271,6 +278,31 @@ func (q *Queue) Requeue(seq Seq, attempt uint64) bool {
 	return true
 }
 
+// outstanding reports whether d is still waiting for its consumer's report.
+func (q *Queue) outstanding(d Delivery) bool {
+	e := q.bySeq[d.Seq]
+	return e != nil && e.state == out && e.attempts == d.Attempt
+}
+
+// excuse keeps the outstanding deliveries of subscriptions that are about to end from counting
+// towards MaxAttempts, except that of begun. It returns the number of outstanding deliveries.
+func (q *Queue) excuse(match func(Key) bool, begun Seq) (n uint64) {
+	for _, s := range q.subs {
+		if !match(s.key) {
+			continue
+		}
+		for _, e := range s.unsettled {
+			if e.state != out {
+				continue
+			}
+			if n++; e.seq != begun {
+				e.excused++
+			}
+		}
+	}
+	return n
+}
+
 func (q *Queue) requeue(e *entry) {
 	e.unassign()
 	if q.closing {
@@ -299,7 +331,7 @@ func (q *Queue) Failed(seq Seq, attempt uint64) {
 
 // putBack marks a message as ready, or as dead if it has reached MaxAttempts.
 func (q *Queue) putBack(e *entry) {
-	if q.config.MaxAttempts > 0 && e.attempts >= q.config.MaxAttempts {
+	if q.config.MaxAttempts > 0 && e.counted() >= q.config.MaxAttempts {
 		q.setState(e, dead)
 		q.effects.Dead = append(q.effects.Dead, Delivery{Seq: e.seq, Attempt: e.attempts, Message: e.message})
 		return
@@ -402,6 +434,7 @@ func (q *Queue) EndRetire() Retirement {
 		switch e.state {
 		case out:
 			q.retired.Unsettled++
+			e.excused++ // the queue is stopping, which is not the message's fault
 		case assigned:
 			e.attempts-- // never written
 		default:

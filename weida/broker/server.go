@@ -70,7 +70,8 @@ func newQueueServer(qo QueueOptions, o Options) (*queueServer, error) {
 	if err != nil {
 		return nil, err
 	}
-	q, err := NewQueue(qo.Config, state)
+	// An attempt is stored before it is made, so a message's last one may never have begun.
+	q, err := loadQueue(qo.Config, state, 1)
 	if err != nil {
 		return nil, err
 	}

@@ -100,7 +100,7 @@ func (q *Queue) admitted(seq Seq, err error) {
 // if the subscription has ended or EndRetire was called in the meantime.
 func (q *Queue) attempted(op Op) {
 	e := q.bySeq[op.Seq]
-	if e == nil || e.state != assigned || e.attempts != op.Attempt {
+	if e == nil || e.state != assigned || e.counted() != op.Attempt {
 		return
 	}
 	if e.sub == nil {

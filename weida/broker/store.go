@@ -48,7 +48,8 @@ type OpKind uint8
 const (
 	// OpAdmit adds the message to the queue.
 	OpAdmit OpKind = 1
-	// OpAttempt records that delivery number Attempt is about to be sent.
+	// OpAttempt records that a delivery is about to be sent. Attempt is the number of deliveries that
+	// count towards Config.MaxAttempts, including this one.
 	OpAttempt OpKind = 2
 	// OpSettle removes the message. Its id stays in the deduplication window.
 	OpSettle OpKind = 3

@@ -26,6 +26,7 @@ type subscription struct {
 	delivered uint64
 	unsettled []*entry // entries in state assigned or out
 	failed    bool     // a write has failed since the last scan
+	silent    bool     // the consumer is not responding
 	scannedTo Seq      // no ready message up to here matches the filter
 }
 
@@ -127,8 +128,18 @@ func (q *Queue) Delivered(key Key) (uint64, bool) {
 	return q.subs[i].delivered, true
 }
 
+// setSilent stops or resumes new deliveries to a consumer. It keeps its unsettled ones.
+func (q *Queue) setSilent(c ConsumerID, silent bool) {
+	for _, s := range q.subs {
+		if s.key.Consumer == c {
+			s.silent = silent
+		}
+	}
+	q.scan()
+}
+
 func (q *Queue) eligible(s *subscription) bool {
-	return !s.failed && s.delivered < s.limit && len(s.unsettled) < q.config.MaxUnsettled
+	return !s.failed && !s.silent && s.delivered < s.limit && len(s.unsettled) < q.config.MaxUnsettled
 }
 
 // scan re-enables subscriptions whose writes failed, and calls deliver.
@@ -212,5 +223,5 @@ func (q *Queue) assign(e *entry, s *subscription) {
 	e.slot = len(s.unsettled)
 	s.unsettled = append(s.unsettled, e)
 	q.last = s.key
-	q.ops = append(q.ops, Op{Kind: OpAttempt, Seq: e.seq, Attempt: e.attempts})
+	q.ops = append(q.ops, Op{Kind: OpAttempt, Seq: e.seq, Attempt: e.counted()})
 }

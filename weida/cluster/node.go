@@ -143,6 +143,7 @@ func (n *Node) listen() error {
 			MaxConcurrentBidiStreams: maxForwards,
 			MaxConcurrentUniStreams:  maxForwards,
 			NoReceipts:               true,
+			IdleTimeout:              5 * time.Second, // a dead node holds the deliveries to its consumers this long
 		},
 		Reconnect: weida.ReconnectPolicy{Never: true},
 	})

@@ -158,18 +158,22 @@ func (r *relay) session(consuming context.Context, to *route) error {
 	if err != nil {
 		return err
 	}
-	var watching sync.WaitGroup
+	w := &reports{}
+	var stopWatching context.CancelFunc
+	w.ctx, stopWatching = context.WithCancel(link)
+	defer stopWatching()
 	defer func() {
-		select {
-		case <-r.consumer.Done(): // the watchers return on their own
-			watching.Wait()
+		gone := r.gone()
+		if !gone { // otherwise the watchers return on their own
+			stopWatching()
+		}
+		w.watching.Wait()
+		left := gone || consuming.Err() != nil // as opposed to the owner, or the link to it
+		if left && w.returnBegun(gone) || gone {
 			select {
 			case <-time.After(reportLinger):
 			case <-link.Done():
 			}
-		default:
-			unlink()
-			watching.Wait()
 		}
 	}()
 	r.mu.Lock()
@@ -193,7 +197,7 @@ func (r *relay) session(consuming context.Context, to *route) error {
 		r.received++
 		r.delivered++
 		r.mu.Unlock()
-		if err := r.deliver(ctx, link, &watching, t); err != nil && !errors.Is(err, weida.ErrRejected) {
+		if err := r.deliver(ctx, w, t); err != nil && !errors.Is(err, weida.ErrRejected) {
 			// As on the owner, a refused delivery counts against the credit, but a failed one does not.
 			r.mu.Lock()
 			r.delivered--
@@ -237,11 +241,12 @@ func (r *relay) forwardCredit(ctx context.Context, s *weida.Subscriber) error {
 }
 
 // deliver forwards a message, and starts a goroutine that relays the consumer's report to the owner
-// unless link is canceled first.
-func (r *relay) deliver(ctx, link context.Context, watching *sync.WaitGroup, in *weida.IncomingTransfer) (err error) {
+// unless w.ctx is canceled first.
+func (r *relay) deliver(ctx context.Context, w *reports, in *weida.IncomingTransfer) (err error) {
 	reporter := in.Reporter()
 	defer func() {
-		if err != nil {
+		// If the session is ending, the owner requeues the message without counting an attempt.
+		if errors.Is(err, weida.ErrRejected) || err != nil && ctx.Err() == nil && !r.gone() {
 			_ = in.Close() // it always returns nil
 			if reporter != nil {
 				reporter.Finish()
@@ -272,16 +277,66 @@ func (r *relay) deliver(ctx, link context.Context, watching *sync.WaitGroup, in 
 		return errors.Join(err, out.Cursors().Close())
 	}
 	receipt.Discard()
-	watching.Go(func() {
+	w.watching.Go(func() {
 		cursors := out.Cursors()
 		defer func() { _ = cursors.Close() }() // it always returns nil
 		if reporter == nil {
 			return
 		}
-		defer reporter.Finish()
-		if cursors.Wait(link, weida.LevelProcessed, uint64(size)) == nil {
+		switch err := cursors.Wait(w.ctx, weida.LevelProcessed, uint64(size)); {
+		case err == nil:
 			reporter.Report(weida.LevelProcessed, uint64(size))
+		case w.ctx.Err() != nil || r.gone():
+			w.interrupted(unreported{cursors.ID(), meta.DeliveryAttempt, receipt, reporter})
+			return
 		}
+		reporter.Finish()
 	})
 	return nil
+}
+
+// gone reports whether the consumer's link has closed.
+func (r *relay) gone() bool {
+	select {
+	case <-r.consumer.Done():
+		return true
+	default:
+		return false
+	}
+}
+
+// reports tracks the deliveries of a session that await the consumer's report.
+type reports struct {
+	ctx      context.Context
+	watching sync.WaitGroup
+
+	mu     sync.Mutex
+	oldest unreported // of those that the end of the session interrupted
+}
+
+// unreported is a delivery that the consumer neither settled nor returned.
+type unreported struct {
+	id, attempt uint64 // id counts the deliveries to the consumer, from 1
+	receipt     *weida.Receipt
+	reporter    *weida.Reporter
+}
+
+func (w *reports) interrupted(u unreported) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.oldest.id == 0 || u.id < w.oldest.id {
+		w.oldest = u
+	}
+}
+
+// returnBegun returns to the owner the message that the consumer is taken to have begun on
+// (docs/weida-protocol.md, "Attempts"), and reports whether there is one. The watchers must have
+// returned.
+func (w *reports) returnBegun(gone bool) bool {
+	u := w.oldest
+	if u.id == 0 || u.attempt <= 1 && gone && !u.receipt.Arrived() {
+		return false
+	}
+	u.reporter.Finish()
+	return true
 }

@@ -13,12 +13,17 @@ import (
 // attemptTimeout returns the timeout for a redial attempt, counted from 1. QUIC backs off when
 // retransmitting its first packet, so short attempts find a restarted peer sooner than one long
 // attempt. An occasional long attempt lets a slow peer connect too.
-func attemptTimeout(attempt int) time.Duration {
+// rtt is the round trip of the last link.
+func attemptTimeout(attempt int, rtt time.Duration) time.Duration {
+	d := max(2*time.Second, attemptRTTs*rtt)
 	if attempt%16 == 0 {
-		return 10 * time.Second
+		return 5 * d
 	}
-	return 2 * time.Second
+	return d
 }
+
+// attemptRTTs allows for address validation, the handshake, HELLO and a few lost packets.
+const attemptRTTs = 8
 
 // delay returns the backoff before an attempt, counted from 1.
 func delay(p *session.ReconnectPolicy, attempt int) time.Duration {

@@ -204,7 +204,7 @@ func (d *Dialler) dialLocal(ctx context.Context, a identity.Address) (transport.
 	return link, err
 }
 
-// dialLink tries the addresses of a host in order.
+// dialLink races the addresses of a host.
 func (d *Dialler) dialLink(ctx context.Context, a identity.Address, s *Peers) (transport.Link, error) {
 	conf, err := s.tlsConf.Config(a)
 	if err != nil {
@@ -221,20 +221,15 @@ func (d *Dialler) dialLink(ctx context.Context, a identity.Address, s *Peers) (t
 	if err != nil {
 		return nil, err
 	}
-	for i, ip := range addrs {
-		attempt, cancel := ctx, context.CancelFunc(func() {})
-		if i < len(addrs)-1 {
-			attempt, cancel = context.WithTimeout(ctx, d.host.Options.ConnectAttemptTimeout)
-		}
-		var link transport.Link
-		link, err = socket.Dial(attempt, net.UDPAddrFromAddrPort(netip.AddrPortFrom(ip, a.Port)), conf)
-		cancel()
-		if err == nil {
-			return link, nil
-		}
-		if _, untrusted := errors.AsType[*identity.UntrustedError](err); untrusted || ctx.Err() != nil {
-			break
-		}
+	link, err := race(ctx, addrs, d.host.Options.ConnectAttemptTimeout,
+		func(ctx context.Context, ip netip.Addr) (transport.Link, error) {
+			return socket.Dial(ctx, net.UDPAddrFromAddrPort(netip.AddrPortFrom(ip, a.Port)), conf)
+		})
+	switch {
+	case err == nil:
+		return link, nil
+	case errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil:
+		return nil, fmt.Errorf("%w: %w", err, errSilent)
 	}
 	return nil, message.Outcome(err)
 }
@@ -251,5 +246,5 @@ func (d *Dialler) resolve(ctx context.Context, host string) ([]netip.Addr, error
 	if len(addrs) == 0 {
 		return nil, fmt.Errorf("resolve %s: %w: no address", host, message.ErrTransport)
 	}
-	return addrs[:min(len(addrs), d.host.Options.MaxResolvedAddresses)], nil
+	return interleave(addrs)[:min(len(addrs), d.host.Options.MaxResolvedAddresses)], nil
 }

@@ -39,7 +39,7 @@ type Peers struct {
 	closed        bool
 }
 
-// slot is an address and its current link. Peers.mu guards conn, lost and givenUp.
+// slot is an address and its current link. Peers.mu guards conn, silent, lost and givenUp.
 type slot struct {
 	url    string
 	addr   identity.Address
@@ -47,6 +47,7 @@ type slot struct {
 	cancel context.CancelFunc
 
 	conn    *session.Conn                // nil while it is down
+	silent  *session.Conn                // conn, while its peer is silent
 	lost    *message.ConnectionLostError // why it is down
 	givenUp bool                         // it will not be redialled
 }
@@ -146,6 +147,9 @@ func (s *Peers) maintain(sl *slot) {
 	defer sl.cancel()
 	for refusals := 0; ; { // links in a row that the peer refused
 		c := sl.conn // only this goroutine writes sl.conn
+		if link, ok := c.Link.(transport.Watched); ok {
+			s.Host.Spawn(func() { s.watchSilence(sl, c, link) })
+		}
 		select {
 		case <-c.Link.Done():
 		case <-c.Leaving:
@@ -172,7 +176,7 @@ func (s *Peers) maintain(sl *slot) {
 		if refusals++; c.Refusal() == nil {
 			refusals = 0
 		}
-		next, gaveUp := s.redial(sl, lost, refusals)
+		next, gaveUp := s.redial(sl, lost, refusals, c.RTT())
 		if next == nil {
 			s.giveUp(sl, gaveUp)
 			select { // canceling the slot now would abort in-flight work on a draining peer's link
@@ -204,7 +208,9 @@ func (s *Peers) giveUp(sl *slot, why GaveUp) {
 
 // redial retries until it has a link, or returns the reason it gave up. Each refusal lengthens the
 // backoff, as a failed dial does.
-func (s *Peers) redial(sl *slot, lost *message.ConnectionLostError, refusals int) (*session.Conn, GaveUp) {
+func (s *Peers) redial(sl *slot, lost *message.ConnectionLostError, refusals int, rtt time.Duration) (
+	*session.Conn, GaveUp,
+) {
 	p := &s.Host.Options.Reconnect
 	if p.Never || lost.Cause == message.CauseLocallyClosed ||
 		p.StopOnPeerClosed && lost.Cause == message.CausePeerClosed {
@@ -222,7 +228,7 @@ func (s *Peers) redial(sl *slot, lost *message.ConnectionLostError, refusals int
 			return nil, GaveUp{}
 		}
 		var c *session.Conn
-		ctx, cancel := context.WithTimeout(sl.ctx, attemptTimeout(attempt))
+		ctx, cancel := context.WithTimeout(sl.ctx, attemptTimeout(attempt, rtt))
 		c, err = s.dial(ctx, sl.addr)
 		cancel()
 		if err == nil {
@@ -294,7 +300,7 @@ func (s *Peers) Disconnect(url string) error {
 // Events returns a reader for future link events.
 func (s *Peers) Events() *Events { return s.events.reader() }
 
-// Live returns how many slots have a link.
+// Live returns how many slots have a link that can accept new work.
 func (s *Peers) Live() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -309,7 +315,7 @@ func (s *Peers) Live() int {
 
 // upLocked reports whether the slot's link can accept new work. The caller holds Peers.mu.
 func (sl *slot) upLocked() bool {
-	return sl.conn != nil && sl.conn.Link.Err() == nil && !sl.conn.IsLeaving()
+	return sl.conn != nil && sl.conn != sl.silent && sl.conn.Link.Err() == nil && !sl.conn.IsLeaving()
 }
 
 // NextLive returns the next live link, round-robin. If there is none, it returns a channel to wait

@@ -17,7 +17,7 @@ func (c *Conn) readFrame(s io.Reader, p wire.Preamble) (batch, header []byte, ne
 	if err != nil || p.Kind != wire.KindBatch {
 		return nil, header, p, err
 	}
-	if !c.Agreed.Batches {
+	if !c.peerSupports(wire.CapabilityBatchFrames) {
 		return nil, nil, p, wire.ErrUnknownKind
 	}
 	batch = header

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -47,6 +48,8 @@ type Conn struct {
 	// ready is closed once the local HELLO is sent and Agreed is set. Agreed is immutable afterwards.
 	ready  chan struct{}
 	Agreed wire.Agreed
+	// peerCapabilities is set together with Agreed.
+	peerCapabilities []uint64
 
 	// handlers are the goroutines that serve one-way streams.
 	handlers sync.WaitGroup
@@ -73,6 +76,9 @@ type Conn struct {
 	fault error
 }
 
+// helloRTTs is the minimum time for the peer's HELLO, in round trips.
+const helloRTTs = 10
+
 // StartConn takes ownership of link and starts serving it, or closes it if the runtime is closed.
 // If onClose is not nil, it is called when the link closes.
 func (h *Host) StartConn(link transport.Link, ns *Namespace, onClose func()) (*Conn, error) {
@@ -92,7 +98,7 @@ func (h *Host) StartConn(link transport.Link, ns *Namespace, onClose func()) (*C
 		return nil, err
 	}
 	defer h.Tasks.Done() // balances addConn, which keeps shutdown waiting until the tasks below start
-	c.hello = time.AfterFunc(h.Options.Limits.HelloTimeout, func() {
+	c.hello = time.AfterFunc(max(h.Options.Limits.HelloTimeout, helloRTTs*c.RTT()), func() {
 		c.fail(transport.CodeNegotiationFailed, fmt.Errorf("%w: timed out waiting for the peer's HELLO",
 			message.ErrNegotiation))
 	})
@@ -169,6 +175,17 @@ func (c *Conn) Negotiated(ctx context.Context) error {
 		return c.fault
 	}
 	return message.Outcome(c.Link.Err())
+}
+
+// peerSupports reports whether the peer has advertised an extension, under its code or as an
+// earlier release does. It is false until negotiation completes.
+func (c *Conn) peerSupports(code uint64) bool {
+	select {
+	case <-c.ready:
+		return slices.Contains(c.peerCapabilities, code) || slices.Contains(c.peerCapabilities, wire.CapabilityBatch)
+	default:
+		return false
+	}
 }
 
 // overSocket reports whether the link uses a separate socket for each stream.
@@ -324,7 +341,7 @@ func (c *Conn) handleHello(header []byte) error {
 	<-c.helloSent
 	// If the timer has already fired, the link is closed and marking it ready is harmless.
 	c.hello.Stop()
-	c.Agreed = agreed
+	c.Agreed, c.peerCapabilities = agreed, theirs.Capabilities
 	c.reports.SetMaxHeaderBytes(agreed.SendMaxHeaderBytes)
 	c.beginSequencing()
 	c.log().Info("weida connection up")

@@ -6,6 +6,7 @@ import (
 
 	"github.com/weir-agent/weir/weida/sendqueue"
 	"github.com/weir-agent/weir/weida/transport"
+	"github.com/weir-agent/weir/weida/wire"
 )
 
 // Drained counts transport receipts over the whole lifetime of the links that were live at the
@@ -76,6 +77,9 @@ const (
 func (c *Conn) sendLeaving(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, leavingGrace)
 	defer cancel()
+	if c.Negotiated(ctx) != nil || !c.peerSupports(wire.CapabilityLeaving) {
+		return
+	}
 	if s, err := c.Link.OpenUni(ctx); err == nil {
 		s.Reset(transport.CodeShutdown)
 	}
@@ -86,11 +90,7 @@ func (c *Conn) linger(ctx context.Context) {
 	if c.Link.Info().Dialled {
 		return
 	}
-	grace := leavingGrace
-	if l, ok := c.Link.(transport.Measured); ok {
-		grace = max(grace, 2*l.Stats().RTT)
-	}
-	timer := time.NewTimer(grace)
+	timer := time.NewTimer(max(leavingGrace, 2*c.RTT()))
 	defer timer.Stop()
 	var read <-chan struct{} // nil until the grace period is over
 	for range 2 {

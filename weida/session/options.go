@@ -28,13 +28,17 @@ type Limits struct {
 	// KeepAlive is the interval at which the dialling side pings an idle link, 300 ms by default. A
 	// negative value disables keep-alives.
 	KeepAlive time.Duration
-	// SilenceTimeout closes a link whose peer has been unresponsive for this long and for at least
-	// six round trips. The default is 1.25 s. If negative, only IdleTimeout applies.
+	// SilenceTimeout stops new work for a peer that has been unresponsive for this long and for at
+	// least six round trips. The default is 1.25 s. If negative, only IdleTimeout applies.
 	SilenceTimeout time.Duration
-	// IdleTimeout closes a link that has received nothing for this long. The default is 5 s when
-	// dialling and 30 s when listening; the shorter of the two peers' values applies.
+	// IdleTimeout closes a link that has received nothing for this long. The default is 30 s; the
+	// shorter of the two peers' values applies.
 	IdleTimeout time.Duration
-	// HelloTimeout is how long to wait for the peer's HELLO before closing, 10 s by default.
+	// HandshakeTimeout limits a QUIC handshake, 10 s by default. The handshake also fails if nothing
+	// arrives for half of it.
+	HandshakeTimeout time.Duration
+	// HelloTimeout is how long to wait for the peer's HELLO before closing, 10 s by default. It is
+	// extended to ten round trips if that is longer.
 	HelloTimeout time.Duration
 	// MaxSubscriptions limits a peer's filters on a link across all paths, 256 by default.
 	// Exceeding it closes the link with LIMIT_EXCEEDED.
@@ -115,7 +119,7 @@ type Options struct {
 	//   - concurrent handlers in Replier.Serve.
 	EndpointQueue int
 	// MaxResolvedAddresses limits the addresses tried per host, 8 by default. ConnectAttemptTimeout
-	// is the timeout for each address but the last, 250 ms by default.
+	// is how long an address is tried before the next one is tried too, 250 ms by default.
 	MaxResolvedAddresses  int
 	ConnectAttemptTimeout time.Duration
 	// ShutdownTimeout bounds how long Shutdown waits for sockets to become idle, 1 s by default.
@@ -267,7 +271,7 @@ func (o *Options) hello() wire.Hello {
 	return wire.Hello{
 		Versions: []uint64{wire.Version}, MaxHeaderBytes: uint64(o.Limits.MaxHeaderBytes),
 		MaxTransfers: uint64(max(0, o.Limits.MaxConcurrentBidiStreams)), Offered: o.Offered, Required: o.Required,
-		Capabilities: []uint64{wire.CapabilityBatch},
+		Capabilities: []uint64{wire.CapabilityBatchFrames, wire.CapabilityLeaving},
 	}
 }
 
@@ -278,6 +282,7 @@ func (o *Options) QUIC() quictransport.Config {
 		MaxUniStreams: l.MaxConcurrentUniStreams, MaxBidiStreams: l.MaxConcurrentBidiStreams,
 		StreamReceiveWindow: uint64(l.StreamReceiveWindow), ConnectionReceiveWindow: uint64(l.ConnectionReceiveWindow),
 		KeepAlive: l.KeepAlive, SilenceTimeout: l.SilenceTimeout, IdleTimeout: l.IdleTimeout, NoReceipts: l.NoReceipts,
+		HandshakeTimeout: l.HandshakeTimeout,
 	}
 }
 

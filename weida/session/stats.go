@@ -56,6 +56,14 @@ func (c *Conn) Usage() Usage {
 	return h
 }
 
+// RTT returns the link's smoothed round-trip time, or 0 for a local link.
+func (c *Conn) RTT() time.Duration {
+	if l, ok := c.Link.(transport.Measured); ok {
+		return l.Stats().RTT
+	}
+	return 0
+}
+
 // Connections returns statistics for the live links, in no particular order.
 func (h *Host) Connections() []ConnectionStats {
 	var all []ConnectionStats

@@ -187,6 +187,14 @@ func (c *Conn) handleControl(kind wire.Kind, header []byte, at uint64) error {
 	return nil
 }
 
+// Silent reports whether the consumer has stopped responding. changed is closed when that changes.
+func (c *Consumer) Silent() (silent bool, changed <-chan struct{}) {
+	if l, ok := c.conn.Link.(transport.Watched); ok {
+		return l.Silent()
+	}
+	return false, nil
+}
+
 // memberLocked returns the link's Member for path, creating it if needed. The caller holds
 // subscriptions.mu.
 func (c *Conn) memberLocked(path string) *Member {

@@ -161,6 +161,15 @@ func (r *Receipt) Wait(ctx context.Context) error {
 	return message.Failed("receipt", r.target, message.Outcome(r.receipt.Wait(ctx)))
 }
 
+// Arrived reports, without waiting, whether the receipt has succeeded. It also works after Discard.
+func (r *Receipt) Arrived() bool {
+	if r.receipt == nil {
+		return false
+	}
+	settled, err := r.receipt.Settled()
+	return settled && err == nil
+}
+
 // Discard declares that the caller will not call Wait. A drain waits for the receipt instead.
 func (r *Receipt) Discard() {
 	if r.receipt != nil {

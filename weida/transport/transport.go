@@ -168,6 +168,18 @@ type Measured interface {
 	Stats() Stats
 }
 
+// Watched is implemented by links that notice when their peer stops responding. Such a link stays
+// open until its idle timeout.
+type Watched interface {
+	Measured
+	// Silent reports whether the peer has stopped responding. changed is closed when that changes.
+	Silent() (silent bool, changed <-chan struct{})
+	// Ping reports whether the peer responds within a few round trips of the next packet.
+	Ping(ctx context.Context) bool
+	// Abandon closes the link as if its idle timeout had passed.
+	Abandon()
+}
+
 // Stats holds statistics over the lifetime of a link.
 type Stats struct {
 	// RTT is the smoothed round-trip time.

@@ -11,8 +11,15 @@ const (
 	helloRequired
 )
 
-// CapabilityBatch advertises support for BATCH frames.
-const CapabilityBatch = 64
+// Capability codes (docs/weida-protocol.md, "Extensions").
+const (
+	// CapabilityBatchFrames advertises support for BATCH frames.
+	CapabilityBatchFrames = 0x77656901
+	// CapabilityLeaving advertises support for the notice of an orderly stop.
+	CapabilityLeaving = 0x77656902
+	// CapabilityBatch is the code that earlier releases advertise. They support both extensions.
+	CapabilityBatch = 64
+)
 
 // Hello is the header of a HELLO: what one side supports and requires.
 type Hello struct {

@@ -92,13 +92,14 @@ func Negotiate(ours, theirs *Hello) (Agreed, error) {
 			return Agreed{}, &NegotiateError{Reason: NotReached, Dimension: lacks}
 		}
 	}
+	both := func(code uint64) bool {
+		return slices.Contains(ours.Capabilities, code) && slices.Contains(theirs.Capabilities, code)
+	}
 	return Agreed{
 		Version: version, SendMaxHeaderBytes: theirs.MaxHeaderBytes, Guarantees: g,
-		Batches: ours.canBatch() && theirs.canBatch(),
+		Batches: both(CapabilityBatchFrames) || both(CapabilityBatch),
 	}, nil
 }
-
-func (h *Hello) canBatch() bool { return slices.Contains(h.Capabilities, CapabilityBatch) }
 
 // weaker returns the weaker of two offers in each dimension. If they differ in a dimension that
 // must be equal, it returns that dimension's name instead.

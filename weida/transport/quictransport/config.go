@@ -39,11 +39,19 @@ const (
 	DefaultKeepAlive               = 300 * time.Millisecond
 	DefaultSilenceTimeout          = 1250 * time.Millisecond
 	DefaultIdleTimeout             = 30 * time.Second
-	DefaultDiallingIdleTimeout     = 5 * time.Second
 	DefaultMaxConnections          = 1024
 	DefaultMaxConnectionsPerPeer   = 64
 	DefaultHandshakeTimeout        = 10 * time.Second
 )
+
+// DefaultDiallingIdleTimeout is not used.
+//
+// Deprecated: both sides use DefaultIdleTimeout.
+const DefaultDiallingIdleTimeout = 5 * time.Second
+
+// minPacketBytes is the UDP payload that every QUIC path must carry (RFC 9000, section 14). A link
+// starts with it, and path MTU discovery raises it.
+const minPacketBytes = 1200
 
 // Config holds the settings common to diallers and listeners. The zero value selects the defaults.
 type Config struct {
@@ -56,13 +64,12 @@ type Config struct {
 	// KeepAlive is the interval at which the dialling side pings an idle link. The accepting side
 	// never does. 0 means DefaultKeepAlive, and a negative value disables keep-alives.
 	KeepAlive time.Duration
-	// SilenceTimeout closes a link whose packets go unanswered for this long or for six round
-	// trips, whichever is longer. 0 means DefaultSilenceTimeout, and a negative value disables the
-	// check.
+	// SilenceTimeout marks a link as silent if its packets go unanswered for this long or for six
+	// round trips, whichever is longer; see transport.Watched. 0 means DefaultSilenceTimeout, and a
+	// negative value disables the check.
 	SilenceTimeout time.Duration
 	// IdleTimeout closes a link that receives nothing for this long. The smaller of the two sides'
-	// values applies. 0 means DefaultIdleTimeout, or DefaultDiallingIdleTimeout for a dialler that
-	// sends keep-alives, so that the listener notices a dead dialler quickly.
+	// values applies. 0 means DefaultIdleTimeout.
 	IdleTimeout time.Duration
 	// HandshakeTimeout limits the total duration of a handshake, on either side. 0 means
 	// DefaultHandshakeTimeout.
@@ -95,7 +102,7 @@ func orDefault[T comparable](v, def T) T {
 // quicConfig returns the quic-go configuration for one side. c must have its defaults applied.
 func (c Config) quicConfig(dialling bool) *quic.Config {
 	q := &quic.Config{
-		Versions: []quic.Version{quic.Version1},
+		Versions: []quic.Version{quic.Version1}, InitialPacketSize: minPacketBytes,
 		// quic-go limits the whole handshake to twice this value.
 		HandshakeIdleTimeout:           c.HandshakeTimeout / 2,
 		MaxIdleTimeout:                 c.IdleTimeout,

@@ -31,9 +31,6 @@ func NewDialler(conn net.PacketConn, config Config) (*Dialler, error) {
 		}
 		conn = udp
 	}
-	if config.IdleTimeout == 0 && config.KeepAlive >= 0 {
-		config.IdleTimeout = DefaultDiallingIdleTimeout
-	}
 	config = config.withDefaults()
 	return &Dialler{endpoint: newEndpoint(conn, nil), config: config, quic: config.quicConfig(true)}, nil
 }
@@ -54,7 +51,12 @@ func (d *Dialler) Dial(ctx context.Context, addr net.Addr, conf *tls.Config) (tr
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		return nil, closeError(err)
+		closed := closeError(err)
+		if closed.Cause == transport.CauseIdleTimeout {
+			closed.Text = "no answer from " + addr.String() + ": check that the peer is running and that no firewall " +
+				"blocks UDP"
+		}
+		return nil, closed
 	}
 	return newLink(d.endpoint, conn, true, d.config, func() {}), nil
 }

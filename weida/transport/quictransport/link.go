@@ -20,7 +20,7 @@ type link struct {
 }
 
 var (
-	_ transport.Measured  = (*link)(nil)
+	_ transport.Watched   = (*link)(nil)
 	_ transport.Lingering = (*link)(nil)
 )
 
@@ -72,11 +72,11 @@ func (l *link) closeErr() *transport.CloseError {
 	return l.closeError(context.Cause(l.conn.Context()))
 }
 
-// closeError is like the closeError function, but reports a close by the silence detector as an
-// idle timeout.
+// closeError is like the closeError function, but reports a close by Abandon as an idle
+// timeout.
 func (l *link) closeError(err error) *transport.CloseError {
 	c := closeError(err)
-	if c.Cause == transport.CauseLocallyClosed && l.silence.timedOut.Load() {
+	if c.Cause == transport.CauseLocallyClosed && l.silence.abandoned.Load() {
 		c.Cause = transport.CauseIdleTimeout
 	}
 	return c

@@ -8,8 +8,9 @@ import (
 	"github.com/weir-agent/weir/weida/transport/simnet"
 )
 
-// After the network is cut, a side that sends data or keep-alives notices within two seconds.
-func TestSilentPeerIsLost(t *testing.T) {
+// After the network is cut, a side that sends data or keep-alives notices within two seconds, and
+// keeps the link.
+func TestSilentPeerIsNoticed(t *testing.T) {
 	for name, busy := range map[string]func(dialled, accepted transport.Link) transport.Link{
 		"an idle link, at the dialling side":       func(_, _ transport.Link) transport.Link { return nil },
 		"a link that sends, at the dialling side":  func(dialled, _ transport.Link) transport.Link { return dialled },
@@ -33,11 +34,21 @@ func TestSilentPeerIsLost(t *testing.T) {
 							t.Fatal(err)
 						}
 					}
-					<-watched.Done()
-					wantCause(t, "the link", watched.Err(), transport.CauseIdleTimeout)
+					_, changed := watched.(transport.Watched).Silent()
+					<-changed
 					if took := time.Since(cut); took > 2*time.Second {
 						t.Errorf("it took %v, want at most 2s", took)
 					}
+					time.Sleep(10 * time.Second)
+					silent, changed := watched.(transport.Watched).Silent()
+					if !silent || watched.Err() != nil {
+						t.Fatalf("silent: %t, error: %v; want a silent link", silent, watched.Err())
+					}
+					n.Set(simnet.Conditions{Delay: time.Millisecond})
+					<-changed
+					n.Set(simnet.Conditions{Cut: true})
+					<-watched.Done()
+					wantCause(t, "the link", watched.Err(), transport.CauseIdleTimeout)
 				})
 		})
 	}

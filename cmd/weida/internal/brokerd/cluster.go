@@ -66,7 +66,7 @@ func runNode(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (er
 
 func serveNode(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (err error) {
 	rt, err := weida.NewRuntime(weida.Options{
-		Limits:         weida.Limits{IdleTimeout: c.Broker.IdleTimeout},
+		Limits:         c.Broker.limits(),
 		MaxConnections: c.Broker.MaxConnections, MaxConnectionsPerPeer: c.Broker.MaxConnectionsPerPeer,
 		Offered: cluster.Guarantees(),
 	})
@@ -274,6 +274,9 @@ func (n *node) queues(ctx context.Context) brokerapi.Queues {
 	for _, r := range n.node.Resources() {
 		q, known := stats[r.Queue.Spec.Path]
 		q.Path, q.State, q.Unknown = r.Queue.Spec.Path, r.State(), !known
+		if !known && r.Ready() {
+			q.State = "unknown: its owner " + r.Status.Owner + " does not answer"
+		}
 		all.Queues = append(all.Queues, q)
 	}
 	return all

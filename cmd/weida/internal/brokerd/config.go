@@ -51,6 +51,9 @@ type Broker struct {
 	MaxConnections        int
 	MaxConnectionsPerPeer int
 	IdleTimeout           time.Duration
+	SilenceTimeout        time.Duration
+	HandshakeTimeout      time.Duration
+	HelloTimeout          time.Duration
 	MinFreeBytes          int64
 	ShutdownTimeout       time.Duration
 }
@@ -143,10 +146,24 @@ func (b *Broker) declare(s *setting.Section) {
 	s.Int("max_connections_per_peer", &b.MaxConnectionsPerPeer, 64, "Maximum connections per client key.").AtLeast(1)
 	s.Time("idle_timeout", &b.IdleTimeout, 30*time.Second,
 		"A connection is closed if the peer is silent for this long.").AtLeast(time.Second)
+	s.Time("silence_timeout", &b.SilenceTimeout, 1250*time.Millisecond, "A consumer gets no new messages while it "+
+		"has not responded for this long and for six round trips.").AtLeast(time.Millisecond)
+	s.Time("handshake_timeout", &b.HandshakeTimeout, 20*time.Second,
+		"Time limit for a client's QUIC handshake.").AtLeast(time.Second)
+	s.Time("hello_timeout", &b.HelloTimeout, 10*time.Second, "Time limit for a client's first frame after the "+
+		"handshake. It is extended to ten round trips if that is longer.").AtLeast(time.Second)
 	s.Size("min_free_bytes", &b.MinFreeBytes, 64<<20, "Messages are rejected while the file system has "+
 		"less free space. 0: no limit.")
 	s.Time("shutdown_timeout", &b.ShutdownTimeout, 10*time.Second,
 		"How long shutdown waits for messages that consumers are processing.").AtLeast(time.Millisecond)
+}
+
+// limits returns the limits of each client's link.
+func (b *Broker) limits() weida.Limits {
+	return weida.Limits{
+		IdleTimeout: b.IdleTimeout, SilenceTimeout: b.SilenceTimeout, HandshakeTimeout: b.HandshakeTimeout,
+		HelloTimeout: b.HelloTimeout,
+	}
 }
 
 func (c *Cluster) declare(s *setting.Section) {

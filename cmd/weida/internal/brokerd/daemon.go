@@ -131,7 +131,7 @@ func (d *daemon) open() error {
 	}
 	var err error
 	if d.runtime, err = weida.NewRuntime(weida.Options{
-		Limits:         weida.Limits{IdleTimeout: c.Broker.IdleTimeout},
+		Limits:         c.Broker.limits(),
 		MaxConnections: c.Broker.MaxConnections, MaxConnectionsPerPeer: c.Broker.MaxConnectionsPerPeer,
 		Offered: c.offer(),
 	}); err != nil {
