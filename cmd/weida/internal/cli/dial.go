@@ -34,15 +34,17 @@ type endpoint interface {
 	Events() *weida.Events
 }
 
-// runtime returns a new runtime and the TLS settings for dialing address.
-func (d *dialFlags) runtime(address string, o weida.Options) (*weida.Runtime, weida.ClientTLS, error) {
-	a, err := peerflags.ParseAddress(address)
-	if err != nil {
-		return nil, weida.ClientTLS{}, err
-	}
-	tls, err := d.TLS(a)
-	if err != nil {
-		return nil, weida.ClientTLS{}, err
+// runtime returns a new runtime and the TLS settings for dialing addresses.
+func (d *dialFlags) runtime(o weida.Options, addresses ...string) (*weida.Runtime, weida.ClientTLS, error) {
+	var tls weida.ClientTLS
+	for _, address := range addresses {
+		a, err := peerflags.ParseAddress(address)
+		if err == nil && a.Carrier == weida.OverQUIC {
+			tls, err = d.TLS(a)
+		}
+		if err != nil {
+			return nil, weida.ClientTLS{}, err
+		}
 	}
 	o.SendTimeout = d.timeout
 	rt, err := weida.NewRuntime(o)
@@ -100,26 +102,33 @@ func (w *linkStatus) gaveUp() bool {
 	}
 }
 
-// watchLink logs disconnects and reconnects until the endpoint is closed.
-func (d *dialFlags) watchLink(cmd *cobra.Command, e endpoint) *linkStatus {
+// watchLink logs disconnects and reconnects until the endpoint is closed or has given up on all its
+// addresses.
+func (d *dialFlags) watchLink(cmd *cobra.Command, e endpoint, addresses int) *linkStatus {
 	w := &linkStatus{gone: make(chan struct{})}
 	events := e.Events()
 	go func() {
-		for lost := false; ; {
+		lost, givenUp := map[string]bool{}, map[string]bool{}
+		for {
 			event, err := events.Next(context.Background())
 			if err != nil {
 				return
 			}
 			switch e := event.(type) {
 			case weida.Lost:
-				lost = true
+				lost[e.URL] = true
 				d.logf(cmd, "%s: %v; reconnecting", e.URL, e.Err)
 			case weida.Connected:
-				if lost {
+				if lost[e.URL] {
 					d.logf(cmd, "%s: reconnected", e.URL)
 				}
-				lost = false
+				delete(lost, e.URL)
+				delete(givenUp, e.URL)
 			case weida.GaveUp:
+				if givenUp[e.URL] = true; len(givenUp) < addresses {
+					d.logf(cmd, "%s: gave up: %v", e.URL, e.Err)
+					continue
+				}
 				w.err = fmt.Errorf("%s: gave up: %w", e.URL, e.Err)
 				close(w.gone)
 				return

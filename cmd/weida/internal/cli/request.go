@@ -53,7 +53,7 @@ func newRequest() *cobra.Command {
 func (o *requestCmd) run(cmd *cobra.Command, address string, hasData bool) error {
 	ctx, stop := command.UntilSignal(cmd.Context())
 	defer stop()
-	rt, tls, err := o.runtime(address, weida.Options{})
+	rt, tls, err := o.runtime(weida.Options{}, address)
 	if err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ func (o *requestCmd) run(cmd *cobra.Command, address string, hasData bool) error
 	if err := o.connect(ctx, r, address); err != nil {
 		return err
 	}
-	o.watchLink(cmd, r)
+	o.watchLink(cmd, r, 1)
 	out := newOutput(cmd, &o.frames, o.asJSON, false)
 	switch {
 	case hasData:

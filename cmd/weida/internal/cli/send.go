@@ -116,7 +116,7 @@ func (l link) endpoint() endpoint {
 func (o *sendCmd) run(cmd *cobra.Command, address string) error {
 	ctx, stop := command.UntilSignal(cmd.Context())
 	defer stop()
-	rt, tls, err := o.runtime(address, weida.Options{Offered: weida.Guarantees{Ordering: weida.OrderReassemble}})
+	rt, tls, err := o.runtime(weida.Options{Offered: weida.Guarantees{Ordering: weida.OrderReassemble}}, address)
 	if err != nil {
 		return err
 	}
@@ -130,7 +130,7 @@ func (o *sendCmd) run(cmd *cobra.Command, address string) error {
 	if err := o.connect(ctx, l.endpoint(), address); err != nil {
 		return err
 	}
-	gone := o.watchLink(cmd, l.endpoint())
+	gone := o.watchLink(cmd, l.endpoint(), 1)
 	t := tally{reportTimeout: o.linger}
 	switch {
 	case o.framing == framing.Raw:

@@ -32,7 +32,7 @@ type subCmd struct {
 func newSub() *cobra.Command {
 	var o subCmd
 	cmd := &cobra.Command{
-		Use:   "sub ADDRESS",
+		Use:   "sub ADDRESS...",
 		Short: "Subscribe to a publisher or a broker's queue and print the messages",
 		Long: framing.Describe() +
 			"\n\nA filter consists of dot-separated segments: * matches one segment, a final # matches any " +
@@ -41,11 +41,13 @@ func newSub() *cobra.Command {
 			"standard error.\n\n" +
 			"With --queue, the address is a broker's queue, where messages wait until they are consumed. " +
 			"Each message is settled, which removes it from the queue, once it is written to standard " +
-			"output. Unsettled messages go to another consumer.",
+			"output. Unsettled messages go to another consumer.\n\n" +
+			"Given several addresses, as arguments or separated by commas, it uses the first that answers, and " +
+			"the others when that one fails.",
 		Example: "  weida sub weida://sha256:9f86…@host:7443/prices\n  weida sub \"$ADDRESS\" --filter 'eur.*' " +
 			"--filter 'usd.#' --topics\n  weida sub \"$ADDRESS\" --count 10 --json\n  weida sub \"$ADDRESS\" " +
 			"--queue > taken",
-		Args: cobra.ExactArgs(1),
+		Args: cobra.MinimumNArgs(1),
 	}
 	o.dialFlags.register(cmd, "time limit for receiving one message; 0 means no limit")
 	o.frames.register(cmd)
@@ -62,15 +64,15 @@ func newSub() *cobra.Command {
 		if err := o.frames.check(); err != nil {
 			return err
 		}
-		return o.run(cmd, args[0])
+		return o.run(cmd, splitAddresses(args))
 	}
 	return cmd
 }
 
-func (o *subCmd) run(cmd *cobra.Command, address string) (err error) {
+func (o *subCmd) run(cmd *cobra.Command, addresses []string) (err error) {
 	ctx, stop := command.UntilSignal(cmd.Context())
 	defer stop()
-	rt, tls, err := o.runtime(address, weida.Options{Offered: weida.Guarantees{Ordering: weida.OrderReassemble}})
+	rt, tls, err := o.runtime(weida.Options{Offered: weida.Guarantees{Ordering: weida.OrderReassemble}}, addresses...)
 	if err != nil {
 		return err
 	}
@@ -84,15 +86,20 @@ func (o *subCmd) run(cmd *cobra.Command, address string) (err error) {
 			return err
 		}
 	}
-	if err := o.connect(ctx, sub, address); err != nil {
+	if err := o.connectAny(ctx, sub, addresses); err != nil {
 		return err
 	}
-	w := o.watchLink(cmd, sub)
+	w := o.watchLink(cmd, sub, len(addresses))
 	if o.queue {
 		go o.grant(sub)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	if len(addresses) > 1 {
+		for _, address := range addresses {
+			go o.failOver(ctx, sub, address)
+		}
+	}
 	go func() {
 		select {
 		case <-w.gone:

@@ -78,6 +78,10 @@ func newList() *cobra.Command {
 			if q.StoreError != "" {
 				state = q.StoreError
 			}
+			if q.Unknown {
+				fmt.Fprintf(w, "%s\t?\t?\t?\t?\t?\t?\t?\t?\t%s\n", q.Path, state)
+				continue
+			}
 			fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%s\n", q.Path, q.Messages, q.Unsettled, q.Dead,
 				q.Bytes, q.Consumers, q.Admitted, q.Settled, q.Refused, state)
 		}

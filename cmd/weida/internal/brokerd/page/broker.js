@@ -36,7 +36,9 @@ async function refresh() {
 	else setStatus("taken", "bad", "Refusing messages.", why);
 	const waits = q => q.messages - q.unsettled - q.dead;
 	const unconsumed = queues.filter(q => waits(q) > 0 && q.consumers === 0), dead = queues.filter(q => q.dead > 0);
-	if (unconsumed.length) setStatus("processed", "warn", `No consumers for ${unconsumed.map(q => q.path).join(", ")}.`, `${count(unconsumed.reduce((n, q) => n + waits(q), 0))} waiting. Are the consumers running and authorized?`);
+	const unknown = queues.filter(q => q.unknown);
+	if (unknown.length) setStatus("processed", "warn", `The state of ${unknown.map(q => q.path).join(", ")} is unknown.`, "No node answers for it.");
+	else if (unconsumed.length) setStatus("processed", "warn", `No consumers for ${unconsumed.map(q => q.path).join(", ")}.`, `${count(unconsumed.reduce((n, q) => n + waits(q), 0))} waiting. Are the consumers running and authorized?`);
 	else if (dead.length) setStatus("processed", "warn", `Failed messages in ${dead.map(q => q.path).join(", ")} are waiting for space in the dead-letter queue.`, "");
 	else setStatus("processed", "good", queues.some(q => q.messages > 0) ? "Processing messages." : "Everything is processed.", "");
 	document.title = (ready.ok ? "" : "! ") + "weida broker";
@@ -49,7 +51,8 @@ async function refresh() {
 	$("queues").replaceChildren(
 		row("th", [["Queue"], ["Waiting", 1], ["Unsettled", 1], ["Consumers", 1], ["Received/s", 1], ["Processed/s", 1], ["Requeued", 1], ["Dead letters", 1], ["Refused", 1], ["Size", 1]]),
 		...queues.map(q => row("td", [[q.path + (q.state ? `, ${q.state}` : "") + (q.store_error ? `: ${q.store_error}` : "")], [count(waits(q)), 1], [count(q.unsettled), 1], [count(q.consumers), 1],
-			[count(rate(q.path, "admitted")), 1], [count(rate(q.path, "settled")), 1], [count(q.requeued), 1], [count(q.dead_lettered), 1], [count(q.refused), 1], [size(q.bytes), 1]])));
+			[count(rate(q.path, "admitted")), 1], [count(rate(q.path, "settled")), 1], [count(q.requeued), 1], [count(q.dead_lettered), 1], [count(q.refused), 1], [size(q.bytes), 1]]
+			.map(([text, n]) => [n && q.unknown ? "?" : text, n]))));
 	$("hint").textContent = "To see messages: weida queue peek QUEUE";
 }
 
