@@ -130,7 +130,7 @@ func drawnLink(t *testing.T, seed uint64) {
 	}
 	st, _ := w.b.Stats("/q")
 	sent := int(socket.sent.Load())
-	t.Logf("%+v, %d B/s, stalls %v: %d bytes for %d, %d requeued", conditions, perSecond, stalls, sent, total, st.Requeued)
+	t.Logf("%+v, %d B/s, stalls %v: %d bytes for %d", conditions, perSecond, stalls, sent, total)
 	if st.DeadLettered > 0 || sent > 4*total+500_000 { // the constant covers handshakes and keep-alives
 		t.Errorf("%d dead letters; %d bytes sent for %d", st.DeadLettered, sent, total)
 	}
