@@ -4,6 +4,7 @@ package otlpsink
 
 import (
 	"context"
+	"encoding/pem"
 	"io"
 	"net"
 	"net/http"
@@ -150,6 +151,33 @@ func TestSilentReceiverTimesOut(t *testing.T) {
 			t.Errorf("%s: %+v", protocol, o)
 		}
 		release()
+	}
+}
+
+// The receiver's certificate is verified, and a token that it quotes stays out of the reason.
+func TestTLSAndToken(t *testing.T) {
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		said := "got " + r.Header.Get("Authorization")
+		if r.Header.Get("Content-Type") == "application/grpc+proto" {
+			w.Header().Set("Content-Type", "application/grpc")
+			w.Header().Set("Grpc-Status", "16")
+			w.Header().Set("Grpc-Message", said)
+			return
+		}
+		http.Error(w, said, http.StatusUnauthorized)
+	}))
+	server.EnableHTTP2 = true
+	server.StartTLS()
+	defer server.Close()
+	ca := sinktest.File(t, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})))
+	for _, protocol := range []string{ProtocolGRPC, ProtocolHTTP} {
+		for file, want := range map[string]string{ca: "got Bearer [redacted]", "": "unknown authority"} {
+			o := Options{URL: server.URL, Protocol: protocol, CAFile: file, TokenFile: sinktest.File(t, "secret\n")}
+			got := asLogs{sinktest.Open(t, New, o)}.Deliver(t.Context(), sinktest.BatchOf("x"))[0]
+			if !strings.Contains(got.Reason, want) || got.Unsent != (file == "") {
+				t.Errorf("%s: %+v, want %q", protocol, got, want)
+			}
+		}
 	}
 }
 

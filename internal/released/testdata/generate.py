@@ -247,6 +247,23 @@ def routed(w):
                      .replace(f'"device":{at.st_dev},"inode":{at.st_ino}', '"device":@DEVICE@,"inode":@INODE@'))
 
 
+def named(w):
+    sink = ('[[sink]]\nname = "{0}"\ntype = "http"\npaths = ["/{0}"]\n[sink.http]\n'
+            'url = "http://127.0.0.1:@ENDPOINT@/to-{0}"\nformat = "request"\n')
+    w.configure(config("", '[[source]]\nname = "hooks"\ntype = "http"\n[source.http]\nlisten = "127.0.0.1:@PORT@"\n'
+                       + sink.format("b") + sink.format("a")))
+    w.endpoint.status = down
+    p = w.weir()
+    owed = [b"for a", b"for b"]
+    for path, body in zip("ab", owed, strict=True):
+        request = urllib.request.Request(f"http://127.0.0.1:{w.port}/{path}", body)
+        urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=60).close()
+    stop(p)
+    # With another path, the routes would get other numbers if they were not stored.
+    w.configure((w.golden / "weir.toml").read_text().replace('["/b"]', '["/b", "/0"]'))
+    w.finish(owed)
+
+
 def history(w):
     w.configure(config(rest="").replace('listen = ""', 'listen = "127.0.0.1:@PORT@"'))
     p = w.weir()
@@ -320,7 +337,7 @@ def backup(w):
 
 def main():
     commit, binaries, *kinds = sys.argv[1:]
-    known = {f.__name__: f for f in (plain, encrypted, routed, history, broker, backup)}
+    known = {f.__name__: f for f in (plain, encrypted, routed, named, history, broker, backup)}
     for kind in kinds:
         golden = Path(__file__).resolve().parent / f"{commit}-{kind}"
         golden.mkdir()
