@@ -358,7 +358,7 @@ func TestOwnersPage(t *testing.T) {
 	end, dir := newFlakyEndpoint(t), "weir-data"
 	p := startWeir(t, dir, "--sink", "http", "--sink-url", end.URL)
 	for i := range 2 {
-		pushText(t, dir, fmt.Sprintf("bad order %d", i))
+		pushText(t, dir, fmt.Sprintf("bad order %d \u202egnp.exe", i))
 	}
 	open := launchtest.Start(t, exec.Command(binary(t), "open", "--print", "--data-dir", dir))
 	address := open.AwaitLine(open.Out, "")
@@ -386,8 +386,14 @@ func TestOwnersPage(t *testing.T) {
 	}
 	press("#dead tr:nth-child(2) td:last-child button:nth-child(1)")
 	v.until(`document.getElementById("letter").open && document.getElementById("letter-text").textContent.includes("bad order")`)
+	if text := v.text("letter-text"); !strings.Contains(text, `\u202egnp.exe`) {
+		t.Errorf("the record can change the direction of text: %q", text)
+	}
 	v.do(chromedp.KeyEvent("\x1b"))
 	v.until(`!document.getElementById("letter").open`)
+	v.do(chromedp.EmulateViewport(390, 844))
+	v.until(`(document.querySelector("details").open = true) && document.documentElement.scrollWidth <= 390 &&
+		[...document.querySelectorAll("#dead button")].every(b => b.getBoundingClientRect().right <= 390)`)
 	eval[bool](v, "(window.confirm = () => true)()")
 	press("#dead tr:nth-child(2) td:last-child button:nth-child(3)")
 	v.until(`document.querySelectorAll("#dead tr").length === 2`)

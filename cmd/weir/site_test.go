@@ -298,7 +298,13 @@ func (s *site) push(source, kind string, n, size int) (acked []string) {
 				acked = append(acked, names[i])
 			}
 		}
-	default:
+	case "file":
+		f, err := os.OpenFile(s.path("app.log"), os.O_APPEND|os.O_WRONLY, 0)
+		s.must(err)
+		_, err = f.WriteString(text)
+		s.must(cmp.Or(err, f.Close()))
+		acked = names
+	default: // an HTTP source
 		client := http.Client{Transport: &http.Transport{
 			DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 				return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(s.SocketDir, source))
@@ -309,12 +315,6 @@ func (s *site) push(source, kind string, n, size int) (acked []string) {
 		if resp.Body.Close(); resp.StatusCode == http.StatusOK {
 			acked = names
 		}
-	case "file":
-		f, err := os.OpenFile(s.path("app.log"), os.O_APPEND|os.O_WRONLY, 0)
-		s.must(err)
-		_, err = f.WriteString(text)
-		s.must(cmp.Or(err, f.Close()))
-		acked = names
 	}
 	for _, name := range acked {
 		s.sent.Ack(name, "")
