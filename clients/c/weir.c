@@ -885,7 +885,7 @@ static void new_token(uint8_t token[TOKEN_LEN]) {
  *   LEN_AT    its length, and then the payload, as in a batch */
 
 enum { COUNT_AT = 0, LEN_AT = WEIR_FRAME_OVERHEAD - 4 };
-enum { BATCH_RECORDS = 128, BATCH_BYTES = 64 << 10 };
+enum { BATCH_RECORDS = 512, BATCH_BYTES = 64 << 10 };
 enum { INPUT_BYTES = 4096 }; /* of weir_producer.in; the sender has the rest */
 
 /* Why a connection ends. */

@@ -15,7 +15,7 @@ use crate::{dial, request};
 
 const READ_BYTES: usize = 16 << 10;
 const KEPT_BYTES: usize = 1 << 20; // of an empty window's buffers
-const BATCH_RECORDS: usize = 128;
+const BATCH_RECORDS: usize = 512;
 const BATCH_BYTES: usize = 64 << 10; // a larger record is sent alone
 const PAYLOAD_TOO_LARGE: u8 = 0x04;
 
@@ -116,9 +116,9 @@ impl<T> Window<T> {
         self.payloads.len() - self.head + self.len() * OVERHEAD
     }
 
-    /// Reports whether the queued records fill a frame.
+    /// Reports whether the queued records are enough to write without lingering.
     pub(crate) fn batch_ready(&self) -> bool {
-        self.len() - self.flying >= BATCH_RECORDS || self.payloads.len() - self.framed >= BATCH_BYTES
+        self.payloads.len() - self.framed + (self.len() - self.flying) * OVERHEAD >= BATCH_BYTES
     }
 
     fn in_flight(&self) -> bool {

@@ -12,7 +12,7 @@ export type Report = (outcome: Outcome) => void;
 
 /** The maximum size of a coalesced write. A larger frame is sent alone. */
 const CHUNK_BYTES = 64 * 1024;
-const BATCH_RECORDS = 128;
+const BATCH_RECORDS = 512;
 const DURABILITY_AT = 6; // in a frame
 const ACKED: Outcome = Object.freeze({ state: "acked" });
 

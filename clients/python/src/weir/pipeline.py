@@ -29,7 +29,7 @@ from .exchange import DEFAULT_TIMEOUT_SECONDS, ReplyBuffer
 Report = Callable[[Outcome], None]
 
 CHUNK_BYTES = 64 << 10  # maximum size of a coalesced write; a larger frame is sent alone
-_BATCH_RECORDS = 128
+_BATCH_RECORDS = 512
 _DURABILITY_AT = 6  # in a frame
 _ACKED = Outcome(State.ACKED)
 

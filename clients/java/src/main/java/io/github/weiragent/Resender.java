@@ -5,7 +5,7 @@ package io.github.weiragent;
  * and how. It belongs to the I/O thread. See docs/wire.md, "What a producer does".
  */
 final class Resender {
-	private static final int BATCH_RECORDS = 128;
+	private static final int BATCH_RECORDS = 512;
 
 	final Writer writer = new Writer();
 	/** The daemon lacks numbered pushes. It holds for one connection. */
