@@ -125,6 +125,7 @@ func (s *session) finish(c *call, out []sinks.Outcome, now time.Time) {
 		o.Between = s.failedBefore(p, c.Started)
 	}
 	if len(v.failures) == 0 {
+		s.gate.width.Answered(now.Sub(c.Started), len(s.calls)+1)
 		s.decide(c, o)
 	}
 	for _, f := range v.failures {

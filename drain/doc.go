@@ -13,6 +13,9 @@
 // that a record that is rejected or keeps failing is overtaken. Options.NeverOvertake removes that
 // exception.
 //
+// Concurrency: without MaxInFlight, a shard starts with four batches in flight, and adds more while
+// the endpoint answers no slower for it (see flow.Limit).
+//
 // Stable batches: a batch that is retried whole has the same records and the same key. The
 // remainder of a partly delivered batch, and each part of a split one, is a new batch with its own
 // key, so one key never identifies two different bodies.

@@ -40,6 +40,8 @@ type Drain struct {
 	ran      atomic.Bool
 	oneByOne bool // the sink sends one request per record
 	single   bool // the sink gets one record per call, to keep the order
+	// mostInFlight is how far a shard may raise opts.MaxInFlight.
+	mostInFlight int
 }
 
 // orderedRecords is the maximum batch size for a sinks.InOrder sink. It is small because a sink
@@ -52,6 +54,7 @@ const requeueWorker = -1
 // New validates opts and returns a drain that is idle until Run is called. The caller still owns
 // the shards, the sink and the store, and closes them after Run returns.
 func New[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts Options) (*Drain, error) {
+	adapts := opts.MaxInFlight == 0
 	opts, err := opts.fill()
 	if err != nil {
 		return nil, err
@@ -67,6 +70,10 @@ func New[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts Opti
 	if opts.NeverOvertake {
 		s, ok := sink.(flow.OrderKeeper)
 		d.opts.MaxInFlight, d.single = 1, !ok || !s.KeepsOrder()
+	}
+	d.mostInFlight = d.opts.MaxInFlight
+	if adapts && d.opts.MaxInFlight > 1 && !d.oneByOne { // the requests of such a sink have their own limit
+		d.mostInFlight = wab.MaxMarks
 	}
 	var flushed context.Context
 	flushed, d.flush = context.WithCancel(context.Background())

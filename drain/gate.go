@@ -1,14 +1,19 @@
 package drain
 
-import "time"
+import (
+	"time"
+
+	"github.com/weir-agent/weir/internal/flow"
+)
 
 // gate decides when a worker may send. It is owned by the worker's loop.
 //
 // After consecutive failures it backs off and allows one attempt at a time, until one succeeds. It
-// leaves the request rate to a rateController.
+// leaves the request rate to a rateController, and the number of attempts at once to a flow.Limit.
 type gate struct {
 	opts      *Options
 	pace      rateController
+	width     flow.Limit
 	failures  int       // consecutive failures
 	failedAt  time.Time // last counted failure; attempts started earlier are not counted
 	retryAt   time.Time // end of the backoff or hold
@@ -20,8 +25,10 @@ type gate struct {
 // after an outage.
 const outageFailures = 3
 
-func newGate(o *Options, oneByOne bool) gate {
-	return gate{opts: o, pace: rateController{oneByOne: oneByOne}}
+func newGate(o *Options, oneByOne bool, mostInFlight int) gate {
+	return gate{
+		opts: o, pace: rateController{oneByOne: oneByOne}, width: flow.Limit{Least: o.MaxInFlight, Most: mostInFlight},
+	}
 }
 
 // limit returns how many attempts may run concurrently.
@@ -29,7 +36,7 @@ func (g *gate) limit() int {
 	if g.failures > 0 {
 		return 1
 	}
-	return min(g.opts.MaxInFlight, g.pace.limit())
+	return min(g.width.N(), g.pace.limit())
 }
 
 // opensAt returns when the next attempt may start.
@@ -71,6 +78,7 @@ func (g *gate) failure(now, started time.Time) {
 	if started.Before(g.failedAt) && g.failures > 0 {
 		return
 	}
+	g.width.Failed()
 	g.failedAt, g.held = now, false
 	g.failures++
 	g.retryAt = now.Add(g.opts.backoff(g.failures))

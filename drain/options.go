@@ -63,6 +63,10 @@ type Observer struct {
 const (
 	maxBatchRecords = 1 << 20
 	maxBatchBytes   = 1 << 30
+	// defaultInFlight is how many batches are in flight without Options.MaxInFlight. More are added
+	// while that helps, and the window holds less than windowBytes.
+	defaultInFlight = 4
+	windowBytes     = 32 << 20
 )
 
 // Declare declares the settings of the [drain] section.
@@ -73,8 +77,8 @@ func (o *Options) Declare(s *setting.Section) {
 		Between(1, maxBatchBytes)
 	s.Time("linger", &o.Linger, 200*time.Millisecond, "How long a partial batch waits for more records, counted "+
 		"from its first record. 0: send immediately.")
-	s.Int("max_in_flight", &o.MaxInFlight, 4, "Maximum batches in flight per shard. 1: strict order, "+
-		"except for a record that keeps failing.").Between(1, wab.MaxMarks)
+	s.Int("max_in_flight", &o.MaxInFlight, 0, "Maximum batches in flight per shard. 0: between 4 and 64, as many as "+
+		"speed up delivery. 1: strict order, except for a record that keeps failing.").Between(0, wab.MaxMarks)
 	s.Bool("never_overtake", &o.NeverOvertake, "No record of a shard is sent before all earlier ones are "+
 		"delivered. A record that the endpoint does not accept stops its shard until `weir drain set-aside`. "+
 		"Implies max_in_flight = 1.")
@@ -108,6 +112,7 @@ func (o Options) fill() (Options, error) {
 	if noLinger {
 		o.Linger = 0
 	}
+	setDefault(&o.MaxInFlight, defaultInFlight)
 	setDefault(&o.HangGrace, 5*time.Second)
 	setDefault(&o.StopTimeout, 5*time.Second)
 	setDefault(&o.RetryAfterMax, 10*time.Minute)

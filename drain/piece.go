@@ -105,6 +105,7 @@ type slot struct {
 	end     wab.Position
 	oldest  time.Time // when its first record was appended
 	skipped uint64    // records filtered out by Options.Sources
+	memory  int       // bytes that it took when it was admitted
 }
 
 // piece is the part of a batch that is sent in one call. A batch starts as a single piece.

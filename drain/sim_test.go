@@ -1,6 +1,7 @@
 package drain_test
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"maps"
@@ -87,7 +88,7 @@ func newHistory(t *testing.T, seed uint64) *history {
 	c := simConfig{
 		concurrency: pick(r, 0, 0, 1, 8), shards: pick(r, 1, 1, 1, 2), routed: r.IntN(4) == 0,
 		opts: drain.Options{
-			BatchRecords: pick(r, 3, 20, 1000), MaxInFlight: pick(r, 1, 4, 4), NeverOvertake: r.IntN(8) == 0,
+			BatchRecords: pick(r, 3, 20, 1000), MaxInFlight: pick(r, 1, 4, 0), NeverOvertake: r.IntN(8) == 0,
 		},
 	}
 	e := &simEndpoint{latency: pick(r, 2*time.Millisecond, 30*time.Millisecond, 100*time.Millisecond)}
@@ -302,7 +303,7 @@ func (h *history) checkOldestFirst(pending []int, requests int) {
 			h.counts["checks: oldest first"]++
 			return
 		case q.accepted && slices.Contains(pending, q.records[0]):
-			if before++; before > 1+h.opts.MaxInFlight*max(h.concurrency, 1) {
+			if before++; before > 1+cmp.Or(h.opts.MaxInFlight, 4)*max(h.concurrency, 1) {
 				h.fail("quiet", "after an outage, %d requests went before the oldest record, %d", before, pending[0])
 			}
 		}

@@ -8,6 +8,9 @@ import (
 	"github.com/weir-agent/weir/wab"
 )
 
+// recordOverhead is about the memory that a record in the window needs beside its payload.
+const recordOverhead = 200
+
 // window is the part of an origin between the cursor and the feed.
 type window struct {
 	at       wab.Position // the cursor
@@ -72,16 +75,20 @@ func (w *window) failedBefore(p *piece, t time.Time) (n int) {
 func (s *session) canAdmit() bool {
 	open := map[*slot]bool{}
 	var waiting policy.Size
+	memory := 0
 	for _, p := range s.pieces {
 		if p.stage < storing || s.state.Order == policy.Always {
-			open[p.slot] = true
+			if !open[p.slot] {
+				open[p.slot], memory = true, memory+p.slot.memory
+			}
 		} else {
 			size := p.size()
 			waiting.Records, waiting.Bytes = waiting.Records+size.Records, waiting.Bytes+size.Bytes
 		}
 	}
 	n := s.opts.MaxInFlight
-	return !s.stop.Load() && len(open) < n && waiting.Records < n*s.opts.BatchRecords && waiting.Bytes < n*s.opts.BatchBytes
+	fits := len(open) < n || len(open) < s.gate.width.N() && memory < windowBytes
+	return !s.stop.Load() && fits && waiting.Records < n*s.opts.BatchRecords && waiting.Bytes < n*s.opts.BatchBytes
 }
 
 // admit adds a batch to the window. Its end becomes a cursor mark before it is first sent.
@@ -104,7 +111,7 @@ func (s *session) admit(b batch) {
 		s.slots = append(s.slots, p.slot)
 	}
 	if p.len() > 0 {
-		p.slot.oldest = p.records[0].Appended
+		p.slot.oldest, p.slot.memory = p.records[0].Appended, p.size().Bytes+p.len()*recordOverhead
 		if b.storeEnd {
 			p.stage = marking
 		}

@@ -64,7 +64,7 @@ func (w *worker) runSession(ctx context.Context) (err error) {
 	feedCtx, stopFeed := context.WithCancel(ctx)
 	s := &session{
 		worker: w, opts: &w.drain.opts, sinkCtx: sinkCtx, cancelSink: cancelSink,
-		gate: newGate(&w.drain.opts, w.drain.oneByOne), state: w.firstState(),
+		gate: newGate(&w.drain.opts, w.drain.oneByOne, w.drain.mostInFlight), state: w.firstState(),
 		events: make(chan func()), batches: make(chan batch), exited: make(chan struct{}),
 	}
 	defer func() {

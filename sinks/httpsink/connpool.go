@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"syscall"
 	"time"
 )
 
@@ -41,7 +42,7 @@ func (s *Sink) newConnPool(c *credentials, now time.Time) *connPool {
 		DialContext:            s.conns.Dial,
 		TLSHandshakeTimeout:    s.cfg.TLSTimeout,
 		IdleConnTimeout:        s.cfg.IdleTimeout,
-		MaxIdleConnsPerHost:    s.cfg.Concurrency,
+		MaxIdleConnsPerHost:    s.cfg.mostRequests,
 		MaxResponseHeaderBytes: maxResponseHeaderBytes,
 		WriteBufferSize:        writeBufferBytes,
 		DisableCompression:     true, // no decompression bombs in responses
@@ -110,4 +111,14 @@ func (p *connPool) closeIfUnusedLocked() {
 	if p.retired && p.users == 0 {
 		p.transport.CloseIdleConnections()
 	}
+}
+
+// spareConnections returns how many connections the sink may open without being told to: a sixteenth of
+// the limit on open files, which leaves the rest to producers and other sinks.
+func spareConnections() int {
+	var limit syscall.Rlimit
+	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil {
+		return 0
+	}
+	return int(min(uint64(limit.Cur)/16, maxConcurrency))
 }

@@ -138,8 +138,9 @@ func (o *Options) Declare(s *setting.Section) {
 		"Reloaded when it changes.")
 	s.Choice("compression", &o.Compression, "Compression of request bodies: none, gzip or zstd.",
 		CompressionNone, CompressionGzip, CompressionZstd)
-	s.Int("concurrency", &o.Concurrency, 0, "For formats raw and request: maximum requests in flight. 0: 64 for "+
-		"raw, and 1 for request to preserve order.").Between(0, maxConcurrency)
+	s.Int("concurrency", &o.Concurrency, 0, "For formats raw and request: maximum requests in flight. 0: for "+
+		"raw, 64 to 1024, as many as speed up delivery; for request, 1 to preserve order.").
+		Between(0, maxConcurrency)
 	s.Bool("disable_http2", &o.DisableHTTP2, "Use HTTP/1.1 even if the server offers HTTP/2.")
 	o.declareTimeouts(s)
 	s.Map("status", &o.Status, "Overrides for response handling, as a table that maps a status (\"409\") or class "+
@@ -178,7 +179,15 @@ func (o *Options) Target() string { return setting.SafeAddress(o.URL) }
 // MaxConnections returns the effective limit on concurrent connections.
 func (o *Options) MaxConnections() int {
 	s, _ := resolve(*o) // Check reports the errors
-	return s.Concurrency
+	return s.mostRequests
+}
+
+// OrderSetting returns the setting that makes the sink send one request at a time, or "".
+func (o *Options) OrderSetting() string {
+	if s, _ := resolve(*o); s.oneByOne() && s.mostRequests == 1 {
+		return section + ".concurrency"
+	}
+	return ""
 }
 
 // MaxRetryAfter returns the longest delay that the endpoint can request.
@@ -197,6 +206,8 @@ type settings struct {
 	status  statusTable
 
 	template *template.Template
+	// mostRequests is how far the sink may raise Concurrency.
+	mostRequests int
 
 	hasPlaceholders bool   // the URL contains placeholders such as {id}
 	hostname        string // name of the local machine
@@ -206,15 +217,19 @@ type settings struct {
 func resolve(o Options) (settings, *setting.Faults) {
 	s := settings{Options: o}
 	f := setting.Complete(section, &s.Options)
-	if s.Concurrency == 0 {
-		s.Concurrency = defaultConcurrency
-		if s.Format == FormatRequest {
-			s.Concurrency = 1
-		}
+	switch s.mostRequests = s.Concurrency; {
+	case s.Concurrency != 0:
+	case s.Format == FormatRequest:
+		s.Concurrency, s.mostRequests = 1, 1
+	default:
+		s.Concurrency, s.mostRequests = defaultConcurrency, defaultConcurrency
 	}
 	s.checkURL(f)
 	s.checkPlaceholders(f)
 	s.applyPreset(f)
+	if o.Concurrency == 0 && s.Format == FormatRaw {
+		s.mostRequests = min(max(spareConnections(), defaultConcurrency), maxConcurrency)
+	}
 	s.checkCredentials(f)
 	s.checkHosted(f)
 	s.checkHeaders(f)

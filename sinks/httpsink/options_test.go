@@ -294,7 +294,7 @@ func runSelf(t *testing.T, test string, env ...string) string {
 
 // The daemon reserves file descriptors for this many connections.
 func TestMaxConnectionsIncludesTheDefault(t *testing.T) {
-	for configured, want := range map[int]int{0: 64, 7: 7} {
+	for configured, want := range map[int]int{0: max(spareConnections(), 64), 7: 7} {
 		o := Options{URL: "http://localhost/", Concurrency: configured}
 		if got := o.MaxConnections(); got != want {
 			t.Errorf("concurrency %d: got %d connections, want %d", configured, got, want)

@@ -78,18 +78,18 @@ type worker struct {
 // the slots.
 func (w *worker) acquireSlot() error {
 	if w.hasSlot {
-		if w.slotsHeld.Load()*w.sink.attempts.Load() <= int64(cap(w.sink.slots)) {
+		if w.slotsHeld.Load()*w.sink.attempts.Load() <= int64(w.sink.slots.Size()) {
 			return nil
 		}
 		w.releaseSlot()
 	}
 	var busy <-chan time.Time
-	if len(w.sink.slots) == cap(w.sink.slots) {
+	if w.sink.slots.Full() {
 		busy = time.Tick(time.Second)
 	}
 	for {
 		select {
-		case w.sink.slots <- struct{}{}:
+		case w.sink.slots.Acquire() <- struct{}{}:
 			w.hasSlot = true
 			w.slotsHeld.Add(1)
 			return nil
@@ -106,7 +106,7 @@ func (w *worker) releaseSlot() {
 	if w.hasSlot {
 		w.hasSlot = false
 		w.slotsHeld.Add(-1)
-		<-w.sink.slots
+		w.sink.slots.Release()
 	}
 }
 

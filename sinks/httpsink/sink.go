@@ -48,8 +48,8 @@ type Sink struct {
 	cfg      settings
 	conns    *setup.Conns
 	buffers  *buffers
-	slots    chan struct{} // semaphore that limits concurrent per-record requests
-	attempts atomic.Int64  // attempts that are sharing slots
+	slots    *flow.Slots  // limits concurrent per-record requests
+	attempts atomic.Int64 // attempts that are sharing slots
 	// last503 is the time of the last 503 response, in Unix nanoseconds.
 	last503 atomic.Int64
 
@@ -83,7 +83,7 @@ func New(o Options) (*Sink, error) {
 		cfg:     cfg,
 		conns:   setup.NewConns(cfg.ConnectTimeout),
 		buffers: b,
-		slots:   make(chan struct{}, cfg.Concurrency),
+		slots:   flow.NewSlots(cfg.Concurrency, cfg.mostRequests),
 		creds:   creds,
 
 		channels: make(chan string, maxIdleChannels),
@@ -158,11 +158,13 @@ func notSent(why string) sinks.Outcome {
 // and leaves it to the caller to say what that failure means for the other records.
 func (a *attempt) sendEach(ctx context.Context, records []record.Record) []sinks.Outcome {
 	out := make([]sinks.Outcome, len(records))
-	var next atomic.Int64
+	var next, workers atomic.Int64
+	var wg sync.WaitGroup
 	var stop atomic.Pointer[sinks.Outcome]
 	a.sink.attempts.Add(1)
 	defer a.sink.attempts.Add(-1)
-	work := func() {
+	var work func()
+	work = func() {
 		w := worker{attempt: a, parent: ctx}
 		defer w.end()
 		defer w.releaseSlot()
@@ -175,10 +177,19 @@ func (a *attempt) sendEach(ctx context.Context, records []record.Record) []sinks
 				out[i] = *first
 				continue
 			}
+			for n := workers.Load(); n < int64(min(a.sink.slots.Size(), len(records)-i)); n = workers.Load() {
+				if workers.CompareAndSwap(n, n+1) {
+					wg.Go(work)
+				}
+			}
 			switch out[i] = w.sendRecord(&records[i]); {
 			case out[i].Verdict == sinks.Delivered:
+				a.sink.slots.Answered(time.Since(w.x.started))
 				a.call.Delivered(i)
 			case !out[i].Isolated:
+				if out[i].Verdict == sinks.Retry {
+					a.sink.slots.Failed()
+				}
 				first := out[i]
 				first.Unsent, first.Reason = true, sinks.CleanReason("not sent: "+first.Reason)
 				if first.Verdict != sinks.Hold {
@@ -188,10 +199,7 @@ func (a *attempt) sendEach(ctx context.Context, records []record.Record) []sinks
 			}
 		}
 	}
-	var wg sync.WaitGroup
-	for range min(len(records), a.sink.cfg.Concurrency) - 1 {
-		wg.Go(work)
-	}
+	workers.Store(1)
 	work()
 	wg.Wait()
 	return out

@@ -90,6 +90,8 @@ type SinkState struct {
 	// MaxBacklogBytes is the limit on the backlog, or 0. Refusing is set while pushes are refused for it.
 	MaxBacklogBytes int64 `json:"max_backlog_bytes,omitempty"`
 	Refusing        bool  `json:"refusing,omitempty"`
+	// OrderedBy is the setting that allows only one request at a time, if one does.
+	OrderedBy string `json:"ordered_by,omitempty"`
 	// LastSkip is when the sink last lost its oldest records to the limit.
 	LastSkip *time.Time `json:"last_skip,omitempty"`
 }

@@ -94,6 +94,7 @@ type sinkType struct {
 //	Warnings() []string            // what the endpoint's success does not prove
 //	MaxRetryAfter() time.Duration  // the longest delay that the endpoint may request
 //	MaxConnections() int           // concurrent connections, if there can be more than a few
+//	OrderSetting() string          // the setting that allows only one request at a time, or ""
 type Options interface {
 	setting.Options
 	// Check returns all faults, joined. It has no side effects.
@@ -237,6 +238,20 @@ func (s *Sink) Connections() int {
 		return o.MaxConnections()
 	}
 	return 0
+}
+
+// OrderSetting returns the setting that makes a shard send one request at a time to s, or "".
+func (c *Config) OrderSetting(s *Sink) string {
+	o, ok := s.byType[s.Type].Options.(interface{ OrderSetting() string })
+	switch {
+	case c.Drain.NeverOvertake:
+		return "drain.never_overtake"
+	case ok && o.OrderSetting() != "":
+		return o.OrderSetting()
+	case c.Drain.MaxInFlight == 1:
+		return "drain.max_in_flight"
+	}
+	return ""
 }
 
 // Declare declares the sections of a sink.

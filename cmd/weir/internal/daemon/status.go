@@ -47,7 +47,7 @@ func (d *Daemon) Status(owner bool) admin.Status {
 		state := d.deliveries[i].status(cfg.Drain.Linger, owner)
 		state.Sink = admin.Sink{Type: s.Type, Target: s.Target(), Identity: d.deliveries[i].identity()}
 		state.Sources, state.MaxBacklogBytes = s.Source, s.BacklogLimit(st.MaxBytes)
-		state.Paths = s.Paths
+		state.Paths, state.OrderedBy = s.Paths, cfg.OrderSetting(s)
 		state.Refusing = s.WhenFull == config.Refuse && s.MaxBacklogBytes > 0 && state.BacklogBytes >= s.MaxBacklogBytes
 		st.Sinks = append(st.Sinks, state)
 		addLetters(&st.DeadLetters, state.DeadLetters)
@@ -93,7 +93,7 @@ func (d *Daemon) Status(owner bool) admin.Status {
 	st.Answers = summarize(&st, situation{
 		now: now, refusingSince: d.trend.observeRefusing(refusing(&st), now), outageSince: since,
 		lastOutage: lastOutage, growth: d.trend.growth(st.UsedBytes, now), minFree: cfg.WAB.MinFreeBytes,
-		someDelivered: d.trend.deliveredSince(since, now),
+		someDelivered: d.trend.deliveredSince(since, now), linger: cfg.Drain.Linger,
 	})
 	return st
 }

@@ -22,6 +22,8 @@ const (
 	skipBad = time.Hour
 	// maxRestartGap is the longest downtime of weir across which an outage counts as the same one.
 	maxRestartGap = 5 * time.Minute
+	// orderLag is how far a sink that keeps the order is behind before the status blames that.
+	orderLag = 3 * time.Second
 	// trendSpan is the window for measuring the log's growth.
 	trendSpan = 10 * time.Minute
 )
@@ -29,12 +31,13 @@ const (
 // situation holds the inputs to the summary that are not in the status.
 type situation struct {
 	now           time.Time
-	refusingSince time.Time // zero if records are accepted
-	outageSince   time.Time // start of the oldest ongoing outage; zero if there is none
-	someDelivered bool      // records were delivered during the outage
-	lastOutage    string    // describes the last outage, if it is over
-	growth        float64   // log growth in bytes per second
-	minFree       int64     // wab.min_free_bytes
+	refusingSince time.Time     // zero if records are accepted
+	outageSince   time.Time     // start of the oldest ongoing outage; zero if there is none
+	someDelivered bool          // records were delivered during the outage
+	lastOutage    string        // describes the last outage, if it is over
+	growth        float64       // log growth in bytes per second
+	minFree       int64         // wab.min_free_bytes
+	linger        time.Duration // drain.linger
 }
 
 // summarize describes whether records are accepted, whether they are delivered, and how long the
@@ -194,10 +197,30 @@ func progress(st *admin.Status, s situation) admin.Answer {
 		return admin.Answer{
 			Level: "warn", Text: fmt.Sprintf("Delivery is %s behind.",
 				units.RoundTime(seconds(st.OldestAgeSeconds))),
-			More: "Records arrive faster than the endpoint accepts them, or weir is catching up after an outage",
+			More: cmp.Or(slowedByOrder(st, s),
+				"Records arrive faster than the endpoint accepts them, or weir is catching up after an outage"),
 		}
 	}
-	return admin.Answer{Level: "good", Text: "Records are being delivered.", More: s.lastOutage}
+	return admin.Answer{
+		Level: "good", Text: "Records are being delivered.", More: cmp.Or(slowedByOrder(st, s), s.lastOutage),
+	}
+}
+
+// slowedByOrder explains that a sink which works is behind because it keeps the order, or returns "".
+func slowedByOrder(st *admin.Status, s situation) string {
+	for i := range st.Sinks {
+		sink := &st.Sinks[i]
+		if sink.OrderedBy == "" || seconds(sink.OldestAgeSeconds) < s.linger+orderLag {
+			continue
+		}
+		who := "Delivery"
+		if len(st.Sinks) > 1 {
+			who += " to " + sink.Name
+		}
+		return fmt.Sprintf("%s is %s behind, because it sends one request at a time to keep the order. "+
+			"If the order does not matter, change %s", who, units.RoundTime(seconds(sink.OldestAgeSeconds)), sink.OrderedBy)
+	}
+	return ""
 }
 
 // lastError returns the most recent delivery error of any sink, or "".

@@ -3,6 +3,7 @@ package daemon
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -11,6 +12,28 @@ import (
 	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/vfs"
 )
+
+func TestSummaryNamesTheSettingThatKeepsTheOrder(t *testing.T) {
+	for _, c := range []struct {
+		orderedBy string
+		age       float64
+		named     bool
+	}{
+		{"sink.http.concurrency", 20, true},
+		{"drain.max_in_flight", 3600, true},
+		{"drain.max_in_flight", 12, false},
+		{"", 20, false},
+	} {
+		st := admin.Status{
+			BacklogRecords: 100, OldestAgeSeconds: c.age,
+			Sinks: []admin.SinkState{{OrderedBy: c.orderedBy, OldestAgeSeconds: c.age}},
+		}
+		more := delivered(&st, situation{linger: 10 * time.Second}).More
+		if named := strings.HasSuffix(more, "does not matter, change "+c.orderedBy); named != c.named {
+			t.Errorf("%+v: %q", c, more)
+		}
+	}
+}
 
 // The summary reports what is wrong, since when, and how urgent it is.
 func TestSummary(t *testing.T) {
