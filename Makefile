@@ -31,7 +31,7 @@ except = $(filter-out $(shell $(GO) list $(1)),$(shell $(GO) list ./...))
 .PHONY: vulnerabilities run build test test-short test-all test-race test-cluster test-wine test-weida test-vectors \
 	faults faults-tools sinks-servers sinks-test docs release deb package-check clients lint lint-test demo simulate operator crash \
 	recover-bench flakes fuzz compare chaos cluster-chaos test-system bench-smoke clean help receivers-servers \
-	receivers sources-programs sources snapshots test-brokers test-servers frameworks once
+	receivers sources-programs sources snapshots test-brokers test-servers frameworks once agents
 
 run: build ## build weir and run it with the default configuration (ARGS="--sink http …" adds flags)
 	$(BIN)/weir run $(ARGS)
@@ -215,11 +215,16 @@ compare: build $(BIN)/bolt-bench ## benchmark weir against Redis, NATS, beanstal
 	.ci/install peers
 	$(BIN)/weir-bench compare $(ARGS)
 
+agents: build $(BIN)/collector-bench ## benchmark weir from a file and OTLP to a receiver, against the Collector and rsyslog (ARGS="--part quiet" adds flags)
+	.ci/install peers
+	$(BIN)/weir-bench agents $(ARGS)
+
 bench-smoke: build $(BIN)/grpc-bench ## run each benchmark briefly, to check that it still works
 	$(BIN)/weir-bench ingest --duration 100ms --passes 1
 	$(BIN)/weir-bench numbered --duration 50ms --passes 1
 	$(BIN)/weir-bench latency --duration 100ms --passes 1 --rates 1000,10000 --svg $(BIN)/latency.svg && grep -q polyline $(BIN)/latency.svg
 	$(BIN)/weir-bench compare --duration 100ms --passes 1 --only 'weir|floor'
+	$(BIN)/weir-bench agents --duration 100ms --passes 1 --lines 10000 --only 'weir|floor'
 	$(BIN)/weir-bench memory --duration 100ms --passes 1 --rates 0,10000 --svg $(BIN)/memory.svg
 	$(BIN)/weir-bench drain --passes 1 --records 10000
 	$(BIN)/weir-bench recover --gib 0.05

@@ -134,6 +134,8 @@ func newRoot(out io.Writer) *cobra.Command {
 		newHostileBroker(out),
 		newLatency(out),
 		newCompare(out),
+		newAgents(),
+		newAgentsFloor(),
 		newSyscalls(out),
 		newWeida(out),
 		newWeidaServe(out),

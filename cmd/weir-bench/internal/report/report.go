@@ -2,6 +2,7 @@
 package report
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -24,11 +25,15 @@ type Sample struct {
 	PerSync float64       // records per fdatasync
 	// DiskEach is the bytes on disk per record, or 0 if not measured.
 	DiskEach float64
-	Sharers  int // divisor for the CPU time, such as the subscriber count; 0 for none
+	Sharers  int     // divisor for the CPU time, such as the subscriber count; 0 for none
+	Steady   *Steady // set if the rate was fixed, so that the cost by the second is of interest
 }
 
+// Steady is what a process did during a sample, beside using the CPU.
+type Steady struct{ Wakeups, Written int64 }
+
 // Case summarizes the passes of one case. Least, Most and Failed cover all passes; the other values
-// come from the pass with the median rate.
+// come from the pass with the median rate or, at a fixed rate, the median CPU time.
 type Case struct {
 	Name       string  `json:"name"`
 	Records    float64 `json:"records_per_second"`
@@ -46,6 +51,9 @@ type Case struct {
 	PerSync     float64 `json:"records_per_fdatasync,omitempty"`
 	DiskEach    float64 `json:"disk_bytes_per_record,omitempty"`
 	CPUEach     float64 `json:"cpu_percent_of_each_sharer,omitempty"`
+	CPUMillis   float64 `json:"cpu_milliseconds_per_second,omitempty"`
+	Wakeups     float64 `json:"wakeups_per_second,omitempty"`
+	Written     float64 `json:"written_bytes_per_second,omitempty"`
 }
 
 // Report holds the results of a run.
@@ -104,6 +112,9 @@ func (r *Report) summarise() {
 	for _, name := range r.order {
 		all := r.samples[name]
 		slices.SortFunc(all, func(a, b Sample) int {
+			if a.Steady != nil {
+				return cmp.Compare(a.CPU, b.CPU)
+			}
 			if a.PerSecond() < b.PerSecond() {
 				return -1
 			}
@@ -126,6 +137,10 @@ func (r *Report) summarise() {
 		}
 		if mid.Sharers > 0 {
 			c.CPUEach = 100 * mid.CPU.Seconds() / mid.Elapsed.Seconds() / float64(mid.Sharers)
+		}
+		if seconds := mid.Elapsed.Seconds(); mid.Steady != nil {
+			c.CPUMillis = 1e3 * mid.CPU.Seconds() / seconds
+			c.Wakeups, c.Written = float64(mid.Steady.Wakeups)/seconds, float64(mid.Steady.Written)/seconds
 		}
 		r.Cases = append(r.Cases, c)
 	}
@@ -157,7 +172,8 @@ func (r *Report) Table(w io.Writer) error {
 		r.Machine.Cores, r.Machine.Kernel, r.Machine.Go)
 	rows := [][]string{{
 		"case", "records/s", "min..max", "MB/s", "p50 µs", "p99 µs", "p99.9 µs", "CPU s/M",
-		"load CPU s/M", "peak MiB", "records/sync", "disk B/record", "CPU % each", "failed",
+		"load CPU s/M", "peak MiB", "records/sync", "disk B/record", "CPU % each", "CPU ms/s", "wake-ups/s",
+		"written kB/s", "failed",
 	}}
 	for _, c := range r.Cases {
 		rows = append(rows, []string{
@@ -165,7 +181,7 @@ func (r *Report) Table(w io.Writer) error {
 			orDash(c.Bytes / 1e6), formatMicros(c.P50), formatMicros(c.P99), formatMicros(c.P999),
 			orDash(c.CPUMillion), orDash(c.LoadMillion), orDash(float64(c.PeakRSS) / (1 << 20)), orDash(c.PerSync),
 			orDash(c.DiskEach),
-			orDash(c.CPUEach), fmt.Sprint(c.Failed),
+			orDash(c.CPUEach), orDash(c.CPUMillis), orDash(c.Wakeups), orDash(c.Written / 1e3), fmt.Sprint(c.Failed),
 		})
 	}
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
