@@ -306,6 +306,7 @@ func runDocuments(t *testing.T, withServers bool) {
 // Every relative link in the documents points to an existing file and heading.
 func TestLinks(t *testing.T) {
 	link := regexp.MustCompile(`\]\(([^)\s]+)\)`)
+	punctuation := regexp.MustCompile(`[^\w\s#-]`) // which anchors leave out
 	n := 0
 	for _, file := range append(testedDocs(t), "../../CONTRIBUTING.md", "../../docs/performance.md") {
 		content, err := os.ReadFile(file)
@@ -333,7 +334,8 @@ func TestLinks(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if !strings.Contains(strings.ToLower(string(text)), "# "+strings.ReplaceAll(heading, "-", " ")+"\n") {
+			anchors := strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(string(text)), ""), " ", "-")
+			if !strings.Contains(anchors, "#-"+heading+"\n") {
 				t.Errorf("%s links to %s, which has no such heading", file, m[1])
 			}
 		}

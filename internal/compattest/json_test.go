@@ -25,7 +25,7 @@ var documents = map[string]string{
 	"weir receive /stats":      "cmd/weir/internal/receive.Stats",
 	"weir segment":             "cmd/weir/internal/cli.segmentRow",
 	"weir segment dump":        "cmd/weir/internal/cli.dumpedRecord.MarshalJSON",
-	"weir file source":         "sources/filesource.Source.format",
+	"weir file source":         "sources/filesource.jsonRecord",
 	"config show":              "internal/setting.Value",
 	"version":                  "cmd/internal/command.BuildInfo",
 	"weida /api/v1/queues":     "cmd/weida/internal/brokerapi.Queues",
