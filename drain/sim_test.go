@@ -23,7 +23,7 @@ var (
 	firstSeed    = flag.Uint64("seed", 1, "seed of the first history")
 )
 
-// TestSimulation checks the eight properties of docs/delivery.md on generated histories. A seed fixes
+// TestSimulation checks the eight properties of docs/guarantees.md on generated histories. A seed fixes
 // the history, but not the order of goroutines that wake at the same instant.
 func TestSimulation(t *testing.T) {
 	t.Parallel()

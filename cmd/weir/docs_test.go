@@ -191,7 +191,6 @@ func script(t *testing.T, file string, blocks []block) string {
 	}
 	var b strings.Builder
 	b.WriteString("set -euo pipefail\ntrap 'kill $(jobs -p) 2>/dev/null || true; wait || true' EXIT\n")
-	started := false
 	for _, one := range blocks {
 		if one.language != "sh" {
 			continue
@@ -204,11 +203,7 @@ func script(t *testing.T, file string, blocks []block) string {
 				t.Errorf("%s:%d: the Makefile has no target %s", file, one.line, target)
 			case isMake && target == "run":
 				b.WriteString("bin/weir run & bin/weir health --wait 10s\n")
-				started = true
 			case isMake:
-			case started && strings.HasPrefix(line, "bin/weir receive"): // the text says to stop the first daemon
-				b.WriteString("kill %1; wait %1\n" + line)
-				started = false
 			default:
 				b.WriteString(line)
 			}

@@ -87,11 +87,8 @@ func stateOfB(state string) func(admin.Status) bool {
 	return func(st admin.Status) bool { return st.Sinks[1].Shards[0].Drain.State == state }
 }
 
-// procedures has the steps under each heading of the runbook. Those without a procedure are nil.
+// procedures has the steps under each heading of the runbook.
 var procedures = map[string]func(s *site){
-	"Reading the status page": nil,
-	"Monitoring and alerts":   nil,
-	"Upgrade and rollback":    nil, // TestUpgradeAndRollBackWithABacklog and TestGoldenDirectoriesOpenWhole
 	"The endpoint is down": func(s *site) {
 		s.until("retrying", stateOfB("retrying"))
 		s.maxBytes = "2MiB"
@@ -273,9 +270,6 @@ func TestRunbookProcedures(t *testing.T) {
 		t.Errorf("each heading of the runbook needs an entry in procedures: %q", headings)
 	}
 	for heading, follow := range procedures {
-		if follow == nil {
-			continue
-		}
 		t.Run(heading, func(t *testing.T) {
 			t.Parallel()
 			s := troubledSite(t)

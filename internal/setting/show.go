@@ -3,6 +3,8 @@ package setting
 import (
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strings"
 )
 
@@ -122,20 +124,45 @@ func Reference(w io.Writer, c Config) error {
 	wrap(&b, "", "", fmt.Sprintf("A file may have up to 1 MiB, %d lines, and %d keys and tables, nested up to %d "+
 		"deep. Up to %d keys may be in one `[[table]]`, or outside all of those.",
 		maxLines, maxEntries, maxDepth, maxPartKeys))
+	described := map[string]string{}
 	for _, section := range s.all() {
 		if section.Name == "" {
 			b.WriteString("\n## Before the first section\n\n")
 		} else {
 			b.WriteString("\n## " + section.header() + "\n\n")
 		}
-		wrap(&b, "", "", section.Help)
-		b.WriteString("\n")
-		for _, k := range section.keys {
-			wrap(&b, fmt.Sprintf("- `%s = %s`: ", k.short(), k.format(k.def, nil)), "  ", k.Help+k.notes())
-		}
+		section.writeReference(&b, described)
 	}
 	_, err := io.WriteString(w, b.String())
 	return err
+}
+
+// writeReference describes the section and its keys. described holds the section in which each entry has
+// appeared first; a key with the same entry is only named.
+func (s *Section) writeReference(b *strings.Builder, described map[string]string) {
+	help := s.Help
+	allReload := len(s.keys) > 1 && !slices.ContainsFunc(s.keys, func(k *Key) bool { return !k.Reload })
+	if allReload {
+		help += " All keys *reload*."
+	}
+	wrap(b, "", "", help)
+	b.WriteString("\n")
+	same := map[string][]string{}
+	for _, k := range s.keys {
+		setting, text := fmt.Sprintf("`%s = %s`", k.short(), k.format(k.def, nil)), k.Help+k.notes()
+		if k.Reload && !allReload {
+			text += " *reload*"
+		}
+		if first, ok := described[setting+text]; ok {
+			same[first] = append(same[first], setting)
+			continue
+		}
+		described[setting+text] = s.header()
+		wrap(b, "- "+setting+": ", "  ", text)
+	}
+	for _, first := range slices.Sorted(maps.Keys(same)) {
+		fmt.Fprintf(b, "- %s: as in `%s`.\n", strings.Join(same[first], ",\n  "), first)
+	}
 }
 
 // notes returns the text that follows a key's help in the reference.
@@ -146,9 +173,6 @@ func (k *Key) notes() string {
 	}
 	if k.Variable != "" {
 		notes += fmt.Sprintf(" Variable `%s`.", k.Variable)
-	}
-	if k.Reload {
-		notes += " *reload*"
 	}
 	return notes
 }

@@ -24,7 +24,7 @@ const (
 	PresetVictoriaLogs  = "victorialogs"
 )
 
-// preset is what a kind of server needs beyond the settings. docs/receivers has a page for each.
+// preset is what a kind of server needs beyond the settings. docs/receivers has a section for each.
 type preset struct {
 	// encode appends a record, or says why the server would not keep it unchanged. It replaces the template.
 	encode func(dst []byte, r *record.Record) ([]byte, error)

@@ -1,6 +1,6 @@
 // Package httpsink delivers records over HTTP. It sends one request per record (format raw) or per
 // batch (ndjson, json, template), or replays requests stored by the HTTP source (request).
-// docs/delivery.md lists how each response is handled.
+// docs/sinks/http.md lists how each response is handled.
 //
 // Each Deliver call is one attempt; the caller schedules the next. Within an attempt, a request is
 // retried up to twice in under two seconds after a broken connection, a 502 or an isolated 503,

@@ -11,7 +11,7 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
-// wantVerdict mirrors the table under "How responses are handled" in docs/delivery.md: first the
+// wantVerdict mirrors the table under "Responses" in docs/sinks/http.md: first the
 // exceptions, then the default for each status class.
 func wantVerdict(status int) sinks.Verdict {
 	switch status {

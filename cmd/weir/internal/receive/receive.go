@@ -1,5 +1,5 @@
 // Package receive is the endpoint behind `weir receive`. It accepts the HTTP sink's requests
-// (docs/delivery.md), stores each record as a line in a file, and drops duplicates by key. It is
+// (docs/sinks/http.md), stores each record as a line in a file, and drops duplicates by key. It is
 // meant for experiments and tests.
 //
 // A request gets 204 once its records are on stable storage, whether it or an earlier request with
