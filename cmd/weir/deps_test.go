@@ -176,12 +176,14 @@ var edges = map[string][]string{
 	},
 	"weida/session": {
 		"internal/event", "weida/order", "weida/report", "weida/sendqueue", "weida/message", "weida/identity",
+		"weida/internal/budget",
 		"weida/wire", "weida/transport", "weida/transport/quictransport", "weida/transport/localtransport",
 	},
-	"weida/order":     {"internal/event", "weida/message", "weida/wire", "weida/transport"},
-	"weida/report":    {"internal/event", "weida/message", "weida/wire", "weida/transport"},
-	"weida/sendqueue": {"internal/event", "weida/wire", "weida/transport"},
-	"weida/message":   {"weida/identity", "weida/wire", "weida/transport"},
+	"weida/internal/budget": {},
+	"weida/order":           {"internal/event", "weida/message", "weida/wire", "weida/transport"},
+	"weida/report":          {"internal/event", "weida/message", "weida/wire", "weida/transport"},
+	"weida/sendqueue":       {"internal/event", "weida/wire", "weida/transport"},
+	"weida/message":         {"weida/identity", "weida/wire", "weida/transport"},
 	"weida/identity": {
 		"internal/secretfile",
 		"internal/durabledir", "internal/ownership", "weida/transport", "weida/transport/localtransport",

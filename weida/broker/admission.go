@@ -11,8 +11,12 @@ import (
 	"github.com/weir-agent/weir/weida"
 )
 
-// firstReadBytes is the initial size of a body's buffer. The buffer doubles as data arrives.
-const firstReadBytes = 512
+const (
+	// firstReadBytes is the initial size of a body's buffer. The buffer doubles as data arrives.
+	firstReadBytes = 512
+	// requestBytes is what a request in progress takes from weida.Options.LinkMemory, besides its message.
+	requestBytes = 8 << 10
+)
 
 var errRecordID = fmt.Errorf("the record id (extension %d) must be %d bytes long", RecordIDExtension, len(ID{}))
 
@@ -21,6 +25,9 @@ var errStore = errors.New("the queue could not store the message")
 
 // errBusy means that the queue has reached Options.MaxAdmitting.
 var errBusy = errors.New("too many concurrent messages")
+
+// errNoMemory means that the links' memory cannot take the message, at present or at all.
+var errNoMemory = errors.New("the broker has too little memory for the message: send it later, or raise link_memory")
 
 var errNotAllowed = errors.New("this key or user may not publish to the queue: add it to the queue's " +
 	"publish setting")
@@ -32,15 +39,22 @@ func (s *queueServer) handleRequest(ctx, replyCtx context.Context, in *weida.Inc
 		s.refuse(in, errNotAllowed)
 		return
 	}
+	if !in.Body().Hold(requestBytes) {
+		s.countRefusal()
+		s.refuse(in, errNoMemory)
+		return
+	}
 	select {
 	case s.admitting <- struct{}{}:
 	default:
+		in.Body().Release(requestBytes)
 		s.countRefusal()
 		s.refuse(in, errBusy)
 		return
 	}
 	s.work.Go(func() {
 		defer func() { <-s.admitting }()
+		defer in.Body().Release(requestBytes)
 		defer func() { _ = in.Close() }() // it always returns nil
 		m, reserved, err := s.readRequest(ctx, in.Body())
 		if err == nil {
@@ -68,9 +82,7 @@ func (s *queueServer) readRequest(
 	ctx context.Context, t *weida.IncomingTransfer,
 ) (m *Message, reserved int, err error) {
 	if m, err = s.parseHeader(t); err == nil {
-		if reserved = s.reserve(m.charge(), m.charge()+min(contentLen(t), firstReadBytes)); reserved == 0 {
-			err = s.reserveError()
-		}
+		reserved, err = s.reserve(t, m.charge(), m.charge()+min(contentLen(t), firstReadBytes))
 	}
 	if err == nil {
 		reserved, err = s.read(ctx, t, m, reserved)
@@ -121,6 +133,8 @@ type admission struct {
 	reporter  *weida.Reporter
 	bytes     uint64
 	duplicate bool
+	from      *weida.IncomingTransfer // pays for the message until it is stored; nil for a dead letter
+	held      int
 }
 
 func newAdmission(m *Message, r *weida.Reporter) *admission {
@@ -142,6 +156,7 @@ func (a *admission) wait(ctx context.Context) error {
 func (s *queueServer) admit(a *admission, m *Message, t *weida.IncomingTransfer, reserved int) {
 	s.update(func(q *Queue) {
 		s.reading -= reserved
+		a.from, a.held = t, reserved
 		if a.outcome != nil {
 			s.pendingReplies++
 		}
@@ -178,6 +193,9 @@ func (s *queueServer) replyDone() {
 // producer requested. Processed is reported later, when the consumer reports it. A refusal ends the
 // report without any level.
 func (s *queueServer) completeLocked(a *admission, seq Seq, err error) {
+	if a.from != nil {
+		a.from.Release(a.held)
+	}
 	if err == nil {
 		if a.duplicate {
 			s.totals.Repeats++
@@ -262,9 +280,8 @@ func (s *queueServer) read(ctx context.Context, t *weida.IncomingTransfer, m *Me
 		if remaining := contentLen(t) - len(body); remaining > 0 {
 			growth = min(growth, remaining)
 		}
-		more := s.reserve(1, growth)
-		if more == 0 {
-			err = s.reserveError()
+		var more int
+		if more, err = s.reserve(t, 1, growth); err != nil {
 			break
 		}
 		reserved += more
@@ -272,44 +289,42 @@ func (s *queueServer) read(ctx context.Context, t *weida.IncomingTransfer, m *Me
 	}
 	switch {
 	case errors.Is(err, io.EOF):
-		m.Body = append(make([]byte, 0, len(body)), body...) // drop spare capacity, which is not charged
+		if m.Body = body; len(body) < cap(body) { // drop spare capacity, which is not charged
+			m.Body = append(make([]byte, 0, len(body)), body...)
+		}
 		return reserved, nil
 	case ctx.Err() != nil:
 		err = ErrRetired
-	case !errors.Is(err, ErrFull) && !errors.Is(err, ErrRetired):
+	case !errors.Is(err, ErrFull) && !errors.Is(err, ErrRetired) && !errors.Is(err, errNoMemory):
 		err = peerError{err}
 	}
-	s.release(reserved)
+	s.release(t, reserved)
 	return 0, err
 }
 
-// reserve reserves up to n bytes of the queue for a message being read. It returns the number
-// reserved, or 0 if fewer than minimum are free.
-func (s *queueServer) reserve(minimum, n int) int {
+// reserve reserves up to n bytes of the queue and of the links' memory for a message being read, and
+// returns their number. It fails with ErrRetired, with ErrFull if fewer than minimum are free, or with
+// errNoMemory.
+func (s *queueServer) reserve(t *weida.IncomingTransfer, minimum, n int) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	n = min(n, s.q.Free()-s.reading)
-	if n < minimum {
-		return 0
+	switch n = min(n, s.q.Free()-s.reading); {
+	case s.q.closing:
+		return 0, ErrRetired
+	case n < minimum:
+		return 0, ErrFull
+	case !t.Hold(n):
+		return 0, errNoMemory
 	}
 	s.reading += n
 	s.free -= n
-	return n
+	return n, nil
 }
 
-func (s *queueServer) release(n int) {
+func (s *queueServer) release(t *weida.IncomingTransfer, n int) {
+	t.Release(n)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.reading -= n
 	s.signalSpaceLocked()
-}
-
-// reserveError returns the reason that reserve failed.
-func (s *queueServer) reserveError() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.q.closing {
-		return ErrRetired
-	}
-	return ErrFull
 }

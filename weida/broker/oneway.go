@@ -13,6 +13,8 @@ const (
 	fullQueueWarnAfter = 10 * time.Second
 	// slowBodyTimeout is how long a one-way message with an incomplete body blocks later messages.
 	slowBodyTimeout = time.Second
+	// memoryInterval is how often a blocked one-way message asks for the links' memory.
+	memoryInterval = 20 * time.Millisecond
 )
 
 // handleOneWay admits a message that gets no reply. It is called sequentially for each link and
@@ -69,11 +71,13 @@ func (s *queueServer) waitForSpace(in *weida.IncomingTransfer, n int) (int, erro
 		s.mu.Lock()
 		changed, capacity := s.spaceFreed.Next(), s.q.config.Bytes
 		s.mu.Unlock()
-		if reserved := s.reserve(n, n); reserved > 0 {
-			return reserved, nil
+		reserved, err := s.reserve(in, n, n)
+		if most := in.MaxHold(); err == nil || n > capacity || most > 0 && n > most || errors.Is(err, ErrRetired) {
+			return reserved, err
 		}
-		if err := s.reserveError(); n > capacity || errors.Is(err, ErrRetired) {
-			return 0, err
+		var retry <-chan time.Time
+		if errors.Is(err, errNoMemory) {
+			retry = time.After(memoryInterval)
 		}
 		if timer == nil {
 			timer = time.NewTimer(fullQueueWarnAfter)
@@ -81,11 +85,12 @@ func (s *queueServer) waitForSpace(in *weida.IncomingTransfer, n int) (int, erro
 		}
 		select {
 		case <-changed:
+		case <-retry:
 		case <-timer.C:
 			if s.fromConsumer(in) {
-				return 0, ErrFull
+				return 0, err
 			}
-			s.warnOneWay(in, "the queue is full: one-way producers are blocked", nil)
+			s.warnOneWay(in, "the queue is full: one-way producers are blocked", err)
 			timer.Reset(fullQueueWarnAfter)
 		case <-s.serveCtx.Done():
 			return 0, ErrRetired

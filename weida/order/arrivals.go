@@ -39,6 +39,13 @@ func (a *Arrivals) Reserve() uint64 {
 	return a.first + uint64(len(a.slots)) - 1
 }
 
+// Waiting returns the number of slots in use.
+func (a *Arrivals) Waiting() int {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return len(a.slots)
+}
+
 // Resolve fills a slot once its stream's header has been read or has failed. It returns the queues
 // that the caller must now drain. Resolving a slot again has no effect.
 func (a *Arrivals) Resolve(at uint64, transfer *Arrival) []*PathQueue {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/event"
+	"github.com/weir-agent/weir/weida/internal/budget"
 	"github.com/weir-agent/weir/weida/message"
 	"github.com/weir-agent/weir/weida/order"
 	"github.com/weir-agent/weir/weida/report"
@@ -29,6 +30,8 @@ type Conn struct {
 	Host  *Host
 	Link  transport.Link
 	since time.Time
+	// account is the link's part of Options.LinkMemory, or nil.
+	account *budget.Account
 	// ns routes streams opened by the peer.
 	ns *Namespace
 	// Parking holds discarded receipts until they complete or a drain collects them.
@@ -98,6 +101,7 @@ func (h *Host) StartConn(link transport.Link, ns *Namespace, onClose func()) (*C
 		return nil, err
 	}
 	defer h.Tasks.Done() // balances addConn, which keeps shutdown waiting until the tasks below start
+	c.openAccount()
 	c.hello = time.AfterFunc(max(h.Options.Limits.HelloTimeout, helloRTTs*c.RTT()), func() {
 		c.fail(transport.CodeNegotiationFailed, fmt.Errorf("%w: timed out waiting for the peer's HELLO",
 			message.ErrNegotiation))
@@ -115,6 +119,7 @@ func (h *Host) StartConn(link transport.Link, ns *Namespace, onClose func()) (*C
 	h.Tasks.Go(c.acceptBi)
 	h.Tasks.Go(func() {
 		c.acceptUni()
+		c.account.Close()
 		c.hello.Stop()
 		c.log().Info("weida connection ended", "cause", link.Err())
 		c.orders.End()
@@ -358,13 +363,20 @@ type uniStream struct {
 // acceptUni accepts one-way streams until the link closes. It uses one goroutine per stream,
 // bounded by the peer's stream limit, plus a few idle ones.
 func (c *Conn) acceptUni() {
+	in, slots := newIntake(), 0
 	s := streamServer[uniStream]{
 		accept: func() (uniStream, error) {
+			c.awaitRoom(in)
 			s, err := c.Link.AcceptUni(context.Background())
 			if err != nil {
 				return uniStream{}, err
 			}
-			return uniStream{s, c.arrivals.Reserve()}, nil
+			if c.account != nil { // one unfinished header keeps the slots of all later streams
+				n := c.arrivals.Waiting()
+				c.account.Charge((n - slots) * slotCost)
+				slots = n
+			}
+			return uniStream{c.meter(s, in), c.arrivals.Reserve()}, nil
 		},
 		serve: func(a uniStream) {
 			c.handleError(c.handleUni(a.stream, a.at))
@@ -387,14 +399,19 @@ type exchange struct {
 
 // acceptBi accepts exchanges until the link closes.
 func (c *Conn) acceptBi() {
+	in := newIntake()
 	s := streamServer[exchange]{
 		accept: func() (exchange, error) {
+			c.awaitRoom(in)
 			w, r, err := c.Link.AcceptBi(context.Background())
-			x := exchange{w: w, r: r}
-			if err == nil && c.overSocket() && c.Link.Info().Dialled && !c.Host.Options.Unordered {
+			if err != nil {
+				return exchange{}, err
+			}
+			x := exchange{w: w, r: c.meter(r, in)}
+			if c.overSocket() && c.Link.Info().Dialled && !c.Host.Options.Unordered {
 				x.at, x.hasSlot = c.arrivals.Reserve(), true
 			}
-			return x, err
+			return x, nil
 		},
 		serve: func(x exchange) {
 			if k, ok := x.w.(transport.Kindless); ok {
@@ -648,6 +665,9 @@ func (c *Conn) readPreamble(s io.Reader, half wire.Half) (wire.Preamble, error) 
 // readHeader reads the header that follows p. Its length has already been checked against the local
 // limit.
 func readHeader(s io.Reader, p wire.Preamble) ([]byte, error) {
+	if m, ok := s.(*metered); ok {
+		m.charge(p.HeaderBytes)
+	}
 	header := make([]byte, p.HeaderBytes)
 	if _, err := io.ReadFull(s, header); err != nil {
 		return nil, endOfFrame(err)

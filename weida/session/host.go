@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/weir-agent/weir/weida/internal/budget"
 	"github.com/weir-agent/weir/weida/message"
 )
 
@@ -15,7 +16,8 @@ type Host struct {
 	Options    Options
 	Draining   atomic.Bool
 	Tasks      sync.WaitGroup
-	Duplicates atomic.Uint64 // transfers discarded as duplicates
+	Duplicates atomic.Uint64  // transfers discarded as duplicates
+	budget     *budget.Budget // nil without Options.LinkMemory
 
 	mu     sync.Mutex
 	closed bool
@@ -25,7 +27,7 @@ type Host struct {
 // NewHost returns a host, or an error if opts is invalid.
 func NewHost(opts Options) (*Host, error) {
 	filled, err := opts.withDefaults()
-	return &Host{Options: filled, conns: make(map[*Conn]struct{})}, err
+	return &Host{Options: filled, budget: budget.New(filled.LinkMemory), conns: make(map[*Conn]struct{})}, err
 }
 
 // addConn registers a link. On success, the caller must call h.Tasks.Done.

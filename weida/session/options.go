@@ -113,6 +113,10 @@ type Options struct {
 	// those from one authenticated key or, over a Unix socket, one process, 64 by default. Excess
 	// links are closed with LIMIT_EXCEEDED after the handshake.
 	MaxConnections, MaxConnectionsPerPeer int
+	// LinkMemory limits the bytes that all links together hold for their peers' streams: headers,
+	// unread payload, and what the application adds with IncomingTransfer.Hold. Beyond it, the links
+	// that hold the most for the least progress are closed with LIMIT_EXCEEDED. 0 means no limit.
+	LinkMemory int
 	// EndpointQueue, 256 by default, limits each of the following:
 	//   - transfers waiting to be accepted at an endpoint (further senders block);
 	//   - copies queued for one subscriber or bus member (further copies are dropped);
@@ -236,6 +240,7 @@ func (o Options) withDefaults() (Options, error) {
 		{"Limits.MaxLocalStreams", o.Limits.MaxLocalStreams},
 		{"MaxConnections", o.MaxConnections},
 		{"MaxConnectionsPerPeer", o.MaxConnectionsPerPeer},
+		{"LinkMemory", o.LinkMemory},
 		{"EndpointQueue", o.EndpointQueue},
 		{"MaxResolvedAddresses", o.MaxResolvedAddresses},
 		{"OutboxMessages", o.OutboxMessages},
@@ -282,7 +287,7 @@ func (o *Options) QUIC() quictransport.Config {
 		MaxUniStreams: l.MaxConcurrentUniStreams, MaxBidiStreams: l.MaxConcurrentBidiStreams,
 		StreamReceiveWindow: uint64(l.StreamReceiveWindow), ConnectionReceiveWindow: uint64(l.ConnectionReceiveWindow),
 		KeepAlive: l.KeepAlive, SilenceTimeout: l.SilenceTimeout, IdleTimeout: l.IdleTimeout, NoReceipts: l.NoReceipts,
-		HandshakeTimeout: l.HandshakeTimeout,
+		HandshakeTimeout: l.HandshakeTimeout, Metered: o.LinkMemory > 0,
 	}
 }
 

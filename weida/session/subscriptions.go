@@ -228,6 +228,7 @@ func (c *Conn) subscribe(path, filter string) {
 	}
 	m.Filters = append(m.Filters, filter)
 	c.filters++
+	c.account.Charge(filterCost)
 	s.mu.Unlock()
 	if e := c.ns.Find(path); e != nil {
 		if e.Joined != nil {
@@ -277,6 +278,7 @@ func (c *Conn) unsubscribe(path, filter string) {
 	}
 	m.Filters = slices.Delete(m.Filters, i, i+1)
 	c.filters--
+	c.account.Charge(-filterCost)
 	if len(m.Filters) == 0 {
 		s.removeLocked(m)
 		if m.notified == nil {

@@ -245,6 +245,7 @@ func (t *IncomingTransfer) Meta() *message.IncomingMeta { return &t.meta }
 // of it was read.
 func (t *IncomingTransfer) Read(p []byte) (int, error) {
 	n, err := t.recv.Read(p)
+	t.conn.account.Progress(n)
 	if err != nil {
 		t.end()
 		t.unwatch()

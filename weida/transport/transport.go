@@ -92,6 +92,13 @@ type Lingering interface {
 	Linger(ctx context.Context)
 }
 
+// Metered is implemented by links that buffer what the peer sends in this process.
+type Metered interface {
+	// Meter calls charge with the bytes that the link holds for the peer's streams, and from then on
+	// with each change. charge does not block.
+	Meter(charge func(bytes int))
+}
+
 // Retiring is implemented by sending halves whose receipts settle without involving the peer, as on
 // local transports.
 type Retiring interface {

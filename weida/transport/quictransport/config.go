@@ -76,6 +76,8 @@ type Config struct {
 	HandshakeTimeout time.Duration
 	// NoReceipts disables receipts.
 	NoReceipts bool
+	// Metered makes links report their memory; see transport.Metered.
+	Metered bool
 }
 
 // withDefaults returns c with zero fields set to their defaults.
@@ -116,9 +118,13 @@ func (c Config) quicConfig(dialling bool) *quic.Config {
 	if dialling {
 		q.KeepAlivePeriod = c.KeepAlive
 	}
-	if !c.NoReceipts {
+	if !c.NoReceipts || c.Metered {
 		q.Tracer = func(context.Context, bool, quic.ConnectionID) qlogwriter.Trace {
-			return newTracker(dialling)
+			t := newTracker(dialling)
+			if c.Metered {
+				t.meter = newMeter(c, dialling)
+			}
+			return t
 		}
 	}
 	return q

@@ -14,6 +14,8 @@ const (
 	// untrackedLinger is how long Linger waits on a link without receipts, where it cannot see what
 	// the peer has read.
 	untrackedLinger = 100 * time.Millisecond
+	// typeOneWay is quic-go's StreamTypeUni, which it does not export.
+	typeOneWay = 0
 )
 
 // streamCredit counts the one-way streams that the peer's application has read. QUIC does not
@@ -27,10 +29,9 @@ type streamCredit struct {
 
 // received processes the MAX_STREAMS frames in a packet.
 func (c *streamCredit) received(frames []qlog.Frame) {
-	const oneWay = 0 // quic-go's StreamTypeUni, which it does not export
 	for _, f := range frames {
 		m, ok := f.Frame.(*qlog.MaxStreamsFrame)
-		if !ok || m.Type != oneWay || int64(m.MaxStreamNum)-c.initial <= c.read.Load() {
+		if !ok || m.Type != typeOneWay || int64(m.MaxStreamNum)-c.initial <= c.read.Load() {
 			continue
 		}
 		c.read.Store(int64(m.MaxStreamNum) - c.initial)

@@ -14,6 +14,7 @@ type link struct {
 	conn      *quic.Conn
 	info      transport.Info
 	tracker   *tracker // nil if receipts are disabled
+	meter     *meter   // nil without Config.Metered
 	silence   silenceDetector
 	closedUni atomic.Int64 // outgoing one-way streams that were finished or reset
 	done      chan struct{}
@@ -22,6 +23,7 @@ type link struct {
 var (
 	_ transport.Watched   = (*link)(nil)
 	_ transport.Lingering = (*link)(nil)
+	_ transport.Metered   = (*link)(nil)
 )
 
 // newLink wraps a connection whose handshake is complete. When the connection closes, the link
@@ -36,7 +38,11 @@ func newLink(e *endpoint, conn *quic.Conn, dialled bool, config Config, release 
 		},
 		done: make(chan struct{}),
 	}
-	l.tracker, _ = conn.QlogTrace().(*tracker)
+	if t, ok := conn.QlogTrace().(*tracker); ok {
+		if l.meter = t.meter; !config.NoReceipts {
+			l.tracker = t
+		}
+	}
 	context.AfterFunc(conn.Context(), func() {
 		release()
 		close(l.done)

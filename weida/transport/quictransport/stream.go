@@ -132,6 +132,7 @@ func (s *sendStream) Receipt() (*transport.Receipt, error) {
 // readHalf is the read API common to quic.ReceiveStream and quic.Stream.
 type readHalf interface {
 	io.Reader
+	StreamID() quic.StreamID
 	CancelRead(code quic.StreamErrorCode)
 }
 
@@ -145,10 +146,17 @@ var _ transport.ReceiveStream = (*receiveStream)(nil)
 
 func (s *receiveStream) Read(p []byte) (int, error) {
 	n, err := s.half.Read(p)
+	if m := s.link.meter; m != nil {
+		e, canceled := errors.AsType[*quic.StreamError](err)
+		m.read(s.half.StreamID(), n, err != nil && (!canceled || e.Remote))
+	}
 	if err != nil {
 		return n, s.link.readError(err)
 	}
 	return n, nil
 }
 
-func (s *receiveStream) Stop(code uint64) { s.half.CancelRead(quic.StreamErrorCode(code)) }
+func (s *receiveStream) Stop(code uint64) {
+	s.half.CancelRead(quic.StreamErrorCode(code))
+	s.link.meter.stop(s.half.StreamID())
+}

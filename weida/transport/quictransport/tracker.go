@@ -22,6 +22,7 @@ type tracker struct {
 	live     atomic.Int64 // len(streams); packets are not tracked while it is 0
 	dialling bool
 	credit   streamCredit // for Linger; dialling side only
+	meter    *meter       // nil without Config.Metered
 
 	mu       sync.Mutex
 	closeErr error // set when the link closes
@@ -79,7 +80,7 @@ func (t *tracker) Close() error { return nil }
 // peer's stream limit.
 func (t *tracker) RecordEvent(ev qlogwriter.Event) {
 	live := t.live.Load() > 0
-	if !live && !t.dialling { // fast path, for example when receiving a large stream
+	if !live && !t.dialling && t.meter == nil { // fast path, for example when receiving a large stream
 		return
 	}
 	switch e := ev.(type) {
@@ -88,10 +89,16 @@ func (t *tracker) RecordEvent(ev qlogwriter.Event) {
 			t.credit.initial = e.InitialMaxStreamsUni
 		}
 	case qlog.PacketSent:
+		if t.meter != nil {
+			t.meter.sent(e.Frames)
+		}
 		if live && e.Header.PacketType == qlog.PacketType1RTT {
 			t.packetSent(e.Header.PacketNumber, e.Frames)
 		}
 	case qlog.PacketReceived:
+		if t.meter != nil {
+			t.meter.received(e.Frames)
+		}
 		if t.dialling {
 			t.credit.received(e.Frames)
 		}

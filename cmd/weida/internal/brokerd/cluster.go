@@ -66,7 +66,7 @@ func runNode(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (er
 
 func serveNode(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (err error) {
 	rt, err := weida.NewRuntime(weida.Options{
-		Limits:         c.Broker.limits(),
+		Limits: c.Broker.limits(), LinkMemory: int(c.Broker.LinkMemory),
 		MaxConnections: c.Broker.MaxConnections, MaxConnectionsPerPeer: c.Broker.MaxConnectionsPerPeer,
 		Offered: cluster.Guarantees(),
 	})

@@ -58,6 +58,7 @@ func Run(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (err er
 	if c.Cluster.Name != "" {
 		return runNode(ctx, c, out, log)
 	}
+	defer c.limitHeap()()
 	d := &daemon{config: c, log: log}
 	defer func() { err = errors.Join(err, d.close()) }()
 	if err := d.open(); err != nil {
@@ -131,14 +132,14 @@ func (d *daemon) open() error {
 	}
 	var err error
 	if d.runtime, err = weida.NewRuntime(weida.Options{
-		Limits:         c.Broker.limits(),
+		Limits: c.Broker.limits(), LinkMemory: int(c.Broker.LinkMemory),
 		MaxConnections: c.Broker.MaxConnections, MaxConnectionsPerPeer: c.Broker.MaxConnectionsPerPeer,
 		Offered: c.offer(),
 	}); err != nil {
 		return err
 	}
 	d.listen = d.runtime.Listener()
-	options := broker.Options{Log: d.log, MaxQueues: len(c.Queues)}
+	options := broker.Options{Log: d.log, MaxQueues: len(c.Queues), MaxAdmitting: c.Broker.maxAdmitting()}
 	for i := range c.Queues {
 		q := &c.Queues[i]
 		store, err := d.store(q)

@@ -1,0 +1,208 @@
+// Package budget divides a fixed amount of memory among links (docs/weida-protocol.md, "Memory").
+//
+// A link pays for what it holds, not for what its limits would allow, so a few links can use much
+// and many links little. Bytes that a peer has sent cannot be refused after the fact, so the total is
+// kept by closing links.
+package budget
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// minAllowance is what Allowance grants however full the budget is.
+	minAllowance = 256 << 10
+	// stalledLag is the lag at which a link loses its bodies to another link's. A body of 16 MiB that
+	// arrives at 8 kB/s stays below it.
+	stalledLag = 4096
+)
+
+// Budget is the memory of all links. It is safe for concurrent use.
+type Budget struct {
+	limit        int64
+	start        time.Time
+	used, bodies atomic.Int64 // sums over the open accounts
+
+	mu       sync.Mutex // taken before any Account.mu
+	accounts map[*Account]struct{}
+}
+
+// New returns a budget of limit bytes, or nil, which has no limit, if limit is 0.
+func New(limit int) *Budget {
+	if limit == 0 {
+		return nil
+	}
+	return &Budget{limit: int64(limit), start: time.Now(), accounts: map[*Account]struct{}{}}
+}
+
+// MaxBodies returns the part of a budget of limit bytes that bodies may take. The rest lets them arrive.
+func MaxBodies(limit int) int { return limit / 3 * 2 }
+
+// Account is one link's part of a budget. A nil Account allows everything.
+type Account struct {
+	budget *Budget
+	evict  func()
+
+	mu           sync.Mutex
+	closed       bool
+	held, bodies int64    // held includes bodies
+	second       int64    // since budget.start
+	progress     [2]int64 // bytes in that second and in the one before
+}
+
+// Open adds a link. evict must close it without blocking. It is called at most once.
+func (b *Budget) Open(evict func()) *Account {
+	if b == nil {
+		return nil
+	}
+	a := &Account{budget: b, evict: evict}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.accounts[a] = struct{}{}
+	return a
+}
+
+// Close gives back all that the link holds. Later calls on a have no effect.
+func (a *Account) Close() {
+	if a == nil {
+		return
+	}
+	a.budget.mu.Lock()
+	defer a.budget.mu.Unlock()
+	a.budget.removeLocked(a)
+}
+
+func (b *Budget) removeLocked(a *Account) {
+	delete(b.accounts, a)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	b.used.Add(-a.held)
+	b.bodies.Add(-a.bodies)
+	a.closed, a.held, a.bodies = true, 0, 0
+}
+
+func (a *Account) add(held, bodies int64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if !a.closed {
+		a.held += held
+		a.bodies += bodies
+		a.budget.used.Add(held)
+		a.budget.bodies.Add(bodies)
+	}
+}
+
+// Charge records that the link holds n more bytes, or fewer if n is negative. While the total exceeds
+// the limit, it evicts links, possibly this one.
+func (a *Account) Charge(n int) {
+	if a == nil || n == 0 {
+		return
+	}
+	a.add(int64(n), 0)
+	if b := a.budget; n > 0 && b.used.Load() > b.limit {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.reclaimLocked()
+	}
+}
+
+func (b *Budget) reclaimLocked() {
+	for b.used.Load() > b.limit {
+		worst, _ := b.worstLocked(func(a *Account) int64 { return a.held })
+		if worst == nil { // memory was released meanwhile
+			return
+		}
+		b.removeLocked(worst)
+		worst.evict()
+	}
+}
+
+// Hold asks for n bytes for a body, and reports whether it got them. If bodies have all they may, it
+// takes them from a stalled link, or from any link for one that is within its share.
+func (a *Account) Hold(n int) bool {
+	if a == nil {
+		return true
+	}
+	b := a.budget
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	a.mu.Lock()
+	closed, modest := a.closed, a.bodies+int64(n) <= b.shareLocked()
+	a.mu.Unlock()
+	room := int64(MaxBodies(int(b.limit)) - n)
+	if closed || room < 0 {
+		return false
+	}
+	for b.bodies.Load() > room {
+		worst, lag := b.worstLocked(func(a *Account) int64 { return a.bodies })
+		if worst == nil || worst == a || lag < stalledLag && !modest {
+			return false
+		}
+		b.removeLocked(worst)
+		worst.evict()
+	}
+	a.add(int64(n), int64(n))
+	b.reclaimLocked()
+	return true
+}
+
+// Release gives back n bytes from Hold.
+func (a *Account) Release(n int) {
+	if a != nil {
+		a.add(-int64(n), -int64(n))
+	}
+}
+
+// shareLocked returns the amount up to which a link is never evicted. It is half of an equal share, so
+// some link exceeds it whenever the budget, or its part for bodies, is used up.
+func (b *Budget) shareLocked() int64 { return b.limit / int64(2*max(1, len(b.accounts))) }
+
+// worstLocked returns, among the links whose amount exceeds their share, the one with the highest lag:
+// the ratio of that amount to its recent progress. So a busy link outlasts a smaller one that is stalled.
+func (b *Budget) worstLocked(amount func(*Account) int64) (worst *Account, lag float64) {
+	share, now := b.shareLocked(), b.now()
+	for a := range b.accounts {
+		a.mu.Lock()
+		a.advanceLocked(now)
+		n, progress := amount(a), a.progress[0]+a.progress[1]
+		a.mu.Unlock()
+		if l := float64(n) / float64(progress+1); n > share && l > lag {
+			worst, lag = a, l
+		}
+	}
+	return worst, lag
+}
+
+func (b *Budget) now() int64 { return int64(time.Since(b.start) / time.Second) }
+
+func (a *Account) advanceLocked(now int64) {
+	switch {
+	case now <= a.second:
+		return
+	case now == a.second+1:
+		a.progress = [2]int64{0, a.progress[0]}
+	default:
+		a.progress = [2]int64{}
+	}
+	a.second = now
+}
+
+// Progress records that n bytes from the link were put to use.
+func (a *Account) Progress(n int) {
+	if a == nil || n == 0 {
+		return
+	}
+	now := a.budget.now()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.advanceLocked(now)
+	a.progress[0] += int64(n)
+}
+
+// Allowance returns how much one kind of the link's streams may hold before further ones must wait. It
+// shrinks as the budget fills. a must not be nil.
+func (a *Account) Allowance() int64 {
+	return max(minAllowance, (a.budget.limit-a.budget.used.Load())/8)
+}
