@@ -59,6 +59,7 @@ func (s *Source) readActive(ctx context.Context, now time.Time) (busy bool, err 
 			s.close(st)
 		}
 	}
+	s.appended = len(attempts) > 0
 	failed := map[*stream]bool{}
 	for _, a := range attempts {
 		if e := a.wait(); e != nil && !failed[a.stream] { // its later attempts have failed too
@@ -133,9 +134,8 @@ func (s *Source) read(st *stream, now time.Time) (records [][]byte, more bool) {
 		} else if st.open.unpack != nil {
 			quiet = time.Duration(1<<63 - 1)
 		}
-		var entries []entry
-		entries, used, more = s.assemble(text[skip:], encoding, quiet, !atEnd)
-		if records = s.format(st, entries); used > 0 || skip == len(text) {
+		s.entries, used, more = s.assemble(text[skip:], encoding, quiet, !atEnd)
+		if records = s.format(st, s.entries); used > 0 || skip == len(text) {
 			used += skip
 		}
 	}

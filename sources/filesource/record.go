@@ -27,7 +27,7 @@ type entry struct {
 func (s *Source) assemble(
 	text []byte, e lines.Encoding, quiet time.Duration, full bool,
 ) (entries []entry, used int, more bool) {
-	a := assembly{source: s}
+	a := assembly{source: s, entries: s.entries[:0]}
 	final := quiet >= s.set.linePause
 	if final && quiet < s.set.closeAfter { // the rest of a character may still come
 		whole := e.AfterLast(text, '\n')

@@ -25,6 +25,8 @@ type Source struct {
 	store    store
 	watcher  *watcher
 	buffer   []byte
+	entries  []entry // reused by each read
+	appended bool    // the last round stored lines
 
 	streams   []*stream
 	ages      int

@@ -18,8 +18,16 @@ const (
 	// unwatched applies if events may be missing, and watched otherwise.
 	unwatched = 200 * time.Microsecond
 	watched   = time.Millisecond
+	// betweenScans is the least time after a scan, however few files it saw.
+	betweenScans = 10 * time.Millisecond
+)
+
+const (
 	// gather is how long events are collected, so that lines share a sync.
-	gather = 10 * time.Millisecond
+	gather = 2 * time.Millisecond
+	// pause is how long events are left to the kernel after a round that stored lines. It merges them,
+	// so the cost of a busy file follows the rounds and not the writes.
+	pause = 35 * time.Millisecond
 )
 
 // watcher reports changes in directories. It only makes the source quicker: scans find everything.
@@ -31,7 +39,7 @@ type watcher struct {
 func newWatcher() *watcher {
 	w := new(watcher)
 	if runtime.GOOS == "linux" { // elsewhere, fsnotify opens every file of a directory
-		w.Watcher, _ = fsnotify.NewBufferedWatcher(1024) // nil at the user's limit
+		w.Watcher, _ = fsnotify.NewWatcher() // nil at the user's limit
 	}
 	return w
 }
@@ -70,7 +78,7 @@ func (s *Source) scanDue() time.Time {
 	least, each := s.set.interval, unwatched
 	switch {
 	case s.changed:
-		least, each = min(least, gather), afterChange
+		least, each = min(least, betweenScans), afterChange
 	case s.undecided:
 		each = afterChange
 	case s.watcher.complete:
@@ -88,6 +96,11 @@ func (s *Source) await(ctx context.Context, limit time.Duration, eager bool) {
 	}
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
+	if s.appended && limit > pause {
+		time.Sleep(pause)
+		limit -= pause
+	}
+	s.appended = false
 	for {
 		select {
 		case e := <-events:
