@@ -339,7 +339,7 @@ var edges = map[string][]string{
 		"cmd/weir-bench/internal/load", "cmd/weir-bench/internal/proc", "ingest/frame", "wab/record",
 		"golang.org/x/sys/unix",
 	},
-	"cmd/weir-bench/internal/proc": {"internal/launch"},
+	"cmd/weir-bench/internal/proc": {"internal/launch", "golang.org/x/sys/unix"},
 	"cmd/weir-bench/internal/streams": {
 		"cmd/weir-bench/internal/load", "cmd/weir-bench/internal/proc", "weida", "weida/transport",
 		"weida/transport/quictransport", "weida/wire", "github.com/HdrHistogram/hdrhistogram-go",

@@ -63,6 +63,7 @@ type run struct {
 	dir, address string
 	receiver     *receiver
 	process      *launch.Process
+	written      int64 // to the disk, before the measurement
 }
 
 // Measure runs a in the empty directory dir, and gives it l. The sample has the records that were
@@ -163,6 +164,8 @@ func (r *run) warmUp() (proc.Activity, error) {
 		return proc.Activity{}, err
 	}
 	time.Sleep(r.Duration / 3)
+	syscall.Sync()
+	r.written = proc.WrittenTo(r.dir)
 	r.receiver.restart()
 	return proc.ActivityOf(r.process.PID())
 }
@@ -193,7 +196,7 @@ func (r *run) sample(before proc.Activity, least time.Duration) (report.Sample, 
 	usage, usageErr := proc.UsageOf(r.process.PID())
 	s.CPU, s.PeakRSS = after.CPU-before.CPU, usage.PeakRSS
 	if r.Steady {
-		s.Steady = &report.Steady{Wakeups: after.Wakeups - before.Wakeups, Written: after.Written - before.Written}
+		s.Steady = &report.Steady{Wakeups: after.Wakeups - before.Wakeups, Written: proc.WrittenTo(r.dir) - r.written}
 	}
 	return s, errors.Join(err, usageErr)
 }

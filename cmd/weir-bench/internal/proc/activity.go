@@ -4,8 +4,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // Activity is what the running threads of a process have done so far. It is exact enough for a process
@@ -13,7 +14,6 @@ import (
 type Activity struct {
 	CPU     time.Duration
 	Wakeups int64 // times that a thread was given a core
-	Written int64 // bytes sent to the disk
 }
 
 // ActivityOf reads a process's activity from /proc.
@@ -30,13 +30,19 @@ func ActivityOf(pid int) (a Activity, err error) {
 		}
 		a.CPU, a.Wakeups = a.CPU+time.Duration(ran), a.Wakeups+wakeups
 	}
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
-	if err == nil {
-		_, written, _ := strings.Cut(string(text), "\nwrite_bytes:")
-		_, err = fmt.Sscan(written, &a.Written)
-	}
-	if err != nil {
-		return a, fmt.Errorf("proc: bytes written by %d: %w", pid, err)
-	}
 	return a, nil
+}
+
+// WrittenTo returns the bytes that all programs have written to the disk of dir, or 0 if that is no block
+// device. A process's own count would include all of each cached block that it changes, up to megabytes.
+func WrittenTo(dir string) int64 {
+	var st unix.Stat_t
+	if unix.Stat(dir, &st) != nil {
+		return 0
+	}
+	device := uint64(st.Dev)
+	text, _ := os.ReadFile(fmt.Sprintf("/sys/dev/block/%d:%d/stat", unix.Major(device), unix.Minor(device)))
+	var other, sectors int64
+	_, _ = fmt.Sscan(string(text), &other, &other, &other, &other, &other, &other, &sectors) // or it stays 0
+	return sectors * 512
 }
