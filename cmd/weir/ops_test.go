@@ -303,7 +303,7 @@ func TestStatusScreen(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	for _, part := range []string{
-		"Records are being accepted", "1 records are waiting for another try", "weir deadletter", "backlog       0 records",
+		"Records are being accepted", "1 record is waiting for another try", "weir deadletter", "backlog       0 records",
 		"dead letters  1,", "quarantine    0 copies",
 		"file system", "SHARD", "FSYNC P50", "1 records acked",
 	} {

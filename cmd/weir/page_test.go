@@ -400,7 +400,7 @@ func TestOwnersPage(t *testing.T) {
 	press("#pause")
 	v.until(`document.getElementById("delivered").textContent.includes("paused")`)
 	press("#pause")
-	v.until(`document.getElementById("delivered").textContent.includes("1 records are waiting for another try")`)
+	v.until(`document.getElementById("delivered").textContent.includes("1 record is waiting for another try")`)
 
 	p.Kill()
 	v.until(`document.getElementById("accepted").textContent.includes("is not responding")`)

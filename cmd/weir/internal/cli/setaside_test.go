@@ -98,7 +98,7 @@ func TestParkedRecordsAreToldFromFinalOnes(t *testing.T) {
 	}
 	st := status(t)
 	if dead := st.DeadLetters; dead.Parked != 1 || dead.Final != 0 || st.Shards[0].Drain.Final != 0 ||
-		st.Answers.Delivered.Text != "1 records are waiting for another try." {
+		st.Answers.Delivered.Text != "1 record is waiting for another try." {
 		t.Errorf("%+v, %+v", dead, st.Answers.Delivered)
 	}
 	if text := output(t, "deadletter", "list"); !strings.Contains(text, " parked ") {

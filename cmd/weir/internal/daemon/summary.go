@@ -50,6 +50,21 @@ func good(format string, args ...any) admin.Answer {
 	return admin.Answer{Level: "good", Text: fmt.Sprintf(format, args...)}
 }
 
+// counted formats n with its noun, as in "1 record" and "2 records".
+func counted[N int | int64](n N, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return fmt.Sprint(n, " ", noun)
+}
+
+func waiting(records int64) string {
+	if records == 1 {
+		return "1 record is waiting"
+	}
+	return counted(records, "record") + " are waiting"
+}
+
 // since formats a time and how long ago it was, as in "since 02:13 (25 min ago)".
 func since(t, now time.Time) string {
 	layout := "15:04"
@@ -102,7 +117,7 @@ func delivered(st *admin.Status, s situation) admin.Answer {
 		if discarded += n; sink.LastSkip != nil && s.now.Sub(*sink.LastSkip) < skipBad {
 			return admin.Answer{
 				Level: "bad",
-				Text:  fmt.Sprintf("Sink %s has lost %d records to the limit on its backlog.", sink.Name, n),
+				Text:  fmt.Sprintf("Sink %s has lost %s to the limit on its backlog.", sink.Name, counted(n, "record")),
 				More: fmt.Sprintf("It last skipped its oldest records at %s. %s", sink.LastSkip.Format("15:04"),
 					cmp.Or(a.More, "It is delivering the others")),
 			}
@@ -115,13 +130,13 @@ func delivered(st *admin.Status, s situation) admin.Answer {
 	case a.Level != "good":
 	case st.Quarantine.Unreadable > 0:
 		return admin.Answer{
-			Level: "warn", Text: fmt.Sprintf("Records in %d segments could not be read.", st.Quarantine.Unreadable),
+			Level: "warn", Text: "Records in " + counted(st.Quarantine.Unreadable, "segment") + " could not be read.",
 			More: "weir delivers them once it can, and tries again on weir reload. See weir quarantine list",
 		}
 	case orphans > 0:
-		return admin.Answer{Level: "warn", Text: fmt.Sprintf("Removed sinks have left %d dead letters.", orphans)}
+		return admin.Answer{Level: "warn", Text: "Removed sinks have left " + counted(orphans, "dead letter") + "."}
 	case discarded > 0 && st.BacklogRecords == 0:
-		a.Text = fmt.Sprintf("%d records were discarded; the others have been delivered.", discarded)
+		a.Text = "weir discarded " + counted(discarded, "record") + "; the others have been delivered."
 	}
 	return a
 }
@@ -146,7 +161,7 @@ func progress(st *admin.Status, s situation) admin.Answer {
 	switch {
 	case st.Paused:
 		return admin.Answer{
-			Level: "warn", Text: fmt.Sprintf("Delivery is paused; %d records are waiting.", st.BacklogRecords),
+			Level: "warn", Text: "Delivery is paused; " + waiting(st.BacklogRecords) + ".",
 			More: "To resume, run: weir drain resume",
 		}
 	case bad > 0:
@@ -178,13 +193,13 @@ func progress(st *admin.Status, s situation) admin.Answer {
 		return a
 	case st.DeadLetters.Final > 0:
 		return admin.Answer{
-			Level: "warn", Text: fmt.Sprintf("The endpoint rejected %d records.", st.DeadLetters.Final),
+			Level: "warn", Text: "The endpoint rejected " + counted(st.DeadLetters.Final, "record") + ".",
 			More: "They are kept as dead letters; other records are still delivered. To inspect, requeue or drop " +
 				"them, use the page that weir open shows, or weir deadletter list",
 		}
 	case st.DeadLetters.Parked+st.DeadLetters.Requeued > 0:
 		a := admin.Answer{
-			Level: "warn", Text: fmt.Sprintf("%d records are waiting for another try.", st.DeadLetters.Records),
+			Level: "warn", Text: waiting(st.DeadLetters.Records) + " for another try.",
 			More: "weir retries them by itself; other records are still delivered. See weir deadletter list",
 		}
 		if why := lastError(st); why != "" {
