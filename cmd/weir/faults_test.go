@@ -129,7 +129,7 @@ func (r *rig) checkRecovers() {
 	limit := time.Now().Add(waitTimeout)
 	for {
 		n, err := r.push(r.t.Context(), c, weir.Durable, 1)
-		if n == 1 {
+		if n == 1 && (r.beside == nil || r.beside()) {
 			break
 		}
 		if time.Now().After(limit) {
@@ -181,7 +181,7 @@ func combinations() (all []combination) {
 func (c combination) run(t *testing.T, disk *disktest.Disk, at, real string, from template, where string) {
 	name := strings.ReplaceAll(c.String(), "/", "-")
 	r := newRig(t, filepath.Join(at, name), matrixEnv...)
-	r.pad = matrixPad
+	r.pad, r.beside = matrixPad, (&repeater{rig: r}).step
 	if phases[c.phase].name != "first_start" {
 		copyPrivate(t, from.dir, filepath.Join(real, name))
 		r.sent = from.sent.Fork(from.sent.Acked())

@@ -34,6 +34,7 @@ type rig struct {
 	pad int // payloads are padded with up to 19*pad bytes
 
 	faulty atomic.Bool // a fault is active
+	beside func() bool // if set, one more producer of a load; it reports whether its push was acked
 
 	sent   *ledger.Sent
 	during sync.Map // the records that were acked during a fault
@@ -155,6 +156,11 @@ func (r *rig) loadIn(n int, fifth weir.Durability) {
 		}
 	}()
 	var producers sync.WaitGroup
+	producers.Go(func() {
+		for i := 0; i < n && r.beside != nil; i++ {
+			r.beside()
+		}
+	})
 	for range 3 {
 		producers.Go(func() {
 			c := weir.New(weir.Options{Path: r.Socket, Timeout: waitTimeout})
