@@ -12,30 +12,26 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// repeater is a producer that numbers its records, and between faults sends the last acked one again. The
-// ledger allows that record a second id only if weir has said that it may be there twice.
+// repeater is a producer that numbers its records, and sends the last acked one again before each new one.
+// The ledger allows a second id only for an attempt that was not acked.
 type repeater struct {
 	*rig
 	acked uint64 // the number of the last acked record
 }
 
-// firstNumber is not 1, because weir cannot tell a resent first record from a new one once it has lost the
-// progress.
-const firstNumber = 100
-
-func (p *repeater) payload(number uint64) string { return fmt.Sprintf("number %d of %s", number, p.dir) }
+func (p *repeater) payload(number uint64) string {
+	return fmt.Sprintf("number %d of %s", number, p.dir)
+}
 
 // step sends the next record, and reports whether it was acked.
 func (p *repeater) step() bool {
-	if p.acked > 0 && !p.faulty.Load() {
-		if status, err := p.send(p.acked, true); err != nil || status == frame.MaybeTwice {
-			p.sent.Send(p.payload(p.acked))
-		}
+	if p.acked > 0 {
+		_ = p.send(p.acked) // whatever the reply, it must not be stored again
 	}
-	next := max(p.acked+1, firstNumber)
+	next := p.acked + 1
 	p.sent.Send(p.payload(next))
 	during := p.faulty.Load()
-	if _, err := p.send(next, false); err != nil {
+	if p.send(next) != nil {
 		return false
 	}
 	p.ack(p.payload(next), during || p.faulty.Load())
@@ -43,35 +39,35 @@ func (p *repeater) step() bool {
 	return true
 }
 
-func (p *repeater) send(number uint64, resent bool) (frame.Status, error) {
+func (p *repeater) send(number uint64) error {
 	c, err := net.Dial("unix", p.Socket)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	defer c.Close()
 	_ = c.SetDeadline(time.Now().Add(waitTimeout))
-	n := frame.Numbering{Token: [16]byte{1}, First: number, Oldest: true, Resent: resent}
+	n := frame.Numbering{Token: [16]byte{1}, First: number, Oldest: true}
 	if _, err := c.Write(frame.AppendPushNumbered(nil, record.Durable, n, []byte(p.payload(number)))); err != nil {
-		return 0, err
+		return err
 	}
 	reply := make([]byte, len(frame.AppendProgress(nil, frame.Stored, 0)))
 	if _, err := io.ReadFull(c, reply[:frame.HeaderLen]); err != nil {
-		return 0, err
+		return err
 	}
 	h, err := frame.ParseReplyHeader(reply, frame.PushNumbered)
 	if err != nil || h.Type != frame.Progress {
-		return 0, fmt.Errorf("a reply of type %v: %w", h.Type, err)
+		return fmt.Errorf("a reply of type %v: %w", h.Type, err)
 	}
 	if _, err := io.ReadFull(c, reply[frame.HeaderLen:]); err != nil {
-		return 0, err
+		return err
 	}
 	payload, err := frame.ParsePayload(reply, h)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	status, got, err := frame.ParseProgress(payload)
 	if err != nil || got != number || status == frame.Fenced {
 		p.t.Errorf("record %d got status %d with number %d: %v", number, status, got, err)
 	}
-	return status, err
+	return err
 }
