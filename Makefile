@@ -225,6 +225,7 @@ bench-smoke: build $(BIN)/grpc-bench ## run each benchmark briefly, to check tha
 	$(BIN)/weir-bench latency --duration 100ms --passes 1 --rates 1000,10000 --svg $(BIN)/latency.svg && grep -q polyline $(BIN)/latency.svg
 	$(BIN)/weir-bench compare --duration 100ms --passes 1 --only 'weir|floor'
 	$(BIN)/weir-bench agents --duration 100ms --passes 1 --lines 10000 --only 'weir|floor'
+	$(BIN)/weir-bench trouble --only '^2 bad|kB/s' --bytes 10000
 	$(BIN)/weir-bench memory --duration 100ms --passes 1 --rates 0,10000 --svg $(BIN)/memory.svg
 	$(BIN)/weir-bench drain --passes 1 --records 10000
 	$(BIN)/weir-bench recover --gib 0.05

@@ -1,10 +1,15 @@
 package receivertest
 
 import (
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 	"unicode/utf8"
 
+	weir "github.com/weir-agent/weir/clients/go"
+	"github.com/weir-agent/weir/internal/launch"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/httpsink"
 	"github.com/weir-agent/weir/sinks/sinktest"
@@ -48,5 +53,31 @@ func TestInfluxDBKeepsEveryPoint(t *testing.T) {
 		if p[1] != texts[i] {
 			t.Errorf("stored %q, want %q", p[1], texts[i])
 		}
+	}
+}
+
+// After a long outage, the oldest points of the backlog are beyond the retention policy.
+func TestInfluxDBGetsFreshPointsBehindExpiredOnes(t *testing.T) {
+	t.Parallel()
+	const expired, fresh = 9000, 1000
+	r := InfluxDB(t)
+	r.request("POST", "/query?q=ALTER+RETENTION+POLICY+autogen+ON+records+DURATION+1d+SHARD+DURATION+1h", "")
+	r.Stop()
+	d := startWeir(t, documented(t, "influxdb"), r.Address)
+	p := weir.NewProducer(weir.ProducerOptions{Path: d.Socket})
+	old := time.Now().Add(-48 * time.Hour).UnixNano()
+	for n := range expired {
+		d.push(p, n, fmt.Sprintf("orders,shop=a n=%di %d", n, old+int64(n)), true)
+	}
+	for n := expired; n < expired+fresh; n++ {
+		d.push(p, n, r.Record(n), false)
+	}
+	if err := p.Close(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	r.Restart()
+	d.await("the fresh points", func(st launch.Status) bool { return st.Shards[0].Drain.Delivered >= fresh })
+	if got := r.Stored(); len(got) != fresh || slices.Min(got) != expired {
+		t.Errorf("InfluxDB has %d points, want the %d fresh ones", len(got), fresh)
 	}
 }

@@ -135,6 +135,7 @@ func newRoot(out io.Writer) *cobra.Command {
 		newLatency(out),
 		newCompare(out),
 		newAgents(),
+		newTrouble(out),
 		newAgentsFloor(),
 		newSyscalls(out),
 		newWeida(out),

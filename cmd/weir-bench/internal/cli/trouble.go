@@ -1,0 +1,65 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/weir-agent/weir/cmd/weir-bench/internal/trouble"
+)
+
+func newTrouble(out io.Writer) *cobra.Command {
+	var c common
+	cmd := &cobra.Command{
+		Use: "trouble", Short: "Measure how soon good records arrive behind bad ones, failures and a slow link",
+		Long: "All cases run at once, each with its own daemon, and mostly wait.",
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&c.weir, "weir", "bin/weir", "binary to benchmark")
+	flags.StringVar(&c.dir, "dir", "", "directory on the disk to benchmark (default: current directory)")
+	weida := flags.String("weida", "bin/weida", "the broker's binary")
+	other := flags.String("other", "", "another weir binary, which gets the same cases")
+	only := flags.String("only", "", "regular expression: run only the cases whose names match")
+	limit := flags.Duration("limit", 3*time.Minute, "how long to wait for the good records")
+	outage := flags.Duration("outage", time.Minute, "length of the outage")
+	bytes := flags.Int("bytes", 1_000_000, "size of the record on the slow link")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
+		if c.only, err = regexp.Compile(*only); err != nil {
+			return err
+		}
+		cases := slices.DeleteFunc(trouble.Cases(*outage, *bytes), func(one trouble.Case) bool { return !c.wants(one.Name) })
+		binaries := slices.DeleteFunc([]string{c.weir, *other}, func(path string) bool { return path == "" })
+		rows := make([]string, len(cases)*len(binaries))
+		all, ctx := errgroup.WithContext(cmd.Context())
+		for i := range rows {
+			one, which := cases[i/len(binaries)], i%len(binaries)
+			all.Go(func() error {
+				dir, remove, err := c.workDir()
+				if err != nil {
+					return err
+				}
+				defer remove()
+				r, err := trouble.Run(ctx, dir, trouble.Binaries{Weir: binaries[which], Weida: *weida}, one, *limit)
+				rows[i] = fmt.Sprintf("%s: %s\t%d of %d\t%.1f\t%d\t%d\t%d\n", one.Name, []string{"weir", "other"}[which],
+					r.Arrived, r.Good, r.Took.Seconds(), r.Requests, r.Sent, r.SetAside)
+				return err
+			})
+		}
+		if err := all.Wait(); err != nil {
+			return err
+		}
+		table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+		fmt.Fprint(table, "case\tgood records arrived\tseconds\tHTTP requests\tUDP bytes\tset aside\n")
+		for _, row := range rows {
+			fmt.Fprint(table, row)
+		}
+		return table.Flush()
+	}
+	return cmd
+}
