@@ -33,7 +33,10 @@ func newTrouble(out io.Writer) *cobra.Command {
 		if c.only, err = regexp.Compile(*only); err != nil {
 			return err
 		}
-		cases := slices.DeleteFunc(trouble.Cases(*outage, *bytes), func(one trouble.Case) bool { return !c.wants(one.Name) })
+		cases := slices.DeleteFunc(
+			trouble.Cases(*outage, *bytes),
+			func(one trouble.Case) bool { return !c.wants(one.Name) },
+		)
 		binaries := slices.DeleteFunc([]string{c.weir, *other}, func(path string) bool { return path == "" })
 		rows := make([]string, len(cases)*len(binaries))
 		all, ctx := errgroup.WithContext(cmd.Context())
@@ -46,8 +49,17 @@ func newTrouble(out io.Writer) *cobra.Command {
 				}
 				defer remove()
 				r, err := trouble.Run(ctx, dir, trouble.Binaries{Weir: binaries[which], Weida: *weida}, one, *limit)
-				rows[i] = fmt.Sprintf("%s: %s\t%d of %d\t%.1f\t%d\t%d\t%d\n", one.Name, []string{"weir", "other"}[which],
-					r.Arrived, r.Good, r.Took.Seconds(), r.Requests, r.Sent, r.SetAside)
+				rows[i] = fmt.Sprintf(
+					"%s: %s\t%d of %d\t%.1f\t%d\t%d\t%d\n",
+					one.Name,
+					[]string{"weir", "other"}[which],
+					r.Arrived,
+					r.Good,
+					r.Took.Seconds(),
+					r.Requests,
+					r.Sent,
+					r.SetAside,
+				)
 				return err
 			})
 		}

@@ -44,12 +44,21 @@ func Cases(outage time.Duration, bytes int) []Case {
 		{Name: "2 bad requests, then 149 good", Format: "request", Backlog: append(n(2, 500), good(149)...)},
 		{Name: "500 bad requests, then 200 good", Format: "request", Backlog: append(n(500, 500), good(200)...)},
 		{Name: "9,000 too old, then 1,000 fresh", Format: "ndjson", Backlog: append(n(9000, 400), good(1000)...)},
-		{Name: "every other request has a missing path", Format: "request", Backlog: slices.Repeat([]int{404, 200}, 30)},
+		{
+			Name:    "every other request has a missing path",
+			Format:  "request",
+			Backlog: slices.Repeat([]int{404, 200}, 30),
+		},
 		{
 			Name: "100 good between 1,000 bad on each side", Format: "ndjson",
 			Backlog: slices.Concat(n(1000, 400), good(100), n(1000, 400)),
 		},
-		{Name: fmt.Sprintf("%v of 500s that begins under load", outage), Format: "ndjson", Backlog: good(20_000), Outage: outage},
+		{
+			Name:    fmt.Sprintf("%v of 500s that begins under load", outage),
+			Format:  "ndjson",
+			Backlog: good(20_000),
+			Outage:  outage,
+		},
 		{Name: "half of all requests fail", Format: "ndjson", Backlog: good(100_000), Flaky: 0.5},
 		{Name: "four in five requests fail", Format: "ndjson", Backlog: good(100_000), Flaky: 0.8},
 		{Name: large + ", HTTP", Format: "raw", Backlog: good(1), Bytes: bytes},
