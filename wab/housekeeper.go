@@ -279,7 +279,9 @@ func (h *housekeeper) freeSpace(err error) error {
 			continue
 		}
 		h.unlist(f, false)
+		h.mu.Lock()
 		f.phase = emptied
+		h.mu.Unlock()
 		h.leftovers = append(h.leftovers, f)
 		err = h.cursor.save()
 	}
@@ -465,7 +467,7 @@ func (h *housekeeper) attestStart() (failed bool) {
 	var onDisk []chain.Segment
 	for _, f := range append(segs, h.leftovers...) {
 		seg := chain.Segment{Number: f.number, Run: f.run, Size: f.size}
-		if f.phase == sealed && f.recovered {
+		if f.recovered && f.phase == sealed { // only the housekeeper changes the phase of those
 			seg.Open = func() (vfs.File, error) { return h.openRead(f) }
 		}
 		onDisk = append(onDisk, seg)
