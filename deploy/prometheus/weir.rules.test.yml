@@ -19,7 +19,16 @@ tests:
         values: "0 1 0 0 1 0 0 1 0 0 1 0 0 1 0"
       - series: 'weir_source_refusing{instance="a", job="weir", source="tls"}'
         values: "0 1 0x20"
+      - series: 'weir_followed_losses_total{instance="a", job="weir"}'
+        values: "0x10 1x20"
     alert_rule_test:
+      - eval_time: 13m
+        alertname: WeirFollowedLinesLost
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, job: weir}
+            exp_annotations:
+              summary: A followed file on a went away before weir had read it
+              description: weir status names the file. Keep more rotations, or rotate by renaming.
       - eval_time: 13m
         alertname: WeirSourceRefuses
         exp_alerts:

@@ -130,6 +130,14 @@ groups:
         annotations:
           summary: "{{ $value | humanize }} records on {{ $labels.instance }} were damaged"
           description: "weir quarantine salvage prints the parts that are still readable. Check the disk."
+      - alert: WeirFollowedLinesLost
+        expr: increase(weir_followed_losses_total[1h]) > 0
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A followed file on {{ $labels.instance }} went away before weir had read it"
+          description: "weir status names the file. Keep more rotations, or rotate by renaming."
       - alert: WeirDiskFails
         expr: increase(weir_failures_total{step=~"write|sync"}[15m]) > 0
         for: 0m

@@ -90,6 +90,15 @@ func (o *Options) Declare(s *setting.Section) {
 		"writes, or has interest retention and no consumer.")
 }
 
+// Warnings returns the ways in which the server may confirm a record that it does not keep, as far as the
+// options show.
+func (o *Options) Warnings() []string {
+	if o.AcceptLoss {
+		return []string{"accept_loss allows a stream that loses messages which it has acked"}
+	}
+	return nil
+}
+
 // Target describes the destination, without secrets.
 func (o *Options) Target() string { return setting.SafeAddress(o.URL) + " " + o.Subject }
 

@@ -95,6 +95,15 @@ func (o *Options) Declare(s *setting.Section) {
 		"A batch fails if nothing of it is sent and no response arrives for this long.")
 }
 
+// Warnings returns the ways in which the server may confirm a record that it does not keep, as far as the
+// options show.
+func (o *Options) Warnings() []string {
+	if o.AcceptLoss {
+		return []string{"accept_loss allows an unlogged table, which a crash or a failover empties"}
+	}
+	return nil
+}
+
 // Target describes the destination, without secrets.
 func (o *Options) Target() string { return setting.SafeAddress(o.URL) + " " + o.Table }
 
