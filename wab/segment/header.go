@@ -1,5 +1,7 @@
-// Package segment encodes and decodes segment files. It does no I/O. See wab/README.md for the byte
-// diagrams and the rationale.
+// Package segment is a part of package wab, which programs use instead.
+//
+// It encodes and decodes segment files. It does no I/O. See wab/README.md for the byte diagrams and
+// the rationale.
 //
 //	segment  = header, { gap, group }, [ gap, footer ], rest
 //	header   = 2 identical copies of 512 bytes, so that it survives one bad sector

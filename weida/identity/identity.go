@@ -1,5 +1,7 @@
-// Package identity provides keys, trust policies and peer addresses. Package weida re-exports them
-// under the same names.
+// Package identity is a part of package weida, which programs use instead.
+//
+// It provides keys, trust policies and peer addresses. Package weida re-exports them under the same
+// names.
 package identity
 
 import (

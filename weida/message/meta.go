@@ -1,5 +1,7 @@
-// Package message defines transfer metadata and the errors that describe a transfer's outcome.
-// Package weida re-exports the names that applications need.
+// Package message is a part of package weida, which programs use instead.
+//
+// It defines transfer metadata and the errors that describe a transfer's outcome. Package weida
+// re-exports the names that applications need.
 package message
 
 import (

@@ -1,5 +1,7 @@
-// Package order restores the send order of a link's one-way transfers and detects gaps and
-// duplicates (docs/weida-protocol.md, "Ordering and duplicates"). It does no I/O.
+// Package order is a part of package weida, which programs use instead.
+//
+// It restores the send order of a link's one-way transfers and detects gaps and duplicates
+// (docs/weida-protocol.md, "Ordering and duplicates"). It does no I/O.
 package order
 
 import "sync"

@@ -1,4 +1,6 @@
-// Package redial dials connections and re-establishes them when they are lost.
+// Package redial is a part of package weida, which programs use instead.
+//
+// It dials connections and re-establishes them when they are lost.
 package redial
 
 import (

@@ -1,4 +1,6 @@
-// Package report carries progress reports from a transfer's receiver back to its sender
+// Package report is a part of package weida, which programs use instead.
+//
+// It carries progress reports from a transfer's receiver back to its sender
 // (docs/weida-protocol.md, "Reports"). The sender requests a report and reads it from Cursors; the
 // receiver writes it with a Reporter.
 package report

@@ -1,5 +1,7 @@
-// Package sendqueue implements a bounded, asynchronous queue of messages for one peer, and counts
-// the messages it drops.
+// Package sendqueue is a part of package weida, which programs use instead.
+//
+// It implements a bounded, asynchronous queue of messages for one peer, and counts the messages it
+// drops.
 package sendqueue
 
 import (

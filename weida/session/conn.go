@@ -1,7 +1,8 @@
-// Package session implements the protocol on one connection: the HELLO exchange, routing streams to
-// endpoints, transfers, requests and subscriptions (docs/weida-protocol.md). Dialling and the
-// messaging patterns live in higher layers. Package weida re-exports the names that applications
-// need.
+// Package session is a part of package weida, which programs use instead.
+//
+// It implements the protocol on one connection: the HELLO exchange, routing streams to endpoints,
+// transfers, requests and subscriptions (docs/weida-protocol.md). Dialling and the messaging
+// patterns live in higher layers. Package weida re-exports the names that applications need.
 package session
 
 import (

@@ -1,5 +1,7 @@
-// Package journal defines the record format shared by the broker's stores. Each change to a queue
-// is written, in order, as one or more records. Fold rebuilds the queue's state from them.
+// Package journal is a part of package wabstore, which programs use instead.
+//
+// It defines the record format shared by the broker's stores. Each change to a queue is written, in
+// order, as one or more records. Fold rebuilds the queue's state from them.
 //
 //	kind  1 byte
 //	 1    seq, attempts, id, four labels, body length, first part of the body (older releases)

@@ -1,5 +1,7 @@
-// Package compaction tracks the live data in a queue's log. To keep the log short, the caller
-// copies live data from the front to the end and then purges the front.
+// Package compaction is a part of package cluster, which programs use instead.
+//
+// It tracks the live data in a queue's log. To keep the log short, the caller copies live data from
+// the front to the end and then purges the front.
 package compaction
 
 import (
