@@ -18,6 +18,7 @@ import zlib
 sys.dont_write_bytecode = True
 import numbered_vectors
 import weida_vectors  # noqa: E402
+import weida_web_vectors  # noqa: E402
 
 HERE = pathlib.Path(__file__).resolve().parent
 VERSION = 1
@@ -421,6 +422,7 @@ def files():
         assert len(names) == len(set(names)), "a name is used twice in " + name
         yield name + ".json", {"wire_version": 0, "vectors": vectors}
     yield "weida_codes.json", weida_vectors.codes()
+    yield "weida_web.json", weida_web_vectors.content()
 
 
 def main():

@@ -42,6 +42,9 @@ func (r *rig) rawLink(s *server) transport.Link {
 	switch r.over {
 	case overSystem:
 		return r.dialSystem(s, localtransport.Config{})
+	case OverWeb:
+		addr := must1(ParseAddress(s.url("/x")))(r.t)
+		return must1(RigDialWeb(r.t.Context(), r.runtime(Options{}).host, addr, must1(ClientTLS{}.Config(addr))(r.t)))(r.t)
 	case OverInproc:
 		return must1(r.buses.Dial(r.t.Context(), s.binding.Addr().String()))(r.t)
 	}

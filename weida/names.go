@@ -41,11 +41,13 @@ const (
 	SchemeInproc = identity.SchemeInproc
 	SchemeUnix   = identity.SchemeUnix
 	SchemePipe   = identity.SchemePipe
+	SchemeWeb    = identity.SchemeWeb
 
 	OverQUIC   = identity.OverQUIC
 	OverInproc = identity.OverInproc
 	OverUnix   = identity.OverUnix
 	OverPipe   = identity.OverPipe
+	OverWeb    = identity.OverWeb
 
 	// MaxPathBytes is the maximum length of a path.
 	MaxPathBytes = identity.MaxPathBytes

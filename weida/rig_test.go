@@ -14,6 +14,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/weir-agent/weir/internal/testaddr"
 	"github.com/weir-agent/weir/weida/transport/simnet"
 	"github.com/weir-agent/weir/weida/transport/transporttest"
 )
@@ -36,9 +37,15 @@ func newRig(t testing.TB) *rig { return &rig{t: t, net: simnet.New(1, simnet.Con
 // overSystem is this platform's carrier for inter-process links.
 var overSystem = map[bool]Carrier{false: OverUnix, true: OverPipe}[runtime.GOOS == "windows"]
 
+// The Web binding, set in web_test.go. It runs on loopback, not on the rig's network.
+var (
+	RigDialWeb = Options{}.DialWeb
+	RigBindWeb func(*Listener, string, ServerTLS) (*Binding, error)
+)
+
 // overEach runs a test over each carrier.
 func overEach(t *testing.T, run func(t *testing.T, r *rig)) {
-	for _, over := range []Carrier{OverQUIC, OverInproc, overSystem} {
+	for _, over := range []Carrier{OverQUIC, OverInproc, overSystem, OverWeb} {
 		t.Run(over.Scheme(), func(t *testing.T) {
 			r := newRig(t)
 			r.over = over
@@ -53,7 +60,7 @@ func (r *rig) runtime(o Options) *Runtime {
 	if o.DialFrom == nil {
 		o.DialFrom = r.net.Listen()
 	}
-	o.Buses = &r.buses
+	o.Buses, o.DialWeb = &r.buses, RigDialWeb
 	rt, err := NewRuntime(o)
 	if err != nil {
 		r.t.Fatal(err)
@@ -97,6 +104,11 @@ func (r *rig) bind(s *server) *Binding {
 			return bindPipe(r.t, s.Listener, fmt.Sprintf("weida-test-%d-%p-%d", os.Getpid(), r, r.servers))
 		}
 		return must1(s.BindUnix(filepath.Join(r.t.TempDir(), "s")))(r.t)
+	case OverWeb:
+		if s.id == nil {
+			s.id = generate(r.t)
+		}
+		return must1(RigBindWeb(s.Listener, testaddr.Reserve(r.t), ServerTLS{Identity: s.id}))(r.t)
 	case OverInproc:
 		return must1(s.BindInproc(fmt.Sprintf("bus %d", r.servers)))(r.t)
 	}
@@ -119,7 +131,10 @@ func (r *rig) restart(was *server) *server {
 	}
 	rt := r.runtime(Options{})
 	s := &server{Listener: rt.Listener(), rt: rt}
-	if r.over == overSystem {
+	if r.over == OverWeb {
+		s.id = was.id
+		s.binding = must1(RigBindWeb(s.Listener, was.binding.Addr().String(), ServerTLS{Identity: s.id}))(r.t)
+	} else if r.over == overSystem {
 		if name := was.binding.Addr().String(); overSystem == OverPipe {
 			s.binding = bindPipe(r.t, s.Listener, name)
 		} else {
@@ -144,7 +159,7 @@ func (r *rig) serverAt(o Options, socket net.PacketConn, id *Identity) *server {
 
 // url is the address of a path.
 func (s *server) url(path string) string {
-	if s.id == nil {
+	if _, web := s.binding.Addr().(*net.TCPAddr); web || s.id == nil {
 		return s.binding.URL(path)
 	}
 	return fmt.Sprintf("weida://%v@%v%s", s.id.Fingerprint(), s.binding.Addr(), path)

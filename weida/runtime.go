@@ -118,15 +118,15 @@ type Listener struct {
 type Binding struct {
 	listener *Listener
 	socket   transport.Listener
-	// maxConns and maxPerPeer limit the links in total and per kernel-authenticated peer. They are
-	// 0 if the transport enforces the limits itself.
+	// maxConns and maxPerPeer limit the links in total and per authenticated peer. They are 0
+	// if the transport enforces the limits itself.
 	maxConns, maxPerPeer int
-	// id is the server's fingerprint (QUIC only).
+	// id is the server's fingerprint, on the network.
 	id Fingerprint
 
 	mu     sync.Mutex
 	conns  map[*session.Conn]struct{}
-	peers  map[transport.Identity]int // link count by kernel-authenticated peer
+	peers  map[transport.Identity]int // link count by peer
 	closed bool
 }
 
@@ -211,6 +211,29 @@ func (l *Listener) BindPipe(name string) (*Binding, error) {
 	return l.bindLocal(name, SchemePipe, pipe, err)
 }
 
+// BindTransport listens with a transport that has its own package. Applications call that package
+// instead, such as Bind of weida/web. If the transport's listener is an IdentitySource, URL pins its
+// key.
+func (l *Listener) BindTransport(listen func(*session.Host, *session.Namespace) (transport.Listener, error)) (
+	*Binding, error,
+) {
+	socket, err := listen(l.host, l.ns)
+	if err != nil {
+		return nil, err
+	}
+	o := &l.host.Options
+	b := &Binding{
+		listener: l, socket: socket, maxConns: o.MaxConnections, maxPerPeer: o.MaxConnectionsPerPeer,
+		conns: make(map[*session.Conn]struct{}), peers: make(map[transport.Identity]int),
+	}
+	if source, ok := socket.(IdentitySource); ok {
+		if id, err := source.Current(); err == nil { // otherwise no handshake succeeds either
+			b.id = id.Fingerprint()
+		}
+	}
+	return l.bind(socket.Addr().String(), b)
+}
+
 // bindLocal starts a binding from the result of ListenUnix or ListenPipe.
 func (l *Listener) bindLocal(name, scheme string, socket transport.Listener, err error) (*Binding, error) {
 	if errors.Is(err, localtransport.ErrUnavailable) {
@@ -273,7 +296,8 @@ func (b *Binding) run() {
 func (b *Binding) full(peer transport.Identity) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.maxConns > 0 && len(b.conns) >= b.maxConns || b.maxPerPeer > 0 && b.peers[peer] >= b.maxPerPeer
+	return b.maxConns > 0 && len(b.conns) >= b.maxConns ||
+		b.maxPerPeer > 0 && peer.Kind != transport.IdentityNone && b.peers[peer] >= b.maxPerPeer
 }
 
 // addConn tracks c for Close, and closes it if the binding is already closed.
@@ -309,7 +333,7 @@ func (b *Binding) removeConn(c *session.Conn) {
 // Addr is the address that peers dial.
 func (b *Binding) Addr() net.Addr { return b.socket.Addr() }
 
-// URL returns the address to pass to Connect to reach path. For QUIC it pins the server's
+// URL returns the address to pass to Connect to reach path. On the network it pins the server's
 // fingerprint. If the binding listens on a wildcard address, the caller must replace the host.
 func (b *Binding) URL(path string) string {
 	a := Address{Carrier: OverInproc, Local: b.Addr().String(), Path: path}
@@ -320,6 +344,8 @@ func (b *Binding) URL(path string) string {
 		a.Carrier = OverPipe
 	case *net.UDPAddr:
 		a = Address{Host: addr.IP.String(), Port: uint16(addr.Port), Pinned: true, Pin: b.id, Path: path}
+	case *net.TCPAddr:
+		a = Address{Carrier: OverWeb, Host: addr.IP.String(), Port: uint16(addr.Port), Path: path}.WithPin(b.id)
 	}
 	return a.String()
 }

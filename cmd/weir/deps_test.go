@@ -104,7 +104,7 @@ var edges = map[string][]string{
 		"wab/record", "github.com/klauspost/compress/gzip", "golang.org/x/sync/errgroup", "google.golang.org/grpc/...",
 		"google.golang.org/genproto/googleapis/rpc/...", "google.golang.org/protobuf/proto",
 	},
-	"sinks/weidasink": {"internal/flow", "internal/setting", "sinks", "wab/record", "weida"},
+	"sinks/weidasink": {"internal/flow", "internal/setting", "sinks", "wab/record", "weida", "weida/web"},
 	"sinks/sinktest": {
 		"internal/launch", "internal/testaddr", "internal/testtier", "sinks", "wab/record", "go.uber.org/goleak",
 	},
@@ -197,6 +197,12 @@ var edges = map[string][]string{
 	"weida/transport/quictransport": {
 		"weida/transport", "github.com/quic-go/quic-go/...", "golang.org/x/net/ipv4", "golang.org/x/sys/unix",
 	},
+
+	"weida/web": {
+		"weida", "weida/message", "weida/session", "weida/transport", "weida/transport/quictransport",
+		"weida/web/internal/mux", "github.com/coder/websocket",
+	},
+	"weida/web/internal/mux": {"internal/event", "weida/transport", "weida/wire"},
 
 	"weida/interop": {}, // tests only
 	"weida/broker":  {"weida", "weida/wire", "internal/event"},
@@ -433,6 +439,21 @@ func TestImports(t *testing.T) {
 			}
 			if strings.HasSuffix(imp, "test") && !strings.HasSuffix(name, "test") && name != "internal/testclock" {
 				t.Errorf("package %s imports the test package %s", name, imp)
+			}
+		}
+	}
+}
+
+// A program that uses weida or its broker links the Web binding only if it imports it.
+func TestTheWebBindingIsLeftOut(t *testing.T) {
+	for pkg, want := range map[string]bool{"weida": false, "weida/broker/wabstore": false, "weida/web": true} {
+		out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", module+"/"+pkg).Output()
+		if err != nil {
+			t.Fatalf("go list: %v", err)
+		}
+		for _, part := range []string{"weida/web", "websocket"} {
+			if got := strings.Contains(string(out), part); got != want {
+				t.Errorf("%s links %s: %t", pkg, part, got)
 			}
 		}
 	}

@@ -24,6 +24,8 @@ const (
 	SchemeUnix = "weida+unix"
 	// SchemePipe selects a Windows named pipe.
 	SchemePipe = "weida+pipe"
+	// SchemeWeb selects a WebSocket over HTTPS; see package weida/web.
+	SchemeWeb = "web"
 )
 
 // Carrier identifies the transport of an address.
@@ -35,10 +37,13 @@ const (
 	OverInproc
 	OverUnix
 	OverPipe
+	OverWeb
 )
 
 // Scheme returns the scheme of a carrier.
-func (c Carrier) Scheme() string { return [...]string{Scheme, SchemeInproc, SchemeUnix, SchemePipe}[c] }
+func (c Carrier) Scheme() string {
+	return [...]string{Scheme, SchemeInproc, SchemeUnix, SchemePipe, SchemeWeb}[c]
+}
 
 const (
 	// MaxPathBytes is the maximum length of an endpoint path.
@@ -64,11 +69,12 @@ var (
 //	weida+inproc://bus/path
 //	weida+unix://<percent-encoded socket path>/path
 //	weida+pipe://name/path
+//	web://[sha256:<64 hex>@]host:port/path
 //
 // It is comparable.
 type Address struct {
-	// Carrier determines which fields are set: Pin, Pinned, Host and Port for OverQUIC, and Local
-	// otherwise.
+	// Carrier determines which fields are set: Pin, Pinned, Host and Port for OverQUIC and OverWeb,
+	// and Local otherwise.
 	Carrier Carrier
 	// Local is the bus name, pipe name or socket path.
 	Local string
@@ -100,6 +106,9 @@ func ParseAddress(s string) (Address, error) {
 	switch scheme {
 	case Scheme:
 		err = a.setRemote(authority)
+	case SchemeWeb:
+		a.Carrier = OverWeb
+		err = a.setRemote(authority)
 	case SchemeInproc:
 		a.Carrier, a.Local = OverInproc, authority
 		err = CheckBus(authority)
@@ -121,7 +130,7 @@ func ParseAddress(s string) (Address, error) {
 	return a, nil
 }
 
-// setRemote parses the authority of a QUIC address.
+// setRemote parses the authority of a QUIC or web address.
 func (a *Address) setRemote(authority string) error {
 	if pin, host, ok := strings.Cut(authority, "@"); ok {
 		f, err := ParseFingerprint(pin)
@@ -223,7 +232,7 @@ func (a Address) Authority() string {
 		return strings.ReplaceAll(url.PathEscape(a.Local), "@", "%40")
 	case OverInproc, OverPipe:
 		return a.Local
-	case OverQUIC:
+	case OverQUIC, OverWeb:
 	}
 	return net.JoinHostPort(a.Host, strconv.FormatUint(uint64(a.Port), 10))
 }

@@ -22,6 +22,7 @@ import (
 
 // identityKey is a dialled address together with its TLS configuration.
 type identityKey struct {
+	carrier   identity.Carrier
 	authority string
 	trust     [sha256.Size]byte
 	identity  identity.Fingerprint
@@ -137,7 +138,7 @@ func WaitIdle(ctx context.Context, wait func(context.Context) error) error {
 
 // dial connects to a on behalf of s and completes negotiation. ctx bounds both steps.
 func (d *Dialler) dial(ctx context.Context, a identity.Address, s *Peers) (*session.Conn, error) {
-	if a.Carrier != identity.OverQUIC {
+	if a.Carrier != identity.OverQUIC && a.Carrier != identity.OverWeb {
 		link, err := d.dialLocal(ctx, a)
 		if err != nil {
 			return nil, err
@@ -148,13 +149,15 @@ func (d *Dialler) dial(ctx context.Context, a identity.Address, s *Peers) (*sess
 	if err != nil {
 		return nil, err
 	}
-	key := identityKey{authority: a.Authority(), trust: s.tlsConf.Trust.Digest(), pinned: a.Pinned, pin: a.Pin}
+	key := identityKey{
+		carrier: a.Carrier, authority: a.Authority(), trust: s.tlsConf.Trust.Digest(), pinned: a.Pinned, pin: a.Pin,
+	}
 	if s.tlsConf.Identity != nil {
 		if id, err := s.tlsConf.Identity.Current(); err == nil {
 			key.identity = id.Fingerprint()
 		}
 	}
-	peer, _ := link.Info().Peer.Fingerprint() // a QUIC server always has one
+	peer, _ := link.Info().Peer.Fingerprint() // a remote server always has one
 	if err := d.identities.admit(key, peer); err != nil {
 		link.Close(transport.CodeCanceled, "another peer answered")
 		return nil, err
@@ -181,7 +184,7 @@ func (d *Dialler) negotiate(ctx context.Context, link transport.Link, ns *sessio
 	return c, nil
 }
 
-// dialLocal dials over any carrier other than QUIC. A missing listener is reported as
+// dialLocal dials within the machine. A missing listener is reported as
 // CausePeerClosed.
 func (d *Dialler) dialLocal(ctx context.Context, a identity.Address) (transport.Link, error) {
 	var link transport.Link
@@ -193,7 +196,7 @@ func (d *Dialler) dialLocal(ctx context.Context, a identity.Address) (transport.
 		link, err = d.host.Options.Buses.Dial(ctx, a.Local)
 	case identity.OverPipe:
 		link, err = localtransport.DialPipe(ctx, a.Local, d.host.Options.Local())
-	case identity.OverQUIC: // not local
+	case identity.OverQUIC, identity.OverWeb: // not local
 	}
 	if errors.Is(err, localtransport.ErrUnavailable) {
 		return nil, fmt.Errorf("%w: %s on %s", message.ErrUnsupported, a.Carrier.Scheme(), runtime.GOOS)
@@ -204,11 +207,18 @@ func (d *Dialler) dialLocal(ctx context.Context, a identity.Address) (transport.
 	return link, err
 }
 
-// dialLink races the addresses of a host.
+// dialLink dials a remote address. Over QUIC, it races the addresses of the host.
 func (d *Dialler) dialLink(ctx context.Context, a identity.Address, s *Peers) (transport.Link, error) {
 	conf, err := s.tlsConf.Config(a)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", message.ErrTLS, err)
+	}
+	if a.Carrier == identity.OverWeb {
+		if d.host.Options.DialWeb == nil {
+			return nil, fmt.Errorf("%w: set Options.DialWeb to web.Dial, of package weida/web", message.ErrUnsupported)
+		}
+		link, err := d.host.Options.DialWeb(ctx, d.host, a, conf)
+		return link, message.Outcome(err)
 	}
 	socket, err := d.socket()
 	if err != nil {

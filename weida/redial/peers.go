@@ -335,10 +335,12 @@ func (s *Peers) NextLive() (c *session.Conn, path string, wait <-chan struct{}, 
 		return nil, "", nil, message.ErrNotConnected
 	}
 	redialling := false
+	skipWeb := s.Host.Options.WebIsFallback &&
+		slices.ContainsFunc(s.slots, func(sl *slot) bool { return sl.addr.Carrier != identity.OverWeb && sl.upLocked() })
 	for i := range s.slots {
 		at := (s.next + i) % len(s.slots)
 		sl := s.slots[at]
-		if sl.upLocked() {
+		if sl.upLocked() && (!skipWeb || sl.addr.Carrier != identity.OverWeb) {
 			s.next = at + 1
 			return sl.conn, sl.addr.Path, nil, nil
 		}

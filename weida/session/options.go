@@ -2,13 +2,16 @@ package session
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/netip"
 	"time"
 
+	"github.com/weir-agent/weir/weida/identity"
 	"github.com/weir-agent/weir/weida/message"
+	"github.com/weir-agent/weir/weida/transport"
 	"github.com/weir-agent/weir/weida/transport/localtransport"
 	"github.com/weir-agent/weir/weida/transport/quictransport"
 	"github.com/weir-agent/weir/weida/wire"
@@ -161,6 +164,11 @@ type Options struct {
 	// DialFrom is the socket for outgoing links. The runtime takes ownership of it. If nil, a
 	// socket is opened on first use.
 	DialFrom net.PacketConn
+	// DialWeb dials web:// addresses. Set it to Dial of package weida/web; if nil, they fail with
+	// ErrUnsupported.
+	DialWeb func(context.Context, *Host, identity.Address, *tls.Config) (transport.Link, error)
+	// WebIsFallback makes an endpoint send to its web:// peers only while it has no other live peer.
+	WebIsFallback bool
 }
 
 // Defaults of Options and Limits.

@@ -1,0 +1,318 @@
+package web
+
+import (
+	"container/list"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/coder/websocket"
+
+	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/message"
+	"github.com/weir-agent/weir/weida/session"
+	"github.com/weir-agent/weir/weida/transport"
+	"github.com/weir-agent/weir/weida/web/internal/mux"
+)
+
+const (
+	// maxHandshakes limits the connections that are not yet links. A further one replaces the oldest,
+	// so that idle connections cannot keep others out.
+	maxHandshakes = 512
+	// maxHeaderBytes limits the header of an HTTP request or response.
+	maxHeaderBytes = 32 << 10
+)
+
+// Bind listens on a TCP address such as ":443" and serves the endpoints of l there. Port 0 picks a
+// free port. tlsConf means the same as for BindQUIC, and its ClientTrust also lists the accepted
+// tokens; see TokenFingerprint. The limits are those of l's runtime.
+func Bind(l *weida.Listener, addr string, tlsConf weida.ServerTLS, o Options) (*weida.Binding, error) {
+	return l.BindTransport(func(host *session.Host, ns *session.Namespace) (transport.Listener, error) {
+		s, err := listen(host, ns, addr, tlsConf, o)
+		if err != nil {
+			return nil, message.Failed("bind", addr, err)
+		}
+		return s, nil
+	})
+}
+
+// server is the HTTP server of a binding. It implements transport.Listener.
+type server struct {
+	host     *session.Host
+	ns       *session.Namespace
+	identity weida.IdentitySource
+	trust    *weida.Trust
+	inner    *tls.Config
+	origins  map[string]bool
+	tcp      net.Listener
+	accepted chan transport.Link
+	closed   chan struct{}
+	tasks    sync.WaitGroup // the HTTP server, and one for each open socket
+
+	mu         sync.Mutex
+	stopped    bool
+	sockets    map[*socket]*list.Element // the element of handshakes, or nil once it is a link
+	handshakes list.List                 // of *handshake, oldest first
+}
+
+// handshake is a socket that must become a link in time.
+type handshake struct {
+	socket  *socket
+	timeout *time.Timer
+}
+
+type socketKey struct{}
+
+func listen(host *session.Host, ns *session.Namespace, addr string, conf weida.ServerTLS, o Options) (*server, error) {
+	s := &server{
+		host: host, ns: ns, identity: conf.Identity, trust: conf.ClientTrust, accepted: make(chan transport.Link),
+		closed: make(chan struct{}), sockets: make(map[*socket]*list.Element),
+	}
+	var err error
+	if s.origins, err = o.origins(); err != nil {
+		return nil, err
+	}
+	if s.inner, err = conf.Config(); err != nil {
+		return nil, err
+	}
+	if verify := s.inner.VerifyConnection; verify != nil { // a client without a key may have a token
+		s.inner.ClientAuth = tls.RequestClientCert
+		s.inner.VerifyConnection = func(state tls.ConnectionState) error {
+			if len(state.PeerCertificates) == 0 {
+				return nil
+			}
+			return verify(state)
+		}
+	}
+	if o.Certificate == nil {
+		o.Certificate = conf.Identity
+	}
+	outer, err := weida.ServerTLS{Identity: o.Certificate}.Config()
+	if err != nil {
+		return nil, err
+	}
+	// A browser would ask its user for a certificate, and many proxies speak only TLS 1.2.
+	outer.ClientAuth, outer.MinVersion = tls.NoClientCert, tls.VersionTLS12
+	if s.tcp, err = net.Listen("tcp", addr); err != nil {
+		return nil, err
+	}
+	var sockets net.Listener = tracking{s.tcp, s}
+	if !o.Plain {
+		sockets = tls.NewListener(sockets, outer)
+	}
+	web := &http.Server{
+		Handler: s, MaxHeaderBytes: maxHeaderBytes,
+		ErrorLog: slog.NewLogLogger(host.Options.Log.Handler(), slog.LevelDebug),
+		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
+			if secured, ok := c.(*tls.Conn); ok {
+				c = secured.NetConn()
+			}
+			return context.WithValue(ctx, socketKey{}, c)
+		},
+	}
+	s.tasks.Go(func() { _ = web.Serve(sockets) }) // until Close
+	return s, nil
+}
+
+// tracking is a listener whose connections are the server's sockets.
+type tracking struct {
+	net.Listener
+	server *server
+}
+
+func (t tracking) Accept() (net.Conn, error) {
+	conn, err := t.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	s, c := t.server, &socket{Conn: conn}
+	c.closed = func() {
+		s.establish(c)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		delete(s.sockets, c)
+		s.tasks.Done()
+	}
+	s.mu.Lock()
+	s.tasks.Add(1)
+	timeout := time.AfterFunc(handshakeTimeout(&s.host.Options), func() { _ = c.Close() }) // its reader notices
+	s.sockets[c] = s.handshakes.PushBack(&handshake{c, timeout})
+	var dropped *socket
+	if s.stopped {
+		dropped = c
+	} else if s.handshakes.Len() > maxHandshakes {
+		dropped = s.handshakes.Front().Value.(*handshake).socket
+	}
+	s.mu.Unlock()
+	if dropped != nil {
+		_ = dropped.Close() // its reader notices
+	}
+	return c, nil
+}
+
+// establish ends the handshake of c.
+func (s *server) establish(c *socket) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if e := s.sockets[c]; e != nil {
+		s.handshakes.Remove(e).(*handshake).timeout.Stop()
+		s.sockets[c] = nil
+	}
+}
+
+func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Connection", "close") // a socket has one handshake
+	origin := r.Header.Get("Origin")
+	path, events := strings.CutPrefix(r.URL.Path, eventsPath+"/")
+	switch {
+	case origin != "" && !s.origins["*"] && !s.origins[strings.ToLower(origin)]:
+		s.refuse(w, r, http.StatusForbidden,
+			fmt.Errorf("pages from %.100q may not connect: add that to the server's origins", origin))
+	case events:
+		s.serveEvents(w, r, "/"+path)
+	case r.URL.Path == socketPath:
+		s.serveSocket(w, r)
+	default:
+		http.Error(w, "this is a weida server; its WebSocket is at "+socketPath, http.StatusNotFound)
+	}
+}
+
+func (s *server) refuse(w http.ResponseWriter, r *http.Request, status int, err error) {
+	s.logRefusal(r, err)
+	http.Error(w, err.Error(), status)
+}
+
+func (s *server) logRefusal(r *http.Request, err error) {
+	s.host.Options.Log.Warn("weida web connection refused", "remote", r.RemoteAddr, "error", err)
+}
+
+// serveSocket turns a request into a link.
+func (s *server) serveSocket(w http.ResponseWriter, r *http.Request) {
+	if r.Header.Get("Upgrade") == "" {
+		s.refuse(w, r, http.StatusUpgradeRequired,
+			errors.New("this is not a WebSocket request; a proxy must pass the Upgrade and Connection headers"))
+		return
+	}
+	ws, err := websocket.Accept(w, r, &websocket.AcceptOptions{
+		Subprotocols:       []string{protocolTLS, protocolPlain},
+		InsecureSkipVerify: true, // ServeHTTP has checked the origin
+	})
+	if err != nil {
+		s.logRefusal(r, err)
+		return
+	}
+	t := newTunnel(ws, r.Context().Value(socketKey{}).(*socket))
+	link, err := s.handshake(t)
+	if err != nil {
+		s.logRefusal(r, err)
+		_ = t.Close() // the first error says more
+		return
+	}
+	s.establish(t.socket)
+	s.offer(link)
+}
+
+func (s *server) handshake(t *tunnel) (*mux.Link, error) {
+	var key transport.Identity
+	switch t.ws.Subprotocol() {
+	case protocolPlain:
+	case protocolTLS:
+		var err error
+		if key, err = t.secure(tls.Server, s.inner); err != nil {
+			// Wait for the peer to hang up, since unread data would reset the connection and discard
+			// the alert. The handshake's timeout bounds this.
+			_, _ = io.CopyN(io.Discard, t.socket, maxHeaderBytes)
+			return nil, err
+		}
+	default:
+		err := fmt.Errorf("the WebSocket subprotocol must be %s or %s", protocolPlain, protocolTLS)
+		_ = t.ws.Close(websocket.StatusPolicyViolation, err.Error()) // the first error says more
+		return nil, err
+	}
+	return mux.Accept(t, linkConfig(&s.host.Options, false), t.info(), func(token string) (transport.Identity, error) {
+		if key.Kind == transport.IdentityKey {
+			return key, nil
+		}
+		return s.admit(token)
+	})
+}
+
+// admit identifies a peer that has no key. Its errors are for the peer to read.
+func (s *server) admit(token string) (transport.Identity, error) {
+	f := TokenFingerprint(token)
+	switch {
+	case token == "" && s.trust == nil:
+		return transport.Identity{}, nil
+	case token == "":
+		return transport.Identity{}, errors.New("this server admits only known clients: present a key or a token")
+	case len(token) < minTokenBytes || len(token) > mux.MaxTokenBytes:
+		return transport.Identity{}, fmt.Errorf("a token must be %d to %d bytes long", minTokenBytes, mux.MaxTokenBytes)
+	case s.trust != nil && !s.trust.WithPins(f).Equal(*s.trust):
+		return transport.Identity{}, fmt.Errorf("this token is not trusted: add %v to the server's clients", f)
+	}
+	return transport.KeyIdentity(f), nil
+}
+
+// offer passes a link to Accept.
+func (s *server) offer(link transport.Link) {
+	select {
+	case s.accepted <- link:
+	case <-s.closed:
+		link.Close(transport.CodeShutdown, "shutting down")
+	}
+}
+
+func (s *server) Accept(ctx context.Context) (transport.Link, error) {
+	return transport.Next(ctx, s.accepted, s.closed, func() error { return transport.ErrListenerClosed })
+}
+
+func (s *server) Addr() net.Addr { return s.tcp.Addr() }
+
+// Current returns the identity that Binding.URL pins.
+func (s *server) Current() (*weida.Identity, error) { return s.identity.Current() }
+
+func (s *server) Close() error {
+	s.mu.Lock()
+	again := s.stopped
+	s.stopped = true
+	s.mu.Unlock()
+	if again {
+		return nil
+	}
+	close(s.closed)
+	err := s.tcp.Close()
+	s.drop(false)
+	return err
+}
+
+// drop closes the sockets that are in their handshake, or all of them.
+func (s *server) drop(all bool) {
+	var dropped []*socket
+	s.mu.Lock()
+	for c, handshake := range s.sockets {
+		if all || handshake != nil {
+			dropped = append(dropped, c)
+		}
+	}
+	s.mu.Unlock()
+	for _, c := range dropped {
+		_ = c.Close() // its reader notices
+	}
+}
+
+func (s *server) Wait(ctx context.Context) error {
+	keep := context.AfterFunc(ctx, func() { s.drop(true) })
+	s.tasks.Wait()
+	if keep() {
+		return nil
+	}
+	return ctx.Err()
+}
