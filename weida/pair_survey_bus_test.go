@@ -149,7 +149,7 @@ func testSurvey(t *testing.T, rig *rig) {
 		if text := collect(t, a.Reply); text != string(body) {
 			t.Errorf("got %d bytes", len(text))
 		}
-		if _, ok := a.Peer.Fingerprint(); ok != (rig.over == OverQUIC) {
+		if _, ok := a.Peer.Fingerprint(); ok != rig.hasKeys() {
 			t.Errorf("unexpected respondent identity %v", a.Peer)
 		}
 		got = append(got, a.URL)

@@ -107,8 +107,7 @@ func TestPushAndPull(t *testing.T) {
 		if v, ok := m.Extension(64); !ok || v != "id" {
 			t.Errorf("got extension %q, %v", v, ok)
 		}
-		if f, ok := m.Peer.Fingerprint(); rig.over == OverQUIC && (!ok || f != id.Fingerprint()) ||
-			rig.over != OverQUIC && ok {
+		if f, ok := m.Peer.Fingerprint(); ok != rig.hasKeys() || ok && f != id.Fingerprint() {
 			t.Errorf("got peer %v, want %v", m.Peer, id.Fingerprint())
 		}
 		// With a receipt.

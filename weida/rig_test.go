@@ -54,6 +54,9 @@ func overEach(t *testing.T, run func(t *testing.T, r *rig)) {
 	}
 }
 
+// hasKeys reports whether peers on the rig's carrier are identified by keys.
+func (r *rig) hasKeys() bool { return r.over == OverQUIC || r.over == OverWeb }
+
 // runtime creates a runtime with its own socket on the network.
 func (r *rig) runtime(o Options) *Runtime {
 	r.t.Helper()

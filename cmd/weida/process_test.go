@@ -156,7 +156,7 @@ func listenAddrs(t *testing.T) map[string]string {
 			"quic": "weida://127.0.0.1:0/p", "pipe": fmt.Sprintf("weida+pipe://weida-%d-%s/p", os.Getpid(), t.Name()),
 		}
 	}
-	return map[string]string{"quic": "weida://127.0.0.1:0/p", "unix": unixAddr(t)}
+	return map[string]string{"quic": "weida://127.0.0.1:0/p", "web": "web://127.0.0.1:0/p", "unix": unixAddr(t)}
 }
 
 func unixAddr(t *testing.T) string {

@@ -305,7 +305,7 @@ var edges = map[string][]string{
 	"cmd/weida":                    {"cmd/weida/internal/cli"},
 	"cmd/weida/internal/exit":      {"cmd/internal/command", "weida"},
 	"cmd/weida/internal/framing":   {},
-	"cmd/weida/internal/peerflags": {"cmd/weida/internal/exit", "weida", "github.com/spf13/pflag"},
+	"cmd/weida/internal/peerflags": {"cmd/weida/internal/exit", "weida", "weida/web", "github.com/spf13/pflag"},
 	// Apart from the store, only the broker daemon uses both weida and wab.
 	"cmd/weida/internal/brokerapi": {},
 	"cmd/weida/internal/queuecmd": {
@@ -313,7 +313,7 @@ var edges = map[string][]string{
 		"github.com/spf13/cobra",
 	},
 	"cmd/weida/internal/brokerd": {
-		"internal/durabledir",
+		"weida/web", "internal/durabledir",
 		"cmd/internal/command", "cmd/internal/httpadmin", "cmd/internal/service", "internal/setting",
 		"cmd/weida/internal/brokerapi", "wab", "wab/record", "wab/segfile", "weida", "weida/broker",
 		"weida/broker/wabstore", "weida/cluster", "github.com/prometheus/client_golang/...", "github.com/spf13/cobra",
@@ -325,7 +325,7 @@ var edges = map[string][]string{
 		"github.com/spf13/cobra", "github.com/spf13/pflag",
 	},
 	"cmd/weida/internal/cli": {
-		"cmd/weida/internal/clustercmd",
+		"cmd/weida/internal/clustercmd", "internal/secretfile", "weida/web",
 		"cmd/internal/command",
 		"cmd/weida/internal/brokerd", "cmd/weida/internal/queuecmd",
 		"cmd/weida/internal/exit", "cmd/weida/internal/framing", "cmd/weida/internal/peerflags", "weida",

@@ -54,7 +54,8 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Reloadable()
 	s.Text("url", &o.URL, "", "Address of the queue, as the broker prints it: "+
 		"weida://sha256:FINGERPRINT@host:7443/queue, or weida+unix://SOCKET/queue. For a cluster, list the same "+
-		"queue on each node, separated by commas; the nodes are used in turn. Required.")
+		"queue on each node, separated by commas; the nodes are used in turn. A web:// address in the list is used "+
+		"only while no other answers, as when UDP is blocked. Required.")
 	s.Text("topic", &o.Topic, "", "Topic of each message, at most 256 bytes. Consumers can select by "+
 		"topic. Empty: none.")
 	s.Text("content_type", &o.ContentType, "application/octet-stream", "Content type of each message, at "+
@@ -100,11 +101,12 @@ func (o Options) Check() error {
 // settings are validated Options with defaults applied.
 type settings struct {
 	Options
-	urls       []string
-	addr       weida.Address    // urls[0], parsed
-	usesQUIC   bool             // at least one of urls is a QUIC address
-	level      weida.Level      // minimum level of a confirm
-	guarantees weida.Guarantees // required of the link
+	urls        []string
+	addr        weida.Address    // urls[0], parsed
+	usesKeys    bool             // at least one of urls is on the network
+	direct, web bool             // at least one of urls is not web://, and is web://
+	level       weida.Level      // minimum level of a confirm
+	guarantees  weida.Guarantees // required of the link
 }
 
 // resolve applies defaults to o and validates it.
@@ -119,16 +121,18 @@ func resolve(o Options) (settings, error) {
 		}
 		for _, url := range s.urls {
 			addr, err := weida.ParseAddress(url)
+			remote := addr.Carrier == weida.OverQUIC || addr.Carrier == weida.OverWeb
 			switch {
 			case err != nil:
 				f.Add("url", "%w: expected weida://sha256:FINGERPRINT@host:7443/queue", err)
-			case addr.Carrier == weida.OverQUIC && !addr.Pinned:
+			case remote && !addr.Pinned:
 				f.Add("url", "does not identify the broker: put its fingerprint before the host, "+
-					"weida://sha256:FINGERPRINT@%s%s", addr.Authority(), addr.Path)
-			case addr.Carrier != weida.OverQUIC && addr.Carrier != weida.OverUnix:
-				f.Add("url", "has an unsupported scheme: use weida:// or weida+unix://")
+					"%s://sha256:FINGERPRINT@%s%s", addr.Carrier.Scheme(), addr.Authority(), addr.Path)
+			case !remote && addr.Carrier != weida.OverUnix:
+				f.Add("url", "has an unsupported scheme: use weida://, web:// or weida+unix://")
 			}
-			s.usesQUIC = s.usesQUIC || addr.Carrier == weida.OverQUIC
+			s.usesKeys = s.usesKeys || remote
+			s.direct, s.web = s.direct || addr.Carrier != weida.OverWeb, s.web || addr.Carrier == weida.OverWeb
 			if s.addr == (weida.Address{}) {
 				s.addr = addr
 			}

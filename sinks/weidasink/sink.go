@@ -15,12 +15,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/web"
 )
 
 // RecordIDExtension is the extension key of the 32-byte record id.
@@ -32,6 +35,9 @@ const queueGoneGrace = time.Minute
 
 // redialMax is the longest wait between two attempts to restore a lost link.
 const redialMax = 5 * time.Second
+
+// headStart is how long the other addresses are dialed before a web:// address is too.
+const headStart = 250 * time.Millisecond
 
 // Sink is the weida sink. It is safe for concurrent use.
 type Sink struct {
@@ -65,7 +71,7 @@ func New(o Options) (*Sink, error) {
 		dialing: map[string]bool{},
 	}
 	var clientTLS weida.ClientTLS
-	if set.IdentityDir != "" && set.usesQUIC {
+	if set.IdentityDir != "" && set.usesKeys {
 		dir, err := weida.OpenIdentityDir(set.IdentityDir)
 		if err != nil {
 			return nil, fmt.Errorf("sink.weida.identity_dir: %w", err)
@@ -87,6 +93,7 @@ func New(o Options) (*Sink, error) {
 		Required:    set.guarantees,
 		Reconnect:   weida.ReconnectPolicy{Max: redialMax},
 		SendTimeout: set.ConnectTimeout,
+		DialWeb:     web.Dial, WebIsFallback: true,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("weidasink: %w", err)
@@ -98,6 +105,22 @@ func New(o Options) (*Sink, error) {
 // Identity returns the sink's key fingerprint, for a broker's list of trusted clients. It is empty
 // if the sink is anonymous.
 func (s *Sink) Identity() string { return s.key }
+
+// Fallback returns a sentence for the operator while the sink has only its web:// addresses to send
+// to, although it was given others. Otherwise it returns "".
+func (s *Sink) Fallback() string {
+	links := s.rt.Connections()
+	for _, link := range links {
+		if _, tcp := link.Remote.(*net.TCPAddr); !tcp {
+			return ""
+		}
+	}
+	if !s.set.direct || len(links) == 0 {
+		return ""
+	}
+	return "records go over TCP (web://), because the broker does not answer over QUIC: check whether a firewall " +
+		"blocks UDP"
+}
 
 // Close closes the link, so a Deliver in progress returns Retry. It may be called more than once.
 func (s *Sink) Close() error {
@@ -113,7 +136,11 @@ func (s *Sink) Close() error {
 // addresses that are connected or reconnecting.
 func (s *Sink) dial(ctx context.Context) error {
 	if len(s.set.urls) == 1 {
-		return s.requester.Connect(ctx, s.set.URL)
+		err := s.requester.Connect(ctx, s.set.URL)
+		if err != nil && ctx.Err() != nil && s.set.direct {
+			return errConnectTimeout
+		}
+		return err
 	}
 	outcomes := make(chan error, len(s.set.urls))
 	started := 0
@@ -125,6 +152,9 @@ func (s *Sink) dial(ctx context.Context) error {
 		s.dialing[url] = true
 		started++
 		s.dialers.Go(func() {
+			if s.set.direct && strings.HasPrefix(url, weida.SchemeWeb+":") {
+				time.Sleep(headStart)
+			}
 			// This may outlive dial, so that a node that is down does not delay the others.
 			ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), s.set.ConnectTimeout, errConnectTimeout)
 			defer cancel()
@@ -146,9 +176,12 @@ func (s *Sink) dial(ctx context.Context) error {
 			if one == nil {
 				return nil
 			}
-			err = one
+			// An address that answers says more than one that does not.
+			if timedOut := errors.Is(one, context.DeadlineExceeded) || errors.Is(one, errConnectTimeout); !timedOut {
+				err = one
+			}
 		case <-ctx.Done():
-			return context.Cause(ctx)
+			return err
 		}
 	}
 	return err
@@ -181,9 +214,6 @@ func (s *Sink) connect(ctx context.Context) error {
 	err := s.dial(limit)
 	if ctx.Err() != nil {
 		return context.Cause(ctx) // do not share this caller's cancellation
-	}
-	if err != nil && errors.Is(limit.Err(), context.DeadlineExceeded) {
-		err = errConnectTimeout
 	}
 	s.mu.Lock()
 	s.dials++

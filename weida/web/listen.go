@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"container/list"
 	"context"
 	"crypto/tls"
@@ -52,6 +53,7 @@ type server struct {
 	trust    *weida.Trust
 	inner    *tls.Config
 	origins  map[string]bool
+	log      *slog.Logger
 	tcp      net.Listener
 	accepted chan transport.Link
 	closed   chan struct{}
@@ -59,6 +61,7 @@ type server struct {
 
 	mu         sync.Mutex
 	stopped    bool
+	logged     time.Time                 // of the last refusal in the log
 	sockets    map[*socket]*list.Element // the element of handshakes, or nil once it is a link
 	handshakes list.List                 // of *handshake, oldest first
 }
@@ -74,7 +77,7 @@ type socketKey struct{}
 func listen(host *session.Host, ns *session.Namespace, addr string, conf weida.ServerTLS, o Options) (*server, error) {
 	s := &server{
 		host: host, ns: ns, identity: conf.Identity, trust: conf.ClientTrust, accepted: make(chan transport.Link),
-		closed: make(chan struct{}), sockets: make(map[*socket]*list.Element),
+		closed: make(chan struct{}), sockets: make(map[*socket]*list.Element), log: cmp.Or(o.Log, host.Options.Log),
 	}
 	var err error
 	if s.origins, err = o.origins(); err != nil {
@@ -110,7 +113,7 @@ func listen(host *session.Host, ns *session.Namespace, addr string, conf weida.S
 	}
 	web := &http.Server{
 		Handler: s, MaxHeaderBytes: maxHeaderBytes,
-		ErrorLog: slog.NewLogLogger(host.Options.Log.Handler(), slog.LevelDebug),
+		ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			if secured, ok := c.(*tls.Conn); ok {
 				c = secured.NetConn()
@@ -191,7 +194,15 @@ func (s *server) refuse(w http.ResponseWriter, r *http.Request, status int, err 
 }
 
 func (s *server) logRefusal(r *http.Request, err error) {
-	s.host.Options.Log.Warn("weida web connection refused", "remote", r.RemoteAddr, "error", err)
+	s.mu.Lock()
+	due := time.Since(s.logged) >= time.Second
+	if due {
+		s.logged = time.Now()
+	}
+	s.mu.Unlock()
+	if due {
+		s.log.Warn("a web connection was refused", "remote", r.RemoteAddr, "error", transport.CloseText(err.Error()))
+	}
 }
 
 // serveSocket turns a request into a link.

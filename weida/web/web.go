@@ -21,6 +21,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"fmt"
+	"log/slog"
 	"net/url"
 	"strings"
 	"time"
@@ -49,6 +50,9 @@ type Options struct {
 	Certificate weida.IdentitySource
 	// Plain serves HTTP instead of HTTPS, for a reverse proxy on the same machine or network.
 	Plain bool
+	// Log receives the reasons for refusals, at most one a second; a browser does not show them to its
+	// page. If nil, the runtime's is used.
+	Log *slog.Logger
 }
 
 // Check reports whether the options are valid.

@@ -202,6 +202,18 @@ func TestConnectionsAreLimited(t *testing.T) {
 	}
 }
 
+func TestUnreadBytesCountAgainstTheMemoryBudget(t *testing.T) {
+	s := newSite(t, weida.Options{LinkMemory: 4 << 20}, nil, Options{Plain: true})
+	link := must(s.browse(t, "", ""))
+	for range 8 { // without a HELLO, the server reads only their preambles
+		if w, err := link.OpenUni(t.Context()); err == nil {
+			_, _ = w.Write(append([]byte{0x57, 1, 0}, make([]byte, 1<<20-3)...))
+		}
+	}
+	<-link.Done()
+	wantText(t, link.Err(), "the memory for links is used up")
+}
+
 func TestIdleSocketsAreDroppedAndKeepNobodyOut(t *testing.T) {
 	hungUp := func(conn net.Conn) {
 		t.Helper()

@@ -94,10 +94,10 @@ func serveNode(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (
 	notify := service.NewNotifier()
 	var bases []string
 	err = n.node.Run(ctx, cluster.Door{Open: func() (remote []string, err error) {
-		bases, err = c.bind(front)
-		// Do not advertise the socket, which is local.
+		bases, err = c.bind(front, log)
+		// Advertise neither the socket, which is local, nor the web, which may be behind a proxy.
 		return slices.DeleteFunc(slices.Clone(bases),
-			func(base string) bool { return strings.HasPrefix(base, "weida+unix:") }), err
+			func(base string) bool { return !strings.HasPrefix(base, "weida:") }), err
 	}, Ready: func() error {
 		n.admin.ready.Store(true)
 		log.Info("serving", "cluster", c.Cluster.Name, "node", c.Cluster.Node, "admin",

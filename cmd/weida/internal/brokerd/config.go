@@ -35,6 +35,7 @@ func durabilityRank(durability string) int {
 type Config struct {
 	Broker  Broker
 	Trust   Trust
+	Web     Web
 	Queues  []Queue
 	Cluster Cluster
 	Admin   httpadmin.Settings
@@ -59,7 +60,7 @@ type Broker struct {
 	ShutdownTimeout       time.Duration
 }
 
-// Trust is the [trust] section, which controls who can connect over QUIC.
+// Trust is the [trust] section, which controls who can connect over the network.
 type Trust struct {
 	Clients []string
 	CAFile  string
@@ -104,12 +105,15 @@ func (c *Config) Declare(s *setting.Set) {
 	s.Program, s.Prefix, s.Reload = "weida broker", "WEIDA_", "SIGHUP"
 	c.Broker.declare(s.Section("broker", "The broker's data directory, addresses and limits."))
 
-	trust := s.Section("trust", "Who can connect over QUIC: one of these must be set.")
+	trust := s.Section("trust", "Who can connect over the network: one of these must be set.")
 	trust.Texts("clients", &c.Trust.Clients, nil,
-		"Client fingerprints, as shown by `weida identity` and in weir's log.")
+		"Client fingerprints, as shown by `weida identity`, by `weida token` and in weir's log.")
 	trust.Text("ca_file", &c.Trust.CAFile, "", "PEM file of the CAs that sign client certificates.")
 	trust.Bool("anybody", &c.Trust.Anybody, "Allow any client that can reach the address.").
 		Short("anybody", "").Example("true")
+
+	c.Web.declare(s.Section("web", "The same queues over HTTPS, for browsers and where UDP is blocked: "+
+		"docs/weida-web.md."))
 
 	setting.Tables(s, "queue", "One table for each queue.", &c.Queues)
 
@@ -257,13 +261,14 @@ func (c *Config) Check(l *setting.Loader) {
 		c.Admin.Socket = filepath.Join(b.DataDir, "admin.sock")
 	}
 	l.If(b.DataDir == "", "broker.data_dir", "is empty: specify a directory")
-	l.If(len(b.Listen) == 0 && b.Socket == noSocket, "broker.listen",
+	l.If(!c.onNetwork() && b.Socket == noSocket, "broker.listen",
 		"is empty, and there is no broker.socket: no client could connect")
 	for _, addr := range b.Listen {
 		_, port, err := net.SplitHostPort(addr)
 		l.If(err != nil || port == "", "broker.listen", `%q is not host:port, like "0.0.0.0:7443"`, addr)
 	}
-	if len(b.Listen) > 0 {
+	c.Web.check(l)
+	if c.onNetwork() {
 		c.Trust.check(l)
 	}
 	c.Admin.Check(l)
@@ -280,6 +285,9 @@ func (c *Config) Check(l *setting.Loader) {
 		l.Join(c.checkQueue(i))
 	}
 }
+
+// onNetwork reports whether the broker listens for peers that prove a key or a token.
+func (c *Config) onNetwork() bool { return len(c.Broker.Listen)+len(c.Web.addresses()) > 0 }
 
 func (t *Trust) check(l *setting.Loader) {
 	named := len(t.Clients) > 0 || t.CAFile != ""

@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -235,7 +236,7 @@ func (d *daemon) observer(path string) wab.Observer {
 
 // bind starts accepting peers.
 func (d *daemon) bind() error {
-	bases, err := d.config.bind(d.listen)
+	bases, err := d.config.bind(d.listen, d.log)
 	for _, base := range bases {
 		for _, path := range d.broker.Paths() {
 			d.urls = append(d.urls, base+path)
@@ -252,8 +253,9 @@ func (c *Config) identity() (*weida.IdentityDir, error) {
 
 // bind binds l to the configured addresses. It returns a base URL for each, to which a queue's path
 // is appended.
-func (c *Config) bind(l *weida.Listener) (bases []string, err error) {
-	if len(c.Broker.Listen) > 0 {
+func (c *Config) bind(l *weida.Listener, log *slog.Logger) (bases []string, err error) {
+	var overWeb []string
+	if c.onNetwork() {
 		identity, err := c.identity()
 		if err != nil {
 			return nil, err
@@ -266,8 +268,12 @@ func (c *Config) bind(l *weida.Listener) (bases []string, err error) {
 		if err != nil {
 			return nil, err
 		}
+		conf := weida.ServerTLS{Identity: identity, ClientTrust: trust}
+		if overWeb, err = c.Web.bind(l, conf, current.Fingerprint(), log); err != nil {
+			return nil, err
+		}
 		for _, addr := range c.Broker.Listen {
-			b, err := l.BindQUIC(addr, weida.ServerTLS{Identity: identity, ClientTrust: trust})
+			b, err := l.BindQUIC(addr, conf)
 			if err != nil {
 				return nil, fmt.Errorf("broker.listen: %s: %w", addr, err)
 			}
@@ -285,24 +291,24 @@ func (c *Config) bind(l *weida.Listener) (bases []string, err error) {
 		socket := weida.Address{Carrier: weida.OverUnix, Local: local, Path: "/"}.String()
 		bases = append(bases, strings.TrimSuffix(socket, "/"))
 	}
-	return bases, nil
+	return append(bases, overWeb...), nil
 }
 
 // dialable formats addr for use from another machine, replacing a wildcard IP with the host name.
 func dialable(addr net.Addr) string {
-	udp, ok := addr.(*net.UDPAddr)
-	if !ok || !udp.IP.IsUnspecified() {
+	at, err := netip.ParseAddrPort(addr.String())
+	if err != nil || !at.Addr().IsUnspecified() {
 		return addr.String()
 	}
 	host, err := os.Hostname()
 	if err != nil {
 		host = "localhost"
 	}
-	return net.JoinHostPort(host, fmt.Sprint(udp.Port))
+	return net.JoinHostPort(host, fmt.Sprint(at.Port()))
 }
 
 func (d *daemon) addresses() []string {
-	all := append([]string(nil), d.config.Broker.Listen...)
+	all := slices.Concat(d.config.Broker.Listen, d.config.Web.addresses())
 	if d.config.Broker.Socket != noSocket {
 		all = append(all, d.config.Broker.Socket)
 	}

@@ -30,11 +30,12 @@ func New() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "weida",
 		Short: "Send and receive messages over streams",
-		Long: "weida sends and receives messages from the shell, between machines over QUIC (weida://) and " +
-			"within one over a Unix socket (weida+unix://) or, on Windows, a named pipe (weida+pipe://).\n\n" +
+		Long: "weida sends and receives messages from the shell, between machines over QUIC (weida://) or " +
+			"HTTPS (web://), and within one over a Unix socket (weida+unix://) or, on Windows, a named pipe " +
+			"(weida+pipe://).\n\n" +
 			"A server prints the address to pass to the client command.",
 	}
-	root.AddCommand(newServe(), newSend(), newRequest(), newSub(), newIdentity())
+	root.AddCommand(newServe(), newSend(), newRequest(), newSub(), newIdentity(), newToken())
 	protocol := uint64(wire.Version)
 	command.AddVersion(root, fmt.Sprintf("protocol version %d", protocol), &protocol)
 	root.AddCommand(brokerCommands()...)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weida/internal/peerflags"
 	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/web"
 )
 
 // dialFlags holds the flags shared by commands that dial.
@@ -39,14 +40,14 @@ func (d *dialFlags) runtime(o weida.Options, addresses ...string) (*weida.Runtim
 	var tls weida.ClientTLS
 	for _, address := range addresses {
 		a, err := peerflags.ParseAddress(address)
-		if err == nil && a.Carrier == weida.OverQUIC {
+		if err == nil && (a.Carrier == weida.OverQUIC || a.Carrier == weida.OverWeb) {
 			tls, err = d.TLS(a)
 		}
 		if err != nil {
 			return nil, weida.ClientTLS{}, err
 		}
 	}
-	o.SendTimeout = d.timeout
+	o.SendTimeout, o.DialWeb = d.timeout, web.Dial
 	rt, err := weida.NewRuntime(o)
 	return rt, tls, err
 }

@@ -41,7 +41,8 @@ func newServe() *cobra.Command {
 			"output; with --confirm, messages are requests and get a reply once they are written. --pub " +
 			"publishes each message from standard input to all subscribers; messages dropped for a slow " +
 			"subscriber are counted.\n\n" +
-			"The address is weida://host:port/path (no host: every interface; port 0: a free one) or " +
+			"The address is weida://host:port/path (no host: every interface; port 0: a free one), " +
+			"the same with web:// for browsers and where UDP is blocked, " +
 			"weida+unix://<percent-encoded path of a socket>/path or, on Windows, weida+pipe://name/path. The " +
 			"last two are for processes of the same user, and --allow and --allow-ca do not apply to them. The " +
 			"address for clients is printed on standard error. On SIGTERM or an interrupt, accepted messages are " +

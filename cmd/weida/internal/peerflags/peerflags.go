@@ -5,6 +5,7 @@ package peerflags
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weida/internal/exit"
 	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/web"
 )
 
 // identityVariable is the environment variable used if --identity is not set.
@@ -88,7 +90,7 @@ func (c *Client) Register(fs *pflag.FlagSet) {
 
 // TLS returns the TLS settings for dialing a. They are empty for local transports.
 func (c *Client) TLS(a weida.Address) (weida.ClientTLS, error) {
-	if a.Carrier != weida.OverQUIC {
+	if a.Carrier != weida.OverQUIC && a.Carrier != weida.OverWeb {
 		return weida.ClientTLS{}, nil
 	}
 	t, err := trust(c.pins, c.anchors)
@@ -110,6 +112,7 @@ type Server struct {
 	Identity
 	pins    []string
 	anchors string
+	web     web.Options
 }
 
 // Register adds the flags.
@@ -118,6 +121,9 @@ func (s *Server) Register(fs *pflag.FlagSet) {
 	fs.StringArrayVar(&s.pins, "allow", nil,
 		"client fingerprint to allow (repeatable; without --allow or --allow-ca, any client can connect)")
 	fs.StringVar(&s.anchors, "allow-ca", "", "PEM file of the CAs that sign client certificates")
+	fs.StringArrayVar(&s.web.Origins, "origin", nil,
+		"with web://: a page that may connect, like https://app.example.com (repeatable)")
+	fs.BoolVar(&s.web.Plain, "plain", false, "with web://: serve plain HTTP, behind a proxy that provides HTTPS")
 }
 
 // TLS returns the TLS settings for listening.
@@ -141,7 +147,8 @@ func (s *Server) TLS() (weida.ServerTLS, error) {
 type ListenAddr struct {
 	// Path is the endpoint path.
 	Path   string
-	quic   string // host:port; empty for a socket or a pipe
+	scheme string
+	remote string // host:port; empty for a socket or a pipe
 	socket weida.Address
 }
 
@@ -170,25 +177,31 @@ func ParseAddress(s string) (weida.Address, error) {
 	return a, nil
 }
 
-// ParseListenAddr parses weida://host:port/path, weida+unix://<percent-encoded socket path>/path or
-// weida+pipe://name/path. An empty host means all interfaces, and port 0 picks a free port.
+// ParseListenAddr parses an address to listen on. With weida:// and web://, an empty host means all
+// interfaces, and port 0 picks a free port.
 func ParseListenAddr(address string) (ListenAddr, error) {
-	remote, ok := strings.CutPrefix(address, weida.Scheme+"://")
-	if !ok {
+	scheme, remote, _ := strings.Cut(address, "://")
+	if scheme != weida.Scheme && scheme != weida.SchemeWeb {
 		a, err := ParseAddress(address)
 		return ListenAddr{Path: a.Path, socket: a}, err
 	}
 	i := strings.IndexByte(remote, '/')
 	if i < 0 || strings.Contains(remote[:i], "@") {
 		return ListenAddr{}, exit.Usage(fmt.Errorf("%s: %w: expected %s://host:port/path, without a fingerprint",
-			address, weida.ErrInvalidAddress, weida.Scheme))
+			address, weida.ErrInvalidAddress, scheme))
 	}
-	return ListenAddr{Path: remote[i:], quic: remote[:i]}, exit.Usage(weida.CheckPath(remote[i:]))
+	return ListenAddr{Path: remote[i:], scheme: scheme, remote: remote[:i]}, exit.Usage(weida.CheckPath(remote[i:]))
 }
 
 // Bind binds l to p.
 func (s *Server) Bind(l *weida.Listener, p ListenAddr) (*Bound, error) {
-	if p.quic == "" {
+	if p.scheme != weida.SchemeWeb && (s.web.Plain || len(s.web.Origins) > 0) {
+		return nil, exit.Usage(errors.New("--origin and --plain need a web:// address"))
+	}
+	if err := s.web.Check(); err != nil {
+		return nil, exit.Usage(fmt.Errorf("--origin: %w", err))
+	}
+	if p.remote == "" {
 		bind := l.BindUnix
 		if p.socket.Carrier == weida.OverPipe {
 			bind = l.BindPipe
@@ -203,7 +216,13 @@ func (s *Server) Bind(l *weida.Listener, p ListenAddr) (*Bound, error) {
 	if err != nil {
 		return nil, err
 	}
-	b, err := l.BindQUIC(p.quic, serverTLS)
+	var b *weida.Binding
+	if p.scheme == weida.SchemeWeb {
+		s.web.Log = slog.Default()
+		b, err = web.Bind(l, p.remote, serverTLS, s.web)
+	} else {
+		b, err = l.BindQUIC(p.remote, serverTLS)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -213,7 +232,7 @@ func (s *Server) Bind(l *weida.Listener, p ListenAddr) (*Bound, error) {
 	}
 	return &Bound{
 		Binding: b, Open: serverTLS.ClientTrust == nil,
-		Authority: fmt.Sprintf("%s://%s@%s", weida.Scheme, id.Fingerprint(), reachable(b.Addr())),
+		Authority: fmt.Sprintf("%s://%s@%s", p.scheme, id.Fingerprint(), reachable(b.Addr())),
 	}, nil
 }
 

@@ -117,6 +117,8 @@ type Sink struct {
 	Target string `json:"target"` // without secrets
 	// Identity is the fingerprint of the key that this weir authenticates with, if any.
 	Identity string `json:"identity,omitempty"`
+	// Fallback says why the sink is not using its preferred way to the target, if it is not.
+	Fallback string `json:"fallback,omitempty"`
 }
 
 // Position is a place between records.

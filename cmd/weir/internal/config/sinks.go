@@ -33,7 +33,7 @@ var sinkTypes = []sinkType{
 		help: "The HTTP sink.",
 	},
 	{
-		name: "weida", options: optionsFor(weidasink.New), address: "url", schemes: "weida weida+unix",
+		name: "weida", options: optionsFor(weidasink.New), address: "url", schemes: "weida weida+unix web",
 		help: "The weida sink sends one message per record to a broker's queue. The record counts as delivered when " +
 			"the broker confirms it.",
 	},

@@ -32,6 +32,7 @@ type delivery struct {
 	drain     *drain.Drain    // guarded by mu
 	sink      sinks.Sink      // guarded by mu
 	paused    bool            // guarded by mu
+	fellBack  bool            // what fallback last logged; guarded by mu
 	running   context.Context // done once drain is told to stop; guarded by mu
 	skippedAt time.Time       // when records were last skipped at the limit; guarded by mu
 	before    drain.Stats     // totals of the drains that were replaced; guarded by mu
@@ -176,6 +177,23 @@ func (v *delivery) identity() string {
 		return s.Identity()
 	}
 	return ""
+}
+
+// fallback returns why the sink is not using its preferred way, or "". It logs each change.
+func (v *delivery) fallback() string {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	why := ""
+	if s, ok := v.sink.(interface{ Fallback() string }); ok {
+		why = s.Fallback()
+	}
+	if why != "" && !v.fellBack {
+		v.log.Warn("the sink is using its fallback", "why", why)
+	} else if why == "" && v.fellBack {
+		v.log.Info("the sink is no longer using its fallback")
+	}
+	v.fellBack = why != ""
+	return why
 }
 
 // lastError returns the last delivery error of a shard or, for -1, of the requeued dead letters.

@@ -123,6 +123,9 @@ func checkHealth(st *admin.Status, frameBytes int64) {
 		for _, sh := range s.Shards {
 			checkDelivery(sh, name, notReady, warn)
 		}
+		if s.Fallback != "" {
+			warn("%s%s", name, s.Fallback)
+		}
 		if s.Paused && !st.Paused {
 			warn("delivery to sink %[1]s is paused by an operator. To resume, run: weir drain resume --sink-name %[1]s",
 				s.Name)

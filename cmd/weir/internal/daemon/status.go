@@ -46,6 +46,7 @@ func (d *Daemon) Status(owner bool) admin.Status {
 	for i, s := range cfg.AllSinks() {
 		state := d.deliveries[i].status(cfg.Drain.Linger, owner)
 		state.Sink = admin.Sink{Type: s.Type, Target: s.Target(), Identity: d.deliveries[i].identity()}
+		state.Fallback = d.deliveries[i].fallback()
 		state.Sources, state.MaxBacklogBytes = s.Source, s.BacklogLimit(st.MaxBytes)
 		state.Paths, state.OrderedBy = s.Paths, cfg.OrderSetting(s)
 		state.Refusing = s.WhenFull == config.Refuse && s.MaxBacklogBytes > 0 && state.BacklogBytes >= s.MaxBacklogBytes

@@ -94,12 +94,16 @@ type Link struct {
 	sent, sendLimit            uint64
 	arrived, consumed, granted uint64
 
+	held   int       // estimated memory of the streams and their unread bytes
+	charge func(int) // nil until Meter is called
+
 	pulse pulse
 }
 
 var (
 	_ transport.Watched   = (*Link)(nil)
 	_ transport.Lingering = (*Link)(nil)
+	_ transport.Metered   = (*Link)(nil)
 	_ transport.Busy      = (*Link)(nil)
 )
 
@@ -217,6 +221,21 @@ func (l *Link) Done() <-chan struct{} { return l.done }
 
 // WaitTasks implements transport.Busy.
 func (l *Link) WaitTasks() { l.tasks.Wait() }
+
+// Meter implements transport.Metered.
+func (l *Link) Meter(charge func(bytes int)) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.charge = charge
+	charge(l.held)
+}
+
+// holdLocked notes that the link holds n more bytes of memory, or fewer if n is negative.
+func (l *Link) holdLocked(n int) {
+	if l.held += n; l.charge != nil && n != 0 {
+		l.charge(n)
+	}
+}
 
 // Err implements transport.Link.
 func (l *Link) Err() error {

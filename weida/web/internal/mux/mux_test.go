@@ -201,7 +201,7 @@ func TestEveryEndReturnsStreamsAndBytes(t *testing.T) {
 		}
 		for _, l := range []*Link{a, b} {
 			l.mu.Lock()
-			if len(l.streams) != 0 || l.ownLive != 0 || l.consumed != l.arrived || l.err != nil {
+			if len(l.streams) != 0 || l.ownLive != 0 || l.consumed != l.arrived || l.held != 0 || l.err != nil {
 				t.Errorf("%d streams and %d bytes are left; %v", len(l.streams), l.arrived-l.consumed, l.err)
 			}
 			l.mu.Unlock()

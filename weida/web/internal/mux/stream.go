@@ -14,6 +14,9 @@ const (
 	// minChunkBytes is the size up to which received chunks are joined, so that tiny frames cost no
 	// more memory than large ones.
 	minChunkBytes = 512
+	// What a stream of the peer and a chunk take in memory, besides the chunk's bytes.
+	streamCost = 512
+	chunkCost  = 64
 )
 
 // stream is in Link.streams until both halves are over. The unused half of a one-way stream is
@@ -34,7 +37,9 @@ func (l *Link) addStreamLocked(id uint64) *stream {
 	} else if s.kind() == oneWay {
 		s.out.state = sendOver
 	}
-	l.streams[id] = s
+	if l.streams[id] = s; !s.own() {
+		l.holdLocked(streamCost)
+	}
 	return s
 }
 
@@ -55,6 +60,7 @@ func (s *stream) retireLocked() {
 		l.ownLive--
 		return
 	}
+	l.holdLocked(-streamCost)
 	l.peer[s.kind()].allowed++
 	l.grantLocked()
 }
@@ -229,6 +235,7 @@ func (h *sendHalf) Receipt() (*transport.Receipt, error) {
 type receiveHalf struct {
 	s                          *stream
 	chunks                     [][]byte
+	offset                     int // of the next byte in chunks[0]
 	moved                      sync.Cond
 	arrived, consumed, granted uint64
 	granting                   bool  // a WINDOW frame is queued
@@ -251,9 +258,9 @@ func (h *receiveHalf) Read(p []byte) (n int, err error) {
 		return 0, l.err
 	}
 	for n < len(p) && len(h.chunks) > 0 {
-		m := copy(p[n:], h.chunks[0])
-		if n, h.chunks[0] = n+m, h.chunks[0][m:]; len(h.chunks[0]) == 0 {
-			h.chunks[0], h.chunks = nil, h.chunks[1:]
+		m := copy(p[n:], h.chunks[0][h.offset:])
+		if n, h.offset = n+m, h.offset+m; h.offset == len(h.chunks[0]) {
+			h.dropChunkLocked()
 		}
 	}
 	h.consumeLocked(uint64(n))
@@ -278,9 +285,16 @@ func (h *receiveHalf) consumeLocked(n uint64) {
 	h.s.link.grantLocked()
 }
 
+func (h *receiveHalf) dropChunkLocked() {
+	h.s.link.holdLocked(-cap(h.chunks[0]) - chunkCost)
+	h.chunks[0], h.chunks, h.offset = nil, h.chunks[1:], 0
+}
+
 // discardLocked drops what has not been read.
 func (h *receiveHalf) discardLocked() {
-	h.chunks = nil
+	for len(h.chunks) > 0 {
+		h.dropChunkLocked()
+	}
 	h.consumeLocked(h.arrived - h.consumed)
 	h.moved.Broadcast()
 	h.s.retireLocked()
@@ -318,9 +332,12 @@ func (h *receiveHalf) addLocked(chunk []byte, last bool) error {
 	case h.err != nil:
 		h.discardLocked()
 	case n > 0 && len(h.chunks[n-1])+len(chunk) <= minChunkBytes:
+		before := cap(h.chunks[n-1])
 		h.chunks[n-1] = append(h.chunks[n-1], chunk...)
+		l.holdLocked(cap(h.chunks[n-1]) - before)
 	case len(chunk) > 0:
 		h.chunks = append(h.chunks, chunk)
+		l.holdLocked(cap(chunk) + chunkCost)
 	}
 	h.moved.Broadcast()
 	return nil

@@ -60,7 +60,9 @@ func (l *Link) writeLoop() {
 }
 
 // due reports whether raising a limit from granted to allowed at least doubles what the peer has left.
-func due(used, granted, allowed uint64) bool { return allowed > granted && allowed-granted >= granted-used }
+func due(used, granted, allowed uint64) bool {
+	return allowed > granted && allowed-granted >= granted-used
+}
 
 // grantLocked wakes the writer if the peer is running out of bytes or streams that it may have.
 func (l *Link) grantLocked() {

@@ -1,0 +1,115 @@
+package brokerd
+
+import (
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/web"
+)
+
+// Web is the [web] section.
+type Web struct {
+	Listen, ListenPlain []string
+	Origins             []string
+	CertFile, KeyFile   string
+}
+
+func (w *Web) declare(s *setting.Section) {
+	s.Texts("listen", &w.Listen, nil, "TCP addresses for HTTPS, like \"0.0.0.0:443\".").
+		Short("web-listen", "")
+	s.Texts("listen_plain", &w.ListenPlain, nil, "TCP addresses for plain HTTP, behind a proxy that provides HTTPS. "+
+		"Browsers' tokens and messages are not encrypted on this hop.")
+	s.Texts("origins", &w.Origins, nil, "The pages that can connect, like \"https://app.example.com\"; \"*\" stands "+
+		"for all. Empty: no browser.")
+	s.Text("cert_file", &w.CertFile, "", "PEM file of the certificate chain for HTTPS, which browsers must trust. "+
+		"It is read again when it changes. Empty: the broker's own certificate.")
+	s.Text("key_file", &w.KeyFile, "", "PEM file of its private key, with mode 0600.")
+}
+
+func (w *Web) addresses() []string { return slices.Concat(w.Listen, w.ListenPlain) }
+
+func (w *Web) check(l *setting.Loader) {
+	for key, list := range map[string][]string{"web.listen": w.Listen, "web.listen_plain": w.ListenPlain} {
+		for _, addr := range list {
+			_, port, err := net.SplitHostPort(addr)
+			l.If(err != nil || port == "", key, `%q is not host:port, like "0.0.0.0:443"`, addr)
+		}
+	}
+	err := web.Options{Origins: w.Origins}.Check()
+	l.If(err != nil, "web.origins", "%w", err)
+	l.If(len(w.Origins) > 0 && len(w.addresses()) == 0, "web.origins", "needs web.listen or web.listen_plain")
+	l.If(w.CertFile == "" && w.KeyFile != "", "web.key_file", "needs web.cert_file")
+	switch {
+	case w.CertFile == "":
+	case w.KeyFile == "" || len(w.Listen) == 0:
+		l.If(true, "web.cert_file", "needs web.key_file and web.listen")
+	default:
+		_, err := weida.IdentityFromFiles(w.CertFile, w.KeyFile)
+		l.If(err != nil, "web.cert_file", "%w", err)
+	}
+}
+
+// bind binds l to the addresses, and returns a base URL for each that serves HTTPS.
+func (w *Web) bind(l *weida.Listener, conf weida.ServerTLS, key weida.Fingerprint, log *slog.Logger) (
+	bases []string, err error,
+) {
+	o := web.Options{Origins: w.Origins, Log: log}
+	if w.CertFile != "" {
+		o.Certificate = &renewed{cert: w.CertFile, key: w.KeyFile, log: log}
+	}
+	for i, addr := range w.addresses() {
+		o.Plain = i >= len(w.Listen)
+		b, err := web.Bind(l, addr, conf, o)
+		if err != nil {
+			return nil, fmt.Errorf("web: %w", err)
+		}
+		if !o.Plain {
+			bases = append(bases, fmt.Sprintf("web://%v@%s", key, dialable(b.Addr())))
+		}
+	}
+	return bases, nil
+}
+
+// renewed is a certificate whose files may be replaced. While they are unreadable or do not match,
+// as in the middle of a renewal, the last good certificate stays in use.
+type renewed struct {
+	cert, key string
+	log       *slog.Logger
+
+	mu      sync.Mutex
+	current *weida.Identity
+	changed [2]time.Time // of the files that were last read
+}
+
+func (r *renewed) Current() (*weida.Identity, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var changed [2]time.Time
+	for i, name := range []string{r.cert, r.key} {
+		if info, err := os.Stat(name); err == nil {
+			changed[i] = info.ModTime()
+		}
+	}
+	again := changed == r.changed
+	if r.current != nil && again {
+		return r.current, nil
+	}
+	r.changed = changed
+	id, err := weida.IdentityFromFiles(r.cert, r.key)
+	switch {
+	case err == nil:
+		r.current = id
+	case r.current == nil:
+		return nil, err
+	default:
+		r.log.Warn("cannot read web.cert_file again; keeping the loaded certificate", "error", err)
+	}
+	return r.current, nil
+}
