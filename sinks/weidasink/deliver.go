@@ -37,6 +37,7 @@ type attempt struct {
 // exchange is a record in flight.
 type exchange struct {
 	at     int
+	began  time.Time
 	record *record.Record
 	reply  *weida.ReplyStream // nil if the exchange could not be opened
 	err    error              // error from sending the request
@@ -55,7 +56,7 @@ func (s *Sink) Deliver(parent context.Context, b sinks.Batch) []sinks.Outcome {
 	}
 	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
-	a := &attempt{sink: s, call: call, ctx: ctx, started: make(chan exchange, min(len(b.Records), s.set.MaxInFlight))}
+	a := &attempt{sink: s, call: call, ctx: ctx, started: make(chan exchange, min(len(b.Records), mostInFlight))}
 	a.timer = flow.NewWatch(call, s.set.Timeout, a.poll, func() { cancel(errNoProgress) })
 	a.timer.Start(time.Now())
 	defer a.timer.Stop()
@@ -67,8 +68,14 @@ func (s *Sink) Deliver(parent context.Context, b sinks.Batch) []sinks.Outcome {
 	})
 	for e := range a.started {
 		out[e.at] = a.receive(e)
+		switch out[e.at].Verdict {
+		case sinks.Delivered:
+			s.slots.Answered(time.Since(e.began))
+		case sinks.Retry:
+			s.slots.Failed()
+		}
 		if e.reply != nil {
-			<-s.slots
+			s.slots.Release()
 		}
 	}
 	wg.Wait()
@@ -86,15 +93,16 @@ func (a *attempt) send(records []record.Record) {
 			continue
 		}
 		select {
-		case a.sink.slots <- struct{}{}:
+		case a.sink.slots.Acquire() <- struct{}{}:
 		case <-a.ctx.Done():
 			a.started <- exchange{at: i, err: context.Cause(a.ctx)}
 			return
 		}
+		began := time.Now()
 		e := a.request(&records[i])
-		e.at = i
+		e.at, e.began = i, began
 		if e.reply == nil {
-			<-a.sink.slots
+			a.sink.slots.Release()
 		}
 		a.started <- e
 		if e.reply == nil {

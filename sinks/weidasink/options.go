@@ -30,6 +30,13 @@ const (
 // maxLabelBytes bounds topic and content type (docs/weida-protocol.md, "DATA headers").
 const maxLabelBytes = 256
 
+// Without Options.MaxInFlight, leastInFlight records are in flight, and up to the streams that a broker allows.
+const (
+	leastInFlight = 512
+	usualStreams  = 1024
+	mostInFlight  = 4096
+)
+
 // Options configures the sink. Only URL is required. Zero fields get their defaults; Declare
 // describes each field.
 type Options struct {
@@ -65,8 +72,9 @@ func (o *Options) Declare(s *setting.Section) {
 		"replicated (flushed to the disks of a majority of the machines that keep the queue, in a cluster), "+
 		"written (on its disk, perhaps not "+
 		"flushed) or accepted (in its memory).", AckStored, AckReplicated, AckWritten, AckAccepted)
-	s.Int("max_in_flight", &o.MaxInFlight, 512, "Maximum unconfirmed records across all batches. For strict order, "+
-		"set this and drain.max_in_flight to 1.").Between(1, 4096)
+	s.Int("max_in_flight", &o.MaxInFlight, 0, "Maximum unconfirmed records across all batches. 0: 512 to 1024, "+
+		"as many as speed up delivery. For strict order, set this and drain.max_in_flight to 1.").
+		Between(0, mostInFlight)
 	s.Size("max_record_bytes", &o.MaxRecordBytes, 0, "Largest record that is sent; a larger one becomes a "+
 		"dead letter. 0: no limit, and a record that is too large for the queue is retried forever.")
 	s.Text("identity_dir", &o.IdentityDir, "", "Directory of the key that identifies this weir to brokers. The key "+

@@ -12,6 +12,7 @@
 package weidasink
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-agent/weir/internal/flow"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/web"
@@ -45,7 +47,7 @@ type Sink struct {
 	rt        *weida.Runtime
 	requester *weida.Requester
 	key       string // the sink's key fingerprint; empty if anonymous
-	slots     chan struct{}
+	slots     *flow.Slots
 	confirmed atomic.Int64 // time of the last confirm in Unix nanoseconds, or 0
 
 	dialLock chan struct{} // lets one caller dial at a time
@@ -67,8 +69,9 @@ func New(o Options) (*Sink, error) {
 		return nil, err
 	}
 	s := &Sink{
-		set: set, slots: make(chan struct{}, set.MaxInFlight), dialLock: make(chan struct{}, 1),
-		dialing: map[string]bool{},
+		set: set, slots: flow.NewSlots(cmp.Or(set.MaxInFlight, leastInFlight), cmp.Or(set.MaxInFlight, usualStreams)),
+		dialLock: make(chan struct{}, 1),
+		dialing:  map[string]bool{},
 	}
 	var clientTLS weida.ClientTLS
 	if set.IdentityDir != "" && set.usesKeys {
