@@ -44,6 +44,17 @@ python() {
 with weir.Client() as client: client.push(b"from python")'
 }
 
+python_weida() {
+	python3 -m venv venv
+	venv/bin/pip wheel -q --no-deps -w "$dist/python_weida" "$root/clients/python-weida"
+	venv/bin/pip install -q --no-compile "$dist"/python_weida/weida_client-*.whl
+	venv/bin/python -c 'import weida
+with weida.Listener("127.0.0.1:0", weida.Identity.generate()) as listener:
+    listener.replier("/echo", lambda request: request.body)
+    with weida.Requester(listener.url("/echo")) as requester: print(requester.request(b"from python_weida").body.decode())' |
+		"$work/weir" push
+}
+
 typescript() {
 	git -C "$root" archive HEAD clients/typescript | tar -x
 	(cd clients/typescript && npm ci --silent --ignore-scripts && npm run --silent build &&
@@ -143,8 +154,8 @@ go_module() {
 	go run .
 }
 
-declare -A tools=([python]=python3 [typescript]="node npm" [java]="java mvn" [rust]=cargo [go_module]=go)
-[ $# -gt 0 ] || set -- python typescript java rust go_module
+declare -A tools=([python]=python3 [python_weida]=python3 [typescript]="node npm" [java]="java mvn" [rust]=cargo [go_module]=go)
+[ $# -gt 0 ] || set -- python python_weida typescript java rust go_module
 for language in "$@"; do
 	try "$language" ${tools[$language]}
 done

@@ -120,13 +120,25 @@ func enclosed(text, brackets string) (before, inside, after string, found bool) 
 }
 
 func TestCompatiblePythonClient(t *testing.T) {
-	dir, facts := workspace(t, "python", []string{"python3"}, "src"), Facts{}
-	listing := runIn(t, ".", "python3", "-B", "testdata/python_names.py", filepath.Join(dir, "src"))
+	dir := workspace(t, "python", []string{"python3"}, "src")
+	Check(t, pythonFacts(t, "python3", dir, "weir"), "client-python")
+}
+
+func TestCompatiblePythonWeidaClient(t *testing.T) {
+	dir := workspace(t, "python-weida", []string{"python3"}, "pyproject.toml", "README.md", "src")
+	install(t, dir, "pyproject.toml", "venv", "sh", "-c", "python3 -m venv venv && venv/bin/pip install -q --no-compile .")
+	Check(t, pythonFacts(t, filepath.Join(dir, "venv/bin/python"), dir, "weida"), "client-python-weida")
+}
+
+// pythonFacts lists the public names of a package in dir/src.
+func pythonFacts(t *testing.T, python, dir, name string) Facts {
+	facts := Facts{}
+	listing := runIn(t, ".", python, "-B", "testdata/python_names.py", filepath.Join(dir, "src"), name)
 	for l := range strings.Lines(listing) {
 		name, meaning, _ := strings.Cut(l, ": ")
 		facts.Add(name, "%s", meaning)
 	}
-	Check(t, facts, "client-python")
+	return facts
 }
 
 func TestCompatibleJavaClient(t *testing.T) {

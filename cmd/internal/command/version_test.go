@@ -32,6 +32,7 @@ func TestEverythingHasOneVersion(t *testing.T) {
 		"clients/java/pom.xml":                 `weir-client</artifactId>\s*<version>(.*)</version>`,
 		"clients/java/README.md":               `weir-client</artifactId>\s*<version>(.*)</version>`,
 		"clients/python/pyproject.toml":        `(?m)^version = "(.*)"`,
+		"clients/python-weida/pyproject.toml":  `(?m)^version = "(.*)"`,
 		"clients/rust/Cargo.toml":              `(?m)^version = "(.*)"`,
 		"clients/typescript/package.json":      `"weir-client",\s*"version": "(.*)"`,
 		"clients/typescript/package-lock.json": `"weir-client",\s*"version": "(.*)"`,

@@ -1,4 +1,4 @@
-"""Prints a line "name: meaning" for each fact about the package weir in the directory argv[1]."""
+"""Prints a line "name: meaning" for each fact about the package argv[2] in the directory argv[1]."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from typing import Any
 
 # Special methods that callers rely on, and that no decorator adds depending on Python's version.
 PROTOCOLS = {"__init__", "__call__", "__enter__", "__exit__", "__aenter__", "__aexit__", "__iter__", "__len__"}
+PROTOCOLS |= {"__next__", "__aiter__", "__anext__"}
 
 
 def spell(value: object) -> str:
@@ -62,7 +63,7 @@ def attributes(c: type) -> Iterator[str]:
 
 
 def is_ours(value: object) -> bool:
-    return str(getattr(value, "__module__", "")).split(".")[0] == "weir"
+    return str(getattr(value, "__module__", "")).split(".")[0] == sys.argv[2]
 
 
 def members(name: str, c: type) -> Iterator[str]:
@@ -96,8 +97,8 @@ def exported(module: ModuleType) -> list[str]:
 
 
 def facts() -> Iterator[str]:
-    package = importlib.import_module("weir")
-    names = [m.name for m in pkgutil.walk_packages(package.__path__, "weir.") if "._" not in m.name]
+    package = importlib.import_module(sys.argv[2])
+    names = [m.name for m in pkgutil.walk_packages(package.__path__, f"{sys.argv[2]}.") if "._" not in m.name]
     seen: dict[int, str] = {}  # the first name of each class and function
     for module in [package, *map(importlib.import_module, names)]:
         for key in exported(module):

@@ -1,0 +1,31 @@
+#!/usr/bin/env bash
+# needs: python3
+# Tests the Python package for weida: the vectors, the weida command and broker, and the independent
+# implementation of weida/interop. Build bin/weir and bin/weida first.
+set -euo pipefail
+cd "$(dirname "$0")"
+export WEIR_BIN="${WEIR_BIN:-$PWD/../../bin/weir}"
+export WEIDA_BIN="${WEIDA_BIN:-$(dirname "$WEIR_BIN")/weida}"
+export INTEROP_BIN="${CARGO_TARGET_DIR:-${XDG_CACHE_HOME:-$HOME/.cache}/weir/interop}/debug/interop"
+
+if ! python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))'; then
+	echo "skipped: the package needs Python 3.11 or later" >&2
+	[ "${CI:-}" != true ]
+	exit
+fi
+if ! cmp -s pyproject.toml .venv/installed; then
+	python3 -m venv --clear .venv
+	.venv/bin/python -m pip install --quiet --disable-pip-version-check --no-compile --editable '.[test]'
+	cp pyproject.toml .venv/installed
+fi
+if [ ! -x "$INTEROP_BIN" ]; then
+	go test -vet=off -count=1 -run 'TestInterop/^$' ../../weida/interop # only builds the peer
+fi
+if [ -n "${WEIR_CONFORMANCE:-}" ]; then
+	conformance=("$WEIR_CONFORMANCE")
+else
+	conformance=(go run ../../conformance/cmd/conformance)
+fi
+echo "weida vectors, Python:"
+"${conformance[@]}" run -weida -strict -- "$PWD/.venv/bin/python" "$PWD/tests/codec_lines.py"
+.venv/bin/python -m pytest "$@"

@@ -1,0 +1,78 @@
+"""Messages as applications see them, and the checks of what applications pass in."""
+
+from __future__ import annotations
+
+import enum
+from dataclasses import dataclass
+
+from . import _wire
+from ._cbor import Violation
+
+DEFAULT_MAX_MESSAGE_BYTES = 16 << 20
+DEFAULT_TIMEOUT = 30.0  # seconds
+ID_BYTES = 32
+PROCESSED = 5  # the level that settles a delivery
+
+
+class Level(enum.IntEnum):
+    """What a confirm promises."""
+
+    ACCEPTED = 2  # the broker has the message in memory
+    STORED = 3  # it has it on disk
+    REPLICATED = 4  # a majority of a cluster has it on disk
+
+
+@dataclass(frozen=True)
+class Message:
+    """A whole message. peer is the fingerprint that its sender proved, or None if it is anonymous."""
+
+    body: bytes
+    topic: str = ""
+    content_type: str = ""
+    peer: str | None = None
+
+
+def to_message(header: _wire.Data, body: bytes, peer: str | None) -> Message:
+    return Message(body, header.topic or "", header.content_type or "", peer)
+
+
+def to_stream(path: str | None, body: bytes, topic: str, content_type: str, record_id: bytes | None = None) -> bytes:
+    """Returns the DATA frame and the payload of a message."""
+    if not isinstance(body, (bytes, bytearray)):
+        raise TypeError(f"the body must be bytes, not {type(body).__name__}")
+    header = _wire.Data(
+        endpoint=path,
+        content_len=len(body),
+        content_type=check_text("content type", content_type, 256) or None,
+        topic=check_text("topic", topic, 256) or None,
+    )
+    if record_id is not None:
+        header.extensions[_wire.RECORD_ID] = record_id
+    return _wire.encode(header) + body
+
+
+def check_text(what: str, text: str, max_bytes: int) -> str:
+    if not isinstance(text, str):
+        raise TypeError(f"the {what} must be str, not {type(text).__name__}")
+    if (size := len(text.encode())) > max_bytes:
+        raise ValueError(f"the {what} has {size} bytes; the limit is {max_bytes}")
+    return text
+
+
+def check_filter(text: str) -> str:
+    try:
+        return _wire.check_filter(check_text("filter", text, 256))
+    except Violation:
+        raise ValueError(f"invalid filter {text!r}: * and # must be whole segments, and # the last") from None
+
+
+def check_path(path: str) -> str:
+    if not check_text("path", path, 512).startswith("/") or any(c < " " or c == "\x7f" for c in path):
+        raise ValueError(f"invalid path {path!r}: it must begin with a slash and have no control characters")
+    return path
+
+
+def check_positive(name: str, value: int) -> int:
+    if not isinstance(value, int) or not 1 <= value < 1 << 48:
+        raise ValueError(f"{name} is {value!r}; it must be an integer from 1 to 2**48 - 1")
+    return value
