@@ -67,6 +67,23 @@ typescript() {
 const client = new Client(); await client.push(Buffer.from("from typescript")); await client.close();'
 }
 
+typescript_weida() {
+	git -C "$root" archive HEAD clients/typescript-weida | tar -x
+	(cd clients/typescript-weida && npm ci --silent --ignore-scripts && npm run --silent build &&
+		npm pack --silent --ignore-scripts --pack-destination "$dist/typescript_weida" >/dev/null)
+	go build -C "$root" -o "$PWD/weida" ./cmd/weida
+	mkdir app
+	cd app
+	npm init -y >/dev/null
+	npm install --silent "$dist"/typescript_weida/weida-client-*.tgz
+	node --input-type=module -e 'import { spawn } from "node:child_process"; import { once } from "node:events";
+import { connect } from "weida-client";
+const server = spawn("../weida", ["serve", "--echo", "--identity", "key", "web://127.0.0.1:0/echo"]);
+process.on("exit", () => server.kill());
+const client = await connect(/web:\S+/.exec(await once(server.stderr, "data"))[0]);
+console.log((await client.request("from typescript_weida")).text()); process.exit();' | "$work/weir" push
+}
+
 java() {
 	git -C "$root" archive HEAD clients/java | tar -x
 	mvn -q -B -f clients/java/pom.xml deploy -DskipTests "-DaltDeploymentRepository=dist::file://$dist/java"

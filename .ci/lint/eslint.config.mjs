@@ -6,5 +6,5 @@ export default [
   js.configs.recommended,
   ...typescript.configs.recommended,
   { languageOptions: { globals: globals.node } },
-  { files: ["cmd/**/page/*.js"], languageOptions: { globals: globals.browser } },
+  { files: ["cmd/**/page/*.js", "clients/typescript-weida/examples/*.js"], languageOptions: { globals: globals.browser } },
 ];

@@ -11,9 +11,13 @@ import (
 	"testing"
 )
 
+func TestCompatibleTypeScriptClient(t *testing.T) { checkTypeScript(t, "typescript") }
+
+func TestCompatibleTypeScriptWeidaClient(t *testing.T) { checkTypeScript(t, "typescript-weida") }
+
 // The facts come from the declaration files that the package's entry points lead to.
-func TestCompatibleTypeScriptClient(t *testing.T) {
-	dir := workspace(t, "typescript", []string{"node", "npm"},
+func checkTypeScript(t *testing.T, client string) {
+	dir := workspace(t, client, []string{"node", "npm"},
 		".npmrc", "package.json", "package-lock.json", "tsconfig.json", "src")
 	install(t, dir, "package-lock.json", "node_modules", "npm", "ci", "--silent", "--ignore-scripts")
 	must(t, os.RemoveAll(filepath.Join(dir, "dist")))
@@ -31,7 +35,7 @@ func TestCompatibleTypeScriptClient(t *testing.T) {
 			}
 		}
 	}
-	Check(t, facts, "client-typescript")
+	Check(t, facts, "client-"+client)
 }
 
 var (

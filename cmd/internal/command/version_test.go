@@ -34,6 +34,8 @@ func TestEverythingHasOneVersion(t *testing.T) {
 		"clients/python/pyproject.toml":        `(?m)^version = "(.*)"`,
 		"clients/python-weida/pyproject.toml":  `(?m)^version = "(.*)"`,
 		"clients/rust/Cargo.toml":              `(?m)^version = "(.*)"`,
+		"clients/typescript-weida/package.json": `"weida-client",\s*"version": "(.*)"`,
+		"clients/typescript-weida/package-lock.json": `"weida-client",\s*"version": "(.*)"`,
 		"clients/typescript/package.json":      `"weir-client",\s*"version": "(.*)"`,
 		"clients/typescript/package-lock.json": `"weir-client",\s*"version": "(.*)"`,
 	} {

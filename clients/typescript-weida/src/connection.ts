@@ -1,0 +1,167 @@
+// A connection to one endpoint, which is negotiated and redialled.
+import { Reader, utf8 } from "./bytes.js";
+import { check, Code, Invalid, WeidaError } from "./errors.js";
+import { Link, Signal, type Socket } from "./link.js";
+import type { Options } from "./types.js";
+import { encodeFrame, type Header, Kind, MAX_HEADER_BYTES, negotiate, parseHeader, readFrame } from "./wire.js";
+
+/** Opens a WebSocket. pin is the server's fingerprint, if the address has one. */
+export type Dial = (url: string, pin: string | undefined, options: Options, signal: AbortSignal) => Promise<Socket>;
+
+const BATCHES = 0x77656901n;
+const HELLO: Header = {
+  versions: [0n], max_header_bytes: BigInt(MAX_HEADER_BYTES), max_transfers: 0n, capabilities: [BATCHES],
+  required_capabilities: [],
+};
+
+// In milliseconds.
+const FIRST_BACKOFF = 100;
+const MAX_BACKOFF = 2000;
+const REDIAL_TIMEOUT = 10_000;
+
+/** The most that precedes a stream's payload: a BATCH frame and a DATA frame. */
+export const MAX_FRAME_BYTES = 2 * (MAX_HEADER_BYTES + 10);
+
+/** Returns an option that must be a whole number of at least 1. */
+export function count(name: string, value: number): number {
+  if (Number.isInteger(value) && value >= 1 && value < 2 ** 31) return value;
+  throw new WeidaError("invalid", `${name} is ${value}; it must be a whole number from 1 to ${2 ** 31 - 1}`);
+}
+
+/** Encodes a frame from the application's values. */
+export function encode(kind: number, header: Header, payload?: Uint8Array, max?: number): Uint8Array {
+  try {
+    return encodeFrame(kind, header, payload, max);
+  } catch (error) {
+    if (!(error instanceof Invalid)) throw error;
+    throw new WeidaError("invalid", error.verdict === "Filter"
+      ? `invalid filter ${JSON.stringify(header.filter)}: * and # must be whole segments, and # the last`
+      : `invalid header (${error.verdict}): a topic, filter or content type is a string of at most 256 bytes`);
+  }
+}
+
+const ADDRESS = /^web:\/\/(?:(sha256:[0-9a-f]{64})@)?((?:[\w.-]+|\[[0-9a-fA-F:.]+\]):([1-9]\d{0,4}))(\/[ -\uffff]*)$/;
+
+export class Connection {
+  readonly path: string;
+  readonly timeout: number;
+  readonly maxBytes: number;
+  /** The negotiated link, which may just have ended. */
+  link: Link | undefined;
+  /** The server's limit on headers. */
+  maxHeaderBytes = MAX_HEADER_BYTES;
+  /** Why the last link or dial failed. */
+  lost: WeidaError | undefined;
+  /** Why there will be no further link. */
+  final: WeidaError | undefined;
+  /** Fires when link or final changes. */
+  readonly changed = new Signal();
+
+  readonly #open: (signal: AbortSignal) => Promise<Socket>;
+  readonly #options: Options;
+  /** Ends the dial or the pause in progress. */
+  #interrupt: () => void = () => {};
+
+  constructor(dial: Dial, address: string, options: Options) {
+    const [, pin, authority, port, path] = ADDRESS.exec(address.trim()) ?? [];
+    if (!path || utf8(path).length > 512 || Number(port) > 65535) {
+      throw new WeidaError("invalid", `${JSON.stringify(address)} is not an address like web://example.com:443/orders`);
+    }
+    const token = options.token?.trim() ?? ""; // as read from its file
+    if (token && (utf8(token).length < 20 || utf8(token).length > 512)) {
+      throw new WeidaError("invalid", "a token must be 20 to 512 bytes long");
+    }
+    this.path = path;
+    this.timeout = count("timeout", options.timeout ?? 30_000);
+    this.maxBytes = count("maxBytes", options.maxBytes ?? 16 << 20);
+    this.#options = { ...options, token };
+    this.#open = (signal) => dial(`${options.plain ? "ws" : "wss"}://${authority}/weida`, pin, options, signal);
+  }
+
+  /** Dials once. If that succeeds, it redials whenever the link is lost. attach is called with each link. */
+  async start(attach: (link: Link) => void = () => {}): Promise<void> {
+    const link = await this.#dial(this.timeout);
+    attach((this.link = link));
+    void this.#maintain(link, attach);
+  }
+
+  async close(error = new WeidaError("closed", "the client is closed")): Promise<void> {
+    this.final ??= error;
+    this.#interrupt();
+    this.changed.fire();
+    await this.link?.linger();
+    this.link?.close(this.final);
+  }
+
+  async #dial(timeout: number): Promise<Link> {
+    const abort = new AbortController();
+    let link: Link | undefined;
+    this.#interrupt = (): void => {
+      const error = this.final ?? new WeidaError("unreachable", `no answer within ${timeout} ms`);
+      abort.abort(error);
+      link?.close(error);
+    };
+    const timer = setTimeout(this.#interrupt, timeout);
+    try {
+      link = new Link(await this.#open(abort.signal), this.#options.token ?? "");
+      if (abort.signal.aborted) this.#interrupt();
+      await this.#greet(link);
+      if (link.error) throw link.error;
+      return link;
+    } finally {
+      clearTimeout(timer);
+      this.#interrupt = (): void => {};
+    }
+  }
+
+  async #greet(link: Link): Promise<void> {
+    link.send(encodeFrame(Kind.hello, HELLO));
+    let code: number = Code.violation;
+    try {
+      const bytes = await link.read(await link.accept(), MAX_FRAME_BYTES).catch(() => undefined);
+      if (link.error) return;
+      check(bytes !== undefined, "no HELLO");
+      const [kind, header] = readFrame(new Reader(bytes));
+      check(kind === Kind.hello, "no HELLO");
+      const theirs = parseHeader(kind, header);
+      code = Code.negotiation;
+      this.maxHeaderBytes = Number(negotiate(HELLO, theirs).maxHeaderBytes);
+    } catch (error) {
+      link.violated(error, code);
+    }
+  }
+
+  async #maintain(first: Link, attach: (link: Link) => void): Promise<void> {
+    for (let link: Link | undefined = first, backoff = FIRST_BACKOFF; ; ) {
+      if (link) {
+        const since = Date.now();
+        this.lost = await link.ended;
+        if (Date.now() - since > MAX_BACKOFF) backoff = FIRST_BACKOFF;
+        if (!this.final) this.#tell(this.lost);
+      }
+      if (this.lost && !["unreachable", "limit_exceeded"].includes(this.lost.code)) await this.close(this.lost);
+      if (!this.final) await this.#pause(backoff * (1 - Math.random() / 2));
+      if (this.final) return;
+      backoff = Math.min(2 * backoff, MAX_BACKOFF);
+      link = await this.#dial(REDIAL_TIMEOUT).catch((error: WeidaError) => void (this.lost = error));
+      if (this.final) return link?.close(this.final);
+      if (link) {
+        attach((this.link = link));
+        this.changed.fire();
+        this.#tell(undefined);
+      }
+    }
+  }
+
+  #pause(milliseconds: number): Promise<void> {
+    return new Promise((resolve) => {
+      const timer = setTimeout(resolve, milliseconds);
+      this.#interrupt = (): void => resolve(clearTimeout(timer));
+    });
+  }
+
+  // In a task of its own, so that an exception cannot end the redialling.
+  #tell(lost: WeidaError | undefined): void {
+    queueMicrotask(() => this.#options.onConnection?.(lost));
+  }
+}

@@ -1,0 +1,58 @@
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+import { concat, fromHex, Reader, toHex } from "../src/bytes.js";
+import { Link, readWebFrame, webHead } from "../src/link.js";
+
+test("the vectors of web frames", () => {
+  const { frames } = JSON.parse(readFileSync("../../conformance/vectors/weida_web.json", "utf8"));
+  assert.ok(frames.length > 20);
+  for (const v of frames) {
+    const read = () => readWebFrame(new Reader(fromHex(v.hex)));
+    if (v.verdict !== "ok") {
+      assert.throws(read, { verdict: v.verdict }, v.name);
+      continue;
+    }
+    const [type, a, b, bytes] = read();
+    assert.deepEqual([type, `${a}`, `${b}`, toHex(bytes)], [v.type, v.a, v.b, v.bytes], v.name);
+    assert.equal(toHex(concat([webHead(type, a, b), bytes])), v.reencoded ?? v.hex, v.name);
+  }
+});
+
+/** Returns a link, and a function that feeds it bytes from the server. */
+function fake() {
+  let feed;
+  const link = new Link({ write() {}, close() {}, listen: (data) => (feed = data) }, "");
+  return [link, feed];
+}
+
+const OPEN = webHead(0, 1000, 0);
+const data = (type, id, size) => concat([webHead(type, id, size), new Uint8Array(size).fill(7)]);
+
+test("frames may be cut anywhere", async () => {
+  const [link, feed] = fake();
+  for (const byte of concat([OPEN, data(1, 3, 100), data(2, 3, 1)])) feed(Uint8Array.of(byte));
+  assert.deepEqual(await link.read(await link.accept(), 101), new Uint8Array(101).fill(7));
+  link.close(new Error());
+});
+
+test("a server that exceeds a limit or breaks a rule is dropped", () => {
+  for (const frames of [
+    [data(1, 3, 1)],
+    [OPEN, OPEN],
+    [OPEN, ...Array(4).fill(data(1, 3, 16384)), data(1, 3, 1)],
+    [OPEN, data(1, 511 * 4 + 3, 1), data(1, 512 * 4 + 3, 1)],
+    [OPEN, data(1, 1, 1)],
+    [OPEN, data(1, 0, 1)],
+    [OPEN, data(2, 3, 1), data(1, 3, 1)],
+    [OPEN, webHead(1, 3, 16385)],
+    [OPEN, [11]],
+  ]) {
+    const [link, feed] = fake();
+    for (const frame of frames) {
+      assert.equal(link.error, undefined);
+      feed(concat([frame]));
+    }
+    assert.equal(link.error?.code, "protocol");
+  }
+});

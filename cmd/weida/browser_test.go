@@ -1,0 +1,158 @@
+//go:build linux || darwin
+
+package main
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/weir-agent/weir/internal/launch/launchtest"
+	"github.com/weir-agent/weir/internal/testtier"
+)
+
+var screenshot = flag.String("screenshot", "", "file for a picture of the page in TestBrowser")
+
+// servePackage builds the TypeScript package and serves its directory.
+func servePackage(t *testing.T) string {
+	_, err := exec.LookPath("npm")
+	launchtest.Missing(t, err)
+	from, dir := filepath.Join(launchtest.Root(), "clients", "typescript-weida"), t.TempDir()
+	for _, name := range []string{"src", "examples"} {
+		succeed(t, os.CopyFS(filepath.Join(dir, name), os.DirFS(filepath.Join(from, name))))
+	}
+	for _, name := range []string{".npmrc", "package.json", "package-lock.json", "tsconfig.json"} {
+		text, err := os.ReadFile(filepath.Join(from, name))
+		succeed(t, err)
+		succeed(t, os.WriteFile(filepath.Join(dir, name), text, 0o600))
+	}
+	build := exec.CommandContext(t.Context(), "sh", "-c", "npm ci --prefer-offline --ignore-scripts && npm run build")
+	build.Dir = dir
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	site := httptest.NewServer(http.FileServer(http.Dir(dir)))
+	t.Cleanup(site.Close)
+	return site.URL
+}
+
+// tab is a page in a headless Chromium.
+type tab struct {
+	t   *testing.T
+	ctx context.Context
+}
+
+func openTab(t *testing.T) tab {
+	path, err := exec.LookPath("chromium")
+	launchtest.Missing(t, err)
+	alloc, stopAlloc := chromedp.NewExecAllocator(context.WithoutCancel(t.Context()), append(
+		chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.NoSandbox, chromedp.IgnoreCertErrors,
+		chromedp.WindowSize(900, 600), chromedp.WSURLReadTimeout(testTimeout))...)
+	ctx, stop := chromedp.NewContext(alloc)
+	t.Cleanup(func() {
+		stop()
+		stopAlloc()
+	})
+	return tab{t, ctx}
+}
+
+func (p tab) run(action chromedp.Action[chromedp.Void]) {
+	p.t.Helper()
+	succeed(p.t, chromedp.Do(p.ctx, action))
+}
+
+// eval returns the value of a script as text.
+func (p tab) eval(format string, args ...any) string {
+	p.t.Helper()
+	text, err := chromedp.Run(p.ctx, chromedp.Evaluate[string](fmt.Sprintf("String(eval(%q))",
+		fmt.Sprintf(format, args...))))
+	succeed(p.t, err)
+	return text
+}
+
+func (p tab) await(script, part string) {
+	p.t.Helper()
+	launchtest.Until(p.t, script+" to have "+part, func() bool { return strings.Contains(p.eval("%s", script), part) })
+}
+
+func TestBrowser(t *testing.T) {
+	testtier.Full(t)
+	site, tokenFile := servePackage(t), filepath.Join(t.TempDir(), "token")
+	reader := strings.TrimSpace(run(t, nil, "token", tokenFile).out)
+	token, err := os.ReadFile(tokenFile)
+	succeed(t, err)
+	b := startWebBroker(t, fmt.Sprintf("origins = [%q]\n%sconsume = [%q]\n", site, openQueue, reader))
+	front, page := startNginx(t, b.plain), openTab(t)
+	const state = `document.querySelector("#state").textContent`
+	consume := func(token []byte) {
+		page.eval(`const f = document.forms[0]; f.address.value = %q; f.token.value = %q; f.plain.checked = false;
+			f.requestSubmit()`, "web://"+front+"/q", token)
+	}
+
+	// The same page under another name has another origin.
+	page.run(chromedp.Navigate(strings.Replace(site, "127.0.0.1", "localhost", 1) + "/examples/live.html"))
+	consume(token)
+	page.await(state, "lists this page's origin")
+	b.AwaitText(b.Log, contains("may not connect"))
+
+	page.run(chromedp.Navigate(site + "/examples/live.html"))
+	consume(nil)
+	page.await(state, "may not consume")
+
+	// The page keeps only its last rows, so note each as it is added.
+	page.eval(`window.shown = []; new MutationObserver((changes) => changes.forEach((c) =>
+		c.addedNodes.forEach((row) => shown.push(row.cells[1].textContent + "\n")))
+	).observe(document.querySelector("tbody"), { childList: true })`)
+	consume(token)
+	const markup = `<img src=x onerror="document.title='run'"><b>grüße</b> `
+	f := forward(t, markup, "weida://"+b.key+"@"+b.quic+"/q")
+	shown := func() string { return page.eval(`shown.join("")`) }
+	for kills := 0; ; kills++ {
+		page.await(`shown.join("")`, fmt.Sprintf("%s%d.", markup, f.sent.AckedCount()+100))
+		if kills == 2 {
+			break
+		}
+		b.Kill()
+		page.await(state, "Reconnecting")
+		b.start()
+	}
+	f.balance(t, shown)
+	if got := page.eval(`document.title + document.querySelectorAll("td *").length`); got != "Live records0" {
+		t.Errorf("a record was taken for HTML: %s", got)
+	}
+	if *screenshot != "" {
+		picture, err := chromedp.Run(page.ctx, chromedp.CaptureScreenshot())
+		succeed(t, err)
+		succeed(t, os.WriteFile(*screenshot, picture, 0o600))
+	}
+
+	// Without a proxy: requests, a subscription, and server-sent events.
+	input, lines := inputPipe(t)
+	_, echo := serve(t, nil, "--echo", "--origin", site, "web://127.0.0.1:0/p")
+	_, pub := serve(t, input, "--pub", "--topics", "--subscribers", "2", "--origin", site, "web://127.0.0.1:0/p")
+	_, echo, _ = strings.Cut(echo, "@")
+	_, pub, _ = strings.Cut(pub, "@")
+	page.eval(`window.got = [];
+		new EventSource(%q).onmessage = (event) => got.push("event " + JSON.parse(event.data).text);
+		import("/dist/index.js").then(async (weida) => {
+			const reply = await (await weida.connect(%q)).request("x".repeat(3e6));
+			got.push("reply " + reply.payload.length);
+			got.push("queue " + await (await weida.connect(%q)).enqueue("x"));
+			for await (const m of await weida.subscribe(%q, { filters: ["eur.*"] })) got.push("message " + m.text());
+		})`, "https://"+strings.Replace(pub, "/p", "/weida/events/p?filter=eur.*", 1), "web://"+echo,
+		"web://"+b.web+"/q", "web://"+pub)
+	fmt.Fprint(lines, "usd.chf\t0.80\neur.chf\t0.94\n")
+	page.await("got.length", "4")
+	if got := page.eval("got.sort()"); got != "event 0.94,message 0.94,queue stored,reply 3000000" {
+		t.Errorf("got %s", got)
+	}
+}
