@@ -348,7 +348,7 @@ var edges = map[string][]string{
 	"cmd/weir-bench/internal/proc": {"internal/launch", "golang.org/x/sys/unix"},
 	"cmd/weir-bench/internal/streams": {
 		"cmd/weir-bench/internal/load", "cmd/weir-bench/internal/proc", "weida", "weida/transport",
-		"weida/transport/quictransport", "weida/wire", "github.com/HdrHistogram/hdrhistogram-go",
+		"weida/transport/quictransport", "weida/web", "weida/wire", "github.com/HdrHistogram/hdrhistogram-go",
 	},
 	"cmd/weir-bench/internal/report": {"internal/chart", "cmd/weir-bench/internal/load"},
 	// Imports wab for the store's options.

@@ -19,7 +19,7 @@ const publishBytes = 64
 type carrier struct{ name, address string }
 
 func carriers(a streams.Addresses) []carrier {
-	return []carrier{{"in-process", a.Inproc}, {"unix", a.Unix}, {"quic", a.Weida}}
+	return []carrier{{"in-process", a.Inproc}, {"unix", a.Unix}, {"quic", a.Weida}, {"websocket", a.Web}}
 }
 
 // patterns takes one sample of each pattern over each carrier, all in this process.

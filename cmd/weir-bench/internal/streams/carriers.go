@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/load"
 	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/web"
 	"github.com/weir-agent/weir/weida/wire"
 )
 
@@ -90,7 +91,7 @@ type subscribers struct {
 
 // subscribe connects n subscribers.
 func (s *Server) subscribe(ctx context.Context, address string, n, bytes int) (*subscribers, error) {
-	rt, err := weida.NewRuntime(weida.Options{Buses: s.weida.buses})
+	rt, err := weida.NewRuntime(weida.Options{Buses: s.weida.buses, DialWeb: web.Dial})
 	if err != nil {
 		return nil, err
 	}

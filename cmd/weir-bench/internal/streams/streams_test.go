@@ -83,7 +83,7 @@ func TestEveryCarrier(t *testing.T) {
 	const moment = 20 * time.Millisecond
 	for name, address := range map[string]string{
 		"in-process": s.Addresses.Inproc, "unix": s.Addresses.Unix,
-		"quic": s.Addresses.Weida,
+		"quic": s.Addresses.Weida, "websocket": s.Addresses.Web,
 	} {
 		t.Run(name, func(t *testing.T) {
 			d, err := NewLocalWeida(s.Addresses, address)

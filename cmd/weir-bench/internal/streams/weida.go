@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/web"
 )
 
 // The paths of the weida server.
@@ -35,6 +36,7 @@ type weidaServer struct {
 	address string
 	dir     string // contains the socket
 	socket  string
+	web string
 	buses   *weida.Buses
 	publish *weida.Publisher
 	pulled  atomic.Int64 // messages read completely
@@ -45,6 +47,7 @@ type weidaServer struct {
 // addresses stores the server's addresses in a.
 func (s *weidaServer) addresses(a *Addresses) {
 	a.Weida, a.Buses, a.Inproc = s.address, s.buses, weida.SchemeInproc+"://"+bus
+	a.Web = s.web
 	a.Unix = weida.SchemeUnix + "://" + url.PathEscape(s.socket)
 }
 
@@ -85,6 +88,10 @@ func listenWeida(ctx context.Context, id *weida.Identity, receipts bool) (*weida
 		return nil, errors.Join(err, s.close())
 	}
 	s.address = "weida://" + id.Fingerprint().String() + "@" + b.Addr().String()
+	if b, err = web.Bind(l, "127.0.0.1:0", weida.ServerTLS{Identity: id}, web.Options{}); err != nil {
+		return nil, errors.Join(err, s.close())
+	}
+	s.web = b.URL("")
 	s.serving.Go(func() { s.replies(ctx, echo, serveEcho) })
 	s.serving.Go(func() { s.replies(ctx, sink, serveSink) })
 	s.serving.Go(func() { s.messages(ctx, push) })
@@ -176,7 +183,7 @@ func NewWeida(address string, receipts bool) (*Weida, error) {
 
 // NewLocalWeida returns a dialler for a weida server in this process. address may use any carrier.
 func NewLocalWeida(a Addresses, address string) (*Weida, error) {
-	rt, err := weida.NewRuntime(weida.Options{Buses: a.Buses})
+	rt, err := weida.NewRuntime(weida.Options{Buses: a.Buses, DialWeb: web.Dial})
 	if err != nil {
 		return nil, err
 	}
