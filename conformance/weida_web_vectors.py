@@ -2,7 +2,7 @@
 
 import hashlib
 
-TYPES = ["OPEN", "DATA", "LAST", "RESET", "STOP", "WINDOW", "TOTAL", "STREAMS", "PING", "PONG", "CLOSE"]
+TYPES = ["OPEN", "DATA", "LAST", "RESET", "STOP", "WINDOW", "TOTAL", "STREAMS", "PING", "PONG", "CLOSE", "RECEIPT"]
 
 
 def varint(value: int, size: int = 0) -> bytes:
@@ -48,11 +48,12 @@ def frames() -> list[dict[str, object]]:
         frame("ping", "PING", 0, 1),
         frame("pong", "PONG", 0, 1),
         frame("close", "CLOSE", 6, b"shutting down"),
+        frame("receipt", "RECEIPT", 2, 0),
         frame("wide_numbers", "LAST", 2, b"hi", 8),
         invalid("type_alone", b"\x01", "Incomplete"),
         invalid("number_cut", b"\x08\x00\x40", "Incomplete"),
         invalid("bytes_cut", head("DATA", 0, 2) + b"h", "Incomplete"),
-        invalid("unknown_type", b"\x0b", "Violation"),
+        invalid("unknown_type", b"\x0c", "Violation"),
         invalid("token_too_long", head("OPEN", 0, 513), "Violation"),
         invalid("data_too_long", head("DATA", 0, 16385), "Violation"),
         invalid("last_too_long", head("LAST", 0, (1 << 62) - 1), "Violation"),

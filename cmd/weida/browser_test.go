@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"encoding/base64"
 	"flag"
 	"fmt"
 	"net/http"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/weida"
 )
 
 var screenshot = flag.String("screenshot", "", "file for a picture of the page in TestBrowser")
@@ -51,11 +53,14 @@ type tab struct {
 	ctx context.Context
 }
 
-func openTab(t *testing.T) tab {
+// openTab starts a browser that trusts every certificate, and for WebTransport the given key at the given address.
+func openTab(t *testing.T, addr string, key weida.Fingerprint) tab {
 	path, err := exec.LookPath("chromium")
 	launchtest.Missing(t, err)
 	alloc, stopAlloc := chromedp.NewExecAllocator(context.WithoutCancel(t.Context()), append(
 		chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.NoSandbox, chromedp.IgnoreCertErrors,
+		chromedp.Flag("origin-to-force-quic-on", addr),
+		chromedp.Flag("ignore-certificate-errors-spki-list", base64.StdEncoding.EncodeToString(key[:])),
 		chromedp.WindowSize(900, 600), chromedp.WSURLReadTimeout(testTimeout))...)
 	ctx, stop := chromedp.NewContext(alloc)
 	t.Cleanup(func() {
@@ -86,12 +91,18 @@ func (p tab) await(script, part string) {
 
 func TestBrowser(t *testing.T) {
 	testtier.Full(t)
+	if buildTags != "" {
+		t.Skip("the build tags make no difference to a browser")
+	}
 	site, tokenFile := servePackage(t), filepath.Join(t.TempDir(), "token")
 	reader := strings.TrimSpace(run(t, nil, "token", tokenFile).out)
 	token, err := os.ReadFile(tokenFile)
 	succeed(t, err)
-	b := startWebBroker(t, fmt.Sprintf("origins = [%q]\n%sconsume = [%q]\n", site, openQueue, reader))
-	front, page := startNginx(t, b.plain), openTab(t)
+	b := startWebBroker(t, fmt.Sprintf("origins = [%q]\nwebtransport = true\n%sconsume = [%q]\n", site, openQueue,
+		reader))
+	key, err := weida.ParseFingerprint(b.key)
+	succeed(t, err)
+	front, page := startNginx(t, b.plain), openTab(t, b.web, key)
 	const state = `document.querySelector("#state").textContent`
 	consume := func(token []byte) {
 		page.eval(`const f = document.forms[0]; f.address.value = %q; f.token.value = %q; f.plain.checked = false;
@@ -114,18 +125,24 @@ func TestBrowser(t *testing.T) {
 	).observe(document.querySelector("tbody"), { childList: true })`)
 	consume(token)
 	const markup = `<img src=x onerror="document.title='run'"><b>grüße</b> `
-	f := forward(t, markup, "weida://"+b.key+"@"+b.quic+"/q")
-	shown := func() string { return page.eval(`shown.join("")`) }
-	for kills := 0; ; kills++ {
-		page.await(`shown.join("")`, fmt.Sprintf("%s%d.", markup, f.sent.AckedCount()+100))
-		if kills == 2 {
-			break
+	// killAndBalance kills the broker twice while the page receives the records of f.
+	killAndBalance := func(f *forwarding, prefix, lost string) {
+		for kills := 0; ; kills++ {
+			record := fmt.Sprintf("%s%d.\n", prefix, f.sent.AckedCount()+50)
+			page.await(fmt.Sprintf("shown.includes(%q)", record), "true")
+			if kills == 2 {
+				break
+			}
+			b.Kill()
+			page.await(state, lost)
+			b.start()
 		}
-		b.Kill()
-		page.await(state, "Reconnecting")
-		b.start()
+		f.balance(t, func() string { return page.eval(`shown.join("")`) })
+		f.Kill()
 	}
-	f.balance(t, shown)
+	udp := startFirewall(t, b.quic)
+	udp.closed.Store(true)
+	killAndBalance(forward(t, markup, "weida://"+b.key+"@"+udp.addr+"/q", b.via(front)), markup, "Reconnecting")
 	if got := page.eval(`document.title + document.querySelectorAll("td *").length`); got != "Live records0" {
 		t.Errorf("a record was taken for HTML: %s", got)
 	}
@@ -135,16 +152,37 @@ func TestBrowser(t *testing.T) {
 		succeed(t, os.WriteFile(*screenshot, picture, 0o600))
 	}
 
-	// Without a proxy: requests, a subscription, and server-sent events.
+	// Over WebTransport alone, where the page learns of a kill from the next broker.
+	page.run(chromedp.Navigate(site + "/examples/live.html"))
+	page.eval(`window.shown = [];
+		window.WebSocket = class { constructor() { setTimeout(() => this.onclose()) } close() {} };
+		import("/dist/index.js").then(async (weida) => {
+			const [address, options] = [%q, { token: %q, webTransport: true }];
+			const [client, large] = [await weida.connect(address, options), "x".repeat(3e6)];
+			await Promise.all([large, ...Array(40).fill("x".repeat(7e4))].map((text) => client.enqueue(text)));
+			await client.close();
+			for await (const m of await weida.consume(address, { ...options, prefetch: 200 })) {
+				if (m.text() === large) window.large = "arrived";
+				if (m.text().startsWith("quic ")) shown.push(m.text() + "\n");
+				m.settle();
+			}
+		}).catch((error) => (window.large = error.message))`, "web://"+b.web+"/q", token)
+	if page.await("window.large !== undefined", "true"); page.eval("window.large") != "arrived" {
+		t.Fatal(page.eval("window.large"))
+	}
+	killAndBalance(forward(t, "quic ", "weida://"+b.key+"@"+b.quic+"/q"), "quic ", "")
+
+	// Without a proxy: requests to a server that lacks WebTransport, a subscription, and server-sent events.
 	input, lines := inputPipe(t)
 	_, echo := serve(t, nil, "--echo", "--origin", site, "web://127.0.0.1:0/p")
 	_, pub := serve(t, input, "--pub", "--topics", "--subscribers", "2", "--origin", site, "web://127.0.0.1:0/p")
 	_, echo, _ = strings.Cut(echo, "@")
 	_, pub, _ = strings.Cut(pub, "@")
+	page.run(chromedp.Navigate(site + "/examples/live.html"))
 	page.eval(`window.got = [];
 		new EventSource(%q).onmessage = (event) => got.push("event " + JSON.parse(event.data).text);
 		import("/dist/index.js").then(async (weida) => {
-			const reply = await (await weida.connect(%q)).request("x".repeat(3e6));
+			const reply = await (await weida.connect(%q, { webTransport: true })).request("x".repeat(3e6));
 			got.push("reply " + reply.payload.length);
 			got.push("queue " + await (await weida.connect(%q)).enqueue("x"));
 			for await (const m of await weida.subscribe(%q, { filters: ["eur.*"] })) got.push("message " + m.text());

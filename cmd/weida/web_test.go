@@ -95,7 +95,8 @@ func startNginx(t *testing.T, upstream string) string {
 		uwsgi_temp_path t; scgi_temp_path t;
 		server { listen %s ssl; ssl_certificate tls.pem; ssl_certificate_key tls.pem; %s } }`,
 		addr, strings.ReplaceAll(location, "127.0.0.1:8080", upstream)), 0o600))
-	launchtest.Start(t, exec.Command(program, "-p", dir, "-c", "nginx.conf", "-e", "stderr")).Await("nginx", func() bool {
+	nginx := launchtest.Start(t, exec.Command(program, "-p", dir, "-c", "nginx.conf", "-e", "stderr"))
+	nginx.Await("nginx", func() bool {
 		conn, err := net.Dial("tcp", addr)
 		return err == nil && conn.Close() == nil
 	})
@@ -240,7 +241,7 @@ func forward(t *testing.T, prefix string, urls ...string) *forwarding {
 	producer.Go(func() {
 		c := weir.New(weir.Options{Path: f.Socket})
 		defer c.Close()
-		for n, pace := 0, time.Tick(2*time.Millisecond); ctx.Err() == nil; n++ {
+		for n, pace := 0, time.Tick(10*time.Millisecond); ctx.Err() == nil; n++ {
 			record := fmt.Sprintf("%s%d.", prefix, n)
 			if f.sent.Send(record); c.Push(context.Background(), weir.Durable, []byte(record)) == nil {
 				f.sent.Ack(record, "")

@@ -200,7 +200,7 @@ var edges = map[string][]string{
 
 	"weida/web": {
 		"weida", "weida/message", "weida/session", "weida/transport", "weida/transport/quictransport",
-		"weida/web/internal/mux", "github.com/coder/websocket",
+		"weida/web/internal/mux", "github.com/coder/websocket", "github.com/quic-go/quic-go/...",
 	},
 	"weida/web/internal/mux": {"internal/event", "weida/transport", "weida/wire"},
 
@@ -451,7 +451,7 @@ func TestTheWebBindingIsLeftOut(t *testing.T) {
 		if err != nil {
 			t.Fatalf("go list: %v", err)
 		}
-		for _, part := range []string{"weida/web", "websocket"} {
+		for _, part := range []string{"weida/web", "websocket", "http3"} {
 			if got := strings.Contains(string(out), part); got != want {
 				t.Errorf("%s links %s: %t", pkg, part, got)
 			}

@@ -129,7 +129,8 @@ func upgrade(ctx context.Context, o *weida.Options, a weida.Address) (*tunnel, e
 	ws, answer, err := websocket.Dial(ctx, target.String(), &websocket.DialOptions{
 		Subprotocols: []string{protocolTLS}, Host: strings.TrimSuffix(target.Host, ":443"),
 		HTTPClient: &http.Client{
-			Transport: via, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+			Transport:     via,
+			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		},
 	})
 	if err == nil {

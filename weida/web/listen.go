@@ -57,18 +57,19 @@ type server struct {
 	tcp      net.Listener
 	accepted chan transport.Link
 	closed   chan struct{}
+	release  func()         // closes the UDP socket, if there is one
 	tasks    sync.WaitGroup // the HTTP server, and one for each open socket
 
 	mu         sync.Mutex
 	stopped    bool
-	logged     time.Time                 // of the last refusal in the log
-	sockets    map[*socket]*list.Element // the element of handshakes, or nil once it is a link
-	handshakes list.List                 // of *handshake, oldest first
+	logged     time.Time                   // of the last refusal in the log
+	sockets    map[io.Closer]*list.Element // the element of handshakes, or nil once it is a link
+	handshakes list.List                   // of *handshake, oldest first
 }
 
 // handshake is a socket that must become a link in time.
 type handshake struct {
-	socket  *socket
+	socket  io.Closer
 	timeout *time.Timer
 }
 
@@ -77,12 +78,14 @@ type socketKey struct{}
 func listen(host *session.Host, ns *session.Namespace, addr string, conf weida.ServerTLS, o Options) (*server, error) {
 	s := &server{
 		host: host, ns: ns, identity: conf.Identity, trust: conf.ClientTrust, accepted: make(chan transport.Link),
-		closed: make(chan struct{}), sockets: make(map[*socket]*list.Element), log: cmp.Or(o.Log, host.Options.Log),
+		closed: make(chan struct{}), sockets: make(map[io.Closer]*list.Element), log: cmp.Or(o.Log, host.Options.Log),
 	}
-	var err error
-	if s.origins, err = o.origins(); err != nil {
+	s.release = func() {}
+	err := o.Check()
+	if err != nil {
 		return nil, err
 	}
+	s.origins, _ = o.origins() // checked above
 	if s.inner, err = conf.Config(); err != nil {
 		return nil, err
 	}
@@ -106,6 +109,11 @@ func listen(host *session.Host, ns *session.Namespace, addr string, conf weida.S
 	outer.ClientAuth, outer.MinVersion = tls.NoClientCert, tls.VersionTLS12
 	if s.tcp, err = net.Listen("tcp", addr); err != nil {
 		return nil, err
+	}
+	if o.WebTransport {
+		if err := s.listenWebTransport(outer); err != nil {
+			return nil, errors.Join(fmt.Errorf("WebTransport: %w", err), s.tcp.Close())
+		}
 	}
 	var sockets net.Listener = tracking{s.tcp, s}
 	if !o.Plain {
@@ -136,19 +144,19 @@ func (t tracking) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, c := t.server, &socket{Conn: conn}
-	c.closed = func() {
-		s.establish(c)
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		delete(s.sockets, c)
-		s.tasks.Done()
-	}
+	c := &socket{Conn: conn}
+	c.closed = func() { t.server.forget(c) }
+	t.server.track(c)
+	return c, nil
+}
+
+// track starts the handshake of c, a new socket.
+func (s *server) track(c io.Closer) {
 	s.mu.Lock()
 	s.tasks.Add(1)
 	timeout := time.AfterFunc(handshakeTimeout(&s.host.Options), func() { _ = c.Close() }) // its reader notices
 	s.sockets[c] = s.handshakes.PushBack(&handshake{c, timeout})
-	var dropped *socket
+	var dropped io.Closer
 	if s.stopped {
 		dropped = c
 	} else if s.handshakes.Len() > maxHandshakes {
@@ -156,13 +164,13 @@ func (t tracking) Accept() (net.Conn, error) {
 	}
 	s.mu.Unlock()
 	if dropped != nil {
-		_ = dropped.Close() // its reader notices
+		s.establish(dropped) // so that the next socket drops another
+		_ = dropped.Close()  // its reader notices
 	}
-	return c, nil
 }
 
 // establish ends the handshake of c.
-func (s *server) establish(c *socket) {
+func (s *server) establish(c io.Closer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if e := s.sockets[c]; e != nil {
@@ -171,14 +179,20 @@ func (s *server) establish(c *socket) {
 	}
 }
 
+// forget is called once c is closed.
+func (s *server) forget(c io.Closer) {
+	s.establish(c)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.sockets, c)
+	s.tasks.Done()
+}
+
 func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Connection", "close") // a socket has one handshake
-	origin := r.Header.Get("Origin")
 	path, events := strings.CutPrefix(r.URL.Path, eventsPath+"/")
 	switch {
-	case origin != "" && !s.origins["*"] && !s.origins[strings.ToLower(origin)]:
-		s.refuse(w, r, http.StatusForbidden,
-			fmt.Errorf("pages from %.100q may not connect: add that to the server's origins", origin))
+	case !s.admitOrigin(w, r):
 	case events:
 		s.serveEvents(w, r, "/"+path)
 	case r.URL.Path == socketPath:
@@ -186,6 +200,17 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	default:
 		http.Error(w, "this is a weida server; its WebSocket is at "+socketPath, http.StatusNotFound)
 	}
+}
+
+// admitOrigin reports whether r comes from a listed page or from no page, and otherwise refuses it.
+func (s *server) admitOrigin(w http.ResponseWriter, r *http.Request) bool {
+	origin := r.Header.Get("Origin")
+	if origin == "" || s.origins["*"] || s.origins[strings.ToLower(origin)] {
+		return true
+	}
+	s.refuse(w, r, http.StatusForbidden,
+		fmt.Errorf("pages from %.100q may not connect: add that to the server's origins", origin))
+	return false
 }
 
 func (s *server) refuse(w http.ResponseWriter, r *http.Request, status int, err error) {
@@ -306,7 +331,7 @@ func (s *server) Close() error {
 
 // drop closes the sockets that are in their handshake, or all of them.
 func (s *server) drop(all bool) {
-	var dropped []*socket
+	var dropped []io.Closer
 	s.mu.Lock()
 	for c, handshake := range s.sockets {
 		if all || handshake != nil {
@@ -322,6 +347,7 @@ func (s *server) drop(all bool) {
 func (s *server) Wait(ctx context.Context) error {
 	keep := context.AfterFunc(ctx, func() { s.drop(true) })
 	s.tasks.Wait()
+	s.release()
 	if keep() {
 		return nil
 	}

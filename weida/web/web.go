@@ -20,6 +20,7 @@ package web
 import (
 	"cmp"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/url"
@@ -50,6 +51,8 @@ type Options struct {
 	Certificate weida.IdentitySource
 	// Plain serves HTTP instead of HTTPS, for a reverse proxy on the same machine or network.
 	Plain bool
+	// WebTransport also serves browsers over HTTP/3, on the UDP port with the same number.
+	WebTransport bool
 	// Log receives the reasons for refusals, at most one a second; a browser does not show them to its
 	// page. If nil, the runtime's is used.
 	Log *slog.Logger
@@ -57,6 +60,9 @@ type Options struct {
 
 // Check reports whether the options are valid.
 func (o Options) Check() error {
+	if o.Plain && o.WebTransport {
+		return errors.New("WebTransport needs HTTPS, and does not pass a proxy")
+	}
 	_, err := o.origins()
 	return err
 }

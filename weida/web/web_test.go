@@ -97,7 +97,8 @@ func wantText(t *testing.T, err error, part string) {
 func TestKeysAreProvedThroughAProxyThatEndsTLS(t *testing.T) {
 	friend, stranger := must(weida.GenerateIdentity()), must(weida.GenerateIdentity())
 	s := newSite(t, weida.Options{}, new(weida.TrustPins(friend.Fingerprint())), Options{Plain: true})
-	front := httptest.NewTLSServer(httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: s.Addr().String()}))
+	back := &url.URL{Scheme: "http", Host: s.Addr().String()}
+	front := httptest.NewTLSServer(httputil.NewSingleHostReverseProxy(back))
 	defer front.Close()
 	at := func(id *weida.Identity) string { return fmt.Sprintf("web://%v@%v/who", id, front.Listener.Addr()) }
 

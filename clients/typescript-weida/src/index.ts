@@ -1,9 +1,11 @@
 // The package in a browser. node.ts has the same exports.
 import type { Dial } from "./connection.js";
 import { WeidaError } from "./errors.js";
+import type { Socket } from "./link.js";
 import { connectWith } from "./requests.js";
 import { consumeWith, subscribeWith } from "./subscriptions.js";
 import type { Client, ConsumeOptions, Delivery, Message, Options, SubscribeOptions, Subscription } from "./types.js";
+import { sessionOr } from "./webtransport.js";
 
 export { WeidaError } from "./errors.js";
 export type { ErrorCode } from "./errors.js";
@@ -11,13 +13,24 @@ export type { Client, Confirm, ConsumeOptions, Delivery, Message, Options, SendO
 export type { SubscribeOptions, Subscription } from "./types.js";
 export { matches } from "./wire.js";
 
-const dial: Dial = (url, pin, options, signal) =>
+const dial: Dial = async (url, pin, options, signal) => {
+  if (pin || options.identity) {
+    throw new WeidaError("invalid", "a browser cannot use keys: remove the fingerprint from the address, and " +
+      "give a token instead of an identity");
+  }
+  if (!options.webTransport || options.plain) return openWebSocket(url, signal);
+  return sessionOr(url.replace("wss", "https"), () => openWebSocket(url, signal), signal);
+};
+
+const openWebSocket = (url: string, signal: AbortSignal): Promise<Socket> =>
   new Promise((resolve, reject) => {
-    if (pin || options.identity) {
-      throw new WeidaError("invalid", "a browser cannot use keys: remove the fingerprint from the address, and " +
-        "give a token instead of an identity");
+    signal.throwIfAborted();
+    let ws: WebSocket;
+    try {
+      ws = new WebSocket(url, "weida.0");
+    } catch (error) { // such as plain HTTP from a page with HTTPS
+      throw new WeidaError("invalid", (error as Error).message);
     }
-    const ws = new WebSocket(url, "weida.0");
     ws.binaryType = "arraybuffer";
     signal.onabort = (): void => {
       reject(signal.reason);

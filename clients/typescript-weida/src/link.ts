@@ -4,14 +4,16 @@ import { check, Code, Invalid, WeidaError } from "./errors.js";
 
 /** A byte stream to the server. */
 export interface Socket {
+  /** Whether each half of a stream travels on its own, so that frames may overtake others. */
+  readonly lanes?: boolean;
   write(bytes: Uint8Array<ArrayBuffer>): void;
   /** Hangs up after what was written. */
   close(): void;
   listen(data: (bytes: Uint8Array) => void, ended: (error: WeidaError) => void): void;
 }
 
-const [OPEN, DATA, LAST, RESET, STOP, WINDOW, TOTAL, STREAMS, PING, PONG, CLOSE] = [
-  0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10,
+const [OPEN, DATA, LAST, RESET, STOP, WINDOW, TOTAL, STREAMS, PING, PONG, CLOSE, RECEIPT] = [
+  0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11,
 ] as const;
 const MAX_DATA_BYTES = 16384;
 /** By frame type; undefined if the type carries no bytes. */
@@ -30,11 +32,14 @@ const NOTHING = new Uint8Array();
 
 export function readWebFrame(r: Reader): [type: number, a: bigint, b: bigint, bytes: Uint8Array] {
   const type = r.byte();
-  check(type <= CLOSE, "Violation");
+  check(type <= RECEIPT, "Violation");
   const [a, b, max] = [r.varint(), r.varint(), MAX_BYTES[type]];
   check(max === undefined || b <= max, "Violation");
   return [type, a, b, max === undefined ? NOTHING : r.take(b)];
 }
+
+/** Reports whether a frame belongs on its stream's lane, and whether it is the last there. */
+export const ofHalf = (type: number): [is: boolean, last: boolean] => [type >= DATA && type <= RESET, type !== DATA];
 
 export const webHead = (type: number, a: number | bigint, b: number | bigint): number[] => [
   type, ...varint(a), ...varint(b),
@@ -218,8 +223,12 @@ export class Link {
   // Beats are counted instead of reading the clock, since browsers slow the timers of hidden pages.
   #beat(): void {
     if (++this.#quiet >= DEAD_AFTER) this.#end(new WeidaError("unreachable", "the server stopped responding"));
-    else if (this.#quiet === PING_AFTER) this.#queue(PING, 0, ++this.#pinged);
-    else this.#flushSoon();
+    if (this.#quiet === PING_AFTER) {
+      // A restarted QUIC server ignores packets that are shorter than its reset, so repeat a frame as padding.
+      for (let i = this.#socket.lanes ? 4 : 0; i > 0; i--) this.#queue(TOTAL, 0, Number.MAX_SAFE_INTEGER);
+      this.#queue(PING, 0, ++this.#pinged);
+    }
+    this.#flushSoon();
   }
 
   #queue(type: number, a: number, b: number | Uint8Array): void {
@@ -310,7 +319,7 @@ export class Link {
       if (own.waiting.size > 0) this.#flushSoon();
     } else if (type === PING) {
       this.#queue(PONG, 0, (this.#theirPing = b));
-    } else if (type !== PONG) {
+    } else if (type !== PONG && type !== RECEIPT) {
       this.#handleStream(type, a, b, bytes);
     }
   }
@@ -333,6 +342,7 @@ export class Link {
       // A copy, so that a few unread bytes do not keep a whole WebSocket message in memory.
       if (!s.done && bytes.length > 0) s.chunks.push(new Uint8Array(bytes));
       s.ended = type === LAST;
+      if (s.ended && this.#socket.lanes) this.#queue(RECEIPT, id, 0);
       // On a slow path the server's PING is stuck behind its data, so the data gets an answer too.
       if (!this.#flushing && Date.now() - this.#flushedAt > 250) this.#queue(PONG, 0, this.#theirPing);
     } else if (!s) {

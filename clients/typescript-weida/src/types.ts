@@ -7,6 +7,8 @@ export interface Options {
   identity?: string | undefined;
   /** Uses HTTP instead of HTTPS, as for a server on this machine. */
   plain?: boolean | undefined;
+  /** Browsers only: tries WebTransport for up to 2 s before a WebSocket. The server must have it turned on. */
+  webTransport?: boolean | undefined;
   /** How long connecting or a request may take, in milliseconds. The default is 30,000. */
   timeout?: number | undefined;
   /** The largest payload that is received. The default is 16 MiB. */

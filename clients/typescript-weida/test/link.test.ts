@@ -46,7 +46,7 @@ test("a server that exceeds a limit or breaks a rule is dropped", () => {
     [OPEN, data(1, 0, 1)],
     [OPEN, data(2, 3, 1), data(1, 3, 1)],
     [OPEN, webHead(1, 3, 16385)],
-    [OPEN, [11]],
+    [OPEN, [12]],
   ]) {
     const [link, feed] = fake();
     for (const frame of frames) {

@@ -28,16 +28,16 @@ func read(t *testing.T, name string) []byte {
 // The Go client is part of this module, so it has no file of its own.
 func TestEverythingHasOneVersion(t *testing.T) {
 	for name, pattern := range map[string]string{
-		"clients/c/CMakeLists.txt":             `project\(weir VERSION (\S+)`,
-		"clients/java/pom.xml":                 `weir-client</artifactId>\s*<version>(.*)</version>`,
-		"clients/java/README.md":               `weir-client</artifactId>\s*<version>(.*)</version>`,
-		"clients/python/pyproject.toml":        `(?m)^version = "(.*)"`,
-		"clients/python-weida/pyproject.toml":  `(?m)^version = "(.*)"`,
-		"clients/rust/Cargo.toml":              `(?m)^version = "(.*)"`,
-		"clients/typescript-weida/package.json": `"weida-client",\s*"version": "(.*)"`,
+		"clients/c/CMakeLists.txt":                   `project\(weir VERSION (\S+)`,
+		"clients/java/pom.xml":                       `weir-client</artifactId>\s*<version>(.*)</version>`,
+		"clients/java/README.md":                     `weir-client</artifactId>\s*<version>(.*)</version>`,
+		"clients/python/pyproject.toml":              `(?m)^version = "(.*)"`,
+		"clients/python-weida/pyproject.toml":        `(?m)^version = "(.*)"`,
+		"clients/rust/Cargo.toml":                    `(?m)^version = "(.*)"`,
+		"clients/typescript-weida/package.json":      `"weida-client",\s*"version": "(.*)"`,
 		"clients/typescript-weida/package-lock.json": `"weida-client",\s*"version": "(.*)"`,
-		"clients/typescript/package.json":      `"weir-client",\s*"version": "(.*)"`,
-		"clients/typescript/package-lock.json": `"weir-client",\s*"version": "(.*)"`,
+		"clients/typescript/package.json":            `"weir-client",\s*"version": "(.*)"`,
+		"clients/typescript/package-lock.json":       `"weir-client",\s*"version": "(.*)"`,
 	} {
 		found := regexp.MustCompile(pattern).FindAllSubmatch(read(t, name), -1)
 		if len(found) == 0 {

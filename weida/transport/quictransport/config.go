@@ -1,6 +1,6 @@
 // Package quictransport is a part of package weida, which programs use instead.
 //
-// It implements links over QUIC. It is the only weida package that imports quic-go.
+// It implements links over QUIC. Only weida/web imports quic-go too.
 //
 // A link is one QUIC connection with TLS 1.3 and the ALPN token weida/0 (docs/weida-protocol.md,
 // "Connections"). Flow control windows are fixed, so a peer can make this side buffer at most

@@ -19,6 +19,7 @@ type Web struct {
 	Listen, ListenPlain []string
 	Origins             []string
 	CertFile, KeyFile   string
+	WebTransport        bool
 }
 
 func (w *Web) declare(s *setting.Section) {
@@ -31,6 +32,8 @@ func (w *Web) declare(s *setting.Section) {
 	s.Text("cert_file", &w.CertFile, "", "PEM file of the certificate chain for HTTPS, which browsers must trust. "+
 		"It is read again when it changes. Empty: the broker's own certificate.")
 	s.Text("key_file", &w.KeyFile, "", "PEM file of its private key, with mode 0600.")
+	s.Bool("webtransport", &w.WebTransport, "Also serve WebTransport on the UDP ports of listen, which must differ "+
+		"from those of broker.listen.")
 }
 
 func (w *Web) addresses() []string { return slices.Concat(w.Listen, w.ListenPlain) }
@@ -45,6 +48,7 @@ func (w *Web) check(l *setting.Loader) {
 	err := web.Options{Origins: w.Origins}.Check()
 	l.If(err != nil, "web.origins", "%w", err)
 	l.If(len(w.Origins) > 0 && len(w.addresses()) == 0, "web.origins", "needs web.listen or web.listen_plain")
+	l.If(w.WebTransport && len(w.Listen) == 0, "web.webtransport", "needs web.listen")
 	l.If(w.CertFile == "" && w.KeyFile != "", "web.key_file", "needs web.cert_file")
 	switch {
 	case w.CertFile == "":
@@ -66,6 +70,7 @@ func (w *Web) bind(l *weida.Listener, conf weida.ServerTLS, key weida.Fingerprin
 	}
 	for i, addr := range w.addresses() {
 		o.Plain = i >= len(w.Listen)
+		o.WebTransport = w.WebTransport && !o.Plain
 		b, err := web.Bind(l, addr, conf, o)
 		if err != nil {
 			return nil, fmt.Errorf("web: %w", err)

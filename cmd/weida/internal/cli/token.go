@@ -18,8 +18,8 @@ func newToken() *cobra.Command {
 	return &cobra.Command{
 		Use:   "token FILE",
 		Short: "Print the fingerprint of a browser's token, creating it on first use",
-		Long: "A browser cannot prove a key, so it presents a token: the secret in FILE. The fingerprint is not secret, " +
-			"and is used like a key's: in --allow, and in a broker's trust.clients, publish and consume.",
+		Long: "A browser cannot prove a key, so it presents a token: the secret in FILE. The fingerprint is not " +
+			"secret, and is used like a key's: in --allow, and in a broker's trust.clients, publish and consume.",
 		Example: "  weida broker run --queue /orders --web-listen :443 --allow \"$(weida token dashboard.token)\"",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -49,7 +49,8 @@ func openToken(name string) (string, error) {
 	}
 	token := strings.TrimSpace(string(text))
 	if len(token) < 20 || len(token) > 512 || strings.ContainsAny(token, "\r\n\x00") {
-		return "", fmt.Errorf("%s is not a token, which is one line of 20 to 512 bytes: name a new file to create one", name)
+		return "", fmt.Errorf("%s is not a token, which is one line of 20 to 512 bytes: name a new file to create one",
+			name)
 	}
 	return token, nil
 }

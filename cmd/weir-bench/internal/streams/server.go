@@ -18,7 +18,7 @@ type Addresses struct {
 	Bare  string `json:"bare"`
 	Weida string `json:"weida"` // with the fingerprint, without a path
 	Unix  string `json:"unix"`  // weida over a Unix socket, without a path
-	Web string `json:"web"` // like Weida, over a WebSocket
+	Web   string `json:"web"`   // like Weida, over a WebSocket
 	// NoReceipts is like Weida, for a server with receipts disabled.
 	NoReceipts string `json:"no_receipts"`
 	// Inproc is the in-process address on Buses. Both are unset for a server in another process.

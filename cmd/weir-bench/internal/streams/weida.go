@@ -36,7 +36,7 @@ type weidaServer struct {
 	address string
 	dir     string // contains the socket
 	socket  string
-	web string
+	web     string
 	buses   *weida.Buses
 	publish *weida.Publisher
 	pulled  atomic.Int64 // messages read completely

@@ -25,6 +25,7 @@ const (
 	framePing
 	framePong
 	frameClose
+	frameReceipt
 )
 
 const (
@@ -81,7 +82,7 @@ func readFrame(r *bufio.Reader) (f frame, err error) {
 	if err != nil {
 		return f, err
 	}
-	if f.typ = frameType(t); f.typ > frameClose {
+	if f.typ = frameType(t); f.typ > frameReceipt {
 		return f, violation(fmt.Sprintf("unknown web frame type %d", t))
 	}
 	if f.a, err = readVarint(r); err != nil {

@@ -68,14 +68,16 @@ type peerStreams struct {
 
 // Link is a transport.Link over a byte stream.
 type Link struct {
-	conn     io.ReadWriteCloser
-	in       *bufio.Reader
-	config   Config
-	info     transport.Info
-	done     chan struct{}
-	wake     chan struct{} // capacity 1; tells the writer that there may be something to send
-	tasks    sync.WaitGroup
-	received atomic.Uint64 // bytes from conn
+	conn      io.ReadWriteCloser
+	in        *bufio.Reader
+	lanes     Lanes                     // nil unless conn has them
+	openLanes map[uint64]io.WriteCloser // by stream; nil for a half that goes on conn. Only the writer uses it
+	config    Config
+	info      transport.Info
+	done      chan struct{}
+	wake      chan struct{} // capacity 1; tells the writer that there may be something to send
+	tasks     sync.WaitGroup
+	received  atomic.Uint64 // bytes from conn
 
 	mu      sync.Mutex
 	err     *transport.CloseError
@@ -111,6 +113,9 @@ func newLink(conn io.ReadWriteCloser, config Config, info transport.Info, token 
 	l := &Link{
 		conn: conn, config: config, info: info, done: make(chan struct{}), wake: make(chan struct{}, 1),
 		streams: make(map[uint64]*stream), control: []queued{{frame: withBytes(frameOpen, config.StreamWindow, token)}},
+	}
+	if lanes, ok := conn.(Lanes); ok {
+		l.lanes, l.openLanes = lanes, make(map[uint64]io.WriteCloser)
 	}
 	l.in = bufio.NewReader(counter{conn, &l.received})
 	l.peer[exchange].allowed, l.peer[oneWay].allowed = config.MaxBidiStreams, config.MaxUniStreams
@@ -196,6 +201,13 @@ func closedByPeer(f frame) *transport.CloseError {
 	}
 }
 
+func violated(err error) *transport.CloseError {
+	return &transport.CloseError{
+		Cause: transport.CauseLocallyClosed, Code: transport.CodeProtocolViolation,
+		Text: transport.CloseText(err.Error()),
+	}
+}
+
 func (l *Link) start() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -203,6 +215,9 @@ func (l *Link) start() {
 	l.notify()
 	l.tasks.Go(l.readLoop)
 	l.tasks.Go(l.writeLoop)
+	if l.lanes != nil {
+		l.tasks.Go(l.acceptLanes)
+	}
 }
 
 // notify wakes the writer.

@@ -157,7 +157,8 @@ func (l *Link) Linger(ctx context.Context) {
 	defer cancel()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for own := &l.own[oneWay]; l.info.Dialled && l.err == nil && ctx.Err() == nil && own.limit-own.initial < own.ended; {
+	own := &l.own[oneWay]
+	for l.info.Dialled && l.err == nil && ctx.Err() == nil && own.limit-own.initial < own.ended {
 		l.pulse.pingDue = true
 		l.notify()
 		poll, cancel := context.WithTimeout(ctx, lingerPoll)

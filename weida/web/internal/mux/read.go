@@ -24,7 +24,9 @@ func (l *Link) readLoop() {
 	}
 	closed, ok := errors.AsType[*transport.CloseError](err)
 	if !ok {
-		closed = &transport.CloseError{Cause: transport.CauseReset, Remote: true, Text: "the connection was cut", Err: err}
+		closed = &transport.CloseError{
+			Cause: transport.CauseReset, Remote: true, Text: "the connection was cut", Err: err,
+		}
 	}
 	l.mu.Lock()
 	l.endLocked(closed)
@@ -70,7 +72,7 @@ func (l *Link) handleLocked(f frame) error {
 // handleStreamLocked handles a frame that names a stream.
 func (l *Link) handleStreamLocked(f frame) error {
 	own, kind, number := f.a&1 == l.side(), f.a>>1&1, f.a>>2
-	fromReader := f.typ == frameStop || f.typ == frameWindow
+	fromReader := !f.typ.ofHalf()
 	peer := &l.peer[kind]
 	switch {
 	case kind == oneWay && own != fromReader:
@@ -94,6 +96,10 @@ func (l *Link) handleStreamLocked(f frame) error {
 		s.in.resetLocked(f.b)
 	case f.typ == frameStop:
 		s.out.failLocked(&transport.StopError{Code: f.b}, f.b)
+	case f.typ == frameReceipt:
+		if s.out.state == sendConfirming {
+			s.out.endLocked(nil)
+		}
 	case f.typ == frameWindow:
 		s.out.limit = max(s.out.limit, f.b)
 		s.out.scheduleLocked()

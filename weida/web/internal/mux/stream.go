@@ -85,7 +85,7 @@ type sendState uint8
 const (
 	sendOpen       sendState = iota // until CloseWrite
 	sendFinishing                   // until the writer takes the LAST frame
-	sendConfirming                  // until the next PONG; only with a receipt
+	sendConfirming                  // until the next PONG or the RECEIPT; only with a receipt
 	sendOver
 )
 
@@ -164,10 +164,13 @@ func (h *sendHalf) failLocked(err error, code uint64) {
 	if h.err != nil {
 		return
 	}
-	if h.err = err; h.state != sendOver {
-		h.s.link.queueLocked(queued{frame: frame{typ: frameReset, a: h.s.id, b: code}})
-		h.endLocked(err)
+	h.err = err
+	// LAST closes the half's lane, and a RESET on another way could overtake it.
+	last := h.state == sendConfirming || h.state == sendFinishing && h.unsent() == 0
+	if l := h.s.link; h.state != sendOver && (!last || l.lanes == nil) {
+		l.queueLocked(queued{frame: frame{typ: frameReset, a: h.s.id, b: code}})
 	}
+	h.endLocked(err)
 }
 
 // endLocked enters sendOver and settles the receipt.
@@ -327,7 +330,9 @@ func (h *receiveHalf) addLocked(chunk []byte, last bool) error {
 	case h.arrived > h.granted || l.arrived > l.granted:
 		return violation("data beyond the window")
 	}
-	h.ended = last
+	if h.ended = last; last && l.lanes != nil {
+		l.queueLocked(queued{frame: frame{typ: frameReceipt, a: h.s.id}})
+	}
 	switch n := len(h.chunks); {
 	case h.err != nil:
 		h.discardLocked()

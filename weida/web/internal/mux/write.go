@@ -45,7 +45,7 @@ func (l *Link) writeLoop() {
 		}
 		var err error
 		if len(*buf) > 0 {
-			_, err = l.conn.Write(*buf)
+			err = l.write(*buf)
 		}
 		buffers.Put(buf)
 		if err != nil { // the reader ends the link, since it may yet find the peer's reason
@@ -168,6 +168,8 @@ func (l *Link) finishedLocked(s *stream) {
 	case h.state != sendFinishing:
 	case h.receipt == nil:
 		h.endLocked(nil)
+	case l.lanes != nil: // a PING could overtake the frame, so the peer sends RECEIPT
+		h.state = sendConfirming
 	default:
 		h.state, h.ping, l.pulse.pingDue = sendConfirming, l.pulse.pinged+1, true
 		l.pulse.unconfirmed = append(l.pulse.unconfirmed, s)
