@@ -171,8 +171,9 @@ go_module() {
 	go run .
 }
 
-declare -A tools=([python]=python3 [python_weida]=python3 [typescript]="node npm" [java]="java mvn" [rust]=cargo [go_module]=go)
-[ $# -gt 0 ] || set -- python python_weida typescript java rust go_module
+declare -A tools=([python]=python3 [python_weida]=python3 [typescript]="node npm"
+	[typescript_weida]="node npm" [java]="java mvn" [rust]=cargo [go_module]=go)
+[ $# -gt 0 ] || set -- python python_weida typescript typescript_weida java rust go_module
 for language in "$@"; do
 	try "$language" ${tools[$language]}
 done

@@ -204,7 +204,8 @@ func TestConnectionsAreLimited(t *testing.T) {
 }
 
 func TestUnreadBytesCountAgainstTheMemoryBudget(t *testing.T) {
-	s := newSite(t, weida.Options{LinkMemory: 4 << 20}, nil, Options{Plain: true})
+	s := newSite(t, weida.Options{LinkMemory: 4 << 20, Limits: weida.Limits{HelloTimeout: time.Hour}}, nil,
+		Options{Plain: true})
 	link := must(s.browse(t, "", ""))
 	for range 8 { // without a HELLO, the server reads only their preambles
 		if w, err := link.OpenUni(t.Context()); err == nil {

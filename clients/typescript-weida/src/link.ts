@@ -186,10 +186,11 @@ export class Link {
     this.#retire(s);
   }
 
-  /** Waits up to a second for the server to read this side's one-way streams, which a close would discard. */
+  /** Waits up to 5 s for the server to read this side's one-way streams, which a close would discard. */
   async linger(): Promise<void> {
     const own = this.#own[1];
-    for (let i = 0; i < 100 && !this.error && own.limit - own.initial < own.opened + own.waiting.size; i++) {
+    const until = Date.now() + 5000;
+    while (Date.now() < until && !this.error && own.limit - own.initial < own.opened + own.waiting.size) {
       this.#queue(PING, 0, ++this.#pinged); // the answer brings the server's count
       await new Promise((resolve) => setTimeout(resolve, 10));
     }

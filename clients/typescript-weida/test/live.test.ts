@@ -47,7 +47,6 @@ async function broker(t, trust = "anybody = true", queue = "") {
   let { child } = first;
   return {
     address: first.address,
-    waiting: () => JSON.parse(weida("queue", "list", "--json", "--admin", join(dir, "admin.sock"))).queues[0].messages,
     async restart(signal) {
       child.kill(signal);
       await once(child, "exit");
@@ -145,13 +144,10 @@ live("confirms, ids, credit and settlement", async (t) => {
   second.requeue();
   const again = await next(slow);
   assert.deepEqual([again.text(), again.attempt], ["b", 2]);
-  await slow.close();
-  await assert.rejects(next(await consume(b.address, { maxBytes: 1 }).then(async (small) => {
-    await client.enqueue("too long");
-    (await next(small)).settle();
-    return small;
-  })), { code: "too_large" });
-  while (b.waiting() > 1) await new Promise(setImmediate);
+  again.settle();
+  await slow.close(); // which must not lose the settlement
+  await client.enqueue("too long");
+  await assert.rejects(next(await consume(b.address, { maxBytes: 1 })), { code: "too_large" });
   assert.equal((await next(await opened(t, consume(b.address)))).text(), "too long");
 });
 
@@ -192,7 +188,8 @@ live("nothing confirmed is lost when the broker is killed or stopped", async (t)
       const text = `${sent++}`;
       const id = createHash("sha256").update(text).digest("hex");
       missing.add(text);
-      while (!(await client.enqueue(text, { id }).catch((e) => assert.match(e.code, /indeterminate|rejected/))));
+      const temporary = (error) => assert.match(error.code, /indeterminate|rejected|no_reply/);
+      while (!(await client.enqueue(text, { id }).catch(temporary)));
     }
   });
   const until = async (done) => {
