@@ -6,8 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -48,13 +46,8 @@ func TestHostileQUICClients(t *testing.T) {
 	for i := range 10 {
 		run(t, strings.NewReader("x"), "request", urls[0], "--framing", "raw").want(t, 0, "", "")
 		run(t, nil, "sub", urls[1], "--queue", "--count", "1").want(t, 0, "x\n", "")
-		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.PID()))
-		if err != nil {
-			t.Skip("/proc is missing: cannot measure the broker's memory")
-		}
-		peak := regexp.MustCompile(`VmHWM:\s+(\d+) kB`).FindSubmatch(status)
-		if kib, err := strconv.Atoi(string(peak[1])); err != nil || kib > 256<<10 {
-			t.Fatalf("round %d: the broker used %d KiB, %v, want 256 MiB at most", i, kib, err)
+		if peak := peakMiB(t, p.PID()); peak > 256 {
+			t.Fatalf("round %d: the broker used %d MiB, want 256 at most", i, peak)
 		}
 	}
 }

@@ -207,9 +207,11 @@ var edges = map[string][]string{
 	"weida/interop": {}, // tests only
 	"weida/broker":  {"weida", "weida/wire", "internal/event"},
 
-	"weida/broker/journal": {"weida/broker"},
+	"weida/internal/backlog": {"weida/broker"},
+	"weida/broker/journal":   {"weida/broker", "weida/internal/backlog"},
 	"weida/broker/wabstore": {
-		"internal/durabledir", "weida/broker", "weida/broker/journal", "weida/wire", "wab", "wab/record",
+		"internal/durabledir", "weida/broker", "weida/internal/backlog", "weida/wire", "wab", "wab/record",
+		"wab/segfile", "wab/vfs",
 	},
 
 	"drain": {
@@ -230,7 +232,7 @@ var edges = map[string][]string{
 	"weida/cluster": {
 		"weida/cluster/compaction",
 		"golang.org/x/sync/errgroup", "weida/connector", "weida/cluster/engine", "internal/event", "weida",
-		"weida/broker", "weida/broker/journal", "weida/wire",
+		"weida/broker", "weida/internal/backlog", "weida/wire",
 		"github.com/nats-io/nats.go", "github.com/nats-io/nats.go/jetstream",
 	},
 

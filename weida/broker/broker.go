@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -157,7 +158,7 @@ type QueueStats struct {
 	Totals
 	// Admitting is the number of admissions in progress; see Options.MaxAdmitting.
 	Admitting int
-	// StoreError is the error of the last append to the store, or nil.
+	// StoreError is the error of the last append to the store or of the last read from it, or nil.
 	StoreError error
 }
 
@@ -191,19 +192,19 @@ func (b *Broker) Stats(path string) (QueueStats, bool) {
 	defer s.mu.Unlock()
 	st := s.q.Stats()
 	st.Bytes += s.reading
-	return QueueStats{Stats: st, Totals: s.totals, Admitting: len(s.admitting), StoreError: s.storeErr}, true
+	err := cmp.Or(s.storeErr, s.readErr)
+	return QueueStats{Stats: st, Totals: s.totals, Admitting: len(s.admitting), StoreError: err}, true
 }
 
 // Peek calls Queue.Peek on the queue at path, and reports whether it exists. The caller must not
-// modify the messages.
+// modify the messages. From a PagedStore it returns fewer than limit once it has read 64 MiB, or if a read
+// fails.
 func (b *Broker) Peek(path string, after Seq, limit int) ([]Peeked, bool) {
 	s := b.byPath[path]
 	if s == nil {
 		return nil, false
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.q.Peek(after, limit), true
+	return s.peek(after, limit), true
 }
 
 // Newest is like Peek but returns the newest limit messages.
@@ -213,8 +214,9 @@ func (b *Broker) Newest(path string, limit int) ([]Peeked, bool) {
 		return nil, false
 	}
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.q.Peek(s.q.Newest(limit), limit), true
+	after := s.newestLocked(limit)
+	s.mu.Unlock()
+	return s.peek(after, limit), true
 }
 
 // Arrived waits until the queue at path holds a stored message with a seq greater than after. It
@@ -226,7 +228,7 @@ func (b *Broker) Arrived(ctx context.Context, path string, after Seq) bool {
 	}
 	for {
 		s.mu.Lock()
-		exists, changed := s.q.Newest(0) > after, s.arrived.Next()
+		exists, changed := s.newestLocked(0) > after, s.arrived.Next()
 		s.mu.Unlock()
 		if exists {
 			return true

@@ -16,6 +16,7 @@ const retryInterval = time.Second
 // the back of the line.
 func (s *queueServer) sendDeadLetters(ctx context.Context) {
 	tooLarge, refused := 0, false // since the last success
+	var bodies bodyReader
 	for {
 		s.mu.Lock()
 		var d Delivery
@@ -25,6 +26,7 @@ func (s *queueServer) sendDeadLetters(ctx context.Context) {
 		}
 		s.mu.Unlock()
 		if backlog == 0 {
+			bodies = nil
 			select {
 			case <-s.deadWake:
 				continue
@@ -32,11 +34,21 @@ func (s *queueServer) sendDeadLetters(ctx context.Context) {
 				return
 			}
 		}
-		err := s.takeDeadLetter(ctx, d.Message)
+		m, err := bodies.whole(ctx, s, d)
+		if errors.Is(err, errNotStored) {
+			s.update(func(*Queue) {
+				s.dead = s.dead[1:]
+				s.discardLocked(d)
+			})
+			continue
+		}
+		if err == nil {
+			err = s.takeDeadLetter(ctx, m)
+		}
 		if err == nil {
 			s.log.Warn("message dead-lettered", "to", s.deadLetterPath, "seq", uint64(d.Seq), "attempts", d.Attempt)
 			s.update(func(q *Queue) {
-				s.dead = s.dead[1:]
+				s.dead[0], s.dead = Delivery{}, s.dead[1:]
 				s.totals.DeadLettered++
 				q.Settle(d.Seq)
 				s.relayLocked(d.Seq, false, 0)

@@ -150,7 +150,7 @@ func (c *consumer) unwatchLocked(filter string) {
 // have seen yet. It runs before the end of a subscription requeues the rest.
 func (s *queueServer) settleReportedLocked(c *consumer, match func(Key) bool) {
 	for cursors, d := range c.watched {
-		if n, ok := cursors.Offset(weida.LevelProcessed); ok && n >= uint64(len(d.Message.Body)) && match(d.Key) {
+		if n, ok := cursors.Offset(weida.LevelProcessed); ok && n >= uint64(d.Message.size()) && match(d.Key) {
 			s.settleLocked(d.Delivery)
 		}
 	}
@@ -160,7 +160,7 @@ func (s *queueServer) settleReportedLocked(c *consumer, match func(Key) bool) {
 func (s *queueServer) settleLocked(d Delivery) {
 	if s.q.Settle(d.Seq) {
 		s.totals.Settled++
-		s.relayLocked(d.Seq, true, uint64(len(d.Message.Body)))
+		s.relayLocked(d.Seq, true, uint64(d.Message.size()))
 	}
 }
 
@@ -193,6 +193,7 @@ func (s *queueServer) enqueueLocked(d Delivery) {
 func (s *queueServer) writeLoop(ctx context.Context, c *consumer) {
 	// Remaining deliveries are requeued when their subscriptions end. They must not be sent: if
 	// another broker owns the queue by now, their attempts were not stored.
+	var bodies bodyReader
 	for ctx.Err() == nil {
 		s.mu.Lock()
 		var d Delivery
@@ -204,9 +205,10 @@ func (s *queueServer) writeLoop(ctx context.Context, c *consumer) {
 		}
 		s.mu.Unlock()
 		if ok {
-			s.deliver(ctx, c, d)
+			s.deliver(ctx, c, d, &bodies)
 			continue
 		}
+		bodies = nil
 		select {
 		case <-c.wake:
 		case <-ctx.Done():
@@ -216,15 +218,24 @@ func (s *queueServer) writeLoop(ctx context.Context, c *consumer) {
 }
 
 // deliver writes one delivery and starts watching for its report.
-func (s *queueServer) deliver(ctx context.Context, c *consumer, d Delivery) {
-	t, err := openTransfer(ctx, c.link, d)
+func (s *queueServer) deliver(ctx context.Context, c *consumer, d Delivery, bodies *bodyReader) {
+	m, err := bodies.whole(ctx, s, d)
+	if errors.Is(err, errNotStored) {
+		s.update(func(q *Queue) { s.discardLocked(d) })
+		return
+	}
+	var t *weida.OutgoingTransfer
+	if err == nil {
+		t, err = openTransfer(ctx, c.link, m, d.Attempt)
+	}
 	var receipt *weida.Receipt
+	d.Message = d.Message.withoutBody() // the report may take long
 	watched := &sent{Delivery: d}
 	if err == nil {
 		s.mu.Lock()
 		c.watched[t.Cursors()] = watched // register before the consumer can report
 		s.mu.Unlock()
-		receipt, err = writeBody(t, d)
+		receipt, err = writeBody(t, m.Body)
 	}
 	if err != nil {
 		s.log.Debug("a delivery could not be written", "peer", c.link.Peer().String(), "error", err)
@@ -236,13 +247,14 @@ func (s *queueServer) deliver(ctx context.Context, c *consumer, d Delivery) {
 		})
 		return
 	}
-	s.mu.Lock()
-	s.totals.Delivered++
-	watched.receipt = receipt
-	if _, subscribed := s.q.Delivered(d.Key); !subscribed && s.byID[c.id] != nil {
-		c.unwatchLocked(d.Key.Filter) // the subscription ended during the write
-	}
-	s.mu.Unlock()
+	s.update(func(q *Queue) {
+		s.totals.Delivered++
+		watched.receipt = receipt
+		if _, subscribed := q.Delivered(d.Key); !subscribed && s.byID[c.id] != nil {
+			c.unwatchLocked(d.Key.Filter) // the subscription ended during the write
+		}
+		q.written(d)
+	})
 	s.work.Go(func() { s.watch(ctx, c, d, t.Cursors()) })
 }
 
@@ -259,11 +271,12 @@ func (s *queueServer) writeFailedLocked(q *Queue, d Delivery, err error) {
 }
 
 // openTransfer opens a transfer to a consumer and requests a Processed report.
-func openTransfer(ctx context.Context, link *weida.Consumer, d Delivery) (*weida.OutgoingTransfer, error) {
-	m := d.Message
+func openTransfer(ctx context.Context, link *weida.Consumer, m *Message, attempt uint64) (
+	*weida.OutgoingTransfer, error,
+) {
 	meta := weida.Meta{
 		ContentType: m.ContentType, ContentLen: uint64(len(m.Body)), Topic: m.Topic,
-		Report: weida.ReportOrder{Levels: []weida.Level{weida.LevelProcessed}}, DeliveryAttempt: d.Attempt,
+		Report: weida.ReportOrder{Levels: []weida.Level{weida.LevelProcessed}}, DeliveryAttempt: attempt,
 	}
 	if trace, err := weida.ParseTraceparent(m.TraceParent); err == nil {
 		trace.State = m.TraceState
@@ -276,9 +289,9 @@ func openTransfer(ctx context.Context, link *weida.Consumer, d Delivery) (*weida
 }
 
 // writeBody writes the message body and finishes the transfer.
-func writeBody(t *weida.OutgoingTransfer, d Delivery) (*weida.Receipt, error) {
+func writeBody(t *weida.OutgoingTransfer, body []byte) (*weida.Receipt, error) {
 	defer t.Cancel()
-	_, err := t.Write(d.Message.Body)
+	_, err := t.Write(body)
 	if err == nil {
 		var receipt *weida.Receipt
 		if receipt, err = t.Finish(); err == nil {
@@ -294,7 +307,7 @@ func writeBody(t *weida.OutgoingTransfer, d Delivery) (*weida.Receipt, error) {
 // ends the report first, the message is requeued, even if it was partly processed.
 func (s *queueServer) watch(ctx context.Context, c *consumer, d Delivery, cursors *weida.Cursors) {
 	defer func() { _ = cursors.Close() }() // it always returns nil
-	err := cursors.Wait(ctx, weida.LevelProcessed, uint64(len(d.Message.Body)))
+	err := cursors.Wait(ctx, weida.LevelProcessed, uint64(d.Message.size()))
 	if err != nil && (ctx.Err() != nil || c.gone()) {
 		return // releaseLocked or EndRetire requeues it
 	}

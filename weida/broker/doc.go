@@ -3,9 +3,9 @@
 //
 // A Broker accepts one-way transfers and exchanges at the path of each queue, and delivers the
 // messages to subscribers that have granted credit (docs/weida-protocol.md, "Queues"). Each queue
-// has a byte limit, which includes bodies that are still being read. All other memory is bounded by
-// that limit or by the limits of the links. Queues do not delay each other, and a stalled consumer
-// does not delay other consumers.
+// has a byte limit, which includes bodies that are still being read. With a PagedStore the messages
+// stay in the store, and memory holds those about to be delivered. Queues do not delay each other, and a
+// stalled consumer does not delay other consumers.
 //
 // A Queue does no I/O, has no clock and starts no goroutines. The caller feeds it events (Admit,
 // Subscribe, Grant, Settle, Requeue, …). Step returns the changes to store, and Done returns the

@@ -32,8 +32,13 @@ type fixture struct {
 
 func newFixture(t *testing.T, o broker.Options) *fixture {
 	t.Helper()
+	return newFixtureWith(t, weida.Options{}, o)
+}
+
+func newFixtureWith(t *testing.T, links weida.Options, o broker.Options) *fixture {
+	t.Helper()
 	w := &fixture{t: t, net: simnet.New(1, simnet.Conditions{}), serveErr: make(chan error, 1)}
-	w.rt = w.runtime(weida.Options{})
+	w.rt = w.runtime(links)
 	id, err := weida.GenerateIdentity()
 	must(t, err)
 	l := w.rt.Listener()

@@ -13,7 +13,7 @@ const (
 	fullQueueWarnAfter = 10 * time.Second
 	// slowBodyTimeout is how long a one-way message with an incomplete body blocks later messages.
 	slowBodyTimeout = time.Second
-	// memoryInterval is how often a blocked one-way message asks for the links' memory.
+	// memoryInterval is how often a blocked one-way message asks for memory.
 	memoryInterval = 20 * time.Millisecond
 )
 
@@ -70,8 +70,12 @@ func (s *queueServer) waitForSpace(in *weida.IncomingTransfer, n int) (int, erro
 	for {
 		s.mu.Lock()
 		changed, capacity := s.spaceFreed.Next(), s.q.config.Bytes
+		behind := s.q.storeIsBehind()
 		s.mu.Unlock()
-		reserved, err := s.reserve(in, n, n)
+		reserved, err := 0, errNoMemory
+		if !behind {
+			reserved, err = s.reserve(in, n, n)
+		}
 		if most := in.MaxHold(); err == nil || n > capacity || most > 0 && n > most || errors.Is(err, ErrRetired) {
 			return reserved, err
 		}

@@ -21,6 +21,7 @@ const (
 
 	defaultBytes        = 8 << 20
 	defaultMaxUnsettled = 256
+	defaultCacheBytes   = 8 << 20
 )
 
 var (
@@ -48,11 +49,18 @@ type Config struct {
 	// Window is the number of ids remembered for deduplication; default 65536. A negative value
 	// disables deduplication.
 	Window int
+	// CacheBytes applies to a Broker with a PagedStore, and is 8 MiB by default. The queue keeps in memory
+	// about this much of the messages that wait for a subscription, as much of those that are unsettled,
+	// and half as much for each subscription that is slow to receive.
+	CacheBytes int
 }
 
 func (c Config) withDefaults() (Config, error) {
-	if c.Bytes < 0 {
-		return c, fmt.Errorf("%w: Bytes must not be negative", ErrConfig)
+	if c.Bytes < 0 || c.CacheBytes < 0 {
+		return c, fmt.Errorf("%w: Bytes and CacheBytes must not be negative", ErrConfig)
+	}
+	if c.CacheBytes == 0 {
+		c.CacheBytes = defaultCacheBytes
 	}
 	if c.Bytes == 0 {
 		c.Bytes = defaultBytes
@@ -76,7 +84,7 @@ const (
 	assigned              // has a subscription; the attempt is being stored
 	out                   // delivered but not settled
 	dead                  // waiting to move to the dead-letter queue
-	gone                  // settled or refused; stays in Queue.all until that is compacted
+	gone                  // settled, refused or paged out; stays in Queue.all until that is compacted
 )
 
 type entry struct {
@@ -87,6 +95,7 @@ type entry struct {
 	state    state         // changed only by setState
 	sub      *subscription // set while assigned or out; nil if the subscription has ended
 	slot     int           // index in sub.unsettled
+	unsent   int           // its part of sub.unsent
 }
 
 // counted returns the attempts that count towards MaxAttempts. The store keeps this number.
@@ -94,12 +103,14 @@ func (e *entry) counted() uint64 { return e.attempts - e.excused }
 
 // Queue is the state machine of one queue. It is not safe for concurrent use.
 type Queue struct {
-	config   Config
-	next     Seq
-	all      []*entry // sorted by seq
-	bySeq    map[Seq]*entry
-	count    [gone + 1]int // number of entries in each state
-	bytes    int           // total charge
+	config Config
+	next   Seq
+	all    []*entry // sorted by seq
+	bySeq  map[Seq]*entry
+	count  [gone + 1]int // number of entries in each state
+	bodies [gone + 1]int // bytes of their bodies that are in memory
+	bytes  int           // total charge
+	paging
 	ids      window
 	subs     []*subscription // sorted by key
 	last     Key             // subscription that got the latest delivery
@@ -145,27 +156,43 @@ func loadQueue(c Config, st State, excused uint64) (*Queue, error) {
 func (q *Queue) setState(e *entry, to state) {
 	q.count[e.state]--
 	q.count[to]++
+	q.bodies[e.state] -= len(e.message.Body)
+	q.bodies[to] += len(e.message.Body)
 	e.state = to
 }
 
 func (q *Queue) insert(e *entry) {
 	q.all = append(q.all, e)
-	q.count[e.state]++
-	q.bySeq[e.seq] = e
+	q.track(e)
 	q.bytes += e.message.charge()
 	q.ids.add(e.message.KnownID(), e.seq)
 }
 
+func (q *Queue) track(e *entry) {
+	q.count[e.state]++
+	q.bodies[e.state] += len(e.message.Body)
+	q.bySeq[e.seq] = e
+}
+
 // remove deletes a message. Its id stays in the deduplication window.
 func (q *Queue) remove(e *entry) {
-	q.setState(e, gone)
 	q.bytes -= e.message.charge()
+	q.forget(e)
+}
+
+// forget drops a message from memory.
+func (q *Queue) forget(e *entry) {
+	q.setState(e, gone)
 	delete(q.bySeq, e.seq)
 	e.message = nil
 	if q.count[gone]*2 > len(q.all) {
-		q.all = slices.DeleteFunc(q.all, func(e *entry) bool { return e.state == gone })
-		q.count[gone] = 0
+		q.dropGone()
 	}
+}
+
+func (q *Queue) dropGone() {
+	q.all = slices.DeleteFunc(q.all, func(e *entry) bool { return e.state == gone })
+	q.count[gone], q.bodies[gone] = 0, 0
 }
 
 // Free returns the free capacity in bytes, or -1 if the queue is retired. It is also negative if
@@ -208,7 +235,7 @@ func (q *Queue) AdmitDead(m *Message) (seq Seq, duplicate bool, err error) {
 		return 0, false, ErrRetired
 	}
 	if first, known := q.findOriginal(m); known {
-		if e := q.bySeq[first]; e != nil && e.state != dead {
+		if e := q.bySeq[first]; e != nil && e.state != dead || e == nil && q.isCold(first) {
 			return q.seqIfPending(first), true, nil
 		}
 	}
@@ -259,8 +286,12 @@ func (q *Queue) Settle(seq Seq) bool {
 		e.sub.delivered-- // it will never be written
 	}
 	e.unassign()
+	op := Op{Kind: OpSettle, Seq: seq}
+	if q.backlog != nil {
+		op.Charge = e.message.charge()
+	}
 	q.remove(e)
-	q.ops = append(q.ops, Op{Kind: OpSettle, Seq: seq})
+	q.ops = append(q.ops, op)
 	q.scan()
 	return true
 }
@@ -333,6 +364,7 @@ func (q *Queue) Failed(seq Seq, attempt uint64) {
 func (q *Queue) putBack(e *entry) {
 	if q.config.MaxAttempts > 0 && e.counted() >= q.config.MaxAttempts {
 		q.setState(e, dead)
+		q.limitUnsettled(e)
 		q.effects.Dead = append(q.effects.Dead, Delivery{Seq: e.seq, Attempt: e.attempts, Message: e.message})
 		return
 	}
@@ -350,7 +382,8 @@ func (e *entry) unassign() {
 		s.unsettled[e.slot].slot = e.slot
 		s.unsettled[end] = nil
 		s.unsettled = s.unsettled[:end]
-		e.sub = nil
+		s.unsent -= e.unsent
+		e.sub, e.unsent = nil, 0
 	}
 }
 
@@ -406,7 +439,7 @@ type Stats struct {
 // Stats returns the state of the queue.
 func (q *Queue) Stats() Stats {
 	return Stats{
-		Messages: len(q.bySeq), Unsettled: q.count[assigned] + q.count[out], Dead: q.count[dead],
+		Messages: len(q.bySeq) + q.cold, Unsettled: q.count[assigned] + q.count[out], Dead: q.count[dead],
 		Bytes: q.bytes, Consumers: len(q.subs),
 	}
 }

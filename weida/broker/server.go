@@ -51,11 +51,14 @@ type queueServer struct {
 	idle           chan struct{} // created by retire; closed when nothing is outstanding
 	totals         Totals
 	storeErr       error
+	readErr        error // of the last read from the backlog
+	lostLogged     uint64
 	// Rate limits for the log. failureLogged means that a store failure has been logged and its
 	// recovery has not.
 	lastStoreLog  time.Time
 	lastDeniedLog time.Time
 	lastOneWayLog time.Time
+	lastReadLog   time.Time
 	failureLogged bool
 }
 
@@ -66,12 +69,7 @@ func newQueueServer(qo QueueOptions, o Options) (*queueServer, error) {
 	if qo.Store == nil {
 		qo.Store = new(Memory)
 	}
-	state, err := qo.Store.Load()
-	if err != nil {
-		return nil, err
-	}
-	// An attempt is stored before it is made, so a message's last one may never have begun.
-	q, err := loadQueue(qo.Config, state, 1)
+	q, err := openQueue(qo.Config, qo.Store)
 	if err != nil {
 		return nil, err
 	}
@@ -86,6 +84,21 @@ func newQueueServer(qo QueueOptions, o Options) (*queueServer, error) {
 		q:        q, waiting: map[Seq][]*admission{}, relays: map[Seq]*weida.Reporter{},
 		consumers: map[*weida.Consumer]*consumer{}, byID: map[ConsumerID]*consumer{},
 	}, nil
+}
+
+func openQueue(c Config, store Store) (*Queue, error) {
+	if paged, ok := store.(PagedStore); ok {
+		backlog, err := paged.Resume()
+		if err != nil {
+			return nil, err
+		}
+		return resumeQueue(c, backlog)
+	}
+	state, err := store.Load()
+	if err != nil {
+		return nil, err
+	}
+	return loadQueue(c, state, excusedOnLoad)
 }
 
 func orAllowAll(allowed func(weida.PeerIdentity) bool) func(weida.PeerIdentity) bool {
@@ -201,13 +214,18 @@ func (s *queueServer) step() bool {
 		errs = s.store.Append(ops)
 	}
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	if len(ops) > 0 {
 		s.recordStoreErrorLocked(errs)
 	}
 	s.applyLocked(s.q.Done(errs))
+	after, wanted := s.q.wanted()
+	s.logLossLocked()
 	s.signalSpaceLocked()
 	s.checkIdleLocked()
+	s.mu.Unlock()
+	if wanted {
+		s.pageIn(after)
+	}
 	return true
 }
 
@@ -288,7 +306,7 @@ func (s *queueServer) retire(ctx context.Context) Retirement {
 // checkIdleLocked wakes retire once there are no unsettled deliveries, pending steps or pending
 // replies.
 func (s *queueServer) checkIdleLocked() {
-	if s.idle == nil || s.q.Work() || s.q.Stats().Unsettled > 0 || s.pendingReplies > 0 {
+	if s.idle == nil || s.q.Work() || s.q.reading || s.q.Stats().Unsettled > 0 || s.pendingReplies > 0 {
 		return
 	}
 	select {

@@ -30,7 +30,7 @@ type Effects struct {
 // Work reports whether Step and Done should be called.
 func (q *Queue) Work() bool {
 	e := &q.effects
-	return len(q.inFlight) == 0 && (q.more || len(q.ops) > 0 ||
+	return len(q.inFlight) == 0 && (q.more || q.hungry || len(q.ops) > 0 ||
 		len(e.Confirmed)+len(e.Refused)+len(e.Deliver)+len(e.Dead) > 0)
 }
 
@@ -74,6 +74,7 @@ func (q *Queue) Done(errs []error) Effects {
 			}
 		}
 	}
+	q.recount()
 	if admitted {
 		q.scan()
 	} else if q.more {
@@ -94,6 +95,9 @@ func (q *Queue) admitted(seq Seq, err error) {
 	}
 	q.effects.Confirmed = append(q.effects.Confirmed, seq)
 	q.setState(e, ready)
+	if q.backlog != nil && !q.worthKeeping(e) {
+		q.pageOut(e)
+	}
 }
 
 // attempted releases a delivery once its attempt has been through the store. Nothing is delivered
@@ -114,4 +118,5 @@ func (q *Queue) attempted(op Op) {
 		Key: e.sub.key, Seq: e.seq, Attempt: e.attempts,
 		Message: e.message,
 	})
+	q.limitUnsettled(e)
 }

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"errors"
+	"iter"
 	"slices"
 
 	"github.com/weir-agent/weir/weida/wire"
@@ -26,6 +27,18 @@ type Message struct {
 	TraceParent string
 	TraceState  string
 	Body        []byte
+
+	omitted int // the length of the body, if that is only in the store
+}
+
+// size returns the length of the body.
+func (m *Message) size() int { return len(m.Body) + m.omitted }
+
+// withoutBody returns a copy of m that stands for it while its body is only in the store.
+func (m *Message) withoutBody() *Message {
+	c := *m
+	c.Body, c.omitted = nil, m.size()
+	return &c
 }
 
 // KnownID returns the message's deduplication key, or zero if it has none.
@@ -38,7 +51,7 @@ func (m *Message) KnownID() ID {
 
 // charge returns the number of bytes that m counts against its queue's limit.
 func (m *Message) charge() int {
-	return MessageCharge + len(m.Topic) + len(m.ContentType) + len(m.TraceParent) + len(m.TraceState) + len(m.Body)
+	return MessageCharge + len(m.Topic) + len(m.ContentType) + len(m.TraceParent) + len(m.TraceState) + m.size()
 }
 
 // OpKind is the kind of an Op.
@@ -61,6 +74,7 @@ type Op struct {
 	Seq     Seq
 	Message *Message // for OpAdmit
 	Attempt uint64   // for OpAttempt
+	Charge  int      // for OpSettle: what the message counted against Config.Bytes, or 0
 }
 
 // Stored is a message loaded from a store.
@@ -94,6 +108,40 @@ type Store interface {
 	Level() wire.Level
 	// Close closes the store. Appended changes survive reopening to the extent that Level promises.
 	Close() error
+}
+
+// PagedStore is a Store that can read messages back. A Broker keeps only a few of them in memory; see
+// Config.CacheBytes.
+type PagedStore interface {
+	Store
+	// Resume is called instead of Load, and leaves the messages in the store.
+	Resume() (Backlog, error)
+}
+
+// Backlog gives access to the unsettled messages of a PagedStore. It reflects each Append before that
+// returns. Its methods may be called concurrently with each other and with the store's. Only Read and
+// IDs may wait for I/O.
+type Backlog interface {
+	// Read returns the first few messages with a seq greater than after, in order, or none if there are
+	// none. A failed call can be retried.
+	Read(after Seq) ([]Stored, error)
+	// Has reports whether there is a message with that seq.
+	Has(Seq) bool
+	// Newest returns the seq of the message before the newest n, or 0 if there is none.
+	Newest(n int) Seq
+	// IDs yields the deduplication window, oldest first. It includes the ids of unsettled messages.
+	IDs() iter.Seq2[Seq, ID]
+	// Summary returns the totals.
+	Summary() Summary
+}
+
+// Summary describes a Backlog.
+type Summary struct {
+	Messages int
+	Bytes    int // their total charge
+	Next     Seq // greater than every Seq ever stored
+	// Lost counts the messages that the store has dropped since Resume, because they were damaged.
+	Lost uint64
 }
 
 // ErrStoreClosed is returned by Append after Close.

@@ -28,6 +28,9 @@ type subscription struct {
 	failed    bool     // a write has failed since the last scan
 	silent    bool     // the consumer is not responding
 	scannedTo Seq      // no ready message up to here matches the filter
+	readTo    Seq      // no cold message up to here matches the filter; at least scannedTo
+	starved   bool     // the last scan stopped at readTo
+	unsent    int      // bytes of bodies that are assigned and not yet written
 }
 
 type grant struct {
@@ -53,6 +56,9 @@ func (q *Queue) Subscribe(key Key) error {
 		return ErrSubscriptions
 	}
 	s := &subscription{key: key}
+	if q.cold == 0 {
+		s.readTo = allRead
+	}
 	q.subs = slices.Insert(q.subs, i, s)
 	if h := q.findHeld(key); h >= 0 {
 		s.limit = q.held[h].limit
@@ -139,7 +145,8 @@ func (q *Queue) setSilent(c ConsumerID, silent bool) {
 }
 
 func (q *Queue) eligible(s *subscription) bool {
-	return !s.failed && !s.silent && s.delivered < s.limit && len(s.unsettled) < q.config.MaxUnsettled
+	return !s.failed && !s.silent && s.delivered < s.limit && len(s.unsettled) < q.config.MaxUnsettled &&
+		s.unsent <= q.config.CacheBytes/2
 }
 
 // scan re-enables subscriptions whose writes failed, and calls deliver.
@@ -196,14 +203,17 @@ func (q *Queue) deliver() {
 // nextFor returns the oldest message deliverable to s, or nil, and the number of messages it
 // examined. The next call resumes after them.
 func (q *Queue) nextFor(s *subscription) (found *entry, scanned int) {
-	if !q.eligible(s) {
+	if s.starved = false; !q.eligible(s) {
 		return nil, 0
 	}
 	i, _ := slices.BinarySearchFunc(q.all, s.scannedTo+1,
 		func(e *entry, seq Seq) int { return cmp.Compare(e.seq, seq) })
 	for _, e := range q.all[i:] {
-		if e.state == pending || scanned == maxScanPerTurn { // pending entries are always last
+		if e.state == pending || e.seq > s.readTo { // pending entries are always last
 			break
+		}
+		if scanned == maxScanPerTurn {
+			return nil, scanned
 		}
 		scanned++
 		// e is either skipped or about to be assigned. putBack rewinds scannedTo if e is requeued.
@@ -211,6 +221,9 @@ func (q *Queue) nextFor(s *subscription) (found *entry, scanned int) {
 		if e.state == ready && wire.Match(s.key.Filter, e.message.Topic) {
 			return e, scanned
 		}
+	}
+	if s.readTo != allRead {
+		s.starved, q.hungry = true, true
 	}
 	return nil, scanned
 }
@@ -220,6 +233,10 @@ func (q *Queue) assign(e *entry, s *subscription) {
 	e.sub = s
 	e.attempts++
 	s.delivered++
+	if q.backlog != nil {
+		e.unsent = len(e.message.Body)
+		s.unsent += e.unsent
+	}
 	e.slot = len(s.unsettled)
 	s.unsettled = append(s.unsettled, e)
 	q.last = s.key

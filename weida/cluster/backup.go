@@ -13,7 +13,8 @@ import (
 	"io"
 	"time"
 
-	"github.com/weir-agent/weir/weida/broker/journal"
+	"github.com/weir-agent/weir/weida/broker"
+	"github.com/weir-agent/weir/weida/internal/backlog"
 )
 
 // A backup is a gzip stream, which provides the checksum. It contains:
@@ -35,11 +36,11 @@ const restoreWait = 20 * time.Second
 // maxBackupLine bounds the spec in a backup, and maxBackupRecord a record.
 const (
 	maxBackupLine   = 1 << 20
-	maxBackupRecord = journal.PartBytes + 1<<16
+	maxBackupRecord = backlog.PartBytes + 1<<16
 )
 
-// Backup writes a queue's spec and a snapshot of its messages and known ids. The queue stays
-// available.
+// Backup writes a queue's spec, messages and known ids. The queue stays available. The backup has every
+// message that was in the queue from the start of the call to its end.
 func (n *Node) Backup(ctx context.Context, path string, to io.Writer) error {
 	q := n.queue(path)
 	if q == nil {
@@ -48,11 +49,10 @@ func (n *Node) Backup(ctx context.Context, path string, to io.Writer) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	s := newStore(ctx, cancel, n.engine, q.Stream, q.Spec.KnownIDs)
-	log, err := s.snapshot()
-	if err != nil {
+	if err := s.snapshot(); err != nil {
 		return err
 	}
-	state := log.fold.Messages()
+	next := s.backlog.Summary().Next
 	z := gzip.NewWriter(to)
 	if _, err := z.Write(append(encode(backupHeader{backupVersion, q.Spec}), '\n')); err != nil {
 		return err
@@ -65,28 +65,52 @@ func (n *Node) Backup(ctx context.Context, path string, to io.Writer) error {
 		}
 		return nil
 	}
-	if err := write([][]byte{journal.Next(log.fold.Next())}); err != nil {
+	if err := write([][]byte{backlog.Next(next)}); err != nil {
 		return err
 	}
-	if err := write(journal.AppendIDs(nil, log.fold.IDs(s.entries.Window()))); err != nil {
-		return err
-	}
-	for _, m := range state {
-		if err := write(journal.AppendMessage(nil, m.Seq, m.Attempts, m.Message)); err != nil {
+	for after := broker.Seq(0); after+1 < next; {
+		some, err := s.readUnfenced(after)
+		if err != nil {
 			return err
 		}
+		if len(some) == 0 {
+			break
+		}
+		for _, m := range some {
+			if err := write(backlog.AppendMessage(nil, m.Seq, m.Attempts, m.Message)); err != nil {
+				return err
+			}
+			after = m.Seq
+		}
+	}
+	if err := write(backlog.AppendIDs(nil, s.backlog.SettledIDs())); err != nil {
+		return err
 	}
 	return z.Close()
 }
 
-// snapshot reads the current log without fencing its owner.
-func (s *store) snapshot() (*replay, error) {
+// snapshot indexes the current log without fencing its owner.
+func (s *store) snapshot() error {
 	for tries := 1; ; tries++ {
-		log, err := s.readAll()
+		err := s.index()
 		if err == nil || tries == loadTries {
-			return log, err
+			return err
 		}
 		if err := s.pause(); err != nil {
+			return err
+		}
+	}
+}
+
+// readUnfenced reads messages of a snapshot. If the owner has meanwhile settled or copied them, and purged
+// the log, it takes a new one.
+func (s *store) readUnfenced(after broker.Seq) ([]broker.Stored, error) {
+	for tries := 1; ; tries++ {
+		some, err := s.backlog.Read(after)
+		if err == nil || tries == loadTries {
+			return some, err
+		}
+		if err := s.snapshot(); err != nil {
 			return nil, err
 		}
 	}
@@ -167,7 +191,7 @@ func (n *Node) restoreRecords(ctx context.Context, q Queue, r *bufio.Reader) err
 			return s.write(records)
 		}
 		if err == nil && length > maxBackupRecord {
-			err = journal.ErrFormat
+			err = backlog.ErrFormat
 		}
 		record := make([]byte, min(length, maxBackupRecord))
 		if err == nil {

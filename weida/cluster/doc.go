@@ -5,8 +5,7 @@
 //
 //	proxy       serves every queue's path on every node and forwards traffic to the owner
 //	broker      the unmodified weida/broker, with one Broker per owned queue
-//	store       a broker.Store on a replicated stream, with one or more messages per step;
-//	            package compaction tracks which are still needed
+//	store       a broker.PagedStore on a replicated stream, with one or more messages per step
 //	control     creates, updates and deletes streams to match the resources
 //	connectors  runs the connectors of the owned queues (package connector)
 //	engine      the NATS server: conditional appends, a key-value bucket and leader election
@@ -15,7 +14,7 @@
 //
 // The owner of a queue is the leader of its stream's Raft group. There are no leases and no clocks.
 //
-//	not leader ──elected──▶ load: append a fence, read the log up to it
+//	not leader ──elected──▶ load: append a fence, index the log up to it
 //	     ▲                    │ done: claim the path, write the status
 //	     │                    ▼
 //	     └──lost or fenced── serve

@@ -3,12 +3,11 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"time"
 
@@ -17,9 +16,9 @@ import (
 
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/broker"
-	"github.com/weir-agent/weir/weida/broker/journal"
 	"github.com/weir-agent/weir/weida/cluster/compaction"
 	"github.com/weir-agent/weir/weida/cluster/engine"
+	"github.com/weir-agent/weir/weida/internal/backlog"
 )
 
 const (
@@ -39,6 +38,8 @@ const (
 
 	// stepHeader identifies the owner and the step that wrote a message.
 	stepHeader = "Weida-Step"
+	// checkpointHeader has the sequence of the newest checkpoint before a message.
+	checkpointHeader = "Weida-Checkpoint"
 )
 
 var (
@@ -48,10 +49,10 @@ var (
 	errLog = errors.New("cluster: the queue's log is damaged")
 )
 
-// store is a broker.Store on a replicated stream. ctx is canceled when the queue is no longer
+// store is a broker.PagedStore on a replicated stream. ctx is canceled when the queue is no longer
 // served; the store calls lost to cancel it.
 //
-// Each stream message is a sequence of length-prefixed journal records.
+// After Resume, the backlog's lock guards the fields.
 type store struct {
 	ctx    context.Context
 	lost   context.CancelFunc
@@ -60,20 +61,25 @@ type store struct {
 	stream string // stream name and subject
 	term   string // identifies this owner
 	// timeout is the current request timeout; see backOff.
-	timeout time.Duration
-	steps   uint64
-	last    uint64 // sequence of the newest message of the stream
-	fence   uint64
-	entries compaction.Log
+	timeout    time.Duration
+	steps      uint64
+	last       uint64 // sequence of the newest message of the stream
+	fence      uint64
+	indexed    uint64 // the newest message that index has read
+	owner      bool   // the log is fenced and indexed
+	checkpoint uint64 // sequence of the newest checkpoint, or 0
+	backlog    *backlog.Backlog
 }
 
-var _ broker.Store = (*store)(nil)
+var _ broker.PagedStore = (*store)(nil)
 
 func newStore(ctx context.Context, lost context.CancelFunc, e *engine.Engine, stream string, window int) *store {
-	return &store{
-		ctx: ctx, lost: lost, engine: e, js: e.JS, stream: stream, term: rand.Text(),
-		timeout: firstTimeout, entries: compaction.New(window),
-	}
+	s := &store{ctx: ctx, lost: lost, engine: e, js: e.JS, stream: stream, term: rand.Text(), timeout: firstTimeout}
+	s.backlog = backlog.New(streamLog{s}, backlog.Options{
+		Window: max(0, cmp.Or(window, broker.DefaultWindow)), SlackBytes: compaction.SlackBytes,
+		AppendBytes: compaction.StepBytes, TrimBytes: compaction.PurgeBytes,
+	})
+	return s
 }
 
 // Level returns Replicated: Append succeeds only after a quorum has synced.
@@ -82,41 +88,48 @@ func (*store) Level() weida.Level { return weida.LevelReplicated }
 // Close does nothing: the stream stays.
 func (*store) Close() error { return nil }
 
-// Load appends a fence, after which no earlier owner can store anything, and reads the log up to
-// it.
-func (s *store) Load() (broker.State, error) {
+// Resume appends a fence, after which no earlier owner can store anything, and indexes the log up to it.
+func (s *store) Resume() (broker.Backlog, error) {
 	for tries := 1; ; tries++ {
-		state, err := s.load()
+		err := s.load()
 		if err == nil || s.ctx.Err() != nil || errors.Is(err, errLog) && tries >= loadTries {
 			s.timeout = engine.CallTimeout
-			return state, err
+			return s.backlog, err
 		}
 		s.backOff()
 		if err := s.pause(); err != nil {
-			return state, err
+			return nil, err
 		}
 	}
 }
 
-func (s *store) load() (broker.State, error) {
+// Load is like Resume, but reads all messages into memory.
+func (s *store) Load() (broker.State, error) {
+	if _, err := s.Resume(); err != nil {
+		return broker.State{}, err
+	}
+	return s.backlog.State()
+}
+
+func (s *store) load() error {
 	info, err := s.info()
 	if err != nil {
-		return broker.State{}, err
+		return err
 	}
 	s.last = info.LastSeq
 	if err := s.publish(nil); err != nil {
-		return broker.State{}, err
+		return err
 	}
 	s.fence = s.last
-	log, err := s.readAll()
-	if err != nil {
-		return broker.State{}, err
+	if err := s.index(); err != nil {
+		return err
 	}
-	if log.next != s.last+1 {
+	if s.indexed != s.fence {
 		s.lost()
-		return broker.State{}, errLost
+		return errLost
 	}
-	return s.entries.Load(log.fold, log.places, log.offset), nil
+	s.owner = true
+	return nil
 }
 
 // backOff doubles the request timeout, up to engine.CallTimeout.
@@ -132,135 +145,16 @@ func (s *store) info() (*jetstream.StreamState, error) {
 	return &stream.CachedInfo().State, nil
 }
 
-// readAll reads the log up to its end.
-func (s *store) readAll() (*replay, error) {
-	info, err := s.info()
-	if err != nil {
-		return nil, err
-	}
-	log := &replay{
-		fold:   journal.NewFold(),
-		places: map[broker.Seq]compaction.Place{},
-		next:   max(info.FirstSeq, 1),
-		last:   info.LastSeq,
-	}
-	for tries := 1; log.next <= log.last; {
-		err := s.read(log)
-		if err == nil {
-			continue
-		}
-		if tries++; tries > loadTries || errors.Is(err, errLog) || s.pause() != nil {
-			return nil, err
-		}
-		s.backOff() // another replica may answer
-	}
-	return log, nil
-}
-
-// replay tracks the progress of reading a log.
-type replay struct {
-	fold   *journal.Fold
-	places map[broker.Seq]compaction.Place
-	next   uint64 // sequence of the next message
-	last   uint64 // sequence of the last one to read
-	offset int    // offset of the next message
-}
-
-// read fetches and applies one batch of stream messages.
-func (s *store) read(log *replay) error {
-	began := log.next
-	err := s.engine.Read(s.stream, s.timeout, map[string]any{
-		"seq": log.next, "batch": min(batchMessages, log.last-log.next+1), "max_bytes": batchBytes,
-	}, func(m *nats.Msg) (more bool, err error) {
-		if seq := engine.Sequence(m); seq != log.next {
-			return false, fmt.Errorf("%w: message %d of %s is missing, the next one is %d", errLog, log.next, s.stream,
-				seq)
-		}
-		if err := log.apply(m.Data); err != nil {
-			return false, fmt.Errorf("%w: message %d of %s: %w", errLog, log.next-1, s.stream, err)
-		}
-		return log.next <= log.last, nil
-	})
-	if err == nil && log.next == began { // this replica does not have it yet
-		return fmt.Errorf("message %d of %s cannot be read", began, s.stream)
-	}
-	return err
-}
-
-// apply applies the records of the next message.
-func (r *replay) apply(data []byte) error {
-	here := compaction.Place{At: r.next, Offset: r.offset}
-	r.next++
-	r.offset += len(data) + compaction.StepBytes
-	for len(data) > 0 {
-		n, size := binary.Uvarint(data)
-		if size <= 0 || n == 0 || n > uint64(len(data)-size) {
-			return journal.ErrFormat
-		}
-		record := data[size : size+int(n)]
-		if err := r.fold.Record(record); err != nil {
-			return err
-		}
-		journal.Holds(record, func(seq broker.Seq) {
-			// A later copy may be incomplete: its writer died, or the log was full.
-			if _, found := r.places[seq]; !found {
-				r.places[seq] = here
-			}
-		})
-		data = data[size+int(n):]
-	}
-	return nil
-}
-
 // Append stores a step. If the log is full, the changes before the first one that does not fit are
 // stored. Otherwise all of them have one outcome.
 func (s *store) Append(ops []broker.Op) []error {
-	var records [][]byte
-	ends := make([]int, len(ops)) // end of each op in records
-	for i, op := range ops {
-		records = journal.AppendOp(records, op)
-		ends[i] = len(records)
+	errs := s.backlog.Append(ops, nil)
+	// Only now does the log have every settlement that the index has, so the next owner will not miss
+	// what is purged.
+	if errs == nil {
+		s.backlog.Compact(false)
 	}
-	at := s.end()
-	written, err := s.writeCounted(records)
-	if errors.Is(err, broker.ErrUnknown) {
-		return slices.Repeat([]error{err}, len(ops))
-	}
-	for i, op := range ops {
-		if ends[i] > written {
-			return slices.Concat(make([]error, i), slices.Repeat([]error{err}, len(ops)-i))
-		}
-		s.entries.Apply(op, at)
-	}
-	s.compact(s.entries.End() - at.Offset)
-	return nil
-}
-
-// end returns the position of the next message.
-func (s *store) end() compaction.Place {
-	return compaction.Place{At: s.last + 1, Offset: s.entries.End()}
-}
-
-// write appends records.
-func (s *store) write(records [][]byte) error {
-	_, err := s.writeCounted(records)
-	return err
-}
-
-// writeCounted appends records in messages of about chunkBytes and returns how many are stored.
-func (s *store) writeCounted(records [][]byte) (written int, err error) {
-	var chunk []byte
-	for i, r := range records {
-		chunk = append(binary.AppendUvarint(chunk, uint64(len(r))), r...)
-		if i+1 == len(records) || len(chunk)+len(records[i+1]) > chunkBytes {
-			if err := s.publish(chunk); err != nil {
-				return written, err
-			}
-			s.entries.Wrote(len(chunk))
-			chunk, written = nil, i+1
-		}
-	}
-	return written, nil
+	return errs
 }
 
 // publish appends one message. See "Results of an append" in the package comment.
@@ -272,6 +166,9 @@ func (s *store) publish(data []byte) error {
 			return errLost
 		}
 		m := &nats.Msg{Subject: s.stream, Data: data, Header: nats.Header{stepHeader: []string{step}}}
+		if s.checkpoint != 0 {
+			m.Header.Set(checkpointHeader, strconv.FormatUint(s.checkpoint, 10))
+		}
 		ctx, cancel := context.WithTimeout(s.ctx, s.timeout)
 		ack, err := s.js.PublishMsg(ctx, m, jetstream.WithExpectLastSequence(s.last), jetstream.WithRetryAttempts(0))
 		cancel()
@@ -349,30 +246,5 @@ func (s *store) pause() error {
 		return nil
 	case <-s.ctx.Done():
 		return s.ctx.Err()
-	}
-}
-
-// compact copies live data from the front of the log to the end, and purges the front. appended is
-// the size of the last step in bytes. After a failure, compaction resumes with the next step.
-func (s *store) compact(appended int) {
-	if records, old := s.entries.Old(appended); len(old) > 0 {
-		to := s.end()
-		if s.write(records) != nil {
-			return
-		}
-		s.entries.Moved(old, to)
-	}
-	first, worth := s.entries.Front(s.end())
-	if !worth || s.write([][]byte{journal.Next(s.entries.Next())}) != nil {
-		return
-	}
-	ctx, cancel := context.WithTimeout(s.ctx, engine.CallTimeout)
-	defer cancel()
-	stream, err := s.js.Stream(ctx, s.stream)
-	if err == nil {
-		err = stream.Purge(ctx, jetstream.WithPurgeSequence(first.At))
-	}
-	if err == nil {
-		s.entries.Removed(first)
 	}
 }

@@ -277,14 +277,14 @@ func TestStore(t *testing.T) {
 			old, _ := openStore(t, engines[0], stream)
 			mustAppend(t, old, broker.Op{Kind: broker.OpAdmit, Seq: 1, Message: message(1, 10)})
 			attempt := []broker.Op{{Kind: broker.OpAttempt, Seq: 1, Attempt: 1}}
-			again := *old
 			mustAppend(t, old, attempt...)
+			old.last, old.steps = old.last-1, old.steps-1
 			if replaced {
 				if _, state := openStore(t, engines[2], stream); state.Messages[0].Attempts != 1 {
 					t.Fatalf("the new owner knows of %d attempts, want 1", state.Messages[0].Attempts)
 				}
 			}
-			if err := errors.Join(again.Append(attempt)...); errors.Is(err, broker.ErrUnknown) != replaced ||
+			if err := errors.Join(old.Append(attempt)...); errors.Is(err, broker.ErrUnknown) != replaced ||
 				!replaced && err != nil {
 				t.Errorf("the retried append got %v; there is another owner: %v", err, replaced)
 			}

@@ -2,12 +2,11 @@ package journal
 
 import (
 	"cmp"
-	"encoding/binary"
-	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/weir-agent/weir/weida/broker"
+	"github.com/weir-agent/weir/weida/internal/backlog"
 )
 
 // Fold rebuilds the state of a queue from its records, which must be passed to Record in log order.
@@ -17,8 +16,7 @@ type Fold struct {
 	byID    map[broker.ID]broker.Seq // index of live
 	settled map[broker.Seq]broker.ID
 	next    broker.Seq
-	partial broker.Stored // a message with parts still to come
-	need    uint64        // bytes missing from partial
+	parts   backlog.Assembler
 }
 
 // NewFold returns the state of an empty queue.
@@ -31,65 +29,37 @@ func NewFold() *Fold {
 
 // Record applies one record. It fails with ErrFormat.
 func (f *Fold) Record(b []byte) error {
-	if len(b) == 0 {
-		return ErrFormat
+	r, err := backlog.Parse(b)
+	if err != nil {
+		return err
 	}
-	kind, c := b[0], decoder{b: b[1:]}
-	if kind != kindPart {
-		f.need = 0 // drop an incomplete message; it was never confirmed
+	switch r.Kind {
+	case backlog.KindMessage:
+		f.advanceNext(r.Seq)
+	case backlog.KindAttempt:
+		if s, ok := f.live[r.Seq]; ok {
+			s.Attempts = max(s.Attempts, r.Attempts)
+			f.live[r.Seq] = s
+		}
+	case backlog.KindSettle:
+		f.settle(r.Seq)
+	case backlog.KindIDs:
+		for known := range r.IDs() {
+			f.settled[known.Seq] = known.ID
+			f.advanceNext(known.Seq)
+		}
+	case backlog.KindNext:
+		f.next = max(f.next, r.Seq)
 	}
-	switch kind {
-	case kindMessageV1, kindMessageV2:
-		if s, need := c.message(kind == kindMessageV2); !c.bad {
-			f.begin(s, need)
-		}
-	case kindPart:
-		seq := broker.Seq(c.uvarint())
-		if f.need > 0 && seq == f.partial.Seq && uint64(len(c.b)) <= f.need {
-			m := f.partial.Message
-			m.Body = append(m.Body, c.b...)
-			f.begin(f.partial, f.need-uint64(len(c.b)))
-		}
-	case kindAttempt:
-		seq, attempt := broker.Seq(c.uvarint()), c.uvarint()
-		if s, ok := f.live[seq]; ok && !c.bad {
-			s.Attempts = max(s.Attempts, attempt)
-			f.live[seq] = s
-		}
-	case kindSettle:
-		if seq := broker.Seq(c.uvarint()); !c.bad {
-			f.settle(seq)
-		}
-	case kindIDs:
-		for len(c.b) > 0 && !c.bad {
-			seq := broker.Seq(c.uvarint())
-			f.settled[seq] = c.id()
-			f.advanceNext(seq)
-		}
-	case kindNext:
-		f.next = max(f.next, broker.Seq(c.uvarint()))
-		if v, _ := binary.Uvarint(c.b); v > version {
-			return fmt.Errorf("%w: the journal has format version %d, and this weida reads up to %d: upgrade weida",
-				ErrFormat, v, version)
-		}
-	default:
-		return fmt.Errorf("%w: kind %d: if a later release of weida wrote it, upgrade", ErrFormat, kind)
-	}
-	if c.bad {
-		return fmt.Errorf("%w: kind %d", ErrFormat, kind)
+	if s, whole := f.parts.Add(&r); whole {
+		f.add(s)
 	}
 	return nil
 }
 
 func (f *Fold) advanceNext(seq broker.Seq) { f.next = max(f.next, seq+1) }
 
-func (f *Fold) begin(s broker.Stored, need uint64) {
-	f.advanceNext(s.Seq)
-	f.partial, f.need = s, need
-	if need > 0 {
-		return
-	}
-	f.partial = broker.Stored{}
+func (f *Fold) add(s broker.Stored) {
 	// This message replaces an earlier one with the same id, which was either refused despite being
 	// written or had left the deduplication window.
 	if before, ok := f.byID[s.Message.KnownID()]; ok {

@@ -7,6 +7,8 @@ import (
 	"testing"
 )
 
+const kindNext = 6
+
 func TestVersionFollowsTheNextSeq(t *testing.T) {
 	if got := Next(7); !bytes.Equal(got, []byte{kindNext, 7, 1}) {
 		t.Errorf("Next(7) is % x", got)

@@ -1,7 +1,7 @@
 // Package compaction is a part of package cluster, which programs use instead.
 //
-// It tracks the live data in a queue's log. To keep the log short, the caller copies live data from
-// the front to the end and then purges the front.
+// It has the limits of a replicated queue's log. Its Log tracks the live data of a log whose messages are
+// all in memory; the cluster's own store leaves them on disk.
 package compaction
 
 import (

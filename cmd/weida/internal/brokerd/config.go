@@ -227,9 +227,9 @@ func (q *Queue) Declare(s *setting.Section) {
 	s.Choice("durability", &q.Durability,
 		"What a confirmed message survives: flushed, a power cut; written, a process crash; memory, "+
 			"neither.", Flushed, Written, Memory)
-	s.Size("max_bytes", &q.MaxBytes, 64<<20,
-		"Maximum size of the queue in memory, counting 256 extra bytes per message. When it is full, requests "+
-			"are rejected and one-way messages wait.").AtLeast(4096)
+	s.Size("max_bytes", &q.MaxBytes, 0,
+		"Maximum size of the queue, counting 256 extra bytes per message. When it is full, requests are rejected "+
+			"and one-way messages wait. 0: only disk space limits it, or 64 MiB for a queue in memory.")
 	s.Int("max_unsettled", &q.MaxUnsettled, 256, "Maximum unsettled messages per subscription.").AtLeast(1)
 	s.Int("max_attempts", &q.MaxAttempts, 0, "Deliveries after which a message goes to dead_letter. 0: no "+
 		"limit.").AtLeast(0)
@@ -244,7 +244,8 @@ func (q *Queue) Declare(s *setting.Section) {
 		"Who can consume, in the same format; \"*\" stands for any client that can connect. Empty: only programs "+
 			"that use the broker's Unix socket, or any client if trust.anybody is set.")
 	s.Size("max_disk_bytes", &q.MaxDiskBytes, 0,
-		"Disk space for the queue's log, at least 6 times max_bytes. 0: 6 times max_bytes plus 128 MiB.")
+		"Disk space for the queue's log, at least 6 times max_bytes. 0: 6 times max_bytes plus 128 MiB, "+
+			"or the whole disk without max_bytes.")
 }
 
 // Check fills in derived defaults and validates the configuration.
@@ -328,7 +329,12 @@ func (c *Config) checkQueue(i int) error {
 	f := setting.Complete(fmt.Sprintf("queue[%d]", i), q)
 	f.If(q.MaxDiskBytes != 0 && q.Durability == Memory, "max_disk_bytes",
 		"has no effect on a queue in memory: remove it")
-	if q.MaxDiskBytes == 0 {
+	f.If(q.MaxBytes != 0 && q.MaxBytes < 4096, "max_bytes", "%dB is less than 4KiB", q.MaxBytes)
+	f.If(q.MaxBytes == 0 && q.MaxDiskBytes != 0 && q.MaxDiskBytes < 1<<20, "max_disk_bytes", "is less than 1MiB")
+	if q.MaxBytes == 0 && q.Durability == Memory {
+		q.MaxBytes = 64 << 20
+	}
+	if q.MaxDiskBytes == 0 && q.MaxBytes != 0 {
 		q.MaxDiskBytes = 6*q.MaxBytes + 128<<20
 	}
 	if err := weida.CheckPath(q.Path); err != nil {

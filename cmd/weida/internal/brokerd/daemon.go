@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"math"
 	"net"
 	"net/netip"
 	"os"
@@ -36,6 +37,9 @@ const (
 	slackShare = 4
 	maxSlack   = 64 << 20
 )
+
+// wholeDisk is a limit on a log that no disk reaches.
+const wholeDisk = 1 << 60
 
 // daemon is a running standalone broker.
 type daemon struct {
@@ -155,8 +159,8 @@ func (d *daemon) open() error {
 		options.Queues = append(options.Queues, broker.QueueOptions{
 			Path: q.Path, Store: store, DeadLetter: q.DeadLetter, Publish: publish, Consume: consume,
 			Config: broker.Config{
-				Bytes: int(q.MaxBytes), MaxUnsettled: q.MaxUnsettled, MaxAttempts: uint64(q.MaxAttempts),
-				Window: q.KnownIDs,
+				Bytes: cmp.Or(int(q.MaxBytes), math.MaxInt), MaxUnsettled: q.MaxUnsettled,
+				MaxAttempts: uint64(q.MaxAttempts), Window: q.KnownIDs,
 			},
 		})
 	}
@@ -194,9 +198,10 @@ func (d *daemon) store(q *Queue) (broker.Store, error) {
 	if free == 0 {
 		free = -1 // no minimum
 	}
+	disk := cmp.Or(q.MaxDiskBytes, wholeDisk)
 	o := wabstore.Options{
-		Window: q.KnownIDs, SlackBytes: min(maxSlack, q.MaxDiskBytes/slackShare),
-		Log: wab.Options{MaxBytes: q.MaxDiskBytes, MinFreeBytes: free, Observer: d.observer(q.Path)},
+		Window: q.KnownIDs, SlackBytes: min(maxSlack, disk/slackShare),
+		Log: wab.Options{MaxBytes: disk, MinFreeBytes: free, Observer: d.observer(q.Path)},
 	}
 	if q.Durability == Written {
 		o.Durability = record.Buffered

@@ -30,7 +30,10 @@ func (c *Config) limitHeap() (restore func()) {
 	limit := c.Broker.LinkMemory + int64(c.Broker.MaxConnections*max(1, len(c.Broker.Listen)))*connectionBytes
 	limit += int64(c.Broker.MaxConnections*len(c.Web.addresses())) * connectionBytes
 	for _, q := range c.Queues {
-		limit += queueBytes + int64(max(0, q.KnownIDs-1<<16))*512 + memoryFactor*q.MaxBytes
+		limit += queueBytes + int64(max(0, q.KnownIDs-1<<16))*512
+		if q.Durability == Memory {
+			limit += memoryFactor * q.MaxBytes
+		}
 	}
 	before := debug.SetMemoryLimit(limit)
 	return func() { debug.SetMemoryLimit(before) }

@@ -92,7 +92,7 @@ func TestConfigErrors(t *testing.T) {
 			`:8: queue[0].known_ids: -2 is less than -1`,
 		},
 		"disk": {
-			`path = "/q"`, "path = \"/q\"\nmax_disk_bytes = \"64MiB\"",
+			`path = "/q"`, "path = \"/q\"\nmax_disk_bytes = \"64MiB\"\nmax_bytes = \"64MiB\"",
 			`:8: queue[0].max_disk_bytes: must be at least 6 times`,
 		},
 		"max_attempts alone": {`dead_letter = "/dead"`, ``, `:8: queue[0].max_attempts: needs dead_letter`},

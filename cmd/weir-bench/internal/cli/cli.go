@@ -132,6 +132,7 @@ func newRoot(out io.Writer) *cobra.Command {
 		newRecover(out),
 		newHostile(out),
 		newHostileBroker(out),
+		newBacklog(out),
 		newLatency(out),
 		newCompare(out),
 		newAgents(),

@@ -23,7 +23,7 @@ import (
 	"github.com/weir-agent/weir/internal/launch"
 )
 
-// hostileBrokerConfig leaves the connection and stream limits at their defaults.
+// hostileBrokerConfig leaves all limits at their defaults.
 const hostileBrokerConfig = `[broker]
 data_dir = %q
 listen = ["127.0.0.1:0"]
@@ -32,7 +32,6 @@ socket = "none"
 anybody = true
 [[queue]]
 path = "/q"
-max_bytes = "1GiB"
 [admin]
 listen = ""
 [log]

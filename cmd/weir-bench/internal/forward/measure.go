@@ -14,9 +14,6 @@ import (
 	"github.com/weir-agent/weir/weida/broker"
 )
 
-// credit is effectively unlimited. The queue limits the messages in flight.
-const credit = 1 << 40
-
 // Publish sends messages with record ids to a queue, inFlight at a time, and counts those confirmed
 // as stored. It stops after d, or after count messages if count is positive.
 func Publish(ctx context.Context, url string, inFlight, bytes int, count int64, d time.Duration) (load.Result, error) {
@@ -80,7 +77,7 @@ func Consume(ctx context.Context, url string, count int64, settled func() error)
 	s := rt.Subscriber(weida.ClientTLS{})
 	err = errors.Join(s.Subscribe(""), s.Connect(ctx, url))
 	if err == nil {
-		err = s.Grant("", credit)
+		err = s.Grant("", uint64(count))
 	}
 	began := time.Now()
 	r := load.Result{Latency: load.NewHistogram()}

@@ -1,0 +1,154 @@
+package main
+
+import (
+	"context"
+	"crypto/tls"
+	"flag"
+	"fmt"
+	"net"
+	"net/url"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/weir-agent/weir/weida/transport"
+	"github.com/weir-agent/weir/weida/transport/quictransport"
+	"github.com/weir-agent/weir/weida/wire"
+)
+
+var greedyPeers = flag.Int("peers", 50, "number of peers in TestGreedyPeers")
+
+// peakMiB returns the most resident memory that a process has had.
+func peakMiB(t *testing.T, pid int) int {
+	t.Helper()
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	if err != nil {
+		t.Skip("/proc is missing: cannot measure the broker's memory")
+	}
+	kib, err := strconv.Atoi(string(regexp.MustCompile(`VmHWM:\s+(\d+) kB`).FindSubmatch(status)[1]))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return kib >> 10
+}
+
+// Admitted peers use up their streams and windows in five ways, and never finish anything. The broker's
+// memory stays bounded, and it serves an honest client meanwhile and afterwards.
+func TestGreedyPeers(t *testing.T) {
+	_, file := brokerDir(t, "[[queue]]\npath = \"/q\"\n")
+	p, urls := broker(t, file, 1)
+	address, err := url.Parse(urls[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	to, err := net.ResolveUDPAddr("udp", address.Host)
+	if err != nil {
+		t.Fatal(err)
+	}
+	dialler, err := quictransport.NewDialler(nil, quictransport.Config{
+		NoReceipts: true, KeepAlive: 5 * time.Second, SilenceTimeout: -1, HandshakeTimeout: time.Minute,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	data, err := wire.AppendData(nil, &wire.Data{Endpoint: wire.Some("/q")}, wire.DefaultMaxHeaderBytes)
+	if err != nil {
+		t.Fatal(err)
+	}
+	header := append([]byte{0x57, 0x01, 0x7f, 0xff}, make([]byte, 16000)...) // of 16,383 bytes
+	ways := [][]byte{header, header[:5], data, append(data, make([]byte, 256<<10)...), nil}
+	var links []transport.Link
+	var work sync.WaitGroup
+	defer func() {
+		for _, l := range links {
+			l.Close(transport.CodeNoError, "")
+		}
+		work.Wait()
+		_ = dialler.Close()
+		_ = dialler.Wait(context.Background())
+	}()
+	for range *greedyPeers {
+		l, err := dialler.Dial(t.Context(), to, &tls.Config{InsecureSkipVerify: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		links = append(links, l)
+		hello, _ := wire.AppendHello(nil, &wire.Hello{
+			Versions: []uint64{wire.Version}, MaxHeaderBytes: wire.DefaultMaxHeaderBytes,
+		})
+		s, err := l.OpenUni(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, _ = s.Write(hello) // a failure closes the link
+		_ = s.CloseWrite()
+	}
+	idle := peakMiB(t, p.PID())
+	var busy atomic.Int64
+	for i, l := range links {
+		busy.Add(1)
+		work.Go(func() {
+			defer busy.Add(-1)
+			useUp(l, ways[i%len(ways)])
+		})
+	}
+	rounds, slowest := 0, time.Duration(0)
+	for last := false; !last; rounds++ {
+		last = busy.Load() == 0
+		message, began := "x", time.Now()
+		if last {
+			message = strings.Repeat("x", 1<<20)
+		}
+		run(t, strings.NewReader(message), "request", urls[0], "--framing", "raw").want(t, 0, "", "")
+		run(t, nil, "sub", urls[1], "--queue", "--count", "1").want(t, 0, message+"\n", "")
+		slowest = max(slowest, time.Since(began))
+	}
+	open := 0
+	for _, l := range links {
+		if l.Err() == nil {
+			open++
+		}
+	}
+	peak := peakMiB(t, p.PID())
+	t.Logf("%d peers, %d left open: %d MiB idle, %d MiB at most; %d honest messages, the slowest in %v", len(links),
+		open, idle, peak, rounds, slowest)
+	if peak > 256 || open == len(links) {
+		t.Errorf("the broker used %d MiB and kept %d links, want 256 MiB at most and some closed", peak, open)
+	}
+}
+
+// useUp writes part to as many streams as l allows, until it is blocked or closed. If part is nil, it
+// writes to the last stream of each kind only, which opens all of them.
+func useUp(l transport.Link, part []byte) {
+	var current atomic.Pointer[transport.SendStream]
+	blocked := time.AfterFunc(time.Hour, func() { (*current.Load()).Reset(transport.CodeCanceled) })
+	defer blocked.Stop()
+	const streams = 2 * quictransport.DefaultMaxBidiStreams
+	for i := range streams + quictransport.DefaultMaxBidiStreams - 1 {
+		var s transport.SendStream
+		var err error
+		if i < streams && i%2 == 0 {
+			s, _, err = l.OpenBi(context.Background())
+		} else {
+			s, err = l.OpenUni(context.Background())
+		}
+		if err != nil {
+			return
+		}
+		current.Store(&s)
+		blocked.Reset(2 * time.Second)
+		if part != nil {
+			_, err = s.Write(part)
+		} else if i == streams-2 || i == streams+quictransport.DefaultMaxBidiStreams-2 {
+			_, err = s.Write([]byte{0x57})
+		}
+		if err != nil {
+			return
+		}
+	}
+}

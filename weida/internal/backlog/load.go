@@ -1,0 +1,164 @@
+package backlog
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/weir-agent/weir/weida/broker"
+)
+
+// Load builds the index. start is where the log begins, and mark is the last argument of Log.Mark or an
+// earlier one, or zero. Load writes nothing. It fails if the log cannot be read, and with ErrFormat.
+func (b *Backlog) Load(start, mark Pos) error {
+	b.io.Lock()
+	defer b.io.Unlock()
+	b.mu.Lock() // there are no other callers yet
+	err := errCheckpoint
+	if start.before(mark) {
+		err = b.replay(mark, true)
+	}
+	if errors.Is(err, errCheckpoint) {
+		err = b.replay(start, true)
+	}
+	if errors.Is(err, errCheckpoint) {
+		err = b.replay(start, false)
+	}
+	b.x.clip(start)
+	b.mu.Unlock()
+	for _, p := range slices.Clone(b.x.pages) {
+		if p.inexact && err == nil {
+			_, err = b.read(p)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	b.x.sortOrder()
+	// What is missing here was trimmed before its settlement was synced, or the log reports it as damage.
+	b.lost, b.front, b.start = 0, start, b.needed().offset
+	b.plan.churn = b.opts.SlackBytes
+	return nil
+}
+
+// replay builds the index from the records at and after from. If restore is set, they must begin with a
+// checkpoint, and it fails with errCheckpoint if they do not.
+func (b *Backlog) replay(from Pos, restore bool) error {
+	b.x, b.end, b.doubts = newIndex(&b.opts), 0, map[*page]struct{}{}
+	b.saved = saved{span: span{from: from}}
+	var checkpoint checkpointReader
+	r := replayer{Backlog: b, byID: map[broker.ID]broker.Seq{}}
+	own := restore // the records so far belong to the checkpoint
+	err := b.log.Scan(from, Pos{}, func(at Result, payload []byte) error {
+		record, err := Parse(payload)
+		if err != nil {
+			return err
+		}
+		if own = own && (restore || record.Kind == KindIDs); own {
+			b.saved.size += at.Cost
+		}
+		if restore {
+			whole, err := checkpoint.add(&record)
+			if !whole {
+				return err
+			}
+			if b.saved.offset, err = b.x.restore(checkpoint.content); err != nil {
+				return err
+			}
+			b.end, restore = b.saved.offset+b.saved.size-at.Cost, false
+		}
+		if r.apply(&record, at); own {
+			b.saved.since = 0
+		}
+		return nil
+	})
+	if err == nil && restore {
+		return errCheckpoint
+	}
+	return err
+}
+
+// replayer applies the records of a log to its index.
+type replayer struct {
+	*Backlog
+	assembler Assembler
+	begun     span                     // of the message in assembler
+	byID      map[broker.ID]broker.Seq // the newest replayed messages
+}
+
+func (r *replayer) apply(record *Record, result Result) {
+	x := &r.x
+	at, _ := r.wrote([]Result{result})
+	switch record.Kind {
+	case KindMessage:
+		r.begun = at
+	case KindAttempt:
+		x.attempted(record.Seq, record.Attempts)
+	case KindSettle:
+		x.remove(record.Seq, 0)
+	case KindIDs:
+		for known := range record.IDs() {
+			x.ids.add(known.Seq, known.ID)
+			x.next = max(x.next, known.Seq+1)
+		}
+	}
+	if x.next = max(x.next, record.Seq); record.Kind != KindNext {
+		x.next = max(x.next, record.Seq+1)
+	}
+	m, whole := r.assembler.Add(record)
+	if !whole {
+		return
+	}
+	r.begun.to = at.to
+	p := x.add(m, r.begun)
+	if id := m.Message.KnownID(); id != (broker.ID{}) && r.opts.Window > 0 {
+		r.doubts[p] = struct{}{}
+		r.replace(id, m.Seq)
+	}
+}
+
+// replace removes a recent message that seq repeats. The queue would have taken seq for a duplicate if it
+// had confirmed that one, so it was refused although it was written, or was a dead letter that came back.
+func (r *replayer) replace(id broker.ID, seq broker.Seq) {
+	window := broker.Seq(r.opts.Window)
+	before := r.byID[id]
+	if before >= seq {
+		return
+	}
+	if seq-before <= window {
+		r.x.remove(before, 0)
+	}
+	if r.byID[id] = seq; len(r.byID) > 2*r.opts.Window {
+		for id, old := range r.byID {
+			if old+window < r.x.next {
+				delete(r.byID, id)
+			}
+		}
+	}
+}
+
+// Prove makes it safe to confirm duplicates of the messages that Load replayed. After a failed sync and a
+// crash, a message can be readable although it will never reach the disk. So Prove copies and syncs those
+// whose ids are known. If that fails or takes over room bytes, it forgets their ids, so that duplicates
+// are stored again, and returns false.
+func (b *Backlog) Prove(room int64) bool {
+	b.io.Lock()
+	defer b.io.Unlock()
+	ids, proven := b.x.ids.sorted(), true
+	for _, p := range slices.Clone(b.x.pages) {
+		if _, doubted := b.doubts[p]; doubted && proven && len(ids) > 0 && p.last >= ids[0].Seq {
+			room -= p.size()
+			if proven = room >= 0 && b.move(p) == nil; proven {
+				delete(b.doubts, p)
+			}
+		}
+	}
+	if !proven {
+		b.x.ids.ids = slices.DeleteFunc(ids, func(known KnownID) bool {
+			_, doubted := b.doubts[b.x.find(known.Seq)]
+			return doubted
+		})
+	}
+	b.x.sortOrder()
+	b.doubts = nil
+	return proven
+}
