@@ -99,6 +99,49 @@ func TestUnix(t *testing.T) {
 	wantErr(t, rig.runtime(Options{}).Peer(ClientTLS{}).Connect(t.Context(), s.url("/p")), ErrConnectionLost)
 }
 
+// A request to a puller is refused, not taken for a message.
+func TestUnixRequestToAPuller(t *testing.T) {
+	rig := newRig(t)
+	rig.over = overSystem
+	s := rig.server(Options{})
+	pull := must1(s.Puller("/p"))(t)
+	rt := rig.runtime(Options{})
+	r, push := rt.Requester(ClientTLS{}), rt.Pusher(ClientTLS{})
+	connect(t, r, s.url("/p"))
+	connect(t, push, s.url("/p"))
+	_, err := r.Request(t.Context(), Meta{}, []byte("request"))
+	wantErr(t, err, ErrUnsupported)
+	check(t, push.Send(t.Context(), Meta{}, []byte("message")))
+	if got := must1(must1(pull.Recv(t.Context()))(t).Collect(99))(t); string(got) != "message" {
+		t.Errorf("the puller got %q", got)
+	}
+}
+
+// A replier sees that its requester has given up, whether or not the request was finished.
+func TestUnixCanceledRequest(t *testing.T) {
+	rig := newRig(t)
+	rig.over = overSystem
+	s := rig.server(Options{})
+	replier := must1(s.Replier("/r"))(t)
+	r := rig.runtime(Options{}).Requester(ClientTLS{})
+	connect(t, r, s.url("/r"))
+	for _, finish := range []bool{true, false} {
+		out, reply, err := r.Open(t.Context(), Meta{})
+		check(t, err)
+		in := must1(replier.Accept(t.Context()))(t)
+		if finish {
+			must1(out.Finish())(t)
+		}
+		out.Cancel()
+		check(t, reply.Close())
+		if _, err := in.Body().Collect(99); (err == nil) != finish {
+			t.Errorf("finished: %t, but reading the request gave %v", finish, err)
+		}
+		<-in.Canceled()
+		check(t, in.Close())
+	}
+}
+
 // Negotiation also applies over a socket, and the failure code reaches the dialler.
 func TestUnixNegotiates(t *testing.T) {
 	rig := newRig(t)

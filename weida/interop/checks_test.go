@@ -48,7 +48,7 @@ var skipped = map[string][]string{
 	// immediately.
 	"go to rust over unix": {"order", "refused_push", "refused_requests", "reports"},
 	// Their client receives reports only if it parks connections, as subscribers do. It keeps
-	// reading a reply that it has abandoned.
+	// reading a reply that it has abandoned, and their server takes the end of any request for that.
 	"rust to go over unix":   {"abandoned_reply", "reports"},
 	"rust to rust over unix": {"abandoned_reply", "order", "refused_push", "refused_requests", "reports"},
 }
@@ -155,9 +155,7 @@ func (c *caller) lateReply() {
 func (c *caller) refusedRequests() {
 	want := map[string]error{
 		"/refuse": weida.ErrRejected, "/silent": weida.ErrNoReply, "/nowhere": weida.ErrUnknownEndpoint,
-	}
-	if !c.unix() {
-		want["/pull"] = weida.ErrUnsupported
+		"/pull": weida.ErrUnsupported,
 	}
 	for path, outcome := range want {
 		if _, err := c.requester(path).Request(c.ctx, weida.Meta{}, []byte("x")); !errors.Is(err, outcome) {

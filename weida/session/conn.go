@@ -551,7 +551,8 @@ func (c *Conn) handleKindless(k transport.Kindless, x exchange) error {
 		d, derr := parseInitiating(header)
 		if err = derr; err == nil {
 			e := c.ns.Find(d.Endpoint.Value)
-			oneWay = len(batch) > 0 || e != nil && (e.Kind == RoutePuller || e.Kind == RouteAcceptor && d.Sequence.Set)
+			oneWay = len(batch) > 0 || e != nil && (e.Kind == RoutePuller && !c.numbersTransfersTo(e) ||
+				(e.Kind == RoutePuller || e.Kind == RouteAcceptor) && d.Sequence.Set)
 			if x.hasSlot && c.published(&d) {
 				published = &order.Arrival{Stream: x.r, Data: &d, Batch: batch}
 				k.OneWay()
@@ -575,6 +576,12 @@ func (c *Conn) handleKindless(k transport.Kindless, x exchange) error {
 		return c.dispatchUni(x.r, p, batch, header, unplaced)
 	}
 	return c.dispatchExchange(x.w, x.r, header)
+}
+
+// numbersTransfersTo reports whether every one-way transfer to e has a sequence number, so that a stream
+// without one is an exchange. Only this library is known to number them all.
+func (c *Conn) numbersTransfersTo(e *Endpoint) bool {
+	return !e.Topics && c.Agreed.Guarantees.Ordering != wire.OrderNone && c.peerSupports(wire.CapabilityBatchFrames)
 }
 
 // readKindless reads the preamble and header of a kindless stream. A nil header with a nil error

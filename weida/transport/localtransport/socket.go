@@ -307,14 +307,14 @@ func (r socketReceive) fail() error {
 	return r.closeRecv(r.linkErrOr(&transport.ResetError{Code: transport.CodeCanceled}))
 }
 
-// closeRecv closes the receiving half with err. After a clean EOF, if this side is still writing,
-// it starts watching for the peer to close the connection.
+// closeRecv closes the receiving half with err. If this side is still writing, it
+// starts watching for the peer to close the connection.
 func (r socketReceive) closeRecv(err error) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.recvErr == nil {
 		r.recvErr = err
-		if !r.sendClosed && errors.Is(err, io.EOF) {
+		if !r.sendClosed {
 			r.link.spawn(r.watch) // if the link is closed, so is the stream
 		}
 	}
