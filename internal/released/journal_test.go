@@ -28,8 +28,34 @@ type goldenQueue struct {
 	}
 }
 
+// withCheckpoint is a golden journal that ends in a checkpoint of version 1.
+const withCheckpoint = "ba5d328-broker"
+
+// A store that cannot use the checkpoint rebuilds its index, and appends a new one.
+func TestGoldenCheckpointIsUsed(t *testing.T) {
+	dir := t.TempDir()
+	must(t, os.CopyFS(dir, os.DirFS(filepath.Join("testdata", withCheckpoint, "queue"))))
+	must(t, os.Chmod(dir, 0o700))
+	options := wab.Options{SegmentBytes: wab.MinSegmentBytes}
+	end := func() wab.Position {
+		log, err := wab.Open(dir, options)
+		must(t, err)
+		defer func() { must(t, log.Close()) }()
+		return log.Shards()[0].Stats().Appended
+	}
+	before := end()
+	store, err := wabstore.Open(dir, wabstore.Options{Log: options})
+	must(t, err)
+	_, err = store.Resume()
+	must(t, err)
+	must(t, store.Close())
+	if after := end(); after != before {
+		t.Errorf("the journal grew from %v to %v", before, after)
+	}
+}
+
 func TestGoldenJournalsOpenWhole(t *testing.T) {
-	for _, name := range []string{"d0e41e2-broker", "5388857-broker"} {
+	for _, name := range []string{"d0e41e2-broker", "5388857-broker", withCheckpoint} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			must(t, os.CopyFS(dir, os.DirFS(filepath.Join("testdata", name))))
@@ -38,7 +64,7 @@ func TestGoldenJournalsOpenWhole(t *testing.T) {
 			must(t, err)
 			var want goldenQueue
 			must(t, json.Unmarshal(text, &want))
-			for range 2 { // the first Load rewrites the journal
+			for range 2 { // the first Load may add to the journal
 				store, err := wabstore.Open(filepath.Join(dir, "queue"),
 					wabstore.Options{Log: wab.Options{SegmentBytes: wab.MinSegmentBytes}})
 				must(t, err)
