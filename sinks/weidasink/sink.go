@@ -63,7 +63,10 @@ var _ sinks.Sink = (*Sink)(nil)
 
 // New validates o, loads or creates the identity, and returns the sink without connecting. The
 // error lists every invalid option by its configuration key.
-func New(o Options) (*Sink, error) {
+func New(o Options) (*Sink, error) { return newSink(o, nil) }
+
+// newSink is like New, and dials from socket unless that is nil.
+func newSink(o Options, socket net.PacketConn) (*Sink, error) {
 	set, err := resolve(o)
 	if err != nil {
 		return nil, err
@@ -96,7 +99,7 @@ func New(o Options) (*Sink, error) {
 		Required:    set.guarantees,
 		Reconnect:   weida.ReconnectPolicy{Max: redialMax},
 		SendTimeout: set.ConnectTimeout,
-		DialWeb:     web.Dial, WebIsFallback: true,
+		DialWeb:     web.Dial, WebIsFallback: true, DialFrom: socket,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("weidasink: %w", err)

@@ -2,15 +2,9 @@ package broker_test
 
 import (
 	"context"
-	"encoding/binary"
-	"flag"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"net/netip"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,120 +14,10 @@ import (
 	"github.com/weir-agent/weir/weida/transport/simnet"
 )
 
-var links = flag.Int("links", 12, "number of links that TestDrawnLinks draws")
-
-// narrow is a socket behind a path with an MTU and a bandwidth, which apply to what it sends.
-type narrow struct {
-	net.PacketConn
-	payload, perSecond int // bytes
-	sent               atomic.Int64
-
-	mu   sync.Mutex
-	free time.Time // when the path has sent what it has queued
-}
-
-func (c *narrow) WriteTo(p []byte, to net.Addr) (int, error) {
-	c.sent.Add(int64(len(p)))
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if queued := max(0, time.Until(c.free)); len(p) <= c.payload && queued < time.Second {
-		queued += time.Duration(len(p)) * time.Second / time.Duration(c.perSecond)
-		c.free = time.Now().Add(queued)
-		packet := append([]byte(nil), p...)
-		time.AfterFunc(queued, func() { _, _ = c.PacketConn.WriteTo(packet, to) })
-	}
-	return len(p), nil
-}
-
 func withDeadLetters(attempts uint64) broker.Options {
 	return broker.Options{Queues: []broker.QueueOptions{
 		{Path: "/q", Config: broker.Config{MaxAttempts: attempts}, DeadLetter: "/dead"}, {Path: "/dead"},
 	}}
-}
-
-// Over any link, every confirmed message is processed, none is a dead letter, and little is resent.
-func TestDrawnLinks(t *testing.T) {
-	for seed := range uint64(*links) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { drawnLink(t, seed) }) })
-	}
-}
-
-func drawnLink(t *testing.T, seed uint64) {
-	rng := rand.New(rand.NewPCG(seed, 0))
-	upTo := func(d time.Duration) time.Duration { return time.Duration(rng.Int64N(int64(d))) }
-	conditions := simnet.Conditions{
-		Delay: upTo(1500 * time.Millisecond), Loss: rng.Float64() / 10, Reorder: rng.Float64() / 5,
-		HoldBack: upTo(100 * time.Millisecond),
-	}
-	perSecond, payload := 8000<<rng.IntN(10), []int{1232, 1252, 1472}[rng.IntN(3)]
-	w := newFixture(t, withDeadLetters(5))
-	w.net.Set(conditions)
-	socket := &narrow{PacketConn: w.net.Listen(), payload: payload, perSecond: perSecond}
-	rt, err := weida.NewRuntime(weida.Options{DialFrom: socket})
-	must(t, err)
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Hour)
-	var work sync.WaitGroup
-	defer func() {
-		cancel()
-		must(t, rt.Shutdown())
-		work.Wait()
-	}()
-	producer, consumer := rt.Requester(weida.ClientTLS{}), rt.Subscriber(weida.ClientTLS{})
-	must(t, consumer.Subscribe(""))
-	events := consumer.Events()
-	for producer.Connect(ctx, w.url+"/q") != nil || consumer.Connect(ctx, w.url+"/q") != nil {
-		must(t, ctx.Err())
-	}
-	work.Go(func() {
-		for _, err := events.Next(ctx); err == nil; _, err = events.Next(ctx) {
-			_ = consumer.Grant("", 1<<30) // each link needs credit
-		}
-	})
-	stalls := []time.Duration{upTo(3 * time.Second), upTo(10 * time.Second), upTo(30 * time.Second)}
-	work.Go(func() {
-		for _, stall := range stalls {
-			time.Sleep(5 * time.Second)
-			w.net.Set(simnet.Conditions{Cut: true})
-			time.Sleep(stall)
-			w.net.Set(conditions)
-		}
-	})
-	const messages = 40
-	total := 0
-	for i := range messages {
-		body := make([]byte, 1+rng.IntN(1<<rng.IntN(17)))
-		body[0], total = byte(i), total+len(body)
-		id := binary.BigEndian.AppendUint64(make([]byte, 24), uint64(i+1))
-		meta := weida.Meta{Extensions: []weida.Extension{{Key: broker.RecordIDExtension, Value: string(id)}}}
-		work.Go(func() {
-			time.Sleep(time.Duration(i) * time.Second)
-			for ctx.Err() == nil {
-				if in, err := producer.Request(ctx, meta, body); err == nil {
-					_ = in.Close()
-					return
-				}
-				time.Sleep(time.Second)
-			}
-		})
-	}
-	seen := map[byte]bool{}
-	for len(seen) < messages {
-		in, err := consumer.Recv(ctx)
-		if err != nil {
-			st, _ := w.b.Stats("/q")
-			t.Fatalf("%d of %d processed: %v; %+v", len(seen), messages, err, st)
-		}
-		if body, err := in.Collect(1 << 20); err == nil {
-			seen[body[0]] = true
-			in.Settle(len(body))
-		}
-	}
-	st, _ := w.b.Stats("/q")
-	sent := int(socket.sent.Load())
-	t.Logf("%+v, %d B/s, stalls %v: %d bytes for %d", conditions, perSecond, stalls, sent, total)
-	if st.DeadLettered > 0 || sent > 4*total+500_000 { // the constant covers handshakes and keep-alives
-		t.Errorf("%d dead letters; %d bytes sent for %d", st.DeadLettered, sent, total)
-	}
 }
 
 // Any address of a name may be the one that works, however far away it is.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	quic "github.com/quic-go/quic-go"
 	"github.com/quic-go/quic-go/qlog"
@@ -21,6 +22,7 @@ import (
 type tracker struct {
 	live     atomic.Int64 // len(streams); packets are not tracked while it is 0
 	dialling bool
+	timeouts atomic.Int32 // since the last event of another kind; see pace
 	credit   streamCredit // for Linger; dialling side only
 	meter    *meter       // nil without Config.Metered
 
@@ -79,6 +81,7 @@ func (t *tracker) Close() error { return nil }
 // RecordEvent processes packets that may carry or acknowledge tracked streams, and changes to the
 // peer's stream limit.
 func (t *tracker) RecordEvent(ev qlogwriter.Event) {
+	t.pace(ev)
 	live := t.live.Load() > 0
 	if !live && !t.dialling && t.meter == nil { // fast path, for example when receiving a large stream
 		return
@@ -108,6 +111,18 @@ func (t *tracker) RecordEvent(ev qlogwriter.Event) {
 	case qlog.PacketLost:
 		if live && e.Header.PacketType == qlog.PacketType1RTT {
 			t.packetLost(e.Header.PacketNumber)
+		}
+	}
+}
+
+// pace slows down a busy loop in quic-go. While it probes a peer's new address, its loss timer can stay
+// in the past for up to a second, and expires again and again without effect.
+func (t *tracker) pace(ev qlogwriter.Event) {
+	if e, ok := ev.(qlog.TimerUpdated); !ok {
+		t.timeouts.Store(0)
+	} else if e.Type == qlog.TimerEventTypeExpired && e.TimerType == qlog.TimerTypeACK {
+		if t.timeouts.Add(1) > 3 {
+			time.Sleep(time.Millisecond)
 		}
 	}
 }
