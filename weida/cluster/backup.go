@@ -68,6 +68,9 @@ func (n *Node) Backup(ctx context.Context, path string, to io.Writer) error {
 	if err := write([][]byte{backlog.Next(next)}); err != nil {
 		return err
 	}
+	if err := write(backlog.AppendIDs(nil, s.backlog.SettledIDs())); err != nil {
+		return err
+	}
 	for after := broker.Seq(0); after+1 < next; {
 		some, err := s.readUnfenced(after)
 		if err != nil {
@@ -82,9 +85,6 @@ func (n *Node) Backup(ctx context.Context, path string, to io.Writer) error {
 			}
 			after = m.Seq
 		}
-	}
-	if err := write(backlog.AppendIDs(nil, s.backlog.SettledIDs())); err != nil {
-		return err
 	}
 	return z.Close()
 }
