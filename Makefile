@@ -233,6 +233,7 @@ bench-smoke: build $(BIN)/grpc-bench ## run each benchmark briefly, to check tha
 	$(BIN)/weir-bench delivery --duration 1s --passes 1
 	$(BIN)/weir-bench weida --duration 50ms --passes 1 --large 16777216 --held 10
 	$(BIN)/weir-bench forward --duration 50ms --passes 1 --records 2000
+	$(BIN)/weir-bench backlog --messages 2000 --network 1000
 	$(BIN)/weir-bench chaos --sink http --for 15s
 	$(BIN)/weir-bench chaos --sink weida --for 20s
 	$(TEST) -run '^$$' -bench . -benchtime 1x $(call except,./wab)

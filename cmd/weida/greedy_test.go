@@ -104,7 +104,11 @@ func TestGreedyPeers(t *testing.T) {
 		if last {
 			message = strings.Repeat("x", 1<<20)
 		}
-		run(t, strings.NewReader(message), "request", urls[0], "--framing", "raw").want(t, 0, "", "")
+		// On a starved machine, a handshake can time out behind the others' packets.
+		run(t, strings.NewReader(message), "request", urls[0], "--framing", "raw", "--wait", "1m").want(t, 0, "", "")
+		if t.Failed() {
+			return
+		}
 		run(t, nil, "sub", urls[1], "--queue", "--count", "1").want(t, 0, message+"\n", "")
 		slowest = max(slowest, time.Since(began))
 	}

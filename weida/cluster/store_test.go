@@ -172,6 +172,33 @@ func TestStore(t *testing.T) {
 			t.Errorf("message %d with %d attempts and %d bytes came back", m.Seq, m.Attempts, len(m.Message.Body))
 		}
 	})
+	// A new owner starts from the checkpoint. A backup reads on although the log is purged under it.
+	t.Run("Backlog", func(t *testing.T) {
+		const size, last = 256 << 10, broker.Seq(100)
+		stream := newStream(t, engines[0], 1, 32<<20)
+		s, _ := openStore(t, engines[0], stream)
+		for seq := broker.Seq(1); seq <= last; seq++ {
+			mustAppend(t, s, broker.Op{Kind: broker.OpAdmit, Seq: seq, Message: message(seq, size)})
+		}
+		backup := newStore(t.Context(), func() {}, engines[2], stream, 100)
+		if err := backup.snapshot(); err != nil {
+			t.Fatal(err)
+		}
+		owner, state := openStore(t, engines[1], stream)
+		if len(state.Messages) != int(last) || owner.checkpoint != s.checkpoint || owner.backlog.CheckpointBytes() == 0 {
+			t.Fatalf("%d messages, and the checkpoint %d of %d bytes; want %d, and %d", len(state.Messages),
+				owner.checkpoint, owner.backlog.CheckpointBytes(), last, s.checkpoint)
+		}
+		for seq := broker.Seq(2); seq < last; seq++ { // the first is copied to the end
+			mustAppend(t, owner, broker.Op{Kind: broker.OpSettle, Seq: seq})
+		}
+		if info, err := owner.info(); err != nil || info.FirstSeq <= 2 {
+			t.Fatalf("the log was not purged: %+v, %v", info, err)
+		}
+		if some, err := backup.readUnfenced(0); err != nil || len(some) != 1 || some[0].Seq != 1 {
+			t.Errorf("the backup got %d messages, %v, want the first", len(some), err)
+		}
+	})
 	t.Run("Fence", func(t *testing.T) {
 		stream := newStream(t, engines[0], 3, 1<<20)
 		old, _ := openStore(t, engines[0], stream)
