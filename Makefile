@@ -57,7 +57,7 @@ test-weida:
 	$(TEST) ./cmd/weida
 
 test-cluster:
-	$(TEST) -race -tags cluster ./weida/cluster/... ./weida/connector ./cmd/weida/internal/...
+	$(TEST) -race -tags cluster ./weida/cluster/... ./cmd/weida/internal/...
 
 test-system: sinks-servers sources-programs faults-tools ## run each suite that needs real servers or root, briefly
 	@CI=true $(MAKE) --no-print-directory -k test-brokers test-servers

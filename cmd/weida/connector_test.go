@@ -101,7 +101,7 @@ func startRabbitMQ(t *testing.T, creds *credentials) remote {
 		"auth_mechanisms.2 = EXTERNAL\ndefault_user = %s\ndefault_pass = %s\n",
 		address, creds.ca, creds.cert, creds.key, login, password))
 	plugins := filepath.Join(dir, "plugins")
-	sinktest.WriteFile(t, plugins, "[rabbitmq_auth_mechanism_ssl].\n")
+	sinktest.WriteFile(t, plugins, "[rabbitmq_auth_mechanism_ssl, rabbitmq_amqp1_0].\n")
 	environment := append(os.Environ(), "HOME="+dir, "ERL_EPMD_PORT="+port(names), "ERL_EPMD_ADDRESS=127.0.0.1",
 		"RABBITMQ_NODENAME=test"+port(address)+"@localhost", "RABBITMQ_DIST_PORT="+port(inner),
 		"RABBITMQ_MNESIA_BASE="+dir, "RABBITMQ_LOG_BASE="+dir, "RABBITMQ_LOGS=-",
@@ -126,13 +126,28 @@ func startRabbitMQ(t *testing.T, creds *credentials) remote {
 	}
 	defer conn.Close()
 	channel, err := conn.Channel()
+	for _, queue := range []string{"test", "test1"} {
+		if err == nil {
+			_, err = channel.QueueDeclare(queue, true, false, false, false, nil)
+		}
+	}
 	if err == nil {
-		_, err = channel.QueueDeclare("test", true, false, false, false, nil)
+		_, err = channel.QueueDeclare("full", true, false, false, false,
+			amqp.Table{"x-max-length": 0, "x-overflow": "reject-publish"})
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	return remote{s, creds.login("amqp", address, "test"), creds.certificate("amqp", address, "test")}
+}
+
+// asAMQP1 returns another queue of a RabbitMQ server, over AMQP 1.0. The result has no server of its own.
+func asAMQP1(rabbit remote) remote {
+	convert := func(args []string) []string {
+		address := strings.Replace(strings.TrimSuffix(args[0], "/test"), "amqp", "amqp1", 1) + "//amq/queue/test1"
+		return append([]string{address}, args[1:]...)
+	}
+	return remote{nil, convert(rabbit.login), convert(rabbit.certificate)}
 }
 
 func startNATS(t *testing.T, creds *credentials) remote {
@@ -172,6 +187,7 @@ func checkRefusals(t *testing.T, must func(args ...string) string, creds *creden
 	for name, refusal := range map[string]string{
 		"mqtt":  "the server refused the connection: not authorized",
 		"amqp":  "username or password not allowed",
+		"amqp1": "connect and log in",
 		"nats":  "Authorization Violation",
 		"kafka": "SASL_AUTHENTICATION_FAILED",
 	} {
@@ -193,6 +209,55 @@ func checkRefusals(t *testing.T, must func(args ...string) string, creds *creden
 	}
 }
 
+// loginSettings returns the keys of a [[connector]] table for a password login.
+func (s *credentials) loginSettings() string {
+	return fmt.Sprintf("password_file = %q\nca_file = %q", s.password, s.ca)
+}
+
+// checkUndeliverable checks that a single broker keeps a message for an AMQP 1.0 queue that is full or
+// missing. address is that of another queue on the server.
+func checkUndeliverable(t *testing.T, creds *credentials, address string) {
+	t.Helper()
+	config := ""
+	for _, name := range []string{"full", "missing"} {
+		config += fmt.Sprintf("[[queue]]\npath = \"/%s\"\n", name) +
+			connectorTable(name, "/"+name, "to", strings.TrimSuffix(address, "test1")+name, creds.loginSettings())
+	}
+	dir, file := brokerDir(t, config)
+	p, urls := broker(t, file, 2)
+	admin := filepath.Join(dir, "a")
+	for i, name := range []string{"full", "missing"} {
+		run(t, nil, "request", urls[i], "--data", "kept").want(t, 0, "\n", "")
+		kept := func() bool { return run(t, nil, "queue", "peek", "/"+name, "--raw", "--admin", admin).out == "kept" }
+		p.AwaitText(p.Log, func(log string) bool {
+			return strings.Contains(log, `retrying" connector=`+name) || !kept()
+		})
+		if !kept() {
+			t.Errorf("the message for the %s queue is gone", name)
+		}
+	}
+	p.mustStop()
+}
+
+// A single broker runs the connectors of its configuration.
+func TestSingleBrokerConnectors(t *testing.T) {
+	t.Parallel()
+	creds := newCredentials(t)
+	address := startMosquitto(t, creds).login[0]
+	dir, file := brokerDir(t, "[[queue]]\npath = \"/out\"\n[[queue]]\npath = \"/in\"\n"+
+		connectorTable("out", "/out", "to", address, creds.loginSettings(), `max_message_bytes = "5B"`)+
+		connectorTable("in", "/in", "from", address, creds.loginSettings()))
+	p, urls := broker(t, file, 2)
+	admin := filepath.Join(dir, "a")
+	run(t, strings.NewReader("too large\nfits\n"), "request", urls[0], "--topic", "a.b").want(t, 0, "\n\n", "")
+	run(t, nil, "sub", urls[1], "--queue", "--count", "1", "--topics").want(t, 0, "a.b\tfits\n", "")
+	launchtest.Until(t, "only the large message to stay", func() bool {
+		return run(t, nil, "queue", "peek", "/out", "--raw", "--admin", admin).out == "too large"
+	})
+	run(t, nil, "connector", "delete", "in", "--admin", admin).want(t, 1, "", "[[connector]]")
+	p.mustStop()
+}
+
 // Messages flow from one queue through another system into a second queue, while first that system
 // and then a queue's owner are restarted. No message is lost, and duplicates are detected by id.
 // Each system requires TLS and authentication.
@@ -212,11 +277,15 @@ func TestClusterConnectors(t *testing.T) {
 	}
 	ledgers := map[string]*clients{}
 	remotes := map[string]remote{}
+	var servers []*sinktest.Process
 	for name, start := range map[string]func(*testing.T, *credentials) remote{
 		"mqtt": startMosquitto, "amqp": startRabbitMQ, "nats": startNATS, "kafka": startKafka,
 	} {
-		o := start(t, creds)
-		remotes[name] = o
+		remotes[name] = start(t, creds)
+		servers = append(servers, remotes[name].server)
+	}
+	remotes["amqp1"] = asAMQP1(remotes["amqp"])
+	for name, o := range remotes {
 		from, to := "/"+name+"/out", "/"+name+"/in"
 		must("queue", "create", from, "--consume", "*")
 		must("queue", "create", to, "--consume", "*")
@@ -225,6 +294,7 @@ func TestClusterConnectors(t *testing.T) {
 		must(slices.Concat(create, []string{name + "-out", "--queue", from, "--to"}, o.certificate)...)
 	}
 	checkRefusals(t, must, creds, remotes)
+	checkUndeliverable(t, creds, remotes["amqp1"].login[0])
 	for name := range remotes { // last, or they would build a backlog while the servers start
 		ledgers[name] = newPipelineClients(t, nodes, "/"+name+"/out", "/"+name+"/in", 1, nil)
 	}
@@ -237,18 +307,18 @@ func TestClusterConnectors(t *testing.T) {
 		}
 	}
 	all("at first")
-	for _, o := range remotes {
-		o.server.Stop()
+	for _, s := range servers {
+		s.Stop()
 	}
 	launchtest.Until(t, "a degraded connector", func() bool {
 		return strings.Contains(must("connector", "list"),
 			"degraded")
 	})
-	for _, o := range remotes {
-		o.server.Run()
+	for _, s := range servers {
+		s.Run()
 	}
-	for _, o := range remotes {
-		o.server.AwaitReady()
+	for _, s := range servers {
+		s.AwaitReady()
 	}
 	all("after the other systems")
 	victim := owner(t, nodes, "/kafka/out")

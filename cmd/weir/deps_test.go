@@ -222,15 +222,30 @@ var edges = map[string][]string{
 	"drain/fanout":          {"wab", "wab/cursorfile", "wab/record", "wab/segfile", "wab/vfs"},
 	"drain/deadletter":      {"wab/record", "wab/segfile", "wab/segment", "wab/vfs", "internal/event"},
 
-	// Clustered queues, built only with -tags cluster.
+	// The broker's connectors.
 	"weida/connector": {
 		"github.com/eclipse/paho.golang/...", "github.com/nats-io/nats.go/...", "github.com/rabbitmq/amqp091-go",
-		"github.com/twmb/franz-go/...", "golang.org/x/sync/errgroup",
+		"github.com/twmb/franz-go/...", "golang.org/x/sync/errgroup", "internal/connectors/foreign",
 	},
+	"internal/connectors": {
+		"internal/connectors/...", "weida", "weida/broker", "weida/connector", "golang.org/x/sync/...",
+	},
+	"internal/connectors/foreign": {},
+	"internal/connectors/socket":  {"weida/connector"},
+	"internal/connectors/nng":     {"internal/connectors/socket", "weida/connector"},
+	"internal/connectors/zeromq": {
+		"internal/connectors/foreign", "internal/connectors/socket", "weida/connector", "github.com/go-zeromq/zmq4/...",
+	},
+	"internal/connectors/amqp1": {
+		"internal/connectors/foreign", "weida/connector", "github.com/Azure/go-amqp", "golang.org/x/sync/errgroup",
+	},
+	"cmd/weida/internal/connectorcmd": {"cmd/weida/internal/brokerapi", "github.com/spf13/cobra"},
+
+	// Clustered queues, built only with -tags cluster.
 	"weida/cluster/engine":     {"weida", "github.com/nats-io/nats-server/v2/server", "github.com/nats-io/nats.go/..."},
 	"weida/cluster/compaction": {"weida/broker", "weida/broker/journal"},
 	"weida/cluster": {
-		"weida/cluster/compaction",
+		"weida/cluster/compaction", "internal/connectors",
 		"golang.org/x/sync/errgroup", "weida/connector", "weida/cluster/engine", "internal/event", "weida",
 		"weida/broker", "weida/internal/backlog", "weida/wire",
 		"github.com/nats-io/nats.go", "github.com/nats-io/nats.go/jetstream",
@@ -315,7 +330,8 @@ var edges = map[string][]string{
 		"github.com/spf13/cobra",
 	},
 	"cmd/weida/internal/brokerd": {
-		"weida/web", "internal/durabledir",
+		"weida/web", "internal/durabledir", "internal/connectors", "weida/session", "weida/transport",
+		"internal/secretfile",
 		"cmd/internal/command", "cmd/internal/httpadmin", "cmd/internal/service", "internal/setting",
 		"cmd/weida/internal/brokerapi", "wab", "wab/record", "wab/segfile", "weida", "weida/broker",
 		"weida/broker/wabstore", "weida/cluster", "github.com/prometheus/client_golang/...", "github.com/spf13/cobra",
@@ -327,7 +343,7 @@ var edges = map[string][]string{
 		"github.com/spf13/cobra", "github.com/spf13/pflag",
 	},
 	"cmd/weida/internal/cli": {
-		"cmd/weida/internal/clustercmd", "internal/secretfile", "weida/web",
+		"cmd/weida/internal/clustercmd", "cmd/weida/internal/connectorcmd", "internal/secretfile", "weida/web",
 		"cmd/internal/command",
 		"cmd/weida/internal/brokerd", "cmd/weida/internal/queuecmd",
 		"cmd/weida/internal/exit", "cmd/weida/internal/framing", "cmd/weida/internal/peerflags", "weida",

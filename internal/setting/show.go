@@ -86,6 +86,9 @@ func Template(w io.Writer, c Config) error {
 		"check --config FILE", s.Program, s.example(""), s.Program))
 	for _, section := range s.all() {
 		b.WriteString("\n")
+		if section.table && !slices.ContainsFunc(section.keys, func(k *Key) bool { return k.example != "" }) {
+			b.WriteString("#") // an empty table would be an incomplete entry
+		}
 		if section.Name != "" {
 			b.WriteString(section.header() + "\n")
 		}

@@ -9,30 +9,20 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
-	"regexp"
 	"slices"
-	"time"
 
-	"golang.org/x/sync/errgroup"
-
+	"github.com/weir-agent/weir/internal/connectors"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/broker"
 	"github.com/weir-agent/weir/weida/connector"
 )
 
-const (
-	// maxConnectors bounds the connectors of a cluster.
-	maxConnectors = 1000
-	// reconnectDelay is how long a failed connector waits before reconnecting.
-	reconnectDelay = time.Second
-)
-
-var connectorName = regexp.MustCompile(`^[a-zA-Z0-9_-]{1,64}$`)
+// maxConnectors bounds the connectors of a cluster.
+const maxConnectors = 1000
 
 // ConnectorSpec is the desired configuration of a connector. Exactly one of From (the source of the
-// queue's messages) and To (their destination) is set. See package connector for the address
-// format.
+// queue's messages) and To (their destination) is set. docs/connectors.md describes the addresses
+// and the other fields.
 type ConnectorSpec struct {
 	Name  string `json:"name"`
 	Queue string `json:"queue"`
@@ -40,6 +30,16 @@ type ConnectorSpec struct {
 	To    string `json:"to,omitempty"`
 	// Login is stored with the cluster's resources, because any node may own the queue.
 	Login connector.Login `json:"login,omitzero"`
+	// Listen binds the address, on the queue's owner, instead of dialling it.
+	Listen bool `json:"listen,omitempty"`
+	// Lossy must be set if, and only if, the protocol has no acknowledgements.
+	Lossy bool `json:"lossy,omitempty"`
+	// Convert is labels (the default), body or topic-frame.
+	Convert string `json:"convert,omitempty"`
+	// A limit of 0 selects its default.
+	MaxMessageBytes int `json:"max_message_bytes,omitempty"`
+	MaxInFlight     int `json:"max_in_flight,omitempty"`
+	MaxConnections  int `json:"max_connections,omitempty"`
 }
 
 // Address returns From or To, whichever is set.
@@ -67,13 +67,7 @@ func (r *ConnectorResource) Ready() bool {
 // queue is missing.
 func (n *Node) CreateConnector(ctx context.Context, spec ConnectorSpec) error {
 	invalid := func(text string) error { return fmt.Errorf("connector %s: %w: %s", spec.Name, ErrSpec, text) }
-	if !connectorName.MatchString(spec.Name) {
-		return invalid("the name must be 1 to 64 letters, digits, - or _")
-	}
-	if (spec.From == "") == (spec.To == "") {
-		return invalid("exactly one of from and to is required")
-	}
-	if _, err := connector.ParseAddress(spec.Address(), &spec.Login); err != nil {
+	if err := (*connectors.Spec)(&spec).Check(true); err != nil {
 		return invalid(err.Error())
 	}
 	return n.commit(ctx, connectorPrefix+spec.Name, func() (any, error) {
@@ -181,55 +175,24 @@ func (n *Node) updateConnectors() {
 
 // runConnector keeps a connector connected, and its status current, until ctx is canceled.
 func (n *Node) runConnector(ctx context.Context, c Connector, term uint64) {
-	id, reported := connectorPrefix+c.Spec.Name, ""
-	setStatus := func(phase, reason string) {
-		if state := phase + reason; state != reported {
-			reported = state
-			n.report(ctx, id, Status{ObservedGeneration: c.Generation, Phase: phase, Term: term, Reason: reason})
-		}
-	}
-	for ctx.Err() == nil {
-		err := n.connectorSession(ctx, c, func() { setStatus(Ready, "") })
-		if ctx.Err() != nil {
-			return
-		}
-		n.opts.Log.Warn("connector failed; reconnecting", "connector", c.Spec.Name, "error", err)
-		setStatus(Degraded, fmt.Sprint(err))
-		select {
-		case <-time.After(reconnectDelay):
-		case <-ctx.Done():
-		}
-	}
-}
-
-// connectorSession connects and forwards messages until an error occurs. It calls ready when
-// messages can flow.
-func (n *Node) connectorSession(ctx context.Context, c Connector, ready func()) error {
-	address, err := connector.ParseAddress(c.Spec.Address(), &c.Spec.Login)
-	if err != nil {
-		return err
-	}
-	remote, err := connector.Open(ctx, address, n.opts.Name+"-"+c.Spec.Name)
-	if err != nil {
-		return err
-	}
-	defer remote.Close()
-	queue := "weida+inproc://" + localBus + c.Spec.Queue
-	if c.Spec.To != "" {
-		return n.drainTo(ctx, queue, remote, ready)
-	}
-	requester := n.runtime.Requester(n.clientTLS())
-	defer func() { _ = requester.Close() }() // it always returns nil
-	if err := requester.Connect(ctx, queue); err != nil {
-		return err
-	}
-	return remote.Receive(ctx, ready, func(ctx context.Context, in *connector.Message) error {
-		m := &broker.Message{ID: in.ID, Topic: in.Topic, ContentType: in.ContentType, Body: in.Body}
-		if m.ID != (broker.ID{}) { // scope the id to the connector, so that producers cannot suppress the message
-			m.Known = sha256.Sum256(append([]byte(connectorPrefix+c.Spec.Name+"\x00"), m.ID[:]...))
-		}
-		return sendToOwner(ctx, requester, broker.ForwardMessage(m), m.Body)
-	})
+	(&connectors.Connector{
+		Spec: connectors.Spec(c.Spec), Client: n.opts.Name + "-" + c.Spec.Name, Runtime: n.runtime,
+		URL: "weida+inproc://" + localBus + c.Spec.Queue, Level: weida.LevelReplicated, Log: n.opts.Log,
+		Header: func(in *connector.Message) weida.Meta {
+			m := &broker.Message{ID: in.ID, Topic: in.Topic, ContentType: in.ContentType, Body: in.Body}
+			if m.ID != (broker.ID{}) { // scope the id to the connector, so that producers cannot suppress the message
+				m.Known = sha256.Sum256(append([]byte(connectorPrefix+c.Spec.Name+"\x00"), m.ID[:]...))
+			}
+			return broker.ForwardMessage(m)
+		},
+		Changed: func(problem error) {
+			status := Status{ObservedGeneration: c.Generation, Phase: Ready, Term: term}
+			if problem != nil {
+				status.Phase, status.Reason = Degraded, problem.Error()
+			}
+			n.report(ctx, connectorPrefix+c.Spec.Name, status)
+		},
+	}).Run(ctx)
 }
 
 // sendToOwner sends a message to a queue's owner and returns nil once a majority has stored it.
@@ -244,51 +207,5 @@ func sendToOwner(ctx context.Context, to *weida.Requester, meta weida.Meta, body
 	if level := reply.Meta().Achieved; level.Value < weida.LevelReplicated {
 		return fmt.Errorf("the queue confirmed only %v", level.Value)
 	}
-	return nil
-}
-
-// drainTo sends a queue's messages to remote, and settles each when remote confirms it.
-func (n *Node) drainTo(ctx context.Context, queue string, remote connector.Remote, ready func()) error {
-	s := n.runtime.Subscriber(n.clientTLS())
-	defer func() { _ = s.Close() }() // it always returns nil
-	err := s.Subscribe("")
-	if err == nil {
-		err = s.Connect(ctx, queue)
-	}
-	if err == nil {
-		err = s.Grant("", math.MaxInt64)
-	}
-	if err != nil {
-		return err
-	}
-	ready()
-	work, ctx := errgroup.WithContext(ctx)
-	work.Go(func() error {
-		for {
-			in, err := s.Recv(ctx)
-			if err != nil {
-				return err
-			}
-			work.Go(func() error { return send(ctx, in, remote) })
-		}
-	})
-	return work.Wait()
-}
-
-func send(ctx context.Context, in *weida.IncomingTransfer, remote connector.Remote) error {
-	reporter := in.Reporter()
-	defer reporter.Finish()
-	body, err := in.Collect(math.MaxInt) // the queue's max_bytes bounds it
-	if err != nil {
-		return err
-	}
-	meta := in.Meta()
-	m := &connector.Message{Topic: meta.Topic.Value, ContentType: meta.ContentType, Body: body}
-	id, _ := meta.Extension(broker.RecordIDExtension)
-	copy(m.ID[:], id)
-	if err := remote.Send(ctx, m); err != nil {
-		return err
-	}
-	reporter.Report(weida.LevelProcessed, uint64(len(body)))
 	return nil
 }

@@ -1,20 +1,13 @@
-//go:build cluster
-
 package connector
 
 import (
 	"context"
-	"crypto/sha256"
 	"crypto/tls"
-	"crypto/x509"
-	"encoding/binary"
 	"encoding/hex"
-	"errors"
 	"fmt"
-	"net/url"
-	"strings"
 	"time"
-	"unicode/utf8"
+
+	"github.com/weir-agent/weir/internal/connectors/foreign"
 )
 
 const (
@@ -22,11 +15,9 @@ const (
 	inFlight = 256
 	// connectTimeout limits connection setup.
 	connectTimeout = 10 * time.Second
-	// maxTopicBytes is the maximum length of a weida topic.
-	maxTopicBytes = 256
 
-	idHeader    = "weida-record-id"
-	topicHeader = "weida-topic"
+	idHeader    = foreign.IDHeader
+	topicHeader = foreign.TopicHeader
 )
 
 // Message is one message of a queue. ID is zero if there is none.
@@ -77,59 +68,22 @@ var defaultPorts = map[string]string{"mqtt": "1883", "amqp": "5672", "nats": "42
 
 // ParseAddress parses an address (see the package comment) and validates login against it.
 func ParseAddress(text string, login *Login) (*Address, error) {
-	u, err := url.Parse(strings.ReplaceAll(text, "#", "%23")) // an MQTT filter may end in #
+	a, err := foreign.Parse(text, (*foreign.Login)(login), func(protocol string, _ bool) (string, error) {
+		if port, known := defaultPorts[protocol]; known {
+			return port, nil
+		}
+		return "", fmt.Errorf("%q is not mqtt, amqp, nats or kafka", protocol)
+	})
 	if err != nil {
-		return nil, errors.New(
-			"invalid address: expected a URL such as kafka://host:9092/topic") // err may contain a password
-	}
-	protocol, encrypted := strings.CutSuffix(u.Scheme, "+tls")
-	a := &Address{
-		protocol: protocol, host: u.Host, name: strings.TrimPrefix(u.Path, "/"), user: u.User.Username(),
-		password: login.Password, sasl: login.SASL, display: strings.ReplaceAll(u.Redacted(), "%23", "#"),
-	}
-	port, known := defaultPorts[protocol]
-	_, hasPassword := u.User.Password()
-	switch {
-	case !known:
-		return nil, fmt.Errorf("%q is not mqtt, amqp, nats or kafka", u.Scheme)
-	case hasPassword:
-		return nil, fmt.Errorf("%s contains a password, which others could see: put it in a file", a)
-	case u.Hostname() == "" || a.name == "" || u.RawQuery != "":
-		return nil, fmt.Errorf("%s is not of the form %s://host:%s/name", a, protocol, port)
-	case (a.user == "") != (login.Password == ""):
-		return nil, fmt.Errorf("%s needs both a user before the host and a password, or neither", a)
-	case login.SASL != "" && (protocol != "kafka" || a.user == ""):
-		return nil, errors.New("a SASL mechanism requires a Kafka address with a user")
-	case u.Port() == "":
-		a.host += ":" + port
+		return nil, err
 	}
 	if _, known := mechanisms[login.SASL]; !known {
 		return nil, fmt.Errorf("%q is not plain, scram-sha-256 or scram-sha-512", login.SASL)
 	}
-	if encrypted || login.CA != "" || login.Cert != "" || login.Key != "" {
-		if a.tls, err = login.config(u.Hostname()); err != nil {
-			return nil, err
-		}
-	}
-	return a, nil
-}
-
-func (l *Login) config(host string) (*tls.Config, error) {
-	config := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: host}
-	if l.CA != "" {
-		config.RootCAs = x509.NewCertPool()
-		if !config.RootCAs.AppendCertsFromPEM([]byte(l.CA)) {
-			return nil, errors.New("the CA file contains no PEM certificate")
-		}
-	}
-	if l.Cert != "" || l.Key != "" {
-		pair, err := tls.X509KeyPair([]byte(l.Cert), []byte(l.Key))
-		if err != nil {
-			return nil, fmt.Errorf("load the client certificate and key: %w", err)
-		}
-		config.Certificates = []tls.Certificate{pair}
-	}
-	return config, nil
+	return &Address{
+		protocol: a.Protocol, host: a.Host, name: a.Name, user: a.User, password: a.Password, sasl: login.SASL,
+		tls: a.TLS, display: a.Display,
+	}, nil
 }
 
 // Open connects to the server at a. name is the connector's name, under which the server tracks
@@ -169,27 +123,8 @@ func (m *Message) headers(add func(key, value string)) {
 // setID uses carried if it is a valid id. Otherwise it derives the id from origin and the body, or
 // leaves it zero if there is no origin.
 func (m *Message) setID(carried string, origin ...string) {
-	if id, err := hex.DecodeString(carried); err == nil && len(id) == len(m.ID) {
-		m.ID = [32]byte(id)
-		return
-	}
-	if len(origin) == 0 {
-		return
-	}
-	h := sha256.New()
-	for _, part := range append(origin, string(m.Body)) {
-		h.Write(binary.AppendUvarint(nil, uint64(len(part)))) // makes the encoding unambiguous
-		h.Write([]byte(part))
-	}
-	m.ID = [32]byte(h.Sum(nil))
+	m.ID = foreign.ID(carried, m.Body, origin...)
 }
 
 // setTopic sets the topic to the first valid, non-empty candidate.
-func (m *Message) setTopic(topics ...string) {
-	for _, t := range topics {
-		if t != "" && len(t) <= maxTopicBytes && utf8.ValidString(t) {
-			m.Topic = t
-			return
-		}
-	}
-}
+func (m *Message) setTopic(topics ...string) { m.Topic = foreign.Label(topics...) }

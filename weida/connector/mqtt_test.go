@@ -1,5 +1,3 @@
-//go:build cluster
-
 package connector
 
 import (

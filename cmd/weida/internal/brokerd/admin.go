@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
+	"github.com/weir-agent/weir/internal/connectors"
 	"github.com/weir-agent/weir/weida/broker"
 )
 
@@ -28,6 +29,8 @@ type queues interface {
 type admin struct {
 	broker queues
 	ready  atomic.Bool
+
+	connectors []*connectors.Connector // of a standalone broker
 }
 
 // page shows the queues.
@@ -42,7 +45,7 @@ func (a *admin) routes(local bool) http.Handler {
 		panic(err) // cannot happen with an embedded directory
 	}
 	httpadmin.Page(mux, files)
-	mux.Handle("GET /metrics", metricsHandler(a.broker))
+	mux.Handle("GET /metrics", metricsHandler(a.broker, a.connectorMetrics()...))
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) {
 		httpadmin.Text(w, http.StatusOK, "alive\n")
 	})
@@ -52,6 +55,9 @@ func (a *admin) routes(local bool) http.Handler {
 	})
 	if local {
 		mux.HandleFunc("GET /api/v1/messages", a.messages)
+		for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodDelete} {
+			mux.HandleFunc(method+" /api/v1/connectors", a.listConnectors)
+		}
 	}
 	return mux
 }

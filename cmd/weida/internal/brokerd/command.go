@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"os"
 	"reflect"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -66,6 +67,9 @@ func newRun() *cobra.Command {
 			changed, restart := setting.Update(active, next)
 			if !reflect.DeepEqual(active.Queues, next.Queues) {
 				restart, next.Queues = append(restart, "queue"), active.Queues
+			}
+			if !slices.Equal(active.Connectors, next.Connectors) {
+				restart, next.Connectors = append(restart, "connector"), active.Connectors
 			}
 			active = next
 			service.SetLevel(level, next.Log.Level)

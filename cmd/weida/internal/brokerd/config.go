@@ -41,6 +41,8 @@ type Config struct {
 	Admin   httpadmin.Settings
 	Log     service.LogSettings
 
+	Connectors []Connector
+
 	moreQueues, moreClients []string // from --queue and --allow
 }
 
@@ -116,6 +118,8 @@ func (c *Config) Declare(s *setting.Set) {
 		"docs/weida-web.md."))
 
 	setting.Tables(s, "queue", "One table for each queue.", &c.Queues)
+	setting.Tables(s, "connector", "One table for each connector to another messaging system: docs/connectors.md.",
+		&c.Connectors)
 
 	c.Cluster.declare(s.Section("cluster",
 		"Queues on several machines: docs/cluster.md. Create them with `weida queue create` instead of "+
@@ -192,6 +196,8 @@ func (c *Config) checkCluster(l *setting.Loader) {
 	o := &c.Cluster
 	l.If(!clusterSupport, "cluster.name", "is set, but this binary has no cluster support: build it with -tags cluster")
 	l.If(len(c.Queues) > 0, "queue", "cannot be used in a cluster: create queues with `weida queue create`")
+	l.If(len(c.Connectors) > 0, "connector",
+		"cannot be used in a cluster: create connectors with `weida connector create`")
 	l.UnusedKey("broker.min_free_bytes", "cluster.name", "in a cluster: use cluster.max_store")
 	l.UnusedKey("broker.shutdown_timeout", "cluster.name", "in a cluster: remove it")
 	l.If(o.Node == "" || strings.ContainsAny(o.Node, " .*>/\\"), "cluster.node",
@@ -284,6 +290,9 @@ func (c *Config) Check(l *setting.Loader) {
 		"none configured: add a [[queue]] table with path = \"/NAME\", or pass --queue /NAME")
 	for i := range c.Queues {
 		l.Join(c.checkQueue(i))
+	}
+	for i := range c.Connectors {
+		l.Join(c.checkConnector(i))
 	}
 }
 

@@ -80,6 +80,8 @@ func Run(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (err er
 		stopServing()
 		return errors.Join(err, <-serveErr)
 	}
+	stopConnectors := d.startConnectors()
+	defer stopConnectors()
 	d.admin.ready.Store(true)
 	for _, url := range d.urls {
 		if _, err := fmt.Fprintln(out, url); err != nil {
@@ -113,6 +115,7 @@ func Run(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (err er
 	for path, r := range d.broker.Retire(c.Broker.ShutdownTimeout) {
 		log.Info("retired", "queue", path, "settled", r.Settled, "unsettled", r.Unsettled, "requeued", r.Requeued)
 	}
+	stopConnectors()
 	// Flush the replies and close the links before releasing the paths.
 	_, err = d.runtime.Drain(drainTimeout)
 	stopServing()
@@ -156,6 +159,7 @@ func (d *daemon) open() error {
 		if err != nil {
 			return fmt.Errorf("queue %s: %w", q.Path, err)
 		}
+		publish, consume = c.orConnector(q.Path, publish), c.orConnector(q.Path, consume)
 		options.Queues = append(options.Queues, broker.QueueOptions{
 			Path: q.Path, Store: store, DeadLetter: q.DeadLetter, Publish: publish, Consume: consume,
 			Config: broker.Config{
@@ -168,6 +172,9 @@ func (d *daemon) open() error {
 		return err
 	}
 	if d.broker, err = broker.New(d.listen, options); err != nil {
+		return err
+	}
+	if err := d.openConnectors(); err != nil {
 		return err
 	}
 	d.admin.broker = d.broker

@@ -87,8 +87,9 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-func metricsHandler(b queues) http.Handler {
+func metricsHandler(b queues, more ...prometheus.Collector) http.Handler {
 	r := prometheus.NewRegistry()
+	r.MustRegister(more...)
 	r.MustRegister(collector{b, queueMetrics()}, collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return promhttp.HandlerFor(r, promhttp.HandlerOpts{})

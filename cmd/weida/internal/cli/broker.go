@@ -6,11 +6,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerd"
+	"github.com/weir-agent/weir/cmd/weida/internal/connectorcmd"
 	"github.com/weir-agent/weir/cmd/weida/internal/queuecmd"
 )
 
 // brokerCommands returns the broker's commands. Its log is supported only on Linux and macOS.
 func brokerCommands() []*cobra.Command {
-	queue := queuecmd.Command()
-	return append([]*cobra.Command{brokerd.Command(), queue}, clusterCommands(queue)...)
+	queue, connector := queuecmd.Command(), connectorcmd.Command()
+	return append([]*cobra.Command{brokerd.Command(), queue, connector}, clusterCommands(queue, connector)...)
 }

@@ -8,9 +8,10 @@ import (
 	"github.com/weir-agent/weir/cmd/weida/internal/clustercmd"
 )
 
-// clusterCommands adds the cluster subcommands to `weida queue` and returns the top-level cluster
-// commands.
-func clusterCommands(queue *cobra.Command) []*cobra.Command {
+// clusterCommands adds the cluster subcommands to `weida queue` and `weida connector`, and returns the
+// top-level cluster commands.
+func clusterCommands(queue, connector *cobra.Command) []*cobra.Command {
 	clustercmd.AddTo(queue)
+	clustercmd.AddConnectorCommands(connector)
 	return clustercmd.Commands()
 }

@@ -12,7 +12,7 @@ import (
 
 func TestCompatibleCommands(t *testing.T) {
 	snapshots := []string{"weida-commands"}
-	if clusterCommands(new(cobra.Command)) != nil {
+	if clusterCommands(new(cobra.Command), new(cobra.Command)) != nil {
 		snapshots = append(snapshots, "weida-commands-cluster")
 	}
 	compattest.Check(t, compattest.Commands(New()), snapshots...)

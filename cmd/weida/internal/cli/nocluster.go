@@ -4,4 +4,4 @@ package cli
 
 import "github.com/spf13/cobra"
 
-func clusterCommands(*cobra.Command) []*cobra.Command { return nil }
+func clusterCommands(_, _ *cobra.Command) []*cobra.Command { return nil }

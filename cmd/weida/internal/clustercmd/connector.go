@@ -4,27 +4,23 @@ package clustercmd
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
+	"github.com/weir-agent/weir/cmd/weida/internal/exit"
 	"github.com/weir-agent/weir/internal/secretfile"
+	"github.com/weir-agent/weir/internal/units"
 	"github.com/weir-agent/weir/weida/cluster"
 )
 
-func newConnector() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "connector",
-		Short: "Forward messages between a cluster's queues and MQTT, AMQP, NATS or Kafka",
-	}
-	cmd.AddCommand(newConnectorCreate(), newConnectors(), newConnectorDelete())
-	return cmd
+// AddConnectorCommands adds create and delete to `weida connector`.
+func AddConnectorCommands(connector *cobra.Command) {
+	connector.AddCommand(newConnectorCreate(), newConnectorDelete())
 }
 
 func newConnectorCreate() *cobra.Command {
@@ -32,9 +28,10 @@ func newConnectorCreate() *cobra.Command {
 		Use:   "create NAME",
 		Short: "Feed a queue from another messaging system, or drain it into one",
 		Long: "Creates a connector, and waits until it is connected. An address is mqtt://HOST/TOPIC, " +
-			"amqp://HOST/QUEUE, nats://HOST/SUBJECT or kafka://HOST/TOPIC, with USER@ before the host and +tls " +
-			"after the scheme if needed. The files are read once, and their contents are stored on the nodes' " +
-			"disks.",
+			"amqp://HOST/QUEUE, amqp1://HOST/ADDRESS, nats://HOST/SUBJECT or kafka://HOST/TOPIC, with USER@ before " +
+			"the host and +tls after the scheme if needed. ZeroMQ and NNG are zmq://HOST:PORT/TYPE and " +
+			"nng://HOST:PORT/TYPE, with the type of the connector's own socket. The files are read once, and their " +
+			"contents are stored on the nodes' disks.",
 		Example: "  weida connector create sensors --queue /sensors --from mqtt://10.0.0.9/sensors/#\n" +
 			"  weida connector create archive --queue /orders --to kafka://10.0.0.8/orders",
 		Args: cobra.ExactArgs(1),
@@ -43,6 +40,15 @@ func newConnectorCreate() *cobra.Command {
 	cmd.Flags().StringVar(&spec.Queue, "queue", "", "path of the queue")
 	cmd.Flags().StringVar(&spec.From, "from", "", "address to receive messages from")
 	cmd.Flags().StringVar(&spec.To, "to", "", "address to send the queue's messages to")
+	cmd.Flags().BoolVar(&spec.Listen, "listen", false, "zmq, nng: listen at the address, on the queue's owner")
+	cmd.Flags().BoolVar(&spec.Lossy, "lossy", false, "accept a protocol that has no acknowledgements")
+	cmd.Flags().StringVar(&spec.Convert, "convert", "", "what is kept of a message: labels, body or topic-frame "+
+		"(default labels)")
+	maxBytes := cmd.Flags().String("max-message-bytes", "", "largest body to pass on, like 4MiB (default no limit, "+
+		"but 1MiB from zmq and nng)")
+	cmd.Flags().IntVar(&spec.MaxInFlight, "max-in-flight", 0, "messages that are passed on at a time (default 256, "+
+		"but 16 for each peer of zmq and nng)")
+	cmd.Flags().IntVar(&spec.MaxConnections, "max-connections", 0, "with --listen: limit of peers (default 64)")
 	login := &spec.Login
 	cmd.Flags().StringVar(&login.SASL, "sasl", "", "how to log in to Kafka: plain, scram-sha-256 or scram-sha-512 "+
 		"(default plain)")
@@ -56,6 +62,13 @@ func newConnectorCreate() *cobra.Command {
 	wait := cmd.Flags().Duration("wait", 30*time.Second, "how long to wait until it is connected; 0: do not wait")
 	withClient(cmd, func(client *brokerapi.Client, args []string) error {
 		spec.Name = args[0]
+		if *maxBytes != "" {
+			n, err := units.ParseSize(*maxBytes)
+			if err != nil {
+				return exit.Usage(fmt.Errorf("--max-message-bytes: %w", err))
+			}
+			spec.MaxMessageBytes = int(n)
+		}
 		for flag, content := range files {
 			if err := readFile(cmd, flag, content); err != nil {
 				return err
@@ -69,7 +82,7 @@ func newConnectorCreate() *cobra.Command {
 			all, err := connectors(cmd.Context(), client)
 			for _, c := range all {
 				if c.Connector.Spec.Name == spec.Name {
-					state = connectorState(&c)
+					state = c.State()
 					return c.Ready(), nil
 				}
 			}
@@ -98,45 +111,9 @@ func readFile(cmd *cobra.Command, flag string, to *string) error {
 	return nil
 }
 
-func connectors(ctx context.Context, client *brokerapi.Client) (all []cluster.ConnectorResource, err error) {
+func connectors(ctx context.Context, client *brokerapi.Client) (all []brokerapi.Connector, err error) {
 	err = client.Do(ctx, http.MethodGet, "/api/v1/connectors", nil, &all)
 	return all, err
-}
-
-func connectorState(c *cluster.ConnectorResource) string {
-	switch s := c.Status; {
-	case c.Ready():
-		return cluster.Ready + " on " + s.Owner
-	case s.Reason != "":
-		return s.Phase + ": " + s.Reason
-	default:
-		return cluster.Pending
-	}
-}
-
-func newConnectors() *cobra.Command {
-	cmd := &cobra.Command{Use: "list", Short: "List the connectors and their states", Args: cobra.NoArgs}
-	asJSON := cmd.Flags().Bool("json", false, "print JSON")
-	withClient(cmd, func(client *brokerapi.Client, _ []string) error {
-		all, err := connectors(cmd.Context(), client)
-		if err != nil {
-			return err
-		}
-		if *asJSON {
-			return json.NewEncoder(cmd.OutOrStdout()).Encode(all)
-		}
-		w := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
-		fmt.Fprintln(w, "CONNECTOR\tQUEUE\tDIRECTION\tADDRESS\tSTATE")
-		for _, c := range all {
-			spec, direction := c.Connector.Spec, "to"
-			if spec.From != "" {
-				direction = "from"
-			}
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", spec.Name, spec.Queue, direction, spec.Address(), connectorState(&c))
-		}
-		return w.Flush()
-	})
-	return cmd
 }
 
 func newConnectorDelete() *cobra.Command {

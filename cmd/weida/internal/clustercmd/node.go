@@ -29,7 +29,7 @@ func Commands() []*cobra.Command {
 	node.AddCommand(newNodes(), newDrain(), newRemove())
 	all := &cobra.Command{Use: "cluster", Short: "Back up and restore a cluster's queues"}
 	all.AddCommand(newBackup(), newRestore())
-	return []*cobra.Command{node, all, newConnector()}
+	return []*cobra.Command{node, all}
 }
 
 func newNodes() *cobra.Command {

@@ -1,0 +1,248 @@
+// Package amqp1 connects a queue to an AMQP 1.0 server. Azure/go-amqp is only a client, so it cannot
+// listen.
+package amqp1
+
+import (
+	"bytes"
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"time"
+
+	"github.com/Azure/go-amqp"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/weir-agent/weir/internal/connectors/foreign"
+	"github.com/weir-agent/weir/weida/connector"
+)
+
+const (
+	connectTimeout = 10 * time.Second
+	// overheadBytes is what an incoming message may have beyond its body.
+	overheadBytes = 64 << 10
+	// EncodedType is the content type of a message whose body is neither bytes nor text. The queue then
+	// holds the whole message in AMQP's encoding.
+	EncodedType = "message/x-amqp1"
+)
+
+// Parse parses amqp1[+tls]://[USER@]HOST[:PORT]/ADDRESS.
+func Parse(text string, login *connector.Login) (*foreign.Address, error) {
+	return foreign.Parse(text, (*foreign.Login)(login), func(_ string, encrypted bool) (string, error) {
+		if encrypted {
+			return "5671", nil
+		}
+		return "5672", nil
+	})
+}
+
+// Options describe a link.
+type Options struct {
+	// Name identifies this client to the server.
+	Name string
+	// Sends selects Remote.Send instead of Remote.Receive.
+	Sends bool
+	// Credit limits the incoming messages that are not settled, and MaxBytes, unless 0, their size.
+	Credit, MaxBytes int
+}
+
+type remote struct {
+	Options
+	address string
+	conn    *amqp.Conn
+	sender  *amqp.Sender
+	source  *amqp.Receiver
+}
+
+// Open connects to the server and attaches a link.
+func Open(ctx context.Context, a *foreign.Address, o Options) (connector.Remote, error) {
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	if o.Sends {
+		if err := checkQueue(ctx, a, o.Name); err != nil {
+			return nil, err
+		}
+	}
+	conn, err := dial(ctx, a, o.Name)
+	if err != nil {
+		return nil, err
+	}
+	r := &remote{Options: o, address: a.Name, conn: conn}
+	if err := r.attach(ctx); err != nil {
+		r.Close()
+		return nil, fmt.Errorf("attach to %s: %w", a.Name, err)
+	}
+	return r, nil
+}
+
+func dial(ctx context.Context, a *foreign.Address, name string) (*amqp.Conn, error) {
+	host, _, _ := net.SplitHostPort(a.Host) // Dial reports an invalid one
+	scheme := "amqp://"
+	options := &amqp.ConnOptions{
+		ContainerID: name, HostName: host, TLSConfig: a.TLS, SASLType: amqp.SASLTypeAnonymous(),
+	}
+	if a.TLS != nil {
+		scheme = "amqps://"
+	}
+	if a.User != "" {
+		options.SASLType = amqp.SASLTypePlain(a.User, a.Password)
+	} else if a.TLS != nil && a.TLS.Certificates != nil {
+		options.SASLType = amqp.SASLTypeExternal("")
+	}
+	conn, err := amqp.Dial(ctx, scheme+a.Host, options)
+	if err != nil {
+		return nil, fmt.Errorf("connect and log in to %s: %w", a.Host, err)
+	}
+	return conn, nil
+}
+
+// attach opens a link whose deliveries are unsettled. go-amqp fails if the server wants another mode.
+func (r *remote) attach(ctx context.Context) error {
+	session, err := r.conn.NewSession(ctx, nil)
+	if err != nil {
+		return err
+	}
+	const durable = amqp.DurabilityUnsettledState // of a queue that the server creates for the link
+	unsettled := amqp.SenderSettleModeUnsettled.Ptr()
+	if r.Sends {
+		r.sender, err = session.NewSender(ctx, r.address, &amqp.SenderOptions{
+			SettlementMode: unsettled, TargetDurability: durable,
+		})
+		return err
+	}
+	options := &amqp.ReceiverOptions{
+		Name: r.Name, RequestedSenderSettleMode: unsettled, Credit: int32(r.Credit), SourceDurability: durable,
+	}
+	if r.MaxBytes > 0 {
+		options.MaxMessageSize = uint64(r.MaxBytes + overheadBytes)
+	}
+	r.source, err = session.NewReceiver(ctx, r.address, options)
+	return err
+}
+
+// checkQueue fails if the address names a queue of RabbitMQ 3 that does not exist. That server would accept
+// the messages and discard them. It does refuse a receiver, which takes no message without credit. The
+// receiver has its own connection, because the server does not answer a detach.
+func checkQueue(ctx context.Context, a *foreign.Address, name string) error {
+	if !strings.HasPrefix(a.Name, "/amq/queue/") {
+		return nil
+	}
+	conn, err := dial(ctx, a, name)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	session, err := conn.NewSession(ctx, nil)
+	if err != nil {
+		return err
+	}
+	const noCredit = -1
+	if _, err := session.NewReceiver(ctx, a.Name, &amqp.ReceiverOptions{Credit: noCredit}); err != nil {
+		return fmt.Errorf("%s must exist, and the user needs the right to read it: %w", a.Name, err)
+	}
+	return nil
+}
+
+// Send succeeds only on the outcome "accepted". Sender.Send would also succeed on "released" and
+// "modified", by which a server says that it has not taken the message.
+func (r *remote) Send(ctx context.Context, m *connector.Message) error {
+	receipt, err := r.sender.SendWithReceipt(ctx, toAMQP(m), nil)
+	if err != nil {
+		return err
+	}
+	state, err := receipt.Wait(ctx)
+	if err != nil {
+		return err
+	}
+	switch state := state.(type) {
+	case *amqp.StateAccepted:
+		return nil
+	case *amqp.StateRejected:
+		if state.Error != nil {
+			return fmt.Errorf("the server rejected a message for %s: %w", r.address, state.Error)
+		}
+	}
+	return fmt.Errorf("the server did not accept a message for %s: its outcome is %v", r.address, state)
+}
+
+func (r *remote) Receive(
+	ctx context.Context, subscribed func(), handle func(context.Context, *connector.Message) error,
+) error {
+	subscribed()
+	work, ctx := errgroup.WithContext(ctx)
+	work.Go(func() error {
+		for {
+			in, err := r.source.Receive(ctx, nil)
+			if err != nil {
+				return err
+			}
+			work.Go(func() error {
+				m, err := fromAMQP(in, r.address)
+				if err == nil {
+					err = handle(ctx, m)
+				}
+				if err != nil {
+					return err
+				}
+				return r.source.AcceptMessage(ctx, in)
+			})
+		}
+	})
+	return work.Wait()
+}
+
+func (r *remote) Close() { _ = r.conn.Close() } // unsettled messages are redelivered
+
+func toAMQP(m *connector.Message) *amqp.Message {
+	out := amqp.NewMessage(m.Body)
+	out.Header = &amqp.MessageHeader{Durable: true, Priority: 4} // 4 is AMQP's default
+	out.Properties = new(amqp.MessageProperties)
+	if m.ID != [32]byte{} {
+		out.Properties.MessageID = hex.EncodeToString(m.ID[:])
+	}
+	if m.Topic != "" {
+		out.Properties.Subject = &m.Topic
+		out.ApplicationProperties = map[string]any{foreign.TopicHeader: m.Topic}
+	}
+	if m.ContentType != "" {
+		out.Properties.ContentType = &m.ContentType
+	}
+	return out
+}
+
+func fromAMQP(in *amqp.Message, address string) (*connector.Message, error) {
+	p := in.Properties
+	if p == nil {
+		p = new(amqp.MessageProperties)
+	}
+	text := func(s *string) string {
+		if s == nil {
+			return ""
+		}
+		return *s
+	}
+	topic, _ := in.ApplicationProperties[foreign.TopicHeader].(string)
+	m := &connector.Message{Topic: foreign.Label(topic, text(p.Subject)), ContentType: text(p.ContentType)}
+	switch value := in.Value.(type) {
+	case string:
+		m.Body = []byte(value)
+	case []byte:
+		m.Body = value
+	default:
+		if value == nil && in.Sequence == nil {
+			m.Body = bytes.Join(in.Data, nil)
+			break
+		}
+		encoded, err := in.MarshalBinary()
+		if err != nil {
+			return nil, errors.Join(errors.New("a message's body is neither bytes nor text"), err)
+		}
+		m.Body, m.ContentType = encoded, EncodedType
+	}
+	if id := fmt.Sprint(p.MessageID); p.MessageID != nil && id != "" {
+		m.ID = foreign.ID(id, m.Body, address, id)
+	}
+	return m, nil
+}
