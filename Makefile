@@ -105,6 +105,7 @@ snapshots: ## record additions to the API, commands, settings, routes, JSON and 
 docs: ## regenerate the reference pages from the code
 	$(GO) run ./cmd/weir/internal/docgen -docs docs
 	$(GO) run ./cmd/weida broker config reference >docs/broker-configuration.md
+	$(GO) run -tags cluster ./cmd/weida/internal/docgen >docs/weida-commands.md
 
 release: ## build static binaries (linux/amd64, linux/arm64, darwin/arm64), notices, SBOMs and client packages into dist/
 	deploy/build.sh linux/amd64 linux/arm64 darwin/arm64 notices sbom

@@ -77,11 +77,13 @@ package() { # ARCH: packages the linux/ARCH binaries
 	chmod 0644 "$root/usr/share/doc/weir/NOTICES.gz"
 	install -d -m 0755 "$root/etc/weir"
 	# These run on the build host.
-	go run ./cmd/weir/internal/docgen -man "$root/usr/share/man/man1"
+	for program in weir weida; do
+		go run "./cmd/$program/internal/docgen" -man "$root/usr/share/man/man1"
+		go run "./cmd/$program" completion bash >"$root/usr/share/bash-completion/completions/$program"
+		go run "./cmd/$program" completion zsh >"$root/usr/share/zsh/vendor-completions/_$program"
+		go run "./cmd/$program" completion fish >"$root/usr/share/fish/vendor_completions.d/$program.fish"
+	done
 	gzip -n9 "$root"/usr/share/man/man1/*.1
-	go run ./cmd/weir completion bash >"$root/usr/share/bash-completion/completions/weir"
-	go run ./cmd/weir completion zsh >"$root/usr/share/zsh/vendor-completions/_weir"
-	go run ./cmd/weir completion fish >"$root/usr/share/fish/vendor_completions.d/weir.fish"
 	go run ./cmd/weir config init | awk '
 		/^\[/ { section = $0 }
 		section == "[wab]" && /^#dir =/ { $0 = "dir = \"/var/lib/weir\"" }

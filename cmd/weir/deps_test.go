@@ -315,9 +315,10 @@ var edges = map[string][]string{
 	"cmd/weir/internal/demo": {"internal/ledger", "internal/launch", "clients/go"},
 	"cmd/weir/internal/docgen": {
 		"cmd/weir/internal/cli", "cmd/weir/internal/config", "cmd/weir/internal/metrics", "internal/setting",
-		"github.com/spf13/cobra", "github.com/spf13/cobra/doc",
-		"github.com/spf13/pflag",
+		"cmd/internal/reference",
 	},
+	"cmd/internal/reference":    {"github.com/spf13/cobra", "github.com/spf13/cobra/doc"},
+	"cmd/weida/internal/docgen": {"cmd/internal/reference", "cmd/weida/internal/cli"},
 
 	"cmd/weida":                    {"cmd/weida/internal/cli"},
 	"cmd/weida/internal/exit":      {"cmd/internal/command", "weida"},

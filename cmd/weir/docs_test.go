@@ -97,7 +97,7 @@ func testedDocs(t *testing.T) []string {
 	out := []string{"../../README.md", "../../docs/receivers/README.md"}
 	for _, file := range append(files, ofSinks...) {
 		switch strings.TrimPrefix(file, "../../docs/") {
-		case "configuration.md", "broker-configuration.md", "commands.md": // generated
+		case "configuration.md", "broker-configuration.md", "commands.md", "weida-commands.md": // generated
 		case "performance.md", "weida.md": // tested elsewhere
 		default:
 			out = append(out, file)

@@ -27,7 +27,7 @@ func configuration() command.Config {
 	return command.Config{
 		Program: "weida broker run", FileName: "broker.toml", New: func() setting.Config { return new(Config) },
 		File:     func(*cobra.Command) string { return os.Getenv("WEIDA_CONFIG") },
-		FileHelp: "default from WEIDA_CONFIG; `weida broker config init` writes one with all keys",
+		FileHelp: "default from WEIDA_CONFIG; config init writes one with all keys",
 	}
 }
 
