@@ -185,7 +185,8 @@ func TestStore(t *testing.T) {
 			t.Fatal(err)
 		}
 		owner, state := openStore(t, engines[1], stream)
-		if len(state.Messages) != int(last) || owner.checkpoint != s.checkpoint || owner.backlog.CheckpointBytes() == 0 {
+		if len(state.Messages) != int(last) || owner.checkpoint != s.checkpoint ||
+			owner.backlog.CheckpointBytes() == 0 {
 			t.Fatalf("%d messages, and the checkpoint %d of %d bytes; want %d, and %d", len(state.Messages),
 				owner.checkpoint, owner.backlog.CheckpointBytes(), last, s.checkpoint)
 		}

@@ -112,6 +112,16 @@ func TestDamagedMessagesAreSkipped(t *testing.T) {
 	})
 }
 
+// A resend is not confirmed against a copy that only seems to be on disk.
+func TestResendAfterAFailedSyncSurvivesAPowerCut(t *testing.T) {
+	withBroker(t, 3, func(h *history) {
+		h.falseCopy()
+		if h.check(); !h.sent[3].confirmed {
+			h.Error("the resend was refused")
+		}
+	})
+}
+
 // A queue that has filled its disk empties and fills again, although its oldest message stays.
 func TestFullDiskRecovers(t *testing.T) {
 	withBroker(t, 1, func(h *history) {

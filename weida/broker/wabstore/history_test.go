@@ -198,16 +198,16 @@ func (h *history) crashAs(powerCut bool) {
 	h.start()
 }
 
-// falseCopy leaves refused messages readable although they will never reach the disk, has them resent to
+// falseCopy leaves a refused message readable although it will never reach the disk, has it resent to
 // the next broker, and cuts the power.
 func (h *history) falseCopy() {
-	h.faults[0].Add(vfstest.Fault{Kinds: vfstest.SyncData, Name: "*/seg_*.wab", Err: syscall.EIO, Drop: true})
-	first := len(h.sent)
-	h.publish(3)
+	time.Sleep(time.Second) // fake time, in which the log finishes its background work
+	h.faults[0].Add(vfstest.Fault{Kinds: vfstest.SyncData, Name: "*/seg_*", Err: syscall.EIO, Drop: true},
+		vfstest.Fault{Kinds: vfstest.WriteAt, At: 2, Sticky: true, Err: syscall.EIO},
+		vfstest.Fault{Kinds: vfstest.Truncate, Sticky: true, Err: syscall.EIO})
+	_ = h.sendNew("a")
 	h.crashAs(false)
-	for id := first; id < len(h.sent); id++ {
-		_ = h.send(id) // the queue may be full
-	}
+	_ = h.send(len(h.sent) - 1) // the queue may be full
 	h.crashAs(true)
 }
 
@@ -260,7 +260,7 @@ func (h *history) publish(n int) {
 		if id > 0 && h.rng.IntN(10) == 0 {
 			id -= 1 + h.rng.IntN(min(id, 200))
 		} else {
-			f := &fate{topic: []string{"a", "a", "a", "b", "b", "c"}[h.rng.IntN(6)], size: h.rng.IntN(1 << h.rng.IntN(14))}
+			f := &fate{topic: string("aaabbc"[h.rng.IntN(6)]), size: h.rng.IntN(1 << h.rng.IntN(14))}
 			if h.rng.IntN(1000) == 0 {
 				f.size += journal.PartBytes
 			}
@@ -507,7 +507,9 @@ func (h *history) finish() {
 	if !slices.ContainsFunc(h.sent[len(h.sent)-3:], func(f *fate) bool { return f.processed }) && h.limit > 1<<20 {
 		h.Error("the empty queue takes no messages")
 	}
-	segments := slices.DeleteFunc(h.disks[0].Names(), func(name string) bool { return !strings.HasPrefix(name, "shard_00/seg_") })
+	segments := slices.DeleteFunc(h.disks[0].Names(), func(name string) bool {
+		return !strings.HasPrefix(name, "shard_00/seg_")
+	})
 	if st, _ := h.b.Stats("/q"); len(segments) > 12 || st.StoreError != nil {
 		h.Errorf("an empty queue keeps %d segments; %v", len(segments), st.StoreError)
 	}

@@ -112,7 +112,8 @@ func (d *decoder) page() *page {
 	}
 	d.bad, p.count = d.bad || p.count != 0, int(count)
 	for n := d.uvarint(); n > 0 && !d.bad; n-- {
-		p.spans = append(p.spans, span{Pos{d.uvarint(), d.uvarint()}, Pos{d.uvarint(), d.uvarint()}, int64(d.uvarint())})
+		from, to := Pos{d.uvarint(), d.uvarint()}, Pos{d.uvarint(), d.uvarint()}
+		p.spans = append(p.spans, span{from, to, int64(d.uvarint())})
 	}
 	d.bad = d.bad || len(p.spans) == 0
 	return p

@@ -73,7 +73,8 @@ type index struct {
 
 func newIndex(o *Options) index {
 	return index{
-		pageBytes: min(1<<20, o.SlackBytes/4), next: 1, attempts: map[broker.Seq]uint64{}, ids: idWindow{size: o.Window},
+		pageBytes: min(1<<20, o.SlackBytes/4), next: 1, attempts: map[broker.Seq]uint64{},
+		ids: idWindow{size: o.Window},
 	}
 }
 
@@ -82,7 +83,9 @@ func (x *index) search(seq broker.Seq) int {
 	if n := len(x.pages); n == 0 || x.pages[n-1].first <= seq {
 		return n
 	}
-	i, found := slices.BinarySearchFunc(x.pages, seq, func(p *page, s broker.Seq) int { return cmp.Compare(p.first, s) })
+	i, found := slices.BinarySearchFunc(x.pages, seq, func(p *page, s broker.Seq) int {
+		return cmp.Compare(p.first, s)
+	})
 	if found {
 		i++
 	}

@@ -55,7 +55,8 @@ func TestDrawnUse(t *testing.T) {
 				}
 			}
 			if total > limit || bodies > MaxBodies(limit) || int64(total) != b.used.Load() {
-				t.Fatalf("seed %d: links hold %d, %d in bodies; the budget counts %d", seed, total, bodies, b.used.Load())
+				t.Fatalf("seed %d: links hold %d, %d in bodies; the budget counts %d", seed, total, bodies,
+					b.used.Load())
 			}
 		}
 		if evictions == 0 {
