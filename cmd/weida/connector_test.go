@@ -106,7 +106,8 @@ func startRabbitMQ(t *testing.T, creds *credentials) remote {
 		"RABBITMQ_NODENAME=test"+port(address)+"@localhost", "RABBITMQ_DIST_PORT="+port(inner),
 		"RABBITMQ_MNESIA_BASE="+dir, "RABBITMQ_LOG_BASE="+dir, "RABBITMQ_LOGS=-",
 		"RABBITMQ_ENABLED_PLUGINS_FILE="+plugins, "RABBITMQ_PID_FILE="+filepath.Join(dir, "pid"),
-		"RABBITMQ_CONFIG_FILE="+config, "RUNNING_UNDER_SYSTEMD=1") // makes the script exec the server
+		"RABBITMQ_CONFIG_FILE="+config, "RUNNING_UNDER_SYSTEMD=1", // makes the script exec the server
+		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=+S 1 +sbwt none +sbwtdcpu none +sbwtdio none") // no busy waiting
 	process := func(log string, serves string, name string, args ...string) *sinktest.Process {
 		return &sinktest.Process{
 			Command: func() *exec.Cmd {
@@ -126,7 +127,7 @@ func startRabbitMQ(t *testing.T, creds *credentials) remote {
 	}
 	defer conn.Close()
 	channel, err := conn.Channel()
-	for _, queue := range []string{"test", "test1"} {
+	for _, queue := range []string{"test", "test1", "backlog"} {
 		if err == nil {
 			_, err = channel.QueueDeclare(queue, true, false, false, false, nil)
 		}
@@ -239,6 +240,28 @@ func checkUndeliverable(t *testing.T, creds *credentials, address string) {
 	p.mustStop()
 }
 
+// checkBacklog checks that many windows of credit bring a whole backlog from an AMQP 1.0 server.
+func checkBacklog(t *testing.T, creds *credentials, address string) {
+	t.Helper()
+	const messages = 3000
+	address = strings.TrimSuffix(address, "test1") + "backlog"
+	for _, direction := range []string{"to", "from"} {
+		dir, file := brokerDir(t, "[[queue]]\npath = \"/q\"\n"+
+			connectorTable("c", "/q", direction, address, creds.loginSettings(), "max_in_flight = 32"))
+		p, urls := broker(t, file, 1)
+		left := messages
+		if direction == "to" {
+			run(t, strings.NewReader(strings.Repeat("x\n", messages)), "send", urls[0]).want(t, 0, "", "")
+			left = 0
+		}
+		launchtest.Until(t, "the backlog to move "+direction+" the server", func() bool {
+			list := run(t, nil, "queue", "list", "--admin", filepath.Join(dir, "a")).out
+			return strings.Contains(strings.Join(strings.Fields(list), " "), fmt.Sprintf("/q %d ", left))
+		})
+		p.mustStop()
+	}
+}
+
 // A single broker runs the connectors of its configuration.
 func TestSingleBrokerConnectors(t *testing.T) {
 	t.Parallel()
@@ -295,6 +318,7 @@ func TestClusterConnectors(t *testing.T) {
 	}
 	checkRefusals(t, must, creds, remotes)
 	checkUndeliverable(t, creds, remotes["amqp1"].login[0])
+	checkBacklog(t, creds, remotes["amqp1"].login[0])
 	for name := range remotes { // last, or they would build a backlog while the servers start
 		ledgers[name] = newPipelineClients(t, nodes, "/"+name+"/out", "/"+name+"/in", 1, nil)
 	}

@@ -237,7 +237,7 @@ var edges = map[string][]string{
 		"internal/connectors/foreign", "internal/connectors/socket", "weida/connector", "github.com/go-zeromq/zmq4/...",
 	},
 	"internal/connectors/amqp1": {
-		"internal/connectors/foreign", "weida/connector", "github.com/Azure/go-amqp", "golang.org/x/sync/errgroup",
+		"internal/connectors/foreign", "weida/connector", "github.com/Azure/go-amqp", "golang.org/x/sync/...",
 	},
 	"cmd/weida/internal/connectorcmd": {"cmd/weida/internal/brokerapi", "github.com/spf13/cobra"},
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/Azure/go-amqp"
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/weir-agent/weir/internal/connectors/foreign"
 	"github.com/weir-agent/weir/weida/connector"
@@ -23,6 +24,8 @@ const (
 	connectTimeout = 10 * time.Second
 	// overheadBytes is what an incoming message may have beyond its body.
 	overheadBytes = 64 << 10
+	// manualCredit makes a receiver start without credit, and get only what IssueCredit gives.
+	manualCredit = -1
 	// EncodedType is the content type of a message whose body is neither bytes nor text. The queue then
 	// holds the whole message in AMQP's encoding.
 	EncodedType = "message/x-amqp1"
@@ -113,7 +116,7 @@ func (r *remote) attach(ctx context.Context) error {
 		return err
 	}
 	options := &amqp.ReceiverOptions{
-		Name: r.Name, RequestedSenderSettleMode: unsettled, Credit: int32(r.Credit), SourceDurability: durable,
+		Name: r.Name, RequestedSenderSettleMode: unsettled, Credit: manualCredit, SourceDurability: durable,
 	}
 	if r.MaxBytes > 0 {
 		options.MaxMessageSize = uint64(r.MaxBytes + overheadBytes)
@@ -138,8 +141,7 @@ func checkQueue(ctx context.Context, a *foreign.Address, name string) error {
 	if err != nil {
 		return err
 	}
-	const noCredit = -1
-	if _, err := session.NewReceiver(ctx, a.Name, &amqp.ReceiverOptions{Credit: noCredit}); err != nil {
+	if _, err := session.NewReceiver(ctx, a.Name, &amqp.ReceiverOptions{Credit: manualCredit}); err != nil {
 		return fmt.Errorf("%s must exist, and the user needs the right to read it: %w", a.Name, err)
 	}
 	return nil
@@ -172,13 +174,25 @@ func (r *remote) Receive(
 ) error {
 	subscribed()
 	work, ctx := errgroup.WithContext(ctx)
+	// Credit is issued in halves, and only when the last is used up. RabbitMQ 3 does not subtract the
+	// messages in transit from new credit. It would send too many, after which go-amqp issues no more.
+	step, free := max(1, r.Credit/2), semaphore.NewWeighted(int64(r.Credit))
 	work.Go(func() error {
-		for {
+		for n := 0; ; n++ {
+			if n%step == 0 {
+				if err := free.Acquire(ctx, int64(step)); err != nil {
+					return err
+				}
+				if err := r.source.IssueCredit(uint32(step)); err != nil {
+					return err
+				}
+			}
 			in, err := r.source.Receive(ctx, nil)
 			if err != nil {
 				return err
 			}
 			work.Go(func() error {
+				defer free.Release(1)
 				m, err := fromAMQP(in, r.address)
 				if err == nil {
 					err = handle(ctx, m)
