@@ -103,6 +103,7 @@ snapshots: ## record additions to the API, commands, settings, routes, JSON and 
 	SNAPSHOTS=record $(GO) test -vet=off -count=1 -tags cluster $(filter ./cmd/weida/%,$(GUARDED))
 
 docs: ## regenerate the reference pages from the code
+	$(GO) test -vet=off -count=1 ./weida -run AliasesList -args -update-names
 	$(GO) run ./cmd/weir/internal/docgen -docs docs
 	$(GO) run ./cmd/weida broker config reference >docs/broker-configuration.md
 	$(GO) run -tags cluster ./cmd/weida/internal/docgen >docs/weida-commands.md
