@@ -16,7 +16,7 @@ func TestASignalThatTheCollectorLacksStopsNoOther(t *testing.T) {
 			t.Parallel()
 			to := otlpCollector(t)
 			d, at := s.startWeir(t, "http://"+to.Address)
-			if err := script("otel_signals.py")(t, at, count); err != nil {
+			if err := script("testdata/otel_signals.py")(t, at, count); err != nil {
 				t.Fatal(err)
 			}
 			d.AwaitProgress("the log records", 10*time.Millisecond, func(st launch.Status) bool {
