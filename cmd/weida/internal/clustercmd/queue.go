@@ -45,7 +45,7 @@ func requestByName(cmd *cobra.Command, method, path string) *cobra.Command {
 func specFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.Int("replicas", 0, "machines that keep each message, 3 or 5 (default 3)")
-	f.String("max-bytes", "", "maximum size of the queue in memory, like 64MB (default 64MiB)")
+	f.String("max-bytes", "", "maximum size of the queue, like 64MB (default 64MiB)")
 	f.Int("max-unsettled", 0, "maximum unsettled messages per subscription (default 256)")
 	f.Int("max-attempts", 0, "deliveries after which a message goes to --dead-letter; 0: no limit")
 	f.String("dead-letter", "", "path of another queue, for messages that failed --max-attempts times")
