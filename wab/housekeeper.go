@@ -80,7 +80,7 @@ func (h *housekeeper) runOnce() time.Duration {
 		}
 		h.lastSave = time.Now()
 	}
-	failed = h.removeConfirmed() || failed
+	failed = h.removeConfirmed(false) || failed
 	if failed {
 		h.lastFailure = time.Now()
 	}
@@ -115,7 +115,7 @@ func (h *housekeeper) shutdown() error {
 	h.restoreRemoved() // in case a file was deleted during sealing
 	h.saveProgress()
 	err := h.cursor.write()
-	h.removeConfirmed()
+	h.removeConfirmed(true)
 	if h.evidence != nil {
 		h.attested(h.evidence.Write())
 		h.faults.Record("attest", h.evidence.Close())
@@ -220,8 +220,9 @@ func (h *housekeeper) seal(f *segmentFile) error {
 	return nil
 }
 
-// removeConfirmed recycles or removes the segments before the stored cursor.
-func (h *housekeeper) removeConfirmed() (failed bool) {
+// removeConfirmed recycles or removes the segments before the stored cursor. A segment that waits for
+// room in the quarantine goes on waiting in the next run, so it does not make the shutdown fail.
+func (h *housekeeper) removeConfirmed(shutdown bool) (failed bool) {
 	failed = h.removeLeftovers()
 	h.mu.Lock()
 	stored := h.cursor.stored.Next
@@ -240,7 +241,9 @@ func (h *housekeeper) removeConfirmed() (failed bool) {
 			err, spare = nil, false
 		}
 		if err != nil {
-			h.faults.Record("remove", err)
+			if !shutdown || !errors.Is(err, quarantine.ErrFull) {
+				h.faults.Record("remove", err)
+			}
 			skip[f], failed = true, true
 			continue
 		}

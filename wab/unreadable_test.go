@@ -251,3 +251,43 @@ func reclaim(fsys vfs.FS) (all []record.Record, err error) {
 	})
 	return all, err
 }
+
+// An unreadable segment stays in its shard while the quarantine has no room. That is a fault, but the
+// log closes cleanly, and the records are reclaimed once the disk recovers.
+func TestUnreadableSegmentWaitsForRoomInQuarantine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk, l := sealedLog(t, 3)
+		bad := &badSector{FS: disk, name: segments(t, disk)[1], from: 5000, to: 5001, opens: true}
+		opts := crashOptions()
+		opts.FS, opts.QuarantineBytes = bad, 7000
+		log, err := wab.Open("", opts)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s := log.Shards()[0]
+		from, _ := s.Cursor()
+		r := s.NewReader(from)
+		var read []record.Record
+		for range 20 {
+			read, _ = r.Next(read, 100, 1<<20, wab.Position{}) // Stats reports the error
+			advance(time.Minute)
+		}
+		s.Confirm(r.Position(), nil)
+		if err := r.Close(); err != nil {
+			t.Fatal(err)
+		}
+		advance(time.Minute)
+		if st := s.Stats(); !hasFault(st, "remove") || !exists(disk, bad.name) {
+			t.Errorf("faults %v, files %s, want the segment in place and a fault", st.Faults, disk.Names())
+		}
+		closeLog(t, log)
+
+		rest, err := reclaim(disk)
+		if err != nil {
+			t.Error(err)
+		}
+		if loss, err := l.Check(append(read, rest...), false); err != nil || loss.Missing > 0 {
+			t.Errorf("%d records are missing: %v", loss.Missing, err)
+		}
+	})
+}

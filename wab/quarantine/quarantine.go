@@ -94,11 +94,14 @@ func Bytes(fsys vfs.FS) (sum int64, err error) {
 	return sum, nil
 }
 
-// CheckCapacity returns an error if n more bytes would take the quarantine over limit.
+// ErrFull means that the quarantine has reached its cap.
+var ErrFull = errors.New("wab: the quarantine is full")
+
+// CheckCapacity returns [ErrFull] if n more bytes would take the quarantine over limit.
 func CheckCapacity(fsys vfs.FS, n, limit int64) error {
 	used, err := Bytes(fsys)
 	if err == nil && used+n > limit {
-		err = fmt.Errorf("wab: the quarantine is full (%d of %d bytes): remove files you no longer need", used, limit)
+		err = fmt.Errorf("%w (%d of %d bytes): remove files you no longer need", ErrFull, used, limit)
 	}
 	return err
 }
