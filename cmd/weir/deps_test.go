@@ -317,7 +317,7 @@ var edges = map[string][]string{
 		"cmd/weir/internal/cli", "cmd/weir/internal/config", "cmd/weir/internal/metrics", "internal/setting",
 		"cmd/internal/reference",
 	},
-	"cmd/internal/reference":    {"github.com/spf13/cobra", "github.com/spf13/cobra/doc"},
+	"cmd/internal/reference":    {"github.com/spf13/cobra", "github.com/spf13/cobra/doc", "github.com/spf13/pflag"},
 	"cmd/weida/internal/docgen": {"cmd/internal/reference", "cmd/weida/internal/cli"},
 
 	"cmd/weida":                    {"cmd/weida/internal/cli"},
