@@ -34,6 +34,7 @@ func tool(t *testing.T, name, pkg string) string {
 // The daemon exports every series that a dashboard panel or alert rule uses, from startup.
 func TestEverySeriesExists(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
+	t.Setenv("WEIR_SOURCE_FILE_PATHS", filepath.Join(t.TempDir(), "app.log"))
 	_, addr := startWithPage(t, dir)
 	resp, err := http.Get("http://" + addr + "/metrics")
 	if err != nil {

@@ -110,11 +110,8 @@ func TestSinksTellTheirDefaults(t *testing.T) {
 		"postgres": {pgsink.Default().IDType, pgsink.TypeText},
 		"s3":       {s3sink.Default().Format, s3sink.FormatJSONL},
 		"weida": {
-			[]any{weidaOptions.ContentType, weidaOptions.MaxInFlight, weidaOptions.ConnectTimeout, weidaOptions.Timeout},
-			[]any{
-				weidasink.DefaultContentType, weidasink.DefaultMaxInFlight, weidasink.DefaultConnectTimeout,
-				weidasink.DefaultTimeout,
-			},
+			[]any{weidaOptions.ContentType, weidaOptions.ConnectTimeout, weidaOptions.Timeout},
+			[]any{weidasink.DefaultContentType, weidasink.DefaultConnectTimeout, weidasink.DefaultTimeout},
 		},
 	} {
 		if !reflect.DeepEqual(pair[0], pair[1]) {
