@@ -79,7 +79,7 @@ func (c *Config) checkConnector(i int) error {
 		f.Add("", "%w", err)
 	}
 	if o.ReceivesFromSocket() { // a message that never fits would block its sender forever
-		fits := int(min(q.MaxBytes, c.Broker.LinkMemory) / 2)
+		fits := int(min(cmp.Or(q.MaxBytes, c.Broker.LinkMemory), c.Broker.LinkMemory) / 2)
 		o.MaxMessageBytes = cmp.Or(o.MaxMessageBytes, min(connectors.DefaultSocketBytes, fits))
 		f.If(o.MaxMessageBytes > fits, "max_message_bytes",
 			"must be at most half of the queue's max_bytes, and of broker.link_memory")
