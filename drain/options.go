@@ -88,9 +88,8 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Int("rate_limit", &o.RateLimit, 0, "Maximum records sent per second, across all shards. 0: no limit.").AtLeast(0)
 	s.Time("sink_timeout", &o.SinkTimeout, time.Minute, "An attempt to deliver a batch is canceled "+
 		"and retried if it makes no progress for this long.").AtLeast(time.Microsecond)
-	s.Time("backoff_min", &o.BackoffMin, 100*time.Millisecond, "Upper limit of the wait after the "+
-		"first failure. It doubles with each further failure, up to backoff_max. The actual wait is random, "+
-		"between 0 and the limit.").AtLeast(time.Microsecond)
+	s.Time("backoff_min", &o.BackoffMin, 100*time.Millisecond, "Limit of the random wait after a "+
+		"failure. It doubles with each further failure, up to backoff_max.").AtLeast(time.Microsecond)
 	s.Time("backoff_max", &o.BackoffMax, 5*time.Second, "Maximum wait between retries.").AtLeast(time.Microsecond)
 	s.Time("hold_interval", &o.HoldInterval, 30*time.Second, "How often weir retries an endpoint that rejects the "+
 		"credentials, the address, the method or every record.").AtLeast(time.Microsecond)

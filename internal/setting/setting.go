@@ -56,6 +56,8 @@ type Section struct {
 type Key struct {
 	Name string // includes the section, as in drain.linger
 	Help string // full sentences
+	// Summary replaces Help in the reference, if it is set. It is Markdown.
+	Summary string
 	// Reload is set if the key can be changed without a restart.
 	Reload bool
 	// Flag and Variable are optional short names, in addition to the variable that every key has.

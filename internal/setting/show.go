@@ -1,6 +1,7 @@
 package setting
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"maps"
@@ -117,11 +118,10 @@ func Reference(w io.Writer, c Config) error {
 		"reference as comments, `%[1]s config check` reports all errors, and `%[1]s config show` prints each "+
 		"effective value and its origin.", s.Program))
 	b.WriteString("\n")
-	wrap(&b, "", "", fmt.Sprintf("The file is TOML. Flags override environment variables, which override the file, "+
-		"which overrides the defaults. Every key has a variable, such as %s. Write sizes like `64MiB` or `1.5GB`, "+
-		"and durations like `200ms`, `1h30m` or `7d`. An unknown key is an error, and so is one "+
-		"that the rest of the file leaves without "+
-		"effect. %s applies changes to the keys "+
+	wrap(&b, "", "", fmt.Sprintf("The file is TOML. A key that is shown without a default is an empty string. "+
+		"Flags override environment variables, which override the file. Every key has a variable, such as %s. "+
+		"Write sizes like `64MiB` or `1.5GB`, and durations like `200ms`, `1h30m` or `7d`. An unknown key is an "+
+		"error, and so is one that the rest of the file leaves without effect. %s applies changes to the keys "+
 		"marked *reload*; all others need a restart.", s.example("`"), s.Reload))
 	b.WriteString("\n")
 	wrap(&b, "", "", fmt.Sprintf("A file may have up to 1 MiB, %d lines, and %d keys and tables, nested up to %d "+
@@ -140,8 +140,9 @@ func Reference(w io.Writer, c Config) error {
 	return err
 }
 
-// writeReference describes the section and its keys. described holds the section in which each entry has
-// appeared first; a key with the same entry is only named.
+// writeReference describes the section and its keys. Neighbors with the same text share an entry.
+// described holds the section in which each key has appeared first; a key with the same default and text
+// is only named.
 func (s *Section) writeReference(b *strings.Builder, described map[string]string) {
 	help := s.Help
 	allReload := len(s.keys) > 1 && !slices.ContainsFunc(s.keys, func(k *Key) bool { return !k.Reload })
@@ -150,9 +151,10 @@ func (s *Section) writeReference(b *strings.Builder, described map[string]string
 	}
 	wrap(b, "", "", help)
 	b.WriteString("\n")
+	var entries []entry
 	same := map[string][]string{}
 	for _, k := range s.keys {
-		setting, text := fmt.Sprintf("`%s = %s`", k.short(), k.format(k.def, nil)), k.Help+k.notes()
+		setting, text := k.withDefault(), cmp.Or(k.Summary, k.Help)+k.notes()
 		if k.Reload && !allReload {
 			text += " *reload*"
 		}
@@ -161,11 +163,47 @@ func (s *Section) writeReference(b *strings.Builder, described map[string]string
 			continue
 		}
 		described[setting+text] = s.header()
-		wrap(b, "- "+setting+": ", "  ", text)
+		if len(entries) == 0 || entries[len(entries)-1].text != text {
+			entries = append(entries, entry{text: text})
+		}
+		last := &entries[len(entries)-1]
+		last.settings = append(last.settings, setting)
 	}
 	for _, first := range slices.Sorted(maps.Keys(same)) {
-		fmt.Fprintf(b, "- %s: as in `%s`.\n", strings.Join(same[first], ",\n  "), first)
+		entries = append(entries, entry{same[first], "as in `" + first + "`."})
 	}
+	for _, e := range entries {
+		e.write(b)
+	}
+}
+
+// entry is an item of the reference: one or more settings, and what they mean.
+type entry struct {
+	settings []string
+	text     string
+}
+
+// write wraps the entry between settings, never inside one.
+func (e entry) write(b *strings.Builder) {
+	line := "- " + e.settings[0]
+	for _, setting := range e.settings[1:] {
+		if len(line+", "+setting+": as") > lineWidth {
+			b.WriteString(line + ",\n")
+			line = "  " + setting
+		} else {
+			line += ", " + setting
+		}
+	}
+	wrap(b, line+": ", "  ", e.text)
+}
+
+// withDefault returns the key as Markdown, with its default unless that is the empty string.
+func (k *Key) withDefault() string {
+	def := k.format(k.def, nil)
+	if def == `""` {
+		return "`" + k.short() + "`"
+	}
+	return "`" + k.short() + " = " + def + "`"
 }
 
 // notes returns the text that follows a key's help in the reference.

@@ -71,7 +71,7 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Bool("tls", &o.TLS, "Use TLS. Implied by ca_file and cert_file.")
 	s.Text("cert_file", &o.CertFile, "", "Client certificate, PEM.")
 	s.Text("key_file", &o.KeyFile, "", "Key of the client certificate, PEM.")
-	s.Text("ca_file", &o.CAFile, "", "Certificate authorities to trust, PEM. Empty: the system's.")
+	s.Text("ca_file", &o.CAFile, "", "Certificate authorities to trust instead of the system's, PEM.")
 	s.Text("table", &o.Table, "weir_records", "The table, as name or database.name.")
 	s.Text("id_column", &o.IDColumn, "record_id", "Column for the record's id.")
 	s.Choice("id_type", &o.IDType,

@@ -109,9 +109,8 @@ func (o *Options) Declare(s *setting.Section) {
 	o.declarePreset(s)
 	s.Choice("method", &o.Method, "POST or PUT. PUT requires {id}, or {segment} and {index}, in the URL.",
 		http.MethodPost, http.MethodPut)
-	s.Choice("format", &o.Format, "raw sends one record per request; ndjson and json send one batch. template sends "+
-		"one batch, built from record, prefix, separator and suffix. request replays the requests stored by "+
-		"source.http unchanged, appending their path to the URL, and sends other records like raw.", FormatRaw,
+	s.Choice("format", &o.Format, "raw sends one record per request; ndjson, json and template send one batch. "+
+		"request replays the requests stored by source.http, and sends other records like raw.", FormatRaw,
 		FormatNDJSON, FormatJSON, FormatTemplate, FormatRequest)
 	s.Text("record", &o.Record, "", "For format template: the Go template for each record. It can use {{.Payload}}, "+
 		"{{.JSON.NAME}}, {{.ID}}, {{.Segment}}, {{.Index}}, {{.Appended}}, {{.Time}} and {{.Host}}, and the "+
@@ -132,10 +131,9 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("username", &o.Username, "", "User name for basic authentication.")
 	setup.DeclareSecret(s, "password", "the password", &o.PasswordFile, &o.PasswordEnv)
 	o.declareHosted(s)
-	s.Text("cert_file", &o.CertFile, "", "Client certificate, PEM. Reloaded when it changes.")
-	s.Text("key_file", &o.KeyFile, "", "Key of the client certificate, PEM. Reloaded when it changes.")
-	s.Text("ca_file", &o.CAFile, "", "Certificate authorities to trust instead of the system's, PEM. "+
-		"Reloaded when it changes.")
+	s.Text("cert_file", &o.CertFile, "", "Client certificate, PEM.")
+	s.Text("key_file", &o.KeyFile, "", "Key of the client certificate, PEM.")
+	s.Text("ca_file", &o.CAFile, "", "Certificate authorities to trust instead of the system's, PEM.")
 	s.Choice("compression", &o.Compression, "Compression of request bodies: none, gzip or zstd.",
 		CompressionNone, CompressionGzip, CompressionZstd)
 	s.Int("concurrency", &o.Concurrency, 0, "For formats raw and request: maximum requests in flight. 0: for "+
@@ -146,7 +144,7 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Map("status", &o.Status, "Overrides for response handling, as a table that maps a status (\"409\") or class "+
 		"(\"4xx\") to delivered, retry, hold, split or reject.")
 	s.Text("expect_header", &o.ExpectHeader, "", "Header that a response must have to count as delivered, as Name "+
-		"or Name: value. A success without it holds delivery, which guards against captive portals. Empty: none.")
+		"or Name: value.")
 	s.Text("expect_body", &o.ExpectBody, "", "Text that a response body must contain to count as delivered.")
 	s.Choice("partial", &o.Partial, "How a response reports per-record results: none, bulk (Elasticsearch _bulk) or "+
 		"multistatus (207 with an array).", PartialNone, PartialBulk, PartialMultiStatus)

@@ -84,7 +84,7 @@ func (o *Options) Declare(s *setting.Section) {
 		TLSPreferred, TLSVerify, TLSOff)
 	s.Text("cert_file", &o.CertFile, "", "Client certificate, PEM.")
 	s.Text("key_file", &o.KeyFile, "", "Key of the client certificate, PEM.")
-	s.Text("ca_file", &o.CAFile, "", "Certificate authorities to trust, PEM.")
+	s.Text("ca_file", &o.CAFile, "", "Certificate authorities to trust instead of the system's, PEM.")
 	s.Text("table", &o.Table, "weir_records", "The table, as name or database.name.")
 	s.Text("id_column", &o.IDColumn, "record_id", "Column for the record's id. It needs a unique key of its own.")
 	s.Choice("id_type", &o.IDType, "Type of the id: text (sha256: and 64 hex digits) or binary (32 bytes).",

@@ -67,8 +67,7 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("subject", &o.Subject, "", "Subject to publish to. {shard} expands to the shard number and {host} to the "+
 		"host name with _ for each dot. Required.")
 	s.Text("stream", &o.Stream, "", "Stream that must store the records. Empty: any stream that matches the subject.")
-	s.Text("credentials_file", &o.CredentialsFile, "",
-		"File with a JWT and its seed, as nsc writes it. All files are reloaded for each connection.")
+	s.Text("credentials_file", &o.CredentialsFile, "", "File with a JWT and its seed, as nsc writes it.")
 	s.Text("nkey_file", &o.NkeyFile, "", "File with the seed of an nkey.").NamesSecret()
 	setup.DeclareSecret(s, "token", "a token", &o.TokenFile, &o.TokenEnv)
 	s.Text("username", &o.Username, "", "User name.")

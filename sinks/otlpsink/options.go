@@ -50,10 +50,9 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Map("header_files", &o.HeaderFiles,
 		"Headers read from files, as a table of header names and paths.").NamesSecret()
 	setup.DeclareSecret(s, "token", "a bearer token", &o.TokenFile, &o.TokenEnv)
-	s.Text("cert_file", &o.CertFile, "", "Client certificate, PEM. It is read again for each connection.")
-	s.Text("key_file", &o.KeyFile, "", "The key of the client certificate, PEM.").NamesSecret()
-	s.Text("ca_file", &o.CAFile, "",
-		"Certificate authorities for the receiver's certificate, PEM. Empty: the system's.")
+	s.Text("cert_file", &o.CertFile, "", "Client certificate, PEM.")
+	s.Text("key_file", &o.KeyFile, "", "Key of the client certificate, PEM.").NamesSecret()
+	s.Text("ca_file", &o.CAFile, "", "Certificate authorities to trust instead of the system's, PEM.")
 	s.Bytes("merge_bytes", &o.MergeBytes, 1<<20, "Stored requests are merged up to this size, before compression. "+
 		"A larger one is sent alone. 1: never merge.").Between(1, 64<<20)
 	s.Int("concurrency", &o.Concurrency, 4, "Maximum requests in flight for each batch.").Between(1, 16)

@@ -109,8 +109,8 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("prefix", &o.Prefix, defaultPrefix, "Prefix of object names. {yyyy}, {mm}, {dd} and {hh} expand to the "+
 		"UTC time at which weir stored the batch's first record, {host} to the host name, and {shard} to the "+
 		"shard number.")
-	s.Choice("format", &o.Format, "jsonl (one line for each record, an object with id, segment, index, appended and "+
-		"payload) or length (each record preceded by its 4-byte big-endian length).", FormatJSONL, FormatLength)
+	s.Choice("format", &o.Format, "jsonl (a line of JSON for each record) or length (each record after its length).",
+		FormatJSONL, FormatLength)
 	s.Choice("compression", &o.Compression, "zstd, gzip or none.", CompressionZstd, CompressionGzip, CompressionNone)
 	s.Size("multipart_bytes", &o.MultipartBytes, 16<<20, "Larger objects are sent in parts of this size.").
 		Between(minMultipartBytes, 1<<30)

@@ -37,10 +37,11 @@ type Secret struct{ File, Env string }
 // DeclareSecret declares the keys NAME_file and NAME_env for a secret. what describes it in the
 // help text, for example "the password".
 func DeclareSecret(s *setting.Section, name, what string, file, env *string) {
+	summary := "[Secret](security.md#secrets): " + what + "."
 	s.Text(name+"_file", file, "",
 		"File containing "+what+", or credential:NAME for a systemd credential. Files are reloaded when they "+
-			"change.").NamesSecret()
-	s.Text(name+"_env", env, "", "Environment variable containing "+what+".").NamesSecret()
+			"change.").NamesSecret().Summary = summary
+	s.Text(name+"_env", env, "", "Environment variable containing "+what+".").NamesSecret().Summary = summary
 }
 
 // Set reports whether the secret is configured.

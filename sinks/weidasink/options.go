@@ -60,20 +60,17 @@ type Options struct {
 func (o *Options) Declare(s *setting.Section) {
 	s.Reloadable()
 	s.Text("url", &o.URL, "", "Address of the queue, as the broker prints it: "+
-		"weida://sha256:FINGERPRINT@host:7443/queue, or weida+unix://SOCKET/queue. For a cluster, list the same "+
-		"queue on each node, separated by commas; the nodes are used in turn. A web:// address in the list is used "+
-		"only while no other answers, as when UDP is blocked. Required.")
+		"weida://sha256:FINGERPRINT@host:7443/queue, or weida+unix://SOCKET/queue. Commas separate the "+
+		"nodes of a cluster, which are used in turn, and a web:// address to fall back on. Required.")
 	s.Text("topic", &o.Topic, "", "Topic of each message, at most 256 bytes. Consumers can select by "+
 		"topic. Empty: none.")
 	s.Text("content_type", &o.ContentType, "application/octet-stream", "Content type of each message, at "+
 		"most 256 bytes.")
 	s.Choice("required_ack", &o.RequiredAck, "What the broker must confirm before a record counts as "+
-		"delivered: stored (flushed to its disk, which the broker must promise for all of its queues), "+
-		"replicated (flushed to the disks of a majority of the machines that keep the queue, in a cluster), "+
-		"written (on its disk, perhaps not "+
-		"flushed) or accepted (in its memory).", AckStored, AckReplicated, AckWritten, AckAccepted)
+		"delivered: stored (flushed to its disk), replicated (in a cluster), written (perhaps not flushed) or "+
+		"accepted (in its memory).", AckStored, AckReplicated, AckWritten, AckAccepted)
 	s.Int("max_in_flight", &o.MaxInFlight, 0, "Maximum unconfirmed records across all batches. 0: 512 to 1024, "+
-		"as many as speed up delivery. For strict order, set this and drain.max_in_flight to 1.").
+		"as many as speed up delivery.").
 		Between(0, mostInFlight)
 	s.Size("max_record_bytes", &o.MaxRecordBytes, 0, "Largest record that is sent; a larger one becomes a "+
 		"dead letter. 0: no limit, and a record that is too large for the queue is retried forever.")

@@ -83,13 +83,20 @@ func command(b *strings.Builder, c *cobra.Command, shared *pflag.FlagSet) {
 			own.AddFlag(f)
 		}
 	})
-	fmt.Fprintf(b, "\n## %s\n\n%s\n\n```text\n%s\n", c.CommandPath(), cmp.Or(c.Long, c.Short+"."), c.UseLine())
-	for _, part := range []string{c.Example, own.FlagUsagesWrapped(columns)} {
+	usage := strings.TrimSuffix(c.UseLine(), " [flags]")
+	if usage == c.CommandPath() { // the heading says it all
+		usage = ""
+	}
+	var parts []string
+	for _, part := range []string{usage, c.Example, own.FlagUsagesWrapped(columns)} {
 		if part != "" {
-			fmt.Fprintf(b, "\n%s\n", strings.TrimRight(part, "\n"))
+			parts = append(parts, strings.TrimRight(part, "\n"))
 		}
 	}
-	b.WriteString("```\n")
+	fmt.Fprintf(b, "\n## %s\n\n%s\n", c.CommandPath(), cmp.Or(c.Long, c.Short+"."))
+	if len(parts) > 0 {
+		fmt.Fprintf(b, "\n```text\n%s\n```\n", strings.Join(parts, "\n\n"))
+	}
 	if named != "" {
 		fmt.Fprintf(b, "\n[Shared flags](#shared-flags):%s\n", named)
 	}

@@ -125,8 +125,7 @@ func (c *Config) Declare(s *setting.Set) {
 	delivery := s.Section("drain", "Delivery: batches, retries and dead letters.")
 	c.Drain.Declare(delivery)
 	delivery.Size("deadletter_max_bytes", &c.Drain.DeadLetterBytes, 1<<30, "Maximum size of the dead-letter store. "+
-		"When it is full, a shard stops delivering at the next rejected record until dead letters are dropped "+
-		"or requeued.").AtLeast(1).Reload = false
+		"When it is full, rejected records stay in the log, and soon stop their shard.").AtLeast(1).Reload = false
 
 	c.Sink.Declare(s)
 	setting.Repeated(s, "sink", &c.Sinks)
@@ -154,16 +153,15 @@ func (w *WAB) declare(s *setting.Section) {
 		"Only one daemon can use it at a time.").Short("data-dir", "WEIR_DATA_DIR")
 	s.Int("shards", &w.Shards, def.Shards, "Number of independent logs. Each connection writes to one. More shards "+
 		"use more cores, but records from different connections are no longer ordered.").Between(1, wab.MaxShards)
-	s.Size("segment_bytes", &w.SegmentBytes, def.SegmentBytes, "Size of a segment file. Segments are preallocated, "+
-		"and space is freed one whole segment at a time. At most an eighth of a shard's share of "+
-		"max_bytes is used.").Between(wab.MinSegmentBytes, 1<<34)
+	s.Size("segment_bytes", &w.SegmentBytes, def.SegmentBytes, "Size of a segment file, the unit in which space is "+
+		"allocated and freed. It is at most an eighth of a shard's share of max_bytes.").
+		Between(wab.MinSegmentBytes, 1<<34)
 	s.Int("group_records", &w.GroupRecords, def.GroupRecords,
 		"Maximum number of records per fdatasync.").Between(1, 1<<20)
 	s.Size("group_bytes", &w.GroupBytes, def.GroupBytes,
 		"Maximum number of bytes per fdatasync.").Between(1, wab.MaxGroupBytes)
-	s.Size("max_bytes", &w.MaxBytes, 0, "Hard limit on the log's disk usage. At the limit, pushes are refused and "+
-		"delivery continues. 0: the smaller of 10 GiB and 80 % of the space available at startup (free, or already "+
-		"used by the log).")
+	s.Size("max_bytes", &w.MaxBytes, 0, "Hard limit on the log's disk usage, at which pushes are refused. "+
+		"0: the smaller of 10 GiB and 80 % of the space available at startup (free, or already used by the log).")
 	s.Size("min_free_bytes", &w.MinFreeBytes, def.MinFreeBytes,
 		"Pushes are refused while the file system has less free space than this. 0: no limit.")
 	s.Int("max_writers", &w.MaxWriters, def.MaxWriters, "How many producers and idempotency keys weir remembers, to "+
@@ -173,18 +171,18 @@ func (w *WAB) declare(s *setting.Section) {
 	s.Time("read_timeout", &w.ReadTimeout, def.ReadTimeout, "How long delivery waits for a segment that cannot be "+
 		"read, or for a missing key, before it goes on with later records. The others are delivered once they can be "+
 		"read.").AtLeast(time.Millisecond)
-	s.Choice("compression", &w.Compression, "Compression of the log and the dead letters: none or zstd. Older "+
-		"releases of weir cannot read compressed or encrypted data.", "none", "zstd")
+	s.Choice("compression", &w.Compression, "Compression of the log and the dead letters: none or zstd.",
+		"none", "zstd")
 	setup.DeclareSecret(s, "key", "the keys that encrypt the log and the dead letters, 64 hex digits per line",
 		&w.Key.File, &w.Key.Env)
 	s.Key("key_file").Help = "File containing the keys that encrypt the log and the dead letters, 64 hex digits per " +
 		"line, or credential:NAME for a systemd credential. The first key encrypts. A reload reads the keys again, " +
 		"but turning encryption on or off needs a restart."
+	s.Key("key_file").Summary = "" // the rules for other secrets do not apply
 	s.Texts("key_command", &w.KeyCommand, nil, "Program that prints the keys, with its arguments, like [\"vault\", "+
 		"\"kv\", \"get\", \"-field=key\", \"secret/weir\"]. weir runs it at startup and on reload.")
 	s.Bool("attest", &w.Attest,
-		"Keep a tamper-evident history of sealed segments: a SHA-256 hash chain, whose head weir logs. This costs "+
-			"one extra read of each segment.")
+		"Keep a tamper-evident hash chain of sealed segments. This costs one extra read of each.")
 }
 
 // Codec reads the current keys and returns the codec that compresses and encrypts the log.

@@ -26,55 +26,49 @@ import (
 var sinkTypes = []sinkType{
 	{
 		name: "file", options: optionsFor(filesink.New),
-		help: "The file sink writes one line per record, and syncs it before the record counts as delivered.",
+		help: "Writes one line per record, and syncs it before the record counts as delivered.",
 	},
 	{
 		name: "http", options: optionsFor(httpsink.New), address: "url", schemes: "http https",
-		help: "The HTTP sink.",
+		help: "Sends records to an HTTP endpoint.",
 	},
 	{
 		name: "weida", options: optionsFor(weidasink.New), address: "url", schemes: "weida weida+unix web",
-		help: "The weida sink sends one message per record to a broker's queue. The record counts as delivered when " +
-			"the broker confirms it.",
+		help: "Sends each record to a weida broker's queue.",
 	},
 	{
 		name: "kafka", options: optionsFor(kafkasink.New), address: "brokers",
 		excludedBy: excludedBy(kafkasink.Built, "nokafka"),
-		help: "The Kafka sink produces one Kafka record per record, with an idempotent producer and the record's id " +
-			"in the header weir-record-id.",
+		help:       "Writes each record to a Kafka topic.",
 	},
 	{
 		name: "nats", options: optionsFor(natssink.New), address: "url", schemes: "nats tls",
 		excludedBy: excludedBy(natssink.Built, "nonats"),
-		help: "The NATS sink publishes one message per record to a JetStream stream, with the record's id as " +
-			"Nats-Msg-Id.",
+		help:       "Publishes each record to a NATS JetStream stream.",
 	},
 	{
 		name: "postgres", options: optionsFor(pgsink.New), address: "url", schemes: "postgres postgresql",
 		excludedBy: excludedBy(pgsink.Built, "nopostgres"),
-		help: "The PostgreSQL sink runs one INSERT per batch, with one row per record and the record's id under a " +
-			"unique constraint.",
+		help:       "Inserts each record as a row in PostgreSQL.",
 	},
 	{
 		name: "mysql", options: optionsFor(mysqlsink.New), address: "url", schemes: "mysql mariadb",
 		excludedBy: excludedBy(mysqlsink.Built, "nomysql"),
-		help: "The MySQL sink, which also supports MariaDB, runs one INSERT per batch, with one row per record and " +
-			"the record's id under a unique key.",
+		help:       "Inserts each record as a row in MySQL or MariaDB.",
 	},
 	{
 		name: "clickhouse", options: optionsFor(clickhousesink.New), address: "url", schemes: "clickhouse",
 		excludedBy: excludedBy(clickhousesink.Built, "noclickhouse"),
-		help:       "The ClickHouse sink runs one INSERT per batch over the native protocol, with one row per record.",
+		help:       "Inserts each record as a row in ClickHouse.",
 	},
 	{
 		name: "s3", options: optionsFor(s3sink.New), address: "endpoint", excludedBy: excludedBy(s3sink.Built, "nos3"),
-		help: "The S3 sink writes one object per batch to AWS or an S3-compatible server. A redelivered batch " +
-			"overwrites the same object.",
+		help: "Writes each batch as an object to S3 or a compatible server.",
 	},
 	{
 		name: "otlp", options: optionsFor(otlpsink.New), address: "url",
 		excludedBy: excludedBy(otlpsink.Built, "nootlp"),
-		help:       "The OTLP sink sends OpenTelemetry logs, metrics and traces over gRPC or HTTP. It merges small requests.",
+		help:       "Sends OpenTelemetry logs, metrics and traces over gRPC or HTTP.",
 	},
 	{name: "discard", options: optionsFor(func(noOptions) (sinks.Discard, error) { return sinks.Discard{}, nil })},
 }
@@ -266,17 +260,17 @@ func (s *Sink) Declare(set *setting.Set) {
 	for _, t := range sinkTypes {
 		types = append(types, t.name)
 	}
-	section := set.Section("sink", "Where records are delivered. To deliver every record to several sinks, start "+
+	section := set.Section("sink", "Where records are delivered. For several sinks, start "+
 		"each one with [[sink]] instead of [sink], followed by its subsections.")
 	section.Text("name", &s.Name, "",
-		"Name of a [[sink]]: lowercase letters, digits, - and _. Its cursor files are named after it, so a renamed "+
-			"sink may receive records again. Empty: the type is used as the name.")
+		"Name of a [[sink]]: lowercase letters, digits, - and _. A renamed sink may receive records again. "+
+			"Empty: its type.")
 	section.Choice("type", &s.Type, "Type of sink: "+strings.Join(types, ", ")+
-		". discard accepts all records and keeps none, for benchmarks. If "+
-		"the type is not set, the scheme of --sink-url selects it.", types...).Short("sink", "WEIR_SINK")
+		". discard keeps no records. If the type is not set, the scheme of --sink-url selects it.",
+		types...).Short("sink", "WEIR_SINK")
 	section.Texts("source", &s.Source, nil, "For a [[sink]]: the sources whose records it receives, like [\"http\", "+
 		"\"file\"]. The sources are socket, and http, otlp and file or the names of the [[source]] tables. "+
-		"Empty: all. Older releases of weir may be unable to read a log written with this setting.")
+		"Empty: all.")
 	section.Texts("paths", &s.Paths, nil, "The requests that the sink receives: those at or under these paths, like "+
 		"[\"/v1/logs\"]. A request that no sink selects is refused. Empty: all.")
 	section.Size("max_backlog_bytes", &s.MaxBacklogBytes, 0, "Limit on the part of the log that waits for this sink. "+
