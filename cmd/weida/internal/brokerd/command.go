@@ -35,11 +35,10 @@ func newRun() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run",
 		Short: "Run the broker in the foreground",
-		Long: "Runs the broker until SIGTERM or an interrupt. Once ready, it prints the address of each queue, " +
-			"for use by producers, consumers and weir's [sink.weida].\n\n" +
-			"The first signal retires the queues: new messages are rejected, and consumers have until the " +
-			"shutdown timeout to finish the messages they are processing. A second signal exits immediately; " +
-			"confirmed messages are already on disk. SIGHUP reloads the configuration.",
+		Long: "Runs the broker, and prints the addresses of its queues once it is ready.\n\n" +
+			"After SIGTERM or an interrupt, it rejects new messages and gives consumers shutdown_timeout to " +
+			"settle theirs. A second signal exits at once, and loses nothing that is on disk. SIGHUP reloads " +
+			"the configuration.",
 		Example: "  weida broker run --queue /logs --anybody\n  weida broker run --config broker.toml",
 	}
 	source := configuration().Source(cmd)

@@ -234,8 +234,9 @@ func (q *Queue) Declare(s *setting.Section) {
 		"What a confirmed message survives: flushed, a power cut; written, a process crash; memory, "+
 			"neither.", Flushed, Written, Memory)
 	s.Size("max_bytes", &q.MaxBytes, 0,
-		"Maximum size of the queue, counting 256 extra bytes per message. When it is full, requests are rejected "+
-			"and one-way messages wait. 0: only disk space limits it, or 64 MiB for a queue in memory.")
+		"Maximum size of the queue, counting labels and 256 extra bytes per message. When it is full, "+
+			"requests are rejected and one-way messages wait. 0: only disk space limits it, or 64 MiB for a "+
+			"queue in memory.")
 	s.Int("max_unsettled", &q.MaxUnsettled, 256, "Maximum unsettled messages per subscription.").AtLeast(1)
 	s.Int("max_attempts", &q.MaxAttempts, 0, "Deliveries after which a message goes to dead_letter. 0: no "+
 		"limit.").AtLeast(0)

@@ -26,10 +26,9 @@ func newRequest() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "request ADDRESS",
 		Short: "Send each message from standard input as a request and print the reply",
-		Long: framing.Describe() +
-			"\n\nRequests are sent one at a time. With raw framing, the request and its reply are streamed " +
-			"concurrently, with no time limit. The command stops at the first failed request, and reports on " +
-			"standard error why it failed and whether it may still have taken effect.",
+		Long: "Sends each message from standard input as a request, one at a time, and prints the reply. With raw " +
+			"framing, both are streamed with no time limit. It stops at the first failure, and says whether that " +
+			"request may still have taken effect.",
 		Example: "  weida request weida://sha256:9f86…@host:7443/greet --data Ada\n  weida request \"$ADDRESS\" " +
 			"--framing raw < question > answer",
 		Args: cobra.ExactArgs(1),

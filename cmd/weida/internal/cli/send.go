@@ -41,15 +41,12 @@ func newSend() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "send ADDRESS",
 		Short: "Send each message from standard input",
-		Long: framing.Describe() +
-			"\n\nThe exit status is 0 only if every message reached the receiver's transport. If the receiver " +
-			"reports accepted messages, as weida serve and broker queues do, it must also have accepted all " +
-			"of them. A receiver that sends no reports may have refused small messages unnoticed, and may " +
-			"lose unread ones when this command exits; --linger gives it time to read them. With --confirm, " +
-			"each message is a request and succeeds when the receiver replies.\n\n" +
-			"If the link is lost, messages wait for it to be restored. A message that definitely did not " +
-			"arrive is resent, and those with an unknown outcome are reported at the end. Messages between " +
-			"two weida commands stay in order.",
+		Long: "Sends each message from standard input, in order. If the link is lost, it waits and resends those " +
+			"that definitely did not arrive. Those with an unknown outcome are reported at the end.\n\n" +
+			"The exit status is 0 only if every message reached the receiver's transport, and was accepted if " +
+			"the receiver reports that, as weida serve and queues do. A receiver that sends no reports may " +
+			"refuse small messages unnoticed, and lose unread ones when this command exits; --linger gives it " +
+			"time to read them.",
 		Example: "  printf 'hello\\nworld\\n' | weida send weida://sha256:9f86…@host:7443/logs\n" +
 			"  tail -f app.log | weida send --confirm --repeat \"$ADDRESS\"\n" +
 			"  weida send --framing raw \"$ADDRESS\" < backup.tar",

@@ -12,7 +12,6 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/weida/internal/exit"
-	"github.com/weir-agent/weir/cmd/weida/internal/framing"
 	"github.com/weir-agent/weir/cmd/weida/internal/peerflags"
 	"github.com/weir-agent/weir/weida"
 )
@@ -37,17 +36,12 @@ func newServe() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve --echo|--sink|--pub ADDRESS",
 		Short: "Listen on an address and echo, print or publish messages",
-		Long: "--echo replies to each request with its body. --sink writes each incoming message to standard " +
-			"output; with --confirm, messages are requests and get a reply once they are written. --pub " +
-			"publishes each message from standard input to all subscribers; messages dropped for a slow " +
-			"subscriber are counted.\n\n" +
-			"The address is weida://host:port/path (no host: every interface; port 0: a free one), " +
+		Long: "Listens on ADDRESS, and prints the address for clients on standard error. On SIGTERM or an " +
+			"interrupt, it writes the accepted messages and exits.\n\n" +
+			"ADDRESS is weida://host:port/path (no host: every interface; port 0: a free one), " +
 			"the same with web:// for browsers and where UDP is blocked, " +
 			"weida+unix://<percent-encoded path of a socket>/path or, on Windows, weida+pipe://name/path. The " +
-			"last two are for processes of the same user, and --allow and --allow-ca do not apply to them. The " +
-			"address for clients is printed on standard error. On SIGTERM or an interrupt, accepted messages are " +
-			"written before the command exits.\n\n" +
-			framing.Describe(),
+			"last two are for processes of the same user, and --allow and --allow-ca do not apply to them.",
 		Example: "  weida serve --sink weida://:7443/logs > logs.txt\n" +
 			"  weida serve --sink --confirm --allow sha256:9f86… weida://:7443/logs >> logs.txt\n" +
 			"  weida serve --echo weida+unix://%2Frun%2Fuser%2F1000%2Fecho/echo\n" +

@@ -26,7 +26,8 @@ type frames struct {
 }
 
 func (f *frames) register(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.name, "framing", framing.Line.String(), "how messages are delimited: "+framing.Names)
+	cmd.Flags().StringVar(&f.name, "framing", framing.Line.String(), "what delimits messages: line, nul, length "+
+		"(4 big-endian bytes before each, for binary data) or raw (nothing: the input is one message of any length)")
 	cmd.Flags().IntVar(&f.maxBytes, "max-bytes", defaultMaxBytes, "maximum message size in bytes, unless streamed")
 }
 

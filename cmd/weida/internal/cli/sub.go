@@ -11,7 +11,6 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/weida/internal/exit"
-	"github.com/weir-agent/weir/cmd/weida/internal/framing"
 	"github.com/weir-agent/weir/weida"
 )
 
@@ -34,14 +33,10 @@ func newSub() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "sub ADDRESS...",
 		Short: "Subscribe to a publisher or a broker's queue and print the messages",
-		Long: framing.Describe() +
-			"\n\nA filter consists of dot-separated segments: * matches one segment, a final # matches any " +
-			"number of them, and anything else matches literally. Messages published while the link is down " +
-			"are missed. The number of messages that weida serve --pub dropped on overflow is printed on " +
-			"standard error.\n\n" +
-			"With --queue, the address is a broker's queue, where messages wait until they are consumed. " +
-			"Each message is settled, which removes it from the queue, once it is written to standard " +
-			"output. Unsettled messages go to another consumer.\n\n" +
+		Long: "Prints the messages of a publisher. Those published while the link is down are missed, and the " +
+			"number that weida serve --pub dropped is printed on standard error. In a filter, * matches one " +
+			"dot-separated segment, and a final # any number of them.\n\n" +
+			"With --queue, each message is settled, which removes it from the queue, once it is printed.\n\n" +
 			"Given several addresses, as arguments or separated by commas, it uses the first that answers, and " +
 			"the others when that one fails.",
 		Example: "  weida sub weida://sha256:9f86…@host:7443/prices\n  weida sub \"$ADDRESS\" --filter 'eur.*' " +

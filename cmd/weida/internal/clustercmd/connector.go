@@ -28,10 +28,9 @@ func newConnectorCreate() *cobra.Command {
 		Use:   "create NAME",
 		Short: "Feed a queue from another messaging system, or drain it into one",
 		Long: "Creates a connector, and waits until it is connected. An address is mqtt://HOST/TOPIC, " +
-			"amqp://HOST/QUEUE, amqp1://HOST/ADDRESS, nats://HOST/SUBJECT or kafka://HOST/TOPIC, with USER@ before " +
-			"the host and +tls after the scheme if needed. ZeroMQ and NNG are zmq://HOST:PORT/TYPE and " +
-			"nng://HOST:PORT/TYPE, with the type of the connector's own socket. The files are read once, and their " +
-			"contents are stored on the nodes' disks.",
+			"amqp://HOST/QUEUE, amqp1://HOST/ADDRESS, nats://HOST/SUBJECT, kafka://HOST/TOPIC, " +
+			"zmq://HOST:PORT/TYPE or nng://HOST:PORT/TYPE; see docs/connectors.md. The files are read once, and " +
+			"stored on the nodes' disks.",
 		Example: "  weida connector create sensors --queue /sensors --from mqtt://10.0.0.9/sensors/#\n" +
 			"  weida connector create archive --queue /orders --to kafka://10.0.0.8/orders",
 		Args: cobra.ExactArgs(1),

@@ -28,7 +28,7 @@ const pollInterval = 50 * time.Millisecond
 
 // withClient adds --admin to cmd and makes it call run with a client for that node.
 func withClient(cmd *cobra.Command, run func(client *brokerapi.Client, args []string) error) {
-	admin := cmd.Flags().String("admin", filepath.Join("weida-data", "admin.sock"), "the admin socket of a node")
+	admin := cmd.Flags().String("admin", filepath.Join("weida-data", "admin.sock"), "a node's admin socket")
 	cmd.RunE = func(_ *cobra.Command, args []string) error { return run(brokerapi.NewClient(*admin), args) }
 }
 

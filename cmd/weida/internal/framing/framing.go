@@ -14,7 +14,6 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"strings"
 )
 
 // Framing is a way of delimiting messages.
@@ -30,7 +29,7 @@ const (
 
 var names = [...]string{Line: "line", Nul: "nul", Length: "length", Raw: "raw"}
 
-// Names lists the names that Parse accepts, for help texts.
+// Names lists the names that Parse accepts.
 const Names = "line, nul, length or raw"
 
 // ErrTooLong means that a message exceeds the reader's limit or the range of the length prefix.
@@ -207,11 +206,3 @@ func (f flusher) Write(p []byte) (int, error) {
 
 // Flush writes any buffered data.
 func (w *Writer) Flush() error { return w.out.Flush() }
-
-// Describe explains the framings, for help texts.
-func Describe() string {
-	return strings.TrimSpace(`
---framing sets how messages are delimited: line (a newline after each), nul (a NUL byte after each),
-length (a 4-byte big-endian length before each; safe for binary data) or raw (the input is one
-message of any length, and output messages are concatenated).`)
-}
