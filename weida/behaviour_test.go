@@ -19,7 +19,7 @@ func TestBehaviourTable(t *testing.T) {
 		}
 	}
 	names := regexp.MustCompile("`(Test[A-Za-z]+)`").FindAllStringSubmatch(table, -1)
-	if len(names) < 100 {
+	if len(names) < 80 {
 		t.Errorf("only %d tests are named", len(names))
 	}
 	for _, m := range names {

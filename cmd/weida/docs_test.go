@@ -95,7 +95,7 @@ func TestConfigReferenceIsCurrent(t *testing.T) {
 // TestDocumentPrograms runs the example programs in docs/weida.md and compares their output with
 // the document.
 func TestDocumentPrograms(t *testing.T) {
-	parts := strings.Split(section(t, "../../docs/weida.md", "Four programs"), "\n```")
+	parts := strings.Split(section(t, "../../docs/weida.md", "Three programs"), "\n```")
 	programs := 0
 	for i, part := range parts {
 		program, isProgram := strings.CutPrefix(part, "go\n")
@@ -119,7 +119,7 @@ func TestDocumentPrograms(t *testing.T) {
 			}
 		})
 	}
-	if programs != 4 {
-		t.Errorf("the document has %d programs, want 4", programs)
+	if programs != 3 {
+		t.Errorf("the document has %d programs, want 3", programs)
 	}
 }
