@@ -303,7 +303,15 @@ func TestLinks(t *testing.T) {
 	link := regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	punctuation := regexp.MustCompile(`[^\w\s#-]`) // which anchors leave out
 	n := 0
-	for _, file := range append(testedDocs(t), "../../CONTRIBUTING.md", "../../docs/performance.md") {
+	files := testedDocs(t)
+	for _, name := range []string{
+		"ARCHITECTURE.md", "CONTRIBUTING.md", "docs/performance.md", "docs/weida.md", "conformance/README.md",
+		"weida/README.md", "weida/BEHAVIOUR.md", "weida/interop/README.md", "clients/python-weida/README.md",
+		"clients/typescript-weida/README.md",
+	} {
+		files = append(files, "../../"+name)
+	}
+	for _, file := range files {
 		content, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
