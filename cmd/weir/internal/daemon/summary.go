@@ -98,8 +98,8 @@ func accepted(st *admin.Status, s situation) admin.Answer {
 	return a
 }
 
-// delivered adds to the progress of the drains what they do not see: records that need a key, were
-// given up, or belong to no sink.
+// delivered adds to the progress of the drains what they do not see: records that need a key, cannot
+// be read, were given up, or belong to no sink.
 func delivered(st *admin.Status, s situation) admin.Answer {
 	a := progress(st, s)
 	if len(st.MissingKeys) > 0 {
@@ -107,6 +107,9 @@ func delivered(st *admin.Status, s situation) admin.Answer {
 			Level: "bad", Text: "Records are waiting for the missing key " + strings.Join(st.MissingKeys, " and ") + ".",
 			More: "Put it back among the keys and run: weir reload. To see what needs it, run: weir key list",
 		}
+	}
+	if stalled, ok := unreadable(st.Shards, s.now); ok && a.Level != "bad" {
+		a = stalled
 	}
 	var discarded, orphans int64
 	for i := range st.Sinks {
@@ -139,6 +142,26 @@ func delivered(st *admin.Status, s situation) admin.Answer {
 		a.Text = "weir discarded " + counted(discarded, "record") + "; the others have been delivered."
 	}
 	return a
+}
+
+// unreadable describes the first shard whose reads fail. Its drain waits, and so looks healthy.
+func unreadable(shards []admin.Shard, now time.Time) (a admin.Answer, ok bool) {
+	for _, sh := range shards {
+		for _, f := range sh.Faults {
+			if f.Step != "read" {
+				continue
+			}
+			a = admin.Answer{
+				Level: "warn", Text: "Delivery has been waiting for an unreadable segment " + since(f.Since, now) + ".",
+				More: "Check the disk and the file. After wab.read_timeout, weir goes on with later records",
+			}
+			if now.Sub(f.Since) >= outageBad {
+				a.Level = "bad"
+			}
+			return a, true
+		}
+	}
+	return a, false
 }
 
 func progress(st *admin.Status, s situation) admin.Answer {

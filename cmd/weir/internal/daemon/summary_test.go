@@ -103,6 +103,17 @@ func TestSummary(t *testing.T) {
 			Level: "bad",
 			Text:  "Nothing has been delivered to archive since 02:13 (47 min ago).",
 		}}},
+		{"reads have begun to fail", func(st *admin.Status, _ *situation) {
+			st.Shards[1].Faults = []admin.Fault{{Step: "seal"}, {Step: "read", Since: now.Add(-20 * time.Second)}}
+		}, admin.Answers{Delivered: admin.Answer{
+			Level: "warn", Text: "Delivery has been waiting for an unreadable segment since 02:59 (20 s ago).",
+		}}},
+		{"reads keep failing, which outweighs a dead letter", func(st *admin.Status, _ *situation) {
+			st.Shards[0].Faults = []admin.Fault{{Step: "read", Since: now.Add(-5 * time.Minute)}}
+			st.DeadLetters = admin.DeadLetters{Records: 1, Final: 1}
+		}, admin.Answers{Delivered: admin.Answer{
+			Level: "bad", Text: "Delivery has been waiting for an unreadable segment since 02:55 (5 min ago).",
+		}}},
 		{
 			"paused", func(st *admin.Status, _ *situation) { st.Paused, st.BacklogRecords = true, 7 },
 			admin.Answers{Delivered: admin.Answer{Level: "warn", Text: "Delivery is paused; 7 records are waiting."}},
