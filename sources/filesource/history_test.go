@@ -50,6 +50,7 @@ type world struct {
 	current   *generation
 	rest      string // of a line that is half written
 	rotations int
+	starts    int
 
 	disk   *vfstest.Disk
 	log    *wab.Log
@@ -232,7 +233,17 @@ func (w *world) start() {
 		wab.Options{FS: w.disk, SegmentBytes: 64 << 10, Admit: func(int64) bool { return !w.full }},
 	)
 	w.must(err)
-	w.source, err = New(w.set, w.log.Shards()[0])
+	// At each start the paths move to another input. Sometimes a later one has them too.
+	all := []Input{{Options: w.set}, {Options: w.set}}
+	all[w.starts%2].Options.Paths = []string{w.at("other.txt")}
+	if w.starts%3 == 0 {
+		all = append(all, Input{Options: w.set})
+	}
+	for i := range all {
+		all[i].Name, all[i].Log = fmt.Sprint(w.starts, i), w.log.Shards()[0]
+	}
+	w.starts++
+	w.source, err = NewShared(all...)
 	w.must(err)
 	w.note("start")
 }

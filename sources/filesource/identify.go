@@ -16,6 +16,9 @@ const rotationWindow = time.Minute
 // scan decides which file holds which stream, by the rules of README.md, "Who holds a stream".
 func (s *Source) scan(now time.Time) {
 	l := s.list(now)
+	for _, st := range s.wake(func(st *stream) string { return l.followed[st.Real] }) { // by another link or pattern
+		s.resumed[st.Path] = true
+	}
 	families := map[string][]*stream{}
 	var orphans []*stream
 	for _, st := range s.streams {
@@ -35,6 +38,10 @@ func (s *Source) scan(now time.Time) {
 	for _, st := range orphans {
 		s.findHolder(l, st, related[st.Real])
 	}
+	for _, st := range s.wake(l.movedTo) {
+		s.bind(l, st, l.files[st.File], true)
+		families[st.Real] = append(families[st.Real], st)
+	}
 	for i := 0; i < len(unknown); i++ {
 		if c := unknown[i]; c.stream == nil {
 			if freed := s.admit(l, c, families); freed != nil {
@@ -43,6 +50,16 @@ func (s *Source) scan(now time.Time) {
 		}
 	}
 	s.settle(l)
+}
+
+// movedTo returns the followed path that the file of a dormant stream has, or "". It reserves the file for st.
+func (l *listing) movedTo(st *stream) string {
+	c := l.files[st.File]
+	if c == nil || c.path == "" || !mayHold(c, st) || st.Head.Len+st.Tail.Len == 0 || !l.holds(c, st) {
+		return ""
+	}
+	c.stream = st
+	return c.path
 }
 
 // unknown returns the files that hold no stream, in the order of their text. A copy of a followed
@@ -247,8 +264,10 @@ func (s *Source) bind(l *listing, st *stream, c *candidate, changed bool) {
 	if c.id != st.File || unpacker(c.name) == nil != (unpacker(st.Name) == nil) {
 		s.close(st)
 	}
-	if c.path != "" && c.family() != st.Real { // it is followed under another name
-		st.Path, st.Real = c.path, c.family()
+	if c.path != "" && (c.family() != st.Real || // it is followed under another name, or by another input
+		c.name == st.Real && c.path != st.Path && s.inputOf(c.path) != st.input) {
+		st.Real = c.family()
+		s.setPath(st, c.path)
 	}
 	switch grown := c.size != st.Size && c.size > st.Offset; {
 	case st.State == ignored:
@@ -320,17 +339,21 @@ func (s *Source) admit(l *listing, c *candidate, families map[string][]*stream) 
 			return nil
 		}
 	}
-	st := &stream{position: position{Path: c.path, Real: c.family(), Size: c.size}}
-	switch {
+	st := &stream{position: position{Real: c.family(), Size: c.size}}
+	s.setPath(st, cmp.Or(c.path, l.followed[c.origin.name]))
+	if from := l.followed[c.origin.name]; rotated && // a rotation stays with an earlier input
+		slices.Index(s.inputs, s.inputOf(from)) < slices.Index(s.inputs, st.input) {
+		s.setPath(st, from)
+	}
+	switch o := &st.input.Options; {
 	case c.path == "":
-		st.Path, st.Real = l.followed[c.origin.name], c.origin.name
 		if !l.wasFollowed(c, family, sameStart) {
 			st.State = ignored
 		}
 	case !l.isFirst(c.path):
 		st.Arrived = l.now.UnixNano()
 	case s.upgrading:
-	case s.set.StartAt == StartAtEnd || s.set.IgnoreOlder > 0 && l.now.UnixNano()-c.modified > int64(s.set.IgnoreOlder):
+	case o.StartAt == StartAtEnd || o.IgnoreOlder > 0 && l.now.UnixNano()-c.modified > int64(o.IgnoreOlder):
 		if !l.inspect(c, func(text *content) (bool, error) { return true, s.skipToEnd(st, text) }) {
 			return nil
 		}
@@ -374,11 +397,16 @@ func (l *listing) wasFollowed(c *candidate, family []*stream, sameStart bool) bo
 	})
 }
 
-// isFirst reports whether path is only matched by patterns that were never scanned before.
-func (l *listing) isFirst(path string) bool { return !matches(l.source.scanned, path) }
+// isFirst reports whether path was never followed, and is only matched by patterns that were never scanned.
+func (l *listing) isFirst(path string) bool {
+	return !l.source.resumed[path] && !slices.ContainsFunc(l.source.scanned, func(e selection) bool { return e.has(path) })
+}
 
 // settle ends a scan: it deals with the streams that no file holds, and saves what has changed.
 func (s *Source) settle(l *listing) {
+	if s.files == nil { // this run's first scan
+		s.forgetDormant()
+	}
 	s.files, s.byName, s.undecided = l.files, make(map[string]*stream, len(s.streams)), len(l.unsure) > len(l.failed)
 	s.streams = slices.DeleteFunc(s.streams, func(st *stream) bool {
 		if st.holder == nil {
@@ -391,8 +419,8 @@ func (s *Source) settle(l *listing) {
 		return false
 	})
 	// A pattern's first scan must see all its directories.
-	s.scanned = slices.DeleteFunc(slices.Clone(s.set.Paths), func(pattern string) bool {
-		return l.incomplete[pattern] && !slices.Contains(s.scanned, pattern)
+	s.scanned = slices.DeleteFunc(slices.Collect(maps.Keys(l.incomplete)), func(e selection) bool {
+		return l.incomplete[e] && !slices.ContainsFunc(s.scanned, func(old selection) bool { return old.pattern == e.pattern })
 	})
 	for _, path := range slices.Sorted(maps.Keys(l.failed)) {
 		s.failed(l.failed[path])
@@ -425,9 +453,7 @@ func (s *Source) isOver(l *listing, st *stream) bool {
 		s.undecided = s.undecided || st.State != missing && !l.hides(filepath.Dir(st.Real))
 		return false
 	}
-	if matches(s.set.Paths, st.Path) && !s.excludes(st.Path) {
-		s.lose(st, true)
-	}
+	s.lose(st, true)
 	if s.dirty[st] = true; !st.seen && st.State <= draining {
 		st.State = missing
 		return false

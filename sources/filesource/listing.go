@@ -52,7 +52,7 @@ type listing struct {
 	real       map[string]string        // maps each directory that was visited to its name without links
 	failed     map[string]error         // what could not be read
 	problems   []string
-	incomplete map[string]bool // the patterns that met such an error
+	incomplete map[selection]bool // the patterns that met such an error
 	// unsure has the files that could not be inspected, and strangers the results of others.
 	unsure    map[*candidate]bool
 	strangers map[string][]*candidate
@@ -63,16 +63,18 @@ func (s *Source) list(now time.Time) *listing {
 	l := &listing{
 		source: s, now: now, files: make(map[identity]*candidate, len(s.files)), named: map[string]bool{},
 		followed: map[string]string{}, entries: map[string][]fs.DirEntry{}, real: map[string]string{},
-		incomplete: map[string]bool{},
+		incomplete: map[selection]bool{},
 		failed:     map[string]error{}, unsure: map[*candidate]bool{}, strangers: map[string][]*candidate{},
 	}
 	for _, st := range s.streams {
 		l.followed[st.Real] = st.Path
 	}
-	for _, pattern := range s.set.Paths {
-		failures := len(l.failed)
-		l.match(pattern)
-		l.incomplete[pattern] = len(l.failed) > failures
+	for i, in := range s.inputs {
+		for _, pattern := range in.Options.Paths {
+			failures := len(l.failed)
+			l.match(in, pattern, s.inputs[:i])
+			l.incomplete[in.selection(pattern)] = len(l.failed) > failures
+		}
 	}
 	dirs := map[string]string{}
 	for name := range l.followed {
@@ -89,21 +91,28 @@ func (s *Source) list(now time.Time) *listing {
 	}
 	for _, c := range l.files {
 		c.origin = l.originOf(c.name, dirs[filepath.Dir(c.name)])
-		if c.path != "" && c.origin.doubtful && !l.named[c.origin.name] { // one of many, like worker-2.log
+		if c.path != "" && c.origin.doubtful && // one of many, like worker-2.log
+			(!l.named[c.origin.name] || s.inputOf(c.path) != s.inputOf(l.followed[c.origin.name])) {
 			c.origin = origin{}
 		}
 	}
 	return l
 }
 
-func (l *listing) match(pattern string) {
+// match adds the files of one of the patterns of in, except those that belong to an earlier input.
+func (l *listing) match(in *input, pattern string, earlier []*input) {
 	var options []doublestar.GlobOption
 	if strings.Contains(pattern, "**") { // links could lead in circles
 		options = append(options, doublestar.WithNoFollow())
 	}
 	files, others := 0, 0
+	var rival *input
 	_ = doublestar.GlobWalk(l, pattern[1:], func(path string, e fs.DirEntry) error { // the pattern was validated
-		if path = "/" + path; l.source.excludes(path) {
+		if path = "/" + path; excludes(in.Options.Exclude, path) {
+			return nil
+		}
+		if first := firstTaker(earlier, path); first != nil {
+			rival = first
 			return nil
 		}
 		name := filepath.Join(l.resolve(filepath.Dir(path)), filepath.Base(path))
@@ -114,21 +123,29 @@ func (l *listing) match(pattern string) {
 				return nil
 			}
 		}
-		if c := l.add(name, path); c != nil {
-			files, l.followed[c.name] = files+1, c.path
-		} else {
+		if c := l.add(name, path); c == nil {
 			others++
+		} else if first := firstTaker(earlier, c.path); first != nil { // under another name
+			rival = first
+		} else {
+			files, l.followed[c.name] = files+1, c.path
 		}
 		return nil
 	}, options...)
+	problem, of := "matches no file", ""
 	switch {
 	case files > 0:
+		return
+	case rival != nil:
+		problem = fmt.Sprintf("matches only files that belong to an earlier source, such as %s: put it first, or "+
+			"exclude them there", rival.Name)
 	case others > 0:
-		l.problems = append(l.problems, fmt.Sprintf("%q matches only what weir does not follow: directories, special "+
-			"files, archives or its own files", pattern))
-	default:
-		l.problems = append(l.problems, fmt.Sprintf("%q matches no file", pattern))
+		problem = "matches only what weir does not follow: directories, special files, archives or its own files"
 	}
+	if len(l.source.inputs) > 1 {
+		of = " of source " + in.Name
+	}
+	l.problems = append(l.problems, fmt.Sprintf("%q%s %s", pattern, of, problem))
 }
 
 // addRotated adds the files in a directory whose names look like rotations of a followed one. Patterns
@@ -152,8 +169,7 @@ func (l *listing) originOf(name, dir string) origin {
 		}
 	}
 	for _, o := range all {
-		if path := filepath.Join(dir, filepath.Base(o.name)); matches(l.source.set.Paths, path) &&
-			!l.source.excludes(path) {
+		if path := filepath.Join(dir, filepath.Base(o.name)); firstTaker(l.source.inputs, path) != nil {
 			l.followed[o.name] = path
 			return o
 		}
@@ -161,9 +177,9 @@ func (l *listing) originOf(name, dir string) origin {
 	return origin{}
 }
 
-// excludes reports whether a pattern in Exclude matches path, or its last element.
-func (s *Source) excludes(path string) bool {
-	return matches(s.set.Exclude, path) || matches(s.set.Exclude, filepath.Base(path))
+// excludes reports whether one of the patterns matches path, or its last element.
+func excludes(patterns []string, path string) bool {
+	return matches(patterns, path) || matches(patterns, filepath.Base(path))
 }
 
 func matches(patterns []string, path string) bool {

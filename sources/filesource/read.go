@@ -46,7 +46,7 @@ func (s *Source) readActive(ctx context.Context, now time.Time) (busy bool, err 
 			}
 			st.number += uint64(len(records))
 			a.after = st.position
-			if a.wait, err = s.store.append(&st.position, records, len(attempts) == first); err != nil {
+			if a.wait, err = s.store.append(st, records, len(attempts) == first); err != nil {
 				st.position, s.active[st] = a.before, true
 				break
 			}
@@ -110,9 +110,9 @@ func (s *Source) read(st *stream, now time.Time) (records [][]byte, more bool) {
 		st.end, st.holder, s.changed = -1, nil, true
 		return nil, false
 	}
-	text, encoding, skip := buf[before:], s.encodingOf(st), 0
+	text, encoding, skip := buf[before:], st.textEncoding(), 0
 	if st.Offset == 0 {
-		if encoding, skip = s.encoding.Detect(text); st.Head.Len == 0 && len(text) > 0 {
+		if encoding, skip = st.input.encoding.Detect(text); st.Head.Len == 0 && len(text) > 0 {
 			st.Head, st.Arrived, s.dirty[st] = headOf(text), now.UnixNano(), true
 		}
 		if st.Encoding = ""; skip > 0 {
@@ -134,8 +134,8 @@ func (s *Source) read(st *stream, now time.Time) (records [][]byte, more bool) {
 		} else if st.open.unpack != nil {
 			quiet = time.Duration(1<<63 - 1)
 		}
-		s.entries, used, more = s.assemble(text[skip:], encoding, quiet, !atEnd)
-		if records = s.format(st, s.entries); used > 0 || skip == len(text) {
+		s.entries, used, more = s.assemble(st.input, text[skip:], encoding, quiet, !atEnd)
+		if records = st.format(s.entries); used > 0 || skip == len(text) {
 			used += skip
 		}
 	}
@@ -165,11 +165,11 @@ func (st *stream) withoutZeros(text []byte, e lines.Encoding) (rest []byte, atEn
 	return text[:n], true, false
 }
 
-func (s *Source) encodingOf(st *stream) lines.Encoding {
+func (st *stream) textEncoding() lines.Encoding {
 	if e, err := lines.Lookup(st.Encoding); err == nil && st.Encoding != "" {
 		return e
 	}
-	return s.encoding
+	return st.input.encoding
 }
 
 // skipToEnd moves a new stream past the last complete line of text.
@@ -178,7 +178,7 @@ func (s *Source) skipToEnd(st *stream, text *content) error {
 	if err != nil {
 		return err
 	}
-	encoding, mark := s.encoding.Detect(start)
+	encoding, mark := st.input.encoding.Detect(start)
 	if mark > 0 {
 		st.Encoding = encoding.Name()
 	}

@@ -25,9 +25,9 @@ type entry struct {
 // how long the file has ended with text, or negative. full means that text is all that one read can
 // hold, and more that it has further records.
 func (s *Source) assemble(
-	text []byte, e lines.Encoding, quiet time.Duration, full bool,
+	in *input, text []byte, e lines.Encoding, quiet time.Duration, full bool,
 ) (entries []entry, used int, more bool) {
-	a := assembly{source: s, entries: s.entries[:0]}
+	a := assembly{input: in, entries: s.entries[:0]}
 	final := quiet >= s.set.linePause
 	if final && quiet < s.set.closeAfter { // the rest of a character may still come
 		whole := e.AfterLast(text, '\n')
@@ -65,7 +65,7 @@ func (s *Source) assemble(
 // assembly joins lines into records. Only the first complete entries may be stored: they account for
 // exactly the first used bytes, so that reading can resume there without any memory.
 type assembly struct {
-	source         *Source
+	input          *input
 	entries        []entry
 	complete, used int
 
@@ -85,7 +85,7 @@ func (a *assembly) add(line []byte, end int) {
 	if len(line) > 0 && line[0] == 0 { // a writer kept its offset after a truncation
 		e.text = bytes.TrimLeft(line, "\x00")
 	}
-	if a.source.set.Container {
+	if a.input.Options.Container {
 		e = parseContainerLine(e.text)
 		if i := slices.IndexFunc(a.parts, func(p entry) bool { return p.output == e.output }); i >= 0 {
 			e.text, e.time = append(a.parts[i].text, e.text...), a.parts[i].time
@@ -98,7 +98,7 @@ func (a *assembly) add(line []byte, end int) {
 			return
 		}
 	}
-	switch start := a.source.start; {
+	switch start := a.input.start; {
 	case start == nil:
 		if a.entries = append(a.entries, e); len(a.parts) == 0 {
 			a.complete, a.used = len(a.entries), end
@@ -138,21 +138,22 @@ type jsonRecord struct {
 }
 
 // format returns the records for entries, without the empty ones.
-func (s *Source) format(st *stream, entries []entry) [][]byte {
+func (st *stream) format(entries []entry) [][]byte {
+	o := &st.input.Options
 	records := make([][]byte, 0, len(entries))
 	r := jsonRecord{File: st.Path}
-	if s.set.Container && s.set.Format == FormatJSON && len(entries) > 0 {
+	if o.Container && o.Format == FormatJSON && len(entries) > 0 {
 		r.container = containerOf(st.Path, st.Real)
 	}
 	for _, e := range entries {
 		text := e.text
-		if s.start != nil {
+		if st.input.start != nil {
 			text = bytes.TrimRight(text, "\n")
 		}
 		if len(text) == 0 {
 			continue
 		}
-		if s.set.Format == FormatJSON {
+		if o.Format == FormatJSON {
 			r.Line, r.Exact, r.Partial, r.Time, r.Stream = string(text), nil, e.partial, e.time, e.output
 			if !utf8.Valid(text) {
 				r.Exact = text

@@ -7,20 +7,19 @@ package filesource
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"regexp"
+	"slices"
 	"sync"
 	"time"
 
-	"github.com/weir-agent/weir/internal/lines"
 	"github.com/weir-agent/weir/sources"
 )
 
-// Source is the file source. Apart from stats, its fields belong to the goroutine in Run.
+// Source is the file source. Apart from what mu guards, its fields belong to the goroutine in Run.
 type Source struct {
-	set      Options
-	start    *regexp.Regexp // nil: each line is a record
-	encoding lines.Encoding
+	inputs   []*input
+	set      Options // of the first input, for what all share
 	own      ownFiles
 	store    store
 	watcher  *watcher
@@ -29,6 +28,7 @@ type Source struct {
 	appended bool    // the last round stored lines
 
 	streams   []*stream
+	dormant   []*stream // those whose path no input takes
 	ages      int
 	byName    map[string]*stream
 	active    map[*stream]bool // those that may have unread text
@@ -44,36 +44,55 @@ type Source struct {
 	changed, undecided bool
 	// scanned lists the patterns that have had their first scan. Under any other, files that were
 	// rotated before began are not read.
-	scanned []string
-	stored  []string // the same, as last saved
+	scanned []selection
+	stored  []selection     // the same, as last saved
+	resumed map[string]bool // the paths that an earlier run has followed
 	began   time.Time
 	// upgrading means that an earlier release has scanned the patterns.
 	upgrading bool
 
-	mu    sync.Mutex
-	stats Stats
+	mu       sync.Mutex
+	lastLoss Loss
+	problems []string
 }
 
 var _ sources.Source = (*Source)(nil)
 
 // New validates o and loads the positions. It does not open the followed files. If to is no
 // sources.NumberedLog, the positions are saved in the State file, and a crash may repeat lines.
-func New(o Options, to sources.Log) (*Source, error) {
-	if err := o.complete(); err != nil {
-		return nil, err
+func New(o Options, to sources.Log) (*Source, error) { return NewShared(Input{Options: o, Log: to}) }
+
+// NewShared is like New for several inputs, whose logs must append to the same shard. A file belongs to the
+// first input that matches it, and keeps its position when the inputs change. State, Own and Observer are
+// those of the first.
+func NewShared(inputs ...Input) (*Source, error) {
+	if len(inputs) == 0 {
+		return nil, errors.New("source.file: there is no input")
 	}
 	s := &Source{
-		set: o, own: findOwnFiles(append([]string{o.State, o.State + ".new"}, o.Own...)), watcher: new(watcher),
-		buffer: make([]byte, tailBytes+maxRecordBytes), active: map[*stream]bool{}, dirty: map[*stream]bool{},
-		forgotten: map[*stream]bool{}, unopened: map[string]error{},
+		watcher: new(watcher), buffer: make([]byte, tailBytes+maxRecordBytes), active: map[*stream]bool{},
+		dirty: map[*stream]bool{}, forgotten: map[*stream]bool{}, unopened: map[string]error{},
+		resumed: map[string]bool{},
 	}
-	s.encoding, _ = lines.Lookup(o.Encoding) // validated by complete
-	if o.RecordStart != "" {
-		s.start = regexp.MustCompile(o.RecordStart)
+	for _, from := range inputs {
+		in, err := newInput(from)
+		if err != nil {
+			return nil, err
+		}
+		s.inputs = append(s.inputs, in)
 	}
-	if err := s.load(to); err != nil {
+	s.set = s.inputs[0].Options
+	s.own = findOwnFiles(append([]string{s.set.State, s.set.State + ".new"}, s.set.Own...))
+	if err := s.load(inputs[0].Log); err != nil {
 		return nil, fmt.Errorf("source.file: load positions: %w", err)
 	}
+	s.streams = slices.DeleteFunc(s.streams, func(st *stream) bool {
+		if st.input.takes(st.Path) {
+			return false
+		}
+		s.dormant = append(s.dormant, st)
+		return true
+	})
 	return s, nil
 }
 
@@ -125,6 +144,7 @@ func (s *Source) Close() error { return nil }
 
 func (s *Source) track(st *stream) {
 	s.ages++
+	s.setPath(st, st.Path)
 	st.age, st.Epoch, st.end = s.ages, s.store.epoch(), -1
 	s.streams = append(s.streams, st)
 }

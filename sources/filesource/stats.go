@@ -19,6 +19,15 @@ type Stats struct {
 	LastLoss          Loss
 	// Problems names some of the patterns that match nothing, and the paths that cannot be read.
 	Problems []string
+	// Inputs has each input's share of the figures.
+	Inputs []InputStats
+}
+
+// InputStats has the figures of Stats for one Input.
+type InputStats struct {
+	Name                           string
+	Files                          int
+	UnreadBytes, Losses, LostBytes int64
 }
 
 // Loss describes a file that was removed or truncated where the source could not read it to its end.
@@ -43,22 +52,31 @@ func (l Loss) String() string {
 func (s *Source) Stats() Stats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.stats
+	sum := Stats{LastLoss: s.lastLoss, Problems: s.problems}
+	for _, in := range s.inputs {
+		sum.Files, sum.UnreadBytes = sum.Files+in.stats.Files, sum.UnreadBytes+in.stats.UnreadBytes
+		sum.Losses, sum.LostBytes = sum.Losses+in.stats.Losses, sum.LostBytes+in.stats.LostBytes
+		sum.Inputs = append(sum.Inputs, in.stats)
+	}
+	return sum
 }
 
 // count updates the figures after a round of reads. After a scan it also counts the files.
 func (s *Source) count(scanned bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.stats.UnreadBytes = 0
+	for _, in := range s.inputs {
+		if in.stats.UnreadBytes = 0; scanned {
+			in.stats.Files = 0
+		}
+	}
 	for st := range s.active {
-		s.stats.UnreadBytes += st.unread()
+		st.input.stats.UnreadBytes += st.unread()
 	}
 	if scanned {
-		s.stats.Files = 0
 		for _, st := range s.streams {
 			if st.State <= draining && (st.holder != nil || st.open != nil) {
-				s.stats.Files++
+				st.input.stats.Files++
 			}
 		}
 	}
@@ -71,7 +89,8 @@ func (s *Source) lose(st *stream, unsure bool) {
 		return
 	}
 	s.mu.Lock()
-	s.stats.Losses, s.stats.LostBytes, s.stats.LastLoss = s.stats.Losses+1, s.stats.LostBytes+loss.Bytes, loss
+	of := &st.input.stats
+	of.Losses, of.LostBytes, s.lastLoss = of.Losses+1, of.LostBytes+loss.Bytes, loss
 	s.mu.Unlock()
 	if lost := s.set.Observer.Lost; lost != nil {
 		lost(loss)
@@ -90,8 +109,8 @@ func (s *Source) setProblems(problems []string) {
 	problems = slices.Compact(problems)
 	problems = problems[:min(len(problems), maxProblems)]
 	s.mu.Lock()
-	before := s.stats.Problems
-	s.stats.Problems = problems
+	before := s.problems
+	s.problems = problems
 	s.mu.Unlock()
 	for _, text := range problems {
 		if warn := s.set.Observer.Problem; warn != nil && !slices.Contains(before, text) {

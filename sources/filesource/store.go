@@ -40,12 +40,12 @@ func (s store) progress(p position) wab.Progress {
 	return wab.Progress{Writer: wab.NewWriter(s.owner, p.ID), Number: p.number, Value: string(value)}
 }
 
-// append stores records, which end at p. oldest means that no earlier ones of p await their ack.
-func (s store) append(p *position, records [][]byte, oldest bool) (wait func() error, err error) {
-	progress := s.progress(*p)
-	log, ok := s.log.(sources.NumberedLog)
+// append stores records, which end at the position of st. oldest means that no earlier ones await their ack.
+func (s store) append(st *stream, records [][]byte, oldest bool) (wait func() error, err error) {
+	p, progress := &st.position, s.progress(st.position)
+	log, ok := st.input.Log.(sources.NumberedLog)
 	if !ok {
-		if err = sources.Store(s.log, records...); err == nil {
+		if err = sources.Store(st.input.Log, records...); err == nil {
 			s.file.Streams[p.ID], s.file.dirty = []byte(progress.Value), true
 		}
 		return func() error { return nil }, err
@@ -129,13 +129,16 @@ func (s *Source) load(log sources.Log) error {
 		case p.Epoch != s.store.epoch():
 			s.forgotten[st] = true
 		case strings.HasPrefix(p.ID, patternsID):
-			s.scanned = append(s.scanned, p.Path)
+			s.scanned = append(s.scanned, selection{p.Path, p.Exclude})
 		default:
 			s.track(st)
 			known[p.ID] = true
 		}
 	}
 	if s.stored, s.began = s.scanned, time.Now(); len(s.scanned) > 0 {
+		for _, st := range s.streams {
+			s.resumed[st.Path] = true
+		}
 		return nil
 	}
 	s.began, s.upgrading = file.began(), file.old
@@ -160,15 +163,20 @@ func (s *Source) save() {
 			changed = append(changed, st.position)
 		}
 	}
-	id := func(pattern string) string { return fmt.Sprint(patternsID, s.store.epoch(), pattern) }
-	for _, pattern := range s.scanned {
-		if !slices.Contains(s.stored, pattern) {
-			changed = append(changed, position{Epoch: s.store.epoch(), ID: id(pattern), Path: pattern})
+	id := func(e selection) string {
+		if e.exclude != "" {
+			e.pattern += fmt.Sprint(" ", fingerprintOf([]byte(e.exclude)).Sum)
+		}
+		return fmt.Sprint(patternsID, s.store.epoch(), e.pattern)
+	}
+	for _, e := range s.scanned {
+		if !slices.Contains(s.stored, e) {
+			changed = append(changed, position{Epoch: s.store.epoch(), ID: id(e), Path: e.pattern, Exclude: e.exclude})
 		}
 	}
-	for _, pattern := range s.stored {
-		if !slices.Contains(s.scanned, pattern) {
-			forgotten = append(forgotten, id(pattern))
+	for _, e := range s.stored {
+		if !slices.Contains(s.scanned, e) {
+			forgotten = append(forgotten, id(e))
 		}
 	}
 	if err := s.store.set(changed, forgotten); err != nil {

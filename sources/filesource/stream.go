@@ -46,6 +46,8 @@ type position struct {
 	Packed fingerprint `cbor:"18,keyasint"`
 	// Arrived is when it took the followed name or got its first text; 0 if before the first scan.
 	Arrived int64 `cbor:"19,keyasint,omitempty"`
+	// Exclude belongs to the position of a scanned pattern; see selection.
+	Exclude string `cbor:"20,keyasint,omitempty"`
 
 	number uint64 // of the last stored record
 }
@@ -54,8 +56,9 @@ type position struct {
 // rotation, in whichever file holds it.
 type stream struct {
 	position
-	age  int      // streams are read in this order
-	open *content // nil if closed
+	input *input   // the one that takes Path
+	age   int      // streams are read in this order
+	open  *content // nil if closed
 	// holder is the file that the last scan found the text in, or nil.
 	holder *candidate
 

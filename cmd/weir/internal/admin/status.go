@@ -258,6 +258,17 @@ type FileSource struct {
 	LastLoss  string `json:"last_loss,omitempty"`
 	// Problems names paths that match nothing or cannot be read.
 	Problems []string `json:"problems,omitempty"`
+	// Sources has each file source's share of the figures.
+	Sources []FollowedFiles `json:"sources"`
+}
+
+// FollowedFiles holds the figures of FileSource for one source.
+type FollowedFiles struct {
+	Name        string `json:"name"`
+	Files       int    `json:"files"`
+	UnreadBytes int64  `json:"unread_bytes"`
+	Losses      int64  `json:"losses"`
+	LostBytes   int64  `json:"lost_bytes"`
 }
 
 // SourceState describes one way in.

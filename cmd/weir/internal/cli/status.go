@@ -225,6 +225,12 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 	if f := st.FileSource; f != nil {
 		fmt.Fprintf(w, "followed files\t%d, %s not read yet; %d losses reported, of at least %s\n", f.Files,
 			units.RoundSize(f.UnreadBytes), f.Losses, units.RoundSize(f.LostBytes))
+		for _, s := range f.Sources {
+			if len(f.Sources) > 1 {
+				fmt.Fprintf(w, "%s source\t%d files, %s not read yet; %d losses reported\n", s.Name, s.Files,
+					units.RoundSize(s.UnreadBytes), s.Losses)
+			}
+		}
 	}
 	for _, s := range st.Sources {
 		if s.TakesRequests() {

@@ -63,7 +63,9 @@ func TestSourcesAndPathsAreChecked(t *testing.T) {
 	for i := range 8 {
 		many += lines(fmt.Sprint("s", i))
 	}
-	const files = "[[source]]\ntype = \"file\"\n[source.file]\npaths = [\"/a\"]\n"
+	files := func(name, path, more string) string {
+		return fmt.Sprintf("[[source]]\nname = %q\ntype = \"file\"\n[source.file]\npaths = [%q]\n%s\n", name, path, more)
+	}
 	for text, want := range map[string]string{
 		otlp + fmt.Sprintf(sink, `paths = ["/v1/logs"]`):           "",
 		otlp + fmt.Sprintf(sink, `paths = ["/v1", "/v1/log"]`):     `:5: sink.paths: "/v1/log" has no effect`,
@@ -79,8 +81,13 @@ func TestSourcesAndPathsAreChecked(t *testing.T) {
 		"[[source]]\ntype = \"http\"": "source.http.listen: is required",
 		"[[source]]\nname = \"a\"":    "source.type",
 		"[source]\ntype = \"http\"":   "requires [[source]]",
-		files + files:                 "only one source can follow files",
 		many:                          "9 routes",
+
+		files("a", "/l/a.log", "") + files("b", "/l/*", ""):                  "",
+		files("a", "/l/*", `exclude = ["b.*"]`) + files("b", "/l/b.log", ""): "",
+		files("a", "/l/*", `exclude = ["b.*"]`) + files("b", "/l/*", ""):     "",
+		files("a", "/l/*", "") + files("b", "/l/b.log", ""):                  `:11: source.file.paths: "/l/b.log" has no effect`,
+		files("a", "/l//*", "") + files("b", "/l/*", ""):                     "put this source before a",
 	} {
 		file := filepath.Join(t.TempDir(), "weir.toml")
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {

@@ -87,7 +87,6 @@ func (c *Config) checkSources(l *setting.Loader) map[string]*setting.Loader {
 			l.Join(c.Source.check(t.name))
 		}
 	}
-	files := 0
 	for i, part := range l.Parts("source") {
 		s := &c.Sources[i]
 		s.File.SetDataFolder(c.WAB.Dir)
@@ -105,9 +104,11 @@ func (c *Config) checkSources(l *setting.Loader) map[string]*setting.Loader {
 					"section, or give it its own [[source]]", s.Type))
 			}
 		}
-		if s.Type == FileSource {
-			files++
-			part.If(files > 1, "source.type", "only one source can follow files: put all paths in its list")
+		for _, pattern := range s.File.Paths {
+			if j := slices.IndexFunc(c.Sources[:i], func(o Source) bool { return o.File.Covers(pattern) }); j >= 0 {
+				part.Add("source.file.paths", "%q has no effect, because a file belongs to the first source that matches "+
+					"it: put this source before %s, or exclude the files there", pattern, c.Sources[j].Name)
+			}
 		}
 		part.Join(s.check(s.Type))
 	}

@@ -1,53 +1,60 @@
 package daemon
 
 import (
-	"cmp"
 	"fmt"
 	"log/slog"
+	"slices"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/sinks"
-	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/sources/filesource"
 )
 
-// followFiles opens a file source.
-func (i *intake) followFiles(all config.Config, opts filesource.Options, to sources.Log, log *slog.Logger) error {
-	opts.Observer = filesource.Observer{
+// followFiles opens the file sources, which share their positions and one reader.
+func (i *intake) followFiles(cfg config.Config, inputs []filesource.Input, log *slog.Logger) (err error) {
+	if len(inputs) == 0 {
+		return nil
+	}
+	shared := &inputs[0].Options
+	shared.Observer = filesource.Observer{
 		Failed:  func(err error) { log.Warn("cannot follow files; retrying", "error", err) },
 		Problem: func(text string) { log.Warn("a path is not being followed", "reason", text) },
 		Lost: func(l filesource.Loss) { // the message has the path, so that the log's limiter drops none
 			log.Warn(l.String(), "file", l.Path, "read_until", l.Offset, "known_lost_bytes", l.Bytes)
 		},
 	}
-	opts.Own = append([]string(nil), opts.Own...)
-	for _, sink := range all.Sinks {
+	shared.Own = slices.Clone(shared.Own)
+	for _, sink := range cfg.AllSinks() {
 		if sink.Type == "file" {
-			opts.Own = append(opts.Own, sink.Target())
+			shared.Own = append(shared.Own, sink.Target())
 		}
 	}
-	s, err := filesource.New(opts, to)
-	if err != nil {
+	if i.files, err = filesource.NewShared(inputs...); err != nil {
 		return err
 	}
-	i.all, i.files = append(i.all, s), append(i.files, s)
-	log.Info("following files", "paths", fmt.Sprint(opts.Paths))
+	i.all = append(i.all, i.files)
+	for _, in := range inputs {
+		log.Info("following files", "paths", fmt.Sprint(in.Options.Paths), "source", in.Name)
+	}
 	return nil
 }
 
-// fileStatus adds up the file sources. It returns nil if there is none.
-func (i *intake) fileStatus() (sum *admin.FileSource) {
-	for _, source := range i.files {
-		s := source.Stats()
-		sum = cmp.Or(sum, new(admin.FileSource))
-		sum.Files, sum.UnreadBytes = sum.Files+s.Files, sum.UnreadBytes+s.UnreadBytes
-		if sum.Losses, sum.LostBytes = sum.Losses+s.Losses, sum.LostBytes+s.LostBytes; s.Losses > 0 {
-			sum.LastLoss = s.LastLoss.String()
-		}
-		for _, text := range s.Problems {
-			sum.Problems = append(sum.Problems, sinks.CleanReason(text))
-		}
+// fileStatus describes the file sources. It returns nil if there is none.
+func (i *intake) fileStatus() *admin.FileSource {
+	if i.files == nil {
+		return nil
+	}
+	s := i.files.Stats()
+	sum := &admin.FileSource{Files: s.Files, UnreadBytes: s.UnreadBytes, Losses: s.Losses, LostBytes: s.LostBytes}
+	if s.Losses > 0 {
+		sum.LastLoss = s.LastLoss.String()
+	}
+	for _, text := range s.Problems {
+		sum.Problems = append(sum.Problems, sinks.CleanReason(text))
+	}
+	for _, in := range s.Inputs {
+		sum.Sources = append(sum.Sources, admin.FollowedFiles(in))
 	}
 	return sum
 }

@@ -27,7 +27,7 @@ import (
 // preserves the order of their records.
 type intake struct {
 	all   []sources.Source
-	files []*filesource.Source
+	files *filesource.Source // nil if none is followed
 	// entrances starts with the socket's.
 	entrances  []*entrance
 	storeTimes *histogram.Histogram // of requests, per record
@@ -39,6 +39,7 @@ type intake struct {
 // open opens the sources. Clients can connect once it returns, and are served once run is called.
 func (i *intake) open(cfg config.Config, numbers config.Numbers, to *wab.Shard, log *slog.Logger) error {
 	i.addEntrance(config.Socket, config.Socket, log).listen = cfg.Socket.Path
+	var files []filesource.Input
 	for _, in := range cfg.AllSources() {
 		routes := cfg.RoutesOf(&in)
 		route := func(path string) sources.Log {
@@ -49,17 +50,13 @@ func (i *intake) open(cfg config.Config, numbers config.Numbers, to *wab.Shard, 
 			}
 			return nil
 		}
-		var err error
 		if in.Type == config.FileSource {
-			err = i.followFiles(cfg, in.File, route(""), log)
-		} else {
-			err = i.openServer(in, route, log)
-		}
-		if err != nil {
+			files = append(files, filesource.Input{Name: in.Name, Options: in.File, Log: route("")})
+		} else if err := i.openServer(in, route, log); err != nil {
 			return err
 		}
 	}
-	return nil
+	return i.followFiles(cfg, files, log)
 }
 
 // openServer opens a source that takes requests.

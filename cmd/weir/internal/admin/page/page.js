@@ -190,8 +190,8 @@ function details(st) {
 	pairs("sources", st.sources.flatMap(s => [
 		[s.name, s.listen + (["socket", "tls"].includes(s.type) ? "" : `; requests: ${count(s.stored_requests)} stored, ${count(s.refused_requests)} refused, ${count(s.failed_requests + s.busy_requests)} asked to retry`)],
 		s.last_refusal ? ["Last refusal", `${s.last_refusal.reason} (${time((Date.now() - Date.parse(s.last_refusal.time)) / 1000)} ago)`] : null,
-	]).concat([st.file_source].filter(Boolean).map(f =>
-		["Followed files", `${count(f.files)}, ${size(f.unread_bytes)} not read yet; ${count(f.losses)} losses reported, of at least ${size(f.lost_bytes)}`])));
+	]).concat((st.file_source?.sources ?? []).map((f, _, all) =>
+		[all.length > 1 ? `Files of ${f.name}` : "Followed files", `${count(f.files)}, ${size(f.unread_bytes)} not read yet; ${count(f.losses)} losses reported, of at least ${size(f.lost_bytes)}`])));
 	const cell = (tag, text, props) => make(tag, props || {}, text);
 	$("shards").replaceChildren(make("tr", {}, ...["Shard", "Delivery"].map(t => cell("th", t, { scope: "col" })), ...["Waiting", "Oldest", "Segments", "Delivered", "fsync p50", "fsync p99"].map(t => cell("th", t, { scope: "col", class: "n" }))),
 		...st.shards.map(s => make("tr", {}, cell("th", String(s.shard), { scope: "row" }), cell("td", s.drain.state.replace("_", " ")),
