@@ -96,7 +96,7 @@ func (w *worker) discard(r *discardRequest) {
 func (o *shardOrigin) others(l layout) (n uint64) {
 	for _, r := range l {
 		reader := o.reader(r.From)
-		for more := o.opts.Sources != 0 || reader.shard != nil; more; {
+		for more := !o.opts.sources().All() || reader.shard != nil; more; {
 			records, err := reader.Next(nil, o.opts.BatchRecords, o.opts.BatchBytes, r.To)
 			more = err == nil && len(records) > 0
 		}

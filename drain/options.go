@@ -1,6 +1,7 @@
 package drain
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"time"
 
@@ -28,6 +29,8 @@ type Options struct {
 	// Sources selects the sources whose records are delivered; default all. Other records are
 	// skipped.
 	Sources record.Sources
+	// SourceSet is like Sources for any sources, and replaces it unless it is zero.
+	SourceSet record.SourceSet
 	// Started is when the program started; default now. Earlier time does not count toward MaxAge.
 	Started time.Time
 	// HangGrace is how long a sink call may overrun its deadline before it is abandoned; default 5
@@ -139,3 +142,6 @@ func setDefault[T comparable](v *T, def T) {
 		*v = def
 	}
 }
+
+// sources returns the sources whose records are delivered.
+func (o *Options) sources() record.SourceSet { return cmp.Or(o.SourceSet, o.Sources.Set()) }

@@ -72,7 +72,7 @@ func (o *shardOrigin) open() (feed, wab.Position, ranges) {
 
 func (o *shardOrigin) reader(from wab.Position) *shardReader {
 	r := &shardReader{Reader: o.shard.NewReader(from)}
-	r.Only(o.opts.Sources)
+	r.OnlySet(o.opts.sources())
 	if s, ok := o.shard.(reroutedShard); ok && s.Rewound(from) {
 		r.shard = s
 	}

@@ -53,7 +53,7 @@ func (c *committer) appendLocked(
 	}
 	t := Ticket{commit: c, tier: d}
 	for len(payloads) > 0 {
-		g, err := c.groupForLocked(segment.RecordBytes(len(payloads[0])))
+		g, err := c.groupForLocked(segment.RecordBytesFrom(from, len(payloads[0])))
 		if err != nil {
 			c.stats.refused += uint64(len(payloads))
 			if t.head.n == 0 {
@@ -88,7 +88,7 @@ func (c *committer) admitLocked(bytes int64) error {
 func (c *committer) fillGroupLocked(g *group, from record.Source, d record.Durability, payloads [][]byte) int {
 	n := 0
 	before := g.enc.Bytes()
-	for n < len(payloads) && (n == 0 || c.fitsLocked(g, segment.RecordBytes(len(payloads[n])))) {
+	for n < len(payloads) && (n == 0 || c.fitsLocked(g, segment.RecordBytesFrom(from, len(payloads[n])))) {
 		g.enc.AddFrom(from, payloads[n])
 		n++
 		g.count++

@@ -33,7 +33,7 @@ func crashOptions() wab.Options {
 	}
 	return wab.Options{
 		SegmentBytes: 64 << 10, MinFreeBytes: -1, MaxBytes: 64 << 20, Codec: codec, Sources: *packing != "plain",
-		Attest: *packing != "plain",
+		Attest: *packing != "plain", WideSources: *packing == "sources",
 	}
 }
 

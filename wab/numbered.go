@@ -62,7 +62,7 @@ func (c *committer) appendNumberedLocked(
 		}
 		var g *group
 		if err == nil && have < len(payloads) {
-			g, err = c.numberedGroupLocked(n.Value, payloads[have:])
+			g, err = c.numberedGroupLocked(n.Value, from, payloads[have:])
 		}
 		switch {
 		case err != nil:
@@ -89,13 +89,13 @@ func (c *committer) appendNumberedLocked(
 // numberedGroupLocked returns a gathering group with room for the progress and the first payload, or
 // for all of them if there is a value. If there is none, it works towards one, which may release mu,
 // and returns nil.
-func (c *committer) numberedGroupLocked(value string, payloads [][]byte) (*group, error) {
-	bytes, _ := encodedBytes(payloads) // the caller has checked them
+func (c *committer) numberedGroupLocked(value string, from record.Source, payloads [][]byte) (*group, error) {
+	bytes, _ := encodedBytes(from, payloads) // the caller has checked them
 	if err := c.admitLocked(bytes); err != nil {
 		return nil, err
 	}
 	if value == "" {
-		bytes, payloads = segment.RecordBytes(len(payloads[0])), payloads[:1]
+		bytes, payloads = segment.RecordBytesFrom(from, len(payloads[0])), payloads[:1]
 	}
 	bytes += segment.RecordBytes((&progress.Entry{Value: value}).Bytes())
 	c.wantProgress = true
@@ -161,7 +161,7 @@ func (c *committer) addNumberedLocked(
 	}
 	before, reserved := g.enc.Bytes(), segment.RecordBytes(e.Bytes())
 	for _, p := range payloads {
-		if n > 0 && e.Value == "" && !c.fitsLocked(g, segment.RecordBytes(len(p))+reserved) {
+		if n > 0 && e.Value == "" && !c.fitsLocked(g, segment.RecordBytesFrom(from, len(p))+reserved) {
 			break
 		}
 		g.enc.AddFrom(from, p)

@@ -57,6 +57,8 @@ type Options struct {
 	Codec *segment.Codec
 	// Sources stores each record's source. Older releases cannot read such segments.
 	Sources bool
+	// WideSources is like Sources, and allows those above record.MaxSource. Segments then have version 3.
+	WideSources bool
 	// Admit, if not nil, is asked before each append of that many bytes, without locks held. If it
 	// returns false, the append fails with ErrFull.
 	Admit func(bytes int64) bool
@@ -106,6 +108,7 @@ func Defaults() Options {
 
 func (o Options) fill() (Options, error) {
 	d := Defaults()
+	o.Sources = o.Sources || o.WideSources
 	var faults []error
 	fault := func(bad bool, format string, args ...any) {
 		if bad {

@@ -139,7 +139,8 @@ func (p *preparer) plan(plan *segfile.Plan, f *segmentFile, want int64) error {
 	plan.Header = segment.Header{
 		Run: f.run, Shard: uint32(p.number), Number: f.number,
 		Nonce: segment.MakeNonce(random, f.run, f.number), Created: p.now().UnixNano(),
-		Extended: p.log.opts.Sources || p.log.opts.Codec.Packs() || p.wantProgress, Progress: p.wantProgress,
+		Extended: p.log.opts.Sources || p.log.opts.Codec.Packs() || p.wantProgress,
+		Progress: p.wantProgress || p.log.opts.WideSources,
 	}
 	return nil
 }

@@ -82,7 +82,8 @@ func (h *housekeeper) saveProgress() (failed bool) {
 	h.log.writers.Expire(h.now())
 	h.mu.Lock()
 	through := h.commit.settledThroughLocked()
-	due := min(h.lastNumbered, through) > h.savedThrough
+	// With wide sources every segment may have progress, so Open would read all that no file covers.
+	due := through > h.savedThrough && (h.lastNumbered > h.savedThrough || h.log.opts.WideSources)
 	h.mu.Unlock()
 	if !due {
 		return false

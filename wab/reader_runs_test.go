@@ -35,7 +35,11 @@ func TestBatchedReadsMatchSingleReads(t *testing.T) {
 			{Err: syscall.EIO, At: 2},
 			{Err: syscall.EIO, At: 2, Sticky: true},
 		}).Draw(rt, "failing reads")
-		only := record.Sources(rapid.Byte().Draw(rt, "sources"))
+		var some []record.Source
+		for _, letter := range rapid.SliceOf(rapid.ByteRange('a', 'z')).Draw(rt, "sources") {
+			some = append(some, sourceFor([]byte{letter}))
+		}
+		only := record.SetOf(some...)
 		one := readWith(rt, disk.Clone(), from, end, only, fail, func() (int, int) { return 1, 1 })
 		runs := readWith(rt, disk, from, end, only, fail, func() (int, int) {
 			return rapid.IntRange(1, 50).Draw(rt, "maxRecords"), rapid.OneOf(rapid.IntRange(1, 2000),
@@ -59,15 +63,20 @@ func TestBatchedReadsMatchSingleReads(t *testing.T) {
 				rt.Fatalf("%+v was never appended", rec.Coordinate)
 			}
 			if !only.Has(rec.Source) || rec.Source != sourceFor(rec.Payload) {
-				rt.Fatalf("a record of source %d is read as one of %d, by a reader of %b", sourceFor(rec.Payload),
-					rec.Source, only)
+				rt.Fatalf("a record of source %d is read as one of %d, by a reader of %v", sourceFor(rec.Payload),
+					rec.Source, some)
 			}
 		}
 	})
 }
 
 // sourceFor returns the source that damagedLog assigns to a payload.
-func sourceFor(payload []byte) record.Source { return record.Source(payload[0]) & record.MaxSource }
+func sourceFor(payload []byte) record.Source {
+	if payload[0]%2 == 0 {
+		return record.Source(payload[0] * 37) // mostly wide
+	}
+	return record.Source(payload[0]/2) & record.MaxSource
+}
 
 // damagedLog returns a disk with randomly damaged segments, and the coordinates of all records.
 func damagedLog(t *testing.T, rt *rapid.T) (*vfstest.Disk, []record.Coordinate) {
@@ -78,7 +87,7 @@ func damagedLog(t *testing.T, rt *rapid.T) (*vfstest.Disk, []record.Coordinate) 
 	var stamp atomic.Int64
 	for range rapid.IntRange(1, 3).Draw(rt, "segments") {
 		l, err := Open("", Options{
-			FS: disk, SegmentBytes: MinSegmentBytes, Sources: true,
+			FS: disk, SegmentBytes: MinSegmentBytes, WideSources: true,
 			Now: func() time.Time { return time.Unix(stamp.Add(1), 0) },
 		})
 		if err != nil {
@@ -136,7 +145,7 @@ type readResult struct {
 
 // readWith reads up to end while injecting the read fault fail. bounds supplies the limits for each
 // call to Next.
-func readWith(rt *rapid.T, disk *vfstest.Disk, from, end Position, only record.Sources, fail vfstest.Fault,
+func readWith(rt *rapid.T, disk *vfstest.Disk, from, end Position, only record.SourceSet, fail vfstest.Fault,
 	bounds func() (int, int),
 ) readResult {
 	inj := vfstest.NewInjector(disk)
@@ -153,7 +162,7 @@ func readWith(rt *rapid.T, disk *vfstest.Disk, from, end Position, only record.S
 		inj.Add(fail)
 	}
 	r := s.NewReader(from)
-	r.Only(only)
+	r.OnlySet(only)
 	var out readResult
 	for idle, calls := 0, 0; idle <= 15; calls++ {
 		if calls > 10_000 {

@@ -1,6 +1,7 @@
 package wab
 
 import (
+	"fmt"
 	"slices"
 	"sync"
 
@@ -45,19 +46,27 @@ func (s *Shard) Append(d record.Durability, payloads ...[]byte) (Ticket, error) 
 	return s.AppendFrom(0, d, payloads...)
 }
 
-// AppendFrom is like Append, and tags the records with a source (at most record.MaxSource) if
-// Options.Sources is set.
+// AppendFrom is like Append, and tags the records with a source if Options.Sources is set. One above
+// record.MaxSource requires Options.WideSources.
 func (s *Shard) AppendFrom(from record.Source, d record.Durability, payloads ...[]byte) (Ticket, error) {
-	if !s.log.opts.Sources {
-		from = 0
-	}
-	bytes, err := encodedBytes(payloads)
+	from, bytes, err := s.checkAppend(from, payloads)
 	if err != nil {
 		return Ticket{}, err
 	}
 	s.lockToAppend(bytes)
 	defer s.mu.Unlock()
 	return s.commit.appendLocked(from, d, payloads, bytes)
+}
+
+// checkAppend returns the source to store, and the encoded size of the records.
+func (s *Shard) checkAppend(from record.Source, payloads [][]byte) (record.Source, int64, error) {
+	if !s.log.opts.Sources {
+		from = 0
+	} else if from > record.MaxSource && !s.log.opts.WideSources {
+		return 0, 0, fmt.Errorf("wab: source %d requires Options.WideSources", from)
+	}
+	bytes, err := encodedBytes(from, payloads)
+	return from, bytes, err
 }
 
 // lockToAppend asks Options.Admit, and takes mu.

@@ -22,7 +22,7 @@ var (
 
 // Limits of one call to AppendNumbered.
 const (
-	// MaxNumberedBytes limits the records, counting 8 bytes more for each.
+	// MaxNumberedBytes limits the records, counting 8 bytes more for each, or 9 with a wide source.
 	MaxNumberedBytes = 24 << 20
 	// MaxProgressBytes limits the Value.
 	MaxProgressBytes = progress.MaxValueBytes
@@ -104,7 +104,7 @@ func (r *Receipt) Wait() error {
 func (s *Shard) AppendNumbered(
 	n Numbering, from record.Source, d record.Durability, payloads ...[]byte,
 ) (Receipt, error) {
-	bytes, err := encodedBytes(payloads)
+	from, bytes, err := s.checkAppend(from, payloads)
 	switch {
 	case err != nil:
 		return Receipt{}, err
@@ -114,20 +114,17 @@ func (s *Shard) AppendNumbered(
 	case n.First == 0 || n.First-1 > math.MaxUint64-uint64(len(payloads)):
 		return Receipt{}, fmt.Errorf("wab: record number %d is out of range", n.First)
 	}
-	if !s.log.opts.Sources {
-		from = 0
-	}
 	s.lockToAppend(bytes)
 	defer s.mu.Unlock()
 	return s.commit.appendNumberedLocked(n, from, d, payloads)
 }
 
-func encodedBytes(payloads [][]byte) (bytes int64, err error) {
+func encodedBytes(from record.Source, payloads [][]byte) (bytes int64, err error) {
 	for _, p := range payloads {
 		if len(p) == 0 || len(p) > record.MaxBytes {
 			return 0, fmt.Errorf("%w: got %d", ErrRecordSize, len(p))
 		}
-		bytes += segment.RecordBytes(len(p))
+		bytes += segment.RecordBytesFrom(from, len(p))
 	}
 	return bytes, nil
 }

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"fmt"
 	"net/http"
 	"os"
 	"testing"
@@ -14,6 +15,7 @@ import (
 func TestNumbersOfSourcesAreReusedOnlyWhenFree(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, map[string][]string{"a": nil})
+	former := s.age(256 - 3 - len(namedSources))
 	s.named = namedSources
 	s.start()
 	s.push("n5", "bad", 1, 0)
@@ -24,18 +26,20 @@ func TestNumbersOfSourcesAreReusedOnlyWhenFree(t *testing.T) {
 	s.stop()
 
 	s.named = []string{"n1", "n2", "n3", "new"}
+	for n := range 256 - 3 - len(namedSources) {
+		s.follower[fmt.Sprint(n, ".log")] = fmt.Sprint("former", n)
+	}
 	s.write()
 	s.run("config check", "weir would not start", "source new needs a new route")
 	s.expect(false, "run", "source new needs a new route")
 
-	s.named = []string{"new", "n2", "n1"}
+	s.named, s.follower = []string{"new", "n2", "n1"}, nil
 	s.sinks = map[string][]string{"a": nil, "b": {"new"}}
 	s.start()
 	s.push("new", "good", 3, 0)
 	s.repair()
 	got, err := os.ReadFile(s.path("data/routes.json"))
-	const want = `{"version":1,"routes":[{"source":"socket"},{"source":"http"},{"source":"file"},{"source":"n1"},` +
-		`{"source":"n2"},{"source":"new"},{"source":"n4"},{"source":"n5"}]}` + "\n"
+	want := former + `,{"source":"n1"},{"source":"n2"},{"source":"new"},{"source":"n4"},{"source":"n5"}]}` + "\n"
 	if err != nil || string(got) != want {
 		t.Errorf("routes.json has %s, %v", got, err)
 	}
@@ -43,4 +47,33 @@ func TestNumbersOfSourcesAreReusedOnlyWhenFree(t *testing.T) {
 	s.expect(false, "run", "has version 2")
 	writeFile(t, s.path("data/routes.json"), want[:40])
 	s.expect(false, "run", "is damaged")
+}
+
+// Each of as many sources as the log can tell apart reaches its own sink, through a kill and the dead letters.
+func TestManySourcesReachTheirSinks(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, map[string][]string{"a": {"socket"}, "b": {}, "c": {}})
+	s.http, s.file = false, false
+	var files []string
+	for n := range 255 {
+		file, source, sink := fmt.Sprint(n, ".log"), fmt.Sprint("f", n), string(rune('a'+n%3))
+		files, s.follower[file], s.sinks[sink] = append(files, file), source, append(s.sinks[sink], source)
+	}
+	s.answer("b", http.StatusServiceUnavailable)
+	for _, file := range files {
+		s.push(file, "good", 2, 0)
+	}
+	s.push("99.log", "bad", 1, 0)
+	s.start()
+	st := s.until("a dead letter", func(st admin.Status) bool {
+		return st.DeadLetters.Records == 1 && st.FileSource.UnreadBytes == 0 && st.FileSource.Files == 255
+	})
+	if all := st.FileSource.Sources; len(all) != 255 || all[0] != (admin.FollowedFiles{Name: "f0", Files: 1}) {
+		t.Errorf("the status has %+v", all)
+	}
+	s.run("status", "f254 source 1 files")
+	s.run("segment dump", `"source":"f99"`)
+	s.Kill()
+	s.start()
+	s.repair()
 }

@@ -34,14 +34,18 @@ var (
 
 var sourceNames = []string{"socket", "http", "file"}
 
-// namedSources are further HTTP sources. With them there are as many routes as the log can have.
+// namedSources are further HTTP sources.
 var namedSources = []string{"n1", "n2", "n3", "n4", "n5"}
+
+// followedFiles are further files. Each is followed by one of fileSources, or by none.
+var followedFiles, fileSources = []string{"x.log", "y.log", "z.log"}, []string{"f1", "f2", "f3"}
 
 // setup is the part of a configuration that an operator changes.
 type setup struct {
 	sinks      map[string][]string // the sources that each lists; "default" alone is a single [sink]
 	http, file bool
-	named      []string // those of namedSources that are on, in the order of their tables
+	named      []string          // those of namedSources that are on, in the order of their tables
+	follower   map[string]string // the source of each of followedFiles that has one
 	shards     int
 	compress   bool
 	keys       []string
@@ -64,9 +68,15 @@ func (c *setup) takes(sink, source string) bool {
 	return true
 }
 
+// followers returns those of fileSources that are on.
+func (c *setup) followers() []string { return slices.Compact(slices.Sorted(maps.Values(c.follower))) }
+
 // duty says where a record has to go.
 type duty struct {
-	source  string
+	source string
+	file   string // if the record is a line
+	// sources lists the sources that may have stored it. A line is stored by any that follows its file.
+	sources []string
 	must    map[string]bool // the sinks that have taken its source ever since it was sent
 	may     map[string]bool // those that did at any time since
 	givenUp bool            // an operator discarded it for one sink
@@ -88,14 +98,16 @@ type site struct {
 	status  map[string]int // what each sink answers; 0 accepts
 	lenient bool           // bad records are accepted too
 	got     map[string]map[string]bool
+	ids     map[string]map[string]bool // those that each record has arrived with
 }
 
 func newSite(t *testing.T, sinks map[string][]string) *site {
 	s := &site{
 		t: t, dir: t.TempDir(), duties: map[string]*duty{}, everSink: map[string]bool{}, status: map[string]int{},
-		got: map[string]map[string]bool{},
+		got: map[string]map[string]bool{}, ids: map[string]map[string]bool{},
 		setup: setup{
 			sinks: sinks, http: true, file: true, shards: 1, maxBytes: "1MiB", extra: map[string]string{},
+			follower: map[string]string{},
 		},
 	}
 	s.endpoint = httptest.NewServer(s)
@@ -132,9 +144,9 @@ func (s *site) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	for _, rec := range batch.Records {
 		name := strings.TrimRight(string(rec.Payload), ".")
 		if s.got[name] == nil {
-			s.got[name] = map[string]bool{}
+			s.got[name], s.ids[name] = map[string]bool{}, map[string]bool{}
 		}
-		s.got[name][sink] = true
+		s.got[name][sink], s.ids[name][rec.ID] = true, true
 		s.arrived.Deliver(name, ledger.Delivery{ID: rec.ID})
 	}
 }
@@ -170,7 +182,7 @@ func (s *site) write() {
 	text += "[drain]\nbackoff_min = \"2ms\"\nbackoff_max = \"50ms\"\nhold_interval = \"50ms\"\n" +
 		cmp.Or(s.drain, `linger = "1ms"`) + "\n"
 	table := func(name, kind string) string {
-		if len(s.named) == 0 {
+		if len(s.named)+len(s.follower) == 0 {
 			return ""
 		}
 		return fmt.Sprintf("[[source]]\nname = %q\ntype = %q\n", name, kind)
@@ -187,6 +199,16 @@ func (s *site) write() {
 		text += table("file", "file")
 		text += fmt.Sprintf("[source.file]\npaths = [%q]\n", s.path("app.log"))
 	}
+	for _, name := range s.followers() {
+		var paths []string
+		for _, file := range slices.Sorted(maps.Keys(s.follower)) {
+			if s.follower[file] == name {
+				paths = append(paths, s.path(file))
+			}
+		}
+		list, _ := json.Marshal(paths)
+		text += table(name, "file") + fmt.Sprintf("[source.file]\npaths = %s\n", list)
+	}
 	for _, name := range slices.Sorted(maps.Keys(s.sinks)) {
 		if name == "default" && len(s.sinks) == 1 && len(s.sinks[name]) == 0 {
 			text += "[sink]\n"
@@ -198,6 +220,18 @@ func (s *site) write() {
 			s.endpoint.URL, name)
 	}
 	writeFile(s.t, s.path("weir.toml"), text)
+}
+
+// age gives the data directory so many former routes, whose numbers new ones cannot simply take. It
+// returns them as they are stored.
+func (s *site) age(routes int) (text string) {
+	text = `{"version":1,"routes":[{"source":"socket"},{"source":"http"},{"source":"file"}`
+	for n := range routes {
+		text += fmt.Sprintf(`,{"source":"former%d"}`, n)
+	}
+	s.must(os.MkdirAll(s.path("data"), 0o700))
+	writeFile(s.t, s.path("data/routes.json"), text+"]}")
+	return text
 }
 
 func (s *site) must(err error) {
@@ -214,12 +248,17 @@ func (s *site) start() {
 	for name := range s.sinks {
 		s.everSink[name] = true
 	}
-	for _, d := range s.duties {
+	for record, d := range s.duties {
+		if now := s.follower[d.file]; now != "" && !slices.Contains(d.sources, now) && s.arrived.Copies(record) == 0 {
+			d.sources = append(d.sources, now)
+		}
 		for name := range s.everSink {
-			if s.takes(name, d.source) {
-				d.may[name] = true
-			} else {
-				delete(d.must, name)
+			for _, source := range d.sources {
+				if s.takes(name, source) {
+					d.may[name] = true
+				} else {
+					delete(d.must, name)
+				}
 			}
 		}
 	}
@@ -268,16 +307,27 @@ func (s *site) reload(want ...string) {
 }
 
 // push sends n records of about that size through a source, and returns those that were acked. Their
-// names begin with kind. A line counts as acked once it is in the followed file.
+// names begin with kind. A line counts as acked once it is in the followed file. source may also be
+// a file like those of followedFiles.
 func (s *site) push(source, kind string, n, size int) (acked []string) {
+	from, file := source, "app.log"
+	if strings.HasSuffix(source, ".log") {
+		from, file, source = s.follower[source], source, "file"
+	}
 	names, payloads, text := make([]string, n), make([][]byte, n), ""
 	for i := range names {
 		names[i] = fmt.Sprintf("%s %s %d", kind, source, len(s.duties))
 		payloads[i] = []byte(names[i] + strings.Repeat(".", size))
 		text += string(payloads[i]) + "\n"
 		d := &duty{source: source, must: map[string]bool{}}
+		if source == "file" {
+			d.file = file
+		}
+		if from != "" {
+			d.sources = []string{from}
+		}
 		for sink := range s.sinks {
-			if s.takes(sink, source) {
+			if from != "" && s.takes(sink, from) {
 				d.must[sink] = true
 			}
 		}
@@ -299,7 +349,7 @@ func (s *site) push(source, kind string, n, size int) (acked []string) {
 			}
 		}
 	case "file":
-		f, err := os.OpenFile(s.path("app.log"), os.O_APPEND|os.O_WRONLY, 0)
+		f, err := os.OpenFile(s.path(file), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 		s.must(err)
 		_, err = f.WriteString(text)
 		s.must(cmp.Or(err, f.Close()))
@@ -335,7 +385,7 @@ func (s *site) fill() (refused bool) {
 // giveUp notes that a sink may never get the records that it lacks.
 func (s *site) giveUp(sink string) {
 	for name, d := range s.duties {
-		if s.takes(sink, d.source) && !s.has(sink, name) {
+		if slices.ContainsFunc(d.sources, func(source string) bool { return s.takes(sink, source) }) && !s.has(sink, name) {
 			delete(d.must, sink)
 			d.givenUp = true
 		}
@@ -421,6 +471,9 @@ func (s *site) repair() ledger.Result {
 			if !d.may[sink] {
 				s.t.Fatalf("%q went to sink %s, which never took its source", name, sink)
 			}
+		}
+		if len(s.ids[name]) > 1 && d.source == "file" && *olderProgram == "" {
+			s.t.Fatalf("the line %q was stored %d times", name, len(s.ids[name]))
 		}
 		if d.givenUp && s.arrived.Copies(name) == 0 {
 			s.arrived.Keep(name, "")

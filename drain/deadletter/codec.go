@@ -31,6 +31,8 @@ import (
 // A longer payload continues in part entries in the same group. A letter with a missing part is
 // invalid.
 //
+// A source above 7 is that of the record that holds the entry, in a file of version 3.
+//
 // Bit 0 of the flags means that the letter awaits redelivery. In version 2 of a letter, bits 1 to 4
 // are Strikes plus one if it is parked; in version 1 they are zero. A parked letter has bit 0 too, so
 // a reader that knows only version 1 redelivers it.

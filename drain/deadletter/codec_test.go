@@ -2,10 +2,13 @@ package deadletter
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/segment"
+	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 func TestParseLetterRefuses(t *testing.T) {
@@ -81,4 +84,23 @@ func FuzzEntry(f *testing.F) {
 			t.Errorf("part %x", b)
 		}
 	})
+}
+
+// Only the files that need it get the version that earlier releases refuse.
+func TestLettersKeepEverySource(t *testing.T) {
+	disk := vfstest.NewDisk()
+	s, want := openStore(t, disk, Options{}), lettersOf(0, 256, 20)
+	for n := range want {
+		want[n].Source = record.Source(n)
+		add(t, s, want[n])
+	}
+	for i, name := range []string{fileName(1), fileName(2)} {
+		if h, _, err := segment.ParseHeader(must(t)(disk.Bytes(name))); err != nil || h.Progress != (i > 0) {
+			t.Errorf("%s: %+v, %v", name, h, err)
+		}
+	}
+	got, bad := list(openStore(t, disk.Kill(), Options{}))
+	if len(bad) > 0 || !slices.EqualFunc(got, want, func(a, b Letter) bool { return same(a, b) && a.Source == b.Source }) {
+		t.Errorf("got %+v, %v", got, bad)
+	}
 }

@@ -116,6 +116,7 @@ type Store struct {
 	// Guarded by writeLock:
 	out     *output // the active file; if nil, the next group starts a new one
 	highest uint64  // highest file number used
+	wide    bool    // new files get the version for sources above record.MaxSource
 
 	mu         sync.Mutex // never held during I/O
 	closed     bool
@@ -260,6 +261,6 @@ func (s *Store) Stats() Stats {
 // letterBytes returns the encoded size of l.
 func letterBytes(l *Letter) int64 {
 	parts := int64((len(l.Payload) - 1) / inlineBytes)
-	return segment.RecordBytes(letterFixed+len(l.Segment)+2+min(len(l.Reason), maxReasonBytes)) +
+	return segment.RecordBytesFrom(l.Source, letterFixed+len(l.Segment)+2+min(len(l.Reason), maxReasonBytes)) +
 		int64(len(l.Payload)) + parts*segment.RecordBytes(partFixed)
 }

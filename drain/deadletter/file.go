@@ -178,6 +178,7 @@ func (w *walker) entry(it segment.Item) item {
 		if err != nil {
 			return w.bad(it, err.Error())
 		}
+		l.Source = max(l.Source, it.Source)
 		l.Payload = append(make([]byte, 0, total), l.Payload...)
 		for len(l.Payload) < total {
 			if !w.part(&l) {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segment"
@@ -125,15 +126,29 @@ func (s *Store) fits(letters []*Letter) int {
 	return len(letters)
 }
 
+// wideSource returns the source of l if its flags cannot hold it, and otherwise 0.
+func wideSource(l *Letter) record.Source {
+	if l.Source > record.MaxSource {
+		return l.Source
+	}
+	return 0
+}
+
 // writeLettersLocked writes letters as one group and indexes them. The caller holds writeLock.
 func (s *Store) writeLettersLocked(letters []*Letter) error {
 	at := make([]uint32, len(letters))
+	if !s.wide && slices.ContainsFunc(letters, func(l *Letter) bool { return wideSource(l) != 0 }) {
+		s.wide = true
+		if err := s.closeOutputLocked(); err != nil {
+			return fmt.Errorf("deadletter: close a file: %w", err)
+		}
+	}
 	var buf []byte
 	f, err := s.writeGroupLocked(func(g *segment.Group) {
 		for i, l := range letters {
 			at[i] = uint32(g.First()) + uint32(g.Count())
 			buf = appendLetter(buf[:0], l)
-			g.Add(buf)
+			g.AddFrom(wideSource(l), buf)
 			for off := inlineBytes; off < len(l.Payload); off += inlineBytes {
 				buf = appendPart(buf[:0], l, off)
 				g.Add(buf)
@@ -302,7 +317,7 @@ func (s *Store) createLocked() error {
 		return fmt.Errorf("deadletter: create %s: %w", f.name, err)
 	}
 	head := segment.AppendHeader(nil, segment.Header{
-		Number: f.number, Nonce: nonce, Created: s.opts.Now().UnixNano(), Extended: s.opts.Codec.Packs(),
+		Number: f.number, Nonce: nonce, Created: s.opts.Now().UnixNano(), Extended: s.opts.Codec.Packs(), Progress: s.wide,
 	})
 	if _, err = handle.WriteAt(head, 0); err == nil {
 		err = handle.SyncData()

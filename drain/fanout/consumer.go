@@ -1,6 +1,7 @@
 package fanout
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
@@ -46,9 +47,10 @@ func (c *Consumer) load(inherits bool) {
 // Received reports whether the consumer got the record at pos before its cursor went back for the
 // records of another source.
 func (c *Consumer) Received(source record.Source, pos wab.Position) bool {
-	return slices.ContainsFunc(c.routes, func(r cursorfile.Route) bool {
-		return r.Source == uint64(source) && pos.Before(r.From)
+	i, taken := slices.BinarySearchFunc(c.routes, uint64(source), func(r cursorfile.Route, n uint64) int {
+		return cmp.Compare(r.Source, n)
 	})
+	return taken && pos.Before(c.routes[i].From)
 }
 
 // Rewound reports whether Received can be true at or after pos.

@@ -49,8 +49,8 @@ type Options struct {
 	// Names lists the consumers. Each name becomes part of a file name.
 	Names []string
 	// Sources holds the sources that each consumer takes, by name; default all. It must agree with the
-	// consumer's drain.Options.Sources.
-	Sources map[string]record.Sources
+	// consumer's drain.Options.SourceSet.
+	Sources map[string]record.SourceSet
 	// Failed, if not nil, is called when a cursor cannot be read, stored or removed. No records are
 	// lost, and failed stores are retried.
 	Failed func(name string, shard int, err error)

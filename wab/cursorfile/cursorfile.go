@@ -51,7 +51,7 @@ type State struct {
 	Marks   []segfile.Position
 	// Finished lists, in ascending order, the ranges after Next that are already processed.
 	Finished []Range
-	// Routes lists the sources that a consumer takes. It is empty for the log's own cursor.
+	// Routes lists the sources that a consumer takes, in ascending order. It is empty for the log's own cursor.
 	Routes []Route
 }
 

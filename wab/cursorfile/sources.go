@@ -1,8 +1,10 @@
 package cursorfile
 
 import (
+	"cmp"
 	"encoding/binary"
 	"hash/crc32"
+	"math"
 	"slices"
 
 	"github.com/weir-agent/weir/wab/record"
@@ -22,9 +24,17 @@ type Route struct {
 //
 //	0  1  version: 3
 //	1  2  length of the routes in bytes
-//	3  .. for each route three uvarints: the source, and the segment and index of From
+//	3  .. three uvarints for each run of consecutive sources with the same From: the first source plus
+//	      65,536 for each further one, and the segment and index of From
 //	.  4  CRC-32C of version 1 of the slot without its checksum, and of the three fields above
 const routesVersion = 3
+
+const (
+	runShift = 16
+	maxRun   = 256
+	// maxRoutesBytes is what a slot with all its marks has left.
+	maxRoutesBytes = slotBytes - fixedBytes - MaxMarks*markBytes - 4 - 4
+)
 
 // encodeRoutes returns the routes of the slot that begins with fields, or nil if there are none.
 func encodeRoutes(fields []byte, routes []Route) []byte {
@@ -32,8 +42,20 @@ func encodeRoutes(fields []byte, routes []Route) []byte {
 		return nil
 	}
 	b := []byte{routesVersion, 0, 0}
-	for _, r := range routes {
-		b = binary.AppendUvarint(binary.AppendUvarint(binary.AppendUvarint(b, r.Source), r.From.Segment), r.From.Index)
+	for rest := routes; len(rest) > 0; {
+		r, n := rest[0], uint64(1)
+		for n < min(uint64(len(rest)), maxRun) && rest[n] == (Route{r.Source + n, r.From}) {
+			n++
+		}
+		b = binary.AppendUvarint(b, r.Source|(n-1)<<runShift)
+		b, rest = binary.AppendUvarint(binary.AppendUvarint(b, r.From.Segment), r.From.Index), rest[n:]
+	}
+	// Without its From, a route's records are at worst redelivered.
+	if i := slices.IndexFunc(routes, func(r Route) bool { return r.From != segfile.Position{} }); i >= 0 &&
+		len(b) > maxRoutesBytes {
+		routes = slices.Clone(routes)
+		routes[i].From = segfile.Position{}
+		return encodeRoutes(fields, routes)
 	}
 	binary.LittleEndian.PutUint16(b[1:], uint16(len(b)-rangesHeader))
 	return binary.LittleEndian.AppendUint32(b, routesChecksum(fields, b))
@@ -64,7 +86,9 @@ func parseRoutes(fields, rest []byte) (routes []Route) {
 			}
 			*field, b = v, b[n:]
 		}
-		routes = append(routes, r)
+		for i := range min(r.Source>>runShift+1, maxRun) {
+			routes = append(routes, Route{r.Source%(1<<runShift) + i, r.From})
+		}
 	}
 	return routes
 }
@@ -72,10 +96,11 @@ func parseRoutes(fields, rest []byte) (routes []Route) {
 // Reroute returns the state of a consumer that takes these sources from here on. oldest is the log's
 // cursor. The consumer needs the records of a source that it did not take before from oldest, and
 // those of the others from where it stopped. A state without routes is taken to have had these sources.
-func (st State) Reroute(sources record.Sources, oldest segfile.Position) State {
+func (st State) Reroute(sources record.SourceSet, oldest segfile.Position) State {
 	next := st
 	next.Routes = nil
-	for source := range record.MaxSource + 1 {
+	for n := range math.MaxUint8 + 1 {
+		source := record.Source(n)
 		if !sources.Has(source) {
 			continue
 		}
@@ -95,11 +120,13 @@ func (st State) Reroute(sources record.Sources, oldest segfile.Position) State {
 
 // from returns the first position at which the records of source are needed, and whether they are.
 func (st State) from(source record.Source) (segfile.Position, bool) {
-	i := slices.IndexFunc(st.Routes, func(r Route) bool { return r.Source == uint64(source) })
-	if i >= 0 && st.Next.Before(st.Routes[i].From) {
+	i, taken := slices.BinarySearchFunc(st.Routes, uint64(source), func(r Route, n uint64) int {
+		return cmp.Compare(r.Source, n)
+	})
+	if taken && st.Next.Before(st.Routes[i].From) {
 		return st.Routes[i].From, true
 	}
-	return st.Next, i >= 0 || len(st.Routes) == 0
+	return st.Next, taken || len(st.Routes) == 0
 }
 
 // Needs reports whether a consumer in this state has yet to get the record at pos.

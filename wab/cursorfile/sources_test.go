@@ -49,17 +49,36 @@ func TestSlotWithTornRoutesIsNotUsed(t *testing.T) {
 }
 
 func TestRerouteGoesBackOnlyForNewSources(t *testing.T) {
-	st := State{}.Reroute(record.SourcesOf(0), at(1))
+	st := State{}.Reroute(record.SetOf(0), at(1))
 	st.Next, st.Finished = at(50), []Range{{at(60), at(70)}}
-	if same := st.Reroute(record.SourcesOf(0), at(10)); same.Next != at(50) || same.Needs(0, at(65)) {
+	if same := st.Reroute(record.SetOf(0), at(10)); same.Next != at(50) || same.Needs(0, at(65)) {
 		t.Errorf("with the same source: %+v", same)
 	}
-	both := st.Reroute(record.SourcesOf(0, 1), at(10))
+	both := st.Reroute(record.SetOf(0, 1), at(10))
 	if both.Next != at(10) || both.Needs(0, at(49)) || !both.Needs(0, at(50)) || !both.Needs(1, at(10)) ||
 		!both.Needs(1, at(65)) || both.Needs(2, at(99)) {
 		t.Errorf("with another source: %+v", both)
 	}
-	if back := both.Reroute(record.SourcesOf(0), at(10)); back.Next != at(50) {
+	if back := both.Reroute(record.SetOf(0), at(10)); back.Next != at(50) {
 		t.Errorf("without it again: %+v", back)
+	}
+}
+
+// A slot keeps every source. If it is short of room, it forgets only how far some were received.
+func TestAllSourcesFitIntoASlot(t *testing.T) {
+	for step := range uint64(2) {
+		st := State{Next: at(1), Marks: make([]segfile.Position, MaxMarks)}
+		for n := range uint64(256) {
+			st.Routes = append(st.Routes, Route{n, segfile.Position{Segment: 1 << 60, Index: 1<<40 + n*step}})
+		}
+		got := saveAndLoad(t, st, st, st)
+		if !slices.EqualFunc(got.Routes, st.Routes, func(got, want Route) bool {
+			return got == want || step > 0 && got == Route{Source: want.Source}
+		}) {
+			t.Errorf("got %v", got.Routes)
+		}
+		if n := len(encodeRoutes(nil, st.Routes)); step == 0 && n > 30 {
+			t.Errorf("equal routes take %d bytes", n)
+		}
 	}
 }

@@ -148,13 +148,30 @@ type Coordinate struct {
 	ID ID
 }
 
-// Source identifies where a record came from, 0 to MaxSource. The application defines the values.
+// Source identifies where a record came from. The application defines the values.
 type Source uint8
 
-// MaxSource is the highest source that the log can store.
+// MaxSource is the highest source that the log can store without wab.Options.WideSources.
 const MaxSource Source = 7
 
-// Sources is a set of sources. The zero value contains all sources.
+// SourceSet is a set of any sources. The zero value contains all sources.
+type SourceSet struct{ bits [4]uint64 }
+
+// SetOf returns the set of these sources.
+func SetOf(all ...Source) (set SourceSet) {
+	for _, s := range all {
+		set.bits[s/64] |= 1 << (s % 64)
+	}
+	return set
+}
+
+// All reports whether set is the zero value.
+func (set SourceSet) All() bool { return set == SourceSet{} }
+
+// Has reports whether s is in the set.
+func (set SourceSet) Has(s Source) bool { return set.bits[s/64]&(1<<(s%64)) != 0 || set.All() }
+
+// Sources is a set of sources up to MaxSource. The zero value contains all sources.
 type Sources uint8
 
 // SourcesOf returns the set of these sources.
@@ -167,6 +184,9 @@ func SourcesOf(all ...Source) (set Sources) {
 
 // Has reports whether s is in the set.
 func (set Sources) Has(s Source) bool { return set == 0 || set&(1<<s) != 0 }
+
+// Set returns the same sources as a SourceSet.
+func (set Sources) Set() SourceSet { return SourceSet{[4]uint64{uint64(set)}} }
 
 // Record is one record as it is read back from the log.
 type Record struct {

@@ -88,7 +88,7 @@ type Reader struct {
 	reported Segment      // the last segment reported as completely unreadable
 	locked   *Damage      // skipped groups that lack a key and are not reported yet; nil outside peek
 	hasher   record.IDHasher
-	only     record.Sources
+	only     record.SourceSet
 	others   uint64 // number of records filtered out by only
 }
 
@@ -96,7 +96,10 @@ type Reader struct {
 func NewReader(s Shard, from Position) *Reader { return &Reader{shard: s, pos: from} }
 
 // Only makes the reader skip records from other sources. Call it before Next.
-func (r *Reader) Only(sources record.Sources) { r.only = sources }
+func (r *Reader) Only(sources record.Sources) { r.OnlySet(sources.Set()) }
+
+// OnlySet is like Only for any sources.
+func (r *Reader) OnlySet(sources record.SourceSet) { r.only = sources }
 
 // Others returns the number of records skipped because of Only.
 func (r *Reader) Others() uint64 { return r.others }
@@ -170,7 +173,8 @@ func (r *Reader) run(dst []record.Record, maxRecords, maxBytes int, end Position
 		}
 	}
 	n, run := r.w.Run(maxRecords, min(maxBytes, SlabBytes))
-	if r.only == 0 {
+	all := r.only.All()
+	if all {
 		run = append([]byte(nil), run...) // one allocation, without zeroing
 	}
 	at, size := r.state.Clocks.AppendTime(r.pos.Index, r.w.Scanner.Time()), 0
@@ -178,7 +182,7 @@ func (r *Reader) run(dst []record.Record, maxRecords, maxBytes int, end Position
 		var payload []byte
 		from := segment.SourceOf(run)
 		payload, run = segment.NextPayload(run)
-		if r.only != 0 { // copy individually, so that a few matches do not pin a whole slab
+		if !all { // copy individually, so that a few matches do not pin a whole slab
 			if !r.only.Has(from) {
 				r.pos.Index++
 				r.others++

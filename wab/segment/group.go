@@ -21,6 +21,14 @@ const (
 // RecordBytes returns the encoded size of a record with an n-byte payload.
 func RecordBytes(n int) int64 { return recordOverhead + int64(n) }
 
+// RecordBytesFrom is like RecordBytes for a record of any source.
+func RecordBytesFrom(source record.Source, n int) int64 {
+	if source > record.MaxSource {
+		n++
+	}
+	return RecordBytes(n)
+}
+
 // Group encodes the records of one group commit. The zero value must be Reset before use.
 type Group struct {
 	// Codec, if not nil, packs the group when it is sealed. Set it before adding records.
@@ -49,11 +57,16 @@ func (g *Group) Reset(nonce, first uint64) {
 func (g *Group) Add(payload []byte) { g.AddFrom(0, payload) }
 
 // AddFrom is like Add, and tags the record with a source. A non-zero source requires
-// Header.Extended.
+// Header.Extended, and one above record.MaxSource requires Header.Progress.
 func (g *Group) AddFrom(source record.Source, payload []byte) {
 	at := len(g.buf)
-	g.buf = binary.LittleEndian.AppendUint32(g.buf, uint32(len(payload))|uint32(source)<<sourceShift)
-	g.buf = append(g.buf, 0, 0, 0, 0)
+	if source <= record.MaxSource {
+		g.buf = binary.LittleEndian.AppendUint32(g.buf, uint32(len(payload))|uint32(source)<<sourceShift)
+		g.buf = append(g.buf, 0, 0, 0, 0)
+	} else {
+		g.buf = binary.LittleEndian.AppendUint32(g.buf, uint32(len(payload)+1)|1<<wideShift)
+		g.buf = append(g.buf, 0, 0, 0, 0, byte(source))
+	}
 	g.buf = append(g.buf, payload...)
 	sum := recordSum(g.buf[at:], g.seed) ^ indexMask(g.seed, g.first+uint64(g.count))
 	binary.LittleEndian.PutUint32(g.buf[at+4:], sum)
@@ -168,21 +181,37 @@ func parseGroupHeader(b []byte, nonce uint64, seed uint32, off, limit int64) (gr
 	return h, ok
 }
 
-// A record's first field holds its length, and its source in the bits from sourceShift up.
-const sourceShift = 29
+// A record's first field holds its length, and its source in the bits from sourceShift up. If the bit
+// at wideShift is set, the source is instead the first of the bytes that the length counts.
+const (
+	sourceShift = 29
+	wideShift   = 27
+)
 
-func recordLength(b []byte) int { return int(binary.LittleEndian.Uint32(b) & (1<<sourceShift - 1)) }
+func recordLength(b []byte) int {
+	return int(binary.LittleEndian.Uint32(b) & (1<<sourceShift - 1) &^ (1 << wideShift))
+}
+
+// sourceBytes returns 1 if the record at the start of b is wide, and otherwise 0.
+func sourceBytes(b []byte) int { return int(binary.LittleEndian.Uint32(b) >> wideShift & 1) }
+
+// payloadOf returns the payload of the record at the start of b, which has length n.
+func payloadOf(b []byte, n int64) []byte { return b[recordOverhead+sourceBytes(b) : recordOverhead+n] }
 
 // SourceOf returns the source of the encoded record at the start of b.
 func SourceOf(b []byte) record.Source {
+	if sourceBytes(b) > 0 {
+		return record.Source(b[recordOverhead])
+	}
 	return record.Source(binary.LittleEndian.Uint32(b) >> sourceShift)
 }
 
-// parseRecordLength returns the payload length of the record at the start of b, and whether it is
+// parseRecordLength returns the length of the record at the start of b, and whether it is
 // valid and fits into the remaining bytes.
 func parseRecordLength(b []byte, remaining int64) (int64, bool) {
 	n := int64(recordLength(b))
-	return n, n >= 1 && n <= record.MaxBytes && recordOverhead+n <= remaining
+	payload := n - int64(sourceBytes(b))
+	return n, payload >= 1 && payload <= record.MaxBytes && recordOverhead+n <= remaining
 }
 
 // Footer marks a segment as complete.

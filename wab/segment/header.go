@@ -6,7 +6,7 @@
 //	segment  = header, { gap, group }, [ gap, footer ], rest
 //	header   = 2 identical copies of 512 bytes, so that it survives one bad sector
 //	group    = group header (56), records, [ progress ], padding to 8 bytes
-//	record   = length and source u32, checksum u32, payload
+//	record   = length and source u32, checksum u32, [ source u8 ], payload
 //	footer   = 64 bytes; marks the segment as complete
 //	gap      = empty, or the rest of a 512-byte sector
 //	rest     = zeros, or the stale contents of a recycled file; never parses
@@ -54,7 +54,7 @@ type Header struct {
 	Nonce    uint64 // non-zero; seeds every checksum after the header; see MakeNonce
 	Created  int64  // Unix time in nanoseconds
 	Extended bool   // the segment may contain packed groups and non-zero sources
-	Progress bool   // its groups may end with progress; implies Extended
+	Progress bool   // its groups may end with progress, and have any source; implies Extended
 }
 
 // AppendHeader appends both copies of h, HeaderBytes in total.

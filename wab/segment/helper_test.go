@@ -53,10 +53,13 @@ func testHeader(nonce uint64) segment.Header {
 
 // sourceOf returns the source that write assigns to a record.
 func sourceOf(index uint64) record.Source {
+	if index%3 == 0 {
+		return record.Source(255 - index) // wide
+	}
 	return record.Source(index % (uint64(record.MaxSource) + 1))
 }
 
-// write encodes a segment with the given groups, cycling through all sources. Every other group
+// write encodes a segment with the given groups, with narrow and wide sources. Every other group
 // starts a new sector, as it would after a sync.
 func write(nonce uint64, footer bool, groups ...[]string) testSegment {
 	return writeFrom(sourceOf, nonce, footer, groups...)

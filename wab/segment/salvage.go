@@ -30,7 +30,7 @@ func Salvage(b []byte) [][]byte {
 		if !ok { // the length is damaged, but the rest may be the payload
 			return append(out, b[recordOverhead:])
 		}
-		out = append(out, b[recordOverhead:recordOverhead+n])
+		out = append(out, payloadOf(b, n))
 		b = b[recordOverhead+n:]
 	}
 	return out

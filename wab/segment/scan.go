@@ -213,7 +213,7 @@ func (s *Scanner) Time() int64 { return s.time }
 // NextPayload returns the first payload in a result of Run, and the remaining records.
 func NextPayload(run []byte) (payload, rest []byte) {
 	end := recordOverhead + recordLength(run)
-	return run[recordOverhead:end:end], run[end:]
+	return run[recordOverhead+sourceBytes(run) : end : end], run[end:]
 }
 
 // Each state's method returns an item (done), or the number of bytes it needs, or neither if it
@@ -337,7 +337,7 @@ func (s *Scanner) inPacked() (Item, bool) {
 		n, ok := parseRecordLength(b, int64(len(b)))
 		if ok && s.verifies(b[:recordOverhead+n], s.next) {
 			it := Item{
-				Kind: Record, Off: s.off, Index: s.next, Payload: b[recordOverhead : recordOverhead+n],
+				Kind: Record, Off: s.off, Index: s.next, Payload: payloadOf(b, n),
 				Time: s.time, Source: SourceOf(b),
 			}
 			s.at += int(recordOverhead + n)
@@ -399,7 +399,7 @@ func (s *Scanner) verifies(rec []byte, index uint64) bool {
 func (s *Scanner) take(b []byte, n int64) (Item, int64, bool) {
 	it := Item{
 		Kind: Record, Off: s.off, Len: recordOverhead + n, Index: s.next,
-		Payload: b[recordOverhead : recordOverhead+n], Time: s.time, Source: SourceOf(b),
+		Payload: payloadOf(b, n), Time: s.time, Source: SourceOf(b),
 	}
 	s.off += recordOverhead + n
 	s.next++

@@ -38,6 +38,10 @@ func TestGolden(t *testing.T) {
 	g.AddFrom(1, []byte("from source 1"))
 	g.AddFrom(record.MaxSource, []byte("from the last source"))
 	golden(t, "group_sources.bin", g.Seal(4096, 2048, testTime))
+	g.Reset(testNonce, 5)
+	g.AddFrom(record.MaxSource+1, []byte("from the first wide source"))
+	g.AddFrom(255, []byte{0})
+	golden(t, "group_wide.bin", g.Seal(4096, 2048, testTime))
 }
 
 func TestHeader(t *testing.T) {

@@ -264,6 +264,27 @@ def named(w):
     w.finish(owed)
 
 
+def wide(w):
+    source = '[[source]]\nname = "s{0}"\ntype = "file"\n[source.file]\npaths = ["@DIR@/{0}.log"]\n'
+    sink = '[[sink]]\nname = "{0}"\ntype = "http"\nsource = {1}\n[sink.http]\nurl = "http://127.0.0.1:@ENDPOINT@/{0}"\n'
+    w.configure(config("", "".join(source.format(n) for n in range(12))
+                       + sink.format("even", json.dumps(["socket"] + [f"s{n}" for n in range(0, 12, 2)]))
+                       + sink.format("odd", json.dumps([f"s{n}" for n in range(1, 12, 2)]))))
+
+    def write(n, line):
+        with open(w.dir / f"{n}.log", "ab") as f:
+            f.write(line + b"\n")
+        until(lambda: line in w.run("weir segment dump"))
+        return line
+    p = w.weir()
+    owed = [write(10, b"bad line")]
+    w.settle(1)
+    w.endpoint.status = down
+    owed += [write(n, b"line %d." % n) for n in range(12)]
+    stop(p)
+    w.finish(owed)
+
+
 def history(w):
     w.configure(config(rest="").replace('listen = ""', 'listen = "127.0.0.1:@PORT@"'))
     p = w.weir()
@@ -337,7 +358,7 @@ def backup(w):
 
 def main():
     commit, binaries, *kinds = sys.argv[1:]
-    known = {f.__name__: f for f in (plain, encrypted, routed, named, history, broker, backup)}
+    known = {f.__name__: f for f in (plain, encrypted, routed, named, wide, history, broker, backup)}
     for kind in kinds:
         golden = Path(__file__).resolve().parent / f"{commit}-{kind}"
         golden.mkdir()

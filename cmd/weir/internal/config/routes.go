@@ -1,6 +1,7 @@
 package config
 
 import (
+	"math"
 	"path"
 	"slices"
 	"strings"
@@ -22,11 +23,32 @@ type Route struct {
 }
 
 // Numbers holds the route of each number in the log. An unused number has the zero Route.
-type Numbers [record.MaxSource + 1]Route
+type Numbers [math.MaxUint8 + 1]Route
 
 // FirstNumbers returns the numbers of a data directory that has stored none.
 func FirstNumbers() Numbers {
 	return Numbers{{Source: Socket}, {Source: HTTPSource}, {Source: FileSource}}
+}
+
+// Used returns the numbers up to the last one that has a route.
+func (n *Numbers) Used() []Route {
+	used := n[:]
+	for len(used) > 0 && used[len(used)-1] == (Route{}) {
+		used = used[:len(used)-1]
+	}
+	return used
+}
+
+// NeedsWideSources reports whether a route may have a number above record.MaxSource, given those stored.
+func (c *Config) NeedsWideSources(stored *Numbers) bool {
+	next := len(stored.Used())
+	return slices.ContainsFunc(c.Routes(), func(r Route) bool {
+		n := slices.Index(stored[:], r)
+		if n < 0 {
+			n, next = next, next+1
+		}
+		return n > int(record.MaxSource)
+	})
 }
 
 // isUnder reports whether p is prefix or lies under it.
@@ -58,26 +80,30 @@ func (s *Sink) selects(source string) bool {
 
 // wants reports whether some records of r are for s. If r is a route of c, then all of them are.
 func (c *Config) wants(s *Sink, r Route) bool {
-	requests := r.Path != "" || r.Except != "" ||
-		slices.ContainsFunc(c.AllSources(), func(in Source) bool { return in.Name == r.Source && in.Server() != nil })
 	return s.selects(r.Source) &&
-		(!requests || slices.ContainsFunc(s.prefixes(), func(p string) bool { return isUnder(r.Path, p) || r.Has(p) }))
+		(slices.ContainsFunc(s.prefixes(), func(p string) bool { return isUnder(r.Path, p) || r.Has(p) }) ||
+			r.Path == "" && r.Except == "" && !c.takesRequests(r.Source))
+}
+
+func (c *Config) takesRequests(source string) bool {
+	return slices.ContainsFunc(c.AllSources(), func(in Source) bool { return in.Name == source && in.Server() != nil })
 }
 
 // SourcesFor returns the numbers of the routes that s gets. The log can still hold records that no sink
 // wants, from an earlier configuration. They go to the sinks that select their source, or else to all.
-func (c *Config) SourcesFor(s *Sink, numbers Numbers) (set record.Sources) {
+func (c *Config) SourcesFor(s *Sink, numbers Numbers) record.SourceSet {
+	var all []record.Source
 	for n, r := range numbers {
 		wanted := slices.ContainsFunc(c.AllSinks(), func(other *Sink) bool { return c.wants(other, r) })
 		selected := slices.ContainsFunc(c.AllSinks(), func(other *Sink) bool { return other.selects(r.Source) })
 		if c.wants(s, r) || !wanted && s.selects(r.Source) || !selected {
-			set |= record.SourcesOf(record.Source(n))
+			all = append(all, record.Source(n))
 		}
 	}
-	if ^set == 0 {
-		return 0 // also all, and needs no filter
+	if len(all) == len(numbers) {
+		all = nil // also all, and needs no filter
 	}
-	return set
+	return record.SetOf(all...)
 }
 
 // RoutesOf returns the routes of a source: one for each path that a sink selects.

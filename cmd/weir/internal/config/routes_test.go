@@ -60,7 +60,7 @@ func TestSourcesAndPathsAreChecked(t *testing.T) {
 		return "[[source]]\nname = \"" + name + "\"\ntype = \"http\"\n[source.http]\nlisten = \"/s\"\nformat = \"lines\"\n"
 	}
 	many := ""
-	for i := range 8 {
+	for i := range 255 {
 		many += lines(fmt.Sprint("s", i))
 	}
 	files := func(name, path, more string) string {
@@ -81,7 +81,8 @@ func TestSourcesAndPathsAreChecked(t *testing.T) {
 		"[[source]]\ntype = \"http\"": "source.http.listen: is required",
 		"[[source]]\nname = \"a\"":    "source.type",
 		"[source]\ntype = \"http\"":   "requires [[source]]",
-		many:                          "9 routes",
+		many:                          "",
+		many + lines("more"):          "257 routes",
 
 		files("a", "/l/a.log", "") + files("b", "/l/*", ""):                  "",
 		files("a", "/l/*", `exclude = ["b.*"]`) + files("b", "/l/b.log", ""): "",

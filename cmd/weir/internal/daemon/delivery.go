@@ -21,7 +21,7 @@ import (
 // that do not finish in time are resent, as after a restart.
 type delivery struct {
 	name      string // the sink's name
-	sources   record.Sources
+	sources   record.SourceSet
 	shards    []drain.Shard
 	dead      *deadletter.Store
 	log       *slog.Logger // names the sink if there are several
@@ -257,7 +257,7 @@ func (d *Daemon) drainOptions(cfg config.Config, s *config.Sink, v *delivery) dr
 	if o.Linger == 0 {
 		o.Linger = -1 // no linger; to the drain, zero means the default
 	}
-	o.Sources = v.sources
+	o.SourceSet = v.sources
 	o.Started, o.RetryAfterMax, o.StopTimeout = d.started, s.MaxRetryAfter(), cfg.ShutdownTimeout/2
 	o.Observer = drain.Observer{
 		Changed: func(shard int, to drain.State, why string) {

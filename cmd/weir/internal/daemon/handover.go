@@ -108,7 +108,7 @@ func (d *Daemon) handOver(ctx context.Context, from *deadletter.Store, leaves fu
 // drains are not running yet. A letter that cannot be moved is delivered to the sink that has it.
 func (d *Daemon) rerouteLetters() {
 	for _, v := range d.deliveries {
-		if v.sources == 0 {
+		if v.sources.All() {
 			continue
 		}
 		n, err := d.handOver(context.Background(), v.dead,

@@ -21,9 +21,10 @@ func (d *Daemon) wabOptions(cfg config.Config) wab.Options {
 	if free == 0 {
 		free = -1
 	}
+	routes, _ := inventory.ReadNumbers(c.Dir) // openRoutes reports the error
 	return wab.Options{
 		Shards: c.Shards, SegmentBytes: c.SegmentBytes, GroupRecords: c.GroupRecords, GroupBytes: c.GroupBytes,
-		MaxBytes: c.MaxBytes, MinFreeBytes: free, Codec: d.codec,
+		MaxBytes: c.MaxBytes, MinFreeBytes: free, Codec: d.codec, WideSources: cfg.NeedsWideSources(&routes),
 		Sources: cfg.StoresSources(), Attest: c.Attest, ReadTimeout: c.ReadTimeout, Admit: d.admit,
 		MaxWriters: c.MaxWriters, WriterIdleTime: c.WriterIdleTime,
 		Observer: wab.Observer{
@@ -105,7 +106,7 @@ func (d *Daemon) openDeliveries(cfg config.Config) error {
 // openConsumers opens the cursors of each [[sink]], and warns about sinks that were removed.
 func (d *Daemon) openConsumers(cfg config.Config) {
 	var names []string
-	sources := map[string]record.Sources{}
+	sources := map[string]record.SourceSet{}
 	for i := range cfg.Sinks {
 		names = append(names, cfg.Sinks[i].Name)
 		sources[cfg.Sinks[i].Name] = cfg.SourcesFor(&cfg.Sinks[i], d.routes)

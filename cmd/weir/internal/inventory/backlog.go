@@ -108,11 +108,12 @@ func planShard(fsys vfs.FS, cfg *config.Config, numbers config.Numbers, shard in
 	return p, nil
 }
 
-func sourcesOf(st cursorfile.State) (set record.Sources) {
+func sourcesOf(st cursorfile.State) record.SourceSet {
+	var all []record.Source
 	for _, r := range st.Routes {
-		set |= record.SourcesOf(record.Source(r.Source))
+		all = append(all, record.Source(r.Source))
 	}
-	return set
+	return record.SetOf(all...)
 }
 
 // count adds a record to changes.

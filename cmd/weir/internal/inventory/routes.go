@@ -25,7 +25,7 @@ const routesVersion = 1
 
 type storedRoutes struct {
 	Version int            `json:"version"`
-	Routes  config.Numbers `json:"routes"`
+	Routes  []config.Route `json:"routes"`
 }
 
 // ReadNumbers returns the numbers that the records in the data directory have.
@@ -39,20 +39,21 @@ func ReadNumbers(dir string) (config.Numbers, error) {
 	}
 	var stored storedRoutes
 	err = json.Unmarshal(text, &stored)
-	if stored.Version > routesVersion {
+	var numbers config.Numbers
+	if copy(numbers[:], stored.Routes); stored.Version > routesVersion {
 		return config.Numbers{}, fmt.Errorf("%s has version %d, and this weir reads version %d: upgrade weir", name,
 			stored.Version, routesVersion)
-	} else if err != nil || stored.Routes[0] != config.FirstNumbers()[0] {
+	} else if err != nil || numbers[0] != config.FirstNumbers()[0] {
 		return config.Numbers{}, fmt.Errorf("%s is damaged: restore it, or remove it and accept that waiting records "+
 			"may go to other sinks", name)
 	}
-	return stored.Routes, nil
+	return numbers, nil
 }
 
 // WriteNumbers durably replaces the numbers. No record may have a new one before it returns.
 func WriteNumbers(data vfs.FS, dir string, numbers config.Numbers) error {
 	const fresh = routesFile + ".new"
-	text, _ := json.Marshal(storedRoutes{routesVersion, numbers}) // cannot fail
+	text, _ := json.Marshal(storedRoutes{routesVersion, numbers.Used()}) // cannot fail
 	err := vfs.RemoveAny(data, fresh)
 	if err == nil {
 		err = vfs.WriteFile(data, fresh, func(f vfs.File) error {
@@ -88,9 +89,9 @@ func Renumber(data vfs.FS, cfg *config.Config, codec *segment.Codec, numbers con
 				return numbers, fmt.Errorf("find a number for a new route of source %s: %w", r.Source, err)
 			}
 		}
-		for old := record.MaxSource; n < 0 && old > 0; old-- {
-			if !taken[old] && !slices.Contains(routes, numbers[old]) {
-				n = int(old)
+		for old := len(numbers) - 1; n < 0 && old > 0; old-- {
+			if !taken[record.Source(old)] && !slices.Contains(routes, numbers[old]) {
+				n = old
 			}
 		}
 		if n < 0 {
