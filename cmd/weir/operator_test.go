@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"maps"
@@ -41,7 +42,23 @@ func (o *operator) sourcesOn() (names []string) {
 			names = append(names, sourceNames[i])
 		}
 	}
-	return append(names, o.named...)
+	return slices.Concat(names, o.named, o.followers())
+}
+
+// moveFiles gives some files to other sources or to none, which also adds, removes and renames sources.
+func (o *operator) moveFiles() {
+	if *olderProgram != "" {
+		return
+	}
+	for _, file := range followedFiles {
+		switch o.random.IntN(4) {
+		case 0:
+			delete(o.follower, file)
+		case 1, 2:
+			o.follower[file] = pick(o.random, fileSources...)
+		}
+	}
+	o.apply()
 }
 
 // nameSources replaces the named sources with a few others, in any order.
@@ -59,7 +76,7 @@ func (o *operator) nameSources() {
 func (o *operator) apply() {
 	for sink, list := range o.sinks { // a sink cannot list a named source that is off
 		o.sinks[sink] = slices.DeleteFunc(slices.Clone(list), func(name string) bool {
-			return slices.Contains(namedSources, name) && !slices.Contains(o.named, name)
+			return !slices.Contains(sourceNames, name) && !slices.Contains(o.sourcesOn(), name)
 		})
 	}
 	for _, source := range o.sourcesOn() {
@@ -134,6 +151,9 @@ var actions = []struct {
 	{"sources", func(o *operator) { o.http, o.file = o.random.IntN(3) > 0, o.random.IntN(3) > 0; o.apply() }},
 	{"named sources", (*operator).nameSources},
 	{"named sources", (*operator).nameSources},
+	{"move files", (*operator).moveFiles},
+	{"move files", (*operator).moveFiles},
+	{"move files", (*operator).moveFiles},
 	{"shards", func(o *operator) { o.shards = 1 + o.random.IntN(3); o.apply() }},
 	{"compression", func(o *operator) { o.compress = !o.compress; o.apply() }},
 	{"new key", func(o *operator) {
@@ -170,9 +190,14 @@ var actions = []struct {
 	}},
 }
 
-// produce pushes a few records through each source that is on. Now and then one is bad.
+// produce pushes a few records through each source that is on, and writes to the further files even if
+// no source follows them. Now and then a record is bad.
 func (o *operator) produce() {
-	for _, source := range o.sourcesOn() {
+	all := slices.DeleteFunc(o.sourcesOn(), func(name string) bool { return slices.Contains(fileSources, name) })
+	if *olderProgram == "" {
+		all = append(all, pick(o.random, followedFiles...))
+	}
+	for _, source := range all {
 		if o.random.IntN(8) == 0 {
 			o.push(source, "bad", 1, 0)
 		}
@@ -196,6 +221,9 @@ func TestOperatorHistories(t *testing.T) {
 			if o.random.IntN(3) > 0 {
 				o.keys = []string{strings.Repeat("5a", 32)}
 			}
+			if *olderProgram == "" { // the sources get numbers around the first wide one, or up to the last
+				o.age(pick(o.random, 0, 3, 256-3-len(namedSources)-len(fileSources)))
+			}
 			var steps []string
 			defer func() {
 				if t.Failed() {
@@ -213,10 +241,14 @@ func TestOperatorHistories(t *testing.T) {
 				o.look()
 			}
 			o.returnKeys()
-			if !o.file { // its last lines may be unread
-				o.file = true
-				o.apply()
+			o.file = true // the last lines of any file may be unread
+			for _, file := range followedFiles {
+				o.follower[file] = cmp.Or(o.follower[file], fileSources[0])
 			}
+			if *olderProgram != "" {
+				clear(o.follower)
+			}
+			o.apply()
 			got := o.repair()
 			mu.Lock()
 			defer mu.Unlock()
