@@ -15,7 +15,7 @@ const collectorConfig = `
 receivers:
   otlp:
     protocols:
-      http:
+      %s:
         endpoint: %s
 exporters:
   file:
@@ -32,13 +32,18 @@ service:
 // export request. It returns 400 for a request it cannot decode, and 404 if it has no logs
 // pipeline. It stores duplicates. It buffers the last second of records in memory, so tests stop it
 // gracefully instead of killing it.
-func Collector(t testing.TB) *Receiver {
+func Collector(t testing.TB) *Receiver { return collector(t, "http") }
+
+// GRPCCollector is like Collector, and takes gRPC instead of HTTP.
+func GRPCCollector(t testing.TB) *Receiver { return collector(t, "grpc") }
+
+func collector(t testing.TB, protocol string) *Receiver {
 	t.Helper()
 	program := sinktest.Program(t, "otlp-collector", install)
 	r := newReceiver(t)
 	out := filepath.Join(r.dir, "logs.jsonl")
 	configure := func(pipeline string) string {
-		return r.write("config.yaml", fmt.Sprintf(collectorConfig, r.Address, out, pipeline))
+		return r.write("config.yaml", fmt.Sprintf(collectorConfig, protocol, r.Address, out, pipeline))
 	}
 	config := configure("logs")
 	r.Command = func() *exec.Cmd { return exec.Command(program, "--config", config) }

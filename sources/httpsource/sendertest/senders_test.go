@@ -56,6 +56,7 @@ type sender struct {
 // senders lists real programs, and simulations of others based on their documentation.
 var senders = []sender{
 	{name: "OpenTelemetry Collector", server: victoriaLogs, path: "/insert/opentelemetry", send: collector},
+	{name: "OpenTelemetry Collector, gRPC to gRPC", server: grpcCollector, send: collectorOverGRPC, otlp: "grpc"},
 	{name: "OpenTelemetry SDK", server: otlpCollector, send: script("otel_sdk.py")},
 	{
 		name: "OpenTelemetry SDK, gRPC to HTTP", server: otlpCollector, send: script("otel_sdk.py", "grpc"),
@@ -208,6 +209,14 @@ func otlpCollector(t testing.TB) *server {
 	return &server{r, r.Stored}
 }
 
+func grpcCollector(t testing.TB) *server {
+	r := receivertest.GRPCCollector(t)
+	if out, _ := exec.Command("otlp-collector", "components").Output(); !strings.Contains(string(out), "otlp_grpc") {
+		sinktest.SkipMissing(t, "the Collector's gRPC exporter", "make receivers-servers")
+	}
+	return &server{r, r.Stored}
+}
+
 // victoriaLogs runs VictoriaLogs, which accepts many protocols.
 func victoriaLogs(t testing.TB) *server {
 	r := receivertest.VictoriaLogs(t)
@@ -291,21 +300,32 @@ func rsyslog(t *testing.T, url string, count int) error {
 
 // collector runs an OpenTelemetry Collector with the example configuration and sends it log
 // records. The Collector responds only after weir has stored them.
-func collector(t *testing.T, url string, count int) error {
+func collector(t *testing.T, url string, count int) error { return throughCollector(t, otlp, "otlphttp", url, count) }
+
+// collectorOverGRPC is like collector with the gRPC exporter, and with numbers as the bodies.
+func collectorOverGRPC(t *testing.T, url string, count int) error {
+	numbers := otlp
+	numbers.body = func(first, last int) string {
+		return strings.ReplaceAll(otlp.body(first, last), `"stringValue":"event `, `"intValue":"`)
+	}
+	return throughCollector(t, numbers, "otlp_grpc", url+"\n    tls: {insecure: true}", count)
+}
+
+func throughCollector(t *testing.T, events protocol, exporter, endpoint string, count int) error {
 	program := sinktest.Program(t, "otlp-collector", "make receivers-servers")
 	config, err := os.ReadFile("../../../deploy/examples/otel-collector.yaml")
 	if err != nil {
 		return err
 	}
 	dir, address := t.TempDir(), testaddr.Reserve(t)
-	text := strings.ReplaceAll(string(config), "http://127.0.0.1:4318", url)
+	text := strings.NewReplacer("http://127.0.0.1:4318", endpoint, "otlphttp", exporter).Replace(string(config))
 	sinktest.WriteFile(t, filepath.Join(dir, "config.yaml"), strings.ReplaceAll(text, "127.0.0.1:4319", address))
 	p := &sinktest.Process{
 		Command: func() *exec.Cmd { return exec.Command(program, "--config", filepath.Join(dir, "config.yaml")) },
 		Log:     filepath.Join(dir, "log"), Ready: func() bool { return sinktest.Listens(address) },
 	}
 	p.Start(t)
-	return requests(otlp)(t, "http://"+address, count)
+	return requests(events)(t, "http://"+address, count)
 }
 
 // logFile writes a log file and has logrotate rotate it, alternately by renaming and by

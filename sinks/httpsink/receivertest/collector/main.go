@@ -1,6 +1,6 @@
 // Command otlp-collector is an OpenTelemetry Collector with only the components that the tests
-// need: the OTLP receiver and the file and HTTP exporters. It is a separate module so that weir does
-// not depend on the Collector.
+// need: the OTLP receiver and the file, HTTP and gRPC exporters. It is a separate module so that
+// weir does not depend on the Collector.
 package main
 
 import (
@@ -11,6 +11,7 @@ import (
 	"go.opentelemetry.io/collector/confmap"
 	"go.opentelemetry.io/collector/confmap/provider/fileprovider"
 	"go.opentelemetry.io/collector/exporter"
+	"go.opentelemetry.io/collector/exporter/otlpexporter"
 	"go.opentelemetry.io/collector/exporter/otlphttpexporter"
 	"go.opentelemetry.io/collector/otelcol"
 	"go.opentelemetry.io/collector/receiver"
@@ -24,7 +25,7 @@ func factories() (otelcol.Factories, error) {
 		return otelcol.Factories{}, err
 	}
 	exporters, err := otelcol.MakeFactoryMap[exporter.Factory](fileexporter.NewFactory(),
-		otlphttpexporter.NewFactory())
+		otlphttpexporter.NewFactory(), otlpexporter.NewFactory())
 	return otelcol.Factories{
 		Receivers: receivers, Exporters: exporters,
 		Telemetry: telemetry.NewFactory(func() component.Config { return &struct{}{} }),
