@@ -83,6 +83,8 @@ func (t *httpTransport) send(ctx context.Context, r *request) sinks.Outcome {
 	o := sinks.Outcome{Verdict: sinks.Retry, Unsent: !connected.Load(), Reason: err.Error()}
 	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
 		o.Verdict = sinks.Hold
+	} else if strings.Contains(o.Reason, `malformed HTTP response "\x00`) { // a frame of HTTP/2
+		o.Reason = `the receiver speaks only gRPC: set sink.otlp.protocol = "grpc"`
 	}
 	return o
 }

@@ -154,6 +154,22 @@ func TestSilentReceiverTimesOut(t *testing.T) {
 	}
 }
 
+// A gRPC server greets every client with a SETTINGS frame.
+func TestHTTPToAGRPCPortNamesTheSetting(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body)
+		conn, _, _ := http.NewResponseController(w).Hijack()
+		defer conn.Close()
+		io.WriteString(conn, "\x00\x00\x00\x04\x00\x00\x00\x00\x00")
+	}))
+	defer server.Close()
+	s := sinktest.Open(t, New, Options{URL: server.URL})
+	if o := (asLogs{s}).Deliver(t.Context(), sinktest.BatchOf("x"))[0]; o.Verdict != sinks.Retry ||
+		!strings.Contains(o.Reason, "sink.otlp.protocol") {
+		t.Errorf("%+v", o)
+	}
+}
+
 // The receiver's certificate is verified, and a token that it quotes stays out of the reason.
 func TestTLSAndToken(t *testing.T) {
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -3,6 +3,7 @@ package httpsource
 import (
 	"encoding/binary"
 	"net/http"
+	"path"
 	"regexp"
 	"strings"
 	"time"
@@ -69,7 +70,9 @@ func (s *Source) export(w http.ResponseWriter, r *http.Request) error {
 	}
 	log, err := s.logFor(signal.Path)
 	if err != nil {
-		return err
+		name := path.Base(signal.Path)
+		return refuse(http.StatusNotFound, "no sink takes %s: add %s to sink.paths, or set OTEL_%s_EXPORTER=none for "+
+			"the sender", name, signal.Path, strings.ToUpper(name))
 	}
 	memory := charge{budget: &s.memory}
 	defer memory.release()

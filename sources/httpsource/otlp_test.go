@@ -46,7 +46,7 @@ func TestOTLPOverHTTP(t *testing.T) {
 		{"/v1/logs", typeProtobuf, "\n\x05a", 400, 0, "\b\x03"},
 		{"/v1/logs", typeJSON, `{"resourceLogs":[` + strings.Repeat("{},", 1<<20) + "{}]}", 413, 0, "otlp.memory_bytes"},
 		{"/v1/logs", "text/plain", one, 415, 0, "Content-Type"},
-		{"/v1/metrics", typeJSON, "{}", 404, 0, "sink.paths"},
+		{"/v1/metrics", typeJSON, "{}", 404, 0, "sink.paths, or set OTEL_METRICS_EXPORTER=none"},
 		{"/other", typeJSON, one, 404, 0, "/v1/logs"},
 	} {
 		got := e.do(http.MethodPost, tc.path, tc.body, "Content-Type", tc.kind)
