@@ -16,7 +16,7 @@ const rotationWindow = time.Minute
 // scan decides which file holds which stream, by the rules of README.md, "Who holds a stream".
 func (s *Source) scan(now time.Time) {
 	l := s.list(now)
-	for _, st := range s.wake(func(st *stream) string { return l.followed[st.Real] }) { // by another link or pattern
+	for _, st := range s.wake(l.followedAs) {
 		s.resumed[st.Path] = true
 	}
 	families := map[string][]*stream{}
@@ -50,6 +50,14 @@ func (s *Source) scan(now time.Time) {
 		}
 	}
 	s.settle(l)
+}
+
+// followedAs returns the link or pattern by which the name of a dormant stream is still followed, or "".
+func (l *listing) followedAs(st *stream) string {
+	if st.State == following && slices.Contains(origins(st.Name), origin{st.Real, true}) { // a file of its own
+		return ""
+	}
+	return l.followed[st.Real]
 }
 
 // movedTo returns the followed path that the file of a dormant stream has, or "". It reserves the file for st.
@@ -341,7 +349,7 @@ func (s *Source) admit(l *listing, c *candidate, families map[string][]*stream) 
 	}
 	st := &stream{position: position{Real: c.family(), Size: c.size}}
 	s.setPath(st, cmp.Or(c.path, l.followed[c.origin.name]))
-	if from := l.followed[c.origin.name]; rotated && // a rotation stays with an earlier input
+	if from := l.followed[c.origin.name]; rotated && !c.origin.doubtful && // a rotation stays with an earlier input
 		slices.Index(s.inputs, s.inputOf(from)) < slices.Index(s.inputs, st.input) {
 		s.setPath(st, from)
 	}

@@ -128,3 +128,18 @@ func TestDormantStreamsAreForgottenWithTheirFiles(t *testing.T) {
 		t.Errorf("%d dormant streams", n)
 	}
 }
+
+// A short number before the extension may be a rotation, or the name of another program's log.
+func TestNumberedNamesGoByTheirText(t *testing.T) {
+	r := newRig(t, Options{})
+	first, rest := paths("w.log"), paths("*.log")
+	r.write("w.log", "w1\n")
+	r.write("w-2.log", "other1\n")
+	r.wantRecords("w1|other1", first, rest)
+	r.write("w-2.log", "other2\n")
+	r.wantRecords("", first)
+	r.write("w.log", "w2\n")
+	r.must(os.Rename(filepath.Join(r.dir, "w.log"), filepath.Join(r.dir, "w.1.log")))
+	r.write("w.log", "w3\n")
+	r.wantRecords("w2,w3|other2", first, rest)
+}

@@ -91,8 +91,7 @@ func (s *Source) list(now time.Time) *listing {
 	}
 	for _, c := range l.files {
 		c.origin = l.originOf(c.name, dirs[filepath.Dir(c.name)])
-		if c.path != "" && c.origin.doubtful && // one of many, like worker-2.log
-			(!l.named[c.origin.name] || s.inputOf(c.path) != s.inputOf(l.followed[c.origin.name])) {
+		if c.path != "" && c.origin.doubtful && !l.named[c.origin.name] { // one of many, like worker-2.log
 			c.origin = origin{}
 		}
 	}
