@@ -163,8 +163,8 @@ simulate: ## check the delivery policy on HISTORIES generated histories (default
 		-args -histories $(or $(HISTORIES),1000000) -seed $(or $(SEED),1) >$$log 2>&1; status=$$?; \
 		grep -v '^=== \|^ *--- PASS' $$log; rm -f $$log; exit $$status
 
-crash: ## test every crash and fault point of the log (plain, with sources, compressed, encrypted), then CRASH_POINTS (default 100000) in random workloads
-	@for packing in $${PACKING:-plain sources compressed encrypted both}; do echo "== $$packing"; \
+crash: ## test every crash and fault point of the log (plain, with sources, wide ones, compressed, encrypted), then CRASH_POINTS (default 100000) in random workloads
+	@for packing in $${PACKING:-plain sources wide compressed encrypted both}; do echo "== $$packing"; \
 		log=$$(mktemp); points=$${CRASH_POINTS:-100000}; [ $$packing = plain ] || points=$$((points / 10)); \
 		CRASH_POINTS=$$points $(GO) test -count=1 -timeout 0 -v $(ARGS) ./wab \
 			-args -packing $$packing >$$log 2>&1; status=$$?; grep -v '^=== \|^ *--- PASS' $$log; rm -f $$log; \

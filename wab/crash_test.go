@@ -20,7 +20,7 @@ import (
 )
 
 // packing selects the group encoding for these tests. make crash runs them with every value.
-var packing = flag.String("packing", "plain", "plain, sources, compressed, encrypted or both")
+var packing = flag.String("packing", "plain", "plain, sources, wide, compressed, encrypted or both")
 
 func crashOptions() wab.Options {
 	var keys [][]byte
@@ -33,7 +33,7 @@ func crashOptions() wab.Options {
 	}
 	return wab.Options{
 		SegmentBytes: 64 << 10, MinFreeBytes: -1, MaxBytes: 64 << 20, Codec: codec, Sources: *packing != "plain",
-		Attest: *packing != "plain", WideSources: *packing == "sources",
+		Attest: *packing != "plain", WideSources: *packing == "wide",
 	}
 }
 

@@ -72,7 +72,7 @@ func (l *Ledger) Payload(n int) []byte {
 // sourceOf derives a source from the payload length, so that all sources get used.
 func sourceOf(payloads [][]byte) (s record.Source) {
 	if len(payloads) > 0 {
-		if s = record.Source(len(payloads[0])); s%3 > 0 || *packing != "sources" { // the others are mostly wide
+		if s = record.Source(len(payloads[0])); s%3 > 0 || *packing != "wide" { // the others are mostly wide
 			s &= record.MaxSource
 		}
 	}

@@ -425,7 +425,7 @@ func (w *simulation) damage() {
 		if w.damagedFiles[stemOf(name)] || reported(disk, name) {
 			done = damageDone{"another flip", 1 << 20}
 		}
-		if w.opts.Codec.Packs() { // a packed group is lost as a whole
+		if w.opts.Codec.Packs() || w.opts.WideSources { // a packed group is lost whole, like a last one in version 3
 			done = damageDone{"flip in a packed group", 1 << 20}
 		}
 		err = disk.FlipBit(name, int64(at), uint(w.pick(8, "bit")))
