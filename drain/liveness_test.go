@@ -437,8 +437,11 @@ func TestFullDeadLetterStoreHolds(t *testing.T) {
 		if n := len(b.letters()); n != 3 {
 			t.Errorf("%d letters, want 3", n)
 		}
-		if n := b.log.Shards()[0].Stats().BacklogRecords; n != 11 {
-			t.Errorf("%d records are unconfirmed, want 11", n)
+		// Which three are stored depends on the jitter. The cursor may pass no other.
+		for _, id := range ids[:min(11-b.log.Shards()[0].Stats().BacklogRecords, 10)] {
+			if !slices.ContainsFunc(b.letters(), func(l deadletter.Letter) bool { return l.ID == id }) {
+				t.Errorf("%v is confirmed, and is no dead letter", id)
+			}
 		}
 		for range 3 {
 			var drop [][32]byte
