@@ -178,6 +178,7 @@ var actions = []struct {
 		if len(o.keys) > 0 {
 			i := o.random.IntN(len(o.keys))
 			o.mislaid, o.keys = append(o.mislaid, o.keys[i]), slices.Delete(o.keys, i, i+1)
+			o.mayReread = true
 			o.apply()
 		}
 	}},

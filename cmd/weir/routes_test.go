@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/launch/launchtest"
 )
 
 // A number goes to another source only when no waiting record and no dead letter has it.
@@ -76,4 +77,22 @@ func TestManySourcesReachTheirSinks(t *testing.T) {
 	s.Kill()
 	s.start()
 	s.repair()
+}
+
+// Following the output of a single [sink] would feed weir its own records for ever.
+func TestTheFileSinksOutputIsNotFollowed(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	writeFile(t, dir+"/out.log", "")
+	w := launchtest.NewWeir(t, dir+"/data", "WEIR_SINK_FILE_PATH="+dir+"/out.log",
+		"WEIR_SOURCE_FILE_PATHS="+dir+"/*.log")
+	w.Start()
+	var st admin.Status
+	launchtest.Until(t, "a scan", func() bool {
+		return w.Admin.Call(t.Context(), http.MethodGet, "/api/v1/status", &st) == nil &&
+			st.FileSource.Files+len(st.FileSource.Problems) > 0
+	})
+	if st.FileSource.Files > 0 {
+		t.Errorf("%+v", st.FileSource)
+	}
 }

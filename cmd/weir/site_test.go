@@ -93,6 +93,8 @@ type site struct {
 	arrived  ledger.Arrived // at any sink
 	duties   map[string]*duty
 	everSink map[string]bool
+	// mayReread means that weir has started without a key, and so perhaps without the files' positions.
+	mayReread bool
 
 	mu      sync.Mutex
 	status  map[string]int // what each sink answers; 0 accepts
@@ -249,7 +251,8 @@ func (s *site) start() {
 		s.everSink[name] = true
 	}
 	for record, d := range s.duties {
-		if now := s.follower[d.file]; now != "" && !slices.Contains(d.sources, now) && s.arrived.Copies(record) == 0 {
+		if now := s.follower[d.file]; now != "" && !slices.Contains(d.sources, now) &&
+			(s.mayReread || s.arrived.Copies(record) == 0) {
 			d.sources = append(d.sources, now)
 		}
 		for name := range s.everSink {
@@ -385,7 +388,8 @@ func (s *site) fill() (refused bool) {
 // giveUp notes that a sink may never get the records that it lacks.
 func (s *site) giveUp(sink string) {
 	for name, d := range s.duties {
-		if slices.ContainsFunc(d.sources, func(source string) bool { return s.takes(sink, source) }) && !s.has(sink, name) {
+		if slices.ContainsFunc(d.sources, func(source string) bool { return s.takes(sink, source) }) &&
+			!s.has(sink, name) {
 			delete(d.must, sink)
 			d.givenUp = true
 		}
@@ -472,7 +476,7 @@ func (s *site) repair() ledger.Result {
 				s.t.Fatalf("%q went to sink %s, which never took its source", name, sink)
 			}
 		}
-		if len(s.ids[name]) > 1 && d.source == "file" && *olderProgram == "" {
+		if len(s.ids[name]) > 1 && d.source == "file" && !s.mayReread && *olderProgram == "" {
 			s.t.Fatalf("the line %q was stored %d times", name, len(s.ids[name]))
 		}
 		if d.givenUp && s.arrived.Copies(name) == 0 {

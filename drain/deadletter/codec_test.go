@@ -100,7 +100,8 @@ func TestLettersKeepEverySource(t *testing.T) {
 		}
 	}
 	got, bad := list(openStore(t, disk.Kill(), Options{}))
-	if len(bad) > 0 || !slices.EqualFunc(got, want, func(a, b Letter) bool { return same(a, b) && a.Source == b.Source }) {
+	if len(bad) > 0 ||
+		!slices.EqualFunc(got, want, func(a, b Letter) bool { return same(a, b) && a.Source == b.Source }) {
 		t.Errorf("got %+v, %v", got, bad)
 	}
 }

@@ -317,7 +317,8 @@ func (s *Store) createLocked() error {
 		return fmt.Errorf("deadletter: create %s: %w", f.name, err)
 	}
 	head := segment.AppendHeader(nil, segment.Header{
-		Number: f.number, Nonce: nonce, Created: s.opts.Now().UnixNano(), Extended: s.opts.Codec.Packs(), Progress: s.wide,
+		Number: f.number, Nonce: nonce, Created: s.opts.Now().UnixNano(), Extended: s.opts.Codec.Packs(),
+		Progress: s.wide,
 	})
 	if _, err = handle.WriteAt(head, 0); err == nil {
 		err = handle.SyncData()

@@ -407,7 +407,8 @@ func (l *listing) wasFollowed(c *candidate, family []*stream, sameStart bool) bo
 
 // isFirst reports whether path was never followed, and is only matched by patterns that were never scanned.
 func (l *listing) isFirst(path string) bool {
-	return !l.source.resumed[path] && !slices.ContainsFunc(l.source.scanned, func(e selection) bool { return e.has(path) })
+	return !l.source.resumed[path] &&
+		!slices.ContainsFunc(l.source.scanned, func(e selection) bool { return e.has(path) })
 }
 
 // settle ends a scan: it deals with the streams that no file holds, and saves what has changed.
@@ -428,7 +429,8 @@ func (s *Source) settle(l *listing) {
 	})
 	// A pattern's first scan must see all its directories.
 	s.scanned = slices.DeleteFunc(slices.Collect(maps.Keys(l.incomplete)), func(e selection) bool {
-		return l.incomplete[e] && !slices.ContainsFunc(s.scanned, func(old selection) bool { return old.pattern == e.pattern })
+		return l.incomplete[e] &&
+			!slices.ContainsFunc(s.scanned, func(old selection) bool { return old.pattern == e.pattern })
 	})
 	for _, path := range slices.Sorted(maps.Keys(l.failed)) {
 		s.failed(l.failed[path])

@@ -300,7 +300,9 @@ func rsyslog(t *testing.T, url string, count int) error {
 
 // collector runs an OpenTelemetry Collector with the example configuration and sends it log
 // records. The Collector responds only after weir has stored them.
-func collector(t *testing.T, url string, count int) error { return throughCollector(t, otlp, "otlphttp", url, count) }
+func collector(t *testing.T, url string, count int) error {
+	return throughCollector(t, otlp, "otlphttp", url, count)
+}
 
 // collectorOverGRPC is like collector with the gRPC exporter, and with numbers as the bodies.
 func collectorOverGRPC(t *testing.T, url string, count int) error {

@@ -64,7 +64,8 @@ func TestSourcesAndPathsAreChecked(t *testing.T) {
 		many += lines(fmt.Sprint("s", i))
 	}
 	files := func(name, path, more string) string {
-		return fmt.Sprintf("[[source]]\nname = %q\ntype = \"file\"\n[source.file]\npaths = [%q]\n%s\n", name, path, more)
+		return fmt.Sprintf("[[source]]\nname = %q\ntype = \"file\"\n[source.file]\npaths = [%q]\n%s\n",
+			name, path, more)
 	}
 	for text, want := range map[string]string{
 		otlp + fmt.Sprintf(sink, `paths = ["/v1/logs"]`):           "",

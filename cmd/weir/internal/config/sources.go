@@ -106,8 +106,8 @@ func (c *Config) checkSources(l *setting.Loader) map[string]*setting.Loader {
 		}
 		for _, pattern := range s.File.Paths {
 			if j := slices.IndexFunc(c.Sources[:i], func(o Source) bool { return o.File.Covers(pattern) }); j >= 0 {
-				part.Add("source.file.paths", "%q has no effect, because a file belongs to the first source that matches "+
-					"it: put this source before %s, or exclude the files there", pattern, c.Sources[j].Name)
+				part.Add("source.file.paths", "%q has no effect, because a file belongs to the first source that "+
+					"matches it: put this source before %s, or exclude the files there", pattern, c.Sources[j].Name)
 			}
 		}
 		part.Join(s.check(s.Type))
