@@ -1,6 +1,7 @@
 package flow
 
 import (
+	"math/rand/v2"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -16,8 +17,14 @@ func serve(s *Slots, away time.Duration, workers int, work, duration time.Durati
 		running, answered int
 	)
 	busy := make(chan struct{}, workers)
-	for end := time.Now().Add(duration); time.Now().Before(end); {
-		s.Acquire() <- struct{}{}
+	random := rand.New(rand.NewPCG(1, 2))
+	for end := time.Now().Add(duration); ; {
+		if s.Acquire() <- struct{}{}; !time.Now().Before(end) {
+			s.Release()
+			break
+		}
+		// No two answers come at the same instant, so the scheduler does not decide their order.
+		jitter := time.Duration(random.Int64N(int64(time.Millisecond)))
 		wg.Go(func() {
 			defer s.Release()
 			began := time.Now()
@@ -25,7 +32,7 @@ func serve(s *Slots, away time.Duration, workers int, work, duration time.Durati
 			running++
 			most = max(most, running)
 			mu.Unlock()
-			time.Sleep(away)
+			time.Sleep(away + jitter)
 			busy <- struct{}{}
 			time.Sleep(work)
 			<-busy
@@ -69,7 +76,9 @@ func TestAFailureTakesBackTheSlots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const away = 100 * time.Millisecond
 		s := NewSlots(4, 256)
-		serve(s, away, 1000, 0, time.Second)
+		if serve(s, away, 1000, 0, 2*time.Second); s.Size() != 256 {
+			t.Fatalf("%d slots before the failure, want 256", s.Size())
+		}
 		s.Failed()
 		s.Failed() // the other requests in flight fail too
 		if _, most := serve(s, away, 1000, 0, away/2); most != 4 {
