@@ -27,6 +27,8 @@ export GORACE ?= atexit_sleep_ms=0
 BEHIND := nice -n 19
 # $(call except,PACKAGES) lists all other packages.
 except = $(filter-out $(shell $(GO) list $(1)),$(shell $(GO) list ./...))
+# $(call tagged,PACKAGE) leaves out the tests that need no build tag, which make test runs.
+tagged = -skip "^($$($(GO) test -vet=off -list ^Test $(1) | grep ^Test | paste -sd'|' -))$$" $(1)
 
 .PHONY: vulnerabilities run build test test-short test-all test-race test-cluster test-wine test-weida test-vectors \
 	faults faults-tools sinks-servers sinks-test docs release deb package-check clients lint lint-test demo simulate operator crash \
@@ -61,10 +63,10 @@ test-cluster:
 
 test-system: sinks-servers sources-programs faults-tools ## run each suite that needs real servers or root, briefly
 	@CI=true $(MAKE) --no-print-directory -k test-brokers test-servers
-	CI=true FAULTS=$${FAULTS:-10} $(TEST) -count=1 -parallel 4 -tags faults,servers ./cmd/weir
+	CI=true FAULTS=$${FAULTS:-10} $(TEST) -count=1 -parallel 4 -tags faults,servers $(call tagged,./cmd/weir)
 
 test-brokers:
-	$(TEST) -count=1 -race -parallel 8 -tags cluster,faults,servers ./cmd/weida
+	$(TEST) -count=1 -race -parallel 8 -tags cluster,faults,servers $(call tagged,./cmd/weida)
 
 test-servers:
 	$(TEST) -count=1 -race -parallel 4 $(RECEIVERS) $(SENDERS) $(SERVER_SINKS)
