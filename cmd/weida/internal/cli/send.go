@@ -44,9 +44,9 @@ func newSend() *cobra.Command {
 		Long: "Sends each message from standard input, in order. If the link is lost, it waits and resends those " +
 			"that definitely did not arrive. Those with an unknown outcome are reported at the end.\n\n" +
 			"The exit status is 0 only if every message reached the receiver's transport, and was accepted if " +
-			"the receiver reports that, as weida serve and queues do. A receiver that sends no reports may " +
-			"refuse small messages unnoticed, and lose unread ones when this command exits; --linger gives it " +
-			"time to read them.",
+			"the receiver reports that, as weida serve and queues do. A receiver that sends no report " +
+			"within --linger, because it cannot or is stalled, may refuse small messages unnoticed, and lose " +
+			"unread ones when this command exits. With --confirm, the status is 0 only if each one was answered.",
 		Example: "  printf 'hello\\nworld\\n' | weida send weida://sha256:9f86…@host:7443/logs\n" +
 			"  tail -f app.log | weida send --confirm --repeat \"$ADDRESS\"\n" +
 			"  weida send --framing raw \"$ADDRESS\" < backup.tar",
