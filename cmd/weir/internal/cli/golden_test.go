@@ -45,6 +45,7 @@ type delivery struct{ Request, Key, Tag, Body string }
 func TestGoldenDirectoriesOpenWhole(t *testing.T) {
 	for _, name := range []string{
 		"d0e41e2-plain", "5388857-plain", "5388857-encrypted", "5388857-routed", "b6950c2-routed", "a26f149-named",
+		"7193776-wide",
 	} {
 		t.Run(name, func(t *testing.T) {
 			end := newGoldenEndpoint(t)

@@ -259,7 +259,7 @@ func describeSources(s *admin.SinkState) string {
 	}
 	text := ", records"
 	if len(s.Sources) > 0 {
-		text += " from " + strings.Join(s.Sources, " and ")
+		text += " from " + strings.Replace(strings.Join(s.Sources, " and "), " and ", ", ", max(0, len(s.Sources)-2))
 	}
 	if len(s.Paths) > 0 {
 		text += " for " + strings.Join(s.Paths, " and ")
