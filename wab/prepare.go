@@ -99,7 +99,9 @@ func (p *preparer) prepareNext() error {
 // makeSegment creates a segment, reusing spare if it is not nil. On error it leaves no file behind.
 func (p *preparer) makeSegment(number uint64, spare *segmentFile, want int64) (*segmentFile, error) {
 	f := p.describe(number, p.log.run)
-	plan := segfile.Plan{Dir: p.dir, Awaited: p.segmentAwaited, MinSize: max(urgentBytes, sizeFor(want))}
+	plan := segfile.Plan{
+		Dir: p.dir, Awaited: p.segmentAwaited, MinSize: max(urgentBytes, sizeFor(want)), Outrun: p.outrun,
+	}
 	if spare != nil {
 		plan.Spare, plan.Filled = spare.name, spare.size
 	}
@@ -149,6 +151,13 @@ func (p *preparer) segmentAwaited() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.closed || p.awaited || p.active == nil
+}
+
+// outrun reports whether a producer waits because the active segment is used up.
+func (p *preparer) outrun() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.awaited && p.active != nil && p.active.index > 0
 }
 
 // rotateLocked activates the prepared segment if it holds n bytes. Otherwise it releases mu and

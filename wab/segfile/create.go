@@ -20,6 +20,9 @@ type Plan struct {
 	// early, as soon as the file has reached MinSize.
 	Awaited func() bool
 	MinSize int64
+	// Outrun reports whether appends have used up a segment while this one was being filled. If so,
+	// zero-filling stops, and the file keeps its size.
+	Outrun func() bool
 }
 
 const (
@@ -69,7 +72,7 @@ func (p Plan) fill(file vfs.File) (int64, error) {
 			return 0, err
 		}
 	}
-	for filled < size {
+	for filled < size && (p.Outrun == nil || !p.Outrun()) {
 		if filled >= p.MinSize && p.Awaited() {
 			if err := file.Truncate(filled); err != nil {
 				return 0, err

@@ -1,0 +1,50 @@
+package wab_test
+
+import (
+	"path"
+	"testing"
+	"testing/synctest"
+
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/vfs/vfstest"
+)
+
+// A producer that is faster than zero-filling gets a segment of full size, which can be recycled.
+// With short ones, it would have every byte written twice for as long as it runs.
+func TestZeroFillingYieldsToAFasterProducer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 16 << 20
+		disk, l, gate := vfstest.NewDisk(), NewLedger(), vfstest.NewGate()
+		inj := vfstest.NewInjector(disk)
+		inj.Record(vfstest.WriteAt)
+		inj.Add(vfstest.Fault{Kinds: vfstest.WriteAt, Name: "shard_00/seg_00000002-*", Gate: gate})
+		log, err := wab.Open("", wab.Options{FS: inj, SegmentBytes: size, MinFreeBytes: -1})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer log.Close()
+		<-gate.Reached()
+		go func() {
+			for range 5 { // the first segment has 4 MiB
+				_ = l.Push(log.Shards()[0], record.Durable, l.Payload(1<<20)) // the ledger records the outcome
+			}
+		}()
+		synctest.Wait()
+		gate.Release()
+		synctest.Wait()
+
+		written := int64(0)
+		for _, op := range inj.Log() {
+			if second, _ := path.Match("shard_00/seg_00000002-*", op.Name); second {
+				written += op.Len
+			}
+		}
+		content, err := disk.Bytes(files(t, disk, "shard_00", ".wab")[0])
+		if err != nil || len(content) != size || written > 4<<20 || l.Acked() != 5 {
+			t.Errorf("%d records acked; the second segment has %d bytes, and %d were written to it: %v",
+				l.Acked(), len(content), written, err)
+		}
+		verify(t, disk.Image(vfstest.Choice{Keep: vfstest.KeepNone}), l, true, "a power cut")
+	})
+}
