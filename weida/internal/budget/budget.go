@@ -24,6 +24,7 @@ type Budget struct {
 	limit        int64
 	start        time.Time
 	used, bodies atomic.Int64 // sums over the open accounts
+	reclaiming   atomic.Bool  // a call of Charge is evicting links
 
 	mu       sync.Mutex // taken before any Account.mu
 	accounts map[*Account]struct{}
@@ -95,16 +96,18 @@ func (a *Account) add(held, bodies int64) {
 }
 
 // Charge records that the link holds n more bytes, or fewer if n is negative. While the total exceeds
-// the limit, it evicts links, possibly this one.
+// the limit, it evicts links, possibly this one. It does not wait for another call that is doing so: the
+// caller may be the goroutine that closes an evicted link, whose memory is not free until then.
 func (a *Account) Charge(n int) {
 	if a == nil || n == 0 {
 		return
 	}
 	a.add(int64(n), 0)
-	if b := a.budget; n > 0 && b.used.Load() > b.limit {
+	for b := a.budget; n > 0 && b.used.Load() > b.limit && b.reclaiming.CompareAndSwap(false, true); {
 		b.mu.Lock()
-		defer b.mu.Unlock()
 		b.reclaimLocked()
+		b.mu.Unlock()
+		b.reclaiming.Store(false)
 	}
 }
 

@@ -1,11 +1,14 @@
 package quictransport
 
 import (
+	"context"
 	"encoding/binary"
 	"net"
 
 	"golang.org/x/net/ipv4"
 	"golang.org/x/sys/unix"
+
+	"github.com/weir-agent/weir/internal/event"
 )
 
 const (
@@ -18,6 +21,7 @@ const (
 // individually. Only quic-go's read loop calls ReadBatch.
 type groConn struct {
 	*net.UDPConn
+	first   *event.Pending // reads wait for it
 	buffer  []byte
 	rest    []byte // read from the socket but not yet returned
 	size    int    // length of each datagram in rest; the last may be shorter
@@ -26,7 +30,7 @@ type groConn struct {
 }
 
 // withGRO wraps conn in a groConn if it is a UDP socket and the kernel supports GRO.
-func withGRO(conn net.PacketConn) net.PacketConn {
+func withGRO(conn net.PacketConn, first *event.Pending) net.PacketConn {
 	udp, ok := conn.(*net.UDPConn)
 	if !ok {
 		return conn
@@ -42,13 +46,16 @@ func withGRO(conn net.PacketConn) net.PacketConn {
 	if err != nil || refused != nil {
 		return conn
 	}
-	return &groConn{UDPConn: udp, buffer: make([]byte, maxGROBytes), control: make([]byte, maxControlBytes)}
+	return &groConn{
+		UDPConn: udp, first: first, buffer: make([]byte, maxGROBytes), control: make([]byte, maxControlBytes),
+	}
 }
 
 // ReadBatch reads up to len(ms) datagrams. Like a socket, it truncates a datagram that does not fit
 // its buffer.
 func (c *groConn) ReadBatch(ms []ipv4.Message, _ int) (int, error) {
 	if len(c.rest) == 0 {
+		c.first.Wait(context.Background())
 		n, controls, _, from, err := c.ReadMsgUDP(c.buffer, c.control[:maxControlBytes])
 		if err != nil {
 			return 0, err

@@ -8,6 +8,8 @@ import (
 
 	"golang.org/x/net/ipv4"
 	"golang.org/x/sys/unix"
+
+	"github.com/weir-agent/weir/internal/event"
 )
 
 // TestGROPreservesDatagramBoundaries sends many datagrams per call, as quic-go does, and reads them
@@ -23,7 +25,7 @@ func TestGROPreservesDatagramBoundaries(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer from.Close()
-	conn, ok := withGRO(to).(*groConn)
+	conn, ok := withGRO(to, new(event.Pending)).(*groConn)
 	if !ok {
 		t.Skip("this kernel does not support UDP GRO")
 	}

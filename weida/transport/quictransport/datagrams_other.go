@@ -2,6 +2,10 @@
 
 package quictransport
 
-import "net"
+import (
+	"net"
 
-func withGRO(conn net.PacketConn) net.PacketConn { return conn }
+	"github.com/weir-agent/weir/internal/event"
+)
+
+func withGRO(conn net.PacketConn, _ *event.Pending) net.PacketConn { return conn }

@@ -9,11 +9,16 @@ import (
 	"sync"
 
 	quic "github.com/quic-go/quic-go"
+
+	"github.com/weir-agent/weir/internal/event"
 )
 
 // endpoint owns the socket of a dialler or listener and counts the links that use it.
 type endpoint struct {
 	tr *quic.Transport
+	// evicted counts the links that are being closed for exceeding a limit. On Linux the socket is not read
+	// meanwhile, or under overload peers would fill memory faster than closing links frees it.
+	evicted event.Pending
 
 	mu     sync.Mutex
 	links  int
@@ -32,7 +37,9 @@ func newEndpoint(conn net.PacketConn, resetKey *[32]byte) *endpoint {
 	} else {
 		_, _ = rand.Read(key[:]) // never fails
 	}
-	return &endpoint{tr: &quic.Transport{Conn: withGRO(conn), StatelessResetKey: key}, idle: make(chan struct{})}
+	e := &endpoint{idle: make(chan struct{})}
+	e.tr = &quic.Transport{Conn: withGRO(conn, &e.evicted), StatelessResetKey: key}
+	return e
 }
 
 // add registers a link. It returns false if the endpoint is closed.

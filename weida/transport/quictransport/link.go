@@ -18,6 +18,7 @@ type link struct {
 	silence   silenceDetector
 	closedUni atomic.Int64 // outgoing one-way streams that were finished or reset
 	done      chan struct{}
+	endpoint  *endpoint
 }
 
 var (
@@ -31,7 +32,7 @@ var (
 // against any limit, and all links are done when e's wait returns.
 func newLink(e *endpoint, conn *quic.Conn, dialled bool, config Config, release func()) *link {
 	l := &link{
-		conn: conn,
+		conn: conn, endpoint: e,
 		info: transport.Info{
 			Peer: peerIdentity(conn), Local: conn.LocalAddr(), Remote: conn.RemoteAddr(),
 			Dialled: dialled,
@@ -110,6 +111,10 @@ func (l *link) Err() error {
 }
 
 func (l *link) Close(code uint64, text string) {
+	if code == transport.CodeLimitExceeded {
+		l.endpoint.evicted.Add(1)
+		defer l.endpoint.evicted.Add(-1)
+	}
 	// CloseWithError waits for the last packet to be sent, not for the peer. It always returns nil.
 	_ = l.conn.CloseWithError(quic.ApplicationErrorCode(code), transport.CloseText(text))
 	<-l.done
