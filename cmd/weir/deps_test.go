@@ -195,7 +195,8 @@ var edges = map[string][]string{
 	"weida/transport/localtransport": {"weida/transport", "internal/event", "internal/unixsocket"},
 	"weida/transport/transporttest":  {"weida/transport"},
 	"weida/transport/quictransport": {
-		"internal/event", "weida/transport", "github.com/quic-go/quic-go/...", "golang.org/x/net/ipv4", "golang.org/x/sys/unix",
+		"weida/transport", "internal/event", "github.com/quic-go/quic-go/...", "golang.org/x/net/ipv4",
+		"golang.org/x/sys/unix",
 	},
 
 	"weida/web": {

@@ -26,7 +26,8 @@ func (l *Loader) Unused(section, cause, why string) {
 func (l *Loader) UnusedKey(key, cause, why string) bool {
 	k, origin := l.keys[key], l.origins[key]
 	overridden := l.origins[cause] != "" && !l.inFile(l.origins[cause])
-	if !l.inFile(origin) || overridden || l.unparsed[key] || k.full() == k.format(k.def, nil) {
+	unchanged := k.full() == k.format(k.def, nil) || k.formerDef.IsValid() && k.full() == k.format(k.formerDef, nil)
+	if !l.inFile(origin) || overridden || l.unparsed[key] || unchanged {
 		return false
 	}
 	l.Fault(origin, key, fmt.Errorf("%w %s", errUnused, why))

@@ -138,7 +138,7 @@ func (o *Options) Declare(s *setting.Section) {
 		CompressionNone, CompressionGzip, CompressionZstd)
 	s.Int("concurrency", &o.Concurrency, 0, "For formats raw and request: maximum requests in flight. 0: for "+
 		"raw, 64 to 1024, as many as speed up delivery; for request, 1 to preserve order.").
-		Between(0, maxConcurrency)
+		Formerly(64).Between(0, maxConcurrency)
 	s.Bool("disable_http2", &o.DisableHTTP2, "Use HTTP/1.1 even if the server offers HTTP/2.")
 	o.declareTimeouts(s)
 	s.Map("status", &o.Status, "Overrides for response handling, as a table that maps a status (\"409\") or class "+

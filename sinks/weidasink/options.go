@@ -71,7 +71,7 @@ func (o *Options) Declare(s *setting.Section) {
 		"accepted (in its memory).", AckStored, AckReplicated, AckWritten, AckAccepted)
 	s.Int("max_in_flight", &o.MaxInFlight, 0, "Maximum unconfirmed records across all batches. 0: 512 to 1024, "+
 		"as many as speed up delivery.").
-		Between(0, mostInFlight)
+		Formerly(512).Between(0, mostInFlight)
 	s.Size("max_record_bytes", &o.MaxRecordBytes, 0, "Largest record that is sent; a larger one becomes a "+
 		"dead letter. 0: no limit, and a record that is too large for the queue is retried forever.")
 	s.Text("identity_dir", &o.IdentityDir, "", "Directory of the key that identifies this weir to brokers. The key "+

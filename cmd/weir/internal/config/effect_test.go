@@ -44,6 +44,10 @@ func TestSettingsWithoutEffectAreRefused(t *testing.T) {
 		{"[source.http]\nformat = \"lines\"", "", ":2: source.http.format: has no effect without source.http.listen"},
 		{"[source.http]\nformat = \"lines\"\nlisten = \"\"", "", ""},
 		{"[drain]\nnever_overtake = true\nmax_in_flight = 8", "", ":3: drain.max_in_flight: has no effect"},
+		// The templates of earlier releases, uncommented, have these values.
+		{"[drain]\nnever_overtake = true\nmax_in_flight = 4", "", ""},
+		{"sink.type = \"file\"\n[sink.http]\nconcurrency = 64\n[sink.weida]\nmax_in_flight = 512", "", ""},
+		{"sink.type = \"file\"\n[sink.weida]\nmax_in_flight = 511", "", ":3: sink.weida.max_in_flight: has no effect"},
 		{"[wab]\nmax_bytes = \"4MiB\"\n[sink]\nmax_backlog_bytes = \"5MiB\"", "", ":4: sink.max_backlog_bytes: would have"},
 		{"[wab]\nkey_file = \"" + utf16 + "\"", "", ":2: wab.key_file: " + utf16 + " is saved as UTF-16"},
 		{"[source.http]\nlisten = \"/s\"\nformat = \"lines\"\ntoken_file = \"" + utf16 + "\"", "", "saved as UTF-16"},
