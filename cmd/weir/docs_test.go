@@ -94,8 +94,12 @@ func testedDocs(t *testing.T) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	out := []string{"../../README.md", "../../docs/receivers/README.md"}
-	for _, file := range append(files, ofSinks...) {
+	ofReceivers, err := filepath.Glob("../../docs/receivers/*.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	out := []string{"../../README.md"}
+	for _, file := range slices.Concat(files, ofSinks, ofReceivers) {
 		switch strings.TrimPrefix(file, "../../docs/") {
 		case "configuration.md", "broker-configuration.md", "commands.md", "weida-commands.md": // generated
 		case "performance.md", "weida.md": // tested elsewhere

@@ -13,7 +13,7 @@ import (
 
 var receivers = []struct {
 	name  string
-	page  string // the section of docs/receivers/README.md that has its configuration
+	page  string // the page of docs/receivers that has its configuration
 	start func(testing.TB) *Receiver
 }{
 	{"OpenSearch", "elasticsearch", OpenSearch},

@@ -38,17 +38,17 @@ type sample struct {
 	delivered int64
 }
 
-// documented returns the first configuration in a section of docs/receivers/README.md.
+// documented returns the first configuration on a page of docs/receivers.
 func documented(t *testing.T, page string) string {
 	t.Helper()
-	text, err := os.ReadFile("../../../docs/receivers/README.md")
+	text, err := os.ReadFile("../../../docs/receivers/" + page + ".md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, rest, _ := strings.Cut(regexp.MustCompile(`(?is)\n## `+page+`\n.*`).FindString(string(text)), "```toml\n")
+	_, rest, _ := strings.Cut(string(text), "```toml\n")
 	config, _, found := strings.Cut(rest, "```")
 	if !found {
-		t.Fatalf("docs/receivers/README.md has no configuration for %s", page)
+		t.Fatalf("docs/receivers/%s.md has no configuration", page)
 	}
 	return config
 }
