@@ -19,7 +19,9 @@ func TestZeroFillingYieldsToAFasterProducer(t *testing.T) {
 		inj := vfstest.NewInjector(disk)
 		inj.Record(vfstest.WriteAt)
 		inj.Add(vfstest.Fault{Kinds: vfstest.WriteAt, Name: "shard_00/seg_00000002-*", Gate: gate})
-		log, err := wab.Open("", wab.Options{FS: inj, SegmentBytes: size, MinFreeBytes: -1})
+		opts := crashOptions()
+		opts.FS, opts.SegmentBytes, opts.MaxBytes = inj, size, 16*size
+		log, err := wab.Open("", opts)
 		if err != nil {
 			t.Fatal(err)
 		}
