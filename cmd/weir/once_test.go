@@ -257,9 +257,15 @@ url = %q
 		t.Fatalf("%v\n%s", err, out)
 	}
 	sub := launchtest.Start(t, exec.Command(weida, "sub", queue, "--queue"))
-	consumed := sub.AwaitText(sub.Out, func(text string) bool {
-		return strings.Contains(text, "end\n") && strings.Count(text, "\n") > each*(len(apps)+1)
-	})
+	consumed := "" // it may take any time, as long as it grows
+	for lines := 0; !strings.Contains(consumed, "end\n") || lines <= each*(len(apps)+1); {
+		want := lines + max(1, min(10_000, each*(len(apps)+1)-lines))
+		sub.Await("more messages", func() bool {
+			text := sub.Out.String()
+			lines, consumed = lines+strings.Count(text[len(consumed):], "\n"), text
+			return lines >= want
+		})
+	}
 	t.Logf("%d events from %d producers; kills: %v", each*(len(apps)+1), len(apps)+1, kills)
 	for destination, text := range map[string]string{
 		"file": string(file), "PostgreSQL": payloads(db.Stored()), "NATS": payloads(natstest.Stored(t, js, "S")),
