@@ -13,9 +13,9 @@ import (
 	"time"
 )
 
-// serve starts a server limited to two connections. Its /wait handler sends on entered and then
+// serve starts a server with a limit on its connections. Its /wait handler sends on entered and then
 // blocks until release is closed.
-func serve(t *testing.T) (s *Server, entered, release chan struct{}) {
+func serve(t *testing.T, limit int) (s *Server, entered, release chan struct{}) {
 	t.Helper()
 	entered, release = make(chan struct{}), make(chan struct{})
 	routes := func(bool) http.Handler {
@@ -28,7 +28,7 @@ func serve(t *testing.T) (s *Server, entered, release chan struct{}) {
 		return mux
 	}
 	s, err := New(Settings{
-		Listen: "127.0.0.1:0", Socket: filepath.Join(t.TempDir(), "s"), MaxConnections: 2, MaxSocketConnections: 2,
+		Listen: "127.0.0.1:0", Socket: filepath.Join(t.TempDir(), "s"), MaxConnections: limit, MaxSocketConnections: 2,
 	}, routes, 0, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
@@ -94,7 +94,7 @@ func (c *conn) wantClosed() {
 // A connection over the limit evicts the one that has been idle longest. If all others are active,
 // the new one is closed.
 func TestLongestIdleConnectionIsEvicted(t *testing.T) {
-	s, entered, release := serve(t)
+	s, entered, release := serve(t, 2)
 	first, second := dial(t, s), dial(t, s)
 	third := dial(t, s)
 	first.wantClosed()
@@ -110,7 +110,7 @@ func TestLongestIdleConnectionIsEvicted(t *testing.T) {
 
 // Another website is rejected, whatever host name it uses for this machine.
 func TestForeignHostsAndOriginsAreRejected(t *testing.T) {
-	s, _, _ := serve(t)
+	s, _, _ := serve(t, 64) // a connection may count as active for a while after its response
 	for name, tc := range map[string]struct {
 		host, origin string
 		want         int
