@@ -287,10 +287,6 @@ func (s *queueServer) read(ctx context.Context, t *weida.IncomingTransfer, m *Me
 		reserved += more
 		body = append(append(make([]byte, 0, len(body)+more), body...), next[0])
 	}
-	// On a socket, a killed producer's stream ends like a finished one.
-	if _, local := t.Peer().LocalUser(); local && errors.Is(err, io.EOF) && len(body) < contentLen(t) {
-		err = io.ErrUnexpectedEOF
-	}
 	switch {
 	case errors.Is(err, io.EOF):
 		if m.Body = body; len(body) < cap(body) { // drop spare capacity, which is not charged

@@ -3,6 +3,7 @@ package transport
 import (
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 )
 
@@ -119,8 +120,14 @@ func (e *CloseError) Error() string {
 	return b.String()
 }
 
-// Unwrap returns the underlying transport error.
-func (e *CloseError) Unwrap() error { return e.Err }
+// Unwrap returns the underlying transport error, with io.ErrUnexpectedEOF in place of io.EOF. A read
+// that the link's end interrupts returns this error, and must not look like the end of its stream.
+func (e *CloseError) Unwrap() error {
+	if errors.Is(e.Err, io.EOF) {
+		return io.ErrUnexpectedEOF
+	}
+	return e.Err
+}
 
 // MaxCloseText is the maximum length in bytes of a close reason, sent or received.
 const MaxCloseText = 256

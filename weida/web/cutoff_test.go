@@ -1,0 +1,89 @@
+//go:build unix
+
+package web
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"net/url"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+
+	"github.com/weir-agent/weir/weida"
+)
+
+// relay forwards the connections of front to address. cut closes them, oldest first, as the kernel
+// does for a process that is killed.
+func relay(t *testing.T, front net.Listener, address string) (cut func()) {
+	var mu sync.Mutex
+	var conns []net.Conn
+	go func() {
+		for {
+			from, err := front.Accept()
+			if err != nil {
+				return
+			}
+			to, err := net.Dial(front.Addr().Network(), address)
+			if err != nil {
+				from.Close()
+				return
+			}
+			mu.Lock()
+			conns = append(conns, to, from)
+			mu.Unlock()
+			go io.Copy(to, from)
+			go io.Copy(from, to)
+		}
+	}()
+	cut = func() {
+		front.Close()
+		mu.Lock()
+		defer mu.Unlock()
+		for _, c := range conns {
+			c.Close()
+		}
+	}
+	t.Cleanup(cut)
+	return cut
+}
+
+// The sockets of a killed sender reach their end, but its message does not. A broker that took the
+// stump for the message would store it, and drop the resend as a duplicate.
+func TestAKilledSendersMessageIsIncomplete(t *testing.T) {
+	for name, bind := range map[string]func(*testing.T, *weida.Listener) (address string, cut func()){
+		"Unix socket": func(t *testing.T, l *weida.Listener) (string, func()) {
+			dir := must(os.MkdirTemp("", "weida")) // a socket's path must be short
+			t.Cleanup(func() { os.RemoveAll(dir) })
+			front, back := filepath.Join(dir, "front"), filepath.Join(dir, "back")
+			must(l.BindUnix(back))
+			return weida.SchemeUnix + "://" + url.PathEscape(front), relay(t, must(net.Listen("unix", front)), back)
+		},
+		"WebSocket": func(t *testing.T, l *weida.Listener) (string, func()) {
+			id, front := must(weida.GenerateIdentity()), must(net.Listen("tcp", "127.0.0.1:0"))
+			back := must(Bind(l, "127.0.0.1:0", weida.ServerTLS{Identity: id}, Options{}))
+			return "web://" + id.Fingerprint().String() + "@" + front.Addr().String(), relay(t, front, back.Addr().String())
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			listener := newRuntime(t, weida.Options{}).Listener()
+			puller := must(listener.Puller("/p"))
+			address, cut := bind(t, listener)
+			pusher := newRuntime(t, weida.Options{}).Pusher(weida.ClientTLS{})
+			if err := pusher.Connect(t.Context(), address+"/p"); err != nil {
+				t.Fatal(err)
+			}
+			out := must(pusher.Open(context.Background(), weida.Meta{}))
+			defer out.Cancel()
+			must(out.Write([]byte("the first half")))
+			in := must(puller.Recv(t.Context()))
+			cut()
+			if body, err := in.Collect(100); err == nil || errors.Is(err, io.EOF) {
+				t.Errorf("got %q, %v, want an error other than io.EOF", body, err)
+			}
+		})
+	}
+}
