@@ -120,9 +120,10 @@ func (w *world) rewrite(from, to string) {
 		z.Close()
 		text = packed.Bytes()
 	}
-	w.append(to, string(text[:len(text)/2]))
+	cut := w.rng.IntN(3) * len(text) / 3 // a scan may see it empty, or partly written
+	w.append(to, string(text[:cut]))
 	w.maybeRun()
-	w.append(to, string(text[len(text)/2:]))
+	w.append(to, string(text[cut:]))
 	if !w.dated { // logrotate keeps it, and the kubelet does not
 		w.must(os.Chtimes(w.at(to), time.Time{}, info.ModTime()))
 	}

@@ -177,9 +177,10 @@ func (l *listing) keeps(c *candidate, st *stream) bool {
 func (s *Source) keepHolder(l *listing, st *stream) bool {
 	c, before := l.files[st.File], st.holder
 	st.holder = nil
-	// The inode of a closed file may have been reused, even for a copy.
+	// The inode of a closed file may have been reused, even for a copy with its size and time.
+	unchanged := c != nil && c == before && (c.name == st.Name || st.State != following)
 	if c != nil && mayHold(c, st) &&
-		(c == before || (st.open != nil || st.proven() && c.name == st.Name) && l.keeps(c, st)) {
+		(unchanged || (st.open != nil || st.proven() && c.name == st.Name) && l.keeps(c, st)) {
 		s.bind(l, st, c, c != before)
 		return true
 	}
@@ -316,6 +317,9 @@ func (s *Source) bind(l *listing, st *stream, c *candidate, changed bool) {
 func (s *Source) admit(l *listing, c *candidate, families map[string][]*stream) (freed *candidate) {
 	rotated := c.origin.name != ""
 	if c.path == "" && (!rotated || c.size == 0) || l.isUnfinished(c) || rotated && !l.sample(c, false) {
+		return nil
+	}
+	if c.size == 0 && l.named[c.origin.name] { // it may become a copy of that file
 		return nil
 	}
 	family, sameStart := families[c.origin.name], false

@@ -178,3 +178,22 @@ func TestPositionsOfAnEarlierReleaseAreTakenOver(t *testing.T) {
 		s.stop()
 	}
 }
+
+func TestACopyThatIsSeenEmptyIsNotANewFile(t *testing.T) {
+	for _, copy := range []string{"app.log.1", "app.1.log"} {
+		r := newRig(t, Options{Paths: []string{"app*"}})
+		r.write("app.log", "old\n")
+		s, now := r.open(), time.Now()
+		for _, step := range []func(){
+			func() {}, func() { r.write(copy, "") }, func() { r.write(copy, "old\n") },
+			func() { r.must(os.WriteFile(filepath.Join(r.dir, "app.log"), []byte("new\n"), 0o600)) },
+		} {
+			step()
+			now = now.Add(time.Second)
+			poll(s, now)
+		}
+		if got := r.settle(s); !slices.Equal(got, []string{"old", "new"}) {
+			t.Errorf("%s: got %q", copy, got)
+		}
+	}
+}
