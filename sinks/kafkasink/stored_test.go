@@ -3,6 +3,8 @@
 package kafkasink
 
 import (
+	"os/exec"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -44,4 +46,25 @@ func TestDeliveredIsStoredInACluster(t *testing.T) {
 		nodes[0].Kill()
 		nodes[1].AwaitNewLeader("records", 1)
 	}, storedIn(nodes[1], "records"))
+}
+
+// A broker whose disk is full shuts down. It is read after it has got more space.
+func TestDeliveredIsStoredOnAFullDisk(t *testing.T) {
+	disk := t.TempDir()
+	sinktest.SmallDisk(t, disk)
+	server := kafkatest.Start(t, kafkatest.Config{
+		More: "log.dirs=" + filepath.Join(disk, "data") + "\nmetadata.log.dir=" + t.TempDir(),
+	})
+	server.AddTopic("records", 1)
+	s := sinktest.Open(t, New, Options{Brokers: server.Address, Topic: "records", AckTimeout: 5 * time.Second})
+	sinktest.WantStoredWhenFull(t, s, 100<<10, func() []sinktest.Stored {
+		server.Stop()
+		if out, err := exec.Command("mount", "-o", "remount,size=64m", disk).CombinedOutput(); err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
+		s.Close() // or it would send what it still holds
+		server.Restart()
+		server.AwaitNewLeader("records", 0)
+		return server.Stored("records")
+	})
 }
