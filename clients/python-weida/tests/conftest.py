@@ -79,18 +79,22 @@ def processes(tmp_path_factory):
 class Broker:
     """A broker with the queue /q, which keeps its address across restarts."""
 
-    def __init__(self, processes, settings="", trust="anybody = true"):
+    def __init__(self, processes, settings="", trust="anybody = true", web=False):
         self.processes, self.listen = processes, "127.0.0.1:0"
+        self.web = ["--web-listen", "127.0.0.1:0"] if web else []
         config = f'[admin]\nlisten = ""\n[trust]\n{trust}\n[[queue]]\npath = "/q"\n{settings}\n'
         (processes.directory / "broker.toml").write_text(config)
         self.start()
 
     def start(self):
         self.process = self.processes.start(
-            program("WEIDA_BIN"), "broker", "run", "--config", "broker.toml", "--listen", self.listen
+            program("WEIDA_BIN"), "broker", "run", "--config", "broker.toml", "--listen", self.listen, *self.web
         )
         self.url = self.process.stdout.readline().decode().strip()
         self.listen = re.search("@(.*?)/", self.url)[1]
+        if self.web:
+            self.web_url = next(line for line in self.process.stdout if line.startswith(b"web:")).decode().strip()
+            self.web[1] = re.search("@(.*?)/", self.web_url)[1]
 
     def kill(self):
         self.process.kill()

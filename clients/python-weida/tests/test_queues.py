@@ -129,15 +129,19 @@ def test_what_is_confirmed_is_stored_once_through_kills_stops_losses_and_cancell
     assert confirmed <= set(stored) and not unsent & set(stored) and max(stored.values()) == 1
 
 
-def test_ledger_from_weir_through_a_broker_that_is_killed(processes):
+@pytest.mark.parametrize("weirs_udp", ["open", "blocked"])
+def test_ledger_from_weir_through_a_broker_that_is_killed(processes, weirs_udp):
     records, kills = 1200, 3
-    broker, weir = Broker(processes), program("WEIR_BIN")
+    broker, weir = Broker(processes, web=weirs_udp == "blocked"), program("WEIR_BIN")
+    firewall = Path(broker.url)
+    firewall.loss_there = 1
+    urls = f"{firewall.url},{broker.web_url}" if broker.web else broker.url
     processes.environment["WEIR_DRAIN_BACKOFF_MAX"] = "200ms"
-    processes.start(weir, "run", "--admin", "", "--sink", "weida", "--sink-url", broker.url)
+    processes.start(weir, "run", "--admin", "", "--sink", "weida", "--sink-url", urls)
     acked = [b"record %d" % n for n in range(records)]
     share = records // kills
     seen, ids = collections.Counter(), {}
-    with weida.Consumer(broker.url) as consumer:
+    with firewall, weida.Consumer(broker.url) as consumer:
 
         def consume(count):
             while len(seen) < count:
