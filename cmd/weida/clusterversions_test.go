@@ -11,7 +11,7 @@ import (
 )
 
 // previousRelease is the newest commit deployed in real clusters. Update it with each release.
-const previousRelease = "aee7511"
+const previousRelease = "5388857"
 
 // TestClusterUpgrade does a rolling upgrade and a rolling downgrade under load.
 func TestClusterUpgrade(t *testing.T) {
