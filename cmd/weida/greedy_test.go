@@ -129,30 +129,35 @@ func TestGreedyPeers(t *testing.T) {
 // useUp writes part to as many streams as l allows, until it is blocked or closed. If part is nil, it
 // writes to the last stream of each kind only, which opens all of them.
 func useUp(l transport.Link, part []byte) {
-	var current atomic.Pointer[transport.SendStream]
-	blocked := time.AfterFunc(time.Hour, func() { (*current.Load()).Reset(transport.CodeCanceled) })
-	defer blocked.Stop()
-	const streams = 2 * quictransport.DefaultMaxBidiStreams
-	for i := range streams + quictransport.DefaultMaxBidiStreams - 1 {
-		var s transport.SendStream
-		var err error
-		if i < streams && i%2 == 0 {
-			s, _, err = l.OpenBi(context.Background())
-		} else {
-			s, err = l.OpenUni(context.Background())
-		}
-		if err != nil {
-			return
-		}
-		current.Store(&s)
-		blocked.Reset(2 * time.Second)
-		if part != nil {
-			_, err = s.Write(part)
-		} else if i == streams-2 || i == streams+quictransport.DefaultMaxBidiStreams-2 {
-			_, err = s.Write([]byte{0x57})
-		}
-		if err != nil {
-			return
-		}
+	const patience = 2 * time.Second
+	var kinds sync.WaitGroup
+	defer kinds.Wait()
+	for limit, open := range map[int]func(context.Context) (transport.SendStream, error){
+		quictransport.DefaultMaxUniStreams: l.OpenUni,
+		quictransport.DefaultMaxBidiStreams: func(ctx context.Context) (transport.SendStream, error) {
+			s, _, err := l.OpenBi(ctx)
+			return s, err
+		},
+	} {
+		kinds.Go(func() {
+			var last transport.SendStream
+			for range limit {
+				ctx, cancel := context.WithTimeout(context.Background(), patience)
+				s, err := open(ctx)
+				if cancel(); err != nil {
+					break
+				}
+				if last = s; part != nil {
+					blocked := time.AfterFunc(patience, func() { s.Reset(transport.CodeCanceled) })
+					_, err = s.Write(part)
+					if blocked.Stop(); err != nil {
+						return
+					}
+				}
+			}
+			if part == nil && last != nil {
+				_, _ = last.Write([]byte{0x57}) // the link may be closed
+			}
+		})
 	}
 }

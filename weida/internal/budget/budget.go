@@ -14,6 +14,8 @@ import (
 const (
 	// minAllowance is what Allowance grants however full the budget is.
 	minAllowance = 256 << 10
+	// linkCost is what a link takes while it holds nothing. The links leave at least a third of the budget.
+	linkCost = 64 << 10
 	// stalledLag is the lag at which a link loses its bodies to another link's. A body of 16 MiB that
 	// arrives at 8 kB/s stays below it.
 	stalledLag = 4096
@@ -21,7 +23,8 @@ const (
 
 // Budget is the memory of all links. It is safe for concurrent use.
 type Budget struct {
-	limit        int64
+	size         int64
+	limit        atomic.Int64 // what the links' fixed cost leaves of size
 	start        time.Time
 	used, bodies atomic.Int64 // sums over the open accounts
 	reclaiming   atomic.Bool  // a call of Charge is evicting links
@@ -35,8 +38,11 @@ func New(limit int) *Budget {
 	if limit == 0 {
 		return nil
 	}
-	return &Budget{limit: int64(limit), start: time.Now(), accounts: map[*Account]struct{}{}}
+	return &Budget{size: int64(limit), start: time.Now(), accounts: map[*Account]struct{}{}}
 }
+
+// resizeLocked follows a change of the number of links.
+func (b *Budget) resizeLocked() { b.limit.Store(max(b.size-int64(len(b.accounts))*linkCost, b.size/3)) }
 
 // MaxBodies returns the part of a budget of limit bytes that bodies may take. The rest lets them arrive.
 func MaxBodies(limit int) int { return limit / 3 * 2 }
@@ -62,6 +68,7 @@ func (b *Budget) Open(evict func()) *Account {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.accounts[a] = struct{}{}
+	b.resizeLocked()
 	return a
 }
 
@@ -77,6 +84,7 @@ func (a *Account) Close() {
 
 func (b *Budget) removeLocked(a *Account) {
 	delete(b.accounts, a)
+	b.resizeLocked()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	b.used.Add(-a.held)
@@ -103,7 +111,7 @@ func (a *Account) Charge(n int) {
 		return
 	}
 	a.add(int64(n), 0)
-	for b := a.budget; n > 0 && b.used.Load() > b.limit && b.reclaiming.CompareAndSwap(false, true); {
+	for b := a.budget; n > 0 && b.used.Load() > b.limit.Load() && b.reclaiming.CompareAndSwap(false, true); {
 		b.mu.Lock()
 		b.reclaimLocked()
 		b.mu.Unlock()
@@ -112,7 +120,7 @@ func (a *Account) Charge(n int) {
 }
 
 func (b *Budget) reclaimLocked() {
-	for b.used.Load() > b.limit {
+	for b.used.Load() > b.limit.Load() {
 		worst, _ := b.worstLocked(func(a *Account) int64 { return a.held })
 		if worst == nil { // memory was released meanwhile
 			return
@@ -134,7 +142,7 @@ func (a *Account) Hold(n int) bool {
 	a.mu.Lock()
 	closed, modest := a.closed, a.bodies+int64(n) <= b.shareLocked()
 	a.mu.Unlock()
-	room := int64(MaxBodies(int(b.limit)) - n)
+	room := min(int64(MaxBodies(int(b.size))), b.limit.Load()/4*3) - int64(n)
 	if closed || room < 0 {
 		return false
 	}
@@ -160,7 +168,7 @@ func (a *Account) Release(n int) {
 
 // shareLocked returns the amount up to which a link is never evicted. It is half of an equal share, so
 // some link exceeds it whenever the budget, or its part for bodies, is used up.
-func (b *Budget) shareLocked() int64 { return b.limit / int64(2*max(1, len(b.accounts))) }
+func (b *Budget) shareLocked() int64 { return b.limit.Load() / int64(2*max(1, len(b.accounts))) }
 
 // worstLocked returns, among the links whose amount exceeds their share, the one with the highest lag:
 // the ratio of that amount to its recent progress. So a busy link outlasts a smaller one that is stalled.
@@ -207,5 +215,5 @@ func (a *Account) Progress(n int) {
 // Allowance returns how much one kind of the link's streams may hold before further ones must wait. It
 // shrinks as the budget fills. a must not be nil.
 func (a *Account) Allowance() int64 {
-	return max(minAllowance, (a.budget.limit-a.budget.used.Load())/8)
+	return max(minAllowance, (a.budget.limit.Load()-a.budget.used.Load())/8)
 }

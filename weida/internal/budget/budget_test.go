@@ -22,7 +22,7 @@ func TestDrawnUse(t *testing.T) {
 				if all[i] == nil {
 					l := new(link)
 					all[i], l.Account = l, b.Open(func() {
-						if l.charged+l.bodies <= limit/(2*links) {
+						if l.charged+l.bodies <= limit/(6*links) {
 							t.Fatalf("seed %d: a link with %d bytes was evicted", seed, l.charged+l.bodies)
 						}
 						all[i] = nil
@@ -85,7 +85,7 @@ func TestBodiesAreTakenOnlyFromStalledLinks(t *testing.T) {
 }
 
 func TestBusyLinkOutlastsStalledOnes(t *testing.T) {
-	b, evicted := New(1<<20), 0
+	b, evicted := New(1<<20+3*linkCost), 0
 	busy := b.Open(func() { t.Error("the busy link was evicted") })
 	busy.Progress(1 << 20)
 	busy.Charge(512 << 10)
@@ -94,5 +94,26 @@ func TestBusyLinkOutlastsStalledOnes(t *testing.T) {
 	}
 	if evicted != 98 {
 		t.Errorf("%d links were evicted, want 98", evicted)
+	}
+}
+
+func TestIdleLinksShrinkTheBudget(t *testing.T) {
+	const limit = 96 << 20
+	b := New(limit)
+	a := b.Open(func() { t.Error("the link was evicted") })
+	if !a.Hold(MaxBodies(limit)) {
+		t.Error("a lone link cannot hold the largest body")
+	}
+	a.Release(MaxBodies(limit))
+	for range 10_000 {
+		b.Open(func() {})
+	}
+	if !a.Hold(limit/4) || a.Hold(1) {
+		t.Error("among many links, bodies should get a quarter of the budget")
+	}
+	a.Release(limit / 4)
+	evicted := false
+	if b.Open(func() { evicted = true }).Charge(limit/3 + 1); !evicted {
+		t.Error("among many links, one holds over a third of the budget")
 	}
 }

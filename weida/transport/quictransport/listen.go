@@ -21,6 +21,8 @@ const (
 	// retryThreshold is the number of concurrent handshakes at which new peers must validate their
 	// address with a Retry. That costs the peer a round trip and needs no state on this side.
 	retryThreshold = 32
+	// Beyond crowd metered links, a new one gets at most crowdedStreams streams of each kind.
+	crowd, crowdedStreams = 32, 256
 )
 
 var errTooManyHandshakes = errors.New("too many handshakes in progress")
@@ -74,13 +76,29 @@ func Listen(conn net.PacketConn, conf *tls.Config, config ListenConfig) (*Listen
 	}
 	l.endpoint.tr.ConnContext = l.beginHandshake
 	l.endpoint.tr.VerifySourceAddress = func(net.Addr) bool { return l.handshakes.Load() >= retryThreshold }
-	listener, err := l.endpoint.tr.Listen(linkTLS(conf), config.quicConfig(false))
+	first := config.quicConfig(false)
+	if config.Metered {
+		first.GetConfigForClient = l.limitStreams
+	}
+	listener, err := l.endpoint.tr.Listen(linkTLS(conf), first)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("quictransport: listen: %w", err), l.endpoint.tr.Close(), conn.Close())
 	}
 	l.listener = listener
 	l.loop.Go(l.run)
 	return l, nil
+}
+
+// limitStreams returns the configuration of a new metered link. One packet can open all of a link's
+// streams before the meter sees it, so only the limits bound what many links can do at once.
+func (l *Listener) limitStreams(*quic.ClientInfo) (*quic.Config, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	c := l.config.Config
+	if l.links+int(l.handshakes.Load()) >= crowd {
+		c.MaxBidiStreams, c.MaxUniStreams = min(c.MaxBidiStreams, crowdedStreams), min(c.MaxUniStreams, crowdedStreams)
+	}
+	return c.quicConfig(false), nil
 }
 
 // beginHandshake counts a new handshake, or refuses it at the limit.

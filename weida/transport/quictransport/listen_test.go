@@ -53,6 +53,28 @@ func TestMaxConnections(t *testing.T) {
 	}
 }
 
+func TestLinksInACrowdGetFewerStreams(t *testing.T) {
+	metered := ListenConfig{Config: Config{Metered: true}}
+	simulated(t, simnet.Conditions{}, metered, Config{}, func(t *testing.T, _ *simnet.Network, r *rig) {
+		streams := func() (n int) {
+			l, _ := r.pair(t)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second) // fake time
+			defer cancel()
+			for ; ; n++ {
+				if _, _, err := l.OpenBi(ctx); err != nil {
+					return n
+				}
+			}
+		}
+		for range crowd - 1 {
+			r.pair(t)
+		}
+		if last, next := streams(), streams(); last != DefaultMaxBidiStreams || next != crowdedStreams {
+			t.Errorf("got %d and %d streams, want %d and %d", last, next, DefaultMaxBidiStreams, crowdedStreams)
+		}
+	})
+}
+
 func TestLinkIsReleasedBeforeItIsDone(t *testing.T) {
 	simulated(t, simnet.Conditions{}, ListenConfig{}, Config{}, func(t *testing.T, _ *simnet.Network, r *rig) {
 		dialled, _ := r.pair(t)

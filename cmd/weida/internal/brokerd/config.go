@@ -155,7 +155,7 @@ func (b *Broker) declare(s *setting.Section) {
 	s.Int("max_connections_per_peer", &b.MaxConnectionsPerPeer, 64, "Maximum connections per client key.").AtLeast(1)
 	s.Size("link_memory", &b.LinkMemory, 96<<20, "Memory for what all clients have sent and the broker has not "+
 		"yet stored. Beyond it, the connections that hold the most for the least progress are closed. A message "+
-		"can take two thirds of it.").AtLeast(4 << 20)
+		"can take two thirds of it, or a quarter among a thousand connections.").AtLeast(4 << 20)
 	s.Time("idle_timeout", &b.IdleTimeout, 30*time.Second,
 		"A connection is closed if the peer is silent for this long.").AtLeast(time.Second)
 	s.Time("silence_timeout", &b.SilenceTimeout, 1250*time.Millisecond, "A consumer gets no new messages while it "+
