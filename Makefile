@@ -95,6 +95,7 @@ sources-programs: receivers-servers ## install missing senders for the source te
 	.ci/install senders
 
 sources: sources-programs ## send 100,000 events from each real sender while weir is killed and the servers are down for a minute
+	.ci/install sdks
 	CI=true $(GO) test -count=1 -timeout 0 -parallel 4 -v $(SENDERS) -args -long
 
 receivers: receivers-servers ## deliver to real servers through a one-minute outage, and print the records' outcomes

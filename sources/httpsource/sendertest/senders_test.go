@@ -51,6 +51,24 @@ type sender struct {
 	files bool
 	// otlp is the protocol of the OTLP sink, if weir runs with that and the OTLP source.
 	otlp string
+	// long is set if only make sources runs it.
+	long bool
+}
+
+func needLong(t *testing.T) {
+	if !*long {
+		t.Skip("needs more programs: make sources")
+	}
+}
+
+// acked returns a ledger of the events 0 to count-1, which may have been sent more than once.
+func acked(count int) *ledger.Sent {
+	events := new(ledger.Sent)
+	for n := range count {
+		events.SendUncounted(strconv.Itoa(n))
+		events.Ack(strconv.Itoa(n), "")
+	}
+	return events
 }
 
 // senders lists real programs, and simulations of others based on their documentation.
@@ -63,6 +81,19 @@ var senders = []sender{
 		otlp: "http/protobuf",
 	},
 	{name: "Elasticsearch client", server: openSearch, send: script("es_client.py")},
+	{
+		name: "OpenTelemetry SDK for Go", server: otlpCollector, send: cached("otel-sdk"), otlp: "http/protobuf",
+		long: true,
+	},
+	{
+		name: "Elasticsearch client 9", server: victoriaLogs, path: "/insert/elasticsearch",
+		send: cached("more-senders/bin/python", "es_client.py"), long: true,
+	},
+	{
+		name: "InfluxDB client", server: influxDB, send: cached("more-senders/bin/python", "testdata/influx_client.py"),
+		long: true,
+	},
+	{name: "curl through nginx", server: victoriaLogs, send: throughNginx, long: true},
 	{name: "rsyslog", server: victoriaLogs, path: "/insert/elasticsearch", send: rsyslog, async: true},
 	{name: "curl", server: victoriaLogs, send: script("curl.sh")},
 	{name: "simulated Fluent Bit", server: victoriaLogs, path: "/insert/elasticsearch", send: requests(fluentBit)},
@@ -85,6 +116,9 @@ func TestNothingIsLost(t *testing.T) {
 	}
 	for _, s := range senders {
 		t.Run(s.name, func(t *testing.T) {
+			if s.long {
+				needLong(t)
+			}
 			t.Parallel()
 			to := s.server(t)
 			d, at := s.startWeir(t, "http://"+to.Address+s.path)
@@ -122,18 +156,13 @@ func TestNothingIsLost(t *testing.T) {
 				to.awaitEvents(t, load.events)
 			}
 			d.AwaitProgress("end of the backlog", poll, launch.Status.Settled)
-			var events ledger.Sent
 			var arrived ledger.Arrived
-			for n := range load.events {
-				events.SendUncounted(strconv.Itoa(n))
-				events.Ack(strconv.Itoa(n), "")
-			}
 			for _, n := range to.events() {
 				arrived.Deliver(strconv.Itoa(n), ledger.Delivery{})
 			}
 			export, err := d.Command("deadletter", "export").Output()
 			err = errors.Join(err, arrived.ReadDeadLetters(export, nil))
-			got := ledger.Balance(&events, &arrived)
+			got := ledger.Balance(acked(load.events), &arrived)
 			t.Log(got)
 			if err = errors.Join(err, got.Err()); err != nil {
 				t.Errorf("%v\n%.20000s", err, d.Log)
@@ -161,6 +190,7 @@ func (s *sender) startWeir(t *testing.T, to string) (*launchtest.Weir, string) {
 	}
 	return startWeir(t, "http.toml", map[string]string{
 		"127.0.0.1:4318": listen, "https://collector.example.com:4318": to,
+		"[source.http]": "[source.http]\nhosts = [\"logs.example.com\"]",
 	}), "http://" + listen
 }
 
@@ -201,6 +231,11 @@ func (s *server) awaitEvents(t *testing.T, count int) {
 
 func openSearch(t testing.TB) *server {
 	r := receivertest.OpenSearch(t)
+	return &server{r, r.Stored}
+}
+
+func influxDB(t testing.TB) *server {
+	r := receivertest.InfluxDB(t)
 	return &server{r, r.Stored}
 }
 
@@ -257,13 +292,32 @@ func script(name string, more ...string) func(*testing.T, string, int) error {
 		if strings.HasSuffix(name, ".py") {
 			program = receivertest.Cached(t, "senders/bin/python")
 		}
-		args := append([]string{name, url, fmt.Sprint(count)}, more...)
-		out, err := exec.CommandContext(t.Context(), program, args...).CombinedOutput()
-		if err != nil {
-			return fmt.Errorf("%s: %w\n%s", name, err, out)
-		}
-		return nil
+		return execute(t, program, append([]string{name, url, fmt.Sprint(count)}, more...))
 	}
+}
+
+// cached returns a sender that runs an installed program as PROGRAM ARGS URL COUNT.
+func cached(program string, args ...string) func(*testing.T, string, int) error {
+	return func(t *testing.T, url string, count int) error {
+		return execute(t, receivertest.Cached(t, program), append(args, url, fmt.Sprint(count)))
+	}
+}
+
+func execute(t *testing.T, program string, args []string) error {
+	if out, err := exec.CommandContext(t.Context(), program, args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w\n%s", args[0], err, out)
+	}
+	return nil
+}
+
+// throughNginx sends with curl to an nginx that passes on its own host name.
+func throughNginx(t *testing.T, url string, count int) error {
+	program, address := sinktest.Program(t, "nginx", "make receivers-servers"), testaddr.Reserve(t)
+	config := sinktest.File(t, fmt.Sprintf(`daemon off; master_process off; pid pid; events {} http { access_log off;
+		client_body_temp_path t; proxy_temp_path t; fastcgi_temp_path t; uwsgi_temp_path t; scgi_temp_path t;
+		server { listen %s; location / { proxy_pass %s; proxy_set_header Host logs.example.com; } } }`, address, url))
+	launchtest.Start(t, exec.Command(program, "-p", t.TempDir(), "-c", config, "-e", "stderr"))
+	return script("curl.sh")(t, "http://"+address, count) // it retries until nginx listens
 }
 
 // rsyslog runs rsyslog with the example's configuration on a log file.
