@@ -4,6 +4,7 @@ package mysqlsink
 
 import (
 	"fmt"
+	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -87,6 +88,16 @@ func testDeliveredIsStored(t *testing.T, server *mysqltest.Server, longNumber st
 	})
 	t.Run("full", func(t *testing.T) {
 		sinktest.Long(t)
-		sinktest.WantStoredWhenFull(t, open(t, "longblob", Options{}), 256<<10, server.Stored)
+		sinktest.WantStoredWhenFull(t, open(t, "longblob", Options{}), 256<<10, func() []sinktest.Stored {
+			server.Kill() // InnoDB may have aborted, and needs room to recover
+			full := server.Command
+			server.Command = func() *exec.Cmd {
+				cmd := full()
+				cmd.Args = append(cmd.Args, "--innodb-data-file-path=ibdata1:12M:autoextend")
+				return cmd
+			}
+			server.Restart()
+			return server.Stored()
+		})
 	})
 }
