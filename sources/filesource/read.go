@@ -18,6 +18,8 @@ const (
 	maxRecordBytes = 1 << 20
 	// readsPerRound is how many reads of one stream share a sync.
 	readsPerRound = 8
+	// readsPerSync is about how many reads of all streams share one. Their records stay in memory until then.
+	readsPerSync = 512
 )
 
 // attempt is one append whose ack is outstanding.
@@ -27,10 +29,12 @@ type attempt struct {
 	wait          func() error
 }
 
-// readActive stores the new text of the active streams, with one sync for all. It reports whether
+// readActive stores the new text of the active streams, with one sync for many. It reports whether
 // there is more to read at once.
 func (s *Source) readActive(ctx context.Context, now time.Time) (busy bool, err error) {
 	var attempts []attempt
+	failed := map[*stream]bool{}
+	s.appended = false
 	behind := map[string]bool{} // followed names whose older text comes first
 	for _, st := range slices.SortedFunc(maps.Keys(s.active), func(a, b *stream) int { return a.age - b.age }) {
 		if st.open == nil && !s.reopen(st) { // even if nothing can be stored, so that it survives its removal
@@ -58,9 +62,22 @@ func (s *Source) readActive(ctx context.Context, now time.Time) (busy bool, err 
 		if s.opened > s.set.maxOpen && st.holder != nil && !(more && st.open.unpack != nil) {
 			s.close(st)
 		}
+		if len(attempts) >= readsPerSync {
+			attempts, err = attempts[:0], cmp.Or(s.awaitAcks(attempts, failed), err)
+		}
 	}
-	s.appended = len(attempts) > 0
-	failed := map[*stream]bool{}
+	err = cmp.Or(s.awaitAcks(attempts, failed), err)
+	for st := range s.active {
+		if !failed[st] && !behind[st.Real] && st.Offset == st.end {
+			s.rest(st, now)
+		}
+	}
+	return busy && err == nil, err
+}
+
+// awaitAcks waits for attempts. A stream whose attempt has failed goes back to before it, and into failed.
+func (s *Source) awaitAcks(attempts []attempt, failed map[*stream]bool) (err error) {
+	s.appended = s.appended || len(attempts) > 0
 	for _, a := range attempts {
 		if e := a.wait(); e != nil && !failed[a.stream] { // its later attempts have failed too
 			a.stream.position, s.active[a.stream], failed[a.stream], err = a.before, true, true, e
@@ -68,12 +85,7 @@ func (s *Source) readActive(ctx context.Context, now time.Time) (busy bool, err 
 			stored(a.after.Path, a.after.Offset)
 		}
 	}
-	for st := range s.active {
-		if !failed[st] && !behind[st.Real] && st.Offset == st.end {
-			s.rest(st, now)
-		}
-	}
-	return busy && err == nil, err
+	return err
 }
 
 // rest deactivates a stream whose text is all stored, unless only polling can see it grow.

@@ -59,7 +59,7 @@ func (s store) append(st *stream, records [][]byte, oldest bool) (wait func() er
 // set stores positions without records, and forgets others.
 func (s store) set(changed []position, forgotten []string) error {
 	if log, ok := s.log.(sources.NumberedLog); ok {
-		var all []wab.Progress
+		all := make([]wab.Progress, 0, len(changed)+len(forgotten))
 		for _, p := range changed {
 			all = append(all, s.progress(p))
 		}
@@ -153,7 +153,7 @@ func (s *Source) load(log sources.Log) error {
 
 // save stores the changes that no record has carried, all or none. After a failure they hold in memory.
 func (s *Source) save() {
-	var changed []position
+	changed := make([]position, 0, len(s.dirty)+len(s.scanned))
 	var forgotten []string
 	for st := range s.forgotten {
 		forgotten = append(forgotten, st.ID)
