@@ -12,6 +12,7 @@ import (
 //	the answer                    the limit
 //	takes the usual time          grows by one, which doubles it in a round trip
 //	takes 1.5 times as long       stays
+//	takes under 5 ms              does not grow
 //	takes longer, or over 2 s     shrinks by up to a quarter of one
 //	is a failure                  returns to Least, and grows slowly beyond half of what it was
 //
@@ -32,6 +33,9 @@ const (
 	// slowAnswer is more than any distance explains. An endpoint that takes so long may be working through
 	// a queue, and more requests would run into their timeouts.
 	slowAnswer = 2 * time.Second
+	// nearAnswer is so short that the CPU limits the rate, not the distance. Such times vary widely, and
+	// would drive the limit up for nothing.
+	nearAnswer = 5 * time.Millisecond
 )
 
 // N returns the limit.
@@ -53,6 +57,8 @@ func (l *Limit) Answered(took time.Duration, inFlight int) {
 	switch n := float64(l.N()); {
 	case took > slowAnswer:
 		step = -0.25
+	case took < nearAnswer:
+		step = min(step, 0)
 	case step > 0 && l.careful > 0 && n >= l.careful:
 		step /= n
 	}

@@ -72,6 +72,14 @@ func TestSlotsFollowTheEndpoint(t *testing.T) {
 	})
 }
 
+func TestANearEndpointGetsNoMoreSlots(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		if _, most := serve(NewSlots(4, 256), time.Millisecond, 1000, 0, time.Second); most != 4 {
+			t.Errorf("%d requests in flight, want 4", most)
+		}
+	})
+}
+
 func TestAFailureTakesBackTheSlots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const away = 100 * time.Millisecond

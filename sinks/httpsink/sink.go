@@ -177,10 +177,8 @@ func (a *attempt) sendEach(ctx context.Context, records []record.Record) []sinks
 				out[i] = *first
 				continue
 			}
-			for n := workers.Load(); n < int64(min(a.sink.slots.Size(), len(records)-i)); n = workers.Load() {
-				if workers.CompareAndSwap(n, n+1) {
-					wg.Go(work)
-				}
+			if n := workers.Load(); a.hasWorkFor(n+1, len(records)-i) && workers.CompareAndSwap(n, n+1) {
+				wg.Go(work) // it may start the next
 			}
 			switch out[i] = w.sendRecord(&records[i]); {
 			case out[i].Verdict == sinks.Delivered:
@@ -203,6 +201,13 @@ func (a *attempt) sendEach(ctx context.Context, records []record.Record) []sinks
 	work()
 	wg.Wait()
 	return out
+}
+
+// hasWorkFor reports whether n workers would be busy with the records that are left. Beyond the batch's
+// share of the slots, they would only wait for one, unless other batches leave theirs unused.
+func (a *attempt) hasWorkFor(n int64, left int) bool {
+	size := int64(a.sink.slots.Size())
+	return n <= min(size, int64(left)) && (n*a.sink.attempts.Load() <= size || !a.sink.slots.Full())
 }
 
 // sendRecord waits for a slot and sends r in its own request.
