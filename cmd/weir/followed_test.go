@@ -305,7 +305,8 @@ func TestFaultsOfOtherShippers(t *testing.T) {
 			t.Parallel()
 			own, logs := t.TempDir(), t.TempDir()
 			f, config := &followed{newRig(t, filepath.Join(own, "data")), logs}, filepath.Join(own, "weir.toml")
-			writeFile(t, config, fmt.Sprintf("[source.file]\npaths = [%q]\n%s\n", f.at(cmp.Or(c.path, "app.log")), c.settings))
+			path := f.at(cmp.Or(c.path, "app.log"))
+			writeFile(t, config, fmt.Sprintf("[source.file]\npaths = [%q]\n%s\n", path, c.settings))
 			f.Program, f.Args = cmp.Or(*olderProgram, f.Program), []string{"--config", config}
 			f.end.up.Store(true)
 			c.run(f)

@@ -28,7 +28,7 @@ import (
 )
 
 var (
-	olderProgram = flag.String("older", "", "run the operator's histories and the faults of other shippers on this binary")
+	olderProgram = flag.String("older", "", "run the operator's histories and other shippers' faults on this binary")
 	patience     = flag.Duration("patience", launch.Timeout, "how long a site may take to deliver after its repair")
 )
 

@@ -65,7 +65,8 @@ func TestAKilledSendersMessageIsIncomplete(t *testing.T) {
 		"WebSocket": func(t *testing.T, l *weida.Listener) (string, func()) {
 			id, front := must(weida.GenerateIdentity()), must(net.Listen("tcp", "127.0.0.1:0"))
 			back := must(Bind(l, "127.0.0.1:0", weida.ServerTLS{Identity: id}, Options{}))
-			return "web://" + id.Fingerprint().String() + "@" + front.Addr().String(), relay(t, front, back.Addr().String())
+			address := "web://" + id.Fingerprint().String() + "@" + front.Addr().String()
+			return address, relay(t, front, back.Addr().String())
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

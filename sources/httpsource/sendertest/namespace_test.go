@@ -29,7 +29,9 @@ func TestASenderInAnotherNamespace(t *testing.T) {
 	}
 	curl := launchtest.Start(t, exec.Command(container.Program("sh"), "curl.sh", "http://weir:letmein@"+url, "100000"))
 	for range large.kills {
-		w.AwaitStatus("a request", func(st launch.Status) bool { return st.Shards[0].Appended > 0 || isClosed(curl.Exited()) })
+		w.AwaitStatus("a request", func(st launch.Status) bool {
+			return st.Shards[0].Appended > 0 || isClosed(curl.Exited())
+		})
 		w.Kill()
 		w.Start()
 	}
