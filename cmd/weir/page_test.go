@@ -438,10 +438,14 @@ func TestAnotherPageReadsNothing(t *testing.T) {
 </script>`, addr)
 	}))
 	defer evil.Close()
-	v := view{t: t, ctx: chromium, log: p.Log}
+	view{t: t, ctx: chromium, log: p.Log}.do(chromedp.Navigate("about:blank")) // starts the browser
 	for _, host := range []string{"127.0.0.1", "localhost"} {
+		// In the same tab, the end of the last page's form would pass for the load of this page.
+		tab, closeTab := chromedp.NewContext(chromium)
+		defer closeTab()
+		v := view{t: t, ctx: tab, log: p.Log}
 		v.do(chromedp.Navigate(strings.Replace(evil.URL, "127.0.0.1", host, 1)))
-		v.until(`document.title !== "waits"`)
+		v.until(`document.title.startsWith("read:")`)
 		if title := eval[string](v, "document.title"); title != "read:" {
 			t.Errorf("from %s it says %q, want nothing", host, title)
 		}
