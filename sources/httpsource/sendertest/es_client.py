@@ -10,7 +10,7 @@ url, count = sys.argv[1], int(sys.argv[2])
 client = Elasticsearch(url, http_compress=True)
 for first in range(0, count, 500):
     batch = [
-        {"_index": "records", "_id": str(n), "_source": {"n": n, "_msg": f"event {n}"}}
+        {"_index": "records", "_id": str(n), "_source": {"n": n}}
         for n in range(first, min(first + 500, count))
     ]
     while True:

@@ -1,6 +1,7 @@
 package sendertest
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"flag"
@@ -269,12 +270,13 @@ func victoriaLogs(t testing.TB) *server {
 		for dec := json.NewDecoder(body); dec.More(); {
 			var event struct {
 				Text string `json:"_msg"`
+				N    string `json:"n"` // in place of a text
 			}
 			if err := dec.Decode(&event); err != nil {
 				t.Fatal(err)
 			}
 			_, number, _ := strings.Cut(event.Text, "event ")
-			n, err := strconv.Atoi(number)
+			n, err := strconv.Atoi(cmp.Or(event.N, number))
 			if err != nil {
 				t.Fatalf("%+v: %v", event, err)
 			}
