@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os/exec"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 	"unicode/utf8"
@@ -89,7 +90,8 @@ func testDeliveredIsStored(t *testing.T, server *mysqltest.Server, longNumber st
 	t.Run("full", func(t *testing.T) {
 		sinktest.Long(t)
 		sinktest.WantStoredWhenFull(t, open(t, "longblob", Options{}), 256<<10, func() []sinktest.Stored {
-			server.Kill() // InnoDB may have aborted, and needs room to recover
+			server.StopSignal = syscall.SIGKILL
+			server.Stop() // InnoDB aborts if a rollback finds no space, and needs room to recover
 			full := server.Command
 			server.Command = func() *exec.Cmd {
 				cmd := full()
