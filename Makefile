@@ -52,8 +52,10 @@ test-all:
 	$(BEHIND) $(TEST) -p 3 -parallel 4 $(call except,./cmd/weida $(SERVER_SINKS) $(RECEIVERS) $(SENDERS))
 	$(BEHIND) $(TEST) -short $(SERVER_SINKS) $(RECEIVERS) $(SENDERS)
 
+# On two threads, the timers of a synctest bubble can crash the race detector (go.dev/issue/78156).
+# It finds races from the order of events, so it does not need a second thread.
 test-race: ## run the quick tests of the concurrent packages under the race detector
-	$(TEST) -race -short $(RACY)
+	$(TEST) -race -short -cpu 1 $(RACY)
 
 test-weida:
 	$(TEST) ./cmd/weida
