@@ -86,28 +86,32 @@ func TestDeliveredIsStoredInACluster(t *testing.T) {
 				c.Name, c.Subjects, c.Replicas, c.Retention = "F", []string{"f"}, 3, jetstream.WorkQueuePolicy
 				natstest.AddStream(t, js, c)
 				s := sinktest.Open(t, New, Options{URL: nodes[0].URL(), Subject: "f"})
-				sinktest.WantStoredWhenFull(t, s, 1, func() (all []sinktest.Stored) {
-					stream, err := js.Stream(t.Context(), "F") // a work queue allows no ordered consumer
-					for i := uint64(1); err == nil && i <= stream.CachedInfo().State.LastSeq; i++ {
-						var m *jetstream.RawStreamMsg
-						if m, err = stream.GetMsg(t.Context(), i); err == nil {
-							id := m.Header.Get(jetstream.MsgIDHeader)
-							all = append(all, sinktest.Stored{ID: id, Payload: string(m.Data)})
-						}
-					}
-					if err != nil {
-						t.Error(err)
-					}
-					return all
-				})
+				sinktest.WantStoredWhenFull(t, s, 1, func() []sinktest.Stored { return byNumber(t, js, "F") })
 			})
 			t.Run("lost answers and a failover", func(t *testing.T) {
 				addStream(t, js, jetstream.StreamConfig{Replicas: 3})
 				proxy := sinktest.NewProxy(t, "tcp", nodes[0].Address)
 				s := sinktest.Open(t, New, Options{URL: "nats://" + proxy.Address, Subject: "s.x"})
 				sinktest.WantStoredAfterLostAnswers(t, s, proxy, func() { nodes[leader(t, js)].Kill() },
-					func() []sinktest.Stored { return natstest.Stored(t, js, "S") })
+					func() []sinktest.Stored { return byNumber(t, js, "S") })
 			})
 		})
 	}
+}
+
+// byNumber reads a stream without a consumer. A work queue allows no ordered one, and a cluster that has
+// lost a node may not create any.
+func byNumber(t *testing.T, js jetstream.JetStream, name string) (all []sinktest.Stored) {
+	last := natstest.Info(t, js, name).State.LastSeq // waits for a leader
+	stream, err := js.Stream(t.Context(), name)
+	for i := uint64(1); err == nil && i <= last; i++ {
+		var m *jetstream.RawStreamMsg
+		if m, err = stream.GetMsg(t.Context(), i); err == nil {
+			all = append(all, sinktest.Stored{ID: m.Header.Get(jetstream.MsgIDHeader), Payload: string(m.Data)})
+		}
+	}
+	if err != nil {
+		t.Error(err)
+	}
+	return all
 }
