@@ -20,6 +20,9 @@ SENDERS := ./sources/httpsource/sendertest
 # The race detector is ten times slower, so it runs where goroutines share state.
 RACY := ./wab ./ingest ./drain/... ./sources/... ./sinks/filesink ./sinks/httpsink ./sinks/weidasink ./weida/... \
 	./clients/go ./internal/... ./cmd/internal/... ./cmd/weir/internal/... ./cmd/weida/internal/...
+# On two threads, these packages' synctest timers have crashed the race detector (go.dev/issue/78156).
+# It finds races from the order of events, so it works on one.
+ONE_THREAD := ./weida/broker/wabstore
 # Tests skip vet because make lint runs it. GORACE disables the race detector's 1 s sleep at exit.
 TEST := $(GO) test -vet=off -shuffle=on -timeout 30m
 export GORACE ?= atexit_sleep_ms=0
@@ -52,10 +55,9 @@ test-all:
 	$(BEHIND) $(TEST) -p 3 -parallel 4 $(call except,./cmd/weida $(SERVER_SINKS) $(RECEIVERS) $(SENDERS))
 	$(BEHIND) $(TEST) -short $(SERVER_SINKS) $(RECEIVERS) $(SENDERS)
 
-# On two threads, the timers of a synctest bubble can crash the race detector (go.dev/issue/78156).
-# It finds races from the order of events, so it does not need a second thread.
 test-race: ## run the quick tests of the concurrent packages under the race detector
-	$(TEST) -race -short -cpu 1 $(RACY)
+	$(TEST) -race -short $(filter-out $(shell $(GO) list $(ONE_THREAD)),$(shell $(GO) list $(RACY)))
+	$(TEST) -race -short -cpu 1 $(ONE_THREAD)
 
 test-weida:
 	$(TEST) ./cmd/weida
