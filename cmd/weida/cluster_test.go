@@ -20,6 +20,9 @@ import (
 	"github.com/weir-agent/weir/weida"
 )
 
+// patiently lets a new queue or connector take as long as it needs beside other clusters.
+const patiently = "--wait=90s"
+
 // buildTags is used to build the binary under test.
 const buildTags = "cluster"
 
@@ -181,7 +184,7 @@ func TestCluster(t *testing.T) {
 		return run(t, strings.NewReader(body), "request", n.url(queue), "--framing", "raw")
 	}
 
-	r := cluster("queue", "create", "/q")
+	r := cluster("queue", "create", "/q", patiently)
 	r.want(t, 0, nodes[0].url("/q")+"\n"+nodes[1].url("/q")+"\n"+nodes[2].url("/q")+"\n", "")
 	cluster("queue", "create", "/q").want(t, 1, "", "already exists")
 	cluster("queue", "create", "/q2", "--replicas", "2").want(t, 1, "", "3 or 5")
@@ -245,7 +248,7 @@ func TestCluster(t *testing.T) {
 	}
 
 	// Dead letters reach the dead-letter queue on any node. Only listed keys may publish.
-	if r := cluster("queue", "create", "/dead", "--max-bytes", "4KiB",
+	if r := cluster("queue", "create", "/dead", patiently, "--max-bytes", "4KiB",
 		"--publish", "sha256:"+strings.Repeat("0", 64)); r.code != 0 {
 		t.Fatal(r.err)
 	}
@@ -292,7 +295,8 @@ func TestClusterExcusesPrefetchedMessages(t *testing.T) {
 	configure(t, nodes)
 	launchAll(t, nodes)
 	for _, args := range [][]string{{"/dead"}, {"/q", "--max-attempts", "1", "--dead-letter", "/dead"}} {
-		if r := run(t, nil, append([]string{"queue", "create", "--admin", nodes[0].admin()}, args...)...); r.code != 0 {
+		create := []string{"queue", "create", patiently, "--admin", nodes[0].admin()}
+		if r := run(t, nil, append(create, args...)...); r.code != 0 {
 			t.Fatal(r.err)
 		}
 	}

@@ -277,7 +277,7 @@ func clusterChaos(t *testing.T, machines int, duration time.Duration) {
 	}
 	configure(t, nodes)
 	launchAll(t, nodes)
-	created := run(t, nil, "queue", "create", "/q", "--consume", "*", "--replicas", fmt.Sprint(machines),
+	created := run(t, nil, "queue", "create", "/q", patiently, "--consume", "*", "--replicas", fmt.Sprint(machines),
 		"--admin", nodes[0].admin())
 	if created.code != 0 {
 		t.Fatal(created.err)

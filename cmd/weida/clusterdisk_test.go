@@ -106,7 +106,7 @@ func threeOnDisks(t *testing.T) ([]*clusterNode, map[*clusterNode]*disk) {
 // newQueueClients creates /q and starts its clients.
 func newQueueClients(t *testing.T, nodes []*clusterNode) *clients {
 	t.Helper()
-	if r := run(t, nil, "queue", "create", "/q", "--consume", "*", "--max-bytes", "4MB", "--admin",
+	if r := run(t, nil, "queue", "create", "/q", patiently, "--consume", "*", "--max-bytes", "4MB", "--admin",
 		nodes[0].admin()); r.code != 0 {
 		t.Fatal(r.err)
 	}

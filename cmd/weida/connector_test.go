@@ -310,9 +310,9 @@ func TestClusterConnectors(t *testing.T) {
 	remotes["amqp1"] = asAMQP1(remotes["amqp"])
 	for name, o := range remotes {
 		from, to := "/"+name+"/out", "/"+name+"/in"
-		must("queue", "create", from, "--consume", "*")
-		must("queue", "create", to, "--consume", "*")
-		create := []string{"connector", "create", "--wait", "90s"}
+		must("queue", "create", from, patiently, "--consume", "*")
+		must("queue", "create", to, patiently, "--consume", "*")
+		create := []string{"connector", "create", patiently}
 		must(slices.Concat(create, []string{name + "-in", "--queue", to, "--from"}, o.login)...)
 		must(slices.Concat(create, []string{name + "-out", "--queue", from, "--to"}, o.certificate)...)
 	}
