@@ -177,8 +177,11 @@ func (a *attempt) sendEach(ctx context.Context, records []record.Record) []sinks
 				out[i] = *first
 				continue
 			}
-			if n := workers.Load(); a.hasWorkFor(n+1, len(records)-i) && workers.CompareAndSwap(n, n+1) {
-				wg.Go(work) // it may start the next
+			most := a.usefulWorkers(workers.Load(), len(records)-i)
+			for n := workers.Load(); n < most; n = workers.Load() {
+				if workers.CompareAndSwap(n, n+1) {
+					wg.Go(work)
+				}
 			}
 			switch out[i] = w.sendRecord(&records[i]); {
 			case out[i].Verdict == sinks.Delivered:
@@ -203,11 +206,15 @@ func (a *attempt) sendEach(ctx context.Context, records []record.Record) []sinks
 	return out
 }
 
-// hasWorkFor reports whether n workers would be busy with the records that are left. Beyond the batch's
-// share of the slots, they would only wait for one, unless other batches leave theirs unused.
-func (a *attempt) hasWorkFor(n int64, left int) bool {
+// usefulWorkers returns how many workers would be busy with the records that are left. Beyond the batch's
+// share of the slots they would only wait, so it adds one at a time while other batches leave theirs unused.
+func (a *attempt) usefulWorkers(running int64, left int) int64 {
 	size := int64(a.sink.slots.Size())
-	return n <= min(size, int64(left)) && (n*a.sink.attempts.Load() <= size || !a.sink.slots.Full())
+	most := size / a.sink.attempts.Load()
+	if !a.sink.slots.Full() {
+		most = max(most, running+1)
+	}
+	return min(most, size, int64(left))
 }
 
 // sendRecord waits for a slot and sends r in its own request.
