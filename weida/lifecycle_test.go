@@ -74,6 +74,23 @@ func TestNoReply(t *testing.T) {
 	}
 }
 
+// The garbage collector runs outside a synctest bubble, so it must leave the bubble's requests alone.
+func TestLeakedRequestInVirtualTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPair(t, Options{})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		go func() {
+			_, _ = p.rep.Accept(ctx)
+			for range 20 {
+				runtime.GC()
+			}
+		}()
+		_, err := p.req.Request(ctx, Meta{}, nil)
+		wantErr(t, err, context.DeadlineExceeded)
+	})
+}
+
 // An interrupted transfer never ends in io.EOF, whichever side interrupts it.
 func TestInterruptedReads(t *testing.T) {
 	tests := []struct {

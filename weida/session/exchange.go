@@ -177,7 +177,7 @@ func (t *OutgoingTransfer) sendRequest(body []byte) error {
 
 // IncomingRequest is an accepted exchange awaiting a reply. The caller must call Reply, Respond,
 // Refuse or Close. Close tells the requester that there will be no reply, and is always safe to
-// defer. A leaked request is closed when it is garbage collected.
+// defer. A leaked request is closed when it is garbage collected, except under testing/synctest.
 type IncomingRequest struct {
 	body    *IncomingTransfer
 	half    *replyHalf
@@ -200,8 +200,16 @@ func newRequest(c *Conn, w transport.SendStream, body *IncomingTransfer) *Incomi
 	r := &IncomingRequest{body: body, half: &replyHalf{
 		conn: c, send: w, body: body.recv, path: body.meta.Endpoint, begun: time.Now(),
 	}}
-	r.cleanup = runtime.AddCleanup(r, func(h *replyHalf) { c.Host.Spawn(h.finalize) }, r.half)
+	if !virtual(r.half.begun) {
+		r.cleanup = runtime.AddCleanup(r, func(h *replyHalf) { c.Host.Spawn(h.finalize) }, r.half)
+	}
 	return r
+}
+
+// virtual reports whether now was read inside a testing/synctest bubble, whose clock has no
+// monotonic reading. A cleanup runs outside the bubble, and would crash on the link's channels.
+func virtual(now time.Time) bool {
+	return now == now.Round(0) // == also compares the monotonic reading, which Round removes
 }
 
 // refuse sends an error. The caller has set h.answered.
