@@ -60,10 +60,15 @@ func (c *conn) admitNumbered(payload []byte) (*numberedRun, error) {
 		c.payloads, err = frame.ParseBatch(c.payloads, batch, c.srv.cfg.MaxBatchRecords, c.srv.cfg.MaxPayloadBytes)
 	}
 	token := max(1, binary.LittleEndian.Uint64(n.Token[:])^binary.LittleEndian.Uint64(n.Token[8:]))
-	return &numberedRun{
+	run, ok := c.srv.numberedRuns.Get().(*numberedRun)
+	if !ok {
+		run = new(numberedRun)
+	}
+	*run = numberedRun{
 		Numbering: wab.Numbering{Writer: p.writer, First: n.First, Token: token, Oldest: n.Oldest, Resent: n.Resent},
 		app:       p.app, claim: n.Claim,
-	}, err
+	}
+	return run, err
 }
 
 // submit appends the records, or answers the question. It reports whether the reply is a Nack.

@@ -85,6 +85,8 @@ func (s *replyWriter) respond(run *frameRun) {
 		return
 	case run.numbered != nil:
 		s.respondNumbered(run)
+		s.c.srv.numberedRuns.Put(run.numbered)
+		run.numbered = nil
 		return
 	}
 	err := run.ticket.Wait()

@@ -25,6 +25,8 @@ type Server struct {
 	count     counters
 	begun     time.Time
 
+	numberedRuns sync.Pool // *numberedRun, returned once it is answered
+
 	pollers   []*poller // one for each appender
 	pollAfter int       // the constant of the same name, except in tests
 	pollFrom  int64     // the constant of the same name, except in tests

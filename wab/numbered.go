@@ -2,6 +2,7 @@ package wab
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/weir-agent/weir/wab/internal/progress"
 	"github.com/weir-agent/weir/wab/record"
@@ -15,6 +16,8 @@ type unsettled struct {
 	// or a failure takes a suffix of each writer's records.
 	numbered []*group
 	pending  map[progress.Key]pendingEntry // each writer's latest entry in those groups
+	// spareEntries is the emptied progress of a synced group, for the next group to fill.
+	spareEntries []progress.Entry
 	// doubted holds the writers whose nacked records may be in a retired file.
 	doubted map[progress.Key]bool
 	// upgrading is the segment whose header is being rewritten, or nil.
@@ -156,7 +159,7 @@ func (c *committer) upgradeLocked(f *segmentFile) (err error) {
 func (c *committer) addNumberedLocked(
 	g *group, e progress.Entry, from record.Source, d record.Durability, payloads [][]byte,
 ) (n int) {
-	if e.Stamp = c.log.writers.Stamp(c.now()); e.Value != "" {
+	if e.Stamp = c.log.writers.Stamp(time.Unix(0, g.time)); e.Value != "" {
 		e.Life = progress.Kept
 	}
 	before, reserved := g.enc.Bytes(), segment.RecordBytes(e.Bytes())
@@ -172,6 +175,7 @@ func (c *committer) addNumberedLocked(
 	c.chargeLocked(g, before, d)
 	if len(g.progress) == 0 {
 		c.numbered = append(c.numbered, g)
+		g.progress, c.spareEntries = c.spareEntries, nil
 	}
 	g.progress = append(g.progress, e)
 	if c.pending == nil {
@@ -217,6 +221,9 @@ func (c *committer) settleProgressLocked() {
 			if !synced && g != c.gather {
 				c.doubtLocked(key)
 			}
+		}
+		if synced {
+			c.spareEntries, g.progress = g.progress[:0], nil
 		}
 	}
 	rest := copy(c.numbered, c.numbered[n:])
