@@ -14,13 +14,31 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/testtier"
-	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 var (
 	histories = flag.Int("histories", 0, "how many histories TestHistories draws")
 	firstSeed = flag.Uint64("seed", 0, "the seed of the first")
+	program   = flag.String("weir", "", "draw the histories for this binary, in real time")
+)
+
+// follower is what reads the world's files.
+type follower interface {
+	start()
+	stop(ending)
+	// run lets it work, after some time has passed. It scans unless scan is false, as after an event.
+	run(after time.Duration, scan bool)
+	// finish lets it catch up, and returns how often it has stored each line.
+	finish() map[string]int
+}
+
+type ending string
+
+const (
+	stopped  ending = "stop"
+	killed   ending = "kill"
+	powerCut ending = "power cut"
 )
 
 // generation is what a writer put into its file between two rotations.
@@ -38,7 +56,8 @@ type world struct {
 	trace []string
 	dir   string
 	set   Options
-	now   time.Time
+	// gentle means that no text is destroyed and no line is left half written, so time does not matter.
+	gentle bool
 
 	// The rotator's settings:
 	byCopy, dated, create bool
@@ -50,13 +69,11 @@ type world struct {
 	current   *generation
 	rest      string // of a line that is half written
 	rotations int
-	starts    int
 
-	disk   *vfstest.Disk
-	log    *wab.Log
-	source *Source // nil while stopped
-	full   bool
-	losses int
+	weir    follower
+	running bool
+	full    bool
+	losses  int
 	// sawEmpty means that a scan saw an empty file, which nothing identifies once it has another inode.
 	sawEmpty bool
 }
@@ -97,7 +114,7 @@ func (w *world) write(n int) {
 		g.lines, text = append(g.lines, line), text+line+"\n"
 	}
 	cut := len(text)
-	if n > 1 && w.rng.IntN(4) == 0 {
+	if n > 1 && w.rng.IntN(4) == 0 && !w.gentle {
 		cut -= 1 + w.rng.IntN(4)
 	}
 	w.append(g.name, text[:cut])
@@ -200,7 +217,7 @@ func (w *world) disturb() {
 		w.rewrite("app.log", ".app.log.swp")
 		w.must(os.Rename(w.at(".app.log.swp"), w.at("app.log")))
 	default:
-		if w.heading != "" && len(w.current.lines) < 2 {
+		if w.gentle || w.heading != "" && len(w.current.lines) < 2 {
 			return // README.md, "Limits"
 		}
 		w.note("%s", []string{2: "remove", 3: "move away", 4: "truncate"}[kind])
@@ -228,61 +245,21 @@ func (w *world) renumber() {
 }
 
 func (w *world) start() {
-	var err error
-	w.log, err = wab.Open(
-		"",
-		wab.Options{FS: w.disk, SegmentBytes: 64 << 10, Admit: func(int64) bool { return !w.full }},
-	)
-	w.must(err)
-	// At each start the paths move to another input. Sometimes a later one has them too.
-	all := []Input{{Options: w.set}, {Options: w.set}}
-	all[w.starts%2].Options.Paths = []string{w.at("other.txt")}
-	if w.starts%3 == 0 {
-		all = append(all, Input{Options: w.set})
-	}
-	for i := range all {
-		all[i].Name, all[i].Log = fmt.Sprint(w.starts, i), w.log.Shards()[0]
-	}
-	w.starts++
-	w.source, err = NewShared(all...)
-	w.must(err)
 	w.note("start")
+	w.weir.start()
+	w.running = true
 }
 
-func (w *world) stop(how int) {
-	w.note("%s", []string{"stop", "kill", "power cut"}[how])
-	switch how {
-	case 1:
-		w.disk = w.disk.Kill()
-	case 2:
-		w.disk = w.disk.Crash(vfstest.Choice{Keep: vfstest.KeepSome, Seed: w.rng.Uint64()})
-	}
-	w.source.stop() // after a crash, it only closes the files
-	w.log.Close()
-	w.source = nil
+func (w *world) stop(how ending) {
+	w.note("%s", how)
+	w.weir.stop(how)
+	w.running = false
 }
 
-// run lets the source work, after some time has passed. It scans unless scan is false, as after an event.
 func (w *world) run(after time.Duration, scan bool) {
-	if w.source == nil {
-		return
-	}
-	w.note("run after %v, scan %v, full %v", after, scan, w.full)
-	if w.now = w.now.Add(after); scan || w.source.lastScan.IsZero() {
-		w.source.lastScan = time.Time{}
-		for _, g := range w.all {
-			g.seen = g.seen || g.name != "" && len(g.lines) > 0
-			w.sawEmpty = w.sawEmpty || g.name != "" && len(g.lines) == 0
-		}
-	} else if w.source.lastScan = w.now; w.source.byName[w.at("app.log")] != nil {
-		w.source.active[w.source.byName[w.at("app.log")]] = true
-	}
-	for busy := true; busy; {
-		busy, _ = w.source.round(w.t.Context(), w.now)
-	}
-	for _, st := range w.source.streams {
-		w.trace[len(w.trace)-1] += fmt.Sprintf(" [%.3s %s state %d, %d of %d, held %v]", st.ID, filepath.Base(st.Name),
-			st.State, st.Offset, st.Size, st.holder != nil)
+	if w.running {
+		w.note("run after %v, scan %v, full %v", after, scan, w.full)
+		w.weir.run(after, scan)
 	}
 }
 
@@ -308,8 +285,8 @@ func (w *world) step() {
 		w.disturb()
 	case k < 16:
 		w.full = !w.full
-	case w.source != nil:
-		w.stop(w.rng.IntN(3))
+	case w.running:
+		w.stop([]ending{stopped, killed, powerCut}[w.rng.IntN(3)])
 	case k < 17:
 		w.renumber()
 	default:
@@ -322,14 +299,7 @@ func (w *world) step() {
 
 // check is the oracle: every line is stored once, or its file was destroyed and a loss was reported.
 func (w *world) check() (stored, lost int) {
-	r := w.log.Shards()[0].NewReader(wab.Position{})
-	defer r.Close()
-	records, err := r.Next(nil, 1<<20, 1<<30, wab.Position{})
-	w.must(err)
-	copies := map[string]int{}
-	for _, rec := range records {
-		copies[string(rec.Payload)]++
-	}
+	copies := w.weir.finish()
 	fail := func(format string, args ...any) {
 		w.t.Fatalf(
 			"%s\n%q, copy %v, dated %v, compress %d, keep %d, heading %d, open %d\n%s",
@@ -382,7 +352,7 @@ func TestHistories(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			top, err := filepath.EvalSymlinks(t.TempDir())
 			w := &world{
-				t: t, rng: rng, dir: filepath.Join(top, "logs"), disk: vfstest.NewDisk(), now: time.Now(),
+				t: t, rng: rng, dir: filepath.Join(top, "logs"),
 				byCopy: rng.IntN(2) == 0, dated: rng.IntN(3) == 0, create: rng.IntN(2) == 0, compress: rng.IntN(3),
 				keep:    []int{2, 3, 100}[rng.IntN(3)],
 				heading: []string{"", "", "time,level\n", strings.Repeat("banner ", 50) + "\n"}[rng.IntN(4)],
@@ -394,6 +364,10 @@ func TestHistories(t *testing.T) {
 			w.set = Options{
 				Paths: []string{filepath.Join(top, path)}, State: filepath.Join(top, "state"),
 				maxOpen: []int{-1, 100}[rng.IntN(2)], Observer: Observer{Lost: func(Loss) { w.losses++ }},
+			}
+			w.weir = &inProcess{world: w, disk: vfstest.NewDisk(), now: time.Now()}
+			if *program != "" {
+				w.weir, w.gentle, w.keep = newDaemon(w, *program), true, 100
 			}
 			w.write(rng.IntN(5))
 			w.start()
@@ -407,13 +381,10 @@ func TestHistories(t *testing.T) {
 			if w.current != nil {
 				w.write(0)
 			}
-			if w.full = false; w.source == nil {
+			if w.full = false; !w.running {
 				w.start()
 			}
-			for range 3 {
-				w.run(6*time.Second, true)
-			}
-			defer w.stop(0)
+			defer w.stop(stopped)
 			s, l := w.check()
 			stored, lost, rotations, losses = stored+s, lost+l, rotations+w.rotations, losses+w.losses
 		})
