@@ -28,7 +28,10 @@ func newDrain() *cobra.Command {
 	cmd.Flags().Int64Var(&records, "records", 1_000_000, "records in the backlog (the raw cases use a tenth)")
 	cmd.Flags().StringVar(&config, "config", "",
 		"weir configuration whose sink is measured instead of the loopback endpoint")
+	other := cmd.Flags().String("other", "", "another weir binary, which drains to the loopback endpoint too")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		older := c
+		older.weir = *other
 		var cases []benchCase
 		formats := []string{"ndjson", "json", "raw", rawHTTP2}
 		if config != "" {
@@ -57,18 +60,22 @@ func newDrain() *cobra.Command {
 					},
 				})
 			}
-			cases = append(cases, benchCase{
-				format + ": weir",
-				func(ctx context.Context, dir string) (report.Sample, error) {
-					return withEndpoint(dir, format, func(e *endpoint) (report.Sample, error) {
-						return c.drainHTTP(ctx, e, dir, format, n)
-					})
-				},
-			})
+			cases = append(cases, c.drainCase("weir", format, n))
+			if *other != "" {
+				cases = append(cases, older.drainCase("other", format, n))
+			}
 		}
 		return c.runAndPrint(cmd, "drain", cases)
 	}
 	return cmd
+}
+
+func (c *common) drainCase(name, format string, records int64) benchCase {
+	return benchCase{format + ": " + name, func(ctx context.Context, dir string) (report.Sample, error) {
+		return withEndpoint(dir, format, func(e *endpoint) (report.Sample, error) {
+			return c.drainHTTP(ctx, e, dir, format, records)
+		})
+	}}
 }
 
 // rawHTTP2 is the raw format over HTTP/2.
