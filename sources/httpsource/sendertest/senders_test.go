@@ -1,16 +1,13 @@
 package sendertest
 
 import (
-	"cmp"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
-	"io"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -52,6 +49,10 @@ type sender struct {
 	files bool
 	// otlp is the protocol of the OTLP sink, if weir runs with that and the OTLP source.
 	otlp string
+	// direct is the server for the run without weir, if the sender does not speak server's protocol.
+	direct func(testing.TB) *server
+	// needsWeir is set if the sender cannot talk to the server directly.
+	needsWeir bool
 	// long is set if only make sources runs it.
 	long bool
 }
@@ -79,12 +80,13 @@ var senders = []sender{
 	{name: "OpenTelemetry SDK", server: otlpCollector, send: script("otel_sdk.py")},
 	{
 		name: "OpenTelemetry SDK, gRPC to HTTP", server: otlpCollector, send: script("otel_sdk.py", "grpc"),
-		otlp: "http/protobuf",
+		otlp: "http/protobuf", direct: grpcCollector,
 	},
-	{name: "Elasticsearch client", server: openSearch, send: script("es_client.py")},
+	// This client refuses to talk to OpenSearch.
+	{name: "Elasticsearch client", server: openSearch, send: script("es_client.py"), needsWeir: true},
 	{
 		name: "OpenTelemetry SDK for Go", server: otlpCollector, send: cached("otel-sdk"), otlp: "http/protobuf",
-		long: true,
+		direct: grpcCollector, long: true,
 	},
 	{
 		name: "Elasticsearch client 9", server: victoriaLogs, path: "/insert/elasticsearch",
@@ -94,15 +96,23 @@ var senders = []sender{
 		name: "InfluxDB client", server: influxDB, send: cached("more-senders/bin/python", "testdata/influx_client.py"),
 		long: true,
 	},
+	{
+		name: "InfluxDB client 2", server: victoriaMetrics,
+		send: cached("more-senders/bin/python", "testdata/influx2_client.py"), long: true,
+	},
 	{name: "curl through nginx", server: victoriaLogs, send: throughNginx, long: true},
 	{name: "rsyslog", server: victoriaLogs, path: "/insert/elasticsearch", send: rsyslog, async: true},
 	{name: "curl", server: victoriaLogs, send: script("curl.sh")},
 	{name: "simulated Fluent Bit", server: victoriaLogs, path: "/insert/elasticsearch", send: requests(fluentBit)},
-	{name: "simulated Vector", server: victoriaLogs, path: "/insert/elasticsearch", send: requests(vector)},
-	{name: "requests to Splunk", server: victoriaLogs, path: "/insert/splunk", send: requests(splunk)},
+	// VictoriaLogs does not answer the health checks of these two.
+	{
+		name: "simulated Vector", server: victoriaLogs, path: "/insert/elasticsearch", send: requests(vector),
+		needsWeir: true,
+	},
+	{name: "requests to Splunk", server: victoriaLogs, path: "/insert/splunk", send: requests(splunk), needsWeir: true},
 	{
 		name: "log files with logrotate", server: victoriaLogs, path: "/insert/elasticsearch/_bulk?_msg_field=line",
-		send: logFile, async: true, files: true,
+		send: logFile, async: true, files: true, needsWeir: true,
 	},
 	{name: "requests to Loki", server: victoriaLogs, path: "/insert", send: requests(loki)},
 }
@@ -168,7 +178,28 @@ func TestNothingIsLost(t *testing.T) {
 			if err = errors.Join(err, got.Err()); err != nil {
 				t.Errorf("%v\n%.20000s", err, d.Log)
 			}
+			if *long && !s.needsWeir {
+				s.compareWithDirect(t, to, load.events)
+			}
 		})
+	}
+}
+
+// compareWithDirect sends the same events to a new server without weir. It must store the same.
+func (s *sender) compareWithDirect(t *testing.T, through *server, count int) {
+	start := s.server
+	if s.direct != nil {
+		start = s.direct
+	}
+	direct := start(t)
+	if err := s.send(t, "http://"+direct.Address+s.path, count); err != nil {
+		t.Fatalf("without weir: %v", err)
+	}
+	direct.awaitEvents(t, count)
+	got, want := through.contents(), direct.contents()
+	t.Logf("through weir %d, direct %d", len(got), len(want))
+	if !slices.Equal(got, want) {
+		t.Errorf("through weir, the server has %q…; direct, %q…", got[:min(3, len(got))], want[:min(3, len(want))])
 	}
 }
 
@@ -202,88 +233,6 @@ func isClosed(c <-chan struct{}) bool {
 	default:
 		return false
 	}
-}
-
-// server is where the events end up.
-type server struct {
-	*receivertest.Receiver
-	events func() []int // numbers of all stored events, including duplicates
-}
-
-// awaitEvents waits until the server has count distinct events or stops receiving new ones.
-func (s *server) awaitEvents(t *testing.T, count int) {
-	poll := time.NewTicker(time.Second)
-	defer poll.Stop()
-	last, changed := 0, time.Now()
-	for time.Since(changed) < launch.Timeout && t.Context().Err() == nil {
-		different := map[int]bool{}
-		for _, n := range s.events() {
-			different[n] = true
-		}
-		if len(different) >= count {
-			return
-		}
-		if len(different) != last {
-			last, changed = len(different), time.Now()
-		}
-		<-poll.C
-	}
-}
-
-func openSearch(t testing.TB) *server {
-	r := receivertest.OpenSearch(t)
-	return &server{r, r.Stored}
-}
-
-func influxDB(t testing.TB) *server {
-	r := receivertest.InfluxDB(t)
-	return &server{r, r.Stored}
-}
-
-func otlpCollector(t testing.TB) *server {
-	r := receivertest.Collector(t)
-	return &server{r, r.Stored}
-}
-
-func grpcCollector(t testing.TB) *server {
-	r := receivertest.GRPCCollector(t)
-	if out, _ := exec.Command("otlp-collector", "components").Output(); !strings.Contains(string(out), "otlp_grpc") {
-		sinktest.SkipMissing(t, "the Collector's gRPC exporter", "make receivers-servers")
-	}
-	return &server{r, r.Stored}
-}
-
-// victoriaLogs runs VictoriaLogs, which accepts many protocols.
-func victoriaLogs(t testing.TB) *server {
-	r := receivertest.VictoriaLogs(t)
-	return &server{r, func() (all []int) {
-		get := func(path string) io.ReadCloser {
-			resp, err := http.Get("http://" + r.Address + path)
-			if err != nil {
-				t.Fatal(err)
-			}
-			return resp.Body
-		}
-		get("/internal/force_flush").Close()
-		body := get("/select/logsql/query?query=*")
-		defer body.Close()
-		for dec := json.NewDecoder(body); dec.More(); {
-			var event struct {
-				Text string `json:"_msg"`
-				N    string `json:"n"` // in place of a text
-			}
-			if err := dec.Decode(&event); err != nil {
-				t.Fatal(err)
-			}
-			_, number, _ := strings.Cut(event.Text, "event ")
-			n, err := strconv.Atoi(cmp.Or(event.N, number))
-			if err != nil {
-				t.Fatalf("%+v: %v", event, err)
-			}
-			all = append(all, n)
-		}
-		return all
-	}}
 }
 
 // script returns a sender that runs a script in this directory as SCRIPT URL COUNT MORE.
@@ -334,9 +283,8 @@ func rsyslog(t *testing.T, url string, count int) error {
 		return err
 	}
 	dir := t.TempDir()
-	_, port, _ := strings.Cut(strings.TrimPrefix(url, "http://"), ":")
-	text := strings.NewReplacer("/var/log/app", dir, `"4318"`, `"`+port+`"`, `\"message\"`,
-		`\"_msg\"`).Replace(string(config))
+	text := strings.NewReplacer("/var/log/app", dir, `"http://127.0.0.1" serverport="4318"`, strconv.Quote(url),
+		`\"message\"`, `\"_msg\"`).Replace(string(config))
 	sinktest.WriteFile(t, filepath.Join(dir, "rsyslog.conf"), "global(workDirectory=\""+dir+"\")\n"+text)
 	var lines strings.Builder
 	for n := range count {
