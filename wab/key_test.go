@@ -2,6 +2,7 @@ package wab_test
 
 import (
 	"bytes"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,9 +21,13 @@ func TestMissingKeyCostsOneWait(t *testing.T) {
 	for name, tc := range map[string]struct {
 		confirm bool     // so the segments move to quarantine
 		deleted []string // suffixes of the files that are deleted there
+		stops   []uint64 // earlier readers stop before these records of the first segment
 	}{
-		"still in the log": {}, "in quarantine": {confirm: true}, "without reports": {true, []string{".json"}},
-		"without lists": {true, []string{".owed"}}, "with neither": {true, []string{".json", ".owed"}},
+		"still in the log": {}, "in quarantine": {confirm: true},
+		"without reports": {confirm: true, deleted: []string{".json"}},
+		"without lists":   {confirm: true, deleted: []string{".owed"}},
+		"with neither":    {confirm: true, deleted: []string{".json", ".owed"}},
+		"skipped in part": {confirm: true, stops: []uint64{2, 4}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -59,8 +64,16 @@ func TestMissingKeyCostsOneWait(t *testing.T) {
 					t.Fatalf("got %d records, and the missing keys %v", len(read), codec.Missing())
 				}
 				advance(wab.Defaults().ReadTimeout)
+				for _, index := range tc.stops {
+					earlier := s.NewReader(wab.Position{})
+					_, err := earlier.Next(nil, 100, 1<<20, wab.Position{Segment: r.Position().Segment, Index: index})
+					must(errors.Join(err, earlier.Close()))
+				}
 				read, err := r.Next(nil, 100, 1<<20, wab.Position{})
-				if err != nil || len(read) != 1 || reports(t, disk) != count {
+				if lost := s.Stats().Lost; lost != count*groups {
+					t.Errorf("%d records count as skipped, want %d", lost, count*groups)
+				}
+				if err != nil || len(read) != 1 || reports(t, disk) != count+len(tc.stops) {
 					t.Fatalf("after one wait: %d records, %d reports, %v", len(read), reports(t, disk), err)
 				}
 				if tc.confirm {

@@ -52,14 +52,12 @@ func Move(fsys vfs.FS, dir, stem, name string, header segment.Header) (string, e
 }
 
 // Keep durably stores a report of d and, if src is not nil, a copy of the damaged bytes. It reports
-// whether the damage is new.
+// whether the damage is new. If the beginning of an unreadable range has a report, it cuts that off d.
 func Keep(fsys vfs.FS, src vfs.File, d *segfile.Damage) (fresh bool, err error) {
-	report := path.Join(Dir, d.Name()+reportSuffix)
-	if f, err := fsys.OpenRead(report); err == nil {
-		return false, f.Close()
-	} else if !errors.Is(err, fs.ErrNotExist) {
-		return false, fmt.Errorf("wab: quarantine: %w", err)
+	if fresh, err = unreported(fsys, d); !fresh {
+		return false, err
 	}
+	report := path.Join(Dir, d.Name()+reportSuffix)
 	if d.Length > 0 && src != nil {
 		err := vfs.WriteFile(fsys, path.Join(Dir, d.Name()+bytesSuffix), func(dst vfs.File) error {
 			return CopyRange(dst, src, d.Offset, d.Length)
@@ -80,6 +78,27 @@ func Keep(fsys vfs.FS, src vfs.File, d *segfile.Damage) (fresh bool, err error) 
 		return false, fmt.Errorf("wab: quarantine: %w", err)
 	}
 	return true, nil
+}
+
+// unreported cuts d down to the part that has no report, and reports whether there is one. A name
+// says only where a range begins, and one reader may skip further from there than another has.
+func unreported(fsys vfs.FS, d *segfile.Damage) (bool, error) {
+	for {
+		text, err := readFile(fsys, path.Join(Dir, d.Name()+reportSuffix), maxReportBytes)
+		if errors.Is(err, fs.ErrNotExist) {
+			return true, nil
+		} else if err != nil {
+			return false, fmt.Errorf("wab: quarantine: %w", err)
+		}
+		var old segfile.Damage
+		// A report that cannot be parsed keeps the whole segment from being reclaimed or removed.
+		if !d.Unreadable || json.Unmarshal(text, &old) != nil || old.Lost < 0 || d.Lost >= 0 && d.Lost <= old.Lost {
+			return false, nil
+		}
+		passed := max(old.Length, 1) // so that the name changes
+		d.Offset, d.Length, d.FirstIndex = d.Offset+passed, max(d.Length-passed, 0), d.FirstIndex+uint64(old.Lost)
+		d.Lost = max(d.Lost-old.Lost, -1)
+	}
 }
 
 // Bytes returns the total size of the quarantine.
