@@ -222,6 +222,9 @@ func TestOperatorHistories(t *testing.T) {
 			if o.random.IntN(3) > 0 {
 				o.keys = []string{strings.Repeat("5a", 32)}
 			}
+			if seed%2 == 0 { // so that records are skipped whenever their key is missing
+				o.keyWait = "10ms"
+			}
 			if *olderProgram == "" { // the sources get numbers around the first wide one, or up to the last
 				o.age(pick(o.random, 0, 3, 256-3-len(namedSources)-len(fileSources)))
 			}

@@ -49,6 +49,7 @@ type setup struct {
 	shards     int
 	compress   bool
 	keys       []string
+	keyWait    string // wab.read_timeout
 	maxBytes   string
 	top, drain string            // further lines
 	extra      map[string]string // further lines of a sink
@@ -171,7 +172,7 @@ func (s *site) write() {
 	text := fmt.Sprintf("%s\n[wab]\nshards = %d\nmax_bytes = %q\nsegment_bytes = \"64KiB\"\nmin_free_bytes = 0\n", s.top,
 		s.shards, s.maxBytes)
 	if *olderProgram == "" {
-		text += "read_timeout = \"300ms\"\n"
+		text += fmt.Sprintf("read_timeout = %q\n", cmp.Or(s.keyWait, "300ms"))
 	}
 	if s.compress {
 		text += "compression = \"zstd\"\n"
