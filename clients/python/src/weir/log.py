@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import logging
 import os
@@ -18,25 +19,26 @@ FIRST_PAUSE_SECONDS = _queue.FIRST_PAUSE_SECONDS
 MAX_PAUSE_SECONDS = 2.0  # an upper bound
 
 _STANDARD = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
+_encode = json.JSONEncoder(default=str).encode  # json.dumps would build an encoder for each record
 
 
 class JSONFormatter(logging.Formatter):
     """Formats a record as one JSON line: time, level, logger, message, extras and exception."""
 
     def format(self, record: logging.LogRecord) -> str:
-        seconds = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(record.created))
         fields = {
-            "time": "%s.%06dZ" % (seconds, record.created % 1 * 1e6),
+            "time": "%s.%06dZ" % (_second(int(record.created)), record.created % 1 * 1e6),
             "level": record.levelname,
             "logger": record.name,
             "message": record.getMessage(),
         }
-        fields.update((k, v) for k, v in vars(record).items() if k not in _STANDARD)
+        if not _STANDARD.issuperset(vars(record)):
+            fields.update((k, v) for k, v in vars(record).items() if k not in _STANDARD)
         if record.exc_info:
             fields["exception"] = self.formatException(record.exc_info)
         if record.stack_info:
             fields["stack"] = self.formatStack(record.stack_info)
-        line = json.dumps(fields, default=str)
+        line = _encode(fields)
         if "NaN" in line or "Infinity" in line:  # JSON has no such numbers, so they become strings
             return json.dumps(json.loads(line, parse_constant=str))
         return line
@@ -116,6 +118,11 @@ class Handler(logging.Handler):
         if queue is not None:
             queue.close()
         super().close()
+
+
+@functools.lru_cache(maxsize=1)
+def _second(unix: int) -> str:
+    return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(unix))
 
 
 def _notice(drops: int) -> bytes:
