@@ -72,7 +72,7 @@ func TestManySourcesReachTheirSinks(t *testing.T) {
 	if all := st.FileSource.Sources; len(all) != 255 || all[0] != (admin.FollowedFiles{Name: "f0", Files: 1}) {
 		t.Errorf("the status has %+v", all)
 	}
-	s.run("status", "f254 source 1 files")
+	s.run("status", "files of f254 1,")
 	s.run("segment dump", `"source":"f99"`)
 	s.Kill()
 	s.start()

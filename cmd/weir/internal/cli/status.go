@@ -227,7 +227,7 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 			units.RoundSize(f.UnreadBytes), f.Losses, units.RoundSize(f.LostBytes))
 		for _, s := range f.Sources {
 			if len(f.Sources) > 1 {
-				fmt.Fprintf(w, "%s source\t%d files, %s not read yet; %d losses reported\n", s.Name, s.Files,
+				fmt.Fprintf(w, "files of %s\t%d, %s not read yet; %d losses reported\n", s.Name, s.Files,
 					units.RoundSize(s.UnreadBytes), s.Losses)
 			}
 		}
