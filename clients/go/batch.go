@@ -16,6 +16,14 @@ type batch struct {
 	written chan struct{}
 }
 
+// newBatch returns an empty batch with room for that many records and bytes.
+func newBatch(first uint64, records, bytes int) *batch {
+	return &batch{
+		first: first, parts: new(1),
+		flat: make([]byte, 0, bytes), ends: make([]int, 0, records), report: make([]func(Outcome), 0, records),
+	}
+}
+
 func (b *batch) len() int { return len(b.ends) }
 
 // payload returns record i.

@@ -100,6 +100,8 @@ type Producer struct {
 	trouble    error         // why the last attempt failed; nil after an ack
 	open       int           // batches holding a slot
 	idle       chan struct{} // set by Flush; closed when open reaches zero
+
+	lastRecords, lastBytes int // the size of the latest sealed batch, as a guess at the next; guarded by mu
 }
 
 // NewProducer returns a producer, which connects on demand. The caller must close it.
@@ -206,7 +208,7 @@ func (p *Producer) tryAdd(payload []byte, report func(Outcome), slot *bool) (boo
 			return false, nil
 		}
 		*slot = false
-		b := &batch{first: p.last + 1, parts: new(1)}
+		b := newBatch(p.last+1, p.lastRecords, p.lastBytes)
 		p.current = b
 		p.open++
 		time.AfterFunc(p.opts.Linger, func() { p.lingerExpired(b) })
@@ -298,6 +300,7 @@ func (p *Producer) sealLocked() {
 	if p.current == nil {
 		return
 	}
+	p.lastRecords, p.lastBytes = p.current.len(), len(p.current.flat)
 	p.queue = append(p.queue, p.current)
 	p.current = nil
 	p.signal()

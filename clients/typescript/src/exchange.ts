@@ -52,6 +52,19 @@ export function pushFrame(payload: Uint8Array, durability: Durability): Buffer {
   return codec.encodeFrame(MessageType.Push, durability, payload);
 }
 
+/** Where a frame has its durability. */
+export const DURABILITY_AT = 6;
+
+/** Like pushFrame, but fills in only the durability and the payload: most go into a numbered push. */
+export function draftFrame(payload: Uint8Array, durability: Durability): Buffer {
+  check(payload);
+  checkTier(durability);
+  const frame = Buffer.allocUnsafe(codec.HEADER_BYTES + payload.length + codec.TRAILER_BYTES);
+  frame[DURABILITY_AT] = durability;
+  frame.set(payload, codec.HEADER_BYTES);
+  return frame;
+}
+
 /** Builds a Push request. */
 export function push(payload: Uint8Array, durability: Durability): Request<void> {
   return { frame: pushFrame(payload, durability), sent: MessageType.Push, parse: () => undefined };

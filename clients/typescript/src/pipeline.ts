@@ -1,10 +1,10 @@
 /** Tracks a producer's queued and in-flight records, without I/O. */
 
-import { HEADER_BYTES, MessageType, Reason, TRAILER_BYTES } from "./codec.js";
+import { encodeFrame, HEADER_BYTES, MessageType, Reason, TRAILER_BYTES } from "./codec.js";
 import { DEFAULT_TIMEOUT_MS } from "./connection.js";
 import { FencedError, ProtocolError, RefusedError, TransientError, UnknownOutcomeError, UnknownReasonError,
   type Outcome, type WeirError } from "./errors.js";
-import { ReplyBuffer } from "./exchange.js";
+import { DURABILITY_AT, ReplyBuffer } from "./exchange.js";
 import { Writer } from "./writer.js";
 
 /** Receives a record's outcome. Anything it throws becomes an uncaught exception. */
@@ -13,11 +13,10 @@ export type Report = (outcome: Outcome) => void;
 /** The maximum size of a coalesced write. A larger frame is sent alone. */
 const CHUNK_BYTES = 64 * 1024;
 const BATCH_RECORDS = 512;
-const DURABILITY_AT = 6; // in a frame
 const ACKED: Outcome = Object.freeze({ state: "acked" });
 
 interface Entry {
-  /** A Push. */
+  /** A Push, of which only the durability and the payload count. */
   readonly frame: Buffer;
   readonly report: Report;
 }
@@ -112,9 +111,10 @@ export class Pipeline {
       frames.push(next);
     }
     const numbered = this.writer.numbers() && !oversized;
+    const payloads = frames.map((frame) => frame.subarray(HEADER_BYTES, -TRAILER_BYTES));
     const chunk = numbered
-      ? this.writer.frame(durability, ahead, frames.map((frame) => frame.subarray(HEADER_BYTES, -TRAILER_BYTES)))
-      : Buffer.concat(frames);
+      ? this.writer.frame(durability, ahead, payloads)
+      : Buffer.concat(payloads.map((payload) => encodeFrame(MessageType.Push, durability, payload)));
     // A plain Push may be acked before the rest of the chunk is written.
     const early = numbered ? 0 : frames.length - 1;
     for (let i = 0; i < early; i++) this.#flights.push({ records: 1, numbered, minWritten: this.#dequeued });
@@ -231,7 +231,8 @@ export class Pipeline {
 
   #settle(records: number, outcome: Outcome): void {
     // A callback may send, which needs the counts to agree.
-    const entries = Array.from({ length: Math.max(0, records) }, () => this.#records.shift()!);
+    const entries: Entry[] = [];
+    while (entries.length < records) entries.push(this.#records.shift()!);
     this.writer.settled += entries.length;
     for (const entry of entries) {
       this.#bytes -= entry.frame.length;

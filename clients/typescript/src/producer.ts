@@ -2,7 +2,7 @@ import { Client, call, type CallOptions } from "./client.js";
 import { Durability } from "./codec.js";
 import { Connection, DEFAULT_TIMEOUT_MS, polled, socketPath, type Receiver } from "./connection.js";
 import { ClosedError, TimedOutError, TransientError, UnknownOutcomeError, type WeirError } from "./errors.js";
-import { bytesOf, pushFrame, type Payload } from "./exchange.js";
+import { bytesOf, draftFrame, type Payload } from "./exchange.js";
 import { Backoff, Fifo, Pipeline, type Report } from "./pipeline.js";
 
 /** Roughly the memory of a waiting send call, without its frame. */
@@ -104,7 +104,7 @@ export class Producer {
     options?: CallOptions,
   ): Promise<void> {
     options?.signal?.throwIfAborted();
-    const frame = pushFrame(bytesOf(payload), durability);
+    const frame = draftFrame(bytesOf(payload), durability);
     if (this.#pipeline.fenced !== undefined) throw this.#pipeline.fenced;
     if (this.#closed) throw new ClosedError("the producer is closed");
     if (this.#senders.length > 0 || !this.#pipeline.hasCapacity(frame.length)) {

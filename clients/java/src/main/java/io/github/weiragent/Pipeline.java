@@ -3,6 +3,7 @@ package io.github.weiragent;
 import java.nio.ByteBuffer;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.List;
 import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.ReentrantLock;
@@ -15,7 +16,7 @@ import java.util.function.Consumer;
 final class Pipeline {
 	/** A record without an outcome. */
 	static final class Entry {
-		final byte[] frame; // a Push
+		final byte[] frame; // a Push, of which only the durability and the payload count
 		final Consumer<Outcome> report;
 
 		Entry(byte[] frame, Consumer<Outcome> report) {
@@ -24,7 +25,13 @@ final class Pipeline {
 		}
 
 		Durability durability() {
-			return frame[6] == Durability.BUFFERED.number() ? Durability.BUFFERED : Durability.DURABLE;
+			return frame[Requests.DURABILITY_AT] == Durability.BUFFERED.number() ? Durability.BUFFERED : Durability.DURABLE;
+		}
+
+		/** Encodes the record as a plain Push. */
+		byte[] push() {
+			return Codec.encodeFrame(MessageType.PUSH, durability(),
+					Arrays.copyOfRange(frame, Codec.HEADER_BYTES, Codec.HEADER_BYTES + payload().remaining()));
 		}
 
 		ByteBuffer payload() {

@@ -173,7 +173,7 @@ public final class Producer implements AutoCloseable {
 			throw new NullPointerException("weir: report");
 		}
 		checkNotInCallback();
-		return pipeline.add(new Pipeline.Entry(Requests.push(MessageType.PUSH, payload, durability), report), nanos);
+		return pipeline.add(new Pipeline.Entry(Requests.draft(payload, durability), report), nanos);
 	}
 
 	/** Waits until all earlier records have an outcome. Returns false on timeout. */

@@ -4,6 +4,9 @@ import java.util.List;
 
 /** Validates records and builds request frames. */
 final class Requests {
+	/** Where a frame has its durability. */
+	static final int DURABILITY_AT = 6;
+
 	private Requests() {}
 
 	/** Returns the frame of one record. */
@@ -29,6 +32,15 @@ final class Requests {
 			throw tooLarge("batch", n, "bytes", Codec.MAX_PAYLOAD_BYTES);
 		}
 		return Codec.encodeBatchFrame(durability, payloads);
+	}
+
+	/** Lays out a Push, but fills in only the durability and the payload: most go into a numbered push. */
+	static byte[] draft(byte[] payload, Durability durability) throws WeirException.Refused {
+		check(payload);
+		byte[] frame = new byte[Codec.OVERHEAD_BYTES + payload.length];
+		frame[DURABILITY_AT] = (byte) durability.number();
+		System.arraycopy(payload, 0, frame, Codec.HEADER_BYTES, payload.length);
+		return frame;
 	}
 
 	private static void check(byte[] payload) throws WeirException.Refused {

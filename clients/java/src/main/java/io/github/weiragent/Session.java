@@ -170,11 +170,12 @@ final class Session {
 		}
 		boolean numbered = resender.numbers() && writer.settled + recordsInFlight + 1 != resender.oversized;
 		List<Pipeline.Entry> entries = pipeline.take(numbered ? resender.batchRecords : 1);
-		current = entries.get(0).frame;
 		if (numbered) {
 			List<ByteBuffer> payloads = new ArrayList<>(entries.size());
 			entries.forEach(e -> payloads.add(e.payload()));
 			current = writer.frame(entries.get(0).durability(), recordsInFlight, payloads);
+		} else {
+			current = entries.get(0).push();
 		}
 		if (inFlight.isEmpty()) {
 			deadline = System.nanoTime() + timeoutNanos;
