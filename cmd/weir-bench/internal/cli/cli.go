@@ -36,6 +36,7 @@ func Main(args []string, out, errOut io.Writer) int {
 // common holds the flags shared by all benchmarks.
 type common struct {
 	numbered bool // the load numbers its records
+	encode   bool // it encodes each frame anew
 	weir     string
 	dir      string
 	bytes    int

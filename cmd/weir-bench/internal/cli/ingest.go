@@ -194,7 +194,7 @@ func (c *common) load(ctx context.Context, pid int, socket string, s workload) (
 		own, err = withUsage(os.Getpid(), func() (load.Result, error) {
 			return load.Run(ctx, load.Options{
 				Socket: socket, Connections: s.connections, InFlight: s.inFlight, Batch: s.batch, Tier: s.tier,
-				Bytes: c.bytes, Payloads: c.payloads, Duration: c.duration, Numbered: c.numbered,
+				Bytes: c.bytes, Payloads: c.payloads, Duration: c.duration, Numbered: c.numbered, Encode: c.encode,
 			})
 		})
 		return own.Result, err

@@ -15,6 +15,7 @@ func newNumbered() *cobra.Command {
 	c.caseFlags(cmd)
 	other := cmd.Flags().String("other", "", "another weir binary, which gets the plain pushes too")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		c.encode = true // or only the numbered pushes would pay for their checksums
 		numbered, older := c, c
 		numbered.numbered, older.weir = true, *other
 		var cases []benchCase

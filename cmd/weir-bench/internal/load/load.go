@@ -30,6 +30,7 @@ type Options struct {
 	InFlight    int  // maximum frames in flight per connection, at least 1
 	Batch       int  // records per frame; 1 sends Push, more sends PushBatch
 	Numbered    bool // send PushNumbered instead
+	Encode      bool // encode each plain frame anew, as a client does and as a numbered one must be
 	Tier        record.Durability
 	Bytes       int      // payload size
 	Payloads    [][]byte // if set, sent round-robin instead of generated payloads
@@ -126,7 +127,7 @@ func connection(ctx context.Context, o Options) (Result, error) {
 	}
 	defer nc.Close()
 	c := &conn{o: o, nc: nc, window: newWindow(o.InFlight), requests: requests(o), hist: NewHistogram()}
-	if o.Numbered {
+	if o.Numbered || o.Encode {
 		rand.Read(c.token[:])
 		c.batch = slices.Repeat([][]byte{generated(o.Bytes)}, max(1, o.Batch))
 	}
@@ -184,18 +185,23 @@ type conn struct {
 	records  int64
 	failed   int64
 	body     []byte
-	// For numbered pushes:
+	// For frames that are encoded anew:
 	token [16]byte
 	batch [][]byte
 }
 
 // appendRequest appends the frame that follows sent others.
 func (c *conn) appendRequest(dst []byte, sent int64) []byte {
-	if !c.o.Numbered {
-		return append(dst, c.requests[sent%int64(len(c.requests))]...)
+	switch {
+	case c.o.Numbered: // it never resends, so each is the oldest
+		n := frame.Numbering{Token: c.token, First: uint64(sent)*uint64(len(c.batch)) + 1, Oldest: true}
+		return frame.AppendPushNumbered(dst, c.o.Tier, n, c.batch...)
+	case c.o.Encode && len(c.batch) == 1:
+		return frame.Append(dst, frame.Push, c.o.Tier, c.batch[0])
+	case c.o.Encode:
+		return frame.AppendPushBatch(dst, c.o.Tier, c.batch...)
 	}
-	n := frame.Numbering{Token: c.token, First: uint64(sent)*uint64(len(c.batch)) + 1, Oldest: true} // it never resends
-	return frame.AppendPushNumbered(dst, c.o.Tier, n, c.batch...)
+	return append(dst, c.requests[sent%int64(len(c.requests))]...)
 }
 
 func (c *conn) oneByOne(ctx context.Context) error {
