@@ -334,12 +334,13 @@ func TestDeadSinkSkipsItsOldestRecords(t *testing.T) {
 	if a := st.Answers.Delivered; a.Level != "bad" || !strings.Contains(a.Text, "Sink b has lost") {
 		t.Errorf("the status says %+v", a)
 	}
+	owed := s.lacking("b") + len(s.duties) - s.sent.AckedCount() // a refused request may be stored in part
 	s.answer("b", 0)
 	st = s.until("an empty backlog", func(st admin.Status) bool { return st.BacklogRecords+st.DeadLetters.Parked == 0 })
-	unacked := len(s.duties) - s.sent.AckedCount() // a refused request may be stored in part
-	if n := discarded(&st.Sinks[1]); n < 500 || n < s.lacking("b") || n > s.lacking("b")+unacked ||
-		discarded(&st.Sinks[0]) > 0 || !s.has("b", newest[0]) {
-		t.Errorf("b discarded %d records and lacks %d", n, s.lacking("b"))
+	// A request that a skip canceled may still arrive, so b can have records that count as discarded.
+	n, delivered := discarded(&st.Sinks[1]), int(st.Sinks[1].Shards[0].Drain.Delivered)
+	if n < 500 || n < s.lacking("b") || n+delivered > owed || discarded(&st.Sinks[0]) > 0 || !s.has("b", newest[0]) {
+		t.Errorf("of at most %d records, b discarded %d, delivered %d and lacks %d", owed, n, delivered, s.lacking("b"))
 	}
 	if want := fmt.Sprintf("limit_bytes=%d", 512<<10); !strings.Contains(s.Log.String(), want) {
 		t.Errorf("the log lacks %q:\n%s", want, s.Log)
