@@ -43,10 +43,11 @@ func TestGoodRecordsArriveInTime(t *testing.T) {
 		{"one in 500 bad", batches, 0, slices.Repeat(run(1, &sim400, 499), 40), 0, 0, simAnswer{}, 10 * second, 900, 10 * second},
 		{"half of all requests fail", batches, 0, records(50_000, nil), 0.5, 0, simAnswer{}, 15 * second, 200, 15 * second},
 		{"four in five requests fail", batches, 0, records(50_000, nil), 0.8, 0, simAnswer{}, 120 * second, 600, 120 * second},
-		{"413 above 100 records", batches, 0, records(20_000, nil), 0, 100, sim413, 10 * second, 450, 10 * second},
-		{"429 above 100 records", batches, 0, records(20_000, nil), 0, 100, sim429, 60 * second, 450, 60 * second},
-		{"500 above 100 records", batches, 0, records(20_000, nil), 0, 100, sim500, 10 * second, 450, 10 * second},
-		{"500 above 100 records, in order", batches, 1, records(20_000, nil), 0, 100, sim500, 30 * second, 450, 30 * second},
+		// The order of goroutines moves these between 350 and 470 requests. Halving each batch anew takes 620.
+		{"413 above 100 records", batches, 0, records(20_000, nil), 0, 100, sim413, 10 * second, 540, 10 * second},
+		{"429 above 100 records", batches, 0, records(20_000, nil), 0, 100, sim429, 60 * second, 540, 60 * second},
+		{"500 above 100 records", batches, 0, records(20_000, nil), 0, 100, sim500, 10 * second, 540, 10 * second},
+		{"500 above 100 records, in order", batches, 1, records(20_000, nil), 0, 100, sim500, 30 * second, 540, 30 * second},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			seeds := uint64(3)
