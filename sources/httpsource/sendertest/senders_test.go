@@ -120,7 +120,6 @@ var senders = []sender{
 // Every acked event reaches the server, despite a server outage and repeated kills of weir.
 func TestNothingIsLost(t *testing.T) {
 	launchtest.Build(t, "cmd/weir") // before any server runs and competes for the CPU
-	const poll = 10 * time.Millisecond
 	load := small
 	if *long {
 		load = large
@@ -133,55 +132,62 @@ func TestNothingIsLost(t *testing.T) {
 			t.Parallel()
 			to := s.server(t)
 			d, at := s.startWeir(t, "http://"+to.Address+s.path)
-			to.Stop()
-			back := time.After(load.outage)
-			var failed error
-			sent := make(chan struct{})
-			go func() {
-				defer close(sent)
-				failed = s.send(t, at, load.events)
-			}()
-			for kill := range int64(load.kills / 2) {
-				// Count from the first start: a quick sender may have sent everything before an earlier kill.
-				d.AwaitProgress("request", poll, func(st launch.Status) bool {
-					return !s.async && isClosed(sent) ||
-						st.Shards[0].Found+st.Shards[0].Appended >= (kill+1)*load.gap
-				})
-				d.Kill()
-				d.Start()
-			}
-			<-back
-			to.Restart()
-			for range load.kills - load.kills/2 {
-				d.AwaitProgress("delivery", poll, func(st launch.Status) bool {
-					return isClosed(sent) && st.Backlog == 0 || st.Shards[0].Drain.Delivered >= load.gap
-				})
-				d.Kill()
-				d.Start()
-			}
-			<-sent
-			if failed != nil {
-				t.Fatal(failed)
-			}
-			if s.async {
-				to.awaitEvents(t, load.events)
-			}
-			d.AwaitProgress("end of the backlog", poll, launch.Status.Settled)
-			var arrived ledger.Arrived
-			for _, n := range to.events() {
-				arrived.Deliver(strconv.Itoa(n), ledger.Delivery{})
-			}
-			export, err := d.Command("deadletter", "export").Output()
-			err = errors.Join(err, arrived.ReadDeadLetters(export, nil))
-			got := ledger.Balance(acked(load.events), &arrived)
-			t.Log(got)
-			if err = errors.Join(err, got.Err()); err != nil {
-				t.Errorf("%v\n%.20000s", err, d.Log)
-			}
+			s.sendThrough(t, d, at, to, load)
 			if *long && !s.needsWeir {
 				s.compareWithDirect(t, to, load.events)
 			}
 		})
+	}
+}
+
+// sendThrough sends to d at the URL or directory at, while d is killed and its server is down. It
+// checks that every event arrives.
+func (s *sender) sendThrough(t *testing.T, d *launchtest.Weir, at string, to *server, load size) {
+	const poll = 10 * time.Millisecond
+	to.Stop()
+	back := time.After(load.outage)
+	var failed error
+	sent := make(chan struct{})
+	go func() {
+		defer close(sent)
+		failed = s.send(t, at, load.events)
+	}()
+	for kill := range int64(load.kills / 2) {
+		// Count from the first start: a quick sender may have sent everything before an earlier kill.
+		d.AwaitProgress("request", poll, func(st launch.Status) bool {
+			return !s.async && isClosed(sent) ||
+				st.Shards[0].Found+st.Shards[0].Appended >= (kill+1)*load.gap
+		})
+		d.Kill()
+		d.Start()
+	}
+	<-back
+	to.Restart()
+	for range load.kills - load.kills/2 {
+		d.AwaitProgress("delivery", poll, func(st launch.Status) bool {
+			return isClosed(sent) && st.Backlog == 0 || st.Shards[0].Drain.Delivered >= load.gap
+		})
+		d.Kill()
+		d.Start()
+	}
+	<-sent
+	if failed != nil {
+		t.Fatal(failed)
+	}
+	if s.async {
+		to.awaitEvents(t, load.events)
+	}
+	d.AwaitProgress("end of the backlog", poll, launch.Status.Settled)
+	var arrived ledger.Arrived
+	for _, n := range to.events() {
+		arrived.Deliver(strconv.Itoa(n), ledger.Delivery{})
+	}
+	export, err := d.Command("deadletter", "export").Output()
+	err = errors.Join(err, arrived.ReadDeadLetters(export, nil))
+	got := ledger.Balance(acked(load.events), &arrived)
+	t.Log(got)
+	if err = errors.Join(err, got.Err()); err != nil {
+		t.Errorf("%v\n%.20000s", err, d.Log)
 	}
 }
 

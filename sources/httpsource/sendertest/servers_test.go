@@ -1,20 +1,21 @@
 package sendertest
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"io"
-	"net/http"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/internal/testaddr"
 	"github.com/weir-agent/weir/sinks/httpsink/receivertest"
 	"github.com/weir-agent/weir/sinks/sinktest"
@@ -88,9 +89,27 @@ func grpcCollector(t testing.TB) *server {
 
 // victoriaLogs runs VictoriaLogs, which accepts many protocols.
 func victoriaLogs(t testing.TB) *server {
-	s := &server{Receiver: receivertest.VictoriaLogs(t)}
+	return logsIn(t, receivertest.VictoriaLogs(t), sinktest.Program(t, "curl", "apt-get install curl"))
+}
+
+// victoriaLogsOn runs VictoriaLogs in a network namespace.
+func victoriaLogsOn(t testing.TB, host launchtest.Host, port string) *server {
+	program, dir := host.Program(sinktest.Program(t, "victoria-logs", "make sources")), t.TempDir()
+	r := &receivertest.Receiver{Address: host.Address + ":" + port}
+	r.Log, r.Ready = filepath.Join(dir, "log"), func() bool { return host.Run("curl -f "+r.Address+"/health") == nil }
+	r.Command = func() *exec.Cmd {
+		return exec.Command(program, "-storageDataPath="+filepath.Join(dir, "data"), "-httpListenAddr="+r.Address)
+	}
+	r.StopSignal = syscall.SIGTERM
+	r.Start(t)
+	return logsIn(t, r, host.Program("curl"))
+}
+
+// logsIn returns the server for r, a VictoriaLogs that the program curl can reach.
+func logsIn(t testing.TB, r *receivertest.Receiver, curl string) *server {
+	s := &server{Receiver: r}
 	s.documents = func() []map[string]string {
-		all := query[map[string]string](t, s.Address, "/select/logsql/query?query=*")
+		all := query[map[string]string](t, curl, s.Address, "/select/logsql/query?query=*")
 		for _, document := range all {
 			delete(document, "_time")
 		}
@@ -120,7 +139,7 @@ func victoriaMetrics(t testing.TB) *server {
 	}
 	r.Start(t)
 	return &server{Receiver: r, events: func() (all []int) {
-		for _, series := range query[struct{ Values []int }](t, r.Address, "/api/v1/export?match[]=orders_n") {
+		for _, series := range query[struct{ Values []int }](t, "curl", r.Address, "/api/v1/export?match[]=orders_n") {
 			all = append(all, series.Values...)
 		}
 		return all
@@ -128,18 +147,16 @@ func victoriaMetrics(t testing.TB) *server {
 }
 
 // query makes a Victoria server flush its buffers, and returns the JSON values at path.
-func query[T any](t testing.TB, address, path string) (all []T) {
-	get := func(path string) io.ReadCloser {
-		resp, err := http.Get("http://" + address + path)
+func query[T any](t testing.TB, curl, address, path string) (all []T) {
+	get := func(path string) []byte {
+		body, err := exec.Command(curl, "--fail", "--globoff", "http://"+address+path).Output()
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("%s: %v", path, err)
 		}
-		return resp.Body
+		return body
 	}
-	get("/internal/force_flush").Close()
-	body := get(path)
-	defer body.Close()
-	for dec := json.NewDecoder(body); dec.More(); {
+	get("/internal/force_flush")
+	for dec := json.NewDecoder(bytes.NewReader(get(path))); dec.More(); {
 		var value T
 		if err := dec.Decode(&value); err != nil {
 			t.Fatal(err)
