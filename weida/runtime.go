@@ -154,7 +154,7 @@ func (l *Listener) BindPacketConn(socket net.PacketConn, tlsConf ServerTLS) (*Bi
 	o := &l.host.Options
 	config := quictransport.ListenConfig{
 		Config: o.QUIC(), MaxConnections: o.MaxConnections,
-		MaxConnectionsPerPeer: o.MaxConnectionsPerPeer,
+		MaxConnectionsPerPeer: o.MaxConnectionsPerPeer, LinkMemory: o.LinkMemory,
 	}
 	id, err := tlsConf.Identity.Current()
 	if err == nil {

@@ -21,7 +21,10 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-var greedyPeers = flag.Int("peers", 50, "number of peers in TestGreedyPeers")
+var (
+	greedyPeers = flag.Int("peers", 50, "number of peers in TestGreedyPeers")
+	greedyWay   = flag.Int("way", 0, "the way, 1 to 5, that all peers in TestGreedyPeers take; 0 mixes them")
+)
 
 // peakMiB returns the most resident memory that a process has had.
 func peakMiB(t *testing.T, pid int) int {
@@ -62,6 +65,9 @@ func TestGreedyPeers(t *testing.T) {
 	}
 	header := append([]byte{0x57, 0x01, 0x7f, 0xff}, make([]byte, 16000)...) // of 16,383 bytes
 	ways := [][]byte{header, header[:5], data, append(data, make([]byte, 256<<10)...), nil}
+	if *greedyWay > 0 {
+		ways = ways[*greedyWay-1 : *greedyWay]
+	}
 	var links []transport.Link
 	var work sync.WaitGroup
 	defer func() {

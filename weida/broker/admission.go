@@ -52,11 +52,18 @@ func (s *queueServer) handleRequest(ctx, replyCtx context.Context, in *weida.Inc
 		s.refuse(in, errBusy)
 		return
 	}
+	// Waiting for s.mu here holds back further requests. Goroutines that queued for it would keep their
+	// links in memory after the budget had closed them.
+	m, reserved, err := s.reserveRequest(in.Body())
 	s.work.Go(func() {
 		defer func() { <-s.admitting }()
 		defer in.Body().Release(requestBytes)
 		defer func() { _ = in.Close() }() // it always returns nil
-		m, reserved, err := s.readRequest(ctx, in.Body())
+		if err == nil {
+			if reserved, err = s.read(ctx, in.Body(), m, reserved); err != nil && !isPeerError(err) {
+				s.countRefusal()
+			}
+		}
 		if err == nil {
 			a := newAdmission(m, in.Body().Reporter())
 			s.admit(a, m, in.Body(), reserved)
@@ -76,18 +83,12 @@ func (s *queueServer) handleRequest(ctx, replyCtx context.Context, in *weida.Inc
 	})
 }
 
-// readRequest reads the message of a request. If the queue is full, it fails without reading the
-// body.
-func (s *queueServer) readRequest(
-	ctx context.Context, t *weida.IncomingTransfer,
-) (m *Message, reserved int, err error) {
+// reserveRequest returns the message of a request without its body, and the bytes reserved for it.
+func (s *queueServer) reserveRequest(t *weida.IncomingTransfer) (m *Message, reserved int, err error) {
 	if m, err = s.parseHeader(t); err == nil {
 		reserved, err = s.reserve(t, m.charge(), m.charge()+min(contentLen(t), firstReadBytes))
 	}
-	if err == nil {
-		reserved, err = s.read(ctx, t, m, reserved)
-	}
-	if err != nil && !isPeerError(err) {
+	if err != nil {
 		s.countRefusal()
 	}
 	return m, reserved, err

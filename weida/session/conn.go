@@ -383,7 +383,7 @@ func (c *Conn) acceptUni() {
 			c.handleError(c.handleUni(a.stream, a.at))
 			c.resolveSlot(a.at, nil)
 		},
-		spawn: c.handlers.Go,
+		spawn: c.handlers.Go, crowded: &c.Host.crowded,
 	}
 	s.run()
 }
@@ -421,7 +421,7 @@ func (c *Conn) acceptBi() {
 				c.handleError(c.handleBi(x.w, x.r))
 			}
 		},
-		spawn: c.Host.Tasks.Go,
+		spawn: c.Host.Tasks.Go, crowded: &c.Host.crowded,
 	}
 	s.run()
 }

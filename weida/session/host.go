@@ -18,6 +18,7 @@ type Host struct {
 	Tasks      sync.WaitGroup
 	Duplicates atomic.Uint64  // transfers discarded as duplicates
 	budget     *budget.Budget // nil without Options.LinkMemory
+	crowded    atomic.Bool    // there are more than crowd links
 
 	mu     sync.Mutex
 	closed bool
@@ -38,6 +39,7 @@ func (h *Host) addConn(c *Conn) error {
 		return message.ErrClosed
 	}
 	h.conns[c] = struct{}{}
+	h.crowded.Store(len(h.conns) > crowd)
 	h.Tasks.Add(1)
 	return nil
 }
@@ -46,6 +48,7 @@ func (h *Host) removeConn(c *Conn) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	delete(h.conns, c)
+	h.crowded.Store(len(h.conns) > crowd)
 }
 
 // Spawn starts a goroutine tracked by h.Tasks, unless the host is closed.

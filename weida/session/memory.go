@@ -12,9 +12,9 @@ import (
 
 // What a link pays to Options.LinkMemory, in bytes, besides its headers.
 const (
-	streamCost = 8 << 10 // a goroutine, and the stream's state in each layer
-	filterCost = 2 << 10 // a subscription with the longest path and filter
-	slotCost   = 32      // a stream's place in Conn.arrivals
+	streamCost = 12 << 10 // a goroutine with a stack of 8 KiB, and the stream's state in each layer
+	filterCost = 2 << 10  // a subscription with the longest path and filter
+	slotCost   = 32       // a stream's place in Conn.arrivals
 )
 
 // openAccount makes the link pay for its memory, if the host has a budget.

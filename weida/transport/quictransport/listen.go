@@ -21,8 +21,9 @@ const (
 	// retryThreshold is the number of concurrent handshakes at which new peers must validate their
 	// address with a Retry. That costs the peer a round trip and needs no state on this side.
 	retryThreshold = 32
-	// Beyond crowd metered links, a new one gets at most crowdedStreams streams of each kind.
-	crowd, crowdedStreams = 32, 256
+	// The nth metered link gets an nth of the shared streams of each kind, where n stops at sharingLinks.
+	// There is one shared stream per bytesPerStream of LinkMemory.
+	minSharedStreams, bytesPerStream, sharingLinks = 4096, 24 << 10, 128
 )
 
 var errTooManyHandshakes = errors.New("too many handshakes in progress")
@@ -41,6 +42,8 @@ type ListenConfig struct {
 	// the previous process learn that their links are gone as soon as they send more than a
 	// keep-alive. If it is nil, a random key is used and those peers time out instead.
 	ResetKey *[32]byte
+	// LinkMemory is the budget of all metered links, in bytes. Above 96 MiB, it raises their stream limits.
+	LinkMemory int
 }
 
 // Listener accepts links on one socket.
@@ -95,9 +98,9 @@ func (l *Listener) limitStreams(*quic.ClientInfo) (*quic.Config, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	c := l.config.Config
-	if l.links+int(l.handshakes.Load()) >= crowd {
-		c.MaxBidiStreams, c.MaxUniStreams = min(c.MaxBidiStreams, crowdedStreams), min(c.MaxUniStreams, crowdedStreams)
-	}
+	nth := min(l.links+int(l.handshakes.Load())+1, sharingLinks)
+	share := max(minSharedStreams, l.config.LinkMemory/bytesPerStream) / nth
+	c.MaxBidiStreams, c.MaxUniStreams = min(c.MaxBidiStreams, share), min(c.MaxUniStreams, share)
 	return c.quicConfig(false), nil
 }
 

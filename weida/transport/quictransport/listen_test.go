@@ -54,7 +54,7 @@ func TestMaxConnections(t *testing.T) {
 }
 
 func TestLinksInACrowdGetFewerStreams(t *testing.T) {
-	metered := ListenConfig{Config: Config{Metered: true}}
+	metered := ListenConfig{Config: Config{Metered: true}, LinkMemory: 192 << 20}
 	simulated(t, simnet.Conditions{}, metered, Config{}, func(t *testing.T, _ *simnet.Network, r *rig) {
 		streams := func() (n int) {
 			l, _ := r.pair(t)
@@ -66,11 +66,13 @@ func TestLinksInACrowdGetFewerStreams(t *testing.T) {
 				}
 			}
 		}
-		for range crowd - 1 {
-			r.pair(t)
-		}
-		if last, next := streams(), streams(); last != DefaultMaxBidiStreams || next != crowdedStreams {
-			t.Errorf("got %d and %d streams, want %d and %d", last, next, DefaultMaxBidiStreams, crowdedStreams)
+		want := map[int]int{8: DefaultMaxBidiStreams, 16: 512, 130: 64}
+		for link := 1; link <= 130; link++ {
+			if want[link] == 0 {
+				r.pair(t)
+			} else if got := streams(); got != want[link] {
+				t.Errorf("link %d got %d streams, want %d", link, got, want[link])
+			}
 		}
 	})
 }

@@ -9,7 +9,7 @@ import (
 
 // What quic-go holds, in bytes.
 const (
-	streamCost = 2 << 10 // an open stream
+	streamCost = 3 << 10 // an open stream
 	frameCost  = 128     // a frame's place in its stream
 	// A frame of pooledFrameBytes or more keeps a buffer for a whole packet.
 	pooledFrameBytes = 128

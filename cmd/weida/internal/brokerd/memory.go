@@ -7,7 +7,7 @@ import (
 
 // Generous estimates of the memory that link_memory does not cover, in bytes.
 const (
-	connectionBytes = 64 << 10
+	connectionBytes = 80 << 10
 	queueBytes      = 48 << 20 // the ids, the log's buffers and the messages about to be delivered
 	// memoryFactor is what a message of a queue in memory takes, relative to what max_bytes counts.
 	memoryFactor = 4
