@@ -52,8 +52,8 @@ test: build ## run the tests that need no server, and those of the clients whose
 	@$(MAKE) --no-print-directory -o build clients
 
 test-all:
-	$(BEHIND) $(TEST) -p 3 -parallel 4 $(call except,./cmd/weida $(SERVER_SINKS) $(RECEIVERS) $(SENDERS))
-	$(BEHIND) $(TEST) -short $(SERVER_SINKS) $(RECEIVERS) $(SENDERS)
+	$(BEHIND) $(TEST) -p 3 -parallel 4 $(call except,./cmd/weida ./wab $(SERVER_SINKS) $(RECEIVERS) $(SENDERS))
+	$(BEHIND) $(TEST) -short ./wab $(SERVER_SINKS) $(RECEIVERS) $(SENDERS)
 
 test-race: ## run the quick tests of the concurrent packages under the race detector
 	$(TEST) -race -short $(filter-out $(shell $(GO) list $(ONE_THREAD)),$(shell $(GO) list $(RACY)))

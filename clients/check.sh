@@ -15,22 +15,31 @@ trap 'rm -rf "$tmp"' EXIT
 (cd "$root" && go build -o "$tmp/conformance" ./conformance/cmd/conformance)
 export WEIR_CONFORMANCE="$tmp/conformance"
 
+check() { # LANGUAGE: prints its output in one piece
+	local began=$SECONDS result=passed
+	"$1/check.sh" >"$tmp/$1.log" 2>&1 </dev/null || result=FAILED
+	printf '== %s\n%s\n== %s %s in %d s\n' "$1" "$(cat "$tmp/$1.log")" "$1" $result $((SECONDS - began))
+	[ $result = passed ]
+}
+export -f check
+export tmp
+
 skipped=()
-for check in */check.sh; do
-	lang=${check%/check.sh}
+languages=()
+for script in */check.sh; do
+	lang=${script%/check.sh}
 	missing=()
-	for tool in $(sed -n 's/^# needs: //p' "$check"); do
+	for tool in $(sed -n 's/^# needs: //p' "$script"); do
 		command -v "$tool" >/dev/null || missing+=("$tool")
 	done
 	if [ ${#missing[@]} -gt 0 ]; then
 		skipped+=("$lang (missing ${missing[*]})")
-		continue
+	else
+		languages+=("$lang")
 	fi
-	echo "== $lang"
-	began=$SECONDS
-	"$check"
-	echo "== $lang passed in $((SECONDS - began)) s"
 done
+# The suites wait for much of their time.
+printf '%s\n' "${languages[@]}" | xargs -n 1 -P 4 bash -c 'check "$0"'
 ./tls.sh sh -c '"$WEIR_CONFORMANCE" daemon -socket "$WEIR_SOCKET"'
 for what in ${skipped[@]+"${skipped[@]}"}; do
 	echo "skipped: $what" >&2

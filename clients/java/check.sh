@@ -4,6 +4,9 @@
 set -euo pipefail
 cd "$(dirname "$0")"
 export WEIR_BIN="${WEIR_BIN:-$PWD/../../bin/weir}"
+# These programs end before the optimizing compiler pays off.
+quick=-XX:TieredStopAtLevel=1
+export MAVEN_OPTS="${MAVEN_OPTS:-} $quick -XX:+UseSerialGC"
 
 mvn -q -B test-compile org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath \
 	-Dmdep.outputFile=target/classpath
@@ -14,8 +17,8 @@ else
 fi
 echo "conformance vectors, Java:"
 "${conformance[@]}" run -strict -- java -cp target/classes:target/test-classes io.github.weiragent.CodecLines
-mvn -B -ntp package | sed -n '/^\[INFO\] Tests run\|^\[ERROR\]\|^\[WARNING\]\|^ledger\|^one at\|^\[INFO\] BUILD/p'
-driver=(java -XX:TieredStopAtLevel=1 -cp "target/classes:target/test-classes:$(cat target/classpath)" io.github.weiragent.Driver)
+mvn -B -ntp -DargLine=$quick package | sed -n '/^\[INFO\] Tests run\|^\[ERROR\]\|^\[WARNING\]\|^ledger\|^one at\|^\[INFO\] BUILD/p'
+driver=(java "$quick" -cp "target/classes:target/test-classes:$(cat target/classpath)" io.github.weiragent.Driver)
 "${conformance[@]}" client -- "${driver[@]}" logback
 "${conformance[@]}" client -run '^log/(exit|fatal|reconfigure|no-daemon)$' -- "${driver[@]}" log4j
 ../foreign.sh java -cp target/classes:target/test-classes io.github.weiragent.Health
