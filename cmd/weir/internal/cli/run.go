@@ -88,6 +88,7 @@ func newRun(s streams) *cobra.Command {
 
 // run serves until SIGTERM or SIGINT. SIGHUP reloads the configuration.
 func run(ctx context.Context, s streams, cfg config.Config, load func() (config.Config, error)) error {
+	service.RelaxTimers()
 	level := new(slog.LevelVar)
 	logger := service.NewLogger(s.err, cfg.Log.Format, level)
 	ctx, stop := command.UntilSignal(ctx)

@@ -1,0 +1,6 @@
+//go:build !linux
+
+package service
+
+// RelaxTimers does nothing on this system.
+func RelaxTimers() {}
