@@ -259,6 +259,7 @@ var edges = map[string][]string{
 	"conformance/cmd/conformance": {"conformance", "ingest/frame", "wab/record"},
 	"clients/go":                  {"ingest/frame", "internal/tlsdial", "internal/unixsocket", "wab/record"},
 	"clients/go/internal/lines":   {"clients/go", "ingest/frame", "wab/record"},
+	"clients/go/internal/speed":   {"clients/go"},
 	"clients/go/internal/outbox":  {"clients/go", "github.com/jackc/pgx/v5"},
 	"docs/receivers/go":           {},
 
