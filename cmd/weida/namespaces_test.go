@@ -28,6 +28,7 @@ func TestBadLinksInNamespaces(t *testing.T) {
 		both          []string // commands for both hosts
 		// midway are commands for weir's host, once half the records have arrived, and after ends a stall.
 		midway, after []string
+		web           bool // the broker listens on TCP too
 	}{
 		"MTU 1280": {records: 200, size: 5000, both: []string{"ip link set eth0 mtu 1280"}},
 		"10 % loss": {
@@ -35,6 +36,9 @@ func TestBadLinksInNamespaces(t *testing.T) {
 		},
 		"32 kB/s": {
 			records: 2, size: 500_000, both: []string{"tc qdisc add dev eth0 root tbf rate 32kbps burst 4k latency 1s"},
+		},
+		"no UDP": {
+			records: 200, size: 5000, both: []string{fmt.Sprintf(filter, "meta l4proto udp drop")}, web: true,
 		},
 		"a stall": {records: 200, size: 5000, midway: []string{fmt.Sprintf(filter, "drop")}, after: []string{heal}},
 		"a new address": {
@@ -56,8 +60,15 @@ func TestBadLinksInNamespaces(t *testing.T) {
 			succeed(t, os.WriteFile(file, fmt.Appendf(nil, "[broker]\ndata_dir = %q\nlisten = [\"%s:7443\"]\n[admin]\n"+
 				"listen = \"\"\n%smax_attempts = 1\ndead_letter = \"/dead\"\n[[queue]]\npath = \"/dead\"\n",
 				dir, far.Address, openQueue), 0o600))
-			b := startCommand(t, nil, nil, exec.Command(far.Program(binary(t)), "broker", "run", "--config", file))
+			args := []string{"broker", "run", "--config", file}
+			if c.web {
+				args = append(args, "--web-listen", far.Address+":7443")
+			}
+			b := startCommand(t, nil, nil, exec.Command(far.Program(binary(t)), args...))
 			url := "weida://" + b.AwaitLine(b.Out, "weida://")
+			if c.web {
+				url += ",web://" + b.AwaitLine(b.Out, "web://")
+			}
 			consumer := startCommand(t, nil, nil, exec.Command(near.Program(binary(t)), "sub", "--queue", url))
 			w := launchtest.NewWeir(t, t.TempDir())
 			w.Program, w.Args = near.Program(w.Program), []string{"--sink", "weida", "--sink-url", url}
