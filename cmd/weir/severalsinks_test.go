@@ -322,6 +322,17 @@ func TestSinksGetTheirSources(t *testing.T) {
 	t.Setenv("WEIR_WAB_SEGMENT_BYTES", "64KiB")
 	pushed := new(feeder)
 	posted := new(ledger.Sent)
+	post := func(line string) {
+		resp, err := client.Post("http://localhost/", "text/plain", strings.NewReader(line))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if resp.Body.Close(); resp.StatusCode != http.StatusOK {
+			t.Fatalf("status %d", resp.StatusCode)
+		}
+		posted.Send(line)
+		posted.Ack(line, "")
+	}
 	for round := range 8 {
 		for i, e := range []*endpoint{all, web, programs} {
 			e.up.Store((round+i)%3 != 0)
@@ -331,16 +342,7 @@ func TestSinksGetTheirSources(t *testing.T) {
 		var wg sync.WaitGroup
 		wg.Go(func() { pushed.produce(ctx, filepath.Join(dir, "weir.sock")) })
 		for i := range 50 {
-			line := fmt.Sprintf("request %d of round %d", i, round)
-			resp, err := client.Post("http://localhost/", "text/plain", strings.NewReader(line))
-			if err != nil {
-				t.Fatal(err)
-			}
-			if resp.Body.Close(); resp.StatusCode != http.StatusOK {
-				t.Fatalf("status %d", resp.StatusCode)
-			}
-			posted.Send(line)
-			posted.Ack(line, "")
+			post(fmt.Sprintf("request %d of round %d", i, round))
 		}
 		p.Kill()
 		client.CloseIdleConnections()
@@ -351,10 +353,15 @@ func TestSinksGetTheirSources(t *testing.T) {
 		e.up.Store(true)
 	}
 	p := startWeir(t, dir, "--config", file)
+	// One more from each source, since a sink may have kept up until the last kill.
+	post("the last request")
+	last := pushed.payload()
+	pushText(t, dir, last)
+	pushed.Ack(last, "")
 	awaitEmpty(t, dir)
 	for name, s := range sinkStates(t, dir) {
 		sh := &s.Shards[0]
-		if d := &sh.Drain; sh.FoundRecords != d.Delivered+d.DeadLettered+d.Expired+d.Skipped ||
+		if d := &sh.Drain; sh.FoundRecords+2 != d.Delivered+d.DeadLettered+d.Expired+d.Skipped ||
 			(d.Skipped > 0) != (name != "all") {
 			t.Errorf("%s found %d records, delivered %d and skipped %d", name, sh.FoundRecords, d.Delivered, d.Skipped)
 		}
