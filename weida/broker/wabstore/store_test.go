@@ -457,7 +457,9 @@ func TestLogIsNeverStuckAtItsCap(t *testing.T) {
 			w.settle()
 			w.run()
 			again := 0
-			for range 5 { // retry like a refused producer
+			// Retry like a refused producer. If compaction outran the removal of segments, it pauses for
+			// eight changes, and the settlements and the requeues may each have caused that.
+			for tries := 0; tries < 5 || again < first/2 && tries < 5+2*8; tries++ {
 				<-time.After(time.Second) // the log removes segments in the background
 				synctest.Wait()
 				again += fill()
