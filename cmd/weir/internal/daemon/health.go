@@ -162,6 +162,8 @@ func checkHealth(st *admin.Status, frameBytes int64) {
 	}
 	if n := st.DeadLetters.Final; n > 0 {
 		warn("%d records were rejected by the endpoint and are kept as dead letters. Run: weir deadletter list", n)
+	} else if n := st.DeadLetters.Parked; n > 0 && len(st.Warnings) == 0 { // an outage has its own warning
+		warn("%d records were rejected by the endpoint, and weir retries them. Run: weir deadletter list", n)
 	}
 	for _, r := range st.RemovedSinks {
 		if r.Final > 0 {

@@ -193,3 +193,12 @@ func TestQuarantineWarningEndsWhenReportsAreDeleted(t *testing.T) {
 		}
 	}
 }
+
+func TestParkedRecordsAreAWarningUnlessAnotherExplainsThem(t *testing.T) {
+	for paused, want := range map[bool]string{false: "weir retries them", true: "paused"} {
+		st := admin.Status{Paused: paused, MaxBytes: 1 << 30, DeadLetters: admin.DeadLetters{Records: 2, Parked: 2}}
+		if checkHealth(&st, 1); len(st.Warnings) != 1 || !strings.Contains(st.Warnings[0], want) {
+			t.Errorf("got %q, want one warning with %q", st.Warnings, want)
+		}
+	}
+}
