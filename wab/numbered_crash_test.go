@@ -231,8 +231,9 @@ func TestRandomWriters(t *testing.T) {
 	if points, err := strconv.Atoi(os.Getenv("CRASH_POINTS")); err == nil {
 		histories = max(histories, points/200)
 	}
-	restarts, cuts := 0, 0
-	for seed := range uint64(histories) {
+	// Scheduling decides where a crash lands, so further histories make up for too few torn tails.
+	restarts, cuts, seed := 0, 0, uint64(0)
+	for ; seed < uint64(histories) || cuts < histories/2 && seed < 10*uint64(histories); seed++ {
 		synctest.Test(t, func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			disk, s, opts, plain := vfstest.NewDisk(), newScribes(), crashOptions(), NewLedger()
@@ -287,7 +288,7 @@ func TestRandomWriters(t *testing.T) {
 			cuts += reports(t, disk)
 		})
 	}
-	if t.Logf("%d histories, %d restarts, %d torn tails", histories, restarts, cuts); cuts < histories/2 {
+	if t.Logf("%d histories, %d restarts, %d torn tails", seed, restarts, cuts); cuts < histories/2 {
 		t.Error("insufficient coverage")
 	}
 }
