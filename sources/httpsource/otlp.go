@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/otlp"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/storedhttp"
 	"github.com/weir-agent/weir/sources"
 )
 
@@ -56,8 +57,9 @@ func NewOTLP(o OTLPOptions, to sources.Log) (*Source, error) {
 
 // export reads, checks and stores an OTLP request, then writes the success response.
 //
-// A gRPC call with one message is an HTTP/2 request whose body has a five-byte prefix. Serving it here
-// puts both protocols on one port, under one memory budget and one set of access rules.
+// A gRPC call with one message is an HTTP/2 request whose body has a five-byte prefix. grpc-go's server
+// is not used: it decompresses a whole message before the call can charge it to the budget, so small
+// concurrent calls could each take MaxBodyBytes.
 func (s *Source) export(w http.ResponseWriter, r *http.Request) error {
 	signal, ok := otlp.SignalOf(r.URL.Path)
 	switch {
@@ -113,6 +115,9 @@ func unframe(body []byte, h http.Header) ([]byte, error) {
 	if len(body) < grpcPrefixBytes || body[0] > 1 ||
 		int64(binary.BigEndian.Uint32(body[1:])) != int64(len(body)-grpcPrefixBytes) {
 		return nil, refuse(http.StatusBadRequest, "the call does not have exactly one message")
+	}
+	if body[0] == 1 && storedhttp.IsPlain(h.Get("Grpc-Encoding")) {
+		return nil, refuse(http.StatusBadRequest, "the message is compressed, but grpc-encoding does not say how")
 	}
 	h.Set("Content-Type", typeProtobuf)
 	if h.Del("Content-Encoding"); body[0] == 1 {

@@ -56,6 +56,44 @@ func TestOTLPOverHTTP(t *testing.T) {
 	}
 }
 
+// callCompressed makes a gRPC call whose valid, plain message claims to be compressed.
+func callCompressed(t *testing.T, to *rig, encoding string) http.Header {
+	t.Helper()
+	transport := &http.Transport{Protocols: new(http.Protocols)}
+	transport.Protocols.SetUnencryptedHTTP2(true)
+	defer transport.CloseIdleConnections()
+	r, _ := http.NewRequestWithContext(t.Context(), http.MethodPost,
+		"http://"+to.src.Addr().String()+otlp.Signals()[0].Method, strings.NewReader("\x01\x00\x00\x00\x02\n\x00"))
+	r.Header = http.Header{"Content-Type": {typeGRPC}, "Grpc-Encoding": {encoding}, "Authorization": {"Bearer secret"}}
+	response, err := transport.RoundTrip(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	return response.Header
+}
+
+// Each message is small on the wire and within max_body_bytes, so only the budget bounds what many of
+// them take together.
+func TestGRPCDecompressionIsChargedToTheBudget(t *testing.T) {
+	e := startOTLP(t, Options{MaxBodyBytes: 1 << 20})
+	conn, err := grpc.NewClient("passthrough:///"+e.src.Addr().String(),
+		grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	e.src.memory.take(e.src.set.MemoryBytes - 500_000) // as if by other calls
+	for size, want := range map[int]codes.Code{1000: codes.OK, 900_000: codes.Unavailable} {
+		sent := &logs.ExportLogsServiceRequest{ResourceLogs: []*logdata.ResourceLogs{{SchemaUrl: strings.Repeat("x", size)}}}
+		err := conn.Invoke(t.Context(), otlp.Signals()[0].Method, sent, new(logs.ExportLogsServiceResponse),
+			grpc.UseCompressor(gzip.Name))
+		if status.Code(err) != want {
+			t.Errorf("%d bytes: got %v, want %v", size, err, want)
+		}
+	}
+}
+
 func TestOTLPOverGRPC(t *testing.T) {
 	t.Setenv("TOKEN", "secret")
 	e := startOTLP(t, Options{TokenEnv: "TOKEN", MaxBodyBytes: 1 << 20})
@@ -93,6 +131,12 @@ func TestOTLPOverGRPC(t *testing.T) {
 			t.Errorf("stored %s %v: %v", r.Target, r.Header, err)
 		}
 		want(codes.ResourceExhausted, "source.otlp.max_body_bytes")(call(e, 0, "secret", 1<<20, options...))
+	}
+	for name, code := range map[string]string{"snappy": "12", "": "3"} { // UNIMPLEMENTED, INVALID_ARGUMENT
+		h := callCompressed(t, e, name)
+		if h.Get("Grpc-Status") != code || h.Get("Grpc-Accept-Encoding") != "gzip,deflate,zstd" || len(e.log.take()) > 0 {
+			t.Errorf("a message that is compressed with %q got %v", name, h)
+		}
 	}
 	want(codes.Unauthenticated, "source.otlp.token_file")(call(e, 0, "wrong", 1))
 	want(codes.Unimplemented, "sink.paths")(call(e, 1, "secret", 1))

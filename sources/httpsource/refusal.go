@@ -145,6 +145,7 @@ func rpcStatus(status int, message string) []byte {
 func grpcError(status int, message string) reply {
 	return func(w http.ResponseWriter) {
 		w.Header().Set("Grpc-Status", strconv.Itoa(grpcCode(status)))
+		w.Header().Set("Grpc-Accept-Encoding", "gzip,deflate,zstd")
 		w.Header().Set("Grpc-Message", url.PathEscape(message))
 		w.Header().Set("Grpc-Status-Details-Bin", base64.RawStdEncoding.EncodeToString(rpcStatus(status, message)))
 		text(http.StatusOK, typeGRPC, "")(w)
