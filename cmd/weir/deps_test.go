@@ -383,7 +383,7 @@ var edges = map[string][]string{
 		"internal/ledger", "golang.org/x/sys/unix", "golang.org/x/time/rate",
 	},
 	"cmd/weir-bench/internal/outage": {
-		"internal/chart",
+		"internal/chart", "cmd/weir-bench/internal/forward",
 		"internal/launch", "cmd/weir-bench/internal/proc", "sinks", "sinks/weidasink", "wab/record", "weida",
 	},
 	"cmd/weir-bench/internal/simulate": {},

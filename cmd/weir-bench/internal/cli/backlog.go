@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/forward"
+	"github.com/weir-agent/weir/cmd/weir-bench/internal/outage"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
 	"github.com/weir-agent/weir/internal/launch"
 )
@@ -38,13 +39,16 @@ func newBacklog(out io.Writer) *cobra.Command {
 	cmd.Flags().Int64Var(&b.network, "network", 250_000,
 		"messages of each step that the broker receives; those before them are written to its directory")
 	cmd.Flags().IntVar(&b.payload, "payload", 100, "payload size of a message, in bytes")
+	cluster := cmd.Flags().Bool("cluster", false, "use three nodes, for which --weida must be built with -tags cluster")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		dir, remove, err := c.workDir()
 		if err != nil {
 			return err
 		}
 		defer remove()
-		b.dir = dir
+		if b.dir = dir; *cluster {
+			return b.inCluster(cmd.Context(), out, sizes)
+		}
 		if err := b.start(cmd.Context()); err != nil {
 			return err
 		}
@@ -71,6 +75,18 @@ type backlogRun struct {
 	url        string
 	network    int64
 	sent, held int64
+}
+
+// inCluster measures three nodes instead. All messages go over the network.
+func (b *backlogRun) inCluster(ctx context.Context, out io.Writer, sizes []int64) error {
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "messages\tpeak RSS while filling\tchange of owner\trestart after SIGKILL\tpeak RSS afterwards")
+	o := outage.BacklogOptions{Program: b.weida, Dir: b.dir, Sizes: sizes, Payload: b.payload, Sample: backlogSample}
+	err := outage.Backlog(ctx, o, func(c outage.BacklogCost) {
+		fmt.Fprintf(w, "%d\t%d MiB\t%.2f s\t%.2f s\t%d MiB\n", c.Messages, c.Filling>>20, c.Takeover.Seconds(),
+			c.Restart.Seconds(), c.After>>20)
+	})
+	return errors.Join(err, w.Flush())
 }
 
 func (b *backlogRun) start(ctx context.Context) error {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"sync"
@@ -59,20 +58,9 @@ func Failover(ctx context.Context, program string, signal syscall.Signal, stops 
 	if err != nil {
 		return err
 	}
-	defer func() {
-		for _, n := range nodes {
-			if n.process != nil {
-				_ = n.process.Kill() // it may already have exited
-			}
-		}
-	}()
-	if err := startAll(ctx, program, nodes); err != nil {
+	defer killAll(nodes)
+	if err := startWithQueue(ctx, program, nodes); err != nil {
 		return err
-	}
-	create := exec.CommandContext(ctx, program, "queue", "create", "/q", "--consume", "*", "--wait", "1m", "--admin",
-		nodes[0].admin)
-	if out, err := create.CombinedOutput(); err != nil {
-		return fmt.Errorf("queue create: %w: %s", err, out)
 	}
 	rt, err := weida.NewRuntime(weida.Options{})
 	if err != nil {

@@ -37,7 +37,7 @@ node = %q
 listen = %q
 seeds = [%s]
 peers = [%s]
-max_store = "2GB"
+max_store = "1000GB"
 [log]
 level = "error"
 `
@@ -96,12 +96,40 @@ func startAll(ctx context.Context, program string, nodes []*node) error {
 	return errors.Join(errs...)
 }
 
+// startWithQueue starts the nodes, and creates the queue /q with the given flags.
+func startWithQueue(ctx context.Context, program string, nodes []*node, flags ...string) error {
+	if err := startAll(ctx, program, nodes); err != nil {
+		return err
+	}
+	args := append([]string{"queue", "create", "/q", "--consume", "*", "--wait", "1m", "--admin", nodes[0].admin}, flags...)
+	if out, err := exec.CommandContext(ctx, program, args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("queue create: %w: %s", err, out)
+	}
+	return nil
+}
+
+func killAll(nodes []*node) {
+	for _, n := range nodes {
+		if n.process != nil {
+			_ = n.process.Kill() // it may already have exited
+		}
+	}
+}
+
+// awaitReady waits until the node has caught up.
+func (n *node) awaitReady(ctx context.Context, program string) error {
+	list := exec.CommandContext(ctx, program, "queue", "list", "--wait", "1m", "--admin", n.admin)
+	if out, err := list.CombinedOutput(); err != nil {
+		return fmt.Errorf("node %s is not up to date: %w: %s", n.name, err, out)
+	}
+	return nil
+}
+
 // waitCaughtUp waits until every node has caught up.
 func waitCaughtUp(ctx context.Context, program string, nodes []*node) error {
 	for _, n := range nodes {
-		list := exec.CommandContext(ctx, program, "queue", "list", "--wait", "1m", "--admin", n.admin)
-		if out, err := list.CombinedOutput(); err != nil {
-			return fmt.Errorf("node %s is not up to date: %w: %s", n.name, err, out)
+		if err := n.awaitReady(ctx, program); err != nil {
+			return err
 		}
 	}
 	time.Sleep(settleTime)
