@@ -96,8 +96,8 @@ func (s *Source) await(ctx context.Context, limit time.Duration, eager bool) {
 	}
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
-	if s.appended && limit > pause {
-		time.Sleep(pause)
+	if s.appended {
+		time.Sleep(min(pause, limit))
 		limit -= pause
 	}
 	s.appended = false
