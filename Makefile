@@ -17,6 +17,7 @@ NO_SINKS := noclickhouse,nokafka,nonats,nomysql,nootlp,nopostgres,nos3
 SERVER_SINKS := $(foreach sink,clickhouse kafka mysql nats pg s3,./sinks/$(sink)sink/...)
 RECEIVERS := ./sinks/httpsink/receivertest
 SENDERS := ./sources/httpsource/sendertest
+BENCHMARKED = $(sort $(dir $(shell grep -rl --include='*_test.go' '^func Benchmark' .)))
 # The race detector is ten times slower, so it runs where goroutines share state.
 RACY := ./wab ./ingest ./drain/... ./sources/... ./sinks/filesink ./sinks/httpsink ./sinks/weidasink ./weida/... \
 	./clients/go ./internal/... ./cmd/internal/... ./cmd/weir/internal/... ./cmd/weida/internal/...
@@ -137,6 +138,7 @@ frameworks: build ## log from real frameworks through a kill and a restart of we
 	clients/frameworks/run.sh $(ARGS)
 
 # With -trimpath, the macOS checks share their compiled packages with the release.
+lint: export GOGC = 400
 lint: DARWIN := GOOS=darwin GOARCH=arm64 CGO_ENABLED=0
 lint: ## check formatting and imports, run vet and staticcheck, and lint new files in the other languages
 	@bad=$$(git ls-files -co --exclude-standard '*.go' | xargs $(GO) run $(GOFUMPT) -l); \
@@ -245,5 +247,5 @@ bench-smoke: build $(BIN)/grpc-bench ## run each benchmark briefly, to check tha
 	$(BIN)/weir-bench backlog --messages 2000 --network 1000
 	$(BIN)/weir-bench chaos --sink http --for 15s
 	$(BIN)/weir-bench chaos --sink weida --for 20s
-	$(TEST) -run '^$$' -bench . -benchtime 1x $(call except,./wab)
+	$(TEST) -run '^$$' -bench . -benchtime 1x $(filter-out ./wab/,$(BENCHMARKED))
 	$(TEST) -run '^$$' -bench . -benchtime 1x -short ./wab

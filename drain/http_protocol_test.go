@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/sinks/httpsink"
 )
 
@@ -23,7 +24,7 @@ func TestFaultsOverHTTP(t *testing.T) {
 		run    func(t *testing.T, proto protocol)
 	}{
 		{"redirect", allProtocols(), testRedirect},
-		{"endpoint fault", allProtocols(), testEndpointAtFault},
+		{"endpoint fault", testtier.Size(onlyPlain(), allProtocols()), testEndpointAtFault},
 		{"408, 425 and resets", allProtocols(), testBrokenExchange},
 		{"idle connection closes", onlyHTTP1(), testIdleConnectionCloses},
 		{"GOAWAY", onlyHTTP2(), testGoAway},
@@ -35,7 +36,7 @@ func TestFaultsOverHTTP(t *testing.T) {
 		{"one bad record", allProtocols(), testOneBadRecord},
 		{"many segments", onlyPlain(), testManySegments},
 		{"server hangs", allProtocols(), testServerHangs},
-		{"long outage", allProtocols(), testLongOutage},
+		{"long outage", testtier.Size(onlyPlain(), allProtocols()), testLongOutage},
 		{"Retry-After", append(onlyPlain(), onlyHTTP2()...), testRetryAfter},
 		{"return from an outage", append(onlyPlain(), onlyHTTP2()...), testReturnFromOutage},
 		{"large backlog", onlyPlain(), testLargeBacklog},

@@ -213,7 +213,7 @@ func TestOutageCausesNoDeadLetters(t *testing.T) {
 					e.mu.Unlock()
 					b.push(0, numbered(0, 600)...)
 					n += 600 + b.trickle("during", time.Minute)
-					advance(time.Hour)
+					advance(testtier.Size(5*time.Minute, time.Hour))
 					e.mu.Lock()
 					down = false
 					e.mu.Unlock()

@@ -546,6 +546,7 @@ func TestSymlinksAreNotFollowed(t *testing.T) {
 				t.Fatal(err)
 			}
 			opts := crashOptions()
+			opts.RetryInterval = time.Millisecond
 			log, err := wab.Open(dir, opts)
 			if err == nil {
 				closeLog(t, log)

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
@@ -172,7 +173,7 @@ func TestBrokenExchangesAreRetried(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			url := serveRaw(t, script)
-			for _, format := range []string{FormatRaw, FormatNDJSON} {
+			for _, format := range testtier.Size([]string{FormatNDJSON}, []string{FormatRaw, FormatNDJSON}) {
 				s := sinktest.Open(t, New, Options{URL: url, Format: format, Timeout: long})
 				out := s.Deliver(t.Context(), sinktest.BatchOf(large))
 				if len(out) != 1 || out[0].Verdict != sinks.Retry || out[0].Reason == "" {

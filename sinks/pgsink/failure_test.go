@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/pgsink/pgtest"
 	"github.com/weir-agent/weir/sinks/sinktest"
@@ -436,6 +437,7 @@ func TestTLS(t *testing.T) {
 
 // A batch over maxStatementBytes is split, unless it is a single record.
 func TestSplit(t *testing.T) {
+	testtier.Full(t)
 	s := sinktest.Open(t, New, Options{URL: "postgres://weir@127.0.0.1:1/weir"})
 	large := strings.Repeat("x", maxStatementBytes/2+1)
 	if got := verdicts(s.Deliver(t.Context(), sinktest.BatchOf(large, large))); got != "split, split" {
