@@ -419,7 +419,7 @@ func TestFullLogIsReported(t *testing.T) {
 	t.Setenv("WEIR_WAB_SEGMENT_BYTES", "128KiB")
 	t.Setenv("WEIR_DRAIN_BACKOFF_MAX", "200ms")
 	dir := filepath.Join(t.TempDir(), "data")
-	_, addr := startWithPage(t, dir, "--sink", "http", "--sink-url", end.URL)
+	p, addr := startWithPage(t, dir, "--sink", "http", "--sink-url", end.URL)
 	push := func() (string, error) {
 		cmd := exec.CommandContext(t.Context(), binary(t), "push", "--socket", filepath.Join(dir, "weir.sock"))
 		cmd.Stdin = strings.NewReader(strings.Repeat(strings.Repeat("x", 1000)+"\n", 2000))
@@ -448,10 +448,46 @@ func TestFullLogIsReported(t *testing.T) {
 	if out, err := weirOn(t, dir, "status"); err != nil || !strings.Contains(out, "The log is full.") {
 		t.Errorf("status of a full log: %v\n%s", err, out)
 	}
+	if line := p.AwaitLine(p.Log, "refusing new records"); !strings.Contains(line, "wab.max_bytes") {
+		t.Errorf("the log does not name the limit: %s", line)
+	}
 	end.status.Store(0)
 	await(t, dir, func(s shownStatus) bool { return s.Backlog == 0 && s.Ready })
+	p.AwaitLine(p.Log, "accepting records again")
 	if code, text := ready(); code != http.StatusOK {
 		t.Errorf("/readyz after the recovery: %d\n%s", code, text)
 	}
 	pushText(t, dir, "goes on")
+}
+
+// Without the daemon's configuration, a command does not know its sinks and keys, and must say so.
+func TestCommandsAskForTheConfiguration(t *testing.T) {
+	top := t.TempDir()
+	key := filepath.Join(top, "weir.key")
+	if err := os.WriteFile(key, []byte(strings.Repeat("ab", 32)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for name, c := range map[string]struct {
+		config   string
+		commands []string
+	}{
+		"sinks": {"[[sink]]\nname = 'a'\ntype = 'discard'\n", []string{"deadletter list", "deadletter export"}},
+		"key":   {fmt.Sprintf("[wab]\nkey_file = %q\n", key), []string{"key list", "segment dump", "segment verify"}},
+	} {
+		dir, config := filepath.Join(top, name), filepath.Join(top, name+".toml")
+		if err := os.WriteFile(config, []byte(c.config), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		startWeir(t, dir, "--config", config)
+		pushText(t, dir, "a record")
+		for _, command := range c.commands {
+			args := strings.Fields(command)
+			if out, err := weirOn(t, dir, args...); err == nil || !strings.Contains(out, "pass it with --config") {
+				t.Errorf("%s, %s: %v\n%s", name, command, err, out)
+			}
+			if out, err := weirOn(t, dir, append(args, "--config", config)...); err != nil {
+				t.Errorf("%s, %s with the configuration: %v\n%s", name, command, err, out)
+			}
+		}
+	}
 }

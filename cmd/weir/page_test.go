@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"math"
@@ -23,6 +24,8 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/history"
 	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
@@ -212,6 +215,44 @@ func seedHistory(t *testing.T, dir string, change func(ago time.Duration, s *his
 	}
 }
 
+// seedRecord stores a record of the given age.
+func seedRecord(t *testing.T, dir string, age time.Duration) {
+	t.Helper()
+	log, err := wab.Open(dir, wab.Options{SegmentBytes: 1 << 20, Now: func() time.Time { return time.Now().Add(-age) }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ticket, err := log.Shards()[0].Append(record.Durable, []byte("an old order"))
+	if err == nil {
+		err = ticket.Wait()
+	}
+	if err := errors.Join(err, log.Close()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// An outage counts from before a restart only as far as records have waited since then.
+func TestOutageIsNoOlderThanItsBacklog(t *testing.T) {
+	for age, want := range map[time.Duration]string{0: " s ago)", 5 * time.Minute: "(5 min", time.Hour: "(20 min"} {
+		dir := filepath.Join(t.TempDir(), "data")
+		seedHistory(t, dir, pastOutage(20*time.Minute, 0))
+		seedRecord(t, dir, age)
+		end := newFlakyEndpoint(t)
+		end.down.Store(true)
+		startWeir(t, dir, "--sink-url", end.URL)
+		var out string
+		launchtest.Until(t, "an outage in the status", func() bool {
+			out, _ = weirOn(t, dir, "status")
+			return strings.Contains(out, "Nothing has been delivered since")
+		})
+		_, line, _ := strings.Cut(out, "Nothing has been delivered since")
+		line, _, _ = strings.Cut(line, "\n")
+		if !strings.Contains(line, want) || age == 0 && strings.Contains(line, "(20 min") {
+			t.Errorf("with a record that is %v old, the outage lasts since%s", age, line)
+		}
+	}
+}
+
 // pastOutage returns a change for seedHistory that adds an outage. began and ended are measured
 // back from now.
 func pastOutage(began, ended time.Duration) func(time.Duration, *history.Sample) {
@@ -238,6 +279,8 @@ func TestPage(t *testing.T) {
 		name string
 		past func(time.Duration, *history.Sample)
 		args []string
+		// waiting is the age of a record that an earlier run has left, while the endpoint is down.
+		waiting time.Duration
 		// begin sets up the situation.
 		begin func(t *testing.T, dir string, end *flakyEndpoint)
 		// The expected prefixes and levels of the three answers, and other text on the page.
@@ -257,11 +300,8 @@ func TestPage(t *testing.T) {
 			accepted: "Records are being accepted", delivered: "", space: "The log has space", levels: "good good good",
 		},
 		{
-			name: "outage", past: pastOutage(20*time.Minute, 0),
-			begin: func(t *testing.T, dir string, end *flakyEndpoint) {
-				end.down.Store(true)
-				t.Cleanup(load(t, dir))
-			},
+			name: "outage", past: pastOutage(20*time.Minute, 0), waiting: 20 * time.Minute,
+			begin: func(t *testing.T, dir string, _ *flakyEndpoint) { t.Cleanup(load(t, dir)) },
 			accepted: "Records are being accepted", delivered: "Nothing has been delivered since ", space: "The log",
 			levels: "good bad good", more: "(20 min",
 		},
@@ -282,7 +322,7 @@ func TestPage(t *testing.T) {
 			levels: "good warn good", more: "weir open",
 		},
 		{
-			name: "full", past: pastOutage(50*time.Minute, 0),
+			name: "full", past: pastOutage(50*time.Minute, 0), waiting: 50 * time.Minute,
 			args: []string{"--sink-url", "http://127.0.0.1:1/orders"},
 			begin: func(t *testing.T, dir string, _ *flakyEndpoint) {
 				for range 50 {
@@ -306,6 +346,10 @@ func TestPage(t *testing.T) {
 			t.Setenv("WEIR_WAB_SEGMENT_BYTES", "1MiB")
 			end, dir := newFlakyEndpoint(t), "weir-data"
 			seedHistory(t, dir, c.past)
+			if c.waiting > 0 {
+				seedRecord(t, dir, c.waiting)
+				end.down.Store(true)
+			}
 			p, addr := startWithPage(t, dir, append([]string{
 				"--sink", "http", "--sink-url",
 				end.URL + "/orders?token=s3cret",

@@ -19,8 +19,8 @@ type Connector struct {
 
 // Declare declares the settings of a connector.
 func (c *Connector) Declare(s *setting.Section) {
-	s.Text("name", &c.Name, "", "Letters, digits, - and _. A server tracks the connector's position under this "+
-		"name, so brokers that share a server need different ones.")
+	s.Text("name", &c.Name, "", "Up to 64 letters, digits, - and _. A server tracks the connector's position under "+
+		"this name, so brokers that share a server need different ones.")
 	s.Text("queue", &c.Queue, "", "Path of the queue. Its publish and consume do not apply to the connector.")
 	s.Text("from", &c.From, "", "Address to receive messages from, like mqtt://HOST/TOPIC.").Address()
 	s.Text("to", &c.To, "", "Address to send the queue's messages to, instead of from.").Address()

@@ -22,6 +22,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
@@ -100,10 +101,13 @@ func withLetters(cmd *cobra.Command, run func(l *letters, args []string) error) 
 			return err
 		}
 		l, err := openLetters(cfg, *sink, true)
-		if err != nil {
-			return err
+		if err == nil {
+			err = errors.Join(run(l, args), l.close())
 		}
-		return errors.Join(run(l, args), l.close())
+		if _, locked := errors.AsType[*segment.MissingKeyError](err); locked || errors.Is(err, os.ErrNotExist) {
+			return askForConfig(cmd, err)
+		}
+		return err
 	}
 }
 

@@ -43,7 +43,7 @@ func newKey(s streams) *cobra.Command {
 		if err != nil {
 			return err // a partial list could call a needed key unused
 		}
-		return printKeys(s.out, keys, uses, *files)
+		return askForConfig(list, printKeys(s.out, keys, uses, *files))
 	}
 	cmd.AddCommand(list)
 	return cmd

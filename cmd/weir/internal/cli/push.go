@@ -72,7 +72,7 @@ func newPush(s streams) *cobra.Command {
 	f.StringVar(&o.encoding, "encoding", "", "convert text without a byte order mark from this encoding to UTF-8")
 	f.BoolVar(&o.hex, "hex", false, "print the frame of each record instead of sending it")
 	f.BoolVar(&o.asJSON, "json", false, "with --tracked: print JSON")
-	f.DurationVar(&o.timeout, "timeout", 30*time.Second, "how long to wait for a reply")
+	f.DurationVar(&o.timeout, "timeout", 30*time.Second, "how long to wait for a reply, or for the daemon to return")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return push(cmd.Context(), s, o)
 	}

@@ -53,6 +53,19 @@ func configFlags(cmd *cobra.Command) func() (config.Config, error) {
 	return loader(cmd, config.LoadWithoutDelivery)
 }
 
+// askForConfig adds a hint to an error that the daemon's sinks or keys would explain, unless cmd has
+// read a configuration.
+func askForConfig(cmd *cobra.Command, err error) error {
+	if err == nil || cmd.Flags().Changed("config") || configFile(cmd) != "" {
+		return err
+	}
+	const hint = "if the daemon has a configuration file, pass it with --config"
+	if errors.Is(err, command.ErrSilent) { // the command has printed the details
+		return errors.New(hint)
+	}
+	return fmt.Errorf("%w; %s", err, hint)
+}
+
 // deliveryFlags is configFlags for a command that uses the sinks.
 func deliveryFlags(cmd *cobra.Command) func() (config.Config, error) { return loader(cmd, config.Load) }
 

@@ -47,7 +47,11 @@ func withDataDir(cmd *cobra.Command, run func(dir dataDir, args []string) error)
 		if err != nil {
 			return err
 		}
-		return run(dataDir{dir, codec, cfg.WAB.Dir}, args)
+		err = run(dataDir{dir, codec, cfg.WAB.Dir}, args)
+		if len(codec.Missing()) > 0 {
+			return askForConfig(cmd, err)
+		}
+		return err
 	}
 }
 

@@ -263,7 +263,7 @@ func (s *Sink) Declare(set *setting.Set) {
 	section := set.Section("sink", "Where records are delivered. For several sinks, start "+
 		"each one with [[sink]] instead of [sink], followed by its subsections.")
 	section.Text("name", &s.Name, "",
-		"Name of a [[sink]]: lowercase letters, digits, - and _. A renamed sink may receive records again. "+
+		"Name of a [[sink]]: up to 32 lowercase letters, digits, - and _. A renamed sink may receive records again. "+
 			"Empty: its type.")
 	section.Choice("type", &s.Type, "Type of sink: "+strings.Join(types, ", ")+
 		". discard keeps no records. If the type is not set, the scheme of --sink-url selects it.",

@@ -40,8 +40,8 @@ type Source struct {
 func (s *Source) Declare(set *setting.Set) {
 	section := set.Section("source", "Where records come from, besides the socket. To have several sources of one "+
 		"type, start each source with [[source]], followed by the subsection for its type.")
-	section.Text("name", &s.Name, "", "Name of a [[source]], by which sinks select it: lowercase letters, digits, - "+
-		"and _. Empty: the type is used as the name.")
+	section.Text("name", &s.Name, "", "Name of a [[source]], by which sinks select it: up to 32 lowercase letters, "+
+		"digits, - and _, and not socket. Empty: the type is used as the name.")
 	section.Text("type", &s.Type, "", "Type of a [[source]]: http, otlp or file.")
 	set.Options("source.http",
 		"Accepts HTTP requests from unmodified clients. Each request is stored before weir responds.", &s.HTTP)

@@ -90,9 +90,9 @@ func (d *Daemon) Status(owner bool) admin.Status {
 	st.RefusedLately = d.refused.recent(refused, time.Now())
 	checkHealth(&st, int64(cfg.Socket.MaxPayloadBytes))
 	now := time.Now()
-	since, lastOutage := d.trend.outage(d.outageSince(), now)
+	since, lastOutage := d.trend.outage(d.outageSince(), now.Add(-seconds(st.OldestAgeSeconds)), now)
 	st.Answers = summarize(&st, situation{
-		now: now, refusingSince: d.trend.observeRefusing(refusing(&st), now), outageSince: since,
+		now: now, refusingSince: d.trend.observeRefusing(&st, now, d.log), outageSince: since,
 		lastOutage: lastOutage, growth: d.trend.growth(st.UsedBytes, now), minFree: cfg.WAB.MinFreeBytes,
 		someDelivered: d.trend.deliveredSince(since, now), linger: cfg.Drain.Linger,
 	})

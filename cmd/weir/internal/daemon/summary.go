@@ -3,6 +3,7 @@ package daemon
 import (
 	"cmp"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -333,29 +334,39 @@ type sampleTotals struct {
 	acks                        []admin.Bucket
 }
 
-// observeRefusing records whether pushes are refused. It returns when that began, or zero.
-func (t *trend) observeRefusing(refusing bool, now time.Time) time.Time {
+// observeRefusing records whether pushes are refused, and logs a change. It returns when the refusals
+// began, or zero.
+func (t *trend) observeRefusing(st *admin.Status, now time.Time, log *slog.Logger) time.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	switch {
-	case !refusing:
-		t.refusingSince = time.Time{}
-	case t.refusingSince.IsZero():
+	switch is, was := refusing(st), !t.refusingSince.IsZero(); {
+	case is && !was:
 		t.refusingSince = now
+		log.Error("refusing new records", "why", strings.Join(st.NotReady, ". "))
+	case was && !is:
+		log.Info("accepting records again", "refused_for", now.Sub(t.refusingSince).Round(time.Second))
+		t.refusingSince = time.Time{}
 	}
 	return t.refusingSince
 }
 
-// outage returns when the ongoing outage began, which may be before a restart. noticed is when this
-// process first saw it. If noticed is zero, outage describes the last past outage instead.
-func (t *trend) outage(noticed, now time.Time) (since time.Time, lastOutage string) {
+// outage returns when the ongoing outage began. noticed is when this process first saw it. It may have
+// begun before a restart, but not before oldest, the time of the oldest waiting record. If noticed is
+// zero, outage describes the last past outage instead.
+func (t *trend) outage(noticed, oldest, now time.Time) (since time.Time, lastOutage string) {
 	from, to := t.history.LastOutage(now)
 	switch {
 	case noticed.IsZero() && from.IsZero():
 		return noticed, ""
 	case noticed.IsZero():
 		return noticed, fmt.Sprintf("Deliveries last failed from %s to %s", from.Format("15:04"), to.Format("15:04"))
-	case !from.IsZero() && from.Before(noticed) && noticed.Sub(to) < maxRestartGap:
+	case from.IsZero() || noticed.Sub(to) >= maxRestartGap:
+		return noticed, ""
+	}
+	if from.Before(oldest) {
+		from = oldest
+	}
+	if from.Before(noticed) {
 		return from, ""
 	}
 	return noticed, ""
