@@ -149,7 +149,10 @@ func (s *goServer) receive(recv func(context.Context) (*weida.IncomingTransfer, 
 	})
 }
 
+// respond replies once the request has ended. An earlier reply would stop it, and the crates' surveyor
+// leaves out a respondent to which it could not write.
 func (s *goServer) respond(r *weida.IncomingRequest, body string) error {
+	_, _ = io.Copy(io.Discard, r.Body()) // it may have been read already
 	return r.Respond(s.ctx, weida.Meta{}, []byte(body))
 }
 
