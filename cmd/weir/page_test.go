@@ -301,7 +301,7 @@ func TestPage(t *testing.T) {
 		},
 		{
 			name: "outage", past: pastOutage(20*time.Minute, 0), waiting: 20 * time.Minute,
-			begin: func(t *testing.T, dir string, _ *flakyEndpoint) { t.Cleanup(load(t, dir)) },
+			begin:    func(t *testing.T, dir string, _ *flakyEndpoint) { t.Cleanup(load(t, dir)) },
 			accepted: "Records are being accepted", delivered: "Nothing has been delivered since ", space: "The log",
 			levels: "good bad good", more: "(20 min",
 		},
