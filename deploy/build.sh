@@ -76,15 +76,15 @@ package() { # ARCH: packages the linux/ARCH binaries
 	gzip -n9c dist/NOTICES >"$root/usr/share/doc/weir/NOTICES.gz"
 	chmod 0644 "$root/usr/share/doc/weir/NOTICES.gz"
 	install -d -m 0755 "$root/etc/weir"
-	# These run on the build host.
+	# These run on the build host. With -trimpath, they share their compiled packages with the release.
 	for program in weir weida; do
-		go run "./cmd/$program/internal/docgen" -man "$root/usr/share/man/man1"
-		go run "./cmd/$program" completion bash >"$root/usr/share/bash-completion/completions/$program"
-		go run "./cmd/$program" completion zsh >"$root/usr/share/zsh/vendor-completions/_$program"
-		go run "./cmd/$program" completion fish >"$root/usr/share/fish/vendor_completions.d/$program.fish"
+		go run -trimpath "./cmd/$program/internal/docgen" -man "$root/usr/share/man/man1"
+		go run -trimpath "./cmd/$program" completion bash >"$root/usr/share/bash-completion/completions/$program"
+		go run -trimpath "./cmd/$program" completion zsh >"$root/usr/share/zsh/vendor-completions/_$program"
+		go run -trimpath "./cmd/$program" completion fish >"$root/usr/share/fish/vendor_completions.d/$program.fish"
 	done
 	gzip -n9 "$root"/usr/share/man/man1/*.1
-	go run ./cmd/weir config init | awk '
+	go run -trimpath ./cmd/weir config init | awk '
 		/^\[/ { section = $0 }
 		section == "[wab]" && /^#dir =/ { $0 = "dir = \"/var/lib/weir\"" }
 		section == "[socket]" && /^#path =/ { $0 = "path = \"/run/weir/weir.sock\"" }
