@@ -36,10 +36,15 @@ _ACKED = Outcome(State.ACKED)
 _log = logging.getLogger("weir")
 
 
-class _Record(NamedTuple):
-    frame: bytes  # a Push
-    report: Report
-    number: int
+class _Record:
+    """A record without an outcome. A NamedTuple would take twice as long to create."""
+
+    __slots__ = ("frame", "number", "report")
+
+    def __init__(self, frame: bytes, report: Report, number: int) -> None:
+        self.frame = frame  # a Push
+        self.report = report
+        self.number = number
 
 
 class _Flight(NamedTuple):
@@ -248,8 +253,8 @@ class Pipeline:
         """Report the outcome of the records up to number last."""
         records = self._records
         while records and records[0].number <= last:
-            frame, report, _ = records[0]
-            self._bytes -= len(frame)
+            report = records[0].report
+            self._bytes -= len(records[0].frame)
             del records[0]  # as late as possible: an exception from here on costs the record its callback
             # A failing callback must not affect other records.
             try:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 import queue
 import random
@@ -184,7 +185,8 @@ class Producer:
             return call(until, *args)
         try:
             try:
-                self._acquire(until)
+                if not self._lock.acquire(False):
+                    self._acquire(until)
                 self._busy = False  # an exception may have left it set
                 call(until, *args)
             finally:
@@ -274,4 +276,4 @@ class Producer:
 
 
 def _until(timeout: Optional[float]) -> float:
-    return float("inf") if timeout is None else time.monotonic() + timeout
+    return math.inf if timeout is None else time.monotonic() + timeout
