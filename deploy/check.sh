@@ -37,7 +37,7 @@ if [ "$(id -u)" != 0 ] || ! command -v dpkg-deb >/dev/null || dpkg -s weir >/dev
 	echo "skipped: the package checks need root, dpkg, and a host without weir installed"
 	exit 0
 fi
-export DPKG_DEB_COMPRESSOR_LEVEL=0 # the default takes most of this check's time
+export DPKG_DEB_COMPRESSOR_LEVEL=0 # to save time
 deploy/build.sh deb-$arch >/dev/null
 cp "dist/weir_$arch.deb" "$work/first.deb"
 # The second build is staged on tmpfs, which allocates blocks and orders directories differently.

@@ -184,6 +184,7 @@ func (v view) screenshot(name string) {
 // change, if not nil, modifies each sample.
 func seedHistory(t *testing.T, dir string, change func(ago time.Duration, s *history.Sample)) {
 	t.Helper()
+	binary(t) // a build afterwards would age the history
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
