@@ -31,7 +31,7 @@ func TestNumbersOfSourcesAreReusedOnlyWhenFree(t *testing.T) {
 		s.follower[fmt.Sprint(n, ".log")] = fmt.Sprint("former", n)
 	}
 	s.write()
-	s.run("config check", "weir would not start", "source new needs a new route")
+	s.expect(false, "config check", "weir would not start", "source new needs a new route")
 	s.expect(false, "run", "source new needs a new route")
 
 	s.named, s.follower = []string{"new", "n2", "n1"}, nil

@@ -279,6 +279,18 @@ func TestRunbookProcedures(t *testing.T) {
 	}
 }
 
+func TestSealingAFullLogSaysWhatToDo(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, map[string][]string{"default": nil})
+	s.answer("default", http.StatusInternalServerError)
+	s.start()
+	if !s.fill() {
+		t.Fatal("the log did not fill")
+	}
+	s.expect(false, "segment seal", "needs room for the next segment", "weir status")
+	s.repair()
+}
+
 func discarded(s *admin.SinkState) int { return int(s.Shards[0].Drain.Discarded) }
 
 // lacking counts the acked records that a sink takes and does not have, apart from its dead letters.

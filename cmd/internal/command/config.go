@@ -25,8 +25,9 @@ type Config struct {
 	// that default in the flag's help.
 	File     func(cmd *cobra.Command) string
 	FileHelp string
-	// Preview, if not nil, prints what a valid configuration would do to the stored data.
-	Preview func(cfg setting.Config, w io.Writer)
+	// Preview, if not nil, prints what a valid configuration would do to the stored data. It fails if
+	// the two do not fit.
+	Preview func(cfg setting.Config, w io.Writer) error
 }
 
 // Sampler is a configuration that can print an example of its effect.
@@ -129,10 +130,13 @@ func (c Config) checkCommand() *cobra.Command {
 		if err := setting.Load(cfg, source()).Err(); err != nil {
 			return Usage(err)
 		}
-		fmt.Fprintln(cmd.OutOrStdout(), "the configuration is valid")
+		var effect strings.Builder
 		if c.Preview != nil {
-			c.Preview(cfg, cmd.OutOrStdout())
+			if err := c.Preview(cfg, &effect); err != nil {
+				return Usage(err)
+			}
 		}
+		fmt.Fprint(cmd.OutOrStdout(), "the configuration is valid\n", &effect)
 		if e, ok := cfg.(Sampler); ok {
 			return e.PrintSample(cmd.OutOrStdout())
 		}

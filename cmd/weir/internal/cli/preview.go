@@ -18,10 +18,13 @@ import (
 )
 
 // preview says what starting with a configuration does to the records in its data directory. It
-// prints nothing if they go where they would have gone.
-func preview(c setting.Config, out io.Writer) {
+// prints nothing if they go where they would have gone, and fails if weir would not start.
+func preview(c setting.Config, out io.Writer) error {
 	cfg := c.(*config.Config)
 	lines, err := previewLines(cfg)
+	if errors.Is(err, inventory.ErrWouldNotStart) {
+		return err
+	}
 	if len(lines) > 0 {
 		fmt.Fprintf(out, "\nFor the records in %s, this configuration means:\n", cfg.WAB.Dir)
 	}
@@ -31,6 +34,7 @@ func preview(c setting.Config, out io.Writer) {
 	if err != nil {
 		fmt.Fprintf(out, "\nThe effect on the records in %s is not known: %v\n", cfg.WAB.Dir, err)
 	}
+	return nil
 }
 
 func previewLines(cfg *config.Config) (lines []string, err error) {

@@ -2,14 +2,17 @@ package cli
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/internal/storedhttp"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -18,8 +21,8 @@ func newSink(s streams) *cobra.Command {
 	cmd := &cobra.Command{Use: "sink", Short: "Test the configured sink"}
 	try := &cobra.Command{
 		Use: "try [RECORD]", Short: "Send one record to the sink and explain the outcome",
-		Long: "Sends one record, by default " + sampleText + ", using the same configuration as weir run. It does " +
-			"not need the daemon or its data. Exits with status 0 if the sink accepts the record, and 1 otherwise.",
+		Long: "Sends one record, by default " + sampleText + ", with the configuration of weir run, and " +
+			"without the daemon. An OTLP sink gets it as a log record. Exits with status 1 unless the sink accepts it.",
 		Args: cobra.MaximumNArgs(1),
 		Example: `  weir sink try --sink-url https://logs.example.com/in
   weir sink try --config /etc/weir/weir.toml '{"level":"info","text":"it works"}'`,
@@ -66,11 +69,17 @@ func trySink(ctx context.Context, s streams, to *config.Sink, timeout time.Durat
 	defer stop()
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+	r := record.Record{Payload: []byte(text), Appended: time.Now()}
+	var err error
+	if to.Type == "otlp" {
+		if r.Payload, err = asLogRequest(text, r.Appended); err != nil {
+			return err
+		}
+	}
 	sink, err := to.Open()
 	if err != nil {
 		return err
 	}
-	r := record.Record{Payload: []byte(text), Appended: time.Now()}
 	// Make up a unique position, so the endpoint does not drop the record as a duplicate.
 	r.Segment, r.Index = fmt.Sprintf("try-%x", time.Now().UnixNano()), 1
 	r.ID = record.ComputeID(r.Segment, r.Index, r.Payload)
@@ -91,4 +100,16 @@ func trySink(ctx context.Context, s streams, to *config.Sink, timeout time.Durat
 		err = errors.New("the sink did not accept the record")
 	}
 	return errors.Join(err, sink.Close())
+}
+
+// asLogRequest returns the stored form of an OTLP request with one log record, whose body is text.
+func asLogRequest(text string, at time.Time) ([]byte, error) {
+	const request = `{"resourceLogs":[{` +
+		`"resource":{"attributes":[{"key":"service.name","value":{"stringValue":"weir"}}]},` +
+		`"scopeLogs":[{"logRecords":[{"timeUnixNano":"%d","body":{"stringValue":%s}}]}]}]}`
+	body, _ := json.Marshal(text) // a string always has an encoding
+	return storedhttp.Encode(&storedhttp.Request{
+		Method: http.MethodPost, Target: "/v1/logs", Header: http.Header{"Content-Type": {"application/json"}},
+		Body: fmt.Appendf(nil, request, at.UnixNano(), body),
+	})
 }

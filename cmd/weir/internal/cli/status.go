@@ -441,10 +441,10 @@ func newReload(s streams) *cobra.Command {
 		if err := json.Unmarshal(body, &res); err != nil {
 			return fmt.Errorf("decode the daemon's response: %w", err)
 		}
-		if len(res.Changed) == 0 {
-			fmt.Fprintln(s.out, "nothing to change")
-		} else {
+		if len(res.Changed) > 0 {
 			fmt.Fprintf(s.out, "changed: %s\n", strings.Join(res.Changed, ", "))
+		} else if len(res.NeedRestart) == 0 {
+			fmt.Fprintln(s.out, "nothing to change")
 		}
 		if len(res.NeedRestart) > 0 {
 			fmt.Fprintf(s.out, "changed in the configuration, needs a restart: %s\n",

@@ -232,7 +232,11 @@ func (d *Daemon) open(cfg config.Config) error {
 func (d *Daemon) seal() error {
 	var errs []error
 	for i, s := range d.wab.Writable() {
-		if err := s.Seal(); err != nil {
+		err := s.Seal()
+		if errors.Is(err, wab.ErrFull) || errors.Is(err, wab.ErrNoSpace) {
+			err = fmt.Errorf("%w. Sealing needs room for the next segment; weir status says how to free some", err)
+		}
+		if err != nil {
 			errs = append(errs, fmt.Errorf("shard %d: %w", i, err))
 		}
 	}

@@ -24,6 +24,9 @@ type Change struct {
 	Loses int64 // records that wait for it, and that it will not get
 }
 
+// ErrWouldNotStart means that a configuration does not fit its data directory.
+var ErrWouldNotStart = errors.New("weir would not start")
+
 // Changes returns, by the name of the sink, how starting with cfg changes the backlog. It reads the
 // backlog only if sinks or routes have changed, and leaves out the records that it cannot read.
 func Changes(fsys vfs.FS, cfg *config.Config, codec *segment.Codec) (map[string]Change, error) {
@@ -35,8 +38,10 @@ func Changes(fsys vfs.FS, cfg *config.Config, codec *segment.Codec) (map[string]
 	if err == nil {
 		numbers, err = Renumber(fsys, cfg, codec, numbers)
 	}
-	if err != nil {
-		return nil, fmt.Errorf("weir would not start: %w", err)
+	if _, unread := errors.AsType[*fs.PathError](err); unread { // the daemon's user may have more rights
+		return nil, err
+	} else if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrWouldNotStart, err)
 	}
 	changes, plans := map[string]Change{}, map[int]*plan{}
 	for _, info := range segments {
