@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/sinks"
 )
 
@@ -63,6 +64,7 @@ func deliverTo(t *testing.T, e *farEndpoint, capacity int, backlog []string, opt
 }
 
 func TestRequestsInFlightFollowTheEndpoint(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	const ms = time.Millisecond
 	backlog := slices.Repeat([]string{"a record"}, 1500)
@@ -93,6 +95,7 @@ func TestRequestsInFlightFollowTheEndpoint(t *testing.T) {
 }
 
 func TestLargeBatchesInFlightStayWithinTheMemoryBound(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	const size = 1 << 20
 	e := &farEndpoint{distance: 200 * time.Millisecond}

@@ -18,6 +18,7 @@ import (
 // TestFaultsOverHTTP runs the delivery faults in docs/faults.md against a real server and socket,
 // and checks the ledger after each.
 func TestFaultsOverHTTP(t *testing.T) {
+	testtier.Slow(t)
 	for _, row := range []struct {
 		name   string
 		protos []protocol

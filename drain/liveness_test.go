@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/vfs"
@@ -23,6 +24,7 @@ import (
 
 // There is no retry limit: delivery resumes soon after an outage of many hours.
 func TestDeliveryResumesAfterALongOutage(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	for _, o := range []sinks.Outcome{fails(sinks.Retry, 0), fails(sinks.Retry, 503), fails(sinks.Hold, 401)} {
 		t.Run(o.Reason, func(t *testing.T) {
@@ -151,6 +153,7 @@ func TestOtherBatchesFollowTheFirstSuccess(t *testing.T) {
 
 // A recovering endpoint gets gradually increasing load, not the whole backlog.
 func TestDeliveryRampsUpAfterAnOutage(t *testing.T) {
+	testtier.Slow(t)
 	bubble(t, func(t *testing.T, b *fixture) {
 		p := numbered(0, 1000)
 		for range 250 {

@@ -17,6 +17,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/weir-agent/weir/ingest/frame"
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
@@ -30,6 +31,7 @@ const testPolled = "WEIR_TEST_POLLED"
 
 // TestAllAgainWithThePoller reruns the other tests with testPolled set.
 func TestAllAgainWithThePoller(t *testing.T) {
+	testtier.Slow(t)
 	if os.Getenv(testPolled) != "" {
 		return
 	}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/weida/session"
 	"github.com/weir-agent/weir/weida/transport"
 	"github.com/weir-agent/weir/weida/wire"
@@ -296,7 +297,10 @@ func testSlowSubscriberMessageLimit(t *testing.T, rig *rig) {
 	}
 }
 
-func TestStreamedPublish(t *testing.T) { overEach(t, testStreamedPublish) }
+func TestStreamedPublish(t *testing.T) {
+	testtier.Slow(t)
+	overEach(t, testStreamedPublish)
+}
 
 func testStreamedPublish(t *testing.T, rig *rig) {
 	f := newStalled(rig, Options{Limits: Limits{SubscriberBufferBytes: 3 << 20}})

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/weida/message"
 	"github.com/weir-agent/weir/weida/sendqueue"
 	"github.com/weir-agent/weir/weida/session"
@@ -417,6 +418,7 @@ func TestBurstsKeepTheirOrder(t *testing.T) {
 // A subscriber that cannot keep up receives the surviving messages in order. With sequence numbers,
 // it also learns how many it missed.
 func TestFloodKeepsItsOrder(t *testing.T) {
+	testtier.Slow(t)
 	overEach(t, func(t *testing.T, r *rig) {
 		const n = 10000
 		s := r.server(Options{})
@@ -584,6 +586,7 @@ func TestQueueHandlerIsSequential(t *testing.T) {
 
 // A transfer waits only briefly for a predecessor that never arrives.
 func TestMissingPredecessorTimesOut(t *testing.T) {
+	testtier.Slow(t)
 	overEach(t, func(t *testing.T, r *rig) {
 		s := r.server(ordering(wire.OrderReassemble))
 		pull := must1(s.Puller("/p"))(t)

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
@@ -143,6 +144,7 @@ func TestGoAwayLosesNoRequest(t *testing.T) {
 // The server closes under load and a new one takes over its address. Every record reported as
 // delivered must have arrived.
 func TestServerRestartsUnderLoad(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	var mu sync.Mutex
 	got := map[string]bool{} // keys

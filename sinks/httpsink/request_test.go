@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
@@ -17,6 +18,7 @@ import (
 // A rolling restart behind a proxy does not fail the attempt, and each retry is identical to the
 // original request.
 func TestRetriesWithinAnAttempt(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	abort := func(http.ResponseWriter) { panic(http.ErrAbortHandler) }
 	status := func(code int, header ...string) func(http.ResponseWriter) {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
@@ -29,6 +30,7 @@ func wantVerdict(status int) sinks.Verdict {
 }
 
 func TestEveryStatus(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	next := 200
 	e := newEndpoint(t, func(_ int, w http.ResponseWriter, _ *request) {

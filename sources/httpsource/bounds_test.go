@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/weir-agent/weir/internal/testtier"
 )
 
 func TestRequestsThatAreRefused(t *testing.T) {
@@ -145,6 +147,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 }
 
 func TestSlowRequestTimesOut(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	e := start(t, Options{Timeout: 2 * time.Second}) // also limits reading the header and writing the 408
 	conn, err := net.Dial("tcp", e.src.Addr().String())

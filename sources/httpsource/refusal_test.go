@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/storedhttp"
+	"github.com/weir-agent/weir/internal/testtier"
 )
 
 func TestQueriesGetAnError(t *testing.T) {
@@ -38,6 +39,7 @@ func TestQueriesGetAnError(t *testing.T) {
 }
 
 func TestBodiesAreBoundedAndWhole(t *testing.T) {
+	testtier.Slow(t)
 	const remove = `{"delete":{"_id":"1"}}` + "\n"
 	many := gzipped(t, strings.Repeat(remove, maxBulkActions+1))
 	for _, tc := range []struct {

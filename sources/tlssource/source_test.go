@@ -16,6 +16,7 @@ import (
 
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/ingest"
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/sources/tlssource"
 	"github.com/weir-agent/weir/wab"
 )
@@ -212,6 +213,7 @@ func TestFilesAreReloaded(t *testing.T) {
 
 // Peers that never finish their handshake do not lock out other peers.
 func TestConnectionsAreBounded(t *testing.T) {
+	testtier.Slow(t)
 	ca := newAuthority(t)
 	server := ca.Issue("weir")
 	r := start(t, tlssource.Options{

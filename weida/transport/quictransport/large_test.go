@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
-	"runtime/debug"
 	"strconv"
 	"sync"
 	"testing"
@@ -27,7 +26,7 @@ const (
 // check.
 func TestLargeStream(t *testing.T) {
 	size := 1 << 30
-	race := raceEnabled()
+	race := testtier.Race()
 	if race {
 		size = 64 << 20
 	}
@@ -50,20 +49,6 @@ func TestLargeStream(t *testing.T) {
 	if !race && peak > largeRSS {
 		t.Errorf("the process took %d KiB, want at most %d", peak, largeRSS)
 	}
-}
-
-// raceEnabled reports whether this binary was built with the race detector.
-func raceEnabled() bool {
-	info, ok := debug.ReadBuildInfo()
-	if !ok {
-		return false
-	}
-	for _, s := range info.Settings {
-		if s.Key == "-race" {
-			return s.Value == "true"
-		}
-	}
-	return false
 }
 
 // TestLargeStreamAlone is the subprocess of TestLargeStream.
