@@ -18,6 +18,8 @@ from typing import NamedTuple
 
 ROOT = Path(__file__).resolve().parents[1]
 WEIR = ROOT / "bin" / "weir"
+# Measurements that the earlier commit may lack.
+PROGRAMS = ("clients/go/internal/speed/main.go", "clients/java/src/test/java/io/github/weiragent/Speed.java")
 
 
 class Client(NamedTuple):
@@ -37,7 +39,9 @@ CLIENTS = {
         "npm ci --ignore-scripts && npm run build && npx --no-install tsc -p tsconfig.test.json",
         "node --test --test-name-pattern=speed build/test/live.test.js",
     ),
-    "java": Client("mvn -B test-compile", "mvn -B surefire:test -Dtest=LiveTest#speed"),
+    "java": Client(
+        "mvn -B test-compile", 'java -cp target/classes:target/test-classes io.github.weiragent.Speed "$DATA/weir.sock"'
+    ),
     "python": Client(
         "python3 -m venv env && env/bin/pip install pytest .", "env/bin/pytest -k test_speed tests/test_live.py"
     ),
@@ -91,8 +95,9 @@ def main() -> None:
         os.environ.update(WEIR_BIN=str(WEIR), DATA=str(data), COMMIT=args.commit, NEW=str(new), OLD=str(old))
         shell('mkdir "$NEW" && git ls-files -z -co --exclude-standard | tar -c --null -T - | tar -x -C "$NEW"', ROOT)
         shell('mkdir "$OLD" && git archive "$COMMIT" | tar -x -C "$OLD"', ROOT)
-        program = "clients/go/internal/speed"
-        shutil.copytree(new / program, old / program, dirs_exist_ok=True)
+        for program in PROGRAMS:
+            (old / program).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(new / program, old / program)
         run = [str(WEIR), "run", "--data-dir", str(data), "--sink", "discard", "--admin", "", "--log-level", "error"]
         with subprocess.Popen(run) as daemon:
             try:
