@@ -1,93 +1,113 @@
 #!/usr/bin/env python3
 """Compare each client's records per second with those of an earlier commit, on today's daemon.
 
-The two take turns, and the figures are medians. Build bin/weir first.
+One program for each language is built against both. For each line that it reads, it sends a burst of
+256-byte records, and prints how many were acked:
+
+    single     100 pushes, one at a time
+    producer   10,000 records with 256 in flight, and a flush
+    batches    20 batches of 1,000
+
+The two take turns in these bursts, so that a change in the machine's speed hits both. The ratio is
+the median over all pairs of bursts. Build bin/weir first.
 """
 
 from __future__ import annotations
 
 import argparse
+import contextlib
 import os
-import re
 import shutil
 import statistics
 import subprocess
 import tempfile
+import time
 from pathlib import Path
 from typing import NamedTuple
 
 ROOT = Path(__file__).resolve().parents[1]
 WEIR = ROOT / "bin" / "weir"
-# Measurements that the earlier commit may lack.
-PROGRAMS = ("clients/go/internal/speed/main.go", "clients/java/src/test/java/io/github/weiragent/Speed.java")
+BURSTS = ("single", "producer", "batches")
+WARM_UP = 40  # bursts that do not count, for a JIT
 
 
 class Client(NamedTuple):
-    """Shell commands that run in the client's directory. The daemon's socket is $DATA/weir.sock."""
+    """A program, and the shell commands that build and run it in the client's directory."""
 
+    program: str
     build: str
-    measure: str
+    run: str
+    bursts: tuple[str, ...] = BURSTS
 
 
 CLIENTS = {
-    "go": Client("go build -o speed ./internal/speed", 'cd "$DATA" && "$OLDPWD/speed"'),
-    "c": Client("cmake -S . -B out && cmake --build out --target live", 'out/live "$DATA/weir.sock" bench 0.6'),
-    "rust": Client(
-        "cargo test --release --test live --no-run", "cargo test --release --test live speed -- --nocapture"
+    "go": Client("internal/speed/main.go", "go build -o speed ./internal/speed", "./speed"),
+    "c": Client(
+        "tests/speed.c",
+        "cc -O2 -DWEIR_USE_ZLIB $(grep -q send_all weir.h && echo -DHAS_SEND_ALL) -o speed tests/speed.c weir.c -lz",
+        "./speed",
+        (*BURSTS, "send_all"),
     ),
-    "typescript": Client(
-        "npm ci --ignore-scripts && npm run build && npx --no-install tsc -p tsconfig.test.json",
-        "node --test --test-name-pattern=speed build/test/live.test.js",
-    ),
+    "rust": Client("examples/speed.rs", "cargo build --release --example speed", "target/release/examples/speed"),
+    "typescript": Client("test/speed.mjs", "npm ci --ignore-scripts && npm run build", "node test/speed.mjs"),
     "java": Client(
-        "mvn -B test-compile", 'java -cp target/classes:target/test-classes io.github.weiragent.Speed "$DATA/weir.sock"'
+        "src/test/java/io/github/weiragent/Speed.java",
+        "mvn -B test-compile",
+        "java -cp target/classes:target/test-classes io.github.weiragent.Speed",
     ),
     "python": Client(
-        "python3 -m venv env && env/bin/pip install pytest .", "env/bin/pytest -k test_speed tests/test_live.py"
+        "tests/speed.py",
+        "true",
+        "env PYTHONPATH=src python3 tests/speed.py",
+        (*BURSTS, *(f"asyncio_{burst}" for burst in BURSTS)),
     ),
 }
 
 
-def shell(command: str, directory: Path) -> str:
+def shell(command: str, directory: Path) -> None:
     done = subprocess.run(
         ["bash", "-o", "pipefail", "-c", command], cwd=directory, capture_output=True, text=True, check=False
     )
     if done.returncode != 0:
         raise SystemExit(f"{command}: failed in {directory}\n{done.stdout}{done.stderr}")
-    return done.stdout
 
 
-def rates(language: str, output: str) -> dict[str, float]:
-    """Return the figures in a measurement's output, by the name of their row."""
-    found: dict[str, float] = {}
-    for line in re.sub(r"\x1b\[[0-9;]*m", "", output).splitlines():
-        if "one at a time" not in line:
-            continue
-        name = f"{language}, asyncio" if "asyncio" in line else language
-        one, many, *more, batches = map(float, re.findall(r"\d+", re.sub(r"\b256 in|1,000", "", line)))
-        found |= {f"{name}, one at a time": one, f"{name}, producer": many, f"{name}, batches": batches}
-        if language == "c":  # before send_all, send buffered as that does
-            found["c, producer with send_all"] = more[0] if more else many
-    return found
+def rate(program: subprocess.Popen[str], burst: str) -> float:
+    assert program.stdin is not None and program.stdout is not None
+    began = time.perf_counter()
+    print(burst, file=program.stdin, flush=True)
+    acked = int(program.stdout.readline() or 0)
+    if acked == 0:
+        raise SystemExit(f"{program.args!r}: no record of the burst {burst} was acked")
+    return acked / (time.perf_counter() - began)
 
 
-def compare(language: str, trees: list[Path], passes: int) -> None:
+def compare(language: str, trees: list[Path], socket: Path, passes: int) -> None:
     client = CLIENTS[language]
-    runs: dict[Path, list[dict[str, float]]] = {tree: [] for tree in trees}
-    for tree in trees:
-        shell(client.build, tree / "clients" / language)
-    for turn in range(passes):
-        for tree in trees[:: -1 if turn % 2 else 1]:
-            runs[tree].append(rates(language, shell(client.measure, tree / "clients" / language)))
-    for row in runs[trees[0]][0]:
-        new, old = (statistics.median(run[row] for run in runs[tree]) for tree in trees)
-        print(f"{row:32}{new:12,.0f}{old:12,.0f}{new / old:8.2f}", flush=True)
+    with contextlib.ExitStack() as running:
+        programs = []
+        for directory in (tree / "clients" / language for tree in trees):
+            (directory / client.program).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(ROOT / "clients" / language / client.program, directory / client.program)
+            shell(client.build, directory)
+            command = [*client.run.split(), str(socket)]
+            program = subprocess.Popen(command, cwd=directory, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+            programs.append(running.enter_context(program))
+        for burst in client.bursts:
+            pairs = []
+            for turn in range(WARM_UP + passes):
+                order = -1 if turn % 2 else 1
+                pairs.append([rate(program, burst) for program in programs[::order]][::order])
+            del pairs[:WARM_UP]
+            new, old = (statistics.median(rates) for rates in zip(*pairs))
+            ratio = statistics.median(a / b for a, b in pairs)
+            print(f"{language + ', ' + burst:32}{new:12,.0f}{old:12,.0f}{ratio:8.2f}", flush=True)
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("commit", help="the earlier commit")
-    parser.add_argument("--passes", type=int, default=5)
+    parser.add_argument("--passes", type=int, default=100, help="pairs of bursts for each row")
     parser.add_argument("--only", action="append", choices=CLIENTS, help="a language (repeatable)")
     args = parser.parse_args()
     with tempfile.TemporaryDirectory() as temporary:
@@ -95,16 +115,13 @@ def main() -> None:
         os.environ.update(WEIR_BIN=str(WEIR), DATA=str(data), COMMIT=args.commit, NEW=str(new), OLD=str(old))
         shell('mkdir "$NEW" && git ls-files -z -co --exclude-standard | tar -c --null -T - | tar -x -C "$NEW"', ROOT)
         shell('mkdir "$OLD" && git archive "$COMMIT" | tar -x -C "$OLD"', ROOT)
-        for program in PROGRAMS:
-            (old / program).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(new / program, old / program)
         run = [str(WEIR), "run", "--data-dir", str(data), "--sink", "discard", "--admin", "", "--log-level", "error"]
         with subprocess.Popen(run) as daemon:
             try:
                 shell('"$WEIR_BIN" health --socket "$DATA/weir.sock" --wait 60s', ROOT)
                 print(f"{'records per second':32}{'this tree':>12}{args.commit:>12}{'ratio':>8}")
                 for language in args.only or CLIENTS:
-                    compare(language, [new, old], args.passes)
+                    compare(language, [new, old], data / "weir.sock", args.passes)
             finally:
                 daemon.terminate()
 

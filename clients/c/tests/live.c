@@ -125,14 +125,6 @@ static int bench(const char *path, double seconds) {
 	if (weir_producer_close(&p) != WEIR_OK)
 		return 1;
 	printf(", 256 in flight %.0f", (double)acked / (now() - began));
-	acked = 0;
-	static void *numbers[1000];
-	for (began = now(); now() - began < seconds;)
-		if (weir_producer_send_all(&p, records, numbers, 1000) != WEIR_OK)
-			return 1;
-	if (weir_producer_close(&p) != WEIR_OK)
-		return 1;
-	printf(", with send_all %.0f", (double)acked / (now() - began));
 	n = 0;
 	for (began = now(); now() - began < seconds; n += 1000)
 		if (weir_push_batch(&c, WEIR_DURABLE, records, 1000, ok) != WEIR_OK)
