@@ -155,3 +155,23 @@ func TestInterop(t *testing.T) {
 		}
 	}
 }
+
+// Over a Unix socket, the crates' requester makes no system call when it abandons a reply. Their
+// replier seems to notice only because it calls every request canceled, which ours must not copy.
+// If this test fails with newer crates, try the skipped check abandoned_reply.
+func TestTheCratesCancelEveryRequestOverUnix(t *testing.T) {
+	program := buildPeer(t)
+	client := must(weida.GenerateIdentity())(t).Fingerprint()
+	ctx, cancel := context.WithTimeout(t.Context(), checkTimeout)
+	defer cancel()
+	rt := must(weida.NewRuntime(weida.Options{}))(t)
+	defer func() { check(t, rt.Shutdown()) }()
+	c := &caller{t: t, ctx: ctx, rt: rt, at: map[string]string{"base": startRust(t, program, client)["unix"]}}
+	out, reply, err := c.requester("/wait").Open(ctx, weida.Meta{})
+	check(t, err)
+	defer reply.Close()
+	must(out.Finish())(t)
+	events := c.requester("/events")
+	c.equal("event", c.ask(events, "/wait"), "asked")
+	c.equal("event, although the reply is still awaited", c.ask(events, "/wait"), "canceled")
+}
