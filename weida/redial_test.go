@@ -7,6 +7,9 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"net"
+	"os"
+	"path/filepath"
 	"reflect"
 	"sync"
 	"testing"
@@ -456,4 +459,89 @@ func TestOneBadPeerDoesNotStallAnother(t *testing.T) {
 		}
 		bad.link.Close(transport.CodeNoError, "")
 	})
+}
+
+// redialAcross restarts a server with the keys, calls trouble, and returns the error of a request that
+// follows a minute later.
+func redialAcross(t *testing.T, server, client weida.IdentitySource, trouble func(n *simnet.Network)) error {
+	n := simnet.New(7, redialPath)
+	var serving sync.WaitGroup
+	defer serving.Wait()
+	serve := func(end net.PacketConn) (*weida.Runtime, string) {
+		rt, err := weida.NewRuntime(weida.Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		l := rt.Listener()
+		replier, err := l.Replier(echoPath)
+		binding, failed := l.BindPacketConn(end, weida.ServerTLS{Identity: server})
+		if err := errors.Join(err, failed); err != nil {
+			t.Fatal(err)
+		}
+		serving.Go(func() {
+			_ = replier.Serve(t.Context(), func(ctx context.Context, r *weida.IncomingRequest) error {
+				return r.Respond(ctx, weida.Meta{}, nil)
+			})
+		})
+		return rt, binding.URL(echoPath)
+	}
+	end := n.Listen()
+	first, url := serve(end)
+	r := clientOn(t, n, weida.Options{
+		Limits: weida.Limits{HelloTimeout: 500 * time.Millisecond}, Reconnect: weida.ReconnectPolicy{NoJitter: true},
+	}).Requester(weida.ClientTLS{Identity: client})
+	if err := errors.Join(r.Connect(t.Context(), url), first.Shutdown()); err != nil {
+		t.Fatal(err)
+	}
+	again, err := n.ListenAt(end.LocalAddr())
+	if err != nil {
+		t.Fatal(err)
+	}
+	second, _ := serve(again)
+	trouble(n)
+	time.Sleep(time.Minute) // fake time
+	_, err = r.Request(t.Context(), weida.Meta{}, nil)
+	return errors.Join(err, second.Shutdown())
+}
+
+var redialPath = simnet.Conditions{Delay: 10 * time.Millisecond}
+
+// A stall between the handshake and the HELLOs is a timeout, not a disagreement.
+func TestRedialOutlastsAStallAtAnyMoment(t *testing.T) {
+	for after := time.Duration(0); after < 200*time.Millisecond; after += 5 * time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			if err := redialAcross(t, identity(t), identity(t), func(n *simnet.Network) {
+				time.Sleep(after)
+				n.Set(simnet.Conditions{Cut: true})
+				time.Sleep(time.Second)
+				n.Set(redialPath)
+			}); err != nil {
+				t.Errorf("a stall %v after the restart: %v", after, err)
+			}
+		})
+	}
+}
+
+func TestRedialOutlastsAKeyThatCannotBeRead(t *testing.T) {
+	for side, name := range []string{"the server's", "the client's"} {
+		t.Run(name, func(t *testing.T) {
+			dirs := [2]string{filepath.Join(t.TempDir(), "key"), filepath.Join(t.TempDir(), "key")}
+			server, err := weida.OpenIdentityDir(dirs[0])
+			client, failed := weida.OpenIdentityDir(dirs[1])
+			if err := errors.Join(err, failed); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Test(t, func(t *testing.T) {
+				var moved error
+				err := redialAcross(t, server, client, func(*simnet.Network) {
+					moved = os.Rename(dirs[side], dirs[side]+".away")
+					time.Sleep(5 * time.Second)
+					moved = errors.Join(moved, os.Rename(dirs[side]+".away", dirs[side]))
+				})
+				if err := errors.Join(moved, err); err != nil {
+					t.Error(err)
+				}
+			})
+		})
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/weir-agent/weir/weida/identity"
 	"github.com/weir-agent/weir/weida/transport"
@@ -233,6 +234,9 @@ func closeOutcome(e *transport.CloseError) error {
 	case transport.CausePeerClosed:
 		switch e.Code {
 		case transport.CodeNegotiationFailed:
+			if strings.Contains(e.Text, "time") { // only the reason tells a late HELLO from a disagreement
+				break
+			}
 			return fmt.Errorf("%w: peer closed the connection: %w", ErrNegotiation, e)
 		case transport.CodeProtocolViolation:
 			return fmt.Errorf("%w: peer closed the connection: %w", ErrProtocol, e)

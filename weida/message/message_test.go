@@ -13,6 +13,10 @@ import (
 func TestOutcomes(t *testing.T) {
 	closed := func(cause transport.Cause, code uint64) error { return &transport.CloseError{Cause: cause, Code: code} }
 	stop := func(code uint64) error { return &transport.StopError{Code: code} }
+	late := func(reason string) error {
+		return &transport.CloseError{Cause: transport.CausePeerClosed, Code: 4, Text: reason}
+	}
+	lost := &ConnectionLostError{Cause: CausePeerClosed}
 	untrusted := &identity.UntrustedError{}
 	tests := []struct {
 		name     string
@@ -30,6 +34,9 @@ func TestOutcomes(t *testing.T) {
 		{"stop unassigned", stop(10), ErrTransport, false},
 		{"reset", &transport.ResetError{Code: 99}, ErrCanceled, true},
 		{"peer closed NEGOTIATION_FAILED", closed(transport.CausePeerClosed, 4), ErrNegotiation, false},
+		{"HELLO too late for Go", late("negotiation failed: timed out waiting for the peer's HELLO"), lost, true},
+		{"HELLO too late for Python", late("no HELLO arrived in time"), lost, true},
+		{"HELLO too late for Rust", late("hello timeout"), lost, true},
 		{"peer closed PROTOCOL_VIOLATION", closed(transport.CausePeerClosed, 2), ErrProtocol, false},
 		{"peer closed LIMIT_EXCEEDED", closed(transport.CausePeerClosed, 5), ErrLimitExceeded, true},
 		{

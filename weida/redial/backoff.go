@@ -8,6 +8,7 @@ import (
 	"github.com/weir-agent/weir/weida/identity"
 	"github.com/weir-agent/weir/weida/message"
 	"github.com/weir-agent/weir/weida/session"
+	"github.com/weir-agent/weir/weida/transport"
 )
 
 // attemptTimeout returns the timeout for a redial attempt, counted from 1. QUIC backs off when
@@ -38,10 +39,17 @@ func delay(p *session.ReconnectPolicy, attempt int) time.Duration {
 	return d
 }
 
+// alertInternalError is the TLS alert of a side that cannot read its key, as during a renewal.
+const alertInternalError = 80
+
 // permanentFailure reports whether err would recur on every redial.
 func permanentFailure(err error, pinned bool) (GaveUp, bool) {
 	if untrusted, ok := errors.AsType[*identity.UntrustedError](err); ok {
 		return GaveUp{Reason: GaveUpPeerChanged, Presented: &untrusted.Fingerprint, Err: err}, true
+	}
+	if e, ok := errors.AsType[*transport.CloseError](err); ok && e.Cause == transport.CauseTLS &&
+		e.Code == alertInternalError {
+		return GaveUp{}, false
 	}
 	if errors.Is(err, message.ErrTLS) && pinned {
 		return GaveUp{Reason: GaveUpPeerChanged, Err: err}, true

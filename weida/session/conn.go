@@ -104,8 +104,9 @@ func (h *Host) StartConn(link transport.Link, ns *Namespace, onClose func()) (*C
 	defer h.Tasks.Done() // balances addConn, which keeps shutdown waiting until the tasks below start
 	c.openAccount()
 	c.hello = time.AfterFunc(max(h.Options.Limits.HelloTimeout, helloRTTs*c.RTT()), func() {
-		c.fail(transport.CodeNegotiationFailed, fmt.Errorf("%w: timed out waiting for the peer's HELLO",
-			message.ErrNegotiation))
+		c.fail(transport.CodeNegotiationFailed, &message.ConnectionLostError{
+			Cause: transport.CauseIdleTimeout, Err: errors.New("timed out waiting for the peer's HELLO"),
+		})
 	})
 	var control io.WriteCloser
 	if l, ok := link.(transport.Controlled); ok {

@@ -13,7 +13,7 @@ import pytest
 from conftest import PATIENCE, Broker, Path, in_background, until
 
 import weida
-from weida import _inbound, _quic, _wire
+from weida import _inbound, _quic, _session, _wire
 
 
 def test_the_readme_prints_what_it_says(processes):
@@ -102,6 +102,19 @@ def test_a_closing_listener_answers_what_it_began_and_clients_find_its_successor
         with weida.Listener(address, weida.Identity.generate()):
             with pytest.raises(weida.UntrustedError):
                 requester.request(b"", timeout=None)
+
+
+def test_a_late_hello_is_retried(server, monkeypatch):
+    negotiate, reasons = _session.Session._negotiate, ["timed out waiting for the peer's HELLO", "hello timeout"] * 2
+
+    def late_at_first(session, theirs):
+        if reasons:
+            raise _session._Fatal(_wire.Code.NEGOTIATION_FAILED, reasons.pop())
+        negotiate(session, theirs)
+
+    monkeypatch.setattr(_session.Session, "_negotiate", late_at_first)
+    with weida.Requester(server.url("/echo"), connect_timeout=PATIENCE) as requester:
+        assert requester.request(b"x").body == b"x"
 
 
 def test_keys_are_proved_and_checked(server):

@@ -99,7 +99,8 @@ class Own {
 
 function closeError(code: number, reason: string): WeidaError {
   const text = `the server closed the connection: ${reason.replace(/\p{Cc}/gu, " ") || `code ${code}`}`;
-  if (code === Code.violation || code === Code.negotiation) return new WeidaError("protocol", text);
+  const lateHello = code === Code.negotiation && reason.includes("time"); // no disagreement, so dial again
+  if (code === Code.violation || (code === Code.negotiation && !lateHello)) return new WeidaError("protocol", text);
   if (code === Code.limit) return new WeidaError("limit_exceeded", text);
   return new WeidaError(code === Code.rejected ? "rejected" : "unreachable", text);
 }

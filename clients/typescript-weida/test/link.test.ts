@@ -36,6 +36,14 @@ test("frames may be cut anywhere", async () => {
   link.close(new Error());
 });
 
+test("a HELLO that came too late is no reason to stop dialling", () => {
+  for (const [reason, code] of [["timed out waiting for the peer's HELLO", "unreachable"], ["no common version", "protocol"]]) {
+    const [link, feed] = fake();
+    feed(concat([OPEN, webHead(10, 4, reason.length), new TextEncoder().encode(reason)]));
+    assert.equal(link.error?.code, code);
+  }
+});
+
 test("a server that exceeds a limit or breaks a rule is dropped", () => {
   for (const frames of [
     [data(1, 3, 1)],

@@ -16,7 +16,7 @@ from . import _address, _udp
 from ._errors import ClosedError, ConnectError, UntrustedError, WeidaError
 from ._identity import Identity, Trust
 from ._quic import log
-from ._session import NO_HELLO, Session, describe
+from ._session import Session, describe
 from ._waiting import Signal
 from ._wire import Code
 
@@ -220,7 +220,7 @@ class Peers:
                     problem = describe(why)
                     if why.tls:
                         raise _Permanent(ConnectError(f"{address}: {problem}; does the peer trust this identity?"))
-                    if why.code == Code.NEGOTIATION_FAILED and why.reason != NO_HELLO:
+                    if why.code == Code.NEGOTIATION_FAILED and "time" not in why.reason:  # not a late HELLO
                         raise _Permanent(ConnectError(f"{address}: {problem}"))
             raise ConnectError(f"{address}: {problem}")
         finally:

@@ -37,6 +37,7 @@ _IDLE_TIMEOUT = 30.0
 _KEEP_ALIVE = 0.3
 _SILENCE_TIMEOUT = 1.25
 _BAD_CERTIFICATE = 42  # a TLS alert
+_INTERNAL_ERROR = 80  # the alert of a side that cannot read its key, as during a renewal
 
 
 def configuration(identity: Identity | None, host: str | None) -> QuicConfiguration:
@@ -89,7 +90,7 @@ class Closure:
 
     code: int | None
     reason: str
-    tls: bool = False  # the handshake failed
+    tls: bool = False  # a side refused the handshake
 
 
 class Handler(Protocol):
@@ -288,7 +289,8 @@ class Link:
             by_quic = event.frame_type is not None
             tls = by_quic and 0 <= event.error_code - QuicErrorCode.CRYPTO_ERROR < 256
             reason = event.reason_phrase or (f"TLS alert {event.error_code % 256}" if tls else "")
-            self.closure = Closure(None if by_quic else event.error_code, reason, tls)
+            refused = tls and event.error_code % 256 != _INTERNAL_ERROR
+            self.closure = Closure(None if by_quic else event.error_code, reason, refused)
             for data, to in self._quic.datagrams_to_send(self._loop.time()):
                 self._send(data, to)
         else:
