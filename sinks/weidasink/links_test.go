@@ -207,6 +207,10 @@ func drawnLink(t *testing.T, seed uint64) {
 			in.Settle(len(body))
 		}
 	}
+	// A record that weir had parked stays so until the broker's confirm has made its way back.
+	for dead.Stats().Parked > 0 && ctx.Err() == nil {
+		time.Sleep(time.Second)
+	}
 	st, _ := b.Stats(path)
 	sent, took := int(sockets[0].sent.Load()), time.Since(began).Round(time.Second)
 	t.Logf("%+v, %d B/s, stalls %v: %d bytes for %d in %v", conditions, perSecond, stalls, sent, total, took)
