@@ -56,6 +56,7 @@ func (p *inProcess) run(after time.Duration, scan bool) {
 		p.source.lastScan = time.Time{}
 		for _, g := range p.all {
 			g.seen = g.seen || g.name != "" && len(g.lines) > 0
+			g.replaced = g.replaced && g.name == ""
 			p.sawEmpty = p.sawEmpty || g.name != "" && len(g.lines) == 0
 		}
 	} else if p.source.lastScan = p.now; p.source.byName[p.at("app.log")] != nil {

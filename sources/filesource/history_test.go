@@ -46,7 +46,9 @@ type generation struct {
 	name      string // where it is; "" if it was destroyed
 	lines     []string
 	seen      bool // a scan has run while it existed
-	destroyed int  // the number of losses that had been reported by then
+	replaced  bool // its file is a new one that no scan has seen, and only the first known lines were in the old
+	known     int
+	destroyed int // the number of losses that had been reported by then
 }
 
 // world is a program that logs, a rotator, and a weir that is stopped, killed or full at any time.
@@ -216,6 +218,9 @@ func (w *world) disturb() {
 		w.note("replace")
 		w.rewrite("app.log", ".app.log.swp")
 		w.must(os.Rename(w.at(".app.log.swp"), w.at("app.log")))
+		if g := w.current; !g.replaced {
+			g.replaced, g.known = true, len(g.lines)
+		}
 	default:
 		if w.gentle || w.heading != "" && len(w.current.lines) < 2 {
 			return // README.md, "Limits"
@@ -315,13 +320,13 @@ func (w *world) check() (stored, lost int) {
 		)
 	}
 	for _, g := range w.all {
-		for _, line := range g.lines {
+		for i, line := range g.lines {
 			switch n := copies[line]; {
 			case n == 1:
 				stored++
 			case n > 1 || g.name != "":
 				fail("%.12q of %q is stored %d times", line, g.name, n)
-			case g.seen && w.losses == g.destroyed:
+			case g.seen && (!g.replaced || i < g.known) && w.losses == g.destroyed: // README.md, "Limits"
 				fail("%.12q is lost in silence", line)
 			default:
 				lost++
@@ -347,7 +352,11 @@ func TestHistories(t *testing.T) {
 	if *histories > 0 {
 		count = *histories
 	}
-	for seed := *firstSeed; seed < *firstSeed+uint64(count); seed++ {
+	seeds := []uint64{1785, 2302} // these have failed
+	for i := range uint64(count) {
+		seeds = append(seeds, *firstSeed+i)
+	}
+	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			top, err := filepath.EvalSymlinks(t.TempDir())
@@ -391,7 +400,7 @@ func TestHistories(t *testing.T) {
 	}
 	t.Logf(
 		"%d histories, %d rotations: %d lines stored once, %d destroyed unread, %d losses reported",
-		count,
+		len(seeds),
 		rotations,
 		stored,
 		lost,

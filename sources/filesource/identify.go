@@ -158,8 +158,10 @@ func (l *listing) holds(c *candidate, st *stream) bool {
 	case !l.sample(c, false) || !st.Head.starts(c.start):
 		return false
 	case packed && unpacker(st.Name) != nil: // such a file is only ever renamed
-		return c.size == st.Size && l.packedEnd(c) == st.Packed ||
-			c.id == st.File && c.name == st.Name && c.size > st.Size && l.inspect(c, st.continuedBy) // it grows
+		// A larger one may also be the next rotation, with the same name, inode and heading. A finished
+		// stream would never read it.
+		grows := c.id == st.File && c.name == st.Name && c.size > st.Size && (st.State != finished || st.proven())
+		return c.size == st.Size && l.packedEnd(c) == st.Packed || grows && l.inspect(c, st.continuedBy)
 	case unpacker(st.Name) != nil && !st.proven():
 		return false
 	case st.State >= finished && st.State != missing && !st.proven(): // the heading alone proves too little
