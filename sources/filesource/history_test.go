@@ -407,3 +407,30 @@ func TestHistories(t *testing.T) {
 		losses,
 	)
 }
+
+// An empty text is the start of every file, but no copy that would explain a truncation.
+func TestAnEmptyCompressedRotationHidesNoLoss(t *testing.T) {
+	top, err := filepath.EvalSymlinks(t.TempDir())
+	w := &world{t: t, rng: rand.New(rand.NewPCG(1, 0)), dir: filepath.Join(top, "logs"), gentle: true}
+	w.must(err)
+	w.must(os.Mkdir(w.dir, 0o700))
+	w.set = Options{
+		Paths: []string{w.at("app.log")}, State: filepath.Join(top, "state"), maxOpen: 100,
+		Observer: Observer{Lost: func(Loss) { w.losses++ }},
+	}
+	w.weir = &inProcess{world: w, disk: vfstest.NewDisk(), now: time.Now()}
+	w.write(30)
+	w.start()
+	defer w.stop(stopped)
+	w.run(0, true)
+	var empty bytes.Buffer
+	w.must(gzip.NewWriter(&empty).Close())
+	w.append("app.log.1.gz", empty.String())
+	w.run(time.Second, true)
+	w.write(5)
+	w.must(os.Truncate(w.at("app.log"), 0))
+	w.destroy(w.current)
+	if _, lost := w.check(); lost != 5 {
+		t.Errorf("%d lines are lost, want the 5 unread ones", lost)
+	}
+}

@@ -329,7 +329,8 @@ func (s *Source) admit(l *listing, c *candidate, families map[string][]*stream) 
 		family = nil
 	}
 	for _, st := range family {
-		if st.Head.Len == 0 || !st.Head.starts(c.start) && c.size >= int64(st.Head.Len) || c.size == 0 {
+		empty := c.size == 0 || rotated && len(c.start) == 0 // a compressed file has a size even then
+		if st.Head.Len == 0 || !st.Head.starts(c.start) && c.size >= int64(st.Head.Len) || empty {
 			continue
 		}
 		if sameStart = sameStart || st.Head.starts(c.start); !l.sample(c, true) {
