@@ -103,7 +103,7 @@ func (s *session) finish(c *call, out []sinks.Outcome, now time.Time) {
 	if !s.state.OneByOne {
 		o.Size = p.size()
 	}
-	left := []*piece{s.delivered(p, v.delivered, now)}
+	left := []*piece{s.delivered(c, v.delivered, now)}
 	if c.source == policy.Probe {
 		s.finishProbe(c, o, left[0])
 		return
@@ -149,12 +149,12 @@ func (s *session) finish(c *call, out []sinks.Outcome, now time.Time) {
 	s.confirm()
 }
 
-// delivered finishes the records of p that were accepted. It returns those that the dead-letter
+// delivered finishes the records of c that were accepted. It returns those that the dead-letter
 // store has to forget first.
-func (s *session) delivered(p *piece, it items, now time.Time) *piece {
-	s.finished.add(it.spans...)
-	if s.state.Letters {
-		q := p.part(it)
+func (s *session) delivered(c *call, it items, now time.Time) *piece {
+	s.finished.add(it.spans...) // the collected ones too: finishProbe must find them, though the cursor has passed
+	if it = it.without(c.collected); s.state.Letters {
+		q := c.piece.part(it)
 		q.stage = settling
 		return q
 	}

@@ -22,6 +22,7 @@ type call struct {
 	witness   policy.Witness // of the piece's shard, when the call started
 	cancel    context.CancelCauseFunc
 	abandoned bool
+	collected ranges // the records that were finished while the call ran
 }
 
 // collectInterval is how often the records that a running call has delivered are finished.
@@ -42,7 +43,8 @@ func (s *session) send(p *piece, source policy.Source, now time.Time) {
 	}}
 	if s.state.Letters {
 		c.witness = d.news.witness(p.shard)
-	} else if s.state.OneByOne && p.len() > 1 {
+	}
+	if s.state.OneByOne && p.len() > 1 {
 		c.Done = make([]atomic.Bool, p.len())
 		s.collectAt = earliest(s.collectAt, now.Add(collectInterval))
 	}
@@ -107,11 +109,7 @@ func (s *session) watchCalls(now time.Time) {
 	}
 	for _, c := range slices.Clone(s.calls) {
 		if collect && c.Done != nil && c.Taken() {
-			for i := range c.Done {
-				if c.Done[i].Load() {
-					s.finished.add(c.piece.spans[i])
-				}
-			}
+			s.collect(c, now)
 			s.collectAt = now.Add(collectInterval)
 		}
 		deadline := c.LastProgress().Add(s.opts.SinkTimeout)
@@ -129,6 +127,17 @@ func (s *session) watchCalls(now time.Time) {
 	if collect {
 		s.confirm()
 	}
+}
+
+// collect finishes the records that c has delivered since the last look.
+func (s *session) collect(c *call, now time.Time) {
+	done := make([]bool, len(c.Done)) // the sink goes on meanwhile
+	for i := range done {
+		done[i] = c.Done[i].Load()
+	}
+	it := c.piece.filter(func(i int) bool { return done[i] })
+	s.replace(nil, s.delivered(c, it, now))
+	c.collected.add(it.spans...)
 }
 
 // nextWatch returns when watchCalls must next run, or the zero time if no call is in flight.

@@ -295,7 +295,12 @@ func (h *history) outage() {
 
 // checkOldestFirst checks that after an outage the front goes first, but for a probe.
 func (h *history) checkOldestFirst(pending []int, requests int) {
+	parked := h.everParked()
 	h.wait(90 * time.Second)
+	// A rejection that was on its way may have parked the front, which then comes by another lane.
+	if pending = pending[min(h.everParked()-parked, len(pending)):]; len(pending) == 0 {
+		return
+	}
 	before := 0
 	for _, q := range h.requests()[requests:] {
 		switch {

@@ -1,6 +1,7 @@
 package drain_test
 
 import (
+	"maps"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -87,6 +88,50 @@ func TestGoodRecordsArriveInTime(t *testing.T) {
 				})
 			}
 			t.Logf("last good record after %v and %d requests", worst, most)
+		})
+	}
+}
+
+// A sink that sends records one by one needs long for a batch. A kill repeats only its last second.
+func TestAKillResendsLittleOfASlowBatch(t *testing.T) {
+	t.Parallel()
+	const n = 100
+	for _, from := range []string{"log", "dead letters"} {
+		t.Run(from, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newSim(t, 1, simConfig{concurrency: 1, shards: 1}, &simEndpoint{latency: 100 * time.Millisecond})
+				s.start()
+				defer s.close()
+				defer s.halt()
+				if from == "log" {
+					s.push(0, "small", records(n, nil)...)
+				} else {
+					s.push(0, "small", records(n, &simNamed)...)
+					if !s.until(time.Hour, func() bool { return len(s.letters()) == n }) {
+						t.Fatalf("%d dead letters, want %d", len(s.letters()), n)
+					}
+					s.locked(func() {
+						for _, r := range s.e.records {
+							r.bad = nil
+						}
+					})
+					_, err := s.dead.Requeue(t.Context(), slices.Collect(maps.Keys(s.letters()))...)
+					s.must(err)
+				}
+				s.until(time.Minute, func() bool { return len(s.missing()) <= n/2 })
+				s.kill(nil)
+				if !s.until(time.Minute, func() bool { return len(s.missing()) == 0 && len(s.letters()) == 0 }) {
+					t.Fatalf("%d records are missing, and %d are dead letters", len(s.missing()), len(s.letters()))
+				}
+				s.wait(time.Minute)
+				s.locked(func() {
+					for i, r := range s.e.records {
+						if r.accepted > 1+r.excused {
+							t.Fatalf("record %d arrived %d times", i, r.accepted)
+						}
+					}
+				})
+			})
 		})
 	}
 }
