@@ -352,7 +352,7 @@ func TestHistories(t *testing.T) {
 	if *histories > 0 {
 		count = *histories
 	}
-	seeds := []uint64{1785, 2302} // these have failed
+	seeds := []uint64{1785, 2302, 4064} // these have failed
 	for i := range uint64(count) {
 		seeds = append(seeds, *firstSeed+i)
 	}

@@ -170,9 +170,13 @@ func (l *listing) holds(c *candidate, st *stream) bool {
 	return st.Offset+st.GlimpseEnd == 0 || l.inspect(c, st.continuedBy)
 }
 
-// keeps is like holds for the file with st's inode, which keeps st while it cannot be read.
+// keeps is like holds for the file with st's inode, which keeps st while it cannot be read. That
+// excuse is not open to a file that is being compressed: it may only have reused the name and the inode.
 func (l *listing) keeps(c *candidate, st *stream) bool {
-	return (c.name == st.Name || !l.isUnfinished(c)) && (l.holds(c, st) || l.unsure[c] && c.name == st.Name)
+	if l.isUnfinished(c) {
+		return c.name == st.Name && l.holds(c, st)
+	}
+	return l.holds(c, st) || l.unsure[c] && c.name == st.Name
 }
 
 // keepHolder looks for st in the file with its inode.
