@@ -48,7 +48,7 @@ func runnable(c *cobra.Command) (all []*cobra.Command) {
 		if sub.Hidden || sub.Name() == "completion" || sub.Name() == "help" {
 			continue
 		}
-		if sub.Runnable() {
+		if !sub.HasSubCommands() {
 			all = append(all, sub)
 		}
 		all = append(all, runnable(sub)...)
