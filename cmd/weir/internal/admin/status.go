@@ -322,6 +322,8 @@ type Quarantine struct {
 	Kept    int64  `json:"kept_bytes"`
 	// Unreadable counts the segments with records that weir delivers once it can read them.
 	Unreadable int `json:"unreadable_segments"`
+	// Torn counts the reports of bytes that are not known to have been synced.
+	Torn int `json:"torn_writes"`
 }
 
 // ReloadResult lists the keys that a reload found changed.

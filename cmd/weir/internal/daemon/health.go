@@ -178,8 +178,11 @@ func checkHealth(st *admin.Status, frameBytes int64) {
 	if st.DeadLetters.Damages > 0 {
 		warn("the dead-letter store has %d damaged regions; dead letters may be missing", st.DeadLetters.Damages)
 	}
-	if st.Quarantine.Reports > 0 {
-		warn("damaged data was found; %d copies are in quarantine. Run: weir quarantine list", st.Quarantine.Reports)
+	if q := st.Quarantine; q.Reports > q.Torn {
+		warn("damaged data was found; the quarantine has %s. Run: weir quarantine list", counted(q.Reports, "report"))
+	} else if q.Torn > 0 {
+		warn("the quarantine has %s. That is normal after a crash or a power cut; if there was none, check the disk. "+
+			"Run: weir quarantine list", counted(q.Torn, "incomplete write"))
 	}
 	st.Ready = len(st.NotReady) == 0
 }

@@ -170,6 +170,10 @@ func addLetters(sum *admin.DeadLetters, one admin.DeadLetters) {
 	sum.Damages += one.Damages
 }
 
+// torn reports whether d looks like a write that a crash cut short: nothing shows that its bytes were
+// ever synced, and no record is missing.
+func torn(d segfile.Damage) bool { return !d.Durable && !d.Unreadable && d.Lost == 0 }
+
 // quarantineCache caches what the quarantine holds, until the names of its files change.
 type quarantineCache struct {
 	mu    sync.Mutex
@@ -191,6 +195,9 @@ func (k *quarantineCache) get(data *vfs.Dir) admin.Quarantine {
 	unreadable := map[string]bool{} // by address, without the suffix
 	k.files, k.held = fingerprint(files), admin.Quarantine{Reports: len(all)}
 	for _, q := range all {
+		if torn(q.Damage) {
+			k.held.Torn++
+		}
 		if k.held.Kept += q.Kept; q.Unreadable {
 			unreadable[strings.TrimSuffix(q.Segment, segfile.SealedSuffix)] = true
 		}

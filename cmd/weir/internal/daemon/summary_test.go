@@ -194,6 +194,35 @@ func TestQuarantineWarningEndsWhenReportsAreDeleted(t *testing.T) {
 	}
 }
 
+func TestATornWriteIsNotCalledDamage(t *testing.T) {
+	for _, tc := range []struct {
+		report segfile.Damage
+		want   string
+	}{
+		{segfile.Damage{}, "1 incomplete write. That is normal after a crash"},
+		{segfile.Damage{Durable: true}, "damaged data"},
+		{segfile.Damage{Lost: 1}, "damaged data"},
+		{segfile.Damage{Lost: -1}, "damaged data"},
+	} {
+		data, err := vfs.OpenDir(t.TempDir())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer data.Close()
+		if err := data.Mkdir(quarantine.Dir); err != nil {
+			t.Fatal(err)
+		}
+		tc.report.Segment = "shard_00/seg"
+		if _, err := quarantine.Keep(data, nil, &tc.report); err != nil {
+			t.Fatal(err)
+		}
+		st := admin.Status{MaxBytes: 1 << 30, Quarantine: new(quarantineCache).get(data)}
+		if checkHealth(&st, 1); len(st.Warnings) != 1 || !strings.Contains(st.Warnings[0], tc.want) {
+			t.Errorf("%+v: got %q, want one warning with %q", tc.report, st.Warnings, tc.want)
+		}
+	}
+}
+
 func TestParkedRecordsAreAWarningUnlessAnotherExplainsThem(t *testing.T) {
 	for paused, want := range map[bool]string{false: "weir retries them", true: "paused"} {
 		st := admin.Status{Paused: paused, MaxBytes: 1 << 30, DeadLetters: admin.DeadLetters{Records: 2, Parked: 2}}

@@ -43,6 +43,11 @@ func (d *Daemon) wabOptions(cfg config.Config) wab.Options {
 						"segment", dmg.Segment, "records", dmg.Lost, "reason", dmg.Reason)
 					return
 				}
+				if torn(dmg) {
+					d.log.Warn("skipped an incomplete write, as a crash leaves one; a copy is in quarantine", "shard", shard,
+						"segment", dmg.Segment, "offset", dmg.Offset, "bytes", dmg.Length)
+					return
+				}
 				d.log.Error("skipped damaged data; a copy is in quarantine", "shard", shard, "segment",
 					dmg.Segment,
 					"offset", dmg.Offset, "bytes", dmg.Length, "records_lost", dmg.Lost, "reason", dmg.Reason)
