@@ -129,10 +129,12 @@ func (l *listing) sample(c *candidate, whole bool) bool {
 	})
 }
 
-// packedEnd returns the fingerprint of the last bytes of c as they are on disk.
-func (l *listing) packedEnd(c *candidate) (end fingerprint) {
-	l.inspect(c, func(text *content) (ok bool, err error) {
-		_, end, err = (&content{File: text.File}).end()
+// packedEnd returns the fingerprint of the bytes of c before size, as they are on disk.
+func (l *listing) packedEnd(c *candidate, size int64) (end fingerprint) {
+	l.inspect(c, func(text *content) (bool, error) {
+		n := min(size, tailBytes)
+		b, err := (&content{File: text.File}).read(make([]byte, n), size-n)
+		end = fingerprintOf(b)
 		return true, err
 	})
 	return end
@@ -157,11 +159,9 @@ func (l *listing) holds(c *candidate, st *stream) bool {
 	switch {
 	case !l.sample(c, false) || !st.Head.starts(c.start):
 		return false
-	case packed && unpacker(st.Name) != nil: // such a file is only ever renamed
-		// A larger one may also be the next rotation, with the same name, inode and heading. A finished
-		// stream would never read it.
+	case packed && unpacker(st.Name) != nil: // such a file is only renamed, or written to its end
 		grows := c.id == st.File && c.name == st.Name && c.size > st.Size && (st.State != finished || st.proven())
-		return c.size == st.Size && l.packedEnd(c) == st.Packed || grows && l.inspect(c, st.continuedBy)
+		return (c.size == st.Size || grows) && l.packedEnd(c, st.Size) == st.Packed
 	case unpacker(st.Name) != nil && !st.proven():
 		return false
 	case st.State >= finished && st.State != missing && !st.proven(): // the heading alone proves too little
@@ -300,7 +300,7 @@ func (s *Source) bind(l *listing, st *stream, c *candidate, changed bool) {
 		}
 	}
 	if unpacker(c.name) != nil && (changed || st.Packed.Len == 0) {
-		st.Packed = l.packedEnd(c)
+		st.Packed = l.packedEnd(c, c.size)
 	}
 	if st.Head.Len == 0 && changed {
 		st.Created = created(c.name)

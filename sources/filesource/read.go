@@ -118,7 +118,7 @@ func (s *Source) read(st *stream, now time.Time) (records [][]byte, more bool) {
 		}
 	}
 	if int64(len(buf)) < before || !st.Tail.starts(buf[before-int64(st.Tail.Len):]) ||
-		st.Offset == 0 && !st.Head.starts(buf) { // truncated or overwritten
+		st.Offset == 0 && !st.Head.starts(buf) || st.lacksGlimpse() { // truncated or overwritten
 		st.end, st.holder, s.changed = -1, nil, true
 		return nil, false
 	}
@@ -156,6 +156,15 @@ func (s *Source) read(st *stream, now time.Time) (records [][]byte, more bool) {
 		st.Modified = info.ModTime().UnixNano()
 	}
 	return records, more || !atEnd && used > 0
+}
+
+// lacksGlimpse reports whether the open file only has the same heading as the one that a scan saw.
+func (st *stream) lacksGlimpse() bool {
+	if st.proven() || st.GlimpseEnd <= st.Offset {
+		return false
+	}
+	ok, err := st.open.has(st.GlimpseEnd, st.Glimpse)
+	return !ok && err == nil // a read reports the error
 }
 
 // withoutZeros drops the zeros at the end of text, which was read at the offset. They are space that
