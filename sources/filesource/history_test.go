@@ -45,7 +45,6 @@ const (
 type generation struct {
 	name      string // where it is; "" if it was destroyed
 	lines     []string
-	written   time.Time
 	seen      bool // a scan has run while it existed
 	replaced  bool // its file is a new one that no scan has seen, and only the first known lines were in the old
 	known     int
@@ -121,22 +120,9 @@ func (w *world) write(n int) {
 		cut -= 1 + w.rng.IntN(4)
 	}
 	w.append(g.name, text[:cut])
-	w.stamp(g)
 	w.rest = text[cut:]
 	if text != "" {
 		w.note("write %d lines of generation %d", n, len(w.all))
-	}
-}
-
-// stamp makes g newer than the generations before it. The test is so fast that they can share a tick of
-// the file system's clock; see README.md, "Limits".
-func (w *world) stamp(g *generation) {
-	info, err := os.Stat(w.at(g.name))
-	w.must(err)
-	g.written = info.ModTime()
-	if n := len(w.all); n > 1 && !g.written.After(w.all[n-2].written) {
-		g.written = w.all[n-2].written.Add(time.Microsecond)
-		w.must(os.Chtimes(w.at(g.name), time.Time{}, g.written))
 	}
 }
 
@@ -366,7 +352,7 @@ func TestHistories(t *testing.T) {
 	if *histories > 0 {
 		count = *histories
 	}
-	seeds := []uint64{1785, 2302, 4064, 11282, 12386, 14013} // these have failed
+	seeds := []uint64{1785, 2302, 4064, 11282, 12386, 12577, 14013, 33115} // these have failed
 	for i := range uint64(count) {
 		seeds = append(seeds, *firstSeed+i)
 	}

@@ -350,8 +350,8 @@ func (s *Source) admit(l *listing, c *candidate, families map[string][]*stream) 
 			freed, st.holder.stream = st.holder, nil // it was truncated, and has the same heading again
 			s.bind(l, st, c, true)
 			return freed
-		case !held && c.length < st.Offset &&
-			(c.copyOf == st || st.State == following && st.Head.starts(c.start) && c.modified <= st.Modified):
+		case !held && c.length < st.Offset && (c.copyOf == st ||
+			st.State == following && st.Head.starts(c.start) && c.modified <= st.Modified && !l.hasHeading(st, family)):
 			s.lose(st, false) // the source has read past the copy; it may have seen even more
 			st.State, st.Offset, st.Tail, st.Size, st.GlimpseEnd = finished, c.length, c.tail, c.size, 0
 			s.bind(l, st, c, false)
@@ -388,6 +388,17 @@ func (s *Source) admit(l *listing, c *candidate, families map[string][]*stream) 
 	families[st.Real] = append(families[st.Real], st)
 	s.bind(l, st, c, true)
 	return nil
+}
+
+// hasHeading reports whether the first line of st says nothing about it, because another stream of its
+// family has the same, or the file that has taken its name.
+func (l *listing) hasHeading(st *stream, family []*stream) bool {
+	for _, c := range l.files {
+		if c.name == st.Real && l.sample(c, false) && st.Head.starts(c.start) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(family, func(other *stream) bool { return other != st && other.Head == st.Head })
 }
 
 // startsWith reports whether the file of st begins with all of c.
