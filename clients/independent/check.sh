@@ -6,8 +6,8 @@ cd "$(dirname "$0")"
 export WEIR_BIN="${WEIR_BIN:-$PWD/../../bin/weir}"
 # Reuse the dependencies already compiled for our Rust client.
 export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$PWD/../rust/target}"
-RUSTFLAGS="-D warnings" cargo build --quiet --release
-program=$CARGO_TARGET_DIR/release/weir-independent
+RUSTFLAGS="-D warnings" CARGO_PROFILE_DEV_DEBUG=0 CARGO_INCREMENTAL=0 cargo build --quiet
+program=$CARGO_TARGET_DIR/debug/weir-independent
 dir=$(mktemp -d)
 "$WEIR_BIN" run --data-dir "$dir/data" --sink discard --admin "" --log-level error &
 daemon=$!

@@ -9,12 +9,12 @@ if [ -n "${WEIR_CONFORMANCE:-}" ]; then
 else
 	conformance=(go run ../../conformance/cmd/conformance)
 fi
-export RUSTFLAGS="-D warnings"
-cargo build --quiet --release --examples --all-features
-cargo test --quiet --release --all-features -- --test-threads=1 --nocapture
+export RUSTFLAGS="-D warnings" CARGO_PROFILE_DEV_DEBUG=0 CARGO_INCREMENTAL=0
+cargo build --quiet --examples --all-features
+cargo test --quiet --all-features -- --test-threads=1 --nocapture
 echo "conformance vectors, Rust:"
-"${conformance[@]}" run -strict -- target/release/examples/codec_lines
-"${conformance[@]}" client -- target/release/examples/driver
-"${conformance[@]}" client -run ^client/ -- target/release/examples/driver tokio
-../foreign.sh target/release/examples/health
-../tls.sh target/release/examples/health
+"${conformance[@]}" run -strict -- target/debug/examples/codec_lines
+"${conformance[@]}" client -- target/debug/examples/driver
+"${conformance[@]}" client -run ^client/ -- target/debug/examples/driver tokio
+../foreign.sh target/debug/examples/health
+../tls.sh target/debug/examples/health
