@@ -10,6 +10,7 @@ import sys
 import threading
 
 import pytest
+from aioquic import tls
 from conftest import PATIENCE, Broker, Path, in_background, until
 
 import weida
@@ -115,6 +116,20 @@ def test_a_late_hello_is_retried(server, monkeypatch):
     monkeypatch.setattr(_session.Session, "_negotiate", late_at_first)
     with weida.Requester(server.url("/echo"), connect_timeout=PATIENCE) as requester:
         assert requester.request(b"x").body == b"x"
+
+
+def test_a_peer_that_cannot_read_its_key_is_retried(server, monkeypatch):
+    handle, alerts = tls.Context._server_handle_hello, [tls.AlertInternalError()] * 2
+
+    def fail_at_first(*args):
+        if alerts:
+            raise alerts.pop()
+        handle(*args)
+
+    monkeypatch.setattr(tls.Context, "_server_handle_hello", fail_at_first)
+    with weida.Requester(server.url("/echo"), connect_timeout=PATIENCE) as requester:
+        assert requester.request(b"x").body == b"x"
+    assert not alerts
 
 
 def test_keys_are_proved_and_checked(server):
