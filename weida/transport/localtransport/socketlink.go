@@ -190,6 +190,7 @@ func (l *socketLink) adopt(nc conn, free func()) (*socket, error) {
 	}
 	l.mu.Unlock()
 	if err != nil {
+		<-l.done // the control connection must close first; see closing
 		_ = nc.Close()
 		free()
 		return nil, err
