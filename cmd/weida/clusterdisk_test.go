@@ -225,34 +225,44 @@ func TestClusterRebuildsLostDisk(t *testing.T) {
 	}
 }
 
-// The replicas of a permanently lost node move to a new one, which then counts toward the quorum.
+// The replicas of a permanently lost node move to a new one. When `queue list --wait` returns on it,
+// it counts toward the quorum, so the next node may stop at once.
 func TestClusterReplacesNode(t *testing.T) {
 	t.Parallel()
-	nodes := threeNodes(t)
-	spare := &clusterNode{
-		name: "n4", dir: t.TempDir(), peer: testaddr.Reserve(t), listen: testaddr.Reserve(t),
-		spare: true,
+	for name, removeFirst := range map[string]bool{"start first": false, "remove first": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			nodes := threeNodes(t)
+			spare := &clusterNode{
+				name: "n4", dir: t.TempDir(), peer: testaddr.Reserve(t), listen: testaddr.Reserve(t),
+				spare: true,
+			}
+			configure(t, append(slices.Clone(nodes), spare))
+			launchAll(t, nodes)
+			c := newQueueClients(t, nodes)
+			c.ledger.awaitProgress(t)
+			remove := []string{"node", "remove", "n3", "--admin", nodes[0].admin()}
+			run(t, nil, remove...).want(t, 1, "", "n3 is running")
+			nodes[2].p.Kill()
+			if !removeFirst {
+				spare.launch(t)
+				spare.ready(t)
+			}
+			if r := run(t, nil, remove...); r.code != 0 {
+				t.Fatal(r.err)
+			}
+			if removeFirst {
+				spare.launch(t)
+			}
+			if r := run(t, nil, "queue", "list", "--wait", "90s", "--admin", spare.admin()); r.code != 0 {
+				t.Fatalf("the new node has not caught up: %s", r.err)
+			}
+			nodes[1].p.Kill()
+			c.ledger.awaitProgress(t)
+			nodes[1].launch(t)
+			c.finish(t)
+		})
 	}
-	configure(t, append(slices.Clone(nodes), spare))
-	launchAll(t, nodes)
-	c := newQueueClients(t, nodes)
-	c.ledger.awaitProgress(t)
-	run(t, nil, "node", "remove", "n3", "--admin", nodes[0].admin()).want(t, 1, "", "n3 is running")
-	nodes[2].p.Kill()
-	spare.launch(t)
-	spare.ready(t)
-	if r := run(t, nil, "node", "remove", "n3", "--admin", nodes[0].admin()); r.code != 0 {
-		t.Fatal(r.err)
-	}
-	c.ledger.awaitProgress(t)
-	r := run(t, nil, "queue", "list", "--wait", "1m", "--admin", spare.admin())
-	if r.code != 0 {
-		t.Fatalf("the new node has not caught up: %s", r.err)
-	}
-	nodes[1].p.Kill()
-	c.ledger.awaitProgress(t)
-	nodes[1].launch(t)
-	c.finish(t)
 }
 
 // A queue with five replicas stays available after losing its owner and one more node.

@@ -255,16 +255,25 @@ func (n *Node) tryJoin(ctx context.Context) error {
 
 // register publishes this node in the bucket.
 func (n *Node) register(ctx context.Context) {
-	for ctx.Err() == nil {
-		call, cancel := context.WithTimeout(ctx, engine.CallTimeout)
+	_ = retry(ctx, func(call context.Context) error { // it fails only if the node is stopping
 		_, err := n.kv.Put(call, nodePrefix+n.self.Name, encode(n.self))
+		return err
+	})
+}
+
+// retry repeats a write to the bucket, which fails during an election, until it succeeds or ctx ends.
+func retry(ctx context.Context, write func(context.Context) error) error {
+	for {
+		call, cancel := context.WithTimeout(ctx, engine.CallTimeout)
+		err := write(call)
 		cancel()
 		if err == nil {
-			return
+			return nil
 		}
 		select {
 		case <-time.After(retryDelay):
 		case <-ctx.Done():
+			return err
 		}
 	}
 }
@@ -393,23 +402,12 @@ func (n *Node) ledByAnother(ctx context.Context, stream string) bool {
 	return group.Leader != "" && group.Leader != n.opts.Node
 }
 
-// group returns the state of a stream's Raft group, or the zero value if it has no leader.
-func (n *Node) group(ctx context.Context, stream string) jetstream.ClusterInfo {
-	ctx, cancel := context.WithTimeout(ctx, retryDelay)
-	defer cancel()
-	s, err := n.engine.JS.Stream(ctx, stream)
-	if err != nil || s.CachedInfo().Cluster == nil {
-		return jetstream.ClusterInfo{}
-	}
-	return *s.CachedInfo().Cluster
-}
-
 // awaitReplicas waits until, for each stream that this node leads, the up-to-date replicas on other
 // nodes form a majority. Otherwise they could not elect a leader.
 func (n *Node) awaitReplicas() {
 	ctx, cancel := context.WithTimeout(context.Background(), catchUpTimeout)
 	defer cancel()
-	for _, stream := range append(streamsOf(n.Queues()), "KV_"+bucketName) {
+	for _, stream := range n.streams() {
 		for n.leads(stream) && ctx.Err() == nil {
 			others, current := n.group(ctx, stream).Replicas, 0
 			for _, peer := range others {
@@ -423,22 +421,6 @@ func (n *Node) awaitReplicas() {
 			time.Sleep(handoverPoll)
 		}
 	}
-}
-
-// Behind returns the number of this node's replicas that are not up to date, for example after a
-// restart or on a new disk. Until it is zero, losing another machine may leave too few copies.
-func (n *Node) Behind(ctx context.Context) (int, error) {
-	ctx, cancel := context.WithTimeout(ctx, engine.CallTimeout)
-	defer cancel()
-	return n.engine.Behind(ctx)
-}
-
-func streamsOf(queues []Queue) []string {
-	streams := make([]string, len(queues))
-	for i, q := range queues {
-		streams[i] = q.Stream
-	}
-	return streams
 }
 
 func (n *Node) leads(stream string) bool {

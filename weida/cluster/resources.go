@@ -321,6 +321,9 @@ func (n *Node) Drain(ctx context.Context, name string) error {
 	return unavailable(err)
 }
 
+// electionTimeout allows a Raft group several attempts to elect a leader.
+const electionTimeout = 30 * time.Second
+
 // Remove removes a permanently lost node, so that its replicas move to other nodes. It refuses a
 // running node, which would rejoin immediately with stale data.
 func (n *Node) Remove(ctx context.Context, name string) error {
@@ -337,7 +340,10 @@ func (n *Node) Remove(ctx context.Context, name string) error {
 	if err := n.engine.RemoveServer(ctx, name); err != nil {
 		return err
 	}
-	return unavailable(n.kv.Purge(ctx, nodePrefix+name))
+	n.awaitRemoval(ctx, name)
+	ctx, cancel := context.WithTimeout(ctx, electionTimeout) // the lost node may have led the bucket
+	defer cancel()
+	return unavailable(retry(ctx, func(call context.Context) error { return n.kv.Purge(call, nodePrefix+name) }))
 }
 
 // putStatus writes the status of a resource, unless there is one of a later term.

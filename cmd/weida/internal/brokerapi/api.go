@@ -95,15 +95,15 @@ func NewClient(address string) *Client {
 // pollInterval is how often WaitReady polls.
 const pollInterval = 50 * time.Millisecond
 
-// WaitReady waits until the broker is serving its queues. If ctx is canceled first, it returns the
-// last error.
+// WaitReady waits until the broker is serving its queues, and in a cluster counts toward their
+// quorums. If ctx is canceled first, it returns the last error.
 func (c *Client) WaitReady(ctx context.Context) error {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	var last error
 	for {
 		var ready string
-		err := c.get(ctx, "/readyz", &ready)
+		err := c.get(ctx, "/readyz?joined", &ready)
 		if err == nil {
 			return nil
 		}

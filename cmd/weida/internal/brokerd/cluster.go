@@ -143,6 +143,13 @@ func (n *node) routes(local bool) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/", n.admin.routes(local))
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
+		// Only on request: one queue without a majority must not take all nodes out of a load balancer.
+		if r.URL.Query().Has("joined") {
+			if err := n.node.Joined(r.Context()); err != nil {
+				httpadmin.Text(w, http.StatusServiceUnavailable, fmt.Sprintf("this node has not joined yet: %v\n", err))
+				return
+			}
+		}
 		switch behind, err := n.node.Behind(r.Context()); {
 		case err != nil:
 			httpadmin.Text(w, http.StatusServiceUnavailable, fmt.Sprintf(
