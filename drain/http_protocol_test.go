@@ -15,7 +15,7 @@ import (
 	"github.com/weir-agent/weir/sinks/httpsink"
 )
 
-// TestFaultsOverHTTP runs the delivery faults in docs/faults.md against a real server and socket,
+// TestFaultsOverHTTP runs known faults of delivery against a real server and socket,
 // and checks the ledger after each.
 func TestFaultsOverHTTP(t *testing.T) {
 	testtier.Slow(t)

@@ -75,13 +75,13 @@ const (
 // Declare declares the settings of the [drain] section.
 func (o *Options) Declare(s *setting.Section) {
 	s.Reloadable()
-	s.Int("batch_records", &o.BatchRecords, 1000, "Maximum number of records in a batch.").Between(1, maxBatchRecords)
+	s.Int("batch_records", &o.BatchRecords, 1000, "Maximum records in a batch.").Between(1, maxBatchRecords)
 	s.Bytes("batch_bytes", &o.BatchBytes, 4<<20, "Maximum payload bytes in a batch. A larger record is sent alone.").
 		Between(1, maxBatchBytes)
 	s.Time("linger", &o.Linger, 200*time.Millisecond, "How long a partial batch waits for more records, counted "+
 		"from its first record. 0: send immediately.")
-	s.Int("max_in_flight", &o.MaxInFlight, 0, "Maximum batches in flight per shard. 0: between 4 and 64, as many as "+
-		"speed up delivery. 1: strict order, except for a record that keeps failing.").
+	s.Int("max_in_flight", &o.MaxInFlight, 0, "Maximum batches in flight per shard. 0: as many as speed up "+
+		"delivery. 1: strict order, except for a record that keeps failing.").
 		Formerly(4).Between(0, wab.MaxMarks)
 	s.Bool("never_overtake", &o.NeverOvertake, "No record of a shard is sent before all earlier ones are "+
 		"delivered. A record that the endpoint does not accept stops its shard until `weir drain set-aside`. "+

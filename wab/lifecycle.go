@@ -1,7 +1,21 @@
 package wab
 
-// A segment's state has three independent parts. README.md, "The states of a segment", has their
-// transitions.
+// A segment's state has three independent parts. Recovery starts it in any phase but accepting.
+//
+//	from                   to                             when
+//	accepting              closed                         the shard moves to the next segment, or stops
+//	closed                 sealed                         it is synced, has its footer and is renamed
+//	accepting, closed      retired                        a write or a sync fails
+//	accepting, closed      unlinked                       its file was deleted
+//	unlinked               retired                        its records are copied to a new file
+//	sealed, retired        emptied                        it is confirmed, and the cursor needs its space
+//
+//	unread                 unreadTooLong                  recovery has failed to read it for ReadTimeout
+//	unread, unreadTooLong  readableWhole, readablePartly  recovery has read it
+//	readableWhole          readablePartly                 reads have failed for ReadTimeout
+//
+//	sound                  suspect                        no reader will check it, or quarantine has failed
+//	sound                  unusable, untouched            only at recovery
 
 // phase is how far a segment's file has come.
 type phase uint8

@@ -12,7 +12,8 @@ import (
 )
 
 // Shard is one independent log. It is safe for concurrent use. Each of its parts uses only those
-// declared above it (wab/README.md, "The parts of a shard").
+// declared above it. They share shardState.mu, because a commit updates the segment list, the
+// statistics and its groups in one step.
 type Shard struct {
 	*shardState
 	damage      damageHandler

@@ -92,34 +92,19 @@ func TestConfigReferenceIsCurrent(t *testing.T) {
 	}
 }
 
-// TestDocumentPrograms runs the example programs in docs/weida.md and compares their output with
-// the document.
-func TestDocumentPrograms(t *testing.T) {
-	parts := strings.Split(section(t, "../../docs/weida.md", "Three programs"), "\n```")
-	programs := 0
-	for i, part := range parts {
-		program, isProgram := strings.CutPrefix(part, "go\n")
-		if !isProgram {
-			continue
-		}
-		programs++
-		if lines := strings.Count(program, "\n") + 1; lines > 40 {
-			t.Errorf("program %d has %d lines, want at most 40", programs, lines)
-		}
-		want, found := strings.CutPrefix(parts[i+2], "text\n")
-		if !found {
-			t.Fatalf("the document does not say what program %d prints", programs)
-		}
-		t.Run(fmt.Sprint(programs), func(t *testing.T) {
-			run := exec.CommandContext(t.Context(), launchtest.BuildSource(t, program))
-			run.Dir = t.TempDir()
-			got, err := run.CombinedOutput()
-			if err != nil || strings.TrimSpace(string(got)) != want {
-				t.Errorf("got %q, %v, want %q", got, err, want)
-			}
-		})
+// TestDocumentProgram runs the program in docs/weida.md and compares its output with the document.
+func TestDocumentProgram(t *testing.T) {
+	parts := strings.Split(section(t, "../../docs/weida.md", "A first program"), "\n```")
+	if len(parts) != 5 {
+		t.Fatal("the section needs two code blocks: a program, and what it prints")
 	}
-	if programs != 3 {
-		t.Errorf("the document has %d programs, want 3", programs)
+	program, want := strings.TrimPrefix(parts[1], "go\n"), strings.TrimPrefix(parts[3], "text\n")
+	if lines := strings.Count(program, "\n") + 1; lines > 40 {
+		t.Errorf("the program has %d lines, want at most 40", lines)
+	}
+	run := exec.CommandContext(t.Context(), launchtest.BuildSource(t, program))
+	run.Dir = t.TempDir()
+	if got, err := run.CombinedOutput(); err != nil || strings.TrimSpace(string(got)) != want {
+		t.Errorf("got %q, %v, want %q", got, err, want)
 	}
 }

@@ -56,6 +56,7 @@ func TestGeneratedDocsAreCurrent(t *testing.T) {
 			continue
 		}
 		n++
+
 		if !strings.Contains(text, "\n  "+name) && !strings.Contains(text, "| "+name) {
 			t.Errorf("%s has no example", name)
 		}
@@ -258,9 +259,7 @@ func runDocuments(t *testing.T, withServers bool) {
 			install(t, binary(t), filepath.Join(dir, "bin", "weir"))
 			blocks := blocksOf(t, file)
 			for _, one := range blocks {
-				if one.language == "go" && strings.HasPrefix(one.text, "package main\n") {
-					install(t, launchtest.BuildSource(t, one.text), filepath.Join(dir, "bin", "program"))
-				}
+
 				if one.language != "toml" {
 					continue
 				}
@@ -310,7 +309,7 @@ func TestLinks(t *testing.T) {
 	files := testedDocs(t)
 	for _, name := range []string{
 		"ARCHITECTURE.md", "CONTRIBUTING.md", "docs/performance.md", "docs/weida.md", "conformance/README.md",
-		"weida/README.md", "weida/BEHAVIOUR.md", "weida/interop/README.md", "clients/python-weida/README.md",
+		"weida/README.md", "weida/interop/README.md", "clients/python-weida/README.md",
 		"clients/typescript-weida/README.md",
 	} {
 		files = append(files, "../../"+name)

@@ -34,6 +34,8 @@ type Set struct {
 	Program, Prefix string
 	// Reload is the command that reloads the configuration of a running program.
 	Reload string
+	// RulesPage, if it is set, is the page to which Reference links for the rules of a file.
+	RulesPage string
 
 	sections []*Section
 	tables   []*tables

@@ -83,8 +83,7 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("index_column", &o.IndexColumn, "", "UInt64 column for the record's index in its segment. Empty: none.")
 	s.Text("appended_column", &o.AppendedColumn, "",
 		"DateTime or DateTime64 column for the time weir stored the record. Empty: none.")
-	s.Bool("accept_loss", &o.AcceptLoss, "Deliver to a table that keeps rows only in memory, or that merges "+
-		"different records because its ORDER BY lacks the id.")
+	s.Bool("accept_loss", &o.AcceptLoss, "Deliver even to a table whose engine can lose rows.")
 	s.Int("connections", &o.Connections, 4, "Maximum open connections.").Between(1, 64)
 	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second, "Timeout for connecting.")
 	s.Time("timeout", &o.Timeout, 30*time.Second,

@@ -103,9 +103,8 @@ type Options struct {
 // Declare declares the settings of the [sink.http] section.
 func (o *Options) Declare(s *setting.Section) {
 	s.Reloadable()
-	s.Text("url", &o.URL, "", "Destination URL, http or https. Its path may contain placeholders: {id} for the "+
-		"Idempotency-Key, {segment} and {index} for the record's position in the log, {host} for the local host "+
-		"name. Required.").Address()
+	s.Text("url", &o.URL, "", "Destination URL, http or https. Its path may use {id} (the Idempotency-Key), "+
+		"{segment} and {index} (the record's position), and {host}. Required.").Address()
 	o.declarePreset(s)
 	s.Choice("method", &o.Method, "POST or PUT. PUT requires {id}, or {segment} and {index}, in the URL.",
 		http.MethodPost, http.MethodPut)
@@ -114,7 +113,7 @@ func (o *Options) Declare(s *setting.Section) {
 		FormatNDJSON, FormatJSON, FormatTemplate, FormatRequest)
 	s.Text("record", &o.Record, "", "For format template: the Go template for each record. It can use {{.Payload}}, "+
 		"{{.JSON.NAME}}, {{.ID}}, {{.Segment}}, {{.Index}}, {{.Appended}}, {{.Time}} and {{.Host}}, and the "+
-		"functions json, base64 and unix. A record that lacks a referenced field becomes a dead letter.")
+		"functions json, base64 and unix.")
 	s.Text("prefix", &o.Prefix, "", "For format template: text before the first record of a request.")
 	s.Text("separator", &o.Separator, "", "For format template: text between records.")
 	s.Text("suffix", &o.Suffix, "", "For format template: text after the last record.")
@@ -123,9 +122,9 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("content_type", &o.ContentType, "", "Content-Type of requests. Empty: the format's default.")
 	s.Map("headers", &o.Headers, "Headers for every request, as a table. Host sets the host name of the request. "+
 		"Values are never printed.").Secret()
-	s.Map("header_files", &o.HeaderFiles, "Headers read from files, as a table of header names and paths. "+
-		"credential:NAME refers to a systemd credential.").NamesSecret()
-	s.Map("header_env", &o.HeaderEnv, "Headers read from the environment, as a table of header names and variable "+
+	s.Map("header_files", &o.HeaderFiles, "Headers read from files, as a table of header names and "+
+		"paths.").NamesSecret()
+	s.Map("header_env", &o.HeaderEnv, "Headers read from the environment, as a table of header and variable "+
 		"names.").NamesSecret()
 	setup.DeclareSecret(s, "token", "a bearer token", &o.TokenFile, &o.TokenEnv)
 	s.Text("username", &o.Username, "", "User name for basic authentication.")
@@ -136,10 +135,10 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("ca_file", &o.CAFile, "", "Certificate authorities to trust instead of the system's, PEM.")
 	s.Choice("compression", &o.Compression, "Compression of request bodies: none, gzip or zstd.",
 		CompressionNone, CompressionGzip, CompressionZstd)
-	s.Int("concurrency", &o.Concurrency, 0, "For formats raw and request: maximum requests in flight. 0: for "+
-		"raw, 64 to 1024, as many as speed up delivery; for request, 1 to preserve order.").
+	s.Int("concurrency", &o.Concurrency, 0, "For formats raw and request: maximum requests in flight. 0: for raw, "+
+		"as many as speed up delivery; for request, 1 to preserve order.").
 		Formerly(64).Between(0, maxConcurrency)
-	s.Bool("disable_http2", &o.DisableHTTP2, "Use HTTP/1.1 even if the server offers HTTP/2.")
+	s.Bool("disable_http2", &o.DisableHTTP2, "Use only HTTP/1.1.")
 	o.declareTimeouts(s)
 	s.Map("status", &o.Status, "Overrides for response handling, as a table that maps a status (\"409\") or class "+
 		"(\"4xx\") to delivered, retry, hold, split or reject.")

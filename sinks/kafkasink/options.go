@@ -89,13 +89,12 @@ type Options struct {
 func (o *Options) Declare(s *setting.Section) {
 	s.Reloadable()
 	s.Text("brokers", &o.Brokers, "", "Comma-separated bootstrap brokers, as host:port. Required.").Address()
-	s.Text("topic", &o.Topic, "", "Topic to produce to, which must exist. {shard} expands to the shard number and "+
-		"{host} to the host name. Required.")
+	s.Text("topic", &o.Topic, "", "Topic to produce to, which must exist. It may use {shard} and {host}. Required.")
 	s.Choice("partition", &o.Partition, "Partitioning: shard (by shard and host, which preserves a shard's order), "+
 		"id (by record id) or sticky (by key if there is one, otherwise one partition at a time).",
 		PartitionShard, PartitionID, PartitionSticky)
 	s.Text("key", &o.Key, "",
-		"Key of each Kafka record. {id} expands to the record's id; {shard} and {host} as in the topic. Empty: none.")
+		"Key of each Kafka record. It may use {id}, {shard} and {host}. Empty: none.")
 	s.Choice("compression", &o.Compression, "snappy, lz4, zstd, "+
 		"gzip or none.", "snappy", "lz4", "zstd", "gzip", "none")
 	s.Choice("sasl", &o.SASL, "SASL mechanism: none, plain, scram-sha-256, scram-sha-512, oauthbearer or "+
@@ -111,11 +110,10 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("ca_file", &o.CAFile, "", "Certificate authorities to trust instead of the system's, PEM.")
 	// This is below a broker's default limit of 1,048,588 bytes.
 	s.Int("batch_max_bytes", &o.BatchMaxBytes, 1_000_012, "Maximum uncompressed bytes per partition in a request. "+
-		"Must not exceed the topic's max.message.bytes. A larger record becomes a "+
-		"dead letter.").Between(1024, batchMaxBytesLimit)
+		"Must not exceed the topic's max.message.bytes.").Between(1024, batchMaxBytesLimit)
 	s.Int("max_pending", &o.MaxPending, 10_000, "Maximum unacked records across all batches.").Between(1, 1_000_000)
 	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second,
-		"Timeout for name resolution, connecting and the TLS handshake, per broker.")
+		"Timeout for resolving, connecting and TLS, per broker.")
 	s.Time("ack_timeout", &o.AckTimeout, 30*time.Second, "If nothing of a batch is sent and no ack arrives for this "+
 		"long, weir reconnects and resends the unacked records.")
 }

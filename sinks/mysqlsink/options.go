@@ -90,8 +90,7 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Choice("id_type", &o.IDType, "Type of the id: text (sha256: and 64 hex digits) or binary (32 bytes).",
 		TypeText, TypeBinary)
 	s.Text("payload_column", &o.PayloadColumn, "payload", "Column for the payload.")
-	s.Choice("payload_type", &o.PayloadType, "Type of the payload: blob, text or json. A record that is invalid for "+
-		"the type becomes a dead letter.", TypeBlob, TypeText, TypeJSON)
+	s.Choice("payload_type", &o.PayloadType, "Type of the payload: blob, text or json.", TypeBlob, TypeText, TypeJSON)
 	s.Text("segment_column", &o.SegmentColumn, "", "Text column for the record's log segment. Empty: none.")
 	s.Text("index_column", &o.IndexColumn, "", "Bigint column for the record's index in its segment. Empty: none.")
 	s.Text("appended_column", &o.AppendedColumn, "",

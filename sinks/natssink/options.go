@@ -64,8 +64,8 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Reloadable()
 	s.Text("url", &o.URL, "",
 		"Comma-separated servers of one cluster, as nats://host:port or tls://host:port. Required.").Address()
-	s.Text("subject", &o.Subject, "", "Subject to publish to. {shard} expands to the shard number and {host} to the "+
-		"host name with _ for each dot. Required.")
+	s.Text("subject", &o.Subject, "", "Subject to publish to. It may use {shard}, and {host}, whose dots become _. "+
+		"Required.")
 	s.Text("stream", &o.Stream, "", "Stream that must store the records. Empty: any stream that matches the subject.")
 	s.Text("credentials_file", &o.CredentialsFile, "", "File with a JWT and its seed, as nsc writes it.")
 	s.Text("nkey_file", &o.NkeyFile, "", "File with the seed of an nkey.").NamesSecret()
@@ -82,11 +82,10 @@ func (o *Options) Declare(s *setting.Section) {
 	// Above this maximum, the client could drop queued acks.
 	s.Int("max_pending", &o.MaxPending, 4096, "Maximum unacked records across all batches.").Between(1, 65536)
 	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second,
-		"Timeout for name resolution, connecting, the TLS handshake and login, per server.")
+		"Timeout for resolving, connecting, TLS and login, per server.")
 	s.Time("ack_timeout", &o.AckTimeout, 30*time.Second, "If nothing of a batch is sent and no ack arrives for this "+
 		"long, weir reconnects and resends the unacked records.")
-	s.Bool("accept_loss", &o.AcceptLoss, "Deliver to a stream that is only in one server's memory, acks before it "+
-		"writes, or has interest retention and no consumer.")
+	s.Bool("accept_loss", &o.AcceptLoss, "Deliver even to a stream that can lose what it acks.")
 }
 
 // Warnings returns the ways in which the server may confirm a record that it does not keep, as far as the

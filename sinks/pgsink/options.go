@@ -82,8 +82,8 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Choice("id_type", &o.IDType,
 		"Type of the id: text (sha256: and 64 hex digits) or bytea (32 bytes).", TypeText, TypeBytea)
 	s.Text("payload_column", &o.PayloadColumn, "payload", "Column for the payload.")
-	s.Choice("payload_type", &o.PayloadType, "Type of the payload: bytea, text or jsonb. A record that is invalid "+
-		"for the type becomes a dead letter.", TypeBytea, TypeText, TypeJSONB)
+	s.Choice("payload_type", &o.PayloadType, "Type of the payload: bytea, text or "+
+		"jsonb.", TypeBytea, TypeText, TypeJSONB)
 	s.Text("segment_column", &o.SegmentColumn, "", "Text column for the record's log segment. Empty: none.")
 	s.Text("index_column", &o.IndexColumn, "", "Bigint column for the record's index in its segment. Empty: none.")
 	s.Text("appended_column", &o.AppendedColumn, "",

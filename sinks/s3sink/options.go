@@ -106,9 +106,8 @@ func (o *Options) Declare(s *setting.Section) {
 		"profile; if they have none and endpoint is set, us-east-1.")
 	s.Bool("path_style", &o.PathStyle,
 		"Put the bucket into the path instead of the host name, as most servers other than AWS require.")
-	s.Text("prefix", &o.Prefix, defaultPrefix, "Prefix of object names. {yyyy}, {mm}, {dd} and {hh} expand to the "+
-		"UTC time at which weir stored the batch's first record, {host} to the host name, and {shard} to the "+
-		"shard number.")
+	s.Text("prefix", &o.Prefix, defaultPrefix, "Prefix of object names. {yyyy}, {mm}, {dd} and {hh} give the UTC "+
+		"time at which weir stored the batch's first record. It may also use {host} and {shard}.")
 	s.Choice("format", &o.Format, "jsonl (a line of JSON for each record) or length (each record after its length).",
 		FormatJSONL, FormatLength)
 	s.Choice("compression", &o.Compression, "zstd, gzip or none.", CompressionZstd, CompressionGzip, CompressionNone)
@@ -122,7 +121,7 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("kms_key", &o.KMSKey, "", "Key for aws:kms. Empty: the default key of the account.")
 	o.declareCredentials(s)
 	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second,
-		"Timeout for name resolution and connecting, and separately for the TLS handshake.")
+		"Timeout for resolving and connecting, and separately for TLS.")
 	s.Time("timeout", &o.Timeout, time.Minute,
 		"A batch fails if nothing of it is sent and no response arrives for this long.")
 }

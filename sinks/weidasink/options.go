@@ -66,16 +66,15 @@ func (o *Options) Declare(s *setting.Section) {
 		"topic. Empty: none.")
 	s.Text("content_type", &o.ContentType, "application/octet-stream", "Content type of each message, at "+
 		"most 256 bytes.")
-	s.Choice("required_ack", &o.RequiredAck, "What the broker must confirm before a record counts as "+
-		"delivered: stored (flushed to its disk), replicated (in a cluster), written (perhaps not flushed) or "+
-		"accepted (in its memory).", AckStored, AckReplicated, AckWritten, AckAccepted)
-	s.Int("max_in_flight", &o.MaxInFlight, 0, "Maximum unconfirmed records across all batches. 0: 512 to 1024, "+
-		"as many as speed up delivery.").
+	s.Choice("required_ack", &o.RequiredAck, "What the broker must confirm: stored (flushed to its disk), "+
+		"replicated, written or accepted (in memory).", AckStored, AckReplicated, AckWritten, AckAccepted)
+	s.Int("max_in_flight", &o.MaxInFlight, 0, "Maximum unconfirmed records across all batches. 0: as many as speed "+
+		"up delivery.").
 		Formerly(512).Between(0, mostInFlight)
 	s.Size("max_record_bytes", &o.MaxRecordBytes, 0, "Largest record that is sent; a larger one becomes a "+
 		"dead letter. 0: no limit, and a record that is too large for the queue is retried forever.")
-	s.Text("identity_dir", &o.IdentityDir, "", "Directory of the key that identifies this weir to brokers. The key "+
-		"is created if it is missing. Empty: identity in the data directory.")
+	s.Text("identity_dir", &o.IdentityDir, "", "Directory of this weir's key, which is created if needed. Empty: "+
+		"identity in the data directory.")
 	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second,
 		"Timeout for connecting, and how long a batch waits for a lost connection to be restored.")
 	s.Time("timeout", &o.Timeout, 30*time.Second, "A batch fails if nothing is sent or confirmed for this long.")

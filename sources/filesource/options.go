@@ -58,8 +58,7 @@ type Options struct {
 
 // Declare declares the settings of the section [source.file].
 func (o *Options) Declare(s *setting.Section) {
-	s.Texts("paths", &o.Paths, nil, "Absolute paths of files to follow, or patterns like /var/log/app/*.log. "+
-		"** matches any directories, and {a,b} either word. Empty: no files are followed.")
+	s.Texts("paths", &o.Paths, nil, "Absolute paths of files to follow, or patterns like /var/log/**/*.log.")
 	s.Texts("exclude", &o.Exclude, nil, "Patterns of paths or file names that are not followed, like *.gz or "+
 		"/var/log/app/debug/**.")
 	s.Choice("start_at", &o.StartAt, "Where to start in the files that exist when a path is first followed: "+
@@ -68,8 +67,7 @@ func (o *Options) Declare(s *setting.Section) {
 		"were last written longer ago than this. 0: no limit.")
 	s.Text("encoding", &o.Encoding, "", "Encoding of files without a byte order mark, like windows-1252, shift_jis "+
 		"or utf-16le. Records are UTF-8. Empty: the bytes are stored as they are.")
-	s.Bool("container", &o.Container, "Read the log formats of CRI runtimes and Docker: take each line's message, "+
-		"and join partial lines. The format json adds time, stream, namespace, pod and container.")
+	s.Bool("container", &o.Container, "Read the log formats of CRI runtimes and Docker, and store their messages.")
 	s.Choice("format", &o.Format, "Record format: line (the text alone), or json, an object with the text as "+
 		"\"line\" and the path of its file as \"file\".", FormatLine, FormatJSON)
 	s.Text("record_start", &o.RecordStart, "", "Regular expression for the first line of a record. Lines that do "+

@@ -61,8 +61,8 @@ type Options struct {
 
 // Declare declares the settings of the section [source.http].
 func (o *Options) Declare(s *setting.Section) {
-	s.Text("listen", &o.Listen, "", "Where to listen: an address with a port, like 127.0.0.1:4318, or the "+
-		"absolute path of a Unix socket. Empty: the HTTP source is disabled.")
+	s.Text("listen", &o.Listen, "", "An address like 127.0.0.1:4318, or the absolute path of a Unix socket. Empty: "+
+		"disabled.")
 	s.Choice("format", &o.Format, "What becomes a record: request (the whole request, for a sink.http with "+
 		"the same format), record (the body) or lines (each line of the body).",
 		FormatRequest, FormatRecord, FormatLines)
@@ -84,7 +84,7 @@ func (o *Options) declareServer(s *setting.Section) {
 	s.Text("key_file", &o.KeyFile, "",
 		"The key of the certificate, PEM, or credential:NAME for a systemd credential.").NamesSecret()
 	s.Text("ca_file", &o.CAFile, "",
-		"Certificate authorities, PEM. If it is set, each sender needs a client certificate that one of them signed.")
+		"Certificate authorities, PEM, of which one must have signed each sender's certificate.")
 	s.Texts("hosts", &o.Hosts, nil, "Host names that senders may use besides localhost and IP addresses, or \"*\" for "+
 		"any. Empty: none, or any if listen is not a loopback address and senders are authenticated.")
 	s.Bool("allow_unauthenticated", &o.AllowUnauthenticated, "Listen on an address other than loopback without a "+

@@ -26,9 +26,8 @@ type OTLPOptions struct {
 
 // Declare declares the settings of the section [source.otlp].
 func (o *OTLPOptions) Declare(s *setting.Section) {
-	s.Texts("listen", &o.Listen, nil, "Where to listen: addresses with a port, like [\"127.0.0.1:4317\", "+
-		"\"127.0.0.1:4318\"], or absolute paths of Unix sockets. Each takes both gRPC and HTTP. Empty: the OTLP "+
-		"source is disabled.")
+	s.Texts("listen", &o.Listen, nil, "Addresses like [\"127.0.0.1:4317\", \"127.0.0.1:4318\"], or absolute paths "+
+		"of Unix sockets. Each takes both gRPC and HTTP. Empty: disabled.")
 	o.Server.declareServer(s)
 }
 

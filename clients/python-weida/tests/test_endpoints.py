@@ -16,15 +16,13 @@ from conftest import PATIENCE, Broker, Path, in_background, until
 import weida
 from weida import _inbound, _quic, _session, _wire
 
-
 def test_the_readme_prints_what_it_says(processes):
     text = (pathlib.Path(__file__).parent.parent / "README.md").read_text()
     examples = re.findall(r"```python\n(.*?)```\n\n```text\n(.*?)```", text, re.DOTALL)
-    assert len(examples) == text.count("```python") == 3
+    assert len(examples) == text.count("```python") == 2
     url = Broker(processes).url
     running = [processes.start(sys.executable, "-c", source, url, stderr=subprocess.STDOUT) for source, _ in examples]
     assert [p.communicate(timeout=PATIENCE)[0].decode() for p in running] == [output for _, output in examples]
-
 
 def test_each_failure_of_a_request_has_its_outcome(server):
     def fail(request):
@@ -45,7 +43,6 @@ def test_each_failure_of_a_request_has_its_outcome(server):
         assert requester.request(b"x" * 10).body == b"x" * 10
     with pytest.raises(weida.ClosedError):
         requester.request(b"")
-
 
 def test_a_cancelled_request_cancels_its_handler_and_never_takes_another_reply():
     async def main():
@@ -73,7 +70,6 @@ def test_a_cancelled_request_cancels_its_handler_and_never_takes_another_reply()
                     await requester.request(b"hang", timeout=0.01)
 
     asyncio.run(main())
-
 
 def test_a_closing_listener_answers_what_it_began_and_clients_find_its_successor():
     identity, begun, finish = weida.Identity.generate(), threading.Event(), threading.Event()
@@ -104,7 +100,6 @@ def test_a_closing_listener_answers_what_it_began_and_clients_find_its_successor
             with pytest.raises(weida.UntrustedError):
                 requester.request(b"", timeout=None)
 
-
 def test_a_late_hello_is_retried(server, monkeypatch):
     negotiate, reasons = _session.Session._negotiate, ["timed out waiting for the peer's HELLO", "hello timeout"] * 2
 
@@ -116,7 +111,6 @@ def test_a_late_hello_is_retried(server, monkeypatch):
     monkeypatch.setattr(_session.Session, "_negotiate", late_at_first)
     with weida.Requester(server.url("/echo"), connect_timeout=PATIENCE) as requester:
         assert requester.request(b"x").body == b"x"
-
 
 def test_a_peer_that_cannot_read_its_key_is_retried(server, monkeypatch):
     handle, alerts = tls.Context._server_handle_hello, [tls.AlertInternalError()] * 2
@@ -130,7 +124,6 @@ def test_a_peer_that_cannot_read_its_key_is_retried(server, monkeypatch):
     with weida.Requester(server.url("/echo"), connect_timeout=PATIENCE) as requester:
         assert requester.request(b"x").body == b"x"
     assert not alerts
-
 
 def test_keys_are_proved_and_checked(server):
     mine, other = weida.Identity.generate(), weida.Identity.generate()
@@ -151,7 +144,6 @@ def test_keys_are_proved_and_checked(server):
             with pytest.raises(weida.ConnectError, match="TLS"):
                 weida.Requester(listener.url("/"), identity=identity)
 
-
 def test_key_files_must_be_private(tmp_path):
     identity, pem = weida.Identity.open(tmp_path / "a"), tmp_path / "a" / "identity.pem"
     assert os.listdir(tmp_path / "a") == ["identity.pem"]
@@ -164,7 +156,6 @@ def test_key_files_must_be_private(tmp_path):
     with pytest.raises(PermissionError):
         weida.Identity.open(tmp_path / "a")
 
-
 @pytest.mark.parametrize(
     "address", ["", "weida://h/p", "weida://h:1", "weida://h:0/p", "weida://x@h:1/p", "weida://a..b:1/p", "web://h:1/p"]
 )
@@ -172,13 +163,11 @@ def test_invalid_addresses(address):
     with pytest.raises(ValueError, match="invalid address"):
         weida.AsyncRequester(address, trust=weida.Trust("sha256:" + "0" * 64))
 
-
 def test_a_refused_push_fails_the_flush(server):
     with weida.Pusher(server.url("/nowhere")) as pusher:
         pusher.send(b"x" * 100_000)
         with pytest.raises(weida.RefusedError, match="nothing is registered"):
             pusher.flush(None)
-
 
 def test_pushes_keep_their_order_on_a_lossy_path(server):
     puller, draw = server.puller("/p"), random.Random(3)
@@ -190,7 +179,6 @@ def test_pushes_keep_their_order_on_a_lossy_path(server):
             pusher.send(body)
         assert received() == bodies
         path.loss_there = path.loss_back = 0
-
 
 @pytest.mark.parametrize("size", [1, 300_000])
 def test_an_unread_puller_holds_a_bounded_amount_and_loses_nothing(server, monkeypatch, size):
@@ -204,7 +192,6 @@ def test_an_unread_puller_holds_a_bounded_amount_and_loses_nothing(server, monke
                 sent += 1
         assert [puller.recv(PATIENCE).body for _ in range(sent)] == [bytes([n % 256]) * size for n in range(sent)]
 
-
 def test_a_slow_subscriber_loses_only_its_own_copies(server, monkeypatch):
     monkeypatch.setattr("weida._listener._BACKLOG_BYTES", 10_000)
     publisher = server.publisher("/p")
@@ -215,14 +202,12 @@ def test_a_slow_subscriber_loses_only_its_own_copies(server, monkeypatch):
             assert fast.recv(PATIENCE).body == b"%d" % n
         assert 0 < publisher.dropped < 250
 
-
 def test_connections_are_limited_and_addresses_validated(monkeypatch):
     monkeypatch.setattr("weida._udp._VALIDATE_FROM", 0)
     with weida.Listener("127.0.0.1:0", weida.Identity.generate(), max_connections=1) as listener:
         with weida.Requester(listener.url("/")), pytest.raises(weida.ConnectError):
             weida.Requester(listener.url("/"), connect_timeout=0.3)
         weida.Requester(listener.url("/")).close()
-
 
 @pytest.mark.parametrize(
     ("one_way", "data"),
@@ -247,7 +232,6 @@ def test_a_violation_closes_only_its_connection(server, one_way, data):
 
     asyncio.run(main())
 
-
 def test_no_header_raises_anything_but_a_violation():
     draw = random.Random(1)
     valid = _wire.encode(_wire.Data("/p", 1, "t", report_id=1, report=[2, 5], extensions={64: b"id"}))
@@ -261,7 +245,6 @@ def test_no_header_raises_anything_but_a_violation():
             continue
         assert length <= len(data)
         assert isinstance(frame, _wire.Batch) or _wire.decode(_wire.encode(frame))[0] == frame
-
 
 def test_a_forked_child_gets_an_error_and_its_own_connections(processes, server):
     source = """

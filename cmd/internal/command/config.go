@@ -117,8 +117,7 @@ func (c Config) initCommand() *cobra.Command {
 func (c Config) checkCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "check", Short: "Check the configuration without changing any data",
-		Long: "Reports every error, with the line, variable or flag that caused it. Exits with status 2 if there " +
-			"are any. Changes no data and opens no socket.",
+		Long:    "Reports every error with its line, variable or flag. Changes no data and opens no socket.",
 		Example: "  " + c.name() + " config check --config " + c.FileName,
 	}
 	if c.Preview != nil {

@@ -40,11 +40,11 @@ type Settings struct {
 func (o *Settings) Declare(s *setting.Section, listen, pages string) {
 	s.Text("listen", &o.Listen, listen,
 		"host:port that serves "+pages+", all read-only. Empty: disabled.").Short("admin", "")
-	s.Texts("hosts", &o.Hosts, nil, "Host names to accept in requests to admin.listen, in addition to IP addresses, "+
-		"localhost and this machine's name. Other names are rejected to prevent DNS rebinding.")
+	s.Texts("hosts", &o.Hosts, nil, "Host names that admin.listen accepts besides IP addresses, localhost and this "+
+		"machine's name. This prevents DNS rebinding.")
 	s.Text("socket", &o.Socket, "", "Path of the admin socket, mode 0600. Empty: admin.sock in the data directory.")
-	s.Int("max_connections", &o.MaxConnections, 64, "Maximum number of connections to admin.listen. At the limit, a "+
-		"new connection replaces the one that has been idle longest.").Between(1, 1<<16)
+	s.Int("max_connections", &o.MaxConnections, 64, "Maximum connections to admin.listen. A further one replaces "+
+		"the longest idle.").Between(1, 1<<16)
 	s.Int("max_socket_connections", &o.MaxSocketConnections, 64,
 		"Like max_connections, but for admin.socket.").Between(1, 1<<16)
 }

@@ -61,15 +61,21 @@ func meaning(f *pflag.Flag) [5]string {
 	return [5]string{f.Name, f.Shorthand, f.Usage, f.DefValue, f.Value.Type()}
 }
 
-// sharedFlags returns the flags that mean the same in three commands or more, one for each name.
+// sharedFlags returns the flags that mean the same in three commands or more. Of those with one name, it
+// takes the most common.
 func sharedFlags(all []*cobra.Command) *pflag.FlagSet {
-	shared, uses := pflag.NewFlagSet("", pflag.ContinueOnError), map[[5]string]int{}
+	best, uses := map[string]*pflag.Flag{}, map[[5]string]int{}
 	for _, c := range all {
 		c.Flags().VisitAll(func(f *pflag.Flag) {
-			if uses[meaning(f)]++; uses[meaning(f)] == 3 && !f.Hidden && shared.Lookup(f.Name) == nil {
-				shared.AddFlag(f)
+			uses[meaning(f)]++
+			if n := uses[meaning(f)]; n >= 3 && !f.Hidden && (best[f.Name] == nil || n > uses[meaning(best[f.Name])]) {
+				best[f.Name] = f
 			}
 		})
+	}
+	shared := pflag.NewFlagSet("", pflag.ContinueOnError)
+	for _, f := range best {
+		shared.AddFlag(f)
 	}
 	return shared
 }

@@ -2,7 +2,8 @@
 //
 // A link pays for what it holds, not for what its limits would allow, so a few links can use much
 // and many links little. Bytes that a peer has sent cannot be refused after the fact, so the total is
-// kept by closing links.
+// kept by closing links. It pays for its peer's open streams, headers, unread payload and filters, and in
+// a broker for the messages that are not yet stored.
 package budget
 
 import (

@@ -104,7 +104,7 @@ func Load(c *Config, src setting.Source) error { return setting.Load(c, src).Err
 
 // Declare declares every setting.
 func (c *Config) Declare(s *setting.Set) {
-	s.Program, s.Prefix, s.Reload = "weida broker", "WEIDA_", "SIGHUP"
+	s.Program, s.Prefix, s.Reload, s.RulesPage = "weida broker", "WEIDA_", "SIGHUP", "configuration.md"
 	c.Broker.declare(s.Section("broker", "The broker's data directory, addresses and limits."))
 
 	trust := s.Section("trust", "Who can connect over the network: one of these must be set.")
@@ -153,9 +153,8 @@ func (b *Broker) declare(s *setting.Section) {
 			"directory. none: no socket.")
 	s.Int("max_connections", &b.MaxConnections, 1024, "Maximum connections per listen address.").AtLeast(1)
 	s.Int("max_connections_per_peer", &b.MaxConnectionsPerPeer, 64, "Maximum connections per client key.").AtLeast(1)
-	s.Size("link_memory", &b.LinkMemory, 96<<20, "Memory for what all clients have sent and the broker has not "+
-		"yet stored. Beyond it, the connections that hold the most for the least progress are closed. A message "+
-		"can take two thirds of it, or a quarter among a thousand connections.").AtLeast(4 << 20)
+	s.Size("link_memory", &b.LinkMemory, 96<<20, "Memory for what all clients have sent and the broker has not yet "+
+		"stored. A message can take two thirds of it, or a quarter among a thousand connections.").AtLeast(4 << 20)
 	s.Time("idle_timeout", &b.IdleTimeout, 30*time.Second,
 		"A connection is closed if the peer is silent for this long.").AtLeast(time.Second)
 	s.Time("silence_timeout", &b.SilenceTimeout, 1250*time.Millisecond, "A consumer gets no new messages while it "+

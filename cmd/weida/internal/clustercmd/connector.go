@@ -27,9 +27,8 @@ func newConnectorCreate() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create NAME",
 		Short: "Feed a queue from another messaging system, or drain it into one",
-		Long: "Creates a connector, and waits until it is connected. An address is mqtt://HOST/TOPIC, " +
-			"amqp://HOST/QUEUE, amqp1://HOST/ADDRESS, nats://HOST/SUBJECT, kafka://HOST/TOPIC, " +
-			"zmq://HOST:PORT/TYPE or nng://HOST:PORT/TYPE; see docs/connectors.md. The files are read once, and " +
+		Long: "Creates a connector, and waits until it is connected. An address begins with mqtt://, amqp://, " +
+			"amqp1://, nats://, kafka://, zmq:// or nng://; see docs/connectors.md. The files are read once, and " +
 			"stored on the nodes' disks.",
 		Example: "  weida connector create sensors --queue /sensors --from mqtt://10.0.0.9/sensors/#\n" +
 			"  weida connector create archive --queue /orders --to kafka://10.0.0.8/orders",

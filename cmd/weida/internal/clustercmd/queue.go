@@ -28,7 +28,7 @@ const pollInterval = 50 * time.Millisecond
 
 // withClient adds --admin to cmd and makes it call run with a client for that node.
 func withClient(cmd *cobra.Command, run func(client *brokerapi.Client, args []string) error) {
-	admin := cmd.Flags().String("admin", filepath.Join("weida-data", "admin.sock"), "a node's admin socket")
+	admin := cmd.Flags().String("admin", filepath.Join("weida-data", "admin.sock"), "the broker's admin socket")
 	cmd.RunE = func(_ *cobra.Command, args []string) error { return run(brokerapi.NewClient(*admin), args) }
 }
 
@@ -95,10 +95,9 @@ func AddTo(queue *cobra.Command) { queue.AddCommand(newCreate(), newSet(), newDe
 
 func newCreate() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "create QUEUE",
-		Short: "Create a queue in a cluster",
-		Long: "Creates a queue, waits until it is ready, and prints its addresses. Any of them works, and a " +
-			"client that uses several keeps working when a machine is lost.",
+		Use:     "create QUEUE",
+		Short:   "Create a queue in a cluster",
+		Long:    "Creates a queue, waits until it is ready, and prints its addresses.",
 		Example: "  weida queue create /orders\n  weida queue create /orders --max-attempts 5 --dead-letter /dead",
 		Args:    cobra.ExactArgs(1),
 	}

@@ -31,7 +31,7 @@ func newList() *cobra.Command {
 	cmd := &cobra.Command{Use: "list", Short: "List the connectors and their states", Args: cobra.NoArgs}
 	asJSON := cmd.Flags().Bool("json", false, "print JSON")
 	admin := cmd.Flags().String("admin", filepath.Join("weida-data", "admin.sock"),
-		"the admin socket of a broker or a node")
+		"the broker's admin socket")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var raw json.RawMessage
 		if err := brokerapi.NewClient(*admin).Do(cmd.Context(), http.MethodGet, "/api/v1/connectors", nil,

@@ -300,8 +300,7 @@ func newDeadletterChange(s streams, verb string) *cobra.Command {
 		Use: verb + " ID...", Short: short, Args: cobra.ArbitraryArgs,
 		Example: "  weir deadletter " + verb + " --all" + map[string]string{"drop": " --yes"}[verb],
 		Long: short +
-			". An id prefix is enough. If the daemon is running, it makes the change. Otherwise the store is " +
-			"changed directly, and requeued letters are delivered after the next start.",
+			". An id prefix is enough. It also works while the daemon is stopped.",
 	}
 	all := cmd.Flags().Bool("all", false, "select all dead letters")
 	yes := verb != "drop"

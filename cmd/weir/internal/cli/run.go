@@ -81,8 +81,7 @@ func newRun(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run",
 		Short: "Run the daemon",
-		Long: "Runs the daemon until SIGTERM or SIGINT. If the configuration is invalid, it reports each error with " +
-			"its FILE:LINE and exits with status 2.",
+		Long:  "Runs the daemon until SIGTERM or SIGINT.",
 		Example: `  weir run
   weir run --sink http --sink-url https://logs.example.com/in
   weir run --sink weida --sink-url weida://sha256:FINGERPRINT@broker.example.com:7443/orders

@@ -422,10 +422,8 @@ func newReload(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "reload", Short: "Reload the daemon's configuration",
 		Example: "  weir reload\n  weir config check --config /etc/weir/weir.toml && weir reload",
-		Long: "Applies the settings that can change while the daemon runs (log level, delivery, sink options, " +
-			"keys, runtime) and lists those that need a restart. An invalid configuration changes nothing. " +
-			"SIGHUP does " +
-			"the same and writes the result to the log.",
+		Long: "Applies the settings that can change while the daemon runs, and lists those that need a restart. An " +
+			"invalid configuration changes nothing. SIGHUP does the same and writes the result to the log.",
 	}
 	asJSON := cmd.Flags().Bool("json", false, "print JSON")
 	withDaemon(cmd, func(ctx context.Context, c *adminClient) error {

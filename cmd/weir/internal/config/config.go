@@ -151,15 +151,15 @@ func (w *WAB) declare(s *setting.Section) {
 	def := wab.Defaults()
 	s.Text("dir", &w.Dir, "weir-data", "The data directory. It is created if needed, but its parent must exist. "+
 		"Only one daemon can use it at a time.").Short("data-dir", "WEIR_DATA_DIR")
-	s.Int("shards", &w.Shards, def.Shards, "Number of independent logs. Each connection writes to one. More shards "+
-		"use more cores, but records from different connections are no longer ordered.").Between(1, wab.MaxShards)
+	s.Int("shards", &w.Shards, def.Shards, "Number of independent logs. Each connection writes to one. More use "+
+		"more cores, but lose the order between connections.").Between(1, wab.MaxShards)
 	s.Size("segment_bytes", &w.SegmentBytes, def.SegmentBytes, "Size of a segment file, the unit in which space is "+
 		"allocated and freed. It is at most an eighth of a shard's share of max_bytes.").
 		Between(wab.MinSegmentBytes, 1<<34)
 	s.Int("group_records", &w.GroupRecords, def.GroupRecords,
-		"Maximum number of records per fdatasync.").Between(1, 1<<20)
+		"Maximum records per fdatasync.").Between(1, 1<<20)
 	s.Size("group_bytes", &w.GroupBytes, def.GroupBytes,
-		"Maximum number of bytes per fdatasync.").Between(1, wab.MaxGroupBytes)
+		"Maximum bytes per fdatasync.").Between(1, wab.MaxGroupBytes)
 	s.Size("max_bytes", &w.MaxBytes, 0, "Hard limit on the log's disk usage, at which pushes are refused. "+
 		"0: the smaller of 10 GiB and 80 % of the space available at startup (free, or already used by the log).")
 	s.Size("min_free_bytes", &w.MinFreeBytes, def.MinFreeBytes,
@@ -175,9 +175,9 @@ func (w *WAB) declare(s *setting.Section) {
 		"none", "zstd")
 	setup.DeclareSecret(s, "key", "the keys that encrypt the log and the dead letters, 64 hex digits per line",
 		&w.Key.File, &w.Key.Env)
-	s.Key("key_file").Help = "File containing the keys that encrypt the log and the dead letters, 64 hex digits per " +
-		"line, or credential:NAME for a systemd credential. The first key encrypts. A reload reads the keys again, " +
-		"but turning encryption on or off needs a restart."
+	s.Key("key_file").Help = "File with the keys that encrypt the log and the dead letters, 64 hex digits per line, " +
+		"or credential:NAME for a systemd credential. The first key encrypts. A reload reads the keys again, but " +
+		"turning encryption on or off needs a restart."
 	s.Key("key_file").Summary = "" // the rules for other secrets do not apply
 	s.Texts("key_command", &w.KeyCommand, nil, "Program that prints the keys, with its arguments, like [\"vault\", "+
 		"\"kv\", \"get\", \"-field=key\", \"secret/weir\"]. weir runs it at startup and on reload.")

@@ -260,17 +260,15 @@ func (s *Sink) Declare(set *setting.Set) {
 	for _, t := range sinkTypes {
 		types = append(types, t.name)
 	}
-	section := set.Section("sink", "Where records are delivered. For several sinks, start "+
-		"each one with [[sink]] instead of [sink], followed by its subsections.")
+	section := set.Section("sink", "Where records are delivered. For several sinks, start each with [[sink]], "+
+		"followed by its subsections.")
 	section.Text("name", &s.Name, "",
-		"Name of a [[sink]]: up to 32 lowercase letters, digits, - and _. A renamed sink may receive records again. "+
-			"Empty: its type.")
+		"Name of a [[sink]]: up to 32 lowercase letters, digits, - and _. Empty: its type.")
 	section.Choice("type", &s.Type, "Type of sink: "+strings.Join(types, ", ")+
-		". discard keeps no records. If the type is not set, the scheme of --sink-url selects it.",
+		". discard keeps no records. Unless it is set, the scheme of --sink-url selects it.",
 		types...).Short("sink", "WEIR_SINK")
-	section.Texts("source", &s.Source, nil, "For a [[sink]]: the sources whose records it receives, like [\"http\", "+
-		"\"file\"]. The sources are socket, and http, otlp and file or the names of the [[source]] tables. "+
-		"Empty: all.")
+	section.Texts("source", &s.Source, nil, "The sources that a [[sink]] receives: socket, http, otlp, file, or the "+
+		"name of a [[source]]. Empty: all.")
 	section.Texts("paths", &s.Paths, nil, "The requests that the sink receives: those at or under these paths, like "+
 		"[\"/v1/logs\"]. A request that no sink selects is refused. Empty: all.")
 	section.Size("max_backlog_bytes", &s.MaxBacklogBytes, 0, "Limit on the part of the log that waits for this sink. "+

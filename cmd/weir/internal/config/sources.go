@@ -38,13 +38,13 @@ type Source struct {
 
 // Declare declares the sections of a source.
 func (s *Source) Declare(set *setting.Set) {
-	section := set.Section("source", "Where records come from, besides the socket. To have several sources of one "+
-		"type, start each source with [[source]], followed by the subsection for its type.")
+	section := set.Section("source", "Where records come from, besides the socket. For several of one type, start "+
+		"each with [[source]], followed by its subsection.")
 	section.Text("name", &s.Name, "", "Name of a [[source]], by which sinks select it: up to 32 lowercase letters, "+
-		"digits, - and _, and not socket. Empty: the type is used as the name.")
+		"digits, - and _, and not socket. Empty: its type.")
 	section.Text("type", &s.Type, "", "Type of a [[source]]: http, otlp or file.")
 	set.Options("source.http",
-		"Accepts HTTP requests from unmodified clients. Each request is stored before weir responds.", &s.HTTP)
+		"Stores HTTP requests from unmodified clients.", &s.HTTP)
 	set.Options("source.otlp", "Accepts OpenTelemetry logs, metrics and traces over gRPC and HTTP.", &s.OTLP)
 	set.Options("source.file", "Follows files and stores each line appended to them.", &s.File)
 }
