@@ -31,7 +31,7 @@ import (
 // ALPN is the only application protocol that links negotiate.
 const ALPN = "weida/0"
 
-// Defaults for Config and ListenConfig (docs/weida-protocol.md, "Limits").
+// Defaults for Config and ListenConfig.
 const (
 	DefaultMaxUniStreams           = 2048
 	DefaultMaxBidiStreams          = 1024
