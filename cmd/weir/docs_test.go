@@ -309,8 +309,7 @@ func TestLinks(t *testing.T) {
 	files := testedDocs(t)
 	for _, name := range []string{
 		"ARCHITECTURE.md", "CONTRIBUTING.md", "docs/performance.md", "docs/weida.md", "conformance/README.md",
-		"weida/README.md", "weida/interop/README.md", "clients/python-weida/README.md",
-		"clients/typescript-weida/README.md",
+		"weida/README.md", "wab/README.md", "clients/python-weida/README.md", "clients/typescript-weida/README.md",
 	} {
 		files = append(files, "../../"+name)
 	}

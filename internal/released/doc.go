@@ -1,4 +1,33 @@
 // Package released has only tests, which hold this module to what its releases offered. They use the
-// deprecated Go API as a program written against a release does. The directory testdata has data that
-// releases stored; its README.md says which tests open it.
+// deprecated Go API as a program written against a release does.
+//
+// # Golden directories
+//
+// Each directory in testdata was written by the binaries of the commit in its name, and its want.json has
+// what they then read from it. Tests open a copy and expect the same ids and bytes: those of this package
+// for broker, of cmd/weida for backup, of cmd/weir/internal/history for history, and of
+// cmd/weir/internal/cli for the rest.
+//
+//	plain      two shards after SIGKILL: sealed and active segments, a cursor inside a segment, dead letters,
+//	           a quarantine
+//	encrypted  compressed and encrypted segments and dead letters, and a chain
+//	routed     three sinks with their cursors and dead letters, segments with sources, stored requests, file
+//	           positions
+//	named      a named source with a route for each of two paths, and their numbers
+//	wide       twelve file sources for two sinks: records, a dead letter and cursors with numbers above 7
+//	history    two samples of the live page's charts
+//	broker     a queue's journal, with attempts and the ids of settled messages; the newest has a checkpoint
+//	backup     a cluster's backup of such a queue, with a message in two parts
+//
+// cmd/weir/testdata/golden has one more directory for each version of a segment.
+//
+// Sockets and lock files are left out. weir.toml and data/source-file.json have placeholders such as @DIR@
+// for a port, a path or an inode, which the test fills in.
+//
+// Never change a committed directory. When a format changes, add directories from the commit that changed
+// it, and add their names to the tests. In the repository's root:
+//
+//	mkdir release && git archive 5388857 | tar -x -C release
+//	go build -C release -tags cluster -o bin/ ./cmd/weir ./cmd/weida
+//	internal/released/testdata/generate.py 5388857 release/bin plain encrypted routed history broker backup
 package released

@@ -22,8 +22,17 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// entry is one line of a journal file: its checksum in hex, a space, and JSON. docs/format.md, "File
-// sink journal", has the rules.
+// entry is one line of a journal file: the CRC-32C of a JSON object in hex, a space, and that object.
+//
+//	line       holds                                                          synced
+//	first      version, generation, and the spans that were written last      yes
+//	intent     size, and the spans, bytes and sums of the lines to come       before they are written
+//	done       done: the intent is in the output                              no
+//	any other  size, and further spans that are written                       yes
+//
+// Of the two files, the one with the higher generation counts. At startup, the sink compares a last
+// intent with the output, keeps the lines that match, and moves the rest to a .torn file. It forgets
+// everything if the output is shorter than size.
 type entry struct {
 	// The first entry of a file has Version and Generation, and in Spans all that is written.
 	Version    int    `json:"version,omitempty"`

@@ -223,7 +223,7 @@ func (w *world) disturb() {
 		}
 	default:
 		if w.gentle || w.heading != "" && len(w.current.lines) < 2 {
-			return // README.md, "Limits"
+			return // docs/files.md, "Limits"
 		}
 		w.note("%s", []string{2: "remove", 3: "move away", 4: "truncate"}[kind])
 		w.must([]func() error{
@@ -326,7 +326,7 @@ func (w *world) check() (stored, lost int) {
 				stored++
 			case n > 1 || g.name != "":
 				fail("%.12q of %q is stored %d times", line, g.name, n)
-			case g.seen && (!g.replaced || i < g.known) && w.losses == g.destroyed: // README.md, "Limits"
+			case g.seen && (!g.replaced || i < g.known) && w.losses == g.destroyed: // docs/files.md, "Limits"
 				fail("%.12q is lost in silence", line)
 			default:
 				lost++

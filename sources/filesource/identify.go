@@ -13,7 +13,32 @@ import (
 // rotationWindow is how long after a rotation an unknown file with a rotated name counts as its result.
 const rotationWindow = time.Minute
 
-// scan decides which file holds which stream, by the rules of README.md, "Who holds a stream".
+// scan decides which file holds which stream. A stream is the text that a program wrote to a followed path
+// between two rotations; files come and go, and hold one for a while.
+//
+// A file continues a stream if it has the stream's first line, and the last 1 KiB before its offset. Below
+// 1 KiB of stored text, it must also have the last bytes that a scan saw. These rules apply in order:
+//
+//  1. A file that has not changed, or is still open, keeps its stream if it continues it.
+//  2. Each other stream, longest first, takes a file that continues it: the one with its name and inode, a
+//     rotation of its path, the file at its path, or another in its directory. An open file is given up only
+//     for one that has all its text.
+//  3. For each file that is left, the first row that fits applies.
+//
+// The rows are:
+//
+//	the file                                               result
+//	is compressed, and its input still exists              it waits
+//	has a rotated name, and is empty or the start of a     it is a copy, and waits for the truncation
+//	  stream's file
+//	continues a stream whose own file goes on differently  the stream moves to it; that file was truncated
+//	is a copy that ends before the stream's offset         the stream is finished
+//	matches a path                                         a new stream
+//	has a rotated name, and the followed name has changed  a new stream, written between two scans
+//	  hands or has the same first line
+//	has a rotated name                                     an ignored stream
+//
+// docs/files.md, "Limits", has the histories that these rules cannot tell apart.
 func (s *Source) scan(now time.Time) {
 	l := s.list(now)
 	for _, st := range s.wake(l.followedAs) {

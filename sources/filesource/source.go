@@ -2,7 +2,7 @@
 //
 // Every byte of a followed file is stored once, or reported as lost. The source knows a file by its
 // text, so it finds it again after a rename, a copy, compression or a new device number, and the log
-// stores each position in the same write as the lines before it. README.md has the model.
+// stores each position in the same write as the lines before it. identify.go has the model.
 package filesource
 
 import (

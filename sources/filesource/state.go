@@ -13,14 +13,16 @@ import (
 // stateVersion is the format version of the state file. A file without one has version 1.
 const stateVersion = 1
 
-// stateFile is the JSON content of the state file. Earlier releases keep their positions in it.
+// stateFile is the JSON content of the state file. Earlier releases keep their positions in it,
+// which the first scan takes over.
 type stateFile struct {
 	Version int `json:"version"`
 	// Looked is when the file was created, or when an earlier release last scanned. It is the epoch of
 	// the positions: if the file is removed, or an earlier release writes it, those in the log are void.
 	Looked time.Time     `json:"looked"`
 	Files  []oldPosition `json:"files"`
-	// Streams has the positions by ID if the log cannot store them. Earlier releases do not write it.
+	// Streams has the positions by ID if the log cannot store them, and a crash then repeats lines. Earlier
+	// releases do not write it.
 	Streams map[string][]byte `json:"streams"`
 
 	old, dirty bool

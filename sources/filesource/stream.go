@@ -4,7 +4,20 @@ import (
 	"time"
 )
 
-// state is the stage of a stream's life. README.md has the table of transitions.
+// state is the stage of a stream's life.
+//
+//	from       to                   when
+//	following  draining             its text is under another name, or only still open
+//	draining   finished             it is read, and is compressed or has been quiet for a minute
+//	finished   draining             it grows
+//	missing    following, draining  its file returns within an hour
+//
+// A finished stream stays known, so that a later rename or compression sends nothing. A stream whose path no
+// input takes in this run is dormant: it resumes if its file matches again, and is forgotten once its names
+// are gone.
+//
+// A stream that no file has held for a second is forgotten. If it was following or draining, that is a loss.
+// The wait does not run while its directory cannot be read.
 type state uint8
 
 const (
@@ -15,7 +28,9 @@ const (
 	missing                // its file was gone at startup, and that is reported
 )
 
-// position is what the log stores of a stream.
+// position is what the log stores of a stream, which is a writer there (wab/README.md, "Progress"). It has
+// names and hashes, but no text and no input. It is saved with the stream's lines, and by a scan that
+// changes it.
 type position struct {
 	Epoch int64  `cbor:"1,keyasint"` // see stateFile.Looked
 	ID    string `cbor:"2,keyasint"`

@@ -1,4 +1,9 @@
-// Package interop tests weida against another implementation of its protocol. See README.md.
+// Package interop tests weida against a third-party implementation of its protocol, the Rust crates weida
+// and weida-broker, through the program in rust/. Each language acts as both server and client, over QUIC and
+// Unix sockets. Rust against Rust shows what to expect from the crates, and Go against Go validates the checks.
+//
+// server_test.go has the endpoints that each server offers, and checks_test.go what each client does with them,
+// and which checks are skipped. The tests need cargo, and build the crates once, in the user's cache directory.
 package interop
 
 import (

@@ -1,4 +1,4 @@
-"""Both directions against the independent implementation. weida/interop/README.md lists the endpoints."""
+"""Both directions against the independent implementation. weida/interop/server_test.go lists the endpoints."""
 
 import asyncio
 import functools

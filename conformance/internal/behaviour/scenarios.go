@@ -1,6 +1,33 @@
 // Package behaviour tests what a client library does when the daemon delays, nacks, closes and
-// restarts. It runs a driver, a small program around the library, against a scripted daemon. The
-// driver's commands are in conformance/README.md, "Behaviour".
+// restarts. It runs a driver, a small program around the library, against a scripted daemon.
+//
+// For each scenario, it starts the driver with WEIR_SOCKET set, and writes commands to its standard input.
+// The driver answers each with a line: "ok" unless stated, or "skip" if its library or language lacks the
+// feature. A STATE is acked, refused or unknown.
+//
+//	client MS        create a client with that timeout
+//	producer MS      the same for a producer
+//	push TEXT        push a record, and answer its STATE
+//	fork TEXT        the same in a forked child
+//	resume NAME N    name the producer, with at least N, and answer the number or "refused"; after other
+//	                 errors, ask again
+//	send TEXT        send a record with the producer, or answer "fenced"
+//	fork-send TEXT   send a record in a forked child, flush there, and answer its STATE
+//	flush            flush, and answer "TEXT=STATE ..." for the outcomes since the last flush, in order
+//	logger BYTES MS  set up logging with that queue size and wait for acks, and the ack level ERROR
+//	log N            log N lines below the ack level, which say "event 1", "event 2" and so on
+//	error            log one such line at the ack level
+//	reconfigure      reload the logging configuration
+//	child N          log N lines in a forked child, and wait for its end
+//	hook N           arrange to log N lines in an exit hook
+//	end HOW N        log N lines and end without an answer: by return, exit, throw (an uncaught error), or
+//	                 fatal (one more line at the highest level, then no hook runs)
+//
+// A handler reports losses on standard error, in lines that begin with "weir: N log ", or warns without a
+// number that lines are "lost if the process ends".
+//
+// With the arguments "once NAME COUNT", a driver is a program for `make once`: it resumes under NAME, sends
+// "NAME n" for each n up to COUNT that weir lacks, and exits with 0 once all are acked.
 package behaviour
 
 // A scenario is a script whose steps are separated by semicolons:

@@ -2,7 +2,7 @@
 """Usage: generate.py COMMIT BIN KIND...
 
 Writes the golden directory COMMIT-KIND for each KIND, with the weir and weida in BIN, which must be
-built from COMMIT. README.md describes the kinds. Never regenerate a directory that is committed.
+built from COMMIT. ../doc.go describes the kinds. Never regenerate a directory that is committed.
 """
 
 import base64

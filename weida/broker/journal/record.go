@@ -1,7 +1,7 @@
 // Package journal is a part of package wabstore, which programs use instead.
 //
-// It reads and writes the records in which the broker's stores keep a queue (docs/format.md, "A broker's
-// journal"). Fold rebuilds the queue's state from them, in memory.
+// It reads and writes the records in which the broker's stores keep a queue (see weida/internal/backlog).
+// Fold rebuilds the queue's state from them, in memory.
 package journal
 
 import (

@@ -1,5 +1,32 @@
 // Package backlog keeps a queue's messages in a log, and an index of them in memory. The broker's two
-// stores supply the log. docs/format.md, "A broker's journal", has the records.
+// stores supply the log. That is one like weir's under queues/, or a cluster's stream.
+//
+// # The records
+//
+// Numbers are unsigned varints, ids have 32 bytes, and labels are length-prefixed strings. The first byte
+// is the kind:
+//
+//	7  seq, attempts, id, key, four labels, body length, up to 1 MiB of the body
+//	                          a message, or a copy of one; the key detects duplicates
+//	1  the same without key   written by d0e41e2
+//	2  seq, more of the body  continues the preceding record
+//	3  seq, attempts          a delivery is about to be sent
+//	4  seq                    the message is settled
+//	5  (seq, key)…            keys of settled messages
+//	6  seq, version, [part]   no later message has a lower seq
+//
+// A checkpoint is written after about 32 MiB of records and at a clean stop. It is split over consecutive
+// records of kind 6, where earlier releases ignore it:
+//
+//	part        version, number from 0, count of parts, CRC-32 (IEEE) of the whole, up to 256 KiB of it
+//	checkpoint  offset, count, page…, count, (seq, attempts)…, then (seq, key)… of unsettled messages
+//	page        first seq, last minus first (below 1,024), messages, their bytes, 1 if that is an estimate,
+//	            a number for each 64 seqs with a bit for each message (unless all are set), count, span…
+//	span        segment and index of its first record, the same of its last, offset
+//
+// Offsets estimate the bytes written before a place, and guide compaction. In a cluster, a place is a
+// stream sequence and 0. The newest checkpoint's place is the cursor's mark, or in a cluster the header
+// Weida-Checkpoint of the newest message with records.
 //
 // # The index
 //

@@ -1,5 +1,5 @@
 //! One side of weida's interoperation tests, built on the public API of the crates `weida` and
-//! `weida-broker`. ../README.md describes the server's endpoints.
+//! `weida-broker`. ../server_test.go has the server's endpoints.
 //!
 //!     interop serve DIR CLIENT_FINGERPRINT    runs until EOF on stdin; prints NAME=ADDRESS, then "ready"
 //!     interop check NAME=ADDRESS... CHECK...  prints "ok CHECK" or "failed CHECK: why"
