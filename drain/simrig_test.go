@@ -172,7 +172,6 @@ func (s *sim) kill(cut *vfstest.Choice) {
 	logDisk, deadDisk := s.logDisk, s.deadDisk
 	s.locked(func() {
 		s.e.stopping = true
-		close(s.sink.killed)
 		for _, r := range s.e.records {
 			if r.sent > 0 && (r.touched.IsZero() || time.Since(r.touched) <= saveTime) {
 				r.excused++
@@ -183,6 +182,7 @@ func (s *sim) kill(cut *vfstest.Choice) {
 		} else {
 			s.logDisk, s.deadDisk = logDisk.Kill(), deadDisk.Kill()
 		}
+		close(s.sink.killed) // last, or the drain could park records for the failures that this causes
 	})
 	s.halt()
 	s.close()
