@@ -113,12 +113,13 @@ func (s *session) finish(c *call, out []sinks.Outcome, now time.Time) {
 		s.jobs.recheckAt = now.Add(max(s.opts.BackoffMax, 10*now.Sub(c.Started))) // a small share of the time
 		return
 	}
-	if h := p.halves; h != nil && o.Accepted == p.len() && p.tries == 1 {
-		if h.accepted++; h.accepted == 2 {
+	if h := p.halves; h != nil && p.tries == 1 && v.judged() {
+		h.judged, h.failed = h.judged+1, h.failed || len(v.failures) > 0
+		if h.judged == 2 && !h.failed {
 			o.Fits = h.larger
-			if h.throttled && s.state.Limit() == (policy.Size{}) { // it was the size, not the rate
-				s.gate.unthrottle()
-			}
+		}
+		if h.judged == 2 && h.throttled && s.state.Limit() == (policy.Size{}) { // it was the size, not the rate
+			s.gate.unthrottle()
 		}
 	}
 	if o.Accepted > 0 {

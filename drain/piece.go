@@ -129,7 +129,8 @@ type piece struct {
 // halves follows the two halves of a request.
 type halves struct {
 	larger    policy.Size
-	accepted  int  // at the first try
+	judged    int  // at the first try; see result.judged
+	failed    bool // one of those failed, other than for records that the sink isolated
 	throttled bool // the whole was throttled
 }
 

@@ -28,6 +28,13 @@ type failure struct {
 	overtaken bool            // a later record of the attempt was delivered
 }
 
+// judged reports whether every record got a verdict of any kind: none was throttled or left unsent.
+func (v result) judged() bool {
+	return v.untried.len() == 0 && !slices.ContainsFunc(v.failures, func(f failure) bool {
+		return f.answer.Class == policy.Throttled || f.outcomes[0].Unsent
+	})
+}
+
 // answerOf classifies an outcome other than Delivered.
 func answerOf(o *sinks.Outcome) policy.Answer {
 	a := policy.Answer{Class: policy.Failed, Status: o.Status}

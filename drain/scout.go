@@ -159,7 +159,7 @@ func (s *session) probeCall() *call {
 func (s *session) taken() ranges {
 	set := append(ranges(nil), s.finished...)
 	for _, p := range s.pieces {
-		if p.stage != ready {
+		if p.stage != ready && p.stage != marking {
 			set.add(p.spans...)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
@@ -22,6 +23,20 @@ var (
 	showRequests = flag.Int("requests", 0, "number of last requests to print for a history that fails")
 	firstSeed    = flag.Uint64("seed", 1, "seed of the first history")
 )
+
+// keptSeeds are histories that have found a fault in the drain.
+var keptSeeds = []uint64{8015642, 50024950}
+
+func TestKeptSeeds(t *testing.T) {
+	t.Parallel()
+	for _, seed := range keptSeeds {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			for range 10 { // a fault may depend on the order of goroutines
+				synctest.Test(t, func(t *testing.T) { newHistory(t, seed).run() })
+			}
+		})
+	}
+}
 
 // TestSimulation checks the eight properties of docs/guarantees.md on generated histories. A seed fixes
 // the history, but not the order of goroutines that wake at the same instant.
@@ -244,7 +259,8 @@ func (h *history) outage() {
 	a := pick(h.random, h.outages...)
 	if a == &sim400 { // one that begins just as a parked record is retried looks like a verdict on that record
 		h.until(2*time.Hour, func() bool {
-			return !slices.ContainsFunc(slices.Collect(maps.Keys(h.letters())), h.good)
+			overflow := h.storeBytes > 0 && len(h.missing()) > 0 // those are parked as soon as there is room
+			return !overflow && !slices.ContainsFunc(slices.Collect(maps.Keys(h.letters())), h.good)
 		})
 	}
 	h.note("outage: %s", a.name)
@@ -255,7 +271,7 @@ func (h *history) outage() {
 	if slices.Contains(h.bad, &simHang) || slices.Contains(h.outages, &simHang) {
 		h.wait(30 * time.Second)
 	}
-	parked, requests, began, starts := h.everParked(), len(h.requests()), time.Now(), 1
+	parked, requests, began, starts := h.letters(), len(h.requests()), time.Now(), 1
 	for range h.random.IntN(4) {
 		was := h.drain
 		if h.step(); h.drain != was {
@@ -272,7 +288,9 @@ func (h *history) outage() {
 	if a == &simRefused || a != &sim400 && h.counts["outages"] == 1 && len(h.bad) == 0 && !h.flakes && h.e.rate == 0 && h.e.limit == 0 {
 		most = 0
 	}
-	if n := h.everParked() - parked; n > most && (len(h.bad) == 0 || most == 0) {
+	fresh := h.letters() // after a kill a record may be parked again, which is no further record
+	maps.DeleteFunc(fresh, func(id record.ID, _ deadletter.Letter) bool { _, before := parked[id]; return before })
+	if n := len(fresh); n > most && (len(h.bad) == 0 || most == 0) {
 		h.fail("quiet", "an outage set %d records aside, want at most %d", n, most)
 	}
 	// Each worker may spend its credit and its opening probes at once, and then makes up to three
@@ -284,7 +302,8 @@ func (h *history) outage() {
 	}
 	h.counts["checks: quiet"]++
 
-	pending := h.inLog()
+	letters := h.letters() // after a kill, a parked record may be in the log too
+	pending := slices.DeleteFunc(h.inLog(), func(n int) bool { _, ok := letters[h.e.records[n].id]; return ok })
 	h.locked(func() { h.e.outage, requests = nil, len(h.e.requests) })
 	h.note("the outage ends")
 	h.settled = time.Now()

@@ -1,6 +1,7 @@
 package drain_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -70,7 +71,8 @@ type simEndpoint struct {
 	records   []*simRecord
 	requests  []simRequest
 	outage    *simAnswer
-	flaky     float64 // chance of a 500
+	flaky     float64    // chance of a failure
+	flake     *simAnswer // that failure; nil is a 500
 	tokens    float64
 	filled    time.Time
 	stopping  bool // weir is stopping, so it may cancel requests
@@ -182,7 +184,7 @@ func (e *simEndpoint) answerLocked(numbers []int) (out []sinks.Outcome, hangs bo
 	case e.rate > 0 && e.tokens < 1:
 		failure = &sim429
 	case e.random.Float64() < e.flaky:
-		failure = &sim500
+		failure = cmp.Or(e.flake, &sim500)
 	case e.limit > 0 && len(numbers) > e.limit:
 		failure = &e.overLimit
 	default:

@@ -47,6 +47,10 @@ func TestGoodRecordsArriveInTime(t *testing.T) {
 		// The order of goroutines moves these between 350 and 470 requests. Halving each batch anew takes 620.
 		{"413 above 100 records", batches, 0, records(20_000, nil), 0, 100, sim413, 10 * second, 540, 10 * second},
 		{"429 above 100 records", batches, 0, records(20_000, nil), 0, 100, sim429, 60 * second, 540, 60 * second},
+		{"429 above 1 record, 40 bad, 20 good, in order", batches, 1, run(40, &sim400, 20), 0, 1, sim429, 35 * second, 200, 35 * second},
+		{"429 above 1 record, 200 named as bad", batches, 0, run(200, &simNamed, 200), 0, 1, sim429, 300 * second, 1500, 300 * second},
+		{"429 above 7 records, one in 4 bad", batches, 0, slices.Repeat(run(1, &sim400, 3), 100), 0, 7, sim429, 250 * second, 1500, 250 * second},
+		{"429 above 7 records, one in 4 named as bad", batches, 0, slices.Repeat(run(1, &simNamed, 3), 100), 0, 7, sim429, 60 * second, 400, 60 * second},
 		{"500 above 100 records", batches, 0, records(20_000, nil), 0, 100, sim500, 10 * second, 540, 10 * second},
 		{"500 above 100 records, in order", batches, 1, records(20_000, nil), 0, 100, sim500, 30 * second, 540, 30 * second},
 	} {
@@ -88,6 +92,43 @@ func TestGoodRecordsArriveInTime(t *testing.T) {
 				})
 			}
 			t.Logf("last good record after %v and %d requests", worst, most)
+		})
+	}
+}
+
+// A rejection gets more tries only if the endpoint rejects at random. Other failures are no reason for them,
+// and under a rate limit they would take the turns of the good records.
+func TestRejectionsAmongOtherFailures(t *testing.T) {
+	t.Parallel()
+	for _, tc := range []struct {
+		name     string
+		backlog  []*simAnswer
+		flake    *simAnswer // what half of all requests get
+		requests int        // at most, on average
+	}{
+		{"one in 100 bad, and 500 at random", slices.Repeat(slices.Concat(records(1, &sim400), records(99, nil)), 15), &sim500, 1000},
+		{"400 at random", records(1500, nil), &sim400, 260},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			const seeds = 8
+			requests := 0
+			for seed := range uint64(seeds) {
+				synctest.Test(t, func(t *testing.T) {
+					s := newSim(t, seed, simConfig{shards: 1, opts: drain.Options{BatchRecords: 20}},
+						&simEndpoint{latency: 30 * time.Millisecond, flaky: 0.5, flake: tc.flake})
+					s.push(0, "small", tc.backlog...)
+					s.start()
+					defer s.close()
+					defer s.halt()
+					if !s.until(3*time.Hour, func() bool { return len(s.missing()) == 0 }) {
+						s.fail("live", "%d good records are missing", len(s.missing()))
+					}
+					requests += len(s.requests())
+				})
+			}
+			if requests /= seeds; requests > tc.requests {
+				t.Errorf("%d requests, want at most %d", requests, tc.requests)
+			}
 		})
 	}
 }
@@ -134,4 +175,30 @@ func TestAKillResendsLittleOfASlowBatch(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A round of parked records is a burst, which a rate limit throttles. The good ones must not wait for the
+// next round because of that.
+func TestParkedRecordsPassARateLimit(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const n = 120
+		s := newSim(t, 1, simConfig{concurrency: 8, shards: 1}, &simEndpoint{latency: 100 * time.Millisecond})
+		s.push(0, "small", slices.Repeat(slices.Concat(records(5, &sim500), records(1, nil)), n/5)...)
+		s.start()
+		defer s.close()
+		defer s.halt()
+		if s.wait(3 * time.Hour); len(s.letters()) != n {
+			t.Fatalf("%d records are parked, want %d", len(s.letters()), n)
+		}
+		s.locked(func() {
+			s.e.rate = 5
+			for i := 0; i < len(s.e.records); i += 2 {
+				s.e.records[i].bad = nil
+			}
+		})
+		if !s.until(90*time.Minute, func() bool { return len(s.missing()) == 0 }) { // rounds are an hour apart
+			s.fail("no good record stays dead", "%d good records are still parked", len(s.missing()))
+		}
+	})
 }

@@ -124,6 +124,8 @@ type State struct {
 	Since    time.Time // when the first of them started
 	// Noise is how often a request that is accepted in the end fails first, on average.
 	Noise float64
+	// Until Fickle, a rejection may be noise too, because the endpoint accepted what it had rejected.
+	Fickle time.Time
 
 	Bad      Answer    // what the last parked record got
 	BadUntil time.Time // when Bad is forgotten
@@ -222,6 +224,9 @@ func accepted(s State, o Outcome) (State, Action) {
 		}
 		s.sizing = s.sizing.accepted(o)
 	}
+	if h.Last == Rejected {
+		s.Fickle = o.End.Add(Memory)
+	}
 	return s, Action{Doubt: h.Last == Rejected || s.Letters && h.Suspect}
 }
 
@@ -246,7 +251,7 @@ func failed(s State, o Outcome, a Action) (State, Action) {
 		a.Fate = Halve
 	case s.Credit == 0 || !blames(s, o, h):
 		a.Pace, a.Probe = pace(s, o), explore(s, o)
-		if s.Letters && (h.Suspect || h.Fails > tries) { // waiting for these would delay the rest
+		if s.Letters && (h.Suspect && class != Throttled || h.Fails > tries) { // waiting for these would delay the rest
 			a.Fate, a.Parked = moveOn(o, o.Failed)
 		}
 	default:
@@ -314,6 +319,15 @@ func needed(s State, o Outcome, h History) int {
 	chance := (o.Answer.Class == Failed || o.Answer.Class == Throttled) && o.End.Sub(o.Start) < Patience // and cheap to repeat
 	if known(s, o) || h.Suspect && (s.Letters || !o.Alone && !chance) {
 		n = 1
+	}
+	if s.Letters && o.Answer.Class == Throttled {
+		// The burst of a round may have caused that, and the next round can be an hour away.
+		n = tries + 1
+	}
+	// Noise of another kind is no reason to doubt a rejection, and under a rate limit each further try adds to
+	// that noise. A dead letter still gets them all, since its rejection may be final.
+	if o.Answer.Class == Rejected && !s.Letters && !o.End.Before(s.Fickle) {
+		return n
 	}
 	return n + int(samples*s.Noise)
 }
