@@ -3,10 +3,12 @@ package wab
 import (
 	"cmp"
 	"io/fs"
+	"strings"
 
 	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/recovery"
 	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/wab/vfs"
 )
 
 // loader recovers the segments of earlier runs. It runs in Open, and later on the housekeeper's
@@ -36,7 +38,7 @@ func (l loader) load(fresh bool) error {
 	l.lastNumber, l.cursor.stored.Highest = state.Highest, state.Highest
 	switch { // without the cursor file, skip past any number that may have been used
 	case !l.cursor.file.Found():
-		l.lastNumber = uint64(max(0, l.now().UnixMicro()))
+		l.lastNumber = l.unusedNumber()
 	case l.cursor.file.Damaged():
 		l.lastNumber += cursorfile.LostNumbers
 	}
@@ -53,7 +55,7 @@ func (l loader) load(fresh bool) error {
 	if err != nil {
 		return err
 	}
-	l.lastNumber = max(l.lastNumber, found.LastNumber)
+	l.lastNumber = max(l.lastNumber, found.LastNumber, l.readersReach(entries))
 	for _, r := range found.Segments {
 		f := l.adopt(r)
 		l.log.used.Add(f.bytes())
@@ -79,6 +81,31 @@ func (l loader) load(fresh bool) error {
 	}
 	return nil
 }
+
+// readersReach returns the highest segment number in the cursor files of individual readers. A reader can
+// wait at a segment that never got a record, and whose number nothing else remembers. It would skip the
+// records of any new segment below that.
+func (l loader) readersReach(entries []vfs.Entry) (highest uint64) {
+	for _, e := range entries {
+		if !strings.HasPrefix(e.Name, recovery.CursorName+".") || !e.Mode.IsRegular() {
+			continue
+		}
+		file := cursorfile.New(l.log.fs, l.path(e.Name), l.log.folder.Instance, l.number)
+		st, err := file.Load()
+		_ = file.Close() // it was only read
+		if err != nil {  // its reader may have more luck
+			highest = max(highest, l.unusedNumber())
+		}
+		highest = max(highest, st.Next.Segment)
+		for _, route := range st.Routes {
+			highest = max(highest, route.From.Segment)
+		}
+	}
+	return highest
+}
+
+// unusedNumber returns a segment number above any that a lost file may have named.
+func (l loader) unusedNumber() uint64 { return uint64(max(0, l.now().UnixMicro())) }
 
 // scanner returns a scanner for the shard's directory.
 func (l loader) scanner() *recovery.Scanner {

@@ -13,8 +13,8 @@
 //	name not in Options.Names         none: the file is removed and reported
 //
 // A new or renamed consumer therefore gets every record that is still pending for any other
-// consumer. The log's cursor is never ahead of a consumer's in-memory cursor, and segment numbers
-// are never reused while the shard's directory exists, so a stored position cannot be past a record
+// consumer. The log's cursor is never ahead of a consumer's in-memory cursor, and the log numbers
+// new segments above every consumer's stored position. So a stored position cannot be past a record
 // that its consumer takes and has not received.
 //
 // Releases up to 5388857 stored no sources. Such a file is taken to have the consumer's present

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs"
@@ -281,6 +282,89 @@ func TestConsumersSurviveRandomRestarts(t *testing.T) {
 	r := mustOpen(t, disk, led, names...)
 	r.drainAndCheck(names...)
 	r.close()
+}
+
+// After a kill has left a half-made segment, an idle run waits at a higher number and then gives it up.
+// Later records must not hide below it, even if the log cannot read the consumer's cursor.
+func TestConsumerWaitsAtASegmentThatIsGone(t *testing.T) {
+	for _, unreadable := range []bool{false, true} {
+		disk, led := vfstest.NewDisk(), newLedger()
+		mustOpen(t, disk, led, "one").close()
+		f, err := disk.Create("shard_00/seg_00000009-0123456789abcdef.tmp")
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = f.Close()
+		mustOpen(t, disk, led, "one").close()
+
+		faults := vfstest.NewInjector(disk)
+		if unreadable {
+			faults.Add(vfstest.Fault{Kinds: vfstest.ReadAt, Name: "shard_00/cursor.one", Err: syscall.EIO})
+		}
+		log, err := wab.Open("", wab.Options{FS: faults, MinFreeBytes: -1, SegmentBytes: wab.MinSegmentBytes})
+		if err != nil {
+			t.Fatal(err)
+		}
+		r := &run{t, log, Open(Options{FS: disk, Log: log, Names: []string{"one"}}), led}
+		r.push(3)
+		r.drainAndCheck("one")
+		r.close()
+	}
+}
+
+// A run that stores no record leaves segment numbers that only a consumer's cursor remembers. Each history
+// is a few such runs, which meet a full disk or end at any operation, among some with records.
+func TestIdleRunsHideNoLaterRecord(t *testing.T) {
+	names := []string{"one", "two"}
+	for seed := range uint64(testtier.Size(200, 1000)) {
+		synctest.Test(t, func(t *testing.T) {
+			random := rand.New(rand.NewPCG(seed, 0))
+			disk, led := vfstest.NewDisk(), newLedger()
+			for range 2 + random.IntN(4) {
+				faults := vfstest.NewInjector(disk)
+				if random.IntN(2) == 0 {
+					faults.Add(vfstest.Fault{Kinds: vfstest.Mutating, At: random.IntN(30), Crash: true})
+				}
+				r := open(t, faults, led, names...)
+				if r != nil {
+					r.idle(disk, random)
+				}
+				if r != nil && random.IntN(2) == 0 {
+					_, _ = r.group.Close(), r.log.Close() // they fail if the disk is down
+					r = nil
+				}
+				next := disk.Crash(vfstest.Choice{Keep: vfstest.Keep(random.IntN(3)), Seed: random.Uint64()})
+				if r != nil {
+					_, _ = r.group.Close(), r.log.Close()
+				}
+				disk = next
+			}
+			r := mustOpen(t, disk, led, names...)
+			r.push(2)
+			r.drainAndCheck(names...)
+			r.close()
+		})
+		if t.Failed() {
+			t.Fatalf("seed %d", seed)
+		}
+	}
+}
+
+// idle lets a few seconds pass, in which the disk may be full for a while, and rarely a record arrives.
+func (r *run) idle(disk *vfstest.Disk, random *rand.Rand) {
+	if random.IntN(3) == 0 {
+		disk.SetFree(0)
+		time.Sleep(5 * time.Second)
+		disk.SetFree(1 << 30)
+	}
+	time.Sleep(2 * time.Second)
+	if random.IntN(4) == 0 {
+		r.push(1)
+	}
+	for _, name := range r.group.opts.Names[:random.IntN(3)] {
+		r.deliver(name, 10)
+	}
+	time.Sleep(time.Duration(random.IntN(2)) * time.Second)
 }
 
 // No new record fits into a full log, so no consumer moves: the space must be freed without that.
