@@ -87,7 +87,8 @@ func (c *rateController) send(now time.Time, n int) {
 		return
 	}
 	from := c.next
-	if c.idle = now.Sub(from) > max(time.Millisecond, c.interval/4); c.idle {
+	// In an outage the backoff paces requests instead. They must not add up to a debt that outlasts it.
+	if c.idle = now.Sub(from) > max(time.Millisecond, c.interval/4); c.idle || from.After(now) {
 		from = now
 	}
 	c.interval = time.Duration(float64(n) / c.rate * float64(time.Second))

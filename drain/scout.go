@@ -183,7 +183,9 @@ func (s *session) sendProbe(now time.Time) time.Time {
 		p := k.loaded
 		r, it := p.extent(), p.without(s.taken())
 		if it = s.unexpired(it, now); it.len() == 0 {
-			k.loaded = nil
+			if k.loaded = nil; k.aim == newest { // the front took it while it was read
+				k.tried = wab.Position{}
+			}
 			s.probeFailed(r, 1, now)
 			return now
 		}
@@ -223,7 +225,11 @@ func (s *session) loadProbe(front *piece) {
 		}
 		taken.add(front.spans[0])
 	}
+	tried := k.tried
 	r, n := k.choose(all.within(taken.gaps(wab.Range{From: s.at, To: all.end()})), all.end())
+	if slices.ContainsFunc(s.calls, func(c *call) bool { return !c.piece.extent().To.Before(all.end()) }) {
+		k.tried = tried // the newest record is in flight with others, so it is yet to be tried alone
+	}
 	if n == 0 {
 		k.want = policy.NoProbe
 		return

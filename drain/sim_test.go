@@ -25,7 +25,7 @@ var (
 )
 
 // keptSeeds are histories that have found a fault in the drain.
-var keptSeeds = []uint64{8015642, 50024950}
+var keptSeeds = []uint64{8015642, 50024950, 70033188, 70043709, 80014323}
 
 func TestKeptSeeds(t *testing.T) {
 	t.Parallel()
