@@ -120,8 +120,8 @@ var series = []seriesDef{
 	{"weir_syncs_total", "Group commit syncs, including failed ones.", []string{"shard"}},
 	{"weir_fault", "1 if the log operation is currently failing, otherwise 0.", []string{"shard", "step"}},
 	{"weir_ignored_files", "Unrecognized files in the data directory, which are left alone.", nil},
-	{"weir_damaged_total", "Damaged regions found and quarantined since startup.", nil},
-	{"weir_quarantined_records_total", "Records known to be lost to damage.", nil},
+	{"weir_damaged_total", "Damaged, torn or unreadable regions quarantined since startup.", nil},
+	{"weir_quarantined_records_total", "Records lost to damage, or skipped until they can be read.", nil},
 }
 
 // sinkSeries lists the delivery series. With several sinks, the sink's name is added as the last
