@@ -52,7 +52,8 @@ func TestSeal(t *testing.T) {
 			t.Fatalf("Next: %d records, %v", len(read), err)
 		}
 		s.Confirm(r.Position(), nil)
-		if states = s.SegmentStates(10); states[0].Confirmed != 3 || states[1].Confirmed != 2 {
+		synctest.Wait() // the housekeeper removes the first segment, whose records are all confirmed
+		if states = s.SegmentStates(10); len(states) != 2 || states[0].Confirmed != 2 || states[1].Confirmed != 0 {
 			t.Errorf("after a confirm: states %+v", states)
 		}
 		l.Confirm(read)
