@@ -16,8 +16,8 @@ import (
 )
 
 // BenchmarkFailedRequests looks for leaks by repeatedly sending 1 MiB to an in-process endpoint
-// that returns 503. It reports open files and resident memory early in the run and at the end. The
-// figures in docs/performance.md use -benchtime 50000x.
+// that returns 503. It reports open files and resident memory early in the run and at the end. Run
+// it with -benchtime 50000x.
 func BenchmarkFailedRequests(b *testing.B) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body) // a read error just ends the request

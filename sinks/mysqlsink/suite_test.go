@@ -37,9 +37,10 @@ func TestSuite(t *testing.T) {
 	}
 }
 
-// BenchmarkDeliver delivers batches to a real server.
+// BenchmarkDeliver delivers batches to a real server. Ids are random keys, so a table that outgrows
+// the small buffer pool of the tests would measure the disk.
 func BenchmarkDeliver(b *testing.B) {
-	server := mysqltest.Start(b)
+	server := mysqltest.Start(b, "--innodb-buffer-pool-size=1G")
 	server.Exec(plainTable)
 	sinktest.Bench(b, sinktest.Open(b, New, Options{URL: server.URL("weir"), PasswordFile: mysqltest.PasswordFile(b)}))
 }
