@@ -44,12 +44,25 @@ var (
 
 type (
 	// OpError records a failed operation and its target.
+	//
+	// [message.OpError] declares its members:
+	//   - Op is "connect", "open", "write", "receipt", "reply" and the like.
+	//   - Target is a path or an address.
+	//   - Err (error)
 	OpError = message.OpError
 	// ConnectionLostError reports why a link closed. It matches ErrConnectionLost.
+	//
+	// [message.ConnectionLostError] declares its members:
+	//   - Cause (Cause)
+	//   - Err is the underlying transport error.
 	ConnectionLostError = message.ConnectionLostError
 	// Cause is the reason a link closed.
 	Cause = message.Cause
 	// ReplyError is an error sent by a replier instead of a reply.
+	//
+	// [message.ReplyError] declares its members:
+	//   - Code is a predefined code, or an application-defined one from FirstApplicationCode up.
+	//   - Message is the replier's optional explanation.
 	ReplyError = message.ReplyError
 	// ErrorCode is the reason a request was refused.
 	ErrorCode = message.ErrorCode
