@@ -4,7 +4,9 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -406,13 +408,13 @@ var edges = map[string][]string{
 }
 
 type listed struct {
-	ImportPath string
-	Imports    []string
+	ImportPath, Name, Doc string
+	Imports, GoFiles      []string
 }
 
 func goList(t *testing.T) []listed {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "go", "list", "-tags", "cluster", "-json=ImportPath,Imports", module+"/...")
+	cmd := exec.CommandContext(t.Context(), "go", "list", "-tags", "cluster", "-json=ImportPath,Name,Doc,Imports,GoFiles", module+"/...")
 	out, err := cmd.Output()
 	if err != nil {
 		t.Fatalf("go list: %v", err)
@@ -434,6 +436,24 @@ func allowed(table []string, imp string) bool {
 		prefix, below := strings.CutSuffix(a, "/...")
 		return imp == a || below && (imp == prefix || strings.HasPrefix(imp, prefix+"/"))
 	})
+}
+
+// A package that users can import is on the page of the Go API, or its first sentence names the one to use.
+func TestUsersFindTheirPackage(t *testing.T) {
+	page, err := os.ReadFile("../../docs/compatibility.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	plugin := regexp.MustCompile(`^sinks/(\w+sink|discard)$|^sources/\w+source$`) // the page names their directories
+	for _, p := range goList(t) {
+		name := strings.TrimPrefix(p.ImportPath, module+"/")
+		if p.Name == "main" || len(p.GoFiles) == 0 || slices.Contains(strings.Split(name, "/"), "internal") {
+			continue
+		}
+		if named := plugin.MatchString(name) || strings.Contains(string(page), "`"+name+"`"); named == strings.Contains(p.Doc, " instead") {
+			t.Errorf("%s: docs/compatibility.md names it: %v; its first sentence is %q", name, named, p.Doc)
+		}
+	}
 }
 
 // TestImports fails on any import that edges does not allow.

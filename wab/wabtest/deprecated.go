@@ -1,5 +1,5 @@
-// Package wabtest has a ledger of what was pushed to a log, acked and read, and checks that nothing
-// acked is missing.
+// Package wabtest is obsolete; programs use package wab instead. It has a ledger of
+// what was pushed to a log, acked and read, and checks that nothing acked is missing.
 //
 // Deprecated: It does not check the sources of records, and gets no new features.
 package wabtest

@@ -1,5 +1,5 @@
-// Package clickhousetest runs real ClickHouse servers for tests. Each has its own data directory
-// and can be killed and restarted.
+// Package clickhousetest is for weir's own tests; programs use package sinktest instead. It runs
+// real ClickHouse servers. Each has its own data directory and can be killed and restarted.
 package clickhousetest
 
 import (

@@ -1,7 +1,8 @@
-// Package receivertest runs real servers for the HTTP sink to deliver to: OpenSearch, VictoriaLogs
-// (which also stands in for Loki, Splunk and Datadog), the OpenTelemetry Collector, ClickHouse,
-// InfluxDB, nginx and a Flask application. Its test runs weir in front of each server and compares
-// the acked records with the stored ones.
+// Package receivertest is for weir's own tests; programs use package sinktest instead. It runs real
+// servers for the HTTP sink to deliver to: OpenSearch, VictoriaLogs (which also stands in for Loki,
+// Splunk and Datadog), the OpenTelemetry Collector, ClickHouse, InfluxDB, nginx and a Flask
+// application. Its test runs weir in front of each server and compares the acked records with the
+// stored ones.
 //
 // To add a server, write a function like Nginx in a new file, add it to the receivers table in
 // receivers_test.go, and install the server in the group receivers of .ci/install.

@@ -1,5 +1,6 @@
-// Package kafkatest runs a real Apache Kafka broker for tests: a single KRaft node that has its own
-// data directory and can be killed and restarted. pom.xml lists the jars it needs.
+// Package kafkatest is for weir's own tests; programs use package sinktest instead. It runs a real
+// Apache Kafka broker: a single KRaft node that has its own data directory and can be killed and
+// restarted. pom.xml lists the jars it needs.
 package kafkatest
 
 import (

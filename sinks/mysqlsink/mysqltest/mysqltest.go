@@ -1,5 +1,5 @@
-// Package mysqltest runs real MariaDB and MySQL servers for tests. Each has its own data directory
-// and can be killed and restarted.
+// Package mysqltest is for weir's own tests; programs use package sinktest instead. It runs real
+// MariaDB and MySQL servers. Each has its own data directory and can be killed and restarted.
 package mysqltest
 
 import (

@@ -1,5 +1,6 @@
-// Package natstest runs real NATS servers for tests, standalone or as a loopback cluster. They use
-// JetStream with file storage and can be killed and restarted.
+// Package natstest is for weir's own tests; programs use package sinktest instead. It runs real
+// NATS servers, standalone or as a loopback cluster. They use JetStream with file storage and can
+// be killed and restarted.
 package natstest
 
 import (

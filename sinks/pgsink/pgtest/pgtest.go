@@ -1,5 +1,5 @@
-// Package pgtest runs real PostgreSQL servers for tests. Each has its own data directory and can be
-// killed and restarted.
+// Package pgtest is for weir's own tests; programs use package sinktest instead. It runs real
+// PostgreSQL servers. Each has its own data directory and can be killed and restarted.
 package pgtest
 
 import (

@@ -1,5 +1,6 @@
-// Package s3test runs real S3 servers for tests. It uses versitygw, which stores objects as files,
-// verifies signatures, and can be killed and restarted.
+// Package s3test is for weir's own tests; programs use package sinktest instead. It runs real S3
+// servers. It uses versitygw, which stores objects as files, verifies signatures, and can be killed
+// and restarted.
 package s3test
 
 import (

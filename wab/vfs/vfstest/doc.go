@@ -1,6 +1,6 @@
-// Package vfstest supports durability tests. Disk is an in-memory file system that can crash.
-// Injector records the operations on any vfs.FS, and makes them fail, block or crash. Suite is the
-// conformance test for vfs.FS.
+// Package vfstest is for weir's own tests; programs use package wab instead. Disk is an in-memory
+// file system that can crash. Injector records the operations on any vfs.FS, and makes them fail,
+// block or crash. Suite is the conformance test for vfs.FS.
 //
 // To test a protocol exhaustively, run it on a fresh Injector and Disk for k = 1, 2, … until Fired
 // is empty, with Fault{Kinds: Mutating, At: k, Err: …} or Fault{Kinds: Mutating, At: k, Crash:

@@ -1,6 +1,7 @@
-// Package disktest mirrors a directory through a FUSE mount that injects faults. Programs see the
-// real files under the mount point, and a test can make selected operations fail, stall or transfer
-// fewer bytes. It requires Linux, /dev/fuse and root.
+// Package disktest is for weir's own tests; programs use package wab instead. It mirrors a
+// directory through a FUSE mount that injects faults. Programs see the real files under the mount
+// point, and a test can make selected operations fail, stall or transfer fewer bytes. It requires
+// Linux, /dev/fuse and root.
 //
 //	disk, err := disktest.Mount(real, mountPoint, disktest.Options{})
 //	fault := disk.Add(disktest.Fault{Ops: disktest.Read, Name: "*/seg_*", Err: syscall.EIO})

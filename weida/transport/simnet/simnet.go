@@ -1,5 +1,6 @@
-// Package simnet simulates a packet network within a process, with configurable loss, delay,
-// reordering and duplication driven by a random seed.
+// Package simnet is for weir's own tests; programs use package transporttest instead. It simulates
+// a packet network within a process, with configurable loss, delay, reordering and duplication
+// driven by a random seed.
 //
 // Its endpoints implement net.PacketConn, so any UDP protocol can run over it. It uses only
 // channels and timers, so it works both in real time and in a testing/synctest bubble.
