@@ -71,6 +71,7 @@ type walker struct {
 	readErr error // the last read error; unreadable bytes are treated as zeros
 	keyErr  error // why the last item could not be decrypted, or nil
 
+	cut    bool          // the file ends inside the current group
 	peeked *segment.Item // read ahead; belongs to the next item
 }
 
@@ -148,6 +149,7 @@ func (w *walker) next() (item, bool) {
 	case segment.Record:
 		return w.entry(it), true
 	case segment.Damage:
+		w.cut = w.cut || it.Begun
 		return w.bad(it, it.Reason), true
 	case segment.Tail:
 		if it.Begun || w.readErr != nil {
@@ -166,7 +168,7 @@ func (w *walker) bad(it segment.Item, reason string) item {
 	if w.readErr != nil {
 		reason += ": " + w.readErr.Error()
 	}
-	return item{damage: &CorruptError{File: w.name, Offset: it.Off, Reason: reason}}
+	return item{tail: w.cut, damage: &CorruptError{File: w.name, Offset: it.Off, Reason: reason}}
 }
 
 // entry parses one entry and, for a letter, reads its remaining parts.

@@ -266,8 +266,8 @@ func (s *Store) writeMarksLocked(markType byte, ids []record.ID) (int, error) {
 	return done, nil
 }
 
-// writeGroupLocked appends and syncs a group filled by add. After an error the file is never
-// written again. The caller holds writeLock.
+// writeGroupLocked appends and syncs a group filled by add. After an error the file gets no
+// further group. The caller holds writeLock.
 func (s *Store) writeGroupLocked(add func(g *segment.Group)) (*file, error) {
 	if s.out != nil && s.out.end >= s.fileBytes {
 		if err := s.closeOutputLocked(); err != nil {
@@ -290,6 +290,7 @@ func (s *Store) writeGroupLocked(add func(g *segment.Group)) (*file, error) {
 		err = o.handle.SyncData()
 	}
 	if err != nil {
+		_ = o.handle.Truncate(start) // if half a group stays, the next run reports it as damage
 		return nil, fmt.Errorf("deadletter: write %s: %w", o.file.name, errors.Join(err, s.closeOutputLocked()))
 	}
 	o.end = start + int64(len(b))

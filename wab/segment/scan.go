@@ -3,6 +3,7 @@ package segment
 import (
 	"encoding/binary"
 	"errors"
+	"math"
 
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -36,7 +37,8 @@ type Item struct {
 	Reason string // Damage, Locked: a description
 	// Durable is set on Damage if a later group or the footer proves that the bytes were synced.
 	Durable bool
-	// Begun is set on a Tail that starts with part of a group of this segment.
+	// Begun is set on a Tail that starts with part of a group of this segment, and on Damage if the limit
+	// cuts the group that starts there.
 	Begun   bool
 	Payload []byte // Record: aliases the input of Next or the scanner's buffer
 	Time    int64  // Record: append time of its group, Unix nanoseconds; 0 if the header is damaged
@@ -245,6 +247,9 @@ func (s *Scanner) between(b []byte) (Item, int64, bool) {
 			it := Item{
 				Kind: Damage, Off: s.off + c, Len: GroupHeaderBytes, Index: s.next,
 				Reason: "a group header is corrupt; its records are intact",
+			}
+			if _, it.Begun = parseGroupHeader(b[c:], s.nonce, s.seed, s.off+c, math.MaxInt64); it.Begun {
+				it.Reason = "the file ends inside a group"
 			}
 			s.off += c + GroupHeaderBytes
 			s.state, s.time = salvage, 0
