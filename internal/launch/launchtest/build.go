@@ -126,8 +126,8 @@ func shared(t testing.TB, variant, pkg string, build func(out string) error) str
 	if testing.Short() {
 		t.Skipf("-short leaves out tests that need a build of %s", pkg)
 	}
-	// The underscore hides the directory from ./... patterns.
-	out := filepath.Join(Root(), "bin", "_test", strings.ReplaceAll(variant, "/", "_"), path.Base(pkg))
+	// The underscore hides the directory from ./... patterns. env takes a path with = for a variable.
+	out := filepath.Join(Root(), "bin", "_test", strings.NewReplacer("/", "_", "=", "_").Replace(variant), path.Base(pkg))
 	once, _ := builds.LoadOrStore(out, sync.OnceValue(func() error {
 		lock, err := lockNextTo(out)
 		if err != nil {
