@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -34,6 +35,7 @@ type brokerDestination struct {
 	disk      *disk
 	listen    string
 	broker    *brokerd
+	failures  storeFailures
 	consumers []*launch.Process
 	started   int    // consumers started so far; numbers their files
 	dropped   uint64 // duplicates that the broker dropped by id; a lower bound
@@ -89,7 +91,9 @@ func (e *brokerDestination) at(host string) string {
 }
 
 func (e *brokerDestination) startBroker(ctx context.Context) (err error) {
-	e.broker, err = startBroker(ctx, wrapper(e.network.broker), e.Weida, e.configFile(), e.dataDir(), e.Out)
+	e.failures.ended()
+	e.broker, err = startBroker(ctx, wrapper(e.network.broker), e.Weida, e.configFile(), e.dataDir(),
+		io.MultiWriter(&e.failures, e.Out))
 	return err
 }
 
@@ -189,7 +193,6 @@ func (e *brokerDestination) waiting(ctx context.Context) (int, error) {
 
 func (e *brokerDestination) stop(ctx context.Context) (int, error) {
 	e.countDuplicates(ctx)
-	e.arrived.Excuse = e.disk.wasFull
 	for _, c := range e.consumers {
 		if err := c.Stop(); err != nil {
 			return 0, err
@@ -200,6 +203,8 @@ func (e *brokerDestination) stop(ctx context.Context) (int, error) {
 	if err := running.Stop(); err != nil {
 		return 0, err
 	}
+	e.failures.ended()
+	e.arrived.Excuse = e.failures.cover
 	return int(e.dropped), errors.Join(e.readStore(orders, e.arrived.Keep), e.readStore(dead, e.arrived.DeadLetter))
 }
 

@@ -200,10 +200,12 @@ func (r *run) settle(ctx context.Context) error {
 }
 
 func (r *run) exportLetters(ctx context.Context) ([]byte, error) {
-	letters, err := exec.CommandContext(ctx, r.Weir, "deadletter", "export", "--config", r.configFile(), "--data-dir",
-		r.dataDir()).Output()
+	var stderr bytes.Buffer
+	export := exec.CommandContext(ctx, r.Weir, "deadletter", "export", "--config", r.configFile(), "--data-dir", r.dataDir())
+	export.Stderr = &stderr
+	letters, err := export.Output()
 	if err != nil {
-		return nil, fmt.Errorf("chaos: export the dead letters: %w", err)
+		return nil, fmt.Errorf("chaos: export the dead letters: %w: %s", err, bytes.TrimSpace(stderr.Bytes()))
 	}
 	return letters, nil
 }
@@ -265,7 +267,7 @@ func (r *run) print(v ledger.Result, dropped int) error {
 		{"dead letters", v.Dead},
 		{"duplicates dropped by id, at least", dropped},
 		{"redelivered, marked", v.Marked},
-		{"redelivered, unmarked, after a full disk", v.Excused},
+		{"redelivered, unmarked, after a full store", v.Excused},
 		{"redelivered, unmarked", len(v.Unmarked)},
 		{"processed under a second id", v.Copies},
 		{"lost", len(v.Lost)},

@@ -7,20 +7,15 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
-
-// window is a period during which a disk was full.
-type window struct{ from, to time.Time }
 
 // disk is a small tmpfs that can be filled up. Without root it is a plain directory and is never
 // filled.
 type disk struct {
 	dir     string
 	mounted bool
-	full    []window
 }
 
 // newDisk creates dir. If it runs as root and bytes is positive, it mounts a tmpfs of that size
@@ -53,7 +48,6 @@ func (d *disk) ballast() string { return filepath.Join(d.dir, "ballast") }
 
 // fill uses up all free space.
 func (d *disk) fill() error {
-	d.full = append(d.full, window{from: time.Now()})
 	f, err := os.Create(d.ballast())
 	if err != nil {
 		return fmt.Errorf("chaos: %w", err)
@@ -69,11 +63,7 @@ func (d *disk) fill() error {
 }
 
 // free undoes fill.
-func (d *disk) free() error {
-	err := os.Remove(d.ballast())
-	d.full[len(d.full)-1].to = time.Now()
-	return err
-}
+func (d *disk) free() error { return os.Remove(d.ballast()) }
 
 // fullFor fills the disk for a random time. Half of the time it also kills the writing process
 // while the disk is full, and restarts it once there is space.
@@ -95,16 +85,3 @@ func (d *disk) fullFor(ctx context.Context, rng *rand.Rand, kill func() error,
 	}
 	return start(ctx)
 }
-
-// wasFull reports whether the disk was full at, or shortly before, the given time.
-func (d *disk) wasFull(at time.Time) bool {
-	for _, w := range d.full {
-		if !at.Before(w.from) && at.Before(w.to.Add(afterFull)) {
-			return true
-		}
-	}
-	return false
-}
-
-// afterFull is how long a delivery made while the disk was full may take to reach a consumer's log.
-const afterFull = 2 * time.Second

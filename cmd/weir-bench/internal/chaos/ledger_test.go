@@ -55,20 +55,6 @@ func TestARunThatProvesNothingFails(t *testing.T) {
 	}
 }
 
-// A disk still counts as full for afterFull after it is freed.
-func TestWasFull(t *testing.T) {
-	begun := time.Unix(100, 0)
-	d := &disk{full: []window{{begun, begun.Add(time.Second)}}}
-	for after, want := range map[time.Duration]bool{
-		-1: false, 0: true, time.Second: true,
-		time.Second + afterFull - 1: true, time.Second + afterFull: false,
-	} {
-		if got := d.wasFull(begun.Add(after)); got != want {
-			t.Errorf("%v after: %v, want %v", after, got, want)
-		}
-	}
-}
-
 func TestCorruptPayloadIsDetected(t *testing.T) {
 	for i := range 40 {
 		body := payload(1234, 40)
