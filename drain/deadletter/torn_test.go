@@ -15,17 +15,24 @@ func tornWrites() map[int][]Letter {
 	return map[int][]Letter{20: small, 500: small, 1800: small, 3000: small, 4096: large, inlineBytes + 2000: large}
 }
 
+// tear returns a store with one letter, whose write of group has failed after n bytes.
+func tear(t *testing.T, n int, group []Letter, more ...vfstest.Fault) (*Store, *vfstest.Disk) {
+	t.Helper()
+	disk := vfstest.NewDisk()
+	in := vfstest.NewInjector(disk)
+	s := openStore(t, in, Options{})
+	add(t, s, letter(0, 100))
+	in.Add(append(more, vfstest.Fault{Kinds: vfstest.WriteAt, Err: errInjected, Short: n})...)
+	if err := s.Add(t.Context(), group...); err == nil {
+		t.Fatalf("%d bytes: Add reported no error", n)
+	}
+	return s, disk
+}
+
 // A write that fails part way, as on a full disk, leaves nothing that a later run takes for damage.
 func TestFailedWriteLeavesNoDamage(t *testing.T) {
 	for n, group := range tornWrites() {
-		disk := vfstest.NewDisk()
-		in := vfstest.NewInjector(disk)
-		s := openStore(t, in, Options{})
-		add(t, s, letter(0, 100))
-		in.Add(vfstest.Fault{Kinds: vfstest.WriteAt, Err: errInjected, Short: n})
-		if err := s.Add(t.Context(), group...); err == nil {
-			t.Fatalf("%d bytes: Add reported no error", n)
-		}
+		s, disk := tear(t, n, group)
 		add(t, s, group...)
 		_ = s.Close()
 		s = openStore(t, disk, Options{})
@@ -39,15 +46,7 @@ func TestFailedWriteLeavesNoDamage(t *testing.T) {
 // damage, because the file may as well have been cut after the sync.
 func TestFileEndsInsideAGroup(t *testing.T) {
 	for n, group := range tornWrites() {
-		disk := vfstest.NewDisk()
-		in := vfstest.NewInjector(disk)
-		s := openStore(t, in, Options{})
-		add(t, s, letter(0, 100))
-		in.Add(vfstest.Fault{Kinds: vfstest.WriteAt, Err: errInjected, Short: n})
-		in.Add(vfstest.Fault{Kinds: vfstest.Truncate, Err: errInjected})
-		if err := s.Add(t.Context(), group...); err == nil {
-			t.Fatalf("%d bytes: Add reported no error", n)
-		}
+		s, disk := tear(t, n, group, vfstest.Fault{Kinds: vfstest.Truncate, Err: errInjected})
 		r := openStore(t, disk, Options{ReadOnly: true})
 		if exported, err := r.Export(io.Discard); exported == 0 || err != nil || r.Stats().Damages > 0 {
 			t.Errorf("%d bytes: the reader exports %d letters, with %d damages and %v", n, exported, r.Stats().Damages, err)
