@@ -68,6 +68,21 @@ func wantOutcomes(t *testing.T, out []sinks.Outcome, n int, reason string, want 
 	}
 }
 
+// wantNothingLeft checks that the client of an interrupted attempt was closed, and that the one in
+// its place holds no record. A client counts a record until after its callback, which may be after
+// Deliver has returned, so the count is awaited.
+func wantNothingLeft(t *testing.T, s *Sink, interrupted *producer) {
+	t.Helper()
+	if !interrupted.aborted() || s.current == interrupted {
+		t.Error("the client of the interrupted attempt was not closed and replaced")
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), sinktest.WaitTimeout)
+	defer cancel()
+	if err := s.current.client.Flush(ctx); err != nil {
+		t.Errorf("%d records are still buffered: %v", s.current.client.BufferedProduceRecords(), err)
+	}
+}
+
 func testOutcomes(t *testing.T, b broker) {
 	delivered, reject, retry, hold, split := sinks.Delivered, sinks.Reject, sinks.Retry, sinks.Hold, sinks.Split
 	for i, tc := range []struct {
@@ -383,6 +398,7 @@ func testAckTimeout(t *testing.T, b broker) {
 	s := sinktest.Open(t, New, Options{Brokers: b.Proxied, Topic: "late", AckTimeout: time.Minute})
 	before := sinktest.Batch("before", 1)
 	sinktest.DeliverAll(t, s, before)
+	interrupted := s.current
 	s.opts.AckTimeout = time.Second
 	_, release := b.proxy.Stall()
 	defer release()
@@ -391,9 +407,7 @@ func testAckTimeout(t *testing.T, b broker) {
 	release()
 	s.opts.AckTimeout = time.Minute
 	sinktest.DeliverAll(t, s, batch)
-	if n := s.current.client.BufferedProduceRecords(); n != 0 {
-		t.Errorf("%d records are still buffered", n)
-	}
+	wantNothingLeft(t, s, interrupted)
 	t.Logf("%d duplicates", sinktest.WantStored(t, b.Stored("late"), before, batch))
 }
 

@@ -291,10 +291,9 @@ func TestLateAck(t *testing.T) {
 	cancel = end
 	b := sinktest.Batch("b", 3)
 	wantOutcomes(t, s.Deliver(ctx, b), 3, "context canceled", sinks.Retry)
+	interrupted := s.current
 	wantOutcomes(t, s.Deliver(t.Context(), b), 3, "", sinks.Delivered)
-	if n := s.current.client.BufferedProduceRecords(); n != 0 {
-		t.Errorf("%d records are buffered", n)
-	}
+	wantNothingLeft(t, s, interrupted)
 }
 
 // cuttable is a listener that can close all connections it has accepted.
