@@ -4,14 +4,15 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/weir-agent/weir/internal/launch/launchtest"
+	"github.com/weir-agent/weir/internal/ledger"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -145,7 +146,7 @@ func TestPushTrackedThenKilled(t *testing.T) {
 }
 
 // When the log fills up, the exit status and counts are accurate, and the acked records are on
-// disk.
+// disk, once each. So may be the start of a batch that was nacked, which small batches make likely.
 func TestPushReportsUnackedRecords(t *testing.T) {
 	base := t.TempDir()
 	dir := filepath.Join(base, "data")
@@ -154,20 +155,32 @@ func TestPushReportsUnackedRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 	startWeir(t, dir, "--config", config, "--sink", "http", "--sink-url", "http://127.0.0.1:1/")
-	const records = 3000
-	line := strings.Repeat("z", 1000)
-	_, stderr, code := runPush(t, filepath.Join(dir, "weir.sock"), strings.Repeat(line+"\n", records), "--batch", "100")
-	first, _, _ := strings.Cut(stderr, " of ")
-	acked, err := strconv.Atoi(first)
-	if err != nil || code != 1 || acked == 0 || acked >= records {
-		t.Fatalf("exit status %d: %s", code, stderr)
+	lines := make([]string, 3000)
+	for i := range lines {
+		lines[i] = fmt.Sprintf("%01000d", i+1)
 	}
-	if !strings.Contains(stderr, strconv.Itoa(records-acked)+" records were not acked and may or may not be stored") {
-		t.Errorf("stderr: %s", stderr)
+	_, stderr, code := runPush(t, filepath.Join(dir, "weir.sock"), strings.Join(lines, "\n"), "--batch", "10")
+	var acked, read, unacked, first int
+	_, err := fmt.Sscanf(stderr, "%d of %d records acked\n"+
+		"weir: %d records were not acked and may or may not be stored; the first is record %d:",
+		&acked, &read, &unacked, &first)
+	if err != nil || code != 1 || read != len(lines) || acked+unacked != read || first < 2 || first > acked+1 {
+		t.Fatalf("exit status %d, %v: %s", code, err, stderr)
 	}
-	out, err := exec.Command(binary(t), "segment", "verify", "--data-dir", dir).CombinedOutput()
-	if err != nil || !strings.Contains(string(out), strconv.Itoa(acked)+" records verified") {
-		t.Errorf("%d acked; %v: %s", acked, err, out)
+	dump, err := weirOn(t, dir, "segment", "dump")
+	var stored ledger.Arrived
+	if err := errors.Join(err, stored.ReadLines([]byte(dump))); err != nil {
+		t.Fatal(err)
+	}
+	for i, line := range lines {
+		if n := stored.Copies(line); n > 1 || n == 0 && i+1 < first {
+			t.Errorf("record %d is stored %d times; the first without an ack is %d", i+1, n, first)
+		}
+	}
+	n := len(stored.Counts())
+	out, err := weirOn(t, dir, "segment", "verify")
+	if err != nil || n < acked || !strings.Contains(out, fmt.Sprintf(" %d records verified", n)) {
+		t.Errorf("%d acked, %d stored; %v: %s", acked, n, err, out)
 	}
 }
 
