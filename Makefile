@@ -13,6 +13,7 @@ export PATH := $(CURDIR)/$(BIN):$(PATH):/usr/sbin
 
 # docs/testing.md describes the tiers. A suite is a list of packages or a build tag.
 TEST_TAGS := cluster,faults,servers,long
+RELEASES := d0e41e2 5388857 ab25f500
 NO_SINKS := noclickhouse,nokafka,nonats,nomysql,nootlp,nopostgres,nos3
 SERVER_SINKS := $(foreach sink,clickhouse kafka mysql nats pg s3,./sinks/$(sink)sink/...)
 RECEIVERS := ./sinks/httpsink/receivertest
@@ -25,36 +26,53 @@ RACY := ./wab ./ingest ./drain/... ./sources/... ./sinks/filesink ./sinks/httpsi
 # It finds races from the order of events, so it works on one.
 ONE_THREAD := ./weida/broker/wabstore
 # Tests skip vet because make lint runs it. GORACE disables the race detector's 1 s sleep at exit.
-TEST := $(GO) test -vet=off -shuffle=on -timeout 30m
+TEST_FLAGS := -vet=off -shuffle=on -timeout 60m
+# The compiler and the linker spend less time on garbage; the tests collect it as usual.
+TEST := env GOGC=400 $(GO) test -exec 'env -u GOGC' $(TEST_FLAGS)
 export GORACE ?= atexit_sleep_ms=0
 # A broker that is starved of CPU for seconds is presumed dead, so tests beside it yield to it.
 BEHIND := nice -n 19
 # $(call except,PACKAGES) lists all other packages.
 except = $(filter-out $(shell $(GO) list $(1)),$(shell $(GO) list ./...))
-# $(call tagged,PACKAGE) leaves out the tests that need no build tag, which make test runs.
+# The packages whose tests do more without -short. make test runs the others whole.
+TIERED = $(basename $(shell $(GO) list -test -f '{{.ImportPath}} {{.Deps}}' ./... | awk '$$1 ~ /\.test$$/ && /testtier/ { print $$1 }'))
+# $(call tagged,PACKAGE) leaves out the tests that need no build tag, which make test-full runs.
 tagged = -skip "^($$($(GO) test -vet=off -list ^Test $(1) | grep ^Test | paste -sd'|' -))$$" $(1)
 
 .PHONY: vulnerabilities run build test test-short test-all test-race test-cluster test-wine test-weida test-vectors \
 	faults faults-tools sinks-servers sinks-test docs release deb package-check clients lint lint-test demo simulate operator crash \
 	recover-bench flakes fuzz compare chaos cluster-chaos test-system bench-smoke clean help receivers-servers \
-	receivers sources-programs sources snapshots test-brokers test-servers frameworks once agents
+	receivers sources-programs sources snapshots test-brokers test-servers frameworks once agents go-version test-others \
+	test-full test-packages test-releases planted demo-fleet fleet
 
 run: build ## build weir and run it with the default configuration (ARGS="--sink http …" adds flags)
 	$(BIN)/weir run $(ARGS)
 
-build: ## build the binaries into bin/
+build: go-version ## build the binaries into bin/
 	$(GO) build -o $(BIN)/ ./cmd/weir ./cmd/weida ./cmd/weir-bench
 
-test-short: ## run the quick tests, which need only Go
+# go itself decides, because it may download the toolchain that go.mod asks for.
+go-version:
+	@$(GO) list -m >/dev/null || { echo "weir needs Go $$(sed -n 's/^go //p' go.mod) or later." \
+		"Install it from https://go.dev/dl/, and put its bin directory first in your PATH." >&2; exit 1; }
+
+test-short: go-version ## run the quick tests, without those of the binaries
 	$(GO) test -short ./...
 
-test: build ## run the tests that need no server, and those of the clients whose toolchains are installed
-	@$(MAKE) --no-print-directory -j2 -k -o build test-all test-weida test-cluster test-wine
-	@$(MAKE) --no-print-directory -o build clients
+test: go-version ## test every Go package and the binaries, with nothing but Go (PACKAGES=./wab selects)
+	@$(GO) run ./internal/testrun $(GO) test -json $(TEST_FLAGS) -short -parallel 4 $(or $(PACKAGES),./...)
 
-test-all:
-	$(BEHIND) $(TEST) -p 3 -parallel 4 $(call except,./cmd/weida ./wab $(SERVER_SINKS) $(RECEIVERS) $(SENDERS))
-	$(BEHIND) $(TEST) -short ./wab $(SERVER_SINKS) $(RECEIVERS) $(SENDERS)
+test-all: test ## run make test, test-full, test-race, test-cluster, test-wine and clients
+	@$(MAKE) --no-print-directory test-others
+
+test-others: build
+	@$(MAKE) --no-print-directory -j2 -k -o build test-full test-cluster test-wine
+	@$(MAKE) --no-print-directory -k -o build clients test-race
+
+test-full: test-packages test-weida ## run the slow tests, and those that need other programs but no server
+
+test-packages: go-version
+	$(BEHIND) $(TEST) -p 3 -parallel 4 $(filter $(TIERED),$(call except,./cmd/weida ./wab $(SERVER_SINKS) $(RECEIVERS) $(SENDERS)))
 
 test-race: ## run the quick tests of the concurrent packages under the race detector
 	$(TEST) -race -short $(filter-out $(shell $(GO) list $(ONE_THREAD)),$(shell $(GO) list $(RACY)))
@@ -63,7 +81,7 @@ test-race: ## run the quick tests of the concurrent packages under the race dete
 test-weida:
 	$(TEST) ./cmd/weida
 
-test-cluster:
+test-cluster: ## test the cluster code under the race detector
 	$(TEST) -race -tags cluster ./weida/cluster/... ./cmd/weida/internal/...
 
 test-system: sinks-servers sources-programs faults-tools ## run each suite that needs real servers or root, briefly
@@ -76,7 +94,13 @@ test-brokers:
 test-servers:
 	$(TEST) -count=1 -race -parallel 4 $(RECEIVERS) $(SENDERS) $(SERVER_SINKS)
 
-test-wine:
+test-releases: build ## run each release's client examples and example configurations against this build (as root)
+	internal/released/examples.py $(RELEASES)
+
+planted: ## plant bugs one at a time, and list those that no short test notices (ARGS="-seed 2 -count 100")
+	$(GO) run ./internal/plant $(ARGS)
+
+test-wine: ## test weida's build for Windows under Wine
 	@weida/wine/check.sh
 
 test-vectors:
@@ -87,9 +111,9 @@ test-vectors:
 sinks-servers: ## install missing servers for the sink tests (PostgreSQL, MariaDB, ClickHouse, Mosquitto, RabbitMQ: Debian, as root; Kafka: mvn)
 	.ci/install sinks
 
-sinks-test: sinks-servers ## test the sinks against real servers that get killed, and check the ledgers
+sinks-test: sinks-servers receivers-servers ## test the sinks against real servers that get killed, and check the ledgers
 	.ci/install versions
-	CI=true SINKS=all $(TEST) -count=1 -race $(SERVER_SINKS)
+	CI=true SINKS=all $(TEST) -count=1 -race $(SERVER_SINKS) ./sinks/httpsink
 	CI=true $(TEST) -count=1 -tags servers ./cmd/weir
 	CI=true $(TEST) -count=1 -tags cluster,servers ./cmd/weida
 
@@ -104,7 +128,7 @@ sources: sources-programs ## send 100,000 events from each real sender while wei
 	CI=true $(GO) test -count=1 -timeout 0 -parallel 4 -v $(SENDERS) -args -long
 
 receivers: receivers-servers ## deliver to real servers through a one-minute outage, and print the records' outcomes
-	CI=true $(GO) test -count=1 -timeout 0 -parallel 8 -v $(RECEIVERS) -args -long $(CURDIR)/docs/img/receivers.svg
+	CI=true $(GO) test -count=1 -timeout 0 -parallel 8 -v $(RECEIVERS) -args -long "$(CURDIR)/docs/img/receivers.svg"
 
 snapshots: ## record additions to the API, commands, settings, routes, JSON and metrics (docs/compatibility.md)
 	SNAPSHOTS=record $(GO) test -vet=off -count=1 $(GUARDED)
@@ -116,7 +140,7 @@ docs: ## regenerate the reference pages from the code
 	$(GO) run ./cmd/weida broker config reference >docs/broker-configuration.md
 	$(GO) run -tags cluster ./cmd/weida/internal/docgen >docs/weida-commands.md
 
-release: ## build static binaries (linux/amd64, linux/arm64, darwin/arm64), notices, SBOMs and client packages into dist/
+release: go-version ## build static binaries (linux/amd64, linux/arm64, darwin/arm64), notices, SBOMs and client packages into dist/
 	deploy/build.sh linux/amd64 linux/arm64 darwin/arm64 notices sbom
 	deploy/clients.sh
 
@@ -125,7 +149,7 @@ vulnerabilities: ## scan reachable code for known vulnerabilities
 		case $$out in *"fetching vulnerabilities"*|*"no such host"*|*"connection refused"*|*timeout*) \
 		echo "the vulnerability database cannot be reached, so nothing was checked" >&2;; esac; exit $$status
 
-deb: ## build Debian packages for amd64 and arm64 into dist/
+deb: go-version ## build Debian packages for amd64 and arm64 into dist/
 	deploy/build.sh deb-amd64 deb-arm64
 
 package-check: ## check that the release is reproducible, and that the package installs, starts and uninstalls cleanly
@@ -144,9 +168,10 @@ lint: ## check formatting and imports, run vet and staticcheck, and lint new fil
 	@bad=$$(git ls-files -co --exclude-standard '*.go' | xargs $(GO) run $(GOFUMPT) -l); \
 		if [ -n "$$bad" ]; then echo "not formatted (run: go run $(GOFUMPT) -w .):"; echo "$$bad"; exit 1; fi
 	@for tag in $$(git grep -h --untracked '^//go:build ' '*.go' | cut -d' ' -f2- | tr -cs a-z0-9 '\n' | sort -u); do \
-		case ,$(TEST_TAGS),$(NO_SINKS),linux,darwin,windows,unix, in *,$$tag,*) ;; \
+		case ,$(TEST_TAGS),$(NO_SINKS),nostamp,purego,amd64,linux,darwin,windows,unix, in *,$$tag,*) ;; \
 		*) echo "no target lints or tests the build tag $$tag: add it to the Makefile"; exit 1;; esac; done
 	$(GO) vet ./...
+	$(GO) vet -tags purego ./internal/batchhash
 	$(GO) vet -tags $(TEST_TAGS) ./...
 	$(GO) vet -tags $(NO_SINKS) ./sinks/... ./cmd/weir/...
 	$(DARWIN) $(GO) build -trimpath ./cmd/weir/... ./cmd/weida/... ./wab/... ./clients/go/...
@@ -162,6 +187,13 @@ lint-test: ## check that each linter of the other languages rejects a planted ba
 
 demo: build ## push 20,000 records through two SIGKILLs and an outage, and check that none is lost
 	$(GO) run ./cmd/weir/internal/demo -weir $(BIN)/weir
+
+demo-fleet: build ## send records from three edges to a hub, directly and through a broker, and kill each program
+	$(GO) run ./cmd/weir/internal/demo -weir $(BIN)/weir -fleet $(BIN)/weida
+
+fleet: sinks-servers sources-programs faults-tools ## send EVENTS (default 1000000) over bad links into PostgreSQL, through kills (as root)
+	CI=true $(TEST) -count=1 -v -tags faults,servers ./cmd/weir -run '^TestFleetThroughKills$$' \
+		-args -events $(or $(EVENTS),1000000)
 
 operator: ## change the configuration under a backlog in HISTORIES generated histories (default 1000), from SEED
 	$(GO) test -count=1 -timeout 0 -v ./cmd/weir -run '^TestOperatorHistories$$' \
@@ -196,7 +228,7 @@ recover-bench: ## measure the time and memory to open 10 GiB and 100,000 segment
 	$(GO) test -count=1 -timeout 0 -run '^$$' -bench Recover -benchtime 1x ./wab
 
 flakes: ## repeat tests while pausing them at random, to expose races and timing assumptions (ARGS="./weida -run Pair")
-	GOMAXPROCS=4 $(GO) test -vet=off -race -shuffle=on -count=10 -timeout 1h -exec $(CURDIR)/.ci/stall $(or $(ARGS),./clients/go ./weida)
+	GOMAXPROCS=4 $(GO) test -vet=off -race -shuffle=on -count=10 -timeout 1h -exec "'$(CURDIR)/.ci/stall'" $(or $(ARGS),./clients/go ./weida)
 
 fuzz: ## run each fuzz target for FUZZTIME (default 10s)
 	@for pkg in $$($(GO) list ./...); do \
@@ -220,7 +252,7 @@ chaos: build ## inject kills, faults and full disks while delivering to HTTP, th
 
 # These benchmarks are separate modules, to keep their dependencies out of weir.
 $(BIN)/%-bench: cmd/weir-bench/%/main.go
-	cd cmd/weir-bench/$* && $(GO) build -o $(CURDIR)/$@ .
+	cd cmd/weir-bench/$* && $(GO) build -o "$(CURDIR)/$@" .
 
 compare: build $(BIN)/bolt-bench ## benchmark weir against Redis, NATS, beanstalkd, rsyslog, SQLite and bbolt (installs them: Debian, as root; ARGS="--other OLD_WEIR" adds flags)
 	.ci/install peers
@@ -243,7 +275,7 @@ bench-smoke: build $(BIN)/grpc-bench ## run each benchmark briefly, to check tha
 	$(BIN)/weir-bench hostile --duration 200ms --passes 1 --peers 50
 	$(BIN)/weir-bench delivery --duration 1s --passes 1
 	$(BIN)/weir-bench weida --duration 50ms --passes 1 --large 16777216 --held 10
-	$(BIN)/weir-bench forward --duration 50ms --passes 1 --records 2000
+	$(BIN)/weir-bench forward --duration 50ms --passes 1 --records 2000 --edges 20
 	$(BIN)/weir-bench backlog --messages 2000 --network 1000
 	$(BIN)/weir-bench chaos --sink http --for 15s
 	$(BIN)/weir-bench chaos --sink weida --for 20s

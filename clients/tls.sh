@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # tls.sh COMMAND...: checks that COMMAND, which connects to WEIR_SOCKET, works over TLS and fails if
 # either side does not trust the other's certificate (docs/wire.md, "Over the network").
+# With EXPIRED=1, it must also name its own expired certificate as the cause.
 set -euo pipefail
 if ! command -v openssl >/dev/null; then
 	echo "skipped: TLS (missing openssl)" >&2
@@ -51,4 +52,16 @@ for who in "ours theirs" "theirs ours"; do
 	fi
 	grep -qi 'certificate\|unknown ca\|verif\|UnknownIssuer\|trust' "$tmp/out" || { cat "$tmp/out" >&2; exit 1; }
 done
+if [ "${EXPIRED:-}" = 1 ]; then
+	# It ends at the start of this second.
+	openssl req -new -key "$tmp/ours-app.key" -subj "/CN=app" |
+		openssl x509 -req -CA "$tmp/ours.pem" -CAkey "$tmp/ours.key" -set_serial 3 -days 0 \
+			-out "$tmp/old-app.pem" 2>/dev/null
+	cp "$tmp/ours-app.key" "$tmp/old-app.key"
+	if as ours old "$@" >"$tmp/out" 2>&1 ||
+		! grep -q 'WEIR_TLS_CERT expired' "$tmp/out" || grep -q running "$tmp/out"; then
+		cat "$tmp/out" >&2
+		exit 1
+	fi
+fi
 echo "TLS: ok"

@@ -17,6 +17,7 @@ import zlib
 
 sys.dont_write_bytecode = True
 import numbered_vectors
+import weida_batch_vectors
 import weida_vectors  # noqa: E402
 import weida_web_vectors  # noqa: E402
 
@@ -417,12 +418,14 @@ def files():
         yield name + ".json", {"wire_version": VERSION, "vectors": vectors}
     yield "codes.json", codes()
     yield "numbered.json", numbered_vectors.content()
+    yield "positions.json", numbered_vectors.positions()
     for name, vectors in weida_vectors.sets().items():
         names = [v["name"] for v in vectors]
         assert len(names) == len(set(names)), "a name is used twice in " + name
         yield name + ".json", {"wire_version": 0, "vectors": vectors}
     yield "weida_codes.json", weida_vectors.codes()
     yield "weida_web.json", weida_web_vectors.content()
+    yield "weida_record_batches.json", weida_batch_vectors.content()
 
 
 def main():

@@ -16,19 +16,23 @@ import (
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
-func TestNumberedConversation(t *testing.T) {
+func TestNumberedConversation(t *testing.T) { converse(t, "numbered") }
+
+func TestConversationWithPositions(t *testing.T) { converse(t, "positions") }
+
+func converse(t *testing.T, vectors string) {
 	var file struct {
 		Exchanges []struct {
 			Note, Request, Reply, Connection string
 			Fields                           *struct {
-				Token, Name, First string
-				Flags              int
-				Records            []string
+				Token, Name, First, Position string
+				Flags                        int
+				Records                      []string
 			}
 		}
 		Stored []string
 	}
-	if err := load("numbered", &file); err != nil {
+	if err := load(vectors, &file); err != nil {
 		t.Fatal(err)
 	}
 	unhex := func(s string) []byte {
@@ -56,6 +60,7 @@ func TestNumberedConversation(t *testing.T) {
 			n := frame.Numbering{
 				Token: [16]byte(unhex(f.Token)), Name: string(unhex(f.Name)),
 				Oldest: f.Flags&1 != 0, Resent: f.Flags&2 != 0, Claim: f.Flags&4 != 0,
+				Positioned: f.Flags&16 != 0, Position: string(unhex(f.Position)),
 			}
 			n.First, _ = strconv.ParseUint(f.First, 10, 64)
 			var records [][]byte

@@ -5,7 +5,7 @@ import zlib
 from typing import Any
 
 PUSH_NUMBERED, PROGRESS, NACK = 0xF0, 0xF1, 0x03
-OLDEST, RESENT, CLAIM = 1, 2, 4
+OLDEST, RESENT, CLAIM, POSITION = 1, 2, 4, 16
 STORED, MAYBE_TWICE, FENCED = 0, 1, 2
 A, B = bytes(range(16)), bytes(range(100, 132, 2))
 
@@ -83,3 +83,37 @@ def content() -> dict[str, Any]:
         "exchanges": exchanges,
         "stored": [(b"record %d" % n).hex() for n in stored],
     }
+
+
+def positioned(
+    note: str, who: tuple[bytes, bytes], start: tuple[int, int], position: bytes, reply: bytes
+) -> dict[str, Any]:
+    """Return a push of one record, or a question, with the flag for a position."""
+    (token, name), (flags, first) = who, start
+    records = [b"record %d" % first] if first else []
+    plain, at = body(token, name, flags | POSITION, first, records), 27 + len(name)
+    result = exchange(note, who, (flags | POSITION, first), records, frame(PROGRESS, reply))
+    result["fields"]["position"] = position.hex()
+    result["request"] = frame(PUSH_NUMBERED, plain[:at] + bytes([len(position)]) + position + plain[at:]).hex()
+    return result
+
+
+def positions() -> dict[str, Any]:
+    """Return the conversation for "Positions"."""
+    first, second, longest = (A, b"orders"), (B, b"orders"), bytes(range(255))
+    ack, standing = struct.Struct("<BBQ").pack, struct.Struct("<BBQQQ").pack
+    exchanges = [
+        positioned("a new name", first, (CLAIM, 0), b"", standing(1, STORED, 0, 0, 0)),
+        positioned("a record with a position", first, (OLDEST, 1), b"row 10", ack(1, STORED, 1)),
+        positioned("the longest position", first, (0, 2), longest, ack(1, STORED, 2)),
+        positioned("a repeat does not move it back", first, (OLDEST | RESENT, 1), b"row 10", ack(1, STORED, 1)),
+        positioned("records 3 and 4 were refused, and 5 has no position", first, (OLDEST, 5), b"", ack(1, STORED, 5)),
+        positioned("a second instance resumes", second, (CLAIM, 0), b"", standing(1, STORED, 5, 2, 4) + longest),
+        positioned("a position without a record", second, (0, 0), b"end", standing(1, STORED, 5, 2, 4) + b"end"),
+        positioned("the first instance cannot set one", first, (0, 0), b"x", standing(1, FENCED, 5, 2, 4) + b"end"),
+        question("without the flag, the answer is short", second, 0, 5),
+        malformed("no length of the position", body(A, b"n", POSITION, 0, []), 0x0B),
+        malformed("the position is cut short", body(A, b"n", POSITION, 0, []) + b"\x02x", 0x0B),
+        malformed("a position without a name", body(A, b"", POSITION, 0, []) + b"\x01x", 0x0B),
+    ]
+    return {"wire_version": 1, "exchanges": exchanges, "stored": [(b"record %d" % n).hex() for n in (1, 2, 5)]}

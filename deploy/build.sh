@@ -8,18 +8,28 @@
 #   notices   the licences of all linked modules
 #   sbom      an SBOM for each binary
 #   version   prints the version of the Debian package
+#
+# The commit and its time come from git, or from the stamp that git archive leaves. WEIR_COMMIT and
+# SOURCE_DATE_EPOCH replace them.
 set -eu
+umask 022
 cd "$(dirname "$0")/.."
-commit=${WEIR_COMMIT:-$(git rev-parse HEAD)}
-SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
+if [ -e .git ]; then
+	stamp=$(git log -1 --format='%H %ct')
+else
+	stamp=$(sed -n 's/^const archiveStamp = "\([0-9a-f ]*\)"$/\1/p' cmd/internal/command/archive.go)
+	stamp=${stamp:-unknown $(date +%s)}
+fi
+commit=${WEIR_COMMIT:-${stamp% *}}
+SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-${stamp#* }}
 number=$(sed -n 's/^const number = "\(.*\)"$/\1/p' cmd/internal/command/version.go)
 version=${WEIR_VERSION:-v$number}
 export SOURCE_DATE_EPOCH CGO_ENABLED=0
 notes=github.com/weir-agent/weir/cmd/internal/command
 
 binary() { # OS ARCH: builds dist/weir-OS-ARCH and dist/weida-OS-ARCH
-	GOOS=$1 GOARCH=$2 go build -trimpath -buildvcs=false -ldflags "-s -w -buildid= -X $notes.release=$version -X $notes.commit=$commit" -o "dist/weir-$1-$2" ./cmd/weir
-	GOOS=$1 GOARCH=$2 go build -trimpath -buildvcs=false -ldflags "-s -w -buildid= -X $notes.release=$version -X $notes.commit=$commit" -o "dist/weida-$1-$2" ./cmd/weida
+	GOOS=$1 GOARCH=$2 go build -tags nostamp -trimpath -buildvcs=false -ldflags "-s -w -buildid= -X $notes.release=$version -X $notes.commit=$commit" -o "dist/weir-$1-$2" ./cmd/weir
+	GOOS=$1 GOARCH=$2 go build -tags nostamp -trimpath -buildvcs=false -ldflags "-s -w -buildid= -X $notes.release=$version -X $notes.commit=$commit" -o "dist/weida-$1-$2" ./cmd/weida
 	echo "dist/weir-$1-$2 dist/weida-$1-$2"
 }
 
@@ -66,6 +76,7 @@ package_version() {
 package() { # ARCH: packages the linux/ARCH binaries
 	root=$(mktemp -d)
 	trap 'rm -rf "$root"' EXIT
+	chmod 0755 "$root"
 	install -d "$root/DEBIAN" "$root/usr/bin" "$root/usr/lib/systemd/system" "$root/usr/share/man/man1" "$root/usr/share/doc/weir" \
 		"$root/usr/share/bash-completion/completions" "$root/usr/share/zsh/vendor-completions" "$root/usr/share/fish/vendor_completions.d"
 	install -m 0755 "dist/weir-linux-$1" "$root/usr/bin/weir"
@@ -74,7 +85,12 @@ package() { # ARCH: packages the linux/ARCH binaries
 	install -m 0644 LICENSE "$root/usr/share/doc/weir/copyright"
 	notices >/dev/null
 	gzip -n9c dist/NOTICES >"$root/usr/share/doc/weir/NOTICES.gz"
-	chmod 0644 "$root/usr/share/doc/weir/NOTICES.gz"
+	# Not under doc, which minimal systems leave out.
+	for kind in examples prometheus grafana; do
+		install -D -m 0644 -t "$root/usr/share/weir/$kind" "deploy/$kind"/*
+	done
+	chmod 0755 "$root"/usr/share/weir/examples/*.sh
+	rm "$root"/usr/share/weir/prometheus/*.test.yml
 	install -d -m 0755 "$root/etc/weir"
 	# These run on the build host. With -trimpath, they share their compiled packages with the release.
 	for program in weir weida; do
@@ -90,7 +106,6 @@ package() { # ARCH: packages the linux/ARCH binaries
 		section == "[socket]" && /^#path =/ { $0 = "path = \"/run/weir/weir.sock\"" }
 		section == "[admin]" && /^#socket =/ { $0 = "socket = \"/run/weir/admin.sock\"" }
 		{ print }' >"$root/etc/weir/weir.toml"
-	chmod 0644 "$root/etc/weir/weir.toml"
 	echo /etc/weir/weir.toml >"$root/DEBIAN/conffiles"
 	for script in postinst prerm postrm; do
 		install -m 0755 "deploy/deb/$script" "$root/DEBIAN/$script"

@@ -14,11 +14,11 @@ fail() {
 rm -rf dist
 deploy/build.sh linux/amd64 linux/arm64 darwin/arm64 notices sbom
 grep -q github.com/hashicorp/go-retryablehttp dist/weir-linux-amd64.cdx.json || fail "the SBOM is missing a module"
-export WEIR_COMMIT WEIR_VERSION SOURCE_DATE_EPOCH
-WEIR_COMMIT=$(git rev-parse HEAD)
-SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
+commit=$(git rev-parse HEAD)
+# The second tree is like an archive, but has the changes that are not committed.
 mkdir "$work/tree"
 git ls-files -z -co --exclude-standard | tar -c --null -T - | tar -x -C "$work/tree"
+git archive HEAD cmd/internal/command/archive.go | tar -x -C "$work/tree"
 "$work/tree/deploy/build.sh" linux/amd64 linux/arm64 darwin/arm64 >/dev/null
 for b in weir-linux-amd64 weir-linux-arm64 weir-darwin-arm64 weida-linux-amd64 weida-linux-arm64 weida-darwin-arm64; do
 	cmp "dist/$b" "$work/tree/dist/$b" || fail "$b differs between two build directories"
@@ -26,7 +26,7 @@ done
 echo "builds in two directories produced identical binaries"
 case $(uname -m) in x86_64) arch=amd64 ;; aarch64) arch=arm64 ;; *) arch= ;; esac
 for b in weir weida; do
-	"dist/$b-linux-$arch" version | grep -q "$WEIR_COMMIT" || fail "$b version does not print the commit"
+	"dist/$b-linux-$arch" version | grep -q "$commit" || fail "$b version does not print the commit"
 	[ -n "${WEIR_VERSION:-}" ] ||
 		[ "$("dist/$b-linux-$arch" --version | cut -d , -f 1)" = "$(go run "./cmd/$b" --version | cut -d , -f 1)" ] ||
 		fail "$b has another version in a release than from go build"
@@ -39,11 +39,16 @@ if [ "$(id -u)" != 0 ] || ! command -v dpkg-deb >/dev/null || dpkg -s weir >/dev
 fi
 export DPKG_DEB_COMPRESSOR_LEVEL=0 # to save time
 deploy/build.sh deb-$arch >/dev/null
-cp "dist/weir_$arch.deb" "$work/first.deb"
-# The second build is staged on tmpfs, which allocates blocks and orders directories differently.
+# The second build is from the archive, under another umask, and staged on tmpfs, which allocates blocks
+# and orders directories differently. GIT_DIR supplies the count of commits in the version, which is 0 otherwise.
 mkdir "$work/tmpfs"
-unshare -m sh -ec "mount -t tmpfs none $work/tmpfs; TMPDIR=$work/tmpfs deploy/build.sh deb-$arch" >/dev/null
-cmp "dist/weir_$arch.deb" "$work/first.deb" || fail "the package differs between two builds"
+unshare -m sh -ec "mount -t tmpfs none $work/tmpfs; umask 077
+	GIT_DIR=$(git rev-parse --absolute-git-dir) TMPDIR=$work/tmpfs $work/tree/deploy/build.sh deb-$arch" >/dev/null
+cmp "dist/weir_$arch.deb" "$work/tree/dist/weir_$arch.deb" || fail "the package differs between two builds"
+dpkg-deb -c "dist/weir_$arch.deb" >"$work/contents"
+for entry in '^drwxr-xr-x .* \./$' weir.rules.yml examples/postgres.toml; do
+	grep -q "$entry" "$work/contents" || fail "the package has no entry $entry"
+done
 before=$(find /etc /usr/bin /usr/lib/systemd /usr/share/man /var/lib -maxdepth 4 \( -name '*weir*' -o -name '*weida*' \) | sort)
 dpkg -i "dist/weir_$arch.deb"
 [ "$(dpkg-query -W -f '${Version}' weir)" = "$(deploy/build.sh version)" ] || fail "the package has a wrong version"
@@ -54,7 +59,7 @@ if [ ! -d /run/systemd/system ]; then
 	setpriv --reuid weir --regid weir --clear-groups /usr/bin/weir run --config /etc/weir/weir.toml 2>"$work/log" &
 	pid=$!
 fi
-(cd "$work" && for i in $(seq 50); do /usr/bin/weir health >/dev/null 2>&1 && break || sleep 0.1; done
+(cd "$work" && /usr/bin/weir health --wait 2m >/dev/null
 printf 'hello\n' | /usr/bin/weir push && /usr/bin/weir status) || fail "the packaged daemon does not work: $(cat "$work/log")"
 [ "$(stat -c '%U %a' /run/weir/weir.sock)" = "weir 600" ] || fail "other users can connect to the socket"
 # The packaged broker accepts its own default configuration.
@@ -89,6 +94,24 @@ grep -q 'weir config init' "$work/postinst.log" || fail "an upgrade does not war
 invoke 0.0.1
 rm -f ${our_policy:-}
 ! grep -q restart "$work/systemctl.log" || fail "an upgrade restarts the daemon although policy-rc.d forbids it"
+# An upgrade restarts a daemon only if its configuration is valid. This one needs its variable and its flag.
+printf '[sink]\ntype = "http"\n[sink.http]\ntoken_env = "TOKEN"\n' >/etc/weir/weir.toml
+(cd /var/lib/weir && TOKEN='a b' exec setpriv --reuid weir --regid weir --clear-groups \
+	/usr/bin/weir run --config /etc/weir/weir.toml --admin '' --socket /run/weir/weir.sock \
+	--sink-url http://127.0.0.1:1/) 2>"$work/log" &
+pid=$!
+/usr/bin/weir health --socket /run/weir/weir.sock --wait 2m >/dev/null || fail "no daemon: $(cat "$work/log")"
+cp "$work/bin/systemctl" "$work/bin/deb-systemd-invoke"
+echo "case \$* in show*weir.service) echo $pid ;; esac" >>"$work/bin/systemctl"
+invoke 0.0.1
+grep -q 'restart weir.service' "$work/systemctl.log" || fail "an upgrade does not restart weir: $(cat "$work/postinst.log")"
+echo 'no_such_key = 1' >>/etc/weir/weir.toml
+invoke 0.0.1
+! grep -q 'restart weir.service' "$work/systemctl.log" || fail "an upgrade restarts weir with an invalid configuration"
+grep -q no_such_key "$work/postinst.log" || fail "an upgrade does not name the invalid key: $(cat "$work/postinst.log")"
+kill "$pid"
+wait "$pid"
+pid=
 dpkg -r weir
 [ -d /var/lib/weir ] || fail "removing the package removed its data"
 rm -rf /var/lib/weir /run/weir

@@ -3,6 +3,8 @@ package drain
 import (
 	"testing"
 	"time"
+
+	"github.com/weir-agent/weir/drain/internal/pace"
 )
 
 func TestBackoffDoublesWithFullJitter(t *testing.T) {
@@ -15,15 +17,19 @@ func TestBackoffDoublesWithFullJitter(t *testing.T) {
 		1: 100 * time.Millisecond, 2: 200 * time.Millisecond,
 		5: 1600 * time.Millisecond, 6: 3200 * time.Millisecond, 7: 5 * time.Second, 1 << 40: 5 * time.Second,
 	} {
-		if got := o.backoff(failures); got > want || got < want-want/1000 {
+		if got := o.waits().After(failures); got > want || got < want-want/1000 {
 			t.Errorf("after %d failures at most %v, want %v", failures, got, want)
 		}
 	}
 	share = 0
-	if got := o.backoff(9); got != 0 {
+	if got := o.waits().After(9); got != 0 {
 		t.Errorf("at least %v, want 0", got)
 	}
-	if got := o.holdWait(); got != 22500*time.Millisecond {
+	var b pace.Backoff
+	now := time.Now()
+	b.Hold(0, o.waits(), now)
+	until, _ := b.Ask(now)
+	if got := until.Sub(now); got != 22500*time.Millisecond {
 		t.Errorf("a hold is %v at least, want 22.5 s", got)
 	}
 }

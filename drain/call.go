@@ -3,154 +3,160 @@ package drain
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-agent/weir/drain/internal/policy"
-	"github.com/weir-agent/weir/internal/flow"
+	"github.com/weir-agent/weir/drain/internal/blame"
+	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/sinks"
-	"github.com/weir-agent/weir/wab/record"
 )
 
-// call is a call to Sink.Deliver.
-type call struct {
-	flow.Call
-	piece     *piece // not in the window if source is policy.Probe
-	source    policy.Source
-	number    uint64
-	witness   policy.Witness // of the piece's shard, when the call started
-	cancel    context.CancelCauseFunc
-	abandoned bool
-	collected ranges // the records that were finished while the call ran
-}
-
-// collectInterval is how often the records that a running call has delivered are finished.
-const collectInterval = 250 * time.Millisecond
-
-// send starts one attempt at p.
-func (s *session) send(p *piece, source policy.Source, now time.Time) {
-	d := s.worker.drain
-	p.stage = sending
-	p.tries++
-	if p.key == (record.ID{}) {
-		p.key = record.BatchKey(p.records)
-	}
-	s.requests++
-	patient, cancel := context.WithCancelCause(s.sinkCtx)
-	c := &call{piece: p, source: source, number: s.requests, cancel: cancel, Call: flow.Call{
-		Sink: d.sink, Patient: patient, Started: now, Stop: &s.stop, Ordered: s.state.Order == policy.Always,
-	}}
-	if s.state.Letters {
-		c.witness = d.news.witness(p.shard)
-	}
-	if s.state.OneByOne && p.len() > 1 {
-		c.Done = make([]atomic.Bool, p.len())
-		s.collectAt = earliest(s.collectAt, now.Add(collectInterval))
-	}
-	s.calls = append(s.calls, c)
-	s.worker.meter.update(func(st *ShardStats) {
-		if st.Attempts++; p.resent {
-			st.Retried += uint64(p.len())
-		}
-	})
-	b := sinks.Batch{Shard: p.shard, Records: p.records, Key: p.key, Attempt: p.tries}
-	s.wg.Go(func() {
-		var out []sinks.Outcome
-		why := ""
-		defer func() {
-			if v := recover(); v != nil {
-				why = fmt.Sprintf("the sink panicked: %v", v)
-				_ = s.worker.panicked(true, v)
-			}
-			s.post(func() { s.callReturned(c, out, why) })
-		}()
-		ctx, cancel := context.WithTimeout(flow.With(patient, &c.Call), s.opts.SinkTimeout)
-		defer cancel()
-		out = d.sink.Deliver(ctx, b)
-	})
-}
-
-// callReturned handles the return of a call. The outcomes of an abandoned call are ignored, because
-// its records were already scheduled for a retry.
-func (s *session) callReturned(c *call, out []sinks.Outcome, panicked string) {
-	c.cancel(nil)
-	switch {
-	case c.abandoned:
-		s.abandoned--
-		return
-	case panicked != "":
-		out = c.retryAll(panicked)
-	case !validOutcomes(out, c.piece.len()):
-		s.worker.meter.update(func(st *ShardStats) { st.BadOutcomes++ })
-		out = c.retryAll(fmt.Sprintf("the sink returned missing or invalid outcomes: %d for %d records", len(out),
-			c.piece.len()))
-	}
-	s.finish(c, out, time.Now())
-}
-
-// retryAll returns outcomes that retry every record that the sink has not reported as delivered.
-func (c *call) retryAll(why string) []sinks.Outcome {
-	out := sinks.Same(c.piece.len(), sinks.Outcome{Verdict: sinks.Retry, Reason: why})
-	for i := range c.Done {
-		if c.Done[i].Load() {
-			out[i] = sinks.Outcome{Verdict: sinks.Delivered}
-		}
-	}
-	return out
-}
-
-// watchCalls finishes what running calls have delivered, cancels the calls without progress, and
-// abandons those that still run HangGrace later.
-func (s *session) watchCalls(now time.Time) {
-	collect := !s.collectAt.IsZero() && !now.Before(s.collectAt)
-	if collect {
-		s.collectAt = time.Time{}
-	}
-	for _, c := range slices.Clone(s.calls) {
-		if collect && c.Done != nil && c.Taken() {
-			s.collect(c, now)
-			s.collectAt = now.Add(collectInterval)
-		}
-		deadline := c.LastProgress().Add(s.opts.SinkTimeout)
-		if c.Taken() && !now.Before(deadline) {
-			c.cancel(errNoProgress)
-		}
-		if now.Before(deadline.Add(s.opts.HangGrace)) {
-			continue
-		}
-		c.abandoned = true
-		s.abandoned++
-		s.worker.meter.update(func(st *ShardStats) { st.Timeouts++ })
-		s.finish(c, c.retryAll(fmt.Sprintf("the sink did not return within %v", s.opts.SinkTimeout+s.opts.HangGrace)), now)
-	}
-	if collect {
-		s.confirm()
-	}
-}
-
-// collect finishes the records that c has delivered since the last look.
-func (s *session) collect(c *call, now time.Time) {
-	done := make([]bool, len(c.Done)) // the sink goes on meanwhile
-	for i := range done {
-		done[i] = c.Done[i].Load()
-	}
-	it := c.piece.filter(func(i int) bool { return done[i] })
-	s.replace(nil, s.delivered(c, it, now))
-	c.collected.add(it.spans...)
-}
-
-// nextWatch returns when watchCalls must next run, or the zero time if no call is in flight.
-func (s *session) nextWatch(now time.Time) time.Time {
-	next := s.collectAt
-	for _, c := range s.calls {
-		deadline := c.LastProgress().Add(s.opts.SinkTimeout)
-		if !now.Before(deadline) {
-			deadline = deadline.Add(s.opts.HangGrace)
-		}
-		next = earliest(next, deadline)
-	}
-	return next
-}
+// serialTime is for how long a serial call starts new requests. Its records are confirmed when it returns,
+// so this bounds what a kill repeats if the endpoint suddenly slows down.
+const serialTime = 250 * time.Millisecond
 
 var errNoProgress = fmt.Errorf("no progress for drain.sink_timeout: %w", context.DeadlineExceeded)
+
+// call is a call to Sink.Deliver. It implements sinks.Monitor.
+type call struct {
+	*pace.Ticket
+	loop     *loop
+	records  int
+	cancel   context.CancelCauseFunc
+	watchdog *time.Timer
+	moved    atomic.Int64 // the time from the start to the last progress
+	// finish applies the result, and says what it means for the pace.
+	finish func(result) pace.Failure
+}
+
+// Progress implements sinks.Monitor.
+func (c *call) Progress() { c.moved.Store(int64(time.Since(c.Started))) }
+
+// Stopping implements sinks.Monitor.
+func (c *call) Stopping() bool {
+	longEnough := c.loop.drain.to.serial() && time.Since(c.Started) >= serialTime
+	return longEnough || c.loop.stopping.Load()
+}
+
+// deadline returns when the call times out, unless it makes progress.
+func (c *call) deadline() time.Time {
+	return c.Started.Add(time.Duration(c.moved.Load()) + c.loop.opts.SinkTimeout)
+}
+
+// ticket asks the pace for a call of that size. See pacer.start.
+func (l *loop) ticket(lane pace.Lane, size pace.Size, now time.Time) (*pace.Ticket, time.Time) {
+	return l.drain.pacer.start(l.worker, lane, size, l.drain.to.requests(size.Records), now)
+}
+
+// call delivers b on another goroutine. It calls finish once, on the loop's, even if the sink panics or
+// never returns.
+func (l *loop) call(t *pace.Ticket, b sinks.Batch, finish func(result) pace.Failure) {
+	to := l.drain.to
+	ctx, cancel := context.WithCancelCause(l.sinkCtx)
+	c := &call{Ticket: t, loop: l, records: len(b.Records), cancel: cancel, finish: finish}
+	c.watchdog = time.AfterFunc(l.opts.SinkTimeout, func() { l.post(c.watch) })
+	l.calls[c] = true
+	l.worker.meter.update(func(st *ShardStats) { st.Attempts++ })
+	b.Monitor = c
+	b.Serial = to.serial()
+	b.KeepOrder = to.order == blame.Always
+	l.wg.Go(func() {
+		var out []sinks.Outcome
+		defer func() {
+			if v := recover(); v != nil {
+				_ = l.worker.panicked(true, v) // the outcomes carry the error
+				out = c.retryAll(fmt.Sprintf("the sink panicked: %v", v))
+			}
+			ended := time.Now()
+			l.post(func() { c.returned(out, ended) })
+		}()
+		if !to.ReportsProgress {
+			var stop context.CancelFunc
+			ctx, stop = context.WithDeadline(ctx, c.deadline())
+			defer stop()
+		}
+		out = to.Deliver(ctx, b)
+	})
+}
+
+func (c *call) retryAll(why string) []sinks.Outcome {
+	return sinks.Same(c.records, sinks.Outcome{Verdict: sinks.Retry, Reason: why})
+}
+
+// returned handles the return of Deliver. The outcomes of an abandoned call are ignored, because its
+// records were already scheduled for a retry.
+func (c *call) returned(out []sinks.Outcome, now time.Time) {
+	l := c.loop
+	c.cancel(nil)
+	if !l.calls[c] {
+		l.abandoned--
+		return
+	}
+	if !validOutcomes(out, c.records) {
+		l.worker.meter.update(func(st *ShardStats) { st.BadOutcomes++ })
+		out = c.retryAll(fmt.Sprintf("the sink returned missing or invalid outcomes: %d for %d records", len(out),
+			c.records))
+	}
+	c.end(out, now)
+}
+
+// watch cancels a call without progress, and abandons it if it still runs HangGrace later.
+func (c *call) watch() {
+	l, now := c.loop, time.Now()
+	overdue := now.Sub(c.deadline())
+	switch {
+	case !l.calls[c]:
+	case overdue < 0:
+		c.watchdog.Reset(-overdue)
+	case overdue < l.opts.HangGrace:
+		if l.drain.to.ReportsProgress { // any other has a context with this deadline
+			c.cancel(errNoProgress)
+		}
+		c.watchdog.Reset(l.opts.HangGrace - overdue)
+	default:
+		c.cancel(errNoProgress)
+		l.abandoned++
+		l.worker.meter.update(func(st *ShardStats) { st.Timeouts++ })
+		c.end(c.retryAll(fmt.Sprintf("the sink did not return within %v", l.opts.SinkTimeout+l.opts.HangGrace)), now)
+	}
+}
+
+func (c *call) end(out []sinks.Outcome, now time.Time) {
+	l := c.loop
+	v := groupOutcomes(out, circumstances{
+		timedOut:  !now.Before(c.deadline()),
+		canceled:  l.sinkCtx.Err() != nil,
+		keepOrder: l.drain.to.order == blame.Always,
+	})
+	v.ticket = c.Ticket
+	v.ended = now
+	v.wait = min(v.wait, l.opts.RetryAfterMax)
+	l.report(v)
+
+	a := pace.Answer{Accepted: l.drain.to.requests(v.delivered), Failure: c.finish(v)}
+	if a.Failure != pace.None {
+		a.RetryAfter = v.wait
+	} else if v.slowDown {
+		a.Failure = pace.Throttled
+	}
+	c.watchdog.Stop()
+	delete(l.calls, c)
+	l.drain.pacer.end(l.worker, c.Ticket, a, now)
+}
+
+// report tells the operator what went wrong in a call.
+func (l *loop) report(v result) {
+	if v.worst.Verdict != sinks.Invalid {
+		l.worker.meter.recordError(v.worst.Verdict.String()+": "+v.worst.Reason, cause(v.worst), v.ended)
+	}
+	if v.discarded == 0 {
+		if notify := l.opts.Observer.Warned; notify != nil && v.warning != "" {
+			notify(l.worker.number, v.warning)
+		}
+		return
+	}
+	l.worker.meter.update(func(st *ShardStats) { st.ItemsDiscarded += uint64(v.discarded) })
+	if notify := l.opts.Observer.ItemsDiscarded; notify != nil {
+		notify(l.worker.number, v.discarded, v.whyDiscarded)
+	}
+}

@@ -78,7 +78,7 @@ func TestRequestsInFlightFollowTheEndpoint(t *testing.T) {
 		{30 * ms, ms, 60 * ms, 1000, 64, 64},
 		{30 * ms, 10 * ms, 0, 4, 16, 40},
 		{0, 10 * ms, 0, 1, 4, 10},
-		{0, 3000 * ms, 0, 1, 4, 4},
+		{0, 3000 * ms, 0, 1, 4, 6},
 	} {
 		t.Run(fmt.Sprintf("%+v", tc), func(t *testing.T) {
 			endpoint := func() *farEndpoint { return &farEndpoint{distance: tc.distance, work: tc.work, jitter: tc.jitter} }

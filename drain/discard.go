@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 
+	"github.com/weir-agent/weir/internal/tally"
 	"github.com/weir-agent/weir/wab"
 )
 
@@ -19,10 +20,10 @@ type discardRequest struct {
 // the requests in flight, so some of those records may have arrived. It returns their number, which
 // ShardStats.Discarded also counts. Dead letters stay. It must be called while Run is running.
 func (d *Drain) Discard(ctx context.Context, keepBytes int64) (records uint64, err error) {
-	shards := d.workers[:len(d.workers)-1]
+	shards := d.shards
 	stats, total := make([]wab.Stats, len(shards)), int64(0)
 	for i, w := range shards {
-		stats[i] = w.origin.(*shardOrigin).shard.Stats()
+		stats[i] = w.origin.shard.Stats()
 		total += stats[i].BacklogBytes
 	}
 	for i, w := range shards {
@@ -30,7 +31,7 @@ func (d *Drain) Discard(ctx context.Context, keepBytes int64) (records uint64, e
 			continue
 		}
 		share := float64(stats[i].BacklogBytes) / float64(max(total, 1))
-		to := w.origin.(*shardOrigin).newest(int64(share*float64(keepBytes)), stats[i].Committed)
+		to := w.origin.newest(int64(share*float64(keepBytes)), stats[i].Committed)
 		r := &discardRequest{to: to, result: make(chan error, 1)}
 		select {
 		case w.discards <- r:
@@ -68,8 +69,8 @@ func (o *shardOrigin) newest(bytes int64, end wab.Position) wab.Position {
 }
 
 // discard moves the cursor as r asks. No session is running.
-func (w *worker) discard(r *discardRequest) {
-	o := w.origin.(*shardOrigin)
+func (w *shardWorker) discard(r *discardRequest) {
+	o := w.origin
 	at, _ := o.shard.Cursor()
 	if !at.Before(r.to) {
 		r.result <- nil
@@ -79,7 +80,8 @@ func (w *worker) discard(r *discardRequest) {
 	if s, ok := o.shard.(aheadShard); ok {
 		finished.add(s.Finished()...)
 	}
-	gaps := o.layout().within(finished.gaps(wab.Range{From: at, To: r.to}))
+	unfinished := finished.gaps(wab.Range{From: at, To: r.to})
+	gaps := o.layout().within(unfinished)
 	others := o.others(gaps)
 	r.records = uint64(gaps.count()) - others
 	// Count them first, so that no status shows an empty backlog without them.
@@ -88,7 +90,8 @@ func (w *worker) discard(r *discardRequest) {
 		st.Confirmed, st.Read = r.to, r.to
 	})
 	o.oldMarks = nil
-	o.confirm(r.to, nil, finished[finished.after(r.to):])
+	o.confirm(r.to, nil, finished[finished.after(r.to):],
+		tally.Outcome{Kind: tally.Discarded, Records: r.records, Ranges: unfinished})
 	r.result <- o.storeCursor()
 }
 

@@ -13,9 +13,6 @@
 // that a record that is rejected or keeps failing is overtaken. Options.NeverOvertake removes that
 // exception.
 //
-// Concurrency: without MaxInFlight, a shard starts with four batches in flight, and adds more while
-// the endpoint answers no slower for it (see flow.Limit).
-//
 // Stable batches: a batch that is retried whole has the same records and the same key. The
 // remainder of a partly delivered batch, and each part of a split one, is a new batch with its own
 // key, so one key never identifies two different bodies.
@@ -30,33 +27,31 @@
 //   - Batches may differ if the options changed between runs, the log cannot store its cursor,
 //     or damage removed records. Record ids never change.
 //
-// # Bad record or bad endpoint?
+// # Parts
 //
-// The rules are in docs/delivery.md, "Who is at fault", and in one pure function, policy.Decide. The
-// rest of this package carries them out:
+// Three packages under internal/ make the decisions. None has I/O or a clock, or imports another:
 //
-//	feed, origin     read batches from a shard
-//	letters          queue the dead letters that are due, as if they were a shard
-//	window, piece    hold the records between the cursor and the feed
-//	attempt, call    send the oldest records, and ask the policy about each answer
-//	scout            probe later records while the oldest fail
-//	gate             pace the requests
-//	jobs             write to the dead-letter store
+//	pace       how many requests are in flight, how far apart, and how large; one for the sink
+//	blame      whether the records or the endpoint are at fault; one for each lane
+//	schedule   when a parked record is tried again, and when it is final
 //
-// # Backoff and rate control
+// A lane is the records of one sinks.Stream in one shard. Each shard has a session, which carries out the
+// decisions for its lanes:
 //
-// After consecutive failures a shard makes one attempt at a time and backs off exponentially, up to
-// Options.BackoffMax. After an outage, or when the endpoint throttles it (429, 503), the shard
-// searches for the request rate that the endpoint can sustain. Throttling cuts the rate, which then
-// recovers quickly to just below the throttled rate and rises slowly from there (see
-// rateController).
+//	feed, origin           read batches from the shard
+//	admit, window, piece   hold the records between the cursor and the feed
+//	send, answer           send the oldest records, and apply each answer
+//	probe                  try later records while the oldest fail
+//	bypass                 keep a lane that waits out of the way of the others
+//	jobs                   write to the dead-letter store
+//
+// One retrier sends the letters that are due (parking, retrier, retrierdisk). It and the sessions each run
+// in a loop, and take turns at the pacer for each call to the sink.
 //
 // # Panics and hangs
 //
-// Each shard has a worker with its own window, rate and backoff, so failures in one shard do not
-// slow the others. A panic in the sink counts as a failed attempt. A panic anywhere else stops the
-// worker's loop, which restarts from the cursor. A sink call that is still running
-// Options.HangGrace after its timeout is abandoned: its batch is retried, and the call is counted
-// as hung until it returns. A shard with MaxInFlight hung calls starts no new ones, which bounds
-// memory use if the sink hangs forever.
+// A panic in the sink counts as a failed attempt. A panic anywhere else stops that loop, which restarts
+// from what is stored. A sink call that is still running Options.HangGrace after its timeout is
+// abandoned: its batch is retried, and the call is counted as hung until it returns. A shard with
+// MaxInFlight hung calls starts no new ones, which bounds memory use if the sink hangs forever.
 package drain

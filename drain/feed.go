@@ -21,8 +21,31 @@ type batch struct {
 	skipped uint64
 	// earlier counts the records before end that an earlier run has finished.
 	earlier int
-	// parked is set if it holds parked letters.
-	parked bool
+	// streams has the records by stream, and changes counts the neighbors that differ in it.
+	streams map[stream]items
+	changes int
+}
+
+// sortByStream sets b.streams and b.changes.
+func (b *batch) sortByStream(to *destination) {
+	if !to.hasStreams() {
+		b.streams = map[stream]items{{order: to.order}: b.items}
+		return
+	}
+	indexes := map[stream][]int{}
+	var previous stream
+	for i := range b.records {
+		of := to.streamOf(&b.records[i])
+		if i > 0 && of != previous {
+			b.changes++
+		}
+		indexes[of] = append(indexes[of], i)
+		previous = of
+	}
+	b.streams = map[stream]items{}
+	for of, some := range indexes {
+		b.streams[of] = b.pick(some)
+	}
 }
 
 // feed produces batches. It is not safe for concurrent use.
@@ -37,17 +60,17 @@ type feed interface {
 // shardFeed reads a shard, starting at the cursor. Up to the last mark, it reproduces the batches
 // of the previous run.
 type shardFeed struct {
-	number   int
-	opts     *Options
-	flush    context.Context // once it is done, no batch lingers
-	reader   *shardReader
-	marks    []wab.Position
-	finished ranges          // finished by an earlier run
-	dropped  int             // how many of those reread has dropped since the previous batch
-	part     []record.Record // read so far of the batch that ends at marks[0]
-	end      wab.Position    // end of the previous batch
-	lastLen  int             // number of records in the previous batch
-	skipped  uint64          // reader.Others() at the end of the previous batch
+	number    int
+	opts      *Options
+	lingering *lingering
+	reader    *shardReader
+	marks     []wab.Position
+	finished  ranges          // finished by an earlier run
+	dropped   int             // how many of those reread has dropped since the previous batch
+	part      []record.Record // read so far of the batch that ends at marks[0]
+	end       wab.Position    // end of the previous batch
+	lastLen   int             // number of records in the previous batch
+	skipped   uint64          // reader.Others() at the end of the previous batch
 
 	carry *record.Record // already read, but did not fit in the previous batch
 }
@@ -176,7 +199,7 @@ func (f *shardFeed) linger(ctx context.Context, b batch, size int) (batch, error
 	age := min(max(time.Since(b.records[0].Appended), 0), f.opts.Linger)
 	due, cancel := context.WithTimeout(ctx, f.opts.Linger-age)
 	defer cancel()
-	defer context.AfterFunc(f.flush, cancel)()
+	defer f.lingering.onEnd(b.records[0].Appended, cancel)()
 	for due.Err() == nil && f.hasSpace(&b, size) {
 		if err := f.reader.Wait(due); err != nil {
 			break

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weir-agent/weir/drain/internal/policy"
+	"github.com/weir-agent/weir/drain/internal/blame"
 	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
@@ -314,7 +314,7 @@ func TestShardThatIsNeverAcceptedWaits(t *testing.T) {
 					b.push(1, fmt.Sprint("fine ", i))
 					advance(time.Second)
 				}
-				if n := b.shard(0).DeadLettered; n > policy.Credit {
+				if n := b.shard(0).DeadLettered; n > blame.Credit {
 					t.Errorf("%d records were dead-lettered", n)
 				}
 				if n := b.shard(1).Delivered; n < 999 {
@@ -353,11 +353,11 @@ func TestEndpointThatRejectsEverythingIsHeld(t *testing.T) {
 						b.run(e, Options{MaxInFlight: inFlight, BatchRecords: 200})
 						advance(time.Hour)
 						st := b.shard(0)
-						if count > policy.Credit && st.State != Held {
+						if count > blame.Credit && st.State != Held {
 							t.Errorf("state %v, want held", st.State)
 						}
-						if dead := b.dead.Stats(); dead.Parked != dead.Letters || dead.Parked > policy.Credit {
-							t.Errorf("%+v, want no final letter, and at most %d parked", dead, policy.Credit)
+						if dead := b.dead.Stats(); dead.Parked != dead.Letters || dead.Parked > blame.Credit {
+							t.Errorf("%+v, want no final letter, and at most %d parked", dead, blame.Credit)
 						}
 						t.Logf("%d attempts, %d letters, %v", st.Attempts, len(b.letters()), st.State)
 						e.mu.Lock()
@@ -386,7 +386,7 @@ func TestManyBadRecordsInARow(t *testing.T) {
 				bubble(t, func(t *testing.T, b *fixture) {
 					e := newReceiver(single, failsOn("bad", o))
 					all := numbered(0, 600)
-					for i := 60; i < 120; i++ { // more than policy.Credit
+					for i := 60; i < 120; i++ { // more than blame.Credit
 						all[i] = fmt.Sprint("bad ", i)
 					}
 					b.push(0, all...)

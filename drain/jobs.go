@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/tally"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -15,9 +16,10 @@ const storeFullRetryDelay = time.Second
 
 // jobs is the disk I/O of a session. All pieces in one stage share a job, and so a sync.
 type jobs struct {
-	running   int
-	of        [stages]job
-	recheckAt time.Time // when the endpoint is next asked for a record in overflow
+	of            [stages]job
+	cursorDue     bool // the cursor should be stored without delay
+	storingCursor bool
+	recheckAt     time.Time // when the endpoint is next asked for a record in overflow
 }
 
 // job is the state of the I/O for one stage.
@@ -27,43 +29,12 @@ type job struct {
 	due      time.Time
 }
 
-func (j *jobs) failing() bool { return j.of[storing].failures+j.of[settling].failures > 0 }
-
-// background runs work on another goroutine, and then done on the loop's.
-func (s *session) background(work func() error, done func(error)) {
-	s.jobs.running++
-	s.wg.Go(func() {
-		var err error
-		defer func() {
-			if v := recover(); v != nil {
-				err = s.worker.panicked(false, v)
-			}
-			s.post(func() {
-				s.jobs.running--
-				done(err)
-			})
-		}()
-		err = work()
-	})
-}
-
-// inStage returns the pieces in a stage.
-func (w *window) inStage(st stage) (all []*piece) {
-	for _, p := range w.pieces {
-		if p.stage == st {
-			all = append(all, p)
-		}
-	}
-	return all
-}
-
-func (w *window) hasOverflow() bool {
-	return slices.ContainsFunc(w.pieces, func(p *piece) bool { return p.stage == overflow })
-}
-
 // startJobs starts the jobs that are due. It returns when to call it again, or the zero time.
 func (s *session) startJobs(now time.Time) (next time.Time) {
-	for st := marking; st < stages; st++ {
+	if s.jobs.cursorDue && !s.jobs.storingCursor {
+		s.storeCursor()
+	}
+	for st := storing; st < stages; st++ {
 		j, pieces := &s.jobs.of[st], s.inStage(st)
 		switch {
 		case j.pieces != nil || len(pieces) == 0:
@@ -83,31 +54,35 @@ func (s *session) startJobs(now time.Time) (next time.Time) {
 	return next
 }
 
-// runJob does the I/O of a stage, and returns for how many of the pieces it is done. It runs on its
+// storeCursor makes the last confirm durable, and with it the end of each batch in the window.
+func (s *session) storeCursor() {
+	s.jobs.cursorDue = false
+	s.jobs.storingCursor = true
+	slots := slices.Clone(s.slots)
+	s.background(s.shard.origin.storeCursor, func(error) { // the log reports the error, and delivery goes on
+		s.jobs.storingCursor = false
+		for _, b := range slots {
+			b.unmarked = false
+		}
+	})
+}
+
+// runJob stores the letters of pieces, and returns for how many of the pieces it is done. It runs on its
 // own goroutine, while the loop leaves the pieces alone.
 func (s *session) runJob(st stage, pieces []*piece) (int, error) {
-	o := s.worker.origin
-	var letters []deadletter.Letter
-	var records []record.Record
-	for _, p := range pieces {
-		letters, records = append(letters, p.letters...), append(records, p.records...)
-	}
-	var err error
-	switch st {
-	case marking:
-		_ = o.storeCursor() // send the records even if it failed; the log reports the error
-	case settling:
-		err = o.settle(s.sinkCtx, records)
-	case storing:
-		err = o.store(s.sinkCtx, letters, records)
-	case overflow: // one by one, to learn which of them fit
+	if st == overflow { // one by one, to learn which of them fit
 		for i, p := range pieces {
-			if err := o.store(s.sinkCtx, p.letters, p.records); err != nil {
+			if err := s.shard.origin.store(s.sinkCtx, p.letters); err != nil {
 				return i, err
 			}
 		}
+		return len(pieces), nil
 	}
-	if err != nil {
+	var letters []deadletter.Letter
+	for _, p := range pieces {
+		letters = append(letters, p.letters...)
+	}
+	if err := s.shard.origin.store(s.sinkCtx, letters); err != nil {
 		return 0, err
 	}
 	return len(pieces), nil
@@ -119,19 +94,8 @@ func (s *session) jobDone(st stage, n int, err error) {
 	done, left := j.pieces[:n], j.pieces[n:]
 	j.pieces = nil
 	for _, p := range done {
-		switch st {
-		case marking: // a probe may have delivered some of its records meanwhile
-			s.replace(p, p.part(s.unfinished(p.items)))
-			continue
-		case settling:
-			s.worker.meter.delivered(p.records, now)
-		default:
-			s.finished.add(p.spans...)
-			s.countLetters(p.letters)
-		}
-		s.replace(p)
+		s.stored(p, now)
 	}
-	s.confirm()
 	if err == nil {
 		j.failures = 0
 		return
@@ -142,18 +106,35 @@ func (s *session) jobDone(st stage, n int, err error) {
 		for _, p := range left {
 			s.replace(p, p.overflow()...)
 		}
-		j.failures, s.jobs.of[overflow].due = 0, now
+		j.failures = 0
+		s.jobs.of[overflow].due = now
 	case st == overflow:
 		j.due = now.Add(storeFullRetryDelay)
 	default:
 		j.failures++
-		j.due = now.Add(s.opts.backoff(j.failures))
+		j.due = now.Add(s.opts.waits().After(j.failures))
 	}
 }
 
-// overflow returns a piece for each letter of p. They may wait for long, so each has its own copy of
-// the payload, which would otherwise pin those of its neighbors.
+// stored finishes a piece whose letters are in the store.
+func (s *session) stored(p *piece, now time.Time) {
+	s.drain.parking.add(p.lane.stream, p.letters, now)
+	if isDeferred(&p.letters[0]) {
+		p.lane.deferring--
+		s.jobs.cursorDue = true // until then, a kill leaves them in both the log and the store
+	}
+	s.finishAs(tally.Passed, p.items)
+	s.worker.countLetters(p.letters)
+	s.replace(p)
+}
+
+// overflow returns the pieces that replace p if the store is full. Its letters may wait for long, so each
+// has its own copy of the payload, which would otherwise pin those of its neighbors.
 func (p *piece) overflow() (all []*piece) {
+	if isDeferred(&p.letters[0]) {
+		p.lane.deferring--
+		return []*piece{p.part(p.items)}
+	}
 	for i, l := range p.letters {
 		l.Payload = bytes.Clone(l.Payload)
 		q := p.part(items{p.shard, []record.Record{l.Record}, slices.Clone(p.spans[i : i+1])})
@@ -163,35 +144,12 @@ func (p *piece) overflow() (all []*piece) {
 	return all
 }
 
-// countLetters counts and reports the letters that were stored.
-func (s *session) countLetters(letters []deadletter.Letter) {
-	for len(letters) > 0 {
-		n, l := 1, &letters[0]
-		for n < len(letters) && letters[n].Parked == l.Parked {
-			n++
-		}
-		for _, l := range letters[:n] {
-			if !l.Parked {
-				s.worker.drain.workerOf(l.Shard).meter.update(func(st *ShardStats) { st.Final++ })
-			}
-		}
-		letters = letters[n:]
-		if l.Parked && s.state.Letters { // counted when it was first parked
-			continue
-		}
-		notify := s.opts.Observer.DeadLettered
-		s.worker.meter.update(func(st *ShardStats) {
-			if st.DeadLettered += uint64(n); l.Parked {
-				st.Parked += uint64(n)
-			}
-		})
-		if l.Parked && s.opts.Observer.Parked != nil {
-			notify = s.opts.Observer.Parked
-		}
-		if notify != nil {
-			notify(s.worker.number, n, l.Reason)
-		}
-	}
+// returnToOverflow handles a failure of the piece that retryOverflow had sent.
+func (s *session) returnToOverflow(p *piece, v result) {
+	p.stage = overflow
+	p.failed = v.ended
+	took := v.ended.Sub(v.ticket.Started)
+	s.jobs.recheckAt = v.ended.Add(max(s.opts.BackoffMax, 10*took, v.wait)) // a small share of the time
 }
 
 // retryOverflow asks the endpoint again for one of the records that do not fit into the dead-letter

@@ -153,40 +153,33 @@ func TestOtherBatchesFollowTheFirstSuccess(t *testing.T) {
 
 // A recovering endpoint gets gradually increasing load, not the whole backlog.
 func TestDeliveryRampsUpAfterAnOutage(t *testing.T) {
-	testtier.Slow(t)
 	bubble(t, func(t *testing.T, b *fixture) {
-		p := numbered(0, 1000)
-		for range 250 {
-			b.push(0, p...)
-		}
-		up := atomic.Bool{}
+		const latency = 100 * time.Millisecond
+		down := atomic.Bool{}
 		s := scripted(func(ctx context.Context, batch sinks.Batch) []sinks.Outcome {
-			<-time.After(5 * time.Millisecond)
-			if up.Load() {
-				return acceptAll(ctx, batch)
+			<-time.After(latency)
+			if down.Load() {
+				return sinks.Same(len(batch.Records), fails(sinks.Retry, 0))
 			}
-			return sinks.Same(len(batch.Records), fails(sinks.Retry, 0))
+			return acceptAll(ctx, batch)
 		})
-		b.run(s, Options{})
-		advance(time.Hour)
-		up.Store(true)
-		before := b.shard(0)
-		for b.shard(0).Delivered == before.Delivered {
-			advance(10 * time.Millisecond)
+		b.push(0, numbered(0, 2000)...)
+		b.run(s, Options{BatchRecords: 1})
+		advance(10 * latency)
+		down.Store(true)
+		advance(10 * time.Minute)
+		down.Store(false)
+		for before := b.shard(0).Delivered; b.shard(0).Delivered == before; {
+			advance(latency / 10)
 		}
-		counts := make([]int, 12)
-		last := b.shard(0).Delivered
-		for i := range counts {
-			advance(time.Second)
-			now := b.shard(0).Delivered
-			counts[i] = int(now-last) / 1000
-			last = now
+		var counts []uint64
+		for range 10 {
+			before := b.shard(0).Delivered
+			advance(latency)
+			counts = append(counts, b.shard(0).Delivered-before)
 		}
-		if counts[0] > 4 {
-			t.Errorf("batches in each second: %v; want at most 4 in the first", counts)
-		}
-		if slices.Max(counts) < 100 {
-			t.Errorf("batches in each second: %v; want 100 and more in the end", counts)
+		if counts[0] > 4 || counts[1] > 8 || counts[9] != wab.MaxMarks {
+			t.Errorf("batches in each round trip: %v; want them to double from 4 to 64", counts)
 		}
 		b.close()
 	})

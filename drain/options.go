@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/units"
 	"github.com/weir-agent/weir/wab"
@@ -59,6 +60,10 @@ type Observer struct {
 	DeadLettered func(shard, n int, reason string)
 	// Parked, if set, is called instead of DeadLettered for records that the drain will retry.
 	Parked func(shard, n int, reason string)
+	// Warned is called after the endpoint accepted a request with a warning.
+	Warned func(shard int, reason string)
+	// ItemsDiscarded is called after the endpoint accepted a request, but dropped n of its items.
+	ItemsDiscarded func(shard, n int, reason string)
 	// Panicked is called after a panic in the sink or, if inSink is false, in the shard's loop.
 	Panicked func(shard int, inSink bool, value any, stack []byte)
 }
@@ -79,9 +84,10 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Bytes("batch_bytes", &o.BatchBytes, 4<<20, "Maximum payload bytes in a batch. A larger record is sent alone.").
 		Between(1, maxBatchBytes)
 	s.Time("linger", &o.Linger, 200*time.Millisecond, "How long a partial batch waits for more records, counted "+
-		"from its first record. 0: send immediately.")
+		"from its first record, and at most half of max_age. 0: send immediately.")
 	s.Int("max_in_flight", &o.MaxInFlight, 0, "Maximum batches in flight per shard. 0: as many as speed up "+
-		"delivery. 1: strict order, except for a record that keeps failing.").
+		"delivery. 1: one request at a time, in strict order for each tenant and signal, except for a "+
+		"record that keeps failing.").
 		Formerly(4).Between(0, wab.MaxMarks)
 	s.Bool("never_overtake", &o.NeverOvertake, "No record of a shard is sent before all earlier ones are "+
 		"delivered. A record that the endpoint does not accept stops its shard until `weir drain set-aside`. "+
@@ -131,6 +137,9 @@ func (o Options) fill() (Options, error) {
 	for _, d := range []time.Duration{o.HangGrace, o.StopTimeout, o.RetryAfterMax, o.RestartInterval} {
 		f.If(d < 0, "timeouts", "%v is negative", d)
 	}
+	if o.MaxAge > 0 { // no record expires only because its batch was not full
+		o.Linger = min(o.Linger, o.MaxAge/2)
+	}
 	if o.RateLimit > 0 {
 		o.BatchRecords = min(o.BatchRecords, o.RateLimit)
 	}
@@ -146,3 +155,10 @@ func setDefault[T comparable](v *T, def T) {
 
 // sources returns the sources whose records are delivered.
 func (o *Options) sources() record.SourceSet { return cmp.Or(o.SourceSet, o.Sources.Set()) }
+
+func (o *Options) waits() pace.Waits {
+	return pace.Waits{Least: o.BackoffMin, Most: o.BackoffMax, Hold: o.HoldInterval, Jitter: o.Jitter}
+}
+
+// stopGrace returns how long calls may go on after the drain is told to stop.
+func (o *Options) stopGrace() time.Duration { return o.StopTimeout / 10 * 9 }

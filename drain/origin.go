@@ -7,34 +7,11 @@ import (
 	"path"
 
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/drain/internal/policy"
+	"github.com/weir-agent/weir/internal/tally"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segfile"
 )
-
-// origin supplies a worker's records and stores their outcomes. It is a shard of the log, or the
-// dead letters that are due.
-type origin interface {
-	// open returns a feed that starts at the cursor, and what is finished after the cursor.
-	open() (f feed, at wab.Position, finished ranges)
-	// confirm reports that all records before at are finished, and so are those in finished. marks
-	// are the ends of the batches after at. It does not retain finished.
-	confirm(at wab.Position, marks []wab.Position, finished ranges)
-	// storeCursor makes the last confirm durable.
-	storeCursor() error
-	// layout lists the records that there are.
-	layout() layout
-	// read returns the first records in r, up to limit. It may be called while the feed runs.
-	read(r wab.Range, limit policy.Size) (items, error)
-	// park returns the letter to store for a record that the policy parked, and false if the store
-	// has that already.
-	park(l deadletter.Letter, o policy.Outcome, a policy.Action, w policy.Witness) (deadletter.Letter, bool)
-	// store durably stores letters. It lets go of records, which include theirs.
-	store(ctx context.Context, letters []deadletter.Letter, records []record.Record) error
-	// settle removes the letters of records that were delivered.
-	settle(ctx context.Context, records []record.Record) error
-}
 
 // aheadShard is a Shard that lets the drain work ahead of the cursor.
 type aheadShard interface {
@@ -43,25 +20,31 @@ type aheadShard interface {
 	SegmentStates(limit int) []wab.SegmentState
 }
 
+// talliedShard is an aheadShard that keeps a tally.
+type talliedShard interface {
+	// Settle is like ConfirmRanges, and says what became of the records that were finished since the last call.
+	Settle(pos wab.Position, marks []wab.Position, finished []wab.Range, outcomes []tally.Outcome)
+}
+
 var _ aheadShard = (*wab.Shard)(nil)
 
-// shardOrigin is the origin backed by a log shard.
+// shardOrigin supplies the records of a shard, and stores what became of them.
 type shardOrigin struct {
-	shard  Shard
-	number int
-	dead   *deadletter.Store
-	opts   *Options
-	news   *news
-	flush  context.Context // done once Flush has been called
+	shard     Shard
+	number    int
+	dead      *deadletter.Store
+	opts      *Options
+	lingering *lingering
 	// oldMarks are the ends of a previous run's batches. They remain cursor marks until those
 	// batches are admitted again.
 	oldMarks []wab.Position
 }
 
-func (o *shardOrigin) open() (feed, wab.Position, ranges) {
+// open returns a feed that starts at the cursor, and what is finished after the cursor.
+func (o *shardOrigin) open() (*shardFeed, wab.Position, ranges) {
 	at, marks := o.shard.Cursor()
 	o.oldMarks = marks
-	f := &shardFeed{number: o.number, opts: o.opts, flush: o.flush, reader: o.reader(at), marks: marks, end: at}
+	f := &shardFeed{number: o.number, opts: o.opts, lingering: o.lingering, reader: o.reader(at), marks: marks, end: at}
 	var finished ranges
 	if s, ok := o.shard.(aheadShard); ok {
 		f.finished = s.Finished()
@@ -79,7 +62,9 @@ func (o *shardOrigin) reader(from wab.Position) *shardReader {
 	return r
 }
 
-func (o *shardOrigin) confirm(at wab.Position, marks []wab.Position, finished ranges) {
+// confirm reports that all records before at are finished, and so are those in finished. marks are the
+// ends of the batches after at.
+func (o *shardOrigin) confirm(at wab.Position, marks []wab.Position, finished ranges, outcomes ...tally.Outcome) {
 	newest := at
 	if len(marks) > 0 {
 		newest = marks[len(marks)-1]
@@ -88,10 +73,13 @@ func (o *shardOrigin) confirm(at wab.Position, marks []wab.Position, finished ra
 		o.oldMarks = o.oldMarks[1:]
 	}
 	marks = append(marks, o.oldMarks...)
-	if s, ok := o.shard.(aheadShard); ok {
+	switch s := o.shard.(type) {
+	case talliedShard:
+		s.Settle(at, marks, finished, outcomes)
+	case aheadShard:
 		s.ConfirmRanges(at, marks, finished)
-	} else {
-		o.shard.Confirm(at, marks)
+	default:
+		s.Confirm(at, marks)
 	}
 }
 
@@ -112,15 +100,60 @@ func (o *shardOrigin) layout() (l layout) {
 	return l
 }
 
-func (o *shardOrigin) read(r wab.Range, limit policy.Size) (items, error) {
+// One search reads at most this much.
+const (
+	searchRecords = 1024
+	searchBytes   = 16 << 20
+)
+
+// wantFunc selects records in a search.
+type wantFunc func(r *record.Record, at wab.Position) bool
+
+// search calls visit for the first records in r, until it returns false. It returns how far it came. It may
+// be called while the feed runs.
+func (o *shardOrigin) search(r wab.Range, visit func(one items) bool) (end wab.Position, err error) {
 	reader := o.reader(r.From)
 	defer reader.Close() // read-only
-	records, err := reader.Next(nil, limit.Records, limit.Bytes, r.To)
-	it := items{shard: o.number, records: records, spans: spansOf(records, wab.Position{})}
-	if n := len(records); n > 0 {
-		it.spans[n-1].To = wab.Position{Segment: it.spans[n-1].From.Segment, Index: records[n-1].Index + 1}
+	for records, bytes := 0, 0; records < searchRecords && bytes < searchBytes; records++ {
+		one, err := reader.Next(nil, 1, searchBytes, r.To)
+		if len(one) == 0 {
+			return reader.Position(), err
+		}
+		spans := spansOf(one, wab.Position{})
+		spans[0].To = wab.Position{Segment: spans[0].From.Segment, Index: one[0].Index + 1}
+		if !visit(items{o.number, one, spans}) {
+			break
+		}
+		bytes += len(one[0].Payload)
 	}
-	return it, err
+	return reader.Position(), nil
+}
+
+// find returns the first wanted record that a search of r meets, if any, and how far it came.
+func (o *shardOrigin) find(r wab.Range, want wantFunc) (found items, end wab.Position, err error) {
+	end, err = o.search(r, func(one items) bool {
+		if want(&one.records[0], one.spans[0].From) {
+			found = one
+		}
+		return found.len() == 0
+	})
+	return found, end, err
+}
+
+// findLast returns a wanted record at or near the end of l, if there is one. The last ones may be for
+// other sinks, so it searches longer and longer ends.
+func (o *shardOrigin) findLast(l layout, want wantFunc) (found items, err error) {
+	for n := 1; ; n *= 32 {
+		_, err = o.search(wab.Range{From: l.nth(max(l.count()-n, 0)), To: l.end()}, func(one items) bool {
+			if want(&one.records[0], one.spans[0].From) {
+				found = one
+			}
+			return true
+		})
+		if err != nil || found.len() > 0 || n >= l.count() {
+			return found, err
+		}
+	}
 }
 
 // spansOf returns the spans of records that were read one after the other, up to end.
@@ -139,16 +172,11 @@ func spansOf(records []record.Record, end wab.Position) []wab.Range {
 	return spans
 }
 
-func (o *shardOrigin) park(l deadletter.Letter, _ policy.Outcome, _ policy.Action, _ policy.Witness,
-) (deadletter.Letter, bool) {
-	l.Parked = true
-	return l, true
-}
-
 // letterOverhead is more than the store charges for a letter besides its payload.
 const letterOverhead = 2 << 10
 
-func (o *shardOrigin) store(ctx context.Context, letters []deadletter.Letter, _ []record.Record) error {
+// store durably stores letters.
+func (o *shardOrigin) store(ctx context.Context, letters []deadletter.Letter) error {
 	st := o.dead.Stats()
 	for i := range letters {
 		st.Bytes += int64(len(letters[i].Payload)) + letterOverhead
@@ -157,8 +185,5 @@ func (o *shardOrigin) store(ctx context.Context, letters []deadletter.Letter, _ 
 		return fmt.Errorf("%w: the limit is %d bytes: requeue or drop letters, or raise the limit", deadletter.ErrFull,
 			st.MaxBytes)
 	}
-	defer o.news.lettersChanged()
 	return o.dead.Add(ctx, letters...)
 }
-
-func (o *shardOrigin) settle(context.Context, []record.Record) error { return nil }

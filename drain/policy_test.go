@@ -11,9 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weir-agent/weir/drain/internal/policy"
+	"github.com/weir-agent/weir/drain/internal/blame"
 	"github.com/weir-agent/weir/sinks"
-	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
@@ -52,21 +51,6 @@ func TestOptionsAreChecked(t *testing.T) {
 		got.BackoffMin != 100*time.Millisecond || got.BackoffMax != 5*time.Second ||
 		got.HoldInterval != 30*time.Second {
 		t.Errorf("defaults: %+v, %v", got, err)
-	}
-}
-
-// The rate must still grow on a busy machine, where timers fire a few milliseconds late.
-func TestRateGrowsWithLateTimers(t *testing.T) {
-	now, p := time.Now(), rateController{oneByOne: true}
-	p.startRamp(now, &Options{BackoffMin: 200 * time.Millisecond})
-	first := p.rate
-	for range 50 {
-		now = p.next.Add(5 * time.Millisecond)
-		p.send(now, 1)
-		p.grow(now)
-	}
-	if p.rate < 3*first {
-		t.Errorf("after 50 requests the rate is %.1f a second, at first it was %.1f", p.rate, first)
 	}
 }
 
@@ -109,40 +93,34 @@ func TestGroupOutcomes(t *testing.T) {
 			rejected: "2", letters: "1", worst: sinks.Reject,
 		},
 	} {
-		var p items
-		for i := range 3 {
-			p.records, p.spans = append(p.records, record.Record{Payload: fmt.Append(nil, i)}), append(p.spans, wab.Range{})
-		}
 		if ok := validOutcomes(tc.out, 3); ok == tc.bad {
 			t.Errorf("%s: ok = %v", tc.name, ok)
 		}
 		if tc.bad {
 			continue
 		}
-		v := groupOutcomes(p, tc.out, true)
-		text := func(records []record.Record) (s string) {
-			for _, r := range records {
-				s += string(r.Payload)
+		v := groupOutcomes(tc.out, circumstances{})
+		text := func(indexes []int) (s string) {
+			for _, i := range indexes {
+				s += fmt.Sprint(i)
 			}
 			return s
 		}
+		accepted := text(slices.DeleteFunc([]int{0, 1, 2}, func(i int) bool { return !v.isDelivered(i) }))
 		letters, retry, rejected, held, overload := "", "", "", false, false
 		for _, i := range v.isolated {
-			letters += string(p.records[i].Payload)
+			letters += fmt.Sprint(i)
 		}
 		for _, f := range v.failures {
-			if c := f.answer.Class; c == policy.Rejected || c == policy.TooLarge {
+			if c := f.Class; c == blame.Rejected || c == blame.TooLarge {
 				rejected += text(f.records)
 			} else {
-				retry, held, overload = retry+text(f.records), held || c == policy.Denied, overload || c == policy.Throttled
+				retry, held, overload = retry+text(f.records), held || c == blame.Denied, overload || c == blame.Throttled
 			}
 		}
-		if all := text(p.records); all != "012" {
-			t.Errorf("%s: the batch has %q afterwards", tc.name, all)
-		}
-		if text(v.delivered.records) != tc.delivered || retry != tc.retry || rejected != tc.rejected ||
+		if accepted != tc.delivered || retry != tc.retry || rejected != tc.rejected ||
 			letters != tc.letters || held != tc.held || overload != tc.overload || v.worst.Verdict != tc.worst {
-			t.Errorf("%s: delivered %q, retry %q, rejected %q, letters %q, %+v", tc.name, text(v.delivered.records),
+			t.Errorf("%s: delivered %q, retry %q, rejected %q, letters %q, %+v", tc.name, accepted,
 				retry, rejected, letters, v)
 		}
 	}

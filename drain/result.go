@@ -6,49 +6,50 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-agent/weir/drain/internal/policy"
+	"github.com/weir-agent/weir/drain/internal/blame"
+	"github.com/weir-agent/weir/drain/internal/pace"
+	"github.com/weir-agent/weir/drain/internal/schedule"
 	"github.com/weir-agent/weir/sinks"
 )
 
-// result groups the records of an attempt by their outcomes.
+// result groups the records of a call by their outcomes. It names them by their index in the batch.
 type result struct {
-	delivered items
-	isolated  []int     // indexes of the records that the sink knows to be at fault
+	ticket   *pace.Ticket
+	ended    time.Time
+	outcomes []sinks.Outcome
+
+	delivered int
+	isolated  []int     // the sink knows them to be at fault
 	failures  []failure // the others that failed, by answer
-	untried   items     // left unsent while others were sent
+	untried   []int     // left unsent while others were sent, or cut off by a stop
 	worst     sinks.Outcome
 	wait      time.Duration // the longest Retry-After
+
+	discarded    int // items of delivered records
+	whyDiscarded string
+	warning      string // that came with a success
+	slowDown     bool   // a success asked for fewer requests
 }
 
-// failure is the records of an attempt that got the same answer.
+// failure is the records of a call that got the same answer.
 type failure struct {
-	items
-	answer    policy.Answer
-	outcomes  []sinks.Outcome // one for each record
-	overtaken bool            // a later record of the attempt was delivered
+	blame.Answer
+	records   []int
+	unsent    bool
+	overtaken bool // a later record of the call was delivered
 }
 
-// judged reports whether every record got a verdict of any kind: none was throttled or left unsent.
-func (v result) judged() bool {
-	return v.untried.len() == 0 && !slices.ContainsFunc(v.failures, func(f failure) bool {
-		return f.answer.Class == policy.Throttled || f.outcomes[0].Unsent
-	})
+// circumstances is what the drain knows about a call, beside its outcomes.
+type circumstances struct {
+	timedOut  bool
+	canceled  bool
+	keepOrder bool // no record may be set aside, not even an isolated one
 }
 
-// answerOf classifies an outcome other than Delivered.
-func answerOf(o *sinks.Outcome) policy.Answer {
-	a := policy.Answer{Class: policy.Failed, Status: o.Status}
-	switch {
-	case o.Verdict == sinks.Hold:
-		a.Class = policy.Denied
-	case o.Verdict == sinks.Split:
-		a.Class = policy.TooLarge
-	case o.Verdict == sinks.Reject:
-		a.Class = policy.Rejected
-	case o.Status == http.StatusTooManyRequests || o.Status == http.StatusServiceUnavailable || o.RetryAfter > 0:
-		a.Class = policy.Throttled
-	}
-	return a
+func (v result) isDelivered(i int) bool { return v.outcomes[i].Verdict == sinks.Delivered }
+
+func (v result) witness() schedule.Witness {
+	return schedule.Witness{Start: v.ticket.Started, End: v.ended}
 }
 
 // validOutcomes reports whether out has exactly one valid outcome for each of n records.
@@ -58,42 +59,98 @@ func validOutcomes(out []sinks.Outcome, n int) bool {
 	})
 }
 
-// groupOutcomes builds the result of an attempt from valid outcomes. Unless isolate is set, an
-// isolated record is a failure like any other.
-func groupOutcomes(it items, out []sinks.Outcome, isolate bool) (v result) {
-	v.delivered = it.filter(func(i int) bool { return out[i].Verdict == sinks.Delivered })
-	if v.delivered.len() == it.len() {
-		return v
+func isUnsent(o *sinks.Outcome) bool {
+	return o.Unsent && (o.Verdict == sinks.Retry || o.Verdict == sinks.Hold)
+}
+
+func (c circumstances) isolates(o *sinks.Outcome) bool {
+	return o.Verdict == sinks.Reject && o.Isolated && !c.keepOrder
+}
+
+// answerOf classifies an outcome other than Delivered.
+func (c circumstances) answerOf(o *sinks.Outcome) blame.Answer {
+	a := blame.Answer{Class: blame.Failed, Status: o.Status}
+	switch {
+	case o.Verdict == sinks.Hold:
+		a.Class = blame.Denied
+	case o.Verdict == sinks.Split:
+		a.Class = blame.TooLarge
+	case o.Verdict == sinks.Reject:
+		a.Class = blame.Rejected
+	case o.Throttled, o.RetryAfter > 0, o.Status == http.StatusTooManyRequests,
+		o.Status == http.StatusServiceUnavailable:
+		a.Class = blame.Throttled
+	case o.TimedOut, c.timedOut, o.Status == http.StatusGatewayTimeout:
+		a.Class = blame.TimedOut
 	}
-	unsent := func(o sinks.Outcome) bool { return o.Unsent && (o.Verdict == sinks.Retry || o.Verdict == sinks.Hold) }
-	isolated := func(o sinks.Outcome) bool { return isolate && o.Verdict == sinks.Reject && o.Isolated }
-	reached := slices.ContainsFunc(out, func(o sinks.Outcome) bool { return !unsent(o) && !isolated(o) })
-	v.untried = it.filter(func(i int) bool { return reached && unsent(out[i]) })
-	for i, o := range out {
-		if o.Verdict == sinks.Delivered || reached && unsent(o) {
+	return a
+}
+
+// groupOutcomes builds a result from valid outcomes.
+func groupOutcomes(out []sinks.Outcome, c circumstances) result {
+	v := result{outcomes: out}
+	lastDelivered, anySent := -1, false
+	for i := range out {
+		o := &out[i]
+		anySent = anySent || !isUnsent(o)
+		if o.Verdict != sinks.Delivered {
 			continue
 		}
-		if v.wait = max(v.wait, o.RetryAfter); v.worst.Verdict == sinks.Invalid || o.Verdict == sinks.Hold {
-			v.worst = o
+		v.delivered++
+		lastDelivered = i
+		if o.ItemsDiscarded > 0 {
+			v.discarded += o.ItemsDiscarded
+			v.whyDiscarded = o.Reason
+		} else if o.Reason != "" {
+			v.warning = o.Reason
 		}
-		if isolated(o) {
+		v.slowDown = v.slowDown || o.Throttled
+	}
+	for i := range out {
+		o := &out[i]
+		switch {
+		case o.Verdict == sinks.Delivered:
+			continue
+		case c.isolates(o):
 			v.isolated = append(v.isolated, i)
+		case c.canceled, anySent && isUnsent(o):
+			v.untried = append(v.untried, i)
 			continue
+		default:
+			v.addFailure(i, failure{Answer: c.answerOf(o), unsent: isUnsent(o), overtaken: i < lastDelivered})
 		}
-		answer := answerOf(&o)
-		overtaken := v.delivered.len() > 0 && it.spans[i].From.Before(v.delivered.spans[v.delivered.len()-1].From)
-		k := slices.IndexFunc(v.failures, func(f failure) bool { return f.answer == answer && f.overtaken == overtaken })
-		if k < 0 {
-			k, v.failures = len(v.failures), append(v.failures, failure{
-				items: items{shard: it.shard}, answer: answer, overtaken: overtaken,
-			})
+		v.wait = max(v.wait, o.RetryAfter)
+		if v.worst.Verdict == sinks.Invalid || o.Verdict == sinks.Hold {
+			v.worst = *o
 		}
-		f := &v.failures[k]
-		o.Unsent = unsent(o)
-		f.records, f.spans = append(f.records, it.records[i]), append(f.spans, it.spans[i])
-		f.outcomes = append(f.outcomes, o)
 	}
 	return v
+}
+
+func (v *result) addFailure(i int, like failure) {
+	for k := range v.failures {
+		if f := &v.failures[k]; f.Answer == like.Answer && f.overtaken == like.overtaken {
+			f.records = append(f.records, i)
+			return
+		}
+	}
+	like.records = []int{i}
+	v.failures = append(v.failures, like)
+}
+
+// ofEndpoint returns what f means for the pace, if the records are not at fault.
+func (f failure) ofEndpoint(backoff *pace.Backoff) pace.Failure {
+	switch {
+	case f.Class == blame.TimedOut && !f.unsent:
+		return pace.TimedOut
+	case backoff.Outage():
+		return pace.Down
+	case f.Class != blame.Throttled:
+		return pace.Error
+	case f.Status == http.StatusServiceUnavailable:
+		return pace.Unavailable
+	}
+	return pace.Throttled
 }
 
 // cause describes a failure without the endpoint's response text, which may quote a record.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/drain/internal/policy"
+	"github.com/weir-agent/weir/drain/internal/blame"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -26,7 +26,7 @@ type asideRequest struct {
 // in ShardStats.Blocking, so that later records can go. It waits for a request in flight, and returns
 // nil once the record is in the store. It must be called while Run is running.
 func (d *Drain) SetAside(ctx context.Context, id record.ID) error {
-	for _, w := range d.workers[:len(d.workers)-1] {
+	for _, w := range d.shards {
 		r := &asideRequest{id: id, result: make(chan error, 1)}
 		select {
 		case w.asides <- r:
@@ -57,7 +57,7 @@ func (s *session) setAside(r *asideRequest, now time.Time) bool {
 			return true
 		case p.stage == storing:
 			r.stored = true
-		case p.stage == ready && s.probeCall() == nil:
+		case p.stage == ready && !p.lane.probe.underWay:
 			o := p.outcome
 			if o.Reason = "set aside by the operator; " + o.Reason; p.failed.IsZero() {
 				o.Reason = "set aside by the operator"
@@ -65,10 +65,11 @@ func (s *session) setAside(r *asideRequest, now time.Time) bool {
 			q := p.part(p.slice(i, i+1))
 			q.stage, q.letters = storing, []deadletter.Letter{p.letter(i, o, now)}
 			rest := p.part(p.filter(func(k int) bool { return k != i }))
-			rest.history, rest.failed = policy.History{}, time.Time{}
+			rest.history, rest.failed = blame.History{}, time.Time{}
 			s.replace(p, q, rest)
-			s.scout, r.stored = scout{order: s.scout.order, reading: s.scout.reading}, true
-			s.gate.reopen()
+			r.stored = true
+			p.lane.cancelProbe()
+			p.lane.backoff.Reset()
 		}
 		return false
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
@@ -25,13 +26,19 @@ var (
 )
 
 // keptSeeds are histories that have found a fault in the drain.
-var keptSeeds = []uint64{8015642, 50024950, 70033188, 70043709, 80014323}
+var keptSeeds = []uint64{
+	8015642, 50024950, 70033188, 70043709, 80014323, 40014660, 60002539, 60045967, 70025271, 90009923,
+	69, 231, 2190, 10433, 12856, 14536, 15642, 16360, 23178, 23614, 122804, 128230, 237433,
+}
+
+// plainSeeds is how many of keptSeeds get nothing from drawWorld, since they found their fault without it.
+const plainSeeds = 10
 
 func TestKeptSeeds(t *testing.T) {
 	t.Parallel()
 	for _, seed := range keptSeeds {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			for range 10 { // a fault may depend on the order of goroutines
+			for range testtier.Size(1, 5) { // a fault may depend on the order of goroutines
 				synctest.Test(t, func(t *testing.T) { newHistory(t, seed).run() })
 			}
 		})
@@ -75,6 +82,7 @@ func TestSimulation(t *testing.T) {
 type history struct {
 	*sim
 	random *rand.Rand
+	world  *rand.Rand // draws what drawWorld adds
 	counts map[string]int
 
 	bad      []*simAnswer // the answers that bad records get; none if all are good
@@ -82,7 +90,8 @@ type history struct {
 	flakes   bool
 	restarts bool
 	// inOrder is set while the settings and the failures so far promise order.
-	inOrder bool
+	inOrder       bool
+	seriesInOrder bool // the same for a tenant that sends metrics
 	// settled is when the endpoint was last repaired.
 	settled time.Time
 }
@@ -125,9 +134,12 @@ func newHistory(t *testing.T, seed uint64) *history {
 	if c.opts.NeverOvertake { // an endpoint that names one record has stored the others
 		h.bad = slices.DeleteFunc(h.bad, func(a *simAnswer) bool { return a.Isolated })
 	}
+	h.drawWorld(seed, c, e)
 	h.sim = newSim(t, seed, c, e)
-	h.inOrder = c.opts.NeverOvertake || h.ordered() && c.concurrency < 2 && len(h.bad) == 0 && !h.flakes && e.rate == 0
+	h.inOrder = c.opts.NeverOvertake || h.ordered() && len(h.bad) == 0 && !h.flakes && e.rate == 0 &&
+		e.server == nil
 	h.note("latency %v, limit %d (%s), rate %v, slowness %v", e.latency, e.limit, e.overLimit.name, e.rate, e.slowness)
+	h.note("tenants %d, runs of %d, metrics %v, server %v", e.tenants, e.run, e.series, e.server)
 	return h
 }
 
@@ -138,6 +150,7 @@ func (h *history) ordered() bool {
 // plain reports whether the endpoint answers at once and as it did before, and can be asked at will.
 func (h *history) plain() bool {
 	return h.e.rate == 0 && h.e.slowness == 0 && h.storeBytes == 0 && !h.opts.NeverOvertake &&
+		h.e.server == nil && h.e.tenants == 0 &&
 		!slices.Contains(h.bad, &simHang) && !slices.Contains(h.bad, &simLater)
 }
 
@@ -155,10 +168,13 @@ func (h *history) run() {
 		default:
 			h.step()
 		}
+		h.refuseTenant()
 		h.checkSafe()
 		h.checkIdle()
 	}
 	h.finish()
+	h.checkLimits()
+	h.checkRate()
 	h.halt()
 	h.close()
 }
@@ -266,8 +282,9 @@ func (h *history) outage() {
 	h.note("outage: %s", a.name)
 	h.counts["outages"]++
 	h.inOrder = h.opts.NeverOvertake || h.inOrder && a == &simRefused
+	h.seriesInOrder = h.seriesInOrder && (a == &simRefused || neverOvertaken(a))
 	h.locked(func() { h.e.outage = a })
-	h.wait(h.e.latency) // for the answers that are on their way
+	h.wait(h.e.latency + h.queueTime()) // for the answers that are on their way
 	if slices.Contains(h.bad, &simHang) || slices.Contains(h.outages, &simHang) {
 		h.wait(30 * time.Second)
 	}
@@ -284,19 +301,24 @@ func (h *history) outage() {
 		h.checkHonest(a)
 	}
 
-	most := 32 * h.shards
-	if a == &simRefused || a != &sim400 && h.counts["outages"] == 1 && len(h.bad) == 0 && !h.flakes && h.e.rate == 0 && h.e.limit == 0 {
+	most := 32 * h.shards * max(h.e.tenants, 1)
+	if a == &simRefused || a != &sim400 && h.counts["outages"] == 1 && len(h.bad) == 0 && !h.flakes && h.e.rate == 0 && h.e.limit == 0 &&
+		h.e.server == nil {
 		most = 0
 	}
 	fresh := h.letters() // after a kill a record may be parked again, which is no further record
-	maps.DeleteFunc(fresh, func(id record.ID, _ deadletter.Letter) bool { _, before := parked[id]; return before })
-	if n := len(fresh); n > most && (len(h.bad) == 0 || most == 0) {
+	maps.DeleteFunc(fresh, func(id record.ID, _ deadletter.Letter) bool {
+		_, before := parked[id]
+		passedBefore := h.passed(id) // by another tenant, and so deferred
+		return before || passedBefore
+	})
+	if n := len(fresh); n > most && (!h.maySortOut(a) || most == 0) {
 		h.fail("quiet", "an outage set %d records aside, want at most %d", n, most)
 	}
 	// Each worker may spend its credit and its opening probes at once, and then makes up to three
 	// requests for each backoff, which is 2.5 s on average.
-	lanes := h.shards + 1
-	most = lanes * max(h.concurrency, 1) * (starts*150 + int(2*time.Since(began).Seconds()))
+	lanes := 2 * h.shards * max(h.e.tenants, 1)
+	most = lanes * (starts*150 + int(2*time.Since(began).Seconds()))
 	if n := len(h.requests()) - requests; n > most {
 		h.fail("quiet", "%d requests in an outage of %v, want at most %d", n, time.Since(began), most)
 	}
@@ -392,7 +414,7 @@ func (h *history) finish() {
 		h.open()
 		h.start()
 	}
-	if !h.until(12*time.Hour, func() bool { h.operate(); return len(h.missing()) == 0 }) {
+	if !h.until(h.timeToSortOut(), func() bool { h.operate(); return len(h.missing()) == 0 }) {
 		h.fail("live", "good records did not arrive: %v", h.missing())
 	}
 	h.wait(time.Second)
@@ -411,7 +433,7 @@ func (h *history) finish() {
 		newest, seen := map[int]int{}, map[int]bool{}
 		for _, q := range h.e.requests {
 			for _, n := range q.records {
-				if shard := h.e.records[n].shard; q.accepted && !seen[n] && h.inOrder && n < newest[shard] {
+				if shard := h.laneOf(n); q.accepted && !seen[n] && h.keepsOrder(n) && n < newest[shard] {
 					h.fail("order", "record %d arrived after %d", n, newest[shard])
 				} else if q.accepted {
 					newest[shard], seen[n] = max(n, newest[shard]), true
@@ -440,7 +462,7 @@ func (h *history) finish() {
 	}
 }
 
-// checkPrompt pushes a good record, and checks that some good record of its shard arrives within 20 s.
+// checkPrompt pushes a good record, and checks that some good record of its shard arrives within 30 s.
 func (h *history) checkPrompt() {
 	if len(h.outages) > 0 || h.flakes { // let a backoff, hold or timeout from before run out
 		h.wait(time.Until(h.settled.Add(time.Minute)))
@@ -448,15 +470,15 @@ func (h *history) checkPrompt() {
 	h.note("push a good record")
 	h.push(0, "newest", nil)
 	began := time.Now()
-	if !h.until(20*time.Second, func() (arrived bool) {
+	if !h.until(30*time.Second, func() (arrived bool) {
 		h.locked(func() {
-			arrived = slices.ContainsFunc(h.e.records, func(r *simRecord) bool { return r.shard == 0 && r.arrived.After(began) })
+			arrived = slices.ContainsFunc(h.e.records, func(r *simRecord) bool { return r.shard == 0 && r.lastArrived.After(began) })
 		})
 		return arrived
 	}) {
-		h.fail("live", "no good record arrived within 20 s")
+		h.fail("live", "no good record arrived within 30 s")
 	}
-	h.counts["checks: first good record within 20 s"]++
+	h.counts["checks: first good record within 30 s"]++
 }
 
 // checkFullBatches checks that an endpoint that fails at random gets mostly full batches.

@@ -10,7 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-agent/weir/internal/flow"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -30,8 +29,9 @@ var (
 	sim400, sim413 = answers(sinks.Reject, 400), answers(sinks.Split, 413)
 	sim404, sim429 = answers(sinks.Hold, 404), answers(sinks.Retry, 429)
 	sim500, sim503 = answers(sinks.Retry, 500), answers(sinks.Retry, 503)
+	sim504         = answers(sinks.Retry, 504)
 	simReset       = simAnswer{name: "reset", Outcome: sinks.Outcome{Verdict: sinks.Retry}}
-	simHang        = simAnswer{name: "hang", Outcome: sinks.Outcome{Verdict: sinks.Retry}, hangs: true}
+	simHang        = simAnswer{name: "hang", Outcome: sinks.Outcome{Verdict: sinks.Retry, TimedOut: true}, hangs: true}
 	simRefused     = simAnswer{name: "refused", Outcome: sinks.Outcome{Verdict: sinks.Retry, Unsent: true}}
 	simLater       = simAnswer{name: "later", Outcome: sinks.Outcome{Verdict: sinks.Retry, Status: 429, RetryAfter: 2 * time.Second}}
 	simNamed       = simAnswer{name: "named", Outcome: sinks.Outcome{Verdict: sinks.Reject, Status: 400, Isolated: true}}
@@ -40,15 +40,17 @@ var (
 // simRecord is what the endpoint knows of a record. Its payload begins with its index in
 // simEndpoint.records.
 type simRecord struct {
-	id       record.ID
-	shard    int
-	bad      *simAnswer // nil for a good record
-	pushed   time.Time
-	accepted int
-	arrived  time.Time // when it was first accepted
-	touched  time.Time // when a request with it last ended; zero while one is in flight
-	sent     int       // requests with it
-	excused  int       // duplicates that kills and canceled requests explain
+	id          record.ID
+	shard       int
+	bad         *simAnswer // nil for a good record
+	pushed      time.Time
+	accepted    int
+	arrived     time.Time // when it was first accepted
+	lastArrived time.Time
+	inCall      bool
+	touched     time.Time // when a request with it last ended; zero while one is in flight
+	sent        int       // requests with it
+	excused     int       // duplicates that kills and canceled requests explain
 }
 
 // simRequest is a request that the endpoint answered.
@@ -60,23 +62,30 @@ type simRequest struct {
 
 // simEndpoint is a generated endpoint. It stores a request as a whole or not at all.
 type simEndpoint struct {
-	latency   time.Duration
-	limit     int // records in a request; 0 is any
-	overLimit simAnswer
-	rate      float64       // requests a second; 0 is any
-	slowness  time.Duration // for each record whose payload ends in "big"
+	latency      time.Duration
+	limit        int // records in a request; 0 is any
+	overLimit    simAnswer
+	rate         float64       // requests a second; 0 is any
+	slowness     time.Duration // for each record whose payload ends in "big"
+	tenants, run int           // see tenantOf; 0 is a sink without streams
+	series       bool          // tenant 0 sends metrics
 
 	mu        sync.Mutex
 	random    *rand.Rand
 	records   []*simRecord
 	requests  []simRequest
 	outage    *simAnswer
+	refusal   *simAnswer // what tenant 0 gets
+	server    *simServer
 	flaky     float64    // chance of a failure
 	flake     *simAnswer // that failure; nil is a 500
 	tokens    float64
 	filled    time.Time
 	stopping  bool // weir is stopping, so it may cancel requests
 	impatient int  // requests that weir canceled while their bytes flowed
+
+	running           [2]int // requests in flight, by shard
+	most, mostOfShard int
 }
 
 // simSink is one run's connection to the endpoint. It behaves as the HTTP sink does.
@@ -86,37 +95,78 @@ type simSink struct {
 	killed      chan struct{} // closed when the run's process is gone
 }
 
-func (s *simSink) Close() error     { return nil }
-func (s *simSink) OneByOne() bool   { return s.concurrency > 0 }
-func (s *simSink) InOrder() bool    { return s.concurrency == 1 }
-func (s *simSink) KeepsOrder() bool { return s.concurrency == 0 }
+func (s *simSink) Close() error { return nil }
+
+func (s *simSink) Abilities() sinks.Abilities {
+	a := sinks.Abilities{
+		OneByOne: s.concurrency > 0, InOrder: s.concurrency == 1, KeepsOrder: s.concurrency == 0,
+		MaxRequests: s.concurrency, RequestsPerBatch: s.concurrency, ReportsProgress: true,
+	}
+	if s.e.tenants > 0 {
+		a.Stream = func(r *record.Record) sinks.Stream {
+			tenant := s.e.tenantOf(numberOf(r))
+			return sinks.Stream{Key: strconv.Itoa(tenant), Ordered: s.e.isSeries(tenant)}
+		}
+	}
+	return a
+}
+
+// tenantOf returns the tenant of record n. Tenant 0 has e.run records in a row, and then each other has one.
+func (e *simEndpoint) tenantOf(n int) int {
+	if e.tenants == 0 {
+		return 0
+	}
+	return max(n%(e.run+e.tenants-1)-e.run+1, 0)
+}
+
+func (e *simEndpoint) isSeries(tenant int) bool { return e.series && tenant == 0 }
 
 func (s *simSink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
-	ctx, call := flow.Take(ctx, s)
+	s.e.count(b.Shard, 1)
+	defer s.e.count(b.Shard, -1)
 	if s.concurrency == 0 {
-		return s.request(ctx, call, b.Records)
+		return s.request(ctx, b, b.Records)
 	}
 	out := sinks.Same(len(b.Records), sinks.Outcome{Verdict: sinks.Retry, Unsent: true, Reason: "not sent"})
-	for from, failed := 0, false; from < len(out) && !failed && !call.Stopping(); from += s.concurrency {
-		round := out[from:min(from+s.concurrency, len(out))]
-		var wg sync.WaitGroup
-		for i := range round {
-			wg.Go(func() {
-				if round[i] = s.request(ctx, call, b.Records[from+i:from+i+1])[0]; round[i].Verdict == sinks.Delivered {
-					call.Delivered(from + i)
-				}
-			})
-		}
-		wg.Wait()
-		for _, o := range round {
-			failed = failed || o.Verdict != sinks.Delivered
+	s.e.mark(b.Records, true)
+	defer s.e.mark(b.Records, false)
+	for i := range out {
+		out[i] = s.request(ctx, b, b.Records[i:i+1])[0]
+		if out[i].Verdict != sinks.Delivered && !out[i].Isolated || b.Stopping() {
+			break
 		}
 	}
 	return out
 }
 
+// mark notes which records are in a call that has not returned. They are confirmed together.
+func (e *simEndpoint) mark(records []record.Record, inCall bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for i := range records {
+		r := e.records[numberOf(&records[i])]
+		r.inCall = inCall
+		r.touched = time.Now()
+	}
+}
+
+func numberOf(r *record.Record) int {
+	digits, _, _ := strings.Cut(string(r.Payload), " ")
+	n, _ := strconv.Atoi(digits)
+	return n
+}
+
+// count follows the requests in flight.
+func (e *simEndpoint) count(shard, change int) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.running[shard] += change
+	e.mostOfShard = max(e.mostOfShard, e.running[shard])
+	e.most = max(e.most, e.running[0]+e.running[1])
+}
+
 // request sends one request. The endpoint answers as things stand when it has arrived.
-func (s *simSink) request(ctx context.Context, call *flow.Call, records []record.Record) []sinks.Outcome {
+func (s *simSink) request(ctx context.Context, call sinks.Batch, records []record.Record) []sinks.Outcome {
 	e, lost := s.e, sinks.Same(len(records), sinks.Outcome{Verdict: sinks.Retry, Reason: "canceled"})
 	wait := func(d time.Duration) bool {
 		t := time.NewTimer(d)
@@ -154,12 +204,8 @@ func (s *simSink) request(ctx context.Context, call *flow.Call, records []record
 		return lost
 	default:
 	}
-	out, hangs := e.answerLocked(numbers)
+	out, took := e.answerLocked(numbers)
 	e.mu.Unlock()
-	took := e.latency / 2
-	if hangs {
-		took = 30 * time.Second
-	}
 	answered := wait(took)
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -175,12 +221,14 @@ func (s *simSink) request(ctx context.Context, call *flow.Call, records []record
 	return out
 }
 
-func (e *simEndpoint) answerLocked(numbers []int) (out []sinks.Outcome, hangs bool) {
+func (e *simEndpoint) answerLocked(numbers []int) (out []sinks.Outcome, took time.Duration) {
 	now := time.Now()
 	e.tokens, e.filled = min(e.tokens+e.rate*now.Sub(e.filled).Seconds(), e.rate), now
 	failure := e.outage
 	switch {
 	case failure != nil:
+	case e.refusal != nil && e.tenantOf(numbers[0]) == 0:
+		failure = e.refusal
 	case e.rate > 0 && e.tokens < 1:
 		failure = &sim429
 	case e.random.Float64() < e.flaky:
@@ -195,6 +243,9 @@ func (e *simEndpoint) answerLocked(numbers []int) (out []sinks.Outcome, hangs bo
 			}
 		}
 	}
+	if failure == nil && e.server != nil {
+		took, failure = e.server.serve(e.random, len(numbers), e.latency)
+	}
 	e.requests = append(e.requests, simRequest{now, numbers, failure == nil})
 	for _, n := range numbers {
 		r, a := e.records[n], failure
@@ -207,10 +258,14 @@ func (e *simEndpoint) answerLocked(numbers []int) (out []sinks.Outcome, hangs bo
 			out = append(out, o)
 			continue
 		}
+		r.lastArrived = now
 		if r.accepted++; r.accepted == 1 {
 			r.arrived = now
 		}
 		r.touched, out = time.Time{}, append(out, sinks.Outcome{Verdict: sinks.Delivered})
 	}
-	return out, failure != nil && failure.hangs
+	if failure != nil && failure.hangs {
+		return out, 30 * time.Second
+	}
+	return out, took + e.latency/2
 }

@@ -173,7 +173,7 @@ func (s *sim) kill(cut *vfstest.Choice) {
 	s.locked(func() {
 		s.e.stopping = true
 		for _, r := range s.e.records {
-			if r.sent > 0 && (r.touched.IsZero() || time.Since(r.touched) <= saveTime) {
+			if r.sent > 0 && (r.inCall || r.touched.IsZero() || time.Since(r.touched) <= saveTime) {
 				r.excused++
 			}
 		}

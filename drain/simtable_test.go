@@ -40,18 +40,19 @@ func TestGoodRecordsArriveInTime(t *testing.T) {
 		{"500 rejected, 200 good, raw", raw, 0, run(500, &sim400, 200), 0, 0, simAnswer{}, 5 * second, 1500, 5 * second},
 		{"every other path is missing", inOrder, 0, slices.Repeat(run(1, &sim404, 1), 30), 0, 0, simAnswer{}, 5 * second, 130, 5 * second},
 		{"every other request gets 500", inOrder, 0, slices.Repeat(run(1, &sim500, 1), 30), 0, 0, simAnswer{}, 20 * second, 200, 20 * second},
-		{"100 good between 1,000 bad on each side", batches, 0, slices.Concat(run(1000, &sim400, 100), records(1000, &sim400)), 0, 0, simAnswer{}, 120 * second, 1500, 0},
-		{"one in 500 bad", batches, 0, slices.Repeat(run(1, &sim400, 499), 40), 0, 0, simAnswer{}, 10 * second, 900, 10 * second},
+		{"100 good between 1,000 bad on each side", batches, 0, slices.Concat(run(1000, &sim400, 100), records(1000, &sim400)), 0, 0, simAnswer{}, 10 * second, 2500, 0},
+		{"one in 500 bad", batches, 0, slices.Repeat(run(1, &sim400, 499), 40), 0, 0, simAnswer{}, 10 * second, 1100, 10 * second},
 		{"half of all requests fail", batches, 0, records(50_000, nil), 0.5, 0, simAnswer{}, 15 * second, 200, 15 * second},
 		{"four in five requests fail", batches, 0, records(50_000, nil), 0.8, 0, simAnswer{}, 120 * second, 600, 120 * second},
-		// The order of goroutines moves these between 350 and 470 requests. Halving each batch anew takes 620.
-		{"413 above 100 records", batches, 0, records(20_000, nil), 0, 100, sim413, 10 * second, 540, 10 * second},
-		{"429 above 100 records", batches, 0, records(20_000, nil), 0, 100, sim429, 60 * second, 540, 60 * second},
+		// The order of goroutines moves these by a hundred requests. Halving each batch anew after 429 or 500
+		// takes over 900.
+		{"413 above 100 records", batches, 0, records(20_000, nil), 0, 100, sim413, 10 * second, 800, 10 * second},
+		{"429 above 100 records", batches, 0, records(20_000, nil), 0, 100, sim429, 60 * second, 800, 60 * second},
 		{"429 above 1 record, 40 bad, 20 good, in order", batches, 1, run(40, &sim400, 20), 0, 1, sim429, 35 * second, 200, 35 * second},
 		{"429 above 1 record, 200 named as bad", batches, 0, run(200, &simNamed, 200), 0, 1, sim429, 300 * second, 1500, 300 * second},
 		{"429 above 7 records, one in 4 bad", batches, 0, slices.Repeat(run(1, &sim400, 3), 100), 0, 7, sim429, 250 * second, 1500, 250 * second},
 		{"429 above 7 records, one in 4 named as bad", batches, 0, slices.Repeat(run(1, &simNamed, 3), 100), 0, 7, sim429, 60 * second, 400, 60 * second},
-		{"500 above 100 records", batches, 0, records(20_000, nil), 0, 100, sim500, 10 * second, 540, 10 * second},
+		{"500 above 100 records", batches, 0, records(20_000, nil), 0, 100, sim500, 10 * second, 800, 10 * second},
 		{"500 above 100 records, in order", batches, 1, records(20_000, nil), 0, 100, sim500, 30 * second, 540, 30 * second},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

@@ -28,6 +28,8 @@ type ShardStats struct {
 	State State
 	// Trouble says what the shard makes of its latest failure.
 	Trouble Trouble
+	// OtherStreamsWork is set if State and Trouble are those of one sinks.Stream, while others are delivered.
+	OtherStreamsWork bool
 	// Blocking is, under Options.NeverOvertake, the record that fails while all others wait.
 	Blocking record.Coordinate
 	// RequestRecords is the size of a request that the endpoint accepted after it refused a larger
@@ -71,6 +73,9 @@ type ShardStats struct {
 	LoopPanics   uint64
 	BadOutcomes  uint64 // calls that did not return one valid outcome per record
 	Timeouts     uint64 // calls abandoned HangGrace after their deadline
+	// ItemsDiscarded counts the items that the endpoint dropped from records that it accepted; see
+	// sinks.Outcome.
+	ItemsDiscarded uint64
 	// Hung is the number of abandoned calls that have not returned yet.
 	Hung int
 	// Latency counts delivered records by the time from append to delivery.

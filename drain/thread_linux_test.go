@@ -24,7 +24,7 @@ func TestFeedHasItsOwnThread(t *testing.T) {
 		t.Fatal(err)
 	}
 	f := &priorityFeed{seen: make(chan int, 1)}
-	s := &session{worker: &worker{drain: &Drain{}}, exited: make(chan struct{})}
+	s := &session{loop: &loop{worker: &worker{drain: &Drain{}}, exited: make(chan struct{})}}
 	close(s.exited)
 	s.wg.Go(func() { s.runFeed(t.Context(), f) })
 	got := <-f.seen
@@ -54,7 +54,7 @@ func TestFeedThreadExitsWithFeed(t *testing.T) {
 		f := &threadFeed{panics: panics}
 		// The main thread cannot exit. Go parks it forever instead, so this retries at most once.
 		for f.thread = os.Getpid(); f.thread == os.Getpid(); {
-			s := &session{worker: &worker{drain: &Drain{}}, exited: make(chan struct{})}
+			s := &session{loop: &loop{worker: &worker{drain: &Drain{}}, exited: make(chan struct{})}}
 			close(s.exited)
 			s.wg.Go(func() { s.runFeed(t.Context(), f) })
 			s.wg.Wait()

@@ -1,6 +1,6 @@
 package drain
 
-import "github.com/weir-agent/weir/drain/internal/policy"
+import "github.com/weir-agent/weir/drain/internal/blame"
 
 // Trouble says why a shard's requests fail, as far as it can tell. The values are the names used in
 // status output.
@@ -26,23 +26,21 @@ const (
 	Flaky Trouble = "flaky"
 )
 
-// troubleOf names what the policy has decided about a request from the front.
-func troubleOf(s policy.State, o policy.Outcome, a policy.Action) Trouble {
-	switch class := o.Answer.Class; {
-	case o.Failed == 0:
-		return NoTrouble
-	case class == policy.Throttled && a.Pace != policy.Now:
-		return Throttled
-	case a.Pace == policy.Now && a.Fate == policy.Retry && class == policy.Failed && s.Noisy():
-		return Flaky
-	case a.Pace == policy.Now:
+// troubleOf names a failure that is put down to cause.
+func troubleOf(f failure, cause blame.Cause) Trouble {
+	switch {
+	case cause == blame.Records:
 		return BadRecords
-	case class == policy.Denied:
+	case f.Class == blame.Throttled:
+		return Throttled
+	case cause == blame.Chance:
+		return Flaky
+	case f.Class == blame.Denied:
 		return Denied
-	case o.Unsent:
+	case f.unsent:
 		return Unreachable
-	case class == policy.Failed:
-		return Outage
+	case f.Class.Objects():
+		return RejectsAll
 	}
-	return RejectsAll
+	return Outage
 }

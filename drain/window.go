@@ -4,26 +4,27 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-agent/weir/drain/internal/policy"
+	"github.com/weir-agent/weir/internal/tally"
 	"github.com/weir-agent/weir/wab"
 )
 
-// recordOverhead is about the memory that a record in the window needs beside its payload.
-const recordOverhead = 200
-
 // window is the part of an origin between the cursor and the feed.
 type window struct {
-	at       wab.Position // the cursor
-	read     wab.Position // the end of the last batch that was admitted
-	finished ranges       // at or after the cursor; probes add ranges beyond read
-	slots    []*slot      // in log order
-	pieces   []*piece     // in the order of their first records
+	at       wab.Position    // the cursor
+	read     wab.Position    // the end of the last batch that was admitted
+	finished ranges          // at or after the cursor; probes add ranges beyond read
+	slots    []*slot         // in log order
+	pieces   []*piece        // in the order of their first records
+	changed  bool            // since the last confirm
+	outcomes []tally.Outcome // since then too
 }
 
 // replace replaces p with others, leaving out the empty ones.
 func (w *window) replace(p *piece, others ...*piece) {
 	if i := slices.Index(w.pieces, p); i >= 0 {
 		w.pieces = slices.Delete(w.pieces, i, i+1)
+		p.slot.pieces--
+		p.lane.pieces--
 	}
 	for _, q := range others {
 		if q.len() == 0 {
@@ -34,6 +35,8 @@ func (w *window) replace(p *piece, others ...*piece) {
 			i--
 		}
 		w.pieces = slices.Insert(w.pieces, i, q)
+		q.slot.pieces++
+		q.lane.pieces++
 	}
 }
 
@@ -42,92 +45,54 @@ func (w *window) replace(p *piece, others ...*piece) {
 func (w *window) unfinished(it items) items {
 	left := it.without(w.finished)
 	if left.len() < it.len() {
-		w.finished.add(it.filter(func(i int) bool { return w.finished.has(it.spans[i].From) }).spans...)
+		w.finishSpans(it.filter(func(i int) bool { return w.finished.has(it.spans[i].From) }).spans...)
 	}
 	return left
 }
 
-// front returns the oldest piece that the endpoint has yet to answer for good, or nil.
-func (w *window) front() *piece {
+// oldestOf returns the oldest unanswered piece of l, or nil.
+func (w *window) oldestOf(l *lane) *piece {
 	for _, p := range w.pieces {
-		if p.stage < storing {
+		if p.lane == l && p.unanswered() {
 			return p
 		}
 	}
 	return nil
 }
 
-// failedBefore returns how many records ahead of p had failed by the time t.
-func (w *window) failedBefore(p *piece, t time.Time) (n int) {
-	for _, q := range w.pieces {
-		if q == p {
-			break
-		}
-		if q.stage < storing && q.history.First > 0 && !q.failed.After(t) {
-			n += q.len()
+// inStage returns the pieces in a stage.
+func (w *window) inStage(st stage) (all []*piece) {
+	for _, p := range w.pieces {
+		if p.stage == st {
+			all = append(all, p)
 		}
 	}
-	return n
+	return all
 }
 
-// canAdmit reports whether the window has space for another batch. Records that only wait for the
-// dead-letter store do not count as a batch, but have as much space again.
-func (s *session) canAdmit() bool {
-	open := map[*slot]bool{}
-	var waiting policy.Size
-	memory := 0
-	for _, p := range s.pieces {
-		if p.stage < storing || s.state.Order == policy.Always {
-			if !open[p.slot] {
-				open[p.slot], memory = true, memory+p.slot.memory
-			}
-		} else {
-			size := p.size()
-			waiting.Records, waiting.Bytes = waiting.Records+size.Records, waiting.Bytes+size.Bytes
-		}
-	}
-	n := s.opts.MaxInFlight
-	fits := len(open) < n || len(open) < s.gate.width.N() && memory < windowBytes
-	return !s.stop.Load() && fits && waiting.Records < n*s.opts.BatchRecords && waiting.Bytes < n*s.opts.BatchBytes
+func (w *window) hasOverflow() bool {
+	return slices.ContainsFunc(w.pieces, func(p *piece) bool { return p.stage == overflow })
 }
 
-// admit adds a batch to the window. Its end becomes a cursor mark before it is first sent.
-func (s *session) admit(b batch) {
-	skipped := wab.Range{From: s.read, To: b.end}
-	if b.len() > 0 {
-		skipped.To = b.spans[0].From
-	}
-	s.finished.add(skipped)
-	s.read = last(s.read, b.end)
-	if b.earlier > 0 {
-		s.worker.meter.update(func(st *ShardStats) { st.FinishedEarlier += uint64(b.earlier) })
-	}
-	p := &piece{items: s.unfinished(b.items), history: policy.History{Suspect: b.parked}}
-	if n := len(s.slots); n > 0 && p.len() == 0 && !s.open(s.slots[n-1]) {
-		s.slots[n-1].end = b.end // an empty batch does not use up a mark
-		s.slots[n-1].skipped += b.skipped
-	} else {
-		p.slot = &slot{end: b.end, skipped: b.skipped}
-		s.slots = append(s.slots, p.slot)
-	}
-	if p.len() > 0 {
-		p.slot.oldest, p.slot.memory = p.records[0].Appended, p.size().Bytes+p.len()*recordOverhead
-		if b.storeEnd {
-			p.stage = marking
-		}
-		s.pieces = append(s.pieces, p)
-	}
-	s.confirm()
+// finishSpans adds to the finished records.
+func (w *window) finishSpans(spans ...wab.Range) {
+	w.finished.add(spans...)
+	w.changed = true
 }
 
-// open reports whether any record of b is not finished.
-func (w *window) open(b *slot) bool {
-	return slices.ContainsFunc(w.pieces, func(p *piece) bool { return p.slot == b })
+// finishAs finishes records, and notes what became of them.
+func (w *window) finishAs(kind tally.Kind, it items) {
+	w.finishSpans(it.spans...)
+	w.outcomes = append(w.outcomes, tally.Outcome{Kind: kind, Records: uint64(it.len()), Ranges: it.spans})
 }
 
 // confirm moves the cursor past the finished records, and tells the origin. The cursor stays behind
 // the feed, whose segment could otherwise be recycled under it.
 func (s *session) confirm() {
+	if !s.changed {
+		return
+	}
+	s.changed = false
 	s.at = last(s.at, first(s.finished.skip(s.at), s.read))
 	s.finished = slices.Delete(s.finished, 0, s.finished.after(s.at))
 	n, skipped := 0, uint64(0)
@@ -137,7 +102,7 @@ func (s *session) confirm() {
 	s.slots = s.slots[n:]
 	// The cursor stores only MaxMarks batch ends. Beyond those, adjacent finished batches are merged.
 	for i := 0; len(s.slots) > wab.MaxMarks && i+1 < len(s.slots); {
-		if s.open(s.slots[i]) || s.open(s.slots[i+1]) {
+		if s.slots[i].pieces > 0 || s.slots[i+1].pieces > 0 {
 			i++
 			continue
 		}
@@ -149,7 +114,8 @@ func (s *session) confirm() {
 	for i, b := range s.slots {
 		marks[i] = b.end
 	}
-	s.worker.origin.confirm(s.at, marks, s.finished)
+	s.shard.origin.confirm(s.at, marks, s.finished, s.outcomes...)
+	s.outcomes = nil
 	s.worker.meter.update(func(st *ShardStats) {
 		st.Batches += uint64(n)
 		st.Skipped += skipped
@@ -160,7 +126,7 @@ func (s *session) confirm() {
 // unexpired returns the records of it that are younger than MaxAge.
 func (s *session) unexpired(it items, now time.Time) items {
 	limit := now.Add(-s.opts.MaxAge)
-	if s.state.Letters || s.opts.MaxAge == 0 || !s.opts.Started.Before(limit) {
+	if s.opts.MaxAge == 0 || !s.opts.Started.Before(limit) {
 		return it
 	}
 	return it.filter(func(i int) bool { return !it.records[i].Appended.Before(limit) })
@@ -175,9 +141,8 @@ func (s *session) expire(p *piece, now time.Time) bool {
 	}
 	var young ranges
 	young.add(kept.spans...)
-	s.finished.add(p.without(young).spans...)
+	s.finishAs(tally.Expired, p.without(young))
 	s.worker.meter.update(func(st *ShardStats) { st.Expired += uint64(p.len() - kept.len()) })
 	s.replace(p, p.part(kept))
-	s.confirm()
 	return true
 }

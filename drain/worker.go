@@ -7,46 +7,72 @@ import (
 	"runtime/debug"
 	"time"
 
-	"github.com/weir-agent/weir/drain/internal/policy"
+	"github.com/weir-agent/weir/drain/deadletter"
 )
 
-// worker drains one origin. It holds the state that survives a panic in its loop; the rest is in
-// session.
+// worker is a goroutine of the drain: that of a shard, or the retrier. It holds the state that survives a
+// panic in its loop.
 type worker struct {
 	drain  *Drain
-	origin origin
 	number int
 	meter  meter
-	wake   chan struct{} // capacity 1; wakes the loop after Pause, Resume or news
-	asides chan *asideRequest
-
-	discards   chan *discardRequest
-	discarding *discardRequest // the request that ended the last session; owned by run
+	wake   chan struct{} // capacity 1
 }
 
-// errPanicked is returned by a session that panicked.
+func newWorker(d *Drain, number int) *worker {
+	w := &worker{drain: d, number: number, wake: make(chan struct{}, 1)}
+	w.meter.stats.Shard = number
+	w.meter.latency = newLatency()
+	return w
+}
+
+// shardWorker is the worker of a shard.
+type shardWorker struct {
+	*worker
+	origin     *shardOrigin
+	asides     chan *asideRequest
+	discards   chan *discardRequest
+	discarding *discardRequest // the request that ended the last session
+}
+
+// errPanicked is returned by a loop that panicked.
 var errPanicked = errors.New("drain: the loop panicked")
 
-// run drains until ctx is done or the log is closed. After a panic it restarts from the cursor.
-func (w *worker) run(ctx context.Context) error {
+// supervise calls run until ctx is done or run fails. After a panic it calls run again.
+func (w *worker) supervise(ctx context.Context, run func(context.Context) error) error {
 	for {
-		err := w.runSession(ctx)
-		if r := w.discarding; r != nil {
-			w.discarding = nil
-			w.discard(r)
-			if err == nil && ctx.Err() == nil {
-				continue
-			}
-		}
-		if ctx.Err() != nil || err == nil {
+		err := w.recovering(ctx, run)
+		if ctx.Err() != nil {
 			return nil
+		}
+		if err == nil {
+			continue
 		}
 		w.setState(Failed, err.Error())
 		if !errors.Is(err, errPanicked) {
-			return err
+			return fmt.Errorf("drain: shard %d: %w", w.number, err)
 		}
 		sleep(ctx, w.drain.opts.RestartInterval)
 	}
+}
+
+func (w *worker) recovering(ctx context.Context, run func(context.Context) error) (err error) {
+	defer func() {
+		if v := recover(); v != nil {
+			err = w.panicked(false, v)
+		}
+	}()
+	return run(ctx)
+}
+
+// run runs a session, and then the Discard that has ended it.
+func (w *shardWorker) run(ctx context.Context) error {
+	err := w.recovering(ctx, w.runSession)
+	if r := w.discarding; r != nil {
+		w.discarding = nil
+		w.discard(r)
+	}
+	return err
 }
 
 // setState sets the state and notifies the observer if it changed.
@@ -58,62 +84,38 @@ func (w *worker) setState(to State, why string) {
 	}
 }
 
-// runSession runs the loop once, starting at the cursor.
-func (w *worker) runSession(ctx context.Context) (err error) {
-	sinkCtx, cancelSink := context.WithCancel(context.WithoutCancel(ctx))
-	feedCtx, stopFeed := context.WithCancel(ctx)
-	s := &session{
-		worker: w, opts: &w.drain.opts, sinkCtx: sinkCtx, cancelSink: cancelSink,
-		gate: newGate(&w.drain.opts, w.drain.oneByOne, w.drain.mostInFlight), state: w.firstState(),
-		events: make(chan func()), batches: make(chan batch), exited: make(chan struct{}),
-	}
-	defer func() {
-		if v := recover(); v != nil {
-			err = w.panicked(false, v)
-		}
-		stopFeed()
-		cancelSink()
-		close(s.exited)
-		s.waitGoroutines()
-		for _, r := range s.asides {
-			r.result <- ErrNotInTheWay
-		}
-		w.meter.update(func(s *ShardStats) {
-			s.InFlight, s.InFlightRecords, s.Hung, s.NextAttempt, s.Oldest = 0, 0, 0, time.Time{}, time.Time{}
-		})
-	}()
-	var f feed
-	f, s.at, s.finished = w.origin.open()
-	s.read, s.scout.order = s.at, s.state.Order
-	s.wg.Go(func() { s.runFeed(feedCtx, f) })
-	s.loop(ctx)
-	return s.err
-}
-
-// firstState returns what the policy knows at the start. Its credit leaves out the records that are
-// parked already, so that restarts during an outage do not park more and more.
-func (w *worker) firstState() policy.State {
-	d := w.drain
-	s := policy.State{OneByOne: d.oneByOne, Credit: max(policy.Credit-int(d.dead.Stats().Parked), 0)}
-	switch {
-	case w.number == requeueWorker:
-		s.Credit = policy.Credit
-		return s.ForLetters()
-	case d.opts.NeverOvertake:
-		s.Order = policy.Always
-	case d.opts.MaxInFlight == 1:
-		s.Order = policy.Mostly
-	}
-	return s
-}
-
 // signal wakes the loop.
-func (w *worker) signal() { signal(w.wake) }
-
-func signal(c chan<- struct{}) {
+func (w *worker) signal() {
 	select {
-	case c <- struct{}{}:
+	case w.wake <- struct{}{}:
 	default:
+	}
+}
+
+// countLetters counts and reports letters that were stored. They are all parked, or all final.
+func (w *worker) countLetters(letters []deadletter.Letter) {
+	if len(letters) == 0 {
+		return
+	}
+	parked := letters[0].Parked
+	if !parked {
+		for i := range letters {
+			w.drain.workerOf(letters[i].Shard).meter.update(func(st *ShardStats) { st.Final++ })
+		}
+	}
+	w.meter.update(func(st *ShardStats) {
+		st.DeadLettered += uint64(len(letters))
+		if parked {
+			st.Parked += uint64(len(letters))
+		}
+	})
+	observer := &w.drain.opts.Observer
+	notify := observer.DeadLettered
+	if parked && observer.Parked != nil {
+		notify = observer.Parked
+	}
+	if notify != nil {
+		notify(w.number, len(letters), letters[0].Reason)
 	}
 }
 

@@ -170,6 +170,16 @@ func TestFailedSyncIsNotAcked(t *testing.T) {
 	}
 }
 
+func TestFailedSyncOfANumberedPushIsNacked(t *testing.T) {
+	r := start(t, Config{}, wab.Options{})
+	p := r.dial()
+	p.send(frame.AppendPushNumbered(nil, record.Durable, frame.Numbering{First: 1}, []byte("good")))
+	p.read()
+	r.disk.Add(vfstest.Fault{Kinds: vfstest.SyncData, Name: "shard_00/seg_00000001-*", Sticky: true, Err: errDisk})
+	p.send(frame.AppendPushNumbered(nil, record.Durable, frame.Numbering{First: 2}, []byte("bad")))
+	p.want("Nack InternalError")
+}
+
 // Every record whose bit is set survives a power cut, whichever write or sync of the batch fails.
 func TestBatchBitsAreNeverFalse(t *testing.T) {
 	const n = 30

@@ -179,7 +179,12 @@ func (s *Server) Attach(nc *net.UnixConn) {
 
 // AttachAs is like Attach, for a connection that relays another peer. Producers of different owners
 // are distinct even if they have the same name.
-func (s *Server) AttachAs(nc *net.UnixConn, owner string) {
+func (s *Server) AttachAs(nc *net.UnixConn, owner string) { s.AttachRenewable(nc, owner, owner, nil) }
+
+// AttachRenewable is like AttachAs, for an owner whose id changes when its credentials are renewed. The
+// first 4,096 bytes of label are stored with each of its names. For a name that id has not used, it
+// continues that of the one owner whose label renews accepts.
+func (s *Server) AttachRenewable(nc *net.UnixConn, id, label string, renews func(label string) bool) {
 	raw, err := nc.SyscallConn()
 	if err != nil {
 		s.count.acceptErrors.Add(1)
@@ -187,7 +192,7 @@ func (s *Server) AttachAs(nc *net.UnixConn, owner string) {
 		return
 	}
 	c := newConn(s, nc, raw)
-	c.owner = owner
+	c.owner = owner{id: id, label: label[:min(len(label), maxLabelBytes)], renews: renews}
 	s.mu.Lock()
 	full := len(s.conns) >= s.cfg.MaxConnections
 	stopped := s.stopping.Load() // under mu: beginStop looks at conns after it was set

@@ -21,15 +21,88 @@ type Sink interface {
 	Close() error
 }
 
-// OneByOne is implemented by sinks that may send a separate request for each record. Such a sink
-// gets smaller batches while the endpoint is throttling it.
+// Abilities is what a sink can do beside Deliver, and how it wants to be called. The zero value is a sink
+// that sends each batch as one request.
+type Abilities struct {
+	// OneByOne says that each record is a request of its own, so a failure concerns that record alone.
+	OneByOne bool
+	// InOrder asks for small batches, one at a time for each shard.
+	InOrder bool
+	// KeepsOrder says that the sink obeys Batch.KeepOrder. Where that is needed, any other sink gets one
+	// record in a call.
+	KeepsOrder bool
+	// ReportsProgress says that the sink calls Batch.Progress. The context of its calls then has no
+	// deadline, and is canceled only after a time without progress.
+	ReportsProgress bool
+
+	// TakesRequests asks for stored HTTP requests with their Record.Request. Any other sink gets only the body.
+	TakesRequests bool
+	// Forwards says that the destination is another weir, or on the way to one. A request then stays encoded.
+	Forwards bool
+
+	// RequestsPerBatch, unless it is 0, says that the sink needs several requests for a batch and obeys
+	// Batch.Serial. The drain then cuts each batch into calls, and runs up to this many for each batch.
+	RequestsPerBatch int
+	// MaxRequests limits the calls in flight, across all shards. 0 is no limit.
+	MaxRequests int
+	// RequestBytes limits the payloads of a call with several records. 0 is no limit.
+	RequestBytes int
+
+	// Stream, unless it is nil, returns the stream of a record. It must be fast, safe for concurrent use,
+	// and give the same result each time. A stored request is not opened for it.
+	Stream func(*record.Record) Stream
+
+	// Identity is the fingerprint that the sink authenticates with, for the status. It may be empty.
+	Identity string
+	// Fallback, unless it is nil, returns why the sink is not using its preferred way at present, or "".
+	Fallback func() string
+	// FieldFallbacks, unless it is nil, counts the missing or odd fields that the sink has replaced.
+	FieldFallbacks func() uint64
+	// Backlog, unless it is nil, is told about once a second how many records wait for the sink. It must not block.
+	Backlog func(records uint64)
+}
+
+// Stream is the records that an endpoint treats alike, such as one signal of one tenant. A hold, a backoff
+// or a Retry-After applies only to the stream that got it. The drain tells 256 streams apart, so a batch can
+// still hold records of several.
+type Stream struct {
+	Key string
+	// Ordered says that the endpoint refuses a record once it has a later one, as with metrics.
+	Ordered bool
+}
+
+// Able is implemented by sinks that have Abilities. A sink that wraps another can return AbilitiesOf that
+// one, if it passes on the fields of each Batch.
+type Able interface{ Abilities() Abilities }
+
+// OneByOne is a short way to declare Abilities.OneByOne. Such a sink gets smaller batches while the
+// endpoint is throttling it.
 type OneByOne interface{ OneByOne() bool }
 
-// InOrder is implemented by sinks that may need to preserve record order. Such a sink gets small
-// batches, one at a time per shard.
+// InOrder is a short way to declare Abilities.InOrder.
 type InOrder interface{ InOrder() bool }
 
-// Batch is the input of one Deliver call: consecutive records of one shard.
+// KeepsOrder is a short way to declare Abilities.KeepsOrder.
+type KeepsOrder interface{ KeepsOrder() bool }
+
+// AbilitiesOf returns the abilities that s declares. The short ways take precedence.
+func AbilitiesOf(s Sink) (a Abilities) {
+	if s, ok := s.(Able); ok {
+		a = s.Abilities()
+	}
+	if s, ok := s.(OneByOne); ok {
+		a.OneByOne = s.OneByOne()
+	}
+	if s, ok := s.(InOrder); ok {
+		a.InOrder = s.InOrder()
+	}
+	if s, ok := s.(KeepsOrder); ok {
+		a.KeepsOrder = s.KeepsOrder()
+	}
+	return a
+}
+
+// Batch is the input of one Deliver call: records of one shard, in their order.
 type Batch struct {
 	Shard   int
 	Records []record.Record
@@ -37,7 +110,31 @@ type Batch struct {
 	Key record.ID
 	// Attempt numbers the attempts at this batch, from 1. It resets when the daemon restarts.
 	Attempt int
+
+	// Serial asks for one request at a time. After one that fails, the other records stay Unsent.
+	Serial bool
+	// KeepOrder says that no record may be delivered after one that is not.
+	KeepOrder bool
+	// Monitor is the caller's end of Progress and Stopping. It may be nil.
+	Monitor Monitor
 }
+
+// Monitor follows a call to Deliver. Its methods are those of Batch, and are safe for concurrent use.
+type Monitor interface {
+	Progress()
+	Stopping() bool
+}
+
+// Progress reports that bytes were sent or an answer arrived, which puts off the caller's timeout.
+func (b Batch) Progress() {
+	if b.Monitor != nil {
+		b.Monitor.Progress()
+	}
+}
+
+// Stopping reports whether the caller wants the call to end. A sink that makes several requests asks after
+// each, and leaves the remaining records Unsent.
+func (b Batch) Stopping() bool { return b.Monitor != nil && b.Monitor.Stopping() }
 
 // Verdict classifies the result of sending one record.
 type Verdict uint8
@@ -85,13 +182,23 @@ type Outcome struct {
 	// Unsent, with Retry or Hold, means no part of the record was sent, so the failure does not
 	// count against it.
 	Unsent bool
+	// Throttled, with Retry or Delivered, means the endpoint asks for fewer requests. With Retry, a Status of
+	// 429 or 503, or a RetryAfter, says the same.
+	Throttled bool
+	// TimedOut, with Retry, means no answer came in time, and the endpoint may still be working on the
+	// request. The drain then sends less. A Status of 504 says the same.
+	TimedOut bool
 	// Status is the endpoint's status code, such as an HTTP status, or 0 if there is none.
 	Status int
 	// Reason describes the failure in at most 256 bytes, without control characters or secrets. It
-	// is empty for Delivered.
+	// is empty for Delivered, unless items were discarded or the endpoint warns.
 	Reason string
 	// RetryAfter is the minimum delay the endpoint requested, or 0.
 	RetryAfter time.Duration
+	// ItemsDiscarded, with Delivered, counts items such as spans that the endpoint dropped while it kept the
+	// rest of the request. They are counted and reported, and not sent again. If a request held several
+	// records, one of them carries the count.
+	ItemsDiscarded int
 }
 
 // Same returns n copies of o, for a result that applies to the whole batch.

@@ -93,6 +93,7 @@ func (c *committer) fillGroupLocked(g *group, from record.Source, d record.Durab
 		n++
 		g.count++
 	}
+	g.countSource(from, n)
 	c.chargeLocked(g, before, d)
 	return n
 }
@@ -285,7 +286,7 @@ func (c *committer) writeLocked(g *group) {
 	}
 	c.log.used.Add(g.end - before - g.charged)
 	f.off, f.index, f.last = g.end, g.first+uint64(g.count)-1, g.time
-	c.stats.appended += uint64(g.count)
+	c.stats.countWritten(g)
 	c.stats.groups++
 	c.faults.Clear("write")
 	fresh := f.off > f.synced && c.markDirtyLocked(f)
@@ -551,8 +552,9 @@ type group struct {
 	// write begins. prevEnd and prevIndex mark the end of the preceding records.
 	first      uint64
 	count      int
-	appends    int  // number of Append calls in the group
-	waited     bool // its commit was delayed
+	tagged     []sourceRun // its records with a source other than 0
+	appends    int         // number of Append calls in the group
+	waited     bool        // its commit was delayed
 	start, end int64
 	prevEnd    int64
 	prevIndex  uint64

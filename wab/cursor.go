@@ -18,6 +18,7 @@ type cursorStore struct {
 	saveRequested bool
 	stored        cursorfile.State // the file's contents, without marks
 	atStart       cursorfile.State // its contents when the log was opened
+	beforeSave    func()           // may be nil
 
 	unknown  bool          // the file could not be read when the log was opened
 	fileLock chan struct{} // a mutex that can be used in a select
@@ -65,14 +66,19 @@ func (c *cursorStore) write() error {
 	c.saveRequested = false
 	st := cursorfile.State{
 		Next: c.Next, Highest: c.lastNumber, Synced: c.syncedPositionLocked(),
-		Marks: append([]Position(nil), c.Marks...), Finished: c.Finished,
+		Marks: append([]Position(nil), c.Marks...), Finished: c.Finished, Note: c.Note,
 	}
 	if !c.Dirty && st.Synced == c.stored.Synced {
 		c.mu.Unlock()
 		return nil
 	}
 	c.Dirty = false
+	beforeSave := c.beforeSave
+	moved := st.Next != c.stored.Next
 	c.mu.Unlock()
+	if moved && beforeSave != nil {
+		beforeSave()
+	}
 	if err := c.file.Save(st); err != nil {
 		c.mu.Lock()
 		c.Dirty = true
@@ -119,6 +125,7 @@ func (c *cursorStore) restore(state cursorfile.State) {
 		next = first
 	}
 	c.Restore(next, marks)
+	c.Note = state.Note
 	if state.Next.Segment <= c.lastNumber+1 { // the segments after lastNumber will hold new records
 		c.Finished = cursorfile.Clip(state.Finished, next, Position{Segment: c.lastNumber + 1})
 	}

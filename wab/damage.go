@@ -27,6 +27,9 @@ func (h damageHandler) report(f *segmentFile, src vfs.File, d segfile.Damage) er
 // quarantine saves a report and a copy of the damaged bytes, and counts the damage if it is new.
 func (h damageHandler) quarantine(src vfs.File, d segfile.Damage) error {
 	d.Found = h.now()
+	if skipping := h.log.opts.Observer.Skipping; skipping != nil {
+		skipping(h.number, d)
+	}
 	var err error
 	if src != nil {
 		err = quarantine.CheckCapacity(h.log.fs, d.Length, h.log.opts.QuarantineBytes)

@@ -180,20 +180,12 @@ func (h *housekeeper) seal(f *segmentFile) error {
 			return fmt.Errorf("wab: seal %s: %w", f.name, err)
 		}
 	}
-	at := segment.SectorUp(f.off)
-	foot := segment.Footer{Records: f.index, End: f.off, First: f.first, Last: f.last}
-	h.mu.Lock()
-	foot.Back, foot.BackRecords = h.segs.predecessor(f)
-	h.mu.Unlock()
-	_, err := file.WriteAt(segment.AppendFooter(nil, foot, f.header.Nonce, at), at)
+	size, err := h.writeFooter(f, file)
 	if err == nil {
-		err = file.Truncate(at + segment.FooterBytes)
+		err = file.Truncate(size)
 	}
 	if err == nil {
-		err = file.SyncData()
-	}
-	if err == nil && h.evidence != nil {
-		err = h.attestSealed(f, file, at+segment.FooterBytes)
+		err = h.syncSealed(f, file, size)
 	}
 	if err != nil {
 		err = fmt.Errorf("wab: seal %s: %w", f.name, errors.Join(err, file.Close()))
@@ -211,12 +203,68 @@ func (h *housekeeper) seal(f *segmentFile) error {
 		return fmt.Errorf("wab: seal %s: %w", f.name, err)
 	}
 	h.mu.Lock()
-	f.name, f.size, f.phase, f.file = name, at+segment.FooterBytes, sealed, nil
+	f.name, f.size, f.phase, f.file = name, size, sealed, nil
 	h.stats.sealed++
 	h.mu.Unlock()
 	if err := errors.Join(file.Close(), h.log.fs.SyncDir(h.dir)); err != nil {
 		return fmt.Errorf("wab: seal %s: %w", f.name, err) // if a crash undoes the rename, it is sealed again
 	}
+	return nil
+}
+
+// writeFooter completes a file that has the groups of f. It returns the end of the footer.
+func (h *housekeeper) writeFooter(f *segmentFile, file vfs.File) (size int64, err error) {
+	at := segment.SectorUp(f.off)
+	foot := segment.Footer{Records: f.index, End: f.off, First: f.first, Last: f.last}
+	h.mu.Lock()
+	foot.Back, foot.BackRecords = h.segs.predecessor(f)
+	h.mu.Unlock()
+	_, err = file.WriteAt(segment.AppendFooter(nil, foot, f.header.Nonce, at), at)
+	return at + segment.FooterBytes, err
+}
+
+// syncSealed syncs and attests a complete file, which may then get its sealed name.
+func (h *housekeeper) syncSealed(f *segmentFile, file vfs.File, size int64) error {
+	if err := file.SyncData(); err != nil || h.evidence == nil {
+		return err
+	}
+	return h.attestSealed(f, file, size)
+}
+
+// sealCopy replaces a recovered segment with a sealed copy, before the shard starts.
+//
+// Syncing the file itself would prove nothing: if a sync failed in the run that wrote it, the kernel
+// serves those pages from memory and never writes them. Nor may they be written again in place,
+// because a torn write would then damage acked records.
+func (h *housekeeper) sealCopy(f *segmentFile) error {
+	original, err := h.log.fs.OpenRead(f.name)
+	if err != nil {
+		return err
+	}
+	defer original.Close() // read only
+	if h.evidence != nil {
+		h.attestStart()
+	}
+	var size int64
+	name := h.path(f.stemName() + segfile.SealedSuffix)
+	err = vfs.WriteFile(h.log.fs, name, func(file vfs.File) error {
+		if err := quarantine.CopyRange(file, original, 0, f.off); err != nil {
+			return err
+		}
+		size, err = h.writeFooter(f, file)
+		if err != nil {
+			return err
+		}
+		return h.syncSealed(f, file, size)
+	})
+	if err != nil {
+		return errors.Join(err, vfs.RemoveAny(h.log.fs, name)) // the rename may have happened
+	}
+	h.faults.Record("remove", vfs.RemoveAny(h.log.fs, f.name)) // if it stays, the next start removes it
+	f.name = name
+	f.size = size
+	f.phase = sealed
+	h.stats.sealed++
 	return nil
 }
 

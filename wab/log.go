@@ -168,6 +168,9 @@ func (l *Log) Writable() []*Shard { return l.shards[:l.opts.Shards] }
 // Instance returns the id of the data directory.
 func (l *Log) Instance() uint64 { return l.folder.Instance }
 
+// Run returns the id of this opening of the log. The names of its new segments contain it.
+func (l *Log) Run() uint64 { return l.run }
+
 // Close completes pending appends, syncs, saves the cursors and releases the lock. It is
 // idempotent.
 func (l *Log) Close() error {

@@ -63,9 +63,10 @@ func (c *committer) appendNumberedLocked(
 		if err == nil && have < added {
 			err = ErrRetired
 		}
+		value := n.valueAfter(last, claim)
 		var g *group
 		if err == nil && have < len(payloads) {
-			g, err = c.numberedGroupLocked(n.Value, from, payloads[have:])
+			g, err = c.numberedGroupLocked(value, from, payloads[have:])
 		}
 		switch {
 		case err != nil:
@@ -74,7 +75,7 @@ func (c *committer) appendNumberedLocked(
 			}
 			return Receipt{}, err
 		case g != nil:
-			e := progress.Entry{Key: key, Number: n.First - 1 + uint64(have), Token: n.Token, Value: n.Value}
+			e := progress.Entry{Key: key, Number: n.First - 1 + uint64(have), Token: n.Token, Value: value}
 			added = have + c.addNumberedLocked(g, e, from, d, payloads[have:])
 			r.group, r.fresh, r.Repeated = g, true, r.Repeated-(added-have)
 			r.Uncertain = r.Uncertain || uncertain || c.doubted[key]
@@ -170,6 +171,7 @@ func (c *committer) addNumberedLocked(
 		g.enc.AddFrom(from, p)
 		n, g.count, e.Number = n+1, g.count+1, e.Number+1
 	}
+	g.countSource(from, n)
 	var buf [64]byte
 	g.enc.AddProgress(e.Append(buf[:0]))
 	c.chargeLocked(g, before, d)
@@ -183,6 +185,16 @@ func (c *committer) addNumberedLocked(
 	}
 	c.pending[e.Key] = pendingEntry{e, g}
 	return n
+}
+
+// awaitWriterLocked waits until the writer's appends so far are synced or have failed, so that the
+// table has the outcome. It reports whether no further one has begun meanwhile.
+func (c *committer) awaitWriterLocked(key progress.Key) (idle bool) {
+	if p, ok := c.pending[key]; ok {
+		_ = c.awaitSyncLocked(p.group) // after a failure, the table has the earlier entry
+	}
+	_, writing := c.pending[key]
+	return !writing
 }
 
 // awaitSyncLocked returns once g is synced or has failed, whatever the durability of its records.

@@ -292,3 +292,53 @@ func TestRandomWriters(t *testing.T) {
 		t.Error("insufficient coverage")
 	}
 }
+
+// After a failed sync, the page cache has records that the disk never gets, and later syncs succeed. A run
+// that finds them there must not take their resend for a repeat, whatever else fails while it starts.
+func TestResendAfterAFailedSyncAndAKillSurvivesAPowerCut(t *testing.T) {
+	for name, fault := range map[string]vfstest.Fault{
+		"error": {Kinds: vfstest.Mutating, Err: syscall.ENOSPC},
+		"kill":  {Kinds: vfstest.Mutating, Crash: true},
+	} {
+		for fired, k := true, 1; fired; k++ {
+			synctest.Test(t, func(t *testing.T) {
+				disk, inj, log, _, _ := rig(t)
+				s := newScribes()
+				s.lenient = true
+				s.send(log, record.Durable, 1, 2, 0, 0)
+				synctest.Wait()
+				inj.Add(vfstest.Fault{Kinds: vfstest.SyncData, Err: syscall.EIO, Drop: true})
+				inj.Add(vfstest.Fault{Kinds: vfstest.Create, Err: syscall.EIO, Sticky: true}) // no progress is saved
+				s.send(log, record.Durable, 1, 2, 0, 0)
+				if s.durable[0] != 2 {
+					t.Fatalf("%d records are acked, want 2", s.durable[0])
+				}
+
+				disk = disk.Kill()
+				inj = vfstest.NewInjector(disk)
+				fault.At = k
+				inj.Add(fault)
+				opts := crashOptions()
+				opts.FS = inj
+				log, err := wab.Open("", opts)
+				fired = len(inj.Fired()) > 0
+				if err == nil {
+					defer log.Close()
+					synctest.Wait()
+				}
+
+				disk = disk.Kill()
+				log = open(t, disk)
+				if last, _ := log.Shards()[0].LastNumber(scribe(0), 0); last < 2 {
+					t.Errorf("%s at operation %d: the progress of the acked records is lost", name, k)
+				}
+				s.send(log, record.Durable, 1, 2, 0, 0)
+				if s.durable[0] != 4 {
+					t.Fatalf("%d records are acked, want 4", s.durable[0])
+				}
+				image := disk.Image(vfstest.Choice{Keep: vfstest.KeepNone})
+				verifyScribes(t, image, s, fmt.Sprintf("%s at operation %d", name, k))
+			})
+		}
+	}
+}

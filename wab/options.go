@@ -47,6 +47,7 @@ type Options struct {
 	ReadTimeout time.Duration
 	// MaxWriters limits the writers whose progress is kept, default 100,000, and WriterIdleTime is how
 	// long it is kept after their last record, default 7 days. Writers with a value are exempt.
+	// Those with a Naming never expire, and may be MaxWriters more.
 	MaxWriters     int
 	WriterIdleTime time.Duration
 	// Now supplies the stored append times; default time.Now.
@@ -81,6 +82,9 @@ type Observer struct {
 	Recovered func(shard int, step string)
 	// Damaged is called when bytes that fail verification are skipped.
 	Damaged func(shard int, d segfile.Damage)
+	// Skipping is called each time that recovery or a reader meets damage, before it goes past it. Unlike the
+	// others, it may call the methods of a shard that do no I/O.
+	Skipping func(shard int, d segfile.Damage)
 }
 
 // Inclusive bounds of Options.

@@ -45,36 +45,66 @@ func (l *Log) loadProgress(root []vfs.Entry) error {
 	return nil
 }
 
-// replay applies the progress in f up to the first damage, because later progress may cover records
-// that are missing. It runs before the shard starts.
-func (s *shardState) replay(f *segmentFile) error {
-	file, err := s.log.fs.Open(f.name)
-	if err != nil {
-		return fmt.Errorf("wab: read the progress in %s: %w", f.name, err)
+// replay applies the progress in f whose records are on stable storage, because repeats of them will
+// be acked. It runs before the shard starts.
+func (s *Shard) replay(f *segmentFile) error {
+	unproved, err := s.applyProved(f)
+	if err != nil || len(unproved) == 0 {
+		return err
 	}
-	defer file.Close() // nothing is written
-	// Repeats of these records will be acked, but the run that wrote them may not have synced them.
-	if f.phase == closed {
-		if err := file.SyncData(); err != nil {
-			f.retire(retired, fmt.Errorf("wab: sync %s: %w", f.name, err))
+	if f.awaitsFooter() {
+		if err := s.housekeeper.sealCopy(f); err != nil {
+			f.retire(retired, fmt.Errorf("wab: copy %s, whose end may not be on the disk: %w", f.name, err))
 		}
 	}
-	if f.failed != nil {
-		return f.failed
+	if f.phase == sealed {
+		_, err = s.applyProved(f) // from the copy: the kernel may have dropped a page meanwhile
+		return err
 	}
+	for _, e := range unproved {
+		s.log.shardOf(Writer{e.Key}).commit.doubtLocked(e.Key)
+	}
+	return f.failed
+}
+
+// groupEntry is an entry in a segment, with the offset at which its group ends.
+type groupEntry struct {
+	progress.Entry
+	end int64
+}
+
+// applyProved applies the progress in f that a footer, the cursor file or a later group proves synced,
+// and returns the rest. It stops at the first damage, because later progress may cover records that
+// are missing.
+func (s *Shard) applyProved(f *segmentFile) (unproved []groupEntry, err error) {
+	file, err := s.log.fs.OpenRead(f.name)
+	if err != nil {
+		return nil, fmt.Errorf("wab: read the progress in %s: %w", f.name, err)
+	}
+	defer file.Close() // read only
+	allSynced := f.phase == sealed || s.cursor.atStart.Synced == Position{Segment: f.number, Index: f.index}
 	w := segfile.Window{File: file, Scanner: segment.NewScanner(f.header.Nonce, segment.HeaderBytes, 1, f.off)}
 	w.Scanner.Codec = s.log.opts.Codec
-	w.Scanner.Progress = func(b []byte) { progress.Parse(b, func(e progress.Entry) { s.log.writers.Apply(e) }) }
+	w.Scanner.Progress = func(b []byte) {
+		progress.Parse(b, func(e progress.Entry) { unproved = append(unproved, groupEntry{e, w.Scanner.Offset()}) })
+	}
 	for {
 		it, err := w.Next()
 		if err != nil {
-			return fmt.Errorf("wab: read the progress in %s: %w", f.name, err)
+			return nil, fmt.Errorf("wab: read the progress in %s: %w", f.name, err)
+		}
+		for len(unproved) > 0 && (allSynced || unproved[0].end <= w.Scanner.Durable()) {
+			s.log.writers.Apply(unproved[0].Entry)
+			unproved = unproved[1:]
 		}
 		if it.Kind != segment.Record {
-			return nil // a reader reports any damage
+			return unproved, nil // a reader reports any damage
 		}
 	}
 }
+
+// shardOf returns the shard that Writer.Shard chooses for w.
+func (l *Log) shardOf(w Writer) *Shard { return l.shards[w.Shard(l.opts.Shards)] }
 
 // saveProgress saves the table once a segment with progress has ended. That segment is removed even
 // if this fails: a crash before the retry then causes duplicates, but a full disk cannot stop the log.
@@ -85,14 +115,18 @@ func (h *housekeeper) saveProgress() (failed bool) {
 	// With wide sources every segment may have progress, so Open would read all that no file covers.
 	due := through > h.savedThrough && (h.lastNumbered > h.savedThrough || h.log.opts.WideSources)
 	h.mu.Unlock()
-	if !due {
+	retrying := h.claimUnsaved.Swap(false)
+	if !due && !retrying {
 		return false
 	}
 	if err := h.log.progress.Save(h.number, through); err != nil {
+		if retrying {
+			h.claimUnsaved.Store(true)
+		}
 		h.faults.Record("progress", err)
 		return true
 	}
 	h.faults.Clear("progress")
-	h.savedThrough = through
+	h.savedThrough = max(h.savedThrough, through)
 	return false
 }

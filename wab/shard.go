@@ -97,6 +97,11 @@ func (s *Shard) Confirm(pos Position, marks []Position) { s.ConfirmRanges(pos, m
 // ConfirmRanges is like Confirm, and also stores ascending ranges after pos that are processed, as
 // many as the cursor file holds. They replace the ranges of any earlier call.
 func (s *Shard) ConfirmRanges(pos Position, marks []Position, finished []Range) {
+	s.ConfirmWithNote(pos, marks, finished, cursorfile.Note{})
+}
+
+// ConfirmWithNote is like ConfirmRanges, and also replaces the note that is stored with the cursor.
+func (s *Shard) ConfirmWithNote(pos Position, marks []Position, finished []Range, note cursorfile.Note) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	end := s.segs.end()
@@ -104,6 +109,7 @@ func (s *Shard) ConfirmRanges(pos Position, marks []Position, finished []Range) 
 		pos = end
 	}
 	s.cursor.Move(pos, marks)
+	s.cursor.Note = note
 	s.cursor.Finished = cursorfile.Clip(finished, s.cursor.Next, end)
 	signal(s.wakeHousekeeper)
 }
@@ -113,6 +119,38 @@ func (s *Shard) Finished() []Range {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.cursor.Finished)
+}
+
+// Note returns the note that was stored with the cursor.
+func (s *Shard) Note() cursorfile.Note {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.cursor.Note
+}
+
+// BeforeCursorSave has f called before each new position of the cursor is saved. f must not call StoreCursor.
+func (s *Shard) BeforeCursorSave(f func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.cursor.beforeSave = f
+}
+
+// Contents returns the records that the shard holds, as a range for each segment. It also returns how many
+// records of these sources had been written at that moment, since the log was opened. It does no I/O.
+func (s *Shard) Contents(sources record.SourceSet) (held []Range, written uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, f := range s.segs {
+		held = append(held, Range{
+			From: Position{Segment: f.number, Index: 1}, To: Position{Segment: f.number, Index: f.index + 1},
+		})
+	}
+	for source, n := range s.stats.bySource {
+		if sources.Has(record.Source(source)) {
+			written += n
+		}
+	}
+	return held, written
 }
 
 // StoreCursor returns once the cursor is on stable storage, without waiting for CursorInterval.

@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"path"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-agent/weir/internal/event"
@@ -38,6 +39,8 @@ type shardState struct {
 	lastNumbered uint64
 	stats        statistics
 	arrived      event.Event // more records are readable
+
+	claimUnsaved atomic.Bool // Resume could not save the progress
 }
 
 func (s *shardState) path(name string) string { return path.Join(s.dir, name) }

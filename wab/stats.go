@@ -1,10 +1,12 @@
 package wab
 
 import (
+	"math"
 	"time"
 
 	"github.com/weir-agent/weir/internal/faults"
 	"github.com/weir-agent/weir/internal/histogram"
+	"github.com/weir-agent/weir/wab/record"
 )
 
 // Fault is a failing step: write, sync, prepare, seal, cursor, remove, quarantine, read and so on.
@@ -22,6 +24,7 @@ func newSyncTimes() *histogram.Histogram {
 type statistics struct {
 	found             uint64
 	appended, refused uint64
+	bySource          [math.MaxUint8 + 1]uint64 // the parts of appended
 	repeated          uint64
 	uncertain         uint64
 	synced, sealed    uint64
@@ -29,6 +32,29 @@ type statistics struct {
 	damaged, ignored  uint64
 	lost              int64
 	syncTimes         *histogram.Histogram
+}
+
+// sourceRun counts the records of one source in a group.
+type sourceRun struct {
+	source  record.Source
+	records uint64
+}
+
+// countSource notes the source of n records that were added to g. Source 0 costs no allocation.
+func (g *group) countSource(from record.Source, n int) {
+	if from != 0 {
+		g.tagged = append(g.tagged, sourceRun{from, uint64(n)})
+	}
+}
+
+// countWritten counts the records of a group.
+func (s *statistics) countWritten(g *group) {
+	s.appended += uint64(g.count)
+	s.bySource[0] += uint64(g.count)
+	for _, run := range g.tagged {
+		s.bySource[0] -= run.records
+		s.bySource[run.source] += run.records
+	}
 }
 
 // countFound counts the records in f that an earlier run left unconfirmed.

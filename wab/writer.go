@@ -62,6 +62,8 @@ type Numbering struct {
 	Resent bool
 	// Value is stored as part of the progress. A writer with a value never expires; see Shard.Progress.
 	Value string
+	// Naming, if it has a Name, is stored in place of Value.
+	Naming Naming
 }
 
 // Progress is the state of a writer with a value.
@@ -99,7 +101,7 @@ func (r *Receipt) Wait() error {
 
 // AppendNumbered is like AppendFrom, but skips the records that the log has already, and stores the
 // writer's progress in the same write as the others. After an error or a crash, the log may have the
-// first few; with a Value it has all or none.
+// first few; with a Value or a Naming it has all or none.
 // wab/README.md, "Progress", has the rules.
 func (s *Shard) AppendNumbered(
 	n Numbering, from record.Source, d record.Durability, payloads ...[]byte,
@@ -113,6 +115,9 @@ func (s *Shard) AppendNumbered(
 			ErrRecordSize, len(payloads), bytes, len(n.Value))
 	case n.First == 0 || n.First-1 > math.MaxUint64-uint64(len(payloads)):
 		return Receipt{}, fmt.Errorf("wab: record number %d is out of range", n.First)
+	}
+	if err := n.Naming.check(); err != nil {
+		return Receipt{}, err
 	}
 	s.lockToAppend(bytes)
 	defer s.mu.Unlock()
@@ -132,19 +137,8 @@ func encodedBytes(from record.Source, payloads [][]byte) (bytes int64, err error
 // LastNumber returns the number of w's last record, or 0, once that record is on stable storage. If
 // claim is not 0, it first fences all instances of w that have another token.
 func (s *Shard) LastNumber(w Writer, claim uint64) (uint64, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.closed {
-		return 0, ErrClosed
-	}
-	if claim != 0 {
-		s.log.writers.Claim(w.key, claim, s.now())
-	}
-	if p, ok := s.commit.pending[w.key]; ok {
-		_ = s.commit.awaitSyncLocked(p.group) // after a failure, the table has the earlier number
-	}
-	e, _ := s.log.writers.Get(w.key)
-	return e.Number, nil
+	e, _, err := s.resume(Numbering{Writer: w, Token: claim}, claim != 0)
+	return e.Number, err
 }
 
 // Progress returns the owner's writers that have a value, as far as they are on stable storage. It

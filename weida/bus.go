@@ -8,7 +8,6 @@ import (
 	"github.com/weir-agent/weir/weida/message"
 	"github.com/weir-agent/weir/weida/sendqueue"
 	"github.com/weir-agent/weir/weida/session"
-	"github.com/weir-agent/weir/weida/transport"
 )
 
 // BusMember is a member of a full mesh: each member binds its own path and dials the others. A
@@ -111,6 +110,5 @@ func (b *BusMember) Recv(ctx context.Context) (*IncomingTransfer, error) {
 // returns nil.
 func (b *BusMember) Close() error {
 	b.e.Close()
-	b.set.Close(transport.CodeNoError, "")
-	return nil
+	return b.links.Close()
 }

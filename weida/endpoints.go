@@ -62,6 +62,10 @@ func (l *Listener) QueueAcceptor(path string, handle func(*IncomingTransfer)) (*
 	return &Acceptor{boundPath{e}}, nil
 }
 
+// OnUnknownSubscription sets a function that is told of each subscription to a path without an endpoint,
+// and may refuse it. Otherwise the subscription waits for an endpoint. f must not block.
+func (l *Listener) OnUnknownSubscription(f func(path string, c *Consumer)) { l.ns.Unknown.Store(&f) }
+
 // Puller registers a Puller at path. Errors are as for Acceptor.
 func (l *Listener) Puller(path string) (*Puller, error) {
 	e, err := l.ns.Register(path, session.RoutePuller, l.host.Options.EndpointQueue)

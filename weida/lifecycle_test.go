@@ -282,6 +282,9 @@ func TestDrain(t *testing.T) {
 		for range 10 {
 			check(t, p.push.Send(t.Context(), Meta{}, []byte("message")))
 		}
+		for range 10 {
+			collect(t, must1(p.pull.Recv(t.Context()))(t))
+		}
 		unfinished := must1(p.push.Open(t.Context(), Meta{}))(t)
 		defer unfinished.Cancel()
 		got := must1(p.c.Drain(time.Minute))(t)

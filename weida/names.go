@@ -70,6 +70,9 @@ type (
 	//   - ClientTrust, if not nil, requires every client to authenticate with a trusted key, and must not
 	//     be empty. If it is nil, any client may connect, and one that presents a key is still identified
 	//     by it.
+	//   - Gate, if not nil, decides in place of ClientTrust, so that the clients can change while the
+	//     binding is open. It is asked at each handshake. The chain is not verified, and is empty for a
+	//     token.
 	//   - Config returns the TLS configuration of a binding.
 	ServerTLS = identity.ServerTLS
 	// UntrustedError reports that a peer authenticated with an untrusted key.
@@ -162,6 +165,9 @@ type (
 	//   - DeliveryAttempt is set by queues only. It counts the deliveries of the message, including this
 	//     one. Values below 2 are omitted on the wire.
 	//   - Extensions holds at most 16 entries, in ascending key order.
+	//   - Needs, unless it is 0, is a code that the receiver of a request must have in
+	//     Options.Capabilities. If the peer whose turn it is lacks it, nothing is sent, and opening the
+	//     request fails with ErrUnsupported.
 	Meta = message.Meta
 	// IncomingMeta is the metadata of a received transfer.
 	//
@@ -240,6 +246,8 @@ type (
 	//   - ProducerNaming (ProducerNaming)
 	//   - ControlIsolated (bool)
 	//   - Check returns ErrValue for an undefined value and ErrGuarantees for an invalid combination.
+	//   - Numbered reports whether one-way transfers have sequence numbers, which both ordering and
+	//     deduplication need.
 	Guarantees = message.Guarantees
 	// Level is a stage a message has reached, such as stored or processed.
 	//
@@ -305,6 +313,8 @@ type (
 	//   - Offered holds the guarantees offered to peers. Required holds those that every link must
 	//     provide, and must not exceed Offered. Both default to core. NewRuntime rejects guarantees that
 	//     the library does not implement.
+	//   - Capabilities are the codes of the application's own extensions, which peers see in its HELLO;
+	//     see Meta.Needs.
 	//   - Reconnect controls how lost links are redialled.
 	//   - SendTimeout limits how long Open waits for a live peer. If 0, only the context limits it.
 	//   - OutboxMessages and OutboxBytes limit a Pusher's buffer while all peers are down. The defaults
@@ -334,7 +344,7 @@ type (
 	//   - StreamReceiveWindow and ConnectionReceiveWindow limit the unread bytes buffered per stream and
 	//     per link. The defaults are 1 MiB and 16 MiB.
 	//   - KeepAlive is the interval at which the dialling side pings an idle link, 300 ms by default.
-	//     A negative value disables keep-alives.
+	//     A negative value disables keep-alives. While a reply is due, a longer interval does not apply.
 	//   - SilenceTimeout stops new work for a peer that has been unresponsive for this long and for at
 	//     least six round trips. The default is 1.25 s. If negative, only IdleTimeout applies.
 	//   - IdleTimeout closes a link that has received nothing for this long. The default is 30 s;
@@ -409,9 +419,11 @@ type (
 	// Drained is the result of a drain.
 	//
 	// [session.Drained] declares its members:
-	//   - Delivered is the number of successful receipts that the application did not wait for.
-	//   - Outstanding is the number that did not: they timed out, were refused, or were evicted for lack
-	//     of space. It includes messages that were still queued at the deadline.
+	//   - Delivered is the number of sent messages that arrived and are not outstanding. It leaves out
+	//     those whose receipt the application kept for itself.
+	//   - Outstanding is the number of messages that may be lost. Outgoing ones were refused, were still
+	//     queued or unread at the deadline, or were left behind by an endpoint's Close. Incoming ones were
+	//     not read or answered in time.
 	Drained = session.Drained
 
 	// OutgoingTransfer is a transfer to write.
@@ -510,6 +522,9 @@ type (
 	// [session.Consumer] declares its members:
 	//   - Done is closed when the link has ended.
 	//   - Guarantees returns the guarantees negotiated for the link.
+	//   - Has reports whether the consumer has listed a code in its Options.Capabilities.
+	//   - Interrupted reports whether the link has ended while the consumer may have been working on a
+	//     delivery (docs/weida-protocol.md, "Attempts").
 	//   - Open opens a one-way transfer to the consumer, blocking while its stream limit is reached.
 	//     Canceling ctx cancels the transfer. The transfer has a sequence number only if the link does not
 	//     preserve stream order.
@@ -552,6 +567,7 @@ type (
 	//     there will be no more updates, or ctx's error. If the peer never reports, Changed blocks until
 	//     the link closes, so ctx should have a deadline.
 	//   - Close abandons the report. If its stream arrives later, it is refused. Close always returns nil.
+	//   - Finished reports whether the receiver has ended the report itself, and not by losing its link.
 	//   - ID identifies the report on its link.
 	//   - Offset returns the offset for a level and whether one has been reported.
 	//   - Snapshot returns a copy of the offsets reported so far.

@@ -201,13 +201,18 @@ func (p *BoundPair) Recv(ctx context.Context) (*IncomingTransfer, error) {
 	return in.Transfer, err
 }
 
-// Close unregisters the path and closes the peer's link. It is idempotent and always returns nil.
+// Close unregisters the path and closes the peer's link, after waiting as Peer.Close does.
+// It is idempotent and always returns nil.
 func (p *BoundPair) Close() error {
 	p.e.Close()
 	p.mu.Lock()
 	peer := p.peer
+	p.peer = nil
 	p.mu.Unlock()
 	if peer != nil {
+		ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
+		defer cancel()
+		peer.Flush(ctx)
 		peer.Link.Close(transport.CodeNoError, "")
 	}
 	return nil

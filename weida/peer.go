@@ -19,22 +19,24 @@ type links struct{ set *redial.Peers }
 func (l links) Connect(ctx context.Context, url string) error { return l.set.Connect(ctx, url) }
 
 // Disconnect closes the link to url and stops redialling it. It first waits up to a second for
-// queued messages to be written.
+// the peer to read what was sent.
 func (l links) Disconnect(url string) error {
-	l.flush()
+	l.flush(url)
 	return l.set.Disconnect(url)
 }
 
-// flushTimeout is how long closing a link waits for its send queue to empty.
+// flushTimeout is how long closing a link waits for the peer to read what was sent.
 const flushTimeout = time.Second
 
-// flush waits for queued messages to be written to the links.
-func (l links) flush() {
+// flush prepares the link to url for closing, or all links if url is empty.
+func (l links) flush(url string) {
 	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
 	defer cancel()
 	live, _, _ := l.set.Targets() // an error means there are no links
 	for _, peer := range live {
-		_ = peer.Conn.Queue.WaitFlushed(ctx) // anything left is lost with the link
+		if url == "" || url == peer.URL {
+			peer.Conn.Flush(ctx)
+		}
 	}
 }
 
@@ -44,10 +46,10 @@ func (l links) PeerCount() int { return l.set.Live() }
 // Events returns a reader for future link events.
 func (l links) Events() *Events { return l.set.Events() }
 
-// Close disconnects all links, failing any transfers in flight. It is idempotent and always returns
-// nil.
+// Close disconnects all links. It waits up to a second for the peers to read the messages and settlements
+// that were sent, and then fails any transfers in flight. It is idempotent and always returns nil.
 func (l links) Close() error {
-	l.flush()
+	l.flush("")
 	l.set.Close(transport.CodeNoError, "")
 	return nil
 }

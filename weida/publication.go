@@ -44,7 +44,7 @@ func newStreamedCopy(w *Publication, m *session.Member, meta message.Outgoing,
 ) *streamedCopy {
 	c := &streamedCopy{Stream: sendqueue.NewStream(m.Queue), w: w, conn: m.Conn}
 	c.ctx, c.cancel = context.WithCancel(w.ctx)
-	if m.Conn.Agreed.Guarantees.Ordering != wire.OrderNone {
+	if m.Conn.Agreed.Guarantees.Numbered() {
 		meta.Sequence = sequence
 	}
 	w.refs.Add(1)
@@ -78,7 +78,7 @@ func (c *streamedCopy) write(path string, meta message.Outgoing) error {
 	if err != nil {
 		return err
 	}
-	t, err := session.NewOutgoing(c.ctx, c.conn, s, path, &meta, true)
+	t, err := c.conn.NewOneWay(c.ctx, s, path, &meta)
 	if err != nil {
 		return err
 	}

@@ -117,7 +117,7 @@ func (p *Publisher) check(meta *Meta) error {
 // message carry the same number, so a dropped copy leaves a gap.
 func (p *Publisher) nextSequenceLocked(topic string) wire.Opt[uint64] {
 	opts := &p.l.host.Options
-	if opts.Offered.Ordering == wire.OrderNone && opts.Unordered {
+	if !opts.Offered.Numbered() && opts.Unordered {
 		return wire.Opt[uint64]{}
 	}
 	n, known := p.next[topic]
@@ -166,7 +166,7 @@ type fanoutMessage struct {
 func (e *fanoutMessage) queuedCopy(c *session.Conn) (sendqueue.Copy, error) {
 	into := &e.plain
 	e.meta.Sequence = wire.Opt[uint64]{}
-	if e.sequence.Set && c.Agreed.Guarantees.Ordering != wire.OrderNone {
+	if e.sequence.Set && c.Agreed.Guarantees.Numbered() {
 		into, e.meta.Sequence = &e.numbered, e.sequence
 	}
 	if into.Head == nil {

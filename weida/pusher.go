@@ -23,6 +23,7 @@ type Pusher struct {
 // Pusher returns an unconnected Pusher. The caller must close it.
 func (rt *Runtime) Pusher(tlsConf ClientTLS) *Pusher {
 	p := &Pusher{links: links{rt.dialler.NewPeers(tlsConf)}}
+	p.outbox.host = rt.host
 	p.outbox.space = make(chan struct{}, 1)
 	p.outbox.ctx, p.outbox.cancel = context.WithCancel(context.Background())
 	return p
@@ -145,11 +146,11 @@ func (p *Pusher) flushOutbox() {
 		if !ok {
 			return
 		}
-		t, err := p.set.Open(p.outbox.ctx, &message.Outgoing{Meta: m.meta})
+		t, err := p.openBuffered(m.meta)
 		switch {
 		case err == nil:
 			p.outbox.pop(t.SendAll(m.body) != nil)
-		case p.outbox.ctx.Err() != nil, errors.Is(err, ErrClosed), p.sendErr() != nil:
+		case p.outbox.ctx.Err() != nil, errors.Is(err, errNoPeer):
 			p.outbox.unclaim() // the rest waits for another Connect
 			if p.sendErr() == nil {
 				p.startFlush() // a Connect raced with unclaim
@@ -159,6 +160,38 @@ func (p *Pusher) flushOutbox() {
 			// The peer cannot have read the message, so keep it at the front and retry.
 		default:
 			p.outbox.pop(true) // unsendable, for example because the header is too long
+		}
+	}
+}
+
+// errNoPeer means that no peer is live or being redialled.
+var errNoPeer = errors.New("no peer")
+
+// openBuffered opens the transfer for a message of the outbox. Unlike Open, it also works during a drain.
+func (p *Pusher) openBuffered(meta Meta) (*OutgoingTransfer, error) {
+	ctx := p.outbox.ctx
+	for {
+		c, path, changed, err := p.set.NextForOutbox()
+		if err != nil {
+			return nil, errNoPeer
+		}
+		if c == nil {
+			select {
+			case <-changed:
+				continue
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
+		}
+		if err := c.Queue.WaitFlushed(ctx); err != nil { // do not overtake queued messages
+			return nil, err
+		}
+		w, err := c.Link.OpenUni(ctx)
+		if err == nil {
+			return c.NewNumbered(ctx, w, path, &message.Outgoing{Meta: meta})
+		}
+		if !c.Ended() {
+			return nil, message.Ended(ctx, err)
 		}
 	}
 }
@@ -186,6 +219,7 @@ func (p *Pusher) Close() error {
 
 // outbox is a queue of complete messages, bounded by count and size.
 type outbox struct {
+	host   *session.Host   // counts the messages and the flush, for a drain
 	ctx    context.Context // canceled when the pusher closes
 	cancel context.CancelFunc
 	space  chan struct{} // signaled when space may be available
@@ -243,6 +277,7 @@ func (o *outbox) tryPut(opts *Options, m outboxMessage) bool {
 	}
 	o.queue = append(o.queue, m)
 	o.bytes += len(m.body)
+	o.host.Undelivered.Add(1)
 	if len(o.queue) < opts.OutboxMessages {
 		o.signal() // another waiter may fit too
 	}
@@ -265,6 +300,7 @@ func (o *outbox) claim() bool {
 		return false
 	}
 	o.flushing = true
+	o.host.Flushing.Add(1)
 	return true
 }
 
@@ -272,6 +308,7 @@ func (o *outbox) unclaim() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.flushing = false
+	o.host.Flushing.Add(-1)
 }
 
 // front returns the first message without removing it. If there is none, it releases the claim.
@@ -280,6 +317,7 @@ func (o *outbox) front() (outboxMessage, bool) {
 	defer o.mu.Unlock()
 	if len(o.queue) == 0 {
 		o.flushing = false
+		o.host.Flushing.Add(-1)
 		return outboxMessage{}, false
 	}
 	return o.queue[0], true
@@ -294,6 +332,9 @@ func (o *outbox) pop(lost bool) {
 	o.queue = o.queue[1:]
 	if lost {
 		o.dropped++
+	}
+	if !lost || !o.host.Draining.Load() {
+		o.host.Undelivered.Add(-1)
 	}
 	o.signal()
 }

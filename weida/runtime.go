@@ -48,13 +48,12 @@ func (rt *Runtime) SuppressedDuplicates() uint64 { return rt.host.Duplicates.Loa
 func (rt *Runtime) Connections() []ConnectionStats { return rt.host.Connections() }
 
 // Drain shuts the runtime down gracefully. It notifies peers so that they can fail over, refuses
-// new links and streams with SHUTDOWN, and stops opening its own. It then waits up to d in total
-// for work in progress: queued messages, unanswered requests, accepted but unread transfers,
-// reports, and outstanding receipts. Dialled peers get up to a second to read the data they have
-// received. Finally, it calls Shutdown.
+// new links and requests with SHUTDOWN, and takes nothing more to send. It then waits up to d in
+// total until the peers have read the messages that were sent, including those in outboxes, and until
+// this side has read or answered those that have arrived. Finally, it calls Shutdown.
 //
-// The caller should keep accepting until Drain returns. Running out of time is not an error; it
-// shows in the returned counts.
+// The caller should keep receiving until Drain returns, or first close the endpoints whose messages
+// it does not want. Running out of time is not an error; it shows in the returned counts.
 func (rt *Runtime) Drain(d time.Duration) (Drained, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), max(0, d))
 	defer cancel()
@@ -88,6 +87,15 @@ func (rt *Runtime) Shutdown() error {
 	}
 	rt.host.Tasks.Wait()
 	return first
+}
+
+// Expel closes the accepted links of the peers that match, with REJECTED and the reason. They may dial again.
+func (rt *Runtime) Expel(reason string, match func(PeerIdentity) bool) {
+	for _, c := range rt.host.Snapshot() {
+		if info := c.Link.Info(); !info.Dialled && match(info.Peer) {
+			c.Link.Close(transport.CodeRejected, reason)
+		}
+	}
 }
 
 // Listener returns a new Listener with no endpoints or bindings.

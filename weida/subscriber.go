@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-agent/weir/weida/message"
 	"github.com/weir-agent/weir/weida/session"
+	"github.com/weir-agent/weir/weida/transport"
 	"github.com/weir-agent/weir/weida/wire"
 )
 
@@ -97,10 +98,18 @@ func (s *Subscriber) Grant(filter string, limit uint64) error {
 		return message.Failed("grant", filter, ErrNotConnected)
 	}
 	for a := range s.announcers {
+		a.c.Consumes.Store(true)
 		a.grants[filter] = max(a.grants[filter], limit)
 	}
 	s.wakeAllLocked()
 	return nil
+}
+
+// Release is like Close, but tells a queue that the deliveries which are neither settled nor returned have
+// not failed. After Close, the oldest that Recv has returned loses an attempt.
+func (s *Subscriber) Release() {
+	s.flush("")
+	s.set.Close(transport.CodeCanceled, "")
 }
 
 // wakeAllLocked wakes every announcer to send pending changes.
@@ -153,6 +162,9 @@ func (s *Subscriber) attach(ctx context.Context, c *session.Conn, path string) e
 	}
 	s.mu.Unlock()
 	err := a.catchUp(ctx)
+	if c.Refusal() != nil { // Recv reports it, as it would a moment later
+		err = nil
+	}
 	if err == nil && !s.set.Host.Spawn(a.run) {
 		err = ErrClosed
 	}

@@ -9,6 +9,7 @@
 #include <limits.h>
 #include <poll.h>
 #include <stdarg.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -33,6 +34,7 @@
 #define COORDINATE_FIXED 43u
 #define BATCH_PREFIX 3u
 #define PROGRESS_LEN 10u
+#define STANDING_LEN (PROGRESS_LEN + 16u)
 /* weir_type lacks these two, because programs switch over it. */
 #define T_PUSH_NUMBERED ((weir_type)0xf0)
 #define T_PROGRESS ((weir_type)0xf1)
@@ -522,6 +524,15 @@ static int is_idle(weir_client *c) {
 	return net_recv(c, &b, 1) < 0 && (errno == EAGAIN || errno == EWOULDBLOCK);
 }
 
+/* worth_retrying reports whether a connect failed as it does while the daemon restarts. */
+static int worth_retrying(const weir_client *c) {
+	const char *retry = getenv("WEIR_CONNECT_RETRY");
+	if (retry != NULL && strcmp(retry, "0") == 0)
+		return 0;
+	int sys = c->error.sys_errno;
+	return sys == ENOENT || sys == ECONNREFUSED || sys == EAGAIN;
+}
+
 /* connect_to ensures an idle connection that this process opened: processes that share one take
  * each other's replies. weir_client has no room for a process id, so it is kept as the socket's
  * owner, which raises no SIGIO without O_ASYNC. While the daemon restarts, connect_to keeps trying
@@ -535,8 +546,7 @@ static weir_status connect_to(weir_client *c, int64_t deadline) {
 		weir_status s = open_connection(c, left > RETRY_MS ? (int)left : RETRY_MS);
 		if (s == WEIR_OK)
 			return fcntl(c->fd, F_SETOWN, getpid()) == -1 ? fail_connection(c, "socket owner", errno) : WEIR_OK;
-		int sys = c->error.sys_errno;
-		if ((sys != ENOENT && sys != ECONNREFUSED && sys != EAGAIN) || deadline - now_ms() <= RETRY_MS)
+		if (!worth_retrying(c) || deadline - now_ms() <= RETRY_MS)
 			return s;
 	}
 }
@@ -605,10 +615,11 @@ static int reply_cap(weir_type asked, weir_type got) {
 static weir_status check_reply(weir_client *c, const uint8_t *head, weir_type asked, weir_header *h) {
 	if (asked == T_PUSH_NUMBERED) {
 		uint8_t progress[WEIR_HEADER_LEN];
-		*h = (weir_header){.type = WEIR_T_ACK, .durability = WEIR_DURABLE, .payload_len = PROGRESS_LEN};
-		weir_encode_header(
-			progress, T_PROGRESS, head[6] == WEIR_BUFFERED ? WEIR_BUFFERED : WEIR_DURABLE, PROGRESS_LEN);
-		if (memcmp(head, progress, sizeof progress) == 0)
+		uint32_t len = get32(head + 8);
+		int fits = len >= PROGRESS_LEN && len <= STANDING_LEN + WEIR_MAX_POSITION;
+		*h = (weir_header){.type = WEIR_T_ACK, .durability = WEIR_DURABLE, .payload_len = len};
+		weir_encode_header(progress, T_PROGRESS, head[6] == WEIR_BUFFERED ? WEIR_BUFFERED : WEIR_DURABLE, len);
+		if (fits && memcmp(head, progress, sizeof progress) == 0)
 			return WEIR_OK;
 		asked = WEIR_T_PUSH;
 	}
@@ -646,6 +657,8 @@ static weir_status handle_nack(weir_client *c, const uint8_t *payload, size_t le
 			"the daemon is on wire version %d; this client is built for version %d: upgrade the daemon or downgrade "
 			"the client",
 			version, WEIR_WIRE_VERSION);
+	} else if (reason == WEIR_REASON_UNKNOWN_MESSAGE || reason == WEIR_REASON_RESERVED_FLAGS_SET) {
+		fail(c, s, 0, "refused: %s (0x%02x): the daemon is too old for this call", weir_reason_name(reason), reason);
 	} else {
 		fail(c, s, 0, "refused: %s (0x%02x)", weir_reason_name(reason), reason);
 	}
@@ -821,27 +834,35 @@ weir_status weir_health(weir_client *c) {
 
 /* ---- Numbered pushes: see docs/wire.md ---- */
 
-enum { OLDEST = 1, RESENT = 2, CLAIM = 4 };
+enum { OLDEST = 1, RESENT = 2, CLAIM = 4, POSITION = 16 };
 enum { MAYBE_TWICE = 1, FENCED = 2 };
 enum { TOKEN_LEN = 16, MAX_NAME = 255, NUMBERING_FIXED = 27 };
-enum { MAX_PREFIX = WEIR_HEADER_LEN + NUMBERING_FIXED + MAX_NAME + BATCH_PREFIX };
+enum { MAX_PREFIX = WEIR_HEADER_LEN + NUMBERING_FIXED + MAX_NAME + 1 + WEIR_MAX_POSITION + BATCH_PREFIX };
 
 typedef struct {
 	uint8_t token[TOKEN_LEN], name_len, name[MAX_NAME];
+	uint8_t flags; /* of every frame: POSITION, or none */
 } identity;
+
+static const weir_slice no_position = {"", 0};
 
 /* encode_prefix writes a PushNumbered up to its first record, and returns that length. bytes is the
  * size of the count records with their lengths. Without records, the frame is a question. */
 static size_t encode_prefix(uint8_t out[MAX_PREFIX], weir_durability d, const identity *id, int flags, uint64_t first,
-	size_t count, size_t bytes) {
+	weir_slice position, size_t count, size_t bytes) {
 	uint8_t *at = out + WEIR_HEADER_LEN;
 	size_t n = NUMBERING_FIXED + (size_t)id->name_len;
 	at[0] = 1;
-	at[1] = (uint8_t)flags;
+	at[1] = (uint8_t)(flags | id->flags);
 	memcpy(at + 2, id->token, TOKEN_LEN);
 	put64(at + 18, first);
 	at[26] = id->name_len;
 	memcpy(at + NUMBERING_FIXED, id->name, id->name_len);
+	if (id->flags & POSITION) {
+		at[n++] = (uint8_t)position.len;
+		memcpy(at + n, position.data, position.len);
+		n += position.len;
+	}
 	if (count > 0) {
 		at[n++] = 1;
 		at[n++] = (uint8_t)count;
@@ -857,6 +878,20 @@ static int decode_progress(const uint8_t *in, size_t len, uint64_t *number) {
 		return -1;
 	*number = get64(in + 2);
 	return in[1];
+}
+
+/* decode_answer decodes the answer to id's question. It returns 0 if that is malformed. */
+static int decode_answer(const identity *id, const uint8_t *in, size_t len, weir_standing *out) {
+	memset(out, 0, sizeof *out);
+	if (!(id->flags & POSITION))
+		return decode_progress(in, len, &out->last) >= 0;
+	if (len < STANDING_LEN || len > STANDING_LEN + WEIR_MAX_POSITION)
+		return 0;
+	out->refused = get64(in + PROGRESS_LEN);
+	out->last_refused = get64(in + PROGRESS_LEN + 8);
+	out->position_len = len - STANDING_LEN;
+	memcpy(out->position, in + STANDING_LEN, out->position_len);
+	return decode_progress(in, PROGRESS_LEN, &out->last) >= 0;
 }
 
 /* new_token makes a token that no other producer has, even if /dev/urandom cannot be read. */
@@ -879,17 +914,25 @@ static void new_token(uint8_t token[TOKEN_LEN]) {
 /* ---- The producer ----
  *
  * See docs/wire.md, "What a producer does". out holds the records without an outcome, oldest first.
- * Each takes WEIR_FRAME_OVERHEAD bytes more than its payload:
+ * Each takes WEIR_FRAME_OVERHEAD bytes more than its payload and its position:
  *
- *   COUNT_AT  if it is the first of a frame in flight: the frame's number of records
- *   LEN_AT    its length, and then the payload, as in a batch */
+ *   COUNT_AT         if it is the first of a frame in flight: the frame's number of records
+ *   POSITION_LEN_AT  the length of its position, which follows the payload
+ *   LEN_AT           its length, and then the payload, as in a batch */
 
-enum { COUNT_AT = 0, LEN_AT = WEIR_FRAME_OVERHEAD - 4 };
+enum { COUNT_AT = 0, POSITION_LEN_AT = 4, LEN_AT = WEIR_FRAME_OVERHEAD - 4 };
+enum { WARN_MS = 300 }; /* of an outage, before it is reported */
 enum { BATCH_RECORDS = 512, BATCH_BYTES = 64 << 10 };
-enum { INPUT_BYTES = 4096 }; /* of weir_producer.in; the sender has the rest */
+enum { INPUT_BYTES = 3584 }; /* of weir_producer.in; the sender has the rest */
 
 /* Why a connection ends. */
 typedef enum { FAILURE, REFUSAL, FALLBACK } ending;
+
+/* Records that were not acked. */
+typedef struct __attribute__((packed, may_alias)) {
+	uint64_t count;
+	weir_error first;
+} failures;
 
 /* A producer's further state. It lies in weir_producer.in, because that struct cannot grow. */
 typedef struct __attribute__((packed, may_alias)) {
@@ -904,7 +947,8 @@ typedef struct __attribute__((packed, may_alias)) {
 	uint8_t persistent; /* no record is given up */
 	uint8_t stopped;    /* it was fenced, or has a name and gave records up */
 	uint8_t understood; /* a daemon has sent a Progress */
-	uint8_t told_old, told_twice;
+	uint8_t told_old, told_twice, told_down;
+	failures unflushed, failed; /* without a callback: since the last flush, and since the last close */
 	/* The state of the connection. */
 	uint8_t old;                /* the daemon lacks numbered pushes */
 	size_t sent, sent_bytes;    /* the records that are written, and their size in out */
@@ -929,14 +973,36 @@ static void claim(weir_producer *p) {
 	p->backoff_ms = 0;
 }
 
+/* untold counts the records of all producers that are in flight, or have failed without the program
+ * having been told. untold_pid is the process that has sent them. */
+static atomic_long untold;
+static atomic_long untold_pid;
+
+static void count_for_this_process(void) {
+	long parent = atomic_exchange(&untold_pid, (long)getpid());
+	if (parent != 0 && parent != (long)getpid())
+		untold = 0;
+}
+
+#ifdef __GNUC__
+/* report_at_exit runs after the program's own exit handlers. It cannot flush: the producers and their
+ * buffers are the caller's, and may have been on the stack of main. */
+__attribute__((destructor)) static void report_at_exit(void) {
+	long records = untold;
+	if (records > 0 && untold_pid == (long)getpid())
+		(void)fprintf(stderr, "weir: %ld records were not acked at exit: call weir_producer_close\n", records);
+}
+#endif
+
 weir_status weir_producer_init(weir_producer *p, const weir_producer_options *o) {
 	memset(p, 0, sizeof *p);
 	weir_status s = weir_init(&p->client, o->path, o->timeout_ms);
 	if (s != WEIR_OK)
 		return s;
-	if (o->window == 0 || o->tags == NULL || o->outcome == NULL || o->buffer == NULL ||
-		o->buffer_len <= WEIR_FRAME_OVERHEAD)
-		return fail(&p->client, WEIR_INVALID, 0, "a producer needs a callback, a window of tags and a buffer");
+	if (o->window == 0 || o->buffer == NULL || o->buffer_len <= WEIR_FRAME_OVERHEAD)
+		return fail(&p->client, WEIR_INVALID, 0, "a producer needs a window and a buffer");
+	if (o->outcome != NULL && o->tags == NULL)
+		return fail(&p->client, WEIR_INVALID, 0, "a producer with a callback needs an array of tags");
 	p->durability = o->durability == WEIR_BUFFERED ? WEIR_BUFFERED : WEIR_DURABLE;
 	p->outcome = o->outcome;
 	p->context = o->context;
@@ -945,22 +1011,58 @@ weir_status weir_producer_init(weir_producer *p, const weir_producer_options *o)
 	p->out = o->buffer;
 	p->out_cap = o->buffer_len;
 	p->max_backoff_ms = o->max_backoff_ms > 0 ? o->max_backoff_ms : DEFAULT_MAX_BACKOFF_MS;
+	count_for_this_process();
 	claim(p);
 	return WEIR_OK;
 }
 
-static size_t record_size(const uint8_t *record) { return WEIR_FRAME_OVERHEAD + (size_t)get32(record + LEN_AT); }
+static size_t payload_end(const uint8_t *record) { return WEIR_FRAME_OVERHEAD + (size_t)get32(record + LEN_AT); }
+
+static size_t record_size(const uint8_t *record) { return payload_end(record) + record[POSITION_LEN_AT]; }
+
+static void count_failure(failures *f, const weir_error *error, weir_status status) {
+	if (f->count == 0) {
+		f->first = *error;
+		f->first.status = status;
+	}
+	f->count++;
+}
+
+/* take_failures makes them the client's error, if there are any, and forgets them. */
+static weir_status take_failures(weir_client *c, failures *f) {
+	weir_error first = f->first;
+	if (f->count == 0)
+		return WEIR_OK;
+	fail(c, first.status, first.sys_errno, "%llu records were not acked; the first: %s", (unsigned long long)f->count,
+		first.text);
+	c->error.reason = first.reason;
+	c->error.daemon_version = first.daemon_version;
+	f->count = 0;
+	return first.status;
+}
+
+/* report passes a record's outcome to the callback, or else counts a failure. */
+static void report(weir_producer *p, void *tag, weir_status status) {
+	if (p->outcome != NULL) {
+		p->outcome(p->context, tag, status, status == WEIR_OK ? NULL : &p->client.error);
+	} else if (status != WEIR_OK) {
+		untold++;
+		count_failure(&sender_of(p)->unflushed, &p->client.error, status);
+		count_failure(&sender_of(p)->failed, &p->client.error, status);
+	}
+}
 
 /* settle reports the outcome of the oldest n records. at is the offset in out of the first of
  * them, and the result that after the last. The caller discards the bytes before it. */
 static size_t settle(weir_producer *p, size_t at, size_t n, weir_status status) {
 	sender_of(p)->settled += n;
 	for (; n > 0; n--) {
-		void *tag = p->tags[p->first];
+		void *tag = p->tags == NULL ? NULL : p->tags[p->first];
 		p->first = (p->first + 1) % p->window;
 		p->inflight--;
+		untold--;
 		at += record_size(p->out + at);
-		p->outcome(p->context, tag, status, status == WEIR_OK ? NULL : &p->client.error);
+		report(p, tag, status);
 	}
 	return at;
 }
@@ -994,10 +1096,13 @@ static void check_process(weir_producer *p) {
 	if (p->random >> 32 == (uint32_t)getpid())
 		return;
 	disconnect(p);
+	count_for_this_process();
+	untold += (long)(p->inflight + sender_of(p)->unflushed.count); /* the parent's, which end here */
 	if (p->inflight > 0) {
 		fail(&p->client, WEIR_UNKNOWN, 0, "the record was sent before a fork; its reply goes to the parent");
 		give_up(p, p->inflight);
 	}
+	untold -= (long)sender_of(p)->unflushed.count;
 	claim(p);
 }
 
@@ -1053,13 +1158,18 @@ static void reconnect(weir_producer *p, int block) {
 		sleep_ms(pause);
 	if (open_connection(c, c->timeout_ms) == WEIR_OK) {
 		s->down_since = 0;
+		s->told_down = 0;
 		return;
 	}
-	int sys = c->error.sys_errno, restarting = sys == ENOENT || sys == ECONNREFUSED || sys == EAGAIN;
+	int restarting = worth_retrying(c);
 	s->old = 0;
 	s->failing_since = 0;
 	if (s->down_since == 0)
 		s->down_since = now_ms();
+	if (!s->told_down && now_ms() - s->down_since >= WARN_MS) {
+		fprintf(stderr, "weir: records are waiting in memory: %s\n", c->error.text);
+		s->told_down = 1;
+	}
 	s->retry_at = now_ms() + RETRY_MS;
 	if (!restarting)
 		back_off(p);
@@ -1082,11 +1192,17 @@ static void begin_frame(weir_producer *p) {
 		}
 		uint64_t number = s->settled + s->sent + 1;
 		int flags = (s->sent == 0 ? OLDEST : 0) | (number <= s->unanswered ? RESENT : 0);
-		s->prefix_len =
-			encode_prefix(s->prefix, p->durability, &s->id, flags, number, s->part, size - s->part * LEN_AT);
+		weir_slice position = no_position;
+		size_t bytes = 0;
+		for (const uint8_t *r = first; r < first + size; r += record_size(r)) {
+			bytes += payload_end(r) - LEN_AT;
+			if (r[POSITION_LEN_AT] > 0)
+				position = (weir_slice){r + payload_end(r), r[POSITION_LEN_AT]};
+		}
+		s->prefix_len = encode_prefix(s->prefix, p->durability, &s->id, flags, number, position, s->part, bytes);
 		crc = weir_crc32(0, s->prefix + WEIR_HEADER_LEN, s->prefix_len - WEIR_HEADER_LEN);
 		for (const uint8_t *r = first; r < first + size; r += record_size(r))
-			crc = weir_crc32(crc, r + LEN_AT, record_size(r) - LEN_AT);
+			crc = weir_crc32(crc, r + LEN_AT, payload_end(r) - LEN_AT);
 	} else {
 		weir_encode_header(s->prefix, WEIR_T_PUSH, p->durability, get32(first + LEN_AT));
 		s->prefix_len = WEIR_HEADER_LEN;
@@ -1105,10 +1221,12 @@ static void transmit(weir_producer *p) {
 			begin_frame(p);
 		size_t from = is_numbered(s, s->sent) ? LEN_AT : WEIR_FRAME_OVERHEAD, end = s->sent_bytes;
 		parts[0] = (struct iovec){s->prefix, s->prefix_len};
-		for (size_t i = 1; i <= s->part; i++, end += record_size(p->out + end))
-			parts[i] = (struct iovec){p->out + end + from, record_size(p->out + end) - from};
+		size_t skip = s->part_written, size = s->prefix_len + sizeof s->crc;
+		for (size_t i = 1; i <= s->part; i++, end += record_size(p->out + end)) {
+			parts[i] = (struct iovec){p->out + end + from, payload_end(p->out + end) - from};
+			size += parts[i].iov_len;
+		}
 		parts[s->part + 1] = (struct iovec){s->crc, sizeof s->crc};
-		size_t skip = s->part_written, size = s->prefix_len + end - s->sent_bytes - s->part * from + sizeof s->crc;
 		for (; skip >= v->iov_len; v++)
 			skip -= v->iov_len;
 		*v = (struct iovec){(uint8_t *)v->iov_base + skip, v->iov_len - skip};
@@ -1303,7 +1421,26 @@ weir_status weir_producer_poll(weir_producer *p) {
 	return connection_status(p);
 }
 
-weir_status weir_producer_resume(weir_producer *p, const char *name, uint64_t at_least, uint64_t *last) {
+/* ask claims a name. It repeats that until the daemon answers or refuses, connecting fails, or the
+ * timeout has passed. */
+static weir_status ask(weir_client *c, const identity *id, weir_standing *out) {
+	uint8_t frame[MAX_PREFIX + 4], body[WEIR_MAX_REPLY + 4];
+	size_t len = 0, n = encode_prefix(frame, WEIR_DURABLE, id, CLAIM, 0, no_position, 0, 0);
+	put32(frame + n, weir_crc32(0, frame + WEIR_HEADER_LEN, n - WEIR_HEADER_LEN));
+	for (int64_t deadline = now_ms() + c->timeout_ms;; sleep_ms(RETRY_MS)) {
+		weir_status status = connect_to(c, deadline);
+		if (status != WEIR_OK)
+			return status;
+		status = round_trip(c, T_PUSH_NUMBERED, &(struct iovec){frame, n + 4}, 1, body, &len);
+		if (status == WEIR_OK)
+			break;
+		if (status == WEIR_REFUSED || now_ms() >= deadline)
+			return status;
+	}
+	return decode_answer(id, body, len, out) ? WEIR_OK : fail_connection(c, "the reply is no valid Progress", 0);
+}
+
+static weir_status take_name(weir_producer *p, const char *name, uint64_t at_least, uint8_t flags, weir_standing *out) {
 	sender *s = sender_of(p);
 	weir_client *c = &p->client;
 	size_t n = name == NULL ? 0 : strlen(name);
@@ -1315,38 +1452,60 @@ weir_status weir_producer_resume(weir_producer *p, const char *name, uint64_t at
 	identity id = s->id;
 	id.name_len = (uint8_t)n;
 	memcpy(id.name, name, n);
-	uint8_t frame[MAX_PREFIX + 4], body[WEIR_MAX_REPLY + 4];
-	n = encode_prefix(frame, WEIR_DURABLE, &id, CLAIM, 0, 0, 0);
-	put32(frame + n, weir_crc32(0, frame + WEIR_HEADER_LEN, n - WEIR_HEADER_LEN));
-	weir_status status = round_trip(c, T_PUSH_NUMBERED, &(struct iovec){frame, n + 4}, 1, body, &n);
+	id.flags = flags;
+	weir_status status = ask(c, &id, out);
 	if (status != WEIR_OK)
 		return status;
-	if (decode_progress(body, n, last) < 0)
-		return fail_connection(c, "the reply is no valid Progress", 0);
-	s->settled = *last = *last > at_least ? *last : at_least;
+	s->settled = out->last > at_least ? out->last : at_least;
 	s->id = id;
 	s->persistent = 1;
 	return WEIR_OK;
+}
+
+weir_status weir_producer_resume(weir_producer *p, const char *name, uint64_t at_least, uint64_t *last) {
+	weir_standing at = {0};
+	weir_status status = take_name(p, name, at_least, 0, &at);
+	if (status == WEIR_OK)
+		*last = sender_of(p)->settled;
+	return status;
+}
+
+weir_status weir_producer_resume_position(weir_producer *p, const char *name, weir_standing *out) {
+	return take_name(p, name, 0, POSITION, out);
 }
 
 static int has_room(const weir_producer *p, size_t len) {
 	return p->inflight < p->window && p->out_cap - p->out_len >= WEIR_FRAME_OVERHEAD + len;
 }
 
+static void enqueue(weir_producer *p, weir_slice record, weir_slice position, void *tag) {
+	uint8_t *at = p->out + p->out_len;
+	at[POSITION_LEN_AT] = (uint8_t)position.len;
+	put32(at + LEN_AT, (uint32_t)record.len);
+	memcpy(at + WEIR_FRAME_OVERHEAD, record.data, record.len);
+	memcpy(at + payload_end(at), position.data, position.len);
+	p->out_len += record_size(at);
+	if (p->tags != NULL)
+		p->tags[(p->first + p->inflight) % p->window] = tag;
+	p->inflight++;
+	untold++;
+}
+
 /* send_some writes as many records as fit, and returns their number. If the producer has stopped,
  * or gave up connecting during this call, it reports them all as unknown. */
-static size_t send_some(weir_producer *p, const weir_slice *records, void *const *tags, size_t n, uint64_t settled) {
+static size_t send_some(
+	weir_producer *p, const weir_slice *records, weir_slice position, void *const *tags, size_t n, uint64_t settled) {
 	sender *s = sender_of(p);
 	size_t i = 0;
 	if (p->client.tls != NULL) { /* unlike a Unix socket, TCP takes a write after the peer has closed */
 		(void)weir_producer_poll(p);
 		check_process(p);
 	}
-	while (!has_room(p, records[0].len))
+	while (!has_room(p, records[0].len + position.len))
 		advance(p, p->inflight / 2);
 	if (s->stopped || (p->inflight == 0 && s->down_since != 0 && s->settled != settled)) {
 		for (; i < n; i++)
-			p->outcome(p->context, tags[i], WEIR_UNKNOWN, &p->client.error);
+			report(p, tags == NULL ? NULL : tags[i], WEIR_UNKNOWN);
 		return n;
 	}
 	if (p->inflight == 0) {
@@ -1354,22 +1513,20 @@ static size_t send_some(weir_producer *p, const weir_slice *records, void *const
 		if (p->client.fd >= 0 && !is_idle(&p->client))
 			hang_up(p, FAILURE);
 	}
-	for (; i < n && has_room(p, records[i].len); i++) {
-		put32(p->out + p->out_len + LEN_AT, (uint32_t)records[i].len);
-		memcpy(p->out + p->out_len + WEIR_FRAME_OVERHEAD, records[i].data, records[i].len);
-		p->out_len += WEIR_FRAME_OVERHEAD + records[i].len;
-		p->tags[(p->first + p->inflight++) % p->window] = tags[i];
-	}
+	for (; i < n && has_room(p, records[i].len + position.len); i++)
+		enqueue(p, records[i], position, tags == NULL ? NULL : tags[i]);
 	advance(p, p->window);
 	return i;
 }
 
-weir_status weir_producer_send_all(weir_producer *p, const weir_slice *records, void *const *tags, size_t n) {
+/* send_records sends n records, each with that position. */
+static weir_status send_records(
+	weir_producer *p, const weir_slice *records, weir_slice position, void *const *tags, size_t n) {
 	for (size_t i = 0; i < n; i++) {
 		weir_status s = check_record(&p->client, records[i].data, records[i].len);
 		if (s != WEIR_OK)
 			return s;
-		if (records[i].len > p->out_cap - WEIR_FRAME_OVERHEAD)
+		if (records[i].len + position.len > p->out_cap - WEIR_FRAME_OVERHEAD)
 			return fail(&p->client, WEIR_INVALID, 0, "a record of %zu bytes does not fit the buffer of %zu",
 				records[i].len, p->out_cap);
 	}
@@ -1378,8 +1535,22 @@ weir_status weir_producer_send_all(weir_producer *p, const weir_slice *records, 
 		return fail(&p->client, WEIR_INVALID, ESTALE, "the named producer has stopped: it was fenced or closed");
 	uint64_t settled = sender_of(p)->settled;
 	for (size_t i = 0; i < n;)
-		i += send_some(p, records + i, tags + i, n - i, settled);
+		i += send_some(p, records + i, position, tags == NULL ? NULL : tags + i, n - i, settled);
 	return n == 0 ? WEIR_OK : connection_status(p);
+}
+
+weir_status weir_producer_send_all(weir_producer *p, const weir_slice *records, void *const *tags, size_t n) {
+	return send_records(p, records, no_position, tags, n);
+}
+
+weir_status weir_producer_send_at(
+	weir_producer *p, const void *payload, size_t len, const void *position, size_t position_len, void *tag) {
+	check_process(p);
+	if (!(sender_of(p)->id.flags & POSITION))
+		return fail(&p->client, WEIR_INVALID, 0, "a position needs a name; call resume_position first, in this process");
+	if (position == NULL || position_len > WEIR_MAX_POSITION)
+		return fail(&p->client, WEIR_INVALID, 0, "the position is NULL, or has over %u bytes", WEIR_MAX_POSITION);
+	return send_records(p, &(weir_slice){payload, len}, (weir_slice){position, position_len}, &tag, 1);
 }
 
 weir_status weir_producer_send(weir_producer *p, const void *payload, size_t len, void *tag) {
@@ -1387,11 +1558,14 @@ weir_status weir_producer_send(weir_producer *p, const void *payload, size_t len
 }
 
 weir_status weir_producer_flush(weir_producer *p) {
-	if (p->inflight == 0)
-		return WEIR_OK;
-	check_process(p);
-	advance(p, 0);
-	return connection_status(p);
+	weir_status status = WEIR_OK;
+	if (p->inflight > 0) {
+		check_process(p);
+		advance(p, 0);
+		status = connection_status(p);
+	}
+	untold -= (long)sender_of(p)->unflushed.count;
+	return p->outcome != NULL ? status : take_failures(&p->client, &sender_of(p)->unflushed);
 }
 
 weir_status weir_producer_close(weir_producer *p) {
@@ -1401,5 +1575,5 @@ weir_status weir_producer_close(weir_producer *p) {
 	disconnect(p);
 	s->old = 0;
 	s->persistent = s->id.name_len > 0;
-	return status;
+	return p->outcome != NULL ? status : take_failures(&p->client, &s->failed);
 }

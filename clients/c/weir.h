@@ -25,6 +25,7 @@ extern "C" {
 #define WEIR_MAX_PAYLOAD (16u * 1024u * 1024u)
 #define WEIR_MAX_BATCH_RECORDS 2048u
 #define WEIR_MAX_SEGMENT 255u
+#define WEIR_MAX_POSITION 255u
 #define WEIR_MAX_REPLY 298u /* maximum reply payload */
 
 typedef enum { WEIR_DURABLE = 0x01, WEIR_BUFFERED = 0x03 } weir_durability;
@@ -141,9 +142,9 @@ typedef struct {
 	int timeout_ms;     /* bounds connecting, waiting for a reply, and resending; 0: 30 seconds */
 	int max_backoff_ms; /* 0: 5 seconds */
 	weir_durability durability;
-	weir_outcome_fn outcome;
+	weir_outcome_fn outcome; /* NULL: flush and close fail if a record was not acked */
 	void *context;
-	void **tags; /* array of window elements */
+	void **tags; /* array of window elements; may be NULL without outcome */
 	size_t window;
 	void *buffer; /* holds the records in flight, each with WEIR_FRAME_OVERHEAD; must fit the largest */
 	size_t buffer_len;
@@ -162,24 +163,44 @@ weir_status weir_producer_init(weir_producer *p, const weir_producer_options *o)
  * ESTALE. In a forked child, the producer has no name. */
 weir_status weir_producer_resume(weir_producer *p, const char *name, uint64_t at_least, uint64_t *last);
 
+/* How far a named producer has come. */
+typedef struct {
+	uint64_t last;         /* the number of its last stored record, or 0 */
+	uint64_t refused;      /* how many records before that are not stored */
+	uint64_t last_refused; /* the number of the latest of those, or 0 */
+	size_t position_len;
+	char position[WEIR_MAX_POSITION + 1]; /* the latest that was stored with a record, and a NUL */
+} weir_standing;
+
+/* weir_producer_resume_position is like weir_producer_resume, but lets weir_producer_send_at store
+ * positions, and returns the latest one that weir has. An application sends its offset or key with each
+ * record, and after a crash continues behind it. */
+weir_status weir_producer_resume_position(weir_producer *p, const char *name, weir_standing *out);
+
+/* weir_producer_send_at is like weir_producer_send, and stores a position of at most WEIR_MAX_POSITION
+ * bytes in the same write as the record. The position takes room in the buffer too. */
+weir_status weir_producer_send_at(
+	weir_producer *p, const void *payload, size_t len, const void *position, size_t position_len, void *tag);
+
 /* weir_producer_send writes a record to the daemon without waiting for its reply. It blocks while
  * the window or the buffer is full. If it returns WEIR_INVALID, the record gets no outcome.
  * Otherwise the callback receives the outcome, during this call or a later one. */
 weir_status weir_producer_send(weir_producer *p, const void *payload, size_t len, void *tag);
 
 /* weir_producer_send_all is like n calls of weir_producer_send, with fewer system calls. If it
- * returns WEIR_INVALID, none of the records is sent. */
+ * returns WEIR_INVALID, none of the records is sent. tags may be NULL. */
 weir_status weir_producer_send_all(weir_producer *p, const weir_slice *records, void *const *tags, size_t n);
 
 /* weir_producer_poll reports the outcomes that have arrived and resends records, without blocking
  * except for a TLS handshake. The result describes the connection. */
 weir_status weir_producer_poll(weir_producer *p);
 
-/* weir_producer_flush waits until every record has an outcome. The result describes the connection,
- * not the records. */
+/* weir_producer_flush waits until every record has an outcome. With a callback, the result describes
+ * the connection. Without one, it is that of the first record that has failed since the last flush. */
 weir_status weir_producer_flush(weir_producer *p);
 
-/* weir_producer_close flushes and closes. */
+/* weir_producer_close flushes and closes. Without a callback, it fails if any record was not acked.
+ * Always call it: at exit, the library only reports on stderr how many records were not acked. */
 weir_status weir_producer_close(weir_producer *p);
 
 /* ---- The codec ---- */

@@ -2,12 +2,13 @@ package weir
 
 // batch is a sequence of records that are sent together.
 type batch struct {
-	first  uint64 // the number of the first record
-	flat   []byte // concatenated payloads
-	ends   []int  // end offset of each payload in flat
-	report []func(Outcome)
-	due    bool // it has lingered long enough
-	resent bool // a session ended without telling whether it is stored
+	first     uint64 // the number of the first record
+	flat      []byte // concatenated payloads
+	ends      []int  // end offset of each payload in flat
+	report    []func(Outcome)
+	positions []string // of the first records; the others have none
+	due       bool     // it has lingered long enough
+	resent    bool     // a session ended without telling whether it is stored
 	// parts counts the unsettled parts of the original batch. It is shared by all parts and guarded
 	// by Producer.mu. The last part to settle releases the slot.
 	parts *int
@@ -39,12 +40,26 @@ func (b *batch) payload(i int) []byte {
 func (b *batch) part(from, to int) *batch {
 	p := &batch{first: b.first + uint64(from), resent: b.resent, parts: b.parts}
 	for i := from; i < to; i++ {
-		p.add(b.payload(i), b.report[i])
+		p.add(b.payload(i), b.position(i), b.report[i])
 	}
 	return p
 }
 
-func (b *batch) add(payload []byte, report func(Outcome)) {
+func (b *batch) position(i int) string {
+	if i >= len(b.positions) {
+		return ""
+	}
+	return b.positions[i]
+}
+
+// lastPosition returns the position of the last record that has one.
+func (b *batch) lastPosition() string { return b.position(max(0, len(b.positions)-1)) }
+
+func (b *batch) add(payload []byte, position string, report func(Outcome)) {
+	if position != "" {
+		b.positions = append(b.positions, make([]string, b.len()-len(b.positions))...)
+		b.positions = append(b.positions, position)
+	}
 	b.flat = append(b.flat, payload...)
 	b.ends = append(b.ends, len(b.flat))
 	b.report = append(b.report, report)

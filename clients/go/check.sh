@@ -19,4 +19,4 @@ go build -o "$tmp/driver" ../../conformance/internal/godriver
 "${conformance[@]}" client -- "$tmp/driver"
 # weir push is built on this client.
 ../foreign.sh sh -c 'echo hello | "$WEIR_BIN" push'
-../tls.sh sh -c 'seq 20000 | "$WEIR_BIN" push'
+EXPIRED=1 ../tls.sh sh -c 'seq 20000 | "$WEIR_BIN" push'

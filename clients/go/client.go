@@ -26,10 +26,11 @@ type Options struct {
 // waits within its timeout for a daemon that is down. It is safe for concurrent use; calls are
 // serialized.
 type Client struct {
-	opts Options
-	sem  chan struct{} // serializes calls; guards out and conn
-	out  []byte        // write buffer
-	conn *conn
+	opts        Options
+	sem         chan struct{} // serializes calls; guards out and conn
+	out         []byte        // write buffer
+	conn        *conn
+	connections int // how many it has opened; guarded by sem
 
 	lifetime context.Context // canceled by Close
 	abort    context.CancelFunc
@@ -188,6 +189,7 @@ func (c *Client) call(ctx context.Context, sent frame.Type, build func([]byte) [
 		if err != nil {
 			return nil, err
 		}
+		c.connections++
 		c.conn = l
 	}
 	stop := c.closeOnCancel(ctx)

@@ -30,8 +30,10 @@ type conn struct {
 	reply [frame.Overhead + frame.MaxCoordinateBytes]byte
 }
 
+func socketPath(path string) string { return cmp.Or(path, os.Getenv("WEIR_SOCKET")) }
+
 func dial(ctx context.Context, path string) (*conn, error) {
-	if path = cmp.Or(path, os.Getenv("WEIR_SOCKET")); path == "" {
+	if path = socketPath(path); path == "" {
 		return nil, errors.New("weir: connect: no socket is named: set Path or WEIR_SOCKET")
 	}
 	if tlsdial.Is(path) {
@@ -60,7 +62,7 @@ func dialPatiently(ctx context.Context, path string) (*conn, error) {
 		l, err := dial(ctx, path)
 		down := errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.EAGAIN) ||
 			errors.Is(err, syscall.ENOENT) && errors.As(err, new(*net.OpError)) // not a missing certificate
-		if !down {
+		if !down || os.Getenv("WEIR_CONNECT_RETRY") == "0" {
 			return l, err
 		}
 		if !sleep(ctx, pause) {

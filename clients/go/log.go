@@ -57,9 +57,9 @@ func NewLogWriter(opts LogOptions) *LogWriter {
 	setDefault(&opts.QueueBytes, 8<<20)
 	setDefault(&opts.Wait, 100*time.Millisecond)
 	setDefault(&opts.AckTimeout, 5*time.Second)
-	return &LogWriter{opts: opts, stderr: os.Stderr, producer: NewProducer(ProducerOptions{
+	return &LogWriter{opts: opts, stderr: os.Stderr, producer: newProducer(ProducerOptions{
 		Path: opts.Path, Resend: -1, MaxBackoff: 2 * time.Second, InFlight: 4096, Queue: math.MaxInt32,
-	})}
+	}, false)}
 }
 
 // Write sends a copy of line without its trailing newline. It always succeeds.

@@ -117,6 +117,16 @@ func TestProducerGivesUpAfterItsResendTime(t *testing.T) {
 	}
 }
 
+// A flush that times out keeps only the text of the last failure, so the advice must be in that text.
+func TestAFullLogIsExplainedAfterATimeout(t *testing.T) {
+	for _, cause := range []error{&NackError{Reason: frame.InternalError}, ErrNotDurable} {
+		err := withCause(context.DeadlineExceeded, cause)
+		if !strings.Contains(err.Error(), "see weir status") {
+			t.Errorf("%q does not say what to do", err)
+		}
+	}
+}
+
 func TestPushWaitsForADaemonThatIsDown(t *testing.T) {
 	d := startDaemon(t, ingest.Config{})
 	d.stop()
@@ -193,5 +203,41 @@ func TestLogHandlerWaitsForTheAckFromItsLevel(t *testing.T) {
 	log.Error("waits")
 	if got := d.read(t); len(got) != 3 {
 		t.Errorf("the log has %q", got)
+	}
+}
+
+func TestNothingIsStoredBehindARefusalThatStopsTheProducer(t *testing.T) {
+	d := startDaemon(t, ingest.Config{MaxPayloadBytes: 100})
+	p := NewProducer(ProducerOptions{Path: d.path, StopAtRefusal: true, Linger: time.Hour})
+	if p.SendAt(t.Context(), []byte("r"), "1", nil) == nil {
+		t.Error("a producer without a name takes a position")
+	}
+	_, err := p.ResumePosition(t.Context(), "orders")
+	if p.SendAt(t.Context(), []byte("r"), strings.Repeat("p", 256), nil) == nil {
+		t.Error("it takes a position of 256 bytes")
+	}
+	for i, payload := range []string{"a", "b", strings.Repeat("x", 200), "c"} {
+		err = errors.Join(err, p.SendAt(t.Context(), []byte(payload), fmt.Sprint("row ", i), nil))
+	}
+	if closed := p.Close(t.Context()); err != nil || StateOf(closed) != Refused {
+		t.Errorf("Send = %v, Close = %v", err, closed)
+	}
+	p = NewProducer(ProducerOptions{Path: d.path})
+	defer closeAll(t, p)
+	if at, err := p.ResumePosition(t.Context(), "orders"); at != (Standing{Last: 2, Position: "row 1"}) {
+		t.Errorf("ResumePosition = %+v, %v", at, err)
+	}
+}
+
+func TestCloseNamesWhyTheDaemonWasNotReached(t *testing.T) {
+	failed := make(chan struct{})
+	backsOff := sync.OnceFunc(func() { close(failed) })
+	p := NewProducer(ProducerOptions{Path: "/nowhere/s", Jitter: func() float64 { backsOff(); return 0 }})
+	ctx, cancel := context.WithCancel(t.Context())
+	err := p.Send(ctx, []byte("r"), nil)
+	<-failed
+	cancel()
+	if err := errors.Join(err, p.Close(ctx)); !strings.Contains(fmt.Sprint(err), "no such file") {
+		t.Errorf("Close = %v", err)
 	}
 }

@@ -73,7 +73,7 @@ var (
 	// ErrClosed is returned once the client or producer is closed.
 	ErrClosed = errors.New("weir: closed")
 	// ErrNotDurable means the daemon did not ack this record of a batch. A retry may succeed.
-	ErrNotDurable = errors.New("weir: the daemon is temporarily unable to store the record")
+	ErrNotDurable = errors.New("weir: the daemon is temporarily unable to store the record" + storageHint)
 	// ErrFenced means that another producer has resumed this producer's name.
 	ErrFenced = errors.New("weir: another producer has taken over this name")
 	// errReply means the daemon's reply does not match the request.
@@ -87,13 +87,20 @@ type NackError struct {
 	Version uint8
 }
 
+// storageHint ends the errors of a daemon that cannot store records. The protocol does not carry the cause.
+const storageHint = " (a storage limit was reached or the disk is failing: see weir status)"
+
 // Error describes the refusal, using the protocol's name for the reason.
 func (e *NackError) Error() string {
 	if e.Reason == frame.VersionMismatch {
 		return fmt.Sprintf("weir: the daemon speaks wire protocol v%d, this client v%d: upgrade the older one",
 			e.Version, frame.Version)
 	}
-	return fmt.Sprintf("weir: the daemon refused the frame: %v", e.Reason)
+	text := fmt.Sprintf("weir: the daemon refused the frame: %v", e.Reason)
+	if e.Reason == frame.InternalError {
+		text += storageHint
+	}
+	return text
 }
 
 // StateOf returns the state of the records of a push that returned err: Acked for nil, Refused for
@@ -108,4 +115,35 @@ func StateOf(err error) State {
 		return Refused
 	}
 	return Unknown
+}
+
+// withCause adds the text of cause, which may be nil, to err.
+func withCause(err, cause error) error {
+	if cause == nil {
+		return err
+	}
+	return fmt.Errorf("%w (%v)", err, cause)
+}
+
+// failures counts records that were not acked.
+type failures struct {
+	count int
+	first error
+}
+
+func (f *failures) add(err error) {
+	if f.count == 0 {
+		f.first = err
+	}
+	f.count++
+}
+
+// take returns the failures as an error, or nil, and forgets them.
+func (f *failures) take(path string) error {
+	if f.count == 0 {
+		return nil
+	}
+	err := fmt.Errorf("weir: %d records were not acked by %s; the first: %w", f.count, socketPath(path), f.first)
+	*f = failures{}
+	return err
 }

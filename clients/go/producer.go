@@ -42,6 +42,9 @@ type ProducerOptions struct {
 	MaxBackoff time.Duration
 	// Jitter returns a number in [0, 1); default math/rand/v2.
 	Jitter func() float64
+	// StopAtRefusal closes the producer when the daemon refuses a record, so that no later one is stored
+	// and a name never passes it. The later records are Unknown, with ErrClosed.
+	StopAtRefusal bool
 }
 
 func (o ProducerOptions) withDefaults() ProducerOptions {
@@ -89,23 +92,28 @@ type Producer struct {
 	abort    context.CancelFunc // aborts all work
 	done     chan struct{}      // closed when the sender exits
 
-	mu         sync.Mutex
-	name       string
-	last       uint64        // the number of the latest record
-	current    *batch        // the batch being filled
-	queue      []*batch      // sealed batches without an outcome, in order
-	written    int           // how many of them are in flight
-	batchLimit int           // records per batch; lowered when the daemon refuses a batch
-	closed     error         // why Send fails, or nil
-	trouble    error         // why the last attempt failed; nil after an ack
-	open       int           // batches holding a slot
-	idle       chan struct{} // set by Flush; closed when open reaches zero
+	mu                sync.Mutex
+	name              string
+	positioned        bool          // it was named by ResumePosition
+	unflushed, failed failures      // of records without a callback: since the last Flush, and in all
+	last              uint64        // the number of the latest record
+	current           *batch        // the batch being filled
+	queue             []*batch      // sealed batches without an outcome, in order
+	written           int           // how many of them are in flight
+	batchLimit        int           // records per batch; lowered when the daemon refuses a batch
+	closed            error         // why Send fails, or nil
+	trouble           error         // why the last attempt failed; nil after an ack
+	open              int           // batches holding a slot
+	idle              chan struct{} // set by Flush; closed when open reaches zero
 
 	lastRecords, lastBytes int // the size of the latest sealed batch, as a guess at the next; guarded by mu
 }
 
-// NewProducer returns a producer, which connects on demand. The caller must close it.
-func NewProducer(opts ProducerOptions) *Producer {
+// NewProducer returns a producer, which connects on demand. The caller must close it: Go runs no code
+// when a program exits, so records without an outcome would be lost in silence.
+func NewProducer(opts ProducerOptions) *Producer { return newProducer(opts, true) }
+
+func newProducer(opts ProducerOptions, warns bool) *Producer {
 	opts = opts.withDefaults()
 	p := &Producer{
 		opts:       opts,
@@ -118,40 +126,9 @@ func NewProducer(opts ProducerOptions) *Producer {
 	p.lifetime, p.abort = context.WithCancel(context.Background())
 	go func() {
 		defer close(p.done)
-		(&sender{p: p}).run()
+		(&sender{p: p, warns: warns}).run()
 	}()
 	return p
-}
-
-// Resume gives the producer a name of 1 to 255 bytes, and returns the number of the last record that
-// the daemon has under that name, or atLeast if that is higher. The next Send gets the following
-// number. Call it before the first Send.
-//
-// An application that can produce the same records in the same order thus continues after its own
-// crash. An earlier producer with this name gets ErrFenced. A named producer ignores
-// ProducerOptions.Resend, because a record that it gave up would count as stored.
-func (p *Producer) Resume(ctx context.Context, name string, atLeast uint64) (last uint64, err error) {
-	if name == "" || len(name) > frame.MaxNameBytes {
-		return 0, fmt.Errorf("weir: resume: the name has %d bytes; it must have 1 to %d", len(name), frame.MaxNameBytes)
-	}
-	c := New(Options{Path: p.opts.Path, Timeout: p.opts.Timeout})
-	defer c.Close() // always nil
-	_, last, err = readProgress(c.call(ctx, frame.PushNumbered, func(out []byte) []byte {
-		return frame.AppendPushNumbered(out, Durable, frame.Numbering{Token: p.token, Name: name, Claim: true})
-	}, nil))
-	if nack, ok := errors.AsType[*NackError](err); ok && nack.Reason == frame.UnknownMessage {
-		err = fmt.Errorf("%w: it is too old for named producers", err)
-	}
-	if err != nil {
-		return 0, err
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.last > 0 || p.name != "" {
-		return 0, errors.New("weir: resume: the producer is in use; call Resume once, before Send")
-	}
-	p.name, p.last = name, max(last, atLeast)
-	return p.last, nil
 }
 
 // persistent reports whether records are resent without a time limit.
@@ -166,14 +143,23 @@ func (p *Producer) persistent() bool {
 //
 // If Send returns nil, report is called exactly once, from one of the producer's goroutines and in
 // order within a batch. It must not block on the producer. If Send returns an error, report is
-// never called.
+// never called. If report is nil, Flush and Close fail unless the record is acked.
 func (p *Producer) Send(ctx context.Context, payload []byte, report func(Outcome)) error {
+	return p.SendAt(ctx, payload, "", report)
+}
+
+// SendAt is like Send, and stores a position of at most 255 bytes in the same write as the record. It
+// requires ResumePosition, which returns the latest one. An empty position is none.
+func (p *Producer) SendAt(ctx context.Context, payload []byte, position string, report func(Outcome)) error {
+	if report == nil {
+		report = p.countFailure
+	}
 	if err := checkBatch([][]byte{payload}); err != nil {
 		return err
 	}
 	slot := false
 	for {
-		taken, err := p.tryAdd(payload, report, &slot)
+		taken, err := p.tryAdd(payload, position, report, &slot)
 		if err != nil || taken {
 			if slot {
 				<-p.slots
@@ -184,9 +170,9 @@ func (p *Producer) Send(ctx context.Context, payload []byte, report func(Outcome
 		case p.slots <- struct{}{}:
 			slot = true
 		case <-ctx.Done():
-			return fmt.Errorf("weir: wait for queue space: %w", ctx.Err())
+			return fmt.Errorf("weir: wait for queue space: %w", withCause(ctx.Err(), p.troubled()))
 		case <-p.lifetime.Done():
-			_, err := p.tryAdd(payload, report, &slot) // it fails, with the reason
+			_, err := p.tryAdd(payload, position, report, &slot) // it fails, with the reason
 			return err
 		}
 	}
@@ -194,11 +180,14 @@ func (p *Producer) Send(ctx context.Context, payload []byte, report func(Outcome
 
 // tryAdd adds a record to the current batch. Starting a new batch consumes the caller's slot and
 // clears *slot; without a slot, tryAdd returns false.
-func (p *Producer) tryAdd(payload []byte, report func(Outcome), slot *bool) (bool, error) {
+func (p *Producer) tryAdd(payload []byte, position string, report func(Outcome), slot *bool) (bool, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed != nil {
 		return false, p.closed
+	}
+	if err := p.checkPositionLocked(position); err != nil {
+		return false, err
 	}
 	if b := p.current; b != nil && len(b.flat)+len(payload) > p.opts.BatchBytes {
 		p.sealLocked()
@@ -213,7 +202,7 @@ func (p *Producer) tryAdd(payload []byte, report func(Outcome), slot *bool) (boo
 		p.open++
 		time.AfterFunc(p.opts.Linger, func() { p.lingerExpired(b) })
 	}
-	p.current.add(payload, report)
+	p.current.add(payload, position, report)
 	p.last++
 	if p.current.len() >= p.batchLimit || len(p.current.flat) >= p.opts.BatchBytes {
 		p.sealLocked()
@@ -315,7 +304,18 @@ func (p *Producer) signal() {
 
 // Flush sends the current batch without lingering, and waits until every record has an outcome or
 // ctx is done. That includes records sent while it waits.
+//
+// It fails if a record without a callback was not acked, and no earlier Flush has said so.
 func (p *Producer) Flush(ctx context.Context) error {
+	if err := p.awaitOutcomes(ctx); err != nil {
+		return err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.unflushed.take(p.opts.Path)
+}
+
+func (p *Producer) awaitOutcomes(ctx context.Context) error {
 	p.mu.Lock()
 	p.sealLocked()
 	if p.open == 0 {
@@ -331,21 +331,40 @@ func (p *Producer) Flush(ctx context.Context) error {
 	case <-idle:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("weir: flush: %w", ctx.Err())
+		return fmt.Errorf("weir: flush: %w", withCause(ctx.Err(), p.troubled()))
 	}
 }
 
 // Close stops accepting records, flushes, and closes the connection. If ctx is done first, the
 // remaining records are reported as Unknown and Close returns the context's error. All callbacks
 // have run when it returns. It may be called more than once.
+//
+// The first call also fails if any record without a callback was not acked.
 func (p *Producer) Close(ctx context.Context) error {
 	p.mu.Lock()
 	p.closed = cmp.Or(p.closed, ErrClosed)
 	p.mu.Unlock()
-	err := p.Flush(ctx)
+	err := p.awaitOutcomes(ctx)
 	p.abort()
 	<-p.done
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	failed := p.failed.take(p.opts.Path)
+	if failed != nil {
+		return errors.Join(failed, err)
+	}
 	return err
+}
+
+// countFailure is the callback of the records that have none.
+func (p *Producer) countFailure(o Outcome) {
+	if o.State == Acked {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.unflushed.add(o.Err)
+	p.failed.add(o.Err)
 }
 
 // stop shuts the producer down for a reason.
@@ -360,10 +379,7 @@ func (p *Producer) stop(reason error) {
 func (p *Producer) abandon() {
 	p.mu.Lock()
 	p.sealLocked()
-	rest, why := p.queue, p.closed
-	if p.trouble != nil {
-		why = fmt.Errorf("%w (%v)", why, p.trouble)
-	}
+	rest, why := p.queue, withCause(p.closed, p.trouble)
 	p.queue = nil
 	p.mu.Unlock()
 	for _, b := range rest {
@@ -389,7 +405,7 @@ func (p *Producer) keepUnknown(b *batch, outcomes []Outcome) {
 		case o.State != Unknown:
 			b.report[i](o)
 		case i > 0 && outcomes[i-1].State == Unknown:
-			runs[len(runs)-1].add(b.payload(i), b.report[i])
+			runs[len(runs)-1].add(b.payload(i), b.position(i), b.report[i])
 		default:
 			runs = append(runs, b.part(i, i+1))
 		}

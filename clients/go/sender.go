@@ -31,7 +31,11 @@ type sender struct {
 	// understood means that a daemon has replied to a numbered push.
 	understood          bool
 	toldOld, toldRepeat bool
+	warns               bool // it reports outages; a log handler does that itself
 }
+
+// warnAfter is how many attempts in a row fail before an outage is reported: about 0.3 s by default.
+const warnAfter = 4
 
 func (r *sender) run() {
 	p := r.p
@@ -50,6 +54,9 @@ func (r *sender) run() {
 		}
 		if pause {
 			r.failures++
+			if unreachable := err != nil; unreachable && r.warns && r.failures == warnAfter {
+				fmt.Fprintln(os.Stderr, "weir: records are waiting in memory:", err)
+			}
 			r.backoff()
 		}
 	}
@@ -106,6 +113,9 @@ func (p *Producer) refuse(b *batch, nack *NackError) {
 		p.mu.Lock()
 		p.batchLimit = p.opts.BatchRecords // the record was at fault, not the size of the batch
 		p.mu.Unlock()
+		if p.opts.StopAtRefusal {
+			p.stop(withCause(ErrClosed, nack))
+		}
 		p.settle(b, func(int) Outcome { return Outcome{Refused, nack} })
 		return
 	}

@@ -82,7 +82,10 @@ func (s *session) next() (*batch, frame.Numbering) {
 	if s.trying.IsZero() {
 		s.trying = time.Now()
 	}
-	return b, frame.Numbering{Token: p.token, Name: p.name, First: b.first, Oldest: p.written == 1, Resent: b.resent}
+	return b, frame.Numbering{
+		Token: p.token, Name: p.name, First: b.first, Oldest: p.written == 1, Resent: b.resent,
+		Positioned: p.positioned, Position: b.lastPosition(),
+	}
 }
 
 // armLocked gives the oldest batch in flight, if any, the whole timeout for its reply.

@@ -29,3 +29,7 @@ fi
 echo "weida vectors, Python:"
 "${conformance[@]}" run -weida -strict -- "$PWD/.venv/bin/python" "$PWD/tests/codec_lines.py"
 .venv/bin/python -m pytest "$@"
+for style in blocking asyncio; do
+	WEIDA_BINARY="$WEIDA_BIN" go test -vet=off -count=1 -parallel 3 -run '^TestConsumerBehaviour$' ../../cmd/weida \
+		-args "$PWD/.venv/bin/python" "$PWD/tests/consumer.py" $style
+done

@@ -22,4 +22,4 @@ echo "conformance vectors, Python:"
 "${conformance[@]}" client -strict -- .venv/bin/python tests/driver.py
 "${conformance[@]}" client -run '^(client|producer)/' -- .venv/bin/python tests/driver.py asyncio
 ../foreign.sh .venv/bin/python -c 'import weir; weir.Client().health()'
-../tls.sh .venv/bin/python tests/health.py
+EXPIRED=1 ../tls.sh .venv/bin/python tests/health.py

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/weir-agent/weir/internal/testtier"
 )
 
 // brokerDir creates a broker's directory and configuration file.
@@ -104,6 +106,7 @@ func TestSubRequeuesOversizedMessage(t *testing.T) {
 // sub settles exactly the messages that it has printed, so successive consumers print each message
 // once.
 func TestSubSettlesWhatItPrints(t *testing.T) {
+	testtier.Full(t)
 	dir, file := brokerDir(t, "[[queue]]\npath = \"/q\"\n")
 	p, urls := broker(t, file, 1)
 	for over, url := range map[string]string{"quic": urls[0], "unix": urls[1]} {
@@ -145,6 +148,7 @@ func TestSubSettlesWhatItPrints(t *testing.T) {
 // All of a producer's messages are delivered in order, even though they exceed the queue's
 // capacity.
 func TestQueuePreservesProducerOrder(t *testing.T) {
+	testtier.Full(t)
 	_, file := brokerDir(t, "[[queue]]\npath = \"/q\"\nmax_bytes = \"1MB\"\n")
 	p, urls := broker(t, file, 1)
 	var in strings.Builder
@@ -171,6 +175,7 @@ func TestQueuePreservesProducerOrder(t *testing.T) {
 
 // send reports that it is blocked on a full queue, and continues when there is space.
 func TestSendToAFullQueueWaits(t *testing.T) {
+	testtier.Full(t)
 	_, file := brokerDir(t, "[[queue]]\npath = \"/q\"\nmax_bytes = \"64KiB\"\n")
 	p, urls := broker(t, file, 1)
 	const messages = 10_000

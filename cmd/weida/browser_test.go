@@ -193,4 +193,23 @@ func TestBrowser(t *testing.T) {
 	if got := page.eval("got.sort()"); got != "event 0.94,message 0.94,queue stored,reply 3000000" {
 		t.Errorf("got %s", got)
 	}
+
+	// A session that opens and then carries nothing gives way to a WebSocket.
+	page.run(chromedp.Navigate(site + "/examples/live.html"))
+	page.eval(`window.got = [];
+		window.WebTransport = class {
+			ready = Promise.resolve(); closed = new Promise(() => {}); close() {}
+			async createBidirectionalStream() {
+				return { readable: new ReadableStream(), writable: new WritableStream() };
+			}
+		};
+		import("/dist/index.js").then(async (weida) => {
+			got.push(await (await weida.connect(%q, { webTransport: true })).enqueue("x"));
+		})`, "web://"+b.web+"/q")
+	page.await("got", "stored")
+
+	// More event streams than a browser has connections of HTTP/1.1.
+	page.eval(`window.streams = Array.from({ length: 8 }, () => new EventSource(%q))`,
+		"https://"+strings.Replace(pub, "/p", "/weida/events/p", 1))
+	page.await("streams.every((s) => s.readyState === EventSource.OPEN)", "true")
 }

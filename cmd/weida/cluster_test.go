@@ -223,8 +223,11 @@ func TestCluster(t *testing.T) {
 	launchtest.Until(t, "another owner", func() bool { return request(others[0], "/q", "after").code == 0 })
 	rest := start(t, nil, nil, "sub", others[1].url("/q"), "--queue")
 	cluster("queue", "delete", "/q", "--drain", "1m").want(t, 0, "", "")
-	if r := rest.stop(); !strings.Contains(r.out, "body 2\n") || !strings.Contains(r.out, "after\n") {
-		t.Errorf("the queue had %q, want all confirmed, unconsumed messages", r.out)
+	if code := rest.AwaitExit(); code != 1 || !strings.Contains(rest.Log.String(), `there is no queue "/q"`) {
+		t.Errorf("the consumer of a deleted queue ended with %d: %s", code, rest.Log)
+	}
+	if out := rest.Out.String(); !strings.Contains(out, "body 2\n") || !strings.Contains(out, "after\n") {
+		t.Errorf("the queue had %q, want all confirmed, unconsumed messages", out)
 	}
 	oldOwner.launch(t)
 	oldOwner.ready(t)

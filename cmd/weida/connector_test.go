@@ -77,7 +77,8 @@ func startMosquitto(t *testing.T, creds *credentials) remote {
 	if out, err := exec.Command(passwd, "-b", "-c", users, login, password).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	sinktest.WriteFile(t, config, "allow_anonymous false\npassword_file "+users+"\npersistence true\n"+
+	sinktest.WriteFile(t, config, fmt.Sprintln("max_packet_size", serverLimit)+
+		"allow_anonymous false\npassword_file "+users+"\npersistence true\n"+
 		"persistence_location "+dir+"/\nmax_queued_messages 0\nuser root\n"+listener(address)+listener(mutual)+
 		"require_certificate true\nuse_identity_as_username true\n")
 	s := &sinktest.Process{
@@ -98,8 +99,8 @@ func startRabbitMQ(t *testing.T, creds *credentials) remote {
 		"ssl_options.cacertfile = %s\n"+
 		"ssl_options.certfile = %s\nssl_options.keyfile = %s\nssl_options.verify = verify_peer\n"+
 		"ssl_options.fail_if_no_peer_cert = false\nssl_cert_login_from = common_name\nauth_mechanisms.1 = PLAIN\n"+
-		"auth_mechanisms.2 = EXTERNAL\ndefault_user = %s\ndefault_pass = %s\n",
-		address, creds.ca, creds.cert, creds.key, login, password))
+		"auth_mechanisms.2 = EXTERNAL\ndefault_user = %s\ndefault_pass = %s\nmax_message_size = %d\n",
+		address, creds.ca, creds.cert, creds.key, login, password, serverLimit))
 	plugins := filepath.Join(dir, "plugins")
 	sinktest.WriteFile(t, plugins, "[rabbitmq_auth_mechanism_ssl, rabbitmq_amqp1_0].\n")
 	environment := append(os.Environ(), "HOME="+dir, "ERL_EPMD_PORT="+port(names), "ERL_EPMD_ADDRESS=127.0.0.1",
@@ -127,14 +128,16 @@ func startRabbitMQ(t *testing.T, creds *credentials) remote {
 	}
 	defer conn.Close()
 	channel, err := conn.Channel()
-	for _, queue := range []string{"test", "test1", "backlog"} {
+	for _, queue := range []string{"test", "test1", "backlog", "test-a", "test-b", "test1-a", "test1-b"} {
 		if err == nil {
 			_, err = channel.QueueDeclare(queue, true, false, false, false, nil)
 		}
 	}
-	if err == nil {
-		_, err = channel.QueueDeclare("full", true, false, false, false,
-			amqp.Table{"x-max-length": 0, "x-overflow": "reject-publish"})
+	for _, queue := range []string{"full", "test-full", "test1-full"} {
+		if err == nil {
+			_, err = channel.QueueDeclare(queue, true, false, false, false,
+				amqp.Table{"x-max-length": 0, "x-overflow": "reject-publish"})
+		}
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -161,8 +164,13 @@ func startNATS(t *testing.T, creds *credentials) remote {
 	}
 	defer conn.Close()
 	js, err := jetstream.New(conn)
-	if err == nil {
-		_, err = js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "test", Subjects: []string{"test"}})
+	for _, stream := range []jetstream.StreamConfig{
+		{Name: "test", Subjects: []string{"test", "test-a", "test-b"}, MaxMsgSize: serverLimit},
+		{Name: "test-full", MaxBytes: 1, Discard: jetstream.DiscardNew},
+	} {
+		if err == nil {
+			_, err = js.CreateStream(t.Context(), stream)
+		}
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -174,6 +182,8 @@ func startNATS(t *testing.T, creds *credentials) remote {
 func startKafka(t *testing.T, creds *credentials) remote {
 	s := kafkatest.Start(t, kafkatest.Config{CA: creds.ca, Cert: creds.cert, Key: creds.key})
 	s.AddTopic("test", 3)
+	s.AddTopic("test-a", 3, "max.message.bytes", fmt.Sprint(serverLimit))
+	s.AddTopic("test-b", 3)
 	return remote{
 		&s.Process, append(creds.login("kafka", s.SecureLogin, "test"), "--sasl", "scram-sha-512"),
 		creds.certificate("kafka", s.Mutual, "test"),
@@ -281,12 +291,34 @@ func TestSingleBrokerConnectors(t *testing.T) {
 	p.mustStop()
 }
 
+// The servers take long to start, so two tests share them.
+func TestConnectorsWithServers(t *testing.T) {
+	t.Parallel()
+	creds := newCredentials(t)
+	remotes := map[string]remote{}
+	var servers []*sinktest.Process
+	for name, start := range map[string]func(*testing.T, *credentials) remote{
+		"mqtt": startMosquitto, "amqp": startRabbitMQ, "nats": startNATS, "kafka": startKafka,
+	} {
+		remotes[name] = start(t, creds)
+		servers = append(servers, remotes[name].server)
+	}
+	remotes["amqp1"] = asAMQP1(remotes["amqp"])
+	t.Run("trials", func(t *testing.T) {
+		for name, o := range remotes {
+			t.Run(name, func(t *testing.T) {
+				t.Parallel()
+				runTrials(t, name, o)
+			})
+		}
+	})
+	t.Run("cluster", func(t *testing.T) { testClusterConnectors(t, creds, remotes, servers) })
+}
+
 // Messages flow from one queue through another system into a second queue, while first that system
 // and then a queue's owner are restarted. No message is lost, and duplicates are detected by id.
 // Each system requires TLS and authentication.
-func TestClusterConnectors(t *testing.T) {
-	t.Parallel()
-	creds := newCredentials(t)
+func testClusterConnectors(t *testing.T, creds *credentials, remotes map[string]remote, servers []*sinktest.Process) {
 	nodes := threeNodes(t)
 	configure(t, nodes)
 	launchAll(t, nodes)
@@ -299,15 +331,6 @@ func TestClusterConnectors(t *testing.T) {
 		return r.out
 	}
 	ledgers := map[string]*clients{}
-	remotes := map[string]remote{}
-	var servers []*sinktest.Process
-	for name, start := range map[string]func(*testing.T, *credentials) remote{
-		"mqtt": startMosquitto, "amqp": startRabbitMQ, "nats": startNATS, "kafka": startKafka,
-	} {
-		remotes[name] = start(t, creds)
-		servers = append(servers, remotes[name].server)
-	}
-	remotes["amqp1"] = asAMQP1(remotes["amqp"])
 	for name, o := range remotes {
 		from, to := "/"+name+"/out", "/"+name+"/in"
 		must("queue", "create", from, patiently, "--consume", "*")

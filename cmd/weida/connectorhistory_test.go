@@ -20,6 +20,7 @@ import (
 	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/internal/ledger"
 	"github.com/weir-agent/weir/internal/testaddr"
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/weida/connector"
 )
 
@@ -51,6 +52,7 @@ func keepTalking(ctx context.Context, address, kind string, talk func(socket.Cod
 // REQ sockets feed a small queue, and REP sockets drain it. The broker is killed and stopped, producers
 // leave before their replies, and workers before or after their work. Whatever got a reply is processed.
 func TestConnectorHistories(t *testing.T) {
+	testtier.Full(t)
 	for seed := range *connectorHistories {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { connectorHistory(t, seed) })
 	}

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/weida/transport"
 	"github.com/weir-agent/weir/weida/transport/quictransport"
 	"github.com/weir-agent/weir/weida/wire"
@@ -43,6 +44,7 @@ func peakMiB(t *testing.T, pid int) int {
 // Admitted peers use up their streams and windows in five ways, and never finish anything. The broker's
 // memory stays bounded, and it serves an honest client meanwhile and afterwards.
 func TestGreedyPeers(t *testing.T) {
+	testtier.Full(t)
 	_, file := brokerDir(t, "[[queue]]\npath = \"/q\"\n")
 	p, urls := broker(t, file, 1)
 	address, err := url.Parse(urls[0])

@@ -23,6 +23,7 @@ import (
 	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/internal/ledger"
 	"github.com/weir-agent/weir/internal/testaddr"
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/weida"
 )
 
@@ -276,6 +277,7 @@ func (f *forwarding) balance(t *testing.T, output func() string) {
 }
 
 func TestWeirUsesTCPWhileUDPIsBlocked(t *testing.T) {
+	testtier.Full(t)
 	b := startWebBroker(t, openQueue)
 	udp := startFirewall(t, b.quic)
 	udp.closed.Store(true)
@@ -295,12 +297,12 @@ func TestWeirUsesTCPWhileUDPIsBlocked(t *testing.T) {
 		b.start()
 	}
 	flows(true)
-	f.AwaitText(f.Log, contains("the sink is using its fallback"))
+	f.AwaitText(f.Log, contains("Delivery is using its fallback"))
 	kill()
 	flows(true)
 	udp.closed.Store(false)
 	flows(false)
-	f.AwaitText(f.Log, contains("no longer using its fallback"))
+	f.AwaitText(f.Log, contains(`"a condition has ended" condition=sink_fallback`))
 	udp.closed.Store(true) // with records in flight
 	flows(true)
 	kill()

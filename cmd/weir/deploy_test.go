@@ -102,7 +102,7 @@ func TestAlertsOfRealDaemons(t *testing.T) {
 	refusing.status.Store(http.StatusUnauthorized)
 	healthyDir, failingDir, dir := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "data"), t.TempDir()
 	_, healthy := startWithPage(t, healthyDir, "--sink", "http", "--sink-url", good.URL)
-	t.Cleanup(load(t, healthyDir))
+	pushText(t, healthyDir, "a record") // under load it could rightly fall behind on a busy machine
 	t.Setenv("WEIR_WAB_MAX_BYTES", "1MiB")
 	t.Setenv("WEIR_WAB_SEGMENT_BYTES", "128KiB")
 	_, failing := startWithPage(t, failingDir, "--sink", "http", "--sink-url", refusing.URL)

@@ -22,7 +22,7 @@ var edges = map[string][]string{
 	"wab/vfs":               {"internal/ownership", "golang.org/x/sys/unix"},
 	"wab/vfs/vfstest":       {"wab/vfs"},
 	"wab/segment":           {"wab/record", "github.com/klauspost/compress/zstd"},
-	"wab/segfile":           {"wab/record", "wab/segment", "wab/vfs"},
+	"wab/segfile":           {"internal/batchhash", "wab/record", "wab/segment", "wab/vfs"},
 	"wab/quarantine":        {"wab/record", "wab/segfile", "wab/segment", "wab/vfs"},
 	"wab/cursorfile":        {"wab/record", "wab/segfile", "wab/vfs"},
 	"wab/folder":            {"wab/segfile", "wab/vfs"},
@@ -39,33 +39,57 @@ var edges = map[string][]string{
 	// A failing disk, for tests of the binary. No production package may import it.
 	"wab/wabtest/disktest": {"wab/vfs", "wab/vfs/vfstest", "github.com/hanwen/go-fuse/v2/...", "golang.org/x/sys/unix"},
 
+	"internal/batchhash":  {"wab/record", "golang.org/x/sys/cpu"},
 	"internal/durabledir": {},
 	"internal/event":      {},
 	"internal/faults":     {},
 	"internal/flow":       {},
 	"internal/histogram":  {},
 	"internal/unixsocket": {"internal/ownership", "golang.org/x/sys/unix"},
-	"internal/ownership":  {},
+	"internal/positions":  {},
+	"internal/ownership":  {"golang.org/x/sys/unix"},
 	"internal/storedhttp": {"github.com/fxamacker/cbor/v2", "github.com/klauspost/compress/..."},
-	"internal/otlp":       {"go.opentelemetry.io/proto/slim/otlp/...", "google.golang.org/protobuf/..."},
+	"internal/otlp": {
+		"internal/storedhttp", "wab/record", "github.com/tidwall/gjson",
+		"go.opentelemetry.io/proto/slim/otlp/...", "google.golang.org/protobuf/...",
+	},
 	"internal/testaddr":   {}, // for tests only, like testclock
 	"internal/testclock":  {"internal/launch/launchtest"},
 	"internal/testtier":   {},
 	"internal/units":      {},
 	"internal/secretfile": {},
+	"internal/secret":     {"internal/secretfile", "internal/setting"},
 	"internal/released":   {}, // only tests
 	"internal/setting":    {"internal/units", "github.com/BurntSushi/toml"},
 
+	"internal/opening": {
+		"internal/batchhash", "internal/field",
+		"internal/otlp",
+		"internal/storedhttp", "internal/uplink", "sinks", "wab/record",
+	},
+	"internal/uplink": {"wab/record", "github.com/klauspost/compress/zstd"},
+	"internal/peers":  {"internal/secret", "internal/uplink", "weida"},
+	"internal/weidasource": {
+		"internal/peers", "internal/setting", "internal/storedhttp", "internal/uplink", "sources", "wab", "wab/record",
+		"weida", "weida/web", "golang.org/x/sync/semaphore",
+	},
+
 	// The harness of tests and benchmarks.
 	"internal/setting/settingtest": {"internal/setting"},
+	"internal/secret/secrettest":   {"internal/setting"},
 
-	"internal/chart": {},
+	"internal/chart":     {},
+	"internal/plant":     {},
+	"internal/sweeptest": {"wab/vfs", "wab/vfs/vfstest"},
+	"internal/testrun":   {"internal/ownership", "internal/testtier"},
 	"internal/compattest": {
 		"internal/launch/launchtest", "internal/setting", "github.com/spf13/cobra", "github.com/spf13/pflag",
 	},
+	"internal/sampledata":        {},
+	"internal/relay":             {},
 	"internal/ledger":            {},
 	"internal/launch":            {},
-	"internal/launch/launchtest": {"internal/launch", "golang.org/x/sys/windows"},
+	"internal/launch/launchtest": {"golang.org/x/sys/unix", "internal/launch", "internal/testtier", "golang.org/x/sys/windows"},
 
 	"ingest/frame": {"wab/record", "github.com/klauspost/crc32"},
 	"ingest": {
@@ -74,10 +98,11 @@ var edges = map[string][]string{
 	},
 
 	"sources":            {"wab", "wab/record"},
-	"sources/sourcetest": {"sources", "wab", "wab/record", "wab/vfs", "wab/vfs/vfstest", "go.uber.org/goleak"},
+	"sources/sourcetest": {"sources", "wab", "wab/vfs", "wab/vfs/vfstest", "go.uber.org/goleak"},
 	"sources/httpsource": {
+		"github.com/klauspost/compress/...", "github.com/pierrec/lz4/v4",
 		"internal/lines",
-		"sources", "sinks/setup", "internal/setting", "internal/storedhttp", "internal/unixsocket", "wab/record",
+		"sources", "internal/secret", "internal/setting", "internal/storedhttp", "internal/unixsocket", "wab/record",
 		"wab", "internal/otlp", "google.golang.org/protobuf/...", "google.golang.org/genproto/googleapis/rpc/...",
 	},
 	"sources/httpsource/sendertest": {}, // its test runs the weir program
@@ -87,44 +112,78 @@ var edges = map[string][]string{
 		"golang.org/x/sys/unix",
 	},
 	"internal/lines":    {"golang.org/x/text/encoding/..."},
-	"sources/tlssource": {"sinks/setup", "internal/setting", "golang.org/x/sys/unix"},
+	"sources/tlssource": {"internal/secret", "internal/setting", "golang.org/x/sys/unix"},
 	"internal/tlsdial":  {"internal/secretfile", "ingest/frame"},
 
-	"sinks":          {"wab/record"},
-	"sinks/filesink": {"sinks", "internal/ownership", "internal/setting", "wab/record", "wab/vfs"},
+	"sinks": {"wab/record"},
+	"sinks/filesink": {
+		"sinks/internal/jsonscan",
+		"sinks", "internal/ownership", "internal/setting", "wab/record", "wab/vfs",
+	},
 	"sinks/httpsink": {
-		"sinks/internal/auth", "sinks/internal/jsonscan",
-		"internal/flow", "internal/setting", "internal/storedhttp", "sinks", "sinks/setup", "wab/record",
-		"github.com/hashicorp/go-retryablehttp", "google.golang.org/protobuf/encoding/protowire",
+		"internal/field", "github.com/tidwall/gjson",
+		"internal/opening",
+		"sinks/internal/httpclient",
+		"sinks/internal/renew",
+		"sinks/internal/auth", "sinks/internal/jsonscan", "internal/positions",
+		"internal/setting", "internal/storedhttp", "sinks", "sinks/setup", "wab/record",
+		"google.golang.org/protobuf/encoding/protowire",
 		"github.com/klauspost/compress/gzip", "github.com/klauspost/compress/zstd",
 	},
 	"sinks/httpsink/receivertest": {
 		"internal/testaddr", "sinks/sinktest", // not the sink itself: its test runs the weir program
 	},
 	"sinks/otlpsink": {
+		"go.opentelemetry.io/proto/slim/otlp/...",
+		"internal/field",
+		"internal/opening",
+		"sinks/internal/httpclient", "sinks/internal/auth",
+		"sinks/internal/renew", "internal/secret",
 		"internal/otlp", "internal/setting", "internal/storedhttp", "sinks", "sinks/internal/patience", "sinks/setup",
 		"wab/record", "github.com/klauspost/compress/gzip", "golang.org/x/sync/errgroup", "google.golang.org/grpc/...",
 		"google.golang.org/genproto/googleapis/rpc/...", "google.golang.org/protobuf/proto",
 	},
-	"sinks/weidasink": {"internal/flow", "internal/setting", "sinks", "wab/record", "weida", "weida/web"},
+	"sinks/weidasink": {
+		"sinks/internal/renew", "internal/flow", "internal/opening", "internal/setting", "internal/uplink", "sinks",
+		"internal/field", "wab/record", "weida", "weida/web", "golang.org/x/sync/semaphore",
+	},
 	"sinks/sinktest": {
+		"internal/sampledata",
 		"internal/launch", "internal/testaddr", "internal/testtier", "sinks", "wab/record", "go.uber.org/goleak",
 	},
-	"sinks/setup": {"internal/secretfile", "internal/setting", "golang.org/x/sys/unix"},
+	"sinks/setup": {"internal/secret", "internal/setting", "golang.org/x/sys/unix"},
 	"sinks/internal/auth": {
 		"internal/setting", "sinks", "sinks/setup", "golang.org/x/oauth2/...", "github.com/aws/aws-sdk-go-v2/...",
 		"github.com/aws/smithy-go/...",
 	},
 	"sinks/internal/jsonscan": {},
 	"sinks/internal/patience": {"internal/flow", "sinks"},
-	"sinks/internal/sqlsink":  {"internal/setting", "sinks", "sinks/internal/jsonscan", "sinks/setup", "wab/record"},
+	"sinks/internal/renew":    {"sinks"},
+	"sinks/internal/sqlsink": {
+		"internal/field", "github.com/tidwall/gjson",
+		"internal/setting", "sinks", "sinks/internal/jsonscan", "sinks/setup", "wab/record",
+	},
+	"sinks/internal/httpclient": {
+		"sinks/internal/auth", "sinks/internal/renew", "github.com/hashicorp/go-retryablehttp",
+		"internal/flow", "internal/setting", "sinks", "sinks/setup",
+	},
+	"internal/field": {
+		"internal/setting", "wab/record", "github.com/tidwall/gjson",
+	},
+	"sinks/internal/sqlsink/sqltest": {
+		"sinks", "sinks/sinktest",
+	},
 	"sinks/natssink": {
+		"internal/field",
+		"sinks/internal/renew",
 		"sinks/internal/patience",
 		"internal/setting", "sinks", "sinks/setup", "wab/record", "github.com/nats-io/nats.go/...",
 		"github.com/nats-io/nkeys",
 	},
 	"sinks/natssink/natstest": {"internal/testaddr", "sinks/sinktest", "github.com/nats-io/nats.go/..."},
 	"sinks/kafkasink": {
+		"internal/field",
+		"sinks/internal/renew",
 		"sinks/internal/auth", "sinks/internal/patience",
 		"internal/setting", "sinks", "sinks/setup", "wab/record", "github.com/twmb/franz-go/pkg/kerr",
 		"github.com/twmb/franz-go/pkg/kgo",
@@ -135,6 +194,7 @@ var edges = map[string][]string{
 		"github.com/twmb/franz-go/pkg/kgo", "github.com/twmb/franz-go/pkg/kmsg",
 	},
 	"sinks/pgsink": {
+		"internal/field",
 		"internal/secretfile",
 		"sinks/internal/patience", "sinks/internal/sqlsink",
 		"internal/setting", "sinks", "sinks/setup", "wab/record", "github.com/jackc/pgx/v5",
@@ -149,6 +209,7 @@ var edges = map[string][]string{
 		"github.com/ClickHouse/clickhouse-go/v2/...",
 	},
 	"sinks/mysqlsink": {
+		"internal/field",
 		"sinks/internal/patience", "sinks/internal/sqlsink",
 		"internal/setting", "sinks", "sinks/setup", "wab/record",
 		"github.com/go-sql-driver/mysql",
@@ -156,6 +217,8 @@ var edges = map[string][]string{
 	"sinks/mysqlsink/mysqltest": {"internal/testaddr", "sinks/sinktest", "github.com/go-sql-driver/mysql"},
 	"sinks/pgsink/pgtest":       {"internal/testaddr", "internal/testtier", "sinks/sinktest", "github.com/jackc/pgx/v5"},
 	"sinks/s3sink": {
+		"wab/record",
+		"sinks/internal/renew",
 		"sinks/internal/patience",
 		"internal/setting", "sinks", "sinks/filesink", "sinks/setup", "github.com/aws/aws-sdk-go-v2/...",
 		"github.com/aws/smithy-go/...",
@@ -204,11 +267,12 @@ var edges = map[string][]string{
 	"weida/web": {
 		"weida", "weida/message", "weida/session", "weida/transport", "weida/transport/quictransport",
 		"weida/web/internal/mux", "github.com/coder/websocket", "github.com/quic-go/quic-go/...",
+		"weida/wire", "github.com/quic-go/webtransport-go",
 	},
 	"weida/web/internal/mux": {"internal/event", "weida/transport", "weida/wire"},
 
 	"weida/interop": {}, // tests only
-	"weida/broker":  {"weida", "weida/wire", "internal/event"},
+	"weida/broker":  {"internal/batchhash", "internal/uplink", "wab/record", "weida", "weida/transport", "weida/wire", "internal/event"},
 
 	"weida/internal/backlog": {"weida/broker"},
 	"weida/broker/journal":   {"weida/broker", "weida/internal/backlog"},
@@ -217,13 +281,19 @@ var edges = map[string][]string{
 		"wab/segfile", "wab/vfs",
 	},
 
+	"internal/tally":      {"wab/cursorfile", "wab/segfile"},
+	"internal/cursorplan": {"wab/cursorfile", "wab/record", "wab/segfile"},
 	"drain": {
+		"internal/tally",
 		"internal/histogram", "internal/setting", "internal/units", "wab", "sinks", "wab/record",
-		"drain/deadletter", "drain/internal/policy", "internal/flow", "wab/segfile", "golang.org/x/sys/unix",
+		"drain/deadletter", "wab/segfile", "golang.org/x/sys/unix",
+		"drain/internal/blame", "drain/internal/pace", "drain/internal/schedule",
 	},
-	"drain/internal/policy": {},
-	"drain/fanout":          {"wab", "wab/cursorfile", "wab/record", "wab/segfile", "wab/vfs"},
-	"drain/deadletter":      {"wab/record", "wab/segfile", "wab/segment", "wab/vfs", "internal/event"},
+	"drain/internal/blame":    {},
+	"drain/internal/pace":     {},
+	"drain/internal/schedule": {},
+	"drain/fanout":            {"wab", "wab/cursorfile", "wab/record", "wab/segfile", "wab/vfs", "internal/cursorplan"},
+	"drain/deadletter":        {"wab/record", "wab/segfile", "wab/segment", "wab/vfs", "internal/event"},
 
 	// The broker's connectors.
 	"weida/connector": {
@@ -248,7 +318,8 @@ var edges = map[string][]string{
 	"weida/cluster/engine":     {"weida", "github.com/nats-io/nats-server/v2/server", "github.com/nats-io/nats.go/..."},
 	"weida/cluster/compaction": {"weida/broker", "weida/broker/journal"},
 	"weida/cluster": {
-		"weida/cluster/compaction", "internal/connectors",
+		"internal/uplink",
+		"weida/cluster/compaction", "internal/connectors", "weida/transport",
 		"golang.org/x/sync/errgroup", "weida/connector", "weida/cluster/engine", "internal/event", "weida",
 		"weida/broker", "weida/internal/backlog", "weida/wire",
 		"github.com/nats-io/nats.go", "github.com/nats-io/nats.go/jetstream",
@@ -262,7 +333,7 @@ var edges = map[string][]string{
 	"clients/go":                  {"ingest/frame", "internal/tlsdial", "internal/unixsocket", "wab/record"},
 	"clients/go/internal/lines":   {"clients/go", "ingest/frame", "wab/record"},
 	"clients/go/internal/speed":   {"clients/go"},
-	"clients/go/internal/outbox":  {"clients/go", "github.com/jackc/pgx/v5"},
+	"clients/go/internal/outbox":  {"clients/go", "ingest/frame", "github.com/jackc/pgx/v5"},
 	"docs/receivers/go":           {},
 
 	"cmd/weir": {"cmd/weir/internal/cli"},
@@ -271,6 +342,10 @@ var edges = map[string][]string{
 	"cmd/internal/service":   {"internal/ownership", "internal/setting", "wab/vfs"},
 	"cmd/internal/httpadmin": {"internal/setting", "internal/unixsocket"},
 	"cmd/weir/internal/config": {
+		"internal/field",
+		"internal/weidasource",
+		"internal/opening",
+		"internal/units",
 		"internal/secretfile",
 		"wab/segment", "sinks/setup",
 		"internal/setting", "cmd/internal/httpadmin", "cmd/internal/service", "drain", "ingest", "wab", "sinks",
@@ -279,26 +354,46 @@ var edges = map[string][]string{
 		"sinks/weidasink", "sinks/otlpsink", "internal/otlp",
 		"sources/filesource", "sources/httpsource", "sources/tlssource", "wab/record",
 	},
+	"cmd/weir/internal/account": {
+		"cmd/weir/internal/admin", "drain", "drain/deadletter", "drain/fanout", "internal/tally", "wab",
+		"wab/cursorfile", "wab/quarantine", "wab/record", "wab/segfile", "wab/segment", "wab/vfs",
+	},
+	"cmd/weir/internal/condition": {
+		"cmd/weir/internal/account", "cmd/weir/internal/admin", "internal/tally", "internal/units",
+	},
+	"cmd/weir/internal/locate": {
+		"cmd/weir/internal/account", "cmd/weir/internal/config", "cmd/weir/internal/inventory", "drain/deadletter",
+		"internal/opening", "internal/storedhttp", "internal/tally", "wab/cursorfile", "wab/quarantine", "wab/record",
+		"wab/segfile", "wab/segment", "wab/vfs",
+	},
 	"cmd/weir/internal/metrics": {
+		"cmd/weir/internal/condition",
 		"internal/histogram", "cmd/weir/internal/admin", "github.com/prometheus/client_golang/...",
 		"go.opentelemetry.io/...",
 	},
 	"cmd/weir/internal/admin": {
-		"cmd/internal/httpadmin", "cmd/weir/internal/history", "drain/deadletter",
+		"internal/opening",
+		"internal/units",
+		"wab", "cmd/internal/httpadmin", "cmd/weir/internal/history", "drain/deadletter",
 		"wab/record",
 	},
 	"cmd/weir/internal/inventory": {
+		"internal/cursorplan", "sinks/setup",
+		"internal/opening",
 		"cmd/weir/internal/config", "wab/cursorfile", "wab/quarantine", "wab/record", "wab/segfile", "wab/segment",
 		"wab/vfs", "drain/deadletter",
 	},
 	"cmd/weir/internal/history": {"wab/vfs"},
 	"cmd/weir/internal/receive": {
-		"sinks/filesink", "wab/record", "wab/vfs", "github.com/klauspost/compress/gzip",
+		"internal/positions", "sinks/filesink", "wab/record", "wab/vfs", "github.com/klauspost/compress/gzip",
 		"github.com/klauspost/compress/zstd",
 	},
 	"cmd/weir/internal/daemon": {
+		"internal/opening",
+		"internal/weidasource",
+		"cmd/weir/internal/account", "cmd/weir/internal/condition", "internal/tally", "wab/cursorfile",
 		"internal/unixsocket",
-		"internal/durabledir", "wab/segment", "cmd/weir/internal/inventory", "sinks/setup",
+		"internal/durabledir", "wab/segment", "cmd/weir/internal/inventory",
 		"internal/histogram", "internal/setting", "internal/units", "cmd/internal/httpadmin", "cmd/internal/service",
 		"cmd/weir/internal/admin", "cmd/weir/internal/config", "cmd/weir/internal/history",
 		"cmd/weir/internal/metrics", "drain",
@@ -307,6 +402,9 @@ var edges = map[string][]string{
 		"wab", "wab/chain", "wab/quarantine", "wab/record", "wab/segfile", "wab/vfs",
 	},
 	"cmd/weir/internal/cli": {
+		"internal/opening",
+		"internal/ownership",
+		"cmd/weir/internal/account", "cmd/weir/internal/condition", "cmd/weir/internal/locate", "wab/cursorfile",
 		"internal/lines",
 		"wab/chain", "wab/segment", "cmd/weir/internal/inventory",
 		"sinks", "sources",
@@ -335,8 +433,9 @@ var edges = map[string][]string{
 		"github.com/spf13/cobra",
 	},
 	"cmd/weida/internal/brokerd": {
+		"internal/peers",
 		"weida/web", "internal/durabledir", "internal/connectors", "weida/session", "weida/transport",
-		"internal/secretfile",
+		"internal/secret", "internal/secretfile", "internal/unixsocket", "weida/connector",
 		"cmd/internal/command", "cmd/internal/httpadmin", "cmd/internal/service", "internal/setting",
 		"cmd/weida/internal/brokerapi", "wab", "wab/record", "wab/segfile", "weida", "weida/broker",
 		"weida/broker/wabstore", "weida/cluster", "github.com/prometheus/client_golang/...", "github.com/spf13/cobra",
@@ -357,6 +456,7 @@ var edges = map[string][]string{
 
 	"cmd/weir-bench": {"cmd/weir-bench/internal/cli"},
 	"cmd/weir-bench/internal/load": {
+		"internal/sampledata",
 		"ingest/frame", "wab/record", "github.com/HdrHistogram/hdrhistogram-go",
 		"golang.org/x/sys/unix",
 	},
@@ -365,6 +465,7 @@ var edges = map[string][]string{
 		"github.com/klauspost/crc32", "github.com/HdrHistogram/hdrhistogram-go", "golang.org/x/sys/unix",
 	},
 	"cmd/weir-bench/internal/compare": {
+		"internal/sampledata",
 		"cmd/weir-bench/internal/load", "cmd/weir-bench/internal/proc", "ingest/frame", "wab/record",
 		"golang.org/x/sys/unix",
 	},
@@ -376,10 +477,12 @@ var edges = map[string][]string{
 	"cmd/weir-bench/internal/report": {"internal/chart", "cmd/weir-bench/internal/load"},
 	// Imports wab for the store's options.
 	"cmd/weir-bench/internal/forward": {
+		"internal/sampledata",
 		"cmd/weir-bench/internal/load", "cmd/weir-bench/internal/proc", "weida",
 		"weida/broker", "weida/broker/wabstore", "wab",
 	},
 	"cmd/weir-bench/internal/chaos": {
+		"cmd/weir-bench/internal/endpoint",
 		"internal/launch", "clients/go", "cmd/weir-bench/internal/proc", "wab", "weida", "weida/broker",
 		"weida/broker/wabstore",
 		"internal/ledger", "golang.org/x/sys/unix", "golang.org/x/time/rate",
@@ -388,14 +491,26 @@ var edges = map[string][]string{
 		"internal/chart", "cmd/weir-bench/internal/forward",
 		"internal/launch", "cmd/weir-bench/internal/proc", "sinks", "sinks/weidasink", "wab/record", "weida",
 	},
+	"cmd/weir-bench/internal/uplinks": {
+		"internal/sampledata",
+		"cmd/weir-bench/internal/load", "cmd/weir-bench/internal/proc", "cmd/weir-bench/internal/report",
+		"internal/launch", "internal/relay", "internal/uplink", "weida",
+	},
+	"cmd/weir-bench/internal/endpoint": {},
 	"cmd/weir-bench/internal/simulate": {},
-	"cmd/weir-bench/internal/trouble":  {"clients/go", "cmd/weir-bench/internal/proc", "internal/launch"},
+	"cmd/weir-bench/internal/trouble": {
+		"cmd/weir-bench/internal/endpoint",
+		"clients/go", "cmd/weir-bench/internal/proc", "internal/launch",
+	},
 	"cmd/weir-bench/internal/agents": {
+		"cmd/weir-bench/internal/endpoint", "internal/sampledata",
 		"cmd/weir-bench/internal/load", "cmd/weir-bench/internal/proc", "cmd/weir-bench/internal/report",
 		"internal/launch", "github.com/HdrHistogram/hdrhistogram-go", "golang.org/x/sync/errgroup",
-		"google.golang.org/protobuf/encoding/protowire",
+		"go.opentelemetry.io/proto/slim/otlp/...", "google.golang.org/protobuf/proto",
 	},
 	"cmd/weir-bench/internal/cli": {
+		"cmd/weir-bench/internal/endpoint", "internal/sampledata",
+		"cmd/weir-bench/internal/uplinks", "internal/relay",
 		"internal/launch",
 		"cmd/weir-bench/internal/baseline", "cmd/weir-bench/internal/chaos", "cmd/weir-bench/internal/compare",
 		"cmd/weir-bench/internal/forward", "cmd/weir-bench/internal/load", "cmd/weir-bench/internal/proc",

@@ -18,10 +18,12 @@ import (
 
 	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/internal/testaddr"
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/sinks/clickhousesink/clickhousetest"
 	"github.com/weir-agent/weir/sinks/kafkasink/kafkatest"
 	"github.com/weir-agent/weir/sinks/mysqlsink/mysqltest"
 	"github.com/weir-agent/weir/sinks/pgsink/pgtest"
+	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
 // The references in docs match docgen's output, and every command has a man page.
@@ -91,16 +93,12 @@ func testedDocs(t *testing.T) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ofSinks, err := filepath.Glob("../../docs/sinks/*.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	ofReceivers, err := filepath.Glob("../../docs/receivers/*.md")
+	nested, err := filepath.Glob("../../docs/*/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	out := []string{"../../README.md"}
-	for _, file := range slices.Concat(files, ofSinks, ofReceivers) {
+	for _, file := range slices.Concat(files, nested) {
 		switch strings.TrimPrefix(file, "../../docs/") {
 		case "configuration.md", "broker-configuration.md", "commands.md", "weida-commands.md": // generated
 		case "performance.md", "weida.md": // tested elsewhere
@@ -115,6 +113,9 @@ func testedDocs(t *testing.T) []string {
 type block struct {
 	language, text string
 	line           int
+	// use follows the language in the fence. With "file=NAME", the reader saves the block under that name.
+	// With "output", it is what the commands before it print.
+	use string
 }
 
 func blocksOf(t *testing.T, file string) (blocks []block) {
@@ -125,11 +126,12 @@ func blocksOf(t *testing.T, file string) (blocks []block) {
 	}
 	inside := false
 	for i, line := range strings.Split(string(content), "\n") {
-		language, isFence := strings.CutPrefix(line, "```")
+		info, isFence := strings.CutPrefix(line, "```")
 		check, isCheck := strings.CutPrefix(line, "<!-- then: ")
 		switch {
 		case isFence && !inside:
-			blocks = append(blocks, block{language: language, line: i + 1})
+			language, use, _ := strings.Cut(info, " ")
+			blocks = append(blocks, block{language: language, use: use, line: i + 1})
 			inside = true
 		case isFence:
 			inside = false
@@ -163,7 +165,18 @@ func needs(t *testing.T, file, bin string) (env []string) {
 				kafkatest.Program(t, bin, program)
 				continue
 			}
+			if program == "otelcol" {
+				install(t, sinktest.Program(t, "otlp-collector", "make receivers-servers"), bin+"/otelcol")
+				continue
+			}
 			tool(t, program, "or go install: "+filepath.Base(file)+" says how")
+			if program == "python3" {
+				client, err := filepath.Abs("../../clients/python/src")
+				if err != nil {
+					t.Fatal(err)
+				}
+				env = append(env, "PYTHONPATH="+client, "PYTHONDONTWRITEBYTECODE=1")
+			}
 			if program == "clickhouse-client" {
 				_, port, _ := strings.Cut(clickhousetest.Start(t, "").Address, ":")
 				env = append(env, "CLICKHOUSE_PORT="+port)
@@ -185,6 +198,26 @@ func needs(t *testing.T, file, bin string) (env []string) {
 	return env
 }
 
+// blockMark and a line number stand before the output of each block of a script.
+const blockMark = "--- line "
+
+// wantOutputs checks that each output block is part of what the block before it printed. White space
+// does not count, because tools pad their columns differently.
+func wantOutputs(t *testing.T, blocks []block, out string) {
+	t.Helper()
+	words := func(text string) string { return " " + strings.Join(strings.Fields(text), " ") + " " }
+	for i, one := range blocks {
+		if one.use != "output" {
+			continue
+		}
+		_, rest, _ := strings.Cut(out, fmt.Sprintf("%s%d\n", blockMark, blocks[i-1].line))
+		printed, _, _ := strings.Cut(rest, blockMark)
+		if !strings.Contains(words(printed), words(one.text)) {
+			t.Errorf("line %d shows\n%sbut the commands printed\n%s", one.line, one.text, printed)
+		}
+	}
+}
+
 // script joins a document's blocks into one bash script. It does not run make, because the tests
 // themselves run under make. Instead it checks that the target exists, and replaces "make run" with
 // starting the daemon.
@@ -197,10 +230,13 @@ func script(t *testing.T, file string, blocks []block) string {
 	var b strings.Builder
 	b.WriteString("set -euo pipefail\ntrap 'kill $(jobs -p) 2>/dev/null || true; wait || true' EXIT\n")
 	for _, one := range blocks {
+		if name, isFile := strings.CutPrefix(one.use, "file="); isFile {
+			fmt.Fprintf(&b, "cat >%s <<'END OF FILE'\n%sEND OF FILE\n", name, one.text)
+		}
 		if one.language != "sh" {
 			continue
 		}
-		fmt.Fprintf(&b, "echo '--- %s:%d' >&2\n", filepath.Base(file), one.line)
+		fmt.Fprintf(&b, "echo '%s%d' >&2\n", blockMark, one.line)
 		for line := range strings.Lines(one.text) {
 			target, isMake := strings.CutPrefix(strings.TrimSpace(strings.SplitN(line, "#", 2)[0]), "make ")
 			switch {
@@ -236,7 +272,7 @@ func needsServer(t *testing.T, file string) bool {
 	_, rest, _ := strings.Cut(string(content), "<!-- needs: ")
 	programs, _, _ := strings.Cut(rest, " -->")
 	return slices.ContainsFunc(strings.Fields(programs), func(program string) bool {
-		return !slices.Contains([]string{"weida", "curl", "gzip", "openssl"}, program)
+		return !slices.Contains([]string{"weida", "curl", "gzip", "openssl", "python3"}, program)
 	})
 }
 
@@ -272,12 +308,14 @@ func runDocuments(t *testing.T, withServers bool) {
 			}
 			env := needs(t, file, filepath.Join(dir, "bin"))
 			text := script(t, file, blocks)
+			var free []string
 			for _, address := range []string{
 				"127.0.0.1:8080", "127.0.0.1:4222", "127.0.0.1:9092", "127.0.0.1:9093",
-				"127.0.0.1:7070", "127.0.0.1:7443", "127.0.0.1:4318",
+				"127.0.0.1:7070", "127.0.0.1:7443", "127.0.0.1:4317", "127.0.0.1:4318",
 			} { // an endpoint, NATS, Kafka, S3, weida and a source
-				text = strings.ReplaceAll(text, address, testaddr.Reserve(t))
+				free = append(free, address, testaddr.Reserve(t))
 			}
+			text = strings.NewReplacer(free...).Replace(text)
 			if strings.Contains(text, "[cluster]") { // nodes use fixed ports, so pick a per-process address
 				pid := os.Getpid()
 				text = strings.ReplaceAll(text, "127.0.0.1:74",
@@ -294,10 +332,32 @@ func runDocuments(t *testing.T, withServers bool) {
 			cmd.Env = append(os.Environ(), "PATH="+filepath.Join(dir, "bin")+":"+os.Getenv("PATH"),
 				"WEIR_ADMIN=127.0.0.1:0")
 			cmd.Env = append(cmd.Env, env...)
-			if out, err := cmd.CombinedOutput(); err != nil {
-				t.Errorf("%v\n%s", err, out)
+			out, err := cmd.CombinedOutput()
+			t.Logf("%s", out)
+			if err != nil {
+				t.Fatal(err)
 			}
+			wantOutputs(t, blocks, string(out))
 		})
+	}
+}
+
+// Each program on the page about embedding prints the block that follows it.
+func TestEmbeddingProgramsWork(t *testing.T) {
+	testtier.Full(t)
+	t.Parallel()
+	blocks := blocksOf(t, "../../docs/embedding.md")
+	if len(blocks) == 0 || len(blocks)%2 != 0 {
+		t.Fatalf("got %d blocks, want pairs of a program and its output", len(blocks))
+	}
+	for pair := range slices.Chunk(blocks, 2) {
+		program, want := pair[0], pair[1].text
+		cmd := exec.CommandContext(t.Context(), launchtest.BuildSource(t, program.text))
+		cmd.Dir = t.TempDir()
+		got, err := cmd.CombinedOutput()
+		if err != nil || string(got) != want {
+			t.Errorf("line %d: got %q, %v, want %q", program.line, got, err, want)
+		}
 	}
 }
 

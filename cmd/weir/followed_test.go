@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/testtier"
 )
 
 // followed is a directory of logs and a daemon that follows them.
@@ -115,6 +116,7 @@ func (f *followed) json(line, more string) string {
 
 // Each case is a fault that users have reported of other log shippers. Exactly the expected records arrive.
 func TestFaultsOfOtherShippers(t *testing.T) {
+	testtier.Full(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		path, settings string

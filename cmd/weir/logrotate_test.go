@@ -6,8 +6,12 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/launch/launchtest"
 )
 
 // The real logrotate rotates a file while weir runs, and twice while it is dead. Each line arrives once.
@@ -46,6 +50,41 @@ func TestLogrotate(t *testing.T) {
 				t.Errorf("warnings: %q", st.Warnings)
 			}
 			r.verify("")
+		})
+	}
+}
+
+// The real logrotate rotates the file sink's output while weir runs, and while it is dead.
+func TestLogrotateOfTheFileSink(t *testing.T) {
+	logrotate := tool(t, "logrotate", "logrotate")
+	for _, mode := range []string{"create", "create compress", "nocreate compress delaycompress", "copytruncate"} {
+		t.Run(mode, func(t *testing.T) {
+			t.Parallel()
+			own := t.TempDir()
+			dir, path, config := filepath.Join(own, "data"), filepath.Join(own, "out"), filepath.Join(own, "conf")
+			writeFile(t, config, fmt.Sprintf("%s {\nrotate 20\n%s\n}\n", path, strings.ReplaceAll(mode, " ", "\n")))
+			weir := launchtest.NewWeir(t, dir, "WEIR_SINK_FILE_PATH="+path, "WEIR_SINK_FILE_FORMAT=lines")
+			weir.Start()
+			var want []string
+			for round := range 4 {
+				want = append(want, fmt.Sprint("record", round))
+				pushText(t, weir.SocketDir, want[round])
+				weir.AwaitStatus("delivery", func(s launch.Status) bool { return s.Backlog == 0 })
+				if round == 1 {
+					weir.Kill()
+				}
+				if out, err := exec.Command(logrotate, "-f", "-s", own+"/status", config).CombinedOutput(); err != nil {
+					t.Fatalf("%v\n%s", err, out)
+				}
+				if round == 1 {
+					weir.Start()
+				}
+			}
+			out, err := exec.Command("sh", "-c", `gzip -cdf "$0".[0-9]*`, path).Output()
+			slices.Reverse(want)
+			if got := strings.Fields(string(out)); err != nil || !slices.Equal(got, want) {
+				t.Errorf("the rotations have %q, want %q: %v", got, want, err)
+			}
 		})
 	}
 }

@@ -59,7 +59,7 @@ func (a *application) start(t *testing.T, socket string, count int) {
 
 func applications(t *testing.T, db *pgtest.Server) []*application {
 	outbox := launchtest.Build(t, "clients/go/internal/outbox")
-	db.Exec("CREATE TABLE outbox (id bigserial PRIMARY KEY, payload bytea NOT NULL, number bigint UNIQUE)")
+	db.Exec(outboxTable)
 	inserted := 0
 	all := []*application{
 		{name: "push", command: func(count int) *exec.Cmd {

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/weir-agent/weir/internal/testtier"
 )
 
 var (
@@ -186,7 +188,7 @@ var actions = []struct {
 	{"discard", func(o *operator) {
 		if sink := o.anySink(); *olderProgram == "" && o.random.IntN(2) == 0 {
 			o.giveUp(sink)
-			o.run("drain discard --yes --sink-name "+sink, "records discarded")
+			o.run("drain discard --yes --sink-name "+sink, " discarded")
 		}
 	}},
 }
@@ -207,8 +209,9 @@ func (o *operator) produce() {
 }
 
 // Whatever an operator does by the manual, every acked record reaches the sinks that kept its source,
-// and at least one that took it. The status never calls it delivered before.
+// and at least one that took it. Neither the status nor weir where calls it delivered before.
 func TestOperatorHistories(t *testing.T) {
+	testtier.Full(t)
 	var mu sync.Mutex
 	counts := map[string]int{}
 	t.Cleanup(func() { t.Log(counts) })
@@ -242,7 +245,7 @@ func TestOperatorHistories(t *testing.T) {
 				action := pick(o.random, actions...)
 				steps = append(steps, action.name)
 				action.do(o)
-				o.look()
+				o.audit()
 			}
 			o.returnKeys()
 			o.file = true // the last lines of any file may be unread

@@ -241,7 +241,7 @@ func TestOnlyTheSocketChangesAnything(t *testing.T) {
 	for path, host := range map[string]string{
 		"/": "", "/healthz": "", "/readyz": "localhost", "/api/v1/status": "",
 		"/api/v1/deadletters": "", "/metrics": "[::1]:99", "/debug/pprof/": "none", "/ ": "evil.example",
-		"/metrics ": "weir.internal:9185",
+		"/api/v1/status ": "weir.internal:9185", "/metrics ": "weir:9185",
 	} {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+addr+strings.TrimSpace(path),
 			nil)
@@ -255,7 +255,7 @@ func TestOnlyTheSocketChangesAnything(t *testing.T) {
 		case "evil.example":
 			want = http.StatusMisdirectedRequest
 			fallthrough
-		case "localhost", "[::1]:99", "weir.internal:9185":
+		case "localhost", "[::1]:99", "weir.internal:9185", "weir:9185":
 			req.Host = host
 		}
 		resp, err := http.DefaultClient.Do(req)
@@ -305,7 +305,7 @@ func TestStatusScreen(t *testing.T) {
 	for _, part := range []string{
 		"Records are being accepted", "1 record is waiting for another try", "weir deadletter", "backlog       0 records",
 		"dead letters  1,", "quarantine    0 copies",
-		"file system", "SHARD", "FSYNC P50", "1 records acked",
+		"file system", "SHARD", "FSYNC P50", "1 record acked",
 	} {
 		if !strings.Contains(out, part) {
 			t.Errorf("the screen does not say %q:\n%s", part, out)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -277,9 +278,10 @@ func TestPage(t *testing.T) {
 	}
 	chromium := browser(t)
 	for _, c := range []struct {
-		name string
-		past func(time.Duration, *history.Sample)
-		args []string
+		name   string
+		past   func(time.Duration, *history.Sample)
+		args   []string
+		maxAge string
 		// waiting is the age of a record that an earlier run has left, while the endpoint is down.
 		waiting time.Duration
 		// begin sets up the situation.
@@ -335,6 +337,21 @@ func TestPage(t *testing.T) {
 			levels: "good bad bad",
 		},
 		{
+			name: "loss",
+			past: func(_ time.Duration, s *history.Sample) { *s = history.Sample{} },
+			begin: func(t *testing.T, dir string, end *flakyEndpoint) {
+				pushText(t, dir, "a delivered order")
+				await(t, dir, func(s shownStatus) bool { return s.Backlog == 0 })
+				end.down.Store(true)
+				for range 3 {
+					pushText(t, dir, "an order")
+				}
+			},
+			maxAge:   "2s",
+			accepted: "Records are being accepted", delivered: "weir has lost ", space: "The log has space",
+			levels: "good bad good", more: "Given up: ",
+		},
+		{
 			name: "recovered", past: pastOutage(40*time.Minute, 20*time.Minute),
 			begin:    func(t *testing.T, dir string, _ *flakyEndpoint) { t.Cleanup(load(t, dir)) },
 			accepted: "Records are being accepted", delivered: "", space: "The log has space", levels: "good good good",
@@ -345,6 +362,7 @@ func TestPage(t *testing.T) {
 			t.Chdir(t.TempDir())
 			t.Setenv("WEIR_WAB_MAX_BYTES", "64MiB")
 			t.Setenv("WEIR_WAB_SEGMENT_BYTES", "1MiB")
+			t.Setenv("WEIR_DRAIN_MAX_AGE", cmp.Or(c.maxAge, "0s"))
 			end, dir := newFlakyEndpoint(t), "weir-data"
 			seedHistory(t, dir, c.past)
 			if c.waiting > 0 {

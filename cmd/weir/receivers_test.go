@@ -5,11 +5,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strings"
 	"sync"
 	"testing"
 
@@ -71,6 +74,7 @@ func TestReceiversDropDuplicates(t *testing.T) {
 				program = launchtest.Build(t, "docs/receivers/go")
 			}
 			checkReceiverFaults(t, program, args)
+			checkReceiverKeys(t, program, args)
 			address, file := testaddr.Reserve(t), filepath.Join(t.TempDir(), "received.jsonl")
 			dir := filepath.Join(t.TempDir(), "data")
 			end := lossyProxy(t, address)
@@ -106,6 +110,42 @@ func TestReceiversDropDuplicates(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// checkReceiverKeys sends recut batches, and different records under one Idempotency-Key.
+func checkReceiverKeys(t *testing.T, program string, args []string) {
+	address, file := testaddr.Reserve(t), filepath.Join(t.TempDir(), "received.jsonl")
+	stop := startReceiver(t, program, append(slices.Clone(args), address, file)...)
+	defer stop()
+	for _, c := range []struct {
+		header, value, body string
+		status              int
+	}{
+		{"Weir-Positions", "s/a=1-3", "same\nsame\n\xff\n", 200},
+		{"Weir-Positions", "s/a=2", "same\n", 200},
+		{"Weir-Positions", "s/a=1,3-4 s/b=1", "same\n\xff\nfour\nsame", 200},
+		{"Weir-Positions", "s/c=1", "too\nmany\n", 400},
+		{"Weir-Positions", "s/c=1-99999999999", "too few\n", 400},
+		{"Weir-Record-Id", "one", "order", 200},
+		{"Weir-Record-Id", "two", "order", 200},
+		{"Weir-Record-Id", "one", "order", 200},
+	} {
+		req, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+address, strings.NewReader(c.body))
+		req.Header.Set("Idempotency-Key", "the client's")
+		req.Header.Set(c.header, c.value)
+		resp, err := http.DefaultClient.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp.Body.Close()
+		if resp.StatusCode != c.status {
+			t.Errorf("%+v: got %d", c, resp.StatusCode)
+		}
+	}
+	want := map[string]int{"same": 3, "\xff": 1, "four": 1, "order": 2}
+	if got := readReceived(t, file); !maps.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }
 

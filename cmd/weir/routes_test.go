@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/internal/launch/launchtest"
+	"github.com/weir-agent/weir/internal/testtier"
 )
 
 // A number goes to another source only when no waiting record and no dead letter has it.
@@ -40,18 +41,23 @@ func TestNumbersOfSourcesAreReusedOnlyWhenFree(t *testing.T) {
 	s.push("new", "good", 3, 0)
 	s.repair()
 	got, err := os.ReadFile(s.path("data/routes.json"))
-	want := former + `,{"source":"n1"},{"source":"n2"},{"source":"new"},{"source":"n4"},{"source":"n5"}]}` + "\n"
+	want := former
+	for _, name := range []string{"n1", "n2", "new", "n4", "n5"} {
+		want += fmt.Sprintf(`,{"source":%q,"form":"payload"}`, name)
+	}
+	want += "]}\n"
 	if err != nil || string(got) != want {
 		t.Errorf("routes.json has %s, %v", got, err)
 	}
-	writeFile(t, s.path("data/routes.json"), `{"version":2}`)
-	s.expect(false, "run", "has version 2")
+	writeFile(t, s.path("data/routes.json"), `{"version":3}`)
+	s.expect(false, "run", "has version 3")
 	writeFile(t, s.path("data/routes.json"), want[:40])
 	s.expect(false, "run", "is damaged")
 }
 
 // Each of as many sources as the log can tell apart reaches its own sink, through a kill and the dead letters.
 func TestManySourcesReachTheirSinks(t *testing.T) {
+	testtier.Full(t)
 	t.Parallel()
 	s := newSite(t, map[string][]string{"a": {"socket"}, "b": {}, "c": {}})
 	s.http, s.file = false, false

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"encoding/json"
 	"fmt"
 	"maps"
 	"net/http"
@@ -18,6 +19,9 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/launch/launchtest"
+	"github.com/weir-agent/weir/internal/testaddr"
+	"github.com/weir-agent/weir/internal/testtier"
 )
 
 var oldKey, newKey = strings.Repeat("a1", 32), strings.Repeat("b2", 32)
@@ -131,6 +135,18 @@ var procedures = map[string]func(s *site){
 		s.forget(func(record string) bool { return record == name })
 		s.run("deadletter drop --yes "+first, "1 letters dropped")
 	},
+	"Records were lost": func(s *site) {
+		s.giveUp("b")
+		s.drain = `max_age = "1ms"`
+		s.reload()
+		s.until("the expiry", func(st admin.Status) bool { return st.BacklogRecords == 0 })
+		s.drain = ""
+		s.answer("b", 0)
+		s.restart()
+		s.expect(false, "status --check", "Sink b has lost", "records that expired")
+		s.run("acknowledge")
+		s.run("status --check")
+	},
 	"The disk is full": func(s *site) {
 		if !s.fill() {
 			s.t.Fatal("the log did not fill")
@@ -151,7 +167,7 @@ var procedures = map[string]func(s *site){
 		before := s.arrived.Counts()
 		s.start()
 		s.until("the backlog", func(st admin.Status) bool { return st.BacklogRecords == 0 })
-		s.run("status", "Removed sinks have left 2 dead letters", "requeue --all --sink-name b")
+		s.run("status", "The removed sink b has left 2 dead letters", "requeue --all --sink-name b")
 		s.run("deadletter drop --all --yes", "0 letters dropped")
 		for name, n := range before {
 			if again := s.arrived.Counts()[name]; again != n {
@@ -210,6 +226,7 @@ var procedures = map[string]func(s *site){
 			s.expect(false, "segment verify", "damage at offset")
 		})
 	},
+	"A hub does not take records": func(s *site) { repairAHubWithoutAPath(s.t) },
 	"Reads fail": func(s *site) {
 		s.stop()
 		for _, name := range s.segments() {
@@ -234,6 +251,9 @@ var procedures = map[string]func(s *site){
 		s.push("socket", "good", 3, 0)
 		s.Signal(syscall.SIGTERM)
 		s.AwaitText(s.Log, func(text string) bool { return strings.Contains(text, "delivering before exit") })
+		if st := s.look(); st.Ready || st.Answers.Accepted.Level != admin.Warn {
+			s.t.Errorf("with its ports closed, weir is ready: %t, and says %+v", st.Ready, st.Answers.Accepted)
+		}
 		s.answer("b", 0)
 		s.wantLastLine(s.AwaitExit(), "records_remaining=0 dead_letters=2")
 		if owed := slices.DeleteFunc(s.owed(),
@@ -247,6 +267,41 @@ var procedures = map[string]func(s *site){
 		s.wantLastLine(s.Stop(), "records_remaining=7 dead_letters=2")
 		s.start()
 	},
+}
+
+// repairAHubWithoutAPath follows the runbook for a hub whose sink does not take an edge's logs.
+func repairAHubWithoutAPath(t *testing.T) {
+	f := &testFleet{t: t, dir: t.TempDir()}
+	hubAddress, edgeAddress := testaddr.Reserve(t), testaddr.Reserve(t)
+	startHub := func(paths string) *launch.Node {
+		settings := launch.HubSettings(hubAddress) + "[sink]\ntype = 'file'\npaths = " + paths + "\n" + f.fileSink()
+		return f.start(launch.NewWeir(binary(t), f.at("hub"), settings))
+	}
+	hub := startHub(`["/records"]`)
+	edge := f.weir(binary(t), launch.EdgeSettings(f.url(hub))+fmt.Sprintf("[source.otlp]\nlisten = [%q]\n", edgeAddress))
+	const logs = `{"resourceLogs":[{"scopeLogs":[{"logRecords":[{"body":{"stringValue":"refused at first"}}]}]}]}`
+	resp, err := http.Post("http://"+edgeAddress+"/v1/logs", "application/json", strings.NewReader(logs))
+	f.must(err)
+	resp.Body.Close()
+	launchtest.Until(t, "the runbook's status line", func() bool {
+		out, _ := hub.Run(nil, "status") // a warning may set the exit status
+		return strings.Contains(strings.Join(strings.Fields(out), " "), `no sink of the hub takes "/v1/logs"`)
+	})
+	launchtest.Until(t, "the edge's dead letter", func() bool {
+		out, _ := edge.Run(nil, "status", "--json") // likewise
+		var st admin.Status
+		return json.Unmarshal([]byte(out), &st) == nil && st.DeadLetters.Records == 1
+	})
+
+	hub.Close()
+	hub = startHub(`["/records", "/v1/logs"]`)
+	_, err = edge.Run(nil, "deadletter", "requeue", "--all")
+	f.must(err)
+	f.awaitLines(1)
+	f.settle(edge, hub)
+	if out := f.read("out"); strings.Count(out, "refused at first") != 1 {
+		t.Errorf("the hub's file does not have the record once:\n%s", out)
+	}
 }
 
 func (s *site) wantLastLine(code int, want string) {
@@ -271,6 +326,7 @@ func TestRunbookProcedures(t *testing.T) {
 	}
 	for heading, follow := range procedures {
 		t.Run(heading, func(t *testing.T) {
+			testtier.Full(t)
 			t.Parallel()
 			s := troubledSite(t)
 			follow(s)

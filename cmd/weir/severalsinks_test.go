@@ -382,3 +382,36 @@ func TestSinksGetTheirSources(t *testing.T) {
 	verify(t, posted, &web.Arrived, 1, "--data-dir", dir, "--config", file, "--sink-name", "web")
 	verify(t, &pushed.Sent, &programs.Arrived, 1, "--data-dir", dir, "--config", file, "--sink-name", "programs")
 }
+
+func TestEachSinkHasItsOwnLinger(t *testing.T) {
+	live, archive := newEndpoint(t), newEndpoint(t)
+	live.up.Store(true)
+	archive.up.Store(true)
+	dir, file := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "weir.toml")
+	const (
+		slow  = "[drain]\nlinger = \"1h\"\n"
+		quick = "[sink.drain]\nlinger = \"200ms\"\n" // the default, which still replaces the other
+	)
+	config := slow + sinkTable("live", live.URL) + quick + sinkTable("archive", archive.URL)
+	writeFile(t, file, config)
+	startWithPage(t, dir, "--config", file)
+	pushAndCount := func(text string, total int) {
+		pushText(t, dir, text)
+		launchtest.Until(t, "the record at the live sink", func() bool { return len(live.Records()) == total })
+		if n := len(archive.Records()); n != total-1 {
+			t.Errorf("the archive has %d records before its linger is over, want %d", n, total-1)
+		}
+	}
+
+	pushAndCount("first", 1)
+	if out, err := weirOn(t, dir, "drain", "wait", "--timeout", "5m"); err != nil || len(archive.Records()) != 1 {
+		t.Errorf("drain wait: %v, and the archive has %d records\n%s", err, len(archive.Records()), out)
+	}
+
+	pushAndCount("second", 2)
+	writeFile(t, file, config+quick)
+	if out, err := weirOn(t, dir, "reload"); err != nil || !strings.Contains(out, "sink[1].drain.linger") {
+		t.Errorf("reload: %v\n%s", err, out)
+	}
+	launchtest.Until(t, "the record in the archive", func() bool { return len(archive.Records()) == 2 })
+}

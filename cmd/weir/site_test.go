@@ -97,17 +97,18 @@ type site struct {
 	// mayReread means that weir has started without a key, and so perhaps without the files' positions.
 	mayReread bool
 
-	mu      sync.Mutex
-	status  map[string]int // what each sink answers; 0 accepts
-	lenient bool           // bad records are accepted too
-	got     map[string]map[string]bool
-	ids     map[string]map[string]bool // those that each record has arrived with
+	mu       sync.Mutex
+	status   map[string]int   // what each sink answers; 0 accepts
+	lenient  bool             // bad records are accepted too
+	accepted map[string]int64 // records by sink, with duplicates
+	got      map[string]map[string]bool
+	ids      map[string]map[string]bool // those that each record has arrived with
 }
 
 func newSite(t *testing.T, sinks map[string][]string) *site {
 	s := &site{
 		t: t, dir: t.TempDir(), duties: map[string]*duty{}, everSink: map[string]bool{}, status: map[string]int{},
-		got: map[string]map[string]bool{}, ids: map[string]map[string]bool{},
+		got: map[string]map[string]bool{}, ids: map[string]map[string]bool{}, accepted: map[string]int64{},
 		setup: setup{
 			sinks: sinks, http: true, file: true, shards: 1, maxBytes: "1MiB", extra: map[string]string{},
 			follower: map[string]string{},
@@ -150,6 +151,7 @@ func (s *site) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			s.got[name], s.ids[name] = map[string]bool{}, map[string]bool{}
 		}
 		s.got[name][sink], s.ids[name][rec.ID] = true, true
+		s.accepted[sink]++
 		s.arrived.Deliver(name, ledger.Delivery{ID: rec.ID})
 	}
 }

@@ -48,10 +48,11 @@ spec:
         app: weir
     spec:
       terminationGracePeriodSeconds: 30
+      enableServiceLinks: false
       automountServiceAccountToken: false
       containers:
         - name: weir
-          image: weir:1.1.0
+          image: weir:1.2.0
           env:
             - {name: WEIR_CONFIG, value: /etc/weir/weir.toml}
             - {name: WEIR_DATA_DIR, value: /data/weir}

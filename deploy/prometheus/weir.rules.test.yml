@@ -1,58 +1,207 @@
-# Tests when the paging alerts fire, and their texts. Run with promtool test rules.
+# Each test lists all the alerts that fire in a situation. Run with promtool test rules.
 rule_files:
   - weir.rules.yml
 evaluation_interval: 1m
 tests:
-  - interval: 1m
+  - name: expired records, although the backlog is empty
+    interval: 1m
     input_series:
-      - series: 'weir_ready{instance="a", job="weir"}'
-        values: "1x5 0x20"
-      - series: 'weir_drain_state{instance="a", job="weir", shard="0", state="held"}'
-        values: "0x5 1x20"
-      - series: 'weir_final_dead_letters_total{instance="a", job="weir", shard="0"}'
-        values: "0x10 3x20"
-      - series: 'weir_used_bytes{instance="a", job="weir"}'
-        values: "10x40"
-      - series: 'weir_max_bytes{instance="a", job="weir"}'
-        values: "100x40"
-      - series: 'weir_source_refusing{instance="a", job="weir", source="http"}'
-        values: "0 1 0 0 1 0 0 1 0 0 1 0 0 1 0"
-      - series: 'weir_source_refusing{instance="a", job="weir", source="tls"}'
-        values: "0 1 0x20"
-      - series: 'weir_followed_losses_total{instance="a", job="weir"}'
-        values: "0x10 1x20"
+      - series: 'weir_condition{condition="expired", sink="default"}'
+        values: "_x4 2x200"
+      - series: 'weir_backlog_records'
+        values: "100x4 0x200"
+    promql_expr_test:
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples: []
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="WeirExpired", severity="warning"}', value: 1}
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 180m
+        exp_samples:
+          - {labels: '{alertname="WeirExpired", severity="warning"}', value: 1}
+  - name: a loss from before the first scrape, until it is acknowledged
+    interval: 1m
+    input_series:
+      - series: 'weir_condition{condition="records_damaged", sink="default"}'
+        values: "2x9 stale"
+      - series: 'weir_quarantined_records_total'
+        values: "1x20"
+    promql_expr_test:
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 1m
+        exp_samples:
+          - {labels: '{alertname="WeirRecordsLost", severity="critical"}', value: 1}
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 12m
+        exp_samples: []
+  - name: parked records that never become final
+    interval: 1m
+    input_series:
+      - series: 'weir_condition{condition="parked", sink="default"}'
+        values: "1x20"
+      - series: 'weir_final_dead_letters_total'
+        values: "0x20"
+    promql_expr_test:
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: []
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{alertname="WeirParked", severity="warning"}', value: 1}
+  - name: a followed path that matches nothing
+    interval: 1m
+    input_series:
+      - series: 'weir_condition{condition="followed_path"}'
+        values: "1x20"
+    promql_expr_test:
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{alertname="WeirFollowedPath", severity="warning"}', value: 1}
+  - name: a followed file that went away
+    interval: 1m
+    input_series:
+      - series: 'weir_condition{condition="followed_lines_lost"}'
+        values: "0x4 1x20"
+    promql_expr_test:
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples: []
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="WeirFollowedLinesLost", severity="warning"}', value: 1}
+  - name: a sink that alternates between failing and being behind
+    interval: 1m
+    input_series:
+      - series: 'weir_condition{condition="behind", sink="default"}'
+        values: "1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale"
+      - series: 'weir_condition{condition="delivery_failing", sink="default"}'
+        values: "stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1"
+    promql_expr_test:
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="WeirDeliveryLate", severity="warning"}', value: 1}
+  - name: a torn write is no damage
+    interval: 1m
+    input_series:
+      - series: 'weir_condition{condition="damage"}'
+        values: "0x20"
+      - series: 'weir_damaged_total'
+        values: "0x4 1x20"
+    promql_expr_test:
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: []
+  - name: a missing key blames no disk
+    interval: 1m
+    input_series:
+      - series: 'weir_condition{condition="key_missing"}'
+        values: "0x4 2x10 0x20"
+      - series: 'weir_damaged_total'
+        values: "0x4 1x30"
+      - series: 'weir_quarantined_records_total'
+        values: "0x4 100x30"
+    promql_expr_test:
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="WeirKeyMissing", severity="critical"}', value: 1}
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: []
+  - name: a healthy log that fills its first segment
+    interval: 1m
+    input_series:
+      - series: 'weir_condition{condition="filling"}'
+        values: "0x30"
+      - series: 'weir_used_bytes'
+        values: "0+6x30"
+      - series: 'weir_max_bytes'
+        values: "256x30"
+    promql_expr_test:
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: []
+  - name: a signal that no sink takes pages nobody
+    interval: 1m
+    input_series:
+      - series: 'weir_condition{condition="source_unrouted", source="otlp"}'
+        values: "1x40"
+    promql_expr_test:
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: []
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{alertname="WeirSourceTurnsAway", severity="warning"}', value: 1}
+  - name: a daemon that delivers before its exit
+    interval: 1m
+    input_series:
+      - series: 'weir_condition{condition="stopping"}'
+        values: "1x10"
+      - series: 'weir_ready'
+        values: "0x10"
+    promql_expr_test:
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples: []
+  - name: a source that refuses one sender
+    interval: 1m
+    input_series:
+      - series: 'weir_condition{condition="source_refusing", source="tls"}'
+        values: "_ 2 stale"
+    promql_expr_test:
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 13m
+        exp_samples: []
+  - name: a source that keeps refusing senders
+    interval: 1m
+    input_series:
+      - series: 'weir_condition{condition="source_refusing", source="http"}'
+        values: "2 stale _ 2 stale _ 2 stale _ 2 stale _ 2 stale _"
+    promql_expr_test:
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 13m
+        exp_samples:
+          - {labels: '{alertname="WeirSourceRefuses", severity="critical"}', value: 1}
+  - name: a full log behind a held sink
+    interval: 1m
+    input_series:
+      - series: 'weir_condition{condition="log_full"}'
+        values: "0x5 2x20"
+      - series: 'weir_condition{condition="delivery_held", sink="default"}'
+        values: "_x5 2x20"
+    promql_expr_test:
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="WeirRefusesPushes", severity="critical"}', value: 1}
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="WeirRefusesPushes", severity="critical"}', value: 1}
+          - {labels: '{alertname="WeirDeliveryHeld", severity="critical"}', value: 1}
+          - {labels: '{alertname="WeirFillsUp", severity="warning"}', value: 1}
+  - name: an alert names the sink and the remedy
+    interval: 1m
+    input_series:
+      - series: 'weir_condition{instance="a", condition="expired", sink="search"}'
+        values: "2x5"
     alert_rule_test:
-      - eval_time: 13m
-        alertname: WeirFollowedLinesLost
+      - eval_time: 1m
+        alertname: WeirExpired
         exp_alerts:
-          - exp_labels: {severity: warning, instance: a, job: weir}
+          - exp_labels: {severity: warning, instance: a, sink: search}
             exp_annotations:
-              summary: A followed file on a went away before weir had read it
-              description: weir status names the file. Keep more rotations, or rotate by renaming.
-      - eval_time: 13m
-        alertname: WeirSourceRefuses
-        exp_alerts:
-          - exp_labels: {severity: critical, instance: a, job: weir, source: http}
-            exp_annotations:
-              summary: source http on a keeps refusing senders
-              description: Their records are not stored. Run weir status for the reason and the setting.
-      - eval_time: 4m
-        alertname: WeirRefusesPushes
-        exp_alerts: []
-      - eval_time: 8m
-        alertname: WeirRefusesPushes
-        exp_alerts:
-          - exp_labels: {severity: critical, instance: a, job: weir}
-            exp_annotations:
-              summary: weir on a is refusing pushes
-              description: A size limit was reached, the disk is full, or a shard cannot write. Run weir status for the cause.
-      - eval_time: 12m
-        alertname: WeirDeliveryHeld
-        exp_alerts:
-          - exp_labels: {severity: critical, instance: a, job: weir, shard: "0", state: held}
-            exp_annotations:
-              summary: "shard 0 on a is not delivering: held"
-              description: "held: the endpoint rejects the credentials or address; fix them and run weir reload. deadletter_full: drop or requeue dead letters. failed: see the log."
-      - eval_time: 20m
-        alertname: WeirFillsUp
-        exp_alerts: []
+              summary: sink search on a has lost records that expired
+              description: They were older than drain.max_age. Restore the endpoint. Then run weir acknowledge.

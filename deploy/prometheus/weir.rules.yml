@@ -1,4 +1,7 @@
 # Alerts for weir. The scrape job must be named weir; see deploy/prometheus/scrape.yml.
+#
+# weir judges its own state, and exports the result as weir_condition. These rules only say how long a condition
+# may last, and who hears of it. A loss stays until an operator runs weir acknowledge, so no scrape can miss it.
 groups:
   - name: weir
     rules:
@@ -11,7 +14,7 @@ groups:
           summary: "weir on {{ $labels.instance }} is not responding"
           description: "Producers may not be getting acks. Check systemctl status weir and journalctl -u weir."
       - alert: WeirRefusesPushes
-        expr: weir_ready == 0
+        expr: max without (condition) (weir_condition{condition=~"disk_full|log_full|backlog_full|cannot_append"}) > 0
         for: 1m
         labels:
           severity: critical
@@ -19,31 +22,39 @@ groups:
           summary: "weir on {{ $labels.instance }} is refusing pushes"
           description: "A size limit was reached, the disk is full, or a shard cannot write. Run weir status for the cause."
       - alert: WeirSourceRefuses
-        expr: max_over_time(weir_source_refusing[5m]) == 1
+        expr: max without (condition) (max_over_time(weir_condition{condition="source_refusing"}[5m])) > 0
         for: 10m
         labels:
           severity: critical
         annotations:
           summary: "source {{ $labels.source }} on {{ $labels.instance }} keeps refusing senders"
           description: "Their records are not stored. Run weir status for the reason and the setting."
+      - alert: WeirSourceTurnsAway
+        expr: max without (condition) (max_over_time(weir_condition{condition=~"source_unrouted|source_busy|records_refused"}[5m])) > 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "weir on {{ $labels.instance }} keeps turning some requests away"
+          description: "No sink takes their path or signal, or weir is at a limit. Run weir status for the reason."
       - alert: WeirFillsUp
-        expr: weir_used_bytes / weir_max_bytes > 0.8
+        expr: max without (condition) (weir_condition{condition=~"nearly_full|log_full"}) > 0
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "the log on {{ $labels.instance }} is at {{ $value | humanizePercentage }} of its size limit"
+          summary: "the log on {{ $labels.instance }} uses over 80% of its size limit"
           description: "At 100%, weir refuses pushes. Restore the endpoint, or raise wab.max_bytes and restart."
       - alert: WeirFillsUpSoon
-        expr: predict_linear(weir_used_bytes[30m], 4 * 3600) > weir_max_bytes and weir_used_bytes / weir_max_bytes > 0.2
+        expr: max without (condition) (max_over_time(weir_condition{condition="filling"}[5m])) > 0
         for: 15m
         labels:
           severity: warning
         annotations:
-          summary: "the log on {{ $labels.instance }} will reach its size limit within four hours"
-          description: "Records are arriving faster than they are delivered. Check the endpoint and drain.rate_limit."
+          summary: "the log on {{ $labels.instance }} will run out of space within a day"
+          description: "Records are arriving faster than they are delivered. weir status says how much time is left."
       - alert: WeirDiskLow
-        expr: weir_low_space == 1
+        expr: max without (condition) (weir_condition{condition="disk_full"}) > 0
         for: 1m
         labels:
           severity: critical
@@ -51,63 +62,79 @@ groups:
           summary: "weir's file system on {{ $labels.instance }} is full"
           description: "weir is refusing pushes but still delivering. Free some space, and it resumes automatically."
       - alert: WeirDeliveryLate
-        expr: max by (instance, job) (weir_backlog_oldest_age_seconds) > 300
-        for: 5m
+        expr: max without (condition) (weir_condition{condition=~"delivery_failing|behind"}) > 0
+        for: 10m
         labels:
           severity: warning
         annotations:
-          summary: "the oldest record on {{ $labels.instance }} has been waiting for {{ $value | humanizeDuration }}"
+          summary: "sink {{ $labels.sink }} on {{ $labels.instance }} is failing or behind"
           description: "The endpoint is down or too slow. weir status shows the last error."
       - alert: WeirDeliveryHeld
-        expr: weir_drain_state{state=~"held|deadletter_full|failed"} == 1
+        expr: max without (condition) (weir_condition{condition=~"delivery_held|delivery_stopped"}) > 0
         for: 5m
         labels:
           severity: critical
         annotations:
-          summary: "shard {{ $labels.shard }} on {{ $labels.instance }} is not delivering: {{ $labels.state }}"
-          description: "held: the endpoint rejects the credentials or address; fix them and run weir reload. deadletter_full: drop or requeue dead letters. failed: see the log."
+          summary: "sink {{ $labels.sink }} on {{ $labels.instance }} is not delivering"
+          description: "The endpoint rejects the credentials or address, the dead-letter store is full, or delivery has stopped. Run weir status."
       - alert: WeirPaused
-        expr: weir_paused == 1
+        expr: max without (condition) (weir_condition{condition="paused"}) > 0
         for: 30m
         labels:
           severity: warning
         annotations:
-          summary: "delivery on {{ $labels.instance }} is paused"
+          summary: "sink {{ $labels.sink }} on {{ $labels.instance }} is paused"
           description: "Delivery was paused with weir drain pause. Run weir drain resume to continue."
+      - alert: WeirParked
+        expr: max without (condition) (max_over_time(weir_condition{condition="parked"}[2m])) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "sink {{ $labels.sink }} on {{ $labels.instance }} has had parked records for 15 minutes"
+          description: "The endpoint does not accept them, and weir keeps trying. weir deadletter list shows the reasons."
       - alert: WeirNewDeadLetters
-        expr: sum by (instance, job) (increase(weir_final_dead_letters_total[15m])) > 0
+        expr: max without (condition) (weir_condition{condition=~"dead_letters|removed_sink_letters"}) > 0
         for: 0m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value | humanize }} records on {{ $labels.instance }} were rejected by the endpoint"
-          description: "They are kept as dead letters. Inspect them with weir deadletter list, fix the cause, then run weir deadletter requeue --all."
+          summary: "sink {{ $labels.sink }} on {{ $labels.instance }} has dead letters"
+          description: "Inspect them with weir deadletter list, fix the cause, then requeue or drop them."
       - alert: WeirDeadLettersFull
-        expr: weir_dead_letter_bytes / weir_dead_letter_max_bytes > 0.8
+        expr: max without (condition) (weir_condition{condition="dead_letters_nearly_full"}) > 0
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "the dead-letter store on {{ $labels.instance }} is nearly full"
+          summary: "the dead-letter store of sink {{ $labels.sink }} on {{ $labels.instance }} is nearly full"
           description: "Once it is full, rejected records stay in the log, and soon stop their shard. Drop or requeue dead letters."
       - alert: WeirExpired
-        expr: sum by (instance, job) (increase(weir_expired_records_total[15m])) > 0
+        expr: max without (condition) (weir_condition{condition="expired"}) > 0
         for: 0m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value | humanize }} records on {{ $labels.instance }} expired"
-          description: "They were older than drain.max_age and were dropped."
+          summary: "sink {{ $labels.sink }} on {{ $labels.instance }} has lost records that expired"
+          description: "They were older than drain.max_age. Restore the endpoint. Then run weir acknowledge."
       - alert: WeirDiscarded
-        expr: increase(weir_discarded_records_total[15m]) > 0
+        expr: max without (condition) (weir_condition{condition=~"over_limit|discarded|removed_sink_losses"}) > 0
         for: 0m
         labels:
           severity: critical
         annotations:
-          summary: "a sink on {{ $labels.instance }} lost {{ $value | humanize }} records"
-          description: "Its backlog reached max_backlog_bytes, or an operator ran weir drain discard. Restore the endpoint."
+          summary: "a sink on {{ $labels.instance }} has lost records"
+          description: "weir status says how many, and why. Then run weir acknowledge."
+      - alert: WeirEndpointDiscards
+        expr: max without (condition) (weir_condition{condition="items_discarded"}) > 0
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "the endpoint of sink {{ $labels.sink }} on {{ $labels.instance }} discarded items"
+          description: "They are not sent again. Find the reasons in weir's log. Then run weir acknowledge."
       - alert: WeirKeyMissing
-        expr: weir_missing_keys > 0
+        expr: max without (condition) (weir_condition{condition="key_missing"}) > 0
         for: 1m
         labels:
           severity: critical
@@ -115,29 +142,62 @@ groups:
           summary: "records on {{ $labels.instance }} need a key that is not configured"
           description: "weir key list names it. Put it back and run weir reload."
       - alert: WeirDamage
-        expr: increase(weir_damaged_total[1h]) > 0
+        expr: max without (condition) (weir_condition{condition="damage"}) > 0
         for: 0m
         labels:
           severity: critical
         annotations:
           summary: "weir on {{ $labels.instance }} found damaged bytes"
-          description: "The damaged data was copied to quarantine; see weir quarantine list. Check the disk."
+          description: "See weir quarantine list, and check the disk. Then run weir acknowledge."
       - alert: WeirRecordsLost
-        expr: increase(weir_quarantined_records_total[1h]) > 0
+        expr: max without (condition) (weir_condition{condition="records_damaged"}) > 0
         for: 0m
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value | humanize }} records on {{ $labels.instance }} were damaged"
-          description: "weir quarantine salvage prints the parts that are still readable. Check the disk."
+          summary: "sink {{ $labels.sink }} on {{ $labels.instance }} has lost records to damage"
+          description: "weir quarantine salvage prints what is still readable. Check the disk. Then run weir acknowledge."
+      - alert: WeirStorageFault
+        expr: max without (condition) (weir_condition{condition=~"read_failing|unreadable|log_fault"}) > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "weir on {{ $labels.instance }} cannot read or maintain its log"
+          description: "Nothing is lost yet. Run weir status, and check the disk."
       - alert: WeirFollowedLinesLost
-        expr: increase(weir_followed_losses_total[1h]) > 0
+        expr: max without (condition) (weir_condition{condition="followed_lines_lost"}) > 0
         for: 0m
         labels:
           severity: warning
         annotations:
           summary: "A followed file on {{ $labels.instance }} went away before weir had read it"
-          description: "weir status names the file. Keep more rotations, or rotate by renaming."
+          description: "Keep more rotations, or rotate by renaming. Then run weir acknowledge."
+      - alert: WeirFollowedPath
+        expr: max without (condition) (weir_condition{condition="followed_path"}) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "a followed path on {{ $labels.instance }} matches nothing or cannot be read"
+          description: "weir status names the path."
+      - alert: WeirSinkHangs
+        expr: max without (condition) (weir_condition{condition="sink_hangs"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "sink {{ $labels.sink }} on {{ $labels.instance }} has hung calls"
+          description: "The endpoint accepts connections but does not respond."
+      - alert: WeirSinkFallback
+        expr: max without (condition) (weir_condition{condition="sink_fallback"}) > 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "sink {{ $labels.sink }} on {{ $labels.instance }} is using its fallback"
+          description: "Records are delivered. weir status says why the preferred way fails."
+      # These two watch the disk's record over time, which is not a state of weir.
       - alert: WeirDiskFails
         expr: increase(weir_failures_total{step=~"write|sync"}[15m]) > 0
         for: 0m
@@ -154,11 +214,3 @@ groups:
         annotations:
           summary: "p99 sync latency is above 500 ms on {{ $labels.instance }}"
           description: "Every durable ack waits for a sync. Check what else is writing to the disk."
-      - alert: WeirSinkHangs
-        expr: weir_sink_hung_calls > 0
-        for: 5m
-        labels:
-          severity: warning
-        annotations:
-          summary: "{{ $value }} sink calls are hung on {{ $labels.instance }}"
-          description: "The endpoint accepts connections but does not respond."

@@ -113,3 +113,11 @@ func (s *Store) ReadWaiting(refs []Ref, maxBytes int) ([]*Letter, error) {
 	}
 	return letters, failed
 }
+
+// Has reports whether the store has a letter with that id. It does no I/O.
+func (s *Store) Has(id record.ID) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, ok := s.index[keyOf(id)]
+	return ok
+}

@@ -25,19 +25,13 @@ type Consumer struct {
 	file     cursorfile.File
 }
 
-// load restores the consumer's starting position. If inherits is set, another consumer has left a
-// backlog.
-func (c *Consumer) load(inherits bool) {
-	stored, err := c.file.Load()
-	c.group.failed(c.name, c.shard.number, err)
-	if inherits && len(stored.Routes) == 0 {
-		stored = cursorfile.State{}
-	}
+// start sets the consumer's starting position to st. stored is what its file has.
+func (c *Consumer) start(stored, st cursorfile.State) {
 	log := c.shard.log
 	oldest, _ := log.Cursor()
-	st := stored.Reroute(c.group.opts.Sources[c.name], oldest)
 	c.headStart = uint64(max(0, log.BacklogFrom(oldest).Records-log.BacklogFrom(st.Next).Records))
 	c.routes = st.Routes
+	c.at.Note = st.Note
 	c.at.Restore(st.Next, st.Marks)
 	c.at.Finished = cursorfile.Clip(st.Finished, st.Next, log.Stats().Committed)
 	c.at.Dirty = st.Next != stored.Next || !slices.Equal(c.at.Finished, stored.Finished) ||
@@ -71,11 +65,17 @@ func (c *Consumer) Confirm(pos wab.Position, marks []wab.Position) { c.ConfirmRa
 
 // ConfirmRanges is like wab.Shard.ConfirmRanges, for this consumer.
 func (c *Consumer) ConfirmRanges(pos wab.Position, marks []wab.Position, finished []wab.Range) {
+	c.ConfirmWithNote(pos, marks, finished, cursorfile.Note{})
+}
+
+// ConfirmWithNote is like wab.Shard.ConfirmWithNote, for this consumer.
+func (c *Consumer) ConfirmWithNote(pos wab.Position, marks []wab.Position, finished []wab.Range, note cursorfile.Note) {
 	s := c.shard
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	was := s.lowestLocked()
 	c.at.Move(pos, marks)
+	c.at.Note = note
 	c.at.Finished = cursorfile.Clip(finished, c.at.Next, wab.Position{Segment: math.MaxUint64})
 	c.group.signal()
 	if low := s.lowestLocked(); was.Before(low) {
@@ -88,6 +88,13 @@ func (c *Consumer) Finished() []wab.Range {
 	c.shard.mu.Lock()
 	defer c.shard.mu.Unlock()
 	return slices.Clone(c.at.Finished)
+}
+
+// Note is like wab.Shard.Note, for this consumer.
+func (c *Consumer) Note() cursorfile.Note {
+	c.shard.mu.Lock()
+	defer c.shard.mu.Unlock()
+	return c.at.Note
 }
 
 // SegmentStates calls wab.Shard.SegmentStates.
@@ -115,7 +122,7 @@ func (c *Consumer) store() error {
 	c.shard.mu.Lock()
 	st := cursorfile.State{
 		Next: c.at.Next, Highest: c.at.Next.Segment, Marks: slices.Clone(c.at.Marks), Finished: c.at.Finished,
-		Routes: c.routes,
+		Routes: c.routes, Note: c.at.Note,
 	}
 	dirty := c.at.Dirty
 	c.at.Dirty = false

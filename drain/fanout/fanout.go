@@ -28,6 +28,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-agent/weir/internal/cursorplan"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/record"
@@ -88,21 +89,34 @@ func (g *Group) openShard(log *wab.Shard) *shard {
 	s := &shard{log: log, number: log.Stats().Shard}
 	entries, err := g.opts.FS.ReadDir(segfile.ShardDir(s.number))
 	g.failed("", s.number, err)
+	oldest, _ := log.Cursor()
+	found := cursorplan.Shard{
+		Oldest: oldest, Stored: map[string]cursorfile.State{},
+		HasBacklog: func(from wab.Position) bool { return log.BacklogFrom(from).Records > 0 },
+	}
 	var removed []string
-	abandoned := int64(0)
 	for _, e := range entries {
 		if name, ok := strings.CutPrefix(e.Name, filePrefix); ok && !slices.Contains(g.opts.Names, name) {
-			removed, abandoned = append(removed, name), abandoned+g.noteRemoved(s, name)
+			removed = append(removed, name)
+			found.Stored[name] = g.noteRemoved(s, name)
 		}
 	}
+	sources := map[string]record.SourceSet{}
 	for _, name := range g.opts.Names {
 		c := &Consumer{group: g, shard: s, name: name, fileLock: make(chan struct{}, 1), file: g.file(s.number, name)}
-		c.load(abandoned > 0)
+		found.Stored[name], err = c.file.Load()
+		g.failed(name, s.number, err)
+		sources[name] = g.opts.Sources[name]
 		s.consumers = append(s.consumers, c)
-		if abandoned > 0 && c.store() != nil {
+	}
+	starts, inherits := found.Starts(sources)
+	for _, c := range s.consumers {
+		c.start(found.Stored[c.name], starts[c.name])
+		if inherits && c.store() != nil {
 			removed = nil // their files are the reason for c's position, so they stay until it is stored
 		}
 	}
+	log.BeforeCursorSave(s.storeConsumers)
 	for _, name := range removed {
 		g.failed(name, s.number, vfs.RemoveAny(g.opts.FS, g.file(s.number, name).Name))
 	}
@@ -125,8 +139,8 @@ func (g *Group) failed(name string, shard int, err error) {
 	}
 }
 
-// noteRemoved adds a consumer that is no longer configured to Removed, and returns its backlog.
-func (g *Group) noteRemoved(s *shard, name string) int64 {
+// noteRemoved adds a consumer that is no longer configured to Removed, and returns its cursor.
+func (g *Group) noteRemoved(s *shard, name string) cursorfile.State {
 	file := g.file(s.number, name)
 	st, err := file.Load() // on failure, the whole backlog is counted
 	next, _ := s.log.Cursor()
@@ -141,7 +155,7 @@ func (g *Group) noteRemoved(s *shard, name string) int64 {
 		g.removed = append(g.removed, Removed{Name: name})
 	}
 	g.removed[i].Records += records
-	return records
+	return st
 }
 
 // Removed returns the consumers whose cursors Open removed.
@@ -223,6 +237,16 @@ type shard struct {
 	consumers []*Consumer
 
 	mu sync.Mutex // guards every consumer's position
+}
+
+// storeConsumers keeps the log's stored cursor from passing that of a consumer with a note. After a crash, the
+// consumer would go on from there, and its note would lack the records in between.
+func (s *shard) storeConsumers() {
+	for _, c := range s.consumers {
+		if len(c.Note().Data) > 0 {
+			_ = c.StoreCursor() // it reports its own failure, which must not keep the log from freeing space
+		}
+	}
 }
 
 // lowestLocked returns the position of the slowest consumer.

@@ -143,7 +143,7 @@ type Header struct {
 	Type       Type
 	Durability record.Durability
 	// PayloadLen is in bytes and at most the cap that the parser was given, plus
-	// MaxNumberingBytes for a PushNumbered.
+	// MaxNumberingBytes and a position for a PushNumbered.
 	PayloadLen int
 }
 
@@ -180,7 +180,7 @@ func ParseHeader(b []byte, maxPayload int) (Header, error) {
 	}
 	n, limit := binary.LittleEndian.Uint32(b[lengthAt:]), payloadCap(maxPayload)
 	if h.Type == PushNumbered {
-		limit += MaxNumberingBytes
+		limit += MaxNumberingBytes + 1 + MaxPositionBytes
 	}
 	if n > uint32(limit) {
 		return h, ErrPayloadTooLarge
@@ -233,7 +233,7 @@ func MaxReplyBytes(t Type) int {
 	case AckBatch:
 		return MaxAckBatchBytes
 	case Progress:
-		return ProgressBytes
+		return standingBytes + MaxPositionBytes
 	}
 	return 0
 }

@@ -11,15 +11,14 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/internal/launch/launchtest"
+	"github.com/weir-agent/weir/internal/testtier"
 )
 
 // workspace returns a directory with a fresh copy of some files of a client. What the tools download
 // or compile there stays for the next run. It skips the test if a tool is missing.
 func workspace(t *testing.T, client string, tools []string, files ...string) string {
 	t.Helper()
-	if testing.Short() {
-		t.Skipf("-short leaves out tests that need %v", tools)
-	}
+	testtier.Full(t)
 	for _, tool := range tools {
 		_, err := exec.LookPath(tool)
 		launchtest.Missing(t, err)

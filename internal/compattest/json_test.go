@@ -14,6 +14,8 @@ import (
 // inside a function. A snapshot knows only the document's name, so the declaration may move.
 var documents = map[string]string{
 	"weir status":              "cmd/weir/internal/admin.Status",
+	"weir where":               "cmd/weir/internal/locate.Record",
+	"weir name":                "cmd/weir/internal/admin.Name",
 	"weir reload":              "cmd/weir/internal/admin.ReloadResult",
 	"weir /api/v1/deadletters": "cmd/weir/internal/admin.Letters",
 	"weir requeue request":     "cmd/weir/internal/admin.LetterChange",
@@ -30,6 +32,7 @@ var documents = map[string]string{
 	"version":                  "cmd/internal/command.BuildInfo",
 	"weida /api/v1/queues":     "cmd/weida/internal/brokerapi.Queues",
 	"weida /api/v1/messages":   "cmd/weida/internal/brokerapi.Messages",
+	"weida /api/v1/purge":      "cmd/weida/internal/brokerapi.Removed",
 	"weida /api/v1/resources":  "weida/cluster.Resource",
 	"weida /api/v1/nodes":      "weida/cluster.Member",
 	"weida /api/v1/connectors": "weida/cluster.ConnectorResource",

@@ -19,6 +19,7 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/internal/launch/launchtest"
+	"github.com/weir-agent/weir/internal/testtier"
 )
 
 const module = "github.com/weir-agent/weir/"
@@ -44,8 +45,9 @@ func compile(t *testing.T, tags string) *build {
 	if runtime.GOOS != "linux" {
 		t.Skip("the snapshots describe the build for Linux")
 	}
-	if testing.Short() {
-		t.Skip("-short leaves out tests that compile the whole module")
+	testtier.Binaries(t)
+	if tags != "" {
+		testtier.Full(t)
 	}
 	list, _ := listings.LoadOrStore(tags, sync.OnceValues(func() ([]byte, error) {
 		cmd := exec.Command("go", "list", "-buildvcs=false", "-tags", tags, "-deps", "-export",

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// retryDelay follows a failed connection, and an outgoing message that is too large.
+	// retryDelay follows a failed connection.
 	retryDelay = time.Second
 	// warnInterval is the least time between two warnings that peers or messages cause.
 	warnInterval = time.Second
@@ -26,8 +26,12 @@ const (
 // Connector runs a valid Spec.
 type Connector struct {
 	Spec Spec
+	// Login, if not nil, is asked before each connection for what to use in place of Spec.Login.
+	Login func() (connector.Login, error)
 	// Client is the name under which a server tracks this connector's undelivered messages.
 	Client string
+	// Notes remembers what the connector has subscribed to.
+	Notes Notes
 	// Runtime dials URL, the address of the queue.
 	Runtime *weida.Runtime
 	URL     string
@@ -114,7 +118,15 @@ func sleep(ctx context.Context, d time.Duration) bool {
 
 // session connects and forwards messages until an error occurs.
 func (c *Connector) session(ctx context.Context) error {
-	p, err := c.Spec.plan()
+	spec := c.Spec
+	if c.Login != nil {
+		login, err := c.Login()
+		if err != nil {
+			return err
+		}
+		spec.Login = login
+	}
+	p, err := spec.plan()
 	if err != nil {
 		return err
 	}
@@ -165,8 +177,16 @@ func (c *Connector) runRemote(ctx context.Context, p *plan, store handler) error
 	if store == nil {
 		return c.drain(ctx, drainOptions{window: window, ready: ready}, remote.Send)
 	}
+	saveFilter, err := c.replaceFilter(ctx, remote)
+	if err != nil {
+		return err
+	}
+	subscribed := func() {
+		saveFilter()
+		ready()
+	}
 	turns := semaphore.NewWeighted(int64(window))
-	return remote.Receive(ctx, ready, func(ctx context.Context, m *connector.Message) error {
+	return remote.Receive(ctx, subscribed, func(ctx context.Context, m *connector.Message) error {
 		if err := turns.Acquire(ctx, 1); err != nil {
 			return err
 		}

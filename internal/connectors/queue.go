@@ -20,6 +20,7 @@ import (
 const (
 	firstRejectedDelay = 5 * time.Millisecond
 	maxRejectedDelay   = 500 * time.Millisecond
+	maxBusyDelay       = 2 * time.Second // the same for a server's queue
 )
 
 // convert applies the conversion policy and the size limit to a message in either direction.
@@ -84,7 +85,7 @@ type drainOptions struct {
 // nil. The queue takes the others back.
 func (c *Connector) drain(ctx context.Context, o drainOptions, send handler) error {
 	s := c.Runtime.Subscriber(weida.ClientTLS{})
-	defer func() { _ = s.Close() }() // it always returns nil
+	defer s.Release()
 	events := s.Events()
 	var mu sync.Mutex
 	limit := uint64(0)
@@ -118,31 +119,11 @@ func (c *Connector) drain(ctx context.Context, o drainOptions, send handler) err
 			}
 		}
 	})
+	f := &forwarder{Connector: c, send: send}
 	forward := func(in *weida.IncomingTransfer) error {
-		m, err := read(in)
-		if err != nil {
+		if err := f.forward(ctx, in); err != nil {
 			return err
 		}
-		reporter := in.Reporter()
-		converted, err := c.convert(m)
-		if err != nil { // it is returned later, so that the others pass meanwhile
-			c.warn("a message stays in the queue", err)
-			work.Go(func() error {
-				sleep(ctx, retryDelay)
-				reporter.Finish()
-				return grant(1)
-			})
-			return nil
-		}
-		if err := send(ctx, converted); err != nil {
-			if !o.inOrder { // otherwise it is the oldest, whose attempt the end of the subscription counts
-				reporter.Finish()
-			}
-			return err
-		}
-		reporter.Report(weida.LevelProcessed, uint64(len(m.Body)))
-		reporter.Finish()
-		c.Forwarded.Add(1)
 		return grant(1)
 	}
 	work.Go(func() error {

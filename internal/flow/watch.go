@@ -1,3 +1,4 @@
+// Package flow has a timeout for sinks that counts only the time in which no bytes flow.
 package flow
 
 import (
@@ -17,10 +18,10 @@ const (
 // Once everything is sent, the answer gets as long again as the upload took. Buffers and proxies on
 // the way may still hold much of it, and nothing shows how fast they empty.
 type Watch struct {
-	call    *Call
-	limit   time.Duration
-	poll    func() (moved, sent bool)
-	expired func()
+	progress func()
+	limit    time.Duration
+	poll     func() (moved, sent bool)
+	expired  func()
 
 	mu       sync.Mutex
 	timer    *time.Timer
@@ -30,11 +31,11 @@ type Watch struct {
 	running  bool
 }
 
-// NewWatch returns a stopped Watch that calls expired after limit without progress, and passes
-// progress on to call. poll reports whether bytes have moved since it was last called, and whether
+// NewWatch returns a stopped Watch that calls expired after limit without progress, and progress
+// while there is some. poll reports whether bytes have moved since it was last called, and whether
 // all are sent.
-func NewWatch(call *Call, limit time.Duration, poll func() (moved, sent bool), expired func()) *Watch {
-	w := &Watch{call: call, limit: limit, poll: poll, expired: expired}
+func NewWatch(progress func(), limit time.Duration, poll func() (moved, sent bool), expired func()) *Watch {
+	w := &Watch{progress: progress, limit: limit, poll: poll, expired: expired}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.timer = time.AfterFunc(time.Hour, w.tick)
@@ -85,7 +86,7 @@ func (w *Watch) tick() {
 			from = from.Add(min(w.moved.Sub(w.started), maxAllowance))
 		}
 		if !from.Before(now) {
-			w.call.Progress()
+			w.progress()
 		}
 		deadline = from.Add(w.limit)
 	}

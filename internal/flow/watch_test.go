@@ -1,7 +1,6 @@
 package flow
 
 import (
-	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,30 +20,19 @@ func TestWatchCountsOnlyTheTimeWithoutProgress(t *testing.T) {
 		{"no answer to a very slow upload", time.Hour, true, time.Hour + maxAllowance + limit},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			call, expired := &Call{Started: time.Now()}, make(chan time.Duration, 1)
-			w := NewWatch(call, limit, func() (bool, bool) {
-				moving := time.Since(call.Started) <= tc.moving
+			started, expired := time.Now(), make(chan time.Duration, 1)
+			moved := started
+			w := NewWatch(func() { moved = time.Now() }, limit, func() (bool, bool) {
+				moving := time.Since(started) <= tc.moving
 				return moving, tc.sent && !moving
-			}, func() { expired <- time.Since(call.Started) })
+			}, func() { expired <- time.Since(started) })
 			w.Start(time.Now())
 			if got := <-expired; got != tc.want || w.Stop() {
 				t.Errorf("%s: expired after %v, want %v", tc.name, got, tc.want)
 			}
-			if silent := time.Since(call.LastProgress()); silent != limit {
+			if silent := time.Since(moved); silent != limit {
 				t.Errorf("%s: the drain saw no progress for %v, want %v", tc.name, silent, limit)
 			}
 		})
-	}
-}
-
-func TestWrappedSinkDoesNotGetTheCall(t *testing.T) {
-	wrapper, inner := new(int), new(int)
-	c := &Call{Sink: wrapper, Patient: context.Background()}
-	ctx := With(t.Context(), c)
-	if got, call := Take(ctx, inner); got != ctx || call != nil || c.Taken() {
-		t.Error("the inner sink got the call")
-	}
-	if got, call := Take(ctx, wrapper); got != c.Patient || call != c || !c.Taken() {
-		t.Error("the sink that the drain calls did not get the call")
 	}
 }

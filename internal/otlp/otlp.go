@@ -5,15 +5,15 @@ import (
 	"bytes"
 	"encoding/base64"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
-	"fmt"
 	"strings"
 
+	"github.com/tidwall/gjson"
 	logs "go.opentelemetry.io/proto/slim/otlp/collector/logs/v1"
 	metrics "go.opentelemetry.io/proto/slim/otlp/collector/metrics/v1"
 	trace "go.opentelemetry.io/proto/slim/otlp/collector/trace/v1"
 	"google.golang.org/protobuf/encoding/protojson"
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
@@ -64,63 +64,23 @@ func SignalOf(path string) (Signal, bool) {
 	return Signal{}, false
 }
 
-// Check returns an error unless message is an export request. Requests that pass can be merged by
-// concatenating them. Check does not decode the request, which could take a hundred times its size.
-func (s Signal) Check(message []byte) error {
-	return check(s.request.ProtoReflect().Descriptor(), message, MaxDepth)
-}
-
-func check(of protoreflect.MessageDescriptor, b []byte, depth int) error {
-	if depth == 0 {
-		return fmt.Errorf("messages are nested more than %d deep", MaxDepth)
-	}
-	for len(b) > 0 {
-		number, kind, n := protowire.ConsumeField(b)
-		if n < 0 || !number.IsValid() {
-			return fmt.Errorf("a %s is cut short, or is not protobuf", of.Name())
-		}
-		_, _, tag := protowire.ConsumeTag(b)
-		value := b[tag:n]
-		b = b[n:]
-		field := of.Fields().ByNumber(number)
-		if field == nil { // from a later version of the protocol
-			continue
-		}
-		// A list of numbers may be packed.
-		if kind != wireType(field.Kind()) && (!field.IsList() || kind != protowire.BytesType) {
-			return fmt.Errorf("%s.%s has the wrong type", of.Name(), field.Name())
-		}
-		if inner := field.Message(); inner != nil {
-			value, _ = protowire.ConsumeBytes(value)
-			if err := check(inner, value, depth-1); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-func wireType(k protoreflect.Kind) protowire.Type {
-	switch k {
-	case protoreflect.MessageKind, protoreflect.StringKind, protoreflect.BytesKind:
-		return protowire.BytesType
-	case protoreflect.Fixed64Kind, protoreflect.Sfixed64Kind, protoreflect.DoubleKind:
-		return protowire.Fixed64Type
-	case protoreflect.Fixed32Kind, protoreflect.Sfixed32Kind, protoreflect.FloatKind:
-		return protowire.Fixed32Type
-	}
-	return protowire.VarintType
-}
-
 // JSONCost estimates the memory that FromJSON needs, in bytes.
-func JSONCost(text []byte) int { return len(text) + 160*bytes.Count(text, []byte{'{'}) }
+func JSONCost(text []byte) int {
+	messages := bytes.Count(text, []byte("{")) + bytes.Count(text, []byte("null"))
+	return len(text) + 160*messages
+}
 
 // FromJSON converts an export request from OTLP's JSON to protobuf. It leaves out unknown fields, as
 // the protocol demands.
 func (s Signal) FromJSON(text []byte) ([]byte, error) {
 	m := s.request.ProtoReflect().New()
 	options := protojson.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: MaxDepth}
-	if err := options.Unmarshal(bytes.TrimPrefix(text, []byte("\ufeff")), m.Interface()); err != nil {
+	text = bytes.TrimPrefix(text, []byte("\ufeff"))
+	err := options.Unmarshal(text, m.Interface())
+	if err != nil && json.Valid(text) {
+		err = options.Unmarshal(repair(nil, gjson.ParseBytes(text), maxRepairDepth), m.Interface())
+	}
+	if err != nil {
 		return nil, err
 	}
 	if err := decodeIDs(m); err != nil {
@@ -165,4 +125,25 @@ func (s Signal) Rejected(body []byte, inJSON bool) (items int64, why string) {
 	partial := m.Get(m.Descriptor().Fields().ByName("partial_success")).Message()
 	fields := partial.Descriptor().Fields()
 	return partial.Get(fields.ByNumber(1)).Int(), partial.Get(fields.ByName("error_message")).String()
+}
+
+// IsResponse reports whether body is an export response that says something.
+func (s Signal) IsResponse(body []byte, inJSON bool) bool {
+	items, why := s.Rejected(body, inJSON)
+	return items > 0 || why != ""
+}
+
+// IsEmptyJSON reports whether text, of which FromJSON has made nothing, was meant as an empty request. Unknown
+// fields are ignored, so any other object would pass for one, and be dropped.
+func (s Signal) IsEmptyJSON(text []byte) bool {
+	own := s.request.ProtoReflect().Descriptor().Fields().ByNumber(1)
+	holdsData := false
+	for key, value := range gjson.ParseBytes(bytes.TrimPrefix(text, []byte("\ufeff"))).ForEach {
+		if key.Str == own.JSONName() || key.Str == string(own.Name()) {
+			return true
+		}
+		isEmptyList := value.IsArray() && !value.Get("0").Exists()
+		holdsData = holdsData || value.Type != gjson.Null && !isEmptyList
+	}
+	return !holdsData
 }

@@ -18,6 +18,7 @@ var ErrForeign = errors.New("other users could change it")
 
 const (
 	root        = 0
+	groupWrite  = 0o020
 	othersWrite = 0o022 // group and others
 )
 
@@ -44,22 +45,22 @@ func check(path string, info fs.FileInfo, or string) error {
 		return fmt.Errorf("%s belongs to user id %d: %w; run this program as that user, or run: chown %d %s",
 			path, uid, ErrForeign, own, path)
 	}
-	if info.Mode().Perm()&othersWrite != 0 {
+	if othersCanWrite(path, info) {
 		return fmt.Errorf("%s has mode %#o: %w; run: chmod go-w %s%s", path, info.Mode().Perm(), ErrForeign, path, or)
 	}
 	return nil
 }
 
 // Tighten takes write permission from group and others on a file or directory that the current user
-// owns, and returns the permissions that it had. It leaves a symlink alone, and also a sticky
-// directory such as /tmp, which is shared on purpose.
+// owns and that others can write to, and returns the permissions that it had. It leaves a symlink
+// alone, and also a sticky directory such as /tmp, which is shared on purpose.
 func Tighten(path string) (was fs.FileMode, changed bool, err error) {
 	seen, err := os.Lstat(path)
 	if err != nil {
 		return 0, false, err
 	}
 	mode := seen.Mode()
-	if !mode.IsDir() && !mode.IsRegular() || mode&fs.ModeSticky != 0 || mode&othersWrite == 0 ||
+	if !mode.IsDir() && !mode.IsRegular() || mode&fs.ModeSticky != 0 || !othersCanWrite(path, seen) ||
 		ownerOf(seen) != uint32(os.Geteuid()) {
 		return mode.Perm(), false, nil
 	}

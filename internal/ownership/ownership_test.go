@@ -43,7 +43,7 @@ func TestDirsWritableByOthersAreRejected(t *testing.T) {
 	}{
 		{"private", own, 0o700, false, ""},
 		{"readable", own, 0o755, false, ""},
-		{"group may write", own, 0o770, false, "chmod go-w "},
+		{"others may write", own, 0o707, false, "chmod go-w "},
 		{"all may write", own, 0o777, false, "chmod go-w "},
 		{"another owner", stranger, 0o755, false, "chown "},
 		{"another owner, and private", stranger, 0o700, true, "chown "},

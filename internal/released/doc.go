@@ -1,5 +1,5 @@
 // Package released has only tests, which hold this module to what its releases offered. They use the
-// deprecated Go API as a program written against a release does.
+// deprecated Go API as a program written against a release does. examples.py runs their examples.
 //
 // # Golden directories
 //
@@ -15,8 +15,14 @@
 //	           positions
 //	named      a named source with a route for each of two paths, and their numbers
 //	wide       twelve file sources for two sinks: records, a dead letter and cursors with numbers above 7
+//	resumed    two named producers after SIGKILL: one's progress is in a segment, the other's only in progress/
+//	pushed     two names of weir push after SIGKILL, with claims and positions; one input ends in a cut line
+//	parked     two parked records, and no backlog
+//	skipped    a segment in quarantine whose key was missing, with the .owed list of its undelivered records
+//	balanced   a cursor with a tally of delivered and discarded records
 //	history    two samples of the live page's charts
-//	broker     a queue's journal, with attempts and the ids of settled messages; the newest has a checkpoint
+//	broker     a queue's journal, with attempts and the ids of settled messages; later ones have a
+//	           checkpoint, and times of arrival
 //	backup     a cluster's backup of such a queue, with a message in two parts
 //
 // cmd/weir/testdata/golden has one more directory for each version of a segment.

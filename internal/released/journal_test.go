@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -30,6 +31,23 @@ type goldenQueue struct {
 
 // withCheckpoint is a golden journal that ends in a checkpoint of version 1.
 const withCheckpoint = "ba5d328-broker"
+
+// withTimes is a golden journal that says when its messages arrived.
+const withTimes = "ef62dd2e-broker"
+
+func TestGoldenArrivalTimesAreRead(t *testing.T) {
+	dir := t.TempDir()
+	must(t, os.CopyFS(dir, os.DirFS(filepath.Join("testdata", withTimes, "queue"))))
+	must(t, os.Chmod(dir, 0o700))
+	store, err := wabstore.Open(dir, wabstore.Options{Log: wab.Options{SegmentBytes: wab.MinSegmentBytes}})
+	must(t, err)
+	backlog, err := store.Resume()
+	must(t, err)
+	if got := time.Unix(backlog.Summary().Oldest, 0).UTC().Format(time.DateOnly); got != "2026-12-28" {
+		t.Errorf("the oldest message arrived on %s", got)
+	}
+	must(t, store.Close())
+}
 
 // A store that cannot use the checkpoint rebuilds its index, and appends a new one.
 func TestGoldenCheckpointIsUsed(t *testing.T) {
@@ -55,7 +73,7 @@ func TestGoldenCheckpointIsUsed(t *testing.T) {
 }
 
 func TestGoldenJournalsOpenWhole(t *testing.T) {
-	for _, name := range []string{"d0e41e2-broker", "5388857-broker", withCheckpoint} {
+	for _, name := range []string{"d0e41e2-broker", "5388857-broker", withCheckpoint, "ab25f500-broker", withTimes} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			must(t, os.CopyFS(dir, os.DirFS(filepath.Join("testdata", name))))

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -41,17 +42,19 @@ type Loader struct {
 	sections    []*Section // includes one for each [[table]] in the file
 	keys        map[string]*Key
 	origins     map[string]string    // for keys that were set and sections in the file
+	inputs      map[string]input     // what Set was called with, by key
 	parseFaults []*Fault             // values that could not be parsed
 	unparsed    map[string]bool      // keys in parseFaults
 	lines       map[string]int       // line number of each origin in the file
 	parts       map[string][]*Loader // one for each table of a Repeated section, by name
+	warnings    []string
 }
 
 // newLoader returns a loader bound to c, and sets c's fields to their defaults.
 func newLoader(c Sections) *Loader {
 	l := &Loader{
 		keys: map[string]*Key{}, origins: map[string]string{}, unparsed: map[string]bool{}, lines: map[string]int{},
-		parts: map[string][]*Loader{},
+		parts: map[string][]*Loader{}, inputs: map[string]input{},
 	}
 	c.Declare(&l.set)
 	for _, section := range l.set.sections {
@@ -81,11 +84,16 @@ func Load(c Config, src Source) *Loader {
 	for _, shared := range l.set.shared {
 		l.readShared(shared, src)
 	}
+	l.validate(c)
+	return l
+}
+
+// validate completes and checks c once all its values are set.
+func (l *Loader) validate(c Config) {
 	l.checkValues()
 	c.Check(l)
 	l.locate()
 	l.mergeParts()
-	return l
 }
 
 // checkValues validates the sections that do not validate themselves.
@@ -129,6 +137,7 @@ func (l *Loader) SectionOrigin(section string) string {
 // Set sets key to v and records its origin.
 func (l *Loader) Set(key, origin string, v any) {
 	l.origins[key] = origin
+	l.inputs[key] = input{origin, v}
 	if err := l.keys[key].set(v); err != nil {
 		l.Fault(origin, key, err)
 	}
@@ -340,7 +349,7 @@ func (l *Loader) readVariables(env []string) {
 		case value == "" || known && key == "":
 		case known:
 			l.Set(key, name, value)
-		case l.hasSectionPrefix(name):
+		case l.hasSectionPrefix(name) && !isServiceLink(pair):
 			hint := l.set.Program + " config show lists the keys"
 			if best := Nearest(name, names(byName)); best != "" {
 				hint = "did you mean " + best + "?"
@@ -349,6 +358,13 @@ func (l *Loader) readVariables(env []string) {
 		}
 	}
 }
+
+// isServiceLink reports whether NAME=value is one that Kubernetes gives every container for each
+// Service, such as WEIDA_BROKER_PORT=tcp://10.0.0.1:7443 for a Service named weida-broker.
+func isServiceLink(pair string) bool { return serviceLink.MatchString(pair) }
+
+var serviceLink = regexp.MustCompile(`^\w+_(SERVICE_HOST=|SERVICE_PORT(_\w+)?=|PORT=(tcp|udp|sctp)://|` +
+	`PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?=)`)
 
 // hasSectionPrefix reports whether a variable name starts with the prefix of some section.
 func (l *Loader) hasSectionPrefix(name string) bool {

@@ -55,9 +55,10 @@ func (l *Loader) readRepeated(path string, r *repeated, n *node) {
 // mergeParts collects the parts' faults and sorts all faults by line. Faults without a line come
 // last.
 func (l *Loader) mergeParts() {
-	for _, parts := range l.parts {
-		for _, part := range parts {
+	for _, name := range names(l.parts) {
+		for _, part := range l.parts[name] {
 			part.locate()
+			l.warnings = append(l.warnings, part.warnings...)
 			l.all = append(l.all, part.all...)
 			for origin, line := range part.lines {
 				l.lines[origin] = line

@@ -1,14 +1,20 @@
 package setting
 
-import (
-	"errors"
-	"fmt"
-	"slices"
-)
+import "errors"
 
-// Unused reports a fault if the file changes a key of the section although the key named by cause
+// Warn reports a doubtful setting that does not stop the program. A new check must warn if a release
+// has run with what it finds, so that an upgrade never stops a daemon.
+func (l *Loader) Warn(origin, key, text string) {
+	warning := Fault{Origin: origin, Key: key, Err: errors.New(text)}
+	l.warnings = append(l.warnings, warning.Error())
+}
+
+// Warnings returns what Warn has reported to l and its parts.
+func (l *Loader) Warnings() []string { return l.warnings }
+
+// Unused warns if the file changes a key of the section although the key named by cause
 // leaves it without effect. why completes "has no effect". A flag or variable for cause may override
-// the file, and one environment may serve several files, so neither is a fault.
+// the file, and one environment may serve several files, so neither gets a warning.
 func (l *Loader) Unused(section, cause, why string) {
 	for _, s := range l.sections {
 		if s.Name != section {
@@ -22,7 +28,7 @@ func (l *Loader) Unused(section, cause, why string) {
 	}
 }
 
-// UnusedKey is like Unused for one key. It returns whether it reported a fault.
+// UnusedKey is like Unused for one key. It returns whether it warned.
 func (l *Loader) UnusedKey(key, cause, why string) bool {
 	k, origin := l.keys[key], l.origins[key]
 	overridden := l.origins[cause] != "" && !l.inFile(l.origins[cause])
@@ -30,19 +36,11 @@ func (l *Loader) UnusedKey(key, cause, why string) bool {
 	if !l.inFile(origin) || overridden || l.unparsed[key] || unchanged {
 		return false
 	}
-	l.Fault(origin, key, fmt.Errorf("%w %s", errUnused, why))
+	l.Warn(origin, key, "has no effect "+why)
 	return true
 }
-
-// errUnused is wrapped by the faults that Unused reports.
-var errUnused = errors.New("has no effect")
 
 func (l *Loader) inFile(origin string) bool {
 	_, ok := l.lines[origin]
 	return ok
-}
-
-// IgnoreUnused forgets the faults that Unused reported.
-func (l *Loader) IgnoreUnused() {
-	l.all = slices.DeleteFunc(l.all, func(f *Fault) bool { return errors.Is(f, errUnused) })
 }

@@ -4,6 +4,7 @@ package storedhttp
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"net/http"
@@ -84,12 +85,29 @@ func Encode(r *Request) ([]byte, error) {
 	if err := r.check(); err != nil {
 		return nil, err
 	}
-	out := bytes.NewBuffer(make([]byte, 0, len(r.Body)+r.headBytes()+1024))
+	bodiless := *r
+	bodiless.Body = nil
+	out := bytes.NewBuffer(make([]byte, 0, r.headBytes()+64))
 	out.WriteString(tag)
-	if err := encoding.MarshalToBuffer(r, out); err != nil {
+	if err := encoding.MarshalToBuffer(&bodiless, out); err != nil {
 		return nil, fmt.Errorf("stored request: %w", err)
 	}
-	return out.Bytes(), nil
+	head := appendBodyLength(out.Bytes()[:out.Len()-1], len(r.Body))
+	return bytes.Join([][]byte{head, r.Body}, nil), nil // Join does not clear the memory first
+}
+
+// appendBodyLength appends what precedes a byte string of n bytes (RFC 8949, section 3).
+func appendBodyLength(b []byte, n int) []byte {
+	const byteString = 0x40
+	switch {
+	case n < 24:
+		return append(b, byteString+byte(n))
+	case n < 1<<8:
+		return append(b, byteString+24, byte(n))
+	case n < 1<<16:
+		return binary.BigEndian.AppendUint16(append(b, byteString+25), uint16(n))
+	}
+	return binary.BigEndian.AppendUint32(append(b, byteString+26), uint32(n))
 }
 
 // Decode decodes a record produced by Encode. The result shares no memory with the record.

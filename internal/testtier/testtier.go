@@ -2,16 +2,33 @@
 package testtier
 
 import (
+	"os"
 	"runtime/debug"
 	"slices"
 	"testing"
 )
 
+const (
+	// LeftOut is the reason that a skipped test gives if it runs without -short.
+	LeftOut = "left out by -short"
+	// BinariesVariable is set by make test. It keeps the tests that call Binaries under -short.
+	BinariesVariable = "TEST_BINARIES"
+)
+
+// Binaries marks a test that needs an ordinary build of this module. go test -short skips it, but make
+// test runs it.
+func Binaries(t testing.TB) {
+	t.Helper()
+	if os.Getenv(BinariesVariable) == "" {
+		Full(t)
+	}
+}
+
 // Full skips a test under -short. It marks tests that take long or need a program other than go.
 func Full(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("left out by -short")
+		t.Skip(LeftOut)
 	}
 }
 

@@ -52,6 +52,11 @@ func Dial(ctx context.Context, address string) (net.Conn, error) {
 		return nil, err
 	}
 	if err := checkHealth(ctx, nc); err != nil {
+		// The daemon's alert gives no reason. Only a pinned key outlasts its certificate.
+		if cert.Leaf != nil && time.Now().After(cert.Leaf.NotAfter) {
+			err = fmt.Errorf("%w: the certificate in WEIR_TLS_CERT expired at %s: renew it", err,
+				cert.Leaf.NotAfter.Format(time.RFC3339))
+		}
 		return nil, fmt.Errorf("%s did not accept the connection: %w", host, errors.Join(err, nc.Close()))
 	}
 	return nc, nil

@@ -131,3 +131,11 @@ func RoundTime(d time.Duration) string {
 	}
 	return fmt.Sprintf("%d s", max(0, d/time.Second))
 }
+
+// Count formats n with a noun that has a regular plural, as in "1 record" and "2 records".
+func Count[N int | int64 | uint64](n N, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return fmt.Sprint(n, " ", noun)
+}

@@ -5,6 +5,7 @@ package unixsocket
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 )
 
 // MaxPathBytes is the size of sockaddr_un.sun_path, excluding the NUL.
@@ -16,8 +17,18 @@ func CheckPath(path string) error {
 	case path == "":
 		return errors.New("unix socket: no path given")
 	case len(path) > MaxPathBytes:
-		return fmt.Errorf("unix socket: the path is %d bytes long; the system limit is %d: %s", len(path),
-			MaxPathBytes, path)
+		return fmt.Errorf("unix socket: the path is %d bytes long; the system limit is %d, so use a shorter or a "+
+			"relative path: %s", len(path), MaxPathBytes, path)
 	}
 	return nil
+}
+
+// Dialable returns the path of a socket as it should be shown to clients: absolute, unless that is too
+// long to connect to.
+func Dialable(path string) string {
+	absolute, err := filepath.Abs(path)
+	if err != nil || CheckPath(absolute) != nil {
+		return path
+	}
+	return absolute
 }

@@ -148,12 +148,15 @@ func (s *Sink) Close() error {
 	return nil
 }
 
+// Abilities implements sinks.Able.
+func (s *Sink) Abilities() sinks.Abilities { return sinks.Abilities{ReportsProgress: true} }
+
 // Deliver inserts the records of b with one statement. See sinks.Sink.
 func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	if len(b.Records) == 0 {
 		return nil
 	}
-	ctx, a := patience.Begin(ctx, s, s.opts.Timeout, errTimeout)
+	ctx, a := patience.Begin(ctx, b, s.opts.Timeout, errTimeout)
 	defer a.End()
 	out := make([]sinks.Outcome, len(b.Records))
 	err := s.insert(ctx, a, b.Records, out)

@@ -116,6 +116,10 @@ type dirFile struct {
 	name string
 }
 
+func (f *dirFile) Stat() (os.FileInfo, error) {
+	return f.File.(interface{ Stat() (os.FileInfo, error) }).Stat()
+}
+
 func (f *dirFile) WriteAt(p []byte, off int64) (int, error) {
 	if err := f.fs.op("write", f.name); err != nil {
 		n, werr := f.File.WriteAt(p[:len(p)/2], off) // a short write

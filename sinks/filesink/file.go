@@ -15,14 +15,12 @@ import (
 // copyBytes is the chunk size for scanning and copying a file.
 const copyBytes = 64 << 10
 
-// errChanged reports that another process modified the file.
-var errChanged = errors.New("the file was removed, replaced or modified by another process")
-
 // output manages the current file and its rotation. It is owned by the writer goroutine.
 type output struct {
 	fs     vfs.FS
 	name   string
 	file   vfs.File // nil if no file is open
+	inode  uint64   // of file, or 0
 	size   int64    // length of the complete, synced lines
 	opened int      // number of files opened so far
 	// failed means the file at name must be renamed and never reopened. If empty is also set, it is
@@ -33,6 +31,7 @@ type output struct {
 
 // open opens or creates the file and repairs a torn last line.
 func (o *output) open() error {
+	o.settleRotated()
 	f, err := o.fs.Open(o.name)
 	if errors.Is(err, fs.ErrNotExist) {
 		// An earlier run may have been killed before it synced the rename that freed the name.
@@ -53,7 +52,7 @@ func (o *output) open() error {
 		_ = f.Close() // the repair error takes precedence
 		return fmt.Errorf("repair %s: %w", o.name, err)
 	}
-	o.file, o.size = f, size
+	o.file, o.inode, o.size = f, inodeOf(f), size
 	o.opened++
 	return nil
 }
@@ -92,7 +91,11 @@ func (o *output) repair(f vfs.File) (int64, error) {
 		return 0, err
 	}
 	if o.journal != nil {
-		o.journal.opened(whole, spans)
+		// Whoever has removed or truncated the output without a rotation may want it written again.
+		if whole < o.journal.size && len(o.rotations()) == 0 {
+			o.journal.forget()
+		}
+		o.journal.record(entry{Size: whole, Spans: spans}, true)
 	}
 	return whole, nil
 }
@@ -181,16 +184,20 @@ func (o *output) ready() error {
 }
 
 // append appends complete lines, those of the records in spans, and syncs them. After an error the
-// file is closed and never written again.
+// file is closed. Unless that is errChanged, it is never written again.
 func (o *output) append(spans []span, parts ...[]byte) error {
 	if err := o.ready(); err != nil {
 		return err
 	}
 	if o.journal != nil {
-		o.journal.announce(o.size, spans, parts)
+		o.journal.announce(o.inode, o.size, spans, parts)
 	}
-	if err := o.tryAppend(parts); err != nil {
-		return errors.Join(fmt.Errorf("write %s: %w", o.name, err), o.retire(err))
+	err := o.tryAppend(parts)
+	if errors.Is(err, errChanged) {
+		return errors.Join(fmt.Errorf("write %s: %w", o.name, err), o.letGo())
+	}
+	if err != nil {
+		return errors.Join(fmt.Errorf("write %s: %w", o.name, err), o.retire())
 	}
 	if o.journal != nil {
 		o.journal.record(entry{Size: o.size, Done: true}, false)
@@ -206,51 +213,31 @@ func (o *output) leave() {
 }
 
 func (o *output) tryAppend(parts [][]byte) error {
-	size, err := o.file.Size()
-	if err != nil {
+	if err := o.checkName(o.size); err != nil {
 		return err
 	}
-	if size != o.size {
-		return errChanged
-	}
+	end := o.size
 	for _, p := range parts {
-		if _, err := o.file.WriteAt(p, size); err != nil {
+		if _, err := o.file.WriteAt(p, end); err != nil {
 			return err
 		}
-		size += int64(len(p))
+		end += int64(len(p))
+	}
+	if err := o.checkWrite(end); err != nil {
+		return err
 	}
 	if err := o.file.SyncData(); err != nil {
 		return err
 	}
-	if err := o.checkName(size); err != nil {
-		return err
-	}
-	o.size = size
-	return nil
-}
-
-// checkName verifies that o.name still refers to a file of the expected size. Lines written to an
-// unlinked file must not count as delivered.
-func (o *output) checkName(size int64) error {
-	f, err := o.fs.OpenRead(o.name)
-	if errors.Is(err, fs.ErrNotExist) {
-		return errChanged
-	}
-	if err != nil {
-		return err
-	}
-	got, err := f.Size()
-	if err := errors.Join(err, f.Close()); err != nil {
-		return err
-	}
-	if got != size {
-		return errChanged
-	}
+	o.size = end
 	return nil
 }
 
 // rotate closes the file and renames it to the next number. The next append creates a new one.
 func (o *output) rotate() error {
+	if errors.Is(o.checkName(o.size), errChanged) {
+		return o.letGo()
+	}
 	o.leave()
 	err := o.close()
 	return errors.Join(err, o.renameToNext())
@@ -258,13 +245,10 @@ func (o *output) rotate() error {
 
 // retire abandons the file after a failure. It tries to truncate the unsynced lines so that they do
 // not appear in both this file and the next.
-func (o *output) retire(cause error) error {
+func (o *output) retire() error {
 	o.leave()
-	o.empty = false
-	if !errors.Is(cause, errChanged) { // do not truncate another process's data
-		err := o.file.Truncate(o.size) // best effort
-		o.empty = err == nil && o.size == 0
-	}
+	err := o.file.Truncate(o.size) // best effort
+	o.empty = err == nil && o.size == 0
 	o.failed = true
 	return errors.Join(o.close(), o.clearFailed())
 }

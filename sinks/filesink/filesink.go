@@ -9,6 +9,8 @@
 // is renamed the same way and never written again. A last line torn by a crash is moved to a
 // separate file (.torn.1, …).
 //
+// If another program such as logrotate renames or truncates the file, the sink opens the name again.
+//
 // A lock file (.lock) prevents two sinks from using the same file.
 package filesink
 
@@ -347,5 +349,9 @@ func (s *Sink) writeGroup(out *output, group []job) error {
 			return err
 		}
 	}
-	return out.append(spans, parts...)
+	err := out.append(spans, parts...)
+	for reopens := 0; errors.Is(err, errChanged) && reopens < maxReopens; reopens++ {
+		err = out.append(spans, parts...)
+	}
+	return err
 }

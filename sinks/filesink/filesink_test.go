@@ -151,7 +151,7 @@ func TestFirstDeliverySyncsFileAndDirectory(t *testing.T) {
 	mustDeliver(t, s, "a")
 	want := []string{
 		"open out", "syncdir .", "create out", "syncdir .", "sync out", "syncdir .",
-		"write out", "sync out", "openread out",
+		"openread out", "write out", "openread out", "sync out",
 	}
 	if got := d.takeLog(); !slices.Equal(got, want) {
 		t.Errorf("operations = %q, want %q", got, want)
@@ -415,14 +415,15 @@ func TestFileChangedBySomeoneElse(t *testing.T) {
 			if err := change(t, d); err != nil {
 				t.Fatal(err)
 			}
-			mustRetry(t, s, errChanged.Error(), "two")
 			mustDeliver(t, s, "two")
-			wantLines(t, d, "out", "two")
-			if name == "replaced" {
-				wantLines(t, d, "out.1", "mine")
-			}
-			if name == "appended" {
-				wantLines(t, d, "out.1", "one", "mine")
+			switch name {
+			case "replaced":
+				wantLines(t, d, "out", "mine", "two")
+			case "appended":
+				wantLines(t, d, "out", "one", "two")
+				wantLines(t, d, "out.torn.1", "mine")
+			default:
+				wantLines(t, d, "out", "two")
 			}
 		})
 	}

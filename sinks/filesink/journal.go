@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"slices"
 
 	"github.com/weir-agent/weir/wab/vfs"
 )
@@ -32,7 +31,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 //
 // Of the two files, the one with the higher generation counts. At startup, the sink compares a last
 // intent with the output, keeps the lines that match, and moves the rest to a .torn file. It forgets
-// everything if the output is shorter than size.
+// everything if the output is shorter than size and has no rotations.
 type entry struct {
 	// The first entry of a file has Version and Generation, and in Spans all that is written.
 	Version    int    `json:"version,omitempty"`
@@ -43,6 +42,8 @@ type entry struct {
 	// An intent has the length of its lines, and a checksum of four bytes for each.
 	Bytes int64  `json:"bytes,omitempty"`
 	Sums  []byte `json:"sums,omitempty"`
+	// Inode finds the file of an intent after a rotation. It may be absent.
+	Inode uint64 `json:"inode,omitempty"`
 	// Done confirms the intent before it.
 	Done bool `json:"done,omitempty"`
 }
@@ -171,10 +172,17 @@ func (j *journal) close() {
 // fresh returns lines without those of the records that are written or in earlier, and the spans of
 // the others. lines has one line for each record in spans, and may be overwritten.
 func (j *journal) fresh(lines []byte, spans []span, earlier *written) ([]byte, []span) {
-	known := func(s span) bool { return j.written.overlaps(s) || earlier.overlaps(s) }
-	if !slices.ContainsFunc(spans, known) {
+	var own written // at a hub, one batch can have a record twice
+	known := func(s span) bool { return j.written.overlaps(s) || earlier.overlaps(s) || own.overlaps(s) }
+	repeats := false
+	for _, s := range spans {
+		repeats = repeats || known(s)
+		own.add(s)
+	}
+	if !repeats {
 		return lines, spans
 	}
+	own = written{}
 	kept, rest := lines[:0], lines
 	var keptSpans []span
 	for _, s := range spans {
@@ -185,13 +193,14 @@ func (j *journal) fresh(lines []byte, spans []span, earlier *written) ([]byte, [
 			}
 			rest = rest[n:]
 		}
+		own.add(s)
 	}
 	return kept, keptSpans
 }
 
 // announce records durably that parts, the lines of spans, are about to be written at offset size.
-func (j *journal) announce(size int64, spans []span, parts [][]byte) {
-	e := entry{Size: size, Spans: spans}
+func (j *journal) announce(inode uint64, size int64, spans []span, parts [][]byte) {
+	e := entry{Size: size, Spans: spans, Inode: inode}
 	for _, p := range parts {
 		e.Bytes += int64(len(p))
 		for line := range bytes.Lines(p) {
@@ -229,11 +238,18 @@ func (j *journal) intact(f vfs.File, size int64) (whole int64, spans []span, err
 	return whole, spans, nil
 }
 
-// opened records that the output is synced, has that size, and has the records in spans.
-func (j *journal) opened(size int64, spans []span) {
-	if size < j.size { // it was removed or truncated by someone else, who may want it written again
-		j.written = written{}
-		j.close()
+// began reports whether f has the first line of the last intent. An inode alone may have been reused.
+func (j *journal) began(f vfs.File) bool {
+	size, err := f.Size()
+	if err != nil {
+		return false
 	}
-	j.record(entry{Size: size, Spans: spans}, true)
+	_, spans, _ := j.intact(f, size) // there are none after an error
+	return len(spans) > 0
+}
+
+// forget has every record written again that is sent again.
+func (j *journal) forget() {
+	j.written = written{}
+	j.close()
 }

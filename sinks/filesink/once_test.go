@@ -132,3 +132,27 @@ func TestGoldenJournal(t *testing.T) {
 		t.Errorf("%d lines", strings.Count(string(got), "\n"))
 	}
 }
+
+// At a hub, the segments of many edges are in use at once.
+func TestTheOldestSegmentKeepsItsLatestRecords(t *testing.T) {
+	var w written
+	for i := range uint64(2 * maxSpans) {
+		w.add(span{"steady", i + 1, i + 1}, span{"scattered", 2 * i, 2 * i})
+		if i == maxSpans/2 { // a restart
+			stored := w.all()
+			w = written{}
+			w.add(stored...)
+		}
+		if !w.overlaps(span{"steady", i + 1, i + 1}) {
+			t.Fatalf("record %d is forgotten at once", i+1)
+		}
+	}
+}
+
+// A hub that is in doubt stores a resend again, so one batch can have both copies.
+func TestARepeatWithinABatchIsSkipped(t *testing.T) {
+	lines, _ := new(journal).fresh([]byte("1\n2\n2\n3\n"), []span{{"s", 1, 2}, {"s", 2, 3}}, new(written))
+	if string(lines) != "1\n2\n3\n" {
+		t.Errorf("%q", lines)
+	}
+}

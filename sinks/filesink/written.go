@@ -2,6 +2,7 @@ package filesink
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 )
 
@@ -26,14 +27,20 @@ func appendRecord(spans []span, segment string, index uint64) []span {
 
 // written is the set of the records that were written last. The zero value is empty.
 type written struct {
-	bySegment map[string][]span // ascending, and not adjacent
-	segments  []string          // in the order of their first record
+	bySegment map[string][]agedSpan // ascending, and not adjacent
 	spans     int
+	adds      uint64
+}
+
+// agedSpan has the number of the add that last extended it.
+type agedSpan struct {
+	span
+	add uint64
 }
 
 // search returns the index of the first span that ends at or after index.
-func search(spans []span, index uint64) int {
-	i, _ := slices.BinarySearchFunc(spans, index, func(s span, index uint64) int { return cmp.Compare(s.To, index) })
+func search(spans []agedSpan, index uint64) int {
+	i, _ := slices.BinarySearchFunc(spans, index, func(s agedSpan, index uint64) int { return cmp.Compare(s.To, index) })
 	return i
 }
 
@@ -46,33 +53,32 @@ func (w *written) overlaps(s span) bool {
 
 func (w *written) add(added ...span) {
 	if w.bySegment == nil {
-		w.bySegment = map[string][]span{}
+		w.bySegment = map[string][]agedSpan{}
 	}
 	for _, s := range added {
-		spans, known := w.bySegment[s.Segment]
-		if !known {
-			w.segments = append(w.segments, s.Segment)
-		}
+		spans := w.bySegment[s.Segment]
 		i := search(spans, max(s.From, 1)-1)
 		j := i
 		for ; j < len(spans) && spans[j].From <= s.To+1; j++ {
 			s.From, s.To = min(s.From, spans[j].From), max(s.To, spans[j].To)
 		}
-		w.bySegment[s.Segment], w.spans = slices.Replace(spans, i, j, s), w.spans+1-(j-i)
+		w.adds++
+		w.bySegment[s.Segment] = slices.Replace(spans, i, j, agedSpan{s, w.adds})
+		w.spans += 1 - (j - i)
 	}
-	for w.spans > maxSpans { // forget the oldest
-		oldest := w.segments[0]
-		drop := min(w.spans-maxSpans, len(w.bySegment[oldest]))
-		if w.bySegment[oldest], w.spans = w.bySegment[oldest][drop:], w.spans-drop; len(w.bySegment[oldest]) == 0 {
-			delete(w.bySegment, oldest)
-			w.segments = w.segments[1:]
-		}
+	if w.spans > maxSpans+maxSpans/4 { // forgetting takes a sort, so it waits for many
+		newest := w.all()
+		*w = written{}
+		w.add(newest...)
 	}
 }
 
+// all returns the maxSpans spans that were extended last, oldest first.
 func (w *written) all() (spans []span) {
-	for _, segment := range w.segments {
-		spans = append(spans, w.bySegment[segment]...)
+	aged := slices.Concat(slices.Collect(maps.Values(w.bySegment))...)
+	slices.SortFunc(aged, func(a, b agedSpan) int { return cmp.Compare(a.add, b.add) })
+	for _, s := range aged[max(0, len(aged)-maxSpans):] {
+		spans = append(spans, s.span)
 	}
 	return spans
 }

@@ -3,6 +3,7 @@ package httpsink
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -25,8 +26,11 @@ func benchBatch(n, size int) sinks.Batch {
 }
 
 func benchmarkDeliver(b *testing.B, o Options) {
-	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
+		if o.Preset != "" {
+			_, _ = io.WriteString(w, `{"errors":false,"code":0}`)
+		}
 	}))
 	defer server.Close()
 	o.URL = server.URL
@@ -36,6 +40,11 @@ func benchmarkDeliver(b *testing.B, o Options) {
 	}
 	defer s.Close()
 	batch := benchBatch(1000, 256)
+	for i := range batch.Records {
+		if r := &batch.Records[i]; o.Preset != "" {
+			r.Payload = fmt.Appendf(nil, `{"at":"2026-01-02T03:04:05Z","text":"%.180s","level":"info","shop":{"id":%d}}`, r.Payload, i%10)
+		}
+	}
 	b.ReportAllocs()
 	for b.Loop() {
 		for i, o := range s.Deliver(context.Background(), batch) {
@@ -50,3 +59,18 @@ func benchmarkDeliver(b *testing.B, o Options) {
 func BenchmarkDeliverRaw(b *testing.B)    { benchmarkDeliver(b, Options{}) }
 func BenchmarkDeliverNDJSON(b *testing.B) { benchmarkDeliver(b, Options{Format: FormatNDJSON}) }
 func BenchmarkDeliverJSON(b *testing.B)   { benchmarkDeliver(b, Options{Format: FormatJSON}) }
+
+func BenchmarkPresets(b *testing.B) {
+	for _, preset := range []string{PresetLoki, PresetElasticsearch, PresetVictoriaLogs, PresetSplunk, PresetDatadog} {
+		b.Run(preset, func(b *testing.B) { benchmarkDeliver(b, Options{Preset: preset}) })
+	}
+}
+
+func BenchmarkPresetsWithThreeFields(b *testing.B) {
+	for _, o := range []Options{
+		{Preset: PresetLoki, TimeField: "{.at}", Labels: map[string]string{"level": "{.level}", "shop": "{.shop.id}"}},
+		{Preset: PresetElasticsearch, TimeField: "{.at}", Index: "{.level}-{.shop.id}"},
+	} {
+		b.Run(o.Preset, func(b *testing.B) { benchmarkDeliver(b, o) })
+	}
+}

@@ -3,22 +3,54 @@ package httpsink
 import (
 	"bytes"
 	"net/url"
+	"regexp"
+	"strconv"
 
+	"github.com/weir-agent/weir/internal/field"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/internal/httpclient"
 )
 
 func (s *settings) useClickHouse(f *setting.Faults) {
 	f.If(!s.url.Query().Has("query"), "url", "needs ?query=INSERT INTO NAME FORMAT JSONEachRow, with %%20 for spaces")
 	s.Format, s.Payload, s.vet = FormatNDJSON, PayloadJSON, wantObject
+	s.refusal = clickHouseRefusal
+	if s.IDField != "" {
+		s.encode = func(dst []byte, r *field.Record) ([]byte, error) {
+			d := beginDocument(dst, r)
+			return d.end(s.IDField)
+		}
+	}
+}
+
+var (
+	// clickHouseBadValue matches the errors of a value that its column cannot take.
+	clickHouseBadValue = regexp.MustCompile(`^Code: (6|25|26|27|38|41|53|69|70|72|117|130|131|321|349|376|467|675|676|691)\b`)
+	// clickHouseRow matches the last mention of a row, from 1. The message may quote the record first.
+	clickHouseRow = regexp.MustCompile(`(?s)^.*\(at row ([1-9]\d{0,8})\)`)
+)
+
+// clickHouseRefusal reads the row at fault. The server has then stored nothing of its block.
+func clickHouseRefusal(o sinks.Outcome, respBody []byte) reading {
+	if o.Verdict == sinks.Hold || !clickHouseBadValue.Match(respBody) {
+		return reading{Outcome: o}
+	}
+	o.Verdict = sinks.Reject // some of these come with status 500
+	said := clickHouseRow.FindSubmatch(respBody)
+	if said == nil {
+		return reading{Outcome: o}
+	}
+	row, _ := strconv.Atoi(string(said[1]))
+	return reading{Outcome: o, passed: row - 1, blames: true}
 }
 
 // sendToClickHouse sends an INSERT with the settings under which a success means that every row is
 // stored. It leaves out those that the URL sets, and those that the server turns out not to know.
-func (w *worker) sendToClickHouse(c call, key string) sinks.Outcome {
+func (w *worker) sendToClickHouse(c httpclient.Call, key string) reading {
 	const token = "insert_deduplication_token"
-	base, unknown := *c.url, &w.sink.unknownSettings
-	c.needBody = func(int) bool { return true }
+	base, unknown := *c.URL, &w.sink.unknownSettings
+	c.NeedBody = func(int) bool { return true }
 next:
 	for {
 		add := url.Values{
@@ -26,6 +58,7 @@ next:
 			"wait_for_async_insert": {"1"}, "wait_end_of_query": {"1"}, "insert_distributed_sync": {"1"},
 			"input_format_skip_unknown_fields": {"0"},
 			"input_format_allow_errors_num":    {"0"}, "input_format_allow_errors_ratio": {"0"},
+			"date_time_overflow_behavior": {"throw"}, "input_format_null_as_default": {"0"},
 		}
 		if _, ok := unknown.Load(token); ok {
 			add.Set("insert_deduplicate", "0")
@@ -38,11 +71,11 @@ next:
 		}
 		to := base
 		to.RawQuery += "&" + add.Encode()
-		c.url = &to
-		o, respBody := w.send(c)
+		c.URL = &to
+		o, respBody := w.http.Send(c)
 		if o.Verdict == sinks.Delivered && len(bytes.TrimSpace(respBody)) > 0 { // an exception after the status
-			o.Verdict, o.Reason = sinks.Retry, w.reason("HTTP 200: "+string(respBody))
-			return o
+			o.Verdict, o.Reason = sinks.Retry, w.Reason("HTTP 200: "+string(respBody))
+			return reading{Outcome: o}
 		}
 		for name := range add {
 			if bytes.HasPrefix(respBody, []byte("Code: 115")) && bytes.Contains(respBody, []byte(name)) {
@@ -50,6 +83,6 @@ next:
 				continue next
 			}
 		}
-		return o
+		return w.read(o, respBody)
 	}
 }

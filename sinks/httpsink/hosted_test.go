@@ -51,4 +51,30 @@ func TestOAuthClientCredentials(t *testing.T) {
 	if wantOutcomes(t, out, "hold 401"); strings.Contains(out[0].Reason, "token-") {
 		t.Errorf("the reason reveals the token: %s", out[0].Reason)
 	}
+	for range 5 {
+		wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "hold 401")
+	}
+	if issued.Load() != 3 {
+		t.Errorf("a lasting refusal has raised the tokens to %d, want 3", issued.Load())
+	}
+}
+
+func TestOAuthRemembersWhereTheSecretGoes(t *testing.T) {
+	t.Parallel()
+	issuer := newEndpoint(t, func(_ int, w http.ResponseWriter, r *request) {
+		w.Header().Set("Content-Type", "application/json")
+		if !strings.Contains(string(r.body), "client_secret=") {
+			w.WriteHeader(http.StatusUnauthorized)
+		}
+		fmt.Fprint(w, `{"access_token":"brief","expires_in":1}`) // too brief to be used again
+	})
+	s := sinktest.Open(t, New, Options{URL: newEndpoint(t, nil).URL, OAuth: auth.OAuth{
+		TokenURL: issuer.URL, ClientID: "weir", SecretFile: sinktest.File(t, "secret"),
+	}})
+	for range 3 {
+		sinktest.DeliverAll(t, s, sinktest.BatchOf("a"))
+	}
+	if n := len(issuer.all()); n != 4 {
+		t.Errorf("%d logins for 3 tokens, want only the first to fail", n)
+	}
 }

@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"unicode/utf8"
 
+	"github.com/weir-agent/weir/internal/field"
 	"github.com/weir-agent/weir/internal/setting"
-	"github.com/weir-agent/weir/wab/record"
 )
 
 // influxRequestBytes is below the limits of all versions; the lowest is the 10 MiB of version 3.
@@ -27,7 +27,7 @@ func (s *settings) useInfluxDB(f *setting.Faults) {
 	s.tokenPrefix, s.maxBytes, s.keepsPart = "Token ", influxRequestBytes, true
 	precision := cmp.Or(query.Get("precision"), "ns")
 	nanoseconds := precision == "n" || precision == "ns" || precision == "nanosecond"
-	s.encode = func(dst []byte, r *record.Record) ([]byte, error) {
+	s.encode = func(dst []byte, r *field.Record) ([]byte, error) {
 		line := bytes.Trim(r.Payload, " \t\r\n")
 		timed, err := scanPoint(line)
 		if err != nil || timed {
@@ -36,7 +36,7 @@ func (s *settings) useInfluxDB(f *setting.Faults) {
 		if !nanoseconds {
 			return dst, fmt.Errorf("the point has no timestamp, and precision=%s cannot keep points apart", precision)
 		}
-		return strconv.AppendInt(append(append(dst, line...), ' '), distinctTime(r).UnixNano(), 10), nil
+		return strconv.AppendInt(append(append(dst, line...), ' '), distinctTime(r.Record, r.Appended).UnixNano(), 10), nil
 	}
 }
 

@@ -509,12 +509,12 @@ func TestConnectionIsReused(t *testing.T) {
 				if _, _, err := p.request(); err != nil {
 					return
 				}
-				body := strings.Repeat("x", maxDrainBytes-1)
+				body := strings.Repeat("x", 64<<10-1)
 				p.send(fmt.Sprintf("HTTP/1.1 %d Status\r\nContent-Length: %d\r\n\r\n%s", status, len(body), body))
 			}
 		})
 		s := sinktest.Open(t, New, Options{URL: url})
-		for range 5 {
+		for range 2 { // further failures would renew the connection
 			s.Deliver(t.Context(), sinktest.BatchOf("a"))
 		}
 		mu.Lock()
@@ -528,12 +528,12 @@ func TestConnectionIsReused(t *testing.T) {
 func TestOversizedResponses(t *testing.T) {
 	t.Parallel()
 	bulk := newEndpoint(t, func(_ int, w http.ResponseWriter, _ *request) {
-		_, _ = io.WriteString(w, `{"errors":false}`+strings.Repeat(" ", maxResponseBytes))
+		_, _ = io.WriteString(w, `{"errors":false}`+strings.Repeat(" ", 16<<20))
 	})
 	s := sinktest.Open(t, New, Options{URL: bulk.URL, Format: FormatNDJSON, Partial: PartialBulk})
 	wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "retry 200")
 	header := newEndpoint(t, func(_ int, w http.ResponseWriter, _ *request) {
-		w.Header().Set("X-Large", strings.Repeat("x", 2*maxResponseHeaderBytes))
+		w.Header().Set("X-Large", strings.Repeat("x", 128<<10))
 	})
 	s = sinktest.Open(t, New, Options{URL: header.URL})
 	wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("a")), "retry")

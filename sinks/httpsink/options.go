@@ -6,15 +6,17 @@ import (
 	"net/http"
 	"net/textproto"
 	"net/url"
-	"os"
 	"strconv"
 	"strings"
+	"syscall"
 	"text/template"
 	"time"
 
+	"github.com/weir-agent/weir/internal/field"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/auth"
+	"github.com/weir-agent/weir/sinks/internal/httpclient"
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
@@ -42,6 +44,7 @@ const (
 	BulkActionNone   = "none"
 	BulkActionCreate = "create"
 	BulkActionIndex  = "index"
+	BulkActionAutoID = "auto_id"
 )
 
 // section is the sink's section in the configuration file.
@@ -98,6 +101,11 @@ type Options struct {
 	OAuth                 auth.OAuth
 	AWSService, AWSRegion string
 	AWS                   auth.AWS
+
+	TimeField, IDField string
+	Index              string
+	MaxStreams         int
+	AcceptLoss         bool
 }
 
 // Declare declares the settings of the [sink.http] section.
@@ -148,7 +156,8 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Choice("partial", &o.Partial, "How a response reports per-record results: none, bulk (Elasticsearch _bulk) or "+
 		"multistatus (207 with an array).", PartialNone, PartialBulk, PartialMultiStatus)
 	s.Choice("bulk_action", &o.BulkAction, "With ndjson and bulk: put an action line with the record's id "+
-		"before each record: none, create or index.", BulkActionNone, BulkActionCreate, BulkActionIndex)
+		"before each record: none, create or index. auto_id creates without an id, so a resend makes duplicates. "+
+		"With a preset, none means create.", BulkActionNone, BulkActionCreate, BulkActionIndex, BulkActionAutoID)
 }
 
 func (o *Options) declareTimeouts(s *setting.Section) {
@@ -198,21 +207,20 @@ type settings struct {
 	host    string      // Host header; empty to use the URL's host
 	fixed   http.Header // headers for every request, excluding credentials
 	secrets []string    // configured header values, for redaction
-	token   string      // from TokenEnv
-	pass    string      // from PasswordEnv or the URL
-	status  statusTable
+	pass    string      // from the URL
+	status  httpclient.StatusTable
 
 	template *template.Template
-	// mostRequests is how far the sink may raise Concurrency.
+	// mostRequests is how many requests a drain may have in flight.
 	mostRequests int
 
-	hasPlaceholders bool   // the URL contains placeholders such as {id}
-	hostname        string // name of the local machine
+	hasPlaceholders bool // the URL contains placeholders such as {id}
+	fields          *field.Reader
 }
 
 // resolve applies the defaults to o and validates it, without reading any file.
-func resolve(o Options) (settings, *setting.Faults) {
-	s := settings{Options: o}
+func resolve(o Options) (*settings, *setting.Faults) {
+	s := &settings{Options: o, fields: field.NewReader(o.TimeField)}
 	f := setting.Complete(section, &s.Options)
 	switch s.mostRequests = s.Concurrency; {
 	case s.Concurrency != 0:
@@ -228,7 +236,6 @@ func resolve(o Options) (settings, *setting.Faults) {
 		s.mostRequests = min(max(spareConnections(), defaultConcurrency), maxConcurrency)
 	}
 	s.checkCredentials(f)
-	s.checkHosted(f)
 	s.checkHeaders(f)
 	s.checkPartial(f)
 	s.checkReplay(f)
@@ -277,44 +284,32 @@ func (s *settings) checkURL(f *setting.Faults) {
 }
 
 func (s *settings) checkCredentials(f *setting.Faults) {
-	if s.TokenFile != "" && s.TokenEnv != "" {
-		f.Add("token_file", "cannot be combined with sink.http.token_env")
-	}
-	if s.PasswordFile != "" && s.PasswordEnv != "" {
-		f.Add("password_file", "cannot be combined with sink.http.password_env")
-	}
-	hasToken := s.TokenFile != "" || s.TokenEnv != ""
-	if hasToken && s.Username != "" {
-		f.Add("username", "cannot be combined with a bearer token")
-	}
-	if (s.PasswordFile != "" || s.PasswordEnv != "") && s.Username == "" {
-		f.Add("username", "is required with a password")
-	}
-	if strings.Contains(s.Username, ":") {
-		f.Add("username", "contains a colon, which basic authentication does not allow")
-	}
+	s.login().Check(f)
 	setup.TLS{CertFile: s.CertFile, KeyFile: s.KeyFile}.Check(f)
 	if s.url != nil && s.url.Scheme == "http" && (s.CertFile != "" || s.CAFile != "") {
 		f.Add("url", "is http, so cert_file and ca_file do not apply")
 	}
-	s.token = fromEnv(f, "token_env", s.TokenEnv)
-	if s.token != "" && !validHeaderValue(s.token) {
-		f.Add("token_env", "the variable %s contains characters not allowed in a header", s.TokenEnv)
-	}
-	if s.PasswordEnv != "" {
-		s.pass = fromEnv(f, "password_env", s.PasswordEnv)
+}
+
+func (s *settings) login() httpclient.Login {
+	return httpclient.Login{
+		Section: section, TokenFile: s.TokenFile, TokenEnv: s.TokenEnv,
+		TokenHeader: s.tokenHeader, TokenPrefix: s.tokenPrefix,
+		Username: s.Username, Password: s.pass, PasswordFile: s.PasswordFile, PasswordEnv: s.PasswordEnv,
+		OAuth: s.OAuth, AWSService: s.AWSService, AWSRegion: s.AWSRegion, AWS: s.AWS,
 	}
 }
 
-func fromEnv(f *setting.Faults, key, name string) string {
-	if name == "" {
-		return ""
+func (s *settings) clientOptions() httpclient.Options {
+	return httpclient.Options{
+		Login: s.login(), URL: s.url, Host: s.host, Header: s.fixed, Secrets: s.secrets, HeaderFiles: s.HeaderFiles,
+		CertFile: s.CertFile, KeyFile: s.KeyFile, CAFile: s.CAFile,
+		MaxIdle: s.mostRequests, DisableHTTP2: s.DisableHTTP2,
+		ConnectTimeout: s.ConnectTimeout, TLSTimeout: s.TLSTimeout, Timeout: s.Timeout, AnswerTimeout: s.AnswerTimeout,
+		IdleTimeout: s.IdleTimeout, MaxConnectionAge: s.MaxConnectionAge, RetryAfterMax: s.RetryAfterMax,
+		Status: s.status, ExpectHeader: s.ExpectHeader, ExpectBody: s.ExpectBody,
+		BusyKeepsPart: s.Preset == PresetSplunk,
 	}
-	v := strings.TrimSpace(os.Getenv(name))
-	if v == "" {
-		f.Add(key, "the variable %s is empty or not set", setting.SafeName(name))
-	}
-	return v
 }
 
 // reservedHeader reports whether the sink or net/http sets the header. name must be canonical.
@@ -340,10 +335,11 @@ func (s *settings) checkHeaders(f *setting.Faults) {
 			FormatTemplate: "application/json",
 		}[s.Format]
 	}
-	if !validHeaderValue(s.ContentType) {
+	if !httpclient.ValidHeaderValue(s.ContentType) {
 		f.Add("content_type", "contains characters not allowed in a header")
 	}
 	s.fixed = http.Header{"Content-Type": {s.ContentType}, "User-Agent": {"weir"}}
+	maps.Copy(s.fixed, s.presetHeader)
 	if s.Compression != CompressionNone {
 		s.fixed["Content-Encoding"] = []string{s.Compression}
 	}
@@ -357,7 +353,7 @@ func (s *settings) checkHeaders(f *setting.Faults) {
 	}
 	for name, variable := range s.HeaderEnv {
 		if s.checkHeader(f, "header_env", name) {
-			s.setHeader(f, "header_env", name, fromEnv(f, "header_env", variable))
+			s.setHeader(f, "header_env", name, httpclient.FromEnv(f, "header_env", variable))
 		}
 	}
 	for name := range s.HeaderFiles {
@@ -376,7 +372,7 @@ func (s *settings) checkHeader(f *setting.Faults, key, name string) bool {
 		f.Add(key, "%q is not a header name", name)
 	case reservedHeader(canonical):
 		f.Add(key, "%s is set by the sink itself", name)
-	case canonical == "Authorization" && s.authorizes():
+	case canonical == "Authorization" && s.login().Authorizes():
 		f.Add(key, "%s cannot be combined with a token or user name", name)
 	case canonical == "Host" && key != "headers":
 		f.Add(key, "Host is not a secret: set it in headers")
@@ -391,7 +387,7 @@ func (s *settings) checkHeader(f *setting.Faults, key, name string) bool {
 func (s *settings) setHeader(f *setting.Faults, key, name, value string) {
 	canonical := textproto.CanonicalMIMEHeaderKey(name)
 	switch {
-	case !validHeaderValue(value):
+	case !httpclient.ValidHeaderValue(value):
 		f.Add(key, "the value of %s contains characters not allowed in a header", name)
 	case canonical == "Host":
 		s.host = value
@@ -421,17 +417,9 @@ func validHeaderName(s string) bool {
 	return s != ""
 }
 
-// validHeaderValue reports whether s is free of control characters other than tab.
-func validHeaderValue(s string) bool {
-	return !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' && r != '\t' || r == 0x7f })
-}
-
-// statusTable holds the configured overrides of the default verdict for a status.
-type statusTable map[int]sinks.Verdict
-
-func parseStatusTable(in map[string]string, f *setting.Faults) statusTable {
-	t := statusTable{}
-	exact := statusTable{}
+func parseStatusTable(in map[string]string, f *setting.Faults) httpclient.StatusTable {
+	t := httpclient.StatusTable{}
+	exact := httpclient.StatusTable{}
 	for key, value := range in {
 		v := parseVerdict(value)
 		if v == sinks.Invalid {
@@ -463,4 +451,22 @@ func parseVerdict(s string) sinks.Verdict {
 		}
 	}
 	return sinks.Invalid
+}
+
+func (o *Options) declareHosted(s *setting.Section) {
+	o.OAuth.Declare(s)
+	s.Text("aws_service", &o.AWSService, "", "Sign requests with AWS Signature Version 4 for this service, such as "+
+		"es, aoss or execute-api. Empty: do not sign.")
+	s.Text("aws_region", &o.AWSRegion, "", "AWS region of the service.")
+	o.AWS.Declare(s)
+}
+
+// spareConnections returns how many connections the sink may open without being told to: a sixteenth of
+// the limit on open files, which leaves the rest to producers and other sinks.
+func spareConnections() int {
+	var limit syscall.Rlimit
+	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil {
+		return 0
+	}
+	return int(min(uint64(limit.Cur)/16, maxConcurrency))
 }

@@ -215,7 +215,7 @@ func TestMaxConnectionAge(t *testing.T) {
 			t.Errorf("within the age: %q, want %q", got, want)
 		}
 	}
-	s.cfg.MaxConnectionAge = 1 // every pool expires immediately
+	s = sinktest.Open(t, New, Options{URL: url, MaxConnectionAge: 1}) // every pool expires immediately
 	first := make(chan []sinks.Outcome)
 	go func() { first <- s.Deliver(t.Context(), sinktest.BatchOf("hold")) }()
 	<-held
@@ -226,13 +226,7 @@ func TestMaxConnectionAge(t *testing.T) {
 	}
 	close(release)
 	wantOutcomes(t, <-first, "reject 400")
-	s.mu.Lock()
-	users := s.pool.users
-	s.mu.Unlock()
-	if users != 0 {
-		t.Errorf("the idle pool has %d users, want 0", users)
-	}
-	open := s.conns.Open()
+	open := s.client.Conns.Open()
 	if open > 1 {
 		t.Errorf("%d connections are open, want only the current pool's", open)
 	}

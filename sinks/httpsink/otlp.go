@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -40,20 +41,19 @@ func (s *settings) useOTLP() {
 	}
 }
 
-// otlpOutcome checks a successful OTLP export response for partial success. If the receiver
-// discarded any items, the request is rejected so that it is kept as a dead letter. If the body
-// cannot be parsed, the status decides.
+// otlpOutcome checks a successful OTLP export response for partial success. The protocol forbids
+// resending after one. If the body cannot be parsed, the status decides.
 func (a *attempt) otlpOutcome(o sinks.Outcome, respBody []byte) sinks.Outcome {
 	parse := rejectedProtobuf
 	if bytes.HasPrefix(bytes.TrimSpace(respBody), []byte("{")) {
 		parse = rejectedJSON
 	}
 	rejected, why := parse(respBody)
-	if rejected == 0 {
+	if rejected <= 0 {
 		return o
 	}
-	o.Verdict, o.Isolated = sinks.Reject, true
-	o.Reason = a.reason(fmt.Sprintf("the receiver discarded %d items: %s", rejected, why))
+	o.ItemsDiscarded = int(min(rejected, math.MaxInt32))
+	o.Reason = a.Reason(fmt.Sprintf("the receiver discarded %d items: %s", rejected, why))
 	return o
 }
 

@@ -26,7 +26,7 @@ const bulkFields = "errors,items.*.status,items.*.error,items.*.failure_store"
 // sent is the number of such entries. If Options.Partial requires per-record results and they
 // cannot be parsed, all of these records are retried.
 func (a *attempt) applyItemResults(out []sinks.Outcome, sent, status int, body []byte) {
-	cfg := &a.sink.cfg
+	cfg := a.sink.cfg
 	var items []itemResult
 	var err error
 	switch {
@@ -47,7 +47,7 @@ func (a *attempt) applyItemResults(out []sinks.Outcome, sent, status int, body [
 			continue
 		}
 		if err != nil {
-			out[i] = a.failed(err)
+			out[i] = a.Failed(err)
 			out[i].Status = status
 			continue
 		}
@@ -63,8 +63,8 @@ func (a *attempt) applyItemResults(out []sinks.Outcome, sent, status int, body [
 }
 
 func (a *attempt) itemOutcome(item itemResult) sinks.Outcome {
-	cfg := &a.sink.cfg
-	o := sinks.Outcome{Verdict: cfg.status.verdict(item.status), Status: item.status}
+	cfg := a.sink.cfg
+	o := sinks.Outcome{Verdict: cfg.status.Verdict(item.status), Status: item.status}
 	_, overridden := cfg.status[item.status]
 	if item.status == http.StatusConflict && cfg.BulkAction == BulkActionCreate && !overridden {
 		o.Verdict = sinks.Delivered // an earlier attempt already created the document
@@ -78,7 +78,7 @@ func (a *attempt) itemOutcome(item itemResult) sinks.Outcome {
 	case sinks.Split: // a single record cannot be split
 		o.Verdict = sinks.Reject
 	}
-	o.Reason = a.reason("item status " + strconv.Itoa(item.status) + ": " + item.text)
+	o.Reason = a.Reason("item status " + strconv.Itoa(item.status) + ": " + item.text)
 	return o
 }
 

@@ -3,7 +3,7 @@ package httpsink
 import (
 	"net/http"
 	"net/url"
-	"os"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -27,9 +27,6 @@ func (s *settings) checkPlaceholders(f *setting.Faults) {
 		f.Add("url", "needs {id}, or {segment} and {index}, in its path with method PUT: "+
 			"otherwise each request overwrites the previous one")
 	}
-	if name, err := os.Hostname(); err == nil {
-		s.hostname = name
-	}
 }
 
 // target returns the URL for a request with the given key and first record.
@@ -38,7 +35,7 @@ func (s *settings) target(key string, r *record.Record) *url.URL {
 		return s.url
 	}
 	esc := url.PathEscape
-	fill := strings.NewReplacer("{id}", esc(key), "{host}", esc(s.hostname),
+	fill := strings.NewReplacer("{id}", esc(key), "{host}", esc(s.fields.HostOf(r)),
 		"{segment}", esc(r.Segment), "{index}", strconv.FormatUint(r.Index, 10))
 	u, err := url.Parse(fill.Replace(s.URL))
 	if err != nil { // unreachable: the URL was validated
@@ -46,4 +43,11 @@ func (s *settings) target(key string, r *record.Record) *url.URL {
 	}
 	u.User = nil
 	return u
+}
+
+// mixesHosts reports whether the URL names the host and the records have several, as they can at a hub.
+func (s *settings) mixesHosts(records []record.Record) bool {
+	return strings.Contains(s.URL, "{host}") && slices.ContainsFunc(records, func(r record.Record) bool {
+		return s.fields.HostOf(&r) != s.fields.HostOf(&records[0])
+	})
 }

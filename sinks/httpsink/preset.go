@@ -2,12 +2,15 @@ package httpsink
 
 import (
 	"cmp"
-	"maps"
+	"net/http"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/weir-agent/weir/internal/field"
+	"github.com/weir-agent/weir/internal/opening"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -27,7 +30,7 @@ const (
 // preset is what a kind of server needs beyond the settings. docs/receivers has a section for each.
 type preset struct {
 	// encode appends a record, or says why the server would not keep it unchanged. It replaces the template.
-	encode func(dst []byte, r *record.Record) ([]byte, error)
+	encode func(dst []byte, r *field.Record) ([]byte, error)
 	// vet says why the server would not keep a payload that is valid JSON, or returns nil.
 	vet func(payload []byte) error
 	// A token goes into tokenHeader, after tokenPrefix.
@@ -36,6 +39,13 @@ type preset struct {
 	maxRecords, maxBytes int
 	// keepsPart is set if the server stores some records of a request that it refuses.
 	keepsPart bool
+	// refusal, unless it is nil, reads an answer other than success.
+	refusal func(o sinks.Outcome, respBody []byte) reading
+	labels  labels
+	// presetHeader has further headers for every request.
+	presetHeader http.Header
+	// streams limits the label sets or indexes that records choose.
+	streams *field.Limit
 	// warning says what the server's success does not prove.
 	warning string
 }
@@ -47,7 +57,16 @@ func (o *Options) declarePreset(s *setting.Section) {
 		PresetNone, PresetClickHouse, PresetDatadog, PresetElasticsearch, PresetInfluxDB, PresetLoki, PresetOTLP,
 		PresetSplunk, PresetVictoriaLogs)
 	s.Map("labels", &o.Labels, "For the presets loki, datadog and splunk: a table of labels, attributes or event "+
-		"metadata for every record.")
+		"metadata for every record. Values may use fields, like {.level}.")
+	field.DeclareTime(s, &o.TimeField)
+	s.Text("id_field", &o.IDField, "", "For the presets clickhouse, elasticsearch, loki and victorialogs: the name under "+
+		"which the record's id is stored, like weir_id. Empty: none.")
+	s.Text("index", &o.Index, "", "For the preset elasticsearch: the index or data stream, like "+
+		"logs-{namespace}-{date}. Empty: the one in the URL.")
+	s.Int("max_streams", &o.MaxStreams, 0, "Limit on the Loki streams or the indexes that fields choose within an hour. "+
+		"0: 5000 streams, or 500 indexes.").Between(0, 1_000_000)
+	s.Bool("accept_loss", &o.AcceptLoss, "For the preset victorialogs: also send the records that a server with the "+
+		"default limits on fields and future times drops.")
 	s.Bool("indexer_ack", &o.IndexerAck, "For the preset splunk: hold delivery unless the token has indexer "+
 		"acknowledgment.")
 	s.Time("indexer_ack_timeout", &o.IndexerAckTimeout, 5*time.Minute,
@@ -59,9 +78,8 @@ func (o *Options) declarePreset(s *setting.Section) {
 // applyPreset makes the settings that the preset stands for.
 func (s *settings) applyPreset(f *setting.Faults) {
 	s.tokenHeader, s.tokenPrefix = "Authorization", "Bearer "
-	labeled := s.Preset == PresetLoki || s.Preset == PresetDatadog || s.Preset == PresetSplunk
-	f.If(len(s.Labels) > 0 && !labeled, "labels", "needs the preset loki, datadog or splunk")
-	f.If(s.IndexerAck && s.Preset != PresetSplunk, "indexer_ack", "needs the preset splunk")
+	s.presetHeader = http.Header{}
+	s.checkPresetSettings(f)
 	if s.url == nil {
 		return
 	}
@@ -81,8 +99,7 @@ func (s *settings) applyPreset(f *setting.Faults) {
 	case PresetDatadog:
 		s.useDatadog(f)
 	case PresetElasticsearch:
-		s.useBulk()
-		s.tokenPrefix = "ApiKey "
+		s.useElasticsearch(f)
 	case PresetInfluxDB:
 		s.useInfluxDB(f)
 	case PresetLoki:
@@ -92,23 +109,25 @@ func (s *settings) applyPreset(f *setting.Faults) {
 	case PresetSplunk:
 		s.useSplunk(f)
 	case PresetVictoriaLogs:
-		s.defaultPath("/insert/elasticsearch/_bulk")
-		s.useBulk()
-		s.MaxRecordBytes = cmp.Or(s.MaxRecordBytes, 256<<10) // -insert.maxLineSizeBytes
-		s.keepsPart = true
-		s.warning = "VictoriaLogs answers before it writes, and drops records older than its retention period"
+		s.useVictoriaLogs()
 	}
 }
 
-// useBulk sets up Elasticsearch's bulk API.
-func (s *settings) useBulk() {
-	s.Format, s.Payload, s.Partial, s.vet = FormatNDJSON, PayloadJSON, PartialBulk, wantObject
-	if s.BulkAction == BulkActionNone {
-		s.BulkAction = BulkActionCreate
+// checkPresetSettings refuses the settings that would have no effect with this preset.
+func (s *settings) checkPresetSettings(f *setting.Faults) {
+	needs := func(key string, isSet bool, presets string) {
+		f.If(isSet && !strings.Contains(presets, s.Preset), key, "needs the preset %s", presets)
 	}
-	if !s.pathEndsIn("/_bulk") {
-		s.appendPath("/_bulk")
-	}
+	needs("labels", len(s.Labels) > 0, "loki, datadog or splunk")
+	needs("indexer_ack", s.IndexerAck, "splunk")
+	needs("id_field", s.IDField != "", "clickhouse, elasticsearch, loki or victorialogs")
+	needs("index", s.Index != "", "elasticsearch")
+	needs("max_streams", s.MaxStreams != 0, "elasticsearch or loki")
+	needs("accept_loss", s.AcceptLoss, "victorialogs")
+	needs("time_field", s.TimeField != "" && s.Format != FormatTemplate,
+		"datadog, elasticsearch, loki, splunk or victorialogs, or a template")
+	field.CheckTime(f, s.TimeField)
+	f.If(strings.ContainsAny(s.IDField, "{}"), "id_field", "is a name to write, like weir_id, and has no braces")
 }
 
 func (s *settings) pathEndsIn(suffix string) bool {
@@ -131,28 +150,19 @@ func (s *settings) appendPath(suffix string) {
 	s.url.Path = strings.TrimSuffix(s.url.Path, "/") + suffix
 }
 
-// labelsOver returns defaults, overridden by the configured labels, as a JSON object.
-func (s *settings) labelsOver(f *setting.Faults, defaults map[string]string) string {
-	maps.Copy(defaults, s.Labels)
-	maps.DeleteFunc(defaults, func(_, value string) bool { return value == "" })
-	f.If(len(defaults) == 0, "labels", "are all empty")
-	text, _ := templateJSON(defaults) // a map of strings cannot fail
-	return text
-}
-
 // The million nanoseconds of a millisecond are divided into lanes, one for each shard.
 const (
 	lanes     = 16
 	laneSlots = 1_000_000 / lanes
 )
 
-// distinctTime returns a time in the millisecond of r.Appended that differs from that of other
+// distinctTime returns a time in the millisecond of at that differs from that of other
 // records, and is the same on every attempt. The records of a commit group share Appended, and some
 // servers take entries with equal times for duplicates.
-func distinctTime(r *record.Record) time.Time {
+func distinctTime(r *record.Record, at time.Time) time.Time {
 	dir, _, _ := strings.Cut(r.Segment, "/")
 	shard, _ := strconv.ParseUint(strings.TrimPrefix(dir, "shard_"), 10, 8) // 0 for any other name
 	// Shards beyond the lanes start further into theirs.
-	slot := (r.Index + shard/lanes*(laneSlots/4)) % laneSlots
-	return r.Appended.UTC().Truncate(time.Millisecond).Add(time.Duration(shard%lanes*laneSlots + slot))
+	slot := (opening.Ordinal(r) + shard/lanes*(laneSlots/4)) % laneSlots
+	return at.UTC().Truncate(time.Millisecond).Add(time.Duration(shard%lanes*laneSlots + slot))
 }

@@ -172,9 +172,12 @@ func TestWhatAServerWouldDropIsNotSent(t *testing.T) {
 		{PresetDatadog, "", []string{large, large, large, large, large, large}, strings.Repeat("split, ", 5) + "split"},
 		{PresetDatadog, "", strings.Fields(strings.Repeat("a ", 1001)), strings.Repeat("split, ", 1000) + "split"},
 		{PresetNone, datadogPath, []string{large + large}, dead},
+		{PresetVictoriaLogs, "", []string{"text", `{"_time":"2200-01-01"}`, `{"` + large[:129] + `":1}`}, oneOfThree},
+		{PresetVictoriaLogs, "", []string{`{"a":{` + strings.Repeat(`"b":1,`, 1000) + `"c":1}}`}, dead},
+		{PresetVictoriaLogs, "", []string{strings.Repeat(`"`, 200_000)}, dead},
 		{PresetLoki, "", []string{large, "a"}, dead + ", delivered"},
 		{PresetOTLP, "", []string{`{"resourceSpans":[]}`, `{"resource_logs":[]}`}, dead + ", delivered"},
-		{PresetElasticsearch, "/a", []string{"{\r\n \"a\": 1\n}\n", "[]", "{\"a\":\"\xff\"}"}, oneOfThree},
+		{PresetElasticsearch, "/a", []string{"{\r\n \"a\": 1\n}\n", "\xff", "{\"a\":\"\xff\"}"}, oneOfThree},
 		{PresetClickHouse, "/?query=INSERT", []string{`{"a":`, `1}`, `{}`}, dead + ", " + dead + ", delivered"},
 		{PresetInfluxDB, "?db=a&precision=s", []string{"m a=1", "m a=1 1"}, dead + ", delivered"},
 	} {
@@ -205,9 +208,9 @@ func TestSuccessesThatReportFailures(t *testing.T) {
 		o            Options
 		answer, want string
 	}{
-		{Options{URL: "/v1/logs"}, partial, "reject 200 isolated, reject 200 isolated"},
-		{Options{URL: "/in", Preset: PresetOTLP}, partial, "reject 200 isolated, reject 200 isolated"},
-		{Options{URL: "/v1/logs", Format: FormatTemplate, Record: "{{.Payload}}"}, partial, "reject 200, reject 200"},
+		{Options{URL: "/v1/logs"}, partial, "delivered without 1, delivered without 1"},
+		{Options{URL: "/in", Preset: PresetOTLP}, partial, "delivered without 1, delivered without 1"},
+		{Options{URL: "/v1/logs", Format: FormatTemplate, Record: "{{.Payload}}"}, partial, "delivered without 1, delivered"},
 		{Options{URL: "/_bulk", Format: FormatNDJSON}, failed, "reject 400, reject 400"},
 		{Options{URL: "/_bulk"}, failed, "reject 400 isolated, reject 400 isolated"},
 		{
@@ -334,6 +337,8 @@ func TestWarnings(t *testing.T) {
 		{Options{Preset: PresetSplunk, IndexerAck: true}, ""},
 		{Options{Preset: PresetSplunk}, "set indexer_ack"},
 		{Options{Preset: PresetDatadog}, "answers before it indexes"},
+		{Options{Preset: PresetElasticsearch}, "no index is named"},
+		{Options{Preset: PresetLoki, Labels: map[string]string{"pod": "{{.JSON.pod}}"}}, "write a field as {.name}"},
 		{Options{URL: lokiPath}, `preset = "loki"`},
 		{Options{URL: "/write?db=a"}, `preset = "influxdb"`},
 		{Options{URL: "/a/_bulk", Format: FormatNDJSON}, `preset = "elasticsearch"`},

@@ -3,7 +3,6 @@ package httpsink
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"net/http"
 	"net/textproto"
 	"net/url"
@@ -12,6 +11,7 @@ import (
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/storedhttp"
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/internal/httpclient"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -35,21 +35,19 @@ const maxPathInReason = 96
 
 // replay sends a request that the HTTP source has stored.
 func (w *worker) replay(r *record.Record) sinks.Outcome {
-	stored, err := storedhttp.Decode(r.Payload)
-	if err != nil {
-		return sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Reason: w.reason(err.Error())}
-	}
-	header := maps.Clone(w.creds.header)
+	stored := r.Request
+	header := w.Header()
 	delete(header, "Content-Type") // the configured type is only for plain records
-	setRecordHeaders(header, r)
+	id := setRecordHeaders(header, r)
+	header["Weir-Record-Id"] = []string{id} // the client's own key may replace the id in Idempotency-Key
 	for field, values := range stored.Header {
 		if !w.sink.cfg.overridesHeader(field) {
 			header[field] = values
 		}
 	}
-	c := call{stored.Method, w.sink.cfg.replayURL(stored.Target), header, newOwnedBody(stored.Body), nil}
+	c := newCall(stored.Method, w.sink.cfg.replayURL(stored.Target), header, httpclient.NewOwnedBody(r.Payload))
 	o := w.sendAndRead(c)
-	if o.Status == http.StatusConflict && strings.Contains(c.url.Path, "/_create/") {
+	if o.Status == http.StatusConflict && strings.Contains(c.URL.Path, "/_create/") {
 		return sinks.Outcome{Verdict: sinks.Delivered, Status: o.Status} // created by an earlier attempt
 	}
 	// The response may echo the original client's credentials.
@@ -62,9 +60,9 @@ func (w *worker) replay(r *record.Record) sinks.Outcome {
 }
 
 // sendAndRead sends c. If its path shows that a success may report failures, it reads them.
-func (w *worker) sendAndRead(c call) sinks.Outcome {
+func (w *worker) sendAndRead(c httpclient.Call) sinks.Outcome {
 	classify := w.bodyClassifier(&c)
-	o, respBody := w.send(c)
+	o, respBody := w.http.Send(c)
 	if classify != nil && o.Verdict == sinks.Delivered {
 		return classify(o, respBody)
 	}
@@ -73,26 +71,26 @@ func (w *worker) sendAndRead(c call) sinks.Outcome {
 
 // bodyClassifier returns a function that derives the outcome from the body of a successful
 // response, and sets up c to read that body. It returns nil if the status is enough.
-func (a *attempt) bodyClassifier(c *call) func(sinks.Outcome, []byte) sinks.Outcome {
-	bulk := storedhttp.IsBulk(c.url.Path)
-	if !bulk && !storedhttp.IsOTLP(c.url.Path) && a.sink.cfg.Preset != PresetOTLP {
+func (a *attempt) bodyClassifier(c *httpclient.Call) func(sinks.Outcome, []byte) sinks.Outcome {
+	bulk := storedhttp.IsBulk(c.URL.Path)
+	if !bulk && !storedhttp.IsOTLP(c.URL.Path) && a.sink.cfg.Preset != PresetOTLP {
 		return nil
 	}
-	c.needBody = func(int) bool { return true }
+	c.NeedBody = func(int) bool { return true }
 	if !bulk {
 		return a.otlpOutcome
 	}
-	q := c.url.Query()
+	q := c.URL.Query()
 	q.Set("filter_path", bulkFields)
-	to := *c.url // it may be the configured one
-	to.RawQuery, c.url = q.Encode(), &to
+	to := *c.URL // it may be the configured one
+	to.RawQuery, c.URL = q.Encode(), &to
 	return a.bulkOutcome
 }
 
 // overridesHeader reports whether the configuration sets a header, which then takes precedence over
 // the stored one.
 func (s *settings) overridesHeader(field string) bool {
-	if field == "Authorization" && s.authorizes() {
+	if field == "Authorization" && s.login().Authorizes() {
 		return true
 	}
 	for _, headers := range []map[string]string{s.Headers, s.HeaderFiles, s.HeaderEnv} {
@@ -153,6 +151,6 @@ func (a *attempt) bulkOutcome(o sinks.Outcome, respBody []byte) sinks.Outcome {
 	if failed < len(items) && worst.Verdict != sinks.Retry {
 		worst.Verdict, worst.Isolated = sinks.Reject, true
 	}
-	worst.Reason = a.reason(fmt.Sprintf("%d of %d items failed: %s", failed, len(items), worst.Reason))
+	worst.Reason = a.Reason(fmt.Sprintf("%d of %d items failed: %s", failed, len(items), worst.Reason))
 	return worst
 }

@@ -73,6 +73,7 @@ func TestHeadersOfStoredRequests(t *testing.T) {
 	for name, want := range map[string]string{
 		"Content-Type": "a/b", "Content-Encoding": "br", "X-Many": "1,2", "X-Tenant": "ours", "User-Agent": "test",
 		"Authorization": "Basic d2Vpcjo=", "Idempotency-Key": b.Records[0].ID.String(), "Weir-Index": "1",
+		"Weir-Record-Id": b.Records[0].ID.String(),
 	} {
 		if got := strings.Join(first.header[name], ","); got != want {
 			t.Errorf("%s: %q, want %q", name, got, want)
@@ -167,7 +168,7 @@ func TestDuplicateCreateIsDelivered(t *testing.T) {
 // An OTLP 200 may report that some of the data was discarded.
 func TestOTLPPartialSuccess(t *testing.T) {
 	t.Parallel()
-	const protobuf, rejected = "application/x-protobuf", "reject 200 isolated"
+	const protobuf, rejected = "application/x-protobuf", "delivered without 3"
 	for _, tc := range []struct{ target, contentType, response, want string }{
 		{"/v1/logs", "application/json", `{}`, "delivered"},
 		{"/v1/logs", "application/json", `{"partialSuccess":{}}`, "delivered"},

@@ -101,7 +101,7 @@ func TestEarlySuccessDoesNotCount(t *testing.T) {
 		})
 		s := sinktest.Open(t, New, Options{URL: url, Format: format})
 		out := s.Deliver(t.Context(), sinktest.BatchOf(strings.Repeat("x", 32<<20)))
-		if out[0].Verdict != sinks.Retry || !strings.Contains(out[0].Reason, errTooEarly.Error()) {
+		if out[0].Verdict != sinks.Retry || !strings.Contains(out[0].Reason, "before the whole request was sent") {
 			t.Errorf("%s: %+v, want a retry because the response was premature", format, out[0])
 		}
 	}

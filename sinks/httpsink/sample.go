@@ -23,15 +23,12 @@ func (o Options) Sample() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	defer s.Close()     // nothing was sent
-	if s.cfg.hosted() { // ask no server for credentials
-		s.tokens, s.keys = nil, nil
-		s.creds.header["Authorization"] = []string{"(secret)"}
-	}
+	defer s.Close() // nothing was sent
 	r := s.cfg.sample()
 	r.ID = record.ComputeID(r.Segment, r.Index, r.Payload)
 	sent := new(captureTransport)
-	a := &attempt{sink: s, client: &http.Client{Transport: sent}, creds: s.creds}
+	a := &attempt{Attempt: s.client.BeginDry(sent), sink: s}
+	defer a.Release()
 	var out []sinks.Outcome
 	if s.cfg.oneByOne() {
 		out = a.sendEach(context.Background(), []record.Record{r})
@@ -44,7 +41,7 @@ func (o Options) Sample() (string, error) {
 	if sent.request == nil {
 		return "", fmt.Errorf("the sample record %s cannot be sent: %s", r.Payload, out[0].Reason)
 	}
-	return sent.text(s.creds.secrets), nil
+	return sent.text(a.Secrets()), nil
 }
 
 // sample returns a record of the kind that the endpoint takes.

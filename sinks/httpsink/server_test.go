@@ -87,6 +87,9 @@ func formatOutcomes(out []sinks.Outcome) string {
 		if o.Isolated {
 			w += " isolated"
 		}
+		if o.ItemsDiscarded > 0 {
+			w += fmt.Sprint(" without ", o.ItemsDiscarded)
+		}
 		all = append(all, w)
 	}
 	return strings.Join(all, ", ")

@@ -15,7 +15,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -24,44 +23,26 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-agent/weir/internal/flow"
+	"github.com/weir-agent/weir/internal/opening"
+	"github.com/weir-agent/weir/internal/positions"
 	"github.com/weir-agent/weir/internal/storedhttp"
 	"github.com/weir-agent/weir/sinks"
-	"github.com/weir-agent/weir/sinks/internal/auth"
-	"github.com/weir-agent/weir/sinks/setup"
+	"github.com/weir-agent/weir/sinks/internal/httpclient"
+	"github.com/weir-agent/weir/sinks/internal/renew"
 	"github.com/weir-agent/weir/wab/record"
 )
 
-const (
-	// maxDrainBytes is how much of a response body is drained so that the connection can be reused.
-	maxDrainBytes = 64 << 10
-	// maxResponseBytes limits a response body that must be inspected.
-	maxResponseBytes = 16 << 20
-	// maxTextBytes is how much of a response body is read for Outcome.Reason.
-	maxTextBytes = 4 << 10
-)
-
-var errTimeout = errors.New("httpsink: timed out waiting for a response")
-
 // Sink is the HTTP sink. It is safe for concurrent use.
 type Sink struct {
-	cfg      settings
-	conns    *setup.Conns
-	buffers  *buffers
-	slots    *flow.Slots  // limits concurrent per-record requests
-	attempts atomic.Int64 // attempts that are sharing slots
-	// last503 is the time of the last 503 response, in Unix nanoseconds.
-	last503 atomic.Int64
-
-	tokens *auth.Tokens // nil without OAuth
-	keys   *auth.Keys   // nil without AWS signatures
+	streak  renew.Streak
+	cfg     *settings
+	client  *httpclient.Client
+	buffers *buffers
+	slots   chan struct{} // limits the per-record requests of calls that are not serial
 
 	channels        chan string // Splunk's, while no request uses them
+	acknowledges    atomic.Bool // Splunk has shown that the token has indexer acknowledgment
 	unknownSettings sync.Map    // the names that ClickHouse has refused
-
-	mu    sync.Mutex
-	creds *credentials // guarded by mu
-	pool  *connPool    // guarded by mu
 }
 
 var _ sinks.Sink = (*Sink)(nil)
@@ -70,9 +51,8 @@ var _ sinks.Sink = (*Sink)(nil)
 // prefixed with its configuration key.
 func New(o Options) (*Sink, error) {
 	cfg, f := resolve(o)
-	fresh, readErr := cfg.readFiles()
-	creds, credsErr := cfg.credentials(fresh)
-	if err := errors.Join(f.Err(), readErr, credsErr); err != nil {
+	client, err := httpclient.New(cfg.clientOptions())
+	if err := errors.Join(f.Err(), err); err != nil {
 		return nil, err
 	}
 	b, err := newBuffers(cfg.Compression)
@@ -81,15 +61,11 @@ func New(o Options) (*Sink, error) {
 	}
 	s := &Sink{
 		cfg:     cfg,
-		conns:   setup.NewConns(cfg.ConnectTimeout),
+		client:  client,
 		buffers: b,
-		slots:   flow.NewSlots(cfg.Concurrency, cfg.mostRequests),
-		creds:   creds,
+		slots:   make(chan struct{}, cfg.Concurrency),
 
 		channels: make(chan string, maxIdleChannels),
-	}
-	if err := s.openHosted(); err != nil {
-		return nil, errors.Join(err, s.Close())
 	}
 	return s, nil
 }
@@ -97,13 +73,7 @@ func New(o Options) (*Sink, error) {
 // Close closes every connection, so running Deliver calls return Retry. It may be called more than
 // once.
 func (s *Sink) Close() error {
-	s.conns.Close()
-	s.mu.Lock()
-	pool := s.pool
-	s.mu.Unlock()
-	if pool != nil {
-		pool.transport.CloseIdleConnections()
-	}
+	s.client.Close()
 	return s.buffers.close()
 }
 
@@ -122,31 +92,43 @@ func (s *Sink) KeepsOrder() bool {
 
 // Deliver makes one attempt for each record of b. See sinks.Sink.
 func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
+	s.streak.Begin(s.client.Renew)
+	return s.streak.End(s.deliver(ctx, b))
+}
+
+func (s *Sink) deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	if len(b.Records) == 0 {
 		return nil
 	}
-	pool, creds, err := s.acquirePool(time.Now())
-	defer s.releasePool(pool)
-	a := &attempt{sink: s, client: pool.client, creds: creds, reloadErr: err}
-	ctx, a.call = flow.Take(ctx, s)
+	a := &attempt{Attempt: s.client.Begin(b.Progress), sink: s, batch: b}
+	defer a.Release()
 	if s.cfg.oneByOne() {
 		return a.sendEach(ctx, b.Records)
 	}
-	if s.cfg.Preset == PresetSplunk {
-		return a.sendAroundInvalid(ctx, b)
+	if s.cfg.refusal != nil {
+		return a.sendAround(ctx, b)
 	}
 	return a.sendBatch(ctx, b)
 }
 
 // attempt is the state of one Deliver call.
 type attempt struct {
-	sink      *Sink
-	call      *flow.Call
-	client    *http.Client
-	creds     *credentials
-	reloadErr error        // why creds could not be reloaded, or nil
-	slotsHeld atomic.Int64 // slots held by its workers
-	invalid   int          // the record of the last batch that Splunk named, or -1
+	*httpclient.Attempt
+	sink  *Sink
+	batch sinks.Batch
+}
+
+// worker sends the requests of an attempt, one at a time.
+type worker struct {
+	*attempt
+	http   *httpclient.Worker
+	parent context.Context
+}
+
+func (a *attempt) newWorker(ctx context.Context) *worker { return &worker{a, a.NewWorker(ctx), ctx} }
+
+func newCall(method string, to *url.URL, header http.Header, body *httpclient.Body) httpclient.Call {
+	return httpclient.Call{Method: method, URL: to, Header: header, Body: body}
 }
 
 // notSent is the outcome of a record that is left for a later call.
@@ -154,91 +136,26 @@ func notSent(why string) sinks.Outcome {
 	return sinks.Outcome{Verdict: sinks.Retry, Unsent: true, Reason: "not sent: " + why}
 }
 
-// sendEach sends one request per record, concurrently. After a request has failed it starts no more,
-// and leaves it to the caller to say what that failure means for the other records.
-func (a *attempt) sendEach(ctx context.Context, records []record.Record) []sinks.Outcome {
-	out := make([]sinks.Outcome, len(records))
-	var next, workers atomic.Int64
-	var wg sync.WaitGroup
-	var stop atomic.Pointer[sinks.Outcome]
-	a.sink.attempts.Add(1)
-	defer a.sink.attempts.Add(-1)
-	var work func()
-	work = func() {
-		w := worker{attempt: a, parent: ctx}
-		defer w.end()
-		defer w.releaseSlot()
-		for {
-			i := int(next.Add(1)) - 1
-			switch first := stop.Load(); {
-			case i >= len(records):
-				return
-			case first != nil:
-				out[i] = *first
-				continue
-			}
-			most := a.usefulWorkers(workers.Load(), len(records)-i)
-			for n := workers.Load(); n < most; n = workers.Load() {
-				if workers.CompareAndSwap(n, n+1) {
-					wg.Go(work)
-				}
-			}
-			switch out[i] = w.sendRecord(&records[i]); {
-			case out[i].Verdict == sinks.Delivered:
-				a.sink.slots.Answered(time.Since(w.x.started))
-				a.call.Delivered(i)
-			case !out[i].Isolated:
-				if out[i].Verdict == sinks.Retry {
-					a.sink.slots.Failed()
-				}
-				first := out[i]
-				first.Unsent, first.Reason = true, sinks.CleanReason("not sent: "+first.Reason)
-				if first.Verdict != sinks.Hold {
-					first.Verdict = sinks.Retry
-				}
-				stop.CompareAndSwap(nil, &first)
-			}
-		}
-	}
-	workers.Store(1)
-	work()
-	wg.Wait()
-	return out
-}
-
-// usefulWorkers returns how many workers would be busy with the records that are left. Beyond the batch's
-// share of the slots they would only wait, so it adds one at a time while other batches leave theirs unused.
-func (a *attempt) usefulWorkers(running int64, left int) int64 {
-	size := int64(a.sink.slots.Size())
-	most := size / a.sink.attempts.Load()
-	if !a.sink.slots.Full() {
-		most = max(most, running+1)
-	}
-	return min(most, size, int64(left))
-}
-
-// sendRecord waits for a slot and sends r in its own request.
+// sendRecord sends r in its own request.
 func (w *worker) sendRecord(r *record.Record) sinks.Outcome {
-	if err := w.acquireSlot(); err != nil {
-		o := w.failed(err)
-		o.Unsent = true
-		return o
-	}
-	if w.call.Stopping() {
-		return notSent("delivery is stopping")
-	}
-	if w.sink.cfg.Format == FormatRequest && storedhttp.Is(r.Payload) {
-		return w.replay(r)
+	if w.sink.cfg.Format == FormatRequest {
+		opened := *r
+		if err := opening.OpenRequest(&opened); err != nil {
+			return rejected(err.Error())
+		}
+		if opened.Request != nil {
+			return w.replay(&opened)
+		}
 	}
 	if err := w.sink.cfg.unfit(r.Payload); err != nil {
 		return rejected(err.Error())
 	}
 	data, done := w.sink.buffers.encode(r.Payload)
-	content := newOwnedBody(bytes.Clone(data)) // net/http may read it after the request has failed
+	content := httpclient.NewOwnedBody(bytes.Clone(data)) // net/http may read it after the request has failed
 	done()
-	header := maps.Clone(w.creds.header)
+	header := w.Header()
 	key := setRecordHeaders(header, r)
-	return w.sendAndRead(call{w.sink.cfg.Method, w.sink.cfg.target(key, r), header, content, nil})
+	return w.sendAndRead(newCall(w.sink.cfg.Method, w.sink.cfg.target(key, r), header, content))
 }
 
 // setRecordHeaders sets the headers that identify r and returns its idempotency key.
@@ -257,7 +174,7 @@ func appendedAt(r *record.Record) string { return r.Appended.UTC().Format(time.R
 // sendBatch sends one request with all the records that the format can encode.
 func (a *attempt) sendBatch(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	out := make([]sinks.Outcome, len(b.Records))
-	cfg, pool := &a.sink.cfg, a.sink.buffers
+	cfg, pool := a.sink.cfg, a.sink.buffers
 	for i := range b.Records {
 		if err := cfg.unfit(b.Records[i].Payload); err != nil {
 			out[i] = rejected(err.Error())
@@ -265,13 +182,16 @@ func (a *attempt) sendBatch(ctx context.Context, b sinks.Batch) []sinks.Outcome 
 	}
 	key, sent := b.Key, 0
 	var plain *[]byte
-	switch cfg.Format {
-	case FormatJSON:
+	switch {
+	case cfg.Preset == PresetLoki:
+		plain = pool.get(jsonBytes(b.Records))
+		*plain, sent = cfg.appendStreams(*plain, b, out)
+	case cfg.Format == FormatJSON:
 		plain = pool.get(jsonBytes(b.Records))
 		*plain, sent = appendJSON(*plain, b.Records, out)
-	case FormatTemplate:
+	case cfg.Format == FormatTemplate, cfg.encode != nil:
 		plain = pool.get(jsonBytes(b.Records))
-		*plain, sent = cfg.appendTemplate(*plain, b.Records, out)
+		*plain, sent = cfg.appendTemplate(*plain, b, out)
 	default:
 		plain = pool.get(linesBytes(b.Records, cfg.BulkAction))
 		*plain, sent = cfg.appendLines(*plain, b.Records, out)
@@ -280,49 +200,56 @@ func (a *attempt) sendBatch(ctx context.Context, b sinks.Batch) []sinks.Outcome 
 	if sent == 0 {
 		return out
 	}
-	if sent < len(b.Records) && a.call.KeepOrder() {
+	if sent < len(b.Records) && b.KeepOrder {
 		return a.sendUpToRejected(ctx, b, out)
 	}
 	if cfg.maxRecords > 0 && sent > cfg.maxRecords || cfg.maxBytes > 0 && len(*plain) > cfg.maxBytes && sent > 1 {
 		return fill(out, sinks.Outcome{Verdict: sinks.Split, Reason: "the batch is too large for " + cfg.Preset})
+	}
+	places := cfg.positionsOf(b.Records, out)
+	if len(places) > maxPositionsBytes && sent > 1 || cfg.mixesHosts(b.Records) {
+		return a.sendHalves(ctx, b)
 	}
 	if sent < len(b.Records) {
 		key = keyOfSent(b.Records, out)
 	}
 	data, done := pool.encode(*plain)
 	defer done()
-	content := newBody(data)
-	defer content.release()
-	header := maps.Clone(a.creds.header)
+	content := httpclient.NewBody(data)
+	defer content.Release()
+	header := a.Header()
 	header["Idempotency-Key"] = []string{key.String()}
 	header["Weir-Record-Count"] = []string{strconv.Itoa(sent)}
 	header["Weir-Appended"] = []string{appendedAt(&b.Records[0])}
+	if places != "" {
+		header[positions.Header] = []string{places}
+	}
 	to := cfg.target(key.String(), &b.Records[0])
-	w := worker{attempt: a, parent: ctx}
-	defer w.end()
-	return w.sendRecords(call{cfg.Method, to, header, content, nil}, key, out, sent)
+	w := a.newWorker(ctx)
+	defer w.http.End()
+	return w.sendRecords(newCall(cfg.Method, to, header, content), key, out, sent)
 }
 
 // sendRecords sends c, which holds the sent records that have no outcome in out, and gives them one.
-func (w *worker) sendRecords(c call, key record.ID, out []sinks.Outcome, sent int) []sinks.Outcome {
-	cfg := &w.sink.cfg
+func (w *worker) sendRecords(c httpclient.Call, key record.ID, out []sinks.Outcome, sent int) []sinks.Outcome {
+	cfg := w.sink.cfg
 	switch {
 	case cfg.Preset == PresetSplunk:
-		return fill(out, w.sendToSplunk(c, out))
+		return w.sendToSplunk(c).apply(out, sent)
 	case cfg.Preset == PresetClickHouse:
-		return fill(out, w.sendToClickHouse(c, key.String()))
-	case cfg.Partial == PartialNone && (storedhttp.IsBulk(c.url.Path) || storedhttp.IsOTLP(c.url.Path)):
+		return w.sendToClickHouse(c, key.String()).apply(out, sent)
+	case cfg.Partial == PartialNone && (storedhttp.IsBulk(c.URL.Path) || storedhttp.IsOTLP(c.URL.Path)):
 		o := w.sendAndRead(c)
 		o.Isolated = o.Isolated && sent == 1 // the failed items cannot be matched with records
 		return fill(out, o)
 	}
-	c.needBody = func(status int) bool { return cfg.Partial == PartialBulk || status == http.StatusMultiStatus }
-	o, respBody := w.send(c)
+	c.NeedBody = func(status int) bool { return cfg.Partial == PartialBulk || status == http.StatusMultiStatus }
+	o, respBody := w.http.Send(c)
 	if o.Verdict == sinks.Delivered && respBody != nil {
 		w.applyItemResults(out, sent, o.Status, respBody)
 		return out
 	}
-	return fill(out, o)
+	return w.read(o, respBody).apply(out, sent)
 }
 
 // fill gives o to the records that have no outcome, and returns out.
@@ -330,6 +257,7 @@ func fill(out []sinks.Outcome, o sinks.Outcome) []sinks.Outcome {
 	for i := range out {
 		if out[i].Verdict == sinks.Invalid {
 			out[i] = o
+			o.ItemsDiscarded = 0 // the first record carries the count
 		}
 	}
 	return out
@@ -357,27 +285,4 @@ func keyOfSent(records []record.Record, out []sinks.Outcome) record.ID {
 		}
 	}
 	return record.BatchKey(sent)
-}
-
-// failed returns the outcome of a request that got no usable response from the endpoint. A proxy's
-// CONNECT status can cause a Hold, but never delivers or rejects a record.
-func (a *attempt) failed(err error) sinks.Outcome {
-	if e, ok := errors.AsType[*url.Error](err); ok {
-		err = e.Err // drop the URL, which may contain secrets
-	}
-	o := sinks.Outcome{Verdict: sinks.Retry, Reason: a.reason(err.Error())}
-	if e, ok := errors.AsType[*proxyError](err); ok {
-		o.Status = e.status
-		if a.sink.cfg.status.verdict(e.status) == sinks.Hold {
-			o.Verdict = sinks.Hold
-		}
-	}
-	return o
-}
-
-func (a *attempt) reason(text string) string {
-	if a.reloadErr != nil {
-		text = "old credentials are in use (" + a.reloadErr.Error() + "); " + text
-	}
-	return sinks.CleanReason(text, a.creds.secrets...)
 }

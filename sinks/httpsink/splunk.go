@@ -14,9 +14,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-agent/weir/internal/field"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/sinks"
-	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/sinks/internal/httpclient"
 )
 
 const (
@@ -37,20 +38,24 @@ func (s *settings) useSplunk(f *setting.Faults) {
 	s.defaultPath(splunkPath + "/event")
 	f.If(!s.pathEndsIn(splunkPath) && !s.pathEndsIn(splunkPath+"/event") && !s.pathEndsIn(splunkPath+"/event/1.0"),
 		"url", "must have no path, or one that ends in %s/event", splunkPath)
-	labels := strings.TrimSuffix(s.labelsOver(f, map[string]string{"host": s.hostname}), "}")
+	s.labels = s.labelsOver(f, map[string]string{"host": "{host}"}, nil)
 	s.Format, s.Separator, s.tokenPrefix, s.keepsPart = FormatTemplate, "\n", "Splunk ", true
 	if !s.IndexerAck {
 		s.warning = "Splunk answers before it indexes: enable indexer acknowledgment on the token, and set indexer_ack"
 	}
 	asJSON := s.Payload == PayloadJSON
-	s.encode = func(dst []byte, r *record.Record) (_ []byte, err error) {
-		event := string(r.Payload)
-		if !asJSON {
-			event, err = templateJSON(event)
+	s.refusal = s.splunkRefusal
+	s.encode = func(dst []byte, r *field.Record) (_ []byte, err error) {
+		at := r.Time()
+		dst = s.labels.begin(dst, r)
+		dst = fmt.Appendf(dst, `,"time":%d.%06d,"fields":{"weir_id":"%s"`, at.Unix(), at.Nanosecond()/1000, r.ID)
+		dst = append(appendPlaces(dst, r, "namespace", "pod", "container"), `},"event":`...)
+		if asJSON {
+			dst = append(dst, r.Payload...)
+		} else {
+			dst, err = appendText(dst, r.Payload)
 		}
-		at := r.Appended
-		return fmt.Appendf(dst, `%s,"time":%d.%06d,"fields":{"weir_id":"%s"},"event":%s}`,
-			labels, at.Unix(), at.Nanosecond()/1000, r.ID, event), err
+		return append(dst, '}'), err
 	}
 }
 
@@ -67,42 +72,11 @@ func parseSplunk(respBody []byte) (answer splunkAnswer) {
 	return answer
 }
 
-// sendAroundInvalid sends b. If Splunk names an invalid event, it sends the records before and after it
-// again. Nothing proves that those before it were kept, and this repeats each at most once.
-func (a *attempt) sendAroundInvalid(ctx context.Context, b sinks.Batch) []sinks.Outcome {
-	out := sinks.Same(len(b.Records), notSent("an earlier record is in the way"))
-	var named []int
-	for todo := [][2]int{{0, len(out)}}; len(todo) > 0; todo = todo[1:] {
-		from, to := todo[0][0], todo[0][1]
-		if from == to {
-			continue
-		}
-		a.invalid = -1
-		part := a.sendBatch(ctx, sinks.Batch{Records: b.Records[from:to], Key: record.BatchKey(b.Records[from:to])})
-		if a.invalid >= 0 && !a.call.Stopping() {
-			bad := from + a.invalid
-			out[bad], named = part[a.invalid], append(named, bad)
-			todo = append(todo, [2]int{from, bad}, [2]int{bad + 1, to})
-			continue
-		}
-		copy(out[from:], part)
-		failed := func(o sinks.Outcome) bool { return o.Verdict != sinks.Delivered && !o.Isolated }
-		if slices.ContainsFunc(part, failed) {
-			break
-		}
-	}
-	for _, bad := range named {
-		out[bad].Isolated = slices.ContainsFunc(out, func(o sinks.Outcome) bool { return o.Verdict == sinks.Delivered })
-	}
-	return out
-}
-
-// sendToSplunk sends the records that have no outcome in out, and waits until they are indexed if the
-// token allows that. It sets w.invalid if Splunk names one of them.
+// sendToSplunk sends c, and waits until its events are indexed if the token allows that.
 //
 // A channel serves one request at a time. Splunk numbers a channel's requests anew after a restart, so
 // on a shared one, another request's acknowledgment could pass for that of a lost one.
-func (w *worker) sendToSplunk(c call, out []sinks.Outcome) sinks.Outcome {
+func (w *worker) sendToSplunk(c httpclient.Call) reading {
 	var channel string
 	select {
 	case channel = <-w.sink.channels:
@@ -111,64 +85,87 @@ func (w *worker) sendToSplunk(c call, out []sinks.Outcome) sinks.Outcome {
 		_, _ = rand.Read(id) // it cannot fail
 		channel = fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
 	}
-	c.header[channelHeader] = []string{channel}
-	c.needBody = func(int) bool { return true }
-	o, respBody := w.send(c)
-	answer := parseSplunk(respBody)
-	hold := func(why string) sinks.Outcome {
-		return sinks.Outcome{Verdict: sinks.Hold, Status: o.Status, Reason: w.reason(why)}
+	c.Header[channelHeader] = []string{channel}
+	c.NeedBody = func(int) bool { return true }
+	o, respBody := w.http.Send(c)
+	read, answer := w.read(o, respBody), parseSplunk(respBody)
+	if o.Verdict == sinks.Delivered {
+		read.Outcome = w.splunkSuccess(c, o, answer, respBody)
 	}
-	switch {
-	case o.Verdict == sinks.Reject && answer.Code != nil:
-		o = w.splunkRefusal(o, answer, out)
-	case o.Verdict != sinks.Delivered:
-	case answer.Code == nil || *answer.Code != 0:
-		o = hold("the response is not Splunk's success: " + string(respBody))
-	case answer.AckID != nil:
-		o = w.awaitIndexed(c, *answer.AckID)
-	case w.sink.cfg.IndexerAck:
-		o = hold("sink.http.indexer_ack is set: enable indexer acknowledgment on the token")
+	// With acknowledgment, only that makes an event delivered.
+	read.kept = !w.sink.cfg.IndexerAck && !w.sink.acknowledges.Load() && answer.AckID == nil
+	if read.passed > 0 && !read.kept && !read.blames { // a request that is never taken whole is never acknowledged
+		read = reading{Outcome: o}
+		read.Verdict = sinks.Split
 	}
-	if o.Verdict != sinks.Retry || o.Unsent || o.Status >= http.StatusBadRequest { // no request of it is pending
+	if read.Verdict != sinks.Retry || read.Unsent || read.Status >= http.StatusBadRequest { // no request is pending
 		select {
 		case w.sink.channels <- channel:
 		default:
 		}
 	}
+	return read
+}
+
+// splunkSuccess returns the outcome of the request c, whose answer has a status of success.
+func (w *worker) splunkSuccess(c httpclient.Call, o sinks.Outcome, answer splunkAnswer, respBody []byte) sinks.Outcome {
+	const success, queueNearlyFull, acksNearlyFull = 0, 24, 25
+	hold := func(why string) sinks.Outcome {
+		return sinks.Outcome{Verdict: sinks.Hold, Status: o.Status, Reason: w.Reason(why)}
+	}
+	switch {
+	case answer.Code == nil || !slices.Contains([]int{success, queueNearlyFull, acksNearlyFull}, *answer.Code):
+		return hold("the response is not Splunk's success: " + string(respBody))
+	case answer.AckID != nil:
+		w.sink.acknowledges.Store(true)
+		o = w.awaitIndexed(c, *answer.AckID)
+	case w.sink.cfg.IndexerAck:
+		return hold("sink.http.indexer_ack is set: enable indexer acknowledgment on the token")
+	}
+	if o.Verdict == sinks.Delivered && *answer.Code != success {
+		o.Throttled = true
+		o.Reason = w.Reason("Splunk is nearly full: " + string(respBody))
+	}
 	return o
 }
 
 // splunkRefusal tells a fault in an event from one in the configuration, which has status 400 too.
-func (w *worker) splunkRefusal(o sinks.Outcome, answer splunkAnswer, out []sinks.Outcome) sinks.Outcome {
+func (s *settings) splunkRefusal(o sinks.Outcome, respBody []byte) reading {
+	read, answer := reading{Outcome: o}, parseSplunk(respBody)
+	if answer.Code == nil {
+		return read
+	}
+	refused := o.Verdict == sinks.Reject
 	switch *answer.Code {
-	case 7, 10, 11, 14, 16: // index, channel, acknowledgment, authorization
-		o.Verdict = sinks.Hold
-	case 6, 12, 13, 15: // format, missing or blank event, fields
-		n := 0
-		for i := range out {
-			if out[i].Verdict != sinks.Invalid {
-				continue
-			}
-			if answer.Invalid != nil && n == *answer.Invalid {
-				w.invalid = i
-			}
-			n++
+	case 7: // the index
+		recordsChoose := slices.ContainsFunc(s.labels, func(l label) bool { return l.name == "index" && l.value.HasFields() })
+		if refused && !recordsChoose {
+			read.Verdict = sinks.Hold
+		}
+	case 10, 11, 14, 16, 21, 22: // channel, acknowledgment, authorization, token
+		if refused {
+			read.Verdict = sinks.Hold
+		}
+	case 6, 12, 13, 15, 9, 26, 27: // format, missing or blank event, fields; busy or full
+		if answer.Invalid != nil {
+			read.passed = *answer.Invalid
+			read.blames = refused
 		}
 	}
-	return o
+	return read
 }
 
 var errNotIndexed = errors.New("the batch was not indexed within sink.http.indexer_ack_timeout")
 
 // awaitIndexed asks until Splunk confirms the request c, which it has numbered id.
-func (w *worker) awaitIndexed(c call, id uint64) sinks.Outcome {
-	to, name := *c.url, strconv.FormatUint(id, 10)
+func (w *worker) awaitIndexed(c httpclient.Call, id uint64) sinks.Outcome {
+	to, name := *c.URL, strconv.FormatUint(id, 10)
 	to.Path, to.RawPath = to.Path[:strings.LastIndex(to.Path, splunkPath)]+splunkPath+"/ack", ""
-	header := maps.Clone(c.header)
+	header := maps.Clone(c.Header)
 	delete(header, "Content-Encoding")
 	delete(header, "Idempotency-Key")
 	var cookies [][]byte // a load balancer finds the same indexer by them
-	for _, cookie := range (&http.Response{Header: w.respHeader}).Cookies() {
+	for _, cookie := range (&http.Response{Header: w.http.ResponseHeader}).Cookies() {
 		cookies = append(cookies, []byte(cookie.Name+"="+cookie.Value))
 	}
 	if cookies != nil {
@@ -179,17 +176,18 @@ func (w *worker) awaitIndexed(c call, id uint64) sinks.Outcome {
 		select {
 		case <-time.After(pause):
 		case <-w.parent.Done():
-			return w.failed(context.Cause(w.parent))
+			return w.Failed(context.Cause(w.parent))
 		}
-		question := newOwnedBody([]byte(`{"acks":[` + name + `]}`))
-		o, respBody := w.send(call{http.MethodPost, &to, header, question, c.needBody})
+		question := newCall(http.MethodPost, &to, header, httpclient.NewOwnedBody([]byte(`{"acks":[`+name+`]}`)))
+		question.NeedBody = c.NeedBody
+		o, respBody := w.http.Send(question)
 		if o.Verdict == sinks.Delivered && parseSplunk(respBody).Acks[name] {
 			return o
 		}
 		if o.Verdict != sinks.Delivered && o.Status != http.StatusServiceUnavailable &&
 			o.Status != http.StatusTooManyRequests { // the records are not at fault
-			return w.failed(errors.New("ask for the acknowledgment: " + o.Reason))
+			return w.Failed(errors.New("ask for the acknowledgment: " + o.Reason))
 		}
 	}
-	return w.failed(errNotIndexed)
+	return w.Failed(errNotIndexed)
 }

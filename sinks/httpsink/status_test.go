@@ -3,7 +3,6 @@ package httpsink
 import (
 	"net/http"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
@@ -95,44 +94,6 @@ func TestRedirectIsHeld(t *testing.T) {
 	}
 	if n := len(target.all()); n != 0 {
 		t.Errorf("%d redirects were followed", n)
-	}
-}
-
-// Any Retry-After value yields a delay between 0 and the limit.
-func TestRetryAfterIsHonoured(t *testing.T) {
-	t.Parallel()
-	now := time.Date(2026, 5, 6, 7, 8, 9, 0, time.UTC)
-	const limit = 10 * time.Minute
-	for text, want := range map[string]time.Duration{
-		"":                        0,
-		"0":                       0,
-		"7":                       7 * time.Second,
-		" 7 ":                     7 * time.Second,
-		"600":                     limit,
-		"601":                     limit,
-		"86400000":                limit,
-		"9223372036854775808":     limit,
-		strings.Repeat("9", 5000): limit,
-		"-5":                      0,
-		"1.5":                     0,
-		"soon":                    0,
-		"7 seconds":               0,
-		"0x10":                    0,
-		"\x00":                    0,
-		now.Add(90 * time.Second).Format(http.TimeFormat): 90 * time.Second,
-		now.Add(-time.Hour).Format(http.TimeFormat):       0,
-		now.Add(24 * time.Hour).Format(http.TimeFormat):   limit,
-		"Fri, 31 Dec 9999 23:59:59 GMT":                   limit,
-		"Mon, 01 Jan 0001 00:00:00 GMT":                   0,
-		"Wednesday, 06-May-26 07:09:09 GMT":               time.Minute,
-		"Wed May  6 07:09:09 2026":                        time.Minute,
-	} {
-		if got := retryAfter(http.Header{"Retry-After": {text}}, now, limit); got != want {
-			t.Errorf("Retry-After %.60q: %v, want %v", text, got, want)
-		}
-	}
-	if got := retryAfter(http.Header{}, now, limit); got != 0 {
-		t.Errorf("no Retry-After: %v", got)
 	}
 }
 

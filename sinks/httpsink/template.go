@@ -12,6 +12,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/weir-agent/weir/internal/field"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/jsonscan"
@@ -28,7 +29,7 @@ type templateRecord struct {
 	Index    uint64
 	Appended time.Time
 	Time     time.Time // see distinctTime
-	Host     string    // the name of this machine
+	Host     string    // the machine that first stored the record
 }
 
 // templateFuncs are the extra functions available in sink.http.record.
@@ -61,7 +62,7 @@ var sampleRecord = record.Record{
 
 // checkTemplate parses the template and executes it on a sample record.
 func (s *settings) checkTemplate(f *setting.Faults) {
-	if s.encode != nil {
+	if s.encode != nil || s.Preset == PresetLoki {
 		return
 	}
 	if s.Format != FormatTemplate {
@@ -83,7 +84,8 @@ func (s *settings) checkTemplate(f *setting.Faults) {
 	s.escapeActions(t)
 	// Report only unknown fields of templateRecord. Real records may have .JSON keys that the
 	// sample lacks.
-	if err := s.execute(io.Discard, &sampleRecord); err != nil && strings.Contains(err.Error(), "templateRecord") {
+	err = s.execute(io.Discard, field.NewReader("").Open(&sampleRecord, 0))
+	if err != nil && strings.Contains(err.Error(), "templateRecord") {
 		f.Add("record", "%s: the fields are Payload, JSON, ID, Segment, Index, Appended, Time and Host",
 			templateReason(err))
 	}
@@ -98,10 +100,14 @@ func templateReason(err error) string {
 	return strings.ReplaceAll(text, " in type httpsink.templateRecord", "")
 }
 
-func (s *settings) execute(w io.Writer, r *record.Record) error {
+func (s *settings) execute(w io.Writer, r *field.Record) error {
+	at := r.Appended
+	if s.TimeField != "" {
+		at = r.Time()
+	}
 	values := templateRecord{
 		Payload: string(r.Payload), ID: r.ID.String(), Segment: r.Segment, Index: r.Index, Appended: r.Appended.UTC(),
-		Time: distinctTime(r), Host: s.hostname,
+		Time: distinctTime(r.Record, at), Host: s.fields.HostOf(r.Record),
 	}
 	if strings.Contains(s.Record, "JSON") {
 		if err := jsonError(r.Payload); err != nil {
@@ -121,11 +127,12 @@ func (s *settings) execute(w io.Writer, r *record.Record) error {
 
 // appendTemplate renders the records that have no outcome yet between Prefix and Suffix, and
 // returns how many it appended. Records that fail to render get a Reject in out.
-func (s *settings) appendTemplate(dst []byte, records []record.Record, out []sinks.Outcome) ([]byte, int) {
+func (s *settings) appendTemplate(dst []byte, batch sinks.Batch, out []sinks.Outcome) ([]byte, int) {
 	b := bytes.NewBuffer(dst)
 	b.WriteString(s.Prefix)
 	sent := 0
-	for i := range records {
+	var r field.Record // one for all, because render makes it escape
+	for i := range batch.Records {
 		if out[i].Verdict != sinks.Invalid {
 			continue
 		}
@@ -133,7 +140,8 @@ func (s *settings) appendTemplate(dst []byte, records []record.Record, out []sin
 		if sent > 0 {
 			b.WriteString(s.Separator)
 		}
-		if err := s.render(b, &records[i]); err != nil {
+		r = *s.fields.Open(&batch.Records[i], batch.Shard)
+		if err := s.render(b, &r); err != nil {
 			b.Truncate(before)
 			out[i] = rejected(err.Error())
 			continue
@@ -145,7 +153,7 @@ func (s *settings) appendTemplate(dst []byte, records []record.Record, out []sin
 }
 
 // render appends r as the preset or the template has it.
-func (s *settings) render(b *bytes.Buffer, r *record.Record) error {
+func (s *settings) render(b *bytes.Buffer, r *field.Record) error {
 	if s.encode != nil {
 		text, err := s.encode(b.AvailableBuffer(), r)
 		b.Write(text)

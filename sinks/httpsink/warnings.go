@@ -1,11 +1,28 @@
 package httpsink
 
-import "strings"
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/weir-agent/weir/internal/field"
+)
 
 // Warnings returns the ways in which the endpoint may report success for a record that it does not
 // keep, as far as the options show.
 func (o Options) Warnings() []string {
 	s, _ := resolve(o) // Check reports the errors
+	all := s.serverWarnings()
+	for _, name := range slices.Sorted(maps.Keys(s.Labels)) {
+		if _, err := field.Parse(s.Labels[name]); err != nil {
+			all = append(all, fmt.Sprintf("the label %s is sent as it is written, because %v", name, err))
+		}
+	}
+	return all
+}
+
+func (s *settings) serverWarnings() []string {
 	use := func(preset, why string) []string {
 		return []string{why + `: set preset = "` + preset + `" (docs/receivers)`}
 	}

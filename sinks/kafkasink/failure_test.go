@@ -12,6 +12,7 @@ import (
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/kafkasink/kafkatest"
 	"github.com/weir-agent/weir/sinks/sinktest"
+	"github.com/weir-agent/weir/wab/record"
 )
 
 // broker is a server with every kind of listener, and a proxy in front of one of them.
@@ -186,7 +187,9 @@ func testOutcomes(t *testing.T, b broker) {
 			}
 			s := sinktest.Open(t, New, o)
 			if strings.HasPrefix(o.Topic, "{host}") {
-				s.host = strings.Repeat("h", 20)
+				for i := range tc.batch.Records {
+					tc.batch.Records[i].Origin = &record.Origin{Host: strings.Repeat("h", 20)}
+				}
 			}
 			wantOutcomes(t, s.Deliver(t.Context(), tc.batch), len(tc.batch.Records), tc.reason, tc.want...)
 		})
@@ -330,7 +333,7 @@ func testPartitioning(t *testing.T, b broker) {
 		partitions := map[int32][]string{}
 		for _, r := range b.Records("places-" + partition) {
 			partitions[r.Partition] = append(partitions[r.Partition], string(r.Value))
-			if key := "7 of " + s.host + ": " + kafkatest.ID(r); string(r.Key) != key {
+			if key := "7 of " + strings.Map(inTopic, s.fields.HostOf(&record.Record{})) + ": " + kafkatest.ID(r); string(r.Key) != key {
 				t.Errorf("%s: key %q, want %q", partition, r.Key, key)
 			}
 		}

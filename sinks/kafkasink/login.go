@@ -32,7 +32,7 @@ func (o *Options) mechanism(conns *setup.Conns) (sasl.Mechanism, error) {
 		tokens, err := o.OAuth.Tokens(section, o.CAFile, conns)
 		return oauth.Oauth(func(ctx context.Context) (oauth.Auth, error) {
 			token, _, err := tokens.Get(ctx)
-			return oauth.Auth{Token: token}, err
+			return oauth.Auth{Token: token, Extensions: o.extensions()}, err
 		}), err
 	case o.SASL == SASLOAuth:
 		return oauth.Oauth(func(context.Context) (oauth.Auth, error) {
@@ -40,7 +40,7 @@ func (o *Options) mechanism(conns *setup.Conns) (sasl.Mechanism, error) {
 			if err != nil {
 				err = &setup.ConfigError{Section: section, Err: fmt.Errorf("token_file: %w", err)}
 			}
-			return oauth.Auth{Token: strings.TrimSpace(token)}, err
+			return oauth.Auth{Token: strings.TrimSpace(token), Extensions: o.extensions()}, err
 		}), nil
 	}
 	return o.passwordMechanism(), nil

@@ -25,10 +25,12 @@ package kafkasink
 
 import (
 	"net"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/weir-agent/weir/internal/field"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/sinks/internal/auth"
 	"github.com/weir-agent/weir/sinks/setup"
@@ -83,18 +85,23 @@ type Options struct {
 	MaxPending     int
 	ConnectTimeout time.Duration
 	AckTimeout     time.Duration
+
+	TimeField       string
+	OAuthExtensions string
 }
 
 // Declare declares the settings of the section [sink.kafka].
 func (o *Options) Declare(s *setting.Section) {
 	s.Reloadable()
 	s.Text("brokers", &o.Brokers, "", "Comma-separated bootstrap brokers, as host:port. Required.").Address()
-	s.Text("topic", &o.Topic, "", "Topic to produce to, which must exist. It may use {shard} and {host}. Required.")
+	s.Text("topic", &o.Topic, "", "Topic to produce to, which must exist. It may use fields, like {host}. Required.")
 	s.Choice("partition", &o.Partition, "Partitioning: shard (by shard and host, which preserves a shard's order), "+
-		"id (by record id) or sticky (by key if there is one, otherwise one partition at a time).",
+		"id (by record id) or sticky (by key if there is one, otherwise one partition at a time). With a key from "+
+		"the record's content, shard means sticky.",
 		PartitionShard, PartitionID, PartitionSticky)
 	s.Text("key", &o.Key, "",
-		"Key of each Kafka record. It may use {id}, {shard} and {host}. Empty: none.")
+		"Key of each Kafka record. It may use fields, like {id} or {.customer}. Empty: none.")
+	field.DeclareTime(s, &o.TimeField)
 	s.Choice("compression", &o.Compression, "snappy, lz4, zstd, "+
 		"gzip or none.", "snappy", "lz4", "zstd", "gzip", "none")
 	s.Choice("sasl", &o.SASL, "SASL mechanism: none, plain, scram-sha-256, scram-sha-512, oauthbearer or "+
@@ -103,6 +110,8 @@ func (o *Options) Declare(s *setting.Section) {
 	setup.DeclareSecret(s, "password", "the password", &o.PasswordFile, &o.PasswordEnv)
 	setup.DeclareSecret(s, "token", "a token for oauthbearer", &o.TokenFile, &o.TokenEnv)
 	o.OAuth.Declare(s)
+	s.Text("oauth_extensions", &o.OAuthExtensions, "", "SASL extensions for oauthbearer, like "+
+		"logicalCluster=lkc-1,identityPoolId=pool-1.")
 	o.AWS.Declare(s)
 	s.Bool("tls", &o.TLS, "Use TLS. Implied by cert_file, key_file, ca_file and aws-msk-iam.")
 	s.Text("cert_file", &o.CertFile, "", "Client certificate, PEM.")
@@ -141,18 +150,40 @@ func (o *Options) tlsFiles() setup.TLS {
 func resolve(o Options) (Options, error) {
 	f := setting.Complete(section, &o)
 	o.checkBrokers(f)
-	if o.Topic == "" {
-		f.Add("topic", "is required")
-	} else if !validTopic(expand(o.Topic, 0, "host", "{id}")) { // {id} is for keys only
-		f.Add("topic", "%q is not a valid topic name; the placeholders are {shard} and {host}", o.Topic)
+	o.checkTopic(f)
+	key := field.Check(f, "key", o.Key)
+	if key.ReadsRecord() && o.Partition == PartitionShard { // the records of a key belong in one partition
+		o.Partition = PartitionSticky
 	}
-	if strings.ContainsAny(expand(o.Key, 0, "", ""), "{}") {
-		f.Add("key", "%q has a placeholder other than {id}, {shard} or {host}", o.Key)
-	}
+	field.CheckTime(f, o.TimeField)
 	o.checkLogin(f)
 	o.TLS = o.TLS || o.SASL == SASLMSKIAM
 	o.tlsFiles().Check(f)
 	return o, f.Err()
+}
+
+func (o *Options) checkTopic(f *setting.Faults) {
+	topic, err := field.Parse(o.Topic)
+	switch {
+	case o.Topic == "":
+		f.Add("topic", "is required")
+	case err != nil:
+		f.Add("topic", "%v", err)
+	case topic.Names("id") || !validTopic(topic.With("x")):
+		f.Add("topic", "%q is not a valid topic name", o.Topic)
+	}
+}
+
+// extension matches a SASL extension (RFC 7628, section 3.1).
+var extension = regexp.MustCompile(`^[A-Za-z]+=[ -~]+$`)
+
+func (o *Options) extensions() map[string]string {
+	all := map[string]string{}
+	for pair := range strings.FieldsFuncSeq(o.OAuthExtensions, func(r rune) bool { return r == ',' }) {
+		name, value, _ := strings.Cut(strings.TrimSpace(pair), "=")
+		all[name] = value
+	}
+	return all
 }
 
 // checkBrokers never quotes an address in an error, because it may contain a password by mistake.
@@ -183,6 +214,11 @@ func (o *Options) checkLogin(f *setting.Faults) {
 	o.password().Check(f, "password")
 	o.token().Check(f, "token")
 	o.OAuth.Check(f)
+	f.If(o.OAuthExtensions != "" && o.SASL != SASLOAuth, "oauth_extensions", "needs sasl = %q", SASLOAuth)
+	for name, value := range o.extensions() {
+		f.If(!extension.MatchString(name+"="+value) || name == "auth", "oauth_extensions",
+			"must be pairs like name=value, separated by commas")
+	}
 	f.If(o.SASL != SASLOAuth && (o.OAuth.Set() || o.token().Set()), "sasl", "must be oauthbearer with a token or OAuth")
 	f.If(o.SASL != SASLMSKIAM && o.AWS.Set(), "sasl", "must be aws-msk-iam with AWS keys")
 	f.If(o.SASL == SASLOAuth && o.OAuth.Set() == o.token().Set(), "sasl",
@@ -200,14 +236,6 @@ func (o *Options) checkLogin(f *setting.Faults) {
 	case o.SASL != SASLNone && !o.password().Set():
 		f.Add("password_file", "or password_env is required with sasl")
 	}
-}
-
-// expand replaces the {shard}, {host} and {id} placeholders.
-func expand(text string, shard int, host, id string) string {
-	if !strings.Contains(text, "{") {
-		return text
-	}
-	return strings.NewReplacer("{shard}", strconv.Itoa(shard), "{host}", host, "{id}", id).Replace(text)
 }
 
 // validTopic reports whether name is a legal topic name.

@@ -38,23 +38,23 @@ func TestOptionsCheck(t *testing.T) {
 		"no topic": {func(o *Options) { o.Topic = "" }, "sink.kafka.topic: is required"},
 		"topic": {
 			func(o *Options) { o.Topic = "a b" },
-			`sink.kafka.topic: "a b" is not a valid topic name; the placeholders are {shard} and {host}`,
+			`sink.kafka.topic: "a b" is not a valid topic name`,
 		},
 		"topic by id": {
 			func(o *Options) { o.Topic = "s.{id}" },
-			`sink.kafka.topic: "s.{id}" is not a valid topic name; the placeholders are {shard} and {host}`,
+			`sink.kafka.topic: "s.{id}" is not a valid topic name`,
 		},
 		"unknown placeholder": {
 			func(o *Options) { o.Topic = "{ids}" },
-			`sink.kafka.topic: "{ids}" is not a valid topic name; the placeholders are {shard} and {host}`,
+			`sink.kafka.topic: {ids} is unknown: write {.ids} for a field of the record's JSON, or see docs/fields.md`,
 		},
 		"topic .": {
 			func(o *Options) { o.Topic = "." },
-			`sink.kafka.topic: "." is not a valid topic name; the placeholders are {shard} and {host}`,
+			`sink.kafka.topic: "." is not a valid topic name`,
 		},
 		"key": {
 			func(o *Options) { o.Key = "{user}" },
-			`sink.kafka.key: "{user}" has a placeholder other than {id}, {shard} or {host}`,
+			`sink.kafka.key: {user} is unknown: write {.user} for a field of the record's JSON, or see docs/fields.md`,
 		},
 		"partition": {
 			func(o *Options) { o.Partition = "x" },

@@ -3,21 +3,22 @@
 package kafkasink
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"hash/fnv"
-	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/weir-agent/weir/internal/field"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/patience"
+	"github.com/weir-agent/weir/sinks/internal/renew"
 	"github.com/weir-agent/weir/sinks/setup"
-	"github.com/weir-agent/weir/wab/record"
 )
 
 // Built reports whether this build includes the sink.
@@ -36,10 +37,12 @@ var (
 
 // Sink is the Kafka sink. It is safe for concurrent use.
 type Sink struct {
-	opts Options
-	host string
-	ctx  context.Context // canceled by Close
-	stop context.CancelFunc
+	streak     renew.Streak
+	opts       Options
+	fields     *field.Reader
+	topic, key field.Template
+	ctx        context.Context // canceled by Close
+	stop       context.CancelFunc
 	// pending counts the bytes of the batches in flight.
 	pending atomic.Int64
 
@@ -59,23 +62,19 @@ func New(o Options) (*Sink, error) {
 	if err := o.checkFiles(); err != nil {
 		return nil, err
 	}
-	host, err := os.Hostname()
-	if err != nil {
-		return nil, fmt.Errorf("sink.kafka: get host name: %w", err)
-	}
-	s := &Sink{opts: o, host: hostToken(host)}
+	s := &Sink{opts: o, fields: field.NewReader(o.TimeField)}
+	s.topic, _ = field.Parse(o.Topic) // resolve has checked both
+	s.key, _ = field.Parse(o.Key)
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	return s, nil
 }
 
-// hostToken makes a host name safe for use in a topic name.
-func hostToken(name string) string {
-	return strings.Map(func(r rune) rune {
-		if badInTopic(r) {
-			return '_'
-		}
-		return r
-	}, name)
+// inTopic makes a character safe for use in a topic name.
+func inTopic(r rune) rune {
+	if badInTopic(r) {
+		return '_'
+	}
+	return r
 }
 
 // Close closes the client, so a Deliver in progress returns Retry. It may be called more than once.
@@ -90,12 +89,32 @@ func (s *Sink) Close() error {
 	return nil
 }
 
+// Abilities implements sinks.Able.
+func (s *Sink) Abilities() sinks.Abilities {
+	return sinks.Abilities{ReportsProgress: true, FieldFallbacks: s.fields.Fallbacks}
+}
+
 // Deliver produces the records of b and waits for their acks. See sinks.Sink.
 func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
+	s.streak.BeginAlone(s.disconnect)
+	return s.streak.End(s.deliver(ctx, b))
+}
+
+// disconnect has the next call connect anew.
+func (s *Sink) disconnect() {
+	s.mu.Lock()
+	current := s.current
+	s.mu.Unlock()
+	if current != nil {
+		current.abort()
+	}
+}
+
+func (s *Sink) deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	if len(b.Records) == 0 {
 		return nil
 	}
-	ctx, wait := patience.Begin(ctx, s, s.opts.AckTimeout, errAckTimeout)
+	ctx, wait := patience.Begin(ctx, b, s.opts.AckTimeout, errAckTimeout)
 	defer wait.End()
 	p, err := s.connect(ctx)
 	if err != nil {
@@ -157,19 +176,18 @@ func (s *Sink) attempt(ctx context.Context, wait *patience.Attempt, p *producer,
 			<-p.done
 		}
 	}()
-	topic, keyed := expand(s.opts.Topic, b.Shard, s.host, ""), s.opts.Key != ""
-	if err := p.checkTopic(ctx, topic); err != nil {
-		return sinks.Same(len(b.Records), wait.Mark(outcomeOf(p.rootCause(ctx, err), keyed)))
+	records := s.recordsOf(b)
+	missing, err := s.checkTopics(ctx, wait, p, records)
+	if err != nil {
+		return sinks.Same(len(b.Records), wait.Mark(outcomeOf(p.rootCause(ctx, err), s.opts.Key != "")))
 	}
 	wait.Sending()
 	a := newResults(ctx, len(b.Records))
-	hash := s.shardHash(b.Shard)
-	for i := range b.Records {
-		if err := ctx.Err(); err != nil {
+	for i, r := range records {
+		if err := cmp.Or(ctx.Err(), missing[r.Topic]); err != nil {
 			a.set(i, err)
 			continue
 		}
-		r := s.recordOf(topic, hash, b.Shard, &b.Records[i])
 		if len(r.Key)+len(r.Value)+maxOverheadBytes > s.opts.BatchMaxBytes {
 			a.set(i, errTooLarge)
 			continue
@@ -183,13 +201,36 @@ func (s *Sink) attempt(ctx context.Context, wait *patience.Attempt, p *producer,
 	case <-a.all:
 	case <-p.done: // a closed client may never call back
 	}
-	return s.outcomes(ctx, p, topic, a.take())
+	return wait.MarkTimeouts(s.outcomes(ctx, p, records, a.take()))
+}
+
+// checkTopics returns why some topics of the records cannot be used, or an error that applies to all records.
+func (s *Sink) checkTopics(ctx context.Context, wait *patience.Attempt, p *producer, records []*kgo.Record) (
+	map[string]error, error,
+) {
+	checked := map[string]error{}
+	for _, r := range records {
+		if _, done := checked[r.Topic]; done {
+			continue
+		}
+		err := p.checkTopic(ctx, r.Topic)
+		othersMayWork := s.topic.HasFields() && isTopicError(err)
+		if err != nil && !othersMayWork {
+			return nil, err
+		}
+		if err != nil {
+			wait.Answered()
+			err = fmt.Errorf("%w (topic %s)", err, r.Topic)
+		}
+		checked[r.Topic] = err
+	}
+	return checked, nil
 }
 
 // outcomes maps errs to outcomes. If an error calls for it, it also aborts p or resets the topic.
-func (s *Sink) outcomes(ctx context.Context, p *producer, topic string, errs []error) []sinks.Outcome {
+func (s *Sink) outcomes(ctx context.Context, p *producer, records []*kgo.Record, errs []error) []sinks.Outcome {
 	out := make([]sinks.Outcome, len(errs))
-	forget, abort := false, false
+	forget, abort := map[string]bool{}, false
 	for i, err := range errs {
 		if errors.Is(err, errTooLarge) {
 			out[i] = sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Reason: err.Error()}
@@ -197,45 +238,57 @@ func (s *Sink) outcomes(ctx context.Context, p *producer, topic string, errs []e
 		}
 		if err != nil {
 			err = p.rootCause(ctx, err)
-			forget = forget || isTopicError(err)
+			if isTopicError(err) {
+				forget[records[i].Topic] = true
+			}
 			abort = abort || isFatal(err)
 		}
 		out[i] = outcomeOf(err, s.opts.Key != "")
 	}
-	switch {
-	case abort:
+	if abort {
 		p.abort()
-	case forget:
+		return out
+	}
+	for topic := range forget {
 		p.forget(topic)
 	}
 	return out
 }
 
 // shardHash returns the hash that selects the partition for a shard's records.
-func (s *Sink) shardHash(shard int) int32 {
+func shardHash(host string, shard int) int32 {
 	h := fnv.New32a()
-	fmt.Fprintf(h, "%s/%d", s.host, shard)
+	fmt.Fprintf(h, "%s/%d", strings.Map(inTopic, host), shard)
 	return int32(h.Sum32() >> 1)
 }
 
-// recordOf converts r to a Kafka record without copying the payload. It sets Partition to a hash,
+// recordsOf converts b to Kafka records without copying the payloads. It sets Partition to a hash,
 // which the partitioner reduces modulo the partition count.
-func (s *Sink) recordOf(topic string, hash int32, shard int, r *record.Record) *kgo.Record {
-	id := r.ID.String()
-	k := &kgo.Record{
-		Topic: topic, Value: r.Payload, Headers: []kgo.RecordHeader{{
-			Key:   IDHeader,
-			Value: []byte(id),
-		}}, Partition: hash,
-		Timestamp: r.Appended, // not the time of delivery, which may be days later
+func (s *Sink) recordsOf(b sinks.Batch) []*kgo.Record {
+	all := make([]*kgo.Record, len(b.Records))
+	var hash int32
+	for i := range b.Records {
+		r := s.fields.Open(&b.Records[i], b.Shard)
+		if i == 0 || r.Origin != b.Records[i-1].Origin {
+			hash = shardHash(s.fields.HostOf(r.Record), b.Shard)
+		}
+		k := &kgo.Record{
+			Topic: r.Name(s.topic, inTopic), Value: r.Payload, Partition: hash,
+			Headers:   []kgo.RecordHeader{{Key: IDHeader, Value: r.ID.AppendText(nil)}},
+			Timestamp: r.Appended, // not the time of delivery, which may be days later
+		}
+		if s.opts.TimeField != "" { // only on request, because retention goes by it
+			k.Timestamp = r.Time()
+		}
+		if s.opts.Partition == PartitionID {
+			k.Partition = int32(r.ID[0])<<16 | int32(r.ID[1])<<8 | int32(r.ID[2])
+		}
+		if s.opts.Key != "" {
+			k.Key = []byte(r.Name(s.key, nil))
+		}
+		all[i] = k
 	}
-	if s.opts.Partition == PartitionID {
-		k.Partition = int32(r.ID[0])<<16 | int32(r.ID[1])<<8 | int32(r.ID[2])
-	}
-	if s.opts.Key != "" {
-		k.Key = []byte(expand(s.opts.Key, shard, s.host, id))
-	}
-	return k
+	return all
 }
 
 // results collects the produce result of each record in a batch.

@@ -102,13 +102,13 @@ func TestOutcomes(t *testing.T) {
 			"no unique key", "(record_id varchar(71), payload blob)",
 			Options{},
 			sinktest.BatchOf("a"), "hold",
-			"the column record_id has no unique key of its own",
+			"the column record_id has no unique key",
 		},
 		{
 			"a unique key on more than the id",
 			"(record_id varchar(71), n int default 1, payload blob, UNIQUE (record_id, n))",
 			Options{},
-			sinktest.BatchOf("a"), "hold", "has no unique key of its own",
+			sinktest.BatchOf("a"), "hold", "has no unique key",
 		},
 		{
 			"an engine that loses rows", "(" + key + "payload blob) ENGINE=MyISAM",

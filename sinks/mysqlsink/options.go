@@ -47,6 +47,9 @@ const (
 // maxNameBytes is conservative: MySQL allows 64 characters.
 const maxNameBytes = 64
 
+// defaultPayloadColumn may be missing from a table that has columns for fields.
+const defaultPayloadColumn = "payload"
+
 // section is the sink's section in the configuration file.
 const section = "sink.mysql"
 
@@ -71,6 +74,9 @@ type Options struct {
 	Connections    int
 	ConnectTimeout time.Duration
 	Timeout        time.Duration
+
+	Columns   *map[string]string
+	TimeField string
 }
 
 // Declare declares the settings of the section [sink.mysql].
@@ -86,15 +92,16 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("key_file", &o.KeyFile, "", "Key of the client certificate, PEM.")
 	s.Text("ca_file", &o.CAFile, "", "Certificate authorities to trust instead of the system's, PEM.")
 	s.Text("table", &o.Table, "weir_records", "The table, as name or database.name.")
-	s.Text("id_column", &o.IDColumn, "record_id", "Column for the record's id. It needs a unique key of its own.")
+	s.Text("id_column", &o.IDColumn, "record_id", "Column for the record's id. It must be in a unique key.")
 	s.Choice("id_type", &o.IDType, "Type of the id: text (sha256: and 64 hex digits) or binary (32 bytes).",
 		TypeText, TypeBinary)
-	s.Text("payload_column", &o.PayloadColumn, "payload", "Column for the payload.")
+	s.Text("payload_column", &o.PayloadColumn, defaultPayloadColumn, "Column for the payload.")
 	s.Choice("payload_type", &o.PayloadType, "Type of the payload: blob, text or json.", TypeBlob, TypeText, TypeJSON)
 	s.Text("segment_column", &o.SegmentColumn, "", "Text column for the record's log segment. Empty: none.")
 	s.Text("index_column", &o.IndexColumn, "", "Bigint column for the record's index in its segment. Empty: none.")
 	s.Text("appended_column", &o.AppendedColumn, "",
 		"Column of type datetime(6) or timestamp(6) for the UTC time weir stored the record. Empty: none.")
+	sqlsink.DeclareFields(s, &o.Columns, &o.TimeField)
 	s.Bool("accept_loss", &o.AcceptLoss,
 		"Deliver to a server with innodb_flush_log_at_trx_commit = 0, which loses commits when it crashes.")
 	s.Int("connections", &o.Connections, 4, "Maximum open connections.").Between(1, 64)
@@ -136,7 +143,7 @@ func resolve(o Options) (Options, error) {
 		Section: section, Schemes: []string{"mysql", "mariadb"}, Qualifier: "database", MaxNameBytes: maxNameBytes,
 		CheckURL: checkURL,
 	}.Check(f, sqlsink.Options{
-		URL: o.URL, Password: o.password(), Table: o.Table,
+		URL: o.URL, Password: o.password(), Table: o.Table, Fields: o.Columns, TimeField: o.TimeField,
 		TLS: o.tlsFiles(),
 		Columns: setup.Columns{
 			ID: o.IDColumn, Payload: o.PayloadColumn, Segment: o.SegmentColumn, Index: o.IndexColumn,

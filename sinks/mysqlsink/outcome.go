@@ -11,6 +11,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/internal/sqlsink"
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
@@ -27,7 +28,7 @@ func outcomeOf(err error) sinks.Outcome {
 	} else if e, ok := errors.AsType[*mysql.MySQLError](err); ok {
 		o.Verdict = verdictOf(e)
 		text := rowValues.ReplaceAllString(e.Message, "$1$2")
-		o.Reason = sinks.CleanReason(fmt.Sprintf("error %d (%s): %s", e.Number, e.SQLState[:], text))
+		o.Reason = sqlsink.Reason(fmt.Sprintf("error %d (%s): %s", e.Number, e.SQLState[:], text), err)
 	}
 	return o
 }

@@ -9,7 +9,9 @@ import (
 	"database/sql/driver"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -37,7 +39,7 @@ type session struct {
 	driverConn
 	socket  net.Conn
 	checked time.Time
-	rule    sqlsink.Rule // of the payload column
+	plan    *plan
 }
 
 // inspector finds the problems that an INSERT would not report.
@@ -48,19 +50,59 @@ type inspector struct {
 	args  []any
 }
 
-// inspect checks the session, the server and the table, and returns the rule of the payload column. It
-// returns sql.ErrNoRows if the table or the column is missing.
-func inspect(ctx context.Context, c *sql.Conn, o *Options) (sqlsink.Rule, error) {
+// inspect checks the session, the server and the table. It leaves a missing table or column to the INSERT.
+func inspect(ctx context.Context, c *sql.Conn, o *Options) (*plan, error) {
 	in := inspector{c, o, "TABLE_SCHEMA=DATABASE() AND TABLE_NAME=?", []any{o.Table}}
 	if database, table, ok := strings.Cut(o.Table, "."); ok {
 		in.where, in.args = "TABLE_SCHEMA=? AND TABLE_NAME=?", []any{database, table}
 	}
-	for _, check := range []func(context.Context) error{in.server, in.engine, in.key} {
-		if err := check(ctx); err != nil {
-			return nil, err
-		}
+	if err := in.server(ctx); err != nil {
+		return nil, err
 	}
-	return in.payload(ctx)
+	attributes, err := in.attributes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	p := newPlan(o, attributes)
+	if len(attributes) == 0 {
+		return p, nil
+	}
+	if err := in.engine(ctx); err != nil {
+		return nil, err
+	}
+	if err := in.key(ctx, p); err != nil {
+		return nil, err
+	}
+	if payload, ok := p.attribute(o.PayloadColumn); ok {
+		p.rule, err = in.payload(payload)
+	}
+	return p, err
+}
+
+// each runs a query about the table, and calls do after it has scanned a row into the destinations.
+func (in *inspector) each(ctx context.Context, query string, do func(), destinations ...any) error {
+	rows, err := in.QueryContext(ctx, query+in.where, in.args...)
+	if err != nil {
+		return err
+	}
+	defer rows.Close()
+	for rows.Next() {
+		if err := rows.Scan(destinations...); err != nil {
+			return err
+		}
+		do()
+	}
+	return rows.Err()
+}
+
+func (in *inspector) attributes(ctx context.Context) (map[string]attribute, error) {
+	const query = "SELECT COLUMN_NAME, DATA_TYPE, COALESCE(CHARACTER_SET_NAME,''), " +
+		"LEAST(COALESCE(CHARACTER_MAXIMUM_LENGTH,0),2147483647), IS_NULLABLE='YES' FROM information_schema.COLUMNS WHERE "
+	all := map[string]attribute{}
+	var name string
+	var a attribute
+	err := in.each(ctx, query, func() { all[strings.ToLower(name)] = a }, &name, &a.kind, &a.set, &a.width, &a.nullable)
+	return all, err
 }
 
 func (in *inspector) server(ctx context.Context) error {
@@ -102,44 +144,69 @@ func (in *inspector) engine(ctx context.Context) error {
 		return err
 	}
 	if transactions != "YES" {
-		return in.fault("its engine %s has no transactions, so rows could be lost: use InnoDB", engine)
+		return in.fault("its engine %s has no transactions, so rows could be lost: run ALTER TABLE %s ENGINE=InnoDB",
+			engine, setup.QuoteTable(in.opts.Table, "`"))
 	}
 	return nil
 }
 
-func (in *inspector) key(ctx context.Context) error {
-	var keys, nullable int
-	id := in.opts.IDColumn
-	err := in.QueryRowContext(ctx, "SELECT COUNT(*), COALESCE(SUM(n),0) FROM "+
-		"(SELECT MAX(NULLABLE='YES') AS n FROM information_schema.STATISTICS WHERE "+in.where+" AND NON_UNIQUE=0 "+
-		"GROUP BY INDEX_NAME HAVING COUNT(*)=1 AND MAX(COLUMN_NAME)=? AND MAX(SUB_PART) IS NULL) AS k",
-		append(in.args, id)...).Scan(&keys, &nullable)
-	switch {
-	case err != nil:
+// key finds the keys that drop a repeat, and notes them in p.
+func (in *inspector) key(ctx context.Context, p *plan) error {
+	const query = "SELECT INDEX_NAME, IF(SUB_PART IS NULL, COALESCE(COLUMN_NAME,''), '') " +
+		"FROM information_schema.STATISTICS WHERE NON_UNIQUE=0 AND "
+	keys := map[string][]string{} // a prefix or an expression has no name
+	var key, column string
+	err := in.each(ctx, query, func() { keys[key] = append(keys[key], strings.ToLower(column)) }, &key, &column)
+	if err != nil {
 		return err
-	case keys == 0:
-		return in.fault("the column %s has no unique key of its own, so duplicates would be stored", id)
-	case nullable > 0: // see statement
-		return in.fault("the column %s must be NOT NULL, or a conflict on another key could lose rows", id)
+	}
+	p.chooseKeys(keys)
+	id := p.columns[0]
+	alter, definition := "run ALTER TABLE "+p.name, quote(id.name)+" "+id.kind+" NOT NULL"
+	a, exists := p.attribute(id.name)
+	switch {
+	case !exists:
+		return in.fault("it has no column for the id: %s ADD %s", alter, definition)
+	case len(p.keys) == 0:
+		return in.missingKey(ctx, p)
+	case a.nullable: // see statement
+		return in.fault("the column %s must be NOT NULL, or a conflict on another key could lose rows: %s MODIFY %s",
+			id.name, alter, definition)
 	}
 	return nil
 }
 
-func (in *inspector) payload(ctx context.Context) (sqlsink.Rule, error) {
-	var kind, set string
-	var width int
+// missingKey respects that a unique key must have the columns by which its table is partitioned.
+func (in *inspector) missingKey(ctx context.Context, p *plan) error {
+	const query = "SELECT LOWER(COALESCE(MAX(PARTITION_EXPRESSION),'')) FROM information_schema.PARTITIONS WHERE "
+	var partitionBy string
+	if err := in.QueryRowContext(ctx, query+in.where, in.args...).Scan(&partitionBy); err != nil {
+		return err
+	}
+	id := in.opts.IDColumn
+	columns := quote(id)
+	for _, name := range slices.Sorted(maps.Keys(p.attributes)) {
+		switch {
+		case strings.EqualFold(name, id) || !strings.Contains(partitionBy, quote(name)):
+		case p.mayDiffer(name):
+			return in.fault(`the column %s must be the same on a resend: add %[1]s = "{time}" to %s.columns`, name, section)
+		default:
+			columns += ", " + quote(name)
+		}
+	}
+	return in.fault("the column %s has no unique key that would drop duplicates: run ALTER TABLE %s ADD UNIQUE (%s)",
+		id, p.name, columns)
+}
+
+func (in *inspector) payload(a attribute) (sqlsink.Rule, error) {
+	kind, set, width := a.kind, a.set, a.width
 	column := in.opts.PayloadColumn
-	err := in.QueryRowContext(ctx, "SELECT DATA_TYPE, COALESCE(CHARACTER_SET_NAME,''), "+
-		"LEAST(COALESCE(CHARACTER_MAXIMUM_LENGTH,0),2147483647) FROM information_schema.COLUMNS WHERE "+in.where+
-		" AND COLUMN_NAME=?", append(in.args, column)...).Scan(&kind, &set, &width)
 	raw := in.opts.PayloadType == TypeBlob
 	length := sqlsink.Characters
 	if raw && !strings.HasPrefix(set, "utf8") {
 		length = sqlsink.Bytes
 	}
 	switch {
-	case err != nil:
-		return nil, err
 	case raw && (set == "ucs2" || set == "utf32" || strings.HasPrefix(set, "utf16")):
 		return nil, in.fault(`the column %s would read bytes as %s: set payload_type = "text"`, column, set)
 	case kind == "varbinary" || strings.HasSuffix(kind, "blob"):

@@ -16,11 +16,11 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
+	"github.com/weir-agent/weir/internal/field"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/patience"
 	"github.com/weir-agent/weir/sinks/internal/sqlsink"
 	"github.com/weir-agent/weir/sinks/setup"
-	"github.com/weir-agent/weir/wab/record"
 )
 
 // Built reports whether this build includes the sink.
@@ -30,10 +30,11 @@ var errTimeout = errors.New("timed out waiting for a response")
 
 // Sink is the MySQL sink. It is safe for concurrent use.
 type Sink struct {
-	opts  Options
-	conns *setup.Conns
-	db    *sql.DB
-	slots chan struct{} // semaphore for connections in use
+	opts   Options
+	fields *field.Reader
+	conns  *setup.Conns
+	db     *sql.DB
+	slots  chan struct{} // semaphore for connections in use
 
 	mu     sync.Mutex
 	closed bool           // guarded by mu
@@ -50,6 +51,7 @@ func New(o Options) (*Sink, error) {
 		return nil, err
 	}
 	s := &Sink{opts: o, conns: setup.NewConns(o.ConnectTimeout), slots: make(chan struct{}, o.Connections)}
+	s.fields = field.NewReader(o.TimeField)
 	if _, err := s.newConnector(&session{}); err != nil {
 		return nil, err
 	}
@@ -142,6 +144,11 @@ func (s *Sink) Close() error {
 	return nil
 }
 
+// Abilities implements sinks.Able.
+func (s *Sink) Abilities() sinks.Abilities {
+	return sinks.Abilities{ReportsProgress: true, FieldFallbacks: s.fields.Fallbacks}
+}
+
 // Deliver inserts the records of b with one statement. See sinks.Sink.
 func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	if len(b.Records) == 0 {
@@ -152,18 +159,24 @@ func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	if n == 0 {
 		return out
 	}
-	ctx, a := patience.Begin(ctx, s, s.opts.Timeout, errTimeout)
+	ctx, a := patience.Begin(ctx, b, s.opts.Timeout, errTimeout)
 	defer a.End()
-	o := a.Mark(outcomeOf(a.Cause(s.insert(ctx, a, b.Records, out))))
+	o := a.Mark(outcomeOf(a.Cause(s.insert(ctx, a, b, out))))
 	if o.Verdict == sinks.Split && n == 1 {
 		o.Verdict, o.Isolated = sinks.Reject, true // the record alone exceeds max_allowed_packet
 	}
 	return sqlsink.Fill(out, o)
 }
 
+// discard closes c instead of returning it to the pool. Its server may have become read-only, or its table
+// is about to be changed.
+func discard(c *sql.Conn) {
+	_ = c.Raw(func(any) error { return driver.ErrBadConn }) // that error is how database/sql is told
+}
+
 // insert inserts the records that have no outcome in out, and returns nil once they are committed. It
 // stores a Reject in out for those that the table would alter.
-func (s *Sink) insert(ctx context.Context, a *patience.Attempt, records []record.Record, out []sinks.Outcome) error {
+func (s *Sink) insert(ctx context.Context, a *patience.Attempt, b sinks.Batch, out []sinks.Outcome) error {
 	s.mu.Lock()
 	closed := s.closed
 	if !closed {
@@ -189,19 +202,24 @@ func (s *Sink) insert(ctx context.Context, a *patience.Attempt, records []record
 	}
 	a.Follow(sess.socket)
 	if time.Since(sess.checked) >= sqlsink.RecheckAfter {
-		if sess.rule, err = inspect(ctx, c, &s.opts); err == nil {
-			sess.checked = time.Now()
-		} else if !errors.Is(err, sql.ErrNoRows) { // otherwise the INSERT fails with a better message
+		sess.plan, err = inspect(ctx, c, &s.opts)
+		if err != nil {
+			discard(c)
 			return err
 		}
+		if len(sess.plan.attributes) > 0 {
+			sess.checked = time.Now()
+		}
 	}
-	if records = sqlsink.Keep(records, out, sess.rule); len(records) == 0 {
+	rows := sqlsink.Rows(b, out, sess.plan.rule, s.fields, sess.plan.fields, "")
+	if len(rows) == 0 {
 		return nil
 	}
 	a.Sending()
-	if _, err = c.ExecContext(ctx, statement(&s.opts, len(records)), s.opts.arguments(records)...); err != nil {
-		if outcomeOf(err).Verdict == sinks.Hold {
-			sess.checked = time.Time{} // the table is about to be changed
+	err = sess.plan.insert(ctx, c, rows, a.Answered)
+	if err != nil {
+		if v := outcomeOf(err).Verdict; v == sinks.Hold || v == sinks.Retry {
+			discard(c)
 		}
 	}
 	return err

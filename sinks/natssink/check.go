@@ -4,7 +4,6 @@ package natssink
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -16,7 +15,7 @@ import (
 // recheckAfter is how long a connection relies on its check of a stream.
 const recheckAfter = time.Minute
 
-// checkStream returns an error if the stream of subject acks messages that it does not keep. If the
+// checkStream returns an error if a stream of subject acks messages that it does not keep. If the
 // stream cannot be looked up, the publish decides.
 func (c *connection) checkStream(ctx context.Context, subject string, o *Options) error {
 	at, known := c.checked.Load(subject)
@@ -30,18 +29,22 @@ func (c *connection) checkStream(ctx context.Context, subject string, o *Options
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	defer context.AfterFunc(c.mayLook, cancel)()
-	var stream jetstream.Stream
-	name, err := c.js.StreamNameBySubject(ctx, subject)
-	if err == nil {
-		stream, err = c.js.Stream(ctx, name)
+	names := c.js.StreamNames(ctx, jetstream.WithStreamListSubject(subject))
+	var found []string
+	for name := range names.Name() {
+		found = append(found, name)
 	}
-	if err == nil {
+	for _, name := range found {
+		stream, err := c.js.Stream(ctx, name)
+		if err != nil {
+			continue
+		}
 		if why := loses(stream.CachedInfo()); why != "" {
 			return &setup.ConfigError{Section: section, Err: fmt.Errorf("subject: the stream %s %s, or set accept_loss",
 				name, why)}
 		}
 	}
-	if !errors.Is(err, jetstream.ErrStreamNotFound) {
+	if len(found) > 0 || names.Err() != nil {
 		c.checked.Store(subject, time.Now())
 	}
 	return nil

@@ -3,6 +3,7 @@
 package natssink
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -14,5 +15,13 @@ func TestMessageCarriesAppendTime(t *testing.T) {
 	r.Appended = time.Date(2026, 12, 1, 9, 11, 12, 0, time.UTC)
 	if got := new(Sink).message("s", &r).Header.Get(AppendedHeader); got != "2026-12-01T09:11:12Z" {
 		t.Errorf("%s is %q, want 2026-12-01T09:11:12Z", AppendedHeader, got)
+	}
+}
+
+func TestAValueStaysOneToken(t *testing.T) {
+	s := sinktest.Open(t, New, Options{URL: "nats://127.0.0.1:1", Subject: "orders.to-{.to}.new"})
+	got := fmt.Sprint(s.subjectsOf(sinktest.BatchOf(`{"to":"a.> *\r\nb"}`, "text")))
+	if want := "[orders.to-a______b.new orders.to-unknown.new] [orders.*.new]"; got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -22,10 +22,10 @@ package natssink
 
 import (
 	"net/url"
-	"strconv"
 	"strings"
 	"time"
 
+	"github.com/weir-agent/weir/internal/field"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/sinks/setup"
 )
@@ -64,8 +64,8 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Reloadable()
 	s.Text("url", &o.URL, "",
 		"Comma-separated servers of one cluster, as nats://host:port or tls://host:port. Required.").Address()
-	s.Text("subject", &o.Subject, "", "Subject to publish to. It may use {shard}, and {host}, whose dots become _. "+
-		"Required.")
+	s.Text("subject", &o.Subject, "", "Subject to publish to. It may use fields, like {host} or {.customer}, "+
+		"whose dots become _. Required.")
 	s.Text("stream", &o.Stream, "", "Stream that must store the records. Empty: any stream that matches the subject.")
 	s.Text("credentials_file", &o.CredentialsFile, "", "File with a JWT and its seed, as nsc writes it.")
 	s.Text("nkey_file", &o.NkeyFile, "", "File with the seed of an nkey.").NamesSecret()
@@ -160,15 +160,12 @@ func (o *Options) checkSubject(f *setting.Faults) {
 		f.Add("subject", "is required")
 		return
 	}
-	if s := o.subject(0, "host"); !validSubject(s) || strings.ContainsAny(s, "{}") {
-		f.Add("subject",
-			"%q must be a valid subject without wildcards; the placeholders are {shard} and {host}", o.Subject)
+	subject, err := field.Parse(o.Subject)
+	if err != nil {
+		f.Add("subject", "%v", err)
+		return
 	}
-}
-
-// subject returns the subject for a shard.
-func (o *Options) subject(shard int, host string) string {
-	return strings.NewReplacer("{shard}", strconv.Itoa(shard), "{host}", host).Replace(o.Subject)
+	f.If(!validSubject(subject.With("x")), "subject", "%q must be a valid subject without wildcards", o.Subject)
 }
 
 // validSubject reports whether s is a subject that can be published to.

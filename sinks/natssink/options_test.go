@@ -36,18 +36,15 @@ func TestOptionsCheck(t *testing.T) {
 		"no subject": {func(o *Options) { o.Subject = "" }, "sink.nats.subject: is required"},
 		"wildcard": {
 			func(o *Options) { o.Subject = "s.>" },
-			`sink.nats.subject: "s.>" must be a valid subject without wildcards; ` +
-				`the placeholders are {shard} and {host}`,
+			`sink.nats.subject: "s.>" must be a valid subject without wildcards`,
 		},
 		"empty token": {
 			func(o *Options) { o.Subject = "s..x" },
-			`sink.nats.subject: "s..x" must be a valid subject without wildcards; ` +
-				`the placeholders are {shard} and {host}`,
+			`sink.nats.subject: "s..x" must be a valid subject without wildcards`,
 		},
 		"unknown word": {
-			func(o *Options) { o.Subject = "s.{id}" },
-			`sink.nats.subject: "s.{id}" must be a valid subject without wildcards; ` +
-				`the placeholders are {shard} and {host}`,
+			func(o *Options) { o.Subject = "s..{id}" },
+			`sink.nats.subject: "s..{id}" must be a valid subject without wildcards`,
 		},
 		"stream": {
 			func(o *Options) { o.Stream = "a b" },

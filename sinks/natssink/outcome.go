@@ -107,7 +107,7 @@ func outcomeOf(err error) sinks.Outcome {
 			jetstream.ErrInvalidJSAck):
 		o.Verdict = sinks.Hold
 	case errors.Is(err, errNotStored):
-		o.Status = http.StatusServiceUnavailable // as a full stream answers: the record is not at fault
+		o.Throttled = true // as with a full stream, the record is not at fault
 	case errors.Is(err, nats.ErrMaxPayload):
 		o.Verdict = sinks.Reject
 		o.Reason = "the record is larger than the server allows (max_payload)"

@@ -5,18 +5,20 @@ package natssink
 import (
 	"context"
 	"errors"
-	"fmt"
-	"os"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
+	"unicode"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/weir-agent/weir/internal/field"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/patience"
+	"github.com/weir-agent/weir/sinks/internal/renew"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -39,8 +41,10 @@ var (
 
 // Sink is the NATS sink. It is safe for concurrent use.
 type Sink struct {
-	opts Options
-	host string
+	streak  renew.Streak
+	opts    Options
+	fields  *field.Reader
+	subject field.Template
 	// publishOpts apply to every message. They disable the client's retries, because the drain
 	// retries.
 	publishOpts []jetstream.PublishOpt
@@ -68,11 +72,8 @@ func New(o Options) (*Sink, error) {
 	if _, err := o.authOptions(); err != nil {
 		return nil, err
 	}
-	host, err := hostToken()
-	if err != nil && strings.Contains(o.Subject, "{host}") {
-		return nil, fmt.Errorf("sink.nats.subject: get host name: %w", err)
-	}
-	s := &Sink{opts: o, host: host, publishOpts: []jetstream.PublishOpt{
+	subject, _ := field.Parse(o.Subject) // resolve has checked it
+	s := &Sink{opts: o, fields: field.NewReader(""), subject: subject, publishOpts: []jetstream.PublishOpt{
 		jetstream.WithRetryAttempts(0),
 		jetstream.WithStallWait(stallWait),
 	}}
@@ -97,12 +98,40 @@ func (s *Sink) Close() error {
 	return nil
 }
 
+// Abilities implements sinks.Able.
+func (s *Sink) Abilities() sinks.Abilities {
+	return sinks.Abilities{ReportsProgress: true, FieldFallbacks: s.fields.Fallbacks}
+}
+
 // Deliver publishes the records of b and waits for their acks. See sinks.Sink.
 func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
+	s.streak.BeginAlone(s.disconnect)
+	return s.streak.End(s.deliver(ctx, b))
+}
+
+// disconnect has the next call connect anew.
+func (s *Sink) disconnect() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	d := s.current
+	if d == nil {
+		return
+	}
+	select {
+	case <-d.done:
+		s.current = nil
+		if d.err == nil {
+			d.connection.abort()
+		}
+	default: // it is new
+	}
+}
+
+func (s *Sink) deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	if len(b.Records) == 0 {
 		return nil
 	}
-	ctx, a := patience.Begin(ctx, s, s.opts.AckTimeout, errAckTimeout)
+	ctx, a := patience.Begin(ctx, b, s.opts.AckTimeout, errAckTimeout)
 	defer a.End()
 	c, err := s.connect(ctx)
 	if err != nil {
@@ -111,43 +140,47 @@ func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	// Once ctx is canceled, the state of the messages in flight is unknown, and the connection
 	// itself may be stuck. Aborting it interrupts blocked writes and releases all pending acks.
 	defer context.AfterFunc(ctx, c.abort)()
-	subject := s.opts.subject(b.Shard, s.host)
+	subjects, filters := s.subjectsOf(b)
 	a.Share(c.dialer.conns.All, &s.pending, b)
-	if err := c.checkStream(ctx, subject, &s.opts); err != nil {
-		return sinks.Same(len(b.Records), a.Mark(outcomeOf(err)))
+	for _, filter := range filters {
+		if err := c.checkStream(ctx, filter, &s.opts); err != nil {
+			return sinks.Same(len(b.Records), a.Mark(outcomeOf(err)))
+		}
 	}
 	a.Sending()
 	futures := make([]jetstream.PubAckFuture, len(b.Records))
 	out := make([]sinks.Outcome, len(b.Records))
 	for i := range b.Records {
-		if futures[i], err = s.publish(ctx, c, subject, &b.Records[i]); err != nil {
+		if futures[i], err = s.publish(ctx, c, subjects[i], &b.Records[i]); err != nil {
 			out[i] = outcomeOf(c.rootCause(ctx, err))
 		} else {
 			a.Answered() // beyond MaxPending, each publish has waited for an ack
 		}
 	}
-	noResponders := false
+	unanswered := "" // a subject without responders
 	for i, f := range futures {
 		if f == nil {
 			continue
 		}
 		err := c.await(ctx, f)
 		a.Answered()
-		noResponders = noResponders || errors.Is(err, jetstream.ErrNoStreamResponse)
+		if errors.Is(err, jetstream.ErrNoStreamResponse) {
+			unanswered = subjects[i]
+		}
 		if err == nil && !s.acked.Load() {
 			s.acked.Store(true)
 		}
 		out[i] = outcomeOf(err)
 	}
-	if noResponders {
-		o := c.diagnose(ctx, subject, s.acked.Load())
+	if unanswered != "" {
+		o := c.diagnose(ctx, unanswered, s.acked.Load())
 		for i := range out {
 			if out[i].Verdict == sinks.Invalid {
 				out[i] = o
 			}
 		}
 	}
-	return out
+	return a.MarkTimeouts(out)
 }
 
 // message converts r to a NATS message without copying the payload.
@@ -178,16 +211,29 @@ func (s *Sink) publish(
 	}
 }
 
-// hostToken returns the host name as a single subject token.
-func hostToken() (string, error) {
-	name, err := os.Hostname()
-	if err != nil {
-		return "", err
+// inToken keeps a field's value within one token of a subject.
+func inToken(r rune) rune {
+	if r == '.' || r == '*' || r == '>' || unicode.IsSpace(r) || unicode.IsControl(r) {
+		return '_'
 	}
-	return strings.Map(func(r rune) rune {
-		if strings.ContainsRune(" \t\r\n.*>", r) {
-			return '_'
+	return r
+}
+
+// subjectsOf returns the subject of each record, and the filters that find their streams. Subjects that records
+// choose share one filter, because there can be any number of them.
+func (s *Sink) subjectsOf(b sinks.Batch) (subjects, filters []string) {
+	subjects = make([]string, len(b.Records))
+	for i := range b.Records {
+		subjects[i] = s.fields.Open(&b.Records[i], b.Shard).Name(s.subject, inToken)
+	}
+	if !s.subject.IsUnbounded() {
+		return subjects, slices.Compact(slices.Clone(subjects))
+	}
+	tokens := strings.Split(s.subject.With("*"), ".")
+	for i, token := range tokens {
+		if strings.Contains(token, "*") {
+			tokens[i] = "*"
 		}
-		return r
-	}, name), nil
+	}
+	return subjects, []string{strings.Join(tokens, ".")}
 }

@@ -57,7 +57,7 @@ func TestDeliveredIsStored(t *testing.T) {
 		}
 		s := sinktest.Open(t, New, Options{URL: server.URL(), Subject: "old"})
 		if o := s.Deliver(t.Context(), sinktest.BatchOf("a"))[0]; o.Verdict != sinks.Retry ||
-			o.Status != 503 || !strings.Contains(o.Reason, "sequence 0") {
+			!o.Throttled || !strings.Contains(o.Reason, "sequence 0") {
 			t.Errorf("%+v", o)
 		}
 	})

@@ -5,12 +5,13 @@ package otlpsink
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"encoding/base64"
 	"fmt"
 	"net"
+	"net/http"
 	"net/url"
 	"strings"
+	"sync"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -25,21 +26,28 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/internal/httpclient"
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
-type grpcTransport struct{ conn *grpc.ClientConn }
+type grpcTransport struct {
+	open func() (*grpc.ClientConn, error)
 
-func newGRPC(u *url.URL, conf *tls.Config, conns *setup.Conns, compress bool) (transport, error) {
+	mu   sync.Mutex
+	conn *grpc.ClientConn
+}
+
+func newGRPC(u *url.URL, certs certificates, conns *setup.Conns, compress bool) (transport, error) {
 	creds, port := insecure.NewCredentials(), "80"
 	if u.Scheme == "https" {
-		creds, port = credentials.NewTLS(conf), "443"
+		creds, port = grpcTLS{credentials.NewTLS(nil), certs}, "443"
 	}
 	call := []grpc.CallOption{grpc.ForceCodec(encoded{}), grpc.MaxCallRecvMsgSize(maxResponseBytes)}
 	if compress {
 		call = append(call, grpc.UseCompressor(gzip.Name))
 	}
-	conn, err := grpc.NewClient("passthrough:///"+net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port)),
+	target := "passthrough:///" + net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port))
+	options := []grpc.DialOption{
 		grpc.WithTransportCredentials(creds), grpc.WithDefaultCallOptions(call...), grpc.WithUserAgent("weir"),
 		grpc.WithContextDialer(func(ctx context.Context, to string) (net.Conn, error) {
 			return conns.Dial(ctx, "tcp", to)
@@ -50,37 +58,76 @@ func newGRPC(u *url.URL, conf *tls.Config, conns *setup.Conns, compress bool) (t
 			Backoff: backoff.Config{
 				BaseDelay: 100 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: 2 * time.Second,
 			},
-		}))
-	return grpcTransport{conn}, err
+		}),
+	}
+	open := func() (*grpc.ClientConn, error) { return grpc.NewClient(target, options...) }
+	conn, err := open()
+	return &grpcTransport{open: open, conn: conn}, err
 }
 
-func (t grpcTransport) close() { _ = t.conn.Close() } // fails only if it is closed
+func (t *grpcTransport) close() { _ = t.current().Close() } // fails only if it is closed
 
-func (t grpcTransport) send(ctx context.Context, r *request) sinks.Outcome {
+func (t *grpcTransport) current() *grpc.ClientConn {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.conn
+}
+
+func (t *grpcTransport) renew() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if err := t.conn.Close(); err != nil {
+		return // the sink is closed
+	}
+	if conn, err := t.open(); err == nil { // it has accepted the same options before
+		t.conn = conn
+	}
+}
+
+func (t *grpcTransport) send(ctx context.Context, w *httpclient.Worker, r *request) sinks.Outcome {
+	return w.WithToken(r.header, func(header http.Header) (sinks.Outcome, bool) {
+		o := t.call(ctx, r, metadataOf(header))
+		code := codes.Code(o.Status)
+		return o, code == codes.Unauthenticated || code == codes.PermissionDenied
+	})
+}
+
+func metadataOf(header http.Header) metadata.MD {
 	md := metadata.MD{}
-	for name, values := range r.header {
+	for name, values := range header {
 		for _, v := range values {
-			if strings.HasSuffix(name, "-Bin") { // gRPC encodes it again
-				raw, _ := base64.RawStdEncoding.DecodeString(strings.TrimRight(v, "="))
-				v = string(raw)
+			switch {
+			case strings.HasSuffix(name, "-Bin"): // gRPC encodes it again
+				for part := range strings.SplitSeq(v, ",") {
+					raw, _ := base64.RawStdEncoding.DecodeString(strings.Trim(part, "= "))
+					md.Append(name, string(raw))
+				}
+			case isPrintable(v):
+				md.Append(name, v)
+			default: // gRPC would refuse the whole call
+				md.Append(name, url.PathEscape(v))
 			}
-			md.Append(name, v)
 		}
 	}
+	return md
+}
+
+func (t *grpcTransport) call(ctx context.Context, r *request, md metadata.MD) sinks.Outcome {
 	var response []byte
 	var to peer.Peer
-	err := t.conn.Invoke(metadata.NewOutgoingContext(ctx, md), r.signal.Method, &r.message, &response, grpc.Peer(&to))
+	ctx = metadata.NewOutgoingContext(ctx, md)
+	err := t.current().Invoke(ctx, r.signal.Method, &r.message, &response, grpc.Peer(&to))
 	if err == nil {
 		return accepted(r, 0, response, false)
 	}
-	o := grpcOutcome(status.Convert(err))
+	o := grpcOutcome(r, status.Convert(err))
 	if to.Addr == nil && o.Verdict == sinks.Retry { // no call began
 		o.Unsent, o.Status = true, 0
 	}
 	return o
 }
 
-func grpcOutcome(st *status.Status) sinks.Outcome {
+func grpcOutcome(r *request, st *status.Status) sinks.Outcome {
 	o := sinks.Outcome{
 		Verdict: sinks.Reject, Status: int(st.Code()), Reason: fmt.Sprintf("gRPC %v: %s", st.Code(), st.Message()),
 	}
@@ -93,9 +140,13 @@ func grpcOutcome(st *status.Status) sinks.Outcome {
 	switch st.Code() {
 	case codes.Canceled, codes.DeadlineExceeded, codes.Aborted, codes.OutOfRange, codes.Unavailable, codes.DataLoss:
 		o.Verdict = sinks.Retry
+		o.TimedOut = st.Code() == codes.DeadlineExceeded
+	case codes.Internal, codes.Unknown:
+		o.Verdict = afterServerError(r)
 	case codes.ResourceExhausted:
 		if o.Verdict = sinks.Split; hinted { // without a hint, it is how gRPC refuses a large message
 			o.Verdict = sinks.Retry
+			o.Throttled = true
 		}
 	case codes.Unauthenticated, codes.PermissionDenied, codes.Unimplemented, codes.NotFound:
 		o.Verdict = sinks.Hold

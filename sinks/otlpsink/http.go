@@ -5,17 +5,14 @@ package otlpsink
 import (
 	"bytes"
 	"context"
-	"crypto/tls"
-	"errors"
+	"encoding/json"
 	"fmt"
-	"io"
+	"maps"
 	"net/http"
-	"net/http/httptrace"
 	"net/url"
-	"strconv"
+	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/klauspost/compress/gzip"
@@ -24,100 +21,119 @@ import (
 
 	"github.com/weir-agent/weir/internal/otlp"
 	"github.com/weir-agent/weir/sinks"
-	"github.com/weir-agent/weir/sinks/setup"
+	"github.com/weir-agent/weir/sinks/internal/httpclient"
 )
 
-// maxIdleConns is how many connections are kept open between requests.
-const maxIdleConns = 32
+const (
+	// maxIdleConns is how many connections are kept open between requests.
+	maxIdleConns = 256
+	// maxRetryAfter limits the delay that a receiver can ask for.
+	maxRetryAfter = 5 * time.Minute
+	// maxRemarkBytes is the length up to which an answer such as "OK" passes for an export response.
+	maxRemarkBytes = 1 << 10
+)
 
-type httpTransport struct {
-	url         string
-	pool        *http.Transport // it follows no redirects
-	compressors *sync.Pool      // nil without compression
+// newClient returns the client that sends requests over HTTP, and has the credentials for both protocols.
+func newClient(o *Options, u *url.URL) (*httpclient.Client, error) {
+	header := http.Header{}
+	for name, value := range o.Headers {
+		header.Set(name, value)
+	}
+	return httpclient.New(httpclient.Options{
+		Login: o.login(), URL: u, Header: header, HeaderFiles: o.HeaderFiles,
+		Secrets:  slices.Collect(maps.Values(o.Headers)),
+		CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile,
+		MaxIdle: maxIdleConns, DisableHTTP2: true,
+		ConnectTimeout: connectTimeout, TLSTimeout: connectTimeout, Timeout: o.Timeout, AnswerTimeout: o.Timeout,
+		IdleTimeout: 30 * time.Second, MaxConnectionAge: 5 * time.Minute, RetryAfterMax: maxRetryAfter,
+	})
 }
 
-func newHTTP(u *url.URL, conf *tls.Config, conns *setup.Conns, compress bool) transport {
-	t := &httpTransport{url: u.String(), pool: &http.Transport{
-		DialContext: conns.Dial, TLSClientConfig: conf, TLSHandshakeTimeout: connectTimeout,
-		Proxy: http.ProxyFromEnvironment, MaxIdleConnsPerHost: maxIdleConns, IdleConnTimeout: 30 * time.Second,
-	}}
+type httpTransport struct {
+	url         *url.URL
+	client      *httpclient.Client
+	compressors *sync.Pool // nil without compression
+}
+
+func newHTTP(u *url.URL, client *httpclient.Client, compress bool) transport {
+	t := &httpTransport{url: u, client: client}
 	if compress {
 		t.compressors = &sync.Pool{New: func() any { return gzip.NewWriter(nil) }}
 	}
 	return t
 }
 
-func (t *httpTransport) close() { t.pool.CloseIdleConnections() }
+func (t *httpTransport) close() {} // the sink closes the client
 
-func (t *httpTransport) send(ctx context.Context, r *request) sinks.Outcome {
+func (t *httpTransport) renew() { t.client.Renew() }
+
+func (t *httpTransport) send(_ context.Context, w *httpclient.Worker, r *request) sinks.Outcome {
 	body, header := r.message, r.header.Clone()
 	if t.compressors != nil {
-		var packed bytes.Buffer
-		w := t.compressors.Get().(*gzip.Writer)
-		w.Reset(&packed)
-		_, _ = w.Write(body) // a bytes.Buffer does not fail
-		_ = w.Close()
-		t.compressors.Put(w)
-		body = packed.Bytes()
+		body = t.compress(body)
 		header.Set("Content-Encoding", "gzip")
 	}
 	header.Set("Content-Type", otlp.TypeProtobuf)
 	header.Set("User-Agent", "weir")
-	var connected atomic.Bool
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		GotConn: func(httptrace.GotConnInfo) { connected.Store(true) },
+	to := *t.url
+	to.RawPath = to.EscapedPath() + r.signal.Path
+	to.Path += r.signal.Path
+	o, answer := w.Send(httpclient.Call{
+		Method: http.MethodPost, URL: &to, Header: header, Body: httpclient.NewOwnedBody(body),
+		NeedBody: func(int) bool { return true },
 	})
-	post, err := http.NewRequestWithContext(ctx, http.MethodPost, t.url+r.signal.Path, bytes.NewReader(body))
-	if err != nil { // the error would quote the URL
-		return sinks.Outcome{Verdict: sinks.Hold, Unsent: true, Reason: "sink.otlp.url is not valid"}
-	}
-	post.Header = header
-	resp, err := t.pool.RoundTrip(post)
-	if err == nil {
-		defer resp.Body.Close()
-		body, err = io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
-	}
-	if err == nil {
-		return httpOutcome(r, resp, body)
-	}
-	o := sinks.Outcome{Verdict: sinks.Retry, Unsent: !connected.Load(), Reason: err.Error()}
-	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
-		o.Verdict = sinks.Hold
-	} else if strings.Contains(o.Reason, `malformed HTTP response "\x00`) { // a frame of HTTP/2
-		o.Reason = `the receiver speaks only gRPC: set sink.otlp.protocol = "grpc"`
-	}
-	return o
-}
-
-func httpOutcome(r *request, resp *http.Response, body []byte) sinks.Outcome {
-	code, kind := resp.StatusCode, resp.Header.Get("Content-Type")
-	said := string(body[:min(len(body), 1024)])
-	if st := new(rpc.Status); strings.HasPrefix(kind, otlp.TypeProtobuf) && proto.Unmarshal(body, st) == nil {
-		said = st.Message
-	}
-	o := sinks.Outcome{Verdict: sinks.Reject, Status: code, Reason: fmt.Sprintf("HTTP %d: %s", code, said)}
+	kind := strings.ToLower(w.ResponseHeader.Get("Content-Type"))
 	switch {
-	case code/100 == 2 && strings.HasPrefix(kind, "text/html") && len(body) > 0:
-		o.Verdict, o.Reason = sinks.Hold, "the answer is a web page, not an OTLP response: check sink.otlp.url"
-	case code/100 == 2:
-		return accepted(r, code, body, strings.HasPrefix(kind, otlp.TypeJSON))
-	case code == 408, code == 429, code == 502, code == 503, code == 504:
-		o.Verdict, o.RetryAfter = sinks.Retry, retryAfter(resp.Header.Get("Retry-After"))
-	case code/100 == 3, code == 401, code == 403, code == 404, code == 405, code == 407, code == 415, code == 421:
-		o.Verdict = sinks.Hold
-	case code == 413:
-		o.Verdict = sinks.Split
+	case o.Verdict == sinks.Delivered:
+		return successOutcome(r, o.Status, kind, answer)
+	case o.TimedOut:
+		o.Reason = errTimeout.Error()
+	case strings.Contains(o.Reason, `malformed HTTP response "\x00`): // a frame of HTTP/2
+		o.Reason = `the receiver speaks only gRPC: set sink.otlp.protocol = "grpc"`
+	case len(answer) > 0:
+		o.Reason = fmt.Sprintf("HTTP %d: %s", o.Status, errorText(kind, answer))
 	}
 	return o
 }
 
-// maxRetryAfter limits the delay that a receiver can ask for.
-const maxRetryAfter = 5 * time.Minute
+func (t *httpTransport) compress(body []byte) []byte {
+	var packed bytes.Buffer
+	w := t.compressors.Get().(*gzip.Writer)
+	defer t.compressors.Put(w)
+	w.Reset(&packed)
+	_, _ = w.Write(body) // a bytes.Buffer does not fail
+	_ = w.Close()
+	return packed.Bytes()
+}
 
-func retryAfter(value string) time.Duration {
-	if seconds, err := strconv.ParseUint(value, 10, 32); err == nil {
-		return min(time.Duration(seconds)*time.Second, maxRetryAfter)
+func errorText(kind string, answer []byte) string {
+	var status rpc.Status
+	if strings.HasPrefix(kind, otlp.TypeProtobuf) && proto.Unmarshal(answer, &status) == nil {
+		return status.Message
 	}
-	at, _ := http.ParseTime(value) // the zero time is in the past
-	return max(0, min(time.Until(at), maxRetryAfter))
+	return string(answer)
+}
+
+// successOutcome holds delivery if an answer with a status of success cannot mean one.
+func successOutcome(r *request, status int, kind string, answer []byte) sinks.Outcome {
+	inJSON := json.Valid(answer)
+	hold := sinks.Outcome{Verdict: sinks.Hold, Status: status}
+	switch {
+	case strings.HasPrefix(kind, "text/html") && len(answer) > 0:
+		hold.Reason = "the answer is a web page, not an OTLP response: check sink.otlp.url"
+	case inJSON && reportsError(answer):
+		hold.Reason = fmt.Sprintf("HTTP %d with an error: %.1000s", status, answer)
+	case len(answer) > maxResponseBytes, len(answer) > maxRemarkBytes && !r.signal.IsResponse(answer, inJSON):
+		hold.Reason = fmt.Sprintf("the answer of %d bytes is no OTLP response: check sink.otlp.url", len(answer))
+	default:
+		return accepted(r, status, answer, inJSON)
+	}
+	return hold
+}
+
+func reportsError(answer []byte) bool {
+	var said struct{ Error, Errors json.RawMessage }
+	_ = json.Unmarshal(answer, &said) // another value has no such members
+	nothing := []string{"", "null", "false", "0", `""`, "[]", "{}"}
+	return !slices.Contains(nothing, string(said.Error)) || !slices.Contains(nothing, string(said.Errors))
 }

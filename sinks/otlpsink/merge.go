@@ -4,118 +4,133 @@ package otlpsink
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
-	"io"
 	"iter"
 	"maps"
 	"net/http"
 	"slices"
 	"strings"
 
+	"github.com/weir-agent/weir/internal/opening"
 	"github.com/weir-agent/weir/internal/otlp"
-	"github.com/weir-agent/weir/internal/storedhttp"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
-)
-
-const (
-	// maxMessageBytes limits a stored request once it is decompressed.
-	maxMessageBytes = 64 << 20
-	// maxJSONCost limits the memory for converting one request from JSON.
-	maxJSONCost = 256 << 20
 )
 
 // request is one export request to send.
 type request struct {
 	signal  otlp.Signal
 	header  http.Header
-	message []byte // in protobuf
-	records []int  // the indexes in the batch of the records that it consists of
+	tenant  string   // for the reason of a failure; may be empty
+	message []byte   // in protobuf
+	parts   [][]byte // of message, one for each record
+	records []int    // the indexes in the batch of the records that it consists of
 }
 
 // merge returns the requests that deliver records. Records are merged, up to limit bytes, if they have
 // the same signal and headers. It sets the outcomes in out of those that cannot be sent.
-func merge(records []record.Record, limit int, out []sinks.Outcome) iter.Seq[*request] {
+func (s *Sink) merge(records []record.Record, limit int, out []sinks.Outcome) iter.Seq[*request] {
 	return func(yield func(*request) bool) {
 		open, size := map[string]*request{}, 0 // the limit is for all together, which bounds memory
+		// Neighbours mostly share their head, and then go into the same request.
+		var head *record.Request
+		var into *request
 		flush := func() bool {
 			for key, r := range open {
-				if delete(open, key); !yield(r) {
+				delete(open, key)
+				r.message = bytes.Join(r.parts, nil) // a request is one repeated field
+				if !yield(r) {
 					return false
 				}
 			}
 			size = 0
+			into = nil
 			return true
 		}
+		var r record.Record
 		for i := range records {
-			r, err := decode(records[i].Payload)
+			r = records[i]
+			signal, message, err := s.decode(&r)
 			if err != nil {
 				out[i] = sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Reason: sinks.CleanReason(err.Error())}
 				continue
 			}
-			if size+len(r.message) > limit && !flush() {
+			if size+len(message) > limit && !flush() {
 				return
 			}
-			size += len(r.message)
-			key := fmt.Sprintf("%s %q", r.signal.Path, r.header)
-			if earlier := open[key]; earlier != nil {
-				earlier.message = append(earlier.message, r.message...) // a request is one repeated field
-			} else {
-				open[key] = r
+			size += len(message)
+			if into == nil || r.Request != head {
+				head = r.Request
+				into = requestFor(open, signal, head)
 			}
-			open[key].records = append(open[key].records, i)
+			into.parts = append(into.parts, message)
+			into.records = append(into.records, i)
 		}
 		flush()
 	}
 }
 
-// decode returns the request in a record.
-func decode(payload []byte) (*request, error) {
-	if !storedhttp.Is(payload) {
-		return nil, errors.New("the record is no OTLP request: route its source to another sink")
-	}
-	stored, err := storedhttp.Decode(payload)
-	if err != nil {
-		return nil, err
-	}
-	path, _, _ := strings.Cut(stored.Target, "?")
-	signal, ok := otlp.SignalOf(path)
-	if !ok {
-		return nil, fmt.Errorf("%.96s is no OTLP path: route it to another sink", path)
-	}
-	message, err := decompress(stored)
-	switch {
-	case err != nil:
-	case !strings.HasPrefix(stored.Header.Get("Content-Type"), otlp.TypeJSON):
-		err = signal.Check(message)
-	case otlp.JSONCost(message) > maxJSONCost:
-		err = errors.New("the JSON has too many objects")
-	default:
-		message, err = signal.FromJSON(message)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", signal.Path, err)
-	}
+// requestFor returns the open request for records with a head, which may be nil. It adds one if there is none.
+func requestFor(open map[string]*request, signal otlp.Signal, head *record.Request) *request {
 	header := http.Header{}
-	maps.Copy(header, stored.Header)
-	maps.DeleteFunc(header, func(name string, _ []string) bool { return isOwnHeader(name) || describesHop(name) })
-	return &request{signal: signal, header: header, message: message}, nil
+	if head != nil {
+		header = passedOn(head.Header)
+	}
+	key := keyOf(signal, header)
+	if open[key] == nil {
+		open[key] = &request{signal: signal, header: header, tenant: tenantOf(header)}
+	}
+	return open[key]
 }
 
-func decompress(stored *storedhttp.Request) ([]byte, error) {
-	in, err := storedhttp.Decompress(stored.Body, stored.Header.Get("Content-Encoding"))
-	if err != nil {
-		return nil, err
+// decode opens r. It returns the export request in it, or else one that has the record as a log record.
+func (s *Sink) decode(r *record.Record) (otlp.Signal, []byte, error) {
+	if err := opening.OpenRequest(r); err != nil {
+		return otlp.Signal{}, nil, err
 	}
-	var out bytes.Buffer
-	if n, err := out.ReadFrom(io.LimitReader(in, maxMessageBytes+1)); err != nil {
-		return nil, err
-	} else if n > maxMessageBytes {
-		return nil, fmt.Errorf("the decompressed body is larger than %d MiB", maxMessageBytes>>20)
+	if signal, ok := otlp.SignalOfRequest(r.Request); ok {
+		message, err := signal.Message(r.Request.Header, r.Payload)
+		return signal, message, err
 	}
-	return out.Bytes(), nil
+	if r.Request != nil {
+		path, _, _ := strings.Cut(r.Request.Target, "?")
+		return otlp.Signal{}, nil,
+			fmt.Errorf(`%.96s is no OTLP path: route it to another sink, or give its source format = "lines"`, path)
+	}
+	logs, _ := otlp.SignalOf("/v1/logs")
+	return logs, logRequest(s.fields.Open(r, 0)), nil
 }
+
+// passedOn returns the stored headers that are sent to the receiver.
+func passedOn(stored http.Header) http.Header {
+	header := http.Header{}
+	maps.Copy(header, stored)
+	maps.DeleteFunc(header, func(name string, _ []string) bool { return isOwnHeader(name) || describesHop(name) })
+	return header
+}
+
+// tenantOf describes the tenant that a sender has named.
+func tenantOf(header http.Header) string {
+	if tenant := otlp.Tenant(header); tenant != "" {
+		return fmt.Sprintf(" of tenant %.64q", tenant)
+	}
+	return ""
+}
+
+// keyOf returns what requests have in common that can be merged.
+func keyOf(signal otlp.Signal, header http.Header) string {
+	return fmt.Sprintf("%s %q", signal.Path, header)
+}
+
+func streamOf(stored *record.Request) sinks.Stream {
+	signal, ok := otlp.SignalOfRequest(stored)
+	if !ok {
+		return sinks.Stream{}
+	}
+	return sinks.Stream{Key: keyOf(signal, passedOn(stored.Header)), Ordered: isMetrics(signal)}
+}
+
+func isMetrics(signal otlp.Signal) bool { return signal.Path == "/v1/metrics" }
 
 // describesHop reports whether a header is about one request on its way to weir. It would be wrong on
 // a merged request.

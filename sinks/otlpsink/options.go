@@ -1,5 +1,5 @@
-// Package otlpsink delivers OpenTelemetry logs, metrics and traces over gRPC or HTTP. Its records are
-// the requests that the OTLP source, or the HTTP source with format request, has stored.
+// Package otlpsink delivers OpenTelemetry logs, metrics and traces over gRPC or HTTP. It sends stored
+// export requests as they are, and any other record as a log record.
 // docs/otlp.md, "Delivery", has the table of outcomes.
 //
 // The nootlp build tag excludes the gRPC client; New then returns an error.
@@ -11,7 +11,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-agent/weir/internal/field"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/sinks/internal/auth"
+	"github.com/weir-agent/weir/sinks/internal/httpclient"
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
@@ -36,6 +39,14 @@ type Options struct {
 	MergeBytes  int
 	Concurrency int
 	Timeout     time.Duration
+
+	Username                  string
+	PasswordFile, PasswordEnv string
+	OAuth                     auth.OAuth
+	AWSService, AWSRegion     string
+	AWS                       auth.AWS
+
+	TimeField string
 }
 
 // Declare declares the settings of the section [sink.otlp].
@@ -50,9 +61,17 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Map("header_files", &o.HeaderFiles,
 		"Headers read from files, as a table of header names and paths.").NamesSecret()
 	setup.DeclareSecret(s, "token", "a bearer token", &o.TokenFile, &o.TokenEnv)
+	s.Text("username", &o.Username, "", "User name for basic authentication.")
+	setup.DeclareSecret(s, "password", "the password", &o.PasswordFile, &o.PasswordEnv)
+	o.OAuth.Declare(s)
+	s.Text("aws_service", &o.AWSService, "", "Sign requests over HTTP with AWS Signature Version 4 for this service, "+
+		"such as xray or logs. Empty: do not sign.")
+	s.Text("aws_region", &o.AWSRegion, "", "AWS region of the service.")
+	o.AWS.Declare(s)
 	s.Text("cert_file", &o.CertFile, "", "Client certificate, PEM.")
 	s.Text("key_file", &o.KeyFile, "", "Key of the client certificate, PEM.").NamesSecret()
 	s.Text("ca_file", &o.CAFile, "", "Certificate authorities to trust instead of the system's, PEM.")
+	field.DeclareTime(s, &o.TimeField)
 	s.Bytes("merge_bytes", &o.MergeBytes, 1<<20, "Stored requests are merged up to this size, before compression. "+
 		"A larger one is sent alone. 1: never merge.").Between(1, 64<<20)
 	s.Int("concurrency", &o.Concurrency, 4, "Maximum requests in flight for each batch.").Between(1, 16)
@@ -93,8 +112,10 @@ func (o *Options) complete() (*url.URL, error) {
 		f.If(o.files().Set() && u.Scheme != "https", "url", "must start with https if TLS files are set")
 	}
 	f.Choose("protocol", &o.Protocol, ProtocolHTTP, ProtocolGRPC)
-	o.token().Check(f, "token")
+	o.login().Check(f)
+	f.If(o.AWSService != "" && o.Protocol == ProtocolGRPC, "aws_service", "needs protocol = %q", ProtocolHTTP)
 	o.files().Check(f)
+	field.CheckTime(f, o.TimeField)
 	for key, headers := range map[string]map[string]string{"headers": o.Headers, "header_files": o.HeaderFiles} {
 		for name, value := range headers {
 			plain := name != "" && strings.Trim(strings.ToLower(name), "abcdefghijklmnopqrstuvwxyz0123456789-_.") == ""
@@ -105,7 +126,14 @@ func (o *Options) complete() (*url.URL, error) {
 	return u, f.Err()
 }
 
-func (o *Options) token() setup.Secret { return setup.Secret{File: o.TokenFile, Env: o.TokenEnv} }
+func (o *Options) login() httpclient.Login {
+	return httpclient.Login{
+		Section: section, TokenFile: o.TokenFile, TokenEnv: o.TokenEnv,
+		TokenHeader: "Authorization", TokenPrefix: "Bearer ",
+		Username: o.Username, PasswordFile: o.PasswordFile, PasswordEnv: o.PasswordEnv,
+		OAuth: o.OAuth, AWSService: o.AWSService, AWSRegion: o.AWSRegion, AWS: o.AWS,
+	}
+}
 
 func (o *Options) files() setup.TLS {
 	return setup.TLS{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile}

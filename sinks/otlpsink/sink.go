@@ -4,19 +4,24 @@ package otlpsink
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
-	"net/http"
+	"math"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weir-agent/weir/internal/field"
+	"github.com/weir-agent/weir/internal/opening"
+	"github.com/weir-agent/weir/internal/secret"
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/internal/httpclient"
 	"github.com/weir-agent/weir/sinks/internal/patience"
+	"github.com/weir-agent/weir/sinks/internal/renew"
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
@@ -34,15 +39,19 @@ var errTimeout = errors.New("the receiver did not answer within sink.otlp.timeou
 // transport is one of the two protocols.
 type transport interface {
 	// send makes one attempt. The reason of its outcome is not yet cleaned.
-	send(ctx context.Context, r *request) sinks.Outcome
+	send(ctx context.Context, w *httpclient.Worker, r *request) sinks.Outcome
+	// renew has later requests use new connections. None is in flight.
+	renew()
 	close()
 }
 
 // Sink is the OTLP sink. It is safe for concurrent use.
 type Sink struct {
+	streak    renew.Streak
 	set       Options
-	conns     *setup.Conns
+	client    *httpclient.Client
 	transport transport
+	fields    *field.Reader
 	pending   atomic.Int64 // bytes in flight
 }
 
@@ -54,26 +63,22 @@ func New(o Options) (*Sink, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Sink{set: o, conns: setup.NewConns(connectTimeout)}
-	conf, err := o.files().Config()
-	if err == nil {
-		_, err = s.headers()
-	}
+	client, err := newClient(&o, u)
 	if err != nil {
+		return nil, err
+	}
+	s := &Sink{set: o, client: client, fields: field.NewReader(o.TimeField)}
+	compress := o.Compression == "gzip"
+	if o.Protocol == ProtocolHTTP {
+		s.transport = newHTTP(u, client, compress)
+		return s, nil
+	}
+	certs := certificates{secret.TLS(o.files()).Follow()}
+	if _, err := certs.files.Get(); err != nil {
 		return nil, &setup.ConfigError{Section: section, Err: err}
 	}
-	if o.CertFile != "" {
-		conf.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			fresh, err := o.files().Config()
-			if err != nil {
-				return nil, &setup.ConfigError{Section: section, Err: err}
-			}
-			return &fresh.Certificates[0], nil
-		}
-	}
-	if o.Protocol == ProtocolHTTP {
-		s.transport = newHTTP(u, conf, s.conns, o.Compression == "gzip")
-	} else if s.transport, err = newGRPC(u, conf, s.conns, o.Compression == "gzip"); err != nil {
+	s.transport, err = newGRPC(u, certs, client.Conns, compress)
+	if err != nil {
 		return nil, fmt.Errorf("%s.url: %w", section, err)
 	}
 	return s, nil
@@ -81,103 +86,136 @@ func New(o Options) (*Sink, error) {
 
 // Close closes every connection. It may be called more than once.
 func (s *Sink) Close() error {
-	s.conns.Close()
+	s.client.Close()
 	s.transport.close()
 	return nil
 }
 
-// headers returns the configured headers. It reads their files each time, so a new secret needs no reload.
-func (s *Sink) headers() (http.Header, error) {
-	h := http.Header{}
-	for name, value := range s.set.Headers {
-		h.Set(name, value)
+// Abilities implements sinks.Able. Each signal is a stream for each set of headers, as when records are merged.
+func (s *Sink) Abilities() sinks.Abilities {
+	return sinks.Abilities{
+		ReportsProgress:  true,
+		RequestsPerBatch: s.set.Concurrency,
+		RequestBytes:     s.set.MergeBytes,
+		Stream:           opening.Streams(streamOf),
+		FieldFallbacks:   s.fields.Fallbacks,
+		TakesRequests:    true,
 	}
-	read := func(key, name, prefix string, secret setup.Secret) error {
-		value, err := secret.Read()
-		if value = strings.TrimSpace(value); err == nil && !isPrintable(value) {
-			err = errors.New("the value is not printable ASCII")
-		}
-		if h.Set(name, prefix+value); err != nil {
-			return fmt.Errorf("%s: %w", key, err)
-		}
-		return nil
-	}
-	var err error
-	for name, file := range s.set.HeaderFiles {
-		err = errors.Join(err, read("header_files", name, "", setup.Secret{File: file}))
-	}
-	if s.set.token().Set() {
-		err = errors.Join(err, read("token_file", "Authorization", "Bearer ", s.set.token()))
-	}
-	return h, err
 }
 
 // Deliver merges the records of b into requests, and makes one attempt at each. See sinks.Sink.
 func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
-	configured, err := s.headers()
-	if err != nil {
-		reason := sinks.CleanReason(section + "." + err.Error())
-		return sinks.Same(len(b.Records), sinks.Outcome{Verdict: sinks.Hold, Unsent: true, Reason: reason})
+	s.streak.BeginAlone(s.transport.renew)
+	return s.streak.End(s.deliver(ctx, b))
+}
+
+func (s *Sink) deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
+	attempt := s.client.Begin(b.Progress)
+	defer attempt.Release()
+	answered := func() {}
+	if s.set.Protocol == ProtocolGRPC { // the HTTP client has its own timeouts
+		var wait *patience.Attempt
+		ctx, wait = patience.Begin(ctx, b, s.set.Timeout, errTimeout)
+		defer wait.End()
+		wait.Share(s.client.Conns.All, &s.pending, b)
+		answered = wait.Answered
 	}
-	ctx, attempt := patience.Begin(ctx, s, s.set.Timeout, errTimeout)
-	defer attempt.End()
-	attempt.Share(s.conns.All, &s.pending, b)
 	out := make([]sinks.Outcome, len(b.Records))
-	var senders errgroup.Group
-	senders.SetLimit(s.set.Concurrency)
-	for r := range merge(b.Records, s.set.MergeBytes, out) {
-		senders.Go(func() error {
-			maps.Copy(r.header, configured)
-			o := s.send(ctx, r)
-			if o.Status != 0 || o.Verdict != sinks.Retry {
-				attempt.Answered()
-			}
-			for _, i := range r.records {
-				out[i] = o
-			}
-			return nil
-		})
+	send := func(r *request) (delivered bool) {
+		maps.Copy(r.header, attempt.Header())
+		o := s.send(ctx, attempt, r)
+		if o.Status != 0 || o.Verdict != sinks.Retry {
+			answered()
+		}
+		for _, i := range r.records {
+			out[i] = o
+			o.ItemsDiscarded = 0 // the first record carries the count
+		}
+		return o.Verdict == sinks.Delivered
 	}
-	_ = senders.Wait() // always nil
+	requests := s.merge(b.Records, s.set.MergeBytes, out)
+	if b.Serial {
+		sendSerially(b, requests, send, out)
+	} else {
+		s.sendConcurrently(requests, send)
+	}
 	if s.set.Protocol == ProtocolGRPC && errors.Is(context.Cause(ctx), errTimeout) {
-		for _, c := range s.conns.All() { // gRPC would keep using a connection that has gone silent
+		for _, c := range s.client.Conns.All() { // gRPC would keep using a connection that has gone silent
 			c.Close()
 		}
 	}
 	return out
 }
 
-func (s *Sink) send(ctx context.Context, r *request) sinks.Outcome {
+// sendSerially sends the requests of b until one fails, and leaves the other records unsent in out.
+func sendSerially(b sinks.Batch, requests iter.Seq[*request], send func(*request) bool, out []sinks.Outcome) {
+	for r := range requests {
+		if delivered := send(r); !delivered || b.Stopping() {
+			break
+		}
+	}
+	for i := range out {
+		if out[i].Verdict == sinks.Invalid {
+			out[i] = sinks.Outcome{Verdict: sinks.Retry, Unsent: true, Reason: "not sent: left for a later call"}
+		}
+	}
+}
+
+// sendConcurrently sends all requests, for a caller that leaves their number at once to the sink.
+func (s *Sink) sendConcurrently(requests iter.Seq[*request], send func(*request) bool) {
+	var senders errgroup.Group
+	senders.SetLimit(s.set.Concurrency)
+	for r := range requests {
+		senders.Go(func() error {
+			send(r)
+			return nil
+		})
+	}
+	_ = senders.Wait() // always nil
+}
+
+func (s *Sink) send(ctx context.Context, attempt *httpclient.Attempt, r *request) sinks.Outcome {
+	w := attempt.NewWorker(ctx)
+	defer w.End()
 	o := sinks.Outcome{Verdict: sinks.Retry, Unsent: true}
 	if ctx.Err() == nil {
-		o = s.transport.send(ctx, r)
+		o = s.transport.send(ctx, w, r)
 	}
-	if o.Verdict == sinks.Delivered {
+	if o.Verdict == sinks.Delivered && o.Reason == "" {
 		return o
 	}
 	if o.Verdict == sinks.Retry && ctx.Err() != nil {
 		o.Status, o.Reason = 0, context.Cause(ctx).Error()
+		o.TimedOut = errors.Is(context.Cause(ctx), errTimeout)
 	}
-	var secrets []string // the receiver may quote a header
-	for _, values := range r.header {
+	for _, values := range r.header { // the receiver may quote a header
 		for _, v := range values {
-			secrets = append(secrets, v[strings.LastIndexByte(v, ' ')+1:])
+			w.Hide(v[strings.LastIndexByte(v, ' ')+1:])
 		}
 	}
-	o.Reason = sinks.CleanReason(r.signal.Path+": "+o.Reason, secrets...)
+	o.Reason = sinks.CleanReason(r.signal.Path + r.tenant + ": " + w.Reason(o.Reason))
 	return o
 }
 
 // accepted returns the outcome of a successful response. The protocol forbids resending after a
-// partial success, and does not say which items were discarded, so all of r is kept as dead letters.
+// partial success, and does not say which items were discarded.
 func accepted(r *request, status int, response []byte, inJSON bool) sinks.Outcome {
+	o := sinks.Outcome{Verdict: sinks.Delivered, Status: status}
 	items, why := r.signal.Rejected(response, inJSON)
-	if items == 0 {
-		return sinks.Outcome{Verdict: sinks.Delivered, Status: status}
+	if items > 0 {
+		o.ItemsDiscarded = int(min(items, math.MaxInt32))
+		o.Reason = fmt.Sprintf("the receiver discarded %d items: %s", items, why)
+	} else if why != "" {
+		o.Reason = "the receiver warns: " + why
 	}
-	return sinks.Outcome{
-		Verdict: sinks.Reject, Isolated: true, Status: status,
-		Reason: fmt.Sprintf("the receiver discarded %d items of %d merged requests, and has the rest: %s", items,
-			len(r.records), why),
+	return o
+}
+
+// afterServerError returns the verdict for an error of the receiver that the protocol does not list as
+// temporary. A rejected request is soon overtaken, and metrics would then be too late once the error is over.
+func afterServerError(r *request) sinks.Verdict {
+	if isMetrics(r.signal) {
+		return sinks.Retry
 	}
+	return sinks.Reject
 }

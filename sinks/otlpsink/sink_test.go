@@ -5,6 +5,7 @@ package otlpsink
 import (
 	"context"
 	"encoding/pem"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -25,8 +26,10 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/weir-agent/weir/internal/otlp"
 	"github.com/weir-agent/weir/internal/storedhttp"
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/internal/auth"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
@@ -48,7 +51,7 @@ func (r *receiver) take(tenant string, m *logs.ExportLogsServiceRequest) proto.M
 	}
 	r.requests = append(r.requests, tenant)
 	return &logs.ExportLogsServiceResponse{PartialSuccess: &logs.ExportLogsPartialSuccess{
-		RejectedLogRecords: r.rejected, ErrorMessage: "a warning, or the reason",
+		RejectedLogRecords: r.rejected, ErrorMessage: strings.Repeat("too old", int(r.rejected)),
 	}}
 }
 
@@ -56,7 +59,7 @@ func (r *receiver) serve(t *testing.T, protocol string) (url string) {
 	if protocol == ProtocolHTTP {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 			packed, _ := io.ReadAll(req.Body)
-			body, err := decompress(&storedhttp.Request{Header: req.Header, Body: packed})
+			body, err := otlp.Signals()[0].Message(req.Header, packed)
 			m := new(logs.ExportLogsServiceRequest)
 			if err != nil || proto.Unmarshal(body, m) != nil {
 				w.WriteHeader(http.StatusBadRequest)
@@ -121,18 +124,23 @@ func TestMerging(t *testing.T) {
 	of := func(tenant, text string) string {
 		return string(stored(text, http.Header{"X-Tenant": {tenant}, "Traceparent": {text}}))
 	}
-	b := sinktest.BatchOf(of("a", "1"), of("b", "2"), "plain", of("a", "3"), of("a", "4"))
+	b := sinktest.BatchOf(of("a", "1"), of("b", "2"), of("a", "cut short")[:30], of("a", "3"), of("a", "4"))
 	for _, protocol := range []string{ProtocolGRPC, ProtocolHTTP} {
-		for rejected, want := range []sinks.Verdict{sinks.Delivered, sinks.Reject} {
+		for rejected := range 2 {
+			discarded := 0
 			r := &receiver{rejected: int64(rejected)}
 			s := sinktest.Open(t, New, Options{URL: r.serve(t, protocol), Protocol: protocol, MergeBytes: 15})
 			for i, o := range s.Deliver(t.Context(), b) {
-				if i != 2 && o.Verdict != want || i == 2 && o.Verdict != sinks.Reject ||
+				discarded += o.ItemsDiscarded
+				if i != 2 && o.Verdict != sinks.Delivered || i == 2 && o.Verdict != sinks.Reject ||
 					o.Isolated != (o.Verdict == sinks.Reject) {
 					t.Errorf("%s, record %d: %+v", protocol, i, o)
 				}
 			}
 			r.mu.Lock()
+			if discarded != rejected*len(r.requests) {
+				t.Errorf("%s: %d items of %d requests count as discarded, want %d of each", protocol, discarded, len(r.requests), rejected)
+			}
 			if slices.Sort(r.requests); !slices.Equal(r.requests, []string{"a 1 3", "a 4", "b 2"}) {
 				t.Errorf("%s: the requests are %q", protocol, r.requests)
 			}
@@ -199,34 +207,136 @@ func TestTLSAndToken(t *testing.T) {
 
 // Checks the table in docs/otlp.md, "Delivery".
 func TestOutcomes(t *testing.T) {
-	r, _ := decode(stored("x", nil))
+	answer := func(status int, body string) sinks.Outcome {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			io.Copy(io.Discard, r.Body)
+			w.Header().Set("Retry-After", "7")
+			w.WriteHeader(status)
+			io.WriteString(w, body)
+		}))
+		defer server.Close()
+		return asLogs{sinktest.Open(t, New, Options{URL: server.URL})}.Deliver(t.Context(), sinktest.BatchOf("x"))[0]
+	}
 	for want, statuses := range map[sinks.Verdict][]int{
-		sinks.Delivered: {200, 204}, sinks.Retry: {429, 502, 503, 504}, sinks.Hold: {307, 401, 403, 404},
-		sinks.Split: {413}, sinks.Reject: {400, 422, 500},
+		sinks.Delivered: {200, 204}, sinks.Retry: {429, 500, 503, 504}, sinks.Hold: {260, 307, 401, 402, 403, 404},
+		sinks.Split: {413}, sinks.Reject: {400, 422},
 	} {
 		for _, code := range statuses {
-			o := httpOutcome(r, &http.Response{StatusCode: code, Header: http.Header{"Retry-After": {"7"}}}, nil)
-			if o.Verdict != want || want == sinks.Retry && o.RetryAfter != 7*time.Second {
+			if o := answer(code, ""); o.Verdict != want || want == sinks.Retry && o.RetryAfter != 7*time.Second {
 				t.Errorf("%d: %+v, want %v", code, o, want)
 			}
 		}
 	}
-	page := &http.Response{StatusCode: 200, Header: http.Header{"Content-Type": {"text/html"}}}
-	if o := httpOutcome(r, page, []byte("<p>Sign in")); o.Verdict != sinks.Hold {
-		t.Errorf("a web page: %+v", o)
+	for body, want := range map[string]sinks.Verdict{
+		"<p>Sign in": sinks.Hold, `{"error":"no such project"}`: sinks.Hold, strings.Repeat("x", 2000): sinks.Hold,
+		"OK": sinks.Delivered, `{"error":null}`: sinks.Delivered,
+	} {
+		if o := answer(200, body); o.Verdict != want {
+			t.Errorf("200 with %.30s: %+v, want %v", body, o, want)
+		}
+	}
+	if o := answer(200, `{"partialSuccess":{"errorMessage":"old schema"}}`); !strings.Contains(o.Reason, "old schema") {
+		t.Errorf("a warning: %+v", o)
 	}
 	for code, want := range map[codes.Code]sinks.Verdict{
 		codes.Unavailable: sinks.Retry, codes.DataLoss: sinks.Retry, codes.ResourceExhausted: sinks.Split,
 		codes.Unimplemented: sinks.Hold, codes.Unauthenticated: sinks.Hold, codes.InvalidArgument: sinks.Reject,
 		codes.Internal: sinks.Reject,
 	} {
-		if o := grpcOutcome(status.New(code, "")); o.Verdict != want {
+		if o := grpcOutcome(&request{}, status.New(code, "")); o.Verdict != want {
 			t.Errorf("%v: %+v, want %v", code, o, want)
 		}
 	}
 	st, _ := status.New(codes.ResourceExhausted, "").
 		WithDetails(&errdetails.RetryInfo{RetryDelay: durationpb.New(time.Minute)})
-	if o := grpcOutcome(st); o.Verdict != sinks.Retry || o.RetryAfter != time.Minute {
+	if o := grpcOutcome(&request{}, st); o.Verdict != sinks.Retry || o.RetryAfter != time.Minute {
 		t.Errorf("with a hint: %+v", o)
+	}
+}
+
+func TestStreamsAreSignalsOfTenants(t *testing.T) {
+	streamOf := sinks.AbilitiesOf(sinktest.Open(t, New, Options{URL: "http://127.0.0.1:4318"})).Stream
+	of := func(path, tenant, body string) sinks.Stream {
+		header := http.Header{"X-Tenant": {tenant}, "Traceparent": {body[:1]}}
+		payload, _ := storedhttp.Encode(&storedhttp.Request{Method: "POST", Target: path, Header: header, Body: []byte(body)})
+		return streamOf(&sinktest.BatchOf(string(payload)).Records[0])
+	}
+	logs, metrics := of("/v1/logs", "a", "1"), of("/v1/metrics", "a", "1")
+	if logs != of("/v1/logs", "a", strings.Repeat("2", 1<<20)) {
+		t.Error("the body or a tracing header makes another stream")
+	}
+	if logs == of("/v1/logs", "b", "1") || logs.Key == metrics.Key {
+		t.Error("two tenants or signals are one stream")
+	}
+	if logs.Ordered || !metrics.Ordered {
+		t.Errorf("logs are %+v and metrics %+v, want only the metrics in order", logs, metrics)
+	}
+}
+
+// A renewed connection works, and a serial call leaves the rest unsent after a failure.
+func TestSerialCallsAcrossARenewal(t *testing.T) {
+	b := sinktest.BatchOf(string(stored("1", nil)), string(stored("2", nil)))
+	b.Serial = true
+	for _, protocol := range []string{ProtocolGRPC, ProtocolHTTP} {
+		s := sinktest.Open(t, New, Options{URL: new(receiver).serve(t, protocol), Protocol: protocol, MergeBytes: 1})
+		var conns []net.Conn
+		for range 2 {
+			if out := s.Deliver(t.Context(), b); out[0].Verdict != sinks.Delivered || out[1].Verdict != sinks.Delivered {
+				t.Fatalf("%s: %+v", protocol, out)
+			}
+			conns = append(conns, s.client.Conns.All()...)
+			s.transport.renew()
+		}
+		if len(slices.Compact(conns)) < 2 {
+			t.Errorf("%s: the connection was not renewed", protocol)
+		}
+		_ = s.Close()
+		if out := s.Deliver(t.Context(), b); out[0].Verdict != sinks.Retry || !strings.HasPrefix(out[1].Reason, "not sent") {
+			t.Errorf("%s, after a failure: %+v", protocol, out)
+		}
+	}
+}
+
+func TestLogins(t *testing.T) {
+	got := make(chan string, 1)
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/token" {
+			w.Header().Set("Content-Type", "application/json")
+			io.WriteString(w, `{"access_token":"issued"}`)
+			return
+		}
+		io.Copy(io.Discard, r.Body)
+		got <- r.Header.Get("Authorization")
+	}))
+	server.Config.Protocols = new(http.Protocols)
+	server.Config.Protocols.SetHTTP1(true)
+	server.Config.Protocols.SetUnencryptedHTTP2(true)
+	server.Start()
+	defer server.Close()
+	secret := sinktest.File(t, "secret")
+	for want, o := range map[string]Options{
+		"Basic d2VpcjpzZWNyZXQ=": {Username: "weir", PasswordFile: secret},
+		"Bearer issued":          {OAuth: auth.OAuth{TokenURL: server.URL + "/token", ClientID: "weir", SecretFile: secret}},
+		"AWS4-HMAC-SHA256 Credential=key/": {
+			AWSService: "logs", AWSRegion: "here", AWS: auth.AWS{AccessKey: "key", SecretKeyFile: secret},
+		},
+	} {
+		o.URL = server.URL
+		for _, o.Protocol = range []string{ProtocolHTTP, ProtocolGRPC} {
+			if o.AWSService != "" && o.Protocol == ProtocolGRPC {
+				continue
+			}
+			asLogs{sinktest.Open(t, New, o)}.Deliver(t.Context(), sinktest.BatchOf("x"))
+			if header := <-got; !strings.HasPrefix(header, want) {
+				t.Errorf("%s: Authorization is %q, want %q", o.Protocol, header, want)
+			}
+		}
+	}
+}
+
+func TestMetadataThatGRPCWouldRefuse(t *testing.T) {
+	got := fmt.Sprint(map[string][]string(metadataOf(http.Header{"X-City": {"Köln"}, "X-Bin": {"YQ==, Yg"}})))
+	if want := "map[x-bin:[a b] x-city:[K%C3%B6ln]]"; got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }

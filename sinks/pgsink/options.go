@@ -13,6 +13,7 @@
 //	28 login, 3D database, 3F schema, 0A unsupported                 hold
 //	42 table, column, type, permission                               hold
 //	23502 a column that the sink does not write has no default       hold
+//	23502 a field is missing for a column that is NOT NULL           reject: drain finds the row
 //	23514 without a constraint name: no partition for the row        hold
 //	22 data, 23 other constraints, 44 view, 54 too large, P0 raised  reject: drain finds the row
 //	invalid UTF-8, NUL or invalid JSON for type text or jsonb        reject, isolated, not sent
@@ -41,6 +42,9 @@ const (
 // maxNameBytes is the length at which PostgreSQL truncates identifiers.
 const maxNameBytes = 63
 
+// defaultPayloadColumn may be missing from a table that has columns for fields.
+const defaultPayloadColumn = "payload"
+
 // section is the sink's section in the configuration file.
 const section = "sink.postgres"
 
@@ -64,6 +68,9 @@ type Options struct {
 	Connections    int
 	ConnectTimeout time.Duration
 	Timeout        time.Duration
+
+	Columns   *map[string]string
+	TimeField string
 }
 
 // Declare declares the settings of the section [sink.postgres].
@@ -77,17 +84,17 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("ca_file", &o.CAFile, "",
 		"Certificate authorities to trust, PEM. Implies sslmode=verify-full unless the URL sets sslmode.")
 	s.Text("table", &o.Table, "weir_records", "The table, as name or schema.name.")
-	s.Text("id_column", &o.IDColumn, "record_id", "Column for the record's id. It needs a unique "+
-		"constraint of its own.")
+	s.Text("id_column", &o.IDColumn, "record_id", "Column for the record's id. It must be in a unique constraint.")
 	s.Choice("id_type", &o.IDType,
 		"Type of the id: text (sha256: and 64 hex digits) or bytea (32 bytes).", TypeText, TypeBytea)
-	s.Text("payload_column", &o.PayloadColumn, "payload", "Column for the payload.")
+	s.Text("payload_column", &o.PayloadColumn, defaultPayloadColumn, "Column for the payload.")
 	s.Choice("payload_type", &o.PayloadType, "Type of the payload: bytea, text or "+
 		"jsonb.", TypeBytea, TypeText, TypeJSONB)
 	s.Text("segment_column", &o.SegmentColumn, "", "Text column for the record's log segment. Empty: none.")
 	s.Text("index_column", &o.IndexColumn, "", "Bigint column for the record's index in its segment. Empty: none.")
 	s.Text("appended_column", &o.AppendedColumn, "",
 		"Column of type timestamptz for the time weir stored the record. Empty: none.")
+	sqlsink.DeclareFields(s, &o.Columns, &o.TimeField)
 	s.Bool("accept_loss", &o.AcceptLoss, "Deliver to an unlogged table, which a crash or failover empties.")
 	s.Int("connections", &o.Connections, 4, "Maximum open connections.").Between(1, 64)
 	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second, "Timeout for connecting and logging in, per host.")
@@ -124,7 +131,7 @@ func resolve(o Options) (Options, error) {
 		Section: section, Schemes: []string{"postgres", "postgresql"}, Qualifier: "schema", MaxNameBytes: maxNameBytes,
 		ParseURL: parseURL, CheckURL: checkURL,
 	}.Check(f, sqlsink.Options{
-		URL: o.URL, Password: o.password(), Table: o.Table,
+		URL: o.URL, Password: o.password(), Table: o.Table, Fields: o.Columns, TimeField: o.TimeField,
 		TLS: setup.TLS{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile},
 		Columns: setup.Columns{
 			ID: o.IDColumn, Payload: o.PayloadColumn, Segment: o.SegmentColumn, Index: o.IndexColumn,

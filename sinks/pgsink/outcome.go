@@ -12,16 +12,23 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/internal/sqlsink"
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
 // SQLSTATEs that are handled differently from the rest of their class.
 const (
 	notNullViolation = "23502"
+	uniqueViolation  = "23505"
 	checkViolation   = "23514"
 
 	insufficientPrivilege = "42501"
+	undefinedColumn       = "42703"
+	undefinedTable        = "42P01"
+	noUniqueIndex         = "42P10"
 )
+
+var errMissingField = errors.New("a record lacks a field")
 
 // connConfig reads the password and TLS files and returns the configuration for one connection.
 func (s *Sink) connConfig() (*pgx.ConnConfig, error) {
@@ -94,8 +101,11 @@ func outcomeOf(err error) sinks.Outcome {
 		o.Verdict = sinks.Hold
 	} else if e, ok := errors.AsType[*pgconn.PgError](err); ok {
 		o.Verdict = verdictOf(e)
+		if errors.Is(err, errMissingField) {
+			o.Verdict = sinks.Reject
+		}
 		// Omit e.Detail, which may contain the row.
-		o.Reason = sinks.CleanReason("SQLSTATE " + e.Code + ": " + e.Message)
+		o.Reason = sqlsink.Reason("SQLSTATE "+e.Code+": "+e.Message, err)
 	}
 	return o
 }
@@ -104,7 +114,7 @@ func outcomeOf(err error) sinks.Outcome {
 func verdictOf(e *pgconn.PgError) sinks.Verdict {
 	switch e.Code {
 	case notNullViolation:
-		return sinks.Hold // the sink never writes NULL, so the schema is at fault
+		return sinks.Hold // unless the column is that of a field, the schema is at fault
 	case checkViolation:
 		if e.ConstraintName == "" {
 			return sinks.Hold // no partition for the row

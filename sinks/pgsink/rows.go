@@ -4,56 +4,57 @@ package pgsink
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"strings"
 	"time"
 	"unicode/utf8"
 
-	"github.com/jackc/pgx/v5"
-
-	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/sinks/internal/sqlsink"
+	"github.com/weir-agent/weir/sinks/setup"
 )
 
 // column is a table column that the sink writes.
 type column struct {
 	name string
 	kind string // element type of the array parameter
-	cast string // cast to the column's type, or empty
-	args func(rs []record.Record) any
+	// before and after convert an element to the column's type.
+	before, after string
+	args          func(rs []sqlsink.Row) any
 }
 
 // columns returns the configured columns, starting with the id and the payload.
 func (o *Options) columns() []column {
-	id := column{name: o.IDColumn, kind: "text", args: func(rs []record.Record) any {
-		return each(rs, func(r *record.Record) string { return r.ID.String() })
+	id := column{name: o.IDColumn, kind: "text", args: func(rs []sqlsink.Row) any {
+		return each(rs, func(r *sqlsink.Row) string { return r.ID.String() })
 	}}
 	if o.IDType == TypeBytea {
-		id.kind, id.args = "bytea", func(rs []record.Record) any {
-			return each(rs, func(r *record.Record) []byte { return r.ID[:] })
+		id.kind, id.args = "bytea", func(rs []sqlsink.Row) any {
+			return each(rs, func(r *sqlsink.Row) []byte { return r.ID[:] })
 		}
 	}
-	payload := column{name: o.PayloadColumn, kind: "text", args: func(rs []record.Record) any {
-		return each(rs, func(r *record.Record) string { return string(r.Payload) })
+	payload := column{name: o.PayloadColumn, kind: "text", args: func(rs []sqlsink.Row) any {
+		return each(rs, func(r *sqlsink.Row) string { return string(r.Payload) })
 	}}
 	switch o.PayloadType {
 	case TypeJSONB:
-		payload.cast = "::jsonb"
+		payload.after = "::jsonb"
 	case TypeBytea:
-		payload.kind, payload.args = "bytea", func(rs []record.Record) any {
-			return each(rs, func(r *record.Record) []byte { return r.Payload })
+		payload.kind, payload.args = "bytea", func(rs []sqlsink.Row) any {
+			return each(rs, func(r *sqlsink.Row) []byte { return r.Payload })
 		}
 	}
 	all := []column{id, payload}
 	for _, c := range []column{
-		{o.SegmentColumn, "text", "", func(rs []record.Record) any {
-			return each(rs, func(r *record.Record) string { return r.Segment })
+		{o.SegmentColumn, "text", "", "", func(rs []sqlsink.Row) any {
+			return each(rs, func(r *sqlsink.Row) string { return r.Segment })
 		}},
-		{o.IndexColumn, "bigint", "", func(rs []record.Record) any {
-			return each(rs, func(r *record.Record) int64 { return int64(r.Index) })
+		{o.IndexColumn, "bigint", "", "", func(rs []sqlsink.Row) any {
+			return each(rs, func(r *sqlsink.Row) int64 { return int64(r.Index) })
 		}},
-		{o.AppendedColumn, "timestamptz", "", func(rs []record.Record) any {
-			return each(rs, func(r *record.Record) time.Time { return r.Appended })
+		{o.AppendedColumn, "timestamptz", "", "", func(rs []sqlsink.Row) any {
+			return each(rs, func(r *sqlsink.Row) time.Time { return r.Appended })
 		}},
 	} {
 		if c.name != "" {
@@ -63,7 +64,7 @@ func (o *Options) columns() []column {
 	return all
 }
 
-func each[V any](rs []record.Record, value func(r *record.Record) V) []V {
+func each[V any](rs []sqlsink.Row, value func(r *sqlsink.Row) V) []V {
 	out := make([]V, len(rs))
 	for i := range rs {
 		out[i] = value(&rs[i])
@@ -71,28 +72,58 @@ func each[V any](rs []record.Record, value func(r *record.Record) V) []V {
 	return out
 }
 
-// statement returns the sink's INSERT. It takes one array per column, so its text does not depend
-// on the number of rows. ON CONFLICT names the id column so that a conflict on another constraint
-// is not mistaken for a duplicate.
-func statement(o *Options) string {
-	var names, from, values []string
-	for i, c := range o.columns() {
-		names = append(names, pgx.Identifier{c.name}.Sanitize())
+// fieldColumn returns the column for the field with that index, and the class of its values.
+//
+// Values are cast to the type without its width or domain. The INSERT applies those, and refuses a value
+// that a cast would cut.
+func fieldColumn(name string, index int, to attribute) (column, sqlsink.Class) {
+	c := column{name: name, kind: "text", after: "::" + cmp.Or(to.SQL, "text"), args: func(rs []sqlsink.Row) any {
+		return each(rs, func(r *sqlsink.Row) *string { return r.Values[index] })
+	}}
+	switch to.Type {
+	case "int2", "int4", "int8":
+		return c, sqlsink.Integer
+	case "timestamp", "timestamptz":
+		return c, sqlsink.Time
+	case "date":
+		return c, sqlsink.Date
+	case "json", "jsonb":
+		return c, sqlsink.JSON
+	case "bytea": // a cast would read escapes
+		c.before, c.after = "convert_to(", ", 'UTF8')"
+	}
+	if to.Category == "A" {
+		c.before = "(SELECT ARRAY(SELECT jsonb_array_elements_text(list::jsonb)) FROM (VALUES ("
+		c.after = ")) AS v(list) WHERE list IS NOT NULL)" + c.after
+	}
+	return c, sqlsink.Text
+}
+
+// statement returns an INSERT that takes one array per column, so its text does not depend on the number of rows.
+func statement(table string, columns []column) string {
+	var names, from, as, values []string
+	for i, c := range columns {
+		names = append(names, c.name)
 		from = append(from, fmt.Sprintf("$%d::%s[]", i+1, c.kind))
-		values = append(values, fmt.Sprintf("r.c%d%s", i+1, c.cast))
-	}
-	var as []string
-	for i := range names {
 		as = append(as, fmt.Sprintf("c%d", i+1))
+		values = append(values, c.before+"r."+as[i]+c.after)
 	}
-	return fmt.Sprintf("INSERT INTO %s (%s) SELECT %s FROM unnest(%s) AS r(%s) ON CONFLICT (%s) DO NOTHING",
-		pgx.Identifier(strings.Split(o.Table, ".")).Sanitize(), strings.Join(names, ", "), strings.Join(values,
-			", "), strings.Join(from, ", "), strings.Join(as, ", "), names[0])
+	return fmt.Sprintf("INSERT INTO %s (%s) SELECT %s FROM unnest(%s) AS r(%s)", table, quote(names...),
+		strings.Join(values, ", "), strings.Join(from, ", "), strings.Join(as, ", "))
+}
+
+// quote returns a list of identifiers.
+func quote(names ...string) string {
+	var quoted []string
+	for _, name := range names {
+		quoted = append(quoted, setup.Quote(name, `"`))
+	}
+	return strings.Join(quoted, ", ")
 }
 
 // arguments returns the arguments of the statement.
-func (o *Options) arguments(records []record.Record) (args []any) {
-	for _, c := range o.columns() {
+func (p *plan) arguments(records []sqlsink.Row) (args []any) {
+	for _, c := range p.columns {
 		args = append(args, c.args(records))
 	}
 	return args

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/sqlsink"
 	"github.com/weir-agent/weir/sinks/setup"
 )
@@ -25,19 +26,6 @@ const (
 
 	// emptyWrite writes to the server's log without touching a table or needing a privilege on one.
 	emptyWrite = `SELECT pg_logical_emit_message(true, 'weir', '')`
-
-	findUnlogged = `WITH RECURSIVE tree(id) AS (
-			SELECT to_regclass($1)::oid UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = id
-		) SELECT relname::text FROM pg_class JOIN tree ON pg_class.oid = id
-		WHERE relpersistence <> 'p' AND relkind = 'r' LIMIT 1`
-
-	// findType looks through domains.
-	findType = `WITH RECURSIVE kind(id, modifier) AS (
-			SELECT atttypid, atttypmod FROM pg_attribute WHERE attrelid = to_regclass($1) AND attname::text = $2
-			UNION ALL
-			SELECT typbasetype, typtypmod FROM pg_type JOIN kind ON pg_type.oid = id WHERE typtype = 'd'
-		) SELECT typname::text, typcategory::text, modifier FROM pg_type JOIN kind ON pg_type.oid = id
-		WHERE typtype <> 'd'`
 )
 
 var errUnreplicated = errors.New("the wait for the synchronous standby was canceled")
@@ -46,8 +34,8 @@ var errUnreplicated = errors.New("the wait for the synchronous standby was cance
 type session struct {
 	*pgx.Conn
 	checked      time.Time
-	rule         sqlsink.Rule // of the payload column
-	unreplicated bool         // the server has stopped waiting for a standby
+	plan         *plan
+	unreplicated bool // the server has stopped waiting for a standby
 }
 
 func connect(ctx context.Context, config *pgx.ConnConfig) (*session, error) {
@@ -61,65 +49,80 @@ func connect(ctx context.Context, config *pgx.ConnConfig) (*session, error) {
 	return c, err
 }
 
-// check finds what an INSERT would not report: a table that a crash empties, and a payload column that
-// alters its values. It leaves a missing table or column to the INSERT.
+// check makes a plan for the table, unless it has a recent one.
 func (c *session) check(ctx context.Context, o *Options) error {
 	if time.Since(c.checked) < sqlsink.RecheckAfter {
 		return nil
 	}
-	table := setup.QuoteTable(o.Table, `"`)
-	var name, category string
-	var modifier int
-	switch err := c.QueryRow(ctx, findUnlogged, table).Scan(&name); {
-	case err == nil && !o.AcceptLoss:
-		return sqlsink.TableError(section, o.Table, "a crash or failover empties an unlogged table: "+
-			"run ALTER TABLE %s SET LOGGED, or set accept_loss", setup.Quote(name, `"`))
-	case err != nil && !errors.Is(err, pgx.ErrNoRows):
+	t, err := readTable(ctx, c.Conn, setup.QuoteTable(o.Table, `"`))
+	if err != nil {
 		return err
 	}
-	err := c.QueryRow(ctx, findType, table, o.PayloadColumn).Scan(&name, &category, &modifier)
-	if errors.Is(err, pgx.ErrNoRows) {
+	c.plan, err = newPlan(*o, t)
+	if err == nil && len(t.attributes) > 0 {
+		c.checked = time.Now()
+	}
+	return err
+}
+
+// insert returns nil once all rows are durable, except those that it gives an outcome.
+func (c *session) insert(ctx context.Context, rows []sqlsink.Row, progress func()) error {
+	p := c.plan
+	inserted, err := c.commit(ctx, p.sql, p.arguments(rows)...)
+	e, refused := errors.AsType[*pgconn.PgError](err)
+	switch {
+	case refused && e.Code == uniqueViolation && p.dedup == byError:
+		err = c.insertEach(ctx, rows, progress)
+	case err != nil:
+		return p.advise(err)
+	case inserted >= int64(len(rows)):
 		return nil
+	case p.dedup == byAnyKey:
+		err = c.confirmKeys(ctx)
 	}
 	if err != nil {
 		return err
 	}
-	const header = 4 // a type modifier is the width plus this
-	switch {
-	case o.PayloadType == TypeBytea && category == "S":
-		return sqlsink.TableError(section, o.Table, "the %s column %s would store bytea in hex notation: "+
-			`set payload_type = "text"`, name, o.PayloadColumn)
-	case name == "name" || name == "char":
-		return sqlsink.TableError(section, o.Table, "the type %s of the column %s cuts values: use text",
-			name, o.PayloadColumn)
-	case o.PayloadType == TypeJSONB:
-		c.rule = sqlsink.Parsed(false)
-	case name == "bpchar" && modifier > header:
-		c.rule = sqlsink.Fixed(modifier-header, sqlsink.Characters)
-	case name == "varchar" && modifier > header:
-		c.rule = sqlsink.Varying(modifier-header, sqlsink.Characters)
-	default:
-		c.rule = nil
+	return c.awaitStandbys(ctx)
+}
+
+func (c *session) insertEach(ctx context.Context, rows []sqlsink.Row, progress func()) error {
+	for i := range rows {
+		_, err := c.commit(ctx, c.plan.sql, c.plan.arguments(rows[i:i+1])...)
+		progress()
+		if err == nil || c.plan.isRepeat(err) {
+			continue
+		}
+		err = c.plan.advise(err)
+		o := outcomeOf(err)
+		if o.Verdict != sinks.Reject {
+			return err
+		}
+		*rows[i].Outcome = o
 	}
-	c.checked = time.Now()
 	return nil
 }
 
-// insert runs the INSERT for n rows, and returns nil once all of them are durable.
+// confirmKeys makes sure that the skipped rows were repeats, and did not conflict on a key newer than the plan.
+func (c *session) confirmKeys(ctx context.Context) error {
+	t, err := readTable(ctx, c.Conn, c.plan.name)
+	if err == nil && !t.allKeysHave(c.plan.id) {
+		return errors.New("the table has a new unique key")
+	}
+	return err
+}
+
+// awaitStandbys returns nil once the rows that existed already are durable.
 //
 // A row that exists already may be from an attempt that stopped waiting for the standby, and a
 // transaction that writes nothing does not wait. So a later write must be committed: the standby
 // receives the log in order.
-func (c *session) insert(ctx context.Context, sql string, n int, args []any) error {
-	inserted, err := c.commit(ctx, sql, args...)
-	if err != nil || inserted >= int64(n) {
-		return err
-	}
+func (c *session) awaitStandbys(ctx context.Context) error {
 	var standbys bool
 	if err := c.QueryRow(ctx, hasStandbys).Scan(&standbys); err != nil || !standbys {
 		return err
 	}
-	_, err = c.commit(ctx, emptyWrite)
+	_, err := c.commit(ctx, emptyWrite)
 	if e, ok := errors.AsType[*pgconn.PgError](err); ok && e.Code == insufficientPrivilege {
 		return &setup.ConfigError{Section: section, Err: fmt.Errorf("url: %s: grant the user EXECUTE on it, "+
 			"so that a resent batch can wait for the standby", e.Message)}

@@ -8,11 +8,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-agent/weir/internal/field"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/patience"
 	"github.com/weir-agent/weir/sinks/internal/sqlsink"
 	"github.com/weir-agent/weir/sinks/setup"
-	"github.com/weir-agent/weir/wab/record"
 )
 
 // Built reports whether this build includes the sink.
@@ -30,10 +30,10 @@ var errTimeout = errors.New("timed out waiting for a response")
 
 // Sink is the PostgreSQL sink. It is safe for concurrent use.
 type Sink struct {
-	opts  Options
-	sql   string
-	conns *setup.Conns
-	slots chan struct{} // semaphore for connections in use
+	opts   Options
+	fields *field.Reader
+	conns  *setup.Conns
+	slots  chan struct{} // semaphore for connections in use
 	// wg counts running statements and closing connections. Statements are added under mu, and only
 	// before closed is set.
 	wg sync.WaitGroup
@@ -53,7 +53,7 @@ func New(o Options) (*Sink, error) {
 		return nil, err
 	}
 	s := &Sink{
-		opts: o, sql: statement(&o), conns: setup.NewConns(o.ConnectTimeout),
+		opts: o, fields: field.NewReader(o.TimeField), conns: setup.NewConns(o.ConnectTimeout),
 		slots: make(chan struct{}, o.Connections),
 	}
 	if _, err := s.connConfig(); err != nil {
@@ -78,6 +78,11 @@ func (s *Sink) Close() error {
 	return nil
 }
 
+// Abilities implements sinks.Able.
+func (s *Sink) Abilities() sinks.Abilities {
+	return sinks.Abilities{ReportsProgress: true, FieldFallbacks: s.fields.Fallbacks}
+}
+
 // Deliver inserts the records of b with one statement. See sinks.Sink.
 func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	if len(b.Records) == 0 {
@@ -91,15 +96,15 @@ func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	if len(valid) == 0 || len(valid) > 1 && size > maxStatementBytes {
 		return sqlsink.Fill(out, sinks.Outcome{Verdict: sinks.Split, Reason: "the batch is larger than 256 MiB"})
 	}
-	ctx, a := patience.Begin(ctx, s, s.opts.Timeout, errTimeout)
+	ctx, a := patience.Begin(ctx, b, s.opts.Timeout, errTimeout)
 	defer a.End()
-	err := s.insert(ctx, a, b.Records, out)
+	err := s.insert(ctx, a, b, out)
 	return sqlsink.Fill(out, a.Mark(outcomeOf(a.Cause(err))))
 }
 
 // insert inserts the records that have no outcome in out, and returns nil once they are durable. It
 // stores a Reject in out for those that the table would alter.
-func (s *Sink) insert(ctx context.Context, a *patience.Attempt, records []record.Record, out []sinks.Outcome) error {
+func (s *Sink) insert(ctx context.Context, a *patience.Attempt, b sinks.Batch, out []sinks.Outcome) error {
 	s.mu.Lock()
 	closed := s.closed
 	if !closed {
@@ -120,9 +125,10 @@ func (s *Sink) insert(ctx context.Context, a *patience.Attempt, records []record
 	}
 	a.Follow(c.PgConn().Conn())
 	if err = c.check(ctx, &s.opts); err == nil {
-		if records = sqlsink.Keep(records, out, c.rule); len(records) > 0 {
+		rows := sqlsink.Rows(b, out, c.plan.rule, s.fields, c.plan.fields, "+00")
+		if len(rows) > 0 {
 			a.Sending()
-			err = c.insert(ctx, s.sql, len(records), s.opts.arguments(records))
+			err = c.insert(ctx, rows, a.Answered)
 		}
 	}
 	s.release(ctx, c, err)

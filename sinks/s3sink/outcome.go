@@ -60,12 +60,10 @@ func outcomeOf(err error, c *client) sinks.Outcome {
 			", not in " + c.region
 	}
 	verdict := verdictOf(apiErr.ErrorCode(), status)
-	if isThrottling(apiErr.ErrorCode()) && status != http.StatusTooManyRequests {
-		status = http.StatusServiceUnavailable // the drain slows down on 429 and 503
-	}
 	o := outcome(verdict, status, text)
 	if verdict == sinks.Retry {
 		o.RetryAfter = retryAfter(header)
+		o.Throttled = isThrottling(apiErr.ErrorCode())
 	}
 	return o
 }

@@ -73,11 +73,11 @@ func TestResponses(t *testing.T) {
 			errorXML("SlowDown", "Please reduce your request rate."), sinks.Retry,
 			503, "503 SlowDown: Please reduce your request rate.",
 		},
-		"slow down as a 400": {400, header{}, errorXML("SlowDown", "slower"), sinks.Retry, 503, "400 SlowDown: slower"},
+		"slow down as a 400": {400, header{}, errorXML("SlowDown", "slower"), sinks.Retry, 400, "400 SlowDown: slower"},
 		"throttled": {
 			400,
 			header{},
-			errorXML("ThrottlingException", "rate exceeded"), sinks.Retry, 503,
+			errorXML("ThrottlingException", "rate exceeded"), sinks.Retry, 400,
 			"400 ThrottlingException",
 		},
 		"too many": {429, header{}, "", sinks.Retry, 429, "429"},
@@ -204,6 +204,9 @@ func TestResponses(t *testing.T) {
 			if got.Verdict != tc.verdict || got.Status != tc.wantStatus || !strings.HasPrefix(got.Reason, tc.reason) ||
 				got.Isolated {
 				t.Errorf("got %+v, want %v, %d, %q", got, tc.verdict, tc.wantStatus, tc.reason)
+			}
+			if asks := strings.Contains(tc.reason, "SlowDown") || strings.Contains(tc.reason, "Throttling"); asks && !got.Throttled {
+				t.Errorf("got %+v, want it throttled", got)
 			}
 			if requests != 1 || strings.Contains(got.Reason, s3test.SecretKey) {
 				t.Errorf("%d requests, %q", requests, got.Reason)

@@ -23,7 +23,9 @@ import (
 
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/patience"
+	"github.com/weir-agent/weir/sinks/internal/renew"
 	"github.com/weir-agent/weir/sinks/setup"
+	"github.com/weir-agent/weir/wab/record"
 )
 
 // Built reports whether this build includes the sink.
@@ -46,6 +48,7 @@ var (
 
 // Sink is the S3 sink. It is safe for concurrent use.
 type Sink struct {
+	streak renew.Streak
 	opts   Options
 	host   string
 	enc    *encoder
@@ -99,12 +102,64 @@ func (s *Sink) Close() error {
 	return s.enc.close()
 }
 
+// Abilities implements sinks.Able.
+func (s *Sink) Abilities() sinks.Abilities { return sinks.Abilities{ReportsProgress: true} }
+
 // Deliver writes b as one object. See sinks.Sink.
 func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	if len(b.Records) == 0 {
 		return nil
 	}
-	return sinks.Same(len(b.Records), s.deliver(ctx, &b))
+	s.streak.Begin(s.closeIdle)
+	if strings.Contains(s.opts.Prefix, "{host}") {
+		return s.streak.End(s.deliverByHost(ctx, b))
+	}
+	return s.streak.End(sinks.Same(len(b.Records), s.deliver(ctx, &b)))
+}
+
+// deliverByHost writes an object for each host, because a hub's batch has the records of several.
+func (s *Sink) deliverByHost(ctx context.Context, b sinks.Batch) []sinks.Outcome {
+	records := map[string][]record.Record{}
+	for _, r := range b.Records {
+		host := s.hostOf(&r)
+		records[host] = append(records[host], r)
+	}
+	outcomes := map[string]sinks.Outcome{}
+	last := sinks.Outcome{Verdict: sinks.Delivered}
+	for host, own := range records {
+		if last.Verdict == sinks.Delivered {
+			part := b
+			part.Records = own
+			part.Key = record.BatchKey(own)
+			last = s.deliver(ctx, &part)
+			b.Progress()
+		}
+		outcomes[host] = last
+	}
+	out := make([]sinks.Outcome, len(b.Records))
+	for i := range out {
+		out[i] = outcomes[s.hostOf(&b.Records[i])]
+	}
+	return out
+}
+
+func (s *Sink) hostOf(r *record.Record) string {
+	if r.Origin == nil {
+		return s.host
+	}
+	if strings.Trim(r.Origin.Host, ".") == "" { // it would name another directory
+		return "-"
+	}
+	return safeName(r.Origin.Host)
+}
+
+// closeIdle has the next call connect anew.
+func (s *Sink) closeIdle() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.current != nil {
+		s.current.transport.CloseIdleConnections()
+	}
 }
 
 func (s *Sink) deliver(parent context.Context, b *sinks.Batch) sinks.Outcome {
@@ -118,7 +173,7 @@ func (s *Sink) deliver(parent context.Context, b *sinks.Batch) sinks.Outcome {
 		return outcomeOf(setup.ErrClosed, nil)
 	}
 	defer s.wg.Done()
-	ctx, a := patience.Begin(parent, s, s.opts.Timeout, errTimeout)
+	ctx, a := patience.Begin(parent, *b, s.opts.Timeout, errTimeout)
 	defer a.End()
 	c, err := s.attempt(ctx, a, b)
 	if ctx.Err() != nil {
@@ -152,7 +207,7 @@ func (s *Sink) attempt(ctx context.Context, a *patience.Attempt, b *sinks.Batch)
 		a.Answered() // the previous part, if any, is stored
 		a.Follow(info.Conn)
 	}})
-	name, data := s.opts.name(b, s.host), s.enc.object(b)
+	name, data := s.opts.name(b, s.hostOf(&b.Records[0])), s.enc.object(b)
 	if int64(len(data)) > s.opts.MultipartBytes {
 		return c, s.putParts(ctx, c, name, data)
 	}

@@ -2,12 +2,11 @@ package sinktest
 
 import (
 	"fmt"
-	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/sampledata"
 	"github.com/weir-agent/weir/sinks"
 )
 
@@ -19,9 +18,16 @@ const (
 	BenchCallers = 4
 )
 
+var benchPayloads = sync.OnceValue(func() (all []string) {
+	for _, event := range sampledata.Events(benchRecords, benchBytes) {
+		all = append(all, string(event))
+	}
+	return all
+})
+
 // BenchBatch returns the n-th batch of a benchmark.
 func BenchBatch(n int) sinks.Batch {
-	return BatchAt(n*benchRecords, slices.Repeat([]string{strings.Repeat("x", benchBytes)}, benchRecords)...)
+	return BatchAt(n*benchRecords, benchPayloads()...)
 }
 
 // Bench benchmarks a sink whose server accepts every record.

@@ -2,14 +2,11 @@ package weidasink
 
 import (
 	"context"
-	"errors"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/weir-agent/weir/internal/flow"
 	"github.com/weir-agent/weir/sinks"
-	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/weida"
 )
 
@@ -21,12 +18,12 @@ const (
 	quickChunk = 20 * time.Millisecond
 )
 
-// attempt is the state of one Deliver call. A background goroutine opens an exchange for each
-// record in order, and the calling goroutine reads the confirms in the same order.
+// attempt is the state of one Deliver call.
 type attempt struct {
 	sink           *Sink
 	ctx            context.Context
-	call           *flow.Call
+	batch          sinks.Batch
+	out            []sinks.Outcome
 	timer          *flow.Watch                   // cancels ctx if there is no progress
 	wrote, writing atomic.Bool                   // a chunk was written since the last poll; one is being written
 	chunk          atomic.Int64                  // size of the next chunk
@@ -34,21 +31,16 @@ type attempt struct {
 	started        chan exchange
 }
 
-// exchange is a record in flight.
-type exchange struct {
-	at     int
-	began  time.Time
-	record *record.Record
-	reply  *weida.ReplyStream // nil if the exchange could not be opened
-	err    error              // error from sending the request
-}
-
 // Deliver makes one attempt for each record of b. See sinks.Sink.
 func (s *Sink) Deliver(parent context.Context, b sinks.Batch) []sinks.Outcome {
+	s.streak.BeginAlone(s.disconnect)
+	return s.streak.End(s.deliver(parent, b))
+}
+
+func (s *Sink) deliver(parent context.Context, b sinks.Batch) []sinks.Outcome {
 	if len(b.Records) == 0 {
 		return nil
 	}
-	parent, call := flow.Take(parent, s)
 	if err := s.connect(parent); err != nil {
 		o := s.errorOutcome(err)
 		o.Unsent = true
@@ -56,75 +48,26 @@ func (s *Sink) Deliver(parent context.Context, b sinks.Batch) []sinks.Outcome {
 	}
 	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
-	a := &attempt{sink: s, call: call, ctx: ctx, started: make(chan exchange, min(len(b.Records), mostInFlight))}
-	a.timer = flow.NewWatch(call, s.set.Timeout, a.poll, func() { cancel(errNoProgress) })
+	a := &attempt{sink: s, batch: b, ctx: ctx, out: make([]sinks.Outcome, len(b.Records))}
+	a.timer = flow.NewWatch(b.Progress, s.set.Timeout, a.poll, func() { cancel(errNoProgress) })
 	a.timer.Start(time.Now())
 	defer a.timer.Stop()
-	out := make([]sinks.Outcome, len(b.Records))
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		defer close(a.started)
-		a.send(b.Records)
-	})
-	for e := range a.started {
-		out[e.at] = a.receive(e)
-		switch out[e.at].Verdict {
-		case sinks.Delivered:
-			s.slots.Answered(time.Since(e.began))
-		case sinks.Retry:
-			s.slots.Failed()
-		}
-		if e.reply != nil {
-			s.slots.Release()
+	for i := range b.Records {
+		if s.tooLarge(&b.Records[i]) {
+			a.out[i] = s.tooLargeOutcome(&b.Records[i])
 		}
 	}
-	wg.Wait()
-	a.fillUnsent(b.Records, out)
-	return out
+	if understood := a.sendBatches(); !understood {
+		a.sendSingly()
+	}
+	a.fillUnsent()
+	return a.out
 }
 
-// send opens an exchange for each record until a failure stops the batch.
-func (a *attempt) send(records []record.Record) {
-	for i := range records {
-		if a.stop.Load() != nil {
-			return
-		}
-		if a.sink.tooLarge(&records[i]) {
-			continue
-		}
-		select {
-		case a.sink.slots.Acquire() <- struct{}{}:
-		case <-a.ctx.Done():
-			a.started <- exchange{at: i, err: context.Cause(a.ctx)}
-			return
-		}
-		began := time.Now()
-		e := a.request(&records[i])
-		e.at, e.began = i, began
-		if e.reply == nil {
-			a.sink.slots.Release()
-		}
-		a.started <- e
-		if e.reply == nil {
-			return
-		}
-	}
-}
-
-// request sends one record. If the result has a reply stream, the reply determines the outcome,
-// even if sending failed.
-func (a *attempt) request(r *record.Record) exchange {
-	set := &a.sink.set
-	meta := weida.Meta{
-		ContentType: set.ContentType, ContentLen: uint64(len(r.Payload)), Topic: set.Topic,
-		Extensions: []weida.Extension{{Key: RecordIDExtension, Value: string(r.ID[:])}},
-	}
-	t, reply, err := a.sink.requester.Open(a.ctx, meta)
-	if err != nil {
-		return exchange{err: err}
-	}
+// write writes the whole body of a request.
+func (a *attempt) write(t *weida.OutgoingTransfer, body []byte) (err error) {
 	defer t.Cancel()
-	for rest := r.Payload; len(rest) > 0 && err == nil; {
+	for rest := body; len(rest) > 0 && err == nil; {
 		size, began := max(int(a.chunk.Load()), minChunk), time.Now()
 		chunk := rest[:min(len(rest), size)]
 		rest = rest[len(chunk):]
@@ -141,68 +84,27 @@ func (a *attempt) request(r *record.Record) exchange {
 	if err == nil {
 		_, err = t.Finish() // receipts are disabled
 	}
-	return exchange{record: r, reply: reply, err: err}
+	return err
 }
 
 // poll is the function of the flow.Watch.
 func (a *attempt) poll() (moved, sent bool) { return a.wrote.Swap(false), !a.writing.Load() }
 
-// receive waits for a record's outcome.
-func (a *attempt) receive(e exchange) sinks.Outcome {
-	o := sinks.Outcome{}
-	if e.reply == nil {
-		o = a.sink.errorOutcome(e.err)
-	} else {
-		o = a.confirm(e)
-		a.call.Progress()
-		a.timer.Start(time.Now())
+// fillUnsent sets the outcomes of the records that were skipped after a failure stopped the attempt.
+func (a *attempt) fillUnsent() {
+	first := a.stop.Load()
+	if first == nil {
+		return
 	}
-	if stopsBatch(o) {
-		a.stop.CompareAndSwap(nil, &o)
+	unsent := *first
+	if unsent.Verdict == sinks.Split {
+		unsent.Verdict = sinks.Retry
 	}
-	return o
-}
-
-// confirm reads the reply to a request. It ignores a reply read after ctx is canceled, because a
-// link that is being torn down is unreliable. If a stopping node refused the record without reading
-// it, confirm immediately resends it to another node.
-func (a *attempt) confirm(e exchange) sinks.Outcome {
-	for tries := 0; ; tries++ {
-		in, err := e.reply.Recv()
-		if err == nil {
-			_, err = in.Collect(0) // a confirm has no payload
-		}
-		if a.ctx.Err() != nil {
-			return a.sink.errorOutcome(context.Cause(a.ctx))
-		}
-		if err == nil {
-			return a.sink.confirmOutcome(in.Meta())
-		}
-		if _, replied := errors.AsType[*weida.ReplyError](err); replied || !errors.Is(err, weida.ErrRejected) ||
-			tries == len(a.sink.set.urls) {
-			return a.sink.errorOutcome(moreSpecific(e.err, err))
-		}
-		if e = a.request(e.record); e.reply == nil {
-			return a.sink.errorOutcome(e.err)
-		}
-	}
-}
-
-// fillUnsent sets the outcomes of records that were too large to send, or that were skipped after a
-// failure stopped the batch.
-func (a *attempt) fillUnsent(records []record.Record, out []sinks.Outcome) {
-	var unsent sinks.Outcome
-	if first := a.stop.Load(); first != nil {
-		unsent = *first
-		unsent.Unsent = true
-		unsent.Reason = sinks.CleanReason("not sent: " + first.Reason)
-	}
-	for i := range out {
-		switch {
-		case a.sink.tooLarge(&records[i]):
-			out[i] = a.sink.tooLargeOutcome(&records[i])
-		case out[i].Verdict == sinks.Invalid:
-			out[i] = unsent
+	unsent.Unsent = true
+	unsent.Reason = sinks.CleanReason("not sent: " + first.Reason)
+	for i := range a.out {
+		if a.out[i].Verdict == sinks.Invalid {
+			a.out[i] = unsent
 		}
 	}
 }

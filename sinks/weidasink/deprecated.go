@@ -7,7 +7,7 @@ import "time"
 // Deprecated: Zero fields of [Options] take their defaults.
 const (
 	DefaultContentType    = "application/octet-stream"
-	DefaultMaxInFlight    = leastInFlight // at first; it grows while that speeds up delivery
+	DefaultMaxInFlight    = 512 // at first; it grows while that speeds up delivery
 	DefaultConnectTimeout = 10 * time.Second
 	DefaultTimeout        = 30 * time.Second
 )

@@ -30,11 +30,10 @@ const (
 // maxLabelBytes bounds topic and content type (docs/weida-protocol.md, "DATA headers").
 const maxLabelBytes = 256
 
-// Without Options.MaxInFlight, leastInFlight records are in flight, and up to the streams that a broker allows.
+// Without Options.MaxInFlight, as many single records are in flight as a broker usually allows streams.
 const (
-	leastInFlight = 512
-	usualStreams  = 1024
-	mostInFlight  = 4096
+	usualStreams = 1024
+	mostInFlight = 4096
 )
 
 // Options configures the sink. Only URL is required. Zero fields get their defaults; Declare
@@ -59,7 +58,7 @@ type Options struct {
 // Declare declares the settings of the section [sink.weida].
 func (o *Options) Declare(s *setting.Section) {
 	s.Reloadable()
-	s.Text("url", &o.URL, "", "Address of the queue, as the broker prints it: "+
+	s.Text("url", &o.URL, "", "Address of the hub or the queue, as the hub's status or the broker prints it: "+
 		"weida://sha256:FINGERPRINT@host:7443/queue, or weida+unix://SOCKET/queue. Commas separate the "+
 		"nodes of a cluster, which are used in turn, and a web:// address to fall back on. Required.")
 	s.Text("topic", &o.Topic, "", "Topic of each message, at most 256 bytes. Consumers can select by "+
@@ -78,7 +77,8 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second,
 		"Timeout for connecting, and how long a batch waits for a lost connection to be restored.")
 	s.Time("timeout", &o.Timeout, 30*time.Second, "A batch fails if nothing is sent or confirmed for this long.")
-	s.Time("keep_alive", &o.KeepAlive, 300*time.Millisecond, "How often an idle connection is checked.")
+	s.Time("keep_alive", &o.KeepAlive, 10*time.Second, "How often an idle connection is checked. While a confirm is "+
+		"due, it is checked at least every 300 ms.").Formerly(300 * time.Millisecond)
 	s.Time("silence_timeout", &o.SilenceTimeout, 1250*time.Millisecond, "A broker gets no new records while it has "+
 		"not responded for this long and for six round trips.")
 	s.Time("idle_timeout", &o.IdleTimeout, 30*time.Second, "A connection is closed if the broker is silent for "+

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/weir-agent/weir/internal/uplink"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/weida"
@@ -16,6 +17,7 @@ var (
 	errConnectTimeout = errors.New("the broker is not responding: check that it runs and no firewall blocks UDP")
 	// errNoProgress means an attempt stalled for Options.Timeout.
 	errNoProgress = errors.New("timed out waiting for the broker to read or confirm records")
+	errNoRequests = errors.New("this broker takes no OTLP or stored requests: upgrade it to 1.2.0 or later")
 )
 
 // confirmOutcome maps a confirm to an outcome.
@@ -49,6 +51,8 @@ func (s *Sink) errorOutcome(err error) sinks.Outcome {
 			s.set.addr.Authority(), untrusted.Fingerprint)
 	}
 	switch {
+	case errors.Is(err, errNoRequests):
+		return sinks.Outcome{Verdict: sinks.Hold, Unsent: true, Reason: err.Error()}
 	case errors.Is(err, weida.ErrUnknownEndpoint) && s.recentlyConfirmed():
 		return sinks.Outcome{
 			Verdict: sinks.Retry,
@@ -75,7 +79,33 @@ func (s *Sink) errorOutcome(err error) sinks.Outcome {
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return sinks.Outcome{Verdict: sinks.Retry, Reason: "the attempt was canceled before the broker confirmed it"}
 	}
-	return sinks.Outcome{Verdict: sinks.Retry, Reason: sinks.CleanReason(err.Error())}
+	timedOut := errors.Is(err, errNoProgress)
+	return sinks.Outcome{Verdict: sinks.Retry, TimedOut: timedOut, Reason: sinks.CleanReason(err.Error())}
+}
+
+// batchOutcome classifies the error of a whole batch with that many records.
+func (s *Sink) batchOutcome(err error, records int) sinks.Outcome {
+	reply, replied := errors.AsType[*weida.ReplyError](err)
+	switch {
+	case replied && reply.Code == uplink.CodeLater: // nothing counts against these records
+		return sinks.Outcome{Verdict: sinks.Retry, Unsent: true, Reason: sinks.CleanReason(reply.Message)}
+	case replied && reply.Code == uplink.CodeTooLarge && records > 1:
+		return sinks.Outcome{Verdict: sinks.Split, Reason: sinks.CleanReason(reply.Message)}
+	}
+	return s.errorOutcome(err)
+}
+
+func refusalOutcome(r uplink.Refusal) sinks.Outcome {
+	if r.Final {
+		return sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Reason: sinks.CleanReason(r.Reason)}
+	}
+	return sinks.Outcome{Verdict: sinks.Retry, Reason: sinks.CleanReason("the broker refused the record: " + r.Reason)}
+}
+
+// refusedUnread reports whether a stopping node has refused a request before its application saw it.
+func refusedUnread(err error) bool {
+	_, replied := errors.AsType[*weida.ReplyError](err)
+	return !replied && errors.Is(err, weida.ErrRejected)
 }
 
 // moreSpecific returns the more informative of an exchange's two errors. If the reply is just
@@ -88,7 +118,9 @@ func moreSpecific(request, reply error) error {
 }
 
 // stopsBatch reports whether o makes it pointless to send the remaining records.
-func stopsBatch(o sinks.Outcome) bool { return o.Verdict == sinks.Hold || o.Verdict == sinks.Retry }
+func stopsBatch(o sinks.Outcome) bool {
+	return o.Verdict != sinks.Delivered && o.Verdict != sinks.Reject
+}
 
 // hold returns the outcome for a misconfigured broker or sink.
 func hold(format string, args ...any) sinks.Outcome {

@@ -1,11 +1,10 @@
-// Package weidasink delivers records to a queue on a weida broker. Each record is one request, and
-// the reply confirms how durably the broker stored it. See docs/sinks/weida.md for the guarantees,
-// and docs/weida-protocol.md, "Admission", for the broker's side.
+// Package weidasink delivers records to a hub, or to a queue on a weida broker. A compressed batch is one
+// request (batch.go), and the reply confirms how durably it is stored. A peer that takes no batches gets one
+// request for each record, with the id under extension key 64 (single.go). See docs/sinks/weida.md for the
+// guarantees, and docs/weida-protocol.md for the formats.
 //
-// A message is a DATA header followed by the payload. The header carries the content type, the
-// topic, and the 32-byte record id under extension key 64. A record is delivered only when its
-// confirm reaches Options.RequiredAck, on a link whose broker guarantees that level. An unconfirmed
-// record may still have been stored; it is resent, and the broker deduplicates it by id.
+// A record is delivered only when its confirm reaches Options.RequiredAck, on a link whose peer guarantees
+// that level. An unconfirmed record may still have been stored; it is resent, and the peer recognizes it.
 //
 // Each Deliver call is one attempt. Deliver makes the first dial, and package weida redials a lost
 // link.
@@ -22,8 +21,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-agent/weir/internal/flow"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/weir-agent/weir/internal/opening"
+	"github.com/weir-agent/weir/internal/uplink"
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/internal/renew"
+	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/web"
 )
@@ -43,20 +47,24 @@ const headStart = 250 * time.Millisecond
 
 // Sink is the weida sink. It is safe for concurrent use.
 type Sink struct {
+	streak    renew.Streak
 	set       settings
 	rt        *weida.Runtime
 	requester *weida.Requester
-	key       string // the sink's key fingerprint; empty if anonymous
-	slots     *flow.Slots
+	key       string              // the sink's key fingerprint; empty if anonymous
+	slots     *semaphore.Weighted // for single records in flight, and with MaxInFlight for those in batches too
+	codec     uplink.Codec
+	window    uplink.Window
+	backlog   backlog
 	confirmed atomic.Int64 // time of the last confirm in Unix nanoseconds, or 0
 
-	dialLock chan struct{} // lets one caller dial at a time
-	mu       sync.Mutex
-	dials    int             // completed dials; guarded by mu
-	dialErr  error           // result of the last dial; guarded by mu
-	dialing  map[string]bool // addresses being dialed; guarded by mu
-	closed   bool            // guarded by mu
-	dialers  sync.WaitGroup
+	dialLock   chan struct{} // lets one caller dial at a time
+	mu         sync.Mutex
+	dials      int             // completed dials; guarded by mu
+	dialErr    error           // result of the last dial; guarded by mu
+	dialing    map[string]bool // addresses being dialed; guarded by mu
+	closed     bool            // guarded by mu
+	background sync.WaitGroup
 }
 
 var _ sinks.Sink = (*Sink)(nil)
@@ -72,7 +80,7 @@ func newSink(o Options, socket net.PacketConn) (*Sink, error) {
 		return nil, err
 	}
 	s := &Sink{
-		set: set, slots: flow.NewSlots(cmp.Or(set.MaxInFlight, leastInFlight), cmp.Or(set.MaxInFlight, usualStreams)),
+		set: set, slots: semaphore.NewWeighted(int64(cmp.Or(set.MaxInFlight, usualStreams))),
 		dialLock: make(chan struct{}, 1),
 		dialing:  map[string]bool{},
 	}
@@ -108,6 +116,24 @@ func newSink(o Options, socket net.PacketConn) (*Sink, error) {
 	return s, nil
 }
 
+// Abilities implements sinks.Able.
+func (s *Sink) Abilities() sinks.Abilities {
+	return sinks.Abilities{
+		ReportsProgress: true, Forwards: true, Stream: opening.Streams(streamOf),
+		Identity: s.key, Fallback: s.Fallback, Backlog: s.reportBacklog,
+	}
+}
+
+// streamOf keeps metrics in order, because the hub's sink cannot restore it. Other requests are apart from plain
+// records, because an older broker takes only those.
+func streamOf(r *record.Request) sinks.Stream {
+	path, _, _ := strings.Cut(r.Target, "?")
+	if strings.HasSuffix(path, "/v1/metrics") {
+		return sinks.Stream{Key: "/v1/metrics", Ordered: true}
+	}
+	return sinks.Stream{Key: "requests"}
+}
+
 // Identity returns the sink's key fingerprint, for a broker's list of trusted clients. It is empty
 // if the sink is anonymous.
 func (s *Sink) Identity() string { return s.key }
@@ -134,8 +160,15 @@ func (s *Sink) Close() error {
 	s.closed = true
 	s.mu.Unlock()
 	err := s.rt.Shutdown()
-	s.dialers.Wait()
+	s.background.Wait()
 	return err
+}
+
+// disconnect has the next call dial anew.
+func (s *Sink) disconnect() {
+	for _, url := range s.set.urls {
+		_ = s.requester.Disconnect(url) // it fails only for an address that is not connected
+	}
 }
 
 // dial dials all addresses and returns when one has connected or all have failed. It skips
@@ -157,7 +190,7 @@ func (s *Sink) dial(ctx context.Context) error {
 		}
 		s.dialing[url] = true
 		started++
-		s.dialers.Go(func() {
+		s.background.Go(func() {
 			if s.set.direct && strings.HasPrefix(url, weida.SchemeWeb+":") {
 				time.Sleep(headStart)
 			}

@@ -21,6 +21,8 @@ const (
 	// headBytes limits the first line in a fingerprint, and tailBytes the bytes before an offset.
 	headBytes = 256
 	tailBytes = 1 << 10
+	// padding at the end of a file shows space that is written later. It has more zeros than UTF-16 text.
+	padding = "\x00\x00\x00\x00"
 )
 
 // identity is a file's device and inode. It is only a hint: inodes are reused, and devices renumbered.
@@ -92,8 +94,8 @@ type content struct {
 	from   int64
 }
 
-// openContent opens name, or returns fs.ErrNotExist if that is no longer the file id.
-func openContent(name string, id identity) (*content, error) {
+// openContent opens name, or returns fs.ErrNotExist if that is no longer the file with that id and birth time.
+func openContent(name string, id identity, birth int64) (*content, error) {
 	f, err := os.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may have become a FIFO
 	if err != nil {
 		return nil, err
@@ -101,8 +103,14 @@ func openContent(name string, id identity) (*content, error) {
 	if info, err := f.Stat(); err != nil || identityOf(info) != id || !info.Mode().IsRegular() {
 		return nil, errors.Join(fs.ErrNotExist, err, f.Close())
 	}
+	if born, ok := birthOf(name, id); !ok || born != birth {
+		return nil, errors.Join(fs.ErrNotExist, f.Close())
+	}
 	return &content{File: f, unpack: unpacker(name)}, nil
 }
+
+// onDisk returns a reader of the file's bytes, even if they are compressed.
+func (c *content) onDisk() *content { return &content{File: c.File} }
 
 // read fills b with the text at off, or with what there is of it.
 func (c *content) read(b []byte, off int64) ([]byte, error) {
@@ -154,6 +162,7 @@ func (c *content) end() (length int64, tail fingerprint, err error) {
 	buf := make([]byte, tailBytes)
 	if c.unpack != nil {
 		buf = make([]byte, 64*tailBytes)
+		length = c.from + int64(len(c.window)) // so much is known to exist
 	} else if info, err := c.Stat(); err != nil {
 		return 0, tail, err
 	} else {

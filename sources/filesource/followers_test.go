@@ -15,16 +15,18 @@ import (
 // inProcess is a Source and its log, stepped by the history in virtual time.
 type inProcess struct {
 	*world
-	now    time.Time
 	starts int
 	disk   *vfstest.Disk
+	faults *vfstest.Injector
 	log    *wab.Log
 	source *Source
 }
 
 func (p *inProcess) start() {
 	var err error
-	p.log, err = wab.Open("", wab.Options{FS: p.disk, SegmentBytes: 64 << 10, Admit: func(int64) bool { return !p.full }})
+	p.faults = vfstest.NewInjector(p.disk)
+	admit := func(int64) bool { return !p.full }
+	p.log, err = wab.Open("", wab.Options{FS: p.faults, SegmentBytes: 64 << 10, Admit: admit})
 	p.must(err)
 	// At each start the paths move to another input. Sometimes a later one has them too.
 	all := []Input{{Options: p.set}, {Options: p.set}}
@@ -55,12 +57,19 @@ func (p *inProcess) run(after time.Duration, scan bool) {
 	if p.now = p.now.Add(after); scan || p.source.lastScan.IsZero() {
 		p.source.lastScan = time.Time{}
 		for _, g := range p.all {
-			g.seen = g.seen || g.name != "" && len(g.lines) > 0
-			g.replaced = g.replaced && g.name == ""
-			p.sawEmpty = p.sawEmpty || g.name != "" && len(g.lines) == 0
+			g.followed = false
+			if g.name != "" {
+				g.seen = max(g.seen, len(g.lines)-g.uncopied)
+				daily := p.dated && strings.HasSuffix(p.set.Paths[0], "*") && !exists(p.at("app.log"))
+				g.followed, g.unwatched = g.name == "app.log" || daily, false
+				g.rotated = g.name != "app.log"
+			}
 		}
 	} else if p.source.lastScan = p.now; p.source.byName[p.at("app.log")] != nil {
-		p.source.active[p.source.byName[p.at("app.log")]] = true
+		p.source.activate(p.source.byName[p.at("app.log")])
+		if g := p.current; g != nil && g.name == "app.log" {
+			g.followed = true
+		}
 	}
 	for busy := true; busy; {
 		busy, _ = p.source.round(p.t.Context(), p.now)

@@ -2,6 +2,7 @@ package filesource
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"flag"
 	"fmt"
@@ -43,13 +44,29 @@ const (
 
 // generation is what a writer put into its file between two rotations.
 type generation struct {
-	name      string // where it is; "" if it was destroyed
-	lines     []string
-	seen      bool // a scan has run while it existed
-	replaced  bool // its file is a new one that no scan has seen, and only the first known lines were in the old
-	known     int
-	destroyed int // the number of losses that had been reported by then
+	name     string // where it is; "" if it was destroyed
+	packed   bool
+	lines    []string
+	uncopied int // how many of the last lines were written between a copy and the truncation
+
+	seen      int  // how many lines it had at the last scan
+	followed  bool // it had the followed name at the last scan
+	rotated   bool // it had another name than app.log then, though a pattern may match that too
+	unwatched bool // weir has been stopped since that scan
+	leftEmpty int  // how often weir was stopped when it knew the file only as an empty one
+	read      bool // weir has caught up since its last line
+	destroyed int  // the number of losses that had been reported when it was destroyed
+	stored    int  // how many lines the oracle has found
 }
+
+// textKind says how much the files of a history have in common.
+type textKind int
+
+const (
+	unique     textKind = iota // no line is written twice
+	equalFiles                 // every file has the same first line, the same second line, and so on
+	equalLines                 // all lines are the same
+)
 
 // world is a program that logs, a rotator, and a weir that is stopped, killed or full at any time.
 type world struct {
@@ -60,6 +77,9 @@ type world struct {
 	set   Options
 	// gentle means that no text is destroyed and no line is left half written, so time does not matter.
 	gentle bool
+	// scripted means that weir runs only when a test says so.
+	scripted bool
+	text     textKind
 
 	// The rotator's settings:
 	byCopy, dated, create bool
@@ -69,15 +89,18 @@ type world struct {
 
 	all       []*generation
 	current   *generation
-	rest      string // of a line that is half written
+	rest      string   // of a line that is half written
+	writer    *os.File // open while there is a rest
 	rotations int
 
 	weir    follower
 	running bool
 	full    bool
-	losses  int
-	// sawEmpty means that a scan saw an empty file, which nothing identifies once it has another inode.
-	sawEmpty bool
+	losses  []Loss
+	rereads int
+
+	now    time.Time       // for weir and for modification times; zero if both go by the real clock
+	births map[string]bool // each inode with each of its birth times
 }
 
 func (w *world) must(err error) {
@@ -94,11 +117,71 @@ func (w *world) note(format string, args ...any) {
 func (w *world) at(name string) string { return filepath.Join(w.dir, name) }
 
 func (w *world) append(name, text string) {
-	f, err := os.OpenFile(w.at(name), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if !exists(w.at(name)) {
+		w.createFile(name)
+	}
+	if text == "" {
+		return
+	}
+	f, err := os.OpenFile(w.at(name), os.O_APPEND|os.O_WRONLY, 0)
 	w.must(err)
 	defer f.Close()
 	_, err = f.WriteString(text)
 	w.must(err)
+	w.touch(name)
+}
+
+// createFile creates a file that differs from each earlier one in its inode or its birth time. A history runs so
+// fast that hours of it may pass within one tick of the file system's clock.
+func (w *world) createFile(name string) {
+	for {
+		w.must(os.WriteFile(w.at(name), nil, 0o600))
+		info, err := os.Stat(w.at(name))
+		w.must(err)
+		birth := fmt.Sprint(identityOf(info), info.ModTime())
+		if !w.births[birth] {
+			w.births[birth] = true
+			w.touch(name)
+			return
+		}
+		w.must(os.Remove(w.at(name)))
+	}
+}
+
+// touch gives a file the history's time.
+func (w *world) touch(name string) {
+	if !w.now.IsZero() {
+		w.now = w.now.Add(time.Millisecond)
+		w.must(os.Chtimes(w.at(name), time.Time{}, w.now))
+	}
+}
+
+func (w *world) truncate() {
+	w.must(os.Truncate(w.at("app.log"), 0))
+	w.touch("app.log")
+}
+
+func (w *world) nextLine(g *generation) string {
+	switch w.text {
+	case equalFiles:
+		return fmt.Sprintf("step %d %s", len(g.lines), strings.Repeat("é", 30))
+	case equalLines:
+		return "still alive " + strings.Repeat("é", 30)
+	}
+	return fmt.Sprintf("%d/%d %s", len(w.all), len(g.lines), strings.Repeat("é", w.rng.IntN(60)))
+}
+
+// holdOpen keeps the file open while a line is half written, as a program with buffered output does.
+func (w *world) holdOpen() {
+	if w.writer != nil {
+		w.must(w.writer.Close())
+		w.writer = nil
+	}
+	if w.rest != "" {
+		var err error
+		w.writer, err = os.OpenFile(w.at(w.current.name), os.O_WRONLY, 0)
+		w.must(err)
+	}
 }
 
 // write appends lines, perhaps with half of one more. The first ones are the heading.
@@ -112,7 +195,7 @@ func (w *world) write(n int) {
 		text += w.heading
 	}
 	for range n {
-		line := fmt.Sprintf("%d/%d %s", len(w.all), len(g.lines), strings.Repeat("é", w.rng.IntN(60)))
+		line := w.nextLine(g)
 		g.lines, text = append(g.lines, line), text+line+"\n"
 	}
 	cut := len(text)
@@ -121,12 +204,13 @@ func (w *world) write(n int) {
 	}
 	w.append(g.name, text[:cut])
 	w.rest = text[cut:]
+	w.holdOpen()
 	if text != "" {
 		w.note("write %d lines of generation %d", n, len(w.all))
 	}
 }
 
-// rewrite saves the text of one file as another, with its modification time.
+// rewrite saves the text of one file as another, perhaps with its modification time.
 func (w *world) rewrite(from, to string) {
 	text, err := os.ReadFile(w.at(from))
 	w.must(err)
@@ -143,7 +227,8 @@ func (w *world) rewrite(from, to string) {
 	w.append(to, string(text[:cut]))
 	w.maybeRun()
 	w.append(to, string(text[cut:]))
-	if !w.dated { // logrotate keeps it, and the kubelet does not
+	isCopy := from == "app.log" && to != "new"
+	if !w.dated && !isCopy { // logrotate keeps it when it compresses, and the kubelet does not
 		w.must(os.Chtimes(w.at(to), time.Time{}, info.ModTime()))
 	}
 }
@@ -155,7 +240,23 @@ func (w *world) move(g *generation, to string) {
 }
 
 func (w *world) destroy(g *generation) {
-	g.name, g.destroyed = "", w.losses
+	g.name, g.destroyed = "", len(w.losses)
+}
+
+// catchUp lets weir read all that there is. Equal lines cannot be counted unless it does so before they are
+// destroyed.
+func (w *world) catchUp() {
+	w.full = false
+	if !w.running {
+		w.start()
+	}
+	w.run(0, true)
+	w.run(6*time.Second, true)
+	hasSuccessor := false
+	for _, g := range slices.Backward(w.all) {
+		g.read = hasSuccessor // docs/files.md, "Limits": the newest file with text must not go unseen
+		hasSuccessor = hasSuccessor || g.name != "" && len(g.lines) > 0
+	}
 }
 
 func (w *world) pack(g *generation) {
@@ -163,7 +264,7 @@ func (w *world) pack(g *generation) {
 	w.rewrite(plain, plain+".gz")
 	w.maybeRun()
 	w.must(os.Remove(w.at(plain)))
-	g.name = plain + ".gz"
+	g.name, g.packed = plain+".gz", true
 }
 
 // rotate does what logrotate and the kubelet do, with weir running between any two steps.
@@ -179,6 +280,9 @@ func (w *world) rotate() {
 			w.pack(g)
 		}
 		if n := len(old) - i + 1; n > w.keep {
+			if w.text != unique && !g.read {
+				w.catchUp()
+			}
 			w.must(os.Remove(w.at(g.name)))
 			w.destroy(g)
 		} else if to := fmt.Sprint("app.log.", n); !w.dated {
@@ -191,9 +295,16 @@ func (w *world) rotate() {
 		to = fmt.Sprintf("app.log.20260101-%06d", w.rotations)
 	}
 	if w.byCopy {
+		// Only its time tells a copy that weir has read past. TestAShorterCopy has one that lost its time.
+		busy := !w.gentle && !w.dated && w.text == unique && g.seen > 0
 		w.rewrite("app.log", to)
+		if busy && w.rng.IntN(3) == 0 {
+			g.uncopied = 1
+			w.write(1)
+			w.run(time.Millisecond, w.rng.IntN(2) == 0)
+		}
 		w.maybeRun()
-		w.must(os.Truncate(w.at("app.log"), 0))
+		w.truncate()
 		g.name = to
 	} else {
 		w.move(g, to)
@@ -218,19 +329,23 @@ func (w *world) disturb() {
 		w.note("replace")
 		w.rewrite("app.log", ".app.log.swp")
 		w.must(os.Rename(w.at(".app.log.swp"), w.at("app.log")))
-		if g := w.current; !g.replaced {
-			g.replaced, g.known = true, len(g.lines)
-		}
 	default:
-		if w.gentle || w.heading != "" && len(w.current.lines) < 2 {
-			return // docs/files.md, "Limits"
+		if w.gentle {
+			return
+		}
+		if w.text != unique {
+			w.catchUp()
+			defer w.catchUp() // docs/files.md, "Limits": or the next file is taken for this one saved again
 		}
 		w.note("%s", []string{2: "remove", 3: "move away", 4: "truncate"}[kind])
-		w.must([]func() error{
-			2: func() error { return os.Remove(w.at("app.log")) },
-			3: func() error { return os.Rename(w.at("app.log"), w.at(fmt.Sprint("../away", len(w.all)))) },
-			4: func() error { return os.Truncate(w.at("app.log"), 0) },
-		}[kind]())
+		switch kind {
+		case 2:
+			w.must(os.Remove(w.at("app.log")))
+		case 3:
+			w.must(os.Rename(w.at("app.log"), w.at(fmt.Sprint("../away", len(w.all)))))
+		case 4:
+			w.truncate()
+		}
 		w.destroy(w.current)
 		if w.current = nil; kind == 4 {
 			w.write(0)
@@ -247,6 +362,7 @@ func (w *world) renumber() {
 			w.must(os.Rename(w.at("new"), w.at(g.name)))
 		}
 	}
+	w.holdOpen()
 }
 
 func (w *world) start() {
@@ -259,6 +375,13 @@ func (w *world) stop(how ending) {
 	w.note("%s", how)
 	w.weir.stop(how)
 	w.running = false
+	for _, g := range w.all {
+		g.unwatched = g.unwatched || g.followed
+		if g.followed && g.seen == 0 {
+			g.leftEmpty++
+		}
+		g.followed = false
+	}
 }
 
 func (w *world) run(after time.Duration, scan bool) {
@@ -269,19 +392,20 @@ func (w *world) run(after time.Duration, scan bool) {
 }
 
 func (w *world) maybeRun() {
-	if w.rng.IntN(4) == 0 {
+	if w.rng.IntN(4) == 0 && !w.scripted {
 		w.run(time.Millisecond, w.rng.IntN(3) > 0)
 	}
 }
 
 func (w *world) step() {
 	switch k := w.rng.IntN(20); {
+	case k < 4 && w.text != unique: // so that files have equal lengths too
+		w.write(20)
 	case k < 6:
 		w.write(1 + w.rng.IntN(1+w.rng.IntN(40)))
 	case k < 10:
 		w.run(time.Duration(w.rng.IntN(700))*time.Millisecond, k < 9)
 	case k < 11:
-		w.write(0) // or the pause would cut the line
 		w.run(0, true)
 		w.run(time.Duration(w.rng.IntN(150))*time.Second, true)
 	case k < 14:
@@ -302,83 +426,63 @@ func (w *world) step() {
 	}
 }
 
-// check is the oracle: every line is stored once, or its file was destroyed and a loss was reported.
-func (w *world) check() (stored, lost int) {
-	copies := w.weir.finish()
-	fail := func(format string, args ...any) {
-		w.t.Fatalf(
-			"%s\n%q, copy %v, dated %v, compress %d, keep %d, heading %d, open %d\n%s",
-			fmt.Sprintf(format, args...),
-			w.set.Paths,
-			w.byCopy,
-			w.dated,
-			w.compress,
-			w.keep,
-			len(w.heading),
-			w.set.maxOpen,
-			strings.Join(w.trace, "\n"),
-		)
+// newWorld draws the settings of a history.
+func newWorld(t *testing.T, seed uint64) *world {
+	rng := rand.New(rand.NewPCG(seed, 0))
+	top, err := filepath.EvalSymlinks(t.TempDir())
+	w := &world{
+		t: t, rng: rng, dir: filepath.Join(top, "logs"), births: map[string]bool{},
+		byCopy: rng.IntN(2) == 0, dated: rng.IntN(3) == 0, create: rng.IntN(2) == 0, compress: rng.IntN(3),
+		keep:    []int{2, 3, 100}[rng.IntN(3)],
+		heading: []string{"", "", "time,level\n", strings.Repeat("banner ", 50) + "\n"}[rng.IntN(4)],
+		text:    []textKind{unique, unique, equalFiles, equalLines}[rng.IntN(4)],
 	}
-	for _, g := range w.all {
-		for i, line := range g.lines {
-			switch n := copies[line]; {
-			case n == 1:
-				stored++
-			case n > 1 || g.name != "":
-				fail("%.12q of %q is stored %d times", line, g.name, n)
-			case g.seen && (!g.replaced || i < g.known) && w.losses == g.destroyed: // docs/files.md, "Limits"
-				fail("%.12q is lost in silence", line)
-			default:
-				lost++
-			}
-			delete(copies, line)
-		}
+	w.must(err)
+	w.must(os.Mkdir(w.dir, 0o700))
+	w.must(os.Symlink(w.at("app.log"), filepath.Join(top, "link.log")))
+	path := []string{"logs/app.log", "logs/*.log", "**/app.log*", "link.log"}[rng.IntN(4)]
+	w.set = Options{
+		Paths: []string{filepath.Join(top, path)}, State: filepath.Join(top, "state"),
+		maxOpen: []int{-1, 100}[rng.IntN(2)],
 	}
-	if heading := strings.TrimSuffix(w.heading, "\n"); copies[heading] <= len(w.all) {
-		delete(copies, heading)
+	w.set.Observer.Reread = func(string) { w.rereads++ }
+	w.set.Observer.Lost = func(loss Loss) {
+		w.losses = append(w.losses, loss)
+		w.note("report: %d bytes after %d", loss.Bytes, loss.Offset)
 	}
-	for line := range copies {
-		fail("%.40q was never written to the followed file", line)
+	if !hasBirthTimes(t, top) { // docs/files.md, "Limits"
+		w.text = unique
 	}
-	if w.losses > 0 && !w.sawEmpty && !slices.ContainsFunc(w.all, func(g *generation) bool { return g.name == "" }) {
-		fail("%d losses are reported, but no file was destroyed", w.losses)
+	if *program != "" {
+		w.gentle, w.keep, w.text = true, 100, unique
+		w.weir = newDaemon(w, *program)
+	} else {
+		w.now = time.Now().Add(time.Hour) // ahead of the real clock, however slowly the test runs
+		w.weir = &inProcess{world: w, disk: vfstest.NewDisk()}
 	}
-	return stored, lost
+	return w
+}
+
+func hasBirthTimes(t *testing.T, dir string) bool {
+	info, err := os.Stat(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	birth, _ := birthOf(dir, identityOf(info))
+	return birth != 0
 }
 
 func TestHistories(t *testing.T) {
-	var stored, lost, rotations, losses int
-	count := testtier.Size(25, 200)
-	if *histories > 0 {
-		count = *histories
-	}
-	seeds := []uint64{1785, 2302, 4064, 11282, 12386, 12577, 14013, 33115} // these have failed
+	var stored, lost, again, rotations, losses, rereads int
+	count := cmp.Or(*histories, testtier.Size(25, 200))
+	seeds := []uint64{3, 48, 59, 83, 92, 96, 112, 117, 355, 701, 2118, 2531, 3069, 3331, 10194, 22002} // these have failed
 	for i := range uint64(count) {
 		seeds = append(seeds, *firstSeed+i)
 	}
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			rng := rand.New(rand.NewPCG(seed, 0))
-			top, err := filepath.EvalSymlinks(t.TempDir())
-			w := &world{
-				t: t, rng: rng, dir: filepath.Join(top, "logs"),
-				byCopy: rng.IntN(2) == 0, dated: rng.IntN(3) == 0, create: rng.IntN(2) == 0, compress: rng.IntN(3),
-				keep:    []int{2, 3, 100}[rng.IntN(3)],
-				heading: []string{"", "", "time,level\n", strings.Repeat("banner ", 50) + "\n"}[rng.IntN(4)],
-			}
-			w.must(err)
-			w.must(os.Mkdir(w.dir, 0o700))
-			w.must(os.Symlink(w.at("app.log"), filepath.Join(top, "link.log")))
-			path := []string{"logs/app.log", "logs/*.log", "**/app.log*", "link.log"}[rng.IntN(4)]
-			w.set = Options{
-				Paths: []string{filepath.Join(top, path)}, State: filepath.Join(top, "state"),
-				maxOpen: []int{-1, 100}[rng.IntN(2)], Observer: Observer{Lost: func(Loss) { w.losses++ }},
-			}
-			w.weir = &inProcess{world: w, disk: vfstest.NewDisk(), now: time.Now()}
-			if *program != "" {
-				w.weir, w.gentle, w.keep = newDaemon(w, *program), true, 100
-			}
-			w.write(rng.IntN(5))
+			w := newWorld(t, seed)
+			w.write(w.rng.IntN(5))
 			w.start()
 			w.run(0, true)
 			for _, name := range []string{"app-keys.txt", "app.pos", "app.log.2026.zip", "app-2.old"} {
@@ -390,47 +494,13 @@ func TestHistories(t *testing.T) {
 			if w.current != nil {
 				w.write(0)
 			}
-			if w.full = false; !w.running {
-				w.start()
-			}
+			w.catchUp()
 			defer w.stop(stopped)
-			s, l := w.check()
-			stored, lost, rotations, losses = stored+s, lost+l, rotations+w.rotations, losses+w.losses
+			s, l, a := w.check()
+			stored, lost, again = stored+s, lost+l, again+a
+			rotations, losses, rereads = rotations+w.rotations, losses+len(w.losses), rereads+w.rereads
 		})
 	}
-	t.Logf(
-		"%d histories, %d rotations: %d lines stored once, %d destroyed unread, %d losses reported",
-		len(seeds),
-		rotations,
-		stored,
-		lost,
-		losses,
-	)
-}
-
-// An empty text is the start of every file, but no copy that would explain a truncation.
-func TestAnEmptyCompressedRotationHidesNoLoss(t *testing.T) {
-	top, err := filepath.EvalSymlinks(t.TempDir())
-	w := &world{t: t, rng: rand.New(rand.NewPCG(1, 0)), dir: filepath.Join(top, "logs"), gentle: true}
-	w.must(err)
-	w.must(os.Mkdir(w.dir, 0o700))
-	w.set = Options{
-		Paths: []string{w.at("app.log")}, State: filepath.Join(top, "state"), maxOpen: 100,
-		Observer: Observer{Lost: func(Loss) { w.losses++ }},
-	}
-	w.weir = &inProcess{world: w, disk: vfstest.NewDisk(), now: time.Now()}
-	w.write(30)
-	w.start()
-	defer w.stop(stopped)
-	w.run(0, true)
-	var empty bytes.Buffer
-	w.must(gzip.NewWriter(&empty).Close())
-	w.append("app.log.1.gz", empty.String())
-	w.run(time.Second, true)
-	w.write(5)
-	w.must(os.Truncate(w.at("app.log"), 0))
-	w.destroy(w.current)
-	if _, lost := w.check(); lost != 5 {
-		t.Errorf("%d lines are lost, want the 5 unread ones", lost)
-	}
+	t.Logf("%d histories, %d rotations: %d lines stored, %d destroyed unread, %d stored again; %d losses and "+
+		"%d doubts reported", len(seeds), rotations, stored, lost, again, losses, rereads)
 }

@@ -45,6 +45,9 @@ func newInput(from Input) (*input, error) {
 func (o *Options) Covers(pattern string) bool {
 	pattern = filepath.Clean(pattern)
 	return slices.ContainsFunc(o.Paths, func(own string) bool {
+		if o.PlainPatterns {
+			own = plainPattern(own)
+		}
 		if own = filepath.Clean(own); strings.ContainsAny(pattern, `*?[{\`) {
 			return own == pattern && len(o.Exclude) == 0
 		}
@@ -90,6 +93,31 @@ func (in *input) selection(pattern string) selection {
 
 func (e selection) has(path string) bool {
 	return matches([]string{e.pattern}, path) && !excludes(strings.Split(e.exclude, "\x00"), path)
+}
+
+// wakeDormant resumes the dormant streams whose files are followed again.
+func (s *Source) wakeDormant(l *listing) {
+	for _, st := range s.wake(l.followedAs) {
+		s.resumed[st.Path] = true
+	}
+	s.wake(l.movedTo)
+}
+
+// followedAs returns the link or pattern by which the name of a dormant stream is still followed, or "".
+func (l *listing) followedAs(st *stream) string {
+	if st.State == following && slices.Contains(origins(st.Name), origin{st.Real, true}) { // a file of its own
+		return ""
+	}
+	return l.followed[st.Real]
+}
+
+// movedTo returns the followed path that the file of a dormant stream has, or "".
+func (l *listing) movedTo(st *stream) string {
+	c := l.files[st.File]
+	if c == nil || c.path == "" || l.ownFile(st) == nil || l.compare(&st.position, c, false) != hasAll {
+		return ""
+	}
+	return c.path
 }
 
 // wake moves the dormant streams for which path returns one to those that are read, and returns them.

@@ -1,7 +1,6 @@
 package filesource
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -15,56 +14,32 @@ import (
 	"github.com/bmatcuk/doublestar/v4"
 )
 
-// candidate is a file that may hold a stream. It lasts while the file does not change.
-type candidate struct {
-	id       identity
-	size     int64
-	modified int64
-	since    time.Time // when a scan first saw it in this state
-	name     string    // without symbolic links
-	path     string    // the path that matched, or ""
-	// origin is the followed name that the file's name looks like a rotation of, if there is one.
-	origin origin
-	stream *stream // the one that it holds, or nil
-	copyOf *stream // one whose file began with all of this file, or nil
-
-	// Read on demand:
-	start  []byte // at most headBytes
-	length int64  // of the text; valid if tail is not zero
-	tail   fingerprint
-}
-
-// family returns the followed name that c has, or is a rotation of.
-func (c *candidate) family() string { return cmp.Or(c.origin.name, c.name) }
-
-// isStartOf reports whether text begins with all of c, whose end is sampled.
-func (c *candidate) isStartOf(text *content) (bool, error) { return text.has(c.length, c.tail) }
-
 // listing is what one scan sees. It is the file system for doublestar, so that each directory is
 // read once and no error goes unnoticed.
 type listing struct {
 	source     *Source
 	now        time.Time
 	files      map[identity]*candidate
-	named      map[string]bool          // the names of those files
+	named      map[string]*candidate    // the same files
 	followed   map[string]string        // maps each followed name without symbolic links to its path
 	entries    map[string][]fs.DirEntry // by directory
 	real       map[string]string        // maps each directory that was visited to its name without links
 	failed     map[string]error         // what could not be read
 	problems   []string
-	incomplete map[selection]bool // the patterns that met such an error
-	// unsure has the files that could not be inspected, and strangers the results of others.
-	unsure    map[*candidate]bool
-	strangers map[string][]*candidate
+	incomplete map[selection]bool  // the patterns that met such an error
+	unsure     map[*candidate]bool // the files that could not be inspected
+	copied     map[*candidate]bool // those that a new rotation may be a copy of
+	searched   map[string]bool     // the directories whose other files were added
+	newest     map[string]int64    // by family, when a rotation was last written; made on demand
 }
 
 // list finds the files that match, and those that may continue them.
 func (s *Source) list(now time.Time) *listing {
 	l := &listing{
-		source: s, now: now, files: make(map[identity]*candidate, len(s.files)), named: map[string]bool{},
+		source: s, now: now, files: make(map[identity]*candidate, len(s.files)), named: map[string]*candidate{},
 		followed: map[string]string{}, entries: map[string][]fs.DirEntry{}, real: map[string]string{},
-		incomplete: map[selection]bool{},
-		failed:     map[string]error{}, unsure: map[*candidate]bool{}, strangers: map[string][]*candidate{},
+		incomplete: map[selection]bool{}, searched: map[string]bool{},
+		failed: map[string]error{}, unsure: map[*candidate]bool{}, copied: map[*candidate]bool{},
 	}
 	for _, st := range s.streams {
 		l.followed[st.Real] = st.Path
@@ -91,9 +66,11 @@ func (s *Source) list(now time.Time) *listing {
 	}
 	for _, c := range l.files {
 		c.origin = l.originOf(c.name, dirs[filepath.Dir(c.name)])
-		if c.path != "" && c.origin.doubtful && !l.named[c.origin.name] { // one of many, like worker-2.log
+		if c.path != "" && c.origin.doubtful && l.named[c.origin.name] == nil { // one of many, like worker-2.log
 			c.origin = origin{}
 		}
+		daily := c.origin.name != "" && l.named[c.origin.name] == nil && len(stampOf(c.origin.name, c.name)) >= dateDigits
+		c.ownName = c.origin.name == "" || c.origin.doubtful || daily
 	}
 	return l
 }
@@ -106,7 +83,7 @@ func (l *listing) match(in *input, pattern string, earlier []*input) {
 	}
 	files, others := 0, 0
 	var rival *input
-	_ = doublestar.GlobWalk(l, pattern[1:], func(path string, e fs.DirEntry) error { // the pattern was validated
+	visit := func(path string, e fs.DirEntry) error {
 		if path = "/" + path; excludes(in.Options.Exclude, path) {
 			return nil
 		}
@@ -130,7 +107,10 @@ func (l *listing) match(in *input, pattern string, earlier []*input) {
 			files, l.followed[c.name] = files+1, c.path
 		}
 		return nil
-	}, options...)
+	}
+	for _, reading := range readings(pattern) {
+		_ = doublestar.GlobWalk(l, reading[1:], visit, options...) // a reading is valid
+	}
 	problem, of := "matches no file", ""
 	switch {
 	case files > 0:
@@ -151,7 +131,7 @@ func (l *listing) match(in *input, pattern string, earlier []*input) {
 // know the directory real as dir.
 func (l *listing) addRotated(real, dir string) {
 	for _, e := range l.readDir(real) {
-		if name := filepath.Join(real, e.Name()); !l.named[name] && e.Type().IsRegular() &&
+		if name := filepath.Join(real, e.Name()); l.named[name] == nil && e.Type().IsRegular() &&
 			l.originOf(name, dir).name != "" {
 			l.add(name, "")
 		}
@@ -176,18 +156,24 @@ func (l *listing) originOf(name, dir string) origin {
 	return origin{}
 }
 
-// excludes reports whether one of the patterns matches path, or its last element.
-func excludes(patterns []string, path string) bool {
-	return matches(patterns, path) || matches(patterns, filepath.Base(path))
-}
-
-func matches(patterns []string, path string) bool {
-	return slices.ContainsFunc(patterns, func(p string) bool { return doublestar.MatchUnvalidated(p, path) })
+// addStrangers adds the files in dir that neither match nor look rotated.
+func (l *listing) addStrangers(dir string) {
+	if l.searched[dir] {
+		return
+	}
+	l.searched[dir] = true
+	for _, e := range l.readDir(dir) {
+		name := filepath.Join(dir, e.Name())
+		// A rotation that has appeared since the listing is no stranger. The next scan finds it.
+		if !strings.HasSuffix(name, ".tmp") && l.originOf(name, dir).name == "" {
+			l.add(name, "")
+		}
+	}
 }
 
 // add returns the candidate for a file, or nil if it is none. path is the one that matched, if any.
 func (l *listing) add(name, path string) *candidate {
-	if path == "" && l.named[name] || isArchive(name) || l.source.own.has(name) {
+	if path == "" && l.named[name] != nil || isArchive(name) || l.source.own.has(name) {
 		return nil
 	}
 	info, err := os.Stat(name)
@@ -200,11 +186,16 @@ func (l *listing) add(name, path string) *candidate {
 		return c
 	}
 	c := l.source.files[id]
-	if c == nil || c.size != info.Size() || c.modified != info.ModTime().UnixNano() {
-		c = &candidate{id: id, size: info.Size(), modified: info.ModTime().UnixNano(), since: l.now}
+	unchanged := c != nil && c.size == info.Size() && c.modified == info.ModTime().UnixNano()
+	if !unchanged || c.name != name || l.source.unsure[c] {
+		birth, ok := birthOf(name, id)
+		if !ok {
+			return nil
+		}
+		c = &candidate{id: id, birth: birth, size: info.Size(), modified: info.ModTime().UnixNano(), since: l.now}
 	}
-	c.name, c.path, c.stream = name, path, nil
-	l.files[id], l.named[name] = c, true
+	c.name, c.path = name, path
+	l.files[id], l.named[name] = c, c
 	return c
 }
 
@@ -240,11 +231,16 @@ func (l *listing) fail(path string, err error) {
 	}
 }
 
-// hides reports whether an error may have kept the scan from finding a file in dir.
-func (l *listing) hides(dir string) bool {
+// hides reports whether an error may have kept the scan from finding the file of st.
+func (l *listing) hides(st *stream) bool {
 	for path := range l.failed {
-		if filepath.Dir(path) == dir || within(dir, path) {
-			return true
+		if c := l.named[path]; c != nil && c.family() != st.Real {
+			continue
+		}
+		for _, dir := range []string{filepath.Dir(st.Name), filepath.Dir(st.Real)} {
+			if filepath.Dir(path) == dir || within(dir, path) {
+				return true
+			}
 		}
 	}
 	return false

@@ -30,14 +30,16 @@ const (
 // Options configures the source. Paths and State are required. Zero fields get their defaults;
 // Declare describes each field.
 type Options struct {
-	Paths       []string
-	Format      string
-	RecordStart string
-	Exclude     []string
-	StartAt     string
-	IgnoreOlder time.Duration
-	Encoding    string
-	Container   bool
+	Paths         []string
+	Format        string
+	RecordStart   string
+	Exclude       []string
+	StartAt       string
+	IgnoreOlder   time.Duration
+	Encoding      string
+	Container     bool
+	LineTimeout   time.Duration
+	PlainPatterns bool
 
 	// State is the file that makes the positions valid. Its directory must exist. Sources that share a
 	// log need files with different names.
@@ -50,7 +52,7 @@ type Options struct {
 	// Overridden in tests:
 	interval   time.Duration // the least time between polls
 	flushAfter time.Duration // how long a record waits for more lines, with RecordStart
-	linePause  time.Duration // how long a line waits for its end
+	linePause  time.Duration // how long a line waits for its end once its file is closed or rotated
 	lostAfter  time.Duration // how long scans look for a file before it is reported as lost
 	closeAfter time.Duration // how long a rotated or removed file may be quiet before it is closed
 	maxOpen    int           // how many files stay open, so that they can be read after their removal
@@ -59,6 +61,7 @@ type Options struct {
 // Declare declares the settings of the section [source.file].
 func (o *Options) Declare(s *setting.Section) {
 	s.Texts("paths", &o.Paths, nil, "Absolute paths of files to follow, or patterns like /var/log/**/*.log.")
+	s.Bool("plain_patterns", &o.PlainPatterns, "In paths, take braces as text only, and ** to mean the same as *.")
 	s.Texts("exclude", &o.Exclude, nil, "Patterns of paths or file names that are not followed, like *.gz or "+
 		"/var/log/app/debug/**.")
 	s.Choice("start_at", &o.StartAt, "Where to start in the files that exist when a path is first followed: "+
@@ -72,6 +75,8 @@ func (o *Options) Declare(s *setting.Section) {
 		"\"line\" and the path of its file as \"file\".", FormatLine, FormatJSON)
 	s.Text("record_start", &o.RecordStart, "", "Regular expression for the first line of a record. Lines that do "+
 		"not match belong to the record before them. Empty: each line is a record.")
+	s.Time("line_timeout", &o.LineTimeout, time.Hour, "How long an unfinished last line waits for its rest while a "+
+		"program may still have the file open. Then it is sent as it is, and counted.").AtLeast(time.Second)
 }
 
 // Observer is a set of callbacks. Each may be nil.
@@ -85,6 +90,10 @@ type Observer struct {
 	Lost func(Loss)
 	// Gone is like Lost, with only the path and the offset.
 	Gone func(path string, offset int64)
+	// Reread is called when a file is read from its beginning although some of its text may be stored already.
+	Reread func(name string)
+	// Cut is called when a line was stored unfinished, although its rest may still come.
+	Cut func(path string)
 	// Problem is called for each new entry of Stats.Problems.
 	Problem func(text string)
 }
@@ -112,8 +121,11 @@ func (o *Options) complete() error {
 	o.Paths = slices.Clone(o.Paths)
 	for i, p := range o.Paths {
 		o.Paths[i] = filepath.Clean(p)
+		if o.PlainPatterns {
+			o.Paths[i] = plainPattern(o.Paths[i])
+		}
 		f.If(!filepath.IsAbs(p), "paths", "%q is not an absolute path", p)
-		f.If(!doublestar.ValidatePattern(p), "paths", "%q is not a valid pattern: check for an unclosed [ or {", p)
+		f.If(len(readings(p)) == 0, "paths", "%q is not a valid pattern: check for an unclosed [", p)
 	}
 	for _, p := range o.Exclude {
 		f.If(!doublestar.ValidatePattern(p), "exclude", "%q is not a valid pattern: check for an unclosed [ or {", p)

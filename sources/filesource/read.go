@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"maps"
 	"slices"
 	"time"
 
@@ -26,73 +25,139 @@ const (
 type attempt struct {
 	stream        *stream
 	before, after position
+	cut           bool // its last line is unfinished
 	wait          func() error
+}
+
+// chunk is the result of one read.
+type chunk struct {
+	records [][]byte
+	cut     bool // the last one is an unfinished line
+	more    bool // there is more to read at once
 }
 
 // readActive stores the new text of the active streams, with one sync for many. It reports whether
 // there is more to read at once.
 func (s *Source) readActive(ctx context.Context, now time.Time) (busy bool, err error) {
 	var attempts []attempt
-	failed := map[*stream]bool{}
 	s.appended = false
 	behind := map[string]bool{} // followed names whose older text comes first
-	for _, st := range slices.SortedFunc(maps.Keys(s.active), func(a, b *stream) int { return a.age - b.age }) {
+	due := s.dueStreams(now)
+	for _, st := range due {
 		if st.open == nil && !s.reopen(st) { // even if nothing can be stored, so that it survives its removal
 			continue
 		}
-		first := len(attempts)
-		more := err != nil || ctx.Err() != nil || behind[st.Real]
-		for i := 0; i < readsPerRound && (i == 0) != more; i++ {
-			a := attempt{stream: st, before: st.position}
-			var records [][]byte
-			if records, more = s.read(st, now); len(records) == 0 {
-				continue
-			}
-			st.number += uint64(len(records))
-			a.after = st.position
-			if a.wait, err = s.store.append(st, records, len(attempts) == first); err != nil {
-				st.position, s.active[st] = a.before, true
-				break
-			}
-			attempts = append(attempts, a)
+		more := true
+		if err == nil && ctx.Err() == nil && !behind[st.Real] {
+			var made []attempt
+			made, more, err = s.readStream(st, now)
+			attempts = append(attempts, made...)
 		}
-		if busy = busy || more; more {
+		if more {
 			behind[st.Real] = true
 		}
-		if s.opened > s.set.maxOpen && st.holder != nil && !(more && st.open.unpack != nil) {
+		costlyToReopen := more && st.packed()
+		if s.opened > s.set.maxOpen && st.holder != nil && !costlyToReopen {
 			s.close(st)
 		}
 		if len(attempts) >= readsPerSync {
-			attempts, err = attempts[:0], cmp.Or(s.awaitAcks(attempts, failed), err)
+			err = cmp.Or(s.awaitAcks(attempts), err)
+			attempts = attempts[:0]
 		}
 	}
-	err = cmp.Or(s.awaitAcks(attempts, failed), err)
-	for st := range s.active {
-		if !failed[st] && !behind[st.Real] && st.Offset == st.end {
+	err = cmp.Or(s.awaitAcks(attempts), err)
+	for _, st := range due {
+		if !behind[st.Real] && st.Offset == st.end {
 			s.rest(st, now)
 		}
 	}
-	return busy && err == nil, err
+	return len(behind) > 0 && err == nil, err
 }
 
-// awaitAcks waits for attempts. A stream whose attempt has failed goes back to before it, and into failed.
-func (s *Source) awaitAcks(attempts []attempt, failed map[*stream]bool) (err error) {
-	s.appended = s.appended || len(attempts) > 0
-	for _, a := range attempts {
-		if e := a.wait(); e != nil && !failed[a.stream] { // its later attempts have failed too
-			a.stream.position, s.active[a.stream], failed[a.stream], err = a.before, true, true, e
-		} else if stored := s.set.Observer.Stored; e == nil && stored != nil {
-			stored(a.after.Path, a.after.Offset)
+// dueStreams returns the streams to read now, oldest first.
+func (s *Source) dueStreams(now time.Time) (due []*stream) {
+	for st := range s.active {
+		awaitsScan := st.Truncated || st.suspect
+		if !awaitsScan && !now.Before(st.nextRead) {
+			due = append(due, st)
 		}
 	}
-	return err
+	slices.SortFunc(due, func(a, b *stream) int { return a.age - b.age })
+	return due
+}
+
+// readStream appends the next records of st to the log. more means that it has further ones.
+func (s *Source) readStream(st *stream, now time.Time) (attempts []attempt, more bool, err error) {
+	for range readsPerRound {
+		a := attempt{stream: st, before: st.position}
+		next := s.read(st, now)
+		if len(next.records) > 0 {
+			st.number += uint64(len(next.records))
+			a.after = st.position
+			a.cut = next.cut
+			a.wait, err = s.store.append(st, next.records, len(attempts) == 0)
+			if err != nil {
+				s.undo(a)
+				return attempts, true, err
+			}
+			attempts = append(attempts, a)
+		}
+		if !next.more {
+			// Many files may end with an unfinished line for hours. They are not read in every round.
+			st.nextRead = now.Add(s.set.interval)
+			return attempts, false, nil
+		}
+	}
+	return attempts, true, nil
+}
+
+// awaitAcks waits for attempts, and undoes the first of each stream that has failed.
+func (s *Source) awaitAcks(attempts []attempt) (failure error) {
+	undone := map[*stream]bool{}
+	for _, a := range attempts {
+		s.appended = true
+		err := a.wait()
+		switch {
+		case undone[a.stream]: // the log fails all later attempts too
+		case err != nil:
+			s.undo(a)
+			undone[a.stream] = true
+			failure = err
+		default:
+			s.acked(a)
+		}
+	}
+	return failure
+}
+
+// undo moves a stream back to before an attempt. What it has seen of its file still holds.
+func (s *Source) undo(a attempt) {
+	st := a.stream
+	st.Offset, st.Tail, st.Digest = a.before.Offset, a.before.Tail, a.before.Digest
+	st.number = a.before.number
+	st.State = a.before.State
+	if a.after.Offset > st.GlimpseEnd {
+		st.GlimpseEnd, st.Glimpse = a.after.Offset, a.after.Tail
+	}
+	if st.position != a.before {
+		s.dirty[st] = true
+	}
+	s.activate(st)
+}
+
+func (s *Source) acked(a attempt) {
+	if a.cut {
+		s.countCut(a.after.Path)
+	}
+	if stored := s.set.Observer.Stored; stored != nil {
+		stored(a.after.Path, a.after.Offset)
+	}
 }
 
 // rest deactivates a stream whose text is all stored, unless only polling can see it grow.
 func (s *Source) rest(st *stream, now time.Time) {
 	switch {
-	case st.holder != nil && unpacker(st.Name) != nil,
-		st.holder == nil && now.Sub(st.grew) >= s.set.closeAfter:
+	case st.packed(), st.holder == nil && now.Sub(st.grew) >= s.set.closeAfter:
 		s.finish(st)
 	case st.holder != nil && !st.polled:
 		delete(s.active, st)
@@ -105,75 +170,138 @@ func (s *Source) finish(st *stream) {
 	s.close(st)
 }
 
-// read returns the next records of st, and moves its position past them. more means that there is
-// more to read.
-func (s *Source) read(st *stream, now time.Time) (records [][]byte, more bool) {
-	before := min(st.Offset, tailBytes)
-	info, statErr := st.open.Stat() // before the read, so that Modified is not later than the text
-	buf, err := st.open.read(s.buffer[:before+maxRecordBytes], st.Offset-before)
-	if err = cmp.Or(err, statErr); err != nil {
+// read returns the next records of st, and moves its position past them.
+func (s *Source) read(st *stream, now time.Time) chunk {
+	overlap := int(min(st.Offset, tailBytes))
+	buf, err := s.readVerified(st, overlap, now)
+	if err != nil {
 		s.failed(err)
-		if st.end = -1; statErr != nil || int64(len(buf)) <= before {
-			return nil, false
-		}
+		st.end = -1
 	}
-	if int64(len(buf)) < before || !st.Tail.starts(buf[before-int64(st.Tail.Len):]) ||
-		st.Offset == 0 && !st.Head.starts(buf) || st.lacksGlimpse() { // truncated or overwritten
-		st.end, st.holder, s.changed = -1, nil, true
-		return nil, false
+	if buf == nil {
+		st.end = -1
+		return chunk{}
 	}
-	text, encoding, skip := buf[before:], st.textEncoding(), 0
+	mark := 0
 	if st.Offset == 0 {
-		if encoding, skip = st.input.encoding.Detect(text); st.Head.Len == 0 && len(text) > 0 {
-			st.Head, st.Arrived, s.dirty[st] = headOf(text), now.UnixNano(), true
-		}
-		if st.Encoding = ""; skip > 0 {
-			st.Encoding = encoding.Name()
-		}
+		mark = s.readStart(st, buf, now)
 	}
-	text, atEnd, hole := st.withoutZeros(text, encoding)
-	if st.open.unpack == nil && !st.polled {
-		st.Size = info.Size()
+	text, atEnd, hole := st.withoutZeros(buf[overlap:], st.textEncoding())
+	if length := st.Offset + int64(len(text)); length != st.end && err == nil {
+		st.end = length
+		st.grew = now
 	}
-	if end := st.Offset + int64(len(text)); end != st.end && err == nil {
-		st.end, st.grew = end, now
+	end := goesOn
+	if atEnd && err == nil {
+		end = s.endOf(st, now)
+	} else if atEnd {
+		end = growing
 	}
-	used := len(text)
+	next, used := chunk{}, len(text)
 	if !hole {
-		quiet := now.Sub(st.grew)
-		if !atEnd || err != nil {
-			quiet = -1
-		} else if st.open.unpack != nil {
-			quiet = time.Duration(1<<63 - 1)
-		}
-		s.entries, used, more = s.assemble(st.input, text[skip:], encoding, quiet, !atEnd)
-		if records = st.format(s.entries); used > 0 || skip == len(text) {
-			used += skip
+		next, used = s.recordsOf(st, text[mark:], end, now)
+		if used > 0 || mark == len(text) {
+			used += mark
 		}
 	}
 	if used > 0 {
-		st.Offset, st.Tail = st.Offset+int64(used), tailOf(buf[:before+int64(used)])
-		st.Modified = info.ModTime().UnixNano()
+		st.Offset += int64(used)
+		st.Tail = tailOf(buf[:overlap+used])
+		st.Digest = st.Digest.add(text[:used])
+		next.more = next.more || !atEnd
 	}
-	return records, more || !atEnd && used > 0
+	if st.packed() && end == complete && st.Offset == st.end { // so that the last lines carry that
+		st.State = finished
+	}
+	return next
 }
 
-// lacksGlimpse reports whether the open file only has the same heading as the one that a scan saw.
-func (st *stream) lacksGlimpse() bool {
-	if st.proven() || st.GlimpseEnd <= st.Offset {
-		return false
+// readVerified returns the text of st from overlap bytes before its offset, or nil if the file no longer
+// continues the stream. With an error, it returns what a damaged compressed file has before the damage.
+func (s *Source) readVerified(st *stream, overlap int, now time.Time) ([]byte, error) {
+	from := st.Offset - int64(overlap)
+	buf, err := st.open.read(s.buffer[:overlap+maxRecordBytes], from)
+	if err != nil && len(buf) <= overlap {
+		return nil, err
 	}
-	ok, err := st.open.has(st.GlimpseEnd, st.Glimpse)
-	return !ok && err == nil // a read reports the error
+	found := differs
+	if len(buf) >= overlap && st.Tail.starts(buf[overlap-st.Tail.Len:]) {
+		var checkErr error
+		found, checkErr = s.recheck(st, now)
+		if checkErr != nil {
+			return nil, checkErr
+		}
+	}
+	switch found {
+	case hasAll:
+		st.written = false
+		return buf, err
+	case hasStored:
+		st.suspect = true
+	default:
+		st.Truncated = true
+		s.dirty[st] = true
+	}
+	s.changed = true
+	return nil, nil
+}
+
+// recheck compares the open file of st with its text, if the file has changed.
+func (s *Source) recheck(st *stream, now time.Time) (likeness, error) {
+	if st.packed() {
+		return hasAll, nil
+	}
+	info, err := st.open.Stat()
+	if err != nil {
+		return unreadable, err
+	}
+	size, modified := info.Size(), info.ModTime().UnixNano()
+	if size == st.Size && modified == st.Modified {
+		return hasAll, nil
+	}
+	found, err := st.compare(st.open, s.budget.allows(&st.position, size, now))
+	if found == hasAll {
+		st.Size, st.Modified = size, modified
+	}
+	return found, err
+}
+
+// readStart notes what the beginning of a text says about it, and returns the length of its byte order mark.
+func (s *Source) readStart(st *stream, text []byte, now time.Time) int {
+	if head := headOf(text); st.Head.Len == 0 && head.Len > 0 {
+		st.Head = head
+		st.Arrived = now.UnixNano()
+		s.dirty[st] = true
+	}
+	encoding, mark := st.input.encoding.Detect(text)
+	st.Encoding = ""
+	if mark > 0 {
+		st.Encoding = encoding.Name()
+	}
+	return mark
+}
+
+// recordsOf returns the records at the start of text, and how many bytes they use.
+func (s *Source) recordsOf(st *stream, text []byte, end textEnd, now time.Time) (next chunk, used int) {
+	encoding := st.textEncoding()
+	characterMayEnd := end == abandoned && st.State == following || !st.packed() && now.Sub(st.grew) < s.set.closeAfter
+	if end >= abandoned && characterMayEnd {
+		lastLine := encoding.AfterLast(text, '\n')
+		text = text[:lastLine+encoding.Whole(text[lastLine:])]
+	}
+	s.entries, used, next.more = s.assemble(st.input, text, encoding, end)
+	next.records = st.format(s.entries)
+	next.cut = end == abandoned && len(s.entries) > 0 && s.entries[len(s.entries)-1].partial
+	return next, used
 }
 
 // withoutZeros drops the zeros at the end of text, which was read at the offset. They are space that
 // a program fills later, perhaps through a mapping that no event reports. But a hole, which a writer
 // leaves when it keeps its offset after a truncation, is to be skipped.
 func (st *stream) withoutZeros(text []byte, e lines.Encoding) (rest []byte, atEnd, hole bool) {
-	const enough = "\x00\x00\x00\x00" // more than UTF-16 has
 	atEnd = len(text) < maxRecordBytes
-	if st.polled = st.open.unpack == nil && bytes.HasSuffix(text, []byte(enough)); !st.polled {
+	st.polled = st.open.unpack == nil && bytes.HasSuffix(text, []byte(padding))
+	if !st.polled {
 		return text, atEnd, false
 	}
 	n := len(bytes.TrimRight(text, "\x00"))
@@ -219,12 +347,13 @@ func (s *Source) skipToEnd(st *stream, text *content) error {
 
 func (s *Source) reopen(st *stream) bool {
 	var err error
-	if st.open, err = openContent(st.Name, st.File); err == nil {
+	if st.open, err = openContent(st.Name, st.File, st.Birth); err == nil {
 		s.opened++
 		return true
 	}
 	if st.end = -1; errors.Is(err, fs.ErrNotExist) {
 		s.changed = true
+		s.unsure[st.holder] = true // another file may have its inode, its size and its time
 	} else {
 		s.failed(err)
 		s.unopened[st.Name] = err

@@ -3,8 +3,8 @@ package filesource
 import (
 	"bytes"
 	"encoding/json"
+	"iter"
 	"slices"
-	"time"
 	"unicode/utf8"
 
 	"github.com/weir-agent/weir/internal/lines"
@@ -21,45 +21,63 @@ type entry struct {
 	time, output string
 }
 
-// assemble returns the complete records at the start of text, and how many bytes they use. quiet is
-// how long the file has ended with text, or negative. full means that text is all that one read can
-// hold, and more that it has further records.
-func (s *Source) assemble(
-	in *input, text []byte, e lines.Encoding, quiet time.Duration, full bool,
-) (entries []entry, used int, more bool) {
+// assemble returns the complete records at the start of text, and how many bytes they use. more means that
+// text has further records.
+func (s *Source) assemble(in *input, text []byte, e lines.Encoding, end textEnd) (_ []entry, used int, more bool) {
 	a := assembly{input: in, entries: s.entries[:0]}
-	final := quiet >= s.set.linePause
-	if final && quiet < s.set.closeAfter { // the rest of a character may still come
-		whole := e.AfterLast(text, '\n')
-		text = text[:whole+e.Whole(text[whole:])]
-	}
-	for line, end := range e.Split(text, final) {
-		if a.add(line, end); a.complete >= maxRecords {
-			return a.entries[:a.complete], a.used, true
-		}
+	endsWithCR := end >= silent && e.AfterLast(text, '\r') == len(text)
+	if !a.addLines(e.Split(text, end >= abandoned || endsWithCR)) {
+		return a.entries[:a.complete], a.used, true
 	}
 	switch {
-	case final || quiet >= s.set.flushAfter && len(a.parts) == 0:
+	case end == complete:
 		a.flush(false)
-	case full && a.used == 0: // a record is too long
-		cut := a.end == 0 && e.AfterLast(text, '\r') == 0
-		if cut {
-			text = text[:e.Whole(text)]
-		} else {
-			text = text[:max(a.end, e.AfterLast(text, '\r'))]
-		}
-		if a.end == 0 {
-			for line, end := range e.Split(text, true) {
-				if a.add(line, end); a.complete >= maxRecords {
-					break
-				}
-			}
-		}
-		if a.used == 0 || cut {
-			a.flush(true)
-		}
+	case end == abandoned:
+		a.flush(!endsWithCR && e.AfterLast(text, '\n') < len(text))
+	case end >= paused && !a.mayGoOnWith(e, text[a.end:]):
+		a.flush(false)
+	case end == goesOn && a.used == 0:
+		a.splitLongRecord(e, text)
 	}
 	return a.entries[:a.complete], a.used, false
+}
+
+// addLines adds lines until maxRecords are complete, and reports whether there was room for more.
+func (a *assembly) addLines(all iter.Seq2[[]byte, int]) bool {
+	for line, end := range all {
+		a.add(line, end)
+		if a.complete >= maxRecords {
+			return false
+		}
+	}
+	return true
+}
+
+// mayGoOnWith reports whether an unfinished line, which begins with rest, may belong to the last record.
+func (a *assembly) mayGoOnWith(e lines.Encoding, rest []byte) bool {
+	if len(a.parts) > 0 {
+		return true
+	}
+	for line := range e.Split(rest, true) {
+		return a.joining && (a.input.Options.Container || !a.input.start.Match(line))
+	}
+	return false
+}
+
+// splitLongRecord completes the start of a record that is longer than text, at the end of a line if it has one.
+func (a *assembly) splitLongRecord(e lines.Encoding, text []byte) {
+	inLine := false
+	if a.end == 0 {
+		n := e.AfterLast(text, '\r')
+		if n == 0 {
+			inLine = true
+			n = e.Whole(text)
+		}
+		a.addLines(e.Split(text[:n], true))
+	}
+	if a.used == 0 || inLine {
+		a.flush(true)
+	}
 }
 
 // assembly joins lines into records. Only the first complete entries may be stored: they account for

@@ -1,8 +1,11 @@
 // Package filesource follows files and stores each line that is appended to them.
 //
-// Every byte of a followed file is stored once, or reported as lost. The source knows a file by its
-// text, so it finds it again after a rename, a copy, compression or a new device number, and the log
-// stores each position in the same write as the lines before it. identify.go has the model.
+// A stream is the text that a program wrote to a followed path between two rotations. Files come and go, and
+// hold a stream for a while. The log stores each stream's position in the same write as the lines before it.
+//
+// A scan has three steps: observe.go gathers facts about the files, decide.go matches streams to files, and
+// apply.go acts on that. Text is skipped only on proof that it is stored. In doubt it is stored again, and
+// Observer.Reread says so.
 package filesource
 
 import (
@@ -38,6 +41,8 @@ type Source struct {
 	unopened  map[string]error // since the last scan
 
 	files    map[identity]*candidate // as of the last scan
+	unsure   map[*candidate]bool     // those of them that could not be read
+	budget   recheckBudget
 	lastScan time.Time
 	// changed means that a name may have changed since the last scan, and undecided that it has left a
 	// question for the next.
@@ -53,6 +58,8 @@ type Source struct {
 
 	mu       sync.Mutex
 	lastLoss Loss
+	rereads  int64
+	cutLines int64
 	problems []string
 }
 
@@ -116,6 +123,7 @@ func (s *Source) Run(ctx context.Context) error {
 
 // round scans if that is due, and reads. It reports whether there is more to read at once.
 func (s *Source) round(ctx context.Context, now time.Time) (busy bool, err error) {
+	s.watcher.writers.update() // before the kernel's queue overflows
 	scan := !now.Before(s.scanDue())
 	if scan {
 		s.lastScan, s.changed = now, false
@@ -147,6 +155,12 @@ func (s *Source) track(st *stream) {
 	s.setPath(st, st.Path)
 	st.age, st.Epoch, st.end = s.ages, s.store.epoch(), -1
 	s.streams = append(s.streams, st)
+}
+
+// activate has st read in the next round.
+func (s *Source) activate(st *stream) {
+	s.active[st] = true
+	st.nextRead = time.Time{}
 }
 
 func (s *Source) failed(err error) {

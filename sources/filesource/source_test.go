@@ -121,7 +121,7 @@ func TestRemovedFilesAreReported(t *testing.T) {
 	r.write("a.log", "never read\n")
 	r.must(os.Remove(filepath.Join(r.dir, "a.log")))
 	r.start()
-	for name := ""; name != "a.log"; name = <-gone { // b.log was closed, so it may be reported too
+	for name := ""; name != "a.log"; name = <-gone { // the stop may have come before b.log was given up
 		if name == "c.log" {
 			t.Errorf("%s is reported", name)
 		}

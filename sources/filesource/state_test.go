@@ -49,5 +49,5 @@ var goldenPosition = position{
 	ID: "A", State: draining, Path: "/var/log/app/a.log", Real: "/var/log/pods/0.log", Name: "/var/log/pods/0.log.1",
 	File: identity{1, 2}, Size: 9, Modified: 3, Offset: 8, Head: headOf([]byte("one\ntwo\n")),
 	Tail: tailOf([]byte("one\ntwo\n")), Encoding: "utf-8", Born: 4, Glimpse: tailOf([]byte("x")), GlimpseEnd: 9,
-	Created: 5, Packed: tailOf([]byte("y")), Arrived: 6, number: 2,
+	Packed: tailOf([]byte("y")), Arrived: 6, number: 2,
 }

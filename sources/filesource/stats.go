@@ -17,6 +17,8 @@ type Stats struct {
 	// Losses counts the calls to Observer.Lost since New, and LostBytes adds up their Bytes.
 	Losses, LostBytes int64
 	LastLoss          Loss
+	// Rereads and CutLines count the calls to Observer.Reread and Observer.Cut since New.
+	Rereads, CutLines int64
 	// Problems names some of the patterns that match nothing, and the paths that cannot be read.
 	Problems []string
 	// Inputs has each input's share of the figures.
@@ -52,7 +54,7 @@ func (l Loss) String() string {
 func (s *Source) Stats() Stats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	sum := Stats{LastLoss: s.lastLoss, Problems: s.problems}
+	sum := Stats{LastLoss: s.lastLoss, Problems: s.problems, Rereads: s.rereads, CutLines: s.cutLines}
 	for _, in := range s.inputs {
 		sum.Files, sum.UnreadBytes = sum.Files+in.stats.Files, sum.UnreadBytes+in.stats.UnreadBytes
 		sum.Losses, sum.LostBytes = sum.Losses+in.stats.Losses, sum.LostBytes+in.stats.LostBytes
@@ -82,12 +84,28 @@ func (s *Source) count(scanned bool) {
 	}
 }
 
-// lose reports the unread text of st as lost. If unsure is set, it may have had more than was seen.
-func (s *Source) lose(st *stream, unsure bool) {
-	loss := Loss{Path: st.Path, Offset: st.Offset, Bytes: st.unread()}
-	if st.State > draining || loss.Bytes == 0 && !unsure {
-		return
+// doubt reports that a file is read although its text may be stored already.
+func (s *Source) doubt(name string) {
+	s.mu.Lock()
+	s.rereads++
+	s.mu.Unlock()
+	if reread := s.set.Observer.Reread; reread != nil {
+		reread(name)
 	}
+}
+
+// countCut reports that a line of a followed path was stored unfinished.
+func (s *Source) countCut(path string) {
+	s.mu.Lock()
+	s.cutLines++
+	s.mu.Unlock()
+	if cut := s.set.Observer.Cut; cut != nil {
+		cut(path)
+	}
+}
+
+// lose reports a loss of st.
+func (s *Source) lose(st *stream, loss Loss) {
 	s.mu.Lock()
 	of := &st.input.stats
 	of.Losses, of.LostBytes, s.lastLoss = of.Losses+1, of.LostBytes+loss.Bytes, loss

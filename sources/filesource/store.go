@@ -3,7 +3,6 @@ package filesource
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -13,15 +12,14 @@ import (
 
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/wab"
-	"github.com/weir-agent/weir/wab/record"
 )
 
 // patternsID is the ID of the positions that are none: each has a scanned pattern as its Path.
 const patternsID = "pattern "
 
-// store keeps the positions as the progress of writers in the log, one for each stream.
+// store keeps the positions as the progress of writers, one for each stream.
 type store struct {
-	log   sources.Log
+	log   progressLog
 	owner string
 	file  *stateFile
 	path  string // of file
@@ -42,64 +40,38 @@ func (s store) progress(p position) wab.Progress {
 
 // append stores records, which end at the position of st. oldest means that no earlier ones await their ack.
 func (s store) append(st *stream, records [][]byte, oldest bool) (wait func() error, err error) {
-	p, progress := &st.position, s.progress(st.position)
-	log, ok := st.input.Log.(sources.NumberedLog)
-	if !ok {
-		if err = sources.Store(st.input.Log, records...); err == nil {
-			s.file.Streams[p.ID], s.file.dirty = []byte(progress.Value), true
-		}
-		return func() error { return nil }, err
-	}
-	r, err := log.AppendNumbered(wab.Numbering{
-		Writer: progress.Writer, First: p.number + 1 - uint64(len(records)), Oldest: oldest, Value: progress.Value,
-	}, 0, record.Durable, records...)
-	return r.Wait, err
+	return s.progressLogOf(st.input.Log).append(st.ID, s.progress(st.position), records, oldest)
 }
 
 // set stores positions without records, and forgets others.
 func (s store) set(changed []position, forgotten []string) error {
-	if log, ok := s.log.(sources.NumberedLog); ok {
-		all := make([]wab.Progress, 0, len(changed)+len(forgotten))
-		for _, p := range changed {
-			all = append(all, s.progress(p))
-		}
-		for _, id := range forgotten {
-			all = append(all, wab.Progress{Writer: wab.NewWriter(s.owner, id)})
-		}
-		if len(all) == 0 {
-			return nil
-		}
-		return log.SetProgress(all...)
-	}
+	all := make(map[string]wab.Progress, len(changed)+len(forgotten))
 	for _, p := range changed {
-		s.file.Streams[p.ID], s.file.dirty = []byte(s.progress(p).Value), true
+		all[p.ID] = s.progress(p)
 	}
 	for _, id := range forgotten {
-		s.file.dirty = true
-		delete(s.file.Streams, id)
+		all[id] = wab.Progress{Writer: wab.NewWriter(s.owner, id)}
 	}
-	if !s.file.dirty {
-		return nil
-	}
-	return s.file.write(s.path)
+	return s.log.set(all)
+}
+
+// valid reports whether the lengths in p can be used to read a file.
+func (p *position) valid() bool {
+	within := func(n, most int64) bool { return n >= 0 && n <= most }
+	return p.State <= missing &&
+		within(int64(p.Head.Len), headBytes) &&
+		within(int64(p.Tail.Len), min(p.Offset, tailBytes)) &&
+		within(int64(p.Glimpse.Len), tailBytes) &&
+		within(int64(p.Packed.Len), tailBytes) &&
+		within(p.Digest.Len, p.Offset)
 }
 
 // positions returns the stored positions of all epochs.
 func (s store) positions() (all []position, err error) {
-	var stored []wab.Progress
-	if log, ok := s.log.(sources.NumberedLog); ok {
-		stored = log.Progress(s.owner)
-	} else {
-		for value := range maps.Values(s.file.Streams) {
-			stored = append(stored, wab.Progress{Value: string(value)})
-		}
-	}
 	decoder, _ := cbor.DecOptions{UTF8: cbor.UTF8DecodeInvalid}.DecMode() // file names are any bytes
-	for _, progress := range stored {
+	for _, progress := range s.log.all() {
 		p := position{number: progress.Number}
-		if err := decoder.Unmarshal([]byte(progress.Value), &p); err != nil || p.State > missing ||
-			uint(p.Glimpse.Len) > tailBytes ||
-			p.Head.Len < 0 || p.Head.Len > headBytes || p.Tail.Len < 0 || int64(p.Tail.Len) > min(p.Offset, tailBytes) {
+		if err := decoder.Unmarshal([]byte(progress.Value), &p); err != nil || !p.valid() {
 			return nil, fmt.Errorf("a position is from a newer weir or invalid: upgrade weir (%v)", err)
 		}
 		p.Real = cmp.Or(p.Real, p.Path)
@@ -118,7 +90,8 @@ func (s *Source) load(log sources.Log) error {
 	if err != nil {
 		return err
 	}
-	s.store = store{log: log, owner: "source.file " + filepath.Base(s.set.State), file: file, path: s.set.State}
+	s.store = store{owner: "source.file " + filepath.Base(s.set.State), file: file, path: s.set.State}
+	s.store.log = s.store.progressLogOf(log)
 	stored, err := s.store.positions()
 	if err != nil {
 		return err

@@ -46,6 +46,7 @@ func TestRecordsOfText(t *testing.T) {
 	} {
 		for _, step := range []int{len(c.text), 1} {
 			c.opts.Paths = []string{"app.log"}
+			c.opts.LineTimeout = 15 * time.Second // not every system says that a file is closed
 			r := newRig(t, c.opts)
 			for part := range slices.Chunk([]byte(c.text), step) {
 				r.write("app.log", string(part))

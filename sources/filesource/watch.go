@@ -34,6 +34,7 @@ const (
 type watcher struct {
 	*fsnotify.Watcher      // nil if there are no events
 	complete          bool // every directory is watched
+	writers           writers
 }
 
 func newWatcher() *watcher {
@@ -45,6 +46,7 @@ func newWatcher() *watcher {
 }
 
 func (w *watcher) close() {
+	w.writers.close()
 	if w.Watcher != nil {
 		_ = w.Close() // nothing depends on it
 	}
@@ -59,6 +61,7 @@ func (s *Source) watch(l *listing) {
 	for _, dir := range w.WatchList() {
 		if _, ok := l.entries[dir]; !ok {
 			_ = w.Remove(dir) // it may be gone
+			w.writers.unwatch(dir)
 		} else {
 			delete(l.entries, dir)
 		}
@@ -66,6 +69,7 @@ func (s *Source) watch(l *listing) {
 	w.complete = true
 	for dir := range l.entries {
 		if err := w.Add(dir); err == nil {
+			w.writers.watch(dir)
 			s.changed = true // something may have happened since the scan
 		} else if !errors.Is(err, fs.ErrNotExist) {
 			w.complete = false
@@ -107,7 +111,7 @@ func (s *Source) await(ctx context.Context, limit time.Duration, eager bool) {
 			if st := s.byName[e.Name]; e.Op != fsnotify.Write {
 				s.changed = s.changed || !s.own.has(e.Name)
 			} else if st != nil && st.State <= finished && st.holder != nil {
-				st.State, s.active[st] = min(st.State, draining), true
+				s.noteWrite(st)
 			} else {
 				continue
 			}
@@ -123,4 +127,11 @@ func (s *Source) await(ctx context.Context, limit time.Duration, eager bool) {
 		}
 		eager = false
 	}
+}
+
+// noteWrite has st read, because an event says that its file was written.
+func (s *Source) noteWrite(st *stream) {
+	st.State = min(st.State, draining)
+	st.written = true
+	s.activate(st)
 }

@@ -22,13 +22,30 @@ func (s *Source) admit(r *http.Request) error {
 		return refuse(http.StatusMisdirectedRequest, "the host name %.100q is not in %s.hosts", host, s.section)
 	}
 	if s.set.token().Set() {
-		sum := sha256.Sum256([]byte(tokenOf(r.Header.Get("Authorization"))))
-		if subtle.ConstantTimeCompare(sum[:], s.token[:]) != 1 {
-			return refuse(http.StatusUnauthorized,
-				"the Authorization header does not contain the token of %s.token_file or token_env", s.section)
-		}
+		return s.checkToken(tokenOf(r.Header.Get("Authorization")))
 	}
 	return nil
+}
+
+// checkToken refuses any token but the current one. While its file cannot be read, the last one stays
+// valid: a file may be there only during startup.
+func (s *Source) checkToken(token string) error {
+	got := sha256.Sum256([]byte(token))
+	want, err := s.token.Get()
+	if subtle.ConstantTimeCompare(got[:], want[:]) == 1 {
+		return nil
+	}
+	if err != nil { // the sender must not see the path in err
+		return refuse(http.StatusUnauthorized, "%s.token_file is empty or cannot be read, and the Authorization "+
+			"header does not contain the token that it had before", s.section)
+	}
+	return refuse(http.StatusUnauthorized,
+		"the Authorization header does not contain the token of %s.token_file or token_env", s.section)
+}
+
+func (o *Options) hashToken() ([sha256.Size]byte, error) {
+	token, err := o.token().Read()
+	return sha256.Sum256([]byte(strings.TrimSpace(token))), err
 }
 
 // hostOf returns the host that a request is addressed to, without a port or a final dot.
@@ -63,12 +80,13 @@ func tokenOf(authorization string) string {
 	return password
 }
 
-// tlsConfig reads the TLS files, so that a renewed certificate applies to the next connection.
+// tlsConfig follows the TLS files, so that a renewed certificate applies to the next connection.
 func (s *Source) tlsConfig(*tls.ClientHelloInfo) (*tls.Config, error) {
-	conf, err := s.set.files().Config()
+	conf, err := s.certs.Get()
 	if err != nil {
 		return nil, fmt.Errorf("%s.%w", s.section, err)
 	}
+	conf = conf.Clone()
 	conf.NextProtos = []string{"h2", "http/1.1"}
 	conf.SessionTicketsDisabled = true // a resumed session would outlive a change of ca_file
 	if s.set.CAFile != "" {

@@ -1,48 +1,121 @@
 package httpsource
 
 import (
+	"context"
 	"crypto/sha256"
+	"crypto/tls"
 	"fmt"
+	"io"
 	"maps"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
 
+	"github.com/weir-agent/weir/internal/storedhttp"
+	"github.com/weir-agent/weir/internal/unixsocket"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/wab"
 )
 
 // storeOnce stores a request's records. If it has an Idempotency-Key, it skips those that the same
-// request has stored before. A request that differs in anything but the headers of one attempt is
-// another request.
+// request has stored before. body is as it arrived.
 func (s *Source) storeOnce(log sources.Log, r *http.Request, body []byte, records [][]byte) error {
 	if r.Header.Get("Idempotency-Key") == "" {
 		return sources.Store(log, records...)
 	}
-	sum := sha256.New()
-	if name := s.set.Name; name != "" && "source."+name != s.section { // a source's default name adds nothing
-		fmt.Fprintf(sum, "%q ", name)
+	writer, known := s.earlierWriter(log, r, body)
+	if !known {
+		writer = s.writerOf(r, body)
 	}
-	fmt.Fprintf(sum, "%s %s %q\n", s.set.Format, r.Method, r.URL.RequestURI())
+	return sources.StoreOnce(log, writer, records...)
+}
+
+// writerOf returns the name under which the log remembers a request. It is a hash of what makes two
+// requests the same: see docs/sources.md, "Repeated requests".
+func (s *Source) writerOf(r *http.Request, body []byte) wab.Writer {
+	sum := sha256.New()
+	fmt.Fprintf(sum, "%q %s %q %s %q\n", s.chosenName(), s.set.Format, senderOf(r), r.Method, r.URL.RequestURI())
 	for _, name := range slices.Sorted(maps.Keys(r.Header)) {
-		if !describesAttempt(name) {
+		if s.identifies(name) {
 			fmt.Fprintf(sum, "%q %q\n", name, r.Header[name])
 		}
 	}
-	sum.Write([]byte{'\n'})
-	sum.Write(body)
-	return sources.StoreOnce(log, wab.NewWriter(s.section, string(sum.Sum(nil))), records...)
+	fmt.Fprint(sum, digestOf(body, r.Header.Get("Content-Encoding")))
+	return wab.NewWriter(s.section, string(sum.Sum(nil)))
 }
 
-// describesAttempt reports whether a header may change when a client or a proxy repeats a request.
-// docs/sources.md, "Repeated requests", has the list.
-func describesAttempt(name string) bool {
-	switch name {
-	case "Date", "Connection", "Content-Length", "Expect", "Forwarded", "Via", "Baggage", "B3", "X-Real-Ip":
+// chosenName returns the source's name, or "" if it has its default name.
+func (s *Source) chosenName() string {
+	if "source."+s.set.Name == s.section {
+		return ""
+	}
+	return s.set.Name
+}
+
+// identifies reports whether two requests that differ in a header are different requests.
+func (s *Source) identifies(header string) bool {
+	// Credentials are renewed between attempts. But a request that is forwarded was meant for an endpoint
+	// to which they name the tenant, so there the doubt is settled by storing it again.
+	forwarded := s.set.Format == FormatRequest
+	switch header {
+	case "Idempotency-Key":
+		return true
+	case "Weir-Segment", "Weir-Index": // another weir forwards different records under their senders' keys
+		return true
+	case "Authorization":
+		return forwarded && !s.set.token().Set()
+	}
+	if storedhttp.NamesTenant(header) || forwarded && storedhttp.NamesKey(header) {
 		return true
 	}
-	lower := strings.ToLower(name)
-	return slices.ContainsFunc([]string{
-		"trace", "request-id", "retry", "attempt", "timestamp", "signature", "x-forwarded-", "x-b3-", "x-envoy-",
-	}, func(part string) bool { return strings.Contains(lower, part) })
+	return slices.ContainsFunc(s.set.TenantHeaders, func(name string) bool { return strings.EqualFold(name, header) })
+}
+
+// digestOf returns a hash of the decoded body, because compressing the same text twice need not give the
+// same bytes. A body that weir cannot decode within maxBulkBytes counts as it arrived.
+func digestOf(body []byte, encoding string) string {
+	decoded, err := storedhttp.Decompress(body, encoding)
+	if err == nil {
+		sum := sha256.New()
+		n, err := io.Copy(sum, io.LimitReader(decoded, maxBulkBytes+1))
+		if err == nil && n <= maxBulkBytes {
+			return fmt.Sprintf("%x", sum.Sum(nil))
+		}
+	}
+	return fmt.Sprintf("%q %x", encoding, sha256.Sum256(body))
+}
+
+// senderOf returns the names of whoever sent r. A new connection or a renewed certificate changes none.
+func senderOf(r *http.Request) []string {
+	localUser, _ := r.Context().Value(localUserKey{}).(string)
+	basicUser, _, _ := r.BasicAuth()
+	names := []string{localUser, basicUser}
+	if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
+		c := r.TLS.PeerCertificates[0]
+		names = append(names, c.Subject.String(), fmt.Sprint(c.DNSNames, c.EmailAddresses, c.IPAddresses, c.URIs))
+	}
+	return names
+}
+
+// localUserKey is the context key for the user id at the other end of a Unix socket.
+type localUserKey struct{}
+
+// withLocalUser is the http.Server.ConnContext hook.
+func withLocalUser(ctx context.Context, conn net.Conn) context.Context {
+	if secured, ok := conn.(*tls.Conn); ok {
+		conn = secured.NetConn()
+	}
+	if counted, ok := conn.(*countedConn); ok {
+		conn = counted.Conn
+	}
+	local, ok := conn.(*net.UnixConn)
+	if !ok {
+		return ctx
+	}
+	peer, err := unixsocket.Peer(local)
+	if err != nil { // the connection is closed
+		return ctx
+	}
+	return context.WithValue(ctx, localUserKey{}, fmt.Sprint(peer.UID))
 }

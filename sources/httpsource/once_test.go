@@ -3,8 +3,13 @@ package httpsource
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"testing"
@@ -22,7 +27,8 @@ func serveOn(t *testing.T, disk *vfstest.Disk, format string) (post func(keyed),
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := New(Options{Listen: "127.0.0.1:0", Format: format}, sources.Named(log.Shards()[0], "http"))
+	s, err := New(Options{Listen: "127.0.0.1:0", Format: format, TenantHeaders: []string{"x-shop"}},
+		sources.Named(log.Shards()[0], "http"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,6 +63,10 @@ func TestOnlyTheSameRequestIsARepeat(t *testing.T) {
 		post, _ := serveOn(t, disk, format)
 		post(keyed{key: "k"})
 		post, stored := serveOn(t, disk.Image(vfstest.Choice{Keep: vfstest.KeepNone}), format)
+		var ifForwarded int64
+		if format == FormatRequest {
+			ifForwarded = 1
+		}
 		for _, c := range []struct {
 			keyed
 			adds int64
@@ -65,6 +75,23 @@ func TestOnlyTheSameRequestIsARepeat(t *testing.T) {
 			{keyed{key: "k", header: "Traceparent: 00-1-2-01"}, 0},
 			{keyed{key: "k", header: "X-Retry-Count: 2"}, 0},
 			{keyed{key: "k", header: "X-Scope-OrgID: another tenant"}, 1},
+			{keyed{key: "k", header: "CF-Ray: 1"}, 0},
+			{keyed{key: "k", header: "X-Correlation-Id: 1"}, 0},
+			{keyed{key: "k", header: "X-Request-Start: t=1"}, 0},
+			{keyed{key: "k", header: "X-Datadog-Parent-Id: 1"}, 0},
+			{keyed{key: "k", header: "Cookie: a=b"}, 0},
+			{keyed{key: "k", header: "User-Agent: newer"}, 0},
+			{keyed{key: "k", header: "X-Unheard-Of: 1"}, 0},
+			{keyed{key: "k", header: "AccountID: 2"}, 1},
+			{keyed{key: "k", header: "X-Tenant-Id: 2"}, 1},
+			{keyed{key: "k", header: "X-Shop: 2"}, 1},
+			{keyed{key: "k", header: "Weir-Index: 2"}, 1},
+			{keyed{key: "k", header: "Authorization: Basic YW5uOng="}, 1},
+			{keyed{key: "k", header: "Authorization: Bearer other"}, ifForwarded},
+			{keyed{key: "k", header: "X-Api-Key: other"}, ifForwarded},
+			{keyed{key: "k", body: gzipped(t, "a"), header: "Content-Encoding: gzip"}, 0},
+			{keyed{key: "k", body: zstandard(t, "a"), header: "Content-Encoding: zstd"}, 0},
+			{keyed{key: "k", body: gzipped(t, "c"), header: "Content-Encoding: gzip"}, 1},
 			{keyed{key: "k", body: "b"}, 1},
 			{keyed{key: "k", body: "b"}, 0},
 			{keyed{key: "k", path: "/in?db=2"}, 1},
@@ -92,5 +119,45 @@ func TestConcurrentRepeatsOfManyLinesAreStoredOnce(t *testing.T) {
 	}
 	if wg.Wait(); stored() != 5000 {
 		t.Errorf("%d records", stored())
+	}
+}
+
+func TestASenderIsKnownByTheNamesInItsCertificate(t *testing.T) {
+	writer := func(name, host, signature string) wab.Writer {
+		r := httptest.NewRequest(http.MethodPost, "/", nil)
+		r.TLS = &tls.ConnectionState{PeerCertificates: []*x509.Certificate{
+			{Subject: pkix.Name{CommonName: name}, DNSNames: []string{host}, Raw: []byte(signature)},
+		}}
+		return new(Source).writerOf(r, nil)
+	}
+	first := writer("shop", "a", "1")
+	if first != writer("shop", "a", "2") {
+		t.Error("a renewed certificate is another sender")
+	}
+	if first == writer("till", "a", "1") || first == writer("shop", "b", "1") {
+		t.Error("two senders are taken for one")
+	}
+}
+
+func TestAKeyOfAnEarlierReleaseIsStillKnown(t *testing.T) {
+	disk := vfstest.NewDisk()
+	log, err := wab.Open("", wab.Options{FS: disk, SegmentBytes: 1 << 20})
+	if err != nil {
+		t.Fatal(err)
+	}
+	name := sha256.Sum256([]byte(`record POST "/in"
+"Accept-Encoding" ["br"]
+"Idempotency-Key" ["k"]
+"User-Agent" ["Go-http-client/1.1"]
+
+a`))
+	if err := sources.StoreOnce(log.Shards()[0], wab.NewWriter("source.http", string(name[:])), []byte("a")); err != nil {
+		t.Fatal(err)
+	}
+	log.Close()
+	post, stored := serveOn(t, disk, FormatRecord)
+	post(keyed{key: "k", header: "Accept-Encoding: br"})
+	if stored() != 1 {
+		t.Errorf("%d records, want 1", stored())
 	}
 }

@@ -1,17 +1,20 @@
 package httpsource
 
 import (
+	"cmp"
+	"math"
 	"net"
 	"net/textproto"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
+	"github.com/weir-agent/weir/internal/secret"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/storedhttp"
 	"github.com/weir-agent/weir/internal/unixsocket"
-	"github.com/weir-agent/weir/sinks/setup"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -47,6 +50,8 @@ type Options struct {
 	Hosts                     []string
 	AllowUnauthenticated      bool
 	ForwardAuthorization      bool
+	TenantHeaders             []string
+	WritePaths                []string
 
 	// Name tells the source's idempotency keys from those of other sources in the same log.
 	Name string
@@ -66,7 +71,14 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Choice("format", &o.Format, "What becomes a record: request (the whole request, for a sink.http with "+
 		"the same format), record (the body) or lines (each line of the body).",
 		FormatRequest, FormatRecord, FormatLines)
+	s.Texts("write_paths", &o.WritePaths, nil, "Paths whose requests are stored although they look like queries, "+
+		"such as /jobs/_search. Each includes the paths below it, so \"/\" stands for all.")
 	o.declareServer(s)
+	s.Int("max_connections", &o.MaxConnections, 256,
+		"Maximum open connections. Further connections get 503.").Between(1, 65536)
+	s.Bytes("max_body_bytes", &o.MaxBodyBytes, MaxBodyBytes, "Maximum size of a request body.").Between(1, MaxBodyBytes)
+	s.Bytes("memory_bytes", &o.MemoryBytes, 64<<20, "Memory budget shared by all requests. A request that does "+
+		"not fit gets 503, or 413 if it alone exceeds the budget.").AtLeast(minMemoryBytes)
 }
 
 // declareServer declares the settings that do not depend on the protocol.
@@ -76,9 +88,11 @@ func (o *Options) declareServer(s *setting.Section) {
 	s.Text("group", &o.Group, "", "The group of a Unix socket, as for socket.group.")
 	s.Texts("headers", &o.Headers, nil, "The headers to store with a whole request, in addition to Content-Type and "+
 		"Content-Encoding. Empty: all except Authorization. Cookies are never stored.")
+	s.Texts("tenant_headers", &o.TenantHeaders, nil, "Headers that tell two requests with one Idempotency-Key apart, "+
+		"in addition to usual ones like X-Scope-OrgID.")
 	s.Bool("forward_authorization", &o.ForwardAuthorization, "Store Authorization too, and pass it on. The sender's "+
 		"credential is then in the log and in dead letters.")
-	setup.DeclareSecret(s, "token", "a token that each request must have in Authorization", &o.TokenFile, &o.TokenEnv)
+	secret.Declare(s, "token", "a token that each request must have in Authorization", &o.TokenFile, &o.TokenEnv)
 	s.Text("cert_file", &o.CertFile, "", "weir's certificate, PEM, with its chain. It turns on TLS. The TLS files are "+
 		"read again for each connection.")
 	s.Text("key_file", &o.KeyFile, "",
@@ -89,11 +103,6 @@ func (o *Options) declareServer(s *setting.Section) {
 		"any. Empty: none, or any if listen is not a loopback address and senders are authenticated.")
 	s.Bool("allow_unauthenticated", &o.AllowUnauthenticated, "Listen on an address other than loopback without a "+
 		"token or client certificates. Anybody who can reach it can then fill the log and write to the sinks.")
-	s.Int("max_connections", &o.MaxConnections, 256,
-		"Maximum open connections. Further connections get 503.").Between(1, 65536)
-	s.Bytes("max_body_bytes", &o.MaxBodyBytes, MaxBodyBytes, "Maximum size of a request body.").Between(1, MaxBodyBytes)
-	s.Bytes("memory_bytes", &o.MemoryBytes, 64<<20, "Memory budget shared by all requests. A request that does "+
-		"not fit gets 503, or 413 if it alone exceeds the budget.").AtLeast(minMemoryBytes)
 	s.Time("timeout", &o.Timeout, 30*time.Second, "Timeout for reading a request.").AtLeast(time.Millisecond)
 }
 
@@ -112,6 +121,9 @@ func (o *Options) complete() *setting.Faults {
 		o.checkServer(f, o.Listen)
 	}
 	f.If(o.ForwardAuthorization && o.Format != FormatRequest, "forward_authorization", "needs format request")
+	for _, path := range o.WritePaths {
+		f.If(!strings.HasPrefix(path, "/"), "write_paths", "%q does not begin with /", path)
+	}
 	return f
 }
 
@@ -140,10 +152,10 @@ func (o *Options) checkServer(f *setting.Faults, addresses ...string) {
 	}
 }
 
-func (o *Options) token() setup.Secret { return setup.Secret{File: o.TokenFile, Env: o.TokenEnv} }
+func (o *Options) token() secret.Text { return secret.Text{File: o.TokenFile, Env: o.TokenEnv} }
 
-func (o *Options) files() setup.TLS {
-	return setup.TLS{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile}
+func (o *Options) files() secret.TLS {
+	return secret.TLS{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile}
 }
 
 // authenticates reports whether a sender has to prove who it is.
@@ -164,4 +176,14 @@ func (o *Options) checkAddress(f *setting.Faults, address string) {
 func isOpen(address string) bool {
 	host, _, _ := net.SplitHostPort(address)
 	return !filepath.IsAbs(address) && host != "localhost" && !net.ParseIP(host).IsLoopback()
+}
+
+// Connections returns the limit on open connections. If MaxConnections is 0, it is that of the OTLP source: enough
+// for 1,000 pods with a connection for each signal, as far as the limit on open files leaves room.
+func (o *Options) Connections() int {
+	const least, most, leftToOthers = 256, 4096, 4096
+	var files syscall.Rlimit
+	_ = syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) // without it, the least applies
+	spare := (int(min(files.Cur, math.MaxInt32)) - leftToOthers) / 2
+	return cmp.Or(o.MaxConnections, min(max(spare, least), most))
 }

@@ -1,16 +1,15 @@
 package httpsource
 
 import (
-	"encoding/binary"
 	"net/http"
+	"net/url"
 	"path"
-	"regexp"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/weir-agent/weir/internal/otlp"
 	"github.com/weir-agent/weir/internal/setting"
-	"github.com/weir-agent/weir/internal/storedhttp"
 	"github.com/weir-agent/weir/sources"
 )
 
@@ -29,6 +28,12 @@ func (o *OTLPOptions) Declare(s *setting.Section) {
 	s.Texts("listen", &o.Listen, nil, "Addresses like [\"127.0.0.1:4317\", \"127.0.0.1:4318\"], or absolute paths "+
 		"of Unix sockets. Each takes both gRPC and HTTP. Empty: disabled.")
 	o.Server.declareServer(s)
+	s.Int("max_connections", &o.Server.MaxConnections, 0, "Maximum open connections. Further ones are closed. "+
+		"0: 4096, or down to 256 if the limit on open files is low.").Formerly(256).Between(0, 65536)
+	s.Bytes("max_body_bytes", &o.Server.MaxBodyBytes, otlp.MaxMessageBytes, "Maximum size of a request body, also "+
+		"when it is decompressed.").Formerly(MaxBodyBytes).Between(1, otlp.MaxMessageBytes)
+	s.Bytes("memory_bytes", &o.Server.MemoryBytes, 192<<20, "Memory budget shared by all requests. A request that "+
+		"does not fit gets 503, or 413 if it alone exceeds the budget.").Formerly(64 << 20).AtLeast(minMemoryBytes)
 }
 
 // Check is like Options.Check.
@@ -51,6 +56,7 @@ func NewOTLP(o OTLPOptions, to sources.Log) (*Source, error) {
 		return nil, err
 	}
 	o.Server.Format = FormatRequest
+	o.Server.MaxConnections = o.Server.Connections()
 	return open(&Source{set: o.Server, section: otlpSection, log: to}, o.Listen...)
 }
 
@@ -60,13 +66,14 @@ func NewOTLP(o OTLPOptions, to sources.Log) (*Source, error) {
 // is not used: it decompresses a whole message before the call can charge it to the budget, so small
 // concurrent calls could each take MaxBodyBytes.
 func (s *Source) export(w http.ResponseWriter, r *http.Request) error {
+	began := time.Now()
 	signal, ok := otlp.SignalOf(r.URL.Path)
 	switch {
 	case r.Method != http.MethodPost:
 		return errQuery
 	case !ok:
 		return refuse(http.StatusNotFound, "source.otlp takes only /v1/logs, /v1/metrics and /v1/traces")
-	case !isGRPC(r) && !isJSON(r) && !strings.HasPrefix(r.Header.Get("Content-Type"), typeProtobuf):
+	case !isGRPC(r) && !isJSON(r) && !hasType(r, typeProtobuf):
 		return refuse(http.StatusUnsupportedMediaType, "the Content-Type must be %s or %s", typeProtobuf, typeJSON)
 	}
 	log, err := s.logFor(signal.Path)
@@ -88,15 +95,12 @@ func (s *Source) export(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 	}
-	empty, err := s.checkExport(signal, plain, body, &memory)
+	records, err := s.exportRecords(signal, plain, body, &memory)
 	if err != nil {
 		return err
 	}
-	var records [][]byte
-	if !empty {
-		if records, err = s.requestRecord(plain, body, &memory); err != nil {
-			return err
-		}
+	if hasExpired(r, time.Since(began)) { // the sender has given up, and will send it again
+		return refuse(http.StatusRequestTimeout, "the call's grpc-timeout has passed")
 	}
 	if err := s.storeOnce(log, plain, body, records); err != nil {
 		return err
@@ -106,45 +110,15 @@ func (s *Source) export(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// grpcPrefixBytes is the length of what precedes a gRPC message: whether it is compressed, and its size.
-const grpcPrefixBytes = 5
-
-// unframe returns the message of a gRPC call, and changes h to describe it as the body of an HTTP request.
-func unframe(body []byte, h http.Header) ([]byte, error) {
-	if len(body) < grpcPrefixBytes || body[0] > 1 ||
-		int64(binary.BigEndian.Uint32(body[1:])) != int64(len(body)-grpcPrefixBytes) {
-		return nil, refuse(http.StatusBadRequest, "the call does not have exactly one message")
-	}
-	if body[0] == 1 && storedhttp.IsPlain(h.Get("Grpc-Encoding")) {
-		return nil, refuse(http.StatusBadRequest, "the message is compressed, but grpc-encoding does not say how")
-	}
-	h.Set("Content-Type", typeProtobuf)
-	if h.Del("Content-Encoding"); body[0] == 1 {
-		h.Set("Content-Encoding", h.Get("Grpc-Encoding"))
-	}
-	for name := range h {
-		if strings.HasPrefix(name, "Grpc-") {
-			delete(h, name)
-		}
-	}
-	return body[grpcPrefixBytes:], nil
-}
-
-// emptyJSON matches an object that holds no data.
-var emptyJSON = regexp.MustCompile(`^\s*\{\s*("\w+"\s*:\s*(\[\s*\]|null)\s*)?\}\s*$`)
-
-// checkExport refuses a body that is no export request for the signal, and reports whether it is empty.
+// checkExport refuses a decompressed body that is no export request for the signal, and reports whether it is empty.
 func (s *Source) checkExport(signal otlp.Signal, r *http.Request, body []byte, memory *charge) (empty bool, err error) {
-	message, err := s.decompressed(body, r.Header.Get("Content-Encoding"), memory)
-	if err != nil {
-		return false, err
-	}
-	if text := message; isJSON(r) {
-		if err := s.reserve(memory, otlp.JSONCost(text)); err != nil {
+	message := body
+	if isJSON(r) {
+		if err := s.reserve(memory, otlp.JSONCost(body)); err != nil {
 			return false, err
 		}
-		// Unknown fields are ignored, so any object would pass as an empty request, and be dropped.
-		if message, err = signal.FromJSON(text); err == nil && len(message) == 0 && !emptyJSON.Match(text) {
+		message, err = signal.FromJSON(body)
+		if err == nil && len(message) == 0 && !signal.IsEmptyJSON(body) {
 			return false, refuse(http.StatusBadRequest, "the body has no field that belongs to %s", signal.Path)
 		}
 	} else {
@@ -156,16 +130,38 @@ func (s *Source) checkExport(signal otlp.Signal, r *http.Request, body []byte, m
 	return len(message) == 0, nil
 }
 
+// exportRecords checks an export and returns its record, or none if it is empty. It may change the header of r.
+func (s *Source) exportRecords(signal otlp.Signal, r *http.Request, body []byte, memory *charge) ([][]byte, error) {
+	message, common, err := s.decompressExport(body, r.Header.Get("Content-Encoding"), memory)
+	if err != nil {
+		return nil, err
+	}
+	empty, err := s.checkExport(signal, r, message, memory)
+	if err != nil || empty {
+		return nil, err
+	}
+	if !common || len(body) > MaxBodyBytes {
+		body, err = s.gzipped(message, memory)
+		if err != nil {
+			return nil, err
+		}
+		r.Header.Set("Content-Encoding", "gzip")
+	}
+	for _, values := range r.Header {
+		for i, v := range values {
+			if !utf8.ValidString(v) { // gRPC forbids failing a call for its metadata
+				values[i] = url.PathEscape(v)
+			}
+		}
+	}
+	return s.requestRecord(r, body, memory)
+}
+
 // exportReply returns the response to an OTLP request that was stored whole: an empty message.
 func exportReply(r *http.Request) reply {
 	switch {
 	case isGRPC(r):
-		return func(w http.ResponseWriter) {
-			w.Header().Set("Trailer", "Grpc-Status")
-			w.Header()["Content-Length"] = nil // some clients take the end of the body for the end of the call
-			text(http.StatusOK, typeGRPC, string(make([]byte, grpcPrefixBytes)))(w)
-			w.Header().Set("Grpc-Status", "0")
-		}
+		return grpcReply("")
 	case isJSON(r):
 		return text(http.StatusOK, typeJSON, "{}")
 	}

@@ -14,20 +14,34 @@ var errQuery = refuse(http.StatusMethodNotAllowed, "only writes are taken here: 
 // clients query with POST. docs/sources.md, "Queries", lists those that weir knows.
 func isQuery(r *http.Request) bool {
 	path := strings.TrimSuffix(r.URL.Path, "/")
-	_, api, _ := strings.Cut(path, "/api/v1/")
-	switch api { // Prometheus, Loki, and the servers that imitate them
-	case "query", "query_range", "query_exemplars", "format_query", "parse_query", "read", "export", "index/stats",
-		"index/volume", "index/volume_range", "patterns", "detected_fields":
+	if isPrometheusQuery(r, path) {
 		return true
-	case "series", "labels": // Datadog's clients write to series, but not as a form
-		if isForm(r) || r.URL.Query().Has("match[]") {
-			return true
-		}
 	}
 	verb, _, _ := strings.Cut(strings.ToUpper(strings.Join(strings.Fields(r.URL.Query().Get("query")), " ")), " ")
 	return !storedhttp.Storable(r.Method) || isElasticQuery(path) || isInfluxQuery(r) ||
 		strings.HasPrefix(path, "/select/logsql/") || strings.HasPrefix(path, "/services/search/") ||
 		path == "" && slices.Contains([]string{"SELECT", "WITH", "SHOW", "DESCRIBE", "DESC", "EXISTS", "EXPLAIN"}, verb)
+}
+
+// isPrometheusQuery recognizes the queries of Prometheus, Loki, and the servers that imitate them. Applications
+// and Datadog's clients write to the same paths, so the request must have the form of a query too.
+func isPrometheusQuery(r *http.Request, path string) bool {
+	_, api, _ := strings.Cut(path, "/api/v1/")
+	switch api {
+	case "read":
+		return r.Header.Get("X-Prometheus-Remote-Read-Version") != "" || r.Header.Get("Content-Encoding") == "snappy"
+	case "query", "query_range", "query_exemplars", "format_query", "parse_query", "export", "index/stats",
+		"index/volume", "index/volume_range", "patterns", "detected_fields", "series", "labels":
+		parameters := r.URL.Query()
+		return isForm(r) || parameters.Has("query") || parameters.Has("match[]")
+	}
+	return false
+}
+
+// isDeclaredWrite reports whether WritePaths covers r.
+func (s *Source) isDeclaredWrite(r *http.Request) bool {
+	covers := func(path string) bool { return strings.HasPrefix(r.URL.Path+"/", strings.TrimSuffix(path, "/")+"/") }
+	return storedhttp.Storable(r.Method) && slices.ContainsFunc(s.set.WritePaths, covers)
 }
 
 func isElasticQuery(path string) bool {
@@ -71,4 +85,8 @@ func isForm(r *http.Request) bool {
 	return strings.HasPrefix(r.Header.Get("Content-Type"), "application/x-www-form-urlencoded")
 }
 
-func isJSON(r *http.Request) bool { return strings.HasPrefix(r.Header.Get("Content-Type"), typeJSON) }
+func isJSON(r *http.Request) bool { return hasType(r, typeJSON) }
+
+func hasType(r *http.Request, mediaType string) bool {
+	return strings.HasPrefix(strings.ToLower(r.Header.Get("Content-Type")), mediaType)
+}

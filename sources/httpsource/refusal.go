@@ -71,22 +71,24 @@ func (s *Source) turnAway(w http.ResponseWriter, r *http.Request, err error) {
 		s.count.refused.Add(1)
 	}
 	w.Header().Set("X-Content-Type-Options", "nosniff")
-	errorReply(r, status, strings.ToValidUTF8("weir: "+err.Error(), "?"))(w)
+	s.errorReply(r, status, strings.ToValidUTF8("weir: "+err.Error(), "?"))(w)
 }
 
 // errorReply returns an error in the form that the client of r reads.
-func errorReply(r *http.Request, status int, message string) reply {
+func (s *Source) errorReply(r *http.Request, status int, message string) reply {
 	type object = map[string]any
 	inJSON := func(o object) reply {
 		body, _ := json.Marshal(o) // cannot fail
 		return text(status, typeJSON, string(body))
 	}
-	switch path := strings.TrimSuffix(r.URL.Path, "/"); {
+	path := strings.TrimSuffix(r.URL.Path, "/")
+	isExport := storedhttp.IsOTLP(path) || s.section == otlpSection && r.Method == http.MethodPost
+	switch {
 	case isGRPC(r):
 		return grpcError(status, message)
-	case storedhttp.IsOTLP(path) && isJSON(r):
+	case isExport && isJSON(r):
 		return inJSON(object{"code": grpcCode(status), "message": message})
-	case storedhttp.IsOTLP(path):
+	case isExport:
 		return text(status, typeProtobuf, string(rpcStatus(status, message)))
 	case isElastic(r):
 		cause := object{"type": "weir_exception", "reason": message}
@@ -108,7 +110,7 @@ func errorReply(r *http.Request, status int, message string) reply {
 const typeGRPC = "application/grpc"
 
 func isGRPC(r *http.Request) bool {
-	return r.ProtoMajor == 2 && strings.HasPrefix(r.Header.Get("Content-Type"), typeGRPC)
+	return r.ProtoMajor == 2 && hasType(r, typeGRPC)
 }
 
 // grpcCode returns the gRPC status code that makes an OTLP client do what it does for an HTTP status.
@@ -122,6 +124,8 @@ func grpcCode(status int) int {
 		return 7 // PERMISSION_DENIED
 	case http.StatusRequestEntityTooLarge:
 		return 8 // RESOURCE_EXHAUSTED, which is final without a delay
+	case http.StatusInternalServerError:
+		return 13 // INTERNAL
 	case http.StatusServiceUnavailable:
 		return 14 // UNAVAILABLE
 	case http.StatusUnauthorized:
@@ -145,7 +149,7 @@ func rpcStatus(status int, message string) []byte {
 func grpcError(status int, message string) reply {
 	return func(w http.ResponseWriter) {
 		w.Header().Set("Grpc-Status", strconv.Itoa(grpcCode(status)))
-		w.Header().Set("Grpc-Accept-Encoding", "gzip,deflate,zstd")
+		w.Header().Set("Grpc-Accept-Encoding", "gzip,deflate,zstd,snappy")
 		w.Header().Set("Grpc-Message", url.PathEscape(message))
 		w.Header().Set("Grpc-Status-Details-Bin", base64.RawStdEncoding.EncodeToString(rpcStatus(status, message)))
 		text(http.StatusOK, typeGRPC, "")(w)

@@ -25,7 +25,7 @@ func TestQueriesGetAnError(t *testing.T) {
 		"/idx/_search": `"root_cause"`, "/idx/_count/": `"root_cause"`, "/_msearch": `"root_cause"`,
 		"/_search/scroll": `"root_cause"`, "/_plugins/_sql": `"root_cause"`, "/es/idx/_mget": `"root_cause"`,
 		"/api/v2/query?org=o": `"message"`, "/query?db=a": `"error"`, "/api/v3/query_sql": `"error"`,
-		"/prometheus/api/v1/query_range": "", "/api/v1/series": "", "/api/v1/read": "", "/loki/api/v1/query": "",
+		"/prometheus/api/v1/query_range": "", "/api/v1/series": "", "/loki/api/v1/query": "",
 		"/select/logsql/query": "", "/services/search/jobs": "", "/?query=select%0A1": "",
 	} {
 		got := e.do("POST", target, "x", "Content-Type", "application/x-www-form-urlencoded")
@@ -35,6 +35,30 @@ func TestQueriesGetAnError(t *testing.T) {
 	}
 	if stored := e.log.take(); len(stored) > 0 {
 		t.Errorf("%d queries were stored", len(stored))
+	}
+}
+
+func TestAnApplicationsOwnPathsAreWrites(t *testing.T) {
+	e := start(t, Options{WritePaths: []string{"/jobs"}})
+	for _, c := range []struct {
+		method, target, header, value string
+		want                          int
+	}{
+		{"POST", "/api/v1/read", "Content-Type", "application/json", 200},
+		{"POST", "/api/v1/read", "Content-Type", "application/x-www-form-urlencoded", 200},
+		{"POST", "/api/v1/read", "Content-Encoding", "snappy", 405},
+		{"POST", "/api/v1/read", "X-Prometheus-Remote-Read-Version", "0.1.0", 405},
+		{"POST", "/api/v1/export", "Content-Type", "application/json", 200},
+		{"POST", "/api/v1/query?query=up", "Content-Type", "application/json", 405},
+		{"POST", "/jobs/_search", "Content-Type", "application/json", 200},
+		{"GET", "/jobs/_search", "Content-Type", "application/json", 405},
+		{"POST", "/jobs2/_search", "Content-Type", "application/json", 405},
+	} {
+		got := e.do(c.method, c.target, "{}", c.header, c.value)
+		stored := len(e.log.take()) == 1
+		if got.status != c.want || stored != (c.want == 200) {
+			t.Errorf("%+v: got %d, stored %v", c, got.status, stored)
+		}
 	}
 }
 

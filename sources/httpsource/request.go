@@ -19,6 +19,10 @@ import (
 
 // serve authorizes, reads and stores one request, then responds.
 func (s *Source) serve(w http.ResponseWriter, r *http.Request) {
+	if s.section == otlpSection && isHealthCheck(r) {
+		answerHealthCheck(w, r)
+		return
+	}
 	err := s.admit(r)
 	switch {
 	case err != nil:
@@ -37,7 +41,7 @@ func (s *Source) store(w http.ResponseWriter, r *http.Request) error {
 	if isGRPC(r) {
 		return refuse(http.StatusUnsupportedMediaType, "source.http does not take gRPC: use source.otlp")
 	}
-	if isQuery(r) {
+	if isQuery(r) && !s.isDeclaredWrite(r) {
 		return errQuery
 	}
 	log, err := s.logFor(r.URL.Path)
@@ -117,10 +121,12 @@ const firstBodyBytes = 16 << 10
 
 // read returns the body of a request. Its buffer grows as the bytes arrive.
 func (s *Source) read(w http.ResponseWriter, r *http.Request, memory *charge) ([]byte, error) {
-	tooLarge := refuse(http.StatusRequestEntityTooLarge, "the body is larger than %s.max_body_bytes, %d",
-		s.section, s.set.MaxBodyBytes)
+	tooLarge := func() error {
+		return refuse(http.StatusRequestEntityTooLarge, "the body is larger than %s.max_body_bytes, %d",
+			s.section, s.set.MaxBodyBytes)
+	}
 	if r.ContentLength > int64(s.set.MaxBodyBytes) {
-		return nil, tooLarge
+		return nil, tooLarge()
 	}
 	interrupted := make(chan struct{})
 	keep := context.AfterFunc(s.stopping, func() {
@@ -136,8 +142,9 @@ func (s *Source) read(w http.ResponseWriter, r *http.Request, memory *charge) ([
 	for {
 		if len(buf) == cap(buf) {
 			size := min(max(2*cap(buf), firstBodyBytes), s.set.MaxBodyBytes+1)
-			if left := r.ContentLength + 1 - int64(len(buf)); r.ContentLength >= 0 && left < int64(size-cap(buf)) {
-				size = len(buf) + int(left) // includes one extra byte to detect EOF
+			// A declared length saves copies, but is believed only once a quarter of it has arrived.
+			if r.ContentLength >= 0 && r.ContentLength < int64(max(4*len(buf), size)) {
+				size = int(r.ContentLength) + 1 // one extra byte to detect EOF
 			}
 			if err := s.reserve(memory, size-cap(buf)); err != nil {
 				return nil, err
@@ -148,7 +155,7 @@ func (s *Source) read(w http.ResponseWriter, r *http.Request, memory *charge) ([
 		buf = buf[:len(buf)+n]
 		switch {
 		case len(buf) > s.set.MaxBodyBytes:
-			return nil, tooLarge
+			return nil, tooLarge()
 		case err == io.EOF:
 			return buf, nil
 		case s.stopping.Err() != nil:
@@ -248,6 +255,10 @@ func (s *Source) decompressed(body []byte, encoding string, memory *charge) ([]b
 	if err != nil {
 		return nil, err
 	}
+	return s.readDecompressed(in, memory)
+}
+
+func (s *Source) readDecompressed(in io.Reader, memory *charge) ([]byte, error) {
 	var out bytes.Buffer
 	for {
 		// A growing bytes.Buffer uses up to three times its length.

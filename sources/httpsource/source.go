@@ -22,11 +22,11 @@ import (
 	"net/http"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-agent/weir/internal/secret"
 	"github.com/weir-agent/weir/internal/storedhttp"
 	"github.com/weir-agent/weir/internal/unixsocket"
 	"github.com/weir-agent/weir/sources"
@@ -47,8 +47,9 @@ type Source struct {
 	set     Options
 	section string // of the configuration, for errors
 	log     sources.Log
-	token   [sha256.Size]byte // hash of the token, if one is configured
-	anyHost bool              // every host name is accepted
+	token   *secret.Live[[sha256.Size]byte] // hash of the token, if one is configured
+	certs   *secret.Live[*tls.Config]
+	anyHost bool // every host name is accepted
 
 	listeners []net.Listener
 	server    *http.Server
@@ -75,11 +76,11 @@ func New(o Options, to sources.Log) (*Source, error) {
 // open completes s and listens on the addresses.
 func open(s *Source, addresses ...string) (*Source, error) {
 	o := &s.set
-	token, err := o.token().Read()
-	if err != nil {
+	s.token = secret.Follow(o.hashToken, o.TokenFile)
+	s.certs = o.files().Follow()
+	if _, err := s.token.Get(); err != nil {
 		return nil, fmt.Errorf("%s.token_file: %w", s.section, err)
 	}
-	s.token = sha256.Sum256([]byte(strings.TrimSpace(token)))
 	s.anyHost = slices.Contains(o.Hosts, "*") ||
 		len(o.Hosts) == 0 && o.authenticates() && slices.ContainsFunc(addresses, isOpen)
 	if o.CertFile != "" {
@@ -93,6 +94,7 @@ func open(s *Source, addresses ...string) (*Source, error) {
 		Handler: http.HandlerFunc(s.serve), ReadTimeout: o.Timeout, WriteTimeout: 2 * o.Timeout,
 		IdleTimeout: idleTimeout, MaxHeaderBytes: 2 * storedhttp.MaxHeadBytes,
 		ConnState: s.fresh.connState, ErrorLog: log.New(handshakeErrors{s}, "", 0), Protocols: new(http.Protocols),
+		ConnContext: withLocalUser,
 		HTTP2: &http.HTTP2Config{
 			MaxConcurrentStreams: maxStreams, MaxReceiveBufferPerConnection: receiveWindowBytes,
 			MaxReadFrameSize: firstBodyBytes,
@@ -224,8 +226,9 @@ func (l *limitListener) Accept() (net.Conn, error) {
 			Status: http.StatusServiceUnavailable, Peer: conn.RemoteAddr().String(),
 			Reason: fmt.Sprintf("all %d connections of %s.max_connections are open", s.set.MaxConnections, s.section),
 		})
+		speaksHTTP1 := s.section != otlpSection // a gRPC client would blame the protocol, and not the load
 		// The socket buffer of a new connection is empty, so this does not block.
-		if conn.SetWriteDeadline(time.Now().Add(100*time.Millisecond)) == nil {
+		if speaksHTTP1 && conn.SetWriteDeadline(time.Now().Add(100*time.Millisecond)) == nil {
 			_, _ = io.WriteString(conn, busyResponse) // best effort
 		}
 		conn.Close()

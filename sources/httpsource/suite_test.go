@@ -53,7 +53,11 @@ func TestSuite(t *testing.T) {
 func fixture(t *testing.T, s *Source) sourcetest.Fixture {
 	client, url := dial(t, s)
 	f := sourcetest.Fixture{Source: s, Send: func(text string) error {
-		resp, err := client.Post(url+"/in", "text/plain", strings.NewReader(text))
+		r, _ := http.NewRequest(http.MethodPost, url+"/in", strings.NewReader(text))
+		if s.Addr().Network() == "unix" { // so that half of the runs store numbered records
+			r.Header.Set("Idempotency-Key", text)
+		}
+		resp, err := client.Do(r)
 		if err != nil {
 			return err
 		}

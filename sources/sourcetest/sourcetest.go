@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"go.uber.org/goleak"
 
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/wab"
-	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
@@ -56,7 +56,7 @@ type rig struct {
 	t    *testing.T
 	disk *vfstest.Disk
 	inj  *vfstest.Injector
-	log  *refusing
+	full atomic.Bool // the log refuses records
 
 	mu    sync.Mutex
 	acked []string
@@ -65,10 +65,9 @@ type rig struct {
 func newRig(t *testing.T, open func(t *testing.T, log sources.Log) Fixture) *rig {
 	r := &rig{t: t, disk: vfstest.NewDisk()}
 	r.inj = vfstest.NewInjector(r.disk)
-	log := openLog(t, r.inj)
-	r.log = &refusing{Log: log.Writable()[0]}
-	r.Fixture = open(t, r.log)
-	t.Cleanup(func() { // runs before the cleanups that open registered
+	log := r.openLog(r.inj)
+	r.Fixture = open(t, sources.Tagged(log.Writable()[0], 0)) // as in the daemon, it is a sources.NumberedLog
+	t.Cleanup(func() {                                        // runs before the cleanups that open registered
 		for range 2 {
 			if err := r.Source.Close(); err != nil {
 				t.Errorf("Close: %v", err)
@@ -79,36 +78,14 @@ func newRig(t *testing.T, open func(t *testing.T, log sources.Log) Fixture) *rig
 	return r
 }
 
-func openLog(t *testing.T, fsys vfs.FS) *wab.Log {
-	t.Helper()
-	log, err := wab.Open("", wab.Options{FS: fsys, SegmentBytes: 1 << 20})
+func (r *rig) openLog(fsys vfs.FS) *wab.Log {
+	r.t.Helper()
+	admit := func(int64) bool { return !r.full.Load() }
+	log, err := wab.Open("", wab.Options{FS: fsys, SegmentBytes: 1 << 20, Admit: admit})
 	if err != nil {
-		t.Fatal(err)
+		r.t.Fatal(err)
 	}
 	return log
-}
-
-// refusing is a log that can simulate being full.
-type refusing struct {
-	sources.Log
-	mu   sync.Mutex
-	full bool
-}
-
-func (l *refusing) set(full bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.full = full
-}
-
-func (l *refusing) Append(d record.Durability, payloads ...[]byte) (wab.Ticket, error) {
-	l.mu.Lock()
-	full := l.full
-	l.mu.Unlock()
-	if full {
-		return wab.Ticket{}, wab.ErrFull
-	}
-	return l.Log.Append(d, payloads...)
 }
 
 // run runs the source until stop is called or the test ends.
@@ -144,7 +121,7 @@ func (r *rig) check() (found []string) {
 	r.mu.Lock()
 	acked := slices.Clone(r.acked)
 	r.mu.Unlock()
-	log := openLog(r.t, r.disk.Image(vfstest.Choice{Keep: vfstest.KeepNone}))
+	log := r.openLog(r.disk.Image(vfstest.Choice{Keep: vfstest.KeepNone}))
 	defer log.Close() // read-only
 	reader := log.Shards()[0].NewReader(wab.Position{})
 	defer reader.Close()
@@ -209,11 +186,11 @@ func testConcurrent(r *rig) {
 
 func testFull(r *rig) {
 	r.run()
-	r.log.set(true)
+	r.full.Store(true)
 	if err := r.send("too much"); err == nil {
 		r.t.Error("the source acked a record that the log refused")
 	}
-	r.log.set(false)
+	r.full.Store(false)
 	if err := r.send("room again"); err != nil {
 		r.t.Errorf("the source did not recover with the log: %v", err)
 	}

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-agent/weir/internal/secret"
 	"github.com/weir-agent/weir/internal/setting"
-	"github.com/weir-agent/weir/sinks/setup"
 )
 
 // pinPrefix marks an entry of Options.Clients as a pinned key.
@@ -35,9 +35,9 @@ func (o *Options) Declare(s *setting.Section) {
 		NamesSecret()
 	s.Text("ca_file", &o.CAFile, "",
 		"Certificate authorities for producer certificates, PEM. Empty: only the keys in clients can push.")
-	s.Texts("clients", &o.Clients, nil, "Clients that may push: names in certificates signed by ca_file, and pinned "+
-		"keys (sha256: and 64 hex digits), which are accepted with any certificate. Empty: every certificate "+
-		"signed by ca_file.")
+	s.Texts("clients", &o.Clients, nil, "Clients that may push: common names, DNS names and URIs in certificates "+
+		"signed by ca_file, and pinned keys (sha256: and 64 hex digits), which are accepted with any certificate. "+
+		"Empty: every certificate signed by ca_file.")
 	s.Int("max_connections", &o.MaxConnections, 256, "Maximum open connections, including those still in the "+
 		"handshake. The socket's connection limits also apply to them.").Between(1, 65536)
 	s.Time("timeout", &o.Timeout, 10*time.Second, "Timeout for the TLS handshake.").AtLeast(time.Millisecond)
@@ -72,6 +72,6 @@ func (o *Options) complete() *setting.Faults {
 	return f
 }
 
-func (o *Options) files() setup.TLS {
-	return setup.TLS{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile}
+func (o *Options) files() secret.TLS {
+	return secret.TLS{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile}
 }

@@ -29,6 +29,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/weir-agent/weir/internal/secret"
 )
 
 // Server serves producer connections; *ingest.Server implements it.
@@ -40,6 +42,7 @@ type Server interface {
 // Source listens for remote producers. It is safe for concurrent use.
 type Source struct {
 	opts   Options
+	certs  *secret.Live[*tls.Config]
 	server Server
 	l      net.Listener
 	// refused is called when accepting or authenticating a connection fails.
@@ -64,6 +67,7 @@ func New(opts Options, server Server, refused func(peer string, err error)) (*So
 		refused = func(string, error) {}
 	}
 	s := &Source{opts: opts, server: server, refused: refused, open: map[net.Conn]struct{}{}}
+	s.certs = opts.files().Follow()
 	if _, err := s.config(); err != nil {
 		return nil, err
 	}
@@ -77,12 +81,13 @@ func New(opts Options, server Server, refused func(peer string, err error)) (*So
 // Addr returns the listen address.
 func (s *Source) Addr() net.Addr { return s.l.Addr() }
 
-// config rereads the TLS files, so that changes apply to the next connection.
+// config follows the TLS files, so that changes apply to the next connection.
 func (s *Source) config() (*tls.Config, error) {
-	conf, err := s.opts.files().Config()
+	conf, err := s.certs.Get()
 	if err != nil {
 		return nil, fmt.Errorf("listener.tls.%w", err)
 	}
+	conf = conf.Clone()
 	conf.MinVersion = tls.VersionTLS13
 	conf.ClientAuth = tls.RequireAnyClientCert // verified by authorize, which also handles pinned keys
 	// A session ticket would arrive before the first reply, and a resumed session would skip
@@ -121,6 +126,9 @@ func (o *Options) authorize(chain []*x509.Certificate, roots *x509.CertPool) err
 		return fmt.Errorf("the certificate of %s: %w", who, err)
 	}
 	names := append([]string{leaf.Subject.CommonName}, leaf.DNSNames...)
+	for _, uri := range leaf.URIs {
+		names = append(names, uri.String())
+	}
 	names = slices.DeleteFunc(names, isPin) // only the key itself may match a pin
 	if len(o.Clients) > 0 && !slices.ContainsFunc(names, func(n string) bool { return slices.Contains(o.Clients, n) }) {
 		return fmt.Errorf("%s is not listed in listener.tls.clients", who)
@@ -191,21 +199,6 @@ func (s *Source) serve(nc net.Conn) {
 	s.Refused.Add(1)
 	s.refused(nc.RemoteAddr().String(), err)
 	linger(nc)
-}
-
-// attach hands nc to the server. The names of its producers belong to the certificate: to its names
-// if an authority vouches for them, so that they survive a new key, and otherwise to its key.
-func (s *Source) attach(nc *net.UnixConn, leaf *x509.Certificate) {
-	server, ok := s.server.(interface{ AttachAs(*net.UnixConn, string) })
-	if !ok {
-		s.server.Attach(nc)
-		return
-	}
-	owner, pinned := s.opts.pin(leaf)
-	if !pinned && (leaf.Subject.CommonName != "" || len(leaf.DNSNames) > 0) {
-		owner = fmt.Sprintf("certificate %q %q", leaf.Subject.CommonName, leaf.DNSNames)
-	}
-	server.AttachAs(nc, owner)
 }
 
 // linger gives a refused peer time to read the TLS alert. With TLS 1.3 the peer may already be

@@ -126,6 +126,9 @@ func TestAuthorization(t *testing.T) {
 			if tc.why == "" {
 				return
 			}
+			if tc.why == "expired" && !strings.Contains(err.Error(), "expired") {
+				t.Errorf("the client does not name the cause: %v", err)
+			}
 			if why := <-r.why; !strings.Contains(why, tc.why) {
 				t.Errorf("refused because of %q, want %q", why, tc.why)
 			}

@@ -35,7 +35,8 @@ const (
 //	24  8  shard                64  8  synced up to: index       .. 4  CRC-32C of all before it
 //	32  8  next record: segment
 //
-// That is version 1 of a slot. finished.go describes version 2, and sources.go version 3.
+// That is version 1 of a slot. finished.go describes version 2, and sources.go version 3. note.go
+// describes what follows the slots.
 const (
 	magic      = "weir-cur"
 	slotBytes  = 4096
@@ -53,6 +54,7 @@ type State struct {
 	Finished []Range
 	// Routes lists the sources that a consumer takes, in ascending order. It is empty for the log's own cursor.
 	Routes []Route
+	Note   Note
 }
 
 // Cursor is an in-memory cursor.
@@ -62,6 +64,7 @@ type Cursor struct {
 	Dirty bool // changed since the last save
 	// Finished is as in State. It is replaced, never modified.
 	Finished []Range
+	Note     Note
 }
 
 // Move advances the cursor to pos, never backwards, and copies up to MaxMarks marks.
@@ -90,6 +93,7 @@ type File struct {
 	shard      int
 	generation uint64
 	damaged    bool
+	hasNotes   bool
 	slots      [2]slotState
 }
 
@@ -187,6 +191,9 @@ func (c *File) Load() (State, error) {
 			newest, c.generation = st, gen
 		}
 	}
+	if newest.Note, err = c.readNote(f); err != nil {
+		return State{}, errors.Join(segfile.ReadFailed(fmt.Errorf("wab: read cursor: %w", err)), f.Close())
+	}
 	c.file = f
 	return newest, nil
 }
@@ -218,6 +225,7 @@ func (c *File) saveSlot(st State) error {
 	which := c.generation % 2
 	c.slots[which] = slotState{} // until it is synced
 	slot := c.appendSlot(make([]byte, 0, fixedBytes+MaxMarks*markBytes+4), st)
+	c.writeNote(st.Note)
 	// The write dirties the slot's pages again, so this sync can be trusted even if an earlier one
 	// failed.
 	if _, err := c.file.WriteAt(slot, int64(which)*slotBytes); err != nil {

@@ -131,9 +131,15 @@ func (h *IDHasher) ID(segment string, index uint64, payload []byte) ID {
 // (32 raw bytes each), in order.
 func BatchKey(records []Record) ID {
 	h := sha256.New()
+	ids := make([]byte, 0, 32*sha256.Size) // a write for each id would cost as much as hashing it
 	for i := range records {
-		h.Write(records[i].ID[:])
+		if len(ids) == cap(ids) {
+			h.Write(ids)
+			ids = ids[:0]
+		}
+		ids = append(ids, records[i].ID[:]...)
 	}
+	h.Write(ids)
 	return ID(h.Sum(nil))
 }
 
@@ -199,4 +205,14 @@ type Record struct {
 	// since the log was opened it includes a monotonic reading, so time.Since is not affected by
 	// clock changes.
 	Appended time.Time
+
+	// Origin is set for the records that the daemon gives to a sink, and nil for those read from the log. At a
+	// hub, Coordinate and Appended are then those of the first weir too.
+	Origin *Origin
+	// Request is set for a stored HTTP request, if the sink takes requests. Payload is then its body as it was
+	// sent, and may be empty.
+	Request *Request
+	// Details is a JSON object that says where and when a log line or an OpenTelemetry item was written, or nil.
+	// It is the file source's object or the item, and so it is often the payload itself.
+	Details []byte
 }

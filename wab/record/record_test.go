@@ -90,3 +90,16 @@ func TestDurabilityText(t *testing.T) {
 		t.Error("an unknown durability was accepted")
 	}
 }
+
+func TestBatchKeyCoversEveryID(t *testing.T) {
+	var records []Record
+	var ids []byte
+	for i := range uint64(100) {
+		if BatchKey(records) != sha256.Sum256(ids) {
+			t.Fatalf("the key of %d records is wrong", i)
+		}
+		id := ComputeID("s", i, nil)
+		records = append(records, Record{Coordinate: Coordinate{ID: id}})
+		ids = append(ids, id[:]...)
+	}
+}

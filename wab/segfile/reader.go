@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-agent/weir/internal/batchhash"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"
@@ -87,7 +88,7 @@ type Reader struct {
 	failing  bool         // the last read failed
 	reported Segment      // the last segment reported as completely unreadable
 	locked   *Damage      // skipped groups that lack a key and are not reported yet; nil outside peek
-	hasher   record.IDHasher
+	ids      batchhash.Batch
 	only     record.SourceSet
 	others   uint64 // number of records filtered out by only
 }
@@ -127,6 +128,18 @@ func (r *Reader) Close() error {
 // Damage is skipped, counted and quarantined. An error means that a read failed, which is not
 // damage: retry after a pause. After wab.Options.ReadTimeout, Next skips the unreadable parts.
 func (r *Reader) Next(dst []record.Record, maxRecords, maxBytes int, end Position) ([]record.Record, error) {
+	first := len(dst)
+	dst, err := r.read(dst, maxRecords, maxBytes, end)
+	for i := first; i < len(dst); i++ {
+		added := &dst[i]
+		r.ids.AddID(&added.ID, added.Segment, added.Index, added.Payload)
+	}
+	r.ids.Flush()
+	return dst, err
+}
+
+// read is Next without the ids.
+func (r *Reader) read(dst []record.Record, maxRecords, maxBytes int, end Position) ([]record.Record, error) {
 	first := len(dst)
 	bytes := 0
 	others := r.others
@@ -201,12 +214,10 @@ func (r *Reader) add(dst []record.Record, from record.Source, index uint64, payl
 ) []record.Record {
 	r.pos.Index = index + 1
 	return append(dst, record.Record{
-		Source: from,
-		Coordinate: record.Coordinate{
-			Segment: r.state.Address, Index: index, ID: r.hasher.ID(r.state.Address, index, payload),
-		},
-		Payload:  payload,
-		Appended: at,
+		Source:     from,
+		Coordinate: record.Coordinate{Segment: r.state.Address, Index: index},
+		Payload:    payload,
+		Appended:   at,
 	})
 }
 

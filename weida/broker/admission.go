@@ -52,6 +52,14 @@ func (s *queueServer) handleRequest(ctx, replyCtx context.Context, in *weida.Inc
 		s.refuse(in, errBusy)
 		return
 	}
+	if isBatch(in.Meta()) {
+		s.work.Go(func() {
+			defer func() { <-s.admitting }()
+			defer in.Body().Release(requestBytes)
+			s.handleBatch(ctx, replyCtx, in)
+		})
+		return
+	}
 	// Waiting for s.mu here holds back further requests. Goroutines that queued for it would keep their
 	// links in memory after the budget had closed them.
 	m, reserved, err := s.reserveRequest(in.Body())
@@ -136,6 +144,8 @@ type admission struct {
 	duplicate bool
 	from      *weida.IncomingTransfer // pays for the message until it is stored; nil for a dead letter
 	held      int
+	batch     *batchAdmission // nil for a single message
+	place     int             // in that batch
 }
 
 func newAdmission(m *Message, r *weida.Reporter) *admission {
@@ -213,6 +223,9 @@ func (s *queueServer) completeLocked(a *admission, seq Seq, err error) {
 	}
 	if a.outcome != nil {
 		a.outcome <- err
+	}
+	if a.batch != nil {
+		a.batch.completeLocked(a.place, err)
 	}
 }
 

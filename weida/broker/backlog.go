@@ -94,17 +94,17 @@ func (s *queueServer) newestLocked(n int) Seq {
 	return s.q.Newest(n)
 }
 
-// peek is Queue.Peek, including cold messages and all bodies.
-func (s *queueServer) peek(after Seq, limit int) (found []Peeked) {
+// peek is Queue.Peek, including cold messages and all bodies. It stops after reading maxBytes.
+func (s *queueServer) peek(after Seq, limit, maxBytes int) (found []Peeked, err error) {
 	if s.q.backlog == nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		return s.q.Peek(after, limit)
+		return s.q.Peek(after, limit), nil
 	}
-	for bytes := 0; len(found) < limit && bytes < maxPeekBytes; {
-		read, _ := s.readBacklog(after) // it logs its error
+	for bytes := 0; len(found) < limit && bytes < maxBytes; {
+		read, err := s.readBacklog(after)
 		if len(read) == 0 {
-			break
+			return found, err
 		}
 		after = read[len(read)-1].Seq
 		s.mu.Lock()
@@ -112,7 +112,7 @@ func (s *queueServer) peek(after Seq, limit int) (found []Peeked) {
 		for _, m := range read {
 			p := Peeked{Seq: m.Seq, Attempts: m.Attempts, Message: m.Message}
 			if e := s.q.bySeq[m.Seq]; e != nil {
-				p.Attempts, p.Out, p.Dead = e.attempts, e.state == assigned || e.state == out, e.state == dead
+				p = e.peeked(m.Message)
 			}
 			if _, settled := settling[m.Seq]; !settled && len(found) < limit {
 				found, bytes = append(found, p), bytes+len(m.Message.Body)
@@ -120,5 +120,5 @@ func (s *queueServer) peek(after Seq, limit int) (found []Peeked) {
 		}
 		s.mu.Unlock()
 	}
-	return found
+	return found, nil
 }

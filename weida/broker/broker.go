@@ -57,8 +57,13 @@ type Options struct {
 	// read one at a time per link; those with slow bodies continue in the background and share this
 	// limit.
 	MaxAdmitting int
+	// PeerName returns the name by which hubs know the producer of a batch; nil means its fingerprint.
+	PeerName func(weida.PeerIdentity) string
 	// Log receives events that are not reported to peers; nil discards them.
 	Log *slog.Logger
+	// MoveElsewhere, if set, lets Move reach the queues of other brokers. It sends messages in order, and
+	// returns how many of the first are stored there, with an error unless all are.
+	MoveElsewhere func(ctx context.Context, path string, messages []*Message) (int, error)
 }
 
 // Broker serves queues on a listener (docs/weida-protocol.md, "Queues"). Messages arrive as one-way
@@ -70,6 +75,8 @@ type Broker struct {
 	queues []*queueServer
 	byPath map[string]*queueServer
 	retire atomic.Bool // Retire was called, so a closed listener is no longer an error
+
+	moveElsewhere func(context.Context, string, []*Message) (int, error)
 }
 
 // New loads the stores and claims the queues' paths on l. Its error wraps ErrConfig,
@@ -89,7 +96,7 @@ func New(l *weida.Listener, o Options) (*Broker, error) {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
-	b := &Broker{log: o.Log, byPath: make(map[string]*queueServer, len(o.Queues))}
+	b := &Broker{log: o.Log, byPath: make(map[string]*queueServer, len(o.Queues)), moveElsewhere: o.MoveElsewhere}
 	for _, qo := range o.Queues {
 		s, err := newQueueServer(qo, o)
 		if err != nil {
@@ -160,6 +167,13 @@ type QueueStats struct {
 	Admitting int
 	// StoreError is the error of the last append to the store or of the last read from it, or nil.
 	StoreError error
+	// DeadLetter is QueueOptions.DeadLetter.
+	DeadLetter string
+	// Delayed is the number of messages that wait for Config.RetryDelay.
+	Delayed int
+	// OldestAge is how long the oldest message has been in the queue, in whole seconds. If its store keeps
+	// no times, it counts from the broker's start.
+	OldestAge time.Duration
 }
 
 // Totals counts messages since Serve began.
@@ -193,7 +207,15 @@ func (b *Broker) Stats(path string) (QueueStats, bool) {
 	st := s.q.Stats()
 	st.Bytes += s.reading
 	err := cmp.Or(s.storeErr, s.readErr)
-	return QueueStats{Stats: st, Totals: s.totals, Admitting: len(s.admitting), StoreError: err}, true
+	stats := QueueStats{
+		Stats: st, Totals: s.totals, Admitting: len(s.admitting), StoreError: err, Delayed: s.q.count[delayed],
+		DeadLetter: s.deadLetterPath,
+	}
+	if st.Messages > s.q.count[pending] {
+		arrived := cmp.Or(s.q.oldestArrival(), s.started.Unix())
+		stats.OldestAge = time.Duration(max(0, time.Now().Unix()-arrived)) * time.Second
+	}
+	return stats, true
 }
 
 // Peek calls Queue.Peek on the queue at path, and reports whether it exists. The caller must not
@@ -204,7 +226,8 @@ func (b *Broker) Peek(path string, after Seq, limit int) ([]Peeked, bool) {
 	if s == nil {
 		return nil, false
 	}
-	return s.peek(after, limit), true
+	found, _ := s.peek(after, limit, maxPeekBytes) // readBacklog has logged the error
+	return found, true
 }
 
 // Newest is like Peek but returns the newest limit messages.
@@ -216,7 +239,8 @@ func (b *Broker) Newest(path string, limit int) ([]Peeked, bool) {
 	s.mu.Lock()
 	after := s.newestLocked(limit)
 	s.mu.Unlock()
-	return s.peek(after, limit), true
+	found, _ := s.peek(after, limit, maxPeekBytes) // readBacklog has logged the error
+	return found, true
 }
 
 // Arrived waits until the queue at path holds a stored message with a seq greater than after. It

@@ -79,15 +79,21 @@ func (s *queueServer) sendDeadLetters(ctx context.Context) {
 
 // admitDeadLetter admits a dead letter from another queue and returns nil once it is stored.
 func (s *queueServer) admitDeadLetter(ctx context.Context, m *Message) error {
-	a := newAdmission(m, nil)
-	s.update(func(q *Queue) {
-		if q.Free()-s.reading < m.charge() {
-			s.awaitStoreLocked(a, 0, ErrFull)
-			return
-		}
-		seq, duplicate, err := q.AdmitDead(m)
-		a.duplicate = duplicate
-		s.awaitStoreLocked(a, seq, err)
-	})
+	var a *admission
+	s.update(func(*Queue) { a, _ = s.admitDeadLetterLocked(m) })
 	return a.wait(ctx)
+}
+
+// admitDeadLetterLocked begins the admission of a message from another queue, and reports whether it got
+// as far as the store.
+func (s *queueServer) admitDeadLetterLocked(m *Message) (*admission, bool) {
+	a := newAdmission(m, nil)
+	if s.q.Free()-s.reading < m.charge() {
+		s.awaitStoreLocked(a, 0, ErrFull)
+		return a, false
+	}
+	seq, duplicate, err := s.q.AdmitDead(m)
+	a.duplicate = duplicate
+	s.awaitStoreLocked(a, seq, err)
+	return a, err == nil
 }

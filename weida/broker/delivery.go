@@ -1,10 +1,13 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 
+	"github.com/weir-agent/weir/internal/uplink"
+	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/weida"
 )
 
@@ -15,20 +18,23 @@ var errMayNotConsume = errors.New("this key or user may not consume from the que
 // consumer does not delay the others. Its backlog is limited to Config.MaxUnsettled per
 // subscription.
 type consumer struct {
-	id     ConsumerID
-	link   *weida.Consumer
-	wake   chan struct{} // capacity 1; signals that queue may be non-empty
-	cancel context.CancelFunc
+	id      ConsumerID
+	link    *weida.Consumer
+	wake    chan struct{} // capacity 1; signals that queue may be non-empty
+	cancel  context.CancelFunc
+	batches bool // it is a hub, and takes many messages in one transfer
 
 	// Guarded by queueServer.mu.
 	queue   []Delivery
 	watched map[*weida.Cursors]*sent // deliveries awaiting a report
 }
 
-// sent is a delivery that has been opened.
+// sent is a transfer that has been opened.
 type sent struct {
-	Delivery
-	receipt *weida.Receipt // nil until the body is written; guarded by queueServer.mu
+	Delivery // the first of all
+	all      []Delivery
+	bytes    uint64         // of the transfer's body
+	receipt  *weida.Receipt // nil until the body is written; guarded by queueServer.mu
 }
 
 // handleSubscription applies a subscription event to the queue.
@@ -52,6 +58,9 @@ func (s *queueServer) handleSubscription(ctx context.Context, e *weida.Subscript
 		switch e.Kind {
 		case weida.Subscribed:
 			refused = q.Subscribe(key)
+			if c.batches {
+				q.takesBatches(key)
+			}
 		case weida.Granted:
 			q.Grant(key, e.Limit)
 		case weida.Unsubscribed:
@@ -76,6 +85,7 @@ func (s *queueServer) consumerLocked(ctx context.Context, link *weida.Consumer) 
 	}
 	s.lastID++
 	c = &consumer{id: s.lastID, link: link, wake: make(chan struct{}, 1), watched: map[*weida.Cursors]*sent{}}
+	c.batches = link.Has(uplink.TakesDeliveries)
 	ctx, c.cancel = context.WithCancel(ctx)
 	s.consumers[link], s.byID[c.id] = c, c
 	s.work.Go(func() { s.writeLoop(ctx, c) })
@@ -111,7 +121,7 @@ func (c *consumer) gone() bool {
 
 // releaseLocked decides the outcome of each delivery to subscriptions of c that are about to end.
 func (s *queueServer) releaseLocked(c *consumer, match func(Key) bool) {
-	s.settleReportedLocked(c, match)
+	s.applyReportsLocked(c, match)
 	s.returnUnsentLocked(c, match)
 	s.totals.Requeued += s.q.excuse(match, s.begunLocked(c, match))
 }
@@ -122,6 +132,9 @@ func (s *queueServer) begunLocked(c *consumer, match func(Key) bool) Seq {
 	if s.forwarded { // the link is a node's, which returns the message that its consumer had begun on
 		return 0
 	}
+	if !c.link.Interrupted() || c.batches { // a hub only stores, so no message has killed it
+		return 0
+	}
 	var oldest *weida.Cursors
 	for cursors, d := range c.watched {
 		if match(d.Key) && s.q.outstanding(d.Delivery) && (oldest == nil || cursors.ID() < oldest.ID()) {
@@ -129,7 +142,7 @@ func (s *queueServer) begunLocked(c *consumer, match func(Key) bool) Seq {
 		}
 	}
 	d := c.watched[oldest]
-	if d == nil || c.gone() && (d.receipt == nil || d.Attempt == 1 && !d.receipt.Arrived()) {
+	if d == nil || d.receipt == nil || d.Attempt == 1 && !d.receipt.Arrived() {
 		return 0
 	}
 	return d.Seq
@@ -146,21 +159,38 @@ func (c *consumer) unwatchLocked(filter string) {
 	}
 }
 
-// settleReportedLocked settles the deliveries already reported as processed, which watch may not
-// have seen yet. It runs before the end of a subscription requeues the rest.
-func (s *queueServer) settleReportedLocked(c *consumer, match func(Key) bool) {
+// applyReportsLocked applies the reports that have arrived, which watch may not have seen yet. It runs
+// before the end of a subscription requeues the rest.
+func (s *queueServer) applyReportsLocked(c *consumer, match func(Key) bool) {
 	for cursors, d := range c.watched {
-		if n, ok := cursors.Offset(weida.LevelProcessed); ok && n >= uint64(d.Message.size()) && match(d.Key) {
-			s.settleLocked(d.Delivery)
+		if !match(d.Key) {
+			continue
+		}
+		finished := cursors.Finished() // first, because the offset is final only then
+		if n, ok := cursors.Offset(weida.LevelProcessed); ok && n >= d.bytes {
+			s.settleLocked(d.all...)
+		} else if finished {
+			s.returnedLocked(d.all)
 		}
 	}
 }
 
-// settleLocked removes a processed message from the queue. It is idempotent.
-func (s *queueServer) settleLocked(d Delivery) {
-	if s.q.Settle(d.Seq) {
-		s.totals.Settled++
-		s.relayLocked(d.Seq, true, uint64(d.Message.size()))
+// settleLocked removes processed messages from the queue. It is idempotent.
+func (s *queueServer) settleLocked(all ...Delivery) {
+	for _, d := range all {
+		if s.q.Settle(d.Seq) {
+			s.totals.Settled++
+			s.relayLocked(d.Seq, true, uint64(d.Message.size()))
+		}
+	}
+}
+
+// returnedLocked requeues the deliveries of a transfer that the consumer has given back.
+func (s *queueServer) returnedLocked(all []Delivery) {
+	if len(all) > 1 {
+		s.totals.Requeued += s.q.returnBatch(all)
+	} else if s.q.Requeue(all[0].Seq, all[0].Attempt) {
+		s.totals.Requeued++
 	}
 }
 
@@ -196,16 +226,10 @@ func (s *queueServer) writeLoop(ctx context.Context, c *consumer) {
 	var bodies bodyReader
 	for ctx.Err() == nil {
 		s.mu.Lock()
-		var d Delivery
-		ok := len(c.queue) > 0
-		if ok {
-			d = c.queue[0]
-			c.queue[0] = Delivery{}
-			c.queue = c.queue[1:]
-		}
+		taken := c.takeLocked()
 		s.mu.Unlock()
-		if ok {
-			s.deliver(ctx, c, d, &bodies)
+		if len(taken) > 0 {
+			s.deliver(ctx, c, taken, &bodies)
 			continue
 		}
 		bodies = nil
@@ -217,67 +241,99 @@ func (s *queueServer) writeLoop(ctx context.Context, c *consumer) {
 	}
 }
 
-// deliver writes one delivery and starts watching for its report.
-func (s *queueServer) deliver(ctx context.Context, c *consumer, d Delivery, bodies *bodyReader) {
-	m, err := bodies.whole(ctx, s, d)
-	if errors.Is(err, errNotStored) {
-		s.update(func(q *Queue) { s.discardLocked(d) })
+// deliver writes one transfer and starts watching for its report.
+func (s *queueServer) deliver(ctx context.Context, c *consumer, all []Delivery, bodies *bodyReader) {
+	all, messages, err := s.readBodies(ctx, all, bodies)
+	if len(all) == 0 {
 		return
 	}
+	d := &sent{Delivery: all[0], all: all}
 	var t *weida.OutgoingTransfer
+	var body []byte
 	if err == nil {
-		t, err = openTransfer(ctx, c.link, m, d.Attempt)
+		t, body, err = s.openTransfer(ctx, c, messages, d.Attempt)
+		d.bytes = uint64(len(body))
 	}
 	var receipt *weida.Receipt
-	d.Message = d.Message.withoutBody() // the report may take long
-	watched := &sent{Delivery: d}
 	if err == nil {
 		s.mu.Lock()
-		c.watched[t.Cursors()] = watched // register before the consumer can report
+		c.watched[t.Cursors()] = d // register before the consumer can report
 		s.mu.Unlock()
-		receipt, err = writeBody(t, m.Body)
+		receipt, err = writeBody(t, body)
 	}
 	if err != nil {
 		s.log.Debug("a delivery could not be written", "peer", c.link.Peer().String(), "error", err)
-		s.update(func(q *Queue) {
+		s.update(func(*Queue) {
 			if t != nil {
 				delete(c.watched, t.Cursors())
 			}
-			s.writeFailedLocked(q, d, err)
+			s.writeFailedLocked(all, err)
 		})
 		return
 	}
 	s.update(func(q *Queue) {
-		s.totals.Delivered++
-		watched.receipt = receipt
+		s.totals.Delivered += uint64(len(all))
+		d.receipt = receipt
 		if _, subscribed := q.Delivered(d.Key); !subscribed && s.byID[c.id] != nil {
 			c.unwatchLocked(d.Key.Filter) // the subscription ended during the write
 		}
-		q.written(d)
+		for _, one := range all {
+			q.written(one)
+		}
 	})
 	s.work.Go(func() { s.watch(ctx, c, d, t.Cursors()) })
 }
 
-// writeFailedLocked requeues a delivery that could not be sent. If the consumer
+// readBodies returns the deliveries whose messages are still stored, and those messages. The deliveries lose
+// their bodies, because the report may take long.
+func (s *queueServer) readBodies(ctx context.Context, all []Delivery, bodies *bodyReader) (
+	kept []Delivery, messages []*Message, failed error,
+) {
+	kept = all[:0]
+	for _, d := range all {
+		m, err := bodies.whole(ctx, s, d)
+		if errors.Is(err, errNotStored) {
+			s.update(func(*Queue) { s.discardLocked(d) })
+			continue
+		}
+		failed = cmp.Or(failed, err)
+		d.Message = d.Message.withoutBody()
+		kept = append(kept, d)
+		messages = append(messages, m)
+	}
+	return kept, messages, failed
+}
+
+// writeFailedLocked requeues the deliveries of a transfer that could not be sent. If the consumer
 // refused it midway, it counts as an attempt, so that a message that is always refused is
-// eventually dead-lettered. It is also redelivered immediately, because the queue may never see
-// another event.
-func (s *queueServer) writeFailedLocked(q *Queue, d Delivery, err error) {
-	if !errors.Is(err, weida.ErrRejected) {
-		q.Failed(d.Seq, d.Attempt)
-	} else if q.Requeue(d.Seq, d.Attempt) {
-		s.totals.Requeued++
+// eventually dead-lettered.
+func (s *queueServer) writeFailedLocked(all []Delivery, err error) {
+	if errors.Is(err, weida.ErrRejected) {
+		s.returnedLocked(all)
+		return
+	}
+	for _, d := range all {
+		s.q.Failed(d.Seq, d.Attempt)
 	}
 }
 
-// openTransfer opens a transfer to a consumer and requests a Processed report.
-func openTransfer(ctx context.Context, link *weida.Consumer, m *Message, attempt uint64) (
-	*weida.OutgoingTransfer, error,
+// openTransfer opens a transfer to a consumer and requests a Processed report. It returns the body to write.
+func (s *queueServer) openTransfer(ctx context.Context, c *consumer, messages []*Message, attempt uint64) (
+	*weida.OutgoingTransfer, []byte, error,
 ) {
-	meta := weida.Meta{
-		ContentType: m.ContentType, ContentLen: uint64(len(m.Body)), Topic: m.Topic,
-		Report: weida.ReportOrder{Levels: []weida.Level{weida.LevelProcessed}}, DeliveryAttempt: attempt,
+	meta, body := deliveryHeader(messages[0]), messages[0].Body
+	if c.batches && len(body) <= record.MaxBytes {
+		meta, body = s.encodeBatch(messages)
 	}
+	meta.Report = weida.ReportOrder{Levels: []weida.Level{weida.LevelProcessed}}
+	meta.DeliveryAttempt = attempt
+	t, err := c.link.Open(ctx, meta)
+	return t, body, err
+}
+
+// deliveryHeader returns the header of a single message.
+func deliveryHeader(m *Message) weida.Meta {
+	meta := weida.Meta{ContentType: m.ContentType, ContentLen: uint64(len(m.Body)), Topic: m.Topic}
 	if trace, err := weida.ParseTraceparent(m.TraceParent); err == nil {
 		trace.State = m.TraceState
 		meta.Trace = trace
@@ -285,7 +341,7 @@ func openTransfer(ctx context.Context, link *weida.Consumer, m *Message, attempt
 	if m.ID != (ID{}) {
 		meta.Extensions = []weida.Extension{{Key: RecordIDExtension, Value: string(m.ID[:])}}
 	}
-	return link.Open(ctx, meta)
+	return meta
 }
 
 // writeBody writes the message body and finishes the transfer.
@@ -305,18 +361,19 @@ func writeBody(t *weida.OutgoingTransfer, body []byte) (*weida.Receipt, error) {
 
 // watch settles a delivery when the consumer reports the whole body as Processed. If the consumer
 // ends the report first, the message is requeued, even if it was partly processed.
-func (s *queueServer) watch(ctx context.Context, c *consumer, d Delivery, cursors *weida.Cursors) {
+func (s *queueServer) watch(ctx context.Context, c *consumer, d *sent, cursors *weida.Cursors) {
 	defer func() { _ = cursors.Close() }() // it always returns nil
-	err := cursors.Wait(ctx, weida.LevelProcessed, uint64(d.Message.size()))
+	err := cursors.Wait(ctx, weida.LevelProcessed, d.bytes)
 	if err != nil && (ctx.Err() != nil || c.gone()) {
 		return // releaseLocked or EndRetire requeues it
 	}
 	s.update(func(q *Queue) {
 		delete(c.watched, cursors)
 		if err == nil {
-			s.settleLocked(d)
-		} else if q.Requeue(d.Seq, d.Attempt) {
-			s.totals.Requeued++
+			s.settleLocked(d.all...)
+		} else {
+			s.returnedLocked(d.all)
 		}
+		q.heard(d.Key)
 	})
 }

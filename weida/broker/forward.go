@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/weir-agent/weir/internal/uplink"
 	"github.com/weir-agent/weir/weida"
 )
 
@@ -29,6 +30,11 @@ func Forward(meta *weida.IncomingMeta, producer weida.PeerIdentity) (weida.Meta,
 	}
 	h := header(m, false)
 	h.ContentLen, h.Report = meta.ContentLen.Value, meta.Report
+	if batch, is := meta.Extension(uplink.BatchExtension); is {
+		h.Needs = uplink.TakesRequests
+		h.Extensions = append(h.Extensions, weida.Extension{Key: uplink.BatchExtension, Value: batch},
+			weida.Extension{Key: uplink.SenderExtension, Value: senderOf(producer)})
+	}
 	return h, nil
 }
 
@@ -61,6 +67,9 @@ func header(m *Message, dead bool) weida.Meta {
 	}
 	h.Extensions = append(h.Extensions,
 		weida.Extension{Key: ForwardExtension, Value: string(append(mark, m.Known[:]...))})
+	if m.Origin != "" {
+		h.Extensions = append(h.Extensions, weida.Extension{Key: uplink.OriginExtension, Value: m.Origin})
+	}
 	return h
 }
 
@@ -71,6 +80,7 @@ func parseForwarded(m *Message, meta *weida.IncomingMeta) error {
 		return errForwarded
 	}
 	copy(m.Known[:], mark[1:])
+	m.Origin, _ = meta.Extension(uplink.OriginExtension)
 	return nil
 }
 

@@ -125,3 +125,36 @@ func TestRestartCostsNoAttempt(t *testing.T) {
 		w.want(w.consumer(weida.Options{}, "/q", "", 9), "a/2")
 	})
 }
+
+func TestLeavingBetweenMessagesCostsNoAttempt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newFixture(t, withDeadLetters(1))
+		w.confirmed(w.producer("/q"), "a", "b", "c")
+		for _, taken := range [][]string{nil, {"a/2"}, {"b/3"}} {
+			s := w.consumer(weida.Options{}, "/q", "", 9)
+			time.Sleep(time.Second)
+			w.want(s, taken...)
+			must(t, s.Close())
+			time.Sleep(time.Second)
+		}
+		w.wantStats(0, 6, 0)
+	})
+}
+
+// Only the message that the consumer hangs on loses an attempt, and the consumer is served when it wakes.
+func TestHungConsumerLosesItsMessages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := withDeadLetters(1)
+		o.Queues[0].Config.SettleTimeout = 10 * time.Second
+		w := newFixture(t, o)
+		p := w.producer("/q")
+		w.confirmed(p, "a", "b", "c")
+		hung := w.consumer(weida.Options{}, "/q", "", 9)
+		w.wantStats(3, 0, 0)
+		w.want(w.consumer(weida.Options{}, "/q", "", 2), "b/2", "c/2")
+		w.wantStats(0, 3, 1)
+		w.want(hung, "a/1", "b/1", "c/1")
+		w.confirmed(p, "d", "e")
+		w.wantStats(2, 3, 1)
+	})
+}

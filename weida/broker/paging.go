@@ -87,9 +87,10 @@ func (q *Queue) dropBody(e *entry) {
 	}
 }
 
-// limitUnsettled drops the body of a message that is out or dead if those hold too much.
+// limitUnsettled drops the body of a message that has been delivered if those hold too much.
 func (q *Queue) limitUnsettled(e *entry) {
-	if q.backlog != nil && q.bodies[out]+q.bodies[dead] > q.config.CacheBytes {
+	held := q.bodies[out] + q.bodies[delayed] + q.bodies[due] + q.bodies[dead]
+	if q.backlog != nil && held > q.config.CacheBytes {
 		q.dropBody(e)
 	}
 }
@@ -161,15 +162,26 @@ func (q *Queue) pageIn(after Seq, read []Stored) {
 		if _, settled := settling[m.Seq]; !match || settled || q.bySeq[m.Seq] != nil || !q.backlog.Has(m.Seq) {
 			continue
 		}
-		e := &entry{seq: m.Seq, message: m.Message, attempts: m.Attempts, excused: min(excusedOnLoad, m.Attempts)}
-		q.all, q.cold = append(q.all, e), q.cold-1
-		q.track(e)
-		q.putBack(e)
+		q.putBack(q.warm(m))
 	}
+	q.sortFrom(sorted)
+	q.deliver()
+}
+
+// warm gives a cold message an entry at the end of q.all. The caller sets its state, and calls sortFrom.
+func (q *Queue) warm(m Stored) *entry {
+	e := &entry{seq: m.Seq, message: m.Message, attempts: m.Attempts, excused: min(excusedOnLoad, m.Attempts)}
+	q.all = append(q.all, e)
+	q.cold--
+	q.track(e)
+	return e
+}
+
+// sortFrom sorts q.all, whose parts before and from the index sorted are each in order.
+func (q *Queue) sortFrom(sorted int) {
 	if 0 < sorted && sorted < len(q.all) && q.all[sorted].seq < q.all[sorted-1].seq {
 		slices.SortFunc(q.all, func(a, b *entry) int { return cmp.Compare(a.seq, b.seq) })
 	}
-	q.deliver()
 }
 
 // shed frees the memory of all ready messages.

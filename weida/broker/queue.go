@@ -2,9 +2,11 @@ package broker
 
 import (
 	"cmp"
+	"container/heap"
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 )
 
 const (
@@ -19,9 +21,10 @@ const (
 	// DefaultWindow is the default of Config.Window, and of the number of ids that stores keep.
 	DefaultWindow = 65536
 
-	defaultBytes        = 8 << 20
-	defaultMaxUnsettled = 256
-	defaultCacheBytes   = 8 << 20
+	defaultBytes         = 8 << 20
+	defaultMaxUnsettled  = 256
+	defaultCacheBytes    = 8 << 20
+	defaultMaxRetryDelay = time.Minute
 )
 
 var (
@@ -40,8 +43,8 @@ type Config struct {
 	// Bytes limits the total charge of all messages, including unsettled deliveries; default 8 MiB.
 	// Messages loaded from the store count against it but are never refused.
 	Bytes int
-	// MaxUnsettled limits the unsettled deliveries per subscription; default 256. A negative value
-	// disables delivery.
+	// MaxUnsettled limits the unsettled deliveries per subscription; default 256, or 16384 for a hub. A
+	// negative value disables delivery.
 	MaxUnsettled int
 	// MaxAttempts is the number of failed deliveries after which a message is dead-lettered; 0
 	// means no limit.
@@ -53,11 +56,24 @@ type Config struct {
 	// about this much of the messages that wait for a subscription, as much of those that are unsettled,
 	// and half as much for each subscription that is slow to receive.
 	CacheBytes int
+	// RetryDelay applies to a Broker. It is how long a message waits after its first failed delivery, while
+	// others pass; 0 means that it returns at once. The wait doubles with each failure up to MaxRetryDelay,
+	// by default a minute. If MaxUnsettled is 1, nothing passes on the way to a sole consumer.
+	RetryDelay, MaxRetryDelay time.Duration
+	// SettleTimeout applies to a Broker. It is how long a consumer may take over its oldest delivery before
+	// the queue takes that back; 0 means no limit.
+	SettleTimeout time.Duration
 }
 
 func (c Config) withDefaults() (Config, error) {
 	if c.Bytes < 0 || c.CacheBytes < 0 {
 		return c, fmt.Errorf("%w: Bytes and CacheBytes must not be negative", ErrConfig)
+	}
+	if min(c.RetryDelay, c.MaxRetryDelay, c.SettleTimeout) < 0 {
+		return c, fmt.Errorf("%w: RetryDelay, MaxRetryDelay and SettleTimeout must not be negative", ErrConfig)
+	}
+	if c.MaxRetryDelay == 0 {
+		c.MaxRetryDelay = defaultMaxRetryDelay
 	}
 	if c.CacheBytes == 0 {
 		c.CacheBytes = defaultCacheBytes
@@ -74,8 +90,8 @@ func (c Config) withDefaults() (Config, error) {
 	return c, nil
 }
 
-// state is a stage in a message's life: pending → ready → assigned → out, and then ready again,
-// dead or gone.
+// state is a stage in a message's life: pending → ready → assigned → out, and then gone, dead,
+// ready again, or delayed → due → assigned.
 type state uint8
 
 const (
@@ -83,9 +99,18 @@ const (
 	ready                 // waiting for a consumer
 	assigned              // has a subscription; the attempt is being stored
 	out                   // delivered but not settled
+	delayed               // its last attempt failed, and it waits for Config.RetryDelay
+	due                   // its delay is over, and it waits for a consumer
+	moving                // claimed by a move or a purge
 	dead                  // waiting to move to the dead-letter queue
 	gone                  // settled, refused or paged out; stays in Queue.all until that is compacted
 )
+
+// waits reports whether a message is stored, and nobody has it.
+func (s state) waits() bool { return s == ready || s == delayed || s == due }
+
+// leaves reports whether a message is on its way to another queue.
+func (s state) leaves() bool { return s == dead || s == moving }
 
 type entry struct {
 	seq      Seq
@@ -94,7 +119,9 @@ type entry struct {
 	excused  uint64        // those that do not count towards MaxAttempts
 	state    state         // changed only by setState
 	sub      *subscription // set while assigned or out; nil if the subscription has ended
-	slot     int           // index in sub.unsettled
+	slot     int           // index in sub.unsettled, or in Queue.delays
+	number   uint64        // its place among the deliveries while assigned or out, or in Queue.due
+	arrived  int64         // as Op.Arrived; 0 if it was loaded
 	unsent   int           // its part of sub.unsent
 }
 
@@ -103,27 +130,31 @@ func (e *entry) counted() uint64 { return e.attempts - e.excused }
 
 // Queue is the state machine of one queue. It is not safe for concurrent use.
 type Queue struct {
-	config Config
-	next   Seq
-	all    []*entry // sorted by seq
-	bySeq  map[Seq]*entry
-	count  [gone + 1]int // number of entries in each state
-	bodies [gone + 1]int // bytes of their bodies that are in memory
-	bytes  int           // total charge
+	config    Config
+	hubWindow int // Config.MaxUnsettled for a consumer that takes batches
+	next      Seq
+	all       []*entry // sorted by seq
+	bySeq     map[Seq]*entry
+	count     [gone + 1]int // number of entries in each state
+	bodies    [gone + 1]int // bytes of their bodies that are in memory
+	bytes     int           // total charge
 	paging
-	ids      window
-	subs     []*subscription // sorted by key
-	last     Key             // subscription that got the latest delivery
-	more     bool            // deliver reached maxScan
-	resume   Key             // where deliver resumes if more is set
-	held     []grant         // oldest first
-	ops      []Op            // for the next step
-	retryOps []Op            // settlements that failed to store; retried with the next step
-	inFlight []Op            // the step being stored
-	effects  Effects         // for the next Done
-	retired  Retirement
-	closing  bool // Retire was called
-	paused   bool // deliveries have stopped
+	retries
+	clock       func() time.Time // nil unless a Broker serves the queue
+	assignments uint64           // so far
+	ids         window
+	subs        []*subscription // sorted by key
+	last        Key             // subscription that got the latest delivery
+	more        bool            // deliver reached maxScan
+	resume      Key             // where deliver resumes if more is set
+	held        []grant         // oldest first
+	ops         []Op            // for the next step
+	retryOps    []Op            // settlements that failed to store; retried with the next step
+	inFlight    []Op            // the step being stored
+	effects     Effects         // for the next Done
+	retired     Retirement
+	closing     bool // Retire was called
+	paused      bool // deliveries have stopped
 }
 
 // NewQueue returns a queue with the state loaded from a store. Messages that have already reached
@@ -132,11 +163,13 @@ func NewQueue(c Config, st State) (*Queue, error) { return loadQueue(c, st, 0) }
 
 // loadQueue is like NewQueue, but excuses up to excused attempts of each message.
 func loadQueue(c Config, st State, excused uint64) (*Queue, error) {
+	hubWindow := cmp.Or(c.MaxUnsettled, hubUnsettled)
 	c, err := c.withDefaults()
 	if err != nil {
 		return nil, err
 	}
 	q := &Queue{config: c, next: max(st.Next, 1), bySeq: map[Seq]*entry{}, ids: newWindow(c.Window)}
+	q.hubWindow = hubWindow
 	for _, id := range st.IDs {
 		q.ids.add(id, 0)
 	}
@@ -154,6 +187,9 @@ func loadQueue(c Config, st State, excused uint64) (*Queue, error) {
 }
 
 func (q *Queue) setState(e *entry, to state) {
+	if e.state == delayed {
+		heap.Remove(&q.delays, e.slot)
+	}
 	q.count[e.state]--
 	q.count[to]++
 	q.bodies[e.state] -= len(e.message.Body)
@@ -235,7 +271,7 @@ func (q *Queue) AdmitDead(m *Message) (seq Seq, duplicate bool, err error) {
 		return 0, false, ErrRetired
 	}
 	if first, known := q.findOriginal(m); known {
-		if e := q.bySeq[first]; e != nil && e.state != dead || e == nil && q.isCold(first) {
+		if e := q.bySeq[first]; e != nil && !e.state.leaves() || e == nil && q.isCold(first) {
 			return q.seqIfPending(first), true, nil
 		}
 	}
@@ -265,9 +301,12 @@ func (q *Queue) admit(m *Message) (seq Seq, duplicate bool, err error) {
 		return 0, false, ErrFull
 	}
 	e := &entry{seq: q.next, message: m, state: pending}
+	if q.clock != nil {
+		e.arrived = q.clock().Unix()
+	}
 	q.next++
 	q.insert(e)
-	q.ops = append(q.ops, Op{Kind: OpAdmit, Seq: e.seq, Message: m})
+	q.ops = append(q.ops, Op{Kind: OpAdmit, Seq: e.seq, Message: m, Arrived: e.arrived})
 	return e.seq, false, nil
 }
 
@@ -297,8 +336,8 @@ func (q *Queue) Settle(seq Seq) bool {
 }
 
 // Requeue records that the given delivery attempt ended without a Processed report, and returns the
-// message to its original position. If that attempt is no longer outstanding, Requeue does nothing
-// and returns false.
+// message to its original position, or delays it by Config.RetryDelay. If that attempt is no longer
+// outstanding, Requeue does nothing and returns false.
 func (q *Queue) Requeue(seq Seq, attempt uint64) bool {
 	e := q.bySeq[seq]
 	if e == nil || e.state != out || e.attempts != attempt {
@@ -315,31 +354,46 @@ func (q *Queue) outstanding(d Delivery) bool {
 	return e != nil && e.state == out && e.attempts == d.Attempt
 }
 
-// excuse keeps the outstanding deliveries of subscriptions that are about to end from counting
-// towards MaxAttempts, except that of begun. It returns the number of outstanding deliveries.
+// excuse takes back the outstanding deliveries of some subscriptions, and returns their number. Only that
+// of begun counts as failed. The caller ends or suspends the subscriptions before the next scan.
 func (q *Queue) excuse(match func(Key) bool, begun Seq) (n uint64) {
 	for _, s := range q.subs {
 		if !match(s.key) {
 			continue
 		}
-		for _, e := range s.unsettled {
+		for _, e := range slices.Clone(s.unsettled) {
 			if e.state != out {
 				continue
 			}
-			if n++; e.seq != begun {
-				e.excused++
+			n++
+			if e.seq == begun {
+				q.requeue(e)
+				continue
 			}
+			e.excused++
+			q.takeBack(e)
+			q.putBack(e)
 		}
 	}
 	return n
 }
 
+// requeue ends an outstanding delivery that has failed.
 func (q *Queue) requeue(e *entry) {
+	e.sub.hasReturned = true
+	q.takeBack(e)
+	q.retryLater(e)
+}
+
+func (q *Queue) takeBack(e *entry) {
 	e.unassign()
 	if q.closing {
 		q.retired.Requeued++
 	}
-	q.putBack(e)
+}
+
+func (q *Queue) outOfAttempts(e *entry) bool {
+	return q.config.MaxAttempts > 0 && e.counted() >= q.config.MaxAttempts
 }
 
 // Failed records that a delivery could not be written. The delivery counts neither as an attempt
@@ -362,7 +416,7 @@ func (q *Queue) Failed(seq Seq, attempt uint64) {
 
 // putBack marks a message as ready, or as dead if it has reached MaxAttempts.
 func (q *Queue) putBack(e *entry) {
-	if q.config.MaxAttempts > 0 && e.counted() >= q.config.MaxAttempts {
+	if q.outOfAttempts(e) {
 		q.setState(e, dead)
 		q.limitUnsettled(e)
 		q.effects.Dead = append(q.effects.Dead, Delivery{Seq: e.seq, Attempt: e.attempts, Message: e.message})
@@ -394,6 +448,15 @@ type Peeked struct {
 	Out      bool // delivered but not settled
 	Dead     bool
 	Message  *Message
+	Delayed  bool // waiting for Config.RetryDelay
+}
+
+// peeked describes e, whose whole message is m.
+func (e *entry) peeked(m *Message) Peeked {
+	return Peeked{
+		Seq: e.seq, Attempts: e.attempts, Message: m,
+		Out: e.state == assigned || e.state == out, Dead: e.state == dead, Delayed: e.state == delayed,
+	}
 }
 
 // Peek returns up to limit stored messages with a seq greater than after, oldest first, without
@@ -406,10 +469,7 @@ func (q *Queue) Peek(after Seq, limit int) []Peeked {
 			break
 		}
 		if e.state != gone && e.state != pending {
-			found = append(found, Peeked{
-				Seq: e.seq, Attempts: e.attempts,
-				Out: e.state == assigned || e.state == out, Dead: e.state == dead, Message: e.message,
-			})
+			found = append(found, e.peeked(e.message))
 		}
 	}
 	return found
@@ -442,6 +502,19 @@ func (q *Queue) Stats() Stats {
 		Messages: len(q.bySeq) + q.cold, Unsettled: q.count[assigned] + q.count[out], Dead: q.count[dead],
 		Bytes: q.bytes, Consumers: len(q.subs),
 	}
+}
+
+// oldestArrival returns when the oldest message arrived, as Summary.Oldest does.
+func (q *Queue) oldestArrival() int64 {
+	if q.backlog != nil {
+		return q.backlog.Summary().Oldest
+	}
+	for _, e := range q.all {
+		if e.state != gone {
+			return e.arrived
+		}
+	}
+	return 0
 }
 
 // Retirement counts the outcomes of deliveries since Retire.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/event"
+	"github.com/weir-agent/weir/internal/uplink"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/wire"
 )
@@ -28,11 +29,15 @@ type queueServer struct {
 	deadLetterPath string
 	publish        func(weida.PeerIdentity) bool
 	consume        func(weida.PeerIdentity) bool
+	peerName       func(weida.PeerIdentity) string
+	codec          uplink.Codec
 	admitting      chan struct{} // semaphore for requests in progress and slow one-way bodies
 	wake           chan struct{} // capacity 1; wakes storeLoop
 	work           sync.WaitGroup
 	serveCtx       context.Context // canceled when serve stops
 	cancelServe    context.CancelFunc
+	started        time.Time
+	retryTimer     *time.Timer // fires at retryAt
 
 	mu             sync.Mutex
 	q              *Queue
@@ -46,6 +51,8 @@ type queueServer struct {
 	dead           []Delivery    // for the dead-letter queue
 	deadWake       chan struct{} // capacity 1; wakes sendDeadLetters
 	arrived        event.Event   // messages were stored
+	stepped        event.Event   // a step has been through the store
+	retryAt        time.Time     // when the first delay ends
 	spaceFreed     event.Event   // free capacity may have grown
 	free           int           // free capacity at the last check
 	idle           chan struct{} // created by retire; closed when nothing is outstanding
@@ -73,12 +80,14 @@ func newQueueServer(qo QueueOptions, o Options) (*queueServer, error) {
 	if err != nil {
 		return nil, err
 	}
+	q.clock = time.Now
 	serveCtx, cancelServe := context.WithCancel(context.Background())
 	return &queueServer{
 		serveCtx: serveCtx, cancelServe: cancelServe, path: qo.Path, store: qo.Store, level: qo.Store.Level(),
 		log:       o.Log.With("queue", qo.Path),
-		forwarded: qo.Forwarded,
-		publish:   orAllowAll(qo.Publish), consume: orAllowAll(qo.Consume),
+		forwarded: qo.Forwarded, peerName: o.PeerName,
+		started: time.Now(), retryTimer: time.NewTimer(0),
+		publish: orAllowAll(qo.Publish), consume: orAllowAll(qo.Consume),
 		admitting: make(chan struct{}, o.MaxAdmitting), wake: make(chan struct{}, 1),
 		deadWake: make(chan struct{}, 1),
 		q:        q, waiting: map[Seq][]*admission{}, relays: map[Seq]*weida.Reporter{},
@@ -131,6 +140,10 @@ func (s *queueServer) serve(ctx context.Context) error {
 	defer cancel()
 	context.AfterFunc(ctx, func() { time.AfterFunc(replyGrace, stop) })
 	s.work.Go(func() { s.storeLoop(ctx) })
+	s.work.Go(func() { s.retryLoop(ctx) })
+	if timeout := s.q.config.SettleTimeout; timeout > 0 {
+		s.work.Go(func() { s.watchTimeouts(ctx, timeout) })
+	}
 	if s.takeDeadLetter != nil {
 		s.work.Go(func() { s.sendDeadLetters(ctx) })
 	}
@@ -161,12 +174,28 @@ func (s *queueServer) signalSpaceLocked() {
 func (s *queueServer) update(f func(q *Queue)) {
 	s.mu.Lock()
 	f(s.q)
+	if at, ok := s.q.nextRetry(); ok && !at.Equal(s.retryAt) {
+		s.retryAt = at
+		s.retryTimer.Reset(time.Until(at))
+	}
 	s.signalSpaceLocked()
 	work := s.q.Work()
 	s.checkIdleLocked()
 	s.mu.Unlock()
 	if work {
 		notify(s.wake)
+	}
+}
+
+// retryLoop ends the delays of returned messages until ctx is canceled.
+func (s *queueServer) retryLoop(ctx context.Context) {
+	for {
+		select {
+		case <-s.retryTimer.C:
+			s.update((*Queue).endDelays)
+		case <-ctx.Done():
+			return
+		}
 	}
 }
 
@@ -218,6 +247,7 @@ func (s *queueServer) step() bool {
 		s.recordStoreErrorLocked(errs)
 	}
 	s.applyLocked(s.q.Done(errs))
+	s.stepped.Broadcast()
 	after, wanted := s.q.wanted()
 	s.logLossLocked()
 	s.signalSpaceLocked()

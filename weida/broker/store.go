@@ -27,6 +27,8 @@ type Message struct {
 	TraceParent string
 	TraceState  string
 	Body        []byte
+	// Origin is opaque. It says where weir first stored a record that came in a batch, and goes only to hubs.
+	Origin string
 
 	omitted int // the length of the body, if that is only in the store
 }
@@ -51,7 +53,8 @@ func (m *Message) KnownID() ID {
 
 // charge returns the number of bytes that m counts against its queue's limit.
 func (m *Message) charge() int {
-	return MessageCharge + len(m.Topic) + len(m.ContentType) + len(m.TraceParent) + len(m.TraceState) + m.size()
+	return MessageCharge + len(m.Topic) + len(m.ContentType) + len(m.TraceParent) + len(m.TraceState) +
+		len(m.Origin) + m.size()
 }
 
 // OpKind is the kind of an Op.
@@ -75,6 +78,9 @@ type Op struct {
 	Message *Message // for OpAdmit
 	Attempt uint64   // for OpAttempt
 	Charge  int      // for OpSettle: what the message counted against Config.Bytes, or 0
+	Arrived int64    // for OpAdmit: the Unix time in seconds, or 0
+	// Confirmed marks an OpSettle whose outcome somebody is told, so that it must be as safe as an OpAdmit.
+	Confirmed bool
 }
 
 // Stored is a message loaded from a store.
@@ -142,6 +148,8 @@ type Summary struct {
 	Next     Seq // greater than every Seq ever stored
 	// Lost counts the messages that the store has dropped since Resume, because they were damaged.
 	Lost uint64
+	// Oldest is about the Op.Arrived of the oldest message, or 0 if that is not known.
+	Oldest int64
 }
 
 // ErrStoreClosed is returned by Append after Close.

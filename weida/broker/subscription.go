@@ -26,11 +26,17 @@ type subscription struct {
 	delivered uint64
 	unsettled []*entry // entries in state assigned or out
 	failed    bool     // a write has failed since the last scan
+	batches   bool     // the consumer is a hub
 	silent    bool     // the consumer is not responding
 	scannedTo Seq      // no ready message up to here matches the filter
 	readTo    Seq      // no cold message up to here matches the filter; at least scannedTo
 	starved   bool     // the last scan stopped at readTo
 	unsent    int      // bytes of bodies that are assigned and not yet written
+
+	dueTo       uint64 // no due message up to this number matches the filter
+	gotRetry    bool   // its latest delivery was of a due message
+	hasReturned bool   // one of its deliveries has failed
+	progress
 }
 
 type grant struct {
@@ -145,7 +151,7 @@ func (q *Queue) setSilent(c ConsumerID, silent bool) {
 }
 
 func (q *Queue) eligible(s *subscription) bool {
-	return !s.failed && !s.silent && s.delivered < s.limit && len(s.unsettled) < q.config.MaxUnsettled &&
+	return !s.failed && !s.silent && s.delivered < s.limit && len(s.unsettled) < q.window(s) &&
 		s.unsent <= q.config.CacheBytes/2
 }
 
@@ -200,12 +206,9 @@ func (q *Queue) deliver() {
 	}
 }
 
-// nextFor returns the oldest message deliverable to s, or nil, and the number of messages it
+// nextReady returns the oldest ready message for s, or nil, and the number of messages it
 // examined. The next call resumes after them.
-func (q *Queue) nextFor(s *subscription) (found *entry, scanned int) {
-	if s.starved = false; !q.eligible(s) {
-		return nil, 0
-	}
+func (q *Queue) nextReady(s *subscription) (found *entry, scanned int) {
 	i, _ := slices.BinarySearchFunc(q.all, s.scannedTo+1,
 		func(e *entry, seq Seq) int { return cmp.Compare(e.seq, seq) })
 	for _, e := range q.all[i:] {
@@ -229,7 +232,10 @@ func (q *Queue) nextFor(s *subscription) (found *entry, scanned int) {
 }
 
 func (q *Queue) assign(e *entry, s *subscription) {
+	s.gotRetry = e.state == due
 	q.setState(e, assigned)
+	q.assignments++
+	e.number = q.assignments
 	e.sub = s
 	e.attempts++
 	s.delivered++

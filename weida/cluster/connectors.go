@@ -11,6 +11,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/nats-io/nats.go/jetstream"
+
 	"github.com/weir-agent/weir/internal/connectors"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/broker"
@@ -178,6 +180,7 @@ func (n *Node) runConnector(ctx context.Context, c Connector, term uint64) {
 	(&connectors.Connector{
 		Spec: connectors.Spec(c.Spec), Client: n.opts.Name + "-" + c.Spec.Name, Runtime: n.runtime,
 		URL: "weida+inproc://" + localBus + c.Spec.Queue, Level: weida.LevelReplicated, Log: n.opts.Log,
+		Notes: bucketNotes{n.kv, notesPrefix + c.Spec.Name},
 		Header: func(in *connector.Message) weida.Meta {
 			m := &broker.Message{ID: in.ID, Topic: in.Topic, ContentType: in.ContentType, Body: in.Body}
 			if m.ID != (broker.ID{}) { // scope the id to the connector, so that producers cannot suppress the message
@@ -208,4 +211,27 @@ func sendToOwner(ctx context.Context, to *weida.Requester, meta weida.Meta, body
 		return fmt.Errorf("the queue confirmed only %v", level.Value)
 	}
 	return nil
+}
+
+// bucketNotes keeps a connector's notes in the bucket. They outlast the connector, as its session on the
+// server does, because a connector is changed by deleting and creating it.
+type bucketNotes struct {
+	kv  jetstream.KeyValue
+	key string
+}
+
+func (b bucketNotes) Load(ctx context.Context) (string, error) {
+	entry, err := b.kv.Get(ctx, b.key)
+	if errors.Is(err, jetstream.ErrKeyNotFound) {
+		return "", nil
+	}
+	if err != nil {
+		return "", err
+	}
+	return string(entry.Value()), nil
+}
+
+func (b bucketNotes) Save(ctx context.Context, text string) error {
+	_, err := b.kv.PutString(ctx, b.key, text)
+	return err
 }

@@ -37,7 +37,7 @@
 //
 // The bucket "weida" holds queue.ID (Queue, written by the administrator), status.ID (Status,
 // written by the owner, or by control if there is no owner) and node.NAME (Member, written by that
-// node). ID is a digest of the path. A connector has connector.NAME (Connector) and
+// node). ID is a digest of the path. A connector has connector.NAME (Connector), notes.NAME and
 // status.connector.NAME. A queue is ready when its status has the current generation and the phase
 // Ready.
 package cluster

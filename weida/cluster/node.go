@@ -19,7 +19,9 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/weir-agent/weir/internal/event"
+	"github.com/weir-agent/weir/internal/uplink"
 	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/broker"
 	"github.com/weir-agent/weir/weida/cluster/engine"
 )
 
@@ -45,6 +47,11 @@ type Options struct {
 	Identity weida.IdentitySource
 	// Rights turns a queue's publish and consume lists into authorization functions.
 	Rights func(publish, consume []string) (mayPublish, mayConsume func(weida.PeerIdentity) bool, err error)
+	// Clients, if not nil, names the producers, and has the last word on the rights "publish" and "consume".
+	Clients interface {
+		Name(weida.PeerIdentity) string
+		Allow(right, path string, otherwise func(weida.PeerIdentity) bool) func(weida.PeerIdentity) bool
+	}
 	// Answer handles a query that another node sends with Ask.
 	Answer func(ctx context.Context, query string) ([]byte, error)
 	Log    *slog.Logger
@@ -63,8 +70,10 @@ type Node struct {
 	engine  *engine.Engine
 	kv      jetstream.KeyValue
 	runtime *weida.Runtime  // for traffic between nodes
+	forHubs *weida.Runtime  // the same for relays to consumers that take batches
 	inner   *weida.Listener // serves the owned queues to proxies
 	front   *weida.Listener // serves all queues to producers and consumers
+	unknown sync.Map        // the links that awaitQueue has a timer for, by their Done channel
 	self    Member
 	changed event.Signal   // fires when the cache or ownership changes
 	loaded  chan struct{}  // closed after the initial read of the bucket
@@ -136,8 +145,8 @@ const localBus = "owner"
 
 func (n *Node) listen() error {
 	trust := weida.TrustPins(n.opts.Peers...)
-	var err error
-	n.runtime, err = weida.NewRuntime(weida.Options{
+	options := weida.Options{
+		Buses:          new(weida.Buses),
 		MaxConnections: maxPeerConnections, MaxConnectionsPerPeer: maxPeerConnections,
 		Limits: weida.Limits{
 			MaxConcurrentBidiStreams: maxForwards,
@@ -145,8 +154,16 @@ func (n *Node) listen() error {
 			NoReceipts:               true,
 			IdleTimeout:              5 * time.Second, // a dead node holds the deliveries to its consumers this long
 		},
-		Reconnect: weida.ReconnectPolicy{Never: true},
-	})
+		Reconnect:    weida.ReconnectPolicy{Never: true},
+		Capabilities: []uint64{broker.BatchCapability},
+	}
+	var err error
+	n.runtime, err = weida.NewRuntime(options)
+	if err != nil {
+		return err
+	}
+	options.Capabilities = []uint64{uplink.TakesDeliveries}
+	n.forHubs, err = weida.NewRuntime(options) // it holds nothing until it dials
 	if err != nil {
 		return err
 	}
@@ -189,6 +206,7 @@ func (n *Node) Run(ctx context.Context, door Door) error {
 		case <-ctx.Done():
 		}
 		n.updateProxies(serving)
+		n.front.OnUnknownSubscription(n.awaitQueue)
 		if n.self.Clients, err = door.Open(); err == nil {
 			n.work.Go(func() { n.control(serving) })
 			n.register(ctx)
@@ -208,7 +226,9 @@ func (n *Node) Run(ctx context.Context, door Door) error {
 }
 
 // Close releases a node that is not running.
-func (n *Node) Close() error { return errors.Join(n.runtime.Shutdown(), n.engine.Close()) }
+func (n *Node) Close() error {
+	return errors.Join(n.forHubs.Shutdown(), n.runtime.Shutdown(), n.engine.Close())
+}
 
 // join waits until the cluster has a quorum, and creates the bucket if necessary.
 func (n *Node) join(ctx context.Context) error {

@@ -93,20 +93,18 @@ func (n *Node) serveOwned(ctx context.Context, lost context.CancelFunc, o *owner
 	defer stop()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(settleGrace, stop) })()
 	s := newStore(storing, func() { lost(); stop() }, n.engine, q.Stream, q.Spec.KnownIDs)
-	options := broker.QueueOptions{
-		Path: q.Spec.Path, Store: s, Forwarded: true,
-		Config: broker.Config{
-			Bytes: int(q.Spec.MaxBytes), MaxUnsettled: q.Spec.MaxUnsettled, MaxAttempts: uint64(q.Spec.MaxAttempts),
-			Window: q.Spec.KnownIDs,
-		},
-	}
+	config, _ := q.Spec.config() // normalize has checked it
+	options := broker.QueueOptions{Path: q.Spec.Path, Store: s, Forwarded: true, Config: config}
 	if to := q.Spec.DeadLetter; to != "" {
 		options.DeadLetter = to
 		options.TakeDeadLetter = func(ctx context.Context, m *broker.Message) error {
-			return n.sendDeadLetter(ctx, to, m)
+			_, err := n.sendToQueue(ctx, to, []*broker.Message{m})
+			return err
 		}
 	}
-	b, err := broker.New(n.inner, broker.Options{Queues: []broker.QueueOptions{options}, Log: n.opts.Log})
+	b, err := broker.New(n.inner, broker.Options{
+		Queues: []broker.QueueOptions{options}, Log: n.opts.Log, MoveElsewhere: n.sendToQueue,
+	})
 	if ctx.Err() != nil {
 		if b != nil {
 			_ = b.Serve(ctx) // releases the path

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/event"
+	"github.com/weir-agent/weir/internal/uplink"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/broker"
 )
@@ -95,6 +96,9 @@ func (e *proxy) configure(q Queue) {
 		e.node.opts.Log.Error("invalid queue permissions: denying all access on this node", "queue", e.path, "error",
 			err)
 		publish, consume = denyAll, denyAll
+	} else if clients := e.node.opts.Clients; clients != nil {
+		publish = clients.Allow("publish", e.path, publish)
+		consume = clients.Allow("consume", e.path, consume)
 	}
 	e.node.mu.Lock()
 	defer e.node.mu.Unlock()
@@ -221,6 +225,9 @@ func (e *proxy) serve(ctx context.Context) {
 		in, err := e.acceptor.Accept(ctx)
 		switch {
 		case err != nil:
+			for s := range e.consumers {
+				e.node.refuseIfUnknown(e.path, s.consumer)
+			}
 			return
 		case in.Subscription != nil:
 			e.handleSubscription(ctx, in.Subscription)
@@ -263,6 +270,13 @@ func (e *proxy) exchange(ctx context.Context, in *weida.IncomingRequest) error {
 	if err != nil {
 		return in.Refuse(weida.CodeRejected, err.Error())
 	}
+	if meta.Needs == uplink.TakesRequests {
+		name := in.Body().Peer().String()
+		if clients := e.node.opts.Clients; clients != nil {
+			name = clients.Name(in.Body().Peer())
+		}
+		meta.Extensions = append(meta.Extensions, weida.Extension{Key: uplink.NameExtension, Value: name})
+	}
 	body := &bodyReader{from: in.Body()}
 	head, err := body.readHead(in.Meta().ContentLen.Value)
 	if err != nil {
@@ -300,6 +314,8 @@ func (e *proxy) forward(ctx context.Context, r *route, meta weida.Meta, head []b
 	case err == nil:
 	case r.ctx.Err() != nil, errors.Is(err, weida.ErrConnectionLost):
 		return errNotSent
+	case errors.Is(err, weida.ErrUnsupported): // the producer then sends single messages
+		return in.Refuse(weida.CodeUnsupported, "the node that serves the queue takes no batches")
 	default:
 		return in.Refuse(weida.CodeRejected, err.Error())
 	}
@@ -331,11 +347,11 @@ func (e *proxy) forward(ctx context.Context, r *route, meta weida.Meta, head []b
 	default:
 		return err
 	}
-	achieved := confirm.Meta().Achieved
-	if _, err := confirm.Collect(0); err != nil {
+	refusals, err := confirm.Collect(uplink.MaxConfirmBytes) // only the confirm of a batch has a payload
+	if err != nil {
 		return err
 	}
-	return in.Respond(ctx, weida.Meta{Achieved: achieved}, nil)
+	return in.Respond(ctx, weida.Meta{Achieved: confirm.Meta().Achieved, Extensions: confirm.Meta().Extensions}, refusals)
 }
 
 // onlyWriter hides a writer's other methods from io.Copy.
@@ -491,20 +507,28 @@ func forwardOneWay(
 	}
 }
 
-// sendDeadLetter sends a dead letter to the owner of another queue and returns nil once it is
-// stored.
-func (n *Node) sendDeadLetter(ctx context.Context, to string, m *broker.Message) error {
+// sendToQueue sends messages that leave one queue to the owner of another, in order. It returns how many
+// are stored there.
+func (n *Node) sendToQueue(ctx context.Context, to string, messages []*broker.Message) (int, error) {
 	status := n.Status(to)
 	owner, exists := n.member(status.Owner)
 	if !exists || status.Phase != Ready {
-		return errNoOwner
+		return 0, errNoOwner
 	}
-	ctx, cancel := context.WithTimeout(ctx, ownerWait)
-	defer cancel()
 	requester := n.runtime.Requester(n.clientTLS())
 	defer func() { _ = requester.Close() }() // it always returns nil
-	if err := requester.Connect(ctx, n.address(owner, to)); err != nil {
-		return err
+	dial, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	if err := requester.Connect(dial, n.address(owner, to)); err != nil {
+		return 0, err
 	}
-	return sendToOwner(ctx, requester, broker.ForwardDeadLetter(m), m.Body)
+	for i, m := range messages {
+		send, cancel := context.WithTimeout(ctx, commitTimeout)
+		err := sendToOwner(send, requester, broker.ForwardDeadLetter(m), m.Body)
+		cancel()
+		if err != nil {
+			return i, err
+		}
+	}
+	return len(messages), nil
 }

@@ -38,6 +38,9 @@ func (n *Node) serveQueries(ctx context.Context) {
 			if err != nil {
 				return
 			}
+			ctx, cancel := context.WithCancel(ctx)
+			defer cancel()
+			defer context.AfterFunc(r.Context(), cancel)()
 			answer, err := n.opts.Answer(ctx, string(query))
 			if err != nil {
 				_ = r.Refuse(weida.CodeRejected, err.Error()) // the peer notices a missing reply
@@ -122,4 +125,25 @@ func (n *Node) Newest(path string, limit int) ([]broker.Peeked, bool) {
 func (n *Node) Arrived(ctx context.Context, path string, after broker.Seq) bool {
 	b := n.broker(path)
 	return b != nil && b.Arrived(ctx, path, after)
+}
+
+// Move calls broker.Broker.Move for a queue that this node owns. Any node may own the other one.
+func (n *Node) Move(ctx context.Context, from, to string, limit int) (int, error) {
+	b := n.broker(from)
+	if b == nil {
+		return 0, fmt.Errorf("queue %s: %w on this node", from, ErrNotFound)
+	}
+	if n.queue(to) == nil {
+		return 0, fmt.Errorf("queue %s: %w", to, ErrNotFound)
+	}
+	return b.Move(ctx, from, to, limit)
+}
+
+// Purge calls broker.Broker.Purge for a queue that this node owns.
+func (n *Node) Purge(ctx context.Context, path string) (int, error) {
+	b := n.broker(path)
+	if b == nil {
+		return 0, fmt.Errorf("queue %s: %w on this node", path, ErrNotFound)
+	}
+	return b.Purge(ctx, path)
 }

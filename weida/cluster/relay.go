@@ -5,23 +5,20 @@ package cluster
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"sync"
 	"time"
 
 	"github.com/weir-agent/weir/internal/event"
+	"github.com/weir-agent/weir/internal/uplink"
 	"github.com/weir-agent/weir/weida"
-	"github.com/weir-agent/weir/weida/broker"
+	"github.com/weir-agent/weir/weida/transport"
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-const (
-	// maxSubscriptions limits the subscriptions per queue and node.
-	maxSubscriptions = 4096
-	// reportLinger is how long the link to an owner stays open after a consumer has gone, so that
-	// its last reports arrive. If a report is lost, the message is delivered again.
-	reportLinger = time.Second
-)
+// maxSubscriptions limits the subscriptions per queue and node.
+const maxSubscriptions = 4096
 
 // subscriber identifies a subscription of a consumer connected to this node.
 type subscriber struct {
@@ -118,6 +115,24 @@ func (r *relay) awaitAuthorized(ctx context.Context) bool {
 	}
 }
 
+// awaitQueue handles a subscription to a path that this node does not serve. A queue that was just created
+// may not have reached it yet.
+func (n *Node) awaitQueue(path string, c *weida.Consumer) {
+	if _, waiting := n.unknown.LoadOrStore(c.Done(), true); waiting { // a link must not collect timers
+		return
+	}
+	time.AfterFunc(rightsRounds*controlInterval, func() {
+		n.unknown.Delete(c.Done())
+		n.refuseIfUnknown(path, c)
+	})
+}
+
+func (n *Node) refuseIfUnknown(path string, c *weida.Consumer) {
+	if n.queue(path) == nil {
+		c.Refuse(fmt.Sprintf("there is no queue %q", path))
+	}
+}
+
 // run subscribes to each successive owner until ctx is canceled. Any change to the queue ends the
 // session, so permissions are checked again.
 func (r *relay) run(ctx context.Context) {
@@ -146,8 +161,12 @@ func (r *relay) session(consuming context.Context, to *route) error {
 	defer cancel()
 	defer context.AfterFunc(link, cancel)()
 	n := r.proxy.node
-	s := n.runtime.Subscriber(n.clientTLS())
-	defer func() { _ = s.Close() }() // it always returns nil
+	runtime := n.runtime
+	if r.consumer.Has(uplink.TakesDeliveries) {
+		runtime = n.forHubs
+	}
+	s := runtime.Subscriber(n.clientTLS())
+	defer func() { _ = s.Close() }() // it sends the last reports, and always returns nil
 	if err := s.Subscribe(r.filter); err != nil {
 		return err
 	}
@@ -163,17 +182,12 @@ func (r *relay) session(consuming context.Context, to *route) error {
 	w.ctx, stopWatching = context.WithCancel(link)
 	defer stopWatching()
 	defer func() {
-		gone := r.gone()
-		if !gone { // otherwise the watchers return on their own
+		if !r.gone() { // otherwise the watchers return on their own
 			stopWatching()
 		}
 		w.watching.Wait()
-		left := gone || consuming.Err() != nil // as opposed to the owner, or the link to it
-		if left && w.returnBegun(gone) || gone {
-			select {
-			case <-time.After(reportLinger):
-			case <-link.Done():
-			}
+		if r.consumer.Interrupted() && runtime != n.forHubs { // a hub only stores, so no message has killed it
+			w.returnBegun()
 		}
 	}()
 	r.mu.Lock()
@@ -193,18 +207,29 @@ func (r *relay) session(consuming context.Context, to *route) error {
 		if err != nil {
 			return err
 		}
+		messages := messagesIn(t.Meta())
 		r.mu.Lock()
-		r.received++
-		r.delivered++
+		r.received += messages
+		r.delivered += messages
 		r.mu.Unlock()
 		if err := r.deliver(ctx, w, t); err != nil && !errors.Is(err, weida.ErrRejected) {
 			// As on the owner, a refused delivery counts against the credit, but a failed one does not.
 			r.mu.Lock()
-			r.delivered--
+			r.delivered -= messages
 			r.mu.Unlock()
 			r.changed.Broadcast()
 		}
 	}
+}
+
+// messagesIn returns the credit that a delivery takes.
+func messagesIn(meta *weida.IncomingMeta) uint64 {
+	text, isBatch := meta.Extension(uplink.BatchExtension)
+	if !isBatch {
+		return 1
+	}
+	header, _ := uplink.ParseHeader(text) // the owner has made it
+	return uint64(header.Records)
 }
 
 // untilLost blocks until a link is lost or ctx is canceled.
@@ -246,6 +271,9 @@ func (r *relay) deliver(ctx context.Context, w *reports, in *weida.IncomingTrans
 	reporter := in.Reporter()
 	defer func() {
 		// If the session is ending, the owner requeues the message without counting an attempt.
+		if stop, ok := errors.AsType[*transport.StopError](err); ok && stop.Code == transport.CodeShutdown {
+			return
+		}
 		if errors.Is(err, weida.ErrRejected) || err != nil && ctx.Err() == nil && !r.gone() {
 			_ = in.Close() // it always returns nil
 			if reporter != nil {
@@ -260,9 +288,7 @@ func (r *relay) deliver(ctx context.Context, w *reports, in *weida.IncomingTrans
 			Levels: []weida.Level{weida.LevelProcessed},
 		}, DeliveryAttempt: meta.DeliveryAttempt,
 	}
-	if id, exists := meta.Extension(broker.RecordIDExtension); exists {
-		header.Extensions = []weida.Extension{{Key: broker.RecordIDExtension, Value: id}}
-	}
+	header.Extensions = meta.Extensions // the id, or the header of a batch
 	out, err := r.consumer.Open(ctx, header)
 	if err != nil {
 		return err
@@ -286,6 +312,7 @@ func (r *relay) deliver(ctx context.Context, w *reports, in *weida.IncomingTrans
 		switch err := cursors.Wait(w.ctx, weida.LevelProcessed, uint64(size)); {
 		case err == nil:
 			reporter.Report(weida.LevelProcessed, uint64(size))
+		case cursors.Finished(): // the consumer has returned it
 		case w.ctx.Err() != nil || r.gone():
 			w.interrupted(unreported{cursors.ID(), meta.DeliveryAttempt, receipt, reporter})
 			return
@@ -330,13 +357,10 @@ func (w *reports) interrupted(u unreported) {
 }
 
 // returnBegun returns to the owner the message that the consumer is taken to have begun on
-// (docs/weida-protocol.md, "Attempts"), and reports whether there is one. The watchers must have
-// returned.
-func (w *reports) returnBegun(gone bool) bool {
+// (docs/weida-protocol.md, "Attempts"). The watchers must have returned.
+func (w *reports) returnBegun() {
 	u := w.oldest
-	if u.id == 0 || u.attempt <= 1 && gone && !u.receipt.Arrived() {
-		return false
+	if u.id != 0 && (u.attempt > 1 || u.receipt.Arrived()) {
+		u.reporter.Finish()
 	}
-	u.reporter.Finish()
-	return true
 }

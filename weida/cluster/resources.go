@@ -3,6 +3,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -15,6 +16,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/broker"
 	"github.com/weir-agent/weir/weida/cluster/engine"
 )
 
@@ -27,6 +29,7 @@ const (
 	queuePrefix     = "queue."
 	connectorPrefix = "connector."
 	statusPrefix    = "status."
+	notesPrefix     = "notes."
 	nodePrefix      = "node."
 
 	defaultMaxBytes = 64 << 20
@@ -53,6 +56,29 @@ type Spec struct {
 	KnownIDs     int      `json:"known_ids,omitempty"`
 	Publish      []string `json:"publish,omitempty"`
 	Consume      []string `json:"consume,omitempty"`
+	// These are durations such as "30s", with the meanings of broker.Config. An empty RetryDelay is a second.
+	RetryDelay    string `json:"retry_delay,omitempty"`
+	MaxRetryDelay string `json:"max_retry_delay,omitempty"`
+	SettleTimeout string `json:"settle_timeout,omitempty"`
+}
+
+// config returns the configuration for the queue's owner.
+func (s *Spec) config() (broker.Config, error) {
+	var errs []error
+	parse := func(key, text string, least time.Duration) time.Duration {
+		d, err := time.ParseDuration(text)
+		if err != nil || d < least {
+			errs = append(errs, fmt.Errorf("%s is %q; it must be a time like 30s, and at least %v", key, text, least))
+		}
+		return d
+	}
+	c := broker.Config{
+		Bytes: int(s.MaxBytes), MaxUnsettled: s.MaxUnsettled, MaxAttempts: uint64(s.MaxAttempts), Window: s.KnownIDs,
+		RetryDelay:    parse("retry_delay", cmp.Or(s.RetryDelay, "1s"), time.Millisecond),
+		MaxRetryDelay: parse("max_retry_delay", cmp.Or(s.MaxRetryDelay, "1m"), time.Millisecond),
+		SettleTimeout: parse("settle_timeout", cmp.Or(s.SettleTimeout, "0"), 0),
+	}
+	return c, errors.Join(errs...)
 }
 
 // Queue is the resource of a queue.
@@ -157,6 +183,9 @@ func (s *Spec) normalize() error {
 		return invalid("max_attempts and dead_letter must be set together")
 	case s.DeadLetter == s.Path:
 		return invalid("dead_letter must be another queue")
+	}
+	if _, err := s.config(); err != nil {
+		return invalid("%v", err)
 	}
 	return nil
 }

@@ -10,6 +10,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/weir-agent/weir/internal/connectors/foreign"
 )
 
 type amqpRemote struct {
@@ -18,6 +20,7 @@ type amqpRemote struct {
 	channel *amqp.Channel
 	queries chan returnQuery
 	closed  chan struct{}
+	err     error // why the channel has closed; set before closed is
 }
 
 // returnQuery asks whether the server returned a message as unroutable.
@@ -54,19 +57,23 @@ func openAMQP(a *Address) (_ Remote, err error) {
 	if err != nil {
 		return nil, errors.Join(err, r.conn.Close())
 	}
-	go r.watch(r.channel.NotifyReturn(make(chan amqp.Return)))
+	go r.watch(r.channel.NotifyReturn(make(chan amqp.Return)), r.channel.NotifyClose(make(chan *amqp.Error, 1)))
 	return r, nil
 }
 
 // watch tracks the messages that the server has returned. A return precedes the confirm, so a query
 // made after the confirm gets a final result.
-func (r *amqpRemote) watch(returns <-chan amqp.Return) {
+func (r *amqpRemote) watch(returns <-chan amqp.Return, reasons <-chan *amqp.Error) {
 	defer close(r.closed)
 	returnedIDs := map[string]bool{}
 	for {
 		select {
 		case m, open := <-returns:
 			if !open {
+				r.err = amqp.ErrClosed
+				if reason := <-reasons; reason != nil {
+					r.err = reason
+				}
 				return
 			}
 			returnedIDs[m.MessageId] = true
@@ -98,10 +105,16 @@ func (r *amqpRemote) Send(ctx context.Context, m *Message) error {
 	select {
 	case r.queries <- q:
 	case <-r.closed:
-		return amqp.ErrClosed
+		return r.err
 	}
-	if !acked || <-q.returned {
-		return fmt.Errorf("the server did not accept a message for queue %s", r.queue)
+	switch {
+	case !acked && r.channel.IsClosed():
+		<-r.closed
+		return r.err
+	case !acked:
+		return fmt.Errorf("%w for queue %s, which may be full", foreign.ErrBusy, r.queue)
+	case <-q.returned:
+		return fmt.Errorf("%w for queue %s, which no longer exists", foreign.ErrBusy, r.queue)
 	}
 	return nil
 }

@@ -28,7 +28,7 @@ type Message struct {
 	Body        []byte
 }
 
-// Remote is a connection to another messaging system. It is unusable after any method fails.
+// Remote is a connection to another messaging system. It may be unusable after any method fails.
 type Remote interface {
 	// Send returns nil once the server has confirmed the message. It is safe for concurrent use.
 	Send(ctx context.Context, m *Message) error

@@ -2,13 +2,18 @@ package connector
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"strconv"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/weir-agent/weir/internal/connectors/foreign"
 )
 
 type kafkaRemote struct {
@@ -63,7 +68,15 @@ func (r *kafkaRemote) Send(ctx context.Context, m *Message) error {
 	if m.ContentType != "" {
 		out.Headers = append(out.Headers, kgo.RecordHeader{Key: "content-type", Value: []byte(m.ContentType)})
 	}
-	return r.client.ProduceSync(ctx, out).FirstErr()
+	err := r.client.ProduceSync(ctx, out).FirstErr()
+	answer, _ := errors.AsType[*kerr.Error](err)
+	switch answer {
+	case kerr.MessageTooLarge, kerr.RecordListTooLarge, kerr.InvalidRecord:
+		return fmt.Errorf("%w for %s: %w", foreign.ErrRefused, r.topic, err)
+	case kerr.UnknownTopicOrPartition, kerr.TopicAuthorizationFailed:
+		return fmt.Errorf("%w for %s: %w", foreign.ErrBusy, r.topic, err)
+	}
+	return err
 }
 
 func (r *kafkaRemote) Receive(

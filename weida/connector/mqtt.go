@@ -6,12 +6,16 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"sync"
+	"time"
 
 	"github.com/eclipse/paho.golang/packets"
 	"github.com/eclipse/paho.golang/paho"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/weir-agent/weir/internal/connectors/foreign"
 )
 
 const (
@@ -21,6 +25,15 @@ const (
 	// noSubscriber is the PUBACK reason code for a message that matched no subscription and was
 	// discarded.
 	noSubscriber = 0x10
+	// These PUBACK reason codes say nothing about the message, since all have the same topic.
+	notAuthorized, topicInvalid, quotaExceeded = 0x87, 0x90, 0x97
+	// receiveMaximum is how many messages the server may send ahead. Servers drop what exceeds that and
+	// their own short queue, so it must hold a burst.
+	receiveMaximum = 16384
+	// retainedIfNew asks for retained messages only if the session does not have the subscription yet.
+	retainedIfNew = 1
+	// ackInterval is how often the client sends the acknowledgements that are due.
+	ackInterval = 20 * time.Millisecond
 )
 
 // mqttReasons names the error reason codes of MQTT 5, section 2.4.
@@ -41,6 +54,9 @@ var mqttReasons = map[byte]string{
 
 type mqttRemote struct {
 	topic    string
+	earlier  string // a filter to unsubscribe from
+	maxBytes int    // of a packet to the server, or 0
+	conn     *readAhead
 	client   *paho.Client
 	received chan *paho.Publish
 	done     chan struct{}
@@ -55,12 +71,15 @@ func openMQTT(ctx context.Context, a *Address, name string) (Remote, error) {
 		return nil, err
 	}
 	if a.tls != nil {
-		conn = packets.NewThreadSafeConn(tls.Client(conn, a.tls))
+		conn = tls.Client(conn, a.tls)
 	}
 	r := &mqttRemote{topic: a.name, received: make(chan *paho.Publish, inFlight), done: make(chan struct{})}
+	r.conn = &readAhead{Conn: conn, done: r.done, handled: make(chan struct{}, 1)}
 	r.client = paho.NewClient(paho.ClientConfig{
-		ClientID: name, Conn: conn, EnableManualAcknowledgment: true,
+		ClientID: name, Conn: packets.NewThreadSafeConn(r.conn),
+		EnableManualAcknowledgment: true, SendAcksInterval: ackInterval,
 		OnPublishReceived: []func(paho.PublishReceived) (bool, error){func(p paho.PublishReceived) (bool, error) {
+			r.conn.begin()
 			select {
 			case r.received <- p.Packet:
 			case <-r.done:
@@ -72,7 +91,7 @@ func openMQTT(ctx context.Context, a *Address, name string) (Remote, error) {
 			r.fail(refusal("the server closed the connection", d.ReasonCode))
 		},
 	})
-	session, window := uint32(sessionSeconds), uint16(inFlight)
+	session, window := uint32(sessionSeconds), uint16(receiveMaximum)
 	reply, err := r.client.Connect(ctx, &paho.Connect{
 		ClientID: name, KeepAlive: keepAlive, Username: a.user, UsernameFlag: a.user != "",
 		Password:     []byte(a.password),
@@ -86,7 +105,16 @@ func openMQTT(ctx context.Context, a *Address, name string) (Remote, error) {
 		_ = conn.Close() // the client may have closed it already
 		return nil, err
 	}
+	if p := reply.Properties; p != nil && p.MaximumPacketSize != nil {
+		r.maxBytes = int(*p.MaximumPacketSize)
+	}
 	return r, nil
+}
+
+// packetBytes returns the size of p on the wire.
+func packetBytes(p *paho.Publish) int {
+	n, _ := p.Packet().WriteTo(io.Discard) // which cannot fail
+	return int(n)
 }
 
 func refusal(what string, code byte) error {
@@ -103,21 +131,53 @@ func (r *mqttRemote) fail(err error) {
 func (r *mqttRemote) Send(ctx context.Context, m *Message) error {
 	p := &paho.PublishProperties{ContentType: m.ContentType}
 	m.headers(func(key, value string) { p.User.Add(key, value) })
-	reply, err := r.client.Publish(ctx, &paho.Publish{QoS: 1, Topic: r.topic, Properties: p, Payload: m.Body})
-	switch {
-	case reply == nil || reply.ReasonCode == 0:
-		return err
-	case reply.ReasonCode == noSubscriber:
-		return fmt.Errorf("no subscriber for %s, so the server discarded the message", r.topic)
+	out := &paho.Publish{QoS: 1, Topic: r.topic, Properties: p, Payload: m.Body}
+	if r.maxBytes > 0 && packetBytes(out) > r.maxBytes { // the server would hang up
+		return fmt.Errorf("%w of %d bytes: its maximum packet size is %d", foreign.ErrRefused, len(m.Body), r.maxBytes)
 	}
-	return refusal("the server refused a message for "+r.topic, reply.ReasonCode)
+	reply, err := r.client.Publish(ctx, out)
+	if reply == nil || reply.ReasonCode == 0 {
+		return err
+	}
+	err = fmt.Errorf("%w %w", foreign.ErrRefused, refusal("for "+r.topic, reply.ReasonCode))
+	switch reply.ReasonCode {
+	case noSubscriber:
+		return fmt.Errorf("%w: there is no subscriber for %s", foreign.ErrBusy, r.topic)
+	case notAuthorized, topicInvalid, quotaExceeded:
+		return fmt.Errorf("%w: %s", foreign.ErrBusy, err.Error())
+	}
+	return err
+}
+
+// Replace makes Receive end the session's subscription to an earlier filter, and returns the current one.
+func (r *mqttRemote) Replace(earlier string) (current string) {
+	r.earlier = earlier
+	return r.topic
 }
 
 func (r *mqttRemote) Receive(
 	ctx context.Context, subscribed func(), handle func(context.Context, *Message) error,
 ) error {
+	work, ctx := errgroup.WithContext(ctx)
+	// The workers come first, because a server may send the session's whole backlog before its SUBACK.
+	for range inFlight {
+		work.Go(func() error { return r.work(ctx, handle) })
+	}
+	work.Go(func() error {
+		err := r.subscribe(ctx)
+		if err == nil {
+			subscribed()
+		}
+		return err
+	})
+	return work.Wait()
+}
+
+// subscribe subscribes to the topic, and only then ends the earlier subscription, so that no message falls
+// between the two.
+func (r *mqttRemote) subscribe(ctx context.Context) error {
 	reply, err := r.client.Subscribe(ctx, &paho.Subscribe{
-		Subscriptions: []paho.SubscribeOptions{{Topic: r.topic, QoS: 1}},
+		Subscriptions: []paho.SubscribeOptions{{Topic: r.topic, QoS: 1, RetainHandling: retainedIfNew}},
 	})
 	switch {
 	case err == nil:
@@ -129,36 +189,52 @@ func (r *mqttRemote) Receive(
 	default:
 		return err
 	}
-	subscribed()
-	work, ctx := errgroup.WithContext(ctx)
-	work.Go(func() error {
-		for {
-			select {
-			case in := <-r.received:
-				work.Go(func() error {
-					m := &Message{Body: in.Payload}
-					carried := ""
-					if p := in.Properties; p != nil {
-						m.ContentType, carried = p.ContentType, p.User.Get(idHeader)
-						m.setTopic(p.User.Get(topicHeader), in.Topic)
-					}
-					m.setID(carried)
-					if err := handle(ctx, m); err != nil {
-						return err
-					}
-					return r.client.Ack(in)
-				})
-			case <-r.done:
-				return r.err
-			case <-ctx.Done():
-				return ctx.Err()
+	if r.earlier == "" || r.earlier == r.topic {
+		return nil
+	}
+	if _, err := r.client.Unsubscribe(ctx, &paho.Unsubscribe{Topics: []string{r.earlier}}); err != nil {
+		return fmt.Errorf("unsubscribe from %s: %w", r.earlier, err)
+	}
+	return nil
+}
+
+// work handles and acknowledges one message at a time, until an error occurs.
+func (r *mqttRemote) work(ctx context.Context, handle func(context.Context, *Message) error) error {
+	for {
+		select {
+		case in := <-r.received:
+			if err := handle(ctx, fromPublish(in)); err != nil {
+				return err
 			}
+			r.conn.end(packetBytes(in) + 8) // the rest makes up for other packets
+			if err := r.client.Ack(in); err != nil {
+				return err
+			}
+		case <-r.done:
+			return r.err
+		case <-ctx.Done():
+			return ctx.Err()
 		}
-	})
-	return work.Wait()
+	}
+}
+
+func fromPublish(in *paho.Publish) *Message {
+	m := &Message{Body: in.Payload}
+	carried := ""
+	if p := in.Properties; p != nil {
+		m.ContentType, carried = p.ContentType, p.User.Get(idHeader)
+		m.setTopic(p.User.Get(topicHeader), in.Topic)
+	}
+	m.setID(carried)
+	return m
 }
 
 func (r *mqttRemote) Close() {
+	// The client cannot be told to send its last acknowledgements, and their messages would be stored twice.
+	select {
+	case <-time.After(3 * ackInterval):
+	case <-r.done:
+	}
 	r.fail(net.ErrClosed)
 	_ = r.client.Disconnect(&paho.Disconnect{}) // unconfirmed messages are redelivered
 }

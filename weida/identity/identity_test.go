@@ -200,14 +200,14 @@ func TestIdentityDirRefuses(t *testing.T) {
 	id := generate(t)
 	tests := []struct {
 		name string
-		make func(dir string)
+		make func(t *testing.T, dir string)
 	}{
-		{"others may write to the directory", func(dir string) {
+		{"others may write to the directory", func(t *testing.T, dir string) {
 			if err := os.Chmod(dir, 0o777); err != nil {
 				t.Fatal(err)
 			}
 		}},
-		{"somebody else owns the directory", func(dir string) {
+		{"somebody else owns the directory", func(t *testing.T, dir string) {
 			if os.Getuid() != 0 {
 				t.Skip("needs root to change the directory's owner")
 			}
@@ -215,21 +215,21 @@ func TestIdentityDirRefuses(t *testing.T) {
 				t.Fatal(err)
 			}
 		}},
-		{"others may read the file", func(dir string) {
+		{"others may read the file", func(t *testing.T, dir string) {
 			writeFile(t, filepath.Join(dir, identityFile), id.PEM(), 0o644)
 		}},
-		{"the file is a link", func(dir string) {
+		{"the file is a link", func(t *testing.T, dir string) {
 			writeFile(t, filepath.Join(dir, "elsewhere"), id.PEM(), 0o600)
 			if err := os.Symlink("elsewhere", filepath.Join(dir, identityFile)); err != nil {
 				t.Fatal(err)
 			}
 		}},
-		{"the file is empty", func(dir string) { writeFile(t, filepath.Join(dir, identityFile), nil, 0o600) }},
+		{"the file is empty", func(t *testing.T, dir string) { writeFile(t, filepath.Join(dir, identityFile), nil, 0o600) }},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := t.TempDir()
-			tt.make(dir)
+			tt.make(t, dir)
 			if _, err := OpenIdentityDir(dir); err == nil {
 				t.Error("OpenIdentityDir succeeded, want an error")
 			}

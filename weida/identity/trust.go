@@ -133,6 +133,11 @@ type ServerTLS struct {
 	// not be empty. If it is nil, any client may connect, and one that presents a key is still
 	// identified by it.
 	ClientTrust *Trust
+	// Gate, if not nil, decides in place of ClientTrust, so that the clients can change while the binding is open.
+	// It is asked at each handshake. The chain is not verified, and is empty for a token.
+	Gate interface {
+		Admit(key Fingerprint, chain []*x509.Certificate) error
+	}
 }
 
 // policy decides which servers or clients to accept (docs/weida-protocol.md, "Identities").
@@ -225,6 +230,13 @@ func (s ServerTLS) Config() (*tls.Config, error) {
 			}
 			return &id.cert, nil
 		},
+	}
+	if s.Gate != nil {
+		conf.ClientAuth = tls.RequireAnyClientCert
+		conf.VerifyConnection = func(cs tls.ConnectionState) error {
+			return s.Gate.Admit(sha256.Sum256(cs.PeerCertificates[0].RawSubjectPublicKeyInfo), cs.PeerCertificates)
+		}
+		return conf, nil
 	}
 	if s.ClientTrust == nil {
 		return conf, nil

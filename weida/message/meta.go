@@ -73,6 +73,9 @@ type Meta struct {
 	DeliveryAttempt uint64
 	// Extensions holds at most 16 entries, in ascending key order.
 	Extensions []Extension
+	// Needs, unless it is 0, is a code that the receiver of a request must have in Options.Capabilities. If the
+	// peer whose turn it is lacks it, nothing is sent, and opening the request fails with ErrUnsupported.
+	Needs uint64
 }
 
 // Outgoing is a Meta plus the fields that the library fills in.
@@ -192,8 +195,8 @@ func NewIncomingMeta(peer PeerIdentity, g Guarantees, d *wire.Data) IncomingMeta
 		}, Achieved: d.Achieved, DeliveryAttempt: max(1, d.DeliveryAttempt), Extensions: d.Extensions,
 		Report: ReportOrder{d.Report.Value.Levels, d.Report.Value.FinalOnly}, Guarantees: g,
 	}
-	if g.Ordering == wire.OrderNone {
-		m.Sequence = Opt[uint64]{} // ignored unless ordering was negotiated
+	if !g.Numbered() {
+		m.Sequence = Opt[uint64]{} // ignored unless it was negotiated
 	}
 	if d.Traceparent.Set {
 		if t, err := ParseTraceparent(d.Traceparent.Value); err == nil {

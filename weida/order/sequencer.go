@@ -35,6 +35,7 @@ type Arrival struct {
 	DedupKey *DedupKey
 	LateJoin bool      // the receiver may have joined the scope after its first transfer
 	Batched  bool      // arrived in a batch, so it does not occupy a stream
+	Awaited  bool      // a drain waits for it, and does not refuse it
 	since    time.Time // when it was held back
 }
 
@@ -154,10 +155,9 @@ type Limits struct {
 
 // Init configures q for the negotiated guarantees.
 func (q *Sequencer) Init(g wire.Guarantees, l Limits) {
-	if g.Ordering == wire.OrderNone {
-		return
+	if g.Ordering != wire.OrderNone {
+		q.scopes = make(map[Scope]*ScopeState)
 	}
-	q.scopes = make(map[Scope]*ScopeState)
 	q.reassemble = g.Ordering >= wire.OrderReassemble
 	q.timeout = holdTimeout
 	if q.outOfOrder = l.OutOfOrder; q.outOfOrder {
@@ -175,7 +175,7 @@ func (q *Sequencer) Init(g wire.Guarantees, l Limits) {
 }
 
 // Negotiated reports whether the link uses sequence numbers.
-func (q *Sequencer) Negotiated() bool { return q.scopes != nil }
+func (q *Sequencer) Negotiated() bool { return q.scopes != nil || q.seen != nil }
 
 // IsDuplicate reports whether a has been seen before. If deduplication is on, it sets a.DedupKey.
 func (q *Sequencer) IsDuplicate(a *Arrival, in Scope, number uint64) bool {
@@ -232,7 +232,7 @@ func (q *Sequencer) Arrive(in Scope, number uint64, a Arrival) (
 	defer q.mu.Unlock()
 	t := q.scopes[in]
 	if t == nil {
-		if len(q.scopes) >= q.maxScopes {
+		if q.scopes == nil || len(q.scopes) >= q.maxScopes {
 			return nil, &a, nil
 		}
 		t = &ScopeState{next: firstSequence}

@@ -85,7 +85,7 @@ func (s *Peers) Connect(ctx context.Context, url string) error {
 	sl.ctx, sl.cancel = context.WithCancel(context.Background())
 	if !s.add(sl) {
 		sl.cancel()
-		c.Link.Close(transport.CodeNoError, "")
+		c.Close(transport.CodeNoError, "")
 		_, err := s.known(url)
 		return message.Failed("connect", url, err)
 	}
@@ -151,6 +151,9 @@ func (s *Peers) maintain(sl *slot) {
 		c := sl.conn // only this goroutine writes sl.conn
 		if link, ok := c.Link.(transport.Watched); ok {
 			s.Host.Spawn(func() { s.watchSilence(sl, c, link) })
+			if s.Host.Options.Limits.KeepAlive > replyCheck {
+				s.Host.Spawn(func() { pingWhileRepliesAreDue(sl.ctx, c, link) })
+			}
 		}
 		select {
 		case <-c.Link.Done():
@@ -160,11 +163,11 @@ func (s *Peers) maintain(sl *slot) {
 				select {
 				case <-c.Link.Done():
 				case <-sl.ctx.Done():
-					c.Link.Close(transport.CodeNoError, "")
+					c.Close(transport.CodeNoError, "")
 				}
 			})
 		case <-sl.ctx.Done():
-			c.Link.Close(transport.CodeNoError, "")
+			c.Close(transport.CodeNoError, "")
 			return
 		}
 		lost := message.Loss(c.Link.Err())
@@ -294,7 +297,7 @@ func (s *Peers) Disconnect(url string) error {
 	s.mu.Unlock()
 	sl.cancel()
 	if c != nil {
-		c.Link.Close(transport.CodeNoError, "")
+		c.Close(transport.CodeNoError, "")
 	}
 	return nil
 }
@@ -326,6 +329,11 @@ func (s *Peers) NextLive() (c *session.Conn, path string, wait <-chan struct{}, 
 	if s.Host.Draining.Load() {
 		return nil, "", nil, message.ErrClosed
 	}
+	return s.NextForOutbox()
+}
+
+// NextForOutbox is like NextLive, but also works during a drain.
+func (s *Peers) NextForOutbox() (c *session.Conn, path string, wait <-chan struct{}, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
@@ -420,6 +428,9 @@ func (s *Peers) OpenBi(ctx context.Context, meta *message.Outgoing, wantReceipt 
 		if err != nil {
 			return nil, nil, err
 		}
+		if meta.Needs != 0 && !c.PeerHas(meta.Needs) {
+			return nil, nil, message.ErrUnsupported
+		}
 		w, r, err := c.Link.OpenBi(ctx)
 		if err == nil {
 			reply := session.NewReplyStream(ctx, c, r, path)
@@ -454,7 +465,7 @@ func (s *Peers) Close(code uint64, text string) {
 		sl.cancel()
 	}
 	for _, c := range conns {
-		c.Link.Close(code, text)
+		c.Close(code, text)
 	}
 	s.Namespace.Close()
 	s.events.close()

@@ -96,3 +96,24 @@ func (s *Peers) probe(ctx context.Context, sl *slot, link transport.Watched) {
 		}
 	}
 }
+
+// replyCheck is how often a quiet link is pinged while a reply is due.
+const replyCheck = 300 * time.Millisecond
+
+// pingWhileRepliesAreDue lets a link with rare keep-alives notice soon that its peer has died with a request. It
+// returns when the link closes.
+func pingWhileRepliesAreDue(ctx context.Context, c *session.Conn, link transport.Watched) {
+	tick := time.NewTicker(replyCheck)
+	defer tick.Stop()
+	for {
+		before := link.Stats().ReceivedBytes
+		select {
+		case <-tick.C:
+		case <-link.Done():
+			return
+		}
+		if c.AwaitsReply() && link.Stats().ReceivedBytes == before {
+			link.Ping(ctx) // without an answer, the link turns silent
+		}
+	}
+}

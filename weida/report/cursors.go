@@ -85,8 +85,9 @@ type Cursors struct {
 	changed chan struct{} // signaled while there is an unseen update
 	done    chan struct{} // closed when the report ends
 
-	mu      sync.Mutex
-	offsets map[message.Level]uint64
+	mu       sync.Mutex
+	offsets  map[message.Level]uint64
+	finished bool
 }
 
 // ErrReportEnded is returned by Changed once the receiver has ended the report or the link has
@@ -109,6 +110,13 @@ func (c *Cursors) Offset(l message.Level) (uint64, bool) {
 	defer c.mu.Unlock()
 	o, ok := c.offsets[l]
 	return o, ok
+}
+
+// Finished reports whether the receiver has ended the report itself, and not by losing its link.
+func (c *Cursors) Finished() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.finished
 }
 
 // Changed waits until an offset has changed since the last call. It returns ErrReportEnded if there
@@ -208,6 +216,9 @@ func (t *Orders) Read(s transport.ReceiveStream, header []byte) error {
 		n = copy(buf[:], buf[used:n])
 		switch {
 		case errors.Is(err, io.EOF) && n == 0:
+			cursors.mu.Lock()
+			cursors.finished = true
+			cursors.mu.Unlock()
 			return nil
 		case errors.Is(err, io.EOF):
 			return wire.ErrIncomplete // unlike a reset, a truncated record is a violation

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-agent/weir/internal/event"
@@ -64,6 +65,9 @@ func (r *Reporter) Finish() {
 	r.mu.Lock()
 	updated := !r.finished
 	r.finished = true
+	if updated {
+		r.link.finished.Add(1)
+	}
 	if updated && !r.ended {
 		r.link.finishing.Add(1)
 	}
@@ -100,6 +104,7 @@ type Link struct {
 	// maxHeaderBytes is the peer's header size limit.
 	maxHeaderBytes uint64
 	finishing      event.Pending // finished reports that are not fully written
+	finished       atomic.Uint64
 
 	mu      sync.Mutex
 	active  int
@@ -128,6 +133,9 @@ func (l *Link) SetMaxHeaderBytes(maxHeaderBytes uint64) { l.maxHeaderBytes = max
 
 // Wait waits until all finished reports have been written or ctx is done.
 func (l *Link) Wait(ctx context.Context) { l.finishing.Wait(ctx) }
+
+// Finished returns the number of reports that the application has finished.
+func (l *Link) Finished() uint64 { return l.finished.Load() }
 
 // Reporter returns a reporter for the given report order.
 func (l *Link) Reporter(id uint64, order message.ReportOrder) *Reporter {

@@ -18,13 +18,15 @@ type Queue struct {
 	link                Link
 	maxBytes, maxCopies int
 
-	mu      sync.Mutex
-	queue   []Copy
-	bytes   int // queued payload bytes, including streamed copies
-	popped  int // copies that writeLoop is writing
-	writing bool
-	space   event.Event // fires when space is freed
-	idle    event.Event // fires when nothing is queued or being written
+	mu        sync.Mutex
+	queue     []Copy
+	bytes     int // queued payload bytes, including streamed copies
+	popped    int // copies that writeLoop is writing
+	writing   bool
+	dropped   int         // copies that were queued and could not be written
+	finishing int         // streamed copies that are complete and not yet written
+	space     event.Event // fires when space is freed
+	idle      event.Event // fires when nothing is queued or being written
 }
 
 // Link is the connection that a Queue writes to.
@@ -153,6 +155,14 @@ func (c *Queue) Unsent() int {
 	return len(c.queue) + c.popped
 }
 
+// Undelivered returns the number of copies that were accepted and are not written: those that still may be,
+// including streamed copies that are complete, and those that failed.
+func (c *Queue) Undelivered() (waiting, dropped int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.queue) + c.popped + c.finishing, c.dropped
+}
+
 // WaitFlushed waits until nothing is queued or being written.
 func (c *Queue) WaitFlushed(ctx context.Context) error {
 	c.mu.Lock()
@@ -180,7 +190,7 @@ func (c *Queue) freeLocked(bytes int) {
 func (c *Queue) writeLoop() {
 	for copies := c.pop(nil, c.link.BatchBytes()); len(copies) > 0; copies = c.pop(copies, c.link.BatchBytes()) {
 		if err := c.link.SendWhole(copies); err != nil {
-			drop(copies, CauseOf(err))
+			c.drop(copies, CauseOf(err))
 			if c.link.Ended() {
 				c.abandon()
 				return
@@ -192,11 +202,16 @@ func (c *Queue) writeLoop() {
 // abandon drops all queued copies.
 func (c *Queue) abandon() {
 	for copies := c.pop(nil, 0); len(copies) > 0; copies = c.pop(copies, 0) {
-		drop(copies, Unsent)
+		c.drop(copies, Unsent)
 	}
 }
 
-func drop(copies []Copy, cause Cause) {
+// drop counts the copies of the last pop as dropped.
+func (c *Queue) drop(copies []Copy, cause Cause) {
+	c.mu.Lock()
+	c.dropped += len(copies)
+	c.popped = 0
+	c.mu.Unlock()
 	for _, p := range copies {
 		p.Drops.Add(p.Topic, cause)
 	}

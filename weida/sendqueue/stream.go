@@ -34,6 +34,9 @@ func (c *Stream) Next() (chunk []byte, finished bool) {
 func (c *Stream) End() {
 	c.queue.mu.Lock()
 	defer c.queue.mu.Unlock()
+	if c.finished && !c.ended {
+		c.queue.finishing--
+	}
 	c.ended = true
 	left := 0
 	for _, chunk := range c.chunks {
@@ -77,6 +80,9 @@ func (c *Stream) Finish() bool {
 	defer c.queue.mu.Unlock()
 	if c.ended {
 		return false
+	}
+	if !c.finished {
+		c.queue.finishing++
 	}
 	c.finished = true
 	c.signal()

@@ -40,10 +40,11 @@ func (c *Conn) arrive(a order.Arrival) {
 			err = errBatchPath
 		}
 		if err != nil {
+			c.Host.dropArrived(a.Awaited, 1+c.batchLen(batch))
 			c.handleError(err)
 			return
 		}
-		c.sequence(order.Arrival{Stream: &batched{rest: payload}, Data: &d, Batched: true})
+		c.sequence(order.Arrival{Stream: &batched{rest: payload}, Data: &d, Batched: true, Awaited: a.Awaited})
 		batch = rest
 	}
 	a.Batch = nil

@@ -13,6 +13,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-agent/weir/internal/event"
@@ -39,6 +40,15 @@ type Conn struct {
 	Parking *transport.Parking
 	// inProgress counts unanswered requests and accepted but unread transfers.
 	inProgress event.Pending
+	// sent counts the outgoing one-way messages, and arrived the incoming streams that a drain waits for.
+	sent    sentLog
+	arrived atomic.Uint64
+	// receiveUntil is the Unix time in nanoseconds up to which a draining link takes one-way messages.
+	receiveUntil atomic.Int64
+	// Consumes is set once this side has granted credit to a queue.
+	Consumes atomic.Bool
+	taken    atomic.Uint64 // deliveries that the application has received
+	leftIdle atomic.Bool   // it has ended all of those, and is about to close the link
 	// pendingReplies counts outgoing requests whose replies have not been read.
 	pendingReplies event.Pending
 	// orders tracks reports requested locally; reports writes those requested by the peer.
@@ -145,7 +155,7 @@ func (c *Conn) Refusal() error {
 		return nil
 	}
 	return fmt.Errorf("%w: %s", message.ErrRejected,
-		cmp.Or(e.Text, "the peer's log says why; for a queue, see its consume setting"))
+		cmp.Or(e.Text, "there is no such queue, or its consume setting does not allow this user"))
 }
 
 // fail closes the link because of an error by the peer.
@@ -465,7 +475,7 @@ func (c *Conn) handleUni(s transport.ReceiveStream, at uint64) error {
 	if err != nil {
 		return err
 	}
-	a := order.Arrival{Stream: s, Data: &d, Batch: batch}
+	a := c.newArrival(s, &d, batch)
 	if c.Host.Options.Unordered {
 		c.arrive(a)
 	} else {
@@ -487,7 +497,7 @@ func (c *Conn) dispatchUni(s transport.ReceiveStream, p wire.Preamble, batch, he
 	case wire.KindData:
 		d, err := parseInitiating(header)
 		if err == nil {
-			c.arrive(order.Arrival{Stream: s, Data: &d, Batch: batch})
+			c.arrive(c.newArrival(s, &d, batch))
 		}
 		return err
 	case wire.KindCursor:
@@ -501,16 +511,18 @@ func (c *Conn) dispatchUni(s transport.ReceiveStream, p wire.Preamble, batch, he
 
 // deliver passes a one-way transfer to its endpoint.
 func (c *Conn) deliver(a order.Arrival) {
-	e, verdict := c.route(a.Data, wire.Uni)
+	e, verdict := c.route(a.Data, wire.Uni, a.Awaited)
 	if verdict.accept && e.Admit != nil && !e.Admit(c) {
 		verdict = decision{stop: transport.CodeLimitExceeded}
 	}
 	if !verdict.accept {
 		a.Stream.Stop(verdict.stop)
+		c.Host.dropArrived(a.Awaited, 1)
 		return
 	}
 	in := newIncoming(context.Background(), c, a.Stream, a.Data)
 	in.meta.Gap, in.dedupKey = a.Gap, a.DedupKey
+	in.awaited = a.Awaited
 	if e.OneWay != nil {
 		e.callOneWay(in)
 		return
@@ -555,7 +567,7 @@ func (c *Conn) handleKindless(k transport.Kindless, x exchange) error {
 			oneWay = len(batch) > 0 || e != nil && (e.Kind == RoutePuller && !c.numbersTransfersTo(e) ||
 				(e.Kind == RoutePuller || e.Kind == RouteAcceptor) && d.Sequence.Set)
 			if x.hasSlot && c.published(&d) {
-				published = &order.Arrival{Stream: x.r, Data: &d, Batch: batch}
+				published = new(c.newArrival(x.r, &d, batch))
 				k.OneWay()
 			}
 		}
@@ -601,7 +613,7 @@ func (c *Conn) dispatchExchange(w transport.SendStream, r transport.ReceiveStrea
 	if err != nil {
 		return err
 	}
-	e, verdict := c.route(&d, wire.Initiating)
+	e, verdict := c.route(&d, wire.Initiating, false)
 	if verdict.accept {
 		e.put(Incoming{Request: newRequest(c, w, newIncoming(context.Background(), c, r, &d))}, c.Link.Done())
 		return nil
@@ -631,13 +643,13 @@ func (c *Conn) sendError(w transport.SendStream, code wire.ErrorCode, text strin
 }
 
 // route finds a stream's endpoint and decides whether to accept the stream.
-func (c *Conn) route(d *wire.Data, half wire.Half) (*Endpoint, decision) {
+func (c *Conn) route(d *wire.Data, half wire.Half, awaited bool) (*Endpoint, decision) {
 	e := c.ns.Find(d.Endpoint.Value)
 	kind := routeNone
 	if e != nil {
 		kind = e.Kind
 	}
-	return e, dispatch(kind, half, c.Host.Draining.Load())
+	return e, dispatch(kind, half, c.Host.Draining.Load() && !awaited)
 }
 
 // parseInitiating parses the header of a transfer or request, which must name an endpoint.

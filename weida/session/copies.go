@@ -78,6 +78,7 @@ func (c *Conn) SendWhole(copies []sendqueue.Copy) error {
 		}
 		return err
 	}
+	c.sent.add(len(copies))
 	if receipt != nil {
 		receipt.Messages = len(copies)
 		c.Parking.Park(receipt)

@@ -6,7 +6,9 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
+	"github.com/weir-agent/weir/internal/event"
 	"github.com/weir-agent/weir/weida/internal/budget"
 	"github.com/weir-agent/weir/weida/message"
 )
@@ -19,6 +21,13 @@ type Host struct {
 	Duplicates atomic.Uint64  // transfers discarded as duplicates
 	budget     *budget.Budget // nil without Options.LinkMemory
 	crowded    atomic.Bool    // there are more than crowd links
+
+	// Flushing counts the outboxes that are being sent. A drain waits for them, and lets them redial.
+	Flushing event.Pending
+	// Undelivered counts the messages that no live link accounts for: those in outboxes, those that a
+	// closed endpoint left behind, and those dropped during a drain.
+	Undelivered atomic.Int64
+	waiting     event.Pending // one-way messages that have arrived, and that the application has not taken
 
 	mu     sync.Mutex
 	closed bool
@@ -35,7 +44,8 @@ func NewHost(opts Options) (*Host, error) {
 func (h *Host) addConn(c *Conn) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.closed || h.Draining.Load() {
+	forOutbox := c.Link.Info().Dialled && h.Flushing.Count() > 0
+	if h.closed || h.Draining.Load() && !forOutbox {
 		return message.ErrClosed
 	}
 	h.conns[c] = struct{}{}
@@ -79,25 +89,36 @@ func (h *Host) Close() {
 
 // Drain announces the shutdown to peers and waits for in-flight work until ctx is done.
 func (h *Host) Drain(ctx context.Context) Drained {
-	h.mu.Lock() // excludes addConn, so the snapshot below is complete
+	h.mu.Lock() // excludes addConn, so the snapshots below are complete
+	for c := range h.conns {
+		c.receiveUntil.Store(time.Now().Add(c.grace()).UnixNano())
+	}
 	h.Draining.Store(true)
 	h.mu.Unlock()
 	var mu sync.Mutex
 	var sum Drained
 	var wg sync.WaitGroup
-	for _, c := range h.Snapshot() {
+	start := func(c *Conn) {
 		wg.Go(func() {
-			if !c.Link.Info().Dialled {
-				c.sendLeaving(ctx)
-			}
-			delivered, outstanding := c.drain(ctx)
-			c.linger(ctx)
+			d := c.drain(ctx)
 			mu.Lock()
 			defer mu.Unlock()
-			sum.Delivered += delivered
-			sum.Outstanding += outstanding
+			sum.Delivered += d.Delivered
+			sum.Outstanding += d.Outstanding
 		})
 	}
+	first := slices.DeleteFunc(h.Snapshot(), (*Conn).Ended)
+	for _, c := range first {
+		start(c)
+	}
+	h.Flushing.Wait(ctx)
+	for _, c := range h.Snapshot() {
+		if c.Link.Info().Dialled && !c.Ended() && !slices.Contains(first, c) {
+			start(c)
+		}
+	}
 	wg.Wait()
+	h.waiting.Wait(ctx) // for the messages of links that have closed
+	sum.Outstanding += uint64(h.waiting.Count()) + uint64(h.Undelivered.Load())
 	return sum
 }

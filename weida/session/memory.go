@@ -5,6 +5,7 @@ import (
 	"io"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/weir-agent/weir/weida/internal/budget"
 	"github.com/weir-agent/weir/weida/transport"
@@ -16,6 +17,9 @@ const (
 	filterCost = 2 << 10  // a subscription with the longest path and filter
 	slotCost   = 32       // a stream's place in Conn.arrivals
 )
+
+// overdrawnPause is how often a link looks whether evicted links have freed their memory.
+const overdrawnPause = 20 * time.Millisecond
 
 // openAccount makes the link pay for its memory, if the host has a budget.
 func (c *Conn) openAccount() {
@@ -39,6 +43,9 @@ func newIntake() *intake { return &intake{freed: make(chan struct{}, 1)} }
 // awaitRoom waits until the link may accept another stream, or closes. The streams that wait cost less
 // than accepted ones, and their sender soon blocks.
 func (c *Conn) awaitRoom(in *intake) {
+	for c.account.Overdrawn() && in.held.Load() > 0 && !c.Ended() {
+		time.Sleep(overdrawnPause)
+	}
 	// On sockets, accepted streams may be waiting for one that comes later.
 	for c.account != nil && !c.overSocket() && in.held.Load() >= c.account.Allowance() {
 		select {

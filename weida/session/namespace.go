@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/weir-agent/weir/weida/identity"
 	"github.com/weir-agent/weir/weida/message"
@@ -18,6 +19,8 @@ type Namespace struct {
 	byPath map[string]*Endpoint
 	closed bool
 	Done   chan struct{} // closed by Close
+	// Unknown, if set, is told of each subscription to a path without an endpoint.
+	Unknown atomic.Pointer[func(path string, c *Consumer)]
 
 	subs subscriptions
 }
@@ -35,6 +38,12 @@ func (n *Namespace) Find(path string) *Endpoint {
 	n.mu.RLock()
 	defer n.mu.RUnlock()
 	return n.byPath[path]
+}
+
+func (n *Namespace) empty() bool {
+	n.mu.RLock()
+	defer n.mu.RUnlock()
+	return len(n.byPath) == 0
 }
 
 // Register creates an endpoint at path with the given queue depth.
@@ -109,6 +118,9 @@ func (e *Endpoint) put(in Incoming, gone <-chan struct{}) bool {
 	case <-e.Closed:
 		in.refuse(transport.CodeUnknownEndpoint, wire.CodeUnknownEndpoint)
 	case <-gone:
+		if t := in.Transfer; t != nil {
+			t.conn.Host.dropArrived(t.awaited, 1)
+		}
 	}
 	return false
 }
@@ -212,15 +224,24 @@ func (in Incoming) Peer() message.PeerIdentity {
 // markAccepted makes a drain wait until the transfer has been read. Requests are already tracked
 // from their arrival.
 func (in Incoming) markAccepted() {
-	if in.Transfer != nil {
-		in.Transfer.tracked = true
-		in.Transfer.conn.inProgress.Add(1)
+	t := in.Transfer
+	if t == nil {
+		return
+	}
+	t.tracked = true
+	t.conn.inProgress.Add(1)
+	if t.awaited {
+		t.conn.Host.waiting.Add(-1)
+	}
+	if t.reportID.Set {
+		t.conn.taken.Add(1)
 	}
 }
 
 func (in Incoming) refuse(stop uint64, answer wire.ErrorCode) {
 	if in.Transfer != nil {
 		in.Transfer.stop(stop)
+		in.Transfer.conn.Host.dropArrived(in.Transfer.awaited, 1)
 	}
 	if in.Request != nil {
 		in.Request.body.stop(stop)

@@ -29,7 +29,7 @@ type Limits struct {
 	// and per link. The defaults are 1 MiB and 16 MiB.
 	StreamReceiveWindow, ConnectionReceiveWindow int
 	// KeepAlive is the interval at which the dialling side pings an idle link, 300 ms by default. A
-	// negative value disables keep-alives.
+	// negative value disables keep-alives. While a reply is due, a longer interval does not apply.
 	KeepAlive time.Duration
 	// SilenceTimeout stops new work for a peer that has been unresponsive for this long and for at
 	// least six round trips. The default is 1.25 s. If negative, only IdleTimeout applies.
@@ -139,6 +139,8 @@ type Options struct {
 	// provide, and must not exceed Offered. Both default to core. NewRuntime rejects guarantees
 	// that the library does not implement.
 	Offered, Required message.Guarantees
+	// Capabilities are the codes of the application's own extensions, which peers see in its HELLO; see Meta.Needs.
+	Capabilities []uint64
 	// Reconnect controls how lost links are redialled.
 	Reconnect ReconnectPolicy
 	// SendTimeout limits how long Open waits for a live peer. If 0, only the context limits it.
@@ -284,7 +286,7 @@ func (o *Options) hello() wire.Hello {
 	return wire.Hello{
 		Versions: []uint64{wire.Version}, MaxHeaderBytes: uint64(o.Limits.MaxHeaderBytes),
 		MaxTransfers: uint64(max(0, o.Limits.MaxConcurrentBidiStreams)), Offered: o.Offered, Required: o.Required,
-		Capabilities: []uint64{wire.CapabilityBatchFrames, wire.CapabilityLeaving},
+		Capabilities: append([]uint64{wire.CapabilityBatchFrames, wire.CapabilityLeaving}, o.Capabilities...),
 	}
 }
 

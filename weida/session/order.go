@@ -20,9 +20,9 @@ type numbering struct {
 	next map[string]uint64
 }
 
-// NextSequence allocates the next sequence number for path, if ordering was negotiated.
+// NextSequence allocates the next sequence number for path, if the link uses them.
 func (c *Conn) NextSequence(path string) wire.Opt[uint64] {
-	if c.Agreed.Guarantees.Ordering == wire.OrderNone {
+	if !c.Agreed.Guarantees.Numbered() {
 		return wire.Opt[uint64]{}
 	}
 	c.numbers.mu.Lock()
@@ -41,7 +41,18 @@ func (c *Conn) NewNumbered(ctx context.Context, w transport.SendStream, path str
 ) {
 	m := *meta
 	m.Sequence = c.NextSequence(path)
-	return NewOutgoing(ctx, c, w, path, &m, true)
+	return c.NewOneWay(ctx, w, path, &m)
+}
+
+// NewOneWay starts a one-way transfer. Once it is finished, a drain waits for the peer to read it.
+func (c *Conn) NewOneWay(ctx context.Context, w transport.SendStream, path string, meta *message.Outgoing) (
+	*OutgoingTransfer, error,
+) {
+	t, err := NewOutgoing(ctx, c, w, path, meta, true)
+	if err == nil {
+		t.oneWay = true
+	}
+	return t, err
 }
 
 // resolveSlot resolves a slot in c.arrivals and delivers the transfers that this unblocks.
@@ -92,6 +103,9 @@ func (c *Conn) sequence(a order.Arrival) {
 	}
 	if c.order.IsDuplicate(&a, in, number) {
 		c.Host.Duplicates.Add(1)
+		if a.Awaited {
+			c.Host.waiting.Add(-1)
+		}
 		// Consume the duplicate so that the sender sees a normal delivery.
 		if !c.Host.Spawn(func() { _, _ = io.Copy(io.Discard, a.Stream) }) {
 			a.Stream.Stop(transport.CodeShutdown)
@@ -103,6 +117,7 @@ func (c *Conn) sequence(a order.Arrival) {
 		select {
 		case <-retry:
 		case <-c.Link.Done():
+			c.Host.dropArrived(a.Awaited, 1)
 			return
 		}
 		due, late, retry = c.order.Arrive(in, number, a)

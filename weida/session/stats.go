@@ -43,18 +43,22 @@ type Usage struct {
 	// Writing and Queued count outgoing reports. Awaited counts reports expected from the peer.
 	Writing, Queued, Awaited int
 	// Paths counts the paths the peer has subscribed to.
-	Paths int
+	Paths   int
+	Waiting int // messages from all links of the host that the application has not taken
 }
 
 // Usage returns the link's current resource usage.
 func (c *Conn) Usage() Usage {
-	h := Usage{Held: c.order.Count(), Awaited: c.orders.Count()}
+	h := Usage{Held: c.order.Count(), Awaited: c.orders.Count(), Waiting: c.Host.waiting.Count()}
 	h.Writing, h.Queued = c.reports.Count()
 	c.ns.subs.mu.RLock()
 	defer c.ns.subs.mu.RUnlock()
 	h.Paths = len(c.members)
 	return h
 }
+
+// AwaitsReply reports whether a request on the link has not had its reply.
+func (c *Conn) AwaitsReply() bool { return c.pendingReplies.Count() > 0 }
 
 // RTT returns the link's smoothed round-trip time, or 0 for a local link.
 func (c *Conn) RTT() time.Duration {

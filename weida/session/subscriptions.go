@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -100,6 +101,19 @@ func (c *Consumer) Guarantees() message.Guarantees { return c.conn.Agreed.Guaran
 
 // Done is closed when the link has ended.
 func (c *Consumer) Done() <-chan struct{} { return c.conn.Link.Done() }
+
+// Interrupted reports whether the link has ended while the consumer may have been working on a delivery
+// (docs/weida-protocol.md, "Attempts").
+func (c *Consumer) Interrupted() bool {
+	select {
+	case <-c.Done():
+	default:
+		return false
+	}
+	e, ok := errors.AsType[*transport.CloseError](c.conn.Link.Err())
+	leftIdle := ok && e.Cause == transport.CausePeerClosed && e.Code == transport.CodeCanceled
+	return !leftIdle
+}
 
 // Refuse tells the consumer that it gets no messages. It closes the link with REJECTED, which ends
 // all of the link's subscriptions. A Unix socket or a pipe does not carry the reason.
@@ -239,6 +253,8 @@ func (c *Conn) subscribe(path, filter string) {
 		} else {
 			c.replay(e, m)
 		}
+	} else if unknown := c.ns.Unknown.Load(); unknown != nil {
+		(*unknown)(path, &m.consumer)
 	}
 }
 

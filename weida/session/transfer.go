@@ -29,6 +29,7 @@ type OutgoingTransfer struct {
 	unwatch func() bool        // stops watching ctx
 	done    atomic.Bool        // finished or canceled
 	ended   func(err error)    // called on finish or cancel; may be nil
+	oneWay  bool               // it counts in Conn.sent
 }
 
 // NewOutgoing writes a header to a stream and returns the transfer. The stream is reset if that
@@ -102,6 +103,9 @@ func (t *OutgoingTransfer) Finish() (*Receipt, error) {
 		err = message.Ended(t.ctx, err)
 		t.reset()
 		return nil, message.Failed("finish", t.target, err)
+	}
+	if t.oneWay {
+		t.conn.sent.add(1)
 	}
 	return &Receipt{conn: t.conn, target: t.target, receipt: t.receipt}, nil
 }
@@ -189,6 +193,7 @@ type IncomingTransfer struct {
 	unwatch  func() bool
 	dedupKey *order.DedupKey // nil unless deduplication is on
 	done     atomic.Bool     // read to EOF, failed or stopped
+	awaited  bool            // it counts in Host.waiting until the application takes it
 	tracked  bool            // a drain waits for it
 	reply    bool            // it is the reply to a request
 }

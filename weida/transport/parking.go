@@ -87,6 +87,16 @@ func (p *Parking) Len() int {
 	return p.count
 }
 
+// Totals returns the totals of Drain so far, and the number of messages whose receipts have not settled.
+func (p *Parking) Totals() (delivered, outstanding, unsettled uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for r := p.oldest; r != nil; r = r.next {
+		unsettled += uint64(max(1, r.Messages))
+	}
+	return p.delivered, p.outstanding, unsettled
+}
+
 // Drain waits for all parked receipts to settle, and evicts the rest when ctx is done. It returns
 // totals since p was created: the transfers that reached the peer's transport, and those that may
 // not have.

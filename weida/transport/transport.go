@@ -92,6 +92,13 @@ type Lingering interface {
 	Linger(ctx context.Context)
 }
 
+// Counting is implemented by links that can tell what the peer's application has read.
+type Counting interface {
+	// Unread returns how many of the one-way streams that this side has finished the peer has not read, or
+	// had not when the link closed. The number may lag, so ask again. known is false if it is not tracked.
+	Unread() (streams int, known bool)
+}
+
 // Metered is implemented by links that buffer what the peer sends in this process.
 type Metered interface {
 	// Meter calls charge with the bytes that the link holds for the peer's streams, and from then on

@@ -2,41 +2,16 @@ package web
 
 import (
 	"context"
-	"crypto/tls"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"strings"
 	"time"
-	"unicode/utf8"
 
-	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/session"
 	"github.com/weir-agent/weir/weida/transport"
-	"github.com/weir-agent/weir/weida/web/internal/mux"
 )
 
-const (
-	// maxEventBytes limits the payload of a server-sent event.
-	maxEventBytes = 1 << 20
-	// eventWindow limits what waits for a slow reader, besides the publisher's own queue for it.
-	eventWindow = 64 << 10
-)
-
-// serverEvent is the data of a server-sent event (docs/weida-protocol.md, "Server-sent events"). It is
-// JSON because the bare format cannot carry carriage returns or binary data.
-type serverEvent struct {
-	Topic       string  `json:"topic"`
-	ContentType string  `json:"content_type,omitempty"`
-	Text        *string `json:"text,omitempty"`
-	Base64      []byte  `json:"base64,omitempty"`
-	TooLarge    bool    `json:"too_large,omitempty"`
-}
-
-// serveEvents subscribes to the publisher at path on behalf of an HTTP client. The subscriber is an
-// ordinary one, on a link in memory that has the client's identity and counts as its connection.
+// serveEvents subscribes to the publisher at path on behalf of an HTTP client.
 func (s *server) serveEvents(w http.ResponseWriter, r *http.Request, path string) {
 	if origin := r.Header.Get("Origin"); origin != "" {
 		w.Header().Set("Access-Control-Allow-Origin", origin)
@@ -50,11 +25,7 @@ func (s *server) serveEvents(w http.ResponseWriter, r *http.Request, path string
 		}
 		return
 	}
-	token, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
-	if !ok {
-		token = r.URL.Query().Get("token")
-	}
-	peer, err := s.admit(token)
+	peer, err := s.admit(tokenOf(r))
 	if err != nil {
 		s.refuse(w, r, http.StatusForbidden, err)
 		return
@@ -64,100 +35,73 @@ func (s *server) serveEvents(w http.ResponseWriter, r *http.Request, path string
 			"events cannot be settled", path))
 		return
 	}
-	ctx, cancel := context.WithCancel(r.Context())
-	defer cancel()
-	c := r.Context().Value(socketKey{}).(*socket)
-	rt, err := s.eventRuntime(transport.Info{Peer: peer, Local: c.LocalAddr(), Remote: c.RemoteAddr()}, cancel)
-	if err != nil {
-		s.refuse(w, r, http.StatusInternalServerError, err)
-		return
-	}
-	defer rt.Shutdown() //nolint:errcheck // it has no sockets
-	sub := rt.Subscriber(weida.ClientTLS{})
 	filters := r.URL.Query()["filter"]
 	if len(filters) == 0 {
 		filters = []string{""}
 	}
-	for _, filter := range filters {
-		if err := sub.Subscribe(filter); err != nil {
-			s.refuse(w, r, http.StatusBadRequest, fmt.Errorf("filter %.100q: %w", filter, errors.Unwrap(err)))
-			return
-		}
+	if limit := s.host.Options.Limits.MaxSubscriptions; len(filters) > limit {
+		s.refuse(w, r, http.StatusBadRequest, fmt.Errorf("there are %d filters; the limit is %d", len(filters), limit))
+		return
 	}
-	address := weida.Address{Carrier: weida.OverWeb, Pinned: true, Host: "memory", Port: 1, Path: path}
-	if err := sub.Connect(r.Context(), address.String()); err != nil {
-		s.refuse(w, r, http.StatusServiceUnavailable, errors.Unwrap(err))
+	c := r.Context().Value(socketKey{}).(*socket)
+	link, err := newEventLink(transport.Info{Peer: peer, Local: c.LocalAddr(), Remote: c.RemoteAddr()}, path, filters)
+	if err != nil {
+		s.refuse(w, r, http.StatusBadRequest, err)
+		return
+	}
+	defer link.Close(transport.CodeNoError, "")
+	s.offer(link)
+	if err := link.subscribed(); err != nil {
+		s.refuse(w, r, http.StatusServiceUnavailable, err)
 		return
 	}
 	s.establish(c)
-	s.writeEvents(ctx, w, sub)
+	if r.ProtoMajor > 1 {
+		w.Header().Del("Connection") // the page's other event streams share it
+	}
+	s.writeEvents(r.Context(), w, link)
 }
 
-// eventRuntime returns a runtime that dials this server in memory, as the peer that info describes.
-// It calls ended when that link closes.
-func (s *server) eventRuntime(info transport.Info, ended func()) (*weida.Runtime, error) {
-	return weida.NewRuntime(weida.Options{
-		Limits: weida.Limits{
-			StreamReceiveWindow: eventWindow, ConnectionReceiveWindow: 4 * eventWindow, MaxConcurrentUniStreams: 16,
-			MaxSubscriptions: s.host.Options.Limits.MaxSubscriptions, KeepAlive: -1, SilenceTimeout: -1,
-		},
-		Reconnect: weida.ReconnectPolicy{Never: true},
-		DialWeb: func(_ context.Context, host *session.Host, _ weida.Address, _ *tls.Config) (transport.Link, error) {
-			near, far := net.Pipe()
-			go func() {
-				link, err := mux.Accept(far, linkConfig(&s.host.Options, false), info,
-					func(string) (transport.Identity, error) { return info.Peer, nil })
-				if err == nil {
-					s.offer(link)
-					<-link.Done()
-				}
-				ended()
-			}()
-			link, err := mux.Dial(near, linkConfig(&host.Options, true), transport.Info{}, "")
-			if err != nil {
-				return nil, err
-			}
-			return link, nil
-		},
-	})
+// tokenOf returns the token of a request, or an empty one.
+func tokenOf(r *http.Request) string {
+	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	if strings.EqualFold(scheme, "Bearer") {
+		return strings.TrimSpace(token)
+	}
+	return r.URL.Query().Get("token")
 }
 
-// writeEvents writes the messages of sub until ctx is done or the client stops reading.
-func (s *server) writeEvents(ctx context.Context, w http.ResponseWriter, sub *weida.Subscriber) {
+// writeEvents writes the events of link until that closes, ctx is done or the client stops reading.
+func (s *server) writeEvents(ctx context.Context, w http.ResponseWriter, link *eventLink) {
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no") // for nginx
-	out, patience := http.NewResponseController(w), linkConfig(&s.host.Options, false).IdleTimeout
-	for text := []byte("retry: 1000\n\n"); ctx.Err() == nil; text = nextEvent(ctx, sub) {
+	out := http.NewResponseController(w)
+	// Over HTTP/2, the deadline also runs between two writes.
+	patience := linkConfig(&s.host.Options, false).IdleTimeout + proxyKeepAlive
+	for text := []byte("retry: 1000\n\n"); ; {
 		err := out.SetWriteDeadline(time.Now().Add(patience))
 		if err == nil {
 			_, err = w.Write(text)
 		}
-		if err != nil || out.Flush() != nil {
+		if err != nil {
+			return
+		}
+		select {
+		case text = <-link.events: // a burst shares one flush
+			continue
+		default:
+		}
+		if out.Flush() != nil {
+			return
+		}
+		select {
+		case text = <-link.events:
+		case <-time.After(proxyKeepAlive):
+			text = []byte(":\n\n") // a comment, which keeps proxies from hanging up
+		case <-link.Done():
+			return
+		case <-ctx.Done():
 			return
 		}
 	}
-}
-
-// nextEvent returns the next message as an event, or a comment that keeps proxies from hanging up.
-func nextEvent(ctx context.Context, sub *weida.Subscriber) []byte {
-	comment := []byte(":\n\n")
-	ctx, cancel := context.WithTimeout(ctx, proxyKeepAlive)
-	defer cancel()
-	in, err := sub.Recv(ctx)
-	if err != nil {
-		return comment
-	}
-	e := serverEvent{Topic: in.Meta().Topic.Value, ContentType: in.Meta().ContentType}
-	switch payload, err := in.Collect(maxEventBytes); {
-	case errors.Is(err, weida.ErrLimitExceeded):
-		e.TooLarge = true
-	case err != nil: // the publisher abandoned it
-		return comment
-	case utf8.Valid(payload):
-		e.Text = new(string(payload))
-	default:
-		e.Base64 = payload
-	}
-	data, _ := json.Marshal(e) // these types cannot fail
-	return fmt.Appendf(nil, "data: %s\n\n", data)
 }

@@ -50,11 +50,12 @@ type server struct {
 	host     *session.Host
 	ns       *session.Namespace
 	identity weida.IdentitySource
-	trust    *weida.Trust
+	trusts   func(weida.Fingerprint) bool // nil if anybody may connect
 	inner    *tls.Config
 	origins  map[string]bool
 	log      *slog.Logger
 	tcp      net.Listener
+	http     *http.Server
 	accepted chan transport.Link
 	closed   chan struct{}
 	release  func()         // closes the UDP socket, if there is one
@@ -77,7 +78,7 @@ type socketKey struct{}
 
 func listen(host *session.Host, ns *session.Namespace, addr string, conf weida.ServerTLS, o Options) (*server, error) {
 	s := &server{
-		host: host, ns: ns, identity: conf.Identity, trust: conf.ClientTrust, accepted: make(chan transport.Link),
+		host: host, ns: ns, identity: conf.Identity, trusts: tokenCheck(conf), accepted: make(chan transport.Link),
 		closed: make(chan struct{}), sockets: make(map[io.Closer]*list.Element), log: cmp.Or(o.Log, host.Options.Log),
 	}
 	s.release = func() {}
@@ -117,10 +118,17 @@ func listen(host *session.Host, ns *session.Namespace, addr string, conf weida.S
 	}
 	var sockets net.Listener = tracking{s.tcp, s}
 	if !o.Plain {
+		// A browser opens only six connections of HTTP/1.1 to a host, and each event stream would keep one.
+		outer = outer.Clone()
+		outer.NextProtos = []string{"h2", "http/1.1"}
 		sockets = tls.NewListener(sockets, outer)
 	}
-	web := &http.Server{
-		Handler: s, MaxHeaderBytes: maxHeaderBytes,
+	s.http = &http.Server{
+		Handler: s, MaxHeaderBytes: maxHeaderBytes, IdleTimeout: handshakeTimeout(&host.Options),
+		HTTP2: &http.HTTP2Config{ // no request has a body
+			MaxConcurrentStreams: 100, MaxReadFrameSize: 16 << 10, MaxReceiveBufferPerConnection: 64 << 10,
+			WriteByteTimeout: linkConfig(&host.Options, false).IdleTimeout,
+		},
 		ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			if secured, ok := c.(*tls.Conn); ok {
@@ -129,7 +137,7 @@ func listen(host *session.Host, ns *session.Namespace, addr string, conf weida.S
 			return context.WithValue(ctx, socketKey{}, c)
 		},
 	}
-	s.tasks.Go(func() { _ = web.Serve(sockets) }) // until Close
+	s.tasks.Go(func() { _ = s.http.Serve(sockets) }) // until Close
 	return s, nil
 }
 
@@ -285,16 +293,27 @@ func (s *server) handshake(t *tunnel) (*mux.Link, error) {
 func (s *server) admit(token string) (transport.Identity, error) {
 	f := TokenFingerprint(token)
 	switch {
-	case token == "" && s.trust == nil:
+	case token == "" && s.trusts == nil:
 		return transport.Identity{}, nil
 	case token == "":
 		return transport.Identity{}, errors.New("this server admits only known clients: present a key or a token")
 	case len(token) < minTokenBytes || len(token) > mux.MaxTokenBytes:
 		return transport.Identity{}, fmt.Errorf("a token must be %d to %d bytes long", minTokenBytes, mux.MaxTokenBytes)
-	case s.trust != nil && !s.trust.WithPins(f).Equal(*s.trust):
+	case s.trusts != nil && !s.trusts(f):
 		return transport.Identity{}, fmt.Errorf("this token is not trusted: add %v to the server's clients", f)
 	}
 	return transport.KeyIdentity(f), nil
+}
+
+// tokenCheck returns what decides about the fingerprint of a token, or nil if anybody may connect.
+func tokenCheck(conf weida.ServerTLS) func(weida.Fingerprint) bool {
+	switch {
+	case conf.Gate != nil:
+		return func(f weida.Fingerprint) bool { return conf.Gate.Admit(f, nil) == nil }
+	case conf.ClientTrust != nil:
+		return func(f weida.Fingerprint) bool { return conf.ClientTrust.WithPins(f).Equal(*conf.ClientTrust) }
+	}
+	return nil
 }
 
 // offer passes a link to Accept.
@@ -326,6 +345,10 @@ func (s *server) Close() error {
 	close(s.closed)
 	err := s.tcp.Close()
 	s.drop(false)
+	// Connections of HTTP/2 then end with their last response. Wait waits for that.
+	atOnce, cancel := context.WithCancel(context.Background())
+	cancel()
+	_ = s.http.Shutdown(atOnce)
 	return err
 }
 

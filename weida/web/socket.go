@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"net"
 	"sync"
+	"time"
 
 	"github.com/coder/websocket"
 
@@ -63,13 +64,17 @@ type tunnel struct {
 	net.Conn // the WebSocket's binary messages, or TLS over them
 	ws       *websocket.Conn
 	socket   *socket
+	farewell sync.Once
+	writing  sync.Mutex // keeps the farewell out of a gathered write, which it would fail
 }
 
 func newTunnel(ws *websocket.Conn, s *socket) *tunnel {
-	return &tunnel{websocket.NetConn(context.Background(), ws, websocket.MessageBinary), ws, s}
+	return &tunnel{Conn: websocket.NetConn(context.Background(), ws, websocket.MessageBinary), ws: ws, socket: s}
 }
 
 func (t *tunnel) Write(p []byte) (n int, err error) {
+	t.writing.Lock()
+	defer t.writing.Unlock()
 	err = t.socket.gather(func() error {
 		n, err = t.Conn.Write(p)
 		return err
@@ -77,8 +82,18 @@ func (t *tunnel) Write(p []byte) (n int, err error) {
 	return n, err
 }
 
-// Close hangs up without the farewells of WebSocket and TLS, which could block. The link has its own.
+// farewellTimeout limits the closing handshake of a WebSocket.
+const farewellTimeout = time.Second
+
+// Close hangs up. The link has its own farewell, but a browser reports an error without that of WebSocket.
 func (t *tunnel) Close() error {
+	t.farewell.Do(func() {
+		if t.ws.Subprotocol() == protocolPlain && t.socket.SetDeadline(time.Now().Add(farewellTimeout)) == nil {
+			t.writing.Lock()
+			defer t.writing.Unlock()
+			_ = t.ws.Close(websocket.StatusNormalClosure, "") // the peer may be gone
+		}
+	})
 	err := t.socket.Close()
 	_ = t.ws.CloseNow() // it only frees memory
 	return err

@@ -2,15 +2,13 @@ package web
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"net/http"
-	"net/url"
 	"testing"
 
 	quic "github.com/quic-go/quic-go"
 	"github.com/quic-go/quic-go/http3"
+	"github.com/quic-go/webtransport-go"
 	"go.uber.org/goleak"
 
 	"github.com/weir-agent/weir/internal/testaddr"
@@ -64,25 +62,23 @@ func dialWebTransport(t *testing.T, o *weida.Options, a weida.Address, origin st
 ) {
 	conf := must(weida.ClientTLS{}.Config(a))
 	conf.NextProtos = []string{http3.NextProtoH3}
-	conn := must(quic.DialAddr(t.Context(), a.Authority(), conf,
-		&quic.Config{EnableDatagrams: true, MaxIncomingUniStreams: 1 + maxLanes}))
-	c := &lanes{Conn: conn, accepted: make(chan io.Reader)}
+	conn := must(quic.DialAddr(t.Context(), a.Authority(), conf, &quic.Config{
+		EnableDatagrams: true, EnableStreamResetPartialDelivery: true, RequireStreamCreditRelease: true,
+		MaxIncomingUniStreams: 1 + maxLanes,
+	}))
+	c := &lanes{conn: conn}
 	t.Cleanup(func() { c.Close() })
-	h3 := (&http3.Transport{EnableDatagrams: true, AdditionalSettings: webTransportSettings()}).NewRawClientConn(conn)
-	go c.sortStreams(h3.HandleUnidirectionalStream)
-	<-h3.ReceivedSettings()
-	request := must(h3.OpenRequestStream(t.Context()))
-	if err := request.SendRequestHeader(&http.Request{
-		Method: http.MethodConnect, Proto: "webtransport", Host: a.Authority(), Header: http.Header{"Origin": {origin}},
-		URL: &url.URL{Scheme: "https", Host: a.Authority(), Path: socketPath},
-	}); err != nil {
+	client := new(webtransport.Transport)
+	if maxLanes > 0 { // with flow control for the session, as in Safari
+		client.Config = &webtransport.Config{MaxIncomingUniStreams: maxLanes, MaxIncomingData: 1 << 20}
+	}
+	_, session, err := must(client.NewClientConn(conn)).Dial(t.Context(), "https://"+a.Authority()+socketPath,
+		http.Header{"Origin": {origin}})
+	if err != nil {
 		return nil, err
 	}
-	if answer := must(request.ReadResponse()); answer.StatusCode != http.StatusOK {
-		return nil, errors.New(answer.Status)
-	}
-	c.ReadWriter = must(conn.OpenStream())
-	must(c.Write(streamPrefix(exchangeType)))
+	c.session = session
+	c.ReadWriter = must(session.OpenStream())
 	return mux.Dial(c, linkConfig(o, true), transport.Info{}, "")
 }
 

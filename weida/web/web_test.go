@@ -264,7 +264,7 @@ func TestServerSentEvents(t *testing.T) {
 	refused("/weida", nil, 426, "must pass the Upgrade")
 
 	answer := s.get(t, "/weida/events/news?filter=eur.*",
-		http.Header{"Origin": {page}, "Authorization": {"Bearer " + goodToken}})
+		http.Header{"Origin": {page}, "Authorization": {"bearer " + goodToken}})
 	if answer.StatusCode != 200 || answer.Header.Get("Access-Control-Allow-Origin") != page {
 		t.Fatalf("got %+v", answer)
 	}
@@ -310,5 +310,22 @@ func TestTheWebIsOnlyAFallbackOnRequest(t *testing.T) {
 		if got += " " + ask(); got != want {
 			t.Errorf("fallback %t: got %q, want %q", fallback, got, want)
 		}
+	}
+}
+
+func TestABrowserGetsTheClosingHandshake(t *testing.T) {
+	s := newSite(t, weida.Options{}, nil, Options{Plain: true})
+	ws, _, err := websocket.Dial(t.Context(), "ws://"+s.Addr().String()+socketPath,
+		&websocket.DialOptions{Subprotocols: []string{protocolPlain}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ws.CloseNow()
+	openAndClose := []byte{0, 1, 0, 10, 0, 0}
+	for err = ws.Write(t.Context(), websocket.MessageBinary, openAndClose); err == nil; {
+		_, _, err = ws.Read(t.Context())
+	}
+	if websocket.CloseStatus(err) != websocket.StatusNormalClosure {
+		t.Errorf("got %v, want a normal closure", err)
 	}
 }

@@ -1,19 +1,17 @@
 package web
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"io"
 	"net"
 	"net/http"
-	"strings"
 	"sync/atomic"
 
 	quic "github.com/quic-go/quic-go"
 	"github.com/quic-go/quic-go/http3"
-	"github.com/quic-go/quic-go/quicvarint"
+	"github.com/quic-go/webtransport-go"
 
 	"github.com/weir-agent/weir/weida/transport"
 	"github.com/weir-agent/weir/weida/web/internal/mux"
@@ -27,6 +25,9 @@ const (
 	// HTTP/3 has three one-way streams of its own, and the session and its link have an exchange each.
 	http3Streams, http3Exchanges = 3, 2
 )
+
+// laneSupply is how many lanes a session gets in all. Safari is reported to stall after about 7,000 streams.
+const laneSupply = 4096
 
 // listenWebTransport serves HTTP/3 on the UDP port that has the number of the server's TCP port.
 func (s *server) listenWebTransport(outer *tls.Config) error {
@@ -58,7 +59,7 @@ func (s *server) listenWebTransport(outer *tls.Config) error {
 	}
 	s.release = func() { _, _ = endpoint.Close(), udp.Close() } // nothing is left to lose
 	listener, err := endpoint.Listen(http3.ConfigureTLSConfig(outer), &quic.Config{
-		EnableDatagrams: true, EnableStreamResetPartialDelivery: true, // WebTransport requires both
+		EnableDatagrams: true, EnableStreamResetPartialDelivery: true, RequireStreamCreditRelease: true,
 		InitialPacketSize: 1200, HandshakeIdleTimeout: handshakeTimeout(o) / 2,
 		MaxIdleTimeout:     linkConfig(o, false).IdleTimeout,
 		MaxIncomingStreams: http3Exchanges, MaxIncomingUniStreams: http3Streams + maxLanes,
@@ -85,126 +86,86 @@ func (s *server) listenWebTransport(outer *tls.Config) error {
 	return nil
 }
 
-// webTransportSettings returns the HTTP/3 settings that announce WebTransport in the drafts that browsers
-// implement. webtransport-go has no release for our version of quic-go, and one session needs little.
-func webTransportSettings() map[uint64]uint64 {
-	const draft02, maxSessions, enabled = 0x2b603742, 0x14e9cd29, 0x2c7cf000
-	return map[uint64]uint64{draft02: 1, maxSessions: 1, enabled: 1}
-}
-
-// What the streams of a session begin with: their type, and then the id of the session's request, which is
-// always the connection's first.
-const (
-	exchangeType = 0x41
-	laneType     = 0x54
-)
-
-func streamPrefix(streamType uint64) []byte { return append(quicvarint.Append(nil, streamType), 0) }
-
-func readPrefix(stream io.Reader, streamType uint64) error {
-	for _, want := range []uint64{streamType, 0} {
-		if got, err := quicvarint.Read(quicvarint.NewReader(stream)); err != nil || got != want {
-			return cmp.Or(err, errors.New("a stream does not belong to the WebTransport session"))
-		}
-	}
-	return nil
-}
-
-// serveQUIC serves a connection, whose first request may become a link, until it ends.
+// serveQUIC serves a connection, whose first session may become a link, until it ends.
 func (s *server) serveQUIC(conn *quic.Conn) {
-	c := &lanes{Conn: conn, accepted: make(chan io.Reader)}
+	c := &lanes{conn: conn}
 	s.track(c)
 	defer s.forget(c)
 	defer c.Close()
-	h3, err := (&http3.Server{
-		MaxHeaderBytes: maxHeaderBytes, EnableDatagrams: true, AdditionalSettings: webTransportSettings(),
-		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.serveSession(w, r, c) }),
-	}).NewRawServerConn(conn)
-	if err != nil {
-		return
+	sessions := &webtransport.Server{
+		H3: &http3.Server{MaxHeaderBytes: maxHeaderBytes},
+		// A client with flow control for sessions sends nothing without this credit.
+		Config: &webtransport.Config{
+			MaxIncomingStreams: 1, MaxIncomingUniStreams: maxLanes, MaxIncomingData: quicWindow,
+		},
+		CheckOrigin: func(*http.Request) bool { return true }, // admitOrigin does
 	}
-	go c.sortStreams(h3.HandleUnidirectionalStream)
-	if request, err := conn.AcceptStream(context.Background()); err == nil {
-		h3.HandleRequestStream(request)
-	}
-	<-conn.Context().Done() // after a refusal, the peer or the handshake's timeout hangs up
+	defer sessions.Close()
+	var taken atomic.Bool
+	sessions.H3.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case !s.admitOrigin(w, r):
+		case r.Method != http.MethodConnect || r.URL.Path != socketPath:
+			http.Error(w, "this is a weida server; its WebTransport session is at "+socketPath, http.StatusNotFound)
+		case taken.Swap(true):
+			http.Error(w, "a connection has only one session", http.StatusTooManyRequests)
+		default:
+			defer c.Close()
+			session, err := sessions.Upgrade(w, r)
+			if err == nil {
+				err = s.serveSession(session, c)
+			}
+			if err != nil {
+				s.logRefusal(r, err)
+			}
+		}
+	})
+	_ = sessions.ServeQUICConn(conn) // it fails only if the connection has ended
 }
 
-// serveSession turns a request into a link, and returns when the session ends.
-func (s *server) serveSession(w http.ResponseWriter, r *http.Request, c *lanes) {
-	if !s.admitOrigin(w, r) {
-		return
-	}
-	if r.Method != http.MethodConnect || !strings.HasPrefix(r.Proto, "webtransport") || r.URL.Path != socketPath {
-		http.Error(w, "this is a weida server; its WebTransport session is at "+socketPath, http.StatusNotFound)
-		return
-	}
-	defer c.Close()
-	err := http.NewResponseController(w).Flush() // status 200
-	if err == nil {
-		c.ReadWriter, err = c.AcceptStream(context.Background()) // until the handshake's timeout
-	}
-	if err == nil {
-		err = readPrefix(c, exchangeType)
-	}
-	var link *mux.Link
-	if err == nil {
-		info := transport.Info{Local: c.LocalAddr(), Remote: c.RemoteAddr()}
-		link, err = mux.Accept(c, linkConfig(&s.host.Options, false), info, s.admit)
-	}
+// serveSession turns a session into a link, and returns when the session ends.
+func (s *server) serveSession(session *webtransport.Session, c *lanes) error {
+	first, err := session.AcceptStream(c.conn.Context()) // until the handshake's timeout
 	if err != nil {
-		s.logRefusal(r, err)
-		return
+		return err
+	}
+	c.session = session
+	c.ReadWriter = first
+	info := transport.Info{Local: session.LocalAddr(), Remote: session.RemoteAddr()}
+	link, err := mux.Accept(c, linkConfig(&s.host.Options, false), info, s.admit)
+	if err != nil {
+		return err
 	}
 	s.establish(c)
 	s.offer(link)
-	_, _ = io.Copy(io.Discard, r.Body) // the link reports the end
+	<-session.Context().Done()
+	return nil
 }
 
 // lanes is a session as a link's connection: its first exchange, and its one-way streams.
 type lanes struct {
-	*quic.Conn
 	io.ReadWriter
-	accepted chan io.Reader
+	conn    *quic.Conn
+	session *webtransport.Session
+	opened  int // only the link's writer uses it
 }
 
 var _ mux.Lanes = (*lanes)(nil)
 
 func (l *lanes) Close() error {
-	return l.CloseWithError(quic.ApplicationErrorCode(http3.ErrCodeNoError), "")
+	return l.conn.CloseWithError(quic.ApplicationErrorCode(http3.ErrCodeNoError), "")
 }
 
-// sortStreams passes the peer's one-way streams to AcceptLane or to HTTP/3, until the connection ends.
-func (l *lanes) sortStreams(toHTTP3 func(*quic.ReceiveStream)) {
-	for {
-		stream, err := l.AcceptUniStream(context.Background())
-		if err != nil {
-			return
-		}
-		go func() { // QUIC's stream limit bounds these
-			if streamType, err := quicvarint.Peek(stream); err != nil || streamType != laneType {
-				toHTTP3(stream)
-			} else if readPrefix(stream, laneType) != nil {
-				_ = l.Close() // frames may be lost
-			} else {
-				select {
-				case l.accepted <- stream:
-				case <-l.Context().Done():
-				}
-			}
-		}()
-	}
-}
-
-func (l *lanes) AcceptLane() (io.Reader, error) {
-	return transport.Next(context.Background(), l.accepted, l.Context().Done(), l.Context().Err)
-}
+func (l *lanes) AcceptLane() (io.Reader, error) { return l.session.AcceptUniStream(l.conn.Context()) }
 
 func (l *lanes) OpenLane() io.WriteCloser {
-	lane, err := l.OpenUniStream()
+	if l.opened == laneSupply {
+		return nil
+	}
+	lane, err := l.session.OpenUniStream()
 	if err != nil {
 		return nil
 	}
-	_, _ = lane.Write(streamPrefix(laneType)) // the next write fails too
+	l.opened++
 	return lane
 }

@@ -273,3 +273,7 @@ func (g Guarantees) String() string {
 	}
 	return strings.Join(s, " ")
 }
+
+// Numbered reports whether one-way transfers have sequence numbers, which both ordering and deduplication
+// need.
+func (g Guarantees) Numbered() bool { return g.Ordering != OrderNone || g.Deduplication != DedupNone }

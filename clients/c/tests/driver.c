@@ -68,10 +68,25 @@ static int once(weir_producer *p, const char *name, uint64_t count) {
 	return last_outcome != WEIR_OK;
 }
 
+static const char *verdict(const weir_producer *p, weir_status s) {
+	if (s != WEIR_OK)
+		(void)fprintf(stderr, "%s\n", p->client.error.text);
+	return s == WEIR_OK ? "ok" : "failed";
+}
+
+static const char *position(weir_producer *p, const char *name) {
+	static char text[512];
+	weir_standing at = {0};
+	weir_status s = weir_producer_resume_position(p, name, &at);
+	(void)snprintf(
+		text, sizeof text, "%" PRIu64 " @%s %" PRIu64 " %" PRIu64, at.last, at.position, at.refused, at.last_refused);
+	return s == WEIR_OK ? text : state(s);
+}
+
 int main(int argc, char **argv) {
 	static void *tags[WINDOW];
 	static uint8_t buffer[64 << 10];
-	static char line[256], reported[64 << 10];
+	static char line[512], reported[64 << 10];
 	static weir_client c;
 	static weir_producer p;
 	weir_producer_options o = {
@@ -95,6 +110,21 @@ int main(int argc, char **argv) {
 			o.outcome = on_outcome;
 			o.context = outcomes;
 			weir_producer_init(&p, &o);
+		} else if (strcmp(command, "simple") == 0) {
+			weir_producer_options simple = {
+				.timeout_ms = ms, .window = WINDOW, .buffer = buffer, .buffer_len = sizeof buffer};
+			weir_producer_init(&p, &simple);
+		} else if (strcmp(command, "add") == 0) {
+			weir_producer_send(&p, argument, strlen(argument), NULL);
+		} else if (strcmp(command, "check") == 0) {
+			answer = verdict(&p, weir_producer_flush(&p));
+		} else if (strcmp(command, "close") == 0) {
+			answer = verdict(&p, weir_producer_close(&p));
+		} else if (strcmp(command, "position") == 0) {
+			answer = position(&p, argument);
+		} else if (strcmp(command, "send-at") == 0) {
+			const char *at = argument + strlen(argument) + 1;
+			weir_producer_send_at(&p, argument, strlen(argument), at, strcspn(at, "\n"), strdup(argument));
 		} else if (strcmp(command, "resume") == 0) {
 			uint64_t last = 0;
 			weir_status s = resume(&p, argument, strtoull(argument + strlen(argument) + 1, NULL, 10), &last);
@@ -115,7 +145,9 @@ int main(int argc, char **argv) {
 			(void)fflush(outcomes);
 			(void)fseek(outcomes, 0, SEEK_SET);
 			answer = reported;
-		} else {
+		} else if (strcmp(command, "end") == 0) {
+			break;
+		} else if (strcmp(command, "exit-report") != 0) {
 			answer = "skip";
 		}
 		if (puts(answer) < 0 || fflush(stdout) != 0)

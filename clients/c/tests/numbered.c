@@ -14,7 +14,7 @@ static size_t unhex(const char *text, uint8_t *out) {
 
 static int holds(const char *exchange) {
 	uint8_t frame[1024], records[512], want[1024], reply[64];
-	identity id;
+	identity id = {0};
 	size_t count = 0, bytes = 0;
 	unhex(after(exchange, "\"token\": \""), id.token);
 	id.name_len = (uint8_t)unhex(after(exchange, "\"name\": \""), id.name);
@@ -26,7 +26,7 @@ static int holds(const char *exchange) {
 		bytes += 4 + n;
 		r = strpbrk(r + 2 + 2 * n, "\"]");
 	}
-	size_t n = encode_prefix(frame, WEIR_DURABLE, &id, flags, first, count, bytes);
+	size_t n = encode_prefix(frame, WEIR_DURABLE, &id, flags, first, no_position, count, bytes);
 	memcpy(frame + n, records, bytes);
 	n += bytes;
 	put32(frame + n, weir_crc32(0, frame + WEIR_HEADER_LEN, n - WEIR_HEADER_LEN));

@@ -24,6 +24,9 @@ static int failures, checks;
 		}                                                        \
 	} while (0)
 
+/* The timeout of calls that get a reply. It only catches hangs. */
+enum { HANG_MS = 120000 };
+
 /* The server's scripted reply to one request. It may be a partial frame. */
 typedef struct {
 	uint8_t bytes[512];
@@ -141,9 +144,11 @@ static weir_status push_twice(const answer *first, weir_error *error, int *conne
 	server s;
 	start(&s, answers, 2);
 	weir_client c;
-	weir_init(&c, s.path, 300);
+	int silent = first->hold || (first->len == 0 && !first->close);
+	weir_init(&c, s.path, silent ? 1000 : HANG_MS);
 	weir_status got = weir_push(&c, WEIR_DURABLE, "x", 1);
 	*error = c.error;
+	c.timeout_ms = HANG_MS;
 	weir_status again = weir_push(&c, WEIR_DURABLE, "y", 1);
 	CHECK(again == WEIR_OK, "the push after it: %s", c.error.text);
 	weir_close(&c);
@@ -261,7 +266,7 @@ static void test_batch(void) {
 	server s;
 	start(&s, answers, sizeof answers / sizeof *answers);
 	weir_client c;
-	weir_init(&c, s.path, 1000);
+	weir_init(&c, s.path, HANG_MS);
 	weir_slice records[9];
 	for (int i = 0; i < 9; i++)
 		records[i] = (weir_slice){"record", 6};
@@ -292,7 +297,7 @@ static void test_tracked(void) {
 	start(&s, answers, 3);
 	weir_client c;
 	weir_coordinate at;
-	weir_init(&c, s.path, 1000);
+	weir_init(&c, s.path, HANG_MS);
 	CHECK(weir_push_tracked(&c, WEIR_DURABLE, "hello", 5, &at) == WEIR_OK, "%s", c.error.text);
 	CHECK(at.index == 7 && strcmp(at.segment, "seg/a") == 0, "at %s/%llu", at.segment, (unsigned long long)at.index);
 	CHECK(weir_push_tracked(&c, WEIR_DURABLE, "hello", 5, &at) == WEIR_UNKNOWN, "an id of another record");
@@ -327,7 +332,7 @@ static void test_producer(void) {
 	outcomes o = {0};
 	weir_producer p;
 	weir_producer_options options = {.path = s.path,
-		.timeout_ms = 1000, .max_backoff_ms = 60, .outcome = on_outcome, .context = &o, .tags = tags,
+		.timeout_ms = HANG_MS, .max_backoff_ms = 60, .outcome = on_outcome, .context = &o, .tags = tags,
 		.window = 4, .buffer = buffer,
 		.buffer_len = sizeof buffer};
 	CHECK(weir_producer_init(&p, &options) == WEIR_OK, "%s", p.client.error.text);
@@ -362,7 +367,7 @@ static void test_producer_loses_its_window(void) {
 	outcomes o = {0};
 	weir_producer p;
 	weir_producer_options options = {.path = s.path,
-		.timeout_ms = 1000, .max_backoff_ms = 50, .outcome = on_outcome, .context = &o, .tags = tags,
+		.timeout_ms = HANG_MS, .max_backoff_ms = 50, .outcome = on_outcome, .context = &o, .tags = tags,
 		.window = 32, .buffer = buffer,
 		.buffer_len = sizeof buffer};
 	weir_producer_init(&p, &options);
@@ -378,6 +383,7 @@ static void test_producer_loses_its_window(void) {
 	for (int i = 1; i < o.n; i++)
 		CHECK(o.statuses[i] == WEIR_UNKNOWN && o.tags[i] == i, "record %d: status %d", i, (int)o.statuses[i]);
 	stop(&s);
+	p.client.timeout_ms = 100;
 	weir_producer_send(&p, "payload", 7, NULL);
 	CHECK(o.n == 21 && o.statuses[20] == WEIR_UNKNOWN, "a send without a daemon: %d outcomes", o.n);
 	weir_producer_close(&p);
@@ -409,7 +415,7 @@ static void test_fork(void) {
 	server s;
 	start(&s, answers, 2);
 	weir_client c;
-	weir_init(&c, s.path, 5000);
+	weir_init(&c, s.path, HANG_MS);
 	CHECK(weir_push(&c, WEIR_DURABLE, "x", 1) == WEIR_OK, "%s", c.error.text);
 	unlink(s.path);
 	pid_t pid = fork_test();
@@ -438,7 +444,7 @@ static void test_producer_fork(int child_sends) {
 	outcomes o = {0};
 	weir_producer p;
 	weir_producer_options options = {.path = first.path,
-		.timeout_ms = 5000, .outcome = on_outcome, .context = &o, .tags = tags,
+		.timeout_ms = HANG_MS, .outcome = on_outcome, .context = &o, .tags = tags,
 		.window = 4, .buffer = buffer,
 		.buffer_len = sizeof buffer};
 	weir_producer_init(&p, &options);

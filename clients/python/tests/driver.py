@@ -51,9 +51,46 @@ class Driver:
     def producer(self, ms):
         self.the_producer = (weir.AsyncProducer if AIO else weir.Producer)(timeout=int(ms) / 1000)
 
-    def send(self, text):
+    def simple(self, ms):
+        self.producer(ms)
+        self.close_seconds = int(ms) / 1000
+
+    def add(self, text):
+        result(self.the_producer.send(text))
+
+    def check(self, close=False):
         try:
-            result(self.the_producer.send(text.encode(), lambda o: self.outcomes.append(f"{text}={o.state.value}")))
+            result(self.the_producer.close(self.close_seconds) if close else self.the_producer.flush())
+        except weir.NotAckedError as error:
+            print(error, file=sys.stderr, flush=True)
+            return "failed"
+        return "ok"
+
+    def close(self):
+        return self.check(close=True)
+
+    def exit_report(self):
+        return "ok"
+
+    def exit_hook(self):
+        return "ok"
+
+    def position(self, name):
+        try:
+            at = result(self.the_producer.resume_position(name))
+        except weir.WeirError as error:
+            return error.state.value
+        return f"{at.last} @{at.position.decode()} {at.refused} {at.last_refused}"
+
+    def send(self, text):
+        return self.send_at(text, None)
+
+    def send_at(self, text, position):
+        def report(outcome):
+            self.outcomes.append(f"{text}={outcome.state.value}")
+
+        try:
+            result(self.the_producer.send(text.encode(), report, position=position))
         except weir.FencedError:
             return "fenced"
         return "ok"

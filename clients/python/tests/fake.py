@@ -12,7 +12,7 @@ from typing import Any, Callable, List, Optional, Sequence, Tuple, Type
 from weir import AsyncClient, AsyncProducer, Client, Coordinate, Durability, Outcome, Producer, codec
 from weir.codec import MessageType
 
-WATCHDOG_SECONDS = 20.0
+WATCHDOG_SECONDS = 120.0
 
 ACK = codec.encode_frame(MessageType.ACK, 1, b"")
 HEALTHY = codec.encode_frame(MessageType.HEALTH_CHECK_RESPONSE, 1, b"")

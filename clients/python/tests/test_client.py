@@ -327,7 +327,9 @@ def test_validates_before_sending(make: Make) -> None:
             call()
         assert caught.value.reason == reason
     with pytest.raises(TypeError):
-        client.push("text")
+        client.push(7)
+    with pytest.raises(TypeError):
+        client.push_batch("text")
     with pytest.raises(ValueError):
         client.push(b"x", 2)
     with pytest.raises(ConnectError):

@@ -2,6 +2,7 @@
 
 import json
 import logging
+import multiprocessing
 import os
 import subprocess
 import sys
@@ -11,6 +12,8 @@ from typing import Iterator
 import pytest
 from test_live import Daemon, until
 
+from weir import Client, Durability, codec
+from weir.exchange import Request
 from weir.log import Handler, JSONFormatter
 
 
@@ -105,6 +108,30 @@ with multiprocessing.get_context("fork").Pool(2) as pool:
 def test_a_terminated_pool_loses_nothing(daemon: Daemon) -> None:
     subprocess.run([sys.executable, "-c", POOL, daemon.socket], check=True)
     until(lambda: len(daemon.ids()) == 20)
+
+
+def test_a_pool_worker_waits_for_a_sync_only_when_asked(daemon: Daemon, monkeypatch: pytest.MonkeyPatch) -> None:
+    acked = []
+    call = Client._call
+
+    def record_durability(client: Client, request: Request[object]) -> object:
+        result = call(client, request)
+        acked.append(codec.decode_header(request.frame[: codec.HEADER_BYTES]).durability)
+        return result
+
+    monkeypatch.setattr(Client, "_call", record_durability)
+    monkeypatch.setattr(multiprocessing.current_process(), "daemon", True)
+    handler = Handler(daemon.socket, close_timeout=60)
+    log = logger(handler)
+    log.info("one")
+    log.error("two")
+    assert acked == [Durability.BUFFERED] * 2
+    handler.flush()
+    assert acked[2:] == [Durability.DURABLE]
+    log.critical("three")
+    assert acked[3:] == [Durability.DURABLE]
+    handler.close()
+    until(lambda: len(daemon.ids()) == 3)
 
 
 def test_a_handler_works_without_a_thread(daemon: Daemon, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -407,7 +407,7 @@ def test_close_leaves_no_record_without_an_outcome(make: Make, tmp_path: Any) ->
 
 def test_validates_before_accepting(make: Make) -> None:
     producer, tally = make("/nowhere"), Tally()
-    for payload, fault in ((b"", RefusedError), (bytes((16 << 20) + 1), RefusedError), ("text", TypeError)):
+    for payload, fault in ((b"", RefusedError), (bytes((16 << 20) + 1), RefusedError), (7, TypeError)):
         with pytest.raises(fault):
             producer.send(payload, tally.report(0))
     producer.close(0)
@@ -485,7 +485,7 @@ def test_errors_are_weir_errors() -> None:
     import weir
 
     kinds = [getattr(weir, name) for name in weir.__all__ if name.endswith("Error")]
-    assert len(kinds) == 11 and all(issubclass(kind, WeirError) for kind in kinds)
+    assert len(kinds) == 12 and all(issubclass(kind, WeirError) for kind in kinds)
 
 
 def test_close_rejects_every_blocked_async_sender() -> None:
@@ -599,9 +599,9 @@ def test_an_interrupt_at_any_instruction_shifts_no_reply(monkeypatch: pytest.Mon
 
         def send(*records: int) -> None:
             for i in records:
-                producer.send(b"%d" % i, tally.report(i), timeout=1)
+                producer.send(b"%d" % i, tally.report(i), timeout=WATCHDOG_SECONDS)
                 accepted.append(i)
-            producer.flush(1)
+            producer.flush(WATCHDOG_SECONDS)
 
         def finish() -> None:
             send(4, 5, 6, 7)

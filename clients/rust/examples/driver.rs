@@ -15,6 +15,10 @@ fn state(result: &Result<(), Error>) -> usize {
     result.as_ref().map_or_else(|e| 1 + usize::from(e.may_retry() || matches!(e, Error::Fenced)), |()| 0)
 }
 
+fn verdict(result: Result<(), Error>) -> String {
+    result.inspect_err(|e| eprintln!("{e}")).map_or("failed", |()| "ok").into()
+}
+
 fn client(timeout: Duration) -> Push {
     #[cfg(feature = "tokio")]
     if std::env::args().any(|a| a == "tokio") {
@@ -99,11 +103,30 @@ fn main() {
                     report.send(format!("{}={}", o.tag, STATES[state(&o.result)])).unwrap();
                 }));
             }
+            "simple" => {
+                let timeout = Duration::from_millis(number(1));
+                producer = Some(Producer::without_callback(ProducerOptions {
+                    timeout,
+                    ..ProducerOptions::new(default_path())
+                }));
+            }
+            "check" => answer = verdict(producer.as_mut().unwrap().try_flush(Duration::MAX)),
+            "close" => answer = verdict(producer.take().unwrap().close()),
+            "exit-hook" => {}
+            "position" => {
+                answer = match producer.as_mut().unwrap().resume_position(words[1]) {
+                    Ok(at) => format!("{} @{} {} {}", at.last, at.position.escape_ascii(), at.refused, at.last_refused),
+                    Err(e) => STATES[state(&Err(e))].into(),
+                };
+            }
+            "send-at" => {
+                producer.as_mut().unwrap().send_at(words[1].as_bytes(), words[2].as_bytes(), words[1].into()).unwrap();
+            }
             "resume" => {
                 let last = resume(producer.as_mut().unwrap(), words[1], number(2));
                 answer = last.map_or("refused".into(), |last| last.to_string());
             }
-            "send" => match producer.as_mut().unwrap().send(words[1].as_bytes(), words[1].to_owned()) {
+            "send" | "add" => match producer.as_mut().unwrap().send(words[1].as_bytes(), words[1].to_owned()) {
                 Err(Error::Fenced) => answer = "fenced".into(),
                 result => result.unwrap(),
             },

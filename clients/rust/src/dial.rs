@@ -36,6 +36,7 @@ pub(crate) fn worth_retrying(error: &Error, deadline: Instant) -> bool {
     let Error::Unknown { source: Some(e), .. } = error else { return false };
     matches!(e.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused | ErrorKind::Interrupted)
         && Instant::now() + RETRY < deadline
+        && !std::env::var_os("WEIR_CONNECT_RETRY").is_some_and(|value| value == "0")
 }
 
 /// Reports whether a connection is open and has no input, which would be mistaken for a reply.

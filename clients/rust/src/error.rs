@@ -28,12 +28,42 @@ pub enum Error {
     /// Another producer has resumed under this one's name, so this one has stopped. The outcome is
     /// unknown, and the record is the other producer's to send.
     Fenced,
+    /// Records of a producer without a callback were not acked.
+    NotAcked {
+        /// Their number.
+        count: u64,
+        /// The error of the first.
+        first: Box<Error>,
+    },
+}
+
+/// Counts records that were not acked.
+#[derive(Default)]
+pub(crate) struct Failures(Option<(u64, Error)>);
+
+impl Failures {
+    pub(crate) fn add(&mut self, error: &Error, records: u64) {
+        self.0.get_or_insert_with(|| (0, error.duplicate())).0 += records;
+    }
+
+    /// Fails if there are any, and forgets them.
+    pub(crate) fn take(&mut self) -> Result<(), Error> {
+        self.0.take().map_or(Ok(()), |(count, first)| Err(Error::NotAcked { count, first: Box::new(first) }))
+    }
 }
 
 impl Error {
     /// Reports whether the outcome is unknown, in which case the record should be resent.
     pub fn may_retry(&self) -> bool {
-        matches!(self, Error::Transient | Error::Unknown { .. })
+        match self {
+            Error::NotAcked { first, .. } => first.may_retry(),
+            _ => matches!(self, Error::Transient | Error::Unknown { .. }),
+        }
+    }
+
+    /// Returns the message without the crate's prefix.
+    pub(crate) fn text(&self) -> String {
+        self.to_string().split_off("weir: ".len())
     }
 
     pub(crate) fn io(what: &str, e: io::Error) -> Error {
@@ -64,6 +94,7 @@ impl Error {
             }
             Error::Transient => Error::Transient,
             Error::Fenced => Error::Fenced,
+            Error::NotAcked { count, first } => Error::NotAcked { count: *count, first: Box::new(first.duplicate()) },
             Error::Unknown { why, .. } => Error::protocol(why.clone()),
         }
     }
@@ -78,9 +109,17 @@ impl fmt::Display for Error {
                 "weir: the daemon is on wire version {theirs}; this client is built for version {VERSION}: \
                  upgrade the daemon or downgrade the client"
             ),
+            Error::Refused { reason: reason @ (0x08 | 0x09), .. } => write!(
+                f,
+                "weir: refused: {} (0x{reason:02x}): the daemon is too old for this call",
+                reason_name(*reason)
+            ),
             Error::Refused { reason, .. } => write!(f, "weir: refused: {} (0x{reason:02x})", reason_name(*reason)),
             Error::Transient => write!(f, "weir: the daemon is temporarily unable to store the record"),
             Error::Fenced => write!(f, "weir: another producer has resumed under this name"),
+            Error::NotAcked { count, first } => {
+                write!(f, "weir: {count} records were not acked; the first: {}", first.text())
+            }
             Error::Unknown { why, .. } => write!(f, "weir: {why}"),
         }
     }
@@ -90,6 +129,7 @@ impl std::error::Error for Error {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         match self {
             Error::Unknown { source: Some(e), .. } => Some(e),
+            Error::NotAcked { first, .. } => Some(&**first),
             _ => None,
         }
     }

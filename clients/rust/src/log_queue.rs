@@ -1,14 +1,15 @@
 //! The queue behind [`LogWriter`](crate::LogWriter). See docs/clients.md, "Log handlers".
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, Once, PoisonError};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::client::Client;
 use crate::codec::{Durability, MAX_PAYLOAD};
 use crate::error::Error;
+use crate::exit::{flush_at_exit, EXITING};
 use crate::log::LogOptions;
 use crate::per_process::PerProcess;
 use crate::writer::{complain, Writer};
@@ -26,7 +27,6 @@ const PENDING: &str = "are not stored yet, and are lost if the process ends";
 type Running = (Arc<Queue>, Duration);
 
 static RUNNING: PerProcess<Mutex<Vec<Running>>> = PerProcess::new();
-static EXITING: AtomicBool = AtomicBool::new(false);
 
 #[derive(Default)]
 pub(crate) struct Queue {
@@ -85,7 +85,7 @@ impl Sender {
         if self.old_until < Some(self.client.connections) {
             let result = self.client.push_numbered(
                 &mut self.writer,
-                |writer, out| writer.frame(out, Durability::Durable, 0, lines),
+                |writer, out| writer.frame(out, Durability::Durable, 0, &[], lines),
                 |writer, reply| writer.check(reply, lines.len()),
             );
             let last = self.writer.settled + lines.len() as u64;
@@ -256,27 +256,11 @@ impl Queue {
     }
 }
 
-/// Makes the C runtime flush all queues when `main` returns or panics, and in `process::exit`. No
-/// destructor runs for a writer that a global logger holds.
-#[allow(unsafe_code)]
-fn flush_at_exit() {
-    extern "C" {
-        fn atexit(hook: extern "C" fn()) -> std::ffi::c_int;
+pub(crate) fn flush_all() {
+    let queues = RUNNING.get().lock().unwrap_or_else(PoisonError::into_inner).clone();
+    for (queue, limit) in queues {
+        queue.flush(limit);
     }
-    extern "C" fn hook() {
-        EXITING.store(true, Ordering::SeqCst);
-        let queues = RUNNING.get().lock().unwrap_or_else(PoisonError::into_inner).clone();
-        for (queue, limit) in queues {
-            queue.flush(limit);
-        }
-    }
-    static REGISTERED: Once = Once::new();
-    REGISTERED.call_once(|| {
-        // SAFETY: the declaration matches C's, and hook is valid for the life of the program.
-        if unsafe { atexit(hook) } != 0 {
-            EXITING.store(true, Ordering::SeqCst); // without a hook, every write waits for its ack
-        }
-    });
 }
 
 fn drop_notice(lines: usize) -> Vec<u8> {

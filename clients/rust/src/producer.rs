@@ -1,3 +1,4 @@
+use std::cell::Cell;
 use std::collections::hash_map::RandomState;
 use std::hash::{BuildHasher, Hasher};
 use std::panic::{catch_unwind, AssertUnwindSafe};
@@ -11,16 +12,25 @@ use rustix::event::{poll, PollFd, PollFlags, Timespec};
 use crate::client::Client;
 use crate::codec::{Durability, OVERHEAD};
 use crate::dial;
-use crate::error::Error;
+use crate::error::{Error, Failures};
+use crate::exit::{self, AtExit};
 use crate::request::check_record;
 use crate::window::Window;
-use crate::writer;
+use crate::writer::{complain, Standing, Writer, MAX_POSITION};
 
 const FIRST_BACKOFF: Duration = Duration::from_millis(50);
 /// How long a record waits for others before it is written.
 const LINGER: Duration = Duration::from_millis(2);
 /// The limit for the frames without an outcome. A larger frame is sent alone.
 const WINDOW_BYTES: usize = 8 << 20;
+/// How long the end of the process waits for a daemon that is down or nacks.
+const EXIT_WAIT: Duration = Duration::from_secs(5);
+
+type Report<T> = Arc<dyn Fn(Outcome<T>) + Send + Sync>;
+
+thread_local! {
+    static IN_CALLBACK: Cell<bool> = const { Cell::new(false) };
+}
 
 /// Options for a [`Producer`].
 #[derive(Clone, Debug)]
@@ -65,6 +75,9 @@ pub struct Outcome<T> {
 ///
 /// The producer numbers its records and resends those without a reply, and weir stores each once. A
 /// record's outcome is unknown only after the timeout, or if the daemon is too old for numbered records.
+///
+/// It flushes when it is dropped or the process exits, and then reports on standard error what was not acked,
+/// unless the program has been told.
 pub struct Producer<T: Send + 'static> {
     shared: Arc<Shared<T>>,
     thread: Option<thread::JoinHandle<()>>, // started by the first record
@@ -73,7 +86,7 @@ pub struct Producer<T: Send + 'static> {
 
 struct Shared<T> {
     options: ProducerOptions,
-    report: Arc<dyn Fn(Outcome<T>) + Send + Sync>,
+    report: Option<Report<T>>,
     state: Mutex<State<T>>,
     work: Condvar,     // wakes the thread
     reported: Condvar, // wakes the caller
@@ -84,13 +97,22 @@ struct State<T> {
     unreported: usize, // records whose callback has not returned
     parked: bool,      // the thread waits for work
     closed: bool,
+    // Without a callback: since the last try_flush, and in all.
+    unflushed: Failures,
+    failed: Failures,
 }
 
 impl<T: Send + 'static> Producer<T> {
     /// Creates a producer that passes each outcome to `report`, from a background thread or from
     /// `send`. `report` must not use the producer.
     pub fn new(options: ProducerOptions, report: impl Fn(Outcome<T>) + Send + Sync + 'static) -> Self {
-        Producer { shared: Shared::new(options, Arc::new(report)), thread: None, pid: std::process::id() }
+        Producer { shared: Shared::new(options, Some(Arc::new(report))), thread: None, pid: std::process::id() }
+    }
+
+    /// Creates a producer whose [`Producer::try_flush`] and [`Producer::close`] fail if a record was not
+    /// acked. It has no use for tags, so pass `()`.
+    pub fn without_callback(options: ProducerOptions) -> Self {
+        Producer { shared: Shared::new(options, None), thread: None, pid: std::process::id() }
     }
 
     /// Names the producer, and returns the number of the last record that weir has under that name, or
@@ -99,6 +121,17 @@ impl<T: Send + 'static> Producer<T> {
     ///
     /// A named producer resends without a time limit until it is dropped. A forked child's has no name.
     pub fn resume(&mut self, name: &str, at_least: u64) -> Result<u64, Error> {
+        self.claim(name, at_least, false).map(|at| at.last)
+    }
+
+    /// Like [`Producer::resume`], but lets [`Producer::send_at`] store positions, and returns the latest one
+    /// that weir has. An application sends its offset or key with each record, and after a crash continues
+    /// behind it.
+    pub fn resume_position(&mut self, name: &str) -> Result<Standing, Error> {
+        self.claim(name, 0, true)
+    }
+
+    fn claim(&mut self, name: &str, at_least: u64, positioned: bool) -> Result<Standing, Error> {
         if name.is_empty() || name.len() > 255 || at_least >= 1 << 62 {
             return Err(Error::Invalid("resume needs a name of 1 to 255 bytes, and at_least below 2^62".into()));
         }
@@ -109,12 +142,27 @@ impl<T: Send + 'static> Producer<T> {
         }
         let mut named = state.window.writer.clone();
         named.name = name.into();
-        let mut client = Client::new(&self.shared.options.path).with_timeout(self.shared.options.timeout);
-        let (_, last) =
-            client.push_numbered(&mut named, writer::Writer::question, |_, reply| writer::parse_progress(reply?))?;
-        named.settled = last.max(at_least);
+        named.positioned = positioned;
+        let mut at = self.ask(&mut named)?;
+        at.last = at.last.max(at_least);
+        named.settled = at.last;
         (state.window.writer, state.window.persistent) = (named, true);
-        Ok(last.max(at_least))
+        Ok(at)
+    }
+
+    /// Repeats the question until the daemon answers or refuses, connecting fails, or the timeout has passed.
+    fn ask(&self, named: &mut Writer) -> Result<Standing, Error> {
+        let options = &self.shared.options;
+        let deadline = dial::deadline(options.timeout);
+        loop {
+            let mut client = Client::new(&options.path).with_timeout(options.timeout);
+            match client.push_numbered(named, Writer::question, Writer::answer) {
+                Err(e) if e.may_retry() && client.connections > 0 && Instant::now() < deadline => {
+                    thread::sleep(dial::RETRY)
+                }
+                result => return result,
+            }
+        }
     }
 
     /// Queues a record of 1 byte to 16 MiB, blocking while the window is full or holds 8 MiB. The
@@ -122,9 +170,22 @@ impl<T: Send + 'static> Producer<T> {
     ///
     /// After [`Error::Invalid`] or [`Error::Fenced`], the only errors, the record gets no outcome.
     pub fn send(&mut self, payload: &[u8], tag: T) -> Result<(), Error> {
+        self.send_at(payload, &[], tag)
+    }
+
+    /// Like [`Producer::send`], and stores a position of at most 255 bytes in the same write as the record. It
+    /// requires [`Producer::resume_position`]. An empty position is none.
+    pub fn send_at(&mut self, payload: &[u8], position: &[u8], tag: T) -> Result<(), Error> {
         check_record(payload)?;
         self.check_process();
+        if position.len() > MAX_POSITION {
+            return Err(Error::Invalid(format!("the position has {} bytes; the limit is 255", position.len())));
+        }
+        if !position.is_empty() && !self.shared.lock().window.writer.positioned {
+            return Err(Error::Invalid("a position needs a name; call resume_position first".into()));
+        }
         if self.thread.is_none() {
+            exit::register(Arc::<Shared<T>>::downgrade(&self.shared));
             let shared = Arc::clone(&self.shared);
             match thread::Builder::new().name("weir-producer".into()).spawn(move || shared.run()) {
                 Ok(thread) => self.thread = Some(thread),
@@ -146,7 +207,7 @@ impl<T: Send + 'static> Producer<T> {
         if state.window.fenced {
             return Err(Error::Fenced);
         }
-        state.window.add(payload, tag);
+        state.window.add(payload, position, tag);
         state.unreported += 1;
         if state.window.batch_ready() && !state.window.blocked {
             state.window.write();
@@ -166,7 +227,7 @@ impl<T: Send + 'static> Producer<T> {
             return;
         }
         std::mem::forget(self.thread.take()); // no such thread to join or detach
-        let fresh = Shared::new(self.shared.options.clone(), Arc::clone(&self.shared.report));
+        let fresh = Shared::new(self.shared.options.clone(), self.shared.report.clone());
         let inherited = std::mem::replace(&mut self.shared, fresh);
         let mut state = match inherited.state.try_lock() {
             Ok(state) => state,
@@ -177,19 +238,70 @@ impl<T: Send + 'static> Producer<T> {
         state.window.outcomes.drain(..).for_each(|outcome| self.shared.run_callback(outcome));
     }
 
-    /// Writes the queued records and waits until every record has an outcome.
+    /// Writes the queued records and waits until every record has an outcome. Without a callback, use
+    /// [`Producer::try_flush`].
     pub fn flush(&mut self) {
         self.check_process();
         drop(self.shared.write_and_wait(self.shared.lock(), |s| s.unreported > 0));
+    }
+
+    /// Like [`Producer::flush`], but fails after `timeout`, or with [`Error::NotAcked`] if there is no callback
+    /// and a record has failed since the last call.
+    pub fn try_flush(&mut self, timeout: Duration) -> Result<(), Error> {
+        self.check_process();
+        let mut state = self.shared.await_outcomes(self.shared.lock(), timeout);
+        state.unflushed.take()?;
+        match state.unreported {
+            0 => Ok(()),
+            pending => Err(self.shared.held_up(&state, &format!("{pending} records have no outcome yet"))),
+        }
+    }
+
+    /// Like dropping the producer, but fails with [`Error::NotAcked`] if there is no callback and any record
+    /// was not acked.
+    pub fn close(mut self) -> Result<(), Error> {
+        self.finish();
+        let mut state = self.shared.lock();
+        state.unflushed = Failures::default();
+        state.failed.take()
+    }
+
+    /// Flushes within the timeouts.
+    fn finish(&mut self) {
+        self.check_process();
+        self.shared.lock().window.persistent = false;
+        self.flush();
+    }
+}
+
+impl<T: Send> AtExit for Shared<T> {
+    fn at_exit(&self) {
+        let mut state = self.lock();
+        // If a callback exits, this is the thread that would do the work.
+        if !IN_CALLBACK.get() {
+            state = self.await_outcomes(state, self.options.timeout.min(EXIT_WAIT));
+            if state.window.trouble.is_none() {
+                state = self.await_outcomes(state, self.options.timeout);
+            }
+        }
+        let pending = state.unreported as u64;
+        if pending > 0 {
+            let ended = self.held_up(&state, "the program ended before the producer was closed");
+            state.unflushed.add(&ended, pending);
+        }
+        if let Err(e) = state.unflushed.take() {
+            complain(&e.text());
+        }
     }
 }
 
 impl<T: Send + 'static> Drop for Producer<T> {
     /// Flushes within the timeouts, then closes.
     fn drop(&mut self) {
-        self.check_process();
-        self.shared.lock().window.persistent = false;
-        self.flush();
+        self.finish();
+        if let Err(e) = self.shared.lock().unflushed.take() {
+            complain(&e.text());
+        }
         self.shared.lock().closed = true;
         self.shared.work.notify_one();
         if let Some(thread) = self.thread.take() {
@@ -199,9 +311,16 @@ impl<T: Send + 'static> Drop for Producer<T> {
 }
 
 impl<T> Shared<T> {
-    fn new(options: ProducerOptions, report: Arc<dyn Fn(Outcome<T>) + Send + Sync>) -> Arc<Self> {
+    fn new(options: ProducerOptions, report: Option<Report<T>>) -> Arc<Self> {
         let window = Window::new(options.durability, options.timeout);
-        let state = State { window, unreported: 0, parked: false, closed: false };
+        let state = State {
+            window,
+            unreported: 0,
+            parked: false,
+            closed: false,
+            unflushed: Failures::default(),
+            failed: Failures::default(),
+        };
         Arc::new(Shared { options, report, state: Mutex::new(state), work: Condvar::new(), reported: Condvar::new() })
     }
 
@@ -217,6 +336,20 @@ impl<T> Shared<T> {
     ) -> MutexGuard<'a, State<T>> {
         state.window.write();
         self.reported.wait_while(state, |s| busy(s)).unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Writes without lingering, and waits at most `timeout` for all outcomes.
+    fn await_outcomes<'a>(&self, mut state: MutexGuard<'a, State<T>>, timeout: Duration) -> MutexGuard<'a, State<T>> {
+        state.window.write();
+        self.reported.wait_timeout_while(state, timeout, |s| s.unreported > 0).unwrap_or_else(PoisonError::into_inner).0
+    }
+
+    /// Returns an error that adds to `text` what holds up the records.
+    fn held_up(&self, state: &State<T>, text: &str) -> Error {
+        Error::protocol(match &state.window.trouble {
+            Some(cause) => format!("{text}: {}", cause.text()),
+            None => format!("{text}: {} has not replied", self.options.path.display()),
+        })
     }
 
     /// Connects, writes, reads and reports until the producer is dropped.
@@ -286,13 +419,21 @@ impl<T> Shared<T> {
         if count > 0 {
             outcomes.into_iter().for_each(|outcome| self.run_callback(outcome));
             self.lock().unreported -= count;
-            self.reported.notify_one();
+            self.reported.notify_all();
         }
     }
 
     /// Reports an outcome. The thread must survive a panic to settle the other records.
     fn run_callback(&self, outcome: Outcome<T>) {
-        // The panic hook has already printed the message.
-        let _ = catch_unwind(AssertUnwindSafe(|| (self.report)(outcome)));
+        if let Some(report) = &self.report {
+            IN_CALLBACK.set(true);
+            // The panic hook has already printed the message.
+            let _ = catch_unwind(AssertUnwindSafe(|| report(outcome)));
+            IN_CALLBACK.set(false);
+        } else if let Err(e) = outcome.result {
+            let mut state = self.lock();
+            state.unflushed.add(&e, 1);
+            state.failed.add(&e, 1);
+        }
     }
 }

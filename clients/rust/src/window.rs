@@ -17,6 +17,7 @@ const READ_BYTES: usize = 16 << 10;
 const KEPT_BYTES: usize = 1 << 20; // of an empty window's buffers
 const BATCH_RECORDS: usize = 512;
 const BATCH_BYTES: usize = 64 << 10; // a larger record is sent alone
+const WARN_AFTER: u64 = 4; // failed connects in a row: about 0.3 s
 const PAYLOAD_TOO_LARGE: u8 = 0x04;
 
 /// A frame that awaits its reply.
@@ -43,7 +44,7 @@ enum Ending {
 /// 0 .. settled .. head .. in flight .. framed .. queued .. payloads.len()
 /// ```
 pub(crate) struct Window<T> {
-    records: VecDeque<(T, usize)>, // with the length of each payload
+    records: VecDeque<(T, usize, Box<[u8]>)>, // with the length of each payload, and its position
     payloads: Vec<u8>,
     head: usize,
     framed: usize,
@@ -55,6 +56,9 @@ pub(crate) struct Window<T> {
     /// No record is given up.
     pub(crate) persistent: bool,
     pub(crate) fenced: bool,
+    /// Why the latest attempt failed. An ack clears it.
+    pub(crate) trouble: Option<Error>,
+    failed_connects: u64,
     // The state of the connection.
     old: bool, // the daemon lacks numbered pushes
     ending: Ending,
@@ -91,6 +95,8 @@ impl<T> Window<T> {
             writer: Writer::new(),
             persistent: false,
             fenced: false,
+            trouble: None,
+            failed_connects: 0,
             old: false,
             ending: Ending::Failure,
             flights: VecDeque::new(),
@@ -125,7 +131,7 @@ impl<T> Window<T> {
         self.flights.front().is_some_and(|f| f.start < self.written)
     }
 
-    pub(crate) fn add(&mut self, payload: &[u8], tag: T) {
+    pub(crate) fn add(&mut self, payload: &[u8], position: &[u8], tag: T) {
         if self.records.is_empty() {
             (self.deadline, self.failing_since) = (dial::deadline(self.timeout), None);
         }
@@ -135,23 +141,27 @@ impl<T> Window<T> {
             self.head = 0;
         }
         self.payloads.extend_from_slice(payload);
-        self.records.push_back((tag, payload.len()));
+        self.records.push_back((tag, payload.len(), position.into()));
     }
 
     /// Appends a frame of the next queued records to the output.
     fn frame(&mut self) {
         let numbered = !self.old && self.writer.settled + self.flying as u64 + 1 != self.oversized;
         let (mut batch, from) = (Vec::new(), self.framed);
-        for (_, len) in self.records.range(self.flying..).take(if numbered { self.batch_records } else { 1 }) {
+        let mut position: &[u8] = &[];
+        for (_, len, at) in self.records.range(self.flying..).take(if numbered { self.batch_records } else { 1 }) {
             if !batch.is_empty() && self.framed + len - from > BATCH_BYTES {
                 break;
             }
             batch.push(&self.payloads[self.framed..][..*len]);
             self.framed += len;
+            if !at.is_empty() {
+                position = at;
+            }
         }
         let start = self.written + (self.output.len() - self.sent) as u64;
         if numbered {
-            self.writer.frame(&mut self.output, self.durability, self.flying, &batch);
+            self.writer.frame(&mut self.output, self.durability, self.flying, position, &batch);
         } else {
             codec::append_frame(&mut self.output, Type::Push, self.durability, batch[0]);
         }
@@ -235,6 +245,7 @@ impl<T> Window<T> {
         match if numbered { self.writer.check(reply, records) } else { reply.map(|_| true) } {
             Ok(true) => {
                 (self.answered, self.failing_since) = (true, None);
+                (self.trouble, self.failed_connects) = (None, 0);
                 self.land(None);
             }
             Ok(false) => {
@@ -273,7 +284,7 @@ impl<T> Window<T> {
     }
 
     fn settle(&mut self, records: usize, error: Option<&Error>) {
-        for (tag, len) in self.records.drain(..records) {
+        for (tag, len, _) in self.records.drain(..records) {
             self.outcomes.push(Outcome { tag, result: error.map_or(Ok(()), |e| Err(e.duplicate())) });
             self.head += len;
         }
@@ -299,6 +310,7 @@ impl<T> Window<T> {
             self.land(Some(error));
         }
         if self.in_flight() && self.ending == Ending::Failure {
+            self.trouble = Some(error.duplicate());
             let written = self.flights.iter().filter(|f| f.start < self.written).map(|f| f.records).sum::<usize>();
             if !matches!(error, Error::Transient) {
                 self.writer.unanswered = self.writer.unanswered.max(self.writer.settled + written as u64);
@@ -325,6 +337,12 @@ impl<T> Window<T> {
     /// Notes that connecting failed. If that is `hopeless`, all records fail unless they must not.
     pub(crate) fn unreachable(&mut self, error: &Error, hopeless: bool) {
         (self.old, self.failing_since) = (false, None);
+        self.trouble = Some(error.duplicate());
+        self.failed_connects += 1;
+        let waiting = self.persistent || !hopeless;
+        if waiting && self.failed_connects == WARN_AFTER {
+            writer::complain(&format!("records are waiting in memory: {}", error.text()));
+        }
         if self.persistent {
             self.deadline = dial::deadline(self.timeout);
         } else if hopeless {

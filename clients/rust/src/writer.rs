@@ -15,9 +15,12 @@ use crate::request;
 const PUSH_NUMBERED: u8 = 0xf0;
 const PROGRESS: u8 = 0xf1;
 const PROGRESS_LEN: usize = 10;
+const STANDING_LEN: usize = PROGRESS_LEN + 16;
+pub(crate) const MAX_POSITION: usize = 255;
 const OLDEST: u8 = 1;
 const RESENT: u8 = 2;
 const CLAIM: u8 = 4;
+const POSITION: u8 = 16;
 const MAYBE_TWICE: u8 = 1;
 const FENCED: u8 = 2;
 const UNKNOWN_MESSAGE: u8 = 0x08;
@@ -42,9 +45,10 @@ fn header(kind: u8, d: Durability, payload_len: usize) -> [u8; HEADER_LEN] {
 /// Validates the header of the reply to a numbered push. A Progress is returned as an Ack with a
 /// payload, so an empty one is a plain Ack.
 pub(crate) fn check_reply(head: &[u8; HEADER_LEN]) -> Result<Header, Error> {
-    match [Durability::Durable, Durability::Buffered].into_iter().find(|d| *head == header(PROGRESS, *d, PROGRESS_LEN))
-    {
-        Some(durability) => Ok(Header { kind: Type::Ack, durability, payload_len: PROGRESS_LEN }),
+    let declared = usize::from(u16::from_le_bytes([head[8], head[9]]));
+    let payload_len = declared.clamp(PROGRESS_LEN, STANDING_LEN + MAX_POSITION);
+    match [Durability::Durable, Durability::Buffered].into_iter().find(|d| *head == header(PROGRESS, *d, payload_len)) {
+        Some(durability) => Ok(Header { kind: Type::Ack, durability, payload_len }),
         None => request::check_reply(head, Type::Push),
     }
 }
@@ -55,6 +59,32 @@ pub(crate) fn parse_progress(reply: &[u8]) -> Result<(u8, u64), Error> {
         [1, status @ 0..=FENCED, a, b, c, d, e, f, g, h] => Ok((status, u64::from_le_bytes([a, b, c, d, e, f, g, h]))),
         _ => Err(Error::protocol("the reply is no valid Progress")),
     }
+}
+
+/// How far a named producer has come.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Standing {
+    /// The number of its last stored record, or 0.
+    pub last: u64,
+    /// The latest position that was stored with a record, or empty.
+    pub position: Vec<u8>,
+    /// How many records before the last are not stored.
+    pub refused: u64,
+    /// The number of the latest of those, or 0.
+    pub last_refused: u64,
+}
+
+fn parse_standing(reply: &[u8]) -> Option<Standing> {
+    let (progress, rest) = reply.split_at_checked(PROGRESS_LEN)?;
+    let (refused, rest) = rest.split_first_chunk()?;
+    let (last_refused, position) = rest.split_first_chunk()?;
+    Some(Standing {
+        last: parse_progress(progress).ok()?.1,
+        position: position.to_vec(),
+        refused: u64::from_le_bytes(*refused),
+        last_refused: u64::from_le_bytes(*last_refused),
+    })
 }
 
 /// Returns a token that no other process has, also after a fork, which copies std's random keys.
@@ -74,6 +104,8 @@ fn new_token() -> [u8; 16] {
 pub(crate) struct Writer {
     token: [u8; 16],
     pub(crate) name: Vec<u8>,
+    /// Every frame has a position, which may be empty.
+    pub(crate) positioned: bool,
     /// The number of the latest record with an outcome.
     pub(crate) settled: u64,
     /// Records up to this number were sent without a reply.
@@ -89,24 +121,51 @@ impl Writer {
 
     /// Appends the frame that claims the name.
     pub(crate) fn question(&self, out: &mut Vec<u8>) {
-        self.encode::<&[u8]>(out, Durability::Durable, CLAIM, 0, &[]);
+        self.encode::<&[u8]>(out, Durability::Durable, CLAIM, 0, &[], &[]);
+    }
+
+    /// Parses the reply to that frame.
+    pub(crate) fn answer(&mut self, reply: Result<&[u8], Error>) -> Result<Standing, Error> {
+        if self.positioned {
+            return parse_standing(reply?).ok_or_else(|| Error::protocol("the reply is no valid Progress"));
+        }
+        Ok(Standing { last: parse_progress(reply?)?.1, ..Standing::default() })
     }
 
     /// Appends the frame of records that follow `ahead` others without an outcome.
-    pub(crate) fn frame<T: AsRef<[u8]>>(&self, out: &mut Vec<u8>, d: Durability, ahead: usize, records: &[T]) {
+    pub(crate) fn frame<T: AsRef<[u8]>>(
+        &self,
+        out: &mut Vec<u8>,
+        d: Durability,
+        ahead: usize,
+        position: &[u8],
+        records: &[T],
+    ) {
         let first = self.settled + ahead as u64 + 1;
         let flags = if ahead == 0 { OLDEST } else { 0 } | if first <= self.unanswered { RESENT } else { 0 };
-        self.encode(out, d, flags, first, records);
+        self.encode(out, d, flags, first, position, records);
     }
 
-    fn encode<T: AsRef<[u8]>>(&self, out: &mut Vec<u8>, d: Durability, flags: u8, first: u64, records: &[T]) {
+    fn encode<T: AsRef<[u8]>>(
+        &self,
+        out: &mut Vec<u8>,
+        d: Durability,
+        flags: u8,
+        first: u64,
+        position: &[u8],
+        records: &[T],
+    ) {
         let body = out.len() + HEADER_LEN;
         out.resize(body, 0);
-        out.extend_from_slice(&[1, flags]);
+        out.extend_from_slice(&[1, if self.positioned { flags | POSITION } else { flags }]);
         out.extend_from_slice(&self.token);
         out.extend_from_slice(&first.to_le_bytes());
         out.push(self.name.len() as u8);
         out.extend_from_slice(&self.name);
+        if self.positioned {
+            out.push(position.len() as u8);
+            out.extend_from_slice(position);
+        }
         if !records.is_empty() {
             codec::append_batch(out, records);
         }
@@ -168,7 +227,7 @@ mod tests {
             let records: Vec<_> = field("records:[", ']').split_terminator(',').map(hex).collect();
             let (flags, first) = (field("flags:", ',').parse().unwrap(), field("first:", ',').parse().unwrap());
             let mut request = Vec::new();
-            writer.encode(&mut request, Durability::Durable, flags, first, &records);
+            writer.encode(&mut request, Durability::Durable, flags, first, &[], &records);
             assert_eq!(request, hex(field("request:", ',')));
 
             let reply = hex(field("reply:", ','));

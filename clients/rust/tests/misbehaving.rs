@@ -48,6 +48,9 @@ struct Server {
     thread: Option<JoinHandle<()>>,
 }
 
+/// The timeout of calls that get a reply. It only catches hangs.
+const HANG: Duration = Duration::from_secs(120);
+
 const PUSH_NUMBERED: u8 = 0xf0;
 
 /// Refuses numbered pushes as an old daemon does, and does not count their connection. The scenarios of
@@ -104,7 +107,7 @@ impl Server {
     }
 
     fn client(&self) -> Client {
-        Client::new(&self.path).with_timeout(Duration::from_millis(300))
+        Client::new(&self.path).with_timeout(HANG)
     }
 
     fn stop(&mut self) -> usize {
@@ -116,9 +119,11 @@ impl Server {
 
 /// Returns the error of a push that gets `answer`, and checks that the next push succeeds.
 fn push_twice(answer: Answer) -> (Error, usize) {
+    let silent = matches!(&answer, Answer::Late(_)) || matches!(&answer, Answer::Bytes(b) if b.is_empty());
     let mut server = Server::start(vec![answer, ack()]);
-    let mut client = server.client();
+    let mut client = server.client().with_timeout(if silent { Duration::from_secs(1) } else { HANG });
     let got = client.push(Durability::Durable, b"x").expect_err("the first push");
+    let mut client = client.with_timeout(HANG);
     client.push(Durability::Durable, b"y").expect("the push after it");
     drop(client);
     (got, server.stop())
@@ -257,7 +262,7 @@ fn producer(server: &Server) -> (Producer<usize>, Arc<Mutex<Vec<(usize, &'static
     let recorded = Arc::clone(&outcomes);
     let mut options = ProducerOptions::new(&server.path);
     options.window = 32;
-    options.timeout = Duration::from_millis(500);
+    options.timeout = Duration::from_secs(10); // each test waits this out once
     options.max_backoff = Duration::from_millis(60);
     (Producer::new(options, move |o| recorded.lock().unwrap().push((o.tag, word(&o.result)))), outcomes)
 }
@@ -334,7 +339,7 @@ fn flush_waits_for_the_last_callback() {
 fn a_panicking_callback_affects_no_other_record() {
     let mut server = Server::start(vec![ack(), ack()]);
     let (report, outcomes) = mpsc::channel();
-    let options = ProducerOptions { timeout: Duration::from_secs(5), ..ProducerOptions::new(&server.path) };
+    let options = ProducerOptions { timeout: Duration::from_secs(10), ..ProducerOptions::new(&server.path) };
     let mut p = Producer::new(options, move |o| {
         report.send(o.tag).unwrap();
         std::panic::resume_unwind(Box::new(())); // a panic without a message on stderr
@@ -343,7 +348,7 @@ fn a_panicking_callback_affects_no_other_record() {
     let sender = thread::spawn(move || (0..4).for_each(|i| p.send(b"payload", i).unwrap()));
     server.stop();
     for i in 0..4 {
-        assert_eq!(outcomes.recv_timeout(Duration::from_secs(20)), Ok(i));
+        assert_eq!(outcomes.recv_timeout(HANG), Ok(i));
     }
     sender.join().unwrap();
 }

@@ -18,6 +18,8 @@ const HELLO: Header = {
 const FIRST_BACKOFF = 100;
 const MAX_BACKOFF = 2000;
 const REDIAL_TIMEOUT = 10_000;
+/** For WebTransport. Where UDP is blocked, nothing answers. */
+const HEAD_START = 2000;
 
 /** The most that precedes a stream's payload: a BATCH frame and a DATA frame. */
 export const MAX_FRAME_BYTES = 2 * (MAX_HEADER_BYTES + 10);
@@ -56,8 +58,10 @@ export class Connection {
   final: WeidaError | undefined;
   /** Fires when link or final changes. */
   readonly changed = new Signal();
+  /** Returns the code with which close ends the link. */
+  closeCode = (): number => Code.none;
 
-  readonly #open: (signal: AbortSignal) => Promise<Socket>;
+  readonly #open: (webTransport: boolean, signal: AbortSignal) => Promise<Socket>;
   readonly #options: Options;
   /** Ends the dial or the pause in progress. */
   #interrupt: () => void = () => {};
@@ -75,7 +79,8 @@ export class Connection {
     this.timeout = count("timeout", options.timeout ?? 30_000);
     this.maxBytes = count("maxBytes", options.maxBytes ?? 16 << 20);
     this.#options = { ...options, token };
-    this.#open = (signal) => dial(`${options.plain ? "ws" : "wss"}://${authority}/weida`, pin, options, signal);
+    const url = `${options.plain ? "ws" : "wss"}://${authority}/weida`;
+    this.#open = (webTransport, signal) => dial(url, pin, { ...options, webTransport }, signal);
   }
 
   /** Dials once. If that succeeds, it redials whenever the link is lost. attach is called with each link. */
@@ -90,28 +95,47 @@ export class Connection {
     this.#interrupt();
     this.changed.fire();
     await this.link?.linger();
-    this.link?.close(this.final);
+    this.link?.close(this.final, this.closeCode());
   }
 
+  /** Returns the first link on which HELLO arrives. A WebTransport session may open and then carry nothing. */
   async #dial(timeout: number): Promise<Link> {
-    const abort = new AbortController();
-    let link: Link | undefined;
+    const [session, socket] = [new AbortController(), new AbortController()];
     this.#interrupt = (): void => {
       const error = this.final ?? new WeidaError("unreachable", `no answer within ${timeout} ms`);
-      abort.abort(error);
-      link?.close(error);
+      session.abort(error);
+      socket.abort(error);
     };
     const timer = setTimeout(this.#interrupt, timeout);
     try {
-      link = new Link(await this.#open(abort.signal), this.#options.token ?? "");
-      if (abort.signal.aborted) this.#interrupt();
-      await this.#greet(link);
-      if (link.error) throw link.error;
-      return link;
+      if (!this.#options.webTransport || this.#options.plain) return await this.#attempt(false, socket.signal);
+      const winner = (loser: AbortController) => (link: Link): Link => {
+        loser.abort(new WeidaError("closed", "the other transport was faster"));
+        return link;
+      };
+      const first = this.#attempt(true, session.signal).then(winner(socket));
+      const headStart = new Promise((resolve) => setTimeout(resolve, Math.min(HEAD_START, timeout / 2)));
+      const second = Promise.race([first.catch(() => {}), headStart])
+        .then(() => this.#attempt(false, socket.signal)).then(winner(session));
+      return await Promise.any([first, second]).catch(({ errors }: { errors: WeidaError[] }) => {
+        throw errors.find((error) => error.code !== "unreachable") ?? errors[1];
+      });
     } finally {
       clearTimeout(timer);
       this.#interrupt = (): void => {};
     }
+  }
+
+  /** Opens and negotiates a link on one transport. */
+  async #attempt(webTransport: boolean, signal: AbortSignal): Promise<Link> {
+    signal.throwIfAborted();
+    const link = new Link(await this.#open(webTransport, signal), this.#options.token ?? "");
+    const giveUp = (): void => link.close(signal.reason as WeidaError);
+    signal.addEventListener("abort", giveUp);
+    if (signal.aborted) giveUp();
+    await this.#greet(link);
+    if (link.error) throw link.error;
+    return link;
   }
 
   async #greet(link: Link): Promise<void> {

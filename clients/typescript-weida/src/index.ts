@@ -5,7 +5,7 @@ import type { Socket } from "./link.js";
 import { connectWith } from "./requests.js";
 import { consumeWith, subscribeWith } from "./subscriptions.js";
 import type { Client, ConsumeOptions, Delivery, Message, Options, SubscribeOptions, Subscription } from "./types.js";
-import { sessionOr } from "./webtransport.js";
+import { openSession } from "./webtransport.js";
 
 export { WeidaError } from "./errors.js";
 export type { ErrorCode } from "./errors.js";
@@ -19,7 +19,7 @@ const dial: Dial = async (url, pin, options, signal) => {
       "give a token instead of an identity");
   }
   if (!options.webTransport || options.plain) return openWebSocket(url, signal);
-  return sessionOr(url.replace("wss", "https"), () => openWebSocket(url, signal), signal);
+  return openSession(url.replace("wss", "https"), signal);
 };
 
 const openWebSocket = (url: string, signal: AbortSignal): Promise<Socket> =>
@@ -42,7 +42,7 @@ const openWebSocket = (url: string, signal: AbortSignal): Promise<Socket> =>
     ws.onopen = (): void =>
       resolve({
         write: (bytes) => ws.send(bytes),
-        close: () => ws.close(),
+        close: () => ws.close(1000),
         listen(data, ended): void {
           ws.onmessage = (event): void => data(new Uint8Array(event.data as ArrayBuffer));
           ws.onclose = (): void => ended(new WeidaError("unreachable", "the connection was cut"));

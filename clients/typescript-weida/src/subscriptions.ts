@@ -1,7 +1,7 @@
 // Subscriptions to publishers and to queues.
 import { Reader, toHex, varint } from "./bytes.js";
 import { Connection, count, type Dial, encode, MAX_FRAME_BYTES } from "./connection.js";
-import { check, Invalid, WeidaError } from "./errors.js";
+import { check, Code, Invalid, WeidaError } from "./errors.js";
 import { type Link, Reset } from "./link.js";
 import { RECORD_ID, toMessage, tooLarge } from "./requests.js";
 import type { ConsumeOptions, Delivery, Message, SubscribeOptions, Subscription } from "./types.js";
@@ -9,6 +9,19 @@ import { encodeFrame, type Header, Kind, parseHeader, readBatch, readFrame } fro
 
 const PROCESSED = 5;
 const MAX_FILTERS = 256;
+/** The milliseconds for which a loop over a backlog may keep the event loop from running. */
+const MAX_BUSY = 5;
+
+/** Lets the event loop send settlements and answer pings. A timer would be slow, above all in a hidden page. */
+function turn(): Promise<void> {
+  return new Promise((resolve) => {
+    // Node's TLS inside a WebSocket takes one turn to finish a write, and another to begin the next.
+    if (typeof setImmediate === "function") return void setImmediate(() => setImmediate(resolve));
+    const { port1, port2 } = new MessageChannel();
+    port1.onmessage = (): void => resolve(port1.close());
+    port2.postMessage(undefined);
+  });
+}
 
 /** Returns the messages on the link's next stream. */
 async function receive(c: Connection, link: Link): Promise<[Header, Uint8Array][]> {
@@ -32,6 +45,7 @@ async function open<T>(c: Connection, attach: Attach<T>): Promise<Subscription<T
   await c.start((link) => (current = [link, attach(link)]));
 
   async function* messages(): AsyncGenerator<T> {
+    let turned = performance.now();
     try {
       while (!c.final) {
         if (!current || current[0].error) {
@@ -46,10 +60,19 @@ async function open<T>(c: Connection, attach: Attach<T>): Promise<Subscription<T
         });
         for (const [header, payload] of some) {
           if (payload.length > c.maxBytes) throw tooLarge(c);
-          if (!c.final) yield make(header, payload);
+          // A redelivery may have killed a consumer before, so the earlier settlements go first.
+          if (header.delivery_attempt || performance.now() - turned > MAX_BUSY) {
+            await turn();
+            turned = performance.now();
+          }
+          const takenBack = link.error && header.report_id !== undefined;
+          if (!c.final && !takenBack) yield make(header, payload);
         }
       }
       if (c.final.code !== "closed") throw c.final;
+    } catch (error) {
+      c.closeCode = (): number => Code.none; // a message that is too large has failed
+      throw error;
     } finally {
       await c.close();
     }
@@ -85,14 +108,19 @@ export async function consumeWith(dial: Dial, address: string, o: ConsumeOptions
       timer = undefined;
       if (!c.final) link.send(encodeFrame(Kind.credit, { ...subscription, limit: BigInt((granted = allowed)) }));
     };
+    // The code tells the queue whether a message was being worked on (docs/weida-protocol.md, "Attempts").
+    let working = 0;
+    c.closeCode = (): number => (working === 0 ? Code.canceled : Code.none);
     link.send(subscribe);
     grant();
     return (header, payload): Delivery => {
       let { report_id } = header;
+      working++;
       const finish = (records: number[]): void => {
         if (report_id === undefined) return;
         link.send(encodeFrame(Kind.cursor, { report_id }, records));
         report_id = undefined;
+        working--;
         if (++allowed - granted >= prefetch / 4) grant();
         else timer ??= setTimeout(grant, 10);
       };

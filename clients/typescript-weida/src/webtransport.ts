@@ -1,41 +1,25 @@
-// WebTransport as a socket, with a lane for each half of a stream (docs/weida-protocol.md, "WebTransport").
+// WebTransport as a socket, with a lane for each long half of a stream (docs/weida-protocol.md, "WebTransport").
 import { concat, Reader } from "./bytes.js";
 import { Invalid, WeidaError } from "./errors.js";
 import { ofHalf, readWebFrame, type Socket } from "./link.js";
 
-// In milliseconds. Where UDP is blocked, nothing answers.
-const HEAD_START = 2000;
+// In milliseconds.
 const CLOSE_TIMEOUT = 1000;
 /** Fewer than servers allow, since some browsers wait for a lane instead of failing. */
 const MAX_LANES = 16;
 
 type Writer = WritableStreamDefaultWriter<Uint8Array>;
 
-async function openSession(session: WebTransport): Promise<Socket> {
-  session.closed.catch(() => {}); // the streams report it
-  await session.ready;
-  return socketOf(session, await session.createBidirectionalStream());
-}
-
-/** Returns a session, or the fallback if this browser, the network or the server has no WebTransport. */
-export async function sessionOr(url: string, fallback: () => Promise<Socket>, signal: AbortSignal): Promise<Socket> {
-  let session: WebTransport;
+/** Opens a session. It fails if this browser, the network or the server has no WebTransport. */
+export async function openSession(url: string, signal: AbortSignal): Promise<Socket> {
   try {
-    session = new WebTransport(url);
-  } catch {
-    return fallback();
-  }
-  const giveUp = (): void => session.close();
-  signal.addEventListener("abort", giveUp);
-  const opening = openSession(session).catch(() => undefined);
-  const prompt = await Promise.race([opening, new Promise<undefined>((resolve) => setTimeout(resolve, HEAD_START))]);
-  if (prompt) return prompt;
-  try {
-    const socket = await fallback();
-    giveUp();
-    return socket;
+    const session = new WebTransport(url);
+    session.closed.catch(() => {}); // the streams report it
+    signal.addEventListener("abort", () => session.close());
+    await session.ready;
+    return socketOf(session, await session.createBidirectionalStream());
   } catch (error) {
-    return (await opening) ?? Promise.reject(error);
+    throw new WeidaError("unreachable", `no WebTransport at ${url}: ${(error as Error).message}`);
   }
 }
 
@@ -77,7 +61,7 @@ function socketOf(session: WebTransport, first: WebTransportBidirectionalStream)
 
   function laneOf(id: bigint, last: boolean): Promise<Writer> | undefined {
     let lane = halves.get(id);
-    if (!halves.has(id) && lanes < MAX_LANES) {
+    if (!halves.has(id) && !last && lanes < MAX_LANES) {
       lanes++;
       lane = session.createUnidirectionalStream().then((stream) => stream.getWriter(), () => shared);
     }

@@ -147,7 +147,8 @@ export class Client {
         const cause = (error as Error).cause as NodeJS.ErrnoException | undefined;
         // A certificate file that is missing gives ENOENT too.
         const restarting = cause?.syscall !== "open" && RESTARTING.has(cause?.code ?? "");
-        if (!restarting || !this.#patient || deadline - performance.now() <= RETRY_MS) throw error;
+        const patient = this.#patient && process.env.WEIR_CONNECT_RETRY !== "0";
+        if (!restarting || !patient || deadline - performance.now() <= RETRY_MS) throw error;
       }
       await sleep(RETRY_MS);
       signal?.throwIfAborted();

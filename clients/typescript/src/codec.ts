@@ -117,7 +117,7 @@ export function maxReplyBytes(type: MessageType): number {
     case MessageType.AckBatch:
       return BATCH_PREFIX_BYTES + MAX_BATCH_RECORDS / 8;
     case MessageType.Progress:
-      return 10;
+      return 26 + 255;
   }
   return 0;
 }
@@ -280,15 +280,19 @@ export interface Numbering {
   name: Uint8Array;
   flags: number;
   first: bigint;
+  /** Present exactly if flags says so. */
+  position?: Uint8Array | undefined;
 }
 
 /** Encodes a PushNumbered frame. Without records, it is a question. */
 export function encodePushNumbered(durability: number, n: Numbering, records: readonly Uint8Array[]): Buffer {
-  const prefix = 27 + n.name.length;
+  const positionAt = 27 + n.name.length;
+  const prefix = positionAt + (n.position === undefined ? 0 : 1 + n.position.length);
   const frame = startFrame(MessageType.PushNumbered, durability, prefix + (records.length && batchBytes(records)));
   frame.set([BODY_VERSION, n.flags], HEADER_BYTES);
   frame.set(n.token, HEADER_BYTES + 2);
   frame.set(n.name, frame.writeUInt8(n.name.length, frame.writeBigUInt64LE(n.first, HEADER_BYTES + 18)));
+  if (n.position !== undefined) frame.set(n.position, frame.writeUInt8(n.position.length, HEADER_BYTES + positionAt));
   if (records.length > 0) writeBatch(frame, HEADER_BYTES + prefix, records);
   return endFrame(frame);
 }

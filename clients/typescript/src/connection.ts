@@ -135,6 +135,12 @@ export class Connection {
     return this.#socket.write(bytes);
   }
 
+  /** Sets whether the connection keeps the process alive. */
+  hold(alive: boolean): void {
+    if (alive) this.#socket.ref();
+    else this.#socket.unref();
+  }
+
   /** Closes the connection. The receiver gets no further events. */
   destroy(): void {
     this.#receiver = undefined;

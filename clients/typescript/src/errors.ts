@@ -112,3 +112,22 @@ export class FencedError extends UnknownOutcomeError {}
 
 /** The client or producer is closed; the record was not sent. */
 export class ClosedError extends WeirError {}
+
+/** Records without a callback were not acked. state and cause are those of the first. */
+export class NotAckedError extends WeirError {
+  override readonly state: Exclude<State, "acked">;
+
+  constructor(
+    readonly count: number,
+    path: string,
+    first: WeirError,
+  ) {
+    super(`${count} records were not acked by ${path}; the first: ${textOf(first)}`, { cause: first });
+    this.state = first.state;
+  }
+}
+
+/** Returns an error's message without the package's prefix. */
+export function textOf(error: Error): string {
+  return error.message.replace(/^weir: /, "");
+}

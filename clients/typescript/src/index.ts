@@ -19,6 +19,7 @@ export {
   ClosedError,
   ConnectError,
   FencedError,
+  NotAckedError,
   ProtocolError,
   RefusedError,
   TimedOutError,
@@ -33,6 +34,7 @@ export {
 export type { Payload } from "./exchange.js";
 export type { Report } from "./pipeline.js";
 export { Producer, type ProducerOptions } from "./producer.js";
+export type { Standing } from "./writer.js";
 
 export const DURABLE = Durability.Durable;
 export const BUFFERED = Durability.Buffered;

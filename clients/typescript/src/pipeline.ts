@@ -3,9 +3,9 @@
 import { encodeFrame, HEADER_BYTES, MessageType, Reason, TRAILER_BYTES } from "./codec.js";
 import { DEFAULT_TIMEOUT_MS } from "./connection.js";
 import { FencedError, ProtocolError, RefusedError, TransientError, UnknownOutcomeError, UnknownReasonError,
-  type Outcome, type WeirError } from "./errors.js";
+  TimedOutError, textOf, type Outcome, type WeirError } from "./errors.js";
 import { DURABILITY_AT, ReplyBuffer } from "./exchange.js";
-import { Writer } from "./writer.js";
+import { complain, Writer } from "./writer.js";
 
 /** Receives a record's outcome. Anything it throws becomes an uncaught exception. */
 export type Report = (outcome: Outcome) => void;
@@ -13,12 +13,15 @@ export type Report = (outcome: Outcome) => void;
 /** The maximum size of a coalesced write. A larger frame is sent alone. */
 const CHUNK_BYTES = 64 * 1024;
 const BATCH_RECORDS = 512;
+/** How many connects in a row fail before that is reported: about 0.3 s by default. */
+const WARN_AFTER = 4;
 const ACKED: Outcome = Object.freeze({ state: "acked" });
 
 interface Entry {
   /** A Push, of which only the durability and the payload count. */
   readonly frame: Buffer;
   readonly report: Report;
+  readonly position: Buffer | undefined;
 }
 
 /** A frame that awaits its reply. */
@@ -37,6 +40,9 @@ export class Pipeline {
   readonly writer = new Writer();
   /** Set once the producer has stopped for good. */
   fenced: FencedError | undefined;
+  /** The latest failed connect, nack or timeout. An ack clears it. */
+  trouble: WeirError | undefined;
+  #failedConnects = 0;
   readonly #maxRecords: number;
   readonly #maxBytes: number;
   readonly #resendMs: number;
@@ -90,9 +96,9 @@ export class Pipeline {
     );
   }
 
-  add(frame: Buffer, report: Report): void {
+  add(frame: Buffer, report: Report, position?: Buffer): void {
     if (this.length === 0) this.#failingSince = undefined;
-    this.#records.push({ frame, report });
+    this.#records.push({ frame, report, position });
     this.#bytes += frame.length;
   }
 
@@ -112,8 +118,10 @@ export class Pipeline {
     }
     const numbered = this.writer.numbers() && !oversized;
     const payloads = frames.map((frame) => frame.subarray(HEADER_BYTES, -TRAILER_BYTES));
+    let position: Buffer | undefined;
+    for (let i = 0; i < frames.length; i++) position = this.#records.at(ahead + i)!.position ?? position;
     const chunk = numbered
-      ? this.writer.frame(durability, ahead, payloads)
+      ? this.writer.frame(durability, ahead, payloads, position)
       : Buffer.concat(payloads.map((payload) => encodeFrame(MessageType.Push, durability, payload)));
     // A plain Push may be acked before the rest of the chunk is written.
     const early = numbered ? 0 : frames.length - 1;
@@ -144,6 +152,8 @@ export class Pipeline {
       }
       this.#progressed = true;
       this.#failingSince = undefined;
+      this.trouble = undefined;
+      this.#failedConnects = 0;
       this.#land(ACKED);
     }
     return this.#replies.length > 0 ? new ProtocolError("UnexpectedReply", "no request is in flight") : undefined;
@@ -176,6 +186,7 @@ export class Pipeline {
    * whether to reconnect at once.
    */
   lost(error: WeirError): boolean {
+    if (error instanceof TransientError || error instanceof TimedOutError) this.trouble = error;
     if (this.#ending === undefined) {
       const last = this.writer.settled + this.#inFlight;
       this.#attempted = Math.max(this.#attempted, last);
@@ -210,14 +221,22 @@ export class Pipeline {
   }
 
   /** Notes that connecting failed. */
-  unreachable(): void {
+  unreachable(error: WeirError): void {
     this.#failingSince = undefined;
     this.writer.old = false;
+    this.trouble = error;
+    this.#failedConnects++;
+    if (this.#failedConnects === WARN_AFTER) complain(this.explain("records are waiting in memory"));
+  }
+
+  /** Adds to text what holds up the records. */
+  explain(text: string): string {
+    return this.trouble === undefined ? text : `${text}: ${textOf(this.trouble)}`;
   }
 
   /** Fails all records with error, except that those which may be stored say so. */
   abandon(error: WeirError): void {
-    const unanswered = new UnknownOutcomeError("the producer was closed before the reply arrived");
+    const unanswered = new UnknownOutcomeError(this.explain("the producer was closed before the reply arrived"));
     this.#settle(this.#attempted - this.writer.settled, { state: "unknown", error: unanswered });
     this.#settle(this.length, { state: "unknown", error });
   }

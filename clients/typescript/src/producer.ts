@@ -1,17 +1,26 @@
+import { setTimeout as sleep } from "node:timers/promises";
 import { Client, call, type CallOptions } from "./client.js";
-import { Durability } from "./codec.js";
+import { Durability, Reason } from "./codec.js";
 import { Connection, DEFAULT_TIMEOUT_MS, polled, socketPath, type Receiver } from "./connection.js";
-import { ClosedError, TimedOutError, TransientError, UnknownOutcomeError, type WeirError } from "./errors.js";
-import { bytesOf, draftFrame, type Payload } from "./exchange.js";
+import { ClosedError, ConnectError, RefusedError, TimedOutError, TransientError, UnknownOutcomeError, textOf,
+  type WeirError } from "./errors.js";
+import { bytesOf, draftFrame, type Payload, type Request } from "./exchange.js";
+import { Failures, runAtExit } from "./failures.js";
 import { Backoff, Fifo, Pipeline, type Report } from "./pipeline.js";
+import { complain, type Standing } from "./writer.js";
 
 /** Roughly the memory of a waiting send call, without its frame. */
 const SENDER_BYTES = 400;
+/** The defaults of waitingBytes. A burst passes by itself, but an outage may not. */
+const BURST_BYTES = 1024 * 1024 * 1024;
+const OUTAGE_BYTES = 64 * 1024 * 1024;
+const ASK_PAUSE_MS = 20;
 
 /** A send call that waits for capacity. It has no frame once it is aborted. */
 interface Sender {
   frame: Buffer | undefined;
   report: Report;
+  position: Buffer | undefined;
   taken: () => void;
   refused: (error: unknown) => void;
 }
@@ -24,7 +33,10 @@ export interface ProducerOptions {
   inFlight?: number;
   /** The same limit in frame bytes; default 8 MiB. A larger record is sent alone. */
   inFlightBytes?: number;
-  /** The memory of all waiting send calls, beyond which send rejects with a TransientError; default 64 MiB. */
+  /**
+   * The memory of all waiting send calls, beyond which send rejects with a TransientError; default 1 GiB, and
+   * 64 MiB while the daemon is down or does not ack.
+   */
   waitingBytes?: number;
   /** The reply timeout for the oldest record in flight, in milliseconds; default 30,000. */
   timeoutMs?: number;
@@ -41,8 +53,10 @@ export interface ProducerOptions {
  * The callback of every accepted record runs exactly once. The producer numbers its records and
  * resends those without a reply, and weir stores each once. A record is unknown only at close, after
  * a daemon that is up has not acked it for timeoutMs, or if the daemon is too old for numbered
- * records. Records sent in the same event loop iteration are written together. A producer must be
- * closed.
+ * records. Records sent in the same event loop iteration are written together.
+ *
+ * A producer keeps the process alive until each record has its outcome. If the process exits before
+ * that, it says so on standard error.
  */
 export class Producer {
   readonly #path: string;
@@ -50,7 +64,11 @@ export class Producer {
   readonly #pipeline: Pipeline;
   readonly #backoff: Backoff;
   readonly #senders = new Fifo<Sender>();
-  #waitingRoom: number; // what is left of waitingBytes
+  readonly #maxWaitingBytes: number | undefined;
+  #waitingBytes = 0;
+  // Of records without a callback: since the last flush, and in all.
+  readonly #unflushed = new Failures();
+  readonly #failed = new Failures();
   readonly #idle = new Set<() => void>(); // pending flush calls
   #session: Session | undefined;
   #pumping = false; // #pump is scheduled, or a connection attempt is in progress
@@ -60,7 +78,7 @@ export class Producer {
   constructor(options: ProducerOptions = {}) {
     this.#path = socketPath(options.path);
     this.#timeoutMs = options.timeoutMs ?? DEFAULT_TIMEOUT_MS;
-    this.#waitingRoom = options.waitingBytes ?? 64 * 1024 * 1024;
+    this.#maxWaitingBytes = options.waitingBytes;
     this.#pipeline = new Pipeline(options.inFlight ?? 256, options.inFlightBytes ?? 8 * 1024 * 1024, this.#timeoutMs);
     this.#backoff = new Backoff(
       options.minBackoffMs ?? 50,
@@ -76,6 +94,18 @@ export class Producer {
    * producer resends until it is closed. Rejects as Client.push does.
    */
   async resume(name: string, atLeast = 0, options?: CallOptions): Promise<number> {
+    return (await this.#resume(name, atLeast, false, options?.signal)).last;
+  }
+
+  /**
+   * Like resume, but lets sendAt store positions, and resolves with the latest one that weir has. An
+   * application passes its offset or key to sendAt, and after a crash continues behind it.
+   */
+  resumePosition(name: string, options?: CallOptions): Promise<Standing> {
+    return this.#resume(name, 0, true, options?.signal);
+  }
+
+  async #resume(name: string, atLeast: number, positioned: boolean, signal?: AbortSignal): Promise<Standing> {
     const writer = this.#pipeline.writer;
     const checkUnused = () => {
       if (writer.named || writer.settled + this.#pipeline.length > 0) {
@@ -83,49 +113,98 @@ export class Producer {
       }
     };
     checkUnused();
-    const question = writer.question(name, atLeast);
-    const client = new Client({ path: this.#path, timeoutMs: this.#timeoutMs });
-    const last = await call(client, question, options?.signal).finally(() => client.close());
+    const at = await this.#ask(writer.question(name, atLeast, positioned), signal);
     checkUnused();
-    writer.resume(name, last);
-    return last;
+    writer.resume(name, at.last, positioned);
+    return at;
+  }
+
+  /** Repeats a question until the daemon answers or refuses, connecting fails, or the timeout has passed. */
+  async #ask(question: Request<Standing>, signal: AbortSignal | undefined): Promise<Standing> {
+    const deadline = performance.now() + this.#timeoutMs;
+    for (;;) {
+      const client = new Client({ path: this.#path, timeoutMs: this.#timeoutMs });
+      try {
+        return await call(client, question, signal).finally(() => client.close());
+      } catch (error) {
+        const reason = error instanceof RefusedError ? error.reason : undefined;
+        if (reason === Reason.UnknownMessage || reason === Reason.ReservedFlagsSet) {
+          throw new RefusedError(reason, "the daemon is too old for this call; upgrade weir");
+        }
+        const passing = error instanceof TransientError || error instanceof UnknownOutcomeError;
+        if (!passing || error instanceof ConnectError || performance.now() >= deadline) throw error;
+      }
+      await sleep(ASK_PAUSE_MS);
+    }
   }
 
   /**
    * Queues a copy of a record of 1 byte to 16 MiB, and resolves once the producer has capacity for
-   * it. report is called once with the outcome, unless send rejects. A signal only ends that wait.
+   * it, which is no ack. A signal only ends that wait. report is called once with the outcome, unless
+   * send rejects. Without report, flush and close reject with a NotAckedError unless the record is acked.
    */
   send(payload: Uint8Array, report: Report, durability?: Durability, options?: CallOptions): Promise<void>;
   send(payload: Payload, report: Report, durability?: Durability, options?: CallOptions): Promise<void>;
-  async send(
+  send(payload: Payload, report?: Report, durability?: Durability, options?: CallOptions): Promise<void>;
+  send(payload: Payload, report?: Report, durability?: Durability, options?: CallOptions): Promise<void> {
+    return this.sendAt(payload, "", report, durability, options);
+  }
+
+  /** Like send, and stores a position of at most 255 bytes in the same write. It requires resumePosition. */
+  async sendAt(
     payload: Payload,
-    report: Report,
+    position: Payload,
+    report?: Report,
     durability: Durability = Durability.Durable,
     options?: CallOptions,
   ): Promise<void> {
     options?.signal?.throwIfAborted();
     const frame = draftFrame(bytesOf(payload), durability);
+    const at = this.#pipeline.writer.positionOf(position);
+    report ??= this.#countFailure;
     if (this.#pipeline.fenced !== undefined) throw this.#pipeline.fenced;
     if (this.#closed) throw new ClosedError("the producer is closed");
     if (this.#senders.length > 0 || !this.#pipeline.hasCapacity(frame.length)) {
-      return this.#wait(frame, report, options?.signal);
+      return this.#wait(frame, report, at, options?.signal);
     }
-    this.#pipeline.add(frame, report);
+    this.#pipeline.add(frame, report, at);
+    if (this.#pipeline.length === 1) this.#holdProcess();
     this.#pumpSoon();
   }
 
-  #wait(frame: Buffer, report: Report, signal: AbortSignal | undefined): Promise<void> {
-    if (this.#senders.length > 0 && this.#waitingRoom < frame.length + SENDER_BYTES) {
+  readonly #countFailure: Report = ({ error }) => {
+    if (error === undefined) return;
+    this.#unflushed.add(error);
+    this.#failed.add(error);
+  };
+
+  readonly #atExit = (): void => {
+    const ended = new ClosedError(this.#pipeline.explain("the program ended before the producer was closed"));
+    this.#unflushed.add(ended, this.#pipeline.length + this.#senders.length);
+    const error = this.#unflushed.take(this.#path);
+    if (error !== undefined) complain(textOf(error));
+  };
+
+  /** Keeps the process alive while records are pending, and from exiting in silence after a failure. */
+  #holdProcess(): void {
+    const pending = this.#pipeline.length > 0;
+    this.#session?.connection.hold(pending);
+    runAtExit(this.#atExit, !this.#closed && (pending || this.#unflushed.count > 0));
+  }
+
+  #wait(frame: Buffer, report: Report, position: Buffer | undefined, signal: AbortSignal | undefined): Promise<void> {
+    const limit = this.#maxWaitingBytes ?? (this.#pipeline.trouble === undefined ? BURST_BYTES : OUTAGE_BYTES);
+    if (this.#senders.length > 0 && this.#waitingBytes + frame.length + SENDER_BYTES > limit) {
       throw new TransientError("too many send calls are waiting, so the record was not accepted: await each send");
     }
-    this.#waitingRoom -= frame.length + SENDER_BYTES;
+    this.#waitingBytes += frame.length + SENDER_BYTES;
     let sender: Sender;
     const taken = new Promise<void>((taken, refused) => {
-      this.#senders.push((sender = { frame, report, taken, refused }));
+      this.#senders.push((sender = { frame, report, position, taken, refused }));
     });
     if (signal === undefined) return taken;
     const abort = () => {
-      this.#waitingRoom += sender.frame?.length ?? 0;
+      this.#waitingBytes -= sender.frame?.length ?? 0;
       sender.frame = undefined;
       sender.refused(signal.reason);
       this.#settled();
@@ -134,9 +213,17 @@ export class Producer {
     return taken.finally(() => signal.removeEventListener("abort", abort));
   }
 
-  /** Resolves when every record that was sent has its outcome. A signal only ends the wait. */
+  /**
+   * Resolves when every record that was sent has its outcome. A signal only ends the wait. Rejects with a
+   * NotAckedError if a record without a callback has failed since the last flush.
+   */
   async flush(options?: CallOptions): Promise<void> {
-    const signal = options?.signal;
+    await this.#outcomes(options?.signal);
+    const error = this.#unflushed.take(this.#path);
+    if (error !== undefined) throw error;
+  }
+
+  async #outcomes(signal?: AbortSignal): Promise<void> {
     signal?.throwIfAborted();
     if (this.#pipeline.length === 0) return;
     await new Promise<void>((resolve) => {
@@ -154,19 +241,23 @@ export class Producer {
   /**
    * Flushes for at most timeoutMs, then closes the connection. All callbacks have run when it
    * resolves. Records still unsettled at the timeout are unknown; a ClosedError marks those that
-   * were never written. Further calls have no effect.
+   * were never written. Further calls have no effect. Rejects with a NotAckedError if any record
+   * without a callback was not acked.
    */
   async close(timeoutMs: number = DEFAULT_TIMEOUT_MS): Promise<void> {
     let timer: NodeJS.Timeout | undefined;
     const late = new Promise<void>((resolve) => (timer = setTimeout(resolve, timeoutMs)));
-    await Promise.race([this.flush(), late]);
+    await Promise.race([this.#outcomes(), late]);
     clearTimeout(timer);
     this.#closed = true;
     clearTimeout(this.#retry);
     this.#session?.end(new UnknownOutcomeError("the producer was closed before the reply arrived"));
-    this.#pipeline.abandon(new ClosedError("the producer was closed before the record was written"));
+    const why = this.#pipeline.explain("the producer was closed before the record was written");
+    this.#pipeline.abandon(new ClosedError(why));
     while (this.#senders.length > 0) this.#senders.shift()!.refused(new ClosedError("the producer is closed"));
     this.#settled();
+    const error = this.#failed.take(this.#path);
+    if (error !== undefined) throw error;
   }
 
   /** Schedules a write of the queued records for after the event loop has polled for input. */
@@ -195,9 +286,9 @@ export class Producer {
         ended: (progressed) => this.#scheduleRetry(this.#backoff.after(progressed)),
       });
       if (this.#closed) this.#session.end(new ClosedError("the producer is closed"));
-    } catch {
-      // Connect errors are not reported: queued records wait for the next attempt.
-      this.#pipeline.unreachable();
+      this.#holdProcess();
+    } catch (error) {
+      this.#pipeline.unreachable(error as WeirError);
       pause = this.#backoff.after(false);
     } finally {
       this.#pumping = false;
@@ -226,13 +317,14 @@ export class Producer {
       const frame = next.frame;
       if (frame !== undefined && !this.#pipeline.hasCapacity(frame.length)) break;
       this.#senders.shift();
-      this.#waitingRoom += (frame?.length ?? 0) + SENDER_BYTES;
+      this.#waitingBytes -= (frame?.length ?? 0) + SENDER_BYTES;
       if (frame === undefined) continue;
       next.frame = undefined;
-      this.#pipeline.add(frame, next.report);
+      this.#pipeline.add(frame, next.report, next.position);
       next.taken();
       this.#pumpSoon();
     }
+    this.#holdProcess();
     if (this.#pipeline.length === 0) for (const resolve of this.#idle) resolve();
   }
 }
@@ -247,7 +339,7 @@ class Session implements Receiver {
   #closed = false;
 
   constructor(
-    private readonly connection: Connection,
+    readonly connection: Connection,
     private readonly pipeline: Pipeline,
     private readonly timeoutMs: number,
     private readonly owner: { settled(): void; ended(progressed: boolean): void },
@@ -283,7 +375,7 @@ class Session implements Receiver {
       if (this.pipeline.inFlight === 0) return;
       if (performance.now() >= this.#deadline) this.end(new TimedOutError());
       else this.#armTimeout();
-    }, this.#deadline - performance.now());
+    }, this.#deadline - performance.now()).unref(); // the connection holds the process
   }
 
   drained(): void {

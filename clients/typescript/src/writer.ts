@@ -4,11 +4,13 @@ import { randomBytes } from "node:crypto";
 import { writeSync } from "node:fs";
 import { Durability, MessageType, Reason, encodePushNumbered } from "./codec.js";
 import { FencedError, ProtocolError, RefusedError, type WeirError } from "./errors.js";
-import type { Request } from "./exchange.js";
+import { bytesOf, type Payload, type Request } from "./exchange.js";
 
 const OLDEST = 1;
 const RESENT = 2;
 const CLAIM = 4;
+const POSITION = 16;
+const NO_POSITION = Buffer.alloc(0);
 const MAYBE_TWICE = 1;
 const FENCED = 2;
 
@@ -29,6 +31,35 @@ export function decodeProgress(reply: Uint8Array): { status: number; number: big
   return { status: bytes[1]!, number: bytes.readBigUInt64LE(2) };
 }
 
+/** How far a named producer has come. */
+export interface Standing {
+  /** The number of its last stored record, or 0. */
+  readonly last: number;
+  /** The latest position that was stored with a record, or empty. */
+  readonly position: Buffer;
+  /** How many records before the last are not stored. */
+  readonly refused: number;
+  /** The number of the latest of those, or 0. */
+  readonly lastRefused: number;
+}
+
+function decodeLast(reply: Uint8Array): number {
+  const last = Number(decodeProgress(reply).number);
+  if (last < 2 ** 52) return last;
+  throw new RefusedError(Reason.BadBatchFraming, "the name's numbers are too large for JavaScript");
+}
+
+function decodeStanding(reply: Uint8Array): Standing {
+  const bytes = Buffer.from(reply);
+  if (bytes.length < 26) throw new ProtocolError("Truncated");
+  return {
+    last: decodeLast(bytes.subarray(0, 10)),
+    refused: Number(bytes.readBigUInt64LE(10)),
+    lastRefused: Number(bytes.readBigUInt64LE(18)),
+    position: bytes.subarray(26),
+  };
+}
+
 /** Numbers the records of a producer or a log sender, whose outcomes arrive in order. */
 export class Writer {
   /** The number of the latest record with an outcome. */
@@ -40,6 +71,7 @@ export class Writer {
   readonly #token = randomBytes(16);
   readonly #told = new Set<string>();
   #name = Buffer.alloc(0);
+  #positioned = false;
   #understood = false; // a daemon has sent a Progress
 
   get named(): boolean {
@@ -51,34 +83,48 @@ export class Writer {
     return !this.old;
   }
 
-  /** Builds the request that claims a name. Its result is the number to continue after. */
-  question(text: string, atLeast: number): Request<number> {
+  /** Builds the request that claims a name. Its result says where to continue. */
+  question(text: string, atLeast: number, positioned: boolean): Request<Standing> {
     const name = Buffer.from(text);
     if (name.length === 0 || name.length > 255 || !Number.isInteger(atLeast) || atLeast < 0 || atLeast >= 2 ** 52) {
       throw new TypeError("weir: resume needs a name of 1 to 255 bytes, and atLeast from 0 to 2 ** 52 - 1");
     }
+    const flags = CLAIM | (positioned ? POSITION : 0);
+    const position = positioned ? NO_POSITION : undefined;
     return {
-      frame: encodePushNumbered(Durability.Durable, { token: this.#token, name, flags: CLAIM, first: 0n }, []),
+      frame: encodePushNumbered(Durability.Durable, { token: this.#token, name, flags, first: 0n, position }, []),
       sent: MessageType.PushNumbered,
       parse(reply) {
-        const last = Number(decodeProgress(reply).number);
-        if (last < 2 ** 52) return Math.max(last, atLeast);
-        throw new RefusedError(Reason.BadBatchFraming, "the name's numbers are too large for JavaScript");
+        if (positioned) return decodeStanding(reply);
+        return { last: Math.max(decodeLast(reply), atLeast), position: NO_POSITION, refused: 0, lastRefused: 0 };
       },
     };
   }
 
   /** Continues under a name after record last. */
-  resume(name: string, last: number): void {
+  resume(name: string, last: number, positioned: boolean): void {
     this.#name = Buffer.from(name);
+    this.#positioned = positioned;
     this.settled = last;
   }
 
+  /** Validates a record's position and returns a copy, unless it is empty. */
+  positionOf(position: Payload): Buffer | undefined {
+    if (position === "") return undefined;
+    if (!this.#positioned) throw new TypeError("weir: a position needs a name; await resumePosition first");
+    const bytes = bytesOf(position);
+    if (!(bytes instanceof Uint8Array) || bytes.length > 255) {
+      throw new TypeError("weir: a position must be a string or a Uint8Array of at most 255 bytes");
+    }
+    return bytes.length === 0 ? undefined : Buffer.from(bytes);
+  }
+
   /** Encodes records that follow a number of others without an outcome. */
-  frame(durability: number, ahead: number, records: readonly Uint8Array[]): Buffer {
+  frame(durability: number, ahead: number, records: readonly Uint8Array[], at: Uint8Array = NO_POSITION): Buffer {
     const first = this.settled + ahead + 1;
-    const flags = (ahead === 0 ? OLDEST : 0) | (first <= this.unanswered ? RESENT : 0);
-    const numbering = { token: this.#token, name: this.#name, flags, first: BigInt(first) };
+    const position = this.#positioned ? at : undefined;
+    const flags = (ahead === 0 ? OLDEST : 0) | (first <= this.unanswered ? RESENT : 0) | (position ? POSITION : 0);
+    const numbering = { token: this.#token, name: this.#name, flags, first: BigInt(first), position };
     return encodePushNumbered(durability, numbering, records);
   }
 

@@ -64,3 +64,20 @@ void test("waiting senders are bounded, and an aborted one frees its share", asy
   await next;
   assert.equal(outcomes, 1);
 });
+
+void test("over 64 MiB may wait in a burst, but not in an outage", async () => {
+  let down: () => void;
+  const backedOff = new Promise<void>((resolve) => (down = resolve));
+  const jitter = (): number => {
+    down();
+    return 0;
+  };
+  const producer = new Producer({ path: "/nowhere", jitter });
+  const record = Buffer.alloc(10 << 20);
+  await producer.send(record);
+  const burst = Array.from({ length: 8 }, () => assert.rejects(producer.send(record), { name: "ClosedError" }));
+  await backedOff;
+  await assert.rejects(producer.send("x"), TransientError);
+  await assert.rejects(producer.close(0), /1 records were not acked.*ENOENT/);
+  await Promise.all(burst);
+});

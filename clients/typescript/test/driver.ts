@@ -3,6 +3,7 @@
  * With "once NAME COUNT", it is the program for `make once`.
  */
 
+import { writeSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { pino, type Logger } from "pino";
@@ -13,6 +14,7 @@ const transport = process.argv[2] === "transport";
 let client: Client | undefined;
 let producer: Producer | undefined;
 let logger: Logger;
+let closeMs = 0;
 let events = 0;
 const outcomes: string[] = [];
 
@@ -37,11 +39,29 @@ if (process.argv[2] === "once") {
   process.exit(Number.isNaN(last) ? 1 : 0);
 }
 
+function failed(error: Error): string {
+  writeSync(2, `${error.message}\n`);
+  return "failed";
+}
+
 const commands: Record<string, (a: string, b: string) => unknown> = {
   client: (ms) => void (client = new Client({ timeoutMs: Number(ms) })),
   push: (text) => client!.push(text).then(() => "acked", (error: WeirError) => error.state),
   producer: (ms) => void (producer = new Producer({ timeoutMs: Number(ms) })),
+  simple(ms) {
+    closeMs = Number(ms);
+    producer = new Producer({ timeoutMs: closeMs });
+  },
+  add: (text) => producer!.send(text),
+  check: () => producer!.flush().catch(failed),
+  close: () => producer!.close(closeMs).catch(failed),
+  "exit-hook": () => "ok",
   resume,
+  position: (name) => producer!.resumePosition(name).then(
+    (at) => `${at.last} @${at.position.toString()} ${at.refused} ${at.lastRefused}`,
+    (error: WeirError) => error.state,
+  ),
+  "send-at": (text, at) => producer!.sendAt(text, at, ({ state }) => void outcomes.push(`${text}=${state}`)),
   send: (text) => producer!.send(text, ({ state }) => void outcomes.push(`${text}=${state}`))
     .catch((error: WeirError) => (error instanceof FencedError ? "fenced" : error.message)),
   flush: () => producer!.flush().then(() => outcomes.splice(0).join(" ")),
@@ -73,4 +93,4 @@ for await (const line of createInterface({ input: process.stdin })) {
   if (command === "end") break;
   console.log(answer ?? "ok");
 }
-await Promise.all([client?.close(), producer?.close(0)]);
+await client?.close();

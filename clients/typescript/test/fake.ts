@@ -8,7 +8,7 @@ import { join } from "node:path";
 import * as codec from "../src/codec.js";
 import { MessageType } from "../src/codec.js";
 
-export const WATCHDOG_MS = 20_000;
+export const WATCHDOG_MS = 120_000;
 
 export const frame = (type: number, payload: Uint8Array = new Uint8Array()) => codec.encodeFrame(type, 1, payload);
 export const ACK = frame(MessageType.Ack);

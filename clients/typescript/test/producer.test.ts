@@ -373,11 +373,18 @@ void test("records wait for a daemon", async () => {
   rmSync(dir, { recursive: true });
 });
 
-run("close leaves no record without an outcome", [replying()], async (producer, tally) => {
+const arrived = new Latch();
+const silent: ReturnType<typeof replying> = async (peer) => {
+  await peer.frame();
+  arrived.open();
+  await peer.gone();
+};
+run("close leaves no record without an outcome", [silent], async (producer, tally) => {
   await tally.send(producer, 2);
   let rejected: unknown;
   const third = producer.send(Buffer.from("2"), tally.report(2)).catch((error: unknown) => (rejected = error));
-  await producer.close(2000); // long enough to connect and write on a busy machine
+  await arrived.opened;
+  await producer.close(0);
   await third;
   assert.deepEqual(tally.states(), all(2, "unknown"));
   assert.ok(!(tally.error(0) instanceof weir.ClosedError));

@@ -68,7 +68,8 @@ func Run(root *cobra.Command, args []string, errOut io.Writer) error {
 	err := root.ExecuteContext(context.Background())
 	if err != nil && !errors.Is(err, ErrSilent) {
 		for line := range strings.SplitSeq(err.Error(), "\n") {
-			fmt.Fprintf(errOut, "%s: %s\n", root.Name(), line)
+			prefix := root.Name() + ": " // the errors of its library have it already
+			fmt.Fprintln(errOut, prefix+strings.TrimPrefix(line, prefix))
 		}
 	}
 	return err

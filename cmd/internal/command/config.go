@@ -126,7 +126,11 @@ func (c Config) checkCommand() *cobra.Command {
 	source := c.Source(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		cfg := c.New()
-		if err := setting.Load(cfg, source()).Err(); err != nil {
+		loaded := setting.Load(cfg, source())
+		for _, text := range loaded.Warnings() {
+			cmd.PrintErrln("warning:", text)
+		}
+		if err := loaded.Err(); err != nil {
 			return Usage(err)
 		}
 		var effect strings.Builder

@@ -7,13 +7,14 @@ import (
 	"regexp"
 	"runtime"
 	"runtime/debug"
+	"strings"
 
 	"github.com/spf13/cobra"
 )
 
 // number is the version of the daemons, the Debian package and all clients. deploy/build.sh reads
 // it from here, and TestEverythingHasOneVersion lists the files that repeat it.
-const number = "1.1.0"
+const number = "1.2.0"
 
 // BuildInfo describes the running binary.
 type BuildInfo struct {
@@ -28,12 +29,22 @@ type BuildInfo struct {
 // The linker sets these (deploy/build.sh). release replaces number if a packager asks for that.
 var release, commit string
 
+// archivedCommit returns the commit in an archive's stamp, or "".
+func archivedCommit(stamp string) string {
+	if strings.HasPrefix(stamp, "$") {
+		return ""
+	}
+	hash, _, _ := strings.Cut(stamp, " ")
+	return hash
+}
+
 // Build returns information about the running binary.
 func Build() BuildInfo {
 	b := BuildInfo{
 		Version: cmp.Or(release, "v"+number), Commit: commit, Go: runtime.Version(), OS: runtime.GOOS,
 		Arch: runtime.GOARCH,
 	}
+	b.Commit = cmp.Or(b.Commit, archivedCommit(archiveStamp))
 	if info, ok := debug.ReadBuildInfo(); ok && b.Commit == "" {
 		b.Commit = commitOf(info)
 	}

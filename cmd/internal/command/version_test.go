@@ -77,6 +77,14 @@ func TestCommitIsKnownHoweverTheBinaryWasBuilt(t *testing.T) {
 	}
 }
 
+func TestAnArchiveKnowsItsCommit(t *testing.T) {
+	for stamp, want := range map[string]string{"0123abcd 1767225600": "0123abcd", "$Format:%H %ct$": ""} {
+		if got := archivedCommit(stamp); got != want {
+			t.Errorf("%q: got %q, want %q", stamp, got, want)
+		}
+	}
+}
+
 func TestLaterPackagesSortLater(t *testing.T) {
 	testtier.Full(t)
 	if _, err := exec.LookPath("dpkg"); err != nil {

@@ -71,3 +71,10 @@ func InUse(err error, program, dir string) error {
 		"with --data-dir",
 		dir, program)
 }
+
+// LogWarnings logs what the loader of a configuration has warned about.
+func LogWarnings(log *slog.Logger, warnings []string) {
+	for _, text := range warnings {
+		log.Warn("check the configuration", "problem", text)
+	}
+}

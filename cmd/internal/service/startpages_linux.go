@@ -20,7 +20,8 @@ func ReleaseStartPages() {
 	}
 	for line := range strings.Lines(string(maps)) {
 		f := strings.Fields(line)
-		if len(f) != 6 || f[5] != program || strings.Contains(f[1], "w") {
+		isProgram := strings.HasSuffix(line, " "+program+"\n") // its path may have spaces
+		if !isProgram || strings.Contains(f[1], "w") {
 			continue
 		}
 		from, to, _ := strings.Cut(f[0], "-")

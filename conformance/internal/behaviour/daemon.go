@@ -28,6 +28,7 @@ type daemon struct {
 	conns      []net.Conn
 	slow, full bool
 	old        bool // it lacks numbered pushes
+	countsOnly bool // it lacks positions
 	lose       bool // it closes the connection instead of sending the next ack
 	nacks      int  // sent because of full or "nack"
 	writers    writers
@@ -186,9 +187,9 @@ func (d *daemon) signalLocked() {
 	d.changed = make(chan struct{})
 }
 
-// firstLocked reports whether r is the first request with a record of this text.
+// firstLocked reports whether r is the first request with a record or a name of this text.
 func (d *daemon) firstLocked(r request, text string) bool {
-	found := !d.seen[text] && slices.Contains(r.records, text)
+	found := !d.seen[text] && (slices.Contains(r.records, text) || r.Name == text)
 	d.seen[text] = d.seen[text] || found
 	return found
 }
@@ -219,6 +220,8 @@ func (d *daemon) answerLocked(r request) (reply []byte, stored []string, open bo
 		return frame.AppendHealthCheckResponse(nil), nil, true
 	case t == frame.PushNumbered && d.old:
 		return frame.AppendNack(nil, frame.UnknownMessage), nil, false
+	case r.Positioned && d.countsOnly:
+		return frame.AppendNack(nil, frame.ReservedFlagsSet), nil, false
 	case slices.Contains(records, "refuse"), t != frame.Push && slices.Contains(records, "largest"):
 		return frame.AppendNack(nil, frame.PayloadTooLarge), nil, false
 	case d.full || first("nack"):
@@ -250,6 +253,8 @@ func (d *daemon) change(step, name string) {
 	switch step {
 	case "lose":
 		d.lose = true
+	case "counts-only":
+		d.countsOnly = true
 	case "forget":
 		clear(d.writers)
 	case "claim":

@@ -54,6 +54,7 @@ func Run(ctx context.Context, only *regexp.Regexp, command []string) []Result {
 type run struct {
 	daemon  *daemon
 	driver  *exec.Cmd
+	env     []string     // added to the driver's
 	wait    func() error // for the driver's end, after which stderr is complete
 	in      io.Writer
 	out     *bufio.Reader
@@ -74,6 +75,11 @@ func play(ctx context.Context, script string, command []string) error {
 		return err
 	}
 	defer r.daemon.stop()
+	if rest, ok := strings.CutPrefix(script, "env "); ok {
+		var variable string
+		variable, script, _ = strings.Cut(rest, "; ")
+		r.env = []string{variable}
+	}
 	if err := r.launch(ctx, command); err != nil {
 		return err
 	}
@@ -94,6 +100,7 @@ func play(ctx context.Context, script string, command []string) error {
 func (r *run) launch(ctx context.Context, command []string) error {
 	r.driver = exec.CommandContext(ctx, command[0], command[1:]...)
 	r.driver.Env = append(os.Environ(), "WEIR_SOCKET="+r.daemon.path)
+	r.driver.Env = append(r.driver.Env, r.env...)
 	r.driver.Stderr = &r.stderr
 	r.driver.WaitDelay = time.Minute // for a child that outlives the driver
 	r.wait = sync.OnceValue(r.driver.Wait)
@@ -122,7 +129,7 @@ func (r *run) step(ctx context.Context, step string) error {
 		return d.start()
 	case "release":
 		d.release()
-	case "slow", "full", "well", "old", "lose", "forget", "claim":
+	case "slow", "full", "well", "old", "counts-only", "lose", "forget", "claim":
 		d.change(word, argument)
 	case "await":
 		return d.await(ctx, func() bool { return slices.Contains(d.stored, argument) })
@@ -138,6 +145,10 @@ func (r *run) step(ctx context.Context, step string) error {
 	case "said":
 		if n := strings.Count(r.stderr.String(), argument); n != 1 {
 			return fmt.Errorf("the driver said so %d times", n)
+		}
+	case "mentioned":
+		if !strings.Contains(r.stderr.String(), strings.ReplaceAll(argument, "SOCKET", d.path)) {
+			return errors.New("the driver did not say so")
 		}
 	case "kill":
 		err := r.driver.Process.Kill()

@@ -12,6 +12,13 @@
 //	resume NAME N    name the producer, with at least N, and answer the number or "refused"; after other
 //	                 errors, ask again
 //	send TEXT        send a record with the producer, or answer "fenced"
+//	position NAME    name the producer, and answer "LAST @POSITION REFUSED LAST-REFUSED", or "refused"
+//	send-at TEXT POS send a record with a position
+//	simple MS        create a producer for records without a callback
+//	add TEXT         send such a record
+//	check, close     flush or close that producer; if that fails, print why on standard error, and answer "failed"
+//	exit-hook        answer "skip" if the library does not flush when the program ends
+//	exit-report      answer "ok" if it at least reports the records without an ack then
 //	fork-send TEXT   send a record in a forked child, flush there, and answer its STATE
 //	flush            flush, and answer "TEXT=STATE ..." for the outcomes since the last flush, in order
 //	logger BYTES MS  set up logging with that queue size and wait for acks, and the ack level ERROR
@@ -30,15 +37,23 @@
 // "NAME n" for each n up to COUNT that weir lacks, and exits with 0 once all are acked.
 package behaviour
 
+import (
+	"strings"
+
+	"github.com/weir-agent/weir/ingest/frame"
+)
+
 // A scenario is a script whose steps are separated by semicolons:
 //
 //	COMMAND            a command for the driver, which must answer "ok"
 //	COMMAND -> A B     it must answer these words; "a|b" allows either
 //	COMMAND &          the answer is read by a later "-> A B"
+//	env NAME=VALUE     as the first step: start the driver with that variable
 //	stop, start        close the daemon's socket and connections, and listen again
 //	outage             start after a pause, in which the client finds no daemon
 //	slow, full         from now on, delay every reply, or nack every record
 //	old, well          from now on, lack numbered pushes, or behave
+//	counts-only        from now on, lack positions
 //	lose               store the next records, and close the connection instead of acking them
 //	forget             lose the progress of all producers
 //	claim NAME         fence the producer of that name
@@ -48,6 +63,7 @@ package behaviour
 //	nacked N           wait until it has sent N nacks
 //	holds A B          it has stored exactly these records, in this order
 //	said TEXT          the driver, which has ended, wrote TEXT to standard error once
+//	mentioned TEXT     the same, at least once; SOCKET stands for the path
 //	stored N           events 1 to N are stored, each once
 //	accounted N        the events of 1 to N that are not stored are counted on standard error
 //	kill               kill the driver
@@ -60,6 +76,7 @@ type scenario struct{ name, script string }
 const (
 	client   = "client 60000; "
 	producer = "producer 60000; "
+	simple   = "simple 60000; "
 	logger   = "logger 8388608 60000; "
 	// down is a logger without a daemon, which gives up quickly.
 	down   = "stop; logger 2000 200; "
@@ -67,6 +84,7 @@ const (
 )
 
 func scenarios() []scenario {
+	longest := strings.Repeat("p", frame.MaxPositionBytes)
 	return []scenario{
 		{"client/replies", client + "push a -> acked; push nack -> unknown; push refuse -> refused; push b -> acked"},
 		{"client/hang-up", client + "push hangup -> unknown; push a -> acked"},
@@ -78,6 +96,7 @@ func scenarios() []scenario {
 		{"client/restart", client + "push a -> acked; stop; push b &; outage; -> acked"},
 		{"client/late-daemon", "stop; " + client + "push a &; outage; -> acked"},
 		{"client/no-daemon", "stop; client 200; push a -> unknown"},
+		{"client/no-retry", "env WEIR_CONNECT_RETRY=0; stop; client 600000; push a -> unknown"},
 
 		{"producer/order", producer + "send a; send b; send c; flush -> a=acked b=acked c=acked; holds a b c"},
 		{"producer/nack", producer + "send nack; flush -> nack=acked; send a; flush -> a=acked; holds nack a"},
@@ -115,6 +134,28 @@ func scenarios() []scenario {
 		{"producer/unread-reply", producer + "send a; await a; stop; start; send b; " +
 			"flush -> a=acked b=acked; holds a b"},
 		{"producer/restart", producer + "send a; flush -> a=acked; stop; send b &; outage; -> ok; flush -> b=acked"},
+
+		{"producer/position", producer + "position n -> 0 @ 0 0; send-at a 10; send-at b 20; send c; " +
+			"flush -> a=acked b=acked c=acked; " + producer + "position n -> 3 @20 0 0; lose; send-at d " + longest +
+			"; flush -> d=acked; " + producer + "position n -> 4 @" + longest + " 0 0; holds a b c d"},
+		{"producer/position-after-refusal", producer + "position n -> 0 @ 0 0; send-at a 10; send-at refuse 20; " +
+			"flush -> a=acked refuse=refused; " + producer + "position n -> 1 @10 0 0; send-at refuse 20; " +
+			"send-at b 30; flush -> refuse=refused b=acked; " + producer + "position n -> 3 @30 1 2"},
+		{"producer/position-old-daemon", "counts-only; " + producer + "position n -> refused; resume n 0 -> 0; " +
+			"send a; flush -> a=acked"},
+		{"producer/resume-retries", producer + "position hangup -> 0 @ 0 0; " + producer + "position nack -> 0 @ 0 0"},
+
+		{"producer/simple", simple + "add a; add nack; check; holds a nack; add b; close; holds a nack b"},
+		{"producer/simple-refusal", simple + "add a; add refuse; check -> failed; add b; check; close -> failed; " +
+			"holds a b; kill; mentioned PayloadTooLarge"},
+		{"producer/simple-fenced", simple + "resume n 0 -> 0; claim n; add a; close -> failed; " +
+			"kill; mentioned another producer"},
+		{"producer/simple-no-daemon", "stop; simple 200; add a; close -> failed; kill; mentioned SOCKET"},
+		{"exit/return", simple + "exit-hook; slow; add a; add b; end return 0; holds a b"},
+		{"exit/callback", producer + "exit-hook; slow; send a; send b; end return 0; holds a b"},
+		{"exit/refusal", simple + "exit-hook; add refuse; end return 0; said not acked; mentioned PayloadTooLarge"},
+		{"exit/report", simple + "exit-report; add a; check; add refuse; end return 0; said not acked"},
+		{"exit/no-daemon", "stop; simple 200; exit-hook; add a; end exit 0; mentioned not acked; mentioned SOCKET"},
 
 		{"log/return", logger + "slow; end return 100; stored 100"},
 		{"log/exit", logger + "slow; end exit 100; stored 100"},

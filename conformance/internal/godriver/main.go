@@ -60,16 +60,39 @@ func millis(text string) time.Duration { return time.Duration(number(text)) * ti
 
 func name(s weir.State) string { return strings.ToLower(s.String()) }
 
+func verdict(err error) string {
+	if err != nil {
+		log.Print(err)
+		return "failed"
+	}
+	return "ok"
+}
+
 func (d *driver) run(ctx context.Context, command, a, b string) (string, error) {
 	switch command {
 	case "client":
 		d.client = weir.New(weir.Options{Timeout: millis(a)})
 	case "push":
 		return name(weir.StateOf(d.client.Push(ctx, weir.Durable, []byte(a)))), nil
-	case "producer":
+	case "producer", "simple":
+		d.closeWait = millis(a)
 		d.producer = weir.NewProducer(weir.ProducerOptions{Timeout: millis(a)})
-	case "send":
-		err := d.producer.Send(ctx, []byte(a), func(o weir.Outcome) {
+	case "add":
+		return "ok", d.producer.Send(ctx, []byte(a), nil)
+	case "check":
+		return verdict(d.producer.Flush(ctx)), nil
+	case "close":
+		ctx, cancel := context.WithTimeout(ctx, d.closeWait)
+		defer cancel()
+		return verdict(d.producer.Close(ctx)), nil
+	case "position":
+		at, err := d.producer.ResumePosition(ctx, a)
+		if err != nil {
+			return name(weir.StateOf(err)), nil
+		}
+		return fmt.Sprintf("%d @%s %d %d", at.Last, at.Position, at.Refused, at.LastRefused), nil
+	case "send", "send-at":
+		err := d.producer.SendAt(ctx, []byte(a), b, func(o weir.Outcome) {
 			d.mu.Lock()
 			defer d.mu.Unlock()
 			d.outcomes = append(d.outcomes, a+"="+name(o.State))

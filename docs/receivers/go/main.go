@@ -1,18 +1,24 @@
-// Command go is an endpoint for weir's raw format that stores each record once: receiver ADDRESS FILE.
+// Command go is an endpoint for weir that stores each record once: receiver ADDRESS FILE.
 //
 // It responds with 200 only after the record's line is on stable storage. A duplicate, recognized
-// by its Idempotency-Key, also gets a 200 but is not stored again.
+// by its key, also gets a 200 but is not stored again. It takes the formats raw, request and ndjson,
+// and templates that write one line for each record.
 package main
 
 import (
 	"bufio"
+	"bytes"
+	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"log"
 	"net"
 	"net/http"
 	"os"
+	"strconv"
+	"strings"
 	"sync"
 )
 
@@ -54,24 +60,68 @@ func open(path string) (*store, error) {
 	}
 }
 
-func (s *store) keep(key string, body []byte) error {
+func (s *store) keep(records []line) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.seen[key] {
-		return nil
+	out := json.NewEncoder(s.file)
+	for _, r := range records {
+		if s.seen[r.Key] {
+			continue
+		}
+		if err := out.Encode(r); err != nil {
+			stop(err)
+		}
+		s.seen[r.Key] = true
 	}
-	text, err := json.Marshal(line{key, body})
-	if err != nil {
-		return err
+	if err := s.file.Sync(); err != nil {
+		stop(err)
 	}
-	if _, err = s.file.Write(append(text, '\n')); err == nil {
-		err = s.file.Sync()
+}
+
+// stop exits, because after an error the file's state is unknown. The next run rereads it.
+func stop(err error) { log.Fatal(err) }
+
+var errKeys = errors.New("the request does not have one key for each record")
+
+// recordsOf returns the records of a request with their keys.
+func recordsOf(h http.Header, body []byte) ([]line, error) {
+	if h.Get("Weir-Positions") == "" {
+		// In a forwarded request, Idempotency-Key is the client's, and other records may have it too.
+		key := cmp.Or(h.Get("Weir-Record-Id"), h.Get("Idempotency-Key"))
+		if key == "" {
+			return nil, errKeys
+		}
+		return []line{{key, body}}, nil
 	}
-	if err != nil {
-		log.Fatal(err) // the file's state is unknown: restart and reread it
+	bodies := bytes.Split(bytes.TrimSuffix(body, []byte("\n")), []byte("\n"))
+	keys := positions(h.Get("Weir-Positions"), len(bodies)+1)
+	if len(keys) != len(bodies) {
+		return nil, errKeys
 	}
-	s.seen[key] = true
-	return nil
+	records := make([]line, len(keys))
+	for i, key := range keys {
+		records[i] = line{key, bodies[i]}
+	}
+	return records, nil
+}
+
+// positions expands a Weir-Positions like "A=1-2,5 B=1" to A=1, A=2, A=5 and B=1, up to a limit.
+func positions(header string, limit int) (keys []string) {
+	for group := range strings.FieldsSeq(header) {
+		at := strings.LastIndex(group, "=") + 1
+		for text := range strings.SplitSeq(group[at:], ",") {
+			from, to, _ := strings.Cut(text, "-")
+			first, firstErr := strconv.Atoi(from)
+			last, lastErr := strconv.Atoi(cmp.Or(to, from))
+			if firstErr != nil || lastErr != nil {
+				return nil
+			}
+			for index := first; index <= last && len(keys) < limit; index++ {
+				keys = append(keys, group[:at]+strconv.Itoa(index))
+			}
+		}
+	}
+	return keys
 }
 
 func main() {
@@ -81,12 +131,16 @@ func main() {
 	}
 	http.HandleFunc("POST /", func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 16<<20))
-		if err == nil {
-			err = s.keep(r.Header.Get("Idempotency-Key"), body)
-		}
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable) // weir will retry
+			return
 		}
+		records, err := recordsOf(r.Header, body)
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
+		}
+		s.keep(records)
 	})
 	listener, err := net.Listen("tcp", os.Args[1])
 	if err != nil {

@@ -162,11 +162,12 @@ func (r *remote) Send(ctx context.Context, m *connector.Message) error {
 	case *amqp.StateAccepted:
 		return nil
 	case *amqp.StateRejected:
-		if state.Error != nil {
-			return fmt.Errorf("the server rejected a message for %s: %w", r.address, state.Error)
+		// RabbitMQ rejects without a reason while a queue is full.
+		if state.Error != nil && state.Error.Condition != amqp.ErrCondResourceLimitExceeded {
+			return fmt.Errorf("%w for %s: %w", foreign.ErrRefused, r.address, state.Error)
 		}
 	}
-	return fmt.Errorf("the server did not accept a message for %s: its outcome is %v", r.address, state)
+	return fmt.Errorf("%w for %s: the outcome is %v", foreign.ErrBusy, r.address, state)
 }
 
 func (r *remote) Receive(

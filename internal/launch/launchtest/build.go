@@ -16,6 +16,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/weir-agent/weir/internal/testtier"
 )
 
 // The directory and environment at the start of the test program. A test may change both before it
@@ -24,6 +26,9 @@ var (
 	startDir, _ = os.Getwd()
 	startEnv    = os.Environ()
 )
+
+// ordinary names the build of this checkout without flags or patches.
+const ordinary = "head"
 
 // builds holds a func() error for each binary, by path, which builds it the first time.
 var builds sync.Map
@@ -52,14 +57,15 @@ var root = sync.OnceValue(func() string {
 })
 
 // Build returns the binary of a main package, such as "cmd/weir", built with flags, such as
-// "-tags=cluster" or "-race". It skips the test under -short.
+// "-tags=cluster" or "-race". It marks the test with [testtier.Binaries], or with [testtier.Full] if
+// there are flags.
 //
 // All test programs share the binary, which stays in bin/_test: the first to ask links it, and the
 // go command finds it up to date for the others.
 func Build(t testing.TB, pkg string, flags ...string) string {
 	t.Helper()
 	flags = slices.DeleteFunc(slices.Clone(flags), func(f string) bool { return f == "-tags=" })
-	return shared(t, "head"+strings.Join(flags, ""), pkg, func(out string) error {
+	return shared(t, ordinary+strings.Join(flags, ""), pkg, func(out string) error {
 		return goBuild(Root(), out, "./"+pkg, flags)
 	})
 }
@@ -68,6 +74,7 @@ func Build(t testing.TB, pkg string, flags ...string) string {
 // the test is skipped, or fails if CI=true.
 func BuildRelease(t testing.TB, commit, pkg string, flags ...string) string {
 	t.Helper()
+	testtier.Full(t)
 	if err := run(Root(), "git", "rev-parse", "--verify", commit+"^{commit}"); err != nil {
 		Missing(t, fmt.Errorf("the history does not reach back to %s: %w", commit, err))
 	}
@@ -123,8 +130,10 @@ func BuildSource(t testing.TB, text string) string {
 // shared calls build once per test program, while no other test program builds the same binary.
 func shared(t testing.TB, variant, pkg string, build func(out string) error) string {
 	t.Helper()
-	if testing.Short() {
-		t.Skipf("-short leaves out tests that need a build of %s", pkg)
+	if variant == ordinary {
+		testtier.Binaries(t)
+	} else {
+		testtier.Full(t)
 	}
 	// The underscore hides the directory from ./... patterns. env takes a path with = for a variable.
 	out := filepath.Join(Root(), "bin", "_test", strings.NewReplacer("/", "_", "=", "_").Replace(variant), path.Base(pkg))

@@ -6,8 +6,10 @@ built from COMMIT. ../doc.go describes the kinds. Never regenerate a directory t
 """
 
 import base64
+import hashlib
 import http.server
 import json
+import os
 import shutil
 import signal
 import socket
@@ -140,8 +142,8 @@ class Work:
     def finish(self, owed):
         """Keeps the data directory, and then lets the release deliver it, to learn the ids."""
         self.keep("data")
-        fields = ("id", "shard", "segment", "index", "status", "reason", "attempts", "appended", "died")
-        self.want["letters"] = [{k: one[k] for k in fields} for one in self.letters()]
+        fields = ("id", "shard", "segment", "index", "status", "reason", "attempts", "appended", "died", "state")
+        self.want["letters"] = [{k: one[k] for k in fields if k in one} for one in self.letters()]
         self.endpoint.status, self.endpoint.accepted = lambda *_: 200, []
         self.run("weir deadletter requeue --all")
         p = self.weir()
@@ -285,6 +287,80 @@ def wide(w):
     w.finish(owed)
 
 
+def resumed(w):
+    w.configure(config('writer_idle_time = "876000h"\n'))
+    p = w.weir()
+    w.run("weir push --name settled", stdin=b"settled 1\nsettled 2\n")
+    w.run("weir segment seal")
+    w.run("weir drain wait")
+    until(lambda: list(w.dir.glob("data/progress/*")) and b"settled 1" not in w.run("weir segment dump", check=False))
+    w.endpoint.status = down
+    w.run("weir push --name waiting", stdin=b"waiting 1\nwaiting 2\n")
+    stop(p, signal.SIGKILL)
+    # weir push adds a hash of the first record to the name.
+    w.want["producers"] = {f"{name} {hashlib.sha256(f'{name} 1'.encode()).hexdigest()[:32]}": 2
+                           for name in ("settled", "waiting")}
+    w.want["uid"] = os.geteuid()
+    w.finish([b"waiting 1", b"waiting 2"])
+
+
+def pushed(w):
+    w.configure(config())
+    p = w.weir()
+    w.want["inputs"] = {"saved": "saved 1\nsaved 2\n", "cut": "cut 1\ncut 2"}
+    w.endpoint.status = down
+    for name, text in w.want["inputs"].items():  # the second claim saves the progress of the first push
+        w.run("weir push --name", name, stdin=text.encode())
+    w.want["names"] = json.loads(w.run("weir name list --json"))
+    stop(p, signal.SIGKILL)
+    w.finish([b"saved 1", b"saved 2", b"cut 1", b"cut 2"])
+
+
+def parked(w):
+    w.configure(config())
+    w.endpoint.status = lambda _path, body: 500 if body.startswith(b"bad") else 200
+    p = w.weir()
+    w.push([b"before", *BAD, b"after"])
+    until(lambda: w.push([b"good"]) and [one["state"] for one in w.letters()] == ["parked"] * len(BAD))
+    until(lambda: json.loads(w.run("weir status --json"))["backlog_records"] == 0)
+    stop(p)
+    w.finish(BAD)
+
+
+def skipped(w):
+    w.configure(config('key_env = "KEY"\nread_timeout = "1s"\n'))
+    p = w.weir()
+    w.push([b"delivered 1", b"delivered 2"])
+    w.run("weir drain wait")
+    w.endpoint.status = down
+    owed = w.push([b"owed 1", b"owed 2"])
+    stop(p)
+    w.env["KEY"], w.endpoint.status = "ff" * 32, picky
+    p = w.weir()
+    w.push([b"under another key"])
+    until(lambda: list(w.dir.glob("data/quarantine/*.owed")))
+    w.run("weir segment seal")
+    until(lambda: not list(w.dir.glob("data/shard_*/*.sealed")))
+    stop(p)
+    w.env["KEY"] = KEY
+    w.finish(owed)
+
+
+def balanced(w: Work) -> None:
+    w.configure(config())
+    p = w.weir()
+    w.push([b"delivered 1", b"delivered 2"])
+    w.run("weir drain wait")
+    w.endpoint.status = down
+    w.push([b"discarded"])
+    w.run("weir drain discard --yes")
+    owed = w.push([b"owed"])
+    stop(p)
+    w.finish(owed)
+    w.weir()
+    w.want["balances"] = {s["name"]: s["balance"] for s in json.loads(w.run("weir status --json"))["sinks"]}
+
+
 def history(w):
     w.configure(config(rest="").replace('listen = ""', 'listen = "127.0.0.1:@PORT@"'))
     p = w.weir()
@@ -358,7 +434,8 @@ def backup(w):
 
 def main():
     commit, binaries, *kinds = sys.argv[1:]
-    known = {f.__name__: f for f in (plain, encrypted, routed, named, wide, history, broker, backup)}
+    makers = (plain, encrypted, routed, named, wide, resumed, pushed, parked, skipped, history, broker, backup)
+    known = {f.__name__: f for f in (*makers, balanced)}
     for kind in kinds:
         golden = Path(__file__).resolve().parent / f"{commit}-{kind}"
         golden.mkdir()

@@ -37,9 +37,9 @@ func shapes(key, value string, list bool) []string {
 	return append(all, `"`+whole+`" = `+value, "["+whole+"]\nvalue = "+value, "[["+whole+"]]\nvalue = "+value)
 }
 
-// TakesEffectOrIsRefused sets every key of a configuration in every shape. Each file must be refused, or
-// give the key a new value in a configuration that uses it. flags complete each file. The keys are
-// those of example, a valid file with one of each array of tables. uses reports whether a valid
+// TakesEffectOrIsRefused sets every key of a configuration in every shape. Each file must be refused, get a
+// warning, or give the key a new value in a configuration that uses it. flags complete each file. The
+// keys are those of example, a valid file with one of each array of tables. uses reports whether a valid
 // configuration uses a key.
 func TakesEffectOrIsRefused[C setting.Config](t *testing.T, empty func() C, example string, flags map[string]string,
 	uses func(c C, key string) bool,
@@ -77,7 +77,7 @@ func TakesEffectOrIsRefused[C setting.Config](t *testing.T, empty func() C, exam
 		}
 		for _, text := range shapes(def.Key, values[i], list) {
 			c, l := load(text)
-			if tried++; l.Err() != nil {
+			if tried++; l.Err() != nil || len(l.Warnings()) > 0 {
 				continue
 			}
 			if accepted++; !changed(l) || !uses(c, key) {

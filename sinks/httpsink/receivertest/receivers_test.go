@@ -9,6 +9,7 @@ import (
 	"github.com/weir-agent/weir/internal/launch"
 	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/internal/ledger"
+	"github.com/weir-agent/weir/internal/testtier"
 )
 
 var receivers = []struct {
@@ -69,6 +70,7 @@ const maxRecords = 1_000_000
 // TestNothingIsLostAtReceivers runs each scenario against each receiver. The receiver must end up
 // with every acked record except the bad ones, which must be the only dead letters.
 func TestNothingIsLostAtReceivers(t *testing.T) {
+	testtier.Full(t)
 	launchtest.Build(t, "cmd/weir") // before any server runs and competes for the CPU
 	load, results := small, newReport()
 	if *long != "" {

@@ -14,12 +14,16 @@ import (
 )
 
 // VictoriaLogs runs VictoriaLogs, which accepts the Elasticsearch bulk format. It returns 400 if a
-// line is not JSON, but stores the preceding lines. It stores duplicates. It buffers the last few
+// line has a bad time, but stores the preceding lines. It stores duplicates. It buffers the last few
 // seconds of records in memory, so tests stop it gracefully instead of killing it.
 //
 // Its /insert/jsonline endpoint is unsuitable for weir: it returns 200 and drops lines that it
 // cannot parse.
-func VictoriaLogs(t testing.TB) *Receiver { return victoriaLogs(t, "n") }
+func VictoriaLogs(t testing.TB) *Receiver {
+	r := victoriaLogs(t, "n")
+	r.Bad = func(n int) string { return fmt.Sprintf(`{"n":%d,"time":"yesterday"}`, n) }
+	return r
+}
 
 // Loki runs VictoriaLogs as a stand-in for Loki. It parses lines that are JSON.
 func Loki(t testing.TB) *Receiver {

@@ -24,6 +24,9 @@ import (
 // fetchTimeout bounds one request for credentials. It is below the sinks' default timeouts.
 const fetchTimeout = 20 * time.Second
 
+// renewalPause is the least time between two new tokens while a server refuses them all.
+const renewalPause = 5 * time.Minute
+
 // OAuth configures the client credentials grant of RFC 6749, section 4.4.
 type OAuth struct {
 	TokenURL, ClientID    string
@@ -65,12 +68,17 @@ type Tokens struct {
 	conns           *setup.Conns
 	fetching        chan struct{} // a lock that a context can interrupt
 	current         atomic.Pointer[oauth2.Token]
+	// droppedAt is when a refused token was last dropped, or nil if a token has been accepted since.
+	droppedAt atomic.Pointer[time.Time]
+	// grant remembers whether the provider wants the secret in a header or in the body. fetching guards it.
+	grant *clientcredentials.Config
 }
 
 // Tokens returns a source of tokens that connects through conns, and trusts the authorities in caFile
 // beside the system's. It checks that the secret can be read.
 func (o OAuth) Tokens(section, caFile string, conns *setup.Conns) (*Tokens, error) {
 	t := &Tokens{opts: o, section: section, caFile: caFile, conns: conns, fetching: make(chan struct{}, 1)}
+	t.grant = new(clientcredentials.Config)
 	_, err := t.secret()
 	return t, err
 }
@@ -106,12 +114,34 @@ func (t *Tokens) Get(ctx context.Context) (token string, fresh bool, err error) 
 	return c.AccessToken, true, nil
 }
 
-// Forget drops a token that a server has refused.
+// Refused notes that a server has refused token, and reports whether Get will return another one. If the last
+// new token has not helped, this one is kept for a while: providers limit or bill the tokens that they issue.
+func (t *Tokens) Refused(token string) (dropped bool) {
+	c := t.current.Load()
+	if c == nil || c.AccessToken != token {
+		return true
+	}
+	if at := t.droppedAt.Load(); at != nil && time.Since(*at) < renewalPause {
+		return t.current.Load() != c // another request may just have dropped it
+	}
+	t.Forget(token)
+	return true
+}
+
+// Forget drops a token, if it is the current one.
 func (t *Tokens) Forget(token string) {
-	if c := t.current.Load(); c != nil && c.AccessToken == token {
-		t.current.CompareAndSwap(c, nil)
+	c := t.current.Load()
+	if c == nil || c.AccessToken != token {
+		return
+	}
+	dropped := t.current.CompareAndSwap(c, nil)
+	if dropped {
+		t.droppedAt.Store(new(time.Now()))
 	}
 }
+
+// Accepted notes that a server has accepted a token.
+func (t *Tokens) Accepted() { t.droppedAt.Store(nil) }
 
 func (t *Tokens) fetch(ctx context.Context) (*oauth2.Token, error) {
 	secret, err := t.secret()
@@ -122,10 +152,11 @@ func (t *Tokens) fetch(ctx context.Context) (*oauth2.Token, error) {
 	if err != nil {
 		return nil, &setup.ConfigError{Section: t.section, Err: err}
 	}
-	config := clientcredentials.Config{
-		ClientID: t.opts.ClientID, ClientSecret: secret, TokenURL: t.opts.TokenURL,
-		Scopes: strings.Fields(t.opts.Scope),
-	}
+	config := t.grant
+	config.ClientID = t.opts.ClientID
+	config.ClientSecret = secret
+	config.TokenURL = t.opts.TokenURL
+	config.Scopes = strings.Fields(t.opts.Scope)
 	if t.opts.Audience != "" {
 		config.EndpointParams = url.Values{"audience": {t.opts.Audience}}
 	}

@@ -1,4 +1,4 @@
-// Package jsonscan finds what a JSON document loses when it is parsed and stored as values.
+// Package jsonscan finds what a JSON document loses when it is parsed and stored as values, and writes strings.
 package jsonscan
 
 import (

@@ -22,6 +22,7 @@ const recordOverhead = 256
 type Attempt struct {
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
+	timeout error // the cause of ctx after a timeout
 	watch   *flow.Watch
 	sending atomic.Bool
 	busy    atomic.Bool // it waits for a slot
@@ -41,13 +42,12 @@ type link struct {
 	queued       bool
 }
 
-// Begin starts an attempt of sink. The context is canceled with cause after limit without progress.
+// Begin starts an attempt at b. The context is canceled with cause after limit without progress.
 // The caller must call End.
-func Begin(ctx context.Context, sink any, limit time.Duration, cause error) (context.Context, *Attempt) {
-	ctx, call := flow.Take(ctx, sink)
-	a := &Attempt{}
+func Begin(ctx context.Context, b sinks.Batch, limit time.Duration, cause error) (context.Context, *Attempt) {
+	a := &Attempt{timeout: cause}
 	a.ctx, a.cancel = context.WithCancelCause(ctx)
-	a.watch = flow.NewWatch(call, limit, a.poll, func() { a.cancel(cause) })
+	a.watch = flow.NewWatch(b.Progress, limit, a.poll, func() { a.cancel(cause) })
 	a.watch.Start(time.Now())
 	return a.ctx, a
 }
@@ -129,10 +129,24 @@ func (a *Attempt) Answered() { a.answers.Store(true) }
 // Sending notes that records may reach the server from here on.
 func (a *Attempt) Sending() { a.sending.Store(true) }
 
-// Mark returns o, with Unsent set if it is a failure from before Sending.
+// Mark returns o, with Unsent set if it is a failure from before Sending, and with TimedOut.
 func (a *Attempt) Mark(o sinks.Outcome) sinks.Outcome {
 	o.Unsent = !a.sending.Load() && (o.Verdict == sinks.Retry || o.Verdict == sinks.Hold)
+	o.TimedOut = o.Verdict == sinks.Retry && a.TimedOut()
 	return o
+}
+
+// TimedOut reports whether the timeout has ended the attempt.
+func (a *Attempt) TimedOut() bool { return context.Cause(a.ctx) == a.timeout }
+
+// MarkTimeouts sets TimedOut in the outcomes that the timeout has caused, and returns out.
+func (a *Attempt) MarkTimeouts(out []sinks.Outcome) []sinks.Outcome {
+	if a.TimedOut() {
+		for i := range out {
+			out[i].TimedOut = out[i].Verdict == sinks.Retry && out[i].Status == 0
+		}
+	}
+	return out
 }
 
 // Cause replaces the error of an interrupted client, whose text varies, with the reason.

@@ -50,7 +50,7 @@ func TestTimeoutCountsOnlyTimeWithoutProgress(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				started := time.Now()
-				ctx, a := Begin(t.Context(), nil, 30*time.Second, errLate)
+				ctx, a := Begin(t.Context(), sinks.Batch{}, 30*time.Second, errLate)
 				defer a.End()
 				tc.follow(a, &steady{since: started, size: tc.size})
 				<-ctx.Done()
@@ -67,7 +67,7 @@ func TestWaitForSlotDoesNotCount(t *testing.T) {
 		slots := make(chan struct{}, 1)
 		slots <- struct{}{}
 		time.AfterFunc(time.Hour, func() { <-slots })
-		_, a := Begin(t.Context(), nil, time.Second, errLate)
+		_, a := Begin(t.Context(), sinks.Batch{}, time.Second, errLate)
 		defer a.End()
 		if err := a.Acquire(slots); err != nil {
 			t.Error(err)

@@ -3,6 +3,7 @@
 package sqlsink
 
 import (
+	"errors"
 	"fmt"
 	"net/url"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
@@ -37,6 +39,9 @@ type Options struct {
 	TLS      setup.TLS
 	Table    string
 	Columns  setup.Columns
+	// Fields is the setting columns. It may be nil.
+	Fields    *map[string]string
+	TimeField string
 }
 
 // Check validates o and adds any errors to f.
@@ -45,6 +50,7 @@ func (d Dialect) Check(f *setting.Faults, o Options) {
 	o.Password.Check(f, "password")
 	o.TLS.Check(f)
 	o.Columns.Check(f, o.Table, d.Qualifier, d.MaxNameBytes)
+	d.checkFields(f, o)
 }
 
 // checkURL never quotes the URL in an error, because it may contain a password.
@@ -72,4 +78,24 @@ func (d Dialect) checkURL(f *setting.Faults, text string) {
 // TableError returns the error for a table that cannot keep records. It holds delivery.
 func TableError(section, table, format string, args ...any) error {
 	return &setup.ConfigError{Section: section, Err: fmt.Errorf("table: %s: %s", table, fmt.Sprintf(format, args...))}
+}
+
+// Advised is an error of the server, with the statement or the setting that would fix it.
+type Advised struct {
+	Err    error
+	Advice string
+}
+
+func (a *Advised) Error() string { return a.Err.Error() }
+
+// Unwrap returns Err.
+func (a *Advised) Unwrap() error { return a.Err }
+
+// Reason returns the server's message for err as an outcome's reason. Any advice is kept whole if it fits.
+func Reason(message string, err error) string {
+	const room, least = 254, 14
+	if a, ok := errors.AsType[*Advised](err); ok && a.Advice != "" {
+		message = fmt.Sprintf("%.*s: %s", max(least, room-len(a.Advice)), message, a.Advice)
+	}
+	return sinks.CleanReason(message)
 }

@@ -175,6 +175,7 @@ func (s *Server) configure(controller string, c Config) {
 		// A killed broker cannot rejoin until its session expires.
 		"broker.session.timeout.ms=2000", "broker.heartbeat.interval.ms=200",
 		"log.dirs=" + filepath.Join(s.Dir, "data"), "auto.create.topics.enable=false",
+		"log.retention.ms=-1", // the tests' records have fixed dates, which may be long past
 		"offsets.topic.replication.factor=1", "transaction.state.log.replication.factor=1",
 		"transaction.state.log.min.isr=1",
 		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER",
@@ -300,7 +301,9 @@ func (s *Server) Records(topic string) []*kgo.Record {
 		start[p] = kgo.NewOffset().At(0)
 		left += int(end)
 	}
-	client := s.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: start}))
+	// Without NoResetOffset, the client would wait for ever for records that were deleted.
+	client := s.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: start}),
+		kgo.ConsumeResetOffset(kgo.NoResetOffset()))
 	defer client.Close()
 	var all []*kgo.Record
 	for left > 0 {

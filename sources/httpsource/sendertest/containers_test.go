@@ -17,6 +17,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/internal/testaddr"
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/sinks/httpsink/receivertest"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
@@ -24,6 +25,7 @@ import (
 const deploy = "../../../deploy/"
 
 func TestManifestsMatchTheSchema(t *testing.T) {
+	testtier.Full(t)
 	t.Parallel()
 	python := receivertest.Cached(t, "senders/bin/python")
 	out, err := exec.Command(filepath.Join(filepath.Dir(python), "kubernetes-validate"), "--strict", "-k", "1.29",

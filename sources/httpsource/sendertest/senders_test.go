@@ -17,6 +17,7 @@ import (
 	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/internal/ledger"
 	"github.com/weir-agent/weir/internal/testaddr"
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/sinks/httpsink/receivertest"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
@@ -119,6 +120,7 @@ var senders = []sender{
 
 // Every acked event reaches the server, despite a server outage and repeated kills of weir.
 func TestNothingIsLost(t *testing.T) {
+	testtier.Full(t)
 	launchtest.Build(t, "cmd/weir") // before any server runs and competes for the CPU
 	load := small
 	if *long {

@@ -16,7 +16,7 @@ type Life uint8
 const (
 	// Expiring entries are forgotten when they are idle, or when there are too many.
 	Expiring Life = iota
-	// Kept entries stay until they are replaced.
+	// Kept entries stay until they are replaced. Those with a Named value have a limit of their own.
 	Kept
 	// Forgotten entries only cancel an older one.
 	Forgotten

@@ -1,6 +1,7 @@
 package progress
 
 import (
+	"cmp"
 	"container/list"
 	"slices"
 	"sync"
@@ -15,8 +16,8 @@ type Table struct {
 
 	mu       sync.Mutex
 	rows     map[Key]*row
-	byAge    map[uint64]*list.List // each owner's Expiring rows, oldest first
-	expiring int
+	expiring *pool
+	named    *pool
 	evicted  uint64
 	bytes    int // the encoded size of all rows
 	stamp    int64
@@ -25,15 +26,18 @@ type Table struct {
 
 type row struct {
 	Entry
-	claim uint64        // the only token that may write, or 0; not stored
+	claim uint64        // the token of the latest claim in this run, or 0
 	seen  int64         // Stamp, or the time of a later claim
-	age   *list.Element // nil unless the row is Expiring
+	pool  *pool         // nil if no limit applies
+	age   *list.Element // its place in the pool
 }
 
-// NewTable returns a table that holds up to limit Expiring entries, each for idle after its stamp.
+// NewTable returns a table that holds up to limit Expiring entries, each for idle after its stamp,
+// and as many Named ones for any time.
 func NewTable(limit int, idle time.Duration) *Table {
 	return &Table{
-		limit: limit, idle: idle, rows: map[Key]*row{}, byAge: map[uint64]*list.List{}, changed: map[Key]struct{}{},
+		limit: limit, idle: idle, rows: map[Key]*row{}, changed: map[Key]struct{}{},
+		expiring: newPool(), named: newPool(),
 	}
 }
 
@@ -50,7 +54,8 @@ func (t *Table) Get(k Key) (e Entry, claim uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if r := t.rows[k]; r != nil && r.Life != Forgotten {
-		return r.Entry, r.claim
+		named, _ := r.Named()
+		return r.Entry, cmp.Or(r.claim, named.Claim)
 	}
 	return Entry{}, 0
 }
@@ -94,54 +99,36 @@ func (t *Table) placeLocked(e Entry) *row {
 	}
 	r.Entry = e
 	t.bytes += r.Bytes()
+	_, named := e.Named()
 	switch {
-	case e.Life != Expiring:
-		t.unlistLocked(r)
-	case r.age != nil:
-		t.byAge[e.Owner].MoveToBack(r.age)
+	case named:
+		t.named.touch(r)
+	case e.Life == Expiring:
+		t.expiring.touch(r)
 	default:
-		if t.byAge[e.Owner] == nil {
-			t.byAge[e.Owner] = list.New()
-		}
-		r.age = t.byAge[e.Owner].PushBack(r)
-		t.expiring++
+		r.leavePool()
+	}
+	if e.Life == Forgotten {
+		r.claim = 0
 	}
 	return r
 }
 
-func (t *Table) unlistLocked(r *row) {
-	if r.age == nil {
-		return
-	}
-	rows := t.byAge[r.Owner]
-	if rows.Remove(r.age); rows.Len() == 0 {
-		delete(t.byAge, r.Owner)
-	}
-	r.age = nil
-	t.expiring--
-}
-
 func (t *Table) dropLocked(r *row) {
-	t.unlistLocked(r)
+	r.leavePool()
 	t.bytes -= r.Bytes()
 	delete(t.rows, r.Key)
 	delete(t.changed, r.Key)
 }
 
-// evictLocked enforces the limit at the cost of the owner with the most rows, so that an owner who
-// invents writers displaces only its own.
+// evictLocked enforces the limits after a row was placed.
 func (t *Table) evictLocked() {
-	if t.expiring <= t.limit {
-		return
-	}
-	var most *list.List
-	for _, rows := range t.byAge {
-		if most == nil || rows.Len() > most.Len() {
-			most = rows
+	for _, p := range [...]*pool{t.expiring, t.named} {
+		if p.rows > t.limit {
+			t.dropLocked(p.nextToEvict())
+			t.evicted++
 		}
 	}
-	t.dropLocked(most.Front().Value.(*row))
-	t.evicted++
 }
 
 // Expire forgets the Expiring entries that have been idle for too long.
@@ -149,7 +136,7 @@ func (t *Table) Expire(now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	before := now.Add(-t.idle).UnixNano()
-	for _, rows := range t.byAge {
+	for _, rows := range t.expiring.byAge {
 		for rows.Len() > 0 && rows.Front().Value.(*row).seen < before {
 			t.dropLocked(rows.Front().Value.(*row))
 		}
@@ -163,6 +150,21 @@ func (t *Table) Kept(owner uint64) (entries []Entry) {
 	for _, r := range t.rows {
 		if r.Owner == owner && r.Life == Kept {
 			entries = append(entries, r.Entry)
+		}
+	}
+	return entries
+}
+
+// Named returns the Named entries with that name, or all if it is empty, in no particular order.
+func (t *Table) Named(name string) (entries []Entry) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, rows := range t.named.byAge {
+		for at := rows.Front(); at != nil; at = at.Next() {
+			r := at.Value.(*row)
+			if n, _ := r.Named(); name == "" || n.Name == name {
+				entries = append(entries, r.Entry)
+			}
 		}
 	}
 	return entries

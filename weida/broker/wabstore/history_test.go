@@ -91,7 +91,9 @@ func runHistory(t *testing.T, seed uint64) {
 	h.start()
 	defer func() { h.stop() }()
 	for range 60 {
-		switch n := rng.IntN(20); {
+		switch n := rng.IntN(23); {
+		case n >= 20:
+			h.repair(n == 20)
 		case n < 6:
 			h.publish(1 + rng.IntN(1<<rng.IntN(8)))
 		case n < 11:
@@ -411,6 +413,38 @@ func (h *history) flow() {
 	for in, _ := h.receive(all[2], 0); in != nil; in, _ = h.receive(all[2], 0) {
 	}
 	h.leave(all...)
+}
+
+// repair purges a queue, or moves some dead letters back. An armed fault may interrupt either.
+func (h *history) repair(purge bool) {
+	queue := 1
+	if purge {
+		queue = h.rng.IntN(2)
+	}
+	before := slices.DeleteFunc(h.peek(queue), func(p broker.Peeked) bool { return p.Dead })
+	want := len(before)
+	var n int
+	var err error
+	if purge {
+		for _, p := range before {
+			h.sent[h.identify(p.Message.ID[:], p.Message.Topic, p.Message.Body)].processed = true
+		}
+		n, err = h.b.Purge(context.Background(), paths[queue])
+	} else {
+		want = h.rng.IntN(want + 1)
+		n, err = h.b.Move(context.Background(), paths[1], paths[0], want)
+	}
+	healthy := h.limit > 1<<20 && !h.disturbed()
+	if healthy && (err != nil || n != want) {
+		h.Fatalf("%d messages have left %s, want %d: %v", n, paths[queue], want, err)
+	}
+	if !healthy || n == 0 || h.exact {
+		return
+	}
+	h.crashAs(true)
+	if slices.ContainsFunc(h.peek(queue), func(p broker.Peeked) bool { return p.Seq == before[n-1].Seq }) {
+		h.Fatalf("a power cut has brought seq %d back to %s", before[n-1].Seq, paths[queue])
+	}
 }
 
 // readOutage lets a consumer wait while the disk cannot be read. It is served afterwards.

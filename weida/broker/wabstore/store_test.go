@@ -40,16 +40,17 @@ type fixture struct {
 	next      int
 	bySeq     map[broker.Seq]*broker.Message
 	confirmed map[broker.ID]*broker.Message
-	delivered map[broker.ID]uint64
+	settled   map[broker.ID]bool
 	attempts  map[broker.Seq]uint64 // stored attempts
 	out       []broker.Delivery
 	refused   []error
+	afterStep func() // may be nil
 }
 
 func newFixture() *fixture {
 	return &fixture{
-		confirmed: map[broker.ID]*broker.Message{}, delivered: map[broker.ID]uint64{},
-		attempts: map[broker.Seq]uint64{},
+		confirmed: map[broker.ID]*broker.Message{},
+		attempts:  map[broker.Seq]uint64{}, settled: map[broker.ID]bool{},
 	}
 }
 
@@ -103,9 +104,9 @@ func (w *fixture) run() {
 		for _, r := range e.Refused {
 			w.refused = append(w.refused, r.Err)
 		}
-		for _, d := range e.Deliver {
-			w.delivered[d.Message.ID]++
-			w.out = append(w.out, d)
+		w.out = append(w.out, e.Deliver...)
+		if w.afterStep != nil {
+			w.afterStep()
 		}
 	}
 }
@@ -114,6 +115,7 @@ func (w *fixture) run() {
 func (w *fixture) settle() {
 	for len(w.out) > 1 {
 		w.q.Settle(w.out[1].Seq)
+		w.settled[w.out[1].Message.ID] = true
 		w.out = slices.Delete(w.out, 1, 2)
 	}
 }
@@ -183,8 +185,8 @@ func verify(t *testing.T, disk *vfstest.Disk, w *fixture, what string) {
 				t.Fatalf("%s, opening %d: message %s changed", what, again, m.Topic)
 			} else if !ok && !slices.Contains(st.IDs, id) {
 				t.Fatalf("%s, opening %d: message %s is lost", what, again, m.Topic)
-			} else if !ok && w.delivered[id] == 0 {
-				t.Fatalf("%s, opening %d: message %s was never delivered and is gone", what, again, m.Topic)
+			} else if !ok && !w.settled[id] {
+				t.Fatalf("%s, opening %d: message %s was never settled and is gone", what, again, m.Topic)
 			}
 		}
 	}

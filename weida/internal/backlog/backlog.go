@@ -86,12 +86,18 @@ func (b *Backlog) Append(ops []broker.Op, refuse func(broker.Op) error) []error 
 	defer b.io.Unlock()
 	var records [][]byte
 	errs, ends, need := make([]error, len(ops)), make([]int, len(ops)), Lazy
+	second := b.x.lastArrival().second
 	for i, op := range ops {
 		if refuse != nil {
 			errs[i] = refuse(op)
 		}
 		if errs[i] == nil {
-			if records = AppendOp(records, op); op.Kind != broker.OpSettle {
+			if op.Arrived != 0 && op.Arrived != second {
+				second = op.Arrived
+				records = append(records, arrivalsRecord(op.Seq, arrival{op.Seq, second}))
+			}
+			records = AppendOp(records, op)
+			if op.Kind != broker.OpSettle || op.Confirmed {
 				need = Confirm
 			}
 		}
@@ -109,6 +115,7 @@ func (b *Backlog) Append(ops []broker.Op, refuse func(broker.Op) error) []error 
 		switch {
 		case op.Kind == broker.OpAdmit && errs[i] == nil:
 			b.x.add(broker.Stored{Seq: op.Seq, Message: op.Message}, at)
+			b.x.arrived(arrival{op.Seq, op.Arrived})
 		case op.Kind == broker.OpAttempt:
 			b.x.attempted(op.Seq, op.Attempt)
 		case op.Kind == broker.OpSettle:
@@ -218,7 +225,9 @@ func (b *Backlog) Newest(n int) broker.Seq {
 func (b *Backlog) Summary() broker.Summary {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return broker.Summary{Messages: b.x.count, Bytes: b.x.bytes, Next: b.x.next, Lost: b.lost}
+	return broker.Summary{
+		Messages: b.x.count, Bytes: b.x.bytes, Next: b.x.next, Lost: b.lost, Oldest: b.x.oldestArrival(),
+	}
 }
 
 // IDs implements broker.Backlog.

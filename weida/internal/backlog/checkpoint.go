@@ -49,7 +49,11 @@ func (x *index) checkpoint(end int64) [][]byte {
 		head := appendNumbers(Next(x.next), checkpointVersion, uint64(len(records)), parts, sum)
 		records = append(records, append(head, part...))
 	}
-	return AppendIDs(records, settled)
+	records = AppendIDs(records, settled)
+	if len(x.arrivals) > 0 {
+		records = append(records, arrivalsRecord(x.next, x.liveArrivals()...))
+	}
+	return records
 }
 
 // checkpointReader collects the parts of a checkpoint.

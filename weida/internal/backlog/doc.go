@@ -8,12 +8,18 @@
 //
 //	7  seq, attempts, id, key, four labels, body length, up to 1 MiB of the body
 //	                          a message, or a copy of one; the key detects duplicates
-//	1  the same without key   written by d0e41e2
+//	8  the same, five labels  the fifth is the envelope of a record that came in a batch
+//	1  as 7 without key       written by d0e41e2
 //	2  seq, more of the body  continues the preceding record
 //	3  seq, attempts          a delivery is about to be sent
 //	4  seq                    the message is settled
 //	5  (seq, key)…            keys of settled messages
 //	6  seq, version, [part]   no later message has a lower seq
+//	6  seq, version, 0, (seq, Unix time in seconds)…
+//	                          the same, and when the messages from each seq on arrived
+//
+// A time precedes the first message of each second, and the times of all live messages follow each
+// checkpoint. They serve only to show the oldest message's age, and earlier releases ignore them.
 //
 // A checkpoint is written after about 32 MiB of records and at a clean stop. It is split over consecutive
 // records of kind 6, where earlier releases ignore it:

@@ -69,6 +69,7 @@ type index struct {
 	next      broker.Seq
 	attempts  map[broker.Seq]uint64 // of live messages, unless 0
 	ids       idWindow
+	arrivals  []arrival // sorted by seq
 }
 
 func newIndex(o *Options) index {
@@ -145,7 +146,7 @@ func (x *index) add(m broker.Stored, at span) *page {
 
 func charge(m *broker.Message) int {
 	return broker.MessageCharge + len(m.Topic) + len(m.ContentType) + len(m.TraceParent) + len(m.TraceState) +
-		len(m.Body)
+		len(m.Origin) + len(m.Body)
 }
 
 func (x *index) resize(p *page, count, bytes int) {
@@ -245,6 +246,7 @@ func (w *idWindow) sorted() []KnownID {
 
 // splitIDs returns the ids of settled and of live messages.
 func (x *index) splitIDs() (settled, live []KnownID) {
+	live = make([]KnownID, 0, min(x.count, len(x.ids.ids)))
 	for _, known := range x.ids.sorted() {
 		if x.find(known.Seq) == nil {
 			settled = append(settled, known)

@@ -53,7 +53,7 @@ func (b *Backlog) replay(from Pos, restore bool) error {
 		if err != nil {
 			return err
 		}
-		if own = own && (restore || record.Kind == KindIDs); own {
+		if own = own && (restore || record.Kind == KindIDs || record.hasArrivals()); own {
 			b.saved.size += at.Cost
 		}
 		if restore {
@@ -95,6 +95,10 @@ func (r *replayer) apply(record *Record, result Result) {
 		x.attempted(record.Seq, record.Attempts)
 	case KindSettle:
 		x.remove(record.Seq, 0)
+	case KindNext:
+		if record.hasArrivals() {
+			x.replayArrivals(record)
+		}
 	case KindIDs:
 		for known := range record.IDs() {
 			x.ids.add(known.Seq, known.ID)

@@ -12,13 +12,14 @@ import (
 
 // The first byte of a record.
 const (
-	kindMessageV1 = 1 // like KindMessage, without broker.Message.Known; written by older releases
-	KindPart      = 2 // seq, next part of the preceding message's body
-	KindAttempt   = 3 // seq, attempt
-	KindSettle    = 4 // seq
-	KindIDs       = 5 // (seq, id) of settled messages
-	KindNext      = 6 // the next seq, the format version, and possibly a part of a checkpoint
-	KindMessage   = 7 // seq, attempts, id, broker.Message.Known, labels, body length, first part
+	kindMessageV1  = 1 // like KindMessage, without broker.Message.Known; written by older releases
+	KindPart       = 2 // seq, next part of the preceding message's body
+	KindAttempt    = 3 // seq, attempt
+	KindSettle     = 4 // seq
+	KindIDs        = 5 // (seq, id) of settled messages
+	KindNext       = 6 // the next seq, the format version, and possibly a part of a checkpoint
+	KindMessage    = 7 // seq, attempts, id, broker.Message.Known, labels, body length, first part
+	kindWithOrigin = 8 // like KindMessage, with broker.Message.Origin as a fifth label
 )
 
 // version is the format version. It shares a record with the next seq, because readers that predate
@@ -71,6 +72,7 @@ func AppendIDs(dst [][]byte, ids []KnownID) [][]byte {
 }
 
 func appendIDs(b []byte, ids []KnownID) []byte {
+	b = slices.Grow(b, len(ids)*(binary.MaxVarintLen32+len(broker.ID{})))
 	for _, known := range ids {
 		b = append(binary.AppendUvarint(b, uint64(known.Seq)), known.ID[:]...)
 	}
@@ -80,10 +82,18 @@ func appendIDs(b []byte, ids []KnownID) []byte {
 // AppendMessage appends the records of a message to dst, one per PartBytes of body and at least
 // one.
 func AppendMessage(dst [][]byte, seq broker.Seq, attempts uint64, m *broker.Message) [][]byte {
-	b := newRecord(KindMessage, uint64(seq), attempts)
+	kind, labels := byte(kindWithOrigin), []string{m.Topic, m.ContentType, m.TraceParent, m.TraceState, m.Origin}
+	if m.Origin == "" { // earlier releases can read it then
+		kind, labels = KindMessage, labels[:4]
+	}
+	size := len(m.ID) + len(m.Known) + 32 + min(len(m.Body), PartBytes)
+	for _, label := range labels {
+		size += len(label)
+	}
+	b := appendNumbers(append(make([]byte, 0, size), kind), uint64(seq), attempts)
 	b = append(b, m.ID[:]...)
 	b = append(b, m.Known[:]...)
-	for _, label := range []string{m.Topic, m.ContentType, m.TraceParent, m.TraceState} {
+	for _, label := range labels {
 		b = binary.AppendUvarint(b, uint64(len(label)))
 		b = append(b, label...)
 	}
@@ -147,13 +157,16 @@ func Parse(b []byte) (r Record, err error) {
 	}
 	c := decoder{b: b[1:]}
 	switch r.Kind = b[0]; r.Kind {
-	case kindMessageV1, KindMessage:
+	case kindMessageV1, KindMessage, kindWithOrigin:
 		r.Seq, r.Attempts, r.message.ID = broker.Seq(c.uvarint()), c.uvarint(), c.id()
-		if r.Kind == KindMessage {
+		if r.Kind != kindMessageV1 {
 			r.message.Known = c.id()
 		}
 		r.message.Topic, r.message.ContentType = c.label(), c.label()
 		r.message.TraceParent, r.message.TraceState = c.label(), c.label()
+		if r.Kind == kindWithOrigin {
+			r.message.Origin = c.label()
+		}
 		r.Kind, r.total = KindMessage, c.uvarint()
 		c.bad = c.bad || r.total < uint64(len(c.b))
 	case KindPart, KindSettle:

@@ -28,6 +28,7 @@ type Budget struct {
 	limit        atomic.Int64 // what the links' fixed cost leaves of size
 	start        time.Time
 	used, bodies atomic.Int64 // sums over the open accounts
+	closing      atomic.Int64 // what evicted links held, until their accounts are closed
 	reclaiming   atomic.Bool  // a call of Charge is evicting links
 
 	mu       sync.Mutex // taken before any Account.mu
@@ -50,8 +51,9 @@ func MaxBodies(limit int) int { return limit / 3 * 2 }
 
 // Account is one link's part of a budget. A nil Account allows everything.
 type Account struct {
-	budget *Budget
-	evict  func()
+	budget  *Budget
+	evict   func()
+	evicted int64 // its part of Budget.closing; guarded by Budget.mu
 
 	mu           sync.Mutex
 	closed       bool
@@ -81,16 +83,34 @@ func (a *Account) Close() {
 	a.budget.mu.Lock()
 	defer a.budget.mu.Unlock()
 	a.budget.removeLocked(a)
+	a.budget.closing.Add(-a.evicted)
+	a.evicted = 0
 }
 
-func (b *Budget) removeLocked(a *Account) {
+// evictLocked closes a's link. Its memory stops counting at once, so that no other link is evicted for it.
+func (b *Budget) evictLocked(a *Account) {
+	a.evicted = b.removeLocked(a)
+	b.closing.Add(a.evicted)
+	a.evict()
+}
+
+// Overdrawn reports whether evicted links have yet to free much of their memory. On a busy machine the other
+// links can fill the budget again many times before that, unless they wait.
+func (a *Account) Overdrawn() bool {
+	return a != nil && a.budget.closing.Load() > a.budget.limit.Load()/8
+}
+
+// removeLocked closes an account, and returns what it held.
+func (b *Budget) removeLocked(a *Account) (held int64) {
 	delete(b.accounts, a)
 	b.resizeLocked()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	b.used.Add(-a.held)
 	b.bodies.Add(-a.bodies)
+	held = a.held
 	a.closed, a.held, a.bodies = true, 0, 0
+	return held
 }
 
 func (a *Account) add(held, bodies int64) {
@@ -126,8 +146,7 @@ func (b *Budget) reclaimLocked() {
 		if worst == nil { // memory was released meanwhile
 			return
 		}
-		b.removeLocked(worst)
-		worst.evict()
+		b.evictLocked(worst)
 	}
 }
 
@@ -152,8 +171,7 @@ func (a *Account) Hold(n int) bool {
 		if worst == nil || worst == a || lag < stalledLag && !modest {
 			return false
 		}
-		b.removeLocked(worst)
-		worst.evict()
+		b.evictLocked(worst)
 	}
 	a.add(int64(n), int64(n))
 	b.reclaimLocked()

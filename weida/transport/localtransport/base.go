@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/weir-agent/weir/weida/transport"
 )
@@ -14,6 +15,8 @@ type linkBase[S stream] struct {
 	info  transport.Info
 	slots chan struct{} // semaphore for live streams opened by this side
 	done  chan struct{}
+	// unread counts the finished one-way streams of this side, less those that ended before the link did.
+	unread atomic.Int64
 
 	mu   sync.Mutex
 	err  *transport.CloseError
@@ -62,6 +65,9 @@ func (l *linkBase[S]) Linger(ctx context.Context) {
 	}
 }
 
+// Unread implements transport.Counting.
+func (l *linkBase[S]) Unread() (streams int, known bool) { return int(l.unread.Load()), true }
+
 // forget removes a closed stream from the live set.
 func (l *linkBase[S]) forget(s S) {
 	l.mu.Lock()
@@ -91,6 +97,8 @@ type sendBase struct {
 	mu       sync.Mutex
 	begun    bool
 	finished bool
+	oneWay   bool  // this side opened it with OpenUni
+	counted  bool  // it is in linkBase.unread
 	sendErr  error // ErrAbandoned, *StopError or *CloseError
 	receipt  *transport.Receipt
 	done     chan struct{} // closed when the stream is no longer writable
@@ -114,6 +122,22 @@ func (s *sendBase) Receipt() (*transport.Receipt, error) {
 		s.receipt = transport.NewReceipt(nil)
 	}
 	return s.receipt, nil
+}
+
+// countLocked adds a one-way stream that is being finished to unread, once.
+func (s *sendBase) countLocked(unread *atomic.Int64) {
+	if s.oneWay && !s.counted {
+		s.counted = true
+		unread.Add(1)
+	}
+}
+
+// uncountLocked takes a stream that has ended out of unread, unless the end of its link cut it off.
+func (s *sendBase) uncountLocked(unread *atomic.Int64, linkErr error) {
+	if s.counted && linkErr == nil {
+		unread.Add(-1)
+	}
+	s.oneWay = false
 }
 
 // isFinished reports whether the writer has finished.

@@ -140,6 +140,9 @@ func (l *link) OpenUni(ctx context.Context) (transport.SendStream, error) {
 		<-l.slots
 		return nil, err
 	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.oneWay = true
 	return sendStream{p}, nil
 }
 

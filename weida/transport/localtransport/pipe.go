@@ -44,6 +44,7 @@ func (p *pipe) closeLocked() {
 		p.slot.release()
 		p.released = true
 		close(p.read)
+		p.uncountLocked(&p.from.unread, p.from.Err())
 		p.from.forget(p)
 	}
 	p.changed.Broadcast()
@@ -105,6 +106,7 @@ func (s sendStream) CloseWrite() error {
 		return s.sendErr
 	}
 	s.finished = true
+	s.countLocked(&s.from.unread)
 	if s.receipt != nil {
 		s.receipt.Settle(nil) // the buffer counts as the peer's transport
 	}

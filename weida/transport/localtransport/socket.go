@@ -45,6 +45,7 @@ func (s *socket) closeHalvesLocked(send, recv bool) {
 	s.recvClosed = s.recvClosed || recv
 	if s.sendClosed && s.recvClosed && s.free != nil {
 		_ = s.nc.Close() // nothing to flush
+		s.uncountLocked(&s.link.unread, s.link.Err())
 		s.link.forget(s)
 		s.free()
 		s.free = nil
@@ -171,6 +172,7 @@ func (s socketSend) CloseWrite() error {
 	case errors.Is(err, errWouldBlock):
 		s.mu.Lock()
 		s.finished = true
+		s.countLocked(&s.link.unread)
 		s.mu.Unlock()
 		if !s.link.spawn(s.finishLater) {
 			s.abortFinish()
@@ -213,6 +215,7 @@ func (s socketSend) finish() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.finished = true
+	s.countLocked(&s.link.unread)
 	if s.receipt != nil {
 		s.receipt.Settle(nil)
 	}

@@ -247,6 +247,9 @@ func (l *socketLink) OpenUni(ctx context.Context) (transport.SendStream, error) 
 	if err != nil {
 		return nil, err
 	}
+	s.mu.Lock()
+	s.oneWay = s.free != nil
+	s.mu.Unlock()
 	l.spawn(s.watchOneWay) // if the link is closed, so is the stream
 	return socketSend{s}, nil
 }

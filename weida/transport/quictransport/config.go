@@ -121,7 +121,7 @@ func (c Config) quicConfig(dialling bool) *quic.Config {
 	}
 	if !c.NoReceipts || c.Metered {
 		q.Tracer = func(context.Context, bool, quic.ConnectionID) qlogwriter.Trace {
-			t := newTracker(dialling)
+			t := newTracker()
 			if c.Metered {
 				t.meter = newMeter(c, dialling)
 			}

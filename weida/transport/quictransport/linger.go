@@ -68,3 +68,11 @@ func (l *link) Linger(ctx context.Context) {
 		}
 	}
 }
+
+// Unread implements transport.Counting.
+func (l *link) Unread() (streams int, known bool) {
+	if l.tracker == nil {
+		return 0, false
+	}
+	return int(max(0, l.closedUni.Load()-l.tracker.credit.read.Load())), true
+}

@@ -21,7 +21,6 @@ import (
 // acknowledged nor lost, and at most as many spans acknowledged out of order.
 type tracker struct {
 	live     atomic.Int64 // len(streams); packets are not tracked while it is 0
-	dialling bool
 	timeouts atomic.Int32 // since the last event of another kind; see pace
 	credit   streamCredit // for Linger; dialling side only
 	meter    *meter       // nil without Config.Metered
@@ -64,11 +63,10 @@ var (
 	_ qlogwriter.Recorder = (*tracker)(nil)
 )
 
-func newTracker(dialling bool) *tracker {
+func newTracker() *tracker {
 	return &tracker{
-		dialling: dialling,
-		streams:  make(map[quic.StreamID]*tracked),
-		credit:   streamCredit{raised: make(chan struct{}, 1)},
+		streams: make(map[quic.StreamID]*tracked),
+		credit:  streamCredit{raised: make(chan struct{}, 1)},
 	}
 }
 
@@ -83,9 +81,6 @@ func (t *tracker) Close() error { return nil }
 func (t *tracker) RecordEvent(ev qlogwriter.Event) {
 	t.pace(ev)
 	live := t.live.Load() > 0
-	if !live && !t.dialling && t.meter == nil { // fast path, for example when receiving a large stream
-		return
-	}
 	switch e := ev.(type) {
 	case qlog.ParametersSet:
 		if e.Initiator == qlog.InitiatorRemote {
@@ -102,9 +97,7 @@ func (t *tracker) RecordEvent(ev qlogwriter.Event) {
 		if t.meter != nil {
 			t.meter.received(e.Frames)
 		}
-		if t.dialling {
-			t.credit.received(e.Frames)
-		}
+		t.credit.received(e.Frames)
 		if live && e.Header.PacketType == qlog.PacketType1RTT {
 			t.packetReceived(e.Frames)
 		}

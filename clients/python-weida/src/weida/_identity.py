@@ -117,7 +117,7 @@ class Identity:
         folder = Path(directory).absolute()
         created = [p for p in (folder, *folder.parents) if not p.exists()]
         folder.mkdir(0o700, parents=True, exist_ok=True)
-        if (info := folder.stat()).st_mode & 0o022 or info.st_uid not in (0, os.geteuid()):
+        if _others_can_write(folder):
             raise PermissionError(f"{folder}: other users can write to it; make it yours, with mode 0700")
         path = folder / "identity.pem"
         if not os.path.lexists(path):
@@ -175,3 +175,25 @@ class Trust:
         for usages in (e.value for c in chain for e in c.extensions if isinstance(e.value, x509.ExtendedKeyUsage)):
             if purpose not in usages and ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE not in usages:
                 raise UntrustedError(f"{problem}: its certificate is for another purpose", fingerprint)
+
+
+def _others_can_write(folder: Path) -> bool:
+    """Follows docs/security.md, "Directories that others can write to"."""
+    info = folder.stat()
+    if info.st_uid not in (0, os.geteuid()) or info.st_mode & stat.S_IWOTH:
+        return True
+    if not info.st_mode & stat.S_IWGRP:
+        return False
+    may_have_acl = not hasattr(os, "listxattr") or "system.posix_acl_access" in os.listxattr(folder)
+    return may_have_acl or not _is_private_group(info.st_uid, info.st_gid)
+
+
+def _is_private_group(uid: int, gid: int) -> bool:
+    import grp  # Windows has neither module
+    import pwd
+
+    users = [user for user in pwd.getpwall() if user.pw_gid == gid]
+    groups = [group for group in grp.getgrall() if group.gr_gid == gid]
+    if [user.pw_uid for user in users] != [uid]:
+        return False
+    return {name for group in groups for name in (group.gr_name, *group.gr_mem)} == {users[0].pw_name}

@@ -54,6 +54,7 @@ class Peers:
         # attach prepares a new session, before it is used. It gets the path of its address.
         self.attach: Callable[[Session, str], None] | None = None
         self.detach: Callable[[Session], None] = lambda session: None
+        self.close_code: Callable[[Session], Code] = lambda session: Code.NO_ERROR
         self.ended: Callable[[WeidaError], None] = lambda error: None  # no connection will follow
         self.paths: dict[Session, str] = {}  # the attached sessions that are still open
         self.changed = Signal()
@@ -122,7 +123,7 @@ class Peers:
             await self.changed.within(_LINGER, every(lambda session: session.link.all_read()))
         finally:
             for session in list(self.paths):
-                session.link.close(Code.NO_ERROR)
+                session.link.close(self.close_code(session))
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def _finish(self, error: WeidaError) -> None:

@@ -105,7 +105,7 @@ class Delivery(Message):
         self._conclude(True)
 
     def requeue(self) -> None:
-        """Returns the message to the queue. That counts towards the queue's max_attempts."""
+        """Returns the message to the queue, where it waits for a while. That counts towards max_attempts."""
         self._conclude(False)
 
 
@@ -115,7 +115,7 @@ class _Subscription:
     def __init__(self, session: Session, path: str, filter: str, window: int) -> None:
         self.session = session
         self._path, self._filter, self._window = path, filter, window
-        self._received = self._concluded = self._limit = 0
+        self._received = self._taken = self._concluded = self._limit = 0
         self._loop, self._thread = asyncio.get_running_loop(), threading.get_ident()
         session.send(_wire.encode(_wire.Subscribe(path, filter)))
         self._grant()
@@ -124,8 +124,14 @@ class _Subscription:
         self._received += 1
         self._grant()
 
+    @property
+    def idle(self) -> bool:
+        """Whether the application has concluded every delivery that it took."""
+        return self._concluded == self._taken
+
     def conclusion(self, header: _wire.Data, size: int) -> Callable[[bool], None]:
         """Returns the function that settles or requeues a delivery."""
+        self._taken += 1
         first = threading.Lock()
 
         def conclude(processed: bool) -> None:
@@ -177,9 +183,17 @@ class AsyncConsumer(_Dialler):
         self._filter, self._credit = check_filter(filter), check_positive("credit", credit)
         self._inbox: Inbox[tuple[_Subscription, Arrival] | RefusedError] = Inbox()
         self._peers.attach, self._peers.detach, self._peers.ended = self._attach, self._detach, self._inbox.end
+        self._peers.close_code = self._close_code
+        self._subscriptions: dict[Session, _Subscription] = {}
+
+    def _close_code(self, session: Session) -> _wire.Code:
+        """Tells the queue whether a message was being worked on (docs/weida-protocol.md, "Attempts")."""
+        subscription = self._subscriptions.get(session)
+        return _wire.Code.CANCELED if subscription and subscription.idle else _wire.Code.NO_ERROR
 
     def _attach(self, session: Session, path: str) -> None:
         subscription = _Subscription(session, path, self._filter, self._credit)
+        self._subscriptions[session] = subscription
 
         def deliver(_: Session, arrival: Arrival) -> None:
             if session.link.closure:
@@ -192,6 +206,7 @@ class AsyncConsumer(_Dialler):
 
     def _detach(self, session: Session) -> None:
         """Drops the deliveries of a closed connection, which the queue has taken back, and an old refusal."""
+        self._subscriptions.pop(session, None)
         items = list(self._inbox.items)
         self._inbox.items.clear()
         for item in items:
@@ -210,6 +225,9 @@ class AsyncConsumer(_Dialler):
         max_message_bytes, which is requeued. The consumer stays usable after both.
         """
         self._peers.start()
+        first = self._inbox.items[0] if self._inbox.items else None
+        if isinstance(first, tuple) and first[1].header.delivery_attempt:
+            await asyncio.sleep(0)  # it may have killed a consumer before, so let the settlements out
         item = await self._inbox.get(timeout)
         if isinstance(item, RefusedError):
             raise item

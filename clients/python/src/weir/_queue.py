@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import atexit
 import collections
 import os
 import threading
 import time
-from typing import Callable, NoReturn
+from typing import Callable
 
-from ._writer import OLDEST, RESENT, Writer, complain, encode
+from . import _exit
+from ._writer import OLDEST, RESENT, Writer, complain, decode, encode
 from .client import Client
 from .codec import Durability, MessageType
 from .errors import State, TransientError, UnknownOutcomeError, WeirError
@@ -53,20 +53,24 @@ class Queue:
         self._lines: collections.deque[bytes] = collections.deque()
         self._bytes = 0  # queued or in flight
         self._added = self._settled = self._warned = 0  # positions in the sequence of lines
+        self._to_sync = self._synced = 0  # the same: how far lines need a durable ack, and have one
+        self._durability = Durability.DURABLE  # of the batch that is being sent
         self._up = False  # connected, and the latest push did not fail
         self._dropping = False  # a call has waited in vain, so the next ones do not wait
         self._unnoticed = self._unprinted = 0  # drops not yet reported in a record, and on standard error
         self._printed_at = self._gave_up_at = -REPORT_SECONDS
         self._thread: threading.Thread | None = threading.Thread(target=self._run, name="weir-log", daemon=True)
-        _open.add(self)
-        _hook_exit()
+        _exit.register(self._at_exit)
         try:
             self._thread.start()
         except RuntimeError:  # Python 3.12 starts no thread at exit
             self._thread = None
 
-    def add(self, line: bytes, acked: bool) -> bool:
-        """Queue or drop a line, and wait for its ack if acked is set. Return False if closed."""
+    def add(self, line: bytes, acked: bool, killable: bool) -> bool:
+        """Queue or drop a line, and wait for its durable ack if acked is set. Return False if closed.
+
+        A killable process cannot keep a queue, so it waits at least for a buffered ack.
+        """
         with self._changed:
             fits = len(line) <= MAX_LINE_BYTES and self._await_room(len(line))
             if self.closed:
@@ -79,11 +83,13 @@ class Queue:
                     self._changed.notify_all()
             else:
                 self._drop(1)
-            if _exiting or self._thread is None:
+            if _exit.exiting or self._thread is None:
                 self.close(0 if self.stalled else self._timeout)
-            elif acked:
-                self._await_acks(0 if self.stalled else self._timeout)
+            elif acked or killable:
+                self._await_acks(0 if self.stalled else self._timeout, durable=acked)
                 self._warn()
+            else:
+                self._to_sync = self._added
             return True
 
     def _await_room(self, size: int) -> bool:
@@ -97,12 +103,20 @@ class Queue:
         self._dropping = not self._up or self._bytes + size > 2 * self._limit + BATCH_BYTES
         return not self._dropping
 
-    def _await_acks(self, timeout: float) -> None:
+    def _await_acks(self, timeout: float, durable: bool = True) -> None:
         goal = self._added
+        if durable:
+            self._to_sync = goal
+            self._changed.notify_all()
+
+        def acked() -> bool:
+            reached = self._synced if durable else self._settled
+            return reached >= goal and not self._unnoticed
+
         if self._thread is None:
             self._send(time.monotonic() + timeout)
         elif self._thread is not threading.current_thread():  # a finalizer may log on any thread
-            self._changed.wait_for(lambda: self.closed or (self._settled >= goal and not self._unnoticed), timeout)
+            self._changed.wait_for(lambda: self.closed or acked(), timeout)
         if self._settled < goal:
             self.stalled = True
             self._gave_up_at = time.monotonic()
@@ -136,9 +150,13 @@ class Queue:
             self._settled = self._added
             self._lines.clear()
             self._changed.notify_all()
-        _open.discard(self)
+        _exit.unregister(self._at_exit)
         if self._thread is None:
             self._client.close()
+
+    def _at_exit(self) -> None:
+        if self.pid == os.getpid():
+            self.close()
 
     def _drop(self, lines: int) -> None:
         self._dropped(lines)
@@ -157,7 +175,7 @@ class Queue:
         self._up = self._client._reachable()
         while not self.closed:
             with self._changed:
-                while not (self._lines or self._unnoticed or self.closed):
+                while not (self._lines or self._unnoticed or self._to_sync > self._synced or self.closed):
                     self._changed.wait(REPORT_SECONDS if self._unprinted else None)
                     self._print_drops(REPORT_SECONDS)
             self._send(float("inf"))
@@ -169,6 +187,8 @@ class Queue:
         size = 0
         with self._changed:
             drops = self._unnoticed
+            durable = self._to_sync > self._synced or not self._lines
+            self._durability = Durability.DURABLE if durable else Durability.BUFFERED
             while self._lines and len(batch) < BATCH_RECORDS:
                 if batch and size + len(self._lines[0]) > BATCH_BYTES:
                     break
@@ -177,6 +197,8 @@ class Queue:
         try:
             if drops:
                 self._push([self._notice(drops)], until)
+            if durable and self._synced < self._settled:
+                self._await_sync()
             refused = self._push(batch, until)
         except TimeoutError:
             return
@@ -185,9 +207,21 @@ class Queue:
                 self._unnoticed -= drops
                 self._drop(refused)
                 self._settled += len(batch)
+                if durable:
+                    self._synced = self._settled
                 self._bytes -= size
                 self._up, self._dropping, self.stalled = True, False, False
                 self._changed.notify_all()
+
+    def _await_sync(self) -> None:
+        """Wait for the sync of the lines with a buffered ack. weir answers a question only after it."""
+        if self._writer.old:
+            return  # such a daemon gets only durable pushes
+        question = encode(Durability.DURABLE, self._writer.token, b"", 0, 0, ())
+        try:
+            self._client._call(Request(question, MessageType.PUSH_NUMBERED, decode))
+        except WeirError as error:
+            complain(f"the daemon has written the latest log records, but has not confirmed their sync: {error}")
 
     def _push(self, batch: list[bytes], until: float) -> int:
         """Retry until each line is acked or permanently refused. Return the number refused."""
@@ -196,9 +230,11 @@ class Queue:
             if self.closed or time.monotonic() > until:
                 self._writer.last += len(batch)
                 raise TimeoutError
+            cause = "the daemon did not ack them"
             try:
                 batch = self._attempt(batch)
             except WeirError as error:
+                cause = error.args[0]
                 if error.state is State.REFUSED:
                     half = len(batch) // 2
                     self._writer.last += half == 0
@@ -208,7 +244,7 @@ class Queue:
                     self._up = False
                     self._print_drops(REPORT_SECONDS)
                 if pause < MAX_PAUSE_SECONDS <= 2 * pause:  # once for each outage
-                    complain("log records are waiting in memory, and are lost if the process ends first")
+                    complain(f"log records are waiting in memory, and are lost if the process ends first: {cause}")
                 time.sleep(pause)
                 pause = min(2 * pause, MAX_PAUSE_SECONDS)
         return 0
@@ -218,7 +254,7 @@ class Queue:
         writer = self._writer
         if not writer.old:
             last, flags = writer.last + len(batch), OLDEST | (RESENT if self._resent else 0)
-            frame = encode(Durability.DURABLE, writer.token, b"", flags, writer.last + 1, batch)
+            frame = encode(self._durability, writer.token, b"", flags, writer.last + 1, batch)
             try:
                 self._client._call(Request(frame, MessageType.PUSH_NUMBERED, lambda reply: writer.check(reply, last)))
                 writer.last, self._resent = last, False
@@ -239,35 +275,3 @@ class Queue:
         except WeirError as error:
             writer.old = type(error) is TransientError  # it keeps the connection
             raise
-
-
-_open: set[Queue] = set()
-_exiting: list[bool] = []  # not empty once no later hook will flush
-_hooked: list[bool] = []
-
-
-def _close_all() -> None:
-    _exiting.append(True)
-    for queue in list(_open):
-        if queue.pid == os.getpid():
-            queue.close()
-
-
-def _hook_exit() -> None:
-    """Flush in os._exit too: forked children end with it, and it runs no other hook."""
-    if _hooked:
-        return
-    _hooked.append(True)
-    real = os._exit
-
-    def _exit(status: int) -> NoReturn:
-        try:
-            _close_all()
-        finally:
-            real(status)
-
-    os._exit = _exit
-
-
-atexit.register(_close_all)
-os.register_at_fork(after_in_child=_exiting.clear)

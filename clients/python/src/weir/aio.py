@@ -11,13 +11,17 @@ import time
 from types import TracebackType
 from typing import Callable, List, Optional, Sequence, Type
 
-from . import codec, exchange, tls
+from . import _exit, codec, exchange, tls
+from ._failures import Failures
+from ._writer import POSITION, ask_again_after, complain
 from .codec import Coordinate, Durability
 from .errors import (
     ClosedError,
     ConnectError,
+    NotAckedError,
     Outcome,
     RefusedError,
+    Standing,
     TimedOutError,
     TransientError,
     UnknownOutcomeError,
@@ -27,7 +31,7 @@ from .errors import (
 from .exchange import DEFAULT_TIMEOUT_SECONDS, Payload, ReplyBuffer, Request, T, connect
 from .link import READ_BYTES
 from .pipeline import Backoff, Pipeline, Report
-from .producer import DEFAULT_IN_FLIGHT, DEFAULT_IN_FLIGHT_BYTES, MAX_BACKOFF_SECONDS, MIN_BACKOFF_SECONDS
+from .producer import DEFAULT_IN_FLIGHT, DEFAULT_IN_FLIGHT_BYTES, MAX_BACKOFF_SECONDS, MIN_BACKOFF_SECONDS, _is_normal
 from .session import Session
 
 
@@ -201,7 +205,8 @@ class AsyncProducer:
     """The asyncio version of Producer, which documents the arguments.
 
     Create and use it in one event loop, which also runs the callbacks. Records sent in the same
-    loop iteration are written together.
+    loop iteration are written together. Close it before the loop ends: after that it can only report
+    on standard error what was not acked.
     """
 
     def __init__(
@@ -219,6 +224,7 @@ class AsyncProducer:
         self._timeout = timeout
         self._backoff = Backoff(min_backoff, max_backoff, jitter)
         self._pipeline = Pipeline(in_flight, in_flight_bytes, timeout)
+        self._failures = Failures(self._path)
         self._pid = os.getpid()
         self._closed = False
         self._session: Optional[Session] = None
@@ -231,20 +237,38 @@ class AsyncProducer:
 
     async def resume(self, name: str, at_least: int = 0) -> int:
         """See Producer.resume."""
+        return (await self._resume(name, at_least, 0)).last
+
+    async def resume_position(self, name: str) -> Standing:
+        """See Producer.resume_position."""
+        return await self._resume(name, 0, POSITION)
+
+    async def _resume(self, name: str, at_least: int, flags: int) -> Standing:
         self._check()
-        writer = self._pipeline._writer
+        writer, deadline = self._pipeline._writer, time.monotonic() + self._timeout
         async with AsyncClient(self._path, timeout=self._timeout) as client:
-            last = await client._call(writer.question(name, at_least))
-        writer.resume(name, last)
-        return last
+            while True:
+                try:
+                    at = await client._call(writer.question(name, at_least, flags))
+                    break
+                except WeirError as error:
+                    await asyncio.sleep(ask_again_after(error, deadline))
+        writer.resume(name, at.last, flags)
+        return at
 
     async def send(
-        self, payload: Payload, report: Report, durability: Durability = Durability.DURABLE
+        self,
+        payload: Payload,
+        report: Optional[Report] = None,
+        durability: Durability = Durability.DURABLE,
+        *,
+        position: Payload | None = None,
     ) -> None:
-        """Queue a record of 1 byte to 16 MiB, waiting while the producer is full.
+        """Queue a record of 1 byte to 16 MiB, waiting while the producer is full. See Producer.send.
 
         report is called once with the outcome, unless send raises or is canceled.
         """
+        position = self._pipeline._writer.position_of(position)
         record = exchange.record_of(payload)  # framed only once it fits, so that waiting costs no copy
         size = codec.HEADER_BYTES + len(record) + codec.TRAILER_BYTES
         self._check()
@@ -256,7 +280,10 @@ class AsyncProducer:
                 while not self._pipeline.has_capacity(size):
                     await self._change()
                     self._check()
-        self._pipeline.add(codec.encode_frame(codec.MessageType.PUSH, exchange._tier(durability), record), report)
+        frame = codec.encode_frame(codec.MessageType.PUSH, exchange._tier(durability), record)
+        if not self._pipeline:
+            _exit.register(self._at_exit)
+        self._pipeline.add(frame, self._failures.or_count(report), position)
         if self._pumping is None:
             self._pumping = asyncio.get_running_loop().call_soon(self._pump)
 
@@ -267,7 +294,16 @@ class AsyncProducer:
         return outcome
 
     async def flush(self) -> None:
-        """Wait until every accepted record has an outcome."""
+        """Wait until every accepted record has an outcome. Raise as Producer.flush does."""
+        await self._await_outcomes()
+        self._failures.raise_new()
+
+    def _at_exit(self) -> None:
+        error = self._failures.take(len(self._pipeline), self._pipeline._trouble)
+        if error is not None and self._pid == os.getpid():
+            complain(error.args[0])
+
+    async def _await_outcomes(self) -> None:
         while self._pipeline and not self._closed:
             await self._change()
 
@@ -276,19 +312,24 @@ class AsyncProducer:
 
         All callbacks have run when this returns. Records still unsettled at the timeout are
         UNKNOWN; ClosedError marks those that were never written. Further calls have no effect.
+
+        Raise NotAckedError if any record without a callback was not acked.
         """
         try:
-            await asyncio.wait_for(self.flush(), timeout)
+            await asyncio.wait_for(self._await_outcomes(), timeout)
         except asyncio.TimeoutError:
             pass  # the callbacks report the failure
         finally:
             self._closed = True
             self._close_session(UnknownOutcomeError("the producer was closed before the reply arrived"))
-            self._pipeline.abandon(ClosedError("the producer was closed before the record was written"))
+            why = self._pipeline._explain("the producer was closed before the record was written")
+            self._pipeline.abandon(ClosedError(why))
             for handle in (self._pumping, self._watching, self._dialing):
                 if handle is not None:
                     handle.cancel()
             self._notify()
+        _exit.unregister(self._at_exit)
+        self._failures.raise_all()
 
     async def __aenter__(self) -> AsyncProducer:
         return self
@@ -299,7 +340,12 @@ class AsyncProducer:
         error: Optional[BaseException],
         trace: Optional[TracebackType],
     ) -> None:
-        await self.close(0 if kind else DEFAULT_TIMEOUT_SECONDS)
+        try:
+            await self.close(DEFAULT_TIMEOUT_SECONDS if _is_normal(error) else 0)
+        except NotAckedError as failure:
+            if _is_normal(error):
+                raise
+            complain(failure.args[0])  # it must not hide the exception that ends the block
 
     def _check(self) -> None:
         if self._closed or self._pid != os.getpid():
@@ -311,6 +357,8 @@ class AsyncProducer:
         await asyncio.shield(self._changed)
 
     def _notify(self) -> None:
+        if not self._pipeline and not self._failures.untold():
+            _exit.unregister(self._at_exit)
         if self._changed is not None:
             self._changed.set_result(None)
             self._changed = None
@@ -330,8 +378,8 @@ class AsyncProducer:
     async def _dial(self) -> None:
         try:
             self._open_session(await _connect(self._path))
-        except ConnectError:
-            self._pipeline._unreachable()
+        except ConnectError as error:
+            self._pipeline._unreachable(error)
             self._schedule_retry(self._backoff.after(progressed=False))
         finally:
             self._dialing = None
@@ -339,9 +387,8 @@ class AsyncProducer:
     def _open_session(self, sock: Optional[socket.socket]) -> None:
         try:
             self._session = Session(self._path, self._pipeline, self._timeout, sock)
-        except ConnectError:
-            # Connect errors are not reported: queued records wait for the next attempt.
-            self._pipeline._unreachable()
+        except ConnectError as error:
+            self._pipeline._unreachable(error)
             self._schedule_retry(self._backoff.after(progressed=False))
             return
         asyncio.get_running_loop().add_reader(self._session.sock, self._read)

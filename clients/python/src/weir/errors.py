@@ -115,3 +115,22 @@ class Outcome(NamedTuple):
 
     state: State
     error: Optional[WeirError] = None
+
+
+class Standing(NamedTuple):
+    """How far a named producer has come."""
+
+    last: int
+    """The number of its last stored record, or 0."""
+    position: bytes = b""
+    """The latest position that was stored with a record, or empty."""
+    refused: int = 0
+    """How many records before the last are not stored."""
+    last_refused: int = 0
+    """The number of the latest of those, or 0."""
+
+
+class NotAckedError(WeirError):
+    """Records without a callback were not acked. state and __cause__ are those of the first."""
+
+    count = 0

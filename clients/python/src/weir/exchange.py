@@ -23,7 +23,7 @@ from .errors import (
 )
 
 T = TypeVar("T")
-Payload = Union[bytes, bytearray, memoryview]
+Payload = Union[bytes, bytearray, memoryview, str]
 
 DEFAULT_SOCKET = "weir-data/weir.sock"
 DEFAULT_TIMEOUT_SECONDS = 30.0
@@ -62,6 +62,8 @@ def _retry_pause(error: ConnectError, deadline: float) -> float:
     """Return how long to wait before connecting again. Raise error if that is pointless or too late."""
     left = deadline - time.monotonic()
     if left <= _RETRY_SECONDS or getattr(error.__cause__, "errno", None) not in _RESTARTING:
+        raise error
+    if os.environ.get("WEIR_CONNECT_RETRY") == "0":
         raise error
     return _RETRY_SECONDS
 
@@ -102,12 +104,18 @@ class Request(Generic[T]):
         self.parse = parse
 
 
+def _bytes_of(value: Payload, what: str) -> bytes:
+    if isinstance(value, str):
+        return value.encode()
+    if not isinstance(value, (bytes, bytearray, memoryview)):
+        raise TypeError(f"weir: a {what} must be bytes or str, not {type(value).__name__}")
+    return bytes(value)
+
+
 def record_of(payload: Payload) -> bytes:
-    """Validate a record and return it as bytes."""
+    """Validate a record and return it as bytes. A str is encoded as UTF-8."""
     if not isinstance(payload, bytes):
-        if not isinstance(payload, (bytearray, memoryview)):
-            raise TypeError("weir: a record must be bytes, not %s" % type(payload).__name__)
-        payload = bytes(payload)
+        payload = _bytes_of(payload, "record")
     if not payload:
         raise RefusedError(Reason.EMPTY_PAYLOAD, "the record is empty")
     if len(payload) > codec.MAX_PAYLOAD_BYTES:
@@ -161,6 +169,8 @@ def push_tracked(payload: Payload, durability: Durability) -> Request[Coordinate
 
 def push_batch(payloads: Sequence[Payload], durability: Durability) -> Request[List[bool]]:
     """Build a PushBatch request."""
+    if isinstance(payloads, str):  # each character would be a record
+        raise TypeError("weir: a batch must be a list of records, not str")
     if len(payloads) > codec.MAX_BATCH_RECORDS:
         raise RefusedError(
             Reason.PAYLOAD_TOO_LARGE,

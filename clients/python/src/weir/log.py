@@ -56,6 +56,9 @@ class Handler(logging.Handler):
 
     A call at ack_level or above waits for its ack, and the end of the process waits for all acks,
     each for at most close_timeout seconds. A closed handler reopens when it gets a record.
+
+    The worker of a pool is killed without warning, so there each call waits until weir has its
+    record, but not for a sync.
     """
 
     def __init__(
@@ -84,8 +87,8 @@ class Handler(logging.Handler):
         """Queue a record, or drop it if weir is down and the queue stays full."""
         try:
             line = self.format(record).encode("utf-8", "replace")
-            acked = record.levelno >= self._ack_level or _killed_at_exit()
-            while line and not self._open().add(line, acked):
+            acked = record.levelno >= self._ack_level
+            while line and not self._open().add(line, acked, _killed_at_exit()):
                 pass  # another thread closed the queue
         except Exception:  # the logging.Handler convention
             self.handleError(record)

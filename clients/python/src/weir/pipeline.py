@@ -11,7 +11,7 @@ import time
 from collections import deque
 from typing import Callable, Deque, List, NamedTuple, Optional
 
-from ._writer import OLDEST, RESENT, Writer, encode
+from ._writer import OLDEST, RESENT, Writer, complain, encode
 from .codec import HEADER_BYTES, TRAILER_BYTES, MessageType, Reason
 from .errors import (
     FencedError,
@@ -31,6 +31,7 @@ Report = Callable[[Outcome], None]
 CHUNK_BYTES = 64 << 10  # maximum size of a coalesced write; a larger frame is sent alone
 _BATCH_RECORDS = 512
 _DURABILITY_AT = 6  # in a frame
+_WARN_AFTER = 4  # failed connects in a row: about 0.3 s by default
 _ACKED = Outcome(State.ACKED)
 
 _log = logging.getLogger("weir")
@@ -39,12 +40,13 @@ _log = logging.getLogger("weir")
 class _Record:
     """A record without an outcome. A NamedTuple would take twice as long to create."""
 
-    __slots__ = ("frame", "number", "report")
+    __slots__ = ("frame", "number", "position", "report")
 
-    def __init__(self, frame: bytes, report: Report, number: int) -> None:
+    def __init__(self, frame: bytes, report: Report, number: int, position: bytes) -> None:
         self.frame = frame  # a Push
         self.report = report
         self.number = number
+        self.position = position
 
 
 class _Flight(NamedTuple):
@@ -81,6 +83,8 @@ class Pipeline:
         self._unanswered = 0  # the same, on a connection that ended without a reply
         self._failing_since: Optional[float] = None  # None after an ack, and while the daemon is down
         self._fenced: Optional[FencedError] = None
+        self._trouble: WeirError | None = None  # the latest failed connect or nack; None after an ack
+        self._failed_connects = 0
         # The state of the connection.
         self._flights: Deque[_Flight] = deque()
         self._in_flight = 0
@@ -108,7 +112,7 @@ class Pipeline:
         count = len(self._records)
         return not count or (count < self._max_records and self._bytes + frame_bytes <= self._max_bytes)
 
-    def add(self, frame: bytes, report: Report) -> None:
+    def add(self, frame: bytes, report: Report, position: bytes = b"") -> None:
         """Add a record, or raise FencedError."""
         if self._fenced is not None:
             raise self._fenced.with_traceback(None)
@@ -116,7 +120,7 @@ class Pipeline:
             self._bytes = 0  # an exception may have left it inexact
             self._failing_since = None
         self._writer.last += 1  # first, so that an exception skips a number and cannot repeat one
-        self._records.append(_Record(frame, report, self._writer.last))
+        self._records.append(_Record(frame, report, self._writer.last, position))
         self._bytes += len(frame)
 
     def next_chunk(self) -> bytes:
@@ -133,9 +137,10 @@ class Pipeline:
         writer, first = self._writer, run[0].number
         if not writer.numbers() or first == self._oversized:
             return b"".join([self._depart(record.frame, 1, record.number, False) for record in run])
-        flags = (0 if self._flights else OLDEST) | (RESENT if first <= self._unanswered else 0)
+        flags = writer.flags | (0 if self._flights else OLDEST) | (RESENT if first <= self._unanswered else 0)
         payloads = [record.frame[HEADER_BYTES:-TRAILER_BYTES] for record in run]
-        frame = encode(run[0].frame[_DURABILITY_AT], writer.token, writer.name, flags, first, payloads)
+        position = next((r.position for r in reversed(run) if r.position), b"") if writer.flags else b""
+        frame = encode(run[0].frame[_DURABILITY_AT], writer.token, writer.name, flags, first, payloads, position)
         return self._depart(frame, len(run), run[-1].number, True)
 
     def _joins(self, a: _Record, b: _Record) -> bool:
@@ -168,6 +173,7 @@ class Pipeline:
                     raise
             else:
                 self._progressed, self._failing_since = True, None
+                self._trouble, self._failed_connects = None, 0
                 self._land(_ACKED)
         if len(self._replies):
             raise ProtocolError("UnexpectedReply", "no request is in flight")
@@ -192,7 +198,7 @@ class Pipeline:
                 self._land(Outcome(error.state, error))
                 self._progressed |= isinstance(error, UnknownReasonError)
                 return isinstance(error, UnknownReasonError)
-            self._nack = error
+            self._nack = self._trouble = error
         return True
 
     def lost(self, error: WeirError, wrote: int) -> bool:
@@ -231,14 +237,22 @@ class Pipeline:
             return written[-1].last
         return 0
 
-    def _unreachable(self) -> None:
+    def _unreachable(self, error: WeirError) -> None:
         """Note that connecting failed."""
         self._failing_since, self._writer.old = None, False
+        self._trouble = error
+        self._failed_connects += 1
+        if self._failed_connects == _WARN_AFTER:
+            complain(self._explain("records are waiting in memory"))
+
+    def _explain(self, text: str) -> str:
+        """Add to text what holds up the records."""
+        return text if self._trouble is None else f"{text}: {self._trouble.args[0]}"
 
     def abandon(self, error: WeirError) -> None:
         """Fail all records with error, except that those which may be stored say so."""
         if self._fenced is None:
-            unanswered = UnknownOutcomeError("the producer was closed before the reply arrived")
+            unanswered = UnknownOutcomeError(self._explain("the producer was closed before the reply arrived"))
             self._settle(self._attempted, Outcome(State.UNKNOWN, unanswered))
         self._settle(self._writer.last, Outcome(State.UNKNOWN, error))
 

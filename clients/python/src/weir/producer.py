@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import math
 import os
 import queue
@@ -12,10 +13,12 @@ import time
 from types import TracebackType
 from typing import Any, Callable, Optional, Type
 
-from . import exchange
+from . import _exit, exchange
+from ._failures import Failures
+from ._writer import POSITION, ask_again_after, complain
 from .client import Client
 from .codec import Durability
-from .errors import ClosedError, ConnectError, UnknownOutcomeError, WeirError
+from .errors import ClosedError, ConnectError, NotAckedError, Standing, UnknownOutcomeError, WeirError
 from .exchange import DEFAULT_TIMEOUT_SECONDS, Payload
 from .pipeline import Backoff, Pipeline, Report
 from .session import Session
@@ -26,6 +29,7 @@ MIN_BACKOFF_SECONDS = 0.05
 MAX_BACKOFF_SECONDS = 5.0
 
 _SLICE_SECONDS = 0.05  # maximum length of one wait, so that close is noticed
+_EXIT_SECONDS = 5.0  # how long the end of the process waits for a daemon that is down
 _EAGER_RECORDS = 64  # write without lingering once this many records are queued
 
 
@@ -38,7 +42,8 @@ class Producer:
     numbered records.
 
     Callbacks run on whichever thread does the I/O: a caller of send or flush, or the producer's
-    background thread. The producer is thread-safe and must be closed.
+    background thread. The producer is thread-safe. If it is not closed, it flushes when the process
+    ends normally, and reports on standard error what was not acked.
 
     If an exception such as KeyboardInterrupt interrupts the I/O, the connection is dropped and the
     producer stays usable. A callback that is interrupted as it is called is not called again.
@@ -68,6 +73,8 @@ class Producer:
         # Guarded by _lock.
         self._lock: Any = threading.RLock()  # the stubs omit _is_owned
         self._pipeline = Pipeline(in_flight, in_flight_bytes, timeout)
+        self._failures = Failures(self._path)
+        self._stalled = False  # a flush at exit has timed out
         self._eager = min(_EAGER_RECORDS, max(1, in_flight))
         self._unwritten = 0  # records that were added since the last write
         self._busy = False  # a callback may be running
@@ -84,6 +91,14 @@ class Producer:
         self._stop: queue.SimpleQueue[None] = queue.SimpleQueue()
         self._thread = threading.Thread(target=self._run, name="weir-producer", daemon=True)
         self._thread.start()
+        _exit.register(self._at_exit)
+
+    def resume_position(self, name: str) -> Standing:
+        """Like resume, but let send store positions, and return the latest one that weir has.
+
+        An application passes its offset or key to send, and after a crash continues behind it.
+        """
+        return self._resume(name, 0, POSITION)
 
     def resume(self, name: str, at_least: int = 0) -> int:
         """Name the producer, and return the number of the last record that weir has under that name.
@@ -92,65 +107,106 @@ class Producer:
         this before the first. name has 1 to 255 bytes. An earlier producer of that name gets
         FencedError. A named producer resends until it is closed. Raises as Client.push does.
         """
-        writer = self._pipeline._writer
+        return self._resume(name, at_least, 0).last
+
+    def _resume(self, name: str, at_least: int, flags: int) -> Standing:
+        self._check_process()
+        writer, deadline = self._pipeline._writer, _until(self._timeout)
         with Client(self._path, timeout=self._timeout) as client:
-            self._check_process()
-            last = client._call(writer.question(name, at_least))
-        self._locked(lambda _: writer.resume(name, last), _until(None))
-        return last
+            while True:
+                try:
+                    at = client._call(writer.question(name, at_least, flags))
+                    break
+                except WeirError as error:
+                    time.sleep(ask_again_after(error, deadline))
+        self._locked(lambda _: writer.resume(name, at.last, flags), _until(None))
+        return at
 
     def send(
         self,
         payload: Payload,
-        report: Report,
+        report: Optional[Report] = None,
         durability: Durability = Durability.DURABLE,
         timeout: Optional[float] = None,
+        *,
+        position: Payload | None = None,
     ) -> None:
-        """Queue a record of 1 byte to 16 MiB.
+        """Queue a record of 1 byte to 16 MiB. A str is sent as UTF-8.
 
-        report is called once with the outcome and must not call the producer. If the producer stays
-        full for timeout seconds, send raises TimeoutError and report is never called.
+        report is called once with the outcome and must not call the producer. Without it, flush and
+        close raise NotAckedError unless the record is acked. If the producer stays full for timeout
+        seconds, send raises TimeoutError and report is never called.
+
+        position, of at most 255 bytes, is stored in the same write. It requires resume_position.
         """
         frame = exchange.push_frame(payload, durability)
-        self._locked(self._send, _until(timeout), frame, report)
+        report = self._failures.or_count(report)
+        self._locked(self._send, _until(timeout), frame, report, self._pipeline._writer.position_of(position))
+        if _exit.exiting:  # called from an exit hook that runs after ours
+            self._at_exit()
 
-    def _send(self, until: float, frame: bytes, report: Report) -> None:
+    def _send(self, until: float, frame: bytes, report: Report, position: bytes) -> None:
         self._check()
         while not self._pipeline.has_capacity(len(frame)):
             self._step(until)
             if self._closing:
                 raise ClosedError("the producer is closed")
             if time.monotonic() >= until and not self._pipeline.has_capacity(len(frame)):
-                raise TimeoutError("weir: the producer is full; the record was not accepted")
+                raise TimeoutError(self._pipeline._explain("weir: the producer is full; the record was not accepted"))
         if not self._awake:
             self._wake.put(None)
             self._awake = True
-        self._pipeline.add(frame, report)
+        self._pipeline.add(frame, report, position)
         self._unwritten += 1
         if self._unwritten >= self._eager:
             self._step(0.0)
 
     def flush(self, timeout: Optional[float] = None) -> None:
-        """Send the queued records and wait for all outcomes, or raise TimeoutError."""
+        """Send the queued records and wait for all outcomes, or raise TimeoutError.
+
+        Raise NotAckedError if a record without a callback has failed since the last flush.
+        """
         self._locked(self._flush, _until(timeout))
 
     def _flush(self, until: float) -> None:
+        self._await_outcomes(until)
+        self._failures.raise_new()
+        if self._failures.used and self._pipeline:
+            raise ClosedError("the producer was closed during the flush")
+
+    def _await_outcomes(self, until: float) -> None:
         self._check()
         while self._pipeline and not self._closing:
             self._step(until)
             if time.monotonic() >= until and self._pipeline:
-                raise TimeoutError("weir: %d records have no outcome yet" % len(self._pipeline))
+                raise TimeoutError(self._pipeline._explain(f"weir: {len(self._pipeline)} records have no outcome yet"))
+
+    def _at_exit(self) -> None:
+        if self._pid != os.getpid():
+            return
+        for patient in (False, True):
+            if self._stalled or (patient and self._session is None):
+                break
+            wait = self._timeout if patient else min(self._timeout, _EXIT_SECONDS)
+            with contextlib.suppress(TimeoutError, ClosedError, RuntimeError):  # the last, if a callback exits
+                self._locked(self._await_outcomes, _until(wait))
+        self._stalled = bool(self._pipeline)
+        error = self._failures.take(len(self._pipeline), self._pipeline._trouble)
+        if error is not None:
+            complain(error.args[0])
 
     def close(self, timeout: Optional[float] = DEFAULT_TIMEOUT_SECONDS) -> None:
         """Flush for at most timeout seconds, then close the connection.
 
         All callbacks have run when this returns. Records still unsettled at the timeout are
         UNKNOWN; ClosedError marks those that were never written. Further calls have no effect.
+
+        Raise NotAckedError if any record without a callback was not acked.
         """
         if self._pid != os.getpid() or self._ended:
             return
         try:
-            self.flush(timeout)
+            self._locked(self._await_outcomes, _until(timeout))
         except (TimeoutError, ClosedError):
             pass  # the callbacks report the failure
         self._closing = True
@@ -159,12 +215,15 @@ class Producer:
         self._wake.put(None)
         self._ended = True
         self._thread.join()
+        _exit.unregister(self._at_exit)
+        self._failures.raise_all()
 
     def _close(self, until: float) -> None:
         self._closed = True
         self._busy = True
         self._close_session(UnknownOutcomeError("the producer was closed before the reply arrived"))
-        self._pipeline.abandon(ClosedError("the producer was closed before the record was written"))
+        why = self._pipeline._explain("the producer was closed before the record was written")
+        self._pipeline.abandon(ClosedError(why))
         self._busy = False
 
     def __enter__(self) -> Producer:
@@ -176,7 +235,12 @@ class Producer:
         error: Optional[BaseException],
         trace: Optional[TracebackType],
     ) -> None:
-        self.close(0 if kind else DEFAULT_TIMEOUT_SECONDS)
+        try:
+            self.close(DEFAULT_TIMEOUT_SECONDS if _is_normal(error) else 0)
+        except NotAckedError as failure:
+            if _is_normal(error):
+                raise
+            complain(failure.args[0])  # it must not hide the exception that ends the block
 
     def _locked(self, call: Callable[..., None], until: float, *args: Any) -> None:
         """Run call(until, *args) with the lock, and release it wherever an exception is raised."""
@@ -260,9 +324,8 @@ class Producer:
             return False
         try:
             self._session = Session(self._path, self._pipeline, self._timeout)
-        except ConnectError:
-            # Connect errors are not reported: queued records wait for the next attempt.
-            self._pipeline._unreachable()
+        except ConnectError as error:
+            self._pipeline._unreachable(error)
             self._retry_at = time.monotonic() + self._backoff.after(progressed=False)
             return False
         return True
@@ -273,6 +336,11 @@ class Producer:
             progressed = self._session.end(error)
             self._session = None
             self._retry_at = time.monotonic() + self._backoff.after(progressed)
+
+
+def _is_normal(error: BaseException | None) -> bool:
+    """Report whether a with block has ended without a failure."""
+    return error is None or (isinstance(error, SystemExit) and not error.code)
 
 
 def _until(timeout: Optional[float]) -> float:

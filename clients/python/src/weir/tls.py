@@ -7,6 +7,7 @@ import select
 import socket
 import ssl
 import threading
+import time
 from typing import Optional
 
 from . import codec
@@ -36,11 +37,22 @@ def connect(address: str) -> socket.socket:
             outer.close()
         # A missing certificate file must not pass for a missing socket, which is retried.
         cause = None if isinstance(err, FileNotFoundError) else err
-        raise ConnectError("connect to %s: %s" % (address, err)) from cause
+        raise ConnectError(f"connect to {address}: {err}{_expiry()}") from cause
     ours, inner = socket.socketpair()
     ours.setblocking(False)
     threading.Thread(target=_run, args=(link, inner), name="weir-tls", daemon=True).start()
     return ours
+
+
+def _expiry() -> str:
+    """Return a remark if the client's certificate has expired. The daemon's alert gives no reason."""
+    try:
+        # The standard library has no public way to read a certificate that is not a peer's or a CA's.
+        end = vars(ssl)["_ssl"]._test_decode_cert(os.environ["WEIR_TLS_CERT"])["notAfter"]
+        expired = ssl.cert_time_to_seconds(end) < time.time()
+    except (AttributeError, KeyError, OSError, ValueError):
+        return ""
+    return f": the certificate in WEIR_TLS_CERT expired on {end}: renew it" if expired else ""
 
 
 def _check_health(link: ssl.SSLSocket) -> None:

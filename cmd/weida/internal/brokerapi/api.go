@@ -43,6 +43,12 @@ type Queue struct {
 	Requeued      uint64 `json:"requeued"`
 	DeadLettered  uint64 `json:"dead_lettered"`
 	StoreError    string `json:"store_error,omitempty"`
+	// Delayed counts the messages that wait for their retry delay.
+	Delayed int `json:"delayed,omitempty"`
+	// OldestAgeSeconds is how long the oldest message has been in the queue.
+	OldestAgeSeconds int64 `json:"oldest_age_seconds,omitempty"`
+	// DeadLetter is the path of the queue that gets its dead letters.
+	DeadLetter string `json:"dead_letter,omitempty"`
 	// State is the queue's phase and owner. It is set only in a cluster.
 	State string `json:"state,omitempty"`
 	// Unknown means that the queue's owner did not reply, so the counts are 0.
@@ -59,7 +65,7 @@ type Message struct {
 	Seq         uint64 `json:"seq"`
 	ID          string `json:"id,omitempty"`
 	Attempts    uint64 `json:"attempts"`
-	State       string `json:"state"` // "ready", "out" or "dead"
+	State       string `json:"state"` // "ready", "delayed", "out" or "dead"
 	Topic       string `json:"topic,omitempty"`
 	ContentType string `json:"content_type,omitempty"`
 	Bytes       int    `json:"bytes"`
@@ -69,6 +75,12 @@ type Message struct {
 // Messages is the response of /api/v1/messages.
 type Messages struct {
 	Messages []Message `json:"messages"`
+}
+
+// Removed is the response of /api/v1/requeue and /api/v1/purge.
+type Removed struct {
+	Removed int `json:"removed"`
+	Left    int `json:"left"` // messages that the queue has afterwards
 }
 
 // Client calls a broker's admin API.
@@ -139,6 +151,22 @@ func (c *Client) Peek(ctx context.Context, path string, after uint64, limit int,
 // Newest returns the newest limit messages of a queue, oldest first.
 func (c *Client) Newest(ctx context.Context, path string, limit int) ([]Message, error) {
 	return c.messages(ctx, url.Values{"path": {path}, "newest": {strconv.Itoa(limit)}})
+}
+
+// Requeue moves the oldest limit waiting messages of a queue to another, or all if limit is 0.
+func (c *Client) Requeue(ctx context.Context, path, to string, limit int) (done Removed, err error) {
+	query := url.Values{"path": {path}, "to": {to}}
+	if limit > 0 {
+		query.Set("limit", strconv.Itoa(limit))
+	}
+	err = c.Do(ctx, http.MethodPost, "/api/v1/requeue?"+query.Encode(), nil, &done)
+	return done, err
+}
+
+// Purge deletes the waiting messages of a queue.
+func (c *Client) Purge(ctx context.Context, path string) (done Removed, err error) {
+	err = c.Do(ctx, http.MethodPost, "/api/v1/purge?"+url.Values{"path": {path}}.Encode(), nil, &done)
+	return done, err
 }
 
 func (c *Client) messages(ctx context.Context, query url.Values) ([]Message, error) {

@@ -23,6 +23,8 @@ type queues interface {
 	Peek(path string, after broker.Seq, limit int) ([]broker.Peeked, bool)
 	Newest(path string, limit int) ([]broker.Peeked, bool)
 	Arrived(ctx context.Context, path string, after broker.Seq) bool
+	Move(ctx context.Context, from, to string, limit int) (int, error)
+	Purge(ctx context.Context, path string) (int, error)
 }
 
 // admin serves the broker's status over HTTP. Messages are exposed only on the Unix socket.
@@ -55,6 +57,8 @@ func (a *admin) routes(local bool) http.Handler {
 	})
 	if local {
 		mux.HandleFunc("GET /api/v1/messages", a.messages)
+		mux.HandleFunc("POST /api/v1/requeue", a.requeue)
+		mux.HandleFunc("POST /api/v1/purge", a.purge)
 		for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodDelete} {
 			mux.HandleFunc(method+" /api/v1/connectors", a.listConnectors)
 		}
@@ -89,6 +93,7 @@ func (a *admin) queues() brokerapi.Queues {
 			Consumers: st.Consumers,
 			Admitted:  st.Admitted, AdmittedBytes: st.AdmittedBytes, Repeats: st.Repeats, Refused: st.Refused,
 			Delivered: st.Delivered, Settled: st.Settled, Requeued: st.Requeued, DeadLettered: st.DeadLettered,
+			Delayed: st.Delayed, OldestAgeSeconds: int64(st.OldestAge.Seconds()), DeadLetter: st.DeadLetter,
 		}
 		if st.StoreError != nil {
 			q.StoreError = st.StoreError.Error()
@@ -149,6 +154,8 @@ func toAPIMessages(found []broker.Peeked) brokerapi.Messages {
 		switch {
 		case p.Dead:
 			m.State = "dead"
+		case p.Delayed:
+			m.State = "delayed"
 		case p.Out:
 			m.State = "out"
 		}

@@ -24,6 +24,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
 	"github.com/weir-agent/weir/internal/durabledir"
 	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/broker"
 	"github.com/weir-agent/weir/weida/cluster"
 )
 
@@ -68,12 +69,13 @@ func serveNode(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (
 	rt, err := weida.NewRuntime(weida.Options{
 		Limits: c.Broker.limits(), LinkMemory: int(c.Broker.LinkMemory),
 		MaxConnections: c.Broker.MaxConnections, MaxConnectionsPerPeer: c.Broker.MaxConnectionsPerPeer,
-		Offered: cluster.Guarantees(),
+		Offered: cluster.Guarantees(), Capabilities: []uint64{broker.BatchCapability},
 	})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, rt.Shutdown()) }()
+	c.access.guard(rt)
 	n := &node{config: c, log: log}
 	options, err := n.options()
 	if err != nil {
@@ -91,6 +93,7 @@ func serveNode(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go func() { cancel(server.Serve()) }()
+	go n.followHeapLimit(ctx)
 	notify := service.NewNotifier()
 	var bases []string
 	err = n.node.Run(ctx, cluster.Door{Open: func() (remote []string, err error) {
@@ -121,6 +124,27 @@ func serveNode(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (
 	return err
 }
 
+// Generous estimates of what replication takes, in bytes: in all, and for each queue's replica.
+const (
+	engineBytes  = 128 << 20
+	replicaBytes = 64 << 20
+)
+
+// followHeapLimit keeps the limit of limitHeap in step with the cluster's queues, until ctx is canceled. Any of
+// them may move to this node.
+func (n *node) followHeapLimit(ctx context.Context) {
+	for current := int64(0); ctx.Err() == nil; time.Sleep(time.Second) {
+		limit := n.config.heapLimit() + engineBytes
+		for _, q := range n.node.Queues() {
+			limit += queueMemory(q.Spec.KnownIDs) + replicaBytes
+		}
+		if limit != current {
+			limitHeap(limit)
+			current = limit
+		}
+	}
+}
+
 func (n *node) options() (cluster.Options, error) {
 	c := &n.config
 	peers, _ := c.Cluster.peers() // already validated
@@ -131,6 +155,7 @@ func (n *node) options() (cluster.Options, error) {
 	return cluster.Options{
 		Name: c.Cluster.Name, Node: c.Cluster.Node, Listen: c.Cluster.Listen, Seeds: c.Cluster.Seeds, Peers: peers,
 		MaxStore: c.Cluster.MaxStore, DataDir: c.Broker.DataDir, Log: n.log, Answer: n.handleQuery, Identity: identity,
+		Clients: c.access.table,
 		Rights: func(publish, consume []string) (mayPublish, mayConsume func(weida.PeerIdentity) bool, err error) {
 			return (&Queue{Publish: publish, Consume: consume}).rights()
 		},
@@ -166,7 +191,9 @@ func (n *node) routes(local bool) http.Handler {
 	if !local {
 		return mux
 	}
-	mux.HandleFunc("GET /api/v1/messages", n.messages)
+	mux.HandleFunc("GET /api/v1/messages", n.atOwner(n.admin.messages))
+	mux.HandleFunc("POST /api/v1/requeue", n.atOwner(n.admin.requeue))
+	mux.HandleFunc("POST /api/v1/purge", n.atOwner(n.admin.purge))
 	mux.HandleFunc("POST /api/v1/queues", func(w http.ResponseWriter, r *http.Request) {
 		var spec cluster.Spec
 		if decode(w, r, &spec) {
@@ -281,6 +308,7 @@ func (n *node) queues(ctx context.Context) brokerapi.Queues {
 	for _, r := range n.node.Resources() {
 		q, known := stats[r.Queue.Spec.Path]
 		q.Path, q.State, q.Unknown = r.Queue.Spec.Path, r.State(), !known
+		q.DeadLetter = r.Queue.Spec.DeadLetter
 		if !known && r.Ready() {
 			q.State = "unknown: its owner " + r.Status.Owner + " does not answer"
 		}
@@ -289,25 +317,40 @@ func (n *node) queues(ctx context.Context) brokerapi.Queues {
 	return all
 }
 
-// messages asks the owner of a queue for its messages.
-func (n *node) messages(w http.ResponseWriter, r *http.Request) {
-	owner := n.node.Status(r.FormValue("path")).Owner
-	if owner == "" || owner == n.config.Cluster.Node {
-		n.admin.messages(w, r)
-		return
+// atOwner returns a handler that has the owner of the queue ?path answer. If that is this node, it calls local.
+func (n *node) atOwner(local http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		owner := n.node.Status(r.FormValue("path")).Owner
+		if owner == "" || owner == n.config.Cluster.Node {
+			local(w, r)
+			return
+		}
+		query := r.URL.Path + "?" + r.Form.Encode()
+		if r.Method == http.MethodPost {
+			query = postPrefix + query
+			liftDeadlines(w)
+		}
+		reply, err := n.node.Ask(r.Context(), owner, query)
+		if err != nil {
+			httpadmin.Text(w, http.StatusServiceUnavailable, fmt.Sprintf("node %s: %v\n", owner, err))
+			return
+		}
+		w.Header().Set("Content-Type", "application/json")
+		_, _ = w.Write(reply) // an error means that the peer is gone
 	}
-	reply, err := n.node.Ask(r.Context(), owner, r.URL.RequestURI())
-	if err != nil {
-		httpadmin.Text(w, http.StatusServiceUnavailable, fmt.Sprintf("node %s: %v\n", owner, err))
-		return
-	}
-	w.Header().Set("Content-Type", "application/json")
-	_, _ = w.Write(reply) // an error means that the peer is gone
 }
 
+// postPrefix begins a query that changes something.
+const postPrefix = "POST "
+
 // handleQuery serves another node's query, which is the URI of a local admin endpoint.
-func (n *node) handleQuery(ctx context.Context, page string) ([]byte, error) {
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, page, nil)
+func (n *node) handleQuery(ctx context.Context, query string) ([]byte, error) {
+	method := http.MethodGet
+	page, changes := strings.CutPrefix(query, postPrefix)
+	if changes {
+		method = http.MethodPost
+	}
+	r, err := http.NewRequestWithContext(ctx, method, page, nil)
 	if err != nil {
 		return nil, err
 	}

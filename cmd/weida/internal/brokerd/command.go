@@ -54,8 +54,13 @@ func newRun() *cobra.Command {
 		level := new(slog.LevelVar)
 		service.SetLevel(level, c.Log.Level)
 		log := service.NewLogger(cmd.ErrOrStderr(), c.Log.Format, level)
+		service.LogWarnings(log, c.warnings)
 		ctx, stop := command.UntilSignal(cmd.Context())
 		defer stop()
+		c.access, err = newAccess(c, log)
+		if err != nil {
+			return err
+		}
 		active := c
 		reloads := service.OnHangup(ctx, func() {
 			next, err := load()
@@ -63,12 +68,26 @@ func newRun() *cobra.Command {
 				log.Error("the configuration is invalid; nothing was changed", "error", err)
 				return
 			}
+			service.LogWarnings(log, next.warnings)
 			changed, restart := setting.Update(active, next)
-			if !reflect.DeepEqual(active.Queues, next.Queues) {
-				restart, next.Queues = append(restart, "queue"), active.Queues
+			queues := withRights(active.Queues, next.Queues)
+			if !reflect.DeepEqual(queues, active.Queues) {
+				changed = append(changed, "queue.publish", "queue.consume")
 			}
+			if !reflect.DeepEqual(queues, next.Queues) {
+				restart = append(restart, "queue")
+			}
+			next.Queues = queues
 			if !slices.Equal(active.Connectors, next.Connectors) {
 				restart, next.Connectors = append(restart, "connector"), active.Connectors
+			}
+			if slices.Contains(restart, "trust.anybody") { // the other rights were written for its new value
+				log.Error("a change of trust.anybody needs a restart; nothing was changed")
+				return
+			}
+			if err := c.access.update(next); err != nil {
+				log.Error("the configuration is invalid; nothing was changed", "error", err)
+				return
 			}
 			active = next
 			service.SetLevel(level, next.Log.Level)
@@ -92,8 +111,12 @@ func newConfig() *cobra.Command {
 		if *check == "" {
 			return setting.Template(cmd.OutOrStdout(), new(Config))
 		}
-		if err := Load(new(Config), setting.Source{File: *check}); err != nil {
+		var c Config
+		if err := Load(&c, setting.Source{File: *check}); err != nil {
 			return command.Usage(err)
+		}
+		for _, text := range c.warnings {
+			cmd.PrintErrln("warning:", text)
 		}
 		cmd.PrintErrln(*check + ": no errors")
 		return nil

@@ -14,7 +14,9 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
 	"github.com/weir-agent/weir/cmd/internal/service"
+	"github.com/weir-agent/weir/internal/peers"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/unixsocket"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/broker"
 )
@@ -43,6 +45,10 @@ type Config struct {
 
 	Connectors []Connector
 
+	warnings []string // about settings without effect; set by Load
+
+	access *access // set by Run, unless its caller reloads
+
 	moreQueues, moreClients []string // from --queue and --allow
 }
 
@@ -64,6 +70,7 @@ type Broker struct {
 
 // Trust is the [trust] section, which controls who can connect over the network.
 type Trust struct {
+	Peers   []string
 	Clients []string
 	CAFile  string
 	Anybody bool
@@ -71,16 +78,19 @@ type Trust struct {
 
 // Queue is one [[queue]] table.
 type Queue struct {
-	Path         string
-	Durability   string
-	MaxBytes     int64
-	MaxUnsettled int
-	MaxAttempts  int
-	DeadLetter   string
-	KnownIDs     int
-	MaxDiskBytes int64
-	Publish      []string
-	Consume      []string
+	Path          string
+	Durability    string
+	MaxBytes      int64
+	MaxUnsettled  int
+	MaxAttempts   int
+	DeadLetter    string
+	RetryDelay    time.Duration
+	MaxRetryDelay time.Duration
+	SettleTimeout time.Duration
+	KnownIDs      int
+	MaxDiskBytes  int64
+	Publish       []string
+	Consume       []string
 }
 
 // Cluster is the [cluster] section. If Name is empty, the broker is standalone.
@@ -100,7 +110,11 @@ const maxDirName = 200
 const noSocket = "none"
 
 // Load reads a configuration into c and validates it. The error lists every problem, one per line.
-func Load(c *Config, src setting.Source) error { return setting.Load(c, src).Err() }
+func Load(c *Config, src setting.Source) error {
+	l := setting.Load(c, src)
+	c.warnings = l.Warnings()
+	return l.Err()
+}
 
 // Declare declares every setting.
 func (c *Config) Declare(s *setting.Set) {
@@ -108,9 +122,12 @@ func (c *Config) Declare(s *setting.Set) {
 	c.Broker.declare(s.Section("broker", "The broker's data directory, addresses and limits."))
 
 	trust := s.Section("trust", "Who can connect over the network: one of these must be set.")
+	trust.Texts("peers", &c.Trust.Peers, nil, "Named clients. "+peers.Help+" With rights, the queues' publish and "+
+		"consume settings do not apply to the client.").Reloads()
 	trust.Texts("clients", &c.Trust.Clients, nil,
-		"Client fingerprints, as shown by `weida identity`, by `weida token` and in weir's log.")
-	trust.Text("ca_file", &c.Trust.CAFile, "", "PEM file of the CAs that sign client certificates.")
+		"Client fingerprints, as shown by `weida identity`, by `weida token` and in weir's log.").Reloads()
+	trust.Text("ca_file", &c.Trust.CAFile, "", "PEM file of the CAs that sign client certificates. The common name "+
+		"is the client's name.").Reloads()
 	trust.Bool("anybody", &c.Trust.Anybody, "Allow any client that can reach the address.").
 		Short("anybody", "").Example("true")
 
@@ -236,16 +253,23 @@ func (q *Queue) Declare(s *setting.Section) {
 		"Maximum size of the queue, counting labels and 256 extra bytes per message. When it is full, "+
 			"requests are rejected and one-way messages wait. 0: only disk space limits it, or 64 MiB for a "+
 			"queue in memory.")
-	s.Int("max_unsettled", &q.MaxUnsettled, 256, "Maximum unsettled messages per subscription.").AtLeast(1)
+	s.Int("max_unsettled", &q.MaxUnsettled, 0, "Maximum unsettled messages per subscription. 0: 256, or 16384 for "+
+		"a weir that is a hub.").Formerly(256).AtLeast(0)
 	s.Int("max_attempts", &q.MaxAttempts, 0, "Deliveries after which a message goes to dead_letter. 0: no "+
 		"limit.").AtLeast(0)
 	s.Text("dead_letter", &q.DeadLetter, "", "Path of another queue, for messages that failed max_attempts times.")
+	s.Time("retry_delay", &q.RetryDelay, time.Second, "How long a message waits after its first failed delivery. "+
+		"The wait doubles with each further failure.").AtLeast(time.Millisecond)
+	s.Time("max_retry_delay", &q.MaxRetryDelay, time.Minute, "The wait stops doubling at this length.").
+		AtLeast(time.Millisecond)
+	s.Time("settle_timeout", &q.SettleTimeout, 0, "How long a consumer may work on one message before the queue "+
+		"takes it back. 0: no limit.")
 	s.Int("known_ids", &q.KnownIDs, broker.DefaultWindow,
 		"How many message ids the broker remembers to detect duplicates. -1: none.").
 		AtLeast(-1)
 	s.Texts("publish", &q.Publish, nil,
 		"Who can publish: key fingerprints (`sha256:…`) or local login names (`alice`). Empty: any client that "+
-			"can connect.")
+			"can connect. SIGHUP applies a change of this key and of consume.")
 	s.Texts("consume", &q.Consume, nil,
 		"Who can consume, in the same format; \"*\" stands for any client that can connect. Empty: only programs "+
 			"that use the broker's Unix socket, or any client if trust.anybody is set.")
@@ -263,6 +287,10 @@ func (c *Config) Check(l *setting.Loader) {
 	b := &c.Broker
 	if b.Socket == "" {
 		b.Socket = filepath.Join(b.DataDir, "broker.sock")
+	}
+	if b.Socket != noSocket && !filepath.IsAbs(unixsocket.Dialable(b.Socket)) {
+		l.Warn(l.Origin("broker.socket"), "broker.socket", "its full path is too long for a socket, so its address "+
+			"works only in the broker's working directory: choose a shorter path")
 	}
 	if c.Admin.Socket == "" {
 		c.Admin.Socket = filepath.Join(b.DataDir, "admin.sock")
@@ -288,7 +316,12 @@ func (c *Config) Check(l *setting.Loader) {
 	}
 	l.If(len(c.Queues) == 0, "queue",
 		"none configured: add a [[queue]] table with path = \"/NAME\", or pass --queue /NAME")
-	for i := range c.Queues {
+	for i, q := range c.Queues {
+		if q.MaxDiskBytes != 0 && q.Durability == Memory {
+			key := fmt.Sprintf("queue[%d].max_disk_bytes", i)
+			l.Warn(l.Origin(key), key, "has no effect on a queue in memory: remove it")
+			c.Queues[i].MaxDiskBytes = 0
+		}
 		l.Join(c.checkQueue(i))
 	}
 	for i := range c.Connectors {
@@ -303,41 +336,25 @@ func (t *Trust) check(l *setting.Loader) {
 	named := len(t.Clients) > 0 || t.CAFile != ""
 	l.If(t.Anybody && named, "trust.anybody",
 		"allows all clients, so clients and ca_file have no effect: remove one or the other")
-	l.If(!t.Anybody && !named, "trust",
+	// An empty list of peers admits nobody on purpose: the log then has the line for each key that tries.
+	l.If(!t.Anybody && !named && l.Origin("trust.peers") == "", "trust",
 		"specify who can connect: set clients (--allow) to the fingerprints shown by `weida identity` or in "+
-			"weir's log, or ca_file, or anybody = true (--anybody)")
-	if !t.Anybody && named {
-		_, err := t.trust()
-		l.If(err != nil, "trust", "%w", err)
+			"weir's log, or peers, or ca_file, or anybody = true (--anybody)")
+	if t.Anybody && named {
+		return // their faults would only add noise
 	}
+	err := t.peers().Check()
+	l.If(err != nil, "trust", "%w", err)
 }
 
-// trust returns the trusted clients, or nil if any client may connect.
-func (t *Trust) trust() (*weida.Trust, error) {
-	if t.Anybody {
-		return nil, nil
-	}
-	var trust weida.Trust
-	for _, text := range t.Clients {
-		f, err := weida.ParseFingerprint(text)
-		if err != nil {
-			return nil, fmt.Errorf("clients: %q: %w", text, err)
-		}
-		trust = trust.WithPins(f)
-	}
-	if t.CAFile == "" {
-		return &trust, nil
-	}
-	trust, err := trust.WithAnchorFile(t.CAFile)
-	return &trust, err
+func (t *Trust) peers() peers.Config {
+	return peers.Config{Entries: t.Peers, Keys: t.Clients, CAFile: t.CAFile, Anybody: t.Anybody}
 }
 
 // checkQueue fills in a queue's defaults and validates it.
 func (c *Config) checkQueue(i int) error {
 	q := &c.Queues[i]
 	f := setting.Complete(fmt.Sprintf("queue[%d]", i), q)
-	f.If(q.MaxDiskBytes != 0 && q.Durability == Memory, "max_disk_bytes",
-		"has no effect on a queue in memory: remove it")
 	f.If(q.MaxBytes != 0 && q.MaxBytes < 4096, "max_bytes", "%dB is less than 4KiB", q.MaxBytes)
 	f.If(q.MaxBytes == 0 && q.MaxDiskBytes != 0 && q.MaxDiskBytes < 1<<20, "max_disk_bytes", "is less than 1MiB")
 	if q.MaxBytes == 0 && q.Durability == Memory {

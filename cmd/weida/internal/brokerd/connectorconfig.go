@@ -7,14 +7,18 @@ import (
 	"strings"
 
 	"github.com/weir-agent/weir/internal/connectors"
+	"github.com/weir-agent/weir/internal/secret"
 	"github.com/weir-agent/weir/internal/secretfile"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/weida/connector"
 )
 
 // Connector is one [[connector]] table. Validation reads its files into Login.
 type Connector struct {
 	connectors.Spec
 	PasswordFile, CAFile, CertFile, KeyFile string
+
+	login *secret.Live[connector.Login]
 }
 
 // Declare declares the settings of a connector.
@@ -42,21 +46,18 @@ func (c *Connector) Declare(s *setting.Section) {
 	s.Text("key_file", &c.KeyFile, "", "PEM file of its key.").NamesSecret()
 }
 
-// checkConnector fills in a connector's defaults and credentials, and validates it. The queues must have
-// their defaults.
-func (c *Config) checkConnector(i int) error {
-	o := &c.Connectors[i]
-	f := setting.Complete(fmt.Sprintf("connector[%d]", i), o)
-	f.If(slices.ContainsFunc(c.Connectors[:i], func(other Connector) bool { return other.Name == o.Name }), "name",
-		"%q is defined twice", o.Name)
+// readLogin reads the connector's files.
+func (c *Connector) readLogin(section string) (connector.Login, error) {
+	f := setting.NewFaults(section)
+	login := connector.Login{SASL: c.Login.SASL}
 	for _, file := range []struct {
 		key, path string
 		into      *string
 	}{
-		{"password_file", o.PasswordFile, &o.Login.Password},
-		{"ca_file", o.CAFile, &o.Login.CA},
-		{"cert_file", o.CertFile, &o.Login.Cert},
-		{"key_file", o.KeyFile, &o.Login.Key},
+		{"password_file", c.PasswordFile, &login.Password},
+		{"ca_file", c.CAFile, &login.CA},
+		{"cert_file", c.CertFile, &login.Cert},
+		{"key_file", c.KeyFile, &login.Key},
 	} {
 		if file.path == "" {
 			continue
@@ -69,6 +70,22 @@ func (c *Config) checkConnector(i int) error {
 			f.If(*file.into == "", file.key, "names an empty file")
 		}
 	}
+	return login, f.Err()
+}
+
+// checkConnector fills in a connector's defaults and credentials, and validates it. The queues must have
+// their defaults.
+func (c *Config) checkConnector(i int) error {
+	o := &c.Connectors[i]
+	section := fmt.Sprintf("connector[%d]", i)
+	f := setting.Complete(section, o)
+	f.If(slices.ContainsFunc(c.Connectors[:i], func(other Connector) bool { return other.Name == o.Name }), "name",
+		"%q is defined twice", o.Name)
+	load := func() (connector.Login, error) { return o.readLogin(section) }
+	o.login = secret.Follow(load, o.PasswordFile, o.CAFile, o.CertFile, o.KeyFile)
+	login, err := o.login.Get()
+	f.Join(err)
+	o.Login = login
 	at := slices.IndexFunc(c.Queues, func(q Queue) bool { return q.Path == o.Queue })
 	f.If(at < 0, "queue", "%q is not a queue of this broker", o.Queue)
 	if f.Err() != nil {

@@ -4,7 +4,10 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"io/fs"
 	"net/http"
+	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 
@@ -14,6 +17,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
 	"github.com/weir-agent/weir/internal/connectors"
 	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/connector"
 	"github.com/weir-agent/weir/weida/session"
 	"github.com/weir-agent/weir/weida/transport"
 )
@@ -75,12 +79,34 @@ func (d *daemon) openConnectors() error {
 		}); err != nil {
 			return err
 		}
+		login := &followed[connector.Login]{files: c.login, what: "the files of connector " + c.Name, log: d.log}
 		d.admin.connectors = append(d.admin.connectors, &connectors.Connector{
 			Spec: c.Spec, Client: c.Name, Runtime: d.runtime, URL: weida.SchemeInproc + "://" + bus + c.Queue,
-			Level: weida.LevelAccepted, Log: d.log,
+			Level: weida.LevelAccepted, Log: d.log, Login: login.Current,
+			Notes: fileNotes(filepath.Join(d.config.Broker.DataDir, "connector-"+c.Name)),
 		})
 	}
 	return nil
+}
+
+// fileNotes is the path of the file with a connector's notes. It is not synced: a connector saves them again
+// when it finds them missing or old.
+type fileNotes string
+
+func (f fileNotes) Load(context.Context) (string, error) {
+	text, err := os.ReadFile(string(f))
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	}
+	return string(text), err
+}
+
+func (f fileNotes) Save(_ context.Context, text string) error {
+	next := string(f) + ".new"
+	if err := os.WriteFile(next, []byte(text), 0o600); err != nil {
+		return err
+	}
+	return os.Rename(next, string(f))
 }
 
 // startConnectors runs the connectors until stop is called, which waits for them and may be called again.

@@ -20,6 +20,8 @@ import (
 	"github.com/weir-agent/weir/cmd/internal/service"
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
 	"github.com/weir-agent/weir/internal/durabledir"
+	"github.com/weir-agent/weir/internal/peers"
+	"github.com/weir-agent/weir/internal/unixsocket"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segfile"
@@ -60,10 +62,15 @@ type daemon struct {
 func Run(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (err error) {
 	c.tightenDataDir(log)
 	c.Admin.AnyHost = []string{"/metrics", "/healthz", "/readyz"} // monitors use whatever name they know
+	if c.access == nil {
+		if c.access, err = newAccess(&c, log); err != nil {
+			return err
+		}
+	}
 	if c.Cluster.Name != "" {
 		return runNode(ctx, c, out, log)
 	}
-	defer c.limitHeap()()
+	defer limitHeap(c.heapLimit())()
 	d := &daemon{config: c, log: log}
 	defer func() { err = errors.Join(err, d.close()) }()
 	if err := d.open(); err != nil {
@@ -142,12 +149,17 @@ func (d *daemon) open() error {
 	if d.runtime, err = weida.NewRuntime(weida.Options{
 		Limits: c.Broker.limits(), LinkMemory: int(c.Broker.LinkMemory),
 		MaxConnections: c.Broker.MaxConnections, MaxConnectionsPerPeer: c.Broker.MaxConnectionsPerPeer,
-		Offered: c.offer(),
+		Offered: c.offer(), Capabilities: []uint64{broker.BatchCapability},
 	}); err != nil {
 		return err
 	}
+	c.access.guard(d.runtime)
 	d.listen = d.runtime.Listener()
+	d.listen.OnUnknownSubscription(func(path string, c *weida.Consumer) {
+		c.Refuse(fmt.Sprintf("there is no queue %q", path))
+	})
 	options := broker.Options{Log: d.log, MaxQueues: len(c.Queues), MaxAdmitting: c.Broker.maxAdmitting()}
+	options.PeerName = c.access.table.Name
 	for i := range c.Queues {
 		q := &c.Queues[i]
 		store, err := d.store(q)
@@ -155,16 +167,14 @@ func (d *daemon) open() error {
 			return fmt.Errorf("queue %s: %w", q.Path, service.InUse(err, "broker", c.Broker.DataDir))
 		}
 		d.stores = append(d.stores, store)
-		publish, consume, err := q.rights()
-		if err != nil {
-			return fmt.Errorf("queue %s: %w", q.Path, err)
-		}
-		publish, consume = c.orConnector(q.Path, publish), c.orConnector(q.Path, consume)
+		publish := c.orConnector(q.Path, c.access.allow(peers.Publish, q.Path))
+		consume := c.orConnector(q.Path, c.access.allow(peers.Consume, q.Path))
 		options.Queues = append(options.Queues, broker.QueueOptions{
 			Path: q.Path, Store: store, DeadLetter: q.DeadLetter, Publish: publish, Consume: consume,
 			Config: broker.Config{
 				Bytes: cmp.Or(int(q.MaxBytes), math.MaxInt), MaxUnsettled: q.MaxUnsettled,
 				MaxAttempts: uint64(q.MaxAttempts), Window: q.KnownIDs,
+				RetryDelay: q.RetryDelay, MaxRetryDelay: q.MaxRetryDelay, SettleTimeout: q.SettleTimeout,
 			},
 		})
 	}
@@ -276,11 +286,10 @@ func (c *Config) bind(l *weida.Listener, log *slog.Logger) (bases []string, err 
 		if err != nil {
 			return nil, err
 		}
-		trust, err := c.Trust.trust()
-		if err != nil {
-			return nil, err
+		conf := weida.ServerTLS{Identity: identity}
+		if !c.Trust.Anybody { // which admits clients without a key too
+			conf.Gate = c.access.table
 		}
-		conf := weida.ServerTLS{Identity: identity, ClientTrust: trust}
 		if overWeb, err = c.Web.bind(l, conf, current.Fingerprint(), log); err != nil {
 			return nil, err
 		}
@@ -296,10 +305,7 @@ func (c *Config) bind(l *weida.Listener, log *slog.Logger) (bases []string, err 
 		if _, err := l.BindUnix(c.Broker.Socket); err != nil {
 			return nil, fmt.Errorf("broker.socket: %w", err)
 		}
-		local, err := filepath.Abs(c.Broker.Socket)
-		if err != nil {
-			return nil, err
-		}
+		local := unixsocket.Dialable(c.Broker.Socket)
 		socket := weida.Address{Carrier: weida.OverUnix, Local: local, Path: "/"}.String()
 		bases = append(bases, strings.TrimSuffix(socket, "/"))
 	}

@@ -91,7 +91,7 @@ func TestOwnDataDirectoryIsTightened(t *testing.T) {
 	stop()
 	paths := []string{dir, dir + "/identity", dir + "/queues", dir + "/queues/" + (&Queue{Path: "/q"}).dirName()}
 	for _, path := range paths {
-		if err := os.Chmod(path, 0o775); err != nil {
+		if err := os.Chmod(path, 0o777); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -21,19 +21,27 @@ func (b *Broker) receiveWindow() int { return int(min(max(b.LinkMemory/24, 2<<20
 // that stalled requests cost their own senders.
 func (b *Broker) maxAdmitting() int { return int(b.LinkMemory / (8 << 10)) }
 
-// limitHeap makes the garbage collector keep the process near the sum of its budgets, instead of at
-// twice its live memory, unless GOMEMLIMIT is set. It returns a function that undoes this.
-func (c *Config) limitHeap() (restore func()) {
-	if os.Getenv("GOMEMLIMIT") != "" {
-		return func() {}
-	}
-	limit := c.Broker.LinkMemory + int64(c.Broker.MaxConnections*max(1, len(c.Broker.Listen)))*connectionBytes
-	limit += int64(c.Broker.MaxConnections*len(c.Web.addresses())) * connectionBytes
+// queueMemory returns about the most that a durable queue takes.
+func queueMemory(knownIDs int) int64 { return queueBytes + int64(max(0, knownIDs-1<<16))*512 }
+
+// heapLimit returns the sum of the budgets for links and for the configured queues.
+func (c *Config) heapLimit() int64 {
+	bindings := max(1, len(c.Broker.Listen)) + len(c.Web.addresses())
+	limit := c.Broker.LinkMemory + int64(c.Broker.MaxConnections*bindings)*connectionBytes
 	for _, q := range c.Queues {
-		limit += queueBytes + int64(max(0, q.KnownIDs-1<<16))*512
+		limit += queueMemory(q.KnownIDs)
 		if q.Durability == Memory {
 			limit += memoryFactor * q.MaxBytes
 		}
+	}
+	return limit
+}
+
+// limitHeap makes the garbage collector keep the process near limit, instead of at twice its live memory,
+// unless GOMEMLIMIT is set. It returns a function that undoes this.
+func limitHeap(limit int64) (restore func()) {
+	if os.Getenv("GOMEMLIMIT") != "" {
+		return func() {}
 	}
 	before := debug.SetMemoryLimit(limit)
 	return func() { debug.SetMemoryLimit(before) }

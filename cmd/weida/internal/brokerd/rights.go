@@ -12,16 +12,16 @@ import (
 // wildcard is the list entry that matches every peer that can connect.
 const wildcard = "*"
 
-// peers is an access list of key fingerprints and local users.
-type peers struct {
+// peerList is an access list of key fingerprints and local users.
+type peerList struct {
 	all  bool
 	keys map[weida.Fingerprint]bool
 	uids map[uint32]bool
 }
 
 // parsePeers reads the entries of queue.publish or queue.consume.
-func parsePeers(list []string) (peers, error) {
-	p := peers{keys: map[weida.Fingerprint]bool{}, uids: map[uint32]bool{}}
+func parsePeers(list []string) (peerList, error) {
+	p := peerList{keys: map[weida.Fingerprint]bool{}, uids: map[uint32]bool{}}
 	for _, text := range list {
 		if text == wildcard {
 			p.all = true
@@ -48,7 +48,7 @@ func parsePeers(list []string) (peers, error) {
 	return p, nil
 }
 
-func (p peers) has(peer weida.PeerIdentity) bool {
+func (p peerList) has(peer weida.PeerIdentity) bool {
 	if key, ok := peer.Fingerprint(); ok {
 		return p.all || p.keys[key]
 	}

@@ -85,7 +85,7 @@ func TestConfigErrors(t *testing.T) {
 		},
 		"unsettled": {
 			`path = "/q"`, "path = \"/q\"\nmax_unsettled = -1",
-			`:8: queue[0].max_unsettled: -1 is less than 1`,
+			`:8: queue[0].max_unsettled: -1 is negative`,
 		},
 		"known ids": {
 			`path = "/q"`, "path = \"/q\"\nknown_ids = -2",

@@ -4,10 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"os"
 	"slices"
-	"sync"
-	"time"
 
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/weida"
@@ -55,9 +52,13 @@ func (w *Web) check(l *setting.Loader) {
 	case w.KeyFile == "" || len(w.Listen) == 0:
 		l.If(true, "web.cert_file", "needs web.key_file and web.listen")
 	default:
-		_, err := weida.IdentityFromFiles(w.CertFile, w.KeyFile)
+		_, err := w.identity()
 		l.If(err != nil, "web.cert_file", "%w", err)
 	}
+}
+
+func (w *Web) identity() (*weida.Identity, error) {
+	return weida.IdentityFromFiles(w.CertFile, w.KeyFile)
 }
 
 // bind binds l to the addresses, and returns a base URL for each that serves HTTPS.
@@ -66,7 +67,10 @@ func (w *Web) bind(l *weida.Listener, conf weida.ServerTLS, key weida.Fingerprin
 ) {
 	o := web.Options{Origins: w.Origins, Log: log}
 	if w.CertFile != "" {
-		o.Certificate = &renewed{cert: w.CertFile, key: w.KeyFile, log: log}
+		o.Certificate, err = follow(log, "web.cert_file", w.identity, w.CertFile, w.KeyFile)
+		if err != nil {
+			return nil, err
+		}
 	}
 	for i, addr := range w.addresses() {
 		o.Plain = i >= len(w.Listen)
@@ -80,41 +84,4 @@ func (w *Web) bind(l *weida.Listener, conf weida.ServerTLS, key weida.Fingerprin
 		}
 	}
 	return bases, nil
-}
-
-// renewed is a certificate whose files may be replaced. While they are unreadable or do not match,
-// as in the middle of a renewal, the last good certificate stays in use.
-type renewed struct {
-	cert, key string
-	log       *slog.Logger
-
-	mu      sync.Mutex
-	current *weida.Identity
-	changed [2]time.Time // of the files that were last read
-}
-
-func (r *renewed) Current() (*weida.Identity, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	var changed [2]time.Time
-	for i, name := range []string{r.cert, r.key} {
-		if info, err := os.Stat(name); err == nil {
-			changed[i] = info.ModTime()
-		}
-	}
-	again := changed == r.changed
-	if r.current != nil && again {
-		return r.current, nil
-	}
-	r.changed = changed
-	id, err := weida.IdentityFromFiles(r.cert, r.key)
-	switch {
-	case err == nil:
-		r.current = id
-	case r.current == nil:
-		return nil, err
-	default:
-		r.log.Warn("cannot read web.cert_file again; keeping the loaded certificate", "error", err)
-	}
-	return r.current, nil
 }

@@ -162,6 +162,7 @@ func (o *serveCmd) serve(ctx context.Context, cmd *cobra.Command, rt *weida.Runt
 		if err != nil {
 			return err
 		}
+		defer p.Close() // or the drain would wait for the messages beyond --count
 		work = func() error { return o.runSink(ctx, cmd, p) }
 	}
 	b, err := o.Bind(l, addr)

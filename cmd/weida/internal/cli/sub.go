@@ -76,6 +76,9 @@ func (o *subCmd) run(cmd *cobra.Command, addresses []string) (err error) {
 		err = errors.Join(err, drainErr)
 	}()
 	sub := rt.Subscriber(tls)
+	if !o.queue {
+		defer sub.Close() // or the drain would wait for the messages beyond --count
+	}
 	for _, f := range o.filters {
 		if err := sub.Subscribe(f); err != nil {
 			return err

@@ -46,9 +46,12 @@ func specFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.Int("replicas", 0, "machines that keep each message, 3 or 5 (default 3)")
 	f.String("max-bytes", "", "maximum size of the queue, like 64MB (default 64MiB)")
-	f.Int("max-unsettled", 0, "maximum unsettled messages per subscription (default 256)")
+	f.Int("max-unsettled", 0, "maximum unsettled messages per subscription (default 256, or 16384 for a hub)")
 	f.Int("max-attempts", 0, "deliveries after which a message goes to --dead-letter; 0: no limit")
 	f.String("dead-letter", "", "path of another queue, for messages that failed --max-attempts times")
+	f.String("retry-delay", "", "how long a message waits after its first failed delivery (default 1s)")
+	f.String("max-retry-delay", "", "the length at which that wait stops doubling (default 1m)")
+	f.String("settle-timeout", "", "how long a consumer may work on one message, like 5m; 0: no limit")
 	f.Int("known-ids", 0, "message ids remembered to detect duplicates; -1: none (default 65536)")
 	f.StringSlice("publish", nil, "fingerprints and users that can publish; none: any client that can connect")
 	f.StringSlice(
@@ -65,6 +68,7 @@ func changedFields(cmd *cobra.Command) (fields map[string]any, err error) {
 		"replicas": "replicas", "max-bytes": "max_bytes", "max-unsettled": "max_unsettled",
 		"max-attempts": "max_attempts",
 		"dead-letter":  "dead_letter", "known-ids": "known_ids", "publish": "publish", "consume": "consume",
+		"retry-delay": "retry_delay", "max-retry-delay": "max_retry_delay", "settle-timeout": "settle_timeout",
 	}
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		key, ok := keys[f.Name]

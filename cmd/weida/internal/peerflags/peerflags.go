@@ -113,6 +113,8 @@ type Server struct {
 	pins    []string
 	anchors string
 	web     web.Options
+
+	certFile, keyFile string
 }
 
 // Register adds the flags.
@@ -123,6 +125,9 @@ func (s *Server) Register(fs *pflag.FlagSet) {
 	fs.StringVar(&s.anchors, "allow-ca", "", "PEM file of the CAs that sign client certificates")
 	fs.StringArrayVar(&s.web.Origins, "origin", nil,
 		"with web://: a page that may connect, like https://app.example.com (repeatable)")
+	fs.StringVar(&s.certFile, "cert-file", "",
+		"with web://: PEM file of the certificate chain for HTTPS, which browsers must trust; read once")
+	fs.StringVar(&s.keyFile, "key-file", "", "PEM file of its private key, with mode 0600")
 	fs.BoolVar(&s.web.Plain, "plain", false, "with web://: serve plain HTTP, behind a proxy that provides HTTPS")
 }
 
@@ -200,6 +205,18 @@ func (s *Server) Bind(l *weida.Listener, p ListenAddr) (*Bound, error) {
 	}
 	if err := s.web.Check(); err != nil {
 		return nil, exit.Usage(fmt.Errorf("--origin: %w", err))
+	}
+	if s.certFile != "" || s.keyFile != "" {
+		servesHTTPS := p.scheme == weida.SchemeWeb && !s.web.Plain
+		if !servesHTTPS || s.certFile == "" || s.keyFile == "" {
+			return nil, exit.Usage(errors.New(
+				"--cert-file and --key-file need each other, a web:// address and no --plain"))
+		}
+		certificate, err := weida.IdentityFromFiles(s.certFile, s.keyFile)
+		if err != nil {
+			return nil, exit.Usage(fmt.Errorf("--cert-file: %w", err))
+		}
+		s.web.Certificate = certificate
 	}
 	if p.remote == "" {
 		bind := l.BindUnix

@@ -1,5 +1,4 @@
-// Package queuecmd implements `weida queue`, which inspects a broker's queues without consuming
-// messages.
+// Package queuecmd implements `weida queue`, which inspects and repairs a broker's queues.
 package queuecmd
 
 import (
@@ -38,9 +37,9 @@ func (l *adminFlags) register(cmd *cobra.Command) {
 func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "queue",
-		Short: "Inspect the queues of a broker on this machine",
+		Short: "Inspect and repair the queues of a broker on this machine",
 	}
-	cmd.AddCommand(newList(), newPeek(), newTail())
+	cmd.AddCommand(newList(), newPeek(), newTail(), newRequeue(), newPurge())
 	return cmd
 }
 

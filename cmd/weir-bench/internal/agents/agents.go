@@ -1,9 +1,10 @@
 // Package agents measures programs that carry records from a file or from OTLP requests to a receiver:
 // weir, and the agents that a user would pick instead. Each keeps its buffer on disk with its safest
-// setting, and is otherwise at its defaults.
+// setting, and is otherwise at its defaults. Where other settings are known to help a peer, it also runs tuned.
 package agents
 
 import (
+	"bytes"
 	"fmt"
 	"os/exec"
 	"strings"
@@ -23,11 +24,13 @@ const weirFile = `
 paths = ["@FILES"]
 `
 
-// Weir returns a weir binary with default settings. If replays is set, it takes OTLP with the HTTP source
-// and replays the requests, which every release can do.
-func Weir(name, binary string, replays bool) Agent {
+// Weir returns a weir binary with default settings. One from before the OTLP source takes those requests with
+// the HTTP source and replays them, and its name says so.
+func Weir(name, binary string) Agent {
 	a := WeirWith(name, binary, `format = "ndjson"`, 1)
-	if replays {
+	settings, _ := exec.Command(binary, "config", "init").Output() // a broken binary fails when it is measured
+	if !bytes.Contains(settings, []byte("source.otlp")) {
+		a.Name += ", which replays requests"
 		a.OTLP = weirBase + "[source.http]\nlisten = \"127.0.0.1:@IN\"\n" +
 			weirSink("[sink]", "http", `format = "request"`)
 	}
@@ -70,7 +73,15 @@ func Floor(command ...string) Agent {
 
 // Peers returns the other agents that are installed, and the names of those that are not.
 func Peers() (found []Agent, missing []string) {
-	for _, a := range []Agent{collector, rsyslog, fluentBit, vector} {
+	for _, a := range []Agent{
+		collector("Collector", ""),
+		collector("Collector, 100 consumers", "num_consumers: 100"),
+		collector("Collector, batches", "batch: {flush_timeout: 100ms, sizer: items, min_size: 1000}"),
+		rsyslog("rsyslog", `queue.syncqueuefiles="on" queue.checkpointinterval="1"`),
+		rsyslog("rsyslog, batches", `queue.syncqueuefiles="on" `+rsyslogBatches),
+		rsyslog("rsyslog, no syncs", rsyslogBatches),
+		fluentBit, vector,
+	} {
 		programs := strings.Fields(a.Command[0])
 		for len(programs) > 0 {
 			if path, err := exec.LookPath(programs[0]); err == nil {
@@ -87,13 +98,16 @@ func Peers() (found []Agent, missing []string) {
 	return found, missing
 }
 
-var collector = Agent{
-	Name: "Collector", Command: []string{"otelcol-contrib collector-bench", "--config"}, Suffix: ".yaml",
-	File: collectorWith("file_log", "{include: ['@FILES'], start_at: beginning, storage: file_storage}"),
-	OTLP: collectorWith("otlp", "{protocols: {http: {endpoint: '127.0.0.1:@IN'}}}"),
+// collector returns the OpenTelemetry Collector with further settings of its queue.
+func collector(name, queue string) Agent {
+	return Agent{
+		Name: name, Command: []string{"otelcol-contrib collector-bench", "--config"}, Suffix: ".yaml",
+		File: collectorWith("file_log", "{include: ['@FILES'], start_at: beginning, storage: file_storage}", queue),
+		OTLP: collectorWith("otlp", "{protocols: {http: {endpoint: '127.0.0.1:@IN'}}}", queue),
+	}
 }
 
-func collectorWith(receiver, settings string) string {
+func collectorWith(receiver, settings, queue string) string {
 	return fmt.Sprintf(`
 extensions:
   file_storage: {directory: '@DIR', fsync: true}
@@ -103,25 +117,28 @@ exporters:
   otlp_http:
     endpoint: http://127.0.0.1:@HTTP
     compression: none
-    sending_queue: {storage: file_storage, queue_size: 1000000}
+    sending_queue: {storage: file_storage, queue_size: 1000000, %[3]s}
 service:
   extensions: [file_storage]
   pipelines:
     logs: {receivers: [%[1]s], exporters: [otlp_http]}
-`, receiver, settings)
+`, receiver, settings, queue)
 }
 
+const rsyslogBatches = `queue.checkpointinterval="1000" queue.dequeuebatchsize="1000" queue.maxfilesize="64m"`
+
 // rsyslog sends over plain TCP, without acks, because Debian's build has no HTTP output.
-var rsyslog = Agent{
-	Name: "rsyslog", Command: []string{"rsyslogd", "-n", "-iNONE", "-f"}, Suffix: ".conf",
-	File: `
+func rsyslog(name, queue string) Agent {
+	return Agent{
+		Name: name, Command: []string{"rsyslogd", "-n", "-iNONE", "-f"}, Suffix: ".conf",
+		File: `
 global(workDirectory="@DIR")
 module(load="imfile")
-main_queue(queue.type="Disk" queue.filename="main" queue.syncqueuefiles="on" queue.checkpointinterval="1"
-  queue.size="100000000")
+main_queue(queue.type="Disk" queue.filename="main" queue.size="100000000" ` + queue + `)
 input(type="imfile" file="@FILES" tag="bench")
 action(type="omfwd" target="127.0.0.1" port="@TCP" protocol="tcp")
 `,
+	}
 }
 
 var fluentBit = Agent{

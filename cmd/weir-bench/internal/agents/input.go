@@ -12,43 +12,56 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/encoding/protowire"
+	common "go.opentelemetry.io/proto/slim/otlp/common/v1"
+	logs "go.opentelemetry.io/proto/slim/otlp/logs/v1"
+	resource "go.opentelemetry.io/proto/slim/otlp/resource/v1"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/load"
+	"github.com/weir-agent/weir/internal/sampledata"
 )
 
-// line returns a record of size bytes, with its newline. Its stamp is zero.
-func line(number, size int) []byte {
-	const text = "the request was served from the cache; "
-	b := fmt.Appendf(nil, `{"n":%d,"at":"%s%0*d","text":"`, number, mark, stampDigits, 0)
-	rest := max(size-len(b)-3, 0)
-	return append(append(b, strings.Repeat(text, rest/len(text)+1)[:rest]...), "\"}\n"...)
+// line returns the log's next event as a line of size bytes. A mark and a stamp of zero overwrite its time.
+func line(log *sampledata.Log, size int) []byte {
+	b := log.Sized(max(size-1, sampledata.TimeOffset+len(mark)+stampDigits))
+	copy(b[sampledata.TimeOffset:], mark+strings.Repeat("0", stampDigits))
+	return append(b, '\n')
 }
 
-// writeLines creates a file of n lines, numbered from first.
-func writeLines(path string, first, n, size int) error {
+// writeLines creates a file with n lines of the log with that seed.
+func writeLines(path string, seed, n, size int) error {
 	f, err := os.Create(path)
 	if err != nil {
 		return err
 	}
 	w := bufio.NewWriter(f)
-	for i := range n {
-		_, _ = w.Write(line(first+i, size)) // Flush reports the error
+	log := sampledata.New(seed)
+	for range n {
+		_, _ = w.Write(line(log, size)) // Flush reports the error
 	}
 	return errors.Join(w.Flush(), f.Close())
 }
 
-// logsRequest returns an OTLP request with n log records.
+// logsRequest returns an OTLP request with n log records, and the resource, times and attributes that an SDK adds.
 func logsRequest(n, size int) []byte {
-	field := func(to []byte, number protowire.Number, value []byte) []byte {
-		return protowire.AppendBytes(protowire.AppendTag(to, number, protowire.BytesType), value)
+	text := func(s string) *common.AnyValue {
+		return &common.AnyValue{Value: &common.AnyValue_StringValue{StringValue: s}}
 	}
-	const resourceLogs, scopeLogs, logRecords, body, stringValue = 1, 2, 2, 5, 1
-	var records []byte
+	scope := &logs.ScopeLogs{Scope: &common.InstrumentationScope{Name: "till"}}
+	log := sampledata.New(0)
 	for i := range n {
-		records = field(records, logRecords, field(nil, body, field(nil, stringValue, line(i, size))))
+		now := uint64(time.Now().UnixNano())
+		scope.LogRecords = append(scope.LogRecords, &logs.LogRecord{
+			TimeUnixNano: now, ObservedTimeUnixNano: now,
+			SeverityNumber: logs.SeverityNumber_SEVERITY_NUMBER_INFO, SeverityText: "INFO",
+			Body:       text(string(line(log, size))),
+			Attributes: []*common.KeyValue{{Key: "thread.name", Value: text(fmt.Sprint("worker-", i%8))}},
+		})
 	}
-	return field(nil, resourceLogs, field(nil, scopeLogs, records))
+	from := &resource.Resource{Attributes: []*common.KeyValue{{Key: "service.name", Value: text("point-of-sale")}}}
+	all := &logs.LogsData{ResourceLogs: []*logs.ResourceLogs{{Resource: from, ScopeLogs: []*logs.ScopeLogs{scope}}}}
+	request, _ := proto.Marshal(all) // all its text is valid
+	return request
 }
 
 // A send function gives the agent some records, and returns how many it took.
@@ -56,10 +69,9 @@ type send func() (int, error)
 
 // appendTo returns a function that appends a line to f.
 func appendTo(f *os.File, size int) send {
-	n := 0
+	log := sampledata.New(-1)
 	return func() (int, error) {
-		n--
-		b := line(n, size)
+		b := line(log, size)
 		stamp(b, time.Now())
 		_, err := f.Write(b)
 		return 1, err

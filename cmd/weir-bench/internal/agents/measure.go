@@ -73,7 +73,7 @@ func Measure(ctx context.Context, dir string, a Agent, l Load, o Options) (s rep
 	if r.receiver, err = newReceiver(l.Distance); err != nil {
 		return s, err
 	}
-	defer func() { err = errors.Join(err, r.receiver.close()) }()
+	defer r.receiver.close()
 	if err := r.writeFiles(); err != nil {
 		return s, err
 	}
@@ -128,10 +128,11 @@ func (r *run) start(ctx context.Context, a Agent) error {
 		return err
 	}
 	r.address = l.Addr().String()
-	port := func(l net.Listener) string { return strconv.Itoa(l.Addr().(*net.TCPAddr).Port) }
+	port := strconv.Itoa(l.Addr().(*net.TCPAddr).Port)
 	own, config := filepath.Join(r.dir, "agent"), filepath.Join(r.dir, "config"+a.Suffix)
-	text := strings.NewReplacer("@DIR", own, "@FILES", filepath.Join(r.dir, "in", "*.log"), "@IN", port(l),
-		"@HTTP", port(r.receiver.http), "@TCP", port(r.receiver.tcp)).Replace(a.config(r.Load))
+	text := strings.NewReplacer("@DIR", own, "@FILES", filepath.Join(r.dir, "in", "*.log"), "@IN", port,
+		"@HTTP", strconv.Itoa(r.receiver.http.Port), "@TCP", strconv.Itoa(r.receiver.tcp.Port),
+	).Replace(a.config(r.Load))
 	if err := errors.Join(l.Close(), os.Mkdir(own, 0o700), os.WriteFile(config, []byte(text), 0o600)); err != nil {
 		return err
 	}

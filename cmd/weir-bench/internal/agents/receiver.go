@@ -1,11 +1,8 @@
 package agents
 
 import (
-	"bufio"
 	"bytes"
-	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"strconv"
 	"sync"
@@ -14,6 +11,7 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
+	"github.com/weir-agent/weir/cmd/weir-bench/internal/endpoint"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/load"
 )
 
@@ -36,10 +34,7 @@ func stamp(b []byte, now time.Time) {
 
 // receiver counts the records that arrive over HTTP or as lines over TCP, and measures their delays.
 type receiver struct {
-	distance  time.Duration // added to each HTTP request
-	http, tcp net.Listener
-	server    http.Server
-	buffers   sync.Pool
+	http, tcp *endpoint.Endpoint
 	count     atomic.Int64
 
 	mu     sync.Mutex
@@ -49,43 +44,27 @@ type receiver struct {
 }
 
 func newReceiver(distance time.Duration) (r *receiver, err error) {
-	r = &receiver{distance: distance, began: time.Now(), delays: load.NewHistogram()}
-	r.server.Handler, r.buffers.New = r, func() any { return new(bytes.Buffer) }
-	if r.http, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
+	r = &receiver{began: time.Now(), delays: load.NewHistogram()}
+	script := func(_ http.Header, body []byte) int {
+		time.Sleep(distance)
+		r.take(body)
+		return http.StatusOK
+	}
+	r.http, err = endpoint.Start(script)
+	if err != nil {
 		return nil, err
 	}
-	if r.tcp, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
-		return nil, errors.Join(err, r.http.Close())
+	r.tcp, err = endpoint.StartLines(script)
+	if err != nil {
+		r.http.Close()
+		return nil, err
 	}
-	go func() { _ = r.server.Serve(r.http) }() // until close
-	go func() {
-		for c, err := r.tcp.Accept(); err == nil; c, err = r.tcp.Accept() {
-			go r.readLines(c)
-		}
-	}()
 	return r, nil
 }
 
-func (r *receiver) close() error { return errors.Join(r.server.Close(), r.tcp.Close()) }
-
-func (r *receiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
-	body := r.buffers.Get().(*bytes.Buffer)
-	defer r.buffers.Put(body)
-	body.Reset()
-	if _, err := body.ReadFrom(req.Body); err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
-	}
-	time.Sleep(r.distance)
-	r.take(body.Bytes())
-	w.Header().Set("Content-Type", "application/x-protobuf")
-}
-
-func (r *receiver) readLines(c net.Conn) {
-	defer c.Close()
-	for lines := bufio.NewScanner(c); lines.Scan(); {
-		r.take(lines.Bytes())
-	}
+func (r *receiver) close() {
+	r.http.Close()
+	r.tcp.Close()
 }
 
 // take counts the records in b.

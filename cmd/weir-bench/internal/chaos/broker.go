@@ -34,7 +34,7 @@ type brokerDestination struct {
 	network   *network
 	disk      *disk
 	listen    string
-	broker    *brokerd
+	broker    *proc.Broker
 	failures  storeFailures
 	consumers []*launch.Process
 	started   int    // consumers started so far; numbers their files
@@ -78,7 +78,7 @@ func (e *brokerDestination) start(ctx context.Context) (err error) {
 func (e *brokerDestination) configFile() string { return filepath.Join(e.Dir, "broker.toml") }
 func (e *brokerDestination) dataDir() string    { return filepath.Join(e.disk.dir, "data") }
 func (e *brokerDestination) sink() string {
-	return fmt.Sprintf(brokerSinkConfig, e.broker.urlAt(e.at(toWeirAddr)))
+	return fmt.Sprintf(brokerSinkConfig, e.broker.URLAt(e.at(toWeirAddr), orders))
 }
 func (e *brokerDestination) wrapper() []string { return wrapper(e.network.weir) }
 
@@ -92,15 +92,17 @@ func (e *brokerDestination) at(host string) string {
 
 func (e *brokerDestination) startBroker(ctx context.Context) (err error) {
 	e.failures.ended()
-	e.broker, err = startBroker(ctx, wrapper(e.network.broker), e.Weida, e.configFile(), e.dataDir(),
-		io.MultiWriter(&e.failures, e.Out))
+	e.broker, err = proc.StartBroker(ctx, proc.BrokerOptions{
+		Program: e.Weida, Config: e.configFile(), DataDir: e.dataDir(),
+		Wrapper: wrapper(e.network.broker), Log: io.MultiWriter(&e.failures, e.Out),
+	})
 	return err
 }
 
 func (e *brokerDestination) newConsumer(ctx context.Context) (*launch.Process, error) {
 	e.started++
 	return proc.StartSelf(ctx, wrapper(e.network.consumers), e.Out, ConsumeCommand,
-		"--url", e.broker.urlAt(e.at(toConsumers)),
+		"--url", e.broker.URLAt(e.at(toConsumers), orders),
 		"--log", filepath.Join(e.Dir, fmt.Sprintf("processed-%d", e.started)))
 }
 
@@ -123,8 +125,8 @@ func (e *brokerDestination) faults() []fault {
 
 // countDuplicates saves the broker's duplicate count before a restart resets it. It is best effort.
 func (e *brokerDestination) countDuplicates(ctx context.Context) {
-	if st, err := e.broker.stats(ctx); err == nil {
-		e.dropped += st.Repeats
+	if st, err := e.broker.Queue(ctx, orders); err == nil {
+		e.dropped += uint64(st.Repeats)
 	}
 }
 
@@ -187,8 +189,8 @@ func (e *brokerDestination) fill(ctx context.Context, rng *rand.Rand) error {
 }
 
 func (e *brokerDestination) waiting(ctx context.Context) (int, error) {
-	st, err := e.broker.stats(ctx)
-	return st.Messages, err
+	st, err := e.broker.Queue(ctx, orders)
+	return int(st.Messages), err
 }
 
 func (e *brokerDestination) stop(ctx context.Context) (int, error) {

@@ -98,7 +98,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	if r.Weida != "" {
 		r.destination = &brokerDestination{Options: o, arrived: &r.arrived, killWeir: r.killWeir}
 	} else {
-		r.destination = &endpoint{arrived: &r.arrived, killWeir: r.killWeir}
+		r.destination = &httpDestination{arrived: &r.arrived, killWeir: r.killWeir}
 	}
 	ran, cancel := context.WithTimeout(ctx, o.For)
 	defer cancel()

@@ -3,13 +3,12 @@ package chaos
 import (
 	"context"
 	"fmt"
-	"io"
 	"math/rand/v2"
-	"net"
 	"net/http"
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-agent/weir/cmd/weir-bench/internal/endpoint"
 	"github.com/weir-agent/weir/internal/ledger"
 )
 
@@ -30,36 +29,28 @@ const (
 	storesAnd500 = "endpoint stores and returns 500"
 	slow         = "endpoint takes 100 ms"
 	slowBy       = 100 * time.Millisecond
-	partRead     = 10 // bytes read before resetting the connection
 )
 
-// endpoint is an HTTP destination that notes each record with its idempotency key, and
+// httpDestination is an endpoint that notes each record with its idempotency key, and
 // rejects poison records.
-type endpoint struct {
+type httpDestination struct {
 	arrived  *ledger.Arrived
 	killWeir func(context.Context, *rand.Rand) error
-	url      string
-	server   *http.Server
+	server   *endpoint.Endpoint
 	failure  atomic.Value // string: the current failure mode, or "" if healthy
 	dropped  atomic.Int64 // deliveries of a record that it already had
 }
 
-func (e *endpoint) start(context.Context) error {
+func (e *httpDestination) start(context.Context) (err error) {
 	e.failure.Store("")
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return fmt.Errorf("chaos: %w", err)
-	}
-	e.url = "http://" + ln.Addr().String() + "/"
-	e.server = &http.Server{Handler: e}
-	go func() { _ = e.server.Serve(ln) }() // returns on close
-	return nil
+	e.server, err = endpoint.Start(e.answer)
+	return err
 }
 
-func (e *endpoint) sink() string      { return fmt.Sprintf(httpSinkConfig, e.url) }
-func (e *endpoint) wrapper() []string { return nil }
+func (e *httpDestination) sink() string      { return fmt.Sprintf(httpSinkConfig, e.server.URL) }
+func (e *httpDestination) wrapper() []string { return nil }
 
-func (e *endpoint) faults() (all []fault) {
+func (e *httpDestination) faults() (all []fault) {
 	for _, mode := range []string{unavailable, unauthorized, silent, reset, storesAnd500, slow} {
 		all = append(all, fault{mode, func(ctx context.Context, rng *rand.Rand) error {
 			set := func(mode string) func() error {
@@ -71,60 +62,48 @@ func (e *endpoint) faults() (all []fault) {
 	return all
 }
 
-func (e *endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (e *httpDestination) answer(header http.Header, body []byte) int {
 	mode := e.failure.Load()
 	switch mode {
 	case unavailable:
-		w.WriteHeader(http.StatusServiceUnavailable)
-		return
+		return http.StatusServiceUnavailable
 	case unauthorized:
-		w.WriteHeader(http.StatusUnauthorized)
-		return
+		return http.StatusUnauthorized
 	case silent:
-		_, _ = io.Copy(io.Discard, r.Body) // net/http detects a disconnect only after the body is read
-		<-r.Context().Done()
-		return
+		return endpoint.Silence
 	case reset:
-		_, _ = io.CopyN(io.Discard, r.Body, partRead)
-		panic(http.ErrAbortHandler)
+		return endpoint.Reset
 	case slow:
 		time.Sleep(slowBy)
 	}
-	body, err := io.ReadAll(r.Body)
-	if err != nil {
-		return // weir will retry
-	}
 	n, err := numberOf(body)
 	if err != nil || isPoison(n) {
-		http.Error(w, "this record cannot be processed", http.StatusUnprocessableEntity)
-		return
+		return http.StatusUnprocessableEntity
 	}
-	key, name := r.Header.Get("Idempotency-Key"), nameOf(body)
+	key, name := header.Get("Idempotency-Key"), nameOf(body)
 	if key == "" {
-		http.Error(w, "no key", http.StatusInternalServerError)
-		return
+		return http.StatusInternalServerError
 	}
 	if e.arrived.Copies(name) > 0 {
 		e.dropped.Add(1)
 	}
 	e.arrived.Deliver(name, ledger.Delivery{ID: key})
 	if mode == storesAnd500 {
-		w.WriteHeader(http.StatusInternalServerError)
-		return
+		return http.StatusInternalServerError
 	}
-	w.WriteHeader(http.StatusNoContent)
+	return http.StatusNoContent
 }
 
-func (e *endpoint) waiting(context.Context) (int, error) { return 0, nil }
+func (e *httpDestination) waiting(context.Context) (int, error) { return 0, nil }
 
-func (e *endpoint) stop(ctx context.Context) (int, error) {
-	err := e.server.Shutdown(ctx)
-	return int(e.dropped.Load()), err
+func (e *httpDestination) stop(context.Context) (int, error) {
+	e.server.Close()
+	return int(e.dropped.Load()), nil
 }
 
-func (e *endpoint) close() error {
-	if e.server == nil {
-		return nil
+func (e *httpDestination) close() error {
+	if e.server != nil {
+		e.server.Close()
 	}
-	return e.server.Close()
+	return nil
 }

@@ -28,7 +28,7 @@ func newAgents() *cobra.Command {
 		Long: "Rates count the records that arrive, and latencies run from the input to the receiver.",
 	}
 	a.caseFlags(cmd)
-	other := cmd.Flags().String("other", "", "another weir binary; it takes OTLP with the HTTP source")
+	other := cmd.Flags().String("other", "", "another weir binary to compare")
 	part := cmd.Flags().String("part", "rates", "rates, quiet (fixed low rates), distance (against settings that "+
 		"are tuned by hand) or growth (ten times the files, backlog, senders and sinks)")
 	cmd.Flags().IntVar(&a.lines, "lines", 1_000_000, "lines in a file that is read as a backlog")
@@ -41,13 +41,13 @@ func newAgents() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		a.all = []agents.Agent{agents.Weir("weir", a.weir, false)}
+		a.all = []agents.Agent{agents.Weir("weir", a.weir)}
 		if *other != "" {
-			a.all = append(a.all, agents.Weir("other", *other, true))
+			a.all = append(a.all, agents.Weir("other", *other))
 		}
 		peers, missing := agents.Peers()
 		if len(missing) > 0 {
-			cmd.PrintErrln("not in PATH, and left out:", strings.Join(missing, ", "))
+			cmd.PrintErrln("not in PATH, and left out:", strings.Join(missing, "; "))
 		}
 		a.all = append(append(a.all, peers...), agents.Floor(self, "agents-floor"))
 		add()

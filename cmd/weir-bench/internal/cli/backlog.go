@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"net/http"
 	"os"
 	"path/filepath"
 	"text/tabwriter"
@@ -71,8 +70,7 @@ func newBacklog(out io.Writer) *cobra.Command {
 type backlogRun struct {
 	weida, dir string
 	payload    int
-	broker     *launch.Process
-	url        string
+	broker     *proc.Broker
 	network    int64
 	sent, held int64
 }
@@ -89,23 +87,16 @@ func (b *backlogRun) inCluster(ctx context.Context, out io.Writer, sizes []int64
 	return errors.Join(err, w.Flush())
 }
 
-func (b *backlogRun) start(ctx context.Context) error {
-	p, address, err := startBroker(ctx, b.weida, b.dir)
-	if b.broker = p; err == nil {
-		b.url = address.String()
-	}
+func (b *backlogRun) start(ctx context.Context) (err error) {
+	b.broker, err = proc.StartDefaultBroker(ctx, b.weida, b.dir)
 	return err
 }
 
 // await waits until the queue has b.held messages, and the running broker has stored that many new ones.
 func (b *backlogRun) await(ctx context.Context, stored int64) error {
-	admin := launch.Admin(filepath.Join(b.dir, "data", "admin.sock"))
 	return b.broker.Await(fmt.Sprint(b.held, " messages"), launch.Poll, launch.Timeout, func() bool {
-		var st struct {
-			Queues [1]struct{ Messages, Admitted int64 }
-		}
-		err := admin.Call(ctx, http.MethodGet, "/api/v1/queues", &st)
-		return err == nil && st.Queues[0].Messages == b.held && st.Queues[0].Admitted == stored
+		q, err := b.broker.Queue(ctx, "/q")
+		return err == nil && q.Messages == b.held && q.Admitted == stored
 	})
 }
 
@@ -116,14 +107,14 @@ func (b *backlogRun) measure(ctx context.Context, w io.Writer, n int64) error {
 		if err := b.broker.Stop(); err != nil {
 			return err
 		}
-		err := forward.Preload(filepath.Join(b.dir, "data", "queues", "%2Fq"), first, last, b.payload)
+		err := forward.Preload(filepath.Join(b.dir, "broker", "queues", "%2Fq"), first, last, b.payload)
 		if err := errors.Join(err, b.start(ctx)); err != nil {
 			return err
 		}
 		first = last + 1
 	}
 	stored := func() error { return b.await(ctx, b.sent-first+1) }
-	if err := forward.Push(ctx, b.url, first, b.sent, b.payload, stored); err != nil {
+	if err := forward.Push(ctx, b.broker.URL, first, b.sent, b.payload, stored); err != nil {
 		return err
 	}
 	filled, err := proc.UsageOf(b.broker.PID())
@@ -139,7 +130,7 @@ func (b *backlogRun) measure(ctx context.Context, w io.Writer, n int64) error {
 	if err := errors.Join(err, b.await(ctx, 0)); err != nil {
 		return err
 	}
-	_, err = forward.Consume(ctx, b.url, min(n, backlogSample), func() error {
+	_, err = forward.Consume(ctx, b.broker.URL, min(n, backlogSample), func() error {
 		b.held -= min(n, backlogSample)
 		return b.await(ctx, 0)
 	})

@@ -5,9 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
-	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -38,43 +35,17 @@ func newCompare(out io.Writer) *cobra.Command {
 	c.caseFlags(cmd)
 	cmd.Flags().StringVar(&other, "other", "", "second weir binary to compare")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		rep := report.New("compare: acks for durable records", time.Now())
-		rep.RecordBytes = c.bytes
-		var missing []error
-		for pass := range c.passes {
-			missing = nil
-			systems := c.servers(other)
-			if pass%2 == 1 { // the system that runs first is up to 10% slower
-				slices.Reverse(systems)
-			}
-			for _, l := range c.compareLoads() {
-				for _, s := range systems {
-					if !c.wants(caseName(s.Name, l)) {
-						continue
-					}
-					err := c.compareOne(cmd.Context(), &rep, s, l)
-					if errors.Is(err, compare.ErrMissing) {
-						missing = append(missing, fmt.Errorf("%s: %w", s.Name, err))
-						continue
-					}
-					if err != nil {
-						return fmt.Errorf("%s: %w", s.Name, err)
-					}
-				}
-				if err := c.compareEmbedded(cmd.Context(), &rep, l, &missing); err != nil {
-					return err
-				}
-			}
-		}
-		if err := c.print(out, rep); err != nil || c.asJSON {
+		missing := map[string]error{}
+		err := c.runAndPrint(cmd, "compare: acks for durable records", c.compareCases(other, missing))
+		if err != nil || c.asJSON {
 			return err
 		}
 		fmt.Fprintln(out)
 		for _, s := range append(c.servers(other), compare.Embedded()...) {
+			if missing[s.Name] != nil {
+				s.Setting = "skipped: " + missing[s.Name].Error()
+			}
 			fmt.Fprintf(out, "%s: %s\n", s.Name, s.Setting)
-		}
-		if err := errors.Join(missing...); err != nil {
-			fmt.Fprintf(out, "skipped:\n%v\n", err)
 		}
 		return nil
 	}
@@ -100,44 +71,33 @@ func caseName(system string, l compare.Load) string {
 	return fmt.Sprintf("%s, %d records in flight each: %s", producers, l.InFlight, system)
 }
 
-func (c *common) compareOne(ctx context.Context, rep *report.Report, s compare.System, l compare.Load) error {
-	dir, remove, err := c.workDir()
-	if err != nil {
-		return err
+// compareCases returns each load for each system. A case whose system is not installed notes that in missing.
+func (c *common) compareCases(other string, missing map[string]error) (cases []benchCase) {
+	for _, l := range c.compareLoads() {
+		for _, s := range append(c.servers(other), compare.Embedded()...) {
+			run := func(ctx context.Context, dir string) (report.Sample, error) {
+				sample, err := compareOne(ctx, dir, s, l)
+				if errors.Is(err, compare.ErrMissing) {
+					missing[s.Name] = err
+					return sample, errSkipped
+				}
+				return sample, err
+			}
+			cases = append(cases, benchCase{caseName(s.Name, l), run})
+		}
 	}
-	defer remove()
-	syscall.Sync() // do not charge this system for the previous one's dirty pages
-	srv, err := s.Start(ctx, dir)
-	if err != nil {
-		return err
-	}
-	sample, err := withUsage(srv.PID, func() (load.Result, error) { return compare.Run(ctx, s, srv, l) })
-	if err == nil {
-		rep.Add(caseName(s.Name, l), sample)
-	}
-	_ = srv.Stop() // the exit status after SIGTERM varies by system
-	return err
+	return cases
 }
 
-func (c *common) compareEmbedded(ctx context.Context, rep *report.Report, l compare.Load, missing *[]error) error {
-	for _, s := range compare.Embedded() {
-		if !c.wants(caseName(s.Name, l)) {
-			continue
-		}
-		dir, remove, err := c.workDir()
-		if err != nil {
-			return err
-		}
+func compareOne(ctx context.Context, dir string, s compare.System, l compare.Load) (report.Sample, error) {
+	if s.Start == nil { // a library
 		r, err := compare.RunEmbedded(ctx, s.Name, dir, l)
-		remove()
-		if errors.Is(err, compare.ErrMissing) {
-			*missing = append(*missing, fmt.Errorf("%s: %w", s.Name, err))
-			continue
-		}
-		if err != nil {
-			return fmt.Errorf("%s: %w", s.Name, err)
-		}
-		rep.Add(caseName(s.Name, l), report.Sample{Result: r})
+		return report.Sample{Result: r}, err
 	}
-	return nil
+	srv, err := s.Start(ctx, dir)
+	if err != nil {
+		return report.Sample{}, err
+	}
+	defer func() { _ = srv.Stop() }() // the exit status after SIGTERM varies by system
+	return withUsage(srv.PID, func() (load.Result, error) { return compare.Run(ctx, s, srv, l) })
 }

@@ -2,8 +2,6 @@ package cli
 
 import (
 	"context"
-	"encoding/binary"
-	"encoding/hex"
 	"fmt"
 	"io"
 	"net"
@@ -14,10 +12,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weir-agent/weir/cmd/weir-bench/internal/endpoint"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/load"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/report"
 	"github.com/weir-agent/weir/ingest/frame"
+	"github.com/weir-agent/weir/internal/sampledata"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -49,18 +49,16 @@ type arrivals struct {
 	arrived map[uint64]time.Time
 }
 
-func (a *arrivals) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (a *arrivals) note(_ http.Header, body []byte) int {
 	now := time.Now()
-	text := make([]byte, 16)
-	var number [8]byte
-	if _, err := io.ReadFull(r.Body, text); err == nil {
-		if _, err := hex.Decode(number[:], text); err == nil {
-			a.mu.Lock()
-			a.arrived[binary.BigEndian.Uint64(number[:])] = now
-			a.mu.Unlock()
-		}
+	var number uint64
+	if _, err := fmt.Sscanf(string(body), "%x", &number); err != nil {
+		return http.StatusBadRequest
 	}
-	w.WriteHeader(http.StatusNoContent)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.arrived[number] = now
+	return http.StatusNoContent
 }
 
 // await waits up to 10 seconds for all acked records to arrive.
@@ -94,15 +92,13 @@ func (a *arrivals) result() load.Result {
 
 func (c *common) delivery(ctx context.Context, dir string, rate float64) (report.Sample, error) {
 	a := &arrivals{acked: map[uint64]time.Time{}, arrived: map[uint64]time.Time{}}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	e, err := endpoint.Start(a.note)
 	if err != nil {
 		return report.Sample{}, err
 	}
-	server := &http.Server{Handler: a}
-	go func() { _ = server.Serve(l) }() // returns on Close
-	defer server.Close()
+	defer e.Close()
 	d, err := proc.Start(ctx, c.weir, filepath.Join(dir, "data"), "--sink", "http", "--sink-url",
-		"http://"+l.Addr().String()+"/", "--log-level", "error")
+		e.URL, "--log-level", "error")
 	if err != nil {
 		return report.Sample{}, err
 	}
@@ -121,7 +117,7 @@ func (c *common) delivery(ctx context.Context, dir string, rate float64) (report
 		case <-ctx.Done():
 			return report.Sample{}, ctx.Err()
 		}
-		payload := fmt.Appendf(nil, "%016x %0*d", n, max(1, c.bytes-17), 0)
+		payload := fmt.Appendf(nil, "%016x %s", n, sampledata.Event(max(1, c.bytes-17)))
 		if _, err := nc.Write(frame.Append(nil, frame.Push, record.Durable, payload)); err != nil {
 			return report.Sample{}, err
 		}

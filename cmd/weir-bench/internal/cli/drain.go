@@ -1,15 +1,19 @@
 package cli
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/weir-agent/weir/cmd/weir-bench/internal/endpoint"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/load"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/report"
@@ -54,7 +58,7 @@ func newDrain() *cobra.Command {
 				cases = append(cases, benchCase{
 					format + ": bare client",
 					func(ctx context.Context, dir string) (report.Sample, error) {
-						return withEndpoint(dir, format, func(e *endpoint) (report.Sample, error) {
+						return withEndpoint(dir, format, func(e *counter) (report.Sample, error) {
 							return c.bareClient(ctx, e, n)
 						})
 					},
@@ -72,7 +76,7 @@ func newDrain() *cobra.Command {
 
 func (c *common) drainCase(name, format string, records int64) benchCase {
 	return benchCase{format + ": " + name, func(ctx context.Context, dir string) (report.Sample, error) {
-		return withEndpoint(dir, format, func(e *endpoint) (report.Sample, error) {
+		return withEndpoint(dir, format, func(e *counter) (report.Sample, error) {
 			return c.drainHTTP(ctx, e, dir, format, records)
 		})
 	}}
@@ -81,26 +85,45 @@ func (c *common) drainCase(name, format string, records int64) benchCase {
 // rawHTTP2 is the raw format over HTTP/2.
 const rawHTTP2 = "raw over HTTP/2"
 
-func withEndpoint(dir, format string, measure func(*endpoint) (report.Sample, error)) (report.Sample, error) {
-	var e *endpoint
+// counter is an endpoint that only counts the records of a format.
+type counter struct {
+	*endpoint.Endpoint
+	format  string
+	records atomic.Int64
+}
+
+func (c *counter) count(_ http.Header, body []byte) int {
+	n := 1
+	switch c.format {
+	case "ndjson":
+		n = bytes.Count(body, []byte("\n"))
+	case "json":
+		n = bytes.Count(body, []byte(`x":`)) // the end of "index", whose rare first byte is quick to find
+	}
+	c.records.Add(int64(n))
+	return http.StatusNoContent
+}
+
+func withEndpoint(dir, format string, measure func(*counter) (report.Sample, error)) (report.Sample, error) {
+	e := &counter{format: format}
 	var err error
 	if format == rawHTTP2 {
-		e, err = startHTTP2(filepath.Join(dir, "endpoint.pem"))
+		e.Endpoint, err = endpoint.StartHTTP2(e.count, filepath.Join(dir, "endpoint.pem"))
 	} else {
-		e, err = startEndpoint(format)
+		e.Endpoint, err = endpoint.Start(e.count)
 	}
 	if err != nil {
 		return report.Sample{}, err
 	}
-	defer e.close()
+	defer e.Close()
 	return measure(e)
 }
 
-func (c *common) drainHTTP(ctx context.Context, e *endpoint, dir, format string, records int64) (report.Sample, error) {
+func (c *common) drainHTTP(ctx context.Context, e *counter, dir, format string, records int64) (report.Sample, error) {
 	config := filepath.Join(dir, "weir.toml")
 	format, _, _ = strings.Cut(format, " ")
 	text := fmt.Sprintf("[sink]\ntype = \"http\"\n[sink.http]\nurl = %q\nformat = %q\nca_file = %q\n",
-		e.url, format, e.ca)
+		e.URL, format, e.CAFile)
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		return report.Sample{}, err
 	}

@@ -36,17 +36,14 @@ func newForward(out io.Writer) *cobra.Command {
 	var records int64
 	cmd := &cobra.Command{
 		Use:   "forward",
-		Short: "Measure a disk-backed weida broker: delivery from weir, publishing, consuming and memory",
+		Short: "Measure the ways from an edge to a broker or a hub, and a broker's publishing, consuming and memory",
 	}
 	c.caseFlags(cmd)
+	uplink := &uplinkCases{common: &c}
+	uplink.declare(cmd)
 	cmd.Flags().Int64Var(&records, "records", 200_000, "number of records in the backlog or queue")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		cases := []benchCase{{
-			"weir to broker, drain of a backlog",
-			func(ctx context.Context, dir string) (report.Sample, error) {
-				return c.toBroker(ctx, dir, records)
-			},
-		}}
+		cases := uplink.all(int(records))
 		for _, n := range []int{1, 16, 256} {
 			cases = append(cases, benchCase{
 				fmt.Sprintf("publish, stored and flushed, %d in flight", n),
@@ -56,24 +53,31 @@ func newForward(out io.Writer) *cobra.Command {
 			})
 		}
 		var memory int64
+		consumed := false // --only may leave that case out
 		cases = append(cases, benchCase{
 			"consume and settle",
 			func(ctx context.Context, dir string) (s report.Sample, err error) {
+				consumed = true
 				s, memory, err = c.consume(ctx, dir, records)
 				return s, err
 			},
 		})
 		r, err := c.runAll(cmd.Context(),
-			"forward: to and from a weida broker; CPU is the daemon's or the broker's", cases)
+			"forward: to a broker or a hub; CPU is that of all daemons", cases)
 		if err != nil {
 			return err
 		}
 		if err := c.print(out, r); err != nil {
 			return err
 		}
-		if !c.asJSON {
-			fmt.Fprintf(out, "\nmemory per queued %d B message, averaged over %d: %d B\n", c.bytes, records, memory)
+		if c.asJSON {
+			return nil
 		}
+		fmt.Fprintln(out)
+		if consumed {
+			fmt.Fprintf(out, "memory per queued %d B message, averaged over %d: %d B\n", c.bytes, records, memory)
+		}
+		uplink.printNotes(out)
 		return nil
 	}
 	return cmd
@@ -90,19 +94,6 @@ func withBroker(ctx context.Context, dir string, measure func(b *forward.Process
 		return err
 	}
 	return errors.Join(measure(b), b.Close())
-}
-
-// toBroker times the delivery of a backlog. CPU and memory are weir's.
-func (c *common) toBroker(ctx context.Context, dir string, records int64) (s report.Sample, err error) {
-	err = withBroker(ctx, dir, func(b *forward.Process) (err error) {
-		s, err = c.drain(ctx, dir, []string{"--sink", "weida", "--sink-url", b.URL(forward.Orders)}, records,
-			func(context.Context, *proc.Daemon) (int64, error) {
-				st, err := b.Stats()
-				return int64(st.Orders.Admitted), err
-			})
-		return err
-	})
-	return s, err
 }
 
 // publish times confirmed publishes. CPU and memory are the broker's.

@@ -6,12 +6,9 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/url"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -22,21 +19,6 @@ import (
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/report"
 	"github.com/weir-agent/weir/internal/launch"
 )
-
-// hostileBrokerConfig leaves all limits at their defaults.
-const hostileBrokerConfig = `[broker]
-data_dir = %q
-listen = ["127.0.0.1:0"]
-socket = "none"
-[trust]
-anybody = true
-[[queue]]
-path = "/q"
-[admin]
-listen = ""
-[log]
-level = "error"
-`
 
 func newHostileBroker(out io.Writer) *cobra.Command {
 	var c common
@@ -61,42 +43,27 @@ func newHostileBroker(out io.Writer) *cobra.Command {
 			return err
 		}
 		defer remove()
-		b, address, err := startBroker(cmd.Context(), weida, dir)
+		b, err := proc.StartDefaultBroker(cmd.Context(), weida, dir)
 		if err != nil {
 			return err
 		}
-		attack = append(attack, address.Hostname(), address.Port(), strconv.Itoa(peers-peers/2), strconv.Itoa(peers/2),
-			strconv.Itoa(streams))
+		host, port, err := net.SplitHostPort(b.Address())
+		if err != nil {
+			return errors.Join(fmt.Errorf("the broker printed %q instead of its address", b.URL), b.Kill())
+		}
+		attack = append(attack, host, port, strconv.Itoa(peers-peers/2), strconv.Itoa(peers/2), strconv.Itoa(streams))
 		rep := report.New("an honest broker client; peak memory is the broker's", time.Now())
 		rep.RecordBytes = c.bytes
 		for range c.passes {
-			err = errors.Join(err, c.honestClient(cmd.Context(), &rep, "alone", address.String(), b.PID()))
+			err = errors.Join(err, c.honestClient(cmd.Context(), &rep, "alone", b.URL, b.PID()))
 			err = errors.Join(err, duringAttack(cmd.Context(), attack, func() error {
 				return c.honestClient(cmd.Context(), &rep, fmt.Sprintf("beside %d hostile peers", peers),
-					address.String(), b.PID())
+					b.URL, b.PID())
 			}))
 		}
 		return errors.Join(err, c.print(out, rep), b.Stop())
 	}
 	return cmd
-}
-
-// startBroker runs the weida binary as a broker in dir, and returns the address of its queue.
-func startBroker(ctx context.Context, weida, dir string) (*launch.Process, *url.URL, error) {
-	config := filepath.Join(dir, "broker.toml")
-	text := fmt.Sprintf(hostileBrokerConfig, filepath.Join(dir, "data"))
-	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
-		return nil, nil, err
-	}
-	b, line, err := proc.StartBroker(ctx, nil, os.Stderr, weida, config)
-	if err != nil {
-		return nil, nil, err
-	}
-	address, err := url.Parse(strings.TrimSpace(line))
-	if err != nil || net.ParseIP(address.Hostname()) == nil {
-		return nil, nil, errors.Join(fmt.Errorf("the broker printed %q instead of its address", line), b.Kill())
-	}
-	return b, address, nil
 }
 
 // duringAttack calls measure while the attack command runs.

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"strconv"
@@ -21,7 +20,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/load"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/report"
-	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/internal/sampledata"
 )
 
 // clientRequests is the bare client's concurrency, which matches weir's default.
@@ -52,7 +51,7 @@ func newHTTPClient(out io.Writer) *cobra.Command {
 			return proc.ServeParent(cmd.InOrStdin(), out, httpClient, func(line string) any {
 				n, err := strconv.ParseInt(line, 10, 64)
 				if err == nil {
-					err = postAll(&http.Client{Transport: t}, args[0], bytes.Repeat([]byte{'a'}, size), n)
+					err = postAll(&http.Client{Transport: t}, args[0], sampledata.Event(size), n)
 				}
 				if err != nil {
 					return err.Error()
@@ -109,9 +108,9 @@ func post(client *http.Client, url string, payload []byte, index string) error {
 }
 
 // bareClient times the bare client.
-func (c *common) bareClient(ctx context.Context, e *endpoint, records int64) (s report.Sample, err error) {
+func (c *common) bareClient(ctx context.Context, e *counter, records int64) (s report.Sample, err error) {
 	var hello, fault string
-	child, err := proc.StartChild(ctx, &hello, httpClient, e.url, "--bytes", strconv.Itoa(c.bytes), "--ca", e.ca)
+	child, err := proc.StartChild(ctx, &hello, httpClient, e.URL, "--bytes", strconv.Itoa(c.bytes), "--ca", e.CAFile)
 	if err != nil {
 		return s, err
 	}
@@ -123,39 +122,4 @@ func (c *common) bareClient(ctx context.Context, e *endpoint, records int64) (s 
 		}
 		return load.Result{Records: records, Elapsed: time.Since(began), Latency: load.NewHistogram()}, nil
 	})
-}
-
-// startHTTP2 starts an HTTP/2 endpoint that accepts one record per request, and writes its
-// certificate to the file ca.
-func startHTTP2(ca string) (*endpoint, error) {
-	id, err := weida.GenerateIdentity("127.0.0.1")
-	if err != nil {
-		return nil, err
-	}
-	cert, err := tls.X509KeyPair(id.PEM(), id.PEM())
-	if err != nil {
-		return nil, fmt.Errorf("endpoint: %w", err)
-	}
-	if err := os.WriteFile(ca, id.PEM(), 0o600); err != nil {
-		return nil, err
-	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return nil, fmt.Errorf("endpoint: %w", err)
-	}
-	e := &endpoint{url: "https://" + l.Addr().String() + "/", ca: ca, listener: l}
-	srv := &http.Server{
-		TLSConfig: &tls.Config{Certificates: []tls.Certificate{cert}},
-		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if _, err := io.Copy(io.Discard, r.Body); err == nil && r.ProtoMajor == 2 {
-				e.records.Add(1)
-				w.WriteHeader(http.StatusNoContent)
-				return
-			}
-			w.WriteHeader(http.StatusBadRequest)
-		}),
-	}
-	e.wg.Go(func() { _ = srv.ServeTLS(l, "", "") }) // returns on close
-	e.server = srv
-	return e, nil
 }

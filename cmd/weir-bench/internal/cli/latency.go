@@ -1,10 +1,11 @@
 package cli
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"path/filepath"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -35,18 +36,16 @@ func newLatency(out io.Writer) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		rep := report.New("latency, durable, 4 connections, open loop", time.Now())
-		rep.RecordBytes = c.bytes
-		for range c.passes {
-			for _, rate := range rates {
-				r, err := c.atRate(cmd.Context(), d.Socket, rate)
-				if err != nil {
-					return err
-				}
-				rep.Add(fmt.Sprintf("%.0f a second", rate), report.Sample{Result: r})
+		var cases []benchCase
+		for _, rate := range rates {
+			run := func(ctx context.Context, _ string) (report.Sample, error) {
+				r, err := c.atRate(ctx, d.Socket, rate)
+				return report.Sample{Result: r}, err
 			}
+			cases = append(cases, benchCase{fmt.Sprintf("%.0f a second", rate), run})
 		}
-		if err := d.Stop(); err != nil {
+		rep, err := c.runAll(cmd.Context(), "latency, durable, 4 connections, open loop", cases)
+		if err := errors.Join(err, d.Stop()); err != nil {
 			return err
 		}
 		if err := c.print(out, rep); err != nil {

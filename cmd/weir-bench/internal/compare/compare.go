@@ -13,6 +13,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/load"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
+	"github.com/weir-agent/weir/internal/sampledata"
 )
 
 // System is a system that stores and acknowledges records.
@@ -91,7 +92,7 @@ func produce(ctx context.Context, p Producer, srv *Server, l Load) (load.Result,
 		return load.Result{}, fmt.Errorf("compare: hello: %w", err)
 	}
 	out := load.Result{Latency: load.NewHistogram()}
-	record := payload(l.Bytes)
+	record := sampledata.Event(l.Bytes)
 	began := make([]time.Time, 0, l.InFlight)
 	var buf []byte
 	for ctx.Err() == nil || len(began) > 0 {
@@ -117,12 +118,4 @@ func produce(ctx context.Context, p Producer, srv *Server, l Load) (load.Result,
 		began = append(began[:0], began[n:]...)
 	}
 	return out, nil
-}
-
-func payload(size int) []byte {
-	b := make([]byte, size)
-	for i := range b {
-		b[i] = byte('a' + i%26)
-	}
-	return b
 }

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/load"
+	"github.com/weir-agent/weir/internal/sampledata"
 )
 
 // syncProducer is a producer with one request in flight.
@@ -108,7 +109,7 @@ func dialSync(s System, srv *Server, l Load) (*syncProducer, error) {
 	if w.fd, err = dupBlocking(nc.(syscall.Conn)); err != nil {
 		return nil, fmt.Errorf("compare: %w", err)
 	}
-	w.payload = payload(l.Bytes)
+	w.payload = sampledata.Event(l.Bytes)
 	return w, nil
 }
 

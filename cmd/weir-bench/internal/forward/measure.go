@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/load"
+	"github.com/weir-agent/weir/internal/sampledata"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/broker"
 )
@@ -29,7 +30,7 @@ func Publish(ctx context.Context, url string, inFlight, bytes int, count int64, 
 	began := time.Now()
 	total, err := load.Parallel(inFlight, func() (load.Result, error) {
 		out := load.Result{Latency: load.NewHistogram()}
-		body := make([]byte, bytes)
+		body := sampledata.Event(bytes)
 		for ctx.Err() == nil && time.Since(began) < d {
 			n := taken.Add(1)
 			if count > 0 && n > count {

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 
+	"github.com/weir-agent/weir/internal/sampledata"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/broker"
@@ -19,7 +20,7 @@ func Push(ctx context.Context, url string, first, last int64, bytes int, stored 
 	if err != nil {
 		return err
 	}
-	p, body := rt.Pusher(weida.ClientTLS{}), make([]byte, bytes)
+	p, body := rt.Pusher(weida.ClientTLS{}), sampledata.Event(bytes)
 	err = p.Connect(ctx, url)
 	for n := first; n <= last && err == nil; n++ {
 		id := idOf(n)
@@ -43,7 +44,7 @@ func Preload(dir string, first, last int64, bytes int) error {
 		return err
 	}
 	backlog, err := store.Resume()
-	for body := make([]byte, bytes); first <= last && err == nil; {
+	for body := sampledata.Event(bytes); first <= last && err == nil; {
 		var ops []broker.Op
 		for seq := backlog.Summary().Next; first <= last && len(ops)*(bytes+100) < 1<<20; first, seq = first+1, seq+1 {
 			m := &broker.Message{ID: idOf(first), Body: body}

@@ -12,7 +12,6 @@ import (
 	"io"
 	"net"
 	"runtime"
-	"slices"
 	"sync"
 	"time"
 
@@ -20,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-agent/weir/ingest/frame"
+	"github.com/weir-agent/weir/internal/sampledata"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -129,7 +129,7 @@ func connection(ctx context.Context, o Options) (Result, error) {
 	c := &conn{o: o, nc: nc, window: newWindow(o.InFlight), requests: requests(o), hist: NewHistogram()}
 	if o.Numbered || o.Encode {
 		rand.Read(c.token[:])
-		c.batch = slices.Repeat([][]byte{generated(o.Bytes)}, max(1, o.Batch))
+		c.batch = sampledata.Events(max(1, o.Batch), o.Bytes)
 	}
 	if o.InFlight == 1 && o.Rate == 0 {
 		err = c.oneByOne(ctx)
@@ -142,7 +142,7 @@ func connection(ctx context.Context, o Options) (Result, error) {
 // requests returns the frames that a connection cycles through.
 func requests(o Options) (frames [][]byte) {
 	if len(o.Payloads) == 0 {
-		return [][]byte{request(o)}
+		o.Payloads = sampledata.Events(max(1, o.Batch), o.Bytes)
 	}
 	if o.Batch <= 1 {
 		for _, p := range o.Payloads {
@@ -154,26 +154,6 @@ func requests(o Options) (frames [][]byte) {
 		frames = append(frames, frame.AppendPushBatch(nil, o.Tier, rest[:o.Batch]...))
 	}
 	return frames
-}
-
-func generated(bytes int) []byte {
-	payload := make([]byte, bytes)
-	for i := range payload {
-		payload[i] = byte('a' + i%26)
-	}
-	return payload
-}
-
-func request(o Options) []byte {
-	payload := generated(o.Bytes)
-	if o.Batch <= 1 {
-		return frame.Append(nil, frame.Push, o.Tier, payload)
-	}
-	payloads := make([][]byte, o.Batch)
-	for i := range payloads {
-		payloads[i] = payload
-	}
-	return frame.AppendPushBatch(nil, o.Tier, payloads...)
 }
 
 type conn struct {

@@ -19,7 +19,7 @@ import (
 // node is a `weida broker run` with a [cluster] section.
 type node struct {
 	name, config, admin, url string
-	process                  *launch.Process
+	process                  *proc.Broker
 }
 
 const nodeConfig = `[broker]
@@ -79,7 +79,8 @@ func newNodes(ctx context.Context, program, dir string) ([]*node, error) {
 
 // start starts the node and waits until it is ready.
 func (n *node) start(ctx context.Context, program string) (err error) {
-	if n.process, _, err = proc.StartBroker(ctx, nil, os.Stderr, program, n.config); err != nil {
+	n.process, err = proc.StartBroker(ctx, proc.BrokerOptions{Program: program, Config: n.config, Log: os.Stderr})
+	if err != nil {
 		return fmt.Errorf("node %s: %w", n.name, err)
 	}
 	return nil

@@ -46,19 +46,3 @@ func StartSelf(ctx context.Context, wrapper []string, errOut io.Writer, args ...
 	}
 	return launch.Start(command(ctx, errOut, slices.Concat(wrapper, []string{self}, args)...))
 }
-
-// StartBroker runs the weida binary as a broker and waits until it is ready. It returns the first
-// line of output, which is a queue's address if the broker has any queues.
-func StartBroker(ctx context.Context, wrapper []string, errOut io.Writer, weida, config string) (
-	p *launch.Process, line string, err error,
-) {
-	run := slices.Concat(wrapper, []string{weida, "broker", "run", "--config", config})
-	if p, err = launch.Start(command(ctx, errOut, run...)); err != nil {
-		return nil, "", err
-	}
-	if line, err = p.AwaitLine(p.Out, ""); err != nil {
-		p.End(os.Kill)
-		return nil, "", err
-	}
-	return p, line, nil
-}

@@ -2,56 +2,41 @@ package trouble
 
 import (
 	"context"
-	"errors"
-	"io"
 	"net"
 	"os"
-	"path/filepath"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
-	"github.com/weir-agent/weir/internal/launch"
 )
 
-const (
-	brokerConfig = "[broker]\ndata_dir = '@DIR'\nlisten = ['127.0.0.1:0']\n[admin]\nlisten = ''\n" +
-		"[trust]\nanybody = true\n[[queue]]\npath = '/records'\n"
-	// queuedPackets is about a second of the slow link.
-	queuedPackets = 12
-)
+// queuedPackets is about a second of the slow link.
+const queuedPackets = 12
 
 // slowRelay is a broker behind a link that passes slowLink bytes a second towards it.
 type slowRelay struct {
 	url    string // of the queue, through the link
 	sent   atomic.Int64
-	broker *launch.Process
+	broker *proc.Broker
 	front  net.PacketConn
 	back   net.Conn
 }
 
 func startSlowBroker(ctx context.Context, dir, binary string) (r *slowRelay, err error) {
-	config := filepath.Join(dir, "broker.toml")
-	text := strings.Replace(brokerConfig, "@DIR", filepath.Join(dir, "broker"), 1)
-	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
-		return nil, err
-	}
 	r = new(slowRelay)
-	if r.broker, r.url, err = proc.StartBroker(ctx, nil, io.Discard, binary, config); err != nil {
+	r.broker, err = proc.StartDefaultBroker(ctx, binary, dir)
+	if err != nil {
 		return nil, err
 	}
-	_, address, _ := strings.Cut(strings.TrimSuffix(r.url, "/records"), "@")
-	if !strings.HasPrefix(r.url, "weida:") {
-		err = errors.New("trouble: the broker printed no address")
-	} else if r.back, err = net.Dial("udp", address); err == nil {
+	r.back, err = net.Dial("udp", r.broker.Address())
+	if err == nil {
 		r.front, err = net.ListenPacket("udp", "127.0.0.1:0")
 	}
 	if err != nil {
 		r.broker.End(os.Kill)
 		return nil, err
 	}
-	r.url = strings.Replace(r.url, address, r.front.LocalAddr().String(), 1)
+	r.url = r.broker.URLAt(r.front.LocalAddr().String(), "/q")
 	go r.relay()
 	return r, nil
 }

@@ -3,17 +3,19 @@
 package trouble
 
 import (
+	"bytes"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	weir "github.com/weir-agent/weir/clients/go"
+	"github.com/weir-agent/weir/cmd/weir-bench/internal/endpoint"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
 	"github.com/weir-agent/weir/internal/launch"
 )
@@ -81,7 +83,15 @@ type Binaries struct{ Weir, Weida string }
 
 // Run measures c in the empty directory dir. It gives up after limit, which begins when the outage ends.
 func Run(ctx context.Context, dir string, b Binaries, c Case, limit time.Duration) (r Result, err error) {
-	e := newEndpoint(c)
+	script := &script{Case: c, arrived: map[int]bool{}}
+	var speed int64
+	if c.Bytes > 0 {
+		speed = slowLink
+	}
+	e, err := endpoint.StartSlow(script.answer, speed)
+	if err != nil {
+		return r, err
+	}
 	defer e.Close()
 	sink := fmt.Sprintf("type = \"http\"\n[sink.http]\nurl = %q\nformat = %q\n", e.URL, c.Format)
 	var link *slowRelay
@@ -111,11 +121,19 @@ func Run(ctx context.Context, dir string, b Binaries, c Case, limit time.Duratio
 			break
 		}
 		r.Took, r.SetAside = time.Since(began), st.Shards[0].Drain.DeadLettered
-		if r.Arrived, r.Requests = e.counts(); link != nil {
+		r.Arrived, r.Requests = script.counts()
+		if link != nil {
 			r.Arrived, r.Sent = int(st.Shards[0].Drain.Delivered), link.sent.Load()
 		}
 	}
 	return r, err
+}
+
+// noise returns n bytes without a newline. They do not compress, so all of them have to cross the link.
+func noise(n int) []byte {
+	b := make([]byte, max(n, 0))
+	rand.Read(b)
+	return bytes.ReplaceAll(b, []byte("\n"), []byte(" "))
 }
 
 // push stores the backlog. Each record starts with its status and its number.
@@ -123,7 +141,7 @@ func push(ctx context.Context, socket string, c Case) error {
 	var all [][]byte
 	for i, status := range c.Backlog {
 		head := fmt.Sprintf("%d %d ", status, i)
-		all = append(all, []byte(head+strings.Repeat("x", max(c.Bytes-len(head), 0))))
+		all = append(all, append([]byte(head), noise(c.Bytes-len(head))...))
 	}
 	client := weir.New(weir.Options{Path: socket})
 	defer client.Close()

@@ -64,6 +64,7 @@ func ChangeLetters(ctx context.Context, stores []LetterStore, verb string, chang
 		do := s.Requeue
 		if verb == "drop" {
 			do = s.Drop
+			errs = append(errs, s.announceDrop(ids[i]))
 		}
 		for some := range slices.Chunk(ids[i], changeChunk) {
 			changed, err := do(ctx, some...)
@@ -75,6 +76,27 @@ func ChangeLetters(ctx context.Context, stores []LetterStore, verb string, chang
 		res.Error = err.Error()
 	}
 	return res
+}
+
+// announceDrop calls s.Dropping for the letters with these ids.
+func (s LetterStore) announceDrop(ids []record.ID) error {
+	if s.Dropping == nil || len(ids) == 0 {
+		return nil
+	}
+	wanted := map[record.ID]bool{}
+	for _, id := range ids {
+		wanted[id] = true
+	}
+	var letters []record.Coordinate
+	for letter, err := range s.List() {
+		if err == nil && wanted[letter.ID] {
+			letters = append(letters, letter.Coordinate)
+		}
+		if len(letters) == len(wanted) {
+			break
+		}
+	}
+	return s.Dropping(letters)
 }
 
 // findIn looks up the id prefix text in each store, and appends a match in stores[i] to ids[i].
@@ -108,6 +130,9 @@ func (o Options) letterRoutes(mux *http.ServeMux) {
 				continue
 			}
 			if l, err := s.Get(id); err == nil {
+				if o.Records != nil {
+					_ = o.Records.Opener().Restore(&l.Record) // otherwise it is shown as it is stored
+				}
 				httpadmin.Text(w, http.StatusOK, string(l.Payload))
 				return
 			}

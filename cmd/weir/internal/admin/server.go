@@ -3,6 +3,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -14,6 +15,10 @@ import (
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
 	"github.com/weir-agent/weir/cmd/weir/internal/history"
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/opening"
+	"github.com/weir-agent/weir/internal/units"
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
 )
 
 // Options connects the API to the daemon.
@@ -26,14 +31,24 @@ type Options struct {
 	// Pause pauses or resumes delivery to the named sink, or to all sinks if the name is empty. It
 	// reports whether the sink exists.
 	Pause func(sink string, yes bool) bool
+	// EndLinger has the records that wait for their batch to fill sent at once.
+	EndLinger func()
+	// Records, if not nil, opens the dead letters.
+	Records *opening.Table
 	// SetAside makes a dead letter of each record that is in the way of the named sink, or of any sink,
 	// and whose id begins with prefix. It returns their ids.
 	SetAside func(ctx context.Context, sink, prefix string) ([]string, error)
 	// Discard gives up the backlog of the named sink, and returns the number of records.
 	Discard func(ctx context.Context, sink string) (uint64, error)
-	Seal    func() error
-	Reload  func(context.Context) (ReloadResult, error)
-	Letters []LetterStore
+	// Acknowledge ends the conditions that are losses, and returns them.
+	Acknowledge func() ([]Condition, error)
+	// StoreCursors brings the data directory up to date with what has been delivered.
+	StoreCursors func() error
+	Seal         func() error
+	Reload       func(context.Context) (ReloadResult, error)
+	Letters      []LetterStore
+	// Log has the names of the producers.
+	Log *wab.Log
 }
 
 // LetterStore holds one sink's dead letters.
@@ -42,6 +57,8 @@ type LetterStore struct {
 	*deadletter.Store
 	// Removed is set if the sink is no longer configured. Its letters are selected only by its name.
 	Removed bool
+	// Dropping, if not nil, is called before letters are dropped.
+	Dropping func([]record.Coordinate) error
 }
 
 // configured returns the stores of the sinks that are configured.
@@ -79,6 +96,8 @@ func (o Options) Handler(local bool) http.Handler {
 	if local {
 		o.changeRoutes(mux)
 		o.letterRoutes(mux)
+		o.nameRoutes(mux)
+		o.balanceRoutes(mux)
 		mux.HandleFunc("GET /debug/pprof/", pprof.Index)
 		mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
 		mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
@@ -86,13 +105,17 @@ func (o Options) Handler(local bool) http.Handler {
 	return mux
 }
 
-// changeRoutes adds the routes that pause, resume, set a record aside, discard, seal and reload.
+// changeRoutes adds the routes that pause, resume, flush, set a record aside, discard, seal and reload.
 func (o Options) changeRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("POST /api/v1/drain/pause", func(w http.ResponseWriter, r *http.Request) {
 		o.pause(w, r, true, "paused: nothing is delivered until weir drain resume; pushes are still accepted\n")
 	})
 	mux.HandleFunc("POST /api/v1/drain/resume", func(w http.ResponseWriter, r *http.Request) {
 		o.pause(w, r, false, "resumed\n")
+	})
+	mux.HandleFunc("POST /api/v1/drain/flush", func(w http.ResponseWriter, _ *http.Request) {
+		o.EndLinger()
+		httpadmin.Text(w, http.StatusOK, "partial batches are being sent\n")
 	})
 	mux.HandleFunc("POST /api/v1/drain/set-aside", func(w http.ResponseWriter, r *http.Request) {
 		ids, err := o.SetAside(r.Context(), r.URL.Query().Get("sink"), r.URL.Query().Get("id"))
@@ -109,10 +132,10 @@ func (o Options) changeRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("POST /api/v1/drain/discard", func(w http.ResponseWriter, r *http.Request) {
 		n, err := o.Discard(r.Context(), r.URL.Query().Get("sink"))
 		if err != nil {
-			httpadmin.Text(w, http.StatusConflict, fmt.Sprintf("%d records discarded: %v\n", n, err))
+			httpadmin.Text(w, http.StatusConflict, fmt.Sprintf("%s discarded: %v\n", units.Count(n, "record"), err))
 			return
 		}
-		httpadmin.Text(w, http.StatusOK, fmt.Sprintf("%d records discarded\n", n))
+		httpadmin.Text(w, http.StatusOK, units.Count(n, "record")+" discarded\n")
 	})
 	mux.HandleFunc("POST /api/v1/segment/seal", func(w http.ResponseWriter, _ *http.Request) {
 		if err := o.Seal(); err != nil {
@@ -128,6 +151,29 @@ func (o Options) changeRoutes(mux *http.ServeMux) {
 			return
 		}
 		httpadmin.JSON(w, res)
+	})
+}
+
+// balanceRoutes adds the routes behind weir acknowledge and weir where.
+func (o Options) balanceRoutes(mux *http.ServeMux) {
+	mux.HandleFunc("POST /api/v1/acknowledge", func(w http.ResponseWriter, _ *http.Request) {
+		losses, err := o.Acknowledge()
+		if err != nil {
+			httpadmin.Text(w, http.StatusInternalServerError, "store the acknowledgement: "+err.Error()+"\n")
+			return
+		}
+		var said []string
+		for _, c := range losses {
+			said = append(said, "acknowledged: "+c.Fact)
+		}
+		httpadmin.Text(w, http.StatusOK, cmp.Or(lines(said), "there is no loss to acknowledge\n"))
+	})
+	mux.HandleFunc("POST /api/v1/drain/store-cursors", func(w http.ResponseWriter, _ *http.Request) {
+		if err := o.StoreCursors(); err != nil {
+			httpadmin.Text(w, http.StatusInternalServerError, err.Error()+"\n")
+			return
+		}
+		httpadmin.Text(w, http.StatusOK, "the cursors are stored\n")
 	})
 }
 

@@ -10,6 +10,9 @@ type Status struct {
 	Started time.Time `json:"started"`
 	// Answers summarizes the status in three sentences.
 	Answers Answers `json:"answers"`
+	// Conditions lists all that is wrong, the worst first. Level is that of the first, or Good.
+	Conditions []Condition `json:"conditions"`
+	Level      string      `json:"level"`
 	// Ready is set if pushes are accepted and no shard has failed. Otherwise NotReady lists the
 	// reasons.
 	Ready    bool     `json:"ready"`
@@ -42,7 +45,8 @@ type Status struct {
 	Producers   Producers   `json:"producers"`
 	HTTPSource  *HTTPSource `json:"http_source,omitempty"` // nil if disabled
 	FileSource  *FileSource `json:"file_source,omitempty"` // nil if disabled
-	DeadLetters DeadLetters `json:"dead_letters"`          // summed over all sinks
+	Hubs        []Hub       `json:"hubs,omitempty"`
+	DeadLetters DeadLetters `json:"dead_letters"` // summed over all sinks
 	Quarantine  Quarantine  `json:"quarantine"`
 	// Sources lists the socket and everything else that senders connect to.
 	Sources []SourceState `json:"sources"`
@@ -79,6 +83,7 @@ type SinkState struct {
 	Sources []string `json:"sources,omitempty"` // sources routed to this sink; empty means all
 	Paths   []string `json:"paths,omitempty"`   // of the requests routed to it; empty means all
 	Paused  bool     `json:"paused"`
+	Balance Balance  `json:"balance"`
 	// HoldsSpace is set if there are several sinks and this one has the largest backlog.
 	HoldsSpace       bool        `json:"holds_space"`
 	BacklogRecords   int64       `json:"backlog_records"`
@@ -94,6 +99,23 @@ type SinkState struct {
 	OrderedBy string `json:"ordered_by,omitempty"`
 	// LastSkip is when the sink last lost its oldest records to the limit.
 	LastSkip *time.Time `json:"last_skip,omitempty"`
+}
+
+// ItemsDiscarded returns the sum of Drain.ItemsDiscarded for the sink.
+func (s *SinkState) ItemsDiscarded() uint64 {
+	n := s.Requeued.ItemsDiscarded
+	for i := range s.Shards {
+		n += s.Shards[i].Drain.ItemsDiscarded
+	}
+	return n
+}
+
+// ItemsDiscarded returns the same for all sinks.
+func (s *Status) ItemsDiscarded() (n uint64) {
+	for i := range s.Sinks {
+		n += s.Sinks[i].ItemsDiscarded()
+	}
+	return n
 }
 
 // SinkShard is one sink's view of a shard. FoundRecords plus the shard's appended records equals
@@ -119,6 +141,8 @@ type Sink struct {
 	Identity string `json:"identity,omitempty"`
 	// Fallback says why the sink is not using its preferred way to the target, if it is not.
 	Fallback string `json:"fallback,omitempty"`
+	// FieldFallbacks counts the missing or odd fields that the sink has replaced since it was opened.
+	FieldFallbacks uint64 `json:"field_fallbacks,omitempty"`
 }
 
 // Position is a place between records.
@@ -171,6 +195,8 @@ type Fault struct {
 	Step  string    `json:"step"`
 	Error string    `json:"error"`
 	Since time.Time `json:"since"`
+	// MissingKey means that a read fails only for want of a key.
+	MissingKey bool `json:"missing_key,omitempty"`
 }
 
 // Drain is the delivery state of one shard.
@@ -180,6 +206,8 @@ type Drain struct {
 	// Trouble says why requests fail: unreachable, outage, throttled, denied, rejects_all, bad_records or
 	// flaky.
 	Trouble string `json:"trouble,omitempty"`
+	// OtherStreamsWork is set if the trouble is that of one tenant or signal.
+	OtherStreamsWork bool `json:"other_streams_work,omitempty"`
 	// InTheWay is the id of the record that all others wait for, under drain.never_overtake.
 	InTheWay string `json:"in_the_way,omitempty"`
 	// RequestRecords is the size of a request that the endpoint accepted after it refused a larger one.
@@ -197,6 +225,8 @@ type Drain struct {
 	Expired uint64 `json:"expired_records"`
 	// Discarded counts the records that an operator or the limit on the backlog gave up.
 	Discarded uint64 `json:"discarded_records"`
+	// ItemsDiscarded counts the items, such as spans, that the endpoint dropped from requests that it accepted.
+	ItemsDiscarded uint64 `json:"endpoint_discarded_items"`
 	// Skipped counts records from sources that are not routed to the sink, and those that it had
 	// received before its sources changed.
 	Skipped     uint64 `json:"skipped_records"`
@@ -256,6 +286,10 @@ type FileSource struct {
 	Losses    int64  `json:"losses"`
 	LostBytes int64  `json:"lost_bytes"`
 	LastLoss  string `json:"last_loss,omitempty"`
+	// Rereads counts the files that were read although they may be copies of stored lines.
+	Rereads int64 `json:"rereads"`
+	// CutLines counts the lines that were stored unfinished, although their rest may still come.
+	CutLines int64 `json:"cut_lines"`
 	// Problems names paths that match nothing or cannot be read.
 	Problems []string `json:"problems,omitempty"`
 	// Sources has each file source's share of the figures.
@@ -293,6 +327,8 @@ type Refusal struct {
 	Reason string    `json:"reason"`
 	// Temporary is set if the sender was asked to try again.
 	Temporary bool `json:"temporary"`
+	// Unrouted is set if no sink takes the path or the signal.
+	Unrouted bool `json:"unrouted,omitempty"`
 }
 
 // Bucket counts the durations above the previous bucket's bound and at most Upto. Upto is 0 in the

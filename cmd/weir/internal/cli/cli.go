@@ -8,8 +8,10 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net"
 	"os"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -28,6 +30,7 @@ type streams struct {
 
 // Main runs the command line and returns the exit status.
 func Main(args []string, in io.Reader, out, errOut io.Writer) int {
+	adaptToVolume(imageVolume, os.Geteuid())
 	return command.Status(command.Run(newRoot(streams{in: in, out: out, err: errOut}), args, errOut))
 }
 
@@ -48,7 +51,8 @@ func newRoot(s streams) *cobra.Command {
 	root.SetErr(s.err)
 	root.AddCommand(newRun(s), newPush(s), newHealth(s), newStatus(s), newOpen(s), newReceive(s),
 		configuration.Command(),
-		newDrain(s), newSink(s), newReload(s), newSegment(s), newDeadletter(s), newQuarantine(s), newKey(s))
+		newDrain(s), newSink(s), newReload(s), newSegment(s), newDeadletter(s), newQuarantine(s), newKey(s),
+		newName(s), newWhere(s), newAcknowledge(s))
 	command.AddVersion(root, "wire version 1", nil)
 	return root
 }
@@ -91,6 +95,9 @@ func dialHint(err error, denied string) error {
 	if errors.Is(err, fs.ErrPermission) {
 		return errors.New(denied)
 	}
+	if errors.Is(err, syscall.EINVAL) {
+		return errors.New("the path is too long for a socket: change to a directory near it, and give a relative path")
+	}
 	return errNotRunning
 }
 
@@ -103,8 +110,12 @@ func (a *address) waitHealthy(ctx context.Context, c *weir.Client) error {
 	for begun := time.Now(); err != nil && time.Since(begun) < a.wait && ctx.Err() == nil; err = c.Health(ctx) {
 		time.Sleep(pollInterval)
 	}
-	if err != nil {
+	dial, failed := errors.AsType[*net.OpError](err)
+	switch {
+	case failed && dial.Op == "dial":
 		return fmt.Errorf("socket %s: %w: %w", a.socket, err, dialHint(err, socketAccess))
+	case err != nil: // something answered, or a certificate is at fault
+		return fmt.Errorf("socket %s: %w", a.socket, err)
 	}
 	return nil
 }

@@ -20,7 +20,9 @@ import (
 	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/opening"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"
@@ -40,6 +42,7 @@ func newDeadletter(s streams) *cobra.Command {
 type letters struct {
 	stores []admin.LetterStore
 	dirs   []*vfs.Dir
+	opener *opening.Opener
 }
 
 func (l *letters) close() error {
@@ -70,7 +73,8 @@ func openLetters(cfg config.Config, sink string, readOnly bool) (*letters, error
 	if _, err := os.Stat(cfg.WAB.Dir); errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("there is no data directory %s: pass the daemon's --config or --data-dir", cfg.WAB.Dir)
 	}
-	l := &letters{}
+	routes, _ := inventory.ReadNumbers(cfg.WAB.Dir) // without them, letters are shown as they are stored
+	l := &letters{opener: routes.Opening(0).Opener()}
 	for _, name := range names {
 		dir, err := vfs.OpenDir(filepath.Join(cfg.WAB.Dir, config.DeadLetterDir(name)))
 		if len(names) > 1 && errors.Is(err, os.ErrNotExist) {
@@ -85,7 +89,10 @@ func openLetters(cfg config.Config, sink string, readOnly bool) (*letters, error
 		if err != nil {
 			return nil, errors.Join(err, l.close())
 		}
-		l.stores = append(l.stores, admin.LetterStore{Sink: name, Store: store})
+		l.stores = append(l.stores, admin.LetterStore{
+			Sink: name, Store: store,
+			Dropping: func(letters []record.Coordinate) error { return countDropped(cfg.WAB.Dir, name, letters) },
+		})
 	}
 	return l, nil
 }
@@ -125,28 +132,47 @@ const shownReason = 60
 // shortID returns a prefix of id that all commands accept.
 func shortID(id record.ID) string { return strings.TrimPrefix(id.String(), "sha256:")[:12] }
 
-// base64Flag adds --base64 to a command that prints letters as JSON.
-func base64Flag(cmd *cobra.Command) *bool {
-	return cmd.Flags().Bool("base64", false, `in JSON, put base64 in "payload" too, instead of the text`)
+// payloadForm says which JSON fields hold a letter's record. The zero value is the form of Store.Export.
+type payloadForm struct {
+	base64 bool // "payload" repeats "payload_base64"
+	once   bool // a record that is text has no "payload_base64"
 }
 
-// letterJSON returns a letter as a JSON object. With inBase64, "payload" repeats "payload_base64".
-func letterJSON(letter deadletter.Letter, inBase64 bool) ([]byte, error) {
+// payloadFlags adds the flags of a command that prints letters as JSON.
+func payloadFlags(cmd *cobra.Command) *payloadForm {
+	var form payloadForm
+	cmd.Flags().BoolVar(&form.base64, "base64", false, `in JSON, put base64 in "payload" too, instead of the text`)
+	cmd.Flags().BoolVar(&form.once, "one-payload", false, `in JSON, leave out "payload_base64" if "payload" is there`)
+	return &form
+}
+
+// letterJSON returns a letter as a JSON object.
+func (l *letters) letterJSON(letter deadletter.Letter, form payloadForm) ([]byte, error) {
+	var origin *firstWeir
+	letter.Payload, origin = unwrap(l.opener, letter.Record)
 	text, err := json.Marshal(letter)
-	if err != nil || !inBase64 {
+	if err != nil || form == (payloadForm{}) && origin == nil {
 		return text, err
 	}
 	var fields map[string]json.RawMessage
 	if err := json.Unmarshal(text, &fields); err != nil {
 		return nil, err
 	}
-	fields["payload"] = fields["payload_base64"]
+	if origin != nil {
+		fields["origin"], _ = json.Marshal(origin) // cannot fail
+	}
+	if form.base64 {
+		fields["payload"] = fields["payload_base64"]
+	}
+	if form.once && fields["payload"] != nil {
+		delete(fields, "payload_base64")
+	}
 	return json.Marshal(fields)
 }
 
 // printLetterLine prints a letter as one line of JSON.
-func printLetterLine(out io.Writer, letter deadletter.Letter, inBase64 bool) error {
-	text, err := letterJSON(letter, inBase64)
+func (l *letters) printLetterLine(out io.Writer, letter deadletter.Letter, form payloadForm) error {
+	text, err := l.letterJSON(letter, form)
 	if err == nil {
 		_, err = (&safeJSON{out: out}).Write(append(text, '\n'))
 	}
@@ -161,7 +187,7 @@ func newDeadletterList(s streams) *cobra.Command {
 		Example: "  weir deadletter list --json | jq -r .reason | sort | uniq -c",
 	}
 	asJSON := cmd.Flags().Bool("json", false, "print JSON, one object per line, with the payload")
-	inBase64 := base64Flag(cmd)
+	form := payloadFlags(cmd)
 	withLetters(cmd, func(l *letters, _ []string) error {
 		w := tabwriter.NewWriter(s.out, 0, 0, 2, ' ', 0)
 		if !*asJSON {
@@ -174,7 +200,7 @@ func newDeadletterList(s streams) *cobra.Command {
 				case err != nil:
 					faults = errors.Join(faults, err)
 				case *asJSON:
-					if err := printLetterLine(s.out, letter, *inBase64); err != nil {
+					if err := l.printLetterLine(s.out, letter, *form); err != nil {
 						return err
 					}
 				default:
@@ -201,7 +227,7 @@ func newDeadletterShow(s streams) *cobra.Command {
 		Long:    "Prints one dead letter as JSON. An id prefix is enough.",
 		Args:    cobra.ExactArgs(1),
 	}
-	inBase64 := base64Flag(cmd)
+	form := payloadFlags(cmd)
 	withLetters(cmd, func(l *letters, args []string) error {
 		var missing []error
 		for _, store := range l.stores {
@@ -212,7 +238,7 @@ func newDeadletterShow(s streams) *cobra.Command {
 			}
 			if err != nil {
 				missing = append(missing, err)
-			} else if err := printLetter(s.out, letter, *inBase64); err != nil {
+			} else if err := l.printLetter(s.out, letter, *form); err != nil {
 				return err
 			}
 		}
@@ -226,12 +252,13 @@ func newDeadletterShow(s streams) *cobra.Command {
 
 // printLetter prints a letter as JSON. If the payload is a stored HTTP request, it is also shown
 // decoded.
-func printLetter(out io.Writer, letter deadletter.Letter, inBase64 bool) error {
-	text, err := letterJSON(letter, inBase64)
+func (l *letters) printLetter(out io.Writer, letter deadletter.Letter, form payloadForm) error {
+	text, err := l.letterJSON(letter, form)
 	if err != nil {
 		return err
 	}
-	if r := requestOf(letter.Payload); r != nil {
+	payload, _ := unwrap(l.opener, letter.Record)
+	if r := requestOf(payload); r != nil {
 		request, err := json.Marshal(r)
 		if err != nil {
 			return err
@@ -251,17 +278,13 @@ func newDeadletterExport(s streams) *cobra.Command {
 		Use: "export", Short: "Write all dead letters as JSON lines to standard output",
 		Example: "  weir deadletter export > letters.jsonl",
 	}
-	inBase64 := base64Flag(cmd)
+	form := payloadFlags(cmd)
 	withLetters(cmd, func(l *letters, _ []string) error {
-		export := (*deadletter.Store).Export
-		if *inBase64 {
-			export = exportBase64
-		}
 		out, done := outputWithProgress(s)
 		n := 0
 		var err error
 		for _, store := range l.stores {
-			some, failed := export(store.Store, &safeJSON{out: out})
+			some, failed := l.export(store.Store, out, *form)
 			n, err = n+some, errors.Join(err, failed)
 		}
 		done()
@@ -271,14 +294,14 @@ func newDeadletterExport(s streams) *cobra.Command {
 	return cmd
 }
 
-// exportBase64 is Store.Export with base64 in "payload".
-func exportBase64(store *deadletter.Store, out io.Writer) (n int, unreadable error) {
+// export prints each letter of a store as a line of JSON.
+func (l *letters) export(store *deadletter.Store, out io.Writer, form payloadForm) (n int, unreadable error) {
 	for letter, err := range store.List() {
 		if err != nil {
 			unreadable = errors.Join(unreadable, err)
 			continue
 		}
-		if err := printLetterLine(out, letter, true); err != nil {
+		if err := l.printLetterLine(out, letter, form); err != nil {
 			return n, err
 		}
 		n++

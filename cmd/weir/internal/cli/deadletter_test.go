@@ -54,6 +54,8 @@ func TestLetterJSONHasBothForms(t *testing.T) {
 	for _, c := range []struct{ stored, flag, payload, base64 string }{
 		{"bad", "", "bad", "YmFk"},
 		{"\xff", "", "", "/w=="},
+		{"bad", "--one-payload", "bad", ""},
+		{"\xff", "--one-payload", "", "/w=="},
 		{"bad", "--base64", "YmFk", "YmFk"},
 		{"\xff", "--base64", "/w==", "/w=="},
 	} {

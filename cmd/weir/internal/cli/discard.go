@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/units"
 )
 
 func newDrainDiscard(s streams) *cobra.Command {
@@ -24,13 +24,9 @@ func newDrainDiscard(s streams) *cobra.Command {
 	sink := cmd.Flags().String("sink-name", "", "name of the sink; required if there are several")
 	yes := cmd.Flags().Bool("yes", false, "confirm the loss of the records, which cannot be undone")
 	withDaemon(cmd, func(ctx context.Context, c *adminClient) error {
-		body, err := c.request(ctx, http.MethodGet, "/api/v1/status", nil)
+		st, err := c.status(ctx)
 		if err != nil {
 			return err
-		}
-		var st admin.Status
-		if err := json.Unmarshal(body, &st); err != nil {
-			return fmt.Errorf("decode the daemon's response: %w", err)
 		}
 		i := slices.IndexFunc(st.Sinks, func(k admin.SinkState) bool {
 			return k.Name == *sink || *sink == "" && len(st.Sinks) == 1
@@ -39,11 +35,11 @@ func newDrainDiscard(s streams) *cobra.Command {
 			return command.Usage(fmt.Errorf("--sink-name: %q is not one of the sinks that weir status lists", *sink))
 		}
 		if !*yes {
-			return command.Usage(fmt.Errorf("sink %s would never get its backlog of %d records: pass --yes to confirm",
-				st.Sinks[i].Name, st.Sinks[i].BacklogRecords))
+			return command.Usage(fmt.Errorf("sink %s would never get its backlog of %s: pass --yes to confirm",
+				st.Sinks[i].Name, units.Count(st.Sinks[i].BacklogRecords, "record")))
 		}
 		c.http.Timeout = 0 // for a sink with sources, the daemon reads the backlog to count its records
-		body, err = c.request(ctx, http.MethodPost, "/api/v1/drain/discard?sink="+url.QueryEscape(st.Sinks[i].Name), nil)
+		body, err := c.request(ctx, http.MethodPost, "/api/v1/drain/discard?sink="+url.QueryEscape(st.Sinks[i].Name), nil)
 		if err == nil {
 			_, err = s.out.Write(body)
 		}

@@ -14,18 +14,22 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/daemon"
 	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/wab"
 )
 
-// goldens holds data directories that releases wrote. Its README.md describes them.
+// goldens holds data directories that releases wrote. internal/released/doc.go describes them.
 const goldens = "../../../../internal/released/testdata"
 
 // golden is a want.json: what the release itself read from the directory.
@@ -36,7 +40,12 @@ type golden struct {
 		Salvage []byte
 	}
 	Head       string
+	Producers  map[string]uint64 // the last number of each name
+	UID        int               // of the user to whom the names belong
+	Names      []admin.Name
+	Inputs     map[string]string // of weir push, by its --name
 	Deliveries []delivery
+	Balances   map[string]admin.Balance // by sink, after the deliveries
 }
 
 // delivery is a request that reaches the endpoint. Body is base64.
@@ -45,7 +54,8 @@ type delivery struct{ Request, Key, Tag, Body string }
 func TestGoldenDirectoriesOpenWhole(t *testing.T) {
 	for _, name := range []string{
 		"d0e41e2-plain", "5388857-plain", "5388857-encrypted", "5388857-routed", "b6950c2-routed", "a26f149-named",
-		"7193776-wide",
+		"7193776-wide", "ab25f500-plain", "ab25f500-encrypted", "ab25f500-named", "ab25f500-wide",
+		"ab25f500-resumed", "ab25f500-parked", "ab25f500-skipped", "c8258ed8-pushed", "61259611-balanced",
 	} {
 		t.Run(name, func(t *testing.T) {
 			end := newGoldenEndpoint(t)
@@ -55,7 +65,10 @@ func TestGoldenDirectoriesOpenWhole(t *testing.T) {
 			if want.Head != "" {
 				output(t, "segment", "verify", "--chain", "--head", want.Head)
 			}
-			wantFields(t, output(t, "deadletter", "export"), want.Letters...)
+			hasLetters := len(want.Letters) > 0 // git does not keep the directory of an empty store
+			if hasLetters {
+				wantFields(t, output(t, "deadletter", "export"), want.Letters...)
+			}
 			for _, q := range want.Quarantine {
 				wantFields(t, output(t, "quarantine", "list", "--json"), q.Report)
 				if got := output(t, "quarantine", "salvage", q.Report["name"].(string)); got != string(q.Salvage) {
@@ -67,18 +80,85 @@ func TestGoldenDirectoriesOpenWhole(t *testing.T) {
 			for _, d := range want.Deliveries {
 				owed[d] = true
 			}
-			output(t, "deadletter", "requeue", "--all")
+			if hasLetters && !strings.HasSuffix(name, "-parked") { // those are retried unasked
+				output(t, "deadletter", "requeue", "--all")
+			}
 			stop := startDaemon(t)
 			launchtest.Until(t, "the deliveries", func() bool { return len(end.deliveries()) >= len(owed) })
 			output(t, "drain", "wait")
+			wantNames(t, want)
+			wantBalances(t, want)
 			stop()
 			if got := end.deliveries(); len(owed) == 0 || !maps.Equal(got, owed) {
 				t.Errorf("delivered %v\nwant      %v", got, owed)
 			}
+			wantProducers(t, want)
 			if want.Head != "" { // the chain was continued, not replaced
 				output(t, "segment", "verify", "--chain", "--head", want.Head)
 			}
 		})
+	}
+}
+
+// wantBalances checks that the balances go on, or begin with the backlog and letters if the release kept none.
+func wantBalances(t *testing.T, want golden) {
+	t.Helper()
+	var st admin.Status
+	launchtest.Until(t, "balances without open records", func() bool {
+		must(t, json.Unmarshal([]byte(output(t, "status", "--json")), &st))
+		var delivered, open int64
+		for i := range st.Sinks {
+			b := st.Sinks[i].Balance
+			delivered += b.Delivered
+			open += b.Waiting + b.Parked + b.Dead
+		}
+		return open == 0 && (want.Balances != nil || delivered == int64(len(want.Deliveries)))
+	})
+	for i := range st.Sinks {
+		got := st.Sinks[i].Balance
+		got.Since = got.Since.UTC()
+		if b, kept := want.Balances[st.Sinks[i].Name]; kept && got != b {
+			t.Errorf("balance %+v\nwant    %+v", got, b)
+		}
+	}
+}
+
+// wantProducers asks the log where the named producers resume. The socket would tell only their user.
+func wantProducers(t *testing.T, want golden) {
+	t.Helper()
+	if len(want.Producers) == 0 {
+		return
+	}
+	log, err := wab.Open("data", wab.Options{WriterIdleTime: 100 * 365 * 24 * time.Hour})
+	must(t, err)
+	defer log.Close()
+	for name, last := range want.Producers {
+		got, err := log.Shards()[0].LastNumber(wab.NewWriter(fmt.Sprint("user ", want.UID), name), 0)
+		if got != last || err != nil {
+			t.Errorf("%s resumes after %d, %v; want %d", name, got, err, last)
+		}
+	}
+}
+
+// wantNames checks the list of names, and that each position still proves its input.
+func wantNames(t *testing.T, want golden) {
+	t.Helper()
+	if len(want.Names) == 0 {
+		return
+	}
+	var got []admin.Name
+	must(t, json.Unmarshal([]byte(output(t, "name", "list", "--json")), &got))
+	if !reflect.DeepEqual(got, want.Names) {
+		t.Errorf("names %+v\nwant  %+v", got, want.Names)
+	}
+	for _, n := range got {
+		name, _, _ := strings.Cut(n.Name, " ")
+		in := &input{source: strings.NewReader(want.Inputs[name]), newSplit: pushOptions{}.split}
+		must(t, in.scan(in))
+		push := namedPush{in: in, prover: newProver(0)}
+		if !push.readTo(n.Last) || push.prover.proof != parseProof(string(n.Position)) {
+			t.Errorf("the position of %s does not prove its input", name)
+		}
 	}
 }
 

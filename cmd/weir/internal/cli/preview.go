@@ -17,12 +17,15 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
+// errWouldNotStart means that a configuration does not fit its data directory.
+var errWouldNotStart = errors.New("weir would not start")
+
 // preview says what starting with a configuration does to the records in its data directory. It
 // prints nothing if they go where they would have gone, and fails if weir would not start.
 func preview(c setting.Config, out io.Writer) error {
 	cfg := c.(*config.Config)
 	lines, err := previewLines(cfg)
-	if errors.Is(err, inventory.ErrWouldNotStart) {
+	if errors.Is(err, errWouldNotStart) {
 		return err
 	}
 	if len(lines) > 0 {
@@ -46,7 +49,20 @@ func previewLines(cfg *config.Config) (lines []string, err error) {
 	}
 	defer dir.Close() // read-only
 	say := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
-	codec, missing, err := missingKeys(dir, cfg)
+	codec, err := codecFor(dir, cfg)
+	if err != nil {
+		return nil, err
+	}
+	plan, err := inventory.NewPlan(dir, codec, nil, *cfg)
+	if _, unread := errors.AsType[*fs.PathError](err); unread { // the daemon's user may have more rights
+		return lines, err
+	} else if err != nil {
+		return nil, fmt.Errorf("%w: %w", errWouldNotStart, err)
+	}
+	missing, err := plan.MissingKeys, plan.KeysUnread
+	if len(missing) > 0 { // count all that needs them
+		missing, err = inventory.Keys(dir, codec, inventory.Whole)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +70,7 @@ func previewLines(cfg *config.Config) (lines []string, err error) {
 		say("the key %s is missing, and is needed by %v. They wait until it is back; see weir key list",
 			inventory.KeyName(id), missing[id])
 	}
-	changes, err := inventory.Changes(dir, cfg, codec)
+	changes, err := inventory.Changes(dir, plan, codec)
 	for _, name := range slices.Sorted(maps.Keys(changes)) {
 		if n := changes[name].Loses; n > 0 {
 			say("sink %s will not get %d records that wait for it. They go to the sinks that take their source, "+
@@ -83,21 +99,14 @@ func previewLines(cfg *config.Config) (lines []string, err error) {
 	return lines, errors.Join(err, failed)
 }
 
-// missingKeys returns the codec for a data directory and the keys that it lacks. It asks for the keys
-// only if something is encrypted, since that may run a program.
-func missingKeys(dir *vfs.Dir, cfg *config.Config) (*segment.Codec, inventory.Uses, error) {
+// codecFor returns the codec for a data directory. It asks for the keys only if something is encrypted, since
+// that may run a program.
+func codecFor(dir *vfs.Dir, cfg *config.Config) (*segment.Codec, error) {
 	uses, err := inventory.Keys(dir, nil, inventory.FirstGroup)
 	if err != nil || len(uses) == 0 {
-		return nil, nil, err
+		return nil, err
 	}
-	codec, err := cfg.WAB.Codec()
-	if err != nil {
-		return nil, nil, err
-	}
-	if uses, err = inventory.Keys(dir, codec, inventory.FirstGroup); len(uses) > 0 {
-		uses, err = inventory.Keys(dir, codec, inventory.Whole)
-	}
-	return codec, uses, err
+	return cfg.WAB.Codec()
 }
 
 func letterStats(path string, codec *segment.Codec) (deadletter.Stats, error) {

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"context"
-	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -63,17 +62,21 @@ func newPush(s streams) *cobra.Command {
 	f := cmd.Flags()
 	f.StringVar(&o.file, "file", "", "read this file instead of standard input")
 	f.StringVar(&o.name, "name", "", "store this input once: run again with the same name, push skips the records "+
-		"that weir has")
+		"that weir has, and sends a changed input whole")
 	f.StringVar(&o.durability, "durability", "durable", "durable or buffered")
 	f.BoolVar(&o.tracked, "tracked", false, "print where each record landed: segment, index, id")
 	f.IntVar(&o.batch, "batch", 512, "records per frame, 1 to 2048")
 	f.BoolVarP(&o.null, "null", "0", false, "records end with a NUL byte instead of a newline")
-	f.BoolVar(&o.raw, "raw", false, "keep every byte but the newlines, even carriage returns and a byte order mark")
+	f.BoolVar(&o.raw, "raw", false, "keep every byte but the newlines, even carriage returns and a byte order mark "+
+		"(default from WEIR_PUSH_RAW=1)")
 	f.StringVar(&o.encoding, "encoding", "", "convert text without a byte order mark from this encoding to UTF-8")
 	f.BoolVar(&o.hex, "hex", false, "print the frame of each record instead of sending it")
 	f.BoolVar(&o.asJSON, "json", false, "with --tracked: print JSON")
 	f.DurationVar(&o.timeout, "timeout", 30*time.Second, "how long to wait for a reply, or for the daemon to return")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if !f.Changed("raw") && o.encoding == "" {
+			o.raw = os.Getenv("WEIR_PUSH_RAW") == "1"
+		}
 		return push(cmd.Context(), s, o)
 	}
 	return cmd
@@ -91,11 +94,11 @@ func push(ctx context.Context, s streams, o pushOptions) error {
 		return command.Usage(fmt.Errorf("--name: must have at most %d bytes, and excludes --tracked and --hex",
 			maxPushName))
 	}
-	split, err := o.split()
-	if err != nil {
+	in := &input{source: s.in, newSplit: o.split}
+	defer in.release()
+	if err := in.scan(in); err != nil {
 		return command.Usage(err)
 	}
-	in := s.in
 	size := int64(-1)
 	if o.file != "" {
 		f, err := os.Open(o.file)
@@ -106,13 +109,10 @@ func push(ctx context.Context, s streams, o pushOptions) error {
 		if info, err := f.Stat(); err == nil {
 			size = info.Size()
 		}
-		in = f
+		in.source = f
 	}
-	lines := bufio.NewScanner(in)
-	lines.Buffer(make([]byte, 0, 64<<10), maxLine+1)
-	lines.Split(split)
 	if o.hex {
-		return pushHex(s, lines, tier)
+		return pushHex(s, in, tier)
 	}
 	client := weir.New(weir.Options{Path: o.socket, Timeout: o.timeout})
 	defer client.Close() // always nil
@@ -121,9 +121,9 @@ func push(ctx context.Context, s streams, o pushOptions) error {
 	}
 	var t tally
 	if o.tracked {
-		err = pushTracked(ctx, s, o, client, lines, tier, &t)
+		err = pushTracked(ctx, s, o, client, in, tier, &t)
 	} else {
-		err = pushBatched(ctx, s, o, lines, tier, size, &t)
+		err = pushBatched(ctx, s, o, in, tier, size, &t)
 	}
 	return t.report(s.err, err)
 }
@@ -161,16 +161,13 @@ func splitter(null bool) bufio.SplitFunc {
 	}
 }
 
-func pushHex(s streams, lines *bufio.Scanner, tier record.Durability) error {
-	for lines.Scan() {
-		if len(lines.Bytes()) == 0 {
-			continue
-		}
-		if _, err := io.WriteString(s.out, hex.Dump(frame.Append(nil, frame.Push, tier, lines.Bytes()))); err != nil {
+func pushHex(s streams, in *input, tier record.Durability) error {
+	for in.next() {
+		if _, err := io.WriteString(s.out, hex.Dump(frame.Append(nil, frame.Push, tier, in.record()))); err != nil {
 			return err
 		}
 	}
-	return lines.Err()
+	return in.err()
 }
 
 // tally counts the records' outcomes. The producer calls add from its own goroutines.
@@ -190,7 +187,7 @@ func (t *tally) add(n int, err error) {
 		t.acked++
 		return
 	}
-	if t.first == nil {
+	if t.first == nil || n < t.at {
 		t.first, t.at = err, n
 	}
 }
@@ -204,28 +201,20 @@ func (t *tally) report(w io.Writer, err error) error {
 	}
 	fmt.Fprintf(w, "%d of %d records acked\n", t.acked, t.read)
 	if t.first != nil {
-		hint := ""
-		nack, refused := errors.AsType[*weir.NackError](t.first)
-		if refused && nack.Reason == frame.InternalError || errors.Is(t.first, weir.ErrNotDurable) {
-			hint = " (a storage limit was reached or the disk is failing: see weir status)"
-		}
 		err = errors.Join(err,
-			fmt.Errorf("%d records were not acked and may or may not be stored; the first is record %d: %w%s",
-				t.read-t.acked, t.at, t.first, hint))
+			fmt.Errorf("%d records were not acked and may or may not be stored; the first is record %d: %w",
+				t.read-t.acked, t.at, t.first))
 	}
 	return err
 }
 
-func pushTracked(ctx context.Context, s streams, o pushOptions, c *weir.Client, lines *bufio.Scanner,
+func pushTracked(ctx context.Context, s streams, o pushOptions, c *weir.Client, in *input,
 	tier record.Durability, t *tally,
 ) error {
 	out := json.NewEncoder(s.out)
-	for lines.Scan() {
-		if len(lines.Bytes()) == 0 {
-			continue
-		}
+	for in.next() {
 		t.read++
-		at, err := c.PushTracked(ctx, tier, lines.Bytes())
+		at, err := c.PushTracked(ctx, tier, in.record())
 		t.add(t.read, err)
 		switch {
 		case err != nil && weir.StateOf(err) == weir.Refused:
@@ -245,49 +234,36 @@ func pushTracked(ctx context.Context, s streams, o pushOptions, c *weir.Client, 
 			return err
 		}
 	}
-	return readError(lines.Err())
+	return in.err()
 }
 
-func readError(err error) error {
-	if errors.Is(err, bufio.ErrTooLong) {
-		return fmt.Errorf("the next record is longer than %d bytes, so it and the rest were not sent", maxLine)
-	}
-	return err
-}
-
-func pushBatched(ctx context.Context, s streams, o pushOptions, lines *bufio.Scanner, tier record.Durability,
+func pushBatched(ctx context.Context, s streams, o pushOptions, in *input, tier record.Durability,
 	size int64, t *tally,
 ) error {
 	p := weir.NewProducer(weir.ProducerOptions{
 		Path: o.socket, Durability: tier, BatchRecords: o.batch,
-		Timeout: o.timeout, Resend: min(o.timeout, pushResend),
+		Timeout: o.timeout, Resend: min(o.timeout, pushResend), StopAtRefusal: o.name != "",
 	})
+	named := namedPush{name: o.name, producer: p, in: in, notices: s.err}
+	if o.name != "" {
+		skipped, err := named.resume(ctx)
+		if err != nil {
+			return errors.Join(err, p.Close(ctx))
+		}
+		t.skipped = skipped
+	}
+	if t.skipped > 0 {
+		size = -1 // of the rest
+	}
 	bar := progress(s.err, size)
-	var err, resumeErr error
-	stored := uint64(0) // records that an earlier run pushed
-	for first := true; lines.Scan(); {
-		payload := lines.Bytes()
-		if len(payload) == 0 {
-			continue
-		}
-		if first && o.name != "" {
-			// With the first record in the name, another input under the same name is not skipped.
-			sum := sha256.Sum256(payload)
-			if stored, resumeErr = p.Resume(ctx, fmt.Sprintf("%s %x", o.name, sum[:16]), 0); resumeErr != nil {
-				break
-			}
-		}
-		if first = false; t.skipped < stored {
-			t.skipped++
-			_ = bar.Add(len(payload) + 1) // cosmetic
-			continue
-		}
+	for in.next() {
+		payload := in.record()
 		t.mu.Lock()
 		t.read++
 		n := t.read
 		t.mu.Unlock()
 		sendCtx, cancel := context.WithTimeout(ctx, o.timeout)
-		err = p.Send(sendCtx, payload, func(out weir.Outcome) { t.add(n, out.Err) })
+		err := p.SendAt(sendCtx, payload, named.position(), func(out weir.Outcome) { t.add(n, out.Err) })
 		cancel()
 		if err != nil {
 			t.add(n, err)
@@ -297,11 +273,11 @@ func pushBatched(ctx context.Context, s streams, o pushOptions, lines *bufio.Sca
 	}
 	closeCtx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
-	if t.skipped < stored {
-		resumeErr = fmt.Errorf("--name: weir has %d records under %q, but the input has only %d: use another name "+
-			"for another input", stored, o.name, t.skipped)
+	err := errors.Join(p.Close(closeCtx), in.err())
+	if o.name != "" && weir.StateOf(t.first) == weir.Refused {
+		err = errors.Join(err, fmt.Errorf("stopped at record %d of the input: shorten or remove it, or raise "+
+			"socket.max_payload_bytes, and run the command again", t.skipped+uint64(t.at)))
 	}
-	err = errors.Join(resumeErr, p.Close(closeCtx), readError(lines.Err()))
 	_ = bar.Finish() // cosmetic
 	return err
 }

@@ -25,7 +25,7 @@ func newReceive(s streams) *cobra.Command {
 		Use:   "receive",
 		Short: "Run a test HTTP endpoint that stores records and drops duplicates",
 		Long: "Stores each record and its key as a line in a file before responding. A record with a known " +
-			"Idempotency-Key is counted and dropped, even after a restart. GET /stats returns the counts.",
+			"key is counted and dropped, even after a restart. GET /stats returns the counts.",
 		Example: "  weir receive --listen 127.0.0.1:8080 --out received.jsonl",
 	}
 	listen := cmd.Flags().String("listen", "127.0.0.1:8080", "host:port to listen on")

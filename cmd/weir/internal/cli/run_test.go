@@ -7,7 +7,7 @@ import (
 
 // The daemon may get part of its sink's settings from flags, which the other commands do not see.
 func TestOnlyCommandsThatDeliverCheckTheSink(t *testing.T) {
-	for _, variable := range []string{"WEIR_SINK=http", "WEIR_SINK_HTTP_FORMAT=json", "WEIR_SINK_URL=host:9092"} {
+	for _, variable := range []string{"WEIR_SINK=http", "WEIR_SINK_HTTP_CONCURRENCY=x", "WEIR_SINK_URL=host:9092"} {
 		t.Run(variable, func(t *testing.T) {
 			name, value, _ := strings.Cut(variable, "=")
 			t.Setenv(name, value)

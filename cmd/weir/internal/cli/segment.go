@@ -164,6 +164,7 @@ type dumpedRecord struct {
 	Source   string
 	Appended time.Time
 	Payload  []byte
+	Origin   *firstWeir
 }
 
 // MarshalJSON implements json.Marshaler.
@@ -174,10 +175,11 @@ func (d dumpedRecord) MarshalJSON() ([]byte, error) {
 		Index    uint64         `json:"index"`
 		Source   string         `json:"source,omitempty"`
 		Appended time.Time      `json:"appended"`
+		Origin   *firstWeir     `json:"origin,omitempty"`
 		Request  *dumpedRequest `json:"request,omitempty"`
 		Payload  string         `json:"payload,omitempty"`
 		Base64   []byte         `json:"payload_base64,omitempty"`
-	}{ID: d.ID, Segment: d.Segment, Index: d.Index, Appended: d.Appended}
+	}{ID: d.ID, Segment: d.Segment, Index: d.Index, Appended: d.Appended, Origin: d.Origin}
 	if d.Source != config.Socket { // which may also mean that the log does not record sources
 		out.Source = d.Source
 	}
@@ -236,13 +238,15 @@ func newSegmentDump(s streams) *cobra.Command {
 		if err != nil {
 			fmt.Fprintf(s.err, "the records are shown without their sources: %v\n", err)
 		}
+		opener := routes.Opening(0).Opener()
 		err = forEachSegment(dir, args, func(i segfile.Info) error {
 			_, err := segfile.Walk(dir, i, func(r *record.Record, d *segfile.Damage) error {
 				if d != nil {
 					damaged = true
 					return printDamage(s.err, d)
 				}
-				return enc.Encode(dumpedRecord{r.Coordinate, routes[r.Source].Source, r.Appended, r.Payload})
+				payload, origin := unwrap(opener, *r)
+				return enc.Encode(dumpedRecord{r.Coordinate, routes[r.Source].Source, r.Appended, payload, origin})
 			})
 			return err
 		})

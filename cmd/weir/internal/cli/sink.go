@@ -2,17 +2,14 @@ package cli
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
-	"github.com/weir-agent/weir/internal/storedhttp"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -22,7 +19,7 @@ func newSink(s streams) *cobra.Command {
 	try := &cobra.Command{
 		Use: "try [RECORD]", Short: "Send one record to the sink and explain the outcome",
 		Long: "Sends one record, by default " + sampleText + ", with the configuration of weir run, and " +
-			"without the daemon. An OTLP sink gets it as a log record. Exits with status 1 unless the sink accepts it.",
+			"without the daemon. It takes the path of a pushed record. Exits with status 1 unless the sink accepts it.",
 		Args: cobra.MaximumNArgs(1),
 		Example: `  weir sink try --sink-url https://logs.example.com/in
   weir sink try --config /etc/weir/weir.toml '{"level":"info","text":"it works"}'`,
@@ -41,7 +38,7 @@ func newSink(s streams) *cobra.Command {
 		var errs []error
 		for _, one := range cfg.AllSinks() {
 			if *only == "" || *only == one.Name {
-				errs = append(errs, trySink(cmd.Context(), s, one, cfg.Drain.SinkTimeout, text))
+				errs = append(errs, trySink(cmd.Context(), s, one, cfg.DrainOf(one).SinkTimeout, text))
 			}
 		}
 		if len(errs) == 0 {
@@ -70,16 +67,12 @@ func trySink(ctx context.Context, s streams, to *config.Sink, timeout time.Durat
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	r := record.Record{Payload: []byte(text), Appended: time.Now()}
-	var err error
-	if to.Type == "otlp" {
-		if r.Payload, err = asLogRequest(text, r.Appended); err != nil {
-			return err
-		}
-	}
 	sink, err := to.Open()
 	if err != nil {
 		return err
 	}
+	numbers := config.FirstNumbers()
+	sink = numbers.Opening(0).Wrap(sink) // as the daemon does for a pushed record
 	// Make up a unique position, so the endpoint does not drop the record as a duplicate.
 	r.Segment, r.Index = fmt.Sprintf("try-%x", time.Now().UnixNano()), 1
 	r.ID = record.ComputeID(r.Segment, r.Index, r.Payload)
@@ -92,24 +85,15 @@ func trySink(ctx context.Context, s streams, to *config.Sink, timeout time.Durat
 	if o.Reason != "" {
 		fmt.Fprintf(s.out, "reason    %s\n", o.Reason)
 	}
+	if count := sinks.AbilitiesOf(sink).FieldFallbacks; count != nil && count() > 0 {
+		fmt.Fprintf(s.out, "fields    %d missing or odd, and replaced by a fallback\n", count())
+	}
 	if o.RetryAfter > 0 {
 		fmt.Fprintf(s.out, "wait      %v, requested by the endpoint\n", o.RetryAfter)
 	}
 	fmt.Fprintf(s.out, "next      %s\n", nextActions[o.Verdict])
-	if o.Verdict != sinks.Delivered {
+	if o.Verdict != sinks.Delivered || o.ItemsDiscarded > 0 {
 		err = errors.New("the sink did not accept the record")
 	}
 	return errors.Join(err, sink.Close())
-}
-
-// asLogRequest returns the stored form of an OTLP request with one log record, whose body is text.
-func asLogRequest(text string, at time.Time) ([]byte, error) {
-	const request = `{"resourceLogs":[{` +
-		`"resource":{"attributes":[{"key":"service.name","value":{"stringValue":"weir"}}]},` +
-		`"scopeLogs":[{"logRecords":[{"timeUnixNano":"%d","body":{"stringValue":%s}}]}]}]}`
-	body, _ := json.Marshal(text) // a string always has an encoding
-	return storedhttp.Encode(&storedhttp.Request{
-		Method: http.MethodPost, Target: "/v1/logs", Header: http.Header{"Content-Type": {"application/json"}},
-		Body: fmt.Appendf(nil, request, at.UnixNano(), body),
-	})
 }

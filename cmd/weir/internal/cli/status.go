@@ -11,7 +11,6 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -69,6 +68,18 @@ func (c *adminClient) request(ctx context.Context, method, path string, body io.
 	return respBody, nil
 }
 
+// status returns the daemon's status.
+func (c *adminClient) status(ctx context.Context) (st admin.Status, err error) {
+	body, err := c.request(ctx, http.MethodGet, "/api/v1/status", nil)
+	if err != nil {
+		return st, err
+	}
+	if err := json.Unmarshal(body, &st); err != nil {
+		return st, fmt.Errorf("decode the daemon's response: %w", err)
+	}
+	return st, nil
+}
+
 // withDaemon makes cmd call run with a client for --admin-socket, which defaults to the configured
 // socket.
 func withDaemon(cmd *cobra.Command, run func(ctx context.Context, c *adminClient) error) {
@@ -103,14 +114,23 @@ const defaultWatch = 2 * time.Second
 func newStatus(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "status", Short: "Show what the daemon is doing, on one screen",
-		Long: "Shows whether pushes are accepted, each shard's backlog, delivery state and last error, dead " +
-			"letters, quarantine and disk usage. Exits with status 1 if the daemon does not respond.",
-		Example: "  weir status\n  weir status --watch\n  weir status --json | jq .backlog_records",
+		Long: "Shows what is wrong, each sink's balance, each shard's backlog and delivery state, dead " +
+			"letters, quarantine and disk usage. Exits with status 1 if the daemon does not respond. With --check, it " +
+			"prints only the conditions, and also exits with status 1 if one is red, " +
+			"or with --check=warn if there is any.",
+		Example: "  weir status\n  weir status --watch\n  weir status --check\n" +
+			"  weir status --json | jq .backlog_records",
 	}
 	asJSON := cmd.Flags().Bool("json", false, "print JSON, as returned by GET /api/v1/status")
 	watch := cmd.Flags().Bool("watch", false, "refresh until interrupted")
 	every := cmd.Flags().Duration("interval", defaultWatch, "refresh interval for --watch")
+	check := cmd.Flags().String("check", "", "fail if a condition has at least this level: bad or warn")
+	cmd.Flags().Lookup("check").NoOptDefVal = admin.Bad
+	cmd.MarkFlagsMutuallyExclusive("check", "watch")
 	withDaemon(cmd, func(ctx context.Context, c *adminClient) error {
+		if cmd.Flags().Changed("check") {
+			return checkStatus(ctx, s.out, c, *check, *asJSON)
+		}
 		if !*watch {
 			return showStatus(ctx, s.out, c, *asJSON)
 		}
@@ -172,27 +192,13 @@ func showStatus(ctx context.Context, w io.Writer, c *adminClient, asJSON bool) e
 	return printStatus(w, st, time.Now())
 }
 
-// coveredBySummary matches the warnings that the summary already covers. page.js has the same
-// pattern.
-var coveredBySummary = regexp.MustCompile(`shard \d+: .*\. Last error: |^delivery is paused|rejected by the endpoint`)
-
 // printStatus writes one screen, with problems first.
 func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 	fmt.Fprintf(out, "weir %s, up %s\n\n", st.Version, units.RoundTime(now.Sub(st.Started)))
-	for _, a := range []admin.Answer{st.Answers.Accepted, st.Answers.Delivered, st.Answers.Space} {
-		fmt.Fprintf(out, "%s %s\n", map[string]string{"good": "ok ", "warn": " ! ", "bad": "!!!"}[a.Level], a.Text)
-		if a.More != "" {
-			fmt.Fprint(out, wrap(a.More, "    "))
-		}
-	}
-	for _, text := range st.Warnings {
-		if st.Answers.Delivered.Level == "good" || !coveredBySummary.MatchString(text) {
-			fmt.Fprint(out, wrap(text, "  - "))
-		}
-	}
+	printConditions(out, &st)
 	fmt.Fprintln(out)
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	backlog := fmt.Sprintf("%d records, %s", st.BacklogRecords, humanSize(st.BacklogBytes))
+	backlog := fmt.Sprintf("%s, %s", units.Count(st.BacklogRecords, "record"), humanSize(st.BacklogBytes))
 	if st.BacklogRecords > 0 {
 		backlog += ", the oldest is " + age(st.OldestAgeSeconds) + " old"
 	}
@@ -204,6 +210,7 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 		} else {
 			fmt.Fprintf(w, "sink\t%s %s\n", s.Type, s.Target)
 		}
+		printBalance(w, &s.Balance)
 		if s.Identity != "" {
 			fmt.Fprintf(w, "identity\t%s\n", s.Identity)
 		}
@@ -212,19 +219,22 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 	for _, s := range st.Sources {
 		acked += s.Records
 	}
-	fmt.Fprintf(w, "acks\tp50 %s, p99 %s; %d records acked\n", seconds(st.Producers.AckP50Seconds),
-		seconds(st.Producers.AckP99Seconds), acked)
+	fmt.Fprintf(w, "acks\tp50 %s, p99 %s; %s acked\n", seconds(st.Producers.AckP50Seconds),
+		seconds(st.Producers.AckP99Seconds), units.Count(acked, "record"))
 	fmt.Fprintf(w, "disk\tlog %s of %s; file system %s free of %s\n", humanSize(st.UsedBytes), humanSize(st.MaxBytes),
 		humanSize(st.FreeBytes), humanSize(st.DiskBytes))
 	fmt.Fprintf(w, "dead letters\t%d, %s of %s; %d of them requeued, %d parked\n", st.DeadLetters.Records,
 		humanSize(st.DeadLetters.Bytes), humanSize(st.DeadLetters.MaxBytes), st.DeadLetters.Requeued,
 		st.DeadLetters.Parked)
-	fmt.Fprintf(w, "quarantine\t%d copies, %s; since startup: %d damaged regions, %d records lost\n",
-		st.Quarantine.Reports, humanSize(st.Quarantine.Kept), st.Quarantine.Damaged, st.Quarantine.Lost)
-	fmt.Fprintf(w, "socket\t%s, %d connections\n", st.Socket, st.Producers.Connections)
+	fmt.Fprintf(w, "quarantine\t%d copies, %s; %d of them torn writes\n",
+		st.Quarantine.Reports, humanSize(st.Quarantine.Kept), st.Quarantine.Torn)
+	fmt.Fprintf(w, "socket\t%s, %s\n", st.Socket, units.Count(st.Producers.Connections, "connection"))
 	if f := st.FileSource; f != nil {
 		fmt.Fprintf(w, "followed files\t%d, %s not read yet; %d losses reported, of at least %s\n", f.Files,
 			units.RoundSize(f.UnreadBytes), f.Losses, units.RoundSize(f.LostBytes))
+		if f.Rereads+f.CutLines > 0 {
+			fmt.Fprintf(w, "\t%d files read that may be copies; %d lines stored unfinished\n", f.Rereads, f.CutLines)
+		}
 		for _, s := range f.Sources {
 			if len(f.Sources) > 1 {
 				fmt.Fprintf(w, "files of %s\t%d, %s not read yet; %d losses reported\n", s.Name, s.Files,
@@ -234,8 +244,9 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 	}
 	for _, s := range st.Sources {
 		if s.TakesRequests() {
-			fmt.Fprintf(w, "%s source\t%s, %d connections; %d requests stored, %d refused, %d asked to retry\n",
-				s.Name, s.Listen, s.Connections, s.Stored, s.Refused, s.Failed+s.Busy)
+			fmt.Fprintf(w, "%s source\t%s, %s; %s stored, %d refused, %d asked to retry\n",
+				s.Name, s.Listen, units.Count(s.Connections, "connection"), units.Count(s.Stored, "request"),
+				s.Refused, s.Failed+s.Busy)
 		}
 		if last := s.LastRefusal; last != nil && !s.Refusing {
 			fmt.Fprintf(w, "last refusal\t%s, %s ago: %s\n", s.Name, units.RoundTime(now.Sub(last.Time)), last.Reason)
@@ -245,6 +256,11 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 		return err
 	}
 	fmt.Fprintln(out)
+	for _, hub := range st.Hubs {
+		if err := printHub(out, hub, now); err != nil {
+			return err
+		}
+	}
 	return printShards(out, st, now)
 }
 
@@ -372,7 +388,8 @@ func newDrainSetAside(s streams) *cobra.Command {
 func newDrainWait(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "wait", Short: "Wait until everything that was pushed is delivered",
-		Long: "Waits until the backlog is empty and no dead letter is being retried, and says how many remain. Exits " +
+		Long: "Sends partial batches at once, whatever the linger. " +
+			"Waits until the backlog is empty and no dead letter is being retried, and says how many remain. Exits " +
 			"with status 1 if --timeout expires first or the daemon stops responding.",
 		Example: "  weir drain wait\n  weir drain wait --timeout 1h",
 	}
@@ -382,23 +399,30 @@ func newDrainWait(s streams) *cobra.Command {
 		defer stop()
 		calm := false // at the last poll; a parked record is retried a moment after the last one is accepted
 		for begun := time.Now(); ; time.Sleep(pollInterval) {
-			body, err := c.request(ctx, http.MethodGet, "/api/v1/status", nil)
+			st, err := c.status(ctx)
 			if err != nil {
 				return err
-			}
-			var st admin.Status
-			if err := json.Unmarshal(body, &st); err != nil {
-				return fmt.Errorf("decode the daemon's response: %w", err)
 			}
 			was, dead := calm, st.DeadLetters
 			for _, r := range st.RemovedSinks {
 				dead.Records, dead.Requeued = dead.Records+r.Records, dead.Requeued+r.Requeued+r.Parked
+			}
+			if st.BacklogRecords > 0 {
+				// A daemon of an earlier release lacks the route. The wait then lasts as long as the linger.
+				_, _ = c.request(ctx, http.MethodPost, "/api/v1/drain/flush", nil)
 			}
 			calm = st.BacklogRecords == 0 && len(st.MissingKeys) == 0 &&
 				!slices.ContainsFunc(st.Sinks, func(k admin.SinkState) bool { return k.Requeued.State == "delivering" })
 			switch {
 			case calm && st.Quarantine.Unreadable > 0:
 				_, err := fmt.Fprintln(s.out, "the backlog is delivered, but unreadable records remain: see weir status")
+				return err
+			case calm && dead.Records == 0 && st.ItemsDiscarded() > 0:
+				_, err := fmt.Fprintf(s.out, "everything is delivered, but the endpoint discarded %s: see weir status\n",
+					units.Count(st.ItemsDiscarded(), "item"))
+				return err
+			case calm && dead.Records == 0 && slices.ContainsFunc(st.Conditions, isLossOfSink):
+				_, err := fmt.Fprintln(s.out, "nothing is waiting, but records were given up: see weir status")
 				return err
 			case calm && dead.Records == 0:
 				_, err := fmt.Fprintln(s.out, "everything is delivered")
@@ -410,8 +434,11 @@ func newDrainWait(s streams) *cobra.Command {
 			case len(st.MissingKeys) > 0 && *timeout > 0 && time.Since(begun) > *timeout:
 				return fmt.Errorf("a key is still missing after %v: see weir key list", *timeout)
 			case !calm && *timeout > 0 && time.Since(begun) > *timeout:
-				return fmt.Errorf("%d records are still undelivered after %v: see weir status",
-					st.BacklogRecords+dead.Parked+dead.Requeued, *timeout)
+				left := "1 record is"
+				if n := st.BacklogRecords + dead.Parked + dead.Requeued; n != 1 {
+					left = fmt.Sprint(n, " records are")
+				}
+				return fmt.Errorf("%s still undelivered after %v: see weir status", left, *timeout)
 			}
 		}
 	})

@@ -9,19 +9,19 @@ import (
 )
 
 // Trouble with delivery must not hide trouble with the disk.
-func TestStatusHidesOnlyWarningsThatTheSummaryCovers(t *testing.T) {
-	for warning, want := range map[string]bool{
-		`shard 0: step "cursor" has been failing`:    true,
-		"shard 0: 2 sink calls are hung":             true,
-		"shard 0: weir is retrying. Last error: 503": false,
-	} {
-		st := admin.Status{Warnings: []string{warning}, Answers: admin.Answers{Delivered: admin.Answer{Level: "warn"}}}
-		var out strings.Builder
-		if err := printStatus(&out, st, time.Now()); err != nil {
-			t.Fatal(err)
-		}
-		if got := strings.Contains(out.String(), warning); got != want {
-			t.Errorf("%q: got shown = %v, want %v", warning, got, want)
+func TestStatusShowsEachConditionOnce(t *testing.T) {
+	st := admin.Status{
+		Level: admin.Warn, Answers: admin.Answers{Delivered: admin.Answer{Level: admin.Warn, Text: "an outage"}},
+		Conditions: []admin.Condition{{Fact: "an outage", Headline: true}, {Fact: "a failing disk"}},
+		Warnings:   []string{"an outage", "a failing disk"},
+	}
+	var out strings.Builder
+	if err := printStatus(&out, st, time.Now()); err != nil {
+		t.Fatal(err)
+	}
+	for _, fact := range st.Warnings {
+		if n := strings.Count(out.String(), fact); n != 1 {
+			t.Errorf("%q is shown %d times", fact, n)
 		}
 	}
 }

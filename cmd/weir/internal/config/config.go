@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -45,6 +46,10 @@ type Config struct {
 	OTLP    string // URL to send metrics to; empty: none
 	Log     service.LogSettings
 	Runtime Runtime
+
+	Warnings []string // about settings without effect; set by Load
+
+	loader *setting.Loader // has the values as they were given; set by Load
 }
 
 // WAB is the [wab] section, which configures the log.
@@ -83,6 +88,8 @@ type Runtime struct {
 func Load(src setting.Source) (Config, error) {
 	var c Config
 	l := setting.Load(&c, src)
+	c.Warnings = l.Warnings()
+	c.loader = l
 	return c, l.Err()
 }
 
@@ -92,10 +99,9 @@ func Load(src setting.Source) (Config, error) {
 func LoadWithoutDelivery(src setting.Source) (Config, error) {
 	var c Config
 	l := setting.Load(&c, src)
-	l.IgnoreUnused()
 	l.Ignore(func(key string) bool {
 		return strings.HasPrefix(key+".", "sink.") && key != "sink.name" || key == "source.http.format" ||
-			key == replayKey
+			key == replayKey || key == "source.weida.peers" || key == "source.weida.ca_file"
 	})
 	return c, l.Err()
 }
@@ -144,7 +150,8 @@ func (c *Config) Declare(s *setting.Set) {
 	runtime.Int("gogc", &c.Runtime.GOGC, 200, "How much the heap may grow between garbage collections, in percent. "+
 		"0: use GOGC, or 100 if it is not set. -1: collect only at memory_limit.").Between(-1, 1<<20)
 	runtime.Size("memory_limit", &c.Runtime.MemoryLimit, 256<<20,
-		"Soft memory limit for the garbage collector. 0: use GOMEMLIMIT, or no limit if it is not set.")
+		"Soft memory limit for the garbage collector. 0: use GOMEMLIMIT, or no limit if it is not set. In a hub, "+
+			"the default is 208 MiB.")
 }
 
 func (w *WAB) declare(s *setting.Section) {
@@ -165,9 +172,11 @@ func (w *WAB) declare(s *setting.Section) {
 	s.Size("min_free_bytes", &w.MinFreeBytes, def.MinFreeBytes,
 		"Pushes are refused while the file system has less free space than this. 0: no limit.")
 	s.Int("max_writers", &w.MaxWriters, def.MaxWriters, "How many producers and idempotency keys weir remembers, to "+
-		"store their records once. Each takes about 230 bytes of memory.").Between(1, 10_000_000)
+		"store their records once. Each takes about 230 bytes of memory. As many names of producers are kept on top, "+
+		"each with its text and position.").Between(1, 10_000_000)
 	s.Time("writer_idle_time", &w.WriterIdleTime, def.WriterIdleTime,
-		"How long weir remembers a producer or an idempotency key after its last record.").AtLeast(time.Second)
+		"How long weir remembers an unnamed producer or an idempotency key after its last record.").
+		AtLeast(time.Second)
 	s.Time("read_timeout", &w.ReadTimeout, def.ReadTimeout, "How long delivery waits for a segment that cannot be "+
 		"read, or for a missing key, before it goes on with later records. The others are delivered once they can be "+
 		"read.").AtLeast(time.Millisecond)
@@ -216,6 +225,9 @@ func (w *WAB) Keys() ([][]byte, error) {
 	}
 	return keys, nil
 }
+
+// hubMemoryLimit leaves room for the program's code within 256 MiB. A hub with many edges fills any limit.
+const hubMemoryLimit = 208 << 20
 
 // keyCommandTimeout limits how long wab.key_command may run.
 const keyCommandTimeout = 30 * time.Second
@@ -283,6 +295,10 @@ func (c *Config) Check(l *setting.Loader) {
 		l.Join(c.TLS.Check())
 	}
 	sources := c.checkSources(l)
+	isHub := slices.ContainsFunc(c.AllSources(), func(s Source) bool { return s.Type == WeidaSource })
+	if isHub && l.Origin("runtime.memory_limit") == "" {
+		c.Runtime.MemoryLimit = hubMemoryLimit
+	}
 	c.checkSinks(l)
 	c.checkRoutes(l, sources)
 }

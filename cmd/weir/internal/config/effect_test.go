@@ -21,6 +21,8 @@ func TestEverySettingTakesEffectOrIsRefused(t *testing.T) {
 			return len(c.Source.OTLP.Listen) > 0
 		case "source.file":
 			return len(c.Source.File.Paths) > 0
+		case "sink.drain":
+			return true
 		case "listener.tls":
 			return c.TLS.Listen != ""
 		default:
@@ -29,7 +31,7 @@ func TestEverySettingTakesEffectOrIsRefused(t *testing.T) {
 	})
 }
 
-func TestSettingsWithoutEffectAreRefused(t *testing.T) {
+func TestSettingsWithoutEffectAreReported(t *testing.T) {
 	dir := t.TempDir()
 	file, utf16 := filepath.Join(dir, "weir.toml"), filepath.Join(dir, "secret")
 	if err := os.WriteFile(utf16, []byte("\xff\xfea\x00"), 0o600); err != nil {
@@ -38,16 +40,17 @@ func TestSettingsWithoutEffectAreRefused(t *testing.T) {
 	const other = "type = \"file\"\n[sink.http]\nurl = \"http://127.0.0.1:1/\""
 	for _, tc := range []struct{ text, variable, want string }{
 		{"[[source.file]]\npaths = [\"/a\"]", "", ":1: source.file: can appear only once: write [source.file]"},
-		{"[sink]\n" + other, "", `:4: sink.http.url: has no effect because sink.type is "file"`},
-		{"[[sink]]\n" + other, "", ":4: sink.http.url: has no effect"},
+		{"[sink]\n" + other, "", `warning:4: sink.http.url: has no effect because sink.type is "file"`},
+		{"[[sink]]\n" + other, "", "warning:4: sink.http.url: has no effect"},
 		{"[sink]\n" + other, "WEIR_SINK=discard", ""},
-		{"[source.http]\nformat = \"lines\"", "", ":2: source.http.format: has no effect without source.http.listen"},
+		{"[source.http]\nformat = \"lines\"", "", "warning:2: source.http.format: has no effect without source.http.listen"},
 		{"[source.http]\nformat = \"lines\"\nlisten = \"\"", "", ""},
-		{"[drain]\nnever_overtake = true\nmax_in_flight = 8", "", ":3: drain.max_in_flight: has no effect"},
+		{"[drain]\nnever_overtake = true\nmax_in_flight = 8", "", "warning:3: drain.max_in_flight: has no effect"},
+		{"[sink.http]\nurl = \"http://127.0.0.1:1/\"", "", "warning:2: sink.type: is not set, so records go to the file"},
 		// The templates of earlier releases, uncommented, have these values.
 		{"[drain]\nnever_overtake = true\nmax_in_flight = 4", "", ""},
 		{"sink.type = \"file\"\n[sink.http]\nconcurrency = 64\n[sink.weida]\nmax_in_flight = 512", "", ""},
-		{"sink.type = \"file\"\n[sink.weida]\nmax_in_flight = 511", "", ":3: sink.weida.max_in_flight: has no effect"},
+		{"sink.type = \"file\"\n[sink.weida]\nmax_in_flight = 511", "", "warning:3: sink.weida.max_in_flight: has no effect"},
 		{"[wab]\nmax_bytes = \"4MiB\"\n[sink]\nmax_backlog_bytes = \"5MiB\"", "", ":4: sink.max_backlog_bytes: would have"},
 		{"[wab]\nkey_file = \"" + utf16 + "\"", "", ":2: wab.key_file: " + utf16 + " is saved as UTF-16"},
 		{"[source.http]\nlisten = \"/s\"\nformat = \"lines\"\ntoken_file = \"" + utf16 + "\"", "", "saved as UTF-16"},
@@ -55,9 +58,21 @@ func TestSettingsWithoutEffectAreRefused(t *testing.T) {
 		if err := os.WriteFile(file, []byte(tc.text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		_, err := Load(setting.Source{File: file, Env: []string{tc.variable}})
-		if (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
-			t.Errorf("%q: got %v, want %q", tc.text, err, tc.want)
+		got := report(setting.Source{File: file, Env: []string{tc.variable}})
+		if (got == "") != (tc.want == "") || !strings.Contains(got, tc.want) {
+			t.Errorf("%q: got %q, want %q", tc.text, got, tc.want)
+		}
+		if strings.HasPrefix(got, "warning") != strings.HasPrefix(tc.want, "warning") {
+			t.Errorf("%q: got %q, which has the wrong severity", tc.text, got)
 		}
 	}
+}
+
+// report returns a configuration's errors, or else its warnings with "warning" in place of the file's name.
+func report(src setting.Source) string {
+	c, err := Load(src)
+	if err != nil {
+		return err.Error()
+	}
+	return strings.ReplaceAll(strings.Join(c.Warnings, "\n"), src.File, "warning")
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-agent/weir/internal/opening"
 	"github.com/weir-agent/weir/internal/otlp"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/wab/record"
@@ -20,6 +21,8 @@ type Route struct {
 	Path string `json:"path,omitempty"`
 	// Except has the paths under Path that have their own routes, sorted and separated by spaces.
 	Except string `json:"except,omitempty"`
+	// Form is how the records are stored. The socket's route states none.
+	Form opening.Form `json:"form,omitempty"`
 }
 
 // Numbers holds the route of each number in the log. An unused number has the zero Route.
@@ -37,6 +40,31 @@ func (n *Numbers) Used() []Route {
 		used = used[:len(used)-1]
 	}
 	return used
+}
+
+// Of returns the number for the records of r, or -1. If r has none of its own, that is the one which it had before
+// routes stated their form, provided that its records are stored as they were then.
+func (n *Numbers) Of(r Route) int {
+	own := slices.Index(n[:], r)
+	storedAsBefore := r.Form == opening.Payload || r.Form == opening.FileLine || r.Form == opening.Request
+	if own >= 0 || !storedAsBefore {
+		return own
+	}
+	r.Form = opening.Unstated
+	return slices.Index(n[:], r)
+}
+
+// Opening returns the table that opens the records of the log with that instance id. A command that
+// forwards nothing may pass 0.
+func (n *Numbers) Opening(instance uint64) *opening.Table {
+	var routes []opening.Route
+	for _, r := range n.Used() {
+		if r.Source == Socket {
+			r.Form = opening.Payload
+		}
+		routes = append(routes, opening.Route{Source: r.Source, Form: r.Form})
+	}
+	return opening.NewTable(instance, routes)
 }
 
 // NeedsWideSources reports whether a route may have a number above record.MaxSource, given those stored.
@@ -86,7 +114,7 @@ func (c *Config) wants(s *Sink, r Route) bool {
 }
 
 func (c *Config) takesRequests(source string) bool {
-	return slices.ContainsFunc(c.AllSources(), func(in Source) bool { return in.Name == source && in.Server() != nil })
+	return slices.ContainsFunc(c.AllSources(), func(in Source) bool { return in.Name == source && in.hasPaths() })
 }
 
 // SourcesFor returns the numbers of the routes that s gets. The log can still hold records that no sink
@@ -110,8 +138,8 @@ func (c *Config) SourcesFor(s *Sink, numbers Numbers) record.SourceSet {
 func (c *Config) RoutesOf(in *Source) (routes []Route) {
 	var prefixes []string
 	for _, s := range c.AllSinks() {
-		if s.selects(in.Name) && in.Server() == nil {
-			return []Route{{Source: in.Name}}
+		if s.selects(in.Name) && !in.hasPaths() {
+			return []Route{{Source: in.Name, Form: c.formOf(in)}}
 		} else if s.selects(in.Name) {
 			prefixes = append(prefixes, s.prefixes()...)
 		}
@@ -120,7 +148,7 @@ func (c *Config) RoutesOf(in *Source) (routes []Route) {
 	prefixes = slices.Compact(prefixes)
 	for _, p := range prefixes {
 		under := slices.DeleteFunc(slices.Clone(prefixes), func(q string) bool { return q == p || !isUnder(q, p) })
-		r := Route{in.Name, p, strings.Join(under, " ")}
+		r := Route{in.Name, p, strings.Join(under, " "), c.formOf(in)}
 		if in.Type != OTLPSource ||
 			slices.ContainsFunc(otlp.Signals(), func(s otlp.Signal) bool { return r.Has(s.Path) }) {
 			routes = append(routes, r)
@@ -163,7 +191,7 @@ func (c *Config) checkRoutes(l *setting.Loader, sources map[string]*setting.Load
 		for _, s := range c.AllSinks() {
 			gets := slices.ContainsFunc(routes, func(r Route) bool { return c.wants(s, r) })
 			if own := sources[in.Name]; own != nil && gets {
-				in.checkReplay(own, s)
+				c.checkPair(own, &in, s)
 			}
 		}
 	}

@@ -73,12 +73,12 @@ func TestSourcesAndPathsAreChecked(t *testing.T) {
 		otlp + fmt.Sprintf(sink, `paths = ["/v1/*"]`):              "is not a plain path",
 		otlp + fmt.Sprintf(sink, `source = ["socket"]`):            `no sink receives records from source "otlp"`,
 		lines("a") + fmt.Sprintf(sink, `source = ["socket", "b"]`): `"b" is not one of socket, http, file, a`,
-		otlp:                          "sink default cannot deliver OTLP",
+		otlp:                          "",
 		"[sink]\npaths = [\"/a\"]":    "has no effect",
 		lines("a") + lines("b"):       "",
 		lines("a") + lines("a"):       `:8: source.name: "a" is already used`,
 		lines("socket"):               "is already used",
-		lines("a") + otlp:             `:8: source.otlp.listen: has no effect because source.type is "http"`,
+		lines("a") + otlp:             `warning:8: source.otlp.listen: has no effect because source.type is "http"`,
 		"[[source]]\ntype = \"http\"": "source.http.listen: is required",
 		"[[source]]\nname = \"a\"":    "source.type",
 		"[source]\ntype = \"http\"":   "requires [[source]]",
@@ -95,9 +95,10 @@ func TestSourcesAndPathsAreChecked(t *testing.T) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := Load(setting.Source{File: file}); (err == nil) != (want == "") ||
-			err != nil && !strings.Contains(err.Error(), want) {
-			t.Errorf("%s\ngot %v, want %q", text, err, want)
+		got := report(setting.Source{File: file})
+		wrongSeverity := strings.HasPrefix(got, "warning") != strings.HasPrefix(want, "warning")
+		if (got == "") != (want == "") || !strings.Contains(got, want) || wrongSeverity {
+			t.Errorf("%s\ngot %q, want %q", text, got, want)
 		}
 	}
 }

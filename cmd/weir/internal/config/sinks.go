@@ -81,14 +81,23 @@ type sinkType struct {
 	excludedBy string // the build tag that excluded it; empty if it is built in
 }
 
-// Options are the options of a sink. They may also implement these methods:
-//
-//	SetDataFolder(dir string)      // fills in paths that default to the data directory
-//	Sample() (string, error)       // the request that would deliver a sample record
-//	Warnings() []string            // what the endpoint's success does not prove
-//	MaxRetryAfter() time.Duration  // the longest delay that the endpoint may request
-//	MaxConnections() int           // concurrent connections, if there can be more than a few
-//	OrderSetting() string          // the setting that allows only one request at a time, or ""
+// What the Options of a sink may tell before the sink is open. An open sink has sinks.Abilities.
+type (
+	// dataFolderUser fills in paths that default to the data directory.
+	dataFolderUser interface{ SetDataFolder(dir string) }
+	// sampler returns the request that would deliver a sample record.
+	sampler interface{ Sample() (string, error) }
+	// warner says what the endpoint's success does not prove.
+	warner interface{ Warnings() []string }
+	// retryAfterLimiter returns the longest delay that the endpoint may request.
+	retryAfterLimiter interface{ MaxRetryAfter() time.Duration }
+	// connectionLimiter returns the concurrent connections, if there can be more than a few.
+	connectionLimiter interface{ MaxConnections() int }
+	// orderKeeper returns the setting that allows only one request at a time, or "".
+	orderKeeper interface{ OrderSetting() string }
+)
+
+// Options are the options of a sink.
 type Options interface {
 	setting.Options
 	// Check returns all faults, joined. It has no side effects.
@@ -150,6 +159,7 @@ type Sink struct {
 	// MaxBacklogBytes is 0 if it is not set; see BacklogLimit.
 	MaxBacklogBytes int64
 	WhenFull        string
+	drain           sinkDrain
 	byType          map[string]openable
 }
 
@@ -210,7 +220,7 @@ func (s *Sink) Target() string { return s.byType[s.Type].Target() }
 
 // Sample returns the request for a sample record, or "" if the sink does not support samples.
 func (s *Sink) Sample() (string, error) {
-	if o, ok := s.byType[s.Type].Options.(interface{ Sample() (string, error) }); ok {
+	if o, ok := s.byType[s.Type].Options.(sampler); ok {
 		return o.Sample()
 	}
 	return "", nil
@@ -219,7 +229,7 @@ func (s *Sink) Sample() (string, error) {
 // MaxRetryAfter returns the longest delay that the endpoint may request, or 0 if the sink sets no
 // limit.
 func (s *Sink) MaxRetryAfter() time.Duration {
-	if o, ok := s.byType[s.Type].Options.(interface{ MaxRetryAfter() time.Duration }); ok {
+	if o, ok := s.byType[s.Type].Options.(retryAfterLimiter); ok {
 		return o.MaxRetryAfter()
 	}
 	return 0
@@ -228,7 +238,7 @@ func (s *Sink) MaxRetryAfter() time.Duration {
 // Connections returns the maximum number of connections to the endpoint, or 0 if the sink uses only
 // a few.
 func (s *Sink) Connections() int {
-	if o, ok := s.byType[s.Type].Options.(interface{ MaxConnections() int }); ok {
+	if o, ok := s.byType[s.Type].Options.(connectionLimiter); ok {
 		return o.MaxConnections()
 	}
 	return 0
@@ -236,14 +246,14 @@ func (s *Sink) Connections() int {
 
 // OrderSetting returns the setting that makes a shard send one request at a time to s, or "".
 func (c *Config) OrderSetting(s *Sink) string {
-	o, ok := s.byType[s.Type].Options.(interface{ OrderSetting() string })
-	switch {
-	case c.Drain.NeverOvertake:
-		return "drain.never_overtake"
+	o, ok := s.byType[s.Type].Options.(orderKeeper)
+	switch delivery := c.DrainOf(s); {
+	case delivery.NeverOvertake:
+		return s.drainKey("never_overtake")
 	case ok && o.OrderSetting() != "":
 		return o.OrderSetting()
-	case c.Drain.MaxInFlight == 1:
-		return "drain.max_in_flight"
+	case delivery.MaxInFlight == 1:
+		return s.drainKey("max_in_flight")
 	}
 	return ""
 }
@@ -275,6 +285,8 @@ func (s *Sink) Declare(set *setting.Set) {
 		"0: wab.max_bytes, or half of that with skip_oldest.").Reloads()
 	section.Choice("when_full", &s.WhenFull, "What happens at max_backlog_bytes. refuse: weir refuses pushes. "+
 		"skip_oldest: the sink loses its oldest records, and the other sinks go on.", Refuse, SkipOldest).Reloads()
+	set.Overrides("sink.drain", "Batches and retries for this sink alone. A key that is not set here has its value "+
+		"from [drain].", "drain", &s.drain.Options)
 	var addresses []*setting.Key
 	for _, t := range sinkTypes {
 		if t.help == "" {
@@ -339,10 +351,11 @@ func (c *Config) checkSinks(l *setting.Loader) {
 		c.Sink.Name = DefaultName
 		c.Sink.check(l, c.WAB.Dir)
 		c.Sink.checkLimit(l, c.WAB.MaxBytes)
+		c.checkDrain(l, &c.Sink)
 		return
 	}
 	for _, t := range sinkTypes {
-		for _, section := range []string{"sink", "sink." + t.name} {
+		for _, section := range []string{"sink", "sink.drain", "sink." + t.name} {
 			if origin := l.SectionOrigin(section); origin != "" {
 				l.Fault(origin, section,
 					errors.New("has no effect when the file uses [[sink]]: set it in the file"))
@@ -364,6 +377,7 @@ func (c *Config) checkSinks(l *setting.Loader) {
 		c.checkSourceList(part, s)
 		s.check(part, c.WAB.Dir)
 		s.checkLimit(part, c.WAB.MaxBytes)
+		c.checkDrain(part, s)
 	}
 }
 
@@ -380,7 +394,7 @@ func (s *Sink) check(l *setting.Loader, dataDir string) {
 			l.Unused("sink."+t.name, "sink.type", fmt.Sprintf("because sink.type is %q: remove the section, or "+
 				"give each destination its own [[sink]]", s.Type))
 		}
-		if d, ok := o.Options.(interface{ SetDataFolder(dir string) }); ok {
+		if d, ok := o.Options.(dataFolderUser); ok {
 			d.SetDataFolder(dataDir)
 		}
 		if t.name == s.Type {
@@ -391,9 +405,8 @@ func (s *Sink) check(l *setting.Loader, dataDir string) {
 		}
 		// Without a type the records would silently go elsewhere.
 		if origin := l.SectionOrigin("sink." + t.name); origin != "" && l.Origin("sink.type") == "" {
-			l.Fault(origin, "sink.type", fmt.Errorf("is not set, so records would go to the %s sink: set it to %q",
+			l.Warn(origin, "sink.type", fmt.Sprintf("is not set, so records go to the %s sink: set it to %q",
 				s.Type, t.name))
-			return
 		}
 	}
 }

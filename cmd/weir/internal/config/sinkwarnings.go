@@ -7,7 +7,7 @@ import (
 
 // printWarnings prints the ways in which the endpoint may confirm a record that it does not keep.
 func (s *Sink) printWarnings(w io.Writer) error {
-	o, ok := s.byType[s.Type].Options.(interface{ Warnings() []string })
+	o, ok := s.byType[s.Type].Options.(warner)
 	if !ok {
 		return nil
 	}

@@ -7,33 +7,38 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-agent/weir/internal/opening"
 	"github.com/weir-agent/weir/internal/setting"
-	"github.com/weir-agent/weir/sinks/httpsink"
+	"github.com/weir-agent/weir/internal/weidasource"
 	"github.com/weir-agent/weir/sources/filesource"
 	"github.com/weir-agent/weir/sources/httpsource"
 )
 
 // The values of Source.Type.
 const (
-	HTTPSource = "http"
-	FileSource = "file"
-	OTLPSource = "otlp"
+	HTTPSource  = "http"
+	FileSource  = "file"
+	OTLPSource  = "otlp"
+	WeidaSource = "weida"
 )
 
 // Socket is the name of the source that producers push to.
 const Socket = "socket"
 
-// sourceTypes lists the types of source, each with the key that turns it on.
-var sourceTypes = []struct{ name, key string }{{HTTPSource, "listen"}, {FileSource, "paths"}, {OTLPSource, "listen"}}
+// sourceTypes lists the types of source, each with the usual key that turns it on.
+var sourceTypes = []struct{ name, key string }{
+	{HTTPSource, "listen"}, {FileSource, "paths"}, {OTLPSource, "listen"}, {WeidaSource, "listen"},
+}
 
 // Source is one [[source]] table, or the [source] section, in which every type may be on. It holds the
 // options for every type.
 type Source struct {
 	Name, Type string
 
-	HTTP httpsource.Options     // disabled if Listen is empty
-	File filesource.Options     // disabled if Paths is empty
-	OTLP httpsource.OTLPOptions // disabled if Listen is empty
+	HTTP  httpsource.Options     // disabled if Listen is empty
+	File  filesource.Options     // disabled if Paths is empty
+	OTLP  httpsource.OTLPOptions // disabled if Listen is empty
+	Weida weidasource.Options    // disabled unless it listens or has a URL
 }
 
 // Declare declares the sections of a source.
@@ -42,21 +47,38 @@ func (s *Source) Declare(set *setting.Set) {
 		"each with [[source]], followed by its subsection.")
 	section.Text("name", &s.Name, "", "Name of a [[source]], by which sinks select it: up to 32 lowercase letters, "+
 		"digits, - and _, and not socket. Empty: its type.")
-	section.Text("type", &s.Type, "", "Type of a [[source]]: http, otlp or file.")
+	section.Text("type", &s.Type, "", "Type of a [[source]]: http, otlp, file or weida.")
 	set.Options("source.http",
 		"Stores HTTP requests from unmodified clients.", &s.HTTP)
 	set.Options("source.otlp", "Accepts OpenTelemetry logs, metrics and traces over gRPC and HTTP.", &s.OTLP)
 	set.Options("source.file", "Follows files and stores each line appended to them.", &s.File)
+	set.Options("source.weida", "Makes this weir a hub, which takes the records of other weirs: docs/hub.md.", &s.Weida)
 }
 
 func (s *Source) isOn(kind string) bool {
 	return kind == HTTPSource && s.HTTP.Listen != "" || kind == FileSource && len(s.File.Paths) > 0 ||
-		kind == OTLPSource && len(s.OTLP.Listen) > 0
+		kind == OTLPSource && len(s.OTLP.Listen) > 0 || kind == WeidaSource && s.Weida.On()
 }
 
 // Server returns the options of a source that takes requests, or nil.
 func (s *Source) Server() *httpsource.Options {
 	return map[string]*httpsource.Options{HTTPSource: &s.HTTP, OTLPSource: &s.OTLP.Server}[s.Type]
+}
+
+// hasPaths reports whether sinks can select the source's records by their path.
+func (s *Source) hasPaths() bool { return s.Server() != nil || s.Type == WeidaSource }
+
+// form returns how the source stores its records.
+func (s *Source) form() opening.Form {
+	switch {
+	case s.Type == OTLPSource, s.Type == HTTPSource && s.HTTP.Format == httpsource.FormatRequest:
+		return opening.Request
+	case s.Type == FileSource && s.File.Format == filesource.FormatJSON:
+		return opening.FileLine
+	case s.Type == WeidaSource:
+		return opening.Forwarded
+	}
+	return opening.Payload
 }
 
 // AllSources returns copies of the sources that are on, without the socket. Each has a name and a type.
@@ -75,13 +97,15 @@ func (c *Config) AllSources() []Source {
 func (c *Config) checkSources(l *setting.Loader) map[string]*setting.Loader {
 	loaders := map[string]*setting.Loader{}
 	c.Source.File.SetDataFolder(c.WAB.Dir)
+	c.Source.Weida.SetDataFolder(c.WAB.Dir)
 	l.If(c.Source.Name != "", "source.name", "requires [[source]]: replace [source] with [[source]]")
 	l.If(c.Source.Type != "", "source.type", "requires [[source]]: replace [source] with [[source]]")
 	for _, t := range sourceTypes {
 		section := "source." + t.name
 		if origin := l.SectionOrigin(section); origin != "" && len(c.Sources) > 0 {
 			l.Fault(origin, section, errors.New("has no effect when the file uses [[source]]: set it in the file"))
-		} else if key := section + "." + t.key; l.Origin(key) == "" { // an empty value turns it off on purpose
+		} else if key := section + "." + t.key; l.Origin(key) == "" && !c.Source.isOn(t.name) {
+			// An empty value turns it off on purpose.
 			l.Unused(section, key, "without "+key+": set that too, or remove the section")
 		} else if loaders[t.name] = l; c.Source.isOn(t.name) {
 			l.Join(c.Source.check(t.name))
@@ -90,8 +114,10 @@ func (c *Config) checkSources(l *setting.Loader) map[string]*setting.Loader {
 	for i, part := range l.Parts("source") {
 		s := &c.Sources[i]
 		s.File.SetDataFolder(c.WAB.Dir)
-		if s.Name = cmp.Or(s.Name, s.Type); s.Server() == nil && s.Type != FileSource {
-			part.Add("source.type", "%q is not one of http, otlp and file", s.Type)
+		s.Weida.SetDataFolder(c.WAB.Dir)
+		s.Name = cmp.Or(s.Name, s.Type)
+		if !s.hasPaths() && s.Type != FileSource {
+			part.Add("source.type", "%q is not one of http, otlp, file and weida", s.Type)
 			continue
 		}
 		part.If(!validName(s.Name), "source.name", "%q must be at most 32 lowercase letters, digits, - or _", s.Name)
@@ -121,21 +147,10 @@ func (s *Source) check(kind string) error {
 		return s.HTTP.Check()
 	case OTLPSource:
 		return s.OTLP.Check()
+	case WeidaSource:
+		return s.Weida.Check()
 	}
 	return s.File.Check()
-}
-
-// checkReplay refuses to give whole requests to a sink that would take them for plain records.
-func (s *Source) checkReplay(l *setting.Loader, sink *Sink) {
-	to, isHTTP := sink.byType[sink.Type].Options.(*httpsink.Options)
-	if sink.Type == "otlp" || isHTTP && to.Format == httpsink.FormatRequest {
-		return
-	}
-	l.If(s.Type == HTTPSource && s.HTTP.Format == httpsource.FormatRequest,
-		"source.http.format", "is request, which only an HTTP sink can replay: set sink.type to \"http\" and "+
-			"sink.http.format to \"request\", or this key to \"record\" or \"lines\"")
-	l.If(s.Type == OTLPSource, replayKey, "sink %s cannot deliver OTLP: set its type to \"otlp\", or give it a "+
-		"source list without %q", sink.Name, s.Name)
 }
 
 // replayKey is the key of the fault that a sink cannot deliver OTLP.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/internal/tally"
 	"github.com/weir-agent/weir/wab/segment"
 )
 
@@ -91,7 +92,7 @@ func (d *Daemon) skipOldest(ctx context.Context, i int) {
 		if s.WhenFull != config.SkipOldest || v.backlogBytes() < limit {
 			continue
 		}
-		n, err := v.discard(ctx, limit-limit/skipShare)
+		n, err := v.discard(ctx, tally.OverLimit, limit-limit/skipShare)
 		if n > 0 {
 			v.mu.Lock()
 			v.skippedAt = time.Now()
@@ -106,14 +107,14 @@ func (d *Daemon) skipOldest(ctx context.Context, i int) {
 }
 
 // discard calls Discard on the current drain, and gives up if that stops.
-func (v *delivery) discard(ctx context.Context, keepBytes int64) (uint64, error) {
+func (v *delivery) discard(ctx context.Context, cause tally.Kind, keepBytes int64) (uint64, error) {
 	v.mu.Lock()
 	current, running := v.drain, v.running
 	v.mu.Unlock()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(running, cancel)()
-	return current.Discard(ctx, keepBytes)
+	return v.account.Discard(cause, func() (uint64, error) { return current.Discard(ctx, keepBytes) })
 }
 
 // discarded counts the records that were discarded since startup.
@@ -128,7 +129,7 @@ func (v *delivery) discarded() (n uint64) {
 func (d *Daemon) discard(ctx context.Context, sink string) (uint64, error) {
 	for _, v := range d.deliveries {
 		if v.name == sink {
-			n, err := v.discard(context.WithoutCancel(ctx), 0)
+			n, err := v.discard(context.WithoutCancel(ctx), tally.Discarded, 0)
 			d.unlimited.Warn("an operator discarded a sink's backlog", "sink", sink, "records", n)
 			return n, err
 		}

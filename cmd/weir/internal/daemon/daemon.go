@@ -11,21 +11,27 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"runtime/debug"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
 	"github.com/weir-agent/weir/cmd/internal/service"
+	"github.com/weir-agent/weir/cmd/weir/internal/account"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/condition"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/history"
+	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/cmd/weir/internal/metrics"
 	"github.com/weir-agent/weir/drain/fanout"
 	"github.com/weir-agent/weir/ingest"
 	"github.com/weir-agent/weir/internal/durabledir"
+	"github.com/weir-agent/weir/internal/tally"
 	"github.com/weir-agent/weir/internal/unixsocket"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/segment"
@@ -60,8 +66,8 @@ type Daemon struct {
 	memoryLimit int64
 
 	mu   sync.Mutex
-	cfg  config.Config // guarded by mu
-	keys keyring       // guarded by mu
+	cfg  config.Config     // guarded by mu
+	keys inventory.Keyring // guarded by mu
 	// unlocking holds the keys that were missing, until the dead letters are read again; guarded by mu.
 	unlocking map[uint32]time.Time
 
@@ -83,6 +89,8 @@ type Daemon struct {
 	quarantined quarantineCache
 	refused     refusals
 	limits      limits
+	damage      account.Damage
+	journal     condition.Journal
 
 	reloads  chan reloadRequest
 	reloaded chan struct{} // capacity 1; wakes tend
@@ -100,6 +108,7 @@ func New(o Options) (*Daemon, error) {
 	if err := makeDataDir(o.Config.WAB.Dir); err != nil {
 		return nil, err
 	}
+	service.LogWarnings(o.Log, o.Config.Warnings)
 	tightenDataDir(&o.Config, o.Log)
 	d := &Daemon{
 		cfg: o.Config, log: slog.New(newLimiter(o.Log.Handler())), unlimited: o.Log, level: o.Level, reread: o.Reread,
@@ -173,10 +182,11 @@ func (d *Daemon) open(cfg config.Config) error {
 	if err != nil {
 		return err
 	}
-	d.keys = keyring{keys, len(keys) > 0}
+	d.keys = inventory.Keyring{Keys: keys, Encrypts: len(keys) > 0}
 	if d.codec, err = cfg.WAB.CodecWith(keys); err != nil {
 		return err
 	}
+	former := storedCursors(cfg.WAB.Dir)
 	if d.wab, err = wab.Open(cfg.WAB.Dir, d.wabOptions(cfg)); err != nil {
 		return service.Foreign("wab.dir", service.InUse(err, "weir", cfg.WAB.Dir))
 	}
@@ -186,10 +196,11 @@ func (d *Daemon) open(cfg config.Config) error {
 	if d.trend.history, err = history.Open(d.data); err != nil {
 		d.log.Warn("cannot load the chart history; starting with an empty one", "error", err)
 	}
-	if err := d.openRoutes(cfg); err != nil {
+	plan, err := d.openRoutes(cfg)
+	if err != nil {
 		return err
 	}
-	if err := d.openDeliveries(cfg); err != nil {
+	if err := d.openDeliveries(plan, former); err != nil {
 		return err
 	}
 	source := metrics.Source{
@@ -203,17 +214,25 @@ func (d *Daemon) open(cfg config.Config) error {
 	}
 	api := admin.Options{
 		Status: d.Status, History: d.trend.history, Metrics: metrics.Handler(source),
-		Pause:    d.pause,
-		SetAside: d.setAside,
-		Discard:  d.discard,
-		Seal:     d.seal,
-		Reload:   d.Reload,
-		Letters:  d.letters(),
+		Pause:        d.pause,
+		EndLinger:    d.endLinger,
+		Records:      d.routes.Opening(d.wab.Instance()),
+		SetAside:     d.setAside,
+		Discard:      d.discard,
+		Acknowledge:  d.acknowledge,
+		StoreCursors: d.storeCursors,
+		Seal:         d.seal,
+		Reload:       d.Reload,
+		Letters:      d.letters(),
+		Log:          d.wab,
 	}
+	cfg.Admin.AnyHost = []string{"/metrics", "/healthz", "/readyz"} // monitors use whatever name they know
 	if d.admin, err = httpadmin.New(cfg.Admin, api.Handler, 0, d.log); err != nil {
 		return err
 	}
-	if err := d.sources.open(cfg, d.routes, d.wab.Writable()[0], d.log); err != nil {
+	d.sources.unlimited = d.unlimited
+	d.sources.fileLost = func() { d.deliveries[0].account.Count(tally.Files, 1) }
+	if err := d.sources.open(cfg, d.routes, d.wab, d.log); err != nil {
 		return err
 	}
 	// Open the ingest socket last, so that its existence implies that the rest is up.
@@ -260,7 +279,7 @@ func (d *Daemon) pause(sink string, yes bool) bool {
 func (d *Daemon) letters() []admin.LetterStore {
 	all := slices.Clone(d.removed)
 	for _, v := range d.deliveries {
-		all = append(all, admin.LetterStore{Sink: v.name, Store: v.dead})
+		all = append(all, admin.LetterStore{Sink: v.name, Store: v.dead, Dropping: v.dropping})
 	}
 	return all
 }
@@ -375,7 +394,9 @@ func (d *Daemon) startChores(ctx context.Context) (stop func(), done <-chan stru
 	for _, store := range d.removed {
 		wg.Go(func() { d.forward(ctx, store) })
 	}
-	for i := range d.deliveries {
+	wg.Go(func() { d.watch(ctx) })
+	for i, v := range d.deliveries {
+		wg.Go(func() { v.keepCensus(ctx) })
 		wg.Go(func() { d.skipOldest(ctx, i) })
 	}
 	ended := make(chan struct{})
@@ -476,6 +497,9 @@ func (d *Daemon) release() error {
 		}
 	}
 	errs = append(errs, d.sources.close())
+	for _, v := range d.deliveries {
+		errs = append(errs, v.closeLetters())
+	}
 	if d.consumers != nil {
 		errs = append(errs, d.consumers.Close())
 	}
@@ -483,7 +507,7 @@ func (d *Daemon) release() error {
 		errs = append(errs, d.wab.Close())
 	}
 	for _, v := range d.deliveries {
-		errs = append(errs, v.close())
+		errs = append(errs, v.closeSink())
 	}
 	for _, store := range d.removed {
 		errs = append(errs, store.Close())
@@ -505,7 +529,7 @@ func (d *Daemon) logStart() {
 		return p
 	}
 	cfg := d.config()
-	d.log.Info("listening", "socket", abs(cfg.Socket.Path))
+	d.log.Info("listening", "socket", unixsocket.Dialable(cfg.Socket.Path))
 	d.log.Info("data", "dir", abs(cfg.WAB.Dir), "backlog_records", d.Status(true).BacklogRecords)
 	for i, s := range cfg.AllSinks() {
 		attrs := []any{"sink", s.Type, "to", s.Target()}
@@ -521,6 +545,23 @@ func (d *Daemon) logStart() {
 	if addr := d.admin.Addr(); addr != "" {
 		d.log.Info("status", "page", "http://"+addr+"/", "command", "weir status")
 	}
-	d.log.Info("push a first record", "command", fmt.Sprintf("echo hello | weir push --socket %s",
-		abs(cfg.Socket.Path)))
+	d.log.Info("push a first record", "command", pushCommand(unixsocket.Dialable(cfg.Socket.Path), abs(".")))
+}
+
+// pushCommand returns a shell command that pushes a record, and that works in any directory.
+func pushCommand(socket, workingDir string) string {
+	push := "echo hello | weir push --socket " + shellWord(socket)
+	if filepath.IsAbs(socket) {
+		return push
+	}
+	return "cd " + shellWord(workingDir) + " && " + push
+}
+
+var plainWord = regexp.MustCompile(`^[\w./-]+$`)
+
+func shellWord(text string) string {
+	if plainWord.MatchString(text) {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }

@@ -195,3 +195,42 @@ func TestRecentRefusals(t *testing.T) {
 		t.Errorf("%d samples are kept", len(r.samples))
 	}
 }
+
+func TestACleanStopLogsNoError(t *testing.T) {
+	var out bytes.Buffer
+	log := slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelError}))
+	d, err := New(Options{Config: testConfig(t), Log: log, Level: new(slog.LevelVar)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, stop := context.WithCancel(t.Context())
+	stop()
+	if err := d.Run(ctx); err != nil {
+		t.Fatal(err)
+	}
+	if st := d.Status(true); st.Ready { // as a late sample of the history sees it
+		t.Error("a closed log accepts records")
+	}
+	if out.Len() > 0 {
+		t.Errorf("logged %s", &out)
+	}
+}
+
+func TestDeliverBeforeExitDoesNotWaitForTheLinger(t *testing.T) {
+	cfg := testConfig(t)
+	cfg.Drain.Linger = time.Hour
+	cfg.DeliverBeforeExit = 2 * time.Minute
+	d, err := New(Options{Config: cfg, Log: slog.New(slog.DiscardHandler), Level: new(slog.LevelVar)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ticket, err := d.wab.Shards()[0].Append(weir.Durable, []byte("record"))
+	if err := errors.Join(err, ticket.Wait()); err != nil {
+		t.Fatal(err)
+	}
+	stopped, stop := context.WithCancel(t.Context())
+	stop()
+	if err := d.Run(stopped); err != nil || d.remaining().records != 0 {
+		t.Errorf("%d records remain; error: %v", d.remaining().records, err)
+	}
+}

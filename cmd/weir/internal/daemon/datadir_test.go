@@ -47,7 +47,7 @@ func TestOwnDataDirectoryIsTightened(t *testing.T) {
 		t.Fatalf("a new directory: %v\n%s", err, log)
 	}
 	modes := map[string][2]fs.FileMode{
-		".": {0o777, 0o755}, "deadletter": {0o770, 0o750}, "delivered.jsonl": {0o664, 0o644},
+		".": {0o777, 0o755}, "deadletter": {0o772, 0o750}, "delivered.jsonl": {0o666, 0o644},
 	}
 	for name, mode := range modes {
 		chmod(t, filepath.Join(dir, name), mode[0])
@@ -70,7 +70,7 @@ func TestOwnDataDirectoryIsTightened(t *testing.T) {
 // weir changes no path that is shared on purpose, or is outside its data directory.
 func TestSharedPathsAreRefusedByTheirSetting(t *testing.T) {
 	for key, mode := range map[string]fs.FileMode{
-		"wab.dir": fs.ModeSticky | 0o777, "socket.path": 0o775, "admin.socket": 0o775, "sink.file.path": 0o775,
+		"wab.dir": fs.ModeSticky | 0o777, "socket.path": 0o777, "admin.socket": 0o777, "sink.file.path": 0o777,
 	} {
 		shared := t.TempDir()
 		chmod(t, shared, mode)

@@ -9,9 +9,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-agent/weir/cmd/weir/internal/account"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/tally"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -22,7 +24,9 @@ import (
 type delivery struct {
 	name      string // the sink's name
 	sources   record.SourceSet
-	shards    []drain.Shard
+	shards    []*account.Shard
+	account   *account.Account
+	waiting   waitingTrend
 	dead      *deadletter.Store
 	log       *slog.Logger // names the sink if there are several
 	outages   *outages
@@ -32,7 +36,6 @@ type delivery struct {
 	drain     *drain.Drain    // guarded by mu
 	sink      sinks.Sink      // guarded by mu
 	paused    bool            // guarded by mu
-	fellBack  bool            // what fallback last logged; guarded by mu
 	running   context.Context // done once drain is told to stop; guarded by mu
 	skippedAt time.Time       // when records were last skipped at the limit; guarded by mu
 	before    drain.Stats     // totals of the drains that were replaced; guarded by mu
@@ -131,6 +134,15 @@ func (v *delivery) pause(yes bool) {
 	}
 }
 
+// endLinger implements admin.Options.EndLinger.
+func (d *Daemon) endLinger() {
+	for _, v := range d.deliveries {
+		v.mu.Lock()
+		v.drain.EndLinger()
+		v.mu.Unlock()
+	}
+}
+
 // setAside implements admin.Options.SetAside.
 func (d *Daemon) setAside(ctx context.Context, sink, prefix string) (ids []string, err error) {
 	prefix = strings.ToLower(strings.TrimPrefix(prefix, "sha256:"))
@@ -173,27 +185,26 @@ func (v *delivery) stats() drain.Stats {
 func (v *delivery) identity() string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if s, ok := v.sink.(interface{ Identity() string }); ok {
-		return s.Identity()
-	}
-	return ""
+	return sinks.AbilitiesOf(v.sink).Identity
 }
 
-// fallback returns why the sink is not using its preferred way, or "". It logs each change.
+func (v *delivery) fieldFallbacks() uint64 {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if count := sinks.AbilitiesOf(v.sink).FieldFallbacks; count != nil {
+		return count()
+	}
+	return 0
+}
+
+// fallback returns why the sink is not using its preferred way, or "".
 func (v *delivery) fallback() string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	why := ""
-	if s, ok := v.sink.(interface{ Fallback() string }); ok {
-		why = s.Fallback()
+	if fallback := sinks.AbilitiesOf(v.sink).Fallback; fallback != nil {
+		return fallback()
 	}
-	if why != "" && !v.fellBack {
-		v.log.Warn("the sink is using its fallback", "why", why)
-	} else if why == "" && v.fellBack {
-		v.log.Info("the sink is no longer using its fallback")
-	}
-	v.fellBack = why != ""
-	return why
+	return ""
 }
 
 // lastError returns the last delivery error of a shard or, for -1, of the requeued dead letters.
@@ -207,17 +218,22 @@ func (v *delivery) lastError(shard int) string {
 	return ""
 }
 
-func (v *delivery) close() error {
+// closeLetters closes the dead-letter store and the account. The cursors must still be open.
+func (v *delivery) closeLetters() error {
+	if v.dead == nil {
+		return nil
+	}
+	defer v.account.Close()
+	return v.dead.Close()
+}
+
+func (v *delivery) closeSink() error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	var errs []error
-	if v.sink != nil {
-		errs = append(errs, v.sink.Close())
+	if v.sink == nil {
+		return nil
 	}
-	if v.dead != nil {
-		errs = append(errs, v.dead.Close())
-	}
-	return errors.Join(errs...)
+	return v.sink.Close()
 }
 
 // total adds the totals of replaced drains to the current drain's statistics.
@@ -239,6 +255,7 @@ func addTotals(s *drain.ShardStats, b drain.ShardStats) {
 	s.Expired += b.Expired
 	s.Skipped += b.Skipped
 	s.Discarded += b.Discarded
+	s.ItemsDiscarded += b.ItemsDiscarded
 	s.Batches += b.Batches
 	s.Attempts += b.Attempts
 	s.Failures += b.Failures
@@ -253,7 +270,7 @@ func addTotals(s *drain.ShardStats, b drain.ShardStats) {
 }
 
 func (d *Daemon) drainOptions(cfg config.Config, s *config.Sink, v *delivery) drain.Options {
-	o := cfg.Drain.Options
+	o := cfg.DrainOf(s)
 	if o.Linger == 0 {
 		o.Linger = -1 // no linger; to the drain, zero means the default
 	}
@@ -271,6 +288,14 @@ func (d *Daemon) drainOptions(cfg config.Config, s *config.Sink, v *delivery) dr
 			v.log.Warn("records were parked and will be retried", "shard", shardLabel(shard), "records", n,
 				"reason", reason)
 		},
+		Warned: func(shard int, reason string) {
+			v.log.Warn("the endpoint accepted a request with a warning", "shard", shardLabel(shard), "reason", reason)
+		},
+		ItemsDiscarded: func(shard, n int, reason string) {
+			v.account.Count(tally.Items, uint64(n))
+			v.log.Warn("the endpoint discarded items of a request that it accepted", "shard", shardLabel(shard),
+				"items", n, "reason", reason)
+		},
 		Panicked: func(shard int, inSink bool, value any, stack []byte) {
 			v.log.Error("recovered from a panic in delivery",
 				"shard", shardLabel(shard), "in_sink", inSink, "value", value,
@@ -283,7 +308,7 @@ func (d *Daemon) drainOptions(cfg config.Config, s *config.Sink, v *delivery) dr
 // shardLabel returns the log attribute for a shard. The drain uses -1 for requeued dead letters.
 func shardLabel(shard int) any {
 	if shard < 0 {
-		return "requeued dead letters"
+		return "parked and requeued records"
 	}
 	return shard
 }
@@ -337,6 +362,9 @@ func (o *outages) changed(shard int, to drain.State, why string, now time.Time) 
 	defer o.mu.Unlock()
 	s := o.shards[shard]
 	switch {
+	case to == drain.Paused: // it ends the failures, but is no recovery
+		delete(o.shards, shard)
+		return
 	case s == nil && !isFailing(to):
 		return
 	case s == nil:

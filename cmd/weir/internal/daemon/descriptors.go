@@ -26,7 +26,7 @@ func (d *Daemon) reserveDescriptors(cfg config.Config) error {
 	}
 	for _, s := range cfg.AllSources() {
 		if server := s.Server(); server != nil {
-			others += server.MaxConnections
+			others += server.Connections()
 		}
 	}
 	if cfg.TLS.Listen != "" {

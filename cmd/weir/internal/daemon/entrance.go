@@ -1,24 +1,23 @@
 package daemon
 
 import (
-	"fmt"
 	"log/slog"
 	"net/http"
 	"sync"
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/condition"
+	"github.com/weir-agent/weir/internal/weidasource"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sources/httpsource"
 )
 
-// refusalShown is how long a refused sender stays in the summary.
-const refusalShown = time.Minute
-
 // entrance is something that senders connect to. It remembers why it last turned one away.
 type entrance struct {
 	name, kind, listen string
-	requests           *httpsource.Source // nil for producers
+	requests           *httpsource.Source  // nil for producers
+	hub                *weidasource.Source // nil unless other weirs send here
 	log                *slog.Logger
 
 	mu      sync.Mutex
@@ -26,17 +25,25 @@ type entrance struct {
 	counted map[string]uint64 // by reason, for observe; guarded by mu
 }
 
-// note keeps a refusal, unless it is temporary and would hide a recent one that is not.
+// note keeps the refusal of a sender that has a route.
 func (e *entrance) note(reason string, temporary bool, now time.Time) {
+	e.keep(&admin.Refusal{Time: now, Reason: sinks.CleanReason(reason), Temporary: temporary})
+}
+
+// keep keeps a refusal, unless it would hide a recent one that is worse.
+func (e *entrance) keep(r *admin.Refusal) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if !temporary || !isRefusing(e.last, now) {
-		e.last = &admin.Refusal{Time: now, Reason: sinks.CleanReason(reason), Temporary: temporary}
+	if isRefusing(r, r.Time) || !isRefusing(e.last, r.Time) {
+		e.last = r
 	}
 }
 
 func isRefusing(last *admin.Refusal, now time.Time) bool {
-	return last != nil && !last.Temporary && now.Sub(last.Time) < refusalShown
+	if last == nil || last.Temporary || last.Unrouted {
+		return false
+	}
+	return now.Sub(last.Time) < condition.RefusalShown
 }
 
 // refusedRequest implements httpsource.Options.Refused.
@@ -45,6 +52,9 @@ func (e *entrance) refusedRequest(r httpsource.Refusal) {
 	switch r.Status {
 	case http.StatusMethodNotAllowed:
 		e.log.Info("refused a query", attrs...)
+	case http.StatusNotFound: // SDKs send every signal unless they are told not to
+		e.log.Warn("refused a sender; its records are not stored", attrs...)
+		e.keep(&admin.Refusal{Time: time.Now(), Reason: sinks.CleanReason(r.Reason), Unrouted: true})
 	case http.StatusServiceUnavailable:
 		e.log.Warn("asked a sender to try again", attrs...)
 		e.note(r.Reason, true, time.Now())
@@ -70,6 +80,11 @@ func (e *entrance) observe(total uint64, reason string, temporary bool) {
 
 func (e *entrance) status(now time.Time) admin.SourceState {
 	st := admin.SourceState{Name: e.name, Type: e.kind}
+	if e.hub != nil {
+		s := e.hub.Stats()
+		st.Records = s.Records
+		st.HTTPSource = admin.HTTPSource{Connections: s.Connections, Stored: s.Stored, Refused: s.Refused, Busy: s.Postponed}
+	}
 	if e.requests != nil {
 		s := e.requests.Stats()
 		st.Records, st.HTTPSource = s.Records, admin.HTTPSource{
@@ -81,21 +96,4 @@ func (e *entrance) status(now time.Time) admin.SourceState {
 	defer e.mu.Unlock()
 	st.Listen, st.LastRefusal, st.Refusing = e.listen, e.last, isRefusing(e.last, now)
 	return st
-}
-
-// admitted says whether the sources let their senders in.
-func admitted(all []admin.SourceState, now time.Time) admin.Answer {
-	a := good("Records are being accepted.")
-	for _, s := range all {
-		last := s.LastRefusal
-		if last == nil || now.Sub(last.Time) >= refusalShown {
-			continue
-		}
-		why := fmt.Sprintf("Last at %s: %s", last.Time.Format("15:04:05"), last.Reason)
-		if s.Refusing {
-			return admin.Answer{Level: "bad", Text: fmt.Sprintf("Source %s is refusing senders.", s.Name), More: why}
-		}
-		a = admin.Answer{Level: "warn", Text: fmt.Sprintf("Source %s is asking senders to try again.", s.Name), More: why}
-	}
-	return a
 }

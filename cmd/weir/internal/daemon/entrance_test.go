@@ -1,21 +1,29 @@
 package daemon
 
 import (
+	"log/slog"
+	"net/http"
 	"testing"
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/condition"
+	"github.com/weir-agent/weir/sources/httpsource"
 )
 
 func TestRefusalsColourTheSummaryForAMinute(t *testing.T) {
-	e, at := &entrance{name: "http"}, time.Now()
+	e, at := &entrance{name: "http", log: slog.New(slog.DiscardHandler)}, time.Now()
 	want := func(level string, after time.Duration) {
 		t.Helper()
-		if a := admitted([]admin.SourceState{e.status(at.Add(after))}, at.Add(after)); a.Level != level {
+		st := admin.Status{Sources: []admin.SourceState{e.status(at.Add(after))}}
+		condition.Judge(&st, condition.Facts{Now: at.Add(after)})
+		if a := st.Answers.Accepted; a.Level != level {
 			t.Errorf("after %v: %+v, want %s", after, a, level)
 		}
 	}
 	want("good", 0)
+	e.refusedRequest(httpsource.Refusal{Status: http.StatusNotFound})
+	want("warn", 0)
 	e.note("busy", true, at)
 	want("warn", 0)
 	e.note("wrong\x1b\u202etoken", false, at)

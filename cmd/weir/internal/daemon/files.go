@@ -22,6 +22,14 @@ func (i *intake) followFiles(cfg config.Config, inputs []filesource.Input, log *
 		Problem: func(text string) { log.Warn("a path is not being followed", "reason", text) },
 		Lost: func(l filesource.Loss) { // the message has the path, so that the log's limiter drops none
 			log.Warn(l.String(), "file", l.Path, "read_until", l.Offset, "known_lost_bytes", l.Bytes)
+			i.fileLost()
+		},
+		Reread: func(name string) {
+			log.Warn("reading a file from its beginning, although it may be a copy of stored lines", "file", name)
+		},
+		Cut: func(path string) {
+			log.Warn("stored an unfinished line, because its file was rotated or source.file.line_timeout has passed",
+				"file", path)
 		},
 	}
 	shared.Own = slices.Clone(shared.Own)
@@ -47,6 +55,7 @@ func (i *intake) fileStatus() *admin.FileSource {
 	}
 	s := i.files.Stats()
 	sum := &admin.FileSource{Files: s.Files, UnreadBytes: s.UnreadBytes, Losses: s.Losses, LostBytes: s.LostBytes}
+	sum.Rereads, sum.CutLines = s.Rereads, s.CutLines
 	if s.Losses > 0 {
 		sum.LastLoss = s.LastLoss.String()
 	}
@@ -57,19 +66,4 @@ func (i *intake) fileStatus() *admin.FileSource {
 		sum.Sources = append(sum.Sources, admin.FollowedFiles(in))
 	}
 	return sum
-}
-
-// fileWarnings returns what an operator should know about the followed files.
-func fileWarnings(f *admin.FileSource) (warnings []string) {
-	if f == nil {
-		return nil
-	}
-	if f.Losses > 0 {
-		warnings = append(warnings, fmt.Sprintf("followed files may have lost lines; reports since startup: %d, the "+
-			"last: %s", f.Losses, f.LastLoss))
-	}
-	for _, text := range f.Problems {
-		warnings = append(warnings, "source.file: "+text)
-	}
-	return warnings
 }

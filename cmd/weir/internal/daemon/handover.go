@@ -10,6 +10,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/tally"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -71,7 +72,7 @@ func (v *delivery) requeueSome(ctx context.Context, letters []deadletter.Letter)
 		letters[i].Requeued, letters[i].Parked, letters[i].Strikes = true, false, 0
 		ids = append(ids, letters[i].ID)
 	}
-	added := v.dead.Add(ctx, letters[:len(ids)]...)
+	added := v.account.Inherit(ctx, letters[:len(ids)])
 	// This wakes the drain, and covers letters that the store had. The others may be delivered by now.
 	if _, err := v.dead.Requeue(ctx, ids...); err != nil && !errors.Is(err, deadletter.ErrNotFound) {
 		return 0, err
@@ -96,12 +97,26 @@ func (d *Daemon) handOver(ctx context.Context, from *deadletter.Store, leaves fu
 		if err := d.requeue(ctx, letters, wait); err != nil {
 			return moved, err
 		}
+		d.countMoved(from, letters)
 		if err := from.Delivered(ctx, ids...); err != nil {
 			return moved, err
 		}
 		moved += len(ids)
 	}
 	return moved, err
+}
+
+// countMoved takes letters out of the balance of the sink whose store they leave, if it is still configured.
+func (d *Daemon) countMoved(from *deadletter.Store, letters []deadletter.Letter) {
+	var moved []record.Coordinate
+	for i := range letters {
+		moved = append(moved, letters[i].Coordinate)
+	}
+	for _, v := range d.deliveries {
+		if v.dead == from {
+			v.account.Leaving(tally.Moved, moved)
+		}
+	}
 }
 
 // rerouteLetters hands over the letters that wait for a sink that no longer takes their source. The

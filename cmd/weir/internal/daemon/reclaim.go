@@ -6,7 +6,6 @@ import (
 	"io"
 	"time"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/wab/quarantine"
 	"github.com/weir-agent/weir/wab/record"
@@ -20,8 +19,6 @@ const reclaimShare = 10
 // until ctx is done. It does so at the start and after a reload, and rereads the quarantine whenever
 // that has changed.
 func (d *Daemon) tend(ctx context.Context) {
-	// This makes the codec notice a missing key before delivery gets there. Readers report errors.
-	_, _ = inventory.Keys(d.data, d.codec, inventory.FirstGroup)
 	seen, asked := uint64(0), true
 	for ctx.Err() == nil {
 		begun := time.Now()
@@ -61,7 +58,13 @@ func (d *Daemon) reclaim(ctx context.Context) {
 				Record: r, Shard: shard, Reason: "its segment was temporarily unreadable", Died: time.Now(),
 			}
 		}
-		return d.requeue(ctx, letters, true)
+		if err := d.requeue(ctx, letters, true); err != nil {
+			return err
+		}
+		for _, v := range d.deliveries {
+			v.account.Reclaimed(records)
+		}
+		return nil
 	})
 	if n > 0 {
 		d.log.Info("requeued records that were previously unreadable", "records", n)

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-agent/weir/cmd/internal/service"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
-	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/sinks"
 )
 
@@ -62,29 +62,33 @@ func (d *Daemon) reload() (admin.ReloadResult, error) {
 	if err != nil {
 		return admin.ReloadResult{}, fmt.Errorf("reload: invalid configuration, nothing was changed: %w", err)
 	}
-	current := d.config()
-	res := admin.ReloadResult{Changed: []string{}, NeedRestart: []string{}} // encode as [], not null
-	if (len(next.Sinks) > 0) != (len(current.Sinks) > 0) {                  // from [sink] to [[sink]] or back
-		next.Sink = current.Sink
-	}
-	keys, err := d.nextKeys(&current.WAB, &next.WAB)
+	service.LogWarnings(d.unlimited, next.Warnings)
+	plan, err := inventory.NewPlan(d.data, d.codec, &inventory.Running{Config: d.config(), Keys: d.keyring()}, next)
 	if err != nil {
 		return admin.ReloadResult{}, fmt.Errorf("reload: nothing was changed: %w", err)
 	}
-	changed, restart := setting.Update(&current, &next)
-	res.Changed, res.NeedRestart = append(res.Changed, changed...), append(res.NeedRestart, restart...)
-	if err := d.restartDeliveries(next, changed, false); err != nil {
+	if plan.KeysUnread != nil {
+		d.log.Warn("cannot read the keys again; keeping the loaded ones", "error", plan.KeysUnread)
+	}
+	res := admin.ReloadResult{ // an empty list is encoded as [], not null
+		Changed:     append([]string{}, plan.Changed...),
+		NeedRestart: append([]string{}, plan.NeedRestart...),
+	}
+	if err := d.restartDeliveries(plan.Config, plan.Changed, false); err != nil {
 		return admin.ReloadResult{}, fmt.Errorf("reload: %w", err)
 	}
 	d.mu.Lock()
-	d.cfg = next
+	d.cfg = plan.Config
 	d.mu.Unlock()
-	d.tune(next)
+	d.tune(plan.Config)
 	d.limits.remeasure()
 	defer signal(d.reloaded)
-	if keys != nil {
+	if err := d.sources.reloadHubs(plan.Config); err != nil {
+		return admin.ReloadResult{}, fmt.Errorf("reload: source.weida keeps its peers: %w", err)
+	}
+	if plan.NewKeys != nil {
 		res.Changed = append(res.Changed, "wab.keys")
-		if err := d.useKeys(keys); err != nil {
+		if err := d.useKeys(plan.NewKeys); err != nil {
 			return admin.ReloadResult{}, fmt.Errorf("reload: %w", err)
 		}
 	}
@@ -98,18 +102,20 @@ func (d *Daemon) restartDeliveries(cfg config.Config, changed []string, all bool
 	begins := func(prefix string) bool {
 		return slices.ContainsFunc(changed, func(key string) bool { return strings.HasPrefix(key, prefix) })
 	}
+	section := func(sink int) string {
+		if len(cfg.Sinks) > 0 {
+			return fmt.Sprintf("sink[%d].", sink)
+		}
+		return "sink."
+	}
 	all = all || begins("drain.") || begins("shutdown_timeout")
 	fresh := make([]sinks.Sink, len(d.deliveries)) // nil keeps the current sink
 	for i, s := range cfg.AllSinks() {
-		section := "sink."
-		if len(cfg.Sinks) > 0 {
-			section = fmt.Sprintf("sink[%d].", i)
-		}
-		if !begins(section + s.Type + ".") {
+		if !begins(section(i) + s.Type + ".") {
 			continue
 		}
 		var err error
-		if fresh[i], err = s.Open(); err != nil {
+		if fresh[i], err = d.openSink(s); err != nil {
 			for _, f := range fresh[:i] {
 				if f != nil {
 					err = errors.Join(err, f.Close())
@@ -119,7 +125,7 @@ func (d *Daemon) restartDeliveries(cfg config.Config, changed []string, all bool
 		}
 	}
 	for i, s := range cfg.AllSinks() {
-		if fresh[i] == nil && !all {
+		if fresh[i] == nil && !all && !begins(section(i)+"drain.") {
 			continue
 		}
 		v := d.deliveries[i]

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -15,6 +14,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/internal/histogram"
+	"github.com/weir-agent/weir/internal/opening"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/sources/filesource"
 	"github.com/weir-agent/weir/sources/httpsource"
@@ -26,8 +26,11 @@ import (
 // intake holds the enabled sources. They append to the first shard, which
 // preserves the order of their records.
 type intake struct {
-	all   []sources.Source
-	files *filesource.Source // nil if none is followed
+	all       []sources.Source
+	files     *filesource.Source // nil if none is followed
+	hubs      []hub
+	unlimited *slog.Logger // for a hub's refused keys, which it limits by key
+	fileLost  func()       // counts a followed file that went away
 	// entrances starts with the socket's.
 	entrances  []*entrance
 	storeTimes *histogram.Histogram // of requests, per record
@@ -37,7 +40,8 @@ type intake struct {
 }
 
 // open opens the sources. Clients can connect once it returns, and are served once run is called.
-func (i *intake) open(cfg config.Config, numbers config.Numbers, to *wab.Shard, log *slog.Logger) error {
+func (i *intake) open(cfg config.Config, numbers config.Numbers, into *wab.Log, log *slog.Logger) error {
+	to := into.Writable()[0]
 	i.addEntrance(config.Socket, config.Socket, log).listen = cfg.Socket.Path
 	var files []filesource.Input
 	for _, in := range cfg.AllSources() {
@@ -45,14 +49,24 @@ func (i *intake) open(cfg config.Config, numbers config.Numbers, to *wab.Shard, 
 		route := func(path string) sources.Log {
 			for _, r := range routes {
 				if r.Has(path) {
-					return sources.Tagged(to, record.Source(slices.Index(numbers[:], r)))
+					return sources.Tagged(to, record.Source(numbers.Of(r)))
 				}
 			}
 			return nil
 		}
-		if in.Type == config.FileSource {
+		var err error
+		switch in.Type {
+		case config.FileSource:
+			if routes[0].Form == opening.LineText {
+				in.File.Format = filesource.FormatJSON
+			}
 			files = append(files, filesource.Input{Name: in.Name, Options: in.File, Log: route("")})
-		} else if err := i.openServer(in, route, log); err != nil {
+		case config.WeidaSource:
+			err = i.openHub(in, into, route, log)
+		default:
+			err = i.openServer(in, route, log)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -119,6 +133,7 @@ func (i *intake) openTLS(opts tlssource.Options, to tlssource.Server, log *slog.
 // describe adds the sources to st, which has the producers' numbers.
 func (i *intake) describe(st *admin.Status) {
 	st.FileSource = i.fileStatus()
+	st.Hubs = i.hubStates()
 	socket := i.entrances[0]
 	socket.observe(st.Producers.RefusedPeer, "a producer runs as a user that socket.peer_uids does not allow", false)
 	socket.observe(st.Producers.RefusedLimit, "there are more producers than socket.max_connections allows", true)

@@ -1,11 +1,13 @@
 package daemon
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/weir-agent/weir/cmd/weir/internal/account"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/drain"
@@ -14,6 +16,7 @@ import (
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/quarantine"
 	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
@@ -37,16 +40,20 @@ func (d *Daemon) Status(owner bool) admin.Status {
 	for _, s := range d.wab.Shards() {
 		logs = append(logs, s.Stats())
 	}
-	st.Quarantine, st.MissingKeys = d.quarantined.get(d.data), d.missingKeys()
+	quarantined := d.quarantined.get(d.data)
+	st.Quarantine = quarantined.Quarantine
+	st.MissingKeys = d.missingKeys()
 	for _, store := range d.removed {
 		if letters := lettersStatus(store.Stats()); letters.Records > 0 {
 			st.RemovedSinks = append(st.RemovedSinks, admin.RemovedSink{Name: store.Sink, DeadLetters: letters})
 		}
 	}
 	for i, s := range cfg.AllSinks() {
-		state := d.deliveries[i].status(cfg.Drain.Linger, owner)
+		state := d.deliveries[i].status(cfg.DrainOf(s).Linger, owner)
 		state.Sink = admin.Sink{Type: s.Type, Target: s.Target(), Identity: d.deliveries[i].identity()}
 		state.Fallback = d.deliveries[i].fallback()
+		state.FieldFallbacks = d.deliveries[i].fieldFallbacks()
+		d.deliveries[i].tellBacklog(uint64(max(0, state.BacklogRecords)))
 		state.Sources, state.MaxBacklogBytes = s.Source, s.BacklogLimit(st.MaxBytes)
 		state.Paths, state.OrderedBy = s.Paths, cfg.OrderSetting(s)
 		state.Refusing = s.WhenFull == config.Refuse && s.MaxBacklogBytes > 0 && state.BacklogBytes >= s.MaxBacklogBytes
@@ -88,14 +95,8 @@ func (d *Daemon) Status(owner bool) admin.Status {
 		refused += st.Shards[i].RefusedRecords
 	}
 	st.RefusedLately = d.refused.recent(refused, time.Now())
-	checkHealth(&st, int64(cfg.Socket.MaxPayloadBytes))
-	now := time.Now()
-	since, lastOutage := d.trend.outage(d.outageSince(), now.Add(-seconds(st.OldestAgeSeconds)), now)
-	st.Answers = summarize(&st, situation{
-		now: now, refusingSince: d.trend.observeRefusing(&st, now, d.log), outageSince: since,
-		lastOutage: lastOutage, growth: d.trend.growth(st.UsedBytes, now), minFree: cfg.WAB.MinFreeBytes,
-		someDelivered: d.trend.deliveredSince(since, now), linger: cfg.Drain.Linger,
-	})
+	st.Full = isFull(&st, int64(cfg.Socket.MaxPayloadBytes))
+	d.judge(&st, &cfg, quarantined)
 	return st
 }
 
@@ -170,18 +171,21 @@ func addLetters(sum *admin.DeadLetters, one admin.DeadLetters) {
 	sum.Damages += one.Damages
 }
 
-// torn reports whether d looks like a write that a crash cut short: nothing shows that its bytes were
-// ever synced, and no record is missing.
-func torn(d segfile.Damage) bool { return !d.Durable && !d.Unreadable && d.Lost == 0 }
+// quarantineState is what the quarantine holds.
+type quarantineState struct {
+	admin.Quarantine
+	skipped    []segfile.Damage // records that may yet be read
+	lastDamage time.Time        // when the newest real damage was found
+}
 
-// quarantineCache caches what the quarantine holds, until the names of its files change.
+// quarantineCache caches that, until the names of the files change.
 type quarantineCache struct {
 	mu    sync.Mutex
 	files uint64 // their fingerprint
-	held  admin.Quarantine
+	held  quarantineState
 }
 
-func (k *quarantineCache) get(data *vfs.Dir) admin.Quarantine {
+func (k *quarantineCache) get(data *vfs.Dir) quarantineState {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	files, _ := data.ReadDir(quarantine.Dir) // List reports the error
@@ -193,13 +197,17 @@ func (k *quarantineCache) get(data *vfs.Dir) admin.Quarantine {
 		return k.held // the next call retries
 	}
 	unreadable := map[string]bool{} // by address, without the suffix
-	k.files, k.held = fingerprint(files), admin.Quarantine{Reports: len(all)}
+	k.files, k.held = fingerprint(files), quarantineState{Quarantine: admin.Quarantine{Reports: len(all)}}
 	for _, q := range all {
-		if torn(q.Damage) {
+		k.held.Kept += q.Kept
+		switch {
+		case account.Torn(q.Damage):
 			k.held.Torn++
-		}
-		if k.held.Kept += q.Kept; q.Unreadable {
+		case q.Unreadable:
+			k.held.skipped = append(k.held.skipped, q.Damage)
 			unreadable[strings.TrimSuffix(q.Segment, segfile.SealedSuffix)] = true
+		case q.Found.After(k.held.lastDamage):
+			k.held.lastDamage = q.Found
 		}
 	}
 	for _, f := range files {
@@ -251,7 +259,8 @@ func shardStatus(w wab.Stats) admin.Shard {
 		Failures: w.Failures,
 	}
 	for _, f := range w.Faults {
-		sh.Faults = append(sh.Faults, admin.Fault{Step: f.Step, Error: f.Err.Error(), Since: f.Since})
+		_, locked := errors.AsType[*segment.MissingKeyError](f.Err)
+		sh.Faults = append(sh.Faults, admin.Fault{Step: f.Step, Error: f.Err.Error(), Since: f.Since, MissingKey: locked})
 	}
 	return sh
 }
@@ -262,9 +271,9 @@ func drainStatus(dr drain.ShardStats) admin.Drain {
 		LastErrorTime: timeOrNil(dr.LastErrorAt), NextAttempt: timeOrNil(dr.NextAttempt),
 		Delivered: dr.Delivered, Retried: dr.Retried, DeadLettered: dr.DeadLettered, Expired: dr.Expired,
 		Skipped: dr.Skipped, Discarded: dr.Discarded, Parked: dr.Parked, Final: dr.Final,
-		Trouble: string(dr.Trouble), RequestRecords: dr.RequestRecords,
-		Batches: dr.Batches,
-		Panics:  dr.SinkPanics + dr.LoopPanics, BadOutcomes: dr.BadOutcomes, Timeouts: dr.Timeouts,
+		Trouble: string(dr.Trouble), RequestRecords: dr.RequestRecords, OtherStreamsWork: dr.OtherStreamsWork,
+		Batches: dr.Batches, ItemsDiscarded: dr.ItemsDiscarded,
+		Panics: dr.SinkPanics + dr.LoopPanics, BadOutcomes: dr.BadOutcomes, Timeouts: dr.Timeouts,
 		Attempts: dr.Attempts, Failed: dr.Failures, Hung: dr.Hung,
 		DeliveryP50Seconds: dr.Latency.Quantile(0.5).Seconds(), DeliveryP99Seconds: dr.Latency.Quantile(0.99).Seconds(),
 	}

@@ -2,16 +2,20 @@ package daemon
 
 import (
 	"fmt"
+	"maps"
 	"path/filepath"
+	"slices"
 
+	"github.com/weir-agent/weir/cmd/weir/internal/account"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/fanout"
 	"github.com/weir-agent/weir/ingest"
+	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/chain"
-	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/quarantine"
 	"github.com/weir-agent/weir/wab/segfile"
 )
 
@@ -37,13 +41,14 @@ func (d *Daemon) wabOptions(cfg config.Config) wab.Options {
 			Recovered: func(shard int, step string) {
 				d.log.Info("log operation recovered", "shard", shard, "step", step)
 			},
+			Skipping: d.damage.Skipping,
 			Damaged: func(shard int, dmg segfile.Damage) {
 				if dmg.Unreadable {
 					d.log.Error("skipped unreadable records; they are delivered once they can be read", "shard", shard,
 						"segment", dmg.Segment, "records", dmg.Lost, "reason", dmg.Reason)
 					return
 				}
-				if torn(dmg) {
+				if account.Torn(dmg) {
 					d.log.Warn("skipped an incomplete write, as a crash leaves one; a copy is in quarantine", "shard", shard,
 						"segment", dmg.Segment, "offset", dmg.Offset, "bytes", dmg.Length)
 					return
@@ -57,21 +62,25 @@ func (d *Daemon) wabOptions(cfg config.Config) wab.Options {
 }
 
 // openRoutes gives each route a number, and stores the numbers before any record has a new one.
-func (d *Daemon) openRoutes(cfg config.Config) error {
-	stored, err := inventory.ReadNumbers(cfg.WAB.Dir)
+func (d *Daemon) openRoutes(cfg config.Config) (*inventory.Plan, error) {
+	plan, err := inventory.NewPlan(d.data, d.codec, nil, cfg)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if d.routes, err = inventory.Renumber(d.data, &cfg, d.codec, stored); err != nil || d.routes == stored {
-		return err
+	d.routes = plan.Numbers
+	if !plan.Renumbered {
+		return plan, nil
 	}
-	return inventory.WriteNumbers(d.data, cfg.WAB.Dir, d.routes)
+	return plan, inventory.WriteNumbers(d.data, cfg.WAB.Dir, d.routes)
 }
 
 // openDeliveries opens the sinks. A single [sink] uses the log's cursor; each [[sink]] has its own.
-func (d *Daemon) openDeliveries(cfg config.Config) error {
+func (d *Daemon) openDeliveries(plan *inventory.Plan, former cursors) error {
+	cfg := plan.Config
 	several := len(cfg.Sinks) > 0
-	d.openConsumers(cfg)
+	d.openConsumers(plan)
+	reports, _ := quarantine.List(d.data) // the log has just read them
+	d.damage.Recall(reports)
 	lost := make(chan error, 1)
 	for _, s := range cfg.AllSinks() {
 		v := &delivery{
@@ -81,13 +90,6 @@ func (d *Daemon) openDeliveries(cfg config.Config) error {
 		outageLog := d.unlimited
 		if several {
 			v.log, outageLog = d.log.With("sink", s.Name), outageLog.With("sink", s.Name)
-			for _, c := range d.consumers.Consumers(s.Name) {
-				v.shards = append(v.shards, c)
-			}
-		} else {
-			for _, shard := range d.wab.Shards() {
-				v.shards = append(v.shards, shard)
-			}
 		}
 		v.outages = newOutages(outageLog, v.lastError)
 		d.deliveries = append(d.deliveries, v)
@@ -95,7 +97,8 @@ func (d *Daemon) openDeliveries(cfg config.Config) error {
 		if v.dead, err = d.openDeadLetters(cfg, filepath.Join(cfg.WAB.Dir, s.DeadLetterDir())); err != nil {
 			return err
 		}
-		sink, err := s.Open()
+		d.openAccount(v, several, former)
+		sink, err := d.openSink(s)
 		if err != nil {
 			return err
 		}
@@ -104,20 +107,25 @@ func (d *Daemon) openDeliveries(cfg config.Config) error {
 		}
 	}
 	d.lost = lost
+	d.damage.Started()
+	d.closeFormerAccounts(plan, former)
 	d.rerouteLetters()
 	return d.openRemoved(cfg)
 }
 
-// openConsumers opens the cursors of each [[sink]], and warns about sinks that were removed.
-func (d *Daemon) openConsumers(cfg config.Config) {
-	var names []string
-	sources := map[string]record.SourceSet{}
-	for i := range cfg.Sinks {
-		names = append(names, cfg.Sinks[i].Name)
-		sources[cfg.Sinks[i].Name] = cfg.SourcesFor(&cfg.Sinks[i], d.routes)
+// openSink returns a sink that takes records as the log stores them.
+func (d *Daemon) openSink(s *config.Sink) (sinks.Sink, error) {
+	sink, err := s.Open()
+	if err != nil {
+		return nil, err
 	}
+	return d.routes.Opening(d.wab.Instance()).Wrap(sink), nil
+}
+
+// openConsumers opens the cursors of each [[sink]], and warns about sinks that were removed.
+func (d *Daemon) openConsumers(plan *inventory.Plan) {
 	d.consumers = fanout.Open(fanout.Options{
-		FS: d.data, Log: d.wab, Names: names, Sources: sources,
+		FS: d.data, Log: d.wab, Names: slices.Sorted(maps.Keys(plan.Sources)), Sources: plan.Sources,
 		Failed: func(name string, shard int, err error) {
 			d.log.Warn("cannot read or store a sink's cursor; more records may be redelivered after a restart",
 				"sink", name, "shard", shard, "error", err)

@@ -94,7 +94,7 @@ func (d *demo) play(ctx context.Context, records int) error {
 		{records * 3 / 4, func() error { return d.killDaemon(ctx) }},
 	}
 	for _, s := range steps {
-		if err := d.await(ctx, func() bool { return d.sent.AckedCount() >= s.at }); err != nil {
+		if err := await(ctx, func() bool { return d.sent.AckedCount() >= s.at }); err != nil {
 			return fmt.Errorf("waiting for ack %d: %w", s.at, err)
 		}
 		if err := s.do(); err != nil {
@@ -105,13 +105,13 @@ func (d *demo) play(ctx context.Context, records int) error {
 		return err
 	}
 	d.say("all records are acked; waiting for the last deliveries")
-	if err := d.await(ctx, d.deliveredAll); err != nil {
+	if err := await(ctx, d.deliveredAll); err != nil {
 		return errors.Join(d.report(records), err)
 	}
 	return d.report(records)
 }
 
-func (d *demo) await(ctx context.Context, done func() bool) error {
+func await(ctx context.Context, done func() bool) error {
 	tick := time.NewTicker(poll)
 	defer tick.Stop()
 	for !done() {
@@ -150,24 +150,25 @@ func (d *demo) produce(ctx context.Context, records int) error {
 	errs := make([]error, producers)
 	var wg sync.WaitGroup
 	for i := range producers {
-		wg.Go(func() { errs[i] = d.producer(ctx, i, records) })
+		wg.Go(func() { errs[i] = produce(ctx, d.socket(), &d.sent, i, records, producers) })
 	}
 	wg.Wait()
 	return errors.Join(errs...)
 }
 
-func (d *demo) producer(ctx context.Context, first, records int) error {
+// produce pushes the records first, first+step and so on, below end.
+func produce(ctx context.Context, socket string, sent *ledger.Sent, first, end, step int) error {
 	// Use small batches, so that the kills interrupt many of them.
 	p := weir.NewProducer(weir.ProducerOptions{
-		Path: d.socket(), BatchRecords: 5, Queue: 8, MaxBackoff: 200 * time.Millisecond,
+		Path: socket, BatchRecords: 5, Queue: 8, MaxBackoff: 200 * time.Millisecond,
 	})
 	var err, failed error // the callbacks set failed, and have all run when Close returns
-	for seq := first; seq < records && err == nil; seq += producers {
+	for seq := first; seq < end && err == nil; seq += step {
 		record := logLine(seq)
-		d.sent.Send(record)
+		sent.Send(record)
 		err = p.Send(ctx, []byte(record), func(o weir.Outcome) {
 			if failed = cmp.Or(failed, o.Err); o.State == weir.Acked {
-				d.sent.Ack(record, "")
+				sent.Ack(record, "")
 			}
 		})
 	}

@@ -13,9 +13,15 @@ import (
 func main() {
 	weir := flag.String("weir", "bin/weir", "the binary")
 	records := flag.Int("records", 20_000, "records to push")
+	weida := flag.String("fleet", "", "the weida binary; with it, the demo is that of a fleet")
 	flag.Parse()
-	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
-	err := run(ctx, *weir, *records, os.Stdout)
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute) // it only catches a hang
+	var err error
+	if *weida == "" {
+		err = run(ctx, *weir, *records, os.Stdout)
+	} else {
+		err = runFleets(ctx, *weir, *weida, *records, os.Stdout)
+	}
 	cancel()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "demo:", err)

@@ -2,15 +2,12 @@ package inventory
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"maps"
-	"path"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/internal/cursorplan"
 	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segfile"
@@ -24,30 +21,21 @@ type Change struct {
 	Loses int64 // records that wait for it, and that it will not get
 }
 
-// ErrWouldNotStart means that a configuration does not fit its data directory.
-var ErrWouldNotStart = errors.New("weir would not start")
-
-// Changes returns, by the name of the sink, how starting with cfg changes the backlog. It reads the
+// Changes returns, by the name of the sink, how starting with a plan changes the backlog. It reads the
 // backlog only if sinks or routes have changed, and leaves out the records that it cannot read.
-func Changes(fsys vfs.FS, cfg *config.Config, codec *segment.Codec) (map[string]Change, error) {
+func Changes(fsys vfs.FS, plan *Plan, codec *segment.Codec) (map[string]Change, error) {
 	segments, err := segfile.List(fsys)
 	if err != nil || len(segments) == 0 {
 		return nil, err
 	}
-	numbers, err := ReadNumbers(cfg.WAB.Dir)
-	if err == nil {
-		numbers, err = Renumber(fsys, cfg, codec, numbers)
+	for i := range segments {
+		segments[i].Codec = codec
 	}
-	if _, unread := errors.AsType[*fs.PathError](err); unread { // the daemon's user may have more rights
-		return nil, err
-	} else if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrWouldNotStart, err)
-	}
-	changes, plans := map[string]Change{}, map[int]*plan{}
+	changes, plans := map[string]Change{}, map[int]*shardPlan{}
 	for _, info := range segments {
 		p := plans[info.Shard]
 		if p == nil {
-			if p, err = planShard(fsys, cfg, numbers, info.Shard); err != nil {
+			if p, err = planShard(fsys, plan, segments, info.Shard); err != nil {
 				return nil, err
 			}
 			plans[info.Shard] = p
@@ -55,7 +43,6 @@ func Changes(fsys vfs.FS, cfg *config.Config, codec *segment.Codec) (map[string]
 		if !p.differs || info.Number < p.oldest.Segment {
 			continue
 		}
-		info.Codec = codec
 		_, err := segfile.Walk(fsys, info, func(r *record.Record, _ *segfile.Damage) error {
 			if r != nil {
 				p.count(changes, r.Source, segfile.Position{Segment: info.Number, Index: r.Index})
@@ -70,33 +57,27 @@ func Changes(fsys vfs.FS, cfg *config.Config, codec *segment.Codec) (map[string]
 	return changes, nil
 }
 
-// plan holds the cursors of a shard's sinks, by name, before and after a change.
-type plan struct {
+// shardPlan holds the cursors of a shard's sinks, by name, before and after a change.
+type shardPlan struct {
 	oldest        segfile.Position // the log's cursor
 	before, after map[string]cursorfile.State
 	differs       bool
 }
 
-// planShard follows the rules of fanout.Open.
-func planShard(fsys vfs.FS, cfg *config.Config, numbers config.Numbers, shard int) (*plan, error) {
+func planShard(fsys vfs.FS, plan *Plan, segments []segfile.Info, shard int) (*shardPlan, error) {
 	log, stored, err := cursors(fsys, shard)
 	if err != nil {
 		return nil, err
 	}
-	p := &plan{oldest: log.Next, before: stored, after: map[string]cursorfile.State{}}
-	if len(cfg.Sinks) == 0 {
+	found := cursorplan.Shard{Oldest: log.Next, Stored: stored, HasBacklog: func(from segfile.Position) bool {
+		return slices.ContainsFunc(segments, func(info segfile.Info) bool {
+			return info.Shard == shard && hasRecordsFrom(fsys, info, from)
+		})
+	}}
+	after, inherits := found.Starts(plan.Sources)
+	p := &shardPlan{oldest: log.Next, before: stored, after: after}
+	if len(after) == 0 {
 		p.after[config.DefaultName] = log
-	}
-	inherits := false
-	for name := range stored {
-		inherits = inherits || !slices.ContainsFunc(cfg.Sinks, func(s config.Sink) bool { return s.Name == name })
-	}
-	for i := range cfg.Sinks {
-		st := stored[cfg.Sinks[i].Name]
-		if inherits && len(st.Routes) == 0 {
-			st = cursorfile.State{}
-		}
-		p.after[cfg.Sinks[i].Name] = st.Reroute(cfg.SourcesFor(&cfg.Sinks[i], numbers), log.Next)
 	}
 	if len(stored) == 0 {
 		p.before = map[string]cursorfile.State{config.DefaultName: log}
@@ -113,6 +94,22 @@ func planShard(fsys vfs.FS, cfg *config.Config, numbers config.Numbers, shard in
 	return p, nil
 }
 
+// hasRecordsFrom reports whether a segment has a record at or after from. One that cannot be read may.
+func hasRecordsFrom(fsys vfs.FS, info segfile.Info, from segfile.Position) bool {
+	if info.Number < from.Segment {
+		return false
+	}
+	if !info.Sealed {
+		var err error
+		info, err = segfile.Walk(fsys, info, func(*record.Record, *segfile.Damage) error { return nil })
+		if err != nil {
+			return true
+		}
+	}
+	last := segfile.Position{Segment: info.Number, Index: info.Records}
+	return info.Records > 0 && !last.Before(from)
+}
+
 func sourcesOf(st cursorfile.State) record.SourceSet {
 	var all []record.Source
 	for _, r := range st.Routes {
@@ -122,7 +119,7 @@ func sourcesOf(st cursorfile.State) record.SourceSet {
 }
 
 // count adds a record to changes.
-func (p *plan) count(changes map[string]Change, source record.Source, pos segfile.Position) {
+func (p *shardPlan) count(changes map[string]Change, source record.Source, pos segfile.Position) {
 	needs := func(all map[string]cursorfile.State, name string) bool {
 		st, ok := all[name]
 		return ok && !pos.Before(p.oldest) && st.Needs(source, pos)
@@ -137,49 +134,4 @@ func (p *plan) count(changes map[string]Change, source record.Source, pos segfil
 			changes[name] = Change{c.Gains + 1, c.Loses}
 		}
 	}
-}
-
-// readOnly opens every file for reading.
-type readOnly struct{ vfs.FS }
-
-func (r readOnly) Open(name string) (vfs.File, error) { return r.OpenRead(name) }
-
-// cursors returns the log's cursor in a shard, and that of each [[sink]] by name.
-func cursors(fsys vfs.FS, shard int) (log cursorfile.State, sinks map[string]cursorfile.State, err error) {
-	instance, err := instanceOf(fsys)
-	if err != nil {
-		return log, nil, err
-	}
-	dir := segfile.ShardDir(shard)
-	entries, err := fsys.ReadDir(dir)
-	sinks = map[string]cursorfile.State{}
-	for _, e := range entries {
-		name, ofSink := strings.CutPrefix(e.Name, "cursor.")
-		if !ofSink && e.Name != "cursor" {
-			continue
-		}
-		file := cursorfile.New(readOnly{fsys}, path.Join(dir, e.Name), instance, shard)
-		st, failed := file.Load()
-		if err = errors.Join(err, failed, file.Close()); ofSink {
-			sinks[name] = st
-		} else {
-			log = st
-		}
-	}
-	return log, sinks, err
-}
-
-// instanceOf returns the id of the data directory.
-func instanceOf(fsys vfs.FS) (uint64, error) {
-	file, err := fsys.OpenRead("instance")
-	if err != nil {
-		return 0, err
-	}
-	defer file.Close() // read only
-	digits := make([]byte, 16)
-	if _, err := segfile.ReadFull(file, digits, 0, false); err != nil {
-		return 0, fmt.Errorf("read the instance file: %w", err)
-	}
-	id, _ := strconv.ParseUint(string(digits), 16, 64) // 0 matches no cursor, as a new id would not
-	return id, nil
 }

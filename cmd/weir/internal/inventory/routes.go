@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/opening"
 	"github.com/weir-agent/weir/wab/quarantine"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segfile"
@@ -21,7 +22,9 @@ import (
 // routesFile is the file in the data directory that says which route each number in the log stands for.
 const routesFile = "routes.json"
 
-const routesVersion = 1
+// routesVersion is for a file with forwarded records, which an earlier release would deliver in their envelopes.
+// It can ignore the other forms, so files with only those keep version 1.
+const routesVersion = 2
 
 type storedRoutes struct {
 	Version int            `json:"version"`
@@ -53,7 +56,11 @@ func ReadNumbers(dir string) (config.Numbers, error) {
 // WriteNumbers durably replaces the numbers. No record may have a new one before it returns.
 func WriteNumbers(data vfs.FS, dir string, numbers config.Numbers) error {
 	const fresh = routesFile + ".new"
-	text, _ := json.Marshal(storedRoutes{routesVersion, numbers.Used()}) // cannot fail
+	version := 1
+	if slices.ContainsFunc(numbers[:], func(r config.Route) bool { return r.Form == opening.Forwarded }) {
+		version = routesVersion
+	}
+	text, _ := json.Marshal(storedRoutes{version, numbers.Used()}) // cannot fail
 	err := vfs.RemoveAny(data, fresh)
 	if err == nil {
 		err = vfs.WriteFile(data, fresh, func(f vfs.File) error {
@@ -76,7 +83,7 @@ func WriteNumbers(data vfs.FS, dir string, numbers config.Numbers) error {
 // Renumber returns numbers with one for each route of cfg. A route keeps the number that it has. If the
 // unused ones run out, a new route takes the number of a former route that has no records left.
 func Renumber(data vfs.FS, cfg *config.Config, codec *segment.Codec, numbers config.Numbers) (config.Numbers, error) {
-	routes := cfg.Routes()
+	routes := wanted(cfg, &numbers)
 	var taken map[record.Source]bool
 	for _, r := range routes {
 		if slices.Contains(numbers[:], r) {
@@ -102,6 +109,22 @@ func Renumber(data vfs.FS, cfg *config.Config, codec *segment.Codec, numbers con
 		numbers[n] = r
 	}
 	return numbers, nil
+}
+
+// wanted returns the routes that need a number. If the unused numbers are too few for all, routes keep those of
+// version 1.1.0, so that a configuration that ran then still starts.
+func wanted(cfg *config.Config, numbers *config.Numbers) []config.Route {
+	routes := cfg.Routes()
+	missing := slices.DeleteFunc(slices.Clone(routes), func(r config.Route) bool { return slices.Contains(numbers[:], r) })
+	if len(missing) <= len(numbers)-len(numbers.Used()) {
+		return routes
+	}
+	for i, r := range routes {
+		if n := numbers.Of(r); n >= 0 {
+			routes[i] = numbers[n]
+		}
+	}
+	return routes
 }
 
 var errUnreadable = errors.New("some records cannot be read, and may have any number: see weir quarantine list")

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/condition"
 	"github.com/weir-agent/weir/internal/histogram"
 )
 
@@ -55,6 +56,10 @@ type seriesDef struct {
 // series lists the series for the log and its producers.
 var series = []seriesDef{
 	{"weir_ready", "1 if pushes are accepted and no shard has failed.", nil},
+	{
+		"weir_condition", "The level of each condition: 0 if it is absent, 1 for yellow, 2 for red. Only one that is " +
+			"present names its sink or source.", []string{"condition", "sink", "source"},
+	},
 	{"weir_build_info", "Always 1; the labels hold the version and the commit.", []string{"version", "commit"}},
 	{"weir_start_time_seconds", "Start time, in Unix seconds.", nil},
 	{"weir_used_bytes", "Total size of the segments on disk.", nil},
@@ -96,11 +101,16 @@ var series = []seriesDef{
 	{"weir_acked_records_total", "Records that were acked to their producers.", nil},
 	{"weir_failed_records_total", "Records in accepted frames that were not acked.", nil},
 	{"weir_ingest_memory_bytes", "Memory used by producers' frames.", nil},
+	{"weir_hub_edges", "Edges that a hub has heard since it started, or that have an entry in peers.", []string{"source"}},
+	{"weir_hub_edges_connected", "Edges that have a connection to the hub.", []string{"source"}},
+	{"weir_hub_edge_backlog_records", "Sum of the backlogs that the edges reported last.", []string{"source"}},
 	{"weir_followed_files", "Files that are followed, or still being read after their rotation.", nil},
 	{"weir_followed_unread_bytes", "Bytes in followed files that are not stored yet.", nil},
 	{"weir_followed_problems", "Followed paths that match nothing or cannot be read, up to ten.", nil},
 	{"weir_followed_losses_total", "Followed files that were removed or truncated before weir was done.", nil},
 	{"weir_followed_lost_bytes_total", "Unread bytes that those files are known to have held.", nil},
+	{"weir_followed_rereads_total", "Files that were read although they may be copies of stored lines.", nil},
+	{"weir_followed_cut_lines_total", "Lines that were stored unfinished while their writer may go on.", nil},
 	{"weir_source_refusing", "1 for a minute after a source refused a sender for good.", []string{"source"}},
 	{
 		"weir_source_requests_total", "Requests to each source that takes any, counted as in weir_http_requests_total.",
@@ -127,6 +137,8 @@ var series = []seriesDef{
 // sinkSeries lists the delivery series. With several sinks, the sink's name is added as the last
 // label.
 var sinkSeries = []seriesDef{
+	{"weir_balance_records", "The parts of the sink's balance. Their sum is what was stored for it.", []string{"state"}},
+	{"weir_given_up_records", "The records of the balance that were given up.", []string{"cause"}},
 	{"weir_delivered_records_total", "Records that the sink confirmed.", []string{"shard"}},
 	{"weir_retried_records_total", "Records that were resent, counted once per retry.", []string{"shard"}},
 	{
@@ -165,6 +177,11 @@ var sinkSeries = []seriesDef{
 	{"weir_dead_letter_bytes", "Size of the dead-letter store.", nil},
 	{"weir_dead_letters_requeued", "Dead letters that an operator has requeued.", nil},
 	{"weir_dead_letter_max_bytes", "Size limit of the dead-letter store.", nil},
+	{"weir_field_fallbacks_total", "Missing or odd fields that the sink replaced, counted on each attempt.", nil},
+	{
+		"weir_endpoint_discarded_items_total",
+		"Items, such as spans, that the endpoint dropped from requests that it accepted.", nil,
+	},
 	{
 		"weir_requeued_delivered_records_total", "Requeued and parked records that the sink confirmed.",
 		nil,
@@ -223,6 +240,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(c.descs[name], prometheus.CounterValue, float64(v), labels...)
 	}
 	gauge("weir_ready", flag(st.Ready))
+	collectConditions(st.Conditions, gauge)
 	gauge("weir_build_info", 1, st.Version, c.src.Commit)
 	gauge("weir_start_time_seconds", float64(st.Started.UnixNano())/1e9)
 	gauge("weir_used_bytes", float64(st.UsedBytes))
@@ -248,12 +266,20 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 			count("weir_source_requests_total", s.Busy, s.Name, "busy")
 		}
 	}
+	for _, hub := range st.Hubs {
+		connected, backlog := hub.Totals()
+		gauge("weir_hub_edges", float64(len(hub.Edges)), hub.Source)
+		gauge("weir_hub_edges_connected", float64(connected), hub.Source)
+		gauge("weir_hub_edge_backlog_records", float64(backlog), hub.Source)
+	}
 	if f := st.FileSource; f != nil {
 		gauge("weir_followed_files", float64(f.Files))
 		gauge("weir_followed_unread_bytes", float64(f.UnreadBytes))
 		gauge("weir_followed_problems", float64(len(f.Problems)))
 		count("weir_followed_losses_total", uint64(f.Losses))
 		count("weir_followed_lost_bytes_total", uint64(f.LostBytes))
+		count("weir_followed_rereads_total", uint64(f.Rereads))
+		count("weir_followed_cut_lines_total", uint64(f.CutLines))
 	}
 	if h := st.HTTPSource; h != nil {
 		gauge("weir_http_connections", float64(h.Connections))
@@ -288,6 +314,34 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	ch <- c.histogram("weir_ack_seconds", c.src.AnswerTimes())
 }
 
+func collectConditions(all []admin.Condition, gauge func(string, float64, ...string)) {
+	levels, present := map[[3]string]int{}, map[string]bool{}
+	for _, c := range all {
+		labels := [3]string{c.Name, c.Sink, c.Source}
+		levels[labels] = max(levels[labels], admin.Severity(c.Level))
+		present[c.Name] = true
+	}
+	for labels, level := range levels {
+		gauge("weir_condition", float64(level), labels[:]...)
+	}
+	for _, name := range condition.Names() {
+		if !present[name] {
+			gauge("weir_condition", 0, name, "", "")
+		}
+	}
+}
+
+func collectBalance(b *admin.Balance, sink []string, gauge func(string, float64, ...string)) {
+	for state, n := range map[string]int64{
+		"delivered": b.Delivered, "waiting": b.Waiting, "parked": b.Parked, "dead": b.Dead, "given_up": b.GivenUp,
+	} {
+		gauge("weir_balance_records", float64(n), append([]string{state}, sink...)...)
+	}
+	for _, cause := range b.Causes.List() {
+		gauge("weir_given_up_records", float64(cause.Records), append([]string{cause.Name}, sink...)...)
+	}
+}
+
 func collectShard(s *admin.Shard, gauge func(string, float64, ...string), count func(string, uint64, ...string)) {
 	n := strconv.Itoa(s.Shard)
 	gauge("weir_backlog_records", float64(s.BacklogRecords), n)
@@ -310,11 +364,14 @@ func collectShard(s *admin.Shard, gauge func(string, float64, ...string), count 
 func collectSink(s *admin.SinkState, name []string, gauge func(string, float64, ...string),
 	count func(string, uint64, ...string),
 ) {
+	collectBalance(&s.Balance, name, gauge)
 	gauge("weir_dead_letters", float64(s.DeadLetters.Records), name...)
 	gauge("weir_parked_records", float64(s.DeadLetters.Parked), name...)
 	gauge("weir_dead_letter_bytes", float64(s.DeadLetters.Bytes), name...)
 	gauge("weir_dead_letters_requeued", float64(s.DeadLetters.Requeued), name...)
 	gauge("weir_dead_letter_max_bytes", float64(s.DeadLetters.MaxBytes), name...)
+	count("weir_field_fallbacks_total", s.FieldFallbacks, name...)
+	count("weir_endpoint_discarded_items_total", s.ItemsDiscarded(), name...)
 	count("weir_requeued_delivered_records_total", s.Requeued.Delivered, name...)
 	gauge("weir_paused", flag(s.Paused), name...)
 	for i := range s.Shards {

@@ -80,6 +80,7 @@ func sample() Source {
 				Shards:     make([]admin.Shard, 1),
 				Sinks:      []admin.SinkState{{Shards: make([]admin.SinkShard, 1)}},
 				HTTPSource: &admin.HTTPSource{},
+				Hubs:       make([]admin.Hub, 1),
 				FileSource: &admin.FileSource{},
 				Sources:    make([]admin.SourceState, 1),
 				Producers:  admin.Producers{Frames: map[string]uint64{"": 0}, Nacks: map[string]uint64{"": 0}},

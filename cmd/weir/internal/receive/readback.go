@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// maxPrefixBytes is large enough for the "key", "line" and "of" members of any line.
-	maxPrefixBytes = 160
+	// maxPrefixBytes is large enough for the "key", "line", "of" and "id" members of any line.
+	maxPrefixBytes = 256
 	readBytes      = 64 << 10
 )
 
@@ -54,7 +54,14 @@ func (s *store) readBack() error {
 		}
 		end += line.length
 		b.last = head
+		if head.id != (record.ID{}) {
+			b.ids = append(b.ids, head.id)
+		}
 		if b.complete() {
+			for _, id := range b.ids {
+				s.stored[id] = struct{}{}
+			}
+			b.ids = b.ids[:0]
 			if head.keyed {
 				s.stored[head.key] = struct{}{}
 			}
@@ -101,24 +108,20 @@ func readLine(in *bufio.Reader) (rawLine, error) {
 type lineHead struct {
 	key      record.ID
 	keyed    bool
-	line, of int // 0 if the line is not part of a batch
+	line, of int       // 0 if the line is not part of a batch
+	id       record.ID // zero if the line has none
 }
 
 func parsePrefix(p []byte) (lineHead, bool) {
 	if bytes.HasPrefix(p, []byte(`{"payload`)) {
 		return lineHead{}, true
 	}
-	const textBytes = len("sha256:") + 2*len(record.ID{})
 	p, ok := bytes.CutPrefix(p, []byte(keyMember))
-	if !ok || len(p) < textBytes+1 {
+	if !ok {
 		return lineHead{}, false
 	}
-	id, err := record.ParseID(string(p[:textBytes]))
-	if err != nil {
-		return lineHead{}, false
-	}
-	h := lineHead{key: id, keyed: true}
-	p, ok = bytes.CutPrefix(p[textBytes:], []byte{'"'})
+	h := lineHead{keyed: true}
+	h.key, p, ok = parseID(p)
 	if !ok {
 		return lineHead{}, false
 	}
@@ -132,7 +135,17 @@ func parsePrefix(p []byte) (lineHead, bool) {
 			return lineHead{}, false
 		}
 	}
-	return h, bytes.HasPrefix(p, []byte(`,"payload`))
+	if rest, hasID := bytes.CutPrefix(p, []byte(idMember)); hasID {
+		h.id, p, ok = parseID(rest)
+	}
+	return h, ok && bytes.HasPrefix(p, []byte(`,"payload`))
+}
+
+// parseID reads an id and its closing quote, and returns what follows them.
+func parseID(p []byte) (record.ID, []byte, bool) {
+	text, rest, closed := bytes.Cut(p, []byte{'"'})
+	id, err := record.ParseID(string(text))
+	return id, rest, closed && err == nil
 }
 
 // parseNumber reads a positive number and returns what follows it.
@@ -146,7 +159,10 @@ func parseNumber(p []byte) (int, []byte, bool) {
 }
 
 // batchState tracks the lines of the current batch.
-type batchState struct{ last lineHead }
+type batchState struct {
+	last lineHead
+	ids  []record.ID // they count as stored only once the batch is complete
+}
 
 // follows reports whether h may come after the last line.
 func (b *batchState) follows(h lineHead) bool {

@@ -21,6 +21,7 @@ import (
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/weir-agent/weir/internal/positions"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs"
 )
@@ -143,7 +144,7 @@ func (r *Receiver) handlePush(w http.ResponseWriter, req *http.Request) {
 	}()
 	var pushed push
 	if err == nil {
-		pushed, err = parse(req.Header, body.Bytes())
+		pushed, err = parse(req, body.Bytes())
 	}
 	if err == nil {
 		err = r.store.add(req.Context(), pushed)
@@ -253,25 +254,26 @@ type item struct {
 	key     record.ID
 	keyed   bool
 	payload []byte
+	// id identifies a record of a whole push in any batch. It is zero if the push has no positions.
+	id record.ID
 }
 
-// parse splits a body into records. The body is NDJSON if its Content-Type says so, a JSON batch if
-// it is JSON and has a Weir-Record-Count, and otherwise a single record.
-func parse(h http.Header, body []byte) (push, error) {
+// parse splits a body into records. A batch with positions has lines or an array. Any other body is NDJSON
+// if its Content-Type says so, a JSON batch if it is JSON and has a Weir-Record-Count, and otherwise a
+// single record.
+func parse(req *http.Request, body []byte) (push, error) {
+	h := req.Header
 	var first item
-	if text := h.Get("Idempotency-Key"); text != "" {
-		id, err := record.ParseID(text)
-		if err != nil {
-			return push{}, refuse(http.StatusBadRequest, "Idempotency-Key: %v", err)
-		}
-		first.key, first.keyed = id, true
-	}
+	first.key, first.keyed = keyOf(req, body)
 	// An invalid Content-Type is treated like an unknown one.
 	kind, _, _ := mime.ParseMediaType(h.Get("Content-Type"))
 	count := h.Get("Weir-Record-Count")
 	p := push{}
 	var err error
+	records, placed := splitBatch(h, kind, body)
 	switch {
+	case placed:
+		p, err = keyByPosition(first, h.Get(positions.Header), records)
 	case kind == "application/x-ndjson":
 		p, err = parseLines(first, body)
 	case kind == "application/json" && count != "":

@@ -320,7 +320,7 @@ func TestRefusals(t *testing.T) {
 		"gzip cut":          {400, zipped.String()[:20], []string{"Content-Encoding", "gzip"}},
 		"not zstd":          {400, "plain", []string{"Content-Encoding", "zstd"}},
 		"unknown encoding":  {415, "plain", []string{"Content-Encoding", "br"}},
-		"bad key":           {400, "plain", []string{"Idempotency-Key", "sha256:1"}},
+		"bad positions":     {400, "plain", []string{"Weir-Positions", "s=1-2", "Weir-Record-Count", "1"}},
 		"lines without end": {400, "a\nb", []string{"Content-Type", lines}},
 		"empty line":        {400, "a\n\nb\n", []string{"Content-Type", lines}},
 		"no line":           {400, "", []string{"Content-Type", lines}},

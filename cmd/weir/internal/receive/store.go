@@ -109,34 +109,19 @@ func (s *store) enqueue(p push) ([]*group, error) {
 	if s.closing {
 		return nil, errClosed
 	}
-	g := s.next
-	var wait []*group
-	added := false
+	fresh, wait := s.claimLocked(p)
 	s.counts.Received += int64(len(p.items))
-	for i := range p.items {
-		it := &p.items[i]
-		if it.keyed && (i == 0 || !p.whole) {
-			if known, earlier := s.knownLocked(it.key); known {
-				wait = appendNew(wait, earlier)
-				if p.whole {
-					s.counts.Repeats += int64(len(p.items))
-					return wait, nil
-				}
-				s.counts.Repeats++
-				continue
-			}
-			s.pending[it.key] = g
-			g.keys = append(g.keys, it.key)
-		}
-		of := 0
-		if p.whole {
-			of = len(p.items)
-		}
-		g.lines = appendLine(g.lines, it, i+1, of)
-		g.records++
-		added = true
+	s.counts.Repeats += int64(len(p.items) - len(fresh))
+	of := 0
+	if p.whole {
+		of = len(fresh)
 	}
-	if added {
+	g := s.next
+	for i := range fresh {
+		g.lines = appendLine(g.lines, &fresh[i], i+1, of)
+		g.records++
+	}
+	if len(fresh) > 0 {
 		wait = appendNew(wait, g)
 		select {
 		case s.wake <- struct{}{}:
@@ -144,6 +129,39 @@ func (s *store) enqueue(p push) ([]*group, error) {
 		}
 	}
 	return wait, nil
+}
+
+// claimLocked returns the records of p that are new, and marks them as pending in the next group. It also
+// returns the groups that are about to store the others.
+func (s *store) claimLocked(p push) (fresh []item, wait []*group) {
+	if p.whole && p.items[0].keyed {
+		if known, earlier := s.knownLocked(p.items[0].key); known {
+			return nil, appendNew(nil, earlier)
+		}
+	}
+	for _, it := range p.items {
+		own, hasOwn := it.key, it.keyed
+		if p.whole {
+			own, hasOwn = it.id, it.id != record.ID{}
+		}
+		if hasOwn {
+			if known, earlier := s.knownLocked(own); known {
+				wait = appendNew(wait, earlier)
+				continue
+			}
+			s.markPendingLocked(own)
+		}
+		fresh = append(fresh, it)
+	}
+	if p.whole && len(fresh) > 0 && fresh[0].keyed {
+		s.markPendingLocked(fresh[0].key)
+	}
+	return fresh, wait
+}
+
+func (s *store) markPendingLocked(key record.ID) {
+	s.pending[key] = s.next
+	s.next.keys = append(s.next.keys, key)
 }
 
 // knownLocked reports whether key is stored or pending. If it is pending, its group is returned
@@ -164,12 +182,13 @@ func appendNew(list []*group, g *group) []*group {
 	return append(list, g)
 }
 
-// The fixed parts of a line. readBack relies on "key", "line" and "of" coming first, in this order,
+// The fixed parts of a line. readBack relies on "key", "line", "of" and "id" coming first, in this order,
 // and fitting in maxPrefixBytes.
 const (
 	keyMember  = `{"key":"`
 	lineMember = `,"line":`
 	ofMember   = `,"of":`
+	idMember   = `,"id":"`
 )
 
 // appendLine appends one record. of is the number of records that share its key, or 0 if the key is
@@ -183,6 +202,10 @@ func appendLine(dst []byte, it *item, line, of int) []byte {
 		if of > 0 {
 			dst = strconv.AppendInt(append(dst, lineMember...), int64(line), 10)
 			dst = strconv.AppendInt(append(dst, ofMember...), int64(of), 10)
+		}
+		if it.id != (record.ID{}) {
+			dst = it.id.AppendText(append(dst, idMember...))
+			dst = append(dst, '"')
 		}
 		dst = append(dst, ',')
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // Lanes is implemented by a connection that has further one-way byte streams, as WebTransport does. Each
-// half of a stream then gets its own, so that a lost packet delays only that half
+// long half of a stream then gets its own, so that a lost packet delays only that half
 // (docs/weida-protocol.md, "WebTransport"). The connection's Close ends all lanes.
 type Lanes interface {
 	// OpenLane returns nil if the peer allows no further lane at present.
@@ -60,7 +60,7 @@ func (l *Link) laneOf(t frameType, id uint64) io.WriteCloser {
 		return nil
 	}
 	lane, begun := l.openLanes[id]
-	if !begun {
+	if !begun && t == frameData { // a lane costs a browser too much for a half with one frame
 		lane = l.lanes.OpenLane()
 	}
 	if l.openLanes[id] = lane; t != frameData {

@@ -166,3 +166,17 @@ func (l *Link) Linger(ctx context.Context) {
 		cancel()
 	}
 }
+
+// Unread implements transport.Counting. It asks the peer for a newer number.
+func (l *Link) Unread() (streams int, known bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	own := &l.own[oneWay]
+	read := own.limit - own.initial
+	if read >= own.ended {
+		return 0, true
+	}
+	l.pulse.pingDue = true
+	l.notify()
+	return int(own.ended - read), true
+}

@@ -7,6 +7,8 @@ const size = n => {
 	while (n >= 1024 && i < units.length - 1) { n /= 1024; i++; }
 	return (i ? Number(n.toPrecision(3)) : Math.round(n)) + " " + units[i];
 };
+const age = s => s < 120 ? `${s} s` : s < 7200 ? `${Math.floor(s / 60)} min` : s < 172800 ? `${Math.floor(s / 3600)} h` : `${Math.floor(s / 86400)} days`;
+const OLD = 300; // seconds after which a message is worth a warning
 const make = (tag, text, props) => Object.assign(document.createElement(tag), { textContent: text }, props);
 
 function setStatus(id, level, text, more) {
@@ -37,9 +39,12 @@ async function refresh() {
 	const waits = q => q.messages - q.unsettled - q.dead;
 	const unconsumed = queues.filter(q => waits(q) > 0 && q.consumers === 0), dead = queues.filter(q => q.dead > 0);
 	const unknown = queues.filter(q => q.unknown);
+	const failing = queues.filter(q => q.delayed > 0), old = queues.find(q => q.oldest_age_seconds >= OLD);
 	if (unknown.length) setStatus("processed", "warn", `The state of ${unknown.map(q => q.path).join(", ")} is unknown.`, "No node answers for it.");
 	else if (unconsumed.length) setStatus("processed", "warn", `No consumers for ${unconsumed.map(q => q.path).join(", ")}.`, `${count(unconsumed.reduce((n, q) => n + waits(q), 0))} waiting. Are the consumers running and authorized?`);
 	else if (dead.length) setStatus("processed", "warn", `Failed messages in ${dead.map(q => q.path).join(", ")} are waiting for space in the dead-letter queue.`, "");
+	else if (failing.length) setStatus("processed", "warn", `Consumers are returning messages to ${failing.map(q => q.path).join(", ")}.`, `${count(failing.reduce((n, q) => n + q.delayed, 0))} waiting to be tried again.`);
+	else if (old) setStatus("processed", "warn", `A message has been in ${old.path} for ${age(old.oldest_age_seconds)}.`, "Are its consumers slow or hung?");
 	else setStatus("processed", "good", queues.some(q => q.messages > 0) ? "Processing messages." : "Everything is processed.", "");
 	document.title = (ready.ok ? "" : "! ") + "weida broker";
 
@@ -49,8 +54,8 @@ async function refresh() {
 		return tr;
 	};
 	$("queues").replaceChildren(
-		row("th", [["Queue"], ["Waiting", 1], ["Unsettled", 1], ["Consumers", 1], ["Received/s", 1], ["Processed/s", 1], ["Requeued", 1], ["Dead letters", 1], ["Refused", 1], ["Size", 1]]),
-		...queues.map(q => row("td", [[q.path + (q.state ? `, ${q.state}` : "") + (q.store_error ? `: ${q.store_error}` : "")], [count(waits(q)), 1], [count(q.unsettled), 1], [count(q.consumers), 1],
+		row("th", [["Queue"], ["Waiting", 1], ["Oldest", 1], ["Unsettled", 1], ["Consumers", 1], ["Received/s", 1], ["Processed/s", 1], ["Requeued", 1], ["Dead letters", 1], ["Refused", 1], ["Size", 1]]),
+		...queues.map(q => row("td", [[q.path + (q.state ? `, ${q.state}` : "") + (q.store_error ? `: ${q.store_error}` : "")], [count(waits(q)), 1], [q.messages ? age(q.oldest_age_seconds || 0) : "", 1], [count(q.unsettled), 1], [count(q.consumers), 1],
 			[count(rate(q.path, "admitted")), 1], [count(rate(q.path, "settled")), 1], [count(q.requeued), 1], [count(q.dead_lettered), 1], [count(q.refused), 1], [size(q.bytes), 1]]
 			.map(([text, n]) => [n && q.unknown ? "?" : text, n]))));
 	$("hint").textContent = "To see messages: weida queue peek QUEUE";

@@ -157,15 +157,59 @@ function answers(st) {
 		li.className = a.level;
 		li.replaceChildren(make("b", {}, a.text), a.more ? make("span", { class: "sub" }, a.more) : "");
 	}
-	const worst = ["accepted", "delivered", "space"].some(id => st.answers[id].level === "bad");
-	document.title = (worst ? "! " : "") + "weir";
+	document.title = (st.level === "bad" ? "! " : "") + "weir";
+}
+
+/**
+ * balance shows what became of one sink's records.
+ * @param {{name: string, balance: Record<string, any>}} sink
+ * @param {boolean} named whether there are several sinks
+ * @returns {HTMLElement}
+ */
+function balance(sink, named) {
+	const b = sink.balance, atLeast = b.at_least ? "at least " : "", about = b.estimated ? "about " : "";
+	const terms = [
+		["stored", b.stored, about || atLeast], ["= delivered", b.delivered], ["+ waiting", b.waiting, about],
+		["+ parked", b.parked], ["+ dead", b.dead], ["+ given up", b.given_up, atLeast],
+	];
+	const causes = Object.entries(b.given_up_by_cause).filter(([, n]) => n > 0)
+		.map(([cause, n]) => `${count(n)} ${cause.replace("_", " ")}`);
+	const notes = [`Since ${new Date(b.since).toLocaleString([], { dateStyle: "medium", timeStyle: "short", hour12: false })}.`];
+	if (causes.length > 0) notes.push(`Given up: ${causes.join(", ")}.`);
+	if (b.clear_seconds >= 1) notes.push(`The backlog will be gone in about ${time(b.clear_seconds)} at this rate.`);
+	return make("div", {},
+		named ? make("b", {}, "Sink " + sink.name) : null,
+		make("dl", { class: "terms" }, ...terms.map(([name, n, doubt = ""]) =>
+			make("div", {}, make("dt", {}, name), make("dd", {}, doubt + n.toLocaleString("en"))))),
+		make("p", { class: "sub" }, notes.join(" ")));
 }
 
 function pairs(id, list) {
 	$(id).replaceChildren(...list.filter(Boolean).flatMap(([k, v]) => [make("dt", {}, k), make("dd", {}, v)]));
 }
 
+function fleet(st) {
+	const shown = 20;
+	const edges = (st.hubs || []).flatMap(hub => hub.edges);
+	const contact = e => {
+		if (e.connected) return "connected";
+		return e.last_contact ? time(Math.max(0, (Date.now() - Date.parse(e.last_contact)) / 1000)) + " ago" : "none";
+	};
+	const row = e => make("tr", {},
+		make("th", { scope: "row" }, visible(e.name)),
+		make("td", {}, contact(e)),
+		make("td", { class: "n" }, count(Math.round(e.records_per_second))),
+		make("td", { class: "n" }, e.backlog_records === undefined ? "–" : count(e.backlog_records)));
+	const head = make("tr", {},
+		...["Edge", "Last contact"].map(t => make("th", { scope: "col" }, t)),
+		...["Records/s", "Backlog"].map(t => make("th", { scope: "col", class: "n" }, t)));
+	$("fleet").hidden = edges.length === 0;
+	put("fleet-size", edges.length > shown ? `${shown} of ${count(edges.length)} edges; weir status --json lists all` : "");
+	$("edges").replaceChildren(head, ...edges.slice(0, shown).map(row));
+}
+
 function details(st) {
+	fleet(st);
 	pairs("sink", st.sinks.flatMap(k => {
 		const d = k.shards.map(s => s.drain), worst = d.find(x => x.last_error) || d[0];
 		const total = name => d.reduce((a, x) => a + x[name], 0);
@@ -183,7 +227,7 @@ function details(st) {
 		["Log", `${size(st.used_bytes)} of ${size(st.max_bytes)}`],
 		["File system", st.disk_bytes ? `${size(st.free_bytes)} free of ${size(st.disk_bytes)}` : "unknown"],
 		["Dead letters", `${count(st.dead_letters.records)}, ${size(st.dead_letters.bytes)} of ${size(st.dead_letters.max_bytes)}`],
-		["Quarantine", `${count(st.quarantine.reports)} copies, ${size(st.quarantine.kept_bytes)}; ${count(st.quarantine.lost_records)} records lost since startup`],
+		["Quarantine", `${count(st.quarantine.reports)} copies, ${size(st.quarantine.kept_bytes)}`],
 		["Connections", count(st.producers.connections)],
 		["Refused by the log", records(sum(st, s => s.refused_records)) + " since startup"],
 	]);
@@ -200,7 +244,7 @@ function details(st) {
 		st.shards.length > 1 ? make("div", { class: "sub" }, "Shard " + s.shard) : null,
 		make("ul", { class: "map", "aria-label": `segments of shard ${s.shard}, oldest first` }, ...(s.segment_map || []).map(g => {
 			const done = g.records > 0 && g.confirmed_records >= g.records;
-			const words = `segment ${g.number}, ${g.state}: ${count(g.records)} records, ${count(g.confirmed_records)} delivered, ${size(g.bytes)} of ${size(g.file_bytes)}`;
+			const words = `segment ${g.number}, ${g.state}: ${records(g.records)}, ${count(g.confirmed_records)} delivered, ${size(g.bytes)} of ${size(g.file_bytes)}`;
 			const fill = make("i", {});
 			fill.style.height = Math.min(100, Math.ceil(100 * g.bytes / Math.max(g.file_bytes, 1))) + "%";
 			return make("li", { class: g.state + (done ? " done" : ""), title: words }, fill, make("span", { class: "hide" }, words));
@@ -254,15 +298,15 @@ async function refresh() {
 	const st = await request("api/v1/status");
 	answers(st);
 	put("about", `${st.version}, up ${time((Date.now() - Date.parse(st.started)) / 1000)}, ${st.data_dir}`);
-	// Skip warnings that the summary already covers. cli/status.go has the same pattern.
-	const covered = /shard \d+: .*\. Last error: |^delivery is paused|rejected by the endpoint/;
-	const notes = (st.warnings || []).filter(t => st.answers.delivered.level === "good" || !covered.test(t));
+	const notes = st.conditions.filter(c => !c.headline);
 	$("more").hidden = notes.length === 0;
 	const shown = JSON.stringify(notes);
 	if ($("notes").dataset.shown !== shown) {
 		$("notes").dataset.shown = shown;
-		$("notes").replaceChildren(...notes.map(t => make("li", {}, t)));
+		$("notes").replaceChildren(...notes.map(c => make("li", { class: c.level }, make("b", {}, c.fact), " " + c.remedy)));
 	}
+	$("balance").replaceChildren(...st.sinks.map(k => balance(k, st.sinks.length > 1)));
+	$("acknowledge").hidden = !st.owner || !st.conditions.some(c => c.loss);
 	$("pause").hidden = !st.owner;
 	put("pause", st.paused ? "Resume delivery" : "Pause delivery");
 	$("pause").dataset.verb = st.paused ? "resume" : "pause";
@@ -297,6 +341,10 @@ for (const b of document.querySelectorAll("#range button")) {
 }
 $("pause").addEventListener("click", async () => {
 	await request("api/v1/drain/" + $("pause").dataset.verb, { method: "POST" });
+	await refresh();
+});
+$("acknowledge").addEventListener("click", async () => {
+	await request("api/v1/acknowledge", { method: "POST" });
 	await refresh();
 });
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => {

@@ -25,7 +25,7 @@ public final class Client implements AutoCloseable {
 	private Selector selector; // guarded by lock
 	private volatile Connection connection; // guarded by lock, except that close may abort it
 	private volatile boolean closed;
-	private volatile boolean patient = true; // retry connecting
+	private volatile boolean patient = !"0".equals(System.getenv("WEIR_CONNECT_RETRY")); // retry connecting
 	volatile long timeoutNanos;
 	private long connections; // guarded by lock
 

@@ -32,6 +32,9 @@ final class Codec {
 	static final int MAX_SEGMENT_BYTES = 255;
 	static final int MAX_NACK_BYTES = 2;
 	static final int PROGRESS_BYTES = 10;
+	static final int STANDING_BYTES = PROGRESS_BYTES + 16;
+	static final int MAX_POSITION_BYTES = 255;
+	static final int POSITION_FLAG = 16;
 	static final int MAX_COORDINATE_BYTES = COORDINATE_FIXED_BYTES + MAX_SEGMENT_BYTES;
 	static final int MAX_ACK_BATCH_BYTES = BATCH_PREFIX_BYTES + MAX_BATCH_RECORDS / 8;
 
@@ -86,13 +89,18 @@ final class Codec {
 
 	/** Returns a PushNumbered frame, and consumes the records. Without records, it is a question. */
 	static byte[] encodeNumberedFrame(Durability durability, byte[] token, byte[] name, int flags, long first,
-			List<ByteBuffer> records) {
+			byte[] position, List<ByteBuffer> records) {
+		boolean positioned = (flags & POSITION_FLAG) != 0;
 		int n = NUMBERING_FIXED_BYTES + name.length + (records.isEmpty() ? 0 : BATCH_PREFIX_BYTES);
+		n += positioned ? 1 + position.length : 0;
 		for (ByteBuffer r : records) {
 			n += BATCH_RECORD_OVERHEAD_BYTES + r.remaining();
 		}
 		ByteBuffer out = beginFrame(MessageType.PUSH_NUMBERED, durability, n);
 		out.put((byte) LAYOUT_VERSION).put((byte) flags).put(token).putLong(first).put((byte) name.length).put(name);
+		if (positioned) {
+			out.put((byte) position.length).put(position);
+		}
 		if (!records.isEmpty()) {
 			out.put((byte) LAYOUT_VERSION).putShort((short) records.size());
 		}
@@ -110,6 +118,16 @@ final class Codec {
 			throw new DecodeException(Verdict.UNSUPPORTED_VERSION);
 		}
 		return new Progress(payload[1], littleEndian(payload).getLong(2));
+	}
+
+	static Standing decodeStanding(byte[] payload) throws DecodeException {
+		if (payload.length < STANDING_BYTES) {
+			throw new DecodeException(Verdict.TRUNCATED);
+		}
+		long last = decodeProgress(Arrays.copyOf(payload, PROGRESS_BYTES)).number();
+		byte[] position = Arrays.copyOfRange(payload, STANDING_BYTES, payload.length);
+		ByteBuffer in = littleEndian(payload);
+		return new Standing(last, position, in.getLong(PROGRESS_BYTES), in.getLong(PROGRESS_BYTES + 8));
 	}
 
 	private static ByteBuffer beginFrame(MessageType type, Durability durability, int payloadBytes) {

@@ -268,7 +268,8 @@ final class LogQueue {
 	/** Pushes the lines once, and returns those that are not acked. */
 	private List<byte[]> attempt(List<byte[]> batch) throws WeirException {
 		if (client.connections() > oldConnection) {
-			byte[] frame = writer.frame(Durability.DURABLE, 0, batch.stream().map(ByteBuffer::wrap).toList());
+			byte[] frame = writer.frame(Durability.DURABLE, 0, Writer.NO_POSITION,
+					batch.stream().map(ByteBuffer::wrap).toList());
 			try {
 				return client.call(MessageType.PUSH_NUMBERED, frame, reply -> {
 					writer.check(reply, batch.size());

@@ -55,7 +55,7 @@ enum MessageType {
 			case NACK -> Codec.MAX_NACK_BYTES;
 			case ACK_TRACKED -> Codec.MAX_COORDINATE_BYTES;
 			case ACK_BATCH -> Codec.MAX_ACK_BATCH_BYTES;
-			case PROGRESS -> Codec.PROGRESS_BYTES;
+			case PROGRESS -> Codec.STANDING_BYTES + Codec.MAX_POSITION_BYTES;
 			default -> 0;
 		};
 	}

@@ -18,8 +18,14 @@ final class Pipeline {
 	static final class Entry {
 		final byte[] frame; // a Push, of which only the durability and the payload count
 		final Consumer<Outcome> report;
+		final byte[] position;
 
 		Entry(byte[] frame, Consumer<Outcome> report) {
+			this(frame, Writer.NO_POSITION, report);
+		}
+
+		Entry(byte[] frame, byte[] position, Consumer<Outcome> report) {
+			this.position = position;
 			this.frame = frame;
 			this.report = report;
 		}
@@ -154,6 +160,16 @@ final class Pipeline {
 		lock.lock();
 		try {
 			waiting.addFirst(e);
+		} finally {
+			lock.unlock();
+		}
+	}
+
+	/** Returns the number of records without an outcome. */
+	long pending() {
+		lock.lock();
+		try {
+			return added - settled;
 		} finally {
 			lock.unlock();
 		}

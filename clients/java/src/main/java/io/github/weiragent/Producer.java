@@ -12,7 +12,8 @@ import java.util.function.DoubleSupplier;
 
 /**
  * Pipelines records over one connection, reports their outcomes in order, and reconnects with
- * exponential backoff. It is thread-safe and must be closed.
+ * exponential backoff. It is thread-safe. If it is not closed, it flushes when the JVM shuts down, and
+ * reports on standard error what was not acked.
  *
  * <p>The callback of every accepted record runs exactly once, on the producer's thread. It should
  * be quick and must not call the producer; a CompletableFuture's {@code future::complete} works well.
@@ -77,12 +78,22 @@ public final class Producer implements AutoCloseable {
 		}
 	}
 
+	private static final long ASK_PAUSE_MILLIS = 20;
+	/** How long the end of the JVM waits for a daemon that is down or nacks. */
+	private static final long EXIT_NANOS = 5_000_000_000L;
+
 	private final Path path;
 	private final Duration timeout;
 	volatile long timeoutNanos; // applies to future sessions
 	private final Pipeline pipeline;
 	private final Selector selector;
 	private final Thread thread;
+	private final Thread hook = new Thread(this::atExit, "weir-producer-exit");
+	private volatile boolean exiting; // no later hook will flush
+	private volatile boolean stalled; // a flush at exit has timed out
+	// Of records without a callback: since the last flush, and in all.
+	private final Failures unflushed = new Failures();
+	private final Failures failed = new Failures();
 	// Owned by the I/O thread.
 	private final Backoff backoff;
 	private final Resender resender;
@@ -111,6 +122,11 @@ public final class Producer implements AutoCloseable {
 		thread = new Thread(this::run, "weir-producer");
 		thread.setDaemon(true);
 		thread.start();
+		try {
+			Runtime.getRuntime().addShutdownHook(hook);
+		} catch (IllegalStateException e) {
+			exiting = true;
+		}
 	}
 
 	/**
@@ -122,6 +138,18 @@ public final class Producer implements AutoCloseable {
 	 * @param name 1 to 255 bytes in UTF-8
 	 */
 	public long resume(String name, long atLeast) throws WeirException {
+		return claim(name, atLeast, 0).last();
+	}
+
+	/**
+	 * Like {@link #resume}, but lets {@link #sendAt} store positions, and returns the latest one that weir
+	 * has. An application sends its offset or key with each record, and after a crash continues behind it.
+	 */
+	public Standing resumePosition(String name) throws WeirException {
+		return claim(name, 0, Codec.POSITION_FLAG);
+	}
+
+	private Standing claim(String name, long atLeast, int flag) throws WeirException {
 		byte[] claimed = name.getBytes(StandardCharsets.UTF_8);
 		if (claimed.length == 0 || claimed.length > 255 || atLeast < 0 || atLeast >= 1L << 62) {
 			throw new IllegalArgumentException(
@@ -134,15 +162,56 @@ public final class Producer implements AutoCloseable {
 			}
 		};
 		pipeline.beforeFirst(checkUnnamed);
-		try (Client client = new Client(path, timeout)) {
-			long last = client.call(MessageType.PUSH_NUMBERED, writer.question(claimed),
-					reply -> Math.max(Codec.decodeProgress(reply).number(), atLeast));
-			pipeline.beforeFirst(() -> {
-				checkUnnamed.run();
-				writer.resume(claimed, last);
-			});
-			return last;
+		Standing at = ask(writer.question(claimed, flag), reply -> flag != 0 ? Codec.decodeStanding(reply)
+				: new Standing(Math.max(Codec.decodeProgress(reply).number(), atLeast), Writer.NO_POSITION, 0, 0));
+		pipeline.beforeFirst(() -> {
+			checkUnnamed.run();
+			writer.resume(claimed, at.last(), flag);
+		});
+		return at;
+	}
+
+	/** Repeats a question until the daemon answers or refuses, connecting fails, or the timeout has passed. */
+	private Standing ask(byte[] question, Client.Parser<Standing> parser) throws WeirException {
+		long deadline = System.nanoTime() + timeoutNanos;
+		while (true) {
+			try (Client client = new Client(path, timeout)) {
+				return client.call(MessageType.PUSH_NUMBERED, question, parser);
+			} catch (WeirException.Refused e) {
+				Reason reason = Reason.of(e.reason());
+				boolean old = reason == Reason.UNKNOWN_MESSAGE || reason == Reason.RESERVED_FLAGS_SET;
+				throw old ? new WeirException.Refused(reason, "the daemon is too old for this call; upgrade weir") : e;
+			} catch (WeirException e) {
+				if (e instanceof WeirException.ConnectFailed || System.nanoTime() - deadline >= 0) {
+					throw e;
+				}
+				try {
+					Thread.sleep(ASK_PAUSE_MILLIS);
+				} catch (InterruptedException interrupted) {
+					Thread.currentThread().interrupt();
+					throw e;
+				}
+			}
 		}
+	}
+
+	/** Like {@link #sendAt(byte[], byte[], Consumer)}, without a callback: see {@link #send(byte[])}. */
+	public void sendAt(byte[] payload, byte[] position) throws WeirException, InterruptedException {
+		sendAt(payload, position, this::countFailure);
+	}
+
+	/**
+	 * Like {@link #send(byte[], Consumer)}, and stores a position of at most 255 bytes in the same write as
+	 * the record. It requires {@link #resumePosition}.
+	 */
+	public void sendAt(byte[] payload, byte[] position, Consumer<Outcome> report)
+			throws WeirException, InterruptedException {
+		add(payload, resender.writer.positionOf(position), Durability.DURABLE, report, Times.FOREVER_NANOS);
+	}
+
+	/** Queues a record without a callback. Unless it is acked, flush and close throw UncheckedIOException. */
+	public void send(byte[] payload) throws WeirException, InterruptedException {
+		send(payload, this::countFailure);
 	}
 
 	/** Like {@link #send(byte[], Durability, Consumer, Duration)}, with DURABLE and no timeout. */
@@ -153,7 +222,7 @@ public final class Producer implements AutoCloseable {
 	/** Like {@link #send(byte[], Durability, Consumer, Duration)}, with no timeout. */
 	public void send(byte[] payload, Durability durability, Consumer<Outcome> report)
 			throws WeirException, InterruptedException {
-		add(payload, durability, report, Times.FOREVER_NANOS);
+		add(payload, Writer.NO_POSITION, durability, report, Times.FOREVER_NANOS);
 	}
 
 	/**
@@ -164,22 +233,62 @@ public final class Producer implements AutoCloseable {
 	 */
 	public boolean send(byte[] payload, Durability durability, Consumer<Outcome> report, Duration wait)
 			throws WeirException, InterruptedException {
-		return add(payload, durability, report, Times.nanos(wait));
+		return add(payload, Writer.NO_POSITION, durability, report, Times.nanos(wait));
 	}
 
-	private boolean add(byte[] payload, Durability durability, Consumer<Outcome> report, long nanos)
+	private boolean add(byte[] payload, byte[] position, Durability durability, Consumer<Outcome> report, long nanos)
 			throws WeirException, InterruptedException {
 		if (report == null) {
 			throw new NullPointerException("weir: report");
 		}
 		checkNotInCallback();
-		return pipeline.add(new Pipeline.Entry(Requests.draft(payload, durability), report), nanos);
+		boolean added = pipeline.add(new Pipeline.Entry(Requests.draft(payload, durability), position, report), nanos);
+		if (exiting) { // the caller may be another shutdown hook, and the JVM ends with it
+			atExit();
+		}
+		return added;
 	}
 
-	/** Waits until all earlier records have an outcome. Returns false on timeout. */
+	private void countFailure(Outcome outcome) {
+		if (outcome.error() != null) {
+			unflushed.add(outcome.error(), 1);
+			failed.add(outcome.error(), 1);
+		}
+	}
+
+	private void atExit() {
+		exiting = true;
+		try {
+			boolean settled = pipeline.await(stalled ? 0 : Math.min(timeoutNanos, EXIT_NANOS));
+			// If a callback has called System.exit, the I/O thread waits for this hook.
+			boolean onlySlow = !stalled && resender.trouble == null && thread.getState() != Thread.State.WAITING;
+			if (!settled && onlySlow) {
+				settled = pipeline.await(timeoutNanos);
+			}
+			stalled = !settled;
+			Failures lost = unflushed.copy(); // another hook may yet flush
+			if (stalled) {
+				String why = resender.explain("the program ended before the producer was closed");
+				lost.add(new WeirException.Closed(why), pipeline.pending());
+			}
+			lost.check(path);
+		} catch (InterruptedException e) {
+			Thread.currentThread().interrupt();
+		} catch (UncheckedIOException e) {
+			Writer.STDERR.println(e.getMessage());
+		}
+	}
+
+	/**
+	 * Waits until all earlier records have an outcome. Returns false on timeout.
+	 *
+	 * @throws UncheckedIOException if a record without a callback has failed since the last flush
+	 */
 	public boolean flush(Duration wait) throws InterruptedException {
 		checkNotInCallback();
-		return pipeline.await(Times.nanos(wait));
+		boolean all = pipeline.await(Times.nanos(wait));
+		unflushed.check(path);
+		return all;
 	}
 
 	/** Calls {@link #close(Duration)} with the configured timeout. */
@@ -194,6 +303,7 @@ public final class Producer implements AutoCloseable {
 	 * reported as UNKNOWN; {@link WeirException.Closed} marks those that were never sent.
 	 *
 	 * @return whether every record was settled in time, by a reply or a connection failure
+	 * @throws UncheckedIOException if any record without a callback was not acked; its cause is the first error
 	 */
 	public boolean close(Duration wait) {
 		checkNotInCallback();
@@ -216,6 +326,12 @@ public final class Producer implements AutoCloseable {
 		if (interrupted) {
 			Thread.currentThread().interrupt();
 		}
+		try {
+			Runtime.getRuntime().removeShutdownHook(hook);
+		} catch (IllegalStateException e) {
+			exiting = true;
+		}
+		failed.check(path);
 		return all;
 	}
 
@@ -269,9 +385,7 @@ public final class Producer implements AutoCloseable {
 		try {
 			session = new Session(new Connection(path, selector), pipeline, resender, timeoutNanos);
 		} catch (WeirException e) {
-			// Connect errors are not reported: queued records wait for the next attempt.
-			resender.old = false;
-			resender.restart();
+			resender.unreachable(e);
 			retryAt = System.nanoTime() + backoff.nanosAfter(false);
 		}
 	}
@@ -284,14 +398,15 @@ public final class Producer implements AutoCloseable {
 
 	private void abandon() {
 		pipeline.shut();
-		var unanswered = new WeirException.UnknownOutcome("the producer was closed before the reply arrived", null);
+		var unanswered = new WeirException.UnknownOutcome(
+				resender.explain("the producer was closed before the reply arrived"), null);
+		var unsent = new WeirException.Closed(resender.explain("the producer was closed before the record was sent"));
 		if (session != null) {
 			closeSession(unanswered);
 		}
 		for (Pipeline.Entry e = pipeline.take(); e != null; e = pipeline.take()) {
 			boolean sent = ++resender.writer.settled <= resender.attempted;
-			Session.runCallback(e.report, Outcome.of(
-					sent ? unanswered : new WeirException.Closed("the producer was closed before the record was sent")));
+			Session.runCallback(e.report, Outcome.of(sent ? unanswered : unsent));
 			pipeline.settled(1, e.frame.length);
 		}
 		try {

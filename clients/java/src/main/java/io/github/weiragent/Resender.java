@@ -6,6 +6,7 @@ package io.github.weiragent;
  */
 final class Resender {
 	private static final int BATCH_RECORDS = 512;
+	private static final int WARN_AFTER = 4; // failed connects in a row: about 0.3 s by default
 
 	final Writer writer = new Writer();
 	/** The daemon lacks numbered pushes. It holds for one connection. */
@@ -16,11 +17,14 @@ final class Resender {
 	long oversized;
 	/** Records up to this number were written, and may be stored. */
 	long attempted;
+	/** The latest failed connect or nack, or null after an ack. Any thread may read it. */
+	volatile WeirException trouble;
 
 	private final boolean numbered;
 	private final long resendNanos;
 	private boolean failing; // false after an ack, and while the daemon is down
 	private long failingSince;
+	private long failedConnects;
 
 	/** Resends to a daemon that is up for resendNanos. Without numbered, every daemon counts as old. */
 	Resender(boolean numbered, long resendNanos) {
@@ -52,6 +56,28 @@ final class Resender {
 		failing = true;
 		failingSince = System.nanoTime();
 		return false;
+	}
+
+	void acked() {
+		trouble = null;
+		failedConnects = 0;
+		restart();
+	}
+
+	void unreachable(WeirException error) {
+		old = false;
+		trouble = error;
+		restart();
+		failedConnects++;
+		if (failedConnects == WARN_AFTER) {
+			Writer.STDERR.println(explain("weir: records are waiting in memory"));
+		}
+	}
+
+	/** Adds to text what holds up the records. */
+	String explain(String text) {
+		WeirException cause = trouble;
+		return cause == null ? text : text + ": " + cause.text();
 	}
 
 	/** Gives later attempts the whole time. */

@@ -83,6 +83,9 @@ final class Session {
 	 */
 	boolean end(WeirException error) {
 		connection.close();
+		if (error instanceof WeirException.Transient) {
+			resender.trouble = error;
+		}
 		while (!inFlight.isEmpty() && inFlight.peekLast().start() >= wrote) {
 			requeueLast();
 		}
@@ -172,8 +175,12 @@ final class Session {
 		List<Pipeline.Entry> entries = pipeline.take(numbered ? resender.batchRecords : 1);
 		if (numbered) {
 			List<ByteBuffer> payloads = new ArrayList<>(entries.size());
-			entries.forEach(e -> payloads.add(e.payload()));
-			current = writer.frame(entries.get(0).durability(), recordsInFlight, payloads);
+			byte[] position = Writer.NO_POSITION;
+			for (Pipeline.Entry e : entries) {
+				payloads.add(e.payload());
+				position = e.position.length > 0 ? e.position : position;
+			}
+			current = writer.frame(entries.get(0).durability(), recordsInFlight, position, payloads);
 		} else {
 			current = entries.get(0).push();
 		}
@@ -219,7 +226,7 @@ final class Session {
 					writer.check(reply, first.entries().size());
 				}
 				progressed = true;
-				resender.restart();
+				resender.acked();
 				settle(Outcome.ACKED);
 			} catch (WeirException e) {
 				WeirException fatal = failed(first, e);

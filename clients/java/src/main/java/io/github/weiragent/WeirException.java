@@ -10,6 +10,11 @@ public abstract sealed class WeirException extends IOException {
 		super("weir: " + text, cause);
 	}
 
+	/** Returns the message without the package's prefix. */
+	String text() {
+		return getMessage().substring("weir: ".length());
+	}
+
 	/** Returns the state of the records in the failed call. It is never ACKED. */
 	public State state() {
 		return State.UNKNOWN;

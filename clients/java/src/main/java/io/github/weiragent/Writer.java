@@ -19,6 +19,8 @@ final class Writer {
 	static final PrintStream STDERR =
 			new PrintStream(new FileOutputStream(FileDescriptor.err), true, StandardCharsets.UTF_8);
 
+	static final byte[] NO_POSITION = new byte[0];
+
 	private static final SecureRandom RANDOM = new SecureRandom();
 	private static final int OLDEST = 1;
 	private static final int RESENT = 2;
@@ -32,6 +34,7 @@ final class Writer {
 	private final byte[] token = new byte[16];
 	private final Set<String> told = new HashSet<>();
 	private byte[] name = new byte[0];
+	private volatile int positionFlag; // of every frame; any sending thread reads it
 	private boolean understood; // a daemon has sent a Progress
 
 	Writer() {
@@ -43,21 +46,33 @@ final class Writer {
 	}
 
 	/** Returns the frame that claims a name. */
-	byte[] question(byte[] claimed) {
-		return Codec.encodeNumberedFrame(Durability.DURABLE, token, claimed, CLAIM, 0, List.of());
+	byte[] question(byte[] claimed, int flag) {
+		return Codec.encodeNumberedFrame(Durability.DURABLE, token, claimed, CLAIM | flag, 0, NO_POSITION, List.of());
 	}
 
 	/** Continues under a name after record last. */
-	void resume(byte[] claimed, long last) {
+	void resume(byte[] claimed, long last, int flag) {
 		name = claimed;
 		settled = last;
+		positionFlag = flag;
+	}
+
+	/** Validates a record's position and returns a copy. */
+	byte[] positionOf(byte[] position) {
+		if (positionFlag == 0) {
+			throw new IllegalStateException("weir: a position needs a name; call resumePosition first");
+		}
+		if (position.length > Codec.MAX_POSITION_BYTES) {
+			throw new IllegalArgumentException("weir: the position has " + position.length + " bytes; the limit is 255");
+		}
+		return position.clone();
 	}
 
 	/** Encodes records that follow a number of others without an outcome. */
-	byte[] frame(Durability durability, int ahead, List<ByteBuffer> records) {
+	byte[] frame(Durability durability, int ahead, byte[] position, List<ByteBuffer> records) {
 		long first = settled + ahead + 1;
-		int flags = (ahead == 0 ? OLDEST : 0) | (first <= unanswered ? RESENT : 0);
-		return Codec.encodeNumberedFrame(durability, token, name, flags, first, records);
+		int flags = positionFlag | (ahead == 0 ? OLDEST : 0) | (first <= unanswered ? RESENT : 0);
+		return Codec.encodeNumberedFrame(durability, token, name, flags, first, position, records);
 	}
 
 	/** Throws unless reply acks the oldest count records. */

@@ -5,6 +5,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
+import java.io.UncheckedIOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -58,8 +59,18 @@ final class Driver {
 			case "push" -> {
 				return push(words[1]);
 			}
-			case "producer" ->
+			case "producer", "simple" ->
 				producer = new Producer(new Producer.Options().timeout(Duration.ofMillis(Long.parseLong(words[1]))));
+			case "add" -> producer.send(words[1].getBytes(UTF_8));
+			case "check", "close" -> {
+				return finish(words[0].equals("close"));
+			}
+			case "exit-hook" -> {}
+			case "position" -> {
+				return position(words[1]);
+			}
+			case "send-at" -> producer.sendAt(words[1].getBytes(UTF_8), words[2].getBytes(UTF_8),
+					o -> outcomes.add(words[1] + "=" + name(o.state())));
 			case "resume" -> {
 				return resume(words[1], Long.parseLong(words[2]));
 			}
@@ -91,6 +102,29 @@ final class Driver {
 			}
 		}
 		return "ok";
+	}
+
+	private String finish(boolean close) throws InterruptedException {
+		try {
+			if (close) {
+				producer.close();
+			} else {
+				producer.flush(Duration.ofHours(1));
+			}
+			return "ok";
+		} catch (UncheckedIOException e) {
+			System.err.println(e.getMessage());
+			return "failed";
+		}
+	}
+
+	private String position(String name) {
+		try {
+			Standing at = producer.resumePosition(name);
+			return at.last() + " @" + new String(at.position(), UTF_8) + " " + at.refused() + " " + at.lastRefused();
+		} catch (WeirException e) {
+			return name(e.state());
+		}
 	}
 
 	/** Asks until the daemon answers or refuses. */

@@ -21,7 +21,7 @@ import java.util.concurrent.atomic.AtomicReference;
 
 /** A scripted server. Handler i serves connection i; the last one also serves the rest. */
 final class FakeServer implements AutoCloseable {
-	static final long WATCHDOG_SECONDS = 20;
+	static final long WATCHDOG_SECONDS = 120;
 	static final byte[] ACK = frame(MessageType.ACK);
 	static final byte[] HEALTHY = frame(MessageType.HEALTH_CHECK_RESPONSE);
 

@@ -24,7 +24,7 @@ import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 
 /** Tests against the real daemon: no acked record is lost when it is killed and restarted. */
-@Timeout(150)
+@Timeout(600)
 class LiveTest {
 	private static final int KILLS = 5;
 	private static final int ACKS_PER_ROUND = 4000;

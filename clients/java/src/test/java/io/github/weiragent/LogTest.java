@@ -26,7 +26,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
 /** Tests the appenders, configured from XML, against the real daemon. */
-@Timeout(150)
+@Timeout(600)
 class LogTest {
 	private static final int EVENTS = 2000;
 

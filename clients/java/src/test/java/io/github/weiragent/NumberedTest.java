@@ -31,7 +31,8 @@ class NumberedTest {
 			List<ByteBuffer> records = Pattern.compile("\\w+").matcher(m.group(5)).results()
 					.map(r -> ByteBuffer.wrap(HEX.parseHex(r.group()))).toList();
 			assertEquals(m.group(6), HEX.formatHex(Codec.encodeNumberedFrame(Durability.DURABLE,
-					HEX.parseHex(m.group(1)), HEX.parseHex(m.group(2)), Integer.parseInt(m.group(3)), first, records)));
+					HEX.parseHex(m.group(1)), HEX.parseHex(m.group(2)), Integer.parseInt(m.group(3)), first,
+					Writer.NO_POSITION, records)));
 			byte[] reply = HEX.parseHex(m.group(7));
 			Codec.Header h = Codec.decodeReplyHeader(reply, 0, reply.length, MessageType.PUSH_NUMBERED);
 			byte[] payload = Codec.decodePayload(reply, 0, reply.length, h);

@@ -42,7 +42,7 @@ import org.junit.jupiter.params.provider.MethodSource;
 import org.junit.jupiter.params.provider.ValueSource;
 
 /** Tests plain pushes, as for an old daemon. The scenarios of `conformance client` test numbered ones. */
-@Timeout(60)
+@Timeout(600)
 class ProducerTest {
 	private static final Duration WATCHDOG = Duration.ofSeconds(FakeServer.WATCHDOG_SECONDS);
 	private static final int LARGE = 4 << 20; // larger than the socket buffer

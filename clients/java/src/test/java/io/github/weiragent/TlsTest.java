@@ -18,7 +18,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 
-@Timeout(60)
+@Timeout(600)
 class TlsTest {
 	/** Returns a context that presents and trusts one self-signed certificate. */
 	private static SSLContext context(Path file) throws Exception {

@@ -1,0 +1,33 @@
+package io.github.weiragent;
+
+import java.io.UncheckedIOException;
+import java.nio.file.Path;
+
+/** Counts records that were not acked. It is thread-safe. */
+final class Failures {
+	private long count;
+	private WeirException first;
+
+	synchronized void add(WeirException error, long records) {
+		if (count == 0) {
+			first = error;
+		}
+		count += records;
+	}
+
+	synchronized Failures copy() {
+		Failures copy = new Failures();
+		copy.add(first, count);
+		return copy;
+	}
+
+	/** Throws if there are any, and forgets them. */
+	synchronized void check(Path path) {
+		long records = count;
+		count = 0;
+		if (records > 0) {
+			throw new UncheckedIOException(
+					"weir: " + records + " records were not acked by " + path + "; the first: " + first.text(), first);
+		}
+	}
+}

@@ -1,0 +1,58 @@
+"""Counts the records without a callback that were not acked."""
+
+from __future__ import annotations
+
+from typing import Callable
+
+from .errors import NotAckedError, Outcome, WeirError
+
+
+class Failures:
+    """flush raises for each failure once, and close for all of them."""
+
+    def __init__(self, path: str) -> None:
+        self.used = False  # a record had no callback
+        self._path = path
+        self._total = self._untold = 0
+        self._first: WeirError | None = None
+        self._first_untold: WeirError | None = None
+
+    def or_count(self, report: Callable[[Outcome], None] | None) -> Callable[[Outcome], None]:
+        """Return report, or else a callback that counts a failure."""
+        if report is not None:
+            return report
+        self.used = True
+        return self._count
+
+    def _count(self, outcome: Outcome) -> None:
+        if outcome.error is not None:
+            self._first = self._first or outcome.error
+            self._first_untold = self._first_untold or outcome.error
+            self._total += 1
+            self._untold += 1
+
+    def untold(self) -> bool:
+        return self._untold > 0
+
+    def take(self, pending: int = 0, trouble: WeirError | None = None) -> NotAckedError | None:
+        """Return an error for the new failures, and for pending records that trouble holds up."""
+        count, first = self._untold + pending, self._first_untold or trouble
+        self._untold, self._first_untold = 0, None
+        return self._error(count, first) if count else None
+
+    def _error(self, count: int, first: WeirError | None) -> NotAckedError:
+        first = first or WeirError("the program ended before the producer was closed")
+        error = NotAckedError(f"{count} records were not acked by {self._path}; the first: {first.args[0]}")
+        error.count, error.state, error.__cause__ = count, first.state, first
+        return error
+
+    def raise_new(self) -> None:
+        error = self.take()
+        if error is not None:
+            raise error
+
+    def raise_all(self) -> None:
+        """Raise once for all failures. A flush that is still waiting raises for the new ones too."""
+        total, self._total = self._total, 0
+        if total:
+            raise self._error(total, self._first)

@@ -1,0 +1,57 @@
+//go:build cluster && linux
+
+package main
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/launch/launchtest"
+)
+
+func TestClusterCarriesRecordsToAHub(t *testing.T) {
+	t.Parallel()
+	nodes := threeNodes(t)
+	configure(t, nodes)
+	launchAll(t, nodes)
+	created := run(t, nil, "queue", "create", "/q", "--consume", "*", patiently, "--admin", nodes[0].admin())
+	urls, out := strings.Join(strings.Fields(created.out), ","), filepath.Join(t.TempDir(), "out")
+	start := func(settings string) *launch.Node {
+		n, err := launch.NewWeir(launchtest.Build(t, "cmd/weir"), t.TempDir(), settings)
+		succeed(t, err)
+		t.Cleanup(n.Close)
+		succeed(t, n.Start())
+		return n
+	}
+	edge := start(launch.EdgeSettings(urls) + "required_ack = 'replicated'\n")
+	push := func() string {
+		ids, err := edge.Run([]byte(strings.Repeat("a line\n", 100)), "push", "--tracked")
+		succeed(t, err)
+		_, err = edge.Run(nil, "drain", "wait", "--timeout", "5m")
+		succeed(t, err)
+		return ids
+	}
+	acked := push()
+	owner(t, nodes, "/q").p.Kill()
+	start(launch.ConsumerSettings(urls) + fmt.Sprintf("[sink.file]\npath = %q\n", out))
+	acked += push()
+	var arrived []byte
+	launchtest.Until(t, "the records at the hub", func() bool {
+		arrived, _ = os.ReadFile(out)
+		return bytes.Count(arrived, []byte("\n")) >= 200
+	})
+	// The segments show that the origins have crossed too.
+	names := func(text string) []string {
+		return slices.Sorted(slices.Values(regexp.MustCompile(`sha256:\w+|seg_[\w-]+`).FindAllString(text, -1)))
+	}
+	if got, want := names(string(arrived)), names(acked); len(want) != 400 || !slices.Equal(got, want) {
+		t.Errorf("the edge acked\n%.400s\nand the hub delivered\n%.400s", acked, arrived)
+	}
+}

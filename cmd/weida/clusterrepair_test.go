@@ -1,0 +1,56 @@
+//go:build cluster
+
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/weir-agent/weir/internal/launch/launchtest"
+)
+
+// A failed message waits, and every node can move and purge, whichever owns the queue.
+func TestClusterDelaysAndRepairs(t *testing.T) {
+	t.Parallel()
+	nodes := threeNodes(t)
+	configure(t, nodes)
+	launchAll(t, nodes)
+	queue := func(node int, args ...string) result {
+		return run(t, nil, append([]string{"queue"}, append(args, "--admin", nodes[node].admin())...)...)
+	}
+	// On a starved machine, a queue can change its owner at any time. That fails a command, and ends a delay.
+	until := func(what string, done func() bool) { launchtest.Until(t, what, done) }
+	queue(0, "create", "/q", "--retry-delay", "soon").want(t, 1, "", `retry_delay is "soon"`)
+	address := map[string]string{}
+	for _, path := range []string{"/q", "/other"} {
+		r := queue(0, "create", path, patiently, "--consume", "*", "--retry-delay", "1h")
+		if r.code != 0 {
+			t.Fatal(r.err)
+		}
+		address[path] = strings.Fields(r.out)[0]
+	}
+	send := func(body string) {
+		until("a confirm", func() bool { return run(t, nil, "request", address["/q"], "--data", body).code == 0 })
+	}
+	consume := func(flags ...string) *process {
+		return start(t, nil, nil, append([]string{"sub", "--queue", "--wait", "1m", address["/q"]}, flags...)...)
+	}
+	has := func(path, text string) bool { return strings.Contains(queue(0, "peek", path).out, text) }
+	until("a delayed message", func() bool {
+		send("too long")
+		consume("--max-bytes", "3").wait()
+		return has("/q", "delayed")
+	})
+	for node := range nodes {
+		send("moved")
+		until("a move", func() bool {
+			r := queue(node, "requeue", "/q", "--to", "/other")
+			return strings.Contains(r.out, ", 0 left in /q") && has("/other", "moved")
+		})
+		until("a purge", func() bool { return queue(node, "purge", "/other", "--yes").code == 0 })
+		if has("/other", "moved") {
+			t.Errorf("a purge through node %d has left the message", node)
+		}
+	}
+	run(t, nil, "sub", "--queue", "--wait", "1m", address["/q"]+"q").want(t, 1, "", `there is no queue "/qq"`)
+}

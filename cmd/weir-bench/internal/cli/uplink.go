@@ -1,0 +1,108 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-agent/weir/cmd/weir-bench/internal/report"
+	"github.com/weir-agent/weir/cmd/weir-bench/internal/uplinks"
+	"github.com/weir-agent/weir/internal/relay"
+)
+
+const (
+	distantRoundTrip = 100 * time.Millisecond
+	// longFactor is how many times --duration the crowd and the idle edge take.
+	longFactor = 10
+)
+
+// uplinkCases are the cases of forward that compare the ways from an edge.
+type uplinkCases struct {
+	*common
+	weida string
+	edges int
+	// notes has, by case, what the table has no column for.
+	notes map[string]string
+}
+
+func (u *uplinkCases) declare(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&u.weida, "weida", "", "the broker's binary (default: weida beside --weir)")
+	cmd.Flags().IntVar(&u.edges, "edges", 1000, "number of edges that send to one hub at once")
+}
+
+// uplinkMeasure is one case. It returns a note, or "".
+type uplinkMeasure func(context.Context, *uplinks.Rig) (report.Sample, string, error)
+
+func (u *uplinkCases) of(name string, measure uplinkMeasure) benchCase {
+	return benchCase{name, func(ctx context.Context, dir string) (report.Sample, error) {
+		rig := &uplinks.Rig{Weir: u.weir, Weida: cmp.Or(u.weida, filepath.Join(filepath.Dir(u.weir), "weida")), Dir: dir}
+		defer rig.Close()
+		s, note, err := measure(ctx, rig)
+		if note != "" {
+			u.notes[name] = note
+		}
+		return s, err
+	}}
+}
+
+func (u *uplinkCases) all(events int) (cases []benchCase) {
+	u.notes = map[string]string{}
+	for _, way := range []uplinks.Way{uplinks.HTTP, uplinks.ToBroker, uplinks.ToHub, uplinks.ThroughBroker} {
+		cases = append(cases, u.of("nearby: "+string(way), forwardOver(way, 0, events)))
+	}
+	for _, way := range []uplinks.Way{uplinks.HTTP, uplinks.ToBroker, uplinks.ToHub} {
+		cases = append(cases, u.of("100 ms: "+string(way), forwardOver(way, distantRoundTrip, events)))
+	}
+	return append(cases, u.of("an idle edge", u.idle), u.of(fmt.Sprintf("a hub with %d edges", u.edges), u.crowd))
+}
+
+func forwardOver(way uplinks.Way, roundTrip time.Duration, events int) uplinkMeasure {
+	return func(ctx context.Context, rig *uplinks.Rig) (s report.Sample, note string, err error) {
+		link := &relay.Link{Delay: roundTrip / 2}
+		s, err = rig.Forward(ctx, way, link, events)
+		if roundTrip > 0 {
+			note = fmt.Sprintf("%.1f bytes a record on the wire", float64(link.Bytes.Load())/float64(events))
+		}
+		return s, note, err
+	}
+}
+
+func (u *uplinkCases) idle(ctx context.Context, rig *uplinks.Rig) (report.Sample, string, error) {
+	link := &relay.Link{Delay: time.Millisecond}
+	s, err := rig.Forward(ctx, uplinks.ToHub, link, 1)
+	if err != nil {
+		return s, "", err
+	}
+	// The first period lets the link find its packet size, and report the empty backlog.
+	period := longFactor * u.duration
+	for range 2 {
+		link.Bytes.Store(0)
+		select {
+		case <-time.After(period):
+		case <-ctx.Done():
+		}
+	}
+	return s, fmt.Sprintf("%.1f MB a day", float64(link.Bytes.Load())/period.Hours()*24/1e6), nil
+}
+
+func (u *uplinkCases) crowd(ctx context.Context, rig *uplinks.Rig) (report.Sample, string, error) {
+	s, shares, err := rig.Crowd(ctx, max(1, u.edges), longFactor*u.duration)
+	if err != nil {
+		return s, "", err
+	}
+	return s, fmt.Sprintf("batches confirmed to an edge: at least %d, median %d, at most %d",
+		shares[0], shares[len(shares)/2], shares[len(shares)-1]), nil
+}
+
+func (u *uplinkCases) printNotes(out io.Writer) {
+	for _, name := range slices.Sorted(maps.Keys(u.notes)) {
+		fmt.Fprintf(out, "%s: %s\n", name, u.notes[name])
+	}
+}

@@ -1,0 +1,174 @@
+// Package account keeps each sink's balance: stored = delivered + waiting + parked + dead + given up.
+//
+// A record that a sink takes is in one of three places, and each place has one owner:
+//
+//	in the log, not finished    the log and the sink's cursor count it as waiting
+//	in the dead-letter store    the store counts it as parked or dead
+//	finished                    the tally counts it as passed or given up, in one step with the cursor
+//
+// The delivered records are those that were passed, less those that are in the store or left it in another way.
+// Nothing here is on the way of an ack.
+package account
+
+import (
+	"context"
+	"encoding/binary"
+	"hash/fnv"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/tally"
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/cursorfile"
+	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/segment"
+	"github.com/weir-agent/weir/wab/vfs"
+)
+
+// Options describes a sink.
+type Options struct {
+	Data    vfs.FS
+	Codec   *segment.Codec
+	Log     *wab.Log
+	Damage  *Damage
+	Sources record.SourceSet
+	Letters *deadletter.Store
+	// Cursors has the sink's cursor in each shard, and Former what was stored of it before this start.
+	Cursors []Cursor
+	Former  map[int]cursorfile.State
+}
+
+// Account is the balance of one sink. It is safe for concurrent use.
+type Account struct {
+	opts   Options
+	shards []*Shard
+
+	discarding sync.Mutex // held during Discard
+	inheriting sync.Mutex // held during Inherit
+
+	mu        sync.Mutex // guards the shards too; never held during I/O
+	discardAs tally.Kind
+	closed    bool
+}
+
+// Open continues a sink's account, or begins one with its backlog and letters. Its drain must not be running.
+func Open(o Options) *Account {
+	a := &Account{opts: o, discardAs: tally.Discarded}
+	for n, cursor := range o.Cursors {
+		a.shards = append(a.shards, a.openShard(n, cursor))
+	}
+	a.reconcileLetters()
+	o.Damage.join(a)
+	a.mu.Lock()
+	for _, s := range a.shards {
+		s.noteLocked()
+	}
+	a.mu.Unlock()
+	if o.Letters.Stats().Letters > 0 {
+		// The stored tally says that the store is closed, which must end before a letter is delivered.
+		_ = a.shards[0].StoreCursor() // the log reports the failure
+	}
+	return a
+}
+
+func (a *Account) openShard(number int, cursor Cursor) *Shard {
+	s := &Shard{sinkCursor: cursor, account: a, number: number, log: a.opts.Log.Shards()[number]}
+	s.twins = map[wab.Position]record.ID{}
+	at, _ := cursor.Cursor()
+	s.tally, s.continued = tally.Of(cursorfile.State{Next: at, Finished: cursor.Finished(), Note: cursor.Note()})
+	hash := fnv.New32a()
+	_ = binary.Write(hash, binary.LittleEndian, a.opts.Sources) // cannot fail
+	sources := uint64(hash.Sum32())
+	if !s.continued {
+		s.tally.Since = uint64(time.Now().Unix())
+	} else if s.tally.Sources != sources {
+		s.reroute()
+	}
+	s.tally.Sources = sources
+	s.reconcileUnreadable()
+	s.tally.AddRun(a.opts.Log.Run())
+	return s
+}
+
+// reroute adapts the tally to a change of the sink's sources.
+func (s *Shard) reroute() {
+	t := &s.tally
+	t.From, _ = s.log.Cursor()
+	if t.Rerouted.Before(t.At) {
+		t.Rerouted = t.At
+	}
+	// A cursor that gains a source forgets what it had finished ahead. Those records wait again.
+	former := s.account.opts.Former[s.number]
+	backlog, _ := s.backlogLocked()
+	again := backlog.Without(backlog.Without(former.Finished))
+	former.Finished = nil
+	n, err := s.scan(context.Background(), again, func(source record.Source, pos wab.Position) bool {
+		_, givenUp := t.SpanAt(pos)
+		return former.Needs(source, pos) && s.takes(source, pos) && !givenUp
+	})
+	if err != nil {
+		t.Gaps++
+	}
+	t.Total[tally.Passed] -= min(n, t.Total[tally.Passed])
+}
+
+// Shards returns the shards for the sink's drain.
+func (a *Account) Shards() []*Shard { return slices.Clone(a.shards) }
+
+// Discard calls discard, and counts what the drain discards meanwhile as that kind.
+func (a *Account) Discard(kind tally.Kind, discard func() (uint64, error)) (uint64, error) {
+	a.discarding.Lock()
+	defer a.discarding.Unlock()
+	a.mu.Lock()
+	a.discardAs = kind
+	a.mu.Unlock()
+	return discard()
+}
+
+// Count adds something that has no place in the log.
+func (a *Account) Count(kind tally.Kind, n uint64) {
+	if n == 0 {
+		return
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.shards[0].addLocked(tally.Outcome{Kind: kind, Records: n})
+	a.shards[0].noteLocked()
+}
+
+// Acknowledge durably ends the report of the losses so far. They stay in the balance.
+func (a *Account) Acknowledge() error {
+	a.mu.Lock()
+	for _, s := range a.shards {
+		s.tally.Unacknowledged = tally.Counts{}
+		s.tally.Acknowledged = uint64(time.Now().UnixNano())
+		s.tally.Store.AcknowledgedDamages = s.tally.Store.Damages
+		s.noteLocked()
+	}
+	a.mu.Unlock()
+	return a.Store()
+}
+
+// Store returns once the cursors and their tallies are on stable storage.
+func (a *Account) Store() error {
+	for _, s := range a.shards {
+		if err := s.StoreCursor(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Close takes a last look at the dead-letter store. Close that first, and the cursors afterwards.
+func (a *Account) Close() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.observeLettersLocked()
+	if len(a.opts.Codec.Missing()) == 0 {
+		a.shards[0].tally.Store.Closed = uint64(time.Now().Unix())
+	}
+	a.shards[0].noteLocked()
+	a.closed = true
+}

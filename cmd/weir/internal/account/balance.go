@@ -1,0 +1,76 @@
+package account
+
+import (
+	"time"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/tally"
+	"github.com/weir-agent/weir/wab/cursorfile"
+	"github.com/weir-agent/weir/wab/segfile"
+)
+
+// Losses is what an operator has yet to acknowledge.
+type Losses struct {
+	tally.Counts
+	Uncounted     bool      // damage has ever hit an unknown number of records
+	LetterDamages uint64    // damaged regions of the dead-letter store
+	Acknowledged  time.Time // when an operator last did
+}
+
+// Balance returns the balance at this moment. unreadable has the quarantine's reports of records that may yet
+// come back. It does no I/O.
+func (a *Account) Balance(unreadable []segfile.Damage) (admin.Balance, Losses) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	first := &a.shards[0].tally
+	var twins int64
+	for _, s := range a.shards { // before the letters, so that one which arrives meanwhile is not taken for delivered
+		twins += s.liveTwinsLocked()
+	}
+	letters := a.observeLettersLocked()
+	b := admin.Balance{Since: time.Unix(int64(first.Since), 0), Parked: letters.Parked + letters.Requeued}
+	b.Dead = letters.Letters - b.Parked
+	b.Estimated = len(unreadable) > 0 || len(a.opts.Codec.Missing()) > 0
+	losses := Losses{
+		LetterDamages: first.Store.Damages - first.Store.AcknowledgedDamages,
+		Acknowledged:  time.Unix(0, int64(first.Acknowledged)),
+	}
+	var total tally.Counts
+	for _, s := range a.shards {
+		waiting, exact := s.waitingLocked()
+		b.Waiting += waiting
+		b.Estimated = b.Estimated || !exact
+		b.AtLeast = b.AtLeast || s.tally.Gaps > 0 || s.tally.Total[tally.Uncounted] > 0
+		total.Add(s.tally.Total)
+		losses.Add(s.tally.Unacknowledged)
+	}
+	losses.Uncounted = total[tally.Uncounted] > 0
+	count := func(kind tally.Kind) int64 { return int64(total[kind]) }
+	b.Causes = admin.Causes{
+		Expired: count(tally.Expired), Discarded: count(tally.Discarded), OverLimit: count(tally.OverLimit),
+		Damaged: count(tally.Damaged) + count(tally.Vanished), Dropped: count(tally.Dropped),
+	}
+	for _, cause := range b.Causes.List() {
+		b.GivenUp += cause.Records
+	}
+	locked := int64(first.Store.Locked)
+	outOfLog := count(tally.Passed) + count(tally.Inherited) + twins
+	undelivered := letters.Letters + locked + count(tally.Moved) + count(tally.Dropped) + count(tally.Vanished)
+	// A letter is in the store a moment before the drain finishes its record.
+	b.Delivered = max(outOfLog-undelivered, 0)
+	b.Waiting = max(b.Waiting-twins, 0) + locked + a.skippedLocked(unreadable)
+	b.Stored = b.Delivered + b.Waiting + b.Parked + b.Dead + b.GivenUp
+	return b, losses
+}
+
+// TakeOver keeps reporting the losses in the cursor of a sink that was removed.
+func (a *Account) TakeOver(removed cursorfile.State) {
+	t, _ := tally.Of(removed)
+	for _, kind := range []tally.Kind{
+		tally.Expired, tally.OverLimit, tally.Damaged, tally.Vanished, tally.Uncounted, tally.OfFormerSinks,
+	} {
+		a.Count(tally.OfFormerSinks, t.Unacknowledged[kind])
+	}
+	a.Count(tally.Items, t.Unacknowledged[tally.Items])
+	a.Count(tally.Files, t.Unacknowledged[tally.Files])
+}

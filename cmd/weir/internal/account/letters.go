@@ -1,0 +1,240 @@
+package account
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/tally"
+	"github.com/weir-agent/weir/wab/cursorfile"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// A twin is a letter whose record also waits in the log, as after a crash that came before the cursor was stored.
+// It counts once, as a letter.
+
+// liveTwinsLocked counts the twins that are still in both places.
+func (s *Shard) liveTwinsLocked() (n int64) {
+	finished := s.finishedLocked()
+	for pos, id := range s.twins {
+		if finished.Has(pos) {
+			delete(s.twins, pos)
+		} else if s.account.opts.Letters.Has(id) {
+			n++
+		}
+	}
+	return n
+}
+
+// spareTwinsLocked takes the twins out of a loss, because their letters live on.
+func (s *Shard) spareTwinsLocked(loss tally.Outcome) tally.Outcome {
+	var spared tally.Ranges
+	for pos, id := range s.twins {
+		if tally.Ranges(loss.Ranges).Has(pos) && s.account.opts.Letters.Has(id) {
+			spared = append(spared, tally.Run(pos, 1))
+		}
+	}
+	n := min(spared.Count(), loss.Records)
+	s.addLocked(tally.Outcome{Kind: tally.Passed, Records: n})
+	loss.Records -= n
+	loss.Ranges = tally.Ranges(loss.Ranges).Without(tally.Union(spared))
+	return loss
+}
+
+// backlogsLocked returns the backlog of each shard that has one.
+func (a *Account) backlogsLocked() map[*Shard]tally.Ranges {
+	backlogs := map[*Shard]tally.Ranges{}
+	for _, s := range a.shards {
+		if backlog, _ := s.backlogLocked(); len(backlog) > 0 {
+			backlogs[s] = backlog
+		}
+	}
+	return backlogs
+}
+
+// findTwins reads the letters, and returns how many are twins.
+func (a *Account) findTwins() (twins uint64) {
+	backlogs := a.backlogsLocked()
+	if len(backlogs) == 0 {
+		return 0
+	}
+	for letter, err := range a.opts.Letters.List() {
+		s, pos := a.place(letter.Segment, letter.Index)
+		if err != nil || !backlogs[s].Has(pos) { // the store reports its own damage
+			continue
+		}
+		takes := s.takes(letter.Source, pos)
+		if takes {
+			s.twins[pos] = letter.ID
+			twins++
+		}
+		// A change of sources can make a twin of a letter that was counted, or leave one uncounted.
+		former := a.opts.Former[s.number]
+		wasTwin := former.Needs(letter.Source, pos)
+		former.Finished = nil // reroute has dealt with those
+		switch {
+		case !s.continued:
+		case takes && !former.Needs(letter.Source, pos):
+			s.addLocked(tally.Outcome{Kind: tally.Moved, Records: 1})
+		case wasTwin && !takes:
+			s.addLocked(tally.Outcome{Kind: tally.Inherited, Records: 1})
+		}
+	}
+	return twins
+}
+
+// reconcileLetters compares the store with what the last run saw of it, so that letters which have gone missing
+// do not count as delivered.
+func (a *Account) reconcileLetters() {
+	first := a.shards[0]
+	twins := a.findTwins()
+	now, seen := a.opts.Letters.Stats(), first.tally.Store
+	letters, damages := uint64(now.Letters), uint64(now.Damages)
+	first.tally.Store = tally.Store{
+		Letters: letters, Damages: damages, AcknowledgedDamages: min(seen.AcknowledgedDamages, damages),
+	}
+	if !first.continued {
+		first.addLocked(tally.Outcome{Kind: tally.Inherited, Records: letters - twins})
+		return
+	}
+	if letters >= seen.Letters+seen.Locked {
+		return
+	}
+	missing := seen.Letters + seen.Locked - letters
+	switch {
+	case len(a.opts.Codec.Missing()) > 0:
+		first.tally.Store.Locked = missing
+		return
+	case seen.Closed != 0 || damages > seen.Damages:
+		first.addLocked(tally.Outcome{Kind: tally.Vanished, Records: missing})
+	case seen.Locked > 0: // a missing key hides deliveries as well as letters, so this proves no loss
+		first.tally.Gaps++
+	default: // they were delivered just before a crash
+		return
+	}
+	for _, s := range a.shards { // nothing says which records they were
+		s.tally.From = s.tally.At
+	}
+}
+
+// observeLettersLocked returns the store's figures, and keeps them for reconcileLetters.
+func (a *Account) observeLettersLocked() deadletter.Stats {
+	first, now := a.shards[0], a.opts.Letters.Stats()
+	if first.tally.Store.Letters != uint64(now.Letters) {
+		first.tally.Store.Letters = uint64(now.Letters)
+		first.noteLocked()
+	}
+	return now
+}
+
+// Unlock calls reread, which reads the letters with new keys, and counts again what those keys had hidden.
+func (a *Account) Unlock(reread func()) {
+	before := a.opts.Letters.Stats().Letters
+	reread()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	store := &a.shards[0].tally.Store
+	store.Locked -= min(store.Locked, uint64(max(a.opts.Letters.Stats().Letters-before, 0)))
+	if len(a.opts.Codec.Missing()) == 0 {
+		store.Locked = 0
+	}
+	for _, s := range a.shards {
+		s.census.outdate()
+		s.noteLocked()
+	}
+}
+
+// Leaving counts letters that are about to leave the store undelivered. It may be repeated after a failure.
+func (a *Account) Leaving(kind tally.Kind, letters []record.Coordinate) {
+	if len(letters) == 0 {
+		return
+	}
+	a.mu.Lock()
+	for _, s := range a.shards {
+		o := leaving(&s.tally, s.number, kind, letters)
+		s.addLocked(o)
+		waiting := tally.Ranges(o.Ranges).Without(s.finishedLocked())
+		for pos := range s.twins {
+			if waiting.Has(pos) { // from here on it counts apart from its record
+				s.addLocked(tally.Outcome{Kind: tally.Inherited, Records: 1})
+			}
+		}
+		s.noteLocked()
+	}
+	a.mu.Unlock()
+	_ = a.Store() // the log reports the failure, and dropping letters may be the way to free space
+}
+
+// positions returns where those of the letters are that come from a shard.
+func positions(shard int, letters []record.Coordinate) tally.Ranges {
+	var all tally.Ranges
+	for _, l := range letters {
+		if of, pos, ok := Place(l.Segment, l.Index); ok && of == shard {
+			all = append(all, tally.Run(pos, 1))
+		}
+	}
+	return tally.Union(all)
+}
+
+// leaving returns the outcome for the letters of a shard that t has yet to count.
+func leaving(t *tally.Tally, shard int, kind tally.Kind, letters []record.Coordinate) tally.Outcome {
+	fresh := positions(shard, letters).Without(t.Ranges(kind))
+	return tally.Outcome{Kind: kind, Records: fresh.Count(), Ranges: fresh}
+}
+
+// Inherit adds letters from another sink or the quarantine to the store, and counts them.
+func (a *Account) Inherit(ctx context.Context, letters []deadletter.Letter) error {
+	a.inheriting.Lock()
+	defer a.inheriting.Unlock()
+	fresh := a.expect(letters)
+	err := a.opts.Letters.Add(ctx, letters...)
+	if err != nil {
+		fresh = slices.DeleteFunc(fresh, func(c record.Coordinate) bool { return !a.opts.Letters.Has(c.ID) })
+	}
+	a.mu.Lock()
+	for _, s := range a.shards {
+		arrived := positions(s.number, fresh)
+		s.tally.Forget(arrived, tally.Moved)
+		s.addLocked(tally.Outcome{Kind: tally.Inherited, Records: arrived.Count()})
+		s.noteLocked()
+	}
+	a.mu.Unlock()
+	_ = a.Store() // the log reports the failure
+	return err
+}
+
+// expect returns the letters that the sink has neither in its store nor in its backlog. The latter become twins.
+func (a *Account) expect(letters []deadletter.Letter) (fresh []record.Coordinate) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	backlogs := a.backlogsLocked()
+	for i := range letters {
+		l := &letters[i]
+		s, pos := a.place(l.Segment, l.Index)
+		switch {
+		case a.opts.Letters.Has(l.ID):
+		case backlogs[s].Has(pos) && s.takes(l.Source, pos):
+			s.twins[pos] = l.ID
+		default:
+			fresh = append(fresh, l.Coordinate)
+		}
+	}
+	return fresh
+}
+
+// DropStopped is like Leaving for dropped letters while no daemon runs. file is the sink's cursor in a shard.
+func DropStopped(file *cursorfile.File, shard int, letters []record.Coordinate) error {
+	cursor, err := file.Load()
+	if err != nil {
+		return err
+	}
+	t, ok := tally.Of(cursor)
+	if !ok {
+		return nil
+	}
+	t.Add(leaving(&t, shard, tally.Dropped, letters), time.Now().Unix())
+	t.Store.Letters -= min(t.Store.Letters, uint64(len(letters)))
+	cursor.Note = t.Note()
+	return file.Save(cursor)
+}

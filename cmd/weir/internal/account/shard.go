@@ -1,0 +1,109 @@
+package account
+
+import (
+	"slices"
+	"time"
+
+	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/drain/fanout"
+	"github.com/weir-agent/weir/internal/tally"
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/cursorfile"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// Cursor is a sink's view of a shard: a *wab.Shard or a *fanout.Consumer.
+type Cursor interface {
+	drain.Shard
+	Finished() []wab.Range
+	ConfirmRanges(pos wab.Position, marks []wab.Position, finished []wab.Range)
+	ConfirmWithNote(pos wab.Position, marks []wab.Position, finished []wab.Range, note cursorfile.Note)
+	Note() cursorfile.Note
+	SegmentStates(limit int) []wab.SegmentState
+}
+
+// sinkCursor lets Shard embed a Cursor without hiding the method of that name.
+type sinkCursor = Cursor
+
+// Shard is a drain.Shard that keeps a tally with its cursor.
+type Shard struct {
+	sinkCursor
+	account   *Account
+	number    int
+	log       *wab.Shard
+	continued bool // the tally is from an earlier run
+
+	// Guarded by account.mu:
+	tally  tally.Tally
+	torn   tally.Ranges // never acked, and so never stored
+	twins  map[wab.Position]record.ID
+	census census
+}
+
+// Settle moves the cursor and counts the outcomes, in one step. The drain calls it instead of ConfirmRanges.
+func (s *Shard) Settle(pos wab.Position, marks []wab.Position, finished []wab.Range, outcomes []tally.Outcome) {
+	s.account.mu.Lock()
+	defer s.account.mu.Unlock()
+	for _, o := range outcomes {
+		if o.Kind == tally.Discarded {
+			o = s.discardedLocked(o)
+		}
+		s.census.finished += o.Records
+		if o.Kind != tally.Passed {
+			o = s.spareTwinsLocked(o)
+		}
+		s.addLocked(o)
+	}
+	s.tally.At = pos
+	s.ConfirmWithNote(pos, marks, finished, s.tally.Note())
+}
+
+// discardedLocked completes the outcome of a discard, for which the drain counts positions and not records.
+func (s *Shard) discardedLocked(o tally.Outcome) tally.Outcome {
+	holes := s.holesLocked()
+	counted := holes.Count() - holes.Without(o.Ranges).Count()
+	o.Records -= min(counted, o.Records)
+	o.Kind = s.account.discardAs
+	s.census.outdate()
+	return o
+}
+
+func (s *Shard) addLocked(o tally.Outcome) { s.tally.Add(o, time.Now().Unix()) }
+
+// noteLocked gives the cursor the tally, to be stored with it shortly.
+func (s *Shard) noteLocked() {
+	if s.account.closed {
+		return
+	}
+	at, marks := s.Cursor()
+	s.tally.At = at
+	s.ConfirmWithNote(at, marks, s.Finished(), s.tally.Note())
+}
+
+// finishedLocked returns the positions that the sink is done with.
+func (s *Shard) finishedLocked() tally.Ranges {
+	at, _ := s.Cursor()
+	return slices.Concat(tally.Ranges{{To: at}}, s.Finished())
+}
+
+// holesLocked returns the positions that are known to have no record.
+func (s *Shard) holesLocked() tally.Ranges {
+	return tally.Union(s.torn, s.tally.Ranges(tally.Damaged))
+}
+
+// takes reports whether the record at pos is one for the sink.
+func (s *Shard) takes(source record.Source, pos wab.Position) bool {
+	return s.account.opts.Sources.Has(source) && !s.Received(source, pos)
+}
+
+// Received is like fanout.Consumer.Received.
+func (s *Shard) Received(source record.Source, pos wab.Position) bool {
+	c, ok := s.sinkCursor.(*fanout.Consumer)
+	return ok && c.Received(source, pos)
+}
+
+// Rewound is like fanout.Consumer.Rewound.
+func (s *Shard) Rewound(pos wab.Position) bool {
+	c, ok := s.sinkCursor.(*fanout.Consumer)
+	return ok && c.Rewound(pos)
+}

@@ -1,0 +1,135 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-agent/weir/cmd/internal/command"
+	"github.com/weir-agent/weir/cmd/weir/internal/account"
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
+	"github.com/weir-agent/weir/internal/units"
+	"github.com/weir-agent/weir/wab/cursorfile"
+	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/vfs"
+)
+
+// printAnswer writes an answer or a condition with the mark of its level.
+func printAnswer(out io.Writer, level, text, more string) {
+	fmt.Fprintln(out, [...]string{"ok ", " ! ", "!!!"}[admin.Severity(level)], text)
+	if more != "" {
+		fmt.Fprint(out, wrap(more, "    "))
+	}
+}
+
+// printConditions writes the three answers, and then the conditions that they do not show.
+func printConditions(out io.Writer, st *admin.Status) {
+	for _, a := range []admin.Answer{st.Answers.Accepted, st.Answers.Delivered, st.Answers.Space} {
+		printAnswer(out, a.Level, a.Text, a.More)
+	}
+	for _, c := range st.Conditions {
+		if !c.Headline {
+			printAnswer(out, c.Level, c.Fact, c.Remedy)
+		}
+	}
+	if st.Level == "" { // a daemon of an earlier release
+		for _, text := range st.Warnings {
+			fmt.Fprint(out, wrap(text, "  - "))
+		}
+	}
+}
+
+// printBalance writes a sink's rows of the status table.
+func printBalance(w io.Writer, b *admin.Balance) {
+	if b.Since.IsZero() { // a daemon of an earlier release
+		return
+	}
+	atLeast, about := "", ""
+	if b.AtLeast {
+		atLeast = "at least "
+	}
+	if b.Estimated {
+		about = "about "
+	}
+	fmt.Fprintf(w, "balance\t%s%d stored = %d delivered + %s%d waiting\n", cmp.Or(about, atLeast), b.Stored, b.Delivered,
+		about, b.Waiting)
+	fmt.Fprintf(w, "\t+ %d parked + %d dead + %s%d given up\n", b.Parked, b.Dead, atLeast, b.GivenUp)
+	var causes []string
+	for _, cause := range b.Causes.List() {
+		if cause.Records > 0 {
+			causes = append(causes, fmt.Sprint(cause.Records, " ", strings.ReplaceAll(cause.Name, "_", " ")))
+		}
+	}
+	if len(causes) > 0 {
+		fmt.Fprintf(w, "given up\t%s\n", strings.Join(causes, ", "))
+	}
+	if b.ClearSeconds >= 1 {
+		fmt.Fprintf(w, "caught up\tin about %s at this rate\n", units.RoundTime(seconds(b.ClearSeconds)))
+	}
+}
+
+func isLossOfSink(c admin.Condition) bool { return c.Loss && c.Sink != "" }
+
+// checkStatus prints the conditions, and fails if one has at least that level.
+func checkStatus(ctx context.Context, out io.Writer, c *adminClient, level string, asJSON bool) error {
+	if level != admin.Warn && level != admin.Bad {
+		return command.Usage(fmt.Errorf("--check: %q is not a level: use bad or warn", level))
+	}
+	st, err := c.status(ctx)
+	switch {
+	case err != nil:
+		return err
+	case st.Level == "":
+		return fmt.Errorf("the daemon runs version %s, which has no conditions: restart it", st.Version)
+	case asJSON:
+		err = json.NewEncoder(out).Encode(st)
+	case len(st.Conditions) == 0:
+		printAnswer(out, admin.Good, "Nothing is wrong.", "")
+	default:
+		for _, c := range st.Conditions {
+			printAnswer(out, c.Level, c.Fact, c.Remedy)
+		}
+	}
+	if admin.Severity(st.Level) >= admin.Severity(level) {
+		return command.ErrSilent
+	}
+	return err
+}
+
+func newAcknowledge(s streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "acknowledge", Short: "Clear the losses that the status reports",
+		Long: "A loss stays in the status and the alerts, also across restarts, until you run this command. It prints " +
+			"what it clears. The records stay in the balance as given up, and a further loss is reported again.",
+		Example: "  weir acknowledge",
+	}
+	postAndPrint(cmd, s, func() string { return "/api/v1/acknowledge" })
+	return cmd
+}
+
+// countDropped adds letters to the balance of a sink while no daemon runs. The caller has locked its store.
+func countDropped(path, sink string, letters []record.Coordinate) error {
+	dir, err := vfs.OpenDir(path)
+	if err != nil {
+		return err
+	}
+	defer dir.Close() // its files are synced
+	all, err := inventory.Cursors(dir)
+	if all[sink] == nil && sink == config.DefaultName {
+		sink = inventory.OnlySink
+	}
+	instance, _ := inventory.Instance(dir) // Cursors has read it, or has found no cursor
+	for shard := range all[sink] {
+		file := cursorfile.New(dir, inventory.CursorFile(sink, shard), instance, shard)
+		err = errors.Join(err, account.DropStopped(&file, shard, letters), file.Close())
+	}
+	return err
+}

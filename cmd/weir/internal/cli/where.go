@@ -1,0 +1,161 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-agent/weir/cmd/internal/command"
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/condition"
+	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/cmd/weir/internal/locate"
+	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/wab/vfs"
+)
+
+const maxWhereLimit = 100_000
+
+type whereOptions struct {
+	asText, asJSON bool
+	limit          int
+}
+
+func newWhere(s streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "where COORDINATE|ID|TEXT", Short: "Say what became of a record",
+		Long: "Says for each sink whether a record is waiting, delivered, parked, dead or given up, and why. Give a " +
+			"line of weir push --tracked, at least 8 digits of an id, or some text that the record contains. Only a " +
+			"coordinate finds a record that has left the disk. The command reads the data directory, so it needs " +
+			"weir's own user or root, and also works while the daemon is stopped. " +
+			"Exits with status 1 if nothing is found.",
+		Example: "  weir where order-1042\n  weir where sha256:5feceb66ffc8\n" +
+			"  weir where \"$(echo hello | weir push --tracked)\"",
+		Args: cobra.MinimumNArgs(1),
+	}
+	var o whereOptions
+	cmd.Flags().BoolVar(&o.asText, "text", false, "search for the text, even if it looks like a coordinate or an id")
+	cmd.Flags().BoolVar(&o.asJSON, "json", false, "print JSON, one object per record")
+	cmd.Flags().IntVar(&o.limit, "limit", 20, "the most records to show")
+	load := configFlags(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		query, err := o.query(strings.Join(args, " "))
+		if err != nil {
+			return command.Usage(err)
+		}
+		cfg, err := load()
+		if err != nil {
+			return err
+		}
+		found, err := findRecords(cmd.Context(), s, &cfg, query, o.limit)
+		if err != nil {
+			return askForConfig(cmd, err)
+		}
+		return printFound(s, found, o.asJSON)
+	}
+	return cmd
+}
+
+func (o whereOptions) query(text string) (locate.Query, error) {
+	switch {
+	case o.limit < 1 || o.limit > maxWhereLimit:
+		return locate.Query{}, fmt.Errorf("--limit is %d; it must be from 1 to %d", o.limit, maxWhereLimit)
+	case text == "":
+		return locate.Query{}, errors.New("the text to search for is empty")
+	case o.asText:
+		return locate.Text(text), nil
+	}
+	query, err := locate.Parse(text)
+	if err != nil {
+		return query, fmt.Errorf("%w; to search for this as text, pass --text", err)
+	}
+	return query, nil
+}
+
+func findRecords(ctx context.Context, s streams, cfg *config.Config, q locate.Query, limit int) (locate.Result, error) {
+	dir, err := vfs.OpenDir(cfg.WAB.Dir)
+	if err != nil {
+		return locate.Result{}, fmt.Errorf("data directory: %w", err)
+	}
+	defer dir.Close() // read-only
+	codec, err := cfg.WAB.Codec()
+	if err != nil {
+		return locate.Result{}, err
+	}
+	// Without a daemon, the files are all there is to know.
+	daemon := newAdminClient(cfg.Admin.Socket)
+	st, down := daemon.status(ctx)
+	if down == nil {
+		if _, err := daemon.request(ctx, http.MethodPost, "/api/v1/drain/store-cursors", nil); err != nil {
+			fmt.Fprintf(s.err, "the answer may lag behind the daemon: %v\n", err)
+		}
+	}
+	bar := progress(s.err, 1)
+	found, err := locate.Find(ctx, q, locate.Options{
+		Data: dir, Path: cfg.WAB.Dir, Codec: codec, Limit: limit,
+		Progress: func(done, total int64) {
+			bar.ChangeMax64(total)
+			_ = bar.Set64(done) // cosmetic
+		},
+	})
+	_ = bar.Finish() // cosmetic
+	for _, r := range found.Records {
+		for i := range r.Sinks {
+			if f := &r.Sinks[i]; f.State == locate.Waiting {
+				f.Reason += whyWaiting(&st, f.Sink)
+			}
+		}
+	}
+	return found, err
+}
+
+// whyWaiting returns the sentences that explain a sink's backlog, if there are any.
+func whyWaiting(st *admin.Status, sink string) string {
+	if st.Version == "" {
+		return ", and the daemon does not respond"
+	}
+	for _, c := range st.Conditions {
+		if c.Sink == sink && condition.Delays(c) {
+			return ". " + c.String()
+		}
+	}
+	return ""
+}
+
+func printFound(s streams, found locate.Result, asJSON bool) error {
+	for _, r := range found.Records {
+		if !asJSON {
+			printWhere(s.out, r)
+		} else if err := json.NewEncoder(&safeJSON{out: s.out}).Encode(r); err != nil {
+			return err
+		}
+	}
+	for _, text := range found.Unsearched {
+		fmt.Fprintln(s.err, "not searched in full:", text)
+	}
+	if found.More {
+		fmt.Fprintln(s.err, "more records match: give more text, or raise --limit")
+	}
+	if len(found.Records) == 0 {
+		return errors.New("cannot know: no such record is on this disk. It was never stored here, or it was removed " +
+			"after every sink had got it or given it up. weir status says whether any were given up")
+	}
+	return nil
+}
+
+func printWhere(out io.Writer, r *locate.Record) {
+	fmt.Fprintln(out, sinks.CleanReason(r.Segment), r.Index)
+	if r.ID != "" {
+		fmt.Fprintf(out, "  %s\n  %q\n", r.ID, r.Start)
+	}
+	for _, f := range r.Sinks {
+		head := fmt.Sprintf("  sink %s: ", f.Sink)
+		fmt.Fprint(out, wrap(strings.ReplaceAll(f.State, "_", " ")+": "+sinks.CleanReason(f.Reason), head))
+	}
+}

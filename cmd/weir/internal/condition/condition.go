@@ -1,0 +1,211 @@
+// Package condition is the one place that judges whether weir is well. It turns the facts of a status into a list
+// of conditions. The answers, warnings, readiness, log, metrics and alerts only select from that list.
+package condition
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/account"
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/units"
+)
+
+// trait says where a condition shows.
+type trait uint8
+
+const (
+	accepted  trait = 1 << iota // in the answer of that name
+	delivered                   // likewise
+	space                       // likewise
+	unready                     // it clears readiness
+	loss                        // it stays until it is acknowledged
+	delays                      // it explains why records wait in the log
+
+	refusing = accepted | unready
+)
+
+type kind struct {
+	name   string
+	traits trait
+}
+
+// kinds lists all conditions. Among those of one level, an answer shows the first.
+var kinds = []kind{
+	{"stopping", refusing},
+	{"disk_full", refusing | space},
+	{"log_full", refusing | space},
+	{"backlog_full", refusing},
+	{"cannot_append", refusing},
+	{"source_refusing", accepted},
+	{"followed_lines_lost", accepted | loss},
+	{"followed_path", accepted},
+	{"source_busy", accepted},
+	{"source_unrouted", accepted},
+	{"records_refused", accepted},
+
+	{"key_missing", delivered},
+	{"over_limit", delivered | loss},
+	{"delivery_stopped", delivered | delays | unready},
+	{"paused", delivered | delays},
+	{"delivery_held", delivered | delays},
+	{"delivery_failing", delivered | delays},
+	{"read_failing", delivered},
+	{"records_damaged", delivered | loss},
+	{"expired", delivered | loss},
+	{"removed_sink_losses", delivered | loss},
+	{"dead_letters", delivered},
+	{"parked", delivered},
+	{"behind", delivered | delays},
+	{"unreadable", delivered},
+	{"removed_sink_letters", delivered},
+	{"items_discarded", delivered | loss},
+	{"discarded", delivered | loss},
+	{"sink_hangs", delivered},
+	{"sink_fallback", 0},
+
+	{"filling", space},
+	{"nearly_full", space},
+	{"dead_letters_nearly_full", space},
+	{"damage", loss},
+	{"log_fault", 0},
+}
+
+// Names returns the names of all conditions.
+func Names() (names []string) {
+	for _, k := range kinds {
+		names = append(names, k.name)
+	}
+	return names
+}
+
+func rank(c admin.Condition) int {
+	return slices.IndexFunc(kinds, func(k kind) bool { return k.name == c.Name })
+}
+
+func has(c admin.Condition, t trait) bool {
+	i := rank(c) // a daemon of a later release may know more
+	return i >= 0 && kinds[i].traits&t == t
+}
+
+// Refuses reports whether c means that pushes are refused against weir's will.
+func Refuses(c admin.Condition) bool { return has(c, refusing) && c.Name != "stopping" }
+
+// Delays reports whether c explains why the records of its sink wait.
+func Delays(c admin.Condition) bool { return has(c, delays) }
+
+// Facts is what is known besides the status.
+type Facts struct {
+	Now           time.Time
+	Stopping      bool
+	RefusingSince time.Time // zero if records were accepted at the last look
+	LastOutage    string    // describes the last outage, if it is over
+	LastDamage    time.Time // when the newest damage in the quarantine was found
+	Growth        float64   // of the log, in bytes per second
+	MinFree       int64     // wab.min_free_bytes
+	Sinks         []Sink    // like those of the status
+}
+
+// Sink is what is known of a sink besides its status.
+type Sink struct {
+	Losses        account.Losses
+	Linger        time.Duration
+	OutageSince   time.Time // zero if there is none
+	SomeDelivered bool      // records were delivered during the outage
+	Growing       bool      // hardly fewer records wait than a while ago
+}
+
+// judge collects the conditions of a status.
+type judge struct {
+	Facts
+	st    *admin.Status
+	found []admin.Condition
+}
+
+func (j *judge) add(c admin.Condition) {
+	if has(c, loss) {
+		c.Loss = true
+		c.Remedy += ". To clear this, run: weir acknowledge"
+	}
+	j.found = append(j.found, c)
+}
+
+func (j *judge) has(name string) bool {
+	return slices.ContainsFunc(j.found, func(c admin.Condition) bool { return c.Name == name })
+}
+
+// Judge fills in the conditions of st, and everything that follows from them.
+func Judge(st *admin.Status, facts Facts) {
+	j := &judge{Facts: facts, st: st, found: []admin.Condition{}}
+	j.intake()
+	j.sources()
+	j.followedFiles()
+	for _, s := range j.sinks() {
+		s.progress()
+		s.losses()
+	}
+	j.removedSinks()
+	j.storage()
+	j.space()
+	slices.SortStableFunc(j.found, func(a, b admin.Condition) int {
+		return cmp.Or(admin.Severity(b.Level)-admin.Severity(a.Level), rank(a)-rank(b))
+	})
+
+	st.Answers = admin.Answers{
+		Accepted:  j.answer(accepted, "Records are being accepted.", ""),
+		Delivered: j.answer(delivered, j.goodDelivery(), cmp.Or(j.slowedByOrder(), j.LastOutage)),
+		Space:     j.answer(space, j.goodSpace(), j.used()),
+	}
+	st.Conditions = j.found
+	st.Level = admin.Good
+	if len(j.found) > 0 {
+		st.Level = j.found[0].Level
+	}
+	for _, c := range j.found {
+		if has(c, unready) {
+			st.NotReady = append(st.NotReady, c.String())
+		} else {
+			st.Warnings = append(st.Warnings, c.String())
+		}
+	}
+	st.Ready = len(st.NotReady) == 0
+}
+
+// answer returns the first condition that bears on a question, or else the good answer with that text.
+func (j *judge) answer(question trait, text, more string) admin.Answer {
+	i := slices.IndexFunc(j.found, func(c admin.Condition) bool { return has(c, question) })
+	if i < 0 {
+		return admin.Answer{Level: admin.Good, Text: text, More: more}
+	}
+	c := &j.found[i]
+	c.Headline = true
+	if question != accepted || !Refuses(*c) {
+		return admin.Answer{Level: c.Level, Text: c.Fact, More: c.Remedy}
+	}
+	text = "weir has been refusing new records " + j.since(cmp.Or(j.RefusingSince, j.Now)) + "."
+	return admin.Answer{Level: c.Level, Text: text, More: c.String()}
+}
+
+// since formats a time and how long ago it was, as in "since 02:13 (25 min ago)".
+func (j *judge) since(t time.Time) string {
+	layout := "15:04"
+	if j.Now.Sub(t) > 20*time.Hour {
+		layout = "Jan 2, 15:04"
+	}
+	return fmt.Sprintf("since %s (%s ago)", t.Format(layout), units.RoundTime(j.Now.Sub(t)))
+}
+
+// badAfter is how long delivery may fail before that needs action.
+const badAfter = time.Minute
+
+// levelSince returns the level of a failure that began at t.
+func (j *judge) levelSince(t time.Time) string {
+	if j.Now.Sub(t) >= badAfter {
+		return admin.Bad
+	}
+	return admin.Warn
+}
+
+func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }

@@ -1,0 +1,192 @@
+package condition
+
+import (
+	"fmt"
+	"log/slog"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/tally"
+)
+
+// scene is a healthy daemon with one sink and two shards, for a test to spoil.
+type scene struct {
+	admin.Status
+	facts Facts
+	sink  *admin.SinkState
+	known *Sink
+}
+
+func newScene() *scene {
+	s := &scene{facts: Facts{Now: time.Date(2026, 1, 2, 3, 0, 0, 0, time.UTC)}}
+	s.Status = admin.Status{MaxBytes: 100 << 20, UsedBytes: 10 << 20, Shards: make([]admin.Shard, 2)}
+	s.addSink("default")
+	return s
+}
+
+func (s *scene) addSink(name string) {
+	s.Sinks = append(s.Sinks, admin.SinkState{Name: name, Shards: make([]admin.SinkShard, 2)})
+	s.facts.Sinks = append(s.facts.Sinks, Sink{})
+	s.sink = &s.Sinks[len(s.Sinks)-1]
+	s.known = &s.facts.Sinks[len(s.Sinks)-1]
+}
+
+func (s *scene) fail(state string, since time.Duration, shards int) {
+	s.known.OutageSince = s.facts.Now.Add(-since)
+	for i := range shards {
+		s.sink.Shards[i].Drain = admin.Drain{State: state, Words: "weir is retrying", LastError: "HTTP 401:"}
+	}
+}
+
+func (s *scene) wait(age time.Duration) {
+	s.sink.Balance = admin.Balance{Stored: 7, Waiting: 7}
+	s.sink.OldestAgeSeconds = age.Seconds()
+}
+
+func TestConditions(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		change func(*scene)
+		want   string // all conditions
+		says   string // a part of the answers
+	}{
+		{"healthy", func(*scene) {}, "", "Everything has been delivered."},
+		{"a torn write", func(s *scene) { s.Quarantine = admin.Quarantine{Reports: 1, Torn: 1, Damaged: 1} }, "", ""},
+		{"a log that fills its segment", func(s *scene) { s.facts.Growth = 100_000 }, "", "The log has space."},
+		{"a long linger", func(s *scene) {
+			s.wait(time.Hour)
+			*s.known = Sink{Linger: time.Hour, Growing: true}
+		}, "", "Records are being delivered."},
+		{"a burst that shrinks", func(s *scene) { s.wait(time.Minute) }, "", "Records are being delivered."},
+		{"strict order", func(s *scene) {
+			s.wait(5 * time.Second)
+			s.sink.OrderedBy = "drain.max_in_flight"
+		}, "", "does not matter, change drain.max_in_flight"},
+		{"an acknowledged loss", func(s *scene) {
+			s.sink.Balance = admin.Balance{Stored: 1, GivenUp: 1}
+			s.facts.LastDamage = s.facts.Now.Add(-time.Hour)
+			s.known.Losses.Acknowledged = s.facts.Now
+		}, "", "apart from acknowledged losses"},
+		{"falling behind", func(s *scene) {
+			s.wait(20 * time.Second)
+			s.known.Growing = true
+		}, "behind warn", "Delivery is 20 s behind."},
+		{"catching up", func(s *scene) {
+			s.wait(2 * time.Hour)
+			s.sink.Balance.ClearSeconds = 600
+			s.facts.Growth = 100_000
+		}, "behind warn", "needs about 10 min more"},
+		{"a new outage", func(s *scene) {
+			s.fail("retrying", 20*time.Second, 2)
+			s.sink.Balance.Parked = 1
+		}, "delivery_failing warn", "Nothing has been delivered since 02:59 (20 s ago). Last error: HTTP 401. Weir"},
+		{"one shard", func(s *scene) { s.fail("held", time.Hour, 1) }, "delivery_held bad", "on 1 of 2 shards"},
+		{"one sink", func(s *scene) {
+			s.addSink("archive")
+			s.fail("failed", time.Hour, 2)
+		}, "delivery_stopped bad", "Nothing has been delivered to archive since"},
+		{"one stream", func(s *scene) {
+			s.fail("retrying", 0, 1)
+			s.sink.Shards[0].Drain.OtherStreamsWork = true
+		}, "delivery_failing warn", "A tenant or signal has been refused"},
+		{"paused", func(s *scene) {
+			s.wait(time.Hour)
+			s.sink.Paused = true
+		}, "paused warn", "Delivery is paused; 7 records are waiting."},
+		{"letters", func(s *scene) {
+			s.sink.Balance = admin.Balance{Dead: 1, Parked: 650}
+		}, "dead_letters warn, parked warn", "The endpoint rejected 1 record."},
+		{"expired", func(s *scene) { s.known.Losses.Counts[tally.Expired] = 100 }, "expired bad", "weir acknowledge"},
+		{"one item", func(s *scene) { s.known.Losses.Counts[tally.Items] = 1 }, "items_discarded warn", "1 item."},
+		{"damage that hides a count", func(s *scene) {
+			s.known.Losses.Counts = tally.Counts{tally.Damaged: 3, tally.Uncounted: 1}
+			s.facts.LastDamage = s.facts.Now
+		}, "records_damaged bad", "lost at least 3 records"},
+		{"damage to delivered records", func(s *scene) { s.facts.LastDamage = s.facts.Now }, "damage warn", ""},
+		{"a missing key", func(s *scene) {
+			s.MissingKeys = []string{"0ec27df9"}
+			s.Quarantine = admin.Quarantine{Reports: 1, Unreadable: 1, Lost: 100}
+			s.Shards[0].Faults = []admin.Fault{{Step: "read", MissingKey: true}}
+		}, "key_missing bad", "waiting for the missing key"},
+		{"a failing disk", func(s *scene) {
+			s.Shards[1].Faults = []admin.Fault{{Step: "seal"}, {Step: "read", Since: s.facts.Now.Add(-time.Hour)}}
+			s.sink.Balance.Dead = 1
+		}, "read_failing bad, dead_letters warn, log_fault warn", "unreadable segment since 02:00"},
+		{"full in a day", func(s *scene) {
+			s.wait(time.Minute)
+			s.facts.Growth = 90 << 20 / (10 * 3600)
+		}, "filling warn", "The log will be full in about 10 h"},
+		{"the disk fills before the log", func(s *scene) {
+			s.wait(time.Minute)
+			s.DiskBytes, s.FreeBytes = 1<<30, 1_600_000
+			s.facts.MinFree, s.facts.Growth = 1_000_000, 1000
+		}, "filling bad", "The file system will be full in about 10 min"},
+		{"full", func(s *scene) {
+			s.Full, s.RefusedLately = true, 5
+			s.facts.RefusingSince = s.facts.Now.Add(-47 * time.Minute)
+		}, "log_full bad, records_refused warn", "refusing new records since 02:13 (47 min ago)."},
+		{"no space", func(s *scene) { s.LowSpace = true }, "disk_full bad", "The file system is full."},
+		{"stopping", func(s *scene) { s.facts.Stopping = true }, "stopping warn", "weir is stopping"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			s := newScene()
+			c.change(s)
+			Judge(&s.Status, s.facts)
+			var got []string
+			for _, found := range s.Conditions {
+				got = append(got, found.Name+" "+found.Level)
+			}
+			if strings.Join(got, ", ") != c.want || !strings.Contains(fmt.Sprint(s.Answers), c.says) {
+				t.Errorf("got %q with %v, want %q with %q", got, s.Answers, c.want, c.says)
+			}
+			ready := !strings.Contains(c.want, "_full") && !strings.Contains(c.want, "stop")
+			if s.Ready != ready || len(s.Warnings)+len(s.NotReady) != len(got) || (s.Level == admin.Good) != (got == nil) {
+				t.Errorf("level %s, ready %t because of %q, warnings %q", s.Level, s.Ready, s.NotReady, s.Warnings)
+			}
+		})
+	}
+}
+
+func TestEachConditionHasAnAlertAndALineInTheManual(t *testing.T) {
+	read := func(name string) string {
+		text, err := os.ReadFile("../../../../" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
+	}
+	alerted := []string{"stopping"} // needs none
+	selector := regexp.MustCompile(`condition=~?"(.*?)"`)
+	for _, m := range selector.FindAllStringSubmatch(read("deploy/prometheus/weir.rules.yml"), -1) {
+		alerted = append(alerted, strings.Split(m[1], "|")...)
+	}
+	slices.Sort(alerted)
+	if want := slices.Sorted(slices.Values(Names())); !slices.Equal(slices.Compact(alerted), want) {
+		t.Errorf("the alerts select %q, want %q", alerted, want)
+	}
+	manual := read("docs/monitoring.md")
+	for _, name := range Names() {
+		if !strings.Contains(manual, "`"+name+"`") {
+			t.Errorf("docs/monitoring.md lacks %s", name)
+		}
+	}
+}
+
+func TestTheLogHasEachConditionOnceAndItsEnd(t *testing.T) {
+	var out strings.Builder
+	var journal Journal
+	log, now := slog.New(slog.NewTextHandler(&out, nil)), time.Now()
+	lost := []admin.Condition{{Name: "expired", Level: admin.Bad, Fact: "a loss"}}
+	journal.Observe(lost, now, log)
+	journal.Observe(nil, now.Add(-time.Second), log) // a status that was overtaken
+	journal.Observe(lost, now, log)
+	journal.Observe(nil, now, log)
+	if !regexp.MustCompile(`^.*ERROR.*a loss.*\n.*has ended.*expired\n$`).MatchString(out.String()) {
+		t.Errorf("the log is:\n%s", &out)
+	}
+}

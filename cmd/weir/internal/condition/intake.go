@@ -1,0 +1,139 @@
+package condition
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/tally"
+	"github.com/weir-agent/weir/internal/units"
+)
+
+// RefusalShown is how long a refused sender is a condition.
+const RefusalShown = time.Minute
+
+// intake finds the reasons for which pushes are refused.
+func (j *judge) intake() {
+	st := j.st
+	if j.Stopping {
+		j.add(admin.Condition{
+			Name: "stopping", Level: admin.Warn, Fact: "weir is stopping, and takes no new records.",
+			Remedy: "It exits when its requests are answered, or after deliver_before_exit",
+		})
+		return
+	}
+	if st.LowSpace {
+		j.add(admin.Condition{
+			Name: "disk_full", Level: admin.Bad, Fact: "The file system is full.",
+			Remedy: fmt.Sprintf("It has %s free, less than wab.min_free_bytes. Free some space outside %s; "+
+				"weir recovers automatically", units.RoundSize(st.FreeBytes), st.DataDir),
+		})
+	} else if st.Full {
+		j.add(admin.Condition{
+			Name: "log_full", Level: admin.Bad, Fact: "The log is full.",
+			Remedy: j.used() + j.holder() + ". Space is freed as records are delivered: repair the sink, raise " +
+				"wab.max_bytes and restart, or give up a sink's backlog with weir drain discard",
+		})
+	}
+	for i := range st.Sinks {
+		if s := &st.Sinks[i]; s.Refusing {
+			j.add(admin.Condition{
+				Name: "backlog_full", Level: admin.Bad, Sink: s.Name,
+				Fact: fmt.Sprintf("The backlog of sink %s has reached its limit of %s (max_backlog_bytes).", s.Name,
+					units.RoundSize(s.MaxBacklogBytes)),
+				Remedy: "Pushes are refused until it delivers. To give up its backlog, run: weir drain discard " +
+					"--sink-name " + s.Name,
+			})
+		}
+	}
+	for i := range st.Shards {
+		if sh := &st.Shards[i]; sh.Writable && !sh.Accepting {
+			j.add(admin.Condition{
+				Name: "cannot_append", Level: admin.Bad,
+				Fact:   fmt.Sprintf("Shard %d cannot append and is refusing pushes.", sh.Shard),
+				Remedy: "weir retries every second. Check the disk",
+			})
+		}
+	}
+	if st.RefusedLately > 0 {
+		j.add(admin.Condition{
+			Name: "records_refused", Level: admin.Warn,
+			Fact:   "weir refused " + units.Count(st.RefusedLately, "new record") + " in the last 10s.",
+			Remedy: "A storage limit was reached or the disk failed. weir's log says which",
+		})
+	}
+}
+
+// sources finds the sources that have just turned a sender away.
+func (j *judge) sources() {
+	for _, s := range j.st.Sources {
+		if i := slices.IndexFunc(j.st.Hubs, func(h admin.Hub) bool { return h.Source == s.Name && h.CutOff != "" }); i >= 0 {
+			j.cutOff(j.st.Hubs[i])
+			continue
+		}
+		last := s.LastRefusal
+		if last == nil || j.Now.Sub(last.Time) >= RefusalShown {
+			continue
+		}
+		c := admin.Condition{
+			Level: admin.Warn, Source: s.Name,
+			Remedy: fmt.Sprintf("Last at %s: %s", last.Time.Format("15:04:05"), last.Reason),
+		}
+		switch {
+		case last.Unrouted:
+			c.Name = "source_unrouted"
+			c.Fact = fmt.Sprintf("Source %s gets requests that no sink takes.", s.Name)
+		case s.Type == "weida": // the edge or the queue keeps them, whatever the reason
+			c.Name = "source_busy"
+			c.Fact = fmt.Sprintf("Source %s is not taking some records; their senders keep them.", s.Name)
+		case last.Temporary:
+			c.Name = "source_busy"
+			c.Fact = fmt.Sprintf("Source %s is asking senders to try again.", s.Name)
+		default:
+			c.Name = "source_refusing"
+			c.Level = admin.Bad
+			c.Fact = fmt.Sprintf("Source %s is refusing senders.", s.Name)
+		}
+		j.add(c)
+	}
+}
+
+// cutOff judges a hub that cannot consume its queue.
+func (j *judge) cutOff(hub admin.Hub) {
+	const brokerRestart = 30 * time.Second
+	c := admin.Condition{
+		Name: "source_busy", Level: admin.Warn, Source: hub.Source,
+		Fact:   fmt.Sprintf("Source %s cannot consume its queue.", hub.Source),
+		Remedy: "The broker must run, have the queue, and let this weir's key consume. Last error: " + hub.CutOff,
+	}
+	if j.Now.Sub(hub.CutOffSince) >= brokerRestart {
+		c.Name = "source_refusing"
+		c.Level = admin.Bad
+	}
+	j.add(c)
+}
+
+func (j *judge) followedFiles() {
+	var files admin.FileSource
+	if j.st.FileSource != nil {
+		files = *j.st.FileSource
+	}
+	if n := j.unacknowledged(tally.Files); n > 0 {
+		which := "weir's log names them"
+		if files.LastLoss != "" {
+			which = "The last: " + files.LastLoss
+		}
+		j.add(admin.Condition{
+			Name: "followed_lines_lost", Level: admin.Warn,
+			Fact:   units.Count(n, "followed file") + " may have lost lines.",
+			Remedy: which + ". Keep more rotations, or rotate by renaming",
+		})
+	}
+	for _, text := range files.Problems {
+		j.add(admin.Condition{
+			Name: "followed_path", Level: admin.Warn,
+			Fact: "Records are being accepted, but followed files need attention.", Remedy: "source.file: " + text,
+		})
+	}
+}

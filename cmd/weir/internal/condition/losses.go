@@ -1,0 +1,83 @@
+package condition
+
+import (
+	"fmt"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/tally"
+	"github.com/weir-agent/weir/internal/units"
+)
+
+// unacknowledged sums a kind of loss over all sinks.
+func (j *judge) unacknowledged(kind tally.Kind) (n uint64) {
+	for i := range j.Sinks {
+		n += j.Sinks[i].Losses.Counts[kind]
+	}
+	return n
+}
+
+// losses finds what the sink will never get. Dropped letters are not among them: they were a condition until an
+// operator dropped them.
+func (s sinkJudge) losses() {
+	lost := s.Losses.Counts
+	who := "weir"
+	if len(s.st.Sinks) > 1 {
+		who = "Sink " + s.state.Name
+	}
+	if n := lost[tally.Expired]; n > 0 {
+		s.report("expired", admin.Bad, who+" has lost "+units.Count(n, "record")+" that expired.",
+			"A record expires when it has waited for drain.max_age. Repair the endpoint, or raise that limit")
+	}
+	if n := lost[tally.OverLimit]; n > 0 {
+		s.report("over_limit", admin.Bad, who+" has lost "+units.Count(n, "record")+" to the limit on its backlog.",
+			"It skips the oldest records (sink.when_full). Repair the endpoint, or raise sink.max_backlog_bytes")
+	}
+	if n := lost[tally.Discarded]; n > 0 {
+		s.report("discarded", admin.Warn, "An operator discarded "+units.Count(n, "record")+s.named("of")+".",
+			"What weir drain discard gives up is never delivered")
+	}
+	if n := lost[tally.Items]; n > 0 {
+		s.report("items_discarded", admin.Warn, "The endpoint"+s.named("of")+" has discarded "+units.Count(n, "item")+".",
+			"It kept the rest of those requests, so weir does not send them again. weir's log has the reasons")
+	}
+	if howMany := damaged(lost); howMany != "" {
+		s.report("records_damaged", admin.Bad, who+" "+howMany+" to damaged or missing files.",
+			"Check the disk, and see weir quarantine list")
+	}
+	if n := s.Losses.LetterDamages; n > 0 {
+		s.report("damage", admin.Warn, "The dead-letter store"+s.named("of")+" has "+units.Count(n, "damaged region")+".",
+			"Dead letters may be missing. Check the disk")
+	}
+}
+
+// damaged says how many records were lost to damage, or returns "".
+func damaged(lost tally.Counts) string {
+	n, more := lost[tally.Damaged]+lost[tally.Vanished], lost[tally.Uncounted] > 0
+	switch {
+	case n > 0 && more:
+		return "has lost at least " + units.Count(n, "record")
+	case n > 0:
+		return "has lost " + units.Count(n, "record")
+	case more:
+		return "may have lost records"
+	}
+	return ""
+}
+
+func (j *judge) removedSinks() {
+	if n := j.unacknowledged(tally.OfFormerSinks); n > 0 {
+		j.add(admin.Condition{
+			Name: "removed_sink_losses", Level: admin.Bad,
+			Fact:   "Sinks that were removed or renamed had lost " + units.Count(n, "record") + ".",
+			Remedy: "weir's log has the causes",
+		})
+	}
+	for _, r := range j.st.RemovedSinks {
+		j.add(admin.Condition{
+			Name: "removed_sink_letters", Level: admin.Warn, Sink: r.Name,
+			Fact: fmt.Sprintf("The removed sink %s has left %s.", r.Name, units.Count(r.Records, "dead letter")),
+			Remedy: "To give them to the sinks that take their source, run: weir deadletter requeue --all " +
+				"--sink-name " + r.Name,
+		})
+	}
+}

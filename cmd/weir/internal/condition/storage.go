@@ -1,0 +1,129 @@
+package condition
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/units"
+)
+
+// storage finds what is wrong with the stored records. A torn write is nothing: it was never acked.
+func (j *judge) storage() {
+	st := j.st
+	if len(st.MissingKeys) > 0 {
+		j.add(admin.Condition{
+			Name: "key_missing", Level: admin.Bad,
+			Fact:   "Records are waiting for the missing key " + strings.Join(st.MissingKeys, " and ") + ".",
+			Remedy: "Put it back among the keys and run: weir reload. To see what needs it, run: weir key list",
+		})
+	} else if n := st.Quarantine.Unreadable; n > 0 {
+		j.add(admin.Condition{
+			Name: "unreadable", Level: admin.Warn,
+			Fact:   "Records in " + units.Count(n, "segment") + " could not be read.",
+			Remedy: "weir delivers them once it can, and tries again on weir reload. See weir quarantine list",
+		})
+	}
+	for i := range st.Shards {
+		for _, f := range st.Shards[i].Faults {
+			j.fault(st.Shards[i].Shard, f)
+		}
+	}
+	acknowledged := slices.ContainsFunc(j.Sinks, func(s Sink) bool { return s.Losses.Acknowledged.After(j.LastDamage) })
+	if !j.LastDamage.IsZero() && !acknowledged && !j.has("records_damaged") {
+		j.add(admin.Condition{
+			Name: "damage", Level: admin.Warn, Fact: "weir has found damaged data.",
+			Remedy: "Check the disk, and see weir quarantine list",
+		})
+	}
+}
+
+func (j *judge) fault(shard int, f admin.Fault) {
+	switch {
+	case f.MissingKey: // the disk is not to blame
+	case f.Step == "read": // the drain waits, and so looks healthy
+		j.add(admin.Condition{
+			Name: "read_failing", Level: j.levelSince(f.Since),
+			Fact: "Delivery has been waiting for an unreadable segment " + j.since(f.Since) + ".",
+			Remedy: lastError(f.Error) +
+				"Check the disk and the file. After wab.read_timeout, weir goes on with later records",
+		})
+	default:
+		j.add(admin.Condition{
+			Name: "log_fault", Level: admin.Warn,
+			Fact:   fmt.Sprintf("In shard %d, step %q has been failing %s.", shard, f.Step, j.since(f.Since)),
+			Remedy: lastError(f.Error) + "Check the disk and the data directory",
+		})
+	}
+}
+
+// A log that will be full within fullWarn is a condition, and a bad one within fullBad.
+const fullBad, fullWarn = time.Hour, 24 * time.Hour
+
+func nearlyFull(used, limit int64) bool { return limit > 0 && used >= limit/5*4 }
+
+// growing reports whether the log grows because a backlog does. A log whose sinks keep up grows too, but only
+// until its segment is full and is recycled.
+func (j *judge) growing() bool {
+	return j.Growth > 0 && slices.ContainsFunc(j.sinks(), func(s sinkJudge) bool {
+		return s.lag() >= growingLag && s.state.Balance.ClearSeconds == 0
+	})
+}
+
+// space finds out whether the space will run out.
+func (j *judge) space() {
+	st := j.st
+	if st.Full || st.LowSpace {
+		return
+	}
+	if nearlyFull(st.UsedBytes, st.MaxBytes) {
+		j.add(admin.Condition{
+			Name: "nearly_full", Level: admin.Warn, Fact: "The log is nearly full.",
+			Remedy: j.used() + j.holder() + ". Pushes will be refused at wab.max_bytes",
+		})
+	}
+	left, limit := st.MaxBytes-st.UsedBytes, "log"
+	if free := st.FreeBytes - max(j.MinFree, 0); st.DiskBytes > 0 && free < left {
+		left = free
+		limit = "file system"
+	}
+	if !j.growing() || float64(left)/j.Growth >= fullWarn.Seconds() {
+		return
+	}
+	full := max(seconds(float64(left)/j.Growth).Round(time.Minute), time.Minute)
+	level := admin.Warn
+	if full < fullBad {
+		level = admin.Bad
+	}
+	j.add(admin.Condition{
+		Name: "filling", Level: level,
+		Fact:   fmt.Sprintf("The %s will be full in about %s at this rate.", limit, units.RoundTime(full)),
+		Remedy: j.used() + j.holder() + ". Restore delivery, or give the log more space",
+	})
+}
+
+func (j *judge) goodSpace() string {
+	switch {
+	case j.growing():
+		return "The log has space for more than a day at this rate."
+	case j.Growth > 0:
+		return "The log has space."
+	}
+	return "The log has space and is not growing."
+}
+
+func (j *judge) used() string {
+	return fmt.Sprintf("%s of %s used", units.RoundSize(j.st.UsedBytes), units.RoundSize(j.st.MaxBytes))
+}
+
+// holder names the sink that keeps the log from freeing space, if there are several.
+func (j *judge) holder() string {
+	for i := range j.st.Sinks {
+		if s := &j.st.Sinks[i]; s.HoldsSpace {
+			return fmt.Sprintf(". Sink %s has the largest backlog: %s", s.Name, units.Count(s.BacklogRecords, "record"))
+		}
+	}
+	return ""
+}

@@ -1,0 +1,103 @@
+package config
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/weir-agent/weir/internal/field"
+	"github.com/weir-agent/weir/internal/opening"
+	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/sinks/httpsink"
+	"github.com/weir-agent/weir/sinks/kafkasink"
+	"github.com/weir-agent/weir/sinks/mysqlsink"
+	"github.com/weir-agent/weir/sinks/natssink"
+	"github.com/weir-agent/weir/sinks/pgsink"
+	"github.com/weir-agent/weir/sinks/weidasink"
+	"github.com/weir-agent/weir/sources/filesource"
+	"github.com/weir-agent/weir/sources/httpsource"
+)
+
+// preset returns the preset of an HTTP sink, or "" for another type.
+func (s *Sink) preset() string {
+	if o, ok := s.byType[s.Type].Options.(*httpsink.Options); ok {
+		return o.Preset
+	}
+	return ""
+}
+
+func (s *Sink) takesOnlyLogs() bool {
+	return slices.Contains([]string{httpsink.PresetLoki, httpsink.PresetVictoriaLogs, httpsink.PresetDatadog}, s.preset())
+}
+
+// keepsRequests reports whether a request loses nothing that is wanted on its way through the sink.
+func (s *Sink) keepsRequests() bool {
+	if o, ok := s.byType[s.Type].Options.(*httpsink.Options); ok {
+		return o.Format == httpsink.FormatRequest
+	}
+	return s.Type == "otlp" || s.Type == "weida" || s.Type == "discard"
+}
+
+// checkPair refuses a source and a sink that make no sense together. docs/pairs.md has the table.
+func (c *Config) checkPair(l *setting.Loader, in *Source, to *Sink) {
+	ownFormat := map[string]string{
+		httpsink.PresetInfluxDB: "takes only InfluxDB's line protocol",
+		httpsink.PresetOTLP:     `takes only pushed export requests, unlike a sink with type = "otlp"`,
+	}[to.preset()]
+	switch {
+	case in.Type == HTTPSource && in.HTTP.Format == httpsource.FormatRequest && !to.keepsRequests():
+		l.Add("source.http.format", `is request, which only an HTTP sink can replay: set sink.type to "http" and `+
+			`sink.http.format to "request", or this key to "record" or "lines"`)
+	case in.Type == OTLPSource && ownFormat != "":
+		l.Add(replayKey, "sink %s cannot deliver OTLP, because its preset %s: give it a source list without %q",
+			to.Name, ownFormat, in.Name)
+	case in.Type == OTLPSource && to.takesOnlyLogs() && (c.gets(to, in, "/v1/traces") || c.gets(to, in, "/v1/metrics")):
+		l.Add(replayKey, `sink %s would get spans or metrics, but the preset %s stores only logs: give the sink `+
+			`paths = ["/v1/logs"]`, to.Name, to.preset())
+	case in.Type == FileSource && in.File.Format == filesource.FormatJSON && ownFormat != "":
+		const key = "source.file.format" // earlier releases have started with this
+		l.Warn(l.Origin(key), key, fmt.Sprintf("is json, so every line becomes a dead letter at sink %s, whose preset %s",
+			to.Name, ownFormat))
+	}
+}
+
+// gets reports whether a sink gets a source's requests with that path.
+func (c *Config) gets(to *Sink, in *Source, path string) bool {
+	return slices.ContainsFunc(c.RoutesOf(in), func(r Route) bool { return r.Has(path) && c.wants(to, r) })
+}
+
+// formOf is Source.form, except that plain lines are stored with their file, time and pod if a sink
+// has a use for those. They take up to about 250 bytes a line.
+func (c *Config) formOf(in *Source) opening.Form {
+	wanted := slices.ContainsFunc(c.AllSinks(), func(s *Sink) bool { return s.selects(in.Name) && s.usesDetails(in) })
+	if wanted && in.Type == FileSource && in.File.Format == filesource.FormatLine {
+		return opening.LineText
+	}
+	return in.form()
+}
+
+// usesDetails reports whether the sink reads the record.Record.Details of a source's lines.
+func (s *Sink) usesDetails(in *Source) bool {
+	var templates []string
+	switch o := s.byType[s.Type].Options.(type) {
+	case *httpsink.Options:
+		storesLogs := s.takesOnlyLogs() || o.Preset == httpsink.PresetElasticsearch || o.Preset == httpsink.PresetSplunk
+		if storesLogs && in.File.Container {
+			return true
+		}
+		templates = append(slices.Collect(maps.Values(o.Labels)), o.Index)
+	case *weidasink.Options: // the hub's sinks are unknown
+		return in.File.Container
+	case *kafkasink.Options:
+		templates = []string{o.Topic, o.Key}
+	case *natssink.Options:
+		templates = []string{o.Subject}
+	case *pgsink.Options:
+		templates = slices.Collect(maps.Values(*o.Columns))
+	case *mysqlsink.Options:
+		templates = slices.Collect(maps.Values(*o.Columns))
+	}
+	all, _ := field.Parse(strings.Join(templates, "")) // the sink's Check reports an error
+	return s.Type == "otlp" || all.NeedsDetails()
+}

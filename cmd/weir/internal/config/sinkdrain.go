@@ -1,0 +1,58 @@
+package config
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/units"
+)
+
+// sinkDrain is the [sink.drain] section.
+type sinkDrain struct {
+	drain.Options
+	given []string // the keys that replace those of [drain]
+}
+
+// DrainOf returns the settings for the delivery to s.
+func (c *Config) DrainOf(s *Sink) drain.Options {
+	o := c.Drain.Options
+	setting.Overlay(&o, &s.drain.Options, s.drain.given)
+	return o
+}
+
+// drainKey returns the full name of the key that decides a setting of DrainOf.
+func (s *Sink) drainKey(key string) string {
+	if slices.Contains(s.drain.given, key) {
+		return "sink.drain." + key
+	}
+	return "drain." + key
+}
+
+// archiveLinger is the shortest linger that a sink which makes an object of each batch is not warned about.
+const archiveLinger = 10 * time.Second
+
+// checkDrain completes and checks the [sink.drain] section of s.
+func (c *Config) checkDrain(l *setting.Loader, s *Sink) {
+	s.drain.given = l.Given("sink.drain", &s.drain.Options)
+	o := c.DrainOf(s)
+	s.drain.Options = o // so that the settings are shown as they apply
+
+	if o.BackoffMax < o.BackoffMin {
+		for _, key := range []string{"backoff_min", "backoff_max"} {
+			l.If(slices.Contains(s.drain.given, key), s.drainKey(key), "makes backoff_max, %s, less than backoff_min, %s",
+				units.FormatDuration(o.BackoffMax), units.FormatDuration(o.BackoffMin))
+		}
+	}
+	if o.NeverOvertake && o.MaxInFlight > 1 {
+		l.If(slices.Contains(s.drain.given, "max_in_flight"), "sink.drain.max_in_flight",
+			"has no effect with %s, which allows one batch: remove it", s.drainKey("never_overtake"))
+	}
+	if s.Type == "s3" && o.Linger < archiveLinger {
+		l.Warn(l.Origin("sink.type"), s.drainKey("linger"), fmt.Sprintf("is %s, and each batch is an object in S3, so "+
+			"a trickle of records makes a flood of tiny objects: set linger = \"5m\" in [sink.drain]",
+			units.FormatDuration(o.Linger)))
+	}
+}

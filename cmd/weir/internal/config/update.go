@@ -1,0 +1,44 @@
+package config
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/weir-agent/weir/internal/setting"
+)
+
+// Update is a valid configuration to run, and how it differs from the one that is running.
+type Update struct {
+	Config Config
+	// Changed has the keys that get new values, and NeedRestart those that keep their running ones.
+	Changed, NeedRestart []string
+}
+
+// UpdateTo returns what a daemon that runs c can take over from next without a restart. It fails if that
+// mixture is invalid, which it can be although both are valid. It may change next.
+func (c *Config) UpdateTo(next Config) (Update, error) {
+	if (len(next.Sinks) > 0) != (len(c.Sinks) > 0) { // from [sink] to [[sink]] or back
+		next.Sink = c.Sink
+	}
+	changed, restart := setting.Update(c, &next)
+	if len(restart) == 0 {
+		return Update{Config: next, Changed: withoutInherited(changed)}, nil
+	}
+	mixed := Config{Warnings: next.Warnings}
+	mixed.loader = setting.Mix(&mixed, c.loader, next.loader, restart)
+	if err := mixed.loader.Err(); err != nil {
+		return Update{}, fmt.Errorf("restart weir to apply this configuration. A reload cannot change %s, and the "+
+			"other changes are invalid without that:\n%w", strings.Join(restart, ", "), err)
+	}
+	changed, _ = setting.Update(c, &mixed)
+	return Update{Config: mixed, Changed: withoutInherited(changed), NeedRestart: restart}, nil
+}
+
+// withoutInherited leaves out the keys of [sink.drain] that have changed along with those of [drain].
+func withoutInherited(changed []string) []string {
+	return slices.DeleteFunc(slices.Clone(changed), func(key string) bool {
+		_, name, ofSink := strings.Cut(key, ".drain.")
+		return ofSink && slices.Contains(changed, "drain."+name)
+	})
+}

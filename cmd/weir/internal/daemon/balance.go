@@ -1,0 +1,132 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/account"
+	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
+	"github.com/weir-agent/weir/internal/tally"
+	"github.com/weir-agent/weir/wab/cursorfile"
+	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/vfs"
+)
+
+// cursors is the result of inventory.Cursors.
+type cursors = map[string]map[int]cursorfile.State
+
+// storedCursors reads the cursors before recovery moves them. Opening the log reports whatever goes wrong here.
+func storedCursors(path string) cursors {
+	dir, err := vfs.OpenPrivate(path)
+	if err != nil {
+		return nil
+	}
+	defer dir.Close() // read only
+	all, _ := inventory.Cursors(dir)
+	return all
+}
+
+// openAccount gives v its account and its shards. ownCursors is set for a [[sink]].
+func (d *Daemon) openAccount(v *delivery, ownCursors bool, former cursors) {
+	o := account.Options{Data: d.data, Codec: d.codec, Log: d.wab, Damage: &d.damage, Sources: v.sources, Letters: v.dead}
+	if ownCursors {
+		o.Former = former[v.name]
+		for _, c := range d.consumers.Consumers(v.name) {
+			o.Cursors = append(o.Cursors, c)
+		}
+	} else {
+		o.Former = former[inventory.OnlySink]
+		for _, shard := range d.wab.Shards() {
+			o.Cursors = append(o.Cursors, shard)
+		}
+	}
+	v.account = account.Open(o)
+	v.shards = v.account.Shards()
+}
+
+// closeFormerAccounts ends the accounts of the sinks that are gone. The first sink keeps reporting their losses.
+func (d *Daemon) closeFormerAccounts(plan *inventory.Plan, former cursors) {
+	single, heir := len(plan.Sources) == 0, d.deliveries[0].account
+	for name, shards := range former {
+		if _, kept := plan.Sources[name]; kept || single && name == inventory.OnlySink {
+			continue
+		}
+		for _, cursor := range shards {
+			heir.TakeOver(cursor)
+		}
+		_ = heir.Store() // the log reports the failure
+	}
+	for _, shard := range d.wab.Shards() {
+		if !single && len(shard.Note().Data) > 0 {
+			at, marks := shard.Cursor()
+			shard.ConfirmWithNote(at, marks, shard.Finished(), cursorfile.Note{})
+			_ = shard.StoreCursor() // likewise
+		}
+	}
+}
+
+// dropping implements admin.LetterStore.Dropping.
+func (v *delivery) dropping(letters []record.Coordinate) error {
+	v.account.Leaving(tally.Dropped, letters)
+	return nil
+}
+
+// keepCensus has the backlog counted whenever that is needed, until ctx is done.
+func (v *delivery) keepCensus(ctx context.Context) {
+	for {
+		begun := time.Now()
+		if err := v.account.TakeCensus(ctx); err != nil {
+			v.log.Debug("cannot count the backlog; retrying", "error", err)
+		}
+		if !pause(ctx, max(retryInterval, reclaimShare*time.Since(begun))) {
+			return
+		}
+	}
+}
+
+// storeCursors implements admin.Options.StoreCursors.
+func (d *Daemon) storeCursors() (err error) {
+	for _, v := range d.deliveries {
+		err = errors.Join(err, v.account.Store())
+	}
+	return err
+}
+
+// The trend of a backlog is taken over the last longestTrend, once there are samples for shortestTrend.
+const shortestTrend, longestTrend = 3 * time.Second, time.Minute
+
+// waitingTrend follows the number of records that wait for a sink. It is safe for concurrent use.
+type waitingTrend struct {
+	mu      sync.Mutex
+	samples []waitingSample // oldest first
+}
+
+type waitingSample struct {
+	at      time.Time
+	records int64
+}
+
+// observe adds a sample. It returns the seconds until the backlog is gone if that shrinks, and whether it is known
+// to have shrunk by less than a tenth.
+func (t *waitingTrend) observe(records int64, now time.Time) (clearSeconds float64, growing bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.samples = slices.DeleteFunc(t.samples, func(s waitingSample) bool { return now.Sub(s.at) > longestTrend })
+	if n := len(t.samples); n == 0 || now.Sub(t.samples[n-1].at) >= watchInterval/2 {
+		t.samples = append(t.samples, waitingSample{now, records})
+	}
+	// From the peak on, so that the outage before a recovery does not count.
+	peak := t.samples[0]
+	for _, s := range t.samples {
+		if s.records >= peak.records {
+			peak = s
+		}
+	}
+	if took := now.Sub(peak.at); took >= shortestTrend && records < peak.records {
+		return float64(records) * took.Seconds() / float64(peak.records-records), records > peak.records*9/10
+	}
+	return 0, now.Sub(t.samples[0].at) >= shortestTrend
+}

@@ -1,0 +1,80 @@
+package daemon
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/weir-agent/weir/wab/quarantine"
+	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/wab/vfs"
+)
+
+func TestQuarantineWarningEndsWhenReportsAreDeleted(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "data")
+	if err := os.MkdirAll(filepath.Join(dir, quarantine.Dir), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	data, err := vfs.OpenPrivate(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer data.Close()
+	if _, err := quarantine.Keep(data, nil, &segfile.Damage{Segment: "shard_00/seg"}); err != nil {
+		t.Fatal(err)
+	}
+	var cache quarantineCache
+	for _, want := range []int{1, 0} {
+		if got := cache.get(data).Reports; got != want {
+			t.Errorf("got %d reports, want %d", got, want)
+		}
+		if err := os.RemoveAll(filepath.Join(dir, quarantine.Dir)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestATornWriteIsNotCalledDamage(t *testing.T) {
+	for _, tc := range []struct {
+		report segfile.Damage
+		torn   bool
+	}{
+		{segfile.Damage{}, true},
+		{segfile.Damage{Durable: true}, false},
+		{segfile.Damage{Lost: 1}, false},
+		{segfile.Damage{Lost: -1}, false},
+	} {
+		data, err := vfs.OpenDir(t.TempDir())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer data.Close()
+		if err := data.Mkdir(quarantine.Dir); err != nil {
+			t.Fatal(err)
+		}
+		tc.report.Found = time.Now()
+		tc.report.Segment = "shard_00/seg"
+		if _, err := quarantine.Keep(data, nil, &tc.report); err != nil {
+			t.Fatal(err)
+		}
+		if got := new(quarantineCache).get(data); got.lastDamage.IsZero() != tc.torn || (got.Torn == 1) != tc.torn {
+			t.Errorf("%+v: got %+v", tc.report, got)
+		}
+	}
+}
+
+func TestTimeUntilTheBacklogIsGoneIgnoresTheOutageBefore(t *testing.T) {
+	var trend waitingTrend
+	now := time.Now()
+	for i, step := range []struct {
+		waiting int64
+		clear   float64
+		growing bool
+	}{{0, 0, false}, {500, 0, true}, {1000, 0, true}, {1000, 0, true}, {900, 90, false}, {800, 80, false}} {
+		clear, growing := trend.observe(step.waiting, now.Add(time.Duration(i)*10*time.Second))
+		if clear != step.clear || growing != step.growing {
+			t.Errorf("%+v: got %v and %t", step, clear, growing)
+		}
+	}
+}

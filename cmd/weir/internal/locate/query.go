@@ -1,0 +1,107 @@
+// Package locate answers "where is my record?" from the files of a data directory. It takes no lock and changes
+// nothing, so the daemon may be running.
+package locate
+
+import (
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/weir-agent/weir/internal/opening"
+	"github.com/weir-agent/weir/internal/storedhttp"
+	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/segfile"
+)
+
+// Query selects records by their coordinate, the start of their id, or some text.
+type Query struct {
+	segment string
+	index   uint64
+	digits  string // of the id
+	text    []byte
+}
+
+var (
+	coordinateForm = regexp.MustCompile(
+		`^(shard_\d+/seg_\d+-[0-9a-f]{16})\.wab(?:\.sealed)?[\s:]+(\d+)(?:\s+sha256:([0-9a-f]{64}))?$`)
+	idForm = regexp.MustCompile(`^(sha256:)?([0-9a-f]{8,64})$`)
+)
+
+// Text returns the query for the records that contain text.
+func Text(text string) Query { return Query{text: []byte(text)} }
+
+// Parse returns the query for a line of weir push --tracked in either form, an id, or any other text.
+func Parse(text string) (Query, error) {
+	words := strings.TrimSpace(strings.TrimPrefix(text, "\ufeff"))
+	var tracked struct {
+		Segment, ID string
+		Index       uint64
+	}
+	if json.Unmarshal([]byte(words), &tracked) == nil && tracked.Segment != "" {
+		words = strings.TrimSpace(fmt.Sprintln(tracked.Segment, tracked.Index, tracked.ID))
+	}
+	words = strings.ToLower(words)
+	if m := coordinateForm.FindStringSubmatch(words); m != nil {
+		index, err := strconv.ParseUint(m[2], 10, 32)
+		if err != nil || index == 0 {
+			return Query{}, fmt.Errorf("%s is not the index of a record; the first is 1", m[2])
+		}
+		return Query{segment: m[1] + segfile.SealedSuffix, index: index, digits: m[3]}, nil
+	}
+	m := idForm.FindStringSubmatch(words)
+	switch {
+	case m != nil && m[1] != "":
+		return Query{digits: m[2]}, nil
+	case m != nil: // digits alone may just as well be an order number or a trace id
+		return Query{digits: m[2], text: []byte(text)}, nil
+	case strings.HasPrefix(words, "sha256:"):
+		return Query{}, errors.New("an id is sha256: and 8 to 64 hex digits")
+	case strings.HasPrefix(words, "shard_") && strings.Contains(words, "/seg_"):
+		return Query{}, errors.New("a coordinate is a segment and an index, as weir push --tracked prints them")
+	}
+	return Text(text), nil
+}
+
+// names reports whether q has the coordinate or the id of a record.
+func (q Query) names(c record.Coordinate) bool {
+	if q.segment != "" && (c.Segment != q.segment || c.Index != q.index) {
+		return false
+	}
+	if q.digits == "" {
+		return q.segment != ""
+	}
+	var buf [64]byte
+	return string(hex.AppendEncode(buf[:0], c.ID[:])[:len(q.digits)]) == q.digits
+}
+
+// namesItemOf reports whether q has the id of a log record, span or data point in r.
+func (q Query) namesItemOf(r record.Record) bool {
+	if q.digits == "" || q.segment != "" {
+		return false
+	}
+	for item := range opening.ItemCoordinates(r) {
+		if q.names(item) {
+			return true
+		}
+	}
+	return false
+}
+
+// content returns what a sender would recognize: the payload, or the uncompressed body of a request.
+func content(r record.Record) []byte {
+	if opening.OpenRequest(&r) != nil || r.Request == nil {
+		return r.Payload
+	}
+	in, err := storedhttp.Decompress(r.Payload, http.Header(r.Request.Header).Get("Content-Encoding"))
+	if err != nil {
+		return r.Payload
+	}
+	body, _ := io.ReadAll(io.LimitReader(in, record.MaxBytes)) // a part is still worth searching
+	return body
+}

@@ -1,0 +1,296 @@
+package locate
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/account"
+	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/opening"
+	"github.com/weir-agent/weir/internal/tally"
+	"github.com/weir-agent/weir/wab/cursorfile"
+	"github.com/weir-agent/weir/wab/quarantine"
+	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/wab/segment"
+	"github.com/weir-agent/weir/wab/vfs"
+)
+
+// Options says where and how far to search.
+type Options struct {
+	Data  vfs.FS
+	Path  string // of Data
+	Codec *segment.Codec
+	Limit int // of records
+	// Progress, if not nil, is called with the bytes of the log that have been searched, and their total.
+	Progress func(done, total int64)
+}
+
+// Record is a record that was found. At a hub, its coordinate and id are those of the weir that first stored it.
+type Record struct {
+	Segment string `json:"segment"`
+	Index   uint64 `json:"index"`
+	// ID and Start, which is the start of its text, are empty if the record is no longer on the disk.
+	ID    string `json:"id,omitempty"`
+	Start string `json:"start,omitempty"`
+	Sinks []Fate `json:"sinks"`
+
+	place
+	source  record.Source // if there is an ID
+	letters map[string]Fate
+}
+
+// place is where a record was stored in this log.
+type place struct {
+	shard int
+	pos   segfile.Position
+}
+
+// Result is the outcome of a search.
+type Result struct {
+	Records []*Record
+	More    bool // further records match
+	// Unsearched describes the files that could not be read in full.
+	Unsearched []string
+}
+
+const startBytes = 60
+
+var errEnough = errors.New("the search is complete")
+
+type search struct {
+	Options
+	Result
+	query   Query
+	opener  *opening.Opener
+	found   map[place]*Record
+	cursors map[string]map[int]cursorfile.State
+	// unreadLetters has the sinks with letters that cannot be read.
+	unreadLetters map[string]bool
+	// For a coordinate: its segment is on the disk, and has this damage at its index.
+	segmentFound bool
+	damage       *segfile.Damage
+}
+
+// Find returns the records that match, and what became of them.
+func Find(ctx context.Context, q Query, o Options) (Result, error) {
+	numbers, err := inventory.ReadNumbers(o.Path)
+	if err != nil {
+		return Result{}, err
+	}
+	instance, err := inventory.Instance(o.Data)
+	if err != nil {
+		return Result{}, fmt.Errorf("%s is not a data directory that this user can read: %w", o.Path, err)
+	}
+	s := &search{
+		Options: o, query: q, opener: numbers.Opening(instance).Opener(),
+		found: map[place]*Record{}, unreadLetters: map[string]bool{},
+	}
+	if err := s.searchLog(ctx); err != nil {
+		return Result{}, err
+	}
+	// A record is a letter before its cursor passes it, so in this order none is missed.
+	if s.cursors, err = inventory.Cursors(o.Data); err != nil {
+		return Result{}, err
+	}
+	if err := s.searchStores(ctx); err != nil {
+		return Result{}, err
+	}
+	if len(s.Records) == 0 && q.segment != "" {
+		s.addAbsent()
+	}
+	for _, r := range s.Records {
+		r.Sinks = s.fates(r)
+	}
+	return s.Result, nil
+}
+
+// match returns the entry for a stored record, or nil if it is not wanted.
+func (s *search) match(stored *record.Record) *Record {
+	first := *stored
+	_ = s.opener.Restore(&first) // then it is searched as it is stored
+	named := s.query.names(first.Coordinate) || s.query.names(stored.Coordinate) || s.query.namesItemOf(first)
+	if !named && (len(s.query.text) == 0 || !bytes.Contains(content(first), s.query.text)) {
+		return nil
+	}
+	var at place
+	at.shard, at.pos, _ = account.Place(stored.Segment, stored.Index)
+	if known := s.found[at]; known != nil {
+		return known
+	}
+	if len(s.Records) == s.Limit {
+		s.More = true
+		return nil
+	}
+	text := content(first)
+	r := &Record{
+		Segment: first.Segment, Index: first.Index, ID: first.ID.String(),
+		Start: string(text[:min(len(text), startBytes)]),
+		place: at, source: stored.Source, letters: map[string]Fate{},
+	}
+	s.found[at] = r
+	s.Records = append(s.Records, r)
+	return r
+}
+
+// listLog lists the segments twice, because one that is sealed meanwhile can be missing from a list.
+func listLog(data vfs.FS) ([]segfile.Info, error) {
+	first, err := segfile.List(data)
+	if err != nil {
+		return nil, err
+	}
+	second, err := segfile.List(data)
+	all := slices.Concat(second, first)
+	slices.SortStableFunc(all, func(a, b segfile.Info) int { return cmp.Compare(a.Address, b.Address) })
+	return slices.CompactFunc(all, func(a, b segfile.Info) bool { return a.Address == b.Address }), err
+}
+
+// segments returns the segments in the log and the quarantine that may hold a match.
+func (s *search) segments() ([]segfile.Info, error) {
+	all, err := listLog(s.Data)
+	if err != nil {
+		return nil, err
+	}
+	kept, err := s.Data.ReadDir(quarantine.Dir)
+	s.note(quarantine.Dir, err)
+	for _, e := range kept {
+		flat, whole := strings.CutSuffix(e.Name, ".segment")
+		if !whole {
+			continue
+		}
+		info, err := segfile.Open(s.Data, segfile.Info{
+			Name: path.Join(quarantine.Dir, e.Name), Bytes: e.Size,
+			Address: strings.Replace(flat, "-", "/", 1) + segfile.SealedSuffix,
+		})
+		s.note(info.Name, err)
+		if err == nil {
+			all = append(all, info)
+		}
+	}
+	for _, info := range all {
+		if info.Address == s.query.segment {
+			s.segmentFound = true
+			return []segfile.Info{info}, nil
+		}
+	}
+	return all, nil // at a hub, any of them may hold a record with another weir's coordinate
+}
+
+// note adds a file to Unsearched, unless err is nil or says that it has gone meanwhile.
+func (s *search) note(name string, err error) {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		s.Unsearched = append(s.Unsearched, fmt.Sprintf("%s: %v", name, err))
+	}
+}
+
+func (s *search) searchLog(ctx context.Context) error {
+	all, err := s.segments()
+	if err != nil {
+		return err
+	}
+	var done, total int64
+	for _, info := range all {
+		total += info.Bytes
+	}
+	for _, info := range all {
+		err := s.searchSegment(ctx, info)
+		if errors.Is(err, errEnough) || ctx.Err() != nil {
+			break
+		}
+		s.note(info.Name, err)
+		done += info.Bytes
+		if s.Progress != nil {
+			s.Progress(done, total)
+		}
+	}
+	return ctx.Err()
+}
+
+func (s *search) searchSegment(ctx context.Context, info segfile.Info) error {
+	info.Codec = s.Codec
+	var damaged error
+	_, err := segfile.Walk(s.Data, info, func(stored *record.Record, d *segfile.Damage) error {
+		if d != nil {
+			damaged = errors.New(d.Reason)
+			if s.segmentFound && d.Covers(s.query.index) {
+				s.damage = d
+			}
+			return nil
+		}
+		r := s.match(stored)
+		if s.More || r != nil && s.segmentFound {
+			return errEnough
+		}
+		return ctx.Err()
+	})
+	if errors.Is(err, fs.ErrNotExist) {
+		s.segmentFound = false
+	}
+	return cmp.Or(err, damaged)
+}
+
+func (s *search) searchStores(ctx context.Context) error {
+	entries, err := s.Data.ReadDir(".")
+	for _, e := range entries {
+		sink, ok := config.ParseDeadLetterDir(e.Name)
+		if !ok || !e.Mode.IsDir() {
+			continue
+		}
+		unread := s.searchStore(ctx, sink, filepath.Join(s.Path, e.Name))
+		s.note(e.Name, unread)
+		s.unreadLetters[sink] = unread != nil
+	}
+	return cmp.Or(ctx.Err(), err)
+}
+
+func (s *search) searchStore(ctx context.Context, sink, path string) (unread error) {
+	dir, err := vfs.OpenDir(path)
+	if err != nil {
+		return err
+	}
+	defer dir.Close() // read-only
+	store, err := deadletter.Open(dir, deadletter.Options{Codec: s.Codec, ReadOnly: true})
+	if err != nil {
+		return err
+	}
+	defer store.Close() // read-only
+	for letter, err := range store.List() {
+		if ctx.Err() != nil {
+			break
+		}
+		if err != nil {
+			unread = err
+		} else if r := s.match(&letter.Record); r != nil {
+			r.letters[sink] = fateOfLetter(&letter)
+		}
+	}
+	return unread
+}
+
+// addAbsent adds the record of a coordinate although it cannot be read, if this log may have had it.
+func (s *search) addAbsent() {
+	r := &Record{Segment: s.query.segment, Index: s.query.index}
+	r.shard, r.pos, _ = account.Place(r.Segment, r.Index)
+	name, _ := segfile.ParseName(path.Base(r.Segment))
+	ours := false
+	for _, shards := range s.cursors {
+		t, _ := tally.Of(shards[r.shard])
+		ours = ours || t.HasRun(name.Run)
+		if span, _ := t.SpanAt(r.pos); span.Kind == tally.Damaged || span.Kind == tally.Uncounted {
+			s.segmentFound = false // its end may be cut off
+		}
+	}
+	if s.damage != nil || ours && !s.segmentFound {
+		s.Records = append(s.Records, r)
+	}
+}

@@ -1,0 +1,124 @@
+package blame
+
+import (
+	"math/bits"
+	"time"
+)
+
+// Prober tells an outage from a run of bad records. After a failure that is blamed on the endpoint, it has
+// a copy of one other record sent. If that is accepted, the endpoint works. If not, the copy is dropped, so
+// a probe decides no record's fate.
+//
+// It tries the nearest records first, which are the least out of order. Then it tries the newest, which is
+// the most likely to be good, and records that are spread evenly over the backlog.
+type Prober struct {
+	reach      reach
+	near       int  // probes of the nearest records since a request was accepted
+	lastNewest bool // the last probe was the newest record
+	spread     uint32
+	notBefore  time.Time // of the next probe in a Series
+}
+
+// reach is how far the next probe may go.
+type reach uint8
+
+const (
+	noProbe   reach = iota
+	firstOnly       // the first record alone, which overtakes none
+	oneProbe        // any record
+	opening         // any record, and the next ones follow at once, up to the newest
+)
+
+// Newest is the target that stands for the newest record.
+const Newest = -1
+
+// nearProbes is how many of the nearest records are tried, if order is kept. Otherwise it is one.
+const nearProbes = 16
+
+// plainRetries is how often a request is simply repeated. An accepted probe changes the key of its batch,
+// which an endpoint may need to recognize the repeat.
+const plainRetries = 3
+
+// Due reports whether a probe should be sent before anything else.
+func (p *Prober) Due() bool { return p.reach != noProbe }
+
+// Consider decides whether a probe follows a failure on which j has given the verdict v.
+func (p *Prober) Consider(j *Judge, f Failure, v Verdict) {
+	if v.Fate != Retry {
+		p.near = 0 // other records are now the nearest
+	}
+	if v.Cause != Endpoint || f.Unsent {
+		return
+	}
+	// After a Retry-After, a probe takes the turn of the oldest records. Most turns are theirs.
+	if f.Waits && j.streak%4 != 0 {
+		return
+	}
+	// With a probe after each retry, a balancer that takes turns could give all probes to its sick server.
+	if j.streak%8 == 7 {
+		return
+	}
+	failing := f.End.Sub(v.History.Since)
+	definite := f.Class.Objects() || f.Class == Denied || j.known(f)
+	repeated := j.order == Any && j.streak > plainRetries+j.byChance(f.Class)
+	if !definite && !repeated && failing < Patience {
+		return
+	}
+	patience := j.order.Patience(f.Class)
+	longEnough := failing >= patience || j.known(f) && patience != Forever
+	mayOvertake := longEnough && !f.End.Before(p.notBefore)
+	switch {
+	case !mayOvertake && (f.Alone || j.order == Any):
+	case !mayOvertake:
+		p.reach = firstOnly
+	case j.order == Series && patience > 0:
+		// If an outage ends just before a probe, the records before it are too late. So probes are rare.
+		p.reach = oneProbe
+		p.notBefore = f.End.Add(patience)
+	case f.Waits:
+		p.reach = oneProbe
+	default:
+		p.reach = opening
+	}
+}
+
+// Target returns which of that many records to send, counted from 0, or Newest. grown says that a record
+// was added since the last Newest.
+func (p *Prober) Target(order Order, records int, grown bool) int {
+	nearest := min(nearProbes, records)
+	if order == Any {
+		nearest = 1
+	}
+	if p.reach == firstOnly {
+		return 0
+	}
+	if p.near < nearest {
+		p.near++
+		return p.near - 1
+	}
+	p.reach = oneProbe
+	p.lastNewest = grown && !p.lastNewest
+	if p.lastNewest {
+		return Newest
+	}
+	// Reversed bits count 1/2, 1/4, 3/4, 1/8 and so on: any number of probes is evenly spaced.
+	p.spread++
+	return int(uint64(bits.Reverse32(p.spread)) * uint64(records) >> 32)
+}
+
+// Failed notes a probe that failed after took, which includes a wait that the endpoint asks for.
+func (p *Prober) Failed(took time.Duration) {
+	slow := took >= time.Second
+	if slow && p.reach == opening && p.near > 1 {
+		p.near = nearProbes // the others would take too long
+	}
+	if slow || p.reach != opening {
+		p.Cancel()
+	}
+}
+
+// Cancel calls the next probe off.
+func (p *Prober) Cancel() { p.reach = noProbe }
+
+// Accepted notes that a request was accepted, a probe or not.
+func (p *Prober) Accepted() { *p = Prober{spread: p.spread} }

@@ -1,0 +1,324 @@
+// Package pace decides how hard a drain pushes its sink: how many requests are in flight, how far apart
+// they start, and how large they are. It has no I/O and no clock, and does not ask why a record fails.
+//
+// Each kind of limit that an endpoint can have shows in its own way, and has its own file:
+//
+//	the endpoint                         shows it by                        file
+//	works on only so many at once        slower answers, errors, timeouts   load.go
+//	takes only so many in a second       throttling                         quota.go
+//	takes requests only up to a size     timeouts, or accepting the halves  size.go
+//	takes nothing at present             failure after failure              backoff.go
+//
+// Answers can also be slow, or requests fail, for reasons that have nothing to do with the pace. So
+// whatever slows down checks that this has helped, and speeds up again if it has not.
+package pace
+
+import (
+	"slices"
+	"time"
+)
+
+// Limits are what the operator allows.
+type Limits struct {
+	Requests         int // in flight; 0 is no limit
+	RequestsPerShard int
+	RecordsPerSecond int           // 0 is no limit
+	Timeout          time.Duration // how long an answer may take, until the endpoint shows otherwise
+}
+
+// Lane is the records of one stream in one shard.
+type Lane struct {
+	Shard  int
+	Stream int
+}
+
+// Failure is what a failed request says about the endpoint.
+type Failure uint8
+
+const (
+	// None means that nothing failed, or that the failure says nothing about the endpoint.
+	None Failure = iota
+	// BadRecord means that the endpoint did its work, and found fault with a record.
+	BadRecord
+	// Error is a failure of any other kind than those below.
+	Error
+	// Unavailable may be a quota, but is more often one sick server among several.
+	Unavailable
+	// Throttled means that the endpoint asks for fewer requests.
+	Throttled
+	// TimedOut means that no answer came in time.
+	TimedOut
+	// Down is one more failure in an outage.
+	Down
+)
+
+// Answer is the result of a call to the sink. A call makes its requests one after the other, and ends
+// with the first that fails.
+type Answer struct {
+	Accepted   int // requests
+	Failure    Failure
+	RetryAfter time.Duration
+}
+
+// Ticket is a call in flight.
+type Ticket struct {
+	// Number counts the calls from 1, as they start.
+	Number  uint64
+	Started time.Time
+
+	lane     Lane
+	size     Size
+	requests int
+	counted  bool      // it counts toward the load
+	busyTill time.Time // after a timeout, until when the endpoint may still work on it
+}
+
+const (
+	// A call is a stray if a later one was accepted, and it has taken strayFactor times as long as usual
+	// and at least strayAge.
+	strayFactor = 8
+	strayAge    = 250 * time.Millisecond
+	// A call makes as many requests as take callTime, and at most mostPerCall. That spreads the cost of
+	// a call over the requests to a fast endpoint.
+	callTime    = 100 * time.Millisecond
+	mostPerCall = 32
+	// timeoutMemory is how long the pace believes in a timeout that it has met.
+	timeoutMemory = 5 * time.Minute
+)
+
+// Pace is the state of one sink. It is not safe for concurrent use.
+type Pace struct {
+	limits Limits
+	load   load
+	size   sizing
+	quotas map[int]*quota // by stream; only for those that were throttled
+
+	started  uint64 // the number of the last call
+	accepted uint64 // the highest number of an accepted call
+	inFlight int
+	perShard map[int]int
+	counted  int       // calls that count toward the load
+	byAge    []*Ticket // those calls, oldest first, with some that no longer count between them
+	timedOut []*Ticket // calls that count as in flight until their busyTill
+
+	usual       time.Duration // the moving average of an answer's time
+	timeout     time.Duration // after which a request last timed out
+	timeoutTill time.Time     // when that is forgotten
+	rateOpensAt time.Time     // when Limits.RecordsPerSecond allows the next call
+}
+
+// New returns the pace for an endpoint of which nothing is known.
+func New(limits Limits) *Pace {
+	return &Pace{limits: limits, load: newLoad(), quotas: map[int]*quota{}, perShard: map[int]int{}}
+}
+
+// Ask reports whether a call may start now. If not, it returns when to ask again, which is the zero time
+// if only the end of another call can help. The pace rises only while somebody asks in vain.
+func (p *Pace) Ask(lane Lane, now time.Time) (again time.Time, ok bool) {
+	if q := p.quotas[lane.Stream]; q != nil {
+		if at, ok := q.ask(now); !ok {
+			return at, false
+		}
+	}
+	if p.rateOpensAt.After(now) {
+		return p.rateOpensAt, false
+	}
+	again = earliest(p.releaseTimedOut(now), p.discountStrays(now))
+	sinkIsFull := p.limits.Requests > 0 && p.inFlight >= p.limits.Requests
+	shardIsFull := p.perShard[lane.Shard] >= p.limits.RequestsPerShard
+	if sinkIsFull || shardIsFull {
+		return again, false
+	}
+	if p.counted >= p.load.limit() {
+		p.load.round.wanted = true
+		return again, false
+	}
+	return time.Time{}, true
+}
+
+// Start notes a call that will make up to that many requests.
+func (p *Pace) Start(lane Lane, size Size, requests int, now time.Time) *Ticket {
+	p.started++
+	t := &Ticket{Number: p.started, Started: now, lane: lane, size: size, requests: requests, counted: true}
+	p.inFlight++
+	p.perShard[lane.Shard]++
+	p.counted++
+	p.byAge = append(p.byAge, t)
+	if q := p.quotas[lane.Stream]; q != nil {
+		q.start(t.Number, p.usual, now)
+	}
+	if rate := p.limits.RecordsPerSecond; rate > 0 {
+		// A call pays afterwards. With a bucket of tokens, small calls would starve the large ones.
+		p.rateOpensAt = now.Add(time.Duration(size.Records) * time.Second / time.Duration(rate))
+	}
+	return t
+}
+
+// End notes the answer to a call. Each ticket ends once.
+func (p *Pace) End(t *Ticket, a Answer, now time.Time) {
+	took := now.Sub(t.Started)
+	p.discountStrays(now)
+	p.noteTime(t, a, now)
+	p.noteQuota(t, a, now)
+	switch a.Failure {
+	case Error, Unavailable:
+		p.load.failed(t.Number)
+	case Down:
+		p.load.down(p.started, now)
+	case TimedOut:
+		if t.requests == 1 {
+			p.size.timedOut(t.size)
+		}
+		if !p.waitedLong(took) {
+			p.load.failed(t.Number)
+			break
+		}
+		p.timeout = took
+		p.timeoutTill = now.Add(timeoutMemory)
+		if t.counted { // a stray did not wait in a queue, or it would not have been overtaken
+			p.load.timedOut(t.Number, p.started)
+			t.busyTill = now.Add(min(took, p.limits.Timeout))
+			p.timedOut = append(p.timedOut, t)
+			return
+		}
+	}
+	p.release(t)
+}
+
+// noteTime learns from the time of the requests that the endpoint has worked on.
+func (p *Pace) noteTime(t *Ticket, a Answer, now time.Time) {
+	worked := a.Accepted
+	if a.Failure == BadRecord {
+		worked++
+	}
+	if worked == 0 || a.Failure == TimedOut {
+		return
+	}
+	each := now.Sub(t.Started) / time.Duration(worked)
+	if p.usual == 0 {
+		p.usual = each
+	}
+	p.usual += (each - p.usual) / 8
+	if each > p.timeout {
+		p.timeoutTill = time.Time{}
+	}
+	timeout := p.limits.Timeout
+	timeoutIsKnown := now.Before(p.timeoutTill)
+	if timeoutIsKnown {
+		timeout = p.timeout
+	}
+	if a.Accepted > 0 {
+		p.accepted = max(p.accepted, t.Number)
+		timeToSpare := !timeoutIsKnown || each < timeout/3
+		p.size.accepted(t.size, timeToSpare, now)
+	}
+	if p.load.answered(t.Number, worked, each) {
+		p.load.endRound(p.started, timeout, now)
+	}
+}
+
+// noteQuota counts an answer toward the quota of its stream.
+func (p *Pace) noteQuota(t *Ticket, a Answer, now time.Time) {
+	q := p.quotas[t.lane.Stream]
+	refused := a.Failure == Throttled || a.Failure == Unavailable
+	if q == nil && !refused && a.RetryAfter == 0 {
+		return
+	}
+	if q == nil {
+		q = &quota{}
+		p.quotas[t.lane.Stream] = q
+	}
+	if a.RetryAfter > 0 {
+		unpaced := max(p.usual/time.Duration(p.load.limit()), leastGap)
+		q.toldToWait(a, unpaced, now)
+	}
+	if q.answered(t.Number, a, now) {
+		if q.needless(now) {
+			delete(p.quotas, t.lane.Stream)
+			return
+		}
+		q.endRound(now)
+	}
+}
+
+// waitedLong reports whether a timeout came after a wait. A gateway can also report one at once, for
+// a server that it has given up on, and that is an error like any other.
+func (p *Pace) waitedLong(took time.Duration) bool {
+	return took >= min(max(2*p.usual, 100*time.Millisecond), time.Second)
+}
+
+func (p *Pace) release(t *Ticket) {
+	p.inFlight--
+	p.perShard[t.lane.Shard]--
+	p.discount(t)
+}
+
+func (p *Pace) discount(t *Ticket) {
+	if t.counted {
+		t.counted = false
+		p.counted--
+	}
+}
+
+// releaseTimedOut ends the calls that timed out long enough ago. It returns when the next one ends.
+func (p *Pace) releaseTimedOut(now time.Time) (next time.Time) {
+	p.timedOut = slices.DeleteFunc(p.timedOut, func(t *Ticket) bool {
+		if t.busyTill.After(now) {
+			next = earliest(next, t.busyTill)
+			return false
+		}
+		p.release(t)
+		return true
+	})
+	return next
+}
+
+// discountStrays stops counting the calls that hang while later ones are accepted. One dead server
+// behind a balancer would otherwise soon hold the whole load. It returns when the next call is a stray.
+func (p *Pace) discountStrays(now time.Time) time.Time {
+	for len(p.byAge) > 0 {
+		t := p.byAge[0]
+		if t.counted && t.Number >= p.accepted {
+			break
+		}
+		strayAt := t.Started.Add(max(strayFactor*p.usual*time.Duration(t.requests), strayAge))
+		if t.counted && strayAt.After(now) {
+			return strayAt
+		}
+		p.discount(t)
+		p.byAge = p.byAge[1:]
+	}
+	return time.Time{}
+}
+
+// Started returns the number of the last call that has started.
+func (p *Pace) Started() uint64 { return p.started }
+
+// Load returns how many calls may be in flight, as far as the endpoint is concerned.
+func (p *Pace) Load() int { return p.load.limit() }
+
+// RequestsPerCall returns how many requests a call may make in a row.
+func (p *Pace) RequestsPerCall(stream int) int {
+	hasQuota := p.quotas[stream] != nil // it counts and spaces single requests
+	if hasQuota || p.usual == 0 {
+		return 1
+	}
+	return min(max(int(callTime/p.usual), 1), mostPerCall)
+}
+
+// Throttled reports whether a stream has lately had to wait for its quota.
+func (p *Pace) Throttled(stream int, now time.Time) bool {
+	q := p.quotas[stream]
+	return q != nil && now.Before(q.waitedTill.Add(2*longestGap))
+}
+
+// earliest returns the earlier of two times, ignoring a zero time.
+func earliest(a, b time.Time) time.Time {
+	if a.IsZero() {
+		return b
+	}
+	if b.IsZero() || a.Before(b) {
+		return a
+	}
+	return b
+}

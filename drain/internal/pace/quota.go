@@ -1,0 +1,266 @@
+package pace
+
+import (
+	"math"
+	"slices"
+	"time"
+)
+
+// quota spaces the requests of a stream that the endpoint throttles. It aims a little above the rate that
+// is accepted, because a refusal is cheap and only a refusal shows where the limit is.
+//
+// At the end of a round of answers, the rate is multiplied by the accepted share and by the attempts that
+// an accepted request pays for. Against a real quota, a lower rate raises that share. If it does not, the
+// refusals are random, and that share counts as whole for a while.
+type quota struct {
+	notBefore  time.Time     // the end of a Retry-After
+	gap        time.Duration // between two requests; 0 is none
+	next       time.Time     // when the gap ends
+	waitedTill time.Time     // the end of the last wait
+
+	sinceWait    int // requests accepted since the last Retry-After
+	slowRiseTill time.Time
+
+	round        quotaRound
+	lastStart    time.Time
+	lastAccepted time.Time
+	retrying     bool // the last answer was a failure
+
+	// The rounds since the share last changed, and the shortest gap in them.
+	alike      tally
+	alikeGap   time.Duration
+	alikeSince time.Time
+
+	random      float64 // the share that is accepted at any rate
+	randomTill  time.Time
+	sinceRandom tally
+}
+
+const (
+	// The attempts that an accepted request pays for, by the failure of the others. Neither just makes up
+	// for the sick servers among a few, where the rate would neither rise nor fall.
+	attemptsIfThrottled   = 1.3
+	attemptsIfUnavailable = 3.5
+	// The bounds of the gap. Still lower quotas are left to the Backoff.
+	leastGap   = 10 * time.Microsecond
+	longestGap = time.Second
+	// Refusals without an acceptance for outageTime say nothing about the quota.
+	outageTime = 2 * longestGap
+	// The factor gains fairness for each second of its round. So among senders that share a quota, the slow
+	// ones catch up.
+	fairness     = 0.025
+	mostFairness = 0.25
+	// longestRound bounds the memory of a round in an outage.
+	longestRound = 1 << 16
+	// timerLag is how much of a late start the next request makes up for.
+	timerLag = 2 * time.Millisecond
+	// Refusals are random if the share is the same at 1/uselessCut of the rate, for randomProof. By then,
+	// others that share a quota have slowed down too.
+	randomProof  = 5 * time.Second
+	uselessCut   = 3
+	randomMemory = time.Minute
+	// For slowRiseTime after a Retry-After, the rate rises by at most slowRise in a second.
+	slowRise     = 0.025
+	slowRiseTime = 30 * time.Second
+)
+
+// quotaRound is the requests that started with the present gap.
+type quotaRound struct {
+	began    time.Time
+	calls    []uint64      // their numbers
+	failures []Failure     // of each call, as far as known
+	partly   int           // calls that were accepted in part, and count as both
+	sending  time.Duration // between their starts
+
+	tally
+	attempts float64 // that an accepted request pays for
+}
+
+// tally counts requests.
+type tally struct{ accepted, refused int }
+
+func (t tally) share() float64 { return float64(t.accepted) / float64(max(t.total(), 1)) }
+
+func (t tally) total() int { return t.accepted + t.refused }
+
+func (t *tally) add(more tally) {
+	t.accepted += more.accepted
+	t.refused += more.refused
+}
+
+func (q *quota) ask(now time.Time) (time.Time, bool) {
+	at := q.notBefore
+	if q.next.After(at) {
+		at = q.next
+	}
+	if at.After(now) {
+		q.waitedTill = at
+		return at, false
+	}
+	return time.Time{}, true
+}
+
+// start notes a call. usual is the time of an answer.
+func (q *quota) start(number uint64, usual time.Duration, now time.Time) {
+	interval := now.Sub(q.lastStart)
+	if !q.retrying { // then a long interval only shows that there was nothing to send
+		interval = min(interval, max(q.gap, usual))
+	}
+	if len(q.round.calls) >= longestRound {
+		q.round = quotaRound{began: now}
+	}
+	q.round.sending += min(interval, longestGap)
+	q.round.calls = append(q.round.calls, number)
+	q.round.failures = append(q.round.failures, None)
+	q.lastStart = now
+
+	if now.Sub(q.next) > timerLag {
+		q.next = now
+	}
+	q.next = q.next.Add(q.gap)
+}
+
+// answered notes an answer, and reports whether the round is complete.
+func (q *quota) answered(number uint64, a Answer, now time.Time) bool {
+	q.sinceWait += a.Accepted
+	q.retrying = a.Accepted == 0 && a.RetryAfter == 0
+	if a.Accepted > 0 {
+		if now.Sub(q.lastAccepted) > outageTime+leastAnswers*q.gap {
+			q.round = quotaRound{began: now}
+		}
+		q.lastAccepted = now
+	}
+	r := &q.round
+	i, inRound := slices.BinarySearch(r.calls, number)
+	if !inRound {
+		return false
+	}
+	if a.RetryAfter == 0 { // otherwise see toldToWait
+		r.failures[i] = a.Failure
+	}
+	if a.Accepted > 0 && r.failures[i] != None {
+		r.partly++
+	}
+	if a.Accepted == 0 || i+1 < roundAnswers {
+		return false
+	}
+	r.count(i + 1)
+	return r.accepted >= leastAnswers/2
+}
+
+// count sets the tally to the first n calls. The last of them has been accepted. Refusals come back sooner
+// than acceptances, so those that are still in flight will be accepted too.
+func (r *quotaRound) count(n int) {
+	r.tally = tally{accepted: r.partly}
+	for _, failure := range r.failures[:n] {
+		switch failure {
+		case None, BadRecord:
+			r.accepted++
+		case Throttled:
+			r.refused++
+			r.attempts = attemptsIfThrottled
+		case Unavailable:
+			r.refused++
+			r.attempts = attemptsIfUnavailable
+		}
+	}
+}
+
+// toldToWait obeys a Retry-After. Such a refusal is not cheap: an endpoint with a small burst stays idle for
+// most of the wait. So the rate goes halfway to the average that it had with the wait included, and then
+// rises only slowly. unpaced is the gap that the load alone would give.
+func (q *quota) toldToWait(a Answer, unpaced time.Duration, now time.Time) {
+	sending := now.Sub(q.notBefore)
+	if a.Failure == Throttled && sending > 0 && q.sinceWait > 0 {
+		cut := math.Sqrt(1 + a.RetryAfter.Seconds()/sending.Seconds())
+		q.setGap(max(q.gap, unpaced), 1/cut)
+		q.slowRiseTill = now.Add(a.RetryAfter + slowRiseTime)
+		q.round.began = now.Add(a.RetryAfter)
+	}
+	q.sinceWait = 0
+	if at := now.Add(a.RetryAfter); at.After(q.notBefore) {
+		q.notBefore = at
+	}
+}
+
+// needless reports whether the endpoint has stopped throttling, going by a complete round.
+func (q *quota) needless(now time.Time) bool {
+	return q.gap == 0 && q.round.refused == 0 && now.After(q.notBefore.Add(slowRiseTime))
+}
+
+// endRound sets the gap.
+func (q *quota) endRound(now time.Time) {
+	actual := max(q.round.sending/time.Duration(len(q.round.calls)), leastGap)
+	q.reviewRandom()
+	switch factor := q.factor(now); {
+	case q.cutWasUseless(actual, now):
+		q.random = q.alike.share()
+		q.randomTill = now.Add(randomMemory)
+		q.gap = q.alikeGap
+		q.alike = tally{}
+		q.sinceRandom = tally{}
+	case factor < 1:
+		q.setGap(actual, factor)
+	case q.gap < actual/4: // it holds nothing back
+		q.gap = 0
+		if now.Before(q.randomTill) {
+			q.randomTill = now.Add(randomMemory)
+		}
+	default:
+		q.setGap(q.gap, factor)
+	}
+	q.round = quotaRound{began: now}
+}
+
+// reviewRandom stops taking refusals for random if their share has grown with the rate.
+func (q *quota) reviewRandom() {
+	q.sinceRandom.add(q.round.tally)
+	if q.sinceRandom.total() < 6*roundAnswers {
+		return
+	}
+	if q.sinceRandom.share() < 0.82*q.random {
+		q.randomTill = time.Time{}
+	}
+	q.sinceRandom = tally{}
+}
+
+// factor returns by how much the round changes the rate.
+func (q *quota) factor(now time.Time) float64 {
+	r := &q.round
+	factor := r.attempts * r.share()
+	if now.Before(q.randomTill) {
+		factor /= q.random
+	}
+	factor += min(fairness*r.sending.Seconds(), mostFairness)
+	if r.refused == 0 {
+		factor = 2
+	}
+	if now.Before(q.slowRiseTill) {
+		return min(factor, 1+slowRise*max(now.Sub(r.began).Seconds(), 0))
+	}
+	return factor
+}
+
+// setGap multiplies the rate that the gap from gives by factor, within bounds.
+func (q *quota) setGap(from time.Duration, factor float64) {
+	factor = min(max(factor, 1.0/32), 2)
+	q.gap = min(time.Duration(float64(from)/factor), longestGap)
+}
+
+// cutWasUseless adds the round, which had that gap, to those with a like share. It reports whether the
+// rate has fallen far among them.
+func (q *quota) cutWasUseless(gap time.Duration, now time.Time) bool {
+	share, before := q.round.share(), q.alike.share()
+	changed := share > 2*before || share < before/2.5
+	if changed || q.round.refused == 0 {
+		q.alike = tally{}
+		q.alikeGap = gap
+		q.alikeSince = now
+	}
+	q.alike.add(q.round.tally)
+	q.alikeGap = min(q.alikeGap, gap)
+	enoughRounds := q.alike.total() >= 3*roundAnswers && now.Sub(q.alikeSince) >= randomProof
+	// A quota that many senders share looks random to each. They must not drive each other up without end.
+	plausible := q.alike.share()*q.round.attempts >= 0.55
+	return q.gap >= uselessCut*q.alikeGap && enoughRounds && plausible
+}

@@ -1,0 +1,114 @@
+package drain
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/weir-agent/weir/drain/internal/pace"
+)
+
+// pacer shares the sink's one pace among the workers, whose lanes take turns. It is safe for concurrent use.
+type pacer struct {
+	mu      sync.Mutex
+	pace    *pace.Pace
+	waiting []waiter // oldest first
+}
+
+// waiter is a worker that has asked in vain to send for a lane.
+type waiter struct {
+	worker *worker
+	lane   pace.Lane
+	asked  bool // again, since the worker's last call of rest
+}
+
+// start returns a ticket if w may call the sink now. Otherwise it returns when to ask again, or the zero
+// time if w will be woken.
+func (p *pacer) start(w *worker, lane pace.Lane, size pace.Size, requests int, now time.Time,
+) (*pace.Ticket, time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	again, ok := p.pace.Ask(lane, now)
+	if ok && !p.yieldLocked(w, lane, now) {
+		p.removeLocked(w, func(v waiter) bool { return v.lane == lane })
+		return p.pace.Start(lane, size, requests, now), time.Time{}
+	}
+	i := slices.IndexFunc(p.waiting, func(v waiter) bool { return v.worker == w && v.lane == lane })
+	if i < 0 {
+		p.waiting = append(p.waiting, waiter{worker: w, lane: lane, asked: true})
+	} else {
+		p.waiting[i].asked = true
+	}
+	return nil, again
+}
+
+// yieldLocked reports whether another lane has waited longer and could send now. If so, it wakes its worker.
+func (p *pacer) yieldLocked(w *worker, lane pace.Lane, now time.Time) bool {
+	for _, v := range p.waiting {
+		if v.worker == w && v.lane == lane {
+			return false
+		}
+		if _, ok := p.pace.Ask(v.lane, now); ok {
+			v.worker.signal()
+			return true
+		}
+	}
+	return false
+}
+
+// rest gives up the turns that w has not asked for again. A worker calls it before it waits for an event.
+func (p *pacer) rest(w *worker) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.removeLocked(w, func(v waiter) bool { return !v.asked })
+	for i := range p.waiting {
+		if p.waiting[i].worker == w {
+			p.waiting[i].asked = false
+		}
+	}
+}
+
+// leave gives up all turns of w.
+func (p *pacer) leave(w *worker) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.removeLocked(w, func(waiter) bool { return true })
+}
+
+func (p *pacer) removeLocked(w *worker, which func(waiter) bool) {
+	before := len(p.waiting)
+	p.waiting = slices.DeleteFunc(p.waiting, func(v waiter) bool { return v.worker == w && which(v) })
+	if len(p.waiting) < before {
+		p.wakeOthersLocked(w) // they may have yielded to w
+	}
+}
+
+func (p *pacer) wakeOthersLocked(w *worker) {
+	for _, v := range p.waiting {
+		if v.worker != w {
+			v.worker.signal()
+		}
+	}
+}
+
+// end reports the answer to a call of w.
+func (p *pacer) end(w *worker, t *pace.Ticket, a pace.Answer, now time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.pace.End(t, a, now)
+	p.wakeOthersLocked(w)
+}
+
+// with calls f with the lock held.
+func (p *pacer) with(f func(*pace.Pace)) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	f(p.pace)
+}
+
+// started returns the number of the last call that has started.
+func (p *pacer) started() uint64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.pace.Started()
+}

@@ -1,0 +1,28 @@
+package drain
+
+import (
+	"testing"
+	"time"
+
+	"github.com/weir-agent/weir/drain/internal/pace"
+)
+
+func TestAWorkerThatLeavesGivesUpItsTurn(t *testing.T) {
+	p, now := &pacer{pace: pace.New(pace.Limits{Requests: 1, RequestsPerShard: 1, Timeout: time.Minute})}, time.Now()
+	first, second := new(worker), new(worker)
+	start := func(w *worker, shard int) *pace.Ticket {
+		ticket, _ := p.start(w, pace.Lane{Shard: shard}, pace.Size{}, 1, now)
+		return ticket
+	}
+	ticket := start(first, 0)
+	start(second, 1)
+	now = now.Add(time.Millisecond)
+	p.end(first, ticket, pace.Answer{Accepted: 1}, now)
+	if start(first, 0) != nil {
+		t.Fatal("the first worker has taken the second's turn")
+	}
+	p.leave(second)
+	if start(first, 0) == nil {
+		t.Error("the first worker waits for one that has left")
+	}
+}

@@ -1,0 +1,195 @@
+package drain
+
+import (
+	"sync"
+	"time"
+
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/drain/internal/blame"
+	"github.com/weir-agent/weir/drain/internal/pace"
+	"github.com/weir-agent/weir/drain/internal/schedule"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// entry is a letter in a schedule.
+type entry = schedule.Entry[deadletter.Ref]
+
+// parking is the schedule of the letters that wait for another try. The shards add to it, and the retrier
+// works through it. It is rebuilt from the store at each start. It is safe for concurrent use.
+type parking struct {
+	retrier *worker
+
+	mu      sync.Mutex
+	loaded  bool // the letters of earlier runs are scheduled
+	lanes   map[pace.Lane]*parkedLane
+	letters map[deadletter.Ref]scheduled // until the store has their end
+	doubt   schedule.Doubt[record.ID]
+}
+
+type scheduled struct {
+	*entry
+	lane *parkedLane
+}
+
+// parkedLane is the waiting letters of one lane. It is guarded by parking.mu.
+type parkedLane struct {
+	pace.Lane
+	order    blame.Order
+	queue    schedule.Queue[deadletter.Ref]
+	backoff  pace.Backoff
+	trouble  Trouble
+	mistakes int // suspects that were accepted
+
+	// size is the records in a call. It halves with each failure, which finds the bad ones, and doubles
+	// with each success.
+	size      int
+	failures  int // since a record of the lane was accepted
+	calls     int
+	restUntil time.Time
+	flaky     bool // the requests of the shard fail at random
+	// To read one letter costs about as much as to read many, so those that are due are read together.
+	cache map[deadletter.Ref]*deadletter.Letter
+}
+
+// reset empties the schedule.
+func (p *parking) reset() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.loaded = false
+	p.lanes = map[pace.Lane]*parkedLane{}
+	p.letters = map[deadletter.Ref]scheduled{}
+}
+
+func (p *parking) laneLocked(id pace.Lane) *parkedLane {
+	if p.lanes[id] == nil {
+		p.lanes[id] = &parkedLane{Lane: id, size: 1}
+	}
+	return p.lanes[id]
+}
+
+// reopen ends the lane's backoff.
+func (l *parkedLane) reopen() {
+	l.failures = 0
+	l.trouble = NoTrouble
+	l.backoff.Reset()
+}
+
+// add schedules the parked ones of the letters that a shard has stored.
+func (p *parking) add(of stream, letters []deadletter.Letter, now time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for i := range letters {
+		if letters[i].Parked {
+			w := waitingOf(deadletter.RefOf(letters[i].ID), &letters[i], of, now)
+			w.justFailed = true
+			p.scheduleLocked(w, now)
+		}
+	}
+	p.retrier.signal()
+}
+
+// waitingLetter is what the schedule needs to know of a letter.
+type waitingLetter struct {
+	entry      *entry
+	shard      int
+	stream     stream
+	position   record.Coordinate
+	justFailed bool
+	inOrder    bool // later records must wait for it
+}
+
+func waitingOf(ref deadletter.Ref, l *deadletter.Letter, of stream, now time.Time) waitingLetter {
+	e := &entry{Key: ref, Parked: schedule.Parked{Failed: l.Died, Strikes: l.Strikes}}
+	if l.Died.After(now) { // the clock was set back
+		e.Failed = now
+	}
+	if l.Requeued {
+		e.Reason = schedule.Requeued
+	} else if isDeferred(l) {
+		e.Reason = schedule.Deferred
+	}
+	inOrder := l.Attempts == 0 && of.order != blame.Any // deferred, even if it was requeued since
+	return waitingLetter{inOrder: inOrder, entry: e, shard: l.Shard, stream: of, position: l.Coordinate}
+}
+
+func (p *parking) scheduleLocked(w waitingLetter, now time.Time) {
+	e := w.entry
+	l := p.laneLocked(pace.Lane{Shard: w.shard, Stream: w.stream.number})
+	l.order = w.stream.order
+	if e.Reason == schedule.Requeued { // the cause is taken to be repaired
+		l.reopen()
+		l.size = maxBatchRecords
+	}
+	if known, ok := p.letters[e.Key]; ok {
+		if e.Reason == schedule.Requeued {
+			known.lane.queue.Requeue(known.entry)
+		}
+		return
+	}
+	p.letters[e.Key] = scheduled{e, l}
+	switch {
+	case w.inOrder:
+		l.queue.AddInOrder(e)
+	case e.Reason == schedule.Suspect && w.justFailed:
+		l.queue.AddFailed(e, now)
+	default:
+		l.queue.Add(e)
+	}
+}
+
+// accepted notes an accepted request of a shard. wasRejected says that the endpoint had rejected it before,
+// and flaky that many requests fail at random.
+func (p *parking) accepted(id pace.Lane, w schedule.Witness, wasRejected, flaky bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	l := p.laneLocked(id)
+	l.flaky = flaky
+	p.acceptedLocked(l, w)
+	if wasRejected {
+		p.doubt.Raise(w.End)
+	}
+	if wasRejected || len(p.letters) > 0 {
+		p.retrier.signal()
+	}
+}
+
+func (p *parking) acceptedLocked(l *parkedLane, w schedule.Witness) {
+	l.queue.Accepted(w)
+	l.reopen()
+	if len(p.letters) == 0 {
+		return
+	}
+	for _, other := range p.lanes {
+		if other.Stream == l.Stream && other.queue.AcceptedElsewhere(w) {
+			other.reopen()
+		}
+	}
+}
+
+// mistakesOf returns how many records of a lane were parked and then accepted.
+func (p *parking) mistakesOf(id pace.Lane) int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.laneLocked(id).mistakes
+}
+
+// holdsBack reports whether a lane may have deferred records that later ones must not overtake.
+func (p *parking) holdsBack(id pace.Lane) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return !p.loaded || p.laneLocked(id).queue.InOrder()
+}
+
+// stateOf returns how the letters of a lane are doing.
+func (p *parking) stateOf(id pace.Lane) (State, Trouble) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	l := p.laneLocked(id)
+	return stateOf(&l.backoff, l.trouble), l.trouble
+}
+
+func (p *parking) isLoaded() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.loaded
+}

@@ -1,0 +1,276 @@
+package drain
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/drain/internal/blame"
+	"github.com/weir-agent/weir/drain/internal/pace"
+	"github.com/weir-agent/weir/drain/internal/schedule"
+	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// quickRetries is how many letters of a lane may fail after each accepted request before the lane backs off.
+// Letters are expected to fail, so a few failures are no sign of an outage.
+const quickRetries = 32
+
+// retrier sends the letters that the schedule says are due. It holds parking.mu except while it waits.
+// retrierdisk.go has its reads and writes.
+type retrier struct {
+	*loop
+	parking  *parking
+	disk     retrierDisk
+	inFlight int  // records
+	closed   bool // the store is
+}
+
+// retry is a call for letters.
+type retry struct {
+	lane    *parkedLane
+	entries []*entry
+	letters []*deadletter.Letter
+	witness schedule.Witness // of the lane, at the start
+}
+
+// runRetrier runs one retrier.
+func (d *Drain) runRetrier(ctx context.Context) error {
+	r := &retrier{loop: newLoop(ctx, d.parking.retrier), parking: d.parking}
+	r.disk.scanAt = time.Now()
+	defer d.parking.reset()
+	defer r.close()
+	r.wg.Go(r.watchRequeues)
+
+	done := ctx.Done()
+	for {
+		now := time.Now()
+		var next time.Time
+		r.locked(func() { next = r.step(now) })
+		if r.closed {
+			return wab.ErrClosed
+		}
+		if r.continueStop(now) {
+			return nil
+		}
+		select {
+		case event := <-r.events:
+			r.locked(func() { r.handle(event) })
+		case <-r.alarm(next):
+		case <-r.worker.wake:
+		case <-done:
+			done = nil
+			r.stop(r.opts.stopGrace())
+		}
+	}
+}
+
+func (r *retrier) locked(f func()) {
+	r.parking.mu.Lock()
+	defer r.parking.mu.Unlock()
+	f()
+}
+
+// step starts every call and job that is ready. It returns when to call it again, or the zero time.
+func (r *retrier) step(now time.Time) time.Time {
+	next := r.startJob(now)
+	state, trouble := r.disk.state(), NoTrouble
+	var attempt time.Time
+	for _, l := range r.parking.lanes {
+		due, waiting := l.queue.Due()
+		if l.calls == 0 && (!waiting || due.After(now)) {
+			l.cache = nil
+			next = earliest(next, due)
+			continue
+		}
+		for sent := r.maySend() && r.disk.keepsUp(); sent; {
+			var again time.Time
+			again, sent = r.sendNext(l, now)
+			attempt = earliest(attempt, again)
+		}
+		if of := stateOf(&l.backoff, l.trouble); of > state {
+			state = of
+			trouble = l.trouble
+		}
+	}
+	r.worker.meter.update(func(st *ShardStats) {
+		st.InFlight = len(r.calls)
+		st.InFlightRecords = r.inFlight
+		st.NextAttempt = attempt
+		st.Trouble = trouble
+	})
+	r.publishState(state)
+	return earliest(next, attempt)
+}
+
+// mostCalls returns how many calls of l may be in flight.
+func (r *retrier) mostCalls(l *parkedLane) (calls int) {
+	if l.order != blame.Any {
+		return 1
+	}
+	r.drain.pacer.with(func(p *pace.Pace) { calls = p.Load() })
+	if l.failures == 0 && l.size > 1 {
+		return calls + 1 // one more asks the pace to rise
+	}
+	// Letters that fail may hang, and must leave room for the records of the log.
+	return max(min(calls, r.opts.MaxInFlight)/2, 1)
+}
+
+// sendNext starts a call for the letters of l that are due. If it cannot, it returns false and when to try
+// again.
+func (r *retrier) sendNext(l *parkedLane, now time.Time) (again time.Time, ok bool) {
+	if due, waiting := l.queue.Due(); !waiting || due.After(now) {
+		return due, false
+	}
+	if l.restUntil.After(now) {
+		return l.restUntil, false
+	}
+	if again, ok := l.backoff.Ask(now); !ok || l.calls >= r.mostCalls(l) {
+		return again, false
+	}
+	limit := r.drain.to.callSize(r.drain.pacer, l.Lane)
+	limit.Records = min(limit.Records, l.size, r.opts.BatchRecords)
+	limit.Bytes = min(limit.Bytes, r.opts.BatchBytes)
+	letters := r.cached(l, l.queue.Peek(limit.Records, now))
+	if len(letters) == 0 {
+		r.readDue(l, now)
+		return time.Time{}, false
+	}
+	var batch items
+	for _, letter := range letters {
+		batch.records = append(batch.records, letter.Record)
+	}
+	batch.records = batch.records[:batch.fitting(limit)]
+	t, again := r.ticket(l.Lane, batch.size(), now)
+	if t == nil {
+		return again, false
+	}
+	c := retry{lane: l, entries: l.queue.Take(batch.len(), now), letters: letters, witness: l.queue.Witness()}
+	l.calls++
+	l.backoff.Start(t)
+	r.inFlight += batch.len()
+	b := sinks.Batch{Shard: l.Shard, Records: batch.records, Key: record.BatchKey(batch.records), Attempt: 1}
+	r.call(t, b, func(v result) pace.Failure { return r.finish(c, v) })
+	return time.Time{}, true
+}
+
+// finish applies the result of a call.
+func (r *retrier) finish(c retry, v result) (forPace pace.Failure) {
+	l := c.lane
+	l.calls--
+	l.backoff.End(v.ticket)
+	r.inFlight -= len(c.entries)
+	heldBack := l.queue.InOrder()
+	deferred := c.entries[0].Reason == schedule.Deferred
+	suspects := slices.ContainsFunc(c.entries, func(e *entry) bool { return e.Reason == schedule.Suspect })
+
+	if v.delivered > 0 {
+		r.accepted(c, v)
+	}
+	l.queue.Return(pick(c.entries, v.untried))
+	for _, i := range v.isolated {
+		l.queue.Remove(c.entries[i])
+		r.disk.changes.refused = append(r.disk.changes.refused, c.failedLetter(i, v))
+	}
+	for _, f := range v.failures {
+		if deferred && !f.Class.Objects() { // their stream is still refused
+			l.failures = max(l.failures, quickRetries)
+		}
+		r.failed(c, f, v)
+		r.backOff(l, f, v)
+		if !suspects && !f.Class.Objects() { // that a suspect fails again says nothing about the endpoint
+			forPace = max(forPace, f.ofEndpoint(&l.backoff))
+		}
+	}
+	if heldBack && !l.queue.InOrder() {
+		r.drain.wakeShards()
+	}
+	return forPace
+}
+
+func (r *retrier) accepted(c retry, v result) {
+	l := c.lane
+	for i, e := range c.entries {
+		if !v.isDelivered(i) {
+			continue
+		}
+		if e.Reason == schedule.Suspect {
+			l.mistakes++
+			r.parking.doubt.Raise(v.ended)
+		}
+		l.queue.Delivered(e)
+		r.disk.changes.delivered = append(r.disk.changes.delivered, c.letters[i].Record)
+	}
+	l.size = min(2*l.size, r.opts.BatchRecords+1)
+	r.parking.acceptedLocked(l, v.witness())
+}
+
+// failed puts the letters of f back into the schedule.
+func (r *retrier) failed(c retry, f failure, v result) {
+	l := c.lane
+	if !f.unsent {
+		l.size = max(len(c.entries)/2, 1)
+	}
+	alone := len(f.records) == 1 || r.drain.to.OneByOne
+	if f.unsent || !alone {
+		l.queue.Return(pick(c.entries, f.records))
+		return
+	}
+	facts := schedule.Failure{
+		Start:     v.ticket.Started,
+		End:       v.ended,
+		Witness:   c.witness,
+		Rejected:  f.Class.Objects(),
+		Doubted:   r.parking.doubt.Active(v.ended),
+		Throttled: f.Class == blame.Throttled,
+		Flaky:     l.flaky && f.Class == blame.Failed,
+		Patience:  max(l.order.Patience(f.Class), blame.Patience),
+	}
+	changes := &r.disk.changes
+	for _, i := range f.records {
+		e, letter := c.entries[i], c.failedLetter(i, v)
+		switch l.queue.Failed(e, facts) {
+		case schedule.Updated:
+			letter.Parked = true
+			letter.Strikes = e.Strikes
+			changes.refused = append(changes.refused, letter)
+		case schedule.Final:
+			changes.refused = append(changes.refused, letter)
+			changes.judged = append(changes.judged, letter)
+		}
+	}
+}
+
+// failedLetter counts an attempt at letter i, and returns it as a final letter with its outcome.
+func (c retry) failedLetter(i int, v result) deadletter.Letter {
+	was, o := c.letters[i], v.outcomes[i]
+	was.Attempts++
+	return deadletter.Letter{
+		Record: was.Record, Shard: was.Shard, Reason: o.Reason, Status: o.Status, Attempts: was.Attempts, Died: v.ended,
+	}
+}
+
+// backOff makes l wait after a failure.
+func (r *retrier) backOff(l *parkedLane, f failure, v result) {
+	l.failures++
+	l.trouble = troubleOf(f, blame.Endpoint)
+	rest := v.wait
+	if f.Class == blame.TimedOut {
+		rest = v.ended.Sub(v.ticket.Started) // letters that hang get at most half of the time
+	}
+	if until := v.ended.Add(rest); until.After(l.restUntil) {
+		l.restUntil = until
+	}
+	ofEndpoint := f.unsent || f.Class == blame.Throttled || l.failures > quickRetries
+	switch {
+	case !ofEndpoint:
+		l.backoff.Reset()
+		l.trouble = BadRecords
+	case f.Class == blame.Denied:
+		l.backoff.Hold(r.drain.pacer.started(), r.opts.waits(), v.ended)
+	default:
+		l.backoff.Fail(v.ticket, r.drain.pacer.started(), r.opts.waits(), v.ended)
+	}
+}

@@ -1,0 +1,232 @@
+package field
+
+import (
+	"cmp"
+	"os"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+	"unicode/utf8"
+
+	"github.com/tidwall/gjson"
+
+	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+const (
+	// Unknown stands in a name for a field that is missing or odd, unless the field has its own fallback.
+	Unknown = "unknown"
+	// maxNameBytes limits a value in a key, subject, label or index.
+	maxNameBytes = 512
+)
+
+// Reader reads the fields of one sink's records. It is safe for concurrent use.
+type Reader struct {
+	host      string // of records without an origin
+	time      Template
+	fallbacks atomic.Uint64
+}
+
+// DeclareTime declares the setting time_field.
+func DeclareTime(s *setting.Section, to *string) {
+	s.Text("time_field", to, "", "The field with a record's own time, like {.created_at}. Empty: the time of a "+
+		"container's line or an OpenTelemetry item, or else when weir stored the record.")
+}
+
+// CheckTime parses the setting time_field, and adds any error to f.
+func CheckTime(f *setting.Faults, timeField string) Template {
+	if timeField != "" && !strings.ContainsAny(timeField, "{}") { // it can be nothing but a field
+		timeField = "{." + strings.TrimPrefix(timeField, ".") + "}"
+	}
+	t := Check(f, "time_field", timeField)
+	if t.Names("time", "date") {
+		f.Add("time_field", "cannot use {time} or {date}, which it defines: write {.time} for the record's own field")
+		return Template{}
+	}
+	return t
+}
+
+// NewReader returns a reader for a time_field that has passed CheckTime.
+func NewReader(timeField string) *Reader {
+	r := &Reader{time: CheckTime(new(setting.Faults), timeField)}
+	r.host, _ = os.Hostname() // without one, {host} has its fallback
+	return r
+}
+
+// Fallbacks counts the values that were replaced, on every attempt.
+func (r *Reader) Fallbacks() uint64 { return r.fallbacks.Load() }
+
+// HostOf returns the machine on which a record was first stored.
+func (r *Reader) HostOf(of *record.Record) string {
+	if of.Origin != nil {
+		return of.Origin.Host
+	}
+	return r.host
+}
+
+// Open returns the fields of a record of that shard.
+func (r *Reader) Open(of *record.Record, shard int) *Record {
+	return &Record{Record: of, reader: r, shard: shard}
+}
+
+// Record gives the fields of a record, and parses each part of it at most once. It is not safe for concurrent use.
+type Record struct {
+	*record.Record
+	reader *Reader
+	shard  int
+
+	details     details
+	hasDetails  bool
+	document    gjson.Result
+	hasDocument bool
+}
+
+func text(s string) gjson.Result {
+	if s == "" {
+		return gjson.Result{}
+	}
+	return gjson.Result{Type: gjson.String, Str: s}
+}
+
+// TextOf returns a string without its quotes, and any other value as it was written.
+func TextOf(v gjson.Result) string {
+	if v.Type == gjson.String {
+		return v.Str
+	}
+	return v.Raw
+}
+
+// Get returns a builtin field or a path, without a fallback. The type of a missing one is gjson.Null.
+func (r *Record) Get(name string) gjson.Result {
+	switch name {
+	case "id":
+		return text(r.ID.String())
+	case "shard":
+		return text(strconv.Itoa(r.shard))
+	case "host":
+		return text(r.reader.HostOf(r.Record))
+	case "source":
+		return text(cmp.Or(r.Origin, &record.Origin{}).Source)
+	case "peer":
+		return text(cmp.Or(r.Origin, &record.Origin{}).Peer)
+	case "appended":
+		return text(r.Appended.UTC().Format(time.RFC3339Nano))
+	case "time":
+		return text(r.Time().Format(time.RFC3339Nano))
+	case "date":
+		return text(r.Time().Format(time.DateOnly))
+	case "message":
+		return text(r.Message())
+	}
+	if !isPath(name) {
+		return text(r.Place(name))
+	}
+	v := Find(r.parsed(), name[1:])
+	if !v.Exists() && r.IsWrappedLine() {
+		return Find(r.described().all, name[1:])
+	}
+	return v
+}
+
+// IsWrappedLine reports whether the payload is the file source's object around a line.
+func (r *Record) IsWrappedLine() bool { return r.Origin != nil && r.Origin.Kind == record.KindFileLine }
+
+// Message returns the text of a line, the body of an OpenTelemetry log record, or else the payload.
+func (r *Record) Message() string {
+	if message := r.described().message; message != "" {
+		return message
+	}
+	return string(r.Payload)
+}
+
+// JSON returns the payload's value, or the zero value if the payload is not JSON.
+func (r *Record) JSON() gjson.Result {
+	if r.IsWrappedLine() {
+		return ParseJSON(string(r.Payload))
+	}
+	return r.parsed()
+}
+
+// parsed returns the JSON that the record's producer wrote.
+func (r *Record) parsed() gjson.Result {
+	if r.hasDocument {
+		return r.document
+	}
+	r.hasDocument = true
+	if r.IsWrappedLine() {
+		r.document = ParseJSON(r.Message())
+	} else {
+		r.document = ParseJSON(string(r.Payload))
+	}
+	return r.document
+}
+
+// Time returns the record's time in UTC. It is the same on every attempt.
+func (r *Record) Time() time.Time {
+	if r.reader.time.HasFields() {
+		v, _ := r.value(r.reader.time)
+		at, ok := ParseTime(TextOf(v))
+		if ok && isPlausible(at) {
+			return at
+		}
+		r.reader.fallbacks.Add(1)
+	}
+	if r.Details == nil {
+		return r.Appended.UTC()
+	}
+	if at, ok := ParseTime(r.described().time); ok && isPlausible(at) {
+		return at
+	}
+	return r.Appended.UTC()
+}
+
+// Name fills in t for a key, a subject, a label or an index. Unless escape is nil, it replaces the characters
+// of a value that would mean something there.
+func (r *Record) Name(t Template, escape func(rune) rune) string {
+	name := ""
+	for _, ref := range t.refs {
+		v := r.Get(ref.name)
+		value := TextOf(v)
+		isScalar := v.Type != gjson.Null && v.Type != gjson.JSON
+		if !isScalar || value == "" || len(value) > maxNameBytes || !utf8.ValidString(value) {
+			r.reader.fallbacks.Add(1)
+			value = cmp.Or(ref.fallback, Unknown)
+		}
+		if escape != nil {
+			value = strings.Map(escape, value)
+		}
+		name += ref.before + value
+	}
+	return name + t.tail
+}
+
+// Value fills in t for a column. A lone field keeps its type. The result is null if a field is missing and has
+// no fallback of its own.
+func (r *Record) Value(t Template) gjson.Result {
+	v, complete := r.value(t)
+	if !complete {
+		r.reader.fallbacks.Add(1)
+	}
+	return v
+}
+
+func (r *Record) value(t Template) (v gjson.Result, complete bool) {
+	joined, complete := "", true
+	for _, ref := range t.refs {
+		v = r.Get(ref.name)
+		if v.Type == gjson.Null && !ref.hasFallback {
+			return gjson.Result{}, v.Exists()
+		}
+		if v.Type == gjson.Null {
+			v = gjson.Result{Type: gjson.String, Str: ref.fallback}
+			complete = false
+		}
+		if t.isLone() {
+			return v, complete
+		}
+		joined += ref.before + TextOf(v)
+	}
+	return text(joined + t.tail), complete
+}

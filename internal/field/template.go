@@ -1,0 +1,99 @@
+// Package field reads the fields that a sink's settings name, from a record's JSON or from its origin.
+// docs/fields.md specifies the notation and the fallbacks. A record is parsed only when a field needs it.
+package field
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/weir-agent/weir/internal/setting"
+)
+
+// builtin has the fields that need no dot, and whether each depends on what the record says.
+var builtin = map[string]bool{
+	"id": false, "shard": false, "host": false, "source": false, "peer": false, "appended": false,
+	"time": true, "date": true, "message": true,
+	"file": true, "stream": true, "namespace": true, "pod": true, "container": true, "service": true,
+}
+
+// Template is text with fields in braces, such as orders.{.country|none}. The zero value is empty.
+type Template struct {
+	refs []ref
+	tail string
+}
+
+// ref is one field of a template.
+type ref struct {
+	before      string // the text in front of it
+	name        string // a builtin, or a path that begins with a dot
+	fallback    string
+	hasFallback bool
+}
+
+// Literal returns a template without fields.
+func Literal(text string) Template { return Template{tail: text} }
+
+// Parse parses a template.
+func Parse(text string) (Template, error) {
+	t := Template{tail: text}
+	for strings.ContainsAny(t.tail, "{}") {
+		before, rest, _ := strings.Cut(t.tail, "{")
+		inner, after, closed := strings.Cut(rest, "}")
+		if !closed || strings.ContainsAny(before+inner, "{}") {
+			return Template{}, fmt.Errorf("%q has a brace too many: write a field as {.name}", text)
+		}
+		r := ref{before: before}
+		r.name, r.fallback, r.hasFallback = strings.Cut(inner, "|")
+		r.name = strings.TrimSpace(r.name)
+		_, known := builtin[r.name]
+		if !known && !isPath(r.name) {
+			return Template{}, fmt.Errorf("{%s} is unknown: write {.%[1]s} for a field of the record's JSON, "+
+				"or see docs/fields.md", r.name)
+		}
+		t.refs = append(t.refs, r)
+		t.tail = after
+	}
+	return t, nil
+}
+
+// Check parses the value of the setting key, and adds any error to f.
+func Check(f *setting.Faults, key, text string) Template {
+	t, err := Parse(text)
+	f.If(err != nil, key, "%v", err)
+	return t
+}
+
+func isPath(name string) bool { return len(name) > 1 && name[0] == '.' }
+
+// HasFields reports whether t is more than text.
+func (t Template) HasFields() bool { return len(t.refs) > 0 }
+
+// Names reports whether t has a field with one of the names.
+func (t Template) Names(names ...string) bool {
+	return slices.ContainsFunc(t.refs, func(r ref) bool { return slices.Contains(names, r.name) })
+}
+
+// ReadsRecord reports whether t depends on what a record says, so that its producer chooses the result.
+func (t Template) ReadsRecord() bool {
+	return slices.ContainsFunc(t.refs, func(r ref) bool { return isPath(r.name) || builtin[r.name] })
+}
+
+// IsUnbounded reports whether every record may give t another value.
+func (t Template) IsUnbounded() bool { return t.ReadsRecord() || t.Names("id", "appended") }
+
+// NeedsDetails reports whether t has a field that only record.Record.Details can give.
+func (t Template) NeedsDetails() bool {
+	return t.Names("time", "date", "file", "stream", "namespace", "pod", "container")
+}
+
+// With returns t with value in the place of every field.
+func (t Template) With(value string) string {
+	text := ""
+	for _, r := range t.refs {
+		text += r.before + value
+	}
+	return text + t.tail
+}
+
+func (t Template) isLone() bool { return len(t.refs) == 1 && t.refs[0].before == "" && t.tail == "" }

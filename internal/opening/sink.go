@@ -1,0 +1,152 @@
+package opening
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/weir-agent/weir/internal/otlp"
+	"github.com/weir-agent/weir/internal/storedhttp"
+	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// Wrap returns a sink that takes records as the log stores them, and gives them to next opened:
+//
+//	next declares    a request arrives as
+//	Forwards         it was acked, because the receiver computes the id from those bytes
+//	TakesRequests    Record.Request, and the body as it was sent
+//	neither          its items if it is OTLP, or else its body without compression
+func (t *Table) Wrap(next sinks.Sink) sinks.Sink {
+	s := &sink{Sink: next, able: sinks.AbilitiesOf(next)}
+	if !s.able.TakesRequests && !s.able.Forwards {
+		s.Sink = &itemSink{Sink: next}
+	}
+	s.scratch.New = func() any { return &scratch{Opener: t.Opener()} }
+	return s
+}
+
+type sink struct {
+	sinks.Sink
+	able    sinks.Abilities
+	scratch sync.Pool
+}
+
+// scratch is the memory of one call.
+type scratch struct {
+	*Opener
+	records []record.Record
+}
+
+func (s *sink) Abilities() sinks.Abilities {
+	able := s.able
+	if able.Stream != nil {
+		able.Stream = s.streamOf
+	}
+	return able
+}
+
+// streamOf leaves a request encoded, because decoding each would cost more than sending it; see Streams.
+func (s *sink) streamOf(stored *record.Record) sinks.Stream {
+	work := s.scratch.Get().(*scratch)
+	defer s.scratch.Put(work)
+	work.records = append(work.records[:0], *stored)
+	defer clear(work.records)
+	r := &work.records[0]
+	if _, err := work.unwrap(r); err != nil {
+		return sinks.Stream{} // Deliver rejects it
+	}
+	return s.able.Stream(r)
+}
+
+// Streams returns an Abilities.Stream that asks of once for each head of a request. All other records are in
+// the zero stream.
+func Streams(of func(*record.Request) sinks.Stream) func(*record.Record) sinks.Stream {
+	known := &storedhttp.Heads[sinks.Stream]{Value: func(r *storedhttp.Request) sinks.Stream { return of(headOf(r)) }}
+	return func(r *record.Record) sinks.Stream {
+		if !isRequest(r) {
+			return sinks.Stream{}
+		}
+		return known.Of(r.Payload)
+	}
+}
+
+func (s *sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
+	work := s.scratch.Get().(*scratch)
+	defer s.scratch.Put(work)
+	work.records = append(work.records[:0], b.Records...)
+	defer clear(work.records)
+	var outcomes []sinks.Outcome // nil while every record opens
+	for i := range work.records {
+		err := s.open(work.Opener, &work.records[i])
+		if err == nil {
+			continue
+		}
+		if outcomes == nil {
+			outcomes = make([]sinks.Outcome, len(b.Records))
+		}
+		outcomes[i] = sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Reason: sinks.CleanReason(err.Error())}
+	}
+	work.ids.Flush()
+	sameIDs := true
+	for i := range work.records {
+		sameIDs = sameIDs && work.records[i].ID == b.Records[i].ID
+	}
+	b.Records = work.records
+	if outcomes != nil {
+		return s.deliverRest(ctx, b, outcomes)
+	}
+	if !sameIDs {
+		b.Key = record.BatchKey(b.Records)
+	}
+	return s.Sink.Deliver(ctx, b)
+}
+
+// deliverRest delivers the records that have no outcome yet.
+func (s *sink) deliverRest(ctx context.Context, b sinks.Batch, outcomes []sinks.Outcome) []sinks.Outcome {
+	firstRejected := slices.IndexFunc(outcomes, func(o sinks.Outcome) bool { return o.Verdict == sinks.Reject })
+	var rest []record.Record
+	var places []int
+	for i := range outcomes {
+		switch {
+		case outcomes[i].Verdict == sinks.Reject:
+		case b.KeepOrder && i > firstRejected:
+			outcomes[i] = sinks.Outcome{Verdict: sinks.Retry, Unsent: true, Reason: "an earlier record was rejected"}
+		default:
+			rest = append(rest, b.Records[i])
+			places = append(places, i)
+		}
+	}
+	if len(rest) == 0 {
+		return outcomes
+	}
+	b.Records = rest
+	b.Key = record.BatchKey(rest)
+	for i, o := range s.Sink.Deliver(ctx, b) {
+		outcomes[places[i]] = o
+	}
+	return outcomes
+}
+
+// open gives r the form that the sink takes. The caller flushes o.ids.
+func (s *sink) open(o *Opener, r *record.Record) error {
+	err := o.restore(r)
+	switch {
+	case err != nil || s.able.Forwards:
+		return err
+	case s.able.TakesRequests:
+		return o.table.openRequest(r)
+	case r.Origin.Kind != record.KindRequest:
+		return nil
+	}
+	err = o.table.openRequest(r)
+	if err != nil || r.Request == nil {
+		return err
+	}
+	if _, isExport := otlp.SignalOfRequest(r.Request); isExport {
+		return nil // itemSink takes it apart
+	}
+	r.Payload, err = decodedBody(r)
+	r.Request = nil
+	return err
+}

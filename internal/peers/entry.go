@@ -1,0 +1,99 @@
+package peers
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/weir-agent/weir/internal/uplink"
+	"github.com/weir-agent/weir/weida"
+)
+
+// The rights. In an entry, each may be followed by a colon and the one path that it is for.
+const (
+	Publish = "publish"
+	Consume = "consume"
+	// none keeps a peer out, although the CA has certified it.
+	none = "none"
+)
+
+// byCA stands in an entry for any key that the CA has certified under the entry's name.
+const byCA = "ca"
+
+// Help describes the entries, for the setting that lists them.
+const Help = `Each entry is "NAME KEY RIGHT…", like "edge-17 sha256:… publish". KEY is a fingerprint, or ca for a ` +
+	`certificate with that common name. The rights are optional: publish, consume, either with :/PATH, or none.`
+
+// entry is one line of the table. Without rights, the defaults of the queue or hub apply.
+type entry struct {
+	name   string
+	rights []string
+}
+
+func (e entry) may(right, path string) bool {
+	return slices.Contains(e.rights, right) || slices.Contains(e.rights, right+":"+path)
+}
+
+// entries is the parsed table. It is never changed.
+type entries struct {
+	byKey  map[weida.Fingerprint]entry
+	byName map[string]entry // of certified keys
+}
+
+// Check returns the faults of a list of entries, joined.
+func Check(lines []string) error {
+	_, err := parse(lines)
+	return err
+}
+
+func parse(lines []string) (entries, error) {
+	all := entries{byKey: map[weida.Fingerprint]entry{}, byName: map[string]entry{}}
+	var faults []error
+	for i, line := range lines {
+		if err := all.add(line); err != nil {
+			faults = append(faults, fmt.Errorf("entry %d, %.40q: %w", i+1, line, err))
+		}
+	}
+	return all, errors.Join(faults...)
+}
+
+func (all entries) add(line string) error {
+	words := strings.Fields(line)
+	if len(words) < 2 {
+		return errors.New(`write a name and a key, like "edge-17 sha256:…"`)
+	}
+	e := entry{name: words[0], rights: words[2:]}
+	if !uplink.IsName(e.name) {
+		return fmt.Errorf("a name is plain text of at most %d bytes", uplink.MaxNameBytes)
+	}
+	for _, word := range e.rights {
+		if !isRight(word) {
+			return fmt.Errorf("%.40q is no right: use publish, consume, publish:/PATH, consume:/PATH or none", word)
+		}
+	}
+	if words[1] == byCA {
+		if _, twice := all.byName[e.name]; twice {
+			return errors.New("that certified name has an entry already: join the two")
+		}
+		all.byName[e.name] = e
+		return nil
+	}
+	key, err := weida.ParseFingerprint(words[1])
+	if err != nil {
+		return fmt.Errorf("the second word must be a fingerprint or ca: %w", err)
+	}
+	if other, twice := all.byKey[key]; twice {
+		return fmt.Errorf("%s has the same key: give each machine its own, or join the two entries", other.name)
+	}
+	all.byKey[key] = e
+	return nil
+}
+
+func isRight(word string) bool {
+	right, path, hasPath := strings.Cut(word, ":")
+	if hasPath && weida.CheckPath(path) != nil {
+		return false
+	}
+	return right == Publish || right == Consume || word == none
+}

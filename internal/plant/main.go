@@ -1,0 +1,108 @@
+// Plant measures how many bugs the short tests notice. It draws bugs in the code that syncs, acks,
+// confirms, deletes or moves a position, and runs the tests with one bug at a time. The source files
+// stay as they are. Run it from the top directory; see docs/testing.md, "Planted bugs".
+package main
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"flag"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+)
+
+// A target is a package that gets bugs.
+type target struct {
+	dir    string
+	suites []string // the packages whose tests should notice them
+}
+
+var targets = []target{
+	{"wab", []string{"wab"}},
+	{"wab/chain", []string{"wab/chain", "wab"}},
+	{"wab/cursorfile", []string{"wab/cursorfile", "wab"}},
+	{"wab/folder", []string{"wab"}},
+	{"wab/internal/progress", []string{"wab"}},
+	{"wab/quarantine", []string{"wab/quarantine", "wab"}},
+	{"wab/recovery", []string{"wab"}},
+	{"wab/segfile", []string{"wab"}},
+	{"ingest", []string{"ingest"}},
+	{"sources", []string{"sources"}},
+	{"sources/httpsource", []string{"sources/httpsource"}},
+	{"sources/filesource", []string{"sources/filesource"}},
+	{"internal/weidasource", []string{"internal/weidasource"}},
+	{"drain", []string{"drain"}},
+	{"sinks/filesink", []string{"sinks/filesink"}},
+	{"drain/deadletter", []string{"drain/deadletter"}},
+	{"drain/fanout", []string{"drain/fanout"}},
+	{"weida/broker", []string{"weida/broker", "weida/broker/wabstore"}},
+	{"weida/broker/wabstore", []string{"weida/broker/wabstore"}},
+	{"weida/internal/backlog", []string{"weida/broker/wabstore"}},
+	{"cmd/weir/internal/daemon", []string{"cmd/weir/internal/daemon"}},
+	{"cmd/weir/internal/receive", []string{"cmd/weir/internal/receive"}},
+}
+
+type options struct {
+	seed        uint64
+	skip, count uint
+	only        *regexp.Regexp
+	list        bool
+}
+
+func main() {
+	o := options{only: new(regexp.Regexp)}
+	flag.Uint64Var(&o.seed, "seed", 1, "decides the order in which bugs are drawn")
+	flag.UintVar(&o.count, "count", 50, "the number of bugs to plant")
+	flag.UintVar(&o.skip, "skip", 0, "leave out this many bugs first, to continue an earlier draw")
+	flag.TextVar(o.only, "only", regexp.MustCompile(""), "draw from the bugs whose name matches this `expression`")
+	flag.BoolVar(&o.list, "list", false, "print the bugs, and run no tests")
+	flag.Parse()
+	if err := run(o); err != nil {
+		fmt.Fprintln(os.Stderr, "plant:", err)
+		os.Exit(1)
+	}
+}
+
+func run(o options) error {
+	all, err := findBugs(targets)
+	if err != nil {
+		return err
+	}
+	scratch, err := os.MkdirTemp("", "plant")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(scratch)
+
+	tests := tester{scratch: scratch, stages: map[string][]stage{}}
+	counts := map[verdict]int{}
+	for _, b := range draw(all, o) {
+		if o.list {
+			fmt.Printf("%s\tline %d\n", b.name, b.line)
+			continue
+		}
+		v, by, err := tests.try(b)
+		if err != nil {
+			return fmt.Errorf("%s: %w", b.name, err)
+		}
+		counts[v]++
+		fmt.Printf("%s\t%s\tline %d\t%s\n", v, b.name, b.line, by)
+	}
+	fmt.Printf("of %d possible bugs, %d failed a test, %d hung one, and %d survived\n",
+		len(all), counts[failed], counts[hung], counts[survived])
+	return nil
+}
+
+// draw orders bugs by a hash of their names, so that a change to the code leaves most of a draw alone.
+func draw(all []bug, o options) []bug {
+	rank := func(b bug) []byte {
+		sum := sha256.Sum256(fmt.Appendln(nil, o.seed, b.name))
+		return sum[:]
+	}
+	bugs := slices.DeleteFunc(slices.Clone(all), func(b bug) bool { return !o.only.MatchString(b.name) })
+	slices.SortFunc(bugs, func(a, b bug) int { return bytes.Compare(rank(a), rank(b)) })
+	bugs = bugs[min(o.skip, uint(len(bugs))):]
+	return bugs[:min(o.count, uint(len(bugs)))]
+}

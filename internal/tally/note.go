@@ -1,0 +1,82 @@
+package tally
+
+import (
+	"encoding/binary"
+
+	"github.com/weir-agent/weir/wab/cursorfile"
+)
+
+// A stored tally is a sequence of uvarints: the version, the number of spans, the number of runs, and then the
+// values in the order of fields.
+const version = 1
+
+// fields calls visit for each stored value.
+func (t *Tally) fields(visit func(*uint64)) {
+	each := func(values ...*uint64) {
+		for _, v := range values {
+			visit(v)
+		}
+	}
+	each(&t.Since, &t.Acknowledged, &t.Gaps, &t.Sources)
+	each(&t.At.Segment, &t.At.Index, &t.From.Segment, &t.From.Index, &t.Rerouted.Segment, &t.Rerouted.Index)
+	each(&t.Store.Letters, &t.Store.Locked, &t.Store.Damages, &t.Store.AcknowledgedDamages, &t.Store.Closed)
+	for kind := range kinds {
+		each(&t.Total[kind], &t.Unacknowledged[kind])
+	}
+	for i := range t.Spans {
+		s := &t.Spans[i]
+		each((*uint64)(&s.Kind), &s.Time, &s.From.Segment, &s.From.Index, &s.To.Segment, &s.To.Index)
+	}
+	for i := range t.Runs {
+		visit(&t.Runs[i])
+	}
+}
+
+// Note returns the stored form of t.
+func (t *Tally) Note() cursorfile.Note {
+	b := append(make([]byte, 0, 128), version, byte(len(t.Spans)), byte(len(t.Runs)))
+	t.fields(func(v *uint64) { b = binary.AppendUvarint(b, *v) })
+	return cursorfile.Note{Data: b}
+}
+
+// Of returns the tally of a cursor. If the cursor has none that this version can read, it returns an empty one
+// that begins at the cursor, and false.
+func Of(cursor cursorfile.State) (Tally, bool) {
+	end := cursor.Next
+	if n := len(cursor.Finished); n > 0 {
+		end = cursor.Finished[n-1].To
+	}
+	t, ok := parse(cursor.Note.Data)
+	if !ok {
+		t = Tally{At: cursor.Next, From: cursor.Next}
+		t.Add(Outcome{Kind: Mixed, Ranges: cursor.Finished}, 0)
+		return t, false
+	}
+	if cursor.Note.Stale {
+		t.Gaps++
+		t.Store.Closed = 0
+		t.Add(Outcome{Kind: Mixed, Ranges: Ranges{{From: t.At, To: end}}}, 0)
+		t.At = cursor.Next
+	}
+	return t, true
+}
+
+func parse(b []byte) (t Tally, ok bool) {
+	if len(b) < 3 || b[0] != version {
+		return t, false
+	}
+	t.Spans = make([]Span, b[1])
+	t.Runs = make([]uint64, b[2])
+	b = b[3:]
+	ok = true
+	t.fields(func(v *uint64) {
+		value, n := binary.Uvarint(b)
+		if n <= 0 {
+			ok = false
+			return
+		}
+		*v = value
+		b = b[n:]
+	})
+	return t, ok
+}

@@ -1,0 +1,190 @@
+// Package tally counts what became of the records that one sink has finished in one shard. A tally is stored as
+// the note of the sink's cursor. So a crash takes both back to the same moment, and a record that is sent again is
+// not counted again. The package does no I/O.
+package tally
+
+import (
+	"slices"
+
+	"github.com/weir-agent/weir/wab/cursorfile"
+	"github.com/weir-agent/weir/wab/segfile"
+)
+
+// Kind is something that a tally counts or remembers. The values are stored.
+type Kind uint64
+
+const (
+	// Passed records have left the log for the endpoint or the dead-letter store.
+	Passed Kind = iota
+	// Inherited records came into the store from another sink or the quarantine, or were there at the beginning.
+	Inherited
+	// Moved records have left the store for another sink.
+	Moved
+	// Expired, Discarded, OverLimit and Damaged records were given up in the log.
+	Expired
+	Discarded
+	OverLimit
+	Damaged
+	// Dropped and Vanished records were given up in the store: by an operator, or with a file of it.
+	Dropped
+	Vanished
+	// Uncounted is damage to an unknown number of records.
+	Uncounted
+	// Items counts what the endpoint dropped from requests that it accepted.
+	Items
+	// Files counts the followed files that went away before they were read.
+	Files
+	// OfFormerSinks counts the losses that were not acknowledged when their sink was removed.
+	OfFormerSinks
+	// Unreadable records were skipped, and come back through the store if they become readable.
+	Unreadable
+	// Mixed is a span whose details are forgotten. Some of its records may not have been delivered.
+	Mixed
+	kinds
+)
+
+// Counts has a number for each kind.
+type Counts [kinds]uint64
+
+// Add adds other to c.
+func (c *Counts) Add(other Counts) {
+	for kind, n := range other {
+		c[kind] += n
+	}
+}
+
+// Outcome says what became of some records. Its ranges may also cover records that are not for the sink.
+type Outcome struct {
+	Kind    Kind
+	Records uint64
+	Ranges  []cursorfile.Range
+}
+
+// Span is a range of records that did not take the usual way.
+type Span struct {
+	cursorfile.Range
+	Kind Kind
+	Time uint64 // of the last of them, in Unix seconds
+}
+
+// A tally must fit into a cursor's note.
+const (
+	maxSpans = 64
+	maxRuns  = 48
+)
+
+// Tally is the account of one sink in one shard.
+type Tally struct {
+	Since uint64 // when it was begun, in Unix seconds
+	Total Counts
+	// Unacknowledged is the part of Total since the last acknowledgement.
+	Unacknowledged Counts
+	Acknowledged   uint64 // when that was, in Unix nanoseconds
+	// Gaps is how often the cursor was found to have been stored without the tally.
+	Gaps uint64
+
+	At segfile.Position // the cursor
+	// From is where the tally's knowledge begins. Any later record that is finished and in no span was passed.
+	From segfile.Position
+	// Sources is a hash of the sink's sources, and Rerouted is how far the cursor had come when they last changed.
+	// Before that position, a span may hold for some sources only.
+	Sources  uint64
+	Rerouted segfile.Position
+	Spans    []Span // by their start
+	// Runs has the low halves of the log's latest run ids. They tell its coordinates from those of another log.
+	Runs []uint64
+
+	// Store is used in the first shard only.
+	Store Store
+}
+
+// Store is what was last seen of the sink's dead-letter store.
+type Store struct {
+	Letters uint64
+	Locked  uint64 // further letters, which need a missing key
+	Damages uint64 // damaged regions
+	// AcknowledgedDamages is Damages at the last acknowledgement.
+	AcknowledgedDamages uint64
+	// Closed is when the daemon stopped with these figures, in Unix seconds. It is 0 while they may change.
+	Closed uint64
+}
+
+// Add counts an outcome.
+func (t *Tally) Add(o Outcome, now int64) {
+	t.Total[o.Kind] += o.Records
+	t.Unacknowledged[o.Kind] += o.Records
+	if o.Kind == Passed {
+		return
+	}
+	for _, r := range Union(o.Ranges) {
+		t.remember(Span{Range: r, Kind: o.Kind, Time: uint64(now)})
+	}
+}
+
+func (t *Tally) remember(s Span) {
+	var kept []Span
+	for _, old := range t.Spans {
+		apart := old.To.Before(s.From) || s.To.Before(old.From)
+		if apart || old.Kind != s.Kind {
+			kept = append(kept, old)
+			continue
+		}
+		s.Range = hull(s.Range, old.Range)
+	}
+	kept = append(kept, s)
+	slices.SortStableFunc(kept, func(a, b Span) int { return compare(a.From, b.From) })
+	if len(kept) > maxSpans {
+		kept[1] = Span{Range: hull(kept[0].Range, kept[1].Range), Kind: Mixed}
+		kept = kept[1:]
+	}
+	t.Spans = kept
+}
+
+// Forget takes some records out of the spans of some kinds.
+func (t *Tally) Forget(records Ranges, of ...Kind) {
+	old := t.Spans
+	t.Spans = nil
+	for _, s := range old {
+		left := Ranges{s.Range}
+		if slices.Contains(of, s.Kind) {
+			left = left.Without(records)
+		}
+		for _, s.Range = range left {
+			t.remember(s)
+		}
+	}
+}
+
+// Ranges returns the union of the spans of some kinds.
+func (t *Tally) Ranges(of ...Kind) Ranges {
+	var all []cursorfile.Range
+	for _, s := range t.Spans {
+		if slices.Contains(of, s.Kind) {
+			all = append(all, s.Range)
+		}
+	}
+	return Union(all)
+}
+
+// SpanAt returns the span that says most about the record at pos.
+func (t *Tally) SpanAt(pos segfile.Position) (Span, bool) {
+	for _, kind := range []Kind{Dropped, Moved, Damaged, Unreadable, Expired, Discarded, OverLimit, Uncounted, Mixed} {
+		for _, s := range t.Spans {
+			if s.Kind == kind && (Ranges{s.Range}).Has(pos) {
+				return s, true
+			}
+		}
+	}
+	return Span{}, false
+}
+
+// AddRun remembers a run of the log.
+func (t *Tally) AddRun(run uint64) {
+	if !t.HasRun(run) {
+		t.Runs = append(t.Runs, uint64(uint32(run)))
+		t.Runs = t.Runs[max(0, len(t.Runs)-maxRuns):]
+	}
+}
+
+// HasRun reports whether run is one of the log's latest.
+func (t *Tally) HasRun(run uint64) bool { return slices.Contains(t.Runs, uint64(uint32(run))) }

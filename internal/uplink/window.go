@@ -1,0 +1,49 @@
+package uplink
+
+import (
+	"encoding/binary"
+	"sync"
+)
+
+// Share returns the BatchExtension of a confirm that allows its sender that many batches in flight.
+func Share(batches int) string { return string(binary.AppendUvarint(nil, uint64(batches))) }
+
+// Window holds a sender to the share that its receiver has stated last. A batch beyond it would be refused, after
+// it has crossed the network. The zero value has no limit, and it is safe for concurrent use.
+type Window struct {
+	mu              sync.Mutex
+	limit, inFlight uint64
+	left            chan struct{} // closed when a batch leaves
+}
+
+// Enter takes a place and returns nil, or returns a channel to wait for before the next try.
+func (w *Window) Enter() (retry <-chan struct{}) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.limit == 0 || w.inFlight < w.limit {
+		w.inFlight++
+		return nil
+	}
+	if w.left == nil {
+		w.left = make(chan struct{})
+	}
+	return w.left
+}
+
+// Resize applies the BatchExtension of a confirm. An empty one lifts the limit. Leave must follow.
+func (w *Window) Resize(share string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.limit, _ = binary.Uvarint([]byte(share))
+}
+
+// Leave gives a place back.
+func (w *Window) Leave() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.inFlight--
+	if w.left != nil {
+		close(w.left)
+		w.left = nil
+	}
+}

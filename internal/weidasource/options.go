@@ -1,0 +1,102 @@
+package weidasource
+
+import (
+	"net"
+	"path/filepath"
+	"strings"
+
+	"github.com/weir-agent/weir/internal/peers"
+	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/weida"
+)
+
+// PlainPath is the path by which sinks select the records that are no requests.
+const PlainPath = "/records"
+
+// Options is the section [source.weida]. Declare describes each field.
+type Options struct {
+	Listen, WebListen []string
+	Path              string
+	Peers             []string
+	CAFile            string
+	Anybody           bool
+	MaxConnections    int
+
+	URL string
+
+	IdentityDir string
+}
+
+// Declare declares the settings.
+func (o *Options) Declare(s *setting.Section) {
+	s.Texts("listen", &o.Listen, nil, "UDP addresses at which other weirs reach this one, like [\"0.0.0.0:7443\"].")
+	s.Texts("web_listen", &o.WebListen, nil, "TCP addresses for the weirs whose network blocks UDP. They may be the "+
+		"same as listen.")
+	s.Text("path", &o.Path, PlainPath, "The path at the end of this weir's address.")
+	s.Texts("peers", &o.Peers, nil, "The weirs that may send. "+peers.Help).Reloads()
+	s.Text("ca_file", &o.CAFile, "", "PEM file of the CAs whose certificates admit a weir without an entry in peers. "+
+		"The common name is then its name.").Reloads()
+	s.Bool("anybody", &o.Anybody, "Admit any key that can reach the address.").Reloads()
+	s.Int("max_connections", &o.MaxConnections, 4096, "Maximum connections per address.").AtLeast(1)
+	s.Text("url", &o.URL, "", "Instead of listening, consume this queue: weida://sha256:FINGERPRINT@host:7443/queue, "+
+		"or its web:// or weida+unix:// address. Commas separate the nodes of a cluster.")
+	s.Text("identity_dir", &o.IdentityDir, "", "Directory of this weir's key, which is created if needed. Empty: "+
+		"identity in the data directory.")
+}
+
+// SetDataFolder defaults IdentityDir to a subdirectory of the data directory dir.
+func (o *Options) SetDataFolder(dir string) {
+	if o.IdentityDir == "" {
+		o.IdentityDir = filepath.Join(dir, "identity")
+	}
+}
+
+// On reports whether the options describe a source.
+func (o *Options) On() bool { return o.listens() || o.URL != "" }
+
+func (o *Options) listens() bool { return len(o.Listen)+len(o.WebListen) > 0 }
+
+func (o *Options) urls() (urls []string) {
+	for url := range strings.FieldsFuncSeq(o.URL, func(c rune) bool { return c == ',' }) {
+		urls = append(urls, strings.TrimSpace(url))
+	}
+	return urls
+}
+
+func (o *Options) peers() peers.Config {
+	return peers.Config{Entries: o.Peers, CAFile: o.CAFile, Anybody: o.Anybody}
+}
+
+// Check returns all faults, joined. Each starts with its configuration key.
+func (o Options) Check() error { return o.complete() }
+
+func (o *Options) complete() error {
+	f := setting.Complete("source.weida", o)
+	f.If(!o.listens() && len(o.urls()) == 0, "listen", "is required, unless url names a queue to consume")
+	f.If(o.listens() && o.URL != "", "url", "conflicts with listen and web_listen: give each its own [[source]]")
+	for key, list := range map[string][]string{"listen": o.Listen, "web_listen": o.WebListen} {
+		for _, addr := range list {
+			_, port, err := net.SplitHostPort(addr)
+			f.If(err != nil || port == "", key, `%q is not host:port, like "0.0.0.0:7443"`, addr)
+		}
+	}
+	f.If(weida.CheckPath(o.Path) != nil, "path", "%q is not a path like %s", o.Path, PlainPath)
+	if err := peers.Check(o.Peers); err != nil {
+		f.Add("peers", "%w", err)
+	} else if err := o.peers().Check(); err != nil {
+		f.Add("ca_file", "%w", err)
+	}
+	admits := len(o.Peers) > 0 || o.CAFile != "" || o.Anybody
+	f.If(admits && !o.listens(), "peers", "has no effect without listen, nor have ca_file and anybody: a queue's "+
+		"producers are admitted and named in the broker's trust.peers")
+	for _, url := range o.urls() {
+		addr, err := weida.ParseAddress(url)
+		switch {
+		case err != nil:
+			f.Add("url", "%w: expected weida://sha256:FINGERPRINT@host:7443/queue", err)
+		case !addr.Pinned && addr.Carrier != weida.OverUnix:
+			f.Add("url", "does not identify the broker: use the address that it prints, with its fingerprint")
+		}
+	}
+	return f.Err()
+}

@@ -1,0 +1,47 @@
+package httpsink
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/weir-agent/weir/internal/opening"
+	"github.com/weir-agent/weir/internal/storedhttp"
+	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// Abilities implements sinks.Able.
+func (s *Sink) Abilities() sinks.Abilities {
+	a := sinks.Abilities{
+		OneByOne: s.OneByOne(), InOrder: s.InOrder(), KeepsOrder: s.KeepsOrder(), ReportsProgress: true,
+		FieldFallbacks: s.cfg.fields.Fallbacks,
+	}
+	if a.OneByOne {
+		a.MaxRequests = s.cfg.mostRequests
+		a.RequestsPerBatch = s.cfg.mostRequests
+	}
+	if s.cfg.Format == FormatRequest {
+		a.TakesRequests = true
+		a.Stream = opening.Streams(s.cfg.streamOf)
+	}
+	return a
+}
+
+// streamOf tells stored requests apart by their tenant and their OTLP signal. Other paths and headers make
+// no difference, because such requests may depend on each other.
+func (s *settings) streamOf(r *record.Request) (stream sinks.Stream) {
+	path, _, _ := strings.Cut(r.Target, "?")
+	if storedhttp.IsOTLP(path) {
+		stream.Key = path
+		// An operator who has raised the concurrency has given up the order.
+		stream.Ordered = strings.HasSuffix(path, "/v1/metrics") && s.Concurrency == 1
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.Header)) {
+		if storedhttp.NamesTenant(name) && !s.overridesHeader(name) {
+			stream.Key += fmt.Sprintf(" %s=%q", name, r.Header[name])
+		}
+	}
+	return stream
+}

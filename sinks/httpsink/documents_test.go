@@ -1,0 +1,53 @@
+package httpsink
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/weir-agent/weir/sinks/sinktest"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+func TestFieldsInPresets(t *testing.T) {
+	t.Parallel()
+	for _, tc := range []struct {
+		o        Options
+		payloads []string
+		want     string // ID stands for an id
+	}{
+		{
+			Options{Preset: PresetElasticsearch, URL: "/a"},
+			[]string{`{ "a": 1 }`, `say "hi"`},
+			`{"create":{"_id":"ID"}} { "a": 1 } {"create":{"_id":"ID"}} ` +
+				`{"@timestamp":"2026-01-02T03:04:05.000006Z","message":"say \"hi\"","host.name":"edge"} `,
+		},
+		{
+			Options{Preset: PresetElasticsearch, Index: "a-{.to}", MaxStreams: 1, TimeField: "at", BulkAction: BulkActionAutoID},
+			[]string{`{"to":"B,*","at":1790000000}`, `{"@timestamp":1}`},
+			`{"create":{"_index":"a-b__"}} {"@timestamp":"2026-09-21T14:13:20Z","to":"B,*","at":1790000000} ` +
+				`{"create":{"_index":"a-overflow"}} {"@timestamp":1} `,
+		},
+		{Options{Preset: PresetClickHouse, URL: "/?query=q", IDField: "id"}, []string{"{ }", `{"a":1}`}, `{"id":"ID" } {"id":"ID","a":1} `},
+		{
+			Options{Preset: PresetLoki, MaxStreams: 1, Labels: map[string]string{"job": "{.0}"}},
+			[]string{`[1]`, `[2]`, `[1]`},
+			`{"streams":[{"stream":{"host":"edge","job":"1"},"values":[["1767323045000000001","[1]"],["1767323045000000003","[1]"]]},` +
+				`{"stream":{"host":"edge","job":"overflow"},"values":[["1767323045000000002","[2]"]]}]}`,
+		},
+	} {
+		e := newEndpoint(t, nil)
+		tc.o.URL = e.URL + tc.o.URL
+		b := sinktest.BatchOf(tc.payloads...)
+		for i := range b.Records {
+			b.Records[i].Origin = &record.Origin{Host: "edge"}
+		}
+		sinktest.Open(t, New, tc.o).Deliver(t.Context(), b)
+		got := strings.ReplaceAll(string(e.all()[0].body), "\n", " ")
+		for _, r := range b.Records {
+			got = strings.ReplaceAll(got, r.ID.String(), "ID")
+		}
+		if got != tc.want {
+			t.Errorf("got  %s\nwant %s", got, tc.want)
+		}
+	}
+}

@@ -1,0 +1,81 @@
+package httpsink
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// sendEach sends one request per record. After a request has failed it starts no more, and leaves it to
+// the caller to say what that failure means for the other records.
+//
+// A drain asks for one request at a time, and makes as many calls at once as the endpoint can take. Any
+// other caller gets Options.Concurrency requests at once, shared among its calls.
+func (a *attempt) sendEach(ctx context.Context, records []record.Record) []sinks.Outcome {
+	out := make([]sinks.Outcome, len(records))
+	var next atomic.Int64
+	var rest atomic.Pointer[sinks.Outcome] // the outcome of the records that are not sent
+	work := func() {
+		w := a.newWorker(ctx)
+		defer w.http.End()
+		for rest.Load() == nil {
+			i := int(next.Add(1)) - 1
+			if i >= len(records) {
+				return
+			}
+			out[i] = w.sendInSlot(&records[i])
+			if out[i].Verdict != sinks.Delivered && !out[i].Isolated {
+				rest.CompareAndSwap(nil, new(notSentAfter(out[i])))
+			} else if a.batch.Stopping() {
+				rest.CompareAndSwap(nil, new(notSent("the call was asked to end")))
+			}
+		}
+	}
+	var others sync.WaitGroup
+	if !a.batch.Serial {
+		for range min(cap(a.sink.slots), len(records)) - 1 {
+			others.Go(work)
+		}
+	}
+	work()
+	others.Wait()
+	if o := rest.Load(); o != nil {
+		fill(out, *o)
+	}
+	return out
+}
+
+// notSentAfter is the outcome of a record that is left for a later call because of a failure.
+func notSentAfter(failure sinks.Outcome) sinks.Outcome {
+	failure.Unsent = true
+	failure.Reason = sinks.CleanReason("not sent: " + failure.Reason)
+	if failure.Verdict != sinks.Hold {
+		failure.Verdict = sinks.Retry
+	}
+	return failure
+}
+
+// sendInSlot sends r, within Options.Concurrency unless the drain sees to that.
+func (w *worker) sendInSlot(r *record.Record) sinks.Outcome {
+	if w.batch.Serial {
+		return w.sendRecord(r)
+	}
+	for {
+		select {
+		case w.sink.slots <- struct{}{}:
+			o := w.sendRecord(r)
+			<-w.sink.slots
+			return o
+		case <-time.After(time.Second): // the requests that hold the slots have their own timeouts
+			w.batch.Progress()
+		case <-w.parent.Done():
+			o := w.Failed(w.parent.Err())
+			o.Unsent = true
+			return o
+		}
+	}
+}

@@ -1,0 +1,41 @@
+//go:build !nomysql
+
+package mysqlsink
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/weir-agent/weir/sinks/internal/sqlsink/sqltest"
+	"github.com/weir-agent/weir/sinks/mysqlsink/mysqltest"
+	"github.com/weir-agent/weir/sinks/sinktest"
+)
+
+func TestTheUsersOwnTable(t *testing.T) {
+	server := mysqltest.Start(t)
+	server.Exec("CREATE USER writer IDENTIFIED BY '"+mysqltest.Password+"'", "CREATE TABLE orders (n int)",
+		"GRANT INSERT ON weir.orders TO writer")
+	open := func(t *testing.T, user string, statements ...string) *Sink {
+		server.Exec(append([]string{"DROP TABLE IF EXISTS orders"}, statements...)...)
+		return sinktest.Open(t, New, Options{
+			URL: server.URL(user), PasswordFile: mysqltest.PasswordFile(t), Table: "orders", Columns: sqltest.Columns(),
+		})
+	}
+	const partitions = " PARTITION BY RANGE COLUMNS (at) (PARTITION p VALUES LESS THAN ('%d-01-01'))"
+	table := "CREATE TABLE orders (record_id varchar(71), N int NOT NULL, who varchar(8), at datetime(1), paid bit, " +
+		"tags json, PRIMARY KEY (at, record_id), UNIQUE (n, at))" + fmt.Sprintf(partitions, 2030)
+	for _, user := range []string{"weir", "writer"} {
+		t.Run(user, func(t *testing.T) {
+			sqltest.WantOrdersOnce(t, open(t, user, table), true)
+			got := fmt.Sprint(server.Rows("SELECT n, concat_ws('|', who, at, paid+0, tags) FROM orders ORDER BY n"))
+			if want := `[{1 O'Neil\|2026-09-21 14:13:20.0|1|["a,b"]} {2 2026-09-21 14:13:20.5|0}]`; got != want {
+				t.Errorf("got %s, want %s", got, want)
+			}
+		})
+	}
+	t.Run("advice", func(t *testing.T) {
+		sqltest.FollowAdvice(t, open(t, "writer"), server.Exec, 1)
+		lacking := "CREATE TABLE orders (at date) ENGINE=MyISAM" + fmt.Sprintf(partitions, 2020)
+		sqltest.FollowAdvice(t, open(t, "writer", lacking), server.Exec, 5)
+	})
+}

@@ -1,0 +1,43 @@
+package cursorfile
+
+import (
+	"errors"
+	"reflect"
+	"testing"
+
+	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/wab/vfs/vfstest"
+)
+
+// Whichever write of a save is lost, a note is that of its cursor, or says that it is not.
+func TestANoteGoesBackWithItsCursor(t *testing.T) {
+	for name, c := range map[string]struct {
+		lostPage int64 // the second save is of generation 3
+		index    uint64
+		want     Note
+	}{
+		"nothing":  {4, 2, Note{Data: []byte{2}}},
+		"the slot": {1, 1, Note{Data: []byte{1}}},
+		"the note": {3, 2, Note{Data: []byte{1}, Stale: true}},
+	} {
+		file := New(vfstest.NewDisk(), "cursor", 1, 0)
+		var err error
+		for _, n := range []byte{1, 2} {
+			st := State{Next: segfile.Position{Segment: 1, Index: uint64(n)}, Note: Note{Data: []byte{n}}}
+			err = errors.Join(err, file.Save(st))
+		}
+		_, failed := file.file.WriteAt(make([]byte, 512), c.lostPage*slotBytes)
+		if err := errors.Join(err, failed); err != nil {
+			t.Fatal(err)
+		}
+		for range 2 { // a stale note stays so when it is stored again
+			got, err := file.Load()
+			if err = errors.Join(err, file.Save(got)); err != nil {
+				t.Fatal(err)
+			}
+			if got.Next.Index != c.index || !reflect.DeepEqual(got.Note, c.want) {
+				t.Errorf("%s lost: got %+v", name, got)
+			}
+		}
+	}
+}
