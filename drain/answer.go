@@ -52,8 +52,7 @@ func (s *session) accepted(p *piece, v result, passing bool) {
 
 // learnSize tells the pace what the result says about the size that the endpoint takes.
 func (s *session) learnSize(p *piece, v result) {
-	failedAtRandom := v.delivered > 0 && p.tries > 1 && p.lane.judge.Noisy(blame.Failed)
-	if failedAtRandom {
+	if v.delivered > 0 && p.lane.judge.FailedAtRandom(p.history) {
 		s.drain.pacer.with((*pace.Pace).DoubtSize)
 	}
 	h := p.halves

@@ -134,6 +134,46 @@ func TestRejectionsAmongOtherFailures(t *testing.T) {
 	}
 }
 
+// Random failures can look like a limit on the size for a moment, whatever their status. Once single records
+// fail and then pass too, the requests must grow again at once.
+func TestRandomFailuresLeaveNoLimitOnTheSize(t *testing.T) {
+	t.Parallel()
+	for _, answer := range []*simAnswer{&sim400, &sim500, &simReset} {
+		t.Run(answer.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newSim(t, 1, simConfig{shards: 1, opts: drain.Options{BatchRecords: 20}},
+					&simEndpoint{latency: 30 * time.Millisecond, limit: 1, overLimit: *answer})
+				s.start()
+				defer s.close()
+				defer s.halt()
+				deliver := func(n int) (requests int) {
+					before := len(s.requests())
+					s.push(0, "small", records(n, nil)...)
+					if !s.until(time.Hour, func() bool { return len(s.missing()) == 0 }) {
+						s.fail("live", "%d good records are missing", len(s.missing()))
+					}
+					return len(s.requests()) - before
+				}
+				for range 6 { // each larger request that fails doubles the pause before the next
+					s.wait(time.Minute)
+					deliver(20)
+				}
+				s.locked(func() {
+					s.e.limit = 0
+					s.e.flaky = 0.5
+					s.e.flake = answer
+				})
+				const backlog = 2000
+				requests := deliver(backlog)
+				t.Logf("%d requests", requests)
+				if requests > backlog { // one by one, they take twice as many
+					t.Errorf("%d requests for %d records, want at most one each", requests, backlog)
+				}
+			})
+		})
+	}
+}
+
 // A sink that sends records one by one needs long for a batch. A kill repeats only its last second.
 func TestAKillResendsLittleOfASlowBatch(t *testing.T) {
 	t.Parallel()

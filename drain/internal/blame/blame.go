@@ -212,6 +212,9 @@ func (j *Judge) byChance(class Class) int {
 // Noisy reports whether many requests fail in that way at random.
 func (j *Judge) Noisy(class Class) bool { return j.byChance(class) > usualTries }
 
+// FailedAtRandom reports whether a request that is accepted had failed as it is, in a way that is noisy.
+func (j *Judge) FailedAtRandom(h History) bool { return h.fails > 0 && j.Noisy(h.class) }
+
 // Flaky reports whether more requests have failed at random than one outage explains.
 func (j *Judge) Flaky() bool { return j.byChance(Failed) > mostFails }
 
