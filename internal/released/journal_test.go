@@ -33,7 +33,7 @@ type goldenQueue struct {
 const withCheckpoint = "ba5d328-broker"
 
 // withTimes is a golden journal that says when its messages arrived.
-const withTimes = "ef62dd2e-broker"
+const withTimes = "e19fbd98-broker"
 
 func TestGoldenArrivalTimesAreRead(t *testing.T) {
 	dir := t.TempDir()
@@ -43,7 +43,7 @@ func TestGoldenArrivalTimesAreRead(t *testing.T) {
 	must(t, err)
 	backlog, err := store.Resume()
 	must(t, err)
-	if got := time.Unix(backlog.Summary().Oldest, 0).UTC().Format(time.DateOnly); got != "2026-12-28" {
+	if got := time.Unix(backlog.Summary().Oldest, 0).UTC().Format(time.DateOnly); got != "2026-12-29" {
 		t.Errorf("the oldest message arrived on %s", got)
 	}
 	must(t, store.Close())
