@@ -74,6 +74,12 @@ func (s *Source) subscribe(ctx context.Context, sub *weida.Subscriber, url strin
 			giveBack(t)
 			continue
 		}
+		// A batch goes back whole, and its messages then come one by one. Those without an id would be stored twice.
+		if len(a.records) > 1 && s.store.refusesAny(a.records) {
+			a.release()
+			giveBack(t)
+			continue
+		}
 		// Appending here keeps the order of the queue, and a full log holds back all that follow.
 		appended := s.store.append(a.records)
 		if appended.err != nil {
@@ -119,11 +125,12 @@ func (s *Source) settle(ctx context.Context, t *weida.IncomingTransfer, a arriva
 		if !pause(ctx) {
 			return // the queue takes it back when the link ends
 		}
-		refused, err = s.store.append(a.records).wait()
+		appended = s.store.append(appended.failed)
+		_, err = appended.wait()
 	}
 	s.account(a, refused)
 	if len(refused) > 0 {
-		giveBack(t) // the queue sends them again one by one, and the stored ones are recognized
+		giveBack(t)
 		return
 	}
 	t.Settle(a.bytes)

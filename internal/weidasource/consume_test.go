@@ -79,6 +79,47 @@ func TestAQueueKeepsOriginsAndIsSettledAfterTheSync(t *testing.T) {
 	}
 }
 
+// Nothing tells a second copy of such a message from the first, so the hub must not make one.
+func TestMessagesWithoutIDsAreStoredOnce(t *testing.T) {
+	for name, tc := range map[string]struct {
+		sent []string
+		room int64
+	}{
+		"beside a refused one":      {[]string{"a", "b", "", "c", "d"}, 100},
+		"in a log that fills up":    {[]string{"a", "b", "c", "d"}, 2},
+		"beside both kinds of stop": {[]string{"", "a", "b", "c", "", "d"}, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b, url, _ := startBroker(t, t.TempDir())
+			rt := must(weida.NewRuntime(weida.Options{}))
+			defer rt.Shutdown()
+			queue := rt.Requester(weida.ClientTLS{})
+			must(0, queue.Connect(t.Context(), url))
+			for _, body := range tc.sent {
+				must(must(queue.Request(t.Context(), weida.Meta{}, []byte(body))).Collect(0))
+			}
+			h := openHub(t, vfstest.NewDisk())
+			h.room.Store(tc.room)
+			h.full.Store(true)
+			h.start(t, Options{URL: url})
+			launchtest.Until(t, "an empty queue", func() bool {
+				if strings.Contains(h.said.String(), wab.ErrFull.Error()) {
+					h.full.Store(false)
+				}
+				return messages(b, "/q") == 0
+			})
+			var got []string
+			for _, r := range h.synced(t) {
+				got = append(got, string(r.Payload))
+			}
+			slices.Sort(got)
+			if !slices.Equal(got, []string{"a", "b", "c", "d"}) {
+				t.Errorf("the hub has %q", got)
+			}
+		})
+	}
+}
+
 func TestOtherConsumersGetSingleMessagesWithTheirIDs(t *testing.T) {
 	b, url, _ := startBroker(t, t.TempDir())
 	wantBadBatchesRefused(t, url)

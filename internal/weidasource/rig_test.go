@@ -37,14 +37,15 @@ type testHub struct {
 	faults *vfstest.Injector
 	log    *wab.Log
 	full   atomic.Bool
+	room   atomic.Int64  // appends that a full log still takes
 	said   launch.Buffer // its log and its troubles
 }
 
 func openHub(t *testing.T, disk *vfstest.Disk) *testHub {
 	h := &testHub{disk: disk, faults: vfstest.NewInjector(disk)}
 	h.log = must(wab.Open("", wab.Options{
-		FS: h.faults, SegmentBytes: 256 << 10, Sources: true, Admit: func(int64) bool { return !h.full.Load() },
-		RetryInterval: time.Millisecond,
+		FS: h.faults, SegmentBytes: 256 << 10, Sources: true, RetryInterval: time.Millisecond,
+		Admit: func(int64) bool { return !h.full.Load() || h.room.Add(-1) >= 0 },
 	}))
 	t.Cleanup(func() { h.log.Close() })
 	return h

@@ -239,6 +239,13 @@ func (s *Source) account(a arrival, refused uplink.Refusals) {
 	}
 	if len(refused) > 0 {
 		s.refused.Add(1)
-		s.hub.Trouble(fmt.Sprintf("records of %q: %s", a.records[refused[0].First].Peer, refused[0].Reason))
+		s.hub.Trouble(describe(a.records[refused[0].First], refused[0].Reason))
 	}
+}
+
+func describe(refused uplink.Record, reason string) string {
+	if refused.Peer == "" { // a producer other than weir has put it there
+		return "a message of the queue: " + reason
+	}
+	return fmt.Sprintf("records of %q: %s", refused.Peer, reason)
 }

@@ -82,23 +82,45 @@ func (s *store) placeOf(r *uplink.Record) place {
 // appending is records on their way to the disk. wait must be called.
 type appending struct {
 	refused uplink.Refusals
-	waits   []func() error
-	err     error // why the rest was not appended
+	runs    []appendedRun
+	rest    []uplink.Record // not appended
+	err     error           // why
+	// failed is set by wait to the records that have to be appended again.
+	failed []uplink.Record
 }
 
-// wait returns once all records but the refused ones are on stable storage. After an error, any of them may be.
+type appendedRun struct {
+	records []uplink.Record
+	wait    func() error
+}
+
+// wait returns once all records but the refused ones are on stable storage. After an error, all but a.failed are.
 func (a *appending) wait() (uplink.Refusals, error) {
 	err := a.err
-	for _, wait := range a.waits {
-		err = cmp.Or(wait(), err)
+	for _, run := range a.runs {
+		if runErr := run.wait(); runErr != nil {
+			err = runErr
+			a.failed = append(a.failed, run.records...)
+		}
 	}
+	a.failed = append(a.failed, a.rest...)
 	return a.refused, err
+}
+
+// refusesAny reports whether append would refuse one of the records.
+func (s *store) refusesAny(records []uplink.Record) bool {
+	for i := range records {
+		if s.placeOf(&records[i]).log == nil {
+			return true
+		}
+	}
+	return false
 }
 
 // append appends records in their order.
 func (s *store) append(records []uplink.Record) *appending {
 	a := new(appending)
-	for at := 0; at < len(records) && a.err == nil; {
+	for at := 0; at < len(records); {
 		to := s.placeOf(&records[at])
 		if to.log == nil {
 			a.refused.Add(at, true, to.refusal)
@@ -106,16 +128,18 @@ func (s *store) append(records []uplink.Record) *appending {
 			continue
 		}
 		run := s.firstRun(records[at:], to)
-		at += len(run)
 		var wait func() error
 		if run[0].Segment == "" {
 			wait, a.err = s.appendByID(to.log, run[0])
 		} else {
 			wait, a.err = s.appendByPosition(to.log, run)
 		}
-		if a.err == nil {
-			a.waits = append(a.waits, wait)
+		if a.err != nil {
+			a.rest = records[at:]
+			break
 		}
+		a.runs = append(a.runs, appendedRun{run, wait})
+		at += len(run)
 	}
 	return a
 }
