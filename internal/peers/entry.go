@@ -59,8 +59,11 @@ func parse(lines []string) (entries, error) {
 }
 
 func (all entries) add(line string) error {
-	words := strings.Fields(line)
-	if len(words) < 2 {
+	words, err := split(line)
+	if err != nil {
+		return err
+	}
+	if len(words) < 2 || words[0] == "" {
 		return errors.New(`write a name and a key, like "edge-17 sha256:…"`)
 	}
 	e := entry{name: words[0], rights: words[2:]}
@@ -68,6 +71,9 @@ func (all entries) add(line string) error {
 		return fmt.Errorf("a name is plain text of at most %d bytes", uplink.MaxNameBytes)
 	}
 	for _, word := range e.rights {
+		if word == byCA || strings.HasPrefix(word, "sha256:") {
+			return errors.New("the key must be the second word: put a name with spaces in single quotes")
+		}
 		if !isRight(word) {
 			return fmt.Errorf("%.40q is no right: use publish, consume, publish:/PATH, consume:/PATH or none", word)
 		}
@@ -88,6 +94,20 @@ func (all entries) add(line string) error {
 	}
 	all.byKey[key] = e
 	return nil
+}
+
+// split returns the words of an entry. The first may be in quotes, because a certificate's name may have spaces.
+func split(line string) ([]string, error) {
+	line = strings.TrimSpace(line)
+	quoted := strings.HasPrefix(line, "'") || strings.HasPrefix(line, `"`)
+	if !quoted {
+		return strings.Fields(line), nil
+	}
+	name, rest, closed := strings.Cut(line[1:], line[:1])
+	if !closed {
+		return nil, errors.New("the name has no closing quote")
+	}
+	return append([]string{name}, strings.Fields(rest)...), nil
 }
 
 func isRight(word string) bool {

@@ -16,10 +16,26 @@ func TestABadEntryIsNamedWithItsCure(t *testing.T) {
 		"c ca":              "has an entry already",
 		"b\x1b[0m ca":       "plain text",
 		"b ca none:/logs":   "is no right",
+		"Shop 9 ca none":    "in single quotes",
+		"'Shop 9 ca none":   "closing quote",
+		"'' ca":             "write a name and a key",
 	} {
 		err := Check([]string{"a" + key, "\tc  ca publish consume:/logs ", line})
 		if err == nil || !strings.HasPrefix(err.Error(), "entry 3") || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v", line, err)
+		}
+	}
+}
+
+// A certificate's common name may have spaces, and its machine must be able to get the right none.
+func TestANameInQuotesMayHaveSpaces(t *testing.T) {
+	all, err := parse([]string{` 'Shop  9' ca none`, `"Joe's shop"	ca publish`, `o'clock ca consume`})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, right := range map[string]string{"Shop  9": none, "Joe's shop": Publish, "o'clock": Consume} {
+		if e := all.byName[name]; e.name != name || !e.may(right, "/") {
+			t.Errorf("%q has the entry %+v", name, e)
 		}
 	}
 }
