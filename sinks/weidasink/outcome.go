@@ -64,7 +64,7 @@ func (s *Sink) errorOutcome(err error) sinks.Outcome {
 	case errors.Is(err, weida.ErrUnsupported):
 		return hold("the broker has an endpoint but no queue at %q: correct sink.weida.url", s.set.addr.Path)
 	case errors.Is(err, weida.ErrTLS):
-		return hold("the handshake failed; if the broker only accepts known keys, add this one: %s (%v)",
+		return hold("the handshake failed; if the hub or broker only accepts known keys, add this one: %s (%v)",
 			s.key, err)
 	case errors.Is(err, weida.ErrNegotiation):
 		return hold("the broker does not guarantee what sink.weida.required_ack = %q needs: all of its queues must "+

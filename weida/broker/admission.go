@@ -30,7 +30,7 @@ var errBusy = errors.New("too many concurrent messages")
 var errNoMemory = errors.New("the broker has too little memory for the message: send it later, or raise link_memory")
 
 var errNotAllowed = errors.New("this key or user may not publish to the queue: add it to the queue's " +
-	"publish setting")
+	"publish setting, or to its entry in trust.peers if that lists rights")
 
 // handleRequest admits a message and confirms it. It starts a goroutine, because the body may
 // arrive slowly. replyCtx bounds the reply and outlives ctx.

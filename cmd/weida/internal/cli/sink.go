@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -68,7 +69,7 @@ func (s *sink) wrote(in *weida.IncomingTransfer, n int64) error {
 // run writes incoming messages until ctx is canceled, and then those that have already arrived.
 func (s *sink) run(ctx context.Context, from receiver) error {
 	err := s.write(ctx, from)
-	return errors.Join(err, s.flush())
+	return cmp.Or(err, s.flush()) // after a failed write, the flush only repeats its error
 }
 
 func (s *sink) write(ctx context.Context, from receiver) error {
