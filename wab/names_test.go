@@ -55,6 +55,9 @@ func TestNameAndClaimSurviveIdlenessAndAPowerCut(t *testing.T) {
 		if _, err := s.Resume(namedAt("orders", 1, 0, "row 9"), false); !errors.Is(err, wab.ErrFenced) {
 			t.Errorf("the earlier instance sets the position: %v", err)
 		}
+		if n := s.Stats().RefusedRecords; n != 0 { // the status would blame the disk
+			t.Errorf("%d records count as refused for want of storage", n)
+		}
 		mustAppendLines(t, s, namedAt("orders", 2, 6, ""), 1)
 	})
 }

@@ -1,6 +1,7 @@
 package wab
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -70,7 +71,10 @@ func (c *committer) appendNumberedLocked(
 		}
 		switch {
 		case err != nil:
-			if c.stats.refused += uint64(len(payloads) - added); added > 0 && r.group != nil {
+			if !errors.Is(err, ErrFenced) { // that says nothing about the storage
+				c.stats.refused += uint64(len(payloads) - added)
+			}
+			if added > 0 && r.group != nil {
 				_ = c.awaitSyncLocked(r.group) // no caller will wait for it
 			}
 			return Receipt{}, err
