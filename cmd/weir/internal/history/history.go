@@ -173,6 +173,9 @@ func (h *History) LastOutage(now time.Time) (from, to time.Time) {
 	last := now
 	for i := len(points) - 1; i >= 0; i-- {
 		p := points[i]
+		// After a start, nothing fails until the first request has timed out.
+		stalled := p.Sample[Backlog] > 0 && p.Sample[Delivered] == 0
+		undecided := stalled || int(p.Sample[State])&Started != 0
 		switch {
 		case int(p.Sample[State])&Failing != 0:
 			if to.IsZero() {
@@ -181,7 +184,7 @@ func (h *History) LastOutage(now time.Time) (from, to time.Time) {
 				return from, to
 			}
 			from = p.At.Add(-Step)
-		case !to.IsZero() && int(p.Sample[State])&Started == 0:
+		case !to.IsZero() && !undecided:
 			return from, to
 		}
 		last = p.At

@@ -58,6 +58,9 @@ func TestHistoryGoesBackADayAndSurvivesARestart(t *testing.T) {
 		if i == 30 {
 			s[State], now = Started, now.Add(time.Minute) // a restart, which has not tried to deliver yet
 		}
+		if i > 30 && i < 34 {
+			s = Sample{Backlog: 20} // its first request hangs
+		}
 		now = now.Add(Step)
 		if err := h.Add(now, s); err != nil {
 			t.Fatal(err)
