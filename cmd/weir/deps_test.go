@@ -342,6 +342,7 @@ var edges = map[string][]string{
 	"cmd/internal/service":   {"internal/ownership", "internal/setting", "wab/vfs"},
 	"cmd/internal/httpadmin": {"internal/setting", "internal/unixsocket"},
 	"cmd/weir/internal/config": {
+		"internal/secret",
 		"internal/field",
 		"internal/weidasource",
 		"internal/opening",

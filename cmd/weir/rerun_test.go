@@ -99,6 +99,7 @@ func TestRerunsWithChangedInputs(t *testing.T) {
 			skips := e.skips(good)
 			again, refused := skips == 0 && run > 0, what == "refused"
 			saidWhy := strings.Contains(stderr, "stored twice") == again &&
+				strings.Contains(stderr, fmt.Sprintf("the first is record %d: ", len(good)+1)) == refused &&
 				strings.Contains(stderr, "PayloadTooLarge") == refused
 			if !saidWhy || (code != 0) != refused {
 				t.Errorf("seed %d, run %d (%s): exit status %d: %s", seed, run, what, code, stderr)

@@ -139,10 +139,13 @@ func (c Config) checkCommand() *cobra.Command {
 				return Usage(err)
 			}
 		}
-		fmt.Fprint(cmd.OutOrStdout(), "the configuration is valid\n", &effect)
 		if e, ok := cfg.(Sampler); ok {
-			return e.PrintSample(cmd.OutOrStdout())
+			if err := e.PrintSample(&effect); err != nil {
+				fmt.Fprint(cmd.OutOrStdout(), &effect)
+				return err
+			}
 		}
+		fmt.Fprint(cmd.OutOrStdout(), "the configuration is valid\n", &effect)
 		return nil
 	}
 	return cmd

@@ -108,7 +108,8 @@ func (o Options) Handler(local bool) http.Handler {
 // changeRoutes adds the routes that pause, resume, flush, set a record aside, discard, seal and reload.
 func (o Options) changeRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("POST /api/v1/drain/pause", func(w http.ResponseWriter, r *http.Request) {
-		o.pause(w, r, true, "paused: nothing is delivered until weir drain resume; pushes are still accepted\n")
+		o.pause(w, r, true,
+			"paused: nothing is delivered until weir drain resume or a restart; pushes are still accepted\n")
 	})
 	mux.HandleFunc("POST /api/v1/drain/resume", func(w http.ResponseWriter, r *http.Request) {
 		o.pause(w, r, false, "resumed\n")

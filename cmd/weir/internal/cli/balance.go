@@ -76,7 +76,10 @@ func printBalance(w io.Writer, b *admin.Balance) {
 	}
 }
 
-func isLossOfSink(c admin.Condition) bool { return c.Loss && c.Sink != "" }
+// isLossOfRecords reports whether a sink has given up whole records.
+func isLossOfRecords(c admin.Condition) bool {
+	return c.Loss && c.Sink != "" && c.Name != "items_discarded"
+}
 
 // checkStatus prints the conditions, and fails if one has at least that level.
 func checkStatus(ctx context.Context, out io.Writer, c *adminClient, level string, asJSON bool) error {

@@ -77,6 +77,9 @@ func newPush(s streams) *cobra.Command {
 		if !f.Changed("raw") && o.encoding == "" {
 			o.raw = os.Getenv("WEIR_PUSH_RAW") == "1"
 		}
+		if f.Changed("name") && o.name == "" { // probably a variable that is not set
+			fmt.Fprintln(s.err, "warning: --name is empty, so a second run would store this input again")
+		}
 		return push(cmd.Context(), s, o)
 	}
 	return cmd
@@ -90,9 +93,11 @@ func push(ctx context.Context, s streams, o pushOptions) error {
 	if o.batch < 1 || o.batch > frame.MaxBatchRecords {
 		return command.Usage(fmt.Errorf("--batch: %d: must be between 1 and %d", o.batch, frame.MaxBatchRecords))
 	}
-	if o.name != "" && (o.tracked || o.hex || len(o.name) > maxPushName) {
-		return command.Usage(fmt.Errorf("--name: must have at most %d bytes, and excludes --tracked and --hex",
-			maxPushName))
+	if len(o.name) > maxPushName {
+		return command.Usage(fmt.Errorf("--name: it has %d bytes, and the limit is %d", len(o.name), maxPushName))
+	}
+	if o.name != "" && (o.tracked || o.hex) {
+		return command.Usage(errors.New("--name: excludes --tracked and --hex"))
 	}
 	in := &input{source: s.in, newSplit: o.split}
 	defer in.release()
@@ -203,7 +208,7 @@ func (t *tally) report(w io.Writer, err error) error {
 	if t.first != nil {
 		err = errors.Join(err,
 			fmt.Errorf("%d records were not acked and may or may not be stored; the first is record %d: %w",
-				t.read-t.acked, t.at, t.first))
+				t.read-t.acked, t.skipped+uint64(t.at), t.first))
 	}
 	return err
 }

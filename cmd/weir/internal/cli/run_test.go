@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"os"
 	"strings"
 	"testing"
 )
@@ -23,5 +24,27 @@ func TestOnlyCommandsThatDeliverCheckTheSink(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestTheCheckNamesSecretsThatCannotBeRead(t *testing.T) {
+	t.Chdir(t.TempDir())
+	const pair = "cert_file = 'gone'\nkey_file = 'gone'\n"
+	for _, tc := range []struct {
+		config, want string
+		status       int
+	}{
+		{"[source.http]\nlisten = '127.0.0.1:1'\nformat = 'lines'\ntoken_file = 'gone'", "source http: token_file: file does not exist", 0},
+		{"[source.otlp]\nlisten = ['127.0.0.1:1']\n" + pair, "source otlp: cert_file: file does not exist", 0},
+		{"[listener.tls]\nlisten = '127.0.0.1:1'\nca_file = 'gone'\n" + pair, "listener.tls: cert_file: file does not exist", 0},
+		{"[sink]\ntype = 'http'\n[sink.http]\nurl = 'http://127.0.0.1:1/'\ntoken_file = 'gone'", "token_file: file does not exist", 1},
+	} {
+		must(t, os.WriteFile("weir.toml", []byte(tc.config), 0o600))
+		var out strings.Builder
+		status := Main([]string{"config", "check", "--config", "weir.toml"}, nil, &out, &out)
+		saysValid := strings.Contains(out.String(), "is valid")
+		if status != tc.status || !strings.Contains(out.String(), tc.want) || saysValid != (status == 0) {
+			t.Errorf("%s\nexit status %d: %s", tc.config, status, &out)
+		}
 	}
 }

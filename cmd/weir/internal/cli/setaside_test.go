@@ -113,3 +113,14 @@ func TestParkedRecordsAreToldFromFinalOnes(t *testing.T) {
 		t.Errorf("weir deadletter list: %s", text)
 	}
 }
+
+func TestADeadLetterHidesNoLossFromDrainWait(t *testing.T) {
+	pickyDaemon(t, "", "raw", "bad\n")
+	output(t, "drain", "wait")
+	output(t, "drain", "pause")
+	pushLines(t, "lost\n")
+	output(t, "drain", "discard", "--yes")
+	if text := output(t, "drain", "wait"); !strings.Contains(text, "records were given up") {
+		t.Errorf("weir drain wait: %s", text)
+	}
+}

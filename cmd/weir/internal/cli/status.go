@@ -390,7 +390,8 @@ func newDrainWait(s streams) *cobra.Command {
 		Use: "wait", Short: "Wait until everything that was pushed is delivered",
 		Long: "Sends partial batches at once, whatever the linger. " +
 			"Waits until the backlog is empty and no dead letter is being retried, and says how many remain. Exits " +
-			"with status 1 if --timeout expires first or the daemon stops responding.",
+			"with status 1 if --timeout expires first or the daemon stops responding. A loss does not change the " +
+			"exit status: use weir status --check for that.",
 		Example: "  weir drain wait\n  weir drain wait --timeout 1h",
 	}
 	timeout := cmd.Flags().Duration("timeout", 0, "maximum time to wait; 0 waits forever")
@@ -413,21 +414,22 @@ func newDrainWait(s streams) *cobra.Command {
 			}
 			calm = st.BacklogRecords == 0 && len(st.MissingKeys) == 0 &&
 				!slices.ContainsFunc(st.Sinks, func(k admin.SinkState) bool { return k.Requeued.State == "delivering" })
+			lettersRest := calm && (was || dead.Parked+dead.Requeued == 0)
 			switch {
 			case calm && st.Quarantine.Unreadable > 0:
 				_, err := fmt.Fprintln(s.out, "the backlog is delivered, but unreadable records remain: see weir status")
+				return err
+			case lettersRest && slices.ContainsFunc(st.Conditions, isLossOfRecords):
+				_, err := fmt.Fprintln(s.out, "the backlog is empty, but records were given up: see weir status")
 				return err
 			case calm && dead.Records == 0 && st.ItemsDiscarded() > 0:
 				_, err := fmt.Fprintf(s.out, "everything is delivered, but the endpoint discarded %s: see weir status\n",
 					units.Count(st.ItemsDiscarded(), "item"))
 				return err
-			case calm && dead.Records == 0 && slices.ContainsFunc(st.Conditions, isLossOfSink):
-				_, err := fmt.Fprintln(s.out, "nothing is waiting, but records were given up: see weir status")
-				return err
 			case calm && dead.Records == 0:
 				_, err := fmt.Fprintln(s.out, "everything is delivered")
 				return err
-			case calm && (was || dead.Parked+dead.Requeued == 0):
+			case lettersRest:
 				_, err := fmt.Fprintf(s.out, "everything is delivered, except %d dead letters; weir retries %d of them\n",
 					dead.Records, dead.Parked+dead.Requeued)
 				return err
