@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/sqlsink/sqltest"
 	"github.com/weir-agent/weir/sinks/mysqlsink/mysqltest"
 	"github.com/weir-agent/weir/sinks/sinktest"
@@ -33,6 +34,19 @@ func TestTheUsersOwnTable(t *testing.T) {
 			}
 		})
 	}
+	// MariaDB's json is a longtext with a check, and would take the text of a string for a document.
+	t.Run("a string in a json column", func(t *testing.T) {
+		batch := sinktest.BatchOf(`{"n":1,"at":1790000000,"tags":"{\"admin\":true}"}`, `{"n":2,"at":1790000000,"tags":"hi"}`)
+		for _, o := range open(t, "writer", table).Deliver(t.Context(), batch) {
+			if o.Verdict != sinks.Delivered {
+				t.Errorf("%+v", o)
+			}
+		}
+		got := fmt.Sprint(server.Rows("SELECT n, json_type(tags) FROM orders ORDER BY n"))
+		if want := "[{1 STRING} {2 STRING}]"; got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	})
 	t.Run("advice", func(t *testing.T) {
 		sqltest.FollowAdvice(t, open(t, "writer"), server.Exec, 1)
 		lacking := "CREATE TABLE orders (at date) ENGINE=MyISAM" + fmt.Sprintf(partitions, 2020)

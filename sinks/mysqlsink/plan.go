@@ -13,9 +13,10 @@ import (
 
 // attribute is a column of the table.
 type attribute struct {
-	kind, set string
-	width     int
-	nullable  bool
+	kind, set  string
+	width      int
+	nullable   bool
+	checksJSON bool // it is MariaDB's json, whose kind is longtext
 }
 
 // plan says how records go into a table.

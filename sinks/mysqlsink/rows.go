@@ -94,6 +94,9 @@ func (o *Options) checkPayload(payload []byte) string {
 // fieldColumn returns the column for the field with that index, and the class of its values.
 func fieldColumn(name string, index int, to attribute) (column, sqlsink.Class) {
 	c := column{name, "text", func(r *sqlsink.Row) any { return r.Values[index] }}
+	if to.checksJSON {
+		return c, sqlsink.JSON
+	}
 	switch to.kind {
 	case "bit": // it would take the bytes of a text
 		c.value = func(r *sqlsink.Row) any { return asBits(r.Values[index]) }

@@ -63,13 +63,16 @@ func inspect(ctx context.Context, c *sql.Conn, o *Options) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := newPlan(o, attributes)
 	if len(attributes) == 0 {
-		return p, nil
+		return newPlan(o, attributes), nil
 	}
 	if err := in.engine(ctx); err != nil {
 		return nil, err
 	}
+	if err := in.markJSON(ctx, attributes); err != nil {
+		return nil, err
+	}
+	p := newPlan(o, attributes)
 	if err := in.key(ctx, p); err != nil {
 		return nil, err
 	}
@@ -103,6 +106,24 @@ func (in *inspector) attributes(ctx context.Context) (map[string]attribute, erro
 	var a attribute
 	err := in.each(ctx, query, func() { all[strings.ToLower(name)] = a }, &name, &a.kind, &a.set, &a.width, &a.nullable)
 	return all, err
+}
+
+// markJSON finds the columns that were declared as json in MariaDB. Only their check shows that, and
+// information_schema hides checks from a user who may only insert.
+func (in *inspector) markJSON(ctx context.Context, all map[string]attribute) error {
+	if len(*in.opts.Columns) == 0 {
+		return nil
+	}
+	var table, definition string
+	err := in.QueryRowContext(ctx, "SHOW CREATE TABLE "+setup.QuoteTable(in.opts.Table, "`")).Scan(&table, &definition)
+	if isError(err, tableDenied) { // the user has rights only on columns
+		return nil
+	}
+	for name, a := range all {
+		a.checksJSON = strings.Contains(strings.ToLower(definition), "check (json_valid("+quote(name)+"))")
+		all[name] = a
+	}
+	return err
 }
 
 func (in *inspector) server(ctx context.Context) error {
