@@ -137,6 +137,9 @@ func TestARefusedStreamDoesNotHoldUpTheOthers(t *testing.T) {
 				if n := b.log.Shards()[0].Stats().BacklogRecords; n != 0 {
 					t.Errorf("the log keeps %d records", n)
 				}
+				if n := b.drain.Stats().Requeued.Deferred; n < len(metrics)/2 || n > len(metrics) {
+					t.Errorf("%d records count as deferred, of %d", n, len(metrics))
+				}
 
 				b.halt()
 				pushMetrics(10)
@@ -145,6 +148,9 @@ func TestARefusedStreamDoesNotHoldUpTheOthers(t *testing.T) {
 				advance(time.Minute)
 				if !slices.Equal(s.order[2:], metrics) || len(b.letters()) != 0 {
 					t.Errorf("%d of %d metrics arrived, or not in order", len(s.order)-2, len(metrics))
+				}
+				if n := b.drain.Stats().Requeued.Deferred; n != 0 {
+					t.Errorf("%d records still count as deferred", n)
 				}
 				b.close()
 			})

@@ -78,7 +78,9 @@ func (r *retrier) step(now time.Time) time.Time {
 	next := r.startJob(now)
 	state, trouble := r.disk.state(), NoTrouble
 	var attempt time.Time
+	deferred := 0
 	for _, l := range r.parking.lanes {
+		deferred += l.queue.Deferred()
 		due, waiting := l.queue.Due()
 		if l.calls == 0 && (!waiting || due.After(now)) {
 			l.cache = nil
@@ -100,6 +102,7 @@ func (r *retrier) step(now time.Time) time.Time {
 		st.InFlightRecords = r.inFlight
 		st.NextAttempt = attempt
 		st.Trouble = trouble
+		st.Deferred = deferred
 	})
 	r.publishState(state)
 	return earliest(next, attempt)

@@ -30,6 +30,8 @@ type ShardStats struct {
 	Trouble Trouble
 	// OtherStreamsWork is set if State and Trouble are those of one sinks.Stream, while others are delivered.
 	OtherStreamsWork bool
+	// Deferred is, in Stats.Requeued, how many records are parked only so that other streams could pass them.
+	Deferred int
 	// Blocking is, under Options.NeverOvertake, the record that fails while all others wait.
 	Blocking record.Coordinate
 	// RequestRecords is the size of a request that the endpoint accepted after it refused a larger

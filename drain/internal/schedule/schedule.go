@@ -53,6 +53,7 @@ type Queue[K any] struct {
 	fresh    []*Entry[K] // they come forward once, when any request is accepted
 	witness  Witness     // the last accepted request
 	added    uint64
+	deferred int // entries with that Reason
 }
 
 // Add adds a record that is due at once.
@@ -78,6 +79,20 @@ func (q *Queue[K]) number(e *Entry[K]) {
 	q.added++
 	e.added = q.added
 	e.index = -1
+	if e.Reason == Deferred {
+		q.deferred++
+	}
+}
+
+// Deferred returns the number of entries with that Reason.
+func (q *Queue[K]) Deferred() int { return q.deferred }
+
+// changeReason gives e a reason other than Deferred.
+func (q *Queue[K]) changeReason(e *Entry[K], to Reason) {
+	if e.Reason == Deferred {
+		q.deferred--
+	}
+	e.Reason = to
 }
 
 // InOrder reports whether records wait that later ones must not overtake.
@@ -85,7 +100,7 @@ func (q *Queue[K]) InOrder() bool { return len(q.line.entries) > 0 }
 
 // Requeue makes an entry of q due at once.
 func (q *Queue[K]) Requeue(e *Entry[K]) {
-	e.Reason = Requeued
+	q.changeReason(e, Requeued)
 	q.bringForward(e, time.Time{})
 }
 
@@ -129,6 +144,7 @@ func (q *Queue[K]) Return(entries []*Entry[K]) {
 
 // Remove forgets a record, whether it was taken or not.
 func (q *Queue[K]) Remove(e *Entry[K]) {
+	q.changeReason(e, Suspect) // so a second call changes no count
 	q.line.remove(e)
 	if e.index >= 0 {
 		heap.Remove(&q.byDue, e.index)
@@ -243,7 +259,7 @@ func (q *Queue[K]) Failed(e *Entry[K], f Failure) Change {
 	change := Updated
 	switch {
 	case e.Reason != Suspect: // it starts afresh, as a record from the log would
-		e.Reason = Suspect
+		q.changeReason(e, Suspect)
 		e.Parked = Parked{Failed: f.End}
 	case !e.testable(f.Witness, f.Start):
 		change = Unchanged

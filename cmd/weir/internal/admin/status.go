@@ -210,6 +210,8 @@ type Drain struct {
 	OtherStreamsWork bool `json:"other_streams_work,omitempty"`
 	// InTheWay is the id of the record that all others wait for, under drain.never_overtake.
 	InTheWay string `json:"in_the_way,omitempty"`
+	// Deferred is, for the requeued records, how many are parked only because their tenant or signal is refused.
+	Deferred int `json:"deferred_records,omitempty"`
 	// RequestRecords is the size of a request that the endpoint accepted after it refused a larger one.
 	RequestRecords int        `json:"request_records,omitempty"`
 	InFlight       int        `json:"batches_in_flight"`

@@ -385,13 +385,20 @@ func newDrainSetAside(s streams) *cobra.Command {
 	return cmd
 }
 
+// deliversLetters reports whether a sink is at work on its dead-letter store. The records of a refused tenant or
+// signal wait there, but are as much a backlog as those in the log.
+func deliversLetters(s admin.SinkState) bool {
+	return s.Requeued.State == "delivering" || s.Requeued.Deferred > 0
+}
+
 func newDrainWait(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "wait", Short: "Wait until everything that was pushed is delivered",
 		Long: "Sends partial batches at once, whatever the linger. " +
-			"Waits until the backlog is empty and no dead letter is being retried, and says how many remain. Exits " +
-			"with status 1 if --timeout expires first or the daemon stops responding. A loss does not change the " +
-			"exit status: use weir status --check for that.",
+			"Waits until the backlog is empty, also of tenants and signals that the endpoint refuses. It does not " +
+			"wait for the later tries of a record that keeps failing, and says how many such remain. Exits " +
+			"with status 1 if --timeout expires first or the daemon stops responding. Losses and dead letters do " +
+			"not change the exit status: use weir status --check=warn for those.",
 		Example: "  weir drain wait\n  weir drain wait --timeout 1h",
 	}
 	timeout := cmd.Flags().Duration("timeout", 0, "maximum time to wait; 0 waits forever")
@@ -412,8 +419,7 @@ func newDrainWait(s streams) *cobra.Command {
 				// A daemon of an earlier release lacks the route. The wait then lasts as long as the linger.
 				_, _ = c.request(ctx, http.MethodPost, "/api/v1/drain/flush", nil)
 			}
-			calm = st.BacklogRecords == 0 && len(st.MissingKeys) == 0 &&
-				!slices.ContainsFunc(st.Sinks, func(k admin.SinkState) bool { return k.Requeued.State == "delivering" })
+			calm = st.BacklogRecords == 0 && len(st.MissingKeys) == 0 && !slices.ContainsFunc(st.Sinks, deliversLetters)
 			lettersRest := calm && (was || dead.Parked+dead.Requeued == 0)
 			switch {
 			case calm && st.Quarantine.Unreadable > 0:

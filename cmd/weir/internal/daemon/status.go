@@ -272,7 +272,7 @@ func drainStatus(dr drain.ShardStats) admin.Drain {
 		Delivered: dr.Delivered, Retried: dr.Retried, DeadLettered: dr.DeadLettered, Expired: dr.Expired,
 		Skipped: dr.Skipped, Discarded: dr.Discarded, Parked: dr.Parked, Final: dr.Final,
 		Trouble: string(dr.Trouble), RequestRecords: dr.RequestRecords, OtherStreamsWork: dr.OtherStreamsWork,
-		Batches: dr.Batches, ItemsDiscarded: dr.ItemsDiscarded,
+		Batches: dr.Batches, ItemsDiscarded: dr.ItemsDiscarded, Deferred: dr.Deferred,
 		Panics: dr.SinkPanics + dr.LoopPanics, BadOutcomes: dr.BadOutcomes, Timeouts: dr.Timeouts,
 		Attempts: dr.Attempts, Failed: dr.Failures, Hung: dr.Hung,
 		DeliveryP50Seconds: dr.Latency.Quantile(0.5).Seconds(), DeliveryP99Seconds: dr.Latency.Quantile(0.99).Seconds(),
