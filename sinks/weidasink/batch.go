@@ -122,10 +122,10 @@ func (a *attempt) exchangeInWindow(records []uplink.Record) (*weida.IncomingMeta
 func (a *attempt) exchangeBatch(records []uplink.Record) (*weida.IncomingMeta, uplink.Refusals, error) {
 	s := a.sink
 	if s.set.MaxInFlight > 0 {
-		if s.slots.Acquire(a.ctx, int64(len(records))) != nil {
+		if s.batchSlots.Acquire(a.ctx, int64(len(records))) != nil {
 			return nil, nil, context.Cause(a.ctx)
 		}
-		defer s.slots.Release(int64(len(records)))
+		defer s.batchSlots.Release(int64(len(records)))
 	}
 	meta, body := s.encode(records)
 	for tries := 0; ; tries++ {

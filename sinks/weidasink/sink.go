@@ -52,11 +52,14 @@ type Sink struct {
 	rt        *weida.Runtime
 	requester *weida.Requester
 	key       string              // the sink's key fingerprint; empty if anonymous
-	slots     *semaphore.Weighted // for single records in flight, and with MaxInFlight for those in batches too
-	codec     uplink.Codec
-	window    uplink.Window
-	backlog   backlog
-	confirmed atomic.Int64 // time of the last confirm in Unix nanoseconds, or 0
+	slots     *semaphore.Weighted // for single records in flight
+	// batchSlots is for the records of batches, if MaxInFlight is set. A call takes them before it learns that
+	// the peer takes no batches, so in slots it would wait until all single records are confirmed.
+	batchSlots *semaphore.Weighted
+	codec      uplink.Codec
+	window     uplink.Window
+	backlog    backlog
+	confirmed  atomic.Int64 // time of the last confirm in Unix nanoseconds, or 0
 
 	dialLock   chan struct{} // lets one caller dial at a time
 	mu         sync.Mutex
@@ -81,8 +84,9 @@ func newSink(o Options, socket net.PacketConn) (*Sink, error) {
 	}
 	s := &Sink{
 		set: set, slots: semaphore.NewWeighted(int64(cmp.Or(set.MaxInFlight, usualStreams))),
-		dialLock: make(chan struct{}, 1),
-		dialing:  map[string]bool{},
+		batchSlots: semaphore.NewWeighted(int64(set.MaxInFlight)),
+		dialLock:   make(chan struct{}, 1),
+		dialing:    map[string]bool{},
 	}
 	var clientTLS weida.ClientTLS
 	if set.IdentityDir != "" && set.usesKeys {

@@ -129,8 +129,11 @@ func TestInFlight(t *testing.T) {
 	const most, batches, each = 4, 3, 8
 	var mu sync.Mutex
 	inFlight, peak := 0, 0
-	full := make(chan struct{})
+	full, arrived := make(chan struct{}), make(chan struct{})
 	b := newBroker(t, brokerOptions{handler: func(n int, r *weida.IncomingRequest, body []byte) {
+		if n == 0 {
+			close(arrived)
+		}
 		mu.Lock()
 		inFlight++
 		peak = max(peak, inFlight)
@@ -146,6 +149,9 @@ func TestInFlight(t *testing.T) {
 	}})
 	s := sinktest.Open(t, New, Options{URL: b.url(), MaxInFlight: most, Timeout: long})
 	var wg sync.WaitGroup
+	// The batches must not wait for this record, although each would fill the limit alone.
+	wg.Go(func() { want{sinks.Delivered, nil}.check(t, s.Deliver(t.Context(), sinktest.BatchOf("first")), 1) })
+	<-arrived
 	for i := range batches {
 		wg.Go(func() {
 			var payloads []string
@@ -161,7 +167,7 @@ func TestInFlight(t *testing.T) {
 		t.Errorf("%d records were in flight, want %d", peak, most)
 	}
 	mu.Unlock()
-	if n := len(b.all()); n != batches*each {
+	if n := len(b.all()); n != 1+batches*each {
 		t.Errorf("%d records arrived", n)
 	}
 }
