@@ -534,11 +534,13 @@ func (h *history) finish() {
 	}
 	h.wantHeld(nil, "what was processed")
 	for range 20 { // like a producer that retries
-		h.sent = append(h.sent, &fate{topic: "a"})
-		h.publish(1)
+		// A drawn message could be larger than the whole log, which would rightly refuse it.
+		if err := h.sendNew("a"); err != nil && h.limit > 1<<20 {
+			h.Fatalf("a healthy broker refused a message: %v", err)
+		}
 		h.consume(0, "", 9, 0)
 	}
-	if !slices.ContainsFunc(h.sent[len(h.sent)-3:], func(f *fate) bool { return f.processed }) && h.limit > 1<<20 {
+	if !h.sent[len(h.sent)-1].processed {
 		h.Error("the empty queue takes no messages")
 	}
 	segments := slices.DeleteFunc(h.disks[0].Names(), func(name string) bool {
