@@ -151,9 +151,9 @@ func TestClusterSurvivesFullDisk(t *testing.T) {
 	testDiskFault(t, nodes, func(n *clusterNode) (repair func()) { return disks[n].fill() })
 }
 
-// Like TestClusterSurvivesFullDisk, but writes and syncs fail with EIO.
+// Like TestClusterSurvivesFullDisk, but writes and syncs fail with EIO. It runs alone, because this process
+// serves the disks, and nodes whose syncs wait behind the other tests may never elect a leader.
 func TestClusterSurvivesFailingDisk(t *testing.T) {
-	t.Parallel()
 	need(t, disktest.Available() == nil, "a disk that fails on demand needs root and /dev/fuse")
 	nodes := threeNodes(t)
 	disks := map[*clusterNode]*disktest.Disk{}
