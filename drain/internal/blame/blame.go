@@ -149,7 +149,7 @@ type Judge struct {
 	accepted uint64 // the highest number of an accepted request
 	streak   int    // failures since then
 	last     Answer // of the last failure
-	passes   int    // accepted requests in a row that went past records that keep failing
+	passes   int    // accepted requests in a row that went past records that keep failing alike
 	passed   Answer // what those records get
 	spent    int    // credit
 	parked   int    // records since a suspect was accepted
@@ -169,6 +169,9 @@ func NewJudge(order Order, parked int) Judge {
 // Accepted notes an accepted request. passing says that it went past records that keep failing.
 func (j *Judge) Accepted(number uint64, h History, passing bool) {
 	j.accepted = max(j.accepted, number)
+	if j.last != j.passed { // the earlier passes say nothing about this answer, which may be that of an outage
+		j.passes = 0
+	}
 	j.passes++
 	if !passing {
 		j.passes = 0
