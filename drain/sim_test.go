@@ -28,7 +28,7 @@ var (
 // keptSeeds are histories that have found a fault in the drain.
 var keptSeeds = []uint64{
 	8015642, 50024950, 70033188, 70043709, 80014323, 40014660, 60002539, 60045967, 70025271, 90009923,
-	69, 231, 2190, 10433, 12856, 14536, 15642, 16360, 23178, 23614, 122804, 128230, 237433, 700006071,
+	69, 231, 2190, 10433, 12856, 14536, 15642, 16360, 23178, 23614, 122804, 128230, 237433, 700006071, 800076872,
 }
 
 // plainSeeds is how many of keptSeeds get nothing from drawWorld, since they found their fault without it.

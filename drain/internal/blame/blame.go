@@ -149,6 +149,7 @@ type Judge struct {
 	accepted uint64 // the highest number of an accepted request
 	streak   int    // failures since then
 	last     Answer // of the last failure
+	lastFrom uint64 // Failure.Witness of the first in a row with that answer
 	passes   int    // accepted requests in a row that went past records that keep failing alike
 	passed   Answer // what those records get
 	spent    int    // credit
@@ -173,7 +174,8 @@ func (j *Judge) Accepted(number uint64, h History, passing bool) {
 		j.passes = 0
 	}
 	j.passes++
-	if !passing {
+	tooEarly := number < j.lastFrom // it may have arrived just before an outage
+	if !passing || tooEarly {
 		j.passes = 0
 	}
 	j.passed = j.last
@@ -236,7 +238,10 @@ func (j *Judge) Failed(f Failure) Verdict {
 		v.Lasting = f.Class == Denied
 		return v
 	}
-	j.last = f.Answer
+	if f.Answer != j.last {
+		j.last = f.Answer
+		j.lastFrom = f.Witness
+	}
 	v.History = j.after(f)
 	switch {
 	case f.Class == TooLarge && !f.Alone:
