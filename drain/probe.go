@@ -19,7 +19,8 @@ type probe struct {
 	loaded     *piece       // it was read, and waits for the pace
 	newest     wab.Position // the end of the log when its newest record was last tried
 	lastFailed wab.Position
-	lookAt     time.Time // in a hold, when to look for a new record
+	lookAt     time.Time    // in a hold, when to look for a new record
+	seen       wab.Position // the end of the log at the last look
 }
 
 func (p *probe) busy() bool { return p.Due() || p.underWay }
@@ -28,6 +29,7 @@ func (p *probe) accepted() {
 	p.Accepted()
 	p.loaded = nil
 	p.newest = wab.Position{}
+	p.seen = wab.Position{}
 }
 
 // watchForNew has a hold end early if a record arrives, because that one may be good.
@@ -55,17 +57,28 @@ func (s *session) sendProbes(now time.Time) (next time.Time) {
 	return next
 }
 
-// lookForNew does what watchForNew asks. It returns when to look again, or the zero time.
+// lookForNew does what watchForNew asks. The oldest records go first, since the endpoint may have been
+// repaired. If the lane is then held again, the newest record is tried, whichever probes those failures have
+// asked for. It returns when to look again, or the zero time.
 func (s *session) lookForNew(l *lane, now time.Time) time.Time {
 	mayOvertake := l.stream.order.Patience(blame.Denied) != blame.Forever
 	if !l.backoff.Held() || l.probe.lookAt.IsZero() || !mayOvertake || l.pieces == 0 {
 		return time.Time{}
 	}
-	if !l.probe.lookAt.After(now) {
+	timeToLook := !l.probe.lookAt.After(now)
+	if timeToLook {
 		l.probe.lookAt = now.Add(blame.Patience)
-		if l.probe.newest.Before(s.shard.origin.layout().end()) {
-			l.backoff.Hurry(now)
-		}
+		l.probe.seen = s.shard.origin.layout().end()
+	}
+	untried := l.probe.newest.Before(l.probe.seen)
+	_, maySend := l.backoff.Ask(now)
+	heldAgain := !maySend && l.calls == 0
+	switch {
+	case untried && timeToLook:
+		l.backoff.Hurry(now)
+	case untried && heldAgain:
+		l.probe.TryNewest()
+		s.loadProbe(l)
 	}
 	return l.probe.lookAt
 }

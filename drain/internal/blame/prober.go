@@ -23,10 +23,11 @@ type Prober struct {
 type reach uint8
 
 const (
-	noProbe   reach = iota
-	firstOnly       // the first record alone, which overtakes none
-	oneProbe        // any record
-	opening         // any record, and the next ones follow at once, up to the newest
+	noProbe    reach = iota
+	firstOnly        // the first record alone, which overtakes none
+	newestOnly       // the newest record
+	oneProbe         // any record
+	opening          // any record, and the next ones follow at once, up to the newest
 )
 
 // Newest is the target that stands for the newest record.
@@ -82,6 +83,9 @@ func (p *Prober) Consider(j *Judge, f Failure, v Verdict) {
 	}
 }
 
+// TryNewest asks for one probe, of the newest record.
+func (p *Prober) TryNewest() { p.reach = newestOnly }
+
 // Target returns which of that many records to send, counted from 0, or Newest. grown says that a record
 // was added since the last Newest.
 func (p *Prober) Target(order Order, records int, grown bool) int {
@@ -89,8 +93,11 @@ func (p *Prober) Target(order Order, records int, grown bool) int {
 	if order == Any {
 		nearest = 1
 	}
-	if p.reach == firstOnly {
+	switch p.reach {
+	case firstOnly:
 		return 0
+	case newestOnly:
+		return Newest
 	}
 	if p.near < nearest {
 		p.near++
