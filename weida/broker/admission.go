@@ -142,6 +142,7 @@ type admission struct {
 	reporter  *weida.Reporter
 	bytes     uint64
 	duplicate bool
+	seq       Seq                     // the message that it waits for
 	from      *weida.IncomingTransfer // pays for the message until it is stored; nil for a dead letter
 	held      int
 	batch     *batchAdmission // nil for a single message
@@ -189,7 +190,8 @@ func (s *queueServer) awaitStoreLocked(a *admission, seq Seq, err error) {
 		s.completeLocked(a, 0, err)
 		return
 	}
-	s.waiting[seq] = append(s.waiting[seq], a)
+	a.seq = seq
+	s.waiting = append(s.waiting, a)
 }
 
 // replyDone records that one pending reply has been sent or abandoned.

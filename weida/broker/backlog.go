@@ -111,7 +111,7 @@ func (s *queueServer) peek(after Seq, limit, maxBytes int) (found []Peeked, err 
 		settling := s.q.settling()
 		for _, m := range read {
 			p := Peeked{Seq: m.Seq, Attempts: m.Attempts, Message: m.Message}
-			if e := s.q.bySeq[m.Seq]; e != nil {
+			if e := s.q.bySeq.Get(m.Seq); e != nil {
 				p = e.peeked(m.Message)
 			}
 			if _, settled := settling[m.Seq]; !settled && len(found) < limit {

@@ -80,7 +80,7 @@ func (q *Queue) takesBatches(key Key) {
 func (q *Queue) returnBatch(batch []Delivery) (n uint64) {
 	for _, d := range batch {
 		if q.outstanding(d) {
-			e := q.bySeq[d.Seq]
+			e := q.bySeq.Get(d.Seq)
 			e.excused++
 			q.takeBack(e)
 			q.putBack(e)

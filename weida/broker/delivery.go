@@ -142,7 +142,11 @@ func (s *queueServer) begunLocked(c *consumer, match func(Key) bool) Seq {
 		}
 	}
 	d := c.watched[oldest]
-	if d == nil || d.receipt == nil || d.Attempt == 1 && !d.receipt.Arrived() {
+	if d == nil || d.receipt == nil {
+		return 0
+	}
+	neverSeen := d.Attempt == 1 && !d.receipt.Arrived()
+	if neverSeen {
 		return 0
 	}
 	return d.Seq

@@ -97,7 +97,7 @@ func (q *Queue) limitUnsettled(e *entry) {
 
 // written records that a delivery's body has left.
 func (q *Queue) written(d Delivery) {
-	e := q.bySeq[d.Seq]
+	e := q.bySeq.Get(d.Seq)
 	if !q.outstanding(d) || e.sub == nil || e.unsent == 0 {
 		return
 	}
@@ -159,7 +159,7 @@ func (q *Queue) pageIn(after Seq, read []Stored) {
 			}
 			matches[m.Message.Topic] = match
 		}
-		if _, settled := settling[m.Seq]; !match || settled || q.bySeq[m.Seq] != nil || !q.backlog.Has(m.Seq) {
+		if _, settled := settling[m.Seq]; !match || settled || q.bySeq.Get(m.Seq) != nil || !q.backlog.Has(m.Seq) {
 			continue
 		}
 		q.putBack(q.warm(m))
@@ -226,7 +226,7 @@ func (q *Queue) recount() {
 	}
 	for sum := q.backlog.Summary(); sum.Lost != q.lost; sum = q.backlog.Summary() {
 		q.lost, q.cold, q.bytes = sum.Lost, sum.Messages, sum.Bytes
-		for seq, e := range q.bySeq {
+		for seq, e := range q.bySeq.All() {
 			if q.backlog.Has(seq) {
 				q.cold--
 			} else {

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/weir-agent/weir/weida/internal/seqmap"
 )
 
 const (
@@ -134,7 +136,7 @@ type Queue struct {
 	hubWindow int // Config.MaxUnsettled for a consumer that takes batches
 	next      Seq
 	all       []*entry // sorted by seq
-	bySeq     map[Seq]*entry
+	bySeq     seqmap.Map[Seq, *entry]
 	count     [gone + 1]int // number of entries in each state
 	bodies    [gone + 1]int // bytes of their bodies that are in memory
 	bytes     int           // total charge
@@ -168,7 +170,7 @@ func loadQueue(c Config, st State, excused uint64) (*Queue, error) {
 	if err != nil {
 		return nil, err
 	}
-	q := &Queue{config: c, next: max(st.Next, 1), bySeq: map[Seq]*entry{}, ids: newWindow(c.Window)}
+	q := &Queue{config: c, next: max(st.Next, 1), ids: newWindow(c.Window)}
 	q.hubWindow = hubWindow
 	for _, id := range st.IDs {
 		q.ids.add(id, 0)
@@ -207,7 +209,7 @@ func (q *Queue) insert(e *entry) {
 func (q *Queue) track(e *entry) {
 	q.count[e.state]++
 	q.bodies[e.state] += len(e.message.Body)
-	q.bySeq[e.seq] = e
+	q.bySeq.Set(e.seq, e)
 }
 
 // remove deletes a message. Its id stays in the deduplication window.
@@ -219,7 +221,7 @@ func (q *Queue) remove(e *entry) {
 // forget drops a message from memory.
 func (q *Queue) forget(e *entry) {
 	q.setState(e, gone)
-	delete(q.bySeq, e.seq)
+	q.bySeq.Delete(e.seq)
 	e.message = nil
 	if q.count[gone]*2 > len(q.all) {
 		q.dropGone()
@@ -271,11 +273,19 @@ func (q *Queue) AdmitDead(m *Message) (seq Seq, duplicate bool, err error) {
 		return 0, false, ErrRetired
 	}
 	if first, known := q.findOriginal(m); known {
-		if e := q.bySeq[first]; e != nil && !e.state.leaves() || e == nil && q.isCold(first) {
+		if q.stays(first) {
 			return q.seqIfPending(first), true, nil
 		}
 	}
 	return q.admit(m)
+}
+
+// stays reports whether a message is in the queue, and not on its way to another.
+func (q *Queue) stays(seq Seq) bool {
+	if e := q.bySeq.Get(seq); e != nil {
+		return !e.state.leaves()
+	}
+	return q.isCold(seq)
 }
 
 // findOriginal looks for m in the deduplication window. A message that was stored without
@@ -290,7 +300,7 @@ func (q *Queue) findOriginal(m *Message) (Seq, bool) {
 
 // seqIfPending returns seq if its message is not yet stored, and otherwise 0.
 func (q *Queue) seqIfPending(seq Seq) Seq {
-	if e := q.bySeq[seq]; e != nil && e.state == pending {
+	if e := q.bySeq.Get(seq); e != nil && e.state == pending {
 		return seq
 	}
 	return 0
@@ -314,7 +324,7 @@ func (q *Queue) admit(m *Message) (seq Seq, duplicate bool, err error) {
 // requeued message can be settled too, because the close of a link may overtake an earlier report.
 // Settle returns false if the message is already gone or was never delivered.
 func (q *Queue) Settle(seq Seq) bool {
-	e := q.bySeq[seq]
+	e := q.bySeq.Get(seq)
 	if e == nil || e.state == pending || e.attempts == 0 {
 		return false
 	}
@@ -339,7 +349,7 @@ func (q *Queue) Settle(seq Seq) bool {
 // message to its original position, or delays it by Config.RetryDelay. If that attempt is no longer
 // outstanding, Requeue does nothing and returns false.
 func (q *Queue) Requeue(seq Seq, attempt uint64) bool {
-	e := q.bySeq[seq]
+	e := q.bySeq.Get(seq)
 	if e == nil || e.state != out || e.attempts != attempt {
 		return false
 	}
@@ -350,7 +360,7 @@ func (q *Queue) Requeue(seq Seq, attempt uint64) bool {
 
 // outstanding reports whether d is still waiting for its consumer's report.
 func (q *Queue) outstanding(d Delivery) bool {
-	e := q.bySeq[d.Seq]
+	e := q.bySeq.Get(d.Seq)
 	return e != nil && e.state == out && e.attempts == d.Attempt
 }
 
@@ -400,7 +410,7 @@ func (q *Queue) outOfAttempts(e *entry) bool {
 // nor against the credit, and the subscription is skipped until the queue's next event. Failed does
 // nothing if that attempt is no longer outstanding.
 func (q *Queue) Failed(seq Seq, attempt uint64) {
-	e := q.bySeq[seq]
+	e := q.bySeq.Get(seq)
 	if e == nil || e.state != out || e.attempts != attempt {
 		return
 	}
@@ -499,7 +509,7 @@ type Stats struct {
 // Stats returns the state of the queue.
 func (q *Queue) Stats() Stats {
 	return Stats{
-		Messages: len(q.bySeq) + q.cold, Unsettled: q.count[assigned] + q.count[out], Dead: q.count[dead],
+		Messages: q.bySeq.Len() + q.cold, Unsettled: q.count[assigned] + q.count[out], Dead: q.count[dead],
 		Bytes: q.bytes, Consumers: len(q.subs),
 	}
 }

@@ -96,7 +96,7 @@ func (q *Queue) claim(found []Peeked) (claimed []*entry, messages []*Message) {
 	}
 	settling := q.settling()
 	for _, p := range found {
-		e := q.bySeq[p.Seq]
+		e := q.bySeq.Get(p.Seq)
 		_, settled := settling[p.Seq]
 		switch {
 		case e != nil && e.state.waits():

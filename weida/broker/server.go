@@ -41,9 +41,9 @@ type queueServer struct {
 
 	mu             sync.Mutex
 	q              *Queue
-	reading        int // bytes reserved for messages that are still being read
-	pendingReplies int // requests that are fully read but not yet replied to
-	waiting        map[Seq][]*admission
+	reading        int                     // bytes reserved for messages that are still being read
+	pendingReplies int                     // requests that are fully read but not yet replied to
+	waiting        []*admission            // for the store
 	relays         map[Seq]*weida.Reporter // producers waiting for a Processed report
 	consumers      map[*weida.Consumer]*consumer
 	byID           map[ConsumerID]*consumer
@@ -90,7 +90,7 @@ func newQueueServer(qo QueueOptions, o Options) (*queueServer, error) {
 		publish: orAllowAll(qo.Publish), consume: orAllowAll(qo.Consume),
 		admitting: make(chan struct{}, o.MaxAdmitting), wake: make(chan struct{}, 1),
 		deadWake: make(chan struct{}, 1),
-		q:        q, waiting: map[Seq][]*admission{}, relays: map[Seq]*weida.Reporter{},
+		q:        q, relays: map[Seq]*weida.Reporter{},
 		consumers: map[*weida.Consumer]*consumer{}, byID: map[ConsumerID]*consumer{},
 	}, nil
 }
@@ -286,16 +286,7 @@ func (s *queueServer) recordStoreErrorLocked(errs []error) {
 
 // applyLocked carries out the effects of a step. It does not block.
 func (s *queueServer) applyLocked(e Effects) {
-	for _, seq := range e.Confirmed {
-		s.completeWaitersLocked(seq, nil)
-	}
-	for _, r := range e.Refused {
-		err := errStore
-		if errors.Is(r.Err, ErrUnknown) {
-			err = ErrUnknown
-		}
-		s.completeWaitersLocked(r.Seq, err)
-	}
+	s.completeWaitersLocked(e)
 	for _, d := range e.Deliver {
 		s.enqueueLocked(d)
 	}
@@ -308,12 +299,26 @@ func (s *queueServer) applyLocked(e Effects) {
 	}
 }
 
-// completeWaitersLocked completes all admissions waiting for seq.
-func (s *queueServer) completeWaitersLocked(seq Seq, err error) {
-	for _, a := range s.waiting[seq] {
-		s.completeLocked(a, seq, err)
+// completeWaitersLocked completes the admissions that a step has confirmed or refused.
+func (s *queueServer) completeWaitersLocked(e Effects) {
+	refused := map[Seq]error{}
+	for _, r := range e.Refused {
+		refused[r.Seq] = errStore
+		if errors.Is(r.Err, ErrUnknown) {
+			refused[r.Seq] = ErrUnknown
+		}
 	}
-	delete(s.waiting, seq)
+	stillWaiting := s.waiting[:0]
+	for _, a := range s.waiting {
+		_, confirmed := slices.BinarySearch(e.Confirmed, a.seq)
+		if err := refused[a.seq]; confirmed || err != nil {
+			s.completeLocked(a, a.seq, err)
+		} else {
+			stillWaiting = append(stillWaiting, a)
+		}
+	}
+	clear(s.waiting[len(stillWaiting):])
+	s.waiting = stillWaiting
 }
 
 // retire is Broker.Retire for one queue; ctx is its deadline.

@@ -16,7 +16,7 @@ type Refusal struct {
 
 // Effects lists the actions to take once a step is stored.
 type Effects struct {
-	// Confirmed lists the admissions that have reached the store's level.
+	// Confirmed lists the admissions that have reached the store's level, in ascending order.
 	Confirmed []Seq
 	// Refused lists the admissions that failed. These messages are not in the queue.
 	Refused []Refusal
@@ -86,7 +86,7 @@ func (q *Queue) Done(errs []error) Effects {
 }
 
 func (q *Queue) admitted(seq Seq, err error) {
-	e := q.bySeq[seq]
+	e := q.bySeq.Get(seq)
 	if err != nil {
 		q.effects.Refused = append(q.effects.Refused, Refusal{seq, err})
 		q.ids.remove(e.message.KnownID())
@@ -103,7 +103,7 @@ func (q *Queue) admitted(seq Seq, err error) {
 // attempted releases a delivery once its attempt has been through the store. Nothing is delivered
 // if the subscription has ended or EndRetire was called in the meantime.
 func (q *Queue) attempted(op Op) {
-	e := q.bySeq[op.Seq]
+	e := q.bySeq.Get(op.Seq)
 	if e == nil || e.state != assigned || e.counted() != op.Attempt {
 		return
 	}

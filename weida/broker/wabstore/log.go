@@ -37,34 +37,58 @@ type shardLog struct {
 
 var _ backlog.Log = (*shardLog)(nil)
 
+// chunk is the records of one append to the shard. If err is set, none was written.
+type chunk struct {
+	records [][]byte
+	ticket  wab.Ticket
+	err     error
+}
+
+// Append appends all chunks before it waits for the first, so that they share their syncs.
 func (l *shardLog) Append(records [][]byte, need backlog.Need) []backlog.Result {
 	tier := [...]record.Durability{record.Buffered, l.confirm, record.Durable}[need]
+	var chunks []chunk
+	for rest := records; len(rest) > 0; {
+		c := chunk{records: firstChunk(rest)}
+		c.ticket, c.err = l.shard.Append(tier, c.records...)
+		chunks = append(chunks, c)
+		rest = rest[len(c.records):]
+	}
 	results := make([]backlog.Result, 0, len(records))
-	for len(records) > 0 {
-		n, bytes := 0, 0
-		for n < len(records) && n < chunkRecords && (n == 0 || bytes+len(records[n]) <= chunkBytes) {
-			bytes += len(records[n])
-			n++
+	for i := range chunks {
+		results = l.await(results, &chunks[i], tier)
+	}
+	return results
+}
+
+func firstChunk(records [][]byte) [][]byte {
+	bytes := 0
+	for n, r := range records {
+		bytes += len(r)
+		if n == chunkRecords || bytes > chunkBytes {
+			return records[:max(n, 1)]
 		}
-		ticket, err := l.shard.Append(tier, records[:n]...)
-		if err != nil { // it wrote nothing
-			results = append(results, slices.Repeat([]backlog.Result{{Err: err}}, n)...)
-			records = records[n:]
-			continue
+	}
+	return records
+}
+
+// await waits for c, and appends the result of each of its records.
+func (l *shardLog) await(results []backlog.Result, c *chunk, tier record.Durability) []backlog.Result {
+	if c.err != nil {
+		return append(results, slices.Repeat([]backlog.Result{{Err: c.err}}, len(c.records))...)
+	}
+	_ = c.ticket.Wait() // errors are read per record below
+	extra := int64(groupCost)
+	if tier == record.Durable {
+		extra += syncCost
+	}
+	for i := range c.records {
+		r := backlog.Result{Cost: int64(len(c.records[i])) + recordCost + extra, Err: c.ticket.Err(i)}
+		if r.Err == nil {
+			r.Pos = l.place(c.ticket.Coordinate(i))
 		}
-		_ = ticket.Wait() // errors are read per record below
-		extra := int64(groupCost)
-		if tier == record.Durable {
-			extra += syncCost
-		}
-		for i := range n {
-			r := backlog.Result{Cost: int64(len(records[i])) + recordCost + extra, Err: ticket.Err(i)}
-			if r.Err == nil {
-				r.Pos = l.place(ticket.Coordinate(i))
-			}
-			results, extra = append(results, r), 0
-		}
-		records = records[n:]
+		results = append(results, r)
+		extra = 0
 	}
 	return results
 }

@@ -3,7 +3,6 @@ package backlog
 import (
 	"cmp"
 	"iter"
-	"maps"
 	"slices"
 	"sync"
 
@@ -162,7 +161,7 @@ func (b *Backlog) Read(after broker.Seq) ([]broker.Stored, error) {
 
 // read returns the live messages of p, oldest first, and corrects p to match them.
 func (b *Backlog) read(p *page) ([]broker.Stored, error) {
-	found := make(map[broker.Seq]*broker.Message, p.count)
+	found := make([]*broker.Message, p.last-p.first+1)
 	for _, s := range p.spans {
 		var a Assembler
 		err := b.log.Scan(s.from, s.to, func(_ Result, record []byte) error {
@@ -172,7 +171,7 @@ func (b *Backlog) read(p *page) ([]broker.Stored, error) {
 				return err
 			}
 			if m, whole := a.Add(&r); whole {
-				found[m.Seq] = m.Message
+				found[m.Seq-p.first] = m.Message
 			}
 			return nil
 		})
@@ -182,18 +181,16 @@ func (b *Backlog) read(p *page) ([]broker.Stored, error) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(found) < p.count {
-		for seq := range p.newestFirst() {
-			if found[seq] == nil {
-				b.x.remove(seq, 0)
-				b.lost++
-			}
+	all, bytes := make([]broker.Stored, 0, p.count), 0
+	for i, m := range found {
+		seq := p.first + broker.Seq(i)
+		if m != nil {
+			all = append(all, broker.Stored{Seq: seq, Message: m, Attempts: b.x.attempts.Get(seq)})
+			bytes += charge(m)
+		} else if p.has(seq) {
+			b.x.remove(seq, 0)
+			b.lost++
 		}
-	}
-	all, bytes := make([]broker.Stored, 0, len(found)), 0
-	for _, seq := range slices.Sorted(maps.Keys(found)) {
-		all = append(all, broker.Stored{Seq: seq, Message: found[seq], Attempts: b.x.attempts[seq]})
-		bytes += charge(found[seq])
 	}
 	b.x.resize(p, 0, bytes-p.bytes)
 	p.inexact = false

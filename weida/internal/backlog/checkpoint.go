@@ -37,9 +37,10 @@ func (x *index) checkpoint(end int64) [][]byte {
 			b = appendNumbers(b, s.from.Segment, s.from.Index, s.to.Segment, s.to.Index, uint64(s.offset))
 		}
 	}
-	b = appendNumbers(b, uint64(len(x.attempts)))
-	for _, seq := range slices.Sorted(maps.Keys(x.attempts)) {
-		b = appendNumbers(b, uint64(seq), x.attempts[seq])
+	attempts := maps.Collect(x.attempts.All())
+	b = appendNumbers(b, uint64(len(attempts)))
+	for _, seq := range slices.Sorted(maps.Keys(attempts)) {
+		b = appendNumbers(b, uint64(seq), attempts[seq])
 	}
 	settled, live := x.splitIDs()
 	b = appendIDs(b, live)

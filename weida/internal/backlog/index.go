@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/weir-agent/weir/weida/broker"
+	"github.com/weir-agent/weir/weida/internal/seqmap"
 )
 
 // pageSeqs is the number of seqs that a page can stand for.
@@ -67,16 +68,13 @@ type index struct {
 	count     int
 	bytes     int
 	next      broker.Seq
-	attempts  map[broker.Seq]uint64 // of live messages, unless 0
+	attempts  seqmap.Map[broker.Seq, uint64] // of live messages, unless 0
 	ids       idWindow
 	arrivals  []arrival // sorted by seq
 }
 
 func newIndex(o *Options) index {
-	return index{
-		pageBytes: min(1<<20, o.SlackBytes/4), next: 1, attempts: map[broker.Seq]uint64{},
-		ids: idWindow{size: o.Window},
-	}
+	return index{pageBytes: min(1<<20, o.SlackBytes/4), next: 1, ids: idWindow{size: o.Window}}
 }
 
 // search returns the number of pages that begin at or before seq.
@@ -156,7 +154,7 @@ func (x *index) resize(p *page, count, bytes int) {
 
 func (x *index) attempted(seq broker.Seq, n uint64) {
 	if n > 0 && x.find(seq) != nil {
-		x.attempts[seq] = max(x.attempts[seq], n)
+		x.attempts.Set(seq, max(x.attempts.Get(seq), n))
 	}
 }
 
@@ -171,7 +169,7 @@ func (x *index) remove(seq broker.Seq, bytes int) int {
 	}
 	p.flip(seq)
 	x.resize(p, -1, -bytes)
-	delete(x.attempts, seq)
+	x.attempts.Delete(seq)
 	if p.count > 0 {
 		return bytes
 	}
