@@ -81,6 +81,7 @@ type Record struct {
 	hasDetails  bool
 	document    gjson.Result
 	hasDocument bool
+	members     members // of document
 }
 
 func text(s string) gjson.Result {
@@ -123,7 +124,7 @@ func (r *Record) Get(name string) gjson.Result {
 	if !isPath(name) {
 		return text(r.Place(name))
 	}
-	v := Find(r.parsed(), name[1:])
+	v := r.members.find(r.parsed(), name[1:])
 	if !v.Exists() && r.IsWrappedLine() {
 		return Find(r.described().all, name[1:])
 	}
@@ -146,13 +147,21 @@ func (r *Record) JSON() gjson.Result {
 	if r.IsWrappedLine() {
 		return ParseJSON(string(r.Payload))
 	}
-	return r.parsed()
+	return *r.parsed()
+}
+
+// Has reports whether the value that JSON returns has something at a path.
+func (r *Record) Has(path string) bool {
+	if r.IsWrappedLine() {
+		return Find(r.JSON(), path).Exists()
+	}
+	return r.members.find(r.parsed(), path).Exists()
 }
 
 // parsed returns the JSON that the record's producer wrote.
-func (r *Record) parsed() gjson.Result {
+func (r *Record) parsed() *gjson.Result {
 	if r.hasDocument {
-		return r.document
+		return &r.document
 	}
 	r.hasDocument = true
 	if r.IsWrappedLine() {
@@ -160,7 +169,7 @@ func (r *Record) parsed() gjson.Result {
 	} else {
 		r.document = ParseJSON(string(r.Payload))
 	}
-	return r.document
+	return &r.document
 }
 
 // Time returns the record's time in UTC. It is the same on every attempt.

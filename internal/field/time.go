@@ -20,6 +20,9 @@ var layouts = []string{
 // ParseTime reads the usual spellings of a time, and returns it in UTC. A time without a zone is in UTC.
 func ParseTime(text string) (time.Time, bool) {
 	const longest, afterDate = 100, len(time.DateOnly)
+	if at, err := time.Parse(time.RFC3339, text); err == nil && len(text) <= longest { // by far the most usual
+		return at.UTC(), true
+	}
 	text = strings.Trim(text, " []")
 	if text == "" || len(text) > longest {
 		return time.Time{}, false

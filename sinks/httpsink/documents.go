@@ -97,7 +97,7 @@ func beginDocument(dst []byte, r *field.Record) document {
 
 func (d *document) isText() bool { return !d.own.Exists() }
 
-func (d *document) has(name string) bool { return field.Find(d.own, name).Exists() }
+func (d *document) has(name string) bool { return !d.isText() && d.record.Has(name) }
 
 func (d *document) add(name, value string) { d.text = appendMember(d.text, name, value) }
 
