@@ -37,7 +37,7 @@ func newDrain() *cobra.Command {
 		older := c
 		older.weir = *other
 		var cases []benchCase
-		formats := []string{"ndjson", "json", "raw", rawHTTP2}
+		formats := []string{"ndjson", "json", "raw", rawHTTP2, "loki", lokiWithFields}
 		if config != "" {
 			formats = nil
 			cases = append(cases, benchCase{
@@ -65,7 +65,7 @@ func newDrain() *cobra.Command {
 				})
 			}
 			cases = append(cases, c.drainCase("weir", format, n))
-			if *other != "" {
+			if *other != "" && format != lokiWithFields { // version 1.1.0 has no fields
 				cases = append(cases, older.drainCase("other", format, n))
 			}
 		}
@@ -82,8 +82,23 @@ func (c *common) drainCase(name, format string, records int64) benchCase {
 	}}
 }
 
-// rawHTTP2 is the raw format over HTTP/2.
-const rawHTTP2 = "raw over HTTP/2"
+const (
+	rawHTTP2       = "raw over HTTP/2"
+	lokiWithFields = "loki with three fields"
+)
+
+// settingsOf returns the lines of [sink.http] that choose a format.
+func settingsOf(format string) string {
+	switch format {
+	case rawHTTP2:
+		return "format = 'raw'"
+	case "loki":
+		return "preset = 'loki'"
+	case lokiWithFields:
+		return "preset = 'loki'\ntime_field = '{.at}'\nlabels = { level = '{.severity}', till = '{.till}' }"
+	}
+	return fmt.Sprintf("format = %q", format)
+}
 
 // counter is an endpoint that only counts the records of a format.
 type counter struct {
@@ -99,6 +114,8 @@ func (c *counter) count(_ http.Header, body []byte) int {
 		n = bytes.Count(body, []byte("\n"))
 	case "json":
 		n = bytes.Count(body, []byte(`x":`)) // the end of "index", whose rare first byte is quick to find
+	case "loki", lokiWithFields:
+		n = bytes.Count(body, []byte(`["`))
 	}
 	c.records.Add(int64(n))
 	return http.StatusNoContent
@@ -121,9 +138,8 @@ func withEndpoint(dir, format string, measure func(*counter) (report.Sample, err
 
 func (c *common) drainHTTP(ctx context.Context, e *counter, dir, format string, records int64) (report.Sample, error) {
 	config := filepath.Join(dir, "weir.toml")
-	format, _, _ = strings.Cut(format, " ")
-	text := fmt.Sprintf("[sink]\ntype = \"http\"\n[sink.http]\nurl = %q\nformat = %q\nca_file = %q\n",
-		e.URL, format, e.CAFile)
+	text := fmt.Sprintf("[sink]\ntype = 'http'\n[sink.http]\nurl = %q\nca_file = %q\n%s\n",
+		e.URL, e.CAFile, settingsOf(format))
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		return report.Sample{}, err
 	}
