@@ -72,6 +72,14 @@ func (p *plan) exec(ctx context.Context, c *sql.Conn, rows []sqlsink.Row) error 
 // hasTextID reports whether an error would quote the id legibly.
 func (p *plan) hasTextID() bool { return strings.HasPrefix(p.columns[0].kind, "varchar") }
 
+// idWidth returns the characters or bytes of an id.
+func (p *plan) idWidth() int {
+	if p.hasTextID() {
+		return sqlsink.IDLength
+	}
+	return len(record.ID{})
+}
+
 // isRepeat reports whether err says that a row with that id exists. The key's name alone is no proof, because a
 // trigger may write to another table with a key named PRIMARY. The server cuts the entry that it quotes.
 func (p *plan) isRepeat(err error, id record.ID) bool {

@@ -4,6 +4,7 @@ package mysqlsink
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/weir-agent/weir/sinks"
@@ -52,4 +53,10 @@ func TestTheUsersOwnTable(t *testing.T) {
 		lacking := "CREATE TABLE orders (at date) ENGINE=MyISAM" + fmt.Sprintf(partitions, 2020)
 		sqltest.FollowAdvice(t, open(t, "writer", lacking), server.Exec, 5)
 	})
+	for _, kind := range []string{"varchar(64)", "binary(32)", "uuid", "bigint"} {
+		t.Run("advice for an id in "+kind, func(t *testing.T) {
+			narrow := strings.Replace(table, "varchar(71)", kind, 1)
+			sqltest.FollowAdvice(t, open(t, "writer", narrow), server.Exec, 1)
+		})
+	}
 }

@@ -188,6 +188,9 @@ func (in *inspector) key(ctx context.Context, p *plan) error {
 	switch {
 	case !exists:
 		return in.fault("it has no column for the id: %s ADD %s", alter, definition)
+	case a.width < p.idWidth(): // the INSERT would blame the records
+		return in.fault("an id does not fit the column %s: check %s.id_type, or %s MODIFY %s",
+			id.name, section, alter, definition)
 	case len(p.keys) == 0:
 		return in.missingKey(ctx, p)
 	case a.nullable: // see statement

@@ -37,6 +37,8 @@ func (p *plan) adviceFor(e *pgconn.PgError) string {
 		return fmt.Sprintf("run CREATE TABLE %s (%s, PRIMARY KEY (%s))", p.name, strings.Join(missing, ", "), quote(p.id))
 	case e.Code == undefinedColumn && len(missing) > 0:
 		return "check " + section + ".columns, or " + alter + " ADD " + strings.Join(missing, ", ADD ")
+	case e.Code == datatypeMismatch && strings.Contains(e.Message, `"`+p.id+`"`):
+		return p.adviceForID()
 	case e.Code == noUniqueIndex:
 		return p.adviceForKey(alter)
 	case e.Code == notNullViolation && e.ColumnName != "":
@@ -52,6 +54,12 @@ func (p *plan) adviceFor(e *pgconn.PgError) string {
 		return "run GRANT USAGE ON SEQUENCE " + quote(words[len(words)-1]) + " TO " + quote(p.user)
 	}
 	return ""
+}
+
+// adviceForID gives the id's column the type that the sink writes.
+func (p *plan) adviceForID() string {
+	const statement = "run ALTER TABLE %s ALTER %s TYPE %s USING %[2]s::text::%[3]s"
+	return fmt.Sprintf(statement, p.name, quote(p.id), p.columns[0].kind)
 }
 
 // adviceForKey respects that a unique key must have the columns by which its table is partitioned.

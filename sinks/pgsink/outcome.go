@@ -24,6 +24,7 @@ const (
 
 	insufficientPrivilege = "42501"
 	undefinedColumn       = "42703"
+	datatypeMismatch      = "42804"
 	undefinedTable        = "42P01"
 	noUniqueIndex         = "42P10"
 )

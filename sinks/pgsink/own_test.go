@@ -79,6 +79,12 @@ func TestTheUsersOwnTable(t *testing.T) {
 		const lacking = "CREATE TABLE orders (id serial, at date, more int NOT NULL, payload jsonb) PARTITION BY RANGE (at)"
 		sqltest.FollowAdvice(t, open(t, lacking), server.Exec, 6)
 	})
+	for _, kind := range []string{"varchar(64)", "char(36)", "uuid", "bigint"} {
+		t.Run("advice for an id in "+kind, func(t *testing.T) {
+			narrow := strings.Replace(table, "record_id text", "record_id "+kind, 1)
+			sqltest.FollowAdvice(t, open(t, narrow, insertOnly), server.Exec, 1)
+		})
+	}
 	t.Run("a key that differs on a resend", func(t *testing.T) {
 		s := open(t, table, insertOnly, "ALTER TABLE orders ALTER at SET DEFAULT now()")
 		delete(*s.opts.Columns, "at")

@@ -12,6 +12,9 @@ import (
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
+// A type modifier is the width of a column plus modifierHeader.
+const modifierHeader = 4
+
 // dedup is a way to drop a repeat, and never a new record that conflicts on another key.
 type dedup int
 
@@ -45,8 +48,19 @@ func newPlan(o Options, t *table) (*plan, error) {
 	if err := p.chooseColumns(o); err != nil {
 		return nil, err
 	}
+	if p.idIsCut() {
+		return nil, sqlsink.TableError(section, o.Table, "an id has %d characters, which do not fit the column %s: %s",
+			sqlsink.IDLength, p.id, p.adviceForID())
+	}
 	p.sql = statement(p.name, p.columns) + p.chooseDedup()
 	return p, nil
+}
+
+// idIsCut reports whether the id's column is too narrow. The INSERT would blame the records for that.
+func (p *plan) idIsCut() bool {
+	a := p.attributes[p.id]
+	limited := (a.Type == "varchar" || a.Type == "bpchar") && a.Modifier > modifierHeader
+	return p.columns[0].kind == "text" && limited && a.Modifier-modifierHeader < sqlsink.IDLength
 }
 
 func (p *plan) chooseColumns(o Options) (err error) {
@@ -77,7 +91,6 @@ func (p *plan) chooseColumns(o Options) (err error) {
 
 // payloadRule finds what an INSERT would not report: a column that alters its values.
 func payloadRule(o *Options, a attribute) (sqlsink.Rule, error) {
-	const header = 4 // a type modifier is the width plus this
 	switch {
 	case o.PayloadType == TypeBytea && a.Category == "S":
 		return nil, sqlsink.TableError(section, o.Table, "the %s column %s would store bytea in hex notation: "+
@@ -87,10 +100,10 @@ func payloadRule(o *Options, a attribute) (sqlsink.Rule, error) {
 			a.Type, a.Name)
 	case o.PayloadType == TypeJSONB:
 		return sqlsink.Parsed(false), nil
-	case a.Type == "bpchar" && a.Modifier > header:
-		return sqlsink.Fixed(a.Modifier-header, sqlsink.Characters), nil
-	case a.Type == "varchar" && a.Modifier > header:
-		return sqlsink.Varying(a.Modifier-header, sqlsink.Characters), nil
+	case a.Type == "bpchar" && a.Modifier > modifierHeader:
+		return sqlsink.Fixed(a.Modifier-modifierHeader, sqlsink.Characters), nil
+	case a.Type == "varchar" && a.Modifier > modifierHeader:
+		return sqlsink.Varying(a.Modifier-modifierHeader, sqlsink.Characters), nil
 	}
 	return nil, nil
 }

@@ -11,6 +11,9 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
+// IDLength is the length of an id as text.
+const IDLength = len("sha256:") + 2*len(record.ID{})
+
 // Rule returns why a payload cannot be stored unchanged, or "" if it can. A nil Rule allows all.
 type Rule func(payload []byte) string
 
