@@ -93,7 +93,7 @@ func TestNoRecordOvertakesUntilTheOperatorSetsItAside(t *testing.T) {
 
 func TestParkedRecordsAreToldFromFinalOnes(t *testing.T) {
 	pickyDaemon(t, "", "raw", "bad\n")
-	if text := output(t, "drain", "wait"); !strings.Contains(text, "except 1 dead letters; weir retries 1 of them") {
+	if text := output(t, "drain", "wait"); !strings.Contains(text, "except 1 dead letter; weir retries 1 of them") {
 		t.Errorf("weir drain wait: %s", text)
 	}
 	st := status(t)

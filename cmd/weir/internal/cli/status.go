@@ -436,8 +436,8 @@ func newDrainWait(s streams) *cobra.Command {
 				_, err := fmt.Fprintln(s.out, "everything is delivered")
 				return err
 			case lettersRest:
-				_, err := fmt.Fprintf(s.out, "everything is delivered, except %d dead letters; weir retries %d of them\n",
-					dead.Records, dead.Parked+dead.Requeued)
+				_, err := fmt.Fprintf(s.out, "everything is delivered, except %s; weir retries %d of them\n",
+					units.Count(dead.Records, "dead letter"), dead.Parked+dead.Requeued)
 				return err
 			case len(st.MissingKeys) > 0 && *timeout > 0 && time.Since(begun) > *timeout:
 				return fmt.Errorf("a key is still missing after %v: see weir key list", *timeout)
