@@ -292,14 +292,18 @@ func (e *expansion) call(ctx context.Context, records []record.Record) []sinks.O
 
 // searches reports whether a rejection leads to a search for the item at fault.
 func (e *expansion) searches() bool {
-	return len(e.wholes) == 1 && !e.ended && (e.accepted || e.calls < maxVainCalls)
+	promising := e.accepted || e.calls < maxVainCalls
+	return len(e.wholes) == 1 && !e.ended && promising
 }
 
 // halves reports whether an item with that outcome is sent again in a smaller call.
 func (e *expansion) halves(o sinks.Outcome) bool {
+	if o.Verdict == sinks.Split {
+		return true
+	}
 	suspect := o.Verdict == sinks.Reject && !o.Isolated
 	behindOther := o.Unsent && e.rejected
-	return o.Verdict == sinks.Split || (suspect || behindOther) && e.searches()
+	return (suspect || behindOther) && e.searches()
 }
 
 func (e *expansion) goesOnAfter(o sinks.Outcome) bool {

@@ -60,8 +60,9 @@ func Tighten(path string) (was fs.FileMode, changed bool, err error) {
 		return 0, false, err
 	}
 	mode := seen.Mode()
-	if !mode.IsDir() && !mode.IsRegular() || mode&fs.ModeSticky != 0 || !othersCanWrite(path, seen) ||
-		ownerOf(seen) != uint32(os.Geteuid()) {
+	ordinary := (mode.IsDir() || mode.IsRegular()) && mode&fs.ModeSticky == 0
+	ours := ownerOf(seen) == uint32(os.Geteuid())
+	if !ordinary || !ours || !othersCanWrite(path, seen) {
 		return mode.Perm(), false, nil
 	}
 	// Change the file that was examined, even if its name has since been given to another.

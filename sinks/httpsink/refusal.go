@@ -36,7 +36,9 @@ func (w *worker) read(o sinks.Outcome, respBody []byte) reading {
 // apply gives an outcome to the sent records, which have none in out, and returns out. It marks a culprit as
 // isolated; sendAround decides whether that stands.
 func (r reading) apply(out []sinks.Outcome, sent int) []sinks.Outcome {
-	if r.passed == 0 && !r.blames || r.passed < 0 || r.passed >= sent {
+	saysNothing := r.passed == 0 && !r.blames
+	impossible := r.passed < 0 || r.passed >= sent
+	if saysNothing || impossible {
 		return fill(out, r.Outcome)
 	}
 	n := 0

@@ -173,7 +173,8 @@ func (l *listing) addStrangers(dir string) {
 
 // add returns the candidate for a file, or nil if it is none. path is the one that matched, if any.
 func (l *listing) add(name, path string) *candidate {
-	if path == "" && l.named[name] != nil || isArchive(name) || l.source.own.has(name) {
+	listedBefore := path == "" && l.named[name] != nil
+	if listedBefore || isArchive(name) || l.source.own.has(name) {
 		return nil
 	}
 	info, err := os.Stat(name)

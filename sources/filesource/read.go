@@ -284,7 +284,9 @@ func (s *Source) readStart(st *stream, text []byte, now time.Time) int {
 // recordsOf returns the records at the start of text, and how many bytes they use.
 func (s *Source) recordsOf(st *stream, text []byte, end textEnd, now time.Time) (next chunk, used int) {
 	encoding := st.textEncoding()
-	characterMayEnd := end == abandoned && st.State == following || !st.packed() && now.Sub(st.grew) < s.set.closeAfter
+	writerPauses := end == abandoned && st.State == following
+	grewLately := !st.packed() && now.Sub(st.grew) < s.set.closeAfter
+	characterMayEnd := writerPauses || grewLately
 	if end >= abandoned && characterMayEnd {
 		lastLine := encoding.AfterLast(text, '\n')
 		text = text[:lastLine+encoding.Whole(text[lastLine:])]

@@ -174,7 +174,8 @@ func (p *position) skipAll(c *candidate) {
 
 // stateIn returns the state of the stream once c is its file.
 func (p *position) stateIn(c *candidate) state {
-	hasFollowedName := c.path != "" && (c.name == p.Real || c.path == p.Path && c.ownName)
+	hasItsPath := c.path == p.Path && c.ownName
+	hasFollowedName := c.path != "" && (c.name == p.Real || hasItsPath)
 	nothingNew := c.size == p.Size && c.packed() == p.packed()
 	if c.measured {
 		nothingNew = c.length <= p.Offset

@@ -53,7 +53,9 @@ func (b *Backlog) replay(from Pos, restore bool) error {
 		if err != nil {
 			return err
 		}
-		if own = own && (restore || record.Kind == KindIDs || record.hasArrivals()); own {
+		followsCheckpoint := record.Kind == KindIDs || record.hasArrivals()
+		own = own && (restore || followsCheckpoint)
+		if own {
 			b.saved.size += at.Cost
 		}
 		if restore {
@@ -66,7 +68,8 @@ func (b *Backlog) replay(from Pos, restore bool) error {
 			}
 			b.end, restore = b.saved.offset+b.saved.size-at.Cost, false
 		}
-		if r.apply(&record, at); own {
+		r.apply(&record, at)
+		if own {
 			b.saved.since = 0
 		}
 		return nil

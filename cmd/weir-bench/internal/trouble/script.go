@@ -32,7 +32,8 @@ func (s *script) counts() (arrived int, requests int64) {
 func (s *script) isDown() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.requests++; s.requests == 4 {
+	s.requests++
+	if s.requests == 4 {
 		s.back = time.Now().Add(s.Outage)
 	}
 	return time.Now().Before(s.back) || rand.Float64() < s.Flaky

@@ -37,7 +37,8 @@ func (o Options) selectNames(r *http.Request) (found []wab.Name) {
 	name, owner := r.URL.Query().Get("name"), r.URL.Query().Get("owner")
 	for _, n := range o.Log.Shards()[0].Names("") {
 		rest, begins := strings.CutPrefix(n.Name, name)
-		nameFits := name == "" || n.Name == name || begins && pushSuffix.MatchString(rest)
+		isItsPush := begins && pushSuffix.MatchString(rest)
+		nameFits := name == "" || n.Name == name || isItsPush
 		ownerFits := owner == "" || n.Owner == owner
 		if nameFits && ownerFits {
 			found = append(found, n)

@@ -56,8 +56,17 @@ func (s *Source) Declare(set *setting.Set) {
 }
 
 func (s *Source) isOn(kind string) bool {
-	return kind == HTTPSource && s.HTTP.Listen != "" || kind == FileSource && len(s.File.Paths) > 0 ||
-		kind == OTLPSource && len(s.OTLP.Listen) > 0 || kind == WeidaSource && s.Weida.On()
+	switch kind {
+	case HTTPSource:
+		return s.HTTP.Listen != ""
+	case FileSource:
+		return len(s.File.Paths) > 0
+	case OTLPSource:
+		return len(s.OTLP.Listen) > 0
+	case WeidaSource:
+		return s.Weida.On()
+	}
+	return false
 }
 
 // Server returns the options of a source that takes requests, or nil.
