@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -24,9 +25,14 @@ import (
 	"github.com/weir-agent/weir/internal/ledger"
 )
 
+var olderProgram = flag.String("older", "", "test this binary of an earlier release instead")
+
 // binary returns the weir under test.
 func binary(t testing.TB) string {
 	t.Helper()
+	if *olderProgram != "" {
+		return *olderProgram
+	}
 	return launchtest.Build(t, "cmd/weir")
 }
 

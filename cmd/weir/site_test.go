@@ -27,10 +27,7 @@ import (
 	"github.com/weir-agent/weir/internal/ledger"
 )
 
-var (
-	olderProgram = flag.String("older", "", "run the operator's histories and other shippers' faults on this binary")
-	patience     = flag.Duration("patience", launch.Timeout, "how long a site may take to deliver after its repair")
-)
+var patience = flag.Duration("patience", launch.Timeout, "how long a site may take to deliver after its repair")
 
 var sourceNames = []string{"socket", "http", "file"}
 

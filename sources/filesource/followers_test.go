@@ -102,6 +102,7 @@ type daemon struct {
 	process *launchtest.Weir
 	own     string // holds its configuration, its output and the markers
 	markers int
+	runs    []*launchtest.Process
 }
 
 func newDaemon(w *world, program string) *daemon {
@@ -115,7 +116,10 @@ func newDaemon(w *world, program string) *daemon {
 	return d
 }
 
-func (d *daemon) start() { d.process.Start() }
+func (d *daemon) start() {
+	d.process.Start()
+	d.runs = append(d.runs, d.process.Process)
+}
 
 func (d *daemon) stop(how ending) {
 	if how == stopped {
@@ -158,6 +162,9 @@ func (d *daemon) finish() map[string]int {
 				whole = 0
 			}
 		}
+	}
+	for _, run := range d.runs {
+		d.rereads += strings.Count(run.Log.String(), "it may be a copy of stored lines")
 	}
 	return copies
 }

@@ -454,7 +454,8 @@ func newWorld(t *testing.T, seed uint64) *world {
 		w.text = unique
 	}
 	if *program != "" {
-		w.gentle, w.keep, w.text = true, 100, unique
+		w.gentle = true
+		w.keep = 100
 		w.weir = newDaemon(w, *program)
 	} else {
 		w.now = time.Now().Add(time.Hour) // ahead of the real clock, however slowly the test runs
