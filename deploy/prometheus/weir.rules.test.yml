@@ -115,6 +115,19 @@ tests:
       - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples: []
+  - name: an outage pages someone before pushes are refused
+    interval: 1m
+    input_series:
+      - series: 'weir_condition{condition="filling"}'
+        values: "1x19 2x10"
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing", severity="critical"})
+        eval_time: 19m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate="firing", severity="critical"})
+        eval_time: 26m
+        exp_samples:
+          - {labels: '{alertname="WeirFullWithinAnHour"}', value: 1}
   - name: a healthy log that fills its first segment
     interval: 1m
     input_series:

@@ -53,6 +53,14 @@ groups:
         annotations:
           summary: "the log on {{ $labels.instance }} will run out of space within a day"
           description: "Records are arriving faster than they are delivered. weir status says how much time is left."
+      - alert: WeirFullWithinAnHour
+        expr: max without (condition) (weir_condition{condition="filling"}) > 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "the log on {{ $labels.instance }} will run out of space within an hour"
+          description: "Then weir refuses pushes. Restore delivery, or give the log more space."
       - alert: WeirDiskLow
         expr: max without (condition) (weir_condition{condition="disk_full"}) > 0
         for: 1m

@@ -38,6 +38,8 @@ type Options struct {
 	// Cursors has the sink's cursor in each shard, and Former what was stored of it before this start.
 	Cursors []Cursor
 	Former  map[int]cursorfile.State
+	// Runs has the earlier runs of the log that any sink remembers, for an account that begins now.
+	Runs []uint64
 }
 
 // Account is the balance of one sink. It is safe for concurrent use.
@@ -83,6 +85,9 @@ func (a *Account) openShard(number int, cursor Cursor) *Shard {
 	sources := uint64(hash.Sum32())
 	if !s.continued {
 		s.tally.Since = uint64(time.Now().Unix())
+		for _, run := range a.opts.Runs {
+			s.tally.AddRun(run)
+		}
 	} else if s.tally.Sources != sources {
 		s.reroute()
 	}

@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 
@@ -63,8 +64,8 @@ type address struct {
 	wait   time.Duration
 }
 
-// flags adds --socket, --data-dir, --config and --wait. The socket defaults to WEIR_SOCKET, or else to
-// that of the packaged daemon or an unconfigured weir run.
+// flags adds --socket, --data-dir, --config and --wait. The socket defaults to WEIR_SOCKET, to that of
+// WEIR_CONFIG, or else to that of the packaged daemon or an unconfigured weir run.
 func (a *address) flags(cmd *cobra.Command) {
 	def := os.Getenv("WEIR_SOCKET")
 	if def == "" {
@@ -72,6 +73,7 @@ func (a *address) flags(cmd *cobra.Command) {
 		if usePackaged() {
 			def = packagedSocket
 		}
+		cmd.PreRun = a.followConfigVariable
 	}
 	f := cmd.Flags()
 	f.StringVar(&a.socket, "socket", def, "path of the daemon's socket (default from WEIR_SOCKET)")
@@ -86,6 +88,21 @@ func (a *address) flags(cmd *cobra.Command) {
 	})
 	cmd.MarkFlagsMutuallyExclusive("socket", "data-dir", "config")
 	f.DurationVar(&a.wait, "wait", 0, "how long to wait for the daemon to start")
+}
+
+// followConfigVariable takes the socket from the file in WEIR_CONFIG, unless a flag has named it or the
+// default one exists. A producer may have that variable without the right to read the file, so that is no error.
+func (a *address) followConfigVariable(cmd *cobra.Command, _ []string) {
+	file := os.Getenv("WEIR_CONFIG")
+	if file == "" || slices.ContainsFunc([]string{"socket", "data-dir", "config"}, cmd.Flags().Changed) {
+		return
+	}
+	if _, err := os.Stat(a.socket); err == nil { // earlier releases pushed to that one
+		return
+	}
+	if cfg, err := config.LoadWithoutDelivery(setting.Source{File: file, Env: os.Environ()}); err == nil {
+		a.socket = cfg.Socket.Path
+	}
 }
 
 const socketAccess = "this user may not connect: join the socket's group, or see socket.group and socket.mode"

@@ -76,7 +76,7 @@ func (s sinkJudge) progress() {
 	}
 	if b.Dead > 0 {
 		s.report("dead_letters", admin.Warn, "The endpoint"+s.named("of")+" rejected "+units.Count(b.Dead, "record")+".",
-			"They are kept as dead letters; other records are still delivered. To inspect, requeue or drop them, use "+
+			"Rejected records are kept as dead letters; others are still delivered. To inspect, requeue or drop them, use "+
 				"the page that weir open shows, or weir deadletter list")
 	}
 	if store := s.state.DeadLetters; nearlyFull(store.Bytes, store.MaxBytes) {
@@ -152,7 +152,7 @@ func (s sinkJudge) parked() {
 			latest = d
 		}
 	}
-	s.report("parked", admin.Warn, waiting(n)+" for another try"+s.named("at")+".", lastError(latest.LastError)+
+	s.report("parked", admin.Warn, waiting(n)+" for another try"+s.named("at sink")+".", lastError(latest.LastError)+
 		"weir retries them by itself; other records are still delivered. See weir deadletter list")
 }
 

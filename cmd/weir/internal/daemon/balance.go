@@ -32,6 +32,10 @@ func storedCursors(path string) cursors {
 // openAccount gives v its account and its shards. ownCursors is set for a [[sink]].
 func (d *Daemon) openAccount(v *delivery, ownCursors bool, former cursors) {
 	o := account.Options{Data: d.data, Codec: d.codec, Log: d.wab, Damage: &d.damage, Sources: v.sources, Letters: v.dead}
+	for _, shards := range former {
+		t, _ := tally.Of(shards[0])
+		o.Runs = append(o.Runs, t.Runs...)
+	}
 	if ownCursors {
 		o.Former = former[v.name]
 		for _, c := range d.consumers.Consumers(v.name) {
