@@ -243,3 +243,25 @@ func TestParkedRecordsPassARateLimit(t *testing.T) {
 		}
 	})
 }
+
+func TestARequeueEndsTheWaitOfAParkedRecord(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSim(t, 1, simConfig{shards: 1}, &simEndpoint{latency: 30 * time.Millisecond})
+		s.start()
+		defer s.close()
+		defer s.halt()
+		s.push(0, "small", &sim500, nil)
+		s.wait(time.Hour)
+		requests := len(s.requests())
+		if !s.until(time.Hour, func() bool { return len(s.requests()) > requests }) || len(s.letters()) != 1 {
+			t.Fatalf("want one record that is still tried; the letters are %v", s.letters())
+		}
+		s.wait(time.Second)
+		s.locked(func() { s.e.records[0].bad = nil })
+		_, err := s.dead.Requeue(t.Context(), slices.Collect(maps.Keys(s.letters()))...)
+		s.must(err)
+		if !s.until(2*time.Second, func() bool { return len(s.missing()) == 0 }) {
+			t.Error("the record waits for its next try")
+		}
+	})
+}

@@ -657,3 +657,15 @@ func TestAcceptPauseGrowsAndIsBounded(t *testing.T) {
 		t.Errorf("pauses %v, want %v", got, want)
 	}
 }
+
+func TestBufferedAckDoesNotWaitForTheSyncOfALaterRecord(t *testing.T) {
+	r := start(t, Config{}, wab.Options{})
+	gate := r.holdSyncs()
+	p := r.dial()
+	p.send(append(pushBuffered("first"), push("second")...))
+	p.want("Ack")
+	<-gate.Reached()
+	r.wantSilence(p)
+	gate.Release()
+	p.want("Ack")
+}

@@ -208,3 +208,28 @@ func TestStatsAreRecomputed(t *testing.T) {
 	closeLog(t, log)
 	_ = l
 }
+
+func TestARecordIsCommittedAndCountedOnlyAfterItsSync(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, inj, _, _, s := rig(t)
+		gate := vfstest.NewGate()
+		inj.Add(vfstest.Fault{Kinds: vfstest.SyncData, Gate: gate})
+		ticket, err := s.Append(record.Durable, []byte("a"), []byte("b"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		synced := make(chan error)
+		go func() { synced <- ticket.Wait() }()
+		<-gate.Reached()
+		if st := s.Stats(); st.Committed.Index != 0 || st.SyncedRecords != 0 {
+			t.Errorf("during the sync, %d records are synced and the commits end at %v", st.SyncedRecords, st.Committed)
+		}
+		gate.Release()
+		if err := <-synced; err != nil {
+			t.Fatal(err)
+		}
+		if st := s.Stats(); st.Committed.Index != 3 || st.SyncedRecords != 2 {
+			t.Errorf("after the sync, %d records are synced and the commits end at %v", st.SyncedRecords, st.Committed)
+		}
+	})
+}

@@ -137,3 +137,36 @@ func TestOnAFullDiskAClaimHoldsButAPositionAloneFails(t *testing.T) {
 		}
 	})
 }
+
+func TestANameThatACrashCouldBringBackIsNotCalledForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, inj, log, _, s := rig(t)
+		at := claimName(t, s, "orders", 1)
+		mustAppendLines(t, s, namedAt("orders", 1, 1, "row 1"), 1)
+		synctest.Wait()
+		inj.Add(vfstest.Fault{Kinds: vfstest.Create, Name: "shard_00/*", Err: syscall.ENOSPC, Sticky: true})
+		if err := s.Seal(); err != nil { // it uses up the segment that was prepared
+			t.Fatal(err)
+		}
+		mustAppendLines(t, s, namedAt("orders", 1, 2, "row 2"), 1)
+		if err := log.Forget(at.Writer); !errors.Is(err, wab.ErrNoSpace) {
+			t.Errorf("Forget = %v, although the active segment has the name and was not sealed", err)
+		}
+	})
+}
+
+func TestAFailedSaveOfProgressLeavesNoFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk, inj, _, _, s := rig(t)
+		claimName(t, s, "orders", 1)
+		synctest.Wait()
+		before := files(t, disk, "progress", "")
+		inj.Add(vfstest.Fault{Kinds: vfstest.SyncDir, Name: "progress", Err: syscall.EIO})
+		if _, err := s.Resume(namedAt("orders", 1, 0, "row 1"), false); !errors.Is(err, syscall.EIO) {
+			t.Fatalf("Resume = %v", err)
+		}
+		if after := files(t, disk, "progress", ""); len(after) != len(before) {
+			t.Errorf("the files are %v, and were %v", after, before)
+		}
+	})
+}

@@ -25,6 +25,9 @@ func TestConfirmedSegmentsAreTruncatedToSaveCursor(t *testing.T) {
 		inj.Add(vfstest.Fault{Kinds: vfstest.WriteAt, Name: "shard_00/cursor", Err: syscall.ENOSPC, Sticky: true})
 		drain(t, l, s)
 		advance(time.Minute)
+		if faults := s.Stats().Faults; len(faults) == 0 {
+			t.Error("the cursor is not saved, and nothing says so")
+		}
 		for _, name := range append(files(t, disk, "shard_00", ".sealed"), files(t, disk, "shard_00", ".spare")...) {
 			if b, err := disk.Bytes(name); err != nil || len(b) > 0 {
 				t.Errorf("%s still takes %d bytes, %v", name, len(b), err)

@@ -9,8 +9,10 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/sweeptest"
 	"github.com/weir-agent/weir/wab"
@@ -135,4 +137,35 @@ func TestANewKeySealsTheActiveSegment(t *testing.T) {
 	if err := d.seal(); !errors.Is(err, wab.ErrClosed) {
 		t.Errorf("sealing a closed log: %v", err)
 	}
+}
+
+func TestALetterOfARemovedSinkIsHandedOverWheneverItIsRequeued(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		letters := make([]deadletter.Letter, 2)
+		for i := range letters {
+			l := &letters[i]
+			l.Died = time.Now()
+			l.Coordinate = record.Coordinate{Segment: "shard_00/segment", Index: uint64(i + 1)}
+			l.Payload = []byte("record")
+			l.ID = record.ComputeID(l.Segment, l.Index, l.Payload)
+		}
+		removed, heir := storeWith(t, vfstest.NewDisk(), letters...), storeWith(t, vfstest.NewDisk())
+		defer removed.Close()
+		defer heir.Close()
+		d := daemonWith(t, heir)
+		defer d.wab.Close()
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		go d.forward(ctx, admin.LetterStore{Sink: "old", Store: removed, Removed: true})
+		for i, l := range letters {
+			synctest.Wait()
+			if _, err := removed.Requeue(ctx, l.ID); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+			if got := heir.Stats().Requeued; got != int64(i+1) {
+				t.Errorf("after %d requeues, the heir has %d letters", i+1, got)
+			}
+		}
+	})
 }

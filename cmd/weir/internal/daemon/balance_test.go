@@ -1,0 +1,55 @@
+package daemon
+
+import (
+	"errors"
+	"log/slog"
+	"syscall"
+	"testing"
+	"testing/synctest"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/vfs/vfstest"
+)
+
+// weir where reads the disk, and so asks for this first.
+func TestCursorsAreStoredOnRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := vfstest.NewDisk()
+		faults := vfstest.NewInjector(disk)
+		records, err := wab.Open("", wab.Options{FS: faults, SegmentBytes: wab.MinSegmentBytes})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer records.Close()
+		letters := storeWith(t, vfstest.NewDisk())
+		defer letters.Close()
+		log := slog.New(slog.DiscardHandler)
+		d := &Daemon{log: log, wab: records, deliveries: []*delivery{{dead: letters, log: log}}}
+		d.openAccount(d.deliveries[0], false, nil)
+		shard := records.Shards()[0]
+		deliverOne := func() wab.Position {
+			ticket, err := shard.Append(record.Durable, []byte("record"))
+			if err := errors.Join(err, ticket.Wait()); err != nil {
+				t.Fatal(err)
+			}
+			end := shard.Stats().Committed
+			shard.Confirm(end, nil)
+			return end
+		}
+
+		want := deliverOne()
+		err = d.storeCursors()
+		stored, readErr := inventory.Cursors(disk.Image(vfstest.Choice{Keep: vfstest.KeepNone}))
+		if got := stored[inventory.OnlySink][0].Next; got != want || err != nil || readErr != nil {
+			t.Errorf("the stored cursor is at %v, want %v; errors: %v, %v", got, want, err, readErr)
+		}
+
+		faults.Add(vfstest.Fault{Kinds: vfstest.WriteAt, Name: "shard_00/cursor", Err: syscall.EIO, Sticky: true})
+		deliverOne()
+		if err := d.storeCursors(); !errors.Is(err, syscall.EIO) {
+			t.Errorf("on a failing disk: %v", err)
+		}
+	})
+}
