@@ -37,7 +37,7 @@ var targets = []target{
 	{"sinks/filesink", []string{"sinks/filesink"}},
 	{"drain/deadletter", []string{"drain/deadletter"}},
 	{"drain/fanout", []string{"drain/fanout"}},
-	{"weida/broker", []string{"weida/broker", "weida/broker/wabstore"}},
+	{"weida/broker", []string{"weida/broker", "weida/broker/wabstore", "internal/weidasource"}},
 	{"weida/broker/wabstore", []string{"weida/broker/wabstore"}},
 	{"weida/internal/backlog", []string{"weida/broker/wabstore"}},
 	{"cmd/weir/internal/daemon", []string{"cmd/weir/internal/daemon"}},
