@@ -265,3 +265,36 @@ func TestARequeueEndsTheWaitOfAParkedRecord(t *testing.T) {
 		}
 	})
 }
+
+func TestTheStatsSayWhatIsConfirmedAlsoBeforeADrainRuns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSim(t, 1, simConfig{shards: 1}, &simEndpoint{latency: 30 * time.Millisecond})
+		defer s.close()
+		s.push(0, "small", nil, nil, nil)
+		s.start()
+		s.wait(time.Minute)
+		s.halt()
+		next, err := drain.New(s.views, s.sink, s.dead, s.opts)
+		s.must(err)
+		want := s.log.Shards()[0].Stats().Committed
+		for _, d := range []*drain.Drain{s.drain, next} {
+			if got := d.Stats().Shards[0].Confirmed; got != want {
+				t.Errorf("confirmed up to %v, want %v", got, want)
+			}
+		}
+	})
+}
+
+func TestAShardWithOnlyTheExportedMethodsIsConfirmed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSim(t, 1, simConfig{shards: 1}, &simEndpoint{latency: 30 * time.Millisecond})
+		defer s.close()
+		s.views[0] = struct{ drain.Shard }{s.views[0]}
+		s.push(0, "small", nil, nil, nil)
+		s.start()
+		defer s.halt()
+		if !s.until(time.Minute, func() bool { return s.backlog() == 0 }) || len(s.missing()) > 0 {
+			t.Errorf("%d records are in the log, and %d are missing", s.backlog(), len(s.missing()))
+		}
+	})
+}

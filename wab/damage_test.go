@@ -451,6 +451,9 @@ func TestInstanceFile(t *testing.T) {
 			if out := reopen(t, disk, l); out.missing > 0 || out.damaged > 0 {
 				t.Errorf("%d records are missing, %d damaged ranges", out.missing, out.damaged)
 			}
+			if _, err := disk.Bytes("instance.damaged-1"); err != nil && name != "gone" {
+				t.Errorf("the damaged file is not kept: %v", err)
+			}
 		})
 	}
 }
