@@ -53,7 +53,7 @@ var edges = map[string][]string{
 		"internal/storedhttp", "wab/record", "github.com/tidwall/gjson",
 		"go.opentelemetry.io/proto/slim/otlp/...", "google.golang.org/protobuf/...",
 	},
-	"internal/testaddr":   {}, // for tests only, like testclock
+	"internal/testaddr":   {"internal/launch"}, // for tests only, like testclock
 	"internal/testclock":  {"internal/launch/launchtest"},
 	"internal/testtier":   {},
 	"internal/units":      {},

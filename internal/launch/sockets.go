@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"runtime"
+	"syscall"
 )
 
 // Listens reports whether an address accepts connections.
@@ -21,6 +23,7 @@ func Listens(network, address string) bool {
 // FreeAddress returns a loopback address that is free at the moment, for both TCP and UDP. Tests
 // use package testaddr instead, which also keeps other tests off the address.
 func FreeAddress() (string, error) {
+	defer HoldForks()()
 	for {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
@@ -32,6 +35,16 @@ func FreeAddress() (string, error) {
 			return l.Addr().String(), u.Close()
 		}
 	}
+}
+
+// HoldForks keeps this process from starting a child until release is called. A child has a copy of each socket for
+// a moment, so a port that was only tried would seem to have a server, and the real one could not bind it.
+func HoldForks() (release func()) {
+	if runtime.GOOS != "linux" { // there, package net may take the lock itself
+		return func() {}
+	}
+	syscall.ForkLock.RLock()
+	return syscall.ForkLock.RUnlock
 }
 
 // Admin is the path of the admin socket of weir or of a broker.

@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"net"
 	"testing"
+
+	"github.com/weir-agent/weir/internal/launch"
 )
 
 // The ports are below the ephemeral range, so only another test could take one. Each even port
@@ -39,6 +41,7 @@ func Reserve(t testing.TB) string {
 }
 
 func free(address string) bool {
+	defer launch.HoldForks()()
 	l, err := net.Listen("tcp", address)
 	if err != nil {
 		return false
