@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"os"
 	"runtime"
 	"syscall"
 )
@@ -42,6 +43,10 @@ func FreeAddress() (string, error) {
 func HoldForks() (release func()) {
 	if runtime.GOOS != "linux" { // there, package net may take the lock itself
 		return func() {}
+	}
+	// Package os tests pidfd support once, with a child that it clones without the lock. FindProcess waits for that.
+	if self, err := os.FindProcess(os.Getpid()); err == nil {
+		_ = self.Release() // it cannot fail on Linux
 	}
 	syscall.ForkLock.RLock()
 	return syscall.ForkLock.RUnlock
