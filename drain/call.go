@@ -20,11 +20,12 @@ var errNoProgress = fmt.Errorf("no progress for drain.sink_timeout: %w", context
 // call is a call to Sink.Deliver. It implements sinks.Monitor.
 type call struct {
 	*pace.Ticket
-	loop     *loop
-	records  int
-	cancel   context.CancelCauseFunc
-	watchdog *time.Timer
-	moved    atomic.Int64 // the time from the start to the last progress
+	loop      *loop
+	records   int
+	cancel    context.CancelCauseFunc
+	watchdog  *time.Timer
+	moved     atomic.Int64 // the time from the start to the last progress
+	requested atomic.Bool  // AwaitRequest has been called
 	// finish applies the result, and says what it means for the pace.
 	finish func(result) pace.Failure
 }
@@ -34,8 +35,11 @@ func (c *call) Progress() { c.moved.Store(int64(time.Since(c.Started))) }
 
 // Stopping implements sinks.Monitor.
 func (c *call) Stopping() bool {
-	longEnough := c.loop.drain.to.serial() && time.Since(c.Started) >= serialTime
-	return longEnough || c.loop.stopping.Load()
+	to := c.loop.drain.to
+	longEnough := to.serial() && time.Since(c.Started) >= serialTime
+	// A sink that merges records into requests leaves the rest to a later call, which waits for the rate limit.
+	turnIsOver := to.serial() && !to.OneByOne && to.rates.Requests > 0
+	return longEnough || turnIsOver || c.loop.stopping.Load()
 }
 
 // deadline returns when the call times out, unless it makes progress.

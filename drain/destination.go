@@ -23,6 +23,7 @@ type destination struct {
 	sinks.Sink
 	sinks.Abilities
 	order       blame.Order
+	rates       pace.Rates
 	mostBatches int // in flight for a shard
 
 	mu      sync.Mutex
@@ -38,6 +39,7 @@ type stream struct {
 // newDestination adapts the filled opts to the sink. maxInFlight is that option as it was given.
 func newDestination(sink sinks.Sink, opts *Options, maxInFlight int) *destination {
 	to := &destination{Sink: sink, Abilities: sinks.AbilitiesOf(sink), streams: map[sinks.Stream]stream{}}
+	to.rates = pace.Rates{Records: opts.RateLimit, Bytes: opts.ByteRateLimit, Requests: opts.RequestRateLimit}
 	if to.InOrder {
 		opts.BatchRecords = min(opts.BatchRecords, orderedRecords)
 	}
@@ -46,7 +48,7 @@ func newDestination(sink sinks.Sink, opts *Options, maxInFlight int) *destinatio
 		to.order = blame.Always
 		to.Stream = nil
 		opts.MaxInFlight = 1
-	case to.InOrder || maxInFlight == 1:
+	case to.InOrder, maxInFlight == 1 && !to.Parallel:
 		to.order = blame.Mostly
 		opts.MaxInFlight = 1
 	}
@@ -67,7 +69,7 @@ func (to *destination) limits(opts *Options) pace.Limits {
 	l := pace.Limits{
 		Requests:         to.MaxRequests,
 		RequestsPerShard: 1,
-		RecordsPerSecond: opts.RateLimit,
+		Rates:            to.rates,
 		Timeout:          opts.SinkTimeout / 2, // the sinks' own default
 	}
 	if to.order == blame.Any {
@@ -94,6 +96,9 @@ func (to *destination) callSize(p *pacer, lane pace.Lane) (limit pace.Size) {
 	})
 	if to.OneByOne && to.serial() && to.order != blame.Any {
 		limit.Records = 1 // a kill repeats the whole call, and these requests may depend on each other
+	}
+	if to.OneByOne && to.rates.Requests > 0 {
+		limit.Records = 1 // each request waits for its own turn
 	}
 	if to.RequestBytes > 0 {
 		limit.Bytes = min(limit.Bytes, to.RequestBytes)

@@ -11,7 +11,7 @@
 // Order: a shard's batches are first sent in order, up to Options.MaxInFlight at a time. With
 // MaxInFlight 1 ("strict order"), a record is sent only after all earlier batches are finished, except
 // that a record that is rejected or keeps failing is overtaken. Options.NeverOvertake removes that
-// exception.
+// exception. A sink with sinks.Abilities.Parallel gets the records of that one batch in any order.
 //
 // Stable batches: a batch that is retried whole has the same records and the same key. The
 // remainder of a partly delivered batch, and each part of a split one, is a new batch with its own

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/internal/pace"
@@ -108,6 +109,16 @@ func (d *Drain) Flush() { d.lingering.end(true) }
 
 // EndLinger is like Flush for the records that have been appended so far. Later ones linger as usual.
 func (d *Drain) EndLinger() { d.lingering.end(false) }
+
+// RetryNow ends every backoff and hold, because the cause may have been repaired. A Retry-After and the
+// rate limits still apply.
+func (d *Drain) RetryNow() {
+	for _, w := range d.shards {
+		w.retryNow.Store(true)
+	}
+	d.wakeShards()
+	d.parking.retryNow(time.Now())
+}
 
 // Pause prevents new attempts. Attempts in flight run to completion.
 func (d *Drain) Pause() { d.setPaused(true) }

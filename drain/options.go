@@ -27,6 +27,10 @@ type Options struct {
 	HoldInterval  time.Duration
 	NeverOvertake bool
 
+	// See Declare for these fields too.
+	RequestRateLimit float64
+	ByteRateLimit    int
+
 	// Sources selects the sources whose records are delivered; default all. Other records are
 	// skipped.
 	Sources record.Sources
@@ -87,7 +91,7 @@ func (o *Options) Declare(s *setting.Section) {
 		"from its first record, and at most half of max_age. 0: send immediately.")
 	s.Int("max_in_flight", &o.MaxInFlight, 0, "Maximum batches in flight per shard. 0: as many as speed up "+
 		"delivery. 1: one request at a time, in strict order for each tenant and signal, except for a "+
-		"record that keeps failing.").
+		"record that keeps failing. If the sink's concurrency is set above 1, that batch is sent in parallel.").
 		Formerly(4).Between(0, wab.MaxMarks)
 	s.Bool("never_overtake", &o.NeverOvertake, "No record of a shard is sent before all earlier ones are "+
 		"delivered. A record that the endpoint does not accept stops its shard until `weir drain set-aside`. "+
@@ -96,6 +100,10 @@ func (o *Options) Declare(s *setting.Section) {
 		"expired. Time before weir last started does not count, because the clock may have changed. 0: records "+
 		"never expire.")
 	s.Int("rate_limit", &o.RateLimit, 0, "Maximum records sent per second, across all shards. 0: no limit.").AtLeast(0)
+	s.Rate("request_rate_limit", &o.RequestRateLimit, "Maximum requests per second, across all shards, including "+
+		"retries and probes. It can be a fraction: 0.5 is 30 requests a minute. 0: no limit.")
+	s.Bytes("byte_rate_limit", &o.ByteRateLimit, 0, "Maximum payload bytes sent per second, before compression, "+
+		"across all shards. A larger record is sent alone, followed by a longer wait. 0: no limit.")
 	s.Time("sink_timeout", &o.SinkTimeout, time.Minute, "An attempt to deliver a batch is canceled "+
 		"and retried if it makes no progress for this long.").AtLeast(time.Microsecond)
 	s.Time("backoff_min", &o.BackoffMin, 100*time.Millisecond, "Limit of the random wait after a "+
@@ -140,10 +148,22 @@ func (o Options) fill() (Options, error) {
 	if o.MaxAge > 0 { // no record expires only because its batch was not full
 		o.Linger = min(o.Linger, o.MaxAge/2)
 	}
-	if o.RateLimit > 0 {
-		o.BatchRecords = min(o.BatchRecords, o.RateLimit)
-	}
+	o.BatchRecords = o.withinRate(o.BatchRecords, o.RateLimit)
+	o.BatchBytes = o.withinRate(o.BatchBytes, o.ByteRateLimit)
 	return o, f.Err()
+}
+
+// withinRate limits a batch size to what a rate limit allows in a second, or between two requests if that
+// is longer.
+func (o *Options) withinRate(size, perSecond int) int {
+	if perSecond <= 0 {
+		return size
+	}
+	allowed := float64(perSecond)
+	if o.RequestRateLimit > 0 {
+		allowed = max(allowed, allowed/o.RequestRateLimit)
+	}
+	return int(min(float64(size), allowed))
 }
 
 func setDefault[T comparable](v *T, def T) {

@@ -166,6 +166,16 @@ func (p *parking) acceptedLocked(l *parkedLane, w schedule.Witness) {
 	}
 }
 
+// retryNow ends the pause of every lane.
+func (p *parking) retryNow(now time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, l := range p.lanes {
+		l.backoff.Hurry(now)
+	}
+	p.retrier.signal()
+}
+
 // mistakesOf returns how many records of a lane were parked and then accepted.
 func (p *parking) mistakesOf(id pace.Lane) int {
 	p.mu.Lock()

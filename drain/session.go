@@ -158,6 +158,11 @@ func (s *session) feedHasEnded() bool {
 func (s *session) step(now time.Time) (next time.Time) {
 	s.confirm() // the end of a batch is a mark before the batch is sent
 	s.asides = slices.DeleteFunc(s.asides, func(r *asideRequest) bool { return s.setAside(r, now) })
+	if s.shard.retryNow.Swap(false) {
+		for _, l := range s.lanes {
+			l.backoff.Hurry(now)
+		}
+	}
 	var attempt time.Time
 	if s.maySend() {
 		next = earliest(s.retryOverflow(now), s.bypassStalled(now), s.sendProbes(now))

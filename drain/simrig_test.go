@@ -15,6 +15,7 @@ import (
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/fanout"
+	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segfile"
@@ -28,6 +29,7 @@ type simConfig struct {
 	routed      bool  // the drain reads through a fanout consumer, and skips the records of another source
 	storeBytes  int64 // 0 is the default
 	opts        drain.Options
+	wrap        func(*simSink) sinks.Sink // nil uses the sink as it is
 }
 
 // sim is the real drain, log and dead-letter store in virtual time, with a generated endpoint.
@@ -118,7 +120,11 @@ func (s *sim) open() {
 
 func (s *sim) start() {
 	s.sink = &simSink{e: s.e, concurrency: s.concurrency, killed: make(chan struct{})}
-	d, err := drain.New(s.views, s.sink, s.dead, s.opts)
+	var sink sinks.Sink = s.sink
+	if s.wrap != nil {
+		sink = s.wrap(s.sink)
+	}
+	d, err := drain.New(s.views, sink, s.dead, s.opts)
 	s.must(err)
 	ctx, cancel := context.WithCancel(context.Background())
 	s.drain, s.stop, s.ended = d, cancel, make(chan error, 1)

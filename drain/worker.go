@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
@@ -33,6 +34,7 @@ type shardWorker struct {
 	asides     chan *asideRequest
 	discards   chan *discardRequest
 	discarding *discardRequest // the request that ended the last session
+	retryNow   atomic.Bool     // see Drain.RetryNow
 }
 
 // errPanicked is returned by a loop that panicked.

@@ -43,6 +43,9 @@ type Abilities struct {
 	// RequestsPerBatch, unless it is 0, says that the sink needs several requests for a batch and obeys
 	// Batch.Serial. The drain then cuts each batch into calls, and runs up to this many for each batch.
 	RequestsPerBatch int
+	// Parallel says that the operator has asked for concurrent requests. A drain that is limited to one batch
+	// at a time then still runs RequestsPerBatch calls for that batch, and does not keep its order.
+	Parallel bool
 	// MaxRequests limits the calls in flight, across all shards. 0 is no limit.
 	MaxRequests int
 	// RequestBytes limits the payloads of a call with several records. 0 is no limit.

@@ -176,6 +176,27 @@ func TestReload(t *testing.T) {
 	}
 }
 
+func TestAReloadWithoutChangesRetriesAtOnce(t *testing.T) {
+	var repaired atomic.Bool
+	end := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if !repaired.Load() {
+			w.WriteHeader(http.StatusUnauthorized)
+		}
+	}))
+	defer end.Close()
+	base := t.TempDir()
+	dir, file := filepath.Join(base, "data"), filepath.Join(base, "weir.toml")
+	writeFile(t, file, "[drain]\nhold_interval = \"24h\"\nnever_overtake = true\nrequest_rate_limit = 99.5\n")
+	startWeir(t, dir, "--config", file, "--sink", "http", "--sink-url", end.URL)
+	pushText(t, dir, "held")
+	await(t, dir, func(s shownStatus) bool { return s.Shards[0].Drain.State == "held" })
+	repaired.Store(true)
+	if out, err := weirOn(t, dir, "reload"); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	await(t, dir, func(s shownStatus) bool { return s.Backlog == 0 })
+}
+
 func TestReloadKeepsThePause(t *testing.T) {
 	end := newCountingEndpoint(t)
 	base := t.TempDir()

@@ -93,6 +93,9 @@ func (k *Key) check() error {
 	if k.oneOf != nil && !slices.Contains(k.oneOf, k.field.String()) {
 		return fmt.Errorf("%q is not one of %s", k.field.String(), strings.Join(k.oneOf, ", "))
 	}
+	if k.field.CanFloat() {
+		return checkRate(k.field.Float())
+	}
 	if !k.field.CanInt() {
 		return nil
 	}

@@ -54,6 +54,8 @@ func set(field reflect.Value, v any) error {
 		return setBool(field, v)
 	case reflect.Int, reflect.Uint32:
 		return setInt(field, v)
+	case reflect.Float64:
+		return setRate(field, v)
 	case reflect.Slice:
 		return setList(field, v)
 	case reflect.Map:
@@ -187,6 +189,8 @@ func (k *Key) format(v reflect.Value, show func(string) string) string {
 			return quote(k.text(v.Int()))
 		}
 		return strconv.Itoa(x)
+	case float64:
+		return formatRate(x)
 	case []string:
 		quoted := make([]string, len(x))
 		for i, s := range x {

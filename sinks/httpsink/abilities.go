@@ -19,6 +19,7 @@ func (s *Sink) Abilities() sinks.Abilities {
 		FieldFallbacks: s.cfg.fields.Fallbacks,
 	}
 	if a.OneByOne {
+		a.Parallel = s.cfg.parallel
 		a.MaxRequests = s.cfg.mostRequests
 		a.RequestsPerBatch = s.cfg.mostRequests
 	}

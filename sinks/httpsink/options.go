@@ -216,12 +216,14 @@ type settings struct {
 
 	hasPlaceholders bool // the URL contains placeholders such as {id}
 	fields          *field.Reader
+	parallel        bool // the operator has set a concurrency above 1
 }
 
 // resolve applies the defaults to o and validates it, without reading any file.
 func resolve(o Options) (*settings, *setting.Faults) {
 	s := &settings{Options: o, fields: field.NewReader(o.TimeField)}
 	f := setting.Complete(section, &s.Options)
+	s.parallel = o.Concurrency > 1
 	switch s.mostRequests = s.Concurrency; {
 	case s.Concurrency != 0:
 	case s.Format == FormatRequest:

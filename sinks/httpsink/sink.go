@@ -100,7 +100,7 @@ func (s *Sink) deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	if len(b.Records) == 0 {
 		return nil
 	}
-	a := &attempt{Attempt: s.client.Begin(b.Progress), sink: s, batch: b}
+	a := &attempt{Attempt: s.client.Begin(b), sink: s, batch: b}
 	defer a.Release()
 	if s.cfg.oneByOne() {
 		return a.sendEach(ctx, b.Records)

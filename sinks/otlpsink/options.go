@@ -74,7 +74,8 @@ func (o *Options) Declare(s *setting.Section) {
 	field.DeclareTime(s, &o.TimeField)
 	s.Bytes("merge_bytes", &o.MergeBytes, 1<<20, "Stored requests are merged up to this size, before compression. "+
 		"A larger one is sent alone. 1: never merge.").Between(1, 64<<20)
-	s.Int("concurrency", &o.Concurrency, 4, "Maximum requests in flight for each batch.").Between(1, 16)
+	s.Int("concurrency", &o.Concurrency, 0, "Maximum requests in flight for each batch. 0: 4, or 1 with "+
+		"drain.max_in_flight = 1.").Formerly(4).Between(0, 16)
 	s.Time("timeout", &o.Timeout, 30*time.Second,
 		"An attempt fails if nothing is sent or answered for this long.").AtLeast(time.Millisecond)
 }

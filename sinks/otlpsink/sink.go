@@ -3,6 +3,7 @@
 package otlpsink
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,7 +30,8 @@ import (
 const Built = true
 
 const (
-	connectTimeout = 10 * time.Second
+	defaultConcurrency = 4
+	connectTimeout     = 10 * time.Second
 	// maxResponseBytes limits what is read of a response.
 	maxResponseBytes = 4 << 20
 )
@@ -95,13 +97,16 @@ func (s *Sink) Close() error {
 func (s *Sink) Abilities() sinks.Abilities {
 	return sinks.Abilities{
 		ReportsProgress:  true,
-		RequestsPerBatch: s.set.Concurrency,
+		RequestsPerBatch: s.concurrency(),
+		Parallel:         s.set.Concurrency > 1,
 		RequestBytes:     s.set.MergeBytes,
 		Stream:           opening.Streams(streamOf),
 		FieldFallbacks:   s.fields.Fallbacks,
 		TakesRequests:    true,
 	}
 }
+
+func (s *Sink) concurrency() int { return cmp.Or(s.set.Concurrency, defaultConcurrency) }
 
 // Deliver merges the records of b into requests, and makes one attempt at each. See sinks.Sink.
 func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
@@ -110,7 +115,7 @@ func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 }
 
 func (s *Sink) deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
-	attempt := s.client.Begin(b.Progress)
+	attempt := s.client.Begin(b)
 	defer attempt.Release()
 	answered := func() {}
 	if s.set.Protocol == ProtocolGRPC { // the HTTP client has its own timeouts
@@ -164,7 +169,7 @@ func sendSerially(b sinks.Batch, requests iter.Seq[*request], send func(*request
 // sendConcurrently sends all requests, for a caller that leaves their number at once to the sink.
 func (s *Sink) sendConcurrently(requests iter.Seq[*request], send func(*request) bool) {
 	var senders errgroup.Group
-	senders.SetLimit(s.set.Concurrency)
+	senders.SetLimit(s.concurrency())
 	for r := range requests {
 		senders.Go(func() error {
 			send(r)

@@ -340,3 +340,12 @@ func TestMetadataThatGRPCWouldRefuse(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
+
+func TestOnlyAnExplicitConcurrencyIsParallel(t *testing.T) {
+	for concurrency, want := range map[int]bool{0: false, 4: true} {
+		a := sinks.AbilitiesOf(sinktest.Open(t, New, Options{URL: "http://127.0.0.1", Concurrency: concurrency}))
+		if a.Parallel != want || a.RequestsPerBatch != 4 {
+			t.Errorf("concurrency %d: Parallel is %v, with %d requests", concurrency, a.Parallel, a.RequestsPerBatch)
+		}
+	}
+}

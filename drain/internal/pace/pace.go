@@ -22,7 +22,7 @@ import (
 type Limits struct {
 	Requests         int // in flight; 0 is no limit
 	RequestsPerShard int
-	RecordsPerSecond int           // 0 is no limit
+	Rates            Rates
 	Timeout          time.Duration // how long an answer may take, until the endpoint shows otherwise
 }
 
@@ -104,7 +104,7 @@ type Pace struct {
 	usual       time.Duration // the moving average of an answer's time
 	timeout     time.Duration // after which a request last timed out
 	timeoutTill time.Time     // when that is forgotten
-	rateOpensAt time.Time     // when Limits.RecordsPerSecond allows the next call
+	rateOpensAt time.Time     // when Limits.Rates allow the next call
 }
 
 // New returns the pace for an endpoint of which nothing is known.
@@ -147,9 +147,8 @@ func (p *Pace) Start(lane Lane, size Size, requests int, now time.Time) *Ticket 
 	if q := p.quotas[lane.Stream]; q != nil {
 		q.start(t.Number, p.usual, now)
 	}
-	if rate := p.limits.RecordsPerSecond; rate > 0 {
-		// A call pays afterwards. With a bucket of tokens, small calls would starve the large ones.
-		p.rateOpensAt = now.Add(time.Duration(size.Records) * time.Second / time.Duration(rate))
+	if p.limits.Rates != (Rates{}) {
+		p.rateOpensAt = nextStart(p.rateOpensAt, p.limits.Rates.cost(size), now)
 	}
 	return t
 }

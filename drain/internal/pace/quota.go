@@ -52,8 +52,6 @@ const (
 	mostFairness = 0.25
 	// longestRound bounds the memory of a round in an outage.
 	longestRound = 1 << 16
-	// timerLag is how much of a late start the next request makes up for.
-	timerLag = 2 * time.Millisecond
 	// Refusals are random if the share is the same at 1/uselessCut of the rate, for randomProof. By then,
 	// others that share a quota have slowed down too.
 	randomProof  = 5 * time.Second
@@ -113,11 +111,7 @@ func (q *quota) start(number uint64, usual time.Duration, now time.Time) {
 	q.round.calls = append(q.round.calls, number)
 	q.round.failures = append(q.round.failures, None)
 	q.lastStart = now
-
-	if now.Sub(q.next) > timerLag {
-		q.next = now
-	}
-	q.next = q.next.Add(q.gap)
+	q.next = nextStart(q.next, q.gap, now)
 }
 
 // answered notes an answer, and reports whether the round is complete.

@@ -2,7 +2,7 @@
 // timeouts, and turns a response into an outcome (docs/sinks/http.md, "Responses").
 //
 // Within an attempt, a request is retried up to twice in under two seconds after a broken connection, a 502
-// or an isolated 503. A success counts only if it arrives after the whole request was sent.
+// or an isolated 503, if the Gate allows it. A success counts only if it arrives after the whole request was sent.
 package httpclient
 
 import (
@@ -99,23 +99,25 @@ func (s *Client) Close() {
 type Attempt struct {
 	owner     *Client
 	progress  func()
+	gate      Gate
 	pool      *connPool
 	client    *http.Client
 	creds     *credentials
 	reloadErr error // why creds could not be reloaded, or nil
 }
 
-// Begin rereads the credentials and starts an attempt, which the caller must release. progress is called
-// whenever bytes were sent or an answer arrived.
-func (s *Client) Begin(progress func()) *Attempt {
+// Begin rereads the credentials and starts an attempt at b, which the caller must release.
+func (s *Client) Begin(b sinks.Batch) *Attempt {
 	pool, creds, err := s.acquirePool(time.Now())
-	return &Attempt{owner: s, progress: progress, pool: pool, client: pool.client, creds: creds, reloadErr: err}
+	return &Attempt{
+		owner: s, progress: b.Progress, gate: gateOf(b), pool: pool, client: pool.client, creds: creds, reloadErr: err,
+	}
 }
 
 // BeginDry starts an attempt whose requests go to transport, and which asks no server for credentials.
 // Afterwards the client can only be closed.
 func (s *Client) BeginDry(transport http.RoundTripper) *Attempt {
-	a := s.Begin(func() {})
+	a := s.Begin(sinks.Batch{})
 	a.client = &http.Client{Transport: transport}
 	if s.cfg.isHosted() {
 		s.tokens, s.keys = nil, nil

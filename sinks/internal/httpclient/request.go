@@ -52,6 +52,7 @@ type Call struct {
 // exchange tracks one request across its retries.
 type exchange struct {
 	owner   *Client
+	gate    Gate
 	started time.Time
 	retries int
 	upload
@@ -84,7 +85,7 @@ func (w *Worker) begin(b *Body) {
 
 // prepare creates the shared context, timer and client.
 func (w *Worker) prepare() {
-	x := &exchange{owner: w.owner}
+	x := &exchange{owner: w.owner, gate: w.gate}
 	ctx, cancel := context.WithCancelCause(w.parent)
 	w.timer = flow.NewWatch(w.progress, w.owner.cfg.Timeout, x.poll, func() { cancel(errTimeout) })
 	w.ctx, w.cancel, w.x = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
@@ -111,6 +112,11 @@ func (w *Worker) End() {
 // roundTrip is send for a request that is authorized.
 func (w *Worker) roundTrip(c Call) (o sinks.Outcome, respBody []byte) {
 	cfg := &w.owner.cfg
+	if err := w.gate.AwaitRequest(w.parent); err != nil {
+		o = w.Failed(err)
+		o.Unsent = true
+		return o, nil
+	}
 	w.begin(c.Body)
 	defer func() {
 		if !w.timer.Stop() || o.Verdict != sinks.Delivered {
@@ -173,6 +179,7 @@ func (x *exchange) shouldRetry(ctx context.Context, resp *http.Response, err err
 		now := time.Now().UnixNano()
 		again = now-x.owner.last503.Swap(now) > int64(isolated503Gap)
 	}
+	again = again && x.gate.AllowRetry()
 	if again {
 		x.retries++
 		if resp != nil { // draining the body could block forever

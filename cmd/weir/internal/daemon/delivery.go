@@ -181,6 +181,13 @@ func (v *delivery) stats() drain.Stats {
 	return total(v.before, v.drain.Stats())
 }
 
+// parallel reports whether the sink sends concurrent requests even with drain.max_in_flight = 1.
+func (v *delivery) parallel() bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return sinks.AbilitiesOf(v.sink).Parallel
+}
+
 // identity returns the fingerprint that the sink authenticates with, or "" if it has none.
 func (v *delivery) identity() string {
 	v.mu.Lock()

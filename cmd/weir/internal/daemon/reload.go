@@ -97,7 +97,8 @@ func (d *Daemon) reload() (admin.ReloadResult, error) {
 	return res, nil
 }
 
-// restartDeliveries replaces the drains and sinks that the changed keys affect, or all drains.
+// restartDeliveries replaces the drains and sinks that the changed keys affect, or all drains. The
+// other drains retry at once, as new ones do.
 func (d *Daemon) restartDeliveries(cfg config.Config, changed []string, all bool) error {
 	begins := func(prefix string) bool {
 		return slices.ContainsFunc(changed, func(key string) bool { return strings.HasPrefix(key, prefix) })
@@ -125,10 +126,11 @@ func (d *Daemon) restartDeliveries(cfg config.Config, changed []string, all bool
 		}
 	}
 	for i, s := range cfg.AllSinks() {
+		v := d.deliveries[i]
 		if fresh[i] == nil && !all && !begins(section(i)+"drain.") {
+			v.drain.RetryNow() // the repair may be outside the configuration, such as in a password file
 			continue
 		}
-		v := d.deliveries[i]
 		if err := v.restart(fresh[i], d.drainOptions(cfg, s, v)); err != nil {
 			for _, f := range fresh[i+1:] {
 				if f != nil {

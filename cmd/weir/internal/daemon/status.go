@@ -56,6 +56,9 @@ func (d *Daemon) Status(owner bool) admin.Status {
 		d.deliveries[i].tellBacklog(uint64(max(0, state.BacklogRecords)))
 		state.Sources, state.MaxBacklogBytes = s.Source, s.BacklogLimit(st.MaxBytes)
 		state.Paths, state.OrderedBy = s.Paths, cfg.OrderSetting(s)
+		if d.deliveries[i].parallel() && !cfg.DrainOf(s).NeverOvertake {
+			state.OrderedBy = ""
+		}
 		state.Refusing = s.WhenFull == config.Refuse && s.MaxBacklogBytes > 0 && state.BacklogBytes >= s.MaxBacklogBytes
 		st.Sinks = append(st.Sinks, state)
 		addLetters(&st.DeadLetters, state.DeadLetters)
