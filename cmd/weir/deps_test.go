@@ -245,6 +245,7 @@ var edges = map[string][]string{
 		"weida/wire", "weida/transport", "weida/transport/quictransport", "weida/transport/localtransport",
 	},
 	"weida/internal/budget": {},
+	"weida/internal/origin": {},
 	"weida/internal/seqmap": {},
 	"weida/order":           {"internal/event", "weida/message", "weida/wire", "weida/transport"},
 	"weida/report":          {"internal/event", "weida/message", "weida/wire", "weida/transport"},
@@ -275,10 +276,10 @@ var edges = map[string][]string{
 	"weida/interop": {}, // tests only
 	"weida/broker": {
 		"internal/batchhash", "internal/uplink", "wab/record", "weida", "weida/transport", "weida/wire", "internal/event",
-		"weida/internal/seqmap",
+		"weida/internal/origin", "weida/internal/seqmap",
 	},
 
-	"weida/internal/backlog": {"weida/broker", "weida/internal/seqmap"},
+	"weida/internal/backlog": {"weida/broker", "weida/internal/origin", "weida/internal/seqmap"},
 	"weida/broker/journal":   {"weida/broker", "weida/internal/backlog"},
 	"weida/broker/wabstore": {
 		"internal/durabledir", "weida/broker", "weida/internal/backlog", "weida/wire", "wab", "wab/record",

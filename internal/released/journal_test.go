@@ -35,6 +35,9 @@ const withCheckpoint = "ba5d328-broker"
 // withTimes is a golden journal that says when its messages arrived.
 const withTimes = "e19fbd98-broker"
 
+// withOrigins is a golden journal with messages of kind 8, and a checkpoint that counts their origins.
+const withOrigins = "97b3ac6d-broker"
+
 func TestGoldenArrivalTimesAreRead(t *testing.T) {
 	dir := t.TempDir()
 	must(t, os.CopyFS(dir, os.DirFS(filepath.Join("testdata", withTimes, "queue"))))
@@ -73,7 +76,9 @@ func TestGoldenCheckpointIsUsed(t *testing.T) {
 }
 
 func TestGoldenJournalsOpenWhole(t *testing.T) {
-	for _, name := range []string{"d0e41e2-broker", "5388857-broker", withCheckpoint, "ab25f500-broker", withTimes} {
+	for _, name := range []string{
+		"d0e41e2-broker", "5388857-broker", withCheckpoint, "ab25f500-broker", withTimes, withOrigins,
+	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			must(t, os.CopyFS(dir, os.DirFS(filepath.Join("testdata", name))))
@@ -115,5 +120,29 @@ func (want *goldenQueue) check(t *testing.T, state broker.State) {
 		if _, duplicate, err := q.Admit(&again); !duplicate || err != nil {
 			t.Errorf("%v was not recognized as a duplicate: %v", id, err)
 		}
+	}
+}
+
+// A total that included origins would never return to 0, and the queue would stay partly full.
+func TestGoldenQueuesAreNotChargedForOrigins(t *testing.T) {
+	for _, name := range []string{withOrigins} {
+		dir := t.TempDir()
+		must(t, os.CopyFS(dir, os.DirFS(filepath.Join("testdata", name, "queue"))))
+		must(t, os.Chmod(dir, 0o700))
+		store, err := wabstore.Open(dir, wabstore.Options{Log: wab.Options{SegmentBytes: wab.MinSegmentBytes}})
+		must(t, err)
+		backlog, err := store.Resume()
+		must(t, err)
+		got := backlog.Summary().Bytes
+		messages, err := backlog.Read(0)
+		must(t, err)
+		want := 0
+		for _, m := range messages {
+			want += broker.MessageCharge + len(m.Message.Topic) + len(m.Message.ContentType) + len(m.Message.Body)
+		}
+		if got != want || messages[0].Message.Origin == "" {
+			t.Errorf("%s takes %d bytes, want %d; the first origin is %q", name, got, want, messages[0].Message.Origin)
+		}
+		must(t, store.Close())
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/weir-agent/weir/internal/uplink"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/internal/origin"
 )
 
 const (
@@ -34,7 +35,7 @@ func (c *consumer) takeLocked() []Delivery {
 func batchLength(queue []Delivery) int {
 	size := 0
 	for n, d := range queue {
-		size += d.Message.charge()
+		size += d.Message.charge() + origin.Free(d.Message.Origin)
 		full := n == deliveryMessages || size > deliveryBytes
 		if full || d.Attempt > 1 || d.Key != queue[0].Key {
 			return max(1, n)

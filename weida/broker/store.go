@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/weir-agent/weir/weida/wire"
+
+	"github.com/weir-agent/weir/weida/internal/origin"
 )
 
 // Seq numbers the messages of a queue in admission order, starting at 1. A store never reuses one.
@@ -54,7 +56,7 @@ func (m *Message) KnownID() ID {
 // charge returns the number of bytes that m counts against its queue's limit.
 func (m *Message) charge() int {
 	return MessageCharge + len(m.Topic) + len(m.ContentType) + len(m.TraceParent) + len(m.TraceState) +
-		len(m.Origin) + m.size()
+		origin.Charged(m.Origin) + m.size()
 }
 
 // OpKind is the kind of an Op.

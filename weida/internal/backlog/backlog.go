@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/weir-agent/weir/weida/broker"
+	"github.com/weir-agent/weir/weida/internal/origin"
 )
 
 // Log stores a queue's records. A Backlog never calls its methods concurrently.
@@ -182,17 +183,20 @@ func (b *Backlog) read(p *page) ([]broker.Stored, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	all, bytes := make([]broker.Stored, 0, p.count), 0
+	uncharged := 0
 	for i, m := range found {
 		seq := p.first + broker.Seq(i)
 		if m != nil {
 			all = append(all, broker.Stored{Seq: seq, Message: m, Attempts: b.x.attempts.Get(seq)})
 			bytes += charge(m)
+			uncharged += origin.Free(m.Origin)
 		} else if p.has(seq) {
 			b.x.remove(seq, 0)
 			b.lost++
 		}
 	}
 	b.x.resize(p, 0, bytes-p.bytes)
+	p.uncharged = uncharged
 	p.inexact = false
 	return all, nil
 }

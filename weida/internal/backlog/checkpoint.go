@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// checkpointVersion is the format version of a checkpoint. One with another version is not used.
-	checkpointVersion = 1
+	// checkpointVersion is the format version of a checkpoint. One with a later version is not used.
+	checkpointVersion = 2
 	// checkpointPartBytes is how much of a checkpoint one record holds.
 	checkpointPartBytes = 256 << 10
 )
@@ -29,6 +29,7 @@ func (x *index) checkpoint(end int64) [][]byte {
 			inexact = 1
 		}
 		b = appendNumbers(b, uint64(p.first), uint64(p.last-p.first), uint64(p.count), uint64(p.bytes), inexact)
+		b = appendNumbers(b, uint64(p.uncharged))
 		if p.count <= int(p.last-p.first) { // otherwise all are live
 			b = appendNumbers(b, p.live[:(p.last-p.first)/64+1]...)
 		}
@@ -61,15 +62,18 @@ func (x *index) checkpoint(end int64) [][]byte {
 type checkpointReader struct {
 	content []byte
 	parts   uint64
+	version uint64
 }
 
 // add takes the next record, and reports whether the checkpoint is whole. It fails with errCheckpoint.
 func (c *checkpointReader) add(r *Record) (whole bool, err error) {
 	d := decoder{b: r.Rest}
 	version, part, parts, sum := d.uvarint(), d.uvarint(), d.uvarint(), d.uvarint()
-	if r.Kind != KindNext || d.bad || version != checkpointVersion || part != c.parts {
+	known := 1 <= version && version <= checkpointVersion
+	if r.Kind != KindNext || d.bad || !known || part != c.parts {
 		return false, errCheckpoint
 	}
+	c.version = version
 	c.content = append(c.content, d.b...)
 	if c.parts++; c.parts == parts && uint64(crc32.ChecksumIEEE(c.content)) != sum {
 		return false, errCheckpoint
@@ -78,11 +82,11 @@ func (c *checkpointReader) add(r *Record) (whole bool, err error) {
 }
 
 // restore fills an empty index from a checkpoint, and returns its offset. It fails with errCheckpoint.
-func (x *index) restore(content []byte) (offset int64, err error) {
+func (x *index) restore(content []byte, version uint64) (offset int64, err error) {
 	d := decoder{b: content}
 	offset = int64(d.uvarint())
 	for n, last := d.uvarint(), broker.Seq(0); n > 0 && !d.bad; n-- {
-		p := d.page()
+		p := d.page(version)
 		if d.bad || p.first <= last {
 			return 0, errCheckpoint
 		}
@@ -101,10 +105,15 @@ func (x *index) restore(content []byte) (offset int64, err error) {
 	return offset, nil
 }
 
-func (d *decoder) page() *page {
+func (d *decoder) page(version uint64) *page {
 	p := &page{first: broker.Seq(d.uvarint())}
 	width, count := d.uvarint()+1, d.uvarint()
 	p.last, p.count, p.bytes, p.inexact = p.first+broker.Seq(width-1), int(count), int(d.uvarint()), d.uvarint() != 0
+	if version == 1 {
+		p.inexact = true // its bytes may include whole origins, so Load counts them again
+	} else {
+		p.uncharged = int(d.uvarint())
+	}
 	if width > pageSeqs || count == 0 || count > width || p.last < p.first {
 		d.bad = true
 		return p

@@ -27,6 +27,7 @@
 //	part        version, number from 0, count of parts, CRC-32 (IEEE) of the whole, up to 256 KiB of it
 //	checkpoint  offset, count, page…, count, (seq, attempts)…, then (seq, key)… of unsettled messages
 //	page        first seq, last minus first (below 1,024), messages, their bytes, 1 if that is an estimate,
+//	            from version 2 the bytes of origins that this leaves out,
 //	            a number for each 64 seqs with a bit for each message (unless all are set), count, span…
 //	span        segment and index of its first record, the same of its last, offset
 //

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/weir-agent/weir/weida/broker"
+	"github.com/weir-agent/weir/weida/internal/origin"
 	"github.com/weir-agent/weir/weida/internal/seqmap"
 )
 
@@ -35,6 +36,7 @@ type page struct {
 	live        [pageSeqs / 64]uint64
 	count       int
 	bytes       int    // the charge of the live messages
+	uncharged   int    // about the bytes of their origins that the charge leaves out
 	inexact     bool   // bytes or live is an estimate until the page is read
 	spans       []span // in log order
 }
@@ -58,7 +60,9 @@ func (p *page) newestFirst() iter.Seq[broker.Seq] {
 }
 
 // size returns about what a copy of the page takes in the log.
-func (p *page) size() int64 { return int64(p.bytes - p.count*(broker.MessageCharge-recordBytes)) }
+func (p *page) size() int64 {
+	return int64(p.bytes + p.uncharged - p.count*(broker.MessageCharge-recordBytes))
+}
 
 // index is the state of a queue without its messages. It does no I/O.
 type index struct {
@@ -136,6 +140,7 @@ func (x *index) add(m broker.Stored, at span) *page {
 	if p.last = max(p.last, m.Seq); !p.has(m.Seq) {
 		p.flip(m.Seq)
 		x.resize(p, 1, charge(m.Message))
+		p.uncharged += origin.Free(m.Message.Origin)
 		x.ids.add(m.Seq, m.Message.KnownID())
 	}
 	x.attempted(m.Seq, m.Attempts)
@@ -144,7 +149,7 @@ func (x *index) add(m broker.Stored, at span) *page {
 
 func charge(m *broker.Message) int {
 	return broker.MessageCharge + len(m.Topic) + len(m.ContentType) + len(m.TraceParent) + len(m.TraceState) +
-		len(m.Origin) + len(m.Body)
+		origin.Charged(m.Origin) + len(m.Body)
 }
 
 func (x *index) resize(p *page, count, bytes int) {
@@ -168,6 +173,7 @@ func (x *index) remove(seq broker.Seq, bytes int) int {
 		bytes, p.inexact = p.bytes/p.count, true
 	}
 	p.flip(seq)
+	p.uncharged -= p.uncharged / p.count
 	x.resize(p, -1, -bytes)
 	x.attempts.Delete(seq)
 	if p.count > 0 {

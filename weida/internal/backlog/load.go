@@ -63,7 +63,7 @@ func (b *Backlog) replay(from Pos, restore bool) error {
 			if !whole {
 				return err
 			}
-			if b.saved.offset, err = b.x.restore(checkpoint.content); err != nil {
+			if b.saved.offset, err = b.x.restore(checkpoint.content, checkpoint.version); err != nil {
 				return err
 			}
 			b.end, restore = b.saved.offset+b.saved.size-at.Cost, false
