@@ -60,7 +60,8 @@ type Config struct {
 	CacheBytes int
 	// RetryDelay applies to a Broker. It is how long a message waits after its first failed delivery, while
 	// others pass; 0 means that it returns at once. The wait doubles with each failure up to MaxRetryDelay,
-	// by default a minute. If MaxUnsettled is 1, nothing passes on the way to a sole consumer.
+	// by default a minute. If MaxUnsettled is 1, nothing passes on the way to a sole consumer. With a credit
+	// of 1, nothing passes during the first six waits, if they are shorter than a minute.
 	RetryDelay, MaxRetryDelay time.Duration
 	// SettleTimeout applies to a Broker. It is how long a consumer may take over its oldest delivery before
 	// the queue takes that back; 0 means no limit.

@@ -14,6 +14,14 @@ import (
 // backlog into memory.
 const maxReturned = 1 << 15
 
+// A consumer with a credit of 1 waits for a failed message through orderedFailures delays, if each is shorter than
+// orderedDelay. That takes about a minute with the daemon's defaults, so a brief failure keeps the order, and a
+// message that always fails does not stop the queue.
+const (
+	orderedFailures = 6
+	orderedDelay    = time.Minute
+)
+
 // retries holds the messages whose last attempt failed. Each is first delayed, and then due until a
 // subscription takes it.
 type retries struct {
@@ -89,7 +97,7 @@ func (q *Queue) nextFor(s *subscription) (found *entry, scanned int) {
 	retry := q.firstDue(s)
 	tooMany := s.hasReturned && returned >= maxReturned
 	retryHasTurn := retry != nil && !s.gotRetry
-	keepsOrder := q.strict(s) && (retry != nil || q.awaitsRetry(s))
+	keepsOrder := q.keepsOrder(s)
 	if !tooMany && !retryHasTurn && !keepsOrder {
 		found, scanned = q.nextReady(s)
 		if scanned > 0 || s.starved {
@@ -115,18 +123,53 @@ func (q *Queue) firstDue(s *subscription) *entry {
 	return nil
 }
 
-// strict reports whether s is promised the order of the queue: it gets one message at a time, and shares
-// its filter with nobody.
-func (q *Queue) strict(s *subscription) bool {
+// keepsOrder reports whether s must wait for a failed message before it gets a later one. That needs a consumer
+// that shares its filter with nobody, and takes one message at a time:
+//
+//	because of                it waits
+//	Config.MaxUnsettled of 1  until the message is settled or dead
+//	its own credit of 1       through the first short delays, but not while another failed message has been passed
+func (q *Queue) keepsOrder(s *subscription) bool {
+	strict := q.config.MaxUnsettled == 1
+	if s.prefetches && !strict {
+		return false
+	}
 	shares := func(other *subscription) bool { return other != s && other.key.Filter == s.key.Filter }
-	return q.config.MaxUnsettled == 1 && !slices.ContainsFunc(q.subs, shares)
+	if slices.ContainsFunc(q.subs, shares) {
+		return false
+	}
+	var first *entry
+	for e := range q.returned {
+		if !wire.Match(s.key.Filter, e.message.Topic) {
+			continue
+		}
+		if strict {
+			return true
+		}
+		if first != nil { // one of the two has been passed already
+			return false
+		}
+		first = e
+	}
+	if first == nil {
+		return false
+	}
+	failures := first.counted()
+	return failures <= orderedFailures && q.config.retryDelay(failures) < orderedDelay
 }
 
-// awaitsRetry reports whether a message for s is delayed.
-func (q *Queue) awaitsRetry(s *subscription) bool {
-	return slices.ContainsFunc(q.delays, func(d delayedEntry) bool {
-		return wire.Match(s.key.Filter, d.entry.message.Topic)
-	})
+// returned yields the messages that are delayed or due.
+func (q *Queue) returned(yield func(*entry) bool) {
+	for _, d := range q.delays {
+		if !yield(d.entry) {
+			return
+		}
+	}
+	for _, d := range q.due {
+		if !d.stale() && !yield(d.entry) {
+			return
+		}
+	}
 }
 
 type delayedEntry struct {

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"fmt"
 	"math"
 	"testing"
 	"time"
@@ -55,9 +56,10 @@ func TestRetryDelayDoublesUpToItsLimit(t *testing.T) {
 // The consumer is so slow that a retry is always due.
 func TestRetriesDoNotStarveOtherMessages(t *testing.T) {
 	c := newFailingConsumer(t, 100)
+	c.run(2) // with a credit of 1, it would be promised the order
 	first := 0
 	for n := range uint64(100) {
-		if c.run(n + 1)[0].Attempt == 1 {
+		if c.run(n + 3)[0].Attempt == 1 {
 			first++
 		}
 	}
@@ -82,5 +84,56 @@ func TestAConsumerThatFailsEverythingDoesNotGetTheWholeBacklog(t *testing.T) {
 	}
 	if got, _ := c.q.Delivered(other); got != 5 {
 		t.Errorf("another consumer gets %d messages, want 5", got)
+	}
+}
+
+func TestOrderForASoleConsumer(t *testing.T) {
+	for name, c := range map[string]struct {
+		credit       uint64
+		maxUnsettled int
+		failures     map[Seq]uint64
+		want         string
+	}{
+		"a credit of 1 keeps the order":          {1, 256, map[Seq]uint64{1: 1, 3: 6}, "12345"},
+		"a larger credit lets others pass":       {2, 256, map[Seq]uint64{1: 1}, "23451"},
+		"a message that keeps failing is passed": {1, 256, map[Seq]uint64{1: 7}, "23451"},
+		"bad messages stop the queue only once":  {1, 256, map[Seq]uint64{1: 99, 2: 3}, "3452"},
+		"MaxUnsettled of 1 always waits":         {5, 1, map[Seq]uint64{1: 10}, "12345"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			consumer := newFailingConsumer(t, 5)
+			q, limit, settled := consumer.q, c.credit, ""
+			q.config.MaxUnsettled = c.maxUnsettled
+			q.Grant(Key{}, limit)
+			for range 100 {
+				consumer.now = consumer.now.Add(time.Second)
+				q.endDelays()
+				for q.Work() {
+					q.Step()
+					for _, d := range q.Done(nil).Deliver {
+						if d.Attempt <= c.failures[d.Seq] {
+							q.Requeue(d.Seq, d.Attempt)
+						} else {
+							q.Settle(d.Seq)
+							settled += fmt.Sprint(d.Seq)
+						}
+						limit++
+						q.Grant(Key{}, limit)
+					}
+				}
+			}
+			if settled != c.want {
+				t.Errorf("settled %s, want %s", settled, c.want)
+			}
+		})
+	}
+}
+
+func TestACreditOfOneDoesNotWaitThroughALongDelay(t *testing.T) {
+	c := newFailingConsumer(t, 2)
+	c.q.config.RetryDelay = time.Hour
+	c.run(1)
+	if got := c.run(2); len(got) != 1 || got[0].Seq != 2 {
+		t.Errorf("delivered %+v, want the second message", got)
 	}
 }

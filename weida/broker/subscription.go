@@ -36,7 +36,15 @@ type subscription struct {
 	dueTo       uint64 // no due message up to this number matches the filter
 	gotRetry    bool   // its latest delivery was of a due message
 	hasReturned bool   // one of its deliveries has failed
+	prefetches  bool   // it has had credit for more than one message at a time
 	progress
+}
+
+func (s *subscription) raiseCredit(limit uint64) {
+	s.limit = limit
+	if limit-s.delivered > 1 {
+		s.prefetches = true
+	}
 }
 
 type grant struct {
@@ -67,7 +75,7 @@ func (q *Queue) Subscribe(key Key) error {
 	}
 	q.subs = slices.Insert(q.subs, i, s)
 	if h := q.findHeld(key); h >= 0 {
-		s.limit = q.held[h].limit
+		s.raiseCredit(q.held[h].limit)
 		q.held = slices.Delete(q.held, h, h+1)
 		q.scan()
 	}
@@ -84,7 +92,7 @@ func (q *Queue) findHeld(key Key) int {
 func (q *Queue) Grant(key Key, limit uint64) {
 	if i, exists := q.find(key); exists {
 		if limit > q.subs[i].limit {
-			q.subs[i].limit = limit
+			q.subs[i].raiseCredit(limit)
 			q.scan()
 		}
 		return

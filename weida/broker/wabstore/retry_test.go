@@ -69,6 +69,9 @@ func runBadDay(t *testing.T, seed uint64) {
 	var running sync.WaitGroup
 	for range workers {
 		prefetch, stay := 1+h.rng.IntN(64), 10+h.rng.IntN(200)
+		if prefetch == 1 && workers == 1 && !hung { // such a consumer is promised the order too
+			strict = true
+		}
 		running.Go(func() {
 			for h.work(ctx, prefetch, stay) {
 			}
