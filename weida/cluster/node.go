@@ -55,6 +55,8 @@ type Options struct {
 	// Answer handles a query that another node sends with Ask.
 	Answer func(ctx context.Context, query string) ([]byte, error)
 	Log    *slog.Logger
+	// WaitForQueues lets the consumer of a queue that does not exist wait for it, instead of being refused.
+	WaitForQueues bool
 }
 
 func (o *Options) engine() *engine.Options {

@@ -128,7 +128,7 @@ func (n *Node) awaitQueue(path string, c *weida.Consumer) {
 }
 
 func (n *Node) refuseIfUnknown(path string, c *weida.Consumer) {
-	if n.queue(path) == nil {
+	if n.queue(path) == nil && !n.opts.WaitForQueues {
 		c.Refuse(fmt.Sprintf("there is no queue %q", path))
 	}
 }

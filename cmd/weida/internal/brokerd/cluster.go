@@ -155,7 +155,7 @@ func (n *node) options() (cluster.Options, error) {
 	return cluster.Options{
 		Name: c.Cluster.Name, Node: c.Cluster.Node, Listen: c.Cluster.Listen, Seeds: c.Cluster.Seeds, Peers: peers,
 		MaxStore: c.Cluster.MaxStore, DataDir: c.Broker.DataDir, Log: n.log, Answer: n.handleQuery, Identity: identity,
-		Clients: c.access.table,
+		Clients: c.access.table, WaitForQueues: c.Broker.WaitForQueues,
 		Rights: func(publish, consume []string) (mayPublish, mayConsume func(weida.PeerIdentity) bool, err error) {
 			return (&Queue{Publish: publish, Consume: consume}).rights()
 		},

@@ -64,6 +64,7 @@ type Broker struct {
 	SilenceTimeout        time.Duration
 	HandshakeTimeout      time.Duration
 	HelloTimeout          time.Duration
+	WaitForQueues         bool
 	MinFreeBytes          int64
 	ShutdownTimeout       time.Duration
 }
@@ -178,6 +179,8 @@ func (b *Broker) declare(s *setting.Section) {
 		"has not responded for this long and for six round trips.").AtLeast(time.Millisecond)
 	s.Time("handshake_timeout", &b.HandshakeTimeout, 20*time.Second,
 		"Time limit for a client's QUIC handshake.").AtLeast(time.Second)
+	s.Bool("wait_for_queues", &b.WaitForQueues, "Let the consumer of a queue that does not exist wait for it, "+
+		"instead of getting an error.")
 	s.Time("hello_timeout", &b.HelloTimeout, 10*time.Second, "Time limit for a client's first frame after the "+
 		"handshake. It is extended to ten round trips if that is longer.").AtLeast(time.Second)
 	s.Size("min_free_bytes", &b.MinFreeBytes, 64<<20, "Messages are rejected while the file system has "+

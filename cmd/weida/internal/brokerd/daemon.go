@@ -155,9 +155,11 @@ func (d *daemon) open() error {
 	}
 	c.access.guard(d.runtime)
 	d.listen = d.runtime.Listener()
-	d.listen.OnUnknownSubscription(func(path string, c *weida.Consumer) {
-		c.Refuse(fmt.Sprintf("there is no queue %q", path))
-	})
+	if !c.Broker.WaitForQueues {
+		d.listen.OnUnknownSubscription(func(path string, c *weida.Consumer) {
+			c.Refuse(fmt.Sprintf("there is no queue %q", path))
+		})
+	}
 	options := broker.Options{Log: d.log, MaxQueues: len(c.Queues), MaxAdmitting: c.Broker.maxAdmitting()}
 	options.PeerName = c.access.table.Name
 	for i := range c.Queues {
