@@ -361,6 +361,38 @@ def balanced(w: Work) -> None:
     w.want["balances"] = {s["name"]: s["balance"] for s in json.loads(w.run("weir status --json"))["sinks"]}
 
 
+def forwarded(w: Work) -> None:
+    w.configure(config() + '[source.weida]\nlisten = ["127.0.0.1:@PORT@"]\nanybody = true\n')
+    w.endpoint.status = down
+    hub = w.weir()
+    key = w.run("weida identity --identity data/identity").decode().strip()
+    (w.dir / "edge.toml").write_text('[admin]\nlisten = ""\n[wab]\ndir = "edge"\n[sink]\ntype = "weida"\n'
+                                     f'[sink.weida]\nurl = "weida://{key}@127.0.0.1:{w.port}/records"\n')
+    of_hub = w.env
+    w.env = {**of_hub, "WEIR_CONFIG": "edge.toml", "WEIR_SOCKET": "edge/weir.sock"}
+    edge = w.weir()
+    owed = w.push([b"forwarded 1", b"forwarded \xff"])
+    w.run("weir drain wait")
+    stop(edge)
+    w.env = of_hub
+    stop(hub)
+    w.finish(owed)
+    shutil.rmtree(w.golden / "data/identity")
+
+
+def subscribed(w: Work) -> None:
+    (w.dir / "mosquitto.conf").write_text(f"listener {w.port} 127.0.0.1\nallow_anonymous true\n")
+    started.append(subprocess.Popen(["mosquitto", "-c", w.dir / "mosquitto.conf"], stderr=subprocess.DEVNULL))
+    w.want["filter"] = "sensors/#"
+    (w.dir / "broker.toml").write_text(
+        '[broker]\nlisten = ["127.0.0.1:0"]\n[trust]\nanybody = true\n[admin]\nlisten = ""\n[[queue]]\npath = "/q"\n'
+        f'[[connector]]\nname = "sensors"\nqueue = "/q"\nfrom = "mqtt://127.0.0.1:{w.port}/{w.want["filter"]}"\n')
+    w.start("weida broker run --config broker.toml")
+    note = w.dir / "weida-data/connector-sensors"
+    until(note.exists)
+    shutil.copy(note, w.golden)
+
+
 def history(w):
     w.configure(config(rest="").replace('listen = ""', 'listen = "127.0.0.1:@PORT@"'))
     p = w.weir()
@@ -435,7 +467,7 @@ def backup(w):
 def main():
     commit, binaries, *kinds = sys.argv[1:]
     makers = (plain, encrypted, routed, named, wide, resumed, pushed, parked, skipped, history, broker, backup)
-    known = {f.__name__: f for f in (*makers, balanced)}
+    known = {f.__name__: f for f in (*makers, balanced, forwarded, subscribed)}
     for kind in kinds:
         golden = Path(__file__).resolve().parent / f"{commit}-{kind}"
         golden.mkdir()
