@@ -13,7 +13,7 @@ export PATH := $(CURDIR)/$(BIN):$(PATH):/usr/sbin
 
 # docs/testing.md describes the tiers. A suite is a list of packages or a build tag.
 TEST_TAGS := cluster,faults,servers,long
-RELEASES := d0e41e2 5388857 ab25f500
+RELEASES := d0e41e2 5388857 ab25f500 97b3ac6d
 NO_SINKS := noclickhouse,nokafka,nonats,nomysql,nootlp,nopostgres,nos3
 SERVER_SINKS := $(foreach sink,clickhouse kafka mysql nats pg s3,./sinks/$(sink)sink/...)
 RECEIVERS := ./sinks/httpsink/receivertest
