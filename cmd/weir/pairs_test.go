@@ -250,7 +250,7 @@ func (r *pairRig) run() (row string) {
 	answer := ""
 	defer func() { r.Logf("the answer is\n%s", answer) }()
 	launchtest.Until(r, "a complete answer", func() bool { // some servers show what they have taken only later
-		answer = ask()
+		answer = ask(false)
 		got = pairText.FindAllString(answer, -1)
 		return len(got) >= len(want)
 	})
