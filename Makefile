@@ -43,7 +43,7 @@ tagged = -skip "^($$($(GO) test -vet=off -list ^Test $(1) | grep ^Test | paste -
 	faults faults-tools sinks-servers sinks-test docs release deb package-check clients lint lint-test demo simulate operator crash \
 	recover-bench flakes fuzz compare chaos cluster-chaos test-system bench-smoke clean help receivers-servers \
 	receivers sources-programs sources snapshots test-brokers test-servers frameworks once agents go-version test-others \
-	test-full test-packages test-releases planted demo-fleet fleet
+	test-full test-packages test-releases test-differential test-smoke prerelease lint-platforms planted demo-fleet fleet
 
 run: build ## build weir and run it with the default configuration (ARGS="--sink http …" adds flags)
 	$(BIN)/weir run $(ARGS)
@@ -94,8 +94,23 @@ test-brokers:
 test-servers:
 	$(TEST) -count=1 -race -parallel 4 $(RECEIVERS) $(SENDERS) $(SERVER_SINKS)
 
-test-releases: build ## run each release's client examples and example configurations against this build (as root)
+# The other targets select no test by its name, so make prerelease still runs one that is renamed.
+test-smoke: sinks-servers sources-programs faults-tools ## run a sample of test-full and test-system: crashes, each real server, the guides and the API
+	CI=true FAULTS=10 $(TEST) -parallel 4 -tags faults,servers ./cmd/weir \
+		-run '^Test(LedgerOf|PowerCut|KilledAtRandomMoments|DocumentsWork|OwnHTTPAPI)'
+	CI=true $(TEST) -parallel 4 -tags cluster,servers ./cmd/weida -run '^Test(Cluster|ConnectorsWithServers)$$'
+	$(TEST) ./internal/compattest
+	$(MAKE) --no-print-directory simulate crash HISTORIES=200 PACKING=plain CRASH_POINTS=2000 ARGS=-short
+
+test-releases: build test-differential ## run test-differential, and each release's examples against this build (as root)
 	internal/released/examples.py $(RELEASES)
+
+test-differential: sinks-servers receivers-servers ## compare what the previous release and this build deliver (BEFORE and AFTER choose commits)
+	CI=true $(TEST) -count=1 -parallel 4 -tags faults,servers ./cmd/weir -run '^TestReleasesDeliverTheSame$$' \
+		-args -before $(or $(BEFORE),$(lastword $(RELEASES))) -after '$(AFTER)'
+
+prerelease: ## run all that CI leaves out, before a version is finished (Debian, as root)
+	.ci/prerelease
 
 planted: ## plant bugs one at a time, and list those that no short test notices (ARGS="-seed 2 -count 100")
 	$(GO) run ./internal/plant $(ARGS)
@@ -161,9 +176,7 @@ clients: build ## build and test the clients whose toolchains are installed
 frameworks: build ## log from real frameworks through a kill and a restart of weir, and count the lines (ARGS="celery" selects)
 	clients/frameworks/run.sh $(ARGS)
 
-# With -trimpath, the macOS checks share their compiled packages with the release.
-lint: export GOGC = 400
-lint: DARWIN := GOOS=darwin GOARCH=arm64 CGO_ENABLED=0
+lint lint-platforms: export GOGC = 400
 lint: ## check formatting and imports, run vet and staticcheck, and lint new files in the other languages
 	@bad=$$(git ls-files -co --exclude-standard '*.go' | xargs $(GO) run $(GOFUMPT) -l); \
 		if [ -n "$$bad" ]; then echo "not formatted (run: go run $(GOFUMPT) -w .):"; echo "$$bad"; exit 1; fi
@@ -174,13 +187,17 @@ lint: ## check formatting and imports, run vet and staticcheck, and lint new fil
 	$(GO) vet -tags purego ./internal/batchhash
 	$(GO) vet -tags $(TEST_TAGS) ./...
 	$(GO) vet -tags $(NO_SINKS) ./sinks/... ./cmd/weir/...
-	$(DARWIN) $(GO) build -trimpath ./cmd/weir/... ./cmd/weida/... ./wab/... ./clients/go/...
-	$(DARWIN) $(GO) vet -trimpath ./weida/... ./cmd/weida/...
-	GOOS=windows $(GO) vet ./weida ./weida/wire ./weida/transport/... ./cmd/weida
 	$(GO) run $(STATICCHECK) -tags $(TEST_TAGS) ./...
 	$(GO) run $(STATICCHECK) -tags $(NO_SINKS) -tests=false -checks inherit,-U1000 ./sinks/... ./cmd/...
 	$(TEST) -short ./cmd/weir
 	.ci/lint/run
+
+# With -trimpath, the macOS checks share their compiled packages with the release.
+lint-platforms: DARWIN := GOOS=darwin GOARCH=arm64 CGO_ENABLED=0
+lint-platforms: ## build and vet for macOS and Windows, which compiles every dependency twice more
+	$(DARWIN) $(GO) build -trimpath ./cmd/weir/... ./cmd/weida/... ./wab/... ./clients/go/...
+	$(DARWIN) $(GO) vet -trimpath ./weida/... ./cmd/weida/...
+	GOOS=windows $(GO) vet ./weida ./weida/wire ./weida/transport/... ./cmd/weida
 
 lint-test: ## check that each linter of the other languages rejects a planted bad file
 	.ci/lint/test
@@ -271,6 +288,7 @@ bench-smoke: build $(BIN)/grpc-bench ## run each benchmark briefly, to check tha
 	$(BIN)/weir-bench trouble --only '^2 bad|kB/s' --bytes 10000
 	$(BIN)/weir-bench memory --duration 100ms --passes 1 --rates 0,10000 --svg $(BIN)/memory.svg
 	$(BIN)/weir-bench drain --passes 1 --records 10000
+	$(BIN)/weir-bench upgrade $(BIN)/weir --records 10000
 	$(BIN)/weir-bench recover --gib 0.05
 	$(BIN)/weir-bench hostile --duration 200ms --passes 1 --peers 50
 	$(BIN)/weir-bench delivery --duration 1s --passes 1
