@@ -85,8 +85,7 @@ func (r *releaseRig) withServer(name string, observe func(sink string, ask pairQ
 			settings = sinkURL.ReplaceAllString(settings, r.recorder.URL)
 			ask = r.recorder.accepted
 		}
-		const sink = "[sink]\ntype = %q\npaths = [%s]\ndrain.linger = '10ms'\n[sink.%[1]s]\n%[3]s\n"
-		seen = observe(fmt.Sprintf(sink, r.sink.kind, r.sink.paths, settings), ask)
+		seen = observe(settings, ask)
 	})
 	r.T = row
 	if !passed {
@@ -98,10 +97,20 @@ func (r *releaseRig) withServer(name string, observe func(sink string, ask pairQ
 	return seen
 }
 
+func (r *releaseRig) sinkSection(settings, paths string) string {
+	const section = "[drain]\nlinger = '10ms'\n[sink]\ntype = %q\npaths = [%s]\n[sink.%[1]s]\n%[3]s\n"
+	return fmt.Sprintf(section, r.sink.kind, paths, settings)
+}
+
 func (r *releaseRig) chooseSources(program, sink string) {
 	refusal := []byte{}
 	for _, s := range r.candidates {
-		out, err := exec.Command(program, "config", "check", "--config", sinktest.File(r, r.section(s)+sink)).CombinedOutput()
+		paths := ""
+		if s.kind == "otlp" {
+			paths = "'/v1/" + s.signal + "'"
+		}
+		file := sinktest.File(r, r.section(s)+r.sinkSection(sink, paths))
+		out, err := exec.Command(program, "config", "check", "--config", file).CombinedOutput()
 		if err == nil {
 			r.sources = append(r.sources, s)
 		} else {
@@ -126,10 +135,11 @@ func (r *releaseRig) start(program, dir, settings string) *launchtest.Weir {
 }
 
 func (r *releaseRig) startWithSources(program, sink string) {
+	settings := r.sinkSection(sink, r.sink.paths)
 	for _, s := range r.sources {
-		sink += r.section(s)
+		settings += r.section(s)
 	}
-	r.weir = r.start(program, r.dir+"/data", sink)
+	r.weir = r.start(program, r.dir+"/data", settings)
 }
 
 // store builds a backlog, one source after the other, so that each record has the same index in every run.
@@ -162,16 +172,12 @@ func (r *releaseRig) deliver(program, sink string, ask pairQuery) facts {
 	for _, command := range []string{"drain wait", "health"} {
 		seen = append(seen, exitFact(command, r.weir.Command(strings.Fields(command)...)))
 	}
-	arrived := r.arrived(ask)
+	arrived := strings.FieldsFunc(ask(true), func(c rune) bool { return c == '\n' })
 	if len(arrived) == 0 {
 		r.Fatalf("nothing has arrived\n%s", r.weir.Log)
 	}
 	seen = append(seen, fmt.Sprintf("exit %d: stop", r.weir.Stop()))
 	return slices.DeleteFunc(append(seen, arrived...), func(fact string) bool { return strings.Contains(fact, filler) })
-}
-
-func (r *releaseRig) arrived(ask pairQuery) facts {
-	return strings.FieldsFunc(ask(true), func(c rune) bool { return c == '\n' })
 }
 
 // deadLetters leaves out the reasons, whose words may improve.
