@@ -38,6 +38,9 @@ const withTimes = "e19fbd98-broker"
 // withOrigins is a golden journal with messages of kind 8, and a checkpoint that counts their origins.
 const withOrigins = "97b3ac6d-broker"
 
+// withCheckpoint2 is like withOrigins, with a checkpoint of version 2.
+const withCheckpoint2 = "0a15f698-broker"
+
 func TestGoldenArrivalTimesAreRead(t *testing.T) {
 	dir := t.TempDir()
 	must(t, os.CopyFS(dir, os.DirFS(filepath.Join("testdata", withTimes, "queue"))))
@@ -54,8 +57,14 @@ func TestGoldenArrivalTimesAreRead(t *testing.T) {
 
 // A store that cannot use the checkpoint rebuilds its index, and appends a new one.
 func TestGoldenCheckpointIsUsed(t *testing.T) {
+	for _, name := range []string{withCheckpoint, withOrigins, withCheckpoint2} {
+		t.Run(name, func(t *testing.T) { wantCheckpointUsed(t, name) })
+	}
+}
+
+func wantCheckpointUsed(t *testing.T, name string) {
 	dir := t.TempDir()
-	must(t, os.CopyFS(dir, os.DirFS(filepath.Join("testdata", withCheckpoint, "queue"))))
+	must(t, os.CopyFS(dir, os.DirFS(filepath.Join("testdata", name, "queue"))))
 	must(t, os.Chmod(dir, 0o700))
 	options := wab.Options{SegmentBytes: wab.MinSegmentBytes}
 	end := func() wab.Position {
@@ -77,7 +86,7 @@ func TestGoldenCheckpointIsUsed(t *testing.T) {
 
 func TestGoldenJournalsOpenWhole(t *testing.T) {
 	for _, name := range []string{
-		"d0e41e2-broker", "5388857-broker", withCheckpoint, "ab25f500-broker", withTimes, withOrigins,
+		"d0e41e2-broker", "5388857-broker", withCheckpoint, "ab25f500-broker", withTimes, withOrigins, withCheckpoint2,
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -125,7 +134,7 @@ func (want *goldenQueue) check(t *testing.T, state broker.State) {
 
 // A total that included origins would never return to 0, and the queue would stay partly full.
 func TestGoldenQueuesAreNotChargedForOrigins(t *testing.T) {
-	for _, name := range []string{withOrigins} {
+	for _, name := range []string{withOrigins, withCheckpoint2} {
 		dir := t.TempDir()
 		must(t, os.CopyFS(dir, os.DirFS(filepath.Join("testdata", name, "queue"))))
 		must(t, os.Chmod(dir, 0o700))
