@@ -130,6 +130,7 @@ func newRoot(out io.Writer) *cobra.Command {
 		newLoad(out),
 		newDrain(),
 		newDelivery(),
+		newUpgrade(out),
 		newRecover(out),
 		newHostile(out),
 		newHostileBroker(out),
