@@ -92,8 +92,15 @@ func Load(c Config, src Source) *Loader {
 func (l *Loader) validate(c Config) {
 	l.checkValues()
 	c.Check(l)
-	l.locate()
+	l.finish()
 	l.mergeParts()
+}
+
+// finish completes the warnings and faults.
+func (l *Loader) finish() {
+	l.warnOfVariables()
+	l.suggestKeys()
+	l.locate()
 }
 
 // checkValues validates the sections that do not validate themselves.
@@ -226,8 +233,10 @@ func (l *Loader) readTable(path, prefix string, table *node) {
 			l.origins[key] = origin
 		case len(key) > maxNameBytes:
 			l.Fault(origin, strings.ToValidUTF8(key[:maxNameBytes], "")+"…", errors.New("unknown key"))
+		case isTable(n.value):
+			l.Fault(origin, key, l.unknownSection(key))
 		default:
-			l.Fault(origin, key, l.unknown(key, isTable(n.value)))
+			l.Fault(origin, key, errUnknownKey)
 		}
 	}
 }
@@ -284,40 +293,19 @@ func (l *Loader) repeatedOf(name string) *repeated {
 	return nil
 }
 
-const (
-	// maxNameBytes is the length at which an unknown name is cut.
-	maxNameBytes = 100
-	// maxSuggestions is the number of faults after which unknown keys get no suggestion, which is slow.
-	maxSuggestions = 50
-)
+// maxNameBytes is the length at which an unknown name is cut.
+const maxNameBytes = 100
 
-// unknown returns the error for an unknown key or section, and suggests the closest match.
-func (l *Loader) unknown(name string, section bool) error {
-	if section {
-		sections := map[string]bool{}
-		for _, s := range l.sections {
-			sections[s.Name] = true
-		}
-		if best := Nearest(name, names(sections)); best != "" {
-			return fmt.Errorf("unknown section: did you mean [%s]?", best)
-		}
-		return errors.New("unknown section")
+// unknownSection returns the error for an unknown section, and suggests the closest match.
+func (l *Loader) unknownSection(name string) error {
+	sections := map[string]bool{}
+	for _, s := range l.sections {
+		sections[s.Name] = true
 	}
-	if len(l.parseFaults) > maxSuggestions {
-		return errors.New("unknown key")
+	if best := Nearest(name, names(sections)); best != "" {
+		return fmt.Errorf("unknown section: did you mean [%s]?", best)
 	}
-	last := name[strings.LastIndex(name, ".")+1:]
-	best := Nearest(name, names(l.keys))
-	for _, k := range names(l.keys) {
-		if strings.HasSuffix(k, "."+last) && distance(name, best) > 1 {
-			best = k // the right key in the wrong section
-			break
-		}
-	}
-	if best == "" {
-		return errors.New("unknown key")
-	}
-	return fmt.Errorf("unknown key: did you mean %s?", best)
+	return errors.New("unknown section")
 }
 
 // Variable returns a key's environment variable, such as WEIR_SOCKET_PATH for socket.path.

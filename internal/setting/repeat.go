@@ -57,7 +57,7 @@ func (l *Loader) readRepeated(path string, r *repeated, n *node) {
 func (l *Loader) mergeParts() {
 	for _, name := range names(l.parts) {
 		for _, part := range l.parts[name] {
-			part.locate()
+			part.finish()
 			l.warnings = append(l.warnings, part.warnings...)
 			l.all = append(l.all, part.all...)
 			for origin, line := range part.lines {
