@@ -2,7 +2,6 @@ package weir
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/ingest/frame"
+	"github.com/weir-agent/weir/internal/socketpath"
 	"github.com/weir-agent/weir/internal/tlsdial"
 	"github.com/weir-agent/weir/internal/unixsocket"
 )
@@ -30,12 +30,15 @@ type conn struct {
 	reply [frame.Overhead + frame.MaxCoordinateBytes]byte
 }
 
-func socketPath(path string) string { return cmp.Or(path, os.Getenv("WEIR_SOCKET")) }
+func socketPath(path string) string {
+	if path != "" {
+		return path
+	}
+	return socketpath.Find()
+}
 
 func dial(ctx context.Context, path string) (*conn, error) {
-	if path = socketPath(path); path == "" {
-		return nil, errors.New("weir: connect: no socket is named: set Path or WEIR_SOCKET")
-	}
+	path = socketPath(path)
 	if tlsdial.Is(path) {
 		nc, err := tlsdial.Dial(ctx, path)
 		if err != nil {

@@ -16,7 +16,7 @@ import (
 
 // LogOptions configures a LogWriter. The zero value works.
 type LogOptions struct {
-	// Path is the daemon's socket; default $WEIR_SOCKET.
+	// Path is the daemon's socket; the default is that of Options.Path.
 	Path string
 	// QueueBytes limits the total size of unacked lines; default 8 MiB.
 	QueueBytes int

@@ -16,7 +16,7 @@ import (
 
 // ProducerOptions configures a Producer. The zero value works.
 type ProducerOptions struct {
-	// Path is the daemon's socket; default $WEIR_SOCKET.
+	// Path is the daemon's socket; the default is that of Options.Path.
 	Path string
 	// Durability applies to all records; default Durable.
 	Durability Durability
