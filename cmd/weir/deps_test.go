@@ -60,6 +60,7 @@ var edges = map[string][]string{
 	"internal/secretfile": {},
 	"internal/secret":     {"internal/secretfile", "internal/setting"},
 	"internal/released":   {}, // only tests
+	"internal/socketpath": {"github.com/BurntSushi/toml"},
 	"internal/setting":    {"internal/units", "github.com/BurntSushi/toml"},
 
 	"internal/opening": {
@@ -335,7 +336,7 @@ var edges = map[string][]string{
 
 	"conformance":                 {"conformance/internal/behaviour", "ingest/frame", "internal/tlsdial", "wab/record", "weida/wire"},
 	"conformance/cmd/conformance": {"conformance", "ingest/frame", "wab/record"},
-	"clients/go":                  {"ingest/frame", "internal/tlsdial", "internal/unixsocket", "wab/record"},
+	"clients/go":                  {"ingest/frame", "internal/socketpath", "internal/tlsdial", "internal/unixsocket", "wab/record"},
 	"clients/go/internal/lines":   {"clients/go", "ingest/frame", "wab/record"},
 	"clients/go/internal/speed":   {"clients/go"},
 	"clients/go/internal/outbox":  {"clients/go", "ingest/frame", "github.com/jackc/pgx/v5"},
@@ -394,7 +395,9 @@ var edges = map[string][]string{
 		"internal/positions", "sinks/filesink", "wab/record", "wab/vfs", "github.com/klauspost/compress/gzip",
 		"github.com/klauspost/compress/zstd",
 	},
+	"cmd/weir/internal/contenttype": {"sinks", "wab/record"},
 	"cmd/weir/internal/daemon": {
+		"cmd/internal/command", "cmd/weir/internal/contenttype",
 		"internal/opening",
 		"internal/weidasource",
 		"cmd/weir/internal/account", "cmd/weir/internal/condition", "internal/tally", "wab/cursorfile",
@@ -408,6 +411,7 @@ var edges = map[string][]string{
 		"wab", "wab/chain", "wab/quarantine", "wab/record", "wab/segfile", "wab/vfs",
 	},
 	"cmd/weir/internal/cli": {
+		"cmd/weir/internal/contenttype", "internal/socketpath", "sinks/httpsink",
 		"internal/opening",
 		"internal/ownership",
 		"cmd/weir/internal/account", "cmd/weir/internal/condition", "cmd/weir/internal/locate", "wab/cursorfile",

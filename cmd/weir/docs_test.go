@@ -20,6 +20,7 @@ import (
 	"github.com/weir-agent/weir/internal/testaddr"
 	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/sinks/clickhousesink/clickhousetest"
+	"github.com/weir-agent/weir/sinks/httpsink/receivertest"
 	"github.com/weir-agent/weir/sinks/kafkasink/kafkatest"
 	"github.com/weir-agent/weir/sinks/mysqlsink/mysqltest"
 	"github.com/weir-agent/weir/sinks/pgsink/pgtest"
@@ -116,6 +117,8 @@ type block struct {
 	// use follows the language in the fence. With "file=NAME", the reader saves the block under that name.
 	// With "output", it is what the commands before it print.
 	use string
+	// variant is set by the last <!-- variant: NAME -->. A reader follows only one of a page's variants.
+	variant string
 }
 
 func blocksOf(t *testing.T, file string) (blocks []block) {
@@ -125,23 +128,58 @@ func blocksOf(t *testing.T, file string) (blocks []block) {
 		t.Fatal(err)
 	}
 	inside := false
+	variant := allVariants
 	for i, line := range strings.Split(string(content), "\n") {
 		info, isFence := strings.CutPrefix(line, "```")
 		check, isCheck := strings.CutPrefix(line, "<!-- then: ")
+		name, isVariant := strings.CutPrefix(line, "<!-- variant: ")
 		switch {
+		case isVariant:
+			variant = strings.TrimSuffix(name, " -->")
 		case isFence && !inside:
 			language, use, _ := strings.Cut(info, " ")
-			blocks = append(blocks, block{language: language, use: use, line: i + 1})
+			blocks = append(blocks, block{language: language, use: use, line: i + 1, variant: variant})
 			inside = true
 		case isFence:
 			inside = false
 		case inside:
 			blocks[len(blocks)-1].text += line + "\n"
 		case isCheck:
-			blocks = append(blocks, block{language: "sh", text: strings.TrimSuffix(check, " -->") + "\n", line: i + 1})
+			text := strings.TrimSuffix(check, " -->") + "\n"
+			blocks = append(blocks, block{language: "sh", text: text, line: i + 1, variant: variant})
 		}
 	}
 	return blocks
+}
+
+const allVariants = "all"
+
+// reading is one way through a document.
+type reading struct {
+	name, file string
+	blocks     []block
+}
+
+// readings returns one reading of each tested document, or one for each of its variants.
+func readings(t *testing.T) (all []reading) {
+	for _, file := range testedDocs(t) {
+		blocks := blocksOf(t, file)
+		seen := map[string]bool{allVariants: true}
+		for _, one := range blocks {
+			if seen[one.variant] {
+				continue
+			}
+			seen[one.variant] = true
+			own := slices.DeleteFunc(slices.Clone(blocks), func(b block) bool {
+				return b.variant != one.variant && b.variant != allVariants
+			})
+			all = append(all, reading{filepath.Base(file) + "-" + one.variant, file, own})
+		}
+		if len(seen) == 1 {
+			all = append(all, reading{filepath.Base(file), file, blocks})
+		}
+	}
+	return all
 }
 
 // needs provides the programs that a document lists in <!-- needs: PROGRAM PROGRAM -->, and skips
@@ -163,6 +201,13 @@ func needs(t *testing.T, file, bin string) (env []string) {
 			}
 			if strings.HasPrefix(program, "kafka-") {
 				kafkatest.Program(t, bin, program)
+				continue
+			}
+			if program == "frameworks" {
+				tool(t, "node", "nodejs")
+				install(t, receivertest.Cached(t, "frameworks/node_modules"), bin+"/../node_modules")
+				install(t, receivertest.Cached(t, "flask/bin/flask"), bin+"/flask")
+				install(t, receivertest.Cached(t, "flask/bin/uvicorn"), bin+"/uvicorn")
 				continue
 			}
 			if program == "otelcol" {
@@ -205,6 +250,7 @@ const blockMark = "--- line "
 // does not count, because tools pad their columns differently.
 func wantOutputs(t *testing.T, blocks []block, out string) {
 	t.Helper()
+	out = regexp.MustCompile(`(?m)^still waiting for .*\n`).ReplaceAllString(out, "") // only a slow wait prints it
 	words := func(text string) string { return " " + strings.Join(strings.Fields(text), " ") + " " }
 	for i, one := range blocks {
 		if one.use != "output" {
@@ -282,20 +328,19 @@ func TestDocumentsWork(t *testing.T) { runDocuments(t, false) }
 
 func runDocuments(t *testing.T, withServers bool) {
 	bash := tool(t, "bash", "bash")
-	for _, file := range testedDocs(t) {
+	for _, r := range readings(t) {
+		file, blocks := r.file, r.blocks
 		if needsServer(t, file) != withServers {
 			continue
 		}
-		t.Run(filepath.Base(file), func(t *testing.T) {
+		t.Run(r.name, func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
 			if err := os.Mkdir(filepath.Join(dir, "bin"), 0o700); err != nil {
 				t.Fatal(err)
 			}
 			install(t, binary(t), filepath.Join(dir, "bin", "weir"))
-			blocks := blocksOf(t, file)
 			for _, one := range blocks {
-
 				if one.language != "toml" {
 					continue
 				}
@@ -314,6 +359,10 @@ func runDocuments(t *testing.T, withServers bool) {
 				"127.0.0.1:7070", "127.0.0.1:7443", "127.0.0.1:4317", "127.0.0.1:4318",
 			} { // an endpoint, NATS, Kafka, S3, weida and a source
 				free = append(free, address, testaddr.Reserve(t))
+			}
+			if strings.Contains(text, "start_api") { // the frameworks take the endpoint's host and port separately
+				host, port, _ := strings.Cut(free[1], ":")
+				free = append(free, "127.0.0.1", host, "8080", port)
 			}
 			text = strings.NewReplacer(free...).Replace(text)
 			if strings.Contains(text, "[cluster]") { // nodes use fixed ports, so pick a per-process address

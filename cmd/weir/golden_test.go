@@ -51,7 +51,7 @@ func TestGoldenFolders(t *testing.T) {
 			if out, err := weirOn(t, dir, "segment", "verify"); err != nil {
 				t.Fatalf("verify: %v\n%s", err, out)
 			}
-			p := startWeir(t, dir)
+			p := startWeir(t, dir, "--sink", "file") // the backlog is an HTTP sink's
 			await(t, dir, func(s shownStatus) bool { return s.Backlog == 0 })
 			letters, dead := map[string]bool{}, 0
 			out, err := weirOn(t, dir, "deadletter", "export")

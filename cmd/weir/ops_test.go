@@ -404,7 +404,7 @@ func TestConfigCommands(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	if out, err := weirOn(t, base, "config", "check", "--config", file); err != nil ||
-		out != "the configuration is valid\n" {
+		out != "configuration: "+file+"\nthe configuration is valid\n" {
 		t.Errorf("check: %v\n%s", err, out)
 	}
 	if out, err := weirOn(t, base, "config", "init", file); err == nil ||

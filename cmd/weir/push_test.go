@@ -124,7 +124,7 @@ func TestPushTrackedThenKilled(t *testing.T) {
 		t.Fatalf("exit status %d: %s", code, stderr)
 	}
 	p.Kill()
-	startWeir(t, dir)
+	startWeir(t, dir, "--sink", "file")
 	awaitEmpty(t, dir)
 	text, err := os.ReadFile(filepath.Join(dir, "delivered.jsonl"))
 	if err != nil {

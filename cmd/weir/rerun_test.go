@@ -193,3 +193,37 @@ func TestPushTakesOverTheCountOfAnEarlierRelease(t *testing.T) {
 		t.Errorf("delivered %v", got)
 	}
 }
+
+func TestKeepGoingReportsARefusedRecordInEveryRun(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "data")
+	t.Setenv("WEIR_SOCKET_MAX_PAYLOAD_BYTES", "64KiB")
+	p := startWeir(t, dir)
+	large := strings.Repeat("x", 100_000)
+	push := func(rows string, status int, want string, flags ...string) {
+		t.Helper()
+		input := strings.NewReplacer(" ", "\n", "LARGE", large).Replace(rows) + "\n"
+		_, stderr, code := runPush(t, filepath.Join(dir, "weir.sock"), input, append(flags, "--name", "job")...)
+		if code != status || !strings.Contains(stderr, want) {
+			t.Errorf("%s: exit status %d: %s; want %q", rows, code, stderr, want)
+		}
+	}
+	for rows, want := range map[string]string{"LARGE a b": "record 1", "c LARGE d": "record 2", "e f LARGE": "record 3"} {
+		push(rows, 1, "2 of 3 records acked", "--keep-going")
+		grown := rows + " " + rows[:1] + "+"
+		for _, rerun := range []string{rows, grown, grown} {
+			push(rerun, 1, want, "--keep-going")
+		}
+	}
+	awaitEmpty(t, dir)
+	want := map[string]int{"a": 1, "b": 1, "c": 1, "d": 1, "e": 1, "f": 1, "L+": 1, "c+": 1, "e+": 1}
+	if got := delivered(t, dir).Counts(); !maps.Equal(got, want) {
+		t.Errorf("delivered %v", got)
+	}
+
+	p.Kill()
+	t.Setenv("WEIR_SOCKET_MAX_PAYLOAD_BYTES", "1MiB")
+	startWeir(t, dir)
+	push("c LARGE d c+", 1, "weir lacks 1 of the first 4 records", "--keep-going")
+	push("c LARGE d c+", 0, "4 of 4 records acked")
+	push("c LARGE d c+", 0, "4 records skipped", "--keep-going")
+}

@@ -1,11 +1,11 @@
 package command
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"strings"
 	"text/tabwriter"
@@ -28,6 +28,35 @@ type Config struct {
 	// Preview, if not nil, prints what a valid configuration would do to the stored data. It fails if
 	// the two do not fit.
 	Preview func(cfg setting.Config, w io.Writer) error
+	// Starter, if not nil, returns the short configuration that config init writes for --sink-url.
+	Starter func(url string) (string, error)
+}
+
+// Describe names the configuration file that a command has read, which is "" for none.
+func Describe(file string) string { return cmp.Or(file, "no file; defaults, variables and flags only") }
+
+// Unread points out a configuration in the working directory that is not the file that was read. It returns "" if
+// there is none.
+func (c Config) Unread(file string) string {
+	local, err := os.Stat(c.FileName)
+	if err != nil || local.IsDir() {
+		return ""
+	}
+	if read, err := os.Stat(file); err == nil && os.SameFile(local, read) {
+		return ""
+	}
+	return fmt.Sprintf("./%s was not read: to use it, pass --config %[1]s", c.FileName)
+}
+
+// Report prints which configuration file a command has read, and its warnings.
+func (c Config) Report(w io.Writer, file string, warnings []string) {
+	fmt.Fprintln(w, "configuration:", Describe(file))
+	if note := c.Unread(file); note != "" {
+		fmt.Fprintln(w, "note:", note)
+	}
+	for _, text := range warnings {
+		fmt.Fprintln(w, "warning:", text)
+	}
 }
 
 // Sampler is a configuration that can print an example of its effect.
@@ -85,35 +114,6 @@ func (c Config) Command() *cobra.Command {
 	return cmd
 }
 
-// fileMode keeps a new configuration file private, since secrets may be added to it.
-const fileMode = 0o600
-
-func (c Config) initCommand() *cobra.Command {
-	return &cobra.Command{
-		Use: "init [FILE]", Short: "Write a commented configuration with every default, to FILE or standard output",
-		Args:    cobra.MaximumNArgs(1),
-		Example: "  " + c.name() + " config init " + c.FileName,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 0 {
-				return setting.Template(cmd.OutOrStdout(), c.New())
-			}
-			f, err := os.OpenFile(args[0], os.O_WRONLY|os.O_CREATE|os.O_EXCL, fileMode)
-			if errors.Is(err, fs.ErrExist) {
-				return fmt.Errorf("%s exists and was not changed: choose another name, or remove it", args[0])
-			}
-			if err != nil {
-				return fmt.Errorf("configuration: %w", err)
-			}
-			if err := errors.Join(setting.Template(f, c.New()), f.Close()); err != nil {
-				return fmt.Errorf("configuration: %w", err)
-			}
-			_, err = fmt.Fprintf(cmd.ErrOrStderr(), "%s written; start with: %s --config %s\n",
-				args[0], c.Program, args[0])
-			return err
-		},
-	}
-}
-
 func (c Config) checkCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "check", Short: "Check the configuration without changing any data",
@@ -123,15 +123,18 @@ func (c Config) checkCommand() *cobra.Command {
 	if c.Preview != nil {
 		cmd.Long += " Also says what the configuration would do to the records in the data directory."
 	}
+	strict := cmd.Flags().Bool("strict", false, "exit with status 2 if a setting gets a warning")
 	source := c.Source(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		cfg := c.New()
-		loaded := setting.Load(cfg, source())
-		for _, text := range loaded.Warnings() {
-			cmd.PrintErrln("warning:", text)
-		}
+		src := source()
+		loaded := setting.Load(cfg, src)
+		c.Report(cmd.ErrOrStderr(), src.File, loaded.Warnings())
 		if err := loaded.Err(); err != nil {
 			return Usage(err)
+		}
+		if *strict && len(loaded.Warnings()) > 0 {
+			return Usage(errors.New("--strict: the configuration has warnings: correct the settings above"))
 		}
 		var effect strings.Builder
 		if c.Preview != nil {

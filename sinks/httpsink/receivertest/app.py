@@ -10,7 +10,7 @@ app = Flask(__name__)
 
 @app.post("/records")
 def store():
-    record = request.get_json(force=True)
+    record = request.get_json()
     with sqlite3.connect(os.environ["DATABASE"]) as db:
         db.execute("PRAGMA synchronous = NORMAL")  # with WAL: no sync for each record
         key = request.headers["Idempotency-Key"]

@@ -31,6 +31,8 @@ type Options struct {
 	// Pause pauses or resumes delivery to the named sink, or to all sinks if the name is empty. It
 	// reports whether the sink exists.
 	Pause func(sink string, yes bool) bool
+	// Hold, if not nil, returns why the named sink, or any sink, cannot be resumed, or "".
+	Hold func(sink string) string
 	// EndLinger has the records that wait for their batch to fill sent at once.
 	EndLinger func()
 	// Records, if not nil, opens the dead letters.
@@ -180,9 +182,14 @@ func (o Options) balanceRoutes(mux *http.ServeMux) {
 
 // pause pauses or resumes the sink named in the query, or all sinks if none is named.
 func (o Options) pause(w http.ResponseWriter, r *http.Request, yes bool, done string) {
-	if sink := r.URL.Query().Get("sink"); !o.Pause(sink, yes) {
+	sink := r.URL.Query().Get("sink")
+	if !o.Pause(sink, yes) {
 		httpadmin.Text(w, http.StatusNotFound,
 			"there is no sink "+strconv.Quote(sink)+": weir status lists the sinks\n")
+		return
+	}
+	if !yes && o.Hold != nil && o.Hold(sink) != "" {
+		httpadmin.Text(w, http.StatusConflict, "delivery stays held. "+o.Hold(sink)+"\n")
 		return
 	}
 	httpadmin.Text(w, http.StatusOK, done)

@@ -99,6 +99,9 @@ type SinkState struct {
 	OrderedBy string `json:"ordered_by,omitempty"`
 	// LastSkip is when the sink last lost its oldest records to the limit.
 	LastSkip *time.Time `json:"last_skip,omitempty"`
+	// Hints is advice about settings that are probably wrong. They may be intended, so a hint is no condition, and
+	// does not change the level.
+	Hints []string `json:"hints,omitempty"`
 }
 
 // ItemsDiscarded returns the sum of Drain.ItemsDiscarded for the sink.

@@ -40,9 +40,21 @@ func printConditions(out io.Writer, st *admin.Status) {
 			printAnswer(out, c.Level, c.Fact, c.Remedy)
 		}
 	}
+	printHints(out, st)
 	if st.Level == "" { // a daemon of an earlier release
 		for _, text := range st.Warnings {
 			fmt.Fprint(out, wrap(text, "  - "))
+		}
+	}
+}
+
+func printHints(out io.Writer, st *admin.Status) {
+	for i := range st.Sinks {
+		for _, hint := range st.Sinks[i].Hints {
+			if len(st.Sinks) > 1 {
+				hint = "sink " + st.Sinks[i].Name + ": " + hint
+			}
+			fmt.Fprint(out, wrap(hint, "hint: "))
 		}
 	}
 }
@@ -100,6 +112,9 @@ func checkStatus(ctx context.Context, out io.Writer, c *adminClient, level strin
 		for _, c := range st.Conditions {
 			printAnswer(out, c.Level, c.Fact, c.Remedy)
 		}
+	}
+	if !asJSON {
+		printHints(out, &st)
 	}
 	if admin.Severity(st.Level) >= admin.Severity(level) {
 		return command.ErrSilent

@@ -32,6 +32,12 @@ func preview(c setting.Config, out io.Writer) error {
 	if errors.Is(err, errWouldNotStart) {
 		return err
 	}
+	for _, s := range cfg.AllSinks() {
+		if reason := holdOf(cfg, s); reason != "" {
+			fmt.Fprintf(out, "\nweir would accept records, but hold delivery. %s\n", reason)
+			return nil
+		}
+	}
 	if len(lines) > 0 {
 		fmt.Fprintf(out, "\nFor the records in %s, this configuration means:\n", cfg.WAB.Dir)
 	}
@@ -42,6 +48,22 @@ func preview(c setting.Config, out io.Writer) error {
 		fmt.Fprintf(out, "\nThe effect on the records in %s is not known: %v\n", cfg.WAB.Dir, err)
 	}
 	return nil
+}
+
+// holdOf is inventory.Hold for a command. It returns "" if the data directory is not readable for this user.
+func holdOf(cfg *config.Config, s *config.Sink) string {
+	if !s.Unchosen() {
+		return ""
+	}
+	dir, err := vfs.OpenDir(cfg.WAB.Dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return s.MissingType()
+	} else if err != nil {
+		return ""
+	}
+	defer dir.Close()              // read-only
+	codec, _ := codecFor(dir, cfg) // without their keys, encrypted records count as waiting
+	return inventory.Hold(dir, codec, cfg, s, func() bool { return inventory.LogHasRecords(dir, codec) })
 }
 
 func previewLines(cfg *config.Config) (lines []string, err error) {

@@ -36,6 +36,7 @@ type pushOptions struct {
 	address
 	file       string
 	name       string
+	keepGoing  bool
 	durability string
 	tracked    bool
 	batch      int
@@ -63,6 +64,8 @@ func newPush(s streams) *cobra.Command {
 	f.StringVar(&o.file, "file", "", "read this file instead of standard input")
 	f.StringVar(&o.name, "name", "", "store this input once: run again with the same name, push skips the records "+
 		"that weir has, and sends a changed input whole")
+	f.BoolVar(&o.keepGoing, "keep-going", false, "with --name: continue after a record that weir refuses; this run "+
+		"and each rerun report the gap and exit with status 1")
 	f.StringVar(&o.durability, "durability", "durable", "durable or buffered")
 	f.BoolVar(&o.tracked, "tracked", false, "print where each record landed: segment, index, id")
 	f.IntVar(&o.batch, "batch", 512, "records per frame, 1 to 2048")
@@ -99,6 +102,9 @@ func push(ctx context.Context, s streams, o pushOptions) error {
 	if o.name != "" && (o.tracked || o.hex) {
 		return command.Usage(errors.New("--name: excludes --tracked and --hex"))
 	}
+	if o.keepGoing && o.tracked {
+		return command.Usage(errors.New("--keep-going: excludes --tracked"))
+	}
 	in := &input{source: s.in, newSplit: o.split}
 	defer in.release()
 	if err := in.scan(in); err != nil {
@@ -119,11 +125,11 @@ func push(ctx context.Context, s streams, o pushOptions) error {
 	if o.hex {
 		return pushHex(s, in, tier)
 	}
-	client := weir.New(weir.Options{Path: o.socket, Timeout: o.timeout})
-	defer client.Close() // always nil
-	if err := o.waitHealthy(ctx, client); err != nil {
+	client, err := o.connect(ctx, o.timeout, s.err)
+	if err != nil {
 		return err
 	}
+	defer client.Close() // always nil
 	var t tally
 	if o.tracked {
 		err = pushTracked(ctx, s, o, client, in, tier, &t)
@@ -180,7 +186,8 @@ type tally struct {
 	mu      sync.Mutex
 	read    int
 	acked   int
-	skipped uint64 // stored by an earlier run, and not counted in read
+	skipped uint64 // sent by an earlier run, and not counted in read
+	missing uint64 // those of skipped that weir lacks
 	first   error  // error of the first unacked record
 	at      int    // its number
 }
@@ -202,7 +209,7 @@ func (t *tally) report(w io.Writer, err error) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.skipped > 0 {
-		fmt.Fprintf(w, "%d records skipped: weir has them already\n", t.skipped)
+		fmt.Fprintf(w, "%d records skipped: weir has them already\n", t.skipped-t.missing)
 	}
 	fmt.Fprintf(w, "%d of %d records acked\n", t.acked, t.read)
 	if t.first != nil {
@@ -245,17 +252,19 @@ func pushTracked(ctx context.Context, s streams, o pushOptions, c *weir.Client, 
 func pushBatched(ctx context.Context, s streams, o pushOptions, in *input, tier record.Durability,
 	size int64, t *tally,
 ) error {
+	stopAtRefusal := o.name != "" && !o.keepGoing
 	p := weir.NewProducer(weir.ProducerOptions{
 		Path: o.socket, Durability: tier, BatchRecords: o.batch,
-		Timeout: o.timeout, Resend: min(o.timeout, pushResend), StopAtRefusal: o.name != "",
+		Timeout: o.timeout, Resend: min(o.timeout, pushResend), StopAtRefusal: stopAtRefusal,
 	})
-	named := namedPush{name: o.name, producer: p, in: in, notices: s.err}
+	named := namedPush{name: o.name, producer: p, in: in, notices: s.err, keepGoing: o.keepGoing}
 	if o.name != "" {
 		skipped, err := named.resume(ctx)
 		if err != nil {
 			return errors.Join(err, p.Close(ctx))
 		}
 		t.skipped = skipped
+		t.missing = named.missing
 	}
 	if t.skipped > 0 {
 		size = -1 // of the rest
@@ -278,10 +287,11 @@ func pushBatched(ctx context.Context, s streams, o pushOptions, in *input, tier 
 	}
 	closeCtx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
-	err := errors.Join(p.Close(closeCtx), in.err())
-	if o.name != "" && weir.StateOf(t.first) == weir.Refused {
+	err := errors.Join(p.Close(closeCtx), in.err(), named.gap)
+	if stopAtRefusal && weir.StateOf(t.first) == weir.Refused {
 		err = errors.Join(err, fmt.Errorf("stopped at record %d of the input: shorten or remove it, or raise "+
-			"socket.max_payload_bytes, and run the command again", t.skipped+uint64(t.at)))
+			"socket.max_payload_bytes, and run the command again; --keep-going continues without it",
+			t.skipped+uint64(t.at)))
 	}
 	_ = bar.Finish() // cosmetic
 	return err
@@ -318,12 +328,12 @@ func newHealth(s streams) *cobra.Command {
 	at.flags(cmd)
 	timeout := cmd.Flags().Duration("timeout", 5*time.Second, "how long to wait for a reply")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		c := weir.New(weir.Options{Path: at.socket, Timeout: *timeout})
-		defer c.Close() // always nil
-		if err := at.waitHealthy(cmd.Context(), c); err != nil {
+		c, err := at.connect(cmd.Context(), *timeout, s.err)
+		if err != nil {
 			return err
 		}
-		_, err := fmt.Fprintln(s.out, "healthy")
+		defer c.Close() // always nil
+		_, err = fmt.Fprintln(s.out, "healthy")
 		return err
 	}
 	return cmd

@@ -51,6 +51,9 @@ type prover struct {
 	proof
 	hash    hash.Hash
 	scratch [sha256.Size]byte
+
+	longest      uint64 // the number of the longest record
+	longestBytes int
 }
 
 func newProver(refused uint64) *prover {
@@ -67,6 +70,10 @@ func (p *prover) add(in *input) {
 	p.hash.Write(in.record())
 	p.sum = string(p.hash.Sum(p.scratch[:0]))
 	p.records++
+	if len(in.record()) > p.longestBytes {
+		p.longest = p.records
+		p.longestBytes = len(in.record())
+	}
 }
 
 // namedPush finds where an input continues what weir has under a name.
@@ -75,16 +82,20 @@ func (p *prover) add(in *input) {
 //	nothing                                                sends all
 //	the hash of the input's first n records                skips n
 //	that of the first n - 1, and then a cut record         skips n - 1, and says so
+//	either, except for refused records; with --keep-going  skips as many, and fails with the gap
 //	only a count n from version 1.1.0; the input has n     skips n, says so, and stores their hash
 //	anything else                                          sends all, and says so
 type namedPush struct {
-	name     string
-	producer *weir.Producer
-	in       *input
-	notices  io.Writer
+	name      string
+	producer  *weir.Producer
+	in        *input
+	notices   io.Writer
+	keepGoing bool
 
 	prover    *prover
-	oldDaemon bool // it stores no position
+	oldDaemon bool   // it stores no position
+	missing   uint64 // skipped records that weir lacks
+	gap       error  // reports them
 }
 
 // position returns the position of the input's current record.
@@ -108,6 +119,9 @@ func (n *namedPush) resume(ctx context.Context) (skipped uint64, err error) {
 	name := fmt.Sprintf("%s %x", n.name, first[:16])
 	at, err := n.producer.ResumePosition(ctx, name)
 	if errors.Is(err, errors.ErrUnsupported) {
+		if n.keepGoing {
+			return 0, errors.New("--keep-going: this daemon cannot remember a refused record: upgrade it")
+		}
 		n.oldDaemon = true
 		at.Last, err = n.producer.Resume(ctx, name, 0)
 	}
@@ -122,7 +136,30 @@ func (n *namedPush) resume(ctx context.Context) (skipped uint64, err error) {
 	case at.Position == "":
 		return n.takeOver(ctx, at.Last)
 	}
-	return n.verify(parseProof(at.Position))
+	stored := parseProof(at.Position)
+	if stored.records == 0 {
+		return 0, n.startOver()
+	}
+	hasGap := stored.refused != at.Refused
+	if hasGap && !n.keepGoing {
+		fmt.Fprintln(n.notices, "weir lacks records that were refused or lost in an earlier run")
+		return 0, n.startOver()
+	}
+	skipped, err = n.verify(stored)
+	if hasGap && skipped > 0 {
+		n.keepGap(stored, at.Refused-stored.refused)
+	}
+	return skipped, err
+}
+
+// keepGap reports the records that weir lacks. New positions keep the stored count, so later runs see the gap too.
+func (n *namedPush) keepGap(stored proof, missing uint64) {
+	n.prover.refused = stored.refused
+	n.missing = min(missing, n.prover.records)
+	n.gap = fmt.Errorf("weir lacks %d of the first %d records, refused or lost in an earlier run; the longest is "+
+		"record %d, with %d bytes: push what is missing separately, or raise socket.max_payload_bytes and run "+
+		"without --keep-going to send the whole input again", n.missing, n.prover.records, n.prover.longest,
+		n.prover.longestBytes)
 }
 
 // readTo hashes the input up to that many records, and reports whether it has them.
@@ -134,9 +171,6 @@ func (n *namedPush) readTo(records uint64) bool {
 }
 
 func (n *namedPush) verify(stored proof) (skipped uint64, err error) {
-	if stored.records == 0 || stored.refused != n.prover.refused {
-		return 0, n.startOver()
-	}
 	n.readTo(stored.records - 1)
 	onlyCutDiffers := stored.before != "" && n.prover.sum == stored.before
 	n.readTo(stored.records)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"os"
 
@@ -15,36 +14,22 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/daemon"
 	"github.com/weir-agent/weir/internal/setting"
-)
-
-// The packaged daemon's configuration file and socket.
-const (
-	packagedConfig = "/etc/weir/weir.toml"
-	packagedSocket = "/run/weir/weir.sock"
+	"github.com/weir-agent/weir/internal/socketpath"
 )
 
 // configuration is how the commands find the configuration.
 var configuration = command.Config{
 	Program: "weir run", FileName: "weir.toml", New: func() setting.Config { return new(config.Config) },
-	File: configFile, Preview: preview,
+	File: configFile, Preview: preview, Starter: starter,
 	FileHelp: "default from WEIR_CONFIG; commands other than run " +
-		"fall back to " + packagedConfig + " if ./weir-data does not exist",
+		"fall back to " + socketpath.PackagedConfig + " if ./weir-data does not exist",
 }
 
 func configFile(cmd *cobra.Command) string {
-	if file := os.Getenv("WEIR_CONFIG"); file != "" || cmd.Name() == "run" || !usePackaged() {
-		return file
+	if cmd.Name() == "run" { // a daemon that a user starts is not the packaged one
+		return os.Getenv("WEIR_CONFIG")
 	}
-	return packagedConfig
-}
-
-// usePackaged reports whether commands should default to the packaged daemon: it is installed,
-// WEIR_DATA_DIR is not set, and the default data directory does not exist here.
-func usePackaged() bool {
-	defaults, _ := config.Load(setting.Source{})
-	_, here := os.Stat(defaults.WAB.Dir)
-	_, there := os.Stat(packagedConfig)
-	return os.Getenv("WEIR_DATA_DIR") == "" && errors.Is(here, fs.ErrNotExist) && there == nil
+	return socketpath.ConfigFile()
 }
 
 // configFlags adds --config and the settings' flags, and returns a function that loads the
@@ -83,7 +68,7 @@ func newRun(s streams) *cobra.Command {
 		Short: "Run the daemon",
 		Long:  "Runs the daemon until SIGTERM or SIGINT.",
 		Example: `  weir run
-  weir run --sink http --sink-url https://logs.example.com/in
+  weir config init weir.toml --sink-url https://api.example.com/events && weir run --config weir.toml
   weir run --sink weida --sink-url weida://sha256:FINGERPRINT@broker.example.com:7443/orders
   weir run --config /etc/weir/weir.toml`,
 	}
@@ -91,6 +76,9 @@ func newRun(s streams) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		cfg, err := load()
 		if err != nil {
+			for _, text := range cfg.Warnings { // such as a literal ${URL}, which explains the error
+				fmt.Fprintln(s.err, "warning:", text)
+			}
 			return err
 		}
 		return run(cmd.Context(), s, cfg, load)
@@ -103,6 +91,10 @@ func run(ctx context.Context, s streams, cfg config.Config, load func() (config.
 	service.RelaxTimers()
 	level := new(slog.LevelVar)
 	logger := service.NewLogger(s.err, cfg.Log.Format, level)
+	service.SetLevel(level, cfg.Log.Level)
+	if note := configuration.Unread(cfg.File); note != "" {
+		logger.Warn(note)
+	}
 	ctx, stop := command.UntilSignal(ctx)
 	defer stop()
 	build := command.Build()
@@ -112,6 +104,7 @@ func run(ctx context.Context, s streams, cfg config.Config, load func() (config.
 	if err != nil {
 		return err
 	}
+	logger.Info("configuration", "from", command.Describe(cfg.File))
 	reloads := service.OnHangup(ctx, func() {
 		if _, err := d.Reload(ctx); err != nil {
 			logger.Error("SIGHUP", "error", err)
@@ -128,4 +121,4 @@ func run(ctx context.Context, s streams, cfg config.Config, load func() (config.
 
 // errNotRunning is the hint appended to connection errors.
 var errNotRunning = errors.New("is the daemon running, and is this the right path? (weir run logs its " +
-	"paths at startup)")
+	"paths at startup; if it has --config or --data-dir, pass the same here)")

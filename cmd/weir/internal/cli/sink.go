@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/cmd/weir/internal/contenttype"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -21,13 +23,14 @@ func newSink(s streams) *cobra.Command {
 		Long: "Sends one record, by default " + sampleText + ", with the configuration of weir run, and " +
 			"without the daemon. It takes the path of a pushed record. Exits with status 1 unless the sink accepts it.",
 		Args: cobra.MaximumNArgs(1),
-		Example: `  weir sink try --sink-url https://logs.example.com/in
+		Example: `  weir sink try --config weir.toml
   weir sink try --config /etc/weir/weir.toml '{"level":"info","text":"it works"}'`,
 	}
 	only := sinkNameFlag(try)
 	load := deliveryFlags(try)
 	try.RunE = func(cmd *cobra.Command, args []string) error {
 		cfg, err := load()
+		configuration.Report(s.err, cfg.File, cfg.Warnings)
 		if err != nil {
 			return err
 		}
@@ -38,7 +41,7 @@ func newSink(s streams) *cobra.Command {
 		var errs []error
 		for _, one := range cfg.AllSinks() {
 			if *only == "" || *only == one.Name {
-				errs = append(errs, trySink(cmd.Context(), s, one, cfg.DrainOf(one).SinkTimeout, text))
+				errs = append(errs, trySink(cmd.Context(), s, &cfg, one, text))
 			}
 		}
 		if len(errs) == 0 {
@@ -61,15 +64,22 @@ var nextActions = map[sinks.Verdict]string{
 	sinks.Reject:    "weir would dead-letter the record, provided that the sink accepts others",
 }
 
-func trySink(ctx context.Context, s streams, to *config.Sink, timeout time.Duration, text string) error {
+func trySink(ctx context.Context, s streams, cfg *config.Config, to *config.Sink, text string) error {
+	if reason := holdOf(cfg, to); reason != "" {
+		return fmt.Errorf("nothing was sent, because weir would hold delivery. %s", reason)
+	}
 	ctx, stop := command.UntilSignal(ctx)
 	defer stop()
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithTimeout(ctx, cfg.DrainOf(to).SinkTimeout)
 	defer cancel()
 	r := record.Record{Payload: []byte(text), Appended: time.Now()}
 	sink, err := to.Open()
 	if err != nil {
 		return err
+	}
+	hint := ""
+	if to.LacksContentType() {
+		sink = contenttype.Watch(sink, func() { hint = contenttype.Unset })
 	}
 	numbers := config.FirstNumbers()
 	sink = numbers.Opening(0).Wrap(sink) // as the daemon does for a pushed record
@@ -90,6 +100,12 @@ func trySink(ctx context.Context, s streams, to *config.Sink, timeout time.Durat
 	}
 	if o.RetryAfter > 0 {
 		fmt.Fprintf(s.out, "wait      %v, requested by the endpoint\n", o.RetryAfter)
+	}
+	if hint == "" && o.Status == http.StatusUnsupportedMediaType {
+		hint = contenttype.Unsupported
+	}
+	if hint != "" {
+		fmt.Fprintf(s.out, "hint      %s\n", hint)
 	}
 	fmt.Fprintf(s.out, "next      %s\n", nextActions[o.Verdict])
 	if o.Verdict != sinks.Delivered || o.ItemsDiscarded > 0 {

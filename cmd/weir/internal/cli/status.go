@@ -21,6 +21,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/condition"
 	"github.com/weir-agent/weir/internal/units"
 )
 
@@ -91,7 +92,7 @@ func withDaemon(cmd *cobra.Command, run func(ctx context.Context, c *adminClient
 			if err != nil {
 				return err
 			}
-			*path = cfg.Admin.Socket
+			*path = adminSocket(&cfg)
 		}
 		return run(cmd.Context(), newAdminClient(*path))
 	}
@@ -316,25 +317,17 @@ func printShards(out io.Writer, st admin.Status, now time.Time) error {
 	return nil
 }
 
-const (
-	screenColumns = 80
-	// maxLines limits the lines shown per message. weir status --json has the full text.
-	maxLines = 4
-)
+const screenColumns = 80
 
-// wrap wraps text to the screen width, prefixes the first line with head, and truncates the result
-// at maxLines.
+// wrap wraps text to the screen width, and prefixes the first line with head.
 func wrap(text, head string) string {
 	var out strings.Builder
-	line, lines := head, 0
+	line := head
 	indent := strings.Repeat(" ", len(head))
 	for _, word := range strings.Fields(text) {
 		if len(line)+1+len(word) > screenColumns && line != indent && line != head {
 			out.WriteString(line + "\n")
 			line = indent
-			if lines++; lines == maxLines {
-				return strings.TrimSuffix(out.String(), "\n") + " …\n"
-			}
 		}
 		if line != indent && line != head {
 			line += " "
@@ -391,6 +384,37 @@ func deliversLetters(s admin.SinkState) bool {
 	return s.Requeued.State == "delivering" || s.Requeued.Deferred > 0
 }
 
+func isHeld(c admin.Condition) bool { return c.Name == "delivery_held" && c.Level == admin.Bad }
+
+// undelivered returns how many records the slowest sink still has to deliver.
+func undelivered(st *admin.Status) (n int64) {
+	for i := range st.Sinks {
+		b := &st.Sinks[i].Balance
+		if b.Since.IsZero() { // a daemon of an earlier release, whose backlog may include the parked records
+			return st.BacklogRecords + st.DeadLetters.Parked + st.DeadLetters.Requeued
+		}
+		n = max(n, b.Waiting+b.Parked)
+	}
+	for _, r := range st.RemovedSinks {
+		n += r.Parked + r.Requeued
+	}
+	return n
+}
+
+const (
+	firstWaitNotice    = 5 * time.Second
+	waitNoticeInterval = 30 * time.Second
+)
+
+// printWaitNotice says why records wait. It prints nothing while delivery is merely busy.
+func printWaitNotice(w io.Writer, st *admin.Status) {
+	for _, c := range st.Conditions {
+		if condition.Delays(c) {
+			fmt.Fprintf(w, "still waiting for %s: %s\n", units.Count(undelivered(st), "record"), c.String())
+		}
+	}
+}
+
 func newDrainWait(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "wait", Short: "Wait until everything that was pushed is delivered",
@@ -406,6 +430,7 @@ func newDrainWait(s streams) *cobra.Command {
 		ctx, stop := command.UntilSignal(ctx)
 		defer stop()
 		calm := false // at the last poll; a parked record is retried a moment after the last one is accepted
+		nextNotice := firstWaitNotice
 		for begun := time.Now(); ; time.Sleep(pollInterval) {
 			st, err := c.status(ctx)
 			if err != nil {
@@ -420,6 +445,9 @@ func newDrainWait(s streams) *cobra.Command {
 				_, _ = c.request(ctx, http.MethodPost, "/api/v1/drain/flush", nil)
 			}
 			calm = st.BacklogRecords == 0 && len(st.MissingKeys) == 0 && !slices.ContainsFunc(st.Sinks, deliversLetters)
+			if dead.Parked+dead.Requeued > 0 && slices.ContainsFunc(st.Conditions, isHeld) {
+				calm = false
+			}
 			lettersRest := calm && (was || dead.Parked+dead.Requeued == 0)
 			switch {
 			case calm && st.Quarantine.Unreadable > 0:
@@ -443,10 +471,14 @@ func newDrainWait(s streams) *cobra.Command {
 				return fmt.Errorf("a key is still missing after %v: see weir key list", *timeout)
 			case !calm && *timeout > 0 && time.Since(begun) > *timeout:
 				left := "1 record is"
-				if n := st.BacklogRecords + dead.Parked + dead.Requeued; n != 1 {
+				if n := undelivered(&st); n != 1 {
 					left = fmt.Sprint(n, " records are")
 				}
 				return fmt.Errorf("%s still undelivered after %v: see weir status", left, *timeout)
+			}
+			if time.Since(begun) >= nextNotice {
+				nextNotice += waitNoticeInterval
+				printWaitNotice(s.err, &st)
 			}
 		}
 	})

@@ -25,3 +25,24 @@ func TestStatusShowsEachConditionOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestStatusShowsAllOfALongRemedy(t *testing.T) {
+	var out strings.Builder
+	printAnswer(&out, admin.Bad, "an outage", strings.Repeat("error ", 100)+"remedy")
+	if !strings.HasSuffix(out.String(), "remedy\n") {
+		t.Error(&out)
+	}
+}
+
+func TestAWaitCountsAParkedRecordOnceAndSaysWhy(t *testing.T) {
+	st := admin.Status{
+		BacklogRecords: 100, DeadLetters: admin.DeadLetters{Parked: 10},
+		Sinks:      []admin.SinkState{{Balance: admin.Balance{Since: time.Now(), Waiting: 90, Parked: 10}}},
+		Conditions: []admin.Condition{{Name: "delivery_failing", Fact: "an outage"}},
+	}
+	var out strings.Builder
+	printWaitNotice(&out, &st)
+	if !strings.HasPrefix(out.String(), "still waiting for 100 records: an outage") {
+		t.Error(&out)
+	}
+}

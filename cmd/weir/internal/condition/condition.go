@@ -115,6 +115,7 @@ type Sink struct {
 	OutageSince   time.Time // zero if there is none
 	SomeDelivered bool      // records were delivered during the outage
 	Growing       bool      // hardly fewer records wait than a while ago
+	Hold          string    // why the default sink may not take the records, and how to proceed
 }
 
 // judge collects the conditions of a status.

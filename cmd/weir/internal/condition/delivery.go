@@ -65,6 +65,8 @@ func (s sinkJudge) progress() {
 		}
 	}
 	switch {
+	case s.Hold != "":
+		s.report("delivery_held", admin.Bad, "Delivery"+s.named("to")+" is held; "+waiting(b.Waiting+b.Parked)+".", s.Hold)
 	case failing > 0:
 		s.outage(failing, &worst)
 	case s.state.Paused:
@@ -120,7 +122,7 @@ func (s sinkJudge) outage(failing int, worst *admin.Drain) {
 		fact = "Delivery" + s.named("to") + " has been failing"
 	}
 	remedy := strings.ToUpper(worst.Words[:1]) + worst.Words[1:]
-	if worst.InTheWay != "" { // the command first, because a long text is cut
+	if worst.InTheWay != "" { // the command first, because the error may be long
 		remedy = strings.TrimSuffix(remedy+". "+lastError(worst.LastError), ". ")
 	} else {
 		remedy = lastError(worst.LastError) + remedy

@@ -47,6 +47,7 @@ type Config struct {
 	Log     service.LogSettings
 	Runtime Runtime
 
+	File     string   // that was read; empty for none
 	Warnings []string // about settings without effect; set by Load
 
 	loader *setting.Loader // has the values as they were given; set by Load
@@ -89,6 +90,7 @@ func Load(src setting.Source) (Config, error) {
 	var c Config
 	l := setting.Load(&c, src)
 	c.Warnings = l.Warnings()
+	c.File = src.File
 	c.loader = l
 	return c, l.Err()
 }
@@ -103,8 +105,12 @@ func LoadWithoutDelivery(src setting.Source) (Config, error) {
 		return strings.HasPrefix(key+".", "sink.") && key != "sink.name" || key == "source.http.format" ||
 			key == replayKey || key == "source.weida.peers" || key == "source.weida.ca_file"
 	})
+	c.loader = l
 	return c, l.Err()
 }
+
+// IsSet reports whether the file, a variable or a flag gives the key a value.
+func (c *Config) IsSet(key string) bool { return c.loader.Origin(key) != "" }
 
 // Declare declares every setting.
 func (c *Config) Declare(s *setting.Set) {

@@ -160,6 +160,7 @@ type Sink struct {
 	MaxBacklogBytes int64
 	WhenFull        string
 	drain           sinkDrain
+	choice          choice
 	byType          map[string]openable
 }
 
@@ -388,6 +389,7 @@ func validName(name string) bool {
 
 // check validates the options of the selected type.
 func (s *Sink) check(l *setting.Loader, dataDir string) {
+	s.choice = readChoice(l)
 	for _, t := range sinkTypes {
 		o := s.byType[t.name]
 		if _, known := s.byType[s.Type]; known && t.name != s.Type && l.Origin("sink.type") != "" {

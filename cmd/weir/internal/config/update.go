@@ -25,7 +25,7 @@ func (c *Config) UpdateTo(next Config) (Update, error) {
 	if len(restart) == 0 {
 		return Update{Config: next, Changed: withoutInherited(changed)}, nil
 	}
-	mixed := Config{Warnings: next.Warnings}
+	mixed := Config{File: next.File, Warnings: next.Warnings}
 	mixed.loader = setting.Mix(&mixed, c.loader, next.loader, restart)
 	if err := mixed.loader.Err(); err != nil {
 		return Update{}, fmt.Errorf("restart weir to apply this configuration. A reload cannot change %s, and the "+

@@ -11,14 +11,13 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"regexp"
 	"runtime/debug"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
 	"github.com/weir-agent/weir/cmd/internal/service"
 	"github.com/weir-agent/weir/cmd/weir/internal/account"
@@ -79,6 +78,7 @@ type Daemon struct {
 	consumers  *fanout.Group       // per-sink cursors, used with [[sink]]
 	deliveries []*delivery         // one per sink, in configuration order
 	removed    []admin.LetterStore // of the sinks that are no longer configured
+	holds      map[string]string   // why a sink delivers nothing, by its name; fixed at startup
 	lost       <-chan error        // receives the error of a drain that exits unexpectedly
 	trend      trend
 	// stopMetrics flushes and stops the OTLP exporter. It is nil if there is none.
@@ -215,6 +215,7 @@ func (d *Daemon) open(cfg config.Config) error {
 	api := admin.Options{
 		Status: d.Status, History: d.trend.history, Metrics: metrics.Handler(source),
 		Pause:        d.pause,
+		Hold:         d.holdOf,
 		EndLinger:    d.endLinger,
 		Records:      d.routes.Opening(d.wab.Instance()),
 		SetAside:     d.setAside,
@@ -268,7 +269,7 @@ func (d *Daemon) pause(sink string, yes bool) bool {
 	found := false
 	for _, v := range d.deliveries {
 		if sink == "" || sink == v.name {
-			v.pause(yes)
+			v.pause(yes || d.holds[v.name] != "")
 			found = true
 		}
 	}
@@ -391,8 +392,10 @@ func (d *Daemon) startChores(ctx context.Context) (stop func(), done <-chan stru
 	ctx, stop = context.WithCancel(context.WithoutCancel(ctx))
 	var wg sync.WaitGroup
 	wg.Go(func() { d.tend(ctx) })
-	for _, store := range d.removed {
-		wg.Go(func() { d.forward(ctx, store) })
+	if len(d.holds) == 0 {
+		for _, store := range d.removed {
+			wg.Go(func() { d.forward(ctx, store) })
+		}
 	}
 	wg.Go(func() { d.watch(ctx) })
 	for i, v := range d.deliveries {
@@ -532,6 +535,9 @@ func (d *Daemon) logStart() {
 	d.log.Info("listening", "socket", unixsocket.Dialable(cfg.Socket.Path))
 	d.log.Info("data", "dir", abs(cfg.WAB.Dir), "backlog_records", d.Status(true).BacklogRecords)
 	for i, s := range cfg.AllSinks() {
+		if d.holds[s.Name] != "" { // the status above has logged that
+			continue
+		}
 		attrs := []any{"sink", s.Type, "to", s.Target()}
 		if len(cfg.Sinks) > 0 {
 			attrs = []any{"sink", s.Name, "type", s.Type, "to", s.Target()}
@@ -545,23 +551,19 @@ func (d *Daemon) logStart() {
 	if addr := d.admin.Addr(); addr != "" {
 		d.log.Info("status", "page", "http://"+addr+"/", "command", "weir status")
 	}
-	d.log.Info("push a first record", "command", pushCommand(unixsocket.Dialable(cfg.Socket.Path), abs(".")))
+	d.log.Info("push a first record", "command", pushCommand(&cfg, abs(".")))
 }
 
 // pushCommand returns a shell command that pushes a record, and that works in any directory.
-func pushCommand(socket, workingDir string) string {
-	push := "echo hello | weir push --socket " + shellWord(socket)
+func pushCommand(cfg *config.Config, workingDir string) string {
+	payload := "hello"
+	if slices.ContainsFunc(cfg.AllSinks(), (*config.Sink).DeclaresJSON) {
+		payload = "'{}'" // it has no double quotes, which the log output would escape
+	}
+	socket := unixsocket.Dialable(cfg.Socket.Path)
+	push := "echo " + payload + " | weir push --socket " + command.ShellWord(socket)
 	if filepath.IsAbs(socket) {
 		return push
 	}
-	return "cd " + shellWord(workingDir) + " && " + push
-}
-
-var plainWord = regexp.MustCompile(`^[\w./-]+$`)
-
-func shellWord(text string) string {
-	if plainWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+	return "cd " + command.ShellWord(workingDir) + " && " + push
 }

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/account"
@@ -31,6 +32,7 @@ type delivery struct {
 	log       *slog.Logger // names the sink if there are several
 	outages   *outages
 	overLimit chan struct{} // capacity 1; signaled when the backlog is over its limit
+	sentJSON  atomic.Bool   // without a configured Content-Type
 
 	mu        sync.Mutex
 	drain     *drain.Drain    // guarded by mu

@@ -151,7 +151,7 @@ func (d *Daemon) openRemoved(cfg config.Config) error {
 			continue
 		}
 		d.removed = append(d.removed, admin.LetterStore{Sink: name, Store: store, Removed: true})
-		if st := store.Stats(); st.Letters > 0 {
+		if st := store.Stats(); st.Letters > 0 && len(d.holds) == 0 {
 			d.unlimited.Warn("a removed sink has dead letters; those that are parked or requeued go to the sinks that "+
 				"take their source", "sink", name, "letters", st.Letters, "final", st.Letters-st.Parked-st.Requeued,
 				"command", "weir deadletter list --sink-name "+name)

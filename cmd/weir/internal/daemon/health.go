@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/contenttype"
 	"github.com/weir-agent/weir/drain"
 )
 
@@ -80,6 +81,9 @@ func describeState(s drain.ShardStats) string {
 		}[s.Trouble], "delivery failed") + " and weir is retrying" + next +
 			". Nothing is lost; check the endpoint if this persists"
 	case drain.Held:
+		if strings.HasSuffix(s.LastCause, " 415") {
+			return contenttype.Unsupported + ", then run: weir reload" + next
+		}
 		if s.Trouble == drain.RejectsAll {
 			return "the endpoint rejects every record that is left; weir keeps them and tries new ones" + next +
 				". If the records are good, fix the endpoint, or the sink settings and run: weir reload"

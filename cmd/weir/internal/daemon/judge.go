@@ -25,7 +25,7 @@ func (d *Daemon) judge(st *admin.Status, cfg *config.Config, quarantined quarant
 	_, facts.LastOutage = d.trend.outage(time.Time{}, now, now)
 	for i, s := range cfg.AllSinks() {
 		v, state := d.deliveries[i], &st.Sinks[i]
-		sink := condition.Sink{Linger: cfg.DrainOf(s).Linger}
+		sink := condition.Sink{Linger: cfg.DrainOf(s).Linger, Hold: d.holds[s.Name]}
 		state.Balance, sink.Losses = v.account.Balance(quarantined.skipped)
 		if !state.Balance.Estimated {
 			state.Balance.ClearSeconds, sink.Growing = v.waiting.observe(state.Balance.Waiting, now)

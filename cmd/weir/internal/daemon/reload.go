@@ -116,7 +116,7 @@ func (d *Daemon) restartDeliveries(cfg config.Config, changed []string, all bool
 			continue
 		}
 		var err error
-		if fresh[i], err = d.openSink(s); err != nil {
+		if fresh[i], err = d.openSink(s, d.deliveries[i]); err != nil {
 			for _, f := range fresh[:i] {
 				if f != nil {
 					err = errors.Join(err, f.Close())

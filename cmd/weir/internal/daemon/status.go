@@ -60,6 +60,10 @@ func (d *Daemon) Status(owner bool) admin.Status {
 			state.OrderedBy = ""
 		}
 		state.Refusing = s.WhenFull == config.Refuse && s.MaxBacklogBytes > 0 && state.BacklogBytes >= s.MaxBacklogBytes
+		state.Hints = d.hints(s, d.deliveries[i])
+		if reason := d.holds[s.Name]; reason != "" {
+			showHold(&state, reason)
+		}
 		st.Sinks = append(st.Sinks, state)
 		addLetters(&st.DeadLetters, state.DeadLetters)
 	}

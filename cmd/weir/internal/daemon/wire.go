@@ -78,7 +78,11 @@ func (d *Daemon) openRoutes(cfg config.Config) (*inventory.Plan, error) {
 func (d *Daemon) openDeliveries(plan *inventory.Plan, former cursors) error {
 	cfg := plan.Config
 	several := len(cfg.Sinks) > 0
-	d.openConsumers(plan)
+	d.holds = d.findHolds(&cfg)
+	replacesFormerSinks := several || len(d.holds) == 0
+	if replacesFormerSinks {
+		d.openConsumers(plan)
+	}
 	reports, _ := quarantine.List(d.data) // the log has just read them
 	d.damage.Recall(reports)
 	lost := make(chan error, 1)
@@ -98,27 +102,37 @@ func (d *Daemon) openDeliveries(plan *inventory.Plan, former cursors) error {
 			return err
 		}
 		d.openAccount(v, several, former)
-		sink, err := d.openSink(s)
+		sink, err := d.openSink(s, v)
 		if err != nil {
 			return err
 		}
 		if err := v.open(sink, d.drainOptions(cfg, s, v)); err != nil {
 			return err
 		}
+		if d.holds[s.Name] != "" {
+			v.pause(true)
+		}
 	}
+	d.rememberSink(&cfg)
 	d.lost = lost
 	d.damage.Started()
-	d.closeFormerAccounts(plan, former)
+	if replacesFormerSinks {
+		d.closeFormerAccounts(plan, former)
+	}
 	d.rerouteLetters()
 	return d.openRemoved(cfg)
 }
 
 // openSink returns a sink that takes records as the log stores them.
-func (d *Daemon) openSink(s *config.Sink) (sinks.Sink, error) {
+func (d *Daemon) openSink(s *config.Sink, v *delivery) (sinks.Sink, error) {
+	if reason := d.holds[s.Name]; reason != "" {
+		return heldSink{reason}, nil
+	}
 	sink, err := s.Open()
 	if err != nil {
 		return nil, err
 	}
+	sink = v.watchContentType(s, sink)
 	return d.routes.Opening(d.wab.Instance()).Wrap(sink), nil
 }
 

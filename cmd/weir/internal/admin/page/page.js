@@ -298,7 +298,9 @@ async function refresh() {
 	const st = await request("api/v1/status");
 	answers(st);
 	put("about", `${st.version}, up ${time((Date.now() - Date.parse(st.started)) / 1000)}, ${st.data_dir}`);
-	const notes = st.conditions.filter(c => !c.headline);
+	const hints = st.sinks.flatMap(s => (s.hints || []).map(remedy =>
+		({ level: "hint", fact: st.sinks.length > 1 ? `Hint for sink ${s.name}:` : "Hint:", remedy })));
+	const notes = st.conditions.filter(c => !c.headline).concat(hints);
 	$("more").hidden = notes.length === 0;
 	const shown = JSON.stringify(notes);
 	if ($("notes").dataset.shown !== shown) {

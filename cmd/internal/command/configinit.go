@@ -1,0 +1,99 @@
+package command
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-agent/weir/internal/setting"
+)
+
+const starterFlag = "sink-url"
+
+func (c Config) initCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "init [FILE]", Short: "Write a commented configuration with every default, to FILE or standard output",
+		Args:    cobra.MaximumNArgs(1),
+		Example: "  " + c.name() + " config init " + c.FileName,
+		RunE:    c.runInit,
+	}
+	if c.Starter != nil {
+		cmd.Short = "Write a configuration to FILE or standard output"
+		cmd.Long = "With --sink-url, writes a short configuration that delivers JSON events to that URL. Otherwise " +
+			"writes every setting with its default, as comments. An existing file is never overwritten."
+		cmd.Example += " --sink-url https://api.example.com/events\n" + cmd.Example
+		cmd.Flags().String(starterFlag, "", "URL of the HTTP endpoint that receives the events")
+	}
+	return cmd
+}
+
+func (c Config) runInit(cmd *cobra.Command, args []string) error {
+	text, err := c.initialText(cmd)
+	if err != nil {
+		return err
+	}
+	if len(args) == 0 {
+		_, err := io.WriteString(cmd.OutOrStdout(), text)
+		if cmd.Flags().Changed(starterFlag) {
+			cmd.PrintErrf("save this as %s, and start with: %s --config %[1]s\n", c.FileName, c.Program)
+		}
+		return err
+	}
+	file := args[0]
+	if c.Starter != nil && strings.Contains(file, "://") {
+		return Usage(fmt.Errorf("the argument names the file to write: run %s %s --%s URL", cmd.CommandPath(),
+			c.FileName, starterFlag))
+	}
+	if err := createConfig(file, text); err != nil {
+		return err
+	}
+	cmd.PrintErrf("%s written; start with: %s --config %s\n", file, c.Program, ShellWord(file))
+	return nil
+}
+
+func (c Config) initialText(cmd *cobra.Command) (string, error) {
+	if !cmd.Flags().Changed(starterFlag) {
+		var text strings.Builder
+		err := setting.Template(&text, c.New())
+		return text.String(), err
+	}
+	text, err := c.Starter(cmd.Flag(starterFlag).Value.String())
+	if err != nil {
+		return "", Usage(fmt.Errorf("--%s: %w", starterFlag, err))
+	}
+	return text, nil
+}
+
+// fileMode keeps a new configuration file private, since secrets may be added to it.
+const fileMode = 0o600
+
+func createConfig(file, text string) error {
+	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, fileMode)
+	if errors.Is(err, fs.ErrExist) {
+		return fmt.Errorf("%s exists and was not changed: choose another name, or remove it", file)
+	}
+	if err != nil {
+		return fmt.Errorf("configuration: %w", err)
+	}
+	_, err = f.WriteString(text)
+	if err := errors.Join(err, f.Close()); err != nil {
+		return fmt.Errorf("configuration: %w", err)
+	}
+	return nil
+}
+
+var plainWord = regexp.MustCompile(`^[\w./-]+$`)
+
+// ShellWord quotes text for a command that the user may paste into a shell.
+func ShellWord(text string) string {
+	if plainWord.MatchString(text) {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}

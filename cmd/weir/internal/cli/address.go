@@ -1,0 +1,149 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	weir "github.com/weir-agent/weir/clients/go"
+	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/socketpath"
+)
+
+// address holds the flags that locate the daemon's socket.
+type address struct {
+	socket string
+	wait   time.Duration
+	named  bool // by a flag or WEIR_SOCKET
+}
+
+// flags adds --socket, --data-dir, --config and --wait.
+func (a *address) flags(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringVar(&a.socket, "socket", cmp.Or(os.Getenv("WEIR_SOCKET"), socketpath.Default()),
+		"path of the daemon's socket (default from WEIR_SOCKET, WEIR_CONFIG or WEIR_DATA_DIR)")
+	f.Func("data-dir", "the daemon's data directory, if the socket is in it", func(dir string) error {
+		a.socket = socketpath.In(dir)
+		return nil
+	})
+	f.Func("config", "the daemon's configuration file, which says where the socket is", func(file string) error {
+		cfg, err := config.LoadWithoutDelivery(setting.Source{File: file, Env: os.Environ()})
+		a.socket = cfg.Socket.Path
+		return err
+	})
+	naming := []string{"socket", "data-dir", "config"}
+	cmd.MarkFlagsMutuallyExclusive(naming...)
+	cmd.PreRun = func(*cobra.Command, []string) {
+		a.named = os.Getenv("WEIR_SOCKET") != "" || slices.ContainsFunc(naming, f.Changed)
+	}
+	f.DurationVar(&a.wait, "wait", 0, "how long to wait for the daemon to start")
+}
+
+// find returns the socket to use. A daemon on the default socket takes precedence over the configured socket,
+// which is then returned as bypassed, because scripts written for version 1.2.0 push to that daemon.
+func (a *address) find() (socket, bypassed string) {
+	if a.named {
+		return a.socket, ""
+	}
+	configured := socketpath.Find()
+	def := socketpath.Default()
+	if configured == def {
+		return def, ""
+	}
+	if sameFile(configured, def) { // the short path, because the other may be too long to dial
+		return def, ""
+	}
+	if isListening(def) {
+		return def, configured
+	}
+	return configured, ""
+}
+
+func isListening(socket string) bool {
+	conn, err := net.DialTimeout("unix", socket, time.Second)
+	if err != nil {
+		return errors.Is(err, syscall.EAGAIN) // its accept queue is full
+	}
+	conn.Close()
+	return true
+}
+
+func sameFile(a, b string) bool {
+	first, errA := os.Stat(a)
+	second, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(first, second)
+}
+
+// pollInterval is how often a waiting command polls the daemon.
+const pollInterval = 20 * time.Millisecond
+
+// connect waits up to a.wait for the daemon to pass a health check, and sets a.socket to its socket.
+func (a *address) connect(ctx context.Context, timeout time.Duration, notices io.Writer) (*weir.Client, error) {
+	for begun := time.Now(); ; time.Sleep(pollInterval) {
+		socket, bypassed := a.find()
+		c := weir.New(weir.Options{Path: socket, Timeout: timeout})
+		err := c.Health(ctx)
+		if err == nil {
+			if bypassed != "" {
+				fmt.Fprintf(notices, "warning: using the daemon at %s, although the settings name %s: "+
+					"pass --socket to choose\n", socket, bypassed)
+			}
+			a.socket = socket
+			return c, nil
+		}
+		c.Close() // always nil
+		if time.Since(begun) >= a.wait || ctx.Err() != nil {
+			return nil, connectError(socket, err)
+		}
+	}
+}
+
+const socketAccess = "this user may not connect: join the socket's group, or see socket.group and socket.mode"
+
+func connectError(socket string, err error) error {
+	if dial, ok := errors.AsType[*net.OpError](err); ok && dial.Op == "dial" {
+		return fmt.Errorf("socket %s: %w: %w", socket, err, dialHint(err, socketAccess))
+	}
+	return fmt.Errorf("socket %s: %w", socket, err) // something answered, or a certificate is at fault
+}
+
+// dialHint returns what to do about a failure to connect. denied is the advice if it was not permitted.
+func dialHint(err error, denied string) error {
+	if errors.Is(err, fs.ErrPermission) {
+		return errors.New(denied)
+	}
+	if errors.Is(err, syscall.EINVAL) {
+		return errors.New("the path is too long for a socket: change to a directory near it, and give a relative path")
+	}
+	return errNotRunning
+}
+
+// adminSocket returns the configured admin socket. If only the producers' socket is named, as WEIR_SOCKET does for
+// weir push, and no daemon has the default admin socket, it is the one in the same directory.
+func adminSocket(cfg *config.Config) string {
+	if cfg.IsSet("admin.socket") || cfg.IsSet("wab.dir") {
+		return cfg.Admin.Socket
+	}
+	sibling := filepath.Join(filepath.Dir(cfg.Socket.Path), filepath.Base(cfg.Admin.Socket))
+	if sibling != cfg.Admin.Socket && exists(sibling) && !isListening(cfg.Admin.Socket) {
+		return sibling
+	}
+	return cfg.Admin.Socket
+}
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}

@@ -1,0 +1,113 @@
+package cli
+
+import (
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+func wantOutput(t *testing.T, status int, want string, args ...string) string {
+	t.Helper()
+	var out strings.Builder
+	if got := Main(args, nil, &out, &out); got != status || !strings.Contains(out.String(), want) {
+		t.Errorf("weir %q: exit status %d, want %d and %q:\n%s", args, got, status, want, &out)
+	}
+	return out.String()
+}
+
+func TestTheStarterConfigurationSendsJSON(t *testing.T) {
+	t.Chdir(t.TempDir())
+	wantOutput(t, 0, "weir run --config 'my weir.toml'",
+		"config", "init", "my weir.toml", "--sink-url", `http://127.0.0.1:1/é?a="\b"`)
+	check := []string{"config", "check", "--strict", "--config", "my weir.toml"}
+	wantOutput(t, 0, "Content-Type: application/json", check...)
+	text, err := os.ReadFile("my weir.toml")
+	must(t, err)
+	if n := strings.Count(string(text), "\n"); n > 25 {
+		t.Errorf("it has %d lines", n)
+	}
+	uncommented := regexp.MustCompile(`(?m)^#(\w)`).ReplaceAll(text, []byte("$1"))
+	must(t, os.WriteFile("my weir.toml", uncommented, 0o600))
+	must(t, os.WriteFile("token", []byte("abc"), 0o600))
+	wantOutput(t, 0, "Authorization", check...)
+}
+
+func TestABadURLWritesNoStarter(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for url, want := range map[string]string{
+		"": "http://", "localhost:3000": "http://", "postgres://db": "another sink", "http://": "no host",
+		"http://a/\n[wab]": "invisible", "http://a/" + strings.Repeat("x", maxURLBytes): "limit",
+	} {
+		wantOutput(t, 2, want, "config", "init", "weir.toml", "--sink-url", url)
+	}
+	wantOutput(t, 2, "--sink-url URL", "config", "init", "http://127.0.0.1:1/")
+	if exists("weir.toml") {
+		t.Error("a file was written")
+	}
+}
+
+func TestCommandsNameTheirConfiguration(t *testing.T) {
+	t.Chdir(t.TempDir())
+	t.Setenv("WEIR_DATA_DIR", "missing/data") // so that run fails
+	t.Setenv("WEIR_SINK", "discard")
+	must(t, os.WriteFile("weir.toml", nil, 0o600))
+	must(t, os.WriteFile("other.toml", nil, 0o600))
+	for line, status := range map[string]int{"run": 1, "config check": 0, "sink try": 0} {
+		for file, name := range map[string]string{"": "no file", "other.toml": "other.toml", "./weir.toml": "weir.toml"} {
+			if line == "run" { // it names the file once it has started
+				name = ""
+			}
+			out := wantOutput(t, status, name, append(strings.Fields(line), "--config", file)...)
+			if strings.Contains(out, "./weir.toml was not read") == (file == "./weir.toml") {
+				t.Errorf("weir %s --config %q: %s", line, file, out)
+			}
+		}
+	}
+}
+
+func TestWarningsFailOnlyAStrictCheck(t *testing.T) {
+	t.Chdir(t.TempDir())
+	const http = "type = 'http'\n[sink.http]\nurl = 'http://127.0.0.1:1/'\n"
+	for text, want := range map[string]string{
+		"[sink.http]\nurl = 'http://127.0.0.1:1/'":                             "sink.type: is not set",
+		"[sink]\n" + http + "[sink.kafka]\ntopic = 'a'":                        "has no effect",
+		"[sink]\n" + http + "headers = { Authorization = 'hunter2 ${TOKEN}' }": ":5: sink.http.headers: contains ${TOKEN}",
+		"[[sink]]\n" + http + "headers = { A = 'x${hunter2}' }":                "header_env",
+		"[wab]\ndir = '${HOME:-.}/weir'":                                       "WEIR_WAB_DIR",
+	} {
+		must(t, os.WriteFile("weir.toml", []byte(text), 0o600))
+		wantOutput(t, 0, want, "config", "check", "--config", "weir.toml")
+		out := wantOutput(t, 2, want, "config", "check", "--config", "weir.toml", "--strict")
+		if strings.Contains(out, "hunter2") || strings.Contains(out, "is valid") {
+			t.Error(out)
+		}
+	}
+	must(t, os.WriteFile("weir.toml", []byte("[wab]\nkey_command = ['sh', '-c', 'echo ${KEY}']"), 0o600))
+	wantOutput(t, 0, "is valid", "config", "check", "--config", "weir.toml", "--strict")
+}
+
+func TestSuggestionsComeFromTheChosenSink(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for text, want := range map[string]string{
+		"[sink]\nurl = 'a'\ntype = 'http'":                "did you mean sink.http.url?",
+		"[[sink]]\ntype = 'nats'\nurl = 'a'":              "did you mean sink.nats.url?",
+		"url = 'a'\n[sink]\ntype = 'postgres'":            "did you mean sink.postgres.url?",
+		"[sink]\ntype = 'http'\ncontent-type = 'a'":       "did you mean sink.http.content_type?",
+		"[sink]\nurl = 'a'\n[sink.http]\nformat = 'raw'":  "did you mean sink.http.url?",
+		"[sink]\ntype = 'http'\n[sink.http]\ntopic = 'a'": "sink.http.topic: unknown key\n",
+	} {
+		must(t, os.WriteFile("weir.toml", []byte(text), 0o600))
+		wantOutput(t, 2, want, "config", "check", "--config", "weir.toml")
+	}
+}
+
+func TestTheHelpBeginsWithRunAndListsEveryCommand(t *testing.T) {
+	out := wantOutput(t, 0, "[command]\n\nGet started:\n  run ", "--help")
+	for _, c := range Root().Commands() {
+		if n := strings.Count(out, "\n  "+c.Name()+" "); n != 1 {
+			t.Errorf("%s is listed %d times", c.Name(), n)
+		}
+	}
+	wantOutput(t, 0, "--keep-going", "push", "--help")
+}

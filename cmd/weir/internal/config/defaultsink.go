@@ -1,0 +1,47 @@
+package config
+
+import (
+	"fmt"
+	"path/filepath"
+
+	"github.com/weir-agent/weir/internal/setting"
+)
+
+// DefaultFile is the file in the data directory that records go to if no sink is chosen.
+const DefaultFile = "delivered.jsonl"
+
+// choice says how a sink got its type.
+type choice struct {
+	unchosen bool   // neither the type nor a file is set
+	intended string // without a type: the type whose address is set, if any
+}
+
+func readChoice(l *setting.Loader) choice {
+	if l.Origin("sink.type") != "" {
+		return choice{}
+	}
+	c := choice{unchosen: l.Origin("sink.file.path") == ""}
+	for _, t := range sinkTypes {
+		if t.address != "" && l.Origin("sink."+t.name+"."+t.address) != "" {
+			c.intended = t.name
+		}
+	}
+	return c
+}
+
+// Unchosen reports whether s writes DefaultFile only because nothing says otherwise.
+func (s *Sink) Unchosen() bool { return s.choice.unchosen }
+
+// MissingType says what to set if s has the address of a destination but no type. Otherwise it returns "".
+func (s *Sink) MissingType() string {
+	if s.choice.intended == "" {
+		return ""
+	}
+	return fmt.Sprintf("[sink.%s] has no effect, because sink.type is not set. To deliver there, set type = %[1]q "+
+		"under [sink] and restart weir", s.choice.intended)
+}
+
+// WritesDefaultFile reports whether s writes DefaultFile, by default or by choice.
+func (c *Config) WritesDefaultFile(s *Sink) bool {
+	return s.Type == "file" && filepath.Clean(s.Target()) == filepath.Join(c.WAB.Dir, DefaultFile)
+}

@@ -1,0 +1,29 @@
+package daemon
+
+import (
+	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/cmd/weir/internal/contenttype"
+	"github.com/weir-agent/weir/sinks"
+)
+
+// watchContentType has the first JSON record logged and noted for hints, if s sets no Content-Type.
+func (v *delivery) watchContentType(s *config.Sink, sink sinks.Sink) sinks.Sink {
+	if !s.LacksContentType() {
+		return sink
+	}
+	return contenttype.Watch(sink, func() {
+		v.sentJSON.Store(true)
+		v.log.Warn("sink.http.content_type is not set", "hint", contenttype.Unset)
+	})
+}
+
+// hints returns admin.SinkState.Hints.
+func (d *Daemon) hints(s *config.Sink, v *delivery) (all []string) {
+	if s.LacksContentType() && v.sentJSON.Load() {
+		all = append(all, contenttype.Unset+", then run: weir reload")
+	}
+	if advice := s.MissingType(); advice != "" && d.holds[s.Name] == "" {
+		all = append(all, advice)
+	}
+	return all
+}

@@ -1,0 +1,70 @@
+package daemon
+
+import (
+	"context"
+	"slices"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
+	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/wab"
+)
+
+// A sink that inventory.Hold names stays paused until weir restarts. weir accepts records meanwhile, and leaves the
+// cursors and dead letters of the previous sinks in place, so that they continue where they stopped.
+
+// findHolds returns the reason for each held sink, by its name.
+func (d *Daemon) findHolds(cfg *config.Config) map[string]string {
+	logHasRecords := func() bool {
+		return slices.ContainsFunc(d.wab.Shards(), func(s *wab.Shard) bool { return s.Stats().BacklogRecords > 0 })
+	}
+	holds := map[string]string{}
+	for _, s := range cfg.AllSinks() {
+		if reason := inventory.Hold(d.data, d.codec, cfg, s, logHasRecords); reason != "" {
+			holds[s.Name] = reason
+		}
+	}
+	return holds
+}
+
+// rememberSink only logs a failure, because weir must start on a full disk.
+func (d *Daemon) rememberSink(cfg *config.Config) {
+	usesDefaultFile := len(d.holds) == 0 && slices.ContainsFunc(cfg.AllSinks(), cfg.WritesDefaultFile)
+	if err := inventory.RememberSink(d.data, usesDefaultFile); err != nil {
+		d.log.Warn("cannot record which sink is in use; give the next start an explicit sink", "error", err)
+	}
+}
+
+// holdOf implements admin.Options.Hold.
+func (d *Daemon) holdOf(sink string) string {
+	for name, reason := range d.holds {
+		if sink == "" || sink == name {
+			return reason
+		}
+	}
+	return ""
+}
+
+// showHold keeps a held sink from looking as if an operator had paused it.
+func showHold(state *admin.SinkState, reason string) {
+	state.Paused = false
+	drains := []*admin.Drain{&state.Requeued}
+	for i := range state.Shards {
+		drains = append(drains, &state.Shards[i].Drain)
+	}
+	for _, d := range drains {
+		d.State = drain.Held.String()
+		d.Words = reason
+	}
+}
+
+// heldSink replaces a held sink, which must not even create its file: that would look as if it had been in use.
+type heldSink struct{ reason string }
+
+func (h heldSink) Deliver(_ context.Context, b sinks.Batch) []sinks.Outcome {
+	return sinks.Same(len(b.Records), sinks.Outcome{Verdict: sinks.Hold, Unsent: true, Reason: h.reason})
+}
+
+func (heldSink) Close() error { return nil }

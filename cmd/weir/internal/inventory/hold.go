@@ -1,0 +1,159 @@
+package inventory
+
+import (
+	"errors"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/wab/quarantine"
+	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/wab/segment"
+	"github.com/weir-agent/weir/wab/vfs"
+)
+
+// otherSinkFile is an empty file that exists unless the last run delivered to config.DefaultFile. Earlier releases
+// ignore it.
+const otherSinkFile = "other-sink"
+
+// Hold returns why s must deliver nothing and how to proceed, or "" if s may deliver. It keeps the default sink from
+// taking records that are meant for another destination:
+//
+//	sink                                     last run             records wait   result
+//	has a type or a file                     any                  any            delivers
+//	has neither                              used the same file   any            delivers
+//	has neither, but another type's address  did not, or none     any            held
+//	has neither, and is the only [sink]      did not              yes            held
+//	any other                                did not, or none     any            delivers
+//
+// logHasRecords is called at most once.
+func Hold(data vfs.FS, codec *segment.Codec, cfg *config.Config, s *config.Sink, logHasRecords func() bool) string {
+	if !s.Unchosen() {
+		return ""
+	}
+	entries, err := data.ReadDir(".")
+	if err != nil {
+		return "The data directory cannot be listed, so its records may belong to another sink. Set sink.type, " +
+			"and restart weir"
+	}
+	single := len(cfg.Sinks) == 0
+	letters := findWaitingLetters(entries, cfg.WAB.Dir, codec)
+	hadOtherSinks := single && (hasNamedCursors(data) || letters.fromEndpoint)
+	if usedDefaultFile(entries) && !hadOtherSinks {
+		return ""
+	}
+	if advice := s.MissingType(); advice != "" {
+		return advice + ". To write the records to " + s.Target() + ` instead, set type = "file"`
+	}
+	if single && (letters.found || logHasRecords() || hasUnreadRecords(data, codec)) {
+		return "No sink is chosen, and the waiting records were stored for another sink. To deliver them there, " +
+			"restart weir with the --config or --sink-url that it had. To write them to " + s.Target() +
+			" instead, restart it with --sink file"
+	}
+	return ""
+}
+
+// RememberSink durably notes whether this run delivers to config.DefaultFile. Call it before records are accepted.
+func RememberSink(data vfs.FS, usesDefaultFile bool) error {
+	entries, err := data.ReadDir(".")
+	if err != nil {
+		return err
+	}
+	marked := slices.ContainsFunc(entries, isOtherSinkFile)
+	switch {
+	case usesDefaultFile && marked:
+		return errors.Join(data.Remove(otherSinkFile), data.SyncDir("."))
+	case !usesDefaultFile && !marked:
+		return vfs.WriteFile(data, otherSinkFile, func(vfs.File) error { return nil })
+	}
+	return nil
+}
+
+func isOtherSinkFile(e vfs.Entry) bool { return e.Name == otherSinkFile }
+
+// usedDefaultFile also works for releases that write no otherSinkFile, as far as it can: wherever the default sink
+// has run, it has left at least its lock file.
+func usedDefaultFile(entries []vfs.Entry) bool {
+	everUsed := slices.ContainsFunc(entries, func(e vfs.Entry) bool {
+		return strings.HasPrefix(e.Name, config.DefaultFile)
+	})
+	return everUsed && !slices.ContainsFunc(entries, isOtherSinkFile)
+}
+
+func hasNamedCursors(data vfs.FS) bool {
+	all, _ := Cursors(data) // opening the log reports the error
+	_, single := all[OnlySink]
+	return !single
+}
+
+// hasUnreadRecords reports whether there may be records that no backlog counts, since they are encrypted with a
+// missing key or were skipped as unreadable.
+func hasUnreadRecords(data vfs.FS, codec *segment.Codec) bool {
+	missing, _ := Keys(data, codec, FirstGroup) // opening the log reports both errors
+	reports, _ := quarantine.List(data)
+	for _, r := range reports {
+		if r.Unreadable {
+			return true
+		}
+	}
+	return len(missing) > 0
+}
+
+// LogHasRecords reports whether a log that is not open has undelivered records.
+func LogHasRecords(data vfs.FS, codec *segment.Codec) bool {
+	segments, _ := segfile.List(data) // opening the log reports the error
+	return slices.ContainsFunc(segments, func(info segfile.Info) bool {
+		log, _, _ := cursors(data, info.Shard) // without a cursor, every record counts
+		info.Codec = codec
+		return hasRecordsFrom(data, info, log.Next)
+	})
+}
+
+// waitingLetters describes the parked and requeued records of all sinks.
+type waitingLetters struct {
+	found        bool
+	fromEndpoint bool // one has a status code, which a file never gives
+}
+
+func findWaitingLetters(entries []vfs.Entry, dataDir string, codec *segment.Codec) (w waitingLetters) {
+	for _, e := range entries {
+		if _, ok := config.ParseDeadLetterDir(e.Name); !ok || !e.Mode.IsDir() {
+			continue
+		}
+		err := w.add(filepath.Join(dataDir, e.Name), codec)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			w.found = true // an unreadable store may have some
+		}
+	}
+	return w
+}
+
+func (w *waitingLetters) add(path string, codec *segment.Codec) error {
+	dir, err := vfs.OpenDir(path)
+	if err != nil {
+		return err
+	}
+	defer dir.Close() // read-only
+	store, err := deadletter.Open(dir, deadletter.Options{Codec: codec, ReadOnly: true})
+	if err != nil {
+		return err
+	}
+	defer store.Close() // read-only
+	if st := store.Stats(); st.Parked+st.Requeued == 0 {
+		return nil
+	}
+	w.found = true
+	for letter, err := range store.List() {
+		if err != nil {
+			return err
+		}
+		if (letter.Parked || letter.Requeued) && letter.Status != 0 {
+			w.fromEndpoint = true
+			break
+		}
+	}
+	return nil
+}
