@@ -117,6 +117,13 @@ var procedures = map[string]func(s *site){
 		s.run("config check")
 		s.reload("sink[1].http.url")
 	},
+	"No sink is chosen": func(s *site) {
+		s.stop()
+		writeFile(s.t, s.path("weir.toml"), "") // so the key is missing too
+		s.Start()
+		s.expect(false, "status --check", "Delivery is held", "--sink file")
+		s.restart()
+	},
 	"A record is in the way": func(s *site) {
 		s.drain = "never_overtake = true"
 		s.reload()

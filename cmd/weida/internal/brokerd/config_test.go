@@ -99,3 +99,20 @@ func TestDeadLetterQueueDurability(t *testing.T) {
 		})
 	}
 }
+
+func TestAWarningFailsOnlyAStrictCheck(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "b.toml")
+	if err := os.WriteFile(file, []byte("[cluster]\nmax_store = '7GiB'\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, strict := range []bool{false, true} {
+		var out strings.Builder
+		cmd := newConfig()
+		cmd.SetOut(&out)
+		cmd.SetErr(&out)
+		cmd.SetArgs([]string{"check", "--config", file, "--queue", "/a", "--anybody", fmt.Sprint("--strict=", strict)})
+		if err := cmd.Execute(); (err != nil) != strict || !strings.Contains(out.String(), "has no effect") {
+			t.Errorf("strict %t: %v: %s", strict, err, &out)
+		}
+	}
+}

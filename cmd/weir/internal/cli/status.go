@@ -384,6 +384,7 @@ func deliversLetters(s admin.SinkState) bool {
 	return s.Requeued.State == "delivering" || s.Requeued.Deferred > 0
 }
 
+// isHeld reports whether c keeps even parked and requeued records from being tried.
 func isHeld(c admin.Condition) bool { return c.Name == "delivery_held" && c.Level == admin.Bad }
 
 // undelivered returns how many records the slowest sink still has to deliver.

@@ -37,8 +37,8 @@ func (s *Sink) MissingType() string {
 	if s.choice.intended == "" {
 		return ""
 	}
-	return fmt.Sprintf("[sink.%s] has no effect, because sink.type is not set. To deliver there, set type = %[1]q "+
-		"under [sink] and restart weir", s.choice.intended)
+	return fmt.Sprintf("[sink.%s] has no effect, because sink.type is not set. To deliver there, give the sink "+
+		"type = %[1]q and restart weir", s.choice.intended)
 }
 
 // WritesDefaultFile reports whether s writes DefaultFile, by default or by choice.
