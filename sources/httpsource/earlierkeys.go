@@ -17,13 +17,46 @@ type rememberingLog interface {
 	LastNumber(w wab.Writer, claim uint64) (uint64, error)
 }
 
-// earlierWriter returns the name that version 1.1.0 gave a request, and whether the log remembers it. The
+// earlierWriter returns the name under which an earlier version stored a request, if the log has one. The
 // restart for an upgrade cuts off responses, so that is just when senders repeat their requests.
-func (s *Source) earlierWriter(log sources.Log, r *http.Request, body []byte) (wab.Writer, bool) {
+//
+// A name that leaves out one of the request's identifying headers may belong to another request, and is not used.
+func (s *Source) earlierWriter(log sources.Log, r *http.Request, body []byte, digest string) (wab.Writer, bool) {
 	remembering, ok := log.(rememberingLog)
 	if !ok {
 		return wab.Writer{}, false
 	}
+	identifying := slices.DeleteFunc(slices.Collect(maps.Keys(r.Header)), func(name string) bool {
+		return !s.identifies(name)
+	})
+	var writers []wab.Writer
+	if !slices.ContainsFunc(identifying, leftOutEarlier) {
+		writers = append(writers, s.writerIn110(r, body))
+	}
+	if !slices.ContainsFunc(identifying, s.overlookedIn120) {
+		writers = append(writers, s.hashRequest(r, s.alwaysIdentifies, digest))
+	}
+	for _, writer := range writers {
+		stored, _ := remembering.LastNumber(writer, 0) // a log that fails here also refuses the records
+		if stored > 0 {
+			return writer, true
+		}
+	}
+	return wab.Writer{}, false
+}
+
+// overlookedIn120 reports whether a header makes a name from version 1.2.0 ambiguous.
+func (s *Source) overlookedIn120(header string) bool {
+	switch header {
+	case "Accept", "Accept-Language", "Content-Type", "Sec-Fetch-Mode", "User-Agent":
+		return false // HTTP libraries add these to every request, so no stored key would be usable
+	}
+	followsFromKey := strings.HasPrefix(header, "Weir-")
+	return !followsFromKey && !s.alwaysIdentifies(header)
+}
+
+// writerIn110 returns the name that version 1.1.0 gave a request.
+func (s *Source) writerIn110(r *http.Request, body []byte) wab.Writer {
 	sum := sha256.New()
 	if name := s.chosenName(); name != "" {
 		fmt.Fprintf(sum, "%q ", name)
@@ -36,9 +69,7 @@ func (s *Source) earlierWriter(log sources.Log, r *http.Request, body []byte) (w
 	}
 	sum.Write([]byte{'\n'})
 	sum.Write(body)
-	writer := wab.NewWriter(s.section, string(sum.Sum(nil)))
-	stored, _ := remembering.LastNumber(writer, 0) // a log that fails here also refuses the records
-	return writer, stored > 0
+	return wab.NewWriter(s.section, string(sum.Sum(nil)))
 }
 
 // leftOutEarlier reports whether version 1.1.0 left a header out of a request's name.

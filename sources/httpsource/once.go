@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/http"
 	"slices"
-	"strings"
 
 	"github.com/weir-agent/weir/internal/storedhttp"
 	"github.com/weir-agent/weir/internal/unixsocket"
@@ -24,24 +23,30 @@ func (s *Source) storeOnce(log sources.Log, r *http.Request, body []byte, record
 	if r.Header.Get("Idempotency-Key") == "" {
 		return sources.Store(log, records...)
 	}
-	writer, known := s.earlierWriter(log, r, body)
+	digest := digestOf(body, r.Header.Get("Content-Encoding"))
+	writer, known := s.earlierWriter(log, r, body, digest)
 	if !known {
-		writer = s.writerOf(r, body)
+		writer = s.writerOf(r, digest)
 	}
 	return sources.StoreOnce(log, writer, records...)
 }
 
 // writerOf returns the name under which the log remembers a request. It is a hash of what makes two
 // requests the same: see docs/sources.md, "Repeated requests".
-func (s *Source) writerOf(r *http.Request, body []byte) wab.Writer {
+func (s *Source) writerOf(r *http.Request, digest string) wab.Writer {
+	// The suffix keeps earlierWriter from mistaking this name for one that covers fewer headers.
+	return s.hashRequest(r, s.identifies, digest+" all headers")
+}
+
+func (s *Source) hashRequest(r *http.Request, covers func(header string) bool, digest string) wab.Writer {
 	sum := sha256.New()
 	fmt.Fprintf(sum, "%q %s %q %s %q\n", s.chosenName(), s.set.Format, senderOf(r), r.Method, r.URL.RequestURI())
 	for _, name := range slices.Sorted(maps.Keys(r.Header)) {
-		if s.identifies(name) {
+		if covers(name) {
 			fmt.Fprintf(sum, "%q %q\n", name, r.Header[name])
 		}
 	}
-	fmt.Fprint(sum, digestOf(body, r.Header.Get("Content-Encoding")))
+	fmt.Fprint(sum, digest)
 	return wab.NewWriter(s.section, string(sum.Sum(nil)))
 }
 
@@ -51,25 +56,6 @@ func (s *Source) chosenName() string {
 		return ""
 	}
 	return s.set.Name
-}
-
-// identifies reports whether two requests that differ in a header are different requests.
-func (s *Source) identifies(header string) bool {
-	// Credentials are renewed between attempts. But a request that is forwarded was meant for an endpoint
-	// to which they name the tenant, so there the doubt is settled by storing it again.
-	forwarded := s.set.Format == FormatRequest
-	switch header {
-	case "Idempotency-Key":
-		return true
-	case "Weir-Segment", "Weir-Index": // another weir forwards different records under their senders' keys
-		return true
-	case "Authorization":
-		return forwarded && !s.set.token().Set()
-	}
-	if storedhttp.NamesTenant(header) || forwarded && storedhttp.NamesKey(header) {
-		return true
-	}
-	return slices.ContainsFunc(s.set.TenantHeaders, func(name string) bool { return strings.EqualFold(name, header) })
 }
 
 // digestOf returns a hash of the decoded body, because compressing the same text twice need not give the

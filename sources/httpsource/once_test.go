@@ -22,12 +22,12 @@ import (
 type keyed struct{ key, path, body, header string }
 
 // serveOn runs a source on disk. post sends a request, and stored counts the records in the log.
-func serveOn(t *testing.T, disk *vfstest.Disk, format string) (post func(keyed), stored func() int64) {
+func serveOn(t *testing.T, disk *vfstest.Disk, format string, ignore ...string) (post func(keyed), stored func() int64) {
 	log, err := wab.Open("", wab.Options{FS: disk, SegmentBytes: 1 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := New(Options{Listen: "127.0.0.1:0", Format: format, TenantHeaders: []string{"x-shop"}},
+	s, err := New(Options{Listen: "127.0.0.1:0", Format: format, TenantHeaders: []string{"x-shop"}, IgnoreHeaders: ignore},
 		sources.Named(log.Shards()[0], "http"))
 	if err != nil {
 		t.Fatal(err)
@@ -63,10 +63,6 @@ func TestOnlyTheSameRequestIsARepeat(t *testing.T) {
 		post, _ := serveOn(t, disk, format)
 		post(keyed{key: "k"})
 		post, stored := serveOn(t, disk.Image(vfstest.Choice{Keep: vfstest.KeepNone}), format)
-		var ifForwarded int64
-		if format == FormatRequest {
-			ifForwarded = 1
-		}
 		for _, c := range []struct {
 			keyed
 			adds int64
@@ -79,16 +75,23 @@ func TestOnlyTheSameRequestIsARepeat(t *testing.T) {
 			{keyed{key: "k", header: "X-Correlation-Id: 1"}, 0},
 			{keyed{key: "k", header: "X-Request-Start: t=1"}, 0},
 			{keyed{key: "k", header: "X-Datadog-Parent-Id: 1"}, 0},
-			{keyed{key: "k", header: "Cookie: a=b"}, 0},
-			{keyed{key: "k", header: "User-Agent: newer"}, 0},
+			{keyed{key: "k", header: "Cookie: a=b"}, 1},
+			{keyed{key: "k", header: "User-Agent: newer"}, 1},
+			{keyed{key: "k", header: "X-Unheard-Of: 1"}, 1},
 			{keyed{key: "k", header: "X-Unheard-Of: 1"}, 0},
+			{keyed{key: "k", header: "X-Unheard-Of: 2"}, 1},
+			{keyed{key: "k", header: "X-Forwarded-For: 192.0.2.1"}, 0},
+			{keyed{key: "k", header: "X-Forwarded-User: ann"}, 1},
+			{keyed{key: "k", header: "Stripe-Signature: t=1"}, 0},
+			{keyed{key: "k", header: "X-Event-Timestamp: 1"}, 1},
+			{keyed{key: "k", header: "X-Purchase-Request-Id: 1"}, 1},
 			{keyed{key: "k", header: "AccountID: 2"}, 1},
 			{keyed{key: "k", header: "X-Tenant-Id: 2"}, 1},
 			{keyed{key: "k", header: "X-Shop: 2"}, 1},
 			{keyed{key: "k", header: "Weir-Index: 2"}, 1},
 			{keyed{key: "k", header: "Authorization: Basic YW5uOng="}, 1},
-			{keyed{key: "k", header: "Authorization: Bearer other"}, ifForwarded},
-			{keyed{key: "k", header: "X-Api-Key: other"}, ifForwarded},
+			{keyed{key: "k", header: "Authorization: Bearer other"}, 1},
+			{keyed{key: "k", header: "X-Api-Key: other"}, 1},
 			{keyed{key: "k", body: gzipped(t, "a"), header: "Content-Encoding: gzip"}, 0},
 			{keyed{key: "k", body: zstandard(t, "a"), header: "Content-Encoding: zstd"}, 0},
 			{keyed{key: "k", body: gzipped(t, "c"), header: "Content-Encoding: gzip"}, 1},
@@ -128,7 +131,7 @@ func TestASenderIsKnownByTheNamesInItsCertificate(t *testing.T) {
 		r.TLS = &tls.ConnectionState{PeerCertificates: []*x509.Certificate{
 			{Subject: pkix.Name{CommonName: name}, DNSNames: []string{host}, Raw: []byte(signature)},
 		}}
-		return new(Source).writerOf(r, nil)
+		return new(Source).writerOf(r, "")
 	}
 	first := writer("shop", "a", "1")
 	if first != writer("shop", "a", "2") {
@@ -159,5 +162,52 @@ a`))
 	post(keyed{key: "k", header: "Accept-Encoding: br"})
 	if stored() != 1 {
 		t.Errorf("%d records, want 1", stored())
+	}
+}
+
+func TestAKeyOfVersion120NeverDropsARequestWithAnUnknownHeader(t *testing.T) {
+	disk := vfstest.NewDisk()
+	log, err := wab.Open("", wab.Options{FS: disk, SegmentBytes: 1 << 20})
+	if err != nil {
+		t.Fatal(err)
+	}
+	name := sha256.Sum256(fmt.Appendf(nil, `"" record ["" ""] POST "/in"
+"Idempotency-Key" ["k"]
+%x`, sha256.Sum256([]byte("a"))))
+	if err := sources.StoreOnce(log.Shards()[0], wab.NewWriter("source.http", string(name[:])), []byte("a")); err != nil {
+		t.Fatal(err)
+	}
+	log.Close()
+	post, stored := serveOn(t, disk, FormatRecord)
+	for i, header := range []string{"Traceparent: 1", "X-Store-Id: 1", "X-Store-Id: 2"} {
+		post(keyed{key: "k", header: header})
+		if stored() != int64(i+1) {
+			t.Errorf("%d records after %s, want %d", stored(), header, i+1)
+		}
+	}
+}
+
+func TestIgnoredHeadersDoNotTellRequestsApart(t *testing.T) {
+	for _, c := range []struct {
+		format, ignore, header string
+		want                   int64
+	}{
+		{FormatRecord, "x-hop", "X-Hop", 1},
+		{FormatRecord, "x-hop", "X-Hop-Id", 2},
+		{FormatRecord, "x-hop-*", "X-Hop-Id", 1},
+		{FormatRecord, "*", "X-Store-Id", 1},
+		{FormatRecord, "*", "Authorization", 1},
+		{FormatRecord, "*", "X-Api-Key", 1},
+		{FormatRecord, "*", "X-Shop", 2},
+		{FormatRecord, "*", "X-Scope-OrgID", 2},
+		{FormatRequest, "*", "Authorization", 2},
+		{FormatRequest, "*", "X-Api-Key", 2},
+	} {
+		post, stored := serveOn(t, vfstest.NewDisk(), c.format, c.ignore)
+		post(keyed{key: "k", header: c.header + ": 1"})
+		post(keyed{key: "k", header: c.header + ": 2"})
+		if stored() != c.want {
+			t.Errorf("%+v: %d records", c, stored())
+		}
 	}
 }

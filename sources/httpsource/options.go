@@ -51,6 +51,7 @@ type Options struct {
 	AllowUnauthenticated      bool
 	ForwardAuthorization      bool
 	TenantHeaders             []string
+	IgnoreHeaders             []string
 	WritePaths                []string
 
 	// Name tells the source's idempotency keys from those of other sources in the same log.
@@ -89,7 +90,9 @@ func (o *Options) declareServer(s *setting.Section) {
 	s.Texts("headers", &o.Headers, nil, "The headers to store with a whole request, in addition to Content-Type and "+
 		"Content-Encoding. Empty: all except Authorization. Cookies are never stored.")
 	s.Texts("tenant_headers", &o.TenantHeaders, nil, "Headers that tell two requests with one Idempotency-Key apart, "+
-		"in addition to usual ones like X-Scope-OrgID.")
+		"even if they would otherwise be ignored.")
+	s.Texts("ignore_headers", &o.IgnoreHeaders, nil, "Headers that may differ between retries of a request with an "+
+		"Idempotency-Key, in addition to known tracing, proxy and retry headers. One * in a name matches any text.")
 	s.Bool("forward_authorization", &o.ForwardAuthorization, "Store Authorization too, and pass it on. The sender's "+
 		"credential is then in the log and in dead letters.")
 	secret.Declare(s, "token", "a token that each request must have in Authorization", &o.TokenFile, &o.TokenEnv)
