@@ -39,6 +39,9 @@ type Abilities struct {
 	TakesRequests bool
 	// Forwards says that the destination is another weir, or on the way to one. A request then stays encoded.
 	Forwards bool
+	// InfersTypes says that the destination takes a field's type from its first value. OTLP items then have a decimal
+	// point in every double and metric value. Their ids stay the same.
+	InfersTypes bool
 
 	// RequestsPerBatch, unless it is 0, says that the sink needs several requests for a batch and obeys
 	// Batch.Serial. The drain then cuts each batch into calls, and runs up to this many for each batch.

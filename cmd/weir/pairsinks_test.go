@@ -203,7 +203,7 @@ func pairOpenSearch(t *testing.T) (string, pairQuery) {
 	pairCall(t, "PUT", at+"/_index_template/events", `{"index_patterns":["events-*"],"data_stream":{}}`)
 	pairCall(t, "PUT", at+"/_data_stream/events-shop", "")
 	pairCall(t, "PUT", at+"/_data_stream/events-unknown", "")
-	query := pairRange(`(customer:cart OR pod:cart) AND @timestamp:["%s" TO "%s"]`, time.RFC3339)
+	query := pairRange(`(customer:cart OR weir.pod:cart) AND @timestamp:["%s" TO "%s"]`, time.RFC3339)
 	return pairPreset("elasticsearch", at) + pairTime + "index = 'events-{namespace}'", func(bool) string {
 		pairCall(t, "POST", at+"/events-*/_refresh", "")
 		return pairCall(t, "GET", at+"/events-shop,events-unknown/_search?size=100&q="+url.QueryEscape(query), "")

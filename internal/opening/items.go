@@ -43,6 +43,7 @@ func Ordinal(r *record.Record) uint64 {
 // only the request, which is delivered once all its items are.
 type itemSink struct {
 	sinks.Sink
+	typed bool // see sinks.Abilities.InfersTypes
 
 	mu sync.Mutex
 	// unfinished says which items of a request are delivered. Without it, a request that is larger than the
@@ -55,7 +56,7 @@ func (s *itemSink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	if !slices.ContainsFunc(b.Records, func(r record.Record) bool { return r.Request != nil }) {
 		return s.Sink.Deliver(ctx, b)
 	}
-	e := expansion{to: s.Sink, batch: b, wholes: make([]whole, len(b.Records))}
+	e := expansion{to: s.Sink, typed: s.typed, batch: b, wholes: make([]whole, len(b.Records))}
 	for i := range b.Records {
 		e.wholes[i] = whole{Outcome: sinks.Outcome{Verdict: sinks.Delivered}, delivered: s.take(b.Records[i].ID)}
 		e.expand(ctx, &b.Records[i], &e.wholes[i])
@@ -134,6 +135,7 @@ type part struct {
 // expansion is one call of the drain.
 type expansion struct {
 	to     sinks.Sink
+	typed  bool
 	batch  sinks.Batch
 	wholes []whole
 	ids    record.IDHasher
@@ -156,7 +158,7 @@ func (e *expansion) expand(ctx context.Context, r *record.Record, w *whole) {
 		e.add(ctx, *r, part{of: w})
 		return
 	}
-	items, err := itemsOf(r)
+	items, err := itemsOf(r, e.typed)
 	if err != nil {
 		w.note(sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Reason: sinks.CleanReason(err.Error())})
 		if e.batch.KeepOrder {
@@ -170,9 +172,9 @@ func (e *expansion) expand(ctx context.Context, r *record.Record, w *whole) {
 	item.Segment += itemsSuffix
 	item.Index *= itemsPerIndex
 	number := 0
-	for text := range items {
+	for text, payload := range items {
 		item.Index++
-		item.Payload = bytes.Clone(text)
+		item.Payload = bytes.Clone(payload)
 		item.Details = item.Payload
 		item.ID = e.ids.ID(item.Segment, item.Index, text)
 		if !e.add(ctx, item, part{w, number}) {
@@ -192,7 +194,7 @@ func ItemCoordinates(r record.Record) iter.Seq[record.Coordinate] {
 		if _, isExport := otlp.SignalOfRequest(r.Request); !isExport {
 			return
 		}
-		items, err := itemsOf(&r)
+		items, err := itemsOf(&r, false)
 		if err != nil {
 			return
 		}
@@ -208,13 +210,37 @@ func ItemCoordinates(r record.Record) iter.Seq[record.Coordinate] {
 	}
 }
 
-func itemsOf(r *record.Record) (iter.Seq[[]byte], error) {
+// itemsOf yields, for each item, the text that determines its id and the payload for the sink.
+func itemsOf(r *record.Record, typed bool) (iter.Seq2[[]byte, []byte], error) {
 	signal, _ := otlp.SignalOfRequest(r.Request)
 	message, err := signal.Message(r.Request.Header, r.Payload)
 	if err != nil {
 		return nil, err
 	}
-	return signal.Items(message, otlp.Tenant(r.Request.Header))
+	tenant := otlp.Tenant(r.Request.Header)
+	texts, err := signal.Items(message, tenant)
+	if err != nil {
+		return nil, err
+	}
+	if !typed {
+		return func(yield func(text, payload []byte) bool) {
+			texts(func(text []byte) bool { return yield(text, text) })
+		}, nil
+	}
+	payloads, err := signal.TypedItems(message, tenant)
+	if err != nil {
+		return nil, err
+	}
+	return func(yield func(text, payload []byte) bool) {
+		nextPayload, stop := iter.Pull(payloads)
+		defer stop()
+		for text := range texts {
+			payload, _ := nextPayload() // both walk the same items
+			if !yield(text, payload) {
+				return
+			}
+		}
+	}, nil
 }
 
 // add queues an item unless it is delivered already, and reports whether further ones are wanted.

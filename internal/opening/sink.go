@@ -20,7 +20,7 @@ import (
 func (t *Table) Wrap(next sinks.Sink) sinks.Sink {
 	s := &sink{Sink: next, able: sinks.AbilitiesOf(next)}
 	if !s.able.TakesRequests && !s.able.Forwards {
-		s.Sink = &itemSink{Sink: next}
+		s.Sink = &itemSink{Sink: next, typed: s.able.InfersTypes}
 	}
 	s.scratch.New = func() any { return &scratch{Opener: t.Opener()} }
 	return s

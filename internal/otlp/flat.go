@@ -21,8 +21,9 @@ import (
 // message is an encoded message that has passed Check. It is written as JSON straight from its bytes, because
 // decoding could take a hundred times the memory, and would fail on a string that is not UTF-8.
 type message struct {
-	of   protoreflect.MessageDescriptor
-	data []byte
+	of    protoreflect.MessageDescriptor
+	data  []byte
+	typed bool // see Signal.TypedItems
 }
 
 // wireValue is one occurrence of a field. The data of a length-delimited one is without its length.
@@ -57,14 +58,14 @@ func (m message) last(number protowire.Number) (data []byte) {
 }
 
 func (m message) child(number protowire.Number) message {
-	return message{m.of.Fields().ByNumber(number).Message(), m.last(number)}
+	return message{m.of.Fields().ByNumber(number).Message(), m.last(number), m.typed}
 }
 
 func (m message) children(number protowire.Number) iter.Seq[message] {
 	return func(yield func(message) bool) {
 		of := m.of.Fields().ByNumber(number).Message()
 		for n, v := range m.fields {
-			if n == number && !yield(message{of, v.data}) {
+			if n == number && !yield(message{of, v.data, m.typed}) {
 				return
 			}
 		}
@@ -102,7 +103,15 @@ func (m message) appendMember(dst []byte, f protoreflect.FieldDescriptor) []byte
 	case name == "body" && m.child(f.Number()).last(stringValue) != nil:
 		name = "message" // an index cannot have text and objects under one name
 	}
-	return appendValue(appendName(dst, name), f, data)
+	if m.typed && f.Kind() == protoreflect.DoubleKind && !isFinite(data) {
+		name += "_text" // a numeric field would reject "NaN"
+	}
+	return m.appendValue(appendName(dst, name), f, data)
+}
+
+func isFinite(double []byte) bool {
+	x := math.Float64frombits(binary.LittleEndian.Uint64(double))
+	return !math.IsNaN(x) && !math.IsInf(x, 0)
 }
 
 // stringValue is the number of that field in an AnyValue.
@@ -135,10 +144,10 @@ func (m message) appendList(dst []byte, number protowire.Number) []byte {
 		switch {
 		case n != number:
 		case v.kind == kind:
-			dst = appendValue(appendComma(dst), f, v.data)
+			dst = m.appendValue(appendComma(dst), f, v.data)
 		default: // packed numbers
 			for rest := v.data; len(rest) > 0; rest = rest[protowire.ConsumeFieldValue(n, kind, rest):] {
-				dst = appendValue(appendComma(dst), f, rest)
+				dst = m.appendValue(appendComma(dst), f, rest)
 			}
 		}
 	}
@@ -167,7 +176,7 @@ func (m message) appendJSON(dst []byte) []byte {
 	case "AnyValue":
 		for number, v := range m.fields {
 			if f := m.of.Fields().ByNumber(number); f != nil {
-				return appendValue(dst, f, v.data)
+				return m.appendValue(dst, f, v.data)
 			}
 		}
 		return append(dst, "null"...)
@@ -176,10 +185,10 @@ func (m message) appendJSON(dst []byte) []byte {
 }
 
 // appendValue appends the value at the start of data.
-func appendValue(dst []byte, f protoreflect.FieldDescriptor, data []byte) []byte {
+func (m message) appendValue(dst []byte, f protoreflect.FieldDescriptor, data []byte) []byte {
 	switch f.Kind() {
 	case protoreflect.MessageKind:
-		return message{f.Message(), data}.appendJSON(dst)
+		return message{f.Message(), data, m.typed}.appendJSON(dst)
 	case protoreflect.StringKind:
 		return appendString(dst, data)
 	case protoreflect.BytesKind:
@@ -198,7 +207,13 @@ func appendValue(dst []byte, f protoreflect.FieldDescriptor, data []byte) []byte
 	default:
 		bits, _ = protowire.ConsumeVarint(data)
 	}
-	return appendNumber(dst, f, bits)
+	start := len(dst)
+	dst = appendNumber(dst, f, bits)
+	isFloatField := f.Kind() == protoreflect.DoubleKind || f.Name() == "as_int" // which shares value with as_double
+	if m.typed && isFloatField && !bytes.ContainsAny(dst[start:], `.e"`) {
+		dst = append(dst, ".0"...)
+	}
+	return dst
 }
 
 func appendNumber(dst []byte, f protoreflect.FieldDescriptor, bits uint64) []byte {

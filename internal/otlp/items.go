@@ -28,7 +28,17 @@ type item struct {
 //
 // An item's id is computed from these bytes, so a change would store resent items twice.
 func (s Signal) Items(request []byte, tenant string) (iter.Seq[[]byte], error) {
-	all := message{s.request.ProtoReflect().Descriptor(), request}.items
+	return s.items(request, tenant, false)
+}
+
+// TypedItems is like Items, for a destination that takes a field's type from its first value. Doubles and metric
+// values have a decimal point. Ids are still computed from Items.
+func (s Signal) TypedItems(request []byte, tenant string) (iter.Seq[[]byte], error) {
+	return s.items(request, tenant, true)
+}
+
+func (s Signal) items(request []byte, tenant string, typed bool) (iter.Seq[[]byte], error) {
+	all := message{s.request.ProtoReflect().Descriptor(), request, typed}.items
 	head := appendString([]byte(`{"signal":`), []byte(strings.TrimPrefix(s.Path, "/v1/")))
 	if tenant != "" {
 		head = appendString(appendName(head, "tenant"), []byte(tenant))

@@ -27,6 +27,10 @@ func (s *Sink) Abilities() sinks.Abilities {
 		a.TakesRequests = true
 		a.Stream = opening.Streams(s.cfg.streamOf)
 	}
+	if s.cfg.ordered {
+		a.Stream = func(*record.Record) sinks.Stream { return sinks.Stream{Ordered: true} }
+	}
+	a.InfersTypes = s.cfg.Partial == PartialBulk && s.cfg.Preset != PresetVictoriaLogs
 	return a
 }
 

@@ -58,7 +58,7 @@ next:
 			"wait_for_async_insert": {"1"}, "wait_end_of_query": {"1"}, "insert_distributed_sync": {"1"},
 			"input_format_skip_unknown_fields": {"0"},
 			"input_format_allow_errors_num":    {"0"}, "input_format_allow_errors_ratio": {"0"},
-			"date_time_overflow_behavior": {"throw"}, "input_format_null_as_default": {"0"},
+			"date_time_overflow_behavior": {"throw"},
 		}
 		if _, ok := unknown.Load(token); ok {
 			add.Set("insert_deduplicate", "0")

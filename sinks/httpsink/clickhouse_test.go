@@ -67,7 +67,8 @@ func TestValuesInACurrentClickHouse(t *testing.T) {
 	for _, tc := range [][3]string{ // a type, a value, and what is stored or "" for a dead letter
 		{"DateTime('UTC')", "1790000000000", ""},
 		{"DateTime", `"soon"`, ""},
-		{"UInt32", "null", ""},
+		{"UInt32", "null", "0"},
+		{"UInt32 DEFAULT 7", "null", "7"},
 		{"UInt32", `"x"`, ""},
 		{"UInt32", "-1", ""},
 		{"UInt32", "1.5", ""},
@@ -91,5 +92,10 @@ func TestValuesInACurrentClickHouse(t *testing.T) {
 		if stored != tc[2] || (out[1].Verdict == sinks.Reject) != (tc[2] == "") || neighbours != wantNeighbours {
 			t.Errorf("%q: stored %q and the neighbours %q: %+v", tc, stored, neighbours, out[1])
 		}
+	}
+	strict := sinktest.Open(t, New, Options{Preset: PresetClickHouse, URL: e.URL + "/?query=INSERT&input_format_null_as_default=0"})
+	query("CREATE OR REPLACE TABLE t (v UInt32) ENGINE = MergeTree ORDER BY v")
+	if o := strict.Deliver(t.Context(), sinktest.BatchOf(`{"v":null}`))[0]; o.Verdict != sinks.Reject {
+		t.Errorf("null, although the URL forbids it: %+v", o)
 	}
 }

@@ -1,6 +1,7 @@
 package httpsink
 
 import (
+	"net/http"
 	"strings"
 	"testing"
 
@@ -16,7 +17,7 @@ func TestFieldsInPresets(t *testing.T) {
 		want     string // ID stands for an id
 	}{
 		{
-			Options{Preset: PresetElasticsearch, URL: "/a"},
+			Options{Preset: PresetElasticsearch, URL: "/a", AddedFields: addedFlat},
 			[]string{`{ "a": 1 }`, `say "hi"`},
 			`{"create":{"_id":"ID"}} { "a": 1 } {"create":{"_id":"ID"}} ` +
 				`{"@timestamp":"2026-01-02T03:04:05.000006Z","message":"say \"hi\"","host.name":"edge"} `,
@@ -49,5 +50,54 @@ func TestFieldsInPresets(t *testing.T) {
 		if got != tc.want {
 			t.Errorf("got  %s\nwant %s", got, tc.want)
 		}
+	}
+}
+
+// The endpoint allows only writes, so weir knows neither a mapping nor a retention period.
+func TestFormsOfAContainerLine(t *testing.T) {
+	t.Parallel()
+	const line, at = `"message":"paid"}`, `"2020-01-01T00:00:00Z"`
+	withoutPod := map[string]string{"namespace": "", "pod": "", "container": ""}
+	for _, tc := range []struct {
+		o    Options
+		want string // the last line of the body
+	}{
+		{Options{Preset: PresetElasticsearch}, `{"@timestamp":` + at + `,"weir":{"host":"edge","pod":"cart"},` + line},
+		{Options{Preset: PresetElasticsearch, AddedFields: addedFlat}, `{"@timestamp":` + at + `,"pod":"cart",` + line},
+		{Options{Preset: PresetElasticsearch, AddedFields: addedNone}, `{` + line},
+		{Options{Preset: PresetVictoriaLogs}, `{"weir_time":` + at + `,"_msg":"paid","pod":"cart",` + line},
+		{Options{Preset: PresetVictoriaLogs, AcceptLoss: true}, `{"_time":` + at + `,"_msg":"paid","pod":"cart",` + line},
+		{Options{Preset: PresetVictoriaLogs, URL: "?_msg_field=_msg", AddedFields: addedNone}, `{` + line},
+		{
+			Options{Preset: PresetLoki, TimeField: "{appended}", Labels: withoutPod},
+			`{"streams":[{"stream":{"host":"edge","job":"weir"},"values":[["1767323045000000001","{\"message\":\"paid\"}"]]}]}`,
+		},
+	} {
+		e := newEndpoint(t, func(_ int, w http.ResponseWriter, r *request) {
+			if r.method == http.MethodGet {
+				w.WriteHeader(http.StatusForbidden)
+			}
+			w.Write([]byte(`{"errors":false}`))
+		})
+		tc.o.URL = e.URL + tc.o.URL
+		b := sinktest.BatchOf(`{` + line)
+		b.Records[0].Origin = &record.Origin{Host: "edge"}
+		b.Records[0].Details = []byte(`{"time":` + at + `,"pod":"cart"}`)
+		sinktest.DeliverAll(t, sinktest.Open(t, New, tc.o), b)
+		requests := e.all()
+		lines := strings.Fields(string(requests[len(requests)-1].body))
+		if got := lines[len(lines)-1]; got != tc.want {
+			t.Errorf("got  %s\nwant %s", got, tc.want)
+		}
+	}
+}
+
+func TestAClusterNodeDoesNotKnowTheRetentionPeriod(t *testing.T) {
+	const retention = `flag{name="retentionPeriod", value="1y2w", is_set="true"} 1` + "\n"
+	if got := parseVictoriaLimits([]byte(retention)); !got.knowsRetention || got.retention != 379*day {
+		t.Errorf("a single node: %+v", got)
+	}
+	if got := parseVictoriaLimits([]byte(retention + `flag{name="storageNode", value="a:9428"} 1`)); got.knowsRetention {
+		t.Errorf("a cluster: %+v", got)
 	}
 }

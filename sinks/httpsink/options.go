@@ -105,6 +105,7 @@ type Options struct {
 	TimeField, IDField string
 	Index              string
 	MaxStreams         int
+	AddedFields        string
 	AcceptLoss         bool
 }
 
@@ -144,7 +145,8 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Choice("compression", &o.Compression, "Compression of request bodies: none, gzip or zstd.",
 		CompressionNone, CompressionGzip, CompressionZstd)
 	s.Int("concurrency", &o.Concurrency, 0, "For formats raw and request: maximum requests in flight. 0: for raw, "+
-		"as many as speed up delivery; for request, 1 to preserve order.").
+		"as many as speed up delivery; for request, 1 to preserve order. With the preset loki, any value above 1 "+
+		"allows concurrent batches.").
 		Formerly(64).Between(0, maxConcurrency)
 	s.Bool("disable_http2", &o.DisableHTTP2, "Use only HTTP/1.1.")
 	o.declareTimeouts(s)
@@ -190,7 +192,7 @@ func (o *Options) MaxConnections() int {
 
 // OrderSetting returns the setting that makes the sink send one request at a time, or "".
 func (o *Options) OrderSetting() string {
-	if s, _ := resolve(*o); s.oneByOne() && s.mostRequests == 1 {
+	if s, _ := resolve(*o); s.ordered || s.oneByOne() && s.mostRequests == 1 {
 		return section + ".concurrency"
 	}
 	return ""
@@ -234,6 +236,7 @@ func resolve(o Options) (*settings, *setting.Faults) {
 	s.checkURL(f)
 	s.checkPlaceholders(f)
 	s.applyPreset(f)
+	s.ordered = s.Preset == PresetLoki && !s.parallel
 	if o.Concurrency == 0 && s.Format == FormatRaw {
 		s.mostRequests = min(max(spareConnections(), defaultConcurrency), maxConcurrency)
 	}

@@ -62,6 +62,9 @@ func (a *attempt) applyItemResults(out []sinks.Outcome, sent, status int, body [
 	}
 }
 
+// itemReason begins the reason of a record that failed in a successful request.
+const itemReason = "item status "
+
 func (a *attempt) itemOutcome(item itemResult) sinks.Outcome {
 	cfg := a.sink.cfg
 	o := sinks.Outcome{Verdict: cfg.status.Verdict(item.status), Status: item.status}
@@ -78,7 +81,7 @@ func (a *attempt) itemOutcome(item itemResult) sinks.Outcome {
 	case sinks.Split: // a single record cannot be split
 		o.Verdict = sinks.Reject
 	}
-	o.Reason = a.Reason("item status " + strconv.Itoa(item.status) + ": " + item.text)
+	o.Reason = a.Reason(itemReason + strconv.Itoa(item.status) + ": " + item.text)
 	return o
 }
 

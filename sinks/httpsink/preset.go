@@ -27,10 +27,20 @@ const (
 	PresetVictoriaLogs  = "victorialogs"
 )
 
+// The values of Options.AddedFields.
+const (
+	addedAuto = "auto"
+	addedFlat = "flat"
+	addedNone = "none"
+)
+
+// encoder appends a record, or says why the server would not keep it unchanged.
+type encoder func(dst []byte, r *field.Record) ([]byte, error)
+
 // preset is what a kind of server needs beyond the settings. docs/receivers has a section for each.
 type preset struct {
-	// encode appends a record, or says why the server would not keep it unchanged. It replaces the template.
-	encode func(dst []byte, r *field.Record) ([]byte, error)
+	// encode replaces the template. A preset that needs lookups sets attempt.encode instead.
+	encode encoder
 	// vet says why the server would not keep a payload that is valid JSON, or returns nil.
 	vet func(payload []byte) error
 	// A token goes into tokenHeader, after tokenPrefix.
@@ -48,6 +58,12 @@ type preset struct {
 	streams *field.Limit
 	// warning says what the server's success does not prove.
 	warning string
+	// ordered is set if each shard must send one request at a time.
+	ordered bool
+	// index is Options.Index, parsed.
+	index field.Template
+	// VictoriaLogs takes the time and the message from the first of these fields that an entry has.
+	timeNames, messageNames []string
 }
 
 func (o *Options) declarePreset(s *setting.Section) {
@@ -61,12 +77,15 @@ func (o *Options) declarePreset(s *setting.Section) {
 	field.DeclareTime(s, &o.TimeField)
 	s.Text("id_field", &o.IDField, "", "For the presets clickhouse, elasticsearch, loki and victorialogs: the name under "+
 		"which the record's id is stored, like weir_id. Empty: none.")
+	s.Choice("added_fields", &o.AddedFields, "For the presets elasticsearch and victorialogs: how a line's time and "+
+		"origin are added. auto avoids mapping conflicts, flat always uses top-level fields like pod, and none adds "+
+		"neither.", addedAuto, addedFlat, addedNone)
 	s.Text("index", &o.Index, "", "For the preset elasticsearch: the index or data stream, like "+
 		"logs-{namespace}-{date}. Empty: the one in the URL.")
 	s.Int("max_streams", &o.MaxStreams, 0, "Limit on the Loki streams or the indexes that fields choose within an hour. "+
 		"0: 5000 streams, or 500 indexes.").Between(0, 1_000_000)
-	s.Bool("accept_loss", &o.AcceptLoss, "For the preset victorialogs: also send the records that a server with the "+
-		"default limits on fields and future times drops.")
+	s.Bool("accept_loss", &o.AcceptLoss, "For the preset victorialogs: send records unchanged even if they seem to "+
+		"exceed the server's limits on fields, retention and future times.")
 	s.Bool("indexer_ack", &o.IndexerAck, "For the preset splunk: hold delivery unless the token has indexer "+
 		"acknowledgment.")
 	s.Time("indexer_ack_timeout", &o.IndexerAckTimeout, 5*time.Minute,
@@ -121,6 +140,7 @@ func (s *settings) checkPresetSettings(f *setting.Faults) {
 	needs("labels", len(s.Labels) > 0, "loki, datadog or splunk")
 	needs("indexer_ack", s.IndexerAck, "splunk")
 	needs("id_field", s.IDField != "", "clickhouse, elasticsearch, loki or victorialogs")
+	needs("added_fields", s.AddedFields != addedAuto, "elasticsearch or victorialogs")
 	needs("index", s.Index != "", "elasticsearch")
 	needs("max_streams", s.MaxStreams != 0, "elasticsearch or loki")
 	needs("accept_loss", s.AcceptLoss, "victorialogs")

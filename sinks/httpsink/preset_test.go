@@ -45,7 +45,9 @@ func TestPresetsSetPathAndToken(t *testing.T) {
 		e := newEndpoint(t, nil)
 		o := Options{Preset: tc[0], URL: e.URL + tc[1], TokenFile: sinktest.File(t, "key\n")}
 		cfg, _ := resolve(o)
-		sinktest.Open(t, New, o).Deliver(t.Context(), sinktest.BatchOf(string(cfg.sample().Payload)))
+		b := sinktest.BatchOf(string(cfg.sample().Payload))
+		b.Records[0].Appended = time.Now()
+		sinktest.Open(t, New, o).Deliver(t.Context(), b)
 		name, value, _ := strings.Cut(tc[3], ": ")
 		if got := e.all(); len(got) != 1 || got[0].path != tc[2] || got[0].header.Get(name) != value {
 			t.Errorf("%v: %+v", tc, got)

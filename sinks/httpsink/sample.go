@@ -27,17 +27,11 @@ func (o Options) Sample() (string, error) {
 	r := s.cfg.sample()
 	r.ID = record.ComputeID(r.Segment, r.Index, r.Payload)
 	sent := new(captureTransport)
-	a := &attempt{Attempt: s.client.BeginDry(sent), sink: s}
+	records := []record.Record{r}
+	batch := sinks.Batch{Records: records, Key: record.BatchKey(records)}
+	a := &attempt{Attempt: s.client.BeginDry(sent), sink: s, batch: batch, dry: true}
 	defer a.Release()
-	var out []sinks.Outcome
-	if s.cfg.oneByOne() {
-		out = a.sendEach(context.Background(), []record.Record{r})
-	} else {
-		out = a.sendBatch(context.Background(), sinks.Batch{
-			Records: []record.Record{r},
-			Key:     record.BatchKey([]record.Record{r}),
-		})
-	}
+	out := a.send(context.Background())
 	if sent.request == nil {
 		return "", fmt.Errorf("the sample record %s cannot be sent: %s", r.Payload, out[0].Reason)
 	}

@@ -43,6 +43,8 @@ type Sink struct {
 	channels        chan string // Splunk's, while no request uses them
 	acknowledges    atomic.Bool // Splunk has shown that the token has indexer acknowledgment
 	unknownSettings sync.Map    // the names that ClickHouse has refused
+	mappings        lookupCache[mapping]
+	victoriaLimits  lookupCache[victoriaLimits]
 }
 
 var _ sinks.Sink = (*Sink)(nil)
@@ -102,20 +104,37 @@ func (s *Sink) deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	}
 	a := &attempt{Attempt: s.client.Begin(b), sink: s, batch: b}
 	defer a.Release()
-	if s.cfg.oneByOne() {
-		return a.sendEach(ctx, b.Records)
+	return a.send(ctx)
+}
+
+func (a *attempt) send(ctx context.Context) []sinks.Outcome {
+	cfg := a.sink.cfg
+	a.encode = cfg.encode
+	switch {
+	case cfg.oneByOne():
+		return a.sendEach(ctx, a.batch.Records)
+	case cfg.Preset == PresetElasticsearch:
+		return a.sendToElasticsearch(ctx)
+	case cfg.Preset == PresetLoki:
+		return a.sendToLoki(ctx)
+	case cfg.Preset == PresetVictoriaLogs:
+		return a.sendToVictoriaLogs(ctx)
+	case cfg.refusal != nil:
+		return a.sendAround(ctx, a.batch)
 	}
-	if s.cfg.refusal != nil {
-		return a.sendAround(ctx, b)
-	}
-	return a.sendBatch(ctx, b)
+	return a.sendBatch(ctx, a.batch)
 }
 
 // attempt is the state of one Deliver call.
 type attempt struct {
 	*httpclient.Attempt
-	sink  *Sink
-	batch sinks.Batch
+	sink   *Sink
+	batch  sinks.Batch
+	encode encoder // nil unless a preset replaces the template
+
+	dry bool // nothing reaches the server
+	// lookupFailure is set once a lookup has found the server unavailable. Further lookups are skipped.
+	lookupFailure sinks.Outcome
 }
 
 // worker sends the requests of an attempt, one at a time.
@@ -180,30 +199,38 @@ func (a *attempt) sendBatch(ctx context.Context, b sinks.Batch) []sinks.Outcome 
 			out[i] = rejected(err.Error())
 		}
 	}
-	key, sent := b.Key, 0
+	sent := 0
 	var plain *[]byte
 	switch {
-	case cfg.Preset == PresetLoki:
-		plain = pool.get(jsonBytes(b.Records))
-		*plain, sent = cfg.appendStreams(*plain, b, out)
 	case cfg.Format == FormatJSON:
 		plain = pool.get(jsonBytes(b.Records))
 		*plain, sent = appendJSON(*plain, b.Records, out)
-	case cfg.Format == FormatTemplate, cfg.encode != nil:
+	case cfg.Format == FormatTemplate, a.encode != nil:
 		plain = pool.get(jsonBytes(b.Records))
-		*plain, sent = cfg.appendTemplate(*plain, b, out)
+		*plain, sent = a.appendTemplate(*plain, b, out)
 	default:
 		plain = pool.get(linesBytes(b.Records, cfg.BulkAction))
 		*plain, sent = cfg.appendLines(*plain, b.Records, out)
 	}
 	defer pool.put(plain)
+	if a.lookupFailure.Unsent { // the server is unreachable, and the records were encoded without its answer
+		return sinks.Same(len(out), a.lookupFailure)
+	}
+	return a.sendBody(ctx, b, *plain, out, sent)
+}
+
+// sendBody sends plain, which encodes the sent records that have no outcome in out, and gives them one.
+func (a *attempt) sendBody(
+	ctx context.Context, b sinks.Batch, plain []byte, out []sinks.Outcome, sent int,
+) []sinks.Outcome {
+	cfg, pool, key := a.sink.cfg, a.sink.buffers, b.Key
 	if sent == 0 {
 		return out
 	}
 	if sent < len(b.Records) && b.KeepOrder {
 		return a.sendUpToRejected(ctx, b, out)
 	}
-	if cfg.maxRecords > 0 && sent > cfg.maxRecords || cfg.maxBytes > 0 && len(*plain) > cfg.maxBytes && sent > 1 {
+	if cfg.maxRecords > 0 && sent > cfg.maxRecords || cfg.maxBytes > 0 && len(plain) > cfg.maxBytes && sent > 1 {
 		return fill(out, sinks.Outcome{Verdict: sinks.Split, Reason: "the batch is too large for " + cfg.Preset})
 	}
 	places := cfg.positionsOf(b.Records, out)
@@ -213,7 +240,7 @@ func (a *attempt) sendBatch(ctx context.Context, b sinks.Batch) []sinks.Outcome 
 	if sent < len(b.Records) {
 		key = keyOfSent(b.Records, out)
 	}
-	data, done := pool.encode(*plain)
+	data, done := pool.encode(plain)
 	defer done()
 	content := httpclient.NewBody(data)
 	defer content.Release()

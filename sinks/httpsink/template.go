@@ -127,7 +127,8 @@ func (s *settings) execute(w io.Writer, r *field.Record) error {
 
 // appendTemplate renders the records that have no outcome yet between Prefix and Suffix, and
 // returns how many it appended. Records that fail to render get a Reject in out.
-func (s *settings) appendTemplate(dst []byte, batch sinks.Batch, out []sinks.Outcome) ([]byte, int) {
+func (a *attempt) appendTemplate(dst []byte, batch sinks.Batch, out []sinks.Outcome) ([]byte, int) {
+	s := a.sink.cfg
 	b := bytes.NewBuffer(dst)
 	b.WriteString(s.Prefix)
 	sent := 0
@@ -141,7 +142,7 @@ func (s *settings) appendTemplate(dst []byte, batch sinks.Batch, out []sinks.Out
 			b.WriteString(s.Separator)
 		}
 		r = *s.fields.Open(&batch.Records[i], batch.Shard)
-		if err := s.render(b, &r); err != nil {
+		if err := a.render(b, &r); err != nil {
 			b.Truncate(before)
 			out[i] = rejected(err.Error())
 			continue
@@ -153,13 +154,13 @@ func (s *settings) appendTemplate(dst []byte, batch sinks.Batch, out []sinks.Out
 }
 
 // render appends r as the preset or the template has it.
-func (s *settings) render(b *bytes.Buffer, r *field.Record) error {
-	if s.encode != nil {
-		text, err := s.encode(b.AvailableBuffer(), r)
+func (a *attempt) render(b *bytes.Buffer, r *field.Record) error {
+	if a.encode != nil {
+		text, err := a.encode(b.AvailableBuffer(), r)
 		b.Write(text)
 		return err
 	}
-	if err := s.execute(b, r); err != nil {
+	if err := a.sink.cfg.execute(b, r); err != nil {
 		return errors.New("sink.http.record: " + templateReason(err))
 	}
 	return nil

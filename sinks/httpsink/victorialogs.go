@@ -3,6 +3,7 @@ package httpsink
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"regexp"
@@ -17,13 +18,7 @@ import (
 	"github.com/weir-agent/weir/sinks"
 )
 
-// VictoriaLogs drops an entry beyond these limits, and reports success.
-const (
-	victoriaLineBytes = 256 << 10      // -insert.maxLineSizeBytes
-	victoriaFields    = 1000           // -insert.maxFieldsPerLine
-	victoriaFuture    = 48 * time.Hour // -futureRetention
-	victoriaNameBytes = 128
-)
+const victoriaMessageHeader = "Vl-Msg-Field"
 
 func (s *settings) useVictoriaLogs() {
 	s.defaultPath("/insert/elasticsearch/_bulk")
@@ -32,27 +27,136 @@ func (s *settings) useVictoriaLogs() {
 	s.keepsPart = true
 	s.refusal = victoriaRefusal
 	s.warning = "VictoriaLogs answers before it writes, and drops records older than its retention period"
-	timeNames := s.victoriaNames("_time_field", "Vl-Time-Field", "_time")
-	messageNames := s.victoriaNames("_msg_field", "Vl-Msg-Field", "_msg,message,msg,line")
-	s.encode = func(dst []byte, r *field.Record) ([]byte, error) {
-		dst = appendAction(dst, s.BulkAction, "", r.ID)
-		d := beginDocument(dst, r)
-		at, hasTime := d.firstTime(timeNames)
-		if !hasTime || s.TimeField != "" { // the server takes the first member with the name
-			at = r.Time()
-			d.add(timeNames[0], at.Format(time.RFC3339Nano))
-		}
-		isLine := d.isText() || r.Details != nil
-		if isLine && !slices.ContainsFunc(messageNames, d.has) {
-			d.add(messageNames[0], r.Message())
-		}
-		d.addOrigin("host")
-		text, err := d.end(s.IDField)
-		if err != nil {
-			return text, err
-		}
-		return text, s.victoriaDrops(text[len(dst):], d.own, at)
+	s.timeNames = s.victoriaNames("_time_field", "Vl-Time-Field", "_time")
+	s.messageNames = s.victoriaNames("_msg_field", victoriaMessageHeader, "_msg,message,msg,line")
+}
+
+// victoriaWrite is the delivery of one batch.
+type victoriaWrite struct {
+	*attempt
+	ctx      context.Context
+	lookedUp map[string]victoriaLimits // in this attempt
+	warning  string
+}
+
+func (a *attempt) sendToVictoriaLogs(ctx context.Context) []sinks.Outcome {
+	w := &victoriaWrite{attempt: a, ctx: ctx, lookedUp: map[string]victoriaLimits{}}
+	a.encode = w.appendEntry
+	out := a.sendAround(ctx, a.batch)
+	if i := slices.IndexFunc(out, isDelivered); i >= 0 {
+		out[i].Reason = w.warning
 	}
+	a.sink.victoriaLimits.keep(w.lookedUp, out)
+	return out
+}
+
+// limits may ask the server, so it is called only for an entry that could exceed a limit.
+func (w *victoriaWrite) limits() victoriaLimits {
+	prefix, _, _ := strings.Cut(w.sink.cfg.url.Path, "/insert/")
+	limits, known := w.lookedUp[prefix]
+	if !known {
+		limits, known = w.sink.victoriaLimits.get(prefix)
+	}
+	if !known {
+		limits = parseVictoriaLimits(w.lookUp(w.ctx, prefix+"/metrics"))
+		w.lookedUp[prefix] = limits
+	}
+	return limits
+}
+
+func (w *victoriaWrite) appendEntry(dst []byte, r *field.Record) ([]byte, error) {
+	dst = appendAction(dst, w.sink.cfg.BulkAction, "", r.ID)
+	text, err := w.appendDocument(dst, r, true)
+	if err != nil { // it may be the copy that exceeds a limit
+		return w.appendDocument(dst, r, false)
+	}
+	return text, nil
+}
+
+func (w *victoriaWrite) appendDocument(dst []byte, r *field.Record, copiesMessage bool) ([]byte, error) {
+	cfg := w.sink.cfg
+	d := beginDocument(dst, r)
+	if err := w.checkTime(w.addTime(&d)); err != nil {
+		return dst, err
+	}
+	describes := d.isLine() && cfg.AddedFields != addedNone
+	hasUsualNames := len(cfg.presetHeader[victoriaMessageHeader]) > 0
+	switch {
+	case d.isText(), describes && copiesMessage && !slices.ContainsFunc(cfg.messageNames, d.has):
+		d.add(cfg.messageNames[0], r.Message())
+	case copiesMessage && hasUsualNames && !d.has("_msg"):
+		// Otherwise the server would rename the field, and queries for its name would find nothing.
+		d.add("_msg", d.firstText(cfg.messageNames[1:]))
+	}
+	if describes {
+		for name, value := range d.origin("host") {
+			d.add(name, value)
+		}
+	}
+	text, err := d.end(cfg.IDField)
+	if err != nil {
+		return text, err
+	}
+	return text, w.checkSize(text[len(dst):], d.own)
+}
+
+// addTime gives the entry a time if it needs one. It returns the entry's time, or zero if the server determines it.
+func (w *victoriaWrite) addTime(d *document) time.Time {
+	cfg := w.sink.cfg
+	at, hasTime := d.firstTime(cfg.timeNames)
+	isConfigured := cfg.TimeField != ""
+	if !isConfigured && (hasTime || cfg.AddedFields == addedNone) {
+		return at
+	}
+	at = d.record.Time()
+	if !isConfigured && w.isExpired(at) { // a time that weir adds unasked must not cost the line
+		d.add("weir_time", at.Format(time.RFC3339Nano))
+		w.warning = "lines older than VictoriaLogs' retention period got their arrival time: weir_time has their own"
+		return time.Time{}
+	}
+	d.add(cfg.timeNames[0], at.Format(time.RFC3339Nano)) // the server takes the first field with the name
+	return at
+}
+
+func (w *victoriaWrite) isExpired(at time.Time) bool {
+	if w.dry { // the sample record has a fixed time
+		return false
+	}
+	const inTransit = time.Minute
+	age := time.Since(at.Add(-inTransit))
+	return !w.sink.cfg.AcceptLoss && age > victoriaMinRetention && age > w.limits().retention
+}
+
+// checkTime says why the server would drop an entry with that time, or returns nil.
+func (w *victoriaWrite) checkTime(at time.Time) error {
+	if at.IsZero() || w.sink.cfg.AcceptLoss {
+		return nil
+	}
+	if ahead := time.Until(at); ahead > victoriaFuture && ahead > w.limits().future {
+		return errors.New("VictoriaLogs drops an entry that is further ahead than -futureRetention: " +
+			"raise that, or see sink.http.accept_loss")
+	}
+	if !w.isExpired(at) {
+		return nil
+	}
+	if w.limits().knowsRetention {
+		return errors.New("VictoriaLogs drops an entry that is older than -retentionPeriod or -maxBackfillAge: " +
+			"raise that, or see sink.http.accept_loss")
+	}
+	w.warning = "VictoriaLogs has dropped entries older than 7 days, unless its -retentionPeriod is longer: " +
+		"if it is, set sink.http.accept_loss"
+	return nil
+}
+
+// firstText returns the first of the fields that the server would accept as a message, or "".
+func (d *document) firstText(names []string) string {
+	for _, name := range names {
+		v := field.Find(d.own, name)
+		if text := field.TextOf(v); text != "" && v.Type != gjson.Null && !v.IsObject() {
+			return text
+		}
+	}
+	return ""
 }
 
 // victoriaNames returns the members in which the server looks for something. If neither the URL nor a header
@@ -85,8 +189,9 @@ func (d *document) firstTime(names []string) (at time.Time, exists bool) {
 	return time.Time{}, false
 }
 
-// victoriaDrops says why the server would drop a line, or returns nil.
-func (s *settings) victoriaDrops(line []byte, own gjson.Result, at time.Time) error {
+// checkSize says why the server would drop a line, or returns nil.
+func (w *victoriaWrite) checkSize(line []byte, own gjson.Result) error {
+	s := w.sink.cfg
 	if len(line) > s.MaxRecordBytes {
 		return fmt.Errorf("the entry has %d bytes, more than the %d of sink.http.max_record_bytes",
 			len(line), s.MaxRecordBytes)
@@ -99,12 +204,13 @@ func (s *settings) victoriaDrops(line []byte, own gjson.Result, at time.Time) er
 	if s.AcceptLoss {
 		return nil
 	}
-	if time.Until(at) > victoriaFuture {
-		return errors.New("VictoriaLogs drops an entry that is more than two days ahead: see sink.http.accept_loss")
-	}
 	mayBeWide := bytes.Count(line, []byte(":")) > victoriaFields
-	if mayBeWide && countFields(gjson.ParseBytes(line), victoriaNameBytes) > victoriaFields {
-		return fmt.Errorf("VictoriaLogs drops an entry with more than %d fields: see sink.http.accept_loss", victoriaFields)
+	if !mayBeWide {
+		return nil
+	}
+	n := countFields(gjson.ParseBytes(line), victoriaNameBytes)
+	if n > victoriaFields && n > w.limits().fields {
+		return fmt.Errorf("VictoriaLogs drops an entry with more than %d fields: see sink.http.accept_loss", w.limits().fields)
 	}
 	return nil
 }
