@@ -53,7 +53,7 @@ func New[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts Opti
 	d := &Drain{opts: filled, dead: dead, lingering: newLingering()}
 	d.to = newDestination(sink, &d.opts, opts.MaxInFlight)
 	d.pacer = &pacer{pace: pace.New(d.to.limits(&d.opts))}
-	d.parking = &parking{retrier: newWorker(d, requeueWorker)}
+	d.parking = &parking{retrier: newWorker(d, requeueWorker), capacity: maxScheduled}
 	d.parking.reset()
 	for _, s := range shards {
 		st := s.Stats()

@@ -17,7 +17,8 @@ type entry = schedule.Entry[deadletter.Ref]
 // parking is the schedule of the letters that wait for another try. The shards add to it, and the retrier
 // works through it. It is rebuilt from the store at each start. It is safe for concurrent use.
 type parking struct {
-	retrier *worker
+	retrier  *worker
+	capacity int // maxScheduled, except in tests
 
 	mu      sync.Mutex
 	loaded  bool // the letters of earlier runs are scheduled
@@ -34,11 +35,12 @@ type scheduled struct {
 // parkedLane is the waiting letters of one lane. It is guarded by parking.mu.
 type parkedLane struct {
 	pace.Lane
-	order    blame.Order
-	queue    schedule.Queue[deadletter.Ref]
-	backoff  pace.Backoff
-	trouble  Trouble
-	mistakes int // suspects that were accepted
+	order       blame.Order
+	queue       schedule.Queue[deadletter.Ref]
+	unscheduled unscheduled
+	backoff     pace.Backoff
+	trouble     Trouble
+	mistakes    int // suspects that were accepted
 
 	// size is the records in a call. It halves with each failure, which finds the bad ones, and doubles
 	// with each success.
@@ -79,10 +81,23 @@ func (p *parking) add(of stream, letters []deadletter.Letter, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for i := range letters {
-		if letters[i].Parked {
-			w := waitingOf(deadletter.RefOf(letters[i].ID), &letters[i], of, now)
-			w.justFailed = true
-			p.scheduleLocked(w, now)
+		w := waitingOf(&letters[i], of.order, now)
+		if _, known := p.letters[w.ref]; known || !letters[i].Parked {
+			continue
+		}
+		l := p.laneLocked(pace.Lane{Shard: letters[i].Shard, Stream: of.number})
+		l.order = of.order
+		e := p.newEntryLocked(l, w)
+		if letters[i].Died.Before(now) {
+			e.Failed = letters[i].Died // with its monotonic clock reading
+		}
+		switch {
+		case w.inOrder:
+			l.queue.AddInOrder(e)
+		case w.reason == schedule.Suspect:
+			l.queue.AddFailed(e, now)
+		default:
+			l.queue.Add(e)
 		}
 	}
 	p.retrier.signal()
@@ -90,49 +105,42 @@ func (p *parking) add(of stream, letters []deadletter.Letter, now time.Time) {
 
 // waitingLetter is what the schedule needs to know of a letter.
 type waitingLetter struct {
-	entry      *entry
-	shard      int
-	stream     stream
-	position   record.Coordinate
-	justFailed bool
-	inOrder    bool // later records must wait for it
+	ref     deadletter.Ref
+	failed  int64 // in Unix nanoseconds
+	strikes uint8
+	reason  schedule.Reason
+	inOrder bool // later records must wait for it
 }
 
-func waitingOf(ref deadletter.Ref, l *deadletter.Letter, of stream, now time.Time) waitingLetter {
-	e := &entry{Key: ref, Parked: schedule.Parked{Failed: l.Died, Strikes: l.Strikes}}
-	if l.Died.After(now) { // the clock was set back
-		e.Failed = now
+func waitingOf(l *deadletter.Letter, order blame.Order, now time.Time) waitingLetter {
+	w := waitingLetter{
+		ref:     deadletter.RefOf(l.ID),
+		failed:  min(l.Died.UnixNano(), now.UnixNano()), // the clock may have been set back
+		strikes: uint8(l.Strikes),
+		inOrder: l.Attempts == 0 && order != blame.Any, // deferred, even if it was requeued since
 	}
 	if l.Requeued {
-		e.Reason = schedule.Requeued
+		w.reason = schedule.Requeued
 	} else if isDeferred(l) {
-		e.Reason = schedule.Deferred
+		w.reason = schedule.Deferred
 	}
-	inOrder := l.Attempts == 0 && of.order != blame.Any // deferred, even if it was requeued since
-	return waitingLetter{inOrder: inOrder, entry: e, shard: l.Shard, stream: of, position: l.Coordinate}
+	return w
 }
 
-func (p *parking) scheduleLocked(w waitingLetter, now time.Time) {
-	e := w.entry
-	l := p.laneLocked(pace.Lane{Shard: w.shard, Stream: w.stream.number})
-	l.order = w.stream.order
-	if e.Reason == schedule.Requeued { // the cause is taken to be repaired
-		l.reopen()
-		l.size = maxBatchRecords
-	}
-	if known, ok := p.letters[e.Key]; ok {
-		if e.Reason == schedule.Requeued {
-			known.lane.queue.Requeue(known.entry)
-		}
-		return
-	}
-	p.letters[e.Key] = scheduled{e, l}
-	switch {
-	case w.inOrder:
+func (p *parking) newEntryLocked(l *parkedLane, w waitingLetter) *entry {
+	e := &entry{Key: w.ref, Reason: w.reason}
+	e.Failed = time.Unix(0, w.failed)
+	e.Strikes = int(w.strikes)
+	p.letters[w.ref] = scheduled{e, l}
+	return e
+}
+
+// scheduleLocked adds a letter from the store, which is due at once.
+func (p *parking) scheduleLocked(l *parkedLane, w waitingLetter) {
+	e := p.newEntryLocked(l, w)
+	if w.inOrder {
 		l.queue.AddInOrder(e)
-	case e.Reason == schedule.Suspect && w.justFailed:
-		l.queue.AddFailed(e, now)
-	default:
+	} else {
 		l.queue.Add(e)
 	}
 }

@@ -19,7 +19,7 @@ import (
 const quickRetries = 32
 
 // retrier sends the letters that the schedule says are due. It holds parking.mu except while it waits.
-// retrierdisk.go has its reads and writes.
+// retrierdisk.go has its reads and writes, and retrierscan.go finds the letters in the store.
 type retrier struct {
 	*loop
 	parking  *parking
@@ -81,8 +81,12 @@ func (r *retrier) step(now time.Time) time.Time {
 	deferred := 0
 	for _, l := range r.parking.lanes {
 		deferred += l.queue.Deferred()
+		if !r.disk.busy { // readPage may be using the lists
+			next = earliest(next, l.unscheduled.endRest(now))
+		}
+		page, _ := r.parking.nextPageLocked(l, now)
 		due, waiting := l.queue.Due()
-		if l.calls == 0 && (!waiting || due.After(now)) {
+		if page == nil && l.calls == 0 && (!waiting || due.After(now)) {
 			l.cache = nil
 			next = earliest(next, due)
 			continue
@@ -124,6 +128,13 @@ func (r *retrier) mostCalls(l *parkedLane) (calls int) {
 // sendNext starts a call for the letters of l that are due. If it cannot, it returns false and when to try
 // again.
 func (r *retrier) sendNext(l *parkedLane, now time.Time) (again time.Time, ok bool) {
+	if list, n := r.parking.nextPageLocked(l, now); list != nil {
+		if l.restUntil.After(now) {
+			return l.restUntil, false
+		}
+		r.readPage(l, list, n)
+		return time.Time{}, false
+	}
 	if due, waiting := l.queue.Due(); !waiting || due.After(now) {
 		return due, false
 	}
@@ -243,6 +254,7 @@ func (r *retrier) failed(c retry, f failure, v result) {
 			changes.refused = append(changes.refused, letter)
 			changes.judged = append(changes.judged, letter)
 		}
+		r.parking.evictLocked(l, e)
 	}
 }
 

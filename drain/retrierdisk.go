@@ -1,7 +1,6 @@
 package drain
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -14,11 +13,12 @@ import (
 // retrierDisk is the retrier's work on the dead-letter store. One job runs at a time, so each sees what the
 // one before has written.
 type retrierDisk struct {
-	busy     bool
-	scanAt   time.Time // when to look for waiting letters; zero if there is no reason
-	changes  letterChanges
-	failures int // of writes, in a row
-	writeAt  time.Time
+	busy          bool
+	scanAt        time.Time // when to look for waiting letters; zero if there is no reason
+	scanNotBefore time.Time
+	changes       letterChanges
+	failures      int // of writes, in a row
+	writeAt       time.Time
 }
 
 // letterChanges is what has yet to be written.
@@ -96,6 +96,8 @@ func (r *retrier) startJob(now time.Time) time.Time {
 	case d.scanAt.IsZero() || r.stopping.Load():
 	case d.scanAt.After(now):
 		return d.scanAt
+	case d.scanNotBefore.After(now):
+		return d.scanNotBefore
 	default:
 		r.scan(now)
 	}
@@ -155,54 +157,8 @@ func (r *retrier) written(c letterChanges, now time.Time) {
 	}
 }
 
-// scan schedules the letters of earlier runs and those that were requeued.
-func (r *retrier) scan(now time.Time) {
-	r.disk.scanAt = time.Time{}
-	var found []waitingLetter
-	r.job(func() (err error) {
-		found, err = r.listWaiting(now)
-		return err
-	}, func(err error, now time.Time) {
-		if err != nil {
-			r.scanLater(now)
-		}
-		for _, w := range found {
-			r.parking.scheduleLocked(w, now)
-		}
-		r.parking.loaded = true
-		r.drain.wakeShards()
-	})
-}
-
-// scanLater has letters that could not be read looked for again. They stay in the store.
-func (r *retrier) scanLater(now time.Time) {
-	r.disk.scanAt = earliest(r.disk.scanAt, now.Add(r.opts.HoldInterval))
-}
-
-// listWaiting returns the waiting letters that can be read, in the order of the log.
-func (r *retrier) listWaiting(now time.Time) (found []waitingLetter, failed error) {
-	refs := r.drain.dead.Waiting(func(deadletter.Ref, *deadletter.Letter) bool { return true })
-	if len(refs) == 0 {
-		return nil, nil
-	}
-	for l, err := range r.drain.dead.List() {
-		if r.stopping.Load() {
-			return nil, nil
-		}
-		if err != nil {
-			failed = cmp.Or(failed, err)
-		} else if l.Parked || l.Requeued {
-			found = append(found, waitingOf(deadletter.RefOf(l.ID), &l, r.drain.to.streamOf(&l.Record), now))
-		}
-	}
-	if len(found) >= len(refs) { // the damage is elsewhere
-		failed = nil
-	}
-	slices.SortFunc(found, func(a, b waitingLetter) int {
-		return cmp.Or(cmp.Compare(a.position.Segment, b.position.Segment), cmp.Compare(a.position.Index, b.position.Index))
-	})
-	return found, failed
-}
+// cacheBytes returns the limit for the cache of one lane.
+func (r *retrier) cacheBytes() int { return min(r.opts.BatchBytes, windowBytes/len(r.parking.lanes)) }
 
 // readDue reads the next letters of l into the cache, unless another job is running.
 func (r *retrier) readDue(l *parkedLane, now time.Time) {
@@ -210,7 +166,7 @@ func (r *retrier) readDue(l *parkedLane, now time.Time) {
 		return
 	}
 	l.cache = nil // so that none of these is sent meanwhile
-	share := min(r.opts.BatchBytes, windowBytes/len(r.parking.lanes))
+	share := r.cacheBytes()
 	entries := l.queue.Peek(r.opts.BatchRecords, now)
 	refs := make([]deadletter.Ref, len(entries))
 	for i, e := range entries {

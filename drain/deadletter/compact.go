@@ -76,7 +76,7 @@ func (s *Store) copyLiveLocked(f *file) error {
 		letters, bytes = letters[:0], 0
 		return failed == nil
 	}
-	s.eachIn(f, f.size, func(entry) bool { return true }, func(l Letter, err error) bool {
+	s.eachIn(f, f.size, 0, func(entry) bool { return true }, func(l Letter, err error) bool {
 		if err != nil {
 			s.mu.Lock()
 			if !f.damaged {

@@ -142,6 +142,15 @@ func (w *walker) scan() segment.Item {
 	return it
 }
 
+// skipTo passes the records before an index without parsing them. It stops early at anything but a record.
+func (w *walker) skipTo(index uint32) {
+	it := w.scan()
+	for it.Kind == segment.Record && it.Index < uint64(index) {
+		it = w.scan()
+	}
+	w.peeked = &it
+}
+
 // next returns the next item, or false at the end of the file. The caller may retain its letter.
 func (w *walker) next() (item, bool) {
 	it := w.scan()

@@ -32,19 +32,24 @@ func (s *Store) Requeued() iter.Seq2[Letter, error] {
 // each yields the live letters that match the filters. Compaction is suspended while it runs.
 func (s *Store) each(wantFile func(*file) bool, want func(entry) bool) iter.Seq2[Letter, error] {
 	return func(yield func(Letter, error) bool) {
-		s.mu.Lock()
-		s.iterators++
-		s.mu.Unlock()
-		defer func() {
-			s.mu.Lock()
-			s.iterators--
-			s.mu.Unlock()
-		}()
+		resume := s.suspendCompaction()
+		defer resume()
 		for f, size := s.nextFile(0, wantFile); f != nil; f, size = s.nextFile(f.number, wantFile) {
-			if !s.eachIn(f, size, want, yield) {
+			if !s.eachIn(f, size, 0, want, yield) {
 				return
 			}
 		}
+	}
+}
+
+func (s *Store) suspendCompaction() (resume func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.iterators++
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.iterators--
 	}
 }
 
@@ -60,8 +65,9 @@ func (s *Store) nextFile(number uint64, want func(*file) bool) (*file, int64) {
 	return nil, 0
 }
 
-// eachIn yields the matching live letters of one file. It returns false if yield did.
-func (s *Store) eachIn(f *file, size int64, want func(entry) bool, yield func(Letter, error) bool) bool {
+// eachIn yields the matching live letters of one file. It may skip those before the record with the index from.
+// It returns false if yield did.
+func (s *Store) eachIn(f *file, size int64, from uint32, want func(entry) bool, yield func(Letter, error) bool) bool {
 	handle, done, err := s.handleOf(f)
 	if err != nil {
 		return errors.Is(err, fs.ErrNotExist) || yield(Letter{}, err)
@@ -71,6 +77,7 @@ func (s *Store) eachIn(f *file, size int64, want func(entry) bool, yield func(Le
 	if err != nil {
 		return yield(Letter{}, err)
 	}
+	w.skipTo(from)
 	for it, ok := w.next(); ok; it, ok = w.next() {
 		switch {
 		case it.damage != nil:
@@ -146,7 +153,7 @@ func (s *Store) Get(id record.ID) (Letter, error) {
 	s.mu.Unlock()
 	var found *Letter
 	var bad error
-	s.eachIn(f, size, func(e2 entry) bool { return e2 == e }, func(l Letter, err error) bool {
+	s.eachIn(f, size, e.at, func(e2 entry) bool { return e2 == e }, func(l Letter, err error) bool {
 		if err != nil {
 			bad = err
 			return true

@@ -87,7 +87,13 @@ func (s *Store) Waiting(want func(Ref, *Letter) bool) []Ref {
 // the store, is final or cannot be read; in the last case the error says why.
 func (s *Store) ReadWaiting(refs []Ref, maxBytes int) ([]*Letter, error) {
 	var letters []*Letter
-	wanted, files := map[key]int{}, map[uint64]bool{}
+	resume := s.suspendCompaction()
+	defer resume()
+	type span struct {
+		first   uint32
+		letters int
+	}
+	wanted, files := make(map[key]int, len(refs)), map[uint64]*span{}
 	var shard int32
 	s.mu.Lock()
 	for i, r := range refs {
@@ -95,21 +101,35 @@ func (s *Store) ReadWaiting(refs []Ref, maxBytes int) ([]*Letter, error) {
 			if maxBytes -= int(e.bytes); len(wanted) > 0 && (maxBytes < 0 || e.shard != shard) {
 				break
 			}
-			wanted[r.key], files[e.file], shard = i, true, e.shard
+			wanted[r.key] = i
+			shard = e.shard
+			in := files[e.file]
+			if in == nil {
+				in = &span{first: e.at}
+				files[e.file] = in
+			}
+			in.first = min(in.first, e.at)
+			in.letters++
 		}
 		letters = append(letters, nil)
 	}
 	s.mu.Unlock()
 	var failed error
-	for l, err := range s.each(func(f *file) bool { return files[f.number] }, func(e entry) bool { return e.wait != final }) {
-		if err != nil {
+	isWanted := func(f *file) bool { return files[f.number] != nil }
+	for f, size := s.nextFile(0, isWanted); f != nil; f, size = s.nextFile(f.number, isWanted) {
+		in := files[f.number]
+		s.eachIn(f, size, in.first, func(e entry) bool { return e.wait != final }, func(l Letter, err error) bool {
 			failed = cmp.Or(failed, err)
-		} else if i, ok := wanted[keyOf(l.ID)]; ok {
-			letters[i] = &l
-			if delete(wanted, keyOf(l.ID)); len(wanted) == 0 {
-				return letters, nil
+			if i, ok := wanted[keyOf(l.ID)]; ok && err == nil {
+				letters[i] = &l
+				delete(wanted, keyOf(l.ID))
+				in.letters--
 			}
-		}
+			return in.letters > 0
+		})
+	}
+	if len(wanted) == 0 { // any damage is elsewhere
+		return letters, nil
 	}
 	return letters, failed
 }

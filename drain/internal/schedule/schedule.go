@@ -84,6 +84,18 @@ func (q *Queue[K]) number(e *Entry[K]) {
 	}
 }
 
+// Len returns the number of entries, without those that are taken.
+func (q *Queue[K]) Len() int { return len(q.byDue) + len(q.line.entries) }
+
+// Evict removes a suspect that waits for its next turn. It reports false for any other entry.
+func (q *Queue[K]) Evict(e *Entry[K]) bool {
+	isPutOff := e.Reason == Suspect && e.index >= 0 && e.tries == 0
+	if isPutOff {
+		q.Remove(e)
+	}
+	return isPutOff
+}
+
 // Deferred returns the number of entries with that Reason.
 func (q *Queue[K]) Deferred() int { return q.deferred }
 
