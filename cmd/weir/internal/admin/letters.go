@@ -30,7 +30,8 @@ type LetterResult struct {
 
 const (
 	maxChangeBytes = 16 << 20
-	changeChunk    = 1000
+	// changeChunk is large because each chunk costs a sync, and may make the drain scan the store.
+	changeChunk = 64 << 10
 )
 
 // ChangeLetters requeues or drops the selected letters, depending on verb.
@@ -53,6 +54,7 @@ func ChangeLetters(ctx context.Context, stores []LetterStore, verb string, chang
 	}
 	for i, s := range stores {
 		if change.All {
+			ids[i] = slices.Grow(ids[i], int(s.Stats().Letters))
 			for letter, err := range s.List() {
 				if err != nil {
 					errs = append(errs, err) // unreadable letters are left alone
