@@ -62,7 +62,7 @@ func (s *queueServer) handleSubscription(ctx context.Context, e *weida.Subscript
 				q.takesBatches(key)
 			}
 		case weida.Granted:
-			q.Grant(key, e.Limit)
+			s.grantLocked(key, e.Limit)
 		case weida.Unsubscribed:
 			s.releaseLocked(c, func(k Key) bool { return k == key })
 			q.Unsubscribe(key)

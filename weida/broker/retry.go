@@ -87,7 +87,7 @@ func (q *Queue) endDelays() {
 // Retries and other messages take turns, so that neither kind can use up a consumer's time.
 func (q *Queue) nextFor(s *subscription) (found *entry, scanned int) {
 	s.starved = false
-	if !q.eligible(s) {
+	if !q.eligible(s) || s.awaitsReport() {
 		return nil, 0
 	}
 	returned := q.count[delayed] + q.count[due]

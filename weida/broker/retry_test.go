@@ -137,3 +137,35 @@ func TestACreditOfOneDoesNotWaitThroughALongDelay(t *testing.T) {
 		t.Errorf("delivered %+v, want the second message", got)
 	}
 }
+
+func TestAGrantThatOvertakesItsReport(t *testing.T) {
+	for name, want := range map[string]uint64{"the message is returned": 1, "it is settled": 2, "no report comes": 2} {
+		q := newFailingConsumer(t, 2).q
+		delivered := func() uint64 {
+			for q.Work() {
+				q.Step()
+				q.Done(nil)
+			}
+			n, _ := q.Delivered(Key{})
+			return n
+		}
+		q.Grant(Key{}, 1)
+		delivered()
+		sub := q.awaitReport(Key{}, 2)
+		q.Grant(Key{}, 2)
+		if delivered() != 1 {
+			t.Fatal("the second message is delivered before the report on the first")
+		}
+		switch name {
+		case "the message is returned":
+			q.Requeue(1, 1)
+		case "it is settled":
+			q.Settle(1)
+		default:
+			q.stopAwaiting(sub, sub.awaited)
+		}
+		if got := delivered(); got != want {
+			t.Errorf("%s: %d deliveries, want %d", name, got, want)
+		}
+	}
+}

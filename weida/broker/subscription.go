@@ -37,6 +37,7 @@ type subscription struct {
 	gotRetry    bool   // its latest delivery was of a due message
 	hasReturned bool   // one of its deliveries has failed
 	prefetches  bool   // it has had credit for more than one message at a time
+	awaited     uint64 // the entry.number of a delivery whose report a grant has overtaken
 	progress
 }
 
