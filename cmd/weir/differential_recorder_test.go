@@ -150,7 +150,7 @@ func splitRecords(body string) (records []string) {
 
 // batchFields are the arrays in which the formats and presets group records.
 var batchFields = []string{
-	"records", "events", "streams", "values", "resourceLogs", "scopeLogs", "logRecords", "resourceSpans", "resourceMetrics",
+	"records", "streams", "values", "resourceLogs", "scopeLogs", "logRecords", "resourceSpans", "resourceMetrics",
 }
 
 // splitJSON returns each record of a batch byte for byte, after the fields that it shares with others.

@@ -116,7 +116,9 @@ func (c *comparison) compare(t *testing.T, before, after facts) {
 	unexplained := map[string]int{}
 	for fact, n := range surplus {
 		if n != 0 {
-			unexplained[c.withoutIntended(t.Name(), fact)] += n
+			line := c.withoutIntended(t.Name(), fmt.Sprintf("%+d %s", n, fact))
+			_, rest, _ := strings.Cut(line, " ")
+			unexplained[rest] += n
 		}
 	}
 	var report strings.Builder
