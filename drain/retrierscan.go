@@ -2,6 +2,7 @@ package drain
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -13,24 +14,28 @@ import (
 // and a large requeue arrives in many parts.
 const scanPause = 2
 
-// scanResult is the waiting letters of the store, in the order of the log.
-type scanResult struct {
-	letters []scannedLetter
-	runs    []letterRun
+// scanResult is the waiting letters of the store. It is divided into blocks, because one allocation for a million
+// letters would overshoot the garbage collector's memory limit.
+type scanResult map[letterBlock][]scannedLetter
+
+// letterBlock is the part of one lane that lies in a range of blockRecords records.
+type letterBlock struct {
+	segment string
+	number  uint64 // in the segment
+	shard   int
+	stream  stream
 }
 
-// scannedLetter has no pointers, so that the garbage collector can skip a million of them.
+const blockRecords = 16 << 10
+
+// scannedLetter has no pointers, so the garbage collector need not read it.
 type scannedLetter struct {
 	waitingLetter
 	index uint64 // in its segment
-	run   int    // in scanResult.runs
 }
 
-// letterRun is what many letters have in common.
-type letterRun struct {
-	segment string
-	shard   int
-	stream  stream
+func compareBlocks(a, b letterBlock) int {
+	return cmp.Or(cmp.Compare(a.segment, b.segment), cmp.Compare(a.number, b.number))
 }
 
 // scan finds the letters of earlier runs and those that were requeued.
@@ -49,11 +54,13 @@ func (r *retrier) scan(start time.Time) {
 		if err != nil {
 			r.scanLater(now)
 		}
-		for _, letter := range found.letters {
-			run := &found.runs[letter.run]
-			l := r.parking.laneLocked(pace.Lane{Shard: run.shard, Stream: run.stream.number})
-			l.order = run.stream.order
-			r.parking.addScannedLocked(l, letter.waitingLetter)
+		for _, block := range slices.SortedFunc(maps.Keys(found), compareBlocks) {
+			l := r.parking.laneLocked(pace.Lane{Shard: block.shard, Stream: block.stream.number})
+			l.order = block.stream.order
+			for _, letter := range found[block] {
+				r.parking.addScannedLocked(l, letter.waitingLetter)
+			}
+			delete(found, block)
 		}
 		r.parking.loaded = true
 		r.drain.wakeShards()
@@ -74,9 +81,9 @@ func (p *parking) addScannedLocked(l *parkedLane, w waitingLetter) {
 	case w.inOrder || w.reason == schedule.Deferred || p.roomLocked(l) > 0:
 		p.scheduleLocked(l, w)
 	case isRequeued:
-		l.unscheduled.due = append(l.unscheduled.due, w.ref)
+		l.unscheduled.due.push(w.ref)
 	default:
-		l.unscheduled.resting = append(l.unscheduled.resting, w.ref)
+		l.unscheduled.resting.push(w.ref)
 	}
 }
 
@@ -85,40 +92,32 @@ func (r *retrier) scanLater(now time.Time) {
 	r.disk.scanAt = earliest(r.disk.scanAt, now.Add(r.opts.HoldInterval))
 }
 
-// listWaiting returns the waiting letters that can be read.
+// listWaiting returns the waiting letters that can be read. Each block is in the order of the log.
 func (r *retrier) listWaiting(now time.Time) (found scanResult, failed error) {
 	store := r.drain.dead.Stats()
-	waiting := int(store.Requeued + store.Parked)
-	if waiting == 0 {
-		return scanResult{}, nil
+	missing := store.Requeued + store.Parked
+	if missing == 0 {
+		return nil, nil
 	}
-	found.letters = make([]scannedLetter, 0, waiting)
-	runs := map[letterRun]int{}
+	found = scanResult{}
 	for l, err := range r.drain.dead.List() {
 		if r.stopping.Load() {
-			return scanResult{}, nil
+			return nil, nil
 		}
 		failed = cmp.Or(failed, err)
 		if err != nil || !l.Parked && !l.Requeued {
 			continue
 		}
-		run := letterRun{segment: l.Segment, shard: l.Shard, stream: r.drain.to.streamOf(&l.Record)}
-		number, known := runs[run]
-		if !known {
-			number = len(found.runs)
-			runs[run] = number
-			found.runs = append(found.runs, run)
-		}
-		if len(found.letters) == waiting { // a requeue is under way; growing step by step would need twice the memory
-			found.letters = slices.Grow(found.letters, int(store.Letters)-waiting)
-		}
-		found.letters = append(found.letters, scannedLetter{waitingOf(&l, run.stream.order, now), l.Index, number})
+		of := r.drain.to.streamOf(&l.Record)
+		block := letterBlock{segment: l.Segment, number: l.Index / blockRecords, shard: l.Shard, stream: of}
+		found[block] = append(found[block], scannedLetter{waitingOf(&l, of.order, now), l.Index})
+		missing--
 	}
-	if len(found.letters) >= waiting { // the damage is elsewhere
+	if missing <= 0 { // the damage is elsewhere
 		failed = nil
 	}
-	slices.SortFunc(found.letters, func(a, b scannedLetter) int {
-		return cmp.Or(cmp.Compare(found.runs[a.run].segment, found.runs[b.run].segment), cmp.Compare(a.index, b.index))
-	})
+	for _, letters := range found {
+		slices.SortFunc(letters, func(a, b scannedLetter) int { return cmp.Compare(a.index, b.index) })
+	}
 	return found, failed
 }

@@ -1,6 +1,7 @@
 package drain
 
 import (
+	"slices"
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
@@ -28,8 +29,34 @@ const (
 
 // unscheduled is the waiting letters of a lane that are only in the store. A reference may be stale.
 type unscheduled struct {
-	due, resting []deadletter.Ref
+	due, resting refQueue
 	restEnds     time.Time
+}
+
+// refQueue is a queue in chunks of up to one page, so that it grows and shrinks without copying. No chunk is empty.
+type refQueue [][]deadletter.Ref
+
+func (q *refQueue) push(ref deadletter.Ref) {
+	last := len(*q) - 1
+	if last < 0 || len((*q)[last]) == maxScheduled/pagesInSchedule {
+		*q = append(*q, []deadletter.Ref{ref})
+		return
+	}
+	(*q)[last] = append((*q)[last], ref)
+}
+
+// peek returns between 1 and n references from the start of q, which must not be empty.
+func (q *refQueue) peek(n int) []deadletter.Ref {
+	first := (*q)[0]
+	return first[:min(n, len(first))]
+}
+
+// drop removes n of the references that peek has returned.
+func (q *refQueue) drop(n int) {
+	(*q)[0] = (*q)[0][n:]
+	if len((*q)[0]) == 0 {
+		*q = slices.Delete(*q, 0, 1)
+	}
 }
 
 // endRest makes the resting letters due if it is their turn. It returns when to call it again, or the zero time.
@@ -56,11 +83,11 @@ func (p *parking) evictLocked(l *parkedLane, e *entry) {
 		return
 	}
 	delete(p.letters, e.Key)
-	l.unscheduled.resting = append(l.unscheduled.resting, e.Key)
+	l.unscheduled.resting.push(e.Key)
 }
 
 // nextPageLocked returns the list from which l should read now and how many letters, or nil.
-func (p *parking) nextPageLocked(l *parkedLane, now time.Time) (list *[]deadletter.Ref, letters int) {
+func (p *parking) nextPageLocked(l *parkedLane, now time.Time) (list *refQueue, letters int) {
 	u := &l.unscheduled
 	due, waiting := l.queue.Due()
 	hasUntried := waiting && due.IsZero()
@@ -70,28 +97,25 @@ func (p *parking) nextPageLocked(l *parkedLane, now time.Time) (list *[]deadlett
 	letters = max(p.capacity/pagesInSchedule/len(p.lanes), minScheduledInLane)
 	switch {
 	case len(u.due) > 0 && !hasUntried && !mustShrink:
-		return &u.due, min(letters, len(u.due))
+		return &u.due, letters
 	case len(u.resting) > 0 && isIdle && p.roomLocked(l) > 0:
-		return &u.resting, min(letters, len(u.resting), p.roomLocked(l))
+		return &u.resting, min(letters, p.roomLocked(l))
 	}
 	return nil, 0
 }
 
 // readPage moves up to n letters from the start of list into the schedule and the cache, unless another job is running.
-func (r *retrier) readPage(l *parkedLane, list *[]deadletter.Ref, n int) {
+func (r *retrier) readPage(l *parkedLane, list *refQueue, n int) {
 	if r.disk.busy {
 		return
 	}
-	refs, share := (*list)[:n], r.cacheBytes()
+	refs, share := list.peek(n), r.cacheBytes()
 	var letters []*deadletter.Letter
 	r.job(func() (err error) {
 		letters, err = r.drain.dead.ReadWaiting(refs, share)
 		return err
 	}, func(err error, now time.Time) {
-		*list = (*list)[len(letters):]
-		if len(*list) == 0 {
-			*list = nil // frees the array
-		}
+		list.drop(len(letters))
 		l.cache = make(map[deadletter.Ref]*deadletter.Letter, len(letters))
 		for i, letter := range letters {
 			if letter == nil { // it has left the store, or cannot be read at present

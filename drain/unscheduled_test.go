@@ -52,12 +52,12 @@ func (b *fixture) runWithSmallSchedule(sink sinks.Sink, opts Options) {
 
 func TestALargeRequeueKeepsItsOrderAcrossAnOutageAndARestart(t *testing.T) {
 	bubble(t, func(t *testing.T, b *fixture) {
-		want := numbered(0, 2000)
+		want := numbered(0, blockRecords+1000)
 		b.requeueReversed(want)
 		b.runWithSmallSchedule(sinkFunc(func(_ context.Context, batch sinks.Batch) []sinks.Outcome {
 			return sinks.Same(len(batch.Records), sinks.Outcome{Verdict: sinks.Retry, Unsent: true})
 		}), Options{BatchRecords: 16}) // the letters in flight count too
-		advance(time.Hour)
+		advance(time.Minute)
 		b.halt()
 
 		s := scripted(acceptAll)

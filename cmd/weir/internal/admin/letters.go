@@ -31,7 +31,7 @@ type LetterResult struct {
 const (
 	maxChangeBytes = 16 << 20
 	// changeChunk is large because each chunk costs a sync, and may make the drain scan the store.
-	changeChunk = 64 << 10
+	changeChunk = 16 << 10
 )
 
 // ChangeLetters requeues or drops the selected letters, depending on verb.
@@ -53,22 +53,28 @@ func ChangeLetters(ctx context.Context, stores []LetterStore, verb string, chang
 		}
 	}
 	for i, s := range stores {
+		// One slice with a million ids would overshoot the memory limit while it grows.
+		var chunks [][]record.ID
 		if change.All {
-			ids[i] = slices.Grow(ids[i], int(s.Stats().Letters))
 			for letter, err := range s.List() {
 				if err != nil {
 					errs = append(errs, err) // unreadable letters are left alone
 					continue
 				}
+				if len(ids[i]) >= changeChunk {
+					chunks = append(chunks, ids[i])
+					ids[i] = make([]record.ID, 0, changeChunk)
+				}
 				ids[i] = append(ids[i], letter.ID)
 			}
 		}
+		chunks = slices.AppendSeq(chunks, slices.Chunk(ids[i], changeChunk))
 		do := s.Requeue
 		if verb == "drop" {
 			do = s.Drop
-			errs = append(errs, s.announceDrop(ids[i]))
+			errs = append(errs, s.announceDrop(slices.Concat(chunks...)))
 		}
-		for some := range slices.Chunk(ids[i], changeChunk) {
+		for _, some := range chunks {
 			changed, err := do(ctx, some...)
 			res.Changed += changed
 			errs = append(errs, err)
