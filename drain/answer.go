@@ -137,14 +137,17 @@ func (s *session) factsOf(p *piece, f failure, v result) blame.Failure {
 	return facts
 }
 
-// backOff makes the lane wait if the endpoint is at fault, and returns what the failure means for the pace.
+// backOff makes the lane wait, unless a retry is promising and the retry budget pays for it. It returns what
+// the failure means for the pace.
 func (s *session) backOff(l *lane, f failure, v result, verdict blame.Verdict) pace.Failure {
-	// Until throttled records have had their tries, it may be the quota after all.
-	undecided := f.Class == blame.Throttled && verdict.Fate == blame.Retry
+	ofRecords := verdict.Cause == blame.Records
+	paid := s.drain.pacer.allowRetry(l.Lane, f.forBudget(ofRecords))
 	switch {
-	case verdict.Cause == blame.Chance:
-	case verdict.Cause == blame.Records && !undecided:
+	case verdict.Fate != blame.Retry: // what follows is a new request
 		l.backoff.Reset()
+	case paid && ofRecords && f.Class != blame.Throttled: // otherwise it may be the quota after all
+		l.backoff.Reset()
+	case paid && verdict.Cause == blame.Chance:
 	case verdict.Lasting:
 		l.backoff.Hold(s.drain.pacer.started(), s.opts.waits(), v.ended)
 		l.probe.watchForNew(f, v.ended)
@@ -154,7 +157,7 @@ func (s *session) backOff(l *lane, f failure, v result, verdict blame.Verdict) p
 			l.backoff.Hurry(probeAt)
 		}
 	}
-	if verdict.Cause == blame.Records && f.Class != blame.TimedOut {
+	if ofRecords && f.Class != blame.TimedOut {
 		return pace.BadRecord
 	}
 	return f.ofEndpoint(&l.backoff)

@@ -48,8 +48,8 @@ func (c *call) deadline() time.Time {
 }
 
 // ticket asks the pace for a call of that size. See pacer.start.
-func (l *loop) ticket(lane pace.Lane, size pace.Size, now time.Time) (*pace.Ticket, time.Time) {
-	return l.drain.pacer.start(l.worker, lane, size, l.drain.to.requests(size.Records), now)
+func (l *loop) ticket(lane pace.Lane, kind pace.Kind, size pace.Size, now time.Time) (*pace.Ticket, time.Time) {
+	return l.drain.pacer.start(l.worker, lane, kind, size, l.drain.to.requests(size.Records), now)
 }
 
 // call delivers b on another goroutine. It calls finish once, on the loop's, even if the sink panics or
@@ -137,7 +137,7 @@ func (c *call) end(out []sinks.Outcome, now time.Time) {
 	v.wait = min(v.wait, l.opts.RetryAfterMax)
 	l.report(v)
 
-	a := pace.Answer{Accepted: l.drain.to.requests(v.delivered), Failure: c.finish(v)}
+	a := pace.Answer{Accepted: l.drain.to.requests(v.delivered), Failure: c.finish(v), Refusal: v.refusal()}
 	if a.Failure != pace.None {
 		a.RetryAfter = v.wait
 	} else if v.slowDown {

@@ -69,6 +69,7 @@ func (to *destination) limits(opts *Options) pace.Limits {
 	l := pace.Limits{
 		Requests:         to.MaxRequests,
 		RequestsPerShard: 1,
+		Waits:            opts.waits(),
 		Rates:            to.rates,
 		Timeout:          opts.SinkTimeout / 2, // the sinks' own default
 	}

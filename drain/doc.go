@@ -31,7 +31,7 @@
 //
 // Three packages under internal/ make the decisions. None has I/O or a clock, or imports another:
 //
-//	pace       how many requests are in flight, how far apart, and how large; one for the sink
+//	pace       how many requests are in flight, how far apart and how large, and the retry budget
 //	blame      whether the records or the endpoint are at fault; one for each lane
 //	schedule   when a parked record is tried again, and when it is final
 //

@@ -113,6 +113,7 @@ func (d *Drain) EndLinger() { d.lingering.end(false) }
 // RetryNow ends every backoff and hold, because the cause may have been repaired. A Retry-After and the
 // rate limits still apply.
 func (d *Drain) RetryNow() {
+	d.pacer.with((*pace.Pace).RetryNow)
 	for _, w := range d.shards {
 		w.retryNow.Store(true)
 	}

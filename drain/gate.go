@@ -29,6 +29,7 @@ func (c *call) AwaitRequest(ctx context.Context) error {
 }
 
 // AllowRetry reports whether the sink may repeat a failed request by itself.
-func (c *call) AllowRetry() bool {
-	return c.loop.opts.RequestRateLimit == 0 && c.loop.opts.ByteRateLimit == 0
+func (c *call) AllowRetry() (allowed bool) {
+	c.loop.drain.pacer.with(func(p *pace.Pace) { allowed = p.AllowRetryWithin(c.Ticket) })
+	return allowed
 }

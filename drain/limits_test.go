@@ -15,7 +15,7 @@ import (
 // withSim runs f in virtual time on a simulation that has started.
 func withSim(t *testing.T, c simConfig, e *simEndpoint, f func(*testing.T, *sim)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSim(t, 1, c, e)
+		s := newSim(t, *firstSeed, c, e)
 		s.start()
 		defer s.close()
 		defer s.halt()

@@ -108,7 +108,8 @@ func (o *Options) Declare(s *setting.Section) {
 		"and retried if it makes no progress for this long.").AtLeast(time.Microsecond)
 	s.Time("backoff_min", &o.BackoffMin, 100*time.Millisecond, "Limit of the random wait after a "+
 		"failure. It doubles with each further failure, up to backoff_max.").AtLeast(time.Microsecond)
-	s.Time("backoff_max", &o.BackoffMax, 5*time.Second, "Maximum wait between retries.").AtLeast(time.Microsecond)
+	s.Time("backoff_max", &o.BackoffMax, 5*time.Second, "Maximum wait between retries. An endpoint that keeps "+
+		"answering 429 or 503 gets longer waits, so that its rate limiter can recover.").AtLeast(time.Microsecond)
 	s.Time("hold_interval", &o.HoldInterval, 30*time.Second, "How often weir retries an endpoint that rejects the "+
 		"credentials, the address, the method or every record.").AtLeast(time.Microsecond)
 }

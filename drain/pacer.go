@@ -19,24 +19,26 @@ type pacer struct {
 type waiter struct {
 	worker *worker
 	lane   pace.Lane
+	kind   pace.Kind
 	asked  bool // again, since the worker's last call of rest
 }
 
 // start returns a ticket if w may call the sink now. Otherwise it returns when to ask again, or the zero
 // time if w will be woken.
-func (p *pacer) start(w *worker, lane pace.Lane, size pace.Size, requests int, now time.Time,
+func (p *pacer) start(w *worker, lane pace.Lane, kind pace.Kind, size pace.Size, requests int, now time.Time,
 ) (*pace.Ticket, time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	again, ok := p.pace.Ask(lane, now)
+	again, ok := p.pace.Ask(lane, kind, now)
 	if ok && !p.yieldLocked(w, lane, now) {
 		p.removeLocked(w, func(v waiter) bool { return v.lane == lane })
-		return p.pace.Start(lane, size, requests, now), time.Time{}
+		return p.pace.Start(lane, kind, size, requests, now), time.Time{}
 	}
 	i := slices.IndexFunc(p.waiting, func(v waiter) bool { return v.worker == w && v.lane == lane })
 	if i < 0 {
-		p.waiting = append(p.waiting, waiter{worker: w, lane: lane, asked: true})
+		p.waiting = append(p.waiting, waiter{worker: w, lane: lane, kind: kind, asked: true})
 	} else {
+		p.waiting[i].kind = kind
 		p.waiting[i].asked = true
 	}
 	return nil, again
@@ -48,7 +50,7 @@ func (p *pacer) yieldLocked(w *worker, lane pace.Lane, now time.Time) bool {
 		if v.worker == w && v.lane == lane {
 			return false
 		}
-		if _, ok := p.pace.Ask(v.lane, now); ok {
+		if _, ok := p.pace.Ask(v.lane, v.kind, now); ok {
 			v.worker.signal()
 			return true
 		}
@@ -97,6 +99,20 @@ func (p *pacer) end(w *worker, t *pace.Ticket, a pace.Answer, now time.Time) {
 	defer p.mu.Unlock()
 	p.pace.End(t, a, now)
 	p.wakeOthersLocked(w)
+}
+
+// allowRetry is pace.Pace.AllowRetry.
+func (p *pacer) allowRetry(lane pace.Lane, f pace.Failure) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.pace.AllowRetry(lane.Stream, f)
+}
+
+// allowProbe is pace.Pace.AllowProbe.
+func (p *pacer) allowProbe(lane pace.Lane) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.pace.AllowProbe(lane.Stream)
 }
 
 // with calls f with the lock held.

@@ -11,7 +11,7 @@ func TestAWorkerThatLeavesGivesUpItsTurn(t *testing.T) {
 	p, now := &pacer{pace: pace.New(pace.Limits{Requests: 1, RequestsPerShard: 1, Timeout: time.Minute})}, time.Now()
 	first, second := new(worker), new(worker)
 	start := func(w *worker, shard int) *pace.Ticket {
-		ticket, _ := p.start(w, pace.Lane{Shard: shard}, pace.Size{}, 1, now)
+		ticket, _ := p.start(w, pace.Lane{Shard: shard}, pace.Delivery, pace.Size{}, 1, now)
 		return ticket
 	}
 	ticket := start(first, 0)

@@ -142,7 +142,7 @@ func (s *session) loadProbe(l *lane) {
 // sendProbe sends the probe that is loaded. It returns when to try again, or the zero time.
 func (s *session) sendProbe(l *lane, now time.Time) time.Time {
 	p := l.probe.loaded
-	t, again := s.ticket(l.Lane, p.size(), now)
+	t, again := s.ticket(l.Lane, pace.Probe, p.size(), now)
 	if t != nil {
 		l.probe.loaded = nil
 		l.probe.underWay = true
@@ -167,6 +167,9 @@ func (s *session) finishProbe(p *piece, v result) pace.Failure {
 		s.separateFirst(p, v.outcomes[0])
 		if len(v.failures) == 0 {
 			return pace.None
+		}
+		if !s.drain.pacer.allowProbe(l.Lane) {
+			l.probe.Cancel() // the next probe follows the next retry, after its backoff
 		}
 		return v.failures[0].ofEndpoint(&l.backoff)
 	}

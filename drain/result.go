@@ -1,6 +1,7 @@
 package drain
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"slices"
@@ -145,8 +146,30 @@ func (f failure) ofEndpoint(backoff *pace.Backoff) pace.Failure {
 		return pace.TimedOut
 	case backoff.Outage():
 		return pace.Down
+	}
+	return cmp.Or(f.refusal(), pace.Error)
+}
+
+// forBudget returns what the retry budget is charged for f. ofRecords says that its records are suspect.
+func (f failure) forBudget(ofRecords bool) pace.Failure {
+	if ofRecords {
+		return cmp.Or(f.refusal(), pace.BadRecord)
+	}
+	return cmp.Or(f.refusal(), pace.Error)
+}
+
+// refusal returns how the endpoint has throttled the call, or pace.None.
+func (v result) refusal() (refusal pace.Failure) {
+	for _, f := range v.failures {
+		refusal = max(refusal, f.refusal())
+	}
+	return refusal
+}
+
+func (f failure) refusal() pace.Failure {
+	switch {
 	case f.Class != blame.Throttled:
-		return pace.Error
+		return pace.None
 	case f.Status == http.StatusServiceUnavailable:
 		return pace.Unavailable
 	}

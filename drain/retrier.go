@@ -14,10 +14,6 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// quickRetries is how many letters of a lane may fail after each accepted request before the lane backs off.
-// Letters are expected to fail, so a few failures are no sign of an outage.
-const quickRetries = 32
-
 // retrier sends the letters that the schedule says are due. It holds parking.mu except while it waits.
 // retrierdisk.go has its reads and writes, and retrierscan.go finds the letters in the store.
 type retrier struct {
@@ -157,7 +153,7 @@ func (r *retrier) sendNext(l *parkedLane, now time.Time) (again time.Time, ok bo
 		batch.records = append(batch.records, letter.Record)
 	}
 	batch.records = batch.records[:batch.fitting(limit)]
-	t, again := r.ticket(l.Lane, batch.size(), now)
+	t, again := r.ticket(l.Lane, pace.Delivery, batch.size(), now)
 	if t == nil {
 		return again, false
 	}
@@ -189,12 +185,11 @@ func (r *retrier) finish(c retry, v result) (forPace pace.Failure) {
 		r.disk.changes.refused = append(r.disk.changes.refused, c.failedLetter(i, v))
 	}
 	for _, f := range v.failures {
-		if deferred && !f.Class.Objects() { // their stream is still refused
-			l.failures = max(l.failures, quickRetries)
-		}
 		r.failed(c, f, v)
-		r.backOff(l, f, v)
-		if !suspects && !f.Class.Objects() { // that a suspect fails again says nothing about the endpoint
+		r.backOff(l, f, v, deferred)
+		// That a suspect fails again says nothing about the endpoint, unless it was parked for another answer.
+		overQuota := f.Class == blame.Throttled && f.Status != c.letters[f.records[0]].Status
+		if overQuota || !suspects && !f.Class.Objects() {
 			forPace = max(forPace, f.ofEndpoint(&l.backoff))
 		}
 	}
@@ -268,7 +263,7 @@ func (c retry) failedLetter(i int, v result) deadletter.Letter {
 }
 
 // backOff makes l wait after a failure.
-func (r *retrier) backOff(l *parkedLane, f failure, v result) {
+func (r *retrier) backOff(l *parkedLane, f failure, v result, deferred bool) {
 	l.failures++
 	l.trouble = troubleOf(f, blame.Endpoint)
 	rest := v.wait
@@ -278,13 +273,19 @@ func (r *retrier) backOff(l *parkedLane, f failure, v result) {
 	if until := v.ended.Add(rest); until.After(l.restUntil) {
 		l.restUntil = until
 	}
-	ofEndpoint := f.unsent || f.Class == blame.Throttled || l.failures > quickRetries
+	stillRefused := deferred && !f.Class.Objects()
+	ofEndpoint := f.unsent || f.Class == blame.Throttled || stillRefused
+	paid := r.drain.pacer.allowRetry(l.Lane, f.forBudget(true))
 	switch {
-	case !ofEndpoint:
+	case paid && !ofEndpoint: // letters are expected to fail
 		l.backoff.Reset()
 		l.trouble = BadRecords
 	case f.Class == blame.Denied:
 		l.backoff.Hold(r.drain.pacer.started(), r.opts.waits(), v.ended)
+	case !paid && f.Class == blame.Throttled && !deferred: // the pace may not count these refusals
+		waits := r.opts.waits()
+		waits.Most = waits.Longest()
+		l.backoff.Fail(v.ticket, r.drain.pacer.started(), waits, v.ended)
 	default:
 		l.backoff.Fail(v.ticket, r.drain.pacer.started(), r.opts.waits(), v.ended)
 	}

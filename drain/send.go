@@ -48,7 +48,7 @@ func (s *session) sendNext(i int, now time.Time) (again time.Time, ok bool) {
 		limit.Records = 1
 	}
 	head := p.slice(0, p.fitting(limit))
-	t, again := s.ticket(l.Lane, head.size(), now)
+	t, again := s.ticket(l.Lane, pace.Delivery, head.size(), now)
 	if t == nil {
 		return again, false
 	}

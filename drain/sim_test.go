@@ -471,15 +471,21 @@ func (h *history) checkPrompt() {
 	h.note("push a good record")
 	h.push(0, "newest", nil)
 	began := time.Now()
-	if !h.until(30*time.Second, func() (arrived bool) {
+	limit := 30 * time.Second
+	if slices.Contains(h.bad, &sim429) || slices.Contains(h.bad, &sim503) {
+		// Such records look like an exhausted quota. Every fourth retry is then followed by a probe, every
+		// second probe is the newest record, and retries are up to a minute apart.
+		limit = 8 * time.Minute
+	}
+	if !h.until(limit, func() (arrived bool) {
 		h.locked(func() {
 			arrived = slices.ContainsFunc(h.e.records, func(r *simRecord) bool { return r.shard == 0 && r.lastArrived.After(began) })
 		})
 		return arrived
 	}) {
-		h.fail("live", "no good record arrived within 30 s")
+		h.fail("live", "no good record arrived within %v", limit)
 	}
-	h.counts["checks: first good record within 30 s"]++
+	h.counts[fmt.Sprint("checks: first good record within ", limit)]++
 }
 
 // checkFullBatches checks that an endpoint that fails at random gets mostly full batches.

@@ -77,8 +77,9 @@ type simEndpoint struct {
 	outage    *simAnswer
 	refusal   *simAnswer // what tenant 0 gets
 	server    *simServer
-	flaky     float64    // chance of a failure
-	flake     *simAnswer // that failure; nil is a 500
+	limiter   *simLimiter // unlike that of a server, it also counts the requests for bad records
+	flaky     float64     // chance of a failure
+	flake     *simAnswer  // that failure; nil is a 500
 	tokens    float64
 	filled    time.Time
 	stopping  bool // weir is stopping, so it may cancel requests
@@ -225,6 +226,9 @@ func (e *simEndpoint) answerLocked(numbers []int) (out []sinks.Outcome, took tim
 	now := time.Now()
 	e.tokens, e.filled = min(e.tokens+e.rate*now.Sub(e.filled).Seconds(), e.rate), now
 	failure := e.outage
+	if failure == nil && e.limiter != nil {
+		failure = e.limiter.answer(now)
+	}
 	switch {
 	case failure != nil:
 	case e.refusal != nil && e.tenantOf(numbers[0]) == 0:

@@ -69,6 +69,7 @@ func paceCases() []paceCase {
 		{"crashes beyond 16 at once", 80, 0, ms, simServer{crashes: 16, work: 200 * ms}, 0, nil},
 		{"one worker, 1 s a record", 1, 0, ms, simServer{workers: 1, work: time.Second, gateway: 30 * time.Second}, 0, nil},
 		{"a queue behind a 504", 200, 1000, ms, simServer{workers: 1, work: 5 * ms, spread: 0.1, gateway: 2 * time.Second}, 0, nil},
+		{"3 s for each answer, and a tenth get 429", 10, 0, ms, simServer{workers: 30, work: 3000 * ms, spread: 0.1}, 0.1, &sim429},
 	}
 }
 
@@ -171,8 +172,43 @@ func TestSendersShareAQuota(t *testing.T) {
 			least = min(least, s.confirmed())
 		}
 		t.Logf("%d records in %d requests, and %d of the slowest sender", confirmed, requests, least)
-		if confirmed < 0.7*quota*seconds || requests > 3*confirmed || least < seconds/10 {
-			t.Error("want 0.7 of the quota, at most two thirds of the requests refused, and no sender starved")
+		if confirmed < 0.7*quota*seconds || requests > 2*confirmed || least < seconds/10 {
+			t.Error("want 0.7 of the quota, at most half of the requests refused, and no sender starved")
 		}
 	})
+}
+
+// Each endpoint changes after a minute, to one that takes 40 records a second.
+func TestDeliveryFollowsAChange(t *testing.T) {
+	testtier.Full(t)
+	t.Parallel()
+	pool := func(workers int, work time.Duration) simServer {
+		return simServer{workers: workers, work: work, spread: 0.1}
+	}
+	for _, tc := range []struct {
+		name          string
+		before, after simServer
+	}{
+		{"more workers", pool(1, 500*ms), pool(20, 500*ms)},
+		{"somewhat slower answers", pool(4, 200*ms), pool(12, 300*ms)},
+		{"much slower answers", pool(2, 100*ms), pool(20, 500*ms)},
+		{"a higher quota", simServer{quota: 4, burst: 5, overQuota: &sim429}, simServer{quota: 40, burst: 5, overQuota: &sim429}},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			e := &simEndpoint{latency: ms, server: &tc.before}
+			withSim(t, simConfig{shards: 1, concurrency: 1024}, e, func(t *testing.T, s *sim) {
+				s.push(0, "small", records(7000, nil)...)
+				s.wait(time.Minute)
+				s.locked(func() { e.server = &tc.after })
+				s.wait(time.Minute)
+				before := s.confirmed()
+				s.wait(time.Minute)
+				share := float64(s.confirmed()-before) / (40 * 60)
+				t.Logf("%.2f of the capacity", share)
+				if share < 0.7 {
+					s.fail("pace", "%.2f of the capacity, want 0.7", share)
+				}
+			})
+		})
+	}
 }

@@ -29,6 +29,7 @@ type simServer struct {
 	// A quota counts requests.
 	quota, burst float64
 	overQuota    *simAnswer
+	limiter      *simLimiter
 
 	shared *sync.Mutex // if several endpoints use it
 
@@ -57,6 +58,11 @@ func (v *simServer) serve(random *rand.Rand, records int, latency time.Duration)
 	}
 	if v.meetsSickBackend(now, latency+v.work) {
 		return 0, v.sickness
+	}
+	if v.limiter != nil {
+		if refusal := v.limiter.answer(now); refusal != nil {
+			return 0, refusal
+		}
 	}
 	if v.quota > 0 {
 		v.spent, v.spentAt = max(v.spent-v.quota*now.Sub(v.spentAt).Seconds(), 0), now

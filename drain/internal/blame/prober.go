@@ -52,7 +52,9 @@ func (p *Prober) Consider(j *Judge, f Failure, v Verdict) {
 		return
 	}
 	// After a Retry-After, a probe takes the turn of the oldest records. Most turns are theirs.
-	if f.Waits && j.streak%4 != 0 {
+	// And a rate limiter may count each probe against its quota.
+	probedQuota := f.Class == Throttled && p.near > 0 && !j.known(f)
+	if (f.Waits || probedQuota) && j.streak%4 != 0 {
 		return
 	}
 	// With a probe after each retry, a balancer that takes turns could give all probes to its sick server.

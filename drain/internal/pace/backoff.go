@@ -18,6 +18,10 @@ func (w Waits) After(failures int) time.Duration {
 	return time.Duration(w.Jitter() * float64(min(limit, w.Most)))
 }
 
+// Longest returns the longest pause for an endpoint that keeps throttling, before jitter. A quota per
+// minute that counts refused requests would never reopen with the default Most of five seconds.
+func (w Waits) Longest() time.Duration { return max(w.Most, 10*min(w.Most, 5*time.Second)) }
+
 // outageFailures is how many failures in a row are an outage.
 const outageFailures = 3
 

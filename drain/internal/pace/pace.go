@@ -6,8 +6,12 @@
 //	the endpoint                         shows it by                        file
 //	works on only so many at once        slower answers, errors, timeouts   load.go
 //	takes only so many in a second       throttling                         quota.go
+//	takes only so many in a minute       throttling for seconds at a time   throttle.go
 //	takes requests only up to a size     timeouts, or accepting the halves  size.go
 //	takes nothing at present             failure after failure              backoff.go
+//
+// The retry budget (budget.go) limits the retries and probes that skip the backoff. rate.go has the
+// configured rate limits.
 //
 // Answers can also be slow, or requests fail, for reasons that have nothing to do with the pace. So
 // whatever slows down checks that this has helped, and speeds up again if it has not.
@@ -22,6 +26,7 @@ import (
 type Limits struct {
 	Requests         int // in flight; 0 is no limit
 	RequestsPerShard int
+	Waits            Waits
 	Rates            Rates
 	Timeout          time.Duration // how long an answer may take, until the endpoint shows otherwise
 }
@@ -31,6 +36,16 @@ type Lane struct {
 	Shard  int
 	Stream int
 }
+
+// Kind is the purpose of a call.
+type Kind uint8
+
+const (
+	// Delivery is a first attempt or a retry.
+	Delivery Kind = iota
+	// Probe is a copy of another record, sent directly after a failure to see whether the endpoint works.
+	Probe
+)
 
 // Failure is what a failed request says about the endpoint.
 type Failure uint8
@@ -58,6 +73,19 @@ type Answer struct {
 	Accepted   int // requests
 	Failure    Failure
 	RetryAfter time.Duration
+	// Refusal is Throttled or Unavailable if that was the answer, whatever Failure makes of it.
+	Refusal Failure
+}
+
+// overQuota reports whether a request was refused, and its records do not explain that.
+func (a Answer) overQuota() bool { return a.Refusal != None && a.Failure > BadRecord }
+
+// admitted returns how many requests have passed the endpoint's rate limiter. A bad record uses up quota too.
+func (a Answer) admitted() int {
+	if a.Failure == BadRecord || a.Failure == None && a.Refusal == None {
+		return max(a.Accepted, 1)
+	}
+	return a.Accepted
 }
 
 // Ticket is a call in flight.
@@ -67,6 +95,7 @@ type Ticket struct {
 	Started time.Time
 
 	lane     Lane
+	kind     Kind
 	size     Size
 	requests int
 	counted  bool      // it counts toward the load
@@ -88,10 +117,10 @@ const (
 
 // Pace is the state of one sink. It is not safe for concurrent use.
 type Pace struct {
-	limits Limits
-	load   load
-	size   sizing
-	quotas map[int]*quota // by stream; only for those that were throttled
+	limits  Limits
+	load    load
+	size    sizing
+	streams map[int]*stream
 
 	started  uint64 // the number of the last call
 	accepted uint64 // the highest number of an accepted call
@@ -109,16 +138,16 @@ type Pace struct {
 
 // New returns the pace for an endpoint of which nothing is known.
 func New(limits Limits) *Pace {
-	return &Pace{limits: limits, load: newLoad(), quotas: map[int]*quota{}, perShard: map[int]int{}}
+	return &Pace{limits: limits, load: newLoad(), streams: map[int]*stream{}, perShard: map[int]int{}}
 }
 
 // Ask reports whether a call may start now. If not, it returns when to ask again, which is the zero time
 // if only the end of another call can help. The pace rises only while somebody asks in vain.
-func (p *Pace) Ask(lane Lane, now time.Time) (again time.Time, ok bool) {
-	if q := p.quotas[lane.Stream]; q != nil {
-		if at, ok := q.ask(now); !ok {
-			return at, false
-		}
+func (p *Pace) Ask(lane Lane, kind Kind, now time.Time) (again time.Time, ok bool) {
+	s := p.stream(lane.Stream)
+	if at := s.opensAt(kind); at.After(now) {
+		s.waitedTill = at
+		return at, false
 	}
 	if p.rateOpensAt.After(now) {
 		return p.rateOpensAt, false
@@ -137,15 +166,17 @@ func (p *Pace) Ask(lane Lane, now time.Time) (again time.Time, ok bool) {
 }
 
 // Start notes a call that will make up to that many requests.
-func (p *Pace) Start(lane Lane, size Size, requests int, now time.Time) *Ticket {
+func (p *Pace) Start(lane Lane, kind Kind, size Size, requests int, now time.Time) *Ticket {
 	p.started++
-	t := &Ticket{Number: p.started, Started: now, lane: lane, size: size, requests: requests, counted: true}
+	t := &Ticket{Number: p.started, Started: now, lane: lane, kind: kind, size: size, requests: requests, counted: true}
 	p.inFlight++
 	p.perShard[lane.Shard]++
 	p.counted++
 	p.byAge = append(p.byAge, t)
-	if q := p.quotas[lane.Stream]; q != nil {
-		q.start(t.Number, p.usual, now)
+	s := p.stream(lane.Stream)
+	s.throttle.start(now)
+	if s.quota != nil {
+		s.quota.start(t.Number, p.usual, now)
 	}
 	if p.limits.Rates != (Rates{}) {
 		p.rateOpensAt = nextStart(p.rateOpensAt, p.limits.Rates.cost(size), now)
@@ -158,7 +189,7 @@ func (p *Pace) End(t *Ticket, a Answer, now time.Time) {
 	took := now.Sub(t.Started)
 	p.discountStrays(now)
 	p.noteTime(t, a, now)
-	p.noteQuota(t, a, now)
+	p.noteStream(t, a, now)
 	switch a.Failure {
 	case Error, Unavailable:
 		p.load.failed(t.Number)
@@ -213,30 +244,6 @@ func (p *Pace) noteTime(t *Ticket, a Answer, now time.Time) {
 	}
 	if p.load.answered(t.Number, worked, each) {
 		p.load.endRound(p.started, timeout, now)
-	}
-}
-
-// noteQuota counts an answer toward the quota of its stream.
-func (p *Pace) noteQuota(t *Ticket, a Answer, now time.Time) {
-	q := p.quotas[t.lane.Stream]
-	refused := a.Failure == Throttled || a.Failure == Unavailable
-	if q == nil && !refused && a.RetryAfter == 0 {
-		return
-	}
-	if q == nil {
-		q = &quota{}
-		p.quotas[t.lane.Stream] = q
-	}
-	if a.RetryAfter > 0 {
-		unpaced := max(p.usual/time.Duration(p.load.limit()), leastGap)
-		q.toldToWait(a, unpaced, now)
-	}
-	if q.answered(t.Number, a, now) {
-		if q.needless(now) {
-			delete(p.quotas, t.lane.Stream)
-			return
-		}
-		q.endRound(now)
 	}
 }
 
@@ -298,17 +305,12 @@ func (p *Pace) Load() int { return p.load.limit() }
 
 // RequestsPerCall returns how many requests a call may make in a row.
 func (p *Pace) RequestsPerCall(stream int) int {
-	hasQuota := p.quotas[stream] != nil // it counts and spaces single requests
+	s := p.stream(stream)
+	hasQuota := s.quota != nil || s.throttle.interval > 0 // both count and space single requests
 	if hasQuota || p.usual == 0 {
 		return 1
 	}
 	return min(max(int(callTime/p.usual), 1), mostPerCall)
-}
-
-// Throttled reports whether a stream has lately had to wait for its quota.
-func (p *Pace) Throttled(stream int, now time.Time) bool {
-	q := p.quotas[stream]
-	return q != nil && now.Before(q.waitedTill.Add(2*longestGap))
 }
 
 // earliest returns the earlier of two times, ignoring a zero time.

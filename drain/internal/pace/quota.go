@@ -13,10 +13,9 @@ import (
 // an accepted request pays for. Against a real quota, a lower rate raises that share. If it does not, the
 // refusals are random, and that share counts as whole for a while.
 type quota struct {
-	notBefore  time.Time     // the end of a Retry-After
-	gap        time.Duration // between two requests; 0 is none
-	next       time.Time     // when the gap ends
-	waitedTill time.Time     // the end of the last wait
+	notBefore time.Time     // the end of a Retry-After
+	gap       time.Duration // between two requests; 0 is none
+	next      time.Time     // when the gap ends
 
 	sinceWait    int // requests accepted since the last Retry-After
 	slowRiseTill time.Time
@@ -34,22 +33,19 @@ type quota struct {
 	random      float64 // the share that is accepted at any rate
 	randomTill  time.Time
 	sinceRandom tally
+	doubts      int // signs that the quota is real
 }
 
 const (
 	// The attempts that an accepted request pays for, by the failure of the others. Neither just makes up
 	// for the sick servers among a few, where the rate would neither rise nor fall.
-	attemptsIfThrottled   = 1.3
+	attemptsIfThrottled   = 1.4
 	attemptsIfUnavailable = 3.5
-	// The bounds of the gap. Still lower quotas are left to the Backoff.
+	// The bounds of the gap. Still lower quotas are left to the throttle.
 	leastGap   = 10 * time.Microsecond
 	longestGap = time.Second
 	// Refusals without an acceptance for outageTime say nothing about the quota.
 	outageTime = 2 * longestGap
-	// The factor gains fairness for each second of its round. So among senders that share a quota, the slow
-	// ones catch up.
-	fairness     = 0.025
-	mostFairness = 0.25
 	// longestRound bounds the memory of a round in an outage.
 	longestRound = 1 << 16
 	// Refusals are random if the share is the same at 1/uselessCut of the rate, for randomProof. By then,
@@ -57,6 +53,15 @@ const (
 	randomProof  = 5 * time.Second
 	uselessCut   = 3
 	randomMemory = time.Minute
+	// A quota that many senders share looks random to each, and they must not drive each other up. So the
+	// factor of random refusals is at least plausibleFactor, and their share stays above disprovingShare of
+	// what it was. Each doubt makes the proof four times as long. A factor below exhaustedFactor raises all.
+	plausibleFactor = 0.59
+	disprovingShare = 0.82
+	exhaustedFactor = 0.25
+	mostDoubts      = 3
+	// A Retry-After divides the rate by at least leastCut, which undoes the rise of the last round.
+	leastCut = 1.15
 	// For slowRiseTime after a Retry-After, the rate rises by at most slowRise in a second.
 	slowRise     = 0.025
 	slowRiseTime = 30 * time.Second
@@ -84,18 +89,6 @@ func (t tally) total() int { return t.accepted + t.refused }
 func (t *tally) add(more tally) {
 	t.accepted += more.accepted
 	t.refused += more.refused
-}
-
-func (q *quota) ask(now time.Time) (time.Time, bool) {
-	at := q.notBefore
-	if q.next.After(at) {
-		at = q.next
-	}
-	if at.After(now) {
-		q.waitedTill = at
-		return at, false
-	}
-	return time.Time{}, true
 }
 
 // start notes a call. usual is the time of an answer.
@@ -165,8 +158,8 @@ func (r *quotaRound) count(n int) {
 // rises only slowly. unpaced is the gap that the load alone would give.
 func (q *quota) toldToWait(a Answer, unpaced time.Duration, now time.Time) {
 	sending := now.Sub(q.notBefore)
-	if a.Failure == Throttled && sending > 0 && q.sinceWait > 0 {
-		cut := math.Sqrt(1 + a.RetryAfter.Seconds()/sending.Seconds())
+	if a.overQuota() && sending > 0 && q.sinceWait > 0 {
+		cut := max(math.Sqrt(1+a.RetryAfter.Seconds()/sending.Seconds()), leastCut)
 		q.setGap(max(q.gap, unpaced), 1/cut)
 		q.slowRiseTill = now.Add(a.RetryAfter + slowRiseTime)
 		q.round.began = now.Add(a.RetryAfter)
@@ -208,14 +201,38 @@ func (q *quota) endRound(now time.Time) {
 
 // reviewRandom stops taking refusals for random if their share has grown with the rate.
 func (q *quota) reviewRandom() {
+	if q.round.refused > 0 && q.round.share()*q.round.attempts < exhaustedFactor {
+		q.doubts = mostDoubts
+	}
 	q.sinceRandom.add(q.round.tally)
 	if q.sinceRandom.total() < 6*roundAnswers {
 		return
 	}
-	if q.sinceRandom.share() < 0.82*q.random {
+	disproved := q.sinceRandom.share() < disprovingShare*q.random
+	if disproved {
 		q.randomTill = time.Time{}
+		q.random = 0
+	}
+	switch {
+	case disproved && q.gap > 0:
+		q.doubts = min(q.doubts+1, mostDoubts)
+	case !disproved && q.gap == 0:
+		q.doubts = 0
 	}
 	q.sinceRandom = tally{}
+}
+
+// yield leaves the spacing to the throttle, except after a Retry-After. looksRandom says that the throttle
+// has found a request to be accepted directly after a refusal.
+func (q *quota) yield(looksRandom bool, now time.Time) {
+	if now.Before(q.slowRiseTill) {
+		return
+	}
+	q.gap = min(q.gap, leastInterval)
+	q.round = quotaRound{began: now}
+	if looksRandom {
+		q.doubts = 0
+	}
 }
 
 // factor returns by how much the round changes the rate.
@@ -225,7 +242,6 @@ func (q *quota) factor(now time.Time) float64 {
 	if now.Before(q.randomTill) {
 		factor /= q.random
 	}
-	factor += min(fairness*r.sending.Seconds(), mostFairness)
 	if r.refused == 0 {
 		factor = 2
 	}
@@ -253,8 +269,7 @@ func (q *quota) cutWasUseless(gap time.Duration, now time.Time) bool {
 	}
 	q.alike.add(q.round.tally)
 	q.alikeGap = min(q.alikeGap, gap)
-	enoughRounds := q.alike.total() >= 3*roundAnswers && now.Sub(q.alikeSince) >= randomProof
-	// A quota that many senders share looks random to each. They must not drive each other up without end.
-	plausible := q.alike.share()*q.round.attempts >= 0.55
+	enoughRounds := q.alike.total() >= 3*roundAnswers && now.Sub(q.alikeSince) >= randomProof<<(2*q.doubts)
+	plausible := q.alike.share()*q.round.attempts >= plausibleFactor
 	return q.gap >= uselessCut*q.alikeGap && enoughRounds && plausible
 }

@@ -1,0 +1,86 @@
+package pace
+
+import "time"
+
+// stream is the limits of one stream, across all shards. Most sinks have a single stream. Tenants have one
+// each, so that a tenant that is refused neither uses up the retries of another nor lives on them.
+type stream struct {
+	budget     budget
+	quota      *quota // nil until the stream is throttled
+	throttle   throttle
+	waitedTill time.Time // the end of the last wait for the quota or the throttle
+}
+
+func (p *Pace) stream(number int) *stream {
+	if p.streams[number] == nil {
+		p.streams[number] = new(stream)
+	}
+	return p.streams[number]
+}
+
+// opensAt returns when the next call of that kind may start.
+func (s *stream) opensAt(kind Kind) (at time.Time) {
+	// A probe that waited would get the quota's next turn, and make the refused records look bad.
+	if kind != Probe {
+		at = s.throttle.next
+	}
+	if s.quota != nil {
+		at = latest(at, latest(s.quota.notBefore, s.quota.next))
+	}
+	return at
+}
+
+// noteStream counts an answer toward the limits of its stream.
+func (p *Pace) noteStream(t *Ticket, a Answer, now time.Time) {
+	s := p.stream(t.lane.Stream)
+	s.budget.earn(a.Accepted)
+	p.noteQuota(s, t, a, now)
+	s.throttle.end(t, a, p.started, p.limits.Waits, now)
+	if s.quota != nil && s.throttle.interval > 0 {
+		s.quota.yield(s.throttle.passed > 0, now)
+	}
+}
+
+func (p *Pace) noteQuota(s *stream, t *Ticket, a Answer, now time.Time) {
+	refused := a.Failure == Throttled || a.Failure == Unavailable
+	if s.quota == nil && !refused && a.RetryAfter == 0 {
+		return
+	}
+	if s.quota == nil {
+		s.quota = new(quota)
+	}
+	q := s.quota
+	if a.RetryAfter > 0 {
+		unpaced := max(p.usual/time.Duration(p.load.limit()), leastGap)
+		q.toldToWait(a, unpaced, now)
+	}
+	if !q.answered(t.Number, a, now) {
+		return
+	}
+	if q.needless(now) {
+		s.quota = nil
+		return
+	}
+	q.endRound(now)
+	s.throttle.fastAt = now
+}
+
+// Throttled reports whether a stream has lately had to wait for its quota.
+func (p *Pace) Throttled(stream int, now time.Time) bool {
+	s := p.stream(stream)
+	return s.throttle.next.After(now) || now.Before(s.waitedTill.Add(2*longestGap))
+}
+
+// RetryNow ends the pauses that the endpoint has not asked for.
+func (p *Pace) RetryNow() {
+	for _, s := range p.streams {
+		s.throttle.next = time.Time{}
+	}
+}
+
+func latest(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}
