@@ -508,6 +508,9 @@ var edges = map[string][]string{
 	},
 	"cmd/weir-bench/internal/endpoint": {},
 	"cmd/weir-bench/internal/simulate": {},
+	"cmd/weir-bench/internal/quota": {
+		"clients/go", "cmd/weir-bench/internal/endpoint", "cmd/weir-bench/internal/proc", "internal/launch",
+	},
 	"cmd/weir-bench/internal/trouble": {
 		"cmd/weir-bench/internal/endpoint",
 		"clients/go", "cmd/weir-bench/internal/proc", "internal/launch",
@@ -525,7 +528,7 @@ var edges = map[string][]string{
 		"cmd/weir-bench/internal/baseline", "cmd/weir-bench/internal/chaos", "cmd/weir-bench/internal/compare",
 		"cmd/weir-bench/internal/forward", "cmd/weir-bench/internal/load", "cmd/weir-bench/internal/proc",
 		"cmd/weir-bench/internal/outage", "cmd/weir-bench/internal/report", "cmd/weir-bench/internal/agents",
-		"cmd/weir-bench/internal/trouble", "golang.org/x/sync/errgroup",
+		"cmd/weir-bench/internal/quota", "cmd/weir-bench/internal/trouble", "golang.org/x/sync/errgroup",
 		"cmd/weir-bench/internal/simulate", "cmd/weir-bench/internal/streams",
 		"ingest/frame", "wab/record", "github.com/spf13/cobra",
 		"weida",

@@ -139,6 +139,7 @@ func newRoot(out io.Writer) *cobra.Command {
 		newCompare(out),
 		newAgents(),
 		newTrouble(out),
+		newQuota(out),
 		newAgentsFloor(),
 		newSyscalls(out),
 		newWeida(out),
