@@ -104,16 +104,22 @@ func (s *session) sizeExplains(sent *piece, f failure, v result) (oversized bool
 	if f.unsent || f.Class == blame.TimedOut { // the pace has its own rule for timeouts
 		return false
 	}
+	quotaExplains := s.quotaExplains(sent.lane, f)
 	s.drain.pacer.with(func(p *pace.Pace) {
 		switch {
 		case s.drain.to.ownsRequests() && f.Class == blame.Throttled:
 			// Only smaller batches make such a sink send fewer requests at once.
 			p.Shrink(sent.slice(0, max((sent.len()+1)/2, v.delivered)).size(), v.ended)
-		case v.delivered == 0 && !sent.lane.judge.Noisy(f.Class):
+		case v.delivered == 0 && !sent.lane.judge.Noisy(f.Class) && !quotaExplains:
 			oversized = p.Oversized(sent.size(), v.ended)
 		}
 	})
 	return oversized
+}
+
+func (s *session) quotaExplains(l *lane, f failure) (explains bool) {
+	s.drain.pacer.with(func(p *pace.Pace) { explains = f.Class == blame.Throttled && p.HasLowQuota(l.Stream) })
+	return explains
 }
 
 // factsOf describes to the judge how p failed.
@@ -129,6 +135,7 @@ func (s *session) factsOf(p *piece, f failure, v result) blame.Failure {
 		Alone:   p.len() == 1 || s.drain.to.OneByOne,
 		Unsent:  f.unsent,
 		Waits:   v.wait > 0,
+		Quota:   s.quotaExplains(p.lane, f),
 		Passed:  p.spans[0].From.Before(p.lane.horizon),
 	}
 	if f.overtaken {

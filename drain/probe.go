@@ -142,7 +142,14 @@ func (s *session) loadProbe(l *lane) {
 // sendProbe sends the probe that is loaded. It returns when to try again, or the zero time.
 func (s *session) sendProbe(l *lane, now time.Time) time.Time {
 	p := l.probe.loaded
-	t, again := s.ticket(l.Lane, pace.Probe, p.size(), now)
+	kind := pace.Probe
+	if l.probe.Waits() {
+		if again, ok := l.backoff.Ask(now); !ok {
+			return again
+		}
+		kind = pace.Delivery
+	}
+	t, again := s.ticket(l.Lane, kind, p.size(), now)
 	if t != nil {
 		l.probe.loaded = nil
 		l.probe.underWay = true
@@ -161,6 +168,10 @@ func (l *lane) cancelProbe() {
 func (s *session) finishProbe(p *piece, v result) pace.Failure {
 	l := p.lane
 	l.probe.underWay = false
+	if v.refusal() != pace.None && l.probe.Throttled() {
+		l.backoff.Fail(v.ticket, s.drain.pacer.started(), s.opts.waits(), v.ended)
+		return v.failures[0].ofEndpoint(&l.backoff)
+	}
 	if v.delivered == 0 {
 		l.probe.lastFailed = p.spans[0].From
 		l.probe.Failed(v.ended.Sub(v.ticket.Started) + v.wait)

@@ -268,9 +268,10 @@ func TestDeliveryResumesSoonAfterAnOutage(t *testing.T) {
 }
 
 func TestBadRecordsAreIsolatedUnderALowQuota(t *testing.T) {
-	for _, bad := range []*simAnswer{&sim400, &sim500} {
+	for i, bad := range []*simAnswer{&sim400, &sim500, &sim400, &sim500} {
+		algorithm := []string{tokenBucket, noBurst}[i/2]
 		e := &simEndpoint{latency: 30 * ms}
-		e.limiter = &simLimiter{algorithm: tokenBucket, limit: 10, window: time.Minute, status: 429}
+		e.limiter = &simLimiter{algorithm: algorithm, limit: 10, window: time.Minute, status: 429}
 		withSim(t, simConfig{shards: 1, opts: drain.Options{BatchRecords: 20}}, e, func(t *testing.T, s *sim) {
 			s.push(0, "small", slices.Repeat(slices.Concat(records(1, bad), records(399, nil)), 4)...)
 			if !s.until(time.Hour, func() bool { return len(s.missing()) == 0 && len(s.letters()) == 4 }) {
@@ -294,7 +295,7 @@ func TestParkedRecordsKeepToALowQuota(t *testing.T) {
 					r.bad = nil
 				}
 			})
-			if !s.until(time.Hour, func() bool { return len(s.missing()) == 0 }) {
+			if !s.until(3*time.Hour, func() bool { return len(s.missing()) == 0 }) { // rounds are up to an hour apart
 				s.fail("live", "%d records are still parked", len(s.missing()))
 			}
 			s.wantFewRefusals(before)

@@ -35,6 +35,8 @@ const (
 	// sureAfter is how many records are parked for an answer that is often random, before others lose their second
 	// try. Only a second try that succeeds shows noise, so without any, a wrong guess would confirm itself.
 	sureAfter = 16
+	// quotaStrikes is how often records may lose their turn in a quota to others before they are suspect.
+	quotaStrikes = 16
 	// The noise of a class is about the number of its failures among the last noiseSpan accepted requests.
 	// One request adds at most mostFails, since it may have met an outage.
 	noiseSpan = 16
@@ -108,6 +110,7 @@ type Failure struct {
 	Alone   bool // each record had a request to itself
 	Unsent  bool // nothing reached the endpoint
 	Waits   bool // the endpoint named a time to retry
+	Quota   bool // a known quota may explain it
 	Passed  bool // a later record has been accepted
 }
 
@@ -288,6 +291,8 @@ func (j *Judge) pointsAtRecords(f Failure, h History) bool {
 	}
 	switch {
 	case patience == Forever:
+		return false
+	case f.Quota && h.strikes <= quotaStrikes:
 		return false
 	case f.Class.Objects() || j.known(f):
 		return true

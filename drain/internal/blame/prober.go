@@ -15,6 +15,8 @@ type Prober struct {
 	reach      reach
 	near       int  // probes of the nearest records since a request was accepted
 	lastNewest bool // the last probe was the newest record
+	turns      int  // how often a throttled probe may still be replaced
+	waits      bool // the next probe is such a replacement
 	spread     uint32
 	notBefore  time.Time // of the next probe in a Series
 }
@@ -39,6 +41,9 @@ const nearProbes = 16
 // plainRetries is how often a request is simply repeated. An accepted probe changes the key of its batch,
 // which an endpoint may need to recognize the repeat.
 const plainRetries = 3
+
+// probeTurns is how often a probe that a quota has refused is replaced by another.
+const probeTurns = 8
 
 // Due reports whether a probe should be sent before anything else.
 func (p *Prober) Due() bool { return p.reach != noProbe }
@@ -66,6 +71,10 @@ func (p *Prober) Consider(j *Judge, f Failure, v Verdict) {
 	repeated := j.order == Any && j.streak > plainRetries+j.byChance(f.Class)
 	if !definite && !repeated && failing < Patience {
 		return
+	}
+	p.turns = 0
+	if f.Class != Throttled && j.order != Series {
+		p.turns = probeTurns
 	}
 	patience := j.order.Patience(f.Class)
 	longEnough := failing >= patience || j.known(f) && patience != Forever
@@ -117,6 +126,7 @@ func (p *Prober) Target(order Order, records int, grown bool) int {
 
 // Failed notes a probe that failed after took, which includes a wait that the endpoint asks for.
 func (p *Prober) Failed(took time.Duration) {
+	p.waits = false
 	slow := took >= time.Second
 	if slow && p.reach == opening && p.near > 1 {
 		p.near = nearProbes // the others would take too long
@@ -127,7 +137,24 @@ func (p *Prober) Failed(took time.Duration) {
 }
 
 // Cancel calls the next probe off.
-func (p *Prober) Cancel() { p.reach = noProbe }
+func (p *Prober) Cancel() {
+	p.reach = noProbe
+	p.waits = false
+}
+
+// Throttled notes a probe that was throttled, and reports whether another replaces it. If not, call Failed.
+// A request that fails for a bad record uses up a quota's turn. Unless a probe gets the next turn, no probe
+// is ever accepted, and the record is never found.
+func (p *Prober) Throttled() (replaced bool) {
+	p.waits = p.turns > 0 && p.Due()
+	if p.waits {
+		p.turns--
+	}
+	return p.waits
+}
+
+// Waits reports whether the next probe waits for its turn, as a retry does.
+func (p *Prober) Waits() bool { return p.waits }
 
 // Accepted notes that a request was accepted, a probe or not.
 func (p *Prober) Accepted() { *p = Prober{spread: p.spread} }

@@ -47,14 +47,13 @@ func (p *Pace) AllowRetry(stream int, f Failure) bool {
 // AllowProbe charges a failed probe to the retry budget, and reports whether another may follow at once.
 // Where a low quota is known, it explains the failure, and further probes would only use it up.
 func (p *Pace) AllowProbe(stream int) bool {
-	s := p.stream(stream)
-	return s.budget.spend(price(BadRecord), probeReserve) && s.throttle.interval == 0
+	return p.stream(stream).budget.spend(price(BadRecord), probeReserve) && !p.HasLowQuota(stream)
 }
 
 // AllowRetryWithin is like AllowRetry for a request that the sink would repeat within the call t. Such a
 // request waits for no limit.
 func (p *Pace) AllowRetryWithin(t *Ticket) bool {
 	rates := p.limits.Rates
-	limited := rates.Requests > 0 || rates.Bytes > 0 || p.stream(t.lane.Stream).throttle.interval > 0
+	limited := rates.Requests > 0 || rates.Bytes > 0 || p.HasLowQuota(t.lane.Stream)
 	return !limited && p.AllowRetry(t.lane.Stream, Error)
 }

@@ -80,14 +80,6 @@ type Answer struct {
 // overQuota reports whether a request was refused, and its records do not explain that.
 func (a Answer) overQuota() bool { return a.Refusal != None && a.Failure > BadRecord }
 
-// admitted returns how many requests have passed the endpoint's rate limiter. A bad record uses up quota too.
-func (a Answer) admitted() int {
-	if a.Failure == BadRecord || a.Failure == None && a.Refusal == None {
-		return max(a.Accepted, 1)
-	}
-	return a.Accepted
-}
-
 // Ticket is a call in flight.
 type Ticket struct {
 	// Number counts the calls from 1, as they start.

@@ -71,6 +71,9 @@ func (p *Pace) Throttled(stream int, now time.Time) bool {
 	return s.throttle.next.After(now) || now.Before(s.waitedTill.Add(2*longestGap))
 }
 
+// HasLowQuota reports whether a stream is known to have a quota that refuses it for seconds at a time.
+func (p *Pace) HasLowQuota(stream int) bool { return p.stream(stream).throttle.interval > 0 }
+
 // RetryNow ends the pauses that the endpoint has not asked for.
 func (p *Pace) RetryNow() {
 	for _, s := range p.streams {

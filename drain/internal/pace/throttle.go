@@ -115,14 +115,28 @@ func (h *throttle) gap(now time.Time) time.Duration {
 // end notes an answer. started is the number of the last call that has started.
 func (h *throttle) end(t *Ticket, a Answer, started uint64, w Waits, now time.Time) {
 	h.inFlight--
-	if requests := a.admitted(); requests > 0 {
-		h.accepted(t, requests, w, now)
+	admitted := a.Accepted
+	if h.admitsFailure(a) {
+		admitted = max(admitted, 1)
+	}
+	if admitted > 0 {
+		h.accepted(t, admitted, w, now)
 	}
 	if a.overQuota() {
 		h.refused(t, a, started, w, now)
 	} else if a.Failure > BadRecord {
 		h.streak = streak{}
 	}
+}
+
+// admitsFailure reports whether a request that was not accepted has still passed the rate limiter.
+func (h *throttle) admitsFailure(a Answer) bool {
+	if a.Refusal != None {
+		return a.Failure == BadRecord
+	}
+	// An outage can alternate between 503 and other errors, which must not look like a quota.
+	hasQuota := h.interval > 0 || h.streak.refusal == Throttled
+	return hasQuota || a.Failure <= BadRecord
 }
 
 func (h *throttle) refused(t *Ticket, a Answer, started uint64, w Waits, now time.Time) {
