@@ -18,7 +18,7 @@ import (
 //	rising    is higher                         halves              falling
 //	steady    is about what is allowed          moves toward that   steady
 //	steady    has been low for some rounds      doubles             rising
-//	steady    has jumped, or was high for long  halves              falling
+//	steady    has been high for many rounds     halves              falling
 //	falling   has fallen much                   halves              falling
 //	falling   has not                           doubles             steady
 //
@@ -159,23 +159,22 @@ func (l *load) decide() (phase, float64) {
 	case !l.round.wanted && mean-margin <= 2*allowed:
 		return l.phase, 1 // there was too little to send to learn anything
 	case l.phase == steady:
-		return l.decideSteady(mean, margin, allowed)
+		return l.decideSteady(mean, allowed)
 	case mean-margin > allowed:
 		return falling, 0.5
 	}
 	return rising, 2
 }
 
-func (l *load) decideSteady(mean, margin, allowed float64) (phase, float64) {
+func (l *load) decideSteady(mean, allowed float64) (phase, float64) {
 	if queue := mean > (l.unloaded+allowed)/2; queue {
 		l.high++
 		l.low = 0
 	} else {
 		l.low++
 	}
-	jumped := mean-margin > 1.5*allowed
 	switch {
-	case jumped || l.high >= highRounds:
+	case l.high >= highRounds:
 		return falling, 0.5
 	case l.low >= lowRounds:
 		return rising, 2

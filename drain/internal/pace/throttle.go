@@ -161,7 +161,7 @@ func (h *throttle) refused(t *Ticket, a Answer, started uint64, w Waits, now tim
 	h.cycle.refused++
 	s.pauses++
 	jitter := 1 + pauseJitter*(2*w.Jitter()-1)
-	h.next = now.Add(scale(min(h.pause(now), max(w.Longest(), h.interval)), jitter))
+	h.next = now.Add(scale(min(h.pause(a, now), max(w.Longest(), h.interval)), jitter))
 }
 
 // beginCheck returns the retries of a check if one is due, or 0.
@@ -178,15 +178,16 @@ func (h *throttle) beginCheck(retryAfter time.Duration) int {
 }
 
 // pause follows the table for a refusal.
-func (h *throttle) pause(now time.Time) time.Duration {
+func (h *throttle) pause(a Answer, now time.Time) time.Duration {
 	lasted := now.Sub(h.streak.began)
 	switch {
 	case h.streak.pauses == 1:
 		return h.interval / 2
 	case h.interval > 0:
 		return max(h.interval, lasted/2, scale(h.lastStreak, closedAgain)-lasted)
-	case h.streak.refusal == Unavailable:
-		return lasted / 24 // it is probably an outage, whose end should be noticed soon
+	case a.Refusal == Unavailable, a.RetryAfter > 0:
+		// The end of an outage should be noticed soon, and Retry-After is usually long enough.
+		return lasted / 24
 	}
 	return lasted / 2
 }
@@ -218,7 +219,7 @@ func (h *throttle) endCycle(t *Ticket, w Waits) {
 	if h.interval == 0 && lasted < least {
 		return
 	}
-	h.endCheck(lasted)
+	h.endCheck(t, lasted)
 	// If a probe needed no pause, the endpoint has refused the records and not the rate.
 	probePassed := t.kind == Probe && t.Started.Sub(h.streak.last) < leastInterval
 	if probePassed || h.passed == checksToPass {
@@ -238,12 +239,14 @@ func (h *throttle) endCycle(t *Ticket, w Waits) {
 	h.cycleBegan = t.Started
 }
 
-// endCheck notes whether the streak, which lasted that long, has ended within a check.
-func (h *throttle) endCheck(lasted time.Duration) {
+// endCheck notes whether the streak, which lasted that long, has ended within a check. A probe that has
+// waited only for Retry-After counts as a check too.
+func (h *throttle) endCheck(t *Ticket, lasted time.Duration) {
 	h.unchecked++
 	// To a distant endpoint, the retries alone can take long enough for the quota to refill.
 	tooSlow := h.passed == 0 && lasted > h.interval/4
-	if h.streak.pauses > 0 || tooSlow {
+	failed := h.streak.pauses > 0 || tooSlow
+	if failed && t.kind != Probe {
 		h.passed = 0
 		return
 	}
@@ -255,7 +258,7 @@ func (h *throttle) nextInterval(waited time.Duration, w Waits) time.Duration {
 	unearned := float64(h.cycle.refused) - float64(h.cycle.accepted)*refusalsEarned(h.streak.refusal)
 	switch {
 	case h.passed > 0:
-		return max(h.interval/2, leastInterval)
+		return min(h.interval, max(h.interval/2, leastInterval))
 	case h.interval > 0:
 		factor := min(max(math.Exp(intervalGain*unearned), 0.5), mostGrowth)
 		return min(scale(h.interval, factor), 3*w.Longest()) // each of many senders may get less than one a minute

@@ -1,0 +1,147 @@
+package blame
+
+import (
+	"slices"
+	"testing"
+	"time"
+)
+
+// request is one request that fails again and again, a second apart.
+type request struct {
+	Failure
+	judge  Judge
+	prober Prober
+}
+
+func newRequest(order Order, class Class, records int) *request {
+	f := Failure{Answer: Answer{Class: class, Status: 1}, Records: records, Alone: records == 1, End: time.Unix(1e9, 0)}
+	return &request{Failure: f, judge: NewJudge(order, 0)}
+}
+
+func (r *request) fail() Verdict {
+	r.Number++
+	r.Witness = r.Number + 1
+	r.Start = r.End
+	r.End = r.End.Add(time.Second)
+	v := r.judge.Failed(r.Failure)
+	r.prober.Consider(&r.judge, r.Failure, v)
+	r.History = v.History
+	return v
+}
+
+func (r *request) acceptAnother() {
+	r.Number++
+	r.judge.Accepted(r.Number, History{}, false)
+}
+
+func TestWhenRecordsAreHalvedOrParked(t *testing.T) {
+	const never = 100
+	underQuota := newRequest(Any, Throttled, 8)
+	underQuota.Quota = true
+	unsent := newRequest(Any, Failed, 1)
+	unsent.Unsent = true
+	for name, tc := range map[string]struct {
+		*request
+		othersPass bool
+		fate       Fate
+		failures   int
+	}{
+		"too large":               {newRequest(Any, TooLarge, 8), false, Halve, 1},
+		"rejected":                {newRequest(Any, Rejected, 8), false, Halve, 2},
+		"rejected alone":          {newRequest(Any, Rejected, 1), false, Park, 2},
+		"an outage":               {newRequest(Any, Failed, 8), false, Retry, never},
+		"fails while others pass": {newRequest(Any, Failed, 1), true, Park, 3},
+		"the same in order":       {newRequest(Mostly, Failed, 1), true, Park, 11},
+		"throttled":               {newRequest(Any, Throttled, 8), true, Halve, 11},
+		"throttled by a quota":    {underQuota, true, Halve, 19},
+		"a throttled metric":      {newRequest(Series, Throttled, 1), true, Retry, never},
+		"never overtaken":         {newRequest(Always, Rejected, 1), true, Retry, never},
+		"not sent":                {unsent, true, Retry, never},
+	} {
+		fate, failures := Retry, 0
+		for ; fate == Retry && failures < never; failures++ {
+			fate = tc.fail().Fate
+			if tc.othersPass {
+				tc.acceptAnother()
+			}
+		}
+		if fate != tc.fate || failures != tc.failures {
+			t.Errorf("%s: fate %d after %d failures, want %d after %d", name, fate, failures, tc.fate, tc.failures)
+		}
+	}
+}
+
+func TestAnEndpointThatRejectsEverythingUsesUpTheCredit(t *testing.T) {
+	for before, want := range map[int]int{0: 31, 1000: 0} {
+		r := newRequest(Any, Rejected, 1)
+		r.judge = NewJudge(Any, before)
+		parked := 0
+		for range 100 {
+			parked += r.fail().Parked
+		}
+		if v := r.fail(); parked != want || !v.Lasting {
+			t.Errorf("%d parked after %d, want %d; the last verdict is %+v", parked, before, want, v)
+		}
+	}
+}
+
+func TestAsManyFailuresAsUsualAreChance(t *testing.T) {
+	r := newRequest(Any, Failed, 8)
+	r.fail()
+	r.fail()
+	r.judge.Accepted(r.Number, r.History, false)
+	r.History = History{}
+	if got := []Cause{r.fail().Cause, r.fail().Cause, r.fail().Cause}; !slices.Equal(got, []Cause{Chance, Chance, Endpoint}) {
+		t.Errorf("the causes are %v", got)
+	}
+}
+
+func TestWhichFailuresAreFollowedByAProbe(t *testing.T) {
+	for name, tc := range map[string]struct {
+		*request
+		want []int
+	}{
+		"errors":          {newRequest(Any, Failed, 1), []int{4, 5, 6, 8, 9, 10, 11, 12, 13, 14, 16}},
+		"errors in order": {newRequest(Mostly, Failed, 1), []int{10, 11, 12, 13, 14, 16}},
+		"throttled":       {newRequest(Any, Throttled, 1), []int{10, 12, 16}},
+		"never overtaken": {newRequest(Always, Failed, 1), nil},
+	} {
+		var got []int
+		for failure := 1; failure <= 16; failure++ {
+			tc.fail()
+			if tc.prober.Due() {
+				got = append(got, failure)
+				tc.prober.Target(Any, 100, false)
+				tc.prober.Cancel()
+			}
+		}
+		if !slices.Equal(got, tc.want) {
+			t.Errorf("%s: probes after failures %v, want %v", name, got, tc.want)
+		}
+	}
+}
+
+func TestProbesTryTheNearestThenTheNewestThenSpreadOut(t *testing.T) {
+	p := Prober{reach: opening}
+	for i, want := range []int{0, Newest, 50, 25, 75} {
+		if got := p.Target(Any, 100, i < 2); got != want {
+			t.Errorf("probe %d is record %d, want %d", i, got, want)
+		}
+	}
+}
+
+func TestAThrottledProbeIsReplacedOnlyAfterAnotherKindOfFailure(t *testing.T) {
+	for class, want := range map[Class]int{Failed: 8, Throttled: 0} {
+		r := newRequest(Any, class, 8)
+		for range 10 {
+			r.fail()
+		}
+		replaced := 0
+		for replaced < 100 && r.prober.Throttled() {
+			replaced++
+		}
+		if replaced != want {
+			t.Errorf("class %d: %d replacements, want %d", class, replaced, want)
+		}
+	}
+}
