@@ -224,7 +224,7 @@ func TestALowQuotaIsForgotten(t *testing.T) {
 	}{
 		"healthy":                          {simServer{}, 0, 2 * time.Minute},
 		"half get 429":                     {simServer{}, 0.5, 15 * time.Minute},
-		"one of two backends answers 429":  {simServer{backends: 2, sick: 1, sickness: &sim429}, 0, 5 * time.Minute},
+		"one of two backends answers 429":  {simServer{backends: 2, sick: 1, sickness: &sim429}, 0, 10 * time.Minute},
 		"two of three backends answer 503": {simServer{backends: 3, sick: 2, sickness: &sim503}, 0, 5 * time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -310,6 +310,24 @@ func (s *sim) wantFewRefusals(from int) {
 		s.t.Logf("%d of %d requests were refused", refused, all)
 		if 2*refused > all {
 			s.t.Error("want at most half")
+		}
+	})
+}
+
+func TestAnOutageDoesNotLowerAKnownQuota(t *testing.T) {
+	e := &simEndpoint{latency: ms, server: &simServer{quota: 50, burst: 5, overQuota: &sim429, work: 30 * ms}}
+	withSim(t, simConfig{shards: 1, concurrency: 1024}, e, func(t *testing.T, s *sim) {
+		s.push(0, "small", records(2500, nil)...)
+		s.wait(20 * time.Second)
+		s.locked(func() { e.outage = &sim503 })
+		s.wait(time.Minute)
+		s.locked(func() { e.outage = nil })
+		before := s.confirmed()
+		s.wait(30 * time.Second)
+		share := float64(s.confirmed()-before) / (50 * 30)
+		t.Logf("%.2f of the quota", share)
+		if share < 0.7 {
+			t.Error("want 0.7")
 		}
 	})
 }

@@ -62,7 +62,6 @@ func (p *Pace) noteQuota(s *stream, t *Ticket, a Answer, now time.Time) {
 		return
 	}
 	q.endRound(now)
-	s.throttle.fastAt = now
 }
 
 // Throttled reports whether a stream has lately had to wait for its quota.

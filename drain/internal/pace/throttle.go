@@ -26,7 +26,6 @@ type throttle struct {
 	spacing  time.Duration // at most the interval
 
 	inFlight int
-	fastAt   time.Time // when the stream last proved fast enough for the quota type
 
 	cycle      tally
 	cycleBegan time.Time // zero until a streak has ended
@@ -56,9 +55,8 @@ func (s *streak) active() bool { return s.refusal != None }
 func (s *streak) long() bool { return s.last.Sub(s.began) >= leastStreak }
 
 const (
-	// A streak suggests a low quota if it lasts leastStreak, or twice that within fastMemory of fastAt.
+	// A streak suggests a low quota if it lasts leastStreak.
 	leastStreak = time.Second
-	fastMemory  = 10 * time.Second
 	// leastInterval is where the quota type takes over.
 	leastInterval = 100 * time.Millisecond
 	// Each refusal that was not earned multiplies the interval by exp(intervalGain), up to mostGrowth a cycle.
@@ -192,7 +190,7 @@ func (h *throttle) pause(a Answer, now time.Time) time.Duration {
 	return lasted / 2
 }
 
-func (h *throttle) forget() { *h = throttle{inFlight: h.inFlight, fastAt: h.fastAt} }
+func (h *throttle) forget() { *h = throttle{inFlight: h.inFlight} }
 
 // accepted notes the accepted requests of a call.
 func (h *throttle) accepted(t *Ticket, requests int, w Waits, now time.Time) {
@@ -212,19 +210,12 @@ func (h *throttle) accepted(t *Ticket, requests int, w Waits, now time.Time) {
 // endCycle sets the interval and the spacing. t is the accepted call that has ended the streak.
 func (h *throttle) endCycle(t *Ticket, w Waits) {
 	lasted := t.Started.Sub(h.streak.began)
-	least := leastStreak
-	if t.Started.Sub(h.fastAt) < fastMemory {
-		least *= 2
-	}
-	if h.interval == 0 && lasted < least {
+	if h.interval == 0 && lasted < leastStreak {
 		return
 	}
 	h.endCheck(t, lasted)
-	// If a probe needed no pause, the endpoint has refused the records and not the rate.
-	probePassed := t.kind == Probe && t.Started.Sub(h.streak.last) < leastInterval
-	if probePassed || h.passed == checksToPass {
+	if h.passed == checksToPass {
 		h.forget()
-		h.fastAt = t.Started
 		return
 	}
 	accepted := time.Duration(max(h.cycle.accepted, 1))
@@ -239,8 +230,8 @@ func (h *throttle) endCycle(t *Ticket, w Waits) {
 	h.cycleBegan = t.Started
 }
 
-// endCheck notes whether the streak, which lasted that long, has ended within a check. A probe that has
-// waited only for Retry-After counts as a check too.
+// endCheck notes whether the streak, which lasted that long, has ended within a check. A probe is a check too,
+// because it does not wait for the pause.
 func (h *throttle) endCheck(t *Ticket, lasted time.Duration) {
 	h.unchecked++
 	// To a distant endpoint, the retries alone can take long enough for the quota to refill.

@@ -60,21 +60,6 @@ func TestTheSecondLongStreakShowsALowQuota(t *testing.T) {
 	between(t, "spacing", d.wait(), 3*time.Second, 5*time.Second)
 }
 
-func TestAStreamThatWasFastNeedsLongerStreaks(t *testing.T) {
-	for _, fast := range []bool{false, true} {
-		d := newDriver()
-		if fast {
-			d.repeat(10, throttled, accepted, accepted, accepted)
-		}
-		for range 2 {
-			d.call(ms, throttled)
-			d.pass(1500 * ms)
-			d.call(ms, accepted)
-		}
-		equal(t, "low quota", d.HasLowQuota(0), !fast)
-	}
-}
-
 func TestTheIntervalBalancesRefusalsAndAcceptances(t *testing.T) {
 	for _, tc := range []struct {
 		accepted, refused int
@@ -114,9 +99,11 @@ func TestWhatEndsALowQuota(t *testing.T) {
 	for name, events := range map[string]func(*driver){
 		"many accepted requests": func(d *driver) { d.repeat(257, accepted) },
 		"a long time":            func(d *driver) { d.call(time.Hour, accepted) },
-		"an accepted probe": func(d *driver) {
-			d.call(ms, throttled)
-			d.End(d.start(Probe), accepted, d.now)
+		"accepted probes": func(d *driver) {
+			for range 3 {
+				d.call(ms, throttled)
+				d.End(d.start(Probe), accepted, d.now)
+			}
 		},
 		"refusals at any rate": func(d *driver) { d.repeat(10, throttled, accepted) },
 	} {
