@@ -282,10 +282,6 @@ func (r *retrier) backOff(l *parkedLane, f failure, v result, deferred bool) {
 		l.trouble = BadRecords
 	case f.Class == blame.Denied:
 		l.backoff.Hold(r.drain.pacer.started(), r.opts.waits(), v.ended)
-	case !paid && f.Class == blame.Throttled && !deferred: // the pace may not count these refusals
-		waits := r.opts.waits()
-		waits.Most = waits.Longest()
-		l.backoff.Fail(v.ticket, r.drain.pacer.started(), waits, v.ended)
 	default:
 		l.backoff.Fail(v.ticket, r.drain.pacer.started(), r.opts.waits(), v.ended)
 	}

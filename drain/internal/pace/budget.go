@@ -8,7 +8,7 @@ const (
 	// earned is the tokens for an accepted request.
 	earned = 32
 	// budgetTokens is how many tokens can be saved up.
-	budgetTokens = 16 * earned
+	budgetTokens = 4 * earned
 	// probeReserve is kept for probes, so that retries cannot starve the search for a good record.
 	probeReserve = earned
 )

@@ -17,7 +17,7 @@ func TestAcceptedRequestsEarnRetries(t *testing.T) {
 		d := newDriver()
 		retry := func() bool { return d.AllowRetry(0, failure) }
 		d.repeat(100, accepted)
-		equal(t, "retries saved up", countWhile(retry), 16*each)
+		equal(t, "retries saved up", countWhile(retry), 4*each)
 		d.repeat(3, accepted)
 		equal(t, "retries for three requests", countWhile(retry), 3*each)
 		equal(t, "another tenant may retry", d.AllowRetry(1, failure), true)
@@ -27,7 +27,7 @@ func TestAcceptedRequestsEarnRetries(t *testing.T) {
 func TestProbesAndTheSinksOwnRetriesShareTheBudget(t *testing.T) {
 	d := newDriver()
 	call := d.start(Delivery)
-	equal(t, "retries within a call", countWhile(func() bool { return d.AllowRetryWithin(call) }), 128)
+	equal(t, "retries within a call", countWhile(func() bool { return d.AllowRetryWithin(call) }), 32)
 	equal(t, "probes from the reserve", countWhile(func() bool { return d.AllowProbe(0) }), 32)
 	d.End(call, accepted, d.now)
 	equal(t, "a retry before the reserve is refilled", d.AllowRetry(0, Error), false)

@@ -19,6 +19,7 @@ type quota struct {
 
 	sinceWait    int // requests accepted since the last Retry-After
 	slowRiseTill time.Time
+	lastRise     float64 // the factor of the last round, until a Retry-After has undone it
 
 	round        quotaRound
 	lastStart    time.Time
@@ -60,7 +61,7 @@ const (
 	disprovingShare = 0.82
 	exhaustedFactor = 0.25
 	mostDoubts      = 3
-	// A Retry-After divides the rate by at least leastCut, which undoes the rise of the last round.
+	// A Retry-After divides the rate by at least leastCut, and undoes the rise of the last round.
 	leastCut = 1.15
 	// For slowRiseTime after a Retry-After, the rate rises by at most slowRise in a second.
 	slowRise     = 0.025
@@ -159,7 +160,8 @@ func (r *quotaRound) count(n int) {
 func (q *quota) toldToWait(a Answer, unpaced time.Duration, now time.Time) {
 	sending := now.Sub(q.notBefore)
 	if a.overQuota() && sending > 0 && q.sinceWait > 0 {
-		cut := max(math.Sqrt(1+a.RetryAfter.Seconds()/sending.Seconds()), leastCut)
+		cut := max(math.Sqrt(1+a.RetryAfter.Seconds()/sending.Seconds()), leastCut, q.lastRise)
+		q.lastRise = 0
 		q.setGap(max(q.gap, unpaced), 1/cut)
 		q.slowRiseTill = now.Add(a.RetryAfter + slowRiseTime)
 		q.round.began = now.Add(a.RetryAfter)
@@ -195,6 +197,7 @@ func (q *quota) endRound(now time.Time) {
 		}
 	default:
 		q.setGap(q.gap, factor)
+		q.lastRise = factor
 	}
 	q.round = quotaRound{began: now}
 }

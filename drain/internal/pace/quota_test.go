@@ -95,3 +95,10 @@ func TestTheQuotaYieldsToTheThrottle(t *testing.T) {
 	d.call(ms, accepted)
 	equal(t, "gap", d.stream(0).quota.gap, 100*ms)
 }
+
+func TestRetryAfterUndoesTheLastRise(t *testing.T) {
+	q, now := quota{gap: 10 * ms, sinceWait: 100}, time.Unix(1e9, 0)
+	roundOf(&q, 100, &now)
+	q.toldToWait(retryAfter(time.Second), ms, now)
+	equal(t, "gap", q.gap, 10*ms)
+}

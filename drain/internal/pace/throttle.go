@@ -23,7 +23,7 @@ import (
 type throttle struct {
 	next     time.Time     // when a request other than a probe may start
 	interval time.Duration // 0 if no low quota is known
-	spacing  time.Duration // at most the interval
+	spacing  time.Duration // between the first requests after a streak
 
 	inFlight int
 
@@ -224,7 +224,10 @@ func (h *throttle) endCycle(t *Ticket, w Waits) {
 		h.interval = 0
 		h.checked = 0
 	}
-	h.spacing = min(h.interval, t.Started.Sub(h.cycleBegan)/accepted)
+	if !h.cycleBegan.IsZero() {
+		// Without any spacing, a window would close on a full load of requests.
+		h.spacing = min(max(h.interval, leastInterval), t.Started.Sub(h.cycleBegan)/accepted)
+	}
 	h.lastStreak = lasted
 	h.cycle = tally{}
 	h.cycleBegan = t.Started
