@@ -187,9 +187,11 @@ func (r *retrier) finish(c retry, v result) (forPace pace.Failure) {
 	for _, f := range v.failures {
 		r.failed(c, f, v)
 		r.backOff(l, f, v, deferred)
-		// That a suspect fails again says nothing about the endpoint, unless it was parked for another answer.
-		overQuota := f.Class == blame.Throttled && f.Status != c.letters[f.records[0]].Status
-		if overQuota || !suspects && !f.Class.Objects() {
+		ofEndpoint := !suspects && !f.Class.Objects() // that a suspect fails again says nothing about the endpoint
+		if f.Class == blame.Throttled && !deferred {
+			ofEndpoint = f.Status != c.letters[f.records[0]].Status // unless the letter was set aside for this answer
+		}
+		if ofEndpoint {
 			forPace = max(forPace, f.ofEndpoint(&l.backoff))
 		}
 	}

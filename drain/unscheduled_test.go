@@ -13,10 +13,10 @@ import (
 )
 
 // requeueReversed stores requeued letters in the opposite of the log's order.
-func (b *fixture) requeueReversed(payloads []string) {
+func (b *fixture) requeueReversed(payloads []string, status int) {
 	var letters []deadletter.Letter
 	for i, payload := range slices.Backward(payloads) {
-		l := deadletter.Letter{Attempts: 1, Died: time.Now(), Requeued: true}
+		l := deadletter.Letter{Attempts: 1, Died: time.Now(), Requeued: true, Status: status}
 		l.Payload = []byte(payload)
 		l.Index = uint64(i)
 		l.ID = record.ComputeID(l.Segment, l.Index, l.Payload)
@@ -53,7 +53,7 @@ func (b *fixture) runWithSmallSchedule(sink sinks.Sink, opts Options) {
 func TestALargeRequeueKeepsItsOrderAcrossAnOutageAndARestart(t *testing.T) {
 	bubble(t, func(t *testing.T, b *fixture) {
 		want := numbered(0, blockRecords+1000)
-		b.requeueReversed(want)
+		b.requeueReversed(want, 400)
 		b.runWithSmallSchedule(sinkFunc(func(_ context.Context, batch sinks.Batch) []sinks.Outcome {
 			return sinks.Same(len(batch.Records), sinks.Outcome{Verdict: sinks.Retry, Unsent: true})
 		}), Options{BatchRecords: 16}) // the letters in flight count too
@@ -81,7 +81,7 @@ func TestALargeRequeueThatFailsAgain(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, b *fixture) {
 				all := numbered(0, 1400)
-				b.requeueReversed(all)
+				b.requeueReversed(all, failure.Status)
 				var repaired atomic.Bool
 				s := scripted(func(ctx context.Context, batch sinks.Batch) []sinks.Outcome {
 					isBad := func(r record.Record) bool { return r.Index%2 == 0 && !repaired.Load() }
