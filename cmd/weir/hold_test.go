@@ -185,6 +185,28 @@ func TestAHoldKeepsRequeuedRecords(t *testing.T) {
 	}
 }
 
+func TestARequeueUnderTheWrongConfigurationIsHeld(t *testing.T) {
+	t.Parallel()
+	a := newOwnAPI(t)
+	a.startWith(typedSink + "payload = 'json'\n")
+	a.push("text\n{}")
+	a.AwaitStatus("a dead letter", func(st launch.Status) bool { return st.Dead.Records == 1 && st.Settled() })
+	a.Stop()
+	a.startWith("")
+	a.run("deadletter requeue --all", 0)
+	a.wantHeld("--sink file")
+	a.Stop()
+	a.wantDelivered(typedSink, "/events text", "/events {}")
+}
+
+func TestTheStatusPointsOutAnUnreadConfiguration(t *testing.T) {
+	a := newOwnAPI(t)
+	t.Chdir(t.TempDir())
+	writeFile(t, "weir.toml", typedSink)
+	a.startWith("")
+	a.want("status --check=warn", 0, "./weir.toml was not read")
+}
+
 func TestASectionWithoutATypeHoldsANewDirectory(t *testing.T) {
 	t.Parallel()
 	a := newOwnAPI(t)

@@ -92,14 +92,16 @@ func run(ctx context.Context, s streams, cfg config.Config, load func() (config.
 	level := new(slog.LevelVar)
 	logger := service.NewLogger(s.err, cfg.Log.Format, level)
 	service.SetLevel(level, cfg.Log.Level)
-	if note := configuration.Unread(cfg.File); note != "" {
-		logger.Warn(note)
+	unread := configuration.Unread(cfg.File)
+	if unread != "" {
+		logger.Warn(unread)
 	}
 	ctx, stop := command.UntilSignal(ctx)
 	defer stop()
 	build := command.Build()
 	d, err := daemon.New(daemon.Options{
 		Config: cfg, Log: logger, Level: level, Reread: load, Version: build.Version, Commit: build.Commit,
+		UnreadConfig: unread,
 	})
 	if err != nil {
 		return err

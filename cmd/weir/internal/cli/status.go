@@ -510,7 +510,7 @@ func newReload(s streams) *cobra.Command {
 		if len(res.Changed) > 0 {
 			fmt.Fprintf(s.out, "changed: %s\n", strings.Join(res.Changed, ", "))
 		} else if len(res.NeedRestart) == 0 {
-			fmt.Fprintln(s.out, "nothing to change")
+			fmt.Fprintln(s.out, "nothing to change in the configuration; any failed delivery is retried now")
 		}
 		if len(res.NeedRestart) > 0 {
 			fmt.Fprintf(s.out, "changed in the configuration, needs a restart: %s\n",

@@ -46,7 +46,7 @@ func TestSettingsWithoutEffectAreReported(t *testing.T) {
 		{"[source.http]\nformat = \"lines\"", "", "warning:2: source.http.format: has no effect without source.http.listen"},
 		{"[source.http]\nformat = \"lines\"\nlisten = \"\"", "", ""},
 		{"[drain]\nnever_overtake = true\nmax_in_flight = 8", "", "warning:3: drain.max_in_flight: has no effect"},
-		{"[sink.http]\nurl = \"http://127.0.0.1:1/\"", "", "warning:2: sink.type: is not set, so records go to the file"},
+		{"[sink.http]\nurl = \"http://127.0.0.1:1/\"", "", "warning:2: sink.type: is not set, so it defaults to the file"},
 		// The templates of earlier releases, uncommented, have these values.
 		{"[drain]\nnever_overtake = true\nmax_in_flight = 4", "", ""},
 		{"sink.type = \"file\"\n[sink.http]\nconcurrency = 64\n[sink.weida]\nmax_in_flight = 512", "", ""},

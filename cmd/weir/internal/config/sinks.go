@@ -407,7 +407,7 @@ func (s *Sink) check(l *setting.Loader, dataDir string) {
 		}
 		// Without a type the records would silently go elsewhere.
 		if origin := l.SectionOrigin("sink." + t.name); origin != "" && l.Origin("sink.type") == "" {
-			l.Warn(origin, "sink.type", fmt.Sprintf("is not set, so records go to the %s sink: set it to %q",
+			l.Warn(origin, "sink.type", fmt.Sprintf("is not set, so it defaults to the %s sink: set it to %q",
 				s.Type, t.name))
 		}
 	}

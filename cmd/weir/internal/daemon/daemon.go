@@ -47,6 +47,8 @@ type Options struct {
 	Reread func() (config.Config, error)
 	// Version is shown in the status, and with Commit in the metrics.
 	Version, Commit string
+	// UnreadConfig points out a configuration file that was not read. The status shows it if no sink is chosen.
+	UnreadConfig string
 }
 
 // Daemon is a weir instance. New acquires its resources, and Run serves and then releases them.
@@ -58,6 +60,7 @@ type Daemon struct {
 	started      time.Time
 	version      string
 	commit       string
+	unreadConfig string
 	notify       service.Notifier
 	maxProducers int // limit on producer connections
 	// The runtime's settings at startup.
@@ -113,6 +116,7 @@ func New(o Options) (*Daemon, error) {
 	d := &Daemon{
 		cfg: o.Config, log: slog.New(newLimiter(o.Log.Handler())), unlimited: o.Log, level: o.Level, reread: o.Reread,
 		started: time.Now(), version: o.Version, commit: o.Commit, notify: service.NewNotifier(),
+		unreadConfig: o.UnreadConfig,
 		reloads: make(chan reloadRequest), reloaded: make(chan struct{}, 1), stopping: make(chan struct{}),
 		gogc: debug.SetGCPercent(-1), memoryLimit: debug.SetMemoryLimit(-1),
 	}

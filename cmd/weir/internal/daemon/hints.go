@@ -25,5 +25,8 @@ func (d *Daemon) hints(s *config.Sink, v *delivery) (all []string) {
 	if advice := s.MissingType(); advice != "" && d.holds[s.Name] == "" {
 		all = append(all, advice)
 	}
+	if s.Unchosen() && d.unreadConfig != "" {
+		all = append(all, "No sink is chosen, and "+d.unreadConfig)
+	}
 	return all
 }

@@ -112,10 +112,11 @@ func LogHasRecords(data vfs.FS, codec *segment.Codec) bool {
 	})
 }
 
-// waitingLetters describes the parked and requeued records of all sinks.
+// waitingLetters describes the dead letters of all sinks. Final ones count too, since a requeue sends them to
+// the sink that runs at the time.
 type waitingLetters struct {
 	found        bool
-	fromEndpoint bool // one has a status code, which a file never gives
+	fromEndpoint bool // a parked or requeued one has a status code, which a file never gives
 }
 
 func findWaitingLetters(entries []vfs.Entry, dataDir string, codec *segment.Codec) (w waitingLetters) {
@@ -142,10 +143,13 @@ func (w *waitingLetters) add(path string, codec *segment.Codec) error {
 		return err
 	}
 	defer store.Close() // read-only
-	if st := store.Stats(); st.Parked+st.Requeued == 0 {
+	st := store.Stats()
+	if st.Records > 0 {
+		w.found = true
+	}
+	if st.Parked+st.Requeued == 0 {
 		return nil
 	}
-	w.found = true
 	for letter, err := range store.List() {
 		if err != nil {
 			return err
