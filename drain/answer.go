@@ -84,10 +84,15 @@ func (s *session) failed(sent *piece, f failure, v result) ([]*piece, pace.Failu
 	facts := s.factsOf(p, f, v)
 	verdict := l.judge.Failed(facts)
 	p.history = verdict.History
-	l.probe.Consider(&l.judge, facts, verdict)
+	paid := s.drain.pacer.allowRetry(l.Lane, f.forBudget(verdict.Cause == blame.Records))
+	forProbe := verdict
+	if !paid && verdict.Fate == blame.Retry { // the lane backs off, so later records need probes as in an outage
+		forProbe.Cause = blame.Endpoint
+	}
+	l.probe.Consider(&l.judge, facts, forProbe)
 	l.lastFailure = p.outcome
 	l.trouble = troubleOf(f, verdict.Cause)
-	forPace := s.backOff(l, f, v, verdict)
+	forPace := s.backOff(l, f, v, verdict, paid)
 
 	switch verdict.Fate {
 	case blame.Halve:
@@ -144,11 +149,10 @@ func (s *session) factsOf(p *piece, f failure, v result) blame.Failure {
 	return facts
 }
 
-// backOff makes the lane wait, unless a retry is promising and the retry budget pays for it. It returns what
-// the failure means for the pace.
-func (s *session) backOff(l *lane, f failure, v result, verdict blame.Verdict) pace.Failure {
+// backOff makes the lane wait, unless a retry is promising and the retry budget has paid for it. It returns
+// what the failure means for the pace.
+func (s *session) backOff(l *lane, f failure, v result, verdict blame.Verdict, paid bool) pace.Failure {
 	ofRecords := verdict.Cause == blame.Records
-	paid := s.drain.pacer.allowRetry(l.Lane, f.forBudget(ofRecords))
 	switch {
 	case verdict.Fate != blame.Retry: // what follows is a new request
 		l.backoff.Reset()

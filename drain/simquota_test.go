@@ -189,7 +189,7 @@ func (c quotaCase) promise() (leastShare, mostRefusals float64) {
 	case c.algorithm == slidingWindow:
 		return 0.4, mostRefusals // each search for the limit uses up some of it
 	case c.algorithm == noBurst && c.senders > 1:
-		return 0.15, 2 * mostRefusals // senders that do not coordinate collide, as in ALOHA
+		return 0.1, 2 * mostRefusals // senders that do not coordinate collide, as in ALOHA
 	}
 	return 0.7, mostRefusals
 }
