@@ -250,8 +250,10 @@ func (h *throttle) endCheck(t *Ticket, lasted time.Duration) {
 // nextInterval returns the interval after this cycle. waited is the streak's time for each accepted request.
 func (h *throttle) nextInterval(waited time.Duration, w Waits) time.Duration {
 	unearned := float64(h.cycle.refused) - float64(h.cycle.accepted)*refusalsEarned(h.streak.refusal)
+	// After Retry-After, a shared quota also accepts a probe now and then.
+	singleProbe := h.passed == 1 && h.streak.pauses > 0
 	switch {
-	case h.passed > 0:
+	case h.passed > 0 && !singleProbe:
 		return min(h.interval, max(h.interval/2, leastInterval))
 	case h.interval > 0:
 		factor := min(max(math.Exp(intervalGain*unearned), 0.5), mostGrowth)
