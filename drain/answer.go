@@ -86,7 +86,8 @@ func (s *session) failed(sent *piece, f failure, v result) ([]*piece, pace.Failu
 	p.history = verdict.History
 	paid := s.drain.pacer.allowRetry(l.Lane, f.forBudget(verdict.Cause == blame.Records))
 	forProbe := verdict
-	if !paid && verdict.Fate == blame.Retry { // the lane backs off, so later records need probes as in an outage
+	// The lane backs off, so later records need probes as in an outage. Under a quota, those would only be refused.
+	if !paid && verdict.Fate == blame.Retry && f.Class != blame.Throttled {
 		forProbe.Cause = blame.Endpoint
 	}
 	l.probe.Consider(&l.judge, facts, forProbe)
