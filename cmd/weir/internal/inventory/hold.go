@@ -144,7 +144,7 @@ func (w *waitingLetters) add(path string, codec *segment.Codec) error {
 	}
 	defer store.Close() // read-only
 	st := store.Stats()
-	if st.Records > 0 {
+	if st.Letters > 0 {
 		w.found = true
 	}
 	if st.Parked+st.Requeued == 0 {
