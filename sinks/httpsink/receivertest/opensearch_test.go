@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/opening"
 	"github.com/weir-agent/weir/internal/storedhttp"
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/httpsink"
 	"github.com/weir-agent/weir/sinks/sinktest"
@@ -37,6 +38,7 @@ func (r *Receiver) wantHits(t *testing.T, index, query string, want int) {
 }
 
 func TestAddedFieldsCostNoRecordInOpenSearch(t *testing.T) {
+	testtier.Full(t)
 	t.Parallel()
 	r := OpenSearch(t)
 	open := func(t *testing.T, index, added string) sinks.Sink {
