@@ -85,6 +85,9 @@ type History struct {
 	fails   int   // failures of exactly this request
 	tries   int   // those that were blamed on its records
 	class   Class // of the last one
+
+	// passedThrottled is set if a strike was for being throttled. Other strikes do not explain a 429 or a 503.
+	passedThrottled bool
 }
 
 // Part returns the history of a request with only some of the records.
@@ -268,6 +271,9 @@ func (j *Judge) after(f Failure) History {
 		h.Since = f.Start
 	} else if j.accepted >= h.witness {
 		h.strikes++
+		if h.class == Throttled {
+			h.passedThrottled = true
+		}
 	}
 	if f.Class != h.class {
 		h.fails = 0
@@ -296,6 +302,8 @@ func (j *Judge) pointsAtRecords(f Failure, h History) bool {
 		return false
 	case f.Class.Objects() || j.known(f):
 		return true
+	case f.Class == Throttled && !h.passedThrottled:
+		return false
 	}
 	return h.strikes > j.byChance(f.Class) && f.End.Sub(h.Since) >= patience
 }

@@ -145,3 +145,16 @@ func TestAThrottledProbeIsReplacedOnlyAfterAnotherKindOfFailure(t *testing.T) {
 		}
 	}
 }
+
+// Otherwise a record would be parked for the 429, and every record after it for the same answer.
+func TestAnotherFailureDoesNotMakeAQuotaTheFaultOfTheRecords(t *testing.T) {
+	r := newRequest(Any, Rejected, 8)
+	r.fail()
+	r.acceptAnother()
+	r.Class = Throttled
+	for range 30 {
+		if v := r.fail(); v.Cause == Records {
+			t.Fatalf("got %+v", v)
+		}
+	}
+}
