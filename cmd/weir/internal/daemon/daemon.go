@@ -117,7 +117,7 @@ func New(o Options) (*Daemon, error) {
 		cfg: o.Config, log: slog.New(newLimiter(o.Log.Handler())), unlimited: o.Log, level: o.Level, reread: o.Reread,
 		started: time.Now(), version: o.Version, commit: o.Commit, notify: service.NewNotifier(),
 		unreadConfig: o.UnreadConfig,
-		reloads: make(chan reloadRequest), reloaded: make(chan struct{}, 1), stopping: make(chan struct{}),
+		reloads:      make(chan reloadRequest), reloaded: make(chan struct{}, 1), stopping: make(chan struct{}),
 		gogc: debug.SetGCPercent(-1), memoryLimit: debug.SetMemoryLimit(-1),
 	}
 	if err := d.reserveDescriptors(o.Config); err != nil {
