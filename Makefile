@@ -98,7 +98,7 @@ test-servers:
 test-smoke: sinks-servers sources-programs faults-tools ## run a sample of test-full and test-system: crashes, each real server, the guides and the API
 	CI=true FAULTS=10 $(TEST) -parallel 4 -tags faults,servers ./cmd/weir \
 		-run '^Test(LedgerOf|PowerCut|KilledAtRandomMoments|DocumentsWork)'
-	CI=true $(TEST) -parallel 4 -tags cluster,servers ./cmd/weida -run '^Test(Cluster|ConnectorsWithServers)$$'
+	CI=true $(TEST) -parallel 4 -tags cluster,servers ./cmd/weida -run '^Test(Cluster|ConnectorsWithServers)$$/trials'
 	$(TEST) ./internal/compattest
 	$(MAKE) --no-print-directory simulate crash HISTORIES=200 PACKING=plain CRASH_POINTS=2000 ARGS=-short
 

@@ -34,10 +34,6 @@ var intendedDifferences = []struct {
 		text:     `,"weir":\{[^}]*\}|,"(host\.name|file|stream|namespace|pod|container)":"[^"]*"`,
 	},
 	{
-		corrects: "Elasticsearch rejected a histogram with both whole and fractional bounds",
-		in:       "table/Elasticsearch", text: `^(-\d+ dead letter|\+\d+ \{"create").*duration\.points.*`,
-	},
-	{
 		corrects: "a whole OTLP double made Elasticsearch map the field as an integer, and truncate later values",
 		in:       "(?i)elasticsearch", text: `("share":1|"value":3|"sum":3|0\.5,1)\.0`, readAs: "$1",
 	},
