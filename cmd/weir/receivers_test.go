@@ -125,6 +125,7 @@ func checkReceiverKeys(t *testing.T, program string, args []string) {
 		{"Weir-Positions", "s/a=1-3", "same\nsame\n\xff\n", 200},
 		{"Weir-Positions", "s/a=2", "same\n", 200},
 		{"Weir-Positions", "s/a=1,3-4 s/b=1", "same\n\xff\nfour\nsame", 200},
+		{"Weir-Positions", "s/a=2", "after a snapshot\n", 200},
 		{"Weir-Positions", "s/c=1", "too\nmany\n", 400},
 		{"Weir-Positions", "s/c=1-99999999999", "too few\n", 400},
 		{"Weir-Record-Id", "one", "order", 200},
@@ -143,7 +144,7 @@ func checkReceiverKeys(t *testing.T, program string, args []string) {
 			t.Errorf("%+v: got %d", c, resp.StatusCode)
 		}
 	}
-	want := map[string]int{"same": 3, "\xff": 1, "four": 1, "order": 2}
+	want := map[string]int{"same": 3, "\xff": 1, "four": 1, "order": 2, "after a snapshot": 1}
 	if got := readReceived(t, file); !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}

@@ -9,6 +9,7 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -100,7 +101,8 @@ func recordsOf(h http.Header, body []byte) ([]line, error) {
 	}
 	records := make([]line, len(keys))
 	for i, key := range keys {
-		records[i] = line{key, bodies[i]}
+		// A machine that is restored from a snapshot uses positions again, so the bytes count too.
+		records[i] = line{fmt.Sprintf("%s %x", key, sha256.Sum256(bodies[i])), bodies[i]}
 	}
 	return records, nil
 }

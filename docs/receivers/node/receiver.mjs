@@ -3,6 +3,7 @@
 // It responds with 200 only after the record's line is on stable storage. A duplicate, recognized
 // by its key, also gets a 200 but is not stored again. It takes the formats raw, request and ndjson,
 // and templates that write one line for each record.
+import { createHash } from "node:crypto";
 import { createServer } from "node:http";
 import { fdatasyncSync, openSync, readFileSync, writeSync } from "node:fs";
 
@@ -57,7 +58,9 @@ function recordsOf(headers, body) {
 	for (const line of lines) {
 		const key = keys.next();
 		if (key.done) return null;
-		records.set(key.value, Buffer.from(line, "latin1"));
+		const bytes = Buffer.from(line, "latin1");
+		// A machine that is restored from a snapshot uses positions again, so the bytes count too.
+		records.set(`${key.value} ${createHash("sha256").update(bytes).digest("hex")}`, bytes);
 	}
 	return keys.next().done ? records : null;
 }

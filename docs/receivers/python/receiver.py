@@ -6,6 +6,7 @@ and templates that write one line for each record.
 """
 
 import base64
+import hashlib
 import json
 import os
 import sys
@@ -29,7 +30,9 @@ def records_of(headers: Message, body: bytes) -> dict[str, bytes]:
     """Return the records of a request by their keys, or raise ValueError."""
     if "Weir-Positions" in headers:
         lines = body.removesuffix(b"\n").split(b"\n")
-        return dict(zip(positions(headers["Weir-Positions"]), lines, strict=True))
+        placed = zip(positions(headers["Weir-Positions"]), lines, strict=True)
+        # A machine that is restored from a snapshot uses positions again, so the bytes count too.
+        return {f"{position} {hashlib.sha256(line).hexdigest()}": line for position, line in placed}
     # In a forwarded request, Idempotency-Key is the client's, and other records may have it too.
     key = headers["Weir-Record-Id"] or headers["Idempotency-Key"]
     if not key:
