@@ -50,7 +50,9 @@ func (s *session) usage() (u usage) {
 			countedActive = p.slot
 			u.active++
 		}
-		u.spare = u.spare || p.fresh() || p.lane.backoff.Active()
+		// While a sender waits for its own answer, later batches may have records of other senders.
+		waitsForOwn := s.drain.to.hasSenders() && p.lane.ordered() && p.lane.calls > 0
+		u.spare = u.spare || p.fresh() && !waitsForOwn || p.lane.backoff.Active()
 	}
 	return u
 }

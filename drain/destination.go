@@ -1,6 +1,7 @@
 package drain
 
 import (
+	"cmp"
 	"sync"
 
 	"github.com/weir-agent/weir/drain/internal/blame"
@@ -28,19 +29,28 @@ type destination struct {
 
 	mu      sync.Mutex
 	streams map[sinks.Stream]stream
+	senders senders
 }
 
 // stream is a sinks.Stream with a number in place of its key.
 type stream struct {
 	number int
+	group  int // of senders
 	order  blame.Order
+}
+
+func (s stream) in(shard int) pace.Lane {
+	return pace.Lane{Shard: shard, Stream: s.number, Group: s.group}
 }
 
 // newDestination adapts the filled opts to the sink. maxInFlight is that option as it was given.
 func newDestination(sink sinks.Sink, opts *Options, maxInFlight int) *destination {
 	to := &destination{Sink: sink, Abilities: sinks.AbilitiesOf(sink), streams: map[sinks.Stream]stream{}}
 	to.rates = pace.Rates{Records: opts.RateLimit, Bytes: opts.ByteRateLimit, Requests: opts.RequestRateLimit}
-	if to.InOrder {
+	if inOneLine := opts.NeverOvertake || maxInFlight == 1; inOneLine || !to.hasStreams() {
+		to.Sender = nil
+	}
+	if to.InOrder && !to.hasSenders() { // a window of small batches would hold the records of too few senders
 		opts.BatchRecords = min(opts.BatchRecords, orderedRecords)
 	}
 	switch {
@@ -55,6 +65,9 @@ func newDestination(sink sinks.Sink, opts *Options, maxInFlight int) *destinatio
 	to.mostBatches = opts.MaxInFlight
 	if maxInFlight == 0 && to.order == blame.Any && !to.ownsRequests() {
 		to.mostBatches = wab.MaxMarks
+	}
+	if to.InOrder && to.hasSenders() {
+		to.mostBatches = cmp.Or(maxInFlight, wab.MaxMarks)
 	}
 	return to
 }
@@ -75,6 +88,10 @@ func (to *destination) limits(opts *Options) pace.Limits {
 	}
 	if to.order == blame.Any {
 		l.RequestsPerShard = to.mostBatches * max(to.RequestsPerBatch, 1)
+	}
+	if to.InOrder && to.hasSenders() {
+		l.Requests *= senderGroups
+		l.RequestsPerShard = senderGroups
 	}
 	return l
 }
@@ -112,7 +129,19 @@ func (to *destination) callSize(p *pacer, lane pace.Lane) (limit pace.Size) {
 
 func (to *destination) hasStreams() bool { return to.Stream != nil }
 
+func (to *destination) hasSenders() bool { return to.Sender != nil }
+
+func (to *destination) needsOrder() bool { return to.NeedsOrder != nil && to.NeedsOrder() }
+
 func (to *destination) streamOf(r *record.Record) stream {
+	s := to.sinkStreamOf(r)
+	if to.hasSenders() && s.order != blame.Any {
+		s.group = to.senders.groupOf(s.number, to.Sender(r))
+	}
+	return s
+}
+
+func (to *destination) sinkStreamOf(r *record.Record) stream {
 	if !to.hasStreams() {
 		return stream{order: to.order}
 	}
@@ -130,6 +159,8 @@ func (to *destination) streamOf(r *record.Record) stream {
 	s = stream{number: len(to.streams), order: to.order}
 	if named.Ordered {
 		s.order = blame.Series
+	} else if named.InOrder {
+		s.order = blame.Mostly
 	}
 	to.streams[named] = s
 	return s

@@ -35,8 +35,8 @@
 //	blame      whether the records or the endpoint are at fault; one for each lane
 //	schedule   when a parked record is tried again, and when it is final
 //
-// A lane is the records of one sinks.Stream in one shard. Each shard has a session, which carries out the
-// decisions for its lanes:
+// A lane is the records of one sinks.Stream in one shard. At a hub, an ordered stream has a lane for each
+// group of senders (senders.go). Each shard has a session, which carries out the decisions for its lanes:
 //
 //	feed, origin           read batches from the shard
 //	admit, window, piece   hold the records between the cursor and the feed

@@ -85,7 +85,7 @@ func (p *parking) add(of stream, letters []deadletter.Letter, now time.Time) {
 		if _, known := p.letters[w.ref]; known || !letters[i].Parked {
 			continue
 		}
-		l := p.laneLocked(pace.Lane{Shard: letters[i].Shard, Stream: of.number})
+		l := p.laneLocked(of.in(letters[i].Shard))
 		l.order = of.order
 		e := p.newEntryLocked(l, w)
 		if letters[i].Died.Before(now) {

@@ -234,6 +234,7 @@ func (r *retrier) failed(c retry, f failure, v result) {
 		End:       v.ended,
 		Witness:   c.witness,
 		Rejected:  f.Class.Objects(),
+		Curable:   r.drain.to.Forwards && !f.Class.Objects(), // a hub or a broker says so if a refusal is final
 		Doubted:   r.parking.doubt.Active(v.ended),
 		Throttled: f.Class == blame.Throttled,
 		Flaky:     l.flaky && f.Class == blame.Failed,

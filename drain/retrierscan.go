@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/schedule"
 )
 
@@ -55,7 +54,7 @@ func (r *retrier) scan(start time.Time) {
 			r.scanLater(now)
 		}
 		for _, block := range slices.SortedFunc(maps.Keys(found), compareBlocks) {
-			l := r.parking.laneLocked(pace.Lane{Shard: block.shard, Stream: block.stream.number})
+			l := r.parking.laneLocked(block.stream.in(block.shard))
 			l.order = block.stream.order
 			for _, letter := range found[block] {
 				r.parking.addScannedLocked(l, letter.waitingLetter)

@@ -67,7 +67,7 @@ func (s *session) waitsForEarlier(i int) bool {
 	l := s.pieces[i].lane
 	switch l.stream.order {
 	case blame.Any:
-		return false
+		return l.calls > 0 && s.drain.to.needsOrder()
 	case blame.Always:
 		return i > 0
 	}

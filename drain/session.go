@@ -53,7 +53,7 @@ func (s *session) laneOf(of stream) *lane {
 	if s.lanes[of] == nil {
 		letters := s.drain.dead.Stats()
 		s.lanes[of] = &lane{
-			Lane:   pace.Lane{Shard: s.shard.number, Stream: of.number},
+			Lane:   of.in(s.shard.number),
 			stream: of,
 			judge:  blame.NewJudge(of.order, int(letters.Parked+letters.Requeued)),
 		}

@@ -57,6 +57,14 @@ type Abilities struct {
 	// Stream, unless it is nil, returns the stream of a record. It must be fast, safe for concurrent use,
 	// and give the same result each time. A stored request is not opened for it.
 	Stream func(*record.Record) Stream
+	// PerSender says that order and MaxRequests need to hold only among the records of one sender.
+	PerSender bool
+	// Sender, unless it is nil, identifies the sender of a record, under the same rules as Stream. A hub sets it
+	// for a sink that has PerSender and Stream. The drain then delivers for different senders concurrently.
+	Sender func(*record.Record) string
+	// NeedsOrder, unless it is nil, reports whether each stream should have only one call in flight at present.
+	// It must be fast and safe for concurrent use.
+	NeedsOrder func() bool
 
 	// Identity is the fingerprint that the sink authenticates with, for the status. It may be empty.
 	Identity string
@@ -75,6 +83,9 @@ type Stream struct {
 	Key string
 	// Ordered says that the endpoint refuses a record once it has a later one, as with metrics.
 	Ordered bool
+	// InOrder says that the records may depend on each other. Unlike with Ordered, a late record is still accepted,
+	// so a record that keeps failing is parked sooner.
+	InOrder bool
 }
 
 // Able is implemented by sinks that have Abilities. A sink that wraps another can return AbilitiesOf that

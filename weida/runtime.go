@@ -20,7 +20,7 @@ import (
 	"github.com/weir-agent/weir/weida/transport/quictransport"
 )
 
-// Runtime holds the state that endpoints share: options, the dialling socket and the links. They
+// Runtime holds the state that endpoints share: options, the dialling sockets and the links. They
 // are drained and shut down together. It is safe for concurrent use.
 type Runtime struct {
 	host    *session.Host

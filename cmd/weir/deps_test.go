@@ -71,6 +71,7 @@ var edges = map[string][]string{
 	"internal/uplink": {"wab/record", "github.com/klauspost/compress/zstd"},
 	"internal/peers":  {"internal/secret", "internal/uplink", "weida"},
 	"internal/weidasource": {
+		"internal/batchhash", "wab/vfs",
 		"internal/peers", "internal/setting", "internal/storedhttp", "internal/uplink", "sources", "wab", "wab/record",
 		"weida", "weida/web", "golang.org/x/sync/semaphore",
 	},
@@ -118,6 +119,7 @@ var edges = map[string][]string{
 
 	"sinks": {"wab/record"},
 	"sinks/filesink": {
+		"internal/opening",
 		"sinks/internal/jsonscan",
 		"sinks", "internal/ownership", "internal/setting", "wab/record", "wab/vfs",
 	},
@@ -145,6 +147,7 @@ var edges = map[string][]string{
 		"google.golang.org/genproto/googleapis/rpc/...", "google.golang.org/protobuf/proto",
 	},
 	"sinks/weidasink": {
+		"internal/storedhttp",
 		"sinks/internal/renew", "internal/flow", "internal/opening", "internal/setting", "internal/uplink", "sinks",
 		"internal/field", "wab/record", "weida", "weida/web", "golang.org/x/sync/semaphore",
 	},
@@ -237,6 +240,7 @@ var edges = map[string][]string{
 		"weida/transport/localtransport",
 	},
 	"weida/redial": {
+		"weida/internal/rotation",
 		"internal/event", "weida/session", "weida/message", "weida/identity", "weida/transport",
 		"weida/transport/quictransport", "weida/transport/localtransport",
 	},
@@ -248,10 +252,12 @@ var edges = map[string][]string{
 	"weida/internal/budget": {},
 	"weida/internal/origin": {},
 	"weida/internal/seqmap": {},
-	"weida/order":           {"internal/event", "weida/message", "weida/wire", "weida/transport"},
-	"weida/report":          {"internal/event", "weida/message", "weida/wire", "weida/transport"},
-	"weida/sendqueue":       {"internal/event", "weida/wire", "weida/transport"},
-	"weida/message":         {"weida/identity", "weida/wire", "weida/transport"},
+
+	"weida/internal/rotation": {},
+	"weida/order":             {"internal/event", "weida/message", "weida/wire", "weida/transport"},
+	"weida/report":            {"internal/event", "weida/message", "weida/wire", "weida/transport"},
+	"weida/sendqueue":         {"internal/event", "weida/wire", "weida/transport"},
+	"weida/message":           {"weida/identity", "weida/wire", "weida/transport"},
 	"weida/identity": {
 		"internal/secretfile",
 		"internal/durabledir", "internal/ownership", "weida/transport", "weida/transport/localtransport",
@@ -268,6 +274,7 @@ var edges = map[string][]string{
 	},
 
 	"weida/web": {
+		"weida/internal/rotation",
 		"weida", "weida/message", "weida/session", "weida/transport", "weida/transport/quictransport",
 		"weida/web/internal/mux", "github.com/coder/websocket", "github.com/quic-go/quic-go/...",
 		"weida/wire", "github.com/quic-go/webtransport-go",
@@ -397,6 +404,7 @@ var edges = map[string][]string{
 	},
 	"cmd/weir/internal/contenttype": {"sinks", "wab/record"},
 	"cmd/weir/internal/daemon": {
+		"internal/uplink",
 		"cmd/internal/command", "cmd/weir/internal/contenttype",
 		"internal/opening",
 		"internal/weidasource",

@@ -39,6 +39,18 @@ func Ordinal(r *record.Record) uint64 {
 	return r.Index/itemsPerIndex*spread + r.Index%itemsPerIndex
 }
 
+// LocalPosition returns the position of a record or an item in this weir's log. Different records never share it,
+// whereas an edge that is restored from a snapshot uses its positions again.
+func LocalPosition(r *record.Record) (segment string, index uint64) {
+	switch {
+	case r.Stored == nil:
+		return r.Segment, r.Index
+	case strings.HasSuffix(r.Segment, itemsSuffix):
+		return r.Stored.Segment + itemsSuffix, r.Stored.Index*itemsPerIndex + r.Index%itemsPerIndex
+	}
+	return r.Stored.Segment, r.Stored.Index
+}
+
 // itemSink gives a sink one record for each log record, span or data point of an OTLP request. The drain knows
 // only the request, which is delivered once all its items are.
 type itemSink struct {

@@ -43,9 +43,10 @@ type Route struct {
 
 // Table knows the routes of a log. It is safe for concurrent use.
 type Table struct {
-	hop    string
-	heads  storedhttp.Heads[*record.Request]
-	routes [math.MaxUint8 + 1]route
+	instance uint64
+	hop      string
+	heads    storedhttp.Heads[*record.Request]
+	routes   [math.MaxUint8 + 1]route
 }
 
 type route struct {
@@ -61,7 +62,7 @@ func NewTable(instance uint64, routes []Route) *Table {
 		host = "localhost"
 	}
 	kinds := map[Form]record.Kind{FileLine: record.KindFileLine, Request: record.KindRequest}
-	t := &Table{hop: uplink.Hop(instance)}
+	t := &Table{instance: instance, hop: uplink.Hop("", instance)}
 	t.heads.Value = headOf
 	for n := range t.routes {
 		var r Route
@@ -74,6 +75,17 @@ func NewTable(instance uint64, routes []Route) *Table {
 		t.routes[n] = route{form: r.Form, origin: origin, ofRequest: ofRequest}
 	}
 	return t
+}
+
+// withKey returns the table for a sink that authenticates with that key.
+func (t *Table) withKey(key string) *Table {
+	keyed := &Table{instance: t.instance, hop: uplink.Hop(key, t.instance), routes: t.routes}
+	keyed.heads.Value = headOf
+	for n := range keyed.routes {
+		keyed.routes[n].origin.Via = keyed.hop
+		keyed.routes[n].ofRequest.Via = keyed.hop
+	}
+	return keyed
 }
 
 // Opener opens records one after another. It is not safe for concurrent use.

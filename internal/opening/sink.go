@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/otlp"
 	"github.com/weir-agent/weir/internal/storedhttp"
+	"github.com/weir-agent/weir/internal/uplink"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -22,6 +23,10 @@ func (t *Table) Wrap(next sinks.Sink) sinks.Sink {
 	if !s.able.TakesRequests && !s.able.Forwards {
 		s.Sink = &itemSink{Sink: next, typed: s.able.InfersTypes}
 	}
+	if s.able.Forwards {
+		t = t.withKey(s.able.Identity)
+	}
+	s.atHub = slices.ContainsFunc(t.routes[:], func(r route) bool { return r.form == Forwarded })
 	s.scratch.New = func() any { return &scratch{Opener: t.Opener()} }
 	return s
 }
@@ -29,6 +34,7 @@ func (t *Table) Wrap(next sinks.Sink) sinks.Sink {
 type sink struct {
 	sinks.Sink
 	able    sinks.Abilities
+	atHub   bool
 	scratch sync.Pool
 }
 
@@ -43,7 +49,24 @@ func (s *sink) Abilities() sinks.Abilities {
 	if able.Stream != nil {
 		able.Stream = s.streamOf
 	}
+	if able.PerSender && s.atHub {
+		able.Sender = s.senderOf
+	}
 	return able
+}
+
+// senderOf identifies the edge that a record came from. It is empty for the hub's own records.
+func (s *sink) senderOf(stored *record.Record) string {
+	work := s.scratch.Get().(*scratch)
+	defer s.scratch.Put(work)
+	r := *stored
+	if _, err := work.unwrap(&r); err != nil {
+		return "" // Deliver rejects it
+	}
+	if peerIsHub := len(r.Origin.Via) > 2*uplink.HopBytes; peerIsHub {
+		return r.Origin.Via[:uplink.HopBytes]
+	}
+	return r.Origin.Peer
 }
 
 // streamOf leaves a request encoded, because decoding each would cost more than sending it; see Streams.
@@ -78,6 +101,7 @@ func (s *sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	defer clear(work.records)
 	var outcomes []sinks.Outcome // nil while every record opens
 	for i := range work.records {
+		work.records[i].Stored = &b.Records[i]
 		err := s.open(work.Opener, &work.records[i])
 		if err == nil {
 			continue

@@ -4,6 +4,7 @@
 package uplink
 
 import (
+	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -111,8 +112,12 @@ func IsName(text string) bool {
 	return len(text) <= MaxNameBytes && utf8.ValidString(text)
 }
 
-// Hop returns the entry in Via for the weir whose log has that instance id.
-func Hop(instance uint64) string { return string(binary.LittleEndian.AppendUint64(nil, instance)) }
+// Hop returns the entry in Via for the weir that sends with that key, and whose log has that instance id. Neither is
+// unique alone: machines made from one image share the instance, and hubs behind one address share the key.
+func Hop(key string, instance uint64) string {
+	sum := sha256.Sum256(binary.LittleEndian.AppendUint64([]byte(key), instance))
+	return string(sum[:HopBytes])
+}
 
 // Passed reports whether Via lists hop.
 func (h *Head) Passed(hop string) bool {

@@ -23,8 +23,8 @@ func generated(seed uint64) []Record {
 	heads := []*Head{
 		{},
 		{Segment: "shard_00/a", HasDetails: true},
-		{Segment: "shard_00/a", Origin: record.Origin{Host: "édge", Source: "socket", Via: Hop(1)}},
-		{Segment: "shard_01/b", Origin: record.Origin{Kind: record.KindRequest, Peer: "p", Via: Hop(1) + Hop(2)}},
+		{Segment: "shard_00/a", Origin: record.Origin{Host: "édge", Source: "socket", Via: Hop("", 1)}},
+		{Segment: "shard_01/b", Origin: record.Origin{Kind: record.KindRequest, Peer: "p", Via: Hop("", 1) + Hop("", 2)}},
 	}
 	records := make([]Record, rng.IntN(30))
 	for i := range records {
@@ -70,7 +70,7 @@ func TestRecordsSurviveBothFormats(t *testing.T) {
 
 func TestTheLargestRecordsFit(t *testing.T) {
 	name := strings.Repeat("n", MaxNameBytes)
-	head := &Head{Segment: name, Origin: record.Origin{Host: name, Source: name, Peer: name, Via: strings.Repeat(Hop(1), MaxHops)}}
+	head := &Head{Segment: name, Origin: record.Origin{Host: name, Source: name, Peer: name, Via: strings.Repeat(Hop("", 1), MaxHops)}}
 	noise := make([]byte, record.MaxBytes)
 	rand.NewChaCha8([32]byte{}).Read(noise)
 	records := []Record{{Head: head, Index: maxIndex, Payload: noise}, {Head: head, Index: 1, Payload: noise}}
@@ -247,7 +247,7 @@ func TestAWindowFollowsTheLastConfirm(t *testing.T) {
 	var w Window
 	w.Enter()
 	w.Enter()
-	w.Resize(Share(1))
+	w.Resize(Share(1, false))
 	w.Leave()
 	retry := w.Enter()
 	if retry == nil {

@@ -5,8 +5,24 @@ import (
 	"sync"
 )
 
-// Share returns the BatchExtension of a confirm that allows its sender that many batches in flight.
-func Share(batches int) string { return string(binary.AppendUvarint(nil, uint64(batches))) }
+// inOrder is the flag that follows the number in a share.
+const inOrder = 1
+
+// Share returns the BatchExtension of a confirm that allows its sender that many batches in flight. needsOrder asks
+// it to keep its records in order.
+func Share(batches int, needsOrder bool) string {
+	share := binary.AppendUvarint(nil, uint64(batches))
+	if needsOrder {
+		share = append(share, inOrder)
+	}
+	return string(share)
+}
+
+// NeedsOrder reports whether the BatchExtension of a confirm asks for records in order.
+func NeedsOrder(share string) bool {
+	_, n := binary.Uvarint([]byte(share))
+	return n > 0 && n < len(share) && share[n]&inOrder != 0
+}
 
 // Window holds a sender to the share that its receiver has stated last. A batch beyond it would be refused, after
 // it has crossed the network. The zero value has no limit, and it is safe for concurrent use.

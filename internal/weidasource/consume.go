@@ -75,7 +75,7 @@ func (s *Source) subscribe(ctx context.Context, sub *weida.Subscriber, url strin
 			continue
 		}
 		// A batch goes back whole, and its messages then come one by one. Those without an id would be stored twice.
-		if len(a.records) > 1 && s.store.refusesAny(a.records) {
+		if len(a.records) > 1 && s.store.mayRefuseAny(a.records) {
 			a.release()
 			giveBack(t)
 			continue
@@ -126,7 +126,7 @@ func (s *Source) settle(ctx context.Context, t *weida.IncomingTransfer, a arriva
 			return // the queue takes it back when the link ends
 		}
 		appended = s.store.append(appended.failed)
-		_, err = appended.wait()
+		refused, err = appended.wait() // only a message that comes alone can be refused
 	}
 	s.account(a, refused)
 	if len(refused) > 0 {

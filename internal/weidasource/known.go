@@ -2,156 +2,198 @@ package weidasource
 
 import (
 	"cmp"
-	"encoding/binary"
-	"maps"
+	"fmt"
+	"log/slog"
 	"slices"
+	"sync"
 
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
 )
+
+// A position does not identify a record: a machine that is restored from a snapshot gives new records the positions
+// of old ones. The hub therefore keeps a digest of each record, and judges each record by itself, whatever batch it
+// arrives in:
+//
+//	the record's digest is                 the hub             and confirms
+//	in the digest file                     drops the record    at once
+//	in an append that awaits its sync      drops the record    if that append succeeds
+//	different, evicted or unreadable       appends it          if its own append succeeds
+//
+// Nothing is lost, because a digest enters the file only after its record is on stable storage. A stale, torn or
+// missing page of the file can cause a duplicate, but cannot match a record that was never stored.
+//
+// Nothing is duplicated by a crash, because each append has its digests in the same write as its records, as the
+// progress of a writer. A start copies the progress of all writers to the file. A writer is used again only when the
+// file no longer depends on it:
+//
+//	writer      event                                    next state
+//	free        an append takes it                       pending
+//	pending     the append fails                         free
+//	pending     it succeeds; the digests are written     unsynced
+//	unsynced    the file is synced                       free
 
 const (
-	knownVersion = 1
-	// maxSpans and maxSegments limit what is remembered. Beyond them, a resend is stored again under its id.
-	maxSpans    = 512
-	maxSegments = 16 << 10
+	// syncEvery is how many appends share one sync of the digest file.
+	syncEvery = 256
+	// maxFreeWriters limits the writers that remain after a burst of appends.
+	maxFreeWriters = 8 * syncEvery
 )
 
-// known is the records of one segment of one peer that the log has. Batches arrive out of order and are recut, so
-// it lists spans, and not a highest index. It is stored as a writer's progress, in the same write as the records.
+// known is the records that the hub has stored. It is safe for concurrent use.
 type known struct {
-	used   int64 // Unix time of the last append
-	newest int64 // the latest Appended of the records
-	spans  []span
+	log    *wab.Shard
+	owner  string
+	logger *slog.Logger
+
+	mu             sync.Mutex
+	file           *digestFile
+	failing        bool   // a failure of the file has been logged since its last sync
+	number         uint64 // of the last record; all writers share it, so it orders their values
+	pending        map[pageID][]*pendingAppend
+	free, unsynced []wab.Writer
 }
 
-// span is the indexes from from up to, but without, end. Spans ascend, and do not touch.
-type span struct{ from, end uint64 }
+type pendingAppend struct {
+	digests
+	writer wab.Writer
+	wait   func() error
+}
 
-// add adds a record, and reports whether it is new.
-func (k *known) add(index uint64, appended int64) bool {
-	i, _ := slices.BinarySearchFunc(k.spans, index, func(s span, index uint64) int { return cmp.Compare(s.end, index) })
-	reaches := i < len(k.spans) && k.spans[i].from <= index+1
-	inside := reaches && k.spans[i].from <= index && index < k.spans[i].end
-	switch {
-	case inside && appended <= k.newest:
-		return false
-	case inside: // a later record in an old place: the machine went back to a snapshot, so the spans prove nothing
-		k.spans = []span{{index, index + 1}}
-	case !reaches:
-		k.spans = slices.Insert(k.spans, i, span{index, index + 1})
-	case index < k.spans[i].from:
-		k.spans[i].from = index
-	case i+1 < len(k.spans) && k.spans[i+1].from == index+1:
-		k.spans[i].end = k.spans[i+1].end
-		k.spans = slices.Delete(k.spans, i+1, i+2)
-	default:
-		k.spans[i].end++
+func openKnown(hub Hub, owner string) *known {
+	k := &known{
+		log: hub.Log, owner: owner + " digests", logger: hub.Logger,
+		file: openDigestFile(hub.Data, hub.Name), pending: map[pageID][]*pendingAppend{},
 	}
-	k.newest = max(k.newest, appended)
-	return true
-}
-
-// String encodes k as docs/format.md specifies.
-func (k *known) String() string {
-	b := binary.AppendUvarint([]byte{knownVersion}, uint64(k.used))
-	b = binary.AppendUvarint(b, uint64(k.newest))
-	var at uint64
-	for _, s := range k.spans[max(0, len(k.spans)-maxSpans):] {
-		b = binary.AppendUvarint(b, s.from-at)
-		b = binary.AppendUvarint(b, s.end-s.from)
-		at = s.end
-	}
-	return string(b)
-}
-
-// parseKnown is the inverse of String. A value that it cannot read knows nothing.
-func parseKnown(value string) known {
-	var numbers []uint64
-	for b := []byte(value); len(b) > 0; {
-		number, n := binary.Uvarint(b)
-		if n <= 0 {
-			return known{}
+	stored := hub.Log.Progress(k.owner)
+	slices.SortFunc(stored, func(a, b wab.Progress) int { return cmp.Compare(a.Number, b.Number) })
+	for _, p := range stored {
+		k.number = p.Number
+		k.unsynced = append(k.unsynced, p.Writer)
+		if d, ok := parseDigests(p.Value); ok {
+			k.reportLocked(k.file.add(d))
 		}
-		numbers = append(numbers, number)
-		b = b[n:]
 	}
-	if len(numbers) < 3 || len(numbers)%2 == 0 || numbers[0] != knownVersion {
-		return known{}
-	}
-	k := known{used: int64(numbers[1]), newest: int64(numbers[2])}
-	var at uint64
-	for pair := range slices.Chunk(numbers[3:], 2) {
-		from := at + pair[0]
-		at = from + pair[1]
-		k.spans = append(k.spans, span{from, at})
-	}
+	k.reportLocked(upgradeRanges(hub.Log, owner, k.file))
 	return k
 }
 
-// segment is the progress of one segment's writer, whose values are encoded knowns.
-type segment struct {
-	appended, synced wab.Progress
-	// last waits for the latest append, which fails if any before it has. It is nil once that has ended.
-	last func() error
-}
-
-// awaitLast returns the wait for a resend, whose first copy may not be synced yet.
-func (s *segment) awaitLast() func() error {
-	if s.last == nil {
-		return func() error { return nil }
-	}
-	return s.last
-}
-
-// ended records the outcome of the append that led to p.
-func (s *segment) ended(p wab.Progress, err error) {
-	if err == nil && p.Number > s.synced.Number {
-		s.synced = p
-	}
-	if p.Number == s.appended.Number {
-		s.last = nil
-		s.appended.Value = s.synced.Value // the number stays, so that the log takes nothing for a repeat
-	}
-}
-
-// segments has the segments that were used last.
-type segments struct {
-	log sources.NumberedLog
-	all map[wab.Writer]*segment
-}
-
-func load(log sources.NumberedLog, owner string) *segments {
-	s := &segments{log: log, all: map[wab.Writer]*segment{}}
-	for _, p := range log.Progress(owner) {
-		s.all[p.Writer] = &segment{appended: p, synced: p}
-	}
-	return s
-}
-
-func (s *segments) get(w wab.Writer) *segment {
-	if s.all[w] == nil {
-		if len(s.all) >= maxSegments {
-			s.forgetOldest()
+// appendNew appends the payloads that are not stored yet. d has an entry for each, and both are overwritten. The
+// caller must call wait, which succeeds once all of the records are on stable storage.
+func (k *known) appendNew(log sources.NumberedLog, d digests, payloads [][]byte) (wait func() error, err error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	stored, err := k.file.read(d.page)
+	k.reportLocked(err)
+	pending := k.pending[d.page]
+	var awaited []*pendingAppend
+	fresh := 0
+	for i, e := range d.entries {
+		if stored.has(e) {
+			continue
 		}
-		s.all[w] = &segment{appended: wab.Progress{Writer: w}}
-	}
-	return s.all[w]
-}
-
-// forgetOldest forgets a quarter at once, because that costs a sync.
-func (s *segments) forgetOldest() {
-	used := map[wab.Writer]int64{}
-	for w, seg := range s.all {
-		if seg.last == nil {
-			used[w] = parseKnown(seg.synced.Value).used
+		first := slices.IndexFunc(pending, func(p *pendingAppend) bool { return p.has(e) })
+		if first < 0 {
+			d.entries[fresh] = e
+			payloads[fresh] = payloads[i]
+			fresh++
+		} else if !slices.Contains(awaited, pending[first]) {
+			awaited = append(awaited, pending[first])
 		}
 	}
-	idle := slices.SortedFunc(maps.Keys(used), func(a, b wab.Writer) int { return cmp.Compare(used[a], used[b]) })
-	var forgotten []wab.Progress
-	for _, w := range idle[:len(idle)/4] {
-		delete(s.all, w)
-		forgotten = append(forgotten, wab.Progress{Writer: w})
+	if fresh > 0 {
+		d.entries = d.entries[:fresh]
+		own, err := k.appendLocked(log, d, payloads[:fresh])
+		if err != nil {
+			return nil, err
+		}
+		awaited = append(awaited, own)
 	}
-	_ = s.log.SetProgress(forgotten...) // it holds in memory anyway, and what a restart brings back is still true
+	return func() (err error) {
+		for _, p := range awaited {
+			err = cmp.Or(err, p.wait())
+		}
+		return err
+	}, nil
+}
+
+func (k *known) appendLocked(log sources.NumberedLog, d digests, payloads [][]byte) (*pendingAppend, error) {
+	p := &pendingAppend{digests: d, writer: k.takeWriterLocked()}
+	n := wab.Numbering{Writer: p.writer, First: k.number + 1, Oldest: true, Value: d.encode()}
+	k.number += uint64(len(payloads)) // also after a failure, so that the log never sees a number twice
+	receipt, err := log.AppendNumbered(n, 0, record.Durable, payloads...)
+	if err != nil {
+		k.free = append(k.free, p.writer)
+		return nil, err
+	}
+	p.wait = sync.OnceValue(func() error {
+		err := receipt.Wait()
+		k.ended(p, err)
+		return err
+	})
+	k.pending[d.page] = append(k.pending[d.page], p)
+	return p, nil
+}
+
+func (k *known) takeWriterLocked() wab.Writer {
+	if len(k.free) == 0 {
+		return wab.NewWriter(k.owner, fmt.Sprint(k.number))
+	}
+	w := k.free[len(k.free)-1]
+	k.free = k.free[:len(k.free)-1]
+	return w
+}
+
+// ended applies the outcome of an append.
+func (k *known) ended(p *pendingAppend, err error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.pending[p.page] = slices.DeleteFunc(k.pending[p.page], func(other *pendingAppend) bool { return other == p })
+	if len(k.pending[p.page]) == 0 {
+		delete(k.pending, p.page)
+	}
+	if err != nil {
+		k.free = append(k.free, p.writer)
+		return
+	}
+	k.reportLocked(k.file.add(p.digests))
+	k.unsynced = append(k.unsynced, p.writer)
+	if len(k.unsynced) >= syncEvery {
+		k.syncLocked()
+	}
+}
+
+// syncLocked frees the unsynced writers. It does so even if the sync fails, because their number must stay bounded.
+func (k *known) syncLocked() {
+	err := k.file.sync()
+	k.reportLocked(err)
+	k.failing = err != nil
+	var surplus []wab.Progress
+	for _, w := range k.unsynced {
+		if len(k.free) < maxFreeWriters {
+			k.free = append(k.free, w)
+		} else {
+			surplus = append(surplus, wab.Progress{Writer: w})
+		}
+	}
+	k.unsynced = nil
+	if len(surplus) > 0 {
+		_ = k.log.SetProgress(surplus...) // it holds in memory anyway, and what a restart brings back is still true
+	}
+}
+
+func (k *known) reportLocked(err error) {
+	if err == nil || k.failing {
+		return
+	}
+	k.failing = true
+	k.logger.Warn("cannot use the hub's digest file, so resent records may be delivered twice; check the disk",
+		"file", k.file.name, "error", err)
+}
+
+func (k *known) close() error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.file.close()
 }

@@ -144,7 +144,8 @@ func (s *Source) keep(peer weida.PeerIdentity, a arrival) (uplink.Refusals, erro
 func (s *Source) confirm(in *weida.IncomingRequest, ofBatch bool, refused uplink.Refusals) {
 	confirm := weida.Meta{Achieved: weida.Some(weida.LevelStored)}
 	if ofBatch {
-		confirm.Extensions = []weida.Extension{{Key: uplink.BatchExtension, Value: uplink.Share(s.shares.each())}}
+		share := uplink.Share(s.shares.each(), s.hub.Downstream.NeedsOrder())
+		confirm.Extensions = []weida.Extension{{Key: uplink.BatchExtension, Value: share}}
 	} else if len(refused) > 0 {
 		_ = in.Refuse(weida.CodeRejected, refused[0].Reason) // see refuse
 		return

@@ -36,7 +36,7 @@ func TestARecordKeepsItsOriginOverSeveralHops(t *testing.T) {
 	mixed := append(second.records()[:1], acked(10, "/v1/logs", "good")...)
 	out := edge.Deliver(t.Context(), sinks.Batch{Records: mixed})
 	for i, reason := range []string{"form a loop", `no sink of the hub takes "/v1/logs"`} {
-		if out[i].Verdict != sinks.Reject || !out[i].Isolated || !strings.Contains(out[i].Reason, reason) {
+		if out[i].Verdict != sinks.Retry || !strings.Contains(out[i].Reason, reason) {
 			t.Errorf("record %d: %+v", i, out[i])
 		}
 	}
@@ -205,5 +205,20 @@ func TestAGreedyEdgeLeavesOthersTheirShare(t *testing.T) {
 	s.end(peer(1))
 	if s.byPeer[peer(0)] != sharedBatches || s.begin(peer(2)) || !s.begin(peer(1)) {
 		t.Errorf("the edges have %d, %d and %d batches", s.byPeer[peer(0)], s.byPeer[peer(1)], s.byPeer[peer(2)])
+	}
+}
+
+func TestAnEdgeKeepsItsOrderUntilTheHubSaysOtherwise(t *testing.T) {
+	h := startHub(t, Options{Anybody: true})
+	edge := newEdge(t, weidasink.Options{URL: h.URLs()[0]})
+	if !edge.Abilities().NeedsOrder() {
+		t.Error("the first batches may be delivered out of order")
+	}
+	for _, want := range []bool{false, true} {
+		h.ordered.Store(want)
+		deliver(t, edge, acked(1, "a"))
+		if got := edge.Abilities().NeedsOrder(); got != want {
+			t.Errorf("got %v, want %v", got, want)
+		}
 	}
 }

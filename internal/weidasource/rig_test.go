@@ -33,12 +33,13 @@ func must[T any](v T, err error) T {
 // testHub is a log with a route for plain records and one for traces, and perhaps a source.
 type testHub struct {
 	*Source
-	disk   *vfstest.Disk
-	faults *vfstest.Injector
-	log    *wab.Log
-	full   atomic.Bool
-	room   atomic.Int64  // appends that a full log still takes
-	said   launch.Buffer // its log and its troubles
+	disk    *vfstest.Disk
+	faults  *vfstest.Injector
+	log     *wab.Log
+	full    atomic.Bool
+	ordered atomic.Bool
+	room    atomic.Int64  // appends that a full log still takes
+	said    launch.Buffer // its log and its troubles
 }
 
 func openHub(t *testing.T, disk *vfstest.Disk) *testHub {
@@ -55,10 +56,14 @@ func (h *testHub) wiring() Hub {
 	shard := h.log.Shards()[0]
 	routes := map[string]sources.Log{PlainPath: sources.Tagged(shard, 1), "/v1/traces": sources.Tagged(shard, 2)}
 	return Hub{
-		Log: shard, Instance: h.log.Instance(), Route: func(path string) sources.Log { return routes[path] },
+		Log: shard, Data: h.faults, MaxBytes: 4 << 20, Downstream: h,
+		Route:   func(path string) sources.Log { return routes[path] },
 		Trouble: func(reason string) { fmt.Fprintln(&h.said, reason) }, Logger: slog.New(slog.NewTextHandler(&h.said, nil)),
 	}
 }
+
+func (h *testHub) Hops() []string   { return []string{uplink.Hop("", h.log.Instance())} }
+func (h *testHub) NeedsOrder() bool { return h.ordered.Load() }
 
 func (h *testHub) start(t *testing.T, o Options) *testHub {
 	o.IdentityDir = filepath.Join(t.TempDir(), "key")
@@ -115,7 +120,7 @@ func newEdge(t *testing.T, o weidasink.Options) *weidasink.Sink {
 
 // acked returns records of an edge. A payload that starts with a slash stands for a request to that path.
 func acked(first uint64, payloads ...string) (records []record.Record) {
-	plain := &record.Origin{Host: "edge-host", Source: "app", Via: uplink.Hop(7), Peer: "a lie"}
+	plain := &record.Origin{Host: "edge-host", Source: "app", Via: uplink.Hop("", 7), Peer: "a lie"}
 	request := new(*plain)
 	request.Kind = record.KindRequest
 	for i, text := range payloads {

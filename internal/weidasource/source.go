@@ -17,6 +17,8 @@ import (
 	"github.com/weir-agent/weir/internal/peers"
 	"github.com/weir-agent/weir/internal/uplink"
 	"github.com/weir-agent/weir/sources"
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/vfs"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/web"
 )
@@ -36,14 +38,24 @@ const (
 type Hub struct {
 	// Name tells this source from others.
 	Name string
-	// Log keeps what the source has stored already, and Instance is its id.
-	Log      sources.NumberedLog
-	Instance uint64
+	// Log and the data directory Data keep what the source has stored already. MaxBytes is the limit of the log.
+	Log        *wab.Shard
+	Data       vfs.FS
+	MaxBytes   int64
+	Downstream Downstream
 	// Route returns the same log for the records at a path, or nil if no sink takes them.
 	Route func(path string) sources.Log
 	// Trouble is told why records are not taken. It must not block.
 	Trouble func(reason string)
 	Logger  *slog.Logger
+}
+
+// Downstream describes the hub's sinks. It must be safe for concurrent use.
+type Downstream interface {
+	// Hops returns what the sinks add to the Via of the records that they forward.
+	Hops() []string
+	// NeedsOrder reports whether a sink depends on the order in which an edge's records arrive.
+	NeedsOrder() bool
 }
 
 // Source is a sources.Source.
@@ -93,7 +105,7 @@ func New(o Options, hub Hub) (*Source, error) {
 	if err := o.complete(); err != nil {
 		return nil, err
 	}
-	s := &Source{set: o, hub: hub, urls: o.urls(), memory: semaphore.NewWeighted(workMemory), store: newStore(hub)}
+	s := &Source{set: o, hub: hub, urls: o.urls(), memory: semaphore.NewWeighted(workMemory)}
 	s.reach.byURL = map[string]failure{}
 	if err := s.openIdentity(); err != nil {
 		return nil, fmt.Errorf("source.weida.identity_dir: %w", err)
@@ -107,6 +119,7 @@ func New(o Options, hub Hub) (*Source, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.store = newStore(hub)
 	s.peers.Guard(s.runtime)
 	if !o.listens() {
 		return s, nil
@@ -166,7 +179,7 @@ func (s *Source) Run(ctx context.Context) error {
 }
 
 // Close implements sources.Source.
-func (s *Source) Close() error { return s.runtime.Shutdown() }
+func (s *Source) Close() error { return errors.Join(s.runtime.Shutdown(), s.store.known.close()) }
 
 // arrival is the records of one request or delivery.
 type arrival struct {

@@ -7,7 +7,6 @@ import (
 	"net/url"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/weir-agent/weir/internal/storedhttp"
 	"github.com/weir-agent/weir/internal/uplink"
@@ -19,20 +18,27 @@ import (
 const (
 	// maxPayloadBytes leaves room for the envelope.
 	maxPayloadBytes = record.MaxBytes - uplink.MaxEnvelopeBytes
-	// runRecords and runBytes limit one append.
-	runRecords = 1024
-	runBytes   = 512 << 10
+	// runBytes limits an append of several records.
+	runBytes = 512 << 10
 )
 
 // store appends records to the log, each in its envelope. It is safe for concurrent use.
 type store struct {
-	hop      string
-	owner    string
-	plain    place
-	requests storedhttp.Heads[place]
+	downstream Downstream
+	// largeBytes is the size above which a record may not fit even after the sinks have caught up.
+	largeBytes int64
+	owner      string
+	plain      place
+	requests   storedhttp.Heads[place]
+	known      *known
 
-	mu        sync.Mutex
-	segments  *segments
+	mu      sync.Mutex
+	scratch *scratch
+}
+
+// scratch is the memory of one append.
+type scratch struct {
+	digester  digester
 	envelopes uplink.Envelopes
 	buffer    []byte
 	payloads  [][]byte // in buffer
@@ -42,6 +48,7 @@ type store struct {
 type place struct {
 	log     sources.NumberedLog
 	refusal string
+	final   bool // no change at the hub can make it accept the record
 }
 
 func newStore(hub Hub) *store {
@@ -52,7 +59,10 @@ func newStore(hub Hub) *store {
 		return place{refusal: fmt.Sprintf("no sink of the hub takes %.96q: add that to the paths of one", path)}
 	}
 	owner := "source.weida " + hub.Name
-	s := &store{hop: uplink.Hop(hub.Instance), owner: owner, plain: placeOf(PlainPath), segments: load(hub.Log, owner)}
+	s := &store{
+		downstream: hub.Downstream, largeBytes: hub.MaxBytes / 4, owner: owner, plain: placeOf(PlainPath),
+		known: openKnown(hub, owner), scratch: new(scratch),
+	}
 	s.requests.Value = func(r *storedhttp.Request) place {
 		target, err := url.ParseRequestURI(r.Target)
 		if err != nil {
@@ -63,16 +73,19 @@ func newStore(hub Hub) *store {
 	return s
 }
 
-func (s *store) placeOf(r *uplink.Record) place {
+// placeOf routes a record. hops are those of Downstream.
+func (s *store) placeOf(r *uplink.Record, hops []string) place {
 	mostBytes := maxPayloadBytes - len(r.Details)
 	switch {
-	case r.Passed(s.hop):
-		return place{refusal: "the weirs form a loop: the hub has stored this record before. Change a weida sink's " +
-			"url or source list, or give each weir its own data directory, not a copy"}
+	case slices.ContainsFunc(hops, r.Passed):
+		return place{refusal: "the weirs form a loop: the hub has forwarded this record before. Change a weida sink's " +
+			"url or source list, or give each weir its own key"}
 	case len(r.Via) >= uplink.MaxHops*uplink.HopBytes:
-		return place{refusal: fmt.Sprintf("the record has passed %d weirs, which is the limit", uplink.MaxHops)}
+		reason := fmt.Sprintf("the record has passed %d weirs, which is the limit", uplink.MaxHops)
+		return place{refusal: reason, final: true}
 	case len(r.Payload) == 0 || len(r.Payload) > mostBytes:
-		return place{refusal: fmt.Sprintf("it has %d bytes, and a hub takes 1 to %d", len(r.Payload), mostBytes)}
+		reason := fmt.Sprintf("it has %d bytes, and a hub takes 1 to %d", len(r.Payload), mostBytes)
+		return place{refusal: reason, final: true}
 	case r.Kind == record.KindRequest:
 		return cmp.Or(s.requests.Of(r.Payload), place{refusal: "the hub cannot read this stored request: upgrade it"})
 	}
@@ -107,32 +120,43 @@ func (a *appending) wait() (uplink.Refusals, error) {
 	return a.refused, err
 }
 
-// refusesAny reports whether append would refuse one of the records.
-func (s *store) refusesAny(records []uplink.Record) bool {
+// mayRefuseAny reports whether append may refuse one of the records.
+func (s *store) mayRefuseAny(records []uplink.Record) bool {
+	hops := s.downstream.Hops()
 	for i := range records {
-		if s.placeOf(&records[i]).log == nil {
+		if s.placeOf(&records[i], hops).log == nil || s.isLarge(&records[i]) {
 			return true
 		}
 	}
 	return false
 }
 
+func (s *store) isLarge(r *uplink.Record) bool { return int64(len(r.Payload)) > s.largeBytes }
+
 // append appends records in their order.
 func (s *store) append(records []uplink.Record) *appending {
 	a := new(appending)
+	hops := s.downstream.Hops()
 	for at := 0; at < len(records); {
-		to := s.placeOf(&records[at])
+		to := s.placeOf(&records[at], hops)
 		if to.log == nil {
-			a.refused.Add(at, true, to.refusal)
+			a.refused.Add(at, to.final, to.refusal)
 			at++
 			continue
 		}
-		run := s.firstRun(records[at:], to)
+		run := s.firstRun(records[at:], to, hops)
 		var wait func() error
 		if run[0].Segment == "" {
 			wait, a.err = s.appendByID(to.log, run[0])
 		} else {
 			wait, a.err = s.appendByPosition(to.log, run)
+		}
+		if errors.Is(a.err, wab.ErrFull) && s.isLarge(&run[0]) { // it is alone in its run, and must not block others
+			const reason = "a record of %d bytes does not fit into the hub's buffer: raise the hub's wab.max_bytes"
+			a.refused.Add(at, false, fmt.Sprintf(reason, len(run[0].Payload)))
+			a.err = nil
+			at++
+			continue
 		}
 		if a.err != nil {
 			a.rest = records[at:]
@@ -145,15 +169,15 @@ func (s *store) append(records []uplink.Record) *appending {
 }
 
 // firstRun returns the first records that one append can take.
-func (s *store) firstRun(records []uplink.Record, to place) []uplink.Record {
+func (s *store) firstRun(records []uplink.Record, to place, hops []string) []uplink.Record {
 	if records[0].Segment == "" {
 		return records[:1]
 	}
 	size := len(records[0].Payload)
 	for n := 1; n < len(records); n++ {
 		size += len(records[n].Details) + len(records[n].Payload)
-		full := n == runRecords || size > runBytes
-		if full || records[n].Head != records[0].Head || s.placeOf(&records[n]) != to {
+		full := int64(size) > min(runBytes, s.largeBytes)
+		if full || !follows(&records[n], &records[n-1]) || s.placeOf(&records[n], hops) != to {
 			return records[:n]
 		}
 	}
@@ -177,43 +201,21 @@ func (s *store) appendByID(log sources.NumberedLog, r uplink.Record) (wait func(
 	return receipt.Wait, err
 }
 
-// appendByPosition appends those records of one segment that the log lacks.
+// appendByPosition appends those records of a run that the hub has not stored before.
 func (s *store) appendByPosition(log sources.NumberedLog, run []uplink.Record) (wait func() error, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// With the peer in the name, no edge can make the hub drop another's records.
-	seg := s.segments.get(wab.NewWriter(s.owner, run[0].Peer+"\n"+run[0].Segment))
-	have := parseKnown(seg.appended.Value)
-	have.used = time.Now().Unix()
-	s.envelopLocked(run, &have)
-	if len(s.payloads) == 0 {
-		return seg.awaitLast(), nil
+	work := s.scratch
+	work.envelop(run)
+	wait, err = s.known.appendNew(log, work.digester.of(run), work.payloads)
+	if cap(work.buffer) > 4*runBytes {
+		s.scratch = new(scratch)
 	}
-	next := wab.Progress{Writer: seg.appended.Writer, Number: seg.appended.Number + uint64(len(s.payloads))}
-	next.Value = have.String()
-	// The value also lists the records of earlier appends. Without Oldest, it is stored only if they are.
-	n := wab.Numbering{Writer: next.Writer, First: seg.appended.Number + 1, Oldest: seg.last == nil, Value: next.Value}
-	receipt, err := log.AppendNumbered(n, 0, record.Durable, s.payloads...)
-	if cap(s.buffer) > 4*runBytes {
-		s.buffer = nil
-		s.payloads = nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	seg.appended = next
-	seg.last = sync.OnceValue(func() error {
-		err := receipt.Wait()
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		seg.ended(next, err)
-		return err
-	})
-	return seg.last, nil
+	return wait, err
 }
 
-// envelopLocked sets payloads to the stored forms of the records that are new to have, and adds them to it.
-func (s *store) envelopLocked(run []uplink.Record, have *known) {
+// envelop sets payloads to the stored forms of the records.
+func (s *scratch) envelop(run []uplink.Record) {
 	size := 0
 	for i := range run {
 		size += s.envelopes.Size(&run[i]) + len(run[i].Payload)
@@ -221,9 +223,6 @@ func (s *store) envelopLocked(run []uplink.Record, have *known) {
 	s.buffer = slices.Grow(s.buffer[:0], size)
 	s.payloads = s.payloads[:0]
 	for i := range run {
-		if isNew := have.add(run[i].Index, run[i].Appended); !isNew {
-			continue
-		}
 		start := len(s.buffer)
 		s.buffer = s.envelopes.Append(s.buffer, &run[i])
 		s.buffer = append(s.buffer, run[i].Payload...)

@@ -25,6 +25,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-agent/weir/internal/opening"
 	"github.com/weir-agent/weir/internal/ownership"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/sinks"
@@ -200,7 +201,8 @@ func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	var spans []span
 	for i := range b.Records {
 		if out[i].Verdict == sinks.Invalid {
-			spans = appendRecord(spans, b.Records[i].Segment, b.Records[i].Index)
+			segment, index := opening.LocalPosition(&b.Records[i])
+			spans = appendRecord(spans, segment, index)
 		}
 	}
 	if err := s.submit(ctx, lines, spans); err != nil {

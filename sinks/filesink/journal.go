@@ -172,7 +172,7 @@ func (j *journal) close() {
 // fresh returns lines without those of the records that are written or in earlier, and the spans of
 // the others. lines has one line for each record in spans, and may be overwritten.
 func (j *journal) fresh(lines []byte, spans []span, earlier *written) ([]byte, []span) {
-	var own written // at a hub, one batch can have a record twice
+	var own written // a caller may pass a record twice
 	known := func(s span) bool { return j.written.overlaps(s) || earlier.overlaps(s) || own.overlaps(s) }
 	repeats := false
 	for _, s := range spans {

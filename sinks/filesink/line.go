@@ -12,13 +12,19 @@ import (
 )
 
 // AppendLine appends r in the jsonl format: an object with id, segment, index, appended and the
-// payload (see AppendPayload), followed by a line feed.
+// payload (see AppendPayload), followed by a line feed. A record that an edge has forwarded also has
+// peer, the verified name of its sender, and host, the name that the first machine gives itself.
 func AppendLine(dst []byte, r *record.Record, base64Only bool) []byte {
 	dst = r.ID.AppendText(append(dst, `{"id":"`...))
 	dst = jsonscan.AppendString(append(dst, `","segment":`...), r.Segment)
 	dst = strconv.AppendUint(append(dst, `,"index":`...), r.Index, 10)
 	dst = r.Appended.UTC().AppendFormat(append(dst, `,"appended":"`...), time.RFC3339Nano)
-	dst = AppendPayload(append(dst, `",`...), r.Payload, base64Only)
+	dst = append(dst, '"')
+	if r.Origin != nil && r.Origin.Peer != "" {
+		dst = jsonscan.AppendString(append(dst, `,"peer":`...), r.Origin.Peer)
+		dst = jsonscan.AppendString(append(dst, `,"host":`...), r.Origin.Host)
+	}
+	dst = AppendPayload(append(dst, ','), r.Payload, base64Only)
 	return append(dst, "}\n"...)
 }
 

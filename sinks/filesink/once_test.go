@@ -149,7 +149,6 @@ func TestTheOldestSegmentKeepsItsLatestRecords(t *testing.T) {
 	}
 }
 
-// A hub that is in doubt stores a resend again, so one batch can have both copies.
 func TestARepeatWithinABatchIsSkipped(t *testing.T) {
 	lines, _ := new(journal).fresh([]byte("1\n2\n2\n3\n"), []span{{"s", 1, 2}, {"s", 2, 3}}, new(written))
 	if string(lines) != "1\n2\n3\n" {

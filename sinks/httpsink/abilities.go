@@ -16,7 +16,7 @@ import (
 func (s *Sink) Abilities() sinks.Abilities {
 	a := sinks.Abilities{
 		OneByOne: s.OneByOne(), InOrder: s.InOrder(), KeepsOrder: s.KeepsOrder(), ReportsProgress: true,
-		FieldFallbacks: s.cfg.fields.Fallbacks,
+		FieldFallbacks: s.cfg.fields.Fallbacks, PerSender: s.cfg.perSender,
 	}
 	if a.OneByOne {
 		a.Parallel = s.cfg.parallel

@@ -145,8 +145,8 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Choice("compression", &o.Compression, "Compression of request bodies: none, gzip or zstd.",
 		CompressionNone, CompressionGzip, CompressionZstd)
 	s.Int("concurrency", &o.Concurrency, 0, "For formats raw and request: maximum requests in flight. 0: for raw, "+
-		"as many as speed up delivery; for request, 1 to preserve order. With the preset loki, any value above 1 "+
-		"allows concurrent batches.").
+		"as many as speed up delivery; for request, 1 to preserve order (at a hub, 1 for each edge). With the preset "+
+		"loki, any value above 1 allows concurrent batches.").
 		Formerly(64).Between(0, maxConcurrency)
 	s.Bool("disable_http2", &o.DisableHTTP2, "Use only HTTP/1.1.")
 	o.declareTimeouts(s)
@@ -219,6 +219,15 @@ type settings struct {
 	hasPlaceholders bool // the URL contains placeholders such as {id}
 	fields          *field.Reader
 	parallel        bool // the operator has set a concurrency above 1
+	perSender       bool // the order is only a default, so a hub keeps it for each edge
+}
+
+// idleConnections returns how many connections are kept between requests.
+func (s *settings) idleConnections() int {
+	if s.perSender {
+		return defaultConcurrency
+	}
+	return s.mostRequests
 }
 
 // resolve applies the defaults to o and validates it, without reading any file.
@@ -237,6 +246,7 @@ func resolve(o Options) (*settings, *setting.Faults) {
 	s.checkPlaceholders(f)
 	s.applyPreset(f)
 	s.ordered = s.Preset == PresetLoki && !s.parallel
+	s.perSender = o.Concurrency == 0 && (s.ordered || s.Format == FormatRequest)
 	if o.Concurrency == 0 && s.Format == FormatRaw {
 		s.mostRequests = min(max(spareConnections(), defaultConcurrency), maxConcurrency)
 	}
@@ -309,7 +319,7 @@ func (s *settings) clientOptions() httpclient.Options {
 	return httpclient.Options{
 		Login: s.login(), URL: s.url, Host: s.host, Header: s.fixed, Secrets: s.secrets, HeaderFiles: s.HeaderFiles,
 		CertFile: s.CertFile, KeyFile: s.KeyFile, CAFile: s.CAFile,
-		MaxIdle: s.mostRequests, DisableHTTP2: s.DisableHTTP2,
+		MaxIdle: s.idleConnections(), DisableHTTP2: s.DisableHTTP2,
 		ConnectTimeout: s.ConnectTimeout, TLSTimeout: s.TLSTimeout, Timeout: s.Timeout, AnswerTimeout: s.AnswerTimeout,
 		IdleTimeout: s.IdleTimeout, MaxConnectionAge: s.MaxConnectionAge, RetryAfterMax: s.RetryAfterMax,
 		Status: s.status, ExpectHeader: s.ExpectHeader, ExpectBody: s.ExpectBody,

@@ -103,6 +103,7 @@ func (s *Sink) Abilities() sinks.Abilities {
 		Stream:           opening.Streams(streamOf),
 		FieldFallbacks:   s.fields.Fallbacks,
 		TakesRequests:    true,
+		PerSender:        true,
 	}
 }
 

@@ -4,6 +4,7 @@ package s3sink
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
@@ -34,7 +35,9 @@ func (o *Options) name(b *sinks.Batch, host string) string {
 	first := &b.Records[0]
 	segment := strings.TrimSuffix(first.Segment, ".wab.sealed")
 	segment = safeName(segment[:min(len(segment), maxSegmentBytes)])
-	return fmt.Sprintf("%s%s-%010d-%s%s", o.prefix(b.Shard, host, first.Appended), segment, first.Index,
+	// A hub uses its own time, because the object also has records of edges with other clocks.
+	stored := cmp.Or(first.Stored, first).Appended
+	return fmt.Sprintf("%s%s-%010d-%s%s", o.prefix(b.Shard, host, stored), segment, first.Index,
 		hex.EncodeToString(b.Key[:]), o.extension())
 }
 

@@ -32,6 +32,13 @@ func TestName(t *testing.T) {
 	}{
 		{func() {}, "2026/3/shard_00-seg_00000001-00112233445566aa-0000000001-" + key + ".jsonl.zst"},
 		{
+			func() { // at a hub, from an edge with a wrong clock
+				b.Records[0].Stored = new(b.Records[0])
+				b.Records[0].Appended = time.Unix(0, 1)
+			},
+			"2026/3/shard_00-seg_00000001-00112233445566aa-0000000001-" + key + ".jsonl.zst",
+		},
+		{
 			func() { o.Compression = CompressionGzip },
 			"2026/3/shard_00-seg_00000001-00112233445566aa-0000000001-" + key + ".jsonl.gz",
 		},

@@ -15,7 +15,11 @@ type backlog struct {
 // one, as at the end of a backlog or during a pause, an empty batch does.
 func (s *Sink) reportBacklog(records uint64) {
 	previous := s.backlog.current.Swap(records + 1)
-	if previous == s.backlog.told.Load() || s.requester.PeerCount() == 0 {
+	if s.requester.PeerCount() == 0 {
+		s.connectInBackground()
+		return
+	}
+	if previous == s.backlog.told.Load() {
 		return
 	}
 	s.mu.Lock()

@@ -16,6 +16,11 @@ import (
 // errNoBatches means that the peer takes only single messages.
 var errNoBatches = errors.New("the peer takes no batches")
 
+// unsentError is a failure before any part of a batch was sent.
+type unsentError struct{ error }
+
+func (e unsentError) Unwrap() error { return e.error }
+
 // sendBatches sends the records that have no outcome yet, in as few batches as the limits allow, until one fails.
 // It reports whether the peer understands batches.
 func (a *attempt) sendBatches() (understood bool) {
@@ -24,6 +29,7 @@ func (a *attempt) sendBatches() (understood bool) {
 		n := min(uplink.Fitting(records), cmp.Or(a.sink.set.MaxInFlight, uplink.MaxRecords))
 		confirm, refused, err := a.exchangeInWindow(records[:n])
 		if errors.Is(err, errNoBatches) {
+			a.sink.needsOrder.Store(false)
 			return false
 		}
 		a.batch.Progress()
@@ -112,8 +118,9 @@ func (a *attempt) exchangeInWindow(records []uplink.Record) (*weida.IncomingMeta
 	if err == nil {
 		share, _ := confirm.Extension(uplink.BatchExtension)
 		window.Resize(share)
+		a.sink.needsOrder.Store(uplink.NeedsOrder(share))
 	} else if reply, ok := errors.AsType[*weida.ReplyError](err); ok && reply.Code == uplink.CodeLater {
-		window.Resize(uplink.Share(1))
+		window.Resize(uplink.Share(1, false))
 	}
 	return confirm, refused, err
 }
@@ -133,7 +140,7 @@ func (a *attempt) exchangeBatch(records []uplink.Record) (*weida.IncomingMeta, u
 		if errors.Is(err, weida.ErrUnsupported) {
 			return nil, nil, errNoBatches
 		} else if err != nil {
-			return nil, nil, err
+			return nil, nil, unsentError{err}
 		}
 		unwritten := a.write(t, body) // the reply decides, even so
 		confirm, refused, err := readConfirm(reply, len(records))

@@ -92,14 +92,16 @@ func (s *Sink) batchOutcome(err error, records int) sinks.Outcome {
 	case replied && reply.Code == uplink.CodeTooLarge && records > 1:
 		return sinks.Outcome{Verdict: sinks.Split, Reason: sinks.CleanReason(reply.Message)}
 	}
-	return s.errorOutcome(err)
+	o := s.errorOutcome(err)
+	_, o.Unsent = errors.AsType[unsentError](err)
+	return o
 }
 
 func refusalOutcome(r uplink.Refusal) sinks.Outcome {
 	if r.Final {
 		return sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Reason: sinks.CleanReason(r.Reason)}
 	}
-	return sinks.Outcome{Verdict: sinks.Retry, Reason: sinks.CleanReason("the broker refused the record: " + r.Reason)}
+	return sinks.Outcome{Verdict: sinks.Retry, Reason: sinks.CleanReason("refused for now: " + r.Reason)}
 }
 
 // refusedUnread reports whether a stopping node has refused a request before its application saw it.

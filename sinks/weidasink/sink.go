@@ -6,8 +6,8 @@
 // A record is delivered only when its confirm reaches Options.RequiredAck, on a link whose peer guarantees
 // that level. An unconfirmed record may still have been stored; it is resent, and the peer recognizes it.
 //
-// Each Deliver call is one attempt. Deliver makes the first dial, and package weida redials a lost
-// link.
+// Each Deliver call is one attempt. The first Deliver or report of the backlog dials, and package weida
+// redials a lost link.
 package weidasink
 
 import (
@@ -24,6 +24,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/weir-agent/weir/internal/opening"
+	"github.com/weir-agent/weir/internal/storedhttp"
 	"github.com/weir-agent/weir/internal/uplink"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/renew"
@@ -59,6 +60,7 @@ type Sink struct {
 	codec      uplink.Codec
 	window     uplink.Window
 	backlog    backlog
+	needsOrder atomic.Bool  // the last confirm asked for it, or none has come yet
 	confirmed  atomic.Int64 // time of the last confirm in Unix nanoseconds, or 0
 
 	dialLock   chan struct{} // lets one caller dial at a time
@@ -68,6 +70,10 @@ type Sink struct {
 	dialing    map[string]bool // addresses being dialed; guarded by mu
 	closed     bool            // guarded by mu
 	background sync.WaitGroup
+
+	open       context.Context // done after Close
+	cancel     context.CancelFunc
+	connecting atomic.Bool // see connectInBackground
 }
 
 var _ sinks.Sink = (*Sink)(nil)
@@ -88,6 +94,8 @@ func newSink(o Options, socket net.PacketConn) (*Sink, error) {
 		dialLock:   make(chan struct{}, 1),
 		dialing:    map[string]bool{},
 	}
+	s.needsOrder.Store(true)
+	s.streak.CountsUnsent = true // a full hub refuses records unsent, and another hub may have room
 	var clientTLS weida.ClientTLS
 	if set.IdentityDir != "" && set.usesKeys {
 		dir, err := weida.OpenIdentityDir(set.IdentityDir)
@@ -116,6 +124,7 @@ func newSink(o Options, socket net.PacketConn) (*Sink, error) {
 	if err != nil {
 		return nil, fmt.Errorf("weidasink: %w", err)
 	}
+	s.open, s.cancel = context.WithCancel(context.Background())
 	s.requester = s.rt.Requester(clientTLS)
 	return s, nil
 }
@@ -125,17 +134,21 @@ func (s *Sink) Abilities() sinks.Abilities {
 	return sinks.Abilities{
 		ReportsProgress: true, Forwards: true, Stream: opening.Streams(streamOf),
 		Identity: s.key, Fallback: s.Fallback, Backlog: s.reportBacklog,
+		PerSender: true, NeedsOrder: s.needsOrder.Load,
 	}
 }
 
-// streamOf keeps metrics in order, because the hub's sink cannot restore it. Other requests are apart from plain
-// records, because an older broker takes only those.
+// streamOf keeps metrics and stored requests in order, because the hub's sink cannot restore it. Each OTLP signal
+// has its own stream, because a hub may have a sink for only some of them.
 func streamOf(r *record.Request) sinks.Stream {
 	path, _, _ := strings.Cut(r.Target, "?")
-	if strings.HasSuffix(path, "/v1/metrics") {
+	switch {
+	case strings.HasSuffix(path, "/v1/metrics"):
 		return sinks.Stream{Key: "/v1/metrics", Ordered: true}
+	case storedhttp.IsOTLP(path):
+		return sinks.Stream{Key: path}
 	}
-	return sinks.Stream{Key: "requests"}
+	return sinks.Stream{Key: "requests", InOrder: true}
 }
 
 // Identity returns the sink's key fingerprint, for a broker's list of trusted clients. It is empty
@@ -163,6 +176,7 @@ func (s *Sink) Close() error {
 	s.mu.Lock()
 	s.closed = true
 	s.mu.Unlock()
+	s.cancel()
 	err := s.rt.Shutdown()
 	s.background.Wait()
 	return err

@@ -209,6 +209,8 @@ type Record struct {
 	// Origin is set for the records that the daemon gives to a sink, and nil for those read from the log. At a
 	// hub, Coordinate and Appended are then those of the first weir too.
 	Origin *Origin
+	// Stored is set with Origin. It is the record as this weir's log has it, with this weir's coordinate and time.
+	Stored *Record
 	// Request is set for a stored HTTP request, if the sink takes requests. Payload is then its body as it was
 	// sent, and may be empty.
 	Request *Request

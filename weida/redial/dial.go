@@ -6,18 +6,17 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"net/netip"
 	"runtime"
 	"slices"
 	"sync"
 
 	"github.com/weir-agent/weir/weida/identity"
+	"github.com/weir-agent/weir/weida/internal/rotation"
 	"github.com/weir-agent/weir/weida/message"
 	"github.com/weir-agent/weir/weida/session"
 	"github.com/weir-agent/weir/weida/transport"
 	"github.com/weir-agent/weir/weida/transport/localtransport"
-	"github.com/weir-agent/weir/weida/transport/quictransport"
 )
 
 // identityKey is a dialled address together with its TLS configuration.
@@ -72,7 +71,7 @@ func (b *identityTable) release(key identityKey) {
 	}
 }
 
-// Dialler dials links. All QUIC links share one socket.
+// Dialler dials links. QUIC links share a socket, until one of them has to be dialled again.
 type Dialler struct {
 	host       *session.Host
 	identities identityTable
@@ -80,32 +79,17 @@ type Dialler struct {
 	mu     sync.Mutex
 	closed bool
 	peers  map[*Peers]struct{}
-	quic   *quictransport.Dialler
+	quic   *socket
+	// retired has the earlier sockets that still have links.
+	retired map[*socket]struct{}
 }
 
 // NewDialler returns a dialler for h. Its socket is opened on first use.
 func NewDialler(h *session.Host) *Dialler {
 	return &Dialler{
-		host: h, peers: make(map[*Peers]struct{}),
+		host: h, peers: make(map[*Peers]struct{}), retired: make(map[*socket]struct{}),
 		identities: identityTable{live: make(map[identityKey]*identityEntry)},
 	}
-}
-
-// socket returns the QUIC dialler, creating it on first use.
-func (d *Dialler) socket() (*quictransport.Dialler, error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.closed {
-		return nil, message.ErrClosed
-	}
-	if d.quic == nil {
-		socket, err := quictransport.NewDialler(d.host.Options.DialFrom, d.host.Options.QUIC())
-		if err != nil {
-			return nil, err
-		}
-		d.quic = socket
-	}
-	return d.quic, nil
 }
 
 // Close closes every peer set with SHUTDOWN. Sets created afterwards start out closed.
@@ -117,15 +101,6 @@ func (d *Dialler) Close() {
 	for _, p := range peers {
 		p.Close(transport.CodeShutdown, "shutting down")
 	}
-}
-
-// Wait closes the socket and waits until it is idle or ctx is done. Call it after Close.
-func (d *Dialler) Wait(ctx context.Context) error {
-	if d.quic == nil { // d.quic no longer changes after Close
-		return nil
-	}
-	_ = d.quic.Close() // always returns nil
-	return WaitIdle(ctx, d.quic.Wait)
 }
 
 // WaitIdle waits for a socket to become idle. Timing out is not an error during shutdown.
@@ -217,31 +192,12 @@ func (d *Dialler) dialLink(ctx context.Context, a identity.Address, s *Peers) (t
 		if d.host.Options.DialWeb == nil {
 			return nil, fmt.Errorf("%w: set Options.DialWeb to web.Dial, of package weida/web", message.ErrUnsupported)
 		}
-		link, err := d.host.Options.DialWeb(ctx, d.host, a, conf)
+		turn := s.flows.get(a).turn
+		s.flows.set(a, flow{turn: turn + 1})
+		link, err := d.host.Options.DialWeb(rotation.WithTurn(ctx, turn), d.host, a, conf)
 		return link, message.Outcome(err)
 	}
-	socket, err := d.socket()
-	if err != nil {
-		return nil, err
-	}
-	if s.NoReceipts {
-		socket = socket.WithoutReceipts()
-	}
-	addrs, err := d.resolve(ctx, a.Host)
-	if err != nil {
-		return nil, err
-	}
-	link, err := race(ctx, addrs, d.host.Options.ConnectAttemptTimeout,
-		func(ctx context.Context, ip netip.Addr) (transport.Link, error) {
-			return socket.Dial(ctx, net.UDPAddrFromAddrPort(netip.AddrPortFrom(ip, a.Port)), conf)
-		})
-	switch {
-	case err == nil:
-		return link, nil
-	case errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil:
-		return nil, fmt.Errorf("%w: %w", err, errSilent)
-	}
-	return nil, message.Outcome(err)
+	return d.dialQUIC(ctx, a, s, conf)
 }
 
 // resolve returns the addresses to try for a host, at least one.

@@ -23,6 +23,7 @@ import (
 type Peers struct {
 	Host      *session.Host
 	dialler   *Dialler
+	flows     flows
 	tlsConf   identity.ClientTLS
 	Namespace *session.Namespace // routes streams opened by the peers
 	events    eventLog
@@ -297,6 +298,7 @@ func (s *Peers) Disconnect(url string) error {
 	s.mu.Unlock()
 	sl.cancel()
 	if c != nil {
+		s.flows.leave(sl.addr, c.Link.Info().Remote)
 		c.Close(transport.CodeNoError, "")
 	}
 	return nil

@@ -18,6 +18,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/internal/rotation"
 	"github.com/weir-agent/weir/weida/session"
 	"github.com/weir-agent/weir/weida/transport"
 	"github.com/weir-agent/weir/weida/web/internal/mux"
@@ -171,7 +172,7 @@ func dialTCP(ctx context.Context, o *weida.Options, addr string) (net.Conn, erro
 			return nil, err
 		}
 	}
-	ips = ips[:min(len(ips), o.MaxResolvedAddresses)]
+	ips = rotation.Order(ctx, ips)[:min(len(ips), o.MaxResolvedAddresses)]
 	err = errors.New("the host has no address")
 	for i, ip := range ips {
 		deadline, _ := ctx.Deadline()

@@ -35,6 +35,7 @@ type Limits struct {
 type Lane struct {
 	Shard  int
 	Stream int
+	Group  int // of senders; the groups of a stream share its quota
 }
 
 // Kind is the purpose of a call.

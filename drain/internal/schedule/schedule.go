@@ -227,6 +227,7 @@ type Failure struct {
 	Witness    Witness // of the lane, at the start
 	Rejected   bool    // the endpoint objects to the record
 	Doubted    bool    // see Doubt.Active
+	Curable    bool    // a change at the endpoint can always cure it, so the record is never given up
 	Throttled  bool
 	Flaky      bool // many requests have lately failed in this way at random
 	// Patience is how long a record that keeps its order must fail like this before it is overtaken.
@@ -275,6 +276,8 @@ func (q *Queue[K]) Failed(e *Entry[K], f Failure) Change {
 		e.Parked = Parked{Failed: f.End}
 	case !e.testable(f.Witness, f.Start):
 		change = Unchanged
+	case e.Strikes == lastStrike && f.Curable:
+		e.Parked.Failed = f.End
 	case e.Strikes == lastStrike, f.Rejected && !f.Doubted:
 		return Final
 	default:

@@ -103,7 +103,7 @@ func send(ctx context.Context, link *weida.Requester, window *uplink.Window, bat
 			<-retry
 			continue
 		}
-		share := uplink.Share(1)
+		share := uplink.Share(1, false)
 		confirm, err := link.Request(ctx, batches[confirmed].meta, batches[confirmed].body)
 		if err == nil {
 			share, _ = confirm.Meta().Extension(uplink.BatchExtension)

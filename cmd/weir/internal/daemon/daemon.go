@@ -236,6 +236,7 @@ func (d *Daemon) open(cfg config.Config) error {
 		return err
 	}
 	d.sources.unlimited = d.unlimited
+	d.sources.data = d.data
 	d.sources.fileLost = func() { d.deliveries[0].account.Count(tally.Files, 1) }
 	if err := d.sources.open(cfg, d.routes, d.wab, d.log); err != nil {
 		return err

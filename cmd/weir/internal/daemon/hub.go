@@ -27,7 +27,8 @@ type hub struct {
 func (i *intake) openHub(in config.Source, to *wab.Log, route func(path string) sources.Log, log *slog.Logger) error {
 	e := i.addEntrance(in.Name, in.Type, log)
 	s, err := weidasource.New(in.Weida, weidasource.Hub{
-		Name: in.Name, Log: to.Writable()[0], Instance: to.Instance(), Route: route, Logger: i.unlimited,
+		Name: in.Name, Log: to.Writable()[0], Data: i.data, MaxBytes: to.MaxBytes(), Downstream: &i.downstream,
+		Route: route, Logger: i.unlimited,
 		Trouble: func(reason string) { // nothing is lost: the edge or the queue keeps what is not taken
 			log.Warn("records of other weirs are not being taken", "source", in.Name, "error", reason)
 			e.note(reason, true, time.Now())

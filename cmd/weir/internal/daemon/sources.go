@@ -21,6 +21,7 @@ import (
 	"github.com/weir-agent/weir/sources/tlssource"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/vfs"
 )
 
 // intake holds the enabled sources. They append to the first shard, which
@@ -31,6 +32,11 @@ type intake struct {
 	hubs      []hub
 	unlimited *slog.Logger // for a hub's refused keys, which it limits by key
 	fileLost  func()       // counts a followed file that went away
+
+	// Hubs need these.
+	data       vfs.FS
+	downstream downstream
+
 	// entrances starts with the socket's.
 	entrances  []*entrance
 	storeTimes *histogram.Histogram // of requests, per record

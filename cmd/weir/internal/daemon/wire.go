@@ -132,6 +132,11 @@ func (d *Daemon) openSink(s *config.Sink, v *delivery) (sinks.Sink, error) {
 	if err != nil {
 		return nil, err
 	}
+	able := sinks.AbilitiesOf(sink)
+	d.sources.downstream.add(s.Name, able, d.wab.Instance())
+	if able.Backlog != nil {
+		able.Backlog(0) // an edge connects at its first report; the next status has the figure
+	}
 	sink = v.watchContentType(s, sink)
 	return d.routes.Opening(d.wab.Instance()).Wrap(sink), nil
 }

@@ -1,0 +1,105 @@
+//go:build linux
+
+package main
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/launch/launchtest"
+	"github.com/weir-agent/weir/internal/testaddr"
+	"github.com/weir-agent/weir/internal/testtier"
+)
+
+const nginxStreamModule = "/usr/lib/nginx/modules/ngx_stream_module.so"
+
+// The load balancers have no health checks, so the edge must leave by itself. Each takes its own address and those
+// of two hubs.
+const (
+	nginxForHubs = "load_module " + nginxStreamModule + `;
+daemon off; master_process off; pid nginx.pid; error_log stderr; events {}
+stream {
+	server { listen %s udp; proxy_pass hubs; }
+	upstream hubs { server %s; server %s; }
+}
+`
+	haproxyForHubs = `listen hubs
+	mode tcp
+	timeout connect 5s
+	timeout client 1m
+	timeout server 1m
+	bind %s
+	balance roundrobin
+	server a %s
+	server b %s
+`
+)
+
+// hubPair starts two hubs with one key, and returns their addresses too.
+func (f *testFleet) hubPair(first, sinks string) (hubs [2]*launch.Node, addresses [2]string) {
+	for i := range hubs {
+		addresses[i] = testaddr.Reserve(f.t)
+		shared := fmt.Sprintf("web_listen = [%q]\nidentity_dir = %q\n", addresses[i], f.at("key"))
+		settings := first + launch.HubSettings(addresses[i]) + shared + strings.ReplaceAll(sinks, "@HUB@", fmt.Sprint(i))
+		hubs[i] = f.clone(binary(f.t), settings)
+	}
+	return hubs, addresses
+}
+
+// balance starts nginx or haproxy, and returns its address.
+func (f *testFleet) balance(program string, hubs [2]string) string {
+	path, err := exec.LookPath("/usr/sbin/" + program)
+	launchtest.Missing(f.t, err)
+	front, file := testaddr.Reserve(f.t), f.at("balancer.conf")
+	config, args := haproxyForHubs, []string{"-db", "-f", file}
+	if program == "nginx" {
+		_, err := os.Stat(nginxStreamModule)
+		launchtest.Missing(f.t, err)
+		config, args = nginxForHubs, []string{"-p", f.dir, "-c", file}
+	}
+	f.must(os.WriteFile(file, fmt.Appendf(nil, config, front, hubs[0], hubs[1]), 0o600))
+	launchtest.Start(f.t, exec.Command(path, args...))
+	return front
+}
+
+func TestEdgesLeaveAnUnhealthyHub(t *testing.T) {
+	testtier.Full(t)
+	t.Parallel()
+	for _, name := range []string{"nginx full", "nginx silent", "haproxy full", "haproxy silent"} {
+		t.Run(name, func(t *testing.T) {
+			f := newTestFleet(t)
+			program, fault, _ := strings.Cut(name, " ")
+			hubs, addresses := f.hubPair("max_bytes = '4MiB'\n", fmt.Sprintf("[sink.file]\npath = %q\n", f.at("out@HUB@")))
+			url, overTCP, _ := strings.Cut(f.status(hubs[0]).Hubs[0].URL, ",")
+			if program == "haproxy" {
+				url = overTCP
+			}
+			edge := f.weir(binary(t), launch.EdgeSettings(strings.Replace(url, addresses[0], f.balance(program, addresses), 1)))
+			f.track(edge, "first")
+			f.settle(edge, hubs[0], hubs[1])
+			used, other := 0, 1
+			if f.read("out0") == "" {
+				used, other = 1, 0
+			}
+			began, records := time.Now(), "last\n"
+			if fault == "silent" {
+				f.must(hubs[used].Signal(syscall.SIGSTOP))
+			} else {
+				f.run(hubs[used], "", "drain", "pause")
+				records = strings.Repeat(strings.Repeat("x", 1000)+"\n", 5000)
+			}
+			f.run(edge, records, "push")
+			f.settle(edge, hubs[other])
+			t.Logf("delivered after %.1f s", time.Since(began).Seconds())
+			if f.read(fmt.Sprint("out", other)) == "" {
+				t.Error("the other hub has no record")
+			}
+		})
+	}
+}
