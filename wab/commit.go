@@ -76,7 +76,7 @@ func (c *committer) admitLocked(bytes int64) error {
 		return ErrClosed
 	case c.log.folder.Moved():
 		return ErrMoved
-	case c.vetoed || c.log.used.Load()+bytes > c.log.opts.MaxBytes:
+	case c.vetoed || c.log.used.Load()+bytes > c.log.limits.maxBytes.Load():
 		return ErrFull
 	case c.log.folder.LowSpace():
 		return fmt.Errorf("%w: free space is below min_free_bytes", ErrNoSpace)
@@ -269,7 +269,7 @@ func (c *committer) writeLocked(g *group) {
 		err = segfile.HasName(file)
 	}
 	if err == nil {
-		c.recent.Add(f, g.start, out, c.log.opts.SegmentBytes)
+		c.recent.Add(f, g.start, out, c.log.limits.segmentBytes.Load())
 	}
 	c.mu.Lock()
 	c.writing = nil

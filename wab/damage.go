@@ -32,7 +32,7 @@ func (h damageHandler) quarantine(src vfs.File, d segfile.Damage) error {
 	}
 	var err error
 	if src != nil {
-		err = quarantine.CheckCapacity(h.log.fs, d.Length, h.log.opts.QuarantineBytes)
+		err = quarantine.CheckCapacity(h.log.fs, d.Length, h.log.limits.quarantineBytes.Load())
 	}
 	fresh := false
 	if err == nil {
@@ -86,7 +86,7 @@ func (h damageHandler) verify(f *segmentFile) error {
 
 // keepWhole moves f's file to quarantine.
 func (h damageHandler) keepWhole(f *segmentFile) error {
-	err := quarantine.CheckCapacity(h.log.fs, f.size, h.log.opts.QuarantineBytes)
+	err := quarantine.CheckCapacity(h.log.fs, f.size, h.log.limits.quarantineBytes.Load())
 	h.mu.Lock()
 	skipped := h.stats.damaged > 0 || h.log.skipped[f.addr] || h.faults.Totals()["quarantine"] > 0
 	h.mu.Unlock()

@@ -363,7 +363,8 @@ func (h *housekeeper) nextToRemove(confirmed Position, skip map[*segmentFile]boo
 		case fate == waits:
 			return nil, false
 		case fate != stays && !skip[f]:
-			fits := f.size > h.log.opts.SegmentBytes/2 && f.size <= h.log.opts.SegmentBytes
+			size := h.log.limits.segmentBytes.Load()
+			fits := f.size > size/2 && f.size <= size
 			return f, fate == reusable && h.writable && fits && len(h.preparer.spare) < spareFiles
 		}
 	}

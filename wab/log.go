@@ -19,7 +19,8 @@ import (
 // Log is an open data directory. It is safe for concurrent use.
 type Log struct {
 	fs     vfs.FS
-	opts   Options
+	opts   Options // as given; limits has the sizes that apply
+	limits limits
 	folder *folder.Folder // holds the lock on fs
 	run    uint64         // random for each Open; part of every new segment's name
 	// skipped holds the addresses of segments that an earlier run could read only in part.
@@ -72,8 +73,11 @@ func (l *Log) open() error {
 	if err != nil {
 		return err
 	}
-	l.opts.capBytes(free + held)
+	l.limits.space = free + held
 	l.folder.MinFree = l.opts.MinFreeBytes
+	if err := l.SetLimits(l.opts.MaxBytes, l.opts.MinFreeBytes); err != nil {
+		return err
+	}
 	if err := l.folder.Identify(l.opts.Rand); err != nil {
 		return err
 	}
@@ -221,7 +225,7 @@ func (l *Log) diskBytes() (sum int64) {
 func (l *Log) UsedBytes() int64 { return l.used.Load() }
 
 // MaxBytes returns the effective size limit.
-func (l *Log) MaxBytes() int64 { return l.opts.MaxBytes }
+func (l *Log) MaxBytes() int64 { return l.limits.maxBytes.Load() }
 
 // LowSpace reports whether appends are refused because there is too little free space.
 func (l *Log) LowSpace() bool { return l.folder.LowSpace() }

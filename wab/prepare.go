@@ -25,6 +25,8 @@ type preparer struct {
 	ended     event.Event    // a preparation has finished
 	awaited   bool           // a producer is waiting on ended
 	err       error          // result of the last preparation
+	// beforeShrink is set while Shard.shrink is pending. It ends the group that is gathering.
+	beforeShrink func()
 }
 
 // run prepares segments until the shard stops.
@@ -39,6 +41,7 @@ func (p *preparer) run() {
 		case <-p.wakePreparer:
 		case <-retry.C:
 		}
+		p.retireOversized()
 		if err := p.prepareNext(); err != nil {
 			retry.Reset(p.log.opts.RetryInterval)
 		}
@@ -121,9 +124,9 @@ func (p *preparer) makeSegment(number uint64, spare *segmentFile, want int64) (*
 
 // plan chooses the size and the header of f.
 func (p *preparer) plan(plan *segfile.Plan, f *segmentFile, want int64) error {
-	plan.Size = max(p.log.opts.SegmentBytes, sizeFor(want))
+	plan.Size = max(p.log.limits.segmentBytes.Load(), sizeFor(want))
 	// Shrink the segment if it would exceed MaxBytes.
-	if room := p.log.opts.MaxBytes - p.log.diskBytes(); plan.Size > room && plan.Size > plan.Filled {
+	if room := p.log.limits.maxBytes.Load() - p.log.diskBytes(); plan.Size > room && plan.Size > plan.Filled {
 		plan.Size = max(room/segment.SectorBytes*segment.SectorBytes, plan.Filled)
 		if plan.Size < max(MinSegmentBytes, sizeFor(want)) {
 			return ErrFull

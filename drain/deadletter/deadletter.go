@@ -21,6 +21,7 @@
 package deadletter
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -123,6 +124,7 @@ type Store struct {
 	index      map[key]entry
 	files      []*file     // sorted by number; excludes *.damaged files
 	used       int64       // bytes that count against MaxBytes
+	maxBytes   int64       // Options.MaxBytes, until SetMaxBytes is called
 	requeued   int         // number of requeued letters
 	parked     int         // number of parked letters
 	version    uint64      // incremented by each requeue
@@ -168,7 +170,7 @@ func Open(fsys vfs.FS, opts Options) (*Store, error) {
 		opts.Now = time.Now
 	}
 	s := &Store{
-		fs: fsys, opts: opts, fileBytes: defaultFileBytes, writeLock: make(chan struct{}, 1),
+		fs: fsys, opts: opts, maxBytes: opts.MaxBytes, fileBytes: defaultFileBytes, writeLock: make(chan struct{}, 1),
 	}
 	if !opts.ReadOnly {
 		var err error
@@ -228,6 +230,13 @@ func (s *Store) release() error {
 	return errors.Join(errs...)
 }
 
+// SetMaxBytes changes Options.MaxBytes. Letters beyond a lower limit stay.
+func (s *Store) SetMaxBytes(n int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.maxBytes = cmp.Or(n, defaultMaxBytes)
+}
+
 // Stats is a snapshot of a store.
 type Stats struct {
 	Letters  int64
@@ -248,7 +257,7 @@ func (s *Store) Stats() Stats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	st := Stats{
-		Letters: int64(len(s.index)), Requeued: int64(s.requeued), Bytes: s.used, MaxBytes: s.opts.MaxBytes,
+		Letters: int64(len(s.index)), Requeued: int64(s.requeued), Bytes: s.used, MaxBytes: s.maxBytes,
 		Parked: int64(s.parked), Files: len(s.files), Damages: s.damages,
 		CleanError: s.compactErr,
 	}

@@ -102,7 +102,7 @@ func (s *Store) addAllLocked(letters []*Letter, capped bool) error {
 		if capped {
 			if n = s.fits(letters[:n]); n == 0 {
 				return fmt.Errorf("%w: the limit is %d bytes: requeue or drop letters, or raise the limit", ErrFull,
-					s.opts.MaxBytes)
+					s.Stats().MaxBytes)
 			}
 		}
 		if err := s.writeLettersLocked(letters[:n]); err != nil {
@@ -116,10 +116,10 @@ func (s *Store) addAllLocked(letters []*Letter, capped bool) error {
 // fits returns how many of the letters fit within MaxBytes.
 func (s *Store) fits(letters []*Letter) int {
 	s.mu.Lock()
-	used := s.used
+	used, limit := s.used, s.maxBytes
 	s.mu.Unlock()
 	for i, l := range letters {
-		if used += max(letterBytes(l), minLetterBytes); used > s.opts.MaxBytes {
+		if used += max(letterBytes(l), minLetterBytes); used > limit {
 			return i
 		}
 	}

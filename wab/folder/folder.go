@@ -30,12 +30,13 @@ type Folder struct {
 	// Instance is the directory's id, which ties the cursor files to it.
 	Instance uint64
 
-	// MinFree is the low-space threshold in bytes. A negative value disables it.
+	// MinFree is the low-space threshold in bytes. A negative value disables it. SetMinFree overrides it.
 	MinFree int64
 
 	retry time.Duration
 	locks [2]vfs.Lock // on the directory and on the lock file
 
+	changedMinFree  atomic.Pointer[int64]
 	lowSpace, moved atomic.Bool
 	mu              sync.Mutex // held during Check's I/O
 	lastCheck       time.Time  // guarded by mu
@@ -58,10 +59,27 @@ func (f *Folder) Check() (checked bool, err error) {
 		return true, err
 	}
 	f.moved.Store(false)
-	if free, _, err := f.Space(); err == nil && f.MinFree >= 0 {
-		f.lowSpace.Store(free < f.MinFree)
+	if free, _, err := f.Space(); err == nil {
+		f.lowSpace.Store(free < f.minFree())
 	}
 	return true, nil
+}
+
+func (f *Folder) minFree() int64 {
+	if n := f.changedMinFree.Load(); n != nil {
+		return *n
+	}
+	return f.MinFree
+}
+
+// SetMinFree changes the threshold while the folder is in use, and refreshes LowSpace.
+func (f *Folder) SetMinFree(n int64) {
+	if n == f.minFree() {
+		return
+	}
+	f.changedMinFree.Store(&n)
+	free, _, err := f.Space()
+	f.lowSpace.Store(err == nil && free < n)
 }
 
 // Moved reports whether the directory was removed, moved or replaced.
@@ -72,15 +90,16 @@ func (f *Folder) LowSpace() bool { return f.lowSpace.Load() }
 
 // CheckSpace returns an error if n more bytes would leave less free space than MinFree.
 func (f *Folder) CheckSpace(n int64) error {
-	if f.MinFree < 0 {
+	minFree := f.minFree()
+	if minFree < 0 {
 		return nil
 	}
 	free, _, err := f.Space()
 	if err != nil {
 		return fmt.Errorf("wab: free space: %w", err)
 	}
-	if free-n < f.MinFree {
-		return fmt.Errorf("%d more bytes would leave %d bytes free, min_free_bytes is %d", n, free-n, f.MinFree)
+	if free-n < minFree {
+		return fmt.Errorf("%d more bytes would leave %d bytes free, min_free_bytes is %d", n, free-n, minFree)
 	}
 	return nil
 }
