@@ -46,6 +46,9 @@ type Options struct {
 	State string
 	// Own lists the files and directories that the program itself writes. They are never followed.
 	Own []string
+	// LowSpace, if not nil, reports whether the file system of State has too little free space. The source then
+	// closes the deleted files there that it cannot store, and reports the loss.
+	LowSpace func() bool
 	// Observer receives events of interest to an operator.
 	Observer Observer
 

@@ -174,6 +174,8 @@ func (s *Source) finish(st *stream) {
 func (s *Source) read(st *stream, now time.Time) chunk {
 	overlap := int(min(st.Offset, tailBytes))
 	buf, err := s.readVerified(st, overlap, now)
+	st.failing = err != nil
+	st.unfinished = 0
 	if err != nil {
 		s.failed(err)
 		st.end = -1
@@ -209,6 +211,12 @@ func (s *Source) read(st *stream, now time.Time) chunk {
 		st.Tail = tailOf(buf[:overlap+used])
 		st.Digest = st.Digest.add(text[:used])
 		next.more = next.more || !atEnd
+	}
+	if rest := text[used:]; atEnd && !next.more {
+		// Complete lines wait only briefly for more of their record, unless a container runtime has split it.
+		if st.textEncoding().AfterLast(rest, '\n') < len(rest) || end == silent {
+			st.unfinished = int64(len(rest))
+		}
 	}
 	if st.packed() && end == complete && st.Offset == st.end { // so that the last lines carry that
 		st.State = finished
@@ -351,6 +359,7 @@ func (s *Source) reopen(st *stream) bool {
 	var err error
 	if st.open, err = openContent(st.Name, st.File, st.Birth); err == nil {
 		s.opened++
+		st.failing = false
 		return true
 	}
 	if st.end = -1; errors.Is(err, fs.ErrNotExist) {
@@ -359,6 +368,7 @@ func (s *Source) reopen(st *stream) bool {
 	} else {
 		s.failed(err)
 		s.unopened[st.Name] = err
+		st.failing = true
 	}
 	return false
 }

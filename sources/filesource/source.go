@@ -56,7 +56,12 @@ type Source struct {
 	// upgrading means that an earlier release has scanned the patterns.
 	upgrading bool
 
+	scanRequests chan chan struct{} // from Scan, which waits until its channel is closed
+	scanAwaited  []chan struct{}
+	stopped      chan struct{} // closed when Run ends
+
 	mu       sync.Mutex
+	unread   unreadText
 	lastLoss Loss
 	rereads  int64
 	cutLines int64
@@ -70,8 +75,8 @@ var _ sources.Source = (*Source)(nil)
 func New(o Options, to sources.Log) (*Source, error) { return NewShared(Input{Options: o, Log: to}) }
 
 // NewShared is like New for several inputs, whose logs must append to the same shard. A file belongs to the
-// first input that matches it, and keeps its position when the inputs change. State, Own and Observer are
-// those of the first.
+// first input that matches it, and keeps its position when the inputs change. State, Own, LowSpace and
+// Observer are those of the first.
 func NewShared(inputs ...Input) (*Source, error) {
 	if len(inputs) == 0 {
 		return nil, errors.New("source.file: there is no input")
@@ -79,7 +84,7 @@ func NewShared(inputs ...Input) (*Source, error) {
 	s := &Source{
 		watcher: new(watcher), buffer: make([]byte, tailBytes+maxRecordBytes), active: map[*stream]bool{},
 		dirty: map[*stream]bool{}, forgotten: map[*stream]bool{}, unopened: map[string]error{},
-		resumed: map[string]bool{},
+		resumed: map[string]bool{}, scanRequests: make(chan chan struct{}), stopped: make(chan struct{}),
 	}
 	for _, from := range inputs {
 		in, err := newInput(from)
@@ -107,6 +112,7 @@ func NewShared(inputs ...Input) (*Source, error) {
 func (s *Source) Run(ctx context.Context) error {
 	s.watcher = newWatcher()
 	defer s.watcher.close()
+	defer close(s.stopped)
 	for ctx.Err() == nil {
 		busy, err := s.round(ctx, time.Now())
 		limit := time.Until(s.scanDue())
@@ -121,6 +127,24 @@ func (s *Source) Run(ctx context.Context) error {
 	return nil
 }
 
+// Scan has Run look at all files, and returns once Stats covers what was written before the call, or Run has ended.
+func (s *Source) Scan(ctx context.Context) error {
+	done := make(chan struct{})
+	requests := s.scanRequests
+	for {
+		select {
+		case requests <- done:
+			requests = nil
+		case <-done:
+			return nil
+		case <-s.stopped:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
 // round scans if that is due, and reads. It reports whether there is more to read at once.
 func (s *Source) round(ctx context.Context, now time.Time) (busy bool, err error) {
 	s.watcher.writers.update() // before the kernel's queue overflows
@@ -132,7 +156,14 @@ func (s *Source) round(ctx context.Context, now time.Time) (busy bool, err error
 	if busy, err = s.readActive(ctx, now); err != nil {
 		s.failed(err)
 	}
+	s.releaseDeleted(err, now)
 	s.count(scan)
+	if scan {
+		for _, done := range s.scanAwaited {
+			close(done)
+		}
+		s.scanAwaited = nil
+	}
 	return busy, err
 }
 

@@ -14,6 +14,14 @@ type Stats struct {
 	Files int
 	// UnreadBytes is how much they are known to hold that is not stored yet.
 	UnreadBytes int64
+	// WaitingBytes is UnreadBytes without unfinished lines, and without the files that cannot be read.
+	WaitingBytes int64
+	// DeletedBytes is the part of UnreadBytes in files that were deleted or moved away. It is lost if Run ends.
+	DeletedBytes int64
+	// UnfinishedLines counts the files whose last line waits for its end.
+	UnfinishedLines int
+	// Scanned is set once the figures cover all files.
+	Scanned bool
 	// Losses counts the calls to Observer.Lost since New, and LostBytes adds up their Bytes.
 	Losses, LostBytes int64
 	LastLoss          Loss
@@ -55,12 +63,23 @@ func (s *Source) Stats() Stats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	sum := Stats{LastLoss: s.lastLoss, Problems: s.problems, Rereads: s.rereads, CutLines: s.cutLines}
+	sum.WaitingBytes = s.unread.waiting
+	sum.DeletedBytes = s.unread.deleted
+	sum.UnfinishedLines = s.unread.unfinishedLines
+	sum.Scanned = s.unread.counted
 	for _, in := range s.inputs {
 		sum.Files, sum.UnreadBytes = sum.Files+in.stats.Files, sum.UnreadBytes+in.stats.UnreadBytes
 		sum.Losses, sum.LostBytes = sum.Losses+in.stats.Losses, sum.LostBytes+in.stats.LostBytes
 		sum.Inputs = append(sum.Inputs, in.stats)
 	}
 	return sum
+}
+
+// unreadText backs the fields of Stats that divide up UnreadBytes.
+type unreadText struct {
+	waiting, deleted int64
+	unfinishedLines  int
+	counted          bool
 }
 
 // count updates the figures after a round of reads. After a scan it also counts the files.
@@ -72,8 +91,16 @@ func (s *Source) count(scanned bool) {
 			in.stats.Files = 0
 		}
 	}
+	s.unread = unreadText{counted: true}
 	for st := range s.active {
 		st.input.stats.UnreadBytes += st.unread()
+		s.unread.waiting += st.waiting()
+		if st.unfinished > 0 {
+			s.unread.unfinishedLines++
+		}
+		if st.detached() {
+			s.unread.deleted += max(st.unread(), st.waiting())
+		}
 	}
 	if scanned {
 		for _, st := range s.streams {

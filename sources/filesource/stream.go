@@ -91,6 +91,10 @@ type stream struct {
 	written bool // an event has reported a write since the last read
 	suspect bool // a read has missed text that a scan saw, so a scan must look again
 	polled  bool // its file ends with space that is written later
+	failing bool // its file could not be opened or read at the last attempt
+
+	unfinished int64     // the bytes at its end that wait for the rest of a line
+	diskFull   time.Time // since when its deleted file is on a full file system, or zero
 
 	end      int64     // the length of the text at the last read
 	grew     time.Time // when end last changed
@@ -121,6 +125,17 @@ func (p *position) unread() int64 {
 		return 0
 	}
 	return max(p.seenEnd(), p.Size) - p.Offset
+}
+
+// waiting returns how many of the unread bytes can be stored without anyone's help.
+func (st *stream) waiting() int64 {
+	switch {
+	case st.failing, st.State > draining:
+		return 0
+	case st.packed(): // it would be finished otherwise
+		return max(st.unread(), 1)
+	}
+	return max(st.unread()-st.unfinished, 0)
 }
 
 // mayHaveUnread reports whether the end of the stream's file is a loss.

@@ -117,6 +117,10 @@ func (s *Source) await(ctx context.Context, limit time.Duration, eager bool) {
 			}
 		case <-failures: // events were lost
 			s.changed = true
+		case done := <-s.scanRequests:
+			s.scanAwaited = append(s.scanAwaited, done)
+			s.changed = true
+			return
 		case <-timer.C:
 			return
 		case <-ctx.Done():
