@@ -15,6 +15,7 @@ import (
 	"github.com/weir-agent/weir/internal/unixsocket"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
 )
 
 // storeOnce stores a request's records. If it has an Idempotency-Key, it skips those that the same
@@ -28,7 +29,29 @@ func (s *Source) storeOnce(log sources.Log, r *http.Request, body []byte, record
 	if !known {
 		writer = s.writerOf(r, digest)
 	}
-	return sources.StoreOnce(log, writer, records...)
+	numbered, ok := log.(sources.NumberedLog)
+	if !ok {
+		return sources.Store(log, records...)
+	}
+	counter := &duplicateCounter{NumberedLog: numbered}
+	err := sources.StoreOnce(counter, writer, records...)
+	if err == nil && len(records) > 0 && counter.records == len(records) {
+		s.count.deduplicated.Add(1)
+	}
+	return err
+}
+
+// duplicateCounter counts the records that a log skips because it has them.
+type duplicateCounter struct {
+	sources.NumberedLog
+	records int
+}
+
+func (c *duplicateCounter) AppendNumbered(n wab.Numbering, from record.Source, d record.Durability, payloads ...[]byte,
+) (wab.Receipt, error) {
+	receipt, err := c.NumberedLog.AppendNumbered(n, from, d, payloads...)
+	c.records += receipt.Repeated
+	return receipt, err
 }
 
 // writerOf returns the name under which the log remembers a request. It is a hash of what makes two

@@ -251,6 +251,7 @@ func (c *countedConn) Close() error {
 type counters struct {
 	open                                   atomic.Int64
 	stored, records, refused, failed, busy atomic.Uint64
+	deduplicated                           atomic.Uint64
 }
 
 // Stats holds the source's counters since New. Open and MemoryBytes are gauges.
@@ -259,6 +260,8 @@ type Stats struct {
 	Open int64
 	// Stored counts stored requests, and Records the records in them.
 	Stored, Records uint64
+	// Deduplicated counts those of Stored whose records an earlier request had stored.
+	Deduplicated uint64
 	// Refused counts requests that got a 4xx response, and failed TLS handshakes.
 	Refused uint64
 	// Failed counts requests that the log did not accept. Busy counts requests and connections that
@@ -274,6 +277,7 @@ func (s *Source) Stats() Stats {
 	return Stats{
 		Open: c.open.Load(), Stored: c.stored.Load(), Records: c.records.Load(), Refused: c.refused.Load(),
 		Failed: c.failed.Load(), Busy: c.busy.Load(), MemoryBytes: s.memory.used.Load(),
+		Deduplicated: c.deduplicated.Load(),
 	}
 }
 
