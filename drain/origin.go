@@ -24,6 +24,8 @@ type aheadShard interface {
 type talliedShard interface {
 	// Settle is like ConfirmRanges, and says what became of the records that were finished since the last call.
 	Settle(pos wab.Position, marks []wab.Position, finished []wab.Range, outcomes []tally.Outcome)
+	// Redelivered counts accepted letters of any shard, and calls remove to take them out of the store.
+	Redelivered(letters []record.Record, remove func() error) error
 }
 
 var _ aheadShard = (*wab.Shard)(nil)

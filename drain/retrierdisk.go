@@ -112,11 +112,7 @@ func (r *retrier) write() {
 		if err := store.Refused(ctx, c.refused...); err != nil {
 			return err
 		}
-		ids := make([]record.ID, len(c.delivered))
-		for i := range c.delivered {
-			ids[i] = c.delivered[i].ID
-		}
-		if err := store.Delivered(ctx, ids...); err != nil {
+		if err := r.drain.removeDelivered(ctx, c.delivered); err != nil {
 			return err
 		}
 		kept := slices.DeleteFunc(slices.Clone(c.reprieved), func(id record.ID) bool { return !store.Has(id) })
@@ -131,6 +127,21 @@ func (r *retrier) write() {
 		r.disk.failures = 0
 		r.written(c, now)
 	})
+}
+
+// removeDelivered takes accepted letters out of the store, through the tally if there is one.
+func (d *Drain) removeDelivered(ctx context.Context, letters []record.Record) error {
+	ids := make([]record.ID, len(letters))
+	for i := range letters {
+		ids[i] = letters[i].ID
+	}
+	remove := func() error { return d.dead.Delivered(ctx, ids...) }
+	if len(letters) > 0 && len(d.shards) > 0 {
+		if tallied, ok := d.shards[0].origin.shard.(talliedShard); ok {
+			return tallied.Redelivered(letters, remove)
+		}
+	}
+	return remove()
 }
 
 // written counts the changes c, which are on disk, and lets go of the letters that no longer wait.

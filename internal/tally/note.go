@@ -7,7 +7,7 @@ import (
 )
 
 // A stored tally is a sequence of uvarints: the version, the number of spans, the number of runs, and then the
-// values in the order of fields.
+// values in the order of fields and of trailer.
 const version = 1
 
 // fields calls visit for each stored value.
@@ -32,10 +32,22 @@ func (t *Tally) fields(visit func(*uint64)) {
 	}
 }
 
+// trailer calls visit for the values that version 1.2.0 lacks. That version ignores them, and omits them when it
+// stores the tally, so they are never out of date.
+func (t *Tally) trailer(visit func(*uint64)) {
+	visit(&t.Delivered)
+	visit(&t.Store.Unknown)
+	visit(&t.Store.AcknowledgedUnknown)
+}
+
 // Note returns the stored form of t.
 func (t *Tally) Note() cursorfile.Note {
 	b := append(make([]byte, 0, 128), version, byte(len(t.Spans)), byte(len(t.Runs)))
-	t.fields(func(v *uint64) { b = binary.AppendUvarint(b, *v) })
+	write := func(v *uint64) { b = binary.AppendUvarint(b, *v) }
+	t.fields(write)
+	if !t.Inferred {
+		t.trailer(write)
+	}
 	return cursorfile.Note{Data: b}
 }
 
@@ -69,7 +81,7 @@ func parse(b []byte) (t Tally, ok bool) {
 	t.Runs = make([]uint64, b[2])
 	b = b[3:]
 	ok = true
-	t.fields(func(v *uint64) {
+	read := func(v *uint64) {
 		value, n := binary.Uvarint(b)
 		if n <= 0 {
 			ok = false
@@ -77,6 +89,13 @@ func parse(b []byte) (t Tally, ok bool) {
 		}
 		*v = value
 		b = b[n:]
-	})
+	}
+	t.fields(read)
+	if len(b) == 0 {
+		t.Inferred = true
+		t.Delivered = t.Total[Passed] + t.Total[Inherited]
+		return t, ok
+	}
+	t.trailer(read)
 	return t, ok
 }

@@ -43,6 +43,10 @@ const (
 	kinds
 )
 
+// Accepted is the kind of an Outcome whose records the endpoint has accepted. They count as Passed, and in
+// Tally.Delivered.
+const Accepted = kinds
+
 // Counts has a number for each kind.
 type Counts [kinds]uint64
 
@@ -80,6 +84,10 @@ type Tally struct {
 	// Unacknowledged is the part of Total since the last acknowledgement.
 	Unacknowledged Counts
 	Acknowledged   uint64 // when that was, in Unix nanoseconds
+	// Delivered counts the records that the endpoint accepted, from the log or from the dead-letter queue.
+	Delivered uint64
+	// Inferred means that version 1.2.0 stored the tally. It did not count deliveries, so Delivered is an upper bound.
+	Inferred bool
 	// Gaps is how often the cursor was found to have been stored without the tally.
 	Gaps uint64
 
@@ -107,10 +115,24 @@ type Store struct {
 	AcknowledgedDamages uint64
 	// Closed is when the daemon stopped with these figures, in Unix seconds. It is 0 while they may change.
 	Closed uint64
+	// Unknown counts the records that were missing from the store without an explanation, and AcknowledgedUnknown
+	// is that number at the last acknowledgement.
+	Unknown, AcknowledgedUnknown uint64
+}
+
+// Queued returns how many records the dead-letter queue should hold. Only the sum over all shards has a meaning.
+func (t *Tally) Queued() int64 {
+	entered := t.Total[Passed] + t.Total[Inherited]
+	left := t.Delivered + t.Total[Moved] + t.Total[Dropped] + t.Total[Vanished]
+	return int64(entered) - int64(left)
 }
 
 // Add counts an outcome.
 func (t *Tally) Add(o Outcome, now int64) {
+	if o.Kind == Accepted {
+		t.Delivered += o.Records
+		o.Kind = Passed
+	}
 	t.Total[o.Kind] += o.Records
 	t.Unacknowledged[o.Kind] += o.Records
 	if o.Kind == Passed {

@@ -40,7 +40,7 @@ func TestAFullTallyForgetsDetailsButNoLoss(t *testing.T) {
 }
 
 func TestATallyKnowsNothingOfWhatItsCursorDidWithoutIt(t *testing.T) {
-	note := (&Tally{At: at(5)}).Note()
+	note := (&Tally{At: at(5), Inferred: true}).Note()
 	note.Stale = true
 	got, _ := Of(cursorfile.State{Next: at(9), Note: note})
 	if want := (Ranges{Run(at(5), 4)}); got.Gaps != 1 || !slices.Equal(got.Ranges(Mixed), want) {
@@ -51,5 +51,24 @@ func TestATallyKnowsNothingOfWhatItsCursorDidWithoutIt(t *testing.T) {
 		if ok || got.From != at(9) {
 			t.Errorf("the first %d bytes give %+v", n, got)
 		}
+	}
+}
+
+// Version 1.2.0 reads the start of a note, and stores only that.
+func TestTheCountOfDeliveriesOnlyExtendsANote(t *testing.T) {
+	var counted Tally
+	counted.Add(Outcome{Kind: Accepted, Records: 100}, 0)
+	counted.Add(Outcome{Kind: Passed, Records: 5}, 0)
+	counted.Store = Store{Unknown: 4, AcknowledgedUnknown: 3}
+	old := counted
+	old.Inferred = true
+	if got, want := counted.Note().Data, append(old.Note().Data, 100, 4, 3); !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+	if got, ok := Of(cursorfile.State{Note: counted.Note()}); !ok || got.Inferred || got.Queued() != 5 {
+		t.Errorf("got %+v", got)
+	}
+	if got, ok := Of(cursorfile.State{Note: old.Note()}); !ok || !got.Inferred || got.Delivered != 105 {
+		t.Errorf("from 1.2.0, got %+v", got)
 	}
 }

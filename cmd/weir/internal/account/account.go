@@ -1,4 +1,4 @@
-// Package account keeps each sink's balance: stored = delivered + waiting + parked + dead + given up.
+// Package account keeps each sink's balance: stored = delivered + waiting + parked + dead + given up + unknown.
 //
 // A record that a sink takes is in one of three places, and each place has one owner:
 //
@@ -6,8 +6,8 @@
 //	in the dead-letter store    the store counts it as parked or dead
 //	finished                    the tally counts it as passed or given up, in one step with the cursor
 //
-// The delivered records are those that were passed, less those that are in the store or left it in another way.
-// Nothing here is on the way of an ack.
+// A record counts as delivered only when the endpoint accepts it. One that was passed, and is neither delivered nor
+// in the store nor known to have left it, is unknown. Nothing here is on the way of an ack.
 package account
 
 import (
@@ -50,9 +50,11 @@ type Account struct {
 	discarding sync.Mutex // held during Discard
 	inheriting sync.Mutex // held during Inherit
 
-	mu        sync.Mutex // guards the shards too; never held during I/O
-	discardAs tally.Kind
-	closed    bool
+	mu           sync.Mutex // guards the shards too; never held during I/O
+	discardAs    tally.Kind
+	closed       bool
+	lastAccepted time.Time
+	removing     map[record.ID]bool // the letters in Shard.acceptedEarly that are about to leave the store
 }
 
 // Open continues a sink's account, or begins one with its backlog and letters. Its drain must not be running.
@@ -78,6 +80,7 @@ func Open(o Options) *Account {
 func (a *Account) openShard(number int, cursor Cursor) *Shard {
 	s := &Shard{sinkCursor: cursor, account: a, number: number, log: a.opts.Log.Shards()[number]}
 	s.twins = map[wab.Position]record.ID{}
+	s.acceptedEarly = map[wab.Position]record.ID{}
 	at, _ := cursor.Cursor()
 	s.tally, s.continued = tally.Of(cursorfile.State{Next: at, Finished: cursor.Finished(), Note: cursor.Note()})
 	hash := fnv.New32a()
@@ -146,10 +149,12 @@ func (a *Account) Count(kind tally.Kind, n uint64) {
 // Acknowledge durably ends the report of the losses so far. They stay in the balance.
 func (a *Account) Acknowledge() error {
 	a.mu.Lock()
+	a.noteUnknownLocked()
 	for _, s := range a.shards {
 		s.tally.Unacknowledged = tally.Counts{}
 		s.tally.Acknowledged = uint64(time.Now().UnixNano())
 		s.tally.Store.AcknowledgedDamages = s.tally.Store.Damages
+		s.tally.Store.AcknowledgedUnknown = s.tally.Store.Unknown
 		s.noteLocked()
 	}
 	a.mu.Unlock()
@@ -171,9 +176,12 @@ func (a *Account) Close() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.observeLettersLocked()
+	a.noteUnknownLocked()
 	if len(a.opts.Codec.Missing()) == 0 {
 		a.shards[0].tally.Store.Closed = uint64(time.Now().Unix())
 	}
-	a.shards[0].noteLocked()
+	for _, s := range a.shards {
+		s.noteLocked()
+	}
 	a.closed = true
 }

@@ -91,7 +91,7 @@ func TestASinkCountsItsOwnRecordsAndStoresThatBeforeTheLogMovesOn(t *testing.T) 
 	write(t, o, 1, "four")
 	write(t, o, 2, "for a third")
 	for n := uint64(1); n <= 3; n++ {
-		a.shards[0].Settle(wab.Position{Segment: 1, Index: n + 1}, nil, nil, []tally.Outcome{{Records: 1}})
+		a.shards[0].Settle(wab.Position{Segment: 1, Index: n + 1}, nil, nil, []tally.Outcome{{Kind: tally.Accepted, Records: 1}})
 		must(t, o.Log.Shards()[0].StoreCursor())
 		file := cursorfile.New(o.Data, "shard_00/cursor.a", o.Log.Instance(), 0)
 		cursor, err := file.Load()

@@ -14,6 +14,7 @@ type Losses struct {
 	tally.Counts
 	Uncounted     bool      // damage has ever hit an unknown number of records
 	LetterDamages uint64    // damaged regions of the dead-letter store
+	Unknown       int64     // records that nothing accounts for
 	Acknowledged  time.Time // when an operator last did
 }
 
@@ -24,7 +25,7 @@ func (a *Account) Balance(unreadable []segfile.Damage) (admin.Balance, Losses) {
 	defer a.mu.Unlock()
 	first := &a.shards[0].tally
 	var twins int64
-	for _, s := range a.shards { // before the letters, so that one which arrives meanwhile is not taken for delivered
+	for _, s := range a.shards { // before the letters, so that one which arrives meanwhile is not taken for unknown
 		twins += s.liveTwinsLocked()
 	}
 	letters := a.observeLettersLocked()
@@ -41,6 +42,7 @@ func (a *Account) Balance(unreadable []segfile.Damage) (admin.Balance, Losses) {
 		b.Waiting += waiting
 		b.Estimated = b.Estimated || !exact
 		b.AtLeast = b.AtLeast || s.tally.Gaps > 0 || s.tally.Total[tally.Uncounted] > 0
+		b.Delivered += int64(s.tally.Delivered)
 		total.Add(s.tally.Total)
 		losses.Add(s.tally.Unacknowledged)
 	}
@@ -53,14 +55,22 @@ func (a *Account) Balance(unreadable []segfile.Damage) (admin.Balance, Losses) {
 	for _, cause := range b.Causes.List() {
 		b.GivenUp += cause.Records
 	}
-	locked := int64(first.Store.Locked)
-	outOfLog := count(tally.Passed) + count(tally.Inherited) + twins
-	undelivered := letters.Letters + locked + count(tally.Moved) + count(tally.Dropped) + count(tally.Vanished)
-	// A letter is in the store a moment before the drain finishes its record.
-	b.Delivered = max(outOfLog-undelivered, 0)
-	b.Waiting = max(b.Waiting-twins, 0) + locked + a.skippedLocked(unreadable)
-	b.Stored = b.Delivered + b.Waiting + b.Parked + b.Dead + b.GivenUp
+	inLog := max(b.Waiting, twins) + a.skippedLocked(unreadable)
+	lostInLog := count(tally.Expired) + count(tally.Discarded) + count(tally.OverLimit) + count(tally.Damaged)
+	b.Stored = inLog + lostInLog + count(tally.Passed) + count(tally.Inherited) - count(tally.Moved)
+	b.Waiting = inLog - twins + int64(first.Store.Locked)
+	compare(&b)
+	losses.Unknown = max(b.Unknown-int64(first.Store.AcknowledgedUnknown), 0)
 	return b, losses
+}
+
+// compare sets b.Unknown to the stored records that the other figures do not explain.
+func compare(b *admin.Balance) {
+	undelivered := b.Waiting + b.Parked + b.Dead + b.GivenUp
+	// A letter on its way into or out of the queue is in two figures. Claim too few deliveries for that moment.
+	b.Stored = max(b.Stored, undelivered)
+	b.Delivered = min(b.Delivered, b.Stored-undelivered)
+	b.Unknown = b.Stored - undelivered - b.Delivered
 }
 
 // TakeOver keeps reporting the losses in the cursor of a sink that was removed.
@@ -71,6 +81,7 @@ func (a *Account) TakeOver(removed cursorfile.State) {
 	} {
 		a.Count(tally.OfFormerSinks, t.Unacknowledged[kind])
 	}
+	a.Count(tally.OfFormerSinks, t.Store.Unknown-t.Store.AcknowledgedUnknown)
 	a.Count(tally.Items, t.Unacknowledged[tally.Items])
 	a.Count(tally.Files, t.Unacknowledged[tally.Files])
 }

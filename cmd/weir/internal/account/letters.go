@@ -27,19 +27,22 @@ func (s *Shard) liveTwinsLocked() (n int64) {
 	return n
 }
 
-// spareTwinsLocked takes the twins out of a loss, because their letters live on.
-func (s *Shard) spareTwinsLocked(loss tally.Outcome) tally.Outcome {
+// spareTwinsLocked takes the twins out of a loss or a delivery, because their letters live on.
+func (s *Shard) spareTwinsLocked(o tally.Outcome) tally.Outcome {
 	var spared tally.Ranges
 	for pos, id := range s.twins {
-		if tally.Ranges(loss.Ranges).Has(pos) && s.account.opts.Letters.Has(id) {
+		if tally.Ranges(o.Ranges).Has(pos) && s.account.opts.Letters.Has(id) {
 			spared = append(spared, tally.Run(pos, 1))
 		}
 	}
-	n := min(spared.Count(), loss.Records)
+	if len(spared) == 0 {
+		return o
+	}
+	n := min(spared.Count(), o.Records)
 	s.addLocked(tally.Outcome{Kind: tally.Passed, Records: n})
-	loss.Records -= n
-	loss.Ranges = tally.Ranges(loss.Ranges).Without(tally.Union(spared))
-	return loss
+	o.Records -= n
+	o.Ranges = tally.Ranges(o.Ranges).Without(tally.Union(spared))
+	return o
 }
 
 // backlogsLocked returns the backlog of each shard that has one.
@@ -53,11 +56,11 @@ func (a *Account) backlogsLocked() map[*Shard]tally.Ranges {
 	return backlogs
 }
 
-// findTwins reads the letters, and returns how many are twins.
-func (a *Account) findTwins() (twins uint64) {
+// findTwins reads the letters, and notes those that are twins.
+func (a *Account) findTwins() {
 	backlogs := a.backlogsLocked()
 	if len(backlogs) == 0 {
-		return 0
+		return
 	}
 	for letter, err := range a.opts.Letters.List() {
 		s, pos := a.place(letter.Segment, letter.Index)
@@ -67,7 +70,6 @@ func (a *Account) findTwins() (twins uint64) {
 		takes := s.takes(letter.Source, pos)
 		if takes {
 			s.twins[pos] = letter.ID
-			twins++
 		}
 		// A change of sources can make a twin of a letter that was counted, or leave one uncounted.
 		former := a.opts.Former[s.number]
@@ -81,44 +83,10 @@ func (a *Account) findTwins() (twins uint64) {
 			s.addLocked(tally.Outcome{Kind: tally.Inherited, Records: 1})
 		}
 	}
-	return twins
 }
 
-// reconcileLetters compares the store with what the last run saw of it, so that letters which have gone missing
-// do not count as delivered.
-func (a *Account) reconcileLetters() {
-	first := a.shards[0]
-	twins := a.findTwins()
-	now, seen := a.opts.Letters.Stats(), first.tally.Store
-	letters, damages := uint64(now.Letters), uint64(now.Damages)
-	first.tally.Store = tally.Store{
-		Letters: letters, Damages: damages, AcknowledgedDamages: min(seen.AcknowledgedDamages, damages),
-	}
-	if !first.continued {
-		first.addLocked(tally.Outcome{Kind: tally.Inherited, Records: letters - twins})
-		return
-	}
-	if letters >= seen.Letters+seen.Locked {
-		return
-	}
-	missing := seen.Letters + seen.Locked - letters
-	switch {
-	case len(a.opts.Codec.Missing()) > 0:
-		first.tally.Store.Locked = missing
-		return
-	case seen.Closed != 0 || damages > seen.Damages:
-		first.addLocked(tally.Outcome{Kind: tally.Vanished, Records: missing})
-	case seen.Locked > 0: // a missing key hides deliveries as well as letters, so this proves no loss
-		first.tally.Gaps++
-	default: // they were delivered just before a crash
-		return
-	}
-	for _, s := range a.shards { // nothing says which records they were
-		s.tally.From = s.tally.At
-	}
-}
-
-// observeLettersLocked returns the store's figures, and keeps them for reconcileLetters.
+// observeLettersLocked returns the store's figures, and keeps their count in the tally, where version 1.2.0
+// expects it after a rollback.
 func (a *Account) observeLettersLocked() deadletter.Stats {
 	first, now := a.shards[0], a.opts.Letters.Stats()
 	if first.tally.Store.Letters != uint64(now.Letters) {
@@ -157,6 +125,7 @@ func (a *Account) Leaving(kind tally.Kind, letters []record.Coordinate) {
 		waiting := tally.Ranges(o.Ranges).Without(s.finishedLocked())
 		for pos := range s.twins {
 			if waiting.Has(pos) { // from here on it counts apart from its record
+				delete(s.twins, pos)
 				s.addLocked(tally.Outcome{Kind: tally.Inherited, Records: 1})
 			}
 		}

@@ -38,6 +38,8 @@ type Shard struct {
 	torn   tally.Ranges // never acked, and so never stored
 	twins  map[wab.Position]record.ID
 	census census
+	// acceptedEarly has the unfinished records whose letter the endpoint has accepted.
+	acceptedEarly map[wab.Position]record.ID
 }
 
 // Settle moves the cursor and counts the outcomes, in one step. The drain calls it instead of ConfirmRanges.
@@ -48,7 +50,11 @@ func (s *Shard) Settle(pos wab.Position, marks []wab.Position, finished []wab.Ra
 		if o.Kind == tally.Discarded {
 			o = s.discardedLocked(o)
 		}
+		if o.Kind == tally.Accepted && o.Records > 0 {
+			s.account.lastAccepted = time.Now()
+		}
 		s.census.finished += o.Records
+		s.settleEarlyLocked(o)
 		if o.Kind != tally.Passed {
 			o = s.spareTwinsLocked(o)
 		}

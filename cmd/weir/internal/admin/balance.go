@@ -2,8 +2,8 @@ package admin
 
 import "time"
 
-// Balance accounts for the records of one sink: Stored is the sum of Delivered, Waiting, Parked, Dead and GivenUp.
-// It goes on across restarts.
+// Balance accounts for the records of one sink: Stored is the sum of Delivered, Waiting, Parked, Dead, GivenUp and
+// Unknown. It goes on across restarts.
 type Balance struct {
 	Since     time.Time `json:"since"`
 	Stored    int64     `json:"stored"`
@@ -13,12 +13,14 @@ type Balance struct {
 	Dead      int64     `json:"dead"`
 	GivenUp   int64     `json:"given_up"`
 	Causes    Causes    `json:"given_up_by_cause"`
+	// Unknown counts the stored records that no other figure explains.
+	Unknown int64 `json:"unknown"`
 	// AtLeast means that damage, or a run of an earlier release, hides some records from Stored and GivenUp.
 	AtLeast bool `json:"at_least"`
 	// Estimated means that Waiting, and so Stored, has records that have not been read, and may be for other sinks.
 	Estimated bool `json:"estimated"`
-	// ClearSeconds is the time until no record waits, at the rate of the last minute. It is 0 unless a backlog
-	// shrinks.
+	// ClearSeconds is the time until no record waits, at the rate of the last five minutes. It is 0 unless a
+	// backlog shrinks.
 	ClearSeconds float64 `json:"clear_seconds"`
 }
 

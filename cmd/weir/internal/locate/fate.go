@@ -47,7 +47,7 @@ func (s *search) fates(r *Record) (all []Fate) {
 		sink := cmp.Or(name, config.DefaultName)
 		f := s.fateAt(r, shards[r.shard])
 		if f.State == Delivered && s.unreadLetters[sink] {
-			f = Fate{State: Unknown, Reason: "it was delivered, unless it is among the dead letters that cannot be read"}
+			f = Fate{State: Unknown, Reason: "it was delivered, unless it is in a missing or unreadable dead-letter file"}
 		}
 		bySink[sink] = f
 	}
@@ -101,7 +101,8 @@ func (s *search) fateIfTaken(r *Record, cursor cursorfile.State) Fate {
 	case unusual:
 		return fateOfSpan(span)
 	case r.pos.Before(t.From):
-		return Fate{State: Unknown, Reason: "it is from before the sink's balance, or its present sources, began"}
+		return Fate{State: Unknown, Reason: "it predates the sink's balance, a change of its sources, or a loss of " +
+			"dead-letter files"}
 	}
 	return Fate{State: Delivered, Reason: "the endpoint accepted it"}
 }

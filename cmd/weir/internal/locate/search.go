@@ -75,8 +75,9 @@ type search struct {
 	opener  *opening.Opener
 	found   map[place]*Record
 	cursors map[string]map[int]cursorfile.State
-	// unreadLetters has the sinks with letters that cannot be read.
+	// unreadLetters has the sinks with letters that are missing or cannot be read.
 	unreadLetters map[string]bool
+	lettersRead   map[string]int64 // by sink
 	// For a coordinate: its segment is on the disk, and has this damage at its index.
 	segmentFound bool
 	damage       *segfile.Damage
@@ -94,7 +95,7 @@ func Find(ctx context.Context, q Query, o Options) (Result, error) {
 	}
 	s := &search{
 		Options: o, query: q, opener: numbers.Opening(instance).Opener(),
-		found: map[place]*Record{}, unreadLetters: map[string]bool{},
+		found: map[place]*Record{}, unreadLetters: map[string]bool{}, lettersRead: map[string]int64{},
 	}
 	if err := s.searchLog(ctx); err != nil {
 		return Result{}, err
@@ -104,6 +105,9 @@ func Find(ctx context.Context, q Query, o Options) (Result, error) {
 		return Result{}, err
 	}
 	if err := s.searchStores(ctx); err != nil {
+		return Result{}, err
+	}
+	if err := s.findMissingLetters(); err != nil {
 		return Result{}, err
 	}
 	if len(s.Records) == 0 && q.segment != "" {
@@ -264,6 +268,7 @@ func (s *search) searchStore(ctx context.Context, sink, path string) (unread err
 		return err
 	}
 	defer store.Close() // read-only
+	s.lettersRead[sink] = store.Stats().Letters
 	for letter, err := range store.List() {
 		if ctx.Err() != nil {
 			break
@@ -275,6 +280,28 @@ func (s *search) searchStore(ctx context.Context, sink, path string) (unread err
 		}
 	}
 	return unread
+}
+
+// findMissingLetters notes the sinks whose dead-letter queue has lost records since the daemon last started.
+func (s *search) findMissingLetters() error {
+	later, err := inventory.Cursors(s.Data)
+	for name, shards := range s.cursors {
+		sink, want := cmp.Or(name, config.DefaultName), queued(shards)
+		atRest := want == queued(later[name]) // a running daemon may have delivered some during the search
+		if atRest && s.lettersRead[sink] < want {
+			s.unreadLetters[sink] = true
+		}
+	}
+	return err
+}
+
+// queued returns how many records the cursors of a sink expect in its dead-letter queue.
+func queued(shards map[int]cursorfile.State) (n int64) {
+	for _, cursor := range shards {
+		t, _ := tally.Of(cursor)
+		n += t.Queued() - int64(t.Store.Unknown)
+	}
+	return n
 }
 
 // addAbsent adds the record of a coordinate although it cannot be read, if this log may have had it.

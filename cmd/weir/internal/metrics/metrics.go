@@ -334,6 +334,7 @@ func collectConditions(all []admin.Condition, gauge func(string, float64, ...str
 func collectBalance(b *admin.Balance, sink []string, gauge func(string, float64, ...string)) {
 	for state, n := range map[string]int64{
 		"delivered": b.Delivered, "waiting": b.Waiting, "parked": b.Parked, "dead": b.Dead, "given_up": b.GivenUp,
+		"unknown": b.Unknown,
 	} {
 		gauge("weir_balance_records", float64(n), append([]string{state}, sink...)...)
 	}

@@ -1,0 +1,342 @@
+package account
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/tally"
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/cursorfile"
+	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/wab/vfs/vfstest"
+)
+
+// volatileCursor is a cursor that only StoreCursor makes durable.
+type volatileCursor struct {
+	*wab.Shard
+	now, stored cursorfile.State
+	failure     error
+}
+
+func (c *volatileCursor) Cursor() (wab.Position, []wab.Position) { return c.now.Next, nil }
+func (c *volatileCursor) Finished() []wab.Range                  { return c.now.Finished }
+func (c *volatileCursor) Note() cursorfile.Note                  { return c.now.Note }
+
+func (c *volatileCursor) ConfirmWithNote(at wab.Position, _ []wab.Position, finished []wab.Range, note cursorfile.Note) {
+	c.now = cursorfile.State{Next: at, Finished: finished, Note: note}
+}
+
+func (c *volatileCursor) StoreCursor() error {
+	if c.failure == nil {
+		c.stored = c.now
+	}
+	return c.failure
+}
+
+// script plays the drain, the operator and the disk for a sink with the records 1 to 5. Record 6 is from a segment
+// that has left the log.
+type script struct {
+	*testing.T
+	*Account
+	options    Options
+	cursor     *volatileCursor
+	records    []record.Record
+	otherQueue *deadletter.Store
+	unreadable []segfile.Damage
+}
+
+func newScript(t *testing.T) *script {
+	s := &script{T: t, options: open(t, t.TempDir())}
+	write(t, s.options, 0, "one two three four five")
+	s.cursor = &volatileCursor{Shard: s.options.Log.Shards()[0]}
+	s.cursor.stored.Next = wab.Position{Segment: 1, Index: 1}
+	reader := s.cursor.NewReader(wab.Position{})
+	var err error
+	s.records, err = reader.Next(nil, 5, 1000, wab.Position{})
+	must(t, errors.Join(err, reader.Close()))
+	old := record.Coordinate{Segment: "shard_00/seg_00000000", Index: 1, ID: record.ID{6}}
+	s.records = append(s.records, record.Record{Coordinate: old, Payload: []byte("six")})
+	s.otherQueue, err = deadletter.Open(vfstest.NewDisk(), deadletter.Options{})
+	must(t, err)
+	s.start()
+	must(t, s.Store())
+	return s
+}
+
+// start opens the account from what is durable.
+func (s *script) start() {
+	s.cursor.now = s.cursor.stored
+	s.options.Damage = new(Damage)
+	s.options.Cursors = []Cursor{s.cursor}
+	s.options.Former = map[int]cursorfile.State{0: s.cursor.stored}
+	s.Account = Open(s.options)
+	s.options.Damage.Started()
+}
+
+func (s *script) finish(kind tally.Kind, r record.Record) {
+	span := tally.Ranges{tally.Run(wab.Position{Segment: 1, Index: r.Index}, 1)}
+	done := tally.Union(s.shards[0].finishedLocked(), span)
+	s.shards[0].Settle(done[0].To, nil, done[1:], []tally.Outcome{{Kind: kind, Records: 1, Ranges: span}})
+}
+
+func (s *script) remove(r record.Record) error { return s.options.Letters.Delivered(s.Context(), r.ID) }
+
+func (s *script) redeliver(r record.Record, remove func() error) error {
+	return s.shards[0].Redelivered([]record.Record{r}, remove)
+}
+
+func (s *script) damage(r record.Record, d segfile.Damage) {
+	d.Segment, d.FirstIndex = r.Segment, r.Index
+	s.options.Damage.Skipping(0, d)
+	if d.Unreadable {
+		s.unreadable = append(s.unreadable, d)
+	}
+}
+
+var errDisk = errors.New("the disk fails")
+
+// play runs steps such as "accept 1, crash".
+func (s *script) play(steps string) {
+	for step := range strings.SplitSeq(steps, ", ") {
+		verb, number, _ := strings.Cut(step, " ")
+		if n, err := strconv.Atoi(number); err == nil {
+			s.playOn(verb, s.records[n-1])
+			continue
+		}
+		switch verb {
+		case "save":
+			must(s.T, s.Store())
+		case "stop":
+			s.Close()
+			must(s.T, s.Store())
+		case "start", "crash":
+			s.start()
+		case "move-queue", "restore-queue":
+			s.options.Letters, s.otherQueue = s.otherQueue, s.options.Letters
+		case "acknowledge":
+			must(s.T, s.Acknowledge())
+		case "status":
+			s.Balance(nil)
+		case "as-1.1.0":
+			s.cursor.stored.Note = cursorfile.Note{}
+		case "as-1.2.0":
+			t, _ := tally.Of(s.cursor.stored)
+			t.Inferred = true
+			s.cursor.stored.Note = t.Note()
+		default:
+			s.Fatalf("unknown step %q", step)
+		}
+	}
+}
+
+func (s *script) playOn(verb string, r record.Record) {
+	one := []record.Coordinate{r.Coordinate}
+	switch verb {
+	case "accept":
+		s.finish(tally.Accepted, r)
+	case "expire":
+		s.finish(tally.Expired, r)
+	case "discard", "skip":
+		kind := map[string]tally.Kind{"discard": tally.Discarded, "skip": tally.OverLimit}[verb]
+		_, err := s.Discard(kind, func() (uint64, error) {
+			s.finish(tally.Discarded, r)
+			return 1, nil
+		})
+		must(s.T, err)
+	case "queue": // the first half of park
+		must(s.T, s.options.Letters.Add(s.Context(), deadletter.Letter{Record: r, Parked: true}))
+	case "pass": // its second half
+		s.finish(tally.Passed, r)
+	case "park", "reject":
+		must(s.T, s.options.Letters.Add(s.Context(), deadletter.Letter{Record: r, Parked: verb == "park"}))
+		s.finish(tally.Passed, r)
+	case "redeliver":
+		must(s.T, s.redeliver(r, func() error { return s.remove(r) }))
+	case "redeliver-while-passing":
+		must(s.T, s.redeliver(r, func() error {
+			s.finish(tally.Passed, r)
+			return s.remove(r)
+		}))
+	case "fail-to-remove":
+		if err := s.redeliver(r, func() error { return errDisk }); !errors.Is(err, errDisk) {
+			s.Fatalf("got %v", err)
+		}
+	case "begin-drop":
+		s.Leaving(tally.Dropped, one)
+	case "drop", "move":
+		s.Leaving(map[string]tally.Kind{"drop": tally.Dropped, "move": tally.Moved}[verb], one)
+		must(s.T, s.remove(r))
+	case "drop-stopped":
+		file := cursorfile.New(vfstest.NewDisk(), "cursor", 1, 0)
+		err := errors.Join(file.Save(s.cursor.stored), DropStopped(&file, 0, one), s.remove(r))
+		must(s.T, err)
+		s.cursor.stored, err = file.Load()
+		must(s.T, err)
+	case "vanish":
+		must(s.T, s.remove(r))
+	case "inherit":
+		must(s.T, s.Inherit(s.Context(), []deadletter.Letter{{Record: r, Requeued: true}}))
+	case "damage":
+		s.damage(r, segfile.Damage{Lost: 1, Durable: true})
+	case "damage-from":
+		s.damage(r, segfile.Damage{Lost: -1, Durable: true})
+	case "skip-unreadable":
+		s.damage(r, segfile.Damage{Lost: 1, Unreadable: true})
+		s.shards[0].Settle(wab.Position{Segment: 1, Index: r.Index + 1}, nil, nil, nil)
+	case "reclaim":
+		s.playOn("inherit", r)
+		s.Reclaimed([]record.Record{r})
+	default:
+		s.Fatalf("unknown step %q", verb)
+	}
+}
+
+// describe lists the figures that are not zero. It ends with "!" if there is a loss to acknowledge.
+func (s *script) describe() string {
+	b, losses := s.Balance(s.unreadable)
+	var parts []string
+	add := func(name string, n int64) {
+		if n != 0 {
+			parts = append(parts, fmt.Sprint(n, " ", name))
+		}
+	}
+	add("delivered", b.Delivered)
+	add("waiting", b.Waiting)
+	add("parked", b.Parked)
+	add("dead", b.Dead)
+	for _, cause := range b.Causes.List() {
+		add(cause.Name, cause.Records)
+	}
+	add("unknown", b.Unknown)
+	text := fmt.Sprint(b.Stored, " = ", strings.Join(parts, " + "))
+	if b.AtLeast {
+		text = "at least " + text
+	}
+	lost := uint64(losses.Unknown)
+	for _, kind := range []tally.Kind{tally.Expired, tally.Discarded, tally.OverLimit, tally.Damaged, tally.Vanished, tally.Uncounted} {
+		lost += losses.Counts[kind]
+	}
+	if lost > 0 {
+		text += "!"
+	}
+	return text
+}
+
+func TestBalance(t *testing.T) {
+	const (
+		oneDelivered = "5 = 1 delivered + 4 waiting"
+		missingQueue = "accept 1, reject 2, save, move-queue, crash"
+	)
+	for _, c := range []struct{ steps, want string }{
+		{"accept 1, park 2, reject 4", "5 = 1 delivered + 2 waiting + 1 parked + 1 dead"},
+		{"expire 1, discard 2, skip 3", "5 = 2 waiting + 1 expired + 1 over_limit + 1 discarded!"},
+		{"expire 1, acknowledge, crash", "5 = 4 waiting + 1 expired"},
+		{"accept 1, save, accept 2, crash", oneDelivered},
+
+		// Records that leave the queue.
+		{"park 1, redeliver 1", oneDelivered},
+		{"park 1, save, redeliver 1, crash", oneDelivered},
+		{"park 1, fail-to-remove 1, redeliver 1", oneDelivered},
+		{"park 1, fail-to-remove 1, crash, redeliver 1", oneDelivered},
+		{"park 1, fail-to-remove 1, save, move-queue, crash", "5 = 4 waiting + 1 unknown!"},
+		{"reject 1, drop 1, crash", "5 = 4 waiting + 1 dropped"},
+		{"park 1, drop 1, redeliver 1", "5 = 4 waiting + 1 dropped"},
+		{"reject 1, begin-drop 1, drop 1", "5 = 4 waiting + 1 dropped"},
+		{"accept 1, reject 2, begin-drop 2, crash", "5 = 1 delivered + 3 waiting + 1 dead"},
+		{"accept 1, reject 2, begin-drop 2, crash, drop 2", "5 = 1 delivered + 3 waiting + 1 dropped"},
+		{"reject 1, stop, drop-stopped 1, start", "5 = 4 waiting + 1 dropped"},
+		{"park 1, move 1", "4 = 4 waiting"},
+		{"park 1, move 1, inherit 1, move 1", "4 = 4 waiting"},
+		{"inherit 6, inherit 6, crash, redeliver 6", "6 = 1 delivered + 5 waiting"},
+
+		// A record in both the log and the queue counts once.
+		{"park 1, crash", "5 = 4 waiting + 1 parked"},
+		{"park 1, crash, park 1", "5 = 4 waiting + 1 parked"},
+		{"park 1, crash, expire 1", "5 = 4 waiting + 1 parked"},
+		{"park 1, crash, accept 1, redeliver 1", oneDelivered},
+		{"park 1, crash, redeliver 1, accept 1", oneDelivered},
+		{"park 1, crash, redeliver 1, park 1, redeliver 1", oneDelivered},
+		{"park 1, crash, drop 1, accept 1", "6 = 1 delivered + 4 waiting + 1 dropped"},
+		{"inherit 1, accept 1, redeliver 1", oneDelivered},
+		{"queue 1, redeliver 1, pass 1", oneDelivered},
+		{"queue 1, redeliver-while-passing 1", oneDelivered},
+
+		// Records that are missing are never delivered.
+		{"reject 1, vanish 1", "5 = 4 waiting + 1 unknown!"},
+		{missingQueue, "5 = 1 delivered + 3 waiting + 1 unknown!"},
+		{missingQueue + ", stop, start", "5 = 1 delivered + 3 waiting + 1 unknown!"},
+		{missingQueue + ", acknowledge, crash", "5 = 1 delivered + 3 waiting + 1 unknown"},
+		{missingQueue + ", acknowledge, reject 3, vanish 3", "5 = 1 delivered + 2 waiting + 2 unknown!"},
+		{missingQueue + ", stop, restore-queue, start", "5 = 1 delivered + 3 waiting + 1 dead"},
+		{"reject 1, stop, move-queue, start", "5 = 4 waiting + 1 damaged!"},
+		{"reject 1, stop, start, move-queue, crash", "5 = 4 waiting + 1 unknown!"},
+
+		// Upgrades.
+		{"accept 1, reject 2, stop, as-1.1.0, start", "4 = 3 waiting + 1 dead"},
+		{"accept 1, reject 2, stop, as-1.2.0, start", "5 = 1 delivered + 3 waiting + 1 dead"},
+		{"accept 1, reject 2, stop, as-1.2.0, drop-stopped 2, start", "5 = 1 delivered + 3 waiting + 1 dropped"},
+		{"accept 1, reject 2, status, save, as-1.2.0, move-queue, crash", "5 = 1 delivered + 3 waiting + 1 unknown!"},
+
+		// Damage.
+		{"damage 2, damage 2, save, crash", "5 = 4 waiting + 1 damaged!"},
+		{"accept 1, damage 1", oneDelivered},
+		{"damage 1, discard 1", "5 = 4 waiting + 1 damaged!"},
+		{"damage-from 5", "at least 5 = 5 waiting!"},
+		{"skip-unreadable 1, stop, start", "5 = 5 waiting"},
+		{"skip-unreadable 1, reclaim 1, crash, redeliver 1", oneDelivered},
+	} {
+		t.Run(c.steps, func(t *testing.T) {
+			s := newScript(t)
+			s.play(c.steps)
+			if got := s.describe(); got != c.want {
+				t.Errorf("got %q, want %q", got, c.want)
+			}
+			if n := s.shortfallLocked(); n < 0 {
+				t.Errorf("%d records are counted twice, and would hide a later loss", -n)
+			}
+		})
+	}
+}
+
+func TestOnlyAnAcceptedRecordIsProgress(t *testing.T) {
+	for steps, want := range map[string]bool{"accept 1": true, "park 1, redeliver 1": true, "park 1, expire 2": false} {
+		s := newScript(t)
+		s.play(steps)
+		if got := !s.LastAccepted().IsZero(); got != want {
+			t.Errorf("%s: got %t", steps, got)
+		}
+	}
+}
+
+func TestMissingLettersMakeFinishedRecordsDoubtful(t *testing.T) {
+	for _, end := range []string{"save", "stop"} {
+		s := newScript(t)
+		s.play("reject 1, reject 3, " + end + ", move-queue, start")
+		got, _ := tally.Of(s.cursor.now)
+		if span, _ := got.SpanAt(wab.Position{Segment: 1, Index: 3}); got.From.Index != 2 || span.Kind != tally.Mixed {
+			t.Errorf("after %s: %+v", end, got)
+		}
+	}
+}
+
+func TestLossesOutliveTheirSink(t *testing.T) {
+	removed, heir := newScript(t), newScript(t)
+	removed.Count(tally.Items, 7)
+	removed.Count(tally.Files, 9)
+	removed.play("expire 1, reject 2, vanish 2, stop")
+	heir.TakeOver(removed.cursor.stored)
+	heir.play("save, crash")
+	want := tally.Counts{tally.OfFormerSinks: 2, tally.Items: 7, tally.Files: 9}
+	if _, losses := heir.Balance(nil); losses.Counts != want {
+		t.Errorf("got %v, want %v", losses.Counts, want)
+	}
+	heir.cursor.failure = errDisk
+	if err := heir.Acknowledge(); !errors.Is(err, errDisk) {
+		t.Errorf("an acknowledgement that is not stored returns %v", err)
+	}
+}

@@ -1,0 +1,100 @@
+package account
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/weir-agent/weir/internal/tally"
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// A record counts as delivered once, when its last copy is gone:
+//
+//	the endpoint accepts   the other copy              it is counted
+//	a record of the log    none                        with the cursor
+//	a record of the log    a letter                    when that letter is accepted
+//	a letter               none                        on disk, before the letter is removed
+//	a letter               a record that is unfinished when the drain finishes that record
+
+// LastAccepted returns when the endpoint last accepted a record, or zero if it has not since the start.
+func (a *Account) LastAccepted() time.Time {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.lastAccepted
+}
+
+// Redelivered counts letters that the endpoint has accepted, and then calls remove. A crash between the two steps
+// leaves a surplus, which the next start takes back. The other order would leave letters missing without a trace.
+func (s *Shard) Redelivered(letters []record.Record, remove func() error) error {
+	a := s.account
+	counted := a.countRedelivered(letters)
+	for shard := range counted {
+		_ = shard.StoreCursor() // the log reports the failure, and delivery must go on
+	}
+	err := remove()
+
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.removing = nil
+	if err == nil {
+		return nil
+	}
+	for shard, ids := range counted { // the drain repeats the call
+		for _, id := range ids {
+			if a.opts.Letters.Has(id) {
+				shard.tally.Delivered--
+			}
+		}
+		shard.noteLocked()
+	}
+	return err
+}
+
+// countRedelivered returns the letters that it has counted, by the shard whose tally has the count.
+func (a *Account) countRedelivered(letters []record.Record) map[*Shard][]record.ID {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.lastAccepted = time.Now()
+	a.removing = map[record.ID]bool{}
+	backlogs := a.backlogsLocked()
+	counted := map[*Shard][]record.ID{}
+	var home *Shard
+	var pos wab.Position
+	for i := range letters {
+		l := &letters[i]
+		if i == 0 || l.Segment != letters[i-1].Segment { // parsing the address is slow
+			home, pos = a.place(l.Segment, 0)
+		}
+		pos.Index = l.Index
+		switch {
+		case !a.opts.Letters.Has(l.ID): // an operator has dropped it meanwhile
+		case backlogs[home].Has(pos) && home.takes(l.Source, pos):
+			delete(home.twins, pos)
+			home.acceptedEarly[pos] = l.ID
+			a.removing[l.ID] = true
+		default:
+			s := cmp.Or(home, a.shards[0])
+			counted[s] = append(counted[s], l.ID)
+		}
+	}
+	for s, ids := range counted {
+		s.tally.Delivered += uint64(len(ids))
+		s.noteLocked()
+	}
+	return counted
+}
+
+// settleEarlyLocked counts the records of o whose letter was accepted before the drain reported it as stored.
+func (s *Shard) settleEarlyLocked(o tally.Outcome) {
+	for pos, id := range s.acceptedEarly {
+		if !tally.Ranges(o.Ranges).Has(pos) {
+			continue
+		}
+		delete(s.acceptedEarly, pos)
+		queuedAgain := s.account.opts.Letters.Has(id) && !s.account.removing[id]
+		if o.Kind == tally.Passed && !queuedAgain {
+			s.tally.Delivered++
+		}
+	}
+}

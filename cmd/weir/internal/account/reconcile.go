@@ -1,0 +1,106 @@
+package account
+
+import (
+	"slices"
+
+	"github.com/weir-agent/weir/internal/tally"
+)
+
+// shortfallLocked returns how many records the counts put in the dead-letter queue that are not there. It is
+// negative while a letter is counted in two places, as it is on its way into or out of the queue.
+func (a *Account) shortfallLocked() (n int64) {
+	for _, s := range a.shards {
+		n += s.tally.Queued() + s.liveTwinsLocked()
+	}
+	return n - a.opts.Letters.Stats().Letters - int64(a.shards[0].tally.Store.Locked)
+}
+
+// unknownLocked returns how many records nothing accounts for.
+func (a *Account) unknownLocked() uint64 { return uint64(max(a.shortfallLocked(), 0)) }
+
+// reconcileLetters compares the dead-letter queue with the counts, at the start.
+//
+//	the queue has   and                                   the difference is
+//	more            the account begins now                inherited
+//	more            otherwise                             taken back: a crash came before their removal
+//	fewer           a key is missing                      waiting for that key
+//	fewer           it was closed cleanly, or is damaged  lost
+//	fewer           otherwise                             unknown
+func (a *Account) reconcileLetters() {
+	a.findTwins()
+	first := a.shards[0]
+	now, seen := a.opts.Letters.Stats(), first.tally.Store
+	store := &first.tally.Store
+	*store = tally.Store{Letters: uint64(now.Letters), Damages: uint64(now.Damages)}
+	store.AcknowledgedDamages = min(seen.AcknowledgedDamages, store.Damages)
+	keyMissing := len(a.opts.Codec.Missing()) > 0
+
+	switch surplus := -a.shortfallLocked(); {
+	case slices.ContainsFunc(a.shards, func(s *Shard) bool { return s.tally.Inferred }):
+		gone := max(int64(seen.Letters+seen.Locked)-now.Letters, 0)
+		a.takeBackDelivered(surplus + gone)
+	case surplus <= 0:
+	case !first.continued:
+		first.addLocked(tally.Outcome{Kind: tally.Inherited, Records: uint64(surplus)})
+	case !keyMissing: // otherwise the key may hide that the letters were removed
+		a.takeBackLeaving()
+		a.takeBackDelivered(-a.shortfallLocked())
+	}
+
+	store.Unknown = min(seen.Unknown, a.unknownLocked()) // an operator may have restored the files
+	store.AcknowledgedUnknown = min(seen.AcknowledgedUnknown, store.Unknown)
+	switch missing := a.unknownLocked() - store.Unknown; {
+	case missing == 0:
+	case keyMissing:
+		store.Locked = missing
+	case seen.Closed != 0 || store.Damages > seen.Damages:
+		first.addLocked(tally.Outcome{Kind: tally.Vanished, Records: missing})
+		a.doubtFinishedLocked()
+	default:
+		a.noteUnknownLocked()
+	}
+}
+
+// noteUnknownLocked stores a rise in the number of unknown records.
+func (a *Account) noteUnknownLocked() {
+	store := &a.shards[0].tally.Store
+	if n := a.unknownLocked(); n > store.Unknown {
+		store.Unknown = n
+		a.doubtFinishedLocked()
+	}
+}
+
+// doubtFinishedLocked keeps weir where from calling any finished record delivered, because nothing says which of
+// them are missing.
+func (a *Account) doubtFinishedLocked() {
+	for _, s := range a.shards {
+		s.tally.From = s.tally.At
+		s.addLocked(tally.Outcome{Kind: tally.Mixed, Ranges: s.Finished()})
+	}
+}
+
+// takeBackDelivered lowers the count of delivered records by up to n, which makes it exact.
+func (a *Account) takeBackDelivered(n int64) {
+	left := uint64(max(n, 0))
+	for _, s := range a.shards {
+		share := min(left, s.tally.Delivered)
+		s.tally.Delivered -= share
+		s.tally.Inferred = false
+		left -= share
+	}
+}
+
+// takeBackLeaving undoes Leaving for the letters that are still in the queue.
+func (a *Account) takeBackLeaving() {
+	for letter, err := range a.opts.Letters.List() {
+		s, pos := a.place(letter.Segment, letter.Index)
+		if err != nil || s == nil { // the store reports its own damage
+			continue
+		}
+		span, _ := s.tally.SpanAt(pos)
+		if span.Kind == tally.Dropped || span.Kind == tally.Moved {
+			s.tally.Forget(tally.Ranges{tally.Run(pos, 1)}, span.Kind)
+			s.tally.Total[span.Kind]--
+		}
+	}
+}
