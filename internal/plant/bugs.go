@@ -43,17 +43,21 @@ func findBugs(targets []target) ([]bug, error) {
 	}
 	var bugs []bug
 	for _, t := range targets {
-		files, info, err := typeCheck(fset, imports, t.dir)
+		files, info, err := typeCheck(fset, imports, t.dir())
 		if err != nil {
 			return nil, err
 		}
 		for _, file := range files {
 			lines := fset.File(file.Pos())
+			if !strings.HasPrefix(lines.Name(), t.path) {
+				continue
+			}
 			source, err := os.ReadFile(lines.Name())
 			if err != nil {
 				return nil, err
 			}
 			f := finder{info: info, file: lines, source: string(source), suites: t.suites, names: map[string]int{}}
+			f.decides = slices.ContainsFunc(decisions, func(d target) bool { return d.path == t.path })
 			ast.PreorderStack(file, nil, f.visit)
 			bugs = append(bugs, f.bugs...)
 		}
@@ -65,7 +69,7 @@ func findBugs(targets []target) ([]bug, error) {
 func newImporter(fset *token.FileSet, targets []target) (types.Importer, error) {
 	args := []string{"list", "-export", "-deps", "-f", "{{.ImportPath}} {{.Export}}"}
 	for _, t := range targets {
-		args = append(args, "./"+t.dir)
+		args = append(args, "./"+t.dir())
 	}
 	out, err := goCommand(args...)
 	if err != nil {
@@ -100,10 +104,11 @@ func typeCheck(fset *token.FileSet, imports types.Importer, dir string) ([]*ast.
 
 // A finder collects the bugs of one file.
 type finder struct {
-	info   *types.Info
-	file   *token.File
-	source string
-	suites []string
+	info    *types.Info
+	file    *token.File
+	source  string
+	suites  []string
+	decides bool // the file is in decisions
 
 	function string         // the one being visited
 	names    map[string]int // how often each name was given
@@ -122,6 +127,9 @@ const (
 )
 
 func (f *finder) visit(node ast.Node, parents []ast.Node) bool {
+	if f.decides {
+		f.visitDecision(node)
+	}
 	switch node := node.(type) {
 	case *ast.FuncDecl:
 		f.function = node.Name.Name
@@ -135,6 +143,27 @@ func (f *finder) visit(node ast.Node, parents []ast.Node) bool {
 		}
 	}
 	return true
+}
+
+// visitDecision inverts a condition, or drops the update of a field or a counter.
+func (f *finder) visitDecision(node ast.Node) {
+	switch node := node.(type) {
+	case *ast.IfStmt:
+		f.add("invert if", node.Cond, invertCondition)
+	case *ast.SwitchStmt:
+		for _, clause := range node.Body.List {
+			if conditions := clause.(*ast.CaseClause).List; node.Tag == nil && len(conditions) > 0 {
+				f.add("invert case", conditions[0], invertCondition)
+			}
+		}
+	case *ast.IncDecStmt:
+		f.add("drop "+types.ExprString(node.X), node, dropStatement)
+	case *ast.AssignStmt:
+		_, isVariable := node.Lhs[0].(*ast.Ident)
+		if !isVariable || node.Tok == token.ADD_ASSIGN || node.Tok == token.SUB_ASSIGN {
+			f.add("drop "+types.ExprString(node.Lhs[0]), node, dropStatement)
+		}
+	}
 }
 
 func (f *finder) visitCall(call *ast.CallExpr, parents []ast.Node) {

@@ -1,6 +1,7 @@
 // Plant measures how many bugs the short tests notice. It draws bugs in the code that syncs, acks,
-// confirms, deletes or moves a position, and runs the tests with one bug at a time. The source files
-// stay as they are. Run it from the top directory; see docs/testing.md, "Planted bugs".
+// confirms, deletes or moves a position, and in the code that counts records or decides their fate. It runs
+// the tests with one bug at a time. The source files stay as they are. Run it from the top directory;
+// see docs/testing.md, "Planted bugs".
 package main
 
 import (
@@ -9,14 +10,16 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"path"
 	"regexp"
 	"slices"
 )
 
 // A target is a package that gets bugs.
 type target struct {
-	dir    string
-	suites []string // the packages whose tests should notice them
+	path string // of the package, or of one of its files
+	// suites has the packages whose tests should notice the bugs. After a space, a pattern may select tests.
+	suites []string
 }
 
 var targets = []target{
@@ -44,6 +47,23 @@ var targets = []target{
 	{"cmd/weir/internal/receive", []string{"cmd/weir/internal/receive"}},
 }
 
+// decisions are the targets that do little I/O. Each of their conditions and updates gets a bug.
+var decisions = []target{
+	{"cmd/weir/internal/account", []string{"cmd/weir/internal/account"}},
+	{"internal/tally", []string{"internal/tally", "cmd/weir/internal/account"}},
+	{"drain/internal/blame", []string{"drain/internal/blame", "drain"}},
+	{"drain/internal/pace", []string{"drain/internal/pace", "drain"}},
+	{"drain/internal/schedule", []string{"drain/internal/schedule", "drain"}},
+	{"cmd/weir/internal/cli/pushname.go", []string{"cmd/weir/internal/cli NamedPush|Golden"}},
+}
+
+func (t target) dir() string {
+	if path.Ext(t.path) == ".go" {
+		return path.Dir(t.path)
+	}
+	return t.path
+}
+
 type options struct {
 	seed        uint64
 	skip, count uint
@@ -66,7 +86,7 @@ func main() {
 }
 
 func run(o options) error {
-	all, err := findBugs(targets)
+	all, err := findBugs(slices.Concat(targets, decisions))
 	if err != nil {
 		return err
 	}

@@ -113,15 +113,18 @@ func (t *tester) writeOverlay(b bug) (string, error) {
 func (t *tester) program() string { return filepath.Join(t.scratch, "tests") }
 
 func (t *tester) build(suite, overlay string) error {
-	_, err := goCommand("test", "-c", "-vet=off", "-ldflags=-s", "-overlay="+overlay, "-o", t.program(), "./"+suite)
+	dir, _, _ := strings.Cut(suite, " ")
+	_, err := goCommand("test", "-c", "-vet=off", "-ldflags=-s", "-overlay="+overlay, "-o", t.program(), "./"+dir)
 	return err
 }
 
 func (t *tester) run(suite string, flags ...string) (string, error) {
 	// A bug can allocate without end, so the tests get 4 GiB.
 	cmd := exec.Command("sh", "-c", `ulimit -d 4194304; exec "$@"`, "sh", t.program(), "-test.short", "-test.failfast")
+	dir, tests, _ := strings.Cut(suite, " ")
+	cmd.Args = append(cmd.Args, "-test.run="+tests) // a later flag narrows it
 	cmd.Args = append(cmd.Args, flags...)
-	cmd.Dir = suite
+	cmd.Dir = dir
 	cmd.Env = append(os.Environ(), "TMPDIR="+t.scratch, "RAPID_NOFAILFILE=true")
 	out, err := cmd.CombinedOutput()
 	return string(out), err
