@@ -71,7 +71,8 @@ func (s *site) audit() {
 			s.t.Fatalf("sink %s has %+v, but the status says %+v", sink, b, st.Answers.Delivered)
 		}
 	}
-	if hasCondition(&st, "records_damaged", "expired", "over_limit", "removed_sink_losses", "read_failing") {
+	if hasCondition(&st, "records_damaged", "expired", "over_limit", "removed_sink_losses", "read_failing",
+		"records_unknown") {
 		s.t.Fatalf("the disk is sound and has no limits, but the status says %q\n%s", st.Warnings, s.Log)
 	}
 	for _, r := range s.where("--text", " ") {

@@ -324,8 +324,8 @@ func TestStatusScreen(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	for _, part := range []string{
-		"Records are being accepted", "1 record is waiting for another try", "weir deadletter", "backlog       0 records",
-		"dead letters  1,", "quarantine    0 copies",
+		"Records are being accepted", "1 record is parked", "weir deadletter", "backlog       0 records",
+		"dead letters  0 dead, 1 parked", "quarantine    0 reports",
 		"file system", "SHARD", "FSYNC P50", "1 record acked",
 	} {
 		if !strings.Contains(out, part) {

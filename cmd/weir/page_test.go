@@ -317,10 +317,10 @@ func TestPage(t *testing.T) {
 				launchtest.Until(t, "three final dead letters", func() bool {
 					pushText(t, dir, "good order")
 					out, _ := weirOn(t, dir, "status")
-					return strings.Contains(out, "rejected 3 records")
+					return strings.Contains(out, "3 records are dead")
 				})
 			},
-			accepted: "Records are being accepted", delivered: "The endpoint rejected 3 records.",
+			accepted: "Records are being accepted", delivered: "3 records are dead.",
 			space:  "The log has space",
 			levels: "good warn good", more: "weir open",
 		},
@@ -399,6 +399,8 @@ func TestPage(t *testing.T) {
 				`[...document.querySelectorAll("section, canvas, [role=region], ul, button")].filter(e => !e.closest("[hidden]") && !(e.getAttribute("aria-label") || e.textContent.trim() || document.getElementById(e.getAttribute("aria-labelledby")))).length`); n != 0 {
 				t.Errorf("%d parts have no name for a screen reader", n)
 			}
+			v.until(`document.getElementById("balance").innerText.includes("/orders") &&
+				document.getElementById("balance").offsetTop < document.getElementById("rates").offsetTop`)
 			v.screenshot("page-" + c.name)
 			v.do(chromedp.EmulateViewport(390, 844, chromedp.EmulateMobile))
 			v.awaitRefreshes(1)
@@ -429,7 +431,7 @@ func TestOwnersPage(t *testing.T) {
 	v.do(chromedp.EmulateViewport(1200, 900), chromedp.Navigate(address))
 	v.until(`document.querySelectorAll("#dead tr").length === 3`)
 	if dead := v.text("dead"); !strings.Contains(dead, `field "amount" is no number`) ||
-		!strings.Contains(dead, "422") || !strings.Contains(dead, "will be retried") {
+		!strings.Contains(dead, "422") || !strings.Contains(dead, "parked") {
 		t.Errorf("dead letters %q", dead)
 	}
 	for range 2 {
@@ -457,13 +459,15 @@ func TestOwnersPage(t *testing.T) {
 	v.do(chromedp.EmulateViewport(390, 844))
 	v.until(`(document.querySelector("details").open = true) && document.documentElement.scrollWidth <= 390 &&
 		[...document.querySelectorAll("#dead button")].every(b => b.getBoundingClientRect().right <= 390)`)
+	v.until(`[...document.querySelectorAll("#dead td.n")].slice(0, 3)
+		.map(td => getComputedStyle(td, "::before").content).join() === '"Status","Attempts","Size"'`)
 	eval[bool](v, "(window.confirm = () => true)()")
 	press("#dead tr:nth-child(2) td:last-child button:nth-child(3)")
 	v.until(`document.querySelectorAll("#dead tr").length === 2`)
 	press("#pause")
 	v.until(`document.getElementById("delivered").textContent.includes("paused")`)
 	press("#pause")
-	v.until(`document.getElementById("delivered").textContent.includes("1 record is waiting for another try")`)
+	v.until(`document.getElementById("delivered").textContent.includes("1 record is parked")`)
 
 	p.Kill()
 	v.until(`document.getElementById("accepted").textContent.includes("is not responding")`)

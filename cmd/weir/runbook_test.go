@@ -96,7 +96,6 @@ var procedures = map[string]func(s *site){
 	"The endpoint is down": func(s *site) {
 		s.until("retrying", stateOfB("retrying"))
 		s.maxBytes = "2MiB"
-		s.restart()
 		s.drain = "rate_limit = 5000"
 		s.reload("drain.rate_limit")
 		s.run("drain pause")
@@ -140,7 +139,7 @@ var procedures = map[string]func(s *site){
 		first := regexp.MustCompile(`sha256:\w+`).FindString(s.run("deadletter list --json"))
 		name := regexp.MustCompile(`bad http \d`).FindString(s.run("deadletter show " + first))
 		s.forget(func(record string) bool { return record == name })
-		s.run("deadletter drop --yes "+first, "1 letters dropped")
+		s.run("deadletter drop --yes "+first, "1 dead letter dropped")
 	},
 	"Records were lost": func(s *site) {
 		s.giveUp("b")
@@ -175,7 +174,7 @@ var procedures = map[string]func(s *site){
 		s.start()
 		s.until("the backlog", func(st admin.Status) bool { return st.BacklogRecords == 0 })
 		s.run("status", "The removed sink b has left 2 dead letters", "requeue --all --sink-name b")
-		s.run("deadletter drop --all --yes", "0 letters dropped")
+		s.run("deadletter drop --all --yes", "0 dead letters dropped")
 		for name, n := range before {
 			if again := s.arrived.Counts()[name]; again != n {
 				s.t.Fatalf("%q was delivered again", name)
@@ -198,7 +197,7 @@ var procedures = map[string]func(s *site){
 		s.reload("changed: wab.keys")
 		s.restart()
 		s.run("segment verify")
-		s.run("deadletter export", "2 letters exported")
+		s.run("deadletter export", "2 records exported")
 	},
 	"A key is missing": func(s *site) {
 		s.keys = []string{newKey}
@@ -244,6 +243,12 @@ var procedures = map[string]func(s *site){
 	},
 	"Files were removed": func(s *site) {
 		s.lose(func() { s.must(os.Remove(s.segments()[len(s.segments())-2])) })
+	},
+	"A configuration change is not applied": func(s *site) {
+		s.shards = 2
+		s.reload("needs a restart")
+		s.run("status", "A restart is needed to apply wab.shards")
+		s.restart()
 	},
 	"Backup and restore": func(s *site) {
 		s.stop()

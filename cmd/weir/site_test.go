@@ -48,6 +48,7 @@ type setup struct {
 	keys       []string
 	keyWait    string // wab.read_timeout
 	maxBytes   string
+	minFree    int64
 	top, drain string            // further lines
 	extra      map[string]string // further lines of a sink
 }
@@ -168,8 +169,8 @@ func (s *site) has(sink, record string) bool {
 
 // write writes the configuration and the key file.
 func (s *site) write() {
-	text := fmt.Sprintf("%s\n[wab]\nshards = %d\nmax_bytes = %q\nsegment_bytes = \"64KiB\"\nmin_free_bytes = 0\n", s.top,
-		s.shards, s.maxBytes)
+	text := fmt.Sprintf("%s\n[wab]\nshards = %d\nmax_bytes = %q\nsegment_bytes = \"64KiB\"\nmin_free_bytes = %d\n", s.top,
+		s.shards, s.maxBytes, s.minFree)
 	if *olderProgram == "" {
 		text += fmt.Sprintf("read_timeout = %q\n", cmp.Or(s.keyWait, "300ms"))
 	}

@@ -158,6 +158,26 @@ func TestLinesOfFilesSurviveKills(t *testing.T) {
 	r.verify("")
 }
 
+func TestTheStatusTellsDeduplicatedRequestsFromStoredOnes(t *testing.T) {
+	dir, listen := filepath.Join(t.TempDir(), "data"), testaddr.Reserve(t)
+	t.Setenv("WEIR_SOURCE_HTTP_LISTEN", listen)
+	t.Setenv("WEIR_SOURCE_HTTP_FORMAT", "lines")
+	startWithPage(t, dir)
+	for range 3 {
+		r := httptest.NewRequest(http.MethodPost, "http://"+listen+"/in", strings.NewReader("text"))
+		r.RequestURI = ""
+		r.Header.Set("Idempotency-Key", "order-1")
+		resp, err := http.DefaultClient.Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp.Body.Close()
+	}
+	if out, err := weirOn(t, dir, "status"); err != nil || !strings.Contains(out, "1 request stored, 2 deduplicated") {
+		t.Errorf("%v\n%s", err, out)
+	}
+}
+
 // Stored and refused HTTP requests appear in the metrics and in weir status.
 func TestTheHTTPSourceIsCounted(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")

@@ -114,6 +114,26 @@ func TestRemovedDeadLettersDoNotCountAsDelivered(t *testing.T) {
 	s.run("where "+bad, "unknown")
 }
 
+func TestDeadLettersThatAreRemovedAfterACrashAreUnknown(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, map[string][]string{"default": nil})
+	s.start()
+	s.push("socket", "good", 3, 0)
+	bad := s.track("bad")
+	s.until("a letter", func(st admin.Status) bool { return st.DeadLetters.Records == 1 && st.BacklogRecords == 0 })
+	s.run("where "+bad, "HTTP 400") // which stores the cursor
+	s.Kill()
+	s.must(os.RemoveAll(s.path("data/deadletter")))
+	s.run("where "+bad, "unknown")
+	s.start()
+	s.run("status", "4 stored = 3 delivered", "+ 1 unknown")
+	s.run("where "+bad, "unknown")
+	s.run("drain wait", "unaccounted for")
+	later := s.track("good")
+	s.run("drain wait")
+	s.run("where "+later, "delivered: the endpoint accepted it")
+}
+
 func TestRecordsWaitForTheirKeyUntilTheirSegmentIsDeleted(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, map[string][]string{"default": nil})

@@ -44,7 +44,7 @@ groups:
           severity: warning
         annotations:
           summary: "the log on {{ $labels.instance }} uses over 80% of its size limit"
-          description: "At 100%, weir refuses pushes. Restore the endpoint, or raise wab.max_bytes and restart."
+          description: "At 100%, weir refuses pushes. Restore the endpoint, or raise wab.max_bytes and run weir reload."
       - alert: WeirFillsUpSoon
         expr: max without (condition) (max_over_time(weir_condition{condition="filling"}[5m])) > 0
         for: 15m
@@ -116,7 +116,7 @@ groups:
           severity: warning
         annotations:
           summary: "the dead-letter store of sink {{ $labels.sink }} on {{ $labels.instance }} is nearly full"
-          description: "Once it is full, rejected records stay in the log, and soon stop their shard. Drop or requeue dead letters."
+          description: "Once it is full, rejected records stay in the log, and soon stop their shard. Raise drain.deadletter_max_bytes and run weir reload."
       - alert: WeirExpired
         expr: max without (condition) (weir_condition{condition="expired"}) > 0
         for: 0m
@@ -165,6 +165,30 @@ groups:
         annotations:
           summary: "sink {{ $labels.sink }} on {{ $labels.instance }} has lost records to damage"
           description: "weir quarantine salvage prints what is still readable. Check the disk. Then run weir acknowledge."
+      - alert: WeirRecordsUnknown
+        expr: max without (condition) (weir_condition{condition="records_unknown"}) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "sink {{ $labels.sink }} on {{ $labels.instance }} cannot account for some records"
+          description: "They are missing from the dead-letter queue. Restore its files, or run weir acknowledge."
+      - alert: WeirRestartLosesLines
+        expr: max without (condition) (weir_condition{condition="restart_loses_lines"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "weir on {{ $labels.instance }} holds deleted files with unread lines"
+          description: "Do not restart weir. Restore delivery, or raise wab.max_bytes and run weir reload."
+      - alert: WeirConfigurationNotApplied
+        expr: max without (condition) (weir_condition{condition=~"reload_failed|restart_pending"}) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "weir on {{ $labels.instance }} is not running with its latest configuration"
+          description: "A reload failed, or a setting needs a restart. Run weir status."
       - alert: WeirStorageFault
         expr: max without (condition) (weir_condition{condition=~"read_failing|unreadable|log_fault"}) > 0
         for: 5m

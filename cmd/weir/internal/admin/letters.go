@@ -20,12 +20,17 @@ type LetterChange struct {
 	Sink string   `json:"sink,omitempty"` // the sink that rejected them; empty for any
 	All  bool     `json:"all,omitempty"`
 	IDs  []string `json:"ids,omitempty"`
+	// IncludeParked makes a drop of All take the parked and requeued records too.
+	IncludeParked bool `json:"include_parked,omitempty"`
 }
 
 // LetterResult reports how many letters were changed, and any errors.
 type LetterResult struct {
 	Changed int    `json:"changed"`
 	Error   string `json:"error,omitempty"`
+	// Parked counts the selected records that are parked or requeued, and Spared those that a drop left out.
+	Parked int `json:"parked,omitempty"`
+	Spared int `json:"spared,omitempty"`
 }
 
 const (
@@ -33,6 +38,9 @@ const (
 	// changeChunk is large because each chunk costs a sync, and may make the drain scan the store.
 	changeChunk = 16 << 10
 )
+
+// PreviewDrop is the verb that returns the result of a drop, and changes nothing.
+const PreviewDrop = "preview-drop"
 
 // ChangeLetters requeues or drops the selected letters, depending on verb.
 func ChangeLetters(ctx context.Context, stores []LetterStore, verb string, change LetterChange) LetterResult {
@@ -53,24 +61,13 @@ func ChangeLetters(ctx context.Context, stores []LetterStore, verb string, chang
 		}
 	}
 	for i, s := range stores {
-		// One slice with a million ids would overshoot the memory limit while it grows.
-		var chunks [][]record.ID
-		if change.All {
-			for letter, err := range s.List() {
-				if err != nil {
-					errs = append(errs, err) // unreadable letters are left alone
-					continue
-				}
-				if len(ids[i]) >= changeChunk {
-					chunks = append(chunks, ids[i])
-					ids[i] = make([]record.ID, 0, changeChunk)
-				}
-				ids[i] = append(ids[i], letter.ID)
-			}
-		}
-		chunks = slices.AppendSeq(chunks, slices.Chunk(ids[i], changeChunk))
+		chunks, err := s.selectLetters(ids[i], change.All, verb == "requeue" || change.IncludeParked, &res)
+		errs = append(errs, err)
 		do := s.Requeue
-		if verb == "drop" {
+		switch verb {
+		case PreviewDrop:
+			do = func(_ context.Context, ids ...record.ID) (int, error) { return len(ids), nil }
+		case "drop":
 			do = s.Drop
 			errs = append(errs, s.announceDrop(slices.Concat(chunks...)))
 		}
@@ -84,6 +81,38 @@ func ChangeLetters(ctx context.Context, stores []LetterStore, verb string, chang
 		res.Error = err.Error()
 	}
 	return res
+}
+
+// selectLetters returns the ids to change, and counts the parked records in res. It returns chunks, because one
+// slice with a million ids would overshoot the memory limit while it grows.
+func (s LetterStore) selectLetters(ids []record.ID, all, withParked bool, res *LetterResult,
+) (chunks [][]record.ID, unreadable error) {
+	for _, id := range ids {
+		if letter, err := s.Get(id); err == nil && (letter.Parked || letter.Requeued) {
+			res.Parked++
+		}
+	}
+	if !all {
+		return slices.Collect(slices.Chunk(ids, changeChunk)), nil
+	}
+	for letter, err := range s.List() {
+		switch parked := letter.Parked || letter.Requeued; {
+		case err != nil:
+			unreadable = errors.Join(unreadable, err) // those letters are left alone
+			continue
+		case parked && !withParked:
+			res.Spared++
+			continue
+		case parked:
+			res.Parked++
+		}
+		if len(ids) >= changeChunk {
+			chunks = append(chunks, ids)
+			ids = make([]record.ID, 0, changeChunk)
+		}
+		ids = append(ids, letter.ID)
+	}
+	return slices.AppendSeq(chunks, slices.Chunk(ids, changeChunk)), unreadable
 }
 
 // announceDrop calls s.Dropping for the letters with these ids.
@@ -147,7 +176,7 @@ func (o Options) letterRoutes(mux *http.ServeMux) {
 		}
 		httpadmin.Text(w, http.StatusNotFound, "there is no such dead letter\n")
 	})
-	for _, verb := range []string{"requeue", "drop"} {
+	for _, verb := range []string{"requeue", "drop", PreviewDrop} {
 		mux.HandleFunc("POST /api/v1/deadletter/"+verb, func(w http.ResponseWriter, r *http.Request) {
 			var change LetterChange
 			if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxChangeBytes)).Decode(&change); err != nil {

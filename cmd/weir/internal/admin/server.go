@@ -35,6 +35,8 @@ type Options struct {
 	Hold func(sink string) string
 	// EndLinger has the records that wait for their batch to fill sent at once.
 	EndLinger func()
+	// ScanFiles returns once the status covers everything that has been written to the tailed files.
+	ScanFiles func(context.Context) error
 	// Records, if not nil, opens the dead letters.
 	Records *opening.Table
 	// SetAside makes a dead letter of each record that is in the way of the named sink, or of any sink,
@@ -119,6 +121,13 @@ func (o Options) changeRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("POST /api/v1/drain/flush", func(w http.ResponseWriter, _ *http.Request) {
 		o.EndLinger()
 		httpadmin.Text(w, http.StatusOK, "partial batches are being sent\n")
+	})
+	mux.HandleFunc("POST /api/v1/files/scan", func(w http.ResponseWriter, r *http.Request) {
+		if err := o.ScanFiles(r.Context()); err != nil {
+			httpadmin.Text(w, http.StatusServiceUnavailable, "scan the tailed files: "+err.Error()+"\n")
+			return
+		}
+		httpadmin.Text(w, http.StatusOK, "the tailed files are scanned\n")
 	})
 	mux.HandleFunc("POST /api/v1/drain/set-aside", func(w http.ResponseWriter, r *http.Request) {
 		ids, err := o.SetAside(r.Context(), r.URL.Query().Get("sink"), r.URL.Query().Get("id"))

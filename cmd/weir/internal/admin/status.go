@@ -84,6 +84,8 @@ type SinkState struct {
 	Paths   []string `json:"paths,omitempty"`   // of the requests routed to it; empty means all
 	Paused  bool     `json:"paused"`
 	Balance Balance  `json:"balance"`
+	// LastAccepted is when the endpoint last accepted a record, if it has since startup.
+	LastAccepted *time.Time `json:"last_accepted,omitempty"`
 	// HoldsSpace is set if there are several sinks and this one has the largest backlog.
 	HoldsSpace       bool        `json:"holds_space"`
 	BacklogRecords   int64       `json:"backlog_records"`
@@ -280,12 +282,22 @@ type HTTPSource struct {
 	Failed      uint64 `json:"failed_requests"`
 	Busy        uint64 `json:"busy_requests"`
 	MemoryBytes int64  `json:"memory_bytes"`
+	// Deduplicated counts those of Stored that added nothing, because an earlier request had stored their records.
+	Deduplicated uint64 `json:"deduplicated_requests"`
 }
 
 // FileSource holds the statistics of the followed files.
 type FileSource struct {
 	Files       int   `json:"files"`
 	UnreadBytes int64 `json:"unread_bytes"`
+	// WaitingBytes is the part of UnreadBytes that weir can store as soon as the log accepts it, and DeletedBytes
+	// the part that a restart would lose.
+	WaitingBytes int64 `json:"waiting_bytes"`
+	DeletedBytes int64 `json:"deleted_bytes"`
+	// UnfinishedLines counts the files whose last line waits for its end.
+	UnfinishedLines int `json:"unfinished_lines"`
+	// Starting means that the first scan has not ended, so the figures are incomplete.
+	Starting bool `json:"starting,omitempty"`
 	// Losses counts the files that were removed or truncated where weir could not read them to their
 	// end, and LostBytes what they are known to have held.
 	Losses    int64  `json:"losses"`

@@ -15,11 +15,11 @@ import (
 
 func newSegmentAttest(s streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "attest", Short: "Print the head of each shard's evidence chain, to store elsewhere",
+		Use: "attest", Short: "Print the head of each shard's tamper-evident hash chain",
 		Example: "  weir segment attest --data-dir /var/lib/weir",
-		Long: "Prints the number of entries in each shard's evidence chain, and its head: a SHA-256 over all " +
-			"entries. Later, weir segment verify --chain --head detects any change up to that head. " +
-			"Requires wab.attest.",
+		Long: "Prints the length of each shard's evidence chain, and its head, which is a SHA-256 hash over all " +
+			"entries. Store the head on another machine. Later, weir segment verify --chain --head detects any " +
+			"change up to that head. Requires wab.attest.",
 	}
 	withDataDir(cmd, func(dir dataDir, _ []string) error {
 		return eachShard(dir, func(shard int) error {

@@ -74,6 +74,9 @@ func printBalance(w io.Writer, b *admin.Balance) {
 	fmt.Fprintf(w, "balance\t%s%d stored = %d delivered + %s%d waiting\n", cmp.Or(about, atLeast), b.Stored, b.Delivered,
 		about, b.Waiting)
 	fmt.Fprintf(w, "\t+ %d parked + %d dead + %s%d given up\n", b.Parked, b.Dead, atLeast, b.GivenUp)
+	if b.Unknown > 0 {
+		fmt.Fprintf(w, "\t+ %d unknown\n", b.Unknown)
+	}
 	var causes []string
 	for _, cause := range b.Causes.List() {
 		if cause.Records > 0 {
@@ -125,8 +128,9 @@ func checkStatus(ctx context.Context, out io.Writer, c *adminClient, level strin
 func newAcknowledge(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "acknowledge", Short: "Clear the losses that the status reports",
-		Long: "A loss stays in the status and the alerts, also across restarts, until you run this command. It prints " +
-			"what it clears. The records stay in the balance as given up, and a further loss is reported again.",
+		Long: "Clears the reported losses from the status and the alerts, and prints each one. Until you run it, a " +
+			"loss remains visible, even across restarts. The records stay in the balance as given up or unknown, " +
+			"and any later loss is reported again.",
 		Example: "  weir acknowledge",
 	}
 	postAndPrint(cmd, s, func() string { return "/api/v1/acknowledge" })

@@ -32,7 +32,7 @@ func newRoot(s streams) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "weir",
 		Short: "A durable local write-ahead buffer",
-		Long: "weir keeps records safe on local disk until a sink has them.\n\nStart it with `weir run` and push " +
+		Long: "weir buffers records on local disk until they are delivered.\n\nStart it with `weir run` and push " +
 			"with `weir push`.",
 	}
 	root.SetIn(s.in)

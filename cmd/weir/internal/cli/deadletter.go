@@ -2,13 +2,10 @@ package cli
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"net"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -17,12 +14,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/opening"
+	"github.com/weir-agent/weir/internal/units"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"
@@ -31,10 +28,10 @@ import (
 func newDeadletter(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "deadletter",
-		Short: "Inspect, requeue or drop records that the endpoint rejected",
+		Short: "Inspect, requeue or drop records in the dead-letter queue (DLQ)",
 	}
 	cmd.AddCommand(newDeadletterList(s), newDeadletterShow(s), newDeadletterExport(s),
-		newDeadletterChange(s, "requeue"), newDeadletterChange(s, "drop"))
+		newDeadletterRequeue(s), newDeadletterDrop(s))
 	return cmd
 }
 
@@ -181,9 +178,10 @@ func (l *letters) printLetterLine(out io.Writer, letter deadletter.Letter, form 
 
 func newDeadletterList(s streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "list", Short: "List the dead letters",
-		Long: "Lists the dead letters. weir retries those that are parked or requeued. Those that are dead (in JSON: " +
-			"final) stay until you requeue or drop them.",
+		Use: "list", Short: "List the dead letters and parked records",
+		Long: "Lists the records in the dead-letter queue, with the reason for each failure. weir retries parked " +
+			"records automatically. Dead records stay until you requeue or drop them. In JSON, a dead record has " +
+			"the state final, and a parked record has the state parked or requeued.",
 		Example: "  weir deadletter list --json | jq -r .reason | sort | uniq -c",
 	}
 	asJSON := cmd.Flags().Bool("json", false, "print JSON, one object per line, with the payload")
@@ -191,7 +189,7 @@ func newDeadletterList(s streams) *cobra.Command {
 	withLetters(cmd, func(l *letters, _ []string) error {
 		w := tabwriter.NewWriter(s.out, 0, 0, 2, ' ', 0)
 		if !*asJSON {
-			fmt.Fprintln(w, l.column("SINK")+"ID\tDIED\tSTATUS\tATTEMPTS\tBYTES\tSTATE\tREASON")
+			fmt.Fprintln(w, l.column("SINK")+"ID\tFAILED\tSTATUS\tATTEMPTS\tBYTES\tSTATE\tREASON")
 		}
 		var faults error
 		for _, store := range l.stores {
@@ -204,7 +202,10 @@ func newDeadletterList(s streams) *cobra.Command {
 						return err
 					}
 				default:
-					state := strings.Replace(letter.State(), "final", "dead", 1)
+					state := "dead"
+					if letter.Parked || letter.Requeued {
+						state = "parked"
+					}
 					reason := letter.Reason
 					if r := []rune(reason); len(r) > shownReason && isTerminal(s.out) {
 						reason = string(r[:shownReason]) + "…"
@@ -222,10 +223,11 @@ func newDeadletterList(s streams) *cobra.Command {
 
 func newDeadletterShow(s streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "show ID", Short: "Print one dead letter as JSON",
+		Use: "show ID", Short: "Print one dead letter or parked record as JSON",
 		Example: "  weir deadletter show 5feceb66ffc8",
-		Long:    "Prints one dead letter as JSON. An id prefix is enough.",
-		Args:    cobra.ExactArgs(1),
+		Long: "Prints a record of the dead-letter queue with its payload and its last error. An id prefix is " +
+			"enough.",
+		Args: cobra.ExactArgs(1),
 	}
 	form := payloadFlags(cmd)
 	withLetters(cmd, func(l *letters, args []string) error {
@@ -275,7 +277,10 @@ func (l *letters) printLetter(out io.Writer, letter deadletter.Letter, form payl
 
 func newDeadletterExport(s streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "export", Short: "Write all dead letters as JSON lines to standard output",
+		Use: "export", Short: "Export the dead-letter queue as JSON lines",
+		Long: "Writes all dead letters and parked records to standard output, and leaves them in the queue. The " +
+			"export is for inspection and archiving: no command imports it. To deliver the records, use weir " +
+			"deadletter requeue.",
 		Example: "  weir deadletter export > letters.jsonl",
 	}
 	form := payloadFlags(cmd)
@@ -288,7 +293,7 @@ func newDeadletterExport(s streams) *cobra.Command {
 			n, err = n+some, errors.Join(err, failed)
 		}
 		done()
-		fmt.Fprintf(s.err, "%d letters exported\n", n)
+		fmt.Fprintf(s.err, "%s exported\n", units.Count(n, "record"))
 		return err
 	})
 	return cmd
@@ -307,84 +312,4 @@ func (l *letters) export(store *deadletter.Store, out io.Writer, form payloadFor
 		n++
 	}
 	return n, unreadable
-}
-
-// changeText returns the help line and the past tense for requeue or drop.
-func changeText(verb string) (short, done string) {
-	if verb == "drop" {
-		return "Delete dead letters permanently", "dropped"
-	}
-	return "Redeliver dead letters with their original ids", "requeued"
-}
-
-func newDeadletterChange(s streams, verb string) *cobra.Command {
-	short, done := changeText(verb)
-	cmd := &cobra.Command{
-		Use: verb + " ID...", Short: short, Args: cobra.ArbitraryArgs,
-		Example: "  weir deadletter " + verb + " --all" + map[string]string{"drop": " --yes"}[verb],
-		Long: short +
-			". An id prefix is enough. It also works while the daemon is stopped.",
-	}
-	all := cmd.Flags().Bool("all", false, "select all dead letters")
-	yes := verb != "drop"
-	if !yes {
-		cmd.Flags().BoolVar(&yes, "yes", false, "confirm the deletion, which cannot be undone")
-	} else { // scripts pass it to both verbs
-		cmd.Flags().Bool("yes", false, "has no effect: requeue needs no confirmation")
-	}
-	sink := sinkNameFlag(cmd)
-	load := configFlags(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		change := admin.LetterChange{Sink: *sink, All: *all, IDs: args}
-		if *all == (len(args) > 0) {
-			return command.Usage(errors.New("pass either dead letter ids or --all"))
-		}
-		if !yes {
-			return command.Usage(errors.New("drop deletes records permanently: pass --yes to confirm"))
-		}
-		cfg, err := load()
-		if err != nil {
-			return err
-		}
-		n, err := changeLetters(cmd.Context(), cfg, verb, change)
-		fmt.Fprintf(s.out, "%d letters %s\n", n, done)
-		return err
-	}
-	return cmd
-}
-
-// changeLetters sends the change to the daemon, or applies it directly if no daemon is running.
-func changeLetters(ctx context.Context, cfg config.Config, verb string, change admin.LetterChange) (int, error) {
-	if conn, err := net.DialTimeout("unix", cfg.Admin.Socket, adminTimeout); err == nil {
-		if err := conn.Close(); err != nil {
-			return 0, err
-		}
-		body, err := json.Marshal(change)
-		if err != nil {
-			return 0, err
-		}
-		respBody, err := newAdminClient(cfg.Admin.Socket).request(ctx, http.MethodPost, "/api/v1/deadletter/"+verb,
-			bytes.NewReader(body))
-		if err != nil {
-			return 0, err
-		}
-		var res admin.LetterResult
-		if err := json.Unmarshal(respBody, &res); err != nil {
-			return 0, fmt.Errorf("decode the daemon's response: %w", err)
-		}
-		if res.Error != "" {
-			return res.Changed, errors.New(res.Error)
-		}
-		return res.Changed, nil
-	}
-	l, err := openLetters(cfg, change.Sink, false)
-	if err != nil {
-		return 0, err
-	}
-	res := admin.ChangeLetters(ctx, l.stores, verb, change)
-	err = l.close()
-	if res.Error != "" {
-		err = errors.Join(errors.New(res.Error), err)
-	}
-	return res.Changed, err
 }

@@ -80,7 +80,7 @@ func TestLetterJSONHasBothForms(t *testing.T) {
 func TestRequeueAcceptsYes(t *testing.T) {
 	data, _ := dataDirWithLetter(t, "bad")
 	got := output(t, "deadletter", "requeue", "--all", "--yes", "--data-dir", data)
-	if got != "1 letters requeued\n" {
+	if got != "1 record requeued\n" {
 		t.Errorf("got %q", got)
 	}
 }

@@ -16,9 +16,10 @@ import (
 
 func newDrainDiscard(s streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "discard", Short: "Give up a sink's backlog permanently",
-		Long: "The sink never gets the records that are waiting for it, and continues with new ones. Other sinks and " +
-			"dead letters are not affected. Without --yes, the command only says how many records that is.",
+		Use: "discard", Short: "Delete a sink's backlog permanently",
+		Long: "Discards the records that are waiting for one sink, which then continues with new records. Without " +
+			"--yes, the command only reports how many records it would discard. Other sinks, parked records and " +
+			"dead letters are not affected.",
 		Example: "  weir drain discard --sink-name search --yes",
 	}
 	sink := cmd.Flags().String("sink-name", "", "name of the sink; required if there are several")
@@ -35,8 +36,12 @@ func newDrainDiscard(s streams) *cobra.Command {
 			return command.Usage(fmt.Errorf("--sink-name: %q is not one of the sinks that weir status lists", *sink))
 		}
 		if !*yes {
+			records := st.Sinks[i].Balance.Waiting
+			if st.Sinks[i].Balance.Since.IsZero() { // a daemon of an earlier release
+				records = st.Sinks[i].BacklogRecords
+			}
 			return command.Usage(fmt.Errorf("sink %s would never get its backlog of %s: pass --yes to confirm",
-				st.Sinks[i].Name, units.Count(st.Sinks[i].BacklogRecords, "record")))
+				st.Sinks[i].Name, units.Count(records, "record")))
 		}
 		c.http.Timeout = 0 // for a sink with sources, the daemon reads the backlog to count its records
 		body, err := c.request(ctx, http.MethodPost, "/api/v1/drain/discard?sink="+url.QueryEscape(st.Sinks[i].Name), nil)

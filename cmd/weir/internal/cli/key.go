@@ -17,10 +17,10 @@ import (
 func newKey(s streams) *cobra.Command {
 	cmd := &cobra.Command{Use: "key", Short: "Inspect the keys that encrypt the data directory"}
 	list := &cobra.Command{
-		Use: "list", Short: "List which keys are still needed, and by what",
-		Long: "Lists each key that is configured or needed, with its place among the configured keys and the number " +
-			"of files that need it. A key that is unused can be removed. Exits with status 1 if a " +
-			"needed key is missing.",
+		Use: "list", Short: "List the encryption keys and the files that need them",
+		Long: "Lists each configured or required key, with its position in the key list and the number of files " +
+			"encrypted with it. You can remove a key that is shown as unused. Exits with status 1 if a required " +
+			"key is missing.",
 		Example: "  weir key list --config /etc/weir/weir.toml",
 	}
 	files := list.Flags().Bool("files", false, "also name the files")

@@ -32,9 +32,10 @@ func nameQuery(cmd *cobra.Command) func() string {
 
 func newNameList(s streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "list [NAME]", Short: "Show how far each named producer has come",
-		Long: "Shows each name with its owner, the number of its last record, how many earlier ones were refused, " +
-			"when it was last used, and its position. weir push adds a hash of the input's first record to its --name.",
+		Use: "list [NAME]", Short: "Show the progress of each named producer",
+		Long: "Shows each producer name with its owner, its last sequence number, the number of refused records, " +
+			"the time of its last use, and its saved position. weir push appends a hash of the input's first " +
+			"record to its --name.",
 		Example: "  weir name list\n  weir name list orders --json",
 		Args:    cobra.MaximumNArgs(1),
 	}
@@ -82,8 +83,9 @@ func quoteIfNeeded(text string) string {
 func newNameForget(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "forget NAME", Short: "Forget a name, so that its producer starts from the beginning",
-		Long: "Stop the producer first. Its records stay, and are stored again if it sends them again. The --name " +
-			"of weir push stands for all inputs that were pushed under it.",
+		Long: "Deletes the deduplication state and the saved position of a named producer. Stop the producer first. " +
+			"Stored records are not deleted, so any that the producer sends again become duplicates. For weir " +
+			"push, this resets every input that was pushed under the --name.",
 		Example: "  weir name forget orders\n  weir name forget orders --owner 'user 1000'",
 		Args:    cobra.ExactArgs(1),
 	}

@@ -53,8 +53,9 @@ func newPush(s streams) *cobra.Command {
 		Use:   "push",
 		Short: "Push each line of standard input as a record",
 		Long: "Pushes each line of standard input, or of a file, as one record, and waits for the acks. Empty lines " +
-			"are skipped, because a record cannot be empty.\n\nExits with status 0 only if every record was acked. " +
-			"Records that were not acked are counted; they may or may not be stored.",
+			"are skipped. With --name, an interrupted push can be run again without creating duplicates. Exits " +
+			"with status 0 only if every record was acked. A record without an ack may or may not have been " +
+			"stored.",
 		Example: "  printf 'hello\\nworld\\n' | weir push\n  weir push --wait 10s --file app.log --batch 1000\n  " +
 			"weir push --name export-2026-12 --file export.jsonl\n  " +
 			"find . -print0 | weir push --null --tracked",
@@ -62,12 +63,12 @@ func newPush(s streams) *cobra.Command {
 	o.flags(cmd)
 	f := cmd.Flags()
 	f.StringVar(&o.file, "file", "", "read this file instead of standard input")
-	f.StringVar(&o.name, "name", "", "store this input once: run again with the same name, push skips the records "+
-		"that weir has, and sends a changed input whole")
+	f.StringVar(&o.name, "name", "", "store this input exactly once: a rerun with the same name skips the records "+
+		"that are already stored, but sends all of a changed input")
 	f.BoolVar(&o.keepGoing, "keep-going", false, "with --name: continue after a record that weir refuses; this run "+
 		"and each rerun report the gap and exit with status 1")
 	f.StringVar(&o.durability, "durability", "durable", "durable or buffered")
-	f.BoolVar(&o.tracked, "tracked", false, "print where each record landed: segment, index, id")
+	f.BoolVar(&o.tracked, "tracked", false, "print each record's coordinate: segment, index, id")
 	f.IntVar(&o.batch, "batch", 512, "records per frame, 1 to 2048")
 	f.BoolVarP(&o.null, "null", "0", false, "records end with a NUL byte instead of a newline")
 	f.BoolVar(&o.raw, "raw", false, "keep every byte but the newlines, even carriage returns and a byte order mark "+
@@ -323,6 +324,8 @@ func newHealth(s streams) *cobra.Command {
 	var at address
 	cmd := &cobra.Command{
 		Use: "health", Short: "Check that the daemon responds on its socket",
+		Long: "Prints healthy if the daemon responds, and otherwise exits with status 1. This is a liveness check. " +
+			"To check delivery and disk space, use weir status --check.",
 		Example: "  weir health\n  weir health --wait 10s --socket /run/weir/weir.sock",
 	}
 	at.flags(cmd)

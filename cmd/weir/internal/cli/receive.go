@@ -23,9 +23,9 @@ const receiveShutdownTimeout = 5 * time.Second
 func newReceive(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "receive",
-		Short: "Run a test HTTP endpoint that stores records and drops duplicates",
-		Long: "Stores each record and its key as a line in a file before responding. A record with a known " +
-			"key is counted and dropped, even after a restart. GET /stats returns the counts.",
+		Short: "Run a test HTTP endpoint that stores and deduplicates records",
+		Long: "Appends each record and its idempotency key to a file, and then responds. A record with a known key " +
+			"is counted as a duplicate and not stored, even after a restart. GET /stats returns the counts.",
 		Example: "  weir receive --listen 127.0.0.1:8080 --out received.jsonl",
 	}
 	listen := cmd.Flags().String("listen", "127.0.0.1:8080", "host:port to listen on")

@@ -66,7 +66,8 @@ func newRun(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run",
 		Short: "Run the daemon",
-		Long:  "Runs the daemon until SIGTERM or SIGINT.",
+		Long: "Accepts records, stores them in the write-ahead log (WAL), and delivers them to the configured " +
+			"sinks. Runs in the foreground until SIGTERM or SIGINT. SIGHUP reloads the configuration.",
 		Example: `  weir run
   weir config init weir.toml --sink-url https://api.example.com/events && weir run --config weir.toml
   weir run --sink weida --sink-url weida://sha256:FINGERPRINT@broker.example.com:7443/orders

@@ -56,7 +56,7 @@ func withDataDir(cmd *cobra.Command, run func(dir dataDir, args []string) error)
 }
 
 func newSegment(s streams) *cobra.Command {
-	cmd := &cobra.Command{Use: "segment", Short: "Inspect the log, whether or not the daemon is running"}
+	cmd := &cobra.Command{Use: "segment", Short: "Inspect the write-ahead log (WAL), with or without the daemon"}
 	cmd.AddCommand(newSegmentSeal(s), newSegmentList(s), newSegmentInspect(s), newSegmentDump(s), newSegmentVerify(s),
 		newSegmentAttest(s))
 	return cmd
@@ -272,8 +272,9 @@ func newSegmentVerify(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "verify [SEGMENT...]",
 		Short: "Verify every record; exit with status 1 if any is damaged",
-		Long: "Verifies every record of the log. Without arguments, it also checks that the keys of the dead letters " +
-			"and of quarantined segments are configured. Exits with status 1 if it finds a fault.",
+		Long: "Verifies the checksum of every record in the write-ahead log. Without arguments, it also checks that " +
+			"the encryption keys for the dead-letter queue and the quarantine are configured. Exits with status 1 " +
+			"if a check fails.",
 		Args:    cobra.ArbitraryArgs,
 		Example: "  weir segment verify --data-dir /var/lib/weir",
 	}

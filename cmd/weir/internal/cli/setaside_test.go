@@ -66,7 +66,7 @@ func TestNoRecordOvertakesUntilTheOperatorSetsItAside(t *testing.T) {
 			var st admin.Status
 			launchtest.Until(t, "a record in the way", func() bool {
 				st = status(t)
-				return st.Shards[0].Drain.InTheWay != "" && st.Shards[0].Drain.State == "held"
+				return st.Shards[0].Drain.InTheWay != "" && st.Shards[0].Drain.State == "held" && st.Level != admin.Good
 			})
 			id := st.Shards[0].Drain.InTheWay
 			if !slices.Equal(got(), []string{"a", "b"}) || st.DeadLetters.Records != 0 {
@@ -93,12 +93,12 @@ func TestNoRecordOvertakesUntilTheOperatorSetsItAside(t *testing.T) {
 
 func TestParkedRecordsAreToldFromFinalOnes(t *testing.T) {
 	pickyDaemon(t, "", "raw", "bad\n")
-	if text := output(t, "drain", "wait"); !strings.Contains(text, "except 1 dead letter; weir retries 1 of them") {
+	if text := output(t, "drain", "wait"); !strings.Contains(text, "except 1 parked record") {
 		t.Errorf("weir drain wait: %s", text)
 	}
 	st := status(t)
 	if dead := st.DeadLetters; dead.Parked != 1 || dead.Final != 0 || st.Shards[0].Drain.Final != 0 ||
-		st.Answers.Delivered.Text != "1 record is waiting for another try." {
+		st.Answers.Delivered.Text != "1 record is parked." {
 		t.Errorf("%+v, %+v", dead, st.Answers.Delivered)
 	}
 	if text := output(t, "deadletter", "list"); !strings.Contains(text, " parked ") {

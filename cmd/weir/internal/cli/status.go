@@ -11,7 +11,6 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -21,7 +20,6 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/cmd/weir/internal/condition"
 	"github.com/weir-agent/weir/internal/units"
 )
 
@@ -114,11 +112,11 @@ const defaultWatch = 2 * time.Second
 
 func newStatus(s streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "status", Short: "Show what the daemon is doing, on one screen",
-		Long: "Shows what is wrong, each sink's balance, each shard's backlog and delivery state, dead " +
-			"letters, quarantine and disk usage. Exits with status 1 if the daemon does not respond. With --check, it " +
-			"prints only the conditions, and also exits with status 1 if one is red, " +
-			"or with --check=warn if there is any.",
+		Use: "status", Short: "Show delivery health, the backlog and disk usage",
+		Long: "Shows whether records are being accepted and delivered, and how long the disk space will last. Each " +
+			"problem is listed with its remedy, followed by the backlog and each sink's balance. Exits with " +
+			"status 1 if the daemon does not respond. For scripts, --check prints only the conditions, and also " +
+			"exits with status 1 if one is red. --check=warn fails on yellow conditions too.",
 		Example: "  weir status\n  weir status --watch\n  weir status --check\n" +
 			"  weir status --json | jq .backlog_records",
 	}
@@ -203,6 +201,9 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 	if st.BacklogRecords > 0 {
 		backlog += ", the oldest is " + age(st.OldestAgeSeconds) + " old"
 	}
+	if n := st.Files().WaitingBytes; n > 0 {
+		backlog += "; " + humanSize(n) + " more in tailed files"
+	}
 	fmt.Fprintf(w, "backlog\t%s\n", backlog)
 	for i := range st.Sinks {
 		s := &st.Sinks[i]
@@ -212,6 +213,9 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 			fmt.Fprintf(w, "sink\t%s %s\n", s.Type, s.Target)
 		}
 		printBalance(w, &s.Balance)
+		if s.LastAccepted != nil {
+			fmt.Fprintf(w, "delivered\tlast %s ago\n", units.RoundTime(max(now.Sub(*s.LastAccepted), 0)))
+		}
 		if s.Identity != "" {
 			fmt.Fprintf(w, "identity\t%s\n", s.Identity)
 		}
@@ -224,30 +228,20 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 		seconds(st.Producers.AckP99Seconds), units.Count(acked, "record"))
 	fmt.Fprintf(w, "disk\tlog %s of %s; file system %s free of %s\n", humanSize(st.UsedBytes), humanSize(st.MaxBytes),
 		humanSize(st.FreeBytes), humanSize(st.DiskBytes))
-	fmt.Fprintf(w, "dead letters\t%d, %s of %s; %d of them requeued, %d parked\n", st.DeadLetters.Records,
-		humanSize(st.DeadLetters.Bytes), humanSize(st.DeadLetters.MaxBytes), st.DeadLetters.Requeued,
-		st.DeadLetters.Parked)
-	fmt.Fprintf(w, "quarantine\t%d copies, %s; %d of them torn writes\n",
-		st.Quarantine.Reports, humanSize(st.Quarantine.Kept), st.Quarantine.Torn)
+	queue := st.DeadLetters
+	parked := queue.Parked + queue.Requeued
+	fmt.Fprintf(w, "dead letters\t%d dead, %d parked; %s of %s\n", queue.Records-parked, parked, humanSize(queue.Bytes),
+		humanSize(queue.MaxBytes))
+	fmt.Fprintf(w, "quarantine\t%s, %s; %s\n", units.Count(st.Quarantine.Reports, "report"),
+		humanSize(st.Quarantine.Kept), units.Count(st.Quarantine.Torn, "torn write"))
 	fmt.Fprintf(w, "socket\t%s, %s\n", st.Socket, units.Count(st.Producers.Connections, "connection"))
-	if f := st.FileSource; f != nil {
-		fmt.Fprintf(w, "followed files\t%d, %s not read yet; %d losses reported, of at least %s\n", f.Files,
-			units.RoundSize(f.UnreadBytes), f.Losses, units.RoundSize(f.LostBytes))
-		if f.Rereads+f.CutLines > 0 {
-			fmt.Fprintf(w, "\t%d files read that may be copies; %d lines stored unfinished\n", f.Rereads, f.CutLines)
-		}
-		for _, s := range f.Sources {
-			if len(f.Sources) > 1 {
-				fmt.Fprintf(w, "files of %s\t%d, %s not read yet; %d losses reported\n", s.Name, s.Files,
-					units.RoundSize(s.UnreadBytes), s.Losses)
-			}
-		}
+	if st.FileSource != nil {
+		printFiles(w, st.FileSource)
 	}
 	for _, s := range st.Sources {
 		if s.TakesRequests() {
-			fmt.Fprintf(w, "%s source\t%s, %s; %s stored, %d refused, %d asked to retry\n",
-				s.Name, s.Listen, units.Count(s.Connections, "connection"), units.Count(s.Stored, "request"),
-				s.Refused, s.Failed+s.Busy)
+			fmt.Fprintf(w, "%s source\t%s, %s; %s, %d refused, %d asked to retry\n", s.Name, s.Listen,
+				units.Count(s.Connections, "connection"), describeStored(s.HTTPSource), s.Refused, s.Failed+s.Busy)
 		}
 		if last := s.LastRefusal; last != nil && !s.Refusing {
 			fmt.Fprintf(w, "last refusal\t%s, %s ago: %s\n", s.Name, units.RoundTime(now.Sub(last.Time)), last.Reason)
@@ -263,6 +257,34 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 		}
 	}
 	return printShards(out, st, now)
+}
+
+// printFiles writes the rows of the status table for the tailed files.
+func printFiles(w io.Writer, f *admin.FileSource) {
+	fmt.Fprintf(w, "tailed files\t%d, %s not read yet\n", f.Files, humanSize(f.UnreadBytes))
+	if f.UnfinishedLines > 0 {
+		fmt.Fprintf(w, "\t%s, held for up to source.file.line_timeout\n", units.Count(f.UnfinishedLines, "unfinished line"))
+	}
+	if f.Losses > 0 {
+		fmt.Fprintf(w, "\t%s lost at least %s\n", units.Count(f.Losses, "file"), humanSize(f.LostBytes))
+	}
+	if f.Rereads+f.CutLines > 0 {
+		fmt.Fprintf(w, "\t%s reread; %s stored unfinished\n", units.Count(f.Rereads, "file"), units.Count(f.CutLines, "line"))
+	}
+	for _, s := range f.Sources {
+		if len(f.Sources) > 1 {
+			fmt.Fprintf(w, "files of %s\t%d, %s not read yet; %d with losses\n", s.Name, s.Files, humanSize(s.UnreadBytes),
+				s.Losses)
+		}
+	}
+}
+
+func describeStored(s admin.HTTPSource) string {
+	text := units.Count(s.Stored-min(s.Deduplicated, s.Stored), "request") + " stored"
+	if s.Deduplicated > 0 {
+		text += fmt.Sprintf(", %d deduplicated", s.Deduplicated)
+	}
+	return text
 }
 
 // describeSources describes a sink's source filter, if it has one.
@@ -365,9 +387,10 @@ func newDrain(s streams) *cobra.Command {
 
 func newDrainSetAside(s streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "set-aside ID", Short: "Make a dead letter of the record that later ones wait for",
-		Long: "With drain.never_overtake, a record that fails stops its shard, and weir status names it. This " +
-			"command moves it to the dead letters, so that delivery goes on. An id prefix is enough.",
+		Use: "set-aside ID", Short: "Move a record that blocks delivery to the dead-letter queue",
+		Long: "With drain.never_overtake, a failing record blocks all later records of its shard, and weir status " +
+			"shows its id. This command makes the record a dead letter, so that delivery continues. An id prefix " +
+			"is enough.",
 		Example: "  weir drain set-aside 5feceb66ffc8",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -378,120 +401,14 @@ func newDrainSetAside(s streams) *cobra.Command {
 	return cmd
 }
 
-// deliversLetters reports whether a sink is at work on its dead-letter store. The records of a refused tenant or
-// signal wait there, but are as much a backlog as those in the log.
-func deliversLetters(s admin.SinkState) bool {
-	return s.Requeued.State == "delivering" || s.Requeued.Deferred > 0
-}
-
-// isHeld reports whether c keeps even parked and requeued records from being tried.
-func isHeld(c admin.Condition) bool { return c.Name == "delivery_held" && c.Level == admin.Bad }
-
-// undelivered returns how many records the slowest sink still has to deliver.
-func undelivered(st *admin.Status) (n int64) {
-	for i := range st.Sinks {
-		b := &st.Sinks[i].Balance
-		if b.Since.IsZero() { // a daemon of an earlier release, whose backlog may include the parked records
-			return st.BacklogRecords + st.DeadLetters.Parked + st.DeadLetters.Requeued
-		}
-		n = max(n, b.Waiting+b.Parked)
-	}
-	for _, r := range st.RemovedSinks {
-		n += r.Parked + r.Requeued
-	}
-	return n
-}
-
-const (
-	firstWaitNotice    = 5 * time.Second
-	waitNoticeInterval = 30 * time.Second
-)
-
-// printWaitNotice says why records wait. It prints nothing while delivery is merely busy.
-func printWaitNotice(w io.Writer, st *admin.Status) {
-	for _, c := range st.Conditions {
-		if condition.Delays(c) {
-			fmt.Fprintf(w, "still waiting for %s: %s\n", units.Count(undelivered(st), "record"), c.String())
-		}
-	}
-}
-
-func newDrainWait(s streams) *cobra.Command {
-	cmd := &cobra.Command{
-		Use: "wait", Short: "Wait until everything that was pushed is delivered",
-		Long: "Sends partial batches at once, whatever the linger. " +
-			"Waits until the backlog is empty, also of tenants and signals that the endpoint refuses. It does not " +
-			"wait for the later tries of a record that keeps failing, and says how many such remain. Exits " +
-			"with status 1 if --timeout expires first or the daemon stops responding. Losses and dead letters do " +
-			"not change the exit status: use weir status --check=warn for those.",
-		Example: "  weir drain wait\n  weir drain wait --timeout 1h",
-	}
-	timeout := cmd.Flags().Duration("timeout", 0, "maximum time to wait; 0 waits forever")
-	withDaemon(cmd, func(ctx context.Context, c *adminClient) error {
-		ctx, stop := command.UntilSignal(ctx)
-		defer stop()
-		calm := false // at the last poll; a parked record is retried a moment after the last one is accepted
-		nextNotice := firstWaitNotice
-		for begun := time.Now(); ; time.Sleep(pollInterval) {
-			st, err := c.status(ctx)
-			if err != nil {
-				return err
-			}
-			was, dead := calm, st.DeadLetters
-			for _, r := range st.RemovedSinks {
-				dead.Records, dead.Requeued = dead.Records+r.Records, dead.Requeued+r.Requeued+r.Parked
-			}
-			if st.BacklogRecords > 0 {
-				// A daemon of an earlier release lacks the route. The wait then lasts as long as the linger.
-				_, _ = c.request(ctx, http.MethodPost, "/api/v1/drain/flush", nil)
-			}
-			calm = st.BacklogRecords == 0 && len(st.MissingKeys) == 0 && !slices.ContainsFunc(st.Sinks, deliversLetters)
-			if dead.Parked+dead.Requeued > 0 && slices.ContainsFunc(st.Conditions, isHeld) {
-				calm = false
-			}
-			lettersRest := calm && (was || dead.Parked+dead.Requeued == 0)
-			switch {
-			case calm && st.Quarantine.Unreadable > 0:
-				_, err := fmt.Fprintln(s.out, "the backlog is delivered, but unreadable records remain: see weir status")
-				return err
-			case lettersRest && slices.ContainsFunc(st.Conditions, isLossOfRecords):
-				_, err := fmt.Fprintln(s.out, "the backlog is empty, but records were given up: see weir status")
-				return err
-			case calm && dead.Records == 0 && st.ItemsDiscarded() > 0:
-				_, err := fmt.Fprintf(s.out, "everything is delivered, but the endpoint discarded %s: see weir status\n",
-					units.Count(st.ItemsDiscarded(), "item"))
-				return err
-			case calm && dead.Records == 0:
-				_, err := fmt.Fprintln(s.out, "everything is delivered")
-				return err
-			case lettersRest:
-				_, err := fmt.Fprintf(s.out, "everything is delivered, except %s; weir retries %d of them\n",
-					units.Count(dead.Records, "dead letter"), dead.Parked+dead.Requeued)
-				return err
-			case len(st.MissingKeys) > 0 && *timeout > 0 && time.Since(begun) > *timeout:
-				return fmt.Errorf("a key is still missing after %v: see weir key list", *timeout)
-			case !calm && *timeout > 0 && time.Since(begun) > *timeout:
-				left := "1 record is"
-				if n := undelivered(&st); n != 1 {
-					left = fmt.Sprint(n, " records are")
-				}
-				return fmt.Errorf("%s still undelivered after %v: see weir status", left, *timeout)
-			}
-			if time.Since(begun) >= nextNotice {
-				nextNotice += waitNoticeInterval
-				printWaitNotice(s.err, &st)
-			}
-		}
-	})
-	return cmd
-}
-
 func newReload(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "reload", Short: "Reload the daemon's configuration",
 		Example: "  weir reload\n  weir config check --config /etc/weir/weir.toml && weir reload",
-		Long: "Applies the settings that can change while the daemon runs, and lists those that need a restart. An " +
-			"invalid configuration changes nothing. SIGHUP does the same and writes the result to the log.",
+		Long: "Applies the settings that can change at run time, including the size limits, and retries failed " +
+			"deliveries immediately. It lists the settings that need a restart. An invalid configuration changes " +
+			"nothing. SIGHUP has the same effect. A failed reload or a pending restart also appears in weir " +
+			"status.",
 	}
 	asJSON := cmd.Flags().Bool("json", false, "print JSON")
 	withDaemon(cmd, func(ctx context.Context, c *adminClient) error {

@@ -29,12 +29,12 @@ type whereOptions struct {
 
 func newWhere(s streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "where COORDINATE|ID|TEXT", Short: "Say what became of a record",
-		Long: "Says for each sink whether a record is waiting, delivered, parked, dead or given up, and why. Give a " +
-			"line of weir push --tracked, at least 8 digits of an id, or some text that the record contains. Only a " +
-			"coordinate finds a record that has left the disk. The command reads the data directory, so it needs " +
-			"weir's own user or root, and also works while the daemon is stopped. " +
-			"Exits with status 1 if nothing is found.",
+		Use: "where COORDINATE|ID|TEXT", Short: "Show the delivery state of a record",
+		Long: "Shows for each sink whether a record is waiting, delivered, parked, dead, given up or unknown, and " +
+			"why. Identify the record by text that it contains, by at least 8 digits of its id, or by the " +
+			"coordinate that weir push --tracked prints. Only a coordinate finds a record that is no longer on " +
+			"disk. The command reads the data directory, so it must run as weir's user or root, and works while " +
+			"the daemon is stopped. Exits with status 1 if nothing is found.",
 		Example: "  weir where order-1042\n  weir where sha256:5feceb66ffc8\n" +
 			"  weir where \"$(echo hello | weir push --tracked)\"",
 		Args: cobra.MinimumNArgs(1),

@@ -42,6 +42,7 @@ var kinds = []kind{
 	{"source_refusing", accepted},
 	{"followed_lines_lost", accepted | loss},
 	{"followed_path", accepted},
+	{"restart_loses_lines", 0},
 	{"source_busy", accepted},
 	{"source_unrouted", accepted},
 	{"records_refused", accepted},
@@ -54,6 +55,7 @@ var kinds = []kind{
 	{"delivery_failing", delivered | delays},
 	{"read_failing", delivered},
 	{"records_damaged", delivered | loss},
+	{"records_unknown", delivered | loss},
 	{"expired", delivered | loss},
 	{"removed_sink_losses", delivered | loss},
 	{"dead_letters", delivered},
@@ -71,6 +73,8 @@ var kinds = []kind{
 	{"dead_letters_nearly_full", space},
 	{"damage", loss},
 	{"log_fault", 0},
+	{"reload_failed", 0},
+	{"restart_pending", 0},
 }
 
 // Names returns the names of all conditions.
@@ -96,26 +100,30 @@ func Refuses(c admin.Condition) bool { return has(c, refusing) && c.Name != "sto
 // Delays reports whether c explains why the records of its sink wait.
 func Delays(c admin.Condition) bool { return has(c, delays) }
 
+// Outage reports whether c means that its sink cannot deliver.
+func Outage(c admin.Condition) bool { return slices.Contains(outages[:], c.Name) }
+
 // Facts is what is known besides the status.
 type Facts struct {
-	Now           time.Time
-	Stopping      bool
-	RefusingSince time.Time // zero if records were accepted at the last look
-	LastOutage    string    // describes the last outage, if it is over
-	LastDamage    time.Time // when the newest damage in the quarantine was found
-	Growth        float64   // of the log, in bytes per second
-	MinFree       int64     // wab.min_free_bytes
-	Sinks         []Sink    // like those of the status
+	Now            time.Time
+	Stopping       bool
+	RefusingSince  time.Time // zero if records were accepted at the last look
+	LastOutage     string    // describes the last outage, if it is over
+	LastDamage     time.Time // when the newest damage in the quarantine was found
+	Growth         float64   // of the log, in bytes per second
+	MinFree        int64     // wab.min_free_bytes
+	SendersRefused bool      // lately; the lines of tailed files are retried, not refused
+	ReloadError    string    // why the last reload failed, if it did
+	NeedRestart    []string  // the settings that the last successful reload could not apply
+	Sinks          []Sink    // like those of the status
 }
 
 // Sink is what is known of a sink besides its status.
 type Sink struct {
-	Losses        account.Losses
-	Linger        time.Duration
-	OutageSince   time.Time // zero if there is none
-	SomeDelivered bool      // records were delivered during the outage
-	Growing       bool      // hardly fewer records wait than a while ago
-	Hold          string    // why the default sink may not take the records, and how to proceed
+	Losses account.Losses
+	Progress
+	RateLimits []string // the settings that limit the rate of delivery
+	Hold       string   // why the default sink may not take the records, and how to proceed
 }
 
 // judge collects the conditions of a status.
@@ -150,13 +158,14 @@ func Judge(st *admin.Status, facts Facts) {
 	j.removedSinks()
 	j.storage()
 	j.space()
+	j.configuration()
 	slices.SortStableFunc(j.found, func(a, b admin.Condition) int {
 		return cmp.Or(admin.Severity(b.Level)-admin.Severity(a.Level), rank(a)-rank(b))
 	})
 
 	st.Answers = admin.Answers{
 		Accepted:  j.answer(accepted, "Records are being accepted.", ""),
-		Delivered: j.answer(delivered, j.goodDelivery(), cmp.Or(j.slowedByOrder(), j.LastOutage)),
+		Delivered: j.answer(delivered, j.goodDelivery(), cmp.Or(j.slowedBySettings(), j.unreadLines(), j.LastOutage)),
 		Space:     j.answer(space, j.goodSpace(), j.used()),
 	}
 	st.Conditions = j.found

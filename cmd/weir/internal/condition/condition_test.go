@@ -37,7 +37,9 @@ func (s *scene) addSink(name string) {
 }
 
 func (s *scene) fail(state string, since time.Duration, shards int) {
-	s.known.OutageSince = s.facts.Now.Add(-since)
+	s.wait(since)
+	s.known.FirstFailure = s.facts.Now.Add(-since)
+	s.sink.LastAccepted = nil
 	for i := range shards {
 		s.sink.Shards[i].Drain = admin.Drain{State: state, Words: "weir is retrying", LastError: "HTTP 401:"}
 	}
@@ -46,6 +48,18 @@ func (s *scene) fail(state string, since time.Duration, shards int) {
 func (s *scene) wait(age time.Duration) {
 	s.sink.Balance = admin.Balance{Stored: 7, Waiting: 7}
 	s.sink.OldestAgeSeconds = age.Seconds()
+	s.accepted(0)
+}
+
+func (s *scene) accepted(ago time.Duration) {
+	at := s.facts.Now.Add(-ago)
+	s.sink.LastAccepted = &at
+}
+
+func (s *scene) throttle(acceptedAgo time.Duration) {
+	s.fail("retrying", time.Hour, 2)
+	s.sink.Shards[0].Drain.Trouble = "throttled"
+	s.accepted(acceptedAgo)
 }
 
 func TestConditions(t *testing.T) {
@@ -60,9 +74,52 @@ func TestConditions(t *testing.T) {
 		{"a log that fills its segment", func(s *scene) { s.facts.Growth = 100_000 }, "", "The log has space."},
 		{"a long linger", func(s *scene) {
 			s.wait(time.Hour)
-			*s.known = Sink{Linger: time.Hour, Growing: true}
+			s.accepted(time.Hour)
+			s.known.Linger = time.Hour
 		}, "", "Records are being delivered."},
-		{"a burst that shrinks", func(s *scene) { s.wait(time.Minute) }, "", "Records are being delivered."},
+		{"a short burst", func(s *scene) { s.wait(14 * time.Second) }, "", "Records are being delivered."},
+		{"four minutes behind", func(s *scene) { s.wait(4 * time.Minute) }, "behind warn", "4 min"},
+		{"the first record after a quiet day", func(s *scene) {
+			s.wait(time.Second)
+			s.accepted(24 * time.Hour)
+		}, "", ""},
+		{"a backoff between accepted requests", func(s *scene) {
+			s.fail("retrying", time.Second, 2)
+			s.accepted(time.Second)
+		}, "", ""},
+		{"at full quota", func(s *scene) { s.throttle(time.Second) }, "behind warn", ""},
+		{"a quota per minute", func(s *scene) { s.throttle(80 * time.Second) }, "delivery_failing warn", ""},
+		{"a quota that is gone", func(s *scene) { s.throttle(2 * time.Minute) }, "delivery_failing bad", ""},
+		{"an endpoint that never answers", func(s *scene) {
+			s.wait(time.Minute)
+			s.accepted(time.Hour)
+		}, "delivery_failing bad", "has not answered"},
+		{"an old backlog just after a start", func(s *scene) {
+			s.wait(time.Hour)
+			s.sink.LastAccepted = nil
+			s.known.TryingSince = s.facts.Now
+		}, "behind warn", ""},
+		{"a full batch fails within the linger", func(s *scene) {
+			s.fail("retrying", time.Minute, 2)
+			s.known.Linger = time.Hour
+		}, "delivery_failing bad", ""},
+		{"a low rate limit", func(s *scene) {
+			s.wait(time.Hour)
+			s.accepted(10 * time.Minute)
+			s.known.RateLimits = []string{"drain.request_rate_limit"}
+		}, "behind warn", "limited by drain.request_rate_limit"},
+		{"an outage under a rate limit", func(s *scene) {
+			s.fail("retrying", time.Minute, 2)
+			s.known.RateLimits = []string{"drain.rate_limit"}
+		}, "delivery_failing bad", ""},
+		{"unread lines", func(s *scene) {
+			s.FileSource = &admin.FileSource{UnreadBytes: 9, WaitingBytes: 9}
+			s.RefusedLately = 5220
+		}, "", "Records are being delivered. 9 B of lines"},
+		{"an unfinished line", func(s *scene) {
+			s.FileSource = &admin.FileSource{UnreadBytes: 9, UnfinishedLines: 1}
+		}, "", "except for 1 unfinished line"},
+		{"unknown records", func(s *scene) { s.known.Losses.Unknown = 5 }, "records_unknown bad", "account for 5 records"},
 		{"strict order", func(s *scene) {
 			s.wait(5 * time.Second)
 			s.sink.OrderedBy = "drain.max_in_flight"
@@ -74,7 +131,6 @@ func TestConditions(t *testing.T) {
 		}, "", "apart from acknowledged losses"},
 		{"falling behind", func(s *scene) {
 			s.wait(20 * time.Second)
-			s.known.Growing = true
 		}, "behind warn", "Delivery is 20 s behind."},
 		{"catching up", func(s *scene) {
 			s.wait(2 * time.Hour)
@@ -85,22 +141,27 @@ func TestConditions(t *testing.T) {
 			s.fail("retrying", 20*time.Second, 2)
 			s.sink.Balance.Parked = 1
 		}, "delivery_failing warn", "Nothing has been delivered since 02:59 (20 s ago). Last error: HTTP 401. Weir"},
-		{"one shard", func(s *scene) { s.fail("held", time.Hour, 1) }, "delivery_held bad", "on 1 of 2 shards"},
+		{"one shard", func(s *scene) { s.fail("held", time.Hour, 1) }, "delivery_held bad", "HTTP 401"},
+		{"one shard, while the other delivers", func(s *scene) {
+			s.fail("held", time.Hour, 1)
+			s.accepted(0)
+		}, "delivery_held warn", "HTTP 401"},
 		{"one sink", func(s *scene) {
 			s.addSink("archive")
 			s.fail("failed", time.Hour, 2)
 		}, "delivery_stopped bad", "Nothing has been delivered to archive since"},
 		{"one stream", func(s *scene) {
-			s.fail("retrying", 0, 1)
+			s.fail("retrying", time.Hour, 1)
+			s.accepted(0)
 			s.sink.Shards[0].Drain.OtherStreamsWork = true
-		}, "delivery_failing warn", "A tenant or signal has been refused"},
+		}, "delivery_failing warn", "behind. Last error"},
 		{"paused", func(s *scene) {
 			s.wait(time.Hour)
 			s.sink.Paused = true
 		}, "paused warn", "Delivery is paused; 7 records are waiting."},
 		{"letters", func(s *scene) {
 			s.sink.Balance = admin.Balance{Dead: 1, Parked: 650}
-		}, "dead_letters warn, parked warn", "The endpoint rejected 1 record."},
+		}, "dead_letters warn, parked warn", "1 record is dead."},
 		{"expired", func(s *scene) { s.known.Losses.Counts[tally.Expired] = 100 }, "expired bad", "weir acknowledge"},
 		{"one item", func(s *scene) { s.known.Losses.Counts[tally.Items] = 1 }, "items_discarded warn", "1 item."},
 		{"damage that hides a count", func(s *scene) {
@@ -120,12 +181,12 @@ func TestConditions(t *testing.T) {
 		{"full in a day", func(s *scene) {
 			s.wait(time.Minute)
 			s.facts.Growth = 90 << 20 / (10 * 3600)
-		}, "filling warn", "The log will be full in about 10 h"},
+		}, "behind warn, filling warn", "The log will be full in about 10 h"},
 		{"the disk fills before the log", func(s *scene) {
 			s.wait(time.Minute)
 			s.DiskBytes, s.FreeBytes = 1<<30, 1_600_000
 			s.facts.MinFree, s.facts.Growth = 1_000_000, 1000
-		}, "filling bad", "The file system will be full in about 10 min"},
+		}, "filling bad, behind warn", "The file system will be full in about 10 min"},
 		{"full", func(s *scene) {
 			s.Full, s.RefusedLately = true, 5
 			s.facts.RefusingSince = s.facts.Now.Add(-47 * time.Minute)
@@ -169,8 +230,11 @@ func TestEachConditionHasAnAlertAndALineInTheManual(t *testing.T) {
 	if want := slices.Sorted(slices.Values(Names())); !slices.Equal(slices.Compact(alerted), want) {
 		t.Errorf("the alerts select %q, want %q", alerted, want)
 	}
-	manual := read("docs/monitoring.md")
+	manual, advice := read("docs/monitoring.md"), read("cmd/weir/advice_test.go")
 	for _, name := range Names() {
+		if !strings.Contains(advice, `"`+name+`":`) {
+			t.Errorf("cmd/weir/advice_test.go lacks %s", name)
+		}
 		if !strings.Contains(manual, "`"+name+"`") {
 			t.Errorf("docs/monitoring.md lacks %s", name)
 		}

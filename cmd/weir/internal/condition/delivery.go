@@ -3,6 +3,7 @@ package condition
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -10,14 +11,8 @@ import (
 	"github.com/weir-agent/weir/internal/units"
 )
 
-// A sink's lag is how long its oldest record has waited, beyond the linger.
-const (
-	// orderLag is the lag of a sink that keeps the order at which the status explains that.
-	orderLag = 3 * time.Second
-	// A sink is behind from growingLag on if it does not catch up, and from longLag on in any case.
-	growingLag = 15 * time.Second
-	longLag    = 5 * time.Minute
-)
+// hintLag is the lag at which the status names the settings that slow a sink down.
+const hintLag = 3 * time.Second
 
 // sinkJudge collects the conditions of one sink.
 type sinkJudge struct {
@@ -38,52 +33,48 @@ func (s sinkJudge) named(words string) string {
 	return " " + words + " " + s.state.Name
 }
 
-func (s sinkJudge) age() time.Duration { return seconds(s.state.OldestAgeSeconds) }
-
-func (s sinkJudge) lag() time.Duration { return s.age() - s.Linger }
-
-func waiting(records int64) string {
-	if records == 1 {
-		return "1 record is waiting"
+// recordsAre returns "1 record is" or, for example, "2 records are".
+func recordsAre(n int64) string {
+	if n == 1 {
+		return "1 record is"
 	}
-	return units.Count(records, "record") + " are waiting"
+	return units.Count(n, "record") + " are"
 }
+
+func waiting(records int64) string { return recordsAre(records) + " waiting" }
 
 // progress finds what keeps the sink's records from being delivered.
 func (s sinkJudge) progress() {
 	b := s.state.Balance
-	failing, hung := 0, 0
-	var worst admin.Drain
+	hung := 0
 	for i := range s.state.Shards {
-		d := &s.state.Shards[i].Drain
-		hung += d.Hung
-		if trouble(d) > 0 {
-			failing++
-		}
-		if trouble(d) > trouble(&worst) {
-			worst = *d
-		}
+		hung += s.state.Shards[i].Drain.Hung
 	}
-	switch {
+	worst := s.worstShard()
+	switch health := s.health(worst.Trouble == "throttled"); {
 	case s.Hold != "":
 		s.report("delivery_held", admin.Bad, "Delivery"+s.named("to")+" is held; "+waiting(b.Waiting+b.Parked)+".", s.Hold)
-	case failing > 0:
-		s.outage(failing, &worst)
+	case causeOf(worst) == crashed:
+		s.outage(health, worst)
 	case s.state.Paused:
 		s.report("paused", admin.Warn, "Delivery"+s.named("to")+" is paused; "+waiting(b.Waiting+b.Parked)+".",
 			"To resume, run: weir drain resume"+s.named("--sink-name"))
-	default: // otherwise the outage or the pause explains both
+	case health == timely, s.cannotRead() && !s.hasFailed(): // the latter has its own condition
 		s.parked()
-		s.behind()
+	case health == late:
+		s.parked()
+		s.behind(worst)
+	default: // the outage explains the parked records too
+		s.outage(health, worst)
 	}
 	if b.Dead > 0 {
-		s.report("dead_letters", admin.Warn, "The endpoint"+s.named("of")+" rejected "+units.Count(b.Dead, "record")+".",
-			"Rejected records are kept as dead letters; others are still delivered. To inspect, requeue or drop them, use "+
-				"the page that weir open shows, or weir deadletter list")
+		s.report("dead_letters", admin.Warn, recordsAre(b.Dead)+" dead"+s.named("at sink")+".",
+			"weir keeps dead letters, but does not retry them. For the reasons, use weir deadletter list or weir open. "+
+				"Fix the cause, then run: weir deadletter requeue --all"+s.named("--sink-name"))
 	}
 	if store := s.state.DeadLetters; nearlyFull(store.Bytes, store.MaxBytes) {
-		s.report("dead_letters_nearly_full", admin.Warn, "The dead-letter store"+s.named("of")+" is nearly full.",
-			"Once it is full, a rejected record stops its shard. Requeue or drop letters: see weir deadletter list")
+		s.report("dead_letters_nearly_full", admin.Warn, "The dead-letter queue"+s.named("of")+" is nearly full.",
+			"Once it is full, a failing record stops its shard. Raise drain.deadletter_max_bytes, then run: weir reload")
 	}
 	if hung > 0 {
 		s.report("sink_hangs", admin.Warn, "Delivery"+s.named("to")+" has "+units.Count(hung, "hung call")+".",
@@ -94,41 +85,72 @@ func (s sinkJudge) progress() {
 	}
 }
 
-// outages has the condition for each value of trouble.
-var outages = [...]string{1: "delivery_failing", 2: "delivery_held", 3: "delivery_stopped"}
-
-// trouble ranks the state of a drain. It is 0 for one that works or is paused.
-func trouble(d *admin.Drain) int {
-	switch d.State {
-	case "retrying":
-		return 1
-	case "held", "deadletter_full":
-		return 2
-	case "failed":
-		return 3
-	}
-	return 0
+// cannotRead reports whether delivery waits for the disk or a key, and not for the endpoint.
+func (j *judge) cannotRead() bool {
+	return slices.ContainsFunc(j.st.Shards, func(sh admin.Shard) bool {
+		return slices.ContainsFunc(sh.Faults, func(f admin.Fault) bool { return f.Step == "read" })
+	})
 }
 
-// outage reports that so many shards fail.
-func (s sinkJudge) outage(failing int, worst *admin.Drain) {
-	fact := "Nothing has been delivered" + s.named("to")
-	switch shards := len(s.state.Shards); {
-	case worst.OtherStreamsWork:
-		fact = "A tenant or signal" + s.named("of") + " has been refused"
-	case failing < shards:
-		fact = fmt.Sprintf("Delivery%s has been failing on %d of %d shards", s.named("to"), failing, shards)
-	case s.SomeDelivered:
-		fact = "Delivery" + s.named("to") + " has been failing"
+// cause is why a shard does not deliver.
+type cause uint8
+
+const (
+	mayPass cause = iota
+	needsOperator
+	crashed
+)
+
+// outages has the condition for each cause.
+var outages = [...]string{mayPass: "delivery_failing", needsOperator: "delivery_held", crashed: "delivery_stopped"}
+
+func causeOf(d *admin.Drain) cause {
+	switch d.State {
+	case "held", "deadletter_full":
+		return needsOperator
+	case "failed":
+		return crashed
 	}
-	remedy := strings.ToUpper(worst.Words[:1]) + worst.Words[1:]
-	if worst.InTheWay != "" { // the command first, because the error may be long
-		remedy = strings.TrimSuffix(remedy+". "+lastError(worst.LastError), ". ")
-	} else {
-		remedy = lastError(worst.LastError) + remedy
+	return mayPass
+}
+
+// worstShard returns the shard with the gravest cause, and among those the one with the oldest record.
+func (s sinkJudge) worstShard() *admin.Drain {
+	worst := slices.MaxFunc(s.state.Shards, func(a, b admin.SinkShard) int {
+		byCause := cmp.Compare(causeOf(&a.Drain), causeOf(&b.Drain))
+		return cmp.Or(byCause, cmp.Compare(a.OldestAgeSeconds, b.OldestAgeSeconds))
+	})
+	return &worst.Drain
+}
+
+// outage reports that nothing gets through.
+func (s sinkJudge) outage(h health, worst *admin.Drain) {
+	level := admin.Warn
+	if h == stalled {
+		level = admin.Bad
 	}
-	began := cmp.Or(s.OutageSince, s.Now)
-	s.report(outages[trouble(worst)], s.levelSince(began), fact+" "+s.since(began)+".", remedy)
+	fact := "Nothing has been delivered" + s.named("to") + " " + s.since(s.stalledSince()) + "."
+	if h < failing {
+		fact = "Delivery" + s.named("to") + " has stopped on a shard."
+	}
+	remedy := "The endpoint has not answered yet. Nothing is lost; check the endpoint and the network"
+	if s.hasFailed() || causeOf(worst) != mayPass {
+		remedy = advice(worst)
+	}
+	s.report(outages[causeOf(worst)], level, fact, remedy)
+}
+
+// advice returns a shard's last error, and what to do about it.
+func advice(d *admin.Drain) string {
+	words := d.Words
+	if d.InTheWay == "" && (d.State == "delivering" || d.State == "idle") {
+		words = "failed requests are being retried. Nothing is lost; check the endpoint if this persists"
+	}
+	words = strings.ToUpper(words[:1]) + words[1:]
+	if d.InTheWay != "" { // the command first, because the error may be long
+		return strings.TrimSuffix(words+". "+lastError(d.LastError), ". ")
+	}
+	return lastError(d.LastError) + words
 }
 
 // lastError returns a sentence with an error, and a space. A response without a body ends with a colon.
@@ -154,31 +176,45 @@ func (s sinkJudge) parked() {
 			latest = d
 		}
 	}
-	s.report("parked", admin.Warn, waiting(n)+" for another try"+s.named("at sink")+".", lastError(latest.LastError)+
-		"weir retries them by itself; other records are still delivered. See weir deadletter list")
+	s.report("parked", admin.Warn, recordsAre(n)+" parked"+s.named("at sink")+".", lastError(latest.LastError)+
+		"weir retries parked records by itself, and still delivers the others. See weir deadletter list")
 }
 
-func (s sinkJudge) behind() {
-	fallsBehind := s.Growing && s.lag() >= growingLag
-	if s.state.Balance.Waiting == 0 || !fallsBehind && s.lag() < longLag {
+// behind reports that records get through, but late.
+func (s sinkJudge) behind(worst *admin.Drain) {
+	fact := fmt.Sprintf("Delivery%s is %s behind.", s.named("to"), units.RoundTime(s.age()))
+	if causeOf(worst) == needsOperator || worst.InTheWay != "" || worst.OtherStreamsWork {
+		s.report(outages[causeOf(worst)], admin.Warn, fact, advice(worst)) // only other shards or streams deliver
 		return
 	}
-	why := "Records arrive faster than the endpoint accepts them, or it is slow to answer. Check the endpoint and " +
-		"drain.rate_limit"
+	why := "Records arrive faster than the endpoint accepts them, or it is slow to answer. Check the endpoint"
 	if left := s.state.Balance.ClearSeconds; left > 0 {
 		why = "weir is catching up, and needs about " + units.RoundTime(seconds(left)) + " more"
 	}
-	s.report("behind", admin.Warn, fmt.Sprintf("Delivery%s is %s behind.", s.named("to"), units.RoundTime(s.age())),
-		cmp.Or(s.orderHint(), why))
+	why = cmp.Or(s.limitHint(), s.orderHint(), why)
+	if at := worst.LastErrorTime; at != nil && s.Now.Sub(*at) < badAfter {
+		why = lastError(worst.LastError) + why
+	}
+	s.report("behind", admin.Warn, fact, why)
+}
+
+// limitHint names the rate limits of a sink whose records wait, or returns "".
+func (s sinkJudge) limitHint() string {
+	if len(s.RateLimits) == 0 || s.lag() < hintLag {
+		return ""
+	}
+	return fmt.Sprintf("Throughput%s is limited by %s. If the endpoint can take more, raise the limit, then run: "+
+		"weir reload", s.named("to"), strings.Join(s.RateLimits, " and "))
 }
 
 // orderHint explains that the sink is behind because it keeps the order, or returns "".
 func (s sinkJudge) orderHint() string {
-	if s.state.OrderedBy == "" || s.lag() < orderLag {
+	if s.state.OrderedBy == "" || s.lag() < hintLag {
 		return ""
 	}
 	return fmt.Sprintf("Delivery%s is %s behind, because it sends one request at a time to keep the order. "+
-		"If the order does not matter, change %s", s.named("to"), units.RoundTime(s.age()), s.state.OrderedBy)
+		"If the order does not matter, change %s, then run: weir reload",
+		s.named("to"), units.RoundTime(s.age()), s.state.OrderedBy)
 }
 
 func (j *judge) sinks() (all []sinkJudge) {
@@ -188,16 +224,17 @@ func (j *judge) sinks() (all []sinkJudge) {
 	return all
 }
 
-func (j *judge) slowedByOrder() (hint string) {
+func (j *judge) slowedBySettings() (hint string) {
 	for _, s := range j.sinks() {
-		hint = cmp.Or(hint, s.orderHint())
+		hint = cmp.Or(hint, s.limitHint(), s.orderHint())
 	}
 	return hint
 }
 
 // goodDelivery describes delivery that has no condition. Only the balances can say that it is complete.
 func (j *judge) goodDelivery() string {
-	underWay, complete := j.st.BacklogRecords > 0, true
+	files := j.st.Files()
+	underWay, complete := j.st.BacklogRecords > 0 || files.Waiting(), true
 	for _, s := range j.sinks() {
 		b := s.state.Balance
 		underWay = underWay || b.Waiting > 0
@@ -206,6 +243,8 @@ func (j *judge) goodDelivery() string {
 	switch {
 	case underWay:
 		return "Records are being delivered."
+	case files.Remainder() != "":
+		return "Delivery is up to date, except for " + files.Remainder() + "."
 	case complete:
 		return "Everything has been delivered."
 	}

@@ -32,8 +32,7 @@ func (j *judge) intake() {
 	} else if st.Full {
 		j.add(admin.Condition{
 			Name: "log_full", Level: admin.Bad, Fact: "The log is full.",
-			Remedy: j.used() + j.holder() + ". Space is freed as records are delivered: repair the sink, raise " +
-				"wab.max_bytes and restart, or give up a sink's backlog with weir drain discard",
+			Remedy: j.used() + j.holder() + ". Space is freed as records are delivered. " + moreSpace,
 		})
 	}
 	for i := range st.Sinks {
@@ -42,8 +41,8 @@ func (j *judge) intake() {
 				Name: "backlog_full", Level: admin.Bad, Sink: s.Name,
 				Fact: fmt.Sprintf("The backlog of sink %s has reached its limit of %s (max_backlog_bytes).", s.Name,
 					units.RoundSize(s.MaxBacklogBytes)),
-				Remedy: "Pushes are refused until it delivers. To give up its backlog, run: weir drain discard " +
-					"--sink-name " + s.Name,
+				Remedy: "Pushes are refused until it delivers. Restore delivery, or raise sink.max_backlog_bytes and " +
+					"run: weir reload",
 			})
 		}
 	}
@@ -56,11 +55,15 @@ func (j *judge) intake() {
 			})
 		}
 	}
-	if st.RefusedLately > 0 {
+	if st.RefusedLately > 0 && (st.FileSource == nil || j.SendersRefused) {
+		records := units.Count(st.RefusedLately, "new record")
+		if st.FileSource != nil { // the count includes each retry of a line
+			records = "new records"
+		}
 		j.add(admin.Condition{
 			Name: "records_refused", Level: admin.Warn,
-			Fact:   "weir refused " + units.Count(st.RefusedLately, "new record") + " in the last 10s.",
-			Remedy: "A storage limit was reached or the disk failed. weir's log says which",
+			Fact:   "weir refused " + records + " in the last 10s.",
+			Remedy: "A storage limit was reached or the disk failed. The log output says which",
 		})
 	}
 }
@@ -115,25 +118,40 @@ func (j *judge) cutOff(hub admin.Hub) {
 }
 
 func (j *judge) followedFiles() {
-	var files admin.FileSource
-	if j.st.FileSource != nil {
-		files = *j.st.FileSource
+	files := j.st.Files()
+	if files.DeletedBytes > 0 {
+		remedy := "weir holds the files open until it has stored them. Do not stop weir before this warning ends"
+		if j.st.Full {
+			remedy += ". " + moreSpace
+		}
+		j.add(admin.Condition{
+			Name: "restart_loses_lines", Level: admin.Warn, Remedy: remedy,
+			Fact: "A restart would lose " + units.RoundSize(files.DeletedBytes) + " of unread lines in deleted files.",
+		})
 	}
 	if n := j.unacknowledged(tally.Files); n > 0 {
-		which := "weir's log names them"
+		which := "The log output names them"
 		if files.LastLoss != "" {
 			which = "The last: " + files.LastLoss
 		}
 		j.add(admin.Condition{
 			Name: "followed_lines_lost", Level: admin.Warn,
-			Fact:   units.Count(n, "followed file") + " may have lost lines.",
-			Remedy: which + ". Keep more rotations, or rotate by renaming",
+			Fact:   units.Count(n, "tailed file") + " may have lost lines.",
+			Remedy: which + ". Keep more rotations, rotate by renaming, and keep the disk from filling up",
 		})
 	}
 	for _, text := range files.Problems {
 		j.add(admin.Condition{
 			Name: "followed_path", Level: admin.Warn,
-			Fact: "Records are being accepted, but followed files need attention.", Remedy: "source.file: " + text,
+			Fact: "Records are being accepted, but tailed files need attention.", Remedy: "source.file: " + text,
 		})
 	}
+}
+
+// unreadLines describes the lines that wait in tailed files, or returns "".
+func (j *judge) unreadLines() string {
+	if n := j.st.Files().WaitingBytes; n > 0 {
+		return units.RoundSize(n) + " of lines are waiting in tailed files"
+	}
+	return ""
 }

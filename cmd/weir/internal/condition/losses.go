@@ -26,11 +26,13 @@ func (s sinkJudge) losses() {
 	}
 	if n := lost[tally.Expired]; n > 0 {
 		s.report("expired", admin.Bad, who+" has lost "+units.Count(n, "record")+" that expired.",
-			"A record expires when it has waited for drain.max_age. Repair the endpoint, or raise that limit")
+			"A record expires when it has waited for drain.max_age. Repair the endpoint, or raise that limit and "+
+				"run: weir reload")
 	}
 	if n := lost[tally.OverLimit]; n > 0 {
 		s.report("over_limit", admin.Bad, who+" has lost "+units.Count(n, "record")+" to the limit on its backlog.",
-			"It skips the oldest records (sink.when_full). Repair the endpoint, or raise sink.max_backlog_bytes")
+			"It skips the oldest records (sink.when_full). Repair the endpoint, or raise sink.max_backlog_bytes "+
+				"and run: weir reload")
 	}
 	if n := lost[tally.Discarded]; n > 0 {
 		s.report("discarded", admin.Warn, "An operator discarded "+units.Count(n, "record")+s.named("of")+".",
@@ -38,14 +40,19 @@ func (s sinkJudge) losses() {
 	}
 	if n := lost[tally.Items]; n > 0 {
 		s.report("items_discarded", admin.Warn, "The endpoint"+s.named("of")+" has discarded "+units.Count(n, "item")+".",
-			"It kept the rest of those requests, so weir does not send them again. weir's log has the reasons")
+			"It kept the rest of those requests, so weir does not send them again. The log output has the reasons")
 	}
 	if howMany := damaged(lost); howMany != "" {
 		s.report("records_damaged", admin.Bad, who+" "+howMany+" to damaged or missing files.",
 			"Check the disk, and see weir quarantine list")
 	}
+	if n := s.Losses.Unknown; n > 0 {
+		s.report("records_unknown", admin.Bad, who+" cannot account for "+units.Count(n, "record")+".",
+			"The dead-letter queue has fewer records than were put into it, and no delivery explains that. If its "+
+				"files were moved, stop weir and put them back")
+	}
 	if n := s.Losses.LetterDamages; n > 0 {
-		s.report("damage", admin.Warn, "The dead-letter store"+s.named("of")+" has "+units.Count(n, "damaged region")+".",
+		s.report("damage", admin.Warn, "The dead-letter queue"+s.named("of")+" has "+units.Count(n, "damaged region")+".",
 			"Dead letters may be missing. Check the disk")
 	}
 }
@@ -69,13 +76,13 @@ func (j *judge) removedSinks() {
 		j.add(admin.Condition{
 			Name: "removed_sink_losses", Level: admin.Bad,
 			Fact:   "Sinks that were removed or renamed had lost " + units.Count(n, "record") + ".",
-			Remedy: "weir's log has the causes",
+			Remedy: "The log output has the causes",
 		})
 	}
 	for _, r := range j.st.RemovedSinks {
 		j.add(admin.Condition{
 			Name: "removed_sink_letters", Level: admin.Warn, Sink: r.Name,
-			Fact: fmt.Sprintf("The removed sink %s has left %s.", r.Name, units.Count(r.Records, "dead letter")),
+			Fact: fmt.Sprintf("The removed sink %s has left %s.", r.Name, r.Describe()),
 			Remedy: "To give them to the sinks that take their source, run: weir deadletter requeue --all " +
 				"--sink-name " + r.Name,
 		})

@@ -23,7 +23,7 @@ func (j *judge) storage() {
 		j.add(admin.Condition{
 			Name: "unreadable", Level: admin.Warn,
 			Fact:   "Records in " + units.Count(n, "segment") + " could not be read.",
-			Remedy: "weir delivers them once it can, and tries again on weir reload. See weir quarantine list",
+			Remedy: "weir delivers them once it can. See weir quarantine list, repair the disk, then run: weir reload",
 		})
 	}
 	for i := range st.Shards {
@@ -62,13 +62,16 @@ func (j *judge) fault(shard int, f admin.Fault) {
 // A log that will be full within fullWarn is a condition, and a bad one within fullBad.
 const fullBad, fullWarn = time.Hour, 24 * time.Hour
 
+// moreSpace must not advise a restart, which loses the unread lines of deleted files.
+const moreSpace = "Restore delivery, or raise wab.max_bytes and run: weir reload"
+
 func nearlyFull(used, limit int64) bool { return limit > 0 && used >= limit/5*4 }
 
 // growing reports whether the log grows because a backlog does. A log whose sinks keep up grows too, but only
 // until its segment is full and is recycled.
 func (j *judge) growing() bool {
 	return j.Growth > 0 && slices.ContainsFunc(j.sinks(), func(s sinkJudge) bool {
-		return s.lag() >= growingLag && s.state.Balance.ClearSeconds == 0
+		return s.lag() >= lateAfter && s.state.Balance.ClearSeconds == 0
 	})
 }
 
@@ -81,13 +84,14 @@ func (j *judge) space() {
 	if nearlyFull(st.UsedBytes, st.MaxBytes) {
 		j.add(admin.Condition{
 			Name: "nearly_full", Level: admin.Warn, Fact: "The log is nearly full.",
-			Remedy: j.used() + j.holder() + ". Pushes will be refused at wab.max_bytes",
+			Remedy: j.used() + j.holder() + ". Pushes are refused at the limit. " + moreSpace,
 		})
 	}
-	left, limit := st.MaxBytes-st.UsedBytes, "log"
+	left, limit, remedy := st.MaxBytes-st.UsedBytes, "log", moreSpace
 	if free := st.FreeBytes - max(j.MinFree, 0); st.DiskBytes > 0 && free < left {
 		left = free
 		limit = "file system"
+		remedy = "Restore delivery, or free some space outside " + st.DataDir
 	}
 	if !j.growing() || float64(left)/j.Growth >= fullWarn.Seconds() {
 		return
@@ -100,7 +104,7 @@ func (j *judge) space() {
 	j.add(admin.Condition{
 		Name: "filling", Level: level,
 		Fact:   fmt.Sprintf("The %s will be full in about %s at this rate.", limit, units.RoundTime(full)),
-		Remedy: j.used() + j.holder() + ". Restore delivery, or give the log more space",
+		Remedy: j.used() + j.holder() + ". " + remedy,
 	})
 }
 

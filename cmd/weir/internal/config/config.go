@@ -137,7 +137,7 @@ func (c *Config) Declare(s *setting.Set) {
 	delivery := s.Section("drain", "Delivery: batches, retries and dead letters.")
 	c.Drain.Declare(delivery)
 	delivery.Size("deadletter_max_bytes", &c.Drain.DeadLetterBytes, 1<<30, "Maximum size of the dead-letter store. "+
-		"When it is full, rejected records stay in the log, and soon stop their shard.").AtLeast(1).Reload = false
+		"When it is full, rejected records stay in the log, and soon stop their shard.").AtLeast(1).Reloads()
 
 	c.Sink.Declare(s)
 	setting.Repeated(s, "sink", &c.Sinks)
@@ -174,9 +174,10 @@ func (w *WAB) declare(s *setting.Section) {
 	s.Size("group_bytes", &w.GroupBytes, def.GroupBytes,
 		"Maximum bytes per fdatasync.").Between(1, wab.MaxGroupBytes)
 	s.Size("max_bytes", &w.MaxBytes, 0, "Hard limit on the log's disk usage, at which pushes are refused. "+
-		"0: the smaller of 10 GiB and 80 % of the space available at startup (free, or already used by the log).")
+		"0: the smaller of 10 GiB and 80 % of the space available at startup (free, or already used by the log).").
+		Reloads()
 	s.Size("min_free_bytes", &w.MinFreeBytes, def.MinFreeBytes,
-		"Pushes are refused while the file system has less free space than this. 0: no limit.")
+		"Pushes are refused while the file system has less free space than this. 0: no limit.").Reloads()
 	s.Int("max_writers", &w.MaxWriters, def.MaxWriters, "How many producers and idempotency keys weir remembers, to "+
 		"store their records once. Each takes about 230 bytes of memory. As many names of producers are kept on top, "+
 		"each with its text and position.").Between(1, 10_000_000)

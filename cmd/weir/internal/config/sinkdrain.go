@@ -23,6 +23,21 @@ func (c *Config) DrainOf(s *Sink) drain.Options {
 	return o
 }
 
+// RateLimits returns the names of the rate limits that are set for s.
+func (c *Config) RateLimits(s *Sink) (names []string) {
+	o := c.DrainOf(s)
+	if o.RateLimit > 0 {
+		names = append(names, s.drainKey("rate_limit"))
+	}
+	if o.RequestRateLimit > 0 {
+		names = append(names, s.drainKey("request_rate_limit"))
+	}
+	if o.ByteRateLimit > 0 {
+		names = append(names, s.drainKey("byte_rate_limit"))
+	}
+	return names
+}
+
 // drainKey returns the full name of the key that decides a setting of DrainOf.
 func (s *Sink) drainKey(key string) string {
 	if slices.Contains(s.drain.given, key) {

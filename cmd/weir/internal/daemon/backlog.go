@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -52,6 +53,18 @@ func (d *Daemon) admit(bytes int64) bool {
 	d.limits.allowance.Store(allowance - bytes)
 	return true
 }
+
+// applyLimits gives the log and the dead-letter queues the size limits of a reloaded configuration.
+func (d *Daemon) applyLimits(cfg *config.Config) {
+	_ = d.wab.SetLimits(cfg.WAB.MaxBytes, minFreeBytes(cfg)) // a configured size is never negative
+	for _, v := range d.deliveries {
+		v.dead.SetMaxBytes(cfg.Drain.DeadLetterBytes)
+	}
+	d.limits.remeasure()
+}
+
+// minFreeBytes returns wab.Options.MinFreeBytes, in which 0 means the default.
+func minFreeBytes(cfg *config.Config) int64 { return cmp.Or(cfg.WAB.MinFreeBytes, -1) }
 
 // remeasure makes the next append measure the backlogs.
 func (l *limits) remeasure() {

@@ -99,8 +99,9 @@ func (d *Daemon) storeCursors() (err error) {
 	return err
 }
 
-// The trend of a backlog is taken over the last longestTrend, once there are samples for shortestTrend.
-const shortestTrend, longestTrend = 3 * time.Second, time.Minute
+// The trend of a backlog is taken over the last longestTrend, once there are samples for shortestTrend. It
+// spans several minutes, because a quota may let records through in one burst a minute.
+const shortestTrend, longestTrend = 3 * time.Second, 5 * time.Minute
 
 // waitingTrend follows the number of records that wait for a sink. It is safe for concurrent use.
 type waitingTrend struct {
@@ -113,11 +114,13 @@ type waitingSample struct {
 	records int64
 }
 
-// observe adds a sample. It returns the seconds until the backlog is gone if that shrinks, and whether it is known
-// to have shrunk by less than a tenth.
-func (t *waitingTrend) observe(records int64, now time.Time) (clearSeconds float64, growing bool) {
+// observe adds a sample. It returns the seconds until the backlog is gone if that shrinks, and otherwise 0.
+func (t *waitingTrend) observe(records int64, now time.Time) (clearSeconds float64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if records == 0 { // the next backlog has its own trend
+		t.samples = t.samples[:0]
+	}
 	t.samples = slices.DeleteFunc(t.samples, func(s waitingSample) bool { return now.Sub(s.at) > longestTrend })
 	if n := len(t.samples); n == 0 || now.Sub(t.samples[n-1].at) >= watchInterval/2 {
 		t.samples = append(t.samples, waitingSample{now, records})
@@ -130,7 +133,7 @@ func (t *waitingTrend) observe(records int64, now time.Time) (clearSeconds float
 		}
 	}
 	if took := now.Sub(peak.at); took >= shortestTrend && records < peak.records {
-		return float64(records) * took.Seconds() / float64(peak.records-records), records > peak.records*9/10
+		return float64(records) * took.Seconds() / float64(peak.records-records)
 	}
-	return 0, now.Sub(t.samples[0].at) >= shortestTrend
+	return 0
 }

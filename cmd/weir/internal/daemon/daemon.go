@@ -72,6 +72,9 @@ type Daemon struct {
 	keys inventory.Keyring // guarded by mu
 	// unlocking holds the keys that were missing, until the dead letters are read again; guarded by mu.
 	unlocking map[uint32]time.Time
+	// See condition.Facts; guarded by mu.
+	reloadError string
+	needRestart []string
 
 	wab        *wab.Log
 	data       *vfs.Dir
@@ -91,6 +94,7 @@ type Daemon struct {
 	admin       *httpadmin.Server
 	quarantined quarantineCache
 	refused     refusals
+	turnedAway  refusals // the records and requests of senders, without the lines of tailed files
 	limits      limits
 	damage      account.Damage
 	journal     condition.Journal
@@ -221,6 +225,7 @@ func (d *Daemon) open(cfg config.Config) error {
 		Pause:        d.pause,
 		Hold:         d.holdOf,
 		EndLinger:    d.endLinger,
+		ScanFiles:    d.sources.scanFiles,
 		Records:      d.routes.Opening(d.wab.Instance()),
 		SetAside:     d.setAside,
 		Discard:      d.discard,
@@ -236,6 +241,7 @@ func (d *Daemon) open(cfg config.Config) error {
 		return err
 	}
 	d.sources.unlimited = d.unlimited
+	d.sources.lowSpace = d.wab.LowSpace
 	d.sources.data = d.data
 	d.sources.fileLost = func() { d.deliveries[0].account.Count(tally.Files, 1) }
 	if err := d.sources.open(cfg, d.routes, d.wab, d.log); err != nil {
@@ -369,7 +375,7 @@ func (d *Daemon) sample(ctx context.Context) {
 	failed := false
 	for now := time.Now(); ; {
 		st := d.Status(true)
-		err := d.trend.sample(&st, !d.outageSince().IsZero(), now)
+		err := d.trend.sample(&st, slices.ContainsFunc(st.Conditions, condition.Outage), now)
 		if err != nil && !failed {
 			d.log.Warn("cannot write the chart history", "error", err)
 		}
@@ -380,16 +386,6 @@ func (d *Daemon) sample(ctx context.Context) {
 			return
 		}
 	}
-}
-
-// outageSince returns the start of the oldest ongoing outage, or zero if there is none.
-func (d *Daemon) outageSince() (first time.Time) {
-	for _, v := range d.deliveries {
-		if since := v.outages.since(); !since.IsZero() && (first.IsZero() || since.Before(first)) {
-			first = since
-		}
-	}
-	return first
 }
 
 // startChores starts the background work that goes on as long as the drains do.
@@ -440,6 +436,7 @@ func (d *Daemon) serve(ctx context.Context, serveErrs <-chan error) error {
 			}
 		case req := <-d.reloads:
 			res, err := d.reload()
+			d.noteReload(res, err)
 			req.reply <- reloadReply{res, err}
 			if errors.Is(err, errDrainLost) {
 				return err

@@ -41,6 +41,8 @@ type delivery struct {
 	running   context.Context // done once drain is told to stop; guarded by mu
 	skippedAt time.Time       // when records were last skipped at the limit; guarded by mu
 	before    drain.Stats     // totals of the drains that were replaced; guarded by mu
+	// See condition.Progress; guarded by mu.
+	tryingSince, firstFailure time.Time
 
 	// Owned by the goroutine in Daemon.Run:
 	cancel context.CancelFunc
@@ -64,6 +66,9 @@ func (v *delivery) start() {
 	v.mu.Lock()
 	d := v.drain
 	v.running = ctx
+	if v.tryingSince.IsZero() { // a reload does not end an outage
+		v.tryingSince = time.Now()
+	}
 	v.mu.Unlock()
 	v.cancel = cancel
 	go func() {
@@ -128,6 +133,9 @@ var errDrainLost = errors.New("delivery stopped")
 func (v *delivery) pause(yes bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	if v.paused && !yes {
+		v.tryingSince = time.Now()
+	}
 	v.paused = yes
 	if yes {
 		v.drain.Pause()
@@ -422,18 +430,6 @@ func (o *outages) logLocked(shard int, s *outage, now time.Time, why func() stri
 		o.log.Warn("delivery is still failing",
 			append(attrs, "for", now.Sub(s.since).Round(time.Second), "why", why())...)
 	}
-}
-
-// since returns the start of the oldest ongoing outage, or zero if there is none.
-func (o *outages) since() (first time.Time) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for _, s := range o.shards {
-		if s.until.IsZero() && (first.IsZero() || s.since.Before(first)) {
-			first = s.since
-		}
-	}
-	return first
 }
 
 // run polls until ctx is done.

@@ -89,7 +89,7 @@ func (e *entrance) status(now time.Time) admin.SourceState {
 		s := e.requests.Stats()
 		st.Records, st.HTTPSource = s.Records, admin.HTTPSource{
 			Connections: s.Open, Stored: s.Stored, Refused: s.Refused, Failed: s.Failed, Busy: s.Busy,
-			MemoryBytes: s.MemoryBytes,
+			MemoryBytes: s.MemoryBytes, Deduplicated: s.Deduplicated,
 		}
 	}
 	e.mu.Lock()

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -32,6 +33,7 @@ func (i *intake) followFiles(cfg config.Config, inputs []filesource.Input, log *
 				"file", path)
 		},
 	}
+	shared.LowSpace = i.lowSpace
 	shared.Own = slices.Clone(shared.Own)
 	for _, sink := range cfg.AllSinks() {
 		if sink.Type == "file" {
@@ -48,6 +50,14 @@ func (i *intake) followFiles(cfg config.Config, inputs []filesource.Input, log *
 	return nil
 }
 
+// scanFiles implements admin.Options.ScanFiles.
+func (i *intake) scanFiles(ctx context.Context) error {
+	if i.files == nil {
+		return nil
+	}
+	return i.files.Scan(ctx)
+}
+
 // fileStatus describes the file sources. It returns nil if there is none.
 func (i *intake) fileStatus() *admin.FileSource {
 	if i.files == nil {
@@ -56,6 +66,10 @@ func (i *intake) fileStatus() *admin.FileSource {
 	s := i.files.Stats()
 	sum := &admin.FileSource{Files: s.Files, UnreadBytes: s.UnreadBytes, Losses: s.Losses, LostBytes: s.LostBytes}
 	sum.Rereads, sum.CutLines = s.Rereads, s.CutLines
+	sum.WaitingBytes = s.WaitingBytes
+	sum.DeletedBytes = s.DeletedBytes
+	sum.UnfinishedLines = s.UnfinishedLines
+	sum.Starting = !s.Scanned
 	if s.Losses > 0 {
 		sum.LastLoss = s.LastLoss.String()
 	}

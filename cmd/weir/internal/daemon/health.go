@@ -91,8 +91,8 @@ func describeState(s drain.ShardStats) string {
 		return "the endpoint rejects every request (credentials, address or method); retrying slowly" + next +
 			". Fix the sink settings, then run: weir reload"
 	case drain.DeadLetterFull:
-		return "the endpoint rejected a record and the dead-letter store is full. Run weir deadletter list, then " +
-			"drop or requeue letters, or raise drain.deadletter_max_bytes and restart"
+		return "a record has failed, and the dead-letter queue is full. Raise drain.deadletter_max_bytes, then " +
+			"run: weir reload"
 	case drain.Paused:
 		return "paused by an operator. To resume, run: weir drain resume"
 	case drain.Failed:

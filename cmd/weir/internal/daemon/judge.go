@@ -11,12 +11,14 @@ import (
 )
 
 // judge adds the balances to st, gathers the other facts that package condition needs, and logs its findings.
-func (d *Daemon) judge(st *admin.Status, cfg *config.Config, quarantined quarantineState) {
+func (d *Daemon) judge(st *admin.Status, cfg *config.Config, quarantined quarantineState, owner bool) {
 	now := time.Now()
 	facts := condition.Facts{
 		Now: now, RefusingSince: d.journal.RefusingSince(), LastDamage: quarantined.lastDamage,
 		Growth: d.trend.growth(st.UsedBytes, now), MinFree: cfg.WAB.MinFreeBytes,
 	}
+	facts.SendersRefused = d.turnedAway.recent(sendersRefused(st), now) > 0
+	facts.ReloadError, facts.NeedRestart = d.lastReload(owner)
 	select {
 	case <-d.stopping:
 		facts.Stopping = true
@@ -25,18 +27,14 @@ func (d *Daemon) judge(st *admin.Status, cfg *config.Config, quarantined quarant
 	_, facts.LastOutage = d.trend.outage(time.Time{}, now, now)
 	for i, s := range cfg.AllSinks() {
 		v, state := d.deliveries[i], &st.Sinks[i]
-		sink := condition.Sink{Linger: cfg.DrainOf(s).Linger, Hold: d.holds[s.Name]}
+		sink := condition.Sink{RateLimits: cfg.RateLimits(s), Hold: d.holds[s.Name]}
+		sink.Progress = d.progressOf(v, state, cfg.DrainOf(s).Linger, now)
 		state.Balance, sink.Losses = v.account.Balance(quarantined.skipped)
 		if !state.Balance.Estimated {
-			state.Balance.ClearSeconds, sink.Growing = v.waiting.observe(state.Balance.Waiting, now)
+			state.Balance.ClearSeconds = v.waiting.observe(state.Balance.Waiting, now)
 		}
 		if state.OldestAgeSeconds < (sink.Linger + shortestTrend).Seconds() { // those records are merely on their way
 			state.Balance.ClearSeconds = 0
-		}
-		if noticed := v.outages.since(); !noticed.IsZero() {
-			oldest := now.Add(-time.Duration(state.OldestAgeSeconds * float64(time.Second)))
-			sink.OutageSince, _ = d.trend.outage(noticed, oldest, now)
-			sink.SomeDelivered = d.trend.deliveredSince(sink.OutageSince, now)
 		}
 		facts.Sinks = append(facts.Sinks, sink)
 	}
@@ -44,6 +42,37 @@ func (d *Daemon) judge(st *admin.Status, cfg *config.Config, quarantined quarant
 	if !facts.Stopping { // a daemon that stops closes its log on purpose
 		d.journal.Observe(st.Conditions, now, d.log)
 	}
+}
+
+// sendersRefused returns a number that rises whenever the log refuses a sender.
+func sendersRefused(st *admin.Status) uint64 {
+	n := st.Producers.FailedRecords
+	for _, s := range st.Sources {
+		n += s.Failed + s.Busy
+	}
+	return n
+}
+
+// noteReload keeps the result of a reload for the status.
+func (d *Daemon) noteReload(res admin.ReloadResult, err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if err != nil {
+		d.reloadError = err.Error()
+		return
+	}
+	d.reloadError = ""
+	d.needRestart = res.NeedRestart
+}
+
+// lastReload returns what noteReload has kept. An error may quote the configuration, so only the owner gets it.
+func (d *Daemon) lastReload(owner bool) (failure string, needRestart []string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.reloadError != "" && !owner {
+		return "shown by weir status", d.needRestart
+	}
+	return d.reloadError, d.needRestart
 }
 
 // watchInterval is how often the status is judged if nobody asks for it.

@@ -81,7 +81,7 @@ func (d *Daemon) reload() (admin.ReloadResult, error) {
 	d.cfg = plan.Config
 	d.mu.Unlock()
 	d.tune(plan.Config)
-	d.limits.remeasure()
+	d.applyLimits(&plan.Config)
 	defer signal(d.reloaded)
 	if err := d.sources.reloadHubs(plan.Config); err != nil {
 		return admin.ReloadResult{}, fmt.Errorf("reload: source.weida keeps its peers: %w", err)

@@ -32,6 +32,7 @@ type intake struct {
 	hubs      []hub
 	unlimited *slog.Logger // for a hub's refused keys, which it limits by key
 	fileLost  func()       // counts a followed file that went away
+	lowSpace  func() bool  // see filesource.Options
 
 	// Hubs need these.
 	data       vfs.FS

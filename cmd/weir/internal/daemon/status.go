@@ -103,7 +103,7 @@ func (d *Daemon) Status(owner bool) admin.Status {
 	}
 	st.RefusedLately = d.refused.recent(refused, time.Now())
 	st.Full = isFull(&st, int64(cfg.Socket.MaxPayloadBytes))
-	d.judge(&st, &cfg, quarantined)
+	d.judge(&st, &cfg, quarantined, owner)
 	return st
 }
 
@@ -249,7 +249,7 @@ func oldestAge(w wab.Stats, dr drain.ShardStats, linger time.Duration) time.Dura
 	if !dr.Oldest.IsZero() {
 		return time.Since(dr.Oldest)
 	}
-	if dr.State != drain.Idle || len(w.Faults) > 0 {
+	if dr.State > drain.Delivering || len(w.Faults) > 0 {
 		return time.Since(w.Oldest)
 	}
 	return min(time.Since(w.Oldest), linger)

@@ -70,11 +70,21 @@ func TestTimeUntilTheBacklogIsGoneIgnoresTheOutageBefore(t *testing.T) {
 	for i, step := range []struct {
 		waiting int64
 		clear   float64
-		growing bool
-	}{{0, 0, false}, {500, 0, true}, {1000, 0, true}, {1000, 0, true}, {900, 90, false}, {800, 80, false}} {
-		clear, growing := trend.observe(step.waiting, now.Add(time.Duration(i)*10*time.Second))
-		if clear != step.clear || growing != step.growing {
-			t.Errorf("%+v: got %v and %t", step, clear, growing)
+	}{{0, 0}, {500, 0}, {1000, 0}, {1000, 0}, {900, 90}, {800, 80}, {0, 0}, {100, 0}} {
+		if clear := trend.observe(step.waiting, now.Add(time.Duration(i)*10*time.Second)); clear != step.clear {
+			t.Errorf("%+v: got %v", step, clear)
+		}
+	}
+}
+
+func TestTimeUntilTheBacklogIsGoneIsSteadyUnderAQuotaPerMinute(t *testing.T) {
+	var trend waitingTrend
+	now := time.Now()
+	for second := range int64(600) {
+		waiting := 12_000 - second/60*600
+		got := trend.observe(waiting, now.Add(time.Duration(second)*time.Second))
+		if want := float64(waiting) / 10; second >= 240 && (got < 0.75*want || got > 1.25*want) {
+			t.Fatalf("after %d s, the estimate is %.0f s, want about %.0f", second, got, want)
 		}
 	}
 }

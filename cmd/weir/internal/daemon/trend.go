@@ -56,19 +56,6 @@ func (t *trend) outage(noticed, oldest, now time.Time) (since time.Time, lastOut
 	return noticed, ""
 }
 
-// deliveredSince reports whether the history has deliveries that are clearly later than from.
-func (t *trend) deliveredSince(from, now time.Time) bool {
-	if from.IsZero() {
-		return false
-	}
-	for _, p := range t.history.Since(from.Add(2*history.Step), now) {
-		if p.Sample[history.Delivered] > 0 {
-			return true
-		}
-	}
-	return false
-}
-
 // growth returns the log's recent growth in bytes per second.
 func (t *trend) growth(used int64, now time.Time) float64 {
 	past := t.history.Since(now.Add(-trendSpan), now)

@@ -21,15 +21,12 @@ import (
 
 func (d *Daemon) wabOptions(cfg config.Config) wab.Options {
 	c := cfg.WAB
-	free := c.MinFreeBytes
-	if free == 0 {
-		free = -1
-	}
 	routes, _ := inventory.ReadNumbers(c.Dir) // openRoutes reports the error
 	return wab.Options{
 		Shards: c.Shards, SegmentBytes: c.SegmentBytes, GroupRecords: c.GroupRecords, GroupBytes: c.GroupBytes,
-		MaxBytes: c.MaxBytes, MinFreeBytes: free, Codec: d.codec, WideSources: cfg.NeedsWideSources(&routes),
-		Sources: cfg.StoresSources(), Attest: c.Attest, ReadTimeout: c.ReadTimeout, Admit: d.admit,
+		MaxBytes: c.MaxBytes, MinFreeBytes: minFreeBytes(&cfg), Codec: d.codec,
+		WideSources: cfg.NeedsWideSources(&routes),
+		Sources:     cfg.StoresSources(), Attest: c.Attest, ReadTimeout: c.ReadTimeout, Admit: d.admit,
 		MaxWriters: c.MaxWriters, WriterIdleTime: c.WriterIdleTime,
 		Observer: wab.Observer{
 			Failed: func(shard int, step string, err error) {

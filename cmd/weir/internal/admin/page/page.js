@@ -161,8 +161,8 @@ function answers(st) {
 }
 
 /**
- * balance shows what became of one sink's records.
- * @param {{name: string, balance: Record<string, any>}} sink
+ * balance shows one sink's destination, its backlog, and what became of its records.
+ * @param {Record<string, any>} sink
  * @param {boolean} named whether there are several sinks
  * @returns {HTMLElement}
  */
@@ -172,16 +172,32 @@ function balance(sink, named) {
 		["stored", b.stored, about || atLeast], ["= delivered", b.delivered], ["+ waiting", b.waiting, about],
 		["+ parked", b.parked], ["+ dead", b.dead], ["+ given up", b.given_up, atLeast],
 	];
+	if (b.unknown > 0) terms.push(["+ unknown", b.unknown]);
+	const progress = [b.waiting > 0 ? `${about}${records(b.waiting)} waiting; the oldest is ${time(sink.oldest_age_seconds)} old.` : "No backlog."];
+	if (sink.last_accepted) progress.push(`Last delivery ${time(Math.round((Date.now() - Date.parse(sink.last_accepted)) / 1000))} ago.`);
 	const causes = Object.entries(b.given_up_by_cause).filter(([, n]) => n > 0)
 		.map(([cause, n]) => `${count(n)} ${cause.replace("_", " ")}`);
 	const notes = [`Since ${new Date(b.since).toLocaleString([], { dateStyle: "medium", timeStyle: "short", hour12: false })}.`];
 	if (causes.length > 0) notes.push(`Given up: ${causes.join(", ")}.`);
 	if (b.clear_seconds >= 1) notes.push(`The backlog will be gone in about ${time(b.clear_seconds)} at this rate.`);
 	return make("div", {},
-		named ? make("b", {}, "Sink " + sink.name) : null,
+		make("div", { class: "target" }, make("b", {}, sink.target || sink.type), " ", make("span", { class: "sub" }, `${sink.type} sink${named ? " " + sink.name : ""}`)),
+		make("p", {}, progress.join(" ")),
 		make("dl", { class: "terms" }, ...terms.map(([name, n, doubt = ""]) =>
 			make("div", {}, make("dt", {}, name), make("dd", {}, doubt + n.toLocaleString("en"))))),
 		make("p", { class: "sub" }, notes.join(" ")));
+}
+
+/**
+ * labelCells copies each column's heading to its cells. A phone shows that in place of the first row.
+ * @param {string} id of the table
+ */
+function labelCells(id) {
+	const [head, ...rows] = $(id).rows;
+	$(id).classList.add("labelled");
+	for (const row of rows) {
+		for (const cell of row.cells) cell.dataset.label = head.cells[cell.cellIndex].textContent;
+	}
 }
 
 function pairs(id, list) {
@@ -226,20 +242,21 @@ function details(st) {
 	pairs("disk", [
 		["Log", `${size(st.used_bytes)} of ${size(st.max_bytes)}`],
 		["File system", st.disk_bytes ? `${size(st.free_bytes)} free of ${size(st.disk_bytes)}` : "unknown"],
-		["Dead letters", `${count(st.dead_letters.records)}, ${size(st.dead_letters.bytes)} of ${size(st.dead_letters.max_bytes)}`],
-		["Quarantine", `${count(st.quarantine.reports)} copies, ${size(st.quarantine.kept_bytes)}`],
+		["Dead-letter queue", `${count(st.dead_letters.final)} dead, ${count(st.dead_letters.records - st.dead_letters.final)} parked; ${size(st.dead_letters.bytes)} of ${size(st.dead_letters.max_bytes)}`],
+		["Quarantine", `${count(st.quarantine.reports)} ${st.quarantine.reports === 1 ? "report" : "reports"}, ${size(st.quarantine.kept_bytes)}`],
 		["Connections", count(st.producers.connections)],
 		["Refused by the log", records(sum(st, s => s.refused_records)) + " since startup"],
 	]);
 	pairs("sources", st.sources.flatMap(s => [
-		[s.name, s.listen + (["socket", "tls"].includes(s.type) ? "" : `; requests: ${count(s.stored_requests)} stored, ${count(s.refused_requests)} refused, ${count(s.failed_requests + s.busy_requests)} asked to retry`)],
+		[s.name, s.listen + (["socket", "tls"].includes(s.type) ? "" : `; requests: ${count(s.stored_requests - s.deduplicated_requests)} stored, ${count(s.deduplicated_requests)} deduplicated, ${count(s.refused_requests)} refused, ${count(s.failed_requests + s.busy_requests)} asked to retry`)],
 		s.last_refusal ? ["Last refusal", `${s.last_refusal.reason} (${time((Date.now() - Date.parse(s.last_refusal.time)) / 1000)} ago)`] : null,
 	]).concat((st.file_source?.sources ?? []).map((f, _, all) =>
-		[all.length > 1 ? `Files of ${f.name}` : "Followed files", `${count(f.files)}, ${size(f.unread_bytes)} not read yet; ${count(f.losses)} losses reported, of at least ${size(f.lost_bytes)}`])));
+		[all.length > 1 ? `Files of ${f.name}` : "Tailed files", `${count(f.files)}, ${size(f.unread_bytes)} not read yet; ${count(f.losses)} with losses, of at least ${size(f.lost_bytes)}`])));
 	const cell = (tag, text, props) => make(tag, props || {}, text);
 	$("shards").replaceChildren(make("tr", {}, ...["Shard", "Delivery"].map(t => cell("th", t, { scope: "col" })), ...["Waiting", "Oldest", "Segments", "Delivered", "fsync p50", "fsync p99"].map(t => cell("th", t, { scope: "col", class: "n" }))),
 		...st.shards.map(s => make("tr", {}, cell("th", String(s.shard), { scope: "row" }), cell("td", s.drain.state.replace("_", " ")),
 			...[count(s.backlog_records), s.backlog_records ? time(s.oldest_age_seconds) : "–", count(s.segments), count(s.drain.delivered_records), time(s.sync_p50_seconds), time(s.sync_p99_seconds)].map(t => cell("td", t, { class: "n" })))));
+	labelCells("shards");
 	$("map").replaceChildren(...st.shards.flatMap(s => [
 		st.shards.length > 1 ? make("div", { class: "sub" }, "Shard " + s.shard) : null,
 		make("ul", { class: "map", "aria-label": `segments of shard ${s.shard}, oldest first` }, ...(s.segment_map || []).map(g => {
@@ -264,18 +281,19 @@ async function deadLetters(st) {
 	letters = await request("api/v1/deadletters");
 	letterCount = letters.records + "/" + letters.letters.filter(l => l.state === "final").length === now ? now : "";
 	const all = letters.letters;
-	put("dead-more", (st.dead_letters.final ? `${records(st.dead_letters.final)} ${st.dead_letters.final === 1 ? "was rejected and is" : "were rejected and are"} kept. ` : "") +
-		(letters.records > st.dead_letters.final ? `weir retries ${records(letters.records - st.dead_letters.final)} by itself.` : "") + (all.length < letters.records ? ` The oldest ${all.length} are shown.` : "") +
+	put("dead-more", (st.dead_letters.final ? `${count(st.dead_letters.final)} dead: kept, but not retried. ` : "") +
+		(letters.records > st.dead_letters.final ? `${count(letters.records - st.dead_letters.final)} parked: retried automatically.` : "") + (all.length < letters.records ? ` The oldest ${all.length} are shown.` : "") +
 		(st.owner ? "" : " Run weir open to inspect and requeue them."));
 	const act = (verb, l) => async () => {
-		if (verb === "drop" && !confirm("Delete this record permanently?")) return;
-		const done = await request("api/v1/deadletter/" + verb, { method: "POST", body: JSON.stringify({ ids: [l.id] }) });
+		const question = l.state === "final" ? "Delete this dead letter permanently?" : "weir is still retrying this parked record. Delete it permanently?";
+		if (verb === "drop" && !confirm(question)) return;
+		const done = await request("api/v1/deadletter/" + verb, { method: "POST", body: JSON.stringify({ sink: l.sink, ids: [l.id] }) });
 		if (done.error) alert(done.error);
 		letterCount = "";
 		await refresh();
 	};
 	const show = l => async () => {
-		put("letter-head", "Dead letter " + short(l.id));
+		put("letter-head", "Record " + short(l.id));
 		put("letter-text", visible(`${l.reason}\n\n${await request("api/v1/deadletter/" + encodeURIComponent(l.id))}`));
 		$("letter").showModal();
 	};
@@ -287,11 +305,12 @@ async function deadLetters(st) {
 	$("dead").replaceChildren(make("tr", {}, ...(st.owner ? ["Reason", "State", "Failed at", "Id"] : ["State", "Failed at", "Id"]).map(t => make("th", { scope: "col" }, t)), ...["Status", "Attempts", "Size"].map(t => make("th", { scope: "col", class: "n" }, t)), st.owner ? make("th", { scope: "col" }, make("span", { class: "hide" }, "Actions")) : null),
 		...all.map(l => make("tr", {},
 			st.owner ? make("td", { class: "wide" }, (st.sinks.length > 1 ? l.sink + ": " : "") + l.reason) : null,
-			make("td", {}, { final: "final", parked: "will be retried", requeued: "awaiting delivery" }[l.state]),
+			make("td", {}, l.state === "final" ? "dead" : "parked"),
 			make("td", {}, new Date(l.died).toLocaleString([], { dateStyle: "medium", timeStyle: "short", hour12: false })),
 			make("td", {}, make("button", { type: "button", title: "copy " + l.id, click: copy(l) }, short(l.id))),
 			...[l.status || "–", l.attempts, size(l.bytes)].map(t => make("td", { class: "n" }, String(t))),
 			st.owner ? make("td", { class: "acts" }, make("button", { type: "button", click: show(l) }, "Show"), make("button", { type: "button", click: act("requeue", l) }, "Requeue"), make("button", { type: "button", click: act("drop", l) }, "Drop")) : null)));
+	labelCells("dead");
 }
 
 async function refresh() {
@@ -308,6 +327,7 @@ async function refresh() {
 		$("notes").replaceChildren(...notes.map(c => make("li", { class: c.level }, make("b", {}, c.fact), " " + c.remedy)));
 	}
 	$("balance").replaceChildren(...st.sinks.map(k => balance(k, st.sinks.length > 1)));
+	if (st.file_source?.waiting_bytes) $("balance").append(make("p", {}, `${size(st.file_source.waiting_bytes)} of lines are waiting in tailed files.`));
 	$("acknowledge").hidden = !st.owner || !st.conditions.some(c => c.loss);
 	$("pause").hidden = !st.owner;
 	put("pause", st.paused ? "Resume delivery" : "Pause delivery");

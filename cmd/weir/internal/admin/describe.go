@@ -1,0 +1,42 @@
+package admin
+
+import (
+	"strings"
+
+	"github.com/weir-agent/weir/internal/units"
+)
+
+// Files returns the figures of the tailed files. They are zero if there is no file source.
+func (s *Status) Files() FileSource {
+	if s.FileSource == nil {
+		return FileSource{}
+	}
+	return *s.FileSource
+}
+
+// Waiting reports whether the files may have complete lines that are not stored yet.
+func (f FileSource) Waiting() bool { return f.WaitingBytes > 0 || f.Starting }
+
+// Remainder describes the unread text that waiting does not deliver, or returns "".
+func (f FileSource) Remainder() string {
+	switch rest := f.UnreadBytes - f.WaitingBytes; {
+	case f.UnfinishedLines > 0:
+		return units.Count(f.UnfinishedLines, "unfinished line") + " in tailed files"
+	case rest > 0:
+		return units.RoundSize(rest) + " of unread text in tailed files"
+	}
+	return ""
+}
+
+// Describe returns a text such as "1 dead letter and 2 parked records". Requeued records count as parked.
+func (d DeadLetters) Describe() string {
+	var parts []string
+	parked := d.Parked + d.Requeued
+	if dead := d.Records - parked; dead > 0 || parked == 0 {
+		parts = append(parts, units.Count(dead, "dead letter"))
+	}
+	if parked > 0 {
+		parts = append(parts, units.Count(parked, "parked record"))
+	}
+	return strings.Join(parts, " and ")
+}

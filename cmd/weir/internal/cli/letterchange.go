@@ -1,0 +1,147 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-agent/weir/cmd/internal/command"
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/internal/units"
+)
+
+// withSelection makes cmd call run with the records that its arguments select. all describes the flag --all.
+func withSelection(cmd *cobra.Command, all string, run func(config.Config, admin.LetterChange) error) {
+	selectAll := cmd.Flags().Bool("all", false, all)
+	sink := sinkNameFlag(cmd)
+	load := configFlags(cmd)
+	cmd.Args = cobra.ArbitraryArgs
+	cmd.RunE = func(_ *cobra.Command, ids []string) error {
+		if *selectAll == (len(ids) > 0) {
+			return command.Usage(errors.New("pass either dead letter ids or --all"))
+		}
+		cfg, err := load()
+		if err != nil {
+			return err
+		}
+		return run(cfg, admin.LetterChange{Sink: *sink, All: *selectAll, IDs: ids})
+	}
+}
+
+func newDeadletterRequeue(s streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "requeue ID...", Short: "Retry dead letters and parked records now",
+		Long: "Delivers the selected records again, with their original ids. Run it after you have fixed the cause " +
+			"of their failure. An id prefix is enough. If the daemon is stopped, delivery begins at its next start.",
+		Example: "  weir deadletter requeue --all",
+	}
+	cmd.Flags().Bool("yes", false, "has no effect: requeue needs no confirmation") // scripts pass it to drop too
+	withSelection(cmd, "select all dead letters and parked records", func(cfg config.Config, c admin.LetterChange) error {
+		res, err := changeLetters(cmd.Context(), cfg, "requeue", c)
+		fmt.Fprintln(s.out, units.Count(res.Changed, "record"), "requeued")
+		return err
+	})
+	return cmd
+}
+
+func newDeadletterDrop(s streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "drop ID...", Short: "Delete dead letters permanently",
+		Long: "Deletes the selected records from the dead-letter queue. Without --yes, it only reports what it would " +
+			"delete. --all keeps the parked records, which weir is still retrying, unless you add --include-parked. " +
+			"An id prefix is enough. The command also works while the daemon is stopped.",
+		Example: "  weir deadletter drop --all\n  weir deadletter drop --all --yes",
+	}
+	yes := cmd.Flags().Bool("yes", false, "confirm the deletion, which cannot be undone")
+	parked := cmd.Flags().Bool("include-parked", false, "with --all, also delete the records that weir is still retrying")
+	withSelection(cmd, "select all dead letters, but no parked records", func(cfg config.Config, c admin.LetterChange) error {
+		c.IncludeParked = *parked
+		if !*yes {
+			return command.Usage(previewDrop(cmd.Context(), cfg, c))
+		}
+		if c.All && !c.IncludeParked && dropsParked(cmd.Context(), cfg) {
+			return errors.New("drop: the running daemon is an earlier version, which would delete its parked records " +
+				"too: restart it, give ids, or pass --include-parked")
+		}
+		res, err := changeLetters(cmd.Context(), cfg, "drop", c)
+		fmt.Fprintf(s.out, "%s dropped%s\n", describeDropped(res), describeSpared(res))
+		return err
+	})
+	return cmd
+}
+
+// previewDrop returns the error for a drop that is not confirmed.
+func previewDrop(ctx context.Context, cfg config.Config, change admin.LetterChange) error {
+	res, err := changeLetters(ctx, cfg, admin.PreviewDrop, change)
+	if err != nil {
+		return fmt.Errorf("drop deletes records permanently: pass --yes to confirm. They could not be counted: %w", err)
+	}
+	return fmt.Errorf("drop would permanently delete %s%s: pass --yes to confirm", describeDropped(res),
+		describeSpared(res))
+}
+
+func describeDropped(res admin.LetterResult) string {
+	return admin.DeadLetters{Records: int64(res.Changed), Parked: int64(min(res.Parked, res.Changed))}.Describe()
+}
+
+func describeSpared(res admin.LetterResult) string {
+	if res.Spared == 0 {
+		return ""
+	}
+	return "; weir keeps and retries " + units.Count(res.Spared, "parked record") + " (see --include-parked)"
+}
+
+// dropsParked reports whether a daemon is running that has parked records, and is too old to spare them.
+func dropsParked(ctx context.Context, cfg config.Config) bool {
+	st, err := newAdminClient(cfg.Admin.Socket).status(ctx)
+	if err != nil || st.DeadLetters.Parked+st.DeadLetters.Requeued == 0 {
+		return false
+	}
+	_, err = changeInDaemon(ctx, cfg.Admin.Socket, admin.PreviewDrop, admin.LetterChange{})
+	return err != nil
+}
+
+// changeLetters sends the change to the daemon, or applies it directly if no daemon is running.
+func changeLetters(ctx context.Context, cfg config.Config, verb string, change admin.LetterChange,
+) (res admin.LetterResult, err error) {
+	if conn, down := net.DialTimeout("unix", cfg.Admin.Socket, adminTimeout); down == nil {
+		_ = conn.Close() // nothing was sent
+		res, err = changeInDaemon(ctx, cfg.Admin.Socket, verb, change)
+	} else {
+		res, err = changeOnDisk(ctx, cfg, verb, change)
+	}
+	if res.Error != "" {
+		err = errors.Join(errors.New(res.Error), err)
+	}
+	return res, err
+}
+
+func changeInDaemon(ctx context.Context, socket, verb string, change admin.LetterChange,
+) (res admin.LetterResult, err error) {
+	body, _ := json.Marshal(change) // cannot fail
+	body, err = newAdminClient(socket).request(ctx, http.MethodPost, "/api/v1/deadletter/"+verb, bytes.NewReader(body))
+	if err != nil {
+		return res, err
+	}
+	if err := json.Unmarshal(body, &res); err != nil {
+		return res, fmt.Errorf("decode the daemon's response: %w", err)
+	}
+	return res, nil
+}
+
+func changeOnDisk(ctx context.Context, cfg config.Config, verb string, change admin.LetterChange,
+) (admin.LetterResult, error) {
+	l, err := openLetters(cfg, change.Sink, verb == admin.PreviewDrop)
+	if err != nil {
+		return admin.LetterResult{}, err
+	}
+	res := admin.ChangeLetters(ctx, l.stores, verb, change)
+	return res, l.close()
+}

@@ -1,0 +1,185 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-agent/weir/cmd/internal/command"
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/condition"
+	"github.com/weir-agent/weir/internal/units"
+)
+
+func newDrainWait(s streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "wait", Short: "Wait until all records and tailed lines are delivered",
+		Long: "Flushes partial batches, and waits until the backlog is empty. The backlog includes the unread lines of " +
+			"tailed files, and the records of a throttled tenant or signal. On a terminal, the command shows its " +
+			"progress. It reports, but does not wait for, dead letters, parked records that keep failing, and " +
+			"unfinished lines. Exits with status 1 if --timeout expires or the daemon stops responding. Losses and " +
+			"dead letters do not change the exit status: use weir status --check=warn to detect them.",
+		Example: "  weir drain wait\n  weir drain wait --timeout 1h",
+	}
+	timeout := cmd.Flags().Duration("timeout", 0, "maximum time to wait; 0 waits forever")
+	withDaemon(cmd, func(ctx context.Context, c *adminClient) error {
+		ctx, stop := command.UntilSignal(ctx)
+		defer stop()
+		result, err := awaitDelivery(ctx, c, *timeout, &progressLine{out: s.err, enabled: isTerminal(s.err)})
+		if err == nil {
+			_, err = fmt.Fprintln(s.out, result)
+		}
+		return err
+	})
+	return cmd
+}
+
+// awaitDelivery polls the daemon until it has nothing more to deliver, and returns the line to print.
+func awaitDelivery(ctx context.Context, c *adminClient, timeout time.Duration, progress *progressLine) (string, error) {
+	defer progress.show("")
+	begun := time.Now()
+	_, _ = c.request(ctx, http.MethodPost, "/api/v1/files/scan", nil) // a daemon of an earlier release lacks the route
+	wasIdle := false
+	for nextNotice := firstWaitNotice; ; time.Sleep(pollInterval) {
+		st, err := c.status(ctx)
+		if err != nil {
+			return "", err
+		}
+		if st.BacklogRecords > 0 {
+			// A daemon of an earlier release lacks the route. The wait then lasts as long as the linger.
+			_, _ = c.request(ctx, http.MethodPost, "/api/v1/drain/flush", nil)
+		}
+		idle := isIdle(&st)
+		expired := timeout > 0 && time.Since(begun) > timeout
+		switch {
+		case idle && (wasIdle || queued(&st).Parked == 0): // a parked record is retried just after the last delivery
+			return describeResult(&st), nil
+		case expired && len(st.MissingKeys) > 0:
+			return "", fmt.Errorf("a key is still missing after %v: see weir key list", timeout)
+		case expired && !idle:
+			return "", fmt.Errorf("%s still undelivered after %v: see weir status", describeUndelivered(&st), timeout)
+		}
+		wasIdle = idle
+		if time.Since(begun) >= nextNotice {
+			nextNotice += waitNoticeInterval
+			progress.show("")
+			printWaitNotice(progress.out, &st)
+		}
+		progress.show("waiting for " + describeUndelivered(&st))
+	}
+}
+
+// progressLine is a line on a terminal that is overwritten.
+type progressLine struct {
+	out     io.Writer
+	enabled bool
+	text    string
+}
+
+func (p *progressLine) show(text string) {
+	if p.enabled && text != p.text {
+		fmt.Fprint(p.out, "\r\x1b[K", text) // return to the start of the line, and erase it
+		p.text = text
+	}
+}
+
+// queued counts the records in all dead-letter queues. Parked includes the requeued ones.
+func queued(st *admin.Status) admin.DeadLetters {
+	sum := admin.DeadLetters{Records: st.DeadLetters.Records, Parked: st.DeadLetters.Parked + st.DeadLetters.Requeued}
+	for _, r := range st.RemovedSinks {
+		sum.Records += r.Records
+		sum.Parked += r.Parked + r.Requeued
+	}
+	return sum
+}
+
+// isIdle reports whether there is nothing left to wait for.
+func isIdle(st *admin.Status) bool {
+	hasBacklog := st.BacklogRecords > 0 || st.Files().Waiting() || len(st.MissingKeys) > 0
+	holdsParked := queued(st).Parked > 0 && slices.ContainsFunc(st.Conditions, isHeld)
+	return !hasBacklog && !holdsParked && !slices.ContainsFunc(st.Sinks, deliversLetters)
+}
+
+// describeResult says what an idle daemon has not delivered.
+func describeResult(st *admin.Status) string {
+	var except []string
+	if letters := queued(st); letters.Records > 0 {
+		except = append(except, letters.Describe())
+	}
+	if rest := st.Files().Remainder(); rest != "" {
+		except = append(except, rest)
+	}
+	has := func(name string) bool {
+		return slices.ContainsFunc(st.Conditions, func(c admin.Condition) bool { return c.Name == name })
+	}
+	switch {
+	case st.Quarantine.Unreadable > 0:
+		return "the backlog is delivered, but unreadable records remain: see weir status"
+	case has("records_unknown"):
+		return "the backlog is empty, but some records are unaccounted for: see weir status"
+	case slices.ContainsFunc(st.Conditions, isLossOfRecords):
+		return "the backlog is empty, but records were given up: see weir status"
+	case has("followed_lines_lost"):
+		return "the backlog is empty, but tailed files may have lost lines: see weir status"
+	case len(except) > 0:
+		return "everything is delivered, except " + strings.Join(except, " and ")
+	case st.ItemsDiscarded() > 0:
+		return fmt.Sprintf("everything is delivered, but the endpoint discarded %s: see weir status",
+			units.Count(st.ItemsDiscarded(), "item"))
+	case has("followed_path"):
+		return "everything is delivered, but a tailed path matches nothing or cannot be read: see weir status"
+	}
+	return "everything is delivered"
+}
+
+func describeUndelivered(st *admin.Status) string {
+	text := units.Count(undelivered(st), "record")
+	if n := st.Files().WaitingBytes; n > 0 {
+		text += " and " + units.RoundSize(n) + " of tailed files"
+	}
+	return text
+}
+
+// deliversLetters reports whether a sink is at work on its dead-letter store. The records of a refused tenant or
+// signal wait there, but are as much a backlog as those in the log.
+func deliversLetters(s admin.SinkState) bool {
+	return s.Requeued.State == "delivering" || s.Requeued.Deferred > 0
+}
+
+// isHeld reports whether c keeps even parked and requeued records from being tried.
+func isHeld(c admin.Condition) bool { return c.Name == "delivery_held" && c.Level == admin.Bad }
+
+// undelivered returns how many records the slowest sink still has to deliver.
+func undelivered(st *admin.Status) (n int64) {
+	for i := range st.Sinks {
+		b := &st.Sinks[i].Balance
+		if b.Since.IsZero() { // a daemon of an earlier release, whose backlog may include the parked records
+			return st.BacklogRecords + st.DeadLetters.Parked + st.DeadLetters.Requeued
+		}
+		n = max(n, b.Waiting+b.Parked)
+	}
+	for _, r := range st.RemovedSinks {
+		n += r.Parked + r.Requeued
+	}
+	return n
+}
+
+const (
+	firstWaitNotice    = 5 * time.Second
+	waitNoticeInterval = 30 * time.Second
+)
+
+// printWaitNotice says why records wait. It prints nothing while delivery is merely busy.
+func printWaitNotice(w io.Writer, st *admin.Status) {
+	for _, c := range st.Conditions {
+		if condition.Delays(c) || condition.Refuses(c) && st.Files().Waiting() {
+			fmt.Fprintf(w, "still waiting for %s: %s\n", describeUndelivered(st), c.String())
+		}
+	}
+}
