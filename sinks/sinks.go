@@ -72,6 +72,9 @@ type Abilities struct {
 	Fallback func() string
 	// FieldFallbacks, unless it is nil, counts the missing or odd fields that the sink has replaced.
 	FieldFallbacks func() uint64
+	// UnmatchedFields, unless it is nil, names the configured fields without a fallback that records have stopped
+	// having, or that none of at least minRecords records has had.
+	UnmatchedFields func(minRecords int) []string
 	// Backlog, unless it is nil, is told about once a second how many records wait for the sink. It must not block.
 	Backlog func(records uint64)
 }

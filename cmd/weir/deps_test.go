@@ -124,6 +124,7 @@ var edges = map[string][]string{
 		"sinks", "internal/ownership", "internal/setting", "wab/record", "wab/vfs",
 	},
 	"sinks/httpsink": {
+		"sinks/internal/redact",
 		"internal/field", "github.com/tidwall/gjson",
 		"internal/opening",
 		"sinks/internal/httpclient",
@@ -163,6 +164,7 @@ var edges = map[string][]string{
 	"sinks/internal/jsonscan": {},
 	"sinks/internal/patience": {"internal/flow", "sinks"},
 	"sinks/internal/renew":    {"sinks"},
+	"sinks/internal/redact":   {"wab/record", "github.com/tidwall/gjson"},
 	"sinks/internal/sqlsink": {
 		"internal/field", "github.com/tidwall/gjson",
 		"internal/setting", "sinks", "sinks/internal/jsonscan", "sinks/setup", "wab/record",
@@ -198,6 +200,7 @@ var edges = map[string][]string{
 		"github.com/twmb/franz-go/pkg/kgo", "github.com/twmb/franz-go/pkg/kmsg",
 	},
 	"sinks/pgsink": {
+		"sinks/internal/redact",
 		"internal/field",
 		"internal/secretfile",
 		"sinks/internal/patience", "sinks/internal/sqlsink",
@@ -205,6 +208,7 @@ var edges = map[string][]string{
 		"github.com/jackc/pgx/v5/pgconn",
 	},
 	"sinks/clickhousesink": {
+		"sinks/internal/redact",
 		"sinks/internal/patience", "sinks/internal/sqlsink",
 		"internal/setting", "sinks", "sinks/setup", "wab/record", "github.com/ClickHouse/clickhouse-go/v2/...",
 	},
@@ -213,6 +217,7 @@ var edges = map[string][]string{
 		"github.com/ClickHouse/clickhouse-go/v2/...",
 	},
 	"sinks/mysqlsink": {
+		"sinks/internal/redact",
 		"internal/field",
 		"sinks/internal/patience", "sinks/internal/sqlsink",
 		"internal/setting", "sinks", "sinks/setup", "wab/record",

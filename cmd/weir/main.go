@@ -3,6 +3,7 @@ package main
 
 import (
 	"os"
+	_ "time/tzdata" // for time_zone in the container image, which has no zone files
 
 	"github.com/weir-agent/weir/cmd/weir/internal/cli"
 )

@@ -229,6 +229,14 @@ groups:
         annotations:
           summary: "sink {{ $labels.sink }} on {{ $labels.instance }} is using its fallback"
           description: "Records are delivered. weir status says why the preferred way fails."
+      - alert: WeirFieldUnmatched
+        expr: max without (condition) (weir_condition{condition="field_unmatched"}) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "sink {{ $labels.sink }} on {{ $labels.instance }} uses a field that no recent record has"
+          description: "Records are delivered without that value. weir status names the field."
       # These two watch the disk's record over time, which is not a state of weir.
       - alert: WeirDiskFails
         expr: increase(weir_failures_total{step=~"write|sync"}[15m]) > 0

@@ -2,6 +2,7 @@ package field
 
 import (
 	"encoding/json"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -27,30 +28,66 @@ func isValid(text string) bool {
 	return gjson.Valid(text)
 }
 
-// Find returns the first value at a path like customer.id or items.0. A key may have dots itself, as those of
-// OpenTelemetry do. No other character has a meaning, unlike in gjson's own paths.
+// Find returns the value at a path like customer.id or items.0. A key may have dots itself, as those of
+// OpenTelemetry do. No other character has a meaning, unlike in gjson's own paths. If an object repeats a key,
+// the last value wins, as in JavaScript and PostgreSQL.
 func Find(in gjson.Result, path string) gjson.Result {
 	if in.Type != gjson.JSON {
 		return gjson.Result{}
 	}
-	if isPlain(path) { // gjson is faster where it means the same
-		if v := in.Get(path); v.Exists() || !strings.Contains(path, ".") {
+	if isPlain(path) {
+		if v := descend(in, path); v.Exists() || !strings.Contains(path, ".") {
 			return exact(v)
 		}
 	}
-	for key, value := range in.ForEach {
-		rest, begins := strings.CutPrefix(path, key.String())
-		switch {
-		case !begins:
-		case rest == "":
-			return exact(value)
-		case rest[0] == '.':
-			if inner := Find(value, rest[1:]); inner.Exists() {
-				return inner
-			}
+	for _, s := range firstSteps(in, path) {
+		if s.rest == "" {
+			return exact(s.value)
+		}
+		if inner := Find(s.value, s.rest[1:]); inner.Exists() {
+			return inner
 		}
 	}
 	return gjson.Result{}
+}
+
+// descend follows a path in which every dot separates two keys.
+func descend(in gjson.Result, path string) gjson.Result {
+	for name := range strings.SplitSeq(path, ".") {
+		if !in.IsObject() {
+			return gjson.Result{}
+		}
+		var last gjson.Result
+		for key, value := range in.ForEach {
+			if key.Str == name {
+				last = value
+			}
+		}
+		in = last
+	}
+	return in
+}
+
+// step is a field whose key is a prefix of a path.
+type step struct {
+	value gjson.Result
+	rest  string // empty, or a dot and the remaining path
+}
+
+// firstSteps returns a step for each distinct key with which path may begin.
+func firstSteps(in gjson.Result, path string) (steps []step) {
+	for key, value := range in.ForEach {
+		rest, begins := strings.CutPrefix(path, key.String())
+		if !begins || rest != "" && rest[0] != '.' {
+			continue
+		}
+		if i := slices.IndexFunc(steps, func(s step) bool { return s.rest == rest }); i >= 0 {
+			steps[i].value = value
+		} else {
+			steps = append(steps, step{value, rest})
+		}
+	}
+	return steps
 }
 
 func isPlain(path string) bool {

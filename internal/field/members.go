@@ -1,17 +1,24 @@
 package field
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/tidwall/gjson"
 )
 
-// members lists the first members of an object, so that several fields cost one pass over its text.
+// maxMembers limits the memory for the list of one object. A wider object is scanned for each field.
+const maxMembers = 1024
+
+type member struct{ key, raw string }
+
+// members lists the members of an object, so that several fields cost one pass over its text.
 type members struct {
 	listed   bool
 	complete bool // the object has no others
 	count    int
-	first    [16]struct{ key, raw string }
+	first    [16]member // most records need no allocation
+	more     []member
 }
 
 // find is like Find. in must be the same in every call.
@@ -19,15 +26,16 @@ func (m *members) find(in *gjson.Result, path string) gjson.Result {
 	if !m.listed {
 		m.list(in)
 	}
+	if !m.complete { // an unlisted member may repeat the key
+		return Find(*in, path)
+	}
 	key, rest, nested := strings.Cut(path, ".")
-	raw := m.rawOf(key)
-	switch {
-	case raw == "" && !nested && m.complete:
-		return gjson.Result{}
-	case raw != "" && !nested:
-		return exact(gjson.Parse(raw))
-	case strings.HasPrefix(raw, "{") && isPlain(path) && isPlain(rest):
-		if v := gjson.Get(raw, rest); v.Exists() {
+	value := gjson.Parse(m.rawOf(key))
+	if !nested {
+		return exact(value)
+	}
+	if isPlain(path) {
+		if v := descend(value, rest); v.Exists() {
 			return exact(v)
 		}
 	}
@@ -40,20 +48,28 @@ func (m *members) list(in *gjson.Result) {
 		return
 	}
 	for key, value := range in.ForEach {
-		if m.count == len(m.first) {
+		switch {
+		case m.count < len(m.first):
+			m.first[m.count] = member{key.Str, value.Raw}
+			m.count++
+		case m.count+len(m.more) == maxMembers:
 			return
+		case m.more == nil:
+			m.more = append(make([]member, 0, len(m.first)), member{key.Str, value.Raw})
+		default:
+			m.more = append(m.more, member{key.Str, value.Raw})
 		}
-		m.first[m.count].key = key.Str
-		m.first[m.count].raw = value.Raw
-		m.count++
 	}
 	m.complete = true
 }
 
+// rawOf returns the last value of a key, or "".
 func (m *members) rawOf(key string) string {
-	for i := range m.count {
-		if m.first[i].key == key {
-			return m.first[i].raw
+	for _, part := range [][]member{m.more, m.first[:m.count]} {
+		for _, one := range slices.Backward(part) {
+			if one.key == key {
+				return one.raw
+			}
 		}
 	}
 	return ""

@@ -5,6 +5,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 	"unicode/utf8"
@@ -26,13 +27,18 @@ const (
 type Reader struct {
 	host      string // of records without an origin
 	time      Template
+	timeLabel string // like ref.label
+	zone      *time.Location
 	fallbacks atomic.Uint64
+	matches   sync.Map // *matches by label
 }
 
-// DeclareTime declares the setting time_field.
-func DeclareTime(s *setting.Section, to *string) {
-	s.Text("time_field", to, "", "The field with a record's own time, like {.created_at}. Empty: the time of a "+
+// DeclareTime declares the settings time_field and time_zone.
+func DeclareTime(s *setting.Section, timeField, zone *string) {
+	s.Text("time_field", timeField, "", "The field with a record's own time, like {.created_at}. Empty: the time of a "+
 		"container's line or an OpenTelemetry item, or else when weir stored the record.")
+	s.Text("time_zone", zone, "", "Time zone for times that a record writes without one: a name like Europe/Berlin, "+
+		"an offset like +02:00, or Local for this machine's zone. Empty: UTC.")
 }
 
 // CheckTime parses the setting time_field, and adds any error to f.
@@ -48,15 +54,25 @@ func CheckTime(f *setting.Faults, timeField string) Template {
 	return t
 }
 
-// NewReader returns a reader for a time_field that has passed CheckTime.
-func NewReader(timeField string) *Reader {
-	r := &Reader{time: CheckTime(new(setting.Faults), timeField)}
+// NewReader returns a reader for settings that have passed CheckTime and CheckZone.
+func NewReader(timeField, zone string) *Reader {
+	r := &Reader{time: CheckTime(new(setting.Faults), timeField), zone: CheckZone(new(setting.Faults), zone)}
+	// time_field is reported as a whole, because it must also hold a time.
+	for i := range r.time.refs {
+		if r.time.refs[i].label != "" {
+			r.timeLabel = "a valid time in " + timeField
+		}
+		r.time.refs[i].label = ""
+	}
 	r.host, _ = os.Hostname() // without one, {host} has its fallback
 	return r
 }
 
 // Fallbacks counts the values that were replaced, on every attempt.
 func (r *Reader) Fallbacks() uint64 { return r.fallbacks.Load() }
+
+// Zone returns the zone of times that are written without one.
+func (r *Reader) Zone() *time.Location { return r.zone }
 
 // HostOf returns the machine on which a record was first stored.
 func (r *Reader) HostOf(of *record.Record) string {
@@ -82,6 +98,7 @@ type Record struct {
 	document    gjson.Result
 	hasDocument bool
 	members     members // of document
+	zoneErr     error
 }
 
 func text(s string) gjson.Result {
@@ -175,9 +192,11 @@ func (r *Record) parsed() *gjson.Result {
 // Time returns the record's time in UTC. It is the same on every attempt.
 func (r *Record) Time() time.Time {
 	if r.reader.time.HasFields() {
-		v, _ := r.value(r.reader.time)
-		at, ok := ParseTime(TextOf(v))
-		if ok && isPlausible(at) {
+		at, ok := r.ownTime()
+		if r.reader.timeLabel != "" {
+			r.note(r.reader.timeLabel, ok)
+		}
+		if ok {
 			return at
 		}
 		r.reader.fallbacks.Add(1)
@@ -191,6 +210,20 @@ func (r *Record) Time() time.Time {
 	return r.Appended.UTC()
 }
 
+// ownTime returns the value of time_field.
+func (r *Record) ownTime() (at time.Time, ok bool) {
+	v, _ := r.value(r.reader.time, false)
+	written, err := ReadTime(TextOf(v))
+	if err != nil {
+		return time.Time{}, false
+	}
+	at, r.zoneErr = written.Instant(r.reader.zone)
+	return at, r.zoneErr == nil && isPlausible(at)
+}
+
+// ZoneError returns why Time could not apply time_zone to the value of time_field, or nil.
+func (r *Record) ZoneError() error { return r.zoneErr }
+
 // Name fills in t for a key, a subject, a label or an index. Unless escape is nil, it replaces the characters
 // of a value that would mean something there.
 func (r *Record) Name(t Template, escape func(rune) rune) string {
@@ -198,6 +231,9 @@ func (r *Record) Name(t Template, escape func(rune) rune) string {
 	for _, ref := range t.refs {
 		v := r.Get(ref.name)
 		value := TextOf(v)
+		if ref.label != "" {
+			r.note(ref.label, v.Exists() && v.Type != gjson.JSON)
+		}
 		isScalar := v.Type != gjson.Null && v.Type != gjson.JSON
 		if !isScalar || value == "" || len(value) > maxNameBytes || !utf8.ValidString(value) {
 			r.reader.fallbacks.Add(1)
@@ -212,19 +248,28 @@ func (r *Record) Name(t Template, escape func(rune) rune) string {
 }
 
 // Value fills in t for a column. A lone field keeps its type. The result is null if a field is missing and has
-// no fallback of its own.
-func (r *Record) Value(t Template) gjson.Result {
-	v, complete := r.value(t)
+// no fallback of its own. blankIsNull is for a column that cannot hold text; see IsBlank.
+func (r *Record) Value(t Template, blankIsNull bool) gjson.Result {
+	v, complete := r.value(t, blankIsNull)
 	if !complete {
 		r.reader.fallbacks.Add(1)
 	}
 	return v
 }
 
-func (r *Record) value(t Template) (v gjson.Result, complete bool) {
+// IsBlank reports whether v is what web servers write for a missing value.
+func IsBlank(v gjson.Result) bool { return v.Type == gjson.String && (v.Str == "" || v.Str == "-") }
+
+func (r *Record) value(t Template, blankIsNull bool) (v gjson.Result, complete bool) {
 	joined, complete := "", true
 	for _, ref := range t.refs {
 		v = r.Get(ref.name)
+		if ref.label != "" {
+			r.note(ref.label, v.Exists())
+		}
+		if blankIsNull && len(t.refs) == 1 && IsBlank(v) { // among several fields, "-" may be a sign
+			v = gjson.Result{Raw: "null"}
+		}
 		if v.Type == gjson.Null && !ref.hasFallback {
 			return gjson.Result{}, v.Exists()
 		}

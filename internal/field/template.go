@@ -17,6 +17,8 @@ var builtin = map[string]bool{
 	"file": true, "stream": true, "namespace": true, "pod": true, "container": true, "service": true,
 }
 
+var alwaysPresent = []string{"id", "shard", "host", "source", "appended", "time", "date", "message"}
+
 // Template is text with fields in braces, such as orders.{.country|none}. The zero value is empty.
 type Template struct {
 	refs []ref
@@ -29,6 +31,8 @@ type ref struct {
 	name        string // a builtin, or a path that begins with a dot
 	fallback    string
 	hasFallback bool
+	// label names the field in a report that no record has it. It is empty if the field may be missing.
+	label string
 }
 
 // Literal returns a template without fields.
@@ -45,7 +49,11 @@ func Parse(text string) (Template, error) {
 		}
 		r := ref{before: before}
 		r.name, r.fallback, r.hasFallback = strings.Cut(inner, "|")
-		r.name = strings.TrimSpace(r.name)
+		name, isOptional := strings.CutPrefix(strings.TrimSpace(r.name), "?")
+		r.name = name
+		if !isOptional && !r.hasFallback && !slices.Contains(alwaysPresent, name) {
+			r.label = "{" + name + "}"
+		}
 		_, known := builtin[r.name]
 		if !known && !isPath(r.name) {
 			return Template{}, fmt.Errorf("{%s} is unknown: write {.%[1]s} for a field of the record's JSON, "+

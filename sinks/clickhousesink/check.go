@@ -26,8 +26,8 @@ var (
 // minIDBytes is the shortest FixedString that keeps ids apart.
 const minIDBytes = 32
 
-// check finds what an INSERT would not report: an engine that drops rows, and a column that alters its
-// values. If the server does not describe the table, the INSERT decides.
+// check finds what an INSERT would not report: an engine that drops rows. If the server does not describe the table,
+// the INSERT decides.
 func (s *session) check(ctx context.Context, o *Options) error {
 	if time.Since(s.checked) < sqlsink.RecheckAfter {
 		return nil
@@ -37,9 +37,6 @@ func (s *session) check(ctx context.Context, o *Options) error {
 		database, args = "?", []any{name, table}
 	}
 	err := s.checkEngine(ctx, o, database, args)
-	if err == nil {
-		err = s.checkColumns(ctx, o, database, args)
-	}
 	if errors.Is(err, sql.ErrNoRows) {
 		return nil
 	}
@@ -74,19 +71,16 @@ func (s *session) checkEngine(ctx context.Context, o *Options, database string, 
 	return nil
 }
 
-func (s *session) checkColumns(ctx context.Context, o *Options, database string, args []any) error {
-	var id, payload string
-	err := s.client.QueryRow(ctx, "SELECT anyIf(type, name = ?), anyIf(type, name = ?) FROM system.columns "+
-		"WHERE database = "+database+" AND table = ?", append([]any{o.IDColumn, o.PayloadColumn}, args...)...).
-		Scan(&id, &payload)
-	if n := fixedWidth(id); n > 0 && n < minIDBytes {
-		return sqlsink.TableError(section, o.Table, "the type %s of the column %s cuts ids: use String", id, o.IDColumn)
+// payloadRule finds a column that alters its values. The server states the types in its response to each INSERT.
+func payloadRule(o *Options, idType, payloadType string) (sqlsink.Rule, error) {
+	if n := fixedWidth(idType); n > 0 && n < minIDBytes {
+		return nil, sqlsink.TableError(section, o.Table, "the type %s of the column %s cuts ids: use String",
+			idType, o.IDColumn)
 	}
-	s.rule = nil
-	if n := fixedWidth(payload); n > 0 {
-		s.rule = sqlsink.Fixed(n, sqlsink.Bytes)
+	if n := fixedWidth(payloadType); n > 0 {
+		return sqlsink.Fixed(n, sqlsink.Bytes), nil
 	}
-	return err
+	return nil, nil
 }
 
 // fixedWidth returns the width of a FixedString type, or 0 for another type.

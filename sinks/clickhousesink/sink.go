@@ -18,6 +18,7 @@ import (
 
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/patience"
+	"github.com/weir-agent/weir/sinks/internal/redact"
 	"github.com/weir-agent/weir/sinks/internal/sqlsink"
 	"github.com/weir-agent/weir/sinks/setup"
 	"github.com/weir-agent/weir/wab/record"
@@ -49,8 +50,7 @@ type session struct {
 	client driver.Conn
 
 	checked     time.Time
-	rule        sqlsink.Rule // of the payload column
-	distributed bool         // the table forwards its rows
+	distributed bool // the table forwards its rows
 }
 
 func (s *session) close() {
@@ -188,16 +188,16 @@ func (s *Sink) insert(ctx context.Context, a *patience.Attempt, records []record
 	stop := context.AfterFunc(ctx, sess.conns.Close)
 	a.FollowAll(sess.conns.All)
 	if err = sess.check(ctx, &s.opts); err == nil {
-		if records = sqlsink.Keep(records, out, sess.rule); len(records) > 0 {
-			err = s.insertOn(ctx, a, sess, records)
-		}
+		err = s.insertOn(ctx, a, sess, records, out)
 	}
 	reusable := stop()
 	s.release(sess, reusable && (err == nil || outcomeOf(err).Verdict == sinks.Reject))
 	return err
 }
 
-func (s *Sink) insertOn(ctx context.Context, a *patience.Attempt, sess *session, records []record.Record) error {
+func (s *Sink) insertOn(
+	ctx context.Context, a *patience.Attempt, sess *session, records []record.Record, out []sinks.Outcome,
+) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -218,6 +218,15 @@ func (s *Sink) insertOn(ctx context.Context, a *patience.Attempt, sess *session,
 	if err != nil {
 		return err
 	}
+	described := batch.Columns()
+	if len(described) != len(s.opts.columns()) {
+		return errors.Join(errors.New("the server describes other columns than the INSERT names"), batch.Abort())
+	}
+	rule, err := payloadRule(&s.opts, string(described[0].Type()), string(described[1].Type()))
+	records = sqlsink.Keep(records, out, rule)
+	if err != nil || len(records) == 0 {
+		return errors.Join(err, batch.Abort())
+	}
 	for i, c := range s.opts.columns() {
 		if err := batch.Column(i).Append(c.values(records)); err != nil {
 			// All values have the same Go type, so the column's type must be wrong.
@@ -226,7 +235,11 @@ func (s *Sink) insertOn(ctx context.Context, a *patience.Attempt, sess *session,
 		}
 	}
 	a.Sending()
-	return batch.Send()
+	err = batch.Send()
+	if e, ok := errors.AsType[*clickhouse.Exception](err); ok { // a view or a constraint may quote a row
+		redact.Words(records, &e.Message)
+	}
+	return err
 }
 
 // acquire returns an idle session or opens a new one.

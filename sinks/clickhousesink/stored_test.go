@@ -31,6 +31,21 @@ func TestDeliveredIsStored(t *testing.T) {
 		s := open(t, "(record_id String, payload FixedString(3)) ENGINE = "+engine, Options{})
 		sinktest.WantIntact(t, s, server.Stored, func(p string) bool { return len(p) == 3 })
 	})
+	t.Run("a migration", func(t *testing.T) {
+		s := open(t, "(record_id String, payload FixedString(3)) ENGINE = "+engine, Options{})
+		before, after := sinktest.BatchOf("abc"), sinktest.BatchOf("longer")
+		sinktest.DeliverAll(t, s, before)
+		server.Exec("ALTER TABLE weir_records MODIFY COLUMN payload String")
+		sinktest.DeliverAll(t, s, after)
+		sinktest.WantOnce(t, server.Stored(), before, after)
+	})
+	t.Run("an error that quotes a value", func(t *testing.T) {
+		s := open(t, "(record_id String, payload String, n Int32 MATERIALIZED toInt32(payload)) ENGINE = "+engine, Options{})
+		o := s.Deliver(t.Context(), sinktest.BatchOf("hunter2"))[0]
+		if o.Verdict != sinks.Reject || strings.Contains(o.Reason, "hunter") {
+			t.Errorf("%+v", o)
+		}
+	})
 	t.Run("refused on connecting", func(t *testing.T) {
 		for table, reason := range map[string]string{
 			columns + "Null": "not on disk", columns + "Memory": "not on disk",

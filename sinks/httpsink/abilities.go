@@ -17,6 +17,7 @@ func (s *Sink) Abilities() sinks.Abilities {
 	a := sinks.Abilities{
 		OneByOne: s.OneByOne(), InOrder: s.InOrder(), KeepsOrder: s.KeepsOrder(), ReportsProgress: true,
 		FieldFallbacks: s.cfg.fields.Fallbacks, PerSender: s.cfg.perSender,
+		UnmatchedFields: s.cfg.fields.Unmatched,
 	}
 	if a.OneByOne {
 		a.Parallel = s.cfg.parallel

@@ -107,6 +107,7 @@ type Options struct {
 	MaxStreams         int
 	AddedFields        string
 	AcceptLoss         bool
+	TimeZone           string
 }
 
 // Declare declares the settings of the [sink.http] section.
@@ -232,7 +233,7 @@ func (s *settings) idleConnections() int {
 
 // resolve applies the defaults to o and validates it, without reading any file.
 func resolve(o Options) (*settings, *setting.Faults) {
-	s := &settings{Options: o, fields: field.NewReader(o.TimeField)}
+	s := &settings{Options: o, fields: field.NewReader(o.TimeField, o.TimeZone)}
 	f := setting.Complete(section, &s.Options)
 	s.parallel = o.Concurrency > 1
 	switch s.mostRequests = s.Concurrency; {

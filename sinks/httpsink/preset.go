@@ -74,7 +74,7 @@ func (o *Options) declarePreset(s *setting.Section) {
 		PresetSplunk, PresetVictoriaLogs)
 	s.Map("labels", &o.Labels, "For the presets loki, datadog and splunk: a table of labels, attributes or event "+
 		"metadata for every record. Values may use fields, like {.level}.")
-	field.DeclareTime(s, &o.TimeField)
+	field.DeclareTime(s, &o.TimeField, &o.TimeZone)
 	s.Text("id_field", &o.IDField, "", "For the presets clickhouse, elasticsearch, loki and victorialogs: the name under "+
 		"which the record's id is stored, like weir_id. Empty: none.")
 	s.Choice("added_fields", &o.AddedFields, "For the presets elasticsearch and victorialogs: how a line's time and "+
@@ -147,6 +147,8 @@ func (s *settings) checkPresetSettings(f *setting.Faults) {
 	needs("time_field", s.TimeField != "" && s.Format != FormatTemplate,
 		"datadog, elasticsearch, loki, splunk or victorialogs, or a template")
 	field.CheckTime(f, s.TimeField)
+	field.CheckZone(f, s.TimeZone)
+	f.If(s.TimeZone != "" && s.TimeField == "", "time_zone", "needs time_field")
 	f.If(strings.ContainsAny(s.IDField, "{}"), "id_field", "is a name to write, like weir_id, and has no braces")
 }
 

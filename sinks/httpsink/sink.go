@@ -104,7 +104,9 @@ func (s *Sink) deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	}
 	a := &attempt{Attempt: s.client.Begin(b), sink: s, batch: b}
 	defer a.Release()
-	return a.send(ctx)
+	out := a.send(ctx)
+	s.cfg.hideValues(b.Records, out)
+	return out
 }
 
 func (a *attempt) send(ctx context.Context) []sinks.Outcome {

@@ -84,7 +84,7 @@ func (s *settings) checkTemplate(f *setting.Faults) {
 	s.escapeActions(t)
 	// Report only unknown fields of templateRecord. Real records may have .JSON keys that the
 	// sample lacks.
-	err = s.execute(io.Discard, field.NewReader("").Open(&sampleRecord, 0))
+	err = s.execute(io.Discard, field.NewReader("", "").Open(&sampleRecord, 0))
 	if err != nil && strings.Contains(err.Error(), "templateRecord") {
 		f.Add("record", "%s: the fields are Payload, JSON, ID, Segment, Index, Appended, Time and Host",
 			templateReason(err))

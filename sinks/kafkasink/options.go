@@ -88,6 +88,7 @@ type Options struct {
 
 	TimeField       string
 	OAuthExtensions string
+	TimeZone        string
 }
 
 // Declare declares the settings of the section [sink.kafka].
@@ -101,7 +102,7 @@ func (o *Options) Declare(s *setting.Section) {
 		PartitionShard, PartitionID, PartitionSticky)
 	s.Text("key", &o.Key, "",
 		"Key of each Kafka record. It may use fields, like {id} or {.customer}. Empty: none.")
-	field.DeclareTime(s, &o.TimeField)
+	field.DeclareTime(s, &o.TimeField, &o.TimeZone)
 	s.Choice("compression", &o.Compression, "snappy, lz4, zstd, "+
 		"gzip or none.", "snappy", "lz4", "zstd", "gzip", "none")
 	s.Choice("sasl", &o.SASL, "SASL mechanism: none, plain, scram-sha-256, scram-sha-512, oauthbearer or "+
@@ -156,6 +157,8 @@ func resolve(o Options) (Options, error) {
 		o.Partition = PartitionSticky
 	}
 	field.CheckTime(f, o.TimeField)
+	field.CheckZone(f, o.TimeZone)
+	f.If(o.TimeZone != "" && o.TimeField == "", "time_zone", "needs time_field")
 	o.checkLogin(f)
 	o.TLS = o.TLS || o.SASL == SASLMSKIAM
 	o.tlsFiles().Check(f)

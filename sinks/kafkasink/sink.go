@@ -62,7 +62,7 @@ func New(o Options) (*Sink, error) {
 	if err := o.checkFiles(); err != nil {
 		return nil, err
 	}
-	s := &Sink{opts: o, fields: field.NewReader(o.TimeField)}
+	s := &Sink{opts: o, fields: field.NewReader(o.TimeField, o.TimeZone)}
 	s.topic, _ = field.Parse(o.Topic) // resolve has checked both
 	s.key, _ = field.Parse(o.Key)
 	s.ctx, s.stop = context.WithCancel(context.Background())
@@ -91,7 +91,7 @@ func (s *Sink) Close() error {
 
 // Abilities implements sinks.Able.
 func (s *Sink) Abilities() sinks.Abilities {
-	return sinks.Abilities{ReportsProgress: true, FieldFallbacks: s.fields.Fallbacks}
+	return sinks.Abilities{ReportsProgress: true, FieldFallbacks: s.fields.Fallbacks, UnmatchedFields: s.fields.Unmatched}
 }
 
 // Deliver produces the records of b and waits for their acks. See sinks.Sink.

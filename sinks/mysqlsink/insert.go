@@ -13,6 +13,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/internal/redact"
 	"github.com/weir-agent/weir/sinks/internal/sqlsink"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -27,6 +28,7 @@ const (
 	unknownTable   = 1146
 	noDefault      = 1364
 	noPartition    = 1526
+	signaled       = 1644
 )
 
 func isError(err error, numbers ...uint16) bool {
@@ -63,6 +65,9 @@ func (p *plan) insert(ctx context.Context, c *sql.Conn, rows []sqlsink.Row, prog
 
 func (p *plan) exec(ctx context.Context, c *sql.Conn, rows []sqlsink.Row) error {
 	_, err := c.ExecContext(ctx, p.statement(len(rows)), p.arguments(rows)...)
+	if e, ok := errors.AsType[*mysql.MySQLError](err); ok && isFromTrigger(e) {
+		redact.Words(sqlsink.RecordsOf(rows), &e.Message)
+	}
 	if err != nil {
 		return &sqlsink.Advised{Err: err, Advice: p.adviceFor(err)}
 	}

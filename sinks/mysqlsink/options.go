@@ -77,6 +77,7 @@ type Options struct {
 
 	Columns   *map[string]string
 	TimeField string
+	TimeZone  string
 }
 
 // Declare declares the settings of the section [sink.mysql].
@@ -101,7 +102,7 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("index_column", &o.IndexColumn, "", "Bigint column for the record's index in its segment. Empty: none.")
 	s.Text("appended_column", &o.AppendedColumn, "",
 		"Column of type datetime(6) or timestamp(6) for the UTC time weir stored the record. Empty: none.")
-	sqlsink.DeclareFields(s, &o.Columns, &o.TimeField)
+	sqlsink.DeclareFields(s, &o.Columns, &o.TimeField, &o.TimeZone)
 	s.Bool("accept_loss", &o.AcceptLoss,
 		"Deliver to a server with innodb_flush_log_at_trx_commit = 0, which loses commits when it crashes.")
 	s.Int("connections", &o.Connections, 4, "Maximum open connections.").Between(1, 64)
@@ -144,7 +145,8 @@ func resolve(o Options) (Options, error) {
 		CheckURL: checkURL,
 	}.Check(f, sqlsink.Options{
 		URL: o.URL, Password: o.password(), Table: o.Table, Fields: o.Columns, TimeField: o.TimeField,
-		TLS: o.tlsFiles(),
+		TimeZone: o.TimeZone,
+		TLS:      o.tlsFiles(),
 		Columns: setup.Columns{
 			ID: o.IDColumn, Payload: o.PayloadColumn, Segment: o.SegmentColumn, Index: o.IndexColumn,
 			Appended: o.AppendedColumn,

@@ -11,6 +11,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/internal/redact"
 	"github.com/weir-agent/weir/sinks/internal/sqlsink"
 	"github.com/weir-agent/weir/sinks/setup"
 )
@@ -27,14 +28,36 @@ func outcomeOf(err error) sinks.Outcome {
 		o.Verdict = sinks.Split
 	} else if e, ok := errors.AsType[*mysql.MySQLError](err); ok {
 		o.Verdict = verdictOf(e)
-		text := rowValues.ReplaceAllString(e.Message, "$1$2")
-		o.Reason = sqlsink.Reason(fmt.Sprintf("error %d (%s): %s", e.Number, e.SQLState[:], text), err)
+		o.Reason = sqlsink.Reason(fmt.Sprintf("error %d (%s): %s", e.Number, e.SQLState[:], withoutValues(e)), err)
 	}
 	return o
 }
 
 // rowValues matches row data in server messages, so that it can be removed from reasons.
 var rowValues = regexp.MustCompile(`(?s)((?:entry|value:?)) '.*'( for )`)
+
+var number = regexp.MustCompile(`-?\d+`)
+
+// withoutValues returns the server's message without the values of rows.
+func withoutValues(e *mysql.MySQLError) string {
+	switch e.Number {
+	case cannotBeNull, 1264, 1265, 1406, 3819: // these quote only a column or a constraint
+		return e.Message
+	case noPartition:
+		return number.ReplaceAllString(e.Message, redact.Mark)
+	}
+	if rowValues.MatchString(e.Message) {
+		return rowValues.ReplaceAllString(e.Message, "$1$2")
+	}
+	if verdictOf(e) == sinks.Reject || strings.Contains(e.Message, ": '") {
+		return redact.Quoted(e.Message)
+	}
+	return e.Message
+}
+
+func isFromTrigger(e *mysql.MySQLError) bool {
+	return e.Number == signaled || string(e.SQLState[:2]) == "45"
+}
 
 // verdictOf implements the table in the package comment.
 func verdictOf(e *mysql.MySQLError) sinks.Verdict {

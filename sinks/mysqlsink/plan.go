@@ -23,6 +23,7 @@ type attribute struct {
 type plan struct {
 	name       string               // quoted
 	attributes map[string]attribute // by their names in lower case; none if the table is missing
+	definition string               // see inspector.definition
 	columns    []column             // the id is the first
 	fields     []sqlsink.Field
 	rule       sqlsink.Rule // for the payload

@@ -105,6 +105,8 @@ func fieldColumn(name string, index int, to attribute) (column, sqlsink.Class) {
 		return c, sqlsink.Integer
 	case "datetime", "timestamp":
 		return c, sqlsink.Time
+	case "decimal", "float", "double", "time", "year", "uuid", "inet4", "inet6":
+		return c, sqlsink.Typed
 	case "date":
 		return c, sqlsink.Date
 	case "json":

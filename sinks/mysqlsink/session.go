@@ -50,33 +50,59 @@ type inspector struct {
 	args  []any
 }
 
-// inspect checks the session, the server and the table. It leaves a missing table or column to the INSERT.
-func inspect(ctx context.Context, c *sql.Conn, o *Options) (*plan, error) {
-	in := inspector{c, o, "TABLE_SCHEMA=DATABASE() AND TABLE_NAME=?", []any{o.Table}}
+func newInspector(c *sql.Conn, o *Options) *inspector {
 	if database, table, ok := strings.Cut(o.Table, "."); ok {
-		in.where, in.args = "TABLE_SCHEMA=? AND TABLE_NAME=?", []any{database, table}
+		return &inspector{c, o, "TABLE_SCHEMA=? AND TABLE_NAME=?", []any{database, table}}
 	}
+	return &inspector{c, o, "TABLE_SCHEMA=DATABASE() AND TABLE_NAME=?", []any{o.Table}}
+}
+
+// check makes a plan for the table, unless the session has a recent one.
+func (s *session) check(ctx context.Context, in *inspector) error {
+	if time.Since(s.checked) < sqlsink.RecheckAfter {
+		return nil
+	}
+	s.plan = nil
+	p, err := in.inspect(ctx)
+	if err != nil {
+		return err
+	}
+	if err := in.confirmColumns(ctx, p); err != nil { // a migration may have come between the queries
+		return err
+	}
+	s.plan = p
+	if len(p.attributes) > 0 {
+		s.checked = time.Now()
+	}
+	return nil
+}
+
+// inspect checks the session, the server and the table. It leaves a missing table or column to the INSERT.
+func (in *inspector) inspect(ctx context.Context) (*plan, error) {
 	if err := in.server(ctx); err != nil {
+		return nil, err
+	}
+	if err := in.engine(ctx); err != nil && !errors.Is(err, sql.ErrNoRows) {
+		return nil, err
+	}
+	definition, err := in.definition(ctx)
+	if err != nil {
 		return nil, err
 	}
 	attributes, err := in.attributes(ctx)
 	if err != nil {
 		return nil, err
 	}
+	markJSON(attributes, definition)
+	p := newPlan(in.opts, attributes)
+	p.definition = definition
 	if len(attributes) == 0 {
-		return newPlan(o, attributes), nil
+		return p, nil
 	}
-	if err := in.engine(ctx); err != nil {
-		return nil, err
-	}
-	if err := in.markJSON(ctx, attributes); err != nil {
-		return nil, err
-	}
-	p := newPlan(o, attributes)
 	if err := in.key(ctx, p); err != nil {
 		return nil, err
 	}
-	if payload, ok := p.attribute(o.PayloadColumn); ok {
+	if payload, ok := p.attribute(in.opts.PayloadColumn); ok {
 		p.rule, err = in.payload(payload)
 	}
 	return p, err
@@ -110,20 +136,11 @@ func (in *inspector) attributes(ctx context.Context) (map[string]attribute, erro
 
 // markJSON finds the columns that were declared as json in MariaDB. Only their check shows that, and
 // information_schema hides checks from a user who may only insert.
-func (in *inspector) markJSON(ctx context.Context, all map[string]attribute) error {
-	if len(*in.opts.Columns) == 0 {
-		return nil
-	}
-	var table, definition string
-	err := in.QueryRowContext(ctx, "SHOW CREATE TABLE "+setup.QuoteTable(in.opts.Table, "`")).Scan(&table, &definition)
-	if isError(err, tableDenied) { // the user has rights only on columns
-		return nil
-	}
+func markJSON(all map[string]attribute, definition string) {
 	for name, a := range all {
 		a.checksJSON = strings.Contains(strings.ToLower(definition), "check (json_valid("+quote(name)+"))")
 		all[name] = a
 	}
-	return err
 }
 
 func (in *inspector) server(ctx context.Context) error {

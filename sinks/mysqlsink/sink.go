@@ -51,13 +51,16 @@ func New(o Options) (*Sink, error) {
 		return nil, err
 	}
 	s := &Sink{opts: o, conns: setup.NewConns(o.ConnectTimeout), slots: make(chan struct{}, o.Connections)}
-	s.fields = field.NewReader(o.TimeField)
+	s.fields = field.NewReader(o.TimeField, o.TimeZone)
 	if _, err := s.newConnector(&session{}); err != nil {
 		return nil, err
 	}
 	s.db = sql.OpenDB(connector{s})
 	s.db.SetMaxOpenConns(o.Connections)
 	s.db.SetMaxIdleConns(o.Connections)
+	if len(*o.Columns) > 0 {
+		s.db.SetConnMaxIdleTime(o.abandonAfter() / 2)
+	}
 	return s, nil
 }
 
@@ -118,6 +121,9 @@ func (s *Sink) newConnector(sess *session) (driver.Connector, error) {
 	// Without strict mode, the server silently alters values to make them fit.
 	c.Params = map[string]string{"sql_mode": "'STRICT_ALL_TABLES'", "time_zone": "'+00:00'"}
 	c.Params["autocommit"] = "1" // if the server's default is 0, no INSERT would ever be committed
+	if len(*o.Columns) > 0 {
+		c.Params["wait_timeout"] = fmt.Sprint(int(o.abandonAfter().Seconds()))
+	}
 	if o.TLS == TLSVerify || o.TLS == TLSPreferred && o.tlsFiles().Set() {
 		if c.TLS, err = o.tlsFiles().Config(); err != nil {
 			return nil, configErr("%w", err)
@@ -146,7 +152,7 @@ func (s *Sink) Close() error {
 
 // Abilities implements sinks.Able.
 func (s *Sink) Abilities() sinks.Abilities {
-	return sinks.Abilities{ReportsProgress: true, FieldFallbacks: s.fields.Fallbacks}
+	return sinks.Abilities{ReportsProgress: true, FieldFallbacks: s.fields.Fallbacks, UnmatchedFields: s.fields.Unmatched}
 }
 
 // Deliver inserts the records of b with one statement. See sinks.Sink.
@@ -201,22 +207,23 @@ func (s *Sink) insert(ctx context.Context, a *patience.Attempt, b sinks.Batch, o
 		return err
 	}
 	a.Follow(sess.socket)
-	if time.Since(sess.checked) >= sqlsink.RecheckAfter {
-		sess.plan, err = inspect(ctx, c, &s.opts)
-		if err != nil {
-			discard(c)
-			return err
-		}
-		if len(sess.plan.attributes) > 0 {
-			sess.checked = time.Now()
-		}
-	}
-	rows := sqlsink.Rows(b, out, sess.plan.rule, s.fields, sess.plan.fields, "")
-	if len(rows) == 0 {
-		return nil
-	}
-	a.Sending()
-	err = sess.plan.insert(ctx, c, rows, a.Answered)
+	in := newInspector(c, &s.opts)
+	err = sqlsink.Insertion{
+		Insert: func(out []sinks.Outcome) error {
+			if err := sess.check(ctx, in); err != nil {
+				return err
+			}
+			rows := sqlsink.Rows(b, out, sess.plan.rule, s.fields, sess.plan.fields, "")
+			if len(rows) == 0 {
+				return nil
+			}
+			a.Sending()
+			return in.commit(ctx, sess.plan, rows, a.Answered)
+		},
+		Confirm:   func() error { return in.confirmColumns(ctx, sess.plan) },
+		Forget:    func() { sess.checked = time.Time{} },
+		IsRefusal: func(err error) bool { return sess.plan != nil && isRefusal(err) },
+	}.Run(out)
 	if err != nil {
 		if v := outcomeOf(err).Verdict; v == sinks.Hold || v == sinks.Retry {
 			discard(c)

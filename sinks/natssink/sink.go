@@ -73,7 +73,7 @@ func New(o Options) (*Sink, error) {
 		return nil, err
 	}
 	subject, _ := field.Parse(o.Subject) // resolve has checked it
-	s := &Sink{opts: o, fields: field.NewReader(""), subject: subject, publishOpts: []jetstream.PublishOpt{
+	s := &Sink{opts: o, fields: field.NewReader("", ""), subject: subject, publishOpts: []jetstream.PublishOpt{
 		jetstream.WithRetryAttempts(0),
 		jetstream.WithStallWait(stallWait),
 	}}
@@ -100,7 +100,7 @@ func (s *Sink) Close() error {
 
 // Abilities implements sinks.Able.
 func (s *Sink) Abilities() sinks.Abilities {
-	return sinks.Abilities{ReportsProgress: true, FieldFallbacks: s.fields.Fallbacks}
+	return sinks.Abilities{ReportsProgress: true, FieldFallbacks: s.fields.Fallbacks, UnmatchedFields: s.fields.Unmatched}
 }
 
 // Deliver publishes the records of b and waits for their acks. See sinks.Sink.

@@ -47,6 +47,7 @@ type Options struct {
 	AWS                       auth.AWS
 
 	TimeField string
+	TimeZone  string
 }
 
 // Declare declares the settings of the section [sink.otlp].
@@ -71,7 +72,7 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("cert_file", &o.CertFile, "", "Client certificate, PEM.")
 	s.Text("key_file", &o.KeyFile, "", "Key of the client certificate, PEM.").NamesSecret()
 	s.Text("ca_file", &o.CAFile, "", "Certificate authorities to trust instead of the system's, PEM.")
-	field.DeclareTime(s, &o.TimeField)
+	field.DeclareTime(s, &o.TimeField, &o.TimeZone)
 	s.Bytes("merge_bytes", &o.MergeBytes, 1<<20, "Stored requests are merged up to this size, before compression. "+
 		"A larger one is sent alone. 1: never merge.").Between(1, 64<<20)
 	s.Int("concurrency", &o.Concurrency, 0, "Maximum requests in flight for each batch. 0: 4, or 1 with "+
@@ -117,6 +118,8 @@ func (o *Options) complete() (*url.URL, error) {
 	f.If(o.AWSService != "" && o.Protocol == ProtocolGRPC, "aws_service", "needs protocol = %q", ProtocolHTTP)
 	o.files().Check(f)
 	field.CheckTime(f, o.TimeField)
+	field.CheckZone(f, o.TimeZone)
+	f.If(o.TimeZone != "" && o.TimeField == "", "time_zone", "needs time_field")
 	for key, headers := range map[string]map[string]string{"headers": o.Headers, "header_files": o.HeaderFiles} {
 		for name, value := range headers {
 			plain := name != "" && strings.Trim(strings.ToLower(name), "abcdefghijklmnopqrstuvwxyz0123456789-_.") == ""

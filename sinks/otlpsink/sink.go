@@ -69,7 +69,7 @@ func New(o Options) (*Sink, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Sink{set: o, client: client, fields: field.NewReader(o.TimeField)}
+	s := &Sink{set: o, client: client, fields: field.NewReader(o.TimeField, o.TimeZone)}
 	compress := o.Compression == "gzip"
 	if o.Protocol == ProtocolHTTP {
 		s.transport = newHTTP(u, client, compress)
@@ -102,6 +102,7 @@ func (s *Sink) Abilities() sinks.Abilities {
 		RequestBytes:     s.set.MergeBytes,
 		Stream:           opening.Streams(streamOf),
 		FieldFallbacks:   s.fields.Fallbacks,
+		UnmatchedFields:  s.fields.Unmatched,
 		TakesRequests:    true,
 		PerSender:        true,
 	}

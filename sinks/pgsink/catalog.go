@@ -19,17 +19,18 @@ const (
 		coalesce((SELECT min(relname::text) FROM pg_class JOIN tree ON pg_class.oid = id
 			WHERE relpersistence <> 'p' AND relkind = 'r'), ''),
 		ARRAY(SELECT attname::text FROM pg_partitioned_table JOIN pg_attribute ON attrelid = partrelid
-			WHERE partrelid = to_regclass($1) AND attnum = ANY (partattrs))`
+			WHERE partrelid = to_regclass($1) AND attnum = ANY (partattrs)),
+		coalesce((SELECT reltype::regtype::text FROM pg_class WHERE oid = to_regclass($1)), ''), ` + columnsSignature
 
 	// findAttributes looks through domains.
-	findAttributes = `WITH RECURSIVE kind(name, readable, generated, id, modifier) AS (
+	findAttributes = `WITH RECURSIVE kind(name, readable, generated, declared, id, modifier) AS (
 			SELECT attname::text, has_column_privilege(attrelid, attnum, 'SELECT'),
-				attnotnull AND coalesce(to_jsonb(a)->>'attgenerated', '') <> '', atttypid, atttypmod
+				attnotnull AND coalesce(to_jsonb(a)->>'attgenerated', '') <> '', atttypid, atttypid, atttypmod
 			FROM pg_attribute a WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped
 			UNION ALL
-			SELECT name, readable, generated, typbasetype, typtypmod FROM pg_type JOIN kind ON pg_type.oid = id
+			SELECT name, readable, generated, declared, typbasetype, typtypmod FROM pg_type JOIN kind ON pg_type.oid = id
 			WHERE typtype = 'd'
-		) SELECT name, typname::text, format_type(id, -1), typcategory::text, modifier, readable, generated
+		) SELECT name, typname::text, format_type(id, -1), typcategory::text, modifier, readable, generated, declared
 		FROM pg_type JOIN kind ON pg_type.oid = id WHERE typtype <> 'd'`
 
 	// findKeys counts an index's columns by indoption, which leaves out those of INCLUDE.
@@ -48,6 +49,8 @@ type table struct {
 	hasPolicies bool
 	unlogged    string // the table or a partition
 	partitionBy []string
+	rowType     string // as it is written in a statement
+	signature   string // see columnsSignature
 	attributes  map[string]attribute
 	keys        []key
 }
@@ -59,7 +62,8 @@ type attribute struct {
 	Category  string
 	Modifier  int
 	Readable  bool
-	Generated bool // and never NULL
+	Generated bool   // and never NULL
+	Declared  uint32 // the OID of the type, which may be a domain
 }
 
 // key is an index that can refuse a row.
@@ -75,7 +79,7 @@ func readTable(ctx context.Context, c *pgx.Conn, name string) (*table, error) {
 	t := &table{attributes: map[string]attribute{}}
 	var b pgx.Batch
 	b.Queue(findTable, name).QueryRow(func(row pgx.Row) error {
-		return row.Scan(&t.user, &t.mayInsert, &t.hasPolicies, &t.unlogged, &t.partitionBy)
+		return row.Scan(&t.user, &t.mayInsert, &t.hasPolicies, &t.unlogged, &t.partitionBy, &t.rowType, &t.signature)
 	})
 	b.Queue(findAttributes, name).Query(func(rows pgx.Rows) error {
 		all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[attribute])

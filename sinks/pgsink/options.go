@@ -71,6 +71,7 @@ type Options struct {
 
 	Columns   *map[string]string
 	TimeField string
+	TimeZone  string
 }
 
 // Declare declares the settings of the section [sink.postgres].
@@ -94,7 +95,7 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("index_column", &o.IndexColumn, "", "Bigint column for the record's index in its segment. Empty: none.")
 	s.Text("appended_column", &o.AppendedColumn, "",
 		"Column of type timestamptz for the time weir stored the record. Empty: none.")
-	sqlsink.DeclareFields(s, &o.Columns, &o.TimeField)
+	sqlsink.DeclareFields(s, &o.Columns, &o.TimeField, &o.TimeZone)
 	s.Bool("accept_loss", &o.AcceptLoss, "Deliver to an unlogged table, which a crash or failover empties.")
 	s.Int("connections", &o.Connections, 4, "Maximum open connections.").Between(1, 64)
 	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second, "Timeout for connecting and logging in, per host.")
@@ -132,7 +133,8 @@ func resolve(o Options) (Options, error) {
 		ParseURL: parseURL, CheckURL: checkURL,
 	}.Check(f, sqlsink.Options{
 		URL: o.URL, Password: o.password(), Table: o.Table, Fields: o.Columns, TimeField: o.TimeField,
-		TLS: setup.TLS{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile},
+		TimeZone: o.TimeZone,
+		TLS:      setup.TLS{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile},
 		Columns: setup.Columns{
 			ID: o.IDColumn, Payload: o.PayloadColumn, Segment: o.SegmentColumn, Index: o.IndexColumn,
 			Appended: o.AppendedColumn,

@@ -37,6 +37,7 @@ type plan struct {
 	rule    sqlsink.Rule // for the payload
 	dedup   dedup
 	sql     string
+	guard   string
 }
 
 func newPlan(o Options, t *table) (*plan, error) {
@@ -53,6 +54,7 @@ func newPlan(o Options, t *table) (*plan, error) {
 			sqlsink.IDLength, p.id, p.adviceForID())
 	}
 	p.sql = statement(p.name, p.columns) + p.chooseDedup()
+	p.guard = p.guardStatement()
 	return p, nil
 }
 

@@ -83,7 +83,12 @@ func fieldColumn(name string, index int, to attribute) (column, sqlsink.Class) {
 	switch to.Type {
 	case "int2", "int4", "int8":
 		return c, sqlsink.Integer
-	case "timestamp", "timestamptz":
+	case "timestamp": // a cast to it would ignore an offset
+		c.after = "::timestamptz AT TIME ZONE INTERVAL '0'"
+		return c, sqlsink.Time
+	case "uuid", "macaddr", "macaddr8":
+		return c, sqlsink.Typed
+	case "timestamptz":
 		return c, sqlsink.Time
 	case "date":
 		return c, sqlsink.Date
@@ -92,9 +97,14 @@ func fieldColumn(name string, index int, to attribute) (column, sqlsink.Class) {
 	case "bytea": // a cast would read escapes
 		c.before, c.after = "convert_to(", ", 'UTF8')"
 	}
-	if to.Category == "A" {
-		c.before = "(SELECT ARRAY(SELECT jsonb_array_elements_text(list::jsonb)) FROM (VALUES ("
-		c.after = ")) AS v(list) WHERE list IS NOT NULL)" + c.after
+	switch to.Category {
+	case "A": // an array literal, or a JSON array
+		c.before = "(SELECT CASE WHEN list LIKE '{%' THEN list" + c.after +
+			" ELSE ARRAY(SELECT jsonb_array_elements_text(list::jsonb))" + c.after + " END FROM (VALUES ("
+		c.after = ")) AS v(list) WHERE list IS NOT NULL)"
+		return c, sqlsink.Typed
+	case "B", "D", "G", "I", "N", "R", "T": // boolean, time of day, geometry, address, number, range, interval
+		return c, sqlsink.Typed
 	}
 	return c, sqlsink.Text
 }

@@ -54,6 +54,7 @@ func (c *session) check(ctx context.Context, o *Options) error {
 	if time.Since(c.checked) < sqlsink.RecheckAfter {
 		return nil
 	}
+	c.plan = nil
 	t, err := readTable(ctx, c.Conn, setup.QuoteTable(o.Table, `"`))
 	if err != nil {
 		return err
@@ -68,7 +69,7 @@ func (c *session) check(ctx context.Context, o *Options) error {
 // insert returns nil once all rows are durable, except those that it gives an outcome.
 func (c *session) insert(ctx context.Context, rows []sqlsink.Row, progress func()) error {
 	p := c.plan
-	inserted, err := c.commit(ctx, p.sql, p.arguments(rows)...)
+	inserted, err := c.commitRows(ctx, rows)
 	e, refused := errors.AsType[*pgconn.PgError](err)
 	switch {
 	case refused && e.Code == uniqueViolation && p.dedup == byError:
@@ -88,7 +89,7 @@ func (c *session) insert(ctx context.Context, rows []sqlsink.Row, progress func(
 
 func (c *session) insertEach(ctx context.Context, rows []sqlsink.Row, progress func()) error {
 	for i := range rows {
-		_, err := c.commit(ctx, c.plan.sql, c.plan.arguments(rows[i:i+1])...)
+		_, err := c.commitRows(ctx, rows[i:i+1])
 		progress()
 		if err == nil || c.plan.isRepeat(err) {
 			continue
@@ -122,7 +123,9 @@ func (c *session) awaitStandbys(ctx context.Context) error {
 	if err := c.QueryRow(ctx, hasStandbys).Scan(&standbys); err != nil || !standbys {
 		return err
 	}
-	_, err := c.commit(ctx, emptyWrite)
+	b := durableBatch()
+	b.Queue(emptyWrite)
+	err := c.commit(ctx, b)
 	if e, ok := errors.AsType[*pgconn.PgError](err); ok && e.Code == insufficientPrivilege {
 		return &setup.ConfigError{Section: section, Err: fmt.Errorf("url: %s: grant the user EXECUTE on it, "+
 			"so that a resent batch can wait for the standby", e.Message)}
@@ -130,16 +133,34 @@ func (c *session) awaitStandbys(ctx context.Context) error {
 	return err
 }
 
-// commit runs one statement in a transaction whose commit waits, and returns the number of its rows.
-func (c *session) commit(ctx context.Context, sql string, args ...any) (rows int64, err error) {
-	var b pgx.Batch
-	b.Queue(syncCommit)
-	b.Queue(sql, args...).Exec(func(tag pgconn.CommandTag) error {
-		rows = tag.RowsAffected()
+// commitRows inserts rows in one transaction, and returns how many of them were new.
+func (c *session) commitRows(ctx context.Context, rows []sqlsink.Row) (inserted int64, err error) {
+	p := c.plan
+	b := durableBatch()
+	b.Queue(p.sql, p.arguments(rows)...).Exec(func(tag pgconn.CommandTag) error {
+		inserted = tag.RowsAffected()
 		return nil
 	})
-	if err = c.SendBatch(ctx, &b).Close(); err == nil && c.unreplicated {
-		err = errUnreplicated
+	b.Queue(p.guard, p.name, p.signature)
+	err = c.commit(ctx, b)
+	if isMigrated(err) {
+		return 0, sqlsink.ErrMigrated
 	}
-	return rows, err
+	p.hideValues(err, rows)
+	return inserted, err
+}
+
+// durableBatch begins the statements of a transaction whose commit waits.
+func durableBatch() *pgx.Batch {
+	b := new(pgx.Batch)
+	b.Queue(syncCommit)
+	return b
+}
+
+func (c *session) commit(ctx context.Context, b *pgx.Batch) error {
+	err := c.SendBatch(ctx, b).Close()
+	if err == nil && c.unreplicated {
+		return errUnreplicated
+	}
+	return err
 }

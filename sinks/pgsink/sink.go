@@ -53,7 +53,7 @@ func New(o Options) (*Sink, error) {
 		return nil, err
 	}
 	s := &Sink{
-		opts: o, fields: field.NewReader(o.TimeField), conns: setup.NewConns(o.ConnectTimeout),
+		opts: o, fields: field.NewReader(o.TimeField, o.TimeZone), conns: setup.NewConns(o.ConnectTimeout),
 		slots: make(chan struct{}, o.Connections),
 	}
 	if _, err := s.connConfig(); err != nil {
@@ -80,7 +80,7 @@ func (s *Sink) Close() error {
 
 // Abilities implements sinks.Able.
 func (s *Sink) Abilities() sinks.Abilities {
-	return sinks.Abilities{ReportsProgress: true, FieldFallbacks: s.fields.Fallbacks}
+	return sinks.Abilities{ReportsProgress: true, FieldFallbacks: s.fields.Fallbacks, UnmatchedFields: s.fields.Unmatched}
 }
 
 // Deliver inserts the records of b with one statement. See sinks.Sink.
@@ -124,13 +124,22 @@ func (s *Sink) insert(ctx context.Context, a *patience.Attempt, b sinks.Batch, o
 		return err
 	}
 	a.Follow(c.PgConn().Conn())
-	if err = c.check(ctx, &s.opts); err == nil {
-		rows := sqlsink.Rows(b, out, c.plan.rule, s.fields, c.plan.fields, "+00")
-		if len(rows) > 0 {
+	err = sqlsink.Insertion{
+		Insert: func(out []sinks.Outcome) error {
+			if err := c.check(ctx, &s.opts); err != nil {
+				return err
+			}
+			rows := sqlsink.Rows(b, out, c.plan.rule, s.fields, c.plan.fields, "+00")
+			if len(rows) == 0 {
+				return nil
+			}
 			a.Sending()
-			err = c.insert(ctx, rows, a.Answered)
-		}
-	}
+			return c.insert(ctx, rows, a.Answered)
+		},
+		Confirm:   func() error { return c.confirmColumns(ctx) },
+		Forget:    func() { c.checked = time.Time{} },
+		IsRefusal: func(err error) bool { return c.plan != nil && isRefusal(err) },
+	}.Run(out)
 	s.release(ctx, c, err)
 	return err
 }

@@ -120,7 +120,7 @@ func TestDeliveredIsStored(t *testing.T) {
 			{"bytea", "SET UNLOGGED", Options{AcceptLoss: true}, "delivered", ""},
 			{"text", "SET LOGGED", Options{}, "hold", `set payload_type = "text"`},
 			{"name", "SET LOGGED", Options{PayloadType: TypeText}, "hold", "cuts values"},
-			{"jsonb", "SET LOGGED", Options{PayloadType: TypeJSONB}, "reject i", "same key twice"},
+			{"jsonb", "SET LOGGED", Options{PayloadType: TypeJSONB}, "delivered", ""},
 		} {
 			s := open(t, tc.column, tc.opts)
 			server.Exec("ALTER TABLE weir_records " + tc.alter)

@@ -3,7 +3,6 @@ package jsonscan
 
 import (
 	"bytes"
-	"encoding/json"
 	"math"
 	"strconv"
 	"strings"
@@ -11,32 +10,15 @@ import (
 )
 
 // Loss says what the valid JSON document doc would lose, or returns "" if that is only white space,
-// notation and the order of keys. With doubles, numbers other than 64-bit integers are stored as
-// float64.
+// notation, the order of keys and the earlier values of a repeated key. With doubles, numbers other than 64-bit
+// integers are stored as float64.
 func Loss(doc []byte, doubles bool) string {
-	type key struct {
-		object int // its offset
-		name   string
-	}
-	var open []int
-	seen := map[key]bool{}
 	for i := 0; i < len(doc); i++ {
 		switch c := doc[i]; {
-		case c == '{':
-			open = append(open, i)
-		case c == '}':
-			open = open[:len(open)-1]
 		case c == '"':
 			end, whole := stringEnd(doc, i)
 			if !whole {
 				return "a string has half of a surrogate pair"
-			}
-			if rest := bytes.TrimLeft(doc[end+1:], " \t\r\n"); len(rest) > 0 && rest[0] == ':' {
-				k := key{open[len(open)-1], unquote(doc[i : end+1])}
-				if seen[k] {
-					return "an object has the same key twice"
-				}
-				seen[k] = true
 			}
 			i = end
 		case doubles && (c == '-' || '0' <= c && c <= '9'):
@@ -69,15 +51,6 @@ func stringEnd(doc []byte, start int) (end int, whole bool) {
 		}
 	}
 	return end, true
-}
-
-func unquote(quoted []byte) string {
-	if bytes.IndexByte(quoted, '\\') < 0 {
-		return string(quoted[1 : len(quoted)-1])
-	}
-	var s string
-	_ = json.Unmarshal(quoted, &s) // the document is valid
-	return s
 }
 
 // fitsDouble reports whether number is a 64-bit integer, or a float64 as programs print one.

@@ -1,8 +1,34 @@
 package jsonscan
 
+import "slices"
+
+// For a long string, AppendString allocates once, with spareBytes for what follows. Growing step by step would
+// allocate five times the result.
+const (
+	longBytes  = 1 << 20
+	spareBytes = 64 << 10
+)
+
+// MaxStringBytes returns the length of s as a JSON string, if the encoder also escapes HTML.
+func MaxStringBytes[T string | []byte](s T) int {
+	n := len(s) + len(`""`)
+	for i := range len(s) {
+		switch c := s[i]; {
+		case c == '"', c == '\\', c == '\n', c == '\r', c == '\t':
+			n++
+		case c < ' ', c == '<', c == '>', c == '&':
+			n += len(`u0000`)
+		}
+	}
+	return n
+}
+
 // AppendString appends s, which is valid UTF-8, as a JSON string (RFC 8259, section 7).
 func AppendString[T string | []byte](dst []byte, s T) []byte {
 	const hexDigits = "0123456789abcdef"
+	if len(s) >= longBytes {
+		dst = slices.Grow(dst, MaxStringBytes(s)+spareBytes)
+	}
 	dst = append(dst, '"')
 	from := 0
 	for i := range len(s) {

@@ -1,15 +1,11 @@
 package sqlsink
 
 import (
-	"errors"
+	"cmp"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
-	"strconv"
 	"strings"
-	"time"
-	"unicode/utf8"
 
 	"github.com/tidwall/gjson"
 
@@ -19,19 +15,20 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// DeclareFields declares the settings columns and time_field. The table is behind a pointer so that a sink's
-// Options can be compared.
-func DeclareFields(s *setting.Section, columns **map[string]string, timeField *string) {
+// DeclareFields declares the settings columns, time_field and time_zone. The table is behind a pointer so that a
+// sink's Options can be compared.
+func DeclareFields(s *setting.Section, columns **map[string]string, timeField, zone *string) {
 	if *columns == nil {
 		*columns = new(map[string]string)
 	}
 	s.Map("columns", *columns, `Your own columns and their fields, as a table like { customer = "{.customer.id}", `+
 		`at = "{time}" }. With these, the table needs no column named payload.`)
-	field.DeclareTime(s, timeField)
+	field.DeclareTime(s, timeField, zone)
 }
 
 func (d Dialect) checkFields(f *setting.Faults, o Options) {
 	field.CheckTime(f, o.TimeField)
+	field.CheckZone(f, o.TimeZone)
 	if o.Fields == nil {
 		return
 	}
@@ -50,18 +47,6 @@ func (d Dialect) checkFields(f *setting.Faults, o Options) {
 		}
 	}
 }
-
-// Class says how a value must be written for a column's type.
-type Class int
-
-// The server parses and checks the text of every class. The classes cover what it would misread.
-const (
-	Text Class = iota
-	Integer
-	Time
-	Date
-	JSON
-)
 
 // Field is a column of the setting columns.
 type Field struct {
@@ -110,7 +95,7 @@ func Rows(b sinks.Batch, out []sinks.Outcome, rule Rule, reader *field.Reader, f
 			reason = rule(row.Payload)
 		}
 		if reason == "" && len(fields) > 0 {
-			row.Values, reason = valuesOf(reader.Open(row.Record, b.Shard), fields, zone)
+			row.Values, reason = valuesOf(reader.Open(row.Record, b.Shard), fields, timeFormat{reader.Zone(), zone})
 		}
 		if reason != "" {
 			out[i] = sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Reason: sinks.CleanReason(reason)}
@@ -121,67 +106,38 @@ func Rows(b sinks.Batch, out []sinks.Outcome, rule Rule, reader *field.Reader, f
 	return rows
 }
 
-func valuesOf(r *field.Record, fields []Field, zone string) (values []*string, reason string) {
+// maxValuesBytes limits the values of one row. Several columns can repeat a field, and JSON escapes enlarge it.
+const maxValuesBytes = 2 * record.MaxBytes
+
+var errRowTooLarge = fmt.Errorf("makes the row's values larger than %d MiB", maxValuesBytes>>20)
+
+func valuesOf(r *field.Record, fields []Field, times timeFormat) (values []*string, reason string) {
 	values = make([]*string, len(fields))
-	for i, f := range fields {
-		v := r.Value(f.template)
-		if v.Type == gjson.Null && f.InKey {
+	texts := make([]string, len(fields))
+	size := 0
+	for i := range fields {
+		f := &fields[i]
+		blankIsNull := f.Class != Text && f.Class != JSON
+		v := r.Value(f.template, blankIsNull)
+		isNull := v.Type == gjson.Null || blankIsNull && field.IsBlank(v)
+		if isNull && f.InKey {
 			return nil, "the record has no value for the column " + f.Name + ", which is part of the key"
 		}
-		if v.Type == gjson.Null {
+		if isNull {
 			continue
 		}
-		text, err := f.Class.format(v, zone)
-		if err != nil {
+		text, err := f.Class.format(v, times)
+		size += len(text)
+		if size > maxValuesBytes {
+			err = errRowTooLarge
+		}
+		if err = cmp.Or(err, r.ZoneError()); err != nil {
 			return nil, fmt.Sprintf("the value for the column %s %v", f.Name, err)
 		}
-		values[i] = &text
+		texts[i] = text
+		values[i] = &texts[i]
 	}
 	return values, ""
-}
-
-func (c Class) format(v gjson.Result, zone string) (string, error) {
-	text := field.TextOf(v)
-	if !utf8.ValidString(text) {
-		return "", errors.New("is not UTF-8")
-	}
-	switch c {
-	case Integer:
-		return formatInteger(text)
-	case JSON:
-		if v.Raw == "" { // it is not from the record's JSON
-			return string(gjson.AppendJSONString(nil, text)), nil
-		}
-		return v.Raw, nil
-	case Time, Date:
-		at, ok := field.ParseTime(text)
-		if !ok { // the server would take "now", which differs on a resend
-			return "", errors.New("is not a time")
-		}
-		if c == Date {
-			return at.Format(time.DateOnly), nil
-		}
-		return at.Format("2006-01-02 15:04:05.999999") + zone, nil
-	}
-	return text, nil
-}
-
-// formatInteger takes 3.0 and 3e2, which PostgreSQL would refuse, and refuses 3.5, which MySQL would round.
-func formatInteger(text string) (string, error) {
-	switch text {
-	case "true":
-		return "1", nil
-	case "false":
-		return "0", nil
-	}
-	if strings.Trim(text, "+-0123456789") == "" {
-		return text, nil
-	}
-	x, err := strconv.ParseFloat(text, 64)
-	if err != nil || x != math.Trunc(x) || math.Abs(x) >= 1<<53 {
-		return "", errors.New("is not a whole number")
-	}
-	return strconv.FormatInt(int64(x), 10), nil
 }
 
 // WithoutPayload is the rule for a table that keeps only fields. Nothing would be left of plain text.
@@ -196,4 +152,13 @@ func WithoutPayload(fields []Field) Rule {
 		}
 		return ""
 	}
+}
+
+// RecordsOf returns the records of rows.
+func RecordsOf(rows []Row) []record.Record {
+	records := make([]record.Record, len(rows))
+	for i, row := range rows {
+		records[i] = *row.Record
+	}
+	return records
 }

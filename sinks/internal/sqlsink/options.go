@@ -15,7 +15,8 @@ import (
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
-// RecheckAfter is how long a connection relies on its check of the table.
+// RecheckAfter is how long a connection relies on its check of the table's durability, keys and privileges.
+// Column types are confirmed for each batch; see Insertion.
 const RecheckAfter = time.Minute
 
 // Dialect describes a kind of server.
@@ -42,6 +43,7 @@ type Options struct {
 	// Fields is the setting columns. It may be nil.
 	Fields    *map[string]string
 	TimeField string
+	TimeZone  string
 }
 
 // Check validates o and adds any errors to f.

@@ -148,6 +148,8 @@ type Sink struct {
 	Fallback string `json:"fallback,omitempty"`
 	// FieldFallbacks counts the missing or odd fields that the sink has replaced since it was opened.
 	FieldFallbacks uint64 `json:"field_fallbacks,omitempty"`
+	// UnmatchedFields names the configured fields that no recent record has, unless they may be missing.
+	UnmatchedFields []string `json:"unmatched_fields,omitempty"`
 }
 
 // Position is a place between records.

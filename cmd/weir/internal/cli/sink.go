@@ -98,6 +98,11 @@ func trySink(ctx context.Context, s streams, cfg *config.Config, to *config.Sink
 	if count := sinks.AbilitiesOf(sink).FieldFallbacks; count != nil && count() > 0 {
 		fmt.Fprintf(s.out, "fields    %d missing or odd, and replaced by a fallback\n", count())
 	}
+	if unmatched := sinks.AbilitiesOf(sink).UnmatchedFields; unmatched != nil {
+		for _, name := range unmatched(1) {
+			fmt.Fprintf(s.out, "missing   %s\n", name)
+		}
+	}
 	if o.RetryAfter > 0 {
 		fmt.Fprintf(s.out, "wait      %v, requested by the endpoint\n", o.RetryAfter)
 	}

@@ -65,6 +65,7 @@ var kinds = []kind{
 	{"removed_sink_letters", delivered},
 	{"items_discarded", delivered | loss},
 	{"discarded", delivered | loss},
+	{"field_unmatched", delivered},
 	{"sink_hangs", delivered},
 	{"sink_fallback", 0},
 
@@ -154,6 +155,7 @@ func Judge(st *admin.Status, facts Facts) {
 	for _, s := range j.sinks() {
 		s.progress()
 		s.losses()
+		s.unmatchedFields()
 	}
 	j.removedSinks()
 	j.storage()

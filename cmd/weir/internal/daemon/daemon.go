@@ -30,6 +30,7 @@ import (
 	"github.com/weir-agent/weir/drain/fanout"
 	"github.com/weir-agent/weir/ingest"
 	"github.com/weir-agent/weir/internal/durabledir"
+	"github.com/weir-agent/weir/internal/opening"
 	"github.com/weir-agent/weir/internal/tally"
 	"github.com/weir-agent/weir/internal/unixsocket"
 	"github.com/weir-agent/weir/wab"
@@ -81,6 +82,7 @@ type Daemon struct {
 	dirs       []*vfs.Dir          // used by the dead-letter stores and the status
 	codec      *segment.Codec      // encodes the log and the dead letters
 	routes     config.Numbers      // what the source of a record stands for
+	records    *opening.Table      // one for all sinks, because it limits the memory of their conversions
 	consumers  *fanout.Group       // per-sink cursors, used with [[sink]]
 	deliveries []*delivery         // one per sink, in configuration order
 	removed    []admin.LetterStore // of the sinks that are no longer configured
@@ -226,7 +228,7 @@ func (d *Daemon) open(cfg config.Config) error {
 		Hold:         d.holdOf,
 		EndLinger:    d.endLinger,
 		ScanFiles:    d.sources.scanFiles,
-		Records:      d.routes.Opening(d.wab.Instance()),
+		Records:      d.records,
 		SetAside:     d.setAside,
 		Discard:      d.discard,
 		Acknowledge:  d.acknowledge,

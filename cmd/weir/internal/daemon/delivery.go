@@ -214,6 +214,16 @@ func (v *delivery) fieldFallbacks() uint64 {
 	return 0
 }
 
+func (v *delivery) unmatchedFields() []string {
+	const minRecords = 100 // an optional field can easily be missing from fewer
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if unmatched := sinks.AbilitiesOf(v.sink).UnmatchedFields; unmatched != nil {
+		return unmatched(minRecords)
+	}
+	return nil
+}
+
 // fallback returns why the sink is not using its preferred way, or "".
 func (v *delivery) fallback() string {
 	v.mu.Lock()

@@ -53,6 +53,7 @@ func (d *Daemon) Status(owner bool) admin.Status {
 		state.Sink = admin.Sink{Type: s.Type, Target: s.Target(), Identity: d.deliveries[i].identity()}
 		state.Fallback = d.deliveries[i].fallback()
 		state.FieldFallbacks = d.deliveries[i].fieldFallbacks()
+		state.UnmatchedFields = d.deliveries[i].unmatchedFields()
 		d.deliveries[i].tellBacklog(uint64(max(0, state.BacklogRecords)))
 		state.Sources, state.MaxBacklogBytes = s.Source, s.BacklogLimit(st.MaxBytes)
 		state.Paths, state.OrderedBy = s.Paths, cfg.OrderSetting(s)

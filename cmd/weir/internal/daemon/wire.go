@@ -65,6 +65,7 @@ func (d *Daemon) openRoutes(cfg config.Config) (*inventory.Plan, error) {
 		return nil, err
 	}
 	d.routes = plan.Numbers
+	d.records = d.routes.Opening(d.wab.Instance())
 	if !plan.Renumbered {
 		return plan, nil
 	}
@@ -135,7 +136,7 @@ func (d *Daemon) openSink(s *config.Sink, v *delivery) (sinks.Sink, error) {
 		able.Backlog(0) // an edge connects at its first report; the next status has the figure
 	}
 	sink = v.watchContentType(s, sink)
-	return d.routes.Opening(d.wab.Instance()).Wrap(sink), nil
+	return d.records.Wrap(sink), nil
 }
 
 // openConsumers opens the cursors of each [[sink]], and warns about sinks that were removed.

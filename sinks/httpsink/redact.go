@@ -1,0 +1,36 @@
+package httpsink
+
+import (
+	"regexp"
+
+	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/internal/redact"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// errorCodes matches the start of a reason, whose numbers are not from a record.
+var errorCodes = regexp.MustCompile(`^[A-Za-z ]*\d{3}:? (Code: \d+)?`)
+
+// hideValues removes the values of records from the errors of a database.
+func (s *settings) hideValues(records []record.Record, out []sinks.Outcome) {
+	isDatabase := s.Preset == PresetClickHouse || s.Preset == PresetInfluxDB || s.Partial == PartialBulk
+	if !isDatabase {
+		return
+	}
+	byReason := map[string]*string{}
+	var messages []*string
+	for _, o := range out {
+		isServerError := o.Status != 0 && (o.Verdict == sinks.Reject || o.Verdict == sinks.Retry)
+		if isServerError && byReason[o.Reason] == nil {
+			message := errorCodes.ReplaceAllString(o.Reason, "")
+			byReason[o.Reason] = &message
+			messages = append(messages, &message)
+		}
+	}
+	redact.Words(records, messages...)
+	for i, o := range out {
+		if message := byReason[o.Reason]; message != nil {
+			out[i].Reason = sinks.CleanReason(errorCodes.FindString(o.Reason) + *message)
+		}
+	}
+}
