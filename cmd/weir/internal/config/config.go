@@ -51,6 +51,8 @@ type Config struct {
 	Warnings []string // about settings without effect; set by Load
 
 	loader *setting.Loader // has the values as they were given; set by Load
+	// atStart is the configuration with which the sources were opened, if this one comes from a reload.
+	atStart *Config
 }
 
 // WAB is the [wab] section, which configures the log.

@@ -78,17 +78,24 @@ func (c *Config) formOf(in *Source) opening.Form {
 }
 
 // usesDetails reports whether the sink reads the record.Record.Details of a source's lines.
-func (s *Sink) usesDetails(in *Source) bool {
+func (s *Sink) usesDetails(in *Source) bool { return s.fieldsOfLines(in).NeedsDetails() }
+
+// missesDetails reports whether the sink would send something else for lines that are stored without their details.
+func (s *Sink) missesDetails(in *Source) bool {
+	return s.fieldsOfLines(in).Names("file") || in.File.Container && s.usesDetails(in)
+}
+
+// fieldsOfLines returns the fields that the sink reads. {file} stands for the origin that a sink adds by itself.
+func (s *Sink) fieldsOfLines(in *Source) field.Template {
+	addsOrigin := s.Type == "otlp"
 	var templates []string
 	switch o := s.byType[s.Type].Options.(type) {
 	case *httpsink.Options:
 		storesLogs := s.takesOnlyLogs() || o.Preset == httpsink.PresetElasticsearch || o.Preset == httpsink.PresetSplunk
-		if storesLogs && in.File.Container {
-			return true
-		}
+		addsOrigin = storesLogs && in.File.Container || o.AddedFields == "all"
 		templates = append(slices.Collect(maps.Values(o.Labels)), o.Index)
 	case *weidasink.Options: // the hub's sinks are unknown
-		return in.File.Container
+		addsOrigin = in.File.Container
 	case *kafkasink.Options:
 		templates = []string{o.Topic, o.Key}
 	case *natssink.Options:
@@ -98,6 +105,13 @@ func (s *Sink) usesDetails(in *Source) bool {
 	case *mysqlsink.Options:
 		templates = slices.Collect(maps.Values(*o.Columns))
 	}
-	all, _ := field.Parse(strings.Join(templates, "")) // the sink's Check reports an error
-	return s.Type == "otlp" || all.NeedsDetails()
+	if addsOrigin {
+		templates = append(templates, "{file}")
+	}
+	templates = slices.DeleteFunc(templates, func(text string) bool {
+		_, err := field.Parse(text) // such a label is plain text, and the sink's Check reports any other setting
+		return err != nil
+	})
+	all, _ := field.Parse(strings.Join(templates, ""))
+	return all
 }

@@ -1,10 +1,12 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/weir-agent/weir/internal/opening"
 	"github.com/weir-agent/weir/internal/setting"
 )
 
@@ -22,10 +24,12 @@ func (c *Config) UpdateTo(next Config) (Update, error) {
 		next.Sink = c.Sink
 	}
 	changed, restart := setting.Update(c, &next)
+	next.atStart = cmp.Or(c.atStart, new(*c))
+	restart = append(restart, next.keysThatNeedDetails(changed)...)
 	if len(restart) == 0 {
 		return Update{Config: next, Changed: withoutInherited(changed)}, nil
 	}
-	mixed := Config{File: next.File, Warnings: next.Warnings}
+	mixed := Config{File: next.File, Warnings: next.Warnings, atStart: next.atStart}
 	mixed.loader = setting.Mix(&mixed, c.loader, next.loader, restart)
 	if err := mixed.loader.Err(); err != nil {
 		return Update{}, fmt.Errorf("restart weir to apply this configuration. A reload cannot change %s, and the "+
@@ -33,6 +37,24 @@ func (c *Config) UpdateTo(next Config) (Update, error) {
 	}
 	changed, _ = setting.Update(c, &mixed)
 	return Update{Config: mixed, Changed: withoutInherited(changed), NeedRestart: restart}, nil
+}
+
+// keysThatNeedDetails returns the changed keys of a sink that now needs the file or the pod of lines, which the
+// running file source does not store. They all wait for the restart, because a sink's keys depend on each other.
+func (c *Config) keysThatNeedDetails(changed []string) []string {
+	for _, in := range c.atStart.AllSources() {
+		storesOnlyText := in.Type == FileSource && c.atStart.formOf(&in) == opening.Payload
+		misses := func(s *Sink) bool { return s.selects(in.Name) && s.missesDetails(&in) }
+		if !storesOnlyText || !slices.ContainsFunc(c.AllSinks(), misses) {
+			continue
+		}
+		if len(c.Sinks) > 0 {
+			return []string{"sink"} // as for any other key of a [[sink]] that needs a restart
+		}
+		prefix := "sink." + c.AllSinks()[0].Type + "."
+		return slices.DeleteFunc(slices.Clone(changed), func(key string) bool { return !strings.HasPrefix(key, prefix) })
+	}
+	return nil
 }
 
 // withoutInherited leaves out the keys of [sink.drain] that have changed along with those of [drain].
