@@ -166,7 +166,7 @@ var edges = map[string][]string{
 	"sinks/internal/renew":    {"sinks"},
 	"sinks/internal/redact":   {"wab/record", "github.com/tidwall/gjson"},
 	"sinks/internal/sqlsink": {
-		"internal/field", "github.com/tidwall/gjson",
+		"internal/opening", "internal/field", "github.com/tidwall/gjson",
 		"internal/setting", "sinks", "sinks/internal/jsonscan", "sinks/setup", "wab/record",
 	},
 	"sinks/internal/httpclient": {

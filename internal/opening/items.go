@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/weir-agent/weir/internal/otlp"
+	"github.com/weir-agent/weir/internal/storedhttp"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -68,7 +69,7 @@ func (s *itemSink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	if !slices.ContainsFunc(b.Records, func(r record.Record) bool { return r.Request != nil }) {
 		return s.Sink.Deliver(ctx, b)
 	}
-	e := expansion{to: s.Sink, typed: s.typed, batch: b, wholes: make([]whole, len(b.Records))}
+	e := expansion{to: s.Sink, typed: s.typed, reserve: ReserveIn(ctx), batch: b, wholes: make([]whole, len(b.Records))}
 	for i := range b.Records {
 		e.wholes[i] = whole{Outcome: sinks.Outcome{Verdict: sinks.Delivered}, delivered: s.take(b.Records[i].ID)}
 		e.expand(ctx, &b.Records[i], &e.wholes[i])
@@ -146,11 +147,12 @@ type part struct {
 
 // expansion is one call of the drain.
 type expansion struct {
-	to     sinks.Sink
-	typed  bool
-	batch  sinks.Batch
-	wholes []whole
-	ids    record.IDHasher
+	to      sinks.Sink
+	typed   bool
+	reserve storedhttp.Reserve
+	batch   sinks.Batch
+	wholes  []whole
+	ids     record.IDHasher
 
 	// The items of the next call:
 	records []record.Record
@@ -170,13 +172,13 @@ func (e *expansion) expand(ctx context.Context, r *record.Record, w *whole) {
 		e.add(ctx, *r, part{of: w})
 		return
 	}
-	items, err := itemsOf(r, e.typed)
+	if _, isExport := otlp.SignalOfRequest(r.Request); !isExport {
+		e.addBody(ctx, *r, w)
+		return
+	}
+	items, err := itemsOf(r, e.typed, e.reserve)
 	if err != nil {
-		w.note(sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Reason: sinks.CleanReason(err.Error())})
-		if e.batch.KeepOrder {
-			e.flush(ctx)
-			e.ended = true
-		}
+		e.reject(ctx, w, err)
 		return
 	}
 	item := *r
@@ -186,6 +188,17 @@ func (e *expansion) expand(ctx context.Context, r *record.Record, w *whole) {
 	number := 0
 	for text, payload := range items {
 		item.Index++
+		if number == len(w.delivered) {
+			w.delivered = append(w.delivered, false)
+		}
+		if text == nil || payload == nil {
+			e.reject(ctx, w, fmt.Errorf("item %d: %w", number+1, otlp.ErrItemTooLarge))
+			if e.ended {
+				return
+			}
+			number++
+			continue
+		}
 		item.Payload = bytes.Clone(payload)
 		item.Details = item.Payload
 		item.ID = e.ids.ID(item.Segment, item.Index, text)
@@ -193,6 +206,31 @@ func (e *expansion) expand(ctx context.Context, r *record.Record, w *whole) {
 			return
 		}
 		number++
+	}
+}
+
+// addBody queues the decompressed body of a request that is not OTLP.
+func (e *expansion) addBody(ctx context.Context, r record.Record, w *whole) {
+	body, err := decodedBody(&r, e.reserve)
+	if err != nil {
+		e.reject(ctx, w, err)
+		return
+	}
+	r.Payload = body
+	r.Request = nil
+	e.add(ctx, r, part{of: w})
+}
+
+// reject notes that a record, or one of its items, cannot be converted.
+func (e *expansion) reject(ctx context.Context, w *whole, err error) {
+	if e.ended { // its other items have not been tried
+		w.note(leftForLater)
+		return
+	}
+	w.note(sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Reason: sinks.CleanReason(err.Error())})
+	if e.batch.KeepOrder {
+		e.flush(ctx)
+		e.ended = true
 	}
 }
 
@@ -206,7 +244,7 @@ func ItemCoordinates(r record.Record) iter.Seq[record.Coordinate] {
 		if _, isExport := otlp.SignalOfRequest(r.Request); !isExport {
 			return
 		}
-		items, err := itemsOf(&r, false)
+		items, err := itemsOf(&r, false, storedhttp.Unlimited)
 		if err != nil {
 			return
 		}
@@ -223,14 +261,14 @@ func ItemCoordinates(r record.Record) iter.Seq[record.Coordinate] {
 }
 
 // itemsOf yields, for each item, the text that determines its id and the payload for the sink.
-func itemsOf(r *record.Record, typed bool) (iter.Seq2[[]byte, []byte], error) {
+func itemsOf(r *record.Record, typed bool, reserve storedhttp.Reserve) (iter.Seq2[[]byte, []byte], error) {
 	signal, _ := otlp.SignalOfRequest(r.Request)
-	message, err := signal.Message(r.Request.Header, r.Payload)
+	message, err := signal.Message(r.Request.Header, r.Payload, reserve)
 	if err != nil {
 		return nil, err
 	}
 	tenant := otlp.Tenant(r.Request.Header)
-	texts, err := signal.Items(message, tenant)
+	texts, err := signal.Items(message, tenant, reserve)
 	if err != nil {
 		return nil, err
 	}
@@ -239,7 +277,7 @@ func itemsOf(r *record.Record, typed bool) (iter.Seq2[[]byte, []byte], error) {
 			texts(func(text []byte) bool { return yield(text, text) })
 		}, nil
 	}
-	payloads, err := signal.TypedItems(message, tenant)
+	payloads, err := signal.TypedItems(message, tenant, reserve)
 	if err != nil {
 		return nil, err
 	}
@@ -260,7 +298,7 @@ func (e *expansion) add(ctx context.Context, r record.Record, p part) bool {
 	if e.bytes >= maxCallBytes {
 		e.flush(ctx)
 	}
-	if e.ended {
+	if e.ended || e.reserve(e.bytes) != nil {
 		p.of.note(leftForLater)
 		return false
 	}

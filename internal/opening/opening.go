@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"os"
 	"time"
@@ -47,6 +46,8 @@ type Table struct {
 	hop      string
 	heads    storedhttp.Heads[*record.Request]
 	routes   [math.MaxUint8 + 1]route
+
+	largeSlot chan struct{} // see lease
 }
 
 type route struct {
@@ -62,7 +63,7 @@ func NewTable(instance uint64, routes []Route) *Table {
 		host = "localhost"
 	}
 	kinds := map[Form]record.Kind{FileLine: record.KindFileLine, Request: record.KindRequest}
-	t := &Table{instance: instance, hop: uplink.Hop("", instance)}
+	t := &Table{instance: instance, hop: uplink.Hop("", instance), largeSlot: make(chan struct{}, 1)}
 	t.heads.Value = headOf
 	for n := range t.routes {
 		var r Route
@@ -213,21 +214,15 @@ func headOf(r *storedhttp.Request) *record.Request {
 var errNoBody = errors.New("the record is a request without a body, which only a sink that replays requests takes")
 
 // decodedBody returns the body of an opened request without its compression.
-func decodedBody(r *record.Record) ([]byte, error) {
+func decodedBody(r *record.Record, reserve storedhttp.Reserve) ([]byte, error) {
 	encoding := ""
 	if values := r.Request.Header["Content-Encoding"]; len(values) > 0 {
 		encoding = values[0]
 	}
-	in, err := storedhttp.Decompress(r.Payload, encoding)
-	if err != nil {
-		return nil, fmt.Errorf("decompress a stored request: %w", err)
-	}
-	body, err := io.ReadAll(io.LimitReader(in, record.MaxBytes+1))
+	body, err := storedhttp.ReadBody(r.Payload, encoding, record.MaxBytes, reserve)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("decompress a stored request: %w", err)
-	case len(body) > record.MaxBytes:
-		return nil, fmt.Errorf("decompress a stored request: its body has more than %d bytes", record.MaxBytes)
 	case len(body) == 0:
 		return nil, errNoBody
 	}

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/weir-agent/weir/internal/otlp"
 	"github.com/weir-agent/weir/internal/storedhttp"
 	"github.com/weir-agent/weir/internal/uplink"
 	"github.com/weir-agent/weir/sinks"
@@ -20,8 +19,9 @@ import (
 //	neither          its items if it is OTLP, or else its body without compression
 func (t *Table) Wrap(next sinks.Sink) sinks.Sink {
 	s := &sink{Sink: next, able: sinks.AbilitiesOf(next)}
+	s.slots = [...]chan struct{}{make(chan struct{}, mediumSlots), t.largeSlot}
 	if !s.able.TakesRequests && !s.able.Forwards {
-		s.Sink = &itemSink{Sink: next, typed: s.able.InfersTypes}
+		s.Sink = &itemSink{Sink: escaping{next}, typed: s.able.InfersTypes}
 	}
 	if s.able.Forwards {
 		t = t.withKey(s.able.Identity)
@@ -35,6 +35,7 @@ type sink struct {
 	sinks.Sink
 	able    sinks.Abilities
 	atHub   bool
+	slots   [2]chan struct{} // see lease
 	scratch sync.Pool
 }
 
@@ -95,6 +96,12 @@ func Streams(of func(*record.Request) sinks.Stream) func(*record.Record) sinks.S
 }
 
 func (s *sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
+	memory := &lease{ctx: ctx, slots: s.slots}
+	defer memory.release()
+	return memory.excuse(s.deliver(context.WithValue(ctx, leaseKey{}, memory), b))
+}
+
+func (s *sink) deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	work := s.scratch.Get().(*scratch)
 	defer s.scratch.Put(work)
 	work.records = append(work.records[:0], b.Records...)
@@ -163,14 +170,5 @@ func (s *sink) open(o *Opener, r *record.Record) error {
 	case r.Origin.Kind != record.KindRequest:
 		return nil
 	}
-	err = o.table.openRequest(r)
-	if err != nil || r.Request == nil {
-		return err
-	}
-	if _, isExport := otlp.SignalOfRequest(r.Request); isExport {
-		return nil // itemSink takes it apart
-	}
-	r.Payload, err = decodedBody(r)
-	r.Request = nil
-	return err
+	return o.table.openRequest(r) // itemSink converts it, a few records at a time
 }

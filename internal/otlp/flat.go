@@ -21,9 +21,9 @@ import (
 // message is an encoded message that has passed Check. It is written as JSON straight from its bytes, because
 // decoding could take a hundred times the memory, and would fail on a string that is not UTF-8.
 type message struct {
-	of    protoreflect.MessageDescriptor
-	data  []byte
-	typed bool // see Signal.TypedItems
+	of   protoreflect.MessageDescriptor
+	data []byte
+	*output
 }
 
 // wireValue is one occurrence of a field. The data of a length-delimited one is without its length.
@@ -58,14 +58,14 @@ func (m message) last(number protowire.Number) (data []byte) {
 }
 
 func (m message) child(number protowire.Number) message {
-	return message{m.of.Fields().ByNumber(number).Message(), m.last(number), m.typed}
+	return message{m.of.Fields().ByNumber(number).Message(), m.last(number), m.output}
 }
 
 func (m message) children(number protowire.Number) iter.Seq[message] {
 	return func(yield func(message) bool) {
 		of := m.of.Fields().ByNumber(number).Message()
 		for n, v := range m.fields {
-			if n == number && !yield(message{of, v.data, m.typed}) {
+			if n == number && !yield(message{of, v.data, m.output}) {
 				return
 			}
 		}
@@ -142,11 +142,13 @@ func (m message) appendList(dst []byte, number protowire.Number) []byte {
 	dst = append(dst, '[')
 	for n, v := range m.fields {
 		switch {
+		case m.full:
+			return dst
 		case n != number:
 		case v.kind == kind:
 			dst = m.appendValue(appendComma(dst), f, v.data)
 		default: // packed numbers
-			for rest := v.data; len(rest) > 0; rest = rest[protowire.ConsumeFieldValue(n, kind, rest):] {
+			for rest := v.data; len(rest) > 0 && !m.full; rest = rest[protowire.ConsumeFieldValue(n, kind, rest):] {
 				dst = m.appendValue(appendComma(dst), f, rest)
 			}
 		}
@@ -160,6 +162,9 @@ func (m message) appendPairs(dst []byte, number protowire.Number) []byte {
 	seen := map[string]bool{}
 	dst = append(dst, '{')
 	for pair := range m.children(number) {
+		if !m.fitsString(dst, pair.last(key)) {
+			break
+		}
 		name := string(pair.last(key))
 		if !seen[name] {
 			seen[name] = true
@@ -186,15 +191,24 @@ func (m message) appendJSON(dst []byte) []byte {
 
 // appendValue appends the value at the start of data.
 func (m message) appendValue(dst []byte, f protoreflect.FieldDescriptor, data []byte) []byte {
+	if !m.fits(len(dst)) {
+		return dst
+	}
 	switch f.Kind() {
 	case protoreflect.MessageKind:
-		return message{f.Message(), data, m.typed}.appendJSON(dst)
+		return message{f.Message(), data, m.output}.appendJSON(dst)
 	case protoreflect.StringKind:
+		if !m.fitsString(dst, data) {
+			return dst
+		}
 		return appendString(dst, data)
 	case protoreflect.BytesKind:
-		encode := base64.StdEncoding.AppendEncode
+		encode, size := base64.StdEncoding.AppendEncode, base64.StdEncoding.EncodedLen(len(data))
 		if strings.HasSuffix(string(f.Name()), "_id") {
-			encode = hex.AppendEncode
+			encode, size = hex.AppendEncode, hex.EncodedLen(len(data))
+		}
+		if !m.fits(len(dst) + size) {
+			return dst
 		}
 		return append(encode(append(dst, '"'), data), '"')
 	}

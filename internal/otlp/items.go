@@ -7,6 +7,8 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/weir-agent/weir/internal/storedhttp"
 )
 
 const (
@@ -24,27 +26,31 @@ type item struct {
 }
 
 // Items returns one JSON object for each log record, span or data point of a request that has passed Check.
-// docs/fields.md, "OpenTelemetry items", describes them. The bytes are valid until the next one.
+// docs/fields.md, "OpenTelemetry items", describes them. The bytes are valid until the next one. They are nil for
+// an item that is too large, or for which reserve fails.
 //
 // An item's id is computed from these bytes, so a change would store resent items twice.
-func (s Signal) Items(request []byte, tenant string) (iter.Seq[[]byte], error) {
-	return s.items(request, tenant, false)
+func (s Signal) Items(request []byte, tenant string, reserve storedhttp.Reserve) (iter.Seq[[]byte], error) {
+	return s.items(request, tenant, &output{reserve: reserve})
 }
 
 // TypedItems is like Items, for a destination that takes a field's type from its first value. Doubles and metric
 // values have a decimal point. Ids are still computed from Items.
-func (s Signal) TypedItems(request []byte, tenant string) (iter.Seq[[]byte], error) {
-	return s.items(request, tenant, true)
+func (s Signal) TypedItems(request []byte, tenant string, reserve storedhttp.Reserve) (iter.Seq[[]byte], error) {
+	return s.items(request, tenant, &output{typed: true, reserve: reserve})
 }
 
-func (s Signal) items(request []byte, tenant string, typed bool) (iter.Seq[[]byte], error) {
-	all := message{s.request.ProtoReflect().Descriptor(), request, typed}.items
+func (s Signal) items(request []byte, tenant string, out *output) (iter.Seq[[]byte], error) {
+	all := message{s.request.ProtoReflect().Descriptor(), request, out}.items
 	head := appendString([]byte(`{"signal":`), []byte(strings.TrimPrefix(s.Path, "/v1/")))
 	if tenant != "" {
 		head = appendString(appendName(head, "tenant"), []byte(tenant))
 	}
 	count, shared := 0, 0
 	for it := range all {
+		if out.full {
+			return nil, fmt.Errorf("%s: a resource, scope or metric: %w", s.Path, ErrItemTooLarge)
+		}
 		count++
 		shared += len(head) + len(it.metric) + len(it.scope) + len(it.resource)
 		if count > MaxItems || shared > maxSharedBytes {
@@ -52,10 +58,15 @@ func (s Signal) items(request []byte, tenant string, typed bool) (iter.Seq[[]byt
 				"have the sender make smaller batches", s.Path, MaxItems, maxSharedBytes>>20)
 		}
 	}
+	out.full = false // the last resource may have no items
 	return func(yield func([]byte) bool) {
 		var text []byte
 		for it := range all {
 			text = it.appendTo(append(text[:0], head...))
+			if !out.fits(len(text)) {
+				text = nil
+				out.full = false
+			}
 			if !yield(text) {
 				return
 			}
@@ -121,6 +132,9 @@ func (it item) appendTo(dst []byte) []byte {
 	}
 	dst = append(dst, it.metric...)
 	dst = it.appendMembers(dst, written)
+	if !it.fits(len(dst) + len(it.scope) + len(it.resource)) {
+		return dst
+	}
 	dst = append(dst, it.scope...)
 	dst = append(dst, it.resource...)
 	return append(dst, '}')

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"unicode/utf8"
+
+	"github.com/weir-agent/weir/internal/storedhttp"
 )
 
 // examples has a request and its items for each signal. Ids follow from the items' bytes, which must not change.
@@ -48,7 +50,7 @@ func TestItems(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		items, err := signal.Items(request, "")
+		items, err := signal.Items(request, "", storedhttp.Unlimited)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -66,7 +68,7 @@ func TestItemsThatWouldMultiplyAreRefused(t *testing.T) {
 	logs := Signals()[0]
 	request, _ := logs.FromJSON(fmt.Appendf(nil, `{"resourceLogs":[{"scopeLogs":[{"scope":{"name":%q},"logRecords":[%s{}]}]}]}`,
 		strings.Repeat("x", 1<<19), strings.Repeat("{},", 1<<11)))
-	if _, err := logs.Items(request, ""); err == nil {
+	if _, err := logs.Items(request, "", storedhttp.Unlimited); err == nil {
 		t.Error("half a megabyte may become a gigabyte")
 	}
 }
@@ -81,7 +83,7 @@ func FuzzItemsAreJSON(f *testing.F) {
 			if signal.Check(request) != nil {
 				continue
 			}
-			items, err := signal.Items(request, "a")
+			items, err := signal.Items(request, "a", storedhttp.Unlimited)
 			if err != nil {
 				continue
 			}

@@ -67,7 +67,8 @@ func SignalOf(path string) (Signal, bool) {
 // JSONCost estimates the memory that FromJSON needs, in bytes.
 func JSONCost(text []byte) int {
 	messages := bytes.Count(text, []byte("{")) + bytes.Count(text, []byte("null"))
-	return len(text) + 160*messages
+	numbers := bytes.Count(text, []byte(",")) // an upper bound on the elements of packed lists
+	return len(text) + max(160*messages, 24*numbers)
 }
 
 // FromJSON converts an export request from OTLP's JSON to protobuf. It leaves out unknown fields, as
@@ -77,7 +78,7 @@ func (s Signal) FromJSON(text []byte) ([]byte, error) {
 	options := protojson.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: MaxDepth}
 	text = bytes.TrimPrefix(text, []byte("\ufeff"))
 	err := options.Unmarshal(text, m.Interface())
-	if err != nil && json.Valid(text) {
+	if err != nil && len(text) <= maxRepairBytes && json.Valid(text) {
 		err = options.Unmarshal(repair(nil, gjson.ParseBytes(text), maxRepairDepth), m.Interface())
 	}
 	if err != nil {

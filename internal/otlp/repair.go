@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/tidwall/gjson"
 )
@@ -13,6 +14,8 @@ import (
 const (
 	// maxRepairDepth bounds the time for a repair, which scans each level again. Deeper values stay as they are.
 	maxRepairDepth = 32
+	// maxRepairBytes bounds the memory for a repair, which can make a string six times as long.
+	maxRepairBytes = 16 << 20
 	// maxMembers bounds the memory for one object. No message has nearly as many fields.
 	maxMembers = 256
 )
@@ -22,6 +25,9 @@ const (
 func repair(dst []byte, v gjson.Result, depth int) []byte {
 	switch {
 	case v.Type == gjson.String:
+		if utf8.ValidString(v.Raw) && !strings.Contains(v.Raw, `\u`) { // nothing can be broken
+			return append(dst, v.Raw...)
+		}
 		var text string
 		_ = json.Unmarshal([]byte(v.Raw), &text) // it is valid, and each broken character becomes U+FFFD
 		return appendString(dst, []byte(text))

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"strings"
 
@@ -29,20 +28,14 @@ func SignalOfRequest(r *record.Request) (Signal, bool) {
 }
 
 // Message returns the body of a stored export as checked protobuf. The result may be body itself.
-func (s Signal) Message(header http.Header, body []byte) ([]byte, error) {
-	message, err := decompress(body, header.Get("Content-Encoding"))
+func (s Signal) Message(header http.Header, body []byte, reserve storedhttp.Reserve) ([]byte, error) {
+	message, err := storedhttp.ReadBody(body, header.Get("Content-Encoding"), MaxMessageBytes, reserve)
 	switch {
 	case err != nil:
 	case !strings.HasPrefix(strings.ToLower(header.Get("Content-Type")), TypeJSON):
 		err = s.Check(message)
-	case JSONCost(message) > maxJSONCost:
-		err = errors.New("the JSON has too many objects")
 	default:
-		text := message
-		message, err = s.FromJSON(text)
-		if err == nil && len(message) == 0 && !s.IsEmptyJSON(text) {
-			err = errors.New("the body has no field that belongs to this signal")
-		}
+		message, err = s.fromStoredJSON(message, reserve)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", s.Path, err)
@@ -50,17 +43,17 @@ func (s Signal) Message(header http.Header, body []byte) ([]byte, error) {
 	return message, nil
 }
 
-func decompress(body []byte, encoding string) ([]byte, error) {
-	if storedhttp.IsPlain(encoding) {
-		return body, nil
+func (s Signal) fromStoredJSON(text []byte, reserve storedhttp.Reserve) ([]byte, error) {
+	cost := JSONCost(text)
+	if cost > maxJSONCost {
+		return nil, errors.New("the JSON has too many objects")
 	}
-	in, err := storedhttp.Decompress(body, encoding)
-	if err != nil {
+	if err := reserve(cost); err != nil {
 		return nil, err
 	}
-	message, err := io.ReadAll(io.LimitReader(in, MaxMessageBytes+1))
-	if len(message) > MaxMessageBytes {
-		return nil, fmt.Errorf("the decompressed body is larger than %d MiB", MaxMessageBytes>>20)
+	message, err := s.FromJSON(text)
+	if err == nil && len(message) == 0 && !s.IsEmptyJSON(text) {
+		return nil, errors.New("the body has no field that belongs to this signal")
 	}
 	return message, err
 }

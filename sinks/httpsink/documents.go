@@ -61,13 +61,25 @@ func (d *document) add(name, value string) { d.text = appendMember(d.text, name,
 // isLine reports whether the record is plain text, a line with details, or an OpenTelemetry item.
 func (d *document) isLine() bool { return d.isText() || d.record.Details != nil }
 
+func (d *document) isWrittenByWeir() bool {
+	return d.isText() || bytes.Equal(d.record.Details, d.record.Payload)
+}
+
+// addUnderFreeName adds a builtin field, with the prefix weir_ if the record uses its name.
+func (d *document) addUnderFreeName(builtin string) {
+	name := builtin
+	if d.has(name) {
+		name = "weir_" + name
+	}
+	d.add(name, d.record.Get(builtin).Str)
+}
+
 // origin yields the top-level fields that say where a line was written. An application's own object gets only its
 // container's names, because it often uses the other names itself.
 func (d *document) origin(hostName string) iter.Seq2[string, string] {
 	return func(yield func(name, value string) bool) {
 		r := d.record
-		isWrittenByWeir := d.isText() || bytes.Equal(r.Details, r.Payload)
-		if isWrittenByWeir && !yield(hostName, r.Get("host").Str) {
+		if d.isWrittenByWeir() && !yield(hostName, r.Get("host").Str) {
 			return
 		}
 		places := []string{"namespace", "pod", "container"}

@@ -323,14 +323,17 @@ func (d *document) takeOut(names []string) string {
 	if d.isText() {
 		return string(appendMember([]byte("{"), "message", string(d.record.Payload))) + "}"
 	}
-	var kept, taken []string
+	var kept, taken strings.Builder
 	for name, value := range d.own.ForEach {
+		to := &kept
 		if slices.Contains(names, rootOf(name.Str)) {
-			taken = append(taken, name.Raw+":"+value.Raw)
-		} else {
-			kept = append(kept, name.Raw+":"+value.Raw)
+			to = &taken
 		}
+		if to.Len() > 0 {
+			to.WriteByte(',')
+		}
+		to.WriteString(name.Raw + ":" + value.Raw)
 	}
-	d.own = gjson.Parse("{" + strings.Join(kept, ",") + "}")
-	return "{" + strings.Join(taken, ",") + "}"
+	d.own = gjson.Parse("{" + kept.String() + "}")
+	return "{" + taken.String() + "}"
 }

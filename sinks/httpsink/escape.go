@@ -91,7 +91,9 @@ func (e *escaper) action(pipe *parse.PipeNode) {
 
 // asText prints a value. Parts of a JSON document are printed as JSON.
 func asText(v any) (string, error) {
-	switch v.(type) {
+	switch v := v.(type) {
+	case string:
+		return v, nil
 	case nil, map[string]any, []any:
 		return templateJSON(v)
 	}

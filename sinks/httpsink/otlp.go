@@ -9,6 +9,7 @@ import (
 	"math"
 	"strings"
 
+	"github.com/tidwall/gjson"
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/weir-agent/weir/sinks"
@@ -30,10 +31,8 @@ func (s *settings) useOTLP() {
 	}
 	s.Payload = PayloadJSON
 	s.vet = func(payload []byte) error { // receivers ignore unknown fields, and accept an empty request
-		var fields map[string]json.RawMessage
-		_ = json.Unmarshal(payload, &fields) // another value has no fields
-		for name := range fields {
-			if strings.HasPrefix(strings.ToLower(strings.ReplaceAll(name, "_", "")), want) {
+		for name := range gjson.ParseBytes(payload).ForEach {
+			if strings.HasPrefix(strings.ToLower(strings.ReplaceAll(name.Str, "_", "")), want) {
 				return nil
 			}
 		}

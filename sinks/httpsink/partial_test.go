@@ -62,7 +62,7 @@ func TestBulkSkipsUnsentRecords(t *testing.T) {
 	t.Parallel()
 	e := newEndpoint(t, func(_ int, w http.ResponseWriter, _ *request) {
 		fmt.Fprint(w,
-			`{"errors":true,"items":[{"index":{"status":400,"error":{"type":"x","reason":"no \u0000 good"}}},{"index":{"status":201}}]}`)
+			`{"errors":true,"items":[{"index":{"status":400,"error":{"type":"x","reason":"not \u0000 valid"}}},{"index":{"status":201}}]}`)
 	})
 	s := sinktest.Open(t, New, Options{URL: e.URL, Format: FormatNDJSON, Partial: PartialBulk})
 	out := s.Deliver(t.Context(), sinktest.BatchOf("no\nline", "bad", "good"))

@@ -30,6 +30,7 @@ const (
 // The values of Options.AddedFields.
 const (
 	addedAuto = "auto"
+	addedAll  = "all"
 	addedFlat = "flat"
 	addedNone = "none"
 )
@@ -60,6 +61,8 @@ type preset struct {
 	warning string
 	// ordered is set if each shard must send one request at a time.
 	ordered bool
+	// namesEveryFile is all that added_fields = "all" has beyond "auto".
+	namesEveryFile bool
 	// index is Options.Index, parsed.
 	index field.Template
 	// VictoriaLogs takes the time and the message from the first of these fields that an entry has.
@@ -78,8 +81,8 @@ func (o *Options) declarePreset(s *setting.Section) {
 	s.Text("id_field", &o.IDField, "", "For the presets clickhouse, elasticsearch, loki and victorialogs: the name under "+
 		"which the record's id is stored, like weir_id. Empty: none.")
 	s.Choice("added_fields", &o.AddedFields, "For the presets elasticsearch and victorialogs: how a line's time and "+
-		"origin are added. auto avoids mapping conflicts, flat always uses top-level fields like pod, and none adds "+
-		"neither.", addedAuto, addedFlat, addedNone)
+		"origin are added. auto avoids mapping conflicts. all is like auto, and names the file and host of every tailed "+
+		"line. flat always uses top-level fields like pod. none adds nothing.", addedAuto, addedFlat, addedNone, addedAll)
 	s.Text("index", &o.Index, "", "For the preset elasticsearch: the index or data stream, like "+
 		"logs-{namespace}-{date}. Empty: the one in the URL.")
 	s.Int("max_streams", &o.MaxStreams, 0, "Limit on the Loki streams or the indexes that fields choose within an hour. "+
@@ -99,6 +102,10 @@ func (s *settings) applyPreset(f *setting.Faults) {
 	s.tokenHeader, s.tokenPrefix = "Authorization", "Bearer "
 	s.presetHeader = http.Header{}
 	s.checkPresetSettings(f)
+	if s.AddedFields == addedAll {
+		s.AddedFields = addedAuto
+		s.namesEveryFile = true
+	}
 	if s.url == nil {
 		return
 	}

@@ -112,6 +112,7 @@ func (s *Sink) deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 func (a *attempt) send(ctx context.Context) []sinks.Outcome {
 	cfg := a.sink.cfg
 	a.encode = cfg.encode
+	a.reserve = opening.ReserveIn(ctx)
 	switch {
 	case cfg.oneByOne():
 		return a.sendEach(ctx, a.batch.Records)
@@ -130,9 +131,10 @@ func (a *attempt) send(ctx context.Context) []sinks.Outcome {
 // attempt is the state of one Deliver call.
 type attempt struct {
 	*httpclient.Attempt
-	sink   *Sink
-	batch  sinks.Batch
-	encode encoder // nil unless a preset replaces the template
+	sink    *Sink
+	batch   sinks.Batch
+	encode  encoder // nil unless a preset replaces the template
+	reserve storedhttp.Reserve
 
 	dry bool // nothing reaches the server
 	// lookupFailure is set once a lookup has found the server unavailable. Further lookups are skipped.

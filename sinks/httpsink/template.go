@@ -14,6 +14,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/field"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/storedhttp"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/jsonscan"
 	"github.com/weir-agent/weir/wab/record"
@@ -34,8 +35,11 @@ type templateRecord struct {
 
 // templateFuncs are the extra functions available in sink.http.record.
 var templateFuncs = template.FuncMap{
-	"json":   templateJSON,
-	"base64": func(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) },
+	"json":     templateJSON,
+	"base64":   func(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) },
+	"html":     limited(template.HTMLEscaper),
+	"js":       limited(template.JSEscaper),
+	"urlquery": limited(template.URLQueryEscaper),
 	// unix formats a time as Unix seconds with an exact nanosecond fraction.
 	"unix": func(t time.Time) string { return fmt.Sprintf("%d.%09d", t.Unix(), t.Nanosecond()) },
 }
@@ -45,6 +49,9 @@ var errNotUTF8 = errors.New("the payload is not UTF-8, which JSON requires: use 
 func templateJSON(v any) (string, error) {
 	if s, ok := v.(string); ok && !utf8.ValidString(s) {
 		return "", errNotUTF8
+	}
+	if s, ok := v.(string); ok && !fitsAsString(s) {
+		return "", errRenderedTooLarge
 	}
 	var out strings.Builder
 	enc := json.NewEncoder(&out)
@@ -84,7 +91,7 @@ func (s *settings) checkTemplate(f *setting.Faults) {
 	s.escapeActions(t)
 	// Report only unknown fields of templateRecord. Real records may have .JSON keys that the
 	// sample lacks.
-	err = s.execute(io.Discard, field.NewReader("", "").Open(&sampleRecord, 0))
+	err = s.execute(io.Discard, field.NewReader("", "").Open(&sampleRecord, 0), storedhttp.Unlimited)
 	if err != nil && strings.Contains(err.Error(), "templateRecord") {
 		f.Add("record", "%s: the fields are Payload, JSON, ID, Segment, Index, Appended, Time and Host",
 			templateReason(err))
@@ -100,7 +107,7 @@ func templateReason(err error) string {
 	return strings.ReplaceAll(text, " in type httpsink.templateRecord", "")
 }
 
-func (s *settings) execute(w io.Writer, r *field.Record) error {
+func (s *settings) execute(w io.Writer, r *field.Record, reserve storedhttp.Reserve) error {
 	at := r.Appended
 	if s.TimeField != "" {
 		at = r.Time()
@@ -115,6 +122,13 @@ func (s *settings) execute(w io.Writer, r *field.Record) error {
 		}
 		if loss := jsonscan.Loss(r.Payload, false); loss != "" && strings.Contains(s.Record, ".JSON") {
 			return errors.New("parsing would alter the record, because " + loss)
+		}
+		size := parsedBytes(r.Payload)
+		if size > maxParsedBytes {
+			return errParsedTooLarge
+		}
+		if err := reserve(int(size)); err != nil {
+			return err
 		}
 		dec := json.NewDecoder(bytes.NewReader(r.Payload))
 		dec.UseNumber() // preserve large numbers exactly
@@ -138,6 +152,10 @@ func (a *attempt) appendTemplate(dst []byte, batch sinks.Batch, out []sinks.Outc
 			continue
 		}
 		before := b.Len()
+		if before > cap(dst)+maxRenderedBytes { // dst has room for the records as they are stored
+			fill(out, sinks.Outcome{Verdict: sinks.Split, Reason: "the batch is too large once it is rendered"})
+			return dst, 0
+		}
 		if sent > 0 {
 			b.WriteString(s.Separator)
 		}
@@ -156,11 +174,16 @@ func (a *attempt) appendTemplate(dst []byte, batch sinks.Batch, out []sinks.Outc
 // render appends r as the preset or the template has it.
 func (a *attempt) render(b *bytes.Buffer, r *field.Record) error {
 	if a.encode != nil {
+		if !fitsAsString(r.Payload) && !json.Valid(r.Payload) {
+			return errRenderedTooLarge
+		}
 		text, err := a.encode(b.AvailableBuffer(), r)
-		b.Write(text)
+		if err == nil {
+			b.Write(text)
+		}
 		return err
 	}
-	if err := a.sink.cfg.execute(b, r); err != nil {
+	if err := a.sink.cfg.execute(&recordWriter{body: b, reserve: a.reserve}, r, a.reserve); err != nil {
 		return errors.New("sink.http.record: " + templateReason(err))
 	}
 	return nil

@@ -93,6 +93,10 @@ func (w *victoriaWrite) appendDocument(dst []byte, r *field.Record, copiesMessag
 			d.add(name, value)
 		}
 	}
+	if describes && cfg.namesEveryFile && !d.isWrittenByWeir() {
+		d.addUnderFreeName("host")
+		d.addUnderFreeName("file")
+	}
 	text, err := d.end(cfg.IDField)
 	if err != nil {
 		return text, err

@@ -165,6 +165,9 @@ func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	if n == 0 {
 		return out
 	}
+	if err := sqlsink.ReserveMemory(ctx, b, *s.opts.Columns); err != nil {
+		return sqlsink.Fill(out, sinks.Outcome{Verdict: sinks.Retry, Unsent: true, Reason: err.Error()})
+	}
 	ctx, a := patience.Begin(ctx, b, s.opts.Timeout, errTimeout)
 	defer a.End()
 	o := a.Mark(outcomeOf(a.Cause(s.insert(ctx, a, b, out))))

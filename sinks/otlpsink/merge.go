@@ -4,6 +4,7 @@ package otlpsink
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"iter"
 	"maps"
@@ -29,7 +30,7 @@ type request struct {
 
 // merge returns the requests that deliver records. Records are merged, up to limit bytes, if they have
 // the same signal and headers. It sets the outcomes in out of those that cannot be sent.
-func (s *Sink) merge(records []record.Record, limit int, out []sinks.Outcome) iter.Seq[*request] {
+func (s *Sink) merge(ctx context.Context, records []record.Record, limit int, out []sinks.Outcome) iter.Seq[*request] {
 	return func(yield func(*request) bool) {
 		open, size := map[string]*request{}, 0 // the limit is for all together, which bounds memory
 		// Neighbours mostly share their head, and then go into the same request.
@@ -39,6 +40,7 @@ func (s *Sink) merge(records []record.Record, limit int, out []sinks.Outcome) it
 			for key, r := range open {
 				delete(open, key)
 				r.message = bytes.Join(r.parts, nil) // a request is one repeated field
+				r.parts = nil
 				if !yield(r) {
 					return false
 				}
@@ -50,7 +52,7 @@ func (s *Sink) merge(records []record.Record, limit int, out []sinks.Outcome) it
 		var r record.Record
 		for i := range records {
 			r = records[i]
-			signal, message, err := s.decode(&r)
+			signal, message, err := s.decode(ctx, &r)
 			if err != nil {
 				out[i] = sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Reason: sinks.CleanReason(err.Error())}
 				continue
@@ -84,12 +86,12 @@ func requestFor(open map[string]*request, signal otlp.Signal, head *record.Reque
 }
 
 // decode opens r. It returns the export request in it, or else one that has the record as a log record.
-func (s *Sink) decode(r *record.Record) (otlp.Signal, []byte, error) {
+func (s *Sink) decode(ctx context.Context, r *record.Record) (otlp.Signal, []byte, error) {
 	if err := opening.OpenRequest(r); err != nil {
 		return otlp.Signal{}, nil, err
 	}
 	if signal, ok := otlp.SignalOfRequest(r.Request); ok {
-		message, err := signal.Message(r.Request.Header, r.Payload)
+		message, err := signal.Message(r.Request.Header, r.Payload, opening.ReserveIn(ctx))
 		return signal, message, err
 	}
 	if r.Request != nil {

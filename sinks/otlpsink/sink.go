@@ -140,7 +140,7 @@ func (s *Sink) deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 		}
 		return o.Verdict == sinks.Delivered
 	}
-	requests := s.merge(b.Records, s.set.MergeBytes, out)
+	requests := s.merge(ctx, b.Records, s.set.MergeBytes, out)
 	if b.Serial {
 		sendSerially(b, requests, send, out)
 	} else {

@@ -59,7 +59,7 @@ func (r *receiver) serve(t *testing.T, protocol string) (url string) {
 	if protocol == ProtocolHTTP {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 			packed, _ := io.ReadAll(req.Body)
-			body, err := otlp.Signals()[0].Message(req.Header, packed)
+			body, err := otlp.Signals()[0].Message(req.Header, packed, storedhttp.Unlimited)
 			m := new(logs.ExportLogsServiceRequest)
 			if err != nil || proto.Unmarshal(body, m) != nil {
 				w.WriteHeader(http.StatusBadRequest)
