@@ -177,7 +177,7 @@ var edges = map[string][]string{
 		"internal/setting", "wab/record", "github.com/tidwall/gjson",
 	},
 	"sinks/internal/sqlsink/sqltest": {
-		"sinks", "sinks/sinktest",
+		"internal/launch", "internal/launch/launchtest", "sinks", "sinks/sinktest",
 	},
 	"sinks/natssink": {
 		"internal/field",

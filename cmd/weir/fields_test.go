@@ -1,6 +1,10 @@
 package main
 
 import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -24,5 +28,33 @@ func TestAFieldThatNeverMatchesIsNamed(t *testing.T) {
 				t.Errorf("%s: %s", step.field, out)
 			}
 		}
+	}
+}
+
+func TestTheLogStoreExamplesNameTheFileAndHost(t *testing.T) {
+	host, _ := os.Hostname()
+	for _, store := range []string{"loki", "victorialogs", "elasticsearch", "datadog", "splunk"} {
+		t.Run(store, func(t *testing.T) {
+			t.Parallel()
+			page, err := os.ReadFile("../../docs/receivers/" + store + ".md")
+			if err != nil {
+				t.Fatal(err)
+			}
+			example := regexp.MustCompile("(?s)```toml\n(.*?)```").FindStringSubmatch(string(page))[1]
+			example = regexp.MustCompile(`http://[\d.:]+`).ReplaceAllString(example, "URL")
+			a, path := newOwnAPI(t), filepath.Join(t.TempDir(), "app.log")
+			writeFile(t, path, `{"text":"paid","file":"main.go"}`+"\n")
+			a.startWith(example + "[source.file]\npaths = ['" + path + "']")
+			sent := ""
+			a.Await("the line", func() bool {
+				a.mu.Lock()
+				defer a.mu.Unlock()
+				sent = fmt.Sprint(a.received)
+				return strings.Contains(sent, "paid")
+			})
+			if !strings.Contains(sent, path) || !strings.Contains(sent, `"`+host+`"`) || !strings.Contains(sent, "main.go") {
+				t.Error(sent)
+			}
+		})
 	}
 }

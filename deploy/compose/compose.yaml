@@ -11,6 +11,7 @@ services:
       WEIR_SOURCE_OTLP_LISTEN: 0.0.0.0:4317,0.0.0.0:4318
       WEIR_SOURCE_OTLP_ALLOW_UNAUTHENTICATED: "true"
       WEIR_SOURCE_OTLP_HOSTS: weir
+      WEIR_WAB_COMPRESSION: zstd
       WEIR_SINK: otlp
       WEIR_SINK_URL: https://collector.example.com:4317
     ports:

@@ -15,6 +15,8 @@ data:
 
     [wab]
     max_bytes = "4GiB"
+    # Pod metadata is repeated in every record, and compresses well.
+    compression = "zstd"
 
     [sink]
     type = "otlp"

@@ -14,6 +14,7 @@ data:
     [wab]
     # With the dead letters, less than the volume's sizeLimit, at which the pod would be evicted.
     max_bytes = "1GiB"
+    compression = "zstd"
 
     [drain]
     deadletter_max_bytes = "256MiB"

@@ -19,7 +19,7 @@ import (
 )
 
 // bouncer starts PgBouncer in transaction mode, and returns its address.
-func bouncer(t *testing.T, server *pgtest.Server) string {
+func bouncer(t testing.TB, server *pgtest.Server) string {
 	program := sinktest.Program(t, "pgbouncer", "make sinks-servers")
 	address := testaddr.Reserve(t)
 	host, port, _ := net.SplitHostPort(server.Address)
