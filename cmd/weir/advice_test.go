@@ -226,6 +226,7 @@ var adviceCases = map[string]adviceCase{
 var adviceElsewhere = map[string]string{
 	"stopping":        "TestRunbookProcedures", // The disk does not outlive weir
 	"source_busy":     "TestRunbookProcedures", // A hub does not take records
+	"field_unmatched": "TestAFieldThatNeverMatchesIsNamed",
 	"source_unrouted": "TestAdviceOnOTLP",
 	"items_discarded": "TestAdviceOnOTLP",
 }

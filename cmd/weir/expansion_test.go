@@ -90,11 +90,15 @@ func TestLargestRecordsFitInTheManifestsMemory(t *testing.T) {
 		{"OTLP", longBody, toOTLP, ""},
 		{"OTLP JSON with text", largeJSONExport(`{"body":{"stringValue":"`, "<", `"}}`, 60<<20), toFile, tooBig},
 		{"OTLP JSON with objects", largeJSONExport("", "{},", "{}", 3<<20), toOTLP, ""},
-		{"OTLP JSON to repair", largeJSONExport(`{"body":{"stringValue":"\ud800`, "<", `"}}`, 16<<20), toOTLP, ""},
+		{"OTLP JSON to repair", largeJSONExport(`{"body":{"stringValue":"\ud800`, "\xff", `"}}`, 16<<20), toOTLP, ""},
 		{"OTLP log record", controls, toOTLP, ""},
 		{"jsonl", controls, toFile, ""},
 		{"s3", controls, "type = 's3'\n[sink.s3]\nendpoint = 'URL'\nbucket = 'bucket'\npath_style = true\n" +
 			"region = 'test'\naccess_key = 'test'\nsecret_key_env = 'TEST_SECRET'", ""},
+		{"several sinks", controls, strings.Join([]string{
+			"name = 'a'\nfile.path = 'DIR/a'", "name = 'b'\nfile.path = 'DIR/b'", "name = 'c'\nfile.path = 'DIR/c'",
+			"name = 'd'\nfile.path = 'DIR/d'", "name = 'e'\nfile.path = 'DIR/e'\n" + toFile,
+		}, "\n"+toFile+"\n[[sink]]\n"), ""},
 		{"json", controls, toHTTP + "format = 'json'", ""},
 		{"elasticsearch", controls, preset("elasticsearch"), tooBig},
 		{"elasticsearch that just fits", quotes, preset("elasticsearch"), ""},
@@ -120,8 +124,9 @@ func TestLargestRecordsFitInTheManifestsMemory(t *testing.T) {
 			if c.input.path == "/" {
 				source = fmt.Sprintf("[source.http]\nformat = 'record'\nlisten = %q\n", address)
 			}
+			sink := strings.ReplaceAll(withDatabase(t, c.sink), "DIR", t.TempDir())
 			// As in a crash loop, the records are in the log at the start.
-			a.startWith(source + "[drain]\nbatch_records = 1\n[sink]\n" + withDatabase(t, c.sink))
+			a.startWith(source + "[drain]\nbatch_records = 1\n[[sink]]\n" + sink)
 			a.run("drain pause", 0)
 			c.input.post(t, address, *expansionCopies)
 			a.Kill()

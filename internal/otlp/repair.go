@@ -1,6 +1,7 @@
 package otlp
 
 import (
+	"bytes"
 	"encoding/json"
 	"maps"
 	"slices"
@@ -14,7 +15,7 @@ import (
 const (
 	// maxRepairDepth bounds the time for a repair, which scans each level again. Deeper values stay as they are.
 	maxRepairDepth = 32
-	// maxRepairBytes bounds the memory for a repair, which can make a string six times as long.
+	// maxRepairBytes bounds the memory for a repair, which copies each broken string several times.
 	maxRepairBytes = 16 << 20
 	// maxMembers bounds the memory for one object. No message has nearly as many fields.
 	maxMembers = 256
@@ -30,7 +31,11 @@ func repair(dst []byte, v gjson.Result, depth int) []byte {
 		}
 		var text string
 		_ = json.Unmarshal([]byte(v.Raw), &text) // it is valid, and each broken character becomes U+FFFD
-		return appendString(dst, []byte(text))
+		out := bytes.NewBuffer(dst)
+		encoder := json.NewEncoder(out)
+		encoder.SetEscapeHTML(false)
+		_ = encoder.Encode(text) // a string always encodes
+		return out.Bytes()
 	case depth > 0 && v.IsObject():
 		return repairObject(dst, v, depth-1)
 	}
