@@ -95,7 +95,7 @@ func (s *session) admit(b batch) {
 	if b.len() > 0 {
 		added.oldest = b.records[0].Appended
 	}
-	if added.pieces > 0 && b.storeEnd {
+	if added.pieces > 0 && b.storeEnd && !s.drain.to.IgnoresBatchKey {
 		added.unmarked = true
 		s.jobs.cursorDue = true
 	}

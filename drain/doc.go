@@ -23,7 +23,8 @@
 //   - After a clean shutdown, all marks are on disk.
 //   - If Linger cut a batch short, its end is stored before it is sent. The contents of a full
 //     batch (BatchRecords or BatchBytes) depend only on where it starts, so its end is stored
-//     lazily, within wab.Options.CursorInterval.
+//     lazily, within wab.Options.CursorInterval. So is every end for a sink with
+//     sinks.Abilities.IgnoresBatchKey.
 //   - Batches may differ if the options changed between runs, the log cannot store its cursor,
 //     or damage removed records. Record ids never change.
 //
@@ -38,7 +39,7 @@
 // A lane is the records of one sinks.Stream in one shard. At a hub, an ordered stream has a lane for each
 // group of senders (senders.go). Each shard has a session, which carries out the decisions for its lanes:
 //
-//	feed, origin           read batches from the shard
+//	feed, feeder, origin   read batches from the shard
 //	admit, window, piece   hold the records between the cursor and the feed
 //	send, answer           send the oldest records, and apply each answer
 //	probe                  try later records while the oldest fail

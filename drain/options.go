@@ -88,7 +88,8 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Bytes("batch_bytes", &o.BatchBytes, 4<<20, "Maximum payload bytes in a batch. A larger record is sent alone.").
 		Between(1, maxBatchBytes)
 	s.Time("linger", &o.Linger, 200*time.Millisecond, "How long a partial batch waits for more records, counted "+
-		"from its first record, and at most half of max_age. 0: send immediately.")
+		"from its first record, and at most half of max_age. 0: send immediately. Unless this is set, the HTTP "+
+		"formats raw and request send immediately, because each record is a request of its own.")
 	s.Int("max_in_flight", &o.MaxInFlight, 0, "Maximum batches in flight per shard. 0: as many as speed up "+
 		"delivery. 1: one request at a time, in strict order for each tenant and signal, except for a "+
 		"record that keeps failing. If the sink's concurrency is set above 1, that batch is sent in parallel.").

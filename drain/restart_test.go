@@ -455,3 +455,24 @@ func TestCountsAddUp(t *testing.T) {
 		})
 	})
 }
+
+func TestOnlyASinkWithBatchKeysWaitsForTheCursor(t *testing.T) {
+	for ignores, want := range map[bool]int{false: 1, true: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			disk := vfstest.NewDisk()
+			b := openFixture(t, disk, vfstest.NewDisk(), 1)
+			s := scripted(holdAll)
+			b.run(able{s, sinks.Abilities{IgnoresBatchKey: ignores}}, Options{Linger: -1})
+			b.push(0, "one")
+			synctest.Wait()
+			restarted := openFixture(t, disk.Image(vfstest.Choice{Keep: vfstest.KeepAll}), vfstest.NewDisk(), 1)
+			_, marks := restarted.log.Shards()[0].Cursor()
+			if len(s.calls()) != 1 || len(marks) != want {
+				t.Errorf("ignores the key %v: %d calls and %d stored marks, want 1 and %d", ignores, len(s.calls()),
+					len(marks), want)
+			}
+			_, _ = restarted.log.Close(), restarted.dead.Close()
+			b.close()
+		})
+	}
+}

@@ -34,6 +34,9 @@ type Abilities struct {
 	// ReportsProgress says that the sink calls Batch.Progress. The context of its calls then has no
 	// deadline, and is canceled only after a time without progress.
 	ReportsProgress bool
+	// IgnoresBatchKey says that the destination does not recognize a duplicate by its batch. The drain then
+	// saves a sync for each partial batch, and may form other batches after a crash.
+	IgnoresBatchKey bool
 
 	// TakesRequests asks for stored HTTP requests with their Record.Request. Any other sink gets only the body.
 	TakesRequests bool
@@ -126,7 +129,8 @@ func AbilitiesOf(s Sink) (a Abilities) {
 type Batch struct {
 	Shard   int
 	Records []record.Record
-	// Key is record.BatchKey(Records). It is stable across attempts and restarts.
+	// Key is record.BatchKey(Records). It is stable across attempts, and across restarts unless the sink has
+	// Abilities.IgnoresBatchKey.
 	Key record.ID
 	// Attempt numbers the attempts at this batch, from 1. It resets when the daemon restarts.
 	Attempt int

@@ -20,6 +20,7 @@ func (s *Sink) Abilities() sinks.Abilities {
 		UnmatchedFields: s.cfg.fields.Unmatched,
 	}
 	if a.OneByOne {
+		a.IgnoresBatchKey = true
 		a.Parallel = s.cfg.parallel
 		a.MaxRequests = s.cfg.mostRequests
 		a.RequestsPerBatch = s.cfg.mostRequests

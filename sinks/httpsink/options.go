@@ -199,6 +199,12 @@ func (o *Options) OrderSetting() string {
 	return ""
 }
 
+// OneByOne reports whether the sink will send each record in a request of its own.
+func (o *Options) OneByOne() bool {
+	s, _ := resolve(*o) // Check reports the errors
+	return s.oneByOne()
+}
+
 // MaxRetryAfter returns the longest delay that the endpoint can request.
 func (o *Options) MaxRetryAfter() time.Duration { return o.RetryAfterMax }
 

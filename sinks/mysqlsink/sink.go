@@ -152,7 +152,10 @@ func (s *Sink) Close() error {
 
 // Abilities implements sinks.Able.
 func (s *Sink) Abilities() sinks.Abilities {
-	return sinks.Abilities{ReportsProgress: true, FieldFallbacks: s.fields.Fallbacks, UnmatchedFields: s.fields.Unmatched}
+	return sinks.Abilities{
+		ReportsProgress: true, IgnoresBatchKey: true,
+		FieldFallbacks: s.fields.Fallbacks, UnmatchedFields: s.fields.Unmatched,
+	}
 }
 
 // Deliver inserts the records of b with one statement. See sinks.Sink.

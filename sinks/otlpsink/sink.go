@@ -97,6 +97,7 @@ func (s *Sink) Close() error {
 func (s *Sink) Abilities() sinks.Abilities {
 	return sinks.Abilities{
 		ReportsProgress:  true,
+		IgnoresBatchKey:  true,
 		RequestsPerBatch: s.concurrency(),
 		Parallel:         s.set.Concurrency > 1,
 		RequestBytes:     s.set.MergeBytes,

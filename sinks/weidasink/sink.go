@@ -135,6 +135,7 @@ func (s *Sink) Abilities() sinks.Abilities {
 		ReportsProgress: true, Forwards: true, Stream: opening.Streams(streamOf),
 		Identity: s.key, Fallback: s.Fallback, Backlog: s.reportBacklog,
 		PerSender: true, NeedsOrder: s.needsOrder.Load,
+		IgnoresBatchKey: true,
 	}
 }
 

@@ -53,6 +53,8 @@ type Config struct {
 	loader *setting.Loader // has the values as they were given; set by Load
 	// atStart is the configuration with which the sources were opened, if this one comes from a reload.
 	atStart *Config
+
+	lingerGiven bool // drain.linger is set
 }
 
 // WAB is the [wab] section, which configures the log.
@@ -308,6 +310,7 @@ func (c *Config) Check(l *setting.Loader) {
 	if isHub && l.Origin("runtime.memory_limit") == "" {
 		c.Runtime.MemoryLimit = hubMemoryLimit
 	}
+	c.lingerGiven = l.Origin("drain.linger") != ""
 	c.checkSinks(l)
 	c.checkRoutes(l, sources)
 }

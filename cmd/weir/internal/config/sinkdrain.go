@@ -8,18 +8,24 @@ import (
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/units"
+	"github.com/weir-agent/weir/sinks"
 )
 
 // sinkDrain is the [sink.drain] section.
 type sinkDrain struct {
 	drain.Options
 	given []string // the keys that replace those of [drain]
+	// immediate means that no linger is set, and that the sink would gain nothing from the default.
+	immediate bool
 }
 
 // DrainOf returns the settings for the delivery to s.
 func (c *Config) DrainOf(s *Sink) drain.Options {
 	o := c.Drain.Options
 	setting.Overlay(&o, &s.drain.Options, s.drain.given)
+	if s.drain.immediate {
+		o.Linger = 0
+	}
 	return o
 }
 
@@ -46,12 +52,20 @@ func (s *Sink) drainKey(key string) string {
 	return "drain." + key
 }
 
+// oneByOne reports whether s sends each record in a request of its own.
+func (s *Sink) oneByOne() bool {
+	o, ok := s.byType[s.Type].Options.(sinks.OneByOne)
+	return ok && o.OneByOne()
+}
+
 // archiveLinger is the shortest linger that a sink which makes an object of each batch is not warned about.
 const archiveLinger = 10 * time.Second
 
 // checkDrain completes and checks the [sink.drain] section of s.
 func (c *Config) checkDrain(l *setting.Loader, s *Sink) {
 	s.drain.given = l.Given("sink.drain", &s.drain.Options)
+	lingerGiven := c.lingerGiven || slices.Contains(s.drain.given, "linger")
+	s.drain.immediate = !lingerGiven && s.oneByOne()
 	o := c.DrainOf(s)
 	s.drain.Options = o // so that the settings are shown as they apply
 
