@@ -102,6 +102,7 @@ func (s *simSink) Abilities() sinks.Abilities {
 	a := sinks.Abilities{
 		OneByOne: s.concurrency > 0, InOrder: s.concurrency == 1, KeepsOrder: s.concurrency == 0,
 		MaxRequests: s.concurrency, RequestsPerBatch: s.concurrency, ReportsProgress: true,
+		IgnoresBatchKey: s.concurrency > 0,
 	}
 	if s.e.tenants > 0 {
 		a.Stream = func(r *record.Record) sinks.Stream {
@@ -195,7 +196,7 @@ func (s *simSink) request(ctx context.Context, call sinks.Batch, records []recor
 			}
 		}
 	}
-	if !wait(e.latency / 2) {
+	if !wait(e.latency/2 + e.tieBreak(numbers[0], call.Attempt)) {
 		return lost
 	}
 	e.mu.Lock()
@@ -220,6 +221,15 @@ func (s *simSink) request(ctx context.Context, call sinks.Batch, records []recor
 	}
 	call.Progress()
 	return out
+}
+
+// tieBreak returns a tiny delay for a request. Requests that arrived at the same instant would draw their random
+// numbers in the order of Go's scheduler, and a seed would not give the same history twice.
+func (e *simEndpoint) tieBreak(firstRecord, attempt int) time.Duration {
+	if e.server == nil {
+		return 0
+	}
+	return time.Duration(rand.NewPCG(uint64(firstRecord), uint64(attempt)).Uint64() % uint64(100*time.Microsecond))
 }
 
 func (e *simEndpoint) answerLocked(numbers []int) (out []sinks.Outcome, took time.Duration) {

@@ -61,6 +61,9 @@ func newSim(t *testing.T, seed uint64, c simConfig, e *simEndpoint) *sim {
 		defer mu.Unlock()
 		return jitter.Float64()
 	}
+	if c.concurrency > 0 && c.opts.Linger == 0 {
+		c.opts.Linger = -1 // as in the daemon
+	}
 	if c.routed {
 		c.opts.Sources = record.SourcesOf(0)
 	}

@@ -33,6 +33,7 @@ type quota struct {
 
 	random      float64 // the share that is accepted at any rate
 	randomTill  time.Time
+	proof       tally // the requests that gave that share
 	sinceRandom tally
 	doubts      int // signs that the quota is real
 }
@@ -86,6 +87,14 @@ type tally struct{ accepted, refused int }
 func (t tally) share() float64 { return float64(t.accepted) / float64(max(t.total(), 1)) }
 
 func (t tally) total() int { return t.accepted + t.refused }
+
+// clearlyBelow reports whether the share of t is lower than that of u by more than two standard errors.
+func (t tally) clearlyBelow(u tally) bool {
+	return u.share()-t.share() > 2*math.Sqrt(t.variance()+u.variance())
+}
+
+// variance returns the variance of the share.
+func (t tally) variance() float64 { return t.share() * (1 - t.share()) / float64(max(t.total(), 1)) }
 
 func (t *tally) add(more tally) {
 	t.accepted += more.accepted
@@ -184,6 +193,7 @@ func (q *quota) endRound(now time.Time) {
 	switch factor := q.factor(now); {
 	case q.cutWasUseless(actual, now):
 		q.random = q.alike.share()
+		q.proof = q.alike
 		q.randomTill = now.Add(randomMemory)
 		q.gap = q.alikeGap
 		q.alike = tally{}
@@ -211,7 +221,7 @@ func (q *quota) reviewRandom() {
 	if q.sinceRandom.total() < 6*roundAnswers {
 		return
 	}
-	disproved := q.sinceRandom.share() < disprovingShare*q.random
+	disproved := q.sinceRandom.share() < disprovingShare*q.random && q.sinceRandom.clearlyBelow(q.proof)
 	if disproved {
 		q.randomTill = time.Time{}
 		q.random = 0

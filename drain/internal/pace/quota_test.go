@@ -102,3 +102,13 @@ func TestRetryAfterUndoesTheLastRise(t *testing.T) {
 	q.toldToWait(retryAfter(time.Second), ms, now)
 	equal(t, "gap", q.gap, 10*ms)
 }
+
+func TestASmallSampleDoesNotDisproveRandomRefusals(t *testing.T) {
+	for scale, want := range map[int]int{1: 0, 10: 1} {
+		q := quota{gap: 10 * ms, proof: tally{accepted: 43 * scale, refused: 29 * scale}}
+		q.random = q.proof.share()
+		q.sinceRandom = tally{accepted: 69 * scale, refused: 75 * scale}
+		q.reviewRandom()
+		equal(t, "doubts", q.doubts, want)
+	}
+}
