@@ -132,7 +132,7 @@ func (f *shardFeed) cut(ctx context.Context) (batch, error) {
 	if !f.hasSpace(&b, size) {
 		return f.done(b), nil
 	}
-	if err != nil { // the next batch will hit the error again
+	if err != nil || f.opts.Linger == 0 { // the next batch will hit the error again
 		b.storeEnd = true
 		return f.done(b), nil
 	}
@@ -201,10 +201,13 @@ func (f *shardFeed) linger(ctx context.Context, b batch, size int) (batch, error
 	defer cancel()
 	defer f.lingering.onEnd(b.records[0].Appended, cancel)()
 	for due.Err() == nil && f.hasSpace(&b, size) {
+		nextPoll := time.Now().Add(min(f.opts.Linger/lingerPolls, maxPollInterval))
 		if err := f.reader.Wait(due); err != nil {
 			break
 		}
-		sleep(due, min(f.opts.Linger/lingerPolls, maxPollInterval))
+		if early := time.Until(nextPoll); early > 0 {
+			sleep(due, early)
+		}
 		if err := f.fill(&b, &size); err != nil {
 			break // the next batch will hit the error again
 		}

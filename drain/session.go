@@ -80,40 +80,6 @@ func (w *shardWorker) runSession(ctx context.Context) error {
 	return s.err
 }
 
-// readRetryDelay is the delay after a failed read.
-const readRetryDelay = time.Second
-
-// runFeed sends batches to the loop. It runs in its own goroutine.
-func (s *session) runFeed(ctx context.Context, f feed) {
-	defer func() {
-		if v := recover(); v != nil {
-			err := s.worker.panicked(false, v)
-			s.post(func() { s.err = err })
-		}
-	}()
-	defer f.close() // read-only
-	lockFeedThread()
-	for ctx.Err() == nil {
-		b, err := f.next(ctx)
-		switch {
-		case ctx.Err() != nil:
-			return
-		case errors.Is(err, wab.ErrClosed):
-			s.post(func() { s.err = err })
-			return
-		case err != nil:
-			s.worker.meter.recordError(err.Error(), err.Error(), time.Now())
-			sleep(ctx, readRetryDelay)
-			continue
-		}
-		b.sortByStream(s.drain.to)
-		select {
-		case s.batches <- b:
-		case <-ctx.Done():
-		}
-	}
-}
-
 func (s *session) run(ctx context.Context) {
 	done, discards := ctx.Done(), s.shard.discards
 	for {

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
 )
 
 // A feed's thread has a lower priority, and other threads are unaffected.
@@ -87,3 +88,32 @@ func (f *threadFeed) next(context.Context) (batch, error) {
 }
 
 func (f *threadFeed) close() error { return nil }
+
+func TestOnlyHeavyBatchesAreReadAtLowPriority(t *testing.T) {
+	f := &sizedFeed{sizes: []int{heavyRecords, 1, 1, heavyRecords, heavyRecords}}
+	d := &Drain{to: &destination{}}
+	s := &session{loop: &loop{drain: d, exited: make(chan struct{})}, batches: make(chan batch, len(f.sizes))}
+	close(s.exited)
+	s.wg.Go(func() { s.runFeed(t.Context(), f) })
+	s.wg.Wait()
+	for i, want := range []bool{true, true, false, false, true, true} { // each follows from the batch before
+		if got := f.threads[i] == f.threads[0]; got != want {
+			t.Errorf("read %d was on the feed's thread: %v, want %v", i, got, want)
+		}
+	}
+}
+
+// sizedFeed returns batches of the given sizes, and notes the thread of each call.
+type sizedFeed struct{ sizes, threads []int }
+
+func (f *sizedFeed) next(context.Context) (b batch, err error) {
+	i := len(f.threads)
+	f.threads = append(f.threads, unix.Gettid())
+	if i == len(f.sizes) {
+		return b, wab.ErrClosed
+	}
+	b.records = make([]record.Record, f.sizes[i])
+	return b, nil
+}
+
+func (f *sizedFeed) close() error { return nil }
