@@ -220,8 +220,12 @@ func IsReadError(err error) bool {
 	return ok
 }
 
-// recentBytes is the maximum size of each shard's cache of recent writes.
-const recentBytes = 4 << 20
+// The sizes of each shard's cache of recent writes. It is small unless a reader lags by more than that,
+// because the garbage collector lets the heap grow to a multiple of what is in use.
+const (
+	recentBytes      = 4 << 20
+	recentSmallBytes = 128 << 10
+)
 
 // Recent caches the latest writes to one file, so that a reader that has caught up needs no I/O. It
 // is safe for concurrent use.
@@ -233,14 +237,24 @@ type Recent struct {
 	ring     []byte
 	file     any   // a pointer that identifies the file
 	from, to int64 // the cached range
+	lagged   bool  // the small ring was too small for this file
 }
 
 // Add caches a group that was written to f at start. limit caps the size of the ring.
 func (h *Recent) Add(f any, start int64, group []byte, limit int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.ring == nil {
-		h.ring = make([]byte, min(recentBytes, limit))
+	if len(group) > recentSmallBytes/2 {
+		h.lagged = true
+	}
+	switch {
+	case h.lagged:
+		h.resize(min(recentBytes, limit))
+	case f != h.file || h.ring == nil:
+		h.resize(min(recentSmallBytes, limit))
+	}
+	if f != h.file {
+		h.lagged = false
 	}
 	size := int64(len(h.ring))
 	if f != h.file || start < h.to || start-h.to > size {
@@ -259,10 +273,21 @@ func (h *Recent) Add(f any, start int64, group []byte, limit int64) {
 	h.from = max(h.from, h.to-size)
 }
 
+// resize gives the ring that size. If that changes it, the cache is emptied.
+func (h *Recent) resize(size int64) {
+	if int64(len(h.ring)) != size {
+		h.ring = make([]byte, size)
+		h.from = h.to
+	}
+}
+
 // Read fills b with the bytes of f at off. It returns false unless all of them are cached.
 func (h *Recent) Read(f any, b []byte, off int64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if f == h.file && h.to-off > recentSmallBytes {
+		h.lagged = true
+	}
 	if f != h.file || off < h.from || off+int64(len(b)) > h.to {
 		return false
 	}
