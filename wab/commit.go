@@ -340,8 +340,8 @@ func (c *committer) syncLocked() {
 	}
 	c.settleLocked()
 	c.arrived.Broadcast()
-	signalIf(c.wakeHousekeeper, len(targets) > 1 || !c.cursor.saveRequested || len(c.dirty) > 0)
-	c.cursor.saveRequested = true
+	signalIf(c.wakeHousekeeper, len(targets) > 1 || len(c.dirty) > 0)
+	c.cursor.changedLocked()
 	c.handoverLocked()
 }
 

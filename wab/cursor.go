@@ -2,6 +2,7 @@ package wab
 
 import (
 	"path"
+	"time"
 
 	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/quarantine"
@@ -14,25 +15,63 @@ import (
 type cursorStore struct {
 	*shardState
 	cursorfile.Cursor
-	// saveRequested is set once a sync has woken the housekeeper to save the new synced position.
-	saveRequested bool
-	stored        cursorfile.State // the file's contents, without marks
-	atStart       cursorfile.State // its contents when the log was opened
-	beforeSave    func()           // may be nil
+	changedAt  time.Time        // of the first change since the last save; zero if there was none
+	storedAt   time.Time        // of the last sync; zero before the first, and after a failure
+	drafted    bool             // the file has changes that are not synced
+	stored     cursorfile.State // the file's contents, without marks
+	atStart    cursorfile.State // its contents when the log was opened
+	beforeSave func()           // may be nil
 
 	unknown  bool          // the file could not be read when the log was opened
 	fileLock chan struct{} // a mutex that can be used in a select
 	file     cursorfile.File
 }
 
-// saveCanWait reports whether there are changes to save, and none is urgent. A move past a
-// segment is urgent: its file cannot be reused until the cursor is saved.
-func (c *cursorStore) saveCanWait() bool {
+// With Options.LazyCursorSync, a power failure takes the cursor back by at most this much.
+const (
+	maxDraftAge     = 30 * time.Second
+	maxDraftRecords = 64
+)
+
+// changedLocked has the housekeeper save the cursor. Only the first change since a save wakes it, unless the
+// change is urgent.
+func (c *cursorStore) changedLocked() {
+	first := c.changedAt.IsZero()
+	if first {
+		c.changedAt = time.Now()
+	}
+	signalIf(c.wakeHousekeeper, first || c.passedSegmentLocked())
+}
+
+// passedSegmentLocked reports whether a save is urgent, because a file cannot be reused until then.
+func (c *cursorStore) passedSegmentLocked() bool {
+	return c.segs.search(c.Next) > c.segs.search(c.stored.Next)
+}
+
+// saveDelay returns how long the next save can wait for further changes, such as the confirm of a record that
+// was just synced.
+func (c *cursorStore) saveDelay() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	changed := c.Dirty || c.syncedPositionLocked() != c.stored.Synced
-	passed := c.segs.search(c.Next) > c.segs.search(c.stored.Next)
-	return changed && !passed
+	if c.changedAt.IsZero() || c.passedSegmentLocked() {
+		return 0
+	}
+	return c.log.opts.CursorInterval - time.Since(c.changedAt)
+}
+
+// mayDraftLocked reports whether the sync of st can wait: little would be redelivered, and no file waits for
+// its removal.
+func (c *cursorStore) mayDraftLocked(st cursorfile.State) bool {
+	syncedLately := !c.storedAt.IsZero() && time.Since(c.storedAt) < maxDraftAge
+	if !syncedLately || st.Highest != c.stored.Highest || len(st.Finished) > 0 {
+		return false
+	}
+	from, to := c.stored.Next, st.Next
+	if from == to {
+		return true
+	}
+	inActive := c.active != nil && from.Segment == c.active.number && to.Segment == c.active.number
+	return inActive && to.Index-from.Index <= maxDraftRecords
 }
 
 // syncedPositionLocked returns the last record of the newest segment known to be fully synced.
@@ -50,25 +89,33 @@ func (c *cursorStore) syncedPositionLocked() Position {
 }
 
 // save persists the cursor if it has changed, or returns ErrClosed.
-func (c *cursorStore) save() error {
+func (c *cursorStore) save() error { return c.lockAndWrite(false) }
+
+// saveInBackground is like save, but obeys Options.LazyCursorSync.
+func (c *cursorStore) saveInBackground() error { return c.lockAndWrite(c.log.opts.LazyCursorSync) }
+
+func (c *cursorStore) lockAndWrite(lazy bool) error {
 	select {
 	case c.fileLock <- struct{}{}:
 	case <-c.stop:
 		return ErrClosed
 	}
 	defer func() { <-c.fileLock }()
-	return c.write()
+	return c.write(lazy)
 }
 
 // write persists the cursor if it has changed. The caller holds fileLock.
-func (c *cursorStore) write() error {
+func (c *cursorStore) write(lazy bool) error {
 	c.mu.Lock()
-	c.saveRequested = false
+	c.changedAt = time.Time{}
 	st := cursorfile.State{
 		Next: c.Next, Highest: c.lastNumber, Synced: c.syncedPositionLocked(),
 		Marks: append([]Position(nil), c.Marks...), Finished: c.Finished, Note: c.Note,
 	}
-	if !c.Dirty && st.Synced == c.stored.Synced {
+	draft := lazy && c.mayDraftLocked(st)
+	changed := c.Dirty || st.Synced != c.stored.Synced
+	syncIsDue := c.drafted && !draft
+	if !changed && !syncIsDue {
 		c.mu.Unlock()
 		return nil
 	}
@@ -79,15 +126,25 @@ func (c *cursorStore) write() error {
 	if moved && beforeSave != nil {
 		beforeSave()
 	}
-	if err := c.file.Save(st); err != nil {
+	store := c.file.Save
+	if draft {
+		store = c.file.Draft
+	}
+	if err := store(st); err != nil {
 		c.mu.Lock()
 		c.Dirty = true
+		c.storedAt = time.Time{}
 		c.mu.Unlock()
 		c.faults.Record("cursor", err)
 		return err
 	}
 	c.mu.Lock()
-	c.stored.Synced, c.stored.Next, c.stored.Highest = st.Synced, st.Next, st.Highest
+	c.drafted = draft
+	c.stored.Synced = st.Synced
+	if !draft { // files are removed by these positions
+		c.stored.Next, c.stored.Highest = st.Next, st.Highest
+		c.storedAt = time.Now()
+	}
 	c.mu.Unlock()
 	c.faults.Clear("cursor")
 	return nil

@@ -29,7 +29,7 @@ type housekeeper struct {
 	loader   loader
 	evidence *chain.Recorder // nil without Options.Attest
 
-	lastSave, lastFailure time.Time
+	lastFailure time.Time
 }
 
 // run repeats runOnce until the shard stops.
@@ -68,17 +68,16 @@ func (h *housekeeper) runOnce() time.Duration {
 	}
 	failed = h.sealClosed() || failed
 	failed = h.saveProgress() || failed
-	if due := h.log.opts.CursorInterval - time.Since(h.lastSave); due > 0 && h.cursor.saveCanWait() {
+	if due := h.cursor.saveDelay(); due > 0 {
 		wait = earlier(wait, due)
 	} else {
-		err := h.cursor.save()
+		err := h.cursor.saveInBackground()
 		if isNoSpace(err) {
 			err = h.freeSpace(err)
 		}
 		if err != nil && !errors.Is(err, ErrClosed) {
 			failed = true
 		}
-		h.lastSave = time.Now()
 	}
 	failed = h.removeConfirmed(false) || failed
 	if failed {
@@ -114,7 +113,7 @@ func (h *housekeeper) shutdown() error {
 	h.sealClosed()
 	h.restoreRemoved() // in case a file was deleted during sealing
 	h.saveProgress()
-	err := h.cursor.write()
+	err := h.cursor.write(false)
 	h.removeConfirmed(true)
 	if h.evidence != nil {
 		h.attested(h.evidence.Write())

@@ -40,6 +40,9 @@ type Options struct {
 	// CursorInterval is how soon a confirm reaches the disk; default 500 ms. A confirm that moves
 	// past a segment is saved at once.
 	CursorInterval time.Duration
+	// LazyCursorSync saves disk writes at low rates, for a reader whose destination deduplicates. The cursor is
+	// written as usual, but synced only about every 30 s or 64 records, so a power failure redelivers that many.
+	LazyCursorSync bool
 	// RetryInterval is the delay before a failed background step is retried; default 1 s.
 	RetryInterval time.Duration
 	// ReadTimeout is how long reads of a segment may fail before readers skip the unreadable parts;

@@ -111,7 +111,7 @@ func (s *Shard) ConfirmWithNote(pos Position, marks []Position, finished []Range
 	s.cursor.Move(pos, marks)
 	s.cursor.Note = note
 	s.cursor.Finished = cursorfile.Clip(finished, s.cursor.Next, end)
-	signal(s.wakeHousekeeper)
+	s.cursor.changedLocked()
 }
 
 // Finished returns the ranges that were stored with the cursor.

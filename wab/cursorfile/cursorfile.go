@@ -94,6 +94,7 @@ type File struct {
 	generation uint64
 	damaged    bool
 	hasNotes   bool
+	drafted    bool // the newest slot was written by Draft
 	slots      [2]slotState
 }
 
@@ -220,21 +221,41 @@ func (c *File) Save(st State) error {
 	return nil
 }
 
+// Draft is like Save without the sync: st survives a crash of the process, and a power failure may take the
+// file back to the last Save. Drafts and the next Save all go to one slot, so the other stays intact.
+// Call it only if the last Save has succeeded.
+func (c *File) Draft(st State) error {
+	err := c.writeSlot(st)
+	c.drafted = true
+	return err
+}
+
 func (c *File) saveSlot(st State) error {
+	if err := c.writeSlot(st); err != nil {
+		return err
+	}
+	// The write has dirtied the slot's pages again, so this sync can be trusted even if an earlier one
+	// failed.
+	if err := c.file.SyncData(); err != nil {
+		return fmt.Errorf("wab: sync cursor: %w", err)
+	}
+	c.drafted = false
+	c.slots[c.generation%2] = slotState{true, st.Highest}
+	return nil
+}
+
+func (c *File) writeSlot(st State) error {
 	c.generation++
+	if c.drafted {
+		c.generation++ // the same slot, but a note that belongs to the draft must not match
+	}
 	which := c.generation % 2
 	c.slots[which] = slotState{} // until it is synced
 	slot := c.appendSlot(make([]byte, 0, fixedBytes+MaxMarks*markBytes+4), st)
 	c.writeNote(st.Note)
-	// The write dirties the slot's pages again, so this sync can be trusted even if an earlier one
-	// failed.
 	if _, err := c.file.WriteAt(slot, int64(which)*slotBytes); err != nil {
 		return fmt.Errorf("wab: write cursor: %w", err)
 	}
-	if err := c.file.SyncData(); err != nil {
-		return fmt.Errorf("wab: sync cursor: %w", err)
-	}
-	c.slots[which] = slotState{true, st.Highest}
 	return nil
 }
 

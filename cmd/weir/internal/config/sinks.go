@@ -186,6 +186,11 @@ func (s *Sink) checkLimit(l *setting.Loader, logBytes int64) {
 		SkipOldest)
 }
 
+// IsEdge reports whether all records go to a hub or a broker, which deduplicate.
+func (c *Config) IsEdge() bool {
+	return !slices.ContainsFunc(c.AllSinks(), func(s *Sink) bool { return s.Type != "weida" })
+}
+
 // HasSink reports whether a sink has that name.
 func (c *Config) HasSink(name string) bool {
 	return slices.ContainsFunc(c.AllSinks(), func(s *Sink) bool { return s.Name == name })

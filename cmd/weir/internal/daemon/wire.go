@@ -28,6 +28,7 @@ func (d *Daemon) wabOptions(cfg config.Config) wab.Options {
 		WideSources: cfg.NeedsWideSources(&routes),
 		Sources:     cfg.StoresSources(), Attest: c.Attest, ReadTimeout: c.ReadTimeout, Admit: d.admit,
 		MaxWriters: c.MaxWriters, WriterIdleTime: c.WriterIdleTime,
+		LazyCursorSync: cfg.IsEdge(),
 		Observer: wab.Observer{
 			Failed: func(shard int, step string, err error) {
 				d.log.Error("log operation failed", "shard", shard, "step", step, "error", err)
