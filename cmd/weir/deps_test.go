@@ -41,6 +41,7 @@ var edges = map[string][]string{
 
 	"internal/batchhash":  {"wab/record", "golang.org/x/sys/cpu"},
 	"internal/durabledir": {},
+	"internal/beat":       {},
 	"internal/event":      {},
 	"internal/faults":     {},
 	"internal/flow":       {},
@@ -109,6 +110,7 @@ var edges = map[string][]string{
 	},
 	"sources/httpsource/sendertest": {}, // its test runs the weir program
 	"sources/filesource": {
+		"internal/beat",
 		"sources", "internal/lines", "internal/setting", "wab", "wab/record", "github.com/bmatcuk/doublestar/v4",
 		"github.com/fsnotify/fsnotify", "github.com/fxamacker/cbor/v2", "github.com/klauspost/compress/...",
 		"golang.org/x/sys/unix",
@@ -410,6 +412,7 @@ var edges = map[string][]string{
 	"cmd/weir/internal/contenttype": {"sinks", "wab/record"},
 	"cmd/weir/internal/daemon": {
 		"internal/uplink",
+		"internal/beat",
 		"cmd/internal/command", "cmd/weir/internal/contenttype",
 		"internal/opening",
 		"internal/weidasource",
@@ -515,6 +518,7 @@ var edges = map[string][]string{
 		"internal/launch", "cmd/weir-bench/internal/proc", "sinks", "sinks/weidasink", "wab/record", "weida",
 	},
 	"cmd/weir-bench/internal/uplinks": {
+		"clients/go",
 		"internal/sampledata",
 		"cmd/weir-bench/internal/load", "cmd/weir-bench/internal/proc", "cmd/weir-bench/internal/report",
 		"internal/launch", "internal/relay", "internal/uplink", "weida",
@@ -529,6 +533,7 @@ var edges = map[string][]string{
 		"clients/go", "cmd/weir-bench/internal/proc", "internal/launch",
 	},
 	"cmd/weir-bench/internal/agents": {
+		"clients/go",
 		"cmd/weir-bench/internal/endpoint", "internal/sampledata",
 		"cmd/weir-bench/internal/load", "cmd/weir-bench/internal/proc", "cmd/weir-bench/internal/report",
 		"internal/launch", "github.com/HdrHistogram/hdrhistogram-go", "golang.org/x/sync/errgroup",

@@ -141,7 +141,7 @@ func (o *Options) complete() error {
 	if _, err := regexp.Compile(o.RecordStart); err != nil {
 		f.Add("record_start", "%w", err)
 	}
-	o.interval = cmp.Or(o.interval, 500*time.Millisecond)
+	o.interval = cmp.Or(o.interval, pollInterval)
 	o.flushAfter = cmp.Or(o.flushAfter, 2*time.Second)
 	o.linePause = cmp.Or(o.linePause, 5*time.Second)
 	o.lostAfter = cmp.Or(o.lostAfter, time.Second)

@@ -47,6 +47,8 @@ type Source struct {
 	// changed means that a name may have changed since the last scan, and undecided that it has left a
 	// question for the next.
 	changed, undecided bool
+	// scanFoundText means that the round of the last scan stored lines.
+	scanFoundText bool
 	// scanned lists the patterns that have had their first scan. Under any other, files that were
 	// rotated before began are not read.
 	scanned []selection
@@ -159,6 +161,7 @@ func (s *Source) round(ctx context.Context, now time.Time) (busy bool, err error
 	s.releaseDeleted(err, now)
 	s.count(scan)
 	if scan {
+		s.scanFoundText = s.appended
 		for _, done := range s.scanAwaited {
 			close(done)
 		}

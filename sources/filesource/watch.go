@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/fsnotify/fsnotify"
+
+	"github.com/weir-agent/weir/internal/beat"
 )
 
 // Scans are spaced by these times for each file that the last one saw, so that their share of the CPU
@@ -23,6 +25,8 @@ const (
 )
 
 const (
+	// pollInterval is the usual time between two scans, unless events report every change.
+	pollInterval = 500 * time.Millisecond
 	// gather is how long events are collected, so that lines share a sync.
 	gather = 2 * time.Millisecond
 	// pause is how long events are left to the kernel after a round that stored lines. It merges them,
@@ -88,7 +92,13 @@ func (s *Source) scanDue() time.Time {
 	case s.watcher.complete:
 		each = watched
 	}
-	return s.lastScan.Add(max(least, each*time.Duration(len(s.files))))
+	due := s.lastScan.Add(max(least, each*time.Duration(len(s.files))))
+	// A network file system has no events for the writes of other machines, so only scans find them.
+	eventsSuffice := each == watched && !s.scanFoundText
+	if eventsSuffice && s.set.interval == pollInterval {
+		return beat.After(due)
+	}
+	return due
 }
 
 // await takes events until limit, or until shortly after one that gives the source work if eager is set.
@@ -98,23 +108,14 @@ func (s *Source) await(ctx context.Context, limit time.Duration, eager bool) {
 	if w := s.watcher.Watcher; w != nil {
 		events, failures = w.Events, w.Errors
 	}
+	began := time.Now()
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
-	if s.appended {
-		time.Sleep(min(pause, limit))
-		limit -= pause
-	}
-	s.appended = false
-	for {
+	for first := true; ; first = false {
+		hasWork := true
 		select {
 		case e := <-events:
-			if st := s.byName[e.Name]; e.Op != fsnotify.Write {
-				s.changed = s.changed || !s.own.has(e.Name)
-			} else if st != nil && st.State <= finished && st.holder != nil {
-				s.noteWrite(st)
-			} else {
-				continue
-			}
+			hasWork = s.noteEvent(e)
 		case <-failures: // events were lost
 			s.changed = true
 		case done := <-s.scanRequests:
@@ -126,11 +127,33 @@ func (s *Source) await(ctx context.Context, limit time.Duration, eager bool) {
 		case <-ctx.Done():
 			return
 		}
-		if eager && limit > gather {
-			timer.Reset(gather)
+		wasQuiet := first && time.Since(began) >= pause
+		if s.appended && !wasQuiet {
+			time.Sleep(min(pause, limit) - time.Since(began))
 		}
+		if !hasWork || !eager {
+			continue
+		}
+		if wasQuiet && !s.changed { // a lone write has nothing to share a sync with
+			return
+		}
+		timer.Reset(min(gather, limit-time.Since(began)))
 		eager = false
 	}
+}
+
+// noteEvent applies e, and reports whether it may give the source work.
+func (s *Source) noteEvent(e fsnotify.Event) bool {
+	if e.Op != fsnotify.Write {
+		s.changed = s.changed || !s.own.has(e.Name)
+		return true
+	}
+	st := s.byName[e.Name]
+	if st == nil || st.State > finished || st.holder == nil {
+		return false
+	}
+	s.noteWrite(st)
+	return true
 }
 
 // noteWrite has st read, because an event says that its file was written.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/internal/beat"
 	"github.com/weir-agent/weir/internal/tally"
 	"github.com/weir-agent/weir/wab/segment"
 )
@@ -90,11 +91,9 @@ func (v *delivery) backlogBytes() (n int64) {
 // skipOldest keeps the backlog of sink i within its limit, if it is set to, until ctx is done.
 func (d *Daemon) skipOldest(ctx context.Context, i int) {
 	v := d.deliveries[i]
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
 	for {
 		select {
-		case <-tick.C:
+		case <-beat.Next():
 		case <-v.overLimit:
 		case <-ctx.Done():
 			return

@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/account"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
+	"github.com/weir-agent/weir/internal/beat"
 	"github.com/weir-agent/weir/internal/tally"
 	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/record"
@@ -85,7 +86,7 @@ func (v *delivery) keepCensus(ctx context.Context) {
 		if err := v.account.TakeCensus(ctx); err != nil {
 			v.log.Debug("cannot count the backlog; retrying", "error", err)
 		}
-		if !pause(ctx, max(retryInterval, reclaimShare*time.Since(begun))) {
+		if !pause(ctx, beat.Delay(reclaimShare*time.Since(begun))) {
 			return
 		}
 	}

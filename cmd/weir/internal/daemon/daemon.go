@@ -29,6 +29,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/metrics"
 	"github.com/weir-agent/weir/drain/fanout"
 	"github.com/weir-agent/weir/ingest"
+	"github.com/weir-agent/weir/internal/beat"
 	"github.com/weir-agent/weir/internal/durabledir"
 	"github.com/weir-agent/weir/internal/opening"
 	"github.com/weir-agent/weir/internal/tally"
@@ -422,8 +423,6 @@ func (d *Daemon) notifyState(state string) {
 
 // serve handles reload requests until ctx is done or a component fails.
 func (d *Daemon) serve(ctx context.Context, serveErrs <-chan error) error {
-	tick := time.NewTicker(retryInterval)
-	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
@@ -432,7 +431,7 @@ func (d *Daemon) serve(ctx context.Context, serveErrs <-chan error) error {
 			return err
 		case err := <-d.lost:
 			return err
-		case <-tick.C:
+		case <-beat.Next():
 			if err := d.lookForKeys(); err != nil {
 				return err
 			}

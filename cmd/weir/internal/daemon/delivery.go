@@ -14,6 +14,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/beat"
 	"github.com/weir-agent/weir/internal/tally"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
@@ -352,8 +353,6 @@ const (
 	// outageRecoveryTime is how long delivery must work after retries for the outage to be over. A
 	// failure within that time belongs to the same outage.
 	outageRecoveryTime = 10 * time.Second
-	// outagePollInterval is how often outages are checked.
-	outagePollInterval = time.Second
 )
 
 // outages logs delivery outages: when one begins, every few minutes while it lasts, and when it
@@ -444,11 +443,9 @@ func (o *outages) logLocked(shard int, s *outage, now time.Time, why func() stri
 
 // run polls until ctx is done.
 func (o *outages) run(ctx context.Context) {
-	t := time.NewTicker(outagePollInterval)
-	defer t.Stop()
 	for {
 		select {
-		case now := <-t.C:
+		case now := <-beat.Next():
 			o.poll(now)
 		case <-ctx.Done():
 			return

@@ -8,6 +8,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/condition"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/internal/beat"
 )
 
 // judge adds the balances to st, gathers the other facts that package condition needs, and logs its findings.
@@ -76,11 +77,11 @@ func (d *Daemon) lastReload(owner bool) (failure string, needRestart []string) {
 }
 
 // watchInterval is how often the status is judged if nobody asks for it.
-const watchInterval = 2 * time.Second
+const watchInterval = beat.Interval
 
 // watch keeps the log and the trends up to date until ctx is done.
 func (d *Daemon) watch(ctx context.Context) {
-	for pause(ctx, watchInterval) {
+	for pause(ctx, beat.Delay(0)) {
 		d.Status(true)
 	}
 }

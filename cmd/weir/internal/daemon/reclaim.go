@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/beat"
 	"github.com/weir-agent/weir/wab/quarantine"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs"
@@ -33,7 +34,7 @@ func (d *Daemon) tend(ctx context.Context) {
 		select {
 		case <-d.reloaded:
 			asked = true
-		case <-time.After(min(max(retryInterval, reclaimShare*time.Since(begun)), time.Minute)):
+		case <-time.After(beat.Delay(min(reclaimShare*time.Since(begun), time.Minute))):
 			asked = false
 		case <-ctx.Done():
 		}

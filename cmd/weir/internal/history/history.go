@@ -3,7 +3,8 @@
 //
 // The file is a ring. A sample's time determines its slot, so the stored time is enough to detect a
 // slot that is unwritten or left over from an earlier day. The file is never synced, because losing
-// the last samples in a power cut is harmless.
+// the last samples in a power cut is harmless. Samples that repeat their predecessor are written together,
+// so that an idle daemon does not wear out flash storage.
 //
 //	offset  size  field
 //	0       4     checksum of the rest
@@ -39,6 +40,9 @@ const (
 	fileName  = "history"
 	slotBytes = 8 + 4*int(values)
 	ringBytes = int(slots) * slotBytes
+
+	// maxUnwritten is how many repeated samples are kept in memory only.
+	maxUnwritten = int(10 * time.Minute / Step)
 
 	magic   = "weir-history"
 	version = 1
@@ -78,6 +82,10 @@ type History struct {
 	file vfs.File // nil if it could not be opened
 	// versioned is set once the file has its version.
 	versioned bool
+	latest    Sample
+	unwritten []int64 // slots that the file lacks
+	// lastFailing is time / Step of the newest sample with Failing. Each status asks for it.
+	lastFailing uint32
 }
 
 // Open loads or creates the history file in dir. Even on error it returns a usable History, which
@@ -111,28 +119,45 @@ func Open(dir vfs.FS) (*History, error) {
 		}
 		if at := binary.LittleEndian.Uint32(slot[4:]); binary.LittleEndian.Uint32(slot) == crc32.ChecksumIEEE(slot[4:]) &&
 			int64(at)%slots == i {
-			h.at[i] = at
-			for v := range h.ring[i] {
-				h.ring[i][v] = math.Float32frombits(binary.LittleEndian.Uint32(slot[8+4*v:]))
+			var s Sample
+			for v := range s {
+				s[v] = math.Float32frombits(binary.LittleEndian.Uint32(slot[8+4*v:]))
 			}
+			h.put(at, s)
 		}
 	}
 	return h, nil
+}
+
+func (h *History) put(at uint32, s Sample) {
+	i := int64(at) % slots
+	h.ring[i], h.at[i] = s, at
+	if int(s[State])&Failing != 0 {
+		h.lastFailing = max(h.lastFailing, at)
+	}
 }
 
 // Add stores the sample for the step that ended at now.
 func (h *History) Add(now time.Time, s Sample) error {
 	at := uint32(now.Unix() / int64(Step/time.Second))
 	i := int64(at) % slots
-	slot := binary.LittleEndian.AppendUint32(make([]byte, 4, slotBytes), at)
-	for _, v := range s {
-		slot = binary.LittleEndian.AppendUint32(slot, math.Float32bits(v))
-	}
-	binary.LittleEndian.PutUint32(slot, crc32.ChecksumIEEE(slot[4:]))
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.ring[i], h.at[i] = s, at
-	if h.file == nil {
+	h.put(at, s)
+	h.unwritten = append(h.unwritten, i)
+	repeats := s == h.latest && s[State] == 0 // an outage must be known after a crash
+	h.latest = s
+	if repeats && len(h.unwritten) < maxUnwritten {
+		return nil
+	}
+	return h.flushLocked()
+}
+
+// flushLocked writes the unwritten samples. After an error, they exist in memory only.
+func (h *History) flushLocked() error {
+	unwritten := h.unwritten
+	h.unwritten = nil
+	if h.file == nil || len(unwritten) == 0 {
 		return nil
 	}
 	if !h.versioned {
@@ -141,8 +166,21 @@ func (h *History) Add(now time.Time, s Sample) error {
 		}
 		h.versioned = true
 	}
-	_, err := h.file.WriteAt(slot, i*int64(slotBytes))
-	return err
+	for _, i := range unwritten {
+		if _, err := h.file.WriteAt(encodeSlot(h.at[i], h.ring[i]), i*int64(slotBytes)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func encodeSlot(at uint32, s Sample) []byte {
+	slot := binary.LittleEndian.AppendUint32(make([]byte, 4, slotBytes), at)
+	for _, v := range s {
+		slot = binary.LittleEndian.AppendUint32(slot, math.Float32bits(v))
+	}
+	binary.LittleEndian.PutUint32(slot, crc32.ChecksumIEEE(slot[4:]))
+	return slot
 }
 
 // Point is a sample and the end time of its step.
@@ -169,10 +207,15 @@ func (h *History) Since(from, now time.Time) []Point {
 // and short gaps in the samples. Both times are zero if nothing failed within Span.
 func (h *History) LastOutage(now time.Time) (from, to time.Time) {
 	const maxGap = 30 // samples that may be missing
-	points := h.Since(now.Add(-Span), now)
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	last := now
-	for i := len(points) - 1; i >= 0; i-- {
-		p := points[i]
+	newest := now.Unix() / int64(Step/time.Second)
+	for at := min(newest, int64(h.lastFailing)); at > max(newest-slots, 0); at-- {
+		if int64(h.at[at%slots]) != at {
+			continue
+		}
+		p := Point{time.Unix(at*int64(Step/time.Second), 0), h.ring[at%slots]}
 		// After a start, nothing fails until the first request has timed out.
 		stalled := p.Sample[Backlog] > 0 && p.Sample[Delivered] == 0
 		undecided := stalled || int(p.Sample[State])&Started != 0
@@ -199,6 +242,7 @@ func (h *History) Close() error {
 	if h.file == nil {
 		return nil
 	}
+	_ = h.flushLocked() // a gap in the charts must not fail the shutdown
 	err := h.file.Close()
 	h.file = nil
 	return err

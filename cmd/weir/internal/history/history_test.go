@@ -103,3 +103,32 @@ func TestWrongClocks(t *testing.T) {
 		h.LastOutage(now)
 	}
 }
+
+func TestRepeatedSamplesAreWrittenTogether(t *testing.T) {
+	disk := vfstest.NewDisk()
+	h, err := Open(disk)
+	if err != nil {
+		t.Fatal(err)
+	}
+	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	for i, step := range []struct {
+		sample        Sample
+		times, stored int
+	}{
+		{Sample{Used: 1}, 60, 1},
+		{Sample{Used: 1}, 3, 61},
+		{Sample{Used: 2}, 1, 64},
+		{Sample{State: Failing}, 2, 66},
+	} {
+		for range step.times {
+			now = now.Add(Step)
+			if err := h.Add(now, step.sample); err != nil {
+				t.Fatal(err)
+			}
+		}
+		restarted, err := Open(disk.Clone())
+		if got := len(restarted.Since(time.Time{}, now)); err != nil || got != step.stored {
+			t.Errorf("step %d: the file has %d samples (%v), want %d", i, got, err, step.stored)
+		}
+	}
+}
