@@ -17,6 +17,7 @@ type Agent struct {
 	Command    []string // the path of the configuration is appended
 	Suffix     string   // of that path
 	File, OTLP string   // the configuration for each way in; empty if it has no such way
+	Socket     string   // the same for pushes to @DIR/data/weir.sock
 }
 
 const weirFile = `
@@ -28,6 +29,7 @@ paths = ["@FILES"]
 // the HTTP source and replays them, and its name says so.
 func Weir(name, binary string) Agent {
 	a := WeirWith(name, binary, `format = "ndjson"`, 1)
+	a.Socket = weirBase + weirSink("[sink]", "http", "")
 	settings, _ := exec.Command(binary, "config", "init").Output() // a broken binary fails when it is measured
 	if !bytes.Contains(settings, []byte("source.otlp")) {
 		a.Name += ", which replays requests"

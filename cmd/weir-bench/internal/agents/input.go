@@ -17,6 +17,7 @@ import (
 	resource "go.opentelemetry.io/proto/slim/otlp/resource/v1"
 	"google.golang.org/protobuf/proto"
 
+	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/load"
 	"github.com/weir-agent/weir/internal/sampledata"
 )
@@ -75,6 +76,16 @@ func appendTo(f *os.File, size int) send {
 		stamp(b, time.Now())
 		_, err := f.Write(b)
 		return 1, err
+	}
+}
+
+// pushTo returns a function that pushes a record and waits for its ack.
+func pushTo(ctx context.Context, client *weir.Client, size int) send {
+	log := sampledata.New(-1)
+	return func() (int, error) {
+		b := line(log, size)
+		stamp(b, time.Now())
+		return 1, client.Push(ctx, weir.Durable, b)
 	}
 }
 

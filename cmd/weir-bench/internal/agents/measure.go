@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/load"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/report"
@@ -27,6 +28,8 @@ type Load struct {
 	Backlog int
 	// Senders send OTLP requests of Records records. Without senders, the input is a file.
 	Senders, Records int
+	// Pushes means that one producer pushes to the socket instead.
+	Pushes bool
 	// Steady loads have Rate records a second, and are reported by the second.
 	Steady bool
 	Rate   int
@@ -42,6 +45,9 @@ type Load struct {
 func (a Agent) Takes(l Load) bool { return a.config(l) != "" }
 
 func (a Agent) config(l Load) string {
+	if l.Pushes {
+		return a.Socket
+	}
 	if l.Senders > 0 {
 		return a.OTLP
 	}
@@ -62,6 +68,7 @@ type run struct {
 	Options
 	dir, address string
 	receiver     *receiver
+	client       *weir.Client // connects when it is first used
 	process      *launch.Process
 	written      int64 // to the disk, before the measurement
 }
@@ -74,6 +81,8 @@ func Measure(ctx context.Context, dir string, a Agent, l Load, o Options) (s rep
 		return s, err
 	}
 	defer r.receiver.close()
+	r.client = weir.New(weir.Options{Path: r.socket()})
+	defer r.client.Close()
 	if err := r.writeFiles(); err != nil {
 		return s, err
 	}
@@ -84,7 +93,7 @@ func Measure(ctx context.Context, dir string, a Agent, l Load, o Options) (s rep
 	var before proc.Activity
 	sent, least := int64(l.Backlog), time.Duration(0)
 	if l.Backlog == 0 {
-		if before, err = r.warmUp(); err != nil {
+		if before, err = r.warmUp(ctx); err != nil {
 			return s, err
 		}
 		if sent, err = r.feed(ctx); err != nil {
@@ -144,18 +153,8 @@ func (r *run) start(ctx context.Context, a Agent) error {
 
 // warmUp waits until a first record and those of the idle files have arrived, and the agent has had
 // time to finish its start. It returns what the agent has used so far.
-func (r *run) warmUp() (proc.Activity, error) {
-	var err error
-	if r.Senders > 0 {
-		err = r.process.Await("connections", launch.Poll, launch.Timeout, func() bool {
-			return launch.Listens("tcp", r.address)
-		})
-		if err == nil {
-			_, err = postTo(r.address, 1, r.Bytes)()
-		}
-	} else {
-		err = writeLines(r.path(0), 0, 1, r.Bytes)
-	}
+func (r *run) warmUp(ctx context.Context) (proc.Activity, error) {
+	err := r.sendFirst(ctx)
 	if err == nil {
 		err = r.process.Await("the first records", launch.Poll, launch.Timeout, func() bool {
 			return r.receiver.count.Load() >= int64((1+r.IdleFiles)*max(r.Copies, 1))
@@ -171,6 +170,27 @@ func (r *run) warmUp() (proc.Activity, error) {
 	return proc.ActivityOf(r.process.PID())
 }
 
+func (r *run) socket() string { return filepath.Join(r.dir, "agent", "data", "weir.sock") }
+
+// sendFirst sends one record, as soon as the agent can take it.
+func (r *run) sendFirst(ctx context.Context) error {
+	sendTo := func(network, address string, s send) error {
+		listens := func() bool { return launch.Listens(network, address) }
+		if err := r.process.Await("connections", launch.Poll, launch.Timeout, listens); err != nil {
+			return err
+		}
+		_, err := s()
+		return err
+	}
+	switch {
+	case r.Pushes:
+		return sendTo("unix", r.socket(), pushTo(ctx, r.client, r.Bytes))
+	case r.Senders > 0:
+		return sendTo("tcp", r.address, postTo(r.address, 1, r.Bytes))
+	}
+	return writeLines(r.path(0), 0, 1, r.Bytes)
+}
+
 // feed sends records for Duration, and returns how many the agent took.
 func (r *run) feed(ctx context.Context) (int64, error) {
 	if r.Steady && r.Rate == 0 {
@@ -178,6 +198,9 @@ func (r *run) feed(ctx context.Context) (int64, error) {
 		return 0, nil
 	}
 	sent, err := load.Parallel(max(r.Senders, 1), func() (load.Result, error) {
+		if r.Pushes {
+			return repeat(ctx, pushTo(ctx, r.client, r.Bytes), r.Rate, r.Duration)
+		}
 		if r.Senders > 0 {
 			return repeat(ctx, postTo(r.address, r.Records, r.Bytes), r.Rate/r.Senders, r.Duration)
 		}
@@ -198,6 +221,7 @@ func (r *run) sample(before proc.Activity, least time.Duration) (report.Sample, 
 	s.CPU, s.PeakRSS = after.CPU-before.CPU, usage.PeakRSS
 	if r.Steady {
 		s.Steady = &report.Steady{Wakeups: after.Wakeups - before.Wakeups, Written: proc.WrittenTo(r.dir) - r.written}
+		s.Steady.RSS = usage.RSS
 	}
 	return s, errors.Join(err, usageErr)
 }

@@ -87,7 +87,10 @@ func (a *agentCases) rates() {
 
 func (a *agentCases) quiet() {
 	peers := a.all[:len(a.all)-1]
-	for _, rate := range []int{0, 10, 1000} {
+	for _, rate := range []int{10, 300} {
+		a.add(agents.Load{Name: fmt.Sprintf("pushes, raw, %d/s", rate), Pushes: true, Steady: true, Rate: rate}, peers...)
+	}
+	for _, rate := range []int{0, 10, 100, 1000} {
 		l := agents.Load{Name: fmt.Sprintf("a file, %d/s", rate), Steady: true, Rate: rate}
 		a.add(l, peers...)
 		l.Name, l.Senders, l.Records = fmt.Sprintf("OTLP, %d/s", rate), 1, 1

@@ -131,6 +131,7 @@ func newRoot(out io.Writer) *cobra.Command {
 		newDrain(),
 		newDelivery(),
 		newUpgrade(out),
+		newWear(out),
 		newRecover(out),
 		newHostile(out),
 		newHostileBroker(out),

@@ -30,7 +30,10 @@ type Sample struct {
 }
 
 // Steady is what a process did during a sample, beside using the CPU.
-type Steady struct{ Wakeups, Written int64 }
+type Steady struct {
+	Wakeups, Written int64
+	RSS              int64 // at the end; the peak is that of the startup
+}
 
 // Case summarizes the passes of one case. Least, Most and Failed cover all passes; the other values
 // come from the pass with the median rate or, at a fixed rate, the median CPU time.
@@ -48,6 +51,7 @@ type Case struct {
 	// LoadMillion is CPUMillion for the load generator.
 	LoadMillion float64 `json:"load_cpu_seconds_per_million,omitempty"`
 	PeakRSS     int64   `json:"peak_rss_bytes,omitempty"`
+	RSS         int64   `json:"rss_bytes,omitempty"`
 	PerSync     float64 `json:"records_per_fdatasync,omitempty"`
 	DiskEach    float64 `json:"disk_bytes_per_record,omitempty"`
 	CPUEach     float64 `json:"cpu_percent_of_each_sharer,omitempty"`
@@ -139,6 +143,7 @@ func (r *Report) summarise() {
 			c.CPUEach = 100 * mid.CPU.Seconds() / mid.Elapsed.Seconds() / float64(mid.Sharers)
 		}
 		if seconds := mid.Elapsed.Seconds(); mid.Steady != nil {
+			c.RSS = mid.Steady.RSS
 			c.CPUMillis = 1e3 * mid.CPU.Seconds() / seconds
 			c.Wakeups, c.Written = float64(mid.Steady.Wakeups)/seconds, float64(mid.Steady.Written)/seconds
 		}
@@ -173,7 +178,7 @@ func (r *Report) Table(w io.Writer) error {
 	rows := [][]string{{
 		"case", "records/s", "min..max", "MB/s", "p50 µs", "p99 µs", "p99.9 µs", "CPU s/M",
 		"load CPU s/M", "peak MiB", "records/sync", "disk B/record", "CPU % each", "CPU ms/s", "wake-ups/s",
-		"written kB/s", "failed",
+		"written kB/s", "resident MiB", "failed",
 	}}
 	for _, c := range r.Cases {
 		rows = append(rows, []string{
@@ -181,7 +186,8 @@ func (r *Report) Table(w io.Writer) error {
 			orDash(c.Bytes / 1e6), formatMicros(c.P50), formatMicros(c.P99), formatMicros(c.P999),
 			orDash(c.CPUMillion), orDash(c.LoadMillion), orDash(float64(c.PeakRSS) / (1 << 20)), orDash(c.PerSync),
 			orDash(c.DiskEach),
-			orDash(c.CPUEach), orDash(c.CPUMillis), orDash(c.Wakeups), orDash(c.Written / 1e3), fmt.Sprint(c.Failed),
+			orDash(c.CPUEach), orDash(c.CPUMillis), orDash(c.Wakeups), orDash(c.Written / 1e3),
+			orDash(float64(c.RSS) / (1 << 20)), fmt.Sprint(c.Failed),
 		})
 	}
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
