@@ -80,7 +80,7 @@ func appendLetter(b []byte, l *Letter) []byte {
 	b = binary.LittleEndian.AppendUint32(b, uint32(int32(l.Shard)))
 	b = binary.LittleEndian.AppendUint64(b, l.Index)
 	b = binary.LittleEndian.AppendUint32(b, uint32(int32(l.Status)))
-	b = binary.LittleEndian.AppendUint32(b, uint32(min(max(l.Attempts, 0), math.MaxUint32)))
+	b = binary.LittleEndian.AppendUint32(b, uint32(min(max(int64(l.Attempts), 0), math.MaxUint32)))
 	b = binary.LittleEndian.AppendUint64(b, uint64(l.Appended.UnixNano()))
 	b = binary.LittleEndian.AppendUint64(b, uint64(l.Died.UnixNano()))
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(l.Payload)))
