@@ -43,7 +43,7 @@ tagged = -skip "^($$($(GO) test -vet=off -list ^Test $(1) | grep ^Test | paste -
 	faults faults-tools sinks-servers sinks-test docs release deb package-check clients lint lint-test demo simulate operator crash \
 	recover-bench flakes fuzz compare chaos cluster-chaos test-system bench-smoke clean help receivers-servers \
 	receivers sources-programs sources snapshots test-brokers test-servers frameworks once agents go-version test-others \
-	test-full test-packages test-releases test-differential test-smoke prerelease lint-platforms planted demo-fleet fleet
+	test-full test-packages test-releases test-differential test-smoke test-32bit prerelease lint-platforms planted demo-fleet fleet
 
 run: build ## build weir and run it with the default configuration (ARGS="--sink http …" adds flags)
 	$(BIN)/weir run $(ARGS)
@@ -115,6 +115,13 @@ prerelease: ## run all that CI leaves out, before a version is finished (Debian,
 planted: ## plant bugs one at a time, and list those that no short test notices (ARGS="-seed 2 -count 100")
 	$(GO) run ./internal/plant $(ARGS)
 
+# With these flags, vet shares its compiled packages with the release.
+test-32bit: export CGO_ENABLED = 0
+test-32bit: ## vet both programs for 32-bit ARM, and test the WAL and the parsers as 32-bit programs (Linux on amd64)
+	GOGC=400 GOARCH=arm GOARM=6 $(GO) vet -trimpath $$($(GO) list -deps ./cmd/weir ./cmd/weida | grep "^$$($(GO) list -m)/")
+	GOARCH=386 $(TEST) -short ./wab/... ./ingest/... ./drain/deadletter ./weida/wire ./internal/setting ./internal/uplink
+	GOARCH=386 $(TEST) ./wab -run '^TestOffsetsBeyond4GiB$$'
+
 test-wine: ## test weida's build for Windows under Wine
 	@weida/wine/check.sh
 
@@ -155,8 +162,8 @@ docs: ## regenerate the reference pages from the code
 	$(GO) run ./cmd/weida broker config reference >docs/broker-configuration.md
 	$(GO) run -tags cluster ./cmd/weida/internal/docgen >docs/weida-commands.md
 
-release: go-version ## build static binaries (linux/amd64, linux/arm64, darwin/arm64), notices, SBOMs and client packages into dist/
-	deploy/build.sh linux/amd64 linux/arm64 darwin/arm64 notices sbom
+release: go-version ## build static binaries (linux/amd64, linux/arm64, linux/arm, darwin/arm64), small ones for edges, notices, SBOMs and client packages into dist/
+	deploy/build.sh linux/amd64 linux/arm64 linux/arm darwin/arm64 edge-amd64 edge-arm64 edge-arm notices sbom
 	deploy/clients.sh
 
 vulnerabilities: ## scan reachable code for known vulnerabilities
@@ -289,6 +296,7 @@ bench-smoke: build $(BIN)/grpc-bench ## run each benchmark briefly, to check tha
 	$(BIN)/weir-bench memory --duration 100ms --passes 1 --rates 0,10000 --svg $(BIN)/memory.svg
 	$(BIN)/weir-bench drain --passes 1 --records 10000
 	$(BIN)/weir-bench upgrade $(BIN)/weir --records 10000
+	$(BIN)/weir-bench wear --duration 2s
 	$(BIN)/weir-bench recover --gib 0.05
 	$(BIN)/weir-bench hostile --duration 200ms --passes 1 --peers 50
 	$(BIN)/weir-bench delivery --duration 1s --passes 1

@@ -3,7 +3,8 @@
 #
 # Builds release artifacts into dist/. A commit produces the same bytes wherever it is built.
 #
-#   OS/ARCH   static binaries
+#   OS/ARCH   static binaries; linux/arm is for ARMv6 and later
+#   edge-ARCH a small weir for Linux, without the optional sinks
 #   deb-ARCH  a Debian package
 #   notices   the licences of all linked modules
 #   sbom      an SBOM for each binary
@@ -24,13 +25,19 @@ commit=${WEIR_COMMIT:-${stamp% *}}
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-${stamp#* }}
 number=$(sed -n 's/^const number = "\(.*\)"$/\1/p' cmd/internal/command/version.go)
 version=${WEIR_VERSION:-v$number}
-export SOURCE_DATE_EPOCH CGO_ENABLED=0
+export SOURCE_DATE_EPOCH CGO_ENABLED=0 GOARM=6
 notes=github.com/weir-agent/weir/cmd/internal/command
 
-binary() { # OS ARCH: builds dist/weir-OS-ARCH and dist/weida-OS-ARCH
-	GOOS=$1 GOARCH=$2 go build -tags nostamp -trimpath -buildvcs=false -ldflags "-s -w -buildid= -X $notes.release=$version -X $notes.commit=$commit" -o "dist/weir-$1-$2" ./cmd/weir
-	GOOS=$1 GOARCH=$2 go build -tags nostamp -trimpath -buildvcs=false -ldflags "-s -w -buildid= -X $notes.release=$version -X $notes.commit=$commit" -o "dist/weida-$1-$2" ./cmd/weida
-	echo "dist/weir-$1-$2 dist/weida-$1-$2"
+no_sinks=noclickhouse,nokafka,nonats,nomysql,nootlp,nopostgres,nos3
+
+program() { # NAME PACKAGE OS ARCH [TAGS]: builds dist/NAME-OS-ARCH
+	GOOS=$3 GOARCH=$4 go build -tags "nostamp,${5:-}" -trimpath -buildvcs=false \
+		-ldflags "-s -w -buildid= -X $notes.release=$version -X $notes.commit=$commit" -o "dist/$1-$3-$4" "$2"
+	echo "dist/$1-$3-$4"
+}
+
+binary() { # OS ARCH
+	program weir ./cmd/weir "$1" "$2" && program weida ./cmd/weida "$1" "$2"
 }
 
 notices() { # writes dist/NOTICES, with the licence of each module that a binary contains
@@ -136,6 +143,7 @@ for target in "$@"; do
 	case $target in
 	notices | sbom) "$target" ;;
 	version) package_version ;;
+	edge-*) program weir-edge ./cmd/weir linux "${target#edge-}" $no_sinks ;;
 	deb-*) binary linux "${target#deb-}" && package "${target#deb-}" ;;
 	*) binary "${target%/*}" "${target#*/}" ;;
 	esac

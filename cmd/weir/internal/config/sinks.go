@@ -406,7 +406,7 @@ func (s *Sink) check(l *setting.Loader, dataDir string) {
 		}
 		if t.name == s.Type {
 			l.If(t.excludedBy != "", "sink.type", "%q was left out of this "+
-				"build of weir (build tag %s)", t.name, t.excludedBy)
+				"build of weir (build tag %s): use the full build, or deliver through a hub", t.name, t.excludedBy)
 			l.Join(o.Check())
 			continue
 		}
