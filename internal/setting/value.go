@@ -67,12 +67,13 @@ func set(field reflect.Value, v any) error {
 func setSize(field reflect.Value, v any) error {
 	switch v := v.(type) {
 	case int64:
-		field.SetInt(v)
-		return nil
+		return storeInt(field, v)
 	case string:
 		n, err := units.ParseSize(v)
-		field.SetInt(n)
-		return err
+		if err != nil {
+			return err
+		}
+		return storeInt(field, n)
 	}
 	return fmt.Errorf(`%v is not a size: write it like 4096 or "64MiB"`, v)
 }
@@ -107,6 +108,14 @@ func setInt(field reflect.Value, v any) error {
 		}
 		field.SetUint(uint64(n))
 		return nil
+	}
+	return storeInt(field, n)
+}
+
+// storeInt refuses a value that an int would truncate in a 32-bit program.
+func storeInt(field reflect.Value, n int64) error {
+	if field.OverflowInt(n) {
+		return fmt.Errorf("%d is out of range for this 32-bit build: use at most %d", n, math.MaxInt32)
 	}
 	field.SetInt(n)
 	return nil

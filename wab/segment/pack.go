@@ -223,7 +223,7 @@ func (e *MissingKeyError) Error() string {
 func (c *Codec) unpack(dst, b []byte, nonce uint64, seed uint32, off int64) ([]byte, error) {
 	ext := b[GroupHeaderBytes:][:binary.LittleEndian.Uint32(b[48:])]
 	size := int(binary.LittleEndian.Uint32(ext[12:]))
-	if binary.LittleEndian.Uint32(ext) != checksum(seed, ext[4:]) || size > MaxGroupBytes {
+	if binary.LittleEndian.Uint32(ext) != checksum(seed, ext[4:]) || uint(size) > MaxGroupBytes {
 		return nil, errUnpack
 	}
 	flags, data := binary.LittleEndian.Uint16(ext[4:]), ext[packedHeader:]
