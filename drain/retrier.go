@@ -82,7 +82,8 @@ func (r *retrier) step(now time.Time) time.Time {
 		}
 		page, _ := r.parking.nextPageLocked(l, now)
 		due, waiting := l.queue.Due()
-		if page == nil && l.calls == 0 && (!waiting || due.After(now)) {
+		noneIsDue := !waiting || due.After(now)
+		if page == nil && l.calls == 0 && noneIsDue {
 			l.cache = nil
 			next = earliest(next, due)
 			continue

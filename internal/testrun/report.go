@@ -23,7 +23,7 @@ const otherTargets = `
   make clients        the clients in other languages
   make test-all       make test and all of these
   make test-system    real servers and failing disks; needs root
-  make test-releases  the examples of earlier releases; needs root
+  make test-releases  deliveries and examples, compared with earlier releases; needs root
 `
 
 // An event is a line from go test -json. Test is empty if it is about the whole package.

@@ -234,7 +234,9 @@ func (a *attempt) sendBody(
 	if sent < len(b.Records) && b.KeepOrder {
 		return a.sendUpToRejected(ctx, b, out)
 	}
-	if cfg.maxRecords > 0 && sent > cfg.maxRecords || cfg.maxBytes > 0 && len(plain) > cfg.maxBytes && sent > 1 {
+	tooMany := cfg.maxRecords > 0 && sent > cfg.maxRecords
+	tooLong := cfg.maxBytes > 0 && len(plain) > cfg.maxBytes && sent > 1
+	if tooMany || tooLong {
 		return fill(out, sinks.Outcome{Verdict: sinks.Split, Reason: "the batch is too large for " + cfg.Preset})
 	}
 	places := cfg.positionsOf(b.Records, out)

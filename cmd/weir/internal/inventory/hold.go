@@ -48,7 +48,8 @@ func Hold(data vfs.FS, codec *segment.Codec, cfg *config.Config, s *config.Sink,
 	if advice := s.MissingType(); advice != "" {
 		return advice + ". To write the records to " + s.Target() + ` instead, set type = "file"`
 	}
-	if single && (letters.found || logHasRecords() || hasUnreadRecords(data, codec)) {
+	recordsWait := func() bool { return letters.found || logHasRecords() || hasUnreadRecords(data, codec) }
+	if single && recordsWait() {
 		return "No sink is chosen, and the waiting records were stored for another sink. To deliver them there, " +
 			"restart weir with the --config or --sink-url that it had. To write them to " + s.Target() +
 			" instead, restart it with --sink file"
