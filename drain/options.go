@@ -90,13 +90,14 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Time("linger", &o.Linger, 200*time.Millisecond, "How long a partial batch waits for more records, counted "+
 		"from its first record, and at most half of max_age. 0: send immediately. Unless this is set, the HTTP "+
 		"formats raw and request send immediately, because each record is a request of its own.")
-	s.Int("max_in_flight", &o.MaxInFlight, 0, "Maximum batches in flight per shard. 0: as many as speed up "+
-		"delivery. 1: one request at a time, in strict order for each tenant and signal, except for a "+
-		"record that keeps failing. If the sink's concurrency is set above 1, that batch is sent in parallel.").
+	s.Int("max_in_flight", &o.MaxInFlight, 0, "Maximum batches in flight per shard. 0: adaptive concurrency, which "+
+		"increases while throughput improves. 1: one request at a time, in strict order for each tenant and "+
+		"signal, except for a record that keeps failing. If the sink's concurrency is set above 1, that batch is "+
+		"sent in parallel.").
 		Formerly(4).Between(0, wab.MaxMarks)
-	s.Bool("never_overtake", &o.NeverOvertake, "No record of a shard is sent before all earlier ones are "+
-		"delivered. A record that the endpoint does not accept stops its shard until `weir drain set-aside`. "+
-		"Implies max_in_flight = 1.")
+	s.Bool("never_overtake", &o.NeverOvertake, "Strict ordering: a record is sent only after all earlier records of "+
+		"its shard are delivered. A record that the endpoint does not accept blocks its shard until you run "+
+		"`weir drain set-aside`. Implies max_in_flight = 1.")
 	s.Time("max_age", &o.MaxAge, 0, "Records that wait longer than this are dropped and counted as "+
 		"expired. Time before weir last started does not count, because the clock may have changed. 0: records "+
 		"never expire.")
@@ -107,10 +108,12 @@ func (o *Options) Declare(s *setting.Section) {
 		"across all shards. A larger record is sent alone, followed by a longer wait. 0: no limit.")
 	s.Time("sink_timeout", &o.SinkTimeout, time.Minute, "An attempt to deliver a batch is canceled "+
 		"and retried if it makes no progress for this long.").AtLeast(time.Microsecond)
-	s.Time("backoff_min", &o.BackoffMin, 100*time.Millisecond, "Limit of the random wait after a "+
-		"failure. It doubles with each further failure, up to backoff_max.").AtLeast(time.Microsecond)
-	s.Time("backoff_max", &o.BackoffMax, 5*time.Second, "Maximum wait between retries. An endpoint that keeps "+
-		"answering 429 or 503 gets longer waits, so that its rate limiter can recover.").AtLeast(time.Microsecond)
+	s.Time("backoff_min", &o.BackoffMin, 100*time.Millisecond, "Initial limit of the exponential backoff with "+
+		"jitter. The wait is random up to the limit, which doubles after each failure, up to "+
+		"backoff_max.").AtLeast(time.Microsecond)
+	s.Time("backoff_max", &o.BackoffMax, 5*time.Second, "Maximum backoff between retries. An endpoint that keeps "+
+		"responding with 429 or 503 gets longer waits, so that its rate limiter can "+
+		"recover.").AtLeast(time.Microsecond)
 	s.Time("hold_interval", &o.HoldInterval, 30*time.Second, "How often weir retries an endpoint that rejects the "+
 		"credentials, the address, the method or every record.").AtLeast(time.Microsecond)
 }

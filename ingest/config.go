@@ -47,20 +47,20 @@ func (c *Config) Declare(s *setting.Section) {
 		unixsocket.ModeGroup, unixsocket.ModeEverybody)
 	s.Text("group", &c.Group, "", "Name or id of the group that can connect with mode 0660. The "+
 		"daemon's user must be a member. Empty: the daemon's own group.")
-	s.Int("max_connections", &c.MaxConnections, 1024, "Maximum open connections. More are refused.").
+	s.Int("max_connections", &c.MaxConnections, 1024, "Maximum open connections. Additional connections are refused.").
 		Between(1, 1<<20)
-	s.Time("frame_timeout", &c.FrameTimeout, 30*time.Second, "Time for a whole frame to arrive, from its "+
-		"first byte. Between frames a connection can be idle forever.").AtLeast(time.Millisecond)
+	s.Time("frame_timeout", &c.FrameTimeout, 30*time.Second, "Timeout for receiving a frame, counted from its first "+
+		"byte. There is no idle timeout between frames.").AtLeast(time.Millisecond)
 	s.Time("write_timeout", &c.WriteTimeout, 30*time.Second, "A producer that does not read its replies "+
 		"for this long is disconnected.").AtLeast(time.Millisecond)
 	s.Bytes("max_payload_bytes", &c.MaxPayloadBytes, frame.MaxPayloadBytes, "Maximum size of a record.").
 		Between(1, frame.MaxPayloadBytes)
 	s.Int("max_batch_records", &c.MaxBatchRecords, 1024, "Maximum records in one batch "+
 		"frame.").Between(1, frame.MaxBatchRecords)
-	s.Int("pipeline_records", &c.PipelineRecords, 1024, "Maximum unacked records per connection, at which weir "+
-		"stops reading from it.").Between(1, 1<<20)
-	s.Bytes("pipeline_bytes", &c.PipelineBytes, 4<<20, "Maximum unacked payload per connection. One frame is "+
-		"always accepted.").
+	s.Int("pipeline_records", &c.PipelineRecords, 1024, "Maximum unacknowledged records per connection. At this "+
+		"limit, weir applies backpressure by not reading from the connection.").Between(1, 1<<20)
+	s.Bytes("pipeline_bytes", &c.PipelineBytes, 4<<20,
+		"Maximum unacknowledged payload bytes per connection. One frame is always accepted.").
 		Between(1, 1<<30)
 	s.Size("memory_bytes", &c.MemoryBytes, 128<<20, "Total memory for the frames "+
 		"of all connections.").Between(1, 1<<40)

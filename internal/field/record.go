@@ -35,8 +35,8 @@ type Reader struct {
 
 // DeclareTime declares the settings time_field and time_zone.
 func DeclareTime(s *setting.Section, timeField, zone *string) {
-	s.Text("time_field", timeField, "", "The field with a record's own time, like {.created_at}. Empty: the time of a "+
-		"container's line or an OpenTelemetry item, or else when weir stored the record.")
+	s.Text("time_field", timeField, "", "Field that holds the record's timestamp, like {.created_at}. Empty: the "+
+		"timestamp of a container log line or an OpenTelemetry item, or else the time when weir stored the record.")
 	s.Text("time_zone", zone, "", "Time zone for times that a record writes without one: a name like Europe/Berlin, "+
 		"an offset like +02:00, or Local for this machine's zone. Empty: UTC.")
 }

@@ -29,14 +29,14 @@ type Options struct {
 
 // Declare declares the settings.
 func (o *Options) Declare(s *setting.Section) {
-	s.Texts("listen", &o.Listen, nil, "UDP addresses at which other weirs reach this one, like [\"0.0.0.0:7443\"].")
-	s.Texts("web_listen", &o.WebListen, nil, "TCP addresses for the weirs whose network blocks UDP. They may be the "+
-		"same as listen.")
-	s.Text("path", &o.Path, PlainPath, "The path at the end of this weir's address.")
-	s.Texts("peers", &o.Peers, nil, "The weirs that may send. "+peers.Help).Reloads()
-	s.Text("ca_file", &o.CAFile, "", "PEM file of the CAs whose certificates admit a weir without an entry in peers. "+
-		"The common name is then its name.").Reloads()
-	s.Bool("anybody", &o.Anybody, "Admit any key that can reach the address.").Reloads()
+	s.Texts("listen", &o.Listen, nil, `UDP addresses on which the hub listens for edges, like ["0.0.0.0:7443"].`)
+	s.Texts("web_listen", &o.WebListen, nil,
+		"TCP addresses for edges whose network blocks UDP. They may be the same as listen.")
+	s.Text("path", &o.Path, PlainPath, "Path component of the hub's URL.")
+	s.Texts("peers", &o.Peers, nil, "The edges that are authorized to send. "+peers.Help).Reloads()
+	s.Text("ca_file", &o.CAFile, "", "PEM file of the CAs whose certificates authorize an edge without an entry in "+
+		"peers. The certificate's common name becomes the peer name.").Reloads()
+	s.Bool("anybody", &o.Anybody, "Authorize every client that can reach the address, whatever its key.").Reloads()
 	s.Int("max_connections", &o.MaxConnections, 4096, "Maximum connections per address.").AtLeast(1)
 	s.Text("url", &o.URL, "", "Instead of listening, consume this queue: weida://sha256:FINGERPRINT@host:7443/queue, "+
 		"or its web:// or weida+unix:// address. Commas separate the nodes of a cluster.")

@@ -69,8 +69,8 @@ func (o *Options) Declare(s *setting.Section) {
 			"TLS. Required.").Address()
 	setup.DeclareSecret(s, "password", "the password", &o.PasswordFile, &o.PasswordEnv)
 	s.Bool("tls", &o.TLS, "Use TLS. Implied by ca_file and cert_file.")
-	s.Text("cert_file", &o.CertFile, "", "Client certificate, PEM.")
-	s.Text("key_file", &o.KeyFile, "", "Key of the client certificate, PEM.")
+	s.Text("cert_file", &o.CertFile, "", "Client certificate for mutual TLS (mTLS), PEM.")
+	s.Text("key_file", &o.KeyFile, "", "Private key of the client certificate, PEM.")
 	s.Text("ca_file", &o.CAFile, "", "Certificate authorities to trust instead of the system's, PEM.")
 	s.Text("table", &o.Table, "weir_records", "The table, as name or database.name.")
 	s.Text("id_column", &o.IDColumn, "record_id", "Column for the record's id.")
@@ -79,7 +79,7 @@ func (o *Options) Declare(s *setting.Section) {
 		TypeText, TypeBinary)
 	s.Text("payload_column", &o.PayloadColumn, "payload", "String column for the payload.")
 	s.Text("segment_column", &o.SegmentColumn, "",
-		"String column for the record's log segment. Empty: none.")
+		"String column for the record's WAL segment. Empty: none.")
 	s.Text("index_column", &o.IndexColumn, "", "UInt64 column for the record's index in its segment. Empty: none.")
 	s.Text("appended_column", &o.AppendedColumn, "",
 		"DateTime or DateTime64 column for the time weir stored the record. Empty: none.")
@@ -87,7 +87,7 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Int("connections", &o.Connections, 4, "Maximum open connections.").Between(1, 64)
 	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second, "Timeout for connecting.")
 	s.Time("timeout", &o.Timeout, 30*time.Second,
-		"A batch fails if nothing of it is sent and no response arrives for this long.")
+		"Inactivity timeout: a batch fails if no data is sent and no response arrives for this long.")
 }
 
 // Warnings returns the ways in which the server may confirm a record that it does not keep, as far as the

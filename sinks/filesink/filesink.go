@@ -72,8 +72,8 @@ func (o *Options) Declare(s *setting.Section) {
 		"lines (the record itself).", FormatJSONL, FormatLines)
 	s.Bool("base64", &o.Base64, "With jsonl: write every payload as payload_base64, not only those that "+
 		"are not UTF-8.")
-	s.Size("rotate_bytes", &o.RotateBytes, 0, "Size at which the file is renamed to .1, .2 and so on, and "+
-		"a new one is started. Old files are never removed. 0: no limit.")
+	s.Size("rotate_bytes", &o.RotateBytes, 0, "Rotate the file at this size. Rotated files get the suffixes .1, .2 "+
+		"and so on. Old files are never removed. 0: no limit.")
 	s.Time("rotate_age", &o.RotateAge, 0, "Rotate the file this long after its first line was written. 0: no limit.")
 }
 

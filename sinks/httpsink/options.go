@@ -140,13 +140,13 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("username", &o.Username, "", "User name for basic authentication.")
 	setup.DeclareSecret(s, "password", "the password", &o.PasswordFile, &o.PasswordEnv)
 	o.declareHosted(s)
-	s.Text("cert_file", &o.CertFile, "", "Client certificate, PEM.")
-	s.Text("key_file", &o.KeyFile, "", "Key of the client certificate, PEM.")
+	s.Text("cert_file", &o.CertFile, "", "Client certificate for mutual TLS (mTLS), PEM.")
+	s.Text("key_file", &o.KeyFile, "", "Private key of the client certificate, PEM.")
 	s.Text("ca_file", &o.CAFile, "", "Certificate authorities to trust instead of the system's, PEM.")
 	s.Choice("compression", &o.Compression, "Compression of request bodies: none, gzip or zstd.",
 		CompressionNone, CompressionGzip, CompressionZstd)
-	s.Int("concurrency", &o.Concurrency, 0, "For formats raw and request: maximum requests in flight. 0: for raw, "+
-		"as many as speed up delivery; for request, 1 to preserve order (at a hub, 1 for each edge). With the preset "+
+	s.Int("concurrency", &o.Concurrency, 0, "For formats raw and request: maximum requests in flight. 0: adaptive "+
+		"concurrency for raw, and 1 for request to preserve order (at a hub, 1 for each edge). With the preset "+
 		"loki, any value above 1 allows concurrent batches.").
 		Formerly(64).Between(0, maxConcurrency)
 	s.Bool("disable_http2", &o.DisableHTTP2, "Use only HTTP/1.1.")
@@ -158,20 +158,20 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("expect_body", &o.ExpectBody, "", "Text that a response body must contain to count as delivered.")
 	s.Choice("partial", &o.Partial, "How a response reports per-record results: none, bulk (Elasticsearch _bulk) or "+
 		"multistatus (207 with an array).", PartialNone, PartialBulk, PartialMultiStatus)
-	s.Choice("bulk_action", &o.BulkAction, "With ndjson and bulk: put an action line with the record's id "+
-		"before each record: none, create or index. auto_id creates without an id, so a resend makes duplicates. "+
-		"With a preset, none means create.", BulkActionNone, BulkActionCreate, BulkActionIndex, BulkActionAutoID)
+	s.Choice("bulk_action", &o.BulkAction, "With ndjson and bulk: put an action line with the record's id before "+
+		"each record: none, create or index. auto_id omits the id, so a retry can create duplicates. With a "+
+		"preset, none means create.", BulkActionNone, BulkActionCreate, BulkActionIndex, BulkActionAutoID)
 }
 
 func (o *Options) declareTimeouts(s *setting.Section) {
 	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second, "Timeout for name resolution and connecting.")
 	s.Time("tls_timeout", &o.TLSTimeout, 10*time.Second, "Timeout for the TLS handshake.")
-	s.Time("timeout", &o.Timeout, 30*time.Second, "A request fails if nothing of it is sent and no response header "+
-		"arrives for this long.")
+	s.Time("timeout", &o.Timeout, 30*time.Second,
+		"Inactivity timeout: a request fails if no data is sent and no response header arrives for this long.")
 	s.Time("answer_timeout", &o.AnswerTimeout, 10*time.Second, "Timeout for reading a response body.")
 	s.Time("idle_timeout", &o.IdleTimeout, time.Minute, "Unused connections are closed after this time.")
 	s.Time("max_connection_age", &o.MaxConnectionAge, 5*time.Minute,
-		"Older connections are replaced, so that a changed address takes effect.")
+		"Maximum lifetime of a connection. Reconnecting lets DNS changes take effect.")
 	s.Time("retry_after_max", &o.RetryAfterMax, 10*time.Minute,
 		"Longest wait that an endpoint can ask for with Retry-After.")
 }

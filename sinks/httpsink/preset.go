@@ -70,9 +70,9 @@ type preset struct {
 }
 
 func (o *Options) declarePreset(s *setting.Section) {
-	s.Choice("preset", &o.Preset, "Kind of server, which sets the format, the limits, the header for token_file and "+
-		"how responses are read: none, clickhouse, datadog, elasticsearch, influxdb, loki, otlp, splunk or "+
-		"victorialogs.",
+	s.Choice("preset", &o.Preset, "Type of server, which determines the format, the limits, the header for "+
+		"token_file and how responses are read: none, clickhouse, datadog, elasticsearch, influxdb, loki, otlp, "+
+		"splunk or victorialogs.",
 		PresetNone, PresetClickHouse, PresetDatadog, PresetElasticsearch, PresetInfluxDB, PresetLoki, PresetOTLP,
 		PresetSplunk, PresetVictoriaLogs)
 	s.Map("labels", &o.Labels, "For the presets loki, datadog and splunk: a table of labels, attributes or event "+
@@ -85,16 +85,16 @@ func (o *Options) declarePreset(s *setting.Section) {
 		"line. flat always uses top-level fields like pod. none adds nothing.", addedAuto, addedFlat, addedNone, addedAll)
 	s.Text("index", &o.Index, "", "For the preset elasticsearch: the index or data stream, like "+
 		"logs-{namespace}-{date}. Empty: the one in the URL.")
-	s.Int("max_streams", &o.MaxStreams, 0, "Limit on the Loki streams or the indexes that fields choose within an hour. "+
-		"0: 5000 streams, or 500 indexes.").Between(0, 1_000_000)
+	s.Int("max_streams", &o.MaxStreams, 0, "Cardinality limit: the maximum Loki streams or indexes that field values "+
+		"can select within an hour. 0: 5000 streams, or 500 indexes.").Between(0, 1_000_000)
 	s.Bool("accept_loss", &o.AcceptLoss, "For the preset victorialogs: send records unchanged even if they seem to "+
 		"exceed the server's limits on fields, retention and future times.")
 	s.Bool("indexer_ack", &o.IndexerAck, "For the preset splunk: hold delivery unless the token has indexer "+
 		"acknowledgment.")
 	s.Time("indexer_ack_timeout", &o.IndexerAckTimeout, 5*time.Minute,
 		"For the preset splunk: a batch that is not indexed after this time is resent.")
-	s.Bytes("max_record_bytes", &o.MaxRecordBytes, 0, "A larger record becomes a dead letter, for endpoints that "+
-		"would cut it. 0: the preset's limit, or none.")
+	s.Bytes("max_record_bytes", &o.MaxRecordBytes, 0, "Maximum record size, for endpoints that truncate large "+
+		"records. A larger record becomes a dead letter. 0: the preset's limit, or none.")
 }
 
 // applyPreset makes the settings that the preset stands for.

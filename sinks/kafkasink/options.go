@@ -115,17 +115,18 @@ func (o *Options) Declare(s *setting.Section) {
 		"logicalCluster=lkc-1,identityPoolId=pool-1.")
 	o.AWS.Declare(s)
 	s.Bool("tls", &o.TLS, "Use TLS. Implied by cert_file, key_file, ca_file and aws-msk-iam.")
-	s.Text("cert_file", &o.CertFile, "", "Client certificate, PEM.")
-	s.Text("key_file", &o.KeyFile, "", "Key of the client certificate, PEM.")
+	s.Text("cert_file", &o.CertFile, "", "Client certificate for mutual TLS (mTLS), PEM.")
+	s.Text("key_file", &o.KeyFile, "", "Private key of the client certificate, PEM.")
 	s.Text("ca_file", &o.CAFile, "", "Certificate authorities to trust instead of the system's, PEM.")
 	// This is below a broker's default limit of 1,048,588 bytes.
 	s.Int("batch_max_bytes", &o.BatchMaxBytes, 1_000_012, "Maximum uncompressed bytes per partition in a request. "+
 		"Must not exceed the topic's max.message.bytes.").Between(1024, batchMaxBytesLimit)
-	s.Int("max_pending", &o.MaxPending, 10_000, "Maximum unacked records across all batches.").Between(1, 1_000_000)
+	s.Int("max_pending", &o.MaxPending, 10_000,
+		"Maximum unacknowledged records across all batches.").Between(1, 1_000_000)
 	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second,
 		"Timeout for resolving, connecting and TLS, per broker.")
-	s.Time("ack_timeout", &o.AckTimeout, 30*time.Second, "If nothing of a batch is sent and no ack arrives for this "+
-		"long, weir reconnects and resends the unacked records.")
+	s.Time("ack_timeout", &o.AckTimeout, 30*time.Second, "Inactivity timeout: if no data is sent and no ack arrives "+
+		"for this long, weir reconnects and resends the unacked records.")
 }
 
 // Target describes the destination.

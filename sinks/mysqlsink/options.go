@@ -89,8 +89,8 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Choice("tls", &o.TLS, "preferred uses TLS if the server offers it, without verifying the server; verify "+
 		"requires TLS and verifies the server; off never uses TLS. ca_file and cert_file turn preferred into verify.",
 		TLSPreferred, TLSVerify, TLSOff)
-	s.Text("cert_file", &o.CertFile, "", "Client certificate, PEM.")
-	s.Text("key_file", &o.KeyFile, "", "Key of the client certificate, PEM.")
+	s.Text("cert_file", &o.CertFile, "", "Client certificate for mutual TLS (mTLS), PEM.")
+	s.Text("key_file", &o.KeyFile, "", "Private key of the client certificate, PEM.")
 	s.Text("ca_file", &o.CAFile, "", "Certificate authorities to trust instead of the system's, PEM.")
 	s.Text("table", &o.Table, "weir_records", "The table, as name or database.name.")
 	s.Text("id_column", &o.IDColumn, "record_id", "Column for the record's id. It must be in a unique key.")
@@ -98,7 +98,7 @@ func (o *Options) Declare(s *setting.Section) {
 		TypeText, TypeBinary)
 	s.Text("payload_column", &o.PayloadColumn, defaultPayloadColumn, "Column for the payload.")
 	s.Choice("payload_type", &o.PayloadType, "Type of the payload: blob, text or json.", TypeBlob, TypeText, TypeJSON)
-	s.Text("segment_column", &o.SegmentColumn, "", "Text column for the record's log segment. Empty: none.")
+	s.Text("segment_column", &o.SegmentColumn, "", "Text column for the record's WAL segment. Empty: none.")
 	s.Text("index_column", &o.IndexColumn, "", "Bigint column for the record's index in its segment. Empty: none.")
 	s.Text("appended_column", &o.AppendedColumn, "",
 		"Column of type datetime(6) or timestamp(6) for the UTC time weir stored the record. Empty: none.")
@@ -108,7 +108,7 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Int("connections", &o.Connections, 4, "Maximum open connections.").Between(1, 64)
 	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second, "Timeout for connecting.")
 	s.Time("timeout", &o.Timeout, 30*time.Second,
-		"A batch fails if nothing of it is sent and no response arrives for this long.")
+		"Inactivity timeout: a batch fails if no data is sent and no response arrives for this long.")
 }
 
 // Warnings returns the ways in which the server may confirm a record that it does not keep, as far as the

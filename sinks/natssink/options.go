@@ -72,20 +72,20 @@ func (o *Options) Declare(s *setting.Section) {
 	setup.DeclareSecret(s, "token", "a token", &o.TokenFile, &o.TokenEnv)
 	s.Text("username", &o.Username, "", "User name.")
 	setup.DeclareSecret(s, "password", "the password", &o.PasswordFile, &o.PasswordEnv)
-	s.Text("cert_file", &o.CertFile, "", "Client certificate, PEM. TLS is required if any of these files "+
-		"is set, as with tls://.")
-	s.Text("key_file", &o.KeyFile, "", "Key of the client certificate, PEM.")
+	s.Text("cert_file", &o.CertFile, "",
+		"Client certificate for mutual TLS (mTLS), PEM. TLS is required if any of these files is set, as with tls://.")
+	s.Text("key_file", &o.KeyFile, "", "Private key of the client certificate, PEM.")
 	s.Text("ca_file", &o.CAFile, "", "Certificate authorities to trust instead of the system's, PEM.")
 	s.Bool("tls_first", &o.TLSFirst, "Start with the TLS handshake, for servers with handshake_first.")
 	s.Text("inbox_prefix", &o.InboxPrefix, "", "Prefix of the subjects for acks, for accounts that cannot "+
 		"use _INBOX.")
 	// Above this maximum, the client could drop queued acks.
-	s.Int("max_pending", &o.MaxPending, 4096, "Maximum unacked records across all batches.").Between(1, 65536)
+	s.Int("max_pending", &o.MaxPending, 4096, "Maximum unacknowledged records across all batches.").Between(1, 65536)
 	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second,
 		"Timeout for resolving, connecting, TLS and login, per server.")
-	s.Time("ack_timeout", &o.AckTimeout, 30*time.Second, "If nothing of a batch is sent and no ack arrives for this "+
-		"long, weir reconnects and resends the unacked records.")
-	s.Bool("accept_loss", &o.AcceptLoss, "Deliver even to a stream that can lose what it acks.")
+	s.Time("ack_timeout", &o.AckTimeout, 30*time.Second, "Inactivity timeout: if no data is sent and no ack arrives "+
+		"for this long, weir reconnects and resends the unacked records.")
+	s.Bool("accept_loss", &o.AcceptLoss, "Deliver even to a stream that can lose acknowledged messages.")
 }
 
 // Warnings returns the ways in which the server may confirm a record that it does not keep, as far as the

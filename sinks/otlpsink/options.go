@@ -58,7 +58,8 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("protocol", &o.Protocol, "",
 		"grpc or http/protobuf. Empty: grpc if the port is 4317, or else http/protobuf.")
 	s.Choice("compression", &o.Compression, "Compression of requests: gzip or none.", "gzip", "none")
-	s.Map("headers", &o.Headers, "Headers for every request, as a table. They replace the sender's.").Secret()
+	s.Map("headers", &o.Headers,
+		"Headers for every request, as a table. They override the sender's headers of the same name.").Secret()
 	s.Map("header_files", &o.HeaderFiles,
 		"Headers read from files, as a table of header names and paths.").NamesSecret()
 	setup.DeclareSecret(s, "token", "a bearer token", &o.TokenFile, &o.TokenEnv)
@@ -69,16 +70,17 @@ func (o *Options) Declare(s *setting.Section) {
 		"such as xray or logs. Empty: do not sign.")
 	s.Text("aws_region", &o.AWSRegion, "", "AWS region of the service.")
 	o.AWS.Declare(s)
-	s.Text("cert_file", &o.CertFile, "", "Client certificate, PEM.")
-	s.Text("key_file", &o.KeyFile, "", "Key of the client certificate, PEM.").NamesSecret()
+	s.Text("cert_file", &o.CertFile, "", "Client certificate for mutual TLS (mTLS), PEM.")
+	s.Text("key_file", &o.KeyFile, "", "Private key of the client certificate, PEM.").NamesSecret()
 	s.Text("ca_file", &o.CAFile, "", "Certificate authorities to trust instead of the system's, PEM.")
 	field.DeclareTime(s, &o.TimeField, &o.TimeZone)
-	s.Bytes("merge_bytes", &o.MergeBytes, 1<<20, "Stored requests are merged up to this size, before compression. "+
-		"A larger one is sent alone. 1: never merge.").Between(1, 64<<20)
+	s.Bytes("merge_bytes", &o.MergeBytes, 1<<20, "Stored requests are merged up to this size, before compression. A "+
+		"larger request is sent alone. 1: never merge.").Between(1, 64<<20)
 	s.Int("concurrency", &o.Concurrency, 0, "Maximum requests in flight for each batch. 0: 4, or 1 with "+
 		"drain.max_in_flight = 1.").Formerly(4).Between(0, 16)
 	s.Time("timeout", &o.Timeout, 30*time.Second,
-		"An attempt fails if nothing is sent or answered for this long.").AtLeast(time.Millisecond)
+		"Inactivity timeout: an attempt fails if no data is sent and no response arrives for this "+
+			"long.").AtLeast(time.Millisecond)
 }
 
 // Check validates the options and returns all errors, joined. Each starts with its configuration key.

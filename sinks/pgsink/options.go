@@ -80,8 +80,8 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("url", &o.URL, "", "postgres://user@host:port/database?sslmode=verify-full, in libpq's format, without a "+
 		"password. Required.").Address()
 	setup.DeclareSecret(s, "password", "the password", &o.PasswordFile, &o.PasswordEnv)
-	s.Text("cert_file", &o.CertFile, "", "Client certificate, PEM.")
-	s.Text("key_file", &o.KeyFile, "", "Key of the client certificate, PEM.")
+	s.Text("cert_file", &o.CertFile, "", "Client certificate for mutual TLS (mTLS), PEM.")
+	s.Text("key_file", &o.KeyFile, "", "Private key of the client certificate, PEM.")
 	s.Text("ca_file", &o.CAFile, "",
 		"Certificate authorities to trust, PEM. Implies sslmode=verify-full unless the URL sets sslmode.")
 	s.Text("table", &o.Table, "weir_records", "The table, as name or schema.name.")
@@ -91,7 +91,7 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("payload_column", &o.PayloadColumn, defaultPayloadColumn, "Column for the payload.")
 	s.Choice("payload_type", &o.PayloadType, "Type of the payload: bytea, text or "+
 		"jsonb.", TypeBytea, TypeText, TypeJSONB)
-	s.Text("segment_column", &o.SegmentColumn, "", "Text column for the record's log segment. Empty: none.")
+	s.Text("segment_column", &o.SegmentColumn, "", "Text column for the record's WAL segment. Empty: none.")
 	s.Text("index_column", &o.IndexColumn, "", "Bigint column for the record's index in its segment. Empty: none.")
 	s.Text("appended_column", &o.AppendedColumn, "",
 		"Column of type timestamptz for the time weir stored the record. Empty: none.")
@@ -100,7 +100,7 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Int("connections", &o.Connections, 4, "Maximum open connections.").Between(1, 64)
 	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second, "Timeout for connecting and logging in, per host.")
 	s.Time("timeout", &o.Timeout, 30*time.Second,
-		"A batch fails if nothing of it is sent and no response arrives for this long.")
+		"Inactivity timeout: a batch fails if no data is sent and no response arrives for this long.")
 }
 
 // Warnings returns the ways in which the server may confirm a record that it does not keep, as far as the

@@ -108,10 +108,11 @@ func (o *Options) Declare(s *setting.Section) {
 		"Put the bucket into the path instead of the host name, as most servers other than AWS require.")
 	s.Text("prefix", &o.Prefix, defaultPrefix, "Prefix of object names. {yyyy}, {mm}, {dd} and {hh} give the UTC "+
 		"time at which weir stored the batch's first record. It may also use {host} and {shard}.")
-	s.Choice("format", &o.Format, "jsonl (a line of JSON for each record) or length (each record after its length).",
+	s.Choice("format", &o.Format, "jsonl (a line of JSON for each record) or length (length-prefixed records).",
 		FormatJSONL, FormatLength)
 	s.Choice("compression", &o.Compression, "zstd, gzip or none.", CompressionZstd, CompressionGzip, CompressionNone)
-	s.Size("multipart_bytes", &o.MultipartBytes, 16<<20, "Larger objects are sent in parts of this size.").
+	s.Size("multipart_bytes", &o.MultipartBytes, 16<<20,
+		"Part size for multipart uploads, which are used for objects larger than this.").
 		Between(minMultipartBytes, 1<<30)
 	s.Choice("checksum", &o.Checksum, "Checksum that the server verifies for each upload: crc32, sha256, or none for "+
 		"servers that support neither.", ChecksumCRC32, ChecksumSHA256, ChecksumNone)
@@ -123,7 +124,7 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second,
 		"Timeout for resolving and connecting, and separately for TLS.")
 	s.Time("timeout", &o.Timeout, time.Minute,
-		"A batch fails if nothing of it is sent and no response arrives for this long.")
+		"Inactivity timeout: a batch fails if no data is sent and no response arrives for this long.")
 }
 
 func (o *Options) declareCredentials(s *setting.Section) {

@@ -67,8 +67,8 @@ func (o *Options) Declare(s *setting.Section) {
 		"most 256 bytes.")
 	s.Choice("required_ack", &o.RequiredAck, "What the broker must confirm: stored (flushed to its disk), "+
 		"replicated, written or accepted (in memory).", AckStored, AckReplicated, AckWritten, AckAccepted)
-	s.Int("max_in_flight", &o.MaxInFlight, 0, "Maximum unconfirmed records across all batches. 0: as many as speed "+
-		"up delivery.").
+	s.Int("max_in_flight", &o.MaxInFlight, 0, "Maximum unconfirmed records across all batches. 0: adaptive "+
+		"concurrency, which increases while throughput improves.").
 		Formerly(512).Between(0, mostInFlight)
 	s.Size("max_record_bytes", &o.MaxRecordBytes, 0, "Largest record that is sent; a larger one becomes a "+
 		"dead letter. 0: no limit, and a record that is too large for the queue is retried forever.")
@@ -76,11 +76,12 @@ func (o *Options) Declare(s *setting.Section) {
 		"identity in the data directory.")
 	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second,
 		"Timeout for connecting, and how long a batch waits for a lost connection to be restored.")
-	s.Time("timeout", &o.Timeout, 30*time.Second, "A batch fails if nothing is sent or confirmed for this long.")
-	s.Time("keep_alive", &o.KeepAlive, 10*time.Second, "How often an idle connection is checked. While a confirm is "+
-		"due, it is checked at least every 300 ms.").Formerly(300 * time.Millisecond)
-	s.Time("silence_timeout", &o.SilenceTimeout, 1250*time.Millisecond, "A broker gets no new records while it has "+
-		"not responded for this long and for six round trips.")
+	s.Time("timeout", &o.Timeout, 30*time.Second,
+		"Inactivity timeout: a batch fails if no data is sent or confirmed for this long.")
+	s.Time("keep_alive", &o.KeepAlive, 10*time.Second, "Keepalive interval for an idle connection. While a "+
+		"confirmation is pending, the interval is at most 300 ms.").Formerly(300 * time.Millisecond)
+	s.Time("silence_timeout", &o.SilenceTimeout, 1250*time.Millisecond, "weir stops sending new records to a broker "+
+		"that has not responded for this long, or for six round trips if that is longer.")
 	s.Time("idle_timeout", &o.IdleTimeout, 30*time.Second, "A connection is closed if the broker is silent for "+
 		"this long, or for the broker's own idle_timeout if that is shorter.")
 }

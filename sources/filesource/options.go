@@ -63,23 +63,25 @@ type Options struct {
 
 // Declare declares the settings of the section [source.file].
 func (o *Options) Declare(s *setting.Section) {
-	s.Texts("paths", &o.Paths, nil, "Absolute paths of files to follow, or patterns like /var/log/**/*.log.")
-	s.Bool("plain_patterns", &o.PlainPatterns, "In paths, take braces as text only, and ** to mean the same as *.")
-	s.Texts("exclude", &o.Exclude, nil, "Patterns of paths or file names that are not followed, like *.gz or "+
-		"/var/log/app/debug/**.")
-	s.Choice("start_at", &o.StartAt, "Where to start in the files that exist when a path is first followed: "+
-		"beginning or end. Later files are read from their beginning.", StartAtBeginning, StartAtEnd)
-	s.Time("ignore_older", &o.IgnoreOlder, 0, "When a path is first followed, start at the end of the files that "+
-		"were last written longer ago than this. 0: no limit.")
+	s.Texts("paths", &o.Paths, nil, "Absolute paths of files to tail, or glob patterns like /var/log/**/*.log.")
+	s.Bool("plain_patterns", &o.PlainPatterns, "In paths, treat braces as literal characters and ** as a single *.")
+	s.Texts("exclude", &o.Exclude, nil,
+		"Glob patterns for paths or file names to exclude from tailing, like *.gz or /var/log/app/debug/**.")
+	s.Choice("start_at", &o.StartAt, "Where to start reading the files that exist when a path is first tailed: "+
+		"beginning or end. Files created later are read from their beginning.", StartAtBeginning, StartAtEnd)
+	s.Time("ignore_older", &o.IgnoreOlder, 0, "When a path is first tailed, skip the existing content of files that "+
+		"have not been modified for this long. 0: no limit.")
 	s.Text("encoding", &o.Encoding, "", "Encoding of files without a byte order mark, like windows-1252, shift_jis "+
 		"or utf-16le. Records are UTF-8. Empty: the bytes are stored as they are.")
-	s.Bool("container", &o.Container, "Read the log formats of CRI runtimes and Docker, and store their messages.")
+	s.Bool("container", &o.Container,
+		"Parse the container log formats of CRI runtimes and Docker, and store their messages.")
 	s.Choice("format", &o.Format, "Record format: line (the text alone), or json, an object with the text as "+
 		"\"line\" and the path of its file as \"file\".", FormatLine, FormatJSON)
-	s.Text("record_start", &o.RecordStart, "", "Regular expression for the first line of a record. Lines that do "+
-		"not match belong to the record before them. Empty: each line is a record.")
-	s.Time("line_timeout", &o.LineTimeout, time.Hour, "How long an unfinished last line waits for its rest while a "+
-		"program may still have the file open. Then it is sent as it is, and counted.").AtLeast(time.Second)
+	s.Text("record_start", &o.RecordStart, "", "Regular expression for the first line of a multiline record. Lines "+
+		"that do not match are appended to the previous record. Empty: each line is a record.")
+	s.Time("line_timeout", &o.LineTimeout, time.Hour, "How long to wait for the newline of an incomplete last line, "+
+		"while a program may still have the file open. After this time, the partial line is sent and "+
+		"counted.").AtLeast(time.Second)
 }
 
 // Observer is a set of callbacks. Each may be nil.

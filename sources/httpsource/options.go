@@ -89,23 +89,26 @@ func (o *Options) declareServer(s *setting.Section) {
 	s.Text("group", &o.Group, "", "The group of a Unix socket, as for socket.group.")
 	s.Texts("headers", &o.Headers, nil, "The headers to store with a whole request, in addition to Content-Type and "+
 		"Content-Encoding. Empty: all except Authorization. Cookies are never stored.")
-	s.Texts("tenant_headers", &o.TenantHeaders, nil, "Headers that tell two requests with one Idempotency-Key apart, "+
-		"even if they would otherwise be ignored.")
+	s.Texts("tenant_headers", &o.TenantHeaders, nil, "Headers that distinguish two requests with the same "+
+		"Idempotency-Key, even if they would otherwise be ignored.")
 	s.Texts("ignore_headers", &o.IgnoreHeaders, nil, "Headers that may differ between retries of a request with an "+
 		"Idempotency-Key, in addition to known tracing, proxy and retry headers. One * in a name matches any text.")
-	s.Bool("forward_authorization", &o.ForwardAuthorization, "Store Authorization too, and pass it on. The sender's "+
-		"credential is then in the log and in dead letters.")
-	secret.Declare(s, "token", "a token that each request must have in Authorization", &o.TokenFile, &o.TokenEnv)
-	s.Text("cert_file", &o.CertFile, "", "weir's certificate, PEM, with its chain. It turns on TLS. The TLS files are "+
-		"read again for each connection.")
+	s.Bool("forward_authorization", &o.ForwardAuthorization, "Store the Authorization header and forward it to the "+
+		"sink. The sender's credential is then stored in the WAL and in dead letters.")
+	secret.Declare(s, "token",
+		"a token that each request must send in its Authorization header", &o.TokenFile, &o.TokenEnv)
+	s.Text("cert_file", &o.CertFile, "", "weir's certificate, PEM, with its chain. Setting it enables TLS. The TLS "+
+		"files are reloaded for each connection.")
 	s.Text("key_file", &o.KeyFile, "",
-		"The key of the certificate, PEM, or credential:NAME for a systemd credential.").NamesSecret()
+		"Private key of the certificate, PEM, or credential:NAME for a systemd credential.").NamesSecret()
 	s.Text("ca_file", &o.CAFile, "",
-		"Certificate authorities, PEM, of which one must have signed each sender's certificate.")
+		"Certificate authorities for mutual TLS (mTLS), PEM. Each sender must present a certificate signed by one of "+
+			"them.")
 	s.Texts("hosts", &o.Hosts, nil, "Host names that senders may use besides localhost and IP addresses, or \"*\" for "+
 		"any. Empty: none, or any if listen is not a loopback address and senders are authenticated.")
 	s.Bool("allow_unauthenticated", &o.AllowUnauthenticated, "Listen on an address other than loopback without a "+
-		"token or client certificates. Anybody who can reach it can then fill the log and write to the sinks.")
+		"token or client certificates. Anyone who can reach the address can then fill the WAL and write to the "+
+		"sinks.")
 	s.Time("timeout", &o.Timeout, 30*time.Second, "Timeout for reading a request.").AtLeast(time.Millisecond)
 }
 

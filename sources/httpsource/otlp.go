@@ -25,11 +25,11 @@ type OTLPOptions struct {
 
 // Declare declares the settings of the section [source.otlp].
 func (o *OTLPOptions) Declare(s *setting.Section) {
-	s.Texts("listen", &o.Listen, nil, "Addresses like [\"127.0.0.1:4317\", \"127.0.0.1:4318\"], or absolute paths "+
-		"of Unix sockets. Each takes both gRPC and HTTP. Empty: disabled.")
+	s.Texts("listen", &o.Listen, nil, `Addresses like ["127.0.0.1:4317", "127.0.0.1:4318"], or absolute paths of `+
+		"Unix sockets. Each address accepts both gRPC and HTTP. Empty: disabled.")
 	o.Server.declareServer(s)
-	s.Int("max_connections", &o.Server.MaxConnections, 0, "Maximum open connections. Further ones are closed. "+
-		"0: 4096, or down to 256 if the limit on open files is low.").Formerly(256).Between(0, 65536)
+	s.Int("max_connections", &o.Server.MaxConnections, 0, "Maximum open connections. Additional connections are "+
+		"closed. 0: 4096, or as few as 256 if the limit on open files is low.").Formerly(256).Between(0, 65536)
 	s.Bytes("max_body_bytes", &o.Server.MaxBodyBytes, otlp.MaxMessageBytes, "Maximum size of a request body, also "+
 		"when it is decompressed.").Formerly(MaxBodyBytes).Between(1, otlp.MaxMessageBytes)
 	s.Bytes("memory_bytes", &o.Server.MemoryBytes, 192<<20, "Memory budget shared by all requests. A request that "+

@@ -31,7 +31,7 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("cert_file", &o.CertFile, "", "weir's certificate, PEM, with its chain. It must be valid for the name "+
 		"that producers connect to. All files are reloaded for each connection.")
 	s.Text("key_file", &o.KeyFile, "",
-		"The key of the certificate, PEM, or credential:NAME for a systemd credential.").
+		"Private key of the certificate, PEM, or credential:NAME for a systemd credential.").
 		NamesSecret()
 	s.Text("ca_file", &o.CAFile, "",
 		"Certificate authorities for producer certificates, PEM. Empty: only the keys in clients can push.")

@@ -43,8 +43,8 @@ func (o *Settings) Declare(s *setting.Section, listen, pages string) {
 	s.Texts("hosts", &o.Hosts, nil, "Host names that admin.listen accepts besides IP addresses, localhost and this "+
 		"machine's name. This prevents DNS rebinding.")
 	s.Text("socket", &o.Socket, "", "Path of the admin socket, mode 0600. Empty: admin.sock in the data directory.")
-	s.Int("max_connections", &o.MaxConnections, 64, "Maximum connections to admin.listen. A further one replaces "+
-		"the longest idle.").Between(1, 1<<16)
+	s.Int("max_connections", &o.MaxConnections, 64, "Maximum connections to admin.listen. At the limit, a new "+
+		"connection replaces the connection that has been idle longest.").Between(1, 1<<16)
 	s.Int("max_socket_connections", &o.MaxSocketConnections, 64,
 		"Like max_connections, but for admin.socket.").Between(1, 1<<16)
 }

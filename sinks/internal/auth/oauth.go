@@ -40,7 +40,7 @@ func (o *OAuth) Declare(s *setting.Section) {
 	s.Text("oauth_client_id", &o.ClientID, "", "OAuth 2 client id.")
 	setup.DeclareSecret(s, "oauth_client_secret", "the OAuth 2 client secret", &o.SecretFile, &o.SecretEnv)
 	s.Text("oauth_scope", &o.Scope, "", "OAuth 2 scopes, separated by spaces.")
-	s.Text("oauth_audience", &o.Audience, "", "The parameter audience, which some token endpoints need.")
+	s.Text("oauth_audience", &o.Audience, "", "OAuth 2 audience parameter, which some token endpoints require.")
 }
 
 // Set reports whether any setting is made.

@@ -21,8 +21,8 @@ func DeclareFields(s *setting.Section, columns **map[string]string, timeField, z
 	if *columns == nil {
 		*columns = new(map[string]string)
 	}
-	s.Map("columns", *columns, `Your own columns and their fields, as a table like { customer = "{.customer.id}", `+
-		`at = "{time}" }. With these, the table needs no column named payload.`)
+	s.Map("columns", *columns, "Mapping from column names to record fields, as a table like { customer = "+
+		`"{.customer.id}", at = "{time}" }. If this is set, the column named payload is optional.`)
 	field.DeclareTime(s, timeField, zone)
 }
 

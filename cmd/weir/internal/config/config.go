@@ -121,27 +121,30 @@ func (c *Config) Declare(s *setting.Set) {
 	s.Program, s.Prefix, s.Reload = "weir", "WEIR_", "`weir reload` or SIGHUP"
 	general := s.Section("", "General settings.")
 	general.Time("shutdown_timeout", &c.ShutdownTimeout, 10*time.Second,
-		"Maximum time from SIGTERM to exit. In-flight deliveries get half of "+
-			"it to finish.").AtLeast(time.Second).Reloads()
-	general.Time("deliver_before_exit", &c.DeliverBeforeExit, 0, "On SIGTERM, stop accepting and keep delivering "+
-		"until nothing is left, for at most this long. It adds to shutdown_timeout. 0: leave the backlog for the next "+
+		"Maximum time for a graceful shutdown, from SIGTERM to exit. In-flight deliveries get half of it to "+
+			"finish.").AtLeast(time.Second).Reloads()
+	general.Time("deliver_before_exit", &c.DeliverBeforeExit, 0, "On SIGTERM, stop accepting records and deliver the "+
+		"backlog for at most this long. This adds to shutdown_timeout. 0: leave the backlog for the next "+
 		"start.").Reloads()
 
 	socket := s.Section("socket", "The Unix socket that producers push to.")
 	c.Socket.Declare(socket)
 	socket.Key("path").Short("socket", "WEIR_SOCKET")
 
-	s.Options("listener.tls", "Accepts pushes from producers on other machines, over TCP with mutual TLS 1.3.", &c.TLS)
+	s.Options("listener.tls",
+		"Accepts pushes from producers on other machines, over TCP with mutual TLS (mTLS). Requires TLS 1.3.", &c.TLS)
 
 	c.Source.Declare(s)
 	setting.Repeated(s, "source", &c.Sources)
 
-	c.WAB.declare(s.Section("wab", "The log on disk (write-ahead buffer)."))
+	c.WAB.declare(s.Section("wab", "The write-ahead log (WAL), which buffers records on disk."))
 
-	delivery := s.Section("drain", "Delivery: batches, retries and dead letters.")
+	delivery := s.Section("drain",
+		"Delivery to the sinks: batching, retries, rate limits and the dead-letter queue (DLQ).")
 	c.Drain.Declare(delivery)
-	delivery.Size("deadletter_max_bytes", &c.Drain.DeadLetterBytes, 1<<30, "Maximum size of the dead-letter store. "+
-		"When it is full, rejected records stay in the log, and soon stop their shard.").AtLeast(1).Reloads()
+	delivery.Size("deadletter_max_bytes", &c.Drain.DeadLetterBytes, 1<<30, "Maximum size of the dead-letter queue "+
+		"(DLQ). When it is full, rejected records stay in the WAL and eventually block their "+
+		"shard.").AtLeast(1).Reloads()
 
 	c.Sink.Declare(s)
 	setting.Repeated(s, "sink", &c.Sinks)
@@ -152,7 +155,7 @@ func (c *Config) Declare(s *setting.Set) {
 	admin.Text("otlp_url", &c.OTLP, "", "URL of an OpenTelemetry endpoint to send metrics to every minute, like "+
 		"\"http://127.0.0.1:4318/v1/metrics\". Empty: none.")
 
-	c.Log.Declare(s.Section("log", "The daemon's own log, on standard error."))
+	c.Log.Declare(s.Section("log", "The daemon's log output, on standard error."))
 
 	runtime := s.Section("runtime", "The Go runtime.")
 	runtime.Reloadable()
@@ -168,41 +171,42 @@ func (w *WAB) declare(s *setting.Section) {
 	def := wab.Defaults()
 	s.Text("dir", &w.Dir, "weir-data", "The data directory. It is created if needed, but its parent must exist. "+
 		"Only one daemon can use it at a time.").Short("data-dir", "WEIR_DATA_DIR")
-	s.Int("shards", &w.Shards, def.Shards, "Number of independent logs. Each connection writes to one. More use "+
-		"more cores, but lose the order between connections.").Between(1, wab.MaxShards)
+	s.Int("shards", &w.Shards, def.Shards, "Number of independent WAL partitions. Each connection writes to one "+
+		"shard. More shards can use more CPU cores, but records in different shards are not "+
+		"ordered.").Between(1, wab.MaxShards)
 	s.Size("segment_bytes", &w.SegmentBytes, def.SegmentBytes, "Size of a segment file, the unit in which space is "+
 		"allocated and freed. It is at most an eighth of a shard's share of max_bytes.").
 		Between(wab.MinSegmentBytes, 1<<34)
 	s.Int("group_records", &w.GroupRecords, def.GroupRecords,
-		"Maximum records per fdatasync.").Between(1, 1<<20)
+		"Maximum records per group commit (one fdatasync).").Between(1, 1<<20)
 	s.Size("group_bytes", &w.GroupBytes, def.GroupBytes,
-		"Maximum bytes per fdatasync.").Between(1, wab.MaxGroupBytes)
-	s.Size("max_bytes", &w.MaxBytes, 0, "Hard limit on the log's disk usage, at which pushes are refused. "+
-		"0: the smaller of 10 GiB and 80 % of the space available at startup (free, or already used by the log).").
+		"Maximum bytes per group commit (one fdatasync).").Between(1, wab.MaxGroupBytes)
+	s.Size("max_bytes", &w.MaxBytes, 0, "Hard limit on the WAL's disk usage, at which pushes are refused. 0: the "+
+		"smaller of 10 GiB and 80 % of the space available at startup (free, or already used by the WAL).").
 		Reloads()
 	s.Size("min_free_bytes", &w.MinFreeBytes, def.MinFreeBytes,
 		"Pushes are refused while the file system has less free space than this. 0: no limit.").Reloads()
-	s.Int("max_writers", &w.MaxWriters, def.MaxWriters, "How many producers and idempotency keys weir remembers, to "+
-		"store their records once. Each takes about 230 bytes of memory. As many names of producers are kept on top, "+
+	s.Int("max_writers", &w.MaxWriters, def.MaxWriters, "Maximum producers and idempotency keys that weir tracks for "+
+		"deduplication. Each uses about 230 bytes of memory. weir also keeps up to this many producer names, "+
 		"each with its text and position.").Between(1, 10_000_000)
 	s.Time("writer_idle_time", &w.WriterIdleTime, def.WriterIdleTime,
-		"How long weir remembers an unnamed producer or an idempotency key after its last record.").
+		"Deduplication window: how long weir tracks an unnamed producer or an idempotency key after its last record.").
 		AtLeast(time.Second)
 	s.Time("read_timeout", &w.ReadTimeout, def.ReadTimeout, "How long delivery waits for a segment that cannot be "+
-		"read, or for a missing key, before it goes on with later records. The others are delivered once they can be "+
-		"read.").AtLeast(time.Millisecond)
-	s.Choice("compression", &w.Compression, "Compression of the log and the dead letters: none or zstd.",
+		"read, or for a missing key, before it continues with later records. The skipped records are delivered "+
+		"once they can be read.").AtLeast(time.Millisecond)
+	s.Choice("compression", &w.Compression, "Compression of the WAL and the dead letters: none or zstd.",
 		"none", "zstd")
-	setup.DeclareSecret(s, "key", "the keys that encrypt the log and the dead letters, 64 hex digits per line",
+	setup.DeclareSecret(s, "key", "the keys that encrypt the WAL and the dead letters, 64 hex digits per line",
 		&w.Key.File, &w.Key.Env)
-	s.Key("key_file").Help = "File with the keys that encrypt the log and the dead letters, 64 hex digits per line, " +
+	s.Key("key_file").Help = "File with the keys that encrypt the WAL and the dead letters, 64 hex digits per line, " +
 		"or credential:NAME for a systemd credential. The first key encrypts. A reload reads the keys again, but " +
 		"turning encryption on or off needs a restart."
 	s.Key("key_file").Summary = "" // the rules for other secrets do not apply
 	s.Texts("key_command", &w.KeyCommand, nil, "Program that prints the keys, with its arguments, like [\"vault\", "+
 		"\"kv\", \"get\", \"-field=key\", \"secret/weir\"]. weir runs it at startup and on reload.")
 	s.Bool("attest", &w.Attest,
-		"Keep a tamper-evident hash chain of sealed segments. This costs one extra read of each.")
+		"Keep a tamper-evident hash chain of sealed segments. This costs one extra read of each segment.")
 }
 
 // Codec reads the current keys and returns the codec that compresses and encrypts the log.

@@ -34,7 +34,7 @@ var sinkTypes = []sinkType{
 	},
 	{
 		name: "weida", options: optionsFor(weidasink.New), address: "url", schemes: "weida weida+unix web",
-		help: "Sends each record to a weida broker's queue.",
+		help: "Sends records to a hub, or to a queue of a weida broker.",
 	},
 	{
 		name: "kafka", options: optionsFor(kafkasink.New), address: "brokers",
@@ -287,12 +287,13 @@ func (s *Sink) Declare(set *setting.Set) {
 		"name of a [[source]]. Empty: all.")
 	section.Texts("paths", &s.Paths, nil, "The requests that the sink receives: those at or under these paths, like "+
 		"[\"/v1/logs\"]. A request that no sink selects is refused. Empty: all.")
-	section.Size("max_backlog_bytes", &s.MaxBacklogBytes, 0, "Limit on the part of the log that waits for this sink. "+
-		"0: wab.max_bytes, or half of that with skip_oldest.").Reloads()
-	section.Choice("when_full", &s.WhenFull, "What happens at max_backlog_bytes. refuse: weir refuses pushes. "+
-		"skip_oldest: the sink loses its oldest records, and the other sinks go on.", Refuse, SkipOldest).Reloads()
-	set.Overrides("sink.drain", "Batches and retries for this sink alone. A key that is not set here has its value "+
-		"from [drain].", "drain", &s.drain.Options)
+	section.Size("max_backlog_bytes", &s.MaxBacklogBytes, 0, "Maximum size of this sink's backlog in the WAL. 0: "+
+		"wab.max_bytes, or half of that with skip_oldest.").Reloads()
+	section.Choice("when_full", &s.WhenFull, "What happens at max_backlog_bytes. refuse: weir applies backpressure "+
+		"by rejecting pushes. skip_oldest: weir drops this sink's oldest records, and the other sinks are not "+
+		"affected.", Refuse, SkipOldest).Reloads()
+	set.Overrides("sink.drain", "Batching and retry settings for this sink only. A key that is not set here inherits "+
+		"its value from [drain].", "drain", &s.drain.Options)
 	var addresses []*setting.Key
 	for _, t := range sinkTypes {
 		if t.help == "" {

@@ -43,16 +43,17 @@ type Source struct {
 
 // Declare declares the sections of a source.
 func (s *Source) Declare(set *setting.Set) {
-	section := set.Section("source", "Where records come from, besides the socket. For several of one type, start "+
-		"each with [[source]], followed by its subsection.")
+	section := set.Section("source", "Sources of records in addition to the socket. To define several sources of one "+
+		"type, start each with [[source]], followed by its subsection.")
 	section.Text("name", &s.Name, "", "Name of a [[source]], by which sinks select it: up to 32 lowercase letters, "+
 		"digits, - and _, and not socket. Empty: its type.")
 	section.Text("type", &s.Type, "", "Type of a [[source]]: http, otlp, file or weida.")
 	set.Options("source.http",
 		"Stores HTTP requests from unmodified clients.", &s.HTTP)
 	set.Options("source.otlp", "Accepts OpenTelemetry logs, metrics and traces over gRPC and HTTP.", &s.OTLP)
-	set.Options("source.file", "Follows files and stores each line appended to them.", &s.File)
-	set.Options("source.weida", "Makes this weir a hub, which takes the records of other weirs: docs/hub.md.", &s.Weida)
+	set.Options("source.file", "Tails files and stores each line appended to them.", &s.File)
+	set.Options("source.weida",
+		"Makes this weir a hub, which receives records from other weir instances (edges). See docs/hub.md.", &s.Weida)
 }
 
 func (s *Source) isOn(kind string) bool {
