@@ -47,13 +47,14 @@ var targets = []target{
 	{"cmd/weir/internal/receive", []string{"cmd/weir/internal/receive"}},
 }
 
-// decisions are the targets that do little I/O. Each of their conditions and updates gets a bug.
+// decisions are the targets that do little I/O. Each of their conditions and updates gets a bug, which
+// their own table tests should notice: the simulations in package drain are too slow to run for each.
 var decisions = []target{
 	{"cmd/weir/internal/account", []string{"cmd/weir/internal/account"}},
 	{"internal/tally", []string{"internal/tally", "cmd/weir/internal/account"}},
-	{"drain/internal/blame", []string{"drain/internal/blame", "drain"}},
-	{"drain/internal/pace", []string{"drain/internal/pace", "drain"}},
-	{"drain/internal/schedule", []string{"drain/internal/schedule", "drain"}},
+	{"drain/internal/blame", []string{"drain/internal/blame"}},
+	{"drain/internal/pace", []string{"drain/internal/pace"}},
+	{"drain/internal/schedule", []string{"drain/internal/schedule"}},
 	{"cmd/weir/internal/cli/pushname.go", []string{"cmd/weir/internal/cli NamedPush|Golden"}},
 }
 
