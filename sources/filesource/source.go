@@ -61,6 +61,7 @@ type Source struct {
 	scanRequests chan chan struct{} // from Scan, which waits until its channel is closed
 	scanAwaited  []chan struct{}
 	stopped      chan struct{} // closed when Run ends
+	stopOnce     sync.Once
 
 	mu       sync.Mutex
 	unread   unreadText
@@ -114,7 +115,7 @@ func NewShared(inputs ...Input) (*Source, error) {
 func (s *Source) Run(ctx context.Context) error {
 	s.watcher = newWatcher()
 	defer s.watcher.close()
-	defer close(s.stopped)
+	defer s.stopOnce.Do(func() { close(s.stopped) })
 	for ctx.Err() == nil {
 		busy, err := s.round(ctx, time.Now())
 		limit := time.Until(s.scanDue())
