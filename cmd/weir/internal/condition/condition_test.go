@@ -90,6 +90,10 @@ func TestConditions(t *testing.T) {
 		{"at full quota", func(s *scene) { s.throttle(time.Second) }, "behind warn", ""},
 		{"a quota per minute", func(s *scene) { s.throttle(80 * time.Second) }, "delivery_failing warn", ""},
 		{"a quota that is gone", func(s *scene) { s.throttle(2 * time.Minute) }, "delivery_failing bad", ""},
+		{"an outage that answers 503", func(s *scene) {
+			s.throttle(70 * time.Second)
+			s.sink.OldestAgeSeconds = 60
+		}, "delivery_failing bad", ""},
 		{"an endpoint that never answers", func(s *scene) {
 			s.wait(time.Minute)
 			s.accepted(time.Hour)

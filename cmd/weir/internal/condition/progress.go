@@ -64,7 +64,8 @@ func (s sinkJudge) stalledSince() time.Time {
 
 func (s sinkJudge) health(throttled bool) health {
 	patience := badAfter
-	if throttled && s.state.LastAccepted != nil {
+	backlogHasMoved := s.Now.Sub(s.lastAccepted()) < s.age() // unlike in an outage that answers 503
+	if throttled && backlogHasMoved {
 		patience += quotaWindow
 	}
 	pausedByLimit := len(s.RateLimits) > 0 && !s.hasFailed() // a low limit allows pauses of any length
