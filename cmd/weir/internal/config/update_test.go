@@ -24,6 +24,14 @@ func mustLoadText(t *testing.T, text string) Config {
 	return c
 }
 
+func TestAReloadRaisesBothSizeLimitsAtOnce(t *testing.T) {
+	running := mustLoadText(t, "wab.max_bytes = '2GiB'\nsink.max_backlog_bytes = '1GiB'")
+	got, err := running.UpdateTo(mustLoadText(t, "wab.max_bytes = '8GiB'\nsink.max_backlog_bytes = '4GiB'"))
+	if err != nil || len(got.Changed) != 2 || len(got.NeedRestart) > 0 {
+		t.Errorf("changed %q, with a restart for %q: %v", got.Changed, got.NeedRestart, err)
+	}
+}
+
 func TestAReloadRefusesAnInvalidMixtureOfValidFiles(t *testing.T) {
 	const (
 		source = "[source.http]\nlisten = '127.0.0.1:1'\nformat = '%s'\n"
@@ -31,14 +39,12 @@ func TestAReloadRefusesAnInvalidMixtureOfValidFiles(t *testing.T) {
 		single = source + "[sink]\n" + sink
 		lists  = "[[source]]\ntype = 'http'\n" + source + "[[sink]]\n" + sink
 		otlp   = "source.otlp.listen = [%s]\n[sink]\n" + sink
-		limits = "wab.max_bytes = '%s'\nsink.max_backlog_bytes = '%s'"
 	)
 	f := fmt.Sprintf
 	for _, c := range []struct{ running, next, want string }{
 		{f(single, "request", "request"), f(single, "record", "raw"), "source.http.format: is request"},
 		{f(lists, "request", "request"), f(lists, "record", "raw"), "source.http.format: is request"},
 		{f(otlp, "'127.0.0.1:1'", "request"), f(otlp, "", "raw") + "http.preset = 'loki'", "stores only logs"},
-		{f(limits, "2GiB", "1GiB"), f(limits, "8GiB", "4GiB"), "sink.max_backlog_bytes"},
 	} {
 		running := mustLoadText(t, c.running)
 		_, err := running.UpdateTo(mustLoadText(t, c.next))

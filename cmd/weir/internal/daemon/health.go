@@ -92,7 +92,7 @@ func describeState(s drain.ShardStats) string {
 			". Fix the sink settings, then run: weir reload"
 	case drain.DeadLetterFull:
 		return "a record has failed, and the dead-letter queue is full. Raise drain.deadletter_max_bytes, then " +
-			"run: weir reload"
+			"run: weir reload. For the reasons, see weir deadletter list"
 	case drain.Paused:
 		return "paused by an operator. To resume, run: weir drain resume"
 	case drain.Failed:

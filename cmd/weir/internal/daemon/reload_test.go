@@ -12,8 +12,9 @@ import (
 
 func TestAReloadToAnInvalidMixtureChangesNothing(t *testing.T) {
 	flags := map[string]string{
-		"wab.dir": filepath.Join(t.TempDir(), "d"), "admin.listen": "", "sink.type": "discard",
-		"wab.max_bytes": "256MiB", "sink.max_backlog_bytes": "128MiB",
+		"wab.dir": filepath.Join(t.TempDir(), "d"), "admin.listen": "", "sink.type": "http",
+		"source.http.listen": "127.0.0.1:0", "source.http.format": "request",
+		"sink.http.url": "http://127.0.0.1:1", "sink.http.format": "request", "sink.max_backlog_bytes": "128MiB",
 	}
 	load := func() (config.Config, error) { return config.Load(setting.Source{Flags: flags}) }
 	cfg, err := load()
@@ -31,9 +32,10 @@ func TestAReloadToAnInvalidMixtureChangesNothing(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	flags["wab.max_bytes"] = "1GiB"
+	flags["source.http.format"] = "record"
+	flags["sink.http.format"] = "raw"
 	flags["sink.max_backlog_bytes"] = "512MiB"
-	if _, err := d.Reload(t.Context()); err == nil || !strings.Contains(err.Error(), "cannot change wab.max_bytes") {
+	if _, err := d.Reload(t.Context()); err == nil || !strings.Contains(err.Error(), "cannot change source.http.format") {
 		t.Errorf("Reload: %v", err)
 	}
 	if got := d.config().Sink.MaxBacklogBytes; got != 128<<20 {
