@@ -158,3 +158,53 @@ func TestAnotherFailureDoesNotMakeAQuotaTheFaultOfTheRecords(t *testing.T) {
 		}
 	}
 }
+
+func TestAPartOfARequestGetsItsOwnTries(t *testing.T) {
+	r := newRequest(Any, Rejected, 8)
+	r.fail()
+	if !r.History.WasRejected() || r.History.Part().WasRejected() {
+		t.Error("only the whole request was rejected")
+	}
+	r.History = r.History.Part()
+	if v := r.fail(); v.Fate != Retry {
+		t.Errorf("the first failure of a part gives %+v", v)
+	}
+}
+
+func TestAnAcceptedParkedRecordEndsTheTrustInItsAnswer(t *testing.T) {
+	r := newRequest(Any, Rejected, 1)
+	r.fail()
+	if v := r.fail(); v.Fate != Park || !r.judge.known(r.Failure) {
+		t.Fatalf("got %+v", v)
+	}
+	r.judge.Mistaken(r.End)
+	if r.judge.known(r.Failure) || r.judge.byChance(Rejected) == 0 {
+		t.Errorf("the judge still trusts the answer: %+v", r.judge)
+	}
+}
+
+func TestPassingRejectedRecordsEarnsTheCreditForARun(t *testing.T) {
+	for passing, want := range map[bool]int{false: Credit, true: RunCredit} {
+		r := newRequest(Any, Rejected, 1)
+		r.fail()
+		r.judge.Accepted(r.Number+1, History{}, passing)
+		r.Passed = true
+		if got := r.judge.credit(r.Failure); got != want {
+			t.Errorf("passing %t: the credit is %d, want %d", passing, got, want)
+		}
+	}
+}
+
+func TestAProbeUnderStrictOrderOvertakesNothing(t *testing.T) {
+	r := newRequest(Always, Denied, 8)
+	r.fail()
+	for range 2 {
+		if !r.prober.Due() || r.prober.Target(Always, 8, true) != 0 {
+			t.Fatalf("the prober is %+v", r.prober)
+		}
+	}
+	r.prober.Accepted()
+	if r.prober.Due() {
+		t.Error("a probe follows an accepted request")
+	}
+}

@@ -139,3 +139,21 @@ func TestTheStrictestRateLimitApplies(t *testing.T) {
 		equal(t, "wait", d.wait(), want)
 	}
 }
+
+func TestACallFromBeforeAHoldDoesNotEndIt(t *testing.T) {
+	var b Backoff
+	now, waits := time.Unix(1e9, 0), Waits{Hold: time.Minute, Jitter: func() float64 { return 0.5 }}
+	b.Hold(2, waits, now)
+	b.Fail(&Ticket{Number: 2}, 2, waits, now)
+	again, _ := b.Ask(now)
+	equal(t, "held", b.Held(), true)
+	equal(t, "pause", again.Sub(now), time.Minute)
+}
+
+func TestTheUsualTimeFollowsTheRequestsThatTheEndpointWorkedOn(t *testing.T) {
+	d := newDriver()
+	d.call(80*ms, accepted)
+	d.call(160*ms, Answer{Failure: BadRecord})
+	d.call(ms, throttled)
+	equal(t, "usual time", d.usual, 90*ms)
+}

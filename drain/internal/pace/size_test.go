@@ -42,3 +42,23 @@ func TestShrinkLastsForAMoment(t *testing.T) {
 	d.call(time.Second, accepted)
 	equal(t, "limit later", d.Size().Records, 100)
 }
+
+func TestTimeoutsWithASuccessBetweenThemLeaveTheSize(t *testing.T) {
+	d := newDriver()
+	d.records = 100
+	d.repeat(2, timedOut, accepted)
+	d.call(time.Second, timedOut)
+	equal(t, "limit", d.Size().Records, math.MaxInt)
+}
+
+func TestASuccessfulTrialResetsThePauseBetweenTrials(t *testing.T) {
+	z := sizing{limit: Size{20, 20}, proven: Size{10, 10}, original: 100, pause: time.Minute}
+	z.accepted(Size{20, 20}, true, time.Unix(1e9, 0))
+	equal(t, "sizing", z, sizing{limit: Size{40, 40}, proven: Size{20, 20}, original: 100})
+}
+
+func TestALimitOfNoBytesCouldNeverDouble(t *testing.T) {
+	d := newDriver()
+	d.Shrink(Size{Records: 1}, d.now)
+	equal(t, "limit", d.Size(), Size{1, 1})
+}

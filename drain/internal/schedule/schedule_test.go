@@ -2,6 +2,7 @@ package schedule
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -102,5 +103,51 @@ func TestADoubtReprievesOnlyRecentRejections(t *testing.T) {
 	d.Raise(now)
 	if got := d.Reprieved(now); !slices.Equal(got, []string{"recent"}) || !d.Active(now) || d.Active(now.Add(doubtTime)) {
 		t.Errorf("with a doubt: %q", got)
+	}
+}
+
+// In a trace, each record is sent a minute after the last, and then fails (-), is accepted (+) or is dropped (x).
+func TestALineProbesPastItsFirstRecord(t *testing.T) {
+	for trace, stillInOrder := range map[string]bool{
+		"a- a- b- a- c- a-": false,
+		"a- a- b+ c+":       false,
+		"a- a- bx a- c-":    true,
+		"a- a- b- a+ b- b-": true,
+	} {
+		var q Queue[string]
+		for _, key := range []string{"a", "b", "c"} {
+			q.AddInOrder(&Entry[string]{Key: key})
+		}
+		now, left := epoch, 3
+		for i, step := range strings.Fields(trace) {
+			now = now.Add(time.Minute)
+			e := q.Take(1, now)[0]
+			if e.Key != step[:1] {
+				t.Fatalf("%s: step %d sends %s", trace, i, e.Key)
+			}
+			switch step[1] {
+			case '-':
+				q.Failed(e, Failure{Start: now, End: now, Patience: time.Minute})
+				continue
+			case '+':
+				q.Delivered(e)
+			case 'x':
+				q.Remove(e)
+			}
+			left--
+		}
+		if q.InOrder() != stillInOrder || q.Len() != left {
+			t.Errorf("%s: %d records are left; in order: %t", trace, q.Len(), q.InOrder())
+		}
+	}
+}
+
+func TestTheWitnessIsTheAcceptedRequestThatStartedLast(t *testing.T) {
+	var q Queue[string]
+	latest := Witness{Start: epoch.Add(time.Second)}
+	q.Accepted(latest)
+	q.Accepted(Witness{Start: epoch})
+	if q.Witness() != latest {
+		t.Errorf("got %v", q.Witness())
 	}
 }

@@ -1,6 +1,7 @@
 package account
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"strconv"
@@ -13,6 +14,7 @@ import (
 	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
@@ -338,5 +340,62 @@ func TestLossesOutliveTheirSink(t *testing.T) {
 	heir.cursor.failure = errDisk
 	if err := heir.Acknowledge(); !errors.Is(err, errDisk) {
 		t.Errorf("an acknowledgement that is not stored returns %v", err)
+	}
+}
+
+func TestARecordWhoseLetterLivesOnIsNotRememberedAsLost(t *testing.T) {
+	s := newScript(t)
+	s.play("park 1, crash, expire 1")
+	if got, _ := tally.Of(s.cursor.now); len(got.Spans) > 0 {
+		t.Errorf("got %+v", got.Spans)
+	}
+}
+
+func TestTheTimeOfAnAcknowledgementIsStored(t *testing.T) {
+	s := newScript(t)
+	s.play("acknowledge, crash")
+	if _, losses := s.Balance(nil); losses.Acknowledged.UnixNano() == 0 {
+		t.Error("old damage would be reported again")
+	}
+}
+
+func TestAChangeOfSourcesCountsNoRecordTwice(t *testing.T) {
+	s := newScript(t)
+	s.play("accept 1, accept 3, stop")
+	s.options.Sources = record.SetOf(0, 1)
+	s.options.Former = map[int]cursorfile.State{0: s.cursor.stored}
+	s.cursor.now.Finished = nil // as a cursor that gains a source has it
+	s.Account = Open(s.options)
+	must(t, s.TakeCensus(t.Context()))
+	s.play("accept 2, accept 3")
+	if got := s.describe(); got != "5 = 3 delivered + 2 waiting" || s.shortfallLocked() != 0 {
+		t.Errorf("got %q, with a shortfall of %d", got, s.shortfallLocked())
+	}
+}
+
+func TestLettersWaitForTheirKey(t *testing.T) {
+	s, disk := newScript(t), vfstest.NewDisk()
+	key := func(b byte) []byte { return bytes.Repeat([]byte{b}, segment.KeyBytes) }
+	startWith := func(b byte) {
+		var err error
+		s.options.Codec, err = segment.NewCodec(false, key(b))
+		must(t, err)
+		s.options.Letters, err = deadletter.Open(disk, deadletter.Options{Codec: s.options.Codec})
+		must(t, err)
+		s.start()
+	}
+	startWith(1)
+	s.play("reject 1, stop")
+	must(t, s.options.Letters.Close())
+	startWith(2)
+	for _, step := range []struct {
+		key  byte
+		want string
+	}{{3, "5 = 5 waiting"}, {1, "5 = 4 waiting + 1 dead"}} {
+		must(t, s.options.Codec.AddKeys(key(2), key(step.key)))
+		s.Unlock(func() { must(t, s.options.Letters.Reread(t.Context())) })
+		if got := s.describe(); got != step.want {
+			t.Errorf("with key %d: got %q, want %q", step.key, got, step.want)
+		}
 	}
 }

@@ -1,9 +1,12 @@
 package cli
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"strings"
 	"testing"
+
+	weir "github.com/weir-agent/weir/clients/go"
 )
 
 // A rerun of push --name skips exactly the records that weir has.
@@ -53,6 +56,26 @@ func TestWhatANamedPushSendsAgain(t *testing.T) {
 		}
 		if sent != c.sends || failed != c.fails || !strings.Contains(said, c.says) {
 			t.Errorf("%s: sent %q, want %q; failed: %t; output: %s", c.name, sent, c.sends, failed, said)
+		}
+	}
+}
+
+// Version 1.1.0 stored only a count. The first rerun adds the hash, so that later ones compare the whole input.
+func TestANamedPushAddsAHashToACount(t *testing.T) {
+	pickyDaemon(t, "", "ndjson", "")
+	first := sha256.Sum256([]byte("a"))
+	p := weir.NewProducer(weir.ProducerOptions{Path: "weir-data/weir.sock"})
+	_, err := p.Resume(t.Context(), fmt.Sprintf("orders %x", first[:16]), 0)
+	must(t, err)
+	for _, text := range []string{"a", "b"} {
+		must(t, p.Send(t.Context(), []byte(text), func(weir.Outcome) {}))
+	}
+	must(t, p.Close(t.Context()))
+	for _, run := range []struct{ input, says string }{{"a\nb\n", "but no hash"}, {"a\nc\n", "does not continue"}} {
+		var out strings.Builder
+		code := Main([]string{"push", "--name", "orders"}, strings.NewReader(run.input), &out, &out)
+		if code != 0 || !strings.Contains(out.String(), run.says) {
+			t.Errorf("%q: exit status %d: %s", run.input, code, &out)
 		}
 	}
 }
