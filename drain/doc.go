@@ -26,7 +26,7 @@
 //     lazily, within wab.Options.CursorInterval. So is every end for a sink with
 //     sinks.Abilities.IgnoresBatchKey.
 //   - Batches may differ if the options changed between runs, the log cannot store its cursor,
-//     or damage removed records. Record ids never change.
+//     damage removed records, or the drain keeps order for each sender. Record ids never change.
 //
 // # Parts
 //

@@ -47,6 +47,7 @@ func (s *session) sendNext(i int, now time.Time) (again time.Time, ok bool) {
 	if p.history.Suspect && l.judge.Singly() {
 		limit.Records = 1
 	}
+	p = s.topUp(p, limit)
 	head := p.slice(0, p.fitting(limit))
 	t, again := s.ticket(l.Lane, pace.Delivery, head.size(), now)
 	if t == nil {
