@@ -60,7 +60,22 @@ func (u *uplinkCases) all(events int) (cases []benchCase) {
 	for _, way := range []uplinks.Way{uplinks.HTTP, uplinks.ToBroker, uplinks.ToHub} {
 		cases = append(cases, u.of("100 ms: "+string(way), forwardOver(way, distantRoundTrip, events)))
 	}
+	const edges = 8
+	for _, way := range []string{"directly", "through a hub"} {
+		throughHub := way != "directly"
+		requests := uplinks.Ordered{Edges: edges, RecordsEach: 1 + events/2000, ThroughHub: throughHub}
+		lines := uplinks.Ordered{Edges: edges, RecordsEach: 1 + events/edges, ThroughHub: throughHub, Loki: true}
+		cases = append(cases, u.of("in order: requests "+way, inOrder(requests)))
+		cases = append(cases, u.of("in order: Loki lines "+way, inOrder(lines)))
+	}
 	return append(cases, u.of("an idle edge", u.idle), u.of(fmt.Sprintf("a hub with %d edges", u.edges), u.crowd))
+}
+
+func inOrder(fleet uplinks.Ordered) uplinkMeasure {
+	return func(ctx context.Context, rig *uplinks.Rig) (report.Sample, string, error) {
+		s, late, err := rig.Deliver(ctx, fleet)
+		return s, fmt.Sprintf("%d records out of order", late), err
+	}
 }
 
 func forwardOver(way uplinks.Way, roundTrip time.Duration, events int) uplinkMeasure {
