@@ -72,7 +72,8 @@ type (
 	//     by it.
 	//   - Gate, if not nil, decides in place of ClientTrust, so that the clients can change while the
 	//     binding is open. It is asked at each handshake. The chain is not verified, and is empty for a
-	//     token.
+	//     token. If its error in a TLS handshake has the method RefusedAt(net.Addr), that is called with
+	//     the address of the client.
 	//   - Config returns the TLS configuration of a binding.
 	ServerTLS = identity.ServerTLS
 	// UntrustedError reports that a peer authenticated with an untrusted key.

@@ -224,8 +224,13 @@ var adviceCases = map[string]adviceCase{
 
 // adviceElsewhere names the test for each condition that needs more than a site.
 var adviceElsewhere = map[string]string{
-	"stopping":        "TestRunbookProcedures", // The disk does not outlive weir
-	"source_busy":     "TestRunbookProcedures", // A hub does not take records
+	"stopping":    "TestRunbookProcedures", // The disk does not outlive weir
+	"source_busy": "TestRunbookProcedures", // A hub does not take records
+
+	"peers_refused":        "TestAHubShowsRefusedEdgesAndExpiringCertificates",
+	"certificate_expiring": "TestAHubShowsRefusedEdgesAndExpiringCertificates",
+	"key_shared":           "TestAHubReportsMachinesThatShareAKey",
+
 	"field_unmatched": "TestAFieldThatNeverMatchesIsNamed",
 	"source_unrouted": "TestAdviceOnOTLP",
 	"items_discarded": "TestAdviceOnOTLP",

@@ -70,7 +70,8 @@ var edges = map[string][]string{
 		"internal/storedhttp", "internal/uplink", "sinks", "wab/record",
 	},
 	"internal/uplink": {"wab/record", "github.com/klauspost/compress/zstd"},
-	"internal/peers":  {"internal/secret", "internal/uplink", "weida"},
+	"internal/expiry": {"internal/secret", "internal/setting"},
+	"internal/peers":  {"internal/expiry", "internal/secret", "internal/uplink", "weida"},
 	"internal/weidasource": {
 		"internal/batchhash", "wab/vfs",
 		"internal/peers", "internal/setting", "internal/storedhttp", "internal/uplink", "sources", "wab", "wab/record",
@@ -362,6 +363,7 @@ var edges = map[string][]string{
 	"cmd/internal/service":   {"internal/ownership", "internal/setting", "wab/vfs"},
 	"cmd/internal/httpadmin": {"internal/setting", "internal/unixsocket"},
 	"cmd/weir/internal/config": {
+		"internal/expiry",
 		"internal/secret",
 		"internal/field",
 		"internal/weidasource",
@@ -411,6 +413,7 @@ var edges = map[string][]string{
 	},
 	"cmd/weir/internal/contenttype": {"sinks", "wab/record"},
 	"cmd/weir/internal/daemon": {
+		"internal/expiry",
 		"internal/uplink",
 		"internal/beat",
 		"cmd/internal/command", "cmd/weir/internal/contenttype",
@@ -459,6 +462,7 @@ var edges = map[string][]string{
 		"github.com/spf13/cobra",
 	},
 	"cmd/weida/internal/brokerd": {
+		"internal/expiry",
 		"internal/peers",
 		"weida/web", "internal/durabledir", "internal/connectors", "weida/session", "weida/transport",
 		"internal/secret", "internal/secretfile", "internal/unixsocket", "weida/connector",

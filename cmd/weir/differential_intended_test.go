@@ -13,6 +13,10 @@ var intendedDifferences = []struct {
 	in, text, readAs string
 }{
 	{
+		corrects: "file and S3 lines did not say which edge a forwarded record came from",
+		text:     `^(\+.*)"peer":"[^"]*","host":"[^"]*",`, readAs: "$1",
+	},
+	{
 		corrects: "requests with one Idempotency-Key and different headers were acked, but only the first was stored",
 		text:     `^\+.*one key request.*`,
 	},

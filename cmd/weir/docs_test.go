@@ -356,7 +356,7 @@ func runDocuments(t *testing.T, withServers bool) {
 			var free []string
 			for _, address := range []string{
 				"127.0.0.1:8080", "127.0.0.1:4222", "127.0.0.1:9092", "127.0.0.1:9093",
-				"127.0.0.1:7070", "127.0.0.1:7443", "127.0.0.1:4317", "127.0.0.1:4318",
+				"127.0.0.1:7070", "127.0.0.1:7443", "127.0.0.1:7444", "127.0.0.1:4317", "127.0.0.1:4318",
 			} { // an endpoint, NATS, Kafka, S3, weida and a source
 				free = append(free, address, testaddr.Reserve(t))
 			}

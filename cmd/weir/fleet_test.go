@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -66,9 +67,10 @@ paths = ["/v1/traces"]
 url = "http://%s"
 `
 
-// Each edge has a network namespace, behind a link with a round trip of 40 ms that loses 1 % each way.
+// Each edge has a network namespace, behind a link with a round trip of 40 ms that loses 1 % each way. All weirs
+// are clones of one image. The form failover has two hubs behind nginx, which deliver to one table.
 func TestFleetThroughKills(t *testing.T) {
-	for _, form := range []string{"hub", "broker"} {
+	for _, form := range []string{"hub", "broker", "failover"} {
 		t.Run(form, func(t *testing.T) {
 			t.Parallel()
 			fleetThroughKills(t, form)
@@ -90,16 +92,35 @@ func fleetThroughKills(t *testing.T, form string) {
 	if form == "broker" {
 		source = launch.ConsumerSettings(f.url(f.start(launch.NewBroker(launchtest.Build(t, "cmd/weida"), f.at("b"), address))))
 	}
-	hub := f.weir(binary(t), source+fmt.Sprintf(fleetSinks, db.URL("weir"), pgtest.PasswordFile(t), f.at("out"), collector))
+	sinks := fmt.Sprintf(fleetSinks, db.URL("weir"), pgtest.PasswordFile(t), f.at("out@HUB@"), collector)
+	var hubs []*launch.Node
+	front := address
+	if form == "failover" {
+		pair, addresses := f.hubPair("", sinks)
+		hubs = pair[:]
+		address = addresses[0]
+		front = f.balance("nginx", addresses)
+	} else {
+		hubs = append(hubs, f.clone(binary(t), source+strings.ReplaceAll(sinks, "@HUB@", "0")))
+	}
+	overUDP, _, _ := strings.Cut(f.url(f.nodes[0]), ",")
+	filed := func() (bytes int64) {
+		for i := range hubs {
+			if info, err := os.Stat(f.at(fmt.Sprint("out", i))); err == nil {
+				bytes += info.Size()
+			}
+		}
+		return bytes
+	}
 	var edges []*launch.Node
 	var sdks []string
 	for range 3 {
 		host, gateway := launchtest.TwoHosts(t)
 		f.must(host.Run("ip link set lo up"))
 		near := gateway.ListenUDP()
-		go (&relay.Link{Delay: 20 * time.Millisecond, Loss: 0.01}).UDP(near, address)
-		url := strings.Replace(f.url(f.nodes[0]), address, near.LocalAddr().String(), 1)
-		edges = append(edges, f.weir(host.Program(binary(t)), launch.EdgeSettings(url)+"[source.otlp]\nlisten = ['127.0.0.1:4318']\n"))
+		go (&relay.Link{Delay: 20 * time.Millisecond, Loss: 0.01}).UDP(near, front)
+		url := strings.Replace(overUDP, address, near.LocalAddr().String(), 1)
+		edges = append(edges, f.clone(host.Program(binary(t)), launch.EdgeSettings(url)+"[source.otlp]\nlisten = ['127.0.0.1:4318']\n"))
 		sdks = append(sdks, host.Program(python))
 	}
 
@@ -110,7 +131,7 @@ func fleetThroughKills(t *testing.T, form string) {
 	want := map[string]string{} // the id by payload, if it was tracked
 	const spans = 50
 	for round := range rounds {
-		before := len(f.read("out"))
+		before := filed()
 		f.must(exec.Command(sdks[round%3], "-c", spanProgram, fmt.Sprint("span-", round), fmt.Sprint(spans)).Run())
 		var pushing sync.WaitGroup
 		for e, edge := range edges {
@@ -131,11 +152,16 @@ func fleetThroughKills(t *testing.T, form string) {
 				}
 			})
 		}
-		launchtest.Until(t, "events in the file", func() bool {
-			info, err := os.Stat(f.at("out"))
-			return err == nil && info.Size() > int64(before+100*each)
-		})
-		if victim := round % victims; victim < len(f.nodes) {
+		launchtest.Until(t, "events in the file", func() bool { return filed() > before+int64(100*each) })
+		victim := round % victims
+		if form == "failover" && victim < len(hubs) { // it stays silent until the other hub has all records
+			f.must(hubs[victim].Signal(syscall.SIGSTOP))
+			began := time.Now()
+			pushing.Wait()
+			f.settle(edges...)
+			t.Logf("the other hub had all records after %.0f s", time.Since(began).Seconds())
+		}
+		if victim < len(f.nodes) {
 			f.must(f.nodes[victim].Crash())
 		} else {
 			db.Kill()
@@ -145,12 +171,15 @@ func fleetThroughKills(t *testing.T, form string) {
 	}
 
 	f.settle(edges...)
-	f.must(hub.Await("all events", time.Second, 10*time.Minute, func() bool { return strings.Count(f.read("out"), "\n") >= len(want) }))
+	f.must(hubs[0].Await("all events", time.Second, 10*time.Minute, func() bool {
+		return strings.Count(f.read("out0")+f.read("out1"), "\n") >= len(want)
+	}))
 	span := regexp.MustCompile(`span-\d+-\d+"`)
 	launchtest.Until(t, "all spans", func() bool {
 		return len(slices.Compact(slices.Sorted(slices.Values(span.FindAllString(f.read("spans"), -1))))) == rounds*spans
 	})
-	f.settle(hub)
+	f.settle(hubs...)
+	writeFile(t, f.at("out"), union(f.read("out0"), f.read("out1")))
 	inFile := f.wantOnce("out", want)
 	rows := db.Stored()
 	for _, row := range rows {
@@ -163,4 +192,21 @@ func fleetThroughKills(t *testing.T, form string) {
 		t.Fatalf("the table lacks %d events", len(inFile))
 	}
 	t.Logf("%d events and %d spans through %d kills: lost 0, twice 0", len(rows), rounds*spans, rounds)
+}
+
+// union joins the files of two hubs. Both may have a record whose confirm was lost in a failover. A line that one file
+// has twice stays twice.
+func union(first, second string) string {
+	inFirst := map[string]bool{}
+	for line := range strings.Lines(first) {
+		inFirst[line] = true
+	}
+	all := []byte(first)
+	for line := range strings.Lines(second) {
+		if !inFirst[line] {
+			all = append(all, line...)
+		}
+		delete(inFirst, line)
+	}
+	return string(all)
 }

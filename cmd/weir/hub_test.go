@@ -197,7 +197,7 @@ func TestASpanIsFoundByTheIDInTheHubsFile(t *testing.T) {
 	f.must(err)
 	resp.Body.Close()
 	f.settle(edge, hub)
-	id := regexp.MustCompile(`sha256:\w+`).FindAllString(f.read("out"), -1)[1]
+	id := regexp.MustCompile(`"id":"(sha256:\w+)`).FindAllStringSubmatch(f.read("out"), -1)[1][1]
 	for _, n := range []*launch.Node{edge, hub} {
 		if out, err := n.Run(nil, "where", id); err != nil || !strings.Contains(out, "shard_00/") {
 			t.Errorf("%v\n%s", err, out)

@@ -40,9 +40,9 @@ func (f *testFleet) status(n *launch.Node) (st admin.Status) {
 	return st
 }
 
-func (f *testFleet) awaitRefusal(hub *launch.Node, reason string) {
+func (f *testFleet) awaitLog(n *launch.Node, text string) {
 	f.t.Helper()
-	launchtest.Until(f.t, reason, func() bool { return strings.Contains(hub.Log.String(), reason) })
+	launchtest.Until(f.t, text, func() bool { return strings.Contains(n.Log.String(), text) })
 }
 
 // clone starts a weir on a copy of a data directory in which another has run, as in a machine image.
@@ -103,7 +103,7 @@ func TestARealLoopIsRefused(t *testing.T) {
 	otherKey := fmt.Sprintf("identity_dir = %q\n", f.at("key"))
 	first = f.start(launch.NewWeir(binary(t), f.at("0"), source+launch.EdgeSettings(f.url(second))+otherKey))
 	f.track(first, "round")
-	f.awaitRefusal(first, "form a loop")
+	f.awaitLog(first, "form a loop")
 }
 
 func TestAMistakeAtTheHubIsFixedAtTheHub(t *testing.T) {
@@ -116,7 +116,7 @@ func TestAMistakeAtTheHubIsFixedAtTheHub(t *testing.T) {
 	hub := startHub("2MiB", "/recods")
 	edge := f.weir(binary(t), "[socket]\nmax_payload_bytes = '4MiB'\n"+launch.EdgeSettings(f.url(hub)))
 	want := map[string]string{"first": f.track(edge, "first")}
-	f.awaitRefusal(hub, "no sink of the hub takes")
+	f.awaitLog(hub, "no sink of the hub takes")
 	f.must(hub.Stop())
 
 	hub = startHub("2MiB", "/records")
@@ -125,7 +125,7 @@ func TestAMistakeAtTheHubIsFixedAtTheHub(t *testing.T) {
 		want[payload] = f.track(edge, payload)
 	}
 	f.awaitLines(2)
-	f.awaitRefusal(hub, "raise the hub's wab.max_bytes")
+	f.awaitLog(hub, "raise the hub's wab.max_bytes")
 	f.must(hub.Stop())
 
 	startHub("32MiB", "/records")

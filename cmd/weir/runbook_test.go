@@ -3,7 +3,6 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"maps"
 	"net/http"
@@ -233,6 +232,7 @@ var procedures = map[string]func(s *site){
 		})
 	},
 	"A hub does not take records": func(s *site) { repairAHubWithoutAPath(s.t) },
+	"A hub refuses an edge":       func(s *site) { authorizeARefusedEdge(s.t) },
 	"Reads fail": func(s *site) {
 		s.stop()
 		for _, name := range s.segments() {
@@ -299,16 +299,9 @@ func repairAHubWithoutAPath(t *testing.T) {
 		out, _ := hub.Run(nil, "status") // a warning may set the exit status
 		return strings.Contains(strings.Join(strings.Fields(out), " "), `no sink of the hub takes "/v1/logs"`)
 	})
-	launchtest.Until(t, "the edge's dead letter", func() bool {
-		out, _ := edge.Run(nil, "status", "--json") // likewise
-		var st admin.Status
-		return json.Unmarshal([]byte(out), &st) == nil && st.DeadLetters.Records == 1
-	})
 
 	hub.Close()
 	hub = startHub(`["/records", "/v1/logs"]`)
-	_, err = edge.Run(nil, "deadletter", "requeue", "--all")
-	f.must(err)
 	f.awaitLines(1)
 	f.settle(edge, hub)
 	if out := f.read("out"); strings.Count(out, "refused at first") != 1 {

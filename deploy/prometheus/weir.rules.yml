@@ -29,6 +29,22 @@ groups:
         annotations:
           summary: "source {{ $labels.source }} on {{ $labels.instance }} keeps refusing senders"
           description: "Their records are not stored. Run weir status for the reason and the setting."
+      - alert: WeirHubPeers
+        expr: max without (condition) (max_over_time(weir_condition{condition=~"peers_refused|key_shared"}[5m])) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "the hub on {{ $labels.instance }} refuses edges, or several edges share a key"
+          description: "Refused edges keep their records until their buffers are full. Run weir status for the addresses."
+      - alert: WeirCertificateExpires
+        expr: max without (condition) (weir_condition{condition="certificate_expiring"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "a certificate that weir on {{ $labels.instance }} depends on expires soon or has expired"
+          description: "New connections fail after it expires. Run weir status for the certificate and the date."
       - alert: WeirSourceTurnsAway
         expr: max without (condition) (max_over_time(weir_condition{condition=~"source_unrouted|source_busy|records_refused"}[5m])) > 0
         for: 30m

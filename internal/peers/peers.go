@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-agent/weir/internal/expiry"
 	"github.com/weir-agent/weir/internal/secret"
 	"github.com/weir-agent/weir/internal/uplink"
 	"github.com/weir-agent/weir/weida"
@@ -50,6 +51,7 @@ type Table struct {
 	certified map[weida.Fingerprint]certified
 	logged    map[weida.Fingerprint]bool // in this period
 	period    time.Time
+	refused   map[weida.Fingerprint]Refused
 }
 
 // rules is a parsed Config. It is never changed.
@@ -61,9 +63,10 @@ type rules struct {
 
 // certified is a key that the CA has signed.
 type certified struct {
-	name  string
-	chain []*x509.Certificate
-	seen  time.Time
+	name     string
+	chain    []*x509.Certificate // as presented
+	verified []*x509.Certificate // up to the CA
+	seen     time.Time
 }
 
 // New returns a table. setting is the key of Config.Entries, for the log.
@@ -72,7 +75,10 @@ func New(c Config, setting string, log *slog.Logger) (*Table, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Table{setting: setting, log: log, rules: r, certified: map[weida.Fingerprint]certified{}}, nil
+	return &Table{
+		setting: setting, log: log, rules: r,
+		certified: map[weida.Fingerprint]certified{}, refused: map[weida.Fingerprint]Refused{},
+	}, nil
 }
 
 // Check reports whether New would succeed.
@@ -112,14 +118,15 @@ func (t *Table) Guard(rt *weida.Runtime) {
 }
 
 var (
-	errUnknown = errors.New("it is not in the table")
+	errUnknown = errors.New("its key is not listed in peers")
 	errShutOut = errors.New("says none")
 )
 
-// verify checks a chain against the CA. While its file is unreadable, the last good one applies.
-func (r *rules) verify(chain []*x509.Certificate) error {
+// verify checks a chain against the CA, and returns it with the CA that lasts longest. While the CA file is
+// unreadable, the last good one applies.
+func (r *rules) verify(chain []*x509.Certificate) ([]*x509.Certificate, error) {
 	if r.ca == nil || len(chain) == 0 {
-		return errUnknown
+		return nil, errUnknown
 	}
 	ca, unreadable := r.ca.Get()
 	opts := x509.VerifyOptions{
@@ -128,10 +135,12 @@ func (r *rules) verify(chain []*x509.Certificate) error {
 	for _, c := range chain[1:] {
 		opts.Intermediates.AddCert(c)
 	}
-	if _, err := chain[0].Verify(opts); err != nil {
-		return errors.Join(err, unreadable)
+	verified, err := chain[0].Verify(opts)
+	if err != nil {
+		return nil, errors.Join(err, unreadable)
 	}
-	return nil
+	byRootExpiry := func(a, b []*x509.Certificate) int { return a[len(a)-1].NotAfter.Compare(b[len(b)-1].NotAfter) }
+	return slices.MaxFunc(verified, byRootExpiry), nil
 }
 
 func nameIn(leaf *x509.Certificate, key weida.Fingerprint) string {
@@ -149,31 +158,46 @@ func (t *Table) Admit(key weida.Fingerprint, chain []*x509.Certificate) error {
 	defer t.mu.Unlock()
 	t.tidyLocked(time.Now())
 	_, listed := t.rules.byKey[key]
-	err := t.rules.verify(chain)
+	verified, err := t.rules.verify(chain)
 	if err == nil {
-		t.certified[key] = certified{name: nameIn(chain[0], key), chain: chain, seen: time.Now()}
+		t.certified[key] = certified{name: nameIn(chain[0], key), chain: chain, verified: verified, seen: time.Now()}
 	} else if listed || t.rules.anybody {
 		err = nil
 	}
 	if e, admitted := t.entryLocked(key); err == nil && !admitted {
 		err = fmt.Errorf("the entry of %s %w", e.name, errShutOut)
 	}
-	if err != nil && !t.logged[key] && len(t.logged) < maxLogged {
-		t.logged[key] = true
-		t.logRefusal(key, err)
+	switch {
+	case err == nil:
+		delete(t.refused, key)
+		return nil
+	case len(chain) == 0: // a token
+		t.logRefusalLocked(key, err)
+		return err
 	}
-	return err
+	e, _ := t.entryLocked(key)
+	name := e.name
+	if name == "" && !isSelfSigned(chain[0]) {
+		name = nameIn(chain[0], key)
+	}
+	return &refusal{error: err, table: t, key: key, name: name}
 }
 
-// logRefusal offers the line only for a stranger. For a key that is shut out or expired, it would be bad advice.
-func (t *Table) logRefusal(key weida.Fingerprint, why error) {
-	_, invalid := errors.AsType[x509.CertificateInvalidError](why)
-	if invalid || errors.Is(why, errShutOut) {
-		t.log.Warn("refused a key", "key", key.String(), "reason", why)
-		return
+func isSelfSigned(c *x509.Certificate) bool { return slices.Equal(c.RawIssuer, c.RawSubject) }
+
+// Expiring returns the connected peers that depend on a certificate which needs to be renewed.
+func (t *Table) Expiring(now time.Time) (all []expiry.Warning) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	for key, e := range t.linkedLocked() {
+		if _, listed := t.rules.byKey[key]; listed {
+			continue
+		}
+		if w, found := expiry.OfChain(fmt.Sprintf("peer %q", e.name), t.certified[key].verified, now); found {
+			all = append(all, w)
+		}
 	}
-	t.log.Warn("refused a key; to admit it, add this line to "+t.setting+" and reload",
-		"line", "NAME "+key.String(), "reason", why)
+	return all
 }
 
 // tidyLocked forgets, once in a period, what was logged and the certified keys that are gone.
@@ -182,6 +206,7 @@ func (t *Table) tidyLocked(now time.Time) {
 		return
 	}
 	t.period = now
+	t.forgetRefusedLocked(now)
 	t.logged = map[weida.Fingerprint]bool{}
 	linked := t.linkedLocked()
 	maps.DeleteFunc(t.certified, func(key weida.Fingerprint, c certified) bool {
@@ -269,7 +294,16 @@ func (t *Table) Update(c Config) error {
 	previous := t.rules
 	t.rules = next
 	clear(t.logged)
-	maps.DeleteFunc(t.certified, func(_ weida.Fingerprint, c certified) bool { return next.verify(c.chain) != nil })
+	for key := range next.byKey {
+		delete(t.refused, key)
+	}
+	for key, c := range t.certified {
+		c.verified, err = next.verify(c.chain)
+		t.certified[key] = c
+		if err != nil {
+			delete(t.certified, key)
+		}
+	}
 	expelled := map[weida.Fingerprint]bool{}
 	for key, was := range before {
 		now, admitted := t.entryLocked(key)

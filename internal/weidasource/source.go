@@ -38,10 +38,10 @@ const (
 type Hub struct {
 	// Name tells this source from others.
 	Name string
-	// Log and the data directory Data keep what the source has stored already. MaxBytes is the limit of the log.
+	// Log and the data directory Data keep what the source has stored already. MaxBytes returns the limit of the log.
 	Log        *wab.Shard
 	Data       vfs.FS
-	MaxBytes   int64
+	MaxBytes   func() int64
 	Downstream Downstream
 	// Route returns the same log for the records at a path, or nil if no sink takes them.
 	Route func(path string) sources.Log
@@ -71,12 +71,13 @@ type Source struct {
 
 	codec uplink.Codec
 	// memory serves in order of arrival, so no edge starves.
-	memory *semaphore.Weighted
-	shares shares
-	reach  reach
-	store  *store
-	fleet  fleet
-	work   sync.WaitGroup
+	memory     *semaphore.Weighted
+	shares     shares
+	reach      reach
+	store      *store
+	fleet      fleet
+	sharedKeys sharedKeys
+	work       sync.WaitGroup
 
 	stored, records, refused, postponed atomic.Uint64
 }
@@ -161,6 +162,9 @@ func (s *Source) URLs() []string { return s.urls }
 
 // Key returns the fingerprint of this weir.
 func (s *Source) Key() string { return s.key.String() }
+
+// Peers returns the table of the keys that may connect.
+func (s *Source) Peers() *peers.Table { return s.peers }
 
 // Reload applies the peers of o, also to open links.
 func (s *Source) Reload(o Options) error { return s.peers.Update(o.peers()) }

@@ -25,8 +25,7 @@ const (
 // store appends records to the log, each in its envelope. It is safe for concurrent use.
 type store struct {
 	downstream Downstream
-	// largeBytes is the size above which a record may not fit even after the sinks have caught up.
-	largeBytes int64
+	maxBytes   func() int64
 	owner      string
 	plain      place
 	requests   storedhttp.Heads[place]
@@ -60,7 +59,7 @@ func newStore(hub Hub) *store {
 	}
 	owner := "source.weida " + hub.Name
 	s := &store{
-		downstream: hub.Downstream, largeBytes: hub.MaxBytes / 4, owner: owner, plain: placeOf(PlainPath),
+		downstream: hub.Downstream, maxBytes: hub.MaxBytes, owner: owner, plain: placeOf(PlainPath),
 		known: openKnown(hub, owner), scratch: new(scratch),
 	}
 	s.requests.Value = func(r *storedhttp.Request) place {
@@ -131,7 +130,10 @@ func (s *store) mayRefuseAny(records []uplink.Record) bool {
 	return false
 }
 
-func (s *store) isLarge(r *uplink.Record) bool { return int64(len(r.Payload)) > s.largeBytes }
+// largeBytes returns the size above which a record may not fit even after the sinks have caught up.
+func (s *store) largeBytes() int64 { return s.maxBytes() / 4 }
+
+func (s *store) isLarge(r *uplink.Record) bool { return int64(len(r.Payload)) > s.largeBytes() }
 
 // append appends records in their order.
 func (s *store) append(records []uplink.Record) *appending {
@@ -173,10 +175,11 @@ func (s *store) firstRun(records []uplink.Record, to place, hops []string) []upl
 	if records[0].Segment == "" {
 		return records[:1]
 	}
+	mostBytes := min(runBytes, s.largeBytes())
 	size := len(records[0].Payload)
 	for n := 1; n < len(records); n++ {
 		size += len(records[n].Details) + len(records[n].Payload)
-		full := int64(size) > min(runBytes, s.largeBytes)
+		full := int64(size) > mostBytes
 		if full || !follows(&records[n], &records[n-1]) || s.placeOf(&records[n], hops) != to {
 			return records[:n]
 		}

@@ -134,7 +134,8 @@ type ServerTLS struct {
 	// identified by it.
 	ClientTrust *Trust
 	// Gate, if not nil, decides in place of ClientTrust, so that the clients can change while the binding is open.
-	// It is asked at each handshake. The chain is not verified, and is empty for a token.
+	// It is asked at each handshake. The chain is not verified, and is empty for a token. If its error in a TLS
+	// handshake has the method RefusedAt(net.Addr), that is called with the address of the client.
 	Gate interface {
 		Admit(key Fingerprint, chain []*x509.Certificate) error
 	}

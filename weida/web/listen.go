@@ -271,6 +271,10 @@ func (s *server) handshake(t *tunnel) (*mux.Link, error) {
 	case protocolTLS:
 		var err error
 		if key, err = t.secure(tls.Server, s.inner); err != nil {
+			var refusal interface{ RefusedAt(net.Addr) }
+			if errors.As(err, &refusal) {
+				refusal.RefusedAt(t.socket.RemoteAddr())
+			}
 			// Wait for the peer to hang up, since unread data would reset the connection and discard
 			// the alert. The handshake's timeout bounds this.
 			_, _ = io.CopyN(io.Discard, t.socket, maxHeaderBytes)

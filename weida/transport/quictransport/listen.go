@@ -83,7 +83,7 @@ func Listen(conn net.PacketConn, conf *tls.Config, config ListenConfig) (*Listen
 	if config.Metered {
 		first.GetConfigForClient = l.limitStreams
 	}
-	listener, err := l.endpoint.tr.Listen(linkTLS(conf), first)
+	listener, err := l.endpoint.tr.Listen(reportingRefusals(linkTLS(conf)), first)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("quictransport: listen: %w", err), l.endpoint.tr.Close(), conn.Close())
 	}

@@ -61,6 +61,7 @@ func newRun() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		go c.warnOfExpiry(ctx, log)
 		active := c
 		reloads := service.OnHangup(ctx, func() {
 			next, err := load()

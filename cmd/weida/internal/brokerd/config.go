@@ -14,6 +14,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
 	"github.com/weir-agent/weir/cmd/internal/service"
+	"github.com/weir-agent/weir/internal/expiry"
 	"github.com/weir-agent/weir/internal/peers"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/unixsocket"
@@ -45,7 +46,8 @@ type Config struct {
 
 	Connectors []Connector
 
-	warnings []string // about settings without effect; set by Load
+	warnings     []string      // about settings without effect; set by Load
+	certificates []expiry.File // set by Load
 
 	access *access // set by Run, unless its caller reloads
 
@@ -114,6 +116,7 @@ const noSocket = "none"
 func Load(c *Config, src setting.Source) error {
 	l := setting.Load(c, src)
 	c.warnings = l.Warnings()
+	c.certificates = expiry.Files(l.Values())
 	return l.Err()
 }
 

@@ -14,6 +14,9 @@ type Hub struct {
 	CutOffSince time.Time `json:"cut_off_since,omitzero"`
 	// Edges has those without a link first, then those with the largest backlogs, and is otherwise sorted by name.
 	Edges []Edge `json:"edges"`
+	// Refused has the keys that were refused in the last two minutes.
+	Refused    []RefusedPeer `json:"refused,omitempty"`
+	SharedKeys []SharedKey   `json:"shared_keys,omitempty"`
 }
 
 // Totals returns how many edges are connected, and the sum of all backlogs.
@@ -38,4 +41,31 @@ type Edge struct {
 	Rate        float64   `json:"records_per_second"`
 	// Backlog is nil if the edge has reported none, as behind a queue.
 	Backlog *uint64 `json:"backlog_records,omitempty"`
+}
+
+// RefusedPeer is the last handshake of a key that a hub does not authorize.
+type RefusedPeer struct {
+	Key string `json:"key"`
+	// Name is the one in its entry, or the one that its certificate claims.
+	Name    string `json:"name,omitempty"`
+	Address string `json:"address"`
+	Reason  string `json:"reason"`
+	// Revoked says that the hub refuses it on purpose.
+	Revoked bool      `json:"revoked"`
+	Time    time.Time `json:"time"`
+}
+
+// SharedKey is a key that several machines use at once.
+type SharedKey struct {
+	Key       string   `json:"key"`
+	Name      string   `json:"name"`
+	Addresses []string `json:"addresses"`
+}
+
+// Certificate is a certificate that has expired or will soon.
+type Certificate struct {
+	// Where names the setting and its file, or the peer.
+	Where    string    `json:"where"`
+	Subject  string    `json:"subject"`
+	NotAfter time.Time `json:"not_after"`
 }

@@ -48,6 +48,8 @@ type Status struct {
 	Hubs        []Hub       `json:"hubs,omitempty"`
 	DeadLetters DeadLetters `json:"dead_letters"` // summed over all sinks
 	Quarantine  Quarantine  `json:"quarantine"`
+	// ExpiringCertificates has the most urgent first.
+	ExpiringCertificates []Certificate `json:"expiring_certificates,omitempty"`
 	// Sources lists the socket and everything else that senders connect to.
 	Sources []SourceState `json:"sources"`
 	// MissingKeys holds the ids of the keys that stored records need and that are not configured.

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"strconv"
@@ -44,7 +45,23 @@ func printHub(out io.Writer, hub admin.Hub, now time.Time) error {
 		fmt.Fprintf(w, "and %d more, which --json lists\n", more)
 	}
 	fmt.Fprintln(w)
+	printRefused(w, hub.Refused)
 	return w.Flush()
+}
+
+func printRefused(w io.Writer, refused []admin.RefusedPeer) {
+	if len(refused) == 0 {
+		return
+	}
+	fmt.Fprintln(w, "REFUSED\tADDRESS\tREASON")
+	for _, p := range refused[:min(len(refused), shownEdges)] {
+		quoted := strconv.Quote(cmp.Or(p.Name, p.Key))
+		fmt.Fprintf(w, "%s\t%s\t%s\n", quoted[1:len(quoted)-1], p.Address, p.Reason)
+	}
+	if more := len(refused) - shownEdges; more > 0 {
+		fmt.Fprintf(w, "and %d more, which --json lists\n", more)
+	}
+	fmt.Fprintln(w)
 }
 
 // firstWeir is the origin of a forwarded record in printable form. Its id is the one that sinks get.

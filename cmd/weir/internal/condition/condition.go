@@ -46,6 +46,9 @@ var kinds = []kind{
 	{"source_busy", accepted},
 	{"source_unrouted", accepted},
 	{"records_refused", accepted},
+	{"peers_refused", accepted},
+	{"key_shared", 0},
+	{"certificate_expiring", 0},
 
 	{"key_missing", delivered},
 	{"over_limit", delivered | loss},
@@ -151,6 +154,7 @@ func Judge(st *admin.Status, facts Facts) {
 	j := &judge{Facts: facts, st: st, found: []admin.Condition{}}
 	j.intake()
 	j.sources()
+	j.fleet()
 	j.followedFiles()
 	for _, s := range j.sinks() {
 		s.progress()

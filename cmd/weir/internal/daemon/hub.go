@@ -27,7 +27,7 @@ type hub struct {
 func (i *intake) openHub(in config.Source, to *wab.Log, route func(path string) sources.Log, log *slog.Logger) error {
 	e := i.addEntrance(in.Name, in.Type, log)
 	s, err := weidasource.New(in.Weida, weidasource.Hub{
-		Name: in.Name, Log: to.Writable()[0], Data: i.data, MaxBytes: to.MaxBytes(), Downstream: &i.downstream,
+		Name: in.Name, Log: to.Writable()[0], Data: i.data, MaxBytes: to.MaxBytes, Downstream: &i.downstream,
 		Route: route, Logger: i.unlimited,
 		Trouble: func(reason string) { // nothing is lost: the edge or the queue keeps what is not taken
 			log.Warn("records of other weirs are not being taken", "source", in.Name, "error", reason)
@@ -69,6 +69,13 @@ func (i *intake) hubStates() (all []admin.Hub) {
 		}
 		for _, e := range h.Fleet() {
 			state.Edges = append(state.Edges, admin.Edge(e))
+		}
+		for _, r := range h.Peers().Refused(time.Now()) {
+			r.Reason = sinks.CleanReason(r.Reason)
+			state.Refused = append(state.Refused, admin.RefusedPeer(r))
+		}
+		for _, k := range h.SharedKeys() {
+			state.SharedKeys = append(state.SharedKeys, admin.SharedKey(k))
 		}
 		slices.SortStableFunc(state.Edges, func(a, b admin.Edge) int { return cmp.Compare(concern(b), concern(a)) })
 		all = append(all, state)

@@ -83,6 +83,7 @@ func (d *Daemon) reload() (admin.ReloadResult, error) {
 	d.tune(plan.Config)
 	d.applyLimits(&plan.Config)
 	defer signal(d.reloaded)
+	d.sources.certificates.watch(plan.Config.CertificateFiles())
 	if err := d.sources.reloadHubs(plan.Config); err != nil {
 		return admin.ReloadResult{}, fmt.Errorf("reload: source.weida keeps its peers: %w", err)
 	}

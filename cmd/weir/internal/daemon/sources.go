@@ -38,6 +38,8 @@ type intake struct {
 	data       vfs.FS
 	downstream downstream
 
+	certificates certificates
+
 	// entrances starts with the socket's.
 	entrances  []*entrance
 	storeTimes *histogram.Histogram // of requests, per record
@@ -48,6 +50,7 @@ type intake struct {
 
 // open opens the sources. Clients can connect once it returns, and are served once run is called.
 func (i *intake) open(cfg config.Config, numbers config.Numbers, into *wab.Log, log *slog.Logger) error {
+	i.certificates.watch(cfg.CertificateFiles())
 	to := into.Writable()[0]
 	i.addEntrance(config.Socket, config.Socket, log).listen = cfg.Socket.Path
 	var files []filesource.Input
@@ -141,6 +144,7 @@ func (i *intake) openTLS(opts tlssource.Options, to tlssource.Server, log *slog.
 func (i *intake) describe(st *admin.Status) {
 	st.FileSource = i.fileStatus()
 	st.Hubs = i.hubStates()
+	st.ExpiringCertificates = i.expiringCertificates(time.Now())
 	socket := i.entrances[0]
 	socket.observe(st.Producers.RefusedPeer, "a producer runs as a user that socket.peer_uids does not allow", false)
 	socket.observe(st.Producers.RefusedLimit, "there are more producers than socket.max_connections allows", true)
