@@ -6,7 +6,7 @@ func (s *Set) Overrides(name, help, parent string, o Options) {
 	section := s.Section(name, help)
 	o.Declare(section)
 	for _, k := range section.keys {
-		k.Help = "Replaces " + qualify(parent, k.short()) + ", which applies unless this is set."
+		k.Help = "Overrides " + qualify(parent, k.short()) + ", which applies unless this is set."
 	}
 }
 

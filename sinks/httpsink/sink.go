@@ -102,6 +102,9 @@ func (s *Sink) deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	if len(b.Records) == 0 {
 		return nil
 	}
+	if s.cfg.Preset == PresetClickHouse || s.cfg.Preset == PresetElasticsearch {
+		b.Records = withLastValues(b.Records)
+	}
 	a := &attempt{Attempt: s.client.Begin(b), sink: s, batch: b}
 	defer a.Release()
 	out := a.send(ctx)
