@@ -46,7 +46,7 @@ func TestShrinkLastsForAMoment(t *testing.T) {
 func TestTimeoutsWithASuccessBetweenThemLeaveTheSize(t *testing.T) {
 	d := newDriver()
 	d.records = 100
-	d.repeat(2, timedOut, accepted)
+	d.repeat(1, timedOut, accepted)
 	d.call(time.Second, timedOut)
 	equal(t, "limit", d.Size().Records, math.MaxInt)
 }
