@@ -56,7 +56,7 @@ func TestGoldenDirectoriesOpenWhole(t *testing.T) {
 		"d0e41e2-plain", "5388857-plain", "5388857-encrypted", "5388857-routed", "b6950c2-routed", "a26f149-named",
 		"7193776-wide", "ab25f500-plain", "ab25f500-encrypted", "ab25f500-named", "ab25f500-wide",
 		"ab25f500-resumed", "ab25f500-parked", "ab25f500-skipped", "e19fbd98-pushed", "e19fbd98-balanced",
-		"97b3ac6d-pushed", "97b3ac6d-balanced", "97b3ac6d-forwarded",
+		"97b3ac6d-pushed", "97b3ac6d-balanced", "97b3ac6d-forwarded", "81a73336-forwarded",
 	} {
 		t.Run(name, func(t *testing.T) {
 			end := newGoldenEndpoint(t)
