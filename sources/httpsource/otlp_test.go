@@ -200,7 +200,7 @@ func TestExportsAreStoredInAFormThatSinksRead(t *testing.T) {
 			t.Fatalf("%s: %d %q", encoding, got.status, got.body)
 		}
 		r, _ := storedhttp.Decode([]byte(e.log.take()[0]))
-		message, err := otlp.Signals()[0].Message(r.Header, r.Body)
+		message, err := otlp.Signals()[0].Message(r.Header, r.Body, storedhttp.Unlimited)
 		if !bytes.Equal(message, bodies[1]) || r.Header.Get("X-City") != "K%F6ln" {
 			t.Errorf("%s: %d bytes with %v: %v", encoding, len(message), r.Header, err)
 		}
