@@ -61,7 +61,8 @@ func newDeadletterDrop(s streams) *cobra.Command {
 	}
 	yes := cmd.Flags().Bool("yes", false, "confirm the deletion, which cannot be undone")
 	parked := cmd.Flags().Bool("include-parked", false, "with --all, also delete the records that weir is still retrying")
-	withSelection(cmd, "select all dead letters, but no parked records", func(cfg config.Config, c admin.LetterChange) error {
+	const all = "select all dead letters, but no parked records"
+	withSelection(cmd, all, func(cfg config.Config, c admin.LetterChange) error {
 		c.IncludeParked = *parked
 		if !*yes {
 			return command.Usage(previewDrop(cmd.Context(), cfg, c))

@@ -263,18 +263,20 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 func printFiles(w io.Writer, f *admin.FileSource) {
 	fmt.Fprintf(w, "tailed files\t%d, %s not read yet\n", f.Files, humanSize(f.UnreadBytes))
 	if f.UnfinishedLines > 0 {
-		fmt.Fprintf(w, "\t%s, held for up to source.file.line_timeout\n", units.Count(f.UnfinishedLines, "unfinished line"))
+		fmt.Fprintf(w, "\t%s, held for up to source.file.line_timeout\n",
+			units.Count(f.UnfinishedLines, "unfinished line"))
 	}
 	if f.Losses > 0 {
 		fmt.Fprintf(w, "\t%s lost at least %s\n", units.Count(f.Losses, "file"), humanSize(f.LostBytes))
 	}
 	if f.Rereads+f.CutLines > 0 {
-		fmt.Fprintf(w, "\t%s reread; %s stored unfinished\n", units.Count(f.Rereads, "file"), units.Count(f.CutLines, "line"))
+		fmt.Fprintf(w, "\t%s reread; %s stored unfinished\n", units.Count(f.Rereads, "file"),
+			units.Count(f.CutLines, "line"))
 	}
 	for _, s := range f.Sources {
 		if len(f.Sources) > 1 {
-			fmt.Fprintf(w, "files of %s\t%d, %s not read yet; %d with losses\n", s.Name, s.Files, humanSize(s.UnreadBytes),
-				s.Losses)
+			fmt.Fprintf(w, "files of %s\t%d, %s not read yet; %d with losses\n", s.Name, s.Files,
+				humanSize(s.UnreadBytes), s.Losses)
 		}
 	}
 }
