@@ -35,14 +35,10 @@ func CompareThroughput(b *testing.B, kind, url, passwordFile string, exec func(.
 	var nodes []*launch.Node
 	for _, program := range []string{launchtest.BuildRelease(b, *release, "cmd/weir"), launchtest.Build(b, "cmd/weir")} {
 		node, err := launch.NewWeir(program, b.TempDir(), settings)
-		if err == nil {
-			b.Cleanup(node.Close)
-			err = node.Start()
-		}
 		if err != nil {
 			b.Fatal(err)
 		}
-		timeBacklog(b, node, input) // opens the connections
+		b.Cleanup(node.Close)
 		nodes = append(nodes, node)
 	}
 	var ratios []float64
@@ -61,7 +57,16 @@ func CompareThroughput(b *testing.B, kind, url, passwordFile string, exec func(.
 	b.ReportMetric(ratios[len(ratios)*3/4], "upper-quartile")
 }
 
+// timeBacklog starts the daemon anew, because the concurrency that it has adapted to would bias all later runs.
 func timeBacklog(b *testing.B, node *launch.Node, input []byte) time.Duration {
+	if err := node.Start(); err != nil {
+		b.Fatal(err)
+	}
+	defer func() {
+		if err := node.Stop(); err != nil {
+			b.Error(err)
+		}
+	}()
 	run := func(input []byte, args ...string) {
 		if _, err := node.Run(input, args...); err != nil {
 			b.Fatal(err)
