@@ -43,7 +43,7 @@ func (p *plan) adviceFor(e *pgconn.PgError) string {
 		return p.adviceForKey(alter)
 	case e.Code == notNullViolation && e.ColumnName != "":
 		return "add it to " + section + ".columns, or " + alter + " ALTER " + quote(e.ColumnName) + " DROP NOT NULL"
-	case e.Code == checkViolation && e.ConstraintName == "":
+	case lacksPartition(e):
 		return fmt.Sprintf(`add one, or run CREATE TABLE %s_rest" PARTITION OF %s DEFAULT`, p.name[:len(p.name)-1], p.name)
 	case e.Code != insufficientPrivilege:
 		return ""

@@ -106,6 +106,13 @@ func TestOutcomes(t *testing.T) {
 				"that one",
 		},
 		{
+			"a trigger that raises a check violation",
+			"(record_id text PRIMARY KEY, payload text); CREATE OR REPLACE FUNCTION violate() RETURNS trigger " +
+				"LANGUAGE plpgsql AS 'begin raise check_violation; end'; " +
+				"CREATE TRIGGER v BEFORE INSERT ON T FOR EACH ROW EXECUTE FUNCTION violate()",
+			text, sinktest.BatchOf("one", "two"), "reject, reject", "SQLSTATE 23514",
+		},
+		{
 			"a row too large for its index", "(record_id text PRIMARY KEY, payload bytea UNIQUE)",
 			Options{},
 			sinktest.BatchOf("a", random(9000)), "reject, reject", "SQLSTATE 54000: index row",

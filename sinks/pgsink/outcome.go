@@ -117,8 +117,8 @@ func verdictOf(e *pgconn.PgError) sinks.Verdict {
 	case notNullViolation:
 		return sinks.Hold // unless the column is that of a field, the schema is at fault
 	case checkViolation:
-		if e.ConstraintName == "" {
-			return sinks.Hold // no partition for the row
+		if lacksPartition(e) {
+			return sinks.Hold
 		}
 	}
 	switch e.Code[:min(2, len(e.Code))] {
@@ -128,4 +128,10 @@ func verdictOf(e *pgconn.PgError) sinks.Verdict {
 		return sinks.Reject
 	}
 	return sinks.Retry
+}
+
+// lacksPartition reports whether no partition takes a row. A trigger can raise the same code, so the name of the
+// server's routine decides.
+func lacksPartition(e *pgconn.PgError) bool {
+	return e.Code == checkViolation && strings.Contains(e.Routine, "Partition")
 }
