@@ -119,7 +119,12 @@ func TestConditions(t *testing.T) {
 		{"unread lines", func(s *scene) {
 			s.FileSource = &admin.FileSource{UnreadBytes: 9, WaitingBytes: 9}
 			s.RefusedLately = 5220
+			s.BacklogRecords = 1
 		}, "", "Records are being delivered. 9 B of lines"},
+		{"lines that an empty log refuses", func(s *scene) {
+			s.FileSource = &admin.FileSource{UnreadBytes: 9, WaitingBytes: 9}
+			s.RefusedLately = 5220
+		}, "records_refused warn", "cannot store the lines of tailed files"},
 		{"an unfinished line", func(s *scene) {
 			s.FileSource = &admin.FileSource{UnreadBytes: 9, UnfinishedLines: 1}
 		}, "", "except for 1 unfinished line"},

@@ -11,7 +11,7 @@ func (s sinkJudge) unmatchedFields() {
 	if len(s.state.UnmatchedFields) == 0 {
 		return
 	}
-	fact := "No recent record" + s.named("for") + " has " + strings.Join(s.state.UnmatchedFields, " or ") + "."
+	fact := "No recent record" + s.named("for") + " has " + strings.Join(s.state.UnmatchedFields, ", nor ") + "."
 	s.report("field_unmatched", admin.Warn, fact, "Records are delivered without that value. Correct the field in "+
 		"the sink's settings, or mark it as optional, as in {?.name}. Then run: weir reload")
 }

@@ -28,7 +28,7 @@ func (j *judge) refusedPeers(hub admin.Hub) {
 	j.add(admin.Condition{
 		Name: "peers_refused", Level: admin.Warn, Source: hub.Source,
 		Fact: fmt.Sprintf("Source %s refuses connections from %s.", hub.Source, units.Count(len(refused), "peer")),
-		Remedy: fmt.Sprintf("%q at %s: %s. Renew its certificate, or add its key to source.weida.peers and run: "+
+		Remedy: fmt.Sprintf("%q at %s: %s. Issue or renew its certificate, or add its key to source.weida.peers and run: "+
 			"weir reload", cmp.Or(first.Name, first.Key), first.Address, first.Reason),
 	})
 }

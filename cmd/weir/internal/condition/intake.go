@@ -65,7 +65,21 @@ func (j *judge) intake() {
 			Fact:   "weir refused " + records + " in the last 10s.",
 			Remedy: "A storage limit was reached or the disk failed. The log output says which",
 		})
+	} else if j.linesDoNotFit() {
+		j.add(admin.Condition{
+			Name: "records_refused", Level: admin.Warn,
+			Fact:   "weir cannot store the lines of tailed files, although it has no backlog.",
+			Remedy: "The buffer may be too small for them. Raise wab.max_bytes, then run: weir reload",
+		})
 	}
+}
+
+// linesDoNotFit reports whether lines are being refused, and delivery cannot make room for them.
+func (j *judge) linesDoNotFit() bool {
+	st := j.st
+	files := st.Files()
+	explained := slices.ContainsFunc(j.found, Refuses)
+	return st.RefusedLately > 0 && st.BacklogRecords == 0 && files.Waiting() && !explained
 }
 
 // sources finds the sources that have just turned a sender away.
