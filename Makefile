@@ -115,11 +115,13 @@ prerelease: ## run all that CI leaves out, before a version is finished (Debian,
 planted: ## plant bugs one at a time, and list those that no short test notices (ARGS="-seed 2 -count 100")
 	$(GO) run ./internal/plant $(ARGS)
 
-# With these flags, vet shares its compiled packages with the release.
+# With these flags, vet shares its compiled packages with the release. The FUSE library has no 32-bit build, which
+# leaves out disktest, and cmd/weir itself with its end-to-end tests.
 test-32bit: export CGO_ENABLED = 0
 test-32bit: ## vet both programs for 32-bit ARM, and test the WAL and the parsers as 32-bit programs (Linux on amd64)
-	GOGC=400 GOARCH=arm GOARM=6 $(GO) vet -trimpath $$($(GO) list -deps ./cmd/weir ./cmd/weida | grep "^$$($(GO) list -m)/")
-	GOARCH=386 $(TEST) -short ./wab/... ./ingest/... ./drain/deadletter ./weida/wire ./internal/setting ./internal/uplink
+	GOGC=400 GOARCH=arm GOARM=6 $(GO) vet -trimpath $$($(GO) list -deps ./cmd/weir/internal/cli ./cmd/weida | grep "^$$($(GO) list -m)/")
+	GOARCH=386 $(TEST) -short $(filter-out %/disktest,$(shell $(GO) list ./wab/...)) \
+		./ingest/... ./drain/deadletter ./weida/wire ./internal/setting ./internal/uplink
 	GOARCH=386 $(TEST) ./wab -run '^TestOffsetsBeyond4GiB$$'
 
 test-wine: ## test weida's build for Windows under Wine

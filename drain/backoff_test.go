@@ -15,7 +15,7 @@ func TestBackoffDoublesWithFullJitter(t *testing.T) {
 	}
 	for failures, want := range map[int]time.Duration{
 		1: 100 * time.Millisecond, 2: 200 * time.Millisecond,
-		5: 1600 * time.Millisecond, 6: 3200 * time.Millisecond, 7: 5 * time.Second, 1 << 40: 5 * time.Second,
+		5: 1600 * time.Millisecond, 6: 3200 * time.Millisecond, 7: 5 * time.Second, 1 << 30: 5 * time.Second,
 	} {
 		if got := o.waits().After(failures); got > want || got < want-want/1000 {
 			t.Errorf("after %d failures at most %v, want %v", failures, got, want)

@@ -109,7 +109,7 @@ func wantBadBatchesRefused(t *testing.T, url string) {
 	}{
 		"cut":            {h, body[:len(body)-1], weida.CodeRejected},
 		"expands":        {uplink.Header{Records: 2, Bytes: 1000}, body, weida.CodeRejected},
-		"says too much":  {uplink.Header{Records: 2, Bytes: 1 << 40}, body, uplink.CodeTooLarge},
+		"says too much":  {uplink.Header{Records: 2, Bytes: 1<<31 - 1}, body, uplink.CodeTooLarge},
 		"sends too much": {uplink.Header{Records: 2, Bytes: 1000}, make([]byte, 1<<20), uplink.CodeTooLarge},
 	} {
 		meta := weida.Meta{Extensions: []weida.Extension{{Key: uplink.BatchExtension, Value: c.header.String()}}}

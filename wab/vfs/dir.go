@@ -28,7 +28,7 @@ const (
 
 // openFlags keep an open from blocking on a FIFO or acquiring a controlling terminal. os.Root adds
 // O_CLOEXEC and O_NOFOLLOW.
-const openFlags = syscall.O_NONBLOCK | syscall.O_NOCTTY
+const openFlags = syscall.O_NONBLOCK | syscall.O_NOCTTY | largeFile
 
 // maxLockTries limits Lock's retries when the file disappears between the create and the open.
 const maxLockTries = 8

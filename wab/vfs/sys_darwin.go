@@ -50,3 +50,6 @@ func space(fd int) (free, total int64, err error) {
 	}
 	return blockBytes(st.Bavail, uint64(st.Bsize)), blockBytes(st.Blocks, uint64(st.Bsize)), nil
 }
+
+// largeFile is not needed, because all programs have 64 bits.
+const largeFile = 0

@@ -49,3 +49,6 @@ func space(fd int) (free, total int64, err error) {
 	}
 	return blockBytes(st.Bavail, block), blockBytes(st.Blocks, block), nil
 }
+
+// largeFile lets a 32-bit program use files beyond 2 GiB. os.OpenFile sets it, but os.Root does not.
+const largeFile = unix.O_LARGEFILE
