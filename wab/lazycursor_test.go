@@ -45,8 +45,15 @@ func withTrickle(t *testing.T, lazy bool, test func(*testing.T, trickle)) {
 func (k trickle) second(records int) {
 	mustPush(k.t, k.ledger, k.shard, record.Durable, slices.Repeat([]int{100}, records)...)
 	advance(200 * time.Millisecond)
-	drain(k.t, k.ledger, k.shard)
-	at, _ := k.shard.Cursor()
+	from, _ := k.shard.Cursor()
+	reader := k.shard.NewReader(from)
+	defer reader.Close()
+	read, err := reader.Next(nil, records, 1<<20, wab.Position{})
+	if err != nil {
+		k.t.Fatal(err)
+	}
+	k.ledger.Confirm(read)
+	at := reader.Position()
 	k.shard.ConfirmWithNote(at, nil, nil, cursorfile.Note{Data: fmt.Append(nil, at)})
 	advance(800 * time.Millisecond)
 }
