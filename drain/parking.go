@@ -168,8 +168,15 @@ func (p *parking) acceptedLocked(l *parkedLane, w schedule.Witness) {
 		return
 	}
 	for _, other := range p.lanes {
-		if other.Stream == l.Stream && other.queue.AcceptedElsewhere(w) {
+		if other.Stream != l.Stream {
+			continue
+		}
+		if other.queue.AcceptedElsewhere(w) {
 			other.reopen()
+		}
+		// Senders have separate lanes only for their order. Otherwise a quiet edge's bad record would stay parked.
+		if other.Shard == l.Shard {
+			other.queue.Accepted(w)
 		}
 	}
 }
