@@ -267,7 +267,7 @@ clean: ## remove bin/
 	rm -rf $(BIN)
 
 help: ## list the targets
-	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/'
+	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/'
 
 cluster-chaos: ## kill, pause, stop, partition and upgrade clusters of three and five brokers for CLUSTER_CHAOS (default 1h), and check the ledger
 	CI=true CLUSTER_CHAOS=$(or $(CLUSTER_CHAOS),1h) $(GO) test -tags cluster,faults,long -count=1 -timeout 0 -v -parallel 4 ./cmd/weida

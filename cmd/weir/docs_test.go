@@ -483,7 +483,7 @@ func TestNamesInDocumentsExist(t *testing.T) {
 			texts[path] = string(content)
 		}
 		if name == "Makefile" {
-			for _, m := range regexp.MustCompile(`(?m)^([a-z-]+):`).FindAllSubmatch(content, -1) {
+			for _, m := range regexp.MustCompile(`(?m)^([a-z0-9-]+):`).FindAllSubmatch(content, -1) {
 				there["make "+string(m[1])] = true
 			}
 		}
@@ -502,7 +502,7 @@ func TestNamesInDocumentsExist(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	names := regexp.MustCompile(`(?m)(?:[\w.-]+/)*\w+\.go\b|\b(?:Test|Fuzz|Benchmark)[A-Z]\w+|(?:\x60|^)make [a-z-]+`)
+	names := regexp.MustCompile(`(?m)(?:[\w.-]+/)*\w+\.go\b|\b(?:Test|Fuzz|Benchmark)[A-Z]\w+|(?:\x60|^)make [a-z0-9-]+`)
 	n := 0
 	for path, text := range texts {
 		for _, name := range names.FindAllString(strings.ReplaceAll(text, "pkg.go.dev", ""), -1) {
