@@ -20,6 +20,7 @@ func (s *Source) scan(now time.Time) {
 // apply carries out a plan.
 func (s *Source) apply(l *listing, p plan) {
 	s.undecided = len(l.unsure) > len(l.failed)
+	s.lossPending = false
 	for _, place := range p.places {
 		st := place.stream
 		before := st.position
@@ -155,6 +156,7 @@ func (s *Source) miss(l *listing, p placement) {
 		s.giveUp(st)
 	case st.State != missing:
 		s.undecided = true
+		s.lossPending = s.lossPending || st.mayHaveUnread()
 	}
 }
 

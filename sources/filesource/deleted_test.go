@@ -3,6 +3,7 @@ package filesource
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -18,6 +19,7 @@ type steppedSource struct {
 	now      time.Time
 	refusal  error
 	lowSpace bool
+	room     int // how many records fit at once, or 0 for any number
 }
 
 var _ sources.Log = (*steppedSource)(nil)
@@ -36,6 +38,9 @@ func newSteppedSource(t *testing.T, o Options) *steppedSource {
 func (s *steppedSource) Append(d record.Durability, payloads ...[]byte) (wab.Ticket, error) {
 	if s.refusal != nil {
 		return wab.Ticket{}, s.refusal
+	}
+	if s.room > 0 && len(payloads) > s.room {
+		return wab.Ticket{}, wab.ErrFull
 	}
 	return s.recorder.Append(d, payloads...)
 }
@@ -110,5 +115,35 @@ func TestOnlyCompleteLinesCountAsWaiting(t *testing.T) {
 		if got := s.run(1); !got.Scanned || got.WaitingBytes != c.waiting || got.UnfinishedLines != c.unfinished {
 			t.Errorf("%s: got %+v", name, got)
 		}
+	}
+}
+
+func TestAFilePassesThroughALogThatIsSmallerThanARead(t *testing.T) {
+	s := newSteppedSource(t, Options{})
+	s.room = 100
+	s.write("app.log", strings.Repeat("line\n", 5000))
+	if got := s.run(40); got.UnreadBytes > 0 || len(s.recorder.order) != 5000 {
+		t.Errorf("stored %d lines, with %+v", len(s.recorder.order), got)
+	}
+}
+
+func TestTheFiguresAreIncompleteUntilALossIsReported(t *testing.T) {
+	s := newSteppedSource(t, Options{})
+	s.write("app.log", "one\n")
+	s.run(1)
+	s.refusal = wab.ErrFull
+	s.write("app.log", "two\n")
+	s.run(1)
+	s.source.stop()
+	s.must(os.Remove(filepath.Join(s.dir, "app.log")))
+	var err error
+	s.source, err = New(s.set, s)
+	s.must(err)
+	defer s.source.stop()
+	if got := s.run(1); got.Scanned || got.Losses > 0 {
+		t.Errorf("while the file may still turn up: %+v", got)
+	}
+	if got := s.run(10); !got.Scanned || got.Losses != 1 {
+		t.Errorf("afterwards: %+v", got)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/lines"
+	"github.com/weir-agent/weir/wab"
 )
 
 const (
@@ -72,6 +73,16 @@ func (s *Source) readActive(ctx context.Context, now time.Time) (busy bool, err 
 		}
 	}
 	return len(behind) > 0 && err == nil, err
+}
+
+// adaptReadLimit shortens the reads while the log has no room for one, because a small log may never have.
+func (s *Source) adaptReadLimit(refusal error) {
+	switch {
+	case errors.Is(refusal, wab.ErrFull) && !s.appended:
+		s.readLimit = max(s.readLimit/2, 1)
+	case refusal == nil && s.appended:
+		s.readLimit = min(s.readLimit*2, maxRecords)
+	}
 }
 
 // dueStreams returns the streams to read now, oldest first.

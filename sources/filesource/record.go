@@ -10,7 +10,7 @@ import (
 	"github.com/weir-agent/weir/internal/lines"
 )
 
-// maxRecords is the number of records after which a read stops.
+// maxRecords is the usual and largest Source.readLimit.
 const maxRecords = 4096
 
 // entry is a record before it is formatted, or a part of one.
@@ -24,7 +24,7 @@ type entry struct {
 // assemble returns the complete records at the start of text, and how many bytes they use. more means that
 // text has further records.
 func (s *Source) assemble(in *input, text []byte, e lines.Encoding, end textEnd) (_ []entry, used int, more bool) {
-	a := assembly{input: in, entries: s.entries[:0]}
+	a := assembly{input: in, limit: s.readLimit, entries: s.entries[:0]}
 	endsWithCR := end >= silent && e.AfterLast(text, '\r') == len(text)
 	if !a.addLines(e.Split(text, end >= abandoned || endsWithCR)) {
 		return a.entries[:a.complete], a.used, true
@@ -42,11 +42,11 @@ func (s *Source) assemble(in *input, text []byte, e lines.Encoding, end textEnd)
 	return a.entries[:a.complete], a.used, false
 }
 
-// addLines adds lines until maxRecords are complete, and reports whether there was room for more.
+// addLines adds lines until a.limit records are complete, and reports whether there was room for more.
 func (a *assembly) addLines(all iter.Seq2[[]byte, int]) bool {
 	for line, end := range all {
 		a.add(line, end)
-		if a.complete >= maxRecords {
+		if a.complete >= a.limit {
 			return false
 		}
 	}
@@ -84,6 +84,7 @@ func (a *assembly) splitLongRecord(e lines.Encoding, text []byte) {
 // exactly the first used bytes, so that reading can resume there without any memory.
 type assembly struct {
 	input          *input
+	limit          int
 	entries        []entry
 	complete, used int
 

@@ -29,6 +29,8 @@ type Source struct {
 	buffer   []byte
 	entries  []entry // reused by each read
 	appended bool    // the last round stored lines
+	// readLimit is the number of records after which a read stops.
+	readLimit int
 
 	streams   []*stream
 	dormant   []*stream // those whose path no input takes
@@ -47,6 +49,8 @@ type Source struct {
 	// changed means that a name may have changed since the last scan, and undecided that it has left a
 	// question for the next.
 	changed, undecided bool
+	// lossPending means that the last scan has missed a file that may have unread text, and not given up yet.
+	lossPending bool
 	// scanFoundText means that the round of the last scan stored lines.
 	scanFoundText bool
 	// scanned lists the patterns that have had their first scan. Under any other, files that were
@@ -88,6 +92,7 @@ func NewShared(inputs ...Input) (*Source, error) {
 		watcher: new(watcher), buffer: make([]byte, tailBytes+maxRecordBytes), active: map[*stream]bool{},
 		dirty: map[*stream]bool{}, forgotten: map[*stream]bool{}, unopened: map[string]error{},
 		resumed: map[string]bool{}, scanRequests: make(chan chan struct{}), stopped: make(chan struct{}),
+		readLimit: maxRecords,
 	}
 	for _, from := range inputs {
 		in, err := newInput(from)
@@ -159,6 +164,7 @@ func (s *Source) round(ctx context.Context, now time.Time) (busy bool, err error
 	if busy, err = s.readActive(ctx, now); err != nil {
 		s.failed(err)
 	}
+	s.adaptReadLimit(err)
 	s.releaseDeleted(err, now)
 	s.count(scan)
 	if scan {

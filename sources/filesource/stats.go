@@ -20,7 +20,8 @@ type Stats struct {
 	DeletedBytes int64
 	// UnfinishedLines counts the files whose last line waits for its end.
 	UnfinishedLines int
-	// Scanned is set once the figures cover all files.
+	// Scanned is set if the figures cover all files. It is unset until the first scan, and while a file that may have
+	// unread text is neither found nor reported as lost.
 	Scanned bool
 	// Losses counts the calls to Observer.Lost since New, and LostBytes adds up their Bytes.
 	Losses, LostBytes int64
@@ -91,7 +92,7 @@ func (s *Source) count(scanned bool) {
 			in.stats.Files = 0
 		}
 	}
-	s.unread = unreadText{counted: true}
+	s.unread = unreadText{counted: !s.lossPending}
 	for st := range s.active {
 		st.input.stats.UnreadBytes += st.unread()
 		s.unread.waiting += st.waiting()
