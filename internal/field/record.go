@@ -2,6 +2,7 @@ package field
 
 import (
 	"cmp"
+	"errors"
 	"os"
 	"strconv"
 	"strings"
@@ -98,7 +99,7 @@ type Record struct {
 	document    gjson.Result
 	hasDocument bool
 	members     members // of document
-	zoneErr     error
+	timeErr     error
 }
 
 func text(s string) gjson.Result {
@@ -214,15 +215,18 @@ func (r *Record) Time() time.Time {
 func (r *Record) ownTime() (at time.Time, ok bool) {
 	v, _ := r.value(r.reader.time, false)
 	written, err := ReadTime(TextOf(v))
+	if errors.Is(err, errEpochOrCompact) {
+		r.timeErr = err
+	}
 	if err != nil {
 		return time.Time{}, false
 	}
-	at, r.zoneErr = written.Instant(r.reader.zone)
-	return at, r.zoneErr == nil && isPlausible(at)
+	at, r.timeErr = written.Instant(r.reader.zone)
+	return at, r.timeErr == nil && isPlausible(at)
 }
 
-// ZoneError returns why Time could not apply time_zone to the value of time_field, or nil.
-func (r *Record) ZoneError() error { return r.zoneErr }
+// TimeError returns why the value of time_field, although it is a time, names no single instant, or nil.
+func (r *Record) TimeError() error { return r.timeErr }
 
 // Name fills in t for a key, a subject, a label or an index. Unless escape is nil, it replaces the characters
 // of a value that would mean something there.

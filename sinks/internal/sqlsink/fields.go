@@ -131,7 +131,7 @@ func valuesOf(r *field.Record, fields []Field, times timeFormat) (values []*stri
 		if size > maxValuesBytes {
 			err = errRowTooLarge
 		}
-		if err = cmp.Or(err, r.ZoneError()); err != nil {
+		if err = cmp.Or(err, r.TimeError()); err != nil {
 			return nil, fmt.Sprintf("the value for the column %s %v", f.Name, err)
 		}
 		texts[i] = text
