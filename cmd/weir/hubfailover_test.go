@@ -41,10 +41,12 @@ stream {
 `
 )
 
-// hubPair starts two hubs with one key, and returns their addresses too.
+// hubPair starts two hubs with one key, and returns their addresses too. Those differ only in the IP address, like
+// the addresses of one DNS name.
 func (f *testFleet) hubPair(first, sinks string) (hubs [2]*launch.Node, addresses [2]string) {
+	addresses[0] = testaddr.Reserve(f.t)
+	addresses[1] = strings.Replace(addresses[0], "127.0.0.1", "127.0.0.2", 1)
 	for i := range hubs {
-		addresses[i] = testaddr.Reserve(f.t)
 		shared := fmt.Sprintf("web_listen = [%q]\nidentity_dir = %q\n", addresses[i], f.at("key"))
 		settings := first + launch.HubSettings(addresses[i]) + shared + strings.ReplaceAll(sinks, "@HUB@", fmt.Sprint(i))
 		hubs[i] = f.clone(binary(f.t), settings)
@@ -68,19 +70,44 @@ func (f *testFleet) balance(program string, hubs [2]string) string {
 	return front
 }
 
+// weirWithHubName returns a weir for which hubs.test resolves to both addresses of a hubPair. It has a hosts file of
+// its own.
+func (f *testFleet) weirWithHubName() string {
+	launchtest.Missing(f.t, exec.Command("unshare", "--map-root-user", "--mount", "true").Run())
+	const script = `#!/bin/sh
+exec unshare --map-root-user --mount sh -c 'mount --bind "$0" /etc/hosts && exec "$@"' %q %q "$@"
+`
+	f.must(os.WriteFile(f.at("hosts"), []byte("127.0.0.1 hubs.test\n127.0.0.2 hubs.test\n"), 0o600))
+	syscall.ForkLock.RLock() // a child that inherited the open script would keep it from being run
+	defer syscall.ForkLock.RUnlock()
+	f.must(os.WriteFile(f.at("weir"), fmt.Appendf(nil, script, f.at("hosts"), binary(f.t)), 0o700))
+	return f.at("weir")
+}
+
+// edgeOfPair starts an edge that reaches two hubs through a load balancer or by name. urls are those of the first.
+func (f *testFleet) edgeOfPair(route, urls string, addresses [2]string) *launch.Node {
+	url, overTCP, _ := strings.Cut(urls, ",")
+	if route == "haproxy" || route == "name-tcp" {
+		url = overTCP
+	}
+	if strings.HasPrefix(route, "name") {
+		return f.weir(f.weirWithHubName(), launch.EdgeSettings(strings.Replace(url, "127.0.0.1", "hubs.test", 1)))
+	}
+	return f.weir(binary(f.t), launch.EdgeSettings(strings.Replace(url, addresses[0], f.balance(route, addresses), 1)))
+}
+
 func TestEdgesLeaveAnUnhealthyHub(t *testing.T) {
 	testtier.Full(t)
 	t.Parallel()
-	for _, name := range []string{"nginx full", "nginx silent", "haproxy full", "haproxy silent"} {
+	for _, name := range []string{
+		"nginx full", "nginx silent", "haproxy full", "haproxy silent",
+		"name-udp full", "name-udp silent", "name-tcp full", "name-tcp silent",
+	} {
 		t.Run(name, func(t *testing.T) {
 			f := newTestFleet(t)
-			program, fault, _ := strings.Cut(name, " ")
+			route, fault, _ := strings.Cut(name, " ")
 			hubs, addresses := f.hubPair("max_bytes = '4MiB'\n", fmt.Sprintf("[sink.file]\npath = %q\n", f.at("out@HUB@")))
-			url, overTCP, _ := strings.Cut(f.status(hubs[0]).Hubs[0].URL, ",")
-			if program == "haproxy" {
-				url = overTCP
-			}
-			edge := f.weir(binary(t), launch.EdgeSettings(strings.Replace(url, addresses[0], f.balance(program, addresses), 1)))
+			edge := f.edgeOfPair(route, f.status(hubs[0]).Hubs[0].URL, addresses)
 			f.track(edge, "first")
 			f.settle(edge, hubs[0], hubs[1])
 			used, other := 0, 1
