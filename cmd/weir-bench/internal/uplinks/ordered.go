@@ -74,7 +74,8 @@ func (r *Rig) Deliver(ctx context.Context, o Ordered) (s report.Sample, late int
 	before := r.usage()
 	began := time.Now()
 	for _, edge := range edges {
-		if _, err := edge.Run(nil, "drain", "resume"); err != nil {
+		// On busy cores, starting a command for each edge would delay the last one by seconds.
+		if err := edge.Admin().Call(ctx, http.MethodPost, "/api/v1/drain/resume", nil); err != nil {
 			return s, 0, err
 		}
 	}
