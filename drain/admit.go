@@ -52,7 +52,10 @@ func (s *session) usage() (u usage) {
 		}
 		// While a sender waits for its own answer, later batches may have records of other senders.
 		waitsForOwn := s.drain.to.hasSenders() && p.lane.ordered() && p.lane.calls > 0
-		u.spare = u.spare || p.fresh() && !waitsForOwn || p.lane.backoff.Active()
+		sendable := p.fresh() && !waitsForOwn
+		if sendable || p.lane.backoff.Active() {
+			u.spare = true
+		}
 	}
 	return u
 }
