@@ -206,8 +206,10 @@ var adviceCases = map[string]adviceCase{
 		},
 		says: "Correct the configuration",
 	},
-	"restart_pending":      {cause: addShard, says: "Restart weir", do: (*site).restart},
-	"restart_pending/undo": {cause: addShard, says: "undo the change", do: func(s *site) { s.shards = 1 }},
+	"reload_failed/unknown key": {cause: reloadWith("[log]\nlevl = 'warn'"), says: "levl"},
+	"reload_failed/syntax":      {cause: reloadWith("[log"), says: "Correct the configuration"},
+	"restart_pending":           {cause: addShard, says: "Restart weir", do: (*site).restart},
+	"restart_pending/undo":      {cause: addShard, says: "undo the change", do: func(s *site) { s.shards = 1 }},
 	"restart_pending/unread lines": {
 		cause: func(s *site) {
 			deleteUnreadFile(s)
@@ -306,6 +308,17 @@ func makeDeadLetter(s *site) {
 func renameSink(s *site) {
 	s.sinks = map[string][]string{"renamed": nil}
 	s.restart()
+}
+
+// reloadWith appends an invalid line to the configuration, which the commands read too.
+func reloadWith(text string) func(*site) {
+	return func(s *site) {
+		valid, err := os.ReadFile(s.path("weir.toml"))
+		s.must(err)
+		writeFile(s.t, s.path("weir.toml"), string(valid)+"\n"+text)
+		s.expect(false, "reload", "weir.toml")
+		s.run("status", "The last reload failed")
+	}
 }
 
 func addShard(s *site) {

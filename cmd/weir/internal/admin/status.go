@@ -21,6 +21,8 @@ type Status struct {
 	Warnings []string `json:"warnings,omitempty"`
 	Socket   string   `json:"socket"`
 	DataDir  string   `json:"data_dir"`
+	// ConfigFile is the absolute path of the configuration file, if there is one. Only the owner gets it.
+	ConfigFile string `json:"config_file,omitempty"`
 	// Sink is the first or only sink.
 	Sink Sink `json:"sink"`
 	// Sinks lists every sink in configuration order.

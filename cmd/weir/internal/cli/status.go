@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -79,23 +80,6 @@ func (c *adminClient) status(ctx context.Context) (st admin.Status, err error) {
 	return st, nil
 }
 
-// withDaemon makes cmd call run with a client for --admin-socket, which defaults to the configured
-// socket.
-func withDaemon(cmd *cobra.Command, run func(ctx context.Context, c *adminClient) error) {
-	path := cmd.Flags().String("admin-socket", "", "path of the daemon's admin socket (default: as configured)")
-	load := configFlags(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if *path == "" {
-			cfg, err := load()
-			if err != nil {
-				return err
-			}
-			*path = adminSocket(&cfg)
-		}
-		return run(cmd.Context(), newAdminClient(*path))
-	}
-}
-
 // postAndPrint makes cmd send a POST request and print the response.
 func postAndPrint(cmd *cobra.Command, s streams, path func() string) {
 	withDaemon(cmd, func(ctx context.Context, c *adminClient) error {
@@ -126,7 +110,13 @@ func newStatus(s streams) *cobra.Command {
 	check := cmd.Flags().String("check", "", "fail if a condition has at least this level: bad or warn")
 	cmd.Flags().Lookup("check").NoOptDefVal = admin.Bad
 	cmd.MarkFlagsMutuallyExclusive("check", "watch")
-	withDaemon(cmd, func(ctx context.Context, c *adminClient) error {
+	withDaemonDespiteFaults(cmd, func(ctx context.Context, c *adminClient, faults error) error {
+		if faults != nil && cmd.Flags().Changed("check") {
+			return faults
+		}
+		if faults != nil {
+			fmt.Fprintf(s.err, "warning: the configuration is invalid, so a restart would fail: %v\n", faults)
+		}
 		if cmd.Flags().Changed("check") {
 			return checkStatus(ctx, s.out, c, *check, *asJSON)
 		}
@@ -413,10 +403,11 @@ func newReload(s streams) *cobra.Command {
 			"status.",
 	}
 	asJSON := cmd.Flags().Bool("json", false, "print JSON")
-	withDaemon(cmd, func(ctx context.Context, c *adminClient) error {
+	withDaemonDespiteFaults(cmd, func(ctx context.Context, c *adminClient, faults error) error {
+		// The daemon reads even an invalid file, so that its status shows the failure.
 		body, err := c.request(ctx, http.MethodPost, "/api/v1/reload", nil)
 		if err != nil {
-			return err
+			return cmp.Or(faults, err)
 		}
 		if *asJSON {
 			_, err := s.out.Write(body)

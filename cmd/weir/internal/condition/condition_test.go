@@ -201,6 +201,22 @@ func TestConditions(t *testing.T) {
 			s.facts.RefusingSince = s.facts.Now.Add(-47 * time.Minute)
 		}, "log_full bad, records_refused warn", "refusing new records since 02:13 (47 min ago)."},
 		{"no space", func(s *scene) { s.LowSpace = true }, "disk_full bad", "The file system is full."},
+		{"no space for the next segment", func(s *scene) {
+			s.LowSpace = true
+			s.Shards[0].Faults = []admin.Fault{{Step: "prepare"}}
+		}, "disk_full bad", ""},
+		{"a full dead-letter queue", func(s *scene) {
+			s.fail("deadletter_full", time.Hour, 1)
+			s.sink.DeadLetters = admin.DeadLetters{Bytes: 99, MaxBytes: 100}
+		}, "delivery_held bad", ""},
+		{"lost lines", func(s *scene) {
+			s.known.Losses.Counts[tally.Files] = 1
+		}, "followed_lines_lost warn", "up to date, apart from lines"},
+		{"an outage while catching up", func(s *scene) {
+			s.fail("retrying", time.Minute, 2)
+			s.sink.Balance.ClearSeconds = 1
+			s.facts.Growth = 100_000
+		}, "delivery_failing bad, filling bad", ""},
 		{"stopping", func(s *scene) { s.facts.Stopping = true }, "stopping warn", "weir is stopping"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -57,6 +57,7 @@ func (s sinkJudge) progress() {
 	case causeOf(worst) == crashed:
 		s.outage(health, worst)
 	case s.state.Paused:
+		s.state.Balance.ClearSeconds = 0
 		s.report("paused", admin.Warn, "Delivery"+s.named("to")+" is paused; "+waiting(b.Waiting+b.Parked)+".",
 			"To resume, run: weir drain resume"+s.named("--sink-name"))
 	case health == timely, s.cannotRead() && !s.hasFailed(): // the latter has its own condition
@@ -72,7 +73,8 @@ func (s sinkJudge) progress() {
 			"weir keeps dead letters, but does not retry them. For the reasons, use weir deadletter list or weir open. "+
 				"Fix the cause, then run: weir deadletter requeue --all"+s.named("--sink-name"))
 	}
-	if store := s.state.DeadLetters; nearlyFull(store.Bytes, store.MaxBytes) {
+	reportedAsFull := worst.State == "deadletter_full" && s.has("delivery_held")
+	if store := s.state.DeadLetters; nearlyFull(store.Bytes, store.MaxBytes) && !reportedAsFull {
 		s.report("dead_letters_nearly_full", admin.Warn, "The dead-letter queue"+s.named("of")+" is nearly full.",
 			"Once it is full, a failing record stops its shard. Raise drain.deadletter_max_bytes, then run: weir reload")
 	}
@@ -129,11 +131,15 @@ func (s sinkJudge) outage(h health, worst *admin.Drain) {
 	if h == stalled {
 		level = admin.Bad
 	}
+	awaitsQuota := h != stalled && worst.Trouble == "throttled"
+	if !awaitsQuota {
+		s.state.Balance.ClearSeconds = 0 // the progress before the outage predicts nothing
+	}
 	fact := "Nothing has been delivered" + s.named("to") + " " + s.since(s.stalledSince()) + "."
 	if h < failing {
 		fact = "Delivery" + s.named("to") + " has stopped on a shard."
 	}
-	remedy := "The endpoint has not answered yet. Nothing is lost; check the endpoint and the network"
+	remedy := "The endpoint has not answered yet. The backlog is kept; check the endpoint and the network"
 	if s.hasFailed() || causeOf(worst) != mayPass {
 		remedy = advice(worst)
 	}
@@ -144,7 +150,7 @@ func (s sinkJudge) outage(h health, worst *admin.Drain) {
 func advice(d *admin.Drain) string {
 	words := d.Words
 	if d.InTheWay == "" && (d.State == "delivering" || d.State == "idle") {
-		words = "failed requests are being retried. Nothing is lost; check the endpoint if this persists"
+		words = "failed requests are being retried. The backlog is kept; check the endpoint if this persists"
 	}
 	words = strings.ToUpper(words[:1]) + words[1:]
 	if d.InTheWay != "" { // the command first, because the error may be long
@@ -157,6 +163,9 @@ func advice(d *admin.Drain) string {
 func lastError(text string) string {
 	if text == "" {
 		return ""
+	}
+	if strings.HasSuffix(text, "?") {
+		return "Last error: " + text + " "
 	}
 	return "Last error: " + strings.TrimRight(text, ":. ") + ". "
 }
@@ -245,6 +254,8 @@ func (j *judge) goodDelivery() string {
 		return "Records are being delivered."
 	case files.Remainder() != "":
 		return "Delivery is up to date, except for " + files.Remainder() + "."
+	case j.has("followed_lines_lost"):
+		return "Delivery is up to date, apart from lines that could not be read."
 	case complete:
 		return "Everything has been delivered."
 	}

@@ -154,10 +154,14 @@ func (j *judge) followedFiles() {
 			Remedy: which + ". Keep more rotations, rotate by renaming, and keep the disk from filling up",
 		})
 	}
+	fact := "Records are being accepted, but tailed files need attention."
+	if slices.ContainsFunc(j.found, Refuses) {
+		fact = "Tailed files need attention."
+	}
 	for _, text := range files.Problems {
 		j.add(admin.Condition{
 			Name: "followed_path", Level: admin.Warn,
-			Fact: "Records are being accepted, but tailed files need attention.", Remedy: "source.file: " + text,
+			Fact: fact, Remedy: "source.file: " + text,
 		})
 	}
 }

@@ -43,6 +43,7 @@ func (j *judge) storage() {
 func (j *judge) fault(shard int, f admin.Fault) {
 	switch {
 	case f.MissingKey: // the disk is not to blame
+	case f.Step == "prepare" && j.st.LowSpace: // disk_full has the advice
 	case f.Step == "read": // the drain waits, and so looks healthy
 		j.add(admin.Condition{
 			Name: "read_failing", Level: j.levelSince(f.Since),

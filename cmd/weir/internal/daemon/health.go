@@ -79,7 +79,7 @@ func describeState(s drain.ShardStats) string {
 			drain.Unreachable: "the endpoint is not available",
 			drain.Throttled:   "the endpoint asks for fewer requests",
 		}[s.Trouble], "delivery failed") + " and weir is retrying" + next +
-			". Nothing is lost; check the endpoint if this persists"
+			". The backlog is kept; check the endpoint if this persists"
 	case drain.Held:
 		if strings.HasSuffix(s.LastCause, " 415") {
 			return contenttype.Unsupported + ", then run: weir reload" + next

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"errors"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -31,6 +32,9 @@ func (d *Daemon) Status(owner bool) admin.Status {
 		Version: d.version, Started: d.started, Socket: cfg.Socket.Path, DataDir: cfg.WAB.Dir,
 		UsedBytes: d.wab.UsedBytes(), MaxBytes: d.wab.MaxBytes(), LowSpace: d.wab.LowSpace(),
 		Producers: d.producers(),
+	}
+	if owner && cfg.File != "" {
+		st.ConfigFile, _ = filepath.Abs(cfg.File) // empty if the working directory is gone
 	}
 	d.sources.describe(&st)
 	// Both stay 0 if the file system does not report them.
