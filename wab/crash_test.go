@@ -22,6 +22,9 @@ import (
 // packing selects the group encoding for these tests. make crash runs them with every value.
 var packing = flag.String("packing", "plain", "plain, sources, wide, compressed, encrypted or both")
 
+// retention is for the tests of crashes and faults. Tests that count files expect it to be off.
+var retention = flag.Duration("retention", 0, "Options.Retention")
+
 func crashOptions() wab.Options {
 	var keys [][]byte
 	if *packing == "encrypted" || *packing == "both" {
@@ -33,7 +36,7 @@ func crashOptions() wab.Options {
 	}
 	return wab.Options{
 		SegmentBytes: 64 << 10, MinFreeBytes: -1, MaxBytes: 64 << 20, Codec: codec, Sources: *packing != "plain",
-		Attest: *packing != "plain", WideSources: *packing == "wide",
+		Attest: *packing != "plain", WideSources: *packing == "wide", Retention: *retention,
 	}
 }
 

@@ -61,6 +61,7 @@ func (h *housekeeper) runOnce() time.Duration {
 	if pause := h.log.opts.RetryInterval - time.Since(h.lastFailure); pause > 0 {
 		return earlier(wait, pause)
 	}
+	h.closeExpired()
 	failed := h.loader.retryUnread()
 	failed = h.restoreRemoved() || failed
 	if h.evidence != nil && (h.attestStart() || h.attested(h.evidence.Write())) {
@@ -80,6 +81,7 @@ func (h *housekeeper) runOnce() time.Duration {
 		}
 	}
 	failed = h.removeConfirmed(false) || failed
+	h.expireRetained()
 	if failed {
 		h.lastFailure = time.Now()
 	}
@@ -270,6 +272,7 @@ func (h *housekeeper) sealCopy(f *segmentFile) error {
 // removeConfirmed recycles or removes the segments before the stored cursor. A segment that waits for
 // room in the quarantine goes on waiting in the next run, so it does not make the shutdown fail.
 func (h *housekeeper) removeConfirmed(shutdown bool) (failed bool) {
+	h.beginRetention()
 	failed = h.removeLeftovers()
 	h.mu.Lock()
 	stored := h.cursor.stored.Next
@@ -318,6 +321,9 @@ func (h *housekeeper) freeSpace(err error) error {
 	confirmed := h.cursor.Next
 	h.mu.Unlock()
 	skip := map[*segmentFile]bool{}
+	for isNoSpace(err) && h.log.retained.Free(1) {
+		err = h.cursor.save()
+	}
 	for isNoSpace(err) {
 		f, _ := h.nextToRemove(confirmed, skip)
 		if f == nil {
@@ -364,13 +370,14 @@ func (h *housekeeper) nextToRemove(confirmed Position, skip map[*segmentFile]boo
 		case fate != stays && !skip[f]:
 			size := h.log.limits.segmentBytes.Load()
 			fits := f.size > size/2 && f.size <= size
-			return f, fate == reusable && h.writable && fits && len(h.preparer.spare) < spareFiles
+			wanted := h.writable && len(h.preparer.spare) < spareFiles && h.log.retained.Period() == 0
+			return f, fate == reusable && fits && wanted
 		}
 	}
 	return nil, false
 }
 
-// discard removes a segment's file or turns it into a spare. A suspect segment is verified first.
+// discard removes or retains a segment's file, or turns it into a spare. A suspect segment is verified first.
 func (h *housekeeper) discard(f *segmentFile, spare bool) error {
 	h.mu.Lock()
 	unsure, partial := f.harm >= suspect, f.isPartial()
@@ -388,6 +395,9 @@ func (h *housekeeper) discard(f *segmentFile, spare bool) error {
 	if h.evidence != nil {
 		h.attest(chain.Entry{Kind: chain.Removed, Number: f.number, Run: f.run})
 	}
+	if f.index > 0 {
+		h.log.retained.Announce(h.number, f.number)
+	}
 	if partial {
 		if err := h.damage.keepWhole(f); err != nil {
 			return err
@@ -403,6 +413,9 @@ func (h *housekeeper) discard(f *segmentFile, spare bool) error {
 		h.faults.Record("remove", file.Close()) // a retired file
 	}
 	if !spare {
+		if h.retain(f) {
+			return nil
+		}
 		if err := vfs.RemoveAny(h.log.fs, f.name); err != nil {
 			return fmt.Errorf("wab: remove %s: %w", f.name, err)
 		}

@@ -12,6 +12,7 @@ import (
 // limits holds the options that SetLimits changes, directly or as their defaults.
 type limits struct {
 	maxBytes, segmentBytes, quarantineBytes atomic.Int64
+	minFreeBytes                            atomic.Int64
 
 	space int64 // available to the log when it was opened
 }
@@ -32,7 +33,9 @@ func (l *Log) SetLimits(maxBytes, minFreeBytes int64) error {
 	}
 	l.limits.maxBytes.Store(o.MaxBytes)
 	l.limits.quarantineBytes.Store(o.QuarantineBytes)
-	l.folder.SetMinFree(cmp.Or(minFreeBytes, Defaults().MinFreeBytes))
+	minFreeBytes = cmp.Or(minFreeBytes, Defaults().MinFreeBytes)
+	l.limits.minFreeBytes.Store(minFreeBytes)
+	l.folder.SetMinFree(minFreeBytes)
 	for _, s := range l.shards {
 		s.preparer.retryNow()
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/faults"
+	"github.com/weir-agent/weir/internal/retained"
 	"github.com/weir-agent/weir/wab/folder"
 	"github.com/weir-agent/weir/wab/internal/progress"
 	"github.com/weir-agent/weir/wab/quarantine"
@@ -30,6 +31,7 @@ type Log struct {
 	writers  *progress.Table
 	progress *progress.Store
 	ownFS    io.Closer // set if Open created fs
+	retained *retained.Store
 
 	used atomic.Int64 // record bytes in all listed segments
 }
@@ -62,7 +64,9 @@ func Open(dir string, opts Options) (*Log, error) {
 
 func (l *Log) open() error {
 	var err error
-	if l.folder, err = folder.Lock(l.fs, l.opts.RetryInterval); err != nil {
+	l.retained = retained.NewStore(l.fs, l.opts.Now)
+	l.SetRetention(l.opts.Retention)
+	if l.folder, err = folder.Lock(reclaimableFS{l.fs, l.retained}, l.opts.RetryInterval); err != nil {
 		return err
 	}
 	free, _, err := l.fs.Space()
@@ -107,6 +111,7 @@ func (l *Log) open() error {
 		}
 		l.shards = append(l.shards, s)
 	}
+	l.trimRetained(0) // the rest of the startup may need space
 	l.writers = progress.NewTable(l.opts.MaxWriters, l.opts.WriterIdleTime)
 	l.progress = progress.NewStore(l.fs, l.writers)
 	if err := l.loadProgress(entries); err != nil {

@@ -35,6 +35,9 @@ type Options struct {
 	// MinFreeBytes is the free disk space below which appends are refused; default 64 MiB. A
 	// negative value disables the check.
 	MinFreeBytes int64
+	// Retention keeps the files of confirmed segments until their last record is this old; default 0, which
+	// keeps none. They count against MaxBytes, and are deleted early when space is needed. Readers do not see them.
+	Retention time.Duration
 	// SyncInterval is how long Buffered records wait for a background fdatasync; default 200 ms.
 	SyncInterval time.Duration
 	// CursorInterval is how soon a confirm reaches the disk; default 500 ms. A confirm that moves
@@ -144,6 +147,7 @@ func (o Options) fill() (Options, error) {
 		o.QuarantineBytes)
 	fault(o.SyncInterval < 0 || o.CursorInterval < 0 || o.RetryInterval < 0 || o.ReadTimeout < 0,
 		"negative interval")
+	fault(o.Retention < 0, "Retention is %v; it must not be negative", o.Retention)
 	if o.Now == nil {
 		o.Now = time.Now
 	}

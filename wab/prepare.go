@@ -110,7 +110,7 @@ func (p *preparer) makeSegment(number uint64, spare *segmentFile, want int64) (*
 	}
 	err := p.plan(&plan, f, want)
 	if err == nil {
-		f.file, f.name, f.size, err = segfile.Create(p.log.fs, plan)
+		f.file, f.name, f.size, err = p.log.createSegment(plan)
 	} else if spare != nil {
 		err = errors.Join(err, vfs.RemoveAny(p.log.fs, spare.name))
 	}

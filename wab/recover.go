@@ -26,6 +26,7 @@ func (l loader) load(fresh bool) error {
 	if err != nil {
 		return err
 	}
+	entries = l.log.retained.Load(l.number, entries)
 	state, err := l.cursor.load()
 	if err != nil {
 		return err
@@ -74,6 +75,7 @@ func (l loader) load(fresh bool) error {
 		l.reportMissing(f.before)
 	}
 	l.cursor.restore(state)
+	l.beginRetention()
 	for _, f := range l.segs {
 		if !f.isUnread() {
 			l.stats.countFound(f, l.cursor.Next)
